@@ -1,22 +1,16 @@
-// Command scan measures what pgha harden is worth on a real Debian host. It
-// boots a virtual machine, makes a pgha node of it, and lets two scanners that
-// are not ours look at it: OpenSCAP with the CIS level 1 server profile of the
-// SCAP Security Guide, and Lynis; first as the node is after pgha init, then
-// with the profile server and then with strict, each after a reboot. What they
-// say goes to results/SUITE.json and from there to docs/HARDENING.md.
+// Command scan measures the effect of pgha harden on a real Debian host. It boots a virtual machine, makes it a pgha node, and
+// runs two independent scanners: OpenSCAP with the SCAP Security Guide's CIS level 1 server profile, and Lynis. It scans after
+// pgha init, with the server profile and with the strict profile, each after a reboot. Results go to results/SUITE.json and from
+// there to docs/HARDENING.md.
 //
 // Invariants:
 //
-//   - Nothing is scanned but a booted host with a kernel of its own: sysctls,
-//     modules and mounts are the host's, which they are not in a container.
-//   - The host is driven through SSH with a key, as an administrator would, so
-//     a profile that locks the administrator out ends the scan.
-//   - The machine reaches nothing: all packages come from an archive on its disk,
-//     whose signatures were checked when it was made. The scanner's content is
-//     fetched with apt, which checks its signature too.
-//   - A finding that is left has a reason in reasons.go, or a test fails.
+//   - Only a booted host with its own kernel is scanned: a container does not own its sysctls, modules and mounts.
+//   - The host is driven through SSH with a key, so a profile that locks out the administrator fails the scan.
+//   - The machine has no network access. Packages come from an archive on its disk, whose signatures were checked at creation.
+//     The scanner content is fetched with apt, which also checks signatures.
+//   - Every remaining finding has a reason in reasons.go, or a test fails.
 //
-// PGHA_SUITE chooses the release, PGHA_BIN the program. It needs root, and the
-// packages that the target scan of the Makefile installs. The processor is
-// emulated, so that it runs anywhere, and takes long.
+// PGHA_SUITE selects the release, PGHA_BIN the binary. The command needs root and the packages that make scan installs. The CPU
+// is emulated, which is slow but works anywhere.
 package main

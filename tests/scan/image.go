@@ -17,15 +17,14 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// What Debian's installer puts on a server that has SSH and nothing else, beside
-// what debootstrap's smallest variant has, and the scanners.
+// The packages that Debian's installer adds to a minimal debootstrap for an SSH-only server, and the scanners.
 var (
-	stock    = []string{"?upgradable", "?priority(important)", "linux-image-cloud-amd64", "apparmor", "openssh-server", "sudo", "systemd-timesyncd", "libpam-systemd"}
-	scanners = []string{"openscap-scanner", "lynis"}
+	stockPackages   = []string{"?upgradable", "?priority(important)", "linux-image-cloud-amd64", "apparmor", "openssh-server", "sudo", "systemd-timesyncd", "libpam-systemd"}
+	scannerPackages = []string{"openscap-scanner", "lynis"}
 )
 
-// hardening holds the packages that pgha harden may install, beside machine.Extra.
-var hardening = []string{"apt-show-versions", "apt-listchanges"}
+// hardeningPackages may be installed by pgha harden, in addition to machine.ExtraPackages.
+var hardeningPackages = []string{"apt-show-versions", "apt-listchanges"}
 
 //go:embed prepare.sh
 var prepareScript string
@@ -33,18 +32,17 @@ var prepareScript string
 //go:embed content.sh
 var contentScript string
 
-// image is a disk with an installed Debian, the kernel to boot it with, and the
-// key that admits the user admin.
+// image is a Debian disk with its kernel and the SSH key of the admin user.
 type image struct{ Disk, Kernel, Initrd, Key string }
 
-// makeImage makes the disk of a host. All is put into dir.
+// makeImage builds a host image in dir.
 func makeImage(ctx context.Context, dir string) (image, error) {
 	var im image
 	key := filepath.Join(dir, "key")
 	if err := run(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key); err != nil {
 		return im, fmt.Errorf("make key: %w", err)
 	}
-	base, err := machine.Root(ctx, slices.Concat(stock, scanners, machine.Extra, hardening)...)
+	base, err := machine.Root(ctx, slices.Concat(stockPackages, scannerPackages, machine.Extra, hardeningPackages)...)
 	if err != nil {
 		return im, err
 	}
@@ -53,7 +51,7 @@ func makeImage(ctx context.Context, dir string) (image, error) {
 		return im, fmt.Errorf("copy root file system: %w", err)
 	}
 	disk := filepath.Join(dir, "disk.img")
-	args := slices.Concat([]string{"-c", prepareScript, "prepare", root, disk, key + ".pub"}, stock, machine.Packages, scanners)
+	args := slices.Concat([]string{"-c", prepareScript, "prepare", root, disk, key + ".pub"}, stockPackages, machine.Packages, scannerPackages)
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -19,7 +19,7 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// Where the results go, from the root of the module.
+// Output paths, relative to the module root.
 const (
 	resultsDir = "tests/scan/results"
 	pageFile   = "docs/HARDENING.md"
@@ -28,8 +28,7 @@ const (
 // binEnv names the environment variable that holds the program's path.
 const binEnv = "PGHA_BIN"
 
-// profiles of pgha harden, in the order in which they are applied; each has all
-// that the one before it has.
+// profiles lists the pgha harden profiles in the order applied. Each includes its predecessor.
 var profiles = []string{"server", "strict"}
 
 func main() {
@@ -41,18 +40,18 @@ func main() {
 	}
 }
 
-// measure scans a host, writes down what the scanners say, and then the page.
+// measure scans a host, saves the results and updates the page.
 func measure(ctx context.Context) error {
 	bin := os.Getenv(binEnv)
 	if bin == "" {
 		return fmt.Errorf("set %s to the program to scan a host with", binEnv)
 	}
-	p, err := begin(bin)
+	p, err := loadProgress(bin)
 	if err != nil {
 		return err
 	}
 	if p.Image.Disk == "" {
-		say("install Debian %s", machine.Suite())
+		logf("install Debian %s", machine.Suite())
 		if p.Image, err = makeImage(ctx, p.dir); err != nil {
 			return err
 		}
@@ -74,9 +73,9 @@ func measure(ctx context.Context) error {
 			continue // scanned before the interruption
 		}
 		if err := scanHost(ctx, host, content, r); err != nil {
-			return fmt.Errorf("the host %s: %w", state(r.Profile), err)
+			return fmt.Errorf("the host %s: %w", describeStage(r.Profile), err)
 		}
-		say("%s: CIS %.2f (%d pass, %d fail), Lynis %d with %d findings", state(r.Profile), r.Score, r.Pass, r.Fail, r.Index, len(r.Lynis))
+		logf("%s: CIS %.2f (%d pass, %d fail), Lynis %d with %d findings", describeStage(r.Profile), r.Score, r.Pass, r.Fail, r.Index, len(r.Lynis))
 		if err := p.save(); err != nil {
 			return err
 		}
@@ -93,8 +92,7 @@ func measure(ctx context.Context) error {
 	return nil
 }
 
-// harden makes the host a node of pgha and applies one profile after the other.
-// It keeps the host as it was before and after each, to be booted.
+// harden initializes a pgha node and applies each profile in turn. It saves a bootable disk before hardening and after each profile.
 func (p *progress) harden(ctx context.Context, bin string) error {
 	stages := append([]string{""}, profiles...)
 	if len(p.Hosts) == len(stages) {
@@ -105,18 +103,18 @@ func (p *progress) harden(ctx context.Context, bin string) error {
 			return fmt.Errorf("copy disk: %w", err)
 		}
 	}
-	say("boot")
-	v, err := boot(ctx, p.Image, steady)
+	logf("boot")
+	v, err := boot(ctx, p.Image, icountCPU)
 	if err != nil {
 		return err
 	}
 	defer v.powerOff()
 	if len(p.Hosts) == 0 {
-		if err := v.put(ctx, bin, "0755", "/usr/local/bin/pgha"); err != nil {
+		if err := v.upload(ctx, bin, "0755", "/usr/local/bin/pgha"); err != nil {
 			return err
 		}
-		say("pgha init")
-		if _, err := v.do(ctx, nil, "sudo -A pgha init --yes"); err != nil {
+		logf("pgha init")
+		if _, err := v.runScript(ctx, nil, "sudo -A pgha init --yes"); err != nil {
 			return err
 		}
 		if err := p.Result.Versions.read(ctx, v); err != nil {
@@ -128,15 +126,15 @@ func (p *progress) harden(ctx context.Context, bin string) error {
 			return err
 		}
 		if profile != "" {
-			say("pgha harden apply --profile %s", profile)
-			out, err := v.do(ctx, nil, "sudo -A pgha harden apply --yes --profile "+profile+" || test $? = 2")
+			logf("pgha harden apply --profile %s", profile)
+			out, err := v.runScript(ctx, nil, "sudo -A pgha harden apply --yes --profile "+profile+" || test $? = 2")
 			fmt.Print(out)
 			if err != nil {
 				return err
 			}
 		}
 		run := Run{Profile: profile}
-		if err := run.check(ctx, v); err != nil {
+		if err := run.runHardenCheck(ctx, v); err != nil {
 			return err
 		}
 		host := p.Image
@@ -152,28 +150,26 @@ func (p *progress) harden(ctx context.Context, bin string) error {
 	return nil
 }
 
-// scanHost boots the host, so that it is scanned as a boot leaves it, and scans it.
+// scanHost scans a freshly booted host.
 func scanHost(ctx context.Context, host image, content string, r *Run) error {
-	say("boot the host %s", state(r.Profile))
-	v, err := boot(ctx, host, fast)
+	logf("boot the host %s", describeStage(r.Profile))
+	v, err := boot(ctx, host, multithreadCPU)
 	if err != nil {
 		return err
 	}
 	defer v.powerOff()
-	if err := v.put(ctx, content, "0644", "/root/ssg.xml"); err != nil {
+	if err := v.upload(ctx, content, "0644", "/root/ssg.xml"); err != nil {
 		return err
 	}
-	// The node stands still meanwhile, its processes and ports as they are: on an
-	// emulated processor its heartbeats leave little to the scanners.
-	if _, err := v.do(ctx, nil, "sudo -A systemctl freeze pgha.service"); err != nil {
+	// Freeze the node, keeping its processes and ports: on an emulated CPU its heartbeats would starve the scanners.
+	if _, err := v.runScript(ctx, nil, "sudo -A systemctl freeze pgha.service"); err != nil {
 		return err
 	}
-	say("scan the host %s", state(r.Profile))
+	logf("scan the host %s", describeStage(r.Profile))
 	return r.scan(ctx, v)
 }
 
-// state says which host is meant, in words.
-func state(profile string) string {
+func describeStage(profile string) string {
 	if profile == "" {
 		return "before harden"
 	}
@@ -185,7 +181,7 @@ func waitPrimary(ctx context.Context, v *vm) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Minute)
 	defer cancel()
 	return testbed.Until(ctx, "the node to be the primary", func() error {
-		out, err := v.do(ctx, nil, "sudo -A pgha status --json || test $? -le 2")
+		out, err := v.runScript(ctx, nil, "sudo -A pgha status --json || test $? -le 2")
 		if err != nil {
 			return err
 		}
@@ -200,7 +196,7 @@ func waitPrimary(ctx context.Context, v *vm) error {
 	})
 }
 
-func say(format string, args ...any) {
+func logf(format string, args ...any) {
 	fmt.Printf("%s  %s\n", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }
 
@@ -211,7 +207,7 @@ func run(ctx context.Context, name string, args ...string) error {
 	return nil
 }
 
-// withStderr adds what a command that failed has written.
+// withStderr adds a failed command's standard error to err.
 func withStderr(err error) error {
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {

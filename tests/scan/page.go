@@ -11,7 +11,7 @@ import (
 	"pgha/internal/host/harden"
 )
 
-// What is between these lines of the page is written here, the rest by people.
+// These markers delimit the generated part of the page.
 const (
 	pageBegin = "<!-- measured by make scan: begin -->\n"
 	pageEnd   = "<!-- measured by make scan: end -->\n"
@@ -61,45 +61,44 @@ func (r *Result) render(b *strings.Builder) {
 	fmt.Fprintf(b, "`cis_level1_server` of ssg-debian %s; Lynis %s.\n\n", v.Content, v.Lynis)
 	b.WriteString("| host | CIS level 1 score | rules passed | failed | not applicable | Lynis index | Lynis findings |\n|---|---:|---:|---:|---:|---:|---:|\n")
 	for _, run := range r.Runs {
-		fmt.Fprintf(b, "| %s | %.2f | %d | %d | %d | %d | %d |\n", state(run.Profile), run.Score, run.Pass, run.Fail, run.NotApplicable, run.Index, len(run.Lynis))
+		fmt.Fprintf(b, "| %s | %.2f | %d | %d | %d | %d | %d |\n", describeStage(run.Profile), run.Score, run.Pass, run.Fail, run.NotApplicable, run.Index, len(run.Lynis))
 	}
 	b.WriteString("\nLeft with profile strict:\n\n| findings | reason |\n|---|---|\n")
 	groups := map[int][]string{}
-	for _, finding := range r.left() {
+	for _, finding := range r.remainingFindings() {
 		groups[reasonFor(finding)] = append(groups[reasonFor(finding)], finding)
 	}
-	for i, why := range reasons {
+	for i, entry := range reasons {
 		if found := groups[i]; len(found) > 0 {
-			fmt.Fprintf(b, "| %s | %s |\n", code(found, "<br>"), why.text)
+			fmt.Fprintf(b, "| %s | %s |\n", joinAsCode(found, "<br>"), entry.text)
 		}
 	}
 	for _, run := range r.Runs[1:max(1, len(r.Runs)-1)] {
-		only := slices.DeleteFunc(slices.Concat(run.CIS, run.Lynis), func(f string) bool { return slices.Contains(r.left(), f) })
+		only := slices.DeleteFunc(slices.Concat(run.CIS, run.Lynis), func(f string) bool { return slices.Contains(r.remainingFindings(), f) })
 		if len(only) > 0 {
-			fmt.Fprintf(b, "\nLeft %s too, because only strict fixes it: %s.\n", state(run.Profile), code(only, ", "))
+			fmt.Fprintf(b, "\nLeft %s too, because only strict fixes it: %s.\n", describeStage(run.Profile), joinAsCode(only, ", "))
 		}
 	}
 	r.renderRules(b)
 }
 
-// renderRules writes what pgha harden itself says, of the strict profile's rules.
+// renderRules writes pgha harden's own results for the strict profile.
 func (r *Result) renderRules(b *strings.Builder) {
 	b.WriteString("\nThe rules of `pgha harden check --profile strict`:\n\n| host | of the host: hold | do not | do not apply | of PostgreSQL: hold | do not | do not apply |\n|---|---:|---:|---:|---:|---:|---:|\n")
 	for _, run := range r.Runs {
-		fmt.Fprintf(b, "| %s | %d | %d | %d | %d | %d | %d |\n", state(run.Profile),
+		fmt.Fprintf(b, "| %s | %d | %d | %d | %d | %d | %d |\n", describeStage(run.Profile),
 			run.Host.OK, len(run.Host.Wrong), len(run.Host.Skipped), run.Postgres.OK, len(run.Postgres.Wrong), len(run.Postgres.Skipped))
 	}
 	first, last := r.Runs[0], r.Runs[len(r.Runs)-1]
 	if len(first.Postgres.Wrong) > 0 {
-		fmt.Fprintf(b, "\nOf PostgreSQL's, these did not hold before: %s.\n", code(first.Postgres.Wrong, ", "))
+		fmt.Fprintf(b, "\nOf PostgreSQL's, these did not hold before: %s.\n", joinAsCode(first.Postgres.Wrong, ", "))
 	}
 	for _, id := range slices.Concat(last.Host.Wrong, last.Postgres.Wrong) {
 		fmt.Fprintf(b, "\n`%s` is left: %s.\n", id, ruleReason(id))
 	}
 }
 
-// ruleReason says why apply leaves a rule of pgha harden as it is: what it does
-// not change is for the operator, and its risk says so.
+// ruleReason returns a rule's risk text, which explains why pgha harden apply leaves the fix to the operator.
 func ruleReason(id string) string {
 	if rule, err := harden.Find(id); err == nil {
 		return rule.Risk
@@ -107,10 +106,10 @@ func ruleReason(id string) string {
 	return ""
 }
 
-func code(findings []string, between string) string {
+func joinAsCode(findings []string, sep string) string {
 	var all []string
 	for _, f := range findings {
 		all = append(all, "`"+strings.ReplaceAll(f, "|", "¦")+"`")
 	}
-	return strings.Join(all, between)
+	return strings.Join(all, sep)
 }

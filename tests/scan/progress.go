@@ -14,19 +14,17 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// progress is how far a scan has come. It is kept with the disks of the hosts, so
-// that a scan that was interrupted goes on where it was, if it is of the same
-// program.
+// progress is a scan's checkpoint. It is stored with the disks, so that an interrupted scan of the same binary resumes.
 type progress struct {
 	dir string
 
 	Image  image   `json:"image"`
-	Hosts  []image `json:"hosts"` // one for each of the result's runs
+	Hosts  []image `json:"hosts"` // parallel to Result.Runs
 	Result Result  `json:"result"`
 }
 
-// begin returns the progress of an earlier scan with the program, or a new one.
-func begin(bin string) (*progress, error) {
+// loadProgress returns the checkpoint of an earlier scan of bin, or an empty checkpoint.
+func loadProgress(bin string) (*progress, error) {
 	program, err := os.ReadFile(bin)
 	if err != nil {
 		return nil, fmt.Errorf("read program: %w", err)
@@ -39,7 +37,7 @@ func begin(bin string) (*progress, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, errors.Join(os.RemoveAll(p.dir), os.MkdirAll(p.dir, 0o700))
 	}
-	say("go on with what there is in %s", p.dir)
+	logf("go on with what there is in %s", p.dir)
 	return p, err
 }
 

@@ -2,14 +2,13 @@ package main
 
 import "strings"
 
-// reason says why findings stay.
+// reason explains why findings are not fixed.
 type reason struct {
 	text     string
-	findings []string // rules of OpenSCAP, tests of Lynis with or without the detail
+	findings []string // OpenSCAP rules, or Lynis tests with optional detail
 }
 
-// reasonFor returns the index in reasons of the reason why a finding is left, -1
-// for none. A reason for a finding with its detail goes before one for the test.
+// reasonFor returns a finding's index in reasons, or -1. A match that includes the detail takes precedence over a match of the test ID.
 func reasonFor(finding string) int {
 	test, _, _ := strings.Cut(finding, " ")
 	general := -1

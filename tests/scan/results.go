@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Result is what was measured on one release of Debian.
+// Result holds the measurements for a Debian release.
 type Result struct {
 	Suite    string   `json:"suite"`
 	Date     string   `json:"date"` // of the measurement, UTC
@@ -19,7 +19,7 @@ type Result struct {
 	Runs     []Run    `json:"runs"` // before harden, then with each profile
 }
 
-// Versions are those of what was scanned and of what scanned it.
+// Versions lists the versions of the scanned software and the scanners.
 type Versions struct {
 	Debian   string `json:"debian"`
 	Kernel   string `json:"kernel"`
@@ -30,7 +30,7 @@ type Versions struct {
 	Lynis    string `json:"lynis"`
 }
 
-// read asks the machine for all but the content's.
+// read queries the machine for all versions except Content.
 func (ver *Versions) read(ctx context.Context, v *vm) error {
 	var errs []error
 	for _, c := range []struct {
@@ -44,7 +44,7 @@ func (ver *Versions) read(ctx context.Context, v *vm) error {
 		{&ver.OpenSCAP, "dpkg-query -W -f '${Version}' openscap-scanner"},
 		{&ver.Lynis, "dpkg-query -W -f '${Version}' lynis"},
 	} {
-		out, err := v.do(ctx, nil, c.script)
+		out, err := v.runScript(ctx, nil, c.script)
 		*c.into = strings.TrimSpace(out)
 		errs = append(errs, err)
 	}
@@ -72,7 +72,7 @@ func loadResults(dir string) ([]Result, error) {
 		return nil, fmt.Errorf("find results: %w", err)
 	}
 	var all []Result
-	for _, file := range files { // bookworm, trixie: the alphabet will do
+	for _, file := range files { // alphabetical order is release order: bookworm, trixie
 		data, err := os.ReadFile(file)
 		if err != nil {
 			return nil, fmt.Errorf("read results: %w", err)
@@ -86,16 +86,16 @@ func loadResults(dir string) ([]Result, error) {
 	return all, nil
 }
 
-// left returns what is left with the strictest profile, of both scanners.
-func (r *Result) left() []string {
+// remainingFindings returns both scanners' findings under the strictest profile.
+func (r *Result) remainingFindings() []string {
 	last := r.Runs[len(r.Runs)-1]
 	return slices.Concat(last.CIS, last.Lynis)
 }
 
-// unexplained returns what is left and has no reason, rules of pgha harden too.
+// unexplained returns the remaining findings and failed pgha harden rules that have no reason.
 func (r *Result) unexplained() []string {
 	last := r.Runs[len(r.Runs)-1]
 	return slices.Concat(
-		slices.DeleteFunc(r.left(), func(finding string) bool { return reasonFor(finding) >= 0 }),
+		slices.DeleteFunc(r.remainingFindings(), func(finding string) bool { return reasonFor(finding) >= 0 }),
 		slices.DeleteFunc(slices.Concat(last.Host.Wrong, last.Postgres.Wrong), func(id string) bool { return strings.HasPrefix(ruleReason(id), "nothing is changed") }))
 }

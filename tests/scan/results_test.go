@@ -25,7 +25,7 @@ func TestFindingsHaveReasons(t *testing.T) {
 		for _, finding := range r.unexplained() {
 			t.Errorf("%s: %q is left and has no reason: fix it in harden, or give the reason in reasons.go", r.Suite, finding)
 		}
-		for _, finding := range r.left() {
+		for _, finding := range r.remainingFindings() {
 			test, _, _ := strings.Cut(finding, " ")
 			used[finding], used[test] = true, true
 		}
@@ -44,7 +44,7 @@ func TestFindingsHaveReasons(t *testing.T) {
 	}
 }
 
-func TestHardeningBreaksNothing(t *testing.T) {
+func TestHardeningNeverLowersScores(t *testing.T) {
 	for _, r := range load(t) {
 		if len(r.Runs) != 1+len(profiles) {
 			t.Errorf("%s: %d runs, want one before harden and one with each of %v", r.Suite, len(r.Runs), profiles)
@@ -52,13 +52,13 @@ func TestHardeningBreaksNothing(t *testing.T) {
 		}
 		for i, run := range r.Runs[1:] {
 			if before := r.Runs[i]; run.Score < before.Score || run.Index < before.Index {
-				t.Errorf("%s: the scores %s are lower than %s", r.Suite, state(run.Profile), state(before.Profile))
+				t.Errorf("%s: the scores %s are lower than %s", r.Suite, describeStage(run.Profile), describeStage(before.Profile))
 			}
 		}
 	}
 }
 
-func TestPageHoldsTheResults(t *testing.T) {
+func TestPageMatchesResults(t *testing.T) {
 	page, err := os.ReadFile("../../" + pageFile)
 	if err != nil {
 		t.Fatal(err)

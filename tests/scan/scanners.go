@@ -14,7 +14,7 @@ import (
 	"pgha/internal/host/harden"
 )
 
-// Run is what the scanners said of the host in one state.
+// Run holds the scan results for a hardening stage.
 type Run struct {
 	Profile string `json:"profile"` // of pgha harden; "" before it
 
@@ -29,15 +29,15 @@ type Run struct {
 	CIS   []string `json:"cis_findings"`   // rules that failed
 	Lynis []string `json:"lynis_findings"` // tests, with the detail that some have
 
-	// What pgha harden check says of its strict profile, of the host and of PostgreSQL.
+	// Host and Postgres are the results of pgha harden check for the strict profile.
 	Host     Rules `json:"host"`
 	Postgres Rules `json:"postgres"`
 }
 
-// Rules are those of pgha harden.
+// Rules summarizes the results of pgha harden rules.
 type Rules struct {
 	OK      int      `json:"ok"`
-	Wrong   []string `json:"wrong,omitempty"`   // do not hold
+	Wrong   []string `json:"wrong,omitempty"`   // failed rules
 	Skipped []string `json:"skipped,omitempty"` // do not apply to this host
 }
 
@@ -46,13 +46,13 @@ const (
 	rulePrefix = "xccdf_org.ssgproject.content_rule_"
 )
 
-// scan lets both scanners look at the machine, at the same time.
+// scan runs both scanners concurrently.
 func (r *Run) scan(ctx context.Context, v *vm) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	errs := make(chan error, 2)
-	go func() { errs <- r.openscap(ctx, v) }()
-	go func() { errs <- r.lynis(ctx, v) }()
+	go func() { errs <- r.runOpenSCAP(ctx, v) }()
+	go func() { errs <- r.runLynis(ctx, v) }()
 	first := <-errs
 	if first != nil {
 		cancel()
@@ -60,17 +60,17 @@ func (r *Run) scan(ctx context.Context, v *vm) error {
 	return errors.Join(first, <-errs)
 }
 
-func (r *Run) openscap(ctx context.Context, v *vm) error {
+func (r *Run) runOpenSCAP(ctx context.Context, v *vm) error {
 	const eval = "sudo -A sh -c 'oscap xccdf eval --profile " + profileID + " --results /root/results.xml /root/ssg.xml >/root/oscap.log 2>&1; code=$?; " +
 		"if [ $code != 0 ] && [ $code != 2 ]; then tail /root/oscap.log >&2; exit $code; fi; cat /root/results.xml'"
-	out, err := v.do(ctx, nil, eval)
+	out, err := v.runScript(ctx, nil, eval)
 	if err != nil {
 		return fmt.Errorf("scan with OpenSCAP: %w", err)
 	}
 	return r.readXCCDF(strings.NewReader(out))
 }
 
-// readXCCDF takes the score and the results out of what oscap wrote.
+// readXCCDF parses the score and the rule results from oscap's output.
 func (r *Run) readXCCDF(in io.Reader) error {
 	d := xml.NewDecoder(in)
 	scored := false
@@ -124,21 +124,21 @@ func (r *Run) count(rule, result string) {
 	case "notapplicable":
 		r.NotApplicable++
 	case "notselected": // of other profiles
-	default: // notchecked, error, unknown: for a person to look at
+	default: // notchecked, error, unknown: need manual review
 		r.Unknown++
 	}
 }
 
-func (r *Run) lynis(ctx context.Context, v *vm) error {
+func (r *Run) runLynis(ctx context.Context, v *vm) error {
 	const audit = "sudo -A sh -c 'rm -f /var/log/lynis-report.dat; lynis audit system --quick --no-colors >/root/lynis.out 2>&1; cat /var/log/lynis-report.dat'"
-	out, err := v.do(ctx, nil, audit)
+	out, err := v.runScript(ctx, nil, audit)
 	if err != nil {
 		return fmt.Errorf("scan with Lynis: %w", err)
 	}
 	return r.readLynis(out)
 }
 
-// readLynis takes the index and the findings out of Lynis's report.
+// readLynis parses the hardening index and the findings from a Lynis report.
 func (r *Run) readLynis(report string) error {
 	var err error
 	for line := range strings.Lines(report) {
@@ -149,7 +149,7 @@ func (r *Run) readLynis(report string) error {
 				return fmt.Errorf("read index of Lynis: %w", err)
 			}
 		case "warning[]", "suggestion[]":
-			// test|text|detail|what to do|
+			// test|text|detail|solution|
 			f := strings.Split(value, "|")
 			finding := f[0]
 			if len(f) > 2 && f[2] != "-" && f[2] != "" {
@@ -166,16 +166,15 @@ func (r *Run) readLynis(report string) error {
 	return nil
 }
 
-// check asks pgha harden what it thinks.
-func (r *Run) check(ctx context.Context, v *vm) error {
-	out, err := v.do(ctx, nil, "sudo -A pgha harden check --profile strict --json || test $? = 2")
+func (r *Run) runHardenCheck(ctx context.Context, v *vm) error {
+	out, err := v.runScript(ctx, nil, "sudo -A pgha harden check --profile strict --json || test $? = 2")
 	if err != nil {
 		return err
 	}
 	return r.readCheck(out)
 }
 
-// readCheck sorts the rules of pgha harden by what they are about.
+// readCheck splits the output of pgha harden check into host and PostgreSQL rules.
 func (r *Run) readCheck(out string) error {
 	var report harden.Report
 	if err := json.Unmarshal([]byte(out), &report); err != nil {

@@ -17,39 +17,34 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// vm is a virtual machine that runs. Its only way in is SSH as admin, on a port
-// of this host's loopback, and it has no way out.
+// vm is a running virtual machine without outbound access. It is reachable only by SSH as admin, on a loopback port.
 type vm struct {
-	im   image
-	port string
-	off  context.CancelFunc
-	done chan struct{} // closed when QEMU has ended
+	im     image
+	port   string
+	cancel context.CancelFunc
+	done   chan struct{} // closed when QEMU has ended
 }
 
 func (v *vm) console() string { return v.im.Disk + ".console" }
 func (v *vm) monitor() string { return v.im.Disk + ".monitor" }
 
-// The processor is emulated: a scan that takes long on any machine rather than one
-// that is fast on few.
+// The CPU is emulated, trading speed for portability.
 var (
-	// steady counts the machine's time in instructions, so that a cluster, which
-	// has promises to keep within seconds, does not see how slow or busy this host
-	// is.
-	steady = []string{"-accel", "tcg", "-icount", "shift=0,sleep=on", "-smp", "1"}
-	// fast is for what is not in a hurry.
-	fast = []string{"-accel", "tcg,thread=multi", "-smp", "2"}
+	// icountCPU derives the guest clock from the instruction count, so that a slow or busy host cannot expire the cluster's write leases.
+	icountCPU = []string{"-accel", "tcg", "-icount", "shift=0,sleep=on", "-smp", "1"}
+	// multithreadCPU is faster, for work without deadlines.
+	multithreadCPU = []string{"-accel", "tcg,thread=multi", "-smp", "2"}
 )
 
-// boot starts a machine and returns when systemd says that it is up. It ends with
-// the context.
-func boot(ctx context.Context, im image, processor []string) (*vm, error) {
+// boot starts a machine and waits until systemd is up. Canceling ctx kills the machine.
+func boot(ctx context.Context, im image, cpuArgs []string) (*vm, error) {
 	port, err := freePort()
 	if err != nil {
 		return nil, err
 	}
-	ctx, off := context.WithCancel(ctx)
-	v := &vm{im: im, port: port, off: off, done: make(chan struct{})}
-	args := append(slices.Clone(processor), "-nodefaults", "-no-user-config", "-display", "none", "-m", "2048",
+	ctx, cancel := context.WithCancel(ctx)
+	v := &vm{im: im, port: port, cancel: cancel, done: make(chan struct{})}
+	args := append(slices.Clone(cpuArgs), "-nodefaults", "-no-user-config", "-display", "none", "-m", "2048",
 		"-kernel", im.Kernel, "-initrd", im.Initrd,
 		// Frozen while it is scanned, pgha would miss its watchdog.
 		"-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0 systemd.service_watchdogs=no",
@@ -60,7 +55,7 @@ func boot(ctx context.Context, im image, processor []string) (*vm, error) {
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {
-		off()
+		cancel()
 		return nil, fmt.Errorf("start QEMU: %w", err)
 	}
 	go func() {
@@ -76,30 +71,29 @@ func boot(ctx context.Context, im image, processor []string) (*vm, error) {
 	return v, nil
 }
 
-// powerOff ends the machine; its disk stays.
+// powerOff kills the machine and keeps its disk.
 func (v *vm) powerOff() {
-	v.off()
+	v.cancel()
 	<-v.done
 }
 
-// copyDisk makes another disk that is as this one is now: the machine stands
-// still meanwhile and does not notice. What boots from it finds a power cut.
+// copyDisk copies the disk while the machine is paused, invisibly to the guest. The copy boots as if after a power failure.
 func (v *vm) copyDisk(ctx context.Context, disk string) (err error) {
-	if _, err := v.do(ctx, nil, "sudo -A sync"); err != nil {
+	if _, err := v.runScript(ctx, nil, "sudo -A sync"); err != nil {
 		return err
 	}
-	if err := v.order("stop"); err != nil {
+	if err := v.monitorCommand("stop"); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, v.order("cont")) }()
+	defer func() { err = errors.Join(err, v.monitorCommand("cont")) }()
 	if err := run(ctx, "cp", "--sparse=always", "--reflink=auto", v.im.Disk, disk); err != nil {
 		return fmt.Errorf("copy disk: %w", err)
 	}
 	return nil
 }
 
-// order has QEMU's monitor do something, and returns when it is done.
-func (v *vm) order(command string) error {
+// monitorCommand runs a QEMU monitor command and waits for it to finish.
+func (v *vm) monitorCommand(command string) error {
 	conn, err := net.Dial("unix", v.monitor())
 	if err != nil {
 		return fmt.Errorf("%s the machine: %w", command, err)
@@ -133,16 +127,15 @@ func freePort() (string, error) {
 	return port, errors.Join(err, l.Close())
 }
 
-// do runs a shell script on the machine, as root if it says sudo -A, and returns
-// what it wrote to stdout. An sshd that is just restarting, as after a change of its
-// settings, breaks connections off before a script begins: then it is asked again.
-func (v *vm) do(ctx context.Context, stdin io.Reader, script string) (string, error) {
-	const patience = 10 * time.Minute // the machine is slow
+// runScript runs a shell script on the machine and returns its standard output; use sudo -A for root. It retries if sshd drops
+// the connection before the script starts, which happens during a restart after a configuration change.
+func (v *vm) runScript(ctx context.Context, stdin io.Reader, script string) (string, error) {
+	const retryTimeout = 10 * time.Minute // the machine is slow
 	var out []byte
-	begun := time.Now()
+	start := time.Now()
 	err := testbed.Until(ctx, "SSH to answer", func() error {
 		cmd := exec.CommandContext(ctx, "ssh", "-i", v.im.Key, "-p", v.port, "-o", "BatchMode=yes", "-o", "LogLevel=ERROR",
-			// The host's key is as new as the machine.
+			// Each machine has a new host key.
 			"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
 			"-o", "ConnectTimeout=60", "-o", "ServerAliveInterval=60", "admin@127.0.0.1",
 			"export SUDO_ASKPASS=/home/admin/askpass; "+script)
@@ -150,7 +143,7 @@ func (v *vm) do(ctx context.Context, stdin io.Reader, script string) (string, er
 		var err error
 		out, err = cmd.Output()
 		err = withStderr(err)
-		if err == nil || time.Since(begun) < patience && strings.Contains(err.Error(), "kex_exchange_identification") {
+		if err == nil || time.Since(start) < retryTimeout && strings.Contains(err.Error(), "kex_exchange_identification") {
 			return err
 		}
 		return testbed.Permanent(err)
@@ -161,14 +154,14 @@ func (v *vm) do(ctx context.Context, stdin io.Reader, script string) (string, er
 	return string(out), nil
 }
 
-// put copies a file of this host to the machine.
-func (v *vm) put(ctx context.Context, file, mode, inside string) error {
+// upload copies a local file to the machine.
+func (v *vm) upload(ctx context.Context, file, mode, dest string) error {
 	f, err := os.Open(file)
 	if err != nil {
 		return fmt.Errorf("copy: %w", err)
 	}
 	defer f.Close()
-	if _, err := v.do(ctx, f, "sudo -A install -D --mode="+mode+" /dev/stdin "+inside); err != nil {
+	if _, err := v.runScript(ctx, f, "sudo -A install -D --mode="+mode+" /dev/stdin "+dest); err != nil {
 		return fmt.Errorf("copy %s: %w", file, err)
 	}
 	return nil
@@ -184,7 +177,7 @@ func (v *vm) waitUp(ctx context.Context) error {
 			return testbed.Permanent(errors.New("QEMU has ended"))
 		default:
 		}
-		state, err := v.do(ctx, nil, "systemctl is-system-running --wait || systemctl --failed --plain --no-legend")
+		state, err := v.runScript(ctx, nil, "systemctl is-system-running --wait || systemctl --failed --plain --no-legend")
 		if err != nil {
 			return err
 		}
