@@ -31,87 +31,84 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// caller is somebody who knocks at the cluster's ports, with a certificate or
-// without.
+// caller identifies a test client by the credential that it presents.
 type caller string
 
 const (
-	nobody caller = "no certificate"
-	// data and witness are members; the rest of a member's certificates are for
-	// other work than pgha's own.
-	data      caller = "a data node's certificate"
-	witness   caller = "the witness's certificate"
-	postgres  caller = "PostgreSQL's certificate"
-	haproxy   caller = "HAProxy's certificate"
-	patroni   caller = "Patroni's certificate"
-	admin     caller = "the operator's certificate"
-	former    caller = "the certificate of a witness that has left"
-	unlisted  caller = "a data node's certificate, of a name on no roster"
-	foreign   caller = "a certificate of another cluster"
-	expired   caller = "an expired certificate"
-	copied    caller = "a certificate with the right identity, of another CA"
-	selfmade  caller = "a self-signed certificate with the right identity"
-	unusable  caller = "a certificate of the CA that is for servers only"
-	signerCrt caller = "a certificate that another of the CA's leaves has signed"
-	// These have no certificate.
-	password caller = "the admin password"
-	scraper  caller = "the token of monitoring systems"
+	anonymous caller = "no certificate"
+	// dataNodeCert and witnessCert identify members. A member's other certificates are not for the daemon's use.
+	dataNodeCert     caller = "a data node's certificate"
+	witnessCert      caller = "the witness's certificate"
+	postgresCert     caller = "PostgreSQL's certificate"
+	haproxyCert      caller = "HAProxy's certificate"
+	patroniCert      caller = "Patroni's certificate"
+	adminCert        caller = "the operator's certificate"
+	formerMemberCert caller = "the certificate of a witness that has left"
+	nonMemberCert    caller = "a data node's certificate, of a name on no roster"
+	otherClusterCert caller = "a certificate of another cluster"
+	expiredCert      caller = "an expired certificate"
+	wrongCACert      caller = "a certificate with the right identity, of another CA"
+	selfSignedCert   caller = "a self-signed certificate with the right identity"
+	serverOnlyCert   caller = "a certificate of the CA that is for servers only"
+	leafSignedCert   caller = "a certificate that another of the CA's leaves has signed"
+	// These callers have no certificate.
+	adminPassword caller = "the admin password"
+	scrapeToken   caller = "the token of monitoring systems"
 )
 
-// bad are those that no port takes.
-var bad = []caller{foreign, expired, copied, selfmade, unusable, signerCrt}
+// invalidCallers have certificates that no port accepts.
+var invalidCallers = []caller{otherClusterCert, expiredCert, wrongCACert, selfSignedCert, serverOnlyCert, leafSignedCert}
 
-// everybody who has a good certificate, and who has none.
-var good = []caller{nobody, data, witness, postgres, haproxy, patroni, admin, former, unlisted}
+// validCallers have a valid certificate, or none.
+var validCallers = []caller{anonymous, dataNodeCert, witnessCert, postgresCert, haproxyCert, patroniCert, adminCert, formerMemberCert, nonMemberCert}
 
-// callers holds everybody's certificate. node and other are the data nodes: the
-// roles' certificates are other's, as if it called node.
-type callers struct {
-	c           *clustertest.Cluster
-	pool        *x509.CertPool
-	node, other string
-	certs       map[caller]tls.Certificate
-	own         map[caller]tls.Certificate // node's own, by role
-	with        map[caller]func(*http.Request)
+// endpointSuite holds every caller's credentials. node and peer are the data nodes; the role certificates in certs are peer's, as
+// if peer called node.
+type endpointSuite struct {
+	c              *clustertest.Cluster
+	caPool         *x509.CertPool
+	node, peer     string
+	certs          map[caller]tls.Certificate
+	localCerts     map[caller]tls.Certificate // node's own certificates, by role
+	authenticators map[caller]func(*http.Request)
 }
 
-// newCallers makes or finds everybody's certificate. formerPKI is the directory
-// that a member had which has left.
-func newCallers(t *testing.T, c *clustertest.Cluster, nodeName, otherName string, formerPKI pki.Dir) *callers {
+// newEndpointSuite issues or loads every caller's certificate. formerPKI is the PKI directory of a member that has left.
+func newEndpointSuite(t *testing.T, c *clustertest.Cluster, nodeName, peerName string, formerPKI pki.Dir) *endpointSuite {
 	t.Helper()
-	k := &callers{c: c, node: nodeName, other: otherName, certs: map[caller]tls.Certificate{}, own: map[caller]tls.Certificate{}}
+	k := &endpointSuite{c: c, node: nodeName, peer: peerName, certs: map[caller]tls.Certificate{}, localCerts: map[caller]tls.Certificate{}}
 	var err error
-	if k.pool, err = c.CA(nodeName); err != nil {
+	if k.caPool, err = c.CA(nodeName); err != nil {
 		t.Fatal(err)
 	}
-	for who, role := range map[caller]pki.Role{data: pki.RoleNode, postgres: pki.RolePostgres, haproxy: pki.RoleHAProxy, patroni: pki.RolePatroni, admin: pki.RoleAdmin} {
-		k.certs[who] = pair(t, clustertest.PKI(c.Bed, otherName), role)
-		k.own[who] = pair(t, clustertest.PKI(c.Bed, nodeName), role)
+	for identity, role := range map[caller]pki.Role{dataNodeCert: pki.RoleNode, postgresCert: pki.RolePostgres, haproxyCert: pki.RoleHAProxy, patroniCert: pki.RolePatroni, adminCert: pki.RoleAdmin} {
+		k.certs[identity] = loadKeyPair(t, clustertest.PKI(c.Bed, peerName), role)
+		k.localCerts[identity] = loadKeyPair(t, clustertest.PKI(c.Bed, nodeName), role)
 	}
-	k.certs[witness] = pair(t, clustertest.PKI(c.Bed, "witness"), pki.RoleWitness)
-	k.certs[former] = pair(t, formerPKI, pki.RoleWitness)
+	k.certs[witnessCert] = loadKeyPair(t, clustertest.PKI(c.Bed, "witness"), pki.RoleWitness)
+	k.certs[formerMemberCert] = loadKeyPair(t, formerPKI, pki.RoleWitness)
 
-	id := identityOf(t, k.certs[data])
+	id := identityOf(t, k.certs[dataNodeCert])
 	now := time.Now()
 	ca := clustertest.LoadCA(t, c.Bed, nodeName)
 	spec := func(node string) pki.LeafSpec {
 		return pki.LeafSpec{
 			Identity: pki.Identity{ClusterID: id.ClusterID, Node: node, Role: pki.RoleNode}, CommonName: node,
-			DNSNames: []string{node}, IPs: []netip.Addr{netip.MustParseAddr(c.Addr(otherName))}, Lifetime: time.Hour,
+			DNSNames: []string{node}, IPs: []netip.Addr{netip.MustParseAddr(c.Addr(peerName))}, Lifetime: time.Hour,
 		}
 	}
-	k.certs[unlisted] = signed(t, ca, spec("n9"), now)
-	// As early as the CA can have signed, for a second.
-	brief := spec(otherName)
-	brief.Lifetime = time.Second
-	k.certs[expired] = signed(t, ca, brief, parse(t, ca.CertPEM()).NotBefore.Add(time.Second))
+	k.certs[nonMemberCert] = issueCert(t, ca, spec("n9"), now)
+	// Valid for one second at the start of the CA's validity.
+	shortLived := spec(peerName)
+	shortLived.Lifetime = time.Second
+	k.certs[expiredCert] = issueCert(t, ca, shortLived, parseCert(t, ca.CertPEM()).NotBefore.Add(time.Second))
 
-	strange := spec(otherName)
-	strange.Identity.ClusterID = uuid.NewString()
-	k.certs[foreign] = signed(t, newCA(t, strange.Identity.ClusterID, now), strange, now)
-	k.certs[copied] = signed(t, newCA(t, id.ClusterID, now), spec(otherName), now)
+	foreignSpec := spec(peerName)
+	foreignSpec.Identity.ClusterID = uuid.NewString()
+	k.certs[otherClusterCert] = issueCert(t, newCA(t, foreignSpec.Identity.ClusterID, now), foreignSpec, now)
+	k.certs[wrongCACert] = issueCert(t, newCA(t, id.ClusterID, now), spec(peerName), now)
 
-	like := parse(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: k.certs[data].Certificate[0]}))
+	original := parseCert(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: k.certs[dataNodeCert].Certificate[0]}))
 	caKey, err := ca.KeyPEM()
 	if err != nil {
 		t.Fatal(err)
@@ -121,15 +118,15 @@ func newCallers(t *testing.T, c *clustertest.Cluster, nodeName, otherName string
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.certs[selfmade] = handmade(t, like, nil, nil, nil)
-	k.certs[unusable] = handmade(t, like, parse(t, ca.CertPEM()), caSigner, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth})
-	byLeaf := handmade(t, like, like, k.certs[data].PrivateKey, nil)
-	byLeaf.Certificate = append(byLeaf.Certificate, like.Raw)
-	k.certs[signerCrt] = byLeaf
+	k.certs[selfSignedCert] = cloneCert(t, original, nil, nil, nil)
+	k.certs[serverOnlyCert] = cloneCert(t, original, parseCert(t, ca.CertPEM()), caSigner, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth})
+	byLeaf := cloneCert(t, original, original, k.certs[dataNodeCert].PrivateKey, nil)
+	byLeaf.Certificate = append(byLeaf.Certificate, original.Raw)
+	k.certs[leafSignedCert] = byLeaf
 	return k
 }
 
-func pair(t *testing.T, d pki.Dir, role pki.Role) tls.Certificate {
+func loadKeyPair(t *testing.T, d pki.Dir, role pki.Role) tls.Certificate {
 	t.Helper()
 	b, err := d.Bundle(role)
 	if err != nil {
@@ -160,7 +157,7 @@ func newCA(t *testing.T, clusterID string, now time.Time) *pki.CA {
 	return ca
 }
 
-func signed(t *testing.T, ca *pki.CA, spec pki.LeafSpec, now time.Time) tls.Certificate {
+func issueCert(t *testing.T, ca *pki.CA, spec pki.LeafSpec, now time.Time) tls.Certificate {
 	t.Helper()
 	key, csr, err := pki.NewKeyAndCSR(spec.CommonName)
 	if err != nil {
@@ -177,7 +174,7 @@ func signed(t *testing.T, ca *pki.CA, spec pki.LeafSpec, now time.Time) tls.Cert
 	return cert
 }
 
-func parse(t *testing.T, data []byte) *x509.Certificate {
+func parseCert(t *testing.T, data []byte) *x509.Certificate {
 	t.Helper()
 	block, _ := pem.Decode(data)
 	cert, err := x509.ParseCertificate(block.Bytes)
@@ -187,27 +184,27 @@ func parse(t *testing.T, data []byte) *x509.Certificate {
 	return cert
 }
 
-// handmade is a certificate that says what like says, of a new key, signed by
-// parent, or by itself, with other usages if some are given.
-func handmade(t *testing.T, like, parent *x509.Certificate, by any, usage []x509.ExtKeyUsage) tls.Certificate {
+// cloneCert issues a certificate with original's identity and a new key. It is self-signed if parent is nil. A non-nil usage
+// replaces the extended key usages.
+func cloneCert(t *testing.T, original, parent *x509.Certificate, signer any, usage []x509.ExtKeyUsage) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if usage == nil {
-		usage = like.ExtKeyUsage
+		usage = original.ExtKeyUsage
 	}
 	tmpl := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: like.Subject.CommonName},
+		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: original.Subject.CommonName},
 		NotBefore: time.Now().Add(-time.Minute), NotAfter: time.Now().Add(time.Hour),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: usage, BasicConstraintsValid: true,
-		DNSNames: like.DNSNames, IPAddresses: like.IPAddresses, URIs: []*url.URL{like.URIs[0]},
+		DNSNames: original.DNSNames, IPAddresses: original.IPAddresses, URIs: []*url.URL{original.URIs[0]},
 	}
 	if parent == nil {
-		parent, by = tmpl, key
+		parent, signer = tmpl, key
 	}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, parent, &key.PublicKey, by)
+	der, err := x509.CreateCertificate(rand.Reader, tmpl, parent, &key.PublicKey, signer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,12 +215,11 @@ func handmade(t *testing.T, like, parent *x509.Certificate, by any, usage []x509
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
 }
 
-// config is the TLS of a client that verifies server and presents who's
-// certificate.
-func (k *callers) config(who caller, server string) *tls.Config {
-	cfg := &tls.Config{RootCAs: k.pool, ServerName: server, MinVersion: tls.VersionTLS12}
-	if cert, ok := k.certs[who]; ok {
-		// Presented whatever the server says that it takes.
+// tlsConfig returns a client configuration that verifies server and presents identity's certificate.
+func (k *endpointSuite) tlsConfig(identity caller, server string) *tls.Config {
+	cfg := &tls.Config{RootCAs: k.caPool, ServerName: server, MinVersion: tls.VersionTLS12}
+	if cert, ok := k.certs[identity]; ok {
+		// Present the certificate even if the server does not list its CA.
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 	}
 	return cfg
@@ -231,50 +227,49 @@ func (k *callers) config(who caller, server string) *tls.Config {
 
 type dialer func(ctx context.Context, network, addr string) (net.Conn, error)
 
-func client(dial dialer, cfg *tls.Config) *http.Client {
+func newHTTPClient(dial dialer, cfg *tls.Config) *http.Client {
 	return &http.Client{Timeout: time.Minute, Transport: &http.Transport{DialContext: dial, TLSClientConfig: cfg, DisableKeepAlives: true}}
 }
 
-// refusedByTLS stands in tables for a connection that comes to nothing.
+// refusedByTLS is the pseudo status code of a rejected connection.
 const refusedByTLS = -1
 
-// ask returns the status of an answer, or refusedByTLS.
-func ask(t *testing.T, c *http.Client, method, target, body string, change func(*http.Request)) (status int, text string) {
+// doRequest returns the response's status and body. The status is refusedByTLS for a rejected connection and 0 for other errors.
+func doRequest(t *testing.T, c *http.Client, method, target, body string, modify func(*http.Request)) (status int, text string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, target, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	if change != nil {
-		change(req)
+	if modify != nil {
+		modify(req)
 	}
 	resp, err := c.Do(req)
 	if err != nil {
-		if turnedAway(err) {
+		if isTLSRejection(err) {
 			return refusedByTLS, err.Error()
 		}
 		return 0, err.Error()
 	}
 	defer func() { _ = resp.Body.Close() }()
 	data, err := io.ReadAll(resp.Body)
-	if err != nil && !turnedAway(err) { // a reset can overtake the end of an answer too
+	if err != nil && !isTLSRejection(err) { // a reset can also overtake the end of a response
 		return 0, err.Error()
 	}
 	return resp.StatusCode, string(data)
 }
 
-// turnedAway tells whether the server ended the connection for want of a
-// certificate that it likes. A reset can overtake the alert that says so, and
-// etcd's port for peers closes without one.
-func turnedAway(err error) bool {
+// isTLSRejection reports whether the server closed the connection for lack of an acceptable certificate. A reset can overtake the
+// TLS alert, and etcd's peer port sends no alert.
+func isTLSRejection(err error) bool {
 	var op *net.OpError
 	switch {
-	case hungUp(err.Error()), errors.Is(err, io.EOF):
+	case isConnectionClosed(err.Error()), errors.Is(err, io.EOF):
 		return true
-	case errors.Is(err, io.ErrUnexpectedEOF): // the kernel tells of a reset once: if the writer has heard it, the reader finds an end
+	case errors.Is(err, io.ErrUnexpectedEOF): // a reset is reported once: if the writer got it, the reader sees EOF
 		return true
-	case strings.Contains(fmt.Sprint(err), "server closed idle connection"): // net/http's word for an EOF before the request
+	case strings.Contains(fmt.Sprint(err), "server closed idle connection"): // net/http's error for an EOF before the request
 		return true
 	case errors.As(err, &op) && op.Op == "remote error":
 		return strings.Contains(op.Error(), "certificate")
@@ -282,9 +277,8 @@ func turnedAway(err error) bool {
 	return false
 }
 
-// formerMember has a host join as a witness and leave, and returns the
-// certificates that it had.
-func formerMember(t *testing.T, c *clustertest.Cluster) pki.Dir {
+// createFormerMember lets a witness join and leave, and returns a copy of its certificates.
+func createFormerMember(t *testing.T, c *clustertest.Cluster) pki.Dir {
 	t.Helper()
 	if err := c.AddHosts(t.Context(), "w2"); err != nil {
 		t.Fatal(err)
@@ -294,9 +288,9 @@ func formerMember(t *testing.T, c *clustertest.Cluster) pki.Dir {
 	if _, err := c.Join(clustertest.Within(t, clustertest.Timeout), "w2", token.Token, "--witness"); err != nil {
 		t.Fatal(err)
 	}
-	kept := pki.Dir{Path: t.TempDir()}
-	for _, path := range []string{kept.CAPath(), kept.BundlePath(pki.RoleWitness)} {
-		data, err := os.ReadFile(strings.Replace(path, kept.Path, clustertest.PKI(c.Bed, "w2").Path, 1))
+	saved := pki.Dir{Path: t.TempDir()}
+	for _, path := range []string{saved.CAPath(), saved.BundlePath(pki.RoleWitness)} {
+		data, err := os.ReadFile(strings.Replace(path, saved.Path, clustertest.PKI(c.Bed, "w2").Path, 1))
 		if err == nil {
 			err = os.WriteFile(path, data, 0o600)
 		}
@@ -305,13 +299,12 @@ func formerMember(t *testing.T, c *clustertest.Cluster) pki.Dir {
 		}
 	}
 	c.MustRun(t, "w2", "leave", "--yes")
-	return kept
+	return saved
 }
 
-// hungUp tells whether an error is that the server has ended the connection while
-// the client still sent. Which of the three it is depends on who was faster: the
-// client's own side is closed as soon as it has read the end.
-func hungUp(err string) bool {
+// isConnectionClosed reports whether err means that the server closed the connection while the client was sending. A race decides
+// between the three errors: the client closes its own side as soon as it reads EOF.
+func isConnectionClosed(err string) bool {
 	return strings.Contains(err, syscall.ECONNRESET.Error()) || strings.Contains(err, syscall.EPIPE.Error()) ||
 		strings.Contains(err, net.ErrClosed.Error())
 }

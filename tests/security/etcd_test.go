@@ -35,225 +35,220 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// etcdClients is where a data node's etcd serves its clients.
-const etcdClients = "127.0.0.1:2379"
+const etcdClientAddr = "127.0.0.1:2379"
 
-// TestEtcd: who may do what with etcd, by certificate. The cluster itself must
-// not notice that others may not. It is the first of this package: what is refused is
-// counted in the logs.
+// TestEtcd checks etcd's authorization by certificate, and that it does not hinder the cluster. It must run first in this package
+// because it counts refusals in the logs.
 func TestEtcd(t *testing.T) {
-	e := &etcdTest{Cluster: clustertest.Shared(t, bin)}
-	e.Setup(t, e.load)
-	e.Step(t, "the cluster works", e.works)
-	e.Step(t, "clients", e.clients)
-	e.Step(t, "peers", e.peers)
+	e := &etcdSuite{Cluster: clustertest.Shared(t, bin)}
+	e.Setup(t, e.loadCA)
+	e.Step(t, "the cluster works", e.testNormalOperation)
+	e.Step(t, "clients", e.testClientPort)
+	e.Step(t, "peers", e.testPeerPort)
 }
 
-type etcdTest struct {
+type etcdSuite struct {
 	*clustertest.Cluster
-	id    string
-	trust []byte
-	ca    *pki.CA
-	nodes map[string]*clientv3.Client // with the node's own certificate
+	clusterID   string
+	caPEM       []byte
+	ca          *pki.CA
+	nodeClients map[string]*clientv3.Client // with the node's own certificate
 }
 
-// load takes the CA of n1, with which the test signs what it likes.
-func (e *etcdTest) load(t *testing.T) {
+// loadCA loads n1's CA, so that the test can issue arbitrary certificates.
+func (e *etcdSuite) loadCA(t *testing.T) {
 	t.Helper()
 	dir := e.Host("n1").Path("/var/lib/pgha/pki")
 	key, err := cluster.LoadSealingKey(filepath.Join(dir, "sealing.key"))
-	etcdMust(t, err)
-	sealed, err := os.ReadFile(filepath.Join(dir, "ca.key.sealed"))
-	etcdMust(t, err)
-	own, err := pki.Dir{Path: dir}.Bundle(pki.RoleNode)
-	etcdMust(t, err)
-	id, err := pki.IdentityOf(own.Leaf)
-	etcdMust(t, err)
-	keyPEM, err := cluster.DecryptCAKey(key, id.ClusterID, sealed)
-	etcdMust(t, err)
-	e.id, e.trust = id.ClusterID, own.CAPEM
-	e.ca, err = pki.LoadCA(own.CAPEM, keyPEM)
-	etcdMust(t, err)
+	requireNoError(t, err)
+	encrypted, err := os.ReadFile(filepath.Join(dir, "ca.key.sealed"))
+	requireNoError(t, err)
+	bundle, err := pki.Dir{Path: dir}.Bundle(pki.RoleNode)
+	requireNoError(t, err)
+	id, err := pki.IdentityOf(bundle.Leaf)
+	requireNoError(t, err)
+	keyPEM, err := cluster.DecryptCAKey(key, id.ClusterID, encrypted)
+	requireNoError(t, err)
+	e.clusterID, e.caPEM = id.ClusterID, bundle.CAPEM
+	e.ca, err = pki.LoadCA(bundle.CAPEM, keyPEM)
+	requireNoError(t, err)
 }
 
-func etcdMust(t *testing.T, err error) {
+func requireNoError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// sign makes the TLS configuration of a client that has a certificate of ca.
-func (e *etcdTest) sign(t *testing.T, ca *pki.CA, node string, role pki.Role, addr netip.Addr, life time.Duration, at time.Time) *tls.Config {
+// issueTLSConfig returns a client configuration with a new certificate from ca.
+func (e *etcdSuite) issueTLSConfig(t *testing.T, ca *pki.CA, node string, role pki.Role, addr netip.Addr, lifetime time.Duration, at time.Time) *tls.Config {
 	t.Helper()
 	key, csr, err := pki.NewKeyAndCSR(node)
-	etcdMust(t, err)
+	requireNoError(t, err)
 	leaf, err := ca.Sign(csr, pki.LeafSpec{
 		Identity:   pki.Identity{ClusterID: ca.ClusterID(), Node: node, Role: role},
-		CommonName: node, IPs: []netip.Addr{addr}, Lifetime: life,
+		CommonName: node, IPs: []netip.Addr{addr}, Lifetime: lifetime,
 	}, at)
-	etcdMust(t, err)
+	requireNoError(t, err)
 	cert, err := tls.X509KeyPair(leaf, key)
-	etcdMust(t, err)
-	cfg := e.anonymous(t)
+	requireNoError(t, err)
+	cfg := e.anonymousTLSConfig(t)
 	cfg.Certificates = []tls.Certificate{cert}
 	return cfg
 }
 
-func (e *etcdTest) anonymous(t *testing.T) *tls.Config {
+func (e *etcdSuite) anonymousTLSConfig(t *testing.T) *tls.Config {
 	t.Helper()
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(e.trust) {
+	if !pool.AppendCertsFromPEM(e.caPEM) {
 		t.Fatal("the cluster's CA cannot be read")
 	}
 	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13}
 }
 
-// onDisk is a certificate that the node itself has.
-func (e *etcdTest) onDisk(t *testing.T, host string, role pki.Role) *tls.Config {
+// loadTLSConfig returns a client configuration with one of the host's own certificates.
+func (e *etcdSuite) loadTLSConfig(t *testing.T, host string, role pki.Role) *tls.Config {
 	t.Helper()
 	b, err := pki.Dir{Path: e.Host(host).Path("/var/lib/pgha/pki")}.Bundle(role)
-	etcdMust(t, err)
+	requireNoError(t, err)
 	cert, err := tls.X509KeyPair(b.CertPEM, b.KeyPEM)
-	etcdMust(t, err)
-	cfg := e.anonymous(t)
+	requireNoError(t, err)
+	cfg := e.anonymousTLSConfig(t)
 	cfg.Certificates = []tls.Certificate{cert}
 	return cfg
 }
 
-// other makes a certificate of a CA that is not this cluster's.
-func (e *etcdTest) other(t *testing.T, addr netip.Addr) *tls.Config {
+func (e *etcdSuite) otherClusterTLSConfig(t *testing.T, addr netip.Addr) *tls.Config {
 	t.Helper()
 	ca, err := pki.NewCA("99999999-9999-9999-9999-999999999999", "other", time.Now())
-	etcdMust(t, err)
-	return e.sign(t, ca, "n1", pki.RoleNode, addr, time.Hour, time.Now())
+	requireNoError(t, err)
+	return e.issueTLSConfig(t, ca, "n1", pki.RoleNode, addr, time.Hour, time.Now())
 }
 
-// works is what Patroni does all day, and what it does when pgha, and with it
-// etcd, is away for a moment.
-func (e *etcdTest) works(t *testing.T, _ *testbed.Writer) {
+// testNormalOperation checks that etcd refuses none of Patroni's requests, in routine operations or after a brief outage of the
+// daemon and its etcd.
+func (e *etcdSuite) testNormalOperation(t *testing.T, _ *testbed.Writer) {
 	leader := e.AwaitHealthy(t).Leader
 	e.MustRun(t, leader, "switchover")
 	e.AwaitHealthy(t)
 	e.MustRun(t, "n1", "config", "set", "postgresql.work_mem=9MB")
 	e.MustRun(t, "n1", "restart", leader)
 	e.AwaitHealthy(t)
-	etcdMust(t, e.Kill(leader))
-	etcdMust(t, e.Run(clustertest.Within(t, clustertest.Timeout), leader))
+	requireNoError(t, e.Kill(leader))
+	requireNoError(t, e.Run(clustertest.Within(t, clustertest.Timeout), leader))
 	e.AwaitHealthy(t)
 	for _, h := range []string{"n1", "n2", "witness"} {
-		if log := e.logOf(t, h); strings.Contains(log, "etcd has refused") {
-			t.Errorf("etcd on %s has refused something that the cluster needs:\n%s", h, etcdLinesWith(log, "etcd has refused"))
+		if log := e.readDaemonLog(t, h); strings.Contains(log, "etcd has refused") {
+			t.Errorf("etcd on %s has refused something that the cluster needs:\n%s", h, linesContaining(log, "etcd has refused"))
 		}
 	}
 }
 
-// logOf is what the daemons of host have logged.
-func (e *etcdTest) logOf(t *testing.T, host string) string {
+func (e *etcdSuite) readDaemonLog(t *testing.T, host string) string {
 	t.Helper()
 	data, err := os.ReadFile(e.Host(host).Path("/var/log/pgha/pgha.log"))
-	etcdMust(t, err)
+	requireNoError(t, err)
 	return string(data)
 }
 
-func etcdLinesWith(log, part string) string {
+func linesContaining(log, substr string) string {
 	var out []string
 	for line := range strings.Lines(log) {
-		if strings.Contains(line, part) {
+		if strings.Contains(line, substr) {
 			out = append(out, line)
 		}
 	}
 	return strings.Join(out, "")
 }
 
-// etcdCaller is who calls with a certificate, and what becomes of it.
+// etcdCaller is a client identity and its expected outcome.
 type etcdCaller struct {
 	name string
 	tls  *tls.Config
 	want etcdOutcome
 }
 
-// etcdOutcome of a call.
 type etcdOutcome string
 
 const (
-	etcdServed  etcdOutcome = "served" // etcd itself has answered
-	etcdLimited etcdOutcome = "served as Patroni"
-	etcdDenied  etcdOutcome = "denied"
-	etcdNoTLS   etcdOutcome = "refused by TLS"
-	etcdLost    etcdOutcome = "not answered"
+	etcdServed        etcdOutcome = "served" // the request reached etcd
+	etcdPatroniAccess etcdOutcome = "served as Patroni"
+	etcdDenied        etcdOutcome = "denied"
+	etcdTLSRejected   etcdOutcome = "refused by TLS"
+	etcdNoResponse    etcdOutcome = "not answered"
 )
 
-// etcdRequest is one operation, which both protocols carry.
+// etcdRequest is an operation that can be sent over gRPC or the JSON gateway.
 type etcdRequest struct {
-	name    string
-	method  string // of gRPC
-	path    string // of the gateway
-	req     func() proto.Message
-	patroni bool // Patroni may do this
+	name           string
+	grpcMethod     string
+	gatewayPath    string
+	req            func() proto.Message
+	patroniAllowed bool
 }
 
-// clients tries each certificate with each operation, over gRPC and over the
+// testClientPort tries each certificate with each operation, over gRPC and over the
 // gateway, on each data node.
-func (e *etcdTest) clients(t *testing.T, w *testbed.Writer) {
+func (e *etcdSuite) testClientPort(t *testing.T, w *testbed.Writer) {
 	filtered := false // -run has excluded some certificates, so their refusals are not in the log
-	e.nodes = map[string]*clientv3.Client{}
+	e.nodeClients = map[string]*clientv3.Client{}
 	for _, host := range []string{"n1", "n2"} {
 		root, err := clientv3.New(clientv3.Config{
-			Endpoints: []string{"https://" + etcdClients}, TLS: e.onDisk(t, host, pki.RoleNode), Logger: zap.NewNop(),
+			Endpoints: []string{"https://" + etcdClientAddr}, TLS: e.loadTLSConfig(t, host, pki.RoleNode), Logger: zap.NewNop(),
 			DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial(host)), grpc.WithChainUnaryInterceptor(clustertest.RetryEtcdUnavailable)},
 		})
-		etcdMust(t, err)
+		requireNoError(t, err)
 		t.Cleanup(func() { _ = root.Close() })
-		e.nodes[host] = root
-		loop, elsewhere := netip.MustParseAddr("127.0.0.1"), clustertest.OtherDataNode(host)
+		e.nodeClients[host] = root
+		loopback, peer := netip.MustParseAddr("127.0.0.1"), clustertest.OtherDataNode(host)
 		for _, c := range []etcdCaller{
-			{"own node", e.onDisk(t, host, pki.RoleNode), etcdServed},
-			{"Patroni", e.onDisk(t, host, pki.RolePatroni), etcdLimited},
-			{"HAProxy", e.onDisk(t, host, pki.RoleHAProxy), etcdDenied},
-			{"PostgreSQL", e.onDisk(t, host, pki.RolePostgres), etcdDenied},
-			{"administrator", e.onDisk(t, host, pki.RoleAdmin), etcdDenied},
-			{"other data node", e.onDisk(t, elsewhere, pki.RoleNode), etcdDenied},
-			{"other Patroni", e.onDisk(t, elsewhere, pki.RolePatroni), etcdDenied},
-			{"witness", e.onDisk(t, "witness", pki.RoleWitness), etcdDenied},
-			{"old version witness", e.sign(t, e.ca, "witness", pki.RoleNode, loop, time.Hour, time.Now()), etcdDenied},
-			{"former member", e.sign(t, e.ca, "gone", pki.RoleNode, loop, time.Hour, time.Now()), etcdDenied},
-			{"expired", e.sign(t, e.ca, host, pki.RoleNode, loop, time.Second, time.Now().Add(-time.Minute)), etcdNoTLS},
-			{"other cluster", e.other(t, loop), etcdNoTLS},
-			{"no", e.anonymous(t), etcdNoTLS},
+			{"own node", e.loadTLSConfig(t, host, pki.RoleNode), etcdServed},
+			{"Patroni", e.loadTLSConfig(t, host, pki.RolePatroni), etcdPatroniAccess},
+			{"HAProxy", e.loadTLSConfig(t, host, pki.RoleHAProxy), etcdDenied},
+			{"PostgreSQL", e.loadTLSConfig(t, host, pki.RolePostgres), etcdDenied},
+			{"administrator", e.loadTLSConfig(t, host, pki.RoleAdmin), etcdDenied},
+			{"other data node", e.loadTLSConfig(t, peer, pki.RoleNode), etcdDenied},
+			{"other Patroni", e.loadTLSConfig(t, peer, pki.RolePatroni), etcdDenied},
+			{"witness", e.loadTLSConfig(t, "witness", pki.RoleWitness), etcdDenied},
+			{"old version witness", e.issueTLSConfig(t, e.ca, "witness", pki.RoleNode, loopback, time.Hour, time.Now()), etcdDenied},
+			{"former member", e.issueTLSConfig(t, e.ca, "gone", pki.RoleNode, loopback, time.Hour, time.Now()), etcdDenied},
+			{"expired", e.issueTLSConfig(t, e.ca, host, pki.RoleNode, loopback, time.Second, time.Now().Add(-time.Minute)), etcdTLSRejected},
+			{"other cluster", e.otherClusterTLSConfig(t, loopback), etcdTLSRejected},
+			{"no", e.anonymousTLSConfig(t), etcdTLSRejected},
 		} {
 			ran := false
 			t.Run(host+" with "+c.name+" certificate", func(t *testing.T) {
 				ran = true
-				e.tries(t, host, c)
+				e.checkAllRequests(t, host, c)
 			})
 			filtered = filtered || !ran
 		}
 	}
 	for _, host := range []string{"n1", "n2"} {
-		log := e.logOf(t, host)
-		for _, who := range []string{"etcd has refused patroni", "etcd has refused haproxy", "etcd has refused a connection from 127.0.0.1"} {
-			if n := strings.Count(log, who); n < 1 && !filtered || n > 5 {
-				t.Errorf("the log of %s says %d times that %s, want some and not each time", host, n, who)
+		log := e.readDaemonLog(t, host)
+		for _, message := range []string{"etcd has refused patroni", "etcd has refused haproxy", "etcd has refused a connection from 127.0.0.1"} {
+			if n := strings.Count(log, message); n < 1 && !filtered || n > 5 {
+				t.Errorf("the log of %s says %d times that %s, want some and not each time", host, n, message)
 			}
 		}
 	}
 	e.RequireNoClientErrors(t, w)
 }
 
-func (e *etcdTest) dial(host string) func(context.Context, string) (net.Conn, error) {
+func (e *etcdSuite) dial(host string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		return e.Host(host).Dial(ctx, "tcp", strings.TrimPrefix(addr, "https://"))
 	}
 }
 
-// tries has c carry out every operation, by both protocols.
-func (e *etcdTest) tries(t *testing.T, host string, c etcdCaller) {
+// checkAllRequests sends every request as c over both protocols and checks the outcomes.
+func (e *etcdSuite) checkAllRequests(t *testing.T, host string, c etcdCaller) {
 	ctx := clustertest.Within(t, clustertest.Timeout)
-	root := e.nodes[host]
-	const foreign = "/test/foreign"
-	_, err := root.Put(ctx, foreign, "untouched")
-	etcdMust(t, err)
+	root := e.nodeClients[host]
+	const foreignKey = "/test/foreign"
+	_, err := root.Put(ctx, foreignKey, "untouched")
+	requireNoError(t, err)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -262,30 +257,29 @@ func (e *etcdTest) tries(t *testing.T, host string, c etcdCaller) {
 			t.Error(err)
 		}
 	})
-	conn, err := grpc.NewClient("passthrough:///"+etcdClients, grpc.WithTransportCredentials(credentials.NewTLS(etcdNamed(c.tls))), grpc.WithContextDialer(e.dial(host)))
-	etcdMust(t, err)
+	conn, err := grpc.NewClient("passthrough:///"+etcdClientAddr, grpc.WithTransportCredentials(credentials.NewTLS(withLoopbackServerName(c.tls))), grpc.WithContextDialer(e.dial(host)))
+	requireNoError(t, err)
 	defer conn.Close()
-	tr := &http.Transport{TLSClientConfig: etcdNamed(c.tls), DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+	tr := &http.Transport{TLSClientConfig: withLoopbackServerName(c.tls), DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return e.Host(host).Dial(ctx, "tcp", addr)
 	}}
 	defer tr.CloseIdleConnections()
 
-	for _, r := range e.requests(ctx, t, root, foreign) {
+	for _, r := range e.requests(ctx, t, root, foreignKey) {
 		want := c.want
 		switch {
-		case want == etcdLimited && r.patroni:
+		case want == etcdPatroniAccess && r.patroniAllowed:
 			want = etcdServed
-		case want == etcdLimited:
+		case want == etcdPatroniAccess:
 			want = etcdDenied
 		}
 		for name, call := range map[string]func(etcdRequest) (etcdOutcome, string){
-			"gRPC": func(r etcdRequest) (etcdOutcome, string) { return etcdByGRPC(ctx, conn, r) },
-			"JSON": func(r etcdRequest) (etcdOutcome, string) { return etcdByJSON(ctx, tr, r) },
+			"gRPC": func(r etcdRequest) (etcdOutcome, string) { return callEtcdGRPC(ctx, conn, r) },
+			"JSON": func(r etcdRequest) (etcdOutcome, string) { return callEtcdGateway(ctx, tr, r) },
 		} {
 			got, detail := call(r)
-			// A change of the members that was on its way when etcd's leader changed is
-			// answered by nobody.
-			for tries := 1; got == etcdLost && tries < clustertest.MaxEtcdAttempts; tries++ {
+			// A membership change that is in flight during an etcd leader change gets no response.
+			for tries := 1; got == etcdNoResponse && tries < clustertest.MaxEtcdAttempts; tries++ {
 				got, detail = call(r)
 			}
 			if got != want {
@@ -293,29 +287,27 @@ func (e *etcdTest) tries(t *testing.T, host string, c etcdCaller) {
 			}
 		}
 	}
-	kv, err := root.Get(ctx, foreign)
-	etcdMust(t, err)
+	kv, err := root.Get(ctx, foreignKey)
+	requireNoError(t, err)
 	if c.want != etcdServed && (len(kv.Kvs) != 1 || string(kv.Kvs[0].Value) != "untouched") {
-		t.Errorf("%s has been changed: %v", foreign, kv.Kvs)
+		t.Errorf("%s has been changed: %v", foreignKey, kv.Kvs)
 	}
 }
 
-// etcdNamed has the server's certificate checked for the address that etcd serves at.
-func etcdNamed(cfg *tls.Config) *tls.Config {
+func withLoopbackServerName(cfg *tls.Config) *tls.Config {
 	cfg = cfg.Clone()
 	cfg.ServerName = "127.0.0.1"
 	return cfg
 }
 
-// requests are the operations, in an order in which the node itself can carry out
-// all of them.
-func (e *etcdTest) requests(ctx context.Context, t *testing.T, root *clientv3.Client, foreign string) []etcdRequest {
+// requests returns the operations, ordered so that the node itself can run them all.
+func (e *etcdSuite) requests(ctx context.Context, t *testing.T, root *clientv3.Client, foreignKey string) []etcdRequest {
 	t.Helper()
-	const own = "/service/main/"
-	mine := own + "test"
+	const patroniPrefix = "/service/main/"
+	patroniKey := patroniPrefix + "test"
 	lease := func() int64 {
 		l, err := root.Grant(ctx, 60)
-		etcdMust(t, err)
+		requireNoError(t, err)
 		return int64(l.ID)
 	}
 	put := func(key string) *pb.PutRequest { return &pb.PutRequest{Key: []byte(key), Value: []byte("x")} }
@@ -335,18 +327,18 @@ func (e *etcdTest) requests(ctx context.Context, t *testing.T, root *clientv3.Cl
 	}
 	fixed := func(m proto.Message) func() proto.Message { return func() proto.Message { return m } }
 	return []etcdRequest{
-		{"read Patroni's leader", pb.KV_Range_FullMethodName, "/v3/kv/range", fixed(&pb.RangeRequest{Key: []byte(own + "leader")}), true},
+		{"read Patroni's leader", pb.KV_Range_FullMethodName, "/v3/kv/range", fixed(&pb.RangeRequest{Key: []byte(patroniPrefix + "leader")}), true},
 		{"read the tokens", pb.KV_Range_FullMethodName, "/v3/kv/range",
 			fixed(&pb.RangeRequest{Key: []byte(cluster.Root), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(cluster.Root))}), false},
 		{"read everything", pb.KV_Range_FullMethodName, "/v3/kv/range", fixed(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}), false},
-		{"write a key of Patroni's", pb.KV_Put_FullMethodName, "/v3/kv/put", fixed(put(mine)), true},
-		{"write another", pb.KV_Put_FullMethodName, "/v3/kv/put", fixed(put(foreign)), false},
-		{"transaction on Patroni's", pb.KV_Txn_FullMethodName, "/v3/kv/txn", fixed(txn(mine, mine)), true},
-		{"transaction that compares another", pb.KV_Txn_FullMethodName, "/v3/kv/txn", fixed(txn(foreign, mine)), false},
-		{"transaction that writes another", pb.KV_Txn_FullMethodName, "/v3/kv/txn", fixed(txn(mine, foreign)), false},
-		{"delete a key of Patroni's", pb.KV_DeleteRange_FullMethodName, "/v3/kv/deleterange", fixed(&pb.DeleteRangeRequest{Key: []byte(mine)}), true},
-		{"delete another", pb.KV_DeleteRange_FullMethodName, "/v3/kv/deleterange", fixed(&pb.DeleteRangeRequest{Key: []byte(foreign)}), false},
-		{"watch Patroni's", pb.Watch_Watch_FullMethodName, "/v3/watch", fixed(watch(own)), true},
+		{"write a key of Patroni's", pb.KV_Put_FullMethodName, "/v3/kv/put", fixed(put(patroniKey)), true},
+		{"write another", pb.KV_Put_FullMethodName, "/v3/kv/put", fixed(put(foreignKey)), false},
+		{"transaction on Patroni's", pb.KV_Txn_FullMethodName, "/v3/kv/txn", fixed(txn(patroniKey, patroniKey)), true},
+		{"transaction that compares another", pb.KV_Txn_FullMethodName, "/v3/kv/txn", fixed(txn(foreignKey, patroniKey)), false},
+		{"transaction that writes another", pb.KV_Txn_FullMethodName, "/v3/kv/txn", fixed(txn(patroniKey, foreignKey)), false},
+		{"delete a key of Patroni's", pb.KV_DeleteRange_FullMethodName, "/v3/kv/deleterange", fixed(&pb.DeleteRangeRequest{Key: []byte(patroniKey)}), true},
+		{"delete another", pb.KV_DeleteRange_FullMethodName, "/v3/kv/deleterange", fixed(&pb.DeleteRangeRequest{Key: []byte(foreignKey)}), false},
+		{"watch Patroni's", pb.Watch_Watch_FullMethodName, "/v3/watch", fixed(watch(patroniPrefix)), true},
 		{"watch others", pb.Watch_Watch_FullMethodName, "/v3/watch", fixed(watch(cluster.Root)), false},
 		{"get a lease", pb.Lease_LeaseGrant_FullMethodName, "/v3/lease/grant", fixed(&pb.LeaseGrantRequest{TTL: 5}), true},
 		{"keep a lease", pb.Lease_LeaseKeepAlive_FullMethodName, "/v3/lease/keepalive",
@@ -357,7 +349,7 @@ func (e *etcdTest) requests(ctx context.Context, t *testing.T, root *clientv3.Cl
 			func() proto.Message { return &pb.LeaseTimeToLiveRequest{ID: lease(), Keys: true} }, false},
 		{"list leases", pb.Lease_LeaseLeases_FullMethodName, "/v3/lease/leases", fixed(&pb.LeaseLeasesRequest{}), false},
 		{"list members", pb.Cluster_MemberList_FullMethodName, "/v3/cluster/member/list", fixed(&pb.MemberListRequest{}), true},
-		// Neither could be carried out: who may ask is told so by etcd.
+		// Both changes are invalid, so an authorized caller only gets an error from etcd.
 		{"add a member", pb.Cluster_MemberAdd_FullMethodName, "/v3/cluster/member/add", fixed(&pb.MemberAddRequest{
 			PeerURLs: []string{"https://" + e.Addr("n1") + ":2380"}, IsLearner: true,
 		}), false},
@@ -365,7 +357,7 @@ func (e *etcdTest) requests(ctx context.Context, t *testing.T, root *clientv3.Cl
 		{"take a snapshot", pb.Maintenance_Snapshot_FullMethodName, "/v3/maintenance/snapshot", fixed(&pb.SnapshotRequest{}), false},
 		{"compact", pb.KV_Compact_FullMethodName, "/v3/kv/compaction", func() proto.Message {
 			r, err := root.Put(ctx, "/test/revision", "x")
-			etcdMust(t, err)
+			requireNoError(t, err)
 			return &pb.CompactionRequest{Revision: r.Header.Revision}
 		}, false},
 		{"defragment", pb.Maintenance_Defragment_FullMethodName, "/v3/maintenance/defragment", fixed(&pb.DefragmentRequest{}), false},
@@ -376,19 +368,19 @@ func (e *etcdTest) requests(ctx context.Context, t *testing.T, root *clientv3.Cl
 	}
 }
 
-// etcdByGRPC sends a request and waits for the first answer.
-func etcdByGRPC(ctx context.Context, conn *grpc.ClientConn, r etcdRequest) (etcdOutcome, string) {
-	ctx, cancel := context.WithTimeout(ctx, etcdPatience)
+// callEtcdGRPC sends a request and waits for the first response.
+func callEtcdGRPC(ctx context.Context, conn *grpc.ClientConn, r etcdRequest) (etcdOutcome, string) {
+	ctx, cancel := context.WithTimeout(ctx, etcdRequestTimeout)
 	defer cancel()
-	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, r.method)
+	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, r.grpcMethod)
 	if err == nil {
 		err = s.SendMsg(r.req())
 	}
-	if err == nil && r.method != pb.Watch_Watch_FullMethodName { // which goes on for as long as its client is there
+	if err == nil && r.grpcMethod != pb.Watch_Watch_FullMethodName { // a watch lasts only while the client's side is open
 		err = s.CloseSend()
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		err = s.RecvMsg(&emptypb.Empty{}) // what it holds is unknown to that, and kept as such
+		err = s.RecvMsg(&emptypb.Empty{}) // any response decodes as unknown fields
 	}
 	switch {
 	case err == nil:
@@ -397,40 +389,40 @@ func etcdByGRPC(ctx context.Context, conn *grpc.ClientConn, r etcdRequest) (etcd
 		return etcdServed, err.Error()
 	case status.Code(err) == codes.PermissionDenied:
 		return etcdDenied, err.Error()
-	case status.Code(err) == codes.Unavailable && etcdRefusedByTLS(err.Error()):
-		return etcdNoTLS, err.Error()
+	case status.Code(err) == codes.Unavailable && isEtcdTLSRejection(err.Error()):
+		return etcdTLSRejected, err.Error()
 	case status.Code(err) == codes.Unavailable:
-		return etcdLost, err.Error()
+		return etcdNoResponse, err.Error()
 	}
 	return etcdFailure(ctx), err.Error()
 }
 
-// etcdPatience is how long one answer may take on a busy machine.
-const etcdPatience = 20 * time.Second
+// etcdRequestTimeout allows for a busy machine.
+const etcdRequestTimeout = 20 * time.Second
 
 func etcdFailure(ctx context.Context) etcdOutcome {
 	if ctx.Err() != nil {
-		return etcdLost
+		return etcdNoResponse
 	}
 	return etcdOutcome("failed")
 }
 
-// etcdByJSON sends a request to the gateway and reads the beginning of the answer.
-func etcdByJSON(ctx context.Context, tr *http.Transport, r etcdRequest) (etcdOutcome, string) {
-	ctx, cancel := context.WithTimeout(ctx, etcdPatience)
+// callEtcdGateway sends a request to the JSON gateway and reads the start of the response.
+func callEtcdGateway(ctx context.Context, tr *http.Transport, r etcdRequest) (etcdOutcome, string) {
+	ctx, cancel := context.WithTimeout(ctx, etcdRequestTimeout)
 	defer cancel()
 	body, err := protojson.Marshal(r.req())
 	if err != nil {
 		return etcdOutcome("failed"), err.Error()
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+etcdClients+r.path, strings.NewReader(string(body)))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+etcdClientAddr+r.gatewayPath, strings.NewReader(string(body)))
 	if err != nil {
 		return etcdOutcome("failed"), err.Error()
 	}
 	resp, err := tr.RoundTrip(req)
 	if err != nil {
-		if etcdRefusedByTLS(err.Error()) {
-			return etcdNoTLS, err.Error()
+		if isEtcdTLSRejection(err.Error()) {
+			return etcdTLSRejected, err.Error()
 		}
 		return etcdFailure(ctx), err.Error()
 	}
@@ -448,20 +440,19 @@ func etcdByJSON(ctx context.Context, tr *http.Transport, r etcdRequest) (etcdOut
 		return etcdServed, detail
 	}
 	if resp.StatusCode == http.StatusServiceUnavailable {
-		return etcdLost, detail
+		return etcdNoResponse, detail
 	}
 	return etcdOutcome("failed"), detail
 }
 
-// etcdRefusedByTLS tells whether the server ended the handshake, for want of a
-// certificate that it likes. Its hanging up can overtake the alert that says so.
-func etcdRefusedByTLS(err string) bool {
-	return strings.Contains(err, "remote error: tls:") && strings.Contains(err, "certificate") || hungUp(err)
+// isEtcdTLSRejection reports whether the server aborted the handshake for lack of an acceptable certificate. The close can
+// overtake the TLS alert.
+func isEtcdTLSRejection(err string) bool {
+	return strings.Contains(err, "remote error: tls:") && strings.Contains(err, "certificate") || isConnectionClosed(err)
 }
 
-// peers tries each certificate on the port where etcd's members speak to each
-// other, from another member's address.
-func (e *etcdTest) peers(t *testing.T, w *testbed.Writer) {
+// testPeerPort tries each certificate on etcd's peer port, from another member's address.
+func (e *etcdSuite) testPeerPort(t *testing.T, w *testbed.Writer) {
 	for _, h := range []string{"n1", "n2", "witness"} {
 		from := "n1"
 		if h == "n1" {
@@ -474,26 +465,26 @@ func (e *etcdTest) peers(t *testing.T, w *testbed.Writer) {
 			tls  *tls.Config
 			ok   bool
 		}{
-			{"a data node's", e.sign(t, e.ca, from, pki.RoleNode, addr, time.Hour, now), true},
-			{"a witness's", e.sign(t, e.ca, from, pki.RoleWitness, addr, time.Hour, now), true},
-			{"Patroni's", e.sign(t, e.ca, from, pki.RolePatroni, addr, time.Hour, now), false},
-			{"HAProxy's", e.sign(t, e.ca, from, pki.RoleHAProxy, addr, time.Hour, now), false},
-			{"PostgreSQL's", e.sign(t, e.ca, from, pki.RolePostgres, addr, time.Hour, now), false},
-			{"the administrator's", e.sign(t, e.ca, from, pki.RoleAdmin, addr, time.Hour, now), false},
-			{"another host's", e.sign(t, e.ca, from, pki.RoleNode, netip.MustParseAddr("192.0.2.9"), time.Hour, now), false},
-			{"an expired", e.sign(t, e.ca, from, pki.RoleNode, addr, time.Second, now.Add(-time.Minute)), false},
-			{"another cluster's", e.other(t, addr), false},
-			{"no", e.anonymous(t), false},
+			{"a data node's", e.issueTLSConfig(t, e.ca, from, pki.RoleNode, addr, time.Hour, now), true},
+			{"a witness's", e.issueTLSConfig(t, e.ca, from, pki.RoleWitness, addr, time.Hour, now), true},
+			{"Patroni's", e.issueTLSConfig(t, e.ca, from, pki.RolePatroni, addr, time.Hour, now), false},
+			{"HAProxy's", e.issueTLSConfig(t, e.ca, from, pki.RoleHAProxy, addr, time.Hour, now), false},
+			{"PostgreSQL's", e.issueTLSConfig(t, e.ca, from, pki.RolePostgres, addr, time.Hour, now), false},
+			{"the administrator's", e.issueTLSConfig(t, e.ca, from, pki.RoleAdmin, addr, time.Hour, now), false},
+			{"another host's", e.issueTLSConfig(t, e.ca, from, pki.RoleNode, netip.MustParseAddr("192.0.2.9"), time.Hour, now), false},
+			{"an expired", e.issueTLSConfig(t, e.ca, from, pki.RoleNode, addr, time.Second, now.Add(-time.Minute)), false},
+			{"another cluster's", e.otherClusterTLSConfig(t, addr), false},
+			{"no", e.anonymousTLSConfig(t), false},
 		} {
 			tr := &http.Transport{TLSClientConfig: c.tls, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 				return e.Host(from).Dial(ctx, "tcp", addr)
 			}}
 			for _, path := range []string{"/members", "/version", "/raft/probing", "/leases"} {
 				req, err := http.NewRequestWithContext(clustertest.Within(t, time.Minute), http.MethodGet, "https://"+e.Addr(h)+":2380"+path, nil)
-				etcdMust(t, err)
+				requireNoError(t, err)
 				resp, err := tr.RoundTrip(req)
 				if err == nil {
-					_ = resp.Body.Close() // its answer is enough
+					_ = resp.Body.Close() // any response counts as served
 				}
 				if (err == nil) != c.ok {
 					t.Errorf("%s of %s with %s certificate: %v, %v, want it served: %v", path, h, c.name, resp, err, c.ok)

@@ -28,25 +28,25 @@ import (
 )
 
 const (
-	sshPort   = 2222
-	otherPort = 9100 // of a program that is none of pgha's
+	sshPort          = 2222
+	otherServicePort = 9100 // a service unrelated to pgha
 )
 
-// guarded is a cluster whose hosts have an sshd and another program, with hosts
-// outside of it: a manager's desk, a load balancer's probe, and a stranger.
-type guarded struct {
+// firewallSuite is a cluster whose hosts also run sshd and an unrelated service. It has three external hosts: "desk" (a manager's
+// workstation), "probe" (a load balancer) and "stranger" (untrusted).
+type firewallSuite struct {
 	*clustertest.Cluster
 	dir string
 }
 
-// v6 is the address of a host in the network that the test adds.
-func (g *guarded) v6(host string) string {
+// ipv6Addr returns a host's address in the IPv6 network that prepare adds.
+func (g *firewallSuite) ipv6Addr(host string) string {
 	a := g.Host(host).Addr().As4()
 	return fmt.Sprintf("fd00:123::%d", a[3])
 }
 
 // prepare adds the outside hosts and starts the other services on the nodes.
-func (g *guarded) prepare(t *testing.T) {
+func (g *firewallSuite) prepare(t *testing.T) {
 	t.Helper()
 	g.dir = t.TempDir()
 	ctx := clustertest.Within(t, clustertest.Timeout)
@@ -54,7 +54,7 @@ func (g *guarded) prepare(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, h := range []string{"n1", "n2", "witness", "desk", "probe", "stranger"} {
-		g.run(t, h, "ip", "-6", "addr", "add", g.v6(h)+"/64", "dev", "eth0", "nodad")
+		g.run(t, h, "ip", "-6", "addr", "add", g.ipv6Addr(h)+"/64", "dev", "eth0", "nodad")
 	}
 	g.run(t, "n1", "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", g.path("key"))
 	g.run(t, "n1", "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", g.path("host_key"))
@@ -65,41 +65,41 @@ func (g *guarded) prepare(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, h := range []string{"n1", "n2", "witness"} {
-		g.serve(t, h)
+		g.startOtherServices(t, h)
 	}
-	// The lab's whole network are clients by default; here only the writer is one.
+	// By default the entire lab network counts as clients. Allow only the writer.
 	g.MustRun(t, "n1", "config", "set", "--yes", "clients=10.123.0.1/32", "probes="+g.Addr("probe"))
-	g.shuts(t, "stranger", g.Addr("witness"), 8432) // the command waits for the data nodes alone
+	g.waitPortBlocked(t, "stranger", g.Addr("witness"), 8432) // the command waits only for the data nodes
 }
 
-// serve starts what listens on a host beside pgha.
-func (g *guarded) serve(t *testing.T, host string) {
+// startOtherServices starts sshd and the unrelated service on a host.
+func (g *firewallSuite) startOtherServices(t *testing.T, host string) {
 	t.Helper()
 	g.run(t, host, "mkdir", "-p", "/run/sshd")
-	g.background(t, host, "/usr/sbin/sshd", "-D", "-e", "-f", g.path("sshd_config"))
-	g.background(t, host, "python3", "-m", "http.server", "--bind", "::", strconv.Itoa(otherPort), "--directory", "/run/sshd")
-	for _, port := range []int{sshPort, otherPort} {
-		g.until(t, fmt.Sprintf("port %d of %s to open", port, host), func() error {
-			return g.connects(host, "127.0.0.1", port)
+	g.startBackground(t, host, "/usr/sbin/sshd", "-D", "-e", "-f", g.path("sshd_config"))
+	g.startBackground(t, host, "python3", "-m", "http.server", "--bind", "::", strconv.Itoa(otherServicePort), "--directory", "/run/sshd")
+	for _, port := range []int{sshPort, otherServicePort} {
+		g.waitFor(t, fmt.Sprintf("port %d of %s to open", port, host), func() error {
+			return g.tryConnect(host, "127.0.0.1", port)
 		})
 	}
 }
 
-func (g *guarded) background(t *testing.T, host, path string, args ...string) {
+func (g *firewallSuite) startBackground(t *testing.T, host, path string, args ...string) {
 	t.Helper()
 	cmd := g.Host(host).Command(context.WithoutCancel(t.Context()), path, args...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { // the lab's end kills what runs in it
+	t.Cleanup(func() { // closing the lab also kills the process
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
 }
 
-func (g *guarded) path(name string) string { return filepath.Join(g.dir, name) }
+func (g *firewallSuite) path(name string) string { return filepath.Join(g.dir, name) }
 
-func (g *guarded) run(t *testing.T, host, path string, args ...string) string {
+func (g *firewallSuite) run(t *testing.T, host, path string, args ...string) string {
 	t.Helper()
 	out, err := g.Host(host).Run(clustertest.Within(t, clustertest.Timeout), path, args...)
 	if err != nil {
@@ -108,15 +108,14 @@ func (g *guarded) run(t *testing.T, host, path string, args ...string) string {
 	return out
 }
 
-func (g *guarded) until(t *testing.T, what string, f func() error) {
+func (g *firewallSuite) waitFor(t *testing.T, description string, f func() error) {
 	t.Helper()
-	if err := testbed.Until(clustertest.Within(t, clustertest.Timeout), what, f); err != nil {
+	if err := testbed.Until(clustertest.Within(t, clustertest.Timeout), description, f); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// connects tries to connect from a host to an address.
-func (g *guarded) connects(from, to string, port int) error {
+func (g *firewallSuite) tryConnect(from, to string, port int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	c, err := g.Host(from).Dial(ctx, "tcp", net.JoinHostPort(to, strconv.Itoa(port)))
@@ -126,27 +125,25 @@ func (g *guarded) connects(from, to string, port int) error {
 	return c.Close()
 }
 
-// opens and shuts wait until a port is open, or shut, to a host.
-func (g *guarded) opens(t *testing.T, from, to string, port int) {
+func (g *firewallSuite) waitPortOpen(t *testing.T, from, to string, port int) {
 	t.Helper()
-	g.until(t, fmt.Sprintf("%s port %d to open to %s", to, port, from), func() error { return g.connects(from, to, port) })
+	g.waitFor(t, fmt.Sprintf("%s port %d to open to %s", to, port, from), func() error { return g.tryConnect(from, to, port) })
 }
 
-func (g *guarded) shuts(t *testing.T, from, to string, port int) {
+func (g *firewallSuite) waitPortBlocked(t *testing.T, from, to string, port int) {
 	t.Helper()
-	g.until(t, fmt.Sprintf("%s port %d to shut to %s", to, port, from), func() error {
-		if g.connects(from, to, port) == nil {
+	g.waitFor(t, fmt.Sprintf("%s port %d to shut to %s", to, port, from), func() error {
+		if g.tryConnect(from, to, port) == nil {
 			return errors.New("it is open")
 		}
 		return nil
 	})
 }
 
-var openPort = regexp.MustCompile(`(\d+)/open/tcp`)
+var openPortPattern = regexp.MustCompile(`(\d+)/open/tcp`)
 
-// scanned are the ports that a scan of a host finds open: of pgha's, sshd's, the
-// other program's, and of some that nobody listens on.
-func (g *guarded) scanned(t *testing.T, from, to string) string {
+// scanPorts returns the ports that nmap finds open. It scans the ports of pgha, sshd and the unrelated service, and some unused ports.
+func (g *firewallSuite) scanPorts(t *testing.T, from, to string) string {
 	t.Helper()
 	args := []string{"-Pn", "-n", "-sS", "-T4", "--max-retries", "2", "-oG", "-",
 		"-p", "1,22,80,443,2222,2379,2380,5432,5433,5442,8008,8404,8405,8432,9100,65535"}
@@ -154,24 +151,23 @@ func (g *guarded) scanned(t *testing.T, from, to string) string {
 		args = append(args, "-6")
 	}
 	var open []string
-	for _, m := range openPort.FindAllStringSubmatch(g.run(t, from, "nmap", append(args, to)...), -1) {
+	for _, m := range openPortPattern.FindAllStringSubmatch(g.run(t, from, "nmap", append(args, to)...), -1) {
 		open = append(open, m[1])
 	}
 	return strings.Join(open, " ")
 }
 
-func (g *guarded) wantScan(t *testing.T, from, host, want string) {
+func (g *firewallSuite) checkOpenPorts(t *testing.T, from, host, want string) {
 	t.Helper()
-	for _, to := range []string{g.Addr(host), g.v6(host)} {
-		if got := g.scanned(t, from, to); got != want {
+	for _, to := range []string{g.Addr(host), g.ipv6Addr(host)} {
+		if got := g.scanPorts(t, from, to); got != want {
 			t.Errorf("a scan of %s (%s) from %s finds %q open, want %q", host, to, from, got, want)
 		}
 	}
 }
 
-// ssh runs a pgha command on a host in an SSH session from another. Commands with
-// the same connection share one.
-func (g *guarded) ssh(t *testing.T, from, to, connection string, args ...string) (string, error) {
+// ssh runs a pgha command over SSH. Calls with the same connection name share an SSH connection.
+func (g *firewallSuite) ssh(t *testing.T, from, to, connection string, args ...string) (string, error) {
 	t.Helper()
 	var quoted []string
 	for _, a := range append([]string{bin}, args...) {
@@ -183,8 +179,7 @@ func (g *guarded) ssh(t *testing.T, from, to, connection string, args ...string)
 	return g.Host(from).Run(clustertest.Within(t, clustertest.Timeout), "ssh", options...)
 }
 
-// sshDo is ssh for what must succeed, sshRefused for what must not.
-func (g *guarded) sshDo(t *testing.T, from, to, connection string, args ...string) string {
+func (g *firewallSuite) mustSSH(t *testing.T, from, to, connection string, args ...string) string {
 	t.Helper()
 	out, err := g.ssh(t, from, to, connection, args...)
 	if err != nil {
@@ -193,21 +188,21 @@ func (g *guarded) sshDo(t *testing.T, from, to, connection string, args ...strin
 	return out
 }
 
-func (g *guarded) sshRefused(t *testing.T, from, to, connection string, args []string, words ...string) {
+func (g *firewallSuite) requireSSHError(t *testing.T, from, to, connection string, args []string, wantTexts ...string) {
 	t.Helper()
 	out, err := g.ssh(t, from, to, connection, args...)
 	if err == nil {
 		t.Fatalf("pgha %s was not refused: %s", strings.Join(args, " "), out)
 	}
-	for _, w := range words {
+	for _, w := range wantTexts {
 		if !strings.Contains(err.Error(), w) {
 			t.Errorf("pgha %s does not say %q: %v", strings.Join(args, " "), w, err)
 		}
 	}
 }
 
-// firewall asks a host for all nodes' firewalls, by name.
-func (g *guarded) firewall(t *testing.T, host string) map[string]api.FirewallState {
+// firewallStates queries host for the firewall state of all nodes, keyed by node name.
+func (g *firewallSuite) firewallStates(t *testing.T, host string) map[string]api.FirewallState {
 	t.Helper()
 	var v api.FirewallView
 	if err := json.Unmarshal([]byte(g.MustRun(t, host, "firewall", "show", "--json")), &v); err != nil {
@@ -220,23 +215,23 @@ func (g *guarded) firewall(t *testing.T, host string) map[string]api.FirewallSta
 	return out
 }
 
-// awaitMode waits until nodes enforce a mode, on trial or not.
-func (g *guarded) awaitMode(t *testing.T, ask, mode string, trial bool, nodes ...string) {
+// awaitMode waits until the nodes enforce mode and have the given trial state.
+func (g *firewallSuite) awaitMode(t *testing.T, observer, mode string, trial bool, nodes ...string) {
 	t.Helper()
-	g.until(t, fmt.Sprintf("mode %s, on trial %t", mode, trial), func() error {
-		states := g.firewall(t, ask)
+	g.waitFor(t, fmt.Sprintf("mode %s, on trial %t", mode, trial), func() error {
+		states := g.firewallStates(t, observer)
 		for _, name := range nodes {
 			s, ok := states[name]
-			if here := s.Trial != nil && s.Trial.Here; !ok || s.Settings.Mode != mode || here != trial || !s.InSync {
-				return fmt.Errorf("%s: mode %q, on trial %t, in sync %t, answers %t", name, s.Settings.Mode, here, s.InSync, ok)
+			if onTrial := s.Trial != nil && s.Trial.Here; !ok || s.Settings.Mode != mode || onTrial != trial || !s.InSync {
+				return fmt.Errorf("%s: mode %q, on trial %t, in sync %t, answers %t", name, s.Settings.Mode, onTrial, s.InSync, ok)
 			}
 		}
 		return nil
 	})
 }
 
-// metrics scrapes a node's API with its own certificate.
-func (g *guarded) metrics(t *testing.T, host string) string {
+// scrapeMetrics scrapes a node's API with its own certificate.
+func (g *firewallSuite) scrapeMetrics(t *testing.T, host string) string {
 	t.Helper()
 	bundle := g.Host(host).Path("/var/lib/pgha/pki/node.pem")
 	if host == "witness" {
@@ -277,8 +272,8 @@ func (g *guarded) metrics(t *testing.T, host string) string {
 	return string(body)
 }
 
-// metric is a number in a scrape, -1 where it is not there.
-func metric(t *testing.T, scraped, name string) float64 {
+// metricValue returns a metric's value in a scrape, or -1 if the metric is missing.
+func metricValue(t *testing.T, scraped, name string) float64 {
 	t.Helper()
 	for line := range strings.Lines(scraped) {
 		if rest, ok := strings.CutPrefix(line, name+" "); ok {
@@ -292,8 +287,7 @@ func metric(t *testing.T, scraped, name string) float64 {
 	return -1
 }
 
-// kernelLog reads what the machine's kernel has logged so far.
-func kernelLog(t *testing.T) string {
+func readKernelLog(t *testing.T) string {
 	t.Helper()
 	var out bytes.Buffer
 	cmd := exec.CommandContext(clustertest.Within(t, clustertest.Timeout), "dmesg")

@@ -25,52 +25,50 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// TestFlood: what strangers send to the API, and how slowly, bothers neither the
-// members' calls nor the clients of PostgreSQL.
+// TestFlood checks that malformed and slow API requests disturb neither the members nor PostgreSQL's clients.
 func TestFlood(t *testing.T) {
 	c := clustertest.Shared(t, bin)
 	c.Step(t, "malformed", func(t *testing.T, w *testbed.Writer) {
-		malformed(t, c)
+		sendMalformedRequests(t, c)
 		c.RequireNoClientErrors(t, w)
 	})
 	c.Step(t, "bad requests from members", func(t *testing.T, w *testbed.Writer) {
-		before := fenced(t, c)
-		spoilt(t, c)
-		// Without a third voter, a busy machine may keep the primary from its promise for a moment.
-		if fenced(t, c) == before {
+		before := countLeaseExpiries(t, c)
+		sendBadMemberRequests(t, c)
+		// Without a third voter, the write lease may lapse briefly on a busy machine.
+		if countLeaseExpiries(t, c) == before {
 			c.RequireNoClientErrors(t, w)
 		}
 	})
 	c.Step(t, "many slow connections", func(t *testing.T, w *testbed.Writer) {
-		slow(t, c)
+		holdSlowConnections(t, c)
 		c.RequireNoClientErrors(t, w)
 	})
 }
 
-// fenced is how often the promise of a primary has run out, which its clients may notice.
-func fenced(t *testing.T, c *clustertest.Cluster) (times uint64) {
+// countLeaseExpiries returns how often a primary's write lease has expired, which clients may notice.
+func countLeaseExpiries(t *testing.T, c *clustertest.Cluster) (count uint64) {
 	t.Helper()
 	for _, host := range []string{"n1", "n2"} {
 		r, err := api.NewLocal(config.Paths{Run: c.Host(host).Path("/run/pgha")}).Report(clustertest.Within(t, clustertest.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}
-		times += r.Gate.Fenced
+		count += r.Gate.Fenced
 	}
-	return times
+	return count
 }
 
-// malformed sends what is too much or not what it should be. Each is answered, or
-// cut off, and costs nothing.
-func malformed(t *testing.T, c *clustertest.Cluster) {
+// sendMalformedRequests sends oversized and invalid requests. Each must get a short response or a closed connection.
+func sendMalformedRequests(t *testing.T, c *clustertest.Cluster) {
 	for _, host := range []string{"n1", "witness"} {
-		cfg := &tls.Config{ServerName: host, InsecureSkipVerify: true} // what it sends is looked at, not trusted
-		http1 := client(c.Lab.Dial, cfg)
+		cfg := &tls.Config{ServerName: host, InsecureSkipVerify: true} // responses are only inspected, not trusted
+		http1 := newHTTPClient(c.Lab.Dial, cfg)
 		base := "https://" + c.Addr(host) + ":8432"
-		for what, r := range map[string]struct {
+		for name, r := range map[string]struct {
 			method, path, body string
-			change             func(*http.Request)
-			want               []int // 0: cut off
+			modify             func(*http.Request)
+			want               []int // 0 means a closed connection
 		}{
 			"a body of 10 MB":     {"POST", cluster.PathJoin, `{"name":"` + strings.Repeat("a", 10<<20), nil, []int{400, 0, refusedByTLS}},
 			"100000 levels":       {"POST", cluster.PathJoin, strings.Repeat("[", 100000), nil, []int{400, 0, refusedByTLS}},
@@ -89,35 +87,35 @@ func malformed(t *testing.T, c *clustertest.Cluster) {
 			"a body that is no form":   {"POST", cluster.PathRenew, strings.Repeat("a", 1000), nil, []int{403}},
 			"a program, by a stranger": {"PUT", "/v1/program?sha256=00", strings.Repeat("a", 1<<20), nil, []int{403, 0, refusedByTLS}},
 		} {
-			status, text := ask(t, http1, r.method, base+r.path, r.body, r.change)
+			status, text := doRequest(t, http1, r.method, base+r.path, r.body, r.modify)
 			ok := false
 			for _, w := range r.want {
 				ok = ok || status == w
 			}
 			if !ok || len(text) > 4096 {
-				t.Errorf("%s to %s: %d %.300s, want one of %v", what, host, status, text, r.want)
+				t.Errorf("%s to %s: %d %.300s, want one of %v", name, host, status, text, r.want)
 			}
 		}
-		for what, raw := range map[string]string{
+		for name, raw := range map[string]string{
 			"two lengths":       "POST /v1/join HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\nContent-Length: 6\r\n\r\nhello",
 			"length and chunks": "POST /v1/join HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
 			"no HTTP":           "\x16\x03\x01\x00\x00",
 			"HTTP/2 at once":    "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00",
 			"PostgreSQL":        "\x00\x00\x00\x08\x04\xd2\x16\x2f",
 		} {
-			conn := rawTLS(t, c, host)
+			conn := dialTLS(t, c, host)
 			if _, err := io.WriteString(conn, raw); err != nil {
 				t.Fatal(err)
 			}
-			answer := readAll(t, conn)
-			if !bytes.HasPrefix(answer, []byte("HTTP/1.1 4")) && len(answer) > 0 && !bytes.HasPrefix(answer, []byte("HTTP/1.1 505")) {
-				t.Errorf("%s to %s: %.200q", what, host, answer)
+			response := readUntilClosed(t, conn)
+			if !bytes.HasPrefix(response, []byte("HTTP/1.1 4")) && len(response) > 0 && !bytes.HasPrefix(response, []byte("HTTP/1.1 505")) {
+				t.Errorf("%s to %s: %.200q", name, host, response)
 			}
 		}
 	}
 }
 
-func rawTLS(t *testing.T, c *clustertest.Cluster, host string) net.Conn {
+func dialTLS(t *testing.T, c *clustertest.Cluster, host string) net.Conn {
 	t.Helper()
 	conn, err := c.Lab.Dial(clustertest.Within(t, time.Minute), "tcp", c.Addr(host)+":8432")
 	if err != nil {
@@ -127,8 +125,8 @@ func rawTLS(t *testing.T, c *clustertest.Cluster, host string) net.Conn {
 	return tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
 }
 
-// readAll reads until the other side ends it, which it must within a minute or so.
-func readAll(t *testing.T, conn net.Conn) []byte {
+// readUntilClosed reads until the server closes the connection, which should take at most about a minute.
+func readUntilClosed(t *testing.T, conn net.Conn) []byte {
 	t.Helper()
 	if err := conn.SetReadDeadline(time.Now().Add(2 * time.Minute)); err != nil {
 		t.Fatal(err)
@@ -140,17 +138,16 @@ func readAll(t *testing.T, conn net.Conn) []byte {
 	return data
 }
 
-// slow opens what a stranger can, in every state in which a connection may stand
-// still. The members see and reach each other all the while, and each of these
-// connections is ended by the server.
-func slow(t *testing.T, c *clustertest.Cluster) {
+// holdSlowConnections stalls unauthenticated connections at every protocol stage. Members must stay reachable, and the server
+// must close each connection.
+func holdSlowConnections(t *testing.T, c *clustertest.Cluster) {
 	const target = "n1"
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	var mu sync.Mutex
-	ended := map[string]int{}
+	closed := map[string]int{}
 	hold := func(kind string, f func(net.Conn) error) {
 		wg.Go(func() {
 			for ctx.Err() == nil {
@@ -159,32 +156,32 @@ func slow(t *testing.T, c *clustertest.Cluster) {
 					continue
 				}
 				if err := f(conn); err == nil {
-					// Nothing more is said; how it ends is the server's part.
+					// Send no more data, and wait for the server to close.
 					_ = conn.SetReadDeadline(time.Now().Add(2 * time.Minute))
 					_, err = io.Copy(io.Discard, conn)
 					if errors.Is(err, os.ErrDeadlineExceeded) {
 						mu.Lock()
-						ended[kind+", never ended"]++
+						closed[kind+", never ended"]++
 						mu.Unlock()
 					}
 				}
 				mu.Lock()
-				ended[kind]++
+				closed[kind]++
 				mu.Unlock()
 				_ = conn.Close()
-				select { // hundreds a second are enough
+				select { // hundreds of connections per second suffice
 				case <-ctx.Done():
 				case <-time.After(200 * time.Millisecond):
 				}
 			}
 		})
 	}
-	handshake := func(conn net.Conn, then string) error {
+	handshake := func(conn net.Conn, payload string) error {
 		s := tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
 		if err := s.HandshakeContext(ctx); err != nil {
 			return err
 		}
-		_, err := io.WriteString(s, then)
+		_, err := io.WriteString(s, payload)
 		return err
 	}
 	for range 40 {
@@ -198,26 +195,26 @@ func slow(t *testing.T, c *clustertest.Cluster) {
 			return handshake(conn, "POST /v1/join HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n{\"name\":\"")
 		})
 	}
-	for round := 0; ; round++ {
+	for attempt := 0; ; attempt++ {
 		c.AwaitStatus(t, "n2", "all to be well", func(s api.Status) bool {
 			return s.Health == api.Healthy && !slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return !m.Reachable })
 		})
 		mu.Lock()
-		done := len(ended) >= 4
-		text := fmt.Sprint(ended)
-		for kind, n := range ended {
+		done := len(closed) >= 4
+		text := fmt.Sprint(closed)
+		for kind, n := range closed {
 			done = done && n >= 5
 			if strings.HasSuffix(kind, "never ended") {
 				t.Errorf("%d connections: %s", n, kind)
 			}
 		}
 		mu.Unlock()
-		if done && round >= 20 {
+		if done && attempt >= 20 {
 			t.Logf("connections that the server has ended: %s", text)
 			break
 		}
-		if round > 2000 || t.Failed() {
-			t.Errorf("after %d rounds the server has ended these connections only: %s", round, text)
+		if attempt > 2000 || t.Failed() {
+			t.Errorf("after %d rounds the server has ended these connections only: %s", attempt, text)
 			break
 		}
 	}

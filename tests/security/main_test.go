@@ -1,7 +1,6 @@
 //go:build full
 
-// Package security tests that a cluster keeps out whom it should, and lets in
-// whom it must: firewall, certificates, confinement and hardened hosts.
+// Package security tests a cluster's access control: firewall, certificates, confinement and host hardening.
 package security
 
 import (
@@ -12,7 +11,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// bin is the program under test: PGHA_BIN, or one that is built here.
+// bin is the binary under test: PGHA_BIN, or a fresh build.
 var bin string
 
 func TestMain(m *testing.M) {

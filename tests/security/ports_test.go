@@ -25,44 +25,43 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// TestEndpoints tries every endpoint of every port as everybody.
+// TestEndpoints calls every endpoint of every port as every caller.
 func TestEndpoints(t *testing.T) {
 	c := clustertest.Shared(t, bin)
-	left := formerMember(t, c)
-	k := newCallers(t, c, "n1", "n2", left)
-	k.askForSecrets(t)
+	formerPKI := createFormerMember(t, c)
+	k := newEndpointSuite(t, c, "n1", "n2", formerPKI)
+	k.createCredentials(t)
 	s := clustertest.LoadSecrets(t, c.Bed, "n1")
 	// A failed subtest leaves the cluster usable, so the next one needs no new lab.
-	t.Run("8432 API", k.api)
-	t.Run("8432 with wrong secrets", k.wrongSecrets)
-	t.Run("8008 Patroni", func(t *testing.T) { k.patroniREST(t, string(s["password patroni_rest"])) })
-	t.Run("2379 etcd clients", k.etcdClients)
-	t.Run("2380 etcd members", k.etcdPeers)
-	t.Run("8404 status page", func(t *testing.T) { k.statusPage(t, string(s["password stats_page"])) })
-	t.Run("8405 health", k.health)
-	t.Run("5432 5433 5442 PostgreSQL", k.postgres)
+	t.Run("8432 API", k.testAPI)
+	t.Run("8432 with wrong secrets", k.testWrongSecrets)
+	t.Run("8008 Patroni", func(t *testing.T) { k.testPatroniREST(t, string(s["password patroni_rest"])) })
+	t.Run("2379 etcd clients", k.testEtcdClientPort)
+	t.Run("2380 etcd members", k.testEtcdPeerPort)
+	t.Run("8404 status page", func(t *testing.T) { k.testStatusPage(t, string(s["password stats_page"])) })
+	t.Run("8405 health", k.testHealthPort)
+	t.Run("5432 5433 5442 PostgreSQL", k.testPostgresAuth)
 	c.AwaitHealthy(t)
 	c.RequireNoLostCommits(t)
 }
 
-// skipped stands for what would do something: that its owner may do it is shown
-// elsewhere.
+// skipped marks a request that would have side effects. Other tests cover its authorized use.
 const skipped = -2
 
-// apiRow says what a request of each kind of caller gets. Bodies are torn JSON, so
-// that who is let in is told so, by 400, before anything is done.
-type apiRow struct {
-	pattern string // as the product registers it
-	path    string // asked for, where the pattern is none
-	// nobody also stands for the roles that are not pgha's own, left for who has
-	// left, or never was, on the roster.
-	nobody, left, witness, data int
+// apiCase lists an endpoint's expected status for each kind of caller. Bodies are truncated JSON, so an authorized caller gets
+// 400 before any side effect.
+type apiCase struct {
+	pattern string // as the daemon registers it
+	path    string // request path, if pattern is not a literal path
+	// anonymous also covers the certificates of roles other than the daemon's. nonMember covers former members and nodes that
+	// never joined.
+	anonymous, nonMember, witness, dataNode int
 }
 
-var apiRows = []apiRow{
+var apiCases = []apiCase{
 	{"POST /v1/join", "", 400, 400, 400, 400},
 	{"GET /v1/hello", "", 200, 200, 200, 200},
-	// The page sends whoever has not logged in to its form.
+	// The web page redirects to its login form.
 	{"GET /{$}", "/", 200, 200, 200, 200},
 	{"GET /page/", "/page/login", 200, 200, 200, 200},
 	{"POST /page/", "/page/nothing", 404, 404, 404, 404},
@@ -96,7 +95,7 @@ var apiRows = []apiRow{
 	{"POST /v1/firewall/check", "", 403, 403, 403, 400},
 	{"POST /v1/firewall/try", "", 403, 403, 403, 400},
 	{"POST /v1/firewall/return", "", 403, 403, 403, 400},
-	// What the unix socket has is not here, whoever asks.
+	// The Unix socket's endpoints are not served here, for any caller.
 	{"", "POST /v1/node", 405, 405, 405, 405},
 	{"", "GET /v1/config", 404, 404, 404, 404},
 	{"", "GET /v1/tokens", 404, 404, 404, 404},
@@ -110,251 +109,246 @@ var apiRows = []apiRow{
 	{"", "GET /debug/pprof/", 404, 404, 404, 404},
 }
 
-// readable are the endpoints that people and monitoring systems may ask, for whom
-// all others are as for nobody.
-var readable = map[string][]caller{
-	"GET /v1/status":  {admin, password},
-	"GET /v1/history": {admin, password},
-	"GET /v1/doctor":  {admin, password},
-	"GET /metrics":    {admin, password, scraper},
+// readOnlyCallers lists the endpoints open to operators and monitoring systems. All other endpoints treat these callers as anonymous.
+var readOnlyCallers = map[string][]caller{
+	"GET /v1/status":  {adminCert, adminPassword},
+	"GET /v1/history": {adminCert, adminPassword},
+	"GET /v1/doctor":  {adminCert, adminPassword},
+	"GET /metrics":    {adminCert, adminPassword, scrapeToken},
 }
 
-func (r apiRow) wants(who caller) int {
-	if slices.Contains(readable[r.pattern], who) {
+func (r apiCase) wantStatus(identity caller) int {
+	if slices.Contains(readOnlyCallers[r.pattern], identity) {
 		return 200
 	}
-	switch who {
-	case data:
-		return r.data
-	case witness:
+	switch identity {
+	case dataNodeCert:
+		return r.dataNode
+	case witnessCert:
 		return r.witness
-	case former, unlisted:
-		return r.left
+	case formerMemberCert, nonMemberCert:
+		return r.nonMember
 	}
-	return r.nobody
+	return r.anonymous
 }
 
-// api: what a caller may ask is said by its certificate, and a row stands here for
-// each endpoint that there is.
-func (k *callers) api(t *testing.T) {
-	var rows []string
-	for _, r := range apiRows {
+// testAPI checks each endpoint's authorization, and that apiCases covers every endpoint.
+func (k *endpointSuite) testAPI(t *testing.T) {
+	var patterns []string
+	for _, r := range apiCases {
 		if r.pattern != "" {
-			rows = append(rows, r.pattern)
+			patterns = append(patterns, r.pattern)
 		}
 	}
-	slices.Sort(rows)
-	if have := slices.Sorted(slices.Values(daemon.Endpoints())); !slices.Equal(have, rows) {
-		t.Fatalf("the product has the endpoints %v, the table %v", have, rows)
+	slices.Sort(patterns)
+	if registered := slices.Sorted(slices.Values(daemon.Endpoints())); !slices.Equal(registered, patterns) {
+		t.Fatalf("the product has the endpoints %v, the table %v", registered, patterns)
 	}
 	k.c.MustFail(t, "witness", []string{"admin-password"}, "n1", "n2")
 	for _, host := range []string{k.node, "witness"} {
 		base := "https://" + k.c.Addr(host) + ":8432"
-		for _, who := range append([]caller{password, scraper}, good...) {
-			c := client(k.c.Lab.Dial, k.config(who, host))
-			for _, r := range apiRows {
+		for _, identity := range append([]caller{adminPassword, scrapeToken}, validCallers...) {
+			c := newHTTPClient(k.c.Lab.Dial, k.tlsConfig(identity, host))
+			for _, r := range apiCases {
 				method, path, _ := strings.Cut(r.pattern, " ")
 				if r.pattern == "" {
 					method, path, _ = strings.Cut(r.path, " ")
 				} else if r.path != "" {
 					path = r.path
 				}
-				want := r.wants(who)
+				want := r.wantStatus(identity)
 				if want == skipped {
 					continue
 				}
-				status, text := ask(t, c, method, base+path, "[", k.with[who])
+				status, text := doRequest(t, c, method, base+path, "[", k.authenticators[identity])
 				var e cluster.Error
 				switch {
-				case host == "witness" && who == data && r.witness == 403 && r.data != 403:
-					// A data node may ask a witness, which has nothing of what it asks for.
+				case host == "witness" && identity == dataNodeCert && r.witness == 403 && r.dataNode != 403:
+					// The data node is authorized, but a witness lacks the requested resource.
 					if status == 403 || status == refusedByTLS {
-						t.Errorf("%s %s of %s refuses %s: %d %s", method, path, host, who, status, text)
+						t.Errorf("%s %s of %s refuses %s: %d %s", method, path, host, identity, status, text)
 					}
 				case status != want:
-					t.Errorf("%s %s of %s with %s: %d %s, want %d", method, path, host, who, status, text, want)
+					t.Errorf("%s %s of %s with %s: %d %s, want %d", method, path, host, identity, status, text, want)
 				case status >= 400 && status <= 403 && (json.Unmarshal([]byte(text), &e) != nil || e.Message == ""):
-					t.Errorf("%s %s of %s refuses %s without a word: %s", method, path, host, who, text)
+					t.Errorf("%s %s of %s refuses %s without a word: %s", method, path, host, identity, text)
 				}
 			}
 		}
-		for _, who := range bad {
-			c := client(k.c.Lab.Dial, k.config(who, host))
+		for _, identity := range invalidCallers {
+			c := newHTTPClient(k.c.Lab.Dial, k.tlsConfig(identity, host))
 			for _, path := range []string{cluster.PathHello, "/v1/node"} {
-				if status, text := ask(t, c, http.MethodGet, base+path, "", nil); status != refusedByTLS {
-					t.Errorf("%s of %s with %s: %d %s", path, host, who, status, text)
+				if status, text := doRequest(t, c, http.MethodGet, base+path, "", nil); status != refusedByTLS {
+					t.Errorf("%s of %s with %s: %d %s", path, host, identity, status, text)
 				}
 			}
 		}
-		if status, text := ask(t, client(k.c.Lab.Dial, nil), http.MethodGet, "http://"+k.c.Addr(host)+":8432"+cluster.PathHello, "", nil); status == 200 {
+		if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, nil), http.MethodGet, "http://"+k.c.Addr(host)+":8432"+cluster.PathHello, "", nil); status == 200 {
 			t.Errorf("the API of %s answers plain HTTP: %s", host, text)
 		}
 	}
 	var hello cluster.Hello
-	if _, text := ask(t, client(k.c.Lab.Dial, k.config(nobody, k.node)), http.MethodGet, "https://"+k.c.Addr(k.node)+":8432"+cluster.PathHello, "", nil); json.Unmarshal([]byte(text), &hello) != nil || hello.Node != k.node {
+	if _, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, k.tlsConfig(anonymous, k.node)), http.MethodGet, "https://"+k.c.Addr(k.node)+":8432"+cluster.PathHello, "", nil); json.Unmarshal([]byte(text), &hello) != nil || hello.Node != k.node {
 		t.Errorf("%s says hello with %s", k.node, text)
 	}
 }
 
-// each asks a port as everybody who is in wants, and as those whom no port takes.
-func (k *callers) each(t *testing.T, dial dialer, base, server string, requests [][2]string, wants map[caller]int) {
+// checkEachCaller sends the requests as each caller in wants, and checks that invalidCallers are rejected.
+func (k *endpointSuite) checkEachCaller(t *testing.T, dial dialer, base, server string, requests [][2]string, wants map[caller]int) {
 	t.Helper()
-	for _, who := range slices.Sorted(maps.Keys(wants)) {
-		c := client(dial, k.config(who, server))
+	for _, identity := range slices.Sorted(maps.Keys(wants)) {
+		c := newHTTPClient(dial, k.tlsConfig(identity, server))
 		for _, r := range requests {
-			if status, text := ask(t, c, r[0], base+r[1], "{}", nil); status != wants[who] {
-				t.Errorf("%s %s%s with %s: %d %.200s, want %d", r[0], base, r[1], who, status, text, wants[who])
+			if status, text := doRequest(t, c, r[0], base+r[1], "{}", nil); status != wants[identity] {
+				t.Errorf("%s %s%s with %s: %d %.200s, want %d", r[0], base, r[1], identity, status, text, wants[identity])
 			}
 		}
 	}
-	for _, who := range bad {
-		if status, text := ask(t, client(dial, k.config(who, server)), requests[0][0], base+requests[0][1], "", nil); status != refusedByTLS {
-			t.Errorf("%s with %s: %d %s", base, who, status, text)
+	for _, identity := range invalidCallers {
+		if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(identity, server)), requests[0][0], base+requests[0][1], "", nil); status != refusedByTLS {
+			t.Errorf("%s with %s: %d %s", base, identity, status, text)
 		}
 	}
 }
 
-// all gives the same to everybody with a good certificate, and to nobody none.
-func all(status int) map[caller]int {
+// statusForValidCerts expects status for every valid certificate, and a TLS rejection without a certificate.
+func statusForValidCerts(status int) map[caller]int {
 	out := map[caller]int{}
-	for _, who := range good {
-		out[who] = status
+	for _, identity := range validCallers {
+		out[identity] = status
 	}
-	out[nobody] = refusedByTLS
+	out[anonymous] = refusedByTLS
 	return out
 }
 
-// patroniREST: any certificate of the cluster may read how PostgreSQL is, as
-// HAProxy does; to change something takes the password.
-func (k *callers) patroniREST(t *testing.T, password string) {
-	base, dial := "https://"+k.c.Addr(k.node)+":8008", dialer(k.c.Host(k.other).Dial)
-	k.each(t, dial, base, k.node, [][2]string{{"GET", "/liveness"}, {"GET", "/patroni"}, {"GET", "/cluster"}, {"GET", "/history"}, {"GET", "/config"}, {"GET", "/metrics"}}, all(200))
-	unsafe := [][2]string{
+// testPatroniREST checks that any cluster certificate can read PostgreSQL's state, as HAProxy does, and that changes require the password.
+func (k *endpointSuite) testPatroniREST(t *testing.T, password string) {
+	base, dial := "https://"+k.c.Addr(k.node)+":8008", dialer(k.c.Host(k.peer).Dial)
+	k.checkEachCaller(t, dial, base, k.node, [][2]string{{"GET", "/liveness"}, {"GET", "/patroni"}, {"GET", "/cluster"}, {"GET", "/history"}, {"GET", "/config"}, {"GET", "/metrics"}}, statusForValidCerts(200))
+	mutating := [][2]string{
 		{"POST", "/reload"}, {"POST", "/restart"}, {"POST", "/switchover"}, {"POST", "/failover"}, {"POST", "/reinitialize"}, {"POST", "/failsafe"}, {"POST", "/sigterm"}, {"POST", "/citus"},
 		{"PATCH", "/config"}, {"PUT", "/config"}, {"DELETE", "/restart"}, {"DELETE", "/switchover"},
 	}
-	k.each(t, dial, base, k.node, unsafe, all(401))
-	for what, who := range map[string]string{"another user": "admin", "a wrong password": cluster.PatroniRESTUser} {
-		c := client(dial, k.config(haproxy, k.node))
-		if status, text := ask(t, c, http.MethodPatch, base+"/config", "{}", func(r *http.Request) { r.SetBasicAuth(who, "wrong"+password) }); status != 401 {
-			t.Errorf("Patroni with %s: %d %s", what, status, text)
+	k.checkEachCaller(t, dial, base, k.node, mutating, statusForValidCerts(401))
+	for name, identity := range map[string]string{"another user": "admin", "a wrong password": cluster.PatroniRESTUser} {
+		c := newHTTPClient(dial, k.tlsConfig(haproxyCert, k.node))
+		if status, text := doRequest(t, c, http.MethodPatch, base+"/config", "{}", func(r *http.Request) { r.SetBasicAuth(identity, "wrong"+password) }); status != 401 {
+			t.Errorf("Patroni with %s: %d %s", name, status, text)
 		}
 	}
-	// The password alone is worth nothing, and with a certificate it is.
-	change := func(r *http.Request) { r.SetBasicAuth(cluster.PatroniRESTUser, password) }
-	if status, text := ask(t, client(dial, k.config(nobody, k.node)), http.MethodPatch, base+"/config", "{}", change); status != refusedByTLS {
+	// The password works only together with a certificate.
+	authenticate := func(r *http.Request) { r.SetBasicAuth(cluster.PatroniRESTUser, password) }
+	if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(anonymous, k.node)), http.MethodPatch, base+"/config", "{}", authenticate); status != refusedByTLS {
 		t.Errorf("Patroni with the password and no certificate: %d %s", status, text)
 	}
-	if status, text := ask(t, client(dial, k.config(data, k.node)), http.MethodPatch, base+"/config", "{}", change); status != 400 { // an empty patch
+	if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(dataNodeCert, k.node)), http.MethodPatch, base+"/config", "{}", authenticate); status != 400 { // an empty patch
 		t.Errorf("Patroni with the password and a certificate: %d %s", status, text)
 	}
 }
 
-// etcdClients: on loopback, and there for this node's pgha and Patroni alone. What
-// each of them may do with keys is shown by TestEtcd.
-func (k *callers) etcdClients(t *testing.T) {
+// testEtcdClientPort checks that etcd serves clients only on loopback, and only the local daemon and Patroni. TestEtcd covers
+// their key permissions.
+func (k *endpointSuite) testEtcdClientPort(t *testing.T) {
 	const base = "https://127.0.0.1:2379"
 	dial := dialer(k.c.Host(k.node).Dial)
 	requests := [][2]string{{"GET", "/version"}, {"POST", "/v3/kv/range"}, {"POST", "/v3/maintenance/status"}, {"GET", "/metrics"}, {"GET", "/health"}, {"GET", "/debug/pprof/"}}
-	k.each(t, dial, base, k.node, requests, all(403))
-	for _, who := range []caller{data, patroni} {
-		cert := k.own[who]
-		cfg := k.config(nobody, k.node)
+	k.checkEachCaller(t, dial, base, k.node, requests, statusForValidCerts(403))
+	for _, identity := range []caller{dataNodeCert, patroniCert} {
+		cert := k.localCerts[identity]
+		cfg := k.tlsConfig(anonymous, k.node)
 		cfg.Certificates = []tls.Certificate{cert}
 		for path, want := range map[string]int{"/version": 200, "/metrics": 404, "/health": 404, "/debug/pprof/": 404, "/debug/vars": 404, "/config/local/log": 404} {
-			if status, text := ask(t, client(dial, cfg), http.MethodGet, base+path, "", nil); status != want {
-				t.Errorf("etcd's %s with this node's %s: %d %.200s, want %d", path, who, status, text, want)
+			if status, text := doRequest(t, newHTTPClient(dial, cfg), http.MethodGet, base+path, "", nil); status != want {
+				t.Errorf("etcd's %s with this node's %s: %d %.200s, want %d", path, identity, status, text, want)
 			}
 		}
 	}
 	for _, host := range []string{k.node, "witness"} {
-		if conn, err := k.c.Host(k.other).Dial(clustertest.Within(t, 5*time.Second), "tcp", k.c.Addr(host)+":2379"); err == nil {
+		if conn, err := k.c.Host(k.peer).Dial(clustertest.Within(t, 5*time.Second), "tcp", k.c.Addr(host)+":2379"); err == nil {
 			_ = conn.Close()
 			t.Errorf("etcd on %s takes clients from other hosts", host)
 		}
 	}
 }
 
-// etcdPeers: the certificate of a node or a witness, with the caller's address in
-// it, and no other.
-func (k *callers) etcdPeers(t *testing.T) {
+// testEtcdPeerPort checks that etcd accepts only a node or witness certificate that contains the caller's address.
+func (k *endpointSuite) testEtcdPeerPort(t *testing.T) {
 	for _, host := range []string{k.node, "witness"} {
-		base, wants := "https://"+k.c.Addr(host)+":2380", all(refusedByTLS)
-		wants[data] = 200
-		// The certificate must hold the address from where it is used: a witness's is
-		// of no use on a data node.
+		base, wants := "https://"+k.c.Addr(host)+":2380", statusForValidCerts(refusedByTLS)
+		wants[dataNodeCert] = 200
+		// The witness's certificate lacks the data node's address, so it is rejected from there.
 		requests := [][2]string{{"GET", "/version"}, {"GET", "/members"}}
-		k.each(t, k.c.Host(k.other).Dial, base, host, requests, wantsWithout(wants, unlisted))
+		k.checkEachCaller(t, k.c.Host(k.peer).Dial, base, host, requests, withoutCallers(wants, nonMemberCert))
 		for path, want := range map[string]int{"/metrics": 404, "/debug/pprof/": 404, "/v3/kv/range": 404, "/health": 404} {
-			if status, text := ask(t, client(k.c.Host(k.other).Dial, k.config(data, host)), http.MethodGet, base+path, "", nil); status != want {
+			if status, text := doRequest(t, newHTTPClient(k.c.Host(k.peer).Dial, k.tlsConfig(dataNodeCert, host)), http.MethodGet, base+path, "", nil); status != want {
 				t.Errorf("etcd's %s for members: %d %.200s, want %d", path, status, text, want)
 			}
 		}
 	}
-	if status, text := ask(t, client(k.c.Host("witness").Dial, k.config(witness, k.node)), http.MethodGet, "https://"+k.c.Addr(k.node)+":2380/version", "", nil); status != 200 {
+	if status, text := doRequest(t, newHTTPClient(k.c.Host("witness").Dial, k.tlsConfig(witnessCert, k.node)), http.MethodGet, "https://"+k.c.Addr(k.node)+":2380/version", "", nil); status != 200 {
 		t.Errorf("etcd refuses the witness: %d %s", status, text)
 	}
 }
 
-func wantsWithout(wants map[caller]int, who ...caller) map[caller]int {
+func withoutCallers(wants map[caller]int, identity ...caller) map[caller]int {
 	out := maps.Clone(wants)
-	for _, w := range who {
+	for _, w := range identity {
 		delete(out, w)
 	}
 	return out
 }
 
-// statusPage: HAProxy's status page asks for no certificate, but for the password.
-func (k *callers) statusPage(t *testing.T, password string) {
+// testStatusPage checks that HAProxy's status page requires the password but no certificate.
+func (k *endpointSuite) testStatusPage(t *testing.T, password string) {
 	base := "https://" + k.c.Addr(k.node) + ":8404"
-	for _, who := range append(slices.Clone(good), bad...) {
-		c := client(k.c.Lab.Dial, k.config(who, k.node))
+	for _, identity := range append(slices.Clone(validCallers), invalidCallers...) {
+		c := newHTTPClient(k.c.Lab.Dial, k.tlsConfig(identity, k.node))
 		for _, path := range []string{"/", "/metrics", "/;csv"} {
-			for what, r := range map[string]struct {
+			for name, r := range map[string]struct {
 				user, password string
 				want           int
 			}{
 				"without a password": {"", "", 401}, "a wrong password": {cluster.StatsPageUser, "wrong", 401},
 				"another user": {"admin", password, 401}, "the password": {cluster.StatsPageUser, password, 200},
 			} {
-				if who != nobody && r.want == 200 {
+				if identity != anonymous && r.want == 200 {
 					continue
 				}
-				status, text := ask(t, c, http.MethodGet, base+path, "", func(req *http.Request) {
+				status, text := doRequest(t, c, http.MethodGet, base+path, "", func(req *http.Request) {
 					if r.user != "" {
 						req.SetBasicAuth(r.user, r.password)
 					}
 				})
 				if status != r.want || (r.want == 200) != strings.Contains(text, "be_rw") {
-					t.Errorf("%s%s, %s, with %s: %d, want %d", base, path, what, who, status, r.want)
+					t.Errorf("%s%s, %s, with %s: %d, want %d", base, path, name, identity, status, r.want)
 				}
 			}
 		}
 	}
-	// Nothing can be changed there, with the password neither.
-	c := client(k.c.Lab.Dial, k.config(nobody, k.node))
-	as := func(r *http.Request) { r.SetBasicAuth(cluster.StatsPageUser, password) }
+	// The page is read-only, even with the password.
+	c := newHTTPClient(k.c.Lab.Dial, k.tlsConfig(anonymous, k.node))
+	authenticate := func(r *http.Request) { r.SetBasicAuth(cluster.StatsPageUser, password) }
 	for _, backend := range []string{"be_rw", "%234", "%235"} {
-		ask(t, c, http.MethodPost, base+"/", "s=n1&s=n2&action=drain&b="+backend, func(r *http.Request) {
-			as(r)
+		doRequest(t, c, http.MethodPost, base+"/", "s=n1&s=n2&action=drain&b="+backend, func(r *http.Request) {
+			authenticate(r)
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		})
 	}
-	if _, text := ask(t, c, http.MethodGet, base+"/;csv", "", as); !strings.Contains(text, "be_rw,n1") || strings.Contains(text, "DRAIN") {
+	if _, text := doRequest(t, c, http.MethodGet, base+"/;csv", "", authenticate); !strings.Contains(text, "be_rw,n1") || strings.Contains(text, "DRAIN") {
 		t.Errorf("a server was drained on the status page:\n%s", text)
 	}
-	if status, text := ask(t, client(k.c.Lab.Dial, nil), http.MethodGet, "http://"+k.c.Addr(k.node)+":8404/", "", nil); status > 0 && status < 400 {
+	if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, nil), http.MethodGet, "http://"+k.c.Addr(k.node)+":8404/", "", nil); status > 0 && status < 400 {
 		t.Errorf("the status page answers plain HTTP: %s", text)
 	}
 }
 
-// health: a load balancer's probe asks by plain HTTP, and is told up or down.
-func (k *callers) health(t *testing.T) {
-	c := client(k.c.Lab.Dial, nil)
+// testHealthPort checks that load balancer probes over plain HTTP learn only whether a service is up.
+func (k *endpointSuite) testHealthPort(t *testing.T) {
+	c := newHTTPClient(k.c.Lab.Dial, nil)
 	for path, want := range map[string]int{"/rw": 200, "/ro": 200, "/live": 200, "/": 404, "/metrics": 404, "/;csv": 404} {
 		for _, method := range []string{"GET", "POST"} {
 			err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "an answer to "+method+" :8405"+path, func() error { // HAProxy's checks may miss a busy node
-				if status, text := ask(t, c, method, "http://"+k.c.Addr(k.node)+":8405"+path, "", nil); status != want || len(text) > 20 {
+				if status, text := doRequest(t, c, method, "http://"+k.c.Addr(k.node)+":8405"+path, "", nil); status != want || len(text) > 20 {
 					return fmt.Errorf("it is %d %s, want %d", status, text, want)
 				}
 				return nil
@@ -369,13 +363,12 @@ func (k *callers) health(t *testing.T) {
 // login is an attempt to log in to PostgreSQL.
 type login struct {
 	user, password string
-	plain          bool
+	plaintext      bool
 }
 
-// postgres: no session without TLS, nobody is anybody by a certificate but the
-// superuser by the operator's and replication by Patroni's, and a certificate that
-// is not the cluster's ends the connection even with the right password.
-func (k *callers) postgres(t *testing.T) {
+// testPostgresAuth checks that every session requires TLS. Certificates authenticate only the superuser (the operator's) and
+// replication (Patroni's). An invalid certificate is rejected even with the right password.
+func (k *endpointSuite) testPostgresAuth(t *testing.T) {
 	const refused = "28000"
 	logins := map[string]login{
 		"the application":                 {testbed.AppUser, testbed.AppPassword, false},
@@ -389,53 +382,53 @@ func (k *callers) postgres(t *testing.T) {
 		"nobody's user":                   {"stranger", "x", false},
 	}
 	for _, port := range []uint16{5432, 5433, 5442} {
-		for _, who := range append(slices.Clone(good), bad...) {
-			for what, l := range logins {
+		for _, identity := range append(slices.Clone(validCallers), invalidCallers...) {
+			for name, l := range logins {
 				want := refused
 				switch {
-				case slices.Contains(bad, who) && !l.plain:
+				case slices.Contains(invalidCallers, identity) && !l.plaintext:
 					want = "TLS"
-				case l.plain:
-				case what == "the application":
+				case l.plaintext:
+				case name == "the application":
 					want = ""
 				case l.user == testbed.AppUser, l.user == "stranger":
 					want = "28P01"
-				case l.user == "postgres" && who == admin, l.user == "rewinder" && who == patroni:
-					want = "" // through HAProxy too, whose address is a member's
+				case l.user == "postgres" && identity == adminCert, l.user == "rewinder" && identity == patroniCert:
+					want = "" // also through HAProxy, which has a member's address
 				}
-				if l.plain && who != nobody || want == "TLS" && l.user != testbed.AppUser {
-					continue // who it is would come later
+				if l.plaintext && identity != anonymous || want == "TLS" && l.user != testbed.AppUser {
+					continue // rejected before the identity matters
 				}
-				if err := k.tryPostgres(t, port, who, l); !sqlState(err, want) {
-					t.Errorf("%s to %d with %s: %v, want %s", what, port, who, err, orDone(want))
+				if err := k.tryLogin(t, port, identity, l); !hasSQLState(err, want) {
+					t.Errorf("%s to %d with %s: %v, want %s", name, port, identity, err, describeSQLState(want))
 				}
 			}
 		}
 	}
 }
 
-func orDone(state string) string {
+func describeSQLState(state string) string {
 	if state == "" {
 		return "a session"
 	}
 	return state
 }
 
-// sqlState tells whether an attempt ended so; TLS is an end of the handshake.
-func sqlState(err error, want string) bool {
+// hasSQLState reports whether err has the SQLSTATE want. "" means success and "TLS" a rejected handshake.
+func hasSQLState(err error, want string) bool {
 	var pg *pgconn.PgError
 	switch want {
 	case "":
 		return err == nil
 	case "TLS":
-		return err != nil && !errors.As(err, &pg) && turnedAway(err)
+		return err != nil && !errors.As(err, &pg) && isTLSRejection(err)
 	}
 	return errors.As(err, &pg) && pg.Code == want
 }
 
-func (k *callers) tryPostgres(t *testing.T, port uint16, who caller, l login) error {
+func (k *endpointSuite) tryLogin(t *testing.T, port uint16, identity caller, l login) error {
 	t.Helper()
-	cfg, err := testbed.AppConfig(k.c.Lab, k.pool, k.c.Addr(k.node), port)
+	cfg, err := testbed.AppConfig(k.c.Lab, k.caPool, k.c.Addr(k.node), port)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -443,13 +436,13 @@ func (k *callers) tryPostgres(t *testing.T, port uint16, who caller, l login) er
 	if l.user != testbed.AppUser {
 		cfg.Database = "postgres"
 	}
-	cfg.TLSConfig = k.config(who, k.c.Addr(k.node))
-	if l.plain {
+	cfg.TLSConfig = k.tlsConfig(identity, k.c.Addr(k.node))
+	if l.plaintext {
 		cfg.TLSConfig = nil
 	}
-	if port == 5442 { // it is for members
+	if port == 5442 { // open to members only
 		cfg.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			return k.c.Host(k.other).Dial(ctx, network, addr)
+			return k.c.Host(k.peer).Dial(ctx, network, addr)
 		}
 	}
 	conn, err := pgx.ConnectConfig(clustertest.Within(t, time.Minute), cfg)

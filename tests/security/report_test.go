@@ -17,8 +17,8 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// report has a node write a report, and returns its files.
-func report(t *testing.T, c *clustertest.Cluster, host string, args ...string) map[string]string {
+// generateReport runs pgha report on a node and returns the archive's files.
+func generateReport(t *testing.T, c *clustertest.Cluster, host string, args ...string) map[string]string {
 	t.Helper()
 	const file = "/var/log/pgha/report.tar.gz"
 	c.MustRun(t, host, append([]string{"report", "--output", file}, args...)...)
@@ -48,8 +48,8 @@ func report(t *testing.T, c *clustertest.Cluster, host string, args ...string) m
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, inside, _ := strings.Cut(path.Clean(h.Name), "/") // the archive's own directory
-		files[inside] = string(text)
+		_, relPath, _ := strings.Cut(path.Clean(h.Name), "/") // strip the top-level directory
+		files[relPath] = string(text)
 	}
 	if err := os.Remove(name); err != nil {
 		t.Fatal(err)
@@ -57,24 +57,24 @@ func report(t *testing.T, c *clustertest.Cluster, host string, args ...string) m
 	return files
 }
 
-// reported: a report holds what all nodes know, and no secret of the cluster, nor what
-// a statement says that PostgreSQL has logged because it failed.
-func reported(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
-	all := maps.Clone(typed)
+// checkReportContents verifies that a report covers all nodes, and contains neither cluster secrets nor literals from failed
+// statements in PostgreSQL's log.
+func checkReportContents(t *testing.T, c *clustertest.Cluster, userSecrets clustertest.Secrets) {
+	secrets := maps.Clone(userSecrets)
 	for _, host := range []string{"n1", "n2"} {
-		for what, v := range clustertest.LoadSecrets(t, c.Bed, host) {
-			all[what+", "+host] = v
+		for label, v := range clustertest.LoadSecrets(t, c.Bed, host) {
+			secrets[label+", "+host] = v
 		}
 	}
 	const mistyped, row = "Tr0ub4dor&3-mistyped", "row-of-a-customer"
-	all["a password in a statement with an error"], all["data in a statement with an error"] = []byte(mistyped), []byte(row)
+	secrets["a password in a statement with an error"], secrets["data in a statement with an error"] = []byte(mistyped), []byte(row)
 	leader := c.AwaitHealthy(t).Leader
 	c.MustFail(t, leader, []string{"psql", "-X", "-c", "ALTER ROLE alice PASSWORD '" + mistyped + "' NONSENSE"}, "NONSENSE")
 	c.MustFail(t, leader, []string{"psql", "-X", "-c", "SELECT '" + row + "'::integer"}, row)
 
 	var files map[string]string
 	err := testbed.Until(clustertest.Within(t, 2*clustertest.Timeout), "a report whose status has met no node that was late", func() error {
-		files = report(t, c, "n1")
+		files = generateReport(t, c, "n1")
 		if text, ok := files["status.txt"]; ok && !strings.Contains(text, "HEALTHY") {
 			return errors.New(text)
 		}
@@ -84,11 +84,11 @@ func reported(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 		t.Error(err)
 	}
 	for name, text := range files {
-		for _, what := range all.FoundIn([]byte(text)) {
-			t.Errorf("%s of the report holds %s", name, what)
+		for _, label := range secrets.FoundIn([]byte(text)) {
+			t.Errorf("%s of the report holds %s", name, label)
 		}
 	}
-	for name, words := range map[string][]string{
+	for name, wantTexts := range map[string][]string{
 		"INDEX.txt":                          {"status.txt", "witness/node.json", "MISSING"},
 		"status.txt":                         {"HEALTHY", "n1", "n2", "witness"},
 		"events.txt":                         {"joined"},
@@ -112,9 +112,9 @@ func reported(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 			t.Errorf("the report has no %s:\n%s", name, files["INDEX.txt"])
 			continue
 		}
-		for _, word := range words {
-			if !strings.Contains(text, word) {
-				t.Errorf("%s of the report does not say %q:\n%.3000s", name, word, text)
+		for _, want := range wantTexts {
+			if !strings.Contains(text, want) {
+				t.Errorf("%s of the report does not say %q:\n%.3000s", name, want, text)
 			}
 		}
 	}

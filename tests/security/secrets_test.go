@@ -24,60 +24,60 @@ import (
 
 var hosts = []string{"n1", "n2", "witness"}
 
-func TestDocumentedFileModes(t *testing.T) { documented(t, clustertest.Shared(t, bin)) }
+func TestDocumentedFileModes(t *testing.T) { checkDocumentedFileModes(t, clustertest.Shared(t, bin)) }
 
-// TestSecrets: after what operators do all day, no secret is anywhere but where it belongs.
-func TestSecrets(t *testing.T) {
+// TestSecretsDoNotLeak checks that after routine operations every secret exists only in its intended location.
+func TestSecretsDoNotLeak(t *testing.T) {
 	c := clustertest.Shared(t, bin)
-	var typed clustertest.Secrets // by operators, and nowhere since
-	var backupsOff func()
+	var userSecrets clustertest.Secrets // handled by operators; must not be stored anywhere
+	var disableBackups func()
 	c.Setup(t, func(t *testing.T) {
-		typed = clustertest.Secrets{}
-		typed.AddToken(t, "n2's token", c.BootstrapResult.Data.Token)
-		typed.AddToken(t, "the witness's token", c.BootstrapResult.Witness.Token)
-		backupsOff = c.EnableBackups(t)
+		userSecrets = clustertest.Secrets{}
+		userSecrets.AddToken(t, "n2's token", c.BootstrapResult.Data.Token)
+		userSecrets.AddToken(t, "the witness's token", c.BootstrapResult.Witness.Token)
+		disableBackups = c.EnableBackups(t)
 		c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
-			maps.Copy(typed, clustertest.LoadSecrets(t, c.Bed, "n1")) // those that are replaced now
-			delete(typed, "the sealing key")
-			delete(typed, "the sealing key, raw")
-			delete(typed, "secret of backups") // it opens what was stored with it
-			work(t, c, typed)
+			maps.Copy(userSecrets, clustertest.LoadSecrets(t, c.Bed, "n1")) // about to be rotated
+			delete(userSecrets, "the sealing key")
+			delete(userSecrets, "the sealing key, raw")
+			delete(userSecrets, "secret of backups") // still needed to decrypt existing backups
+			runSecretCommands(t, c, userSecrets)
 		})
 	})
-	c.Step(t, "hosts and command output", func(t *testing.T, _ *testbed.Writer) { searched(t, c, typed) })
-	c.Step(t, "report", func(t *testing.T, _ *testbed.Writer) { reported(t, c, typed) })
-	backupsOff()
+	c.Step(t, "hosts and command output", func(t *testing.T, _ *testbed.Writer) { checkNoSecretLeaks(t, c, userSecrets) })
+	c.Step(t, "report", func(t *testing.T, _ *testbed.Writer) { checkReportContents(t, c, userSecrets) })
+	disableBackups()
 }
 
 // TestWrongFileModes checks that a starting daemon verifies the modes and owners of its files.
 func TestWrongFileModes(t *testing.T) {
 	c := clustertest.Shared(t, bin)
 	c.MustRun(t, "n2", "snapshot", "save") // a new node may not have the snapshot directory yet
-	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) { modes(t, c) })
+	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) { checkFileModeEnforcement(t, c) })
 }
 
-// work does what handles secrets, and adds them.
-func work(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
-	var made struct {
+// runSecretCommands runs commands that handle secrets, and adds the secrets to userSecrets.
+func runSecretCommands(t *testing.T, c *clustertest.Cluster, userSecrets clustertest.Secrets) {
+	var created struct {
 		Password string `json:"password"`
 	}
-	clustertest.Decode(t, c.MustRun(t, "n1", "user", "create", "alice", "--json"), &made)
-	typed["alice's password"] = []byte(made.Password)
-	clustertest.Decode(t, c.MustRun(t, "n2", "user", "passwd", "alice", "--json"), &made)
-	typed["alice's new password"] = []byte(made.Password)
-	for what, v := range typed {
+	clustertest.Decode(t, c.MustRun(t, "n1", "user", "create", "alice", "--json"), &created)
+	userSecrets["alice's password"] = []byte(created.Password)
+	clustertest.Decode(t, c.MustRun(t, "n2", "user", "passwd", "alice", "--json"), &created)
+	userSecrets["alice's new password"] = []byte(created.Password)
+	for label, v := range userSecrets {
 		if len(v) < 16 {
-			t.Fatalf("%s is %q", what, v)
+			t.Fatalf("%s is %q", label, v)
 		}
 	}
 	var token struct{ Token string }
 	clustertest.Decode(t, c.MustRun(t, "n1", "token", "create", "--json"), &token)
-	typed.AddToken(t, "an open token", token.Token)
+	userSecrets.AddToken(t, "an open token", token.Token)
 	for _, command := range []string{"admin-password", "scrape-token"} {
 		for i, args := range [][]string{{command, "--json"}, {command, "--new", "--json"}} {
 			var a api.CredentialAnswer
 			clustertest.Decode(t, c.MustRun(t, hosts[i], args...), &a)
-			typed[strings.Join(args, " ")] = []byte(a.Secret)
+			userSecrets[strings.Join(args, " ")] = []byte(a.Secret)
 		}
 	}
 	c.MustRun(t, "n1", "rotate", "passwords")
@@ -87,21 +87,21 @@ func work(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 	c.MustRun(t, "n1", "config", "set", "postgresql.work_mem=5MB")
 }
 
-func searched(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
-	all := maps.Clone(typed)
+func checkNoSecretLeaks(t *testing.T, c *clustertest.Cluster, userSecrets clustertest.Secrets) {
+	all := maps.Clone(userSecrets)
 	for _, host := range []string{"n1", "n2"} {
-		for what, v := range clustertest.LoadSecrets(t, c.Bed, host) {
-			all[what+" now, "+host] = v
+		for label, v := range clustertest.LoadSecrets(t, c.Bed, host) {
+			all[label+" now, "+host] = v
 		}
 	}
-	// The search finds what is there to be found.
-	own := clustertest.LoadSecrets(t, c.Bed, "n1")
-	inOwnPlaces := clustertest.FindSecrets(t, c.Bed, "n1", false, own)
+	// Positive control: the search finds secrets in their intended locations.
+	nodeSecrets := clustertest.LoadSecrets(t, c.Bed, "n1")
+	locations := clustertest.FindSecrets(t, c.Bed, "n1", false, nodeSecrets)
 	for _, want := range []string{"/var/lib/pgha/patroni/patroni.yml (mode 0640) of n1 holds password patroni_rest", "/var/lib/pgha/pki/sealing.key (mode 0600) of n1 holds the sealing key",
 		"/var/lib/pgha/pki/postgres.pem (mode 0600) of n1 holds key postgres", "/var/lib/pgha/stats-password (mode 0600) of n1 holds password stats_page",
 		"/var/lib/pgha/backup/pgbackrest.conf (mode 0640) of n1 holds secret of backups"} {
-		if !slices.Contains(inOwnPlaces, want) {
-			t.Errorf("the search does not find: %s; it finds %s", want, strings.Join(inOwnPlaces, "; "))
+		if !slices.Contains(locations, want) {
+			t.Errorf("the search does not find: %s; it finds %s", want, strings.Join(locations, "; "))
 		}
 	}
 	for _, host := range []string{"n1", "n2"} {
@@ -110,7 +110,7 @@ func searched(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 		}
 	}
 	for _, host := range hosts {
-		secrets := typed
+		secrets := userSecrets
 		if host == "witness" {
 			secrets = all
 		}
@@ -118,25 +118,25 @@ func searched(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 			t.Error(found)
 		}
 	}
-	// What is shown to whoever asks.
+	// Command output must contain no secret.
 	for _, host := range hosts {
 		for _, args := range [][]string{{"events", "--json"}, {"status", "--json"}, {"member", "list", "--json"}, {"config", "show"}, {"cert", "list"}, {"token", "list", "--json"}, {"logs"}} {
 			out, err := c.Pgha(clustertest.Within(t, clustertest.Timeout), host, args...)
-			if err != nil && (args[0] != "status" || out == "") { // its exit status tells how the cluster is
+			if err != nil && (args[0] != "status" || out == "") { // the exit status of "status" reflects the cluster's health
 				t.Fatalf("pgha %s on %s: %v", strings.Join(args, " "), host, err)
 			}
-			for what, v := range all {
+			for label, v := range all {
 				if strings.Contains(out, string(v)) {
-					t.Errorf("pgha %s on %s shows %s", strings.Join(args, " "), host, what)
+					t.Errorf("pgha %s on %s shows %s", strings.Join(args, " "), host, label)
 				}
 			}
 		}
 	}
 }
 
-// modes: a key that others may read keeps the daemon from starting, PostgreSQL
-// goes on meanwhile; what harms nobody is set right and told.
-func modes(t *testing.T, c *clustertest.Cluster) {
+// checkFileModeEnforcement verifies that a world-readable key keeps the daemon from starting while PostgreSQL keeps running.
+// Harmless deviations must be repaired and reported.
+func checkFileModeEnforcement(t *testing.T, c *clustertest.Cluster) {
 	n2 := c.Host("n2")
 	key := clustertest.PKI(c.Bed, "n2").BundlePath(pki.RolePatroni)
 	if err := c.Signal("n2", syscall.SIGKILL); err != nil {
@@ -150,18 +150,18 @@ func modes(t *testing.T, c *clustertest.Cluster) {
 	}
 	chmod(key, 0o644)
 	c.MustFail(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem can be read by others (mode 0644)", "chmod 0600 /var/lib/pgha/pki/patroni.pem", "pgha cert renew")
-	// Without its daemon, a node still shows its log and the others', and tells of itself.
+	// Without its daemon, a node can still show all nodes' logs and write a report on itself.
 	if out := c.MustRun(t, "n2", "logs", "--all-nodes", "--since", "1h"); !strings.Contains(out, "\nn1 ") || !strings.Contains(out, "\nn2 ") || !strings.Contains(out, "\nwitness ") {
 		t.Errorf("the logs of all nodes without a daemon:\n%s", out)
 	}
-	if files := report(t, c, "n2", "--this-node"); !strings.Contains(files["n2/patroni.log"], "I am") || !strings.Contains(files["INDEX.txt"], "the daemon is not running") {
+	if files := generateReport(t, c, "n2", "--this-node"); !strings.Contains(files["n2/patroni.log"], "I am") || !strings.Contains(files["INDEX.txt"], "the daemon is not running") {
 		t.Errorf("a report without a daemon:\n%s", files["INDEX.txt"])
 	}
 	if err := os.Chown(key, 0, 0); err != nil {
 		t.Fatal(err)
 	}
 	c.MustFail(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem belongs to user 0")
-	// What it says to do is enough.
+	// The remedy in the error message suffices.
 	pg := n2.Path("/var/lib/pgha/pki/postgres.pem")
 	st, err := os.Stat(pg)
 	if err != nil {
@@ -172,8 +172,8 @@ func modes(t *testing.T, c *clustertest.Cluster) {
 		t.Fatal(err)
 	}
 	chmod(key, 0o600)
-	mended := []string{"/var/lib/pgha/state.json", "/var/lib/pgha/secrets.sealed", "/var/lib/pgha/patroni/patroni.yml"}
-	for _, path := range mended {
+	repaired := []string{"/var/lib/pgha/state.json", "/var/lib/pgha/secrets.sealed", "/var/lib/pgha/patroni/patroni.yml"}
+	for _, path := range repaired {
 		chmod(n2.Path(path), 0o644)
 	}
 	chmod(n2.Path("/var/lib/pgha/snapshots"), 0o755)
@@ -181,14 +181,14 @@ func modes(t *testing.T, c *clustertest.Cluster) {
 		t.Fatal(err)
 	}
 	c.AwaitStatus(t, "n2", "n2 to be back", func(s api.Status) bool { return s.Health == api.Healthy })
-	for _, path := range mended {
+	for _, path := range repaired {
 		if st, err := os.Stat(n2.Path(path)); err != nil || st.Mode().Perm()&0o007 != 0 {
 			t.Errorf("%s was left with mode %v, %v", path, st.Mode(), err)
 		}
 	}
 	err = testbed.Until(clustertest.Within(t, clustertest.Timeout), "the events to tell of it", func() error {
 		events := c.MustRun(t, "n2", "events")
-		for _, text := range append(mended, "/var/lib/pgha/snapshots had mode 0755", "pgha rotate passwords") {
+		for _, text := range append(repaired, "/var/lib/pgha/snapshots had mode 0755", "pgha rotate passwords") {
 			if !strings.Contains(events, text) {
 				return fmt.Errorf("there is nothing of %s in\n%s", text, events)
 			}
@@ -200,9 +200,9 @@ func modes(t *testing.T, c *clustertest.Cluster) {
 	}
 }
 
-// documented holds the table of SECURITY.md against the hosts' disks: each file
-// has the mode and the owner that stand there, and is on no other host.
-func documented(t *testing.T, c *clustertest.Cluster) {
+// checkDocumentedFileModes compares the hosts' files with the table in SECURITY.md. Each file must have the listed mode and
+// owner, and exist only on the listed hosts.
+func checkDocumentedFileModes(t *testing.T, c *clustertest.Cluster) {
 	text, err := os.ReadFile("../../SECURITY.md")
 	if err != nil {
 		t.Fatal(err)
@@ -228,17 +228,17 @@ func documented(t *testing.T, c *clustertest.Cluster) {
 			}
 			rows++
 			for _, host := range hosts {
-				on := strings.TrimSpace(cells[4])
-				there := on == "all" || on == "data" && host != "witness" || on == host
+				scope := strings.TrimSpace(cells[4])
+				wantExists := scope == "all" || scope == "data" && host != "witness" || scope == host
 				st, err := os.Stat(c.Host(host).Path(path))
 				switch {
-				case !there && !errors.Is(err, fs.ErrNotExist):
+				case !wantExists && !errors.Is(err, fs.ErrNotExist):
 					t.Errorf("%s is on %s too (%v)", path, host, err)
-				case there && err != nil && path != "/var/lib/pgha/snapshots": // made with the first
+				case wantExists && err != nil && path != "/var/lib/pgha/snapshots": // created with the first snapshot
 					t.Error(err)
-				case there && err == nil:
-					if have := fmt.Sprintf("%04o %s", st.Mode().Perm(), owner(t, st, want[3] != "")); have != want[0] {
-						t.Errorf("%s on %s: %s, and SECURITY.md says %s", path, host, have, want[0])
+				case wantExists && err == nil:
+					if got := fmt.Sprintf("%04o %s", st.Mode().Perm(), fileOwner(t, st, want[3] != "")); got != want[0] {
+						t.Errorf("%s on %s: %s, and SECURITY.md says %s", path, host, got, want[0])
 					}
 				}
 			}
@@ -249,8 +249,8 @@ func documented(t *testing.T, c *clustertest.Cluster) {
 	}
 }
 
-// owner is a file's user, and its group if that is wanted.
-func owner(t *testing.T, st fs.FileInfo, group bool) string {
+// fileOwner returns "user", or "user:group" if group is set.
+func fileOwner(t *testing.T, st fs.FileInfo, group bool) string {
 	t.Helper()
 	sys := st.Sys().(*syscall.Stat_t)
 	u, err := user.LookupId(strconv.Itoa(int(sys.Uid)))

@@ -16,8 +16,8 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// scanned is what sslscan tells of a port.
-type scanned struct {
+// sslscanResult is sslscan's XML output for one port.
+type sslscanResult struct {
 	Tests []struct {
 		Protocols []struct {
 			Type    string `xml:"type,attr"`
@@ -48,7 +48,7 @@ type scanned struct {
 			Signature string `xml:"signature-algorithm"`
 			Key       struct {
 				Type string `xml:"type,attr"`
-				Bits int    `xml:"bits,attr"` // of strength, not of length
+				Bits int    `xml:"bits,attr"` // security strength, not key length
 			} `xml:"pk"`
 			SelfSigned bool `xml:"self-signed"`
 			Expired    bool `xml:"expired"`
@@ -58,27 +58,27 @@ type scanned struct {
 
 // Suites with forward secrecy and authenticated encryption.
 var (
-	modern13 = regexp.MustCompile(`^TLS_(AES_(128|256)_GCM|CHACHA20_POLY1305)_SHA(256|384)$`)
-	modern12 = regexp.MustCompile(`^ECDHE-ECDSA-(AES(128|256)-GCM-SHA(256|384)|CHACHA20-POLY1305)$`)
+	modernTLS13Suites = regexp.MustCompile(`^TLS_(AES_(128|256)_GCM|CHACHA20_POLY1305)_SHA(256|384)$`)
+	modernTLS12Suites = regexp.MustCompile(`^ECDHE-ECDSA-(AES(128|256)-GCM-SHA(256|384)|CHACHA20-POLY1305)$`)
 )
 
-// TestTLS has sslscan look at each port that speaks TLS.
+// TestTLS runs sslscan against every TLS port.
 func TestTLS(t *testing.T) {
 	c := clustertest.Shared(t, bin)
-	const own = "/var/lib/pgha/pki/"
+	const pkiDir = "/var/lib/pgha/pki/"
 	type port struct {
-		host   string // "" where clients are
-		target string
-		from12 bool // for clients that are not ours
-		args   []string
+		host       string // source of the scan; "" for the client network
+		target     string
+		allowTLS12 bool // for third-party clients
+		args       []string
 	}
-	in := func(role string) []string {
-		return []string{"--pk=" + own + role + ".pem", "--certs=" + own + role + ".pem"}
+	certFlags := func(role string) []string {
+		return []string{"--pk=" + pkiDir + role + ".pem", "--certs=" + pkiDir + role + ".pem"}
 	}
 	ports := []port{
-		{"n2", c.Addr("n1") + ":8008", true, in("haproxy")}, // Python cannot be told more than its floor
-		{"n2", c.Addr("n1") + ":2380", false, in("node")}, {"n2", c.Addr("witness") + ":2380", false, in("node")},
-		{"n1", "127.0.0.1:2379", false, in("node")},
+		{"n2", c.Addr("n1") + ":8008", true, certFlags("haproxy")}, // Python's minimum version cannot be raised
+		{"n2", c.Addr("n1") + ":2380", false, certFlags("node")}, {"n2", c.Addr("witness") + ":2380", false, certFlags("node")},
+		{"n1", "127.0.0.1:2379", false, certFlags("node")},
 		{"", c.Addr("n1") + ":8432", false, nil}, {"", c.Addr("witness") + ":8432", false, nil},
 		{"", c.Addr("n1") + ":8404", true, nil},
 		{"", c.Addr("n1") + ":5432", true, []string{"--starttls-psql"}}, {"", c.Addr("n1") + ":5433", true, []string{"--starttls-psql"}},
@@ -93,32 +93,31 @@ func TestTLS(t *testing.T) {
 			if p.host != "" {
 				cmd = c.Host(p.host).Command(ctx, "/usr/bin/sslscan", args...)
 			}
-			s := scan(t, cmd)
-			checkTLS(t, s, p.from12)
+			s := runSSLScan(t, cmd)
+			checkTLS(t, s, p.allowTLS12)
 		})
 	}
-	// sslscan finds what it is to find: a server of its own that has what no port of
-	// ours may have.
+	// Positive control: sslscan must detect a deliberately weak server.
 	t.Run("a bad server", func(t *testing.T) {
-		addr := badServer(t, c)
-		s := scan(t, c.Lab.Command(clustertest.Within(t, clustertest.Timeout), "/usr/bin/sslscan", "--no-colour", "--xml=-", addr))
-		wrong := wrongWith(s, true)
+		addr := startWeakTLSServer(t, c)
+		s := runSSLScan(t, c.Lab.Command(clustertest.Within(t, clustertest.Timeout), "/usr/bin/sslscan", "--no-colour", "--xml=-", addr))
+		weaknesses := findTLSWeaknesses(s, true)
 		for _, want := range []string{"TLS 1.2 with ECDHE-ECDSA-AES128-SHA", "certificate: "} {
-			if !slices.ContainsFunc(wrong, func(w string) bool { return strings.HasPrefix(w, want) }) {
-				t.Errorf("of a server with the fault %q these are found: %q", want, wrong)
+			if !slices.ContainsFunc(weaknesses, func(w string) bool { return strings.HasPrefix(w, want) }) {
+				t.Errorf("of a server with the fault %q these are found: %q", want, weaknesses)
 			}
 		}
 	})
 	c.AwaitHealthy(t)
 }
 
-func scan(t *testing.T, cmd *exec.Cmd) scanned {
+func runSSLScan(t *testing.T, cmd *exec.Cmd) sslscanResult {
 	t.Helper()
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("run sslscan: %v: %s", err, out)
 	}
-	var s scanned
+	var s sslscanResult
 	if err := xml.Unmarshal(out, &s); err != nil {
 		t.Fatalf("read sslscan: %v: %s", err, out)
 	}
@@ -128,9 +127,9 @@ func scan(t *testing.T, cmd *exec.Cmd) scanned {
 	return s
 }
 
-func checkTLS(t *testing.T, s scanned, from12 bool) {
+func checkTLS(t *testing.T, s sslscanResult, allowTLS12 bool) {
 	t.Helper()
-	for _, w := range wrongWith(s, from12) {
+	for _, w := range findTLSWeaknesses(s, allowTLS12) {
 		t.Error(w)
 	}
 	for _, p := range s.Tests[0].Protocols {
@@ -140,53 +139,53 @@ func checkTLS(t *testing.T, s scanned, from12 bool) {
 	}
 }
 
-// wrongWith lists the faults. from12 lets TLS 1.2 in with its modern suites.
-func wrongWith(s scanned, from12 bool) (wrong []string) {
-	bad := func(format string, args ...any) { wrong = append(wrong, fmt.Sprintf(format, args...)) }
+// findTLSWeaknesses lists the problems in a scan. allowTLS12 permits TLS 1.2 with modern suites.
+func findTLSWeaknesses(s sslscanResult, allowTLS12 bool) (weaknesses []string) {
+	add := func(format string, args ...any) { weaknesses = append(weaknesses, fmt.Sprintf(format, args...)) }
 	r := s.Tests[0]
 	for _, p := range r.Protocols {
-		if p.Enabled != 0 && !(p.Type == "tls" && (p.Version == "1.3" || p.Version == "1.2" && from12)) {
-			bad("it speaks %s %s", p.Type, p.Version)
+		if p.Enabled != 0 && !(p.Type == "tls" && (p.Version == "1.3" || p.Version == "1.2" && allowTLS12)) {
+			add("it speaks %s %s", p.Type, p.Version)
 		}
 	}
 	for _, x := range r.Ciphers {
 		switch {
-		case x.Version == "TLSv1.3" && modern13.MatchString(x.Name), x.Version == "TLSv1.2" && from12 && modern12.MatchString(x.Name):
+		case x.Version == "TLSv1.3" && modernTLS13Suites.MatchString(x.Name), x.Version == "TLSv1.2" && allowTLS12 && modernTLS12Suites.MatchString(x.Name):
 		case x.Version == "TLSv1.2":
-			bad("TLS 1.2 with %s", x.Name)
+			add("TLS 1.2 with %s", x.Name)
 		default:
-			bad("%s with %s", x.Version, x.Name)
+			add("%s with %s", x.Version, x.Name)
 		}
 		if x.Bits < 128 {
-			bad("%s has %d bits", x.Name, x.Bits)
+			add("%s has %d bits", x.Name, x.Bits)
 		}
 	}
 	for _, g := range r.Groups {
 		if g.Bits < 112 {
-			bad("the group %s has %d bits of strength", g.Name, g.Bits)
+			add("the group %s has %d bits of strength", g.Name, g.Bits)
 		}
 	}
 	if r.Compression.Supported != 0 {
-		bad("it compresses")
+		add("it compresses")
 	}
 	if r.Renegotiation.Supported != 0 && r.Renegotiation.Secure == 0 {
-		bad("it renegotiates insecurely")
+		add("it renegotiates insecurely")
 	}
 	for _, h := range r.Heartbleed {
 		if h.Vulnerable != 0 {
-			bad("it bleeds")
+			add("it bleeds")
 		}
 	}
 	for _, crt := range r.Certificates {
 		if crt.Signature != "ecdsa-with-SHA256" || crt.Key.Type != "EC" || crt.Key.Bits < 128 || crt.SelfSigned || crt.Expired {
-			bad("certificate: signed with %s, key %s of %d bits of strength, self-signed %t, expired %t", crt.Signature, crt.Key.Type, crt.Key.Bits, crt.SelfSigned, crt.Expired)
+			add("certificate: signed with %s, key %s of %d bits of strength, self-signed %t, expired %t", crt.Signature, crt.Key.Type, crt.Key.Bits, crt.SelfSigned, crt.Expired)
 		}
 	}
-	return wrong
+	return weaknesses
 }
 
-// badServer serves what was usual once, where clients are.
-func badServer(t *testing.T, c *clustertest.Cluster) string {
+// startWeakTLSServer starts a server with legacy ciphers on the client network and returns its address.
+func startWeakTLSServer(t *testing.T, c *clustertest.Cluster) string {
 	t.Helper()
 	dir := t.TempDir()
 	const addr = "127.0.0.1:14433"

@@ -21,32 +21,31 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// spoilt sends what no version of pgha would to every endpoint, as the member that
-// may ask it, and has many ask while a peer is gone. All are answered, no answer
-// holds a secret, and nothing stays behind in the daemon.
-func spoilt(t *testing.T, c *clustertest.Cluster) {
+// sendBadMemberRequests sends malformed requests to every endpoint as an authorized member, then concurrent requests while a peer
+// is unreachable. The daemon must answer all of them and leak neither secrets nor goroutines.
+func sendBadMemberRequests(t *testing.T, c *clustertest.Cluster) {
 	const target = "n1"
 	pool, err := c.CA(target)
 	if err != nil {
 		t.Fatal(err)
 	}
-	member := pair(t, clustertest.PKI(c.Bed, "n2"), pki.RoleNode)
+	member := loadKeyPair(t, clustertest.PKI(c.Bed, "n2"), pki.RoleNode)
 	cfg := &tls.Config{RootCAs: pool, ServerName: target, Certificates: []tls.Certificate{member}}
-	http1 := client(c.Host("n2").Dial, cfg)
+	http1 := newHTTPClient(c.Host("n2").Dial, cfg)
 	base := "https://" + c.Addr(target) + ":8432"
-	before := goroutines(t, http1, base)
-	ended := silent(t, c, target, cfg)
+	before := countGoroutines(t, http1, base)
+	waitClosed := startNonReadingClients(t, c, target, cfg)
 
 	secrets := clustertest.LoadSecrets(t, c.Bed, target)
 	for _, pattern := range daemon.Endpoints() {
 		method, path, _ := strings.Cut(pattern, " ")
-		if !strings.HasPrefix(path, "/v1/") || pattern == "POST /v1/certificates" { // which reads no body, and does what it is for
+		if !strings.HasPrefix(path, "/v1/") || pattern == "POST /v1/certificates" { // ignores the body and has side effects
 			continue
 		}
 		path = strings.Replace(path, "{task}", "restart", 1)
-		for what, r := range map[string]struct {
+		for description, r := range map[string]struct {
 			body   string
-			change func(*http.Request)
+			modify func(*http.Request)
 		}{
 			"a body that is too long":   {`{"` + strings.Repeat("a", 2<<20), nil},
 			"a list":                    {"[1]", nil},
@@ -56,22 +55,22 @@ func spoilt(t *testing.T, c *clustertest.Cluster) {
 			"a name of another host":    {"[", func(r *http.Request) { r.Host = "../../" + strings.Repeat("a", 1000) }},
 			"a query that is none":      {"[", func(r *http.Request) { r.URL.RawQuery = "limit=-1&since=%ff&;=%00&sha256=" + strings.Repeat("f", 64) }},
 		} {
-			status, text := ask(t, http1, method, base+path, r.body, r.change)
-			if status >= 500 && status != http.StatusServiceUnavailable || status == 0 { // not even turned away
-				t.Errorf("%s with %s: %d %.300s", pattern, what, status, text)
+			status, text := doRequest(t, http1, method, base+path, r.body, r.modify)
+			if status >= 500 && status != http.StatusServiceUnavailable || status == 0 { // 0 is a failure other than a rejection
+				t.Errorf("%s with %s: %d %.300s", pattern, description, status, text)
 			}
 			if status >= 400 && len(text) > 4096 {
-				t.Errorf("%s with %s: an error of %d bytes", pattern, what, len(text))
+				t.Errorf("%s with %s: an error of %d bytes", pattern, description, len(text))
 			}
 			for name, secret := range secrets {
 				if strings.Contains(text, string(secret)) {
-					t.Errorf("%s with %s shows %s", pattern, what, name)
+					t.Errorf("%s with %s shows %s", pattern, description, name)
 				}
 			}
 		}
 	}
 
-	// The witness is gone, and people look all the same: each question to it has an end.
+	// Status requests must finish even while the witness is unreachable.
 	for _, h := range []string{"n1", "n2"} {
 		if err := c.Lab.Cut(h, "witness"); err != nil {
 			t.Fatal(err)
@@ -82,7 +81,7 @@ func spoilt(t *testing.T, c *clustertest.Cluster) {
 	for range 8 {
 		wg.Go(func() {
 			for _, path := range []string{"/v1/status", "/v1/node", "/metrics", "/v1/status"} {
-				if status, text := ask(t, http1, http.MethodGet, base+path, "", nil); status != http.StatusOK {
+				if status, text := doRequest(t, http1, http.MethodGet, base+path, "", nil); status != http.StatusOK {
 					t.Errorf("%s without the witness: %d %.300s", path, status, text)
 				}
 			}
@@ -96,26 +95,26 @@ func spoilt(t *testing.T, c *clustertest.Cluster) {
 	}
 	c.AwaitHealthy(t)
 
-	// People who ask and do not read hold nothing for ever; nor does any of the above.
-	ended()
+	// Neither the non-reading clients nor the requests above may leak goroutines.
+	waitClosed()
 	ctx := clustertest.Within(t, clustertest.Timeout)
 	for {
-		now := goroutines(t, http1, base)
-		if now <= before+25 {
-			t.Logf("%d goroutines before, %d after", before, now)
+		current := countGoroutines(t, http1, base)
+		if current <= before+25 {
+			t.Logf("%d goroutines before, %d after", before, current)
 			break
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("the daemon has %d goroutines, %d before", now, before)
+			t.Fatalf("the daemon has %d goroutines, %d before", current, before)
 		case <-time.After(time.Second):
 		}
 	}
 }
 
-// silent asks for much, again and again on a connection, and reads nothing. What it
-// returns waits until the daemon has ended each of them, which takes it a minute.
-func silent(t *testing.T, c *clustertest.Cluster, target string, cfg *tls.Config) (ended func()) {
+// startNonReadingClients pipelines requests for large responses and never reads. waitClosed blocks until the daemon has closed
+// these connections, which takes a minute.
+func startNonReadingClients(t *testing.T, c *clustertest.Cluster, target string, cfg *tls.Config) (waitClosed func()) {
 	t.Helper()
 	var token api.CredentialAnswer
 	clustertest.Decode(t, c.MustRun(t, target, "scrape-token", "--json"), &token)
@@ -132,10 +131,10 @@ func silent(t *testing.T, c *clustertest.Cluster, target string, cfg *tls.Config
 			defer func() { _ = conn.Close() }()
 			s := tls.Client(conn, cfg)
 			_ = s.SetWriteDeadline(time.Now().Add(2 * time.Minute))
-			ask := fmt.Sprintf("GET /metrics HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\n\r\n", token.Secret)
-			for range 20000 { // until the way there is full, too
-				if _, err := io.WriteString(s, ask); err != nil {
-					return // the daemon has ended it, as it should
+			request := fmt.Sprintf("GET /metrics HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer %s\r\n\r\n", token.Secret)
+			for range 20000 { // enough to fill the send buffers too
+				if _, err := io.WriteString(s, request); err != nil {
+					return // the daemon closed the connection, as expected
 				}
 			}
 			t.Error("a client that reads nothing goes on asking")
@@ -144,8 +143,8 @@ func silent(t *testing.T, c *clustertest.Cluster, target string, cfg *tls.Config
 	return wg.Wait
 }
 
-// goroutines asks the daemon how many it has.
-func goroutines(t *testing.T, c *http.Client, base string) int {
+// countGoroutines returns the daemon's go_goroutines metric.
+func countGoroutines(t *testing.T, c *http.Client, base string) int {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
