@@ -14,62 +14,62 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// firstBackups: a new cluster installs what makes them, and keeps some on both disks. Nobody
-// has asked for that, or waits for it.
-func (j *journey) firstBackups(t *testing.T) {
+// waitForAutomaticBackups checks that a new cluster installs pgBackRest and stores a backup on both data nodes, unprompted and in
+// the background.
+func (j *clusterSuite) waitForAutomaticBackups(t *testing.T) {
 	waitStatus(t, j.n1, "backups", func(s api.Status) bool { return s.Backups != nil && s.Backups.On && s.Backups.LastFull != nil })
-	waitHealthy(t, j.all()...)
-	ctx := within(t, 5*time.Minute)
+	waitHealthy(t, j.machines()...)
+	ctx := timeoutContext(t, 5*time.Minute)
 	err := testbed.Until(ctx, "a full backup on each disk", func() error {
-		var on []string
-		for line := range strings.Lines(must(ctx, t, j.n2, "pgha", "backup", "list", "--json")) {
+		var nodes []string
+		for line := range strings.Lines(mustRun(ctx, t, j.n2, "pgha", "backup", "list", "--json")) {
 			if strings.Contains(line, `"node"`) {
-				on = append(on, strings.TrimSpace(line))
+				nodes = append(nodes, strings.TrimSpace(line))
 			}
 		}
-		if slices.Sort(on); len(slices.Compact(on)) < 2 {
-			return fmt.Errorf("there are some of %v", on)
+		if slices.Sort(nodes); len(slices.Compact(nodes)) < 2 {
+			return fmt.Errorf("there are some of %v", nodes)
 		}
 		return nil
 	})
 	if err != nil {
 		t.Error(err)
 	}
-	statusSays(ctx, t, j.n2, api.Healthy)
+	waitStatusCommand(ctx, t, j.n2, api.Healthy)
 }
 
-// backups are switched on after another tool has archived, and are confined as PostgreSQL
-// is. One is looked into beside the living database.
-func (j *journey) backups(t *testing.T) {
-	ctx := within(t, 10*time.Minute)
-	for _, m := range j.all() { // pgha reacts to the custom archive command in the background
+// testBackupsAfterOtherArchiver enables backups after another tool has archived WAL, and restores a side instance. Backups run
+// under the same confinement as PostgreSQL.
+func (j *clusterSuite) testBackupsAfterOtherArchiver(t *testing.T) {
+	ctx := timeoutContext(t, 10*time.Minute)
+	for _, m := range j.machines() { // pgha reacts to the custom archive command in the background
 		waitStatus(t, m, "automatic backups to be off", func(s api.Status) bool { return s.Backups == nil || !s.Backups.On })
 	}
-	// Another tool archives the WAL by now. What the refusal says ends that.
-	refusal := enter(ctx, t, j.n1, 1, "pgha", "backup", "on", "--yes")
-	const end = "pgha config set postgresql.archive_command=/bin/true"
-	if !strings.Contains(refusal, end) {
-		t.Errorf("%q does not say %q", refusal, end)
+	// Another tool archives the WAL. The remedy in the error message disables it.
+	refusal := runLogged(ctx, t, j.n1, 1, "pgha", "backup", "on", "--yes")
+	const remedy = "pgha config set postgresql.archive_command=/bin/true"
+	if !strings.Contains(refusal, remedy) {
+		t.Errorf("%q does not say %q", refusal, remedy)
 	}
-	enter(ctx, t, j.n1, 0, strings.Fields(end)...)
-	enter(ctx, t, j.n1, 0, "pgha", "backup", "on", "--yes")
-	waitHealthy(t, j.all()...)
-	enter(ctx, t, j.n2, 0, "pgha", "backup")
+	runLogged(ctx, t, j.n1, 0, strings.Fields(remedy)...)
+	runLogged(ctx, t, j.n1, 0, "pgha", "backup", "on", "--yes")
+	waitHealthy(t, j.machines()...)
+	runLogged(ctx, t, j.n2, 0, "pgha", "backup")
 
-	var beside api.Beside
-	out := must(ctx, t, j.n1, "pgha", "restore", "--to", "latest", "--beside", "--yes", "--json")
-	if err := json.Unmarshal([]byte(out[max(0, strings.Index(out, "{")):]), &beside); err != nil {
+	var sideInstance api.Beside
+	out := mustRun(ctx, t, j.n1, "pgha", "restore", "--to", "latest", "--beside", "--yes", "--json")
+	if err := json.Unmarshal([]byte(out[max(0, strings.Index(out, "{")):]), &sideInstance); err != nil {
 		t.Fatalf("%v in %s", err, out)
 	}
-	for _, m := range j.all() {
-		if m.Name() != beside.Node {
+	for _, m := range j.machines() {
+		if m.Name() != sideInstance.Node {
 			continue
 		}
-		if got := must(ctx, t, m, "pgha", "psql", "--beside", "-XAtc", "SELECT pg_is_in_recovery()"); !strings.HasSuffix(got, "f") {
+		if got := mustRun(ctx, t, m, "pgha", "psql", "--beside", "-XAtc", "SELECT pg_is_in_recovery()"); !strings.HasSuffix(got, "f") {
 			t.Errorf("the past beside the living database says %q", got)
 		}
 	}
-	must(ctx, t, j.n1, "pgha", "restore", "drop", "--yes")
-	enter(ctx, t, j.n1, 0, "pgha", "backup", "off", "--yes")
-	waitHealthy(t, j.all()...)
+	mustRun(ctx, t, j.n1, "pgha", "restore", "drop", "--yes")
+	runLogged(ctx, t, j.n1, 0, "pgha", "backup", "off", "--yes")
+	waitHealthy(t, j.machines()...)
 }

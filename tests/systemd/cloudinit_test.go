@@ -18,46 +18,46 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// byCloudInit makes a cluster of blank hosts at their boot, from the user data in contrib
-// and the apt repository of a release. The witness comes late.
-func (j *journey) byCloudInit(t *testing.T) {
-	ctx := within(t, 15*time.Minute)
-	repository := j.publish(t)
+// testCloudInit bootstraps a cluster as fresh hosts boot, from the user data in contrib and a release's apt repository. The
+// witness boots late.
+func (j *clusterSuite) testCloudInit(t *testing.T) {
+	ctx := timeoutContext(t, 15*time.Minute)
+	repository := j.buildAptRepository(t)
 	values := map[string]string{"apt_url": "file:/srv/pgha/"}
 	for _, name := range []string{"join_secret", "witness_secret"} {
-		values[name] = strings.TrimSpace(run(t, nil, bin, "token", "generate"))
+		values[name] = strings.TrimSpace(runLocal(t, nil, bin, "token", "generate"))
 	}
 	key, err := os.ReadFile(filepath.Join(repository, "pgha.asc"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	values["base64encode(apt_key)"] = base64.StdEncoding.EncodeToString(key)
-	template, err := os.ReadFile(contrib + "/cloud-init/pgha.yml")
+	template, err := os.ReadFile(contribDir + "/cloud-init/pgha.yml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range j.all() {
-		must(ctx, t, m, "rm", "-f", program)
-		must(ctx, t, m, "rm", "/etc/cloud/cloud-init.disabled")
+	for _, m := range j.machines() {
+		mustRun(ctx, t, m, "rm", "-f", installPath)
+		mustRun(ctx, t, m, "rm", "/etc/cloud/cloud-init.disabled")
 		files, err := filepath.Glob(filepath.Join(repository, "*"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		seed := t.TempDir()
 		for name, text := range map[string]string{
-			"user-data": userData(string(template), m != j.w, values), "meta-data": "instance-id: " + m.Name() + "\nlocal-hostname: " + m.Name() + "\n",
-			// What a cloud does elsewhere.
+			"user-data": renderUserData(string(template), m != j.witness, values), "meta-data": "instance-id: " + m.Name() + "\nlocal-hostname: " + m.Name() + "\n",
+			// Stands in for the cloud provider's configuration.
 			"test.cfg": "datasource_list: [NoCloud]\nnetwork: {config: disabled}\nlocale: false\n",
 		} {
 			if err := os.WriteFile(filepath.Join(seed, name), []byte(text), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
-		into := map[string]string{seed + "/user-data": "/var/lib/cloud/seed/nocloud/user-data", seed + "/meta-data": "/var/lib/cloud/seed/nocloud/meta-data", seed + "/test.cfg": "/etc/cloud/cloud.cfg.d/99-test.cfg"}
+		destinations := map[string]string{seed + "/user-data": "/var/lib/cloud/seed/nocloud/user-data", seed + "/meta-data": "/var/lib/cloud/seed/nocloud/meta-data", seed + "/test.cfg": "/etc/cloud/cloud.cfg.d/99-test.cfg"}
 		for _, f := range files {
-			into[f] = "/srv/pgha/" + filepath.Base(f)
+			destinations[f] = "/srv/pgha/" + filepath.Base(f)
 		}
-		for from, to := range into {
+		for from, to := range destinations {
 			if err := m.Copy(from, to); err != nil {
 				t.Fatal(err)
 			}
@@ -74,87 +74,87 @@ func (j *journey) byCloudInit(t *testing.T) {
 		}
 	}
 	waitStatus(t, j.n1, "a second data node", func(s api.Status) bool { return len(s.Members) == 2 })
-	if err := j.w.PowerOn(ctx); err != nil {
+	if err := j.witness.PowerOn(ctx); err != nil {
 		t.Fatal(err)
 	}
-	waitHealthy(t, j.all()...)
-	for _, m := range j.all() {
-		if out := enter(ctx, t, m, 0, "cloud-init", "status", "--wait", "--long"); !strings.Contains(out, "status: done") {
+	waitHealthy(t, j.machines()...)
+	for _, m := range j.machines() {
+		if out := runLogged(ctx, t, m, 0, "cloud-init", "status", "--wait", "--long"); !strings.Contains(out, "status: done") {
 			t.Errorf("cloud-init on %s:\n%s", m.Name(), out)
 		}
-		must(ctx, t, m, "sh", "-c", "! ls /etc/pgha/*.secret")
-		must(ctx, t, m, "pgha", "up", "--yes")                     // which reads the same file
-		must(ctx, t, m, "touch", "/etc/cloud/cloud-init.disabled") // its work is done
+		mustRun(ctx, t, m, "sh", "-c", "! ls /etc/pgha/*.secret")
+		mustRun(ctx, t, m, "pgha", "up", "--yes")                     // reads the same cluster file
+		mustRun(ctx, t, m, "touch", "/etc/cloud/cloud-init.disabled") // cloud-init is no longer needed
 	}
-	j.packageChanges(t, repository)
-	j.takeOut(t)
-	for _, m := range j.all() {
-		must(ctx, t, m, "dpkg", "--remove", "pgha")
+	j.checkPackageUpgrade(t, repository)
+	j.resetAllNodes(t)
+	for _, m := range j.machines() {
+		mustRun(ctx, t, m, "dpkg", "--remove", "pgha")
 	}
 }
 
-// packageChanges: the Debian package neither stops nor starts anything, PostgreSQL least of
-// all, and does not go while the host is a node.
-func (j *journey) packageChanges(t *testing.T, repository string) {
+// checkPackageUpgrade verifies that the Debian package stops and starts no process, above all not PostgreSQL, and cannot be
+// removed from a node.
+func (j *clusterSuite) checkPackageUpgrade(t *testing.T, repository string) {
 	t.Helper()
-	ctx := within(t, 5*time.Minute)
+	ctx := timeoutContext(t, 5*time.Minute)
 	processes := func() string {
-		return show(ctx, t, j.n1, "MainPID") + " " + must(ctx, t, j.n1, "sh", "-c", "head -n 1 /var/lib/pgha/postgres/*/data/postmaster.pid")
+		return unitProperty(ctx, t, j.n1, "MainPID") + " " + mustRun(ctx, t, j.n1, "sh", "-c", "head -n 1 /var/lib/pgha/postgres/*/data/postmaster.pid")
 	}
 	before := processes()
-	if err := j.n1.Copy(j.pack(t, repository, "v0.1.1"), "/root/pgha.deb"); err != nil {
+	if err := j.n1.Copy(j.buildPackage(t, repository, "v0.1.1"), "/root/pgha.deb"); err != nil {
 		t.Fatal(err)
 	}
-	if out := must(ctx, t, j.n1, "dpkg", "--install", "/root/pgha.deb"); !strings.Contains(out, "pgha upgrade") {
+	if out := mustRun(ctx, t, j.n1, "dpkg", "--install", "/root/pgha.deb"); !strings.Contains(out, "pgha upgrade") {
 		t.Errorf("the package does not say how its program comes to run: %s", out)
 	}
-	if now := processes(); now != before {
-		t.Errorf("daemon and PostgreSQL were processes %s, and are %s after the package has changed", before, now)
+	if after := processes(); after != before {
+		t.Errorf("daemon and PostgreSQL were processes %s, and are %s after the package has changed", before, after)
 	}
-	must(ctx, t, j.n1, "test", "/proc/"+show(ctx, t, j.n1, "MainPID")+"/exe", "-ef", "/usr/lib/pgha/pgha.previous") // the way back after a reboot
-	// Over a program that was copied to the host.
-	must(ctx, t, j.n1, "sh", "-ec", "cp /usr/lib/pgha/pgha "+program+"; pgha host-task unit "+program+"; systemctl restart pgha")
-	out := must(ctx, t, j.n1, "dpkg", "--install", "/root/pgha.deb")
-	change := regexp.MustCompile(`(?m)^ +ln .*`).FindString(out)
-	if !strings.Contains(out, "runs "+program+", ") || change == "" {
+	mustRun(ctx, t, j.n1, "test", "/proc/"+unitProperty(ctx, t, j.n1, "MainPID")+"/exe", "-ef", "/usr/lib/pgha/pgha.previous") // allows a rollback after a reboot
+	// Install the package while the unit runs a manually copied binary.
+	mustRun(ctx, t, j.n1, "sh", "-ec", "cp /usr/lib/pgha/pgha "+installPath+"; pgha host-task unit "+installPath+"; systemctl restart pgha")
+	out := mustRun(ctx, t, j.n1, "dpkg", "--install", "/root/pgha.deb")
+	remedy := regexp.MustCompile(`(?m)^ +ln .*`).FindString(out)
+	if !strings.Contains(out, "runs "+installPath+", ") || remedy == "" {
 		t.Fatalf("the package does not say that its program is not used, and how it would be: %s", out)
 	}
-	must(ctx, t, j.n1, "/var/lib/dpkg/info/pgha.prerm", "remove") // nobody needs it
-	enter(ctx, t, j.n1, 0, "sh", "-c", change)
-	must(ctx, t, j.n1, "rm", program)
-	if got := show(ctx, t, j.n1, "ExecStart"); !strings.Contains(got, "path=/usr/lib/pgha/pgha ") {
+	mustRun(ctx, t, j.n1, "/var/lib/dpkg/info/pgha.prerm", "remove") // allowed, since the packaged binary is unused
+	runLogged(ctx, t, j.n1, 0, "sh", "-c", remedy)
+	mustRun(ctx, t, j.n1, "rm", installPath)
+	if got := unitProperty(ctx, t, j.n1, "ExecStart"); !strings.Contains(got, "path=/usr/lib/pgha/pgha ") {
 		t.Errorf("the unit starts %s", got)
 	}
-	waitHealthy(t, j.all()...)
+	waitHealthy(t, j.machines()...)
 	if out, err := j.n1.Run(ctx, "dpkg", "--remove", "pgha"); err == nil || !strings.Contains(out, "pgha leave") {
 		t.Errorf("the package of a node was removed: %v: %s", err, out)
 	}
 }
 
-// publish makes the apt repository of a release, and gives its directory.
-func (j *journey) publish(t *testing.T) string {
+// buildAptRepository builds a release's apt repository and returns its directory.
+func (j *clusterSuite) buildAptRepository(t *testing.T) string {
 	t.Helper()
 	dir, keys := t.TempDir(), t.TempDir()
 	env := []string{"GNUPGHOME=" + keys, "GPG_KEY=test@pgha.invalid"}
-	run(t, env, "gpg", "--batch", "--quiet", "--passphrase", "", "--quick-generate-key", "test@pgha.invalid", "ed25519", "sign")
-	j.pack(t, dir, "v0.1.0")
-	run(t, env, "../../packaging/index", dir)
+	runLocal(t, env, "gpg", "--batch", "--quiet", "--passphrase", "", "--quick-generate-key", "test@pgha.invalid", "ed25519", "sign")
+	j.buildPackage(t, dir, "v0.1.0")
+	runLocal(t, env, "../../packaging/index", dir)
 	return dir
 }
 
-// pack makes the Debian package of a version in dir, and gives its path.
-func (j *journey) pack(t *testing.T, dir, version string) string {
+// buildPackage builds a Debian package in dir and returns its path.
+func (j *clusterSuite) buildPackage(t *testing.T, dir, version string) string {
 	t.Helper()
-	manual := filepath.Join(t.TempDir(), "manual") // the program under test has no man page in it
+	manual := filepath.Join(t.TempDir(), "manual") // the binary under test has no man page
 	if err := os.WriteFile(manual, []byte("#!/bin/sh\n[ \"$1\" = man ] || exec "+bin+" \"$@\"\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	run(t, []string{"OUT=" + dir, "COMPRESS=none"}, "../../packaging/build", bin, version, runtime.GOARCH, manual)
+	runLocal(t, []string{"OUT=" + dir, "COMPRESS=none"}, "../../packaging/build", bin, version, runtime.GOARCH, manual)
 	return filepath.Join(dir, fmt.Sprintf("pgha_%s_%s.deb", strings.TrimPrefix(version, "v"), runtime.GOARCH))
 }
 
-// run runs a program on this machine, and returns what it has printed.
-func run(t *testing.T, env []string, name string, args ...string) string {
+// runLocal runs a command on the test machine and returns its standard output.
+func runLocal(t *testing.T, env []string, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
 	cmd.Env = append(os.Environ(), env...)
@@ -165,15 +165,15 @@ func run(t *testing.T, env []string, name string, args ...string) string {
 	return string(out)
 }
 
-// userData fills in a template as Terraform does, as far as this one goes.
-func userData(text string, data bool, values map[string]string) string {
-	only := "$1"
-	if !data {
-		only = ""
+// renderUserData expands the subset of Terraform's template syntax that the user data uses.
+func renderUserData(text string, isDataNode bool, values map[string]string) string {
+	replacement := "$1"
+	if !isDataNode {
+		replacement = ""
 	}
-	text = regexp.MustCompile(`(?s)%\{ if role == "data" ~\}\n(.*?)%\{ endif ~\}\n`).ReplaceAllString(text, only)
+	text = regexp.MustCompile(`(?s)%\{ if role == "data" ~\}\n(.*?)%\{ endif ~\}\n`).ReplaceAllString(text, replacement)
 	for name, value := range values {
 		text = strings.ReplaceAll(text, "${"+name+"}", value)
 	}
-	return strings.ReplaceAll(text, "10.0.0.", "10.124.0.") // as the guide says: put the addresses of your VMs into it
+	return strings.ReplaceAll(text, "10.0.0.", "10.124.0.") // insert the hosts' addresses, as the guide instructs
 }

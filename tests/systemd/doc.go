@@ -1,4 +1,3 @@
-// Package systemd tests pgha where it lives: on Debian hosts that systemd has
-// booted, with the unit that pgha installs, packages from the distribution, and
-// reboots. The hosts are those of the package machine.
+// Package systemd tests pgha on Debian hosts booted by systemd, with its installed unit, distribution packages and reboots.
+// Package machine provides the hosts.
 package systemd

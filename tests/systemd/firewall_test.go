@@ -21,9 +21,8 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// bootedHost is a node of its own beside what a host has: services of the distribution
-// and other firewalls, from one boot to the next.
-type bootedHost struct {
+// singleHostSuite tests how a single node coexists with Debian's services and other firewalls, across reboots.
+type singleHostSuite struct {
 	net   *machine.Net
 	n1    *machine.Machine
 	units map[string]string // the state of Debian's services before pgha; nil until they are installed
@@ -33,42 +32,42 @@ type bootedHost struct {
 }
 
 func TestBootedHost(t *testing.T) {
-	h := &bootedHost{}
+	h := &singleHostSuite{}
 	runScenarios(t, h.boot, []scenario{
-		{"PostgreSQL with user data stays online", h.ensureServices, h.userDataStaysOnline},
-		{"refused init restores Debian services", h.ensureServices, h.refusedInit},
-		{"init stops Debian services", h.ensureServices, h.initStopsServices},
-		{"reinstalled packages restart nothing", h.ensureNode, h.reinstall},
-		{"reset restores Debian services", h.ensureNode, h.resetRestoresServices},
-		{"nftables service while pgha runs", h.ensureAdopted, h.beside},
-		{"nftables service while pgha is down", h.ensureAdopted, h.flushed},
-		{"reboot in host mode", h.ensureHostMode, h.reboot},
-		{"ufw advice and reload", h.ensureUFW, h.besideUFW},
-		{"reboot with ufw", h.ensureUFW, h.rebootWithUFW},
-		{"reset with ufw", h.ensureUFW, h.reset},
+		{"PostgreSQL with user data stays online", h.ensureServices, h.testUserDataStaysOnline},
+		{"refused init restores Debian services", h.ensureServices, h.testRefusedInit},
+		{"init stops Debian services", h.ensureServices, h.testInitStopsServices},
+		{"reinstalled packages restart nothing", h.ensureNode, h.testPackageReinstall},
+		{"reset restores Debian services", h.ensureNode, h.testResetRestoresServices},
+		{"nftables service while pgha runs", h.ensureAdopted, h.testNftablesWithDaemon},
+		{"nftables service while pgha is down", h.ensureAdopted, h.testNftablesWithoutDaemon},
+		{"reboot in host mode", h.ensureHostMode, h.testRebootInHostMode},
+		{"ufw advice and reload", h.ensureUFW, h.testUFWAdvice},
+		{"reboot with ufw", h.ensureUFW, h.testRebootWithUFW},
+		{"reset with ufw", h.ensureUFW, h.testResetWithUFW},
 	})
 }
 
-func (h *bootedHost) boot(t *testing.T) []*machine.Machine {
+func (h *singleHostSuite) boot(t *testing.T) []*machine.Machine {
 	n := machine.Network(t)
-	*h = bootedHost{net: n, n1: n.Boot(t, "n1")}
-	if err := h.n1.Copy(bin, program); err != nil {
+	*h = singleHostSuite{net: n, n1: n.Boot(t, "n1")}
+	if err := h.n1.Copy(bin, installPath); err != nil {
 		t.Fatal(err)
 	}
 	return []*machine.Machine{h.n1}
 }
 
 const (
-	portClients  = "5432" // where clients come in
-	portReadOnly = "5433"
-	portPeers    = "2380"
-	portForeign  = "7000" // of another service of the host
+	portClients      = "5432"
+	portReadOnly     = "5433"
+	portPeers        = "2380"
+	portOtherService = "7000"
 )
 
-// reaches connects from outside; a packet that is dropped has no answer.
-func (h *bootedHost) reaches(t *testing.T, port string, limit time.Duration) error {
+// tryConnect connects from outside the host. A blocked port causes a timeout.
+func (h *singleHostSuite) tryConnect(t *testing.T, port string, timeout time.Duration) error {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	conn, err := h.net.Dial(ctx, "tcp", net.JoinHostPort(h.n1.Addr(), port))
 	if err == nil {
@@ -77,27 +76,26 @@ func (h *bootedHost) reaches(t *testing.T, port string, limit time.Duration) err
 	return err
 }
 
-// opens waits until the port can be reached.
-func (h *bootedHost) opens(t *testing.T, port string) {
+func (h *singleHostSuite) waitPortOpen(t *testing.T, port string) {
 	t.Helper()
-	err := testbed.Until(within(t, 4*time.Minute), "port "+port+" to be open", func() error { return h.reaches(t, port, 2*time.Second) })
+	err := testbed.Until(timeoutContext(t, 4*time.Minute), "port "+port+" to be open", func() error { return h.tryConnect(t, port, 2*time.Second) })
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// shut tries the ports, of which others listen on each.
-func (h *bootedHost) shut(t *testing.T, ports ...string) {
+// checkPortsBlocked fails the test if any of the ports is reachable. Each port must have a listener.
+func (h *singleHostSuite) checkPortsBlocked(t *testing.T, ports ...string) {
 	t.Helper()
 	for _, port := range ports {
-		if err := h.reaches(t, port, 500*time.Millisecond); err == nil {
+		if err := h.tryConnect(t, port, 500*time.Millisecond); err == nil {
 			t.Errorf("port %s is open", port)
 		}
 	}
 }
 
-// table lists pgha's table.
-func (h *bootedHost) table(t *testing.T) string {
+// listNftTable returns pgha's nftables table, or "" if it cannot be listed.
+func (h *singleHostSuite) listNftTable(t *testing.T) string {
 	t.Helper()
 	out, err := h.n1.Run(t.Context(), "nft", "list", "table", "inet", "pgha")
 	if err != nil {
@@ -106,12 +104,12 @@ func (h *bootedHost) table(t *testing.T) string {
 	return out
 }
 
-// listen has programs of the host listen where pgha does not, being down.
-func (h *bootedHost) listen(t *testing.T, ports ...string) {
+// startListeners starts dummy servers on ports that pgha is not listening on.
+func (h *singleHostSuite) startListeners(t *testing.T, ports ...string) {
 	t.Helper()
 	for _, port := range ports {
-		must(t.Context(), t, h.n1, "systemd-run", "--quiet", "--collect", "--unit=listen-"+port, "python3", "-m", "http.server", port)
-		err := testbed.Until(within(t, time.Minute), "a listener on port "+port, func() error {
+		mustRun(t.Context(), t, h.n1, "systemd-run", "--quiet", "--collect", "--unit=listen-"+port, "python3", "-m", "http.server", port)
+		err := testbed.Until(timeoutContext(t, time.Minute), "a listener on port "+port, func() error {
 			_, err := h.n1.Run(t.Context(), "bash", "-c", "true </dev/tcp/127.0.0.1/"+port)
 			return err
 		})
@@ -121,17 +119,17 @@ func (h *bootedHost) listen(t *testing.T, ports ...string) {
 	}
 }
 
-func (h *bootedHost) unlisten(t *testing.T, ports ...string) {
+func (h *singleHostSuite) stopListeners(t *testing.T, ports ...string) {
 	t.Helper()
 	for _, port := range ports {
-		must(t.Context(), t, h.n1, "systemctl", "stop", "listen-"+port)
+		mustRun(t.Context(), t, h.n1, "systemctl", "stop", "listen-"+port)
 	}
 }
 
-// others waits until pgha has found what ok accepts.
-func (h *bootedHost) others(t *testing.T, what string, ok func([]api.OtherFirewall) bool) (found []api.OtherFirewall) {
+// waitForOtherFirewalls waits until ok accepts the other firewalls that pgha has detected.
+func (h *singleHostSuite) waitForOtherFirewalls(t *testing.T, description string, ok func([]api.OtherFirewall) bool) (found []api.OtherFirewall) {
 	t.Helper()
-	err := testbed.Until(within(t, 3*time.Minute), what, func() error {
+	err := testbed.Until(timeoutContext(t, 3*time.Minute), description, func() error {
 		out, err := h.n1.Run(t.Context(), "pgha", "firewall", "show", "--json")
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
@@ -152,8 +150,7 @@ func (h *bootedHost) others(t *testing.T, what string, ok func([]api.OtherFirewa
 	return found
 }
 
-// other finds a firewall by its name.
-func other(all []api.OtherFirewall, name string) (o api.OtherFirewall, ok bool) {
+func findFirewall(all []api.OtherFirewall, name string) (o api.OtherFirewall, ok bool) {
 	i := slices.IndexFunc(all, func(o api.OtherFirewall) bool { return o.Name == name })
 	if i < 0 {
 		return o, false
@@ -161,65 +158,64 @@ func other(all []api.OtherFirewall, name string) (o api.OtherFirewall, ok bool) 
 	return all[i], true
 }
 
-// adopted is a database that lies where pgha's unit would not let it write by itself.
-const adopted = "/pgdata/cluster/main"
+// adoptedDataDir is outside the paths that pgha's unit may write to by default.
+const adoptedDataDir = "/pgdata/cluster/main"
 
-// makeData makes a database to adopt.
-func (h *bootedHost) makeData(ctx context.Context, t *testing.T) {
+func (h *singleHostSuite) initAdoptedData(ctx context.Context, t *testing.T) {
 	t.Helper()
-	must(ctx, t, h.n1, "sh", "-c", "mkdir -p /pgdata/cluster && chown postgres: /pgdata/cluster"+
-		" && su postgres -c 'cd / && /usr/lib/postgresql/"+machine.Postgres()+"/bin/initdb -k -D "+adopted+"'")
+	mustRun(ctx, t, h.n1, "sh", "-c", "mkdir -p /pgdata/cluster && chown postgres: /pgdata/cluster"+
+		" && su postgres -c 'cd / && /usr/lib/postgresql/"+machine.Postgres()+"/bin/initdb -k -D "+adoptedDataDir+"'")
 }
 
 // ensureAdopted provides a node with adopted data on a host that runs Debian's nftables.service.
-func (h *bootedHost) ensureAdopted(t *testing.T) {
+func (h *singleHostSuite) ensureAdopted(t *testing.T) {
 	t.Helper()
 	if h.adopted {
 		return
 	}
 	h.ensureServices(t)
-	ctx := within(t, 10*time.Minute)
+	ctx := timeoutContext(t, 10*time.Minute)
 	if h.initialized {
-		enter(ctx, t, h.n1, 0, "pgha", "reset", "--yes")
+		runLogged(ctx, t, h.n1, 0, "pgha", "reset", "--yes")
 		h.initialized = false
 	}
-	h.makeData(ctx, t)
+	h.initAdoptedData(ctx, t)
 	aptInstall(ctx, t, h.n1, "nftables")
-	if conf := must(ctx, t, h.n1, "cat", "/etc/nftables.conf"); !strings.Contains(conf, "flush ruleset") {
+	if conf := mustRun(ctx, t, h.n1, "cat", "/etc/nftables.conf"); !strings.Contains(conf, "flush ruleset") {
 		t.Fatalf("Debian's file does not flush any more:\n%s", conf)
 	}
-	must(ctx, t, h.n1, "systemctl", "enable", "--now", "nftables")
-	enter(ctx, t, h.n1, 0, "pgha", "init", "--yes", "--adopt", adopted)
-	h.opens(t, portClients)
+	mustRun(ctx, t, h.n1, "systemctl", "enable", "--now", "nftables")
+	runLogged(ctx, t, h.n1, 0, "pgha", "init", "--yes", "--adopt", adoptedDataDir)
+	h.waitPortOpen(t, portClients)
 	h.adopted = true
 }
 
-// beside checks the sandbox of a node with adopted data, and that its firewall survives nftables.service.
-func (h *bootedHost) beside(t *testing.T) {
-	ctx := within(t, 10*time.Minute)
+// testNftablesWithDaemon checks the sandbox of a node with adopted data, and that its firewall survives nftables.service.
+func (h *singleHostSuite) testNftablesWithDaemon(t *testing.T) {
+	ctx := timeoutContext(t, 10*time.Minute)
 	s := waitStatus(t, h.n1, "the primary", func(s api.Status) bool { return s.Leader == "n1" })
-	if d := cmp.Diff(levels(ctx, t, h.n1), s.Members[0].Confinement); d != "" {
+	if d := cmp.Diff(expectedConfinement(ctx, t, h.n1), s.Members[0].Confinement); d != "" {
 		t.Errorf("children of a node with adopted data (-want +got):\n%s", d)
 	}
-	if out, err := in(ctx, t, h.n1, "touch "+adopted+"/../pgha-probe && rm "+adopted+"/../pgha-probe"); err != nil {
+	if out, err := runInSandbox(ctx, t, h.n1, "touch "+adoptedDataDir+"/../pgha-probe && rm "+adoptedDataDir+"/../pgha-probe"); err != nil {
 		t.Errorf("beside the adopted data nothing can be written to from the sandbox: %s", out)
 	}
-	h.opens(t, portClients)
-	h.shut(t, portPeers)
+	h.waitPortOpen(t, portClients)
+	h.checkPortsBlocked(t, portPeers)
 	if got := unitStates(ctx, t, h.n1, systemd.FirewallUnitName); got != "enabled inactive" {
 		t.Errorf("%s is %s", systemd.FirewallUnitName, got)
 	}
-	o, ok := other(h.others(t, "nftables.service to be found", func(all []api.OtherFirewall) bool {
-		_, ok := other(all, "nftables.service")
+	o, ok := findFirewall(h.waitForOtherFirewalls(t, "nftables.service to be found", func(all []api.OtherFirewall) bool {
+		_, ok := findFirewall(all, "nftables.service")
 		return ok
 	}), "nftables.service")
 	if !ok || !strings.Contains(o.What, "flush ruleset") || len(o.Blocks) > 0 {
 		t.Errorf("nftables.service: %+v", o)
 	}
 	for _, verb := range []string{"restart", "reload", "stop", "start"} {
-		must(ctx, t, h.n1, "systemctl", verb, "nftables")
-		err := testbed.Until(within(t, 2*time.Minute), "the table after systemctl "+verb, func() error {
-			if table := h.table(t); !strings.Contains(table, "set members4") {
+		mustRun(ctx, t, h.n1, "systemctl", verb, "nftables")
+		err := testbed.Until(timeoutContext(t, 2*time.Minute), "the table after systemctl "+verb, func() error {
+			if table := h.listNftTable(t); !strings.Contains(table, "set members4") {
 				return fmt.Errorf("the table is %q", table)
 			}
 			return nil
@@ -227,59 +223,58 @@ func (h *bootedHost) beside(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h.opens(t, portClients)
-		h.shut(t, portPeers)
+		h.waitPortOpen(t, portClients)
+		h.checkPortsBlocked(t, portPeers)
 	}
 }
 
-// flushed has nftables.service empty nf_tables while no daemon can put its table
-// back.
-func (h *bootedHost) flushed(t *testing.T) {
-	ctx := within(t, 5*time.Minute)
-	must(ctx, t, h.n1, "systemctl", "disable", "--now", "pgha")
-	h.listen(t, portReadOnly, portForeign)
+// testNftablesWithoutDaemon lets nftables.service flush the ruleset while no daemon can restore pgha's table.
+func (h *singleHostSuite) testNftablesWithoutDaemon(t *testing.T) {
+	ctx := timeoutContext(t, 5*time.Minute)
+	mustRun(ctx, t, h.n1, "systemctl", "disable", "--now", "pgha")
+	h.startListeners(t, portReadOnly, portOtherService)
 	for _, verb := range []string{"restart", "reload", "stop", "start"} {
-		must(ctx, t, h.n1, "systemctl", verb, "nftables")
-		table := h.table(t)
+		mustRun(ctx, t, h.n1, "systemctl", verb, "nftables")
+		table := h.listNftTable(t)
 		if !strings.Contains(table, "chain ours") || strings.Contains(table, "set members4") {
 			t.Errorf("the table after systemctl %s is\n%s", verb, table)
 		}
-		h.shut(t, portReadOnly)
-		if err := h.reaches(t, portForeign, time.Minute); err != nil {
+		h.checkPortsBlocked(t, portReadOnly)
+		if err := h.tryConnect(t, portOtherService, time.Minute); err != nil {
 			t.Errorf("another service of the host after systemctl %s: %v", verb, err)
 		}
 	}
 	if got := unitStates(ctx, t, h.n1, "nftables.service"); got != "enabled active" {
 		t.Errorf("nftables.service is %s", got)
 	}
-	// Nobody is shut out who has switched it off.
-	must(ctx, t, h.n1, "mv", config.DefaultPaths().FirewallBoot(), "/root/kept")
-	must(ctx, t, h.n1, "systemctl", "restart", "nftables")
-	if table := h.table(t); table != "" {
+	// With the firewall disabled, no table may be loaded.
+	mustRun(ctx, t, h.n1, "mv", config.DefaultPaths().FirewallBoot(), "/root/kept")
+	mustRun(ctx, t, h.n1, "systemctl", "restart", "nftables")
+	if table := h.listNftTable(t); table != "" {
 		t.Errorf("there is a table without a policy:\n%s", table)
 	}
-	must(ctx, t, h.n1, "mv", "/root/kept", config.DefaultPaths().FirewallBoot())
-	h.unlisten(t, portReadOnly, portForeign) // HAProxy needs the first
-	must(ctx, t, h.n1, "systemctl", "enable", "--now", "pgha")
+	mustRun(ctx, t, h.n1, "mv", "/root/kept", config.DefaultPaths().FirewallBoot())
+	h.stopListeners(t, portReadOnly, portOtherService) // HAProxy needs portReadOnly
+	mustRun(ctx, t, h.n1, "systemctl", "enable", "--now", "pgha")
 	waitStatus(t, h.n1, "the primary", func(s api.Status) bool { return s.Leader == "n1" })
-	h.opens(t, portClients)
+	h.waitPortOpen(t, portClients)
 }
 
-// ensureHostMode provides a node whose firewall also blocks another service, which listens on portForeign.
-func (h *bootedHost) ensureHostMode(t *testing.T) {
+// ensureHostMode provides a node whose firewall also blocks another service, which listens on portOtherService.
+func (h *singleHostSuite) ensureHostMode(t *testing.T) {
 	t.Helper()
 	if h.hostMode {
 		return
 	}
 	h.ensureAdopted(t)
-	ctx := within(t, 8*time.Minute)
-	h.listen(t, portForeign)
-	h.opens(t, portForeign)
-	enter(ctx, t, h.n1, 0, "pgha", "firewall", "apply", "--yes", "--mode", "host")
-	enter(ctx, t, h.n1, 0, "pgha", "firewall", "confirm", "--yes", "--force")
-	h.shut(t, portForeign)
-	h.opens(t, portClients)
-	err := testbed.Until(within(t, time.Minute), "the change to last for the next boot", func() error {
+	ctx := timeoutContext(t, 8*time.Minute)
+	h.startListeners(t, portOtherService)
+	h.waitPortOpen(t, portOtherService)
+	runLogged(ctx, t, h.n1, 0, "pgha", "firewall", "apply", "--yes", "--mode", "host")
+	runLogged(ctx, t, h.n1, 0, "pgha", "firewall", "confirm", "--yes", "--force")
+	h.checkPortsBlocked(t, portOtherService)
+	h.waitPortOpen(t, portClients)
+	err := testbed.Until(timeoutContext(t, time.Minute), "the change to last for the next boot", func() error {
 		out, err := h.n1.Run(ctx, "grep", `"Mode": "host"`, config.DefaultPaths().FirewallBoot())
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
@@ -292,97 +287,97 @@ func (h *bootedHost) ensureHostMode(t *testing.T) {
 	h.hostMode = true
 }
 
-// reboot boots the host with pgha down, in the mode that shuts all of it.
-func (h *bootedHost) reboot(t *testing.T) {
-	ctx := within(t, 8*time.Minute)
-	must(ctx, t, h.n1, "systemctl", "disable", "pgha")
+// testRebootInHostMode checks that host mode blocks all ports after a reboot, even with the daemon disabled.
+func (h *singleHostSuite) testRebootInHostMode(t *testing.T) {
+	ctx := timeoutContext(t, 8*time.Minute)
+	mustRun(ctx, t, h.n1, "systemctl", "disable", "pgha")
 	if err := h.n1.Reboot(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if got := unitStates(ctx, t, h.n1, systemd.FirewallUnitName); got != "enabled active" {
 		t.Errorf("%s is %s", systemd.FirewallUnitName, got)
 	}
-	before := must(ctx, t, h.n1, "systemctl", "show", "--value", "--property=Before", systemd.FirewallUnitName)
+	before := mustRun(ctx, t, h.n1, "systemctl", "show", "--value", "--property=Before", systemd.FirewallUnitName)
 	if !slices.Contains(strings.Fields(before), "network-pre.target") {
 		t.Errorf("%s is before %s", systemd.FirewallUnitName, before)
 	}
-	h.listen(t, portReadOnly, portForeign)
-	h.shut(t, portReadOnly, portForeign, portPeers)
-	h.unlisten(t, portReadOnly)
-	must(ctx, t, h.n1, "systemctl", "enable", "--now", "pgha")
-	h.opens(t, portClients)
-	h.shut(t, portForeign, portPeers)
+	h.startListeners(t, portReadOnly, portOtherService)
+	h.checkPortsBlocked(t, portReadOnly, portOtherService, portPeers)
+	h.stopListeners(t, portReadOnly)
+	mustRun(ctx, t, h.n1, "systemctl", "enable", "--now", "pgha")
+	h.waitPortOpen(t, portClients)
+	h.checkPortsBlocked(t, portOtherService, portPeers)
 }
 
 // ensureUFW provides a node behind Debian's ufw, with the rules that pgha advises.
-func (h *bootedHost) ensureUFW(t *testing.T) {
+func (h *singleHostSuite) ensureUFW(t *testing.T) {
 	t.Helper()
 	if h.hasUFW {
 		return
 	}
 	h.ensureHostMode(t)
-	ctx := within(t, 8*time.Minute)
-	must(ctx, t, h.n1, "systemctl", "disable", "--now", "nftables")
+	ctx := timeoutContext(t, 8*time.Minute)
+	mustRun(ctx, t, h.n1, "systemctl", "disable", "--now", "nftables")
 	aptInstall(ctx, t, h.n1, "ufw")
-	must(ctx, t, h.n1, "ufw", "allow", "22/tcp")
-	enter(ctx, t, h.n1, 0, "ufw", "--force", "enable")
-	h.shut(t, portClients)
-	found := h.others(t, "ufw to be found", func(all []api.OtherFirewall) bool {
-		o, ok := other(all, "ufw")
+	mustRun(ctx, t, h.n1, "ufw", "allow", "22/tcp")
+	runLogged(ctx, t, h.n1, 0, "ufw", "--force", "enable")
+	h.checkPortsBlocked(t, portClients)
+	found := h.waitForOtherFirewalls(t, "ufw to be found", func(all []api.OtherFirewall) bool {
+		o, ok := findFirewall(all, "ufw")
 		return ok && slices.Contains(o.Blocks, 5432) && slices.Contains(o.Blocks, 2380)
 	})
-	o, _ := other(found, "ufw")
+	o, _ := findFirewall(found, "ufw")
 	t.Logf("%s: %v\n%s", o.What, o.Blocks, o.Advice)
-	enter(ctx, t, h.n1, 0, "sh", "-ec", o.Advice)
+	runLogged(ctx, t, h.n1, 0, "sh", "-ec", o.Advice)
 	h.hasUFW = true
 }
 
-// besideUFW checks that the advised rules admit clients, also after ufw is reloaded.
-func (h *bootedHost) besideUFW(t *testing.T) {
-	ctx := within(t, 8*time.Minute)
-	h.opens(t, portClients)
-	h.shut(t, portPeers, portForeign)
-	h.others(t, "ufw to be in nobody's way", func(all []api.OtherFirewall) bool {
-		o, ok := other(all, "ufw")
+// testUFWAdvice checks that the advised rules admit clients, also after ufw is reloaded.
+func (h *singleHostSuite) testUFWAdvice(t *testing.T) {
+	ctx := timeoutContext(t, 8*time.Minute)
+	h.waitPortOpen(t, portClients)
+	h.checkPortsBlocked(t, portPeers, portOtherService)
+	h.waitForOtherFirewalls(t, "ufw to be in nobody's way", func(all []api.OtherFirewall) bool {
+		o, ok := findFirewall(all, "ufw")
 		return ok && len(o.Blocks) == 0
 	})
 	for _, args := range [][]string{{"ufw", "reload"}, {"systemctl", "restart", "ufw"}} {
-		must(ctx, t, h.n1, args...)
-		h.opens(t, portClients)
-		h.shut(t, portPeers, portForeign)
+		mustRun(ctx, t, h.n1, args...)
+		h.waitPortOpen(t, portClients)
+		h.checkPortsBlocked(t, portPeers, portOtherService)
 	}
 }
 
-func (h *bootedHost) rebootWithUFW(t *testing.T) {
-	ctx := within(t, 8*time.Minute)
-	must(ctx, t, h.n1, "systemctl", "disable", "pgha")
+func (h *singleHostSuite) testRebootWithUFW(t *testing.T) {
+	ctx := timeoutContext(t, 8*time.Minute)
+	mustRun(ctx, t, h.n1, "systemctl", "disable", "pgha")
 	if err := h.n1.Reboot(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if out := must(ctx, t, h.n1, "ufw", "status"); !strings.Contains(out, "Status: active") {
+	if out := mustRun(ctx, t, h.n1, "ufw", "status"); !strings.Contains(out, "Status: active") {
 		t.Errorf("ufw after the reboot:\n%s", out)
 	}
-	h.listen(t, portReadOnly, portForeign)
-	h.shut(t, portReadOnly, portForeign)
-	h.unlisten(t, portReadOnly)
-	must(ctx, t, h.n1, "systemctl", "enable", "--now", "pgha")
-	h.opens(t, portClients)
-	h.shut(t, portForeign)
+	h.startListeners(t, portReadOnly, portOtherService)
+	h.checkPortsBlocked(t, portReadOnly, portOtherService)
+	h.stopListeners(t, portReadOnly)
+	mustRun(ctx, t, h.n1, "systemctl", "enable", "--now", "pgha")
+	h.waitPortOpen(t, portClients)
+	h.checkPortsBlocked(t, portOtherService)
 }
 
-// reset leaves nothing of pgha's behind, and the others as they are.
-func (h *bootedHost) reset(t *testing.T) {
-	ctx := within(t, 5*time.Minute)
-	enter(ctx, t, h.n1, 0, "pgha", "reset", "--yes")
+// testResetWithUFW checks that reset removes pgha's firewall and leaves ufw active.
+func (h *singleHostSuite) testResetWithUFW(t *testing.T) {
+	ctx := timeoutContext(t, 5*time.Minute)
+	runLogged(ctx, t, h.n1, 0, "pgha", "reset", "--yes")
 	for _, path := range []string{systemd.FirewallUnitPath, systemd.FirewallDropInPath} {
 		if out, err := h.n1.Run(ctx, "test", "!", "-e", path); err != nil {
 			t.Errorf("%s is left: %v %s", path, err, out)
 		}
 	}
-	if table := h.table(t); table != "" {
+	if table := h.listNftTable(t); table != "" {
 		t.Errorf("the table is left:\n%s", table)
 	}
-	if out := must(ctx, t, h.n1, "ufw", "status"); !strings.Contains(out, "Status: active") {
+	if out := mustRun(ctx, t, h.n1, "ufw", "status"); !strings.Contains(out, "Status: active") {
 		t.Errorf("ufw after the reset:\n%s", out)
 	}
 }

@@ -22,196 +22,194 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// password is what sudo asks for.
-const password = "correct-Horse-7-battery"
+const sudoPassword = "correct-Horse-7-battery"
 
-// hardenable boots a host that has what pgha harden is tried on.
-func hardenable(ctx context.Context, t *testing.T, n *machine.Net, name string) *machine.Machine {
+// bootHardeningHost boots a host with the packages that the hardening rules are tested on.
+func bootHardeningHost(ctx context.Context, t *testing.T, n *machine.Net, name string) *machine.Machine {
 	t.Helper()
 	m := n.Boot(t, name)
 	aptInstall(ctx, t, m, "--no-install-recommends", "cron", "apparmor")
 	return m
 }
 
-// TestHarden makes a host fit for an audit that is no node, and takes it back: the
-// operator's key opens it all along, and in the end every file is as it was.
+// TestHarden hardens a host that is not a node, then reverts. The operator's SSH key must work throughout, and every file must
+// end up unchanged.
 func TestHarden(t *testing.T) {
-	h := &auditedHost{}
+	h := &hardenSuite{}
 	runScenarios(t, h.boot, []scenario{
-		{"nothing to revert", nil, h.nothingToRevert},
-		{"unknown profile or rule", nil, h.unknownNames},
-		{"check and plan change nothing", nil, h.checkAndPlan},
-		{"first apply", nil, h.apply},
-		{"second apply", h.ensureApplied, h.applyAgain},
-		{"manual edits", h.ensureApplied, h.changedSince},
-		{"reboot", h.ensureApplied, h.reboot},
-		{"strict", h.ensureApplied, h.strict},
-		{"forced revert", h.ensureEdited, h.revert},
+		{"nothing to revert", nil, h.testNothingToRevert},
+		{"unknown profile or rule", nil, h.testUnknownNames},
+		{"check and plan change nothing", nil, h.testCheckAndPlanAreReadOnly},
+		{"first apply", nil, h.testApply},
+		{"second apply", h.ensureApplied, h.testApplyIsIdempotent},
+		{"manual edits", h.ensureApplied, h.testManualEdits},
+		{"reboot", h.ensureApplied, h.testReboot},
+		{"strict", h.ensureApplied, h.testStrictProfile},
+		{"forced revert", h.ensureEdited, h.testForcedRevert},
 	})
 }
 
-// auditedHost is the machine of TestHarden.
-type auditedHost struct {
-	net    *machine.Net
-	m      *machine.Machine
-	key    ssh.Signer
-	before map[string]string // the digest before any hardening
+// hardenSuite is the machine of TestHarden.
+type hardenSuite struct {
+	net            *machine.Net
+	m              *machine.Machine
+	key            ssh.Signer
+	originalDigest map[string]string // before any hardening
 
 	// Preconditions that are already established on this machine.
 	applied, edited bool
 }
 
-func (h *auditedHost) boot(t *testing.T) []*machine.Machine {
-	n, ctx := machine.Network(t), within(t, 10*time.Minute)
-	m := hardenable(ctx, t, n, "audited")
-	if err := m.Copy(bin, program); err != nil {
+func (h *hardenSuite) boot(t *testing.T) []*machine.Machine {
+	n, ctx := machine.Network(t), timeoutContext(t, 10*time.Minute)
+	m := bootHardeningHost(ctx, t, n, "audited")
+	if err := m.Copy(bin, installPath); err != nil {
 		t.Fatal(err)
 	}
-	*h = auditedHost{net: n, m: m, key: operatorsKey(ctx, t, m)}
-	h.login(t)
-	h.before = hostDigest(ctx, t, m)
+	*h = hardenSuite{net: n, m: m, key: createOperator(ctx, t, m)}
+	h.checkLogin(t)
+	h.originalDigest = hostDigest(ctx, t, m)
 	return []*machine.Machine{m}
 }
 
-func (h *auditedHost) login(t *testing.T) {
+func (h *hardenSuite) checkLogin(t *testing.T) {
 	t.Helper()
-	if got := sshRun(within(t, 5*time.Minute), t, h.net, h.m, h.key, "echo "+password+" | sudo -S -p '' id -un"); got != "root" {
+	if got := sshRun(timeoutContext(t, 5*time.Minute), t, h.net, h.m, h.key, "echo "+sudoPassword+" | sudo -S -p '' id -un"); got != "root" {
 		t.Errorf("ssh with a key, then sudo, printed %q", got)
 	}
 }
 
 // ensureApplied provides a host with the default profile.
-func (h *auditedHost) ensureApplied(t *testing.T) {
+func (h *hardenSuite) ensureApplied(t *testing.T) {
 	t.Helper()
 	if !h.applied {
-		enter(within(t, 10*time.Minute), t, h.m, 0, "pgha", "harden", "apply", "--yes")
+		runLogged(timeoutContext(t, 10*time.Minute), t, h.m, 0, "pgha", "harden", "apply", "--yes")
 		h.applied = true
 	}
 }
 
 // ensureEdited provides a hardened host on which apply --force has overridden manual edits.
-func (h *auditedHost) ensureEdited(t *testing.T) {
+func (h *hardenSuite) ensureEdited(t *testing.T) {
 	t.Helper()
 	if h.edited {
 		return
 	}
 	h.ensureApplied(t)
-	ctx := within(t, 10*time.Minute)
+	ctx := timeoutContext(t, 10*time.Minute)
 	h.editSSHConfig(ctx, t)
-	enter(ctx, t, h.m, 0, "pgha", "harden", "apply", "--yes", "--force")
+	runLogged(ctx, t, h.m, 0, "pgha", "harden", "apply", "--yes", "--force")
 }
 
-func (h *auditedHost) editSSHConfig(ctx context.Context, t *testing.T) {
+func (h *hardenSuite) editSSHConfig(ctx context.Context, t *testing.T) {
 	t.Helper()
-	must(ctx, t, h.m, "sed", "-i", "s/^MaxAuthTries 4$/MaxAuthTries 3/", "/etc/ssh/sshd_config")
-	must(ctx, t, h.m, "sh", "-c", "echo 'ClientAliveCountMax 30' >/etc/ssh/sshd_config.d/00-pgha.conf")
+	mustRun(ctx, t, h.m, "sed", "-i", "s/^MaxAuthTries 4$/MaxAuthTries 3/", "/etc/ssh/sshd_config")
+	mustRun(ctx, t, h.m, "sh", "-c", "echo 'ClientAliveCountMax 30' >/etc/ssh/sshd_config.d/00-pgha.conf")
 	h.edited = true
 }
 
-func (h *auditedHost) nothingToRevert(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.m
-	out := enter(ctx, t, m, 1, "pgha", "harden", "revert", "--yes")
+func (h *hardenSuite) testNothingToRevert(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.m
+	out := runLogged(ctx, t, m, 1, "pgha", "harden", "revert", "--yes")
 	if strings.Count(strings.TrimSpace(out), "\n") != 0 || !strings.Contains(out, "nothing to revert") {
 		t.Error("not one clear line")
 	}
 }
 
-func (h *auditedHost) unknownNames(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.m
+func (h *hardenSuite) testUnknownNames(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.m
 	for _, args := range [][]string{{"check", "--profile", "paranoid"}, {"apply", "--yes", "--rule", "sshd"}, {"show", "none"}} {
-		out := enter(ctx, t, m, 1, append([]string{"pgha", "harden"}, args...)...)
+		out := runLogged(ctx, t, m, 1, append([]string{"pgha", "harden"}, args...)...)
 		if strings.Count(strings.TrimSpace(out), "\n") != 0 {
 			t.Errorf("%v: not one clear line", args)
 		}
 	}
 }
 
-func (h *auditedHost) checkAndPlan(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.m
-	enter(ctx, t, m, 2, "pgha", "harden", "check")
-	enter(ctx, t, m, 0, "pgha", "harden", "plan")
-	sameDigest(t, h.before, hostDigest(ctx, t, m))
+func (h *hardenSuite) testCheckAndPlanAreReadOnly(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.m
+	runLogged(ctx, t, m, 2, "pgha", "harden", "check")
+	runLogged(ctx, t, m, 0, "pgha", "harden", "plan")
+	checkSameDigest(t, h.originalDigest, hostDigest(ctx, t, m))
 }
 
-func (h *auditedHost) apply(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.m
+func (h *hardenSuite) testApply(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.m
 	h.ensureApplied(t)
-	enter(ctx, t, m, 0, "pgha", "harden", "check")
-	h.login(t)
-	if s := must(ctx, t, m, "/usr/sbin/sshd", "-T"); !strings.Contains(s, "maxauthtries 4\n") || !strings.Contains(s, "permitrootlogin no\n") {
+	runLogged(ctx, t, m, 0, "pgha", "harden", "check")
+	h.checkLogin(t)
+	if s := mustRun(ctx, t, m, "/usr/sbin/sshd", "-T"); !strings.Contains(s, "maxauthtries 4\n") || !strings.Contains(s, "permitrootlogin no\n") {
 		t.Errorf("sshd runs with other settings:\n%s", s)
 	}
 }
 
-func (h *auditedHost) applyAgain(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.m
+func (h *hardenSuite) testApplyIsIdempotent(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.m
 	applied := hostDigest(ctx, t, m)
-	record := must(ctx, t, m, "cat", "/var/lib/pgha/harden/record.json")
-	enter(ctx, t, m, 0, "pgha", "harden", "apply", "--yes")
-	sameDigest(t, applied, hostDigest(ctx, t, m))
-	if must(ctx, t, m, "cat", "/var/lib/pgha/harden/record.json") != record {
+	record := mustRun(ctx, t, m, "cat", "/var/lib/pgha/harden/record.json")
+	runLogged(ctx, t, m, 0, "pgha", "harden", "apply", "--yes")
+	checkSameDigest(t, applied, hostDigest(ctx, t, m))
+	if mustRun(ctx, t, m, "cat", "/var/lib/pgha/harden/record.json") != record {
 		t.Error("the record is another one")
 	}
 }
 
-func (h *auditedHost) reboot(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.m
+func (h *hardenSuite) testReboot(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.m
 	if err := m.Reboot(ctx); err != nil {
 		t.Fatal(err)
 	}
-	out := enter(ctx, t, m, 0, "pgha", "harden", "check", "--json")
+	out := runLogged(ctx, t, m, 0, "pgha", "harden", "check", "--json")
 	var report struct{ Drift []harden.Finding }
 	if err := json.Unmarshal([]byte(out), &report); err != nil || len(report.Drift) > 0 {
 		t.Errorf("drift after a boot: %v, %v", report.Drift, err)
 	}
-	h.login(t)
+	h.checkLogin(t)
 }
 
-func (h *auditedHost) strict(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.m
-	enter(ctx, t, m, 0, "pgha", "harden", "apply", "--yes", "--profile", "strict")
+func (h *hardenSuite) testStrictProfile(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.m
+	runLogged(ctx, t, m, 0, "pgha", "harden", "apply", "--yes", "--profile", "strict")
 	if err := m.Reboot(ctx); err != nil {
 		t.Fatal(err)
 	}
-	enter(ctx, t, m, 0, "pgha", "harden", "check", "--profile", "strict")
-	h.login(t)
+	runLogged(ctx, t, m, 0, "pgha", "harden", "check", "--profile", "strict")
+	h.checkLogin(t)
 }
 
-func (h *auditedHost) revert(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.m
-	if out := enter(ctx, t, m, 1, "pgha", "harden", "revert", "--yes"); !strings.Contains(out, "--force") {
+func (h *hardenSuite) testForcedRevert(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.m
+	if out := runLogged(ctx, t, m, 1, "pgha", "harden", "revert", "--yes"); !strings.Contains(out, "--force") {
 		t.Error("revert takes away what somebody had added, or does not say how")
 	}
-	enter(ctx, t, m, 0, "pgha", "harden", "revert", "--yes", "--force")
-	sameDigest(t, h.before, hostDigest(ctx, t, m))
-	must(ctx, t, m, "test", "!", "-e", "/var/lib/pgha/harden")
-	h.login(t)
+	runLogged(ctx, t, m, 0, "pgha", "harden", "revert", "--yes", "--force")
+	checkSameDigest(t, h.originalDigest, hostDigest(ctx, t, m))
+	mustRun(ctx, t, m, "test", "!", "-e", "/var/lib/pgha/harden")
+	h.checkLogin(t)
 	if err := m.Reboot(ctx); err != nil {
 		t.Fatal(err)
 	}
-	h.login(t)
-	sameDigest(t, h.before, hostDigest(ctx, t, m))
+	h.checkLogin(t)
+	checkSameDigest(t, h.originalDigest, hostDigest(ctx, t, m))
 }
 
-// changedSince has somebody change a file that pgha has changed: neither apply nor
-// revert touches it, and both show the difference.
-func (h *auditedHost) changedSince(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.m
+// testManualEdits edits a file that pgha has changed. Both apply and revert must leave it alone and show the diff.
+func (h *hardenSuite) testManualEdits(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.m
 	h.editSSHConfig(ctx, t)
 	changed := hostDigest(ctx, t, m)
 	for _, verb := range []string{"apply", "revert"} {
-		out := enter(ctx, t, m, 1, "pgha", "harden", verb, "--yes")
+		out := runLogged(ctx, t, m, 1, "pgha", "harden", verb, "--yes")
 		if !strings.Contains(out, "+ClientAliveCountMax 30") || !strings.Contains(out, "--force") {
 			t.Errorf("%s does not show what was changed, or not what to do", verb)
 		}
-		sameDigest(t, changed, hostDigest(ctx, t, m))
+		checkSameDigest(t, changed, hostDigest(ctx, t, m))
 	}
-	enter(ctx, t, m, 0, "pgha", "harden", "apply", "--yes", "--force")
-	enter(ctx, t, m, 0, "pgha", "harden", "check")
+	runLogged(ctx, t, m, 0, "pgha", "harden", "apply", "--yes", "--force")
+	runLogged(ctx, t, m, 0, "pgha", "harden", "check")
 }
 
-// operatorsKey gives the machine an operator, who has a key, and a password for sudo.
-func operatorsKey(ctx context.Context, t *testing.T, m *machine.Machine) ssh.Signer {
+// createOperator creates the user ops with a sudo password, and returns the user's SSH key.
+func createOperator(ctx context.Context, t *testing.T, m *machine.Machine) ssh.Signer {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -225,17 +223,17 @@ func operatorsKey(ctx context.Context, t *testing.T, m *machine.Machine) ssh.Sig
 	if err := os.WriteFile(file, ssh.MarshalAuthorizedKey(signer.PublicKey()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	must(ctx, t, m, "useradd", "--create-home", "--shell", "/bin/bash", "--groups", "sudo", "ops")
-	must(ctx, t, m, "chmod", "0700", "/home/ops") // else harden has something to say that it leaves to ops
-	must(ctx, t, m, "sh", "-c", "echo ops:"+password+" | chpasswd")
+	mustRun(ctx, t, m, "useradd", "--create-home", "--shell", "/bin/bash", "--groups", "sudo", "ops")
+	mustRun(ctx, t, m, "chmod", "0700", "/home/ops") // avoids a finding that harden leaves to the user
+	mustRun(ctx, t, m, "sh", "-c", "echo ops:"+sudoPassword+" | chpasswd")
 	if err := m.Copy(file, "/home/ops/.ssh/authorized_keys"); err != nil {
 		t.Fatal(err)
 	}
-	must(ctx, t, m, "chown", "--recursive", "ops:ops", "/home/ops/.ssh")
+	mustRun(ctx, t, m, "chown", "--recursive", "ops:ops", "/home/ops/.ssh")
 	return signer
 }
 
-// sshRun logs in from outside the machine, runs a command and returns what it prints.
+// sshRun runs a command over SSH from outside the machine and returns its output.
 func sshRun(ctx context.Context, t *testing.T, n *machine.Net, m *machine.Machine, key ssh.Signer, command string) string {
 	t.Helper()
 	addr := net.JoinHostPort(m.Addr(), "22")
@@ -244,7 +242,7 @@ func sshRun(ctx context.Context, t *testing.T, n *machine.Net, m *machine.Machin
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	// The machine was made a moment ago and nobody is between.
+	// No host key check: the machine was just created and the connection is direct.
 	config := &ssh.ClientConfig{User: "ops", Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: ssh.InsecureIgnoreHostKey(), Timeout: time.Minute}
 	c, channels, requests, err := ssh.NewClientConn(conn, addr, config)
 	if err != nil {
@@ -266,8 +264,7 @@ func sshRun(ctx context.Context, t *testing.T, n *machine.Net, m *machine.Machin
 	return strings.TrimSpace(string(out))
 }
 
-// digestScript prints a line for everything below /etc, with what it is, its mode,
-// owner and content, for parameters of the network, mounts, and units.
+// digestScript prints the type, mode, owner and checksum of every file under /etc, and the network sysctls, mounts and units.
 const digestScript = `cd /etc
 find . -mindepth 1 ! -type f -printf '%p %y %#m %U:%G %l\n'
 find . -type f -printf '%p f %#m %U:%G\n'
@@ -279,20 +276,20 @@ systemctl list-units --no-legend --no-pager --plain --type=service,timer,socket 
 find /var/log /home /root /var/spool/cron -maxdepth 1 -printf '%p %#m %u:%g\n'
 dpkg-query --show --showformat='package ${Package} ${db:Status-Status}\n'`
 
-// volatile are things that change by themselves, or by any installation of a package.
-var volatile = []string{
+// volatilePrefixes match digest lines that change spontaneously or with any package installation.
+var volatilePrefixes = []string{
 	"./ld.so.cache ", "./passwd- ", "./group- ", "./shadow- ", "./gshadow- ", "./subuid- ", "./subgid- ", "./.pwd.lock ", "./resolv.conf ",
-	"active sshd-unix-local.socket", // of systemd's own, on Debian 13, from the next boot after sshd was installed
+	"active sshd-unix-local.socket", // added by Debian 13's systemd at the first boot with sshd
 }
 
-// hostDigest returns the state of the machine, a line for each thing.
+// hostDigest returns the machine's state as a set of lines.
 func hostDigest(ctx context.Context, t *testing.T, m *machine.Machine) map[string]string {
 	t.Helper()
 	digest := map[string]string{}
-	for line := range strings.Lines(must(ctx, t, m, "sh", "-c", digestScript)) {
+	for line := range strings.Lines(mustRun(ctx, t, m, "sh", "-c", digestScript)) {
 		line = strings.TrimRight(line, "\n")
 		skip := false
-		for _, prefix := range volatile {
+		for _, prefix := range volatilePrefixes {
 			skip = skip || strings.HasPrefix(line, prefix)
 		}
 		if !skip {
@@ -305,7 +302,7 @@ func hostDigest(ctx context.Context, t *testing.T, m *machine.Machine) map[strin
 	return digest
 }
 
-func sameDigest(t *testing.T, before, after map[string]string) {
+func checkSameDigest(t *testing.T, before, after map[string]string) {
 	t.Helper()
 	var out strings.Builder
 	for line := range before {
@@ -314,7 +311,7 @@ func sameDigest(t *testing.T, before, after map[string]string) {
 		}
 	}
 	for line := range after {
-		// Logs that were begun meanwhile stay.
+		// New log files may remain.
 		if _, ok := before[line]; !ok && !strings.HasPrefix(line, "/var/log/") {
 			fmt.Fprintf(&out, "+ %s\n", line)
 		}

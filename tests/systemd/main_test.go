@@ -9,7 +9,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// bin is the program under test: PGHA_BIN, or one that is built here.
+// bin is the binary under test: PGHA_BIN, or a fresh build.
 var bin string
 
 func TestMain(m *testing.M) {

@@ -18,12 +18,12 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// keptByApt has the daemon find PostgreSQL marked as a mere dependency, which apt
-// autoremove takes after an upgrade of Debian.
-func keptByApt(ctx context.Context, t *testing.T, m *machine.Machine) {
+// checkMarkedManual verifies that the daemon clears the PostgreSQL package's "auto" mark. Otherwise apt autoremove would remove
+// the package after a Debian upgrade.
+func checkMarkedManual(ctx context.Context, t *testing.T, m *machine.Machine) {
 	server := "postgresql-" + machine.Postgres()
-	must(ctx, t, m, "apt-mark", "auto", server)
-	must(ctx, t, m, "systemctl", "restart", "pgha")
+	mustRun(ctx, t, m, "apt-mark", "auto", server)
+	mustRun(ctx, t, m, "systemctl", "restart", "pgha")
 	err := testbed.Until(ctx, "apt to keep "+server, func() error {
 		out, err := m.Run(ctx, "apt-mark", "showauto", server)
 		if err == nil && strings.TrimSpace(out) != "" {
@@ -37,24 +37,23 @@ func keptByApt(ctx context.Context, t *testing.T, m *machine.Machine) {
 	waitStatus(t, m, "the primary", func(s api.Status) bool { return s.Leader == m.Name() })
 }
 
-// packagesAgain unpacks and configures the packages of a running node once more,
-// as an upgrade does, and calls what their scripts may call. Nothing may restart
-// until an operator says so.
-func packagesAgain(ctx context.Context, t *testing.T, m *machine.Machine) {
+// checkPackageReinstall reinstalls a running node's packages, as an upgrade does, and runs the commands that maintainer scripts
+// may run. No process may restart until an operator requests it.
+func checkPackageReinstall(ctx context.Context, t *testing.T, m *machine.Machine) {
 	waitStatus(t, m, "the primary", func(s api.Status) bool { return s.Leader == m.Name() })
-	must(ctx, t, m, "test", "-e", systemd.NeedrestartPath)
-	keptByApt(ctx, t, m)
-	before := children(ctx, t, m)
+	mustRun(ctx, t, m, "test", "-e", systemd.NeedrestartPath)
+	checkMarkedManual(ctx, t, m)
+	before := managedPIDs(ctx, t, m)
 	aptInstall(ctx, t, m, "--reinstall", "postgresql-"+machine.Postgres(), "postgresql-common", "patroni", "haproxy")
 	for _, args := range [][]string{
 		{"invoke-rc.d", "postgresql", "restart"}, {"invoke-rc.d", "postgresql", "stop", machine.Postgres()}, {"invoke-rc.d", "haproxy", "restart"}, {"invoke-rc.d", "patroni", "restart"},
 		{"deb-systemd-invoke", "restart", "postgresql.service", "haproxy.service", "patroni.service"},
 		{"systemctl", "try-restart", "postgresql.service", "haproxy.service", "patroni.service"},
 	} {
-		out, err := m.Run(ctx, args...) // whether it is content is its own affair
+		out, err := m.Run(ctx, args...) // the command may fail
 		t.Logf("%s: %v %s", strings.Join(args, " "), err, out)
 	}
-	if d := cmp.Diff(before, children(ctx, t, m)); d != "" {
+	if d := cmp.Diff(before, managedPIDs(ctx, t, m)); d != "" {
 		t.Errorf("processes before and after (-before +after):\n%s", d)
 	}
 	s := waitStatus(t, m, "to wait for a restart of all parts", func(s api.Status) bool {
@@ -64,20 +63,20 @@ func packagesAgain(ctx context.Context, t *testing.T, m *machine.Machine) {
 		t.Errorf("the primary is %q", s.Leader)
 	}
 
-	// There is no second node to hand over to.
+	// There is no second node to switch over to.
 	out, err := m.Run(ctx, "pgha", "upgrade", "postgres", "--yes")
 	if err == nil || !strings.Contains(out, "pgha restart "+m.Name()) {
 		t.Errorf("pgha upgrade postgres on a single node: %v: %s", err, out)
 	}
-	enter(ctx, t, m, 0, "pgha", "restart", "--yes", "--pending", m.Name())
+	runLogged(ctx, t, m, 0, "pgha", "restart", "--yes", "--pending", m.Name())
 	waitStatus(t, m, "to wait for nothing", func(s api.Status) bool {
 		return s.Leader == m.Name() && !s.Conditions.Has(api.CodePackagesPending)
 	})
-	oneWorker(ctx, t, m)
-	after := children(ctx, t, m)
-	for _, part := range []string{"patroni", "postgres"} {
-		if slices.Equal(before[part], after[part]) {
-			t.Errorf("%s has the processes %v, as before", part, after[part])
+	waitForSingleHAProxyWorker(ctx, t, m)
+	after := managedPIDs(ctx, t, m)
+	for _, component := range []string{"patroni", "postgres"} {
+		if slices.Equal(before[component], after[component]) {
+			t.Errorf("%s has the processes %v, as before", component, after[component])
 		}
 	}
 	if slices.Equal(before["haproxy"], after["haproxy"]) {
@@ -85,9 +84,8 @@ func packagesAgain(ctx context.Context, t *testing.T, m *machine.Machine) {
 	}
 }
 
-// oneWorker waits until HAProxy runs its master and one worker, as it does some time after it
-// has read another configuration, or was started anew.
-func oneWorker(ctx context.Context, t *testing.T, m *machine.Machine) {
+// waitForSingleHAProxyWorker waits until only the master and one worker remain after an HAProxy reload or restart.
+func waitForSingleHAProxyWorker(ctx context.Context, t *testing.T, m *machine.Machine) {
 	t.Helper()
 	err := testbed.Until(ctx, "HAProxy's old worker to end", func() error {
 		out, err := m.Run(ctx, "pgrep", "-c", "-x", "haproxy")

@@ -16,135 +16,131 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// restarts ends the primary's daemon in every way that is no stop. PostgreSQL
-// and its clients must not notice, unless the daemon is away for longer than its
-// promise, as systemd's watchdog takes to notice a frozen one: then the replica
-// may take over.
-func (j *journey) restarts(t *testing.T) {
-	ctx := within(t, 5*time.Minute)
-	p, replica := j.primary(t)
-	w := j.writer(t, p, replica)
-	before := children(ctx, t, p)
-	pid := show(ctx, t, p, "MainPID")
+// testDaemonRestarts restarts, kills and freezes the primary's daemon. PostgreSQL and its clients must not notice unless the
+// outage outlasts the write lease, in which case the replica may take over. systemd's watchdog takes that long to detect a frozen
+// daemon.
+func (cs *clusterSuite) testDaemonRestarts(t *testing.T) {
+	ctx := timeoutContext(t, 5*time.Minute)
+	primary, replica := cs.primaryAndReplica(t)
+	w := cs.startWriter(t, primary, replica)
+	before := managedPIDs(ctx, t, primary)
+	pid := unitProperty(ctx, t, primary, "MainPID")
 	for _, s := range []struct {
-		name    string
-		do      []string
-		result  string // why systemd started it again; "" for by hand
-		restart int
+		name         string
+		command      []string
+		result       string // systemd's reason for the restart; "" if manual
+		wantRestarts int
 	}{
 		{"restart", []string{"systemctl", "restart", "pgha"}, "", 0},
 		{"kill -9", []string{"sh", "-c", "kill -9 $(systemctl show --value --property=MainPID pgha)"}, "signal", 1},
 		{"freeze", []string{"sh", "-c", "kill -STOP $(systemctl show --value --property=MainPID pgha)"}, "watchdog", 2},
 	} {
-		must(ctx, t, p, s.do...)
+		mustRun(ctx, t, primary, s.command...)
 		err := testbed.Until(ctx, "a new daemon after "+s.name, func() error {
-			now, state := show(ctx, t, p, "MainPID"), show(ctx, t, p, "ActiveState")
-			if now == pid || now == "0" || state != "active" {
-				return fmt.Errorf("main process was %s, is %s, unit is %s", pid, now, state)
+			currentPID, state := unitProperty(ctx, t, primary, "MainPID"), unitProperty(ctx, t, primary, "ActiveState")
+			if currentPID == pid || currentPID == "0" || state != "active" {
+				return fmt.Errorf("main process was %s, is %s, unit is %s", pid, currentPID, state)
 			}
-			pid = now
+			pid = currentPID
 			return nil
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := show(ctx, t, p, "NRestarts"); got != fmt.Sprint(s.restart) {
-			t.Errorf("systemd has restarted it %s times after %s, want %d", got, s.name, s.restart)
+		if got := unitProperty(ctx, t, primary, "NRestarts"); got != fmt.Sprint(s.wantRestarts) {
+			t.Errorf("systemd has restarted it %s times after %s, want %d", got, s.name, s.wantRestarts)
 		}
-		if s.result != "" { // grep fails where there is none
-			must(ctx, t, p, "journalctl", "-q", "-u", "pgha", "--grep", "Failed with result '"+s.result+"'")
+		if s.result != "" { // --grep fails without a match
+			mustRun(ctx, t, primary, "journalctl", "-q", "-u", "pgha", "--grep", "Failed with result '"+s.result+"'")
 		}
-		if leader := waitHealthy(t, p, j.w).Leader; leader != p.Name() {
+		if leader := waitHealthy(t, primary, cs.witness).Leader; leader != primary.Name() {
 			t.Logf("after %s %s is the primary", s.name, leader)
 			if s.name == "restart" {
 				t.Error("a planned restart has cost the primary its role")
 			}
-			j.check(t, w)
+			cs.stopAndVerifyWrites(t, w)
 			return
 		}
-		adopted := must(ctx, t, p, "journalctl", "-q", "-o", "cat", "-u", "pgha", "_PID="+pid, "--grep", "took over a running child")
+		adopted := mustRun(ctx, t, primary, "journalctl", "-q", "-o", "cat", "-u", "pgha", "_PID="+pid, "--grep", "took over a running child")
 		for _, child := range []string{"child=patroni", "child=haproxy"} {
 			if !strings.Contains(adopted, child) {
 				t.Errorf("%s was not taken over after %s: %s", child, s.name, adopted)
 			}
 		}
-		// With its fields, and once.
-		if out := must(ctx, t, p, "journalctl", "-q", "-o", "cat", "_PID="+pid, "PGHA_COMPONENT=pgha", "PGHA_CHILD=patroni", "PRIORITY=6"); !strings.Contains(out, "took over a running child") {
+		// The journal must have each record once, with structured fields.
+		if out := mustRun(ctx, t, primary, "journalctl", "-q", "-o", "cat", "_PID="+pid, "PGHA_COMPONENT=pgha", "PGHA_CHILD=patroni", "PRIORITY=6"); !strings.Contains(out, "took over a running child") {
 			t.Errorf("the journal does not find a record by its fields after %s: %s", s.name, out)
 		}
-		if out := must(ctx, t, p, "journalctl", "-q", "-o", "cat", "_PID="+pid, "_TRANSPORT=stdout"); strings.Contains(out, "level=") {
+		if out := mustRun(ctx, t, primary, "journalctl", "-q", "-o", "cat", "_PID="+pid, "_TRANSPORT=stdout"); strings.Contains(out, "level=") {
 			t.Errorf("the journal has the log a second time, as text:\n%s", out)
 		}
-		if d := cmp.Diff(before, children(ctx, t, p)); d != "" {
+		if d := cmp.Diff(before, managedPIDs(ctx, t, primary)); d != "" {
 			t.Errorf("processes after %s (-before +after):\n%s", s.name, d)
 		}
-		j.ack(t, w)
+		cs.waitForAck(t, w)
 	}
-	j.check(t, w) // the frozen one was away for longer than its promise, though nobody took over
+	cs.stopAndVerifyWrites(t, w) // allow errors: the freeze outlasted the write lease, even without a failover
 }
 
-func (j *journey) stopAndStart(t *testing.T) {
-	ctx := within(t, 6*time.Minute)
-	p, replica := j.primary(t)
-	w := j.writer(t, replica, p)
-	before := postgresStops(ctx, t, p)
+func (cs *clusterSuite) testStopAndStart(t *testing.T) {
+	ctx := timeoutContext(t, 6*time.Minute)
+	primary, replica := cs.primaryAndReplica(t)
+	w := cs.startWriter(t, replica, primary)
+	before := countPostgresShutdowns(ctx, t, primary)
 
 	start := time.Now()
-	must(ctx, t, p, "systemctl", "stop", "pgha")
+	mustRun(ctx, t, primary, "systemctl", "stop", "pgha")
 	t.Logf("the primary's unit stopped in %.1f s", time.Since(start).Seconds())
-	if left := ours(ctx, t, p); len(left) > 0 {
-		t.Errorf("running after the stop: %v", left)
+	if remaining := nodeProcesses(ctx, t, primary); len(remaining) > 0 {
+		t.Errorf("running after the stop: %v", remaining)
 	}
-	if got := postgresStops(ctx, t, p); got.clean <= before.clean || got.crashed != before.crashed {
+	if got := countPostgresShutdowns(ctx, t, primary); got.clean <= before.clean || got.crashed != before.crashed {
 		t.Errorf("PostgreSQL's stops are %+v, were %+v: want a clean one more, and no crash", got, before)
 	}
-	handedOver(ctx, t, p, waitStatus(t, replica, "promoted", func(s api.Status) bool { return s.Leader == replica.Name() }))
-	j.ack(t, w)
-	if out := enter(ctx, t, p, int(api.Unknown), "pgha", "status"); !strings.Contains(out, "systemctl start pgha") {
+	checkSwitchedOver(ctx, t, primary, waitStatus(t, replica, "promoted", func(s api.Status) bool { return s.Leader == replica.Name() }))
+	cs.waitForAck(t, w)
+	if out := runLogged(ctx, t, primary, int(api.Unknown), "pgha", "status"); !strings.Contains(out, "systemctl start pgha") {
 		t.Error("status where pgha is stopped does not say how to start it")
 	}
 
-	must(ctx, t, p, "systemctl", "start", "pgha")
-	s := waitHealthy(t, j.all()...)
+	mustRun(ctx, t, primary, "systemctl", "start", "pgha")
+	s := waitHealthy(t, cs.machines()...)
 	if s.Leader != replica.Name() {
 		t.Errorf("leader is %q after the old one came back, want %q", s.Leader, replica.Name())
 	}
-	// A leadership that is not handed over takes longer than this to expire, and
-	// one that is goes over within a second or two.
-	if gap, _, _ := testbed.LongestOutage(j.check(t, w)); gap > 20*time.Second {
+	// A switchover takes a second or two. Without it, the leader lock takes longer than this limit to expire.
+	if gap, _, _ := testbed.LongestOutage(cs.stopAndVerifyWrites(t, w)); gap > 20*time.Second {
 		t.Errorf("the stop cost %s without a write: the leadership was not handed over", gap)
 	}
-	if got := postgresStops(ctx, t, p); got.crashed != before.crashed {
+	if got := countPostgresShutdowns(ctx, t, primary); got.crashed != before.crashed {
 		t.Errorf("PostgreSQL recovered from a crash after a clean stop")
 	}
 }
 
-// reboots is the update of the operating system: each host reboots once, and the
-// next one when status is healthy again. A data node that is the primary hands
-// over first.
-func (j *journey) reboots(t *testing.T) {
-	ctx := within(t, 10*time.Minute)
-	p, replica := j.primary(t)
-	for _, m := range []*machine.Machine{p, replica, j.w} {
-		var before stops
-		if m != j.w {
-			before = postgresStops(ctx, t, m)
+// testRollingReboot reboots each host, as for an OS update, and waits for a healthy cluster in between. A primary must switch over first.
+func (cs *clusterSuite) testRollingReboot(t *testing.T) {
+	ctx := timeoutContext(t, 10*time.Minute)
+	primary, replica := cs.primaryAndReplica(t)
+	for _, m := range []*machine.Machine{primary, replica, cs.witness} {
+		var before shutdownCounts
+		if m != cs.witness {
+			before = countPostgresShutdowns(ctx, t, m)
 		}
-		leader := waitHealthy(t, j.w).Leader
-		fenced := j.fenced(t)
-		w := j.writer(t, p, replica)
+		leader := waitHealthy(t, cs.witness).Leader
+		expiries := cs.countLeaseExpiries(t)
+		w := cs.startWriter(t, primary, replica)
 		start := time.Now()
 		if err := m.Reboot(ctx); err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("%s rebooted in %.1f s", m.Name(), time.Since(start).Seconds())
-		s := waitHealthy(t, j.all()...)
-		j.ack(t, w)
+		s := waitHealthy(t, cs.machines()...)
+		cs.waitForAck(t, w)
 		w.WaitLateAttempts()
-		failed := testbed.Failed(j.check(t, w))
-		if m == j.w {
-			// Without a third voter, a busy machine may keep the primary from its promise for a moment.
-			if len(failed) > 0 && j.fenced(t) == fenced {
+		failed := testbed.Failed(cs.stopAndVerifyWrites(t, w))
+		if m == cs.witness {
+			// Without a third voter, the write lease may lapse briefly on a busy machine.
+			if len(failed) > 0 && cs.countLeaseExpiries(t) == expiries {
 				t.Errorf("the witness's reboot cost clients %d errors, the first: %v", len(failed), failed[0].Err)
 			}
 			continue
@@ -152,77 +148,76 @@ func (j *journey) reboots(t *testing.T) {
 		if leader != m.Name() {
 			t.Errorf("the primary is %q before the reboot of %s: the one before it has not handed over", leader, m.Name())
 		} else {
-			handedOver(ctx, t, m, s)
+			checkSwitchedOver(ctx, t, m, s)
 		}
-		if got := postgresStops(ctx, t, m); got.clean <= before.clean || got.crashed != before.crashed {
+		if got := countPostgresShutdowns(ctx, t, m); got.clean <= before.clean || got.crashed != before.crashed {
 			t.Errorf("PostgreSQL's stops on %s are %+v, were %+v: want a clean one more, and no crash", m.Name(), got, before)
 		}
 	}
 }
 
-// fenced is how often the promise of a primary has run out, which its clients may notice.
-func (j *journey) fenced(t *testing.T) (times uint64) {
+// countLeaseExpiries returns how often a primary's write lease has expired, which clients may notice.
+func (cs *clusterSuite) countLeaseExpiries(t *testing.T) (count uint64) {
 	t.Helper()
-	for _, m := range []*machine.Machine{j.n1, j.n2} {
-		l, err := local(m)
+	for _, m := range []*machine.Machine{cs.n1, cs.n2} {
+		l, err := localClient(m)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := l.Report(within(t, 5*time.Minute))
+		r, err := l.Report(timeoutContext(t, 5*time.Minute))
 		if err != nil {
 			t.Fatal(err)
 		}
-		times += r.Gate.Fenced
+		count += r.Gate.Fenced
 	}
-	return times
+	return count
 }
 
-// handedOver checks that a machine that was the primary has handed over before it
-// stopped, and that the other one took writes before.
-func handedOver(ctx context.Context, t *testing.T, m *machine.Machine, s api.Status) {
+// checkSwitchedOver verifies that the former primary m stopped only after the new primary accepted writes.
+func checkSwitchedOver(ctx context.Context, t *testing.T, m *machine.Machine, s api.Status) {
 	t.Helper()
 	if s.Leader == m.Name() || s.Leader == "" {
 		t.Errorf("the primary is %q after %s was stopped", s.Leader, m.Name())
 	}
-	log := must(ctx, t, m, "sh", "-c", "grep -h 'hand-over before the stop' /var/log/pgha/pgha.log* | tail -n 6")
+	log := mustRun(ctx, t, m, "sh", "-c", "grep -h 'hand-over before the stop' /var/log/pgha/pgha.log* | tail -n 6")
 	if !strings.Contains(log, "takes writes") {
 		t.Errorf("%s has stopped before the hand-over was through:\n%s", m.Name(), log)
 	}
 }
 
-func (j *journey) powerCut(t *testing.T) {
-	ctx := within(t, 6*time.Minute)
-	p, replica := j.primary(t)
-	w := j.writer(t, p, replica)
-	p.PowerOff()
+func (cs *clusterSuite) testPrimaryPowerCut(t *testing.T) {
+	ctx := timeoutContext(t, 6*time.Minute)
+	primary, replica := cs.primaryAndReplica(t)
+	w := cs.startWriter(t, primary, replica)
+	primary.PowerOff()
 	waitStatus(t, replica, "promoted", func(s api.Status) bool { return s.Leader == replica.Name() })
-	j.ack(t, w)
-	if err := p.PowerOn(ctx); err != nil {
+	cs.waitForAck(t, w)
+	if err := primary.PowerOn(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if s := waitHealthy(t, j.all()...); s.Leader != replica.Name() {
+	if s := waitHealthy(t, cs.machines()...); s.Leader != replica.Name() {
 		t.Errorf("leader is %q after the old one came back, want %q", s.Leader, replica.Name())
 	}
-	j.check(t, w)
+	cs.stopAndVerifyWrites(t, w)
 }
 
-func (j *journey) powerCutOfAll(t *testing.T) {
-	ctx := within(t, 6*time.Minute)
-	p, _ := j.primary(t)
-	before := postgresStops(ctx, t, p)
-	w := j.writer(t, j.n1, j.n2)
-	for _, m := range j.all() {
+func (cs *clusterSuite) testClusterPowerCut(t *testing.T) {
+	ctx := timeoutContext(t, 6*time.Minute)
+	primary, _ := cs.primaryAndReplica(t)
+	before := countPostgresShutdowns(ctx, t, primary)
+	w := cs.startWriter(t, cs.n1, cs.n2)
+	for _, m := range cs.machines() {
 		m.PowerOff()
 	}
-	for _, m := range j.all() {
+	for _, m := range cs.machines() {
 		if err := m.PowerOn(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
-	waitHealthy(t, j.all()...)
-	j.ack(t, w)
-	j.check(t, w)
-	if after := postgresStops(ctx, t, p); after.crashed == before.crashed {
-		t.Errorf("PostgreSQL on %s knows nothing of the power cut, so its log cannot tell a clean stop either", p.Name())
+	waitHealthy(t, cs.machines()...)
+	cs.waitForAck(t, w)
+	cs.stopAndVerifyWrites(t, w)
+	if after := countPostgresShutdowns(ctx, t, primary); after.crashed == before.crashed {
+		t.Errorf("PostgreSQL on %s knows nothing of the power cut, so its log cannot tell a clean stop either", primary.Name())
 	}
 }

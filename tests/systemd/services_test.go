@@ -18,16 +18,16 @@ import (
 )
 
 // ensureServices provides a host with Debian's own PostgreSQL and HAProxy.
-func (h *bootedHost) ensureServices(t *testing.T) {
+func (h *singleHostSuite) ensureServices(t *testing.T) {
 	t.Helper()
 	if h.units != nil {
 		return
 	}
-	ctx, m := within(t, 10*time.Minute), h.n1
+	ctx, m := timeoutContext(t, 10*time.Minute), h.n1
 	aptInstall(ctx, t, m, "--no-install-recommends", "postgresql", "haproxy")
-	must(ctx, t, m, "systemctl", "disable", "haproxy")          // it runs all the same
+	mustRun(ctx, t, m, "systemctl", "disable", "haproxy")       // it keeps running
 	h.debianSQL(ctx, t, "CREATE ROLE mine CONNECTION LIMIT 42") // marks this server; a table would make init refuse
-	h.units = unitsOf(ctx, t, m)
+	h.units = debianUnitStates(ctx, t, m)
 	want := map[string]string{
 		"postgresql.service": "enabled active", "postgresql@" + machine.Postgres() + "-main.service": "enabled-runtime active", "haproxy.service": "disabled active",
 	}
@@ -37,84 +37,84 @@ func (h *bootedHost) ensureServices(t *testing.T) {
 }
 
 // debianSQL runs a statement in Debian's own PostgreSQL.
-func (h *bootedHost) debianSQL(ctx context.Context, t *testing.T, sql string) string {
+func (h *singleHostSuite) debianSQL(ctx context.Context, t *testing.T, sql string) string {
 	t.Helper()
-	return must(ctx, t, h.n1, "su", "postgres", "-c", `cd / && psql -XAt -p 5432 -c "`+sql+`"`)
+	return mustRun(ctx, t, h.n1, "su", "postgres", "-c", `cd / && psql -XAt -p 5432 -c "`+sql+`"`)
 }
 
 // ensureNode provides a node with a new database in place of Debian's services.
-func (h *bootedHost) ensureNode(t *testing.T) {
+func (h *singleHostSuite) ensureNode(t *testing.T) {
 	t.Helper()
 	h.ensureServices(t)
 	if !h.initialized {
-		enter(within(t, 10*time.Minute), t, h.n1, 0, "pgha", "init", "--yes")
+		runLogged(timeoutContext(t, 10*time.Minute), t, h.n1, 0, "pgha", "init", "--yes")
 		h.initialized = true
 	}
 }
 
-func (h *bootedHost) refusedInit(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.n1
+func (h *singleHostSuite) testRefusedInit(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.n1
 	unit := filepath.Join(t.TempDir(), "taken.socket")
 	if err := os.WriteFile(unit, []byte("[Socket]\nListenStream=8432\nAccept=yes\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for inside, file := range map[string]string{"/etc/systemd/system/taken.socket": unit, "/etc/systemd/system/taken@.service": "/dev/null"} {
-		if err := m.Copy(file, inside); err != nil {
+	for destination, file := range map[string]string{"/etc/systemd/system/taken.socket": unit, "/etc/systemd/system/taken@.service": "/dev/null"} {
+		if err := m.Copy(file, destination); err != nil {
 			t.Fatal(err)
 		}
 	}
-	must(ctx, t, m, "systemctl", "start", "taken.socket")
-	out := enter(ctx, t, m, 1, "pgha", "init", "--yes")
+	mustRun(ctx, t, m, "systemctl", "start", "taken.socket")
+	out := runLogged(ctx, t, m, 1, "pgha", "init", "--yes")
 	if !strings.Contains(out, "8432") || !strings.Contains(out, "systemd") {
 		t.Error("the refusal does not name the port and who has it")
 	}
-	if d := cmp.Diff(h.units, unitsOf(ctx, t, m)); d != "" {
+	if d := cmp.Diff(h.units, debianUnitStates(ctx, t, m)); d != "" {
 		t.Errorf("services after a refused init (-before +after):\n%s", d)
 	}
-	must(ctx, t, m, "systemctl", "stop", "taken.socket")
-	enter(ctx, t, m, int(api.Unknown), "pgha", "status")
+	mustRun(ctx, t, m, "systemctl", "stop", "taken.socket")
+	runLogged(ctx, t, m, int(api.Unknown), "pgha", "status")
 }
 
-func (h *bootedHost) initStopsServices(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.n1
+func (h *singleHostSuite) testInitStopsServices(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.n1
 	h.ensureNode(t)
 	want := map[string]string{
 		"postgresql.service": "masked inactive", "postgresql@" + machine.Postgres() + "-main.service": "masked inactive", "haproxy.service": "masked inactive",
 	}
-	if d := cmp.Diff(want, unitsOf(ctx, t, m)); d != "" {
+	if d := cmp.Diff(want, debianUnitStates(ctx, t, m)); d != "" {
 		t.Errorf("services of a node (-want +got):\n%s", d)
 	}
-	for _, p := range processes(ctx, t, m) {
+	for _, p := range listProcesses(ctx, t, m) {
 		if strings.Contains(p.args, "/var/lib/postgresql") || strings.Contains(p.args, "/etc/haproxy") {
 			t.Errorf("still running: %v", p)
 		}
 	}
 }
 
-func (h *bootedHost) reinstall(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.n1
-	packagesAgain(ctx, t, m)
+func (h *singleHostSuite) testPackageReinstall(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.n1
+	checkPackageReinstall(ctx, t, m)
 }
 
-func (h *bootedHost) resetRestoresServices(t *testing.T) {
-	ctx, m := within(t, 10*time.Minute), h.n1
-	enter(ctx, t, m, 0, "pgha", "reset", "--yes")
+func (h *singleHostSuite) testResetRestoresServices(t *testing.T) {
+	ctx, m := timeoutContext(t, 10*time.Minute), h.n1
+	runLogged(ctx, t, m, 0, "pgha", "reset", "--yes")
 	h.initialized = false
-	must(ctx, t, m, "test", "!", "-e", systemd.NeedrestartPath)
-	checkBack := func() {
+	mustRun(ctx, t, m, "test", "!", "-e", systemd.NeedrestartPath)
+	checkRestored := func() {
 		t.Helper()
-		if d := cmp.Diff(h.units, unitsOf(ctx, t, m)); d != "" {
+		if d := cmp.Diff(h.units, debianUnitStates(ctx, t, m)); d != "" {
 			t.Errorf("services (-before pgha +now):\n%s", d)
 		}
 		if got := h.debianSQL(ctx, t, "SELECT rolconnlimit FROM pg_roles WHERE rolname = 'mine'"); got != "42" {
 			t.Errorf("the host's own PostgreSQL has %q, want 42", got)
 		}
 	}
-	checkBack()
-	if got := show(ctx, t, m, "LoadState"); got != "not-found" {
+	checkRestored()
+	if got := unitProperty(ctx, t, m, "LoadState"); got != "not-found" {
 		t.Errorf("pgha's unit is %s", got)
 	}
-	for _, p := range processes(ctx, t, m) {
+	for _, p := range listProcesses(ctx, t, m) {
 		if strings.Contains(p.args, "pgha") {
 			t.Errorf("still running: %v", p)
 		}
@@ -122,13 +122,13 @@ func (h *bootedHost) resetRestoresServices(t *testing.T) {
 	if err := m.Reboot(ctx); err != nil {
 		t.Fatal(err)
 	}
-	// What was not enabled does not run after a boot; this one did before.
-	must(ctx, t, m, "systemctl", "start", "haproxy")
-	checkBack()
+	// HAProxy was running but disabled, so it does not start at boot.
+	mustRun(ctx, t, m, "systemctl", "start", "haproxy")
+	checkRestored()
 }
 
-// unitsOf returns whether the services of the host are enabled and active.
-func unitsOf(ctx context.Context, t *testing.T, m *machine.Machine) map[string]string {
+// debianUnitStates returns whether the services of the host are enabled and active.
+func debianUnitStates(ctx context.Context, t *testing.T, m *machine.Machine) map[string]string {
 	t.Helper()
 	states := map[string]string{}
 	for _, unit := range []string{"postgresql.service", "postgresql@" + machine.Postgres() + "-main.service", "haproxy.service"} {

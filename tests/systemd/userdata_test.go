@@ -14,14 +14,14 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// userDataStaysOnline checks that no command that sets up a data node stops a PostgreSQL with user data.
-func (h *bootedHost) userDataStaysOnline(t *testing.T) {
-	ctx, m := within(t, 5*time.Minute), h.n1
+// testUserDataStaysOnline checks that no command that sets up a data node stops a PostgreSQL with user data.
+func (h *singleHostSuite) testUserDataStaysOnline(t *testing.T) {
+	ctx, m := timeoutContext(t, 5*time.Minute), h.n1
 	dataDir := "/var/lib/postgresql/" + machine.Postgres() + "/main"
 	started := h.debianSQL(ctx, t, "SELECT pg_postmaster_start_time()")
-	refused := func(database, command string) {
+	checkRefused := func(database, command string) {
 		t.Helper()
-		out := enter(ctx, t, m, 1, strings.Fields(command)...)
+		out := runLogged(ctx, t, m, 1, strings.Fields(command)...)
 		for _, want := range []string{fmt.Sprintf("(databases: %q)", database), "--adopt " + dataDir, "systemctl stop"} {
 			if !strings.Contains(out, want) {
 				t.Errorf("%s: the error lacks %q", command, want)
@@ -29,7 +29,7 @@ func (h *bootedHost) userDataStaysOnline(t *testing.T) {
 		}
 	}
 	peer := m.Addr()[:strings.LastIndex(m.Addr(), ".")] + ".250" // unused, on the test's own network
-	must(ctx, t, m, "sh", "-c", fmt.Sprintf("mkdir setup && cd setup && pgha token generate >join.secret && "+
+	mustRun(ctx, t, m, "sh", "-c", fmt.Sprintf("mkdir setup && cd setup && pgha token generate >join.secret && "+
 		"echo 'nodes: [{name: n1, address: %s}, {name: n2, address: %s}]' >cluster.yml", m.Addr(), peer))
 
 	h.debianSQL(ctx, t, "CREATE DATABASE shop")
@@ -41,28 +41,28 @@ func (h *bootedHost) userDataStaysOnline(t *testing.T) {
 		"pgha join --yes --secret-file setup/join.secret --server " + peer,
 		"pgha up --yes --wait 1s --file setup/cluster.yml",
 	} {
-		refused("shop", command)
+		checkRefused("shop", command)
 	}
-	enter(ctx, t, m, 0, "pgha", "init", "--dry-run", "--adopt", dataDir)
+	runLogged(ctx, t, m, 0, "pgha", "init", "--dry-run", "--adopt", dataDir)
 	h.debianSQL(ctx, t, "DROP DATABASE shop")
 
 	h.debianSQL(ctx, t, "CREATE TABLE orders (id int)")
-	refused("postgres", "pgha init --yes")
+	checkRefused("postgres", "pgha init --yes")
 	if now := h.debianSQL(ctx, t, "SELECT pg_postmaster_start_time()"); now != started {
 		t.Errorf("PostgreSQL was restarted at %s", now)
 	}
-	if d := cmp.Diff(h.units, unitsOf(ctx, t, m)); d != "" {
+	if d := cmp.Diff(h.units, debianUnitStates(ctx, t, m)); d != "" {
 		t.Errorf("services after the refusals (-before +after):\n%s", d)
 	}
-	must(ctx, t, m, "test", "!", "-e", "/var/lib/pgha")
+	mustRun(ctx, t, m, "test", "!", "-e", "/var/lib/pgha")
 
 	// The remedy in the error message works.
 	unit := "postgresql@" + machine.Postgres() + "-main.service"
-	must(ctx, t, m, "systemctl", "stop", unit)
-	enter(ctx, t, m, 0, "pgha", "init", "--dry-run")
-	must(ctx, t, m, "systemctl", "start", unit)
+	mustRun(ctx, t, m, "systemctl", "stop", unit)
+	runLogged(ctx, t, m, 0, "pgha", "init", "--dry-run")
+	mustRun(ctx, t, m, "systemctl", "start", unit)
 
 	h.debianSQL(ctx, t, "DROP TABLE orders")
 	h.debianSQL(ctx, t, "CHECKPOINT") // removes the table's file
-	must(ctx, t, m, "rm", "-r", "setup")
+	mustRun(ctx, t, m, "rm", "-r", "setup")
 }

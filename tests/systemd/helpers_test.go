@@ -19,19 +19,17 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
-// within bounds one wait, generously: it is there to end a test that hangs, not
-// to measure.
-func within(t *testing.T, d time.Duration) context.Context {
+// timeoutContext returns a context for one wait. Timeouts are generous: they stop a hung test and do not assert speed.
+func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), d, fmt.Errorf("not within %s", d))
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// enter types a command on the machine and logs it with all that it prints, as
-// it stands on the operator's screen. It fails the test unless the command ends
-// with the exit status want.
-func enter(ctx context.Context, t *testing.T, m *machine.Machine, want int, args ...string) string {
+// runLogged runs a command on the machine and logs it with its output, like a terminal transcript. It fails the test unless the
+// exit status is want.
+func runLogged(ctx context.Context, t *testing.T, m *machine.Machine, want int, args ...string) string {
 	t.Helper()
 	out, err := m.Run(ctx, args...)
 	t.Logf("root@%s:~# %s\n%s", m.Name(), strings.Join(args, " "), out)
@@ -41,14 +39,13 @@ func enter(ctx context.Context, t *testing.T, m *machine.Machine, want int, args
 	return out
 }
 
-// statusSays types pgha status on the machine until it ends as it does for a cluster in this
-// condition, and logs it then. A node that answers late is told of once, and so is what
-// passes by itself.
-func statusSays(ctx context.Context, t *testing.T, m *machine.Machine, want api.Health) {
+// waitStatusCommand repeats pgha status until its exit status matches want, then logs the output. A single run may report a slow
+// node or a transient problem.
+func waitStatusCommand(ctx context.Context, t *testing.T, m *machine.Machine, want api.Health) {
 	t.Helper()
 	err := testbed.Until(ctx, fmt.Sprintf("pgha status on %s to say %s", m.Name(), want), func() error {
 		out, err := m.Run(ctx, "pgha", "status")
-		if got, failed := exitStatus(err); failed != nil || got != int(want) {
+		if got, runErr := exitStatus(err); runErr != nil || got != int(want) {
 			return errors.Join(errors.New(out), err)
 		}
 		t.Logf("root@%s:~# pgha status\n%s", m.Name(), out)
@@ -59,8 +56,8 @@ func statusSays(ctx context.Context, t *testing.T, m *machine.Machine, want api.
 	}
 }
 
-// must runs a command that has to succeed, and returns what it printed.
-func must(ctx context.Context, t *testing.T, m *machine.Machine, args ...string) string {
+// mustRun runs a command that must succeed and returns its trimmed output.
+func mustRun(ctx context.Context, t *testing.T, m *machine.Machine, args ...string) string {
 	t.Helper()
 	out, err := m.Run(ctx, args...)
 	if err != nil {
@@ -69,13 +66,13 @@ func must(ctx context.Context, t *testing.T, m *machine.Machine, args ...string)
 	return strings.TrimSpace(out)
 }
 
-// aptInstall installs packages; args may be options of apt-get install too.
+// aptInstall installs packages. args may include apt-get install options.
 func aptInstall(ctx context.Context, t *testing.T, m *machine.Machine, args ...string) {
 	t.Helper()
-	must(ctx, t, m, append([]string{"env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "--yes", "--quiet"}, args...)...)
+	mustRun(ctx, t, m, append([]string{"env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "--yes", "--quiet"}, args...)...)
 }
 
-// exitStatus takes the exit status out of an error of Run; other errors remain.
+// exitStatus extracts the exit status from an error of Run, and passes other errors through.
 func exitStatus(err error) (int, error) {
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.Exited() {
@@ -84,19 +81,18 @@ func exitStatus(err error) (int, error) {
 	return 0, err
 }
 
-// local is the machine's pgha, as its own commands ask it.
-func local(m *machine.Machine) (*api.Local, error) {
+// localClient returns a client for the daemon's Unix socket, as the CLI uses.
+func localClient(m *machine.Machine) (*api.Local, error) {
 	paths := config.DefaultPaths()
 	var err error
 	paths.Run, err = m.Path(paths.Run)
 	return api.NewLocal(paths), err
 }
 
-// status asks the machine's pgha, as pgha status does.
-func status(ctx context.Context, m *machine.Machine) (api.Status, error) {
+func fetchStatus(ctx context.Context, m *machine.Machine) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	l, err := local(m)
+	l, err := localClient(m)
 	if err != nil {
 		return api.Status{}, err
 	}
@@ -107,14 +103,14 @@ func status(ctx context.Context, m *machine.Machine) (api.Status, error) {
 	return s, nil
 }
 
-// waitStatus asks the machine's pgha until ok accepts the answer.
-func waitStatus(t *testing.T, m *machine.Machine, what string, ok func(api.Status) bool) api.Status {
+// waitStatus polls the machine's daemon until ok accepts the status.
+func waitStatus(t *testing.T, m *machine.Machine, description string, ok func(api.Status) bool) api.Status {
 	t.Helper()
-	ctx := within(t, 4*time.Minute)
+	ctx := timeoutContext(t, 4*time.Minute)
 	start := time.Now()
 	var s api.Status
-	err := testbed.Until(ctx, what, func() (err error) {
-		if s, err = status(ctx, m); err != nil {
+	err := testbed.Until(ctx, description, func() (err error) {
+		if s, err = fetchStatus(ctx, m); err != nil {
 			return err
 		}
 		if !ok(s) {
@@ -125,7 +121,7 @@ func waitStatus(t *testing.T, m *machine.Machine, what string, ok func(api.Statu
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%s: %s after %.1f s", m.Name(), what, time.Since(start).Seconds())
+	t.Logf("%s: %s after %.1f s", m.Name(), description, time.Since(start).Seconds())
 	return s
 }
 
@@ -141,19 +137,18 @@ func waitHealthy(t *testing.T, machines ...*machine.Machine) (s api.Status) {
 func certPool(t *testing.T, m *machine.Machine) *x509.CertPool {
 	t.Helper()
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM([]byte(must(t.Context(), t, m, "pgha", "cert", "ca"))) {
+	if !pool.AppendCertsFromPEM([]byte(mustRun(t.Context(), t, m, "pgha", "cert", "ca"))) {
 		t.Fatal("pgha cert ca printed no certificate")
 	}
 	return pool
 }
 
-// process is one that runs on a machine.
 type process struct{ pid, parent, user, args string }
 
-func processes(ctx context.Context, t *testing.T, m *machine.Machine) []process {
+func listProcesses(ctx context.Context, t *testing.T, m *machine.Machine) []process {
 	t.Helper()
 	var all []process
-	for line := range strings.Lines(must(ctx, t, m, "ps", "-ww", "-eo", "pid=,ppid=,user=,args=")) {
+	for line := range strings.Lines(mustRun(ctx, t, m, "ps", "-ww", "-eo", "pid=,ppid=,user=,args=")) {
 		if f := strings.Fields(line); len(f) > 3 {
 			all = append(all, process{f[0], f[1], f[2], strings.Join(f[3:], " ")})
 		}
@@ -161,20 +156,19 @@ func processes(ctx context.Context, t *testing.T, m *machine.Machine) []process 
 	return all
 }
 
-// children returns what must live on when the daemon does not: Patroni, the
-// postmaster, and HAProxy's master and worker, with their process ids.
-func children(ctx context.Context, t *testing.T, m *machine.Machine) map[string][]string {
+// managedPIDs returns the PIDs of the processes that must outlive the daemon: Patroni, the postmaster, and HAProxy's master and worker.
+func managedPIDs(ctx context.Context, t *testing.T, m *machine.Machine) map[string][]string {
 	t.Helper()
 	found := map[string][]string{}
-	for _, p := range processes(ctx, t, m) {
-		// A backend has the postmaster's name until it gives itself its own.
+	for _, p := range listProcesses(ctx, t, m) {
+		// A new backend has the postmaster's process title until it sets its own.
 		if slices.Contains(found["postgres"], p.parent) {
 			continue
 		}
-		for name, part := range map[string]string{
+		for name, substr := range map[string]string{
 			"patroni": "/patroni/patroni.yml", "postgres": "/bin/postgres -D ", "haproxy": "/usr/sbin/haproxy ",
 		} {
-			if strings.Contains(p.args, part) {
+			if strings.Contains(p.args, substr) {
 				found[name] = append(found[name], p.pid)
 			}
 		}
@@ -187,11 +181,11 @@ func children(ctx context.Context, t *testing.T, m *machine.Machine) map[string]
 	return found
 }
 
-// ours returns the processes that a node runs, whoever their parent is.
-func ours(ctx context.Context, t *testing.T, m *machine.Machine) []process {
+// nodeProcesses returns all processes that belong to a node, regardless of their parent.
+func nodeProcesses(ctx context.Context, t *testing.T, m *machine.Machine) []process {
 	t.Helper()
 	var found []process
-	for _, p := range processes(ctx, t, m) {
+	for _, p := range listProcesses(ctx, t, m) {
 		if p.user == "postgres" || p.user == "haproxy" || strings.Contains(p.args, "pgha") {
 			found = append(found, p)
 		}
@@ -199,23 +193,23 @@ func ours(ctx context.Context, t *testing.T, m *machine.Machine) []process {
 	return found
 }
 
-// show returns a property of pgha's unit.
-func show(ctx context.Context, t *testing.T, m *machine.Machine, property string) string {
+// unitProperty returns a property of pgha's unit.
+func unitProperty(ctx context.Context, t *testing.T, m *machine.Machine, property string) string {
 	t.Helper()
-	return must(ctx, t, m, "systemctl", "show", "--value", "--property="+property, "pgha.service")
+	return mustRun(ctx, t, m, "systemctl", "show", "--value", "--property="+property, "pgha.service")
 }
 
-// stops is what PostgreSQL's log says of how it was stopped and started.
-type stops struct{ clean, crashed int }
+// shutdownCounts counts the clean shutdowns and crashes in PostgreSQL's logs.
+type shutdownCounts struct{ clean, crashed int }
 
-func postgresStops(ctx context.Context, t *testing.T, m *machine.Machine) stops {
+func countPostgresShutdowns(ctx context.Context, t *testing.T, m *machine.Machine) shutdownCounts {
 	t.Helper()
-	log := must(ctx, t, m, "sh", "-c", "cat /var/log/pgha/postgres/* /var/log/pgha/patroni.log*")
-	return stops{
+	log := mustRun(ctx, t, m, "sh", "-c", "cat /var/log/pgha/postgres/* /var/log/pgha/patroni.log*")
+	return shutdownCounts{
 		clean: strings.Count(log, "database system is shut down"),
 		crashed: strings.Count(log, "database system was not properly shut down") +
 			strings.Count(log, "database system was interrupted") +
-			// A former primary is recovered by Patroni, past PostgreSQL's log.
+			// Patroni's crash recovery of a former primary does not appear in PostgreSQL's log.
 			strings.Count(log, "doing crash recovery in a single user mode"),
 	}
 }
