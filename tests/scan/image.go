@@ -42,7 +42,7 @@ func makeImage(ctx context.Context, dir string) (image, error) {
 	if err := run(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key); err != nil {
 		return im, fmt.Errorf("make key: %w", err)
 	}
-	base, err := machine.Root(ctx, slices.Concat(stockPackages, scannerPackages, machine.Extra, hardeningPackages)...)
+	base, err := machine.Root(ctx, slices.Concat(stockPackages, scannerPackages, machine.ExtraPackages, hardeningPackages)...)
 	if err != nil {
 		return im, err
 	}

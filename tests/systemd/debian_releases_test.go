@@ -19,7 +19,7 @@ import (
 // TestMixedDebianReleases joins a host whose newer Debian release no longer ships the cluster's PostgreSQL version. Both data
 // nodes must work as the primary.
 func TestMixedDebianReleases(t *testing.T) {
-	n := machine.Network(t)
+	n := machine.NewNet(t)
 	cs := &clusterSuite{net: n, n1: n.BootSuite(t, "n1", "bookworm"), n2: n.BootSuite(t, "n2", "trixie"), witness: n.BootSuite(t, "witness", "trixie")}
 	ctx := timeoutContext(t, 20*time.Minute)
 	preloadBookwormPackages(ctx, t, cs.n2)
@@ -109,7 +109,7 @@ func (cs *clusterSuite) checkMajorUpgrade(t *testing.T, w *testbed.Writer) {
 // TestRollingDebianUpgrade upgrades Debian host by host, following docs/runbooks/os-update.md, and then upgrades PostgreSQL, all
 // under writes.
 func TestRollingDebianUpgrade(t *testing.T) {
-	n := machine.Network(t)
+	n := machine.NewNet(t)
 	cs := &clusterSuite{net: n, n1: n.BootSuite(t, "n1", "bookworm"), n2: n.BootSuite(t, "n2", "bookworm"), witness: n.BootSuite(t, "witness", "bookworm")}
 	ctx := timeoutContext(t, time.Hour)
 	cs.ensureCluster(t)

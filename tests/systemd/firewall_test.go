@@ -49,7 +49,7 @@ func TestBootedHost(t *testing.T) {
 }
 
 func (h *singleHostSuite) boot(t *testing.T) []*machine.Machine {
-	n := machine.Network(t)
+	n := machine.NewNet(t)
 	*h = singleHostSuite{net: n, n1: n.Boot(t, "n1")}
 	if err := h.n1.Copy(bin, installPath); err != nil {
 		t.Fatal(err)
@@ -164,7 +164,7 @@ const adoptedDataDir = "/pgdata/cluster/main"
 func (h *singleHostSuite) initAdoptedData(ctx context.Context, t *testing.T) {
 	t.Helper()
 	mustRun(ctx, t, h.n1, "sh", "-c", "mkdir -p /pgdata/cluster && chown postgres: /pgdata/cluster"+
-		" && su postgres -c 'cd / && /usr/lib/postgresql/"+machine.Postgres()+"/bin/initdb -k -D "+adoptedDataDir+"'")
+		" && su postgres -c 'cd / && /usr/lib/postgresql/"+machine.PostgresMajor()+"/bin/initdb -k -D "+adoptedDataDir+"'")
 }
 
 // ensureAdopted provides a node with adopted data on a host that runs Debian's nftables.service.

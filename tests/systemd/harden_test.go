@@ -61,7 +61,7 @@ type hardenSuite struct {
 }
 
 func (h *hardenSuite) boot(t *testing.T) []*machine.Machine {
-	n, ctx := machine.Network(t), timeoutContext(t, 10*time.Minute)
+	n, ctx := machine.NewNet(t), timeoutContext(t, 10*time.Minute)
 	m := bootHardeningHost(ctx, t, n, "audited")
 	if err := m.Copy(bin, installPath); err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ import (
 // checkMarkedManual verifies that the daemon clears the PostgreSQL package's "auto" mark. Otherwise apt autoremove would remove
 // the package after a Debian upgrade.
 func checkMarkedManual(ctx context.Context, t *testing.T, m *machine.Machine) {
-	server := "postgresql-" + machine.Postgres()
+	server := "postgresql-" + machine.PostgresMajor()
 	mustRun(ctx, t, m, "apt-mark", "auto", server)
 	mustRun(ctx, t, m, "systemctl", "restart", "pgha")
 	err := testbed.Until(ctx, "apt to keep "+server, func() error {
@@ -44,9 +44,9 @@ func checkPackageReinstall(ctx context.Context, t *testing.T, m *machine.Machine
 	mustRun(ctx, t, m, "test", "-e", systemd.NeedrestartPath)
 	checkMarkedManual(ctx, t, m)
 	before := managedPIDs(ctx, t, m)
-	aptInstall(ctx, t, m, "--reinstall", "postgresql-"+machine.Postgres(), "postgresql-common", "patroni", "haproxy")
+	aptInstall(ctx, t, m, "--reinstall", "postgresql-"+machine.PostgresMajor(), "postgresql-common", "patroni", "haproxy")
 	for _, args := range [][]string{
-		{"invoke-rc.d", "postgresql", "restart"}, {"invoke-rc.d", "postgresql", "stop", machine.Postgres()}, {"invoke-rc.d", "haproxy", "restart"}, {"invoke-rc.d", "patroni", "restart"},
+		{"invoke-rc.d", "postgresql", "restart"}, {"invoke-rc.d", "postgresql", "stop", machine.PostgresMajor()}, {"invoke-rc.d", "haproxy", "restart"}, {"invoke-rc.d", "patroni", "restart"},
 		{"deb-systemd-invoke", "restart", "postgresql.service", "haproxy.service", "patroni.service"},
 		{"systemctl", "try-restart", "postgresql.service", "haproxy.service", "patroni.service"},
 	} {

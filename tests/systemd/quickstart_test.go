@@ -73,7 +73,7 @@ func TestQuickStart(t *testing.T) {
 }
 
 func (cs *clusterSuite) boot(t *testing.T) []*machine.Machine {
-	n := machine.Network(t)
+	n := machine.NewNet(t)
 	*cs = clusterSuite{net: n, n1: n.Boot(t, "n1"), n2: n.Boot(t, "n2"), witness: n.Boot(t, "witness")}
 	// In all scenarios, n2 has a separate mount for PostgreSQL.
 	mustRun(t.Context(), t, cs.n2, "sh", "-c", "mkdir -p /disk /var/lib/pgha/postgres && echo '/disk /var/lib/pgha/postgres none bind 0 0' >>/etc/fstab && systemctl daemon-reload && mount -a")

@@ -29,7 +29,7 @@ func (h *singleHostSuite) ensureServices(t *testing.T) {
 	h.debianSQL(ctx, t, "CREATE ROLE mine CONNECTION LIMIT 42") // marks this server; a table would make init refuse
 	h.units = debianUnitStates(ctx, t, m)
 	want := map[string]string{
-		"postgresql.service": "enabled active", "postgresql@" + machine.Postgres() + "-main.service": "enabled-runtime active", "haproxy.service": "disabled active",
+		"postgresql.service": "enabled active", "postgresql@" + machine.PostgresMajor() + "-main.service": "enabled-runtime active", "haproxy.service": "disabled active",
 	}
 	if d := cmp.Diff(want, h.units); d != "" {
 		t.Fatalf("services of a host before pgha (-want +got):\n%s", d)
@@ -79,7 +79,7 @@ func (h *singleHostSuite) testInitStopsServices(t *testing.T) {
 	ctx, m := timeoutContext(t, 10*time.Minute), h.n1
 	h.ensureNode(t)
 	want := map[string]string{
-		"postgresql.service": "masked inactive", "postgresql@" + machine.Postgres() + "-main.service": "masked inactive", "haproxy.service": "masked inactive",
+		"postgresql.service": "masked inactive", "postgresql@" + machine.PostgresMajor() + "-main.service": "masked inactive", "haproxy.service": "masked inactive",
 	}
 	if d := cmp.Diff(want, debianUnitStates(ctx, t, m)); d != "" {
 		t.Errorf("services of a node (-want +got):\n%s", d)
@@ -131,7 +131,7 @@ func (h *singleHostSuite) testResetRestoresServices(t *testing.T) {
 func debianUnitStates(ctx context.Context, t *testing.T, m *machine.Machine) map[string]string {
 	t.Helper()
 	states := map[string]string{}
-	for _, unit := range []string{"postgresql.service", "postgresql@" + machine.Postgres() + "-main.service", "haproxy.service"} {
+	for _, unit := range []string{"postgresql.service", "postgresql@" + machine.PostgresMajor() + "-main.service", "haproxy.service"} {
 		states[unit] = unitStates(ctx, t, m, unit)
 	}
 	return states

@@ -17,7 +17,7 @@ import (
 // testUserDataStaysOnline checks that no command that sets up a data node stops a PostgreSQL with user data.
 func (h *singleHostSuite) testUserDataStaysOnline(t *testing.T) {
 	ctx, m := timeoutContext(t, 5*time.Minute), h.n1
-	dataDir := "/var/lib/postgresql/" + machine.Postgres() + "/main"
+	dataDir := "/var/lib/postgresql/" + machine.PostgresMajor() + "/main"
 	started := h.debianSQL(ctx, t, "SELECT pg_postmaster_start_time()")
 	checkRefused := func(database, command string) {
 		t.Helper()
@@ -57,7 +57,7 @@ func (h *singleHostSuite) testUserDataStaysOnline(t *testing.T) {
 	mustRun(ctx, t, m, "test", "!", "-e", "/var/lib/pgha")
 
 	// The remedy in the error message works.
-	unit := "postgresql@" + machine.Postgres() + "-main.service"
+	unit := "postgresql@" + machine.PostgresMajor() + "-main.service"
 	mustRun(ctx, t, m, "systemctl", "stop", unit)
 	runLogged(ctx, t, m, 0, "pgha", "init", "--dry-run")
 	mustRun(ctx, t, m, "systemctl", "start", unit)

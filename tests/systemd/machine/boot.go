@@ -21,11 +21,10 @@ import (
 //go:embed boot.sh
 var bootScript string
 
-// exitReboot is how systemd-nspawn --keep-unit says that the machine asked to
-// be booted again.
+// exitReboot is the exit code of systemd-nspawn --keep-unit when the machine requests a reboot.
 const exitReboot = 133
 
-// boot is one life of a machine, from power on to off or reboot.
+// boot is a single run of a machine, from power-on to power-off or reboot.
 type boot struct {
 	process *os.Process
 	cgroup  string        // directory of its cgroup; nspawn puts the machine into payload below it
@@ -33,13 +32,12 @@ type boot struct {
 	code    int           // exit code of nspawn, -1 when killed; set before done is closed
 }
 
-// startBoot starts the machine in dir and returns at once. It takes ns over.
+// startBoot starts the machine in dir without waiting. It takes ownership of ns.
 func startBoot(dir, root, name, cgroup string, ns netns.NsHandle) (*boot, error) {
 	started := make(chan error, 1)
 	b := &boot{cgroup: cgroup, done: make(chan struct{})}
 	go func() {
-		// The kernel kills the child when this thread ends, not when the
-		// process does, so the thread has to wait with us.
+		// Pdeathsig fires when the parent thread exits, so keep the thread until the child has exited.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		defer func() { _ = ns.Close() }()
@@ -48,7 +46,7 @@ func startBoot(dir, root, name, cgroup string, ns netns.NsHandle) (*boot, error)
 		if err != nil {
 			return
 		}
-		_ = cmd.Wait() // the exit code says it all
+		_ = cmd.Wait() // only the exit code matters
 		b.code = cmd.ProcessState.ExitCode()
 		removeCgroup(cgroup)
 		close(b.done)
@@ -82,10 +80,10 @@ func (b *boot) start(dir, root, name string, ns netns.NsHandle) (*exec.Cmd, erro
 	cmd := exec.Command("/bin/sh", "-c", bootScript, "boot.sh", dir, root, mount, nsPath, name)
 	cmd.Stdout, cmd.Stderr = console, console
 	cmd.SysProcAttr = &syscall.SysProcAttr{
-		// First process of its own PID namespace: with it, all of the machine goes.
+		// As PID 1 of its own namespace, its death kills the whole machine.
 		Cloneflags:  unix.CLONE_NEWPID | unix.CLONE_NEWNS,
 		Pdeathsig:   unix.SIGKILL,
-		Setpgid:     true, // an interrupt from the terminal is the test's, not the machine's
+		Setpgid:     true, // keep Ctrl-C from reaching the machine
 		UseCgroupFD: true,
 		CgroupFD:    int(cgroup.Fd()),
 	}
@@ -98,13 +96,12 @@ func (b *boot) start(dir, root, name string, ns netns.NsHandle) (*exec.Cmd, erro
 
 // kill cuts the power and returns when no process of the machine is left.
 func (b *boot) kill() {
-	_ = b.process.Kill() // an error means that it has ended already
+	_ = b.process.Kill() // fails only if it has already exited
 	<-b.done
 }
 
-// leader returns the process id, on the host, of the machine's PID 1, or an
-// error while it is not up.
-func (b *boot) leader() (string, error) {
+// initPID returns the host PID of the machine's PID 1, or an error if it is not up yet.
+func (b *boot) initPID() (string, error) {
 	data, err := os.ReadFile(filepath.Join(b.cgroup, "payload", "init.scope", "cgroup.procs"))
 	if err != nil {
 		return "", fmt.Errorf("find PID 1: %w", err)
@@ -112,7 +109,7 @@ func (b *boot) leader() (string, error) {
 	for pid := range strings.FieldsSeq(string(data)) {
 		status, err := os.ReadFile(filepath.Join("/proc", pid, "status"))
 		if err != nil {
-			continue // it ended
+			continue // the process exited
 		}
 		for line := range strings.Lines(string(status)) {
 			if ids := strings.Fields(line); ids[0] == "NSpid:" && ids[len(ids)-1] == "1" {
@@ -123,8 +120,7 @@ func (b *boot) leader() (string, error) {
 	return "", errors.New("find PID 1: not up yet")
 }
 
-// cgroupMount returns where the host's cgroup2 hierarchy is mounted. We do not
-// mount it ourselves: mounting it anew changes its options for the whole host.
+// cgroupMount returns the host's cgroup2 mount point. Mounting the hierarchy again would change its options for the whole host.
 func cgroupMount() (string, error) {
 	f, err := os.Open("/proc/self/mounts")
 	if err != nil {
@@ -162,8 +158,7 @@ func ownCgroup() (string, error) {
 	return "", errors.New("find own cgroup: no cgroup2 entry in /proc/self/cgroup")
 }
 
-// removeCgroup removes an empty cgroup and those below it. An error leaves
-// empty directories, which nobody minds.
+// removeCgroup removes an empty cgroup and its descendants. Errors only leave harmless empty directories.
 func removeCgroup(dir string) {
 	var dirs []string
 	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {

@@ -21,37 +21,35 @@ import (
 )
 
 const (
-	// bootLimit is generous: it is reached only by a machine that never comes up.
-	bootLimit = 3 * time.Minute
-	poll      = 100 * time.Millisecond
+	// bootTimeout is generous: only a machine that never comes up reaches it.
+	bootTimeout  = 3 * time.Minute
+	pollInterval = 100 * time.Millisecond
 )
 
-// errOff is the answer to a request to a machine that has no power.
 var errOff = errors.New("machine is off")
 
-// Machine is a Debian host with systemd as PID 1. Its methods may be called from
-// any goroutine; changes of power (Reboot, PowerOff, PowerOn) one at a time.
+// Machine is a Debian host with systemd as PID 1. It is safe for concurrent use, except that calls to Reboot, PowerOff and
+// PowerOn must not overlap.
 type Machine struct {
 	t      testing.TB
 	net    *Net
 	name   string
 	addr   netip.Addr
 	dir    string // disk (upper), its mount point (root), console.log
-	root   string // what its disk began as
+	root   string // lower layer of the disk
 	cgroup string // prefix of the cgroups of its boots
 	closed sync.Once
 
 	mu    sync.Mutex
-	on    bool // a reboot is followed by a boot
+	on    bool // whether a reboot request boots again
 	boots int
 	boot  *boot         // nil when off
-	off   chan struct{} // closed when the machine has come to rest
+	off   chan struct{} // closed when the machine is fully off
 	err   error         // why a reboot failed to boot
 }
 
-// Boot starts a machine with the next address of the network and returns when
-// systemd says that it is up. The machine goes with the test; if the test
-// failed, the end of its console and journal are logged first.
+// Boot starts a machine with the network's next address and waits until systemd is up. The machine is destroyed when the test
+// ends; after a failure, the tails of its console and journal are logged first.
 func (n *Net) Boot(t testing.TB, name string) *Machine {
 	t.Helper()
 	return n.boot(t, name, n.root)
@@ -60,7 +58,7 @@ func (n *Net) Boot(t testing.TB, name string) *Machine {
 // BootSuite is [Net.Boot] for a machine that runs another release of Debian.
 func (n *Net) BootSuite(t testing.TB, name, suite string) *Machine {
 	t.Helper()
-	root, err := rootOf(t.Context(), suite, Extra...)
+	root, err := suiteRoot(t.Context(), suite, ExtraPackages...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +72,7 @@ func (n *Net) boot(t testing.TB, name, root string) *Machine {
 		t.Fatalf("make machine %s: %v", name, err)
 	}
 	t.Cleanup(m.Close)
-	ctx, cancel := context.WithTimeout(t.Context(), bootLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), bootTimeout)
 	defer cancel()
 	if err := m.PowerOn(ctx); err != nil {
 		t.Fatal(err)
@@ -122,11 +120,9 @@ func (m *Machine) Name() string { return m.name }
 // Addr returns the machine's IPv4 address, which never changes.
 func (m *Machine) Addr() string { return m.addr.String() }
 
-// Run runs a command in the machine as root, with a login's environment and
-// nothing of the test's, and returns what it wrote to stdout and stderr. The
-// error wraps *exec.ExitError when the command failed, and the context's when
-// that ended first; the command is killed then. What it left running in the
-// background goes on.
+// Run runs a command in the machine as root, with a clean login environment, and returns its combined output. The error wraps
+// *exec.ExitError if the command failed. If ctx is done first, the command is killed and the error wraps the context's.
+// Background processes keep running.
 func (m *Machine) Run(ctx context.Context, args ...string) (string, error) {
 	return m.run(ctx, nil, args...)
 }
@@ -149,7 +145,7 @@ func (m *Machine) run(ctx context.Context, stdin io.Reader, args ...string) (str
 // exec enters the namespaces and the cgroup of the machine, as a login would,
 // without the help of any of its services.
 func (b *boot) exec(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
-	leader, err := b.leader()
+	pid, err := b.initPID()
 	if err != nil {
 		return "", err
 	}
@@ -164,7 +160,7 @@ func (b *boot) exec(ctx context.Context, stdin io.Reader, args ...string) (strin
 	defer cgroup.Close()
 
 	cmd := exec.CommandContext(ctx, "nsenter", append([]string{
-		"--target", leader, "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root", "--",
+		"--target", pid, "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root", "--",
 		"/usr/bin/env", "--ignore-environment", "--chdir=/root", "HOME=/root", "USER=root", "LOGNAME=root",
 		"SHELL=/bin/bash", "LANG=C.UTF-8", "TERM=dumb",
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
@@ -174,7 +170,7 @@ func (b *boot) exec(ctx context.Context, stdin io.Reader, args ...string) (strin
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, UseCgroupFD: true, CgroupFD: int(cgroup.Fd())}
 	// nsenter forks to enter the PID namespace; the command is in its process group.
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	// A daemon that keeps our pipe must not keep us.
+	// Do not wait for a daemon that inherited the pipe.
 	cmd.WaitDelay = 2 * time.Second
 	err = cmd.Run()
 	if errors.Is(err, exec.ErrWaitDelay) {
@@ -189,11 +185,11 @@ func (m *Machine) Path(inside string) (string, error) {
 	if b == nil {
 		return "", fmt.Errorf("look into %s: %w", m.name, errOff)
 	}
-	leader, err := b.leader()
+	pid, err := b.initPID()
 	if err != nil {
 		return "", fmt.Errorf("look into %s: %w", m.name, err)
 	}
-	return filepath.Join("/proc", leader, "root", inside), nil
+	return filepath.Join("/proc", pid, "root", inside), nil
 }
 
 // Copy puts a file of the host into the machine, with its permissions; missing
@@ -215,8 +211,7 @@ func (m *Machine) Copy(src, dstInside string) error {
 	return nil
 }
 
-// Reboot has systemd reboot the machine and returns when it is up again. It
-// fails when the machine stays off or the context ends first.
+// Reboot reboots the machine through systemd and waits until it is up. It fails if the machine stays off or ctx is done first.
 func (m *Machine) Reboot(ctx context.Context) error {
 	old := m.current()
 	if old == nil {
@@ -235,8 +230,7 @@ func (m *Machine) Reboot(ctx context.Context) error {
 	return nil
 }
 
-// PowerOff cuts the power: every process of the machine is killed at once. The
-// disk stays. A machine that is off stays so.
+// PowerOff kills all processes of the machine at once and keeps the disk. It is idempotent.
 func (m *Machine) PowerOff() {
 	m.mu.Lock()
 	m.on = false
@@ -288,7 +282,7 @@ func (m *Machine) journal(args ...string) ([]byte, error) {
 	return exec.Command("journalctl", append([]string{"--no-pager", "--directory=" + dir}, args...)...).CombinedOutput()
 }
 
-// logState logs what helps to see why a test failed.
+// logState logs the tails of the console and the journal.
 func (m *Machine) logState() {
 	console, err := os.ReadFile(filepath.Join(m.dir, "console.log"))
 	m.t.Logf("console of %s (error %v):\n%s", m.name, err, tail(console))
@@ -352,7 +346,7 @@ func (m *Machine) nextBoot() (*boot, error) {
 
 // waitUp waits until a boot other than old has come up.
 func (m *Machine) waitUp(ctx context.Context, old *boot) error {
-	ticker := time.NewTicker(poll)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	state := "not started"
 	for {

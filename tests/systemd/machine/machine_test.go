@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-// TestMachine holds what every other test on machines rests on. The root file system
-// of all of them is made here, if there is none yet, while other packages are compiled.
+// TestMachine checks the basics on which all machine tests rely. It also builds the shared root file system, if missing, while
+// other packages compile.
 func TestMachine(t *testing.T) {
-	m := Network(t).Boot(t, "alpha")
+	m := NewNet(t).Boot(t, "alpha")
 	must := func(args ...string) string {
 		t.Helper()
 		out, err := m.Run(t.Context(), args...)

@@ -25,8 +25,7 @@ const firstHost = 11
 
 const bridgeName = "br0"
 
-// Net is a bridge in a network namespace of its own, to which machines are
-// connected. It has no way out.
+// Net is an isolated bridge in its own network namespace, to which machines are connected.
 type Net struct {
 	root string
 	ns   netns.NsHandle
@@ -36,15 +35,14 @@ type Net struct {
 	next byte
 }
 
-// Network makes an empty network and, on the first use on this host, the root
-// file system of the machines, which takes a minute or two. The network goes
-// with the test. It fails the test when the host lacks what the package needs.
-func Network(t testing.TB) *Net {
+// NewNet creates an empty network for the duration of the test. The first use on a host also builds the root file system, which
+// takes a minute or two. It fails the test if a prerequisite is missing.
+func NewNet(t testing.TB) *Net {
 	t.Helper()
 	if err := checkHost(); err != nil {
 		t.Fatalf("this host cannot boot machines: %v", err)
 	}
-	root, err := Root(t.Context(), Extra...)
+	root, err := Root(t.Context(), ExtraPackages...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +61,7 @@ func Network(t testing.TB) *Net {
 	return n
 }
 
-// checkHost says what is missing, all at once, and where to get it.
+// checkHost reports all missing prerequisites and how to install them.
 func checkHost() error {
 	var errs []error
 	if os.Geteuid() != 0 {
@@ -83,9 +81,7 @@ func checkHost() error {
 	return errors.Join(errs...)
 }
 
-// Dial connects from the bridge, that is from outside every machine. The host
-// part of addr must be a numeric address. It fits http.Transport.DialContext
-// and its like.
+// Dial connects from the bridge, outside all machines. addr must have a numeric IP address. Dial can serve as http.Transport.DialContext.
 func (n *Net) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	// A name would be looked up by other threads, in the host's network.
 	if _, err := netip.ParseAddrPort(addr); err != nil {
@@ -111,8 +107,7 @@ func (n *Net) Dial(ctx context.Context, network, addr string) (net.Conn, error) 
 	return r.conn, r.err
 }
 
-// Command is a program of the host that runs at the bridge, that is outside of every
-// machine, and reaches all of them.
+// Command returns a command that runs a host program in the bridge's namespace, from which it reaches all machines.
 func (n *Net) Command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	ns := fmt.Sprintf("--net=/proc/%d/fd/%d", os.Getpid(), int(n.ns))
 	return exec.CommandContext(ctx, "nsenter", append([]string{ns, "--", name}, args...)...)
@@ -137,7 +132,7 @@ func (n *Net) connect(addr netip.Addr) (netns.NsHandle, error) {
 	host := addr.As4()[3]
 	port := fmt.Sprintf("port%d", host)
 	if old, err := n.nl.LinkByName(port); err == nil {
-		// The kernel clears a dead namespace away in its own time, perhaps just now.
+		// The kernel cleans up dead namespaces asynchronously and may have just deleted the link.
 		if err := n.nl.LinkDel(old); err != nil && !errors.Is(err, unix.ENODEV) {
 			return netns.None(), fmt.Errorf("delete old %s: %w", port, err)
 		}
@@ -161,7 +156,7 @@ func (n *Net) plug(ns netns.NsHandle, port string, addr netip.Addr) error {
 		LinkAttrs:     netlink.LinkAttrs{Name: port, MasterIndex: bridge.Attrs().Index},
 		PeerName:      "eth0",
 		PeerNamespace: netlink.NsFd(ns),
-		// The same on each boot, as a network card's, so that neighbours need not learn it anew.
+		// A fixed MAC address keeps neighbour entries valid across boots.
 		PeerHardwareAddr: net.HardwareAddr{0x02, 0, 10, 124, 0, addr.As4()[3]},
 	}
 	if err := n.nl.LinkAdd(veth); err != nil {

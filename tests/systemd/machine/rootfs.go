@@ -28,28 +28,25 @@ const SuiteEnv = "PGHA_SUITE"
 // Suite is the code name of the Debian release that the machines run.
 func Suite() string { return cmp.Or(os.Getenv(SuiteEnv), "bookworm") }
 
-// Postgres is the major version of PostgreSQL that the release has.
-func Postgres() string {
+// PostgresMajor returns the PostgreSQL major version of the Debian release.
+func PostgresMajor() string {
 	if Suite() == "bookworm" {
 		return "15"
 	}
 	return "17"
 }
 
-// Packages can be installed in a machine with apt-get, although it has no way
-// to a mirror. Every other package of Debian is out of its reach.
+// Packages can be installed with apt-get although machines cannot reach a mirror. Other Debian packages are unavailable.
 var Packages = []string{
 	"postgresql", "patroni", "python3-etcd", "python3-idna", "haproxy", "pgbackrest",
 	"nftables",
 }
 
-// base is installed in every machine, beside sudo and cloud-init: what a small cloud image
-// of Debian has.
-var base = []string{"systemd", "systemd-sysv", "dbus", "iproute2", "ca-certificates", "procps", "openssh-server", "python3"}
+// basePackages are installed in every machine, in addition to sudo and cloud-init, as in a small Debian cloud image.
+var basePackages = []string{"systemd", "systemd-sysv", "dbus", "iproute2", "ca-certificates", "procps", "openssh-server", "python3"}
 
-// Extra are packages of a host beside pgha's that apt-get can install as well: a
-// firewall, and what an audit asks for.
-var Extra = []string{
+// ExtraPackages can also be installed with apt-get: a firewall, and packages that security audits require.
+var ExtraPackages = []string{
 	"ufw", "cron", "apparmor",
 	"auditd", "libpam-pwquality", "apparmor-utils", "aide", "aide-common", "unattended-upgrades", "needrestart", "libpam-tmpdir", "debsums",
 }
@@ -57,14 +54,15 @@ var Extra = []string{
 //go:embed build.sh
 var buildScript string
 
-// Root returns the directory of the cached root file system and builds it first
-// if it is not there, which takes a minute or two. Nothing may write into it.
-// also are packages, or patterns of apt, that apt-get can install beside Packages.
-// It fails when debootstrap or apt fail, with the end of their output.
-func Root(ctx context.Context, also ...string) (string, error) { return rootOf(ctx, Suite(), also...) }
+// Root returns the directory of the cached root file system, which must not be modified. If it is missing, Root builds it, which
+// takes a minute or two. extra lists packages or apt patterns to make installable in addition to Packages. Errors include the
+// tail of the debootstrap or apt output.
+func Root(ctx context.Context, extra ...string) (string, error) {
+	return suiteRoot(ctx, Suite(), extra...)
+}
 
-func rootOf(ctx context.Context, suite string, also ...string) (string, error) {
-	install, download := strings.Join(base, ","), strings.Join(slices.Concat(Packages, also), ",")
+func suiteRoot(ctx context.Context, suite string, extra ...string) (string, error) {
+	install, download := strings.Join(basePackages, ","), strings.Join(slices.Concat(Packages, extra), ",")
 	if suite != "bookworm" {
 		download += "," + host.LegacyZonesPackage
 	}
@@ -74,37 +72,36 @@ func rootOf(ctx context.Context, suite string, also ...string) (string, error) {
 		return "", fmt.Errorf("make root file system cache: %w", err)
 	}
 	// Tests of several packages may find it missing at the same time.
-	held, err := lock(root + ".lock")
+	lockFile, err := lock(root + ".lock")
 	if err != nil {
 		return "", err
 	}
-	defer held.Close()
+	defer lockFile.Close()
 	if cache.IsFresh(root) {
 		return root, nil
 	}
 	if err := os.RemoveAll(root); err != nil {
 		return "", fmt.Errorf("remove old root file system: %w", err)
 	}
-	if err := build(ctx, root, suite, install, download, held); err != nil {
+	if err := build(ctx, root, suite, install, download, lockFile); err != nil {
 		return "", fmt.Errorf("build root file system: %w", err)
 	}
 	return root, nil
 }
 
-// build makes the root beside its final place and renames it there, so that a
-// half-built one is never used.
-func build(ctx context.Context, root, suite, install, download string, held *os.File) error {
+// build creates the root in a temporary directory and renames it, so that a partial root is never used.
+func build(ctx context.Context, root, suite, install, download string, lockFile *os.File) error {
 	tmp := root + ".tmp"
 	if err := os.RemoveAll(tmp); err != nil {
 		return fmt.Errorf("remove half-built root: %w", err)
 	}
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", buildScript, "build.sh",
 		tmp, suite, install, download)
-	// debootstrap mounts inside the root; in a namespace of its own these end with it.
+	// A private mount namespace cleans up debootstrap's mounts on exit.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS, Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	// A build that outlives a killed test keeps the lock, and so its directory to itself.
-	cmd.ExtraFiles = []*os.File{held}
+	// A build that outlives a killed test keeps the lock, which protects its directory.
+	cmd.ExtraFiles = []*os.File{lockFile}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return errors.Join(fmt.Errorf("%w\n%s", err, tail(out)), os.RemoveAll(tmp))
