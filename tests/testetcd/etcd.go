@@ -1,4 +1,4 @@
-// Package testetcd gives the tests of a package an etcd without certificates.
+// Package testetcd runs an etcd server without TLS for unit tests.
 package testetcd
 
 import (
@@ -12,13 +12,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// Start runs one that keeps its data in dir, which stop ends with its client.
+// Start starts etcd with its data in dir. stop closes the client and the server.
 func Start(dir string) (c *clientv3.Client, stop func() error, err error) {
 	cfg := embed.NewConfig()
 	cfg.Dir, cfg.UnsafeNoFsync = dir, true
 	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
-	somewhere := url.URL{Scheme: "http", Host: "127.0.0.1:0"}
-	cfg.ListenPeerUrls, cfg.ListenClientUrls = []url.URL{somewhere}, []url.URL{somewhere}
+	anyPort := url.URL{Scheme: "http", Host: "127.0.0.1:0"}
+	cfg.ListenPeerUrls, cfg.ListenClientUrls = []url.URL{anyPort}, []url.URL{anyPort}
 	e, err := embed.StartEtcd(cfg)
 	if err != nil {
 		return nil, nil, fmt.Errorf("start etcd: %w", err)
