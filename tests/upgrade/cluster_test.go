@@ -15,47 +15,46 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// installedPgha is where each host of an upgrading cluster has a pgha of its own,
-// which an upgrade replaces.
+// installedPgha is the path of each host's own binary, which an upgrade replaces.
 const installedPgha = "/run/bin/pgha"
 
-// upgrading is a cluster whose hosts have their own programs.
-type upgrading struct {
+// upgradeSuite is a cluster in which each host has its own pgha binary.
+type upgradeSuite struct {
 	*clustertest.Cluster
-	dir  string // of the programs, by version
-	held []*heldSession
+	binDir       string // holds binaries named by version
+	heldSessions []*heldSession
 }
 
-// withPrograms makes a lab for a cluster of other versions.
-func withPrograms(t *testing.T) *upgrading {
+// newUpgradeSuite creates a lab without hosts.
+func newUpgradeSuite(t *testing.T) *upgradeSuite {
 	t.Helper()
-	u := &upgrading{Cluster: clustertest.NewEmpty(t, installedPgha), dir: t.TempDir()}
-	// Programs are run by what is no child of this test's directories' owner alone.
-	if err := os.Chmod(u.dir, 0o755); err != nil {
+	u := &upgradeSuite{Cluster: clustertest.NewEmpty(t, installedPgha), binDir: t.TempDir()}
+	// Users other than the directory's owner also run the binaries.
+	if err := os.Chmod(u.binDir, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	return u
 }
 
-func (u *upgrading) program(version string) string { return filepath.Join(u.dir, version) }
+func (u *upgradeSuite) binaryPath(version string) string { return filepath.Join(u.binDir, version) }
 
-// install gives a host the program that it runs.
-func (u *upgrading) install(t *testing.T, host, program string) {
+// install copies binary to installedPgha on host.
+func (u *upgradeSuite) install(t *testing.T, host, binary string) {
 	t.Helper()
-	if _, err := u.Host(host).Run(within(t, wait), "install", "-D", program, installedPgha); err != nil {
+	if _, err := u.Host(host).Run(timeoutContext(t, waitTimeout), "install", "-D", binary, installedPgha); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// create makes a healthy cluster of a version, with an application's database.
-func (u *upgrading) create(t *testing.T, version string, initArgs ...string) {
+// createCluster bootstraps a healthy cluster of the given version with the application's database.
+func (u *upgradeSuite) createCluster(t *testing.T, version string, initArgs ...string) {
 	t.Helper()
-	ctx := within(t, 3*wait)
+	ctx := timeoutContext(t, 3*waitTimeout)
 	if err := u.AddHosts(ctx, "n1", "n2", "witness"); err != nil {
 		t.Fatal(err)
 	}
 	for _, h := range []string{"n1", "n2", "witness"} {
-		u.install(t, h, u.program(version))
+		u.install(t, h, u.binaryPath(version))
 	}
 	if err := u.Bootstrap(ctx, initArgs...); err != nil {
 		t.Fatal(err)
@@ -66,15 +65,14 @@ func (u *upgrading) create(t *testing.T, version string, initArgs ...string) {
 	u.AwaitHealthy(t)
 }
 
-// heldSession is a session that is opened once and has to live on.
+// heldSession is a database session that must survive all upgrades.
 type heldSession struct {
-	name    string
-	conn    *pgx.Conn
-	backend uint32
+	name       string
+	conn       *pgx.Conn
+	backendPID uint32
 }
 
-// versions says what each node runs.
-func versions(s api.Status) map[string]string {
+func nodeVersions(s api.Status) map[string]string {
 	out := map[string]string{}
 	for _, m := range s.Members {
 		out[m.Name] = m.Version
@@ -82,11 +80,11 @@ func versions(s api.Status) map[string]string {
 	return out
 }
 
-func (u *upgrading) run(t *testing.T, host string, want map[string]string) {
+func (u *upgradeSuite) waitForVersions(t *testing.T, host string, want map[string]string) {
 	t.Helper()
-	u.AwaitStatus(t, host, fmt.Sprintf("the versions %v", want), func(s api.Status) bool { return cmp.Equal(want, versions(s)) })
+	u.AwaitStatus(t, host, fmt.Sprintf("the versions %v", want), func(s api.Status) bool { return cmp.Equal(want, nodeVersions(s)) })
 }
 
-func all(version string) map[string]string {
+func allNodesAt(version string) map[string]string {
 	return map[string]string{"n1": version, "n2": version, "witness": version}
 }

@@ -1,7 +1,6 @@
 //go:build integration || full
 
-// Package upgrade tests that a cluster takes over from another version of pgha, the
-// released one too, while an application writes.
+// Package upgrade tests upgrades from other pgha versions, including released versions, under writes.
 package upgrade
 
 import (
@@ -14,7 +13,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// bin is the program under test: PGHA_BIN, or one that is built here.
+// bin is the binary under test: PGHA_BIN, or a fresh build.
 var bin string
 
 func TestMain(m *testing.M) {
@@ -22,11 +21,10 @@ func TestMain(m *testing.M) {
 	os.Exit(clustertest.Main(m, &bin))
 }
 
-// wait bounds a wait for something that takes seconds on a machine that has
-// nothing else to do.
-const wait = clustertest.Timeout
+// waitTimeout bounds waits that take seconds on an idle machine.
+const waitTimeout = clustertest.Timeout
 
-func within(t *testing.T, d time.Duration) context.Context {
+func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	return clustertest.Within(t, d)
 }

@@ -23,24 +23,24 @@ import (
 	"pgha/tests/safety"
 )
 
-// release is a published version whose clusters the program under test must take over.
+// release is a published version whose clusters the binary under test must take over.
 type release struct {
 	commit, version string
 	versionVariable string // for the linker's -X
 }
 
-var released = release{"5a35754", "v0.2.0-1108-g5a35754", "pgha/api.Version"}
+var latestRelease = release{"5a35754", "v0.2.0-1108-g5a35754", "pgha/api.Version"}
 
-// storedState lists the commands whose output an upgrade must not change.
-var storedState = []string{"config show", "config history", "token list", "user list", "db list", "snapshot list", "admin-password", "scrape-token"}
+// storedStateCommands lists the commands whose output an upgrade must not change.
+var storedStateCommands = []string{"config show", "config history", "token list", "user list", "db list", "snapshot list", "admin-password", "scrape-token"}
 
 // TestReleased upgrades a cluster of the released version under writes, and restores a backup that the
 // released version made: on a new host with the recovery key, and in the upgraded cluster.
 func TestReleased(t *testing.T) {
-	u := withPrograms(t)
-	u.buildRelease(t, released)
-	u.create(t, released.version, clustertest.TolerantProfile)
-	password, token := u.fill(t)
+	u := newUpgradeSuite(t)
+	u.buildRelease(t, latestRelease)
+	u.createCluster(t, latestRelease.version, clustertest.TolerantProfile)
+	password, token := u.populateState(t)
 	u.EnableBackups(t)
 	sales := u.LoadSales(t)
 	target := u.RestoreTarget(t, "n1")
@@ -49,51 +49,51 @@ func TestReleased(t *testing.T) {
 
 	// Before the upgrade, only the released version has written to the repository.
 	t.Run("restore on a new host", func(t *testing.T) {
-		clustertest.Must(t, u.AddHosts(within(t, wait), "copy"))
+		clustertest.Must(t, u.AddHosts(timeoutContext(t, waitTimeout), "copy"))
 		u.install(t, "copy", bin)
-		_, err := u.Restore(within(t, wait), "copy", u.RecoveryKeyFile(t, "n1"), "--as", "staging", "--to", target)
+		_, err := u.Restore(timeoutContext(t, waitTimeout), "copy", u.RecoveryKeyFile(t, "n1"), "--as", "staging", "--to", target)
 		clustertest.Must(t, err)
 		u.CheckSales(t, safety.WrongRestoredData, "copy", sales)
 		clustertest.Must(t, u.PowerOff("copy"))
 	})
 	t.Run("upgrade and restore", func(t *testing.T) {
 		u.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
-			commands := append([]string{"backup list"}, storedState...)
-			u.upgradeKeeping(t, u.facts(t, commands), commands)
+			commands := append([]string{"backup list"}, storedStateCommands...)
+			u.upgradeAndCompareState(t, u.captureState(t, commands), commands)
 			u.AwaitHealthy(t)
-			var beside api.Beside
-			clustertest.Decode(t, u.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
-			u.CheckSales(t, safety.WrongRestoredData, beside.Node, sales, "--beside")
+			var sideInstance api.Beside
+			clustertest.Decode(t, u.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &sideInstance)
+			u.CheckSales(t, safety.WrongRestoredData, sideInstance.Node, sales, "--beside")
 			u.MustRun(t, "n1", "restore", "drop")
-			u.useStoredState(t, password, token)
+			u.checkStoredStateWorks(t, password, token)
 		})
 	})
 }
 
-// upgradeKeeping upgrades all nodes to the program under test, and verifies that the commands print the facts from before.
-func (u *upgrading) upgradeKeeping(t *testing.T, before map[string]any, commands []string) {
+// upgradeAndCompareState upgrades all nodes to the binary under test, and verifies that the commands still print the state in before.
+func (u *upgradeSuite) upgradeAndCompareState(t *testing.T, before map[string]any, commands []string) {
 	t.Helper()
-	out, err := u.Host("n1").Run(within(t, wait), bin, "version", "--json")
+	out, err := u.Host("n1").Run(timeoutContext(t, waitTimeout), bin, "version", "--json")
 	clustertest.Must(t, err)
 	var next struct{ Version string }
 	clustertest.Decode(t, out, &next)
 	// A bare commit hash or a development build has no order.
-	_, err = u.Host("n1").Run(within(t, 2*wait), bin, "upgrade", "--yes", "--allow-older")
+	_, err = u.Host("n1").Run(timeoutContext(t, 2*waitTimeout), bin, "upgrade", "--yes", "--allow-older")
 	clustertest.Must(t, err)
-	u.run(t, "n1", all(next.Version))
-	clustertest.Must(t, testbed.Until(within(t, wait), "the stored state", func() error { return kept(before, u.facts(t, commands)) }))
+	u.waitForVersions(t, "n1", allNodesAt(next.Version))
+	clustertest.Must(t, testbed.Until(timeoutContext(t, waitTimeout), "the stored state", func() error { return checkStatePreserved(before, u.captureState(t, commands)) }))
 }
 
-// useStoredState verifies that the password, token and settings of fill work, also after two switchovers.
-func (u *upgrading) useStoredState(t *testing.T, password, token string) {
+// checkStoredStateWorks verifies that the password, token and settings from populateState work, also after two switchovers.
+func (u *upgradeSuite) checkStoredStateWorks(t *testing.T, password, token string) {
 	t.Helper()
-	u.logIn(t, "clerk", password, "shop")
-	u.useToken(t, token)
+	u.checkLogin(t, "clerk", password, "shop")
+	u.joinWithToken(t, token)
 	leader := u.AwaitHealthy(t).Leader
 	for _, to := range []string{clustertest.OtherDataNode(leader), leader} {
 		u.MustRun(t, "n1", "switchover", to)
-		if now := u.AwaitHealthy(t).Leader; now != to {
-			t.Errorf("the primary is %s, want %s", now, to)
+		if current := u.AwaitHealthy(t).Leader; current != to {
+			t.Errorf("the primary is %s, want %s", current, to)
 		}
 	}
 	for host, want := range map[string]string{"n1": "9MB", "n2": "10MB"} {
@@ -103,9 +103,8 @@ func (u *upgrading) useStoredState(t *testing.T, password, token string) {
 	}
 }
 
-// buildRelease makes the released program from the history of this repository.
-// The modules are today's, which Go has at hand.
-func (u *upgrading) buildRelease(t *testing.T, r release) {
+// buildRelease builds a released binary from the git history. It uses the current go.mod, whose modules are already cached.
+func (u *upgradeSuite) buildRelease(t *testing.T, r release) {
 	t.Helper()
 	root, err := filepath.Abs("../..")
 	if err != nil {
@@ -113,25 +112,25 @@ func (u *upgrading) buildRelease(t *testing.T, r release) {
 	}
 	source := t.TempDir()
 	archive := filepath.Join(source, "source.tar")
-	// The clone may be another user's.
-	if out, err := exec.CommandContext(within(t, wait), "git", "-c", "safe.directory=*", "-C", root, "archive", "-o", archive, r.commit).CombinedOutput(); err != nil {
+	// Another user may own the clone.
+	if out, err := exec.CommandContext(timeoutContext(t, waitTimeout), "git", "-c", "safe.directory=*", "-C", root, "archive", "-o", archive, r.commit).CombinedOutput(); err != nil {
 		t.Skipf("this test needs the git history (git fetch --unshallow): commit %s: %v: %s", r.commit, err, bytes.TrimSpace(out))
 	}
-	if out, err := exec.CommandContext(within(t, wait), "tar", "-C", source, "-xf", archive).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(timeoutContext(t, waitTimeout), "tar", "-C", source, "-xf", archive).CombinedOutput(); err != nil {
 		t.Fatalf("unpack the released source: %v: %s", err, out)
 	}
-	// As the Makefile does it, whose packages are compiled already.
-	cmd := exec.CommandContext(within(t, 3*wait), "go", "build", "-modfile", filepath.Join(root, "go.mod"), "-trimpath", "-tags", "urfave_cli_no_docs",
-		"-buildvcs=false", "-ldflags", "-s -w -X "+r.versionVariable+"="+r.version, "-o", u.program(r.version), "./cmd/pgha")
+	// Use the Makefile's flags to reuse its build cache.
+	cmd := exec.CommandContext(timeoutContext(t, 3*waitTimeout), "go", "build", "-modfile", filepath.Join(root, "go.mod"), "-trimpath", "-tags", "urfave_cli_no_docs",
+		"-buildvcs=false", "-ldflags", "-s -w -X "+r.versionVariable+"="+r.version, "-o", u.binaryPath(r.version), "./cmd/pgha")
 	cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build the released program: %v: %s", err, out)
 	}
 }
 
-// fill stores in the cluster what users do. It returns the password of the user
-// clerk, who owns the database shop, and a token for a witness.
-func (u *upgrading) fill(t *testing.T) (password, token string) {
+// populateState stores typical user state in the cluster. It returns the password of the user clerk, owner of the database shop,
+// and a join token for a witness.
+func (u *upgradeSuite) populateState(t *testing.T) (password, token string) {
 	t.Helper()
 	var user struct{ Password string }
 	clustertest.Decode(t, u.MustRun(t, "n1", "user", "create", "--json", "clerk"), &user)
@@ -146,7 +145,7 @@ func (u *upgrading) fill(t *testing.T) (password, token string) {
 		{"firewall", "allow", "--yes", "tcp/9100 from 192.0.2.8"},
 		{"switchover", "--at", "2099-01-01T00:00:00Z", "n2"},
 		{"snapshot", "save"},
-		{"admin-password"}, // which makes it
+		{"admin-password"}, // creates the password
 		{"scrape-token"},
 	} {
 		u.MustRun(t, "n1", args...)
@@ -154,20 +153,20 @@ func (u *upgrading) fill(t *testing.T) (password, token string) {
 	return user.Password, join.Token
 }
 
-// useToken adds a second witness.
-func (u *upgrading) useToken(t *testing.T, token string) {
+// joinWithToken adds a second witness.
+func (u *upgradeSuite) joinWithToken(t *testing.T, token string) {
 	t.Helper()
-	if err := u.AddHosts(within(t, wait), "later"); err != nil {
+	if err := u.AddHosts(timeoutContext(t, waitTimeout), "later"); err != nil {
 		t.Fatal(err)
 	}
 	u.install(t, "later", bin)
-	if _, err := u.Join(within(t, wait), "later", token, "--witness"); err != nil {
+	if _, err := u.Join(timeoutContext(t, waitTimeout), "later", token, "--witness"); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// logIn opens a session with a password that pgha made.
-func (u *upgrading) logIn(t *testing.T, user, password, database string) {
+// checkLogin opens a session with a password that pgha generated.
+func (u *upgradeSuite) checkLogin(t *testing.T, user, password, database string) {
 	t.Helper()
 	pool, err := u.CA("n1")
 	if err != nil {
@@ -177,46 +176,44 @@ func (u *upgrading) logIn(t *testing.T, user, password, database string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.User, cfg.Password, cfg.Database, cfg.ConnectTimeout = user, password, database, wait
-	conn, err := pgx.ConnectConfig(within(t, wait), cfg)
+	cfg.User, cfg.Password, cfg.Database, cfg.ConnectTimeout = user, password, database, waitTimeout
+	conn, err := pgx.ConnectConfig(timeoutContext(t, waitTimeout), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := conn.Close(within(t, wait)); err != nil {
+	if err := conn.Close(timeoutContext(t, waitTimeout)); err != nil {
 		t.Error(err)
 	}
 }
 
-// facts are what the commands tell that show what is stored: each value of their
-// JSON by its path.
-func (u *upgrading) facts(t *testing.T, commands []string) map[string]any {
+// captureState runs the commands and returns every value of their JSON output, keyed by path.
+func (u *upgradeSuite) captureState(t *testing.T, commands []string) map[string]any {
 	t.Helper()
-	facts := map[string]any{}
+	state := map[string]any{}
 	for _, command := range commands {
-		out, err := u.Pgha(within(t, wait), "n1", append(strings.Fields(command), "--json")...)
-		if err != nil && command != "status" { // its exit status tells of the maintenance
+		out, err := u.Pgha(timeoutContext(t, waitTimeout), "n1", append(strings.Fields(command), "--json")...)
+		if err != nil && command != "status" { // status exits nonzero during maintenance
 			t.Fatal(err)
 		}
-		if strings.HasPrefix(command, "events") { // each is a line
+		if strings.HasPrefix(command, "events") { // one JSON object per line
 			out = "[" + strings.ReplaceAll(strings.TrimSpace(out), "\n", ",") + "]"
 		}
 		var v any
 		clustertest.Decode(t, out, &v)
-		collect(facts, command, v)
+		flattenJSON(state, command, v)
 	}
-	return facts
+	return state
 }
 
-// collect adds the values below v. Elements of a list are told apart by what names
-// them, not by their place.
-func collect(facts map[string]any, path string, v any) {
+// flattenJSON adds the leaves of v to state. List elements are keyed by their identifying fields, not by index.
+func flattenJSON(state map[string]any, path string, v any) {
 	switch v := v.(type) {
 	case map[string]any:
 		if v["where"] == "default" || v["where"] == "sized" {
-			return // by pgha, and a version may have better ones
+			return // chosen by pgha, so a new version may change it
 		}
 		for key, x := range v {
-			collect(facts, path+"."+key, x)
+			flattenJSON(state, path+"."+key, x)
 		}
 	case []any:
 		for _, x := range v {
@@ -229,30 +226,30 @@ func collect(facts map[string]any, path string, v any) {
 					}
 				}
 			}
-			collect(facts, path+name, x)
+			flattenJSON(state, path+name, x)
 		}
 	default:
-		facts[path] = v
+		state[path] = v
 	}
 }
 
 var (
-	// moves is what has another value with time or with another version.
-	moves = regexp.MustCompile(`^status(\.at|\.verdict|\.promise\.text|\.gate\..*)$` +
+	// volatilePaths matches values that change with time or version.
+	volatilePaths = regexp.MustCompile(`^status(\.at|\.verdict|\.promise\.text|\.gate\..*)$` +
 		`|\.(version|lsn|lag_bytes|bytes|connections|help|made)$|\.children.*\.(reason|pid|since|restarts|adopted)$|\.certificates\[postgres]\.`)
-	// passes is what may also be gone.
-	passes = regexp.MustCompile(`^status\.(to_do|conditions|gate|waiting|problems)|\.members.*\.(etcd_leader|waiting|problems|settings_pending)`)
+	// transientPaths matches values that may disappear.
+	transientPaths = regexp.MustCompile(`^status\.(to_do|conditions|gate|waiting|problems)|\.members.*\.(etcd_leader|waiting|problems|settings_pending)`)
 )
 
-// kept fails on what was told before and is not told any more, or otherwise.
-func kept(before, now map[string]any) error {
+// checkStatePreserved returns an error for each value in before that is unexpectedly missing or different in current.
+func checkStatePreserved(before, current map[string]any) error {
 	var errs []error
 	for _, path := range slices.Sorted(maps.Keys(before)) {
-		v, ok := now[path]
+		v, ok := current[path]
 		switch {
-		case !ok && !passes.MatchString(path):
+		case !ok && !transientPaths.MatchString(path):
 			errs = append(errs, fmt.Errorf("%s is missing: it was %v", path, before[path]))
-		case ok && v != before[path] && !moves.MatchString(path):
+		case ok && v != before[path] && !volatilePaths.MatchString(path):
 			errs = append(errs, fmt.Errorf("%s is %v: it was %v", path, v, before[path]))
 		}
 	}

@@ -19,40 +19,40 @@ func TestSeamlessUpgradeFromFirstRelease(t *testing.T) {
 	upgradeSeamlessly(t, firstRelease, "hba+=hostssl shop clerk 192.0.2.7/32 scram-sha-256")
 }
 
-func TestSeamlessUpgradeFromReleased(t *testing.T) { upgradeSeamlessly(t, released) }
+func TestSeamlessUpgradeFromReleased(t *testing.T) { upgradeSeamlessly(t, latestRelease) }
 
-// upgradeSeamlessly adds the assertions that depend on timing to those of TestReleased: no client sees
-// an error, and status, members and events read as before.
+// upgradeSeamlessly extends TestReleased with timing-dependent assertions: no client sees an error, and status, members and
+// events are unchanged.
 func upgradeSeamlessly(t *testing.T, from release, settings ...string) {
-	u := withPrograms(t)
+	u := newUpgradeSuite(t)
 	u.buildRelease(t, from)
-	u.create(t, from.version)
+	u.createCluster(t, from.version)
 	u.MustRun(t, "n1", append([]string{"config", "set", "--yes", "profile=steady"}, settings...)...)
-	password, token := u.fill(t)
-	commands := append([]string{"member list", "status", "events -n 0"}, storedState...)
+	password, token := u.populateState(t)
+	commands := append([]string{"member list", "status", "events -n 0"}, storedStateCommands...)
 	u.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		visitor, err := u.StartConnPerWriteWriter(t.Context(), u.NextID(), "n2")
+		reconnectingWriter, err := u.StartConnPerWriteWriter(t.Context(), u.NextID(), "n2")
 		clustertest.Must(t, err)
-		t.Cleanup(func() { visitor.Stop() })
+		t.Cleanup(func() { reconnectingWriter.Stop() })
 		u.MustRun(t, "n1", "maintenance", "enter", "--reason", "new disks", "witness")
 		var before map[string]any
-		clustertest.Must(t, testbed.Until(within(t, wait), "status to report only the maintenance", func() error {
-			before = u.facts(t, commands)
+		clustertest.Must(t, testbed.Until(timeoutContext(t, waitTimeout), "status to report only the maintenance", func() error {
+			before = u.captureState(t, commands)
 			if before["status.health"] != api.Degraded.String() || before["status.survives_loss_of_any_node"] != true {
 				return fmt.Errorf("status is %v: %v", before["status.health"], before["status.verdict"])
 			}
-			for path, v := range before { // each command asks the nodes again, and one may answer late
+			for path, v := range before { // each command queries the nodes, and a node may answer late
 				if v == "unreachable" {
 					return fmt.Errorf("%s is %v", path, v)
 				}
 			}
 			return nil
 		}))
-		u.upgradeKeeping(t, before, commands)
+		u.upgradeAndCompareState(t, before, commands)
 		u.RequireNoClientErrors(t, w)
 		u.MustRun(t, "n1", "maintenance", "leave", "witness")
-		u.useStoredState(t, password, token)
-		u.RequireNoClientErrors(t, visitor)
-		u.Writes = append(u.Writes, visitor.Stop()...)
+		u.checkStoredStateWorks(t, password, token)
+		u.RequireNoClientErrors(t, reconnectingWriter)
+		u.Writes = append(u.Writes, reconnectingWriter.Stop()...)
 	})
 }
