@@ -1,6 +1,5 @@
-// Command crash stands for a pgha that passes every check and then fails: asked
-// to run the node, it ends at once, or does nothing for ever where its version
-// ends in -rc1.
+// Command crash simulates a pgha binary that passes every preflight check and then fails. When run as the daemon it exits at
+// once, or hangs if its version ends in -rc1.
 package main
 
 import (
@@ -19,7 +18,7 @@ func main() {
 		fmt.Printf(`{"program": "pgha", "version": %q}`, version)
 	case slices.Equal(args, []string{"run", "--check"}):
 	case strings.HasSuffix(version, "-rc1"):
-		for { // an empty select would be found to be a deadlock, and end
+		for { // an empty select would trigger the deadlock detector
 			time.Sleep(time.Hour)
 		}
 	default:
