@@ -1,4 +1,4 @@
-// Package wait has tests of single packages wait for what goes on beside them.
+// Package wait helps unit tests wait for background work.
 package wait
 
 import (
@@ -11,25 +11,25 @@ import (
 	"go.uber.org/goleak"
 )
 
-// Until calls f until it says that the condition holds.
-func Until(t testing.TB, what string, f func() bool) {
+// Until polls f until it returns true, and fails the test after a minute.
+func Until(t testing.TB, desc string, f func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); !f(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within a minute", what)
+			t.Fatalf("%s: not within a minute", desc)
 		}
 	}
 }
 
-// Run runs a part of a node until the test ends, and waits for that.
+// Run runs a component in the background. When the test ends, it cancels the component and waits for it.
 func Run(t testing.TB, f func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- f(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- f(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
