@@ -18,7 +18,7 @@ func TestDocumentedCommands(t *testing.T) {
 	must(t, err)
 	files, err := filepath.Glob("*.go")
 	must(t, err)
-	call := regexp.MustCompile(`\.(?:ask|tell|answer)\(ctx, [^"\n]*"([a-z][a-z-]*)"`)
+	call := regexp.MustCompile(`\.(?:output|runLogged|stream)\(ctx, [^"\n]*"([a-z][a-z-]*)"`)
 	found := 0
 	for _, file := range files {
 		source, err := os.ReadFile(file)
