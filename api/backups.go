@@ -148,7 +148,8 @@ func (b *Backups) Lines(now time.Time) []string {
 		return nil
 	}
 	if b.LastFull == nil {
-		return []string{fmt.Sprintf("nothing can be restored to a time after %s yet: no full backup in %s has begun since", TargetTime(b.Since), b.Place())}
+		return []string{fmt.Sprintf("nothing can be restored to a time after %s yet: no full backup in %s has begun since",
+			TargetTime(b.Since), b.Place())}
 	}
 	to := "the end of the archived WAL" // only a primary that archives knows that time
 	if !b.To.IsZero() {

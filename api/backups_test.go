@@ -21,8 +21,10 @@ func TestBackupsToDo(t *testing.T) {
 		{"the first is being made", &Backups{On: true, Since: now.Add(-time.Hour)}, nil, ""},
 		{"the first was never made", &Backups{On: true, Since: now.Add(-27 * time.Hour)}, nil, "no backup was made"},
 		{"old", &Backups{On: true, Last: ago(27 * time.Hour)}, nil, "pgha backup now"},
-		{"the store is away", &Backups{On: true, Last: ago(time.Hour)}, &ArchiveReport{Waiting: 1, Since: now.Add(-11 * time.Minute)}, "WAL has not reached the store"},
-		{"the disk fills", &Backups{On: true, Last: ago(time.Hour)}, &ArchiveReport{Waiting: 9, Since: now.Add(-time.Minute), Lasts: 3 * time.Hour}, "in 3h"},
+		{"the store is away", &Backups{On: true, Last: ago(time.Hour)},
+			&ArchiveReport{Waiting: 1, Since: now.Add(-11 * time.Minute)}, "WAL has not reached the store"},
+		{"the disk fills", &Backups{On: true, Last: ago(time.Hour)},
+			&ArchiveReport{Waiting: 9, Since: now.Add(-time.Minute), Lasts: 3 * time.Hour}, "in 3h"},
 		{"given up", &Backups{On: true, Last: ago(time.Hour), Paused: true}, nil, "bring the store back"},
 		{"a restore check that was well", &Backups{On: true, Last: ago(time.Hour), Check: &RestoreCheck{}}, nil, ""},
 		{"one that was not", &Backups{On: true, Last: ago(time.Hour), Check: &RestoreCheck{Problem: "x"}}, nil, "pgha backup check"},
@@ -38,7 +40,8 @@ func TestBackupsToDo(t *testing.T) {
 func TestBackupsLines(t *testing.T) {
 	now := time.Date(2026, 12, 8, 12, 0, 0, 0, time.Local)
 	full := Backup{Full: true, Started: now.Add(-50 * time.Hour), Ended: now.Add(-49 * time.Hour)}
-	b := &Backups{On: true, Store: "file:///mnt/store", From: full.RestorableFrom(), LastFull: &full, Last: &full, Next: now.Add(14 * time.Hour)}
+	b := &Backups{On: true, Store: "file:///mnt/store", From: full.RestorableFrom(),
+		LastFull: &full, Last: &full, Next: now.Add(14 * time.Hour)}
 	got := strings.Join(b.With(&ArchiveReport{}, now).Lines(now), "\n")
 	from := "2026-12-06 11:00:01" + zoneOffset(full.Ended)
 	want := "restorable to any time from " + from + " to 2026-12-08 11:59:00" + zoneOffset(now) + ", from file:///mnt/store\n" +
@@ -75,11 +78,16 @@ func TestRestorablePeriodEnd(t *testing.T) {
 }
 
 func TestCheckTextIsOneLine(t *testing.T) {
-	c := RestoreCheck{Node: "n2", Started: time.Date(2026, 12, 6, 4, 10, 0, 0, time.Local), Size: 41 << 30, Duration: 11 * time.Minute, Read: 3 * time.Minute}
+	c := RestoreCheck{Node: "n2", Started: time.Date(2026, 12, 6, 4, 10, 0, 0, time.Local),
+		Size: 41 << 30, Duration: 11 * time.Minute, Read: 3 * time.Minute}
 	for want, change := range map[string]func(*RestoreCheck){
 		" on n2: whole, 41.0 GB in 11m0s; every table and index was read in 3m0s": func(*RestoreCheck) {},
-		" on n2: nothing was restored":                                            func(c *RestoreCheck) { c.FilesOnly = "there is no room" },
-		" on n2: FAILED (pgha backup check)":                                      func(c *RestoreCheck) { c.Problem = "heap orders: many\nlines" },
+		" on n2: nothing was restored": func(c *RestoreCheck) {
+			c.FilesOnly = "there is no room"
+		},
+		" on n2: FAILED (pgha backup check)": func(c *RestoreCheck) {
+			c.Problem = "heap orders: many\nlines"
+		},
 	} {
 		check := c
 		change(&check)

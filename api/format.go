@@ -128,7 +128,8 @@ func (e Event) Line() string {
 	if subject == "" {
 		subject = "-"
 	}
-	return fmt.Sprintf("%s  %-10s  %-12s  %s (%s)", e.At.Local().Format("2006-01-02 15:04:05.000"), e.Kind, subject, Printable(e.Text), Printable(e.Actor))
+	return fmt.Sprintf("%s  %-10s  %-12s  %s (%s)",
+		e.At.Local().Format("2006-01-02 15:04:05.000"), e.Kind, subject, Printable(e.Text), Printable(e.Actor))
 }
 
 // Printable strips terminal control characters from s, which may come from logs, packages or other programs.

@@ -19,8 +19,10 @@ func TestEventLine(t *testing.T) {
 		e    Event
 		want string
 	}{
-		{Event{At: at, Kind: EventRole, Subject: "n1", Actor: "pgha", Text: "n1 is the primary"}, "2026-01-02 03:04:05.006  role        n1            n1 is the primary (pgha)"},
-		{Event{At: at, Kind: EventConfig, Actor: "root@n1", Text: "a\x1b[2Jb\u009bc"}, "2026-01-02 03:04:05.006  config      -             a [2Jb c (root@n1)"},
+		{Event{At: at, Kind: EventRole, Subject: "n1", Actor: "pgha", Text: "n1 is the primary"},
+			"2026-01-02 03:04:05.006  role        n1            n1 is the primary (pgha)"},
+		{Event{At: at, Kind: EventConfig, Actor: "root@n1", Text: "a\x1b[2Jb\u009bc"},
+			"2026-01-02 03:04:05.006  config      -             a [2Jb c (root@n1)"},
 	} {
 		if got := tc.e.Line(); got != tc.want {
 			t.Errorf("%q, want %q", got, tc.want)

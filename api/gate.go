@@ -51,7 +51,8 @@ func (s GateStatus) GateText() string {
 	case s.Unknown:
 		fmt.Fprintf(&b, "owned by %s, whose pgha does not answer", s.Owner)
 	case s.Open:
-		fmt.Fprintf(&b, "open on %s for %s without another commit; the last took %s", s.Owner, format(s.Remaining), s.Beat.Round(time.Millisecond))
+		fmt.Fprintf(&b, "open on %s for %s without another commit; the last took %s",
+			s.Owner, format(s.Remaining), s.Beat.Round(time.Millisecond))
 		// The failover steps after the gate closes take 200 ms.
 		switch failoverTime := s.Promise + gate.Margin(s.Promise) + 200*time.Millisecond; {
 		case s.Contact > 0:
@@ -68,6 +69,7 @@ func (s GateStatus) GateText() string {
 // FailoverText describes a failover and the duration of each phase in one line.
 func FailoverText(f gate.Failover) string {
 	ms := func(d time.Duration) string { return fmt.Sprintf("%d", d.Milliseconds()) }
-	return fmt.Sprintf("%s UTC  %s -> %s in %s ms (detect %s, fence %s, admit %s, promote %s, route %s)", f.At.UTC().Format(time.DateTime), f.From, f.To,
+	return fmt.Sprintf("%s UTC  %s -> %s in %s ms (detect %s, fence %s, admit %s, promote %s, route %s)",
+		f.At.UTC().Format(time.DateTime), f.From, f.To,
 		ms(f.Total()), ms(f.Detect), ms(f.Fence), ms(f.Admit), ms(f.Promote), ms(f.Route))
 }

@@ -116,7 +116,8 @@ func ExpiringCertificates(node string, certs []CertReport, trusted []CAReport, n
 		if left >= CertificateWarning {
 			continue
 		}
-		message, remedy := fmt.Sprintf("certificate %s ends in %s and was not renewed", c.Role, left.Round(time.Hour)), "pgha cert renew "+node
+		message, remedy :=
+			fmt.Sprintf("certificate %s ends in %s and was not renewed", c.Role, left.Round(time.Hour)), "pgha cert renew "+node
 		if left <= 0 {
 			message = fmt.Sprintf("certificate %s ended %s ago", c.Role, Age(-left))
 		}

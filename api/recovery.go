@@ -41,14 +41,16 @@ type RecoverPlan struct {
 func (p RecoverPlan) Plan() Plan {
 	from := "what its etcd holds"
 	if s := p.Snapshot; s != nil {
-		from = fmt.Sprintf("the snapshot %s, taken on %s at %s (revision %d)", s.File, s.Node, s.At.Local().Format(time.DateTime), s.Revision)
+		from = fmt.Sprintf("the snapshot %s, taken on %s at %s (revision %d)",
+			s.File, s.Node, s.At.Local().Format(time.DateTime), s.Revision)
 	}
 	out := Plan{
 		Title: fmt.Sprintf("Begin generation %d of cluster %q on %s, from %s", p.Generation, p.Cluster, p.Node, from),
 		Steps: []string{"Data: " + p.Holds + "."},
 	}
 	if len(p.Lost) > 0 {
-		out.Steps = append(out.Steps, fmt.Sprintf("Lost: %s. They are taken off the node list for good and have to be reset and join again.", strings.Join(p.Lost, ", ")))
+		out.Steps = append(out.Steps,
+			fmt.Sprintf("Lost: %s. They are taken off the node list for good and have to be reset and join again.", strings.Join(p.Lost, ", ")))
 		out.Warning = fmt.Sprintf("None of them answers %s. That is no proof that they are down: make sure that each is destroyed, or powered off. Two of them that can reach each other and clients, but not %s, would be a second primary, until they hear of %s and stop.", p.Node, p.Node, p.Node)
 	}
 	for _, w := range p.Warnings {

@@ -108,7 +108,8 @@ type Undo struct {
 
 // String describes the restore and how to revert it.
 func (u Undo) String() string {
-	return fmt.Sprintf("to %s, at %s: pgha restore undo takes that back until %s, if the disk of %s does not need the room before", u.To, TargetTime(u.At), formatDateTime(u.Until), u.Node)
+	return fmt.Sprintf("to %s, at %s: pgha restore undo takes that back until %s, if the disk of %s does not need the room before",
+		u.To, TargetTime(u.At), formatDateTime(u.Until), u.Node)
 }
 
 // Restoring is the status of a running in-place restore.

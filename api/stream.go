@@ -18,7 +18,9 @@ const maxLineBytes = 4 << 20
 
 // stream passes each line of a JSON Lines response to onLine until that reports the last line. It returns the last line received.
 // If the daemon disconnects, the error wraps [io.ErrUnexpectedEOF].
-func (l *Local) stream(ctx context.Context, method, path string, in any, onLine func(json.RawMessage) (last bool, err error)) (json.RawMessage, error) {
+func (l *Local) stream(
+	ctx context.Context, method, path string, in any, onLine func(json.RawMessage) (last bool, err error),
+) (json.RawMessage, error) {
 	req, err := newRequest(ctx, method, "http://pgha"+path, in)
 	if err != nil {
 		return nil, err

@@ -77,7 +77,8 @@ func Agree(w http.ResponseWriter, backend io.ReadWriteCloser) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("take over the connection: %w", err), backend.Close())
 	}
-	if _, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", tunnelProtocol); err != nil {
+	if _, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n",
+		tunnelProtocol); err != nil {
 		return errors.Join(err, conn.Close(), backend.Close())
 	}
 	type bufferedConn struct {

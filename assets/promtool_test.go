@@ -188,13 +188,15 @@ func (s scenario) series(step, last time.Duration) []promSeries {
 				}
 			}
 		}
-		out = append(out, promSeries{Series: withClusterLabel(series), Values: fmt.Sprintf("%sx%d %s", value, before-1, valuesAfterChange(value, change, step, after))})
+		out = append(out, promSeries{Series: withClusterLabel(series),
+			Values: fmt.Sprintf("%sx%d %s", value, before-1, valuesAfterChange(value, change, step, after))})
 	}
 	for _, n := range []string{"n1", "n2", "witness"} {
 		delete(changes, n)
 	}
 	for series, value := range changes { // new series
-		out = append(out, promSeries{Series: withClusterLabel(series), Values: fmt.Sprintf("_x%d %s", before, valuesAfterChange("0", value, step, after))})
+		out = append(out, promSeries{Series: withClusterLabel(series),
+			Values: fmt.Sprintf("_x%d %s", before, valuesAfterChange("0", value, step, after))})
 	}
 	return out
 }

@@ -290,5 +290,6 @@ func (c Config) peerClient() (*http.Client, error) {
 	}
 	tc.MinVersion = tls.VersionTLS13
 	// Close idle connections before the server does, which could race with a request.
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: tc, IdleConnTimeout: peerIdleTimeout - time.Second}, Timeout: peerTimeout}, nil
+	return &http.Client{Transport: &http.Transport{TLSClientConfig: tc, IdleConnTimeout: peerIdleTimeout - time.Second},
+		Timeout: peerTimeout}, nil
 }

@@ -23,25 +23,38 @@ func TestDecideDivergence(t *testing.T) {
 		{"a majority is alike, one is away", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 3: 7}, 1, Alike, "", ""},
 		{"nobody answers", []Member{va, vb, vc}, map[uint64]uint32{1: 7}, 2, Unsure, "", ""},
 		{"three of five are away", five, map[uint64]uint32{1: 7, 2: 7}, 1, Unsure, "", ""},
-		{"another differs", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 7}, 1, Alike, "that of b is not that of a and c", "on b " + reset},
-		{"the leader differs", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 7}, 2, Alike, "that of b is not that of a and c", "on b " + reset},
-		{"this one differs", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 8}, 2, Apart, "that of a is not that of b and c", "on a " + reset},
-		{"this one differs, and leads", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 8}, 1, Apart, "that of a is not that of b and c", "on a " + reset},
-		{"it differs from one, the third is away", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8}, 1, Unsure, "which is right shows when there are more", "start c"},
-		{"it differs from one, and the leader is away", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8}, 3, Unsure, "that of b is not that of a, and which", "start c"},
-		{"two voters", []Member{va, vb}, map[uint64]uint32{1: 7, 2: 8}, 1, Unsure, "nobody can tell which is right; the others copy a", "on b " + reset},
-		{"a learner has its data from the voter", []Member{va, lx}, map[uint64]uint32{1: 7, 11: 8}, 1, Alike, "that of x is not that of a", "on x " + reset},
-		{"a learner that is not as far is no voice", []Member{va, vb, vc, lx}, map[uint64]uint32{1: 7, 2: 8, 3: 8}, 2, Apart, "that of a is not that of b and c", "on a " + reset},
+		{"another differs", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 7}, 1,
+			Alike, "that of b is not that of a and c", "on b " + reset},
+		{"the leader differs", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 7},
+			2, Alike, "that of b is not that of a and c", "on b " + reset},
+		{"this one differs", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 8}, 2,
+			Apart, "that of a is not that of b and c", "on a " + reset},
+		{"this one differs, and leads", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 8},
+			1, Apart, "that of a is not that of b and c", "on a " + reset},
+		{"it differs from one, the third is away", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8}, 1, Unsure,
+			"which is right shows when there are more", "start c"},
+		{"it differs from one, and the leader is away", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8},
+			3, Unsure, "that of b is not that of a, and which", "start c"},
+		{"two voters", []Member{va, vb}, map[uint64]uint32{1: 7, 2: 8}, 1, Unsure,
+			"nobody can tell which is right; the others copy a", "on b " + reset},
+		{"a learner has its data from the voter", []Member{va, lx}, map[uint64]uint32{1: 7, 11: 8},
+			1, Alike, "that of x is not that of a", "on x " + reset},
+		{"a learner that is not as far is no voice", []Member{va, vb, vc, lx}, map[uint64]uint32{1: 7, 2: 8, 3: 8},
+			2, Apart, "that of a is not that of b and c", "on a " + reset},
 		{"nor waited for", []Member{va, vb, lx}, map[uint64]uint32{1: 7, 2: 8}, 1, Unsure, "nobody can tell", "on b " + reset},
-		{"all others are damaged, each in its own way", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 9}, 3, Unsure, "the others copy c", "on a " + reset},
-		{"two of five differ from the rest", five, map[uint64]uint32{1: 9, 2: 8, 3: 7, 4: 7, 5: 7}, 3, Apart, "that of a is not that of c and d and e", "on a " + reset},
+		{"all others are damaged, each in its own way", []Member{va, vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 9},
+			3, Unsure, "the others copy c", "on a " + reset},
+		{"two of five differ from the rest", five, map[uint64]uint32{1: 9, 2: 8, 3: 7, 4: 7, 5: 7},
+			3, Apart, "that of a is not that of c and d and e", "on a " + reset},
 		{"the one that differs has left since", []Member{va, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 7}, 1, Alike, "", ""},
 		{"this one has left since", []Member{vb, vc}, map[uint64]uint32{1: 7, 2: 8, 3: 8}, 2, Unsure, "", ""},
-		{"two of five, and no majority of the rest answers", five, map[uint64]uint32{1: 9, 3: 7, 4: 7}, 3, Unsure, "which is right shows", "start b and e"},
+		{"two of five, and no majority of the rest answers", five, map[uint64]uint32{1: 9, 3: 7, 4: 7},
+			3, Unsure, "which is right shows", "start b and e"},
 	}
 	for _, tt := range tests {
 		got := decideDivergence(tt.members, tt.hashes, 1, tt.leader)
-		if got.Own != tt.own || (got.Differs == "") != (tt.differs == "") || !strings.Contains(got.Differs, tt.differs) || got.Remedy != tt.remedy {
+		if got.Own != tt.own || (got.Differs == "") != (tt.differs == "") ||
+			!strings.Contains(got.Differs, tt.differs) || got.Remedy != tt.remedy {
 			t.Errorf("%s: %+v, want %d, %q, %q", tt.name, got, tt.own, tt.differs, tt.remedy)
 		}
 		if unreachable := strings.Contains(tt.name, "away") || strings.Contains(tt.name, "answers"); got.Away != unreachable {

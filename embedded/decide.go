@@ -221,5 +221,6 @@ func DecideLeaderPlacement(o PlacementObservation) (target uint64, reason string
 			return 1
 		}
 	})
-	return best.ID, fmt.Sprintf("moving the etcd leader from %s to %s; PostgreSQL's leader is %s", leader.label(), best.label(), o.PostgresLeader)
+	return best.ID, fmt.Sprintf("moving the etcd leader from %s to %s; PostgreSQL's leader is %s",
+		leader.label(), best.label(), o.PostgresLeader)
 }

@@ -237,7 +237,8 @@ func TestDecideLeaderPlacement(t *testing.T) {
 		want   uint64
 		reason string
 	}{
-		{"to the witness for choice, though another is further", func(*PlacementObservation) {}, 9, "from a to w; PostgreSQL's leader is a"},
+		{"to the witness for choice, though another is further", func(*PlacementObservation) {},
+			9, "from a to w; PostgreSQL's leader is a"},
 		{"the witness is away", func(o *PlacementObservation) { delete(o.Reachable, 9) }, 2, "to b"},
 		{"the witness is behind", func(o *PlacementObservation) { o.Applied[9] = 100 }, 2, "to b"},
 		{"the witness is unknown", func(o *PlacementObservation) { delete(o.Applied, 9) }, 2, "to b"},
@@ -246,8 +247,10 @@ func TestDecideLeaderPlacement(t *testing.T) {
 		}, 3, "to c"},
 		{"never to a learner", func(o *PlacementObservation) { o.Members = []Member{va, lx} }, 0, "only voter"},
 		{"nobody in sync", func(o *PlacementObservation) { o.Applied = nil }, 0, "no other voter"},
-		{"from another data node to the witness", func(o *PlacementObservation) { o.LeaderID = 2 }, 9, "from b to w; PostgreSQL's leader is a"},
-		{"elsewhere, and the witness is away", func(o *PlacementObservation) { o.LeaderID = 2; delete(o.Reachable, 9) }, 0, "off PostgreSQL's leader"},
+		{"from another data node to the witness", func(o *PlacementObservation) { o.LeaderID = 2 },
+			9, "from b to w; PostgreSQL's leader is a"},
+		{"elsewhere, and the witness is away", func(o *PlacementObservation) { o.LeaderID = 2; delete(o.Reachable, 9) },
+			0, "off PostgreSQL's leader"},
 		{"elsewhere, and there is no witness", func(o *PlacementObservation) {
 			o.LeaderID, o.Members, o.Applied[3], o.Reachable[3] = 2, []Member{va, vb, vc}, 5001, true
 		}, 0, "off PostgreSQL's leader"},
@@ -255,7 +258,8 @@ func TestDecideLeaderPlacement(t *testing.T) {
 		{"no etcd leader", func(o *PlacementObservation) { o.LeaderID = 0 }, 0, "no leader"},
 		{"no PostgreSQL leader", func(o *PlacementObservation) { o.PostgresLeader = "" }, 0, "PostgreSQL has no known leader"},
 		{"a leader that is not listed", func(o *PlacementObservation) { o.LeaderID = 77 }, 0, "not among the members"},
-		{"damaged, and the witness is away", func(o *PlacementObservation) { o.LeaderID, o.Damaged = 2, true; delete(o.Reachable, 9) }, 1, "to a"},
+		{"damaged, and the witness is away",
+			func(o *PlacementObservation) { o.LeaderID, o.Damaged = 2, true; delete(o.Reachable, 9) }, 1, "to a"},
 		{"damaged, on the witness", func(o *PlacementObservation) { o.LeaderID, o.Damaged = 9, true }, 1, "to a"},
 		{"damaged, and no PostgreSQL leader", func(o *PlacementObservation) { o.PostgresLeader, o.Damaged = "", true }, 9, "to w"},
 		{"too soon", func(o *PlacementObservation) { o.SinceLastMove = 9 * time.Second }, 0, "was moved 9s ago"},

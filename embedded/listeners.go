@@ -101,7 +101,8 @@ func (p *listeners) serve(es *etcdserver.EtcdServer) error {
 	version := http.NewServeMux()
 	etcdhttp.HandleVersion(version, es)
 	for _, c := range []Caller{CallerNode, CallerPatroni} {
-		d, err := newCallerHandler(p.ctx, es, &interceptor{ctx: p.ctx, es: es, caller: c, prefix: p.cfg.PatroniPrefix, refused: p.refused}, version)
+		d, err := newCallerHandler(p.ctx, es,
+			&interceptor{ctx: p.ctx, es: es, caller: c, prefix: p.cfg.PatroniPrefix, refused: p.refused}, version)
 		if err != nil {
 			return err
 		}

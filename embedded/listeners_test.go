@@ -166,7 +166,8 @@ func TestCallerAuthorization(t *testing.T) {
 	}
 
 	other := ca.Client(t, "haproxy")
-	if code, body := post(t, other, url+"/v3/kv/range", `{"key":"`+leader+`"}`); code != 403 || !strings.Contains(body, "haproxy has no business here") {
+	if code, body := post(t, other, url+"/v3/kv/range", `{"key":"`+leader+`"}`); code != 403 ||
+		!strings.Contains(body, "haproxy has no business here") {
 		t.Errorf("a stranger: %d %s", code, body)
 	}
 	if _, err := connect(t, url, other).Get(ctx, "k"); status.Code(err) != codes.PermissionDenied {

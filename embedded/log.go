@@ -20,7 +20,8 @@ type zapCore struct {
 }
 
 func newZap(h slog.Handler, stopping *atomic.Bool, hook zapcore.CheckWriteHook) *zap.Logger {
-	return zap.New(&zapCore{h: h, stopping: stopping, limiter: &logLimiter{entries: map[string]*limiterEntry{}}}, zap.WithFatalHook(hook), zap.WithPanicHook(hook))
+	return zap.New(&zapCore{h: h, stopping: stopping, limiter: &logLimiter{entries: map[string]*limiterEntry{}}},
+		zap.WithFatalHook(hook), zap.WithPanicHook(hook))
 }
 
 // repeatLogInterval rate-limits each message per peer. An unreachable member causes several per second.

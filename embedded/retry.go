@@ -112,7 +112,8 @@ func cancelAfterLeaderChange(ctx context.Context, cancel context.CancelCauseFunc
 func newClient(es *etcdserver.EtcdServer) *clientv3.Client {
 	c := v3client.New(es)
 	c.KV = clientv3.NewKVFromKVClient(retryKV{adapter.KvServerToKvClient(v3rpc.NewQuotaKVServer(es)), es}, c)
-	c.Lease = clientv3.NewLeaseFromLeaseClient(retryLease{adapter.LeaseServerToLeaseClient(v3rpc.NewQuotaLeaseServer(es)), es}, c, time.Second)
+	c.Lease = clientv3.NewLeaseFromLeaseClient(retryLease{adapter.LeaseServerToLeaseClient(v3rpc.NewQuotaLeaseServer(es)), es},
+		c, time.Second)
 	return c
 }
 

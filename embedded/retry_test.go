@@ -62,7 +62,8 @@ func TestReadIsRetriedOnlyOnLeaderChange(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := retryDropped(ctx, fakeServer{}, func() (int, error) { return 0, rpctypes.ErrGRPCLeaderChanged }); !errors.Is(err, rpctypes.ErrGRPCLeaderChanged) {
+	if _, err := retryDropped(ctx, fakeServer{}, func() (int, error) { return 0, rpctypes.ErrGRPCLeaderChanged }); !errors.Is(err,
+		rpctypes.ErrGRPCLeaderChanged) {
 		t.Errorf("it goes on after its end: %v", err)
 	}
 }

@@ -57,7 +57,8 @@ func TestTuneSockets(t *testing.T) {
 }
 
 func TestURLPort(t *testing.T) {
-	for url, want := range map[string]uint16{"https://10.0.0.1:2380": 2380, "https://[fd00::1]:12380": 12380, "https://10.0.0.1": 0, "": 0} {
+	for url, want := range map[string]uint16{"https://10.0.0.1:2380": 2380,
+		"https://[fd00::1]:12380": 12380, "https://10.0.0.1": 0, "": 0} {
 		if got, ok := urlPort(url); got != want || ok != (want != 0) {
 			t.Errorf("%q: %d, %t", url, got, ok)
 		}

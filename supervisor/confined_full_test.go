@@ -84,7 +84,8 @@ frontend f
 		return l
 	}
 	first := pidOf(old)
-	waitFor(t, "HAProxy's master to know its worker", func() bool { return strings.Contains(query(runDir+"/master.sock", "show proc"), first) })
+	waitFor(t, "HAProxy's master to know its worker",
+		func() bool { return strings.Contains(query(runDir+"/master.sock", "show proc"), first) })
 	query(runDir+"/master.sock", "reload")
 	waitFor(t, "another worker", func() bool {
 		pid := pidOf(query(runDir+"/admin.sock", "show info"))

@@ -10,7 +10,8 @@ import (
 )
 
 func TestDecideLeftover(t *testing.T) {
-	recorded := observation{recorded: true, alive: true, sameBoot: true, sameStart: true, sameHash: true, marker: markerSame, sameArgv: true}
+	recorded := observation{recorded: true, alive: true, sameBoot: true, sameStart: true,
+		sameHash: true, marker: markerSame, sameArgv: true}
 	scanned := observation{alive: true, marker: markerSame, sameArgv: true, sameProgram: true, sameUser: true, leader: true}
 	for name, c := range map[string]struct {
 		from   observation
@@ -83,11 +84,14 @@ func TestBudget(t *testing.T) {
 		exhausted bool
 	}
 	for name, steps := range map[string][]step{
-		"in a burst":          {{0, time.Second, false}, {0, 2 * time.Second, false}, {0, 4 * time.Second, false}, {0, 10 * time.Second, true}},
-		"forgotten in time":   {{0, time.Second, false}, {time.Hour, time.Second, false}, {time.Hour, time.Second, false}, {time.Hour, time.Second, false}, {time.Hour, time.Second, false}},
+		"in a burst": {{0, time.Second, false}, {0, 2 * time.Second, false},
+			{0, 4 * time.Second, false}, {0, 10 * time.Second, true}},
+		"forgotten in time": {{0, time.Second, false}, {time.Hour, time.Second, false}, {time.Hour, time.Second, false},
+			{time.Hour, time.Second, false}, {time.Hour, time.Second, false}},
 		"half of it forgiven": {{0, time.Second, false}, {0, 2 * time.Second, false}, {time.Minute, 2 * time.Second, false}},
-		"recovers":            {{0, time.Second, false}, {0, 2 * time.Second, false}, {0, 4 * time.Second, false}, {0, 10 * time.Second, true}, {time.Hour, time.Second, false}},
-		"clock set back":      {{0, time.Second, false}, {-time.Hour, 2 * time.Second, false}},
+		"recovers": {{0, time.Second, false}, {0, 2 * time.Second, false}, {0, 4 * time.Second, false},
+			{0, 10 * time.Second, true}, {time.Hour, time.Second, false}},
+		"clock set back": {{0, time.Second, false}, {-time.Hour, 2 * time.Second, false}},
 	} {
 		var b budget
 		at := now
@@ -112,7 +116,8 @@ func TestBudget(t *testing.T) {
 func TestNewReportsAllSpecErrors(t *testing.T) {
 	adj := 2000
 	_, err := New(Spec{
-		Name: "Bad Name", Path: "sh", Args: []string{"a\x00b"}, Env: []string{"NOVALUE", "KEY=hush\x00"}, Dir: "x", RunDir: "run", LogFile: "log",
+		Name: "Bad Name", Path: "sh", Args: []string{"a\x00b"}, Env: []string{"NOVALUE", "KEY=hush\x00"},
+		Dir: "x", RunDir: "run", LogFile: "log",
 		LogMax: 1, LogKeep: -1, OOMScoreAdj: &adj, Grace: -1, Restart: RestartPolicy{MinBackoff: time.Hour, MaxBackoff: time.Second},
 	}, nil)
 	if err == nil {

@@ -77,7 +77,8 @@ func TestHelperOfALeftoverIsLeftAlone(t *testing.T) {
 	waitFor(t, "the helper", func() bool {
 		for _, m := range markedPIDs(t, s.Marker) {
 			args, err := readCmdline(m)
-			if st, serr := procstat.Read(m); err == nil && serr == nil && st.Session == m && m != pid && len(args) > 0 && args[0] == "/bin/sh" {
+			if st, serr := procstat.Read(m); err == nil && serr == nil && st.Session == m &&
+				m != pid && len(args) > 0 && args[0] == "/bin/sh" {
 				helper = m
 			}
 		}

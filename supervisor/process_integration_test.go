@@ -19,7 +19,8 @@ func TestChildIsIndependentAndClean(t *testing.T) {
 		t.Setenv(k, "leaked")
 	}
 	s := testSpec(t, `echo "uid $(id -u) gid $(id -g) groups $(id -G)"; env; echo "nofile $(ulimit -n)"; echo ready; `+loopScript)
-	s.Env = append(s.Env, "A=1", "NOTIFY_SOCKET=x", "WATCHDOG_USEC=1", "WATCHDOG_PID=1", "LISTEN_FDS=1", "INVOCATION_ID=x", "JOURNAL_STREAM=x", MarkerEnv+"=forged")
+	s.Env = append(s.Env, "A=1", "NOTIFY_SOCKET=x", "WATCHDOG_USEC=1", "WATCHDOG_PID=1", "LISTEN_FDS=1",
+		"INVOCATION_ID=x", "JOURNAL_STREAM=x", MarkerEnv+"=forged")
 	s.User = &User{UID: 12345, GID: 23456, Groups: []uint32{34567, 45678}}
 	s.Limits.NoFile = 777
 	adj := 321

@@ -60,7 +60,8 @@ func TestStopBySIGKILLSkipsSIGTERM(t *testing.T) {
 }
 
 func TestStopContinuesAfterContextCancel(t *testing.T) {
-	p, logs := startProcess(t, testSpec(t, "trap 'while [ ! -e "+filepath.Join(t.TempDir(), "never")+" ]; do sleep 0.05; done' TERM; echo ready; "+loopScript))
+	p, logs := startProcess(t,
+		testSpec(t, "trap 'while [ ! -e "+filepath.Join(t.TempDir(), "never")+" ]; do sleep 0.05; done' TERM; echo ready; "+loopScript))
 	waitOutput(t, logs, "ready")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -322,7 +323,8 @@ func TestMultilineRecords(t *testing.T) {
 	}
 	p, logs := startProcess(t, s)
 	waitState(t, p, Failed)
-	for _, want := range []string{"INFO worker/output: one", "WARN worker/output: two…", "DEBUG worker/output: two\n more\n and more", "INFO worker/output: three"} {
+	for _, want := range []string{"INFO worker/output: one", "WARN worker/output: two…",
+		"DEBUG worker/output: two\n more\n and more", "INFO worker/output: three"} {
 		if !logs.has(want) {
 			t.Errorf("no %q in %q", want, logs.output())
 		}

@@ -20,7 +20,8 @@ func ClockSynchronised(ctx context.Context) (bool, error) {
 	defer func() { _ = conn.Close() }() // read-only
 	var synced bool
 	timedate := conn.Object("org.freedesktop.timedate1", "/org/freedesktop/timedate1")
-	err = timedate.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, "org.freedesktop.timedate1", "NTPSynchronized").Store(&synced)
+	err = timedate.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0,
+		"org.freedesktop.timedate1", "NTPSynchronized").Store(&synced)
 	if err != nil {
 		return false, fmt.Errorf("ask systemd-timedated: %w", err)
 	}

@@ -17,8 +17,9 @@ var maxExposures = map[string]struct {
 	unit Unit
 	max  float64
 }{
-	"data":    {Unit{Binary: "/usr/local/bin/pgha", Writable: []string{"/etc/pgha", "/var/lib/pgha", "/run/pgha", "/var/log/pgha"}}, 3.2},
-	"witness": {Unit{Binary: "/usr/local/bin/pgha", Witness: true, Writable: []string{"/etc/pgha", "/var/lib/pgha", "/run/pgha", "/var/log/pgha"}}, 1.9},
+	"data": {Unit{Binary: "/usr/local/bin/pgha", Writable: []string{"/etc/pgha", "/var/lib/pgha", "/run/pgha", "/var/log/pgha"}}, 3.2},
+	"witness": {Unit{Binary: "/usr/local/bin/pgha", Witness: true,
+		Writable: []string{"/etc/pgha", "/var/lib/pgha", "/run/pgha", "/var/log/pgha"}}, 1.9},
 }
 
 var exposureRE = regexp.MustCompile(`Overall exposure level for pgha.service: ([0-9.]+)`)

@@ -35,10 +35,13 @@ func TestUnitByRole(t *testing.T) {
 		has, lacks []string
 	}{
 		{Unit{Binary: "/usr/local/bin/pgha", Writable: []string{"/var/lib/pgha", `/data/my "fast" 100%`}, Data: []string{"/data/my db"}},
-			[]string{"CAP_SETUID", "\nRequiresMountsFor=/var/lib/pgha\nRequiresMountsFor=\"/data/my db\"\n# A database", "ReadWritePaths=-/usr/local/bin\n", "ReadWritePaths=-/srv\n", `ReadWritePaths="-/data/my \"fast\" 100%%"` + "\n", "ProtectHome=yes", "landlock_restrict_self"},
+			[]string{"CAP_SETUID", "\nRequiresMountsFor=/var/lib/pgha\nRequiresMountsFor=\"/data/my db\"\n# A database",
+				"ReadWritePaths=-/usr/local/bin\n", "ReadWritePaths=-/srv\n", `ReadWritePaths="-/data/my \"fast\" 100%%"` + "\n",
+				"ProtectHome=yes", "landlock_restrict_self"},
 			[]string{"CAP_SYS_PTRACE", "CAP_SYS_ADMIN", "CAP_NET_BIND_SERVICE", "PrivateTmp=yes"}},
 		{Unit{Binary: "/usr/local/bin/pgha", Witness: true, LowPorts: true},
-			[]string{"CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_BIND_SERVICE\n", "PrivateTmp=yes", "MemoryDenyWriteExecute=yes", "mkdir -p -m 0755 /var/log/pgha\n"},
+			[]string{"CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_BIND_SERVICE\n",
+				"PrivateTmp=yes", "MemoryDenyWriteExecute=yes", "mkdir -p -m 0755 /var/log/pgha\n"},
 			[]string{"CAP_SETUID", "ReadWritePaths=-/srv", "landlock", "\nStateDirectory=", "\nLogsDirectory="}},
 		{Unit{Binary: "/root/pgha"}, []string{"ProtectHome=read-only", "ReadWritePaths=-/root\n"}, nil},
 		{Unit{Binary: "/pgha"}, nil, []string{"ReadWritePaths=-/\n"}},

@@ -12,7 +12,8 @@ import (
 )
 
 func TestUnitTextRefusesPaths(t *testing.T) {
-	for _, path := range []string{"", "pgha", "./pgha", "/opt/my apps/pgha", "/opt/%i/pgha", "/opt/$x", "/opt/../pgha", "/opt//pgha", "/pgha\nUser=x", "/pgha;"} {
+	for _, path := range []string{"", "pgha", "./pgha", "/opt/my apps/pgha", "/opt/%i/pgha",
+		"/opt/$x", "/opt/../pgha", "/opt//pgha", "/pgha\nUser=x", "/pgha;"} {
 		if _, err := UnitText(Unit{Binary: path}); err == nil {
 			t.Errorf("%q was accepted", path)
 		}

@@ -75,15 +75,18 @@ func thresholds(base string, steps ...step) *dashboard.ThresholdsConfigBuilder {
 // every past primary too.
 func statPanel(title, description string, q query) *stat.PanelBuilder {
 	return stat.NewPanelBuilder().Title(title).Description(description).Datasource(dataSource()).Height(4).Span(fullWidth / 8).
-		WithTarget(q.build(0).Instant()).Orientation(common.VizOrientationAuto).GraphMode(common.BigValueGraphModeNone).ColorMode(common.BigValueColorModeBackground).
+		WithTarget(q.build(0).Instant()).Orientation(common.VizOrientationAuto).GraphMode(common.BigValueGraphModeNone).ColorMode(
+		common.BigValueColorModeBackground).
 		ReduceOptions(common.NewReduceDataOptionsBuilder().Calcs([]string{"lastNotNull"})).Thresholds(thresholds(blue))
 }
 
 // graphPanel shows time series, a third of the grid wide.
 func graphPanel(title, description, unit string, queries ...query) *timeseries.PanelBuilder {
-	p := timeseries.NewPanelBuilder().Title(title).Description(description).Datasource(dataSource()).Unit(unit).Height(7).Span(fullWidth / 3).
+	p := timeseries.NewPanelBuilder().Title(title).Description(description).Datasource(dataSource()).Unit(unit).Height(7).Span(
+		fullWidth / 3).
 		LineWidth(1).FillOpacity(8).ShowPoints(common.VisibilityModeNever).AxisSoftMin(0).
-		Legend(common.NewVizLegendOptionsBuilder().ShowLegend(true).DisplayMode(common.LegendDisplayModeList).Placement(common.LegendPlacementBottom)).
+		Legend(common.NewVizLegendOptionsBuilder().ShowLegend(true).DisplayMode(common.LegendDisplayModeList).Placement(
+			common.LegendPlacementBottom)).
 		Tooltip(common.NewVizTooltipOptionsBuilder().Mode(common.TooltipDisplayModeMulti).Sort(common.SortOrderDescending))
 	for i, q := range queries {
 		p.WithTarget(q.build(i))
@@ -99,7 +102,8 @@ func stacked(p *timeseries.PanelBuilder) *timeseries.PanelBuilder {
 func timelinePanel(title, description string, height, width uint32, states []state, q query) *statetimeline.PanelBuilder {
 	return statetimeline.NewPanelBuilder().Title(title).Description(description).Datasource(dataSource()).Height(height).Span(width).
 		Mappings(mappings(states)).Thresholds(thresholds(grey)).MergeValues(true).ShowValue(common.VisibilityModeAuto).RowHeight(0.85).
-		Legend(common.NewVizLegendOptionsBuilder().ShowLegend(false).DisplayMode(common.LegendDisplayModeList).Placement(common.LegendPlacementBottom)).
+		Legend(common.NewVizLegendOptionsBuilder().ShowLegend(false).DisplayMode(common.LegendDisplayModeList).Placement(
+			common.LegendPlacementBottom)).
 		WithTarget(q.build(0))
 }
 
@@ -118,9 +122,13 @@ func Build() (dashboard.Dashboard, error) {
 		Time("now-3h", "now").Refresh("30s").Tooltip(dashboard.DashboardCursorSyncCrosshair).Editable().
 		WithVariable(dashboard.NewDatasourceVariableBuilder("datasource").Label("Prometheus").Type("prometheus")).
 		WithVariable(variable("cluster", "Cluster", "label_values(pgha_build_info, cluster)")).
-		WithVariable(variable("node", "Node", `label_values(pgha_build_info{cluster="$cluster"}, node)`).Multi(true).IncludeAll(true).AllValue(".*")).
-		Annotation(dashboard.NewAnnotationQueryBuilder().Name("Failovers and switchovers").Datasource(dataSource()).Enable(true).IconColor(red).
-			Expr(selectors.Replace(`max by (kind) (changes(pgha_failovers_total{CLUSTER}[1m])) > 0`)).TitleFormat("{{kind}}").Step("30s"))
+		WithVariable(
+			variable("node", "Node", `label_values(pgha_build_info{cluster="$cluster"}, node)`).Multi(true).IncludeAll(true).AllValue(
+				".*")).
+		Annotation(
+			dashboard.NewAnnotationQueryBuilder().Name("Failovers and switchovers").Datasource(dataSource()).Enable(true).IconColor(red).
+				Expr(selectors.Replace(`max by (kind) (changes(pgha_failovers_total{CLUSTER}[1m])) > 0`)).TitleFormat("{{kind}}").Step(
+				"30s"))
 	for _, r := range rows() {
 		b.WithRow(dashboard.NewRowBuilder(r.title))
 		for _, p := range r.panels {

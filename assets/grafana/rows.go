@@ -107,7 +107,8 @@ func backupPanels() []cog.Builder[dashboard.Panel] {
 		timelinePanel("Are they good?", "The store could be read, no WAL is missing in it, and the last restore check has found everything whole.", 7, fullWidth/3,
 			[]state{{"1", "yes", green}, {"0", "NO", red}, {"-1", "none yet", grey}},
 			query{strings.Join([]string{
-				labeled("store", "max(pgha_backup_store_up{CLUSTER})"), labeled("WAL", "max(pgha_backup_wal_gaps{CLUSTER}) == bool 0"), labeled("restore check", "min(pgha_backup_check_ok{CLUSTER})"),
+				labeled("store", "max(pgha_backup_store_up{CLUSTER})"), labeled("WAL", "max(pgha_backup_wal_gaps{CLUSTER}) == bool 0"),
+				labeled("restore check", "min(pgha_backup_check_ok{CLUSTER})"),
 			}, " or "), "{{is}}"}),
 		graphPanel("WAL waits for the store", "Above 10 minutes somebody should look.", "s",
 			query{`max(pgha_backup_wal_waiting_seconds{CLUSTER}) or vector(0)`, "the oldest"}),
@@ -199,7 +200,8 @@ func hostPanels() []cog.Builder[dashboard.Panel] {
 		graphPanel("Started again by pgha", "How often Patroni or HAProxy had to be.", "short",
 			query{`increase(pgha_child_restarts_total{NODES}[$__rate_interval])`, "{{node}} {{child}}"}).Span(fullWidth / 2),
 		graphPanel("Waits for a restart", "Programs whose package was replaced, and settings of PostgreSQL.", "short",
-			query{`pgha_restart_pending{NODES}`, "{{node}} programs"}, query{`pgha_postgres_pending_restart{NODES}`, "{{node}} settings"}).Span(fullWidth / 2),
+			query{`pgha_restart_pending{NODES}`, "{{node}} programs"},
+			query{`pgha_postgres_pending_restart{NODES}`, "{{node}} settings"}).Span(fullWidth / 2),
 	}
 }
 

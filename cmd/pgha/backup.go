@@ -50,8 +50,10 @@ func backupCommand() *cli.Command {
 					"STORE is file:///DIRECTORY, which all data nodes have mounted, azure://ACCOUNT/CONTAINER[/PATH]\n" +
 					"or s3://BUCKET[/PATH]?region=REGION. A server other than the provider's is named with endpoint=HOST.",
 				Flags: append([]cli.Flag{
-					&cli.StringFlag{Name: "key-file", Usage: "read the store's key from `FILE`, - for standard input; S3's as ID:SECRET", DefaultText: "asked for"},
-					&cli.StringFlag{Name: "at", Usage: "make a backup each day after `TIME`, by the clock of the host", DefaultText: "02:00"},
+					&cli.StringFlag{Name: "key-file", Usage: "read the store's key from `FILE`, - for standard input; S3's as ID:SECRET",
+						DefaultText: "asked for"},
+					&cli.StringFlag{Name: "at", Usage: "make a backup each day after `TIME`, by the clock of the host",
+						DefaultText: "02:00"},
 					&cli.StringFlag{Name: "full", Usage: "copy the whole database on these `DAYS`, as sun,wed", DefaultText: "sun"},
 					&cli.IntFlag{Name: "keep", Usage: "be able to go back for `DAYS`", DefaultText: "14"},
 					&cli.BoolFlag{Name: "restart", Usage: "restart PostgreSQL first, where it cannot archive its WAL without that"},
@@ -63,7 +65,8 @@ func backupCommand() *cli.Command {
 				Flags:  append([]cli.Flag{&cli.BoolFlag{Name: "full", Usage: "copy the whole database"}}, flags...),
 				Action: runBackupNow,
 			},
-			{Name: "list", Usage: "list the backups in the store", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).BackupList, printBackupList)},
+			{Name: "list", Usage: "list the backups in the store", Flags: []cli.Flag{jsonFlag},
+				Action: queryAction((*api.Local).BackupList, printBackupList)},
 			{Name: "off", Usage: "make no more backups; those that there are stay", Flags: flags, Action: runBackupOff},
 		},
 	}
@@ -300,7 +303,8 @@ func printBackupList(w io.Writer, list []api.Backup) error {
 		if nodeColumn != "" {
 			fmt.Fprint(t, b.Node+"\t")
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Label, b.Kind(), api.TargetTime(b.RestorableFrom()), b.Ended.Sub(b.Started).Round(time.Second),
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n",
+			b.Label, b.Kind(), api.TargetTime(b.RestorableFrom()), b.Ended.Sub(b.Started).Round(time.Second),
 			config.FormatBytes(uint64(b.Size)), config.FormatBytes(uint64(b.Stored)), b.Timeline, needs)
 	}
 	return t.Flush()

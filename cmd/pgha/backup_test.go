@@ -63,8 +63,10 @@ func TestAzureKeyFromPowerShell(t *testing.T) {
 }
 
 func TestArchiveChanges(t *testing.T) {
-	mode, command := config.Value{Key: "postgresql.archive_mode", Value: "off", Quiet: true}, config.Value{Key: "postgresql.archive_command", Value: "(disabled)", Quiet: true}
-	on, pendingRestart, custom := config.Value{Key: mode.Key, Value: "on"}, config.Value{Key: mode.Key, Value: "on", Restart: []string{"n1"}}, config.Value{Key: command.Key, Value: "cp %p /x"}
+	mode, command := config.Value{Key: "postgresql.archive_mode", Value: "off", Quiet: true},
+		config.Value{Key: "postgresql.archive_command", Value: "(disabled)", Quiet: true}
+	on, pendingRestart, custom := config.Value{Key: mode.Key, Value: "on"},
+		config.Value{Key: mode.Key, Value: "on", Restart: []string{"n1"}}, config.Value{Key: command.Key, Value: "cp %p /x"}
 	for _, tc := range []struct {
 		name    string
 		current []config.Value
@@ -90,7 +92,8 @@ func TestPrintBackups(t *testing.T) {
 	}{
 		{"never", api.Backups{}, []string{"Backups  none: pgha backup on keeps them"}},
 		{"off", api.Backups{Store: "file:///mnt/store"}, []string{"pgha backup on", "are in file:///mnt/store"}},
-		{"a store that is away", api.Backups{On: true, Store: "file:///mnt/store", Since: now, Waiting: 3, WaitingSince: now.Add(-time.Hour), Problem: "the store does not answer"},
+		{"a store that is away", api.Backups{On: true, Store: "file:///mnt/store", Since: now, Waiting: 3,
+			WaitingSince: now.Add(-time.Hour), Problem: "the store does not answer"},
 			[]string{"no full backup", "3 WAL files wait", "  -> WAL has not reached the store", "  -> the store does not answer\n"}},
 	} {
 		var out strings.Builder

@@ -20,10 +20,12 @@ func certCommand() *cli.Command {
 	return &cli.Command{
 		Name: "cert", Category: "settings", Usage: "list and renew node certificates, issue user ones, print the CA",
 		Subcommands: []*cli.Command{
-			{Name: "list", Usage: "list the certificates of all nodes", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Certificates, printCerts)},
+			{Name: "list", Usage: "list the certificates of all nodes", Flags: []cli.Flag{jsonFlag},
+				Action: queryAction((*api.Local).Certificates, printCerts)},
 			{
 				Name: "renew", Usage: "renew this node's certificates now, or NODE's, or all; nothing is restarted", ArgsUsage: "[NODE...]",
-				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "all", Usage: "renew those of all nodes, one node after the other"}}, timeoutFlag, jsonFlag, dryRunFlag), Action: renewCerts,
+				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "all", Usage: "renew those of all nodes, one node after the other"}},
+					timeoutFlag, jsonFlag, dryRunFlag), Action: renewCerts,
 			},
 			{Name: "ca", Usage: "print the CA certificate that clients need (sslrootcert)", Action: func(c *cli.Context) error {
 				pem, note, err := api.AllCACerts(config.DefaultPaths())

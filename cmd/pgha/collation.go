@@ -37,7 +37,8 @@ func collationCommand() *cli.Command {
 				Description: "One index after the other, and then the hosts' versions are put on record. After an interruption,\n" +
 					"repeat the command: it goes on where it was. Duplicates are named, and stay.",
 				Flags: []cli.Flag{
-					&cli.DurationFlag{Name: "timeout", Value: 30 * 24 * time.Hour, DefaultText: "none", Usage: "stop after this long; what is rebuilt stays so"},
+					&cli.DurationFlag{Name: "timeout", Value: 30 * 24 * time.Hour, DefaultText: "none",
+						Usage: "stop after this long; what is rebuilt stays so"},
 					yesFlag, jsonFlag, dryRunFlag,
 				},
 				Action: func(c *cli.Context) error {
@@ -79,7 +80,9 @@ func printCollations(w io.Writer, list api.Collations) error {
 		}
 		indexes := fmt.Sprintf("%d (%s)", o.Indexes, config.FormatBytes(uint64(o.Bytes)))
 		order := map[collation.Change]string{collation.Same: "the same", collation.Changed: "CHANGED"}[o.Change]
-		fmt.Fprintln(t, strings.Join([]string{o.Database, o.Locale, o.Library + " " + o.Recorded, strings.Join(hosts, ", "), cmp.Or(order, "unknown"), indexes}, "\t"))
+		fmt.Fprintln(t,
+			strings.Join([]string{o.Database, o.Locale, o.Library + " " + o.Recorded,
+				strings.Join(hosts, ", "), cmp.Or(order, "unknown"), indexes}, "\t"))
 	}
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)
@@ -92,7 +95,8 @@ func printCollations(w io.Writer, list api.Collations) error {
 			fmt.Fprintf(w, "In %s, %s rests on this order, which no index fixes.\n", api.Printable(o.Database), api.Printable(rule))
 		}
 		if o.Change == collation.Unknown && o.Indexes > 0 {
-			fmt.Fprintf(w, "Whether %s has changed for the text in %s, amcheck tells: pgha help collation.md\n", o.Locale, api.Printable(o.Database))
+			fmt.Fprintf(w, "Whether %s has changed for the text in %s, amcheck tells: pgha help collation.md\n",
+				o.Locale, api.Printable(o.Database))
 		}
 	}
 	for _, line := range list.ToDo {

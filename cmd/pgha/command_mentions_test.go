@@ -165,7 +165,8 @@ var placeholderPattern = regexp.MustCompile(`^[A-Z_]+$|BLANK|^…$`)
 // extractArgs returns a command's flags and arguments, replacing flag placeholders with valid values. In prose, the first word
 // that cannot be an argument ends the command.
 func extractArgs(command *cli.Command, words []string, prose bool) []string {
-	hasKnownArgs := strings.Contains(command.ArgsUsage, "|") || slices.Contains([]string{"KEY", "KEY=VALUE...", "[ID]", "RULE", "[TOPIC]"}, command.ArgsUsage)
+	hasKnownArgs := strings.Contains(command.ArgsUsage, "|") ||
+		slices.Contains([]string{"KEY", "KEY=VALUE...", "[ID]", "RULE", "[TOPIC]"}, command.ArgsUsage)
 	var out []string
 	for i := 0; i < len(words); i++ {
 		w := words[i]
@@ -178,7 +179,8 @@ func extractArgs(command *cli.Command, words []string, prose bool) []string {
 			} else if takesValue(command, w) { // mentioned without a value
 				out = append(out, sampleFlagValue(command, w, dynamicValue))
 			}
-		case slices.Contains(stopWords, w), w == "flags", prose && !hasKnownArgs && !placeholderPattern.MatchString(w) && regexp.MustCompile(`^[a-zA-Z]+$`).MatchString(w):
+		case slices.Contains(stopWords, w), w == "flags",
+			prose && !hasKnownArgs && !placeholderPattern.MatchString(w) && regexp.MustCompile(`^[a-zA-Z]+$`).MatchString(w):
 			return out
 		default:
 			out = append(out, w)
@@ -264,7 +266,8 @@ func checkArgument(c *cli.Context, a string) (err error) {
 		err = fmt.Errorf("%s is no KEY=VALUE", a)
 	case name == "config set":
 		change := config.Change{Key: strings.TrimRight(key, "+-"), Value: value}
-		if err = config.CheckKey(change.Key); err != nil || placeholderPattern.MatchString(value) && !strings.HasPrefix(key, config.ParameterPrefix) {
+		if err = config.CheckKey(change.Key); err != nil ||
+			placeholderPattern.MatchString(value) && !strings.HasPrefix(key, config.ParameterPrefix) {
 			return err
 		}
 		if change.Key != key {

@@ -31,20 +31,25 @@ func configCommand() *cli.Command {
 				&cli.BoolFlag{Name: "all", Usage: "every parameter of PostgreSQL, also those that nobody has set"}, nodeFlag, jsonFlag,
 			}, Action: showConfig},
 			{Name: "get", Usage: "print one setting's value", ArgsUsage: "KEY", Flags: []cli.Flag{nodeFlag}, Action: getConfig},
-			{Name: "set", Usage: "change settings on all nodes, while they run", ArgsUsage: "KEY=VALUE...", Flags: changeFlags, Action: setConfig,
+			{Name: "set", Usage: "change settings on all nodes, while they run",
+				ArgsUsage: "KEY=VALUE...", Flags: changeFlags, Action: setConfig,
 				UsageText: "pgha config set postgresql.work_mem=64MB clients+=10.9.0.0/16\n" +
 					"pgha config set --restart postgresql.max_connections=300",
 				Description: "KEY is a setting of pgha config show; postgresql.NAME is a parameter of PostgreSQL.\n" +
 					"A list takes KEY+=VALUE and KEY-=VALUE too. Several changes are made as one."},
 			{Name: "unset", Usage: "go back to a setting's default", ArgsUsage: "KEY...", Flags: changeFlags, Action: unsetConfig},
-			{Name: "edit", Usage: "change all settings in an editor", Flags: append([]cli.Flag{restart}, operationFlags...), Action: editConfig},
+			{Name: "edit", Usage: "change all settings in an editor",
+				Flags: append([]cli.Flag{restart}, operationFlags...), Action: editConfig},
 			{Name: "export", Usage: "print all settings as a file for config apply", Action: exportConfig},
-			{Name: "apply", Usage: "make the settings those of a file; what is not in it goes back to its default", ArgsUsage: "FILE", Flags: append([]cli.Flag{restart}, operationFlags...), Action: applyConfig},
-			{Name: "diff", Usage: "show what differs between now and before a change (the last)", ArgsUsage: "[CHANGE]", Flags: []cli.Flag{jsonFlag}, Action: diffConfig},
+			{Name: "apply", Usage: "make the settings those of a file; what is not in it goes back to its default", ArgsUsage: "FILE",
+				Flags: append([]cli.Flag{restart}, operationFlags...), Action: applyConfig},
+			{Name: "diff", Usage: "show what differs between now and before a change (the last)",
+				ArgsUsage: "[CHANGE]", Flags: []cli.Flag{jsonFlag}, Action: diffConfig},
 			{Name: "history", Usage: "list the changes: when, who, what", Flags: []cli.Flag{
 				&cli.IntFlag{Name: "n", Value: 20, Usage: "so many, the newest; 0 = all that are kept"}, jsonFlag,
 			}, Action: showConfigHistory},
-			{Name: "rollback", Usage: "go back to the settings before a change", ArgsUsage: "CHANGE", Flags: append([]cli.Flag{restart}, operationFlags...), Action: rollbackConfig},
+			{Name: "rollback", Usage: "go back to the settings before a change", ArgsUsage: "CHANGE",
+				Flags: append([]cli.Flag{restart}, operationFlags...), Action: rollbackConfig},
 		},
 	}
 }
@@ -186,7 +191,8 @@ func impactWarnings(p api.SettingsPlan, restart bool) []string {
 		switch {
 		case d.Key == "clients":
 			if removed := removedNetworks(d.Old, d.New); len(removed) > 0 {
-				out = append(out, fmt.Sprintf("Clients from %s cannot connect any more, and lose their sessions, unless another network of the new list holds them.", strings.Join(removed, " and ")))
+				out = append(out, fmt.Sprintf("Clients from %s cannot connect any more, and lose their sessions, unless another network of the new list holds them.",
+					strings.Join(removed, " and ")))
 			}
 		case d.Key == "async" && d.New == "on":
 			out = append(out, "Commits do not wait for a replica any more: a failover may lose the last ones.")
@@ -222,7 +228,8 @@ func removedNetworks(old, next string) []string {
 	}
 	var removed []string
 	for _, network := range networks(old) {
-		if !slices.ContainsFunc(networks(next), func(p netip.Prefix) bool { return p.Bits() <= network.Bits() && p.Contains(network.Addr()) }) {
+		if !slices.ContainsFunc(networks(next),
+			func(p netip.Prefix) bool { return p.Bits() <= network.Bits() && p.Contains(network.Addr()) }) {
 			removed = append(removed, network.String())
 		}
 	}
@@ -302,7 +309,8 @@ func printSettingsResult(w io.Writer, r api.SettingsResult) {
 		fmt.Fprintf(w, "%s did not answer, and follows when it is back.\n", strings.Join(r.Silent, " and "))
 	}
 	if len(r.Pending) > 0 {
-		fmt.Fprintf(w, "%s takes effect when PostgreSQL has been restarted on %s: pgha restart --rolling --pending\n", strings.Join(r.Restart, ", "), strings.Join(r.Pending, " and "))
+		fmt.Fprintf(w, "%s takes effect when PostgreSQL has been restarted on %s: pgha restart --rolling --pending\n",
+			strings.Join(r.Restart, ", "), strings.Join(r.Pending, " and "))
 	}
 	fmt.Fprintf(w, "To go back: pgha config rollback %d\n", r.Change)
 }

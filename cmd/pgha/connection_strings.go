@@ -39,7 +39,8 @@ func newConnStrings(user, database string, hosts []string, profile string) connS
 	seconds := connectTimeoutSeconds(profile)
 	const tls = "sslmode=verify-full&sslrootcert=" + clientCAFile
 	libpq := func(hosts []string, extraParams string) string {
-		u := url.URL{Scheme: "postgresql", User: url.User(user), Host: strings.Join(hosts, ","), Path: "/" + database, RawQuery: tls + extraParams}
+		u := url.URL{Scheme: "postgresql", User: url.User(user), Host: strings.Join(hosts, ","),
+			Path: "/" + database, RawQuery: tls + extraParams}
 		return u.String()
 	}
 	timeout := fmt.Sprintf("&connect_timeout=%d", seconds)

@@ -12,7 +12,8 @@ import (
 
 func adminPasswordCommand() *cli.Command {
 	return &cli.Command{
-		Name: "admin-password", Category: "monitoring", Usage: "show the password of the web page, the same on every node; --new replaces it",
+		Name: "admin-password", Category: "monitoring",
+		Usage: "show the password of the web page, the same on every node; --new replaces it",
 		Description: "It lets user " + cluster.AdminUser + " see what pgha shows at https://NODE:8432/, and change nothing.\n" +
 			"It is made when it is asked for first: until then nobody can log in.\n" +
 			"A new one ends all sessions. Only root on a data node can ask.",
@@ -27,7 +28,8 @@ func adminPasswordCommand() *cli.Command {
 
 func scrapeTokenCommand() *cli.Command {
 	return &cli.Command{
-		Name: "scrape-token", Category: "monitoring", Usage: "show the token by which a monitoring system reads /metrics of every node; --new replaces it",
+		Name: "scrape-token", Category: "monitoring",
+		Usage: "show the token by which a monitoring system reads /metrics of every node; --new replaces it",
 		Description: "It goes into the header \"Authorization: Bearer TOKEN\" and opens https://NODE:8432/metrics alone.\n" +
 			"It is made when it is asked for first. Only root on a data node can ask.",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "new", Usage: "make a new one: the former one lets nobody in any more"}, jsonFlag},

@@ -25,7 +25,8 @@ func dbCommand() *cli.Command {
 				UsageText: "pgha user create app\n" +
 					"pgha db create --owner app shop",
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "owner", Usage: "the `USER` that it belongs to: make that first with pgha user create", DefaultText: "the superuser"},
+					&cli.StringFlag{Name: "owner", Usage: "the `USER` that it belongs to: make that first with pgha user create",
+						DefaultText: "the superuser"},
 					ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
 				Action: func(c *cli.Context) error {
@@ -57,7 +58,8 @@ func dbCommand() *cli.Command {
 					return conns.print(c.App.Writer)
 				},
 			},
-			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Databases, printDatabases)},
+			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag},
+				Action: queryAction((*api.Local).Databases, printDatabases)},
 		},
 	}
 }
@@ -113,6 +115,7 @@ func printDatabases(w io.Writer, list []sqladmin.Database) error {
 }
 
 // passwordFileFlag names the file with a password. Passwords never appear on a command line.
-var passwordFileFlag = &cli.StringFlag{Name: "password-file", Usage: "read the password from `FILE`, - for standard input", DefaultText: "a generated one, shown once"}
+var passwordFileFlag = &cli.StringFlag{Name: "password-file", Usage: "read the password from `FILE`, - for standard input",
+	DefaultText: "a generated one, shown once"}
 
 var errNoPassword = errors.New("there is no password in the file")

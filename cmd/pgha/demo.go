@@ -35,7 +35,8 @@ func runDemo(c *cli.Context) (err error) {
 		return err
 	}
 	if missing := install.MissingPackages(host.RoleData, 0); len(missing) > 0 {
-		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo needs %s, and installs it with the distribution's package manager. Go on?", setup.PackageNames(missing))); err != nil {
+		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo needs %s, and installs it with the distribution's package manager. Go on?",
+			setup.PackageNames(missing))); err != nil {
 			return err
 		}
 		if err := host.InstallPackages(c.Context, missing, os.Stderr); err != nil {
@@ -111,7 +112,8 @@ func (d *demo) run(ctx context.Context) error {
 	if err := d.bed.PowerOff(oldPrimary); err != nil {
 		return err
 	}
-	if s, err = d.bed.WaitStatus(ctx, survivor, survivor+" to become the primary", func(s api.Status) bool { return s.Leader == survivor }); err != nil {
+	if s, err = d.bed.WaitStatus(ctx, survivor, survivor+" to become the primary",
+		func(s api.Status) bool { return s.Leader == survivor }); err != nil {
 		return err
 	}
 	if _, err := w.WaitAck(ctx); err != nil {
@@ -120,7 +122,8 @@ func (d *demo) run(ctx context.Context) error {
 	d.progress.printf("%s is the primary and the application writes again", survivor)
 	showDemoStatus(d.out, s)
 	outage, outageStart, _ := testbed.LongestOutage(w.Writes())
-	d.progress.printf("the application was without a write for %.1f s (from %.1f s after the power cut)", outage.Seconds(), max(0, outageStart.Sub(poweredOffAt).Seconds()))
+	d.progress.printf("the application was without a write for %.1f s (from %.1f s after the power cut)",
+		outage.Seconds(), max(0, outageStart.Sub(poweredOffAt).Seconds()))
 
 	d.progress.printf("%s gets its power back", oldPrimary)
 	if err := d.bed.PowerOn(ctx, oldPrimary); err != nil {

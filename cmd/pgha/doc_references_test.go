@@ -29,7 +29,8 @@ func readSourceFiles(t *testing.T, ext string) map[string]string {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && (slices.Contains([]string{"bin", "dist", "tests", "testdata"}, d.Name()) || strings.HasPrefix(d.Name(), ".") && path != "../..") {
+		if d.IsDir() && (slices.Contains([]string{"bin", "dist", "tests", "testdata"}, d.Name()) ||
+			strings.HasPrefix(d.Name(), ".") && path != "../..") {
 			return filepath.SkipDir
 		}
 		if filepath.Ext(path) != ext || strings.HasSuffix(path, "_test.go") {

@@ -57,7 +57,8 @@ func showEvents(c *cli.Context) error {
 	if c.Bool("follow") {
 		return followEvents(c.Context, local, since, lines, show)
 	}
-	ctx, cancel := context.WithTimeoutCause(c.Context, statusTimeout, fmt.Errorf("pgha has not answered within %s: see what it does: pgha logs", statusTimeout))
+	ctx, cancel := context.WithTimeoutCause(c.Context, statusTimeout,
+		fmt.Errorf("pgha has not answered within %s: see what it does: pgha logs", statusTimeout))
 	defer cancel()
 	return local.Events(ctx, since, lines, false, show)
 }

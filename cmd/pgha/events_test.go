@@ -76,7 +76,8 @@ func TestFollowEvents(t *testing.T) {
 	if strings.Count(stderr, "the daemon has gone away") != 1 {
 		t.Errorf("standard error: %q", stderr)
 	}
-	if err := followEvents(t.Context(), api.NewLocal(config.Paths{Run: t.TempDir()}), time.Time{}, 0, nil); !errors.Is(err, api.ErrNotRunning) {
+	if err := followEvents(t.Context(), api.NewLocal(config.Paths{Run: t.TempDir()}),
+		time.Time{}, 0, nil); !errors.Is(err, api.ErrNotRunning) {
 		t.Errorf("without a daemon: %v", err)
 	}
 }
@@ -100,7 +101,8 @@ func TestTruncatedStreamIsAnError(t *testing.T) {
 		t.Errorf("events that never end: %v", err)
 	}
 	var opErr *api.OperationError
-	if err := local.Operate(t.Context(), "x", api.OperationRequest{}, nil, func(string) {}); !errors.As(err, &opErr) || !strings.Contains(err.Error(), "went away") {
+	if err := local.Operate(t.Context(), "x", api.OperationRequest{}, nil, func(string) {}); !errors.As(err, &opErr) ||
+		!strings.Contains(err.Error(), "went away") {
 		t.Errorf("an operation: %v", err)
 	}
 }

@@ -39,12 +39,14 @@ func ruleFlagValues(c *cli.Context, name string) []string {
 
 func firewallCommand() *cli.Command {
 	nodeOnly := &cli.StringFlag{Name: "node", Usage: "what this `NODE` alone has otherwise; for all nodes if left out"}
-	confirmWithin := &cli.DurationFlag{Name: "confirm-within", Value: api.ConfirmWithin, Usage: "take it back unless it is confirmed within this time"}
+	confirmWithin := &cli.DurationFlag{Name: "confirm-within", Value: api.ConfirmWithin,
+		Usage: "take it back unless it is confirmed within this time"}
 	force := &cli.BoolFlag{Name: "force", Usage: "also where it shuts out the SSH session that you are using, or a node cannot try it"}
 	changeFlags := []cli.Flag{
 		&cli.StringFlag{Name: "mode", Usage: "`MODE` ports: guard pgha's own ports; host: refuse everything else too; off"},
 		&cli.StringSliceFlag{Name: "managers", Usage: "`NETWORK`s from where SSH is let in, in the mode host; any is everywhere"},
-		&cli.GenericFlag{Name: "allow", Value: &ruleList{}, Usage: "let in: `RULE` such as \"tcp/9100 from 10.0.0.0/8 # node exporter\"; repeat it"},
+		&cli.GenericFlag{Name: "allow", Value: &ruleList{},
+			Usage: "let in: `RULE` such as \"tcp/9100 from 10.0.0.0/8 # node exporter\"; repeat it"},
 		&cli.GenericFlag{Name: "deny", Value: &ruleList{}, Usage: "keep out: `RULE` as with --allow; it goes before what is allowed"},
 		&cli.GenericFlag{Name: "remove", Value: &ruleList{}, Usage: "take a rule of yours away: `RULE` as pgha firewall show prints it"},
 		&cli.StringFlag{Name: "log", Usage: "on or off: dropped packets go to the kernel's log, a few a second"},
@@ -55,7 +57,8 @@ func firewallCommand() *cli.Command {
 			Name: name, ArgsUsage: "RULE", Usage: usage,
 			Description: "RULE is a protocol and a port or a range of ports, from everywhere or from networks, with a comment:\n" +
 				"   pgha firewall " + name + " \"tcp/9100 from 10.0.0.0/8, 2001:db8::/32 # node exporter\"",
-			Flags: append([]cli.Flag{&cli.BoolFlag{Name: "remove", Usage: "take the rule away"}, nodeOnly, confirmWithin, force}, operationFlags...),
+			Flags: append([]cli.Flag{&cli.BoolFlag{Name: "remove", Usage: "take the rule away"}, nodeOnly, confirmWithin, force},
+				operationFlags...),
 			Action: func(c *cli.Context) error {
 				text := strings.Join(c.Args().Slice(), " ")
 				if text == "" {
@@ -79,7 +82,8 @@ func firewallCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "show", Usage: "show who is let in, what was dropped, and what else filters on the hosts",
-				Flags:  []cli.Flag{&cli.StringFlag{Name: "node", Usage: "this `NODE` alone"}, &cli.BoolFlag{Name: "nft", Usage: "with the ruleset, as nft reads it"}, jsonFlag},
+				Flags: []cli.Flag{&cli.StringFlag{Name: "node", Usage: "this `NODE` alone"},
+					&cli.BoolFlag{Name: "nft", Usage: "with the ruleset, as nft reads it"}, jsonFlag},
 				Action: showFirewall,
 			},
 			{
@@ -94,9 +98,12 @@ func firewallCommand() *cli.Command {
 			},
 			{
 				Name: "confirm", Usage: "keep the change that is on trial; from a new connection, which proves that one can be made",
-				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "force", Usage: "also from the SSH session that applied it, or while a node does not answer"}}, operationFlags...),
+				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "force",
+					Usage: "also from the SSH session that applied it, or while a node does not answer"}},
+					operationFlags...),
 				Action: func(c *cli.Context) error {
-					return endFirewallTrial(c, api.OpFirewallConfirm, api.FirewallEnd{Session: host.SSHConnection(), Force: c.Bool("force")})
+					return endFirewallTrial(c, api.OpFirewallConfirm,
+						api.FirewallEnd{Session: host.SSHConnection(), Force: c.Bool("force")})
 				},
 			},
 			{
@@ -137,7 +144,8 @@ func guardFirewallCommand() *cli.Command {
 // firewallRequest reads the flags of plan and apply.
 func firewallRequest(c *cli.Context) (api.FirewallRequest, error) {
 	req := api.FirewallRequest{
-		Mode: c.String("mode"), Log: c.String("log"), Allow: ruleFlagValues(c, "allow"), Deny: ruleFlagValues(c, "deny"), Remove: ruleFlagValues(c, "remove"),
+		Mode: c.String("mode"), Log: c.String("log"), Allow: ruleFlagValues(c, "allow"),
+		Deny: ruleFlagValues(c, "deny"), Remove: ruleFlagValues(c, "remove"),
 	}
 	if c.IsSet("managers") {
 		req.Managers = c.StringSlice("managers")
@@ -192,7 +200,8 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 	case len(r.Diff) == 0:
 		fmt.Fprintln(c.App.Writer, "The firewall's settings are so already: nothing was changed.")
 	case r.Try:
-		fmt.Fprintf(c.App.Writer, "On trial until %s. Log in again, then: pgha firewall confirm\nTo take it back now: pgha firewall cancel\n", r.Until.UTC().Format(time.TimeOnly+" UTC"))
+		fmt.Fprintf(c.App.Writer, "On trial until %s. Log in again, then: pgha firewall confirm\nTo take it back now: pgha firewall cancel\n",
+			r.Until.UTC().Format(time.TimeOnly+" UTC"))
 	default:
 		fmt.Fprintf(c.App.Writer, "Change %d is in force. To go back: pgha config rollback %d\n", r.Change, r.Change)
 	}
@@ -309,7 +318,8 @@ func printFirewall(w io.Writer, s api.FirewallState, nft bool) error {
 	}
 	fmt.Fprintln(w)
 	if t := s.Trial; t != nil && t.Here {
-		fmt.Fprintf(w, "  ON TRIAL for another %s, by %s: %s. To keep it: pgha firewall confirm\n", t.Left.Round(time.Second), t.Actor, strings.Join(t.What, "; "))
+		fmt.Fprintf(w, "  ON TRIAL for another %s, by %s: %s. To keep it: pgha firewall confirm\n",
+			t.Left.Round(time.Second), t.Actor, strings.Join(t.What, "; "))
 	} else if s.Returned != "" {
 		fmt.Fprintf(w, "  %s\n", s.Returned)
 	}

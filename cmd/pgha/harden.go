@@ -22,7 +22,8 @@ import (
 const exitHardenViolations = 2
 
 var (
-	profileFlag     = &cli.StringFlag{Name: "profile", Value: string(harden.Server), Usage: "server: nothing that a database host misses; strict: more, at a price that each rule names"}
+	profileFlag = &cli.StringFlag{Name: "profile", Value: string(harden.Server),
+		Usage: "server: nothing that a database host misses; strict: more, at a price that each rule names"}
 	ruleFlag        = &cli.StringSliceFlag{Name: "rule", Usage: "only the rule with this `ID`, of either profile; may be repeated"}
 	hardenForceFlag = &cli.BoolFlag{Name: "force", Usage: "go on although somebody has changed files since: apply keeps what was added, revert takes it away"}
 )
@@ -171,7 +172,8 @@ func runHardenPlan(c *cli.Context) error {
 			fmt.Fprintf(c.App.Writer, "FAILED %s: %s\n", r.ID, r.Note)
 		}
 	}
-	fmt.Fprintf(c.App.Writer, "%d of %d rules do not hold; apply makes %d changes\n", report.Count(harden.Noncompliant)+report.Count(harden.Failed), len(report.Results), len(changes))
+	fmt.Fprintf(c.App.Writer, "%d of %d rules do not hold; apply makes %d changes\n",
+		report.Count(harden.Noncompliant)+report.Count(harden.Failed), len(report.Results), len(changes))
 	return nil
 }
 
@@ -201,7 +203,8 @@ func runHardenApply(c *cli.Context) error {
 	if c.Bool("json") {
 		err = outputJSON(c, hardenReport{Report: report})
 	} else {
-		report.Results = slices.DeleteFunc(report.Results, func(r harden.Result) bool { return r.Status == harden.OK || r.Status == harden.Skipped })
+		report.Results = slices.DeleteFunc(report.Results,
+			func(r harden.Result) bool { return r.Status == harden.OK || r.Status == harden.Skipped })
 		printHardenReport(c.App.Writer, report)
 	}
 	switch {
@@ -276,7 +279,8 @@ func runHardenShow(c *cli.Context) error {
 			fmt.Fprintf(c.App.Writer, "%-6s %-32s %s\n", r.Profile, r.ID, r.Title)
 			continue
 		}
-		fmt.Fprintf(c.App.Writer, "%s (profile %s)\n%s\n\nWhy:    %s\nSee:    %s\n", r.ID, r.Profile, r.Title, r.Why, strings.Join(r.Refs, ", "))
+		fmt.Fprintf(c.App.Writer, "%s (profile %s)\n%s\n\nWhy:    %s\nSee:    %s\n",
+			r.ID, r.Profile, r.Title, r.Why, strings.Join(r.Refs, ", "))
 		if r.Risk != "" {
 			fmt.Fprintf(c.App.Writer, "Notice: %s\n", r.Risk)
 		}

@@ -21,7 +21,8 @@ func heartbeatCommand() *cli.Command {
 			setProcessName()
 			log := heartbeat.NewLogger(os.Stderr)
 			heartbeat.TuneProcess(log)
-			return heartbeat.Serve(c.Context, log, c.Args().Get(1), func(port uint16) (heartbeat.Kernel, error) { return kernel.New(log, port) })
+			return heartbeat.Serve(c.Context, log, c.Args().Get(1),
+				func(port uint16) (heartbeat.Kernel, error) { return kernel.New(log, port) })
 		},
 	}
 }

@@ -22,9 +22,11 @@ const (
 )
 
 var (
-	defaultUsagePattern    = regexp.MustCompile(`(?s)\{\{template "usageTemplate" \.\}\}\{\{if \.Category\}\}.*?\{\{end\}\}`)
-	commandHelpTemplate    = defaultUsagePattern.ReplaceAllLiteralString(cli.CommandHelpTemplate, "{{.HelpName}}"+usageTemplate) + examplesTemplate
-	subcommandHelpTemplate = defaultUsagePattern.ReplaceAllLiteralString(cli.SubcommandHelpTemplate, "{{.HelpName}} [COMMAND]"+usageTemplate) + examplesTemplate
+	defaultUsagePattern = regexp.MustCompile(`(?s)\{\{template "usageTemplate" \.\}\}\{\{if \.Category\}\}.*?\{\{end\}\}`)
+	commandHelpTemplate = defaultUsagePattern.ReplaceAllLiteralString(cli.CommandHelpTemplate, "{{.HelpName}}"+usageTemplate) +
+		examplesTemplate
+	subcommandHelpTemplate = defaultUsagePattern.ReplaceAllLiteralString(cli.SubcommandHelpTemplate,
+		"{{.HelpName}} [COMMAND]"+usageTemplate) + examplesTemplate
 )
 
 // simplifyHelp removes categories and boolean defaults from the commands' help.

@@ -91,7 +91,8 @@ func TestRecoveryKeyIsHidden(t *testing.T) {
 	}
 	key := backup.RecoveryKey{ClusterID: "shop"}.String()
 	for _, flag := range []string{"--restore ", "--restore="} {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], strings.Fields("-test.run=^TestRecoveryKeyIsHidden$ init "+flag+key+" --name m1")...)
+		cmd := exec.CommandContext(t.Context(), os.Args[0],
+			strings.Fields("-test.run=^TestRecoveryKeyIsHidden$ init "+flag+key+" --name m1")...)
 		cmd.Env = append(os.Environ(), "PGHA_TEST_HIDE_KEY=1")
 		out, err := cmd.CombinedOutput()
 		text := string(out)

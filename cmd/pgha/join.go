@@ -21,7 +21,8 @@ func joinCommand() *cli.Command {
 			"pgha join --witness TOKEN   # the small third host",
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "witness", Usage: "vote only: no PostgreSQL on this host"},
-			&cli.DurationFlag{Name: "wait", Usage: "go on trying for `TIME` while the cluster cannot be reached, as 15m", DefaultText: "try once"},
+			&cli.DurationFlag{Name: "wait", Usage: "go on trying for `TIME` while the cluster cannot be reached, as 15m",
+				DefaultText: "try once"},
 			&cli.StringFlag{Name: "token-file", Usage: "read the token from `FILE` (- for standard input), so that it is on no command line"},
 			&cli.StringFlag{Name: "secret-file", Usage: "join by the secret in `FILE`, which pgha init was given too, instead of a token"},
 			&cli.StringSliceFlag{Name: "server", Usage: "with --secret-file: `ADDRESS` of a data node to ask (repeatable, or with commas)"},

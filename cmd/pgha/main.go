@@ -96,18 +96,24 @@ func newApp() *cli.App {
 			"On a small third:    pgha join --witness TOKEN",
 		EnableBashCompletion: true,
 		HideVersion:          true, // the built-in flag claims -v, which usually means verbose
-		Flags:                []cli.Flag{&cli.BoolFlag{Name: "version", Usage: "print the version", DisableDefaultText: true}, cli.HelpFlag},
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "version", Usage: "print the version", DisableDefaultText: true},
+			cli.HelpFlag},
 		// run prints errors, once.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError: func(c *cli.Context, err error, _ bool) error {
 			return flagUsageError(err, c.App.VisibleFlags(), "see pgha help")
 		},
 		Commands: []*cli.Command{
-			initCommand(), joinCommand(), upCommand(), statusCommand(), doctorCommand(), watchCommand(), configCommand(), tokenCommand(), psqlCommand(), logsCommand(), reportCommand(),
-			certCommand(), runCommand(), resetCommand(), memberCommand(), leaveCommand(), demoCommand(), versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),
-			switchoverCommand(), failoverCommand(), pauseCommand(), resumeCommand(), maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
-			restartCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(), dbCommand(), userCommand(), hardenCommand(), firewallCommand(),
-			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withRecoveryCommands(backupCommand()), restoreCommand(), backupChannelCommand(), heartbeatCommand(),
+			initCommand(), joinCommand(), upCommand(), statusCommand(), doctorCommand(), watchCommand(),
+			configCommand(), tokenCommand(), psqlCommand(), logsCommand(), reportCommand(),
+			certCommand(), runCommand(), resetCommand(), memberCommand(), leaveCommand(), demoCommand(),
+			versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),
+			switchoverCommand(), failoverCommand(), pauseCommand(), resumeCommand(),
+			maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
+			restartCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
+			dbCommand(), userCommand(), hardenCommand(), firewallCommand(),
+			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withRecoveryCommands(backupCommand()),
+			restoreCommand(), backupChannelCommand(), heartbeatCommand(),
 		},
 		Action: func(c *cli.Context) error {
 			switch {

@@ -203,8 +203,11 @@ func TestHelp(t *testing.T) {
 func TestCompletion(t *testing.T) {
 	defer func(args []string) { os.Args = args }(os.Args)
 	for args, want := range map[string][]string{
-		"": {"init", "join", "up", "status", "doctor", "watch", "config", "token", "psql", "logs", "report", "cert", "run", "reset", "member", "leave", "demo", "version", "completion",
-			"events", "rotate", "switchover", "failover", "pause", "resume", "maintenance", "upgrade", "recover", "snapshot", "restart", "reload", "reinit", "collation", "db", "user", "harden", "firewall", "admin-password", "scrape-token", "page", "monitoring", "backup", "restore", "help", "h"},
+		"": {"init", "join", "up", "status", "doctor", "watch", "config", "token", "psql", "logs", "report",
+			"cert", "run", "reset", "member", "leave", "demo", "version", "completion",
+			"events", "rotate", "switchover", "failover", "pause", "resume", "maintenance", "upgrade", "recover", "snapshot", "restart",
+			"reload", "reinit", "collation", "db", "user", "harden", "firewall", "admin-password",
+			"scrape-token", "page", "monitoring", "backup", "restore", "help", "h"},
 		"config":     {"show", "get", "set", "unset", "edit", "export", "apply", "diff", "history", "rollback", "help", "h"},
 		"token":      {"create", "generate", "list", "revoke", "help", "h"},
 		"member":     {"list", "remove", "replace", "help", "h"},

@@ -19,7 +19,8 @@ func memberCommand() *cli.Command {
 	return &cli.Command{
 		Name: "member", Category: "cluster", Usage: "show, remove and replace the cluster's nodes",
 		Subcommands: []*cli.Command{
-			{Name: "list", Usage: "show the nodes, and what in the cluster belongs to none", Flags: []cli.Flag{jsonFlag}, Action: listMembers},
+			{Name: "list", Usage: "show the nodes, and what in the cluster belongs to none",
+				Flags: []cli.Flag{jsonFlag}, Action: listMembers},
 			{
 				Name: "remove", Usage: "take another node out of the cluster, dead or alive", ArgsUsage: "NAME",
 				Description: "The primary switches over first. A node that answers stops its PostgreSQL; one that does not is told when it comes back.\n" +
@@ -70,7 +71,8 @@ func printMembers(w io.Writer, l api.MemberList) {
 		if m.EtcdLeader {
 			etcd += " (leader)"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, cmp.Or(m.Postgres, string(m.Role)), m.Address, cmp.Or(m.Version, "-"), m.State, etcd, m.Since.Local().Format(time.DateTime))
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, cmp.Or(m.Postgres, string(m.Role)), m.Address,
+			cmp.Or(m.Version, "-"), m.State, etcd, m.Since.Local().Format(time.DateTime))
 	}
 	_ = t.Flush() // a write error cannot be reported here
 	for _, g := range l.Ghosts {
@@ -82,7 +84,8 @@ func printMembers(w io.Writer, l api.MemberList) {
 	fmt.Fprintln(w, "\nMembers once:")
 	t = newTable(w)
 	for _, f := range l.Former {
-		fmt.Fprintf(t, "  %s\t%s\t%s\tuntil %s\t%s (%s)\n", f.Name, f.Role, f.Addr, f.RemovedAt.Local().Format(time.DateTime), f.Why, cmp.Or(f.By, "by itself"))
+		fmt.Fprintf(t, "  %s\t%s\t%s\tuntil %s\t%s (%s)\n",
+			f.Name, f.Role, f.Addr, f.RemovedAt.Local().Format(time.DateTime), f.Why, cmp.Or(f.By, "by itself"))
 	}
 	_ = t.Flush()
 }

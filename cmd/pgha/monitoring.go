@@ -36,7 +36,8 @@ func monitoringCommand() *cli.Command {
 				Description: "Run it on a data node. What is in DIR under the same names is replaced, so repeat it\n" +
 					"when a node has joined or left. Several clusters can share one DIR.",
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "at", Value: "/etc/prometheus/pgha", Usage: "the `DIR` that the files will be in where Prometheus runs"},
+					&cli.StringFlag{Name: "at", Value: "/etc/prometheus/pgha",
+						Usage: "the `DIR` that the files will be in where Prometheus runs"},
 					jsonFlag,
 				},
 				Action: exportMonitoring,

@@ -38,7 +38,8 @@ func TestAlertCommandsExist(t *testing.T) {
 		}
 		for _, w := range words {
 			name, isFlag := strings.CutPrefix(w, "--")
-			if isFlag && !slices.ContainsFunc(command.Flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), name) }) && command.Name != "psql" {
+			if isFlag && !slices.ContainsFunc(command.Flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), name) }) &&
+				command.Name != "psql" {
 				t.Errorf("pgha %s: there is no %s", f[1], w)
 			}
 		}

@@ -19,7 +19,8 @@ import (
 	"pgha/api"
 )
 
-var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long; the command says what is not finished", DefaultText: "one hour"}
+var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long; the command says what is not finished",
+	DefaultText: "one hour"}
 
 // dryRunFlag is shared by the commands that change state.
 var dryRunFlag = &cli.BoolFlag{Name: "dry-run", Usage: "say what would be done, and change nothing"}

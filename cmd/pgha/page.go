@@ -29,7 +29,8 @@ func pageCommand() *cli.Command {
 				return outputJSON(c, l)
 			}
 			fmt.Fprintln(c.App.Writer, l.URL)
-			fmt.Fprintf(os.Stderr, "(opens once, until %s; the browser has to trust the cluster's CA, pgha cert ca, or you accept its warning)\n", l.Ends.Local().Format(time.TimeOnly))
+			fmt.Fprintf(os.Stderr, "(opens once, until %s; the browser has to trust the cluster's CA, pgha cert ca, or you accept its warning)\n",
+				l.Ends.Local().Format(time.TimeOnly))
 			return nil
 		},
 	}

@@ -41,7 +41,8 @@ func snapshotRestoreCommand() *cli.Command {
 		Description: "For a cluster whose state is lost or damaged on all nodes. It restores the node list, the settings and\n" +
 			"Patroni's configuration, not the database: that stays as it is on this node. All other nodes are\n" +
 			"declared lost, and join again; stop pgha on those that are left first.",
-		Flags: append([]cli.Flag{allowLossFlag, &cli.BoolFlag{Name: "older", Usage: "restore it although a newer snapshot is at hand"}}, operationFlags...),
+		Flags: append([]cli.Flag{allowLossFlag, &cli.BoolFlag{Name: "older", Usage: "restore it although a newer snapshot is at hand"}},
+			operationFlags...),
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 1 {
 				return errors.New("restore needs one file, after the flags: pgha snapshot list shows those there are")
@@ -50,7 +51,8 @@ func snapshotRestoreCommand() *cli.Command {
 			if err != nil {
 				return fmt.Errorf("find snapshot: %w", err)
 			}
-			return runRecovery(c, api.OpSnapshotRestore, api.RecoverRequest{File: file, AllowDataLoss: c.Bool(allowLossFlag.Name), Older: c.Bool("older")})
+			return runRecovery(c, api.OpSnapshotRestore,
+				api.RecoverRequest{File: file, AllowDataLoss: c.Bool(allowLossFlag.Name), Older: c.Bool("older")})
 		},
 	}
 }

@@ -25,7 +25,8 @@ func reportCommand() *cli.Command {
 		Description: "Passwords, keys, tokens and the data in SQL statements are taken out; names and addresses stay.\n" +
 			"It changes nothing, and works while the daemon or other nodes are down: what is missing stands in its INDEX.txt.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "write to `FILE`, which must not exist, instead of pgha-report-CLUSTER-TIME.tar.gz here"},
+			&cli.StringFlag{Name: "output", Aliases: []string{"o"},
+				Usage: "write to `FILE`, which must not exist, instead of pgha-report-CLUSTER-TIME.tar.gz here"},
 			&cli.StringFlag{Name: "since", Usage: "with logs from `TIME` on, as 2h, 15:04 or 2026-01-31", Value: "24h"},
 			&cli.BoolFlag{Name: "this-node", Usage: "ask no other node"},
 		},
@@ -57,7 +58,8 @@ func writeReport(c *cli.Context) (err error) {
 	}
 	p := newProgress()
 	index, err := bundle.Write(c.Context, bundle.Request{
-		Paths: paths, Dir: name, Since: since, LocalOnly: c.Bool("this-node"), Files: reportFiles(paths), Progress: func(s string) { p.printf("%s", s) },
+		Paths: paths, Dir: name, Since: since, LocalOnly: c.Bool("this-node"),
+		Files: reportFiles(paths), Progress: func(s string) { p.printf("%s", s) },
 	}, f)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return errors.Join(fmt.Errorf("write the report: %w", err), os.Remove(path))
@@ -103,19 +105,21 @@ func reportFiles(paths config.Paths) []bundle.File {
 			err = printJSON(&b, s)
 			return b.Bytes(), err
 		}},
-		{Name: "doctor.txt", Description: "pgha doctor: what is wrong with the nodes, and what fixes it", Get: func(ctx context.Context) ([]byte, error) {
-			r, err := doctor.RunLocal(ctx, paths)
-			if err != nil {
-				return nil, err
-			}
-			var b bytes.Buffer
-			doctor.Print(&b, r, true)
-			return b.Bytes(), nil
-		}},
-		{Name: "events.txt", Description: "what has happened in the cluster, and who did it", Get: func(ctx context.Context) ([]byte, error) {
-			var b bytes.Buffer
-			err := local.Events(ctx, time.Time{}, 0, false, func(e api.Event) { fmt.Fprintln(&b, e.Line()) })
-			return b.Bytes(), err
-		}},
+		{Name: "doctor.txt", Description: "pgha doctor: what is wrong with the nodes, and what fixes it",
+			Get: func(ctx context.Context) ([]byte, error) {
+				r, err := doctor.RunLocal(ctx, paths)
+				if err != nil {
+					return nil, err
+				}
+				var b bytes.Buffer
+				doctor.Print(&b, r, true)
+				return b.Bytes(), nil
+			}},
+		{Name: "events.txt", Description: "what has happened in the cluster, and who did it",
+			Get: func(ctx context.Context) ([]byte, error) {
+				var b bytes.Buffer
+				err := local.Events(ctx, time.Time{}, 0, false, func(e api.Event) { fmt.Fprintln(&b, e.Line()) })
+				return b.Bytes(), err
+			}},
 	}
 }

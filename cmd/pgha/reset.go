@@ -56,7 +56,8 @@ func runReset(c *cli.Context, reset resetMethod, req api.LeaveRequest) error {
 		if c.Bool("json") {
 			return outputJSON(c, r)
 		}
-		fmt.Fprintf(c.App.Writer, "This host is no node any more. Its old data is in %s; remove it when you are sure.\n", strings.Join(install.SetAsideDirs(r.MovedTo), " and "))
+		fmt.Fprintf(c.App.Writer, "This host is no node any more. Its old data is in %s; remove it when you are sure.\n",
+			strings.Join(install.SetAsideDirs(r.MovedTo), " and "))
 		if r.PostgresOff {
 			fmt.Fprint(c.App.Writer, setup.PostgresOffNotice)
 		}

@@ -18,7 +18,8 @@ import (
 )
 
 // restoreTimeoutFlag replaces timeoutFlag for operations that copy a whole database.
-var restoreTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 7 * 24 * time.Hour, DefaultText: "a week", Usage: "give up after this long; what was copied is removed"}
+var restoreTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 7 * 24 * time.Hour, DefaultText: "a week",
+	Usage: "give up after this long; what was copied is removed"}
 
 // discardFlag is for hosts without free space for a second copy.
 var discardFlag = &cli.BoolFlag{Name: "discard", Usage: "overwrite the present data, where there is no room for a second copy: there is no way back but to what is in the store"}
@@ -39,7 +40,8 @@ func restoreCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "the `TIME` to go back to"},
 			&cli.BoolFlag{Name: "beside", Usage: "show it beside the living database, read-only"},
-			&cli.GenericFlag{Name: "table", Value: new(countedString), Usage: "restore only the table `NAME`, such as orders or sales.orders"},
+			&cli.GenericFlag{Name: "table", Value: new(countedString),
+				Usage: "restore only the table `NAME`, such as orders or sales.orders"},
 			&cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: "the `DATABASE` of --table, if several have such a table"},
 			discardFlag,
 			restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
@@ -179,7 +181,8 @@ func backupCheckCommand() *cli.Command {
 			case last == nil:
 				fmt.Fprintln(c.App.Writer, "There was no restore check yet: pgha backup check --now makes one.")
 			case !c.Bool("now"): // with --now, the steps showed the result
-				fmt.Fprintf(c.App.Writer, "Last restore check, on %s at %s: %s\n", last.Node, last.Started.Format("2006-01-02 15:04:05-07"), last.Words())
+				fmt.Fprintf(c.App.Writer, "Last restore check, on %s at %s: %s\n",
+					last.Node, last.Started.Format("2006-01-02 15:04:05-07"), last.Words())
 			}
 			if last != nil && last.Problem != "" {
 				return exitError{code: 1}

@@ -28,7 +28,8 @@ func rotateCommand() *cli.Command {
 					&cli.BoolFlag{Name: "sign", Usage: "have the new CA sign all certificates"},
 					&cli.BoolFlag{Name: "finish", Usage: "trust the new CA alone"},
 					&cli.BoolFlag{Name: "back", Usage: "undo the last step"},
-					&cli.BoolFlag{Name: "former-destroyed", Usage: "with --finish or --back: the hosts that a recovery left behind are destroyed or were reset"},
+					&cli.BoolFlag{Name: "former-destroyed",
+						Usage: "with --finish or --back: the hosts that a recovery left behind are destroyed or were reset"},
 				}, operationFlags...),
 				Action: rotateCA,
 			},
@@ -56,7 +57,8 @@ func rotateCA(c *cli.Context) error {
 	if stepFlags > 1 {
 		return errors.New("--sign, --finish and --back exclude each other: give one")
 	}
-	if req.FormerDestroyed = c.Bool("former-destroyed"); req.FormerDestroyed && req.Step != api.RotateCAFinish && req.Step != api.RotateCABack {
+	if req.FormerDestroyed = c.Bool("former-destroyed"); req.FormerDestroyed &&
+		req.Step != api.RotateCAFinish && req.Step != api.RotateCABack {
 		return errors.New("--former-destroyed goes with --finish or --back, which drop a CA")
 	}
 	if question != "" {

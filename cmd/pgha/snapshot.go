@@ -100,10 +100,12 @@ func runSnapshotList(c *cli.Context) error {
 	fmt.Fprintln(t, "TIME\tCLUSTER\tREVISION\tGENERATION\tNODE\tSIZE\tWHY\tFILE")
 	for _, s := range all {
 		if s.Damaged != "" {
-			fmt.Fprintf(t, "%s\t-\t-\t-\t-\t%s\tDAMAGED\t%s\n", s.At.Local().Format(time.DateTime), config.FormatBytes(uint64(s.Bytes)), s.File)
+			fmt.Fprintf(t, "%s\t-\t-\t-\t-\t%s\tDAMAGED\t%s\n",
+				s.At.Local().Format(time.DateTime), config.FormatBytes(uint64(s.Bytes)), s.File)
 			continue
 		}
-		fmt.Fprintf(t, "%s\t%s (%s)\t%d\t%d\t%s\t%s\t%s\t%s\n", s.At.Local().Format(time.DateTime), s.Cluster, s.ClusterID, s.Revision, s.Generation, s.Node,
+		fmt.Fprintf(t, "%s\t%s (%s)\t%d\t%d\t%s\t%s\t%s\t%s\n",
+			s.At.Local().Format(time.DateTime), s.Cluster, s.ClusterID, s.Revision, s.Generation, s.Node,
 			config.FormatBytes(uint64(s.Bytes)), s.Reason, s.File)
 	}
 	return t.Flush()

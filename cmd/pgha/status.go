@@ -110,7 +110,8 @@ func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (r
 	case !errors.Is(cause, api.ErrNotRunning):
 		return cause.Error(), todo
 	}
-	reason = fmt.Sprintf("pgha is not running on this host, which is the %s node %q of cluster %q", state.Role, state.Node, state.ClusterName)
+	reason = fmt.Sprintf("pgha is not running on this host, which is the %s node %q of cluster %q",
+		state.Role, state.Node, state.ClusterName)
 	c, err := config.Load(paths.Config())
 	if err == nil && c.Role == cluster.RoleData {
 		reason += "; " + describePostgresState(c.Postgres.DataDir)
@@ -194,7 +195,8 @@ func printStatus(w io.Writer, s api.Status) {
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(t, "MEMBER\tADDRESS\tROLE\tSTATE\tTL\tLAG\tETCD\tCERTIFICATE ENDS")
 	for _, m := range s.Members {
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.Addr, m.RoleText(), m.StateText(), m.TimelineText(), m.LagText(), m.EtcdText(), api.DateText(m.CertExpires, time.Now()))
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.Addr, m.RoleText(), m.StateText(),
+			m.TimelineText(), m.LagText(), m.EtcdText(), api.DateText(m.CertExpires, time.Now()))
 	}
 	// w is a buffer or a terminal, so there is nowhere to report a write error.
 	_ = t.Flush()

@@ -23,7 +23,8 @@ func healthyStatus() api.Status {
 	member := func(name, addr string, role cluster.NodeRole) api.MemberStatus {
 		return api.MemberStatus{Name: name, Addr: netip.MustParseAddr(addr), Role: role, Reachable: true, Etcd: "voter"}
 	}
-	n1, n2, w := member("n1", "10.0.0.1", cluster.RoleData), member("n2", "10.0.0.2", cluster.RoleData), member("w", "10.0.0.3", cluster.RoleWitness)
+	n1, n2, w :=
+		member("n1", "10.0.0.1", cluster.RoleData), member("n2", "10.0.0.2", cluster.RoleData), member("w", "10.0.0.3", cluster.RoleWitness)
 	n1.Postgres, n1.State, n1.Timeline = "primary", "running", 2
 	n2.Postgres, n2.State, n2.Timeline, n2.Sync, n2.LagBytes = "replica", "streaming", 2, true, 2048
 	w.LagBytes, w.EtcdLeader = -1, true
@@ -98,7 +99,8 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 			n1.Reachable, n1.Postgres, n1.State, n1.LagBytes = false, "", "", -1
 			s.Members[1].Sync, s.Members[1].LagBytes = false, -1
 			s.SeenBy, s.Leader, s.Health = "n2", "", api.NoLeader
-			s.Promise.Text, s.Verdict, s.ToDo = "synchronous; there is no primary now", "there is no primary: nobody can write", []string{"first", "second"}
+			s.Promise.Text, s.Verdict, s.ToDo =
+				"synchronous; there is no primary now", "there is no primary: nobody can write", []string{"first", "second"}
 		}, `
 NO LEADER: there is no primary: nobody can write
 Data: synchronous; there is no primary now
@@ -135,10 +137,13 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 `},
 		{"starting, and another joins", func(s *api.Status) {
 			s.Members = append(s.Members[:1], api.MemberStatus{
-				Name: "n2", Addr: netip.MustParseAddr("10.0.0.2"), Role: cluster.RoleData, LagBytes: -1, Etcd: "none", Waiting: "it has not finished joining",
+				Name: "n2", Addr: netip.MustParseAddr("10.0.0.2"), Role: cluster.RoleData,
+				LagBytes: -1, Etcd: "none", Waiting: "it has not finished joining",
 			})
-			s.Members[0] = api.MemberStatus{Name: "n1", Addr: netip.MustParseAddr("10.0.0.1"), Role: cluster.RoleData, Reachable: true, LagBytes: -1, Etcd: "voter"}
-			s.Health, s.Verdict, s.Waiting, s.Promise.Text = api.Unknown, "this node cannot read the cluster's state", "waiting for etcd", "p"
+			s.Members[0] = api.MemberStatus{Name: "n1", Addr: netip.MustParseAddr("10.0.0.1"),
+				Role: cluster.RoleData, Reachable: true, LagBytes: -1, Etcd: "voter"}
+			s.Health, s.Verdict, s.Waiting, s.Promise.Text =
+				api.Unknown, "this node cannot read the cluster's state", "waiting for etcd", "p"
 		}, `
 UNKNOWN: this node cannot read the cluster's state
 Data: p
@@ -182,7 +187,8 @@ func TestShowOfflineStatus(t *testing.T) {
 	}{
 		{"no node", func(config.Paths) error { return nil }, api.ErrNotRunning, []string{"pgha init", "pgha join TOKEN"}},
 		{"a node", func(p config.Paths) error { return errors.Join(state.Save(p), cfg.Save(p.Config())) }, api.ErrNotRunning,
-			[]string{`pgha is not running on this host, which is the data node "n1" of cluster "shop"`, "start it: pgha run", "ask another node"}},
+			[]string{`pgha is not running on this host, which is the data node "n1" of cluster "shop"`,
+				"start it: pgha run", "ask another node"}},
 		{"a node that failed", func(p config.Paths) error {
 			line := `{"level":"ERROR","msg":"cannot start","component":"pgha","err":"no majority"}` + "\n"
 			return errors.Join(state.Save(p), cfg.Save(p.Config()), os.WriteFile(p.DaemonLog(), []byte(line), 0o600))
@@ -190,8 +196,10 @@ func TestShowOfflineStatus(t *testing.T) {
 		{"a node that cannot read its configuration", func(p config.Paths) error {
 			return errors.Join(state.Save(p), os.WriteFile(p.Config(), []byte("name: n1\nnmae: n1\n"), 0o600))
 		}, api.ErrNotRunning, []string{"it cannot start: ", `pgha.yml:2: key "nmae": there is no such key`}},
-		{"a damaged state", func(p config.Paths) error { return os.WriteFile(p.State(), []byte("{"), 0o600) }, api.ErrNotRunning, []string{damaged}},
-		{"a daemon that does not answer", func(p config.Paths) error { return state.Save(p) }, errors.Join(errors.New("get"), context.DeadlineExceeded),
+		{"a damaged state", func(p config.Paths) error { return os.WriteFile(p.State(), []byte("{"), 0o600) },
+			api.ErrNotRunning, []string{damaged}},
+		{"a daemon that does not answer", func(p config.Paths) error { return state.Save(p) },
+			errors.Join(errors.New("get"), context.DeadlineExceeded),
 			[]string{"pgha runs on this host and has not answered within 15s", "pgha logs", "ask another node"}},
 		{"an unknown trouble", func(p config.Paths) error { return state.Save(p) }, errors.New("it hangs"), []string{"it hangs"}},
 	} {

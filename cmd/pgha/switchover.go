@@ -12,7 +12,8 @@ import (
 )
 
 // shortTimeoutFlag bounds the wait for the result of a short operation.
-var shortTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute, Usage: "stop waiting after this long; what has begun goes on"}
+var shortTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute,
+	Usage: "stop waiting after this long; what has begun goes on"}
 
 func switchoverCommand() *cli.Command {
 	return &cli.Command{

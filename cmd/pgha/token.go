@@ -29,8 +29,10 @@ func tokenCommand() *cli.Command {
 				},
 				Action: createToken,
 			},
-			{Name: "generate", Usage: "print a secret that all hosts can be given before there is a cluster; it asks nobody", Flags: []cli.Flag{jsonFlag}, Action: generateSecret},
-			{Name: "list", Usage: "list the tokens, without their secrets", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Tokens, printTokens)},
+			{Name: "generate", Usage: "print a secret that all hosts can be given before there is a cluster; it asks nobody",
+				Flags: []cli.Flag{jsonFlag}, Action: generateSecret},
+			{Name: "list", Usage: "list the tokens, without their secrets", Flags: []cli.Flag{jsonFlag},
+				Action: queryAction((*api.Local).Tokens, printTokens)},
 			{Name: "revoke", Usage: "make a token useless", ArgsUsage: "ID", Flags: []cli.Flag{jsonFlag}, Action: revokeToken},
 		},
 	}
@@ -53,7 +55,8 @@ func createToken(c *cli.Context) error {
 	if c.Bool("json") {
 		return outputJSON(c, a)
 	}
-	fmt.Fprintf(c.App.Writer, "%s%s\n\nIt can be used until %s. Its id is %s.\n", join, a.Token, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
+	fmt.Fprintf(c.App.Writer, "%s%s\n\nIt can be used until %s. Its id is %s.\n",
+		join, a.Token, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
 	return nil
 }
 

@@ -101,8 +101,9 @@ func confirmUpgrade(c *cli.Context, version string) ([]string, error) {
 	if len(toUpgrade) == 0 {
 		return toUpgrade, nil
 	}
-	return toUpgrade, confirm(canSkipPrompt(c), fmt.Sprintf("%s\nThis runs pgha %s on %s. PostgreSQL, Patroni and HAProxy go on, and no client notices. Go on?",
-		api.VersionsText(s.Members), version, cmp.Or(onlyNode, "every node, one after the other")))
+	return toUpgrade, confirm(canSkipPrompt(c),
+		fmt.Sprintf("%s\nThis runs pgha %s on %s. PostgreSQL, Patroni and HAProxy go on, and no client notices. Go on?",
+			api.VersionsText(s.Members), version, cmp.Or(onlyNode, "every node, one after the other")))
 }
 
 // upgradeAll runs the upgrade operation. Upgrading the local daemon interrupts the operation, so the request is repeated for the
@@ -124,7 +125,8 @@ func upgradeAll(c *cli.Context, p *progress, req api.UpgradeRequest) error {
 		if r.Here == nil {
 			return nil
 		}
-		if err := waitForDaemonRestart(c.Context, p, r.Here.Started, func(n api.Report) (bool, error) { return checkUpgradeTrial(n, *r.Here) }); err != nil {
+		if err := waitForDaemonRestart(c.Context, p, r.Here.Started,
+			func(n api.Report) (bool, error) { return checkUpgradeTrial(n, *r.Here) }); err != nil {
 			return err
 		}
 		p.printf("this host runs %s", r.Here.Version)
@@ -142,7 +144,8 @@ func checkUpgradeTrial(report api.Report, want api.UpgradeReport) (bool, error) 
 		return false, fmt.Errorf("this host runs %s again, as %s has failed: %s", report.Version, u.Version, u.Failed)
 	}
 	if u == nil && report.Version != want.Version {
-		return false, fmt.Errorf("this host's pgha has started again as %s, without a trial of %s: look at pgha events, and repeat the command", report.Version, want.Version)
+		return false, fmt.Errorf("this host's pgha has started again as %s, without a trial of %s: look at pgha events, and repeat the command",
+			report.Version, want.Version)
 	}
 	return u == nil, nil
 }

@@ -17,7 +17,8 @@ func upgradeMajor(c *cli.Context) error {
 	if c.Bool("no-download") {
 		return errors.New("--no-download is for minor versions: it does not go with --to, --back and --finish")
 	}
-	req := api.MajorRequest{To: c.Int("to"), Check: c.Bool("check"), Back: c.Bool("back"), Discard: c.Bool("discard"), Finish: c.Bool("finish")}
+	req := api.MajorRequest{To: c.Int("to"), Check: c.Bool("check"), Back: c.Bool("back"),
+		Discard: c.Bool("discard"), Finish: c.Bool("finish")}
 	if c.IsSet("to") && req.To <= 0 {
 		return fmt.Errorf("--to is %d: give a major version such as 17", req.To)
 	}

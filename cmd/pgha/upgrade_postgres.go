@@ -60,7 +60,9 @@ func printPackages(w io.Writer, packages api.PackagesResult) error {
 			if p.Pending != "" {
 				pending = "restart pending: " + p.Pending
 			}
-			fmt.Fprintln(t, strings.Join([]string{n.Node, cmp.Or(p.Package, p.Part+" (no package)"), cmp.Or(p.Running, "-"), cmp.Or(p.Installed, "-"), cmp.Or(p.Available, "-"), pending}, "\t"))
+			fmt.Fprintln(t,
+				strings.Join([]string{n.Node, cmp.Or(p.Package, p.Part+" (no package)"), cmp.Or(p.Running, "-"),
+					cmp.Or(p.Installed, "-"), cmp.Or(p.Available, "-"), pending}, "\t"))
 		}
 	}
 	fmt.Fprintln(t)

@@ -192,7 +192,8 @@ func printUsers(w io.Writer, list []sqladmin.User) error {
 		if !u.Password {
 			authMethod = "certificate"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n", u.Name, cmp.Or(strings.Join(u.Databases, ", "), "-"), u.Connections, authMethod, strings.Join(notes, ", "))
+		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n",
+			u.Name, cmp.Or(strings.Join(u.Databases, ", "), "-"), u.Connections, authMethod, strings.Join(notes, ", "))
 	}
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)

@@ -126,7 +126,8 @@ func TestRemoteAPI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mux := n.Server.RemoteHandler(append(n.members.Endpoints(), node.Members.Allow("GET /v1/node", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, "secret", nil) })))
+	mux := n.Server.RemoteHandler(append(n.members.Endpoints(),
+		node.Members.Allow("GET /v1/node", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, "secret", nil) })))
 	wait.Run(t, func(ctx context.Context) error { return api.Serve(ctx, l, mux, discardLog()) })
 
 	for _, tc := range []struct {
@@ -137,7 +138,8 @@ func TestRemoteAPI(t *testing.T) {
 	}{
 		{"a member", pinned(nodeTLS.GetClientCertificate), testMembers(), ""},
 		{"a member, before the roster is read", pinned(nodeTLS.GetClientCertificate), nil, ""},
-		{"a host that was replaced by another of its name", pinned(nodeTLS.GetClientCertificate), membersAfterRejoin(time.Hour), "this host was replaced"},
+		{"a host that was replaced by another of its name", pinned(nodeTLS.GetClientCertificate),
+			membersAfterRejoin(time.Hour), "this host was replaced"},
 		{"a host whose clock was behind when it joined", pinned(nodeTLS.GetClientCertificate), membersAfterRejoin(time.Minute), ""},
 		{"a node that was removed", pinned(nodeTLS.GetClientCertificate), testMembers()[1:], `node \"n1\" is not a member`},
 		{"no certificate", pinned(nil), testMembers(), "needs the certificate of a node"},

@@ -65,7 +65,8 @@ func TestCARotationSteps(t *testing.T) {
 	step(back, cluster.CATrust, true)
 	confirm("n2")
 
-	g, err := json.Marshal(selffence.Generation{Number: 2, By: "n1", Former: []cluster.Member{down, {Name: "n9", Addr: netip.MustParseAddr("127.0.0.9")}}})
+	g, err := json.Marshal(selffence.Generation{Number: 2, By: "n1",
+		Former: []cluster.Member{down, {Name: "n9", Addr: netip.MustParseAddr("127.0.0.9")}}})
 	must(err)
 	_, err = srv.Client().Put(t.Context(), store.Prefix()+selffence.KeyGeneration, string(g))
 	must(err)

@@ -140,8 +140,9 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	}
 	n.selfFence = selffence.New(n.Node, n.selfFenceHost())
 	n.recovery = recovery.New(n.Node, recovery.Host{
-		SelfFence: n.selfFence, Etcd: n.etcd.Load, EtcdConfig: func() embedded.Config { return n.etcdConfig(nil) }, WithoutEtcd: n.withEtcdStopped,
-		Gate: func() gate.Status { return n.keeper.Status() }, WALPosition: n.walPosition,
+		SelfFence: n.selfFence, Etcd: n.etcd.Load, EtcdConfig: func() embedded.Config { return n.etcdConfig(nil) },
+		WithoutEtcd: n.withEtcdStopped,
+		Gate:        func() gate.Status { return n.keeper.Status() }, WALPosition: n.walPosition,
 		StartFailure: func() string { return n.databases.NotRunningReason(api.PostgresReport{}) },
 		ResolveUpgradeState: func(stored []byte, id string, chosen bool) ([]byte, error) {
 			return n.majorUpgrades.Resume(stored, id, chosen)
@@ -246,7 +247,8 @@ func (n *Daemon) openDataNode() error {
 	}
 	n.watcher = postgres.New(postgres.Config{
 		DataDir: n.Config.Postgres.DataDir, SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres, User: patroni.Superuser,
-		NextDelay: func(p postgres.Probe) time.Duration { return n.keeper.NextProbeDelay(p) }, Timeout: time.Second, HangTimeout: 5 * time.Second,
+		NextDelay: func(p postgres.Probe) time.Duration { return n.keeper.NextProbeDelay(p) },
+		Timeout:   time.Second, HangTimeout: 5 * time.Second,
 		Now: func() time.Duration { return gate.SystemClock{}.Now().Mono }, Log: n.opts.Log,
 	})
 	err = n.programs.Prepare(programs.Host{
@@ -254,7 +256,8 @@ func (n *Daemon) openDataNode() error {
 		Sessions: func(ctx context.Context, port uint16) (int, error) {
 			return n.keeper.Kernel.CountSessions(ctx, kernel.PortFilter{Local: port})
 		},
-		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(n.Paths) }, Observe: n.observe, Voters: n.describeQuorumWait, ArchiveCommand: n.backups.ArchiveCommand,
+		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(n.Paths) }, Observe: n.observe,
+		Voters: n.describeQuorumWait, ArchiveCommand: n.backups.ArchiveCommand,
 		LostMembers: n.selfFence.LostMembers, EtcdAddr: n.etcdClientAddr(), Foreground: n.opts.Foreground, BinaryPath: n.image.Installed,
 		SettingsParts: n.settingsParts(),
 	})
@@ -318,16 +321,20 @@ func (n *Daemon) components() []component {
 			component{"report replication gaps after a restore", n.restores.ReportGaps},
 			component{"write heartbeats for backups", n.restores.RunHeartbeat},
 			component{"remove what restores have moved aside", n.restores.RunFormerDataCleanup},
-			component{"check that backups can be restored", func(ctx context.Context) error { return n.restores.RunCheckScheduler(ctx, n.runner) }},
+			component{"check that backups can be restored",
+				func(ctx context.Context) error { return n.restores.RunCheckScheduler(ctx, n.runner) }},
 			component{"carry out switchovers", func(ctx context.Context) error {
 				return switchover.RunScheduler(ctx, n.Node, n.runner, n.keeper.IsPrimary)
 			}},
 			component{"carry on a major upgrade", n.majorUpgrades.RunPhaseLoop},
-			component{"replace the CA in its last days", func(ctx context.Context) error { return n.secrets.RunAutoRotation(ctx, n.runner, n.keeper.IsPrimary) }},
+			component{"replace the CA in its last days",
+				func(ctx context.Context) error { return n.secrets.RunAutoRotation(ctx, n.runner, n.keeper.IsPrimary) }},
 			component{"connect pgBackRest", n.backups.ServeChannel},
 			component{"keep room for WAL", func(ctx context.Context) error { return n.backups.RunDiskGuard(ctx, n.keeper.IsPrimary) }},
-			component{"keep copies on both disks", func(ctx context.Context) error { return n.backups.RunCopyPlacement(ctx, n.keeper.IsPrimary) }},
-			component{"store the recovery bundle", func(ctx context.Context) error { return n.backups.RunBundleRefresh(ctx, n.keeper.IsPrimary) }},
+			component{"keep copies on both disks",
+				func(ctx context.Context) error { return n.backups.RunCopyPlacement(ctx, n.keeper.IsPrimary) }},
+			component{"store the recovery bundle",
+				func(ctx context.Context) error { return n.backups.RunBundleRefresh(ctx, n.keeper.IsPrimary) }},
 			component{"make backups", func(ctx context.Context) error { return n.backups.RunScheduler(ctx, n.runner, n.keeper.IsPrimary) }},
 		)
 	}
@@ -356,7 +363,8 @@ func (n *Daemon) Run(ctx context.Context) error {
 		n.keeper, err = gatekeeper.New(ctx, n.Node, gatekeeper.Host{
 			Log: n.opts.Log, Owners: n.owners, Watcher: n.watcher, Programs: n.programs, Holds: &n.holds,
 			BeforePromote: n.backups.RearchiveBeforePromotion, BeforeStop: n.backups.UnblockShutdown,
-			WasReplica: n.image.Replica, DistrustReason: n.hashMismatch, EtcdVerified: n.hashChecked.Load, ConfigureHeartbeat: n.heartbeatConfigFunc(),
+			WasReplica: n.image.Replica, DistrustReason: n.hashMismatch,
+			EtcdVerified: n.hashChecked.Load, ConfigureHeartbeat: n.heartbeatConfigFunc(),
 		})
 		if err != nil {
 			return err
@@ -455,7 +463,8 @@ func (n *Daemon) loadSavedState() {
 func (n *Daemon) stop(requested bool, reason systemd.StopReason) error {
 	var err error
 	if !requested || reason == systemd.RestartUnit {
-		n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "pgha stops and leaves Patroni, PostgreSQL and HAProxy running for the next daemon")
+		n.Event(api.EventRestart, n.Config.Name, api.ActorPgha,
+			"pgha stops and leaves Patroni, PostgreSQL and HAProxy running for the next daemon")
 		err = errors.Join(n.keeper.ExtendLeaseForRestart(), n.programs.Detach(), n.heartbeat.Detach())
 	} else {
 		if err := systemd.NotifyStopping(); err != nil {

@@ -24,10 +24,12 @@ func TestDescribeQuorumWait(t *testing.T) {
 // testMembers returns two data nodes and a witness.
 func testMembers() []cluster.Member {
 	member := func(name, addr string, role cluster.NodeRole) cluster.Member {
-		return cluster.Member{Name: name, Role: role, Addr: netip.MustParseAddr(addr), Ports: cluster.DefaultPorts(), State: cluster.StateMember}
+		return cluster.Member{Name: name, Role: role, Addr: netip.MustParseAddr(addr),
+			Ports: cluster.DefaultPorts(), State: cluster.StateMember}
 	}
 	return []cluster.Member{
-		member("n1", "10.0.0.1", cluster.RoleData), member("n2", "10.0.0.2", cluster.RoleData), member("w", "10.0.0.3", cluster.RoleWitness),
+		member("n1", "10.0.0.1", cluster.RoleData), member("n2", "10.0.0.2", cluster.RoleData),
+		member("w", "10.0.0.3", cluster.RoleWitness),
 	}
 }
 

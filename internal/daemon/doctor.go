@@ -27,7 +27,8 @@ const (
 )
 
 // examineTask collects diagnostics from one node.
-var examineTask = node.Task[node.None, json.RawMessage]{Name: "examine", Method: http.MethodGet, Path: pathDoctor + "/node", Timeout: examineTimeout + time.Second, RunsOnWitness: true}
+var examineTask = node.Task[node.None, json.RawMessage]{Name: "examine", Method: http.MethodGet,
+	Path: pathDoctor + "/node", Timeout: examineTimeout + time.Second, RunsOnWitness: true}
 
 // Doctor runs diagnostics. Its results are sent as JSON.
 type Doctor interface {
@@ -131,7 +132,8 @@ func (n *Daemon) examine(ctx context.Context, _ node.None) (json.RawMessage, err
 func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examinations, error) {
 	all := n.World().Members
 	if !node.HasMember(all, n.Config.Name) { // the member list is not known yet
-		all = append(slices.Clone(all), cluster.Member{Name: n.Config.Name, Role: n.Config.Role, Addr: n.Config.Address, Ports: n.Config.Ports})
+		all = append(slices.Clone(all),
+			cluster.Member{Name: n.Config.Name, Role: n.Config.Role, Addr: n.Config.Address, Ports: n.Config.Ports})
 	}
 	targets := all
 	if len(names) > 0 {
@@ -139,7 +141,8 @@ func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examina
 		for _, name := range names {
 			i := slices.IndexFunc(all, func(m cluster.Member) bool { return m.Name == name })
 			if i < 0 {
-				return api.Examinations{}, cluster.Errorf(cluster.CodeNoMember, "the cluster has no member %q: it has %s", name, strings.Join(node.MemberNames(all), ", "))
+				return api.Examinations{}, cluster.Errorf(cluster.CodeNoMember, "the cluster has no member %q: it has %s",
+					name, strings.Join(node.MemberNames(all), ", "))
 			}
 			targets = append(targets, all[i])
 		}

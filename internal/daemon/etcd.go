@@ -203,7 +203,8 @@ func (n *Daemon) etcdConfig(fatal chan<- error) embedded.Config {
 		PeerURL:  peerURL(n.Config.Address, n.Config.Ports),
 		CertFile: bundle, KeyFile: bundle, CAFile: n.PKI.CAPath(),
 		Token: n.State.ClusterID, InitialCluster: maps.Clone(n.State.InitialCluster),
-		Bootstrap: n.State.IsBootstrapNode && !n.bootstrapped.Load(), Profile: embedded.Profile{Heartbeat: config.EtcdHeartbeatInterval, Election: config.EtcdElectionTimeout},
+		Bootstrap: n.State.IsBootstrapNode && !n.bootstrapped.Load(),
+		Profile:   embedded.Profile{Heartbeat: config.EtcdHeartbeatInterval, Election: config.EtcdElectionTimeout},
 		FatalFile: n.Paths.EtcdFatal(),
 		OnFatal: func(err error) {
 			select {

@@ -16,7 +16,8 @@ func authorizeEtcdClient(self, caller pki.Identity) (embedded.Caller, error) {
 	case caller.ClusterID != self.ClusterID:
 		return "", fmt.Errorf("the certificate is of cluster %s, this is %s: use one of this cluster", caller.ClusterID, self.ClusterID)
 	case caller.Node != self.Node:
-		return "", fmt.Errorf("the certificate is of %s, and etcd on %s serves %s alone: ask pgha there (pgha status)", caller.Node, self.Node, self.Node)
+		return "", fmt.Errorf("the certificate is of %s, and etcd on %s serves %s alone: ask pgha there (pgha status)",
+			caller.Node, self.Node, self.Node)
 	case caller.Role == pki.RoleNode:
 		return embedded.CallerNode, nil
 	case caller.Role == pki.RolePatroni:

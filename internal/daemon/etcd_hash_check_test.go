@@ -38,7 +38,8 @@ func TestDecideHashMismatch(t *testing.T) {
 		{"the others are away", "", embedded.Comparison{}, true, true, false, "", ""},
 		{"nobody knows who is right: the leader tells", "", mismatch(embedded.Unsure), true, true, false, "", finding + remedy},
 		{"and nobody else", "", mismatch(embedded.Unsure), true, false, false, "", ""},
-		{"but a data node after a start", "", mismatch(embedded.Unsure), true, false, true, "", finding + ", so PostgreSQL is not promoted here" + remedy},
+		{"but a data node after a start", "", mismatch(embedded.Unsure), true, false, true,
+			"", finding + ", so PostgreSQL is not promoted here" + remedy},
 		{"and no witness", "", mismatch(embedded.Unsure), false, false, true, "", ""},
 	} {
 		reason, problem := decideHashMismatch(tt.previous, tt.c, tt.isDataNode, tt.isLeader, !tt.unchecked)

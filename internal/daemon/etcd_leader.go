@@ -49,7 +49,8 @@ type leaderDuties struct {
 }
 
 func (d *leaderDuties) runPass(ctx context.Context) error {
-	d.n.Problem(api.CodeSourceAddress, checkSourceAddr(cluster.Member{Role: d.n.Config.Role, Addr: d.n.Config.Address}, d.n.World().Members))
+	d.n.Problem(api.CodeSourceAddress,
+		checkSourceAddr(cluster.Member{Role: d.n.Config.Role, Addr: d.n.Config.Address}, d.n.World().Members))
 	srv := d.n.etcd.Load()
 	store, err := d.n.Store()
 	if srv == nil || err != nil {
@@ -101,7 +102,8 @@ func (d *leaderDuties) updateOwnMember(ctx context.Context, store *cluster.Store
 			d.n.Event(api.EventMembership, m.Name, api.ActorPgha, "%s has joined as a %s node, at %s", m.Name, m.Role, m.Addr)
 		case old.Version == api.Version && !old.Unproven:
 		case old.Version == api.Version:
-			d.n.Event(api.EventSecrets, m.Name, api.ActorPgha, "%s has vouched for itself as a %s node: somebody had taken the proof of it away", m.Name, d.n.Config.Role)
+			d.n.Event(api.EventSecrets, m.Name, api.ActorPgha,
+				"%s has vouched for itself as a %s node: somebody had taken the proof of it away", m.Name, d.n.Config.Role)
 		default:
 			d.n.Event(api.EventUpgrade, m.Name, api.ActorPgha, "pgha on %s is version %s now, it was %s", m.Name, api.Version, old.Version)
 		}
@@ -220,13 +222,16 @@ func (d *leaderDuties) findNode(st embedded.Status, id uint64) (cluster.Member, 
 
 // removeAbandonedJoins frees the names of unfinished joins. They are recorded as former members, because the primary may already
 // have replication slots for them.
-func (d *leaderDuties) removeAbandonedJoins(ctx context.Context, srv *embedded.Server, store *cluster.Store, st embedded.Status, now time.Time) error {
+func (d *leaderDuties) removeAbandonedJoins(
+	ctx context.Context, srv *embedded.Server, store *cluster.Store, st embedded.Status, now time.Time,
+) error {
 	abandoned, err := store.AbandonedJoins(ctx, now)
 	if err != nil {
 		return err
 	}
 	for _, m := range abandoned {
-		f := cluster.FormerMember{Name: m.Name, Addr: m.Addr, Role: m.Role, RemovedAt: now, By: api.ActorPgha, Why: "its join was not finished"}
+		f := cluster.FormerMember{Name: m.Name, Addr: m.Addr, Role: m.Role, RemovedAt: now,
+			By: api.ActorPgha, Why: "its join was not finished"}
 		started := false
 		for _, e := range st.Members {
 			if e.PeerURL != m.PeerURL() {
@@ -247,7 +252,8 @@ func (d *leaderDuties) removeAbandonedJoins(ctx context.Context, srv *embedded.S
 		case err != nil:
 			return err
 		default:
-			d.n.Event(api.EventMembership, m.Name, api.ActorPgha, "its join was abandoned at %s; the name is free again", m.JoinedAt.Format(time.DateTime))
+			d.n.Event(api.EventMembership, m.Name, api.ActorPgha, "its join was abandoned at %s; the name is free again",
+				m.JoinedAt.Format(time.DateTime))
 		}
 	}
 	return nil

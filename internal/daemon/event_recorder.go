@@ -35,7 +35,8 @@ func (r *eventRecorder) recordChildRestarts(n *Daemon) {
 		}
 		r.pids[st.Name] = st.PID
 		if old != 0 {
-			n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "%s was started again, as process %d instead of %d%s", st.Name, st.PID, old, api.Paren(st.Reason))
+			n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "%s was started again, as process %d instead of %d%s",
+				st.Name, st.PID, old, api.Paren(st.Reason))
 		}
 	}
 }
@@ -56,7 +57,8 @@ func (r *eventRecorder) recordPeerChanges(n *Daemon, members []cluster.Member, i
 		case reachable && wasUnreachable:
 			delete(r.unreachableSince, m.Name)
 			if isLeader {
-				n.Event(api.EventFault, m.Name, api.ActorPgha, "pgha on %s answers again, after %s", m.Name, now.Sub(since).Round(time.Second))
+				n.Event(api.EventFault, m.Name, api.ActorPgha, "pgha on %s answers again, after %s",
+					m.Name, now.Sub(since).Round(time.Second))
 			}
 		case !reachable && !wasUnreachable && !r.lastSeen[m.Name].IsZero():
 			r.unreachableSince[m.Name] = r.lastSeen[m.Name]

@@ -16,7 +16,8 @@ func TestRecordPeerChanges(t *testing.T) {
 		n := newBareDaemon(config.File{Name: "n1"})
 		n.Paths = tempPaths(t)
 		n.Peers.RecordReports(map[string]api.Report{"n2": {Name: "n2", At: time.Now()}})
-		members := []cluster.Member{{Name: "n1", State: cluster.StateMember}, {Name: "n2", State: cluster.StateMember}, {Name: "n3", State: cluster.StateJoining}}
+		members := []cluster.Member{{Name: "n1", State: cluster.StateMember},
+			{Name: "n2", State: cluster.StateMember}, {Name: "n3", State: cluster.StateJoining}}
 		var recorder eventRecorder
 		expectEvents := func(want int) {
 			t.Helper()

@@ -46,7 +46,8 @@ func callerTLSStates(f *testing.F, n *Daemon) []*tls.ConnectionState {
 	}
 	out := []*tls.ConnectionState{{}}
 	for _, id := range []pki.Identity{
-		{Node: "n2", Role: pki.RoleNode}, {Node: "w", Role: pki.RoleWitness}, {Node: "gone", Role: pki.RoleNode}, {Node: "n2", Role: pki.RolePatroni},
+		{Node: "n2", Role: pki.RoleNode}, {Node: "w", Role: pki.RoleWitness},
+		{Node: "gone", Role: pki.RoleNode}, {Node: "n2", Role: pki.RolePatroni},
 	} {
 		id.ClusterID = n.State.ClusterID
 		_, csr, err := pki.NewKeyAndCSR(id.Node)
@@ -99,7 +100,8 @@ func FuzzRemoteAPI(f *testing.F) {
 	}
 	setDaemon(n)
 	for i := range all {
-		for _, body := range []string{"", "{}", `{"member_id":"7","by":"root","why":"x"}`, `{"epoch":1,"for":1000000,"roster":["n1","n2","w"]}`, "[" /* torn */, `"x"`} {
+		for _, body := range []string{"", "{}", `{"member_id":"7","by":"root","why":"x"}`,
+			`{"epoch":1,"for":1000000,"roster":["n1","n2","w"]}`, "[" /* torn */, `"x"`} {
 			f.Add(i, 1, "x", "sha256=00", []byte(body))
 		}
 		f.Add(i, 2, "reload", "", []byte(`{"settings":{"profile":"fast"},"names":["work_mem"]}`))
@@ -123,7 +125,8 @@ func FuzzRemoteAPI(f *testing.F) {
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r)
 		checkResponse(t, e.Pattern, w)
-		if allowed := e.Access == node.Anyone || caller == 1 || caller == 2 && e.Access != node.DataMembers || caller == 3 && e.Access == node.Nodes; !allowed && w.Code != http.StatusForbidden && w.Code < 300 {
+		if allowed := e.Access == node.Anyone || caller == 1 || caller == 2 && e.Access != node.DataMembers ||
+			caller == 3 && e.Access == node.Nodes; !allowed && w.Code != http.StatusForbidden && w.Code < 300 {
 			t.Errorf("%s answers caller %d with %d: %s", e.Pattern, caller, w.Code, w.Body)
 		}
 		// Reset the state, so that one input does not affect the next.
@@ -148,7 +151,8 @@ func FuzzLocalAPI(f *testing.F) {
 	all := slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Access != node.Operator })
 	mux := server.LocalHandler(all)
 	for i, e := range all {
-		for _, body := range []string{"", "{}", `{"role":"data","ttl":-1,"uses":99999999}`, `{"to":"n2"}`, `{"changes":[{"key":"profile","value":"wide"}]}`, `{"file":"../x"}`, "["} {
+		for _, body := range []string{"", "{}", `{"role":"data","ttl":-1,"uses":99999999}`, `{"to":"n2"}`,
+			`{"changes":[{"key":"profile","value":"wide"}]}`, `{"file":"../x"}`, "["} {
 			f.Add(i, "x", []byte(body))
 		}
 		f.Add(i, "limit=-1&since=x&follow=&node=n2&node=%00", []byte("{}"))
@@ -189,17 +193,19 @@ func FuzzCredentials(f *testing.F) {
 	n := openTestDaemon(f)
 	const token = "right-token"
 	sum := sha256.Sum256([]byte(token))
-	n.SetWorld(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings, Credentials: map[cluster.CredentialKind]cluster.Credential{
-		cluster.CredentialAdmin:  {Kind: cluster.CredentialAdmin, Hash: "no bcrypt: none is right"},
-		cluster.CredentialScrape: {Kind: cluster.CredentialScrape, Hash: hex.EncodeToString(sum[:])},
-	}})
+	n.SetWorld(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings,
+		Credentials: map[cluster.CredentialKind]cluster.Credential{
+			cluster.CredentialAdmin:  {Kind: cluster.CredentialAdmin, Hash: "no bcrypt: none is right"},
+			cluster.CredentialScrape: {Kind: cluster.CredentialScrape, Hash: hex.EncodeToString(sum[:])},
+		}})
 	mux := n.Server.RemoteHandler(n.endpoints())
 	signed, err := n.Server.SignSession(api.Caller{Name: "anna", Operator: true}, time.Hour)
 	if err != nil {
 		f.Fatal(err)
 	}
 	for _, s := range []string{
-		"", "Basic", "Basic YWRtaW46eA==", "Basic ====", "Basic " + strings.Repeat("YWRtaW46", 1000), "Bearer ", "Bearer " + token, "bearer  " + token, "Bearer \x00", "Digest x", token,
+		"", "Basic", "Basic YWRtaW46eA==", "Basic ====", "Basic " + strings.Repeat("YWRtaW46", 1000), "Bearer ",
+		"Bearer " + token, "bearer  " + token, "Bearer \x00", "Digest x", token,
 	} {
 		f.Add(s, signed)
 		f.Add(s, signed[:len(signed)-2])
@@ -223,7 +229,8 @@ func FuzzCredentials(f *testing.F) {
 			checkResponse(t, path, w)
 			_, secret, _ := r.BasicAuth()
 			for _, s := range []string{presented, secret} {
-				if len(s) > 8 && w.Code != http.StatusOK && strings.Contains(w.Body.String(), s) && !strings.Contains("pgha admin-password scrape-token certificate", s) {
+				if len(s) > 8 && w.Code != http.StatusOK && strings.Contains(w.Body.String(), s) &&
+					!strings.Contains("pgha admin-password scrape-token certificate", s) {
 					t.Errorf("%s repeats a secret: %s", path, w.Body)
 				}
 			}
@@ -249,7 +256,8 @@ func FuzzOperation(f *testing.F) {
 	n := openTestDaemon(f)
 	n.SetWorld(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
 	for _, kind := range n.runner.Names() {
-		for _, body := range []string{"", "{}", "[]", `{"name":"n2"}`, `{"node":"n2","force":true}`, `{"changes":[{"key":"async","value":"maybe"}]}`, `{"user":"app","password":"x"}`} {
+		for _, body := range []string{"", "{}", "[]", `{"name":"n2"}`, `{"node":"n2","force":true}`,
+			`{"changes":[{"key":"async","value":"maybe"}]}`, `{"user":"app","password":"x"}`} {
 			f.Add(kind, []byte(body))
 		}
 	}

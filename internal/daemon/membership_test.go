@@ -221,7 +221,8 @@ func TestRemoveMember(t *testing.T) {
 	// Each removed member is recorded once, and its old identity counts as removed.
 	former, err := store.FormerMembers(f.newContext())
 	f.must(err)
-	if len(former) != 2 || former[0].Name != "n2" || former[0].MemberID != id || former[0].By != "root@n1" || former[0].Why != "a test" || former[1].Name != "n4" {
+	if len(former) != 2 || former[0].Name != "n2" || former[0].MemberID != id || former[0].By != "root@n1" ||
+		former[0].Why != "a test" || former[1].Name != "n4" {
 		t.Errorf("the former members are %+v", former)
 	}
 	for _, tc := range []struct {
@@ -330,7 +331,11 @@ func TestMemberLeaveAPI(t *testing.T) {
 		return &http.Client{Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true}}
 	}
 	anonymous := clientFor("n2", pki.RoleNode)
-	anonymous.Transport.(*http.Transport).TLSClientConfig.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &tls.Certificate{}, nil }
+	anonymous.Transport.(*http.Transport).TLSClientConfig.GetClientCertificate = func(
+		*tls.CertificateRequestInfo,
+	) (*tls.Certificate, error) {
+		return &tls.Certificate{}, nil
+	}
 
 	f.n.Config.Ports.API = freeport.Next(f.t)
 	addr := fmt.Sprintf("127.0.0.1:%d", f.n.Config.Ports.API)

@@ -29,14 +29,18 @@ func (n *Daemon) metricsHandler(w http.ResponseWriter, r *http.Request) {
 // newMetrics builds the registry, with a separate collector for each source that can hang.
 func (n *Daemon) newMetrics() (*metrics.Registry, error) {
 	collectors := []metrics.Component{
-		{Name: "node", Read: n.collectNodeMetrics}, {Name: "cluster", Read: n.collectClusterMetrics}, {Name: "etcd", Read: n.collectEtcdMetrics},
-		{Name: "failovers", Read: n.collectFailoverMetrics}, {Name: "disks", Read: n.collectDiskMetrics}, {Name: "firewall", Read: n.firewall.CollectMetrics},
+		{Name: "node", Read: n.collectNodeMetrics}, {Name: "cluster", Read: n.collectClusterMetrics},
+		{Name: "etcd", Read: n.collectEtcdMetrics},
+		{Name: "failovers", Read: n.collectFailoverMetrics}, {Name: "disks", Read: n.collectDiskMetrics},
+		{Name: "firewall", Read: n.firewall.CollectMetrics},
 	}
 	var renewals *metrics.Renewals
 	if n.keeper != nil {
 		m := &postgresCollector{n: n}
-		collectors = append(collectors, metrics.Component{Name: "gate", Read: n.keeper.CollectMetrics}, metrics.Component{Name: "postgres", Read: m.collect},
-			metrics.Component{Name: "proxy", Read: n.programs.CollectProxyMetrics}, metrics.Component{Name: "children", Read: n.programs.CollectProcessMetrics})
+		collectors = append(collectors, metrics.Component{Name: "gate", Read: n.keeper.CollectMetrics},
+			metrics.Component{Name: "postgres", Read: m.collect},
+			metrics.Component{Name: "proxy", Read: n.programs.CollectProxyMetrics},
+			metrics.Component{Name: "children", Read: n.programs.CollectProcessMetrics})
 		renewals = n.keeper.Renewals
 	}
 	if n.heartbeat != nil && n.keeper != nil {
@@ -160,7 +164,8 @@ func (n *Daemon) collectFailoverMetrics(ctx context.Context, a *metrics.Recorder
 	}
 	for _, f := range n.Failovers(ctx, 1) {
 		a.Set("pgha_failover_last_timestamp_seconds", unixSeconds(f.At))
-		for phase, took := range map[string]time.Duration{"detect": f.Detect, "fence": f.Fence, "admit": f.Admit, "promote": f.Promote, "route": f.Route} {
+		for phase, took := range map[string]time.Duration{"detect": f.Detect, "fence": f.Fence,
+			"admit": f.Admit, "promote": f.Promote, "route": f.Route} {
 			a.Set("pgha_failover_phase_seconds", took.Seconds(), phase)
 		}
 	}

@@ -145,7 +145,8 @@ func setBackupMetrics(b *api.Backups, keyExpiry time.Time, a *metrics.Recorder) 
 
 func setStatsMetrics(s postgres.Stats, a *metrics.Recorder) {
 	for state, count := range map[string]int{
-		"active": s.Connections.Active, "idle": s.Connections.Idle, "idle_in_transaction": s.Connections.IdleInTransaction, "other": s.Connections.Other,
+		"active": s.Connections.Active, "idle": s.Connections.Idle,
+		"idle_in_transaction": s.Connections.IdleInTransaction, "other": s.Connections.Other,
 	} {
 		a.Set("pgha_postgres_connections", float64(count), state)
 	}

@@ -25,9 +25,11 @@ func TestFailoverKind(t *testing.T) {
 		want string
 	}{
 		{"the old primary handed over", gate.Failover{Kind: gate.Claim, Promote: time.Second}, gatekeeper.Switchover},
-		{"it was taken from a silent one", gate.Failover{Kind: gate.Takeover, Detect: time.Second, Fence: time.Second}, gatekeeper.Failover},
+		{"it was taken from a silent one", gate.Failover{Kind: gate.Takeover, Detect: time.Second, Fence: time.Second},
+			gatekeeper.Failover},
 		{"its PostgreSQL had died", gate.Failover{Kind: gate.Takeover}, gatekeeper.Failover},
-		{"Patroni chose after the old one's session had ended", gate.Failover{Kind: gate.Claim, Detect: time.Second, Fence: time.Second}, gatekeeper.Failover},
+		{"Patroni chose after the old one's session had ended",
+			gate.Failover{Kind: gate.Claim, Detect: time.Second, Fence: time.Second}, gatekeeper.Failover},
 	} {
 		if got := gatekeeper.FailoverKind(c.f); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
@@ -51,7 +53,9 @@ func TestReplayDelay(t *testing.T) {
 	} {
 		var samples []measurement
 		for i, h := range c.primaryLSNs {
-			samples = append(samples, measurement{Sample: api.Sample{At: now.Add(-2*time.Second - time.Duration(len(c.primaryLSNs)-1-i)*sampleInterval)}, primaryLSN: h})
+			samples = append(samples,
+				measurement{Sample: api.Sample{At: now.Add(-2*time.Second - time.Duration(len(c.primaryLSNs)-1-i)*sampleInterval)},
+					primaryLSN: h})
 		}
 		if got := replayDelay(samples, 100, now); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
@@ -61,7 +65,8 @@ func TestReplayDelay(t *testing.T) {
 
 func TestStandbyLags(t *testing.T) {
 	got := standbyLags([]postgres.Replica{
-		{Name: "n2", State: "streaming", LagBytes: 9}, {Name: "n2", State: "catchup", LagBytes: 900}, {Name: "n3", State: "startup", LagBytes: -1}, {Name: "copy", State: "backup", LagBytes: 5},
+		{Name: "n2", State: "streaming", LagBytes: 9}, {Name: "n2", State: "catchup", LagBytes: 900},
+		{Name: "n3", State: "startup", LagBytes: -1}, {Name: "copy", State: "backup", LagBytes: 5},
 		{Name: "debezium", State: "streaming"},
 	}, []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}})
 	if !maps.Equal(got, map[string]int64{"n2": 9}) {
@@ -84,10 +89,11 @@ func TestSetBackupMetrics(t *testing.T) {
 		{&b, "restorable_to_timestamp_seconds 900;size_bytes 5;store_up 1;key_expiry_timestamp_seconds 2000;check_last_success_timestamp_seconds 100", "check_ok"},
 		{&checked, "store_up 0;check_ok 0;check_last_success_timestamp_seconds 600;check_duration_seconds 60", ""},
 	} {
-		r, err := metrics.New(slog.New(slog.DiscardHandler), []metrics.Component{{Name: "x", Read: func(_ context.Context, a *metrics.Recorder) error {
-			setBackupMetrics(tc.b, at(2000), a)
-			return nil
-		}}}, nil)
+		r, err := metrics.New(slog.New(slog.DiscardHandler),
+			[]metrics.Component{{Name: "x", Read: func(_ context.Context, a *metrics.Recorder) error {
+				setBackupMetrics(tc.b, at(2000), a)
+				return nil
+			}}}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

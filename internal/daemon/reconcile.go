@@ -103,7 +103,8 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	defer cancel()
 	err = func() error {
 		generation := store.Prefix() + selffence.KeyGeneration
-		store, err := store.View(ctx, switchover.KeySchedule, backup.KeySettings, backup.KeyStatus, restore.KeyCheck, restore.KeyState, ops.KeyMajor, generation, n.GateKey())
+		store, err := store.View(ctx, switchover.KeySchedule, backup.KeySettings, backup.KeyStatus,
+			restore.KeyCheck, restore.KeyState, ops.KeyMajor, generation, n.GateKey())
 		if err != nil {
 			return err
 		}
@@ -141,7 +142,8 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
-			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.majorUpgrades.LoadState, n.readSecrets, n.secrets.ReadRotationState,
+			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState,
+			n.majorUpgrades.LoadState, n.readSecrets, n.secrets.ReadRotationState,
 		} {
 			if err := read(ctx, store, &w); err != nil {
 				return err

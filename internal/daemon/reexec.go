@@ -66,7 +66,8 @@ func (n *Daemon) setWatchdogTimeout(d time.Duration) {
 
 // stopForReexec stops the node's components before an exec. Errors are only logged: the next binary recovers as it would after a crash.
 func (n *Daemon) stopForReexec(next *upgrade.Reexec) error {
-	n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "pgha gives way to another program in its process; Patroni, PostgreSQL and HAProxy go on")
+	n.Event(api.EventRestart, n.Config.Name, api.ActorPgha,
+		"pgha gives way to another program in its process; Patroni, PostgreSQL and HAProxy go on")
 	if err := errors.Join(n.keeper.ExtendLeaseForRestart(), n.programs.Detach(), n.heartbeat.Detach(), n.FlushEvents()); err != nil {
 		n.Log.Error("cannot prepare for the next program", "err", err)
 	}

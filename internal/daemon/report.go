@@ -51,7 +51,9 @@ func (n *Daemon) cachedReport(ctx context.Context) api.Recent {
 
 // report collects this node's state. It needs no quorum and no peer, and returns within a second or two even if a component hangs.
 func (n *Daemon) report(ctx context.Context) api.Report {
-	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.InstalledVersion(), PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(), Waiting: n.WaitReason(), Etcd: api.EtcdReport{State: n.EtcdState()}}
+	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.InstalledVersion(),
+		PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(),
+		Waiting: n.WaitReason(), Etcd: api.EtcdReport{State: n.EtcdState()}}
 	n.mu.Lock()
 	r.Unconfirmed = n.secrets.WaitReason()
 	mismatch := n.hashMismatch != ""
@@ -62,7 +64,8 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 		if st, err := srv.Status(ctx); err == nil {
 			r.Etcd = etcdReport(r.Etcd.State, st)
 			for _, a := range st.Alarms {
-				r.Conditions = append(r.Conditions, api.CodeEtcdAlarm.New("etcd alarm: "+a, "pgha logs etcd").About(a).ShownAs("etcd alarm: "+a))
+				r.Conditions = append(r.Conditions,
+					api.CodeEtcdAlarm.New("etcd alarm: "+a, "pgha logs etcd").About(a).ShownAs("etcd alarm: "+a))
 			}
 		}
 	}
@@ -88,7 +91,8 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 	for _, p := range n.programs.Children() {
 		st := p.Status()
 		r.Children = append(r.Children, api.ChildReport{
-			Name: st.Name, State: st.State.String(), Reason: st.Reason, PID: st.PID, Since: st.Since, Restarts: st.Restarts, Adopted: st.Adopted, Confinement: st.Confinement,
+			Name: st.Name, State: st.State.String(), Reason: st.Reason, PID: st.PID, Since: st.Since,
+			Restarts: st.Restarts, Adopted: st.Adopted, Confinement: st.Confinement,
 		})
 		if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
 			taken := install.PortConflicts(n.Config, st.Name)

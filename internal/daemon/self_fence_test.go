@@ -21,7 +21,8 @@ func TestRemovalSurvivesRestart(t *testing.T) {
 	n.selfFence.MarkRemoved(config.Removal{Why: "again"}) // the first removal wins
 	const text = `this node was removed from cluster "shop" by root@n2 at 2030-03-17T17:46:40Z (it was removed)`
 	s := n.Status(t.Context())
-	if s.Health != api.Unknown || s.Verdict != text || len(s.ToDo) != 1 || !strings.Contains(s.ToDo[0], "pgha reset, then pgha join TOKEN") {
+	if s.Health != api.Unknown || s.Verdict != text || len(s.ToDo) != 1 ||
+		!strings.Contains(s.ToDo[0], "pgha reset, then pgha join TOKEN") {
 		t.Errorf("status is %+v", s)
 	}
 	state, err := config.LoadState(n.Paths)

@@ -103,17 +103,22 @@ func TestOpenRefuses(t *testing.T) {
 		change func(t *testing.T, p config.Paths, s config.State)
 		want   func(s config.State) []string // error substrings
 	}{
-		{"no node", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.State()) }, func(config.State) []string { return []string{"pgha init", "pgha join"} }},
-		{"damaged state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{") }, func(config.State) []string { return []string{"state.json"} }},
-		{"empty state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{}") }, func(config.State) []string { return []string{"names no cluster and node"} }},
+		{"no node", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.State()) },
+			func(config.State) []string { return []string{"pgha init", "pgha join"} }},
+		{"damaged state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{") },
+			func(config.State) []string { return []string{"state.json"} }},
+		{"empty state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{}") },
+			func(config.State) []string { return []string{"names no cluster and node"} }},
 		{"unfinished init", func(t *testing.T, p config.Paths, s config.State) { edit(t, p.State(), "ready", "preparing") },
 			func(config.State) []string { return []string{"pgha init was interrupted", "pgha reset"} }},
 		{"unfinished join", func(t *testing.T, p config.Paths, s config.State) {
 			edit(t, p.State(), "ready", "preparing")
 			edit(t, p.State(), `"founder": true`, `"founder": false`)
 		}, func(config.State) []string { return []string{"pgha join was interrupted"} }},
-		{"no configuration", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.Config()) }, func(config.State) []string { return []string{"pgha.yml does not exist"} }},
-		{"configuration of another node", func(t *testing.T, p config.Paths, s config.State) { edit(t, p.Config(), "name: n1", "name: n7") },
+		{"no configuration", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.Config()) },
+			func(config.State) []string { return []string{"pgha.yml does not exist"} }},
+		{"configuration of another node",
+			func(t *testing.T, p config.Paths, s config.State) { edit(t, p.Config(), "name: n1", "name: n7") },
 			func(config.State) []string {
 				return []string{`data node "n7" of cluster "shop"`, `data node "n1" of cluster "shop"`}
 			}},
@@ -121,7 +126,8 @@ func TestOpenRefuses(t *testing.T) {
 			edit(t, p.Config(), "cluster: shop", "cluster: mill")
 		},
 			func(config.State) []string { return []string{`of cluster "mill"`, `of cluster "shop"`} }},
-		{"configuration of another role", func(t *testing.T, p config.Paths, s config.State) { edit(t, p.Config(), "role: data", "role: witness") },
+		{"configuration of another role",
+			func(t *testing.T, p config.Paths, s config.State) { edit(t, p.Config(), "role: data", "role: witness") },
 			func(config.State) []string { return []string{"witness node", "data node"} }},
 		{"CA missing", func(t *testing.T, p config.Paths, s config.State) { remove(t, config.CAPath(p)) },
 			func(config.State) []string { return []string{"ca.crt", "restore it", "pgha reset --force"} }},
@@ -142,7 +148,8 @@ func TestOpenRefuses(t *testing.T) {
 			edit(t, p.Config(), "  data_dir:", "  # data_dir:")
 		},
 			func(config.State) []string { return []string{"postgres.data_dir is missing", "/postgres/15/data"} }},
-		{"sealing key missing", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.SealingKey()) }, func(config.State) []string { return []string{"sealing.key"} }},
+		{"sealing key missing", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.SealingKey()) },
+			func(config.State) []string { return []string{"sealing.key"} }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p, s := initNodeFiles(t)
@@ -318,7 +325,8 @@ func TestJoining(t *testing.T) {
 			for _, e := range entries {
 				names = append(names, e.Name())
 			}
-			want := []string{"admin.pem", "ca.crt", "ca.key.sealed", "haproxy.pem", "node.pem", "patroni.pem", "postgres.pem", "sealing.key"}
+			want := []string{"admin.pem", "ca.crt", "ca.key.sealed", "haproxy.pem",
+				"node.pem", "patroni.pem", "postgres.pem", "sealing.key"}
 			if role == cluster.RoleWitness { // its only secret is its own key
 				want = []string{"ca.crt", "witness.pem"}
 				if _, err := os.Stat(p.Secrets()); !errors.Is(err, fs.ErrNotExist) {

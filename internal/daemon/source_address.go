@@ -27,7 +27,8 @@ func checkSourceAddr(self cluster.Member, members []cluster.Member) error {
 		if own.Is4() {
 			remedy = fmt.Sprintf("name %s first in the network's configuration, and until then add src %s to the route that ip route get %s shows", own, own, m.Addr)
 			if net, err := netip.ParsePrefix(prefix); err == nil && net.Contains(m.Addr) && net.Contains(own) {
-				remedy = fmt.Sprintf("ip route replace %s dev %s src %s, and name %s first in the network's configuration", net.Masked(), link, own, own)
+				remedy = fmt.Sprintf("ip route replace %s dev %s src %s, and name %s first in the network's configuration",
+					net.Masked(), link, own, own)
 			}
 		}
 		return fmt.Errorf("this host calls %s from %s, not from its own address %s, which alone is let in there: %s", m.Name, from, own, remedy)

@@ -61,12 +61,14 @@ func (n *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopRe
 		case target == "":
 			return nil
 		}
-		n.Event(api.EventRole, n.Config.Name, api.ActorPgha, "the node is to stop (%s): handing the primary over to %s first", reason, target)
+		n.Event(api.EventRole, n.Config.Name, api.ActorPgha, "the node is to stop (%s): handing the primary over to %s first",
+			reason, target)
 		_, err = switchover.Execute(ctx, n.Node, ops.NewLogReporter(n.Log, "hand-over before the stop"), target, false)
 		return err
 	})
 	if err != nil {
-		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, "the node stops (%s) as the primary without having switched over: %v", reason, err)
+		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, "the node stops (%s) as the primary without having switched over: %v",
+			reason, err)
 	}
 }
 

@@ -19,7 +19,8 @@ import (
 func healthyMembers() []switchover.Member {
 	return []switchover.Member{
 		{MemberStatus: api.MemberStatus{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, Timeline: 3}},
-		{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Timeline: 3, Sync: true}, Streaming: true},
+		{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true,
+			Postgres: api.Replica, Timeline: 3, Sync: true}, Streaming: true},
 		{MemberStatus: api.MemberStatus{Name: "w", Role: cluster.RoleWitness, Reachable: true}},
 	}
 }
@@ -61,7 +62,8 @@ func TestStepDown(t *testing.T) {
 			remaining = time.Until(deadline)
 			return slow(ctx)
 		})
-		if took := time.Since(start); err == nil || remaining != stopSwitchoverTimeout || took != stopCheckpointTimeout+stopSwitchoverTimeout {
+		if took := time.Since(start); err == nil || remaining != stopSwitchoverTimeout ||
+			took != stopCheckpointTimeout+stopSwitchoverTimeout {
 			t.Errorf("the hand-over had %s, all has taken %s: %v", remaining, took, err)
 		}
 	})
@@ -77,7 +79,8 @@ func TestStopFitsUnitTimeout(t *testing.T) {
 	if _, err := fmt.Sscanf(regexp.MustCompile(`TimeoutStopSec=\d+`).FindString(string(unit)), "TimeoutStopSec=%d", &seconds); err != nil {
 		t.Fatal(err)
 	}
-	if limit, worstCase := time.Duration(seconds)*time.Second, stopCheckpointTimeout+stopSwitchoverTimeout+stopProcessesTimeout; limit <= worstCase {
+	if limit, worstCase :=
+		time.Duration(seconds)*time.Second, stopCheckpointTimeout+stopSwitchoverTimeout+stopProcessesTimeout; limit <= worstCase {
 		t.Errorf("the unit gives a stop %s, which may take %s and etcd's end", limit, worstCase)
 	}
 }

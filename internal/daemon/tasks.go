@@ -26,7 +26,8 @@ func (n *Daemon) registerTasks() {
 		out.Parts, err = n.programs.RestartOutdated(ctx)
 		return out, err
 	})
-	restart.PackagesTask.Register(n.Node, func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return n.programs.Packages(ctx) })
+	restart.PackagesTask.Register(n.Node,
+		func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return n.programs.Packages(ctx) })
 	restart.UpgradePackagesTask.Register(n.Node, func(ctx context.Context, _ node.None) (out restart.UpgradedPackages, err error) {
 		out.Changed, err = n.programs.UpgradePackages(ctx)
 		return out, err

@@ -26,7 +26,8 @@ func TestTaskRequiresJSONObject(t *testing.T) {
 	}
 	for _, e := range []node.Endpoint{n.TaskEndpoint(), programs.TrySettingsTask.Endpoint(n.Node, node.DataMembers)} {
 		for _, body := range []string{"", "[1]", `"x"`, "1", "["} {
-			if code, response := call(e, restart.RestartTask.Name, body); code != http.StatusBadRequest || !strings.Contains(response, "cannot be read") {
+			if code, response := call(e, restart.RestartTask.Name, body); code != http.StatusBadRequest ||
+				!strings.Contains(response, "cannot be read") {
 				t.Errorf("%s %q: %d %s", e.Pattern, body, code, response)
 			}
 		}

@@ -137,8 +137,10 @@ func hasRequiredCommits(o observation) (bool, string) {
 		return false, fmt.Sprintf("this node lacks %d bytes, more than maximum_lag_on_failover %d", lag, v.MaxLag)
 	}
 	// The replica must have been streaming when the owner was last seen.
-	if sinceStreaming := o.now.Mono - o.local.StreamedAt; o.local.StreamedAt == 0 || sinceStreaming > o.recordAge+maxLocalAge+o.timers.Promise {
-		return false, fmt.Sprintf("this node had stopped streaming %s before %s was lost", (sinceStreaming - o.recordAge).Round(time.Millisecond), v.Record.Owner)
+	if sinceStreaming := o.now.Mono - o.local.StreamedAt; o.local.StreamedAt == 0 ||
+		sinceStreaming > o.recordAge+maxLocalAge+o.timers.Promise {
+		return false, fmt.Sprintf("this node had stopped streaming %s before %s was lost",
+			(sinceStreaming - o.recordAge).Round(time.Millisecond), v.Record.Owner)
 	}
 	return true, "asynchronous replica within bounds"
 }
@@ -229,7 +231,8 @@ func releaseReason(o observation) string {
 		return "PostgreSQL is gone"
 	case o.local.Process == Hung && o.hungFor >= o.timers.HungTimeout && v.HasSuccessor:
 		return fmt.Sprintf("PostgreSQL has hung for %s", o.hungFor.Round(time.Second))
-	case o.recoveringFor >= o.timers.RemedyDelay && !o.local.Restarting && v.Synchronous && v.HasSuccessor && v.SwitchoverTarget == "" && !v.Paused:
+	case o.recoveringFor >= o.timers.RemedyDelay && !o.local.Restarting && v.Synchronous &&
+		v.HasSuccessor && v.SwitchoverTarget == "" && !v.Paused:
 		// After a process crash, PostgreSQL replays the WAL since its last checkpoint. The standby has already replayed it.
 		return fmt.Sprintf("PostgreSQL has been recovering from a crash for %s", o.recoveringFor.Round(time.Second))
 	case o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && v.HasSuccessor:
@@ -261,7 +264,8 @@ func decideRemedy(o observation, attempts int, otherOwnerFor time.Duration) (rem
 	v := o.view
 	owner := v.Record != nil && v.Record.Owner == o.self
 	switch {
-	case owner && v.Leader == "" && !v.Paused && !v.HasSuccessor && o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && attempts == 0:
+	case owner && v.Leader == "" && !v.Paused && !v.HasSuccessor && o.local.Process == Recovery &&
+		o.promotingFor >= 3*o.timers.RemedyDelay && attempts == 0:
 		// After a failed promotion, Patroni backs off for one lease TTL to let other nodes try. A restart clears the backoff.
 		return remedyRestartPatroni, "it leaves the leader key to others, and no other node may take it"
 	case owner && v.Leader == o.self && o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && v.HasSuccessor:
@@ -270,7 +274,8 @@ func decideRemedy(o observation, attempts int, otherOwnerFor time.Duration) (rem
 		return remedyRestartPatroni, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Millisecond))
 	case v.Record != nil && !owner && !v.Paused && o.local.isWritable() && otherOwnerFor >= o.timers.RemedyDelay && attempts == 0:
 		// A hung PostgreSQL responds neither to Patroni nor to a shutdown signal.
-		return remedyStopPostgres, fmt.Sprintf("%s is the owner and PostgreSQL here has not been demoted within %s", v.Record.Owner, otherOwnerFor.Round(time.Millisecond))
+		return remedyStopPostgres, fmt.Sprintf("%s is the owner and PostgreSQL here has not been demoted within %s",
+			v.Record.Owner, otherOwnerFor.Round(time.Millisecond))
 	case v.Record != nil && !owner && o.admitted && otherOwnerFor >= o.timers.RemedyDelay && attempts == 0:
 		// Stopping Patroni does not cancel a promotion in progress.
 		return remedyStopPostgres, "it may still act on a permission to promote that is no longer good"

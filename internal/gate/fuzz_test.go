@@ -5,7 +5,8 @@ import "testing"
 // FuzzParseRecord fuzzes the gate's record, which any etcd voter could write.
 func FuzzParseRecord(f *testing.F) {
 	f.Add([]byte(Record{Owner: "n2", Epoch: 7, Seq: 100, PromiseMS: 2500, State: Open, LastOpened: "n2"}.Encode()))
-	for _, s := range []string{"", "{}", "null", `{"epoch":-1}`, `{"owner":1}`, `{"owner":"n1","promise_ms":9223372036854775807,"state":"open"}`} {
+	for _, s := range []string{"", "{}", "null", `{"epoch":-1}`, `{"owner":1}`,
+		`{"owner":"n1","promise_ms":9223372036854775807,"state":"open"}`} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {

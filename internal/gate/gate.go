@@ -206,7 +206,8 @@ func (g *Gate) nextOp() Op {
 			v := g.m.view
 			g.log.Log(context.Background(), level, takeoverMessage(ownerOf(v), stateOf(v), g.cfg.Clock.Now().Sub(g.m.seenAt)))
 		}
-		g.log.Log(context.Background(), level, "writing the gate's record", "kind", string(op.Kind), "state", string(op.Put.State), "epoch", op.Put.Epoch, "why", reason)
+		g.log.Log(context.Background(), level, "writing the gate's record", "kind", string(op.Kind),
+			"state", string(op.Put.State), "epoch", op.Put.Epoch, "why", reason)
 		g.trace.recordSend(op, g.m)
 	}
 	return op
@@ -266,7 +267,8 @@ func (g *Gate) handleResponse(resp response) bool {
 	g.trace.recordResponse(resp, g.m, now)
 	after := g.m.view
 	if !resp.res.Committed && resp.op.Kind != Read {
-		g.log.Warn("the gate's record was not written: something else had changed first", "kind", string(resp.op.Kind), "leader", after.Leader)
+		g.log.Warn("the gate's record was not written: something else had changed first",
+			"kind", string(resp.op.Kind), "leader", after.Leader)
 	}
 	changed := ownerOf(before) != ownerOf(after) || stateOf(before) != stateOf(after) || before.Leader != after.Leader
 	if changed {

@@ -74,7 +74,8 @@ type HeartbeatMachine struct {
 
 // NewHeartbeatMachine returns the initial state machine of the member self.
 func NewHeartbeatMachine(self string, now Instant) *HeartbeatMachine {
-	return &HeartbeatMachine{self: self, startedAt: now, grantsExpireAt: now.Add(MaxHeartbeatTTL + Margin(MaxHeartbeatTTL)), nextTick: now, resumedAt: now,
+	return &HeartbeatMachine{self: self, startedAt: now, grantsExpireAt: now.Add(MaxHeartbeatTTL + Margin(MaxHeartbeatTTL)),
+		nextTick: now, resumedAt: now,
 		lastRequest: map[string]Instant{}, firstReply: map[string]Instant{}, lastReply: map[string]Instant{},
 		revokedBy: map[string]bool{}, retryAt: map[string]Instant{}}
 }
@@ -230,7 +231,8 @@ const (
 func (h *HeartbeatMachine) ResponsivePeers(now Instant) []string {
 	var peers []string
 	for _, name := range slices.Sorted(maps.Keys(h.lastReply)) {
-		if now.Sub(h.lastReply[name]) < responsiveWindow && h.lastReply[name].Sub(h.firstReply[name]) >= responsiveWindow && len(peers) < maxPeers {
+		if now.Sub(h.lastReply[name]) < responsiveWindow &&
+			h.lastReply[name].Sub(h.firstReply[name]) >= responsiveWindow && len(peers) < maxPeers {
 			peers = append(peers, name)
 		}
 	}
@@ -239,7 +241,8 @@ func (h *HeartbeatMachine) ResponsivePeers(now Instant) []string {
 
 // Status returns the state to report to the daemon.
 func (h *HeartbeatMachine) Status(now Instant) HeartbeatStatus {
-	return HeartbeatStatus{ConfigAt: h.cfg.At, Ready: h.ready, Until: h.until, Responsive: h.ResponsivePeers(now), RevokedRev: h.RevokedRev()}
+	return HeartbeatStatus{ConfigAt: h.cfg.At, Ready: h.ready, Until: h.until,
+		Responsive: h.ResponsivePeers(now), RevokedRev: h.RevokedRev()}
 }
 
 // RevokeTargets returns, on a candidate, the peers to ask now to revoke the current revision. It handles the local revocation directly.

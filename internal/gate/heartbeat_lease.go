@@ -58,12 +58,14 @@ func (m *Machine) NextHeartbeatConfig(now Instant) (cfg HeartbeatConfig, ok bool
 
 // isEquivalent reports whether cfg requests the same behavior as previous.
 func (cfg HeartbeatConfig) isEquivalent(previous HeartbeatConfig) bool {
-	same := cfg.Owner == previous.Owner && cfg.TTL == previous.TTL && cfg.Revoke == previous.Revoke && slices.Equal(cfg.Peers, previous.Peers)
+	same := cfg.Owner == previous.Owner && cfg.TTL == previous.TTL &&
+		cfg.Revoke == previous.Revoke && slices.Equal(cfg.Peers, previous.Peers)
 	return same && (cfg.TTL == 0 || (cfg.Rev == previous.Rev && cfg.Until == previous.Until))
 }
 
 func (m *Machine) heartbeatConfig(now Instant) (HeartbeatConfig, bool) {
-	if !m.hasView || m.distrustReason != "" || m.fenceReason != "" || (m.isOwner() && m.leaseExpiry == (Instant{}) && m.view.Record.State != Closed) {
+	if !m.hasView || m.distrustReason != "" || m.fenceReason != "" ||
+		(m.isOwner() && m.leaseExpiry == (Instant{}) && m.view.Record.State != Closed) {
 		return HeartbeatConfig{}, false
 	}
 	cfg := HeartbeatConfig{At: now, Rev: m.view.RecordRev, ReadAt: m.lastRead}
@@ -88,7 +90,8 @@ func (c heartbeatLease) hasHeadroom(now Instant) bool { return c.status.Until.Su
 // canRequireHeartbeat reports whether the kernel may be told to require heartbeats, so that the next record can list the peers.
 func (m *Machine) canRequireHeartbeat(now Instant) bool {
 	c := m.heartbeat
-	if m.timers.HeartbeatTTL == 0 || c.ttl != m.timers.HeartbeatTTL || m.extension > 0 || c.exiting || len(c.peers) == 0 || !slices.Equal(c.peers, c.status.Responsive) {
+	if m.timers.HeartbeatTTL == 0 || c.ttl != m.timers.HeartbeatTTL || m.extension > 0 || c.exiting ||
+		len(c.peers) == 0 || !slices.Equal(c.peers, c.status.Responsive) {
 		return false
 	}
 	oldGrantsExpired := c.effectiveAt != (Instant{}) && now.Sub(c.effectiveAt) >= c.ttl+Margin(c.ttl)

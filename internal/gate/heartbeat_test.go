@@ -34,7 +34,8 @@ func TestHeartbeatGrantAndRevoke(t *testing.T) {
 		{"one that it has closed", func(h *HeartbeatMachine) { h.Revoke("n1", 40, c, t0) }, 40, c, false, true, 0},
 		{"one after that", func(h *HeartbeatMachine) { h.Revoke("n1", 40, c, t0) }, 41, c, true, true, 0},
 		{"one before that", func(h *HeartbeatMachine) { h.Revoke("n1", 40, c, t0) }, 39, c, false, true, 0},
-		{"a late question to close an older one opens nothing", func(h *HeartbeatMachine) { h.Revoke("n1", 40, c, t0); h.Revoke("n1", 35, c, t0) }, 40, c, false, true, 0},
+		{"a late question to close an older one opens nothing",
+			func(h *HeartbeatMachine) { h.Revoke("n1", 40, c, t0); h.Revoke("n1", 35, c, t0) }, 40, c, false, true, 0},
 		{"the longest time", func(*HeartbeatMachine) {}, 40, MaxHeartbeatTTL, true, true, 0},
 		{"a longer one", func(*HeartbeatMachine) {}, 40, MaxHeartbeatTTL + 1, false, true, 0},
 		{"no time", func(*HeartbeatMachine) {}, 40, 0, false, true, 0},
@@ -77,7 +78,8 @@ func TestHeartbeatGrantAndRevoke(t *testing.T) {
 }
 
 func TestHeartbeatRenewal(t *testing.T) {
-	cfg := HeartbeatConfig{At: t0, Owner: "n1", Rev: 40, ReadAt: t0, Peers: []string{"n2", "w"}, TTL: 600 * ms, Until: t0.Add(2 * time.Second)}
+	cfg := HeartbeatConfig{At: t0, Owner: "n1", Rev: 40, ReadAt: t0, Peers: []string{"n2", "w"},
+		TTL: 600 * ms, Until: t0.Add(2 * time.Second)}
 	for _, tc := range []struct {
 		name     string
 		setup    func(o *HeartbeatConfig)
@@ -134,7 +136,8 @@ func TestRevocationNeedsAllPeers(t *testing.T) {
 	h.HandleRevoked("w", 40, 0, t0.Add(512*ms))
 	step(715*ms, nil, 0) // its own grant has not expired
 	step(716*ms, nil, 40)
-	h.Configure(HeartbeatConfig{At: t0.Add(717 * ms), Owner: "n1", Rev: 41, ReadAt: t0, Peers: []string{"n2", "w"}, TTL: 600 * ms, Revoke: true})
+	h.Configure(HeartbeatConfig{At: t0.Add(717 * ms), Owner: "n1", Rev: 41, ReadAt: t0,
+		Peers: []string{"n2", "w"}, TTL: 600 * ms, Revoke: true})
 	h.HandleRevoked("w", 40, 0, t0.Add(718*ms)) // late
 	step(718*ms, []string{"w"}, 0)
 }
@@ -149,16 +152,21 @@ func TestHeartbeatLeaseActivation(t *testing.T) {
 	}{
 		{"all is well", func(*Machine, Instant) {}, true, true},
 		{"another profile", func(m *Machine, _ Instant) { m.SetTimers(TimersFor("fast")) }, false, false},
-		{"nobody answers", func(m *Machine, now Instant) { m.SetHeartbeatStatus(HeartbeatStatus{ConfigAt: now, Ready: true}, now) }, false, false},
+		{"nobody answers", func(m *Machine, now Instant) { m.SetHeartbeatStatus(HeartbeatStatus{ConfigAt: now, Ready: true}, now) },
+			false, false},
 		{"no heart", func(m *Machine, now Instant) { m.SetHeartbeatStatus(HeartbeatStatus{}, now) }, false, false},
-		{"the last answer is too old for a commit to come first", func(m *Machine, now Instant) { m.heartbeat.status.Until = now.Add(300*ms - 1) }, false, false},
+		{"the last answer is too old for a commit to come first",
+			func(m *Machine, now Instant) { m.heartbeat.status.Until = now.Add(300*ms - 1) }, false, false},
 		{"it is just young enough", func(m *Machine, now Instant) { m.heartbeat.status.Until = now.Add(300 * ms) }, true, true},
 		{"the heart does not follow yet", func(m *Machine, _ Instant) { m.heartbeat.effectiveAt = Instant{} }, false, false},
-		{"another may still hold the gate open", func(m *Machine, now Instant) { m.heartbeat.effectiveAt = now.Add(-716*ms + 1) }, false, false},
+		{"another may still hold the gate open",
+			func(m *Machine, now Instant) { m.heartbeat.effectiveAt = now.Add(-716*ms + 1) }, false, false},
 		{"it has just ended", func(m *Machine, now Instant) { m.heartbeat.effectiveAt = now.Add(-716 * ms) }, true, true},
 		{"the kernel does not need it yet", func(m *Machine, _ Instant) { m.heartbeat.enforced = false }, true, false},
-		{"the kernel was asked for something else", func(m *Machine, now Instant) { m.BeginApply(DesiredState{Mode: ModeUnchanged}) }, true, false},
-		{"the kernel has refused", func(m *Machine, now Instant) { m.ApplyFailed(DesiredState{Mode: ModeOwner, RequireHeartbeat: true}) }, false, false},
+		{"the kernel was asked for something else",
+			func(m *Machine, now Instant) { m.BeginApply(DesiredState{Mode: ModeUnchanged}) }, true, false},
+		{"the kernel has refused", func(m *Machine, now Instant) { m.ApplyFailed(DesiredState{Mode: ModeOwner, RequireHeartbeat: true}) },
+			false, false},
 		{"a longer promise is wanted", func(m *Machine, _ Instant) { m.Extend(12 * time.Second) }, false, false},
 		{"it was given, and the daemon lives on", func(m *Machine, _ Instant) {
 			m.Extend(12 * time.Second)

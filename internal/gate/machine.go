@@ -461,7 +461,8 @@ const maxReadInterval = 5 * time.Second
 // all etcd members. Only a timely, plain renewal by the last read owner does. now must be read after the event arrived. Events
 // may be late, duplicated or reordered, but never precede their commit.
 func (m *Machine) HandleWatchEvent(r Record, rev int64, now Instant) bool {
-	if !m.quorum || m.wasSuspended(now) || now.Sub(m.lastRead) >= maxReadInterval || m.distrustReason != "" || m.view.Record == nil || m.isOwner() {
+	if !m.quorum || m.wasSuspended(now) || now.Sub(m.lastRead) >= maxReadInterval ||
+		m.distrustReason != "" || m.view.Record == nil || m.isOwner() {
 		return false
 	}
 	expected := *m.view.Record
@@ -500,7 +501,8 @@ func (m *Machine) IsExtending() bool { return m.extension > 0 }
 // fail while its gate is still open.
 func (m *Machine) NeedsOaths(now Instant) (time.Duration, bool) {
 	// An owner that knows it has lost the lease never holds its gate open.
-	ok := m.fenceReason == "" && m.distrustReason == "" && m.isOwner() && !m.quorum && m.wasPrimary && m.leaseExpiry.Mono > now.Mono && m.view.Record.State == Open
+	ok := m.fenceReason == "" && m.distrustReason == "" && m.isOwner() && !m.quorum && m.wasPrimary &&
+		m.leaseExpiry.Mono > now.Mono && m.view.Record.State == Open
 	if !ok {
 		return 0, false
 	}

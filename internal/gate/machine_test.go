@@ -51,7 +51,8 @@ func TestAdmit(t *testing.T) {
 			m.HandleResult(Op{Kind: Read, At: now}, Result{View: m.view}, nil, now)
 		}, 0, false, "no commit within the promise"},
 		{"nothing is read yet", func(m *Machine, now Instant) { closeGate(m, now); m.hasView = false }, 0, false, "not been read"},
-		{"another is the owner", func(m *Machine, now Instant) { closeGate(m, now); m.view.Record.Owner = "n2" }, 0, false, "n2 may still be open"},
+		{"another is the owner", func(m *Machine, now Instant) { closeGate(m, now); m.view.Record.Owner = "n2" },
+			0, false, "n2 may still be open"},
 		{"another is the owner and has the leader key", func(m *Machine, now Instant) {
 			closeGate(m, now)
 			m.view.Record.Owner, m.view.Leader = "n2", "n2"
@@ -144,7 +145,8 @@ func TestOathsNeverReopenGate(t *testing.T) {
 		t.Fatalf("without a quorum the owner asks %t for %s, agreed %t", ok, d, m.HasOaths(requestedAt))
 	}
 	m.RecordOaths(requestedAt, d, requestedAt.Add(200*ms))
-	if w := m.Desired(requestedAt.Add(200 * ms)); w.Mode != ModeOwner || w.Until != requestedAt.Add(d) || !m.HasOaths(requestedAt.Add(200*ms)) {
+	if w := m.Desired(requestedAt.Add(200 * ms)); w.Mode != ModeOwner ||
+		w.Until != requestedAt.Add(d) || !m.HasOaths(requestedAt.Add(200*ms)) {
 		t.Errorf("agreed by all, the kernel is to pass %s until %s after the question", w.Mode, w.Until.Sub(requestedAt))
 	}
 	end := requestedAt.Add(d)

@@ -29,7 +29,8 @@ func TimersFor(profile string) Timers {
 		t.Promise, t.RenewInterval, t.TxnTimeout = 6*time.Second, time.Second, 900*time.Millisecond
 		t.SettleDelay, t.HungTimeout = 2*time.Second, 20*time.Second
 	case "wide":
-		t.Promise, t.RenewInterval, t.PollInterval, t.TxnTimeout = 15*time.Second, 2*time.Second, 250*time.Millisecond, 1900*time.Millisecond
+		t.Promise, t.RenewInterval, t.PollInterval, t.TxnTimeout =
+			15*time.Second, 2*time.Second, 250*time.Millisecond, 1900*time.Millisecond
 		t.SettleDelay, t.RemedyDelay, t.HungTimeout = 4*time.Second, 6*time.Second, 30*time.Second
 	}
 	return t
@@ -49,9 +50,11 @@ func (t Timers) Validate() error {
 	case t.TxnTimeout > t.RenewInterval:
 		return fmt.Errorf("gate timers: an attempt of %s does not fit between beats %s apart", t.TxnTimeout, t.RenewInterval)
 	case t.Promise < 3*t.RenewInterval+t.TxnTimeout:
-		return fmt.Errorf("gate timers: a promise of %s has no room for three beats of %s and an attempt of %s", t.Promise, t.RenewInterval, t.TxnTimeout)
+		return fmt.Errorf("gate timers: a promise of %s has no room for three beats of %s and an attempt of %s",
+			t.Promise, t.RenewInterval, t.TxnTimeout)
 	case t.HeartbeatTTL != 0 && (t.HeartbeatTTL < 5*HeartbeatInterval || t.HeartbeatTTL > MaxHeartbeatTTL):
-		return fmt.Errorf("gate timers: a contact of %s is not between five questions, %s apart, and %s", t.HeartbeatTTL, HeartbeatInterval, MaxHeartbeatTTL)
+		return fmt.Errorf("gate timers: a contact of %s is not between five questions, %s apart, and %s",
+			t.HeartbeatTTL, HeartbeatInterval, MaxHeartbeatTTL)
 	case t.SettleDelay < t.RenewInterval+t.TxnTimeout:
 		return fmt.Errorf("gate timers: a settling time of %s leaves a living owner no beat of %s", t.SettleDelay, t.RenewInterval)
 	}

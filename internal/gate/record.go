@@ -70,7 +70,8 @@ func ParseRecord(data []byte) (Record, error) {
 		return Record{}, fmt.Errorf("parse gate record: %w", err)
 	}
 	// An overflowing promise would appear expired.
-	if r.Owner == "" || r.PromiseMS <= 0 || r.Promise().Milliseconds() != r.PromiseMS || (r.State != Promoting && r.State != Open && r.State != Closed) {
+	if r.Owner == "" || r.PromiseMS <= 0 || r.Promise().Milliseconds() != r.PromiseMS ||
+		(r.State != Promoting && r.State != Open && r.State != Closed) {
 		return Record{}, fmt.Errorf("parse gate record: %s is not one", data)
 	}
 	return r, nil

@@ -266,7 +266,8 @@ func (d *driver) handleResponse(op Op, r Result, err error) {
 			d.otherOwnerSince = now
 		}
 		d.remedyAttempts = 0
-		d.h.w.logf(d.h, "sees owner %s %s, leader key %q, sync %s %v", ownerOf(after), stateOf(after), after.Leader, after.Sync.Leader, after.Sync.Standbys)
+		d.h.w.logf(d.h, "sees owner %s %s, leader key %q, sync %s %v",
+			ownerOf(after), stateOf(after), after.Leader, after.Sync.Leader, after.Sync.Standbys)
 	}
 	if changed || (op.Kind != Read && op.Kind != Renew) {
 		d.next = 0

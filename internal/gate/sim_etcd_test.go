@@ -236,7 +236,8 @@ func (e *etcd) apply(h *host, op Op) (Result, error) {
 		(op.Record == nil || *op.Record == e.recordRev) && (op.Leader == nil || *op.Leader == e.leader) &&
 		(op.Lease == nil || *op.Lease == lease) && (op.Sync == nil || *op.Sync == e.sync.Rev) &&
 		(op.Config == nil || *op.Config == e.configRev)
-	routine := op.Kind == Renew && ok && e.rec.State == op.Put.State && e.rec.PromiseMS == op.Put.PromiseMS && e.rec.HeartbeatPeers == op.Put.HeartbeatPeers
+	routine := op.Kind == Renew && ok && e.rec.State == op.Put.State && e.rec.PromiseMS == op.Put.PromiseMS &&
+		e.rec.HeartbeatPeers == op.Put.HeartbeatPeers
 	if op.Kind != Read && !routine && e.w.tracing {
 		e.w.logf(h, "etcd: %s done=%t %s leader=%q", op.Kind, ok, op.Put.Encode(), e.leader)
 	}

@@ -185,7 +185,8 @@ func (p *heartbeatProc) report(now Instant) {
 	if len(n.Responsive) > 0 && p.dropPeerPeriod > 0 && int(now.Mono/(1200*time.Millisecond))%p.dropPeerPeriod == 0 {
 		n.Responsive = n.Responsive[:len(n.Responsive)-1] // as if that peer had been slow
 	}
-	same := n.ConfigAt == p.lastStatus.ConfigAt && n.Ready == p.lastStatus.Ready && n.RevokedRev == p.lastStatus.RevokedRev && slices.Equal(n.Responsive, p.lastStatus.Responsive)
+	same := n.ConfigAt == p.lastStatus.ConfigAt && n.Ready == p.lastStatus.Ready && n.RevokedRev == p.lastStatus.RevokedRev &&
+		slices.Equal(n.Responsive, p.lastStatus.Responsive)
 	if same && n.Until == p.lastStatus.Until {
 		return
 	}

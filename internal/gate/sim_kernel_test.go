@@ -111,7 +111,8 @@ func (w *world) checkTakeoverJustified(candidate *host) {
 			old = h
 		}
 	}
-	if e.rec.State == Closed || e.leader != old.name || old.activeFaults > 0 || !old.pgha.running() || old.pg.state != Primary || !old.pg.running() {
+	if e.rec.State == Closed || e.leader != old.name || old.activeFaults > 0 ||
+		!old.pgha.running() || old.pg.state != Primary || !old.pg.running() {
 		return
 	}
 	// Fail if the owner had time to renew, or only ever lacked a quorum.

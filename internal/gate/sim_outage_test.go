@@ -15,7 +15,8 @@ func TestFailoverTimeAfterPowerLoss(t *testing.T) {
 		var durations []time.Duration
 		for seed := uint64(1); len(durations) < 100; seed++ {
 			w := newWorld(seed, 0, false)
-			if w.timers.HeartbeatTTL == 0 || len(w.data) != 2 || !w.etcd.synchronous || w.etcd.rec == nil || slices.ContainsFunc(w.hosts, func(h *host) bool { return h.oldVersion }) {
+			if w.timers.HeartbeatTTL == 0 || len(w.data) != 2 || !w.etcd.synchronous || w.etcd.rec == nil ||
+				slices.ContainsFunc(w.hosts, func(h *host) bool { return h.oldVersion }) {
 				continue
 			}
 			w.timers = TimersFor(tc.profile)

@@ -139,7 +139,8 @@ func (p *postgres) isReplicated(c pendingCommit) bool {
 		return true
 	}
 	for _, o := range p.h.w.data {
-		if slices.Contains(p.sync, o.name) && o.pg.hasWAL(c.branch, c.lsn) && p.h.w.linked(p.h, o) && o.pg.running() && o.pg.state == Recovery {
+		if slices.Contains(p.sync, o.name) && o.pg.hasWAL(c.branch, c.lsn) &&
+			p.h.w.linked(p.h, o) && o.pg.running() && o.pg.state == Recovery {
 			return true
 		}
 	}

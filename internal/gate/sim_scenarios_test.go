@@ -57,7 +57,8 @@ func (w *world) planScenario() {
 			followUp: &fault{kind: stopAll, host: -2, at: back - stop, duration: stop,
 				followUp: &fault{kind: cutDirect, host: -1, duration: 10 * time.Second}}})
 	case 5: // the owner fails after an extended promise
-		f := fault{kind: []faultKind{plannedRestart, changeProfile}[w.rng.IntN(2)], host: -1, point: -1, at: begin, duration: w.between(0, 2*time.Second)}
+		f := fault{kind: []faultKind{plannedRestart, changeProfile}[w.rng.IntN(2)], host: -1,
+			point: -1, at: begin, duration: w.between(0, 2*time.Second)}
 		ownerLoss.at += w.between(0, 6*time.Second)
 		if w.chance(500_000) { // near the promise's end
 			f.promise = w.between(t, t+10*time.Second)
@@ -71,14 +72,17 @@ func (w *world) planScenario() {
 		w.etcd.synchronous = w.chance(300_000) // the old owner is rarely eligible in synchronous mode
 		stop := w.between(span, span+10*time.Second)
 		add(fault{kind: stopAtFailpoint, host: -3, point: atPromote, nth: 1, duration: stop})
-		add(fault{kind: []faultKind{stopPgha, cutEtcd, cutHost, stallSends}[w.rng.IntN(4)], host: -3, point: atPromote, nth: 1, duration: w.between(span, stop)})
+		add(fault{kind: []faultKind{stopPgha, cutEtcd, cutHost, stallSends}[w.rng.IntN(4)],
+			host: -3, point: atPromote, nth: 1, duration: w.between(span, stop)})
 	case 8: // an oath outlasts the record's promise and is forgotten
 		add(fault{kind: changeProfile, point: -1, at: begin})
-		add(fault{kind: cutEtcd, host: -1, point: -1, at: begin + w.between(0, 2*time.Second), duration: w.between(span, span+10*time.Second)})
+		add(fault{kind: cutEtcd, host: -1, point: -1, at: begin + w.between(0, 2*time.Second),
+			duration: w.between(span, span+10*time.Second)})
 		restartAt := begin + w.between(t/2, 2*t)
 		add(fault{kind: killPgha, host: -2, point: -1, at: restartAt, duration: w.between(0, time.Second)})
 		if w.chance(500_000) {
-			add(fault{kind: stopPgha, host: -1, point: -1, at: restartAt + w.between(-500*time.Millisecond, 500*time.Millisecond), duration: outage})
+			add(fault{kind: stopPgha, host: -1, point: -1,
+				at: restartAt + w.between(-500*time.Millisecond, 500*time.Millisecond), duration: outage})
 		}
 	case 6: // the successor's kernel updates fail
 		add(ownerLoss)
@@ -111,11 +115,14 @@ func (w *world) planHeartbeatScenario(begin time.Duration, ownerLoss fault) {
 		l := []failpoint{atSendTakeover, atSendTakeover, atHeartbeatReply, atResponse}[w.rng.IntN(4)]
 		add(fault{kind: stopAtFailpoint, host: -3, point: l, nth: 1, duration: w.between(0, c)})
 		if w.chance(700_000) { // a peer forgets its revocation
-			add(fault{kind: killHeartbeat, host: len(w.hosts) - 1, point: -1, at: at + w.between(c*6/10, c*5/4), duration: w.between(0, c/4)})
+			add(fault{kind: killHeartbeat, host: len(w.hosts) - 1, point: -1,
+				at: at + w.between(c*6/10, c*5/4), duration: w.between(0, c/4)})
 		}
 	case 3: // the owner fails after requesting a promise without heartbeats
-		add(fault{kind: []faultKind{plannedRestart, changeProfile}[w.rng.IntN(2)], host: -1, point: -1, at: begin, duration: w.between(0, time.Second), promise: w.between(t, 4*t)})
-		add(fault{kind: []faultKind{stallSends, cutHost, cutEtcd, failKernel}[w.rng.IntN(4)], host: -1, point: -1, at: begin + w.between(-200*time.Millisecond, 4*time.Second), duration: w.between(span, 2*span)})
+		add(fault{kind: []faultKind{plannedRestart, changeProfile}[w.rng.IntN(2)], host: -1, point: -1,
+			at: begin, duration: w.between(0, time.Second), promise: w.between(t, 4*t)})
+		add(fault{kind: []faultKind{stallSends, cutHost, cutEtcd, failKernel}[w.rng.IntN(4)], host: -1, point: -1,
+			at: begin + w.between(-200*time.Millisecond, 4*time.Second), duration: w.between(span, 2*span)})
 		if w.chance(500_000) {
 			add(fault{kind: cutHost, host: -1, point: -1, at: begin + w.between(0, 6*time.Second), duration: w.between(span, 2*span)})
 		}

@@ -225,7 +225,8 @@ func simulate(t *testing.T, first uint64, n int) {
 		reportViolation(t, *bad, newWorld(bad.seed, 0, true).runSchedule().trace(120))
 	}
 	t.Logf("%d schedules in %s (%.0f/s), %d events, %d faults: %d takeovers, %d claims, %d creations, %d releases, %d oaths, %d restarts of the daemon, %d admissions, %d promotions, %d writes acknowledged, %d answers stopped, %d takeovers before the promise was over",
-		c.schedules, took.Round(time.Second), float64(c.schedules)/took.Seconds(), c.events, c.faults, c.takeovers, c.claims, c.creates, c.releases,
+		c.schedules, took.Round(time.Second), float64(c.schedules)/took.Seconds(),
+		c.events, c.faults, c.takeovers, c.claims, c.creates, c.releases,
 		c.oaths, c.restarts, c.admissions, c.promotions, c.acks, c.blockedAcks, c.earlyTakeovers)
 	// A simulation in which nothing happens proves nothing.
 	for _, minimum := range []struct {
@@ -235,7 +236,8 @@ func simulate(t *testing.T, first uint64, n int) {
 	}{
 		{"faults", c.faults, 1}, {"takeovers", c.takeovers, 4}, {"claims", c.claims, 30}, {"creations", c.creates, 20},
 		{"releases", c.releases, 5}, {"oaths", c.oaths, 10}, {"restarts of the daemon", c.restarts, 8},
-		{"admissions", c.admissions, 4}, {"promotions", c.promotions, 4}, {"writes acknowledged", c.acks, 1}, {"answers stopped", c.blockedAcks, 40},
+		{"admissions", c.admissions, 4}, {"promotions", c.promotions, 4},
+		{"writes acknowledged", c.acks, 1}, {"answers stopped", c.blockedAcks, 40},
 		{"takeovers before the promise was over", c.earlyTakeovers, 40}, {"beats taken from the watch", c.watched, 1},
 	} {
 		if minimum.got < c.schedules/minimum.per {

@@ -20,7 +20,8 @@ func TestCheckWAL(t *testing.T) {
 		{"during a restore", Position{5, 8}, func(o *observation) { o.view.History = 0 }, true, false},
 		{"after a restore", Position{5, 8}, func(o *observation) { o.view.History = 90 }, true, false},
 		{"an asynchronous replica", Position{5, 992}, func(o *observation) { o.view.Synchronous = false }, true, false},
-		{"the last asynchronous primary", Position{5, 992}, func(o *observation) { o.view.Synchronous, o.view.Record.LastOpened = false, "b" }, false, true},
+		{"the last asynchronous primary", Position{5, 992},
+			func(o *observation) { o.view.Synchronous, o.view.Record.LastOpened = false, "b" }, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			o := eligibleCandidate()
@@ -39,7 +40,8 @@ func TestCheckWAL(t *testing.T) {
 				t.Errorf("claim: %t, %s", ok, reason)
 			}
 			o.view.Record.Owner = "b"
-			owner := Machine{self: "b", timers: o.timers, view: o.view, hasView: true, local: o.local, ownedAt: o.now, leaseExpiry: o.now.Add(takeoverDelay), kernelClosed: true}
+			owner := Machine{self: "b", timers: o.timers, view: o.view, hasView: true, local: o.local,
+				ownedAt: o.now, leaseExpiry: o.now.Add(takeoverDelay), kernelClosed: true}
 			if ok, reason := owner.Admit(o.now); ok != c.allowed {
 				t.Errorf("admission of the owner: %t, %s", ok, reason)
 			}

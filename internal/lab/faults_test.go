@@ -119,7 +119,8 @@ func TestSignalAll(t *testing.T) {
 		}
 		eventually(t, step.sig.String(), func() error {
 			s := states()
-			if step.matched != "" && strings.Count(s, step.matched) != 3 || step.matched == "" && strings.Contains(s, "1") || strings.Count(s, step.other) != 1 {
+			if step.matched != "" && strings.Count(s, step.matched) != 3 ||
+				step.matched == "" && strings.Contains(s, "1") || strings.Count(s, step.other) != 1 {
 				return fmt.Errorf("states %s", s)
 			}
 			return nil

@@ -213,7 +213,8 @@ func TestPostgreSQLOnTwoHosts(t *testing.T) {
 	if len(ids) != 2 {
 		t.Errorf("system identifiers %v, want two", ids)
 	}
-	out, err := l.Command(ctx, "psql", "-XAtc", "select 40+2", "-h", l.Host("bb").Addr().String(), "-p", "5442", "-U", "postgres").CombinedOutput()
+	out, err := l.Command(ctx, "psql", "-XAtc", "select 40+2", "-h", l.Host("bb").Addr().String(),
+		"-p", "5442", "-U", "postgres").CombinedOutput()
 	if err != nil || string(out) != "42\n" {
 		t.Errorf("psql from the switch: %q, %v", out, err)
 	}

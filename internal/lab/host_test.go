@@ -39,7 +39,8 @@ func TestHostIsolation(t *testing.T) {
 	if want := "postgres\n/var/lib/postgresql\ngood\n"; out != want {
 		t.Errorf("as postgres: got %q, want %q", out, want)
 	}
-	if _, err := a.Run(ctx, "sh", "-c", "echo complaint >&2; exit 7"); err == nil || !strings.Contains(err.Error(), "complaint") || !strings.Contains(err.Error(), "status 7") {
+	if _, err := a.Run(ctx, "sh", "-c", "echo complaint >&2; exit 7"); err == nil ||
+		!strings.Contains(err.Error(), "complaint") || !strings.Contains(err.Error(), "status 7") {
 		t.Errorf("a failing command gives %v", err)
 	}
 	if err := a.CommandAs(ctx, "nobody-such", "true").Run(); err == nil {

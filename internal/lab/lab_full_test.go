@@ -69,7 +69,8 @@ type namespaceRef struct {
 func namespaceRefs(t *testing.T) map[namespaceRef]bool {
 	t.Helper()
 	seen := map[namespaceRef]bool{}
-	for _, pattern := range []string{"/proc/[0-9]*/task/*/ns/net", "/proc/[0-9]*/task/*/ns/mnt", "/proc/[0-9]*/task/*/ns/pid", "/proc/self/fd/*"} {
+	for _, pattern := range []string{"/proc/[0-9]*/task/*/ns/net", "/proc/[0-9]*/task/*/ns/mnt",
+		"/proc/[0-9]*/task/*/ns/pid", "/proc/self/fd/*"} {
 		paths, err := filepath.Glob(pattern)
 		must(t, err)
 		for _, path := range paths {

@@ -26,7 +26,8 @@ func TestDropRules(t *testing.T) {
 		{"two hosts", []pair{pairOf("bb", "aa")}, nil, []dropRule{{"forward", "p-aa", "p-bb"}, {"forward", "p-bb", "p-aa"}}},
 		{"clients first", []pair{pairOf("zz", Clients)}, nil, []dropRule{{"input", "p-zz", ""}, {"output", "", "p-zz"}}},
 		{"clients last", []pair{pairOf(Clients, "aa")}, nil, []dropRule{{"input", "p-aa", ""}, {"output", "", "p-aa"}}},
-		{"isolated", nil, []string{"aa"}, []dropRule{{"forward", "", "p-aa"}, {"forward", "p-aa", ""}, {"input", "p-aa", ""}, {"output", "", "p-aa"}}},
+		{"isolated", nil, []string{"aa"},
+			[]dropRule{{"forward", "", "p-aa"}, {"forward", "p-aa", ""}, {"input", "p-aa", ""}, {"output", "", "p-aa"}}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -38,7 +39,8 @@ func TestDropRules(t *testing.T) {
 				isolated[i] = true
 			}
 			less := func(a, b dropRule) bool { return fmt.Sprint(a) < fmt.Sprint(b) }
-			if diff := cmp.Diff(tt.want, dropRules(cuts, isolated), cmp.AllowUnexported(dropRule{}), cmpopts.SortSlices(less), cmpopts.EquateEmpty()); diff != "" {
+			if diff := cmp.Diff(tt.want, dropRules(cuts, isolated), cmp.AllowUnexported(dropRule{}),
+				cmpopts.SortSlices(less), cmpopts.EquateEmpty()); diff != "" {
 				t.Error(diff)
 			}
 		})

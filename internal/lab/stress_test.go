@@ -141,7 +141,8 @@ func TestLimitMemory(t *testing.T) {
 		}
 		return
 	}
-	quiet, greedy := a.Command(testCtx(t), "sleep", "infinity"), a.Command(testCtx(t), "sh", "-c", "ulimit -v 1000000; read go; exec tail /dev/zero")
+	quiet, greedy :=
+		a.Command(testCtx(t), "sleep", "infinity"), a.Command(testCtx(t), "sh", "-c", "ulimit -v 1000000; read go; exec tail /dev/zero")
 	start(t, quiet)
 	in, err := greedy.StdinPipe()
 	must(t, err)

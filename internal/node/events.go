@@ -175,7 +175,8 @@ func (n *Node) pruneEvents(ctx context.Context) error {
 	if err != nil || r.Count <= MaxStoredEvents {
 		return err
 	}
-	r, err = c.Get(ctx, n.eventDir(), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(r.Count-MaxStoredEvents), clientv3.WithSerializable())
+	r, err = c.Get(ctx, n.eventDir(), clientv3.WithPrefix(), clientv3.WithKeysOnly(),
+		clientv3.WithLimit(r.Count-MaxStoredEvents), clientv3.WithSerializable())
 	if err != nil || len(r.Kvs) == 0 {
 		return err
 	}

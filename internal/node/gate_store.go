@@ -107,7 +107,8 @@ func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View,
 		case m.Name == owner:
 			v.Timeline = m.Timeline
 		case patroni.IsRunningState(m.State):
-			if m.Role == patroni.RoleReplica && m.Tags["nofailover"] != true && (!v.Synchronous || slices.Contains(v.Sync.Standbys, m.Name)) {
+			if m.Role == patroni.RoleReplica && m.Tags["nofailover"] != true &&
+				(!v.Synchronous || slices.Contains(v.Sync.Standbys, m.Name)) {
 				v.HasSuccessor = true
 			}
 		}

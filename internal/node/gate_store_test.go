@@ -24,7 +24,8 @@ func TestGateViewTarget(t *testing.T) {
 		`{"leader":"n1","member":"n2","scheduled_at":"2020-01-02T03:04:05+00:00"}`: "n2",
 		`{"leader":"n1","member":"n2","scheduled_at":"2999-01-02T03:04:05+00:00"}`: "",
 	} {
-		v, err := gateStore{n}.parseView(gateKVs, []*mvccpb.KeyValue{{Key: []byte(patroni.Prefix("main") + patroni.KeyFailover), Value: []byte(request)}})
+		v, err := gateStore{n}.parseView(gateKVs,
+			[]*mvccpb.KeyValue{{Key: []byte(patroni.Prefix("main") + patroni.KeyFailover), Value: []byte(request)}})
 		if err != nil || v.SwitchoverTarget != want {
 			t.Errorf("%s: to %q, want %q: %v", request, v.SwitchoverTarget, want, err)
 		}

@@ -59,7 +59,8 @@ func (n *Node) LastKnown() KnownState {
 // RecordKnownState saves the state of a cluster that has a quorum. record is the gate record at the given etcd revision, and
 // position is the local WAL position.
 func (n *Node) RecordKnownState(w World, record []byte, revision int64, position uint64) error {
-	k := KnownState{At: time.Now().UTC().Truncate(time.Second), Revision: revision, Leader: w.View.Leader, Sync: w.View.Sync, Async: w.Settings.Async, Optime: w.View.Status.Optime, Position: position}
+	k := KnownState{At: time.Now().UTC().Truncate(time.Second), Revision: revision, Leader: w.View.Leader, Sync: w.View.Sync,
+		Async: w.Settings.Async, Optime: w.View.Status.Optime, Position: position}
 	if len(record) > 0 {
 		r, err := gate.ParseRecord(record)
 		if err != nil {
@@ -117,21 +118,24 @@ func EvaluateCoverage(self string, k KnownState) CommitCoverage {
 	case r == nil:
 		return CommitCoverage{Text: "this node does not know who was the primary, so it may lack acknowledged commits"}
 	case r.LastOpened == self, r.Owner == self:
-		return CommitCoverage{Complete: true, Text: fmt.Sprintf("this node was the primary at %s, when it last saw the cluster whole: it has every commit that was acknowledged until then", at)}
+		return CommitCoverage{Complete: true,
+			Text: fmt.Sprintf("this node was the primary at %s, when it last saw the cluster whole: it has every commit that was acknowledged until then", at)}
 	}
 	primary := r.LastOpened
 	if primary == "" {
 		primary = r.Owner
 	}
 	if !k.Async && k.Sync.Leader == primary && slices.Contains(k.Sync.Standbys, self) && k.Sync.Quorum == 0 {
-		return CommitCoverage{Complete: true, Text: fmt.Sprintf("this node was the synchronous replica of %s at %s, when it last saw the cluster whole: it has every commit that was acknowledged until then", primary, at)}
+		return CommitCoverage{Complete: true,
+			Text: fmt.Sprintf("this node was the synchronous replica of %s at %s, when it last saw the cluster whole: it has every commit that was acknowledged until then", primary, at)}
 	}
 	coverage := CommitCoverage{}
 	reason := "was no synchronous replica"
 	if k.Async {
 		reason = "was an asynchronous replica"
 	}
-	coverage.Text = fmt.Sprintf("this node %s of %s at %s, when it last saw the cluster whole: it may lack commits that %s has acknowledged", reason, primary, at, primary)
+	coverage.Text = fmt.Sprintf("this node %s of %s at %s, when it last saw the cluster whole: it may lack commits that %s has acknowledged",
+		reason, primary, at, primary)
 	if k.Position > 0 && k.Optime > k.Position {
 		coverage.Lacks = k.Optime - k.Position
 		coverage.Text += fmt.Sprintf(", at least %s of them, and all that it wrote later", config.FormatBytes(coverage.Lacks))
@@ -159,7 +163,8 @@ func quorumLossAdvice(self string, role cluster.NodeRole, members []cluster.Memb
 	out := []string{"start " + strings.Join(missing, " or ") + ": nobody can write before a majority of the voters is up"}
 	if role != cluster.RoleData {
 		if len(missingData) > 0 {
-			out = append(out, fmt.Sprintf("this witness has no data; if the others are lost for good, the cluster is recovered on a data node (pgha recover quorum there): here it is not possible; that needs one of %s", strings.Join(missingData, ", ")))
+			out = append(out, fmt.Sprintf("this witness has no data; if the others are lost for good, the cluster is recovered on a data node (pgha recover quorum there): here it is not possible; that needs one of %s",
+				strings.Join(missingData, ", ")))
 		}
 		if !slices.ContainsFunc(members, func(m cluster.Member) bool {
 			return m.Role == cluster.RoleData && !slices.Contains(missingData, m.Name)
@@ -173,7 +178,8 @@ func quorumLossAdvice(self string, role cluster.NodeRole, members []cluster.Memb
 	newer := "; what others have acknowledged after that without this node would be on their disks alone"
 	out = append(out, coverage.Text+newer)
 	if len(missing) == len(members)-1 {
-		out = append(out, fmt.Sprintf("only if %s are lost for good (destroyed, or powered off and never to return as they are): pgha recover quorum", strings.Join(missing, " and ")))
+		out = append(out,
+			fmt.Sprintf("only if %s are lost for good (destroyed, or powered off and never to return as they are): pgha recover quorum", strings.Join(missing, " and ")))
 	}
 	return out
 }

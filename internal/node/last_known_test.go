@@ -32,12 +32,18 @@ func TestEvaluateCoverage(t *testing.T) {
 		{"the primary", KnownState{At: at, Record: record("n2", "n2")}, true, 0, "was the primary at"},
 		{"it had just taken over", KnownState{At: at, Record: record("n2", "n1")}, true, 0, "was the primary"},
 		{"another has taken over and never opened", KnownState{At: at, Record: record("n1", "n2")}, true, 0, "was the primary"},
-		{"the synchronous replica", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n1", "n2")}, true, 0, "synchronous replica of n1"},
-		{"the primary had gone on alone", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n1")}, false, 0, "was no synchronous replica of n1"},
-		{"the sync key is of a primary before", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n3", "n2")}, false, 0, "may lack"},
-		{"one of several of which any may lack a commit", KnownState{At: at, Record: record("n1", "n1"), Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2", "n3"}, Quorum: 1}}, false, 0, "may lack"},
-		{"asynchronous", KnownState{At: at, Async: true, Record: record("n1", "n1"), Sync: sync("n1", "n2")}, false, 0, "asynchronous replica of n1"},
-		{"asynchronous and behind", KnownState{At: at, Async: true, Record: record("n1", "n1"), Optime: 5000, Position: 3000}, false, 2000, "at least"},
+		{"the synchronous replica", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n1", "n2")},
+			true, 0, "synchronous replica of n1"},
+		{"the primary had gone on alone", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n1")},
+			false, 0, "was no synchronous replica of n1"},
+		{"the sync key is of a primary before", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n3", "n2")},
+			false, 0, "may lack"},
+		{"one of several of which any may lack a commit", KnownState{At: at, Record: record("n1", "n1"),
+			Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2", "n3"}, Quorum: 1}}, false, 0, "may lack"},
+		{"asynchronous", KnownState{At: at, Async: true, Record: record("n1", "n1"), Sync: sync("n1", "n2")},
+			false, 0, "asynchronous replica of n1"},
+		{"asynchronous and behind", KnownState{At: at, Async: true, Record: record("n1", "n1"), Optime: 5000, Position: 3000},
+			false, 2000, "at least"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			h := EvaluateCoverage("n2", tc.known)
@@ -52,8 +58,10 @@ func TestEvaluateCoverage(t *testing.T) {
 }
 
 func TestQuorumLossAdvice(t *testing.T) {
-	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
-	k := KnownState{At: time.Unix(1, 0), Record: &gate.Record{Owner: "n1", LastOpened: "n1"}, Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}
+	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData},
+		{Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
+	k := KnownState{At: time.Unix(1, 0), Record: &gate.Record{Owner: "n1", LastOpened: "n1"},
+		Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}
 	for _, tc := range []struct {
 		name      string
 		self      string
@@ -62,7 +70,8 @@ func TestQuorumLossAdvice(t *testing.T) {
 		want      []string
 		notWant   string
 	}{
-		{"alone", "n2", cluster.RoleData, []string{"n2"}, []string{"start n1 or w", "synchronous replica of n1", "pgha recover quorum", "n1 and w are lost for good"}, ""},
+		{"alone", "n2", cluster.RoleData, []string{"n2"},
+			[]string{"start n1 or w", "synchronous replica of n1", "pgha recover quorum", "n1 and w are lost for good"}, ""},
 		{"with somebody else", "n2", cluster.RoleData, []string{"n2", "w"}, []string{"start n1:"}, "recover quorum"},
 		{"a witness", "w", cluster.RoleWitness, []string{"w"}, []string{"start n1 or n2", "this witness has no data"}, "synchronous"},
 		{"all data nodes lost", "w", cluster.RoleWitness, []string{"w"}, []string{"pgha init --restore-file", "pgha help total-loss"}, ""},

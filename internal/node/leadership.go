@@ -68,7 +68,8 @@ const gateOpenTimeout = 5 * time.Second
 func (n *Node) StableLeadership(ctx context.Context) (Leadership, error) {
 	for start := time.Now(); ; {
 		l, err := n.Leadership(ctx)
-		if err != nil || l.Serving() != "" || l.View.Leader == "" || time.Since(start) > gateOpenTimeout || !Sleep(ctx, 100*time.Millisecond) {
+		if err != nil || l.Serving() != "" || l.View.Leader == "" ||
+			time.Since(start) > gateOpenTimeout || !Sleep(ctx, 100*time.Millisecond) {
 			return l, err
 		}
 	}
@@ -184,7 +185,8 @@ func (n *Node) PostgresReport(ctx context.Context, addr netip.Addr, port uint16)
 	if err != nil {
 		return api.PostgresReport{State: StatePatroniUnreachable}
 	}
-	r := api.PostgresReport{State: st.State, Timeline: st.Timeline, LSN: max(st.Location, st.ReceivedLocation), PendingRestart: st.PendingRestart, SystemID: st.SystemID}
+	r := api.PostgresReport{State: st.State, Timeline: st.Timeline, LSN: max(st.Location, st.ReceivedLocation),
+		PendingRestart: st.PendingRestart, SystemID: st.SystemID}
 	if patroni.IsRunningState(st.State) {
 		r.Role = api.Replica
 		if st.Role == patroni.RoleLeader {

@@ -74,7 +74,8 @@ func New(paths config.Paths, cfg config.File, state config.State, log *slog.Logg
 	n := &Node{
 		Paths: paths, Config: cfg, State: state, Log: log.With("component", "pgha"), baseLog: log, host: host,
 		wake: make(chan struct{}, 1), waitReason: "starting", etcdState: EtcdStarting,
-		tasks: map[string]taskHandler{}, problems: map[string]problem{}, admitted: map[string]admission{}, patroniClients: map[[3]string]*patroni.Client{},
+		tasks: map[string]taskHandler{}, problems: map[string]problem{}, admitted: map[string]admission{},
+		patroniClients: map[[3]string]*patroni.Client{},
 	}
 	n.Peers.n, n.Peers.last, n.Peers.deltaBase, n.Peers.unreachable = n, map[string]api.Report{}, map[string]api.Recent{}, map[string]bool{}
 	n.Pacer.MarkActive()

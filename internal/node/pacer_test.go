@@ -15,7 +15,8 @@ func TestActivityDetection(t *testing.T) {
 		Owner: "n1", Epoch: 3, State: gate.Open, Leader: "n1",
 		Kind: postgres.Primary, PID: 7, Standbys: []string{"n2", "n3"}, Position: 100,
 	}
-	replica := Sample{Owner: "n1", Epoch: 3, State: gate.Open, Leader: "n1", Kind: postgres.Recovery, PID: 8, Following: true, Position: 100}
+	replica := Sample{Owner: "n1", Epoch: 3, State: gate.Open, Leader: "n1",
+		Kind: postgres.Recovery, PID: 8, Following: true, Position: 100}
 	witness := Sample{Leader: "n1"}
 	for _, tc := range []struct {
 		name   string
@@ -48,7 +49,8 @@ func TestActivityDetection(t *testing.T) {
 		}
 	}
 	// A fault counts as activity for as long as it lasts.
-	for _, s := range []Sample{{Late: true}, {Unreachable: 1}, {Kind: postgres.Gone}, {Kind: postgres.Starting, PID: 7}, {Kind: postgres.Recovery, PID: 7}} {
+	for _, s := range []Sample{{Late: true}, {Unreachable: 1}, {Kind: postgres.Gone},
+		{Kind: postgres.Starting, PID: 7}, {Kind: postgres.Recovery, PID: 7}} {
 		if activity(s, s) == "" {
 			t.Errorf("%+v counts as quiet", s)
 		}
@@ -92,7 +94,8 @@ func TestPacerSpeedsUpOnActivity(t *testing.T) {
 			t.Error("a look is due in the quick rhythm while all is quiet")
 		}
 		p.Observe(Sample{Position: 1})
-		if got := p.Interval(PostgresPollInterval); got != PostgresPollInterval.active || p.Interval(ReportInterval) != ReportInterval.idle {
+		if got := p.Interval(PostgresPollInterval); got != PostgresPollInterval.active ||
+			p.Interval(ReportInterval) != ReportInterval.idle {
 			t.Errorf("there was a commit: a look every %s, a report every %s", got, p.Interval(ReportInterval))
 		}
 		p.Observe(Sample{Leader: "n1"})

@@ -112,7 +112,9 @@ func (p *Peers) fetchIncremental(ctx context.Context, m cluster.Member) (api.Rep
 	return base.Report, nil
 }
 
-func (p *Peers) fetchAll(ctx context.Context, fetch func(context.Context, cluster.Member) (api.Report, error), members []cluster.Member) map[string]api.Report {
+func (p *Peers) fetchAll(
+	ctx context.Context, fetch func(context.Context, cluster.Member) (api.Report, error), members []cluster.Member,
+) map[string]api.Report {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	out := map[string]api.Report{}

@@ -18,7 +18,8 @@ func TestMemberCacheRoundTrip(t *testing.T) {
 	if len(n.World().Members)+len(n.Problems()) > 0 {
 		t.Errorf("without a cache: %+v, %v", n.World(), n.Problems())
 	}
-	w := World{Members: testMembers(), Settings: cluster.Settings{Profile: "fast", ClientNets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16")}}}
+	w := World{Members: testMembers(),
+		Settings: cluster.Settings{Profile: "fast", ClientNets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16")}}}
 	if err := n.SaveMemberCache(w); err != nil {
 		t.Fatal(err)
 	}

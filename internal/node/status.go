@@ -84,7 +84,8 @@ func assess(o observation) verdict {
 	case !o.quorum:
 		down := unreachableNames(o.members, api.MemberStatus.Voter)
 		v.health, v.outage, v.quorumLost = api.NoLeader, api.CodeQuorumLost, len(down) > 0
-		v.text = fmt.Sprintf("%s: %d of %d voters are no majority, so nobody may write", strings.Join(append(describeUnreachable(down), describeEtcdOutages(o.members)...), " and "), reachable, voters)
+		v.text = fmt.Sprintf("%s: %d of %d voters are no majority, so nobody may write",
+			strings.Join(append(describeUnreachable(down), describeEtcdOutages(o.members)...), " and "), reachable, voters)
 		if v.quorumLost {
 			v.todo = []string{"start the voters that are down: " + strings.Join(down, ", ")}
 		}
@@ -96,7 +97,8 @@ func assess(o observation) verdict {
 		return v
 	case o.restoring != nil && !o.restoring.Serves:
 		v.health, v.outage = api.NoLeader, api.CodeRestoreRunning
-		v.text = fmt.Sprintf("%s is under way on %s since %s: nobody is let in until the database was looked at", o.restoring.What, o.restoring.Node, o.restoring.Since.UTC().Format("15:04:05Z"))
+		v.text = fmt.Sprintf("%s is under way on %s since %s: nobody is let in until the database was looked at",
+			o.restoring.What, o.restoring.Node, o.restoring.Since.UTC().Format("15:04:05Z"))
 		if slices.Contains(unreachableNames(o.members, func(api.MemberStatus) bool { return true }), o.restoring.Node) {
 			v.text = o.restoring.Node + " does not answer; " + v.text
 		}
@@ -104,7 +106,8 @@ func assess(o observation) verdict {
 		return v
 	case o.major != nil && !o.major.Serves:
 		v.health, v.outage = api.NoLeader, api.CodeMajorUpgrade
-		v.text = fmt.Sprintf("%s is under way on %s since %s: clients wait until it is over", o.major, o.major.Node, o.major.Since.UTC().Format("15:04:05Z"))
+		v.text = fmt.Sprintf("%s is under way on %s since %s: clients wait until it is over",
+			o.major, o.major.Node, o.major.Since.UTC().Format("15:04:05Z"))
 		return v
 	case o.unreachableLeader != "":
 		v.health, v.outage = api.NoLeader, api.CodePrimaryUnreachable
@@ -169,7 +172,8 @@ func restoringToDo(r api.Restoring, members []api.MemberStatus) []string {
 		return []string{r.Node + " is no member any more, and the others have the former data: pgha restore undo"}
 	case !members[i].Reachable:
 		return append(unreachableMembers(members).Lines(),
-			fmt.Sprintf("then go on with %s; if %s is lost for good: %s, then pgha restore undo", r.GoOn, r.Node, RemoveCommand(members, r.Node)))
+			fmt.Sprintf("then go on with %s; if %s is lost for good: %s, then pgha restore undo",
+				r.GoOn, r.Node, RemoveCommand(members, r.Node)))
 	}
 	return []string{"wait for it; if the command was cut off, it goes on with " + r.GoOn}
 }

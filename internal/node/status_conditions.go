@@ -27,7 +27,8 @@ func clusterConditions(o observation) (out api.Conditions) {
 		out = append(out, c.ShownAs(c.String()+" when you are done"))
 	}
 	if r := o.restoring; r != nil {
-		out = append(out, api.CodeRestoreRunning.New(r.What+" has not ended", "wait for it; if the command was cut off, it goes on with "+r.GoOn))
+		out = append(out,
+			api.CodeRestoreRunning.New(r.What+" has not ended", "wait for it; if the command was cut off, it goes on with "+r.GoOn))
 	}
 	return append(out, o.problems...)
 }
@@ -55,7 +56,8 @@ func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
 		message := m.Name + " cannot follow the primary any more" + api.Paren(m.Astray)
 		return append(out, api.CodeReplicaDiverged.New(message, "pgha reinit "+m.Name).On(m.Name))
 	case m.EtcdAway == api.EtcdDeaf:
-		return advise(api.CodeEtcdLinkDown, "has no etcd leader", "fix the link between "+m.Name+" and etcd's leader "+etcdLeader(o.members))
+		return advise(api.CodeEtcdLinkDown, "has no etcd leader",
+			"fix the link between "+m.Name+" and etcd's leader "+etcdLeader(o.members))
 	case o.leader == "" || m.Name == o.leader:
 	case !needsSyncReplica && m.NotStreaming:
 		return advise(api.CodeReplicaNotStreaming, "does not stream from the primary",

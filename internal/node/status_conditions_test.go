@@ -14,10 +14,12 @@ func reportedBy(node, line string) api.Conditions {
 
 func TestConditionKeys(t *testing.T) {
 	for key, change := range map[string]func(*observation){
-		"state_unknown//":           func(o *observation) { o.hasView = false },
-		"etcd_partitioned//":        func(o *observation) { o.partitioned = true },
-		"etcd_election//":           func(o *observation) { o.quorum = false },
-		"quorum_lost//":             func(o *observation) { o.quorum, o.members[1].Reachable, o.members[2].Reachable = false, false, false },
+		"state_unknown//":    func(o *observation) { o.hasView = false },
+		"etcd_partitioned//": func(o *observation) { o.partitioned = true },
+		"etcd_election//":    func(o *observation) { o.quorum = false },
+		"quorum_lost//": func(o *observation) {
+			o.quorum, o.members[1].Reachable, o.members[2].Reachable = false, false, false
+		},
 		"no_primary//":              func(o *observation) { o.leader = "" },
 		"primary_unreachable//":     func(o *observation) { o.leader, o.unreachableLeader = "", "n1" },
 		"restore_running//":         func(o *observation) { o.restoring = &api.Restoring{} },
@@ -47,7 +49,8 @@ func TestConditionKeys(t *testing.T) {
 func TestProblemIsAConditionWithEvents(t *testing.T) {
 	n := newNode("n1")
 	n.Problem(api.CodeDiskFull, errors.New("no space"))
-	if cs := n.Conditions().On(n.Config.Name); len(cs) != 1 || cs[0].Severity != api.SeverityCritical || cs[0].Text != "PostgreSQL: no space" {
+	if cs := n.Conditions().On(n.Config.Name); len(cs) != 1 || cs[0].Severity != api.SeverityCritical ||
+		cs[0].Text != "PostgreSQL: no space" {
 		t.Errorf("conditions: %#v", cs)
 	}
 	n.Problem(api.CodeDiskFull, nil)

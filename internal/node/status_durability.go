@@ -16,7 +16,8 @@ func evaluateDurability(o observation) api.Promise {
 	case !p.Holds || e == nil:
 		return p
 	case !e.Looked:
-		return api.Promise{Mode: p.Mode, Text: fmt.Sprintf("not known yet: pgha looks at what PostgreSQL on %s does with commits", o.leader)}
+		return api.Promise{Mode: p.Mode,
+			Text: fmt.Sprintf("not known yet: pgha looks at what PostgreSQL on %s does with commits", o.leader)}
 	}
 	p = applyUnsafeSettings(p, o)
 	p.Text += unloggedText(o.unlogged)
@@ -124,29 +125,38 @@ func replicationDurability(o observation) api.Promise {
 	case o.leader == "":
 		return durabilityWithoutPrimary(cmp.Or(o.lastPrimary, o.unreachableLeader, "the last primary"), sync, listed)
 	case len(sync) > 0:
-		return api.Promise{Mode: "sync", Holds: true, Text: "synchronous: every acknowledged commit is on " + o.leader + " and " + strings.Join(sync, ", ")}
+		return api.Promise{Mode: "sync", Holds: true,
+			Text: "synchronous: every acknowledged commit is on " + o.leader + " and " + strings.Join(sync, ", ")}
 	case len(listed) > 0:
-		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous: every acknowledged commit is on %s and %s, which is away", o.leader, strings.Join(listed, ", "))}
+		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous: every acknowledged commit is on %s and %s, which is away",
+			o.leader, strings.Join(listed, ", "))}
 	}
-	return api.Promise{Mode: "sync", AtRisk: true, Text: "synchronous, but no replica is in sync now: commits are on " + o.leader + " alone"}
+	return api.Promise{Mode: "sync", AtRisk: true,
+		Text: "synchronous, but no replica is in sync now: commits are on " + o.leader + " alone"}
 }
 
 func asyncDurability(o observation, lag int64, replicas int) api.Promise {
 	switch {
 	case o.leader == "":
-		return api.Promise{Mode: "async", AtRisk: true, Text: "asynchronous; there is no primary now, and what it had not sent to a replica is on its disk alone"}
+		return api.Promise{Mode: "async", AtRisk: true,
+			Text: "asynchronous; there is no primary now, and what it had not sent to a replica is on its disk alone"}
 	case replicas == 0:
-		return api.Promise{Mode: "async", AtRisk: true, Text: "asynchronous, and no replica streams: the loss of the primary would lose data"}
+		return api.Promise{Mode: "async", AtRisk: true,
+			Text: "asynchronous, and no replica streams: the loss of the primary would lose data"}
 	}
-	return api.Promise{Mode: "async", Holds: true, Text: fmt.Sprintf("asynchronous: the loss of the primary would lose what a replica has not received (now %s)", api.LagText(lag))}
+	return api.Promise{Mode: "async", Holds: true,
+		Text: fmt.Sprintf("asynchronous: the loss of the primary would lose what a replica has not received (now %s)", api.LagText(lag))}
 }
 
 func durabilityWithoutPrimary(last string, sync, listed []string) api.Promise {
 	switch {
 	case len(sync) > 0:
-		return api.Promise{Mode: "sync", Text: "synchronous; there is no primary now, and every acknowledged commit is on " + strings.Join(sync, ", ")}
+		return api.Promise{Mode: "sync",
+			Text: "synchronous; there is no primary now, and every acknowledged commit is on " + strings.Join(sync, ", ")}
 	case len(listed) > 0:
-		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous; there is no primary now, and every acknowledged commit is on %s and %s", last, strings.Join(listed, ", "))}
+		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous; there is no primary now, and every acknowledged commit is on %s and %s",
+			last, strings.Join(listed, ", "))}
 	}
-	return api.Promise{Mode: "sync", AtRisk: true, Text: fmt.Sprintf("synchronous; there is no primary now, and no replica was in sync: the last commits may be on %s alone", last)}
+	return api.Promise{Mode: "sync", AtRisk: true,
+		Text: fmt.Sprintf("synchronous; there is no primary now, and no replica was in sync: the last commits may be on %s alone", last)}
 }

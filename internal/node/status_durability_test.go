@@ -23,11 +23,15 @@ func TestDurabilityFollowsEvidence(t *testing.T) {
 		weak   []string
 	}{
 		{"as promised", func(*observation, *api.Evidence, *api.Evidence) {}, api.Healthy, true, intact, nil},
-		{"not looked at yet", func(_ *observation, n1, _ *api.Evidence) { n1.Looked = false }, api.Degraded, false, "not known yet: pgha looks at what PostgreSQL on n1 does with commits", nil},
+		{"not looked at yet", func(_ *observation, n1, _ *api.Evidence) { n1.Looked = false }, api.Degraded, false,
+			"not known yet: pgha looks at what PostgreSQL on n1 does with commits", nil},
 		{"a replica not looked at yet", func(_ *observation, _, n2 *api.Evidence) { n2.Looked = false }, api.Healthy, true, intact, nil},
-		{"an earlier pgha, which does not look", func(o *observation, _, _ *api.Evidence) { o.evidence["n1"] = nil }, api.Healthy, true, intact, nil},
-		{"commits wait for nobody", func(_ *observation, n1, _ *api.Evidence) { n1.Standbys = "" }, api.Degraded, false, "synchronous, but no replica is in sync now: commits are on n1 alone", nil},
-		{"acknowledged early", func(_ *observation, n1, _ *api.Evidence) { n1.Dangers = []api.Danger{off} }, api.Degraded, false, "synchronous, but synchronous_commit=off on n1: HARM", []string{"synchronous_commit=off"}},
+		{"an earlier pgha, which does not look", func(o *observation, _, _ *api.Evidence) { o.evidence["n1"] = nil },
+			api.Healthy, true, intact, nil},
+		{"commits wait for nobody", func(_ *observation, n1, _ *api.Evidence) { n1.Standbys = "" }, api.Degraded, false,
+			"synchronous, but no replica is in sync now: commits are on n1 alone", nil},
+		{"acknowledged early", func(_ *observation, n1, _ *api.Evidence) { n1.Dangers = []api.Danger{off} }, api.Degraded, false,
+			"synchronous, but synchronous_commit=off on n1: HARM", []string{"synchronous_commit=off"}},
 		{"a replica's disk", func(_ *observation, _, n2 *api.Evidence) {
 			n2.Dangers = []api.Danger{{Name: "fsync", Value: "off", Harm: "HARM", Commits: true}}
 		}, api.Degraded, false, "synchronous, but fsync=off on n2: HARM", []string{"fsync=off"}},
@@ -43,7 +47,8 @@ func TestDurabilityFollowsEvidence(t *testing.T) {
 			o.unlogged = postgres.UnloggedTables{Count: 9, Names: []string{"a.public.x", "b.public.x"}}
 		}, api.Healthy, true, intact + "; 9 unlogged tables are empty after each change of the primary: a.public.x, b.public.x, …", nil},
 		{"asynchronous", func(o *observation, n1, _ *api.Evidence) { o.async, n1.Dangers = true, []api.Danger{role} }, api.Degraded, false,
-			"asynchronous: the loss of the primary would lose what a replica has not received (now 0 B), and a crash commits of role batch (synchronous_commit=off)", []string{"synchronous_commit=off of role batch"}},
+			"asynchronous: the loss of the primary would lose what a replica has not received (now 0 B), and a crash commits of role batch (synchronous_commit=off)",
+			[]string{"synchronous_commit=off of role batch"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			o := healthyObservation()

@@ -38,7 +38,8 @@ var electionGracePeriod = ReconcileInterval.idle + 3*time.Second
 // EvaluateStatus builds the cluster status from the members' reports, including this node's.
 func (n *Node) EvaluateStatus(ctx context.Context, w World, reports map[string]api.Report) api.Status {
 	self := reports[n.Config.Name]
-	s := api.Status{Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID, SeenBy: n.Config.Name, At: time.Now(), Waiting: self.Waiting}
+	s := api.Status{Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID,
+		SeenBy: n.Config.Name, At: time.Now(), Waiting: self.Waiting}
 	o := observation{async: w.Settings.Async, maxLag: w.maxLag(), paused: w.View.Paused, restoring: w.Restoring, major: w.Major}
 	etcd, err := n.host.Etcd(ctx)
 	if err == nil {
@@ -125,8 +126,11 @@ func (n *Node) findPrimary(ctx context.Context, w World, reports map[string]api.
 	return leader, ""
 }
 
-func memberStatus(m cluster.Member, v patroni.ClusterView, etcd api.EtcdStatus, leader string, reports map[string]api.Report) api.MemberStatus {
-	s := api.MemberStatus{Name: m.Name, Role: m.Role, Addr: m.Addr, API: m.APIAddr(), Version: m.Version, Etcd: api.EtcdNone, LagBytes: -1, Maintenance: m.Maintenance}
+func memberStatus(
+	m cluster.Member, v patroni.ClusterView, etcd api.EtcdStatus, leader string, reports map[string]api.Report,
+) api.MemberStatus {
+	s := api.MemberStatus{Name: m.Name, Role: m.Role, Addr: m.Addr, API: m.APIAddr(), Version: m.Version,
+		Etcd: api.EtcdNone, LagBytes: -1, Maintenance: m.Maintenance}
 	for _, e := range etcd.Members {
 		if e.Name != m.Name && e.PeerURL != m.PeerURL() {
 			continue
@@ -205,7 +209,8 @@ func etcdOutageReason(r api.Report, localHasLeader bool) string {
 		return ""
 	case e.MemberID == 0 && e.State != EtcdRunning: // if EtcdRunning, it is only restarting
 		return api.EtcdStopped
-	case localHasLeader && (e.State != EtcdRunning || !e.LedAt.IsZero() && r.At.Sub(e.LedAt) > electionGracePeriod): // leaderless since startup, or for too long
+	case localHasLeader && (e.State != EtcdRunning || !e.LedAt.IsZero() && r.At.Sub(e.LedAt) > electionGracePeriod):
+		// leaderless since startup, or for too long
 		return api.EtcdDeaf
 	}
 	return ""
@@ -234,7 +239,8 @@ func replicationLag(name string, lsn uint64, leader string, v patroni.ClusterVie
 func orphanMembers(roster []cluster.Member, members []api.EtcdMember) (out api.Conditions) {
 	for _, e := range members {
 		if !slices.ContainsFunc(roster, func(m cluster.Member) bool { return m.Name == e.Name || m.PeerURL() == e.PeerURL }) {
-			id, message := fmt.Sprintf("%x", e.ID), fmt.Sprintf("etcd has a member %q (%s) that is no node of this cluster", e.Name, e.PeerURL)
+			id, message :=
+				fmt.Sprintf("%x", e.ID), fmt.Sprintf("etcd has a member %q (%s) that is no node of this cluster", e.Name, e.PeerURL)
 			out = append(out, api.CodeEtcdOrphanMember.New(message, "pgha member remove "+id).About(id))
 		}
 	}
@@ -283,7 +289,8 @@ func caNotes(w World, trusted []api.CAReport, now time.Time) api.Conditions {
 		remedy := "it does so by itself when it can (pgha rotate ca" + CAFlag(w.CA.Phase) + " waits for it)"
 		return api.Conditions{api.CodeCARotating.New(message, remedy)}
 	case w.CA.Phase != cluster.CADone:
-		return api.Conditions{api.CodeCARotating.New("the CA is being replaced ("+DescribeCA(w.CA)+" since "+since+")", CANextStep(w.CA.Phase))}
+		return api.Conditions{api.CodeCARotating.New("the CA is being replaced ("+DescribeCA(w.CA)+" since "+since+")",
+			CANextStep(w.CA.Phase))}
 	}
 	return nil
 }
@@ -333,7 +340,8 @@ func confinementLevels(r api.Report) map[string]confine.Level {
 func maintenanceConditions(members []cluster.Member, now time.Time) (out api.Conditions) {
 	for _, m := range members {
 		if mt := m.Maintenance; mt != nil {
-			message := fmt.Sprintf("%s is in maintenance since %s (%s%s)", m.Name, api.Age(now.Sub(mt.Since)), mt.By, api.Because(mt.Reason))
+			message := fmt.Sprintf("%s is in maintenance since %s (%s%s)",
+				m.Name, api.Age(now.Sub(mt.Since)), mt.By, api.Because(mt.Reason))
 			out = append(out, api.CodeMaintenance.New(message, "pgha maintenance leave "+m.Name).On(m.Name))
 		}
 	}
@@ -348,7 +356,8 @@ func uninspectedDatabases(members []api.MemberStatus) (out api.Conditions) {
 			if n > 1 {
 				more = fmt.Sprintf(" and %d more", n-1)
 			}
-			message := m.Name + ": database " + m.Silent[0] + more + ": whether this host has what it needs is not known, as looks at it fail"
+			message := m.Name + ": database " + m.Silent[0] + more +
+				": whether this host has what it needs is not known, as looks at it fail"
 			out = append(out, api.CodeDatabaseUninspected.New(message, "pgha logs postgres").On(m.Name))
 		}
 	}
@@ -380,5 +389,6 @@ func pendingRestarts(members []api.MemberStatus) api.Conditions {
 	}
 	return slices.Concat(installedVersionsToDo(members),
 		perNode(api.CodePackagesPending, programs, "new versions are installed on %s, and the old ones run", "pgha upgrade postgres"),
-		perNode(api.CodeSettingsPending, settings, "changed settings wait for a restart of PostgreSQL on %s", "pgha restart --rolling --pending"))
+		perNode(api.CodeSettingsPending, settings, "changed settings wait for a restart of PostgreSQL on %s",
+			"pgha restart --rolling --pending"))
 }

@@ -34,7 +34,8 @@ func TestMissingAddressAdvice(t *testing.T) {
 	if got := strings.Join(lostAddress("n1", configured, host("127.0.0.1/8", "10.0.0.1/24"), true).Lines(), ""); got != "" {
 		t.Errorf("a host with its address: %q", got)
 	}
-	for peersReachable, remedy := range map[bool]string{true: "or pgha reset and join again", false: "if all hosts have new ones: pgha help all-hosts-have-new-addresses"} {
+	for peersReachable, remedy := range map[bool]string{true: "or pgha reset and join again",
+		false: "if all hosts have new ones: pgha help all-hosts-have-new-addresses"} {
 		got := strings.Join(lostAddress("n1", configured, host("127.0.0.1/8", "10.0.0.77/24", "fe80::1/64"), peersReachable).Lines(), "")
 		for _, want := range []string{"10.0.0.1,", "(it has 10.0.0.77)", remedy} {
 			if !strings.Contains(got, want) {
@@ -45,7 +46,8 @@ func TestMissingAddressAdvice(t *testing.T) {
 }
 
 func TestLeaderOf(t *testing.T) {
-	primary, replica := api.Report{Postgres: api.PostgresReport{Role: api.Primary}}, api.Report{Postgres: api.PostgresReport{Role: api.Replica}}
+	primary, replica :=
+		api.Report{Postgres: api.PostgresReport{Role: api.Primary}}, api.Report{Postgres: api.PostgresReport{Role: api.Replica}}
 	for _, tc := range []struct {
 		name    string
 		key     string
@@ -128,17 +130,21 @@ func TestMemberStatus(t *testing.T) {
 			Timeline: 3, LSN: 1000, Etcd: api.EtcdVoter, Version: "2",
 		}},
 		{"the replica, as its node reports it", 1, nil, api.MemberStatus{
-			Name: "n2", Role: cluster.RoleData, Addr: addr(1), PostgresPort: 5442, Reachable: true, Postgres: api.Replica, State: "streaming",
+			Name: "n2", Role: cluster.RoleData, Addr: addr(1), PostgresPort: 5442,
+			Reachable: true, Postgres: api.Replica, State: "streaming",
 			Timeline: 3, LSN: 940, LagBytes: 60, Sync: true, NoFailover: true, Etcd: api.EtcdLearner, CertExpires: soon, Version: "2",
 			Waiting: "w", Problems: []string{"p"}, Children: reports["n2"].Children, Certificates: reports["n2"].Certs,
 		}},
 		{"the witness", 2, nil, api.MemberStatus{
-			Name: "w", Role: cluster.RoleWitness, Addr: addr(2), Reachable: true, LagBytes: -1, Etcd: api.EtcdVoter, EtcdLeader: true, Version: "2",
+			Name: "w", Role: cluster.RoleWitness, Addr: addr(2), Reachable: true,
+			LagBytes: -1, Etcd: api.EtcdVoter, EtcdLeader: true, Version: "2",
 		}},
-		{"silent: only what etcd knows", 1, func(m *cluster.Member, r map[string]api.Report) { delete(r, "n2"); m.Version = "1" }, api.MemberStatus{
-			Name: "n2", Role: cluster.RoleData, Addr: addr(1), PostgresPort: 5442, Timeline: 3, LSN: 900, LagBytes: -1, Sync: true, NoFailover: true,
-			Etcd: api.EtcdLearner, Version: "1",
-		}},
+		{"silent: only what etcd knows", 1, func(m *cluster.Member, r map[string]api.Report) { delete(r, "n2"); m.Version = "1" },
+			api.MemberStatus{
+				Name: "n2", Role: cluster.RoleData, Addr: addr(1), PostgresPort: 5442,
+				Timeline: 3, LSN: 900, LagBytes: -1, Sync: true, NoFailover: true,
+				Etcd: api.EtcdLearner, Version: "1",
+			}},
 		{"joining", 2, func(m *cluster.Member, r map[string]api.Report) {
 			m.Name, m.State, m.Addr = "n9", cluster.StateJoining, netip.MustParseAddr("10.0.0.9")
 		}, api.MemberStatus{
@@ -182,9 +188,11 @@ func newNodeN2(hasEtcdLeader bool) *Node {
 // The gate reports identify the node with all commits; Patroni's keys identify the node being promoted.
 func TestStatusWithoutPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		replica := api.Report{Postgres: api.PostgresReport{Role: api.Replica}, Gate: &api.GateReport{Status: gate.Status{Owner: "n1", Last: "n1"}}}
+		replica := api.Report{Postgres: api.PostgresReport{Role: api.Replica},
+			Gate: &api.GateReport{Status: gate.Status{Owner: "n1", Last: "n1"}}}
 		for leader, want := range map[string]string{"": "n2 is not in sync yet; bring back n1", "n2": "wait: a replica is promoted"} {
-			w := World{Members: testMembers(), ViewReadAt: time.Now(), View: patroni.ClusterView{Leader: leader, Sync: patroni.SyncState{Leader: "n1"}}}
+			w := World{Members: testMembers(), ViewReadAt: time.Now(),
+				View: patroni.ClusterView{Leader: leader, Sync: patroni.SyncState{Leader: "n1"}}}
 			s := newNodeN2(true).EvaluateStatus(t.Context(), w, map[string]api.Report{"n2": replica, "w": {}})
 			if todo := strings.Join(s.ToDo, "\n"); s.Health != api.NoLeader || !strings.Contains(todo, want) {
 				t.Errorf("%q has the leader key: %s, to do:\n%s\nwant %q", leader, s.Health, todo, want)
@@ -222,7 +230,8 @@ func TestStatusWhenPartitioned(t *testing.T) {
 			{"a learner believes so", time.Minute, learner, api.NoLeader},
 			{"an election", 0, report(true), api.Healthy},
 		} {
-			w := World{Members: testMembers(), ViewReadAt: time.Now().Add(-tc.viewAge), View: patroni.ClusterView{Leader: "n1", Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}}
+			w := World{Members: testMembers(), ViewReadAt: time.Now().Add(-tc.viewAge),
+				View: patroni.ClusterView{Leader: "n1", Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}}
 			tc.n1.Postgres.Role = api.Primary
 			replica := report(false)
 			replica.Postgres.Role = api.Replica
@@ -275,7 +284,8 @@ func TestOrphanEtcdMembers(t *testing.T) {
 }
 
 func TestMaintenanceToDo(t *testing.T) {
-	m := cluster.Member{Name: "n2", Maintenance: &cluster.Maintenance{Since: time.Now().Add(-2 * time.Hour), By: "root@n1", Reason: "kernel update"}}
+	m := cluster.Member{Name: "n2",
+		Maintenance: &cluster.Maintenance{Since: time.Now().Add(-2 * time.Hour), By: "root@n1", Reason: "kernel update"}}
 	want := "n2 is in maintenance since 2h (root@n1: kernel update): pgha maintenance leave n2"
 	if got := maintenanceConditions([]cluster.Member{{Name: "n1"}, m}, time.Now()).Lines(); len(got) != 1 || got[0] != want {
 		t.Errorf("%q, want %q", got, want)
@@ -317,7 +327,8 @@ func TestPendingRestartsToDo(t *testing.T) {
 		return out
 	}
 	got := pendingRestarts([]api.MemberStatus{
-		{Name: "n1", RestartPending: pending(api.PartPostgres, api.PartHAProxy)}, {Name: "n2", RestartPending: pending(api.PartPatroni), SettingsPending: true}, {Name: "w"},
+		{Name: "n1", RestartPending: pending(api.PartPostgres, api.PartHAProxy)},
+		{Name: "n2", RestartPending: pending(api.PartPatroni), SettingsPending: true}, {Name: "w"},
 	}).Lines()
 	want := []string{
 		"new versions are installed on n1 (postgresql, haproxy) and n2 (patroni), and the old ones run: pgha upgrade postgres",

@@ -78,7 +78,8 @@ func clientAccessBlocker(o observation, lost api.MemberStatus) string {
 
 // FailoverBlocker returns why no replica could take over from the primary of s, or "".
 func (w World) FailoverBlocker(s api.Status) string {
-	return failoverBlocker(observation{leader: s.Leader, async: w.Settings.Async, paused: w.View.Paused, maxLag: w.maxLag(), members: s.Members})
+	return failoverBlocker(observation{leader: s.Leader, async: w.Settings.Async,
+		paused: w.View.Paused, maxLag: w.maxLag(), members: s.Members})
 }
 
 // maxLag returns how many bytes an asynchronous replica may lag and still be promoted.

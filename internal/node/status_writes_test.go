@@ -21,7 +21,8 @@ func TestReadOnlyVerdict(t *testing.T) {
 }
 
 func TestClosedGateIsAProblem(t *testing.T) {
-	if api.ClosedGate("n1", &api.GateReport{}) == nil || api.ClosedGate("n1", &api.GateReport{Open: true, OpenAs: string(gate.ModeOwner)}) != nil {
+	if api.ClosedGate("n1", &api.GateReport{}) == nil ||
+		api.ClosedGate("n1", &api.GateReport{Open: true, OpenAs: string(gate.ModeOwner)}) != nil {
 		t.Error("want a problem for the shut gate only")
 	}
 }

@@ -48,7 +48,8 @@ func explainStrict(o observation, v verdict) verdict {
 		c := api.CodeStrictWritesWait.New("writes wait, because strict mode is on and no replica is in sync",
 			"writes continue when a replica is in sync; "+DisableStrictHint)
 		v.text, v.todo, v.conditions = c.Message+"; "+v.text, append(v.todo, c.Remedy), append(v.conditions, c)
-		v.durability = api.Promise{Mode: v.durability.Mode, Text: fmt.Sprintf("synchronous and strict: %s acknowledges no commit alone", o.leader)}
+		v.durability = api.Promise{Mode: v.durability.Mode,
+			Text: fmt.Sprintf("synchronous and strict: %s acknowledges no commit alone", o.leader)}
 	case v.survives && dataNodes < 3:
 		v.text += "; in strict mode, writes wait while a data node is down"
 	}

@@ -16,9 +16,10 @@ func TestStatusInStrictMode(t *testing.T) {
 		"in sync":                       {func(*observation) {}, api.Healthy, false},
 		"the replica is not in sync":    {func(o *observation) { o.members[1].Sync = false }, api.Degraded, true},
 		"its PostgreSQL has just ended": {func(o *observation) { o.members[1].Postgres = "" }, api.Degraded, true},
-		"only its pgha is stopped":      {func(o *observation) { o.members[1].Reachable, o.members[1].Postgres = false, "" }, api.Degraded, false},
-		"strict mode is off":            {func(o *observation) { o.members[1].Sync, o.strict = false, false }, api.Degraded, false},
-		"no primary":                    {func(o *observation) { o.leader = "" }, api.NoLeader, false},
+		"only its pgha is stopped": {func(o *observation) { o.members[1].Reachable, o.members[1].Postgres = false, "" },
+			api.Degraded, false},
+		"strict mode is off": {func(o *observation) { o.members[1].Sync, o.strict = false, false }, api.Degraded, false},
+		"no primary":         {func(o *observation) { o.leader = "" }, api.NoLeader, false},
 	} {
 		o := healthyObservation()
 		o.strict = true

@@ -48,13 +48,14 @@ type taskHandler struct {
 
 // Register sets this node's handler for the task. All tasks are registered before the API is served.
 func (t Task[In, Out]) Register(n *Node, run func(context.Context, In) (Out, error)) {
-	n.tasks[t.Name] = taskHandler{run: run, runsOnWitness: t.RunsOnWitness, runJSON: func(ctx context.Context, req json.RawMessage) (any, error) {
-		var in In
-		if err := Decode(req, &in); err != nil {
-			return nil, err
-		}
-		return run(ctx, in)
-	}}
+	n.tasks[t.Name] = taskHandler{run: run, runsOnWitness: t.RunsOnWitness,
+		runJSON: func(ctx context.Context, req json.RawMessage) (any, error) {
+			var in In
+			if err := Decode(req, &in); err != nil {
+				return nil, err
+			}
+			return run(ctx, in)
+		}}
 }
 
 // RunOn runs the task on m, which may be this node.
@@ -106,7 +107,8 @@ func (n *Node) waitUnresponsive(ctx context.Context, m cluster.Member, timeout t
 
 // RunOnAll runs the task concurrently on all eligible nodes and returns each node's result by name.
 func (t Task[In, Out]) RunOnAll(ctx context.Context, n *Node, in In) map[string]Result[Out] {
-	eligible := slices.DeleteFunc(slices.Clone(n.World().Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData && !t.RunsOnWitness })
+	eligible := slices.DeleteFunc(slices.Clone(n.World().Members),
+		func(m cluster.Member) bool { return m.Role != cluster.RoleData && !t.RunsOnWitness })
 	return t.RunOnMembers(ctx, n, eligible, in)
 }
 
@@ -125,7 +127,8 @@ func (t Task[In, Out]) Endpoint(n *Node, access Access) Endpoint {
 
 // TaskEndpoint returns the shared endpoint through which data nodes request all other tasks.
 func (n *Node) TaskEndpoint() Endpoint {
-	return DataMembers.Allow("POST "+PathTask+"{task}", func(w http.ResponseWriter, r *http.Request) { n.handleTask(w, r, r.PathValue("task"), true) })
+	return DataMembers.Allow("POST "+PathTask+"{task}",
+		func(w http.ResponseWriter, r *http.Request) { n.handleTask(w, r, r.PathValue("task"), true) })
 }
 
 // handleTask serves a task request from another node. If readBody is set, the body must be a JSON object, even for a task without

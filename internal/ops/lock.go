@@ -75,7 +75,8 @@ func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFu
 	}
 	key := LockKey(n)
 	unlocked := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", 0)}
-	current, done, err := cluster.CompareAndSwap(attemptCtx, n.Etcd, lockTimeout, unlocked, clientv3.OpPut(key, string(value), clientv3.WithLease(lease.ID)))
+	current, done, err := cluster.CompareAndSwap(attemptCtx, n.Etcd, lockTimeout, unlocked,
+		clientv3.OpPut(key, string(value), clientv3.WithLease(lease.ID)))
 	if err == nil && !done {
 		err = errLockHeld(current.Value)
 	}
@@ -141,7 +142,8 @@ func grantLease(ctx context.Context, c *clientv3.Client) (lease *clientv3.LeaseG
 }
 
 func errLockUnavailable(err error) error {
-	return &cluster.Error{Code: cluster.CodeUnavailable, Message: "the cluster's lock cannot be had, so nothing was begun (is there a majority? pgha status): " + err.Error()}
+	return &cluster.Error{Code: cluster.CodeUnavailable,
+		Message: "the cluster's lock cannot be had, so nothing was begun (is there a majority? pgha status): " + err.Error()}
 }
 
 func errLockHeld(value []byte) error {
@@ -149,6 +151,7 @@ func errLockHeld(value []byte) error {
 	if err := json.Unmarshal(value, &holder); err != nil {
 		return fmt.Errorf("decode lock: %w", err)
 	}
-	return &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("another operation is under way: %s by %s, running on %s since %s: wait until it has ended",
-		holder.Kind, holder.Actor, holder.Node, holder.Since.Format(time.DateTime))}
+	return &cluster.Error{Code: cluster.CodeConflict,
+		Message: fmt.Sprintf("another operation is under way: %s by %s, running on %s since %s: wait until it has ended",
+			holder.Kind, holder.Actor, holder.Node, holder.Since.Format(time.DateTime))}
 }

@@ -35,7 +35,8 @@ func TestPollUntil(t *testing.T) {
 		t.Errorf("out of time: %v", err)
 	}
 	failed := errors.New("failed")
-	if err := PollUntil(t.Context(), steps, time.Minute, "restart", func(context.Context) (string, bool, error) { return "", false, failed }); !errors.Is(err, failed) {
+	if err := PollUntil(t.Context(), steps, time.Minute,
+		"restart", func(context.Context) (string, bool, error) { return "", false, failed }); !errors.Is(err, failed) {
 		t.Errorf("a look that fails: %v", err)
 	}
 }

@@ -111,12 +111,14 @@ func (c *StoredState[T]) Put(ctx context.Context, value T, rev int64, conditions
 	}
 	key := cluster.NewStore(nil, c.n.State.ClusterID).Prefix() + c.key
 	conditions = append(slices.Clone(conditions), clientv3.Compare(clientv3.ModRevision(key), "=", rev))
-	_, done, err := cluster.CompareAndSwap(ctx, c.n.Etcd, retryTimeout, conditions, append([]clientv3.Op{clientv3.OpPut(key, string(data))}, extraOps...)...)
+	_, done, err := cluster.CompareAndSwap(ctx, c.n.Etcd, retryTimeout, conditions,
+		append([]clientv3.Op{clientv3.OpPut(key, string(data))}, extraOps...)...)
 	switch {
 	case err != nil:
 		return fmt.Errorf("store how far %s is: %w", c.subject, err)
 	case !done:
-		return cluster.Errorf(cluster.CodeConflict, "somebody else has just changed how far %s is: look at pgha status, and repeat", c.subject)
+		return cluster.Errorf(cluster.CodeConflict, "somebody else has just changed how far %s is: look at pgha status, and repeat",
+			c.subject)
 	}
 	return nil
 }

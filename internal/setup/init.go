@@ -57,7 +57,8 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		return err
 	}
 	if interrupted != nil && interrupted.Restored {
-		return fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset", config.SetupCommand(*interrupted))
+		return fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset",
+			config.SetupCommand(*interrupted))
 	}
 	cfg, settings, err := s.clusterConfig(o)
 	if err != nil {

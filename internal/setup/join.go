@@ -84,7 +84,8 @@ func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Toke
 		return fmt.Errorf("this token expired at %s: make a new one with pgha token create", tok.Expires.Local().Format(time.DateTime))
 	}
 	if interrupted != nil && interrupted.ClusterID != tok.ClusterID {
-		return fmt.Errorf("an unfinished join of this host is to cluster %s, this token is of cluster %s: clean up with pgha reset first", interrupted.ClusterID, tok.ClusterID)
+		return fmt.Errorf("an unfinished join of this host is to cluster %s, this token is of cluster %s: clean up with pgha reset first",
+			interrupted.ClusterID, tok.ClusterID)
 	}
 	if o.Address == "" {
 		o.Address = sourceAddress(tok.Addrs)

@@ -106,7 +106,8 @@ func (s *Setup) loadNode(command string, force bool) (config.State, error) {
 // describeReset lists the changes that resetHost makes.
 func describeReset(paths config.Paths, state config.State, aside string) string {
 	text := fmt.Sprintf("This takes the %s node %q out of cluster %q (%s): it stops PostgreSQL, HAProxy and etcd here,\n"+
-		"moves what is in %s to %s, and puts the firewall and the distribution's services back.\n", state.Role, state.Node, state.ClusterName, state.ClusterID, paths.Lib, aside)
+		"moves what is in %s to %s, and puts the firewall and the distribution's services back.\n",
+		state.Role, state.Node, state.ClusterName, state.ClusterID, paths.Lib, aside)
 	if state.Adopted != "" && !state.Restored { // a restored directory is below paths.Lib
 		text += fmt.Sprintf("The adopted data directory %s stays where it is.\n", state.Adopted)
 		if adoptedDataIsStale(paths, state) {
@@ -114,7 +115,8 @@ func describeReset(paths config.Paths, state config.State, aside string) string 
 		}
 	}
 	if _, err := os.Stat(paths.BackupConf()); err == nil {
-		text += fmt.Sprintf("The cluster's backups stay in their store. Only who has %s can read them.\n", filepath.Join(aside, filepath.Base(paths.Backup()), filepath.Base(paths.BackupConf())))
+		text += fmt.Sprintf("The cluster's backups stay in their store. Only who has %s can read them.\n",
+			filepath.Join(aside, filepath.Base(paths.Backup()), filepath.Base(paths.BackupConf())))
 	}
 	return text
 }

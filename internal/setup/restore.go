@@ -54,7 +54,8 @@ func (s *Setup) Restore(ctx context.Context, o RestoreOptions) error {
 		}
 	}
 	if interrupted != nil && !o.canResume(*interrupted) {
-		return fmt.Errorf("%s was interrupted on this host, for another cluster: clean up with pgha reset first", config.SetupCommand(*interrupted))
+		return fmt.Errorf("%s was interrupted on this host, for another cluster: clean up with pgha reset first",
+			config.SetupCommand(*interrupted))
 	}
 	cfg, err := s.nodeConfig(o.NodeOptions, cluster.RoleData)
 	if err != nil {
@@ -127,7 +128,8 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 		return err
 	}
 	if !r.Clone {
-		if err := r.Key.WriteRestoredSettings(ctx, r.Paths, r.saved.Keys, r.saved.EncryptionKey, r.gid, r.NewStoreKey || r.StoreMoved); err != nil {
+		if err := r.Key.WriteRestoredSettings(ctx, r.Paths, r.saved.Keys, r.saved.EncryptionKey,
+			r.gid, r.NewStoreKey || r.StoreMoved); err != nil {
 			return err
 		}
 	}

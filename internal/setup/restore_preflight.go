@@ -127,7 +127,8 @@ func (r *restoreRun) describeBackup(ctx context.Context) []string {
 	}
 	size := fmt.Sprintf("its database has %s, of PostgreSQL %d", config.FormatBytes(uint64(r.target.Size)), r.target.Major)
 	if check := restore.SavedCheck(ctx, r.saved.Keys); check != nil && check.Duration > 0 && check.Size > 0 {
-		size += fmt.Sprintf("; to restore %s took %s in the last restore check", config.FormatBytes(uint64(check.Size)), check.Duration.Round(time.Second))
+		size += fmt.Sprintf("; to restore %s took %s in the last restore check",
+			config.FormatBytes(uint64(check.Size)), check.Duration.Round(time.Second))
 	}
 	target := "it comes back as it was at " + r.target.To
 	if r.target.To == "latest" {
@@ -161,7 +162,8 @@ func (r *restoreRun) allowSSHClient(cfg config.File, session string) (note strin
 	client, _, _ := strings.Cut(session, " ")
 	from, err := netip.ParseAddr(client)
 	if err != nil {
-		return fmt.Sprintf("SSH is let in from %s alone: if you come from elsewhere now, run pgha config set %s+=NETWORK", joinPrefixes(firewall.Managers), config.KeyFirewallManagers), nil
+		return fmt.Sprintf("SSH is let in from %s alone: if you come from elsewhere now, run pgha config set %s+=NETWORK",
+			joinPrefixes(firewall.Managers), config.KeyFirewallManagers), nil
 	}
 	from = from.Unmap().WithZone("")
 	if from.IsLoopback() || slices.ContainsFunc(firewall.Managers, func(n netip.Prefix) bool { return n.Contains(from) }) {
@@ -173,7 +175,8 @@ func (r *restoreRun) allowSSHClient(cfg config.File, session string) (note strin
 	}
 	r.saved.Settings, err = config.Apply(r.saved.Settings, node,
 		[]config.Change{{Key: config.KeyFirewallManagers, Value: from.String(), Op: config.ChangeAdd}})
-	return fmt.Sprintf("SSH is let in from %s alone, and you are logged in from %s: %s gets that too", joinPrefixes(firewall.Managers), from, config.KeyFirewallManagers), err
+	return fmt.Sprintf("SSH is let in from %s alone, and you are logged in from %s: %s gets that too",
+		joinPrefixes(firewall.Managers), from, config.KeyFirewallManagers), err
 }
 
 // checkRestorable refuses a restore that would fail later, or that would cause a split brain with the original cluster.
@@ -198,7 +201,8 @@ func (r *restoreRun) checkRestorable(ctx context.Context, cfg config.File) error
 		r.Progress("note: %s", w)
 	}
 	if !slices.ContainsFunc(r.saved.Settings.ClientNets, func(n netip.Prefix) bool { return n.Contains(cfg.Address) }) {
-		r.Progress("note: clients are let in from %s alone, and this host has %s: if they come from elsewhere now, run pgha config set clients+=NETWORK", joinPrefixes(r.saved.Settings.ClientNets), cfg.Address)
+		r.Progress("note: clients are let in from %s alone, and this host has %s: if they come from elsewhere now, run pgha config set clients+=NETWORK",
+			joinPrefixes(r.saved.Settings.ClientNets), cfg.Address)
 	}
 	return r.restorer.WaitArchiveIdle(ctx, r.target, r.Progress)
 }

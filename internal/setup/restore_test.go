@@ -30,7 +30,8 @@ func TestRestoreResumesOnlyTheSameCluster(t *testing.T) {
 			h.fail["userdata"] = errInjected // the last check before pgBackRest is needed
 			tc.interrupted.Phase, tc.interrupted.IsBootstrapNode = config.PhasePreparing, true
 			h.saveState(tc.interrupted)
-			o := RestoreOptions{NodeOptions: localNode, Key: backup.RecoveryKey{ClusterID: "id"}, Clone: tc.clone != "", CloneName: tc.clone}
+			o := RestoreOptions{NodeOptions: localNode, Key: backup.RecoveryKey{ClusterID: "id"},
+				Clone: tc.clone != "", CloneName: tc.clone}
 			h.expect(h.Restore(t.Context(), o), tc.err, "")
 		})
 	}
@@ -71,7 +72,8 @@ func TestAllowSSHClient(t *testing.T) {
 		{"from the site", closed, "", "10.8.0.7 50000 10.0.0.1 22", "", "10.8.0.0/16"},
 		{"on the console", closed, "", "", "pgha config set firewall.managers+=NETWORK", "10.8.0.0/16"},
 		{"open to all", cluster.Settings{Firewall: cluster.Firewall{Mode: config.FirewallHost}}, "", "192.0.2.7 50000 10.0.0.1 22", "", ""},
-		{"no host mode", cluster.Settings{Firewall: cluster.Firewall{Managers: site}}, "", "192.0.2.7 50000 10.0.0.1 22", "", "10.8.0.0/16"},
+		{"no host mode", cluster.Settings{Firewall: cluster.Firewall{Managers: site}},
+			"", "192.0.2.7 50000 10.0.0.1 22", "", "10.8.0.0/16"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var r restoreRun

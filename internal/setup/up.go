@@ -96,11 +96,13 @@ func (u *upRun) readClusterFile() error {
 	}
 	switch len(here) {
 	case 0:
-		return cluster.Errorf(cluster.CodeBadRequest, "%s: this host has none of the addresses %s: list the one at which the others reach it", u.Path, strings.Join(all, ", "))
+		return cluster.Errorf(cluster.CodeBadRequest,
+			"%s: this host has none of the addresses %s: list the one at which the others reach it", u.Path, strings.Join(all, ", "))
 	case 1:
 		return nil
 	}
-	return cluster.Errorf(cluster.CodeBadRequest, "%s: this host has the addresses of %s: each node needs a host of its own", u.Path, strings.Join(here, " and "))
+	return cluster.Errorf(cluster.CodeBadRequest, "%s: this host has the addresses of %s: each node needs a host of its own",
+		u.Path, strings.Join(here, " and "))
 }
 
 // readSecrets reads the secrets that this host needs from the cluster file's directory.
@@ -134,7 +136,8 @@ func (u *upRun) createOrJoin(ctx context.Context) error {
 	if u.DryRun {
 		next, reason, _ := u.sys.probeHosts(u.hosts, ctx)
 		title := map[install.Action]string{
-			install.ActionWait: "Wait for the other hosts", install.ActionBootstrap: "Begin the cluster on this host", install.ActionJoin: "Join the cluster",
+			install.ActionWait: "Wait for the other hosts", install.ActionBootstrap: "Begin the cluster on this host",
+			install.ActionJoin: "Join the cluster",
 		}[next]
 		if err := permanentError(next, reason); err != nil {
 			return err
@@ -189,7 +192,8 @@ func (u *upRun) waitForHosts(ctx context.Context) (install.Action, []string, err
 		}
 		u.Progress("waiting: %s", reason)
 		if time.Now().After(deadline) {
-			return next, nil, cluster.Errorf(cluster.CodeUnreachable, "waited for %s: %s. Nothing was changed: run it again when that is fixed", u.Wait, reason)
+			return next, nil, cluster.Errorf(cluster.CodeUnreachable,
+				"waited for %s: %s. Nothing was changed: run it again when that is fixed", u.Wait, reason)
 		}
 		select {
 		case <-ctx.Done():
@@ -256,7 +260,8 @@ func (u *upRun) reconcile(ctx context.Context, state config.State) error {
 			applied, err = u.ApplySettings(ctx, plan, api.SettingsRequest{Changes: u.hosts.File.Settings})
 		}
 		if err != nil {
-			return fmt.Errorf("this host is node %s of cluster %s, and its settings are not those of %s: %w", state.Node, state.ClusterName, u.Path, err)
+			return fmt.Errorf("this host is node %s of cluster %s, and its settings are not those of %s: %w",
+				state.Node, state.ClusterName, u.Path, err)
 		}
 		if applied.Change != 0 { // 0 also if another host was faster
 			r.Changed, r.Settings = true, &applied

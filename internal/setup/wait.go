@@ -35,7 +35,8 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return status, fmt.Errorf("%w; still waiting: %s. The node goes on by itself: pgha status, pgha logs", context.Cause(ctx), missing)
+				return status, fmt.Errorf("%w; still waiting: %s. The node goes on by itself: pgha status, pgha logs",
+					context.Cause(ctx), missing)
 			}
 			return status, fmt.Errorf("interrupted while waiting: %s. The node goes on by itself: pgha status, pgha logs", missing)
 		case <-time.After(300 * time.Millisecond):

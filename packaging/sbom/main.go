@@ -52,7 +52,8 @@ func run(program, version string) error {
 		if m.Replace != nil {
 			m = m.Replace
 		}
-		b.Components = append(b.Components, component{Type: "library", Name: m.Path, Version: m.Version, PURL: "pkg:golang/" + m.Path + "@" + m.Version})
+		b.Components = append(b.Components,
+			component{Type: "library", Name: m.Path, Version: m.Version, PURL: "pkg:golang/" + m.Path + "@" + m.Version})
 	}
 	out := json.NewEncoder(os.Stdout)
 	out.SetIndent("", "  ")

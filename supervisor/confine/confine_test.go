@@ -67,7 +67,8 @@ var attempts = map[string]func(dir string) error{
 	"trace":                  tryPtrace,
 	"read memory": func(string) error {
 		b, c := []byte{1}, []byte{2}
-		_, err := unix.ProcessVMReadv(os.Getpid(), []unix.Iovec{{Base: &b[0], Len: 1}}, []unix.RemoteIovec{{Base: uintptr(unsafe.Pointer(&c[0])), Len: 1}}, 0)
+		_, err := unix.ProcessVMReadv(os.Getpid(), []unix.Iovec{{Base: &b[0], Len: 1}},
+			[]unix.RemoteIovec{{Base: uintptr(unsafe.Pointer(&c[0])), Len: 1}}, 0)
 		return err
 	},
 	"use keys":        func(string) error { _, err := unix.KeyctlGetKeyringID(unix.KEY_SPEC_PROCESS_KEYRING, true); return err },
@@ -187,7 +188,8 @@ func TestPolicyIsEnforced(t *testing.T) {
 		delete(before, "raise its limit")
 	}
 	for name, errText := range before {
-		privileged := slices.Contains([]string{"mount", "load a program", "become root", "make a user namespace", "leave its namespaces"}, name)
+		privileged := slices.Contains([]string{"mount", "load a program", "become root", "make a user namespace", "leave its namespaces"},
+			name)
 		if errText != "" && !privileged {
 			t.Errorf("unconfined: %s: %s, so that the test shows nothing", name, errText)
 		}
@@ -200,7 +202,8 @@ func TestPolicyIsEnforced(t *testing.T) {
 	}{
 		"database":               {Policy{Profile: Database, User: user}, files},
 		"database with io_uring": {Policy{Profile: Database, User: user, IOUring: true}, append([]string{"use io_uring"}, files...)},
-		"proxy":                  {Policy{Profile: Proxy, User: user, Read: []string{filepath.Join(dir, "bin")}, Write: []string{filepath.Join(dir, "own")}}, nil},
+		"proxy": {Policy{Profile: Proxy, User: user, Read: []string{filepath.Join(dir, "bin")},
+			Write: []string{filepath.Join(dir, "own")}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for name, errText := range runAttempts(t, c.policy.Command(t.Context(), program, "try", dir)) {

@@ -48,13 +48,15 @@ func TestFilters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const allow, refuse, absent = unix.SECCOMP_RET_ALLOW, uint32(unix.SECCOMP_RET_ERRNO) | uint32(unix.EPERM), uint32(unix.SECCOMP_RET_ERRNO) | uint32(unix.ENOSYS)
+	const allow, refuse, absent = unix.SECCOMP_RET_ALLOW, uint32(unix.SECCOMP_RET_ERRNO) | uint32(
+		unix.EPERM), uint32(unix.SECCOMP_RET_ERRNO) | uint32(unix.ENOSYS)
 	for _, p := range []Policy{{Profile: Database}, {Profile: Database, IOUring: true}, {Profile: Proxy}} {
 		for name, nr := range info.SyscallNames {
 			var allowed bool
 			switch p.Profile {
 			case Database:
-				allowed = !slices.Contains(archSyscalls(deniedSyscalls), name) && (p.IOUring || !slices.Contains(archSyscalls(ioUringSyscalls), name))
+				allowed = !slices.Contains(archSyscalls(deniedSyscalls), name) &&
+					(p.IOUring || !slices.Contains(archSyscalls(ioUringSyscalls), name))
 			case Proxy:
 				allowed = slices.Contains(archSyscalls(proxySyscalls), name) || name == "clone"
 			}
@@ -71,7 +73,8 @@ func TestFilters(t *testing.T) {
 		}
 		clone := uint32(info.SyscallNames["clone"])
 		for flags, want := range map[uint64]uint32{
-			unix.CLONE_VM | unix.CLONE_THREAD: allow, unix.CLONE_NEWUSER: refuse, unix.CLONE_NEWNS | unix.CLONE_VM: refuse, unix.CLONE_NEWNET: refuse,
+			unix.CLONE_VM | unix.CLONE_THREAD: allow, unix.CLONE_NEWUSER: refuse,
+			unix.CLONE_NEWNS | unix.CLONE_VM: refuse, unix.CLONE_NEWNET: refuse,
 		} {
 			if got := evalFilter(t, p, uint32(info.ID), clone, flags); got != want {
 				t.Errorf("%+v: clone with %#x: %#x, want %#x", p, flags, got, want)

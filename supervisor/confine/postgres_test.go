@@ -59,12 +59,14 @@ func TestPostgresRunsConfined(t *testing.T) {
 	}
 	run(filepath.Join(bin, "initdb"), "--no-sync", "--auth=peer", "-D", data)
 	archive := filepath.Join(workDir, "archive")
-	command := "mkdir -p " + archive + " && cp %p " + archive + "/%f && python3 -c 'import ctypes, sqlite3, subprocess; subprocess.run([\"true\"], check=True)'"
+	command := "mkdir -p " + archive + " && cp %p " + archive +
+		"/%f && python3 -c 'import ctypes, sqlite3, subprocess; subprocess.run([\"true\"], check=True)'"
 	conf, err := os.OpenFile(filepath.Join(data, "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := conf.WriteString("listen_addresses = ''\nunix_socket_directories = '" + workDir + "'\narchive_mode = on\narchive_command = '" + strings.ReplaceAll(command, "'", "''") +
+	if _, err := conf.WriteString("listen_addresses = ''\nunix_socket_directories = '" + workDir +
+		"'\narchive_mode = on\narchive_command = '" + strings.ReplaceAll(command, "'", "''") +
 		"'\njit_above_cost = 0\njit_inline_above_cost = 0\njit_optimize_above_cost = 0\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +90,8 @@ func TestPostgresRunsConfined(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s, err := Observe(postmaster, &State{Layers: []string{"bounding set", "capabilities", "no new privileges", "seccomp"}}); err != nil || s.Level != Full {
+	if s, err := Observe(postmaster,
+		&State{Layers: []string{"bounding set", "capabilities", "no new privileges", "seccomp"}}); err != nil || s.Level != Full {
 		t.Errorf("the postmaster: %+v, %v", s, err)
 	}
 	psql := func(statements ...string) string {
@@ -99,7 +102,8 @@ func TestPostgresRunsConfined(t *testing.T) {
 		}
 		return run(filepath.Join(bin, "psql"), args...)
 	}
-	plan := psql("CREATE TABLE t AS SELECT generate_series(1, 200000) AS n", "ANALYZE t", "SET min_parallel_table_scan_size = 0", "SET parallel_setup_cost = 0", "SET parallel_tuple_cost = 0",
+	plan := psql("CREATE TABLE t AS SELECT generate_series(1, 200000) AS n", "ANALYZE t", "SET min_parallel_table_scan_size = 0",
+		"SET parallel_setup_cost = 0", "SET parallel_tuple_cost = 0",
 		"EXPLAIN (ANALYZE) SELECT sum(n::numeric * n) FROM t")
 	if !strings.Contains(plan, "JIT:") || !strings.Contains(plan, "Workers Launched: ") || strings.Contains(plan, "Workers Launched: 0") {
 		t.Errorf("no JIT, or no parallel workers:\n%s", plan)

@@ -35,7 +35,8 @@ CREATE SUBSCRIPTION prices CONNECTION 'host=/nonexistent' PUBLICATION p WITH (co
 		t.Helper()
 		r.AwaitStatus(t, "n1", "the expected warnings", func(s api.Status) bool {
 			todo := strings.Join(s.Conditions.With(api.CodeLogicalReplication).Lines(), "\n")
-			return strings.Contains(todo, "copied again (app.prices)") == subscription && strings.Contains(todo, "restore (warehouse)") == slot
+			return strings.Contains(todo, "copied again (app.prices)") == subscription &&
+				strings.Contains(todo, "restore (warehouse)") == slot
 		})
 	}
 	const state = "SELECT subenabled, (SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'warehouse') FROM pg_subscription"

@@ -38,13 +38,15 @@ func TestTotalLoss(t *testing.T) {
 	const tablespaceDir = "/var/lib/pgha/fast"
 	createTablespaceDir := func(host string) {
 		t.Helper()
-		_, err := r.Host(host).Run(timeoutCtx(t, waitTimeout), "install", "--directory", "--owner=postgres", "--group=postgres", "--mode=700", tablespaceDir)
+		_, err := r.Host(host).Run(timeoutCtx(t, waitTimeout),
+			"install", "--directory", "--owner=postgres", "--group=postgres", "--mode=700", tablespaceDir)
 		clustertest.Must(t, err)
 	}
 	createTablespaceDir("n1")
 	createTablespaceDir("n2")
 	r.MustRun(t, "n1", "psql", "-c", "CREATE TABLESPACE fast LOCATION '"+tablespaceDir+"'")
-	r.MustRun(t, "n1", "psql", "-d", testbed.AppDatabase, "-c", "CREATE TABLE parcels TABLESPACE fast AS SELECT generate_series(1, 1000) AS id")
+	r.MustRun(t, "n1", "psql", "-d", testbed.AppDatabase, "-c",
+		"CREATE TABLE parcels TABLESPACE fast AS SELECT generate_series(1, 1000) AS id")
 	r.MustRun(t, "n1", "backup", "now")
 	if s := r.AwaitCondition(t, "n1", api.CodeRecoveryKeyUnsaved); s.Backups.LastFull == nil {
 		t.Errorf("the backups: %+v", s.Backups)
@@ -58,16 +60,19 @@ func TestTotalLoss(t *testing.T) {
 	clustertest.Must(t, err)
 	clustertest.Must(t, old.Close(t.Context()))
 	r.MustRun(t, "n1", "backup", "point", "written") // waits until the WAL is archived
-	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the table space in "+tablespaceDir+" has no directory")
+	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key},
+		"the table space in "+tablespaceDir+" has no directory")
 	createTablespaceDir("m1")
 	createTablespaceDir("m2")
-	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the cluster is not lost", "n1 answers")
+	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key},
+		"the cluster is not lost", "n1 answers")
 
 	clustertest.Must(t, r.PowerOff("n1"))
 	clustertest.Must(t, r.PowerOff("n2"))
 	backdateRepository(t, repoDir)
 	// Kill the first attempt midway, as if its terminal had closed.
-	clustertest.Must(t, r.Start(timeoutCtx(t, waitTimeout), "m1", "init", "--no-service", "--yes", "--memory", testbed.Memory, "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key))
+	clustertest.Must(t, r.Start(timeoutCtx(t, waitTimeout), "m1", "init", "--no-service", "--yes", "--memory", testbed.Memory,
+		"--name", "m1", "--address", r.Addr("m1"), "--restore-file", key))
 	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the copy to begin", func() error {
 		if _, err := os.Stat(r.Host("m1").Path("/var/lib/pgha/postgres/15/data/base")); err != nil {
 			return fmt.Errorf("%w; it says %s", err, r.Stderr("m1"))
@@ -75,7 +80,8 @@ func TestTotalLoss(t *testing.T) {
 		return nil
 	}))
 	clustertest.Must(t, r.Kill("m1"))
-	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1")}, "pgha init --restore was interrupted")
+	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1")},
+		"pgha init --restore was interrupted")
 	start := time.Now()
 	restored, err := r.Restore(timeoutCtx(t, waitTimeout), "m1", key)
 	t.Logf("%s", r.Stderr("m1"))
@@ -158,7 +164,8 @@ func TestClone(t *testing.T) {
 		if clone.Cluster != "staging" || clone.ClusterID == s.ClusterID {
 			t.Errorf("the copy is cluster %s (%s)", clone.Cluster, clone.ClusterID)
 		}
-		r.CheckData(t, safety.WrongRestoredData, "copy", "SELECT count(*), current_setting('archive_command'), (SELECT count(*) FROM pg_subscription WHERE subenabled OR subslotname IS NOT NULL) FROM copied", "100|/bin/true|0")
+		r.CheckData(t, safety.WrongRestoredData, "copy",
+			"SELECT count(*), current_setting('archive_command'), (SELECT count(*) FROM pg_subscription WHERE subenabled OR subslotname IS NOT NULL) FROM copied", "100|/bin/true|0")
 		r.Query(t, "copy", "INSERT INTO copied VALUES (101)")
 		if s, err := r.Status(timeoutCtx(t, waitTimeout), "copy"); err != nil || len(s.Members) != 1 || s.Backups != nil && s.Backups.On {
 			t.Errorf("the copy is %+v, %v", s, err)

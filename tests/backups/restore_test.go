@@ -34,7 +34,8 @@ func TestRestoreToSideInstance(t *testing.T) {
 		r.MustFail(t, "n1", []string{"restore", "--to", "11:30", "--beside"}, "11:30 is ambiguous", "add a zone")
 		r.MustFail(t, "n1", []string{"restore", "--to", "2020-01-01 00:00Z", "--beside"}, "the oldest time is")
 		r.MustFail(t, "witness", []string{"restore", "--to", target, "--beside"}, "run it on n1 or n2")
-		if out := r.MustRun(t, "n1", "restore", "--to", target, "--beside", "--dry-run"); !strings.Contains(out, "on "+replica) || !strings.Contains(out, "Nothing was changed") {
+		if out := r.MustRun(t, "n1", "restore", "--to", target, "--beside", "--dry-run"); !strings.Contains(out, "on "+replica) ||
+			!strings.Contains(out, "Nothing was changed") {
 			t.Errorf("the dry run says: %s", out)
 		}
 		output, err := r.Host(primary).Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", target, "--beside").CombinedOutput()
@@ -52,7 +53,8 @@ func TestRestoreToSideInstance(t *testing.T) {
 		clustertest.Decode(t, r.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &b) // already running
 
 		dump := filepath.Join(t.TempDir(), "orders.sql") // the lab's hosts share it
-		_, err = r.Host(replica).Run(timeoutCtx(t, waitTimeout), "/usr/bin/pg_dump", "-h", b.SocketDir, "-U", "postgres", "-t", "orders", "-f", dump, testbed.AppDatabase)
+		_, err = r.Host(replica).Run(timeoutCtx(t, waitTimeout), "/usr/bin/pg_dump", "-h", b.SocketDir,
+			"-U", "postgres", "-t", "orders", "-f", dump, testbed.AppDatabase)
 		clustertest.Must(t, err)
 		r.MustRun(t, "n1", "psql", "-d", testbed.AppDatabase, "-Xqf", dump)
 		r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM orders", "1000")
@@ -67,7 +69,8 @@ func TestRestoreToSideInstance(t *testing.T) {
 		r.MustRun(t, "n1", "restore", "--to", target, "--beside")
 		clustertest.Must(t, r.Kill(replica))
 		clustertest.Must(t, r.Run(timeoutCtx(t, waitTimeout), replica))
-		clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the next daemon to end what is beside", func() error { return r.verifySideFilesRemoved(replica) }))
+		clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the next daemon to end what is beside",
+			func() error { return r.verifySideFilesRemoved(replica) }))
 		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "the restore check", func(t *testing.T, w *testbed.Writer) {
@@ -77,7 +80,8 @@ func TestRestoreToSideInstance(t *testing.T) {
 		var result, stored api.RestoreCheck
 		clustertest.Decode(t, r.MustRun(t, "n1", "backup", "check", "--now", "--json"), &result)
 		clustertest.Decode(t, r.MustRun(t, "witness", "backup", "check", "--json"), &stored)
-		if result.Problem != "" || result.Node != replica || result.Size == 0 || result.Duration <= 0 || result.Started.Sub(result.Newest) > time.Minute {
+		if result.Problem != "" || result.Node != replica || result.Size == 0 ||
+			result.Duration <= 0 || result.Started.Sub(result.Newest) > time.Minute {
 			t.Errorf("the check: %+v", result)
 		}
 		if a, b := toJSON(t, result), toJSON(t, stored); a != b {

@@ -56,11 +56,13 @@ func TestRestoreWholeCluster(t *testing.T) {
 	sql("DROP TABLE invoices")
 	r.AwaitCommit(t, w)
 	to := before.Format("2006-01-02 15:04:05.999999-07")
-	if out := r.MustRun(t, "n2", "restore", "--to", to, "--dry-run"); !strings.Contains(out, "is taken back") || !strings.Contains(out, "Nothing was changed") {
+	if out := r.MustRun(t, "n2", "restore", "--to", to, "--dry-run"); !strings.Contains(out, "is taken back") ||
+		!strings.Contains(out, "Nothing was changed") {
 		t.Errorf("the dry run says: %s", out)
 	}
 	primary := r.AwaitHealthy(t).Leader
-	out, err := r.Host(clustertest.OtherDataNode(primary)).Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", to, "--yes", "--discard").CombinedOutput()
+	out, err := r.Host(clustertest.OtherDataNode(primary)).Command(timeoutCtx(t, waitTimeout),
+		bin, "restore", "--to", to, "--yes", "--discard").CombinedOutput()
 	t.Logf("%s", out)
 	clustertest.Must(t, err)
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "1000")

@@ -46,21 +46,24 @@ var backupCases = []struct {
 		return 0, result.Backup.Stored, err
 	}},
 	{"basebackup", "`pg_basebackup`", baseBackup},
-	{"restore", "restore from `pgha backup`, until the database is there", func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
-		var result api.RestoreCheck
-		err := c.system.(*pghaSystem).runJSON(ctx, primary, &result, "backup", "check", "--now", "--json")
-		return result.Duration, result.Size, err
-	}},
-	{"copy", "the copy of `pg_basebackup` copied back, without a start", func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
-		from, start := c.baseBackupDir(), time.Now()
-		if _, err := c.hosts().Host(primary).RunAs(ctx, "postgres", "/usr/bin/cp", "--archive", "--reflink=never", from, from+"-back"); err != nil {
-			return 0, 0, err
-		}
-		took := time.Since(start)
-		size, err := dirSize(from + "-back")
-		// Later cases need the disk space.
-		return took, size, errors.Join(err, os.RemoveAll(from), os.RemoveAll(from+"-back"))
-	}},
+	{"restore", "restore from `pgha backup`, until the database is there",
+		func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
+			var result api.RestoreCheck
+			err := c.system.(*pghaSystem).runJSON(ctx, primary, &result, "backup", "check", "--now", "--json")
+			return result.Duration, result.Size, err
+		}},
+	{"copy", "the copy of `pg_basebackup` copied back, without a start",
+		func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
+			from, start := c.baseBackupDir(), time.Now()
+			if _, err := c.hosts().Host(primary).RunAs(ctx,
+				"postgres", "/usr/bin/cp", "--archive", "--reflink=never", from, from+"-back"); err != nil {
+				return 0, 0, err
+			}
+			took := time.Since(start)
+			size, err := dirSize(from + "-back")
+			// Later cases need the disk space.
+			return took, size, errors.Join(err, os.RemoveAll(from), os.RemoveAll(from+"-back"))
+		}},
 	{"whole", "`pgha restore --to latest`: the whole cluster, shut meanwhile", restoreInPlace()},
 	{"discard", "the same with `--discard`, over the data", restoreInPlace("--discard")},
 }
@@ -109,7 +112,8 @@ func baseBackup(ctx context.Context, c *cluster, primary string) (time.Duration,
 		return 0, 0, errors.Join(errNoPostgres, err)
 	}
 	_, err = c.hosts().Host(primary).RunAs(ctx, "postgres", filepath.Join(servers[0].BinDir, "pg_basebackup"),
-		"--host=/run/pgha/postgres", fmt.Sprint("--port=", postgresPort), "--username="+patroni.ReplicationUser, "--checkpoint=fast", "--pgdata="+c.baseBackupDir())
+		"--host=/run/pgha/postgres", fmt.Sprint("--port=", postgresPort), "--username="+patroni.ReplicationUser,
+		"--checkpoint=fast", "--pgdata="+c.baseBackupDir())
 	if err != nil {
 		return 0, 0, err
 	}

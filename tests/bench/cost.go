@@ -233,7 +233,8 @@ func (c *cluster) measureIdle(ctx context.Context, primary string) ([]Cost, erro
 // hostCosts returns each host's usage since before. load is empty for an idle cluster.
 func (u usage) hostCosts(before usage, load string) (costs []Cost) {
 	for _, h := range []string{onPrimary, onReplica, onWitness} {
-		costs = append(costs, Cost{Metric: costMemory, Subject: h + load, Value: u.memory[h]}, Cost{Metric: costOwnMemory, Subject: h + load, Value: u.anonMemory[h]},
+		costs = append(costs, Cost{Metric: costMemory, Subject: h + load, Value: u.memory[h]},
+			Cost{Metric: costOwnMemory, Subject: h + load, Value: u.anonMemory[h]},
 			Cost{Metric: costCPU, Subject: h + load, Value: 100 * (u.cpu[h] - before.cpu[h]).Seconds() / u.at.Sub(before.at).Seconds()})
 	}
 	return costs
@@ -263,7 +264,8 @@ func (c *cluster) measureLoad(ctx context.Context, primary string) ([]Cost, erro
 	var costs []Cost
 	for _, l := range loads {
 		for _, w := range routes {
-			args := append([]string{"--client", strconv.Itoa(loadClients), "--jobs", "2", "--time", formatInt(loadTime.Seconds()), "--no-vacuum",
+			args := append([]string{"--client", strconv.Itoa(loadClients),
+				"--jobs", "2", "--time", formatInt(loadTime.Seconds()), "--no-vacuum",
 				"--log", "--log-prefix", benchLog}, l.args...)
 			subject := loadName(l.name, w.name)
 			before, err := c.usage(primary)
@@ -283,7 +285,8 @@ func (c *cluster) measureLoad(ctx context.Context, primary string) ([]Cost, erro
 				return nil, err
 			}
 			costs = append(costs, Cost{Metric: costTPS, Subject: subject, Value: float64(len(took)) / loadTime.Seconds()},
-				Cost{Metric: costP50, Subject: subject, Value: took.quantile(0.5)}, Cost{Metric: costP99, Subject: subject, Value: took.quantile(0.99)})
+				Cost{Metric: costP50, Subject: subject, Value: took.quantile(0.5)},
+				Cost{Metric: costP99, Subject: subject, Value: took.quantile(0.99)})
 		}
 	}
 	return costs, nil

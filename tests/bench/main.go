@@ -60,7 +60,8 @@ type options struct {
 const costRow = "cost"
 
 func readOptions(ctx context.Context) (options, error) {
-	o := options{bin: os.Getenv("PGHA_BIN"), scenarios: scenarios, costs: true, runs: defaultRuns, keep: os.Getenv("KEEP") != "", systems: systemNames}
+	o := options{bin: os.Getenv("PGHA_BIN"), scenarios: scenarios, costs: true, runs: defaultRuns,
+		keep: os.Getenv("KEEP") != "", systems: systemNames}
 	if o.bin == "" {
 		return o, errors.New("set PGHA_BIN to the program to measure")
 	}
@@ -123,7 +124,9 @@ func describeEnvironment(ctx context.Context, bin string, packages []string) (st
 	if err != nil || len(servers) == 0 {
 		return "", errors.Join(errNoPostgres, err)
 	}
-	out, err = exec.CommandContext(ctx, "dpkg-query", append([]string{"--show", "--showformat", "${Package} ${Version}\n", fmt.Sprintf("postgresql-%d", servers[0].Major)}, packages...)...).Output()
+	out, err = exec.CommandContext(ctx,
+		"dpkg-query", append([]string{"--show", "--showformat", "${Package} ${Version}\n", fmt.Sprintf("postgresql-%d", servers[0].Major)},
+			packages...)...).Output()
 	if err != nil {
 		return "", fmt.Errorf("ask for the versions of the packages: %w: make bench installs them", err)
 	}

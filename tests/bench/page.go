@@ -166,7 +166,8 @@ func (r results) outageTable() string {
 			if system != systemNames[0] {
 				title = ""
 			}
-			fmt.Fprintf(&b, "| %s | %s | %d | %s | %s | %s |\n", title, systemTitles[system], len(runs), gaps(runs).summary(" s", formatSeconds),
+			fmt.Fprintf(&b, "| %s | %s | %d | %s | %s | %s |\n",
+				title, systemTitles[system], len(runs), gaps(runs).summary(" s", formatSeconds),
 				sampleOf(runs, func(r Run) int { return r.Errors }).summary("", formatInt), formatDamage(runs))
 		}
 	}
@@ -206,7 +207,8 @@ func (f scenario) missedGoals(runs, stock []Run) []string {
 	if f.viaPrimaryOnly {
 		resolution *= 2 // only half of the clients count
 	}
-	if len(stock) > 0 && max(gaps(stock).median()+float64(resolution.Milliseconds()), float64(noticeableGap.Milliseconds())) < took.median() {
+	if len(stock) > 0 &&
+		max(gaps(stock).median()+float64(resolution.Milliseconds()), float64(noticeableGap.Milliseconds())) < took.median() {
 		missed = append(missed, fmt.Sprintf("the packages do it in %s s", formatSeconds(gaps(stock).median())))
 	}
 	return missed
@@ -231,7 +233,8 @@ func (r results) goalTable() string {
 		for _, system := range systemNames {
 			runs := r.runsFor(system, f.name)
 			if broken := slices.DeleteFunc(slices.Clone(runs), func(r Run) bool { return r.Broken == "" }); len(broken) > 0 {
-				fmt.Fprintf(&b, "\n%s, %s: in %d of %d runs not whole again by itself within %s.\n", f.title, systemTitles[system], len(broken), len(runs), waitTimeout)
+				fmt.Fprintf(&b, "\n%s, %s: in %d of %d runs not whole again by itself within %s.\n",
+					f.title, systemTitles[system], len(broken), len(runs), waitTimeout)
 			}
 		}
 	}

@@ -39,11 +39,13 @@ func (r results) plot() ([]byte, error) {
 		points["goal"] = append(points["goal"], plotter.XY{X: f.goal.Seconds(), Y: float64(y)})
 		for i, system := range systemNames {
 			for _, item := range r.runsFor(system, f.name) {
-				points[system] = append(points[system], plotter.XY{X: max(float64(item.Gap)/1000, minPlotSeconds), Y: float64(y) + 0.12 - 0.24*float64(i)})
+				points[system] = append(points[system],
+					plotter.XY{X: max(float64(item.Gap)/1000, minPlotSeconds), Y: float64(y) + 0.12 - 0.24*float64(i)})
 			}
 		}
 	}
-	for _, series := range []struct{ key, legend string }{{"pgha", "pgha"}, {"stock", "Patroni, etcd, HAProxy"}, {"goal", "goal for pgha"}} {
+	for _, series := range []struct{ key, legend string }{{"pgha", "pgha"},
+		{"stock", "Patroni, etcd, HAProxy"}, {"goal", "goal for pgha"}} {
 		if len(points[series.key]) == 0 {
 			continue
 		}
@@ -66,5 +68,6 @@ func (r results) plot() ([]byte, error) {
 		return nil, fmt.Errorf("write plot: %w", err)
 	}
 	// Add metric-compatible fallback fonts.
-	return bytes.ReplaceAll(b.Bytes(), []byte("font-family:Liberation Sans"), []byte("font-family:Liberation Sans,Arial,Helvetica,sans-serif")), nil
+	return bytes.ReplaceAll(b.Bytes(), []byte("font-family:Liberation Sans"),
+		[]byte("font-family:Liberation Sans,Arial,Helvetica,sans-serif")), nil
 }

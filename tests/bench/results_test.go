@@ -71,7 +71,8 @@ func TestGoals(t *testing.T) {
 		{slow, "| **missed**: the median is above it; the longest is above 6.00 s | 0.50 s | 2.20 s | 0.01 s | 0.30 s | 0.05 s |"},
 		{withErrors, "clients saw up to 2 errors"},
 		{moved, "there was a failover"},
-		{append(runsWithGaps("pgha", "partition", 3000), runsWithGaps("stock", "partition", 2000)...), "**missed**: the packages do it in 2.00 s"},
+		{append(runsWithGaps("pgha", "partition", 3000), runsWithGaps("stock", "partition", 2000)...),
+			"**missed**: the packages do it in 2.00 s"},
 		{append(runsWithGaps("pgha", "witness-lost", 140), runsWithGaps("stock", "witness-lost", 90)...), "| ≤ 0.20 s | reached |"},
 	} {
 		if got := (results{Runs: c.runs}).goalTable(); !strings.Contains(got, c.want) {
@@ -103,8 +104,10 @@ func TestSplitBrainDuration(t *testing.T) {
 		ops  []faults.Op
 		want time.Duration
 	}{
-		{"one after the other, and back", []faults.Op{op("n1", 1, 10), op("n1", 1, 20), op("n2", 2, 30), op("n2", 2, 40), op("n1", 3, 50)}, 0},
-		{"the old one goes on", []faults.Op{op("n1", 1, 10), op("n2", 2, 30), op("n1", 1, 40), op("n2", 2, 50), op("n1", 1, 70), op("n2", 2, 90)}, 39},
+		{"one after the other, and back",
+			[]faults.Op{op("n1", 1, 10), op("n1", 1, 20), op("n2", 2, 30), op("n2", 2, 40), op("n1", 3, 50)}, 0},
+		{"the old one goes on",
+			[]faults.Op{op("n1", 1, 10), op("n2", 2, 30), op("n1", 1, 40), op("n2", 2, 50), op("n1", 1, 70), op("n2", 2, 90)}, 39},
 		{"on one timeline", []faults.Op{op("n1", 1, 10), op("n2", 1, 20), op("n1", 1, 30), op("n2", 1, 40)}, 9},
 	} {
 		if got := splitBrainDuration(c.ops); got != c.want {
@@ -115,7 +118,8 @@ func TestSplitBrainDuration(t *testing.T) {
 
 func TestEvaluate(t *testing.T) {
 	op := func(id int64, client string, at time.Duration, server string, outcome faults.Outcome) faults.Op {
-		o := faults.Op{Client: client, Routed: true, ID: id, Kind: faults.Append, Invoke: at - 1, Return: at, Outcome: outcome, Server: server, Timeline: 1}
+		o := faults.Op{Client: client, Routed: true, ID: id, Kind: faults.Append, Invoke: at - 1,
+			Return: at, Outcome: outcome, Server: server, Timeline: 1}
 		if server == "n2" {
 			o.Timeline = 2
 		}
@@ -126,7 +130,8 @@ func TestEvaluate(t *testing.T) {
 	}
 	const s = time.Second
 	ops := []faults.Op{
-		op(1, "n1 visitor 1", 1*s, "n1", faults.Acknowledged), op(2, "n2 visitor 1", 2*s, "", faults.Refused), op(3, "n1 visitor 1", 3*s, "", faults.Refused),
+		op(1, "n1 visitor 1", 1*s, "n1", faults.Acknowledged), op(2, "n2 visitor 1", 2*s, "", faults.Refused),
+		op(3, "n1 visitor 1", 3*s, "", faults.Refused),
 		op(4, "n2 visitor 1", 5*s, "n2", faults.Acknowledged), op(5, "n1 visitor 1", 8*s, "n2", faults.Acknowledged),
 	}
 	have := map[int64]bool{1: true, 4: true}
@@ -153,7 +158,8 @@ func TestStressTable(t *testing.T) {
 		return Stress{Run{System: stressPrefix + profile, Row: row, Gap: gap}, a}
 	}
 	r := results{Stresses: []Stress{
-		newResult("fast", "etcd-stalled-500", 300, Alarms{}), newResult("steady", "etcd-stalled-500", 4000, Alarms{Promotions: 1, GateClosures: 2}),
+		newResult("fast", "etcd-stalled-500", 300, Alarms{}),
+		newResult("steady", "etcd-stalled-500", 4000, Alarms{Promotions: 1, GateClosures: 2}),
 		newResult("fast", "all-etcd-stalled-3000", 5000, Alarms{Promotions: 1}),
 	}}
 	r.Stresses[0].Lost, r.Stresses[0].SplitBrain, r.Stresses[2].Broken = 2, 100, "it hangs"
@@ -296,7 +302,8 @@ func TestScaleSection(t *testing.T) {
 	if strings.Contains(got, "5 data nodes: ") {
 		t.Errorf("it complains about what was measured well:\n%s", got)
 	}
-	if p := (&progress{results: r}); len(p.pendingScaleTasks(options{scaleSteps: []string{"nodes-5", "nodes-7", cloneStep}, runs: 1})) != 0 {
+	if p := (&progress{results: r}); len(
+		p.pendingScaleTasks(options{scaleSteps: []string{"nodes-5", "nodes-7", cloneStep}, runs: 1})) != 0 {
 		t.Error("it goes on with what is done")
 	}
 }

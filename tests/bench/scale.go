@@ -40,10 +40,14 @@ var scaleSteps = []scaleStep{
 	{name: "connections-10", title: "10 new connections a second", hosts: allHosts, demand: connectsPerSecond(10)},
 	{name: "connections-50", title: "50 new connections a second", hosts: allHosts, demand: connectsPerSecond(50)},
 	{name: "connections-200", title: "200 new connections a second", hosts: allHosts, demand: connectsPerSecond(200)},
-	{name: "sessions-1000", title: "1,000 sessions, each with a write every 3 s", hosts: allHosts, demand: demand{clients: 1000, keepSessions: true}},
-	{name: "connections-50-pooler", title: "50 new connections a second, with the pooler", hosts: allHosts, demand: withPooler(connectsPerSecond(50))},
-	{name: "connections-200-pooler", title: "200 new connections a second, with the pooler", hosts: allHosts, demand: withPooler(connectsPerSecond(200))},
-	{name: "sessions-1000-pooler", title: "1,000 sessions, with the pooler", hosts: allHosts, demand: withPooler(demand{clients: 1000, keepSessions: true})},
+	{name: "sessions-1000", title: "1,000 sessions, each with a write every 3 s",
+		hosts: allHosts, demand: demand{clients: 1000, keepSessions: true}},
+	{name: "connections-50-pooler", title: "50 new connections a second, with the pooler",
+		hosts: allHosts, demand: withPooler(connectsPerSecond(50))},
+	{name: "connections-200-pooler", title: "200 new connections a second, with the pooler",
+		hosts: allHosts, demand: withPooler(connectsPerSecond(200))},
+	{name: "sessions-1000-pooler", title: "1,000 sessions, with the pooler", hosts: allHosts,
+		demand: withPooler(demand{clients: 1000, keepSessions: true})},
 	{name: "nodes-3", title: "3 data nodes", hosts: dataNodes(3), demand: defaultDemand},
 	{name: "nodes-5", title: "5 data nodes", hosts: dataNodes(5), demand: defaultDemand},
 	{name: "nodes-7", title: "7 data nodes", hosts: dataNodes(7), demand: defaultDemand},
@@ -110,7 +114,8 @@ func (r results) skipReason(stepName string) string {
 func (p *progress) pendingScaleTasks(o options) (tasks []task) {
 	for _, s := range scaleSteps {
 		for _, f := range scaleScenarios() {
-			if slices.Contains(o.scaleSteps, s.name) && p.skipReason(s.name) == "" && len(p.scaleRunsFor(s.name, f.name)) < min(o.runs, maxScaleRuns) {
+			if slices.Contains(o.scaleSteps, s.name) && p.skipReason(s.name) == "" &&
+				len(p.scaleRunsFor(s.name, f.name)) < min(o.runs, maxScaleRuns) {
 				tasks = append(tasks, task{"pgha", s.name + " " + f.name, func(ctx context.Context, h *harness) (string, error) {
 					return p.runScaleStep(ctx, h, o, s, f)
 				}})

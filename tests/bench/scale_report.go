@@ -21,7 +21,8 @@ func (r results) scaleSection() string {
 		for _, f := range scaleScenarios() {
 			runs := r.scaleRunsFor(s.name, f.name)
 			all = append(all, runs...)
-			fmt.Fprintf(&cells, " %s | %s |", gaps(runs).summary(" s", formatSeconds), sampleOf(runs, func(r Run) int { return r.Errors }).summary("", formatInt))
+			fmt.Fprintf(&cells, " %s | %s |",
+				gaps(runs).summary(" s", formatSeconds), sampleOf(runs, func(r Run) int { return r.Errors }).summary("", formatInt))
 			if slices.ContainsFunc(runs, func(r Run) bool { return r.Broken != "" }) {
 				fmt.Fprintf(&notes, "\n%s, %s: not whole again by itself within %s; no further runs.\n", s.title, f.title, stepTimeout)
 			}
@@ -31,7 +32,8 @@ func (r results) scaleSection() string {
 			continue
 		}
 		rate := sampleOf(all, func(r Run) float64 { return r.Rate })
-		fmt.Fprintf(&table, "| %s | %s | %s | %s | %s | %d |%s\n", s.title, formatInt(s.demand.targetRate()), rate.summary("", formatInt), formatCPUBusy(idle), formatCPUBusy(all), len(all), cells.String())
+		fmt.Fprintf(&table, "| %s | %s | %s | %s | %s | %d |%s\n", s.title, formatInt(s.demand.targetRate()),
+			rate.summary("", formatInt), formatCPUBusy(idle), formatCPUBusy(all), len(all), cells.String())
 		for _, run := range idle {
 			if run.Broken != "" {
 				fmt.Fprintf(&notes, "\n%s: more than this machine can do: %s.\n", s.title, run.Broken)

@@ -52,7 +52,8 @@ var scenarios = []scenario{
 		},
 	},
 	{
-		name: "switchover-busy", title: "the same with half of the processors busy", goal: 800 * time.Millisecond, noErrors: true, pghaOnly: true,
+		name: "switchover-busy", title: "the same with half of the processors busy",
+		goal: 800 * time.Millisecond, noErrors: true, pghaOnly: true,
 		inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
 			stop, err := burnCPUs(ctx, max(runtime.NumCPU()/2, 1))
 			if err != nil {
@@ -72,25 +73,31 @@ var scenarios = []scenario{
 		},
 	},
 	{name: "patroni-hung", title: "Patroni hung (SIGSTOP)", goal: noticeableGap, noFailover: true, inject: hangPatroni},
-	{name: "patroni-hung-async", title: "the same with asynchronous replication", goal: noticeableGap, noFailover: true, async: true, inject: hangPatroni},
+	{name: "patroni-hung-async", title: "the same with asynchronous replication",
+		goal: noticeableGap, noFailover: true, async: true, inject: hangPatroni},
 	{
 		name: "patroni-killed", title: "Patroni killed", goal: noticeableGap, noFailover: true, minDuration: 5 * time.Second,
 		inject: func(_ context.Context, c *cluster, primary string) (func() error, error) {
 			return nil, c.signal(primary, isPatroni, syscall.SIGKILL)
 		},
 	},
-	{name: "power-off", title: "power-off of the primary's host", goal: 3 * time.Second, maxGap: 6 * time.Second, primaryUnreachable: true, inject: powerOff},
+	{name: "power-off", title: "power-off of the primary's host", goal: 3 * time.Second,
+		maxGap: 6 * time.Second, primaryUnreachable: true, inject: powerOff},
 	{
-		name: "power-off-instant", title: "the same with the profile instant", goal: 1200 * time.Millisecond, maxGap: 1600 * time.Millisecond,
+		name: "power-off-instant", title: "the same with the profile instant",
+		goal: 1200 * time.Millisecond, maxGap: 1600 * time.Millisecond,
 		primaryUnreachable: true, instant: true, pghaOnly: true, inject: powerOff,
 	},
-	{name: "partition", title: "the primary cut off from all", goal: 3500 * time.Millisecond, primaryUnreachable: true, inject: isolatePrimary},
+	{name: "partition", title: "the primary cut off from all", goal: 3500 * time.Millisecond,
+		primaryUnreachable: true, inject: isolatePrimary},
 	{
-		name: "partition-instant", title: "cut off with the profile instant", goal: 1200 * time.Millisecond, maxGap: 1600 * time.Millisecond,
+		name: "partition-instant", title: "cut off with the profile instant",
+		goal: 1200 * time.Millisecond, maxGap: 1600 * time.Millisecond,
 		primaryUnreachable: true, instant: true, pghaOnly: true, inject: isolatePrimary,
 	},
 	{
-		name: "haproxy-killed", title: "HAProxy killed, seen through its node", goal: time.Second, viaPrimaryOnly: true, minDuration: 3 * time.Second,
+		name: "haproxy-killed", title: "HAProxy killed, seen through its node", goal: time.Second,
+		viaPrimaryOnly: true, minDuration: 3 * time.Second,
 		inject: func(_ context.Context, c *cluster, primary string) (func() error, error) {
 			return nil, c.signal(primary, func(p lab.Proc) bool { return p.Comm == "haproxy" }, syscall.SIGKILL)
 		},
@@ -102,7 +109,8 @@ var scenarios = []scenario{
 		},
 	},
 	{
-		name: "pgha-restarted", title: "pgha restarted on the primary's host", goal: noticeableGap, pghaOnly: true, minDuration: 5 * time.Second,
+		name: "pgha-restarted", title: "pgha restarted on the primary's host",
+		goal: noticeableGap, pghaOnly: true, minDuration: 5 * time.Second,
 		inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
 			return nil, c.system.(*pghaSystem).restart(ctx, primary)
 		},

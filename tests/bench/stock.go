@@ -60,7 +60,8 @@ func newStock(ctx context.Context, dir string) (system, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stockSystem{lab: l, dir: dir, standby: syncStandby, http: &http.Client{Transport: &http.Transport{DialContext: l.Dial, DisableKeepAlives: true}}}, nil
+	return &stockSystem{lab: l, dir: dir, standby: syncStandby,
+		http: &http.Client{Transport: &http.Transport{DialContext: l.Dial, DisableKeepAlives: true}}}, nil
 }
 
 func (s *stockSystem) close() error       { return s.lab.Close() }
@@ -298,7 +299,8 @@ func (s *stockSystem) request(ctx context.Context, method, host string, port int
 
 // switchover calls Patroni's API, as patronictl does.
 func (s *stockSystem) switchover(ctx context.Context, from string) error {
-	return s.request(ctx, http.MethodPost, from, patroniPort, "/switchover", map[string]string{"leader": from, "candidate": otherDataNode(from)}, nil)
+	return s.request(ctx, http.MethodPost, from, patroniPort,
+		"/switchover", map[string]string{"leader": from, "candidate": otherDataNode(from)}, nil)
 }
 
 func (s *stockSystem) setSynchronous(ctx context.Context, primary string, synchronous bool) error {
@@ -342,8 +344,10 @@ func (s *stockSystem) moveEtcdLeader(ctx context.Context, host string) error {
 // etcdStatus returns a member's status and a client, which the caller must close.
 func (s *stockSystem) etcdStatus(ctx context.Context, host string) (*clientv3.StatusResponse, *clientv3.Client, error) {
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints:   []string{"http://" + hostPort(s.lab.Host(host), etcdPort)},
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, a string) (net.Conn, error) { return s.lab.Dial(ctx, "tcp", a) })},
+		Endpoints: []string{"http://" + hostPort(s.lab.Host(host), etcdPort)},
+		DialOptions: []grpc.DialOption{
+			grpc.WithContextDialer(func(ctx context.Context, a string) (net.Conn, error) { return s.lab.Dial(ctx, "tcp", a) }),
+		},
 	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("open etcd client: %w", err)

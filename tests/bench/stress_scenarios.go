@@ -23,7 +23,8 @@ var stresses = slices.Concat(
 		{scenario: scenario{name: "loss-5", title: "5 % of the packets between the hosts are lost for 15 s", inject: dropPackets(5)}},
 		{scenario: scenario{name: "loss-20", title: "20 % of them", inject: dropPackets(20)}},
 		{scenario: scenario{name: "loss-40", title: "40 % of them", inject: dropPackets(40)}},
-		{scenario: scenario{name: "out-of-memory", title: "a query takes all memory of the primary's host, and the kernel kills", minDuration: 5 * time.Second, inject: exhaustMemory}},
+		{scenario: scenario{name: "out-of-memory", title: "a query takes all memory of the primary's host, and the kernel kills",
+			minDuration: 5 * time.Second, inject: exhaustMemory}},
 	},
 )
 

@@ -83,7 +83,8 @@ func testCorruptMember(t *testing.T, replacement, wantRead string) {
 			wantState = embedded.Apart
 		}
 		awaitComparison(t, m, wantState, "that of n2 is not that of n1 and n3")
-		retryUnavailable(t, "a write on "+m.cfg.Name, func() (*clientv3.LeaseGrantResponse, error) { return m.Client().Grant(testCtx(t), 60) })
+		retryUnavailable(t, "a write on "+m.cfg.Name,
+			func() (*clientv3.LeaseGrantResponse, error) { return m.Client().Grant(testCtx(t), 60) })
 	}
 	all[2].Stop()
 	// With two members left, neither can tell which is right.

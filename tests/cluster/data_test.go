@@ -41,7 +41,8 @@ func TestQuotaFilledByLiveData(t *testing.T) {
 	awaitReady(t, s)
 	exceedQuota(t, s, func(i int) string { return fmt.Sprint("big", i) })
 	for range 2 {
-		if _, err := s.Relieve(testCtx(t), false); !errors.Is(err, embedded.ErrFull) || !strings.Contains(err.Error(), "systemctl restart pgha") {
+		if _, err := s.Relieve(testCtx(t), false); !errors.Is(err, embedded.ErrFull) ||
+			!strings.Contains(err.Error(), "systemctl restart pgha") {
 			t.Fatalf("got %v, want ErrFull with the remedy", err)
 		}
 	}

@@ -94,7 +94,8 @@ func start(t *testing.T, cfg embedded.Config) *embedded.Server {
 	eventually(t, "start of "+cfg.Name, func() (started bool) {
 		var err error
 		s, err = embedded.Start(testCtx(t), cfg)
-		if err != nil && !errors.Is(err, embedded.ErrNoPeer) && !errors.Is(err, embedded.ErrNotMember) && !errors.Is(err, embedded.ErrInUse) {
+		if err != nil && !errors.Is(err, embedded.ErrNoPeer) && !errors.Is(err, embedded.ErrNotMember) &&
+			!errors.Is(err, embedded.ErrInUse) {
 			t.Fatalf("start %s: %v", cfg.Name, err)
 		}
 		return err == nil

@@ -82,7 +82,8 @@ func TestGrowFromOneToThreeUnderWrites(t *testing.T) {
 	if _, _, err := n1.AddLearner(testCtx(t), n3.cfg.PeerURL); err != nil {
 		t.Fatal(err)
 	}
-	if action, reason := embedded.DecideMembership(observe(t, n1, n1, n2, n3)); !action.None() || !strings.Contains(reason, n3.cfg.PeerURL) {
+	if action, reason := embedded.DecideMembership(observe(t, n1, n1, n2, n3)); !action.None() ||
+		!strings.Contains(reason, n3.cfg.PeerURL) {
 		t.Fatalf("with n3 not started: %+v, %q", action, reason)
 	}
 	n3.Server = start(t, n3.cfg)

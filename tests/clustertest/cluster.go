@@ -133,7 +133,8 @@ func (r *Cluster) RequireNoLostCommits(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(lost) > 0 {
-		safety.LostCommits.Errorf(t, "%d of %d acknowledged commits are lost, the first is %d", len(lost), len(testbed.Acked(r.Writes)), lost[0])
+		safety.LostCommits.Errorf(t, "%d of %d acknowledged commits are lost, the first is %d",
+			len(lost), len(testbed.Acked(r.Writes)), lost[0])
 	}
 }
 

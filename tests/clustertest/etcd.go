@@ -37,9 +37,10 @@ func (r *Cluster) EtcdClient(t *testing.T, host string) *clientv3.Client {
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + addr}, Logger: zap.NewNop(), DialTimeout: 10 * time.Second,
 		TLS: &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: pool, ServerName: h.Addr().String(), MinVersion: tls.VersionTLS13},
-		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(RetryEtcdUnavailable), grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return h.Dial(ctx, "tcp", addr)
-		})},
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(RetryEtcdUnavailable),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+				return h.Dial(ctx, "tcp", addr)
+			})},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +53,9 @@ func (r *Cluster) EtcdClient(t *testing.T, host string) *clientv3.Client {
 const MaxEtcdAttempts = 4
 
 // RetryEtcdUnavailable is a gRPC interceptor that tries a request up to MaxEtcdAttempts times while etcd is unavailable.
-func RetryEtcdUnavailable(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func RetryEtcdUnavailable(
+	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
 	err := invoke(ctx, method, req, reply, cc, opts...)
 	for tries := 1; status.Code(err) == codes.Unavailable && tries < MaxEtcdAttempts; tries++ {
 		err = invoke(ctx, method, req, reply, cc, opts...)

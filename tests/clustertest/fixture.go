@@ -113,7 +113,8 @@ func (f *Fixture) Check(t *testing.T, v safety.Violation, host string, flags ...
 }
 
 func (f *Fixture) run(t *testing.T, host, sql string, flags []string) (string, error) {
-	args := slices.Concat([]string{"psql"}, flags, []string{"-d", fixtureSession, "-v", "VERBOSITY=verbose", "-v", "ON_ERROR_STOP=1", "-XAtq"})
+	args := slices.Concat([]string{"psql"}, flags,
+		[]string{"-d", fixtureSession, "-v", "VERBOSITY=verbose", "-v", "ON_ERROR_STOP=1", "-XAtq"})
 	cmd := f.bed.Host(host).Command(Within(t, Timeout), f.bin, args...)
 	var stderr strings.Builder
 	cmd.Stdin, cmd.Stderr = strings.NewReader(sql), &stderr

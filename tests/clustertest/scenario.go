@@ -56,7 +56,8 @@ func (r *Cluster) UnderWrites(t *testing.T, run func(*testing.T, *testbed.Writer
 	r.AwaitCommit(t, w)
 	writes := w.Stop()
 	outage, _, _ := testbed.LongestOutage(writes)
-	t.Logf("%d commits, %d errors, longest outage %s", len(testbed.Acked(writes)), len(testbed.Failed(writes)), outage.Round(time.Millisecond))
+	t.Logf("%d commits, %d errors, longest outage %s",
+		len(testbed.Acked(writes)), len(testbed.Failed(writes)), outage.Round(time.Millisecond))
 	r.Writes = append(r.Writes, writes...)
 	r.RequireNoLostCommits(t)
 	if r.Fixture != nil {

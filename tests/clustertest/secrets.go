@@ -106,7 +106,8 @@ func LoadSecrets(t *testing.T, b *testbed.Bed, host string) Secrets {
 	if len(out["password patroni_rest"]) < 20 || len(out["password stats_page"]) < 20 {
 		t.Fatalf("the secrets are not what they were: %d fields", len(fields))
 	}
-	for user, name := range map[string]string{cluster.PatroniRESTUser: "password patroni_rest", cluster.StatsPageUser: "password stats_page"} {
+	for user, name := range map[string]string{cluster.PatroniRESTUser: "password patroni_rest",
+		cluster.StatsPageUser: "password stats_page"} {
 		out[name+", as it is sent"] = base64.StdEncoding.AppendEncode(nil, append([]byte(user+":"), out[name]...))
 	}
 	key, err := LoadCA(t, b, host).KeyPEM()

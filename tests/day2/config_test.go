@@ -152,9 +152,11 @@ func (r *testRig) testConfigValidation(t *testing.T, w *testbed.Writer) {
 		{[]string{"postgresql.shared_buffers=4TB"}, []string{"shared memory", "this host has"}},
 		{[]string{"postgresql.shared_preload_libraries=nosuchlib"}, []string{"n1 refuses", `could not access file "nosuchlib"`}},
 		{[]string{"postgresql.session_preload_libraries=nosuchlib"}, []string{"n1 refuses", `could not access file "nosuchlib"`}},
-		{[]string{"postgresql.local_preload_libraries=auto_explain"}, []string{"n1 refuses", `could not access file "$libdir/plugins/auto_explain"`}},
+		{[]string{"postgresql.local_preload_libraries=auto_explain"},
+			[]string{"n1 refuses", `could not access file "$libdir/plugins/auto_explain"`}},
 		{[]string{"postgresql.max_connections=10"}, []string{"max_connections is 10", "25"}},
-		{[]string{"postgresql.max_connections=4", "postgresql.superuser_reserved_connections=5"}, []string{"superuser_reserved_connections"}},
+		{[]string{"postgresql.max_connections=4", "postgresql.superuser_reserved_connections=5"},
+			[]string{"superuser_reserved_connections"}},
 		{[]string{"postgresql.max_connections=0x64"}, []string{"whole number"}},
 		{[]string{"--node", "n2", "postgresql.max_connections=99"}, []string{"the same on all nodes"}},
 		{[]string{"--node", "n3", "postgresql.work_mem=9MB"}, []string{`no data node "n3"`, "n1, n2"}},
@@ -208,7 +210,8 @@ func (r *testRig) testConfigRestart(t *testing.T, _ *testbed.Writer) {
 	if !slices.Equal(got.Restart, []string{"max_locks_per_transaction"}) || !slices.Equal(got.Pending, []string{"n1", "n2"}) {
 		t.Errorf("%+v", got)
 	}
-	if rows := r.configRows(t, "postgresql.max_locks_per_transaction"); len(rows) != 1 || rows[0].Value != "96" || !slices.Equal(rows[0].Restart, []string{"n1", "n2"}) {
+	if rows := r.configRows(t, "postgresql.max_locks_per_transaction"); len(rows) != 1 ||
+		rows[0].Value != "96" || !slices.Equal(rows[0].Restart, []string{"n1", "n2"}) {
 		t.Errorf("before the restart: %+v", rows)
 	}
 	r.checkParameter(t, "max_locks_per_transaction", onBothNodes("64"))
@@ -291,7 +294,8 @@ func (r *testRig) testClientAccessRules(t *testing.T, w *testbed.Writer) {
 	}
 	// pgha's own roles cannot be locked out.
 	r.setConfig(t, "set", "--json", "--yes", "hba+=hostssl all alice all reject;hostssl payroll all all reject")
-	r.MustFail(t, "n1", []string{"config", "set", "--yes", "hba+=hostssl payroll anna all scram-sha-256"}, `"hostssl payroll all all reject"`, "pgha config edit")
+	r.MustFail(t, "n1", []string{"config", "set", "--yes", "hba+=hostssl payroll anna all scram-sha-256"},
+		`"hostssl payroll all all reject"`, "pgha config edit")
 	r.MustFail(t, "n1", []string{"config", "set", "hba-=hostssl all carol all reject"}, "does not hold")
 	r.setConfig(t, "set", "--json", "--yes", "hba-="+rule)
 	if err := r.login(t, "bob"); err != nil {
@@ -357,7 +361,8 @@ func (r *testRig) testAsyncReplication(t *testing.T, w *testbed.Writer) {
 	r.AwaitStatus(t, "n1", "synchronous replication", func(s api.Status) bool {
 		return s.Promise.Mode == "sync" && s.Promise.Holds
 	})
-	if got := r.showParameter(t, s.Leader, "synchronous_standby_names"); got != clustertest.OtherDataNode(s.Leader) && got != `"`+clustertest.OtherDataNode(s.Leader)+`"` {
+	if got := r.showParameter(t, s.Leader, "synchronous_standby_names"); got != clustertest.OtherDataNode(s.Leader) &&
+		got != `"`+clustertest.OtherDataNode(s.Leader)+`"` {
 		t.Errorf("commits wait for %q, want %s", got, clustertest.OtherDataNode(s.Leader))
 	}
 	r.RequireNoClientErrors(t, w)
@@ -375,11 +380,13 @@ fi
 	if err := os.WriteFile(r.Host("n1").Path("/var/lib/pgha/editor"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	out, err := r.Host("n1").Command(timeoutCtx(t, waitTimeout), "/usr/bin/env", "EDITOR=/var/lib/pgha/editor", bin, "config", "edit", "--yes").CombinedOutput()
+	out, err := r.Host("n1").Command(timeoutCtx(t, waitTimeout), "/usr/bin/env", "EDITOR=/var/lib/pgha/editor", bin,
+		"config", "edit", "--yes").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	for _, want := range []string{"Valid units", "postgresql.maintenance_work_mem: (not set) -> 9MB", "postgresql.seq_page_cost: (not set) -> 1.50"} {
+	for _, want := range []string{"Valid units", "postgresql.maintenance_work_mem: (not set) -> 9MB",
+		"postgresql.seq_page_cost: (not set) -> 1.50"} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("it does not say %q: %s", want, out)
 		}
@@ -408,7 +415,8 @@ func (r *testRig) testConfigHistory(t *testing.T, w *testbed.Writer) {
 	r.MustFail(t, "n2", []string{"config", "rollback", "--yes", "9999"}, "there is no change 9999", "are kept")
 	r.MustRun(t, "n2", "config", "rollback", "--yes", fmt.Sprint(last.ID))
 	r.checkParameter(t, "seq_page_cost", onBothNodes("1"))
-	if after := r.settingsHistory(t)[0]; after.ID != last.ID+1 || after.Actor != "root@n2" || !slices.Contains(after.What, fmt.Sprintf("(back to before change %d)", last.ID)) {
+	if after := r.settingsHistory(t)[0]; after.ID != last.ID+1 || after.Actor != "root@n2" ||
+		!slices.Contains(after.What, fmt.Sprintf("(back to before change %d)", last.ID)) {
 		t.Errorf("the rollback in the history: %+v", after)
 	}
 	if out := r.MustRun(t, "n1", "config", "diff", fmt.Sprint(last.ID)); !strings.Contains(out, "as before change") {
@@ -458,7 +466,8 @@ func (r *testRig) testRollbackWithPostgresDown(t *testing.T, _ *testbed.Writer) 
 			t.Fatal(err)
 		}
 	}
-	r.MustRun(t, "n1", "config", "set", "--restart", "--yes", "postgresql.shared_preload_libraries="+library, "postgresql.track_commit_timestamp=on")
+	r.MustRun(t, "n1", "config", "set", "--restart", "--yes", "postgresql.shared_preload_libraries="+library,
+		"postgresql.track_commit_timestamp=on")
 	r.checkParameter(t, "track_commit_timestamp", onBothNodes("on"))
 	change := r.settingsHistory(t)[0].ID
 	for _, host := range hosts {
@@ -475,7 +484,8 @@ func (r *testRig) testRollbackWithPostgresDown(t *testing.T, _ *testbed.Writer) 
 	etcd := r.EtcdClient(t, "n1")
 	err = testbed.Until(timeoutCtx(t, waitTimeout), "nobody to lead", func() error {
 		got, err := etcd.Get(timeoutCtx(t, waitTimeout), "/service/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
-		if err == nil && slices.ContainsFunc(got.Kvs, func(kv *mvccpb.KeyValue) bool { return strings.HasSuffix(string(kv.Key), "/leader") }) {
+		if err == nil &&
+			slices.ContainsFunc(got.Kvs, func(kv *mvccpb.KeyValue) bool { return strings.HasSuffix(string(kv.Key), "/leader") }) {
 			err = errors.New("there is a leader")
 		}
 		return err

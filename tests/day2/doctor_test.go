@@ -46,7 +46,8 @@ func (r *testRig) testDoctor(t *testing.T) {
 		for _, c := range dropRules {
 			r.nft(t, replica, strings.Fields(c)...)
 		}
-		r.AwaitFinding(t, "witness", "network", doctor.Critical, s.Leader+" cannot reach "+replica+": Patroni (8008), the other way it works", "let TCP 8008 through")
+		r.AwaitFinding(t, "witness", "network", doctor.Critical,
+			s.Leader+" cannot reach "+replica+": Patroni (8008), the other way it works", "let TCP 8008 through")
 		r.nft(t, replica, "delete", "table", "inet", "cut")
 		r.AwaitNoFindings(t, "n2")
 	})
@@ -55,7 +56,8 @@ func (r *testRig) testDoctor(t *testing.T) {
 		if err := r.Kill(replica); err != nil {
 			t.Fatal(err)
 		}
-		r.AwaitFinding(t, "witness", "members", doctor.Critical, "pgha on "+replica+" does not answer, its host does", "on "+replica+": systemctl start pgha")
+		r.AwaitFinding(t, "witness", "members", doctor.Critical, "pgha on "+replica+" does not answer, its host does",
+			"on "+replica+": systemctl start pgha")
 		report := r.RunDoctor(t, replica)
 		if first := report.Findings[0]; first.ID != "daemon" || !strings.Contains(first.Command, "pgha run") || len(report.Passed) < 10 {
 			t.Errorf("on the host itself it does not say first why the daemon is down, or looks at little else:\n%s", clustertest.FormatReport(report))
@@ -86,7 +88,8 @@ func (r *testRig) testPortConflicts(t *testing.T, _ *testbed.Writer) {
 		t.Fatal(err)
 	}
 	for port, component := range components {
-		r.AwaitFinding(t, "witness", "ports", doctor.Critical, "port "+port+" is taken by ", component+" cannot start without it", "stop that program")
+		r.AwaitFinding(t, "witness", "ports", doctor.Critical, "port "+port+" is taken by ",
+			component+" cannot start without it", "stop that program")
 	}
 }
 

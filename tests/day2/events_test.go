@@ -110,7 +110,8 @@ func (r *testRig) checkMergedLog(t *testing.T, lost, next string) {
 	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the log of all that are left", func() error { // a busy node may time out
 		out, err := r.Host(next).Command(timeoutCtx(t, waitTimeout), bin, "logs", "--all-nodes", "--since", "5m").CombinedOutput()
 		text = string(out)
-		for _, want := range []string{"the log of " + lost + " cannot be read", "taking over: " + lost + " has not renewed its promise for ", "\nwitness "} {
+		for _, want := range []string{"the log of " + lost + " cannot be read",
+			"taking over: " + lost + " has not renewed its promise for ", "\nwitness "} {
 			if err == nil && !strings.Contains(text, want) {
 				err = fmt.Errorf("it does not say %q", want)
 			}

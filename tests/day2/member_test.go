@@ -212,7 +212,8 @@ func (r *testRig) testReplaceWitness(t *testing.T, w *testbed.Writer) {
 	if err := r.PowerOff("witness"); err != nil {
 		t.Fatal(err)
 	}
-	r.AwaitStatus(t, "n1", "the loss of the witness to be seen", func(s api.Status) bool { return len(s.Members) == 3 && !s.Members[2].Reachable })
+	r.AwaitStatus(t, "n1", "the loss of the witness to be seen",
+		func(s api.Status) bool { return len(s.Members) == 3 && !s.Members[2].Reachable })
 	token := r.JoinToken(t, "n2", "member", "replace", "--json", "witness")
 	parsed, err := cluster.ParseToken(token)
 	if err != nil || parsed.Role != cluster.RoleWitness {
@@ -223,11 +224,13 @@ func (r *testRig) testReplaceWitness(t *testing.T, w *testbed.Writer) {
 		t.Fatal(err)
 	}
 	r.AwaitStatus(t, "n1", "the witness to be back", func(s api.Status) bool { return s.Health == api.Healthy })
-	r.MustFail(t, "spare", []string{"join", "--witness", "--no-service", "--yes", "--name", "w2", "--address", r.Addr("spare"), token}, "witness cannot be replaced: it answers")
+	r.MustFail(t, "spare", []string{"join", "--witness", "--no-service", "--yes", "--name", "w2", "--address", r.Addr("spare"), token},
+		"witness cannot be replaced: it answers")
 	if err := r.PowerOff("witness"); err != nil {
 		t.Fatal(err)
 	}
-	r.AwaitStatus(t, "n1", "the loss of the witness to be seen again", func(s api.Status) bool { return len(s.Members) == 3 && !s.Members[2].Reachable })
+	r.AwaitStatus(t, "n1", "the loss of the witness to be seen again",
+		func(s api.Status) bool { return len(s.Members) == 3 && !s.Members[2].Reachable })
 	r.MustJoin(t, "spare", token, "--witness", "--name", "w2")
 	r.AwaitStatus(t, "n1", "the new witness to vote", func(s api.Status) bool { return s.Health == api.Healthy })
 
@@ -254,7 +257,8 @@ func (r *testRig) testRemovePrimary(t *testing.T, w *testbed.Writer) {
 	next := clustertest.OtherDataNode(primary)
 	r.MustFail(t, next, []string{"member", "remove", "--yes", primary}, "2 voters would remain")
 	r.MustRun(t, next, "member", "remove", "--yes", "--allow-even", primary)
-	r.AwaitStatus(t, next, "the removed primary to be gone, and "+next+" to lead", func(s api.Status) bool { return len(s.Members) == 2 && s.Leader == next })
+	r.AwaitStatus(t, next, "the removed primary to be gone, and "+next+" to lead",
+		func(s api.Status) bool { return len(s.Members) == 2 && s.Leader == next })
 	r.AwaitCommit(t, w)
 	r.AwaitRemoved(t, primary, "by root@"+next, "it was removed")
 	r.MustRun(t, primary, "reset", "--yes")
@@ -270,7 +274,8 @@ func (r *testRig) testRejoinWipedWitness(t *testing.T, w *testbed.Writer) {
 		t.Fatal(err)
 	}
 	r.MustRun(t, "witness", "reset", "--yes", "--force") // the cluster is not notified
-	r.AwaitStatus(t, "n1", "the loss of the witness to be seen", func(s api.Status) bool { return len(s.Members) == 3 && !s.Members[2].Reachable })
+	r.AwaitStatus(t, "n1", "the loss of the witness to be seen",
+		func(s api.Status) bool { return len(s.Members) == 3 && !s.Members[2].Reachable })
 	r.MustJoin(t, "witness", r.JoinToken(t, "n1", "member", "replace", "--witness", "--json", "witness"), "--witness")
 	for _, m := range r.members(t, "n2").Members {
 		if m.Name == "witness" && m.Address != r.Addr("witness") {

@@ -33,7 +33,8 @@ func (r *testRig) startPrometheus(t *testing.T) *prometheus {
 	if err != nil {
 		t.Fatal(err)
 	}
-	scrapeConfig := strings.NewReplacer("scrape_interval: 15s", "scrape_interval: 2s", "scrape_timeout: 10s", "scrape_timeout: 2s").Replace(string(scrape))
+	scrapeConfig := strings.NewReplacer("scrape_interval: 15s", "scrape_interval: 2s",
+		"scrape_timeout: 10s", "scrape_timeout: 2s").Replace(string(scrape))
 	config := filepath.Join(dir, "prometheus.yml")
 	text := fmt.Sprintf("global: {evaluation_interval: 2s}\nrule_files: [%s/rules.yml]\n%s", dir, scrapeConfig)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
@@ -69,7 +70,8 @@ type series struct {
 func (s series) String() string { return fmt.Sprintf("%v=%v", s.Metric, s.Value[1]) }
 
 func (p *prometheus) query(t *testing.T, expr string) ([]series, error) {
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+prometheusAddr+"/api/v1/query?"+url.Values{"query": {expr}}.Encode(), nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+		"http://"+prometheusAddr+"/api/v1/query?"+url.Values{"query": {expr}}.Encode(), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -122,8 +124,10 @@ const machineLoadAlerts = "PghaEtcdSlowDisk|PghaGateNearlyExpires|PghaDiskFull|P
 // awaitHealthy waits until every node is scraped and no unexpected alert fires.
 func (p *prometheus) awaitHealthy(t *testing.T) {
 	t.Helper()
-	p.awaitQuery(t, "all nodes to answer Prometheus", `up{job="pgha",cluster="main",node=~"n1|n2|witness"} == 1`, func(s []series) bool { return len(s) == 3 })
-	p.awaitQuery(t, "no alert but that of a failover", `ALERTS{alertname!~"PghaFailover|`+machineLoadAlerts+`",alertstate="firing"}`, func(s []series) bool { return len(s) == 0 })
+	p.awaitQuery(t, "all nodes to answer Prometheus",
+		`up{job="pgha",cluster="main",node=~"n1|n2|witness"} == 1`, func(s []series) bool { return len(s) == 3 })
+	p.awaitQuery(t, "no alert but that of a failover", `ALERTS{alertname!~"PghaFailover|`+machineLoadAlerts+`",alertstate="firing"}`,
+		func(s []series) bool { return len(s) == 0 })
 }
 
 // checkDashboard runs each panel's queries, as Grafana would, and requires data.

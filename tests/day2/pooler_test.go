@@ -53,7 +53,8 @@ func (r *testRig) testPooler(t *testing.T, _ *testbed.Writer) {
 		r.checkSwitchedTo(t, r.runOperation(t, "n1", "switchover"), leader)
 		for i, c := range idle {
 			var addr string
-			if err := c.QueryRow(timeoutCtx(t, waitTimeout), "SELECT host(inet_server_addr())").Scan(&addr); err != nil || addr != r.Addr(leader) {
+			if err := c.QueryRow(timeoutCtx(t, waitTimeout), "SELECT host(inet_server_addr())").Scan(&addr); err != nil ||
+				addr != r.Addr(leader) {
 				t.Errorf("an idle connection to n%d leads to %q, want %s: %v", i+1, addr, r.Addr(leader), err)
 			}
 		}
@@ -69,7 +70,8 @@ func (r *testRig) testPooler(t *testing.T, _ *testbed.Writer) {
 		writes := w.Stop()
 		r.Writes = append(r.Writes, writes...)
 		gap, _, _ := testbed.LongestOutage(writes)
-		t.Logf("one connection through PgBouncer: %d commits, the longest time without one %s", len(testbed.Acked(writes)), gap.Round(time.Millisecond))
+		t.Logf("one connection through PgBouncer: %d commits, the longest time without one %s",
+			len(testbed.Acked(writes)), gap.Round(time.Millisecond))
 	}
 	r.checkPoolerUpgrade(t)
 	r.checkPoolerAfterBoot(t, clustertest.OtherDataNode(leader))
@@ -97,7 +99,8 @@ func (r *testRig) awaitPoolerSetting(t *testing.T, d time.Duration, setting stri
 	ctx := timeoutCtx(t, d)
 	for _, host := range []string{"n1", "n2"} {
 		err := testbed.Until(ctx, setting+" of PgBouncer on "+host, func() error {
-			out, err := r.Host(host).Run(ctx, "psql", "-h", "/run/pgha/pooler", "-p", "5443", "-U", "pgha_console", "-XAt", "-c", "SHOW CONFIG", "pgbouncer")
+			out, err := r.Host(host).Run(ctx, "psql", "-h", "/run/pgha/pooler", "-p", "5443",
+				"-U", "pgha_console", "-XAt", "-c", "SHOW CONFIG", "pgbouncer")
 			if err == nil && !strings.Contains(out, "\n"+setting+"|") {
 				err = errors.New("it has another")
 			}

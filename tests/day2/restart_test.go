@@ -84,7 +84,8 @@ func TestRestart(t *testing.T) {
 			t.Fatalf("reinit says %+v", out.Result)
 		}
 		r.MustRun(t, replica, "version") // the host still works
-		if _, err := r.Host(replica).Run(timeoutCtx(t, waitTimeout), "test", "-f", filepath.Join(out.Result.Aside, "PG_VERSION")); err != nil {
+		if _, err := r.Host(replica).Run(timeoutCtx(t, waitTimeout),
+			"test", "-f", filepath.Join(out.Result.Aside, "PG_VERSION")); err != nil {
 			t.Errorf("the old data is not in %s: %v", out.Result.Aside, err)
 		}
 		r.RequireNoClientErrors(t, w)
@@ -102,7 +103,8 @@ func TestRestart(t *testing.T) {
 		before := r.postgresStartTimes(t)
 		r.MustRun(t, "n1", "config", "set", "--yes", "postgresql.max_connections=150")
 		r.AwaitStatus(t, "n1", "both nodes to wait for a restart", func(s api.Status) bool {
-			return strings.Contains(strings.Join(s.ToDo, "\n"), "restart of PostgreSQL on n1 and n2: pgha restart --rolling --pending") && s.Health == api.Healthy
+			return strings.Contains(strings.Join(s.ToDo, "\n"), "restart of PostgreSQL on n1 and n2: pgha restart --rolling --pending") &&
+				s.Health == api.Healthy
 		})
 		t.Log(r.MustRun(t, "n1", "restart", "--rolling", "--pending", "--json"))
 		r.AwaitStatus(t, "n1", "the other to lead, and nothing to wait", func(s api.Status) bool {
@@ -235,7 +237,8 @@ func (r *testRig) testUsersAndDatabases(t *testing.T, _ *testbed.Writer) {
 		if err := login(h, 5432, "shop", owner.Password, "CREATE TABLE IF NOT EXISTS goods (n int)"); err != nil {
 			t.Errorf("the owner, through %s: %v", h, err)
 		}
-		if u, err := url.Parse(owner.URL); err != nil || !strings.Contains(u.Host, r.Addr(h)+":5432") || u.Query().Get("sslmode") != "verify-full" || u.User.Username() != "shop" {
+		if u, err := url.Parse(owner.URL); err != nil || !strings.Contains(u.Host, r.Addr(h)+":5432") ||
+			u.Query().Get("sslmode") != "verify-full" || u.User.Username() != "shop" {
 			t.Errorf("the URL is %s (%v)", owner.URL, err)
 		}
 	}

@@ -66,7 +66,8 @@ func TestSecretRotation(t *testing.T) {
 func (r *testRig) checkSamePrimary(t *testing.T, before api.Status) {
 	t.Helper()
 	if current := r.AwaitHealthy(t); current.Gate.Epoch != before.Gate.Epoch || current.Leader != before.Leader {
-		t.Errorf("the primary was %s in epoch %d and is %s in epoch %d", before.Leader, before.Gate.Epoch, current.Leader, current.Gate.Epoch)
+		t.Errorf("the primary was %s in epoch %d and is %s in epoch %d",
+			before.Leader, before.Gate.Epoch, current.Leader, current.Gate.Epoch)
 	}
 }
 
@@ -214,7 +215,8 @@ func (r *testRig) checkRolesRepaired(t *testing.T, leader string) {
 	if err != nil {
 		t.Error(err)
 	}
-	for _, word := range []string{"replicator has a password", "replicator may not replicate", "rewinder may not log in", "rewinder has rights", "rewinder may not call pg_catalog.pg_read_binary_file(text)"} {
+	for _, word := range []string{"replicator has a password", "replicator may not replicate", "rewinder may not log in",
+		"rewinder has rights", "rewinder may not call pg_catalog.pg_read_binary_file(text)"} {
 		r.awaitEventText(t, "witness", word)
 	}
 }
@@ -335,7 +337,8 @@ func (r *testRig) checkCARotation(t *testing.T, leader string, held *heldSession
 	r.checkTrust(t, "the end, the new file", newCertPool(last), true)
 	for host, n := range r.listCerts(t, "witness") {
 		for _, c := range n.Certs {
-			if want, err := pki.Fingerprint(last[0]); err != nil || c.Issuer != want || len(n.Trusted) != 1 || n.Trusted[0].Fingerprint != want {
+			if want, err := pki.Fingerprint(last[0]); err != nil || c.Issuer != want ||
+				len(n.Trusted) != 1 || n.Trusted[0].Fingerprint != want {
 				t.Errorf("%s: certificate %s is of %s and it trusts %v, want %s (%v)", host, c.Role, c.Issuer, n.Trusted, want, err)
 			}
 		}
@@ -399,7 +402,8 @@ func (r *testRig) checkPasswordRotation(t *testing.T, leader, offlineHost string
 	}
 	r.MustRun(t, leader, "rotate", "passwords", "--json")
 	current := r.readSecrets(t, leader)
-	if current.PatroniREST == before.PatroniREST || current.StatsPage == before.StatsPage || current.FormerPasswords()[0] != before.PatroniREST {
+	if current.PatroniREST == before.PatroniREST || current.StatsPage == before.StatsPage ||
+		current.FormerPasswords()[0] != before.PatroniREST {
 		t.Error("the passwords were not rotated, or the former one is not known any more while a node is off")
 	}
 	r.checkPasswordsApplied(t, leader, current)
@@ -417,7 +421,8 @@ func (r *testRig) checkPasswordRotation(t *testing.T, leader, offlineHost string
 			t.Fatal(err)
 		}
 	}
-	if afterBoot := r.readSecrets(t, offlineHost); afterBoot.PatroniREST != current.PatroniREST || afterBoot.StatsPage != current.StatsPage {
+	if afterBoot := r.readSecrets(t, offlineHost); afterBoot.PatroniREST != current.PatroniREST ||
+		afterBoot.StatsPage != current.StatsPage {
 		t.Errorf("%s came back with other passwords", offlineHost)
 	}
 	r.checkPasswordsApplied(t, offlineHost, current)

@@ -61,7 +61,8 @@ func (r *testRig) checkSwitchedTo(t *testing.T, o operationOutput, want string) 
 		return s.Leader == want && s.Gate != nil && s.Gate.Owner == want && s.Gate.Open && s.Promise.Holds
 	}
 	if slices.ContainsFunc(s.Members, isUnreachable) { // a busy member timed out, so the status is incomplete
-		s = r.AwaitStatus(t, want, "all nodes to answer, and "+want+" to lead", func(s api.Status) bool { return !slices.ContainsFunc(s.Members, isUnreachable) && done(s) })
+		s = r.AwaitStatus(t, want, "all nodes to answer, and "+want+" to lead",
+			func(s api.Status) bool { return !slices.ContainsFunc(s.Members, isUnreachable) && done(s) })
 	}
 	if o.Result.To != want || !done(s) {
 		t.Errorf("the command has ended with %+v, primary %s, gate %+v, %s; want %s", o.Result, s.Leader, s.Gate, s.Promise.Text, want)
@@ -173,7 +174,8 @@ func (r *testRig) testConnectionHolding(t *testing.T, _ *testbed.Writer) {
 		writes := w.Stop()
 		r.Writes = append(r.Writes, writes...)
 		gap, _, _ := testbed.LongestOutage(writes)
-		t.Logf("a connection for each transaction: %d commits, the longest time without one %s", len(testbed.Acked(writes)), gap.Round(time.Millisecond))
+		t.Logf("a connection for each transaction: %d commits, the longest time without one %s",
+			len(testbed.Acked(writes)), gap.Round(time.Millisecond))
 	}
 }
 
@@ -183,7 +185,8 @@ func (r *testRig) testPlannedSwitchover(t *testing.T, w *testbed.Writer) {
 	r.MustFail(t, from, []string{"switchover", "--at", "2020-01-01T00:00:00Z"}, "is not in the future")
 	r.MustRun(t, from, "switchover", "--at", "+2h", clustertest.OtherDataNode(from))
 	r.MustFail(t, clustertest.OtherDataNode(from), []string{"switchover", "--at", "+3h"}, "already", "--cancel")
-	s := r.AwaitStatus(t, "witness", "the plan, and no harm", func(s api.Status) bool { return s.Planned != nil && s.Health == api.Healthy })
+	s := r.AwaitStatus(t, "witness", "the plan, and no harm",
+		func(s api.Status) bool { return s.Planned != nil && s.Health == api.Healthy })
 	if s.Planned.Target != clustertest.OtherDataNode(from) {
 		t.Errorf("the plan is %+v", s.Planned)
 	}
@@ -194,7 +197,8 @@ func (r *testRig) testPlannedSwitchover(t *testing.T, w *testbed.Writer) {
 	patronictl := func() {
 		t.Helper()
 		if _, err := r.Host(from).Run(clustertest.Within(t, clustertest.Timeout), "patronictl", "-c", "/var/lib/pgha/patroni/patroni.yml",
-			"switchover", "--leader", from, "--candidate", clustertest.OtherDataNode(from), "--scheduled", "2999-01-01T00:00:00+00:00", "--force"); err != nil {
+			"switchover", "--leader", from, "--candidate", clustertest.OtherDataNode(from),
+			"--scheduled", "2999-01-01T00:00:00+00:00", "--force"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -214,7 +218,8 @@ func (r *testRig) testPlannedSwitchover(t *testing.T, w *testbed.Writer) {
 	if err := r.Run(t.Context(), from); err != nil {
 		t.Fatal(err)
 	}
-	r.AwaitStatus(t, "witness", "the planned switchover", func(s api.Status) bool { return s.Planned == nil && s.Leader == clustertest.OtherDataNode(from) })
+	r.AwaitStatus(t, "witness", "the planned switchover",
+		func(s api.Status) bool { return s.Planned == nil && s.Leader == clustertest.OtherDataNode(from) })
 	r.awaitEvent(t, "witness", api.EventOperation, "", "planned switchover")
 	// The operation finishes after the cluster is healthy, and blocks other operations until then.
 	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the end of the planned switchover", func() error {
@@ -352,5 +357,6 @@ func (r *testRig) testManualFailover(t *testing.T) {
 
 func (r *testRig) insertRow(t *testing.T, host string, id int64) {
 	t.Helper()
-	r.MustRun(t, host, "psql", "-d", testbed.AppDatabase, "-X", "-q", "-v", "ON_ERROR_STOP=1", "-c", fmt.Sprintf("INSERT INTO t (id) VALUES (%d)", id))
+	r.MustRun(t, host, "psql", "-d", testbed.AppDatabase,
+		"-X", "-q", "-v", "ON_ERROR_STOP=1", "-c", fmt.Sprintf("INSERT INTO t (id) VALUES (%d)", id))
 }

@@ -202,7 +202,8 @@ func (r *recoveryRig) testQuorumRecovery(t *testing.T) {
 	if got.Generation != 2 || len(got.Lost) != 2 || got.Leader != r.survivor || got.Snapshot == "" || got.OldEtcd == "" {
 		t.Errorf("recovered as %+v", got)
 	}
-	r.AwaitStatus(t, r.survivor, "a primary that is alone", func(s api.Status) bool { return s.Leader == r.survivor && len(s.Members) == 1 })
+	r.AwaitStatus(t, r.survivor, "a primary that is alone",
+		func(s api.Status) bool { return s.Leader == r.survivor && len(s.Members) == 1 })
 	r.checkSurvivorWritable(t)
 	r.checkTimelineGap(t, r.survivor, 100)
 	r.awaitEventText(t, r.survivor, "generation 2 was begun on "+r.survivor)
@@ -222,7 +223,8 @@ func (r *recoveryRig) testLostNodesReturn(t *testing.T) {
 	}
 	for _, host := range []string{r.lost, "witness"} {
 		s := r.AwaitCondition(t, host, api.CodeGenerationReplaced)
-		if !strings.Contains(s.Verdict, r.survivor+" has replaced by generation 2 at") || s.Health != api.Unknown || !strings.Contains(strings.Join(s.ToDo, " "), "pgha reset") {
+		if !strings.Contains(s.Verdict, r.survivor+" has replaced by generation 2 at") || s.Health != api.Unknown ||
+			!strings.Contains(strings.Join(s.ToDo, " "), "pgha reset") {
 			t.Errorf("%s says %s: %s %q", host, s.Health, s.Verdict, s.ToDo)
 		}
 	}
@@ -288,7 +290,8 @@ func (r *recoveryRig) testAddressChange(t *testing.T) {
 	}
 	r.mustPowerOff(t, "witness")
 	old, next := r.Addr(r.survivor), r.Addr("witness")
-	for _, change := range [][]string{{"add", next + "/24"}, {"del", old + "/24"}, {"replace", next + "/24"}} { // deleting the old address may also remove the new one
+	// deleting the old address may also remove the new one
+	for _, change := range [][]string{{"add", next + "/24"}, {"del", old + "/24"}, {"replace", next + "/24"}} {
 		if _, err := r.Host(r.survivor).Run(timeoutCtx(t, waitTimeout), "ip", "address", change[0], change[1], "dev", "eth0"); err != nil {
 			t.Fatal(err)
 		}
@@ -312,7 +315,8 @@ func (r *recoveryRig) testAddressChange(t *testing.T) {
 	}
 	r.AwaitStatus(t, r.survivor, "the daemon", func(s api.Status) bool { return s.SeenBy != "" })
 	r.MustRun(t, r.survivor, "recover", "quorum", "--yes")
-	s := r.AwaitStatus(t, r.survivor, "the primary at its new address", func(s api.Status) bool { return s.Leader == r.survivor && len(s.ReadWrite) == 1 })
+	s := r.AwaitStatus(t, r.survivor, "the primary at its new address",
+		func(s api.Status) bool { return s.Leader == r.survivor && len(s.ReadWrite) == 1 })
 	if s.ReadWrite[0] != next+":5432" || s.Members[0].Addr.String() != next {
 		t.Errorf("the cluster is at %v, want %s", s.ReadWrite, next)
 	}
@@ -368,7 +372,8 @@ func (r *recoveryRig) createToken(t *testing.T, host string, args ...string) str
 // rejoinWiped rejoins a wiped host under its old name. A plain join must fail and suggest pgha member replace.
 func (r *recoveryRig) rejoinWiped(t *testing.T, host, peer string) {
 	t.Helper()
-	join := []string{"join", "--no-service", "--yes", "--memory", testbed.Memory, "--name", host, "--address", r.Addr(host), r.createToken(t, peer)}
+	join := []string{"join", "--no-service", "--yes", "--memory", testbed.Memory,
+		"--name", host, "--address", r.Addr(host), r.createToken(t, peer)}
 	r.MustFail(t, host, join, "pgha member replace "+host)
 	token := r.JoinToken(t, peer, "member", "replace", "--json", host)
 	if _, err := r.Join(timeoutCtx(t, 2*waitTimeout), host, token); err != nil {

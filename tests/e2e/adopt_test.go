@@ -44,7 +44,8 @@ func TestAdoptAndInterruptedJoin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"fsync=off, full_page_writes=off", "synchronous_commit=off", "synchronous_standby_names=gone", adoptedTablespace} {
+	for _, want := range []string{"fsync=off, full_page_writes=off",
+		"synchronous_commit=off", "synchronous_standby_names=gone", adoptedTablespace} {
 		if stderr := bed.Stderr("n1"); !strings.Contains(stderr, want) {
 			t.Errorf("init does not name %s: %s", want, stderr)
 		}
@@ -88,7 +89,8 @@ func TestAdoptAndInterruptedJoin(t *testing.T) {
 	if got := queryAdoptedDB(t, bed, "n2", consumeSlotSQL); got != "10" {
 		t.Errorf("the old slot has %s changes on the new primary, want 10", got)
 	}
-	queryAdoptedDB(t, bed, "n2", "SELECT pg_drop_replication_slot('debezium')") // without a consumer, each new replica would lack WAL for it
+	// without a consumer, each new replica would lack WAL for it
+	queryAdoptedDB(t, bed, "n2", "SELECT pg_drop_replication_slot('debezium')")
 	if n := countAdoptedRows(t, bed, "n2", oldPassword); n != 1010 {
 		safety.LostCommits.Errorf(t, "the old application finds %d rows, want 1010", n)
 	}
@@ -214,7 +216,8 @@ func drainAdoptedSlot(t *testing.T, bed *testbed.Bed, primary, replica string) {
 	if got := queryAdoptedDB(t, bed, primary, consumeSlotSQL); got != "1000" {
 		t.Errorf("the old slot has %s changes, want 1000", got)
 	}
-	caughtUpSQL := "SELECT restart_lsn >= '" + queryAdoptedDB(t, bed, primary, "SELECT pg_current_wal_lsn()") + "' FROM pg_replication_slots WHERE slot_name = 'debezium'"
+	caughtUpSQL := "SELECT restart_lsn >= '" + queryAdoptedDB(t, bed, primary, "SELECT pg_current_wal_lsn()") +
+		"' FROM pg_replication_slots WHERE slot_name = 'debezium'"
 	err := testbed.Until(timeoutCtx(t, 3*time.Minute), "the replica's copy of the slot", func() error {
 		queryAdoptedDB(t, bed, primary, "CHECKPOINT")
 		queryAdoptedDB(t, bed, primary, consumeSlotSQL)
@@ -258,7 +261,8 @@ func countAdoptedRows(t *testing.T, bed *testbed.Bed, host, password string) (n 
 
 func createTablespaceDir(t *testing.T, bed *testbed.Bed, host string) {
 	t.Helper()
-	if _, err := bed.Host(host).Run(timeoutCtx(t, time.Minute), "install", "-d", "-o", "postgres", "-m", "0700", "/var/lib/pgha/old", adoptedTablespace); err != nil {
+	if _, err := bed.Host(host).Run(timeoutCtx(t, time.Minute), "install", "-d", "-o", "postgres",
+		"-m", "0700", "/var/lib/pgha/old", adoptedTablespace); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -106,7 +106,8 @@ func (c *threeNodeCluster) startMonitoring(t *testing.T) *alertEnv {
 		case name == "rules.yml": // make alerts fire immediately
 			text = regexp.MustCompile(`(?m)^ +for: .*\n`).ReplaceAllString(text, "")
 		case strings.HasPrefix(name, "scrape-"):
-			config += strings.NewReplacer("scrape_interval: 15s", "scrape_interval: 2s", "scrape_timeout: 10s", "scrape_timeout: 2s").Replace(text)
+			config += strings.NewReplacer("scrape_interval: 15s", "scrape_interval: 2s",
+				"scrape_timeout: 10s", "scrape_timeout: 2s").Replace(text)
 		}
 		if err := os.WriteFile(filepath.Join(dir, filepath.Base(f)), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -115,7 +116,8 @@ func (c *threeNodeCluster) startMonitoring(t *testing.T) *alertEnv {
 	if err := os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := c.Lab.Command(context.WithoutCancel(t.Context()), "prometheus", "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data",
+	cmd := c.Lab.Command(context.WithoutCancel(t.Context()), "prometheus", "--config.file="+dir+"/prometheus.yml",
+		"--storage.tsdb.path="+dir+"/data",
 		"--web.listen-address="+prometheusAddr, "--log.level=warn")
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
@@ -267,7 +269,8 @@ func (n *alertEnv) applyRemedy(t *testing.T, diag diagnosis) {
 		}
 		return
 	}
-	out, err := n.Host(diag.host).Command(timeoutCtx(t, stepTimeout), "bash", "-c", `pgha() { "`+bin+`" "$@"; }; `+strings.Replace(diag.remedy, "pgha config set", "pgha config set --yes", 1)).CombinedOutput()
+	out, err := n.Host(diag.host).Command(timeoutCtx(t, stepTimeout), "bash", "-c",
+		`pgha() { "`+bin+`" "$@"; }; `+strings.Replace(diag.remedy, "pgha config set", "pgha config set --yes", 1)).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s on %s: %v: %s", diag.remedy, diag.host, err, out)
 	}
@@ -352,7 +355,8 @@ func (n *alertEnv) rejectAllClients(t *testing.T) diagnosis {
 	if _, err := n.Pgha(timeoutCtx(t, stepTimeout), "n1", "config", "set", "--yes", "hba+="+rule); err != nil {
 		t.Fatal(err)
 	}
-	return diagnosis{keywords: []string{"refuses all clients"}, remedy: "pgha config set 'hba-=" + rule + "'", host: "n1", alert: "PghaClientsRefused"}
+	return diagnosis{keywords: []string{"refuses all clients"}, remedy: "pgha config set 'hba-=" + rule + "'",
+		host: "n1", alert: "PghaClientsRefused"}
 }
 
 // fillDiskWithOldData fills the primary's disk with a data directory that was moved aside and never deleted. pgha switches over,

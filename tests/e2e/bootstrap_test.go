@@ -115,7 +115,8 @@ func checkBootstrapAfterPowerCut(e testEnv, host string) {
 	if len(kept) < len(partial) {
 		e.t.Errorf("of %d entries of the half-made directory %d were kept", len(partial), len(kept))
 	}
-	e.checkContains(e.mustRun(host, "logs", "-n", "1000", "pgha"), "the half-made data directory was moved aside", aside[0][strings.LastIndex(aside[0], "data.failed"):])
+	e.checkContains(e.mustRun(host, "logs", "-n", "1000", "pgha"),
+		"the half-made data directory was moved aside", aside[0][strings.LastIndex(aside[0], "data.failed"):])
 }
 
 // checkSingleNodeWritable waits until host is the primary of a single-node cluster and checks that it accepts writes.
@@ -128,7 +129,8 @@ func checkSingleNodeWritable(e testEnv, host string) {
 	e.must(e.bed.CreateApp(e.waitCtx(), host))
 	w := e.startWriter(1, host)
 	e.checkNoLostCommits(host, w)
-	if got := e.query(host, "SELECT rolname FROM pg_roles WHERE rolname IN ('replicator', 'rewinder') ORDER BY 1"); got != "replicator\nrewinder" {
+	if got := e.query(host,
+		"SELECT rolname FROM pg_roles WHERE rolname IN ('replicator', 'rewinder') ORDER BY 1"); got != "replicator\nrewinder" {
 		e.t.Errorf("PostgreSQL's roles are %q", got)
 	}
 	if leftover := e.glob(host, "/var/lib/pgha/bootstrap-pending"); len(leftover) > 0 {

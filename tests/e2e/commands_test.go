@@ -209,7 +209,8 @@ func checkCommandsWithDaemonDown(e testEnv, host string) {
 	if p.code != 3 {
 		e.t.Errorf("pgha status with the daemon down: exit status %d, want 3", p.code)
 	}
-	e.checkContains(p.stdout, "pgha is not running on this host", `the data node "`+host+`" of cluster "main"`, "pgha run", "ask another node")
+	e.checkContains(p.stdout, "pgha is not running on this host",
+		`the data node "`+host+`" of cluster "main"`, "pgha run", "ask another node")
 	p = e.run(host, "status", "--json")
 	var s struct {
 		Health, Verdict string
@@ -278,7 +279,8 @@ func checkFirewall(e testEnv) {
 	e.nft("n2", "flush", "ruleset")
 	awaitRestored("n2", pghaRules, "nft flush ruleset")
 	e.until("the gate's table to be back too, and no other", func() error {
-		if got := strings.Fields(strings.ReplaceAll(e.nftTables("n2"), "table inet ", "")); !slices.Contains(got, "pgha_gate") || len(got) != 2 {
+		if got := strings.Fields(strings.ReplaceAll(e.nftTables("n2"), "table inet ", "")); !slices.Contains(got, "pgha_gate") ||
+			len(got) != 2 {
 			return fmt.Errorf("there are %q", got)
 		}
 		return nil

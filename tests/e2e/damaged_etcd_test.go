@@ -31,7 +31,8 @@ func TestDamagedEtcd(t *testing.T) {
 
 	// n2 and the witness alone cannot determine which copy is correct, so n2 waits for n1.
 	e.awaitStatus("n2", "n2 to wait for n1", func(s api.Status) bool {
-		return s.Leader == "" && findMember(s, "n2").Postgres == api.Replica && strings.Contains(strings.Join(s.ToDo, "\n"), "so PostgreSQL is not promoted here: start n1")
+		return s.Leader == "" && findMember(s, "n2").Postgres == api.Replica &&
+			strings.Contains(strings.Join(s.ToDo, "\n"), "so PostgreSQL is not promoted here: start n1")
 	})
 	e.mustFail("n2", []string{"n2: it may have lost a write of etcd"}, "failover", "--yes", "--allow-data-loss")
 	e.must(e.bed.PowerOn(e.waitCtx(), "n1"))
@@ -40,7 +41,8 @@ func TestDamagedEtcd(t *testing.T) {
 	for _, host := range []string{"n1", "n2", "witness"} {
 		s := e.awaitStatus(host, "n2 to be named", func(s api.Status) bool {
 			m, todo := findMember(s, "n2"), strings.Join(s.ToDo, "\n")
-			return strings.Contains(todo, finding) && strings.Contains(todo, command) && (m.Sync || host == "n2") && // n2's view comes from its diverged etcd
+			// n2's view comes from its diverged etcd
+			return strings.Contains(todo, finding) && strings.Contains(todo, command) && (m.Sync || host == "n2") &&
 				m.EtcdDiffers && s.Conditions.On("n2").Has(api.CodeEtcdData) && s.Conditions.On("n1").Has(api.CodeNodeLossUncovered)
 		})
 		if s.Leader != "n1" || s.Health != api.Degraded {

@@ -106,7 +106,8 @@ func runPghaAs(t *testing.T, h *lab.Host, user string, args ...string) (out, err
 func isVolatilePath(path string) bool {
 	path = clustertest.FinalPath(path)
 	switch path {
-	case "/var/lib/pgha/etcd", "/var/lib/pgha/postgres", "/var/lib/pgha/marks.json", "/var/lib/pgha/last-known.json", "/var/lib/pgha/contact.json":
+	case "/var/lib/pgha/etcd", "/var/lib/pgha/postgres", "/var/lib/pgha/marks.json",
+		"/var/lib/pgha/last-known.json", "/var/lib/pgha/contact.json":
 		return true
 	}
 	return filepath.Ext(path) == ".tail"

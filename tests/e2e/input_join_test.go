@@ -59,7 +59,10 @@ func TestBadInputWithCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		checkRejected(t, c.bed, "x1", []badInputCase{{name: "token", args: c.joinArgs("--witness", expiring), want: []string{"this token expired at", "pgha token create"}}}, etcdSnapshotter(c.etcd))
+		checkRejected(t, c.bed,
+			"x1", []badInputCase{{name: "token", args: c.joinArgs("--witness", expiring),
+				want: []string{"this token expired at", "pgha token create"}}},
+			etcdSnapshotter(c.etcd))
 	})
 	r.Scenario(t, "valid join", func(t *testing.T) {
 		// The rejected attempts must not prevent a valid join.
@@ -171,29 +174,43 @@ func (c *joinFixture) testBadJoins(t *testing.T) {
 		{name: "cut in two", args: c.joinArgs(data[:50], data[50:]), want: []string{"join takes one token, but was given 2 arguments"}},
 		{name: "token of another version", args: c.joinArgs(strings.Replace(data, "pgha1_", "pgha2_", 1)),
 			want: []string{"of version 2, this pgha reads version 1"}},
-		{name: "data token for a witness", args: c.joinArgs("--witness", data), want: []string{"for a data node: run pgha join TOKEN, without --witness"}},
-		{name: "witness token for a data node", args: c.joinArgs(unused), want: []string{"for a witness node: run pgha join --witness TOKEN"}},
+		{name: "data token for a witness", args: c.joinArgs("--witness", data),
+			want: []string{"for a data node: run pgha join TOKEN, without --witness"}},
+		{name: "witness token for a data node", args: c.joinArgs(unused),
+			want: []string{"for a witness node: run pgha join --witness TOKEN"}},
 		{name: "two tokens", args: c.joinArgs(unused, unused), want: []string{"join takes one token"}},
 		{name: "used", args: c.joinArgs("--witness", used), want: []string{"has been used by w1 at", "pgha token create"}},
 		{name: "revoked", args: c.joinArgs("--witness", revoked.Token), want: []string{revoked.ID + " was revoked", "pgha token create"}},
-		{name: "for another node", args: c.joinArgs("--witness", c.createToken(t, "n1", "--witness", "--name", "y1")), want: []string{"is for the node y1, not for x1"}},
-		{name: "name of the witness", args: c.joinArgs("--witness", "--name", "w1", unused), want: []string{"has a member w1 already (" + c.bed.Addr("w1"), "choose another name"}},
-		{name: "name of the first node", args: c.joinArgs("--name", "n1", data), want: []string{"has a member n1 already", "choose another name"}},
-		{name: "address of the witness", args: c.joinArgs("--witness", "--address", c.bed.Addr("w1"), unused), setup: withAddress(c.bed.Addr("w1")),
-			want: []string{"member w1 has the address " + c.bed.Addr("w1") + " already"}},
-		{name: "address of nobody", args: c.joinArgs("--witness", "--address", "10.123.0.200", unused), want: []string{"10.123.0.200 is not on this host"}},
+		{name: "for another node", args: c.joinArgs("--witness", c.createToken(t, "n1", "--witness", "--name", "y1")),
+			want: []string{"is for the node y1, not for x1"}},
+		{name: "name of the witness", args: c.joinArgs("--witness", "--name", "w1", unused),
+			want: []string{"has a member w1 already (" + c.bed.Addr("w1"), "choose another name"}},
+		{name: "name of the first node", args: c.joinArgs("--name", "n1", data),
+			want: []string{"has a member n1 already", "choose another name"}},
+		{name: "address of the witness", args: c.joinArgs("--witness", "--address", c.bed.Addr("w1"), unused),
+			setup: withAddress(c.bed.Addr("w1")),
+			want:  []string{"member w1 has the address " + c.bed.Addr("w1") + " already"}},
+		{name: "address of nobody", args: c.joinArgs("--witness", "--address", "10.123.0.200", unused),
+			want: []string{"10.123.0.200 is not on this host"}},
 		{name: "reserved name", args: c.joinArgs("--witness", "--name", "admin", unused), want: []string{`"admin" is reserved`}},
 		{name: "load balancer name", args: c.joinArgs("--san", "-", data), want: []string{"--san"}},
 		{name: "a flag of init", args: c.joinArgs("--cluster", "x", data), want: []string{"not defined: -cluster", "pgha join --help"}},
-		{name: "nobody to ask", args: []string{"join", "--no-service", "--name", "x1", data}, want: []string{"no terminal to ask on", "--yes"}},
-		{name: "packages missing, install refused", args: []string{"join", "--no-service", "--name", "x1", data}, setup: chainSetups(apt, mountOver("/usr/bin/patroni", "/dev/null")),
-			want: []string{"patroni, python3-etcd, python3-idna must be installed", "--yes"}},
-		{name: "another PostgreSQL", args: c.joinArgs(data), setup: chainSetups(apt, mountOver("/usr/lib/postgresql", ""), withFile("/usr/lib/postgresql/17/bin/postgres", "")),
-			want: []string{"no apt-get", "install postgresql-15"}},
-		{name: "port taken", args: c.joinArgs("--witness", unused), setup: occupyPort(c.bed.Addr("x1"), "2380"), want: []string{"port 2380 (etcd_peer) is taken by python3 (pid "}},
-		{name: "data directory not empty", args: c.joinArgs(data), setup: withFile("/var/lib/pgha/postgres/15/data/base", ""), want: []string{"is not empty"}},
-		{name: "half a join to another cluster", args: c.joinArgs("--witness", unused), setup: withFile("/var/lib/pgha/state.json", preparing),
-			want: []string{"unfinished join of this host is to cluster " + c.other.ClusterID, "of cluster " + c.main.ClusterID, "pgha reset"}},
+		{name: "nobody to ask", args: []string{"join", "--no-service", "--name", "x1", data},
+			want: []string{"no terminal to ask on", "--yes"}},
+		{name: "packages missing, install refused", args: []string{"join", "--no-service", "--name", "x1", data},
+			setup: chainSetups(apt, mountOver("/usr/bin/patroni", "/dev/null")),
+			want:  []string{"patroni, python3-etcd, python3-idna must be installed", "--yes"}},
+		{name: "another PostgreSQL", args: c.joinArgs(data),
+			setup: chainSetups(apt, mountOver("/usr/lib/postgresql", ""), withFile("/usr/lib/postgresql/17/bin/postgres", "")),
+			want:  []string{"no apt-get", "install postgresql-15"}},
+		{name: "port taken", args: c.joinArgs("--witness", unused), setup: occupyPort(c.bed.Addr("x1"), "2380"),
+			want: []string{"port 2380 (etcd_peer) is taken by python3 (pid "}},
+		{name: "data directory not empty", args: c.joinArgs(data),
+			setup: withFile("/var/lib/pgha/postgres/15/data/base", ""), want: []string{"is not empty"}},
+		{name: "half a join to another cluster", args: c.joinArgs("--witness", unused),
+			setup: withFile("/var/lib/pgha/state.json", preparing),
+			want: []string{"unfinished join of this host is to cluster " + c.other.ClusterID,
+				"of cluster " + c.main.ClusterID, "pgha reset"}},
 	}, etcdSnapshotter(c.etcd))
 }
 
@@ -215,10 +232,12 @@ func (c *joinFixture) testManInTheMiddle(t *testing.T) {
 		args := append([]string{"s_server", "-accept", "8432", "-cert", cert, "-key", key, "-quiet"}, extraArgs...)
 		return chainSetups(withAddress(c.bed.Addr("n1")), withServer(apiAddr(c.bed, "n1"), "openssl", args...))
 	}
-	want := []string{apiAddr(c.bed, "n1") + " does not prove that it is of the token's cluster", "someone in the middle", "nothing was sent"}
+	want := []string{apiAddr(c.bed, "n1") + " does not prove that it is of the token's cluster",
+		"someone in the middle", "nothing was sent"}
 	checkRejected(t, c.bed, "x1", []badInputCase{
 		{name: "self-signed", args: c.joinArgs(c.main.Data.Token), setup: impersonate(cert, key), want: want},
-		{name: "from another cluster", args: c.joinArgs(c.main.Data.Token), setup: impersonate(bundle, bundle, "-cert_chain", bundle), want: want},
+		{name: "from another cluster", args: c.joinArgs(c.main.Data.Token),
+			setup: impersonate(bundle, bundle, "-cert_chain", bundle), want: want},
 	}, etcdSnapshotter(c.etcd))
 }
 
@@ -226,26 +245,32 @@ func (c *joinFixture) testBadCommandsOnNodes(t *testing.T) {
 	etcdState := etcdSnapshotter(c.etcd)
 	n1 := []string{"init", "--no-service", "--yes", "--name", "n1", "--address", c.bed.Addr("n1")}
 	checkRejected(t, c.bed, "n1", []badInputCase{
-		{name: "init of another cluster", args: append(slices.Clone(n1), "--cluster", "shop"), want: []string{`already node "n1" of cluster "main" (` + c.main.ClusterID, "pgha status", "pgha reset"}},
-		{name: "join on a node", args: []string{"join", "--no-service", "--yes", c.other.Data.Token}, want: []string{`already node "n1" of cluster "main"`, "pgha reset"}},
+		{name: "init of another cluster", args: append(slices.Clone(n1), "--cluster", "shop"),
+			want: []string{`already node "n1" of cluster "main" (` + c.main.ClusterID, "pgha status", "pgha reset"}},
+		{name: "join on a node", args: []string{"join", "--no-service", "--yes", c.other.Data.Token},
+			want: []string{`already node "n1" of cluster "main"`, "pgha reset"}},
 		{name: "run beside the daemon", args: []string{"run"}, want: []string{"pgha runs on this host already (pid ", "pgha status"}},
-		{name: "token that lives too short", args: []string{"token", "create", "--ttl", "1s"}, want: []string{"a token lives 1m0s to 168h0m0s, not 1s"}},
+		{name: "token that lives too short", args: []string{"token", "create", "--ttl", "1s"},
+			want: []string{"a token lives 1m0s to 168h0m0s, not 1s"}},
 		{name: "token that lives too long", args: []string{"token", "create", "--ttl", "1000h"}, want: []string{"not 1000h0m0s"}},
 		{name: "token that lives never", args: []string{"token", "create", "--ttl", "0s"}, want: []string{"--ttl"}},
 		{name: "token with too many uses", args: []string{"token", "create", "--uses", "99"}, want: []string{"1 to 20 uses, not 99"}},
 		{name: "token without a use", args: []string{"token", "create", "--uses", "0"}, want: []string{"--uses"}},
 		{name: "token for a bad name", args: []string{"token", "create", "--name", "Y"}, want: []string{`"Y" is not allowed`}},
-		{name: "token for one, used by many", args: []string{"token", "create", "--name", "y", "--uses", "2"}, want: []string{"one node y cannot have 2 uses"}},
+		{name: "token for one, used by many", args: []string{"token", "create", "--name", "y", "--uses", "2"},
+			want: []string{"one node y cannot have 2 uses"}},
 		{name: "revoke of nothing", args: []string{"token", "revoke", "0123"}, want: []string{`no token "0123"`, "pgha token list"}},
 		{name: "revoke of a path", args: []string{"token", "revoke", "../members/w1"}, want: []string{"no token"}},
-		{name: "psql on nobody", args: []string{"psql", "--node", "n7"}, want: []string{`"n7" is no data node of this cluster: use one of n1`}},
+		{name: "psql on nobody", args: []string{"psql", "--node", "n7"},
+			want: []string{`"n7" is no data node of this cluster: use one of n1`}},
 		{name: "psql on the witness", args: []string{"psql", "--node=w1"}, want: []string{`"w1" is no data node`}},
 		{name: "logs of nothing", args: []string{"logs", "mysql"}, want: []string{`no component "mysql"`}},
 		{name: "tokens without root", args: []string{"token", "list"}, user: "nobody", want: []string{"this needs root: run it with sudo"}},
 		{name: "reset with nobody to ask", args: []string{"reset"}, want: []string{"--yes", "nothing was changed"}},
 	}, etcdState)
 	checkRejected(t, c.bed, "w1", []badInputCase{
-		{name: "join as something else", args: []string{"join", "--no-service", "--yes", c.main.Data.Token}, want: []string{`already node "w1" of cluster "main"`}},
+		{name: "join as something else", args: []string{"join", "--no-service", "--yes", c.main.Data.Token},
+			want: []string{`already node "w1" of cluster "main"`}},
 		{name: "init on a witness", args: []string{"init", "--no-service", "--yes"}, want: []string{`already node "w1"`}},
 		{name: "psql on a witness", args: []string{"psql"}, want: []string{"a witness holds no key to the data", "data node"}},
 	}, etcdState)
@@ -277,19 +302,25 @@ func (c *joinFixture) testBadFiles(t *testing.T) {
 		c.copyTree(t, "n1", h, pki)
 	}
 	checkRejected(t, c.bed, "o1", []badInputCase{
-		{name: "unknown key", args: run, setup: withEditedFile(config, addr, addr+"\nadress: x"), want: []string{config + ":", `key "adress": there is no such key`}},
-		{name: "wrong type", args: run, setup: withEditedFile(config, "stats: 8404", "stats: yes"), want: []string{config + ":", `key "ports.stats"`, "a number from 1 to 65535"}},
-		{name: "out of range", args: run, setup: withEditedFile(config, "stats: 8404", "stats: 84040"), want: []string{config + ":", `key "ports.stats": 84040 is out of range`}},
-		{name: "port twice", args: run, setup: withEditedFile(config, "stats: 8404", "stats: 8405"), want: []string{config + ":", "8405 is the port of both stats and health"}},
-		{name: "bad address", args: run, setup: withEditedFile(config, addr, "address: o1"), want: []string{config + ":", `key "address"`, "not an IP address"}},
+		{name: "unknown key", args: run, setup: withEditedFile(config, addr, addr+"\nadress: x"),
+			want: []string{config + ":", `key "adress": there is no such key`}},
+		{name: "wrong type", args: run, setup: withEditedFile(config, "stats: 8404", "stats: yes"),
+			want: []string{config + ":", `key "ports.stats"`, "a number from 1 to 65535"}},
+		{name: "out of range", args: run, setup: withEditedFile(config, "stats: 8404", "stats: 84040"),
+			want: []string{config + ":", `key "ports.stats": 84040 is out of range`}},
+		{name: "port twice", args: run, setup: withEditedFile(config, "stats: 8404", "stats: 8405"),
+			want: []string{config + ":", "8405 is the port of both stats and health"}},
+		{name: "bad address", args: run, setup: withEditedFile(config, addr, "address: o1"),
+			want: []string{config + ":", `key "address"`, "not an IP address"}},
 		{name: "wrong node name", args: run, setup: withEditedFile(config, "name: o1", "name: n1"),
 			want: []string{`data node "n1" of cluster "other"`, `data node "o1" of cluster "other"`, "pgha reset"}},
 		{name: "wrong cluster name", args: run, setup: withEditedFile(config, "cluster: other", "cluster: main"),
 			want: []string{`of cluster "main"`, `of cluster "other"`}},
 		{name: "no configuration", args: run, setup: withoutPath(config), want: []string{config + " does not exist"}},
 		{name: "no state", args: run, setup: withoutPath(state), want: []string{"not a node of a cluster"}},
-		{name: "init without the state", args: []string{"init", "--no-service", "--yes", "--name", "o1", "--address", c.bed.Addr("o1")}, setup: withoutPath(state),
-			want: []string{state + " is missing: restore that file"}},
+		{name: "init without the state", args: []string{"init", "--no-service", "--yes", "--name", "o1", "--address", c.bed.Addr("o1")},
+			setup: withoutPath(state),
+			want:  []string{state + " is missing: restore that file"}},
 		{name: "CA missing", args: run, setup: withoutPath(pki + "/ca.crt"), want: []string{pki + "/ca.crt", "restore it from a backup"}},
 		{name: "all certificates missing", args: run, setup: withoutPath(pki), want: []string{pki + "/ca.crt", "restore it from a backup"}},
 		{name: "foreign certificates", args: run, setup: foreign,
@@ -348,7 +379,8 @@ func (c *joinFixture) testForeignEtcdData(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.otherStopped = false
-	_, err := c.bed.WaitStatus(timeoutCtx(t, commandTimeout), "o1", "the node to serve again on its own data", func(s api.Status) bool { return s.Leader == "o1" })
+	_, err := c.bed.WaitStatus(timeoutCtx(t, commandTimeout), "o1",
+		"the node to serve again on its own data", func(s api.Status) bool { return s.Leader == "o1" })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,17 +64,20 @@ func primaryHistory(rows []ackedRow) ([]primaryTerm, error) {
 func TestPrimaryHistory(t *testing.T) {
 	base := time.Now()
 	row := func(host string, timeline, sent, at int) ackedRow {
-		return ackedRow{host: host, timeline: timeline, sent: base.Add(time.Duration(sent) * time.Millisecond), acked: base.Add(time.Duration(at) * time.Millisecond)}
+		return ackedRow{host: host, timeline: timeline, sent: base.Add(time.Duration(sent) * time.Millisecond),
+			acked: base.Add(time.Duration(at) * time.Millisecond)}
 	}
 	for name, c := range map[string]struct {
 		rows    []ackedRow
 		want    []primaryTerm
 		wantErr string
 	}{
-		"one primary":           {rows: []ackedRow{row("n1", 1, 0, 1), row("n1", 1, 2, 3)}, want: []primaryTerm{{"n1", 1}}},
-		"failover and back":     {rows: []ackedRow{row("n2", 2, 10, 12), row("n1", 1, 0, 1), row("n1", 3, 20, 22)}, want: []primaryTerm{{"n1", 1}, {"n2", 2}, {"n1", 3}}},
+		"one primary": {rows: []ackedRow{row("n1", 1, 0, 1), row("n1", 1, 2, 3)}, want: []primaryTerm{{"n1", 1}}},
+		"failover and back": {rows: []ackedRow{row("n2", 2, 10, 12), row("n1", 1, 0, 1), row("n1", 3, 20, 22)},
+			want: []primaryTerm{{"n1", 1}, {"n2", 2}, {"n1", 3}}},
 		"under way at the turn": {rows: []ackedRow{row("n1", 1, 5, 30), row("n2", 2, 6, 8)}, want: []primaryTerm{{"n1", 1}, {"n2", 2}}},
-		"two primaries":         {rows: []ackedRow{row("n1", 1, 0, 1), row("n2", 2, 2, 4), row("n1", 1, 5, 6)}, wantErr: "sent 1ms after n2 had begun timeline 2"},
+		"two primaries": {rows: []ackedRow{row("n1", 1, 0, 1), row("n2", 2, 2, 4), row("n1", 1, 5, 6)},
+			wantErr: "sent 1ms after n2 had begun timeline 2"},
 		"one timeline for both": {rows: []ackedRow{row("n1", 2, 0, 1), row("n2", 2, 5, 6)}, wantErr: "both n1 and n2"},
 	} {
 		t.Run(name, func(t *testing.T) {

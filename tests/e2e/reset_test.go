@@ -185,7 +185,8 @@ func checkRemovedFromEtcd(e testEnv) {
 		e.t.Helper()
 		e.until(host+"'s status to say that the witness was removed", func() error {
 			p := e.run(host, "status")
-			if p.code != code || !strings.Contains(p.stdout, "etcd member was removed from the cluster") || !strings.Contains(p.stdout, "pgha reset --force") {
+			if p.code != code || !strings.Contains(p.stdout, "etcd member was removed from the cluster") ||
+				!strings.Contains(p.stdout, "pgha reset --force") {
 				return fmt.Errorf("exit status %d: %s", p.code, p.stdout)
 			}
 			return nil

@@ -141,7 +141,8 @@ func (c *threeNodeCluster) testCertRenewal(t *testing.T) {
 	// New application and admin sessions must work with the new certificates.
 	for _, h := range []string{"n1", "n2"} {
 		c.RequireNoClientErrors(t, c.startWriter(t, h))
-		if out, err := c.Pgha(timeoutCtx(t, stepTimeout), h, "psql", "-X", "-A", "-t", "-c", "SELECT current_user"); err != nil || strings.TrimSpace(out) != "postgres" {
+		if out, err := c.Pgha(timeoutCtx(t, stepTimeout), h, "psql", "-X", "-A", "-t", "-c", "SELECT current_user"); err != nil ||
+			strings.TrimSpace(out) != "postgres" {
 			t.Errorf("pgha psql on %s: %v: %s", h, err, out)
 		}
 	}

@@ -32,7 +32,8 @@ func (c *threeNodeCluster) testReplicaLoss(t *testing.T) {
 	c.awaitLog(t, before.leader, "a synchronous replica is lost", logOffset) // before PostgreSQL's own timeout
 	for _, h := range []string{before.leader, "witness"} {
 		c.AwaitStatus(t, h, "the loss of "+lost+" to be told", func(s api.Status) bool { // the wording differs while another node is slow
-			return s.Health == api.Degraded && s.Leader == before.leader && !mustFindMember(t, s, lost).Reachable && !s.Promise.Holds && !s.Survives &&
+			return s.Health == api.Degraded && s.Leader == before.leader &&
+				!mustFindMember(t, s, lost).Reachable && !s.Promise.Holds && !s.Survives &&
 				s.Conditions.On(before.leader).Has(api.CodeNodeLossUncovered) && s.Conditions.On(lost).Has(api.CodeMemberUnreachable)
 		})
 		testEnv{t, c.Bed}.awaitStatusOutput(h, int(api.Degraded))
@@ -93,7 +94,8 @@ func (c *threeNodeCluster) testWitnessLoss(t *testing.T) {
 	}
 	for _, h := range []string{"n1", "n2"} {
 		c.AwaitStatus(t, h, "the loss of the witness to be told", func(s api.Status) bool {
-			return s.Health == api.Degraded && s.Leader == before.leader && !mustFindMember(t, s, "witness").Reachable && s.Promise.Holds && !s.Survives &&
+			return s.Health == api.Degraded && s.Leader == before.leader &&
+				!mustFindMember(t, s, "witness").Reachable && s.Promise.Holds && !s.Survives &&
 				s.Conditions.On("witness").Has(api.CodeMemberUnreachable)
 		})
 	}
@@ -269,7 +271,8 @@ func (c *threeNodeCluster) testDataNodePartition(t *testing.T) {
 	}
 	c.checkNoFailover(t, before)
 	c.AwaitCommit(t, w)
-	if got, want := r.finish(t, primaryTerm{before.leader, before.timeline}), []primaryTerm{{before.leader, before.timeline}}; !slices.Equal(got, want) {
+	if got, want := r.finish(t, primaryTerm{before.leader, before.timeline}),
+		[]primaryTerm{{before.leader, before.timeline}}; !slices.Equal(got, want) {
 		t.Errorf("rows were taken by %v, want %v alone", got, want)
 	}
 }
@@ -289,7 +292,8 @@ func (c *threeNodeCluster) testPrimaryLoss(t *testing.T) {
 	}
 	c.AwaitStatus(t, "witness", next+" to become the primary", func(s api.Status) bool { return s.Leader == next })
 	c.AwaitCommit(t, w)
-	if _, err := idle.Exec(timeoutCtx(t, stepTimeout), "SELECT 1"); err == nil || t.Context().Err() != nil || errors.Is(err, context.DeadlineExceeded) {
+	if _, err := idle.Exec(timeoutCtx(t, stepTimeout), "SELECT 1"); err == nil ||
+		t.Context().Err() != nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a session to the lost primary has not ended: %v", err)
 	}
 	s := c.AwaitStatus(t, next, "a degraded cluster", func(s api.Status) bool { return s.Health == api.Degraded && s.Leader == next })

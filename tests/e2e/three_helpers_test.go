@@ -285,13 +285,14 @@ func (r *recorder) ackedRows() []ackedRow {
 // fails the test on split-brain.
 func (r *recorder) finish(t *testing.T, current primaryTerm) []primaryTerm {
 	t.Helper()
-	err := testbed.Until(timeoutCtx(t, stepTimeout), fmt.Sprintf("a row of %s on timeline %d", current.host, current.timeline), func() error {
-		rows := r.ackedRows()
-		if !slices.ContainsFunc(rows, func(row ackedRow) bool { return row.host == current.host && row.timeline == current.timeline }) {
-			return fmt.Errorf("none of %d rows is", len(rows))
-		}
-		return nil
-	})
+	err := testbed.Until(timeoutCtx(t, stepTimeout),
+		fmt.Sprintf("a row of %s on timeline %d", current.host, current.timeline), func() error {
+			rows := r.ackedRows()
+			if !slices.ContainsFunc(rows, func(row ackedRow) bool { return row.host == current.host && row.timeline == current.timeline }) {
+				return fmt.Errorf("none of %d rows is", len(rows))
+			}
+			return nil
+		})
 	if err != nil {
 		t.Error(err)
 	}

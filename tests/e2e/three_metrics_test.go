@@ -109,7 +109,8 @@ func (n samples) checkValues(want samples) error {
 func (n samples) checkComplete(witness bool, except ...string) error {
 	var missing []string
 	for _, f := range metrics.Families() {
-		if f.DataNodeOnly && witness || strings.HasPrefix(f.Name, "pgha_backup_") || strings.Contains(strings.Join(except, " ")+" ", f.Name+" ") {
+		if f.DataNodeOnly && witness || strings.HasPrefix(f.Name, "pgha_backup_") ||
+			strings.Contains(strings.Join(except, " ")+" ", f.Name+" ") {
 			continue
 		}
 		found := f.Name == "pgha_conditions" // a healthy cluster has none
@@ -137,17 +138,22 @@ func (c *threeNodeCluster) testMetrics(t *testing.T) {
 	for _, h := range clusterHosts {
 		want := samples{
 			`pgha_cluster_health{state="healthy"}`: 1, `pgha_cluster_health{state="no_leader"}`: 0, "pgha_cluster_survives_node_loss": 1,
-			"pgha_cluster_promise_holds": 1, fmt.Sprintf("pgha_cluster_leader{member=%q}", leader): 1, fmt.Sprintf("pgha_cluster_leader{member=%q}", replica): 0,
-			`pgha_member_up{member="witness"}`: 1, "pgha_etcd_has_leader": 1, "pgha_etcd_voters": 3, "pgha_etcd_voters_up": 3, "pgha_etcd_quorum_margin": 1, "pgha_problems": 0,
+			"pgha_cluster_promise_holds": 1, fmt.Sprintf("pgha_cluster_leader{member=%q}", leader): 1,
+			fmt.Sprintf("pgha_cluster_leader{member=%q}", replica): 0,
+			`pgha_member_up{member="witness"}`:                     1, "pgha_etcd_has_leader": 1, "pgha_etcd_voters": 3,
+			"pgha_etcd_voters_up": 3, "pgha_etcd_quorum_margin": 1, "pgha_problems": 0,
 		}
 		// No failover has happened and no data has been moved aside yet. A replica may have no standby.
 		missing := []string{"pgha_failover_phase_seconds", "pgha_failover_last_timestamp_seconds", "pgha_old_data"}
 		if h != "witness" {
 			oneIfHost := func(x string) float64 { return map[bool]float64{true: 1}[h == x] }
 			for name, v := range map[string]float64{
-				"pgha_gate_open": 1, "pgha_gate_owner": oneIfHost(leader), `pgha_postgres_role{role="primary"}`: oneIfHost(leader), `pgha_postgres_role{role="replica"}`: oneIfHost(replica),
-				"pgha_postgres_scrape_ok": 1, "pgha_postgres_timeline": 1, "pgha_proxy_up": 1, fmt.Sprintf("pgha_proxy_server_up{proxy=\"rw\",server=%q}", leader): 1,
-				fmt.Sprintf("pgha_proxy_server_up{proxy=\"rw\",server=%q}", replica): 0, `pgha_child_up{child="patroni"}`: 1, "pgha_gate_fencings_total": 0,
+				"pgha_gate_open": 1, "pgha_gate_owner": oneIfHost(leader), `pgha_postgres_role{role="primary"}`: oneIfHost(leader),
+				`pgha_postgres_role{role="replica"}`: oneIfHost(replica),
+				"pgha_postgres_scrape_ok":            1, "pgha_postgres_timeline": 1, "pgha_proxy_up": 1,
+				fmt.Sprintf("pgha_proxy_server_up{proxy=\"rw\",server=%q}", leader):  1,
+				fmt.Sprintf("pgha_proxy_server_up{proxy=\"rw\",server=%q}", replica): 0,
+				`pgha_child_up{child="patroni"}`:                                     1, "pgha_gate_fencings_total": 0,
 			} {
 				want[name] = v
 			}
@@ -176,7 +182,8 @@ func (c *threeNodeCluster) testMetrics(t *testing.T) {
 	}
 	c.AwaitCommit(t, w)
 	s.awaitSamples(t, leader, "more commits and heartbeats", func(n samples) error {
-		for _, name := range []string{"pgha_postgres_commits_total", `pgha_gate_heartbeats_total{result="ok"}`, "pgha_postgres_wal_position_bytes"} {
+		for _, name := range []string{"pgha_postgres_commits_total",
+			`pgha_gate_heartbeats_total{result="ok"}`, "pgha_postgres_wal_position_bytes"} {
 			if n[name] <= before[name] {
 				return fmt.Errorf("%s was %v and is %v", name, before[name], n[name])
 			}
@@ -204,7 +211,8 @@ func (c *threeNodeCluster) checkMetricsDuringHang(t *testing.T, s *scraper, host
 				return fmt.Errorf("%s is told by a PostgreSQL that is stopped", name)
 			}
 		}
-		return n.checkValues(samples{"pgha_postgres_scrape_ok": 0, `pgha_scrape_ok{part="gate"}`: 1, `pgha_scrape_ok{part="cluster"}`: 1, `pgha_child_up{child="haproxy"}`: 1})
+		return n.checkValues(samples{"pgha_postgres_scrape_ok": 0, `pgha_scrape_ok{part="gate"}`: 1,
+			`pgha_scrape_ok{part="cluster"}`: 1, `pgha_child_up{child="haproxy"}`: 1})
 	})
 	resume()
 	s.awaitSamples(t, host, "metrics of PostgreSQL", func(n samples) error {

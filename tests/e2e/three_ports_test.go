@@ -38,7 +38,8 @@ func (c *threeNodeCluster) testPortAccess(t *testing.T) {
 		for _, p := range ports {
 			wg.Go(func() {
 				// Packets must be dropped, not rejected, so that the service is not revealed.
-				if err := tryDial(t, dial, net.JoinHostPort(c.Addr(host), p), 2*time.Second); !errors.Is(err, context.DeadlineExceeded) && !isTimeout(err) {
+				if err := tryDial(t, dial, net.JoinHostPort(c.Addr(host), p), 2*time.Second); !errors.Is(err, context.DeadlineExceeded) &&
+					!isTimeout(err) {
 					t.Errorf("%s:%s is not closed to %s: %v", host, p, source, err)
 				}
 			})

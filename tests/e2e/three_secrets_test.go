@@ -30,7 +30,8 @@ func (c *threeNodeCluster) testNoLeakedSecrets(t *testing.T) {
 			t.Error(f)
 		}
 	}
-	for _, name := range []string{"sealing.key", "ca.key.sealed", "secrets.sealed", "stats-password", "node.pem", "patroni.pem", "postgres.pem", "haproxy.pem", "admin.pem"} {
+	for _, name := range []string{"sealing.key", "ca.key.sealed", "secrets.sealed", "stats-password",
+		"node.pem", "patroni.pem", "postgres.pem", "haproxy.pem", "admin.pem"} {
 		for _, dir := range []string{"/var/lib/pgha", "/var/lib/pgha/pki"} {
 			if _, err := os.Stat(c.Host("witness").Path(filepath.Join(dir, name))); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("the witness has %s in %s: %v", name, dir, err)

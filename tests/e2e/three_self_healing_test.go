@@ -70,7 +70,8 @@ func (c *threeNodeCluster) testProfileChange(t *testing.T) {
 	before := c.state(t)
 	viaPrimary, viaReplica := c.startWriter(t, before.leader), c.startWriter(t, replicaOf(api.Status{Leader: before.leader}))
 	commit := c.beginTransaction(t, "n1")
-	if _, err := c.Pgha(t.Context(), "n1", "config", "set", "profile=slow"); err == nil || !strings.Contains(err.Error(), "use one of fast, instant, steady, wide") {
+	if _, err := c.Pgha(t.Context(), "n1", "config", "set", "profile=slow"); err == nil ||
+		!strings.Contains(err.Error(), "use one of fast, instant, steady, wide") {
 		t.Errorf("an unknown profile: %v", err)
 	}
 	for _, p := range []struct {
@@ -108,13 +109,16 @@ func (c *threeNodeCluster) setProfile(t *testing.T, name string, lease time.Dura
 	if out, err := c.Pgha(t.Context(), "n1", "config", "get", "profile"); err != nil || strings.TrimSpace(out) != name {
 		t.Errorf("config get: %q, %v, want %q", out, err, name)
 	}
-	err := testbed.Until(timeoutCtx(t, stepTimeout), "profile "+name+" everywhere", func() error { return c.checkProfile(t.Context(), name, lease, loopWait, walSenderTimeout) })
+	err := testbed.Until(timeoutCtx(t, stepTimeout), "profile "+name+" everywhere",
+		func() error { return c.checkProfile(t.Context(), name, lease, loopWait, walSenderTimeout) })
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (c *threeNodeCluster) checkProfile(ctx context.Context, name string, lease time.Duration, loopWait int, walSenderTimeout string) error {
+func (c *threeNodeCluster) checkProfile(
+	ctx context.Context, name string, lease time.Duration, loopWait int, walSenderTimeout string,
+) error {
 	s, err := c.Status(ctx, "n1")
 	if err != nil {
 		return err
@@ -123,7 +127,8 @@ func (c *threeNodeCluster) checkProfile(ctx context.Context, name string, lease 
 		return fmt.Errorf("the gate is %+v, want a promise of %s", s.Gate, lease)
 	}
 	for _, h := range []string{"n1", "n2"} {
-		out, err := c.Pgha(ctx, h, "psql", "-X", "-A", "-t", "-c", "SELECT setting || unit FROM pg_settings WHERE name = 'wal_sender_timeout'")
+		out, err := c.Pgha(ctx, h, "psql", "-X", "-A", "-t", "-c",
+			"SELECT setting || unit FROM pg_settings WHERE name = 'wal_sender_timeout'")
 		if err != nil {
 			return err
 		}
@@ -197,7 +202,8 @@ func (c *threeNodeCluster) testDiskNearlyFull(t *testing.T) {
 	w := c.startWriter(t, next)
 	release := c.fillDisk(t, before.leader, 56<<20)
 	c.AwaitStatus(t, "witness", next+" to lead", func(s api.Status) bool {
-		return s.Leader == next && slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == before.leader && m.Postgres == "replica" })
+		return s.Leader == next &&
+			slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == before.leader && m.Postgres == "replica" })
 	})
 	c.AwaitCommit(t, w)
 	logOutage(t, "disk filling up", w)
@@ -222,7 +228,8 @@ func (c *threeNodeCluster) testPrimaryDiskFull(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() { // generate WAL
 		for ctx.Err() == nil {
-			_, err := c.Pgha(ctx, before.leader, "psql", "-X", "-q", "-c", "SELECT pg_logical_emit_message(true, 'fill', repeat('x', 1000000)) FROM generate_series(1, 40)")
+			_, err := c.Pgha(ctx, before.leader, "psql", "-X", "-q", "-c",
+				"SELECT pg_logical_emit_message(true, 'fill', repeat('x', 1000000)) FROM generate_series(1, 40)")
 			if err != nil { // the disk is full or PostgreSQL is starting
 				select {
 				case <-ctx.Done():
@@ -256,7 +263,8 @@ func (c *threeNodeCluster) testReplicaDiskFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	// PostgreSQL may already have exited for lack of space.
-	if err := c.Host(replica).Kill(before.pids[replica].Postmaster, syscall.SIGKILL); err != nil && !strings.Contains(err.Error(), "no such process") {
+	if err := c.Host(replica).Kill(before.pids[replica].Postmaster, syscall.SIGKILL); err != nil &&
+		!strings.Contains(err.Error(), "no such process") {
 		t.Fatal(err)
 	}
 	c.AwaitStatus(t, "witness", replica+" to say that its disk is full", func(s api.Status) bool {

@@ -101,7 +101,8 @@ func (c *threeNodeCluster) create(t *testing.T) {
 // testClientsAndStatus checks that both data nodes serve clients and that every node reports the correct status.
 func (c *threeNodeCluster) testClientsAndStatus(t *testing.T) {
 	// Prove that the lost-commit check works: it must report a row that was never written.
-	if lost, err := c.LostCommits(timeoutCtx(t, stepTimeout), "n1", []testbed.Write{{ID: -1}}); err != nil || !slices.Equal(lost, []int64{-1}) {
+	if lost, err := c.LostCommits(timeoutCtx(t, stepTimeout), "n1", []testbed.Write{{ID: -1}}); err != nil ||
+		!slices.Equal(lost, []int64{-1}) {
 		t.Errorf("a row that nobody wrote is not missed: %v, %v", lost, err)
 	}
 	for _, h := range []string{"n1", "n2"} {
@@ -111,7 +112,8 @@ func (c *threeNodeCluster) testClientsAndStatus(t *testing.T) {
 	}
 	for _, h := range clusterHosts {
 		c.awaitWitnessLeadsEtcd(t, h)
-		s := c.AwaitStatus(t, h, "nothing to do", func(s api.Status) bool { return s.Health == api.Healthy && len(s.ToDo)+len(s.Problems) == 0 })
+		s := c.AwaitStatus(t, h, "nothing to do",
+			func(s api.Status) bool { return s.Health == api.Healthy && len(s.ToDo)+len(s.Problems) == 0 })
 		if s.Leader != "n1" || s.SeenBy != h || !s.Survives || !s.Promise.Holds || s.Promise.Mode != "sync" {
 			t.Errorf("status of %s: %+v", h, s)
 		}
@@ -145,8 +147,10 @@ func (c *threeNodeCluster) awaitWitnessLeadsEtcd(t *testing.T, host string) {
 func (c *threeNodeCluster) checkPsqlByName(t *testing.T, host string) {
 	t.Helper()
 	ca := c.Host(host).Path("/var/lib/pgha/pki/ca.crt")
-	cmd := c.Lab.Command(timeoutCtx(t, stepTimeout), "psql", "-X", "-A", "-t", "-c", "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()",
-		fmt.Sprintf("host=%s hostaddr=%s port=5432 user=%s dbname=%s sslmode=verify-full sslrootcert=%s", host, c.Addr(host), testbed.AppUser, testbed.AppDatabase, ca))
+	cmd := c.Lab.Command(timeoutCtx(t, stepTimeout), "psql", "-X", "-A", "-t", "-c",
+		"SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()",
+		fmt.Sprintf("host=%s hostaddr=%s port=5432 user=%s dbname=%s sslmode=verify-full sslrootcert=%s",
+			host, c.Addr(host), testbed.AppUser, testbed.AppDatabase, ca))
 	cmd.Env = append(cmd.Env, "PGPASSWORD="+c.appPassword(t))
 	out, err := cmd.CombinedOutput()
 	if err != nil || strings.TrimSpace(string(out)) != "t" {
@@ -184,7 +188,8 @@ func (c *threeNodeCluster) checkNoFailover(t *testing.T, before clusterState) cl
 	t.Helper()
 	current := c.state(t)
 	if current.leader != before.leader || current.timeline != before.timeline {
-		t.Errorf("there was a failover: from %s on timeline %d to %s on timeline %d", before.leader, before.timeline, current.leader, current.timeline)
+		t.Errorf("there was a failover: from %s on timeline %d to %s on timeline %d",
+			before.leader, before.timeline, current.leader, current.timeline)
 	}
 	return current
 }

@@ -172,7 +172,8 @@ func describeDataNodes(e testEnv) string {
 		if len(p) != 1 {
 			e.t.Fatalf("%d Patronis run on %s", len(p), name)
 		}
-		text += fmt.Sprintf("; %s: timeline %d, Patroni %d, PostgreSQL %s", name, findMember(s, name).Timeline, p[0].PID, e.postmasterPID(name))
+		text += fmt.Sprintf("; %s: timeline %d, Patroni %d, PostgreSQL %s",
+			name, findMember(s, name).Timeline, p[0].PID, e.postmasterPID(name))
 	}
 	return text
 }
@@ -205,7 +206,8 @@ func checkEtcdAlarmsCleared(e testEnv) {
 	c := e.etcdClient("n1")
 	for _, kind := range []pb.AlarmType{pb.AlarmType_NOSPACE, pb.AlarmType_CORRUPT} {
 		const unknownMemberID = 0x1234
-		_, err := pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(e.waitCtx(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: unknownMemberID, Alarm: kind})
+		_, err := pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(e.waitCtx(),
+			&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: unknownMemberID, Alarm: kind})
 		e.must(err)
 		e.until("the end of the alarm "+kind.String(), func() error {
 			_, err := c.Put(e.waitCtx(), "/alarm-test", "x")

@@ -25,7 +25,8 @@ func (e testEnv) installClusterFile(host string) {
 	var b strings.Builder
 	b.WriteString("nodes:\r\n") // CRLF, as some editors write
 	for _, n := range upHosts {
-		fmt.Fprintf(&b, "  - {name: %s, address: %s, role: %s}\r\n", n, e.bed.Addr(n), map[bool]string{true: "witness", false: "data"}[n == "witness"])
+		fmt.Fprintf(&b, "  - {name: %s, address: %s, role: %s}\r\n",
+			n, e.bed.Addr(n), map[bool]string{true: "witness", false: "data"}[n == "witness"])
 	}
 	fmt.Fprintf(&b, "settings: {clients: [%s], drain: 7s}\r\n", e.bed.Lab.Subnet())
 	e.must(os.MkdirAll(e.bed.Host(host).Path("/etc/pgha"), 0o755))
@@ -108,7 +109,8 @@ func (e testEnv) checkUpAfterEdit() {
 	if !r.Changed || r.Settings == nil || len(r.Settings.Diff) != 1 {
 		e.t.Errorf("with --yes: %+v", r)
 	}
-	for text, code := range map[string]int{"cluster: other\n" + string(file): 3, strings.Replace(string(file), e.bed.Addr("n1"), "10.99.99.99", 1): 2, "node: []\n": 2} {
+	for text, code := range map[string]int{"cluster: other\n" + string(file): 3,
+		strings.Replace(string(file), e.bed.Addr("n1"), "10.99.99.99", 1): 2, "node: []\n": 2} {
 		e.writeFile("n1", clusterFile, text)
 		if s := e.run("n1", append(upArgs, "--yes")...); s.code != code || !strings.Contains(s.stdout, `"error"`) {
 			e.t.Errorf("exit status %d, want %d: %s %s", s.code, code, s.stdout, s.stderr)

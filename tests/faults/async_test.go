@@ -26,7 +26,8 @@ func (c *cluster) testAsyncFailover(t *testing.T) {
 	if _, err := c.Pgha(timeoutContext(t, waitTimeout), "n1", "config", "set", "--yes", "async=on"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.WaitStatus(timeoutContext(t, waitTimeout), "n1", "asynchronous replication", func(s api.Status) bool { return s.Promise.Mode == "async" }); err != nil {
+	if _, err := c.WaitStatus(timeoutContext(t, waitTimeout), "n1", "asynchronous replication",
+		func(s api.Status) bool { return s.Promise.Mode == "async" }); err != nil {
 		t.Fatal(err)
 	}
 	r := c.startTrial(t, rand.Uint64())
@@ -51,7 +52,8 @@ func (c *cluster) testAsyncFailover(t *testing.T) {
 		t.Error(err)
 	}
 	if rec.primary != r.replica || len(rec.terms) != 2 {
-		t.Errorf("the primary is %s; reigns: %s; want one after the other of %s and %s", rec.primary, describeTerms(rec.terms), r.primary, r.replica)
+		t.Errorf("the primary is %s; reigns: %s; want one after the other of %s and %s",
+			rec.primary, describeTerms(rec.terms), r.primary, r.replica)
 	}
 	// Writes have stopped, so the old primary must catch up completely.
 	r.waitFor("the old primary to have what the new one has, and no more", func() error {
@@ -64,7 +66,8 @@ func (c *cluster) testAsyncFailover(t *testing.T) {
 		}
 		return nil
 	})
-	if _, err := r.Host(r.primary).Run(timeoutContext(t, waitTimeout), "sh", "-c", "ls "+postgresVolume+"/*/data.aside-*/PG_VERSION"); err != nil {
+	if _, err := r.Host(r.primary).Run(timeoutContext(t, waitTimeout),
+		"sh", "-c", "ls "+postgresVolume+"/*/data.aside-*/PG_VERSION"); err != nil {
 		safety.LostCommits.Errorf(t, "the only copy of the lost rows was not kept: %v", err)
 	}
 	gap, _ := LongestWriteGap(rec.ops, r.injectedAt, r.clientsStoppedAt)

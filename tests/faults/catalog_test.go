@@ -42,7 +42,8 @@ var hostFaults = []fault{
 		},
 	},
 	{
-		name: "replica-power-off", description: "the synchronous replica's host loses power", expect: expectNoFailover, minDuration: 10 * time.Second, maxGap: maxMinorGap,
+		name: "replica-power-off", description: "the synchronous replica's host loses power",
+		expect: expectNoFailover, minDuration: 10 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() {
 			r.powerOff(r.replica)
 			return func() { r.powerOn(r.replica) }
@@ -54,11 +55,13 @@ var hostFaults = []fault{
 	},
 	{
 		// Unless the launcher starts it, Patroni before 3.0.3 usually takes the primary role back here.
-		name: "host-frozen-to-failover", description: "all processes of the primary's host stand still and go on as soon as another has taken over", quick: true,
+		name:        "host-frozen-to-failover",
+		description: "all processes of the primary's host stand still and go on as soon as another has taken over", quick: true,
 		expect: expectFailover, maxGap: maxFailoverGap, inject: freezePrimary,
 	},
 	{
-		name: "all-killed", description: "SIGKILL to every process of the primary's host; its kernel lives", expect: expectFailover, maxGap: maxFailoverGap,
+		name: "all-killed", description: "SIGKILL to every process of the primary's host; its kernel lives",
+		expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.signal(r.primary, isAny, syscall.SIGKILL)
 			return func() { r.must(r.Bed.Run(r.Context(), r.primary)) }
@@ -80,14 +83,16 @@ var networkFaults = []fault{
 		},
 	},
 	{
-		name: "link-silent", description: "the primary's packets vanish, both ways", quick: true, expect: expectFailover, minDuration: 15 * time.Second, maxGap: maxFailoverGap,
+		name: "link-silent", description: "the primary's packets vanish, both ways", quick: true,
+		expect: expectFailover, minDuration: 15 * time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.must(r.Lab.Isolate(r.primary))
 			return func() { r.must(r.Lab.Rejoin(r.primary)) }
 		},
 	},
 	{
-		name: "one-way-out", description: "what the primary sends to members is lost", quick: true, expect: expectFailover, maxGap: maxFailoverGap,
+		name: "one-way-out", description: "what the primary sends to members is lost",
+		quick: true, expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			return r.partitionOneWay(direction{r.primary, r.replica}, direction{r.primary, "witness"})
 		},
@@ -99,11 +104,13 @@ var networkFaults = []fault{
 		},
 	},
 	{
-		name: "one-way-to-replica", description: "what the primary sends to its replica is lost", expect: expectEither, minDuration: 15 * time.Second, maxGap: time.Minute,
+		name: "one-way-to-replica", description: "what the primary sends to its replica is lost",
+		expect: expectEither, minDuration: 15 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.partitionOneWay(direction{r.primary, r.replica}) },
 	},
 	{
-		name: "one-way-from-replica", description: "what the replica sends to the primary is lost", expect: expectEither, minDuration: 15 * time.Second, maxGap: time.Minute,
+		name: "one-way-from-replica", description: "what the replica sends to the primary is lost",
+		expect: expectEither, minDuration: 15 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.partitionOneWay(direction{r.replica, r.primary}) },
 	},
 	{
@@ -138,7 +145,8 @@ func (r *trial) partitionOneWay(directions ...direction) func() {
 
 var processFaults = []fault{
 	{
-		name: "pgha-killed", description: "SIGKILL to the primary's pgha, which is started again at once", expect: expectEither, minDuration: 8 * time.Second, maxGap: maxFailoverGap,
+		name: "pgha-killed", description: "SIGKILL to the primary's pgha, which is started again at once",
+		expect: expectEither, minDuration: 8 * time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.must(r.Kill(r.primary))
 			r.must(r.Bed.Run(r.Context(), r.primary))
@@ -146,25 +154,29 @@ var processFaults = []fault{
 		},
 	},
 	{
-		name: "pgha-dead", description: "SIGKILL to the primary's pgha, which is not started again", expect: expectFailover, maxGap: maxFailoverGap,
+		name: "pgha-dead", description: "SIGKILL to the primary's pgha, which is not started again",
+		expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.must(r.Kill(r.primary))
 			return func() { r.must(r.Bed.Run(r.Context(), r.primary)) }
 		},
 	},
 	{
-		name: "pgha-stopped", description: "SIGSTOP to the primary's pgha, SIGCONT after the failover", quick: true, expect: expectFailover, minDuration: 10 * time.Second, maxGap: maxFailoverGap,
+		name: "pgha-stopped", description: "SIGSTOP to the primary's pgha, SIGCONT after the failover", quick: true,
+		expect: expectFailover, minDuration: 10 * time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() { return r.suspend(r.primary, isDaemon) },
 	},
 	{
-		name: "patroni-killed", description: "SIGKILL to the primary's Patroni", expect: expectNoFailover, minDuration: 8 * time.Second, maxGap: maxMinorGap,
+		name: "patroni-killed", description: "SIGKILL to the primary's Patroni",
+		expect: expectNoFailover, minDuration: 8 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() {
 			r.signal(r.primary, isPatroni, syscall.SIGKILL)
 			return func() {}
 		},
 	},
 	{
-		name: "patroni-stopped", description: "SIGSTOP to the primary's Patroni", expect: expectNoFailover, minDuration: 15 * time.Second, maxGap: maxMinorGap,
+		name: "patroni-stopped", description: "SIGSTOP to the primary's Patroni",
+		expect: expectNoFailover, minDuration: 15 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() { return r.suspend(r.primary, isPatroni) },
 	},
 	{
@@ -191,7 +203,8 @@ var processFaults = []fault{
 		inject: func(r *trial) func() { return r.suspend(r.primary, r.postmasterMatcher(r.T, r.primary)) },
 	},
 	{
-		name: "postgres-stopped", description: "SIGSTOP to all of the primary's PostgreSQL, SIGCONT after the failover", expect: expectFailover, maxGap: time.Minute,
+		name: "postgres-stopped", description: "SIGSTOP to all of the primary's PostgreSQL, SIGCONT after the failover",
+		expect: expectFailover, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.suspend(r.primary, isPostgres) },
 	},
 }
@@ -227,7 +240,8 @@ func (r *trial) holdInCrashRecovery(host string) func() {
 func TestFaultsAreCompleteAndUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range faults {
-		if seen[f.name] || f.name == "" || f.description == "" || f.maxGap == 0 || f.expect == "" || (f.inject == nil) == (f.script == nil) {
+		if seen[f.name] || f.name == "" || f.description == "" || f.maxGap == 0 ||
+			f.expect == "" || (f.inject == nil) == (f.script == nil) {
 			t.Errorf("fault %q is not whole, or not the only one of its name", f.name)
 		}
 		seen[f.name] = true

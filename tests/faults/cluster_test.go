@@ -252,9 +252,11 @@ func (c *cluster) newEtcdClient(host string) (*clientv3.Client, error) {
 		return nil, fmt.Errorf("read certificate of %s: %w", host, err)
 	}
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints:   []string{"https://" + net.JoinHostPort("127.0.0.1", strconv.Itoa(etcdPort))},
-		TLS:         &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: c.caPool, MinVersion: tls.VersionTLS12},
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return h.Dial(ctx, "tcp", addr) })},
+		Endpoints: []string{"https://" + net.JoinHostPort("127.0.0.1", strconv.Itoa(etcdPort))},
+		TLS:       &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: c.caPool, MinVersion: tls.VersionTLS12},
+		DialOptions: []grpc.DialOption{
+			grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return h.Dial(ctx, "tcp", addr) }),
+		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open etcd client: %w", err)

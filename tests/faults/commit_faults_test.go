@@ -100,7 +100,8 @@ func blockReplay(r *trial) func() {
 	r.must(err)
 	r.waitUntilTrue(r.replica, "SELECT count(*) = 0 FROM report")
 	dump := r.Host(r.replica).Command(timeoutContext(r.T, waitTimeout), "psql", "-h", "/run/pgha/postgres", "-p", "5442", "-U", "postgres",
-		"-c", "SET statement_timeout = 0", "-c", "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE report; SELECT pg_sleep(600)", testbed.AppDatabase)
+		"-c", "SET statement_timeout = 0", "-c",
+		"BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE report; SELECT pg_sleep(600)", testbed.AppDatabase)
 	r.must(dump.Start())
 	r.waitUntilTrue(r.replica, "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
 	_, err = r.execSQL(timeoutContext(r.T, waitTimeout), r.primary, "DROP TABLE report")
@@ -154,7 +155,8 @@ func loseHostInStrictMode(r *trial) {
 			safety.LostCommits.Fatalf(r.T, "in strict mode, %s acknowledged row %d alone", r.replica, op.ID)
 		}
 	}
-	if _, err := r.Pgha(timeoutContext(r.T, waitTimeout), r.replica, "user", "create", "late"); err == nil || !strings.Contains(err.Error(), "strict=off") {
+	if _, err := r.Pgha(timeoutContext(r.T, waitTimeout), r.replica, "user", "create", "late"); err == nil ||
+		!strings.Contains(err.Error(), "strict=off") {
 		r.Errorf("pgha user create: %v, want a refusal that names the setting", err)
 	}
 

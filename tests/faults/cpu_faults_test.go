@@ -31,7 +31,8 @@ var cpuFaults = []fault{
 		},
 	},
 	{
-		name: "cpu-saturated-cgroup", description: "the same in a control group, where autogroups have no effect", expect: expectNoFailover, maxGap: waitTimeout,
+		name: "cpu-saturated-cgroup", description: "the same in a control group, where autogroups have no effect",
+		expect: expectNoFailover, maxGap: waitTimeout,
 		script: func(r *trial) {
 			r.allowBusyQueries()
 			undo, err := r.Host(r.primary).LimitCPU(1)

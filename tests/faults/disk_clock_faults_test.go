@@ -15,31 +15,38 @@ import (
 
 var diskFaults = []fault{
 	{
-		name: "wal-full", description: "the disk of the primary's PostgreSQL is full", expect: expectEither, minDuration: 20 * time.Second, maxGap: time.Minute,
+		name: "wal-full", description: "the disk of the primary's PostgreSQL is full",
+		expect: expectEither, minDuration: 20 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.fillDisk(r.primary, postgresVolume) },
 	},
 	{
-		name: "replica-wal-full", description: "the disk of the replica's PostgreSQL is full", expect: expectNoFailover, minDuration: 20 * time.Second, maxGap: time.Minute,
+		name: "replica-wal-full", description: "the disk of the replica's PostgreSQL is full",
+		expect: expectNoFailover, minDuration: 20 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.fillDisk(r.replica, postgresVolume) },
 	},
 	{
-		name: "etcd-full", description: "the disk of etcd on the primary's host is full", expect: expectEither, minDuration: 20 * time.Second, maxGap: time.Minute,
+		name: "etcd-full", description: "the disk of etcd on the primary's host is full",
+		expect: expectEither, minDuration: 20 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.fillDisk(r.primary, etcdVolume) },
 	},
 	{
-		name: "disk-stalled-1", description: "the disks of the primary's PostgreSQL and etcd stall for 1 s", expect: expectEither, minDuration: time.Second, maxGap: maxFailoverGap,
+		name: "disk-stalled-1", description: "the disks of the primary's PostgreSQL and etcd stall for 1 s",
+		expect: expectEither, minDuration: time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() { return r.stallDisks(time.Second, r.primary, postgresVolume, etcdVolume) },
 	},
 	{
-		name: "disk-stalled-10", description: "the disks of the primary's PostgreSQL and etcd stall for 10 s", quick: true, expect: expectEither, minDuration: 10 * time.Second, maxGap: time.Minute,
+		name: "disk-stalled-10", description: "the disks of the primary's PostgreSQL and etcd stall for 10 s",
+		quick: true, expect: expectEither, minDuration: 10 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.stallDisks(10*time.Second, r.primary, postgresVolume, etcdVolume) },
 	},
 	{
-		name: "etcd-stalled-5", description: "the disk of the primary's etcd stalls for 5 s", expect: expectEither, minDuration: 5 * time.Second, maxGap: maxFailoverGap,
+		name: "etcd-stalled-5", description: "the disk of the primary's etcd stalls for 5 s",
+		expect: expectEither, minDuration: 5 * time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() { return r.stallDisks(5*time.Second, r.primary, etcdVolume) },
 	},
 	{
-		name: "postgres-stalled-5", description: "the disk of the primary's PostgreSQL stalls for 5 s", expect: expectEither, minDuration: 5 * time.Second, maxGap: maxFailoverGap,
+		name: "postgres-stalled-5", description: "the disk of the primary's PostgreSQL stalls for 5 s",
+		expect: expectEither, minDuration: 5 * time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() { return r.stallDisks(5*time.Second, r.primary, postgresVolume) },
 	},
 	{
@@ -92,11 +99,13 @@ func (r *trial) stallDisks(d time.Duration, host string, paths ...string) func()
 // step on the kernel rules.
 var clockFaults = []fault{
 	{
-		name: "clock-forward", description: "the clock of the primary's Patroni is set forward by 1 h", quick: true, expect: expectNoFailover, minDuration: 20 * time.Second, maxGap: maxMinorGap,
+		name: "clock-forward", description: "the clock of the primary's Patroni is set forward by 1 h", quick: true,
+		expect: expectNoFailover, minDuration: 20 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() { return r.shiftPatroniClock(r.primary, time.Hour) },
 	},
 	{
-		name: "clock-back", description: "the clock of the primary's Patroni is set back by 1 h", expect: expectNoFailover, minDuration: 20 * time.Second, maxGap: maxMinorGap,
+		name: "clock-back", description: "the clock of the primary's Patroni is set back by 1 h",
+		expect: expectNoFailover, minDuration: 20 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() { return r.shiftPatroniClock(r.primary, -time.Hour) },
 	},
 	{

@@ -11,7 +11,8 @@ import (
 
 var etcdFaults = []fault{
 	{
-		name: "both-leaders-lost", description: "etcd's leader is on the primary's host, which loses power", quick: true, expect: expectFailover, maxGap: maxFailoverGap,
+		name: "both-leaders-lost", description: "etcd's leader is on the primary's host, which loses power",
+		quick: true, expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.moveEtcdLeaderToPrimary()
 			r.powerOff(r.primary)
@@ -19,7 +20,8 @@ var etcdFaults = []fault{
 		},
 	},
 	{
-		name: "both-leaders-silent", description: "etcd's leader is on the primary's host, whose packets vanish", expect: expectFailover, maxGap: maxFailoverGap,
+		name: "both-leaders-silent", description: "etcd's leader is on the primary's host, whose packets vanish",
+		expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.moveEtcdLeaderToPrimary()
 			r.must(r.Lab.Isolate(r.primary))
@@ -27,14 +29,16 @@ var etcdFaults = []fault{
 		},
 	},
 	{
-		name: "witness-power-off", description: "the witness loses power", expect: expectNoFailover, minDuration: 15 * time.Second, maxGap: maxMinorGap,
+		name: "witness-power-off", description: "the witness loses power", expect: expectNoFailover,
+		minDuration: 15 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() {
 			r.powerOff("witness")
 			return func() { r.powerOn("witness") }
 		},
 	},
 	{
-		name: "witness-then-primary", description: "the witness loses power, then the primary's host; the witness returns first", expect: expectFailover, maxGap: 4 * time.Minute,
+		name: "witness-then-primary", description: "the witness loses power, then the primary's host; the witness returns first",
+		expect: expectFailover, maxGap: 4 * time.Minute,
 		inject: func(r *trial) func() {
 			r.powerOff("witness")
 			r.waitUnreachable(r.replica, "witness")

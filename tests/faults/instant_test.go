@@ -93,7 +93,8 @@ func (c *cluster) wasFasterThanLease(t *testing.T, epoch uint64) bool {
 	t.Helper()
 	var s api.Status
 	err := testbed.Until(timeoutContext(t, waitTimeout), "the record of the failover", func() (err error) {
-		if s, err = c.Status(t.Context(), "n1"); err == nil && (s.Gate == nil || len(s.Gate.Failovers) == 0 || s.Gate.Failovers[0].Epoch <= epoch) {
+		if s, err = c.Status(t.Context(), "n1"); err == nil &&
+			(s.Gate == nil || len(s.Gate.Failovers) == 0 || s.Gate.Failovers[0].Epoch <= epoch) {
 			err = fmt.Errorf("none after epoch %d", epoch)
 		}
 		return err

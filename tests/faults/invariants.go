@@ -38,7 +38,8 @@ func CheckLostTail(ops []Op, lost []int64, since time.Duration) error {
 		case op.Return < since:
 			return fmt.Errorf("row %d is lost, and was acknowledged %s before anything could be", op.ID, since-op.Return)
 		case op.Return < later.Invoke:
-			return fmt.Errorf("row %d is lost, and row %d is not, which was sent %s after that was acknowledged", op.ID, later.ID, later.Invoke-op.Return)
+			return fmt.Errorf("row %d is lost, and row %d is not, which was sent %s after that was acknowledged",
+				op.ID, later.ID, later.Invoke-op.Return)
 		}
 	}
 	return nil

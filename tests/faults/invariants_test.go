@@ -47,7 +47,8 @@ func TestCheckLostTail(t *testing.T) {
 	}
 	unknown := appendOp(9, 0, 90, 95)
 	unknown.Outcome = Unknown
-	ops := []Op{appendOp(1, 1, 0, 10), appendOp(2, 1, 5, 20), appendOp(3, 1, 11, 12), appendOp(4, 1, 30, 40), appendOp(5, 2, 100, 110), unknown}
+	ops := []Op{appendOp(1, 1, 0, 10), appendOp(2, 1, 5, 20), appendOp(3, 1, 11, 12),
+		appendOp(4, 1, 30, 40), appendOp(5, 2, 100, 110), unknown}
 	for name, c := range map[string]struct {
 		lost    []int64
 		since   time.Duration
@@ -76,16 +77,20 @@ func TestPrimaryTerms(t *testing.T) {
 		want    []string
 		wantErr string
 	}{
-		"nobody":                 {},
-		"one":                    {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n1", 1, 2, 3)}, want: []string{"n1"}},
-		"one after the other":    {ops: []Op{ackedAppend("n2", 2, 10, 12), ackedAppend("n1", 1, 0, 1), ackedAppend("n1", 3, 20, 22)}, want: []string{"n1", "n2", "n1"}},
-		"under way at the turn":  {ops: []Op{ackedAppend("n1", 1, 5, 30), ackedAppend("n2", 2, 6, 8)}, want: []string{"n1", "n2"}},
-		"called as other ends":   {ops: []Op{ackedAppend("n1", 1, 8, 30), ackedAppend("n2", 2, 6, 8)}, want: []string{"n1", "n2"}},
-		"failed on the old one":  {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n2", 2, 2, 4), failed}, want: []string{"n1", "n2"}},
-		"in turns":               {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n2", 2, 2, 4), ackedAppend("n1", 1, 5, 6)}, wantErr: "sent 1ms after n2 had acknowledged"},
-		"in turns, two later":    {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n2", 2, 2, 9), ackedAppend("n1", 3, 3, 5), ackedAppend("n1", 1, 6, 20)}, wantErr: "timeline 1 that was sent 1ms after n1"},
-		"one timeline for both":  {ops: []Op{ackedAppend("n1", 2, 0, 1), ackedAppend("n2", 2, 5, 6)}, wantErr: "both n1 and n2"},
-		"long call on the newer": {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n2", 2, 0, 90), ackedAppend("n1", 1, 80, 81)}, want: []string{"n1", "n2"}},
+		"nobody": {},
+		"one":    {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n1", 1, 2, 3)}, want: []string{"n1"}},
+		"one after the other": {ops: []Op{ackedAppend("n2", 2, 10, 12), ackedAppend("n1", 1, 0, 1), ackedAppend("n1", 3, 20, 22)},
+			want: []string{"n1", "n2", "n1"}},
+		"under way at the turn": {ops: []Op{ackedAppend("n1", 1, 5, 30), ackedAppend("n2", 2, 6, 8)}, want: []string{"n1", "n2"}},
+		"called as other ends":  {ops: []Op{ackedAppend("n1", 1, 8, 30), ackedAppend("n2", 2, 6, 8)}, want: []string{"n1", "n2"}},
+		"failed on the old one": {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n2", 2, 2, 4), failed}, want: []string{"n1", "n2"}},
+		"in turns": {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n2", 2, 2, 4), ackedAppend("n1", 1, 5, 6)},
+			wantErr: "sent 1ms after n2 had acknowledged"},
+		"in turns, two later": {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n2", 2, 2, 9), ackedAppend("n1", 3, 3, 5),
+			ackedAppend("n1", 1, 6, 20)}, wantErr: "timeline 1 that was sent 1ms after n1"},
+		"one timeline for both": {ops: []Op{ackedAppend("n1", 2, 0, 1), ackedAppend("n2", 2, 5, 6)}, wantErr: "both n1 and n2"},
+		"long call on the newer": {ops: []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n2", 2, 0, 90), ackedAppend("n1", 1, 80, 81)},
+			want: []string{"n1", "n2"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := PrimaryTerms(c.ops)
@@ -110,7 +115,8 @@ func TestLongestWriteGap(t *testing.T) {
 	direct.Routed = false
 	refused := ackedAppend("n1", 1, 60, 61)
 	refused.Outcome = Refused
-	ops := []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n1", 1, 2, 40), ackedAppend("n2", 2, 2, 30), direct, refused, ackedAppend("n2", 2, 90, 100), ackedAppend("n2", 2, 300, 310)}
+	ops := []Op{ackedAppend("n1", 1, 0, 1), ackedAppend("n1", 1, 2, 40), ackedAppend("n2", 2, 2, 30), direct,
+		refused, ackedAppend("n2", 2, 90, 100), ackedAppend("n2", 2, 300, 310)}
 	for _, c := range []struct{ since, end, longest, from time.Duration }{
 		{10, 120, 60, 40},
 		{10, 41, 20, 10},
@@ -141,9 +147,11 @@ func TestCheckFencing(t *testing.T) {
 		n1, n2  []Packet
 		wantErr string
 	}{
-		"nothing":           {terms: failover},
-		"in time":           {terms: failover, n1: []Packet{sent(5, client), sent(99, client)}, n2: []Packet{sent(100, client), sent(101, client)}},
-		"late":              {terms: failover, n1: []Packet{sent(5, client), sent(101, client)}, wantErr: "n1, primary on timeline 1, sent 10 bytes from port 5442 to 10.0.0.9:4000 by eth0, 1ms after n2"},
+		"nothing": {terms: failover},
+		"in time": {terms: failover, n1: []Packet{sent(5, client), sent(99, client)},
+			n2: []Packet{sent(100, client), sent(101, client)}},
+		"late": {terms: failover, n1: []Packet{sent(5, client), sent(101, client)},
+			wantErr: "n1, primary on timeline 1, sent 10 bytes from port 5442 to 10.0.0.9:4000 by eth0, 1ms after n2"},
 		"late on another":   {terms: failover, n1: []Packet{sent(5, client), sent(6, other), sent(300, other)}, wantErr: "4001"},
 		"new session":       {terms: failover, n1: []Packet{sent(5, client), sent(101, other)}},
 		"same port again":   {terms: failover, n1: []Packet{sent(5, client), syn(200, client), sent(201, client)}},
@@ -162,30 +170,43 @@ func TestCheckFencing(t *testing.T) {
 func TestCheckLinearizable(t *testing.T) {
 	type r = Op
 	op := func(client string, kind Kind, invoke, ret time.Duration, old, value int, swapped bool, o Outcome) r {
-		return Op{Client: client, Kind: kind, Key: 1, Old: old, Value: value, Swapped: swapped, Invoke: invoke * ms, Return: ret * ms, Outcome: o}
+		return Op{Client: client, Kind: kind, Key: 1, Old: old, Value: value,
+			Swapped: swapped, Invoke: invoke * ms, Return: ret * ms, Outcome: o}
 	}
 	for name, c := range map[string]struct {
 		ops     []Op
 		wantErr string
 	}{
-		"nothing":                   {},
-		"read what was written":     {ops: []r{op("a", Write, 0, 1, 0, 5, false, Acknowledged), op("b", Read, 2, 3, 0, 5, false, Acknowledged)}},
-		"read before it":            {ops: []r{op("a", Write, 0, 9, 0, 5, false, Acknowledged), op("b", Read, 2, 3, 0, 0, false, Acknowledged)}},
-		"stale read":                {ops: []r{op("a", Write, 0, 1, 0, 5, false, Acknowledged), op("b", Read, 2, 3, 0, 0, false, Acknowledged)}, wantErr: "not linearizable"},
-		"read then unread":          {ops: []r{op("a", Write, 0, 9, 0, 5, false, Acknowledged), op("b", Read, 1, 2, 0, 5, false, Acknowledged), op("b", Read, 3, 4, 0, 0, false, Acknowledged)}, wantErr: "not linearizable"},
-		"lost write":                {ops: []r{op("a", Write, 0, 1, 0, 5, false, Acknowledged), op("a", Write, 2, 3, 0, 6, false, Acknowledged), op("b", Read, 4, 5, 0, 5, false, Acknowledged)}, wantErr: "not linearizable"},
-		"unknown, in effect":        {ops: []r{op("a", Write, 0, 1, 0, 5, false, Unknown), op("b", Read, 8, 9, 0, 5, false, Acknowledged)}},
-		"unknown, without effect":   {ops: []r{op("a", Write, 0, 1, 0, 5, false, Unknown), op("b", Read, 8, 9, 0, 0, false, Acknowledged)}},
-		"unknown, late":             {ops: []r{op("a", Write, 0, 1, 0, 5, false, Unknown), op("b", Read, 2, 3, 0, 0, false, Acknowledged), op("b", Read, 8, 9, 0, 5, false, Acknowledged)}},
-		"unknown, twice":            {ops: []r{op("a", Write, 0, 1, 0, 5, false, Unknown), op("b", Read, 2, 3, 0, 5, false, Acknowledged), op("b", Write, 4, 5, 0, 6, false, Acknowledged), op("b", Read, 8, 9, 0, 5, false, Acknowledged)}, wantErr: "not linearizable"},
-		"refused, in effect":        {ops: []r{op("a", Write, 0, 1, 0, 5, false, Refused), op("b", Read, 8, 9, 0, 5, false, Acknowledged)}, wantErr: "not linearizable"},
-		"two swaps from one value":  {ops: []r{op("a", CAS, 0, 1, 0, 5, true, Acknowledged), op("b", CAS, 2, 3, 0, 6, true, Acknowledged)}, wantErr: "not linearizable"},
-		"swap in vain":              {ops: []r{op("a", CAS, 0, 1, 0, 5, true, Acknowledged), op("b", CAS, 2, 3, 0, 6, false, Acknowledged)}},
+		"nothing": {},
+		"read what was written": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Acknowledged),
+			op("b", Read, 2, 3, 0, 5, false, Acknowledged)}},
+		"read before it": {ops: []r{op("a", Write, 0, 9, 0, 5, false, Acknowledged),
+			op("b", Read, 2, 3, 0, 0, false, Acknowledged)}},
+		"stale read": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Acknowledged),
+			op("b", Read, 2, 3, 0, 0, false, Acknowledged)}, wantErr: "not linearizable"},
+		"read then unread": {ops: []r{op("a", Write, 0, 9, 0, 5, false, Acknowledged),
+			op("b", Read, 1, 2, 0, 5, false, Acknowledged), op("b", Read, 3, 4, 0, 0, false, Acknowledged)}, wantErr: "not linearizable"},
+		"lost write": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Acknowledged),
+			op("a", Write, 2, 3, 0, 6, false, Acknowledged), op("b", Read, 4, 5, 0, 5, false, Acknowledged)}, wantErr: "not linearizable"},
+		"unknown, in effect":      {ops: []r{op("a", Write, 0, 1, 0, 5, false, Unknown), op("b", Read, 8, 9, 0, 5, false, Acknowledged)}},
+		"unknown, without effect": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Unknown), op("b", Read, 8, 9, 0, 0, false, Acknowledged)}},
+		"unknown, late": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Unknown),
+			op("b", Read, 2, 3, 0, 0, false, Acknowledged), op("b", Read, 8, 9, 0, 5, false, Acknowledged)}},
+		"unknown, twice": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Unknown), op("b", Read, 2, 3, 0, 5, false, Acknowledged),
+			op("b", Write, 4, 5, 0, 6, false, Acknowledged), op("b", Read, 8, 9, 0, 5, false, Acknowledged)}, wantErr: "not linearizable"},
+		"refused, in effect": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Refused), op("b", Read, 8, 9, 0, 5, false, Acknowledged)},
+			wantErr: "not linearizable"},
+		"two swaps from one value": {ops: []r{op("a", CAS, 0, 1, 0, 5, true, Acknowledged), op("b", CAS, 2, 3, 0, 6, true, Acknowledged)},
+			wantErr: "not linearizable"},
+		"swap in vain": {ops: []r{op("a", CAS, 0, 1, 0, 5, true, Acknowledged),
+			op("b", CAS, 2, 3, 0, 6, false, Acknowledged)}},
 		"swap in vain, but it fits": {ops: []r{op("a", CAS, 0, 1, 0, 5, false, Acknowledged)}, wantErr: "not linearizable"},
 		"unknown swap":              {ops: []r{op("a", CAS, 0, 1, 0, 5, false, Unknown), op("b", Read, 2, 3, 0, 5, false, Acknowledged)}},
-		"unknown swap of another":   {ops: []r{op("a", CAS, 0, 1, 7, 5, false, Unknown), op("b", Read, 2, 3, 0, 5, false, Acknowledged)}, wantErr: "not linearizable"},
-		"failed read says nothing":  {ops: []r{op("a", Read, 0, 1, 0, 9, false, Unknown)}},
-		"keys apart":                {ops: []r{op("a", Write, 0, 1, 0, 5, false, Acknowledged), {Client: "b", Kind: Read, Key: 2, Invoke: 2 * ms, Return: 3 * ms, Outcome: Acknowledged}}},
+		"unknown swap of another": {ops: []r{op("a", CAS, 0, 1, 7, 5, false, Unknown), op("b", Read, 2, 3, 0, 5, false, Acknowledged)},
+			wantErr: "not linearizable"},
+		"failed read says nothing": {ops: []r{op("a", Read, 0, 1, 0, 9, false, Unknown)}},
+		"keys apart": {ops: []r{op("a", Write, 0, 1, 0, 5, false, Acknowledged),
+			{Client: "b", Kind: Read, Key: 2, Invoke: 2 * ms, Return: 3 * ms, Outcome: Acknowledged}}},
 	} {
 		t.Run(name, func(t *testing.T) { checkError(t, CheckLinearizable(c.ops, time.Minute), c.wantErr) })
 	}

@@ -67,17 +67,19 @@ func (r *trial) rollBackDisk(host string) {
 	r.powerOn("witness")
 
 	var since time.Time
-	_, err = r.WaitStatus(timeoutContext(r.T, waitTimeout), host, "status to name the missing commits for two cycles of Patroni", func(s api.Status) bool {
-		if s.Leader == host {
-			safety.LostCommits.Fatalf(r.T, "%s was promoted with an older snapshot of its data", host)
-		}
-		reported := s.Conditions.On(host).Has(api.CodeCommitsMissing) && len(s.Conditions.With(api.CodeNoPrimary, api.CodePrimaryUnreachable)) > 0
-		if reported && since.IsZero() {
-			since = time.Now()
-			r.Logf("%s; %s; %q", s.Verdict, s.Promise.Text, s.ToDo)
-		}
-		return reported && time.Since(since) > 10*time.Second
-	})
+	_, err = r.WaitStatus(timeoutContext(r.T, waitTimeout), host,
+		"status to name the missing commits for two cycles of Patroni", func(s api.Status) bool {
+			if s.Leader == host {
+				safety.LostCommits.Fatalf(r.T, "%s was promoted with an older snapshot of its data", host)
+			}
+			reported := s.Conditions.On(host).Has(api.CodeCommitsMissing) &&
+				len(s.Conditions.With(api.CodeNoPrimary, api.CodePrimaryUnreachable)) > 0
+			if reported && since.IsZero() {
+				since = time.Now()
+				r.Logf("%s; %s; %q", s.Verdict, s.Promise.Text, s.ToDo)
+			}
+			return reported && time.Since(since) > 10*time.Second
+		})
 	r.must(err)
 	if _, err := r.Pgha(timeoutContext(r.T, waitTimeout), host, "failover", "--yes"); err == nil {
 		safety.LostCommits.Fatalf(r.T, "pgha failover promoted %s without --allow-data-loss", host)
@@ -89,7 +91,8 @@ func (r *trial) rollBackDisk(host string) {
 // reinitIfAdvised waits until the node replicates again, and reinitializes it if status advises that.
 func (r *trial) reinitIfAdvised(host string) {
 	s, err := r.WaitStatus(timeoutContext(r.T, waitTimeout), host, "a healthy cluster, or the advice to reinit", func(s api.Status) bool {
-		return s.Health == api.Healthy || slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == host && m.Astray != "" })
+		return s.Health == api.Healthy ||
+			slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == host && m.Astray != "" })
 	})
 	r.must(err)
 	if s.Health != api.Healthy {

@@ -14,7 +14,8 @@ import (
 // sequenceFaults consist of several steps.
 var sequenceFaults = append(bootOrderFaults(),
 	fault{
-		name: "lost-five-times", description: "the primary's host loses power five times in a row, each time returning as a replica", expect: expectFailover, maxGap: maxFailoverGap,
+		name: "lost-five-times", description: "the primary's host loses power five times in a row, each time returning as a replica",
+		expect: expectFailover, maxGap: maxFailoverGap,
 		script: func(r *trial) {
 			for i := range 5 {
 				r.Logf("loss %d: %s", i+1, r.primary)
@@ -31,7 +32,8 @@ var sequenceFaults = append(bootOrderFaults(),
 		},
 	},
 	fault{
-		name: "nemesis", description: "two faults at once, drawn by a seed", quick: true, expect: expectEither, maxGap: 75 * time.Second, script: runNemesis,
+		name: "nemesis", description: "two faults at once, drawn by a seed", quick: true,
+		expect: expectEither, maxGap: 75 * time.Second, script: runNemesis,
 	},
 )
 
@@ -127,7 +129,8 @@ func runNemesis(r *trial) {
 	rng.Shuffle(2, func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 	delay := time.Duration(rng.IntN(4000)) * time.Millisecond
 	hold := 5*time.Second + time.Duration(rng.IntN(15000))*time.Millisecond
-	r.Logf("nemesis: %s %s, after %s %s %s, for %s", nemesisFaults[first].name, targets[0], delay, nemesisFaults[second].name, targets[1], hold)
+	r.Logf("nemesis: %s %s, after %s %s %s, for %s",
+		nemesisFaults[first].name, targets[0], delay, nemesisFaults[second].name, targets[1], hold)
 	heals := []func(){nemesisFaults[first].do(r, targets[0])}
 	r.holdFault(delay)
 	heals = append(heals, nemesisFaults[second].do(r, targets[1]))

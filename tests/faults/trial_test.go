@@ -48,7 +48,8 @@ func (c *cluster) startTrial(t *testing.T, seed uint64) *trial {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &trial{cluster: c, T: t, seed: seed, history: NewHistory(), primary: s.Leader, replica: otherDataHost(s.Leader), captures: map[string][]*Capture{}}
+	r := &trial{cluster: c, T: t, seed: seed, history: NewHistory(), primary: s.Leader,
+		replica: otherDataHost(s.Leader), captures: map[string][]*Capture{}}
 	// IDs double as register values, so skip 0, the initial value.
 	r.firstID = c.ids.Add(1)
 	if _, err := c.execSQL(timeoutContext(t, time.Minute), s.Leader, Schema(numRegisters)...); err != nil {
@@ -297,7 +298,8 @@ func describeRows(ops []Op, ids []int64) []string {
 	var out []string
 	for _, op := range ops {
 		if op.Kind == Append && slices.Contains(ids, op.ID) && len(out) < 5 {
-			out = append(out, fmt.Sprintf("%d by %s at %s–%s: %s %s on timeline %d %s", op.ID, op.Client, op.Invoke, op.Return, op.Outcome, op.Server, op.Timeline, op.Err))
+			out = append(out, fmt.Sprintf("%d by %s at %s–%s: %s %s on timeline %d %s",
+				op.ID, op.Client, op.Invoke, op.Return, op.Outcome, op.Server, op.Timeline, op.Err))
 		}
 	}
 	return out

@@ -21,7 +21,8 @@ var Settings = cluster.Settings{Profile: "fast", ClientNets: []netip.Prefix{neti
 func New(t testing.TB, host node.Host) *node.Node {
 	t.Helper()
 	dir := t.TempDir()
-	p := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"), Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
+	p := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"),
+		Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
 	cfg := config.Default()
 	cfg.Role, cfg.Name, cfg.Cluster, cfg.Address = cluster.RoleData, "n1", "main", netip.MustParseAddr("10.0.0.1")
 	cfg.Postgres.DataDir = install.DefaultDataDir(p, 15)

@@ -33,7 +33,8 @@ func TestBootstrapOnNewVersion(t *testing.T) {
 	})
 	c.MustRun(t, "n1", "psql", "-Xqc", "CREATE TABLE parcels AS SELECT generate_series(1, 1000) AS id")
 	c.MustRun(t, "n1", "restore", "--yes", "--beside", "--to", "latest")
-	if got := strings.TrimSpace(c.MustRun(t, clustertest.OtherDataNode(c.AwaitHealthy(t).Leader), "psql", "--beside", "-XAtc", "SELECT count(*) FROM parcels")); got != "1000" {
+	if got := strings.TrimSpace(c.MustRun(t, clustertest.OtherDataNode(c.AwaitHealthy(t).Leader),
+		"psql", "--beside", "-XAtc", "SELECT count(*) FROM parcels")); got != "1000" {
 		t.Errorf("the copy beside the database has %s rows", got)
 	}
 	c.MustRun(t, "n1", "restore", "drop", "--yes")
@@ -110,7 +111,8 @@ printf '%s\n' "datestyle = 'iso, dmy'" "timezone = 'Asia/Tokyo'" >>"$2/postgresq
 	}
 	upgrade := func(args ...string) {
 		t.Helper()
-		if _, err := c.Pgha(clustertest.Within(t, upgradeTimeout), "n1", append([]string{"upgrade", "postgres", "--yes"}, args...)...); err != nil {
+		if _, err := c.Pgha(clustertest.Within(t, upgradeTimeout),
+			"n1", append([]string{"upgrade", "postgres", "--yes"}, args...)...); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.WaitHealthy(clustertest.Within(t, upgradeTimeout), "n2"); err != nil {

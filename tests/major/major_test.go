@@ -40,7 +40,8 @@ func TestBackupsAcrossUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.AwaitStatus(t, "n1", "a backup of the new version", func(s api.Status) bool { return hasFullBackup(s, before) })
-	c.MustFail(t, "n1", []string{"restore", "--yes", "--beside", "--to", before.Format("2006-01-02 15:04:05+00")}, "ran PostgreSQL "+oldVersion+" then", "pgbackrest --config=")
+	c.MustFail(t, "n1", []string{"restore", "--yes", "--beside", "--to", before.Format("2006-01-02 15:04:05+00")},
+		"ran PostgreSQL "+oldVersion+" then", "pgbackrest --config=")
 	c.AwaitHealthy(t)
 
 	c.MustRun(t, "n1", "config", "set", "--yes", newVersionSetting)
@@ -57,8 +58,10 @@ func TestBackupsAcrossUpgrade(t *testing.T) {
 	if _, err := c.Restore(clustertest.Within(t, upgradeTimeout), "m1", key, "--to", before.Format("2006-01-02 15:04:05+00")); err != nil {
 		t.Fatalf("%v: %s", err, c.Stderr("m1"))
 	}
-	c.AwaitStatus(t, "m1", "the end of the return, and a backup", func(s api.Status) bool { return s.Major == nil && hasFullBackup(s, lostAt) })
-	if got := strings.TrimSpace(c.MustRun(t, "m1", "psql", "-XAtqc", "SELECT current_setting('server_version_num')::int / 10000")); got != oldVersion {
+	c.AwaitStatus(t, "m1", "the end of the return, and a backup",
+		func(s api.Status) bool { return s.Major == nil && hasFullBackup(s, lostAt) })
+	if got := strings.TrimSpace(c.MustRun(t, "m1", "psql", "-XAtqc",
+		"SELECT current_setting('server_version_num')::int / 10000")); got != oldVersion {
 		t.Errorf("it is PostgreSQL %s", got)
 	}
 	name, _, _ := strings.Cut(newVersionSetting, "=")
@@ -110,7 +113,8 @@ func TestUpgradeWithPowerCuts(t *testing.T) {
 			defer close(done)
 			_, _ = tryUpgrade(t, replica, "--to", newVersion) // may fail because of the power cut
 		}()
-		_, err := c.WaitStatus(clustertest.Within(t, upgradeTimeout), replica, "phase "+phase, func(s api.Status) bool { return s.Major != nil && s.Major.Phase == phase })
+		_, err := c.WaitStatus(clustertest.Within(t, upgradeTimeout), replica, "phase "+phase,
+			func(s api.Status) bool { return s.Major != nil && s.Major.Phase == phase })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -131,7 +135,8 @@ func TestUpgradeWithPowerCuts(t *testing.T) {
 		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--back"}, "there is no way back")
 		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--to", "14"}, "and not to 14")
 		c.MustRun(t, "n1", "psql", "-d", "app", "-X", "-c", "CREATE VIEW gone AS "+removedFeatures.query)
-		if _, err := tryUpgrade(t, "n1", "--to", newVersion, "--check"); err == nil || !strings.Contains(err.Error(), "view public.gone in database app") {
+		if _, err := tryUpgrade(t, "n1", "--to", newVersion, "--check"); err == nil ||
+			!strings.Contains(err.Error(), "view public.gone in database app") {
 			t.Errorf("a view that cannot be carried over was not found: %v", err)
 		}
 		c.MustRun(t, "n1", "psql", "-d", "app", "-X", "-c", "DROP VIEW gone")
@@ -161,7 +166,8 @@ func TestUpgradeWithPowerCuts(t *testing.T) {
 	var upgradedAt time.Time
 	checkResumesAfterPowerCut := func(t *testing.T, w *testbed.Writer, phase string) {
 		primary, replica := powerOffInPhase(t, phase)
-		c.AwaitStatus(t, replica, "nobody to take over", func(s api.Status) bool { return s.Leader == "" && s.Major != nil && s.Major.Phase == phase })
+		c.AwaitStatus(t, replica, "nobody to take over",
+			func(s api.Status) bool { return s.Leader == "" && s.Major != nil && s.Major.Phase == phase })
 		powerOn(t, primary)
 		c.AwaitCommit(t, w)
 		s := c.AwaitStatus(t, replica, "a way back", func(s api.Status) bool { return s.Major != nil && s.Major.Done })

@@ -65,7 +65,8 @@ func hideNewVersion(t testing.TB) (unhide func()) {
 func checkMajorVersion(t *testing.T, c *clustertest.Cluster, major string, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
-		if got := strings.TrimSpace(c.MustRun(t, host, "psql", "--node", host, "-XAtc", "SHOW server_version_num")); !strings.HasPrefix(got, major) {
+		if got := strings.TrimSpace(c.MustRun(t, host, "psql", "--node", host, "-XAtc", "SHOW server_version_num")); !strings.HasPrefix(got,
+			major) {
 			t.Errorf("%s runs %s, want %s", host, got, major)
 		}
 	}

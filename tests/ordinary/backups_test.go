@@ -38,7 +38,8 @@ func testBackupRepositories(t *testing.T, c *clustertest.Cluster) {
 		}
 		createRepoDir(t, c, repoDir)
 		c.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime(), "file://"+repoDir)
-		c.AwaitStatus(t, "n1", "the time of the next backup", func(s api.Status) bool { return s.Backups != nil && !s.Backups.Next.IsZero() })
+		c.AwaitStatus(t, "n1", "the time of the next backup",
+			func(s api.Status) bool { return s.Backups != nil && !s.Backups.Next.IsZero() })
 		enabled = true
 	}
 	c.Scenario(t, "enable and lose the primary", func(t *testing.T) {
@@ -103,7 +104,8 @@ func enableAndLosePrimary(t *testing.T, c *clustertest.Cluster, repoDir string) 
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := c.AwaitHealthy(t).Leader
 		chownRepo := func(owner string) {
-			if _, err := c.Host(clustertest.OtherDataNode(lost)).Run(clustertest.Within(t, clustertest.Timeout), "chown", "--recursive", owner, repoDir); err != nil {
+			if _, err := c.Host(clustertest.OtherDataNode(lost)).Run(clustertest.Within(t, clustertest.Timeout),
+				"chown", "--recursive", owner, repoDir); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -120,7 +122,8 @@ func enableAndLosePrimary(t *testing.T, c *clustertest.Cluster, repoDir string) 
 		c.AwaitCommit(t, w)
 		chownRepo("postgres")
 		next := clustertest.OtherDataNode(lost)
-		c.AwaitStatus(t, next, "WAL that is stored", func(s api.Status) bool { return s.Leader == next && s.Backups != nil && s.Backups.Waiting == 0 })
+		c.AwaitStatus(t, next, "WAL that is stored",
+			func(s api.Status) bool { return s.Leader == next && s.Backups != nil && s.Backups.Waiting == 0 })
 		checkArchiveComplete(t, c, next)
 		t.Logf("%s", c.MustRun(t, next, "backup", "now"))
 		if err := c.PowerOn(clustertest.Within(t, clustertest.Timeout), lost); err != nil {
@@ -175,19 +178,22 @@ func testBackupSchedule(t *testing.T, c *clustertest.Cluster, repoDir string) {
 
 		// Pretend that backups have been enabled for longer and that the last check is over a week old.
 		backupStatus := *s.Backups
-		backupStatus.From, backupStatus.Check, backupStatus.Looked = start.Add(-2*time.Hour), nil, start // predates the last scan, so it is not taken as a new one
+		// predates the last scan, so it is not taken as a new one
+		backupStatus.From, backupStatus.Check, backupStatus.Looked = start.Add(-2*time.Hour), nil, start
 		put := func(key string, v any) {
 			data, err := json.Marshal(v)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.EtcdClient(t, next).Put(clustertest.Within(t, clustertest.Timeout), cluster.NewStore(nil, s.ClusterID).Prefix()+key, string(data)); err != nil {
+			if _, err := c.EtcdClient(t, next).Put(clustertest.Within(t, clustertest.Timeout),
+				cluster.NewStore(nil, s.ClusterID).Prefix()+key, string(data)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		put(restore.KeyCheck, api.RestoreCheck{Node: old, Started: start.AddDate(0, 0, -8)})
 		put(backup.KeyStatus, backupStatus)
-		s = c.AwaitStatus(t, next, "the restore check that is due", func(s api.Status) bool { return s.Backups.Check != nil && s.Backups.Check.Started.After(start) })
+		s = c.AwaitStatus(t, next, "the restore check that is due",
+			func(s api.Status) bool { return s.Backups.Check != nil && s.Backups.Check.Started.After(start) })
 		if s.Backups.Check.Problem != "" || s.Backups.Check.Size == 0 {
 			t.Errorf("the restore check: %+v", s.Backups.Check)
 		}
@@ -195,8 +201,10 @@ func testBackupSchedule(t *testing.T, c *clustertest.Cluster, repoDir string) {
 		c.AwaitHealthy(t)
 		switchoverAt := time.Now()
 		c.MustRun(t, next, "switchover", "--yes")
-		c.AwaitStatus(t, old, "a look at the store by the next primary", func(s api.Status) bool { return s.Leader == old && s.Backups.Looked.After(switchoverAt) })
-		if events := scheduledEventsSince(t, c, old, start); len(events["backup-now is done"]) != 1 || len(events["backup-check is done"]) != 1 {
+		c.AwaitStatus(t, old, "a look at the store by the next primary",
+			func(s api.Status) bool { return s.Leader == old && s.Backups.Looked.After(switchoverAt) })
+		if events := scheduledEventsSince(t, c, old, start); len(events["backup-now is done"]) != 1 ||
+			len(events["backup-check is done"]) != 1 {
 			t.Errorf("made by the schedule: %v", events)
 		}
 		t.Logf("%s", c.MustRun(t, old, "backup"))
@@ -287,7 +295,8 @@ func testObjectStores(t *testing.T, c *clustertest.Cluster) (last *objectstore.S
 	}{
 		{objectstore.Azure, "/acme/backups/", "azure://acme/backups/pg?endpoint=localhost:10000" + trust,
 			"\ufeffAccountName=acme;AccountKey=a2V5;EndpointSuffix=example\r\n", "10000", "AuthorizationFailure", "firewall"},
-		{objectstore.S3, "/acme/", "s3://acme/pg?region=here&endpoint=localhost:10001" + trust, "me:key", "10001", "NoSuchBucket", "the bucket does not exist"},
+		{objectstore.S3, "/acme/", "s3://acme/pg?region=here&endpoint=localhost:10001" + trust,
+			"me:key", "10001", "NoSuchBucket", "the bucket does not exist"},
 	} {
 		o := objectstore.New(t, s.kind, s.base)
 		last = o
@@ -332,7 +341,9 @@ func checkArchiveComplete(t *testing.T, c *clustertest.Cluster, host string) {
 	t.Helper()
 	ctx := clustertest.Within(t, clustertest.Timeout)
 	runPgBackRest := func(ctx context.Context, args ...string) []byte {
-		out, err := c.Host(host).RunAs(ctx, "postgres", pgbackrest.Program, append([]string{"--config=/var/lib/pgha/backup/pgbackrest.conf", "--stanza=" + pgbackrest.Stanza, "--log-level-console=off", "--log-level-stderr=warn"}, args...)...)
+		out, err := c.Host(host).RunAs(ctx, "postgres", pgbackrest.Program,
+			append([]string{"--config=/var/lib/pgha/backup/pgbackrest.conf", "--stanza=" + pgbackrest.Stanza,
+				"--log-level-console=off", "--log-level-stderr=warn"}, args...)...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -352,7 +363,8 @@ func checkArchiveComplete(t *testing.T, c *clustertest.Cluster, host string) {
 		t.Fatal(err)
 	}
 	for timeline := range archive.Forks {
-		if archive.Forks[timeline], err = pgbackrest.ParseHistory(runPgBackRest(ctx, "repo-get", "--repo=3", fmt.Sprintf("%s/%08X.history", dir, timeline))); err != nil {
+		if archive.Forks[timeline], err = pgbackrest.ParseHistory(runPgBackRest(ctx,
+			"repo-get", "--repo=3", fmt.Sprintf("%s/%08X.history", dir, timeline))); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -40,7 +40,8 @@ func testClientCertificate(t *testing.T, c *clustertest.Cluster) {
 	}
 	expect := func(want, program string, args ...string) {
 		t.Helper()
-		got, err := c.Lab.Command(clustertest.Within(t, clustertest.Timeout), program, append(args, "SELECT 'I am ' || user")...).CombinedOutput()
+		got, err := c.Lab.Command(clustertest.Within(t, clustertest.Timeout), program,
+			append(args, "SELECT 'I am ' || user")...).CombinedOutput()
 		if !strings.Contains(string(got), want) {
 			t.Errorf("%s %q: %v: %s; want %q", program, args, err, got, want)
 		}

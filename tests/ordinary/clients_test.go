@@ -55,9 +55,11 @@ func testSlowClients(t *testing.T, c *clustertest.Cluster) {
 		results <- err
 	}
 	unblock := make(chan struct{})
-	for from, conn := range map[string]*pgx.Conn{"n1:5432": c.Session(t, "n1", 5432), "n2:5432": c.Session(t, "n2", 5432), "n1:5433": c.ReplicaSession(t, "n1")} {
+	for from, conn := range map[string]*pgx.Conn{"n1:5432": c.Session(t, "n1", 5432),
+		"n2:5432": c.Session(t, "n2", 5432), "n1:5433": c.ReplicaSession(t, "n1")} {
 		// A replica receives a commit before it becomes visible there.
-		if err := testbed.Until(ctx, "the table", func() error { _, err := conn.Exec(ctx, "SELECT FROM big LIMIT 1"); return err }); err != nil {
+		if err := testbed.Until(ctx, "the table",
+			func() error { _, err := conn.Exec(ctx, "SELECT FROM big LIMIT 1"); return err }); err != nil {
 			t.Fatal(err)
 		}
 		go func() {
@@ -77,7 +79,8 @@ func testSlowClients(t *testing.T, c *clustertest.Cluster) {
 		t.Helper()
 		err := testbed.Until(ctx, "clients to have waited long enough", func() error {
 			var got int
-			err := conn.QueryRow(ctx, "SELECT count(*) FROM pg_stat_activity WHERE query ILIKE 'copy %' AND state = 'active' AND wait_event IS NOT NULL AND clock_timestamp() - query_start > '"+stallDuration+"'").Scan(&got)
+			err := conn.QueryRow(ctx,
+				"SELECT count(*) FROM pg_stat_activity WHERE query ILIKE 'copy %' AND state = 'active' AND wait_event IS NOT NULL AND clock_timestamp() - query_start > '"+stallDuration+"'").Scan(&got)
 			if err == nil && got < n {
 				err = fmt.Errorf("%d of %d", got, n)
 			}
@@ -111,7 +114,8 @@ func powerOffLockHolder(t *testing.T, c *clustertest.Cluster, observer *pgx.Conn
 	if _, err := observer.Exec(ctx, "CREATE TABLE held_idle (); CREATE TABLE held_busy (); CREATE TABLE held_reading ()"); err != nil {
 		t.Fatal(err)
 	}
-	url := fmt.Sprintf("host=%s user=%s dbname=%s password=%s sslmode=require", c.Addr("n2"), testbed.AppUser, testbed.AppDatabase, testbed.AppPassword)
+	url := fmt.Sprintf("host=%s user=%s dbname=%s password=%s sslmode=require",
+		c.Addr("n2"), testbed.AppUser, testbed.AppDatabase, testbed.AppPassword)
 	for _, script := range []string{
 		`(echo "BEGIN; LOCK held_idle;"; sleep 3600) | psql -Xq "$0"`,
 		`psql -Xq "$0" -c "BEGIN; LOCK held_busy; SELECT pg_sleep(3600)"`,

@@ -47,7 +47,8 @@ func testBackupsOnLocalDisks(t *testing.T, c *clustertest.Cluster) {
 	awaitFullBackups(t, "n2")
 	sql := func(host, query string, flags ...string) string {
 		t.Helper()
-		return strings.TrimSpace(c.MustRun(t, host, append(append([]string{"psql"}, flags...), "-d", testbed.AppDatabase, "-XAtqc", query)...))
+		return strings.TrimSpace(c.MustRun(t, host,
+			append(append([]string{"psql"}, flags...), "-d", testbed.AppDatabase, "-XAtqc", query)...))
 	}
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := c.AwaitHealthy(t).Leader
@@ -78,7 +79,8 @@ func testBackupsOnLocalDisks(t *testing.T, c *clustertest.Cluster) {
 // TestBackupsEnabledAtInit checks that init --backups starts backups automatically, and that a custom archive_command disables them.
 func TestBackupsEnabledAtInit(t *testing.T) {
 	c := clustertest.New(t, bin, "--backups")
-	c.AwaitStatus(t, "n1", "backups by themselves", func(s api.Status) bool { return s.Backups != nil && s.Backups.On && s.Backups.LastFull != nil })
+	c.AwaitStatus(t, "n1", "backups by themselves",
+		func(s api.Status) bool { return s.Backups != nil && s.Backups.On && s.Backups.LastFull != nil })
 	c.AwaitHealthy(t)
 	c.MustRun(t, "n1", "config", "set", "--yes", "postgresql.archive_command=test -f %p")
 	c.AwaitStatus(t, "n1", "their end", func(s api.Status) bool { return !s.Backups.On })

@@ -20,7 +20,8 @@ func testDrivers(t *testing.T, c *clustertest.Cluster) {
 	var user struct{ Password string }
 	clustertest.Decode(t, c.MustRun(t, "n1", "user", "create", "--json", "driver"), &user)
 	defer c.MustRun(t, "n1", "psql", "-c", "DROP DATABASE driver", "-c", "DROP ROLE driver")
-	printed := regexp.MustCompile(`(?m)^    (\S+)$`).FindAllStringSubmatch(c.MustRun(t, "n1", "db", "create", "--owner", "driver", "driver"), -1)
+	printed := regexp.MustCompile(`(?m)^    (\S+)$`).FindAllStringSubmatch(c.MustRun(t,
+		"n1", "db", "create", "--owner", "driver", "driver"), -1)
 	if len(printed) != 4 {
 		t.Fatalf("%d ways to connect are printed: %q", len(printed), printed)
 	}
@@ -39,9 +40,10 @@ func testDrivers(t *testing.T, c *clustertest.Cluster) {
 	const sql = "SELECT current_user || ' ' || ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
 	const want = "driver true"
 	for name, args := range map[string][]string{
-		"psql":          {"psql", libpq, "-XAtc", sql},
-		"psycopg":       {"/usr/bin/python3", data + "/psycopg.py", libpq, sql},
-		"JDBC":          {"java", "-cp", "/usr/share/java/bsh.jar:/usr/share/java/postgresql.jar", "bsh.Interpreter", data + "/jdbc.bsh", jdbc, sql},
+		"psql":    {"psql", libpq, "-XAtc", sql},
+		"psycopg": {"/usr/bin/python3", data + "/psycopg.py", libpq, sql},
+		"JDBC": {"java", "-cp",
+			"/usr/share/java/bsh.jar:/usr/share/java/postgresql.jar", "bsh.Interpreter", data + "/jdbc.bsh", jdbc, sql},
 		"node-postgres": {"env", "NODE_PATH=" + modules, "node", data + "/node-postgres.js", nodePostgres, sql},
 	} {
 		out, err := c.Lab.Command(clustertest.Within(t, clustertest.Timeout), args[0], args[1:]...).CombinedOutput()

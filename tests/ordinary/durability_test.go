@@ -46,7 +46,8 @@ func testDurabilitySettings(t *testing.T, c *clustertest.Cluster) {
 		s := c.AwaitStatus(t, "witness", "everything that is wrong", func(s api.Status) bool {
 			return !slices.ContainsFunc(warnings, func(w string) bool { return findToDo(s, w) == "" })
 		})
-		if s.Health != api.Degraded || s.Promise.Holds || !s.Promise.AtRisk || !strings.Contains(s.Promise.Text, "synchronous_commit=off on "+primary) {
+		if s.Health != api.Degraded || s.Promise.Holds || !s.Promise.AtRisk ||
+			!strings.Contains(s.Promise.Text, "synchronous_commit=off on "+primary) {
 			t.Errorf("the cluster is %s, its promise %+v", s.Health, s.Promise)
 		}
 		var settings []string
@@ -58,12 +59,14 @@ func testDurabilitySettings(t *testing.T, c *clustertest.Cluster) {
 		for i, w := range warnings {
 			line := findToDo(s, w)
 			command := line[strings.LastIndex(line, ": pgha ")+len(": pgha "):]
-			if out, err := c.Host(primary).Command(clustertest.Within(t, clustertest.Timeout), "sh", "-c", bin+" "+command).CombinedOutput(); err != nil {
+			if out, err := c.Host(primary).Command(clustertest.Within(t, clustertest.Timeout),
+				"sh", "-c", bin+" "+command).CombinedOutput(); err != nil {
 				t.Fatalf("pgha %s: %v: %s", command, err, out)
 			}
 			if i == 2 {
 				c.AwaitStatus(t, "witness", "the promise to name those who are left out", func(s api.Status) bool {
-					return strings.Contains(s.Promise.Text, "every acknowledged commit is on "+primary+" and "+replica+", but those of database it's (synchronous_commit=remote_write), role Night Run") &&
+					return strings.Contains(s.Promise.Text, "every acknowledged commit is on "+primary+" and "+replica+
+						", but those of database it's (synchronous_commit=remote_write), role Night Run") &&
 						s.Health == api.Degraded && !s.Promise.Holds
 				})
 			}
@@ -75,10 +78,12 @@ func testDurabilitySettings(t *testing.T, c *clustertest.Cluster) {
 	})
 
 	c.Scenario(t, "reserved settings are reverted", func(t *testing.T) {
-		notices := []string{"ALTER SYSTEM had set synchronous_standby_names", "ALTER SYSTEM had set ssl_cert_file", "ALTER SYSTEM had set unix_socket_directories"}
+		notices := []string{"ALTER SYSTEM had set synchronous_standby_names", "ALTER SYSTEM had set ssl_cert_file",
+			"ALTER SYSTEM had set unix_socket_directories"}
 		sql(t, primary, "ALTER SYSTEM SET synchronous_standby_names = ''",
 			"ALTER SYSTEM SET ssl_cert_file = '/etc/ssl/certs/ssl-cert-snakeoil.pem'",
-			"ALTER SYSTEM SET ssl_key_file = '/etc/ssl/private/ssl-cert-snakeoil.key'", "ALTER SYSTEM SET unix_socket_directories = '/tmp'", reload)
+			"ALTER SYSTEM SET ssl_key_file = '/etc/ssl/private/ssl-cert-snakeoil.key'",
+			"ALTER SYSTEM SET unix_socket_directories = '/tmp'", reload)
 		c.AwaitStatus(t, "witness", "what was taken back", func(s api.Status) bool {
 			return !slices.ContainsFunc(notices, func(text string) bool { return findToDo(s, text) == "" })
 		})
@@ -104,7 +109,8 @@ func testDurabilitySettings(t *testing.T, c *clustertest.Cluster) {
 			}
 		}
 		sql(t, primary, "BEGIN; CREATE TABLE prepared (); PREPARE TRANSACTION 'it'")
-		c.MustFail(t, primary, []string{"config", "unset", "postgresql.max_prepared_transactions"}, primary+" would not start", "ROLLBACK PREPARED")
+		c.MustFail(t, primary, []string{"config", "unset", "postgresql.max_prepared_transactions"},
+			primary+" would not start", "ROLLBACK PREPARED")
 		sql(t, primary, "ROLLBACK PREPARED 'it'")
 	})
 }

@@ -32,7 +32,8 @@ func testHealthConditions(t *testing.T, c *clustertest.Cluster) {
 	replay := c.AwaitFinding(t, "witness", "replay", doctor.Warning, "stalled for", "paused")
 	for _, f := range []doctor.Finding{readOnly, replay} {
 		remedy := bin + strings.TrimPrefix(f.Command, "pgha")
-		if out, err := c.Host(primary).Command(clustertest.Within(t, clustertest.Timeout), "sh", "-c", remedy).CombinedOutput(); err != nil {
+		if out, err := c.Host(primary).Command(clustertest.Within(t, clustertest.Timeout),
+			"sh", "-c", remedy).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", f.Command, err, out)
 		}
 	}

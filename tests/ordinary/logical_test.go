@@ -30,7 +30,8 @@ import (
 // a failover.
 func testLogicalReplication(t *testing.T, c *clustertest.Cluster) {
 	m := readManual(t, c)
-	for _, command := range []string{"pgha config set --restart", "pgha psql -d app -c \"CREATE ROLE", "pgha psql -d app -c \"GRANT", "pgha psql -d app -c \"CREATE PUBLICATION",
+	for _, command := range []string{"pgha config set --restart", "pgha psql -d app -c \"CREATE ROLE", "pgha psql -d app -c \"GRANT",
+		"pgha psql -d app -c \"CREATE PUBLICATION",
 		"pgha psql -c \"CREATE ROLE barman", "pgha config set --yes"} {
 		m.run(t, "n1", command)
 	}
@@ -61,7 +62,8 @@ func testLogicalReplication(t *testing.T, c *clustertest.Cluster) {
 		}
 		signal(syscall.SIGSTOP) // a stalled consumer with a backlog must not block the switchover
 		c.MustRun(t, "n1", "psql", "-d", "app", "-Xqc", "CREATE TABLE bulk AS SELECT repeat('x', 1000) FROM generate_series(1, 20000); DROP TABLE bulk")
-		awaitRow(t, m, c.AwaitHealthy(t).Leader, "a reader that takes nothing", "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'WalSenderWriteData'")
+		awaitRow(t, m, c.AwaitHealthy(t).Leader, "a reader that takes nothing",
+			"SELECT 1 FROM pg_stat_activity WHERE wait_event = 'WalSenderWriteData'")
 		c.MustRun(t, "n1", "switchover")
 		signal(syscall.SIGCONT)
 		c.RequireShortOutage(t, w)
@@ -74,7 +76,8 @@ func testLogicalReplication(t *testing.T, c *clustertest.Cluster) {
 		if err := c.PowerOff(lost); err != nil {
 			t.Fatal(err)
 		}
-		c.AwaitStatus(t, clustertest.OtherDataNode(lost), "another primary", func(s api.Status) bool { return s.Leader == clustertest.OtherDataNode(lost) })
+		c.AwaitStatus(t, clustertest.OtherDataNode(lost), "another primary",
+			func(s api.Status) bool { return s.Leader == clustertest.OtherDataNode(lost) })
 		c.RequireShortOutage(t, w)
 		if err := c.PowerOn(clustertest.Within(t, clustertest.Timeout), lost); err != nil {
 			t.Fatal(err)
@@ -106,7 +109,8 @@ func checkSlotNameConflicts(t *testing.T, c *clustertest.Cluster) {
 	}
 	var token api.TokenAnswer
 	clustertest.Decode(t, c.MustRun(t, "n1", "token", "create", "--json"), &token)
-	c.MustFail(t, "n3", []string{"join", "--no-service", "--yes", "--name", "changes", "--address", c.Addr("n3"), token.Token}, "a client has the replication slot changes", "--name")
+	c.MustFail(t, "n3", []string{"join", "--no-service", "--yes", "--name", "changes", "--address", c.Addr("n3"), token.Token},
+		"a client has the replication slot changes", "--name")
 	if _, err := c.Host("n3").Run(clustertest.Within(t, clustertest.Timeout), "test", "!", "-e", "/var/lib/pgha/state.json"); err != nil {
 		t.Errorf("a join that was refused has left its state: %v", err)
 	}
@@ -170,7 +174,8 @@ func (m *manual) command(t *testing.T, host string, words ...string) *exec.Cmd {
 		t.Fatalf("the manual has no command %q", words)
 	}
 	m.executed[m.lines[i]] = true
-	line := strings.NewReplacer("10.0.0.11", m.c.Addr("n1"), "10.0.0.12", m.c.Addr("n2"), "/etc/ssl/certs/app-ca.crt", m.dir+"/ca.crt").Replace(m.lines[i])
+	line := strings.NewReplacer("10.0.0.11", m.c.Addr("n1"), "10.0.0.12", m.c.Addr("n2"),
+		"/etc/ssl/certs/app-ca.crt", m.dir+"/ca.crt").Replace(m.lines[i])
 	return m.shell(clustertest.Within(t, 5*clustertest.Timeout), host, "exec "+line)
 }
 
@@ -193,7 +198,8 @@ func (m *manual) shell(ctx context.Context, host, line string) *exec.Cmd {
 
 func (m *manual) sql(t *testing.T, host, program, statement string) string {
 	t.Helper()
-	out, err := m.shell(clustertest.Within(t, clustertest.Timeout), host, program+` -XAtq -v ON_ERROR_STOP=1 -c "`+statement+`"`).CombinedOutput()
+	out, err := m.shell(clustertest.Within(t, clustertest.Timeout), host,
+		program+` -XAtq -v ON_ERROR_STOP=1 -c "`+statement+`"`).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v: %s", statement, err, out)
 	}
@@ -335,14 +341,16 @@ func awaitSubscriberRows(t *testing.T, m *manual, writes []testbed.Write) {
 func awaitSlots(t *testing.T, m *manual, host string, names ...string) {
 	t.Helper()
 	list := "'" + strings.Join(names, "', '") + "'"
-	awaitRow(t, m, host, "the slots "+list, fmt.Sprintf("SELECT 1 FROM pg_replication_slots WHERE slot_name IN (%s) AND wal_status <> 'lost' HAVING count(*) = %d", list, len(names)))
+	awaitRow(t, m, host, "the slots "+list,
+		fmt.Sprintf("SELECT 1 FROM pg_replication_slots WHERE slot_name IN (%s) AND wal_status <> 'lost' HAVING count(*) = %d", list, len(names)))
 }
 
 // awaitRow waits until query returns a row on host, tolerating restarts.
 func awaitRow(t *testing.T, m *manual, host, desc, query string) {
 	t.Helper()
 	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), desc+" on "+host, func() error {
-		out, err := m.shell(clustertest.Within(t, clustertest.Timeout), host, "pgha psql --node "+host+` -XAtqc "`+query+`" | grep 1`).CombinedOutput()
+		out, err := m.shell(clustertest.Within(t, clustertest.Timeout), host,
+			"pgha psql --node "+host+` -XAtqc "`+query+`" | grep 1`).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}

@@ -36,7 +36,8 @@ func testPooledClients(t *testing.T, c *clustertest.Cluster) {
 		t.Cleanup(func() { w.Stop() })
 		c.AwaitCommit(t, w)
 		const warning = "clients of app wait for a connection to database app"
-		s := c.AwaitStatus(t, "witness", "the ones that wait", func(s api.Status) bool { return s.Health == api.Degraded && findToDo(s, warning) != "" })
+		s := c.AwaitStatus(t, "witness", "the ones that wait",
+			func(s api.Status) bool { return s.Health == api.Degraded && findToDo(s, warning) != "" })
 		steps, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Timeout), bin, "switchover").CombinedOutput()
 		if err != nil {
 			t.Fatalf("the switchover: %v: %s", err, steps)
@@ -45,7 +46,8 @@ func testPooledClients(t *testing.T, c *clustertest.Cluster) {
 		c.RequireNoClientErrors(t, w)
 		_, remedy, _ := strings.Cut(findToDo(s, warning), ": pgha ")
 		stalled.awaitAll(t, func() { // queued clients take the freed connections and idle in turn
-			if out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Timeout), "sh", "-c", bin+" "+remedy).CombinedOutput(); err != nil {
+			if out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Timeout),
+				"sh", "-c", bin+" "+remedy).CombinedOutput(); err != nil {
 				t.Errorf("pgha %s: %v: %s", remedy, err, out)
 			}
 		})

@@ -70,7 +70,8 @@ func (s *Server) Start(t *testing.T, settings ...string) {
 func (s *Server) Command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &s.user}
-	cmd.Env = []string{"PATH=/usr/bin:/bin", "PGHOST=" + s.Dir, "PGDATA=" + filepath.Join(s.Dir, "data"), "PGOPTIONS=" + pgsession.Options(0)}
+	cmd.Env = []string{"PATH=/usr/bin:/bin", "PGHOST=" + s.Dir,
+		"PGDATA=" + filepath.Join(s.Dir, "data"), "PGOPTIONS=" + pgsession.Options(0)}
 	cmd.Env = append(cmd.Env, s.Env...)
 	return cmd
 }

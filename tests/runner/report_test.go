@@ -37,12 +37,14 @@ func TestReport(t *testing.T) {
 	if !found {
 		t.Fatalf("no summary: %s", out.String())
 	}
-	for _, want := range []string{"pass  p TestGood 1.5 s", "the cause", "FAIL  p  6.0 s", "panic: test timed out", "undefined: x", "not an event", "60.0 s  q"} {
+	for _, want := range []string{"pass  p TestGood 1.5 s", "the cause", "FAIL  p  6.0 s",
+		"panic: test timed out", "undefined: x", "not an event", "60.0 s  q"} {
 		if !strings.Contains(live, want) {
 			t.Errorf("%q is not in %s", want, live)
 		}
 	}
-	for _, want := range []string{"3.0 s  p TestBad/part", "p TestBad/part\n    a_test.go:2: the cause", "line 4", "q \npanic: test timed out"} {
+	for _, want := range []string{"3.0 s  p TestBad/part",
+		"p TestBad/part\n    a_test.go:2: the cause", "line 4", "q \npanic: test timed out"} {
 		if !strings.Contains(end, want) {
 			t.Errorf("%q is not in the summary %s", want, end)
 		}
@@ -59,7 +61,8 @@ func TestReport(t *testing.T) {
 
 func TestAbridge(t *testing.T) {
 	text := abridge("    a_test.go:1: the end of a log:\n" + strings.Repeat("old\n", 50) + strings.Repeat("last\n", messageTailLines))
-	if strings.Count(text, "last") != messageTailLines || strings.Count(text, "old") != messageHeadLines-1 || !strings.Contains(text, "the end of") {
+	if strings.Count(text, "last") != messageTailLines || strings.Count(text, "old") != messageHeadLines-1 ||
+		!strings.Contains(text, "the end of") {
 		t.Errorf("a long message: %s", text)
 	}
 	text = abridge(strings.Repeat("    a_test.go:1: again\n", 100))

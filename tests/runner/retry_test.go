@@ -51,7 +51,8 @@ func TestRetry(t *testing.T) {
 			dir := t.TempDir()
 			t.Setenv("SAMPLE_RUNS", dir)
 			var out strings.Builder
-			args := []string{filepath.Join(t.TempDir(), "log"), "go", "test", "-count=1", "-vet=off", "-run", c.pattern, "--", "./testdata/sample"}
+			args := []string{filepath.Join(t.TempDir(), "log"),
+				"go", "test", "-count=1", "-vet=off", "-run", c.pattern, "--", "./testdata/sample"}
 			if err := run(t.Context(), &out, args, c.retry); (err == nil) != c.passes {
 				t.Errorf("error %v, want success: %t\n%s", err, c.passes, &out)
 			}

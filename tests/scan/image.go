@@ -19,7 +19,8 @@ import (
 
 // The packages that Debian's installer adds to a minimal debootstrap for an SSH-only server, and the scanners.
 var (
-	stockPackages   = []string{"?upgradable", "?priority(important)", "linux-image-cloud-amd64", "apparmor", "openssh-server", "sudo", "systemd-timesyncd", "libpam-systemd"}
+	stockPackages = []string{"?upgradable", "?priority(important)", "linux-image-cloud-amd64",
+		"apparmor", "openssh-server", "sudo", "systemd-timesyncd", "libpam-systemd"}
 	scannerPackages = []string{"openscap-scanner", "lynis"}
 )
 
@@ -51,7 +52,8 @@ func makeImage(ctx context.Context, dir string) (image, error) {
 		return im, fmt.Errorf("copy root file system: %w", err)
 	}
 	disk := filepath.Join(dir, "disk.img")
-	args := slices.Concat([]string{"-c", prepareScript, "prepare", root, disk, key + ".pub"}, stockPackages, machine.Packages, scannerPackages)
+	args := slices.Concat([]string{"-c", prepareScript, "prepare", root, disk, key + ".pub"},
+		stockPackages, machine.Packages, scannerPackages)
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -75,7 +75,8 @@ func measure(ctx context.Context) error {
 		if err := scanHost(ctx, host, content, r); err != nil {
 			return fmt.Errorf("the host %s: %w", describeStage(r.Profile), err)
 		}
-		logf("%s: CIS %.2f (%d pass, %d fail), Lynis %d with %d findings", describeStage(r.Profile), r.Score, r.Pass, r.Fail, r.Index, len(r.Lynis))
+		logf("%s: CIS %.2f (%d pass, %d fail), Lynis %d with %d findings",
+			describeStage(r.Profile), r.Score, r.Pass, r.Fail, r.Index, len(r.Lynis))
 		if err := p.save(); err != nil {
 			return err
 		}

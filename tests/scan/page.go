@@ -57,11 +57,13 @@ var suiteNames = map[string]string{"bookworm": "Debian 12", "trixie": "Debian 13
 func (r *Result) render(b *strings.Builder) {
 	v := r.Versions
 	fmt.Fprintf(b, "\n### %s\n\n", suiteNames[r.Suite])
-	fmt.Fprintf(b, "Measured on %s: Debian %s, kernel %s, PostgreSQL %s, pgha %s; OpenSCAP %s with the profile\n", r.Date, v.Debian, v.Kernel, v.Postgres, v.Pgha, v.OpenSCAP)
+	fmt.Fprintf(b, "Measured on %s: Debian %s, kernel %s, PostgreSQL %s, pgha %s; OpenSCAP %s with the profile\n",
+		r.Date, v.Debian, v.Kernel, v.Postgres, v.Pgha, v.OpenSCAP)
 	fmt.Fprintf(b, "`cis_level1_server` of ssg-debian %s; Lynis %s.\n\n", v.Content, v.Lynis)
 	b.WriteString("| host | CIS level 1 score | rules passed | failed | not applicable | Lynis index | Lynis findings |\n|---|---:|---:|---:|---:|---:|---:|\n")
 	for _, run := range r.Runs {
-		fmt.Fprintf(b, "| %s | %.2f | %d | %d | %d | %d | %d |\n", describeStage(run.Profile), run.Score, run.Pass, run.Fail, run.NotApplicable, run.Index, len(run.Lynis))
+		fmt.Fprintf(b, "| %s | %.2f | %d | %d | %d | %d | %d |\n",
+			describeStage(run.Profile), run.Score, run.Pass, run.Fail, run.NotApplicable, run.Index, len(run.Lynis))
 	}
 	b.WriteString("\nLeft with profile strict:\n\n| findings | reason |\n|---|---|\n")
 	groups := map[int][]string{}
@@ -74,7 +76,8 @@ func (r *Result) render(b *strings.Builder) {
 		}
 	}
 	for _, run := range r.Runs[1:max(1, len(r.Runs)-1)] {
-		only := slices.DeleteFunc(slices.Concat(run.CIS, run.Lynis), func(f string) bool { return slices.Contains(r.remainingFindings(), f) })
+		only := slices.DeleteFunc(slices.Concat(run.CIS, run.Lynis),
+			func(f string) bool { return slices.Contains(r.remainingFindings(), f) })
 		if len(only) > 0 {
 			fmt.Fprintf(b, "\nLeft %s too, because only strict fixes it: %s.\n", describeStage(run.Profile), joinAsCode(only, ", "))
 		}

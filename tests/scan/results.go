@@ -97,5 +97,6 @@ func (r *Result) unexplained() []string {
 	last := r.Runs[len(r.Runs)-1]
 	return slices.Concat(
 		slices.DeleteFunc(r.remainingFindings(), func(finding string) bool { return reasonFor(finding) >= 0 }),
-		slices.DeleteFunc(slices.Concat(last.Host.Wrong, last.Postgres.Wrong), func(id string) bool { return strings.HasPrefix(ruleReason(id), "nothing is changed") }))
+		slices.DeleteFunc(slices.Concat(last.Host.Wrong, last.Postgres.Wrong),
+			func(id string) bool { return strings.HasPrefix(ruleReason(id), "nothing is changed") }))
 }

@@ -61,7 +61,8 @@ func (r *Run) scan(ctx context.Context, v *vm) error {
 }
 
 func (r *Run) runOpenSCAP(ctx context.Context, v *vm) error {
-	const eval = "sudo -A sh -c 'oscap xccdf eval --profile " + profileID + " --results /root/results.xml /root/ssg.xml >/root/oscap.log 2>&1; code=$?; " +
+	const eval = "sudo -A sh -c 'oscap xccdf eval --profile " + profileID +
+		" --results /root/results.xml /root/ssg.xml >/root/oscap.log 2>&1; code=$?; " +
 		"if [ $code != 0 ] && [ $code != 2 ]; then tail /root/oscap.log >&2; exit $code; fi; cat /root/results.xml'"
 	out, err := v.runScript(ctx, nil, eval)
 	if err != nil {

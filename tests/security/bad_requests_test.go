@@ -53,7 +53,8 @@ func sendBadMemberRequests(t *testing.T, c *clustertest.Cluster) {
 			"levels without an end":     {strings.Repeat("[", 100000), nil},
 			"a header that is too long": {"[", func(r *http.Request) { r.Header.Set("X", strings.Repeat("a", 1<<20)) }},
 			"a name of another host":    {"[", func(r *http.Request) { r.Host = "../../" + strings.Repeat("a", 1000) }},
-			"a query that is none":      {"[", func(r *http.Request) { r.URL.RawQuery = "limit=-1&since=%ff&;=%00&sha256=" + strings.Repeat("f", 64) }},
+			"a query that is none": {"[",
+				func(r *http.Request) { r.URL.RawQuery = "limit=-1&since=%ff&;=%00&sha256=" + strings.Repeat("f", 64) }},
 		} {
 			status, text := doRequest(t, http1, method, base+path, r.body, r.modify)
 			if status >= 500 && status != http.StatusServiceUnavailable || status == 0 { // 0 is a failure other than a rejection

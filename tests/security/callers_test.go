@@ -60,7 +60,8 @@ const (
 var invalidCallers = []caller{otherClusterCert, expiredCert, wrongCACert, selfSignedCert, serverOnlyCert, leafSignedCert}
 
 // validCallers have a valid certificate, or none.
-var validCallers = []caller{anonymous, dataNodeCert, witnessCert, postgresCert, haproxyCert, patroniCert, adminCert, formerMemberCert, nonMemberCert}
+var validCallers = []caller{anonymous, dataNodeCert, witnessCert, postgresCert, haproxyCert,
+	patroniCert, adminCert, formerMemberCert, nonMemberCert}
 
 // endpointSuite holds every caller's credentials. node and peer are the data nodes; the role certificates in certs are peer's, as
 // if peer called node.
@@ -81,7 +82,8 @@ func newEndpointSuite(t *testing.T, c *clustertest.Cluster, nodeName, peerName s
 	if k.caPool, err = c.CA(nodeName); err != nil {
 		t.Fatal(err)
 	}
-	for identity, role := range map[caller]pki.Role{dataNodeCert: pki.RoleNode, postgresCert: pki.RolePostgres, haproxyCert: pki.RoleHAProxy, patroniCert: pki.RolePatroni, adminCert: pki.RoleAdmin} {
+	for identity, role := range map[caller]pki.Role{dataNodeCert: pki.RoleNode, postgresCert: pki.RolePostgres,
+		haproxyCert: pki.RoleHAProxy, patroniCert: pki.RolePatroni, adminCert: pki.RoleAdmin} {
 		k.certs[identity] = loadKeyPair(t, clustertest.PKI(c.Bed, peerName), role)
 		k.localCerts[identity] = loadKeyPair(t, clustertest.PKI(c.Bed, nodeName), role)
 	}

@@ -79,10 +79,12 @@ func (k *endpointSuite) testWrongSecrets(t *testing.T) {
 				t.Errorf("%s holds up %s: %d %s", host, identity, status, text)
 			}
 		}
-		if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, k.tlsConfig(dataNodeCert, host)), http.MethodGet, target, "", bearerAuth("guessed-secret")); status != 200 {
+		if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, k.tlsConfig(dataNodeCert, host)),
+			http.MethodGet, target, "", bearerAuth("guessed-secret")); status != 200 {
 			t.Errorf("%s holds up a member: %d %s", host, status, text)
 		}
-		if log := k.c.MustRun(t, host, "logs", "--since", "1h"); strings.Contains(log, "guessed-secret") || !strings.Contains(log, "refused a caller") {
+		if log := k.c.MustRun(t, host, "logs", "--since", "1h"); strings.Contains(log, "guessed-secret") ||
+			!strings.Contains(log, "refused a caller") {
 			t.Errorf("the log of %s says nothing of them, or too much", host)
 		}
 	}
@@ -90,7 +92,8 @@ func (k *endpointSuite) testWrongSecrets(t *testing.T) {
 	k.authenticators[scrapeToken] = bearerAuth(k.fetchSecret(t, k.node, "scrape-token", "--new"))
 	for _, host := range hosts {
 		k.waitForMetricsStatus(t, host, scrapeToken, k.authenticators[scrapeToken], 200)
-		if status, _ := doRequest(t, newHTTPClient(k.c.Lab.Dial, k.tlsConfig(anonymous, host)), http.MethodGet, "https://"+k.c.Addr(host)+":8432/metrics", "", oldToken); status != 401 && status != 429 {
+		if status, _ := doRequest(t, newHTTPClient(k.c.Lab.Dial, k.tlsConfig(anonymous, host)), http.MethodGet,
+			"https://"+k.c.Addr(host)+":8432/metrics", "", oldToken); status != 401 && status != 429 {
 			t.Errorf("%s takes the former token: %d", host, status)
 		}
 	}

@@ -82,7 +82,9 @@ func requireNoError(t *testing.T, err error) {
 }
 
 // issueTLSConfig returns a client configuration with a new certificate from ca.
-func (e *etcdSuite) issueTLSConfig(t *testing.T, ca *pki.CA, node string, role pki.Role, addr netip.Addr, lifetime time.Duration, at time.Time) *tls.Config {
+func (e *etcdSuite) issueTLSConfig(
+	t *testing.T, ca *pki.CA, node string, role pki.Role, addr netip.Addr, lifetime time.Duration, at time.Time,
+) *tls.Config {
 	t.Helper()
 	key, csr, err := pki.NewKeyAndCSR(node)
 	requireNoError(t, err)
@@ -196,7 +198,8 @@ func (e *etcdSuite) testClientPort(t *testing.T, w *testbed.Writer) {
 	for _, host := range []string{"n1", "n2"} {
 		root, err := clientv3.New(clientv3.Config{
 			Endpoints: []string{"https://" + etcdClientAddr}, TLS: e.loadTLSConfig(t, host, pki.RoleNode), Logger: zap.NewNop(),
-			DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial(host)), grpc.WithChainUnaryInterceptor(clustertest.RetryEtcdUnavailable)},
+			DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial(host)),
+				grpc.WithChainUnaryInterceptor(clustertest.RetryEtcdUnavailable)},
 		})
 		requireNoError(t, err)
 		t.Cleanup(func() { _ = root.Close() })
@@ -213,7 +216,8 @@ func (e *etcdSuite) testClientPort(t *testing.T, w *testbed.Writer) {
 			{"witness", e.loadTLSConfig(t, "witness", pki.RoleWitness), etcdDenied},
 			{"old version witness", e.issueTLSConfig(t, e.ca, "witness", pki.RoleNode, loopback, time.Hour, time.Now()), etcdDenied},
 			{"former member", e.issueTLSConfig(t, e.ca, "gone", pki.RoleNode, loopback, time.Hour, time.Now()), etcdDenied},
-			{"expired", e.issueTLSConfig(t, e.ca, host, pki.RoleNode, loopback, time.Second, time.Now().Add(-time.Minute)), etcdTLSRejected},
+			{"expired", e.issueTLSConfig(t, e.ca, host, pki.RoleNode, loopback, time.Second, time.Now().Add(-time.Minute)),
+				etcdTLSRejected},
 			{"other cluster", e.otherClusterTLSConfig(t, loopback), etcdTLSRejected},
 			{"no", e.anonymousTLSConfig(t), etcdTLSRejected},
 		} {
@@ -227,7 +231,8 @@ func (e *etcdSuite) testClientPort(t *testing.T, w *testbed.Writer) {
 	}
 	for _, host := range []string{"n1", "n2"} {
 		log := e.readDaemonLog(t, host)
-		for _, message := range []string{"etcd has refused patroni", "etcd has refused haproxy", "etcd has refused a connection from 127.0.0.1"} {
+		for _, message := range []string{"etcd has refused patroni", "etcd has refused haproxy",
+			"etcd has refused a connection from 127.0.0.1"} {
 			if n := strings.Count(log, message); n < 1 && !filtered || n > 5 {
 				t.Errorf("the log of %s says %d times that %s, want some and not each time", host, n, message)
 			}
@@ -257,12 +262,14 @@ func (e *etcdSuite) checkAllRequests(t *testing.T, host string, c etcdCaller) {
 			t.Error(err)
 		}
 	})
-	conn, err := grpc.NewClient("passthrough:///"+etcdClientAddr, grpc.WithTransportCredentials(credentials.NewTLS(withLoopbackServerName(c.tls))), grpc.WithContextDialer(e.dial(host)))
+	conn, err := grpc.NewClient("passthrough:///"+etcdClientAddr,
+		grpc.WithTransportCredentials(credentials.NewTLS(withLoopbackServerName(c.tls))), grpc.WithContextDialer(e.dial(host)))
 	requireNoError(t, err)
 	defer conn.Close()
-	tr := &http.Transport{TLSClientConfig: withLoopbackServerName(c.tls), DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-		return e.Host(host).Dial(ctx, "tcp", addr)
-	}}
+	tr := &http.Transport{TLSClientConfig: withLoopbackServerName(c.tls),
+		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+			return e.Host(host).Dial(ctx, "tcp", addr)
+		}}
 	defer tr.CloseIdleConnections()
 
 	for _, r := range e.requests(ctx, t, root, foreignKey) {
@@ -327,17 +334,21 @@ func (e *etcdSuite) requests(ctx context.Context, t *testing.T, root *clientv3.C
 	}
 	fixed := func(m proto.Message) func() proto.Message { return func() proto.Message { return m } }
 	return []etcdRequest{
-		{"read Patroni's leader", pb.KV_Range_FullMethodName, "/v3/kv/range", fixed(&pb.RangeRequest{Key: []byte(patroniPrefix + "leader")}), true},
+		{"read Patroni's leader", pb.KV_Range_FullMethodName,
+			"/v3/kv/range", fixed(&pb.RangeRequest{Key: []byte(patroniPrefix + "leader")}), true},
 		{"read the tokens", pb.KV_Range_FullMethodName, "/v3/kv/range",
 			fixed(&pb.RangeRequest{Key: []byte(cluster.Root), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(cluster.Root))}), false},
-		{"read everything", pb.KV_Range_FullMethodName, "/v3/kv/range", fixed(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}), false},
+		{"read everything", pb.KV_Range_FullMethodName,
+			"/v3/kv/range", fixed(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}), false},
 		{"write a key of Patroni's", pb.KV_Put_FullMethodName, "/v3/kv/put", fixed(put(patroniKey)), true},
 		{"write another", pb.KV_Put_FullMethodName, "/v3/kv/put", fixed(put(foreignKey)), false},
 		{"transaction on Patroni's", pb.KV_Txn_FullMethodName, "/v3/kv/txn", fixed(txn(patroniKey, patroniKey)), true},
 		{"transaction that compares another", pb.KV_Txn_FullMethodName, "/v3/kv/txn", fixed(txn(foreignKey, patroniKey)), false},
 		{"transaction that writes another", pb.KV_Txn_FullMethodName, "/v3/kv/txn", fixed(txn(patroniKey, foreignKey)), false},
-		{"delete a key of Patroni's", pb.KV_DeleteRange_FullMethodName, "/v3/kv/deleterange", fixed(&pb.DeleteRangeRequest{Key: []byte(patroniKey)}), true},
-		{"delete another", pb.KV_DeleteRange_FullMethodName, "/v3/kv/deleterange", fixed(&pb.DeleteRangeRequest{Key: []byte(foreignKey)}), false},
+		{"delete a key of Patroni's", pb.KV_DeleteRange_FullMethodName,
+			"/v3/kv/deleterange", fixed(&pb.DeleteRangeRequest{Key: []byte(patroniKey)}), true},
+		{"delete another", pb.KV_DeleteRange_FullMethodName,
+			"/v3/kv/deleterange", fixed(&pb.DeleteRangeRequest{Key: []byte(foreignKey)}), false},
 		{"watch Patroni's", pb.Watch_Watch_FullMethodName, "/v3/watch", fixed(watch(patroniPrefix)), true},
 		{"watch others", pb.Watch_Watch_FullMethodName, "/v3/watch", fixed(watch(cluster.Root)), false},
 		{"get a lease", pb.Lease_LeaseGrant_FullMethodName, "/v3/lease/grant", fixed(&pb.LeaseGrantRequest{TTL: 5}), true},
@@ -353,7 +364,8 @@ func (e *etcdSuite) requests(ctx context.Context, t *testing.T, root *clientv3.C
 		{"add a member", pb.Cluster_MemberAdd_FullMethodName, "/v3/cluster/member/add", fixed(&pb.MemberAddRequest{
 			PeerURLs: []string{"https://" + e.Addr("n1") + ":2380"}, IsLearner: true,
 		}), false},
-		{"remove a member", pb.Cluster_MemberRemove_FullMethodName, "/v3/cluster/member/remove", fixed(&pb.MemberRemoveRequest{ID: 1}), false},
+		{"remove a member", pb.Cluster_MemberRemove_FullMethodName,
+			"/v3/cluster/member/remove", fixed(&pb.MemberRemoveRequest{ID: 1}), false},
 		{"take a snapshot", pb.Maintenance_Snapshot_FullMethodName, "/v3/maintenance/snapshot", fixed(&pb.SnapshotRequest{}), false},
 		{"compact", pb.KV_Compact_FullMethodName, "/v3/kv/compaction", func() proto.Message {
 			r, err := root.Put(ctx, "/test/revision", "x")
@@ -480,7 +492,8 @@ func (e *etcdSuite) testPeerPort(t *testing.T, w *testbed.Writer) {
 				return e.Host(from).Dial(ctx, "tcp", addr)
 			}}
 			for _, path := range []string{"/members", "/version", "/raft/probing", "/leases"} {
-				req, err := http.NewRequestWithContext(clustertest.Within(t, time.Minute), http.MethodGet, "https://"+e.Addr(h)+":2380"+path, nil)
+				req, err := http.NewRequestWithContext(clustertest.Within(t, time.Minute),
+					http.MethodGet, "https://"+e.Addr(h)+":2380"+path, nil)
 				requireNoError(t, err)
 				resp, err := tr.RoundTrip(req)
 				if err == nil {

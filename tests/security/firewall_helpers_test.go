@@ -173,7 +173,8 @@ func (g *firewallSuite) ssh(t *testing.T, from, to, connection string, args ...s
 	for _, a := range append([]string{bin}, args...) {
 		quoted = append(quoted, "'"+a+"'")
 	}
-	options := []string{"-i", g.path("key"), "-p", strconv.Itoa(sshPort), "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
+	options := []string{"-i", g.path("key"), "-p", strconv.Itoa(sshPort),
+		"-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
 		"-o", "LogLevel=ERROR", "-o", "BatchMode=yes", "-o", "ConnectTimeout=20", "-o", "ControlMaster=auto", "-o", "ControlPersist=120",
 		"-o", "ControlPath=" + g.path("control-"+connection), "root@" + g.Addr(to), strings.Join(quoted, " ")}
 	return g.Host(from).Run(clustertest.Within(t, clustertest.Timeout), "ssh", options...)
@@ -256,7 +257,8 @@ func (g *firewallSuite) scrapeMetrics(t *testing.T, host string) string {
 		TLSClientConfig:   &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12},
 		DisableKeepAlives: true,
 	}}
-	req, err := http.NewRequestWithContext(clustertest.Within(t, clustertest.Timeout), http.MethodGet, "https://"+g.Addr(host)+":8432/metrics", nil)
+	req, err := http.NewRequestWithContext(clustertest.Within(t, clustertest.Timeout),
+		http.MethodGet, "https://"+g.Addr(host)+":8432/metrics", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -85,8 +85,10 @@ func (g *firewallSuite) testInvalidChanges(t *testing.T, w *testbed.Writer) {
 	g.MustFail(t, "n1", []string{"config", "set", "--yes", "firewall.mode=host"}, "could shut you out", "pgha firewall apply")
 	g.MustFail(t, "n1", []string{"config", "set", "--yes", "firewall.rules=allow tcp/0"}, "port 0 is out of range")
 	// These changes would lock out the current SSH session.
-	g.requireSSHError(t, "desk", "n1", "desk", []string{"firewall", "apply", "--mode", "host", "--managers", "10.99.0.0/16"}, "you are logged in from "+g.Addr("desk"), "--force")
-	g.requireSSHError(t, "desk", "n1", "desk", []string{"firewall", "deny", "tcp/2222 from " + g.Addr("desk")}, "you are logged in from "+g.Addr("desk"))
+	g.requireSSHError(t, "desk", "n1", "desk", []string{"firewall", "apply", "--mode", "host", "--managers", "10.99.0.0/16"},
+		"you are logged in from "+g.Addr("desk"), "--force")
+	g.requireSSHError(t, "desk", "n1", "desk", []string{"firewall", "deny", "tcp/2222 from " + g.Addr("desk")},
+		"you are logged in from "+g.Addr("desk"))
 	if after := g.configHistory(t); after != before {
 		t.Errorf("the settings were changed: %s, before %s", after, before)
 	}
@@ -105,12 +107,14 @@ func (g *firewallSuite) configHistory(t *testing.T) string {
 
 func (g *firewallSuite) testUnconfirmedTrial(t *testing.T, w *testbed.Writer) {
 	plan := g.mustSSH(t, "desk", "n1", "desk", "firewall", "plan", "--mode", "host", "--managers", g.Addr("desk"))
-	for _, want := range []string{"firewall.mode: ports -> host", "n1:", "witness:", "+ ", "returns unless it is confirmed", "Nothing was changed"} {
+	for _, want := range []string{"firewall.mode: ports -> host", "n1:", "witness:", "+ ",
+		"returns unless it is confirmed", "Nothing was changed"} {
 		if !strings.Contains(plan, want) {
 			t.Errorf("the plan does not say %q:\n%s", want, plan)
 		}
 	}
-	out := g.mustSSH(t, "desk", "n1", "desk", "firewall", "apply", "--mode", "host", "--managers", g.Addr("desk")+","+g.ipv6Addr("desk"), "--confirm-within", "10m", "--yes")
+	out := g.mustSSH(t, "desk", "n1", "desk", "firewall", "apply", "--mode", "host", "--managers",
+		g.Addr("desk")+","+g.ipv6Addr("desk"), "--confirm-within", "10m", "--yes")
 	if !strings.Contains(out, "pgha firewall confirm") {
 		t.Errorf("apply says %s", out)
 	}
@@ -171,7 +175,8 @@ func (g *firewallSuite) testDaemonKilledDuringTrial(t *testing.T, w *testbed.Wri
 }
 
 func (g *firewallSuite) testConfirmedTrial(t *testing.T, w *testbed.Writer) {
-	g.mustSSH(t, "desk", "n1", "desk", "firewall", "apply", "--mode", "host", "--managers", g.Addr("desk")+","+g.ipv6Addr("desk"), "--confirm-within", "2m", "--yes")
+	g.mustSSH(t, "desk", "n1", "desk", "firewall", "apply", "--mode", "host", "--managers", g.Addr("desk")+","+g.ipv6Addr("desk"),
+		"--confirm-within", "2m", "--yes")
 	g.awaitMode(t, "n1", config.FirewallHost, true, nodes...)
 	if out := g.mustSSH(t, "desk", "n2", "anew", "firewall", "confirm"); !strings.Contains(out, "Confirmed") {
 		t.Errorf("confirm says %s", out)
@@ -202,7 +207,8 @@ func (g *firewallSuite) ensureHostMode(t *testing.T) {
 	if g.firewallStates(t, "n1")["n1"].Settings.Mode == config.FirewallHost {
 		return
 	}
-	g.MustRun(t, "n1", "firewall", "apply", "--mode", "host", "--managers", g.Addr("desk")+","+g.ipv6Addr("desk"), "--confirm-within", "10m", "--yes")
+	g.MustRun(t, "n1", "firewall", "apply", "--mode", "host", "--managers", g.Addr("desk")+","+g.ipv6Addr("desk"),
+		"--confirm-within", "10m", "--yes")
 	g.MustRun(t, "n1", "firewall", "confirm")
 	g.awaitMode(t, "n1", config.FirewallHost, false, nodes...)
 }
@@ -227,7 +233,8 @@ func (g *firewallSuite) testCustomRules(t *testing.T, w *testbed.Writer) {
 		t.Errorf("the rule for a stranger lets the desk in too: %q", got)
 	}
 	g.waitFor(t, "n2 to show the witness's rule", func() error {
-		if rules := strings.Join(g.firewallStates(t, "n2")["witness"].Rules, "\n"); !strings.Contains(rules, "allow tcp/9100 from "+g.Addr("stranger")+" # of the test") {
+		if rules := strings.Join(g.firewallStates(t, "n2")["witness"].Rules, "\n"); !strings.Contains(rules,
+			"allow tcp/9100 from "+g.Addr("stranger")+" # of the test") {
 			return fmt.Errorf("its rules are %q", rules)
 		}
 		return nil
@@ -256,7 +263,8 @@ func (g *firewallSuite) testCustomRules(t *testing.T, w *testbed.Writer) {
 	g.MustRun(t, "n1", "firewall", "allow", "--yes", "--node", "witness", "tcp/2222 from "+g.Addr("stranger"))
 	g.waitPortOpen(t, "stranger", g.Addr("witness"), sshPort)
 	g.waitPortBlocked(t, "stranger", g.Addr("n1"), sshPort)
-	g.MustRun(t, "n1", "firewall", "apply", "--yes", "--remove", "allow tcp/9100 from "+g.Addr("stranger"), "--remove", "allow tcp/9100 from fd00:123::/64")
+	g.MustRun(t, "n1", "firewall", "apply", "--yes", "--remove", "allow tcp/9100 from "+g.Addr("stranger"),
+		"--remove", "allow tcp/9100 from fd00:123::/64")
 	g.MustRun(t, "n1", "firewall", "confirm")
 	g.waitPortBlocked(t, "stranger", g.ipv6Addr("n1"), otherServicePort)
 	g.waitPortBlocked(t, "stranger", g.Addr("n2"), otherServicePort)
@@ -271,7 +279,8 @@ func (g *firewallSuite) testDropsCountedAndLogged(t *testing.T, w *testbed.Write
 		before := g.scrapeMetrics(t, h)
 		g.checkOpenPorts(t, "stranger", h, "")
 		after := g.scrapeMetrics(t, h)
-		for _, name := range []string{`pgha_firewall_packets_total{rule="drop_host"}`, `pgha_firewall_packets_total{rule="drop_etcdpeer"}`, `pgha_firewall_bytes_total{rule="drop_api"}`} {
+		for _, name := range []string{`pgha_firewall_packets_total{rule="drop_host"}`,
+			`pgha_firewall_packets_total{rule="drop_etcdpeer"}`, `pgha_firewall_bytes_total{rule="drop_api"}`} {
 			if previous, current := metricValue(t, before, name), metricValue(t, after, name); previous < 0 || current <= previous {
 				t.Errorf("%s on %s: %v before the scan, %v after", name, h, previous, current)
 			}
@@ -291,7 +300,8 @@ func (g *firewallSuite) testDropsCountedAndLogged(t *testing.T, w *testbed.Write
 		}
 		_ = g.tryConnect("stranger", g.Addr("n1"), port)
 		for line := range strings.Lines(readKernelLog(t)) {
-			if strings.Contains(line, "pgha-drop ") && strings.Contains(line, "SRC="+g.Addr("stranger")+" ") && strings.Contains(line, wanted) {
+			if strings.Contains(line, "pgha-drop ") && strings.Contains(line, "SRC="+g.Addr("stranger")+" ") &&
+				strings.Contains(line, wanted) {
 				t.Logf("the kernel has logged: %s", line)
 				return nil
 			}
@@ -308,7 +318,8 @@ func (g *firewallSuite) testDriftRepaired(t *testing.T, w *testbed.Writer) {
 		g.run(t, "n1", "nft", "delete", "table", "inet", "pgha")
 		// The counter increases after the daemon reads the table back. An earlier deletion would race with that read.
 		g.waitFor(t, "the table to be back", func() error {
-			if current := metricValue(t, g.scrapeMetrics(t, "n1"), `pgha_firewall_reapplied_total{reason="drift"}`); current < max(previous, 0)+float64(i+1) {
+			if current := metricValue(t, g.scrapeMetrics(t, "n1"),
+				`pgha_firewall_reapplied_total{reason="drift"}`); current < max(previous, 0)+float64(i+1) {
 				return fmt.Errorf("it was put back %v times, before %v", current, previous)
 			}
 			return nil

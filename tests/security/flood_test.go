@@ -70,13 +70,15 @@ func sendMalformedRequests(t *testing.T, c *clustertest.Cluster) {
 			modify             func(*http.Request)
 			want               []int // 0 means a closed connection
 		}{
-			"a body of 10 MB":     {"POST", cluster.PathJoin, `{"name":"` + strings.Repeat("a", 10<<20), nil, []int{400, 0, refusedByTLS}},
-			"100000 levels":       {"POST", cluster.PathJoin, strings.Repeat("[", 100000), nil, []int{400, 0, refusedByTLS}},
-			"no JSON":             {"POST", cluster.PathJoin, "\x00\xff", nil, []int{400}},
-			"nothing":             {"POST", cluster.PathJoin, "", nil, []int{400}},
-			"a long line":         {"GET", "/" + strings.Repeat("a", 100<<10), "", nil, []int{431, 0, refusedByTLS}},
-			"a long header":       {"GET", cluster.PathHello, "", func(r *http.Request) { r.Header.Set("X", strings.Repeat("a", 1<<20)) }, []int{431, 0, refusedByTLS}},
-			"many headers":        {"GET", cluster.PathHello, "", func(r *http.Request) { r.Header["X"] = make([]string, 20000) }, []int{431, 0, refusedByTLS}},
+			"a body of 10 MB": {"POST", cluster.PathJoin, `{"name":"` + strings.Repeat("a", 10<<20), nil, []int{400, 0, refusedByTLS}},
+			"100000 levels":   {"POST", cluster.PathJoin, strings.Repeat("[", 100000), nil, []int{400, 0, refusedByTLS}},
+			"no JSON":         {"POST", cluster.PathJoin, "\x00\xff", nil, []int{400}},
+			"nothing":         {"POST", cluster.PathJoin, "", nil, []int{400}},
+			"a long line":     {"GET", "/" + strings.Repeat("a", 100<<10), "", nil, []int{431, 0, refusedByTLS}},
+			"a long header": {"GET", cluster.PathHello,
+				"", func(r *http.Request) { r.Header.Set("X", strings.Repeat("a", 1<<20)) }, []int{431, 0, refusedByTLS}},
+			"many headers": {"GET", cluster.PathHello,
+				"", func(r *http.Request) { r.Header["X"] = make([]string, 20000) }, []int{431, 0, refusedByTLS}},
 			"a method of its own": {"FETCH", cluster.PathHello, "", nil, []int{405}},
 			"a way up":            {"GET", "/v1/../../etc/passwd", "", nil, []int{404, 301, 307}},
 			"another protocol": {"GET", cluster.PathHello, "", func(r *http.Request) {

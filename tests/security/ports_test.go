@@ -183,12 +183,14 @@ func (k *endpointSuite) testAPI(t *testing.T) {
 				}
 			}
 		}
-		if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, nil), http.MethodGet, "http://"+k.c.Addr(host)+":8432"+cluster.PathHello, "", nil); status == 200 {
+		if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, nil), http.MethodGet,
+			"http://"+k.c.Addr(host)+":8432"+cluster.PathHello, "", nil); status == 200 {
 			t.Errorf("the API of %s answers plain HTTP: %s", host, text)
 		}
 	}
 	var hello cluster.Hello
-	if _, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, k.tlsConfig(anonymous, k.node)), http.MethodGet, "https://"+k.c.Addr(k.node)+":8432"+cluster.PathHello, "", nil); json.Unmarshal([]byte(text), &hello) != nil || hello.Node != k.node {
+	if _, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, k.tlsConfig(anonymous, k.node)), http.MethodGet, "https://"+k.c.Addr(k.node)+
+		":8432"+cluster.PathHello, "", nil); json.Unmarshal([]byte(text), &hello) != nil || hello.Node != k.node {
 		t.Errorf("%s says hello with %s", k.node, text)
 	}
 }
@@ -205,7 +207,8 @@ func (k *endpointSuite) checkEachCaller(t *testing.T, dial dialer, base, server 
 		}
 	}
 	for _, identity := range invalidCallers {
-		if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(identity, server)), requests[0][0], base+requests[0][1], "", nil); status != refusedByTLS {
+		if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(identity, server)),
+			requests[0][0], base+requests[0][1], "", nil); status != refusedByTLS {
 			t.Errorf("%s with %s: %d %s", base, identity, status, text)
 		}
 	}
@@ -224,24 +227,30 @@ func statusForValidCerts(status int) map[caller]int {
 // testPatroniREST checks that any cluster certificate can read PostgreSQL's state, as HAProxy does, and that changes require the password.
 func (k *endpointSuite) testPatroniREST(t *testing.T, password string) {
 	base, dial := "https://"+k.c.Addr(k.node)+":8008", dialer(k.c.Host(k.peer).Dial)
-	k.checkEachCaller(t, dial, base, k.node, [][2]string{{"GET", "/liveness"}, {"GET", "/patroni"}, {"GET", "/cluster"}, {"GET", "/history"}, {"GET", "/config"}, {"GET", "/metrics"}}, statusForValidCerts(200))
+	k.checkEachCaller(t, dial, base, k.node, [][2]string{{"GET", "/liveness"}, {"GET", "/patroni"}, {"GET", "/cluster"},
+		{"GET", "/history"}, {"GET", "/config"}, {"GET", "/metrics"}}, statusForValidCerts(200))
 	mutating := [][2]string{
-		{"POST", "/reload"}, {"POST", "/restart"}, {"POST", "/switchover"}, {"POST", "/failover"}, {"POST", "/reinitialize"}, {"POST", "/failsafe"}, {"POST", "/sigterm"}, {"POST", "/citus"},
+		{"POST", "/reload"}, {"POST", "/restart"}, {"POST", "/switchover"}, {"POST", "/failover"}, {"POST", "/reinitialize"},
+		{"POST", "/failsafe"}, {"POST", "/sigterm"}, {"POST", "/citus"},
 		{"PATCH", "/config"}, {"PUT", "/config"}, {"DELETE", "/restart"}, {"DELETE", "/switchover"},
 	}
 	k.checkEachCaller(t, dial, base, k.node, mutating, statusForValidCerts(401))
 	for name, identity := range map[string]string{"another user": "admin", "a wrong password": cluster.PatroniRESTUser} {
 		c := newHTTPClient(dial, k.tlsConfig(haproxyCert, k.node))
-		if status, text := doRequest(t, c, http.MethodPatch, base+"/config", "{}", func(r *http.Request) { r.SetBasicAuth(identity, "wrong"+password) }); status != 401 {
+		if status, text := doRequest(t, c, http.MethodPatch, base+"/config",
+			"{}", func(r *http.Request) { r.SetBasicAuth(identity, "wrong"+password) }); status != 401 {
 			t.Errorf("Patroni with %s: %d %s", name, status, text)
 		}
 	}
 	// The password works only together with a certificate.
 	authenticate := func(r *http.Request) { r.SetBasicAuth(cluster.PatroniRESTUser, password) }
-	if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(anonymous, k.node)), http.MethodPatch, base+"/config", "{}", authenticate); status != refusedByTLS {
+	if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(anonymous, k.node)), http.MethodPatch,
+		base+"/config", "{}", authenticate); status != refusedByTLS {
 		t.Errorf("Patroni with the password and no certificate: %d %s", status, text)
 	}
-	if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(dataNodeCert, k.node)), http.MethodPatch, base+"/config", "{}", authenticate); status != 400 { // an empty patch
+	// an empty patch
+	if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(dataNodeCert, k.node)),
+		http.MethodPatch, base+"/config", "{}", authenticate); status != 400 {
 		t.Errorf("Patroni with the password and a certificate: %d %s", status, text)
 	}
 }
@@ -251,13 +260,15 @@ func (k *endpointSuite) testPatroniREST(t *testing.T, password string) {
 func (k *endpointSuite) testEtcdClientPort(t *testing.T) {
 	const base = "https://127.0.0.1:2379"
 	dial := dialer(k.c.Host(k.node).Dial)
-	requests := [][2]string{{"GET", "/version"}, {"POST", "/v3/kv/range"}, {"POST", "/v3/maintenance/status"}, {"GET", "/metrics"}, {"GET", "/health"}, {"GET", "/debug/pprof/"}}
+	requests := [][2]string{{"GET", "/version"}, {"POST", "/v3/kv/range"}, {"POST", "/v3/maintenance/status"},
+		{"GET", "/metrics"}, {"GET", "/health"}, {"GET", "/debug/pprof/"}}
 	k.checkEachCaller(t, dial, base, k.node, requests, statusForValidCerts(403))
 	for _, identity := range []caller{dataNodeCert, patroniCert} {
 		cert := k.localCerts[identity]
 		cfg := k.tlsConfig(anonymous, k.node)
 		cfg.Certificates = []tls.Certificate{cert}
-		for path, want := range map[string]int{"/version": 200, "/metrics": 404, "/health": 404, "/debug/pprof/": 404, "/debug/vars": 404, "/config/local/log": 404} {
+		for path, want := range map[string]int{"/version": 200, "/metrics": 404, "/health": 404,
+			"/debug/pprof/": 404, "/debug/vars": 404, "/config/local/log": 404} {
 			if status, text := doRequest(t, newHTTPClient(dial, cfg), http.MethodGet, base+path, "", nil); status != want {
 				t.Errorf("etcd's %s with this node's %s: %d %.200s, want %d", path, identity, status, text, want)
 			}
@@ -280,12 +291,14 @@ func (k *endpointSuite) testEtcdPeerPort(t *testing.T) {
 		requests := [][2]string{{"GET", "/version"}, {"GET", "/members"}}
 		k.checkEachCaller(t, k.c.Host(k.peer).Dial, base, host, requests, withoutCallers(wants, nonMemberCert))
 		for path, want := range map[string]int{"/metrics": 404, "/debug/pprof/": 404, "/v3/kv/range": 404, "/health": 404} {
-			if status, text := doRequest(t, newHTTPClient(k.c.Host(k.peer).Dial, k.tlsConfig(dataNodeCert, host)), http.MethodGet, base+path, "", nil); status != want {
+			if status, text := doRequest(t, newHTTPClient(k.c.Host(k.peer).Dial, k.tlsConfig(dataNodeCert, host)),
+				http.MethodGet, base+path, "", nil); status != want {
 				t.Errorf("etcd's %s for members: %d %.200s, want %d", path, status, text, want)
 			}
 		}
 	}
-	if status, text := doRequest(t, newHTTPClient(k.c.Host("witness").Dial, k.tlsConfig(witnessCert, k.node)), http.MethodGet, "https://"+k.c.Addr(k.node)+":2380/version", "", nil); status != 200 {
+	if status, text := doRequest(t, newHTTPClient(k.c.Host("witness").Dial, k.tlsConfig(witnessCert, k.node)),
+		http.MethodGet, "https://"+k.c.Addr(k.node)+":2380/version", "", nil); status != 200 {
 		t.Errorf("etcd refuses the witness: %d %s", status, text)
 	}
 }
@@ -334,10 +347,12 @@ func (k *endpointSuite) testStatusPage(t *testing.T, password string) {
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		})
 	}
-	if _, text := doRequest(t, c, http.MethodGet, base+"/;csv", "", authenticate); !strings.Contains(text, "be_rw,n1") || strings.Contains(text, "DRAIN") {
+	if _, text := doRequest(t, c, http.MethodGet, base+"/;csv", "", authenticate); !strings.Contains(text, "be_rw,n1") ||
+		strings.Contains(text, "DRAIN") {
 		t.Errorf("a server was drained on the status page:\n%s", text)
 	}
-	if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, nil), http.MethodGet, "http://"+k.c.Addr(k.node)+":8404/", "", nil); status > 0 && status < 400 {
+	if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, nil), http.MethodGet,
+		"http://"+k.c.Addr(k.node)+":8404/", "", nil); status > 0 && status < 400 {
 		t.Errorf("the status page answers plain HTTP: %s", text)
 	}
 }
@@ -347,8 +362,10 @@ func (k *endpointSuite) testHealthPort(t *testing.T) {
 	c := newHTTPClient(k.c.Lab.Dial, nil)
 	for path, want := range map[string]int{"/rw": 200, "/ro": 200, "/live": 200, "/": 404, "/metrics": 404, "/;csv": 404} {
 		for _, method := range []string{"GET", "POST"} {
-			err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "an answer to "+method+" :8405"+path, func() error { // HAProxy's checks may miss a busy node
-				if status, text := doRequest(t, c, method, "http://"+k.c.Addr(k.node)+":8405"+path, "", nil); status != want || len(text) > 20 {
+			// HAProxy's checks may miss a busy node
+			err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "an answer to "+method+" :8405"+path, func() error {
+				if status, text := doRequest(t, c, method, "http://"+k.c.Addr(k.node)+":8405"+path, "", nil); status != want ||
+					len(text) > 20 {
 					return fmt.Errorf("it is %d %s, want %d", status, text, want)
 				}
 				return nil

@@ -124,7 +124,8 @@ func postgresRuleFlags() []string {
 // without violations.
 func checkViolatedRules(t *testing.T, c *clustertest.Cluster, host string, rules, want []string) {
 	t.Helper()
-	out, err := c.Host(host).Command(clustertest.Within(t, clustertest.Timeout), bin, append([]string{"harden", "check", "--json"}, rules...)...).Output()
+	out, err := c.Host(host).Command(clustertest.Within(t, clustertest.Timeout), bin,
+		append([]string{"harden", "check", "--json"}, rules...)...).Output()
 	if code := exitCode(err); code != 0 && len(want) == 0 || code != 2 && len(want) > 0 {
 		t.Errorf("check on %s: %v", host, err)
 	}

@@ -97,8 +97,10 @@ func checkNoSecretLeaks(t *testing.T, c *clustertest.Cluster, userSecrets cluste
 	// Positive control: the search finds secrets in their intended locations.
 	nodeSecrets := clustertest.LoadSecrets(t, c.Bed, "n1")
 	locations := clustertest.FindSecrets(t, c.Bed, "n1", false, nodeSecrets)
-	for _, want := range []string{"/var/lib/pgha/patroni/patroni.yml (mode 0640) of n1 holds password patroni_rest", "/var/lib/pgha/pki/sealing.key (mode 0600) of n1 holds the sealing key",
-		"/var/lib/pgha/pki/postgres.pem (mode 0600) of n1 holds key postgres", "/var/lib/pgha/stats-password (mode 0600) of n1 holds password stats_page",
+	for _, want := range []string{"/var/lib/pgha/patroni/patroni.yml (mode 0640) of n1 holds password patroni_rest",
+		"/var/lib/pgha/pki/sealing.key (mode 0600) of n1 holds the sealing key",
+		"/var/lib/pgha/pki/postgres.pem (mode 0600) of n1 holds key postgres",
+		"/var/lib/pgha/stats-password (mode 0600) of n1 holds password stats_page",
 		"/var/lib/pgha/backup/pgbackrest.conf (mode 0640) of n1 holds secret of backups"} {
 		if !slices.Contains(locations, want) {
 			t.Errorf("the search does not find: %s; it finds %s", want, strings.Join(locations, "; "))
@@ -120,7 +122,8 @@ func checkNoSecretLeaks(t *testing.T, c *clustertest.Cluster, userSecrets cluste
 	}
 	// Command output must contain no secret.
 	for _, host := range hosts {
-		for _, args := range [][]string{{"events", "--json"}, {"status", "--json"}, {"member", "list", "--json"}, {"config", "show"}, {"cert", "list"}, {"token", "list", "--json"}, {"logs"}} {
+		for _, args := range [][]string{{"events", "--json"}, {"status", "--json"}, {"member", "list", "--json"},
+			{"config", "show"}, {"cert", "list"}, {"token", "list", "--json"}, {"logs"}} {
 			out, err := c.Pgha(clustertest.Within(t, clustertest.Timeout), host, args...)
 			if err != nil && (args[0] != "status" || out == "") { // the exit status of "status" reflects the cluster's health
 				t.Fatalf("pgha %s on %s: %v", strings.Join(args, " "), host, err)
@@ -149,12 +152,15 @@ func checkFileModeEnforcement(t *testing.T, c *clustertest.Cluster) {
 		}
 	}
 	chmod(key, 0o644)
-	c.MustFail(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem can be read by others (mode 0644)", "chmod 0600 /var/lib/pgha/pki/patroni.pem", "pgha cert renew")
+	c.MustFail(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem can be read by others (mode 0644)",
+		"chmod 0600 /var/lib/pgha/pki/patroni.pem", "pgha cert renew")
 	// Without its daemon, a node can still show all nodes' logs and write a report on itself.
-	if out := c.MustRun(t, "n2", "logs", "--all-nodes", "--since", "1h"); !strings.Contains(out, "\nn1 ") || !strings.Contains(out, "\nn2 ") || !strings.Contains(out, "\nwitness ") {
+	if out := c.MustRun(t, "n2", "logs", "--all-nodes", "--since", "1h"); !strings.Contains(out, "\nn1 ") ||
+		!strings.Contains(out, "\nn2 ") || !strings.Contains(out, "\nwitness ") {
 		t.Errorf("the logs of all nodes without a daemon:\n%s", out)
 	}
-	if files := generateReport(t, c, "n2", "--this-node"); !strings.Contains(files["n2/patroni.log"], "I am") || !strings.Contains(files["INDEX.txt"], "the daemon is not running") {
+	if files := generateReport(t, c, "n2", "--this-node"); !strings.Contains(files["n2/patroni.log"], "I am") ||
+		!strings.Contains(files["INDEX.txt"], "the daemon is not running") {
 		t.Errorf("a report without a daemon:\n%s", files["INDEX.txt"])
 	}
 	if err := os.Chown(key, 0, 0); err != nil {

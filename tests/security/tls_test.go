@@ -150,7 +150,8 @@ func findTLSWeaknesses(s sslscanResult, allowTLS12 bool) (weaknesses []string) {
 	}
 	for _, x := range r.Ciphers {
 		switch {
-		case x.Version == "TLSv1.3" && modernTLS13Suites.MatchString(x.Name), x.Version == "TLSv1.2" && allowTLS12 && modernTLS12Suites.MatchString(x.Name):
+		case x.Version == "TLSv1.3" && modernTLS13Suites.MatchString(x.Name),
+			x.Version == "TLSv1.2" && allowTLS12 && modernTLS12Suites.MatchString(x.Name):
 		case x.Version == "TLSv1.2":
 			add("TLS 1.2 with %s", x.Name)
 		default:
@@ -178,7 +179,8 @@ func findTLSWeaknesses(s sslscanResult, allowTLS12 bool) (weaknesses []string) {
 	}
 	for _, crt := range r.Certificates {
 		if crt.Signature != "ecdsa-with-SHA256" || crt.Key.Type != "EC" || crt.Key.Bits < 128 || crt.SelfSigned || crt.Expired {
-			add("certificate: signed with %s, key %s of %d bits of strength, self-signed %t, expired %t", crt.Signature, crt.Key.Type, crt.Key.Bits, crt.SelfSigned, crt.Expired)
+			add("certificate: signed with %s, key %s of %d bits of strength, self-signed %t, expired %t",
+				crt.Signature, crt.Key.Type, crt.Key.Bits, crt.SelfSigned, crt.Expired)
 		}
 	}
 	return weaknesses
@@ -195,10 +197,12 @@ func startWeakTLSServer(t *testing.T, c *clustertest.Cluster) string {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
-	run(exec.CommandContext(t.Context(), "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "1",
+	run(exec.CommandContext(t.Context(), "openssl", "req", "-x509", "-newkey", "ec",
+		"-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "1",
 		"-subj", "/CN=localhost", "-keyout", dir+"/key.pem", "-out", dir+"/crt.pem"))
 	ctx, cancel := context.WithCancel(t.Context())
-	server := c.Lab.Command(ctx, "/usr/bin/openssl", "s_server", "-quiet", "-accept", addr, "-key", dir+"/key.pem", "-cert", dir+"/crt.pem", "-cipher", "ALL:@SECLEVEL=0")
+	server := c.Lab.Command(ctx, "/usr/bin/openssl", "s_server", "-quiet", "-accept", addr,
+		"-key", dir+"/key.pem", "-cert", dir+"/crt.pem", "-cipher", "ALL:@SECLEVEL=0")
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}

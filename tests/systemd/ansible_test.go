@@ -102,10 +102,12 @@ func newAnsible(t *testing.T, cs *clusterSuite) *ansible {
 	if err := errors.Join(os.Symlink(roles, filepath.Join(a.dir, "roles")), os.Symlink(bin, filepath.Join(a.dir, "pgha"))); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(a.dir, "key")).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "ssh-keygen", "-q", "-t", "ed25519", "-N", "",
+		"-f", filepath.Join(a.dir, "key")).CombinedOutput(); err != nil {
 		t.Fatalf("make key: %v: %s", err, out)
 	}
-	sshConfig := "Host *\n  User root\n  IdentityFile " + a.dir + "/key\n  StrictHostKeyChecking no\n  UserKnownHostsFile /dev/null\n  LogLevel ERROR\n"
+	sshConfig := "Host *\n  User root\n  IdentityFile " + a.dir +
+		"/key\n  StrictHostKeyChecking no\n  UserKnownHostsFile /dev/null\n  LogLevel ERROR\n"
 	for _, m := range cs.machines() {
 		sshConfig += fmt.Sprintf("Host %s\n  HostName %s\n", m.Name(), m.Addr())
 		if err := m.Copy(filepath.Join(a.dir, "key.pub"), "/root/.ssh/authorized_keys"); err != nil {
@@ -131,7 +133,8 @@ type playbookRun struct {
 
 func (a *ansible) start(ctx context.Context, t *testing.T) *playbookRun {
 	t.Helper()
-	p := &playbookRun{cmd: a.net.Command(ctx, "ansible-playbook", "-i", "inventory", "site.yml"), log: filepath.Join(a.dir, "log"), done: make(chan error, 1)}
+	p := &playbookRun{cmd: a.net.Command(ctx, "ansible-playbook", "-i", "inventory", "site.yml"),
+		log: filepath.Join(a.dir, "log"), done: make(chan error, 1)}
 	// Use new SSH control sockets for each run, because a persistent connection to a powered-off host would hang. Socket paths
 	// must be short.
 	controlDir, err := os.MkdirTemp("", "ssh-")

@@ -45,7 +45,8 @@ func (j *clusterSuite) testCloudInit(t *testing.T) {
 		}
 		seed := t.TempDir()
 		for name, text := range map[string]string{
-			"user-data": renderUserData(string(template), m != j.witness, values), "meta-data": "instance-id: " + m.Name() + "\nlocal-hostname: " + m.Name() + "\n",
+			"user-data": renderUserData(string(template), m != j.witness, values),
+			"meta-data": "instance-id: " + m.Name() + "\nlocal-hostname: " + m.Name() + "\n",
 			// Stands in for the cloud provider's configuration.
 			"test.cfg": "datasource_list: [NoCloud]\nnetwork: {config: disabled}\nlocale: false\n",
 		} {
@@ -53,7 +54,8 @@ func (j *clusterSuite) testCloudInit(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		destinations := map[string]string{seed + "/user-data": "/var/lib/cloud/seed/nocloud/user-data", seed + "/meta-data": "/var/lib/cloud/seed/nocloud/meta-data", seed + "/test.cfg": "/etc/cloud/cloud.cfg.d/99-test.cfg"}
+		destinations := map[string]string{seed + "/user-data": "/var/lib/cloud/seed/nocloud/user-data",
+			seed + "/meta-data": "/var/lib/cloud/seed/nocloud/meta-data", seed + "/test.cfg": "/etc/cloud/cloud.cfg.d/99-test.cfg"}
 		for _, f := range files {
 			destinations[f] = "/srv/pgha/" + filepath.Base(f)
 		}
@@ -99,7 +101,8 @@ func (j *clusterSuite) checkPackageUpgrade(t *testing.T, repository string) {
 	t.Helper()
 	ctx := timeoutContext(t, 5*time.Minute)
 	processes := func() string {
-		return unitProperty(ctx, t, j.n1, "MainPID") + " " + mustRun(ctx, t, j.n1, "sh", "-c", "head -n 1 /var/lib/pgha/postgres/*/data/postmaster.pid")
+		return unitProperty(ctx, t, j.n1, "MainPID") + " " +
+			mustRun(ctx, t, j.n1, "sh", "-c", "head -n 1 /var/lib/pgha/postgres/*/data/postmaster.pid")
 	}
 	before := processes()
 	if err := j.n1.Copy(j.buildPackage(t, repository, "v0.1.1"), "/root/pgha.deb"); err != nil {
@@ -111,7 +114,8 @@ func (j *clusterSuite) checkPackageUpgrade(t *testing.T, repository string) {
 	if after := processes(); after != before {
 		t.Errorf("daemon and PostgreSQL were processes %s, and are %s after the package has changed", before, after)
 	}
-	mustRun(ctx, t, j.n1, "test", "/proc/"+unitProperty(ctx, t, j.n1, "MainPID")+"/exe", "-ef", "/usr/lib/pgha/pgha.previous") // allows a rollback after a reboot
+	// allows a rollback after a reboot
+	mustRun(ctx, t, j.n1, "test", "/proc/"+unitProperty(ctx, t, j.n1, "MainPID")+"/exe", "-ef", "/usr/lib/pgha/pgha.previous")
 	// Install the package while the unit runs a manually copied binary.
 	mustRun(ctx, t, j.n1, "sh", "-ec", "cp /usr/lib/pgha/pgha "+installPath+"; pgha host-task unit "+installPath+"; systemctl restart pgha")
 	out := mustRun(ctx, t, j.n1, "dpkg", "--install", "/root/pgha.deb")

@@ -20,7 +20,8 @@ import (
 // nodes must work as the primary.
 func TestMixedDebianReleases(t *testing.T) {
 	n := machine.NewNet(t)
-	cs := &clusterSuite{net: n, n1: n.BootSuite(t, "n1", "bookworm"), n2: n.BootSuite(t, "n2", "trixie"), witness: n.BootSuite(t, "witness", "trixie")}
+	cs := &clusterSuite{net: n, n1: n.BootSuite(t, "n1", "bookworm"), n2: n.BootSuite(t, "n2", "trixie"),
+		witness: n.BootSuite(t, "witness", "trixie")}
 	ctx := timeoutContext(t, 20*time.Minute)
 	preloadBookwormPackages(ctx, t, cs.n2)
 	for _, m := range cs.machines() {
@@ -74,7 +75,8 @@ func (cs *clusterSuite) checkMajorUpgrade(t *testing.T, w *testbed.Writer) {
 	checkVersion := func(major string) {
 		t.Helper()
 		for _, m := range []*machine.Machine{cs.n1, cs.n2} {
-			if got := runLogged(ctx, t, m, 0, "pgha", "psql", "--node", m.Name(), "-XAtc", "SHOW server_version"); !strings.HasPrefix(got, major+".") {
+			if got := runLogged(ctx, t, m, 0, "pgha", "psql", "--node", m.Name(),
+				"-XAtc", "SHOW server_version"); !strings.HasPrefix(got, major+".") {
 				t.Errorf("%s runs PostgreSQL %s, want %s", m.Name(), got, major)
 			}
 		}
@@ -100,7 +102,8 @@ func (cs *clusterSuite) checkMajorUpgrade(t *testing.T, w *testbed.Writer) {
 	cs.waitForAck(t, w)
 	cs.stopAndVerifyWrites(t, w)
 	for _, m := range []*machine.Machine{cs.n1, cs.n2} {
-		if remaining := mustRun(ctx, t, m, "sh", "-c", "ls -d /var/lib/pgha/postgres/15 /usr/lib/postgresql/15/bin/postgres /etc/apt/*/pgha-postgresql-15.* 2>/dev/null || true"); strings.TrimSpace(remaining) != "" {
+		if remaining := mustRun(ctx, t, m, "sh", "-c",
+			"ls -d /var/lib/pgha/postgres/15 /usr/lib/postgresql/15/bin/postgres /etc/apt/*/pgha-postgresql-15.* 2>/dev/null || true"); strings.TrimSpace(remaining) != "" {
 			t.Errorf("%s still has %s", m.Name(), remaining)
 		}
 	}
@@ -110,7 +113,8 @@ func (cs *clusterSuite) checkMajorUpgrade(t *testing.T, w *testbed.Writer) {
 // under writes.
 func TestRollingDebianUpgrade(t *testing.T) {
 	n := machine.NewNet(t)
-	cs := &clusterSuite{net: n, n1: n.BootSuite(t, "n1", "bookworm"), n2: n.BootSuite(t, "n2", "bookworm"), witness: n.BootSuite(t, "witness", "bookworm")}
+	cs := &clusterSuite{net: n, n1: n.BootSuite(t, "n1", "bookworm"), n2: n.BootSuite(t, "n2", "bookworm"),
+		witness: n.BootSuite(t, "witness", "bookworm")}
 	ctx := timeoutContext(t, time.Hour)
 	cs.ensureCluster(t)
 	cs.testClientConnections(t)
@@ -126,10 +130,12 @@ func TestRollingDebianUpgrade(t *testing.T) {
 		}
 		cs.waitFaultTolerant(t)
 		cs.waitForAck(t, w)
-		if out := mustRun(ctx, t, m, "sh", "-c", ". /etc/os-release; echo $VERSION_CODENAME; pgha psql --node $(hostname) -XAtc 'SHOW server_version'"); !strings.HasPrefix(out, "trixie\n15.") {
+		if out := mustRun(ctx, t, m, "sh", "-c",
+			". /etc/os-release; echo $VERSION_CODENAME; pgha psql --node $(hostname) -XAtc 'SHOW server_version'"); !strings.HasPrefix(out, "trixie\n15.") {
 			t.Errorf("%s has %s", m.Name(), out)
 		}
-		if out := mustRun(ctx, t, m, "apt-get", "--simulate", "autoremove"); strings.Contains(out, "postgresql-15") || strings.Contains(out, "patroni") {
+		if out := mustRun(ctx, t, m, "apt-get", "--simulate", "autoremove"); strings.Contains(out, "postgresql-15") ||
+			strings.Contains(out, "patroni") {
 			t.Errorf("apt autoremove would take what runs:\n%s", out)
 		}
 		if m == cs.n2 {

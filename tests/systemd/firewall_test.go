@@ -78,7 +78,8 @@ func (h *singleHostSuite) tryConnect(t *testing.T, port string, timeout time.Dur
 
 func (h *singleHostSuite) waitPortOpen(t *testing.T, port string) {
 	t.Helper()
-	err := testbed.Until(timeoutContext(t, 4*time.Minute), "port "+port+" to be open", func() error { return h.tryConnect(t, port, 2*time.Second) })
+	err := testbed.Until(timeoutContext(t, 4*time.Minute), "port "+port+" to be open",
+		func() error { return h.tryConnect(t, port, 2*time.Second) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +128,9 @@ func (h *singleHostSuite) stopListeners(t *testing.T, ports ...string) {
 }
 
 // waitForOtherFirewalls waits until ok accepts the other firewalls that pgha has detected.
-func (h *singleHostSuite) waitForOtherFirewalls(t *testing.T, description string, ok func([]api.OtherFirewall) bool) (found []api.OtherFirewall) {
+func (h *singleHostSuite) waitForOtherFirewalls(
+	t *testing.T, description string, ok func([]api.OtherFirewall) bool,
+) (found []api.OtherFirewall) {
 	t.Helper()
 	err := testbed.Until(timeoutContext(t, 3*time.Minute), description, func() error {
 		out, err := h.n1.Run(t.Context(), "pgha", "firewall", "show", "--json")

@@ -74,7 +74,8 @@ func (h *hardenSuite) boot(t *testing.T) []*machine.Machine {
 
 func (h *hardenSuite) checkLogin(t *testing.T) {
 	t.Helper()
-	if got := sshRun(timeoutContext(t, 5*time.Minute), t, h.net, h.m, h.key, "echo "+sudoPassword+" | sudo -S -p '' id -un"); got != "root" {
+	if got := sshRun(timeoutContext(t, 5*time.Minute), t, h.net, h.m, h.key,
+		"echo "+sudoPassword+" | sudo -S -p '' id -un"); got != "root" {
 		t.Errorf("ssh with a key, then sudo, printed %q", got)
 	}
 }
@@ -137,7 +138,8 @@ func (h *hardenSuite) testApply(t *testing.T) {
 	h.ensureApplied(t)
 	runLogged(ctx, t, m, 0, "pgha", "harden", "check")
 	h.checkLogin(t)
-	if s := mustRun(ctx, t, m, "/usr/sbin/sshd", "-T"); !strings.Contains(s, "maxauthtries 4\n") || !strings.Contains(s, "permitrootlogin no\n") {
+	if s := mustRun(ctx, t, m, "/usr/sbin/sshd", "-T"); !strings.Contains(s, "maxauthtries 4\n") ||
+		!strings.Contains(s, "permitrootlogin no\n") {
 		t.Errorf("sshd runs with other settings:\n%s", s)
 	}
 }
@@ -243,7 +245,8 @@ func sshRun(ctx context.Context, t *testing.T, n *machine.Net, m *machine.Machin
 	}
 	defer conn.Close()
 	// No host key check: the machine was just created and the connection is direct.
-	config := &ssh.ClientConfig{User: "ops", Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: ssh.InsecureIgnoreHostKey(), Timeout: time.Minute}
+	config := &ssh.ClientConfig{User: "ops", Auth: []ssh.AuthMethod{ssh.PublicKeys(key)},
+		HostKeyCallback: ssh.InsecureIgnoreHostKey(), Timeout: time.Minute}
 	c, channels, requests, err := ssh.NewClientConn(conn, addr, config)
 	if err != nil {
 		t.Fatalf("log in: %v", err)

@@ -44,7 +44,8 @@ type hardenedClusterSuite struct {
 func (cs *hardenedClusterSuite) boot(t *testing.T) []*machine.Machine {
 	n, ctx := machine.NewNet(t), timeoutContext(t, 10*time.Minute)
 	*cs = hardenedClusterSuite{clusterSuite: clusterSuite{
-		net: n, n1: bootHardeningHost(ctx, t, n, "n1"), n2: bootHardeningHost(ctx, t, n, "n2"), witness: bootHardeningHost(ctx, t, n, "witness"),
+		net: n, n1: bootHardeningHost(ctx, t, n, "n1"), n2: bootHardeningHost(ctx, t, n, "n2"),
+		witness: bootHardeningHost(ctx, t, n, "witness"),
 	}}
 	return cs.machines()
 }

@@ -46,7 +46,8 @@ func checkPackageReinstall(ctx context.Context, t *testing.T, m *machine.Machine
 	before := managedPIDs(ctx, t, m)
 	aptInstall(ctx, t, m, "--reinstall", "postgresql-"+machine.PostgresMajor(), "postgresql-common", "patroni", "haproxy")
 	for _, args := range [][]string{
-		{"invoke-rc.d", "postgresql", "restart"}, {"invoke-rc.d", "postgresql", "stop", machine.PostgresMajor()}, {"invoke-rc.d", "haproxy", "restart"}, {"invoke-rc.d", "patroni", "restart"},
+		{"invoke-rc.d", "postgresql", "restart"}, {"invoke-rc.d", "postgresql", "stop", machine.PostgresMajor()},
+		{"invoke-rc.d", "haproxy", "restart"}, {"invoke-rc.d", "patroni", "restart"},
 		{"deb-systemd-invoke", "restart", "postgresql.service", "haproxy.service", "patroni.service"},
 		{"systemctl", "try-restart", "postgresql.service", "haproxy.service", "patroni.service"},
 	} {

@@ -61,17 +61,20 @@ func (cs *clusterSuite) testDaemonRestarts(t *testing.T) {
 			cs.stopAndVerifyWrites(t, w)
 			return
 		}
-		adopted := mustRun(ctx, t, primary, "journalctl", "-q", "-o", "cat", "-u", "pgha", "_PID="+pid, "--grep", "took over a running child")
+		adopted := mustRun(ctx, t, primary, "journalctl", "-q", "-o", "cat", "-u", "pgha", "_PID="+pid,
+			"--grep", "took over a running child")
 		for _, child := range []string{"child=patroni", "child=haproxy"} {
 			if !strings.Contains(adopted, child) {
 				t.Errorf("%s was not taken over after %s: %s", child, s.name, adopted)
 			}
 		}
 		// The journal must have each record once, with structured fields.
-		if out := mustRun(ctx, t, primary, "journalctl", "-q", "-o", "cat", "_PID="+pid, "PGHA_COMPONENT=pgha", "PGHA_CHILD=patroni", "PRIORITY=6"); !strings.Contains(out, "took over a running child") {
+		if out := mustRun(ctx, t, primary, "journalctl", "-q", "-o", "cat", "_PID="+pid,
+			"PGHA_COMPONENT=pgha", "PGHA_CHILD=patroni", "PRIORITY=6"); !strings.Contains(out, "took over a running child") {
 			t.Errorf("the journal does not find a record by its fields after %s: %s", s.name, out)
 		}
-		if out := mustRun(ctx, t, primary, "journalctl", "-q", "-o", "cat", "_PID="+pid, "_TRANSPORT=stdout"); strings.Contains(out, "level=") {
+		if out := mustRun(ctx, t, primary, "journalctl", "-q", "-o", "cat", "_PID="+pid,
+			"_TRANSPORT=stdout"); strings.Contains(out, "level=") {
 			t.Errorf("the journal has the log a second time, as text:\n%s", out)
 		}
 		if d := cmp.Diff(before, managedPIDs(ctx, t, primary)); d != "" {

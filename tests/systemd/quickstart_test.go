@@ -173,8 +173,10 @@ func (cs *clusterSuite) testInitAndJoin(t *testing.T) {
 		host    *machine.Machine
 		args    []string
 		changed bool
-	}{{cs.witness, join, true}, {cs.witness, join, false}, {cs.n2, nonInteractiveArgs(joins[0]), false}, {cs.n1, []string{"pgha", "init", "--yes"}, false}} {
-		if out := mustRun(ctx, t, rerun.host, append(rerun.args, "--json")...); !strings.Contains(out, fmt.Sprintf(`"changed": %t`, rerun.changed)) {
+	}{{cs.witness, join, true}, {cs.witness, join, false}, {cs.n2, nonInteractiveArgs(joins[0]), false},
+		{cs.n1, []string{"pgha", "init", "--yes"}, false}} {
+		if out := mustRun(ctx, t, rerun.host, append(rerun.args, "--json")...); !strings.Contains(out,
+			fmt.Sprintf(`"changed": %t`, rerun.changed)) {
 			t.Errorf("%s again on %s, want changed %t: %s", rerun.args[1], rerun.host.Name(), rerun.changed, out)
 		}
 	}
@@ -227,7 +229,8 @@ func checkServicesNeverStarted(ctx context.Context, t *testing.T, m *machine.Mac
 func unitStates(ctx context.Context, t *testing.T, m *machine.Machine, unit string) string {
 	t.Helper()
 	// The exit statuses only duplicate the output.
-	return strings.Join(strings.Fields(mustRun(ctx, t, m, "sh", "-c", "systemctl is-enabled "+unit+"; systemctl is-active "+unit+" || true")), " ")
+	return strings.Join(
+		strings.Fields(mustRun(ctx, t, m, "sh", "-c", "systemctl is-enabled "+unit+"; systemctl is-active "+unit+" || true")), " ")
 }
 
 func (cs *clusterSuite) testClientConnections(t *testing.T) {
@@ -408,7 +411,8 @@ func (cs *clusterSuite) checkRestartCount(ctx context.Context, t *testing.T, m *
 	if got == fmt.Sprint(want) {
 		return
 	}
-	_, err := m.Run(ctx, "journalctl", "-q", "-u", "pgha", fmt.Sprintf("--since=@%d", cs.bootstrappedAt.Unix()), "--grep", "error scanning unapplied entries")
+	_, err := m.Run(ctx, "journalctl", "-q", "-u", "pgha", fmt.Sprintf("--since=@%d", cs.bootstrappedAt.Unix()),
+		"--grep", "error scanning unapplied entries")
 	if err != nil || got != fmt.Sprint(want+1) {
 		t.Errorf("systemd has restarted pgha on %s %s times, want %d", m.Name(), got, want)
 	}

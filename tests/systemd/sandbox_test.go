@@ -65,12 +65,17 @@ func expectedConfinement(ctx context.Context, t *testing.T, m *machine.Machine) 
 // wantPrivileges holds the /proc/PID/status values that docs/sandbox.md guarantees for each process.
 var wantPrivileges = map[string]map[string]string{
 	"pgha": { // NET_ADMIN SETUID SETGID SETPCAP CHOWN FOWNER DAC_OVERRIDE KILL SYS_RESOURCE
-		"Uid": "root", "CapBnd": "00000000010011eb", "CapEff": "00000000010011eb", "CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2",
+		"Uid": "root", "CapBnd": "00000000010011eb", "CapEff": "00000000010011eb",
+		"CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2",
 	},
-	"witness":  {"Uid": "root", "CapBnd": "0000000000001000", "CapEff": "0000000000001000", "CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2"},
-	"patroni":  {"Uid": "postgres", "CapBnd": noCapabilities, "CapEff": noCapabilities, "CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2"},
-	"postgres": {"Uid": "postgres", "CapBnd": noCapabilities, "CapEff": noCapabilities, "CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2"},
-	"haproxy":  {"Uid": "haproxy", "CapBnd": noCapabilities, "CapEff": noCapabilities, "CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2"},
+	"witness": {"Uid": "root", "CapBnd": "0000000000001000", "CapEff": "0000000000001000",
+		"CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2"},
+	"patroni": {"Uid": "postgres", "CapBnd": noCapabilities, "CapEff": noCapabilities,
+		"CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2"},
+	"postgres": {"Uid": "postgres", "CapBnd": noCapabilities, "CapEff": noCapabilities,
+		"CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2"},
+	"haproxy": {"Uid": "haproxy", "CapBnd": noCapabilities, "CapEff": noCapabilities,
+		"CapAmb": noCapabilities, "NoNewPrivs": "1", "Seccomp": "2"},
 }
 
 const noCapabilities = "0000000000000000"
@@ -129,7 +134,8 @@ func (cs *clusterSuite) checkProcessPrivileges(t *testing.T) {
 				}
 			case strings.Contains(p.args, "patroni.yml"):
 				name = "patroni"
-			case strings.HasPrefix(p.args, "/usr/lib/postgresql/") && strings.Contains(p.args, "/bin/postgres -D"), strings.HasPrefix(p.args, "postgres: ") && strings.Contains(p.args, "writer"):
+			case strings.HasPrefix(p.args, "/usr/lib/postgresql/") && strings.Contains(p.args, "/bin/postgres -D"),
+				strings.HasPrefix(p.args, "postgres: ") && strings.Contains(p.args, "writer"):
 				name = "postgres"
 			case strings.HasPrefix(p.args, "/usr/sbin/haproxy"):
 				name = "haproxy"
@@ -166,7 +172,8 @@ func runInSandbox(ctx context.Context, t *testing.T, m *machine.Machine, script 
 
 func (cs *clusterSuite) testFileAccess(t *testing.T) {
 	ctx := timeoutContext(t, 5*time.Minute)
-	readOnly := []string{"/usr/lib", "/usr/bin", "/etc", "/etc/systemd/system", "/boot", "/opt", "/var/lib/dpkg", "/var/cache", "/root", "/home", "/"}
+	readOnly := []string{"/usr/lib", "/usr/bin", "/etc", "/etc/systemd/system", "/boot",
+		"/opt", "/var/lib/dpkg", "/var/cache", "/root", "/home", "/"}
 	for _, m := range []*machine.Machine{cs.n1, cs.witness} {
 		writable := []string{"/var/lib/pgha", "/run/pgha", "/var/log/pgha", "/etc/pgha", "/usr/local/bin"}
 		if m == cs.witness {
@@ -185,7 +192,8 @@ func (cs *clusterSuite) testFileAccess(t *testing.T) {
 			}
 		}
 		mustRun(ctx, t, m, "sh", "-c", "echo secret >/root/pgha-probe")
-		for _, script := range []string{"cat /root/pgha-probe", "echo 1 >/proc/sys/kernel/sysrq", "cat /dev/kmsg", "ls /sys/fs/cgroup/pgha-probe || mkdir /sys/fs/cgroup/pgha-probe"} {
+		for _, script := range []string{"cat /root/pgha-probe", "echo 1 >/proc/sys/kernel/sysrq", "cat /dev/kmsg",
+			"ls /sys/fs/cgroup/pgha-probe || mkdir /sys/fs/cgroup/pgha-probe"} {
 			if out, err := runInSandbox(ctx, t, m, script); err == nil {
 				t.Errorf("%s: %s: %s", m.Name(), script, out)
 			}
@@ -252,12 +260,14 @@ func (cs *clusterSuite) testForbiddenCommands(t *testing.T) {
 	}
 	mustRun(ctx, t, primary, "sh", "-ec", "install --directory --owner=postgres /srv/archive; echo secret >/root/pgha-probe")
 	canRun := func(command string) bool {
-		_, err := primary.Run(ctx, "pgha", "psql", "-X", "-v", "ON_ERROR_STOP=1", "-c", "COPY (SELECT 1) TO PROGRAM 'cat >/dev/null; "+strings.ReplaceAll(command, "'", "''")+"'")
+		_, err := primary.Run(ctx, "pgha", "psql", "-X", "-v", "ON_ERROR_STOP=1", "-c",
+			"COPY (SELECT 1) TO PROGRAM 'cat >/dev/null; "+strings.ReplaceAll(command, "'", "''")+"'")
 		return err == nil
 	}
 	for command, want := range map[string]bool{
 		"true": true, "echo >/tmp/by-postgres": true, "echo >/srv/archive/by-postgres": true,
-		"unshare --user true": false, "echo >/usr/lib/by-postgres": false, "cat /root/pgha-probe": false, "test -r /var/lib/pgha/pki/sealing.key": false,
+		"unshare --user true": false, "echo >/usr/lib/by-postgres": false, "cat /root/pgha-probe": false,
+		"test -r /var/lib/pgha/pki/sealing.key": false,
 		"python3 -c 'import ctypes; l = ctypes.CDLL(None, use_errno=True); exit(0 if l.ptrace(0, 0, 0, 0) == 0 else 1)'": false,
 	} {
 		if got := canRun(command); got != want {
@@ -295,7 +305,8 @@ func (cs *clusterSuite) testChildrenSurviveDaemon(t *testing.T) {
 func (cs *clusterSuite) testBinaryUpgrade(t *testing.T) {
 	ctx := timeoutContext(t, 8*time.Minute)
 	next := filepath.Join(t.TempDir(), "pgha")
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-tags", "urfave_cli_no_docs", "-buildvcs=false", "-ldflags", "-s -w -X pgha/api.Version=v99.0.0", "-o", next, "pgha/cmd/pgha")
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-tags", "urfave_cli_no_docs", "-buildvcs=false",
+		"-ldflags", "-s -w -X pgha/api.Version=v99.0.0", "-o", next, "pgha/cmd/pgha")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v: %s", err, out)
@@ -335,7 +346,8 @@ func (cs *clusterSuite) testPackageUpgrade(t *testing.T) {
 	ctx := timeoutContext(t, 5*time.Minute)
 	runLogged(ctx, t, cs.n1, 0, "pgha", "upgrade", "postgres", "--yes")
 	for _, m := range []*machine.Machine{cs.n1, cs.n2} {
-		if out := mustRun(ctx, t, m, "journalctl", "-q", "-o", "cat", "-u", "pgha-host-packages.service"); !strings.Contains(out, "packages") {
+		if out := mustRun(ctx, t, m, "journalctl", "-q", "-o", "cat", "-u",
+			"pgha-host-packages.service"); !strings.Contains(out, "packages") {
 			t.Errorf("no unit upgraded the packages of %s: %s", m.Name(), out)
 		}
 		mustRun(ctx, t, m, "sh", "-c", "test ! -e /usr/sbin/policy-rc.d")
@@ -382,7 +394,8 @@ func (cs *clusterSuite) testSymlinkedDirectories(t *testing.T) {
 	ctx := timeoutContext(t, 5*time.Minute)
 	mustRun(ctx, t, cs.witness, "sh", "-c", "systemctl stop pgha && mkdir -p /big && mv /var/lib/pgha /big/lib && ln -s /big/lib /var/lib/pgha"+
 		" && mv /big/lib/etcd /big/etcd && ln -s /big/etcd /big/lib/etcd && mv /var/log/pgha /big/log && ln -s /big/log /var/log/pgha"+
-		" && chmod 0750 /big/etcd && sed -i -e /ProtectSystem/d -e '/^ReadWritePaths/d' "+systemd.UnitPath+" && systemctl daemon-reload && systemctl start pgha")
+		" && chmod 0750 /big/etcd && sed -i -e /ProtectSystem/d -e '/^ReadWritePaths/d' "+
+		systemd.UnitPath+" && systemctl daemon-reload && systemctl start pgha")
 	waitHealthy(t, cs.n1, cs.witness)
 	waitForUnitFile(ctx, t, cs.witness, func(text string) bool {
 		return strings.Contains(text, "ReadWritePaths=-/big/etcd\n") && strings.Contains(text, "\nProtectSystem=strict\n")
@@ -391,7 +404,8 @@ func (cs *clusterSuite) testSymlinkedDirectories(t *testing.T) {
 	mustRun(ctx, t, cs.n2, "sh", "-c", "systemctl stop pgha && rm -r /var/log/pgha && systemctl start pgha")
 	waitHealthy(t, cs.n1, cs.n2, cs.witness)
 	for dir, m := range map[string]*machine.Machine{"/big/etcd": cs.witness, "/big/log": cs.witness, "/var/log/pgha": cs.n2} {
-		if out, err := runInSandbox(ctx, t, m, "test -s "+dir+"/pgha.log -o -d "+dir+"/member && touch "+dir+"/pgha-probe && rm "+dir+"/pgha-probe"); err != nil {
+		if out, err := runInSandbox(ctx, t, m,
+			"test -s "+dir+"/pgha.log -o -d "+dir+"/member && touch "+dir+"/pgha-probe && rm "+dir+"/pgha-probe"); err != nil {
 			t.Errorf("%s of %s is not in use, or cannot be written to from the sandbox: %s", dir, m.Name(), out)
 		}
 	}

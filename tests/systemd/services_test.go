@@ -29,7 +29,8 @@ func (h *singleHostSuite) ensureServices(t *testing.T) {
 	h.debianSQL(ctx, t, "CREATE ROLE mine CONNECTION LIMIT 42") // marks this server; a table would make init refuse
 	h.units = debianUnitStates(ctx, t, m)
 	want := map[string]string{
-		"postgresql.service": "enabled active", "postgresql@" + machine.PostgresMajor() + "-main.service": "enabled-runtime active", "haproxy.service": "disabled active",
+		"postgresql.service": "enabled active", "postgresql@" + machine.PostgresMajor() + "-main.service": "enabled-runtime active",
+		"haproxy.service": "disabled active",
 	}
 	if d := cmp.Diff(want, h.units); d != "" {
 		t.Fatalf("services of a host before pgha (-want +got):\n%s", d)
@@ -58,7 +59,8 @@ func (h *singleHostSuite) testRefusedInit(t *testing.T) {
 	if err := os.WriteFile(unit, []byte("[Socket]\nListenStream=8432\nAccept=yes\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for destination, file := range map[string]string{"/etc/systemd/system/taken.socket": unit, "/etc/systemd/system/taken@.service": "/dev/null"} {
+	for destination, file := range map[string]string{"/etc/systemd/system/taken.socket": unit,
+		"/etc/systemd/system/taken@.service": "/dev/null"} {
 		if err := m.Copy(file, destination); err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +81,8 @@ func (h *singleHostSuite) testInitStopsServices(t *testing.T) {
 	ctx, m := timeoutContext(t, 10*time.Minute), h.n1
 	h.ensureNode(t)
 	want := map[string]string{
-		"postgresql.service": "masked inactive", "postgresql@" + machine.PostgresMajor() + "-main.service": "masked inactive", "haproxy.service": "masked inactive",
+		"postgresql.service": "masked inactive", "postgresql@" + machine.PostgresMajor() + "-main.service": "masked inactive",
+		"haproxy.service": "masked inactive",
 	}
 	if d := cmp.Diff(want, debianUnitStates(ctx, t, m)); d != "" {
 		t.Errorf("services of a node (-want +got):\n%s", d)

@@ -41,7 +41,8 @@ func (cs *clusterSuite) testReexecAndFailedUpgrades(t *testing.T) {
 
 	for i, version := range []string{"v99.0.0", "v99.0.0-rc1"} { // the first crashes, the second hangs
 		brokenBinary := filepath.Join(t.TempDir(), "pgha")
-		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-X main.version="+version, "-o", brokenBinary, "pgha/tests/upgrade/testdata/crash")
+		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-X main.version="+version,
+			"-o", brokenBinary, "pgha/tests/upgrade/testdata/crash")
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("build %s: %v: %s", version, err, out)
@@ -72,7 +73,8 @@ func (cs *clusterSuite) testReexecAndFailedUpgrades(t *testing.T) {
 			}
 		}
 		cs.checkRestartCount(ctx, t, cs.witness, i+1)
-		if got := mustRun(ctx, t, cs.witness, "sh", "-c", "readlink /proc/$(systemctl show --value --property=MainPID pgha)/exe"); got != installPath {
+		if got := mustRun(ctx, t, cs.witness, "sh", "-c",
+			"readlink /proc/$(systemctl show --value --property=MainPID pgha)/exe"); got != installPath {
 			t.Errorf("the witness runs %s", got)
 		}
 	}

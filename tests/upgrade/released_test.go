@@ -32,7 +32,8 @@ type release struct {
 var latestRelease = release{"5a35754", "v0.2.0-1108-g5a35754", "pgha/api.Version"}
 
 // storedStateCommands lists the commands whose output an upgrade must not change.
-var storedStateCommands = []string{"config show", "config history", "token list", "user list", "db list", "snapshot list", "admin-password", "scrape-token"}
+var storedStateCommands = []string{"config show", "config history", "token list", "user list",
+	"db list", "snapshot list", "admin-password", "scrape-token"}
 
 // TestReleased upgrades a cluster of the released version under writes, and restores a backup that the
 // released version made: on a new host with the recovery key, and in the upgraded cluster.
@@ -81,7 +82,8 @@ func (u *upgradeSuite) upgradeAndCompareState(t *testing.T, before map[string]an
 	_, err = u.Host("n1").Run(timeoutContext(t, 2*waitTimeout), bin, "upgrade", "--yes", "--allow-older")
 	clustertest.Must(t, err)
 	u.waitForVersions(t, "n1", allNodesAt(next.Version))
-	clustertest.Must(t, testbed.Until(timeoutContext(t, waitTimeout), "the stored state", func() error { return checkStatePreserved(before, u.captureState(t, commands)) }))
+	clustertest.Must(t, testbed.Until(timeoutContext(t, waitTimeout), "the stored state",
+		func() error { return checkStatePreserved(before, u.captureState(t, commands)) }))
 }
 
 // checkStoredStateWorks verifies that the password, token and settings from populateState work, also after two switchovers.
@@ -113,14 +115,16 @@ func (u *upgradeSuite) buildRelease(t *testing.T, r release) {
 	source := t.TempDir()
 	archive := filepath.Join(source, "source.tar")
 	// Another user may own the clone.
-	if out, err := exec.CommandContext(timeoutContext(t, waitTimeout), "git", "-c", "safe.directory=*", "-C", root, "archive", "-o", archive, r.commit).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(timeoutContext(t, waitTimeout), "git", "-c", "safe.directory=*", "-C", root,
+		"archive", "-o", archive, r.commit).CombinedOutput(); err != nil {
 		t.Skipf("this test needs the git history (git fetch --unshallow): commit %s: %v: %s", r.commit, err, bytes.TrimSpace(out))
 	}
 	if out, err := exec.CommandContext(timeoutContext(t, waitTimeout), "tar", "-C", source, "-xf", archive).CombinedOutput(); err != nil {
 		t.Fatalf("unpack the released source: %v: %s", err, out)
 	}
 	// Use the Makefile's flags to reuse its build cache.
-	cmd := exec.CommandContext(timeoutContext(t, 3*waitTimeout), "go", "build", "-modfile", filepath.Join(root, "go.mod"), "-trimpath", "-tags", "urfave_cli_no_docs",
+	cmd := exec.CommandContext(timeoutContext(t, 3*waitTimeout), "go", "build", "-modfile", filepath.Join(root, "go.mod"),
+		"-trimpath", "-tags", "urfave_cli_no_docs",
 		"-buildvcs=false", "-ldflags", "-s -w -X "+r.versionVariable+"="+r.version, "-o", u.binaryPath(r.version), "./cmd/pgha")
 	cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {

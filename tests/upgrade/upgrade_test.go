@@ -48,7 +48,8 @@ func TestUpgrade(t *testing.T) {
 // build compiles pkg to a binary named after version.
 func (u *upgradeSuite) build(t *testing.T, version, pkg, vars string) {
 	t.Helper()
-	cmd := exec.CommandContext(timeoutContext(t, 2*waitTimeout), "go", "build", "-trimpath", "-tags", "urfave_cli_no_docs", "-buildvcs=false", "-ldflags", "-s -w "+vars, "-o", u.binaryPath(version), pkg)
+	cmd := exec.CommandContext(timeoutContext(t, 2*waitTimeout), "go", "build", "-trimpath", "-tags", "urfave_cli_no_docs",
+		"-buildvcs=false", "-ldflags", "-s -w "+vars, "-o", u.binaryPath(version), pkg)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v: %s", version, err, out)
@@ -91,7 +92,8 @@ func (u *upgradeSuite) checkSessionsAlive(t *testing.T) {
 	t.Helper()
 	for _, s := range u.heldSessions {
 		var backend uint32
-		if err := s.conn.QueryRow(timeoutContext(t, waitTimeout), "SELECT pg_backend_pid()").Scan(&backend); err != nil || backend != s.backendPID {
+		if err := s.conn.QueryRow(timeoutContext(t, waitTimeout), "SELECT pg_backend_pid()").Scan(&backend); err != nil ||
+			backend != s.backendPID {
 			t.Errorf("a session through %s, opened before, is of process %d, was of %d: %v", s.name, backend, s.backendPID, err)
 		}
 	}
@@ -183,7 +185,8 @@ func (u *upgradeSuite) testCrashingVersion(t *testing.T, w *testbed.Writer) {
 		}
 		restarted <- err
 	}()
-	u.MustFail(t, "n2", []string{"upgrade", "--yes", "--binary", u.binaryPath("v1.0.1")}, "witness runs v1.0.0 again", "v1.0.1 has failed", "it ended before")
+	u.MustFail(t, "n2", []string{"upgrade", "--yes", "--binary", u.binaryPath("v1.0.1")},
+		"witness runs v1.0.0 again", "v1.0.1 has failed", "it ended before")
 	if err := <-restarted; err != nil {
 		t.Fatal(err)
 	}

@@ -50,7 +50,8 @@ func preferredSource(routes []defaultRoute, addrs []hostAddr) (netip.Addr, bool)
 			continue
 		}
 		from, err := SourceAddress(remote)
-		ok := err == nil && len(best) == 1 && slices.ContainsFunc(addrs, func(a hostAddr) bool { return a.usable && a.addr == from && a.link == best[0].link })
+		ok := err == nil && len(best) == 1 &&
+			slices.ContainsFunc(addrs, func(a hostAddr) bool { return a.usable && a.addr == from && a.link == best[0].link })
 		return from, ok
 	}
 	return netip.Addr{}, false
@@ -118,7 +119,8 @@ func singleAddress(addrs []hostAddr, candidate func(hostAddr) bool) (netip.Addr,
 	case 1:
 		return found[0], nil
 	}
-	return netip.Addr{}, fmt.Errorf("this host has several addresses (%s): name the one that the other nodes can reach", strings.Join(texts, ", "))
+	return netip.Addr{}, fmt.Errorf("this host has several addresses (%s): name the one that the other nodes can reach",
+		strings.Join(texts, ", "))
 }
 
 func addresses() ([]hostAddr, error) {

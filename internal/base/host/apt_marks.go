@@ -17,7 +17,8 @@ import (
 )
 
 // HeldPackages are prefix patterns of the packages that only pgha upgrades.
-var HeldPackages = []string{"postgresql", "libpq5$", "patroni", "python3-etcd", "haproxy", "etcd", "pgha", "pgbackrest", "timescaledb", "postgis"}
+var HeldPackages = []string{"postgresql", "libpq5$", "patroni", "python3-etcd", "haproxy",
+	"etcd", "pgha", "pgbackrest", "timescaledb", "postgis"}
 
 var heldRE = regexp.MustCompile("^(?:" + strings.Join(HeldPackages, "|") + ")")
 
@@ -100,7 +101,8 @@ func isRequired(name string, major int) bool {
 		return true
 	}
 	m := packageMajorRE.FindStringSubmatch(name) // the server and its extensions
-	return m != nil && m[1] == strconv.Itoa(major) && !strings.HasPrefix(name, "postgresql-client-") && !strings.HasPrefix(name, "postgresql-doc-")
+	return m != nil && m[1] == strconv.Itoa(major) && !strings.HasPrefix(name, "postgresql-client-") &&
+		!strings.HasPrefix(name, "postgresql-doc-")
 }
 
 // MarkManual marks packages as manually installed, which protects them from autoremove. It needs root.

@@ -111,7 +111,8 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 	if added {
 		updateErr = runApt(ctx, apt, out, "update")
 	}
-	installOptions := append([]string{"--yes", "--no-install-recommends", allowHeld, "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"}, append(timeoutOptions, options...)...)
+	installOptions := append([]string{"--yes", "--no-install-recommends", allowHeld, "-o", "Dpkg::Options::=--force-confdef",
+		"-o", "Dpkg::Options::=--force-confold"}, append(timeoutOptions, options...)...)
 	install := func(pkgs []Package) error {
 		args := append(append(slices.Clone(installOptions), "--"), strings.Fields(joinNames(pkgs))...)
 		err := runApt(ctx, apt, out, "install", args...)
@@ -153,13 +154,15 @@ func restoreHolds(ctx context.Context, names []string, out io.Writer) error {
 	if len(names) == 0 {
 		return nil
 	}
-	return runNoninteractive(exec.CommandContext(ctx, "apt-mark", append([]string{"hold", "--"}, names...)...), out, "apt-mark hold "+strings.Join(names, " "))
+	return runNoninteractive(exec.CommandContext(ctx, "apt-mark", append([]string{"hold", "--"}, names...)...),
+		out, "apt-mark hold "+strings.Join(names, " "))
 }
 
 // finishInterrupted resumes an interrupted dpkg run. Half-unpacked packages must be reinstalled first.
 func finishInterrupted(ctx context.Context, apt string, out io.Writer, options []string) error {
 	configure := func() error {
-		return runNoninteractive(exec.CommandContext(ctx, "dpkg", "--force-confdef", "--force-confold", "--configure", "-a"), out, "dpkg --configure")
+		return runNoninteractive(exec.CommandContext(ctx, "dpkg", "--force-confdef", "--force-confold", "--configure", "-a"),
+			out, "dpkg --configure")
 	}
 	err := configure()
 	if err == nil {
@@ -190,7 +193,8 @@ var noMirrorRE = regexp.MustCompile(`Temporary failure resolving|Could not resol
 
 func runApt(ctx context.Context, apt string, out io.Writer, verb string, args ...string) error {
 	// On a fresh host the distribution's own upgrades often hold the lock.
-	args = append([]string{"-q", "-o", fmt.Sprintf("DPkg::Lock::Timeout=%.0f", aptLockTimeout.Seconds()), "-o", "DPkg::Use-Pty=0", verb}, args...)
+	args = append([]string{"-q", "-o", fmt.Sprintf("DPkg::Lock::Timeout=%.0f", aptLockTimeout.Seconds()), "-o", "DPkg::Use-Pty=0", verb},
+		args...)
 	for start := time.Now(); ; {
 		err := runNoninteractive(exec.CommandContext(ctx, apt, args...), out, "apt-get "+verb)
 		// DPkg::Lock::Timeout does not cover the locks on the lists and the archive.

@@ -60,7 +60,8 @@ func TestPolicyGuard(t *testing.T) {
 	}
 	check := func(when string, ours, others int) {
 		t.Helper()
-		for _, args := range [][]string{{"postgresql", "start", "15"}, {"--quiet", "haproxy", "restart", ""}, {"patroni@a.service", "start"}, {"etcd.service", "start"}} {
+		for _, args := range [][]string{{"postgresql", "start", "15"}, {"--quiet", "haproxy", "restart", ""},
+			{"patroni@a.service", "start"}, {"etcd.service", "start"}} {
 			if got := runPolicy(t, path, args...); got != ours {
 				t.Errorf("%s: %v gives %d, want %d", when, args, got, ours)
 			}
@@ -124,14 +125,17 @@ case "$*" in *"$TEST_FAIL"*) echo "E: cannot $TEST_FAIL" >&2; exit 100;; esac
 	if err := os.WriteFile(filepath.Join(dir, "apt-get"), []byte(apt), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "dpkg"), []byte("#!/bin/sh\ntouch $TEST_DIR/configured\ngrep -q reinstall $TEST_DIR/calls || [ ! -e $TEST_DIR/torn ]\n"), 0o755); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "dpkg"),
+		[]byte("#!/bin/sh\ntouch $TEST_DIR/configured\ngrep -q reinstall $TEST_DIR/calls || [ ! -e $TEST_DIR/torn ]\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "dpkg-query"), []byte("#!/bin/sh\necho 'ii  bash'\necho 'iHR perl-base:amd64'\n"), 0o755); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "dpkg-query"),
+		[]byte("#!/bin/sh\necho 'ii  bash'\necho 'iHR perl-base:amd64'\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	// A package is on hold, and apt clears the hold when it changes the package.
-	if err := os.WriteFile(filepath.Join(dir, "apt-mark"), []byte("#!/bin/sh\n[ $1 = showhold ] && echo haproxy || echo mark $@ >>$TEST_DIR/calls\n"), 0o755); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "apt-mark"),
+		[]byte("#!/bin/sh\n[ $1 = showhold ] && echo haproxy || echo mark $@ >>$TEST_DIR/calls\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
@@ -184,13 +188,15 @@ case "$*" in *"$TEST_FAIL"*) echo "E: cannot $TEST_FAIL" >&2; exit 100;; esac
 	if err := errors.Join(os.WriteFile(filepath.Join(dir, "torn"), nil, 0o644), os.Remove(filepath.Join(dir, "configured"))); err != nil {
 		t.Fatal(err)
 	}
-	if err := i.install(context.Background(), pkgs, io.Discard); err != nil || !strings.Contains(read("calls"), "--reinstall -- perl-base:amd64\n") {
+	if err := i.install(context.Background(), pkgs, io.Discard); err != nil ||
+		!strings.Contains(read("calls"), "--reinstall -- perl-base:amd64\n") {
 		t.Errorf("a package that is torn: %v, %s", err, read("calls"))
 	}
 	// A failing optional package neither blocks the others nor causes an error.
 	t.Setenv("TEST_FAIL", "tzdata-legacy")
 	optional := Package{Name: "tzdata-legacy", Optional: true}
-	if err := i.install(context.Background(), append(pkgs, optional), io.Discard); err != nil || !strings.HasSuffix(read("calls"), "-- postgresql haproxy\npolicy 101\nmark hold -- haproxy\n") {
+	if err := i.install(context.Background(), append(pkgs, optional), io.Discard); err != nil ||
+		!strings.HasSuffix(read("calls"), "-- postgresql haproxy\npolicy 101\nmark hold -- haproxy\n") {
 		t.Errorf("without an optional package: %v, %s", err, read("calls"))
 	}
 	if err := i.install(context.Background(), []Package{optional}, io.Discard); err != nil {

@@ -47,9 +47,11 @@ func MissingPackages(role string) []Package {
 	if patroni, err := findBinary("patroni"); err != nil {
 		missing = append(missing,
 			Package{Name: "patroni", Purpose: "runs PostgreSQL and follows the cluster's leader"},
-			Package{Name: "python3-etcd", Purpose: "Patroni's way to etcd"}, Package{Name: "python3-idna", Purpose: "verifies etcd's certificate"})
+			Package{Name: "python3-etcd", Purpose: "Patroni's way to etcd"},
+			Package{Name: "python3-idna", Purpose: "verifies etcd's certificate"})
 	} else if !hasEtcdClient(patroni) {
-		missing = append(missing, Package{Name: "python3-etcd", Purpose: "Patroni's way to etcd"}, Package{Name: "python3-idna", Purpose: "verifies etcd's certificate"})
+		missing = append(missing, Package{Name: "python3-etcd", Purpose: "Patroni's way to etcd"},
+			Package{Name: "python3-idna", Purpose: "verifies etcd's certificate"})
 	}
 	if _, err := findBinary("haproxy"); err != nil {
 		missing = append(missing, Package{Name: "haproxy", Purpose: "leads connections to the primary"})

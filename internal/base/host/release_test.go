@@ -13,7 +13,8 @@ func TestOlderReleaseFor(t *testing.T) {
 		id, version string
 		want        string
 	}{
-		{15, "debian", "13", "bookworm"}, {15, "debian", "12", ""}, {17, "debian", "13", ""}, {17, "debian", "12", ""}, {16, "debian", "13", ""},
+		{15, "debian", "13", "bookworm"}, {15, "debian", "12", ""}, {17, "debian", "13", ""},
+		{17, "debian", "12", ""}, {16, "debian", "13", ""},
 		{15, "ubuntu", "24", ""}, {15, "debian", "", ""}, {0, "debian", "13", ""},
 	} {
 		if d, older := olderReleaseFor(c.major, c.id, c.version); d.name != c.want || older != (c.want != "") {
@@ -50,7 +51,8 @@ Components: main
 	if !strings.HasSuffix(got, want) || strings.Count(got, "Types:") != 3 {
 		t.Errorf("the sources are:\n%s", got)
 	}
-	if got := renderSources("http://mirror.example/debian/ stable main\n", debianReleases[0]); !strings.Contains(got, "deb.debian.org/debian-security\nSuites: bookworm-security\n") {
+	if got := renderSources("http://mirror.example/debian/ stable main\n", debianReleases[0]); !strings.Contains(got,
+		"deb.debian.org/debian-security\nSuites: bookworm-security\n") {
 		t.Errorf("on a host that calls its release stable:\n%s", got)
 	}
 }

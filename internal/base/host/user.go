@@ -16,7 +16,8 @@ func EnsureUser(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	out, err := exec.CommandContext(ctx, path, "--system", "--user-group", "--no-create-home", "--home-dir", "/nonexistent", "--shell", "/usr/sbin/nologin", name).CombinedOutput()
+	out, err := exec.CommandContext(ctx, path, "--system", "--user-group", "--no-create-home", "--home-dir",
+		"/nonexistent", "--shell", "/usr/sbin/nologin", name).CombinedOutput()
 	if err == nil {
 		return nil
 	}

@@ -18,7 +18,8 @@ func TestWALReaches(t *testing.T) {
 	order.PutUint32(segment[48:], 50) // a record, up to 104
 	order.PutUint64(segment[WALPageSize+8:], size+WALPageSize)
 	order.PutUint32(segment[WALPageSize+16:], 500)
-	if err := errors.Join(os.Mkdir(dir+"/pg_wal", 0o700), os.WriteFile(dir+"/pg_wal/000000020000000000000003", segment, 0o600)); err != nil {
+	if err := errors.Join(os.Mkdir(dir+"/pg_wal", 0o700),
+		os.WriteFile(dir+"/pg_wal/000000020000000000000003", segment, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {

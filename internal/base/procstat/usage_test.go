@@ -24,7 +24,8 @@ func TestParseUsage(t *testing.T) {
 			t.Errorf("%s: %+v, %v; want %+v", c.name, got, err, c.want)
 		}
 	}
-	for _, bad := range [][2]string{{"", "900 100 30"}, {stat, ""}, {stat, "900 30 100"}, {"42 (a) S 7 8 9 0 -1 4194560 1 2 3 4 x 200 300 400 20 0 1 0 123456 9 9", "900 100 30"}} {
+	for _, bad := range [][2]string{{"", "900 100 30"}, {stat, ""}, {stat, "900 30 100"},
+		{"42 (a) S 7 8 9 0 -1 4194560 1 2 3 4 x 200 300 400 20 0 1 0 123456 9 9", "900 100 30"}} {
 		if _, err := parseUsage([]byte(bad[0]), []byte(bad[1]), false, 1<<12); err == nil {
 			t.Errorf("no error for %q", bad)
 		}

@@ -87,16 +87,19 @@ type Manager struct {
 // New returns a Manager. It does not start the process.
 func New(n *node.Node, host Host) (*Manager, error) {
 	socket := filepath.Join(n.Paths.Run, "heart.sock")
-	c := &Manager{n: n, host: host, client: heartbeat.NewClient(socket), wake: make(chan struct{}, 1), keys: map[string][]byte{}, startedAt: time.Now()}
+	c := &Manager{n: n, host: host, client: heartbeat.NewClient(socket), wake: make(chan struct{}, 1),
+		keys: map[string][]byte{}, startedAt: time.Now()}
 	p, err := supervisor.New(supervisor.Spec{
 		Name: "heart", Path: host.Binary, Args: []string{"heart", processVersion, socket},
 		// During an upgrade trial, the running binary is not the installed one.
 		Image: "/proc/self/exe",
 		// One thread is enough for a few packets, and the process should stay small.
 		Env: append(slices.Clone(supervisor.PlainEnv), "GOMAXPROCS=1", "GOGC=50"), Dir: "/", Marker: n.State.ClusterID + "/heart",
-		RunDir: n.Paths.Run, LogFile: filepath.Join(n.Paths.Log, "heart.log"), LogMax: 1 << 20, LogKeep: 1, ParseLine: heartbeat.ParseLogLine,
+		RunDir: n.Paths.Run, LogFile: filepath.Join(n.Paths.Log, "heart.log"),
+		LogMax: 1 << 20, LogKeep: 1, ParseLine: heartbeat.ParseLogLine,
 		OOMScoreAdj: host.OOMScoreAdj, StopSignal: syscall.SIGTERM, Grace: 2 * time.Second,
-		Restart: supervisor.RestartPolicy{MinBackoff: 10 * time.Millisecond, MaxBackoff: 5 * time.Second, Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
+		Restart: supervisor.RestartPolicy{MinBackoff: 10 * time.Millisecond, MaxBackoff: 5 * time.Second,
+			Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 	}, host.Log)
 	if err != nil {
 		return nil, fmt.Errorf("prepare the heart: %w", err)
@@ -263,7 +266,8 @@ func (c *Manager) buildSetup() (heartbeat.Membership, error) {
 	defer c.mu.Unlock()
 	for _, m := range c.n.World().Members {
 		if m.Name != c.n.Config.Name {
-			s.Members = append(s.Members, heartbeat.Member{Name: m.Name, Addr: netip.AddrPortFrom(m.Addr, m.Ports.API), Key: c.keys[m.Name]})
+			s.Members = append(s.Members,
+				heartbeat.Member{Name: m.Name, Addr: netip.AddrPortFrom(m.Addr, m.Ports.API), Key: c.keys[m.Name]})
 		}
 	}
 	return s, nil

@@ -23,7 +23,8 @@ import (
 // newTestManager returns the Manager of a data node with its state in dir.
 func newTestManager(t *testing.T, dir string, onStatus func(gate.HeartbeatStatus)) *Manager {
 	t.Helper()
-	p := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"), Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
+	p := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"),
+		Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
 	if err := fsx.MakeDir(p.Lib, 0o700, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		t.Fatal(err)
 	}

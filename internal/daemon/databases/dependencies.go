@@ -39,7 +39,8 @@ type dependencyState struct {
 
 // MonitorDependencies checks that this host has the locales, libraries and files that the databases need, before it has to serve them.
 func (d *Manager) MonitorDependencies(ctx context.Context) error {
-	surveyor := postgres.NewDependencyScanner(postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser})
+	surveyor := postgres.NewDependencyScanner(postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(),
+		Port: d.n.Config.Ports.Postgres, User: patroni.Superuser})
 	var next time.Time
 	var lastScan postgres.DependencyReport
 	packages, peerPackages, reported := map[string]string{}, map[string]string{}, map[string]bool{}
@@ -163,7 +164,8 @@ func missingDependencies(self string, s postgres.DependencyReport, packages map[
 			dir, file := filepath.Split(dep.Name)
 			l.What = "dictionary " + file
 			l.Fails = fmt.Sprintf("has no dictionary %s, by which %s searches text", file, dbNames)
-			l.Text = fmt.Sprintf("%s has no such file here, and what searches text by it in %s fails, writes to such tables too", filepath.Clean(dir), dbNames)
+			l.Text = fmt.Sprintf("%s has no such file here, and what searches text by it in %s fails, writes to such tables too",
+				filepath.Clean(dir), dbNames)
 			l.Mend = "copy it from the other data node, or install its package as there"
 		case postgres.DependencyTablespace:
 			l.What = "table space in " + dep.Name

@@ -25,7 +25,9 @@ func reportAfterSamples(first, second postgres.Probe, h postgres.Health, found p
 func TestPrimaryConditions(t *testing.T) {
 	type sample = postgres.Health
 	override := func(role, database, value string) postgres.EffectiveSettings {
-		return postgres.EffectiveSettings{Scoped: []postgres.ScopedSetting{{Role: role, Database: database, Name: readOnlySetting, Value: value}}}
+		return postgres.EffectiveSettings{
+			Scoped: []postgres.ScopedSetting{{Role: role, Database: database, Name: readOnlySetting, Value: value}},
+		}
 	}
 	on := []postgres.Setting{{Name: readOnlySetting, Value: "on", InAutoConf: true}}
 	for name, c := range map[string]struct {
@@ -48,7 +50,8 @@ func TestPrimaryConditions(t *testing.T) {
 		"all roles":        {found: override("", "", "YES"), want: "ALTER ROLE ALL RESET", blocks: true},
 		"one role":         {h: sample{Databases: []string{"app"}}, found: override("reports", "app", "on")},
 		"one database":     {h: sample{Databases: []string{"app", "archive"}}, found: override("", "archive", "on")},
-		"only database":    {h: sample{Databases: []string{"app"}}, found: override("", "app", "t"), want: `ALTER DATABASE "app" RESET`, blocks: true},
+		"only database": {h: sample{Databases: []string{"app"}}, found: override("", "app", "t"),
+			want: `ALTER DATABASE "app" RESET`, blocks: true},
 	} {
 		later := postgres.Probe{Kind: postgres.Primary, At: 15 * time.Second, SyncWaiting: 1}
 		r, got := reportAfterSamples(postgres.Probe{Kind: postgres.Primary}, later, c.h, c.found)

@@ -35,7 +35,8 @@ func (d *Manager) syncLogicalSlots(ctx context.Context, previous, current []post
 		d.n.ProblemContext(ctx, api.CodeClientSlots, nil) // the primary reports it
 		return
 	}
-	d.n.ProblemContext(ctx, api.CodeLogicalSlots, errors.Join(lostSlotsError(current, w.Members), slotNameConflictError(current, w.Members), d.checkWALLevel(w, current)))
+	d.n.ProblemContext(ctx, api.CodeLogicalSlots,
+		errors.Join(lostSlotsError(current, w.Members), slotNameConflictError(current, w.Members), d.checkWALLevel(w, current)))
 	if w.View.Leader != d.n.Config.Name || !d.host.OwnsGate() {
 		return
 	}
@@ -62,7 +63,8 @@ func lostSlotsError(slots []postgres.Slot, members []cluster.Member) error {
 	var errs []error
 	for _, s := range slots {
 		if s.Lost && !slices.ContainsFunc(members, func(m cluster.Member) bool { return patroni.SlotName(m.Name) == s.Name }) {
-			errs = append(errs, fmt.Errorf("slot %s is lost: its reader was away for more WAL than max_slot_wal_keep_size, and must begin again. Drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", s.Name, s.Name))
+			errs = append(errs,
+				fmt.Errorf("slot %s is lost: its reader was away for more WAL than max_slot_wal_keep_size, and must begin again. Drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", s.Name, s.Name))
 		}
 	}
 	return errors.Join(errs...)
@@ -73,9 +75,11 @@ func lostSlotsError(slots []postgres.Slot, members []cluster.Member) error {
 func slotNameConflictError(slots []postgres.Slot, members []cluster.Member) error {
 	var errs []error
 	for _, s := range slots {
-		i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Role == cluster.RoleData && patroni.SlotName(m.Name) == s.Name })
+		i := slices.IndexFunc(members,
+			func(m cluster.Member) bool { return m.Role == cluster.RoleData && patroni.SlotName(m.Name) == s.Name })
 		if i >= 0 && s.Logical() && !s.Temporary {
-			errs = append(errs, fmt.Errorf("a client made the logical slot %s, which the node %s needs for itself to follow a primary; it does not outlive a failover. Let its reader have one by another name, and drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", s.Name, members[i].Name, s.Name))
+			errs = append(errs, fmt.Errorf("a client made the logical slot %s, which the node %s needs for itself to follow a primary; it does not outlive a failover. Let its reader have one by another name, and drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
+				s.Name, members[i].Name, s.Name))
 		}
 	}
 	return errors.Join(errs...)
@@ -88,7 +92,8 @@ func (d *Manager) checkWALLevel(w node.World, slots []postgres.Slot) error {
 	if i < 0 || values["wal_level"] == "logical" {
 		return nil
 	}
-	return fmt.Errorf("PostgreSQL does not start again with wal_level=%s and the logical slot %s: pgha config set %swal_level=logical", values["wal_level"], slots[i].Name, config.ParameterPrefix)
+	return fmt.Errorf("PostgreSQL does not start again with wal_level=%s and the logical slot %s: pgha config set %swal_level=logical",
+		values["wal_level"], slots[i].Name, config.ParameterPrefix)
 }
 
 // dropFormerMemberSlots drops the slots of former members. Patroni ignores them, as it does clients' slots.

@@ -39,9 +39,12 @@ func TestSlotPatch(t *testing.T) {
 		{"just made", nil, nil, []postgres.Slot{cdc}, nil},
 		{"still there", nil, []postgres.Slot{cdc}, []postgres.Slot{cdc}, map[string]any{"cdc": entry("pgoutput", "client")}},
 		{"known", map[string]any{"cdc": entry("pgoutput", "client")}, []postgres.Slot{cdc}, []postgres.Slot{cdc}, nil},
-		{"made anew with another plugin", map[string]any{"cdc": entry("wal2json", "client")}, []postgres.Slot{cdc}, []postgres.Slot{cdc}, map[string]any{"cdc": entry("pgoutput", "client")}},
-		{"dropped by its client", map[string]any{"cdc": entry("pgoutput", "client")}, []postgres.Slot{cdc}, nil, map[string]any{"cdc": nil}},
-		{"lost", map[string]any{"cdc": entry("pgoutput", "client")}, []postgres.Slot{lost}, []postgres.Slot{lost}, map[string]any{"cdc": nil}},
+		{"made anew with another plugin", map[string]any{"cdc": entry("wal2json", "client")}, []postgres.Slot{cdc},
+			[]postgres.Slot{cdc}, map[string]any{"cdc": entry("pgoutput", "client")}},
+		{"dropped by its client", map[string]any{"cdc": entry("pgoutput", "client")},
+			[]postgres.Slot{cdc}, nil, map[string]any{"cdc": nil}},
+		{"lost", map[string]any{"cdc": entry("pgoutput", "client")}, []postgres.Slot{lost},
+			[]postgres.Slot{lost}, map[string]any{"cdc": nil}},
 		{"an operator's, not there", map[string]any{"cdc": entry("pgoutput", "")}, nil, nil, nil},
 		{"an operator's, of another plugin", map[string]any{"cdc": entry("wal2json", "")}, []postgres.Slot{cdc}, []postgres.Slot{cdc}, nil},
 		{"of a session", nil, []postgres.Slot{temporary}, []postgres.Slot{temporary}, nil},
@@ -56,7 +59,8 @@ func TestSlotPatch(t *testing.T) {
 			t.Errorf("%s (-want +got):\n%s", c.name, diff)
 		}
 	}
-	config := map[string]any{"slots": map[string]any{"cdc": entry("pgoutput", "client"), "n2": map[string]any{"type": "physical"}, "odd": nil}}
+	config := map[string]any{"slots": map[string]any{"cdc": entry("pgoutput", "client"),
+		"n2": map[string]any{"type": "physical"}, "odd": nil}}
 	for want, have := range map[string][]postgres.Slot{"cdc": {lost}, "": {cdc}} {
 		if got := strings.Join(missingSlots(config, have), " "); got != want {
 			t.Errorf("with %v it lacks %q, want %q", have, got, want)
@@ -75,7 +79,8 @@ func TestFindImpostor(t *testing.T) {
 		{"barman", "n2", true},
 		{"postgres", "N2", true},
 	} {
-		if _, got := findImpostor([]postgres.Replica{{Name: c.name, User: c.user}}, []cluster.Member{{Name: "n1"}, {Name: "n2"}}); got != c.want {
+		if _, got := findImpostor([]postgres.Replica{{Name: c.name, User: c.user}},
+			[]cluster.Member{{Name: "n1"}, {Name: "n2"}}); got != c.want {
 			t.Errorf("%s as %s: %v", c.user, c.name, got)
 		}
 	}

@@ -24,7 +24,9 @@ func readOnlyDatabases(found postgres.EffectiveSettings, apps []string) []string
 
 // readOnlyCondition reports a read-only default for the server, all roles or all of the application's databases.
 // A single read-only role or database is normal, as for reports or an archive.
-func readOnlyCondition(found postgres.EffectiveSettings, apps []string, node string, primary bool, set []patroni.Parameter) (api.Condition, bool) {
+func readOnlyCondition(
+	found postgres.EffectiveSettings, apps []string, node string, primary bool, set []patroni.Parameter,
+) (api.Condition, bool) {
 	condition := func(scope, remedy string) api.Condition {
 		text := readOnlySetting + "=on makes " + scope + " read-only"
 		if !primary {

@@ -104,9 +104,11 @@ func withRoleRemedy(err error) error {
 	const hint = "as another superuser, or in single-user mode (man postgres)"
 	switch pg.Code {
 	case "28000": // invalid_authorization_specification
-		return fmt.Errorf("pgha cannot log in as %s (%s): run ALTER ROLE %s LOGIN %s", patroni.Superuser, pg.Message, patroni.Superuser, hint)
+		return fmt.Errorf("pgha cannot log in as %s (%s): run ALTER ROLE %s LOGIN %s",
+			patroni.Superuser, pg.Message, patroni.Superuser, hint)
 	case "42501": // insufficient_privilege
-		return fmt.Errorf("%s is no superuser any more (%s): run ALTER ROLE %s SUPERUSER %s", patroni.Superuser, pg.Message, patroni.Superuser, hint)
+		return fmt.Errorf("%s is no superuser any more (%s): run ALTER ROLE %s SUPERUSER %s",
+			patroni.Superuser, pg.Message, patroni.Superuser, hint)
 	}
 	return err
 }

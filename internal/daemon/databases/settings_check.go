@@ -164,7 +164,8 @@ func (d *Manager) recordReverted(name, value string) {
 	e := &d.evidence
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.reverted = append(slices.DeleteFunc(e.reverted, func(old api.TakenBack) bool { return old.Name == name || time.Since(old.At) > revertedHistoryTTL }), t)
+	e.reverted = append(slices.DeleteFunc(e.reverted,
+		func(old api.TakenBack) bool { return old.Name == name || time.Since(old.At) > revertedHistoryTTL }), t)
 }
 
 // Evidence returns the observed commit durability of the local PostgreSQL, and any problems.
@@ -176,7 +177,8 @@ func (d *Manager) Evidence() (*api.Evidence, api.Conditions) {
 func (e *evidence) report(node string, async bool) (*api.Evidence, api.Conditions) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	r := &api.Evidence{Looked: !e.checkedAt.IsZero() && samePostmaster(e.checkedProbe, e.probe) && time.Since(e.checkedAt) < settingsCheckTTL, Standbys: e.probe.StandbyNames}
+	r := &api.Evidence{Looked: !e.checkedAt.IsZero() && samePostmaster(e.checkedProbe, e.probe) &&
+		time.Since(e.checkedAt) < settingsCheckTTL, Standbys: e.probe.StandbyNames}
 	var problems api.Conditions
 	for _, t := range e.reverted {
 		if time.Since(t.At) < revertedHistoryTTL {
@@ -188,7 +190,8 @@ func (e *evidence) report(node string, async bool) (*api.Evidence, api.Condition
 	}
 	if !r.Looked {
 		if e.err != nil {
-			problems = append(problems, api.CodeInspectionFailed.New("it is not known what PostgreSQL does with commits: "+e.err.Error(), ""))
+			problems = append(problems,
+				api.CodeInspectionFailed.New("it is not known what PostgreSQL does with commits: "+e.err.Error(), ""))
 		}
 		return r, problems
 	}
@@ -246,7 +249,8 @@ func unsafeSettings(found postgres.EffectiveSettings, node string, async, primar
 		if harm != "" {
 			harm = "from the next reload or restart on " + harm
 		} else if reason, ok := patroni.AlterSystemRestriction(s.Name); ok && !patroni.IsAutoReverted(s.Name) &&
-			!slices.ContainsFunc(parameters, func(p patroni.Parameter) bool { return strings.EqualFold(p.Name, s.Name) && p.Value == s.Value }) {
+			!slices.ContainsFunc(parameters,
+				func(p patroni.Parameter) bool { return strings.EqualFold(p.Name, s.Name) && p.Value == s.Value }) {
 			harm = "ALTER SYSTEM goes before pgha's value, and " + reason
 		}
 		if harm != "" {
@@ -270,7 +274,8 @@ func unsafeSettings(found postgres.EffectiveSettings, node string, async, primar
 	if async {
 		return out // a subscription acknowledges only changes on the primary's disk
 	}
-	return append(out, summarizeOverrides(unsafeSubscriptions(found.Subscriptions), "subscriptions", `pgha psql -c "SELECT datname, subname, subsynccommit FROM pg_subscription JOIN pg_database d ON d.oid = subdbid"`)...)
+	return append(out, summarizeOverrides(unsafeSubscriptions(found.Subscriptions), "subscriptions",
+		`pgha psql -c "SELECT datname, subname, subsynccommit FROM pg_subscription JOIN pg_database d ON d.oid = subdbid"`)...)
 }
 
 // unsafeSubscriptions returns the subscriptions whose commits do not wait for a second node.
@@ -281,7 +286,8 @@ func unsafeSubscriptions(subscriptions []postgres.Subscription) []api.Danger {
 		if harm, _ := patroni.DurabilityRisk(name, s.SynchronousCommit, false); harm == "" {
 			continue
 		}
-		out = append(out, api.Danger{Name: name, Value: s.SynchronousCommit, Whose: fmt.Sprintf("subscription %s in database %s", s.Name, s.Database), Commits: true,
+		out = append(out, api.Danger{Name: name, Value: s.SynchronousCommit,
+			Whose: fmt.Sprintf("subscription %s in database %s", s.Name, s.Database), Commits: true,
 			Harm: "changes are confirmed to the publisher before a second node has them, and are missing after the loss of the primary",
 			Command: fmt.Sprintf("pgha psql -d %s -c %s", sqladmin.QuoteShell(s.Database),
 				sqladmin.QuoteShell("ALTER SUBSCRIPTION "+pgx.Identifier{s.Name}.Sanitize()+" SET (synchronous_commit = on)"))})

@@ -59,7 +59,8 @@ func (d *Manager) dropInvalidatedSlots(ctx context.Context, slots []postgres.Slo
 	dropped, err := postgres.DropLostSlots(ctx, conn, names)
 	for _, m := range members {
 		if slices.Contains(dropped, patroni.SlotName(m.Name)) {
-			d.n.Event(api.EventRecovery, m.Name, api.ActorPgha, "it was away for more WAL than is kept for it; if it does not follow once it is back: pgha reinit %s", m.Name)
+			d.n.Event(api.EventRecovery, m.Name, api.ActorPgha,
+				"it was away for more WAL than is kept for it; if it does not follow once it is back: pgha reinit %s", m.Name)
 		}
 	}
 	return err
@@ -76,10 +77,12 @@ func idleSlotsError(self string, slots []postgres.Slot, diskSize uint64, members
 		text := fmt.Sprintf("nobody reads from slot %s, which keeps %s of WAL", s.Name, config.FormatBytes(s.Retained))
 		i := slices.IndexFunc(members, func(m cluster.Member) bool { return patroni.SlotName(m.Name) == s.Name })
 		if i >= 0 {
-			errs = append(errs, fmt.Errorf("%s: start %s, or if it is gone for good pgha member replace %s", text, members[i].Name, members[i].Name))
+			errs = append(errs,
+				fmt.Errorf("%s: start %s, or if it is gone for good pgha member replace %s", text, members[i].Name, members[i].Name))
 			continue
 		}
-		errs = append(errs, fmt.Errorf("%s: bring back who reads from it, or drop it: pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", text, self, s.Name))
+		errs = append(errs,
+			fmt.Errorf("%s: bring back who reads from it, or drop it: pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", text, self, s.Name))
 	}
 	return errors.Join(errs...)
 }

@@ -22,12 +22,15 @@ func slotPatch(config map[string]any, previous, current []postgres.Slot) map[str
 			continue
 		}
 		have, known := declared[s.Name].(map[string]any)
-		if !known || have[patroni.SlotOriginKey] == patroni.SlotOriginClient && (have["database"] != s.Database || have["plugin"] != s.Plugin) {
-			patch[s.Name] = map[string]any{"type": "logical", "database": s.Database, "plugin": s.Plugin, patroni.SlotOriginKey: patroni.SlotOriginClient}
+		if !known ||
+			have[patroni.SlotOriginKey] == patroni.SlotOriginClient && (have["database"] != s.Database || have["plugin"] != s.Plugin) {
+			patch[s.Name] = map[string]any{"type": "logical", "database": s.Database,
+				"plugin": s.Plugin, patroni.SlotOriginKey: patroni.SlotOriginClient}
 		}
 	}
 	for name, v := range declared {
-		if slot, _ := v.(map[string]any); slot[patroni.SlotOriginKey] == patroni.SlotOriginClient && !slices.ContainsFunc(current, func(s postgres.Slot) bool { return s.Name == name && shouldSurviveFailover(s) }) {
+		if slot, _ := v.(map[string]any); slot[patroni.SlotOriginKey] == patroni.SlotOriginClient &&
+			!slices.ContainsFunc(current, func(s postgres.Slot) bool { return s.Name == name && shouldSurviveFailover(s) }) {
 			patch[name] = nil
 		}
 	}

@@ -14,11 +14,13 @@ func TestIdleSlots(t *testing.T) {
 		slot postgres.Slot
 		want string // "" for no error
 	}{
-		"one that is read":        {postgres.Slot{Name: "backup", Active: true, Retained: 50 << 30}, ""},
-		"one that keeps little":   {postgres.Slot{Name: "backup", Retained: 10 << 30}, ""},
-		"one that nobody reads":   {postgres.Slot{Name: "backup", Retained: 20 << 30}, `pgha psql --node n1 -c "SELECT pg_drop_replication_slot('backup')"`},
+		"one that is read":      {postgres.Slot{Name: "backup", Active: true, Retained: 50 << 30}, ""},
+		"one that keeps little": {postgres.Slot{Name: "backup", Retained: 10 << 30}, ""},
+		"one that nobody reads": {postgres.Slot{Name: "backup", Retained: 20 << 30},
+			`pgha psql --node n1 -c "SELECT pg_drop_replication_slot('backup')"`},
 		"a replica's logical one": {postgres.Slot{Name: "cdc", Plugin: "pgoutput", Database: "copy", Retained: 20 << 30}, ""},
-		"a member's that is down": {postgres.Slot{Name: "n2", Retained: 20 << 30}, "start n2, or if it is gone for good pgha member replace n2"},
+		"a member's that is down": {postgres.Slot{Name: "n2", Retained: 20 << 30},
+			"start n2, or if it is gone for good pgha member replace n2"},
 	} {
 		err := idleSlotsError("n1", []postgres.Slot{c.slot}, disk, []cluster.Member{{Name: "n1"}, {Name: "n2"}}, c.slot.Database != "copy")
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

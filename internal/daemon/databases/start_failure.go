@@ -76,7 +76,8 @@ func parseStartFailure(patroniLog, serverLog string) string {
 
 // StartFailure returns PostgreSQL's message about its last failed start, with a remedy, or "" if the logs have none.
 func (d *Manager) StartFailure() string {
-	reason := parseStartFailure(postgres.LogTail(filepath.Join(d.n.Paths.Log, "patroni.log")), postgres.NewestLogTail(d.n.Paths.LogFiles().Postgres))
+	reason := parseStartFailure(postgres.LogTail(filepath.Join(d.n.Paths.Log, "patroni.log")),
+		postgres.NewestLogTail(d.n.Paths.LogFiles().Postgres))
 	if reason == "" {
 		return ""
 	}

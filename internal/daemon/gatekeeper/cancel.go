@@ -166,7 +166,8 @@ func (c *cancelGuard) apply(ctx context.Context, p postgres.Probe) (err error) {
 	if c.stalled >= longStall {
 		minLength = 0
 	}
-	c.changed = c.changed || len(c.commits) != before || before > 0 && (minLength < c.minLength || p.At-c.writtenAt >= withholdRenewInterval)
+	c.changed = c.changed || len(c.commits) != before ||
+		before > 0 && (minLength < c.minLength || p.At-c.writtenAt >= withholdRenewInterval)
 	if !c.changed {
 		return err
 	}

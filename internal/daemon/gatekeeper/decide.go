@@ -66,7 +66,8 @@ func decideStandbyLost(o standbyObservation) (standbyAction, string) {
 	case o.failedPings < maxFailedPings:
 		return standbyPing, fmt.Sprintf("commits wait, and it has been silent for %s", round(o.silent))
 	}
-	return standbyDrop, fmt.Sprintf("commits wait, it has been silent for %s, and its node has not answered %d times", round(o.silent), o.failedPings)
+	return standbyDrop, fmt.Sprintf("commits wait, it has been silent for %s, and its node has not answered %d times",
+		round(o.silent), o.failedPings)
 }
 
 // syncWakeInterval is the time between wakeups for a missing synchronous standby. Patroni sleeps for 2 s while it appoints one.
@@ -380,7 +381,8 @@ type diskHoldObservation struct {
 
 // decideDiskHold decides whether Patroni must wait for free space, without which PostgreSQL exits after every start.
 func decideDiskHold(o diskHoldObservation) (bool, string) {
-	reason := fmt.Sprintf("waiting for disk space: PostgreSQL cannot run with %s left for its WAL; free some room, and it starts by itself with %s", config.FormatBytes(o.free), config.FormatBytes(minFreeToResume))
+	reason := fmt.Sprintf("waiting for disk space: PostgreSQL cannot run with %s left for its WAL; free some room, and it starts by itself with %s",
+		config.FormatBytes(o.free), config.FormatBytes(minFreeToResume))
 	switch {
 	case o.total == 0:
 		return o.held, reason // unknown: no change

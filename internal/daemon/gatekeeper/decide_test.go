@@ -12,7 +12,8 @@ const ms = time.Millisecond
 
 func TestDecideStandbyLost(t *testing.T) {
 	lost := func(change func(*standbyObservation)) standbyObservation {
-		o := standbyObservation{primary: true, waiting: time.Second, connected: true, silent: time.Second, failedPings: maxFailedPings, sinceWake: time.Hour}
+		o := standbyObservation{primary: true, waiting: time.Second, connected: true,
+			silent: time.Second, failedPings: maxFailedPings, sinceWake: time.Hour}
 		change(&o)
 		return o
 	}
@@ -32,7 +33,8 @@ func TestDecideStandbyLost(t *testing.T) {
 		{"gone", lost(func(o *standbyObservation) { o.connected = false }), standbyWake},
 		{"gone, and its node answers", lost(func(o *standbyObservation) { o.connected, o.nodeAlive = false, true }), standbyWake},
 		{"gone, and Patroni woken", lost(func(o *standbyObservation) { o.connected, o.sinceWake = false, 100*ms }), standbyNone},
-		{"gone, and Patroni woken in vain", lost(func(o *standbyObservation) { o.connected, o.sinceWake = false, wakeInterval }), standbyWake},
+		{"gone, and Patroni woken in vain",
+			lost(func(o *standbyObservation) { o.connected, o.sinceWake = false, wakeInterval }), standbyWake},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if got, reason := decideStandbyLost(tc.o); got != tc.want || reason == "" {
@@ -144,7 +146,8 @@ func TestStandbyTracker(t *testing.T) {
 
 func TestDecidePatroni(t *testing.T) {
 	stalled := func(change func(*patroniObservation)) patroniObservation {
-		o := patroniObservation{running: true, uptime: time.Minute, leaseAge: 16 * time.Second, loopWait: 5 * time.Second, quorumFor: time.Minute}
+		o := patroniObservation{running: true, uptime: time.Minute, leaseAge: 16 * time.Second,
+			loopWait: 5 * time.Second, quorumFor: time.Minute}
 		change(&o)
 		return o
 	}
@@ -163,7 +166,8 @@ func TestDecidePatroni(t *testing.T) {
 		{"waits for PostgreSQL", stalled(func(o *patroniObservation) { o.hung = true }), false},
 		{"stopped for a moment", patroniObservation{running: true, stoppedFor: 400 * ms}, false},
 		{"stopped", patroniObservation{running: true, stoppedFor: patroniStoppedTimeout}, true},
-		{"stopped, with etcd away and PostgreSQL hung", patroniObservation{running: true, stoppedFor: patroniStoppedTimeout, hung: true}, true},
+		{"stopped, with etcd away and PostgreSQL hung",
+			patroniObservation{running: true, stoppedFor: patroniStoppedTimeout, hung: true}, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if got, reason := decidePatroni(tc.o); got != tc.restart || reason == "" {
@@ -193,8 +197,10 @@ func TestDecideServer(t *testing.T) {
 		{"Patroni was woken", gone(func(o *serverObservation) { o.sinceWake = 0 }), false},
 		{"stopped on purpose", gone(func(o *serverObservation) { o.stopping = true }), false},
 		{"hangs", gone(func(o *serverObservation) { o.kind = postgres.Hung }), false},
-		{"a replica follows", serverObservation{kind: postgres.Recovery, self: "n1", owner: "n2", leader: "n2", streaming: true, sinceWake: time.Hour}, true},
-		{"a replica follows, as all know", serverObservation{kind: postgres.Recovery, self: "n1", owner: "n2", leader: "n2", streaming: true, reportedRunning: true, sinceWake: time.Hour}, false},
+		{"a replica follows",
+			serverObservation{kind: postgres.Recovery, self: "n1", owner: "n2", leader: "n2", streaming: true, sinceWake: time.Hour}, true},
+		{"a replica follows, as all know", serverObservation{kind: postgres.Recovery, self: "n1", owner: "n2",
+			leader: "n2", streaming: true, reportedRunning: true, sinceWake: time.Hour}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if got, reason := decideServer(tc.o); got != tc.want || got && reason == "" {
@@ -223,7 +229,8 @@ func TestDecideWithoutQuorum(t *testing.T) {
 		{"paused", lost(func(o *quorumObservation) { o.paused = true }), false},
 		{"an unknown time", lost(func(o *quorumObservation) { o.retryTimeout = 0 }), false},
 		{"held", quorumObservation{held: true}, true},
-		{"held, and agreed no more", quorumObservation{held: true, primary: true, lostFor: time.Hour, retryTimeout: 20 * time.Second}, true},
+		{"held, and agreed no more",
+			quorumObservation{held: true, primary: true, lostFor: time.Hour, retryTimeout: 20 * time.Second}, true},
 		{"held, and a majority", quorumObservation{held: true, quorum: true}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -238,7 +245,8 @@ func TestDecideDisk(t *testing.T) {
 	const gb = 1 << 30
 	halfEmpty := diskReplica{name: "n2", free: 50 * gb, total: 100 * gb}
 	full := func(change func(*diskObservation)) diskObservation {
-		o := diskObservation{primary: true, free: gb - 1, total: 100 * gb, sinceSwitchover: minSwitchoverInterval, replicas: []diskReplica{halfEmpty}}
+		o := diskObservation{primary: true, free: gb - 1, total: 100 * gb,
+			sinceSwitchover: minSwitchoverInterval, replicas: []diskReplica{halfEmpty}}
 		change(&o)
 		return o
 	}
@@ -255,9 +263,11 @@ func TestDecideDisk(t *testing.T) {
 		{"unknown", full(func(o *diskObservation) { o.free, o.total = 0, 0 }), "", false, ""},
 		{"paused", full(func(o *diskObservation) { o.paused = true }), "", true, "paused"},
 		{"a switchover is under way", full(func(o *diskObservation) { o.switchoverPending = true }), "", true, "under way"},
-		{"handed over a while ago", full(func(o *diskObservation) { o.sinceSwitchover = minSwitchoverInterval - 1 }), "", true, "a switchover was tried"},
+		{"handed over a while ago", full(func(o *diskObservation) { o.sinceSwitchover = minSwitchoverInterval - 1 }),
+			"", true, "a switchover was tried"},
 		{"no replica", full(func(o *diskObservation) { o.replicas = nil }), "", true, "no replica"},
-		{"a replica that cannot take over", full(func(o *diskObservation) { o.replicas[0].ineligible = "it is not in sync" }), "", true, "n2 cannot take over: it is not in sync"},
+		{"a replica that cannot take over", full(func(o *diskObservation) { o.replicas[0].ineligible = "it is not in sync" }),
+			"", true, "n2 cannot take over: it is not in sync"},
 		{"the replica is nearly full too", full(func(o *diskObservation) { o.replicas[0].free = 2*gb - 1 }), "", true, "not clearly more"},
 		{"a small disk, and twice as much on the replica", full(func(o *diskObservation) {
 			o.free, o.total, o.replicas[0].free, o.replicas[0].total = 60<<20, gb, 128<<20, gb
@@ -285,18 +295,24 @@ func TestDecideDiskHold(t *testing.T) {
 		o    diskHoldObservation
 		want bool
 	}{
-		{"ended for want of room", diskHoldObservation{kind: postgres.Gone, downFor: diskHoldDelay, free: minFreeToRun - 1, total: total}, true},
-		{"has ended for want of room twice", diskHoldObservation{kind: postgres.Gone, exits: maxDiskExits, free: minFreeToRun - 1, total: total}, true},
+		{"ended for want of room",
+			diskHoldObservation{kind: postgres.Gone, downFor: diskHoldDelay, free: minFreeToRun - 1, total: total}, true},
+		{"has ended for want of room twice",
+			diskHoldObservation{kind: postgres.Gone, exits: maxDiskExits, free: minFreeToRun - 1, total: total}, true},
 		{"has ended once", diskHoldObservation{kind: postgres.Gone, exits: maxDiskExits - 1, free: 0, total: total}, false},
-		{"has ended twice, and there is room now", diskHoldObservation{kind: postgres.Gone, exits: maxDiskExits, free: minFreeToRun, total: total}, false},
-		{"has ended twice, and is a replica for a moment", diskHoldObservation{kind: postgres.Recovery, exits: maxDiskExits, free: 0, total: total}, false},
+		{"has ended twice, and there is room now",
+			diskHoldObservation{kind: postgres.Gone, exits: maxDiskExits, free: minFreeToRun, total: total}, false},
+		{"has ended twice, and is a replica for a moment",
+			diskHoldObservation{kind: postgres.Recovery, exits: maxDiskExits, free: 0, total: total}, false},
 		{"runs", diskHoldObservation{kind: postgres.Primary, free: 0, total: total}, false},
 		{"starts", diskHoldObservation{kind: postgres.Starting, downFor: time.Hour, free: 0, total: total}, false},
 		{"just ended", diskHoldObservation{kind: postgres.Gone, downFor: diskHoldDelay - 1, free: 0, total: total}, false},
 		{"ended with room", diskHoldObservation{kind: postgres.Gone, downFor: time.Hour, free: minFreeToRun, total: total}, false},
 		{"a disk that cannot be seen", diskHoldObservation{kind: postgres.Gone, downFor: time.Hour}, false},
-		{"held, and a little room", diskHoldObservation{held: true, kind: postgres.Gone, downFor: time.Hour, free: minFreeToResume - 1, total: total}, true},
-		{"held, and room", diskHoldObservation{held: true, kind: postgres.Gone, downFor: time.Hour, free: minFreeToResume, total: total}, false},
+		{"held, and a little room",
+			diskHoldObservation{held: true, kind: postgres.Gone, downFor: time.Hour, free: minFreeToResume - 1, total: total}, true},
+		{"held, and room",
+			diskHoldObservation{held: true, kind: postgres.Gone, downFor: time.Hour, free: minFreeToResume, total: total}, false},
 		{"held, and the disk cannot be seen", diskHoldObservation{held: true, kind: postgres.Unknown, downFor: time.Hour}, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -49,7 +49,8 @@ func TestDecideDrain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc.session.pid = 7
-			terminate, wait, overdue := decideDrain(drainObservation{sessions: []drainSession{tc.session}, drainTimeout: 5 * s, elapsed: tc.elapsed, held: tc.heldFor >= 0, heldFor: max(tc.heldFor, 0)})
+			terminate, wait, overdue := decideDrain(drainObservation{sessions: []drainSession{tc.session}, drainTimeout: 5 * s,
+				elapsed: tc.elapsed, held: tc.heldFor >= 0, heldFor: max(tc.heldFor, 0)})
 			if slices.Equal(terminate, []int{7}) != tc.terminate || wait != tc.wait || overdue != tc.overdue {
 				t.Errorf("end %v, wait for %d, leave %d open", terminate, wait, overdue)
 			}

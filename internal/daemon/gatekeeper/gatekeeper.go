@@ -88,7 +88,8 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the gate: %w", err)
 	}
-	g := &Keeper{n: n, host: host, Kernel: k, adapter: &kernelAdapter{k: k}, Renewals: metrics.NewRenewals(), failoverCounts: map[string]int{Failover: 0, Switchover: 0}}
+	g := &Keeper{n: n, host: host, Kernel: k, adapter: &kernelAdapter{k: k}, Renewals: metrics.NewRenewals(),
+		failoverCounts: map[string]int{Failover: 0, Switchover: 0}}
 	g.adapter.replica.Store(host.WasReplica)
 	g.router.init(g)
 	c := gate.Config{
@@ -109,7 +110,8 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	if !host.EtcdVerified() {
 		g.Gate.DeferOwnership(reasonEtcdUnverified)
 	}
-	g.Stats = postgres.NewReader(postgres.ReaderConfig{SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres, User: patroni.MonitorUser})
+	g.Stats = postgres.NewReader(postgres.ReaderConfig{SocketDir: n.Paths.PostgresSocket(),
+		Port: n.Config.Ports.Postgres, User: patroni.MonitorUser})
 	g.reactor = &reactor{g: g, watcher: host.Watcher, gate: g.Gate}
 	return g, nil
 }
@@ -223,7 +225,8 @@ func (g *Keeper) forwardProbes(ctx context.Context) {
 			pid, systemID = p.PID, patroni.SystemID(g.n.Config.Postgres.DataDir)
 		}
 		l := gate.LocalState{
-			At: instantAt(p.At), SystemID: systemID, Timeline: p.Timeline, Received: p.ReceivedLSN, Replayed: p.ReplayedLSN, StreamedAt: p.StreamedAt,
+			At: instantAt(p.At), SystemID: systemID, Timeline: p.Timeline, Received: p.ReceivedLSN,
+			Replayed: p.ReplayedLSN, StreamedAt: p.StreamedAt,
 			PatroniUp: g.isPatroniUp(),
 			Stopping:  g.host.Holds.IsDownExpected(),
 		}
@@ -242,7 +245,8 @@ func (g *Keeper) forwardProbes(ctx context.Context) {
 			restarting = false
 		}
 		gone = p.Kind == postgres.Gone
-		l.Restarting = p.Stopping || (p.Kind == postgres.Gone || p.Kind == postgres.Starting) && restarting && time.Since(exitedAt) < postgresRestartTimeout && !l.Stopping
+		l.Restarting = p.Stopping || (p.Kind == postgres.Gone || p.Kind == postgres.Starting) &&
+			restarting && time.Since(exitedAt) < postgresRestartTimeout && !l.Stopping
 		g.Gate.SetLocal(l)
 		if promoted { // after the gate update, which clients are waiting for
 			g.saveLastPrimary(lastPrimary)
@@ -324,7 +328,8 @@ func (g *Keeper) onFailover(f gate.Failover) {
 	g.mu.Unlock()
 	g.n.Wake()
 	g.n.Event(api.EventRole, f.To, api.ActorPgha, "%s %s", f.Kind, api.FailoverText(f))
-	g.n.Log.Debug("failover complete", "from", f.From, "to", f.To, "epoch", f.Epoch, "kind", string(f.Kind), "total_ms", f.Total().Milliseconds(),
+	g.n.Log.Debug("failover complete", "from", f.From, "to", f.To, "epoch", f.Epoch,
+		"kind", string(f.Kind), "total_ms", f.Total().Milliseconds(),
 		"detect_ms", f.Detect.Milliseconds(), "fence_ms", f.Fence.Milliseconds(), "admit_ms", f.Admit.Milliseconds(),
 		"promote_ms", f.Promote.Milliseconds(), "route_ms", f.Route.Milliseconds())
 }

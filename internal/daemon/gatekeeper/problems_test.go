@@ -18,12 +18,14 @@ import (
 func newKeeper() *Keeper {
 	log := slog.New(slog.DiscardHandler)
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, log, node.Host{})
-	return &Keeper{n: n, host: Host{Watcher: postgres.New(postgres.Config{}), Holds: &programs.Holds{}}, Gate: gate.New(gate.Config{Self: "n1", Log: log})}
+	return &Keeper{n: n, host: Host{Watcher: postgres.New(postgres.Config{}), Holds: &programs.Holds{}},
+		Gate: gate.New(gate.Config{Self: "n1", Log: log})}
 }
 
 // A PostgreSQL that could not be stopped may exit later.
 func TestDemotionProblemClears(t *testing.T) {
-	for state, cleared := range map[postgres.Kind]bool{postgres.Gone: true, postgres.Recovery: true, postgres.Primary: false, postgres.Hung: false, postgres.Unknown: false} {
+	for state, cleared := range map[postgres.Kind]bool{postgres.Gone: true, postgres.Recovery: true,
+		postgres.Primary: false, postgres.Hung: false, postgres.Unknown: false} {
 		g := newKeeper()
 		g.n.Problem(api.CodeDemotion, errors.New("it does not end"))
 		if g.clearDemotionProblem(state); (len(g.n.Problems()) == 0) != cleared {

@@ -17,7 +17,8 @@ func TestProcessState(t *testing.T) {
 	}{
 		{"a replica", postgres.Probe{Kind: postgres.Recovery, PID: 7, Started: 100}, gate.Recovery, false},
 		{"it does not let pgha in", postgres.Probe{Kind: postgres.Unknown, PID: 7, Started: 100}, gate.Primary, false},
-		{"nor does another run of it", postgres.Probe{Kind: postgres.Unknown, PID: 7, Started: 101}, gate.ProcessState(postgres.Unknown), false},
+		{"nor does another run of it", postgres.Probe{Kind: postgres.Unknown, PID: 7, Started: 101},
+			gate.ProcessState(postgres.Unknown), false},
 		{"it hangs", postgres.Probe{Kind: postgres.Hung, PID: 7, Started: 100}, gate.Hung, true},
 		{"one hangs of which nothing is known", postgres.Probe{Kind: postgres.Hung, PID: 8, Started: 100}, gate.Hung, false},
 		{"there is none", postgres.Probe{Kind: postgres.Gone}, gate.Gone, false},

@@ -89,13 +89,15 @@ func (r *reactor) watchStandbys(ctx context.Context) {
 			r.applyStandbyAction(ctx, name, watch.byName[name], action, reason)
 		}
 		o := syncWakeObservation{
-			primary: primary, synchronous: v.Synchronous(), hasSyncStandby: len(standbys) > 0, candidate: syncCandidate(p, v), sinceWake: monotonic() - wokenAt,
+			primary: primary, synchronous: v.Synchronous(), hasSyncStandby: len(standbys) > 0,
+			candidate: syncCandidate(p, v), sinceWake: monotonic() - wokenAt,
 		}
 		if wake, reason := decideSyncWake(o); wake {
 			wokenAt = monotonic()
 			r.wakePatroni(ctx, reason)
 		}
-		c := syncObservation{primary: primary, synchronous: v.Synchronous(), listed: standbys, standbyNames: p.StandbyNames, waiting: watch.waitingFor(p.At)}
+		c := syncObservation{primary: primary, synchronous: v.Synchronous(), listed: standbys,
+			standbyNames: p.StandbyNames, waiting: watch.waitingFor(p.At)}
 		if mismatch, reason := decideSyncRecheck(c); mismatch && monotonic()-recheckedAt >= syncWakeInterval {
 			recheckedAt, watch.since = monotonic(), 0 // start over if this does not help
 			if done, err := r.forceSyncRecheck(ctx, v); done || err != nil {
@@ -119,7 +121,8 @@ func (r *reactor) forceSyncRecheck(ctx context.Context, v patroni.ClusterView) (
 	txnCtx, cancel := context.WithTimeout(ctx, wakeTimeout)
 	defer cancel()
 	key := patroni.Prefix(r.g.n.Config.Cluster) + patroni.KeySync
-	resp, err := c.Txn(txnCtx).If(clientv3.Compare(clientv3.ModRevision(key), "=", v.ModRevisions[patroni.KeySync])).Then(clientv3.OpPut(key, string(value))).Commit()
+	resp, err := c.Txn(txnCtx).If(clientv3.Compare(clientv3.ModRevision(key), "=", v.ModRevisions[patroni.KeySync])).Then(
+		clientv3.OpPut(key, string(value))).Commit()
 	if err != nil {
 		return false, fmt.Errorf("write who confirms commits: %w", err)
 	}
@@ -341,17 +344,20 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 		if p.Kind == postgres.Primary || p.Kind == postgres.Recovery || p.Kind == postgres.Hung {
 			lastUp = now
 		}
-		release = r.applyDiskHold(ctx, release, diskHoldObservation{held: release != nil, kind: p.Kind, downFor: now - lastUp, exits: exits.observe(p, now), free: p.DiskFree, total: p.DiskTotal})
+		release = r.applyDiskHold(ctx, release, diskHoldObservation{held: release != nil, kind: p.Kind, downFor: now - lastUp,
+			exits: exits.observe(p, now), free: p.DiskFree, total: p.DiskTotal})
 
 		w := r.g.n.World()
 		o := diskObservation{
-			primary: s.Self && p.Kind == postgres.Primary, paused: w.View.Paused, switchoverPending: w.View.Request.DescribePending(r.g.n.Config.Name) != "",
-			free: p.DiskFree, total: p.DiskTotal, sinceSwitchover: now - switchedAt,
+			primary: s.Self && p.Kind == postgres.Primary, paused: w.View.Paused,
+			switchoverPending: w.View.Request.DescribePending(r.g.n.Config.Name) != "",
+			free:              p.DiskFree, total: p.DiskTotal, sinceSwitchover: now - switchedAt,
 		}
 		for name, report := range r.g.n.Peers.RecentReports() {
 			if report.Role == cluster.RoleData {
 				o.replicas = append(o.replicas, diskReplica{
-					name: name, ineligible: ineligibleReason(name, report.Postgres, w, p), free: report.Postgres.DiskFree, total: report.Postgres.DiskTotal,
+					name: name, ineligible: ineligibleReason(name, report.Postgres, w, p),
+					free: report.Postgres.DiskFree, total: report.Postgres.DiskTotal,
 				})
 			}
 		}

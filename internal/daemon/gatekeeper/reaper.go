@@ -39,7 +39,8 @@ func (g *Keeper) RunSessionReaper(ctx context.Context) error {
 	var retransmits retransmitTracker
 	for node.WaitTick(ctx, reapInterval) {
 		err := g.reapDownNodes(ctx)
-		if count, cerr := host.TCPStallCount(); cerr != nil || retransmits.needsScan(count, deadPeerTimeout(g.n.World().Settings.Profile), time.Now()) {
+		if count, cerr := host.TCPStallCount(); cerr != nil ||
+			retransmits.needsScan(count, deadPeerTimeout(g.n.World().Settings.Profile), time.Now()) {
 			err = errors.Join(err, g.reapDeadPeers(ctx))
 		}
 		if ctx.Err() == nil {

@@ -12,7 +12,8 @@ import (
 
 func TestDownNodes(t *testing.T) {
 	members := []cluster.Member{
-		{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "n3", Role: cluster.RoleData}, {Name: "witness", Role: cluster.RoleWitness},
+		{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData},
+		{Name: "n3", Role: cluster.RoleData}, {Name: "witness", Role: cluster.RoleWitness},
 	}
 	statsWithUp := func(up ...string) (stats []haproxy.ServerStat) {
 		for _, m := range members[:3] {
@@ -36,8 +37,10 @@ func TestDownNodes(t *testing.T) {
 		{"a replica is lost", statsWithUp("n2"), ownedBy("n1"), []string{"n3"}},
 		{"HAProxy has told nothing", nil, ownedBy("n1"), nil},
 		{"the gate has told nothing", statsWithUp("n2"), gate.Status{Quorum: true, Promise: time.Second}, nil},
-		{"this node's etcd is lost, and n2 may have taken over", statsWithUp("n3"), gate.Status{Owner: "n1", Promise: 3 * time.Second}, nil},
-		{"n1 is silent for so long that n2 may have taken over", statsWithUp("n3"), gate.Status{Owner: "n1", Quorum: true, Silent: 2 * time.Second, Promise: 3 * time.Second}, nil},
+		{"this node's etcd is lost, and n2 may have taken over", statsWithUp("n3"),
+			gate.Status{Owner: "n1", Promise: 3 * time.Second}, nil},
+		{"n1 is silent for so long that n2 may have taken over", statsWithUp("n3"),
+			gate.Status{Owner: "n1", Quorum: true, Silent: 2 * time.Second, Promise: 3 * time.Second}, nil},
 		{"there is no majority, and all keep off", statsWithUp("n2"), gate.Status{Owner: "n1", KeptOff: true}, []string{"n3"}},
 	} {
 		var got []string

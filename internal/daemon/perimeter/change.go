@@ -146,7 +146,8 @@ func (f *Firewall) buildPlan(ctx context.Context, req api.FirewallRequest) (*cha
 		req.Within = api.ConfirmWithin
 	}
 	if req.Within < minConfirmWithin || req.Within > maxConfirmWithin {
-		return nil, cluster.Errorf(cluster.CodeBadRequest, "--confirm-within is %s: give from %s to %s", req.Within, minConfirmWithin, maxConfirmWithin)
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "--confirm-within is %s: give from %s to %s",
+			req.Within, minConfirmWithin, maxConfirmWithin)
 	}
 	if req.Node != "" && !slices.Contains(node.MemberNames(f.n.World().Members), req.Node) {
 		return nil, node.UnknownNodeError(req.Node, node.MemberNames(f.n.World().Members))
@@ -175,7 +176,8 @@ func (f *Firewall) buildPlan(ctx context.Context, req api.FirewallRequest) (*cha
 
 // collectVerdicts has every node evaluate p, and adds the results to it.
 func (f *Firewall) collectVerdicts(ctx context.Context, p *changePlan, req api.FirewallRequest) error {
-	answers := checkTask.RunOnAll(ctx, f.n, checkRequest{Next: config.FirewallsOf(p.next), Node: req.Node, Session: req.Session, Force: req.Force})
+	answers := checkTask.RunOnAll(ctx, f.n,
+		checkRequest{Next: config.FirewallsOf(p.next), Node: req.Node, Session: req.Session, Force: req.Force})
 	for _, name := range node.MemberNames(f.n.World().Members) {
 		a := answers[name]
 		if a.Err != nil {
@@ -189,7 +191,8 @@ func (f *Firewall) collectVerdicts(ctx context.Context, p *changePlan, req api.F
 		p.Nodes = append(p.Nodes, a.Value)
 	}
 	if p.Try && len(p.Silent) > 0 && !req.Force && (req.Node == "" || slices.Contains(p.Silent, req.Node)) {
-		return cluster.Errorf(cluster.CodeConflict, "%s does not answer, and could not try the change: bring it back first, name another node with --node, or use --force (it then takes the new rules untried when it is back)", strings.Join(p.Silent, " and "))
+		return cluster.Errorf(cluster.CodeConflict, "%s does not answer, and could not try the change: bring it back first, name another node with --node, or use --force (it then takes the new rules untried when it is back)",
+			strings.Join(p.Silent, " and "))
 	}
 	return nil
 }
@@ -309,7 +312,8 @@ func (f *Firewall) waitUntilApplied(ctx context.Context, o *ops.Run, want config
 			case s.Trial != nil:
 				pending = append(pending, name+" (it is still on trial there)")
 			case !s.InSync:
-				pending = append(pending, fmt.Sprintf("%s (%s)", name, strings.Join(append(s.Problems, "its table is not as it should be"), "; ")))
+				pending = append(pending,
+					fmt.Sprintf("%s (%s)", name, strings.Join(append(s.Problems, "its table is not as it should be"), "; ")))
 			default:
 				done = append(done, name)
 			}
@@ -324,7 +328,8 @@ func (f *Firewall) waitUntilApplied(ctx context.Context, o *ops.Run, want config
 		}
 		text := strings.Join(pending, ", ")
 		if time.Now().After(deadline) {
-			return "", false, cluster.Errorf(cluster.CodeUnavailable, "not in force within %s on %s: see pgha firewall show", applyTimeout, text)
+			return "", false, cluster.Errorf(cluster.CodeUnavailable, "not in force within %s on %s: see pgha firewall show",
+				applyTimeout, text)
 		}
 		return "for " + text, false, nil
 	})

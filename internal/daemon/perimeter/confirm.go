@@ -87,7 +87,8 @@ func (f *Firewall) prepareConfirm(ctx context.Context, req api.FirewallEnd) (p c
 		return p, err
 	}
 	f.mu.Lock()
-	c := confirmObservation{trial: f.trial, lastRollback: f.lastRollback, session: req.Session, node: f.n.Config.Name, force: req.Force, remaining: map[string]time.Duration{}}
+	c := confirmObservation{trial: f.trial, lastRollback: f.lastRollback, session: req.Session,
+		node: f.n.Config.Name, force: req.Force, remaining: map[string]time.Duration{}}
 	f.mu.Unlock()
 	if c.trial != nil {
 		c.settingsUnchanged = fsx.SameJSON(config.FirewallsOf(p.before), c.trial.Before)

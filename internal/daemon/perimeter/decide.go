@@ -90,11 +90,13 @@ func (o observation) decideSSH() error {
 		return nil
 	}
 	if o.newPolicy.Mode == config.FirewallHost && !slices.Contains(o.newPolicy.SSH, port) {
-		return cluster.Errorf(cluster.CodeConflict, "%s: your SSH session came in on port %d, and sshd is not known to listen there: it would be shut; allow it with --allow 'tcp/%d', or use --force if you have another way in", o.node, port, port)
+		return cluster.Errorf(cluster.CodeConflict, "%s: your SSH session came in on port %d, and sshd is not known to listen there: it would be shut; allow it with --allow 'tcp/%d', or use --force if you have another way in",
+			o.node, port, port)
 	}
 	if permanent := withoutSSHGrace(o.newPolicy); !client.IsLoopback() {
 		if ok, reason := allowsTCP(permanent, client, port); !ok {
-			return cluster.Errorf(cluster.CodeConflict, "%s: you are logged in from %s, which SSH would not be let in from any more (%s): add it with --managers, or use --force if you have another way in", o.node, client, reason)
+			return cluster.Errorf(cluster.CodeConflict, "%s: you are logged in from %s, which SSH would not be let in from any more (%s): add it with --managers, or use --force if you have another way in",
+				o.node, client, reason)
 		}
 	}
 	return nil
@@ -123,7 +125,8 @@ func (o observation) sshNotes() []string {
 		}
 	}
 	if len(out) > 0 {
-		notes = append(notes, fmt.Sprintf("somebody is logged in from %s, which SSH is not let in from any more: it stays open to them for %s", strings.Join(out, " and "), sshGracePeriod))
+		notes = append(notes, fmt.Sprintf("somebody is logged in from %s, which SSH is not let in from any more: it stays open to them for %s",
+			strings.Join(out, " and "), sshGracePeriod))
 	}
 	return notes
 }
@@ -135,7 +138,8 @@ const maxListedPorts = 5
 func (o observation) blockedPortNotes() []string {
 	var blocked []string
 	for _, s := range o.listening {
-		if text := fmt.Sprintf("%s/%d", s.proto, s.port); isPortOpen(o.oldPolicy, s) && !isPortOpen(o.newPolicy, s) && !slices.Contains(blocked, text) {
+		if text := fmt.Sprintf("%s/%d", s.proto, s.port); isPortOpen(o.oldPolicy, s) &&
+			!isPortOpen(o.newPolicy, s) && !slices.Contains(blocked, text) {
 			blocked = append(blocked, text)
 		}
 	}
@@ -159,7 +163,8 @@ func isPortOpen(p firewall.Policy, s listeningPort) bool {
 		return true
 	}
 	for _, e := range p.Extra {
-		if e.Proto == s.proto && e.Ports.First <= s.port && s.port <= e.Ports.Last && (e.Action == firewall.ActionAllow || len(e.From) == 0) {
+		if e.Proto == s.proto && e.Ports.First <= s.port && s.port <= e.Ports.Last &&
+			(e.Action == firewall.ActionAllow || len(e.From) == 0) {
 			return e.Action == firewall.ActionAllow
 		}
 	}
@@ -233,9 +238,11 @@ func decideConfirm(o confirmObservation) error {
 		remaining, reachable := o.remaining[name]
 		switch {
 		case !reachable && !o.force:
-			return cluster.Errorf(cluster.CodeConflict, "%s has not answered since the change was applied: it is not confirmed and is taken back by itself (--force confirms it all the same)", name)
+			return cluster.Errorf(cluster.CodeConflict,
+				"%s has not answered since the change was applied: it is not confirmed and is taken back by itself (--force confirms it all the same)", name)
 		case reachable && remaining < minTimeToConfirm:
-			return cluster.Errorf(cluster.CodeConflict, "%s is already back at the rules from before, or about to be: apply the change again, with a longer --confirm-within", name)
+			return cluster.Errorf(cluster.CodeConflict,
+				"%s is already back at the rules from before, or about to be: apply the change again, with a longer --confirm-within", name)
 		}
 	}
 	return nil

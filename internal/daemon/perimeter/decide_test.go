@@ -24,7 +24,8 @@ func newObservation(change func(old, next *cluster.Firewall, o *observation)) ob
 	if change != nil {
 		change(&o.old, &o.next, &o)
 	}
-	in := policyInput{role: cluster.RoleData, address: o.members[0].Addr, ports: cluster.DefaultPorts(), world: node.World{Members: testMembers()}, sshPorts: []uint16{22}}
+	in := policyInput{role: cluster.RoleData, address: o.members[0].Addr, ports: cluster.DefaultPorts(),
+		world: node.World{Members: testMembers()}, sshPorts: []uint16{22}}
 	in.settings = o.old
 	o.oldPolicy, _ = buildPolicy(in)
 	in.settings = o.next
@@ -44,20 +45,27 @@ func TestDecideChange(t *testing.T) {
 	}{
 		{"the host is shut: tried", nil, api.FirewallTry, "SSH stays open to everybody", ""},
 		{"nothing changes", func(_, next *fw, _ *observation) { next.Mode = config.FirewallPorts }, api.FirewallNone, "", ""},
-		{"off opens everything", func(_, next *fw, _ *observation) { next.Mode = config.FirewallOff }, api.FirewallApply, "may try passwords", ""},
+		{"off opens everything", func(_, next *fw, _ *observation) { next.Mode = config.FirewallOff },
+			api.FirewallApply, "may try passwords", ""},
 		{"back from off guards pgha's ports alone", func(old, next *fw, _ *observation) {
 			old.Mode, next.Mode = config.FirewallOff, config.FirewallPorts
 		}, api.FirewallApply, "", ""},
 		{"back from host opens", func(old, next *fw, _ *observation) {
 			old.Mode, next.Mode = config.FirewallHost, config.FirewallPorts
 		}, api.FirewallApply, "", ""},
-		{"another change waits", func(_, _ *fw, o *observation) { o.trial = &trial{Actor: "root@n2"} }, "", "", "by root@n2 waits for its confirmation"},
+		{"another change waits", func(_, _ *fw, o *observation) { o.trial = &trial{Actor: "root@n2"} },
+			"", "", "by root@n2 waits for its confirmation"},
 		{"a rule that nobody can read", func(_, next *fw, _ *observation) { next.Rules = []string{"permit tcp/1"} }, "", "", "permit"},
-		{"off in the file of the node that is named", func(_, _ *fw, o *observation) { o.fileMode, o.targeted = config.FirewallOff, true }, "", "", "pgha.yml"},
-		{"off in the file of one of all", func(_, _ *fw, o *observation) { o.fileMode = config.FirewallOff }, api.FirewallNone, "pgha.yml", ""},
-		{"a deny that holds a member", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/2380 from 10.0.0.0/24"} }, "", "", "holds the member"},
-		{"a deny of etcd's port", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/2000-3000"} }, "", "", "members, who have to reach it"},
-		{"an etcd member speaks from another address", func(_, _ *fw, o *observation) { o.etcdPeers = parseAddrs("10.0.7.3") }, "", "", "connected from 10.0.7.3"},
+		{"off in the file of the node that is named",
+			func(_, _ *fw, o *observation) { o.fileMode, o.targeted = config.FirewallOff, true }, "", "", "pgha.yml"},
+		{"off in the file of one of all", func(_, _ *fw, o *observation) { o.fileMode = config.FirewallOff },
+			api.FirewallNone, "pgha.yml", ""},
+		{"a deny that holds a member", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/2380 from 10.0.0.0/24"} },
+			"", "", "holds the member"},
+		{"a deny of etcd's port", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/2000-3000"} },
+			"", "", "members, who have to reach it"},
+		{"an etcd member speaks from another address", func(_, _ *fw, o *observation) { o.etcdPeers = parseAddrs("10.0.7.3") },
+			"", "", "connected from 10.0.7.3"},
 		{"nobody would reach sshd", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/22"} }, "", "", "nobody in by SSH"},
 		{"the operator's own session, let in", func(_, next *fw, o *observation) {
 			next.Managers, o.session, o.sshPeers = parsePrefixes("10.9.0.0/16"), session("10.9.0.7"), nil
@@ -77,15 +85,18 @@ func TestDecideChange(t *testing.T) {
 		{"his session came in through a rule", func(_, next *fw, o *observation) {
 			next.Managers, next.Rules, o.session = parsePrefixes("10.8.0.0/16"), []string{"allow tcp/22 from 10.9.0.7"}, session("10.9.0.7")
 		}, api.FirewallTry, "", ""},
-		{"his session on a port where no sshd is known", func(_, _ *fw, o *observation) { o.session = "10.9.0.7 50000 10.0.0.1 2222" }, "", "", "--allow 'tcp/2222'"},
-		{"somebody else's session", func(_, next *fw, _ *observation) { next.Managers = parsePrefixes("10.8.0.0/16") }, api.FirewallTry, "logged in from 10.9.0.7", ""},
+		{"his session on a port where no sshd is known", func(_, _ *fw, o *observation) { o.session = "10.9.0.7 50000 10.0.0.1 2222" },
+			"", "", "--allow 'tcp/2222'"},
+		{"somebody else's session", func(_, next *fw, _ *observation) { next.Managers = parsePrefixes("10.8.0.0/16") },
+			api.FirewallTry, "logged in from 10.9.0.7", ""},
 		{"no sshd", func(_, _ *fw, o *observation) { o.sshFound = false }, api.FirewallTry, "no sshd was found: port 22 is left open", ""},
 		{"a VPN that ends here", func(_, next *fw, o *observation) {
 			o.listening = []listeningPort{{"udp", 51820}, {"udp", 8432}, {"udp", 68}, {"tcp", 22}, {"tcp", 5432}, {"tcp", 9100}}
 			next.Rules = []string{"allow tcp/9100 from 10.3.0.0/16"}
 		}, api.FirewallTry, "somebody listens on udp/51820, which will be shut: let in what others need, such as a VPN, with --allow 'udp/51820'", ""},
 		{"much that is served, over both families", func(_, _ *fw, o *observation) {
-			o.listening = []listeningPort{{"udp", 500}, {"udp", 500}, {"udp", 4500}, {"tcp", 80}, {"tcp", 443}, {"tcp", 8080}, {"tcp", 9100}, {"tcp", 9187}}
+			o.listening = []listeningPort{{"udp", 500}, {"udp", 500}, {"udp", 4500}, {"tcp", 80},
+				{"tcp", 443}, {"tcp", 8080}, {"tcp", 9100}, {"tcp", 9187}}
 		}, api.FirewallTry, "on udp/500, udp/4500, tcp/80, tcp/443, tcp/8080 and 2 more, which", ""},
 		{"a rule is taken away from what is served", func(old, next *fw, o *observation) {
 			old.Mode, old.Rules, next.Rules = config.FirewallHost, []string{"allow udp/51820", "allow udp/500"}, []string{"allow udp/500"}
@@ -127,7 +138,8 @@ func TestDecideConfirm(t *testing.T) {
 		{"from a new session", nil, ""},
 		{"from the console", func(o *confirmObservation) { o.session = "" }, ""},
 		{"nothing waits", func(o *confirmObservation) { o.trial = nil }, "nothing waits for a confirmation"},
-		{"it has returned", func(o *confirmObservation) { o.trial, o.lastRollback = nil, "the change was taken back" }, "taken back; apply it again"},
+		{"it has returned", func(o *confirmObservation) { o.trial, o.lastRollback = nil, "the change was taken back" },
+			"taken back; apply it again"},
 		{"from the session that applied it", func(o *confirmObservation) { o.session = o.trial.SSH }, "log in again"},
 		{"from another one that was open before", func(o *confirmObservation) { o.trial.Logins = []string{o.session} }, "log in again"},
 		{"that again, on purpose", func(o *confirmObservation) { o.session, o.force = o.trial.SSH, true }, ""},
@@ -166,11 +178,14 @@ func TestUnverifiedSSHNodes(t *testing.T) {
 	}{
 		{"the hosts are shut but to managers", config.Firewalls{}, config.Firewalls{All: host}, all},
 		{"SSH stays open to everybody", config.Firewalls{}, config.Firewalls{All: fw{Mode: config.FirewallHost}}, nil},
-		{"fewer managers", config.Firewalls{All: host}, config.Firewalls{All: fw{Mode: config.FirewallHost, Managers: parsePrefixes("10.9.1.0/24")}}, all},
+		{"fewer managers", config.Firewalls{All: host},
+			config.Firewalls{All: fw{Mode: config.FirewallHost, Managers: parsePrefixes("10.9.1.0/24")}}, all},
 		{"managers where there were none", config.Firewalls{All: fw{Mode: config.FirewallHost}}, config.Firewalls{All: host}, all},
 		{"on one node", config.Firewalls{}, config.Firewalls{Nodes: map[string]fw{"n2": host}}, []string{"n2"}},
-		{"SSH is denied to some", config.Firewalls{}, config.Firewalls{All: fw{Rules: []string{"deny tcp/2000-3000 from 10.7.0.0/16"}}}, []string{"n2"}},
-		{"another port is denied", config.Firewalls{All: host}, config.Firewalls{All: fw{Mode: host.Mode, Managers: host.Managers, Rules: []string{"deny tcp/9100", "deny udp/22"}}}, nil},
+		{"SSH is denied to some", config.Firewalls{},
+			config.Firewalls{All: fw{Rules: []string{"deny tcp/2000-3000 from 10.7.0.0/16"}}}, []string{"n2"}},
+		{"another port is denied", config.Firewalls{All: host},
+			config.Firewalls{All: fw{Mode: host.Mode, Managers: host.Managers, Rules: []string{"deny tcp/9100", "deny udp/22"}}}, nil},
 	} {
 		var got []string
 		for _, v := range unverifiedSSHNodes(&trial{Nodes: []string{"n1", "n2", "witness"}, Before: c.old, Next: c.next}, states) {
@@ -195,7 +210,8 @@ func TestAllowsTCP(t *testing.T) {
 	p := firewall.Policy{
 		Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.2", "fd00::2"),
 		SSH: []uint16{22}, Managers: parsePrefixes("10.1.0.0/16"), Live: parseAddrs("10.2.0.2"),
-		Extra: []firewall.CustomRule{rule("deny tcp/22 from 10.1.1.0/24"), rule("allow tcp/9000-9100 from 10.3.0.0/16"), rule("allow udp/53"), rule("allow tcp/22 from fd01::/64")},
+		Extra: []firewall.CustomRule{rule("deny tcp/22 from 10.1.1.0/24"), rule("allow tcp/9000-9100 from 10.3.0.0/16"),
+			rule("allow udp/53"), rule("allow tcp/22 from fd01::/64")},
 	}
 	ports := p
 	ports.Mode = config.FirewallPorts
@@ -240,13 +256,18 @@ func TestSettingsChanges(t *testing.T) {
 		wantErr string
 	}{
 		{"a mode", api.FirewallRequest{Mode: "host"}, []config.Change{{Key: config.KeyFirewallMode, Value: "host"}}, ""},
-		{"managers", api.FirewallRequest{Managers: []string{"10.0.0.0/8", "fd00::/8"}}, []config.Change{{Key: config.KeyFirewallManagers, Value: "10.0.0.0/8,fd00::/8"}}, ""},
-		{"no managers", api.FirewallRequest{Managers: []string{}}, []config.Change{{Key: config.KeyFirewallManagers, Op: config.ChangeUnset}}, ""},
+		{"managers", api.FirewallRequest{Managers: []string{"10.0.0.0/8", "fd00::/8"}},
+			[]config.Change{{Key: config.KeyFirewallManagers, Value: "10.0.0.0/8,fd00::/8"}}, ""},
+		{"no managers", api.FirewallRequest{Managers: []string{}},
+			[]config.Change{{Key: config.KeyFirewallManagers, Op: config.ChangeUnset}}, ""},
 		{"an allow comes last, a deny first", api.FirewallRequest{Allow: []string{"tcp/3"}, Deny: []string{"tcp/4", "deny  udp/5"}},
-			[]config.Change{{Key: config.KeyFirewallRules, Value: "deny tcp/4;deny udp/5;allow tcp/1 # one;allow tcp/2 from 10.0.0.0/8;allow tcp/3"}}, ""},
+			[]config.Change{{Key: config.KeyFirewallRules,
+				Value: "deny tcp/4;deny udp/5;allow tcp/1 # one;allow tcp/2 from 10.0.0.0/8;allow tcp/3"}}, ""},
 		{"the same again", api.FirewallRequest{Allow: []string{"tcp/1 # one"}}, nil, ""},
-		{"away, whatever the comment", api.FirewallRequest{Remove: []string{"allow tcp/1"}}, []config.Change{{Key: config.KeyFirewallRules, Value: "allow tcp/2 from 10.0.0.0/8"}}, ""},
-		{"all away", api.FirewallRequest{Remove: []string{"allow tcp/1", "allow tcp/2 from 10.0.0.0/8"}}, []config.Change{{Key: config.KeyFirewallRules, Op: config.ChangeUnset}}, ""},
+		{"away, whatever the comment", api.FirewallRequest{Remove: []string{"allow tcp/1"}},
+			[]config.Change{{Key: config.KeyFirewallRules, Value: "allow tcp/2 from 10.0.0.0/8"}}, ""},
+		{"all away", api.FirewallRequest{Remove: []string{"allow tcp/1", "allow tcp/2 from 10.0.0.0/8"}},
+			[]config.Change{{Key: config.KeyFirewallRules, Op: config.ChangeUnset}}, ""},
 		{"away what is not there", api.FirewallRequest{Remove: []string{"deny tcp/1"}}, nil, "there is no rule"},
 		{"the other word", api.FirewallRequest{Allow: []string{"deny tcp/1"}}, nil, "was to allow"},
 		{"two in one", api.FirewallRequest{Allow: []string{"tcp/1; allow tcp/2"}}, nil, "semicolon"},

@@ -12,10 +12,13 @@ import (
 
 // Firewall tasks between nodes, witnesses included.
 var (
-	stateTask    = node.Task[node.None, api.FirewallState]{Name: "firewall", Method: http.MethodGet, Path: api.PathFirewall, Timeout: requestTimeout, RunsOnWitness: true}
-	checkTask    = node.Task[checkRequest, api.FirewallVerdict]{Name: "check-firewall", Path: "/v1/firewall/check", Timeout: requestTimeout, RunsOnWitness: true}
+	stateTask = node.Task[node.None, api.FirewallState]{Name: "firewall", Method: http.MethodGet,
+		Path: api.PathFirewall, Timeout: requestTimeout, RunsOnWitness: true}
+	checkTask = node.Task[checkRequest, api.FirewallVerdict]{Name: "check-firewall",
+		Path: "/v1/firewall/check", Timeout: requestTimeout, RunsOnWitness: true}
 	trialTask    = node.Task[trial, node.None]{Name: "try-firewall", Path: "/v1/firewall/try", Timeout: requestTimeout, RunsOnWitness: true}
-	rollbackTask = node.Task[rollbackRequest, node.None]{Name: "return-firewall", Path: "/v1/firewall/return", Timeout: requestTimeout, RunsOnWitness: true}
+	rollbackTask = node.Task[rollbackRequest, node.None]{Name: "return-firewall",
+		Path: "/v1/firewall/return", Timeout: requestTimeout, RunsOnWitness: true}
 )
 
 // RegisterTasks registers the handlers of the firewall tasks.
@@ -45,7 +48,8 @@ func (f *Firewall) Endpoints(n *node.Node) []node.Endpoint {
 		checkTask.Endpoint(n, node.DataMembers),
 		trialTask.Endpoint(n, node.DataMembers),
 		rollbackTask.Endpoint(n, node.DataMembers),
-		node.Operator.Allow("GET "+api.PathFirewall, func(w http.ResponseWriter, r *http.Request) { api.Reply(w, f.clusterView(r.Context()), nil) }),
+		node.Operator.Allow("GET "+api.PathFirewall,
+			func(w http.ResponseWriter, r *http.Request) { api.Reply(w, f.clusterView(r.Context()), nil) }),
 		node.Operator.Allow("POST "+api.PathFirewall+"/plan", api.Answers(f.servePlan)),
 	}
 }

@@ -35,7 +35,8 @@ func TestFindsOwnSockets(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = u.Close() })
 	datagrams, err := host.UDPSockets()
-	if err != nil || !slices.ContainsFunc(datagrams, func(s host.Socket) bool { return s.Local.String() == u.LocalAddr().String() && s.Remote.Port() == 0 }) {
+	if err != nil || !slices.ContainsFunc(datagrams,
+		func(s host.Socket) bool { return s.Local.String() == u.LocalAddr().String() && s.Remote.Port() == 0 }) {
 		t.Errorf("%s is not among %d sockets of UDP: %v", u.LocalAddr(), len(datagrams), err)
 	}
 	comm, err := os.ReadFile("/proc/self/comm")

@@ -73,9 +73,11 @@ func TestDecideSSHPorts(t *testing.T) {
 		{"twice", sshDetection{ports: []uint16{22, 22}}, []uint16{22}, []uint16{22}, ""},
 		{"no sshd", sshDetection{}, nil, []uint16{22}, ""},
 		{"no sshd any more", sshDetection{}, []uint16{2222}, []uint16{2222}, ""},
-		{"sshd -T fails", sshDetection{err: failed}, []uint16{2222}, []uint16{2222}, "cannot read sshd's ports: bad configuration option; keeping 2222"},
+		{"sshd -T fails", sshDetection{err: failed}, []uint16{2222}, []uint16{2222},
+			"cannot read sshd's ports: bad configuration option; keeping 2222"},
 		{"sshd -T fails at the first look", sshDetection{err: failed}, nil, []uint16{22}, "keeping 22"},
-		{"sshd -T fails, and a socket is found", sshDetection{ports: []uint16{2200}, err: failed}, []uint16{2222}, []uint16{2200, 2222}, "keeping 2200, 2222"},
+		{"sshd -T fails, and a socket is found", sshDetection{ports: []uint16{2200}, err: failed},
+			[]uint16{2222}, []uint16{2200, 2222}, "keeping 2200, 2222"},
 		{"a port of pgha's", sshDetection{ports: []uint16{2222, 8432}}, []uint16{8432}, []uint16{2222}, ""},
 		{"a port of pgha's alone", sshDetection{ports: []uint16{8432}}, []uint16{2222}, []uint16{2222}, ""},
 	} {

@@ -181,7 +181,8 @@ func (f *Firewall) syncTable(ctx context.Context, p firewall.Policy) error {
 	}
 	f.writeCounts[reason]++
 	if reason == reasonDrift {
-		f.driftRepairs = append(slices.DeleteFunc(f.driftRepairs, func(t time.Time) bool { return time.Since(t) > driftWindow }), time.Now())
+		f.driftRepairs = append(slices.DeleteFunc(f.driftRepairs, func(t time.Time) bool { return time.Since(t) > driftWindow }),
+			time.Now())
 	}
 	if f.trial == nil {
 		return f.saveBootPolicy(p)

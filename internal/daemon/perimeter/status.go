@@ -23,7 +23,8 @@ func (f *Firewall) State(ctx context.Context) api.FirewallState {
 	f.mu.Lock()
 	in := f.collectInput(w)
 	s := api.FirewallState{
-		Node: f.n.Config.Name, Settings: in.settings, File: f.n.Config.Firewall.Mode, SSH: slices.Clone(in.sshPorts), Counters: []api.FirewallCount{},
+		Node: f.n.Config.Name, Settings: in.settings, File: f.n.Config.Firewall.Mode,
+		SSH: slices.Clone(in.sshPorts), Counters: []api.FirewallCount{},
 		Written: map[string]uint64{}, Returned: f.lastRollback, InSync: f.table == nil,
 	}
 	for reason, count := range f.writeCounts {
@@ -33,7 +34,8 @@ func (f *Firewall) State(ctx context.Context) api.FirewallState {
 		s.Others = append(s.Others, api.OtherFirewall{Name: o.Name, What: o.Description, Blocks: o.BlockedPorts, Advice: o.Advice})
 	}
 	if t := f.trial; t != nil {
-		s.Trial = &api.FirewallTrialState{ID: t.ID, Actor: t.Actor, What: t.What, Left: max(0, t.remaining(bootTimeNow())), Here: t.Here, LoggedIn: f.sawNewLogin}
+		s.Trial = &api.FirewallTrialState{ID: t.ID, Actor: t.Actor, What: t.What,
+			Left: max(0, t.remaining(bootTimeNow())), Here: t.Here, LoggedIn: f.sawNewLogin}
 	}
 	p, err := buildPolicy(in)
 	if f.applied != nil {
@@ -136,7 +138,8 @@ func describeRules(p firewall.Policy) []string {
 			sources = strings.Join(config.Strings(p.Managers), ", ")
 		}
 		add(p.SSH, sources, "SSH")
-		add(p.SSH, strings.Join(config.Strings(p.Live), ", "), fmt.Sprintf("SSH, for %s since the change, because they were logged in", p.LiveFor))
+		add(p.SSH, strings.Join(config.Strings(p.Live), ", "),
+			fmt.Sprintf("SSH, for %s since the change, because they were logged in", p.LiveFor))
 	}
 	for _, e := range p.Extra {
 		out = append(out, "your rule: "+e.String())

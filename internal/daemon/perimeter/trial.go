@@ -155,7 +155,8 @@ func (f *Firewall) startLocalTrial(ctx context.Context, t trial) error {
 	here := slices.Contains(t.Nodes, f.n.Config.Name)
 	if here && f.table != nil && f.applied == nil { // no policy to roll back to yet
 		f.mu.Unlock()
-		return cluster.Errorf(cluster.CodeUnavailable, "the firewall of %s is not in force yet: try again when pgha firewall show says that it is", f.n.Config.Name)
+		return cluster.Errorf(cluster.CodeUnavailable,
+			"the firewall of %s is not in force yet: try again when pgha firewall show says that it is", f.n.Config.Name)
 	}
 	t.Boot, t.Deadline, t.Here = at.bootID, at.uptime+t.Within, here
 	t.Live, t.Logins = remoteAddrs(sockets, f.sshPorts), sshSessions(sockets, f.sshPorts)
@@ -235,9 +236,11 @@ func (f *Firewall) finishTrial(e trialOutcome) {
 			reason = "the host has booted meanwhile"
 		}
 	}
-	f.lastRollback = fmt.Sprintf("the change by %s was taken back at %s: %s", t.Actor, time.Now().UTC().Format(time.TimeOnly+" UTC"), reason)
+	f.lastRollback = fmt.Sprintf("the change by %s was taken back at %s: %s",
+		t.Actor, time.Now().UTC().Format(time.TimeOnly+" UTC"), reason)
 	if t.Here {
-		f.n.Event(api.EventConfig, f.n.Config.Name, api.ActorPgha, "the firewall is back at the rules from before (%s): %s", strings.Join(t.What, "; "), reason)
+		f.n.Event(api.EventConfig, f.n.Config.Name, api.ActorPgha, "the firewall is back at the rules from before (%s): %s",
+			strings.Join(t.What, "; "), reason)
 	}
 }
 

@@ -47,7 +47,8 @@ func TestTrialOutcome(t *testing.T) {
 	if remaining := active.remaining(bootTime{"a", 0}); remaining != time.Minute {
 		t.Errorf("a clock that stands far before the deadline leaves %s", remaining)
 	}
-	if a, b := bootTimeNow(), bootTimeNow(); a.bootID == "" || a.bootID == "unknown" || a.bootID != b.bootID || b.uptime < a.uptime || a.uptime <= 0 {
+	if a, b := bootTimeNow(), bootTimeNow(); a.bootID == "" || a.bootID == "unknown" ||
+		a.bootID != b.bootID || b.uptime < a.uptime || a.uptime <= 0 {
 		t.Errorf("the moments are %+v and %+v", a, b)
 	}
 }
@@ -63,12 +64,16 @@ func TestTrialOnDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := trial{
-		ID: "1", Actor: "root@n1", By: "n1", SSH: "10.9.0.7 1 10.0.0.1 22", Began: time.Now().UTC(), Within: time.Minute, Nodes: []string{"n1"}, What: []string{"x"},
-		Next: config.Firewalls{All: cluster.Firewall{Mode: config.FirewallHost, Managers: parsePrefixes("10.0.0.0/8")}, Nodes: map[string]cluster.Firewall{"n2": {Mode: config.FirewallOff}}},
+		ID: "1", Actor: "root@n1", By: "n1", SSH: "10.9.0.7 1 10.0.0.1 22", Began: time.Now().UTC(),
+		Within: time.Minute, Nodes: []string{"n1"}, What: []string{"x"},
+		Next: config.Firewalls{All: cluster.Firewall{Mode: config.FirewallHost, Managers: parsePrefixes("10.0.0.0/8")},
+			Nodes: map[string]cluster.Firewall{"n2": {Mode: config.FirewallOff}}},
 		Here: true, Boot: "a", Deadline: time.Hour, Live: parseAddrs("10.9.0.7"),
 		Previous: firewall.Policy{
-			Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.1", "fd00::1"), Clients: parsePrefixes("10.0.0.0/8"),
-			SSH: []uint16{22}, Live: parseAddrs("10.9.0.7"), LiveFor: sshGracePeriod, Extra: []firewall.CustomRule{extra}, Log: true, JoinOpen: true,
+			Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432},
+			Members: parseAddrs("10.0.0.1", "fd00::1"), Clients: parsePrefixes("10.0.0.0/8"),
+			SSH: []uint16{22}, Live: parseAddrs("10.9.0.7"), LiveFor: sshGracePeriod,
+			Extra: []firewall.CustomRule{extra}, Log: true, JoinOpen: true,
 		},
 	}
 	if err := fsx.WriteJSON(p.FirewallTrial(), want, 0o600); err != nil {
@@ -78,7 +83,8 @@ func TestTrialOnDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	same := cmp.Options{cmp.Comparer(func(a, b netip.Addr) bool { return a == b }), cmp.Comparer(func(a, b netip.Prefix) bool { return a == b })}
+	same := cmp.Options{cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
+		cmp.Comparer(func(a, b netip.Prefix) bool { return a == b })}
 	if diff := cmp.Diff(&want, got, same); diff != "" {
 		t.Errorf("what comes back is something else: %s", diff)
 	}
@@ -176,7 +182,8 @@ func TestDropInvalidRules(t *testing.T) {
 		}
 		return e
 	}
-	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.1"), SSH: []uint16{22}}
+	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432},
+		Members: parseAddrs("10.0.0.1"), SSH: []uint16{22}}
 	first, bad, last := rule("allow tcp/9100"), rule("deny tcp/8432 from 10.0.0.0/24"), rule("deny tcp/9200 from 10.7.0.0/24")
 	broken := p
 	broken.Members = nil
@@ -204,7 +211,8 @@ func TestDropInvalidRules(t *testing.T) {
 }
 
 func TestDescribeRules(t *testing.T) {
-	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.1"), SSH: []uint16{22, 2222}}
+	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432},
+		Members: parseAddrs("10.0.0.1"), SSH: []uint16{22, 2222}}
 	want := []string{
 		"members: 10.0.0.1 to 2380, 8432", "SSH: everybody to 22, 2222",
 		"answers to this host's own connections, ping, neighbours and DHCP are let in", "everything else is dropped",
@@ -212,7 +220,8 @@ func TestDescribeRules(t *testing.T) {
 	if diff := cmp.Diff(want, describeRules(p)); diff != "" {
 		t.Error(diff)
 	}
-	if diff := cmp.Diff([]string{"everything is let in: the firewall is off"}, describeRules(firewall.Policy{Mode: config.FirewallOff})); diff != "" {
+	if diff := cmp.Diff([]string{"everything is let in: the firewall is off"},
+		describeRules(firewall.Policy{Mode: config.FirewallOff})); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -115,7 +115,8 @@ func (n *Manager) checkOwnCertsTrusted(s *cluster.CAState) error {
 		// The bundle includes its issuing CA.
 		if !pki.SameTrust(b.CAPEM, s.Certs[0]) && (len(s.Certs) < 2 || !pki.SameTrust(b.CAPEM, s.Certs[1])) {
 			issuer, _ := pki.Fingerprint(b.CAPEM) // already parsed once
-			return fmt.Errorf("step %d of the CA does not trust the CA %s, which has signed this node's certificate %s, so this node stays with what it has: if it does not get on with the others any more, run pgha member replace %s on a data node and do what it says", s.Step, issuer, r, n.Config.Name)
+			return fmt.Errorf("step %d of the CA does not trust the CA %s, which has signed this node's certificate %s, so this node stays with what it has: if it does not get on with the others any more, run pgha member replace %s on a data node and do what it says",
+				s.Step, issuer, r, n.Config.Name)
 		}
 	}
 	return nil
@@ -306,7 +307,9 @@ func (n *Manager) dropOldPasswords(ctx context.Context, w node.World) error {
 }
 
 // unconfirmedMembers lists the members whose confirmation is not current, with their wait reasons.
-func (n *Manager) unconfirmedMembers(members []cluster.Member, confirmed map[string]cluster.RotationProgress, isCurrent func(cluster.RotationProgress) bool) (unreachable, waiting []string) {
+func (n *Manager) unconfirmedMembers(
+	members []cluster.Member, confirmed map[string]cluster.RotationProgress, isCurrent func(cluster.RotationProgress) bool,
+) (unreachable, waiting []string) {
 	recent := n.Peers.RecentReports()
 	for _, m := range members {
 		if isCurrent(confirmed[m.Name]) {
@@ -348,7 +351,9 @@ func formatBlockers(unreachable, waiting []string) string {
 
 // waitForConfirmations prints each confirmation and waits for all included members, or with skipUnreachable for all reachable
 // ones. It returns the unreachable members.
-func (n *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg string, include func(cluster.Member) bool, isCurrent func(cluster.RotationProgress) bool, skipUnreachable bool) (unreachable []string, err error) {
+func (n *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg string, include func(cluster.Member) bool,
+	isCurrent func(cluster.RotationProgress) bool, skipUnreachable bool,
+) (unreachable []string, err error) {
 	done, printed := map[string]bool{}, ""
 	blockers, since := "", time.Time{}
 	for {

@@ -41,9 +41,11 @@ type rotationFacts struct {
 func decideRotation(f rotationFacts, step string) (caAction, string) {
 	phase, unconfirmed, joining := f.phase, f.unconfirmed, f.joining
 	if len(joining) > 0 && step != api.RotateCABack {
-		return caRefuse, fmt.Sprintf("%s is just joining: wait until it is a member, or take it out, and repeat", strings.Join(joining, " and "))
+		return caRefuse, fmt.Sprintf("%s is just joining: wait until it is a member, or take it out, and repeat",
+			strings.Join(joining, " and "))
 	}
-	unconfirmedMsg := fmt.Sprintf("not every member has confirmed the step before (%s): bring it up, run pgha rotate ca%s again, and then this", strings.Join(unconfirmed, ", "), node.CAFlag(phase))
+	unconfirmedMsg := fmt.Sprintf("not every member has confirmed the step before (%s): bring it up, run pgha rotate ca%s again, and then this",
+		strings.Join(unconfirmed, ", "), node.CAFlag(phase))
 	switch step {
 	case api.RotateCAStart:
 		switch {
@@ -52,7 +54,8 @@ func decideRotation(f rotationFacts, step string) (caAction, string) {
 		case phase == cluster.CASign:
 			return caRefuse, "a replacement of the CA is under way, and the new one signs already: end it with pgha rotate ca --finish, or go back with --back"
 		case len(unconfirmed) > 0:
-			return caRefuse, fmt.Sprintf("not every member has confirmed the end of the last replacement (%s): bring it up, run pgha rotate ca --finish again, and then this", strings.Join(unconfirmed, ", "))
+			return caRefuse, fmt.Sprintf("not every member has confirmed the end of the last replacement (%s): bring it up, run pgha rotate ca --finish again, and then this",
+				strings.Join(unconfirmed, ", "))
 		}
 		return caStart, ""
 	case api.RotateCASign:
@@ -86,7 +89,8 @@ func decideRotation(f rotationFacts, step string) (caAction, string) {
 		case phase == cluster.CATrust && !f.signed:
 			return caDrop, "" // the new CA has issued no certificates
 		case phase == cluster.CATrust && len(joining) > 0:
-			return caRefuse, fmt.Sprintf("%s is just joining, maybe by the CA that would be trusted no more: wait until it is a member, or take it out, and repeat", strings.Join(joining, " and "))
+			return caRefuse, fmt.Sprintf("%s is just joining, maybe by the CA that would be trusted no more: wait until it is a member, or take it out, and repeat",
+				strings.Join(joining, " and "))
 		case phase == cluster.CATrust && len(unconfirmed) > 0:
 			return caAwait, "" // they may have certificates from the new CA
 		case phase == cluster.CATrust && len(f.former) > 0:
@@ -96,7 +100,8 @@ func decideRotation(f rotationFacts, step string) (caAction, string) {
 		}
 		return caRefuse, "there is nothing to go back from: one CA is trusted, and it signs"
 	}
-	return caRefuse, fmt.Sprintf("%q is no step: use %s, %s, %s or %s", step, api.RotateCAStart, api.RotateCASign, api.RotateCAFinish, api.RotateCABack)
+	return caRefuse, fmt.Sprintf("%q is no step: use %s, %s, %s or %s",
+		step, api.RotateCAStart, api.RotateCASign, api.RotateCAFinish, api.RotateCABack)
 }
 
 // formerNodesRefusal explains why a CA cannot be dropped while nodes of a past generation have its certificates. They could not
@@ -107,7 +112,8 @@ func formerNodesRefusal(former []string, step string) string {
 }
 
 // caFlags maps each step to its CLI flag.
-var caFlags = map[string]string{api.RotateCAStart: "", api.RotateCASign: " --sign", api.RotateCAFinish: " --finish", api.RotateCABack: " --back"}
+var caFlags = map[string]string{api.RotateCAStart: "", api.RotateCASign: " --sign",
+	api.RotateCAFinish: " --finish", api.RotateCABack: " --back"}
 
 // rotateCA implements pgha rotate ca. It only writes the step to etcd and waits; every node applies the step on its own.
 func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req api.RotateCARequest) (api.RotateCAResult, error) {
@@ -130,7 +136,8 @@ func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 		func(t cluster.RotationProgress) bool { return t.CA >= state.Step }, false)
 	var timeout *unconfirmedError
 	if errors.As(err, &timeout) {
-		return api.RotateCAResult{}, timeout.toOperationError(ctx, "this step is not done until every member has confirmed it; "+resumeCommand+" goes on waiting, and a node that is gone for good is taken out with pgha member remove")
+		return api.RotateCAResult{}, timeout.toOperationError(ctx, "this step is not done until every member has confirmed it; "+
+			resumeCommand+" goes on waiting, and a node that is gone for good is taken out with pgha member remove")
 	}
 	if err != nil {
 		return api.RotateCAResult{}, err
@@ -193,7 +200,9 @@ func (n *Manager) AdvanceRotation(ctx context.Context, o *ops.Run, req api.Rotat
 }
 
 // evaluateRotation returns the action for a request, and the current CA state.
-func (n *Manager) evaluateRotation(ctx context.Context, store *cluster.Store, req api.RotateCARequest) (action caAction, state *cluster.CAState, rev int64, err error) {
+func (n *Manager) evaluateRotation(
+	ctx context.Context, store *cluster.Store, req api.RotateCARequest,
+) (action caAction, state *cluster.CAState, rev int64, err error) {
 	last, err := n.appliedCAStep()
 	if err != nil {
 		return action, nil, 0, err
@@ -259,7 +268,8 @@ func (n *Manager) localCAState(step int64) (*cluster.CAState, error) {
 		return nil, err
 	}
 	if len(certs) > 1 {
-		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: "etcd was put back to before the replacement of the CA that these nodes are in the middle of: put back a snapshot of etcd from later (pgha snapshot list)"}
+		return nil, &cluster.Error{Code: cluster.CodeConflict,
+			Message: "etcd was put back to before the replacement of the CA that these nodes are in the middle of: put back a snapshot of etcd from later (pgha snapshot list)"}
 	}
 	key, err := os.ReadFile(n.Paths.SealedCAKey())
 	if err != nil {

@@ -61,10 +61,12 @@ func (n *Manager) renewalTargets(req api.RenewOrder) ([]cluster.Member, error) {
 	members := n.World().Members
 	for _, name := range req.Nodes {
 		if known := node.MemberNames(members); !slices.Contains(known, name) {
-			return nil, &cluster.Error{Code: cluster.CodeNoMember, Message: fmt.Sprintf("the cluster has no member %q: it has %s", name, strings.Join(known, ", "))}
+			return nil, &cluster.Error{Code: cluster.CodeNoMember,
+				Message: fmt.Sprintf("the cluster has no member %q: it has %s", name, strings.Join(known, ", "))}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool { return len(req.Nodes) > 0 && !slices.Contains(req.Nodes, m.Name) }), nil
+	return slices.DeleteFunc(slices.Clone(members),
+		func(m cluster.Member) bool { return len(req.Nodes) > 0 && !slices.Contains(req.Nodes, m.Name) }), nil
 }
 
 // renewMemberCerts implements pgha cert renew.
@@ -90,14 +92,17 @@ func (n *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run
 			o.Report("%s: its certificates are renewed; open sessions go on", m.Name)
 			n.Event(api.EventSecrets, m.Name, o.Actor(), "the certificates of %s are renewed", m.Name)
 		case errors.As(err, &refusal):
-			return nil, &cluster.Error{Code: refusal.Code, Message: fmt.Sprintf("renew the certificates of %s: %s", m.Name, refusal.Message)}
+			return nil, &cluster.Error{Code: refusal.Code,
+				Message: fmt.Sprintf("renew the certificates of %s: %s", m.Name, refusal.Message)}
 		default:
 			o.Report("%s: it does not answer: %v", m.Name, err)
 			unreachable = append(unreachable, m.Name)
 		}
 	}
 	if len(unreachable) > 0 {
-		return nil, &cluster.Error{Code: cluster.CodeUnavailable, Message: fmt.Sprintf("%s did not answer; its certificates are as they were, and it renews them by itself in time: start it and repeat pgha cert renew %s", strings.Join(unreachable, " and "), unreachable[0])}
+		return nil, &cluster.Error{Code: cluster.CodeUnavailable,
+			Message: fmt.Sprintf("%s did not answer; its certificates are as they were, and it renews them by itself in time: start it and repeat pgha cert renew %s",
+				strings.Join(unreachable, " and "), unreachable[0])}
 	}
 	return n.fetchCertReports(ctx), nil
 }

@@ -47,7 +47,8 @@ func (n *Manager) dueCertificates(w node.World, now time.Time) (map[pki.Role]str
 		}
 		if ok, reason := pki.NeedsRenewal(b, spec, trust, now); ok {
 			due[role] = reason
-		} else if self := w.Members[n.selfIndex(w)]; self.TokenID == n.State.TokenID && !now.Before(self.JoinedAt) && node.IssuedBeforeJoin(b.Leaf, self) {
+		} else if self := w.Members[n.selfIndex(w)]; self.TokenID == n.State.TokenID &&
+			!now.Before(self.JoinedAt) && node.IssuedBeforeJoin(b.Leaf, self) {
 			due[role] = "it is older than this node's membership: the clock was behind when it was made"
 		}
 	}
@@ -157,7 +158,9 @@ func (n *Manager) CA() (*pki.CA, error) {
 }
 
 // renewRemotely has a data node sign this node's requests.
-func (n *Manager) renewRemotely(ctx context.Context, w node.World, csrs map[pki.Role][]byte) (certs map[pki.Role][]byte, caPEM []byte, err error) {
+func (n *Manager) renewRemotely(
+	ctx context.Context, w node.World, csrs map[pki.Role][]byte,
+) (certs map[pki.Role][]byte, caPEM []byte, err error) {
 	localCA, err := n.PKI.CACert()
 	if err != nil {
 		return nil, nil, err

@@ -13,7 +13,8 @@ import (
 func TestCheckClientCert(t *testing.T) {
 	check := func(user string, days int, want bool) {
 		t.Helper()
-		if err := checkClientCert(api.ClientCertRequest{User: user, Days: days}, []cluster.Member{{Name: "witness"}}); (err == nil) != want {
+		if err := checkClientCert(api.ClientCertRequest{User: user, Days: days},
+			[]cluster.Member{{Name: "witness"}}); (err == nil) != want {
 			t.Errorf("user %q for %d days: error %v, want accepted = %t", user, days, err, want)
 		}
 	}

@@ -33,7 +33,8 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 			return err
 		}
 		if secrets.Former[len(secrets.Former)-1] != "" {
-			return &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("a node has not taken the passwords of the last %d rotations: start it, or take it out of the cluster, and repeat", len(secrets.Former))}
+			return &cluster.Error{Code: cluster.CodeConflict,
+				Message: fmt.Sprintf("a node has not taken the passwords of the last %d rotations: start it, or take it out of the cluster, and repeat", len(secrets.Former))}
 		}
 		if next, err = secrets.Rotate(); err != nil {
 			return err
@@ -56,7 +57,8 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		func(t cluster.RotationProgress) bool { return t.Secrets >= next.Generation }, true)
 	var timeout *unconfirmedError
 	if errors.As(err, &timeout) {
-		return api.RotatePasswordsResult{}, timeout.toOperationError(ctx, "the new passwords are in force, and are taken by themselves when that is over")
+		return api.RotatePasswordsResult{}, timeout.toOperationError(ctx,
+			"the new passwords are in force, and are taken by themselves when that is over")
 	}
 	if err != nil {
 		return api.RotatePasswordsResult{}, err

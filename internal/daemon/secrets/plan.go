@@ -48,5 +48,6 @@ func (n *Manager) planCerts(_ context.Context, _ *node.Node, req api.RenewOrder)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	return api.Plan{Title: "Renew certificates", Steps: []string{fmt.Sprintf("%s: all of them, by the same CA.", strings.Join(node.MemberNames(targets), ", "))}, Clients: "Sessions go on."}, nil
+	return api.Plan{Title: "Renew certificates", Steps: []string{fmt.Sprintf("%s: all of them, by the same CA.",
+		strings.Join(node.MemberNames(targets), ", "))}, Clients: "Sessions go on."}, nil
 }

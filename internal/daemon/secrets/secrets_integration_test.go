@@ -71,7 +71,8 @@ func TestApplyCA(t *testing.T) {
 	if err := apply(trusted); err == nil || !strings.Contains(err.Error(), "step 1") {
 		t.Errorf("an older state is followed: %v", err)
 	}
-	if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(last.TrustPEM()) || strings.Contains(string(trust), string(old)) {
+	if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(last.TrustPEM()) ||
+		strings.Contains(string(trust), string(old)) {
 		t.Errorf("an older state has brought the former CA back: %v", err)
 	}
 	// The node's files still have the state that etcd lost.
@@ -180,7 +181,8 @@ func TestDueCertificates(t *testing.T) {
 	}
 	w.Members[0].JoinedAt, w.Members[0].TokenID = time.Time{}, ""
 	// PostgreSQL's certificate must name a new member, because clients connect through any member.
-	w.Members = append(w.Members, cluster.Member{Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("10.0.0.2"), Ports: cluster.DefaultPorts()})
+	w.Members = append(w.Members,
+		cluster.Member{Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("10.0.0.2"), Ports: cluster.DefaultPorts()})
 	got := roles(w, now)
 	if len(got) == 0 || len(got) == len(cluster.RoleData.Roles()) {
 		t.Errorf("with a new member %v are due", got)
@@ -225,7 +227,8 @@ func TestRenewRemotely(t *testing.T) {
 	w.Members = append(w.Members, cluster.Member{Name: "w", Role: cluster.RoleWitness, Addr: netip.MustParseAddr("127.0.0.1")})
 	w.Members[0].Addr, w.Members[0].Ports.API = netip.MustParseAddr("127.0.0.1"), 1 // a closed port
 	err := n.reissue(t.Context(), w, map[pki.Role]string{pki.RoleNode: "asked for"})
-	if err == nil || !strings.Contains(err.Error(), "no data node signs") || !strings.Contains(err.Error(), "n1: ") || strings.Contains(err.Error(), "w: ") {
+	if err == nil || !strings.Contains(err.Error(), "no data node signs") ||
+		!strings.Contains(err.Error(), "n1: ") || strings.Contains(err.Error(), "w: ") {
 		t.Errorf("error %v", err)
 	}
 	if _, err := n.CA(); err == nil {

@@ -23,15 +23,18 @@ func TestDecideRotation(t *testing.T) {
 		{"start again, to wait", trust, api.RotateCAStart, []string{"n2"}, nil, caAwait, ""},
 		{"start again, all have confirmed", trust, api.RotateCAStart, nil, nil, caAwait, ""},
 		{"start while the next signs", sign, api.RotateCAStart, nil, nil, caRefuse, "--finish"},
-		{"start before the last has ended", done, api.RotateCAStart, []string{"n2"}, nil, caRefuse, "confirmed the end of the last replacement (n2)"},
+		{"start before the last has ended", done, api.RotateCAStart, []string{"n2"}, nil, caRefuse,
+			"confirmed the end of the last replacement (n2)"},
 		{"start while a node joins", done, api.RotateCAStart, nil, []string{"n3"}, caRefuse, "n3 is just joining"},
 		{"sign", trust, api.RotateCASign, nil, nil, caSign, ""},
-		{"sign while one does not trust the next", trust, api.RotateCASign, []string{"n2", "w"}, nil, caRefuse, "confirmed the step before (n2, w)"},
+		{"sign while one does not trust the next", trust, api.RotateCASign, []string{"n2", "w"},
+			nil, caRefuse, "confirmed the step before (n2, w)"},
 		{"sign while a node joins", trust, api.RotateCASign, nil, []string{"n3"}, caRefuse, "n3 is just joining"},
 		{"sign again, to wait", sign, api.RotateCASign, []string{"n2"}, nil, caAwait, ""},
 		{"sign without a start", done, api.RotateCASign, nil, nil, caRefuse, "begin one"},
 		{"finish", sign, api.RotateCAFinish, nil, nil, caDrop, ""},
-		{"finish while one still has old certificates", sign, api.RotateCAFinish, []string{"w"}, nil, caRefuse, "pgha rotate ca --sign again"},
+		{"finish while one still has old certificates", sign, api.RotateCAFinish,
+			[]string{"w"}, nil, caRefuse, "pgha rotate ca --sign again"},
 		{"finish before the next signs", trust, api.RotateCAFinish, nil, nil, caRefuse, "does not sign yet"},
 		{"finish again, to wait", done, api.RotateCAFinish, []string{"n2"}, nil, caAwait, ""},
 		{"finish what was not begun", done, api.RotateCAFinish, nil, nil, caRefuse, "begin one"},
@@ -42,7 +45,8 @@ func TestDecideRotation(t *testing.T) {
 		{"back from nothing", done, api.RotateCABack, nil, nil, caRefuse, "nothing to go back from"},
 		{"no step", trust, "jump", nil, nil, caRefuse, "is no step"},
 	} {
-		action, reason := decideRotation(rotationFacts{phase: tc.phase, signed: tc.phase == sign, unconfirmed: tc.unconfirmed, joining: tc.joining}, tc.step)
+		action, reason := decideRotation(rotationFacts{phase: tc.phase, signed: tc.phase == sign,
+			unconfirmed: tc.unconfirmed, joining: tc.joining}, tc.step)
 		if action != tc.action || !strings.Contains(reason, tc.reason) || (action == caRefuse) != (reason != "") {
 			t.Errorf("%s: plan %d, %q; want %d, %q", tc.name, action, reason, tc.action, tc.reason)
 		}
@@ -60,14 +64,21 @@ func TestDecideRotationDropsCASafely(t *testing.T) {
 		reason string
 	}{
 		{"back from signing and once more, all have confirmed", rotationFacts{phase: trust, signed: true}, api.RotateCABack, caDrop, ""},
-		{"back from signing and once more, while one is down", rotationFacts{phase: trust, signed: true, unconfirmed: []string{"n2"}}, api.RotateCABack, caAwait, ""},
-		{"back from signing and once more, while a node joins", rotationFacts{phase: trust, signed: true, unconfirmed: []string{"n3"}, joining: []string{"n3"}}, api.RotateCABack, caRefuse, "n3 is just joining"},
-		{"back from signing and once more, with nodes of a past generation", rotationFacts{phase: trust, signed: true, former: []string{"n2"}}, api.RotateCABack, caRefuse, "rotate ca --back --former-destroyed"},
-		{"back from signing, with nodes of a past generation", rotationFacts{phase: sign, signed: true, former: []string{"n2"}}, api.RotateCABack, caRollBack, ""},
-		{"back from a start that never signed, with nodes of a past generation", rotationFacts{phase: trust, former: []string{"n2"}}, api.RotateCABack, caDrop, ""},
+		{"back from signing and once more, while one is down",
+			rotationFacts{phase: trust, signed: true, unconfirmed: []string{"n2"}}, api.RotateCABack, caAwait, ""},
+		{"back from signing and once more, while a node joins", rotationFacts{phase: trust, signed: true, unconfirmed: []string{"n3"},
+			joining: []string{"n3"}}, api.RotateCABack, caRefuse, "n3 is just joining"},
+		{"back from signing and once more, with nodes of a past generation", rotationFacts{phase: trust, signed: true,
+			former: []string{"n2"}}, api.RotateCABack, caRefuse, "rotate ca --back --former-destroyed"},
+		{"back from signing, with nodes of a past generation", rotationFacts{phase: sign, signed: true, former: []string{"n2"}},
+			api.RotateCABack, caRollBack, ""},
+		{"back from a start that never signed, with nodes of a past generation",
+			rotationFacts{phase: trust, former: []string{"n2"}}, api.RotateCABack, caDrop, ""},
 		{"sign again after back", rotationFacts{phase: trust, signed: true}, api.RotateCASign, caSign, ""},
-		{"finish, with nodes of a past generation", rotationFacts{phase: sign, signed: true, former: []string{"n2", "w"}}, api.RotateCAFinish, caRefuse, "n2 and w, of a generation that was replaced"},
-		{"finish, with nodes of a past generation: what to do", rotationFacts{phase: sign, signed: true, former: []string{"n2"}}, api.RotateCAFinish, caRefuse, "rotate ca --finish --former-destroyed"},
+		{"finish, with nodes of a past generation", rotationFacts{phase: sign, signed: true, former: []string{"n2", "w"}},
+			api.RotateCAFinish, caRefuse, "n2 and w, of a generation that was replaced"},
+		{"finish, with nodes of a past generation: what to do", rotationFacts{phase: sign, signed: true, former: []string{"n2"}},
+			api.RotateCAFinish, caRefuse, "rotate ca --finish --former-destroyed"},
 	} {
 		action, reason := decideRotation(tc.facts, tc.step)
 		if action != tc.action || !strings.Contains(reason, tc.reason) || (action == caRefuse) != (reason != "") {

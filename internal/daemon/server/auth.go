@@ -131,7 +131,8 @@ func (s *Server) authenticateCert(r *http.Request) (api.Caller, bool) {
 		return api.Caller{}, false
 	}
 	id, err := pki.PeerIdentity(*r.TLS)
-	if err != nil || id.ClusterID != s.n.State.ClusterID || id.Role != pki.RoleAdmin || !s.isMember(id.Node) || s.n.CheckNotReplaced(r, id.Node) != nil {
+	if err != nil || id.ClusterID != s.n.State.ClusterID || id.Role != pki.RoleAdmin ||
+		!s.isMember(id.Node) || s.n.CheckNotReplaced(r, id.Node) != nil {
 		return api.Caller{}, false
 	}
 	return api.Caller{Name: "root@" + id.Node, Admin: true, Operator: true}, true
@@ -153,7 +154,8 @@ func (s *Server) CheckPassword(ctx context.Context, addr netip.Addr, user, passw
 func (s *Server) checkPassword(ctx context.Context, addr netip.Addr, user, password string) error {
 	c := s.n.World().Credentials[cluster.CredentialAdmin]
 	if c.Hash == "" {
-		return &Refusal{Code: cluster.CodeUnauthenticated, Message: "there is no password yet: pgha admin-password on a data node makes one"}
+		return &Refusal{Code: cluster.CodeUnauthenticated,
+			Message: "there is no password yet: pgha admin-password on a data node makes one"}
 	}
 	mac := s.auth.passwordMAC(c.Hash, password)
 	if user == cluster.AdminUser && s.auth.isVerified(mac) {
@@ -169,11 +171,13 @@ func (s *Server) checkPassword(ctx context.Context, addr netip.Addr, user, passw
 		return rateLimitRefusal(wait)
 	}
 	if !s.auth.checkLimiter.Allow() {
-		return &Refusal{Code: cluster.CodeTooManyAttempts, Message: "too many are logging in at once: wait a second", RetryAfter: time.Second}
+		return &Refusal{Code: cluster.CodeTooManyAttempts,
+			Message: "too many are logging in at once: wait a second", RetryAfter: time.Second}
 	}
 	if matches := c.Matches(password); !matches || user != cluster.AdminUser {
 		s.auth.failures.Record(addr, time.Now())
-		return &Refusal{Code: cluster.CodeUnauthenticated, Message: fmt.Sprintf("wrong user or password: the user is %s, and pgha admin-password shows the password on a data node", cluster.AdminUser)}
+		return &Refusal{Code: cluster.CodeUnauthenticated,
+			Message: fmt.Sprintf("wrong user or password: the user is %s, and pgha admin-password shows the password on a data node", cluster.AdminUser)}
 	}
 	s.auth.mu.Lock()
 	s.auth.verifiedMAC = mac
@@ -183,7 +187,8 @@ func (s *Server) checkPassword(ctx context.Context, addr netip.Addr, user, passw
 
 func rateLimitRefusal(wait time.Duration) *Refusal {
 	wait = wait.Round(time.Second) + time.Second
-	return &Refusal{Code: cluster.CodeTooManyAttempts, Message: fmt.Sprintf("too many wrong attempts from this address: wait %s", wait), RetryAfter: wait}
+	return &Refusal{Code: cluster.CodeTooManyAttempts,
+		Message: fmt.Sprintf("too many wrong attempts from this address: wait %s", wait), RetryAfter: wait}
 }
 
 // checkScrapeToken verifies the monitoring token. A correct token is never rate-limited.

@@ -37,7 +37,8 @@ func newTestServer(t *testing.T) *Server {
 		t.Fatal(err)
 	}
 	log := slog.New(slog.DiscardHandler)
-	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{ClusterID: "6ba7b810-9dad-11d1-80b4-00c04fd430c8"}, log, node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData},
+		config.State{ClusterID: "6ba7b810-9dad-11d1-80b4-00c04fd430c8"}, log, node.Host{})
 	n.EncryptionKey = &key
 	return New(n, log, nil)
 }
@@ -79,7 +80,8 @@ func TestCheckPassword(t *testing.T) {
 			}
 			return err
 		}
-		if err := login(a, "admin", ""); !errors.Is(err, cluster.ErrUnauthenticated) || !strings.Contains(err.Error(), "pgha admin-password") {
+		if err := login(a, "admin", ""); !errors.Is(err, cluster.ErrUnauthenticated) ||
+			!strings.Contains(err.Error(), "pgha admin-password") {
 			t.Errorf("before there is a password: %v", err)
 		}
 		setCredentials(t, "sesame", "token", s)
@@ -148,7 +150,8 @@ func TestSessions(t *testing.T) {
 		"a changed text":          {s, good[:len(good)-4] + "AAAA", false},
 		"a text without anything": {s, good[:42], false},
 	} {
-		if caller, err := c.server.VerifySession(c.token); (err == nil) != c.want || caller.Admin != c.want || err != nil && !errors.Is(err, cluster.ErrUnauthenticated) {
+		if caller, err := c.server.VerifySession(c.token); (err == nil) != c.want || caller.Admin != c.want ||
+			err != nil && !errors.Is(err, cluster.ErrUnauthenticated) {
 			t.Errorf("%s: %+v, %v", name, caller, err)
 		}
 	}

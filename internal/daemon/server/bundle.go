@@ -18,7 +18,8 @@ func (s *Server) serveBundle(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if !s.bundleMu.TryLock() {
-		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeUnavailable, Message: s.n.Config.Name + " makes its part of another report just now: try again"})
+		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeUnavailable,
+			Message: s.n.Config.Name + " makes its part of another report just now: try again"})
 		return
 	}
 	defer s.bundleMu.Unlock()

@@ -14,7 +14,8 @@ import (
 
 // ForgedCredentialsError reports credentials in etcd that no data node created.
 func ForgedCredentialsError(kinds []cluster.CredentialKind) error {
-	commands := map[cluster.CredentialKind]string{cluster.CredentialAdmin: "pgha admin-password --new", cluster.CredentialScrape: "pgha scrape-token --new"}
+	commands := map[cluster.CredentialKind]string{cluster.CredentialAdmin: "pgha admin-password --new",
+		cluster.CredentialScrape: "pgha scrape-token --new"}
 	var errs []error
 	for _, k := range kinds {
 		command := commands[k]
@@ -40,7 +41,9 @@ func (s *Server) serveCredential(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, a, err)
 }
 
-func (s *Server) getOrCreateCredential(ctx context.Context, kind cluster.CredentialKind, req api.CredentialRequest) (api.CredentialAnswer, error) {
+func (s *Server) getOrCreateCredential(
+	ctx context.Context, kind cluster.CredentialKind, req api.CredentialRequest,
+) (api.CredentialAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if !req.New {
@@ -67,7 +70,8 @@ func (s *Server) getOrCreateCredential(ctx context.Context, kind cluster.Credent
 	}
 	switch kind {
 	case cluster.CredentialAdmin:
-		s.n.Event(api.EventSecrets, "", actor, "a new password of %s for the web page: former ones, and who has logged in with them, are let in no more", cluster.AdminUser)
+		s.n.Event(api.EventSecrets, "", actor,
+			"a new password of %s for the web page: former ones, and who has logged in with them, are let in no more", cluster.AdminUser)
 	case cluster.CredentialScrape:
 		s.n.Event(api.EventSecrets, "", actor, "a new token for monitoring systems: a former one is let in no more")
 	}

@@ -27,7 +27,8 @@ func (s *Server) serveLogs(w http.ResponseWriter, r *http.Request) {
 	}
 	if s.logReaders.Add(1) > maxLogReaders {
 		s.logReaders.Add(-1)
-		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeUnavailable, Message: fmt.Sprintf("%d others read the log of %s already", maxLogReaders, s.n.Config.Name)})
+		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeUnavailable,
+			Message: fmt.Sprintf("%d others read the log of %s already", maxLogReaders, s.n.Config.Name)})
 		return
 	}
 	defer s.logReaders.Add(-1)

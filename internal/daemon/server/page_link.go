@@ -37,7 +37,8 @@ func (p *pendingLinks) add(key string, l pendingLink, now time.Time) error {
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.byKey, func(_ string, l pendingLink) bool { return now.After(l.expires) })
 	if len(p.byKey) >= maxPageLinks {
-		return cluster.Errorf(cluster.CodeTooManyAttempts, "%d links to the page wait to be opened: use one of them, or wait %s", maxPageLinks, pageLinkTTL)
+		return cluster.Errorf(cluster.CodeTooManyAttempts, "%d links to the page wait to be opened: use one of them, or wait %s",
+			maxPageLinks, pageLinkTTL)
 	}
 	if p.byKey == nil {
 		p.byKey = map[string]pendingLink{}
@@ -78,7 +79,8 @@ func (s *Server) advertisedAddr() string {
 func (s *Server) RedeemPageLink(key string) (api.Caller, error) {
 	c, ok := s.links.redeem(key, time.Now())
 	if !ok {
-		return api.Caller{}, &Refusal{Code: cluster.CodeUnauthenticated, Message: "the link was used, or is too old: pgha page makes a new one"}
+		return api.Caller{}, &Refusal{Code: cluster.CodeUnauthenticated,
+			Message: "the link was used, or is too old: pgha page makes a new one"}
 	}
 	return c, nil
 }

@@ -203,7 +203,8 @@ func (h *Agent) tick() time.Duration {
 	}
 	if len(revokers) > 0 && h.loggedRevokeRev != cfg.Rev {
 		h.loggedRevokeRev = cfg.Rev
-		h.cfg.Log.Info("the primary's host is silent: asking the others to close its record", "owner", cfg.Owner, "revision", cfg.Rev, "others", revokers)
+		h.cfg.Log.Info("the primary's host is silent: asking the others to close its record",
+			"owner", cfg.Owner, "revision", cfg.Rev, "others", revokers)
 	}
 	if h.isMeasuring() {
 		h.pingMembers(due, now, len(peers) > 0)
@@ -321,7 +322,8 @@ func (h *Agent) handleRequest(name string, from netip.AddrPort, secret []byte, r
 	case req.Owner != "":
 		if reply.Left, reply.OK = h.m.Revoke(req.Owner, req.Rev, req.TTL, now); h.loggedRevokeRev != req.Rev {
 			h.loggedRevokeRev = req.Rev
-			h.cfg.Log.Info("asked to close the record of a primary that is silent", "by", name, "owner", req.Owner, "revision", req.Rev, "closes", reply.OK, "over_in", reply.Left)
+			h.cfg.Log.Info("asked to close the record of a primary that is silent", "by", name, "owner", req.Owner,
+				"revision", req.Rev, "closes", reply.OK, "over_in", reply.Left)
 		}
 	default:
 		reply.OK = h.m.Grant(name, req.Rev, req.TTL, now)
@@ -397,7 +399,8 @@ func (h *Agent) report(now gate.Instant) {
 
 func (r Report) isEquivalent(other Report) bool {
 	a, b := r.Status, other.Status
-	return a.ConfigAt == b.ConfigAt && a.Ready == b.Ready && a.Until == b.Until && a.RevokedRev == b.RevokedRev && slices.Equal(a.Responsive, b.Responsive) &&
+	return a.ConfigAt == b.ConfigAt && a.Ready == b.Ready && a.Until == b.Until &&
+		a.RevokedRev == b.RevokedRev && slices.Equal(a.Responsive, b.Responsive) &&
 		len(r.Gaps) == len(other.Gaps) && slices.Equal(r.StaleKeys, other.StaleKeys) && r.Problem == other.Problem
 }
 

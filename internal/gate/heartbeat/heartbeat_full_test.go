@@ -114,7 +114,8 @@ func TestLeaseGrantedAndRevoked(t *testing.T) {
 	})
 	peers := []string{"n2", "w"}
 	owner := func(rev int64) gate.HeartbeatConfig {
-		return gate.HeartbeatConfig{At: now(), ReadAt: now(), Owner: "n1", Rev: rev, Peers: peers, TTL: 600 * ms, Until: now().Add(time.Hour)}
+		return gate.HeartbeatConfig{At: now(), ReadAt: now(), Owner: "n1", Rev: rev,
+			Peers: peers, TTL: 600 * ms, Until: now().Add(time.Hour)}
 	}
 	n1.client.Configure(owner(40))
 	repeatFor(200*ms, func() { // long enough for replies
@@ -150,7 +151,8 @@ func TestGapIsReportedOnce(t *testing.T) {
 	wait.Until(t, "the silence is told", func() bool { return len(gaps()) > 0 })
 	repeatFor(time.Second, func() { // long enough for a duplicate report
 		g := gaps() // a busy machine causes extra gaps
-		if once := slices.CompactFunc(slices.Clone(g), func(a, b Gap) bool { return a.At.Equal(b.At) }); len(once) != len(g) || g[0].For < minGap {
+		if once := slices.CompactFunc(slices.Clone(g), func(a, b Gap) bool { return a.At.Equal(b.At) }); len(once) != len(g) ||
+			g[0].For < minGap {
 			t.Fatalf("told %v", g)
 		}
 	})

@@ -25,7 +25,8 @@ func TestPreviousSecretExpires(t *testing.T) {
 	clock := &fakeClock{gate.Instant{Mono: time.Hour}}
 	h := New(Config{Log: slog.New(slog.DiscardHandler), Clock: clock})
 	setup := func(secret string) {
-		s := Membership{Self: "w", Listen: netip.MustParseAddrPort("127.0.0.1:0"), Secret: []byte(secret), Members: []Member{{Name: "n2", Addr: from}}}
+		s := Membership{Self: "w", Listen: netip.MustParseAddrPort("127.0.0.1:0"),
+			Secret: []byte(secret), Members: []Member{{Name: "n2", Addr: from}}}
 		if err := h.SetMembership(s); err != nil {
 			t.Fatal(err)
 		}

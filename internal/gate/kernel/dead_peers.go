@@ -89,7 +89,9 @@ func (k *Kernel) CountSessions(ctx context.Context, ports PortFilter) (n int, er
 }
 
 // forEachMatching calls f with each session that matches ports and its struct inet_diag_sockid, until f fails.
-func (k *Kernel) forEachMatching(ctx context.Context, ports []PortFilter, f func(conn *netlink.Conn, s Session, family byte, id []byte) error) (err error) {
+func (k *Kernel) forEachMatching(
+	ctx context.Context, ports []PortFilter, f func(conn *netlink.Conn, s Session, family byte, id []byte) error,
+) (err error) {
 	conn, err := netlink.Dial(unix.NETLINK_SOCK_DIAG, &netlink.Config{NetNS: k.netns})
 	if err != nil {
 		return err

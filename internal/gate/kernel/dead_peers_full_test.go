@@ -26,7 +26,8 @@ func TestKillMatchingSparesSlowClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "a session whose peer is gone ends", func() bool {
-		n, err := h.k.KillMatching(t.Context(), []PortFilter{{Local: testPort}, {Remote: 1}}, func(s Session) bool { return s.IsPeerDead(shortTimeout) })
+		n, err := h.k.KillMatching(t.Context(), []PortFilter{{Local: testPort}, {Remote: 1}},
+			func(s Session) bool { return s.IsPeerDead(shortTimeout) })
 		must(t, err)
 		return n > 0
 	})
@@ -48,7 +49,8 @@ func TestKillMatchingSparesSlowClient(t *testing.T) {
 		uid   uint32
 		want  int
 	}{{PortFilter{Remote: testPort + 1}, 0, 0}, {PortFilter{Remote: testPort}, 1, 0}, {PortFilter{Remote: testPort}, 0, 1}} {
-		n, err := h.k.KillMatching(t.Context(), []PortFilter{tc.ports}, func(s Session) bool { return s.UID == tc.uid && s.Remote.Addr().IsLoopback() })
+		n, err := h.k.KillMatching(t.Context(), []PortFilter{tc.ports},
+			func(s Session) bool { return s.UID == tc.uid && s.Remote.Addr().IsLoopback() })
 		if n != tc.want || err != nil {
 			t.Errorf("%+v: %d ended, %v", tc, n, err)
 		}

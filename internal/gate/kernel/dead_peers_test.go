@@ -14,8 +14,10 @@ func TestIsPeerDead(t *testing.T) {
 	}{
 		{"idle for an hour", Session{SinceLastAck: time.Hour}, false},
 		{"idle for an hour, and now a short cut", Session{SinceLastAck: time.Hour, Retries: 3, RTO: 1600 * time.Millisecond}, false},
-		{"idle for a while, and then cut off for seven seconds", Session{SinceLastAck: 12 * time.Second, Retries: 5, RTO: 6400 * time.Millisecond, NextRetry: 5600 * time.Millisecond}, false},
-		{"idle for a while, and then lost", Session{SinceLastAck: 15 * time.Second, Retries: 5, RTO: 6400 * time.Millisecond, NextRetry: 2400 * time.Millisecond}, true},
+		{"idle for a while, and then cut off for seven seconds",
+			Session{SinceLastAck: 12 * time.Second, Retries: 5, RTO: 6400 * time.Millisecond, NextRetry: 5600 * time.Millisecond}, false},
+		{"idle for a while, and then lost",
+			Session{SinceLastAck: 15 * time.Second, Retries: 5, RTO: 6400 * time.Millisecond, NextRetry: 2400 * time.Millisecond}, true},
 		{"just lost", Session{SinceLastAck: 5 * time.Second, Retries: 4, RTO: 3 * time.Second}, false},
 		{"lost", Session{SinceLastAck: 12 * time.Second, Retries: 5, RTO: 6 * time.Second}, true},
 		{"the last try was answered and confirmed nothing", Session{SinceLastAck: 50 * time.Second, Retries: 9, RTO: time.Minute}, false},

@@ -105,7 +105,8 @@ func (l *nftConn) readHeartbeatState(port uint16) (s heartbeatState, diff string
 		return s, fmt.Sprintf("%d sets instead of 2", len(snap.sets)), nil
 	}
 	for _, set := range snap.sets {
-		if !slices.Contains([]string{setHeartbeat, setNeeded}, set.Name) || set.KeyType.Name != nftables.TypeInetService.Name || !set.HasTimeout || set.Timeout != 0 || set.Interval || set.IsMap {
+		if !slices.Contains([]string{setHeartbeat, setNeeded}, set.Name) || set.KeyType.Name != nftables.TypeInetService.Name ||
+			!set.HasTimeout || set.Timeout != 0 || set.Interval || set.IsMap {
 			return s, "set " + set.Name + " is another", nil
 		}
 		for _, e := range snap.elements[set.Name] {

@@ -35,7 +35,8 @@ func (k *Kernel) HoldConnections(ctx context.Context, d time.Duration) error {
 			return err
 		}
 		policy, priority := nftables.ChainPolicyAccept, chainPriority-1
-		c := l.nft.AddChain(&nftables.Chain{Table: holdTable, Name: chainInput, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: &priority, Policy: &policy})
+		c := l.nft.AddChain(&nftables.Chain{Table: holdTable, Name: chainInput, Type: nftables.ChainTypeFilter,
+			Hooknum: nftables.ChainHookInput, Priority: &priority, Policy: &policy})
 		l.nft.AddRule(&nftables.Rule{Table: holdTable, Chain: c, Exprs: rule(inSet(offsetDest, setHeld),
 			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offsetFlags, Len: 1},
 			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{tcpSYN | tcpACK}, Xor: []byte{0}},

@@ -152,7 +152,8 @@ var alterations = map[string]string{
 	"drop by default":      "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, "policy accept", "policy drop"),
 	"only input":           "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, "hook output", "hook input"),
 	"no counter":           "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, `counter name "resets"`, ""),
-	"flags for later":      "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, "flags timeout", "flags timeout; timeout 1h"),
+	"flags for later": "delete table inet pgha_gate\n" +
+		strings.ReplaceAll(closedRuleset, "flags timeout", "flags timeout; timeout 1h"),
 }
 
 // Read must detect an altered table, and each method that closes the gate must restore it, closed.
@@ -239,12 +240,14 @@ func TestRemaining(t *testing.T) {
 		open    bool
 		atMost  time.Duration // for Remaining
 	}{
-		"long past":          {now.Add(-time.Hour), true, "", false, 0},
-		"now":                {now, true, "", false, 0},
-		"less than a tick":   {now.Add(MinRemaining - time.Nanosecond), true, "", false, 0},
-		"rounded down":       {now.Add(3600*time.Second + 999999*time.Nanosecond), false, "timeout 1h ", true, time.Hour},
-		"guard is sooner":    {gate.Instant{Mono: now.Mono + time.Hour, Wall: wall + int64(time.Minute)}, false, "timeout 1h ", true, time.Minute},
-		"guard is later":     {gate.Instant{Mono: now.Mono + time.Minute, Wall: wall + int64(time.Hour)}, false, "timeout 1m ", true, time.Minute},
+		"long past":        {now.Add(-time.Hour), true, "", false, 0},
+		"now":              {now, true, "", false, 0},
+		"less than a tick": {now.Add(MinRemaining - time.Nanosecond), true, "", false, 0},
+		"rounded down":     {now.Add(3600*time.Second + 999999*time.Nanosecond), false, "timeout 1h ", true, time.Hour},
+		"guard is sooner": {gate.Instant{Mono: now.Mono + time.Hour, Wall: wall + int64(time.Minute)},
+			false, "timeout 1h ", true, time.Minute},
+		"guard is later": {gate.Instant{Mono: now.Mono + time.Minute, Wall: wall + int64(time.Hour)},
+			false, "timeout 1m ", true, time.Minute},
 		"guard has passed":   {gate.Instant{Mono: now.Mono + time.Hour, Wall: wall - 1}, false, "timeout 1h ", false, 0},
 		"guard before 1970":  {gate.Instant{Mono: now.Mono + time.Hour, Wall: -1}, false, "timeout 1h ", false, 0},
 		"only mono has past": {gate.Instant{Mono: now.Mono - 1, Wall: wall + int64(time.Hour)}, true, "", false, 0},
@@ -271,7 +274,8 @@ func TestRemaining(t *testing.T) {
 			if s.Role != wantRole || !s.Installed {
 				t.Errorf("state is %+v, want role %q", s, wantRole)
 			}
-			if guard := nft(t, ns, "list chain inet pgha_gate guard"); tc.until.Wall < 0 && !strings.Contains(guard, `meta time < "1970-01-01`) {
+			if guard := nft(t, ns, "list chain inet pgha_gate guard"); tc.until.Wall < 0 &&
+				!strings.Contains(guard, `meta time < "1970-01-01`) {
 				t.Errorf("want the beginning of 1970 in:\n%s", guard)
 			}
 			text := nft(t, ns, "list set inet pgha_gate owner")

@@ -45,7 +45,8 @@ func TestRefreshDropsNothing(t *testing.T) {
 	for i := range refreshes {
 		h.open(Owner, longTTL)
 		if i%100 == 0 {
-			eventually(t, "the traffic keeps up with the refreshes", func() bool { return t.Failed() || roundTrips() >= int64(i*tripsPerRefresh) })
+			eventually(t,
+				"the traffic keeps up with the refreshes", func() bool { return t.Failed() || roundTrips() >= int64(i*tripsPerRefresh) })
 		}
 	}
 	stop()

@@ -104,7 +104,8 @@ func (h detector) tableAdvice(o Other, grants []grant) []string {
 			}
 			if len(from) > 0 {
 				lines = append(lines, fmt.Sprintf("nft insert rule %s %s%s{ %s } tcp dport { %s } accept",
-					strings.TrimPrefix(o.Name, nameTable), o.chain+" ", familyOf(v6).text, strings.Join(from, ", "), joinPorts(g.ports, ", ")))
+					strings.TrimPrefix(o.Name, nameTable), o.chain+" ", familyOf(v6).text,
+					strings.Join(from, ", "), joinPorts(g.ports, ", ")))
 			}
 		}
 	}

@@ -41,7 +41,8 @@ func TestApplyBoot(t *testing.T) {
 			}
 			daemonTable := nft(t, ns, "", "list", "ruleset")
 			boot(t, newFirewall(t, ns), policy, false)
-			if expires := regexp.MustCompile(` expires [0-9hms]+`); expires.ReplaceAllString(daemonTable, "") != expires.ReplaceAllString(nft(t, ns, "", "list", "ruleset"), "") || daemonTable == before {
+			if expires := regexp.MustCompile(` expires [0-9hms]+`); expires.ReplaceAllString(daemonTable,
+				"") != expires.ReplaceAllString(nft(t, ns, "", "list", "ruleset"), "") || daemonTable == before {
 				t.Errorf("the daemon's table was replaced:\n%s", daemonTable)
 			}
 		})

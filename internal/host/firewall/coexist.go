@@ -199,7 +199,8 @@ func (h detector) detectFromFiles(add func(Other)) error {
 		add(Other{Name: namePersistent, Description: "iptables-persistent loads rules of iptables at boot"})
 	}
 	if strings.TrimSpace(legacy) != "" {
-		add(Other{Name: nameLegacy, Description: "iptables-legacy has tables in the kernel, which pgha cannot read: " + strings.Join(strings.Fields(legacy), ", ")})
+		add(Other{Name: nameLegacy,
+			Description: "iptables-legacy has tables in the kernel, which pgha cannot read: " + strings.Join(strings.Fields(legacy), ", ")})
 	}
 	return nil
 }

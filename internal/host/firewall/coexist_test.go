@@ -27,38 +27,41 @@ func TestForeignRules(t *testing.T) {
 		table string // optional "family:" prefix; default inet
 		want  []uint16
 	}{
-		"nothing":            {"", nil},
-		"open":               {open(""), nil},
-		"shut":               {chain(""), all},
-		"one port":           {chain("tcp dport 5432 accept"), []uint16{2380}},
-		"for one host":       {chain("ip saddr 10.0.0.0/8 tcp dport 2380 accept"), []uint16{5432}},
-		"for hosts":          {chain("ip saddr 10.0.0.0/8 accept"), nil},
-		"usual":              {chain(`iif lo accept; iifname "lo" accept; ct state established,related accept; meta l4proto { icmp, ipv6-icmp } accept; tcp dport { 22, 80-90 } accept`), all},
-		"state by map":       {chain(`ct state vmap { established : accept, invalid : drop }`), all},
-		"set of ports":       {chain("tcp dport { 22, 5000-6000 } accept"), []uint16{2380}},
-		"not these ports":    {chain("tcp dport != { 5432 } accept"), []uint16{5432}},
-		"range":              {chain("tcp dport 2000-3000 accept"), []uint16{5432}},
-		"smaller":            {chain("tcp dport < 2380 accept"), all},
-		"UDP":                {chain("udp dport 5432 accept; meta l4proto udp accept"), all},
-		"new":                {chain("ct state new accept"), nil},
-		"interface":          {chain(`iifname "eth1" accept`), nil},
-		"jump":               {"chain more { tcp dport 5432 accept; }\n" + chain("jump more"), []uint16{2380}},
-		"goto":               {"chain more { tcp dport 5432 return; }\n" + chain("goto more; accept"), all},
-		"jump on a port":     {"chain more { accept; }\n" + chain("tcp dport 2380 jump more"), []uint16{5432}},
-		"return":             {"chain more { return; accept; }\n" + chain("jump more"), all},
-		"not for us":         {"chain more { fib daddr type local return; drop; }\n" + chain("jump more; tcp dport 5432 accept"), []uint16{2380}},
-		"zones":              {"chain zone { tcp dport 5432 accept; }\n" + chain(`iifname vmap { "eth0" : jump zone }`), []uint16{2380}},
-		"drop at the end":    {open("tcp dport 5432 accept; drop"), []uint16{2380}},
-		"reject at the end":  {open("tcp dport 2380 accept; counter log reject with icmpx admin-prohibited"), []uint16{5432}},
-		"drop of a port":     {open("tcp dport 5432 drop"), []uint16{5432}},
-		"drop of a host":     {open("ip saddr 192.0.2.7 drop"), nil},
-		"for one member":     {chain("ip saddr 10.0.0.11 tcp dport { 2380, 5432 } accept"), all},
-		"for each member":    {chain("ip saddr 10.0.0.11 tcp dport { 2380, 5432 } accept; ip saddr 10.0.0.12 tcp dport 2380 accept"), []uint16{5432}},
-		"set of members":     {chain("ip saddr { 10.0.0.11, 10.0.0.12 } accept"), nil},
-		"set without one":    {chain("ip saddr { 10.0.0.11, 10.0.0.13 } accept"), all},
-		"set of networks":    {chain("ip saddr { 10.0.0.12/31, 192.0.2.0/24 } tcp dport 2380 accept; ip saddr 10.0.0.11 accept"), []uint16{5432}},
-		"named set":          {"set bad { type ipv4_addr; flags interval; elements = { 10.0.0.12/30 }; }\n" + open("ip saddr @bad drop"), all},
-		"other named set":    {"set bad { type ipv4_addr; flags interval; elements = { 10.0.0.16/30 }; }\n" + open("ip saddr @bad drop"), nil},
+		"nothing":         {"", nil},
+		"open":            {open(""), nil},
+		"shut":            {chain(""), all},
+		"one port":        {chain("tcp dport 5432 accept"), []uint16{2380}},
+		"for one host":    {chain("ip saddr 10.0.0.0/8 tcp dport 2380 accept"), []uint16{5432}},
+		"for hosts":       {chain("ip saddr 10.0.0.0/8 accept"), nil},
+		"usual":           {chain(`iif lo accept; iifname "lo" accept; ct state established,related accept; meta l4proto { icmp, ipv6-icmp } accept; tcp dport { 22, 80-90 } accept`), all},
+		"state by map":    {chain(`ct state vmap { established : accept, invalid : drop }`), all},
+		"set of ports":    {chain("tcp dport { 22, 5000-6000 } accept"), []uint16{2380}},
+		"not these ports": {chain("tcp dport != { 5432 } accept"), []uint16{5432}},
+		"range":           {chain("tcp dport 2000-3000 accept"), []uint16{5432}},
+		"smaller":         {chain("tcp dport < 2380 accept"), all},
+		"UDP":             {chain("udp dport 5432 accept; meta l4proto udp accept"), all},
+		"new":             {chain("ct state new accept"), nil},
+		"interface":       {chain(`iifname "eth1" accept`), nil},
+		"jump":            {"chain more { tcp dport 5432 accept; }\n" + chain("jump more"), []uint16{2380}},
+		"goto":            {"chain more { tcp dport 5432 return; }\n" + chain("goto more; accept"), all},
+		"jump on a port":  {"chain more { accept; }\n" + chain("tcp dport 2380 jump more"), []uint16{5432}},
+		"return":          {"chain more { return; accept; }\n" + chain("jump more"), all},
+		"not for us": {"chain more { fib daddr type local return; drop; }\n" + chain("jump more; tcp dport 5432 accept"),
+			[]uint16{2380}},
+		"zones":             {"chain zone { tcp dport 5432 accept; }\n" + chain(`iifname vmap { "eth0" : jump zone }`), []uint16{2380}},
+		"drop at the end":   {open("tcp dport 5432 accept; drop"), []uint16{2380}},
+		"reject at the end": {open("tcp dport 2380 accept; counter log reject with icmpx admin-prohibited"), []uint16{5432}},
+		"drop of a port":    {open("tcp dport 5432 drop"), []uint16{5432}},
+		"drop of a host":    {open("ip saddr 192.0.2.7 drop"), nil},
+		"for one member":    {chain("ip saddr 10.0.0.11 tcp dport { 2380, 5432 } accept"), all},
+		"for each member":   {chain("ip saddr 10.0.0.11 tcp dport { 2380, 5432 } accept; ip saddr 10.0.0.12 tcp dport 2380 accept"), []uint16{5432}},
+		"set of members":    {chain("ip saddr { 10.0.0.11, 10.0.0.12 } accept"), nil},
+		"set without one":   {chain("ip saddr { 10.0.0.11, 10.0.0.13 } accept"), all},
+		"set of networks":   {chain("ip saddr { 10.0.0.12/31, 192.0.2.0/24 } tcp dport 2380 accept; ip saddr 10.0.0.11 accept"), []uint16{5432}},
+		"named set": {"set bad { type ipv4_addr; flags interval; elements = { 10.0.0.12/30 }; }\n" +
+			open("ip saddr @bad drop"), all},
+		"other named set": {"set bad { type ipv4_addr; flags interval; elements = { 10.0.0.16/30 }; }\n" +
+			open("ip saddr @bad drop"), nil},
 		"range of members":   {chain("ip saddr 10.0.0.11-10.0.0.12 accept"), nil},
 		"range without one":  {chain("ip saddr 10.0.0.12-10.0.0.99 accept"), all},
 		"network":            {chain("ip saddr 10.0.0.8/30 accept"), all},
@@ -111,13 +114,15 @@ func TestForeignRules(t *testing.T) {
 // TestForeignRulesByPort checks that no port is reported as blocked if each admits the sources that the manual lists. 10.0.0.12
 // is a witness.
 func TestForeignRulesByPort(t *testing.T) {
-	p := Policy{Mode: ModePorts, Ports: Ports{Postgres: 5442, Patroni: 8008, EtcdPeer: 2380, API: 8432, ReadWrite: 5432}, Members: addrs("10.0.0.10", "10.0.0.11", "10.0.0.12")}
+	p := Policy{Mode: ModePorts, Ports: Ports{Postgres: 5442, Patroni: 8008, EtcdPeer: 2380, API: 8432, ReadWrite: 5432},
+		Members: addrs("10.0.0.10", "10.0.0.11", "10.0.0.12")}
 	for name, tc := range map[string]struct {
 		rules string
 		want  []uint16
 	}{
-		"all":                     {"ip saddr 10.0.0.11 tcp dport { 5442, 8008, 2380, 8432 } accept; ip saddr 10.0.0.12 tcp dport { 2380, 8432 } accept; ip saddr 192.0.2.0/24 tcp dport 5432 accept", nil},
-		"nothing for a replica":   {"ip saddr 10.0.0.12 tcp dport { 2380, 8432 } accept; tcp dport 5432 accept", []uint16{2380, 5442, 8008, 8432}},
+		"all": {"ip saddr 10.0.0.11 tcp dport { 5442, 8008, 2380, 8432 } accept; ip saddr 10.0.0.12 tcp dport { 2380, 8432 } accept; ip saddr 192.0.2.0/24 tcp dport 5432 accept", nil},
+		"nothing for a replica": {"ip saddr 10.0.0.12 tcp dport { 2380, 8432 } accept; tcp dport 5432 accept",
+			[]uint16{2380, 5442, 8008, 8432}},
 		"nothing for clients":     {"ip saddr 10.0.0.11 accept; ip saddr 10.0.0.12 accept", nil},
 		"nothing for anybody":     {"tcp dport { 5442, 8008, 2380, 8432 } accept", []uint16{5432}},
 		"nothing for the witness": {"ip saddr 10.0.0.11 accept", []uint16{2380, 8432}},
@@ -194,22 +199,26 @@ func TestDetectOthers(t *testing.T) {
 				"ufw allow proto tcp from 168.63.129.16 to any port 5432 comment 'pgha probes'",
 			nameDocker: "iptables -I DOCKER-USER ",
 		}},
-		"ufw, open to the first member": {strings.Replace(ufw, "tcp dport 22 accept", "ip saddr 10.0.0.11 accept", 1), nil, map[string]string{
-			nameUFW: "[2380]\n" +
-				"ufw allow proto tcp from 10.0.0.11 to any port 2380 comment 'pgha members'\n" +
-				"ufw allow proto tcp from 10.0.0.12 to any port 2380 comment 'pgha members'",
-			nameDocker: "",
-		}},
-		"ufw at the next boot": {"", map[string]string{"etc/ufw/ufw.conf": "# x\nENABLED=yes\n", "etc/systemd/system/multi-user.target.wants/ufw.service": ""},
+		"ufw, open to the first member": {strings.Replace(ufw, "tcp dport 22 accept", "ip saddr 10.0.0.11 accept", 1),
+			nil, map[string]string{
+				nameUFW: "[2380]\n" +
+					"ufw allow proto tcp from 10.0.0.11 to any port 2380 comment 'pgha members'\n" +
+					"ufw allow proto tcp from 10.0.0.12 to any port 2380 comment 'pgha members'",
+				nameDocker: "",
+			}},
+		"ufw at the next boot": {"",
+			map[string]string{"etc/ufw/ufw.conf": "# x\nENABLED=yes\n", "etc/systemd/system/multi-user.target.wants/ufw.service": ""},
 			map[string]string{nameUFW: "its chains are not in nf_tables now"}},
-		"ufw that is off": {"", map[string]string{"etc/ufw/ufw.conf": "ENABLED=no\n", "etc/systemd/system/multi-user.target.wants/ufw.service": ""}, nil},
+		"ufw that is off": {"",
+			map[string]string{"etc/ufw/ufw.conf": "ENABLED=no\n", "etc/systemd/system/multi-user.target.wants/ufw.service": ""}, nil},
 		"firewalld": {`table inet firewalld {
 			chain filter_IN_public { tcp dport 22 accept; reject with icmpx admin-prohibited; }
 			chain filter_INPUT { type filter hook input priority 10; ct state { established, related } accept; goto filter_IN_public; }
 		}`, nil, map[string]string{nameFirewalld: "firewalld is active: packets have to pass its zones as well [2380 5432]\n" +
 			`firewall-cmd --permanent --add-rich-rule='rule family="ipv4" source address="10.0.0.11" port port="2380" protocol="tcp" accept'`}},
 		"nftables.service": {"", map[string]string{
-			"etc/nftables.conf": "#!/usr/sbin/nft -f\n\nflush ruleset\n\ntable inet filter {}\n", "etc/systemd/system/sysinit.target.wants/nftables.service": ""},
+			"etc/nftables.conf": "#!/usr/sbin/nft -f\n\nflush ruleset\n\ntable inet filter {}\n",
+			"etc/systemd/system/sysinit.target.wants/nftables.service": ""},
 			map[string]string{nameService: `has "flush ruleset"`}},
 		"nftables.service without flush": {"", map[string]string{
 			"etc/nftables.conf": "# flush ruleset\n", "etc/systemd/system/sysinit.target.wants/nftables.service": ""}, nil},
@@ -217,7 +226,8 @@ func TestDetectOthers(t *testing.T) {
 		"iptables-persistent": {"table ip filter { chain INPUT { type filter hook input priority 0; policy drop; tcp dport 5432 accept; } }",
 			map[string]string{"etc/systemd/system/multi-user.target.wants/netfilter-persistent.service": ""},
 			map[string]string{namePersistent: "[2380]\niptables -I INPUT -p tcp -s 10.0.0.11 -m multiport --dports 2380 -j ACCEPT\n"}},
-		"iptables-legacy": {"", map[string]string{"proc/self/net/ip_tables_names": "filter\nnat\n"}, map[string]string{nameLegacy: "filter, nat"}},
+		"iptables-legacy": {"", map[string]string{"proc/self/net/ip_tables_names": "filter\nnat\n"},
+			map[string]string{nameLegacy: "filter, nat"}},
 		"a table of their own": {"table inet filter { chain in { type filter hook input priority 0; policy drop; tcp dport 2380 accept; } }", nil,
 			map[string]string{"table inet filter": "the chain in of the table inet filter drops what it does not accept [5432]\n" +
 				"nft insert rule inet filter in ip saddr { 10.0.0.11-10.0.0.12 } tcp dport { 5432 } accept\n"}},

@@ -245,7 +245,8 @@ func (p Policy) checkDeny(e CustomRule) error {
 		for _, m := range p.Members {
 			for _, f := range e.From {
 				if f.Contains(m.Unmap()) {
-					return fmt.Errorf("network %s holds the member %s, which has to reach port %d (%s): name networks without members", f, m.Unmap(), n.port, n.name)
+					return fmt.Errorf("network %s holds the member %s, which has to reach port %d (%s): name networks without members",
+						f, m.Unmap(), n.port, n.name)
 				}
 			}
 		}

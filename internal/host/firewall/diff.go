@@ -11,7 +11,8 @@ func Diff(old, new Policy) []string {
 	a, _ := Compile(old) // the zero value in case of an error
 	b, _ := Compile(new)
 	setsA, setsB := a.setLines(), b.setLines()
-	return slices.Concat(prefixLines("- ", subtractLines(setsA, setsB)), prefixLines("+ ", subtractLines(setsB, setsA)), diffLines(a.ruleLines(), b.ruleLines()))
+	return slices.Concat(prefixLines("- ", subtractLines(setsA, setsB)),
+		prefixLines("+ ", subtractLines(setsB, setsA)), diffLines(a.ruleLines(), b.ruleLines()))
 }
 
 // setLines returns one line per set element.

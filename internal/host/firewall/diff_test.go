@@ -70,7 +70,8 @@ func TestDiff(t *testing.T) {
 			t.Fatal(err)
 		}
 		for sign, got := range map[string][]string{"+ ": Diff(off, base), "- ": Diff(base, off)} {
-			if want := len(r.setLines()) + len(r.ruleLines()); len(got) != want || strings.Count("\n"+strings.Join(got, "\n"), "\n"+sign) != want {
+			if want := len(r.setLines()) + len(r.ruleLines()); len(got) != want ||
+				strings.Count("\n"+strings.Join(got, "\n"), "\n"+sign) != want {
 				t.Errorf("%d lines with %q wanted:\n%s", want, sign, strings.Join(got, "\n"))
 			}
 		}

@@ -160,7 +160,8 @@ func compareSets(conn *nftables.Conn, want Ruleset) (string, error) {
 		if len(have) != len(w.encoded) {
 			return fmt.Sprintf("set %s has %d elements instead of %d", w.Name, len(have), len(w.encoded)), nil
 		}
-		if !slices.EqualFunc(sortedElements(have), sortedElements(w.encoded), func(a, b nftables.SetElement) bool { return compareElements(a, b) == 0 }) {
+		if !slices.EqualFunc(sortedElements(have), sortedElements(w.encoded),
+			func(a, b nftables.SetElement) bool { return compareElements(a, b) == 0 }) {
 			return fmt.Sprintf("set %s has other elements", w.Name), nil
 		}
 	}

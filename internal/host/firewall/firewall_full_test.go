@@ -95,7 +95,8 @@ func TestWatch(t *testing.T) {
 		})
 	}()
 	listing := func() string { return nft(t, ns, "", "list", "ruleset") }
-	for _, command := range []string{"flush ruleset", "delete element inet pgha members4 { 10.0.0.11 }", "add rule inet pgha input accept"} {
+	for _, command := range []string{"flush ruleset",
+		"delete element inet pgha members4 { 10.0.0.11 }", "add rule inet pgha input accept"} {
 		before, good := calls.Load(), listing()
 		nft(t, ns, "", command)
 		eventually(t, command+" is noticed", func() bool { return calls.Load() > before })

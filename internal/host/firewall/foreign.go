@@ -78,7 +78,8 @@ func readForeign(conn *nftables.Conn, members []netip.Addr) (foreignRuleset, err
 		key := fmt.Sprint(c.Table.Family, c.Table.Name)
 		t := tables[key]
 		if t == nil {
-			t = &foreignTable{family: c.Table.Family, name: c.Table.Name, rules: map[string][]*nftables.Rule{}, sets: map[string]foreignSet{}}
+			t = &foreignTable{family: c.Table.Family, name: c.Table.Name,
+				rules: map[string][]*nftables.Rule{}, sets: map[string]foreignSet{}}
 			if err := t.readSets(conn, c.Table, members); err != nil && !errors.Is(err, unix.ENOENT) {
 				return f, err
 			}

@@ -60,7 +60,8 @@ func TestJoinLimitIsPerSource(t *testing.T) {
 		if _, err := dial(t, client, "fd00:a::2", "fd00:a::1", 8432, 30*time.Second); err != nil {
 			t.Errorf("another network while one is over its limit: %v", err)
 		}
-		if list := nft(t, server, "", "list", "set", "inet", "pgha", "joining6"); !strings.Contains(list, "fd00:9:: ") && !strings.Contains(list, "fd00:9::,") {
+		if list := nft(t, server, "", "list", "set", "inet", "pgha", "joining6"); !strings.Contains(list, "fd00:9:: ") &&
+			!strings.Contains(list, "fd00:9::,") {
 			t.Errorf("the network is not kept as a whole:\n%s", list)
 		}
 		if ok, err := f.InSync(context.Background()); !ok || err != nil {

@@ -19,7 +19,8 @@ func TestDenyInPortsMode(t *testing.T) {
 	mustApply(t, f, p)
 	for from, want := range map[string]bool{client4: true, outsider4: false} {
 		for _, port := range []uint16{9100, 5432} {
-			_, err := dial(t, client, from, server4, port, map[bool]time.Duration{true: 30 * time.Second, false: 100 * time.Millisecond}[want])
+			_, err := dial(t, client, from, server4, port,
+				map[bool]time.Duration{true: 30 * time.Second, false: 100 * time.Millisecond}[want])
 			if (err == nil) != want {
 				t.Errorf("from %s to %d: %v", from, port, err)
 			}

@@ -22,7 +22,8 @@ func TestRevertAfterPowerCut(t *testing.T) {
 		{"apply of one more rule, then revert", func(h *Host) { _, _ = Apply(t.Context(), h, Options{Profile: Server}) }, doApply, nil},
 		{"revert, then revert", doApply, doRevert, nil},
 		{"revert, then apply and revert", doApply, doRevert, doApply},
-		{"revert of a shared file, then revert", doApply, func(h *Host) { _ = Revert(t.Context(), h, Options{IDs: []string{"block-a", "setting"}}) }, nil},
+		{"revert of a shared file, then revert", doApply,
+			func(h *Host) { _ = Revert(t.Context(), h, Options{IDs: []string{"block-a", "setting"}}) }, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for n := 0; ; n++ {

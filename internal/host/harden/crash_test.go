@@ -94,7 +94,8 @@ func randomTree(rt *rapid.T, h *Host) {
 		uid, gid := rapid.IntRange(0, 3).Draw(rt, "uid"), rapid.IntRange(0, 3).Draw(rt, "gid")
 		switch kind {
 		case typeFile:
-			content := rapid.SampledFrom([]string{"", "K=1\n", "K=2", "#K=3\nx\n", "x\nK = 1\nK=4\n", "\n\n", "\x00\xff"}).Draw(rt, "content")
+			content := rapid.SampledFrom([]string{"", "K=1\n", "K=2", "#K=3\nx\n", "x\nK = 1\nK=4\n", "\n\n", "\x00\xff"}).Draw(rt,
+				"content")
 			must(os.WriteFile(full, []byte(content), 0o600))
 			must(os.Chown(full, uid, gid))
 			must(os.Chmod(full, fileMode(uint32(rapid.IntRange(0, 0o7777).Draw(rt, "mode")))))
@@ -122,7 +123,8 @@ func randomRules(rt *rapid.T) []Rule {
 		case 3:
 			return Block{Path: path, Lines: []string{"line " + value}, Top: value == "1"}
 		case 4:
-			return Command{Name: "s", Want: value, Get: []string{"get", "s"}, Set: func(v string) [][]string { return [][]string{{"set", "s", v}} }}
+			return Command{Name: "s", Want: value, Get: []string{"get", "s"},
+				Set: func(v string) [][]string { return [][]string{{"set", "s", v}} }}
 		case 5:
 			return File{Path: path + ".d/x/y", Content: value}
 		default:
@@ -131,7 +133,8 @@ func randomRules(rt *rapid.T) []Rule {
 	})
 	var rules []Rule
 	for i := range rapid.IntRange(1, 5).Draw(rt, "n") {
-		rules = append(rules, Rule{ID: fmt.Sprintf("rule-%d", i), Profile: Server, Items: staticItems(rapid.SliceOfN(item, 1, 3).Draw(rt, "items")...)})
+		rules = append(rules,
+			Rule{ID: fmt.Sprintf("rule-%d", i), Profile: Server, Items: staticItems(rapid.SliceOfN(item, 1, 3).Draw(rt, "items")...)})
 	}
 	return rules
 }

@@ -20,7 +20,8 @@ func unifiedDiff(path, before, after string) string {
 // diffStates describes the metadata and content changes between two states of a path.
 func diffStates(path string, before, after pathState) string {
 	var out strings.Builder
-	if before.Type != after.Type || before.Type != typeAbsent && (before.Mode != after.Mode || before.UID != after.UID || before.GID != after.GID || before.Target != after.Target) {
+	if before.Type != after.Type || before.Type != typeAbsent &&
+		(before.Mode != after.Mode || before.UID != after.UID || before.GID != after.GID || before.Target != after.Target) {
 		fmt.Fprintf(&out, "%s: %s -> %s\n", path, before, after)
 	}
 	if before.Type == typeFile || after.Type == typeFile {

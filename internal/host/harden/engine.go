@@ -220,7 +220,8 @@ func (r *engine) planRule(rule Rule, owners map[string][]string, add func(Change
 				return err
 			}
 			if !ok {
-				add(Change{Key: item.Key(), Rules: []string{rule.ID}, Text: found + " -> " + item.Wanted(), Before: found, After: item.Wanted()})
+				add(Change{Key: item.Key(), Rules: []string{rule.ID},
+					Text: found + " -> " + item.Wanted(), Before: found, After: item.Wanted()})
 			}
 		}
 	}

@@ -37,10 +37,15 @@ func sampleRules() []Rule {
 		{ID: "over-link", Profile: Server, Items: staticItems(File{Path: "/etc/link", Content: "no link\n"})},
 		{ID: "absent", Profile: Server, Items: staticItems(Absent{Path: "/etc/unwanted"})},
 		{ID: "mode", Profile: Server, Items: staticItems(Mode{Path: "/etc/open", Max: 0o640}, Mode{Path: "/etc/none", Max: 0o600})},
-		{ID: "block-a", Profile: Server, Items: staticItems(Block{Path: "/etc/main", Lines: []string{"a 1"}, Top: true, Replaces: regexp.MustCompile(`^a `)}, Block{Path: "/etc/drop.d/in", Lines: []string{"a 1"}})},
-		{ID: "block-b", Profile: Server, Items: staticItems(Block{Path: "/etc/main", Lines: []string{"b 2"}, Top: true}, Block{Path: "/etc/drop.d/in", Lines: []string{"b 2"}})},
+		{ID: "block-a", Profile: Server,
+			Items: staticItems(Block{Path: "/etc/main", Lines: []string{"a 1"}, Top: true, Replaces: regexp.MustCompile(`^a `)},
+				Block{Path: "/etc/drop.d/in", Lines: []string{"a 1"}})},
+		{ID: "block-b", Profile: Server, Items: staticItems(Block{Path: "/etc/main", Lines: []string{"b 2"}, Top: true},
+			Block{Path: "/etc/drop.d/in", Lines: []string{"b 2"}})},
 		{ID: "setting", Profile: Server, Items: staticItems(Setting{Path: "/etc/keys", Name: "KEY", Value: "7", Sep: "\t"})},
-		{ID: "command", Profile: Server, Items: staticItems(Command{Name: "age", Want: "365", Get: []string{"get", "age"}, Set: func(v string) [][]string { return [][]string{{"set", "age", v}} }})},
+		{ID: "command", Profile: Server,
+			Items: staticItems(Command{Name: "age", Want: "365", Get: []string{"get", "age"},
+				Set: func(v string) [][]string { return [][]string{{"set", "age", v}} }})},
 		{ID: "sysctl", Profile: Server, Items: staticItems(Sysctl{Name: "net.x", Value: "1"})},
 		{ID: "strict", Profile: Strict, Items: staticItems(Setting{Path: "/etc/keys", Name: "OTHER", Value: "yes", Sep: " "})},
 	}
@@ -75,7 +80,8 @@ func TestApplyTwiceThenRevert(t *testing.T) {
 		}
 	}
 	for path, content := range map[string]string{
-		"/etc/main":          "# BEGIN pgha\n" + blockNote + "\na 1\nb 2\n# END pgha\nx 1\n# pgha harden: a 0\n# pgha harden: a 3\nno newline at the end\n",
+		"/etc/main": "# BEGIN pgha\n" + blockNote +
+			"\na 1\nb 2\n# END pgha\nx 1\n# pgha harden: a 0\n# pgha harden: a 3\nno newline at the end\n",
 		"/etc/keys":          "# KEY 5\nKEY\t7\nEND\nOTHER yes\n",
 		"/etc/drop.d/in":     "# BEGIN pgha\n" + blockNote + "\na 1\nb 2\n# END pgha\n",
 		"/etc/link":          "no link\n",
@@ -181,7 +187,8 @@ func TestSharedFileRevertsPerRule(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	assertEqual(t, "the other rule's file", "# BEGIN pgha\n"+blockNote+"\nb 2\n# END pgha\nx 1\na 0\na 3\nno newline at the end\n", string(data))
+	assertEqual(t, "the other rule's file",
+		"# BEGIN pgha\n"+blockNote+"\nb 2\n# END pgha\nx 1\na 0\na 3\nno newline at the end\n", string(data))
 	if appliedIDs, err := AppliedRules(h); err != nil || len(appliedIDs) != 2 {
 		t.Errorf("rules that hold something: %v, %v", appliedIDs, err)
 	}
@@ -228,7 +235,8 @@ func TestExternalChangesRequireForce(t *testing.T) {
 		after func(t *testing.T, h *Host, before map[string]string)
 	}{
 		{"apply leaves it alone", func(t *testing.T, h *Host) {
-			assertEqual(t, "status", map[string]Status{"setting": Conflict, "strict": Conflict}, statuses(mustApply(t, h, Options{IDs: []string{"setting", "strict"}})))
+			assertEqual(t, "status", map[string]Status{"setting": Conflict, "strict": Conflict},
+				statuses(mustApply(t, h, Options{IDs: []string{"setting", "strict"}})))
 		}, nil},
 		{"plan shows it", func(t *testing.T, h *Host) {
 			changes, _, err := Plan(t.Context(), h, Options{IDs: []string{"setting"}})
@@ -244,7 +252,8 @@ func TestExternalChangesRequireForce(t *testing.T) {
 		}, nil},
 		{"revert changes nothing", func(t *testing.T, h *Host) {
 			err := Revert(t.Context(), h, Options{})
-			if changed := (*ChangedError)(nil); !errors.As(err, &changed) || len(changed.Findings) != 1 || !strings.Contains(err.Error(), "+mine\n") {
+			if changed := (*ChangedError)(nil); !errors.As(err, &changed) ||
+				len(changed.Findings) != 1 || !strings.Contains(err.Error(), "+mine\n") {
 				t.Errorf("revert says %v", err)
 			}
 		}, nil},
@@ -314,7 +323,8 @@ func assertKeptUntilForced(t *testing.T, h *Host) {
 	}
 	assertEqual(t, "content", "KEY\t7\nmine\nOTHER yes\n", string(data))
 	err = Revert(t.Context(), h, Options{})
-	if changed := (*ChangedError)(nil); !errors.As(err, &changed) || len(changed.Findings) != 1 || !strings.Contains(err.Error(), "+mine\n") {
+	if changed := (*ChangedError)(nil); !errors.As(err, &changed) || len(changed.Findings) != 1 ||
+		!strings.Contains(err.Error(), "+mine\n") {
 		t.Errorf("revert says %v", err)
 	}
 	if err := Revert(t.Context(), h, Options{Force: true}); err != nil {
@@ -326,11 +336,16 @@ func TestFailedRuleRollsBack(t *testing.T) {
 	service := &Service{Check: [][]string{{"check", "it"}}, Reload: [][]string{{"reload", "it"}}}
 	rules := []Rule{
 		{ID: "good", Profile: Server, Items: staticItems(Block{Path: "/etc/main", Lines: []string{"good"}, Service: service})},
-		{ID: "bad", Profile: Server, Items: staticItems(Block{Path: "/etc/main", Lines: []string{"bad"}, Service: service}, File{Path: "/etc/x/y", Content: "1"},
-			Command{Name: "age", Want: "1", Get: []string{"get", "age"}, Set: func(v string) [][]string { return [][]string{{"set", "age", v}} }})},
+		{ID: "bad", Profile: Server,
+			Items: staticItems(Block{Path: "/etc/main", Lines: []string{"bad"}, Service: service}, File{Path: "/etc/x/y", Content: "1"},
+				Command{Name: "age", Want: "1", Get: []string{"get", "age"},
+					Set: func(v string) [][]string { return [][]string{{"set", "age", v}} }})},
 		{ID: "no-effect", Profile: Server, Items: staticItems(File{Path: "/etc/no", Content: "1"},
-			Probe{Name: "effect", Want: "an effect", Check: func(context.Context, *Host) (string, bool, error) { return "none", false, nil }})},
-		{ID: "left", Profile: Server, Items: staticItems(Probe{Name: "alone", Want: "it", Check: func(context.Context, *Host) (string, bool, error) { return "not it", false, nil }})},
+			Probe{Name: "effect", Want: "an effect",
+				Check: func(context.Context, *Host) (string, bool, error) { return "none", false, nil }})},
+		{ID: "left", Profile: Server,
+			Items: staticItems(Probe{Name: "alone", Want: "it",
+				Check: func(context.Context, *Host) (string, bool, error) { return "not it", false, nil }})},
 		{ID: "last", Profile: Server, Items: staticItems(File{Path: "/etc/last", Content: "1"})},
 	}
 	for _, c := range []struct {
@@ -352,7 +367,8 @@ func TestFailedRuleRollsBack(t *testing.T) {
 				return f.run(ctx, args...)
 			}
 			report := mustApply(t, h, Options{Profile: Server})
-			assertEqual(t, "statuses", map[string]Status{"good": Applied, "bad": c.want, "no-effect": Failed, "left": Noncompliant, "last": Applied}, statuses(report))
+			assertEqual(t, "statuses", map[string]Status{"good": Applied, "bad": c.want,
+				"no-effect": Failed, "left": Noncompliant, "last": Applied}, statuses(report))
 			data, _ := os.ReadFile(h.Path("/etc/main"))
 			assertEqual(t, "content", "theirs\n# BEGIN pgha\n"+blockNote+"\ngood\n# END pgha\n", string(data))
 			assertEqual(t, "state", "9", f.state["age"])

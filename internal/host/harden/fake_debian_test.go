@@ -33,7 +33,8 @@ type fakeDebian struct {
 func (d *fakeDebian) write(path, text string, mode fs.FileMode) {
 	d.t.Helper()
 	full := d.Path(path)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(full), 0o755), os.WriteFile(full, []byte(text), mode), os.Chmod(full, mode)); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(full), 0o755),
+		os.WriteFile(full, []byte(text), mode), os.Chmod(full, mode)); err != nil {
 		d.t.Fatal(err)
 	}
 }
@@ -71,7 +72,8 @@ func newFakeDebian(t *testing.T) *fakeDebian {
 		{"/etc/os-release", "ID=debian\nVERSION_ID=\"12\"\n", 0o644},
 		{"/etc/passwd", "root:x:0:0:root:/root:/bin/bash\ndaemon:x:1:1:daemon:/usr/sbin:/usr/sbin/nologin\nann:x:1000:1000::/home/ann:/bin/bash\npostgres:x:101:104::/var/lib/postgresql:/bin/bash\n", 0o644},
 		{"/etc/passwd-", "root:x:0:0:root:/root:/bin/bash\n", 0o644},
-		{"/etc/shadow", "root:*:" + today + ":0:99999:7:::\ndaemon:*:" + today + ":0:99999:7:::\nann:$y$j9T$x:" + today + ":0:99999:7:::\npostgres:!:" + today + "::::::\n", 0o646},
+		{"/etc/shadow", "root:*:" + today + ":0:99999:7:::\ndaemon:*:" + today + ":0:99999:7:::\nann:$y$j9T$x:" +
+			today + ":0:99999:7:::\npostgres:!:" + today + "::::::\n", 0o646},
 		{"/etc/gshadow", "root:*::\n", 0o640},
 		{"/etc/group", "root:x:0:\ndaemon:x:1:\nshadow:x:42:\nutmp:x:43:\nann:x:1000:\npostgres:x:104:\ncrontab:x:105:\n", 0o644},
 		{"/etc/shells", "/bin/bash\n", 0o644},
@@ -108,7 +110,8 @@ func newFakeDebian(t *testing.T) *fakeDebian {
 			t.Fatal(err)
 		}
 	}
-	if err := errors.Join(os.Chown(d.Path("/etc/shadow"), 0, 42), os.Chown(d.Path("/etc/gshadow"), 0, 42), os.Chmod(d.Path("/home/ann"), 0o750)); err != nil {
+	if err := errors.Join(os.Chown(d.Path("/etc/shadow"), 0, 42), os.Chown(d.Path("/etc/gshadow"), 0, 42),
+		os.Chmod(d.Path("/home/ann"), 0o750)); err != nil {
 		t.Fatal(err)
 	}
 	d.link("/etc/systemd/system/multi-user.target.wants/avahi-daemon.service", "/usr/lib/systemd/system/avahi-daemon.service")
@@ -177,7 +180,8 @@ func (d *fakeDebian) registerPackages() {
 		d.write("/usr/lib/systemd/system/auditd.service", "", 0o644)
 	}
 	d.onPurge["auditd"] = func() {
-		d.remove("/etc/audit/auditd.conf", "/etc/audit/rules.d/audit.rules", "/etc/audit/rules.d", "/etc/audit", "/usr/lib/systemd/system/auditd.service")
+		d.remove("/etc/audit/auditd.conf", "/etc/audit/rules.d/audit.rules", "/etc/audit/rules.d",
+			"/etc/audit", "/usr/lib/systemd/system/auditd.service")
 	}
 	d.onInstall["unattended-upgrades"] = func() {
 		d.write("/etc/apt/apt.conf.d/50unattended-upgrades", "x\n", 0o644)

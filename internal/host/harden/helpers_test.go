@@ -62,7 +62,8 @@ func withRules(t testing.TB, rules ...Rule) {
 func writeFile(t testing.TB, h *Host, path, content string, mode os.FileMode) {
 	t.Helper()
 	full := h.Path(path)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(full), 0o755), os.WriteFile(full, []byte(content), 0o600), os.Chmod(full, mode)); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(full), 0o755),
+		os.WriteFile(full, []byte(content), 0o600), os.Chmod(full, mode)); err != nil {
 		t.Fatal(err)
 	}
 }

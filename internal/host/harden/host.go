@@ -45,7 +45,8 @@ func runCommand(ctx context.Context, args ...string) (string, error) {
 	if err := cmd.Run(); err != nil {
 		if text := strings.TrimSpace(stderr.String()); text != "" {
 			lines := strings.Split(text, "\n")
-			return stdout.String(), fmt.Errorf("run %s: %w: %s", strings.Join(args, " "), err, strings.Join(lines[max(0, len(lines)-3):], "; "))
+			return stdout.String(), fmt.Errorf("run %s: %w: %s",
+				strings.Join(args, " "), err, strings.Join(lines[max(0, len(lines)-3):], "; "))
 		}
 		return stdout.String(), fmt.Errorf("run %s: %w", strings.Join(args, " "), err)
 	}

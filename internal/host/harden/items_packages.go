@@ -42,11 +42,13 @@ func (p Packages) Inspect(ctx context.Context, h *Host) (string, bool, error) {
 
 func (p Packages) service() *Service { return nil }
 
-var aptInstall = []string{"apt-get", "install", "--yes", "--quiet", "--no-install-recommends", "--option=Dpkg::Options::=--force-confold", "--option=DPkg::Lock::Timeout=300"}
+var aptInstall = []string{"apt-get", "install", "--yes", "--quiet", "--no-install-recommends",
+	"--option=Dpkg::Options::=--force-confold", "--option=DPkg::Lock::Timeout=300"}
 
 // save simulates the installation to record the packages that a revert may purge.
 func (p Packages) save(ctx context.Context, h *Host) (systemState, error) {
-	s := systemState{Kind: "packages", Name: strings.Join(p.Names, " "), Original: "not installed", Applied: "installed", Paths: map[string]pathState{}}
+	s := systemState{Kind: "packages", Name: strings.Join(p.Names, " "), Original: "not installed",
+		Applied: "installed", Paths: map[string]pathState{}}
 	out, err := h.Run(ctx, slices.Concat(aptInstall, []string{"--simulate"}, p.Names)...)
 	if err != nil {
 		return systemState{}, fmt.Errorf("ask apt for %s (does the host reach its mirror? apt-get update): %w", s.Name, err)
@@ -109,7 +111,8 @@ func (h *Host) restorePackages(ctx context.Context, s systemState, force bool) e
 		}
 		for line := range strings.Lines(out) {
 			if f := strings.Fields(line); len(f) > 1 && (f[0] == "Purg" || f[0] == "Remv") && !slices.Contains(toPurge, f[1]) {
-				return fmt.Errorf("purge %s: %s is installed by now and needs it: remove that first, or keep the rule", strings.Join(toPurge, " "), f[1])
+				return fmt.Errorf("purge %s: %s is installed by now and needs it: remove that first, or keep the rule",
+					strings.Join(toPurge, " "), f[1])
 			}
 		}
 		before, err := h.orphanedServices(ctx)

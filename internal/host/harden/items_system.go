@@ -122,7 +122,8 @@ func (h *Host) unitState(ctx context.Context, name string) (string, error) {
 	// Both commands exit non-zero for most states.
 	enabled, err := h.Run(ctx, "systemctl", "is-enabled", name)
 	if enabled = strings.TrimSpace(enabled); enabled == "" {
-		if err == nil || strings.Contains(err.Error(), "No such file") || strings.Contains(err.Error(), "not found") || strings.Contains(err.Error(), "does not exist") {
+		if err == nil || strings.Contains(err.Error(), "No such file") || strings.Contains(err.Error(), "not found") ||
+			strings.Contains(err.Error(), "does not exist") {
 			enabled = "not-found"
 		} else {
 			return "", fmt.Errorf("look at unit %s: %w", name, err)
@@ -144,7 +145,8 @@ func (u Unit) Inspect(ctx context.Context, h *Host) (string, bool, error) {
 		return "", false, err
 	}
 	enabled, active, _ := strings.Cut(state, " ")
-	on := strings.HasPrefix(enabled, "enabled") || enabled == "static" || enabled == "indirect" || enabled == "generated" || enabled == "alias"
+	on := strings.HasPrefix(enabled, "enabled") || enabled == "static" ||
+		enabled == "indirect" || enabled == "generated" || enabled == "alias"
 	ok := false
 	switch u.State {
 	case Enabled:
@@ -298,7 +300,8 @@ func (c Command) save(ctx context.Context, h *Host) (systemState, error) {
 	if err != nil {
 		return systemState{}, err
 	}
-	return systemState{Kind: "command", Name: c.Name, Original: value, Applied: c.Want, Get: c.Get, Undo: c.Set(value), ResetOnBoot: c.ResetOnBoot}, nil
+	return systemState{Kind: "command", Name: c.Name, Original: value, Applied: c.Want,
+		Get: c.Get, Undo: c.Set(value), ResetOnBoot: c.ResetOnBoot}, nil
 }
 
 func (c Command) apply(ctx context.Context, h *Host) error { return h.runAll(ctx, c.Set(c.Want)) }

@@ -64,7 +64,8 @@ func (h *Host) loadRecord() (*record, error) {
 		return nil, err
 	}
 	if r.Version != recordVersion {
-		return nil, fmt.Errorf("%s has version %d, this pgha knows %d: use the pgha that wrote it", h.recordPath(), r.Version, recordVersion)
+		return nil, fmt.Errorf("%s has version %d, this pgha knows %d: use the pgha that wrote it",
+			h.recordPath(), r.Version, recordVersion)
 	}
 	return r, nil
 }

@@ -88,7 +88,8 @@ func (h *Host) pathDrift(e *entry, forRevert bool) (*Finding, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &Finding{Key: e.Key, Rules: e.Rules, Text: e.Path + " has changes that apply --force kept", Diff: diffStates(e.Path, original, current.withoutBlock())}, nil
+		return &Finding{Key: e.Key, Rules: e.Rules, Text: e.Path + " has changes that apply --force kept",
+			Diff: diffStates(e.Path, original, current.withoutBlock())}, nil
 	}
 	if current.derivesFrom(known) || current.Type == typeDir && len(e.Rules) == 0 {
 		return nil, nil
@@ -119,7 +120,8 @@ func (h *Host) systemDrift(ctx context.Context, e *entry, forRevert bool) (*Find
 	if applied == "" || current == applied || forRevert && current == e.System.Original {
 		return nil, nil
 	}
-	return &Finding{Key: e.Key, Rules: e.Rules, Text: fmt.Sprintf("%s %s is %q; pgha left it %q", e.System.Kind, e.System.Name, current, applied)}, nil
+	return &Finding{Key: e.Key, Rules: e.Rules,
+		Text: fmt.Sprintf("%s %s is %q; pgha left it %q", e.System.Kind, e.System.Name, current, applied)}, nil
 }
 
 // Revert undoes the rules in o.IDs, or all rules, in reverse order. A shared resource is recomputed from the remaining rules. If

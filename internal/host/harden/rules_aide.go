@@ -23,7 +23,8 @@ func aideRules() []Rule {
 					Command{
 						// A running initialization counts: it takes minutes, and Apply does not wait.
 						Name: "database of AIDE", Want: "there",
-						Get: []string{"find", "/var/lib", "/run/systemd/transient", "-maxdepth", "2", "(", "-path", "/var/lib/aide/aide.db", "-o",
+						Get: []string{"find", "/var/lib", "/run/systemd/transient",
+							"-maxdepth", "2", "(", "-path", "/var/lib/aide/aide.db", "-o",
 							"-name", "pgha-aideinit.service", ")", "-printf", "there", "-quit"},
 						Set: func(value string) [][]string {
 							if value == "" {
@@ -33,7 +34,8 @@ func aideRules() []Rule {
 								}
 							}
 							return [][]string{{
-								"systemd-run", "--unit=pgha-aideinit", "--collect", "--property=Nice=19", "--property=IOSchedulingClass=idle",
+								"systemd-run", "--unit=pgha-aideinit", "--collect",
+								"--property=Nice=19", "--property=IOSchedulingClass=idle",
 								"--property=CPUWeight=idle", "aideinit", "--yes", "--force",
 							}}
 						},
@@ -53,7 +55,8 @@ func aideConf(h *Host) string {
 		excludePrefix = "-"
 	}
 	lines := []string{"# Written by pgha harden; pgha harden revert removes it."}
-	for _, dir := range []string{"/var/lib/postgresql", "/var/lib/pgha", "/var/log/pgha", "/run/pgha", "/var/lib/pgbackrest", "/var/backups"} {
+	for _, dir := range []string{"/var/lib/postgresql", "/var/lib/pgha", "/var/log/pgha",
+		"/run/pgha", "/var/lib/pgbackrest", "/var/backups"} {
 		lines = append(lines, excludePrefix+dir)
 	}
 	if data, err := h.ReadFile("/etc/pgha/pgha.yml"); err == nil {

@@ -31,7 +31,8 @@ func auditRules() []Rule {
 			Items: func(context.Context, *Host) ([]Item, error) {
 				s := func(key, value string, ok func(string) bool) Setting {
 					return Setting{Path: "/etc/audit/auditd.conf", Name: key, Value: value, Sep: " = ", OK: ok, Mode: 0o640,
-						Service: &Service{Reload: [][]string{{"systemctl", "kill", "--signal=HUP", "auditd.service"}}, Unit: "auditd.service"}}
+						Service: &Service{Reload: [][]string{{"systemctl", "kill", "--signal=HUP", "auditd.service"}},
+							Unit: "auditd.service"}}
 				}
 				keepsHostRunning := func(v string) bool {
 					action, _, _ := strings.Cut(strings.ToUpper(v), " ")
@@ -45,7 +46,8 @@ func auditRules() []Rule {
 					// On rotation, auditd immediately deletes all files beyond num_logs.
 					s("max_log_file", "8", atLeast(6)),
 					s("num_logs", "10", atLeast(2)),
-					s("max_log_file_action", "ROTATE", func(v string) bool { return strings.EqualFold(v, "ROTATE") || strings.EqualFold(v, "KEEP_LOGS") }),
+					s("max_log_file_action", "ROTATE",
+						func(v string) bool { return strings.EqualFold(v, "ROTATE") || strings.EqualFold(v, "KEEP_LOGS") }),
 					s("space_left_action", "SYSLOG", keepsHostRunning),
 					s("action_mail_acct", "root", func(v string) bool { return v != "" }),
 					s("admin_space_left_action", "SUSPEND", keepsHostRunning),
@@ -56,14 +58,16 @@ func auditRules() []Rule {
 		},
 		{
 			ID: "audit-rules", Title: "Changes to accounts, rights, time, network, logins and pgha's own files are recorded", Profile: Strict,
-			Why:        "these are what an intruder changes first",
-			Refs:       []string{"CIS Debian 12 1.1.0 6.2.3.1", "CIS Debian 12 1.1.0 6.2.3.3-5", "CIS Debian 12 1.1.0 6.2.3.8-19", "ANSSI R73", "Lynis ACCT-9630"},
+			Why: "these are what an intruder changes first",
+			Refs: []string{"CIS Debian 12 1.1.0 6.2.3.1", "CIS Debian 12 1.1.0 6.2.3.3-5",
+				"CIS Debian 12 1.1.0 6.2.3.8-19", "ANSSI R73", "Lynis ACCT-9630"},
 			Risk:       "what people do in shells takes a little longer; PostgreSQL and other services are not looked at",
 			SkipReason: SkipInContainer,
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				return []Item{File{
 					Path: auditRulesFile, Content: auditRuleset(h), Mode: 0o640,
-					Service: &Service{Check: [][]string{{"augenrules", "--check"}}, Reload: [][]string{{"augenrules", "--load"}}, Unit: "auditd.service"},
+					Service: &Service{Check: [][]string{{"augenrules", "--check"}},
+						Reload: [][]string{{"augenrules", "--load"}}, Unit: "auditd.service"},
 				}}, nil
 			},
 		},
@@ -102,19 +106,23 @@ var auditWatches = []struct {
 	{"scope", []string{"/etc/sudoers", "/etc/sudoers.d"}},
 	{"sudo-log", []string{"/var/log/sudo.log"}},
 	{"time-change", []string{"/etc/localtime"}},
-	{"system-locale", []string{"/etc/issue", "/etc/issue.net", "/etc/hosts", "/etc/hostname", "/etc/networks", "/etc/network", "/etc/netplan", "/etc/NetworkManager", "/etc/systemd/network", "/etc/resolv.conf"}},
-	{"identity", []string{"/etc/passwd", "/etc/group", "/etc/shadow", "/etc/gshadow", "/etc/security/opasswd", "/etc/nsswitch.conf", "/etc/pam.conf", "/etc/pam.d"}},
+	{"system-locale", []string{"/etc/issue", "/etc/issue.net", "/etc/hosts", "/etc/hostname", "/etc/networks", "/etc/network",
+		"/etc/netplan", "/etc/NetworkManager", "/etc/systemd/network", "/etc/resolv.conf"}},
+	{"identity", []string{"/etc/passwd", "/etc/group", "/etc/shadow", "/etc/gshadow",
+		"/etc/security/opasswd", "/etc/nsswitch.conf", "/etc/pam.conf", "/etc/pam.d"}},
 	{"sshd", []string{"/etc/ssh/sshd_config", "/etc/ssh/sshd_config.d"}},
 	{"session", []string{"/var/run/utmp", "/var/log/wtmp", "/var/log/btmp"}},
 	{"logins", []string{"/var/log/lastlog", "/var/run/faillock"}},
 	{"MAC-policy", []string{"/etc/apparmor", "/etc/apparmor.d"}},
-	{"cron", []string{"/etc/crontab", "/etc/cron.d", "/etc/cron.daily", "/etc/cron.hourly", "/etc/cron.weekly", "/etc/cron.monthly", "/var/spool/cron/crontabs"}},
+	{"cron", []string{"/etc/crontab", "/etc/cron.d", "/etc/cron.daily", "/etc/cron.hourly",
+		"/etc/cron.weekly", "/etc/cron.monthly", "/var/spool/cron/crontabs"}},
 	{"units", []string{"/etc/systemd/system"}},
 	{"pgha", []string{"/etc/pgha", "/var/lib/pgha/pki", "/etc/systemd/system/pgha.service"}},
 }
 
 // alwaysWatched paths are watched even if missing, since their directory always exists.
-var alwaysWatched = []string{"/var/log/sudo.log", "/var/log/wtmp", "/var/log/btmp", "/var/log/lastlog", "/var/run/utmp", "/var/run/faillock"}
+var alwaysWatched = []string{"/var/log/sudo.log", "/var/log/wtmp", "/var/log/btmp",
+	"/var/log/lastlog", "/var/run/utmp", "/var/run/faillock"}
 
 const auditRulesFile = "/etc/audit/rules.d/50-pgha.rules"
 

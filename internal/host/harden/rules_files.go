@@ -52,7 +52,8 @@ func fileRules() []Rule {
 			[]string{"CIS Debian 12 1.1.0 7.1.12", "ANSSI R53"}, func(f scannedFile) bool { return f.unowned }),
 		fileScanRule("files-setuid", "No programs run as root but Debian's own", "each is a way to become root",
 			[]string{"CIS Debian 12 1.1.0 7.1.13", "ANSSI R56"}, func(f scannedFile) bool {
-				return f.mode.IsRegular() && f.mode&(fs.ModeSetuid|fs.ModeSetgid) != 0 && !slices.Contains(knownSetuidPrograms, filepath.Base(f.path))
+				return f.mode.IsRegular() && f.mode&(fs.ModeSetuid|fs.ModeSetgid) != 0 &&
+					!slices.Contains(knownSetuidPrograms, filepath.Base(f.path))
 			}),
 	}
 }
@@ -62,7 +63,8 @@ var knownSetuidPrograms = []string{
 	"at", "bsd-write", "chage", "chfn", "chsh", "crontab", "dbus-daemon-launch-helper", "dotlockfile", "exim4", "expiry",
 	"fusermount", "fusermount3", "gpasswd", "locate", "mlocate", "mount", "mount.nfs", "newgidmap", "newgrp", "newuidmap",
 	"ntfs-3g", "passwd", "pam_extrausers_chkpwd", "ping", "pkexec", "plocate", "polkit-agent-helper-1", "postdrop", "postqueue",
-	"pppd", "procmail", "screen", "ssh-agent", "ssh-keysign", "su", "sudo", "umount", "unix_chkpwd", "utempter", "wall", "write", "write.ul",
+	"pppd", "procmail", "screen", "ssh-agent", "ssh-keysign", "su", "sudo", "umount",
+	"unix_chkpwd", "utempter", "wall", "write", "write.ul",
 }
 
 type scannedFile struct {
@@ -89,7 +91,8 @@ func fileScanRule(id, title, rationale string, refs []string, violates func(scan
 
 // excludedDirs are kernel file systems and data directories. Databases and containers have their own conventions and may hold
 // millions of files.
-var excludedDirs = []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/lib/postgresql", "/var/lib/docker", "/var/lib/containerd", "/var/lib/containers", "/snap"}
+var excludedDirs = []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/lib/postgresql",
+	"/var/lib/docker", "/var/lib/containerd", "/var/lib/containers", "/snap"}
 
 // scanFiles returns the violating paths on the root file system, without crossing mount points.
 func (h *Host) scanFiles(ctx context.Context, violates func(scannedFile) bool) ([]string, error) {

@@ -131,7 +131,8 @@ func TestProbesDetectViolations(t *testing.T) {
 			}
 		}},
 		{"accounts-key-only-age", "chage -M -1 -I -1 ann", func(d *fakeDebian) {
-			d.write("/etc/shadow", regexp.MustCompile(`(?m)^ann:.*$`).ReplaceAllString(d.read("/etc/shadow"), "ann:!:20000:0:365:7:45::"), 0o640)
+			d.write("/etc/shadow",
+				regexp.MustCompile(`(?m)^ann:.*$`).ReplaceAllString(d.read("/etc/shadow"), "ann:!:20000:0:365:7:45::"), 0o640)
 		}},
 		{"updates-signed", "sources.list", add("/etc/apt/sources.list", "deb [trusted=yes] http://x/ ./\n")},
 		{"mail-local", "port 25", add("/proc/net/tcp", "   1: 00000000:0019 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 24561\n")},
@@ -168,7 +169,8 @@ func TestProbesDetectViolations(t *testing.T) {
 // TestFaillockOrder checks that only wrong passwords are counted. Scanners expect the same module order.
 func TestFaillockOrder(t *testing.T) {
 	d := newFakeDebian(t)
-	r, err := Apply(t.Context(), d.Host, Options{Profile: Strict, IDs: []string{"pam-password-quality", "pam-password-history", "pam-faillock", "pam-no-empty-password"}})
+	r, err := Apply(t.Context(), d.Host,
+		Options{Profile: Strict, IDs: []string{"pam-password-quality", "pam-password-history", "pam-faillock", "pam-no-empty-password"}})
 	if err != nil || !r.IsCompliant() {
 		t.Fatalf("%+v: %v", r, err)
 	}
@@ -201,7 +203,8 @@ func TestAuditRuleset(t *testing.T) {
 	d.write("/etc/audit/rules.d/50-identity.rules", "# ours\n-w /etc/group  -p wa -k identity\n-i\n", 0o640)
 	d.write("/etc/audit/rules.d/50-pgha.rules", auditRuleset(d.Host), 0o640)
 	rules := auditRuleset(d.Host)
-	for _, want := range []string{"revert removes it.\n-i\n-a always,exclude ", "-w /etc/pgha -p wa -k pgha\n", "-w /etc/sudoers -p wa -k scope\n", "-w /etc/shadow -p wa -k identity\n"} {
+	for _, want := range []string{"revert removes it.\n-i\n-a always,exclude ", "-w /etc/pgha -p wa -k pgha\n",
+		"-w /etc/sudoers -p wa -k scope\n", "-w /etc/shadow -p wa -k identity\n"} {
 		if !strings.Contains(rules, want) {
 			t.Errorf("%q is not in:\n%s", want, rules)
 		}
@@ -307,7 +310,8 @@ func TestStricterSudoDefaultsAreKept(t *testing.T) {
 			o := Options{Profile: Server, IDs: []string{"sudo-defaults"}}
 			requireStatus(t, d, Apply, o, Applied)
 			requireStatus(t, d, Check, o, OK)
-			assertEqual(t, "pgha's file", "# Written by pgha harden; pgha harden revert removes it.\nDefaults use_pty\n"+c.want, d.read("/etc/sudoers.d/50-pgha"))
+			assertEqual(t, "pgha's file", "# Written by pgha harden; pgha harden revert removes it.\nDefaults use_pty\n"+c.want,
+				d.read("/etc/sudoers.d/50-pgha"))
 			assertEqual(t, "pgha's log is rotated", c.want != "", d.Exists("/etc/logrotate.d/pgha-sudo"))
 		})
 	}

@@ -23,7 +23,8 @@ func moduleRule(r Rule, names ...string) Rule {
 		for line := range strings.Lines(string(data)) {
 			// name size uses …
 			f := strings.Fields(line)
-			if len(f) > 2 && f[2] != "0" && slices.ContainsFunc(names, func(n string) bool { return strings.ReplaceAll(n, "-", "_") == f[0] }) {
+			if len(f) > 2 && f[2] != "0" &&
+				slices.ContainsFunc(names, func(n string) bool { return strings.ReplaceAll(n, "-", "_") == f[0] }) {
 				return "module " + f[0] + " is in use"
 			}
 		}
@@ -85,7 +86,8 @@ func coreDumpRules() []Rule {
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.12", "CIS Debian 13 1.0.0 1.5.13", "Lynis KRNL-5820"},
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				const main = "/etc/systemd/coredump.conf"
-				items := []Item{File{Path: main + ".d/pgha.conf", Content: "# Written by pgha harden.\n[Coredump]\nStorage=none\nProcessSizeMax=0\n"}}
+				items := []Item{File{Path: main + ".d/pgha.conf",
+					Content: "# Written by pgha harden.\n[Coredump]\nStorage=none\nProcessSizeMax=0\n"}}
 				if h.Exists(main) { // scanners read only the main file
 					items = append(items,
 						Setting{Path: main, Section: "Coredump", Name: "Storage", Value: "none", Sep: "="},
@@ -110,8 +112,10 @@ func bannerRules() []Rule {
 	}
 	return []Rule{
 		banner("banner-motd", "/etc/motd", "after login", "CIS Debian 12 1.1.0 1.6.1", "CIS Debian 13 1.0.0 1.6.1"),
-		banner("banner-issue", "/etc/issue", "before a login on the console", "CIS Debian 12 1.1.0 1.6.2", "CIS Debian 13 1.0.0 1.6.2", "Lynis BANN-7126"),
-		banner("banner-issue-net", "/etc/issue.net", "before a login over the network", "CIS Debian 12 1.1.0 1.6.3", "CIS Debian 13 1.0.0 1.6.3", "Lynis BANN-7130"),
+		banner("banner-issue", "/etc/issue", "before a login on the console",
+			"CIS Debian 12 1.1.0 1.6.2", "CIS Debian 13 1.0.0 1.6.2", "Lynis BANN-7126"),
+		banner("banner-issue-net", "/etc/issue.net", "before a login over the network",
+			"CIS Debian 12 1.1.0 1.6.3", "CIS Debian 13 1.0.0 1.6.3", "Lynis BANN-7130"),
 	}
 }
 
@@ -125,18 +129,20 @@ func apparmorRules() []Rule {
 				return []Item{
 					Packages{Names: []string{"apparmor", "apparmor-utils"}},
 					Unit{Name: "apparmor.service", State: Enabled},
-					Probe{Name: "AppArmor in the kernel", Want: "AppArmor is on", Check: func(_ context.Context, h *Host) (string, bool, error) {
-						data, err := h.ReadFile("/sys/module/apparmor/parameters/enabled")
-						if err != nil || strings.TrimSpace(string(data)) != "Y" {
-							return "the kernel was booted without AppArmor (see its command line)", false, nil
-						}
-						return "AppArmor is on", true, nil
-					}},
+					Probe{Name: "AppArmor in the kernel", Want: "AppArmor is on",
+						Check: func(_ context.Context, h *Host) (string, bool, error) {
+							data, err := h.ReadFile("/sys/module/apparmor/parameters/enabled")
+							if err != nil || strings.TrimSpace(string(data)) != "Y" {
+								return "the kernel was booted without AppArmor (see its command line)", false, nil
+							}
+							return "AppArmor is on", true, nil
+						}},
 				}, nil
 			}},
-		sysctlRule(Rule{ID: "apparmor-unconfined", Profile: Server, Title: "A program without a profile cannot change to one to get rid of limits",
-			Why:  "Otherwise unprivileged programs escape restrictions on name spaces.",
-			Refs: []string{"CIS Debian 13 1.0.0 1.3.1.4"}},
+		sysctlRule(Rule{ID: "apparmor-unconfined", Profile: Server,
+			Title: "A program without a profile cannot change to one to get rid of limits",
+			Why:   "Otherwise unprivileged programs escape restrictions on name spaces.",
+			Refs:  []string{"CIS Debian 13 1.0.0 1.3.1.4"}},
 			kernelParam{name: "kernel.apparmor_restrict_unprivileged_unconfined", value: "1"}),
 	}
 }
@@ -226,22 +232,27 @@ func mountRules() []Rule {
 	options := []string{"nodev", "nosuid", "noexec"}
 	return []Rule{
 		{ID: "mount-dev-shm", Profile: Server, Title: "/dev/shm holds no programs and no devices",
-			Why:  "It is writable by everybody, and so where an intruder puts a program first.",
-			Refs: []string{"CIS Debian 12 1.1.0 1.1.2.2.1-1.1.2.2.4", "CIS Debian 13 1.0.0 1.1.2.2.1-1.1.2.2.4", "ANSSI R28", "Lynis FILE-6374"},
+			Why: "It is writable by everybody, and so where an intruder puts a program first.",
+			Refs: []string{"CIS Debian 12 1.1.0 1.1.2.2.1-1.1.2.2.4",
+				"CIS Debian 13 1.0.0 1.1.2.2.1-1.1.2.2.4", "ANSSI R28", "Lynis FILE-6374"},
 			Items: func(ctx context.Context, h *Host) ([]Item, error) {
-				return append([]Item{fstabEntry{"/dev/shm", options, "tmpfs /dev/shm tmpfs rw,nodev,nosuid,noexec 0 0"}}, remountItems(ctx, h, "/dev/shm", options)...), nil
+				return append([]Item{fstabEntry{"/dev/shm", options, "tmpfs /dev/shm tmpfs rw,nodev,nosuid,noexec 0 0"}},
+					remountItems(ctx, h, "/dev/shm", options)...), nil
 			}},
 		{ID: "mount-tmp", Profile: Strict, Title: "/tmp is in memory, limited in size, and holds no programs and no devices", Reboot: true,
-			Why:  "It is writable by everybody, and what is left there is gone after a boot.",
-			Refs: []string{"CIS Debian 12 1.1.0 1.1.2.1.1-1.1.2.1.4", "CIS Debian 13 1.0.0 1.1.2.1.1-1.1.2.1.4", "ANSSI R28", "Lynis FILE-6374"},
+			Why: "It is writable by everybody, and what is left there is gone after a boot.",
+			Refs: []string{"CIS Debian 12 1.1.0 1.1.2.1.1-1.1.2.1.4",
+				"CIS Debian 13 1.0.0 1.1.2.1.1-1.1.2.1.4", "ANSSI R28", "Lynis FILE-6374"},
 			Risk: "/tmp has room for a fifth of the memory, programs in it do not run, and it is empty after a boot; /var/tmp is as it was",
 			Items: func(ctx context.Context, h *Host) ([]Item, error) {
 				items := []Item{
 					fstabEntry{"/tmp", options, "tmpfs /tmp tmpfs rw,nodev,nosuid,noexec,size=20%,nr_inodes=1m,mode=1777 0 0"},
 					// apt runs package scripts from its extraction directory.
-					File{Path: "/etc/apt/apt.conf.d/60pgha-tmp", Content: "// Written by pgha harden: /tmp does not run programs.\nAPT::ExtractTemplates::TempDir \"/var/tmp\";\n"},
+					File{Path: "/etc/apt/apt.conf.d/60pgha-tmp",
+						Content: "// Written by pgha harden: /tmp does not run programs.\nAPT::ExtractTemplates::TempDir \"/var/tmp\";\n"},
 				}
-				if kind, _ := h.output(ctx, []string{"findmnt", "--noheadings", "--output", "FSTYPE", "--mountpoint", "/tmp"}); kind == "tmpfs" {
+				if kind, _ := h.output(ctx,
+					[]string{"findmnt", "--noheadings", "--output", "FSTYPE", "--mountpoint", "/tmp"}); kind == "tmpfs" {
 					items = append(items, remountItems(ctx, h, "/tmp", options)...)
 				}
 				return items, nil

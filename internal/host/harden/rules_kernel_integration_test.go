@@ -13,8 +13,10 @@ func kernelHost(t testing.TB) (*Host, *fakeRunner) {
 	t.Helper()
 	h, f := newTestHost(t)
 	for _, path := range []string{
-		"net/ipv4/ip_forward", "net/ipv4/conf/all/forwarding", "net/ipv4/conf/all/accept_redirects", "net/ipv4/conf/default/accept_redirects",
-		"net/ipv4/conf/eth0/accept_redirects", "net/ipv4/conf/eth0.100/accept_redirects", "net/ipv4/conf/veth12/accept_redirects", "net/ipv6/conf/all/accept_ra", "net/ipv6/conf/default/accept_ra",
+		"net/ipv4/ip_forward", "net/ipv4/conf/all/forwarding", "net/ipv4/conf/all/accept_redirects",
+		"net/ipv4/conf/default/accept_redirects",
+		"net/ipv4/conf/eth0/accept_redirects", "net/ipv4/conf/eth0.100/accept_redirects", "net/ipv4/conf/veth12/accept_redirects",
+		"net/ipv6/conf/all/accept_ra", "net/ipv6/conf/default/accept_ra",
 		"net/ipv4/conf/all/rp_filter", "net/ipv4/conf/default/rp_filter", "net/ipv4/tcp_syncookies", "kernel/yama/ptrace_scope",
 	} {
 		writeFile(t, h, "/proc/sys/"+path, "1\n", 0o644)
@@ -40,7 +42,8 @@ func TestSysctlRules(t *testing.T) {
 	writeFile(t, h, "/etc/sysctl.conf", "# mine\nnet.ipv4.ip_forward=1\nnet/ipv4/conf/all/accept_redirects = 1\nvm.swappiness = 1\n", 0o644)
 	before := snapshot(t, h)
 	r := statuses(mustApply(t, h, Options{Profile: Server}))
-	for _, id := range []string{"sysctl-no-forwarding", "sysctl-no-accept-redirects", "sysctl-rp-filter", "sysctl-syncookies", "sysctl-no-router-advertisements"} {
+	for _, id := range []string{"sysctl-no-forwarding", "sysctl-no-accept-redirects", "sysctl-rp-filter",
+		"sysctl-syncookies", "sysctl-no-router-advertisements"} {
 		if r[id] != Applied {
 			t.Errorf("%s is %s", id, r[id])
 		}
@@ -58,7 +61,8 @@ func TestSysctlRules(t *testing.T) {
 	} {
 		assertEqual(t, path, want, readTrimmed(t, h, path))
 	}
-	if text := readTrimmed(t, h, sysctlFile); !strings.Contains(text, "\nnet.ipv4.ip_forward = 0\n") || strings.Contains(text, "tcp_timestamps") {
+	if text := readTrimmed(t, h, sysctlFile); !strings.Contains(text, "\nnet.ipv4.ip_forward = 0\n") ||
+		strings.Contains(text, "tcp_timestamps") {
 		t.Errorf("%s:\n%s", sysctlFile, text)
 	}
 	for id, status := range statuses(mustApply(t, h, Options{Profile: Server})) {
@@ -93,7 +97,8 @@ func TestRulesSkipFeaturesInUse(t *testing.T) {
 			"00000000000000000000000000000000 00 00000000000000000000000000000000 00 fe800000000000000000000000000001 00000400 00000001 00000000 00450003     eth0\n",
 			"sysctl-no-router-advertisements", "eth0"},
 		{"a file system in use", "/proc/modules", "hfsplus 1 1 - Live 0\n", "modules-filesystems", "hfsplus is in use"},
-		{"a module with another spelling", "/proc/modules", "usb_storage 1 2 uas, Live 0\n", "modules-usb-storage", "usb_storage is in use"},
+		{"a module with another spelling", "/proc/modules", "usb_storage 1 2 uas, Live 0\n",
+			"modules-usb-storage", "usb_storage is in use"},
 		{"docker's file system", "/proc/modules", "overlay 1 12 - Live 0\n", "modules-overlay", "overlay is in use"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

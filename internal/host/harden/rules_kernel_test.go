@@ -30,7 +30,8 @@ func TestSettingEdits(t *testing.T) {
 		{"another key that begins so", "KEY=2\n", "KEY=2\nK=1\n", Setting{Name: "K", Value: "1", Sep: "="}},
 		{"prose is no example", "# K of course\n", "# K of course\nK = 1\n", Setting{Name: "K", Value: "1", Sep: " = "}},
 		{"as good", "K 9\n", "K 9\n", Setting{Name: "K", Value: "1", Sep: " ", OK: atLeast(2)}},
-		{"in its section", "[A]\nK=0\n[B]\n#K=5\n[C]\nK=0\n", "[A]\nK=0\n[B]\n#K=5\nK=1\n[C]\nK=0\n", Setting{Section: "B", Name: "K", Value: "1", Sep: "="}},
+		{"in its section", "[A]\nK=0\n[B]\n#K=5\n[C]\nK=0\n", "[A]\nK=0\n[B]\n#K=5\nK=1\n[C]\nK=0\n",
+			Setting{Section: "B", Name: "K", Value: "1", Sep: "="}},
 		{"at the end of its section", "[B]\nx=1\n[C]\n", "[B]\nx=1\nK=1\n[C]\n", Setting{Section: "B", Name: "K", Value: "1", Sep: "="}},
 		{"without its section", "[A]\n", "[A]\n[B]\nK=1\n", Setting{Section: "B", Name: "K", Value: "1", Sep: "="}},
 	} {
@@ -58,7 +59,8 @@ func TestUnifiedDiff(t *testing.T) {
 	}
 	before := strings.Join(lines, "")
 	after := strings.Replace(strings.Replace(before, "c\n", "C\n", 1), "q\n", "", 1)
-	assertEqual(t, "diff", "--- f\n+++ f\n@@ -1,5 +1,5 @@\n a\n b\n-c\n+C\n d\n e\n@@ -15,5 +15,4 @@\n o\n p\n-q\n r\n s\n", unifiedDiff("f", before, after))
+	assertEqual(t, "diff", "--- f\n+++ f\n@@ -1,5 +1,5 @@\n a\n b\n-c\n+C\n d\n e\n@@ -15,5 +15,4 @@\n o\n p\n-q\n r\n s\n",
+		unifiedDiff("f", before, after))
 	assertEqual(t, "new file", "--- f\n+++ f\n@@ -0,0 +1 @@\n+x\n", unifiedDiff("f", "", "x\n"))
 	assertEqual(t, "no difference", "", unifiedDiff("f", before, before))
 }

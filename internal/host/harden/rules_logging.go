@@ -53,7 +53,8 @@ func loggingRules() []Rule {
 			Items: func(ctx context.Context, h *Host) ([]Item, error) {
 				items, err := journald("ForwardToSyslog", "no")(ctx, h)
 				if h.Exists("/usr/lib/systemd/journald.conf.d/syslog.conf") { // since Debian 13; overrides the main file
-					items = append(items, File{Path: "/etc/systemd/journald.conf.d/zz-pgha.conf", Content: noForwardConf, Service: journaldService})
+					items = append(items,
+						File{Path: "/etc/systemd/journald.conf.d/zz-pgha.conf", Content: noForwardConf, Service: journaldService})
 				}
 				return items, err
 			},
@@ -71,8 +72,9 @@ func loggingRules() []Rule {
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Setting{
 					Path: "/etc/rsyslog.conf", Name: "$FileCreateMode", Value: "0640", Sep: " ",
-					OK:      func(v string) bool { return v == "0600" },
-					Service: &Service{Check: [][]string{{"rsyslogd", "-N1"}}, Reload: [][]string{{"systemctl", "restart", "rsyslog.service"}}, Unit: "rsyslog.service"},
+					OK: func(v string) bool { return v == "0600" },
+					Service: &Service{Check: [][]string{{"rsyslogd", "-N1"}},
+						Reload: [][]string{{"systemctl", "restart", "rsyslog.service"}}, Unit: "rsyslog.service"},
 				}}, nil
 			},
 		},

@@ -22,8 +22,9 @@ func pamRules() []Rule {
 	return []Rule{
 		{
 			ID: "pam-password-quality", Title: "New passwords are long and mixed", Profile: Server,
-			Why:        "a password that a list holds is guessed",
-			Refs:       []string{"CIS Debian 12 1.1.0 5.3.1.3", "CIS Debian 12 1.1.0 5.3.2.3", "CIS Debian 12 1.1.0 5.3.3.2.1-8", "ANSSI R31", "ANSSI R68", "Lynis AUTH-9262"},
+			Why: "a password that a list holds is guessed",
+			Refs: []string{"CIS Debian 12 1.1.0 5.3.1.3", "CIS Debian 12 1.1.0 5.3.2.3",
+				"CIS Debian 12 1.1.0 5.3.3.2.1-8", "ANSSI R31", "ANSSI R68", "Lynis AUTH-9262"},
 			Risk:       "root, too, cannot set a password of fewer than 14 characters",
 			SkipReason: skipUnmanagedPAM, Items: passwordQualityItems,
 		},

@@ -36,7 +36,9 @@ func postgresRefs(numbers ...string) []string {
 }
 
 // postgresProbe returns a Rule.Items with one probe. check returns the violations.
-func postgresProbe(label, want string, check func(context.Context, Postgres) ([]string, error)) func(context.Context, *Host) ([]Item, error) {
+func postgresProbe(
+	label, want string, check func(context.Context, Postgres) ([]string, error),
+) func(context.Context, *Host) ([]Item, error) {
 	return func(context.Context, *Host) ([]Item, error) {
 		return []Item{Probe{Name: label, Want: label + ": " + want, Check: func(ctx context.Context, h *Host) (string, bool, error) {
 			violations, err := check(ctx, h.Postgres)
@@ -97,7 +99,8 @@ func postgresLoginRules() []Rule {
 		{
 			ID: "pg-hba-superuser", Title: "Superusers log in from elsewhere with a certificate or not at all", Profile: Server,
 			Why: "a superuser's password that leaks is the whole cluster", Refs: postgresRefs("5.8"),
-			Items: postgresProbe("superusers that may log in from elsewhere with a password", "none: ALTER ROLE NAME NOSUPERUSER", checkRemoteSuperusers),
+			Items: postgresProbe("superusers that may log in from elsewhere with a password",
+				"none: ALTER ROLE NAME NOSUPERUSER", checkRemoteSuperusers),
 		},
 		{
 			ID: "pg-hba-last", Title: "The last line of pg_hba.conf refuses everybody else", Profile: Server,
@@ -107,8 +110,9 @@ func postgresLoginRules() []Rule {
 		{
 			ID: "pg-hba-narrow", Title: "Passwords are taken from named networks alone", Profile: Strict,
 			Why: "a password that leaks is good for nothing elsewhere", Refs: postgresRefs("5.6"),
-			Risk:  "nothing is changed: pgha config set clients=10.0.0.0/16 does",
-			Items: postgresProbe("lines of pg_hba.conf for the whole world", "none: pgha config set clients=NETWORK,...", hbaCheck(hbaOpenToWorld)),
+			Risk: "nothing is changed: pgha config set clients=10.0.0.0/16 does",
+			Items: postgresProbe("lines of pg_hba.conf for the whole world",
+				"none: pgha config set clients=NETWORK,...", hbaCheck(hbaOpenToWorld)),
 		},
 		{
 			ID: "pg-password-encryption", Title: "Passwords are stored for SCRAM", Profile: Server,
@@ -118,8 +122,9 @@ func postgresLoginRules() []Rule {
 		{
 			ID: "pg-password-hashes", Title: "No role has a password that was stored otherwise", Profile: Server,
 			Why: "what md5 stores is as good as the password", Refs: postgresRefs("5.9"),
-			Items: postgresProbe("roles whose password is not stored for SCRAM", `none: pgha user passwd NAME, or \password in psql`, queryCheck(
-				"SELECT rolname FROM pg_catalog.pg_authid WHERE rolpassword IS NOT NULL AND rolpassword NOT LIKE 'SCRAM-SHA-256$%' ORDER BY 1")),
+			Items: postgresProbe("roles whose password is not stored for SCRAM",
+				`none: pgha user passwd NAME, or \password in psql`, queryCheck(
+					"SELECT rolname FROM pg_catalog.pg_authid WHERE rolpassword IS NOT NULL AND rolpassword NOT LIKE 'SCRAM-SHA-256$%' ORDER BY 1")),
 		},
 		{
 			ID: "pg-authentication-timeout", Title: "A login takes half a minute at most", Profile: Server,
@@ -210,9 +215,10 @@ func pgauditItems(ctx context.Context, h *Host) ([]Item, error) {
 		return nil, nil // nothing to do
 	}
 	if len(missingOn) > 0 {
-		return []Item{Probe{Name: "pgaudit", Want: "installed on all data nodes, or on none", Check: func(context.Context, *Host) (string, bool, error) {
-			return "pgaudit is not installed on " + strings.Join(missingOn, " and "), false, nil
-		}}}, nil
+		return []Item{Probe{Name: "pgaudit", Want: "installed on all data nodes, or on none",
+			Check: func(context.Context, *Host) (string, bool, error) {
+				return "pgaudit is not installed on " + strings.Join(missingOn, " and "), false, nil
+			}}}, nil
 	}
 	hasPgaudit := func(v string) bool {
 		return slices.ContainsFunc(strings.Split(v, ","), func(l string) bool { return strings.TrimSpace(l) == "pgaudit" })
@@ -225,7 +231,8 @@ func pgauditItems(ctx context.Context, h *Host) ([]Item, error) {
 			libraries = configured["shared_preload_libraries"]
 		}
 	}
-	return []Item{Parameters{Name: "pgaudit", Wants: []Parameter{{Name: "shared_preload_libraries", Value: libraries, OK: hasPgaudit}}}}, nil
+	return []Item{Parameters{Name: "pgaudit",
+		Wants: []Parameter{{Name: "shared_preload_libraries", Value: libraries, OK: hasPgaudit}}}}, nil
 }
 
 func postgresServerRules() []Rule {
@@ -267,7 +274,8 @@ func postgresServerRules() []Rule {
 		{
 			ID: "pg-socket", Title: "The socket is not for every account of the host", Profile: Server,
 			Why: "who is on the host may try to log in", Refs: postgresRefs("2.5"),
-			Items: settingsProbe("mode of the socket", "0770 or less", Parameter{Name: "unix_socket_permissions", OK: oneOf("0700", "0770", "0750", "0600", "0660")}),
+			Items: settingsProbe("mode of the socket", "0770 or less",
+				Parameter{Name: "unix_socket_permissions", OK: oneOf("0700", "0770", "0750", "0600", "0660")}),
 		},
 		{
 			ID: "pg-data-modes", Title: "The data directory is PostgreSQL's alone", Profile: Server,

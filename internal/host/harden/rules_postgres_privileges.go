@@ -28,8 +28,9 @@ func postgresPrivilegeRules() []Rule {
 			ID: "pg-role-attributes", Title: "No role passes by the rights on rows, replicates or makes roles, but pgha's", Profile: Server,
 			Why: "each reads everything, or can come to", Refs: postgresRefs("4.2", "4.5", "7.1"),
 			Risk: "nothing is changed",
-			Items: postgresProbe("roles with BYPASSRLS, REPLICATION or CREATEROLE", "none: ALTER ROLE NAME NOBYPASSRLS NOREPLICATION NOCREATEROLE", queryCheck(
-				`SELECT rolname || ' (' || concat_ws(' ', CASE WHEN rolbypassrls THEN 'BYPASSRLS' END, CASE WHEN rolreplication THEN 'REPLICATION' END,
+			Items: postgresProbe("roles with BYPASSRLS, REPLICATION or CREATEROLE",
+				"none: ALTER ROLE NAME NOBYPASSRLS NOREPLICATION NOCREATEROLE", queryCheck(
+					`SELECT rolname || ' (' || concat_ws(' ', CASE WHEN rolbypassrls THEN 'BYPASSRLS' END, CASE WHEN rolreplication THEN 'REPLICATION' END,
 				CASE WHEN rolcreaterole THEN 'CREATEROLE' END) || ')' FROM pg_catalog.pg_roles
 				WHERE (rolbypassrls OR rolreplication OR rolcreaterole) AND NOT rolsuper AND rolname NOT IN `+pghaRoles+` ORDER BY 1`)),
 		},
@@ -45,8 +46,9 @@ func postgresPrivilegeRules() []Rule {
 			ID: "pg-security-definer", Title: "Functions that run as a superuser say where they look for names", Profile: Server,
 			Why: "who calls one without a search_path can have it run code of their own as the superuser", Refs: postgresRefs("4.3"),
 			Risk: "nothing is changed",
-			Items: postgresProbe("functions with SECURITY DEFINER of a superuser, without search_path", "none: ALTER FUNCTION ... SET search_path = pg_catalog, pg_temp", allDatabasesCheck(
-				`SELECT p.oid::regprocedure::text FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_roles r ON r.oid = p.proowner
+			Items: postgresProbe("functions with SECURITY DEFINER of a superuser, without search_path",
+				"none: ALTER FUNCTION ... SET search_path = pg_catalog, pg_temp", allDatabasesCheck(
+					`SELECT p.oid::regprocedure::text FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_roles r ON r.oid = p.proowner
 				WHERE p.prosecdef AND r.rolsuper AND p.oid >= 16384
 				AND NOT EXISTS (SELECT FROM pg_catalog.unnest(p.proconfig) c WHERE c LIKE 'search_path=%')
 				AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d WHERE d.classid = 'pg_catalog.pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e')
@@ -114,7 +116,8 @@ func hbaCheck(evaluate func([]hbaLine) []string) func(context.Context, Postgres)
 }
 
 func (l hbaLine) String() string {
-	return fmt.Sprintf("line %s (%s)", l.number, strings.Join(strings.Fields(strings.Join([]string{l.kind, l.databases, l.users, l.address, l.method}, " ")), " "))
+	return fmt.Sprintf("line %s (%s)",
+		l.number, strings.Join(strings.Fields(strings.Join([]string{l.kind, l.databases, l.users, l.address, l.method}, " ")), " "))
 }
 
 func (l hbaLine) allowsRemote() bool {
@@ -220,30 +223,31 @@ func dataDirModeItems(ctx context.Context, h *Host) ([]Item, error) {
 
 // passfileItems checks the password file locations of libpq and Patroni. pgha's own file is in a private directory.
 func passfileItems(context.Context, *Host) ([]Item, error) {
-	return []Item{Probe{Name: "files with passwords", Want: "files with passwords: none in /tmp, and none of the account postgres", Check: func(_ context.Context, h *Host) (string, bool, error) {
-		var found []string
-		accounts, err := h.Accounts()
-		if err != nil {
-			return "", false, err
-		}
-		paths := []string{"/tmp/pgpass", "/tmp/.pgpass", "/tmp/pgpass0", "/root/.pgpass"}
-		for _, a := range accounts {
-			if a.Name == "postgres" {
-				paths = append(paths, filepath.Join(a.Home, ".pgpass"), filepath.Join(a.Home, ".pg_service.conf"))
-			}
-		}
-		for _, path := range paths {
-			data, err := fsx.ReadFile(h.Path(path)) // other users can create links here
-			if errors.Is(err, fs.ErrNotExist) {
-				continue
-			}
+	return []Item{Probe{Name: "files with passwords", Want: "files with passwords: none in /tmp, and none of the account postgres",
+		Check: func(_ context.Context, h *Host) (string, bool, error) {
+			var found []string
+			accounts, err := h.Accounts()
 			if err != nil {
-				return "", false, fmt.Errorf("read %s: %w", path, err)
+				return "", false, err
 			}
-			if !strings.HasSuffix(path, ".pg_service.conf") || strings.Contains(string(data), "password") {
-				found = append(found, path)
+			paths := []string{"/tmp/pgpass", "/tmp/.pgpass", "/tmp/pgpass0", "/root/.pgpass"}
+			for _, a := range accounts {
+				if a.Name == "postgres" {
+					paths = append(paths, filepath.Join(a.Home, ".pgpass"), filepath.Join(a.Home, ".pg_service.conf"))
+				}
 			}
-		}
-		return formatFindings("files with passwords", found), len(found) == 0, nil
-	}}}, nil
+			for _, path := range paths {
+				data, err := fsx.ReadFile(h.Path(path)) // other users can create links here
+				if errors.Is(err, fs.ErrNotExist) {
+					continue
+				}
+				if err != nil {
+					return "", false, fmt.Errorf("read %s: %w", path, err)
+				}
+				if !strings.HasSuffix(path, ".pg_service.conf") || strings.Contains(string(data), "password") {
+					found = append(found, path)
+				}
+			}
+			return formatFindings("files with passwords", found), len(found) == 0, nil
+		}}}, nil
 }

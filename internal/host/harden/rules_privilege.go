@@ -53,7 +53,8 @@ func sudoRules() []Rule {
 			Risk:       "nothing is changed: cloud images rely on it, and an account with a key and no password could not use sudo any more",
 			SkipReason: skipWithoutSudo,
 			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Probe{Name: "sudo without a password", Want: "no NOPASSWD and no !authenticate in sudoers", Check: checkPasswordlessSudo}}, nil
+				return []Item{Probe{Name: "sudo without a password",
+					Want: "no NOPASSWD and no !authenticate in sudoers", Check: checkPasswordlessSudo}}, nil
 			},
 		},
 		{
@@ -94,9 +95,10 @@ func identityRules() []Rule {
 	return []Rule{
 		{
 			ID: "accounts-root", Title: "root alone has uid 0", Profile: Server,
-			Why:   "a second root is a way in that nobody looks at",
-			Refs:  []string{"CIS Debian 12 1.1.0 5.4.2.1", "CIS Debian 12 1.1.0 5.4.2.2", "Lynis AUTH-9204"},
-			Items: accountProbe("accounts with uid 0", "root alone", func(a Account) bool { return a.UID == 0 && (a.Name != "root" || a.GID != 0) }),
+			Why:  "a second root is a way in that nobody looks at",
+			Refs: []string{"CIS Debian 12 1.1.0 5.4.2.1", "CIS Debian 12 1.1.0 5.4.2.2", "Lynis AUTH-9204"},
+			Items: accountProbe("accounts with uid 0", "root alone",
+				func(a Account) bool { return a.UID == 0 && (a.Name != "root" || a.GID != 0) }),
 		},
 		{
 			ID: "accounts-empty-password", Title: "No account has an empty password", Profile: Server,

@@ -27,7 +27,8 @@ var unneededServices = []struct {
 	{"tftp", "The TFTP server", []string{"tftpd-hpa.service"}, "2.1.16", Server},
 	{"bluetooth", "Bluetooth", []string{"bluetooth.service"}, "3.1.3", Server},
 	{"autofs", "autofs", []string{"autofs.service"}, "2.1.1", Strict},
-	{"dhcp-server", "The DHCP server", []string{"isc-dhcp-server.service", "kea-dhcp4-server.service", "kea-dhcp6-server.service"}, "2.1.3", Strict},
+	{"dhcp-server", "The DHCP server", []string{"isc-dhcp-server.service", "kea-dhcp4-server.service", "kea-dhcp6-server.service"},
+		"2.1.3", Strict},
 	{"dns-server", "The DNS server", []string{"named.service", "dnsmasq.service"}, "2.1.4-5", Strict},
 	{"ftp-server", "The FTP server", []string{"vsftpd.service", "proftpd.service"}, "2.1.6", Strict},
 	{"ldap-server", "The LDAP server", []string{"slapd.service"}, "2.1.7", Strict},
@@ -68,7 +69,8 @@ func serviceRules() []Rule {
 		Refs: []string{"CIS Debian 12 1.1.0 2.1.21", "ANSSI R74", "Lynis MAIL-8818"},
 		Risk: "nothing is changed",
 		Items: func(context.Context, *Host) ([]Item, error) {
-			return []Item{Probe{Name: "mail from the network", Want: "nothing but loopback listens on ports 25, 465 and 587", Check: checkMailListeners}}, nil
+			return []Item{Probe{Name: "mail from the network",
+				Want: "nothing but loopback listens on ports 25, 465 and 587", Check: checkMailListeners}}, nil
 		},
 	})
 }
@@ -102,10 +104,14 @@ var usageChecks = []struct {
 	note  string // format; %s is the first submatch
 }{
 	{[]string{"rpcbind"}, []string{"/proc/mounts"}, regexp.MustCompile(`(?m)^\S+ (\S+) nfs `), "%s is mounted over NFS, which needs it"},
-	{[]string{"rpcbind", "nfs-server"}, []string{"/var/lib/nfs/etab"}, regexp.MustCompile(`(?m)^(/\S*)`), "%s is exported over NFS, which needs it"},
-	{[]string{"rpcbind", "nis"}, []string{"/etc/nsswitch.conf"}, regexp.MustCompile(`(?m)^(passwd):[^#\n]*\bnis\b`), "%s in nsswitch.conf names NIS: people could not log in without it"},
-	{[]string{"telnet"}, []string{"/etc/inetd.conf", "/etc/inetd.d/*"}, regexp.MustCompile(`(?m)^\s*([^#\s]\S*)[ \t]+(?:stream|dgram|seqpacket|raw|rdm)\s`), otherServiceNote},
-	{[]string{"xinetd"}, []string{"/etc/xinetd.conf", "/etc/xinetd.d/*"}, regexp.MustCompile(`(?m)^\s*service\s+(\S+)\s*\{[^}]*\}`), otherServiceNote},
+	{[]string{"rpcbind", "nfs-server"}, []string{"/var/lib/nfs/etab"}, regexp.MustCompile(`(?m)^(/\S*)`),
+		"%s is exported over NFS, which needs it"},
+	{[]string{"rpcbind", "nis"}, []string{"/etc/nsswitch.conf"}, regexp.MustCompile(`(?m)^(passwd):[^#\n]*\bnis\b`),
+		"%s in nsswitch.conf names NIS: people could not log in without it"},
+	{[]string{"telnet"}, []string{"/etc/inetd.conf", "/etc/inetd.d/*"},
+		regexp.MustCompile(`(?m)^\s*([^#\s]\S*)[ \t]+(?:stream|dgram|seqpacket|raw|rdm)\s`), otherServiceNote},
+	{[]string{"xinetd"}, []string{"/etc/xinetd.conf", "/etc/xinetd.d/*"},
+		regexp.MustCompile(`(?m)^\s*service\s+(\S+)\s*\{[^}]*\}`), otherServiceNote},
 }
 
 const otherServiceNote = "it starts %s, too, and stays: take telnet out of its configuration by hand"
@@ -142,7 +148,8 @@ func checkMailListeners(_ context.Context, h *Host) (string, bool, error) {
 			continue // no IPv6
 		}
 		for _, s := range host.ParseSockets(data) {
-			if port := s.Local.Port(); s.State == host.SocketListening && !s.Local.Addr().IsLoopback() && (port == 25 || port == 465 || port == 587) {
+			if port := s.Local.Port(); s.State == host.SocketListening && !s.Local.Addr().IsLoopback() &&
+				(port == 25 || port == 465 || port == 587) {
 				found = append(found, fmt.Sprintf("port %d", port))
 			}
 		}

@@ -55,7 +55,8 @@ func sshdItems(ctx context.Context, h *Host, directives ...directive) ([]Item, e
 		items = append(items,
 			Probe{Name: "sshd's " + d.name, Want: "sshd has " + line, Check: func(ctx context.Context, h *Host) (string, bool, error) {
 				current, err := h.sshdSetting(ctx, d.name)
-				return "sshd has " + d.name + " " + current, strings.EqualFold(current, value) || strings.EqualFold(current, sshdValueAliases[value]), err
+				return "sshd has " + d.name + " " + current, strings.EqualFold(current, value) ||
+					strings.EqualFold(current, sshdValueAliases[value]), err
 			}},
 			Block{Path: sshdDropIn, Lines: []string{line}, Mode: 0o600, Service: sshdService},
 			Block{Path: sshdConfig, Lines: []string{line}, Top: true, Mode: 0o600, Service: sshdService,
@@ -116,7 +117,8 @@ func sshdFileRules() []Rule {
 				}
 				for _, path := range files {
 					if path != h.Path(sshdDropIn) {
-						items = append(items, Mode{Path: "/etc/ssh/sshd_config.d/" + filepath.Base(path), Max: 0o600, Owner: "root", Group: "root"})
+						items = append(items,
+							Mode{Path: "/etc/ssh/sshd_config.d/" + filepath.Base(path), Max: 0o600, Owner: "root", Group: "root"})
 					}
 				}
 				return items, nil
@@ -130,7 +132,8 @@ func sshdFileRules() []Rule {
 				}
 				var items []Item
 				for _, path := range files {
-					m := Perm{Path: "/etc/ssh/" + filepath.Base(path), Max: 0o600, Owner: "root", Group: "root"} // Perm does not copy the key
+					// Perm does not copy the key
+					m := Perm{Path: "/etc/ssh/" + filepath.Base(path), Max: 0o600, Owner: "root", Group: "root"}
 					if strings.HasSuffix(path, ".pub") {
 						m.Max = 0o644
 					}
@@ -146,11 +149,13 @@ func sshdCryptoRules() []Rule {
 		sshdRule(Rule{ID: "sshd-ciphers", Profile: Server, Title: "sshd encrypts with strong ciphers only",
 			Why: "Weak ones can be forced on a client that knows no better.", Refs: cisRefs("5.1.6", "5.1.6"),
 			Risk: "clients older than ten years do not connect"},
-			restrictList("Ciphers", "chacha20-poly1305@openssh.com", "aes256-gcm@openssh.com", "aes128-gcm@openssh.com", "aes256-ctr", "aes192-ctr", "aes128-ctr")),
+			restrictList("Ciphers", "chacha20-poly1305@openssh.com", "aes256-gcm@openssh.com",
+				"aes128-gcm@openssh.com", "aes256-ctr", "aes192-ctr", "aes128-ctr")),
 		sshdRule(Rule{ID: "sshd-kex", Profile: Server, Title: "sshd agrees on keys with strong methods only",
 			Why: "A weak one lets a recording be read later.", Refs: cisRefs("5.1.12", "5.1.12"),
 			Risk: "clients older than ten years do not connect"},
-			restrictList("KexAlgorithms", "mlkem768x25519-sha256", "sntrup761x25519-sha512", "sntrup761x25519-sha512@openssh.com", "curve25519-sha256", "curve25519-sha256@libssh.org",
+			restrictList("KexAlgorithms", "mlkem768x25519-sha256", "sntrup761x25519-sha512",
+				"sntrup761x25519-sha512@openssh.com", "curve25519-sha256", "curve25519-sha256@libssh.org",
 				"ecdh-sha2-nistp256", "ecdh-sha2-nistp384", "ecdh-sha2-nistp521", "diffie-hellman-group-exchange-sha256",
 				"diffie-hellman-group16-sha512", "diffie-hellman-group18-sha512", "diffie-hellman-group14-sha256")),
 		sshdRule(Rule{ID: "sshd-macs", Profile: Server, Title: "sshd authenticates packets with strong MACs only",
@@ -176,7 +181,8 @@ func sshdLimitRules() []Rule {
 			Why: "Connections that never log in do not pile up.", Refs: cisRefs("5.1.13", "5.1.14")},
 			keepIfAcceptable("LoginGraceTime", "60", between(1, 60))),
 		sshdRule(Rule{ID: "sshd-client-alive", Profile: Server, Title: "A client that does not answer is disconnected",
-			Why: "A session that was left behind by a broken network does not stay open.", Refs: cisRefs("5.1.7", "5.1.7", "Lynis SSH-7408"),
+			Why:  "A session that was left behind by a broken network does not stay open.",
+			Refs: cisRefs("5.1.7", "5.1.7", "Lynis SSH-7408"),
 			Risk: "a session whose network is gone ends after a quarter of an hour"},
 			keepIfAcceptable("ClientAliveInterval", "300", between(1, 300)), keepIfAcceptable("ClientAliveCountMax", "3", between(1, 3))),
 		sshdRule(Rule{ID: "sshd-log-level", Profile: Server, Title: "sshd logs who comes in",
@@ -282,9 +288,11 @@ func lockoutReason(h *Host, affects func(account string) bool) string {
 // rootLoginRule disables root logins if another account can become root. If only root has a key, or the caller logged in as root,
 // it disables only root's password logins.
 func rootLoginRule() Rule {
-	return Rule{ID: "sshd-root-login", Profile: Server, Title: "Root does not log in, or by key only where no other account could become root",
-		Why: "An account of one's own says in the log who it was, and root's name need not be guessed.", Refs: cisRefs("5.1.20", "5.1.21", "Lynis SSH-7412"),
-		Risk: "log in with the other account and use sudo; scripts that log in as root stop working",
+	return Rule{ID: "sshd-root-login", Profile: Server,
+		Title: "Root does not log in, or by key only where no other account could become root",
+		Why:   "An account of one's own says in the log who it was, and root's name need not be guessed.",
+		Refs:  cisRefs("5.1.20", "5.1.21", "Lynis SSH-7412"),
+		Risk:  "log in with the other account and use sudo; scripts that log in as root stop working",
 		SkipReason: func(h *Host) string {
 			if reason := skipWithoutSshd(h); reason != "" {
 				return reason

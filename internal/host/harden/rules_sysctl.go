@@ -77,12 +77,14 @@ func (h *Host) hasMatchingLine(path string, match *regexp.Regexp) bool {
 }
 
 // virtualInterfacePrefixes identify transient interfaces that other software manages.
-var virtualInterfacePrefixes = []string{"lo", "veth", "docker", "br-", "virbr", "cni", "cali", "flannel", "vnet", "tap", "tun", "wg", "lxc", "lxd", "podman"}
+var virtualInterfacePrefixes = []string{"lo", "veth", "docker", "br-", "virbr", "cni", "cali",
+	"flannel", "vnet", "tap", "tun", "wg", "lxc", "lxd", "podman"}
 
 // isPerInterface reports whether name is an "all" parameter that does not override the value each interface inherited from
 // "default" when it came up.
 func isPerInterface(name string) bool {
-	return strings.Contains(name, ".conf.all.") && !strings.HasSuffix(name, "forwarding") && !strings.HasSuffix(name, "log_martians") && !strings.HasSuffix(name, "rp_filter")
+	return strings.Contains(name, ".conf.all.") && !strings.HasSuffix(name, "forwarding") &&
+		!strings.HasSuffix(name, "log_martians") && !strings.HasSuffix(name, "rp_filter")
 }
 
 // interfaceSysctls expands a per-interface parameter to the existing interfaces, in slash form.
@@ -150,11 +152,14 @@ func sysctlRules() []Rule {
 func networkRules() []Rule {
 	return []Rule{
 		sysctlRule(Rule{ID: "sysctl-no-forwarding", Profile: Server, Title: "Packets are not forwarded",
-			Why:        "A database host that routes is a way around the firewall between two networks.",
-			Refs:       []string{"CIS Debian 12 1.1.0 3.3.1", "CIS Debian 13 1.0.0 3.3.1.1", "CIS Debian 13 1.0.0 3.3.2.1", "Lynis KRNL-6000"},
+			Why: "A database host that routes is a way around the firewall between two networks.",
+			Refs: []string{"CIS Debian 12 1.1.0 3.3.1", "CIS Debian 13 1.0.0 3.3.1.1",
+				"CIS Debian 13 1.0.0 3.3.2.1", "Lynis KRNL-6000"},
 			SkipReason: skipIfRouting},
-			kernelParam{name: "net.ipv4.ip_forward", value: "0"}, kernelParam{name: "net.ipv4.conf.all.forwarding", value: "0"}, kernelParam{name: "net.ipv4.conf.default.forwarding", value: "0"},
-			kernelParam{name: "net.ipv6.conf.all.forwarding", value: "0"}, kernelParam{name: "net.ipv6.conf.default.forwarding", value: "0"}),
+			kernelParam{name: "net.ipv4.ip_forward", value: "0"}, kernelParam{name: "net.ipv4.conf.all.forwarding", value: "0"},
+			kernelParam{name: "net.ipv4.conf.default.forwarding", value: "0"},
+			kernelParam{name: "net.ipv6.conf.all.forwarding", value: "0"},
+			kernelParam{name: "net.ipv6.conf.default.forwarding", value: "0"}),
 		sysctlRule(Rule{ID: "sysctl-no-send-redirects", Profile: Server, Title: "ICMP redirects are not sent",
 			Why:  "Only a router has redirects to send; from another host they are an attack.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.2", "CIS Debian 13 1.0.0 3.3.1.4", "ANSSI R12"}},
@@ -163,9 +168,10 @@ func networkRules() []Rule {
 			Why:  "Broken routers fill the log with them.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.3", "CIS Debian 13 1.0.0 3.3.1.6", "ANSSI R12"}},
 			kernelParam{name: "net.ipv4.icmp_ignore_bogus_error_responses", value: "1"}),
-		sysctlRule(Rule{ID: "sysctl-icmp-ignore-broadcasts", Profile: Server, Title: "Echo requests to broadcast addresses are not answered",
-			Why:  "Answers to a forged broadcast multiply an attack on its victim.",
-			Refs: []string{"CIS Debian 12 1.1.0 3.3.4", "CIS Debian 13 1.0.0 3.3.1.7"}},
+		sysctlRule(Rule{ID: "sysctl-icmp-ignore-broadcasts", Profile: Server,
+			Title: "Echo requests to broadcast addresses are not answered",
+			Why:   "Answers to a forged broadcast multiply an attack on its victim.",
+			Refs:  []string{"CIS Debian 12 1.1.0 3.3.4", "CIS Debian 13 1.0.0 3.3.1.7"}},
 			kernelParam{name: "net.ipv4.icmp_echo_ignore_broadcasts", value: "1"}),
 		sysctlRule(Rule{ID: "sysctl-no-accept-redirects", Profile: Server, Title: "ICMP redirects are not followed",
 			Why:  "A forged redirect moves the cluster's traffic through somebody else's host.",
@@ -217,8 +223,10 @@ func rpFilterParam(iface string) kernelParam {
 // routingSoftware maps telltale paths to software that needs IP forwarding.
 var routingSoftware = map[string]string{
 	"/usr/bin/dockerd": "docker", "/usr/sbin/dockerd": "docker", "/proc/sys/net/ipv4/conf/docker0": "docker", "/usr/bin/podman": "podman",
-	"/usr/sbin/libvirtd": "libvirt", "/proc/sys/net/ipv4/conf/virbr0": "libvirt", "/usr/bin/kubelet": "kubernetes", "/usr/local/bin/k3s": "k3s",
-	"/usr/bin/lxd": "lxd", "/usr/sbin/openvpn": "openvpn", "/etc/wireguard/wg0.conf": "wireguard", "/proc/sys/net/ipv4/conf/wg0": "wireguard",
+	"/usr/sbin/libvirtd": "libvirt", "/proc/sys/net/ipv4/conf/virbr0": "libvirt",
+	"/usr/bin/kubelet": "kubernetes", "/usr/local/bin/k3s": "k3s",
+	"/usr/bin/lxd": "lxd", "/usr/sbin/openvpn": "openvpn", "/etc/wireguard/wg0.conf": "wireguard",
+	"/proc/sys/net/ipv4/conf/wg0": "wireguard",
 }
 
 func skipIfRouting(h *Host) string {
@@ -261,11 +269,13 @@ func kernelRules() []Rule {
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.2", "CIS Debian 13 1.0.0 1.5.3", "ANSSI R11"},
 			Risk: "gdb and strace attach to a running process as root only"},
 			kernelParam{name: "kernel.yama.ptrace_scope", value: "1", ok: atLeast(1)}),
-		sysctlRule(Rule{ID: "sysctl-links", Profile: Server, Title: "Links, FIFOs and files in shared directories are followed for their owner only",
-			Why:  "A link planted in /tmp cannot lead a privileged program elsewhere.",
-			Refs: []string{"CIS Debian 13 1.0.0 1.5.1", "CIS Debian 13 1.0.0 1.5.2", "ANSSI R14"}},
+		sysctlRule(Rule{ID: "sysctl-links", Profile: Server,
+			Title: "Links, FIFOs and files in shared directories are followed for their owner only",
+			Why:   "A link planted in /tmp cannot lead a privileged program elsewhere.",
+			Refs:  []string{"CIS Debian 13 1.0.0 1.5.1", "CIS Debian 13 1.0.0 1.5.2", "ANSSI R14"}},
 			kernelParam{name: "fs.protected_hardlinks", value: "1"}, kernelParam{name: "fs.protected_symlinks", value: "1"},
-			kernelParam{name: "fs.protected_fifos", value: "1", ok: atLeast(1)}, kernelParam{name: "fs.protected_regular", value: "2", ok: atLeast(1)}),
+			kernelParam{name: "fs.protected_fifos", value: "1", ok: atLeast(1)},
+			kernelParam{name: "fs.protected_regular", value: "2", ok: atLeast(1)}),
 		sysctlRule(Rule{ID: "sysctl-dmesg", Profile: Server, Title: "Only root reads the kernel's log",
 			Why:  "It holds addresses that help an attack.",
 			Refs: []string{"CIS Debian 13 1.0.0 1.5.5", "ANSSI R9"}, Risk: "dmesg asks for sudo"},

@@ -8,7 +8,8 @@ import (
 
 // userlandRules returns the rules that are tested against fakeDebian, including probe-only rules.
 func userlandRules() []Rule {
-	return slices.Concat(pamRules(), accountRules(), privilegeRules(), auditRules(), loggingRules(), updateRules(), timeRules(), serviceRules(), cronRules(), fileRules(), aideRules())
+	return slices.Concat(pamRules(), accountRules(), privilegeRules(), auditRules(), loggingRules(), updateRules(),
+		timeRules(), serviceRules(), cronRules(), fileRules(), aideRules())
 }
 
 func TestRulesAreDocumented(t *testing.T) {
@@ -19,7 +20,8 @@ func TestRulesAreDocumented(t *testing.T) {
 			t.Errorf("%s is there twice", r.ID)
 		}
 		ids[r.ID] = true
-		if !regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)*$`).MatchString(r.ID) || r.Title == "" || r.Why == "" || len(r.Refs) == 0 || r.Items == nil {
+		if !regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)*$`).MatchString(r.ID) || r.Title == "" ||
+			r.Why == "" || len(r.Refs) == 0 || r.Items == nil {
 			t.Errorf("%s lacks something: %+v", r.ID, r)
 		}
 		for _, x := range r.Refs {

@@ -74,9 +74,10 @@ func timeServerItems(_ context.Context, h *Host) ([]Item, error) {
 			continue
 		}
 		if data, err := h.ReadFile(path); err == nil && ntpLine.Match(data) {
-			return []Item{Probe{Name: "time servers", Want: "NTP= in timesyncd's configuration", Check: func(context.Context, *Host) (string, bool, error) {
-				return "NTP= is in " + path, true, nil
-			}}}, nil
+			return []Item{Probe{Name: "time servers", Want: "NTP= in timesyncd's configuration",
+				Check: func(context.Context, *Host) (string, bool, error) {
+					return "NTP= is in " + path, true, nil
+				}}}, nil
 		}
 	}
 	var servers []string

@@ -12,14 +12,16 @@ import (
 func updateRules() []Rule {
 	return []Rule{
 		{
-			ID: "updates-security", Title: "Security updates are installed by themselves, but not the cluster's own packages", Profile: Server,
-			Why:  "a hole that is known is used within days; the database is upgraded by pgha upgrade, a node at a time",
-			Refs: []string{"ANSSI R61", "Lynis PKGS-7420"},
-			Risk: "services other than the cluster's may restart when their packages are updated; the host never reboots by itself",
+			ID: "updates-security", Title: "Security updates are installed by themselves, but not the cluster's own packages",
+			Profile: Server,
+			Why:     "a hole that is known is used within days; the database is upgraded by pgha upgrade, a node at a time",
+			Refs:    []string{"ANSSI R61", "Lynis PKGS-7420"},
+			Risk:    "services other than the cluster's may restart when their packages are updated; the host never reboots by itself",
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{
 					Packages{Names: []string{"unattended-upgrades"}, ModifiedPaths: []string{"/etc/apt/apt.conf.d/20auto-upgrades"}},
-					File{Path: "/etc/apt/apt.conf.d/52pgha-unattended-upgrades", Content: unattendedUpgradesConf(), Service: &Service{Check: [][]string{{"apt-config", "dump"}}}},
+					File{Path: "/etc/apt/apt.conf.d/52pgha-unattended-upgrades", Content: unattendedUpgradesConf(),
+						Service: &Service{Check: [][]string{{"apt-config", "dump"}}}},
 				}, nil
 			},
 		},
@@ -36,7 +38,8 @@ func updateRules() []Rule {
 			Why:  "who sits between the host and its mirror must not choose what is installed",
 			Refs: []string{"CIS Debian 12 1.1.0 1.2.1.1", "ANSSI R59", "Lynis PKGS-7388"},
 			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Probe{Name: "sources without a signature", Want: "no trusted=yes and no AllowUnauthenticated in apt's configuration", Check: checkUnsignedSources}}, nil
+				return []Item{Probe{Name: "sources without a signature",
+					Want: "no trusted=yes and no AllowUnauthenticated in apt's configuration", Check: checkUnsignedSources}}, nil
 			},
 		},
 	}
@@ -77,7 +80,8 @@ push(@{$nrconf{blacklist_rc}}, qr(^pgha), qr(^postgresql), qr(^patroni), qr(^hap
 
 func checkUnsignedSources(_ context.Context, h *Host) (string, bool, error) {
 	var paths []string
-	for _, pattern := range []string{"/etc/apt/sources.list", "/etc/apt/sources.list.d/*.list", "/etc/apt/sources.list.d/*.sources", "/etc/apt/apt.conf", "/etc/apt/apt.conf.d/*"} {
+	for _, pattern := range []string{"/etc/apt/sources.list", "/etc/apt/sources.list.d/*.list",
+		"/etc/apt/sources.list.d/*.sources", "/etc/apt/apt.conf", "/etc/apt/apt.conf.d/*"} {
 		found, err := h.glob(pattern)
 		if err != nil {
 			return "", false, err

@@ -82,7 +82,8 @@ func TestRollbackContinuesAfterError(t *testing.T) {
 	f.fails["set age 9"] = true
 	withRules(t, Rule{ID: "bad", Profile: Server, Items: staticItems(
 		File{Path: "/etc/first", Content: "ours"},
-		Command{Name: "age", Want: "1", Get: []string{"get", "age"}, Set: func(v string) [][]string { return [][]string{{"set", "age", v}} }},
+		Command{Name: "age", Want: "1", Get: []string{"get", "age"},
+			Set: func(v string) [][]string { return [][]string{{"set", "age", v}} }},
 		File{Path: "/etc/last", Content: "ours"},
 		Probe{Name: "never", Want: "it", Check: func(context.Context, *Host) (string, bool, error) { return "not it", false, nil }},
 	)})

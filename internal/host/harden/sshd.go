@@ -92,7 +92,8 @@ func (h *Host) inspectSSHAccess(ctx context.Context) (sshAccess, error) {
 		}
 		if a.UID == 0 {
 			permitRoot := strings.Join(settings["permitrootlogin"], "")
-			access.rootHasKey = access.rootHasKey || a.Name == "root" && permitRoot != "no" && permitRoot != "forced-commands-only" && h.sshAllows("root", settings)
+			access.rootHasKey = access.rootHasKey ||
+				a.Name == "root" && permitRoot != "no" && permitRoot != "forced-commands-only" && h.sshAllows("root", settings)
 			continue
 		}
 		if access.admin == "" && h.Exists("/usr/bin/sudo") && h.canSudo(a, sudoers) && h.sshAllows(a.Name, settings) {
@@ -166,7 +167,8 @@ func (h *Host) canSudo(a Account, sudoers []string) bool {
 		}
 		for line := range strings.Lines(string(data)) {
 			f := strings.Fields(line)
-			if len(f) > 1 && (f[0] == a.Name || f[0] == "%sudo" && slices.Contains(sudoers, a.Name)) && strings.HasSuffix(strings.TrimSpace(line), "ALL") &&
+			if len(f) > 1 && (f[0] == a.Name || f[0] == "%sudo" && slices.Contains(sudoers, a.Name)) &&
+				strings.HasSuffix(strings.TrimSpace(line), "ALL") &&
 				(strings.Contains(line, "NOPASSWD:") || isUsableHash(a.Password)) {
 				return true
 			}
@@ -205,7 +207,8 @@ func (h *Host) sshAllows(name string, settings map[string][]string) bool {
 func (h *Host) passwordOnlyCaller(accounts []Account, settings map[string][]string) string {
 	enabled := func(name string) bool { return strings.Join(settings[name], "") == "yes" }
 	id := h.loginUID()
-	if id == "" || !enabled("passwordauthentication") && !enabled("kbdinteractiveauthentication") || id == "0" && !enabled("permitrootlogin") {
+	if id == "" || !enabled("passwordauthentication") && !enabled("kbdinteractiveauthentication") ||
+		id == "0" && !enabled("permitrootlogin") {
 		return ""
 	}
 	for _, a := range accounts {

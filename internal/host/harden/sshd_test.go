@@ -13,13 +13,17 @@ import (
 
 // sshdDefaults is the output of Debian's sshd -T without any configuration.
 var sshdDefaults = map[string]string{
-	"maxauthtries": "6", "maxsessions": "10", "maxstartups": "10:30:100", "logingracetime": "120", "clientaliveinterval": "0", "clientalivecountmax": "3",
-	"loglevel": "INFO", "banner": "none", "permitemptypasswords": "no", "permituserenvironment": "no", "ignorerhosts": "yes", "hostbasedauthentication": "no",
-	"usepam": "no", "x11forwarding": "no", "permitrootlogin": "without-password", "passwordauthentication": "yes", "kbdinteractiveauthentication": "yes",
-	"pubkeyauthentication": "yes", "authenticationmethods": "any", "disableforwarding": "no", "gssapiauthentication": "no", "authorizedkeysfile": ".ssh/authorized_keys .ssh/authorized_keys2",
-	"ciphers":       "chacha20-poly1305@openssh.com,aes128-ctr,aes192-ctr,aes256-ctr,aes128-gcm@openssh.com,aes256-gcm@openssh.com",
-	"kexalgorithms": "sntrup761x25519-sha512@openssh.com,curve25519-sha256,diffie-hellman-group14-sha256",
-	"macs":          "umac-64-etm@openssh.com,hmac-sha2-256-etm@openssh.com,hmac-sha1",
+	"maxauthtries": "6", "maxsessions": "10", "maxstartups": "10:30:100", "logingracetime": "120",
+	"clientaliveinterval": "0", "clientalivecountmax": "3",
+	"loglevel": "INFO", "banner": "none", "permitemptypasswords": "no", "permituserenvironment": "no",
+	"ignorerhosts": "yes", "hostbasedauthentication": "no",
+	"usepam": "no", "x11forwarding": "no", "permitrootlogin": "without-password",
+	"passwordauthentication": "yes", "kbdinteractiveauthentication": "yes",
+	"pubkeyauthentication": "yes", "authenticationmethods": "any", "disableforwarding": "no", "gssapiauthentication": "no",
+	"authorizedkeysfile": ".ssh/authorized_keys .ssh/authorized_keys2",
+	"ciphers":            "chacha20-poly1305@openssh.com,aes128-ctr,aes192-ctr,aes256-ctr,aes128-gcm@openssh.com,aes256-gcm@openssh.com",
+	"kexalgorithms":      "sntrup761x25519-sha512@openssh.com,curve25519-sha256,diffie-hellman-group14-sha256",
+	"macs":               "umac-64-etm@openssh.com,hmac-sha2-256-etm@openssh.com,hmac-sha1",
 }
 
 const debianSshdConfig = "Include /etc/ssh/sshd_config.d/*.conf\n#Port 22\nKbdInteractiveAuthentication no\nUsePAM yes\nX11Forwarding yes\nPrintMotd no\nSubsystem sftp /usr/lib/openssh/sftp-server\n"
@@ -100,7 +104,8 @@ func TestSshdKeepsStricterSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, value := range map[string]string{"maxauthtries": "2", "maxstartups": "5:30:20", "loglevel": "VERBOSE", "ciphers": "aes256-gcm@openssh.com"} {
+	for name, value := range map[string]string{"maxauthtries": "2", "maxstartups": "5:30:20",
+		"loglevel": "VERBOSE", "ciphers": "aes256-gcm@openssh.com"} {
 		assertEqual(t, name, value, strings.Join(settings[name], " "))
 	}
 }

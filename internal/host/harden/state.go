@@ -205,7 +205,8 @@ func (h *Host) setLink(full string, want pathState) error {
 // fileMode converts chmod(2) bits to an fs.FileMode.
 func fileMode(bits uint32) fs.FileMode {
 	m := fs.FileMode(bits & 0o777)
-	for bit, mode := range map[uint32]fs.FileMode{syscall.S_ISUID: fs.ModeSetuid, syscall.S_ISGID: fs.ModeSetgid, syscall.S_ISVTX: fs.ModeSticky} {
+	for bit, mode := range map[uint32]fs.FileMode{syscall.S_ISUID: fs.ModeSetuid,
+		syscall.S_ISGID: fs.ModeSetgid, syscall.S_ISVTX: fs.ModeSticky} {
 		if bits&bit != 0 {
 			m |= mode
 		}
@@ -216,7 +217,8 @@ func fileMode(bits uint32) fs.FileMode {
 // modeBits is the inverse of fileMode.
 func modeBits(m fs.FileMode) uint32 {
 	bits := uint32(m.Perm())
-	for mode, bit := range map[fs.FileMode]uint32{fs.ModeSetuid: syscall.S_ISUID, fs.ModeSetgid: syscall.S_ISGID, fs.ModeSticky: syscall.S_ISVTX} {
+	for mode, bit := range map[fs.FileMode]uint32{fs.ModeSetuid: syscall.S_ISUID,
+		fs.ModeSetgid: syscall.S_ISGID, fs.ModeSticky: syscall.S_ISVTX} {
 		if m&mode != 0 {
 			bits |= bit
 		}

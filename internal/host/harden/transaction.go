@@ -47,7 +47,8 @@ func (tx *transaction) apply() (conflict string, err error) {
 				return "", err
 			}
 			if t.conflict {
-				return fmt.Sprintf("%s was changed since pgha did, and is left alone (--force changes it all the same):\n%s", path, t.externalDiff), nil
+				return fmt.Sprintf("%s was changed since pgha did, and is left alone (--force changes it all the same):\n%s",
+					path, t.externalDiff), nil
 			}
 			if err := tx.applyPath(t, item.service()); err != nil {
 				return "", err

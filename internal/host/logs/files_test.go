@@ -22,7 +22,8 @@ func logLine(component, level, msg, more string) string {
 
 // logLineAt returns a daemon log line dated the given seconds after baseTime.
 func logLineAt(seconds int, msg string) string {
-	return fmt.Sprintf(`{"time":%q,"level":"INFO","msg":%q,"component":"pgha"}`+"\n", baseTime.Add(time.Duration(seconds)*time.Second).Format(time.RFC3339Nano), msg)
+	return fmt.Sprintf(`{"time":%q,"level":"INFO","msg":%q,"component":"pgha"}`+"\n",
+		baseTime.Add(time.Duration(seconds)*time.Second).Format(time.RFC3339Nano), msg)
 }
 
 func tempFiles(t *testing.T) Files {
@@ -75,7 +76,8 @@ func TestStreamFilters(t *testing.T) {
 		q    Query
 		want []string
 	}{
-		{"everything but what clients do", Query{Lines: 50}, []string{"database system is ready", "one", "two", "three", "four", "five", cut, "PostgreSQL is hung", "six", "could not write"}},
+		{"everything but what clients do", Query{Lines: 50}, []string{"database system is ready",
+			"one", "two", "three", "four", "five", cut, "PostgreSQL is hung", "six", "could not write"}},
 		{"the last ones", Query{Lines: 2}, []string{"six", "could not write"}},
 		{"none", Query{Lines: 0}, nil},
 		{"the daemon with its small parts", Query{Lines: 50, Component: Pgha}, []string{"one", "four", cut, "PostgreSQL is hung", "six"}},
@@ -84,7 +86,8 @@ func TestStreamFilters(t *testing.T) {
 		{"patroni", Query{Lines: 50, Component: "patroni"}, []string{"three"}},
 		{"haproxy, with its clients", Query{Lines: 50, Component: "haproxy"}, []string{"five", session}},
 		{"warnings and above", Query{Lines: 50, Level: 4}, []string{"three", "five", "could not write"}},
-		{"postgres", Query{Lines: 50, Level: -4, Component: Postgres}, []string{"database system is ready", "duplicate key", "checkpoint starting: time", "could not write"}},
+		{"postgres", Query{Lines: 50, Level: -4, Component: Postgres},
+			[]string{"database system is ready", "duplicate key", "checkpoint starting: time", "could not write"}},
 		{"from a time on", Query{Lines: 50, Since: baseTime.Add(time.Second)}, []string{"could not write"}},
 		{"until a time", Query{Lines: 50, Until: baseTime.Add(-time.Second)}, []string{"database system is ready"}},
 	} {
@@ -134,7 +137,8 @@ func TestStreamErrors(t *testing.T) {
 	}
 	writeFile(t, f.Daemon, logLineAt(0, "1"))
 	full := errors.New("disk full")
-	if err := f.Stream(t.Context(), Query{Lines: 1}, Sink{Record: func(Record) error { return full }, Past: sink.Past}); !errors.Is(err, full) {
+	if err := f.Stream(t.Context(), Query{Lines: 1},
+		Sink{Record: func(Record) error { return full }, Past: sink.Past}); !errors.Is(err, full) {
 		t.Errorf("the sink's error is lost: %v", err)
 	}
 }

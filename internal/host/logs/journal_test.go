@@ -28,7 +28,8 @@ func TestJournal(t *testing.T) {
 		t.Errorf("debug was sent: %s", message)
 	}
 	log.With("component", "gate").WithGroup("took").Warn("slow", "disk_ms", 7, slog.Group("", "why", "it is full"), "err", errors.New("x"))
-	want := map[string]string{"SYSLOG_IDENTIFIER": "pgha", "PGHA_COMPONENT": "gate", "PGHA_TOOK_DISK_MS": "7", "PGHA_TOOK_WHY": "it is full", "PGHA_TOOK_ERR": "x"}
+	want := map[string]string{"SYSLOG_IDENTIFIER": "pgha", "PGHA_COMPONENT": "gate",
+		"PGHA_TOOK_DISK_MS": "7", "PGHA_TOOK_WHY": "it is full", "PGHA_TOOK_ERR": "x"}
 	if diff := cmp.Diff(want, fields); diff != "" {
 		t.Errorf("fields (-want +got):\n%s", diff)
 	}

@@ -129,7 +129,8 @@ func TestAggregate(t *testing.T) {
 		if diff := cmp.Diff([]string{"w:b2", "n1:a3", "w:b4", "n2 it is off"}, o.get()); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
-		if err := Aggregate(t.Context(), sources[1:2], Query{Lines: 3}, o.emit, o.onStatus); !errors.Is(err, off) || !strings.Contains(err.Error(), "n2: it is off") {
+		if err := Aggregate(t.Context(), sources[1:2], Query{Lines: 3}, o.emit, o.onStatus); !errors.Is(err, off) ||
+			!strings.Contains(err.Error(), "n2: it is off") {
 			t.Errorf("nobody answers: %v", err)
 		}
 	})
@@ -144,7 +145,8 @@ func TestAggregateReportsSlowNodes(t *testing.T) {
 			}
 		}
 		o := &recorder{}
-		sources := []Source{{"n1", slow(time.Second, fakeStream("a1", nil))}, {"n2", slow(time.Minute, fakeStream("b2", nil))}, {"w", slow(time.Minute, fakeStream("", errors.New("gone")))}}
+		sources := []Source{{"n1", slow(time.Second, fakeStream("a1", nil))}, {"n2", slow(time.Minute, fakeStream("b2", nil))},
+			{"w", slow(time.Minute, fakeStream("", errors.New("gone")))}}
 		if err := Aggregate(t.Context(), sources, Query{Lines: 3}, o.emit, o.onStatus); err != nil {
 			t.Fatal(err)
 		}

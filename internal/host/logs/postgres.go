@@ -24,7 +24,8 @@ var (
 var continuationTags = []string{"DETAIL", "HINT", "CONTEXT", "QUERY", "STATEMENT", "LOCATION", "BACKTRACE"}
 
 // routinePrefixes match messages that a healthy server logs every few minutes.
-var routinePrefixes = []string{"checkpoint starting", "checkpoint complete", "restartpoint starting", "restartpoint complete", "recovery restart point at"}
+var routinePrefixes = []string{"checkpoint starting", "checkpoint complete", "restartpoint starting",
+	"restartpoint complete", "recovery restart point at"}
 
 // postgresParser assembles records from the lines of PostgreSQL's log.
 type postgresParser struct {
@@ -60,7 +61,8 @@ func (s *postgresParser) feed(line []byte) (done []Record) {
 		return nil
 	}
 	done = s.flush()
-	s.pending = &Record{Time: at, Component: Postgres, Level: postgresLevel(tag, msg), Msg: msg, Fields: map[string]any{fieldSeverity: tag, "pid": m[2]}}
+	s.pending = &Record{Time: at, Component: Postgres, Level: postgresLevel(tag, msg),
+		Msg: msg, Fields: map[string]any{fieldSeverity: tag, "pid": m[2]}}
 	if session != "" {
 		s.pending.Fields[fieldSession] = session
 	}

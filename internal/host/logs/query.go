@@ -32,7 +32,8 @@ func (q Query) Check() error {
 	case q.Lines < 0:
 		return fmt.Errorf("%d lines cannot be shown: use 0 or more", q.Lines)
 	case !q.Since.IsZero() && !q.Until.IsZero() && q.Until.Before(q.Since):
-		return fmt.Errorf("the end, %s, is before the beginning, %s", q.Until.Local().Format(time.DateTime), q.Since.Local().Format(time.DateTime))
+		return fmt.Errorf("the end, %s, is before the beginning, %s",
+			q.Until.Local().Format(time.DateTime), q.Since.Local().Format(time.DateTime))
 	}
 	return nil
 }
@@ -106,7 +107,8 @@ func ParseValues(v url.Values) (Query, error) {
 		}
 		*to = t
 	}
-	for name, set := range map[string]func(int){"level": func(n int) { q.Level = slog.Level(n) }, "lines": func(n int) { q.Lines = min(n, MaxLines) }} {
+	for name, set := range map[string]func(int){"level": func(n int) { q.Level = slog.Level(n) },
+		"lines": func(n int) { q.Lines = min(n, MaxLines) }} {
 		s := v.Get(name)
 		if s == "" {
 			continue

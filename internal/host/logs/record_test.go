@@ -14,11 +14,16 @@ func TestRecordTextAndJSON(t *testing.T) {
 		name, line, node, text, json string
 	}{
 		{"plain", logLine("patroni", "WARN", "no lock", `,"stream":"output","pid":7,"a":"b","none":""`), "",
-			local + " WARN  patroni   no lock a=b pid=7", logLine("patroni", "WARN", "no lock", `,"stream":"output","pid":7,"a":"b","none":""`)},
-		{"of a node", logLine("pgha", "INFO", "x", ""), "n1", "n1       " + local + " INFO  pgha      x", `{"host":"n1",` + logLine("pgha", "INFO", "x", "")[1:]},
-		{"several words", logLine("pgha", "INFO", "x", `,"why":"it is so"`), "", local + ` INFO  pgha      x why="it is so"`, logLine("pgha", "INFO", "x", `,"why":"it is so"`)},
-		{"several lines", logLine("pgha", "INFO", "x\ny", ""), "", local + " INFO  pgha      x\n    y", logLine("pgha", "INFO", "x\ny", "")},
-		{"cut off", "{\"msg\":\"x\n", "", local + ` INFO            {"msg":"x`, `{"component":"","level":"INFO","msg":"{\"msg\":\"x","time":"2026-01-02T03:04:05.678Z"}` + "\n"},
+			local + " WARN  patroni   no lock a=b pid=7",
+			logLine("patroni", "WARN", "no lock", `,"stream":"output","pid":7,"a":"b","none":""`)},
+		{"of a node", logLine("pgha", "INFO", "x", ""), "n1", "n1       " + local + " INFO  pgha      x",
+			`{"host":"n1",` + logLine("pgha", "INFO", "x", "")[1:]},
+		{"several words", logLine("pgha", "INFO", "x", `,"why":"it is so"`), "", local + ` INFO  pgha      x why="it is so"`,
+			logLine("pgha", "INFO", "x", `,"why":"it is so"`)},
+		{"several lines", logLine("pgha", "INFO", "x\ny", ""),
+			"", local + " INFO  pgha      x\n    y", logLine("pgha", "INFO", "x\ny", "")},
+		{"cut off", "{\"msg\":\"x\n", "", local + ` INFO            {"msg":"x`,
+			`{"component":"","level":"INFO","msg":"{\"msg\":\"x","time":"2026-01-02T03:04:05.678Z"}` + "\n"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := Parse([]byte(tc.line[:len(tc.line)-1]), baseTime)
@@ -51,7 +56,8 @@ func TestQueryValues(t *testing.T) {
 }
 
 func TestParseLevel(t *testing.T) {
-	for s, want := range map[string]slog.Level{"": slog.LevelDebug, "warn": slog.LevelWarn, "WARNING": slog.LevelWarn, "error": slog.LevelError, "info": slog.LevelInfo} {
+	for s, want := range map[string]slog.Level{"": slog.LevelDebug, "warn": slog.LevelWarn,
+		"WARNING": slog.LevelWarn, "error": slog.LevelError, "info": slog.LevelInfo} {
 		if got, err := ParseLevel(s); err != nil || got != want {
 			t.Errorf("%q is %v, %v", s, got, err)
 		}

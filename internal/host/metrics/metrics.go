@@ -27,7 +27,8 @@ type Registry struct {
 func New(log *slog.Logger, components []Component, renewals *Renewals) (*Registry, error) {
 	log = log.With("component", "metrics")
 	reg := prometheus.NewRegistry()
-	all := []prometheus.Collector{newCollector(log, components), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})}
+	all := []prometheus.Collector{newCollector(log, components), collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})}
 	if renewals != nil {
 		all = append(all, renewals)
 	}

@@ -64,8 +64,10 @@ func TestScrapeReadsComponents(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := scrape(t, r)
-		checkLines(t, text, `pgha_firewall_packets_total{rule="drop_api"} 3`, `# TYPE pgha_firewall_packets_total counter`, `pgha_scrape_ok{part="firewall"} 0`,
-			`pgha_scrape_ok{part="postgres"} 1`, `pgha_postgres_role{role="primary"} 0`, `pgha_postgres_role{role="replica"} 1`, "pgha_postgres_database_size_bytes{database=\"caf\uFFFD\"} 7")
+		checkLines(t, text, `pgha_firewall_packets_total{rule="drop_api"} 3`,
+			`# TYPE pgha_firewall_packets_total counter`, `pgha_scrape_ok{part="firewall"} 0`,
+			`pgha_scrape_ok{part="postgres"} 1`, `pgha_postgres_role{role="primary"} 0`, `pgha_postgres_role{role="replica"} 1`,
+			"pgha_postgres_database_size_bytes{database=\"caf\uFFFD\"} 7")
 		for _, prefix := range []string{"go_goroutines ", "process_cpu_seconds_total "} {
 			if !strings.Contains(text, "\n"+prefix) {
 				t.Errorf("no %s", prefix)
@@ -126,7 +128,8 @@ func TestHungComponent(t *testing.T) {
 func TestUnknownMetric(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		r, err := New(slog.New(slog.NewTextHandler(&log, nil)), []Component{{"x", func(_ context.Context, a *Recorder) error { a.Set("pgha_unheard_of", 1); return nil }}}, nil)
+		r, err := New(slog.New(slog.NewTextHandler(&log, nil)),
+			[]Component{{"x", func(_ context.Context, a *Recorder) error { a.Set("pgha_unheard_of", 1); return nil }}}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -146,7 +149,8 @@ func TestClientDisconnectIsNotLogged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Handler().ServeHTTP(brokenPipeWriter{httptest.NewRecorder()}, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
+	r.Handler().ServeHTTP(brokenPipeWriter{httptest.NewRecorder()},
+		httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
 	if log.Len() > 0 {
 		t.Errorf("it fills the log: %s", log.String())
 	}
@@ -160,8 +164,10 @@ func TestRenewals(t *testing.T) {
 	}
 	h.Observe(RenewalOK, 3*time.Millisecond)
 	h.Observe(RenewalFailed, 5*time.Second)
-	checkLines(t, scrape(t, r), `pgha_gate_heartbeats_total{result="ok"} 1`, `pgha_gate_heartbeats_total{result="failed"} 1`, `pgha_gate_heartbeats_total{result="refused"} 0`,
-		`pgha_gate_heartbeat_duration_seconds_bucket{le="0.0025"} 0`, `pgha_gate_heartbeat_duration_seconds_bucket{le="0.005"} 1`, `pgha_gate_heartbeat_duration_seconds_count 1`)
+	checkLines(t, scrape(t, r), `pgha_gate_heartbeats_total{result="ok"} 1`, `pgha_gate_heartbeats_total{result="failed"} 1`,
+		`pgha_gate_heartbeats_total{result="refused"} 0`,
+		`pgha_gate_heartbeat_duration_seconds_bucket{le="0.0025"} 0`, `pgha_gate_heartbeat_duration_seconds_bucket{le="0.005"} 1`,
+		`pgha_gate_heartbeat_duration_seconds_count 1`)
 }
 
 func TestFamiliesFollowConventions(t *testing.T) {

@@ -26,7 +26,8 @@ func NewRenewals() *Renewals {
 		switch f.Name {
 		case renewalDuration:
 			// The buckets range from a good disk (2 ms) to the longest write lease (15 s in the wide profile).
-			h.duration = prometheus.NewHistogram(prometheus.HistogramOpts{Name: f.Name, Help: f.Help, Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 6, 15}})
+			h.duration = prometheus.NewHistogram(prometheus.HistogramOpts{Name: f.Name, Help: f.Help,
+				Buckets: []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 6, 15}})
 		case renewalsTotal:
 			h.results = prometheus.NewCounterVec(prometheus.CounterOpts{Name: f.Name, Help: f.Help}, f.Labels)
 		}

@@ -42,7 +42,8 @@ func (s ScrapeConfig) Files(dir string) ([]File, error) {
 	if s.Cluster == "" || len(s.Targets) == 0 {
 		return nil, errors.New("there is no node to ask")
 	}
-	token := File{Name: "token-" + s.Cluster, Description: "lets Prometheus read the numbers, and nothing else; keep it secret", Data: []byte(s.Token + "\n"), Secret: true}
+	token := File{Name: "token-" + s.Cluster, Description: "lets Prometheus read the numbers, and nothing else; keep it secret",
+		Data: []byte(s.Token + "\n"), Secret: true}
 	ca := File{Name: "ca-" + s.Cluster + ".crt", Description: "proves the nodes to Prometheus", Data: s.CA}
 	t, err := template.New("").Funcs(template.FuncMap{"quote": strconv.Quote}).ParseFS(assets.Templates, "scrape.yml.tmpl")
 	if err != nil {

@@ -73,7 +73,8 @@ var _ Dialer = (*lab.Lab)(nil)
 // AppConfig returns the application's connection settings for a host and port, with sslmode=verify-full. The one-minute connect
 // timeout allows for a busy machine and for HAProxy waiting for a primary; use the context for a shorter limit.
 func AppConfig(l Dialer, pool *x509.CertPool, addr string, port uint16) (*pgx.ConnConfig, error) {
-	c, err := pgx.ParseConfig(fmt.Sprintf("host=%s port=%d user=%s password=%s dbname=%s connect_timeout=60", addr, port, AppUser, AppPassword, AppDatabase))
+	c, err := pgx.ParseConfig(fmt.Sprintf("host=%s port=%d user=%s password=%s dbname=%s connect_timeout=60",
+		addr, port, AppUser, AppPassword, AppDatabase))
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}

@@ -181,14 +181,16 @@ func (b *Bed) Init(ctx context.Context, host string, args ...string) (InitResult
 // key is the path of the recovery key file.
 func (b *Bed) Restore(ctx context.Context, host, key string, args ...string) (InitResult, error) {
 	var r InitResult
-	all := append([]string{"init", "--no-service", "--yes", "--json", "--memory", Memory, "--name", host, "--address", b.Addr(host), "--restore-file", key}, args...)
+	all := append([]string{"init", "--no-service", "--yes", "--json", "--memory", Memory, "--name", host,
+		"--address", b.Addr(host), "--restore-file", key}, args...)
 	return r, b.startAndRead(ctx, host, &r, all...)
 }
 
 // Join runs pgha join in the foreground and waits until host is a member. If token is empty, args must specify how to join.
 func (b *Bed) Join(ctx context.Context, host, token string, args ...string) (api.Status, error) {
 	var s api.Status
-	all := append([]string{"join", "--no-service", "--yes", "--json", "--memory", Memory, "--name", host, "--address", b.Addr(host)}, args...)
+	all := append([]string{"join", "--no-service", "--yes", "--json", "--memory", Memory, "--name", host, "--address", b.Addr(host)},
+		args...)
 	if token != "" {
 		all = append(all, token)
 	}
@@ -359,7 +361,8 @@ func (b *Bed) Bootstrap(ctx context.Context, initArgs ...string) error {
 func FormatMembers(s api.Status) string {
 	var out []string
 	for _, m := range s.Members {
-		out = append(out, fmt.Sprintf("%s[reach=%t pg=%s/%s tl=%d lag=%d sync=%t etcd=%s %s %v]", m.Name, m.Reachable, m.Postgres, m.State, m.Timeline, m.LagBytes, m.Sync, m.Etcd, m.Waiting, m.Problems))
+		out = append(out, fmt.Sprintf("%s[reach=%t pg=%s/%s tl=%d lag=%d sync=%t etcd=%s %s %v]",
+			m.Name, m.Reachable, m.Postgres, m.State, m.Timeline, m.LagBytes, m.Sync, m.Etcd, m.Waiting, m.Problems))
 	}
 	return strings.Join(out, " ")
 }

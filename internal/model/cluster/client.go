@@ -184,7 +184,8 @@ func (j *joiner) tryAddr(ctx context.Context, addr string) (JoinResponse, error)
 // checkHello checks the member's cluster ID and clock before the request is sent.
 func (j *joiner) checkHello(h Hello, addr string, sent time.Time, rtt time.Duration) error {
 	if h.ClusterID != j.tok.ClusterID {
-		return newError(CodeOtherCluster, "%s is of cluster %s (%s), the token of cluster %s", addr, h.ClusterName, h.ClusterID, j.tok.ClusterID)
+		return newError(CodeOtherCluster, "%s is of cluster %s (%s), the token of cluster %s",
+			addr, h.ClusterName, h.ClusterID, j.tok.ClusterID)
 	}
 	// The member read its clock during the round trip. The midpoint is the best estimate, with an error of at most rtt/2.
 	localTime := sent.Add(rtt / 2)
@@ -279,11 +280,13 @@ func transportError(addr string, err error) *Error {
 	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.Is(err, pki.ErrPinMismatch):
-		return newError(CodePinMismatch, "%s does not prove that it is of the token's cluster: there is someone in the middle, or the token is of another cluster (%s); nothing was sent", addr, err).withCause(err)
+		return newError(CodePinMismatch, "%s does not prove that it is of the token's cluster: there is someone in the middle, or the token is of another cluster (%s); nothing was sent",
+			addr, err).withCause(err)
 	case errors.Is(err, pki.ErrOtherCluster):
 		return newError(CodeOtherCluster, "%s is of another cluster than the token (%s); nothing was sent", addr, err).withCause(err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return newError(CodeClockSkew, "by this node's clock the certificate of %s is not valid now (%s): set the clock and repeat", addr, err).withCause(err)
+		return newError(CodeClockSkew, "by this node's clock the certificate of %s is not valid now (%s): set the clock and repeat",
+			addr, err).withCause(err)
 	default:
 		return newError(CodeUnreachable, "%s", err).withCause(err)
 	}

@@ -21,7 +21,9 @@ const swapRetryInterval = 200 * time.Millisecond
 // CompareAndSwap runs ops in one transaction if conds hold. It retries transient errors until timeout, because etcd's leader may
 // just have changed. ops[0] must be a put: if a retry finds that value already stored, only the response was lost. It returns the
 // resulting value of that key and whether this call wrote it.
-func CompareAndSwap(ctx context.Context, client func() (*clientv3.Client, error), timeout time.Duration, conds []clientv3.Cmp, ops ...clientv3.Op) (current *mvccpb.KeyValue, swapped bool, err error) {
+func CompareAndSwap(
+	ctx context.Context, client func() (*clientv3.Client, error), timeout time.Duration, conds []clientv3.Cmp, ops ...clientv3.Op,
+) (current *mvccpb.KeyValue, swapped bool, err error) {
 	put := &mvccpb.KeyValue{Key: ops[0].KeyBytes(), Value: ops[0].ValueBytes()}
 	for start, maybeApplied := time.Now(), false; ; {
 		c, err := client()

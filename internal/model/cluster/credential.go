@@ -85,7 +85,8 @@ func newCredential(kind CredentialKind) (secret string, c Credential, err error)
 		c.Hash = tokenHash(secret)
 		return secret, c, nil
 	}
-	return "", c, newError(CodeBadRequest, "there is no credential %q: use %s or %s", string(kind), string(CredentialAdmin), string(CredentialScrape))
+	return "", c, newError(CodeBadRequest, "there is no credential %q: use %s or %s",
+		string(kind), string(CredentialAdmin), string(CredentialScrape))
 }
 
 // randomPassword returns a 100-bit password that is easy to read and type: five groups of four unambiguous characters.

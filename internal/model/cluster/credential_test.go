@@ -47,7 +47,8 @@ func TestCredentials(t *testing.T) {
 					}
 				}
 			}
-			if decrypted, err := DecryptCredential(*f.store.sealingKey, f.store.id, read(f.store)[kind]); err != nil || decrypted != secret {
+			if decrypted, err := DecryptCredential(*f.store.sealingKey, f.store.id, read(f.store)[kind]); err != nil ||
+				decrypted != secret {
 				t.Errorf("%s: %q is shown, %v", kind, decrypted, err)
 			}
 			if strings.Contains(created.Hash+string(created.Sealed), secret) {

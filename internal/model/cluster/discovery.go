@@ -30,7 +30,8 @@ func (s SharedSecret) Probe(ctx context.Context, addr string, opts JoinOptions) 
 	var clusterID string
 	c, done := newClient(pki.UnpinnedConfig(func(pin [32]byte, id string) { result.Pin, clusterID = pin, id }), opts.Dial)
 	defer done()
-	if err := doRequest(ctx, c, http.MethodGet, addr, PathHello+"?id="+s.ID+"&nonce="+hex.EncodeToString(nonce), nil, &result.Hello); err != nil {
+	if err := doRequest(ctx, c, http.MethodGet, addr, PathHello+"?id="+s.ID+"&nonce="+hex.EncodeToString(nonce),
+		nil, &result.Hello); err != nil {
 		return result, err
 	}
 	if result.Statement == nil {
@@ -73,7 +74,8 @@ func (s SharedSecret) findTokenOnce(ctx context.Context, role NodeRole, addrs []
 		case err == nil && !result.CanSign:
 			e = newError(CodeCannotSign, "%s is a witness and cannot take members in", result.Node)
 		case err == nil:
-			e = newError(CodeTokenUnknown, "%s (cluster %s) does not know this secret yet, or not any more; where it runs for long already: pgha token create there", result.Node, result.ClusterName)
+			e = newError(CodeTokenUnknown, "%s (cluster %s) does not know this secret yet, or not any more; where it runs for long already: pgha token create there",
+				result.Node, result.ClusterName)
 		case ctx.Err() != nil || !errors.As(err, &e):
 			return Token{}, err
 		}
@@ -85,7 +87,8 @@ func (s SharedSecret) findTokenOnce(ctx context.Context, role NodeRole, addrs []
 // tokenFromProbe builds a token from the verified statement of the member at addr, which it lists first.
 func (s SharedSecret) tokenFromProbe(result ProbeResult, role NodeRole, addr string, addrs []string) (Token, error) {
 	if p := result.Verified; p.Role != role {
-		return Token{}, newError(CodeTokenRole, "this secret is for a %s node, and this host is to be a %s node: give it the other one, or leave --witness as it has to be", p.Role, role)
+		return Token{}, newError(CodeTokenRole, "this secret is for a %s node, and this host is to be a %s node: give it the other one, or leave --witness as it has to be",
+			p.Role, role)
 	}
 	others := slices.DeleteFunc(slices.Clone(addrs), func(a string) bool { return a == addr })
 	return Token{

@@ -54,7 +54,8 @@ func (f Firewall) IsZero() bool {
 func (f Firewall) validate(nodeSuffix string) error {
 	var errs []error
 	if f.Mode != "" && !slices.Contains(FirewallModes, f.Mode) {
-		errs = append(errs, fmt.Errorf("firewall mode %q%s is not known: use one of %s", f.Mode, nodeSuffix, strings.Join(FirewallModes, ", ")))
+		errs = append(errs,
+			fmt.Errorf("firewall mode %q%s is not known: use one of %s", f.Mode, nodeSuffix, strings.Join(FirewallModes, ", ")))
 	}
 	if f.Log != "" && f.Log != "on" && f.Log != "off" {
 		errs = append(errs, fmt.Errorf("firewall log %q%s is neither on nor off", f.Log, nodeSuffix))

@@ -14,14 +14,16 @@ import (
 )
 
 func newFormerMember(name string, id uint64, at time.Time) FormerMember {
-	return FormerMember{Name: name, Addr: netip.MustParseAddr("10.0.0.9"), Role: RoleData, MemberID: id, RemovedAt: at.UTC(), By: "root@node1", Why: "it was removed"}
+	return FormerMember{Name: name, Addr: netip.MustParseAddr("10.0.0.9"), Role: RoleData, MemberID: id,
+		RemovedAt: at.UTC(), By: "root@node1", Why: "it was removed"}
 }
 
 func TestFormerMembers(t *testing.T) {
 	s := newTestServer(t)
 	ctx := testContext(t)
 	now := time.UnixMilli(1900000000000)
-	for _, f := range []FormerMember{newFormerMember("a", 1, now), newFormerMember("a", 2, now.Add(time.Hour)), newFormerMember("b", 3, now.Add(time.Minute)), newFormerMember("b", 3, now.Add(2*time.Minute))} {
+	for _, f := range []FormerMember{newFormerMember("a", 1, now), newFormerMember("a", 2, now.Add(time.Hour)),
+		newFormerMember("b", 3, now.Add(time.Minute)), newFormerMember("b", 3, now.Add(2*time.Minute))} {
 		if err := s.store.PutFormerMember(ctx, f); err != nil {
 			t.Fatal(err)
 		}
@@ -30,7 +32,8 @@ func TestFormerMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []FormerMember{newFormerMember("a", 2, now.Add(time.Hour)), newFormerMember("b", 3, now.Add(2*time.Minute)), newFormerMember("a", 1, now)}
+	want := []FormerMember{newFormerMember("a", 2, now.Add(time.Hour)),
+		newFormerMember("b", 3, now.Add(2*time.Minute)), newFormerMember("a", 1, now)}
 	if d := cmp.Diff(want, got, cmpOpts); d != "" {
 		t.Errorf("the latest first, a life of a node once (-want +got):\n%s", d)
 	}
@@ -45,11 +48,13 @@ func TestFormerMembers(t *testing.T) {
 		}
 	}
 	for i := range maxFormerMembers + 3 {
-		if err := s.store.PutFormerMember(ctx, newFormerMember("n", uint64(100+i), now.Add(24*time.Hour+time.Duration(i)*time.Second))); err != nil {
+		if err := s.store.PutFormerMember(ctx,
+			newFormerMember("n", uint64(100+i), now.Add(24*time.Hour+time.Duration(i)*time.Second))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got, err = s.store.FormerMembers(ctx); err != nil || len(got) != maxFormerMembers || got[0].MemberID != 100+maxFormerMembers+2 || got[maxFormerMembers-1].MemberID != 103 {
+	if got, err = s.store.FormerMembers(ctx); err != nil || len(got) != maxFormerMembers ||
+		got[0].MemberID != 100+maxFormerMembers+2 || got[maxFormerMembers-1].MemberID != 103 {
 		t.Errorf("%d are kept, from %d to %d: %v", len(got), got[0].MemberID, got[len(got)-1].MemberID, err)
 	}
 }
@@ -91,7 +96,8 @@ func TestRevokeNodeTokens(t *testing.T) {
 	ctx := testContext(t)
 	ids := map[string]string{}
 	for name, spec := range map[string]TokenSpec{
-		"for it": {Role: RoleData, Name: "node2"}, "for its place": {Role: RoleData, Replaces: "node2"}, "spare": {Role: RoleData, Replaces: "node2"},
+		"for it": {Role: RoleData, Name: "node2"}, "for its place": {Role: RoleData, Replaces: "node2"},
+		"spare":   {Role: RoleData, Replaces: "node2"},
 		"its own": {Role: RoleData, Uses: 2}, "another's": {Role: RoleData, Name: "node3"}, "anybody's": {Role: RoleWitness},
 	} {
 		ids[name] = s.createToken(t, spec).ID

@@ -35,10 +35,13 @@ func FuzzParseToken(f *testing.F) {
 	f.Add(raw[:len(raw)-4])
 	f.Add(raw[:tokenHeaderLen])
 	f.Add(bytes.Replace(raw[:len(raw)-4], []byte{14}, []byte{255}, 1))
-	for _, b := range [][]byte{make([]byte, tokenHeaderLen), append(make([]byte, tokenHeaderLen-1), 255, 1), append([]byte{1}, make([]byte, tokenHeaderLen)...)} {
+	for _, b := range [][]byte{make([]byte, tokenHeaderLen), append(make([]byte, tokenHeaderLen-1), 255, 1),
+		append([]byte{1}, make([]byte, tokenHeaderLen)...)} {
 		f.Add(b)
 	}
-	for _, s := range []string{"", "_", "pgha_", "pgha0_", "pgha1_a", "pgha1_", "pgha2_aaaa", text[:40], text + "\n" + text, "pgha99999999999999999999_a", "pgha1_" + strings.Repeat("a", maxTokenLen), " \t\n", "K10::server:x", text + "a", text[:len(text)-1]} {
+	for _, s := range []string{"", "_", "pgha_", "pgha0_", "pgha1_a", "pgha1_", "pgha2_aaaa", text[:40], text + "\n" + text,
+		"pgha99999999999999999999_a", "pgha1_" + strings.Repeat("a", maxTokenLen),
+		" \t\n", "K10::server:x", text + "a", text[:len(text)-1]} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -114,7 +117,8 @@ func FuzzJoinRequest(f *testing.F) {
 	f.Add(body(RoleWitness, witness))
 	f.Add(body(RoleData, witness))
 	for _, s := range []string{
-		"", "{}", "null", "[]", `"x"`, `{"token_id":"TOKEN","secret":"SECRET"}`, `{"token_id":"TOKEN","secret":"x"}`, `{"token_id":"../x","secret":"SECRET"}`,
+		"", "{}", "null", "[]", `"x"`, `{"token_id":"TOKEN","secret":"SECRET"}`,
+		`{"token_id":"TOKEN","secret":"x"}`, `{"token_id":"../x","secret":"SECRET"}`,
 		`{"token_id":"TOKEN","secret":"SECRET","name":"n1\u0000","addr":"::1%eth0","csrs":{"node":"eA=="},"time":"0000-01-01T00:00:00Z"}`,
 		`{"csrs":{"":null}}`, strings.Repeat("[", 20000), `{"sans":["` + strings.Repeat("a", maxRequestBytes) + `"]}`,
 	} {
@@ -131,13 +135,15 @@ func FuzzJoinRequest(f *testing.F) {
 	var tok *Token
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if tok == nil {
-			created, _, err := fix.store.CreateToken(t.Context(), TokenSpec{Role: RoleData}, fix.pin, []string{"10.0.0.1:8432"}, "node1", time.Now())
+			created, _, err := fix.store.CreateToken(t.Context(), TokenSpec{Role: RoleData},
+				fix.pin, []string{"10.0.0.1:8432"}, "node1", time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
 			tok = &created
 		}
-		in := strings.NewReplacer("TOKEN", tok.ID, "SECRET", tok.Secret, "TIME", time.Now().UTC().Format(time.RFC3339Nano)).Replace(string(data))
+		in := strings.NewReplacer("TOKEN", tok.ID, "SECRET", tok.Secret,
+			"TIME", time.Now().UTC().Format(time.RFC3339Nano)).Replace(string(data))
 		fuzzInputCount++
 		r := httptest.NewRequest(http.MethodPost, PathJoin, strings.NewReader(in))
 		r.RemoteAddr = fmt.Sprintf("10.%d.%d.%d:999", byte(fuzzInputCount>>16), byte(fuzzInputCount>>8), byte(fuzzInputCount))
@@ -194,19 +200,22 @@ func FuzzRenewRequest(f *testing.F) {
 	for _, r := range RoleData.Roles() {
 		own[r] = csr
 	}
-	for _, csrs := range []map[pki.Role][]byte{own, {pki.RoleNode: csr}, {pki.RoleWitness: csr}, {"ca": csr}, {pki.RoleNode: csr[:len(csr)/2]}, {pki.RoleNode: nil}, nil} {
+	for _, csrs := range []map[pki.Role][]byte{own, {pki.RoleNode: csr}, {pki.RoleWitness: csr},
+		{"ca": csr}, {pki.RoleNode: csr[:len(csr)/2]}, {pki.RoleNode: nil}, nil} {
 		body, err := json.Marshal(RenewRequest{CSRs: csrs})
 		if err != nil {
 			f.Fatal(err)
 		}
 		f.Add(0, body)
 	}
-	for _, s := range []string{"", "{}", "null", "[", `{"csrs":[]}`, `{"csrs":{"node":"eA=="}}`, `{"csrs":{"node":"` + strings.Repeat("A", maxRequestBytes) + `"}}`, strings.Repeat("[", 20000)} {
+	for _, s := range []string{"", "{}", "null", "[", `{"csrs":[]}`, `{"csrs":{"node":"eA=="}}`,
+		`{"csrs":{"node":"` + strings.Repeat("A", maxRequestBytes) + `"}}`, strings.Repeat("[", 20000)} {
 		f.Add(0, []byte(s))
 		f.Add(1, []byte(s))
 	}
 	var callers []*tls.ConnectionState
-	for _, id := range []pki.Identity{{Node: "node1", Role: pki.RoleNode}, {Node: "gone", Role: pki.RoleNode}, {Node: "node1", Role: pki.RoleWitness}, {Node: "node1", Role: pki.RolePatroni}} {
+	for _, id := range []pki.Identity{{Node: "node1", Role: pki.RoleNode}, {Node: "gone", Role: pki.RoleNode},
+		{Node: "node1", Role: pki.RoleWitness}, {Node: "node1", Role: pki.RolePatroni}} {
 		id.ClusterID = fix.id.ID
 		cert, err := fix.ca.Sign(csr, pki.LeafSpec{Identity: id, CommonName: id.Node}, time.Now())
 		if err != nil {
@@ -264,7 +273,8 @@ func FuzzAnswers(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, code int, body []byte) {
 		c := &http.Client{Transport: roundTripFunc(func(r *http.Request) *http.Response {
-			return &http.Response{StatusCode: code, Status: fmt.Sprint(code), Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(body)), Request: r}
+			return &http.Response{StatusCode: code, Status: fmt.Sprint(code), Header: http.Header{},
+				Body: io.NopCloser(bytes.NewReader(body)), Request: r}
 		})}
 		j := &joiner{tok: sampleToken()}
 		j.opts.Now = time.Now
@@ -276,7 +286,8 @@ func FuzzAnswers(f *testing.F) {
 			_ = j.checkHello(hello, "10.0.0.1:8432", time.Now(), time.Second)
 		}
 		var resp JoinResponse
-		if err := doRequest(t.Context(), c, http.MethodPost, "10.0.0.1:8432", PathJoin, []byte("{}"), &resp); err == nil && j.checkResponse(resp, req) == nil {
+		if err := doRequest(t.Context(), c, http.MethodPost, "10.0.0.1:8432", PathJoin, []byte("{}"), &resp); err == nil &&
+			j.checkResponse(resp, req) == nil {
 			t.Error("an answer without the pinned CA was accepted") // no key matches the sample pin
 		}
 	})
@@ -290,7 +301,8 @@ func (a roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { retu
 func FuzzStored(f *testing.F) {
 	for _, s := range []string{
 		"", "{}", "null", "[]", `{"name":"n2","role":"data","addr":"10.0.0.2","ports":{},"proof":"eA=="}`, `{"name":"../n2"}`,
-		`{"profile":"fast","client_nets":["10.0.0.0/8"],"nodes":{"n1":{"memory":"x"}}}`, `{"hash":"eA==","role":"data","uses":1,"expires":"2099-01-02T03:04:05Z"}`,
+		`{"profile":"fast","client_nets":["10.0.0.0/8"],"nodes":{"n1":{"memory":"x"}}}`,
+		`{"hash":"eA==","role":"data","uses":1,"expires":"2099-01-02T03:04:05Z"}`,
 	} {
 		f.Add([]byte(s))
 	}

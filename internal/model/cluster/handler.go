@@ -62,7 +62,8 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 		s.writeResponse(w, body, nil)
 		return
 	}
-	s.log().Info("took a node in", "node", req.Name, "role", string(req.Role), "addr", req.Addr, "token", req.TokenID, "remote", r.RemoteAddr)
+	s.log().Info("took a node in", "node", req.Name, "role", string(req.Role),
+		"addr", req.Addr, "token", req.TokenID, "remote", r.RemoteAddr)
 	s.writeResponse(w, body, nil)
 }
 

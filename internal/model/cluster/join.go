@@ -197,7 +197,8 @@ func decideJoin(f joinFacts, req JoinRequest, csrHash string) (joinAction, error
 		return joinRefused, clockSkewError(skew, f.node, f.now, req.Name, req.Time)
 	}
 	if !CompatibleVersions(f.version, req.Version) {
-		return joinRefused, newError(CodeVersion, "pgha is %s here and %s on %s: install the same version on both", f.version, req.Version, req.Name)
+		return joinRefused, newError(CodeVersion, "pgha is %s here and %s on %s: install the same version on both",
+			f.version, req.Version, req.Name)
 	}
 	if req.Role == RoleData && f.pgMajor != 0 && req.PGMajor != f.pgMajor {
 		return joinRefused, newError(CodePGMajor, "the cluster runs PostgreSQL %d, %s has PostgreSQL %d: install PostgreSQL %d on it",
@@ -206,16 +207,19 @@ func decideJoin(f joinFacts, req JoinRequest, csrHash string) (joinAction, error
 	for _, m := range f.members {
 		if m.Name == req.Name && m.TokenID == req.TokenID && m.CSRHash == csrHash {
 			if m.Addr != req.Addr || m.Ports != req.Ports || m.Role != req.Role {
-				return joinRefused, newError(CodeNameTaken, "the join of %s was begun with address %s and other ports or the like: repeat it with the same", m.Name, m.Addr)
+				return joinRefused, newError(CodeNameTaken,
+					"the join of %s was begun with address %s and other ports or the like: repeat it with the same", m.Name, m.Addr)
 			}
 			return joinRetry, nil
 		}
 	}
 	switch f.token.state(f.now) {
 	case TokenUsed:
-		return joinRefused, newError(CodeTokenUsed, "the token %s has been used%s: create a new one (pgha token create)", f.token.ID, formatTokenUses(f.token))
+		return joinRefused, newError(CodeTokenUsed, "the token %s has been used%s: create a new one (pgha token create)",
+			f.token.ID, formatTokenUses(f.token))
 	case TokenExpired:
-		return joinRefused, newError(CodeTokenExpired, "the token %s expired at %s: create a new one (pgha token create)", f.token.ID, formatTime(f.token.Expires))
+		return joinRefused, newError(CodeTokenExpired, "the token %s expired at %s: create a new one (pgha token create)",
+			f.token.ID, formatTime(f.token.Expires))
 	}
 	action := joinNew
 	for _, m := range f.members {
@@ -240,10 +244,12 @@ func decideToken(f joinFacts, req JoinRequest) error {
 	case TokenRevoked:
 		return newError(CodeTokenRevoked, "the token %s was revoked: create a new one (pgha token create)", f.token.ID)
 	case TokenLocked:
-		return newError(CodeTokenLocked, "the token %s is locked after %d wrong secrets: create a new one (pgha token create)", f.token.ID, f.token.Wrong)
+		return newError(CodeTokenLocked, "the token %s is locked after %d wrong secrets: create a new one (pgha token create)",
+			f.token.ID, f.token.Wrong)
 	}
 	if req.Role != f.token.Role {
-		return newError(CodeTokenRole, "the token %s is for a %s node, %s is to be a %s node: create one for that role", f.token.ID, string(f.token.Role), req.Name, string(req.Role))
+		return newError(CodeTokenRole, "the token %s is for a %s node, %s is to be a %s node: create one for that role",
+			f.token.ID, string(f.token.Role), req.Name, string(req.Role))
 	}
 	if f.token.Name != "" && req.Name != f.token.Name {
 		return newError(CodeTokenName, "the token %s is for the node %s, not for %s", f.token.ID, f.token.Name, req.Name)

@@ -36,7 +36,8 @@ func TestDecideJoin(t *testing.T) {
 			node:    "node1", version: "1.2.0", pgMajor: 15, now: now,
 		}
 		r := JoinRequest{
-			TokenID: tid, Name: "node2", Role: RoleData, Addr: addr("10.0.0.2"), Ports: DefaultPorts(), Time: now, Version: "1.2.0", PGMajor: 15,
+			TokenID: tid, Name: "node2", Role: RoleData, Addr: addr("10.0.0.2"),
+			Ports: DefaultPorts(), Time: now, Version: "1.2.0", PGMajor: 15,
 		}
 		return f, r
 	}
@@ -125,21 +126,28 @@ func TestDecideJoin(t *testing.T) {
 		{"revoked", func(f *joinFacts, _ *JoinRequest) { f.token.RevokedAt = &revoked }, joinRefused, ErrTokenRevoked, "pgha token create"},
 		{"locked", func(f *joinFacts, _ *JoinRequest) { f.token.Wrong = maxWrongSecrets }, joinRefused, ErrTokenLocked, "10 wrong secrets"},
 		{"expired", func(f *joinFacts, _ *JoinRequest) { f.token.Expires = now }, joinRefused, ErrTokenExpired, "2030-03-17T17:46:40Z"},
-		{"data with a witness's token", func(f *joinFacts, _ *JoinRequest) { f.token.Role = RoleWitness }, joinRefused, ErrTokenRole, "for a witness node"},
-		{"witness with a data token", func(_ *joinFacts, r *JoinRequest) { r.Role = RoleWitness }, joinRefused, ErrTokenRole, "for a data node"},
-		{"other name than the token's", func(f *joinFacts, _ *JoinRequest) { f.token.Name = "node7" }, joinRefused, ErrTokenName, "node7, not for node2"},
-		{"clock behind", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(-MaxClockSkew - time.Millisecond) }, joinRefused, ErrClockSkew, "17:46:34.999Z"},
-		{"clock ahead", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(time.Hour) }, joinRefused, ErrClockSkew, "on node1 it is 2030-03-17T17:46:40.000Z, on node2 it is 2030-03-17T18:46:40.000Z"},
+		{"data with a witness's token", func(f *joinFacts, _ *JoinRequest) { f.token.Role = RoleWitness },
+			joinRefused, ErrTokenRole, "for a witness node"},
+		{"witness with a data token", func(_ *joinFacts, r *JoinRequest) { r.Role = RoleWitness },
+			joinRefused, ErrTokenRole, "for a data node"},
+		{"other name than the token's", func(f *joinFacts, _ *JoinRequest) { f.token.Name = "node7" },
+			joinRefused, ErrTokenName, "node7, not for node2"},
+		{"clock behind", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(-MaxClockSkew - time.Millisecond) },
+			joinRefused, ErrClockSkew, "17:46:34.999Z"},
+		{"clock ahead", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(time.Hour) }, joinRefused, ErrClockSkew,
+			"on node1 it is 2030-03-17T17:46:40.000Z, on node2 it is 2030-03-17T18:46:40.000Z"},
 		{"other PostgreSQL", func(_ *joinFacts, r *JoinRequest) { r.PGMajor = 17 }, joinRefused, ErrPGMajor, "install PostgreSQL 15"},
 		{"no PostgreSQL", func(_ *joinFacts, r *JoinRequest) { r.PGMajor = 0 }, joinRefused, ErrPGMajor, "PostgreSQL 15"},
 		{"other version", func(_ *joinFacts, r *JoinRequest) { r.Version = "1.4.0" }, joinRefused, ErrVersion, "1.2.0 here and 1.4.0"},
 		{"name taken", func(_ *joinFacts, r *JoinRequest) { r.Name = "node1" }, joinRefused, ErrNameTaken, "node1 already (10.0.0.1"},
-		{"address taken", func(_ *joinFacts, r *JoinRequest) { r.Addr = addr("10.0.0.1") }, joinRefused, ErrAddressTaken, "node1 has the address 10.0.0.1"},
+		{"address taken", func(_ *joinFacts, r *JoinRequest) { r.Addr = addr("10.0.0.1") },
+			joinRefused, ErrAddressTaken, "node1 has the address 10.0.0.1"},
 	} {
 		f, r := base()
 		c.change(&f, &r)
 		got, err := decideJoin(f, r, "hash")
-		if got != c.want || (c.err == nil) != (err == nil) || c.err != nil && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), c.wantMsg)) {
+		if got != c.want || (c.err == nil) != (err == nil) ||
+			c.err != nil && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), c.wantMsg)) {
 			t.Errorf("%s: got %d, %v; want %d, %v %q", c.name, got, err, c.want, c.err, c.wantMsg)
 		}
 	}
@@ -201,12 +209,14 @@ func TestCSRHash(t *testing.T) {
 
 func TestWireJSONRoundTrip(t *testing.T) {
 	sec := Secrets{PatroniREST: "a", StatsPage: "b"}
-	resp := JoinResponse{Identity: Identity{ID: "i", Name: "n"}, Secrets: &sec, ClusterKey: []byte{1}, SealedCAKey: []byte{2}, InitialCluster: map[string]string{"a": "b"}}
+	resp := JoinResponse{Identity: Identity{ID: "i", Name: "n"}, Secrets: &sec, ClusterKey: []byte{1},
+		SealedCAKey: []byte{2}, InitialCluster: map[string]string{"a": "b"}}
 	var got JoinResponse
 	if err := json.Unmarshal(must[[]byte](t)(resp.wireJSON()), &got); err != nil {
 		t.Fatal(err)
 	}
-	if got.Secrets == nil || *got.Secrets != sec || got.ID != "i" || got.ClusterKey[0] != 1 || got.SealedCAKey[0] != 2 || got.InitialCluster["a"] != "b" {
+	if got.Secrets == nil || *got.Secrets != sec || got.ID != "i" || got.ClusterKey[0] != 1 ||
+		got.SealedCAKey[0] != 2 || got.InitialCluster["a"] != "b" {
 		t.Error("the response has lost something")
 	}
 	resp.Secrets = nil
@@ -214,7 +224,8 @@ func TestWireJSONRoundTrip(t *testing.T) {
 		t.Errorf("a witness's answer: %s", data)
 	}
 	var req JoinRequest
-	if err := json.Unmarshal(must[[]byte](t)(JoinRequest{TokenID: "t", Secret: "s", Name: "n"}.wireJSON()), &req); err != nil || req.Secret != "s" || req.Name != "n" {
+	if err := json.Unmarshal(must[[]byte](t)(JoinRequest{TokenID: "t", Secret: "s", Name: "n"}.wireJSON()), &req); err != nil ||
+		req.Secret != "s" || req.Name != "n" {
 		t.Errorf("the request has lost something: %v", err)
 	}
 }

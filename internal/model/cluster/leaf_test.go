@@ -25,7 +25,8 @@ func TestLeafSpecs(t *testing.T) {
 	set := Settings{SANs: []string{"rw.example.com", "::ffff:10.0.0.8"}}
 	spec := func(role pki.Role, node, cn string, dns []string, ips []netip.Addr) pki.LeafSpec {
 		return pki.LeafSpec{
-			Identity: pki.Identity{ClusterID: id.ID, Node: node, Role: role}, CommonName: cn, DNSNames: dns, IPs: ips, Lifetime: pki.LeafLifetime,
+			Identity: pki.Identity{ClusterID: id.ID, Node: node, Role: role}, CommonName: cn,
+			DNSNames: dns, IPs: ips, Lifetime: pki.LeafLifetime,
 		}
 	}
 	own, ownIPs := []string{"localhost", "node2"}, parseAddrs("10.0.0.2", "127.0.0.1", "::1")

@@ -152,7 +152,8 @@ func (s *Store) PutCAState(ctx context.Context, key SealingKey, state CAState, r
 	if err != nil {
 		return fmt.Errorf("encode state of the CA: %w", err)
 	}
-	if _, err := s.compareAndSwap(ctx, atRevision(s.key(keyCA), rev), clientv3.OpPut(s.key(keyCA), string(value)), clientv3.OpPut(s.key(keyCAKey), string(state.Keys[0]))); err != nil {
+	if _, err := s.compareAndSwap(ctx, atRevision(s.key(keyCA), rev), clientv3.OpPut(s.key(keyCA), string(value)),
+		clientv3.OpPut(s.key(keyCAKey), string(state.Keys[0]))); err != nil {
 		return fmt.Errorf("write state of the CA: %w", err)
 	}
 	return nil
@@ -226,7 +227,8 @@ func (s *Store) ReplaceSecrets(ctx context.Context, old, encrypted []byte) error
 		return nil
 	}
 	key := s.key(keySecrets)
-	if _, err := s.compareAndSwap(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.Value(key), "=", string(old))}, clientv3.OpPut(key, string(encrypted))); err != nil {
+	if _, err := s.compareAndSwap(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.Value(key), "=", string(old))},
+		clientv3.OpPut(key, string(encrypted))); err != nil {
 		return fmt.Errorf("write secrets: %w", err)
 	}
 	return nil

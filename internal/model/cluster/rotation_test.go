@@ -28,8 +28,10 @@ func TestCAStateSteps(t *testing.T) {
 		{"finish", []func(CAState) (CAState, error){start, CAState.SignWithNew, CAState.DropInactive}, CADone, "new", false},
 		{"back from signing", []func(CAState) (CAState, error){start, CAState.SignWithNew, CAState.SignWithOld}, CATrust, "old new", true},
 		{"given up", []func(CAState) (CAState, error){start, CAState.DropInactive}, CADone, "old", false},
-		{"back and given up", []func(CAState) (CAState, error){start, CAState.SignWithNew, CAState.SignWithOld, CAState.DropInactive}, CADone, "old", false},
-		{"started once more", []func(CAState) (CAState, error){start, CAState.SignWithNew, CAState.SignWithOld, CAState.DropInactive, start}, CATrust, "old new", false},
+		{"back and given up", []func(CAState) (CAState, error){start, CAState.SignWithNew, CAState.SignWithOld, CAState.DropInactive},
+			CADone, "old", false},
+		{"started once more", []func(CAState) (CAState, error){start, CAState.SignWithNew,
+			CAState.SignWithOld, CAState.DropInactive, start}, CATrust, "old new", false},
 		{"start twice", []func(CAState) (CAState, error){start, start}, "", "", false},
 		{"sign at once", []func(CAState) (CAState, error){CAState.SignWithNew}, "", "", false},
 		{"sign twice", []func(CAState) (CAState, error){start, CAState.SignWithNew, CAState.SignWithNew}, "", "", false},
@@ -89,7 +91,8 @@ func TestCAStateStorage(t *testing.T) {
 	}
 	for role, key := range map[string]*SealingKey{"a data node": &f.key, "a witness": nil} {
 		got, rev, err := f.store.CAState(ctx, key)
-		if err != nil || rev == 0 || got.Phase != CASign || got.Step != 2 || !bytes.Equal(got.TrustPEM(), pki.TrustFile(next.CertPEM(), f.ca.CertPEM())) {
+		if err != nil || rev == 0 || got.Phase != CASign || got.Step != 2 ||
+			!bytes.Equal(got.TrustPEM(), pki.TrustFile(next.CertPEM(), f.ca.CertPEM())) {
 			t.Errorf("%s reads %+v, %v", role, got, err)
 		}
 	}
@@ -110,7 +113,8 @@ func TestCAStateStorage(t *testing.T) {
 		t.Errorf("a state sealed with another key is followed: %+v, %v", got, err)
 	}
 	plain := must[[]byte](t)(json.Marshal(forged))
-	value := must[[]byte](t)(json.Marshal(storedCA{State: plain, Sealed: must[[]byte](t)(Encrypt(f.key, f.id.ID, keyCA, must[[]byte](t)(json.Marshal(s))))}))
+	value := must[[]byte](t)(
+		json.Marshal(storedCA{State: plain, Sealed: must[[]byte](t)(Encrypt(f.key, f.id.ID, keyCA, must[[]byte](t)(json.Marshal(s))))}))
 	if _, err := f.store.c.Put(ctx, f.store.key(keyCA), string(value)); err != nil {
 		t.Fatal(err)
 	}

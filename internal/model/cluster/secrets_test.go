@@ -123,7 +123,8 @@ func TestSecretsAreRedacted(t *testing.T) {
 	resp := JoinResponse{Secrets: &sec, ClusterKey: key[:]}
 	values := []any{
 		tok, &tok, key, &key, sec, &sec, req, &req, resp, &resp, []Secrets{sec}, map[string]Token{"a": tok},
-		struct{ S Secrets }{sec}, struct{ S *Secrets }{&sec}, struct{ R JoinResponse }{resp}, struct{ K SealingKey }{key}, [1]JoinRequest{req},
+		struct{ S Secrets }{sec}, struct{ S *Secrets }{&sec}, struct{ R JoinResponse }{resp},
+		struct{ K SealingKey }{key}, [1]JoinRequest{req},
 	}
 	leaks := []string{"SECRET", tok.Secret, fmt.Sprintf("%x", "SECRET"), fmt.Sprintf("%X", "SECRET"), "83 69 67", "0x53, 0x45", "U0VDUkVU"}
 	check := func(method, out string) {

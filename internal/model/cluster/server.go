@@ -126,7 +126,8 @@ func (s *Server) HelloFor(ctx context.Context, remote netip.Addr, id string, non
 	if err != nil {
 		return h, err
 	}
-	h.Statement, err = signStatement(key, nonce, pin, Statement{Node: s.Node, ClusterID: s.Identity.ID, Role: v.token.Role, Expires: v.token.Expires})
+	h.Statement, err = signStatement(key, nonce, pin,
+		Statement{Node: s.Node, ClusterID: s.Identity.ID, Role: v.token.Role, Expires: v.token.Expires})
 	return h, err
 }
 
@@ -171,7 +172,9 @@ func (s *Server) Join(ctx context.Context, remote netip.Addr, req JoinRequest) (
 
 // tryJoin evaluates the request against one revision of the store. done is
 // false when the store has changed before the result could be written.
-func (s *Server) tryJoin(ctx context.Context, remote netip.Addr, req JoinRequest, ca *pki.CA, key SealingKey, now time.Time) (_ JoinResponse, done bool, err error) {
+func (s *Server) tryJoin(
+	ctx context.Context, remote netip.Addr, req JoinRequest, ca *pki.CA, key SealingKey, now time.Time,
+) (_ JoinResponse, done bool, err error) {
 	v, err := s.Store.readJoinView(ctx, req.TokenID)
 	if err != nil {
 		return JoinResponse{}, false, err
@@ -180,7 +183,8 @@ func (s *Server) tryJoin(ctx context.Context, remote netip.Addr, req JoinRequest
 		return JoinResponse{}, false, err
 	}
 	if !key.verify(s.Identity.ID, macKindToken, v.token.signedFields(), v.token.Proof) {
-		return JoinResponse{}, false, newError(CodeTokenUnknown, "token %s was not made by a data node of the cluster %s, or was changed since: revoke it (pgha token revoke %s), make another on a data node, and find out who wrote it",
+		return JoinResponse{}, false, newError(CodeTokenUnknown,
+			"token %s was not made by a data node of the cluster %s, or was changed since: revoke it (pgha token revoke %s), make another on a data node, and find out who wrote it",
 			v.token.ID, s.Identity.Name, v.token.ID)
 	}
 	hash, err := req.validate()
@@ -257,11 +261,14 @@ func (s *Server) authenticate(ctx context.Context, remote netip.Addr, v joinView
 			cause = fmt.Errorf("%w; %w", cause, err)
 		}
 	}
-	return newError(CodeTokenUnknown, "the cluster %s does not know this token: it was deleted, or made elsewhere; create a new one (pgha token create)", s.Identity.Name).withCause(cause)
+	return newError(CodeTokenUnknown, "the cluster %s does not know this token: it was deleted, or made elsewhere; create a new one (pgha token create)",
+		s.Identity.Name).withCause(cause)
 }
 
 // prepareResponse fills in the fields that do not depend on etcd's membership.
-func (s *Server) prepareResponse(ca *pki.CA, key SealingKey, v joinView, self Member, csrs map[pki.Role][]byte, now time.Time) (JoinResponse, error) {
+func (s *Server) prepareResponse(
+	ca *pki.CA, key SealingKey, v joinView, self Member, csrs map[pki.Role][]byte, now time.Time,
+) (JoinResponse, error) {
 	members := slices.DeleteFunc(append(slices.Clone(v.members), self), func(m Member) bool {
 		return m.Name == v.token.Replaces && m.TokenID != self.TokenID
 	})
@@ -325,7 +332,8 @@ func (s *Server) finishJoin(ctx context.Context, self Member, resp JoinResponse)
 	}
 	initial, err := s.Membership.AddLearner(ctx, self.PeerURL())
 	if err != nil {
-		return JoinResponse{}, newError(CodeMembership, "%s is on the node list, but etcd does not take it in yet (%s): repeat the same command", self.Name, oneLine(err)).withCause(err)
+		return JoinResponse{}, newError(CodeMembership, "%s is on the node list, but etcd does not take it in yet (%s): repeat the same command",
+			self.Name, oneLine(err)).withCause(err)
 	}
 	resp.Members, _, err = s.Store.Members(ctx)
 	if err != nil {
@@ -355,10 +363,12 @@ func initialCluster(etcd map[string]string, members []Member, self Member) map[s
 // peer is no longer a member, and [ErrOtherCluster] if peer belongs to another cluster.
 func (s *Server) Renew(ctx context.Context, peer pki.Identity, req RenewRequest) (RenewResponse, error) {
 	if peer.ClusterID != s.Identity.ID {
-		return RenewResponse{}, newError(CodeOtherCluster, "%s is of cluster %s, this is cluster %s (%s)", peer.Node, peer.ClusterID, s.Identity.ID, s.Identity.Name)
+		return RenewResponse{}, newError(CodeOtherCluster, "%s is of cluster %s, this is cluster %s (%s)",
+			peer.Node, peer.ClusterID, s.Identity.ID, s.Identity.Name)
 	}
 	if !peer.Role.IsNode() {
-		return RenewResponse{}, newError(CodeBadRequest, "certificates are renewed with the node's own certificate, not with the one for %q", string(peer.Role))
+		return RenewResponse{}, newError(CodeBadRequest,
+			"certificates are renewed with the node's own certificate, not with the one for %q", string(peer.Role))
 	}
 	if !s.canSign() {
 		return RenewResponse{}, newError(CodeCannotSign, "%s is a witness and cannot sign: ask a data node", s.Node)
@@ -374,7 +384,8 @@ func (s *Server) Renew(ctx context.Context, peer pki.Identity, req RenewRequest)
 	self := members[i]
 	if self.Role.Own() != peer.Role {
 		// Only a join, which needs a token, may assign a role.
-		return RenewResponse{}, newError(CodeBadRequest, "%s proves itself as a %s, and the node list has it as a %s node: remove it and let it join again", peer.Node, peer.Role, self.Role)
+		return RenewResponse{}, newError(CodeBadRequest, "%s proves itself as a %s, and the node list has it as a %s node: remove it and let it join again",
+			peer.Node, peer.Role, self.Role)
 	}
 	if err := checkRoles(req.CSRs, self.Role, false); err != nil {
 		return RenewResponse{}, newError(CodeBadRequest, "%s", err)

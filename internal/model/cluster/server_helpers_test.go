@@ -127,7 +127,8 @@ func serve(t *testing.T, f *fixture, srv *Server, posts *atomic.Int32) string {
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(f.ca.CertPEM())
 	ts.TLS = &tls.Config{
-		Certificates: []tls.Certificate{nodeCert(t, f, f.self)}, ClientAuth: tls.VerifyClientCertIfGiven, ClientCAs: pool, MinVersion: tls.VersionTLS12,
+		Certificates: []tls.Certificate{nodeCert(t, f, f.self)}, ClientAuth: tls.VerifyClientCertIfGiven,
+		ClientCAs: pool, MinVersion: tls.VersionTLS12,
 	}
 	ts.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	ts.StartTLS()
@@ -162,7 +163,8 @@ func (s *testServer) createToken(t *testing.T, spec TokenSpec) Token {
 func newJoinRequest(t testing.TB, name string, role NodeRole, lastOctet byte) JoinRequest {
 	t.Helper()
 	r := JoinRequest{
-		Name: name, Role: role, Addr: netip.AddrFrom4([4]byte{10, 0, 0, lastOctet}), Ports: DefaultPorts(), CSRs: newCSRs(t, role), Version: "1.2.0",
+		Name: name, Role: role, Addr: netip.AddrFrom4([4]byte{10, 0, 0, lastOctet}),
+		Ports: DefaultPorts(), CSRs: newCSRs(t, role), Version: "1.2.0",
 	}
 	if role == RoleData {
 		r.PGMajor = 15

@@ -41,7 +41,8 @@ func TestJoinData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if hello.ClusterID != s.id.ID || hello.ClusterName != "shop" || hello.Version != "1.2.0" || hello.PGMajor != 15 || hello.Node != "node1" || !hello.CanSign {
+	if hello.ClusterID != s.id.ID || hello.ClusterName != "shop" || hello.Version != "1.2.0" ||
+		hello.PGMajor != 15 || hello.Node != "node1" || !hello.CanSign {
 		t.Errorf("hello %+v", hello)
 	}
 	if resp.Identity != s.id || resp.Secrets == nil || *resp.Secrets != s.secrets {
@@ -149,7 +150,8 @@ func TestJoinRefusedChangesNothing(t *testing.T) {
 		want    error
 		wantMsg string
 	}{
-		{"unknown token", ok, func(_ *testing.T, tok *Token, _ *JoinRequest) { tok.ID = "0000000000000000" }, ErrTokenUnknown, "does not know this token"},
+		{"unknown token", ok, func(_ *testing.T, tok *Token, _ *JoinRequest) { tok.ID = "0000000000000000" },
+			ErrTokenUnknown, "does not know this token"},
 		{"token id that is a path", ok, func(_ *testing.T, tok *Token, _ *JoinRequest) { tok.ID = "../config" }, ErrTokenUnknown, ""},
 		{"revoked token", ok, func(t *testing.T, tok *Token, _ *JoinRequest) {
 			if err := s.store.RevokeToken(ctx, tok.ID); err != nil {
@@ -161,9 +163,11 @@ func TestJoinRefusedChangesNothing(t *testing.T) {
 			s.setNow(func() time.Time { return time.Now().Add(2 * time.Minute) })
 		}, ErrTokenExpired, "expired at"},
 		{"token of the other role", TokenSpec{Role: RoleWitness}, func(*testing.T, *Token, *JoinRequest) {}, ErrTokenRole, "for a witness"},
-		{"token of another name", TokenSpec{Role: RoleData, Name: "node9"}, func(*testing.T, *Token, *JoinRequest) {}, ErrTokenName, "node9"},
+		{"token of another name", TokenSpec{Role: RoleData, Name: "node9"},
+			func(*testing.T, *Token, *JoinRequest) {}, ErrTokenName, "node9"},
 		{"name taken", ok, func(_ *testing.T, _ *Token, req *JoinRequest) { req.Name = "node1" }, ErrNameTaken, "node1 already"},
-		{"address taken", ok, func(_ *testing.T, _ *Token, req *JoinRequest) { req.Addr = s.self.Addr }, ErrAddressTaken, "node1 has the address"},
+		{"address taken", ok, func(_ *testing.T, _ *Token, req *JoinRequest) { req.Addr = s.self.Addr },
+			ErrAddressTaken, "node1 has the address"},
 		{"bad name", ok, func(_ *testing.T, _ *Token, req *JoinRequest) { req.Name = "Node-2" }, ErrBadRequest, "a-z, 0-9 and _"},
 		{"certificate that the role does not have", TokenSpec{Role: RoleWitness}, func(t *testing.T, _ *Token, req *JoinRequest) {
 			req.Role, req.PGMajor = RoleWitness, 0
@@ -202,7 +206,8 @@ func TestJoinClockSkew(t *testing.T) {
 			built = true
 			return req, nil
 		}, JoinOptions{RetryTimeout: -1, Now: func() time.Time { return time.Now().Add(off) }})
-		if !errors.Is(err, ErrClockSkew) || !strings.Contains(err.Error(), "on node1 it is") || !strings.Contains(err.Error(), "on this node it is") {
+		if !errors.Is(err, ErrClockSkew) || !strings.Contains(err.Error(), "on node1 it is") ||
+			!strings.Contains(err.Error(), "on this node it is") {
 			t.Errorf("clock off by %s: %v", off, err)
 		}
 		if built {
@@ -274,7 +279,8 @@ func TestJoinTriesEveryAddress(t *testing.T) {
 	badAddrsToken := tok
 	badAddrsToken.Addrs = []string{dead, "127.0.0.1:1"}
 	_, err := join(t, badAddrsToken, req)
-	if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), dead+": ") || !strings.Contains(err.Error(), "127.0.0.1:1: ") || !strings.Contains(err.Error(), "refused") {
+	if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), dead+": ") ||
+		!strings.Contains(err.Error(), "127.0.0.1:1: ") || !strings.Contains(err.Error(), "refused") {
 		t.Errorf("unreachable: %v, want each address with its cause", err)
 	}
 	// A witness can be reached, but cannot sign: the secret is not sent to it.
@@ -300,7 +306,8 @@ func TestJoinTriesEveryAddress(t *testing.T) {
 func TestJoinReturnsBuildError(t *testing.T) {
 	s := newTestServer(t)
 	buildErr := errors.New("no PostgreSQL here")
-	_, err := Join(testContext(t), s.createToken(t, TokenSpec{Role: RoleData}), func(Hello) (JoinRequest, error) { return JoinRequest{}, buildErr }, noRetry)
+	_, err := Join(testContext(t), s.createToken(t, TokenSpec{Role: RoleData}),
+		func(Hello) (JoinRequest, error) { return JoinRequest{}, buildErr }, noRetry)
 	if !errors.Is(err, buildErr) {
 		t.Errorf("got %v", err)
 	}
@@ -312,7 +319,8 @@ func TestJoinRetry(t *testing.T) {
 	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
 	s.members.fail = func() error { return errors.New("etcdserver: too many learner members") }
 	_, err := join(t, tok, req)
-	if !errors.Is(err, ErrMembership) || !strings.Contains(err.Error(), "too many learner members") || !strings.Contains(err.Error(), "repeat the same command") {
+	if !errors.Is(err, ErrMembership) || !strings.Contains(err.Error(), "too many learner members") ||
+		!strings.Contains(err.Error(), "repeat the same command") {
 		t.Fatalf("etcd refuses: %v", err)
 	}
 	// Another machine cannot take the token over, nor the name.
@@ -332,7 +340,8 @@ func TestJoinRetry(t *testing.T) {
 		t.Fatalf("repeat after the success: %v", err)
 	}
 	ignore := cmp.FilterPath(func(p cmp.Path) bool { return p.Last().String() == ".JoinedAt" }, cmp.Ignore())
-	if !cmp.Equal(first.Members, again.Members, cmpOpts, ignore) || !cmp.Equal(first.InitialCluster, again.InitialCluster) || !bytes.Equal(first.ClusterKey, again.ClusterKey) {
+	if !cmp.Equal(first.Members, again.Members, cmpOpts, ignore) || !cmp.Equal(first.InitialCluster, again.InitialCluster) ||
+		!bytes.Equal(first.ClusterKey, again.ClusterKey) {
 		t.Error("the repeated answer differs")
 	}
 	if len(again.Members) != 2 || len(s.members.urls) != 2 {
@@ -432,29 +441,37 @@ func TestConcurrentJoins(t *testing.T) {
 	}
 	t.Run("one token", func(t *testing.T) {
 		tok := s.createToken(t, TokenSpec{Role: RoleData})
-		reqs := []JoinRequest{newJoinRequest(t, "a1", RoleData, 11), newJoinRequest(t, "a2", RoleData, 12), newJoinRequest(t, "a3", RoleData, 13)}
-		if n := raceJoins(t, 3, func(i int) error { _, err := join(t, tok, reqs[i]); return err }, ErrTokenUsed); n != 1 || memberCount() != 2 {
+		reqs := []JoinRequest{newJoinRequest(t, "a1", RoleData, 11),
+			newJoinRequest(t, "a2", RoleData, 12), newJoinRequest(t, "a3", RoleData, 13)}
+		if n := raceJoins(t, 3, func(i int) error { _, err := join(t, tok, reqs[i]); return err }, ErrTokenUsed); n != 1 ||
+			memberCount() != 2 {
 			t.Errorf("%d nodes joined, node list of %d", n, memberCount())
 		}
 	})
 	t.Run("one name", func(t *testing.T) {
-		toks := []Token{s.createToken(t, TokenSpec{Role: RoleData}), s.createToken(t, TokenSpec{Role: RoleData}), s.createToken(t, TokenSpec{Role: RoleData})}
-		reqs := []JoinRequest{newJoinRequest(t, "b", RoleData, 21), newJoinRequest(t, "b", RoleData, 22), newJoinRequest(t, "b", RoleData, 23)}
-		if n := raceJoins(t, 3, func(i int) error { _, err := join(t, toks[i], reqs[i]); return err }, ErrNameTaken); n != 1 || memberCount() != 3 {
+		toks := []Token{s.createToken(t, TokenSpec{Role: RoleData}), s.createToken(t, TokenSpec{Role: RoleData}),
+			s.createToken(t, TokenSpec{Role: RoleData})}
+		reqs := []JoinRequest{newJoinRequest(t, "b", RoleData, 21),
+			newJoinRequest(t, "b", RoleData, 22), newJoinRequest(t, "b", RoleData, 23)}
+		if n := raceJoins(t, 3, func(i int) error { _, err := join(t, toks[i], reqs[i]); return err }, ErrNameTaken); n != 1 ||
+			memberCount() != 3 {
 			t.Errorf("%d nodes joined, node list of %d", n, memberCount())
 		}
 	})
 	t.Run("one address", func(t *testing.T) {
 		toks := []Token{s.createToken(t, TokenSpec{Role: RoleData}), s.createToken(t, TokenSpec{Role: RoleData})}
 		reqs := []JoinRequest{newJoinRequest(t, "c1", RoleData, 31), newJoinRequest(t, "c2", RoleData, 31)}
-		if n := raceJoins(t, 2, func(i int) error { _, err := join(t, toks[i], reqs[i]); return err }, ErrAddressTaken); n != 1 || memberCount() != 4 {
+		if n := raceJoins(t, 2, func(i int) error { _, err := join(t, toks[i], reqs[i]); return err }, ErrAddressTaken); n != 1 ||
+			memberCount() != 4 {
 			t.Errorf("%d nodes joined, node list of %d", n, memberCount())
 		}
 	})
 	t.Run("token of two uses", func(t *testing.T) {
 		tok := s.createToken(t, TokenSpec{Role: RoleData, Uses: 2})
-		reqs := []JoinRequest{newJoinRequest(t, "d1", RoleData, 41), newJoinRequest(t, "d2", RoleData, 42), newJoinRequest(t, "d3", RoleData, 43)}
-		if n := raceJoins(t, 3, func(i int) error { _, err := join(t, tok, reqs[i]); return err }, ErrTokenUsed); n != 2 || memberCount() != 6 {
+		reqs := []JoinRequest{newJoinRequest(t, "d1", RoleData, 41),
+			newJoinRequest(t, "d2", RoleData, 42), newJoinRequest(t, "d3", RoleData, 43)}
+		if n := raceJoins(t, 3, func(i int) error { _, err := join(t, tok, reqs[i]); return err }, ErrTokenUsed); n != 2 ||
+			memberCount() != 6 {
 			t.Errorf("%d nodes joined, node list of %d", n, memberCount())
 		}
 	})
@@ -593,13 +610,15 @@ func TestHandlerRejectsMalformedRequests(t *testing.T) {
 	c, done := newClient(pki.PinnedConfig(s.pin, s.id.ID, nil), nil)
 	defer done()
 	ctx := testContext(t)
-	for name, body := range map[string][]byte{"not JSON": []byte("hello SECRET"), "empty": nil, "too large": bytes.Repeat([]byte(" "), maxRequestBytes+1)} {
+	for name, body := range map[string][]byte{"not JSON": []byte("hello SECRET"), "empty": nil,
+		"too large": bytes.Repeat([]byte(" "), maxRequestBytes+1)} {
 		err := doRequest(ctx, c, http.MethodPost, s.addr, PathJoin, body, &struct{}{})
 		if !errors.Is(err, ErrBadRequest) || strings.Contains(err.Error(), "SECRET") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := doRequest(ctx, c, http.MethodGet, s.addr, PathJoin, nil, &struct{}{}); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "405") {
+	if err := doRequest(ctx, c, http.MethodGet, s.addr, PathJoin, nil, &struct{}{}); !errors.Is(err, ErrUnavailable) ||
+		!strings.Contains(err.Error(), "405") {
 		t.Errorf("GET: %v", err)
 	}
 	if err := doRequest(ctx, c, http.MethodPost, s.addr, PathRenew, []byte("{}"), &struct{}{}); !errors.Is(err, ErrNoMember) {
@@ -642,7 +661,8 @@ func TestRenew(t *testing.T) {
 		req  RenewRequest
 		want error
 	}{
-		{"a data node's roles", peer, RenewRequest{CSRs: map[pki.Role][]byte{pki.RolePostgres: newCSRs(t, RoleData)[pki.RolePostgres]}}, ErrBadRequest},
+		{"a data node's roles", peer, RenewRequest{CSRs: map[pki.Role][]byte{pki.RolePostgres: newCSRs(t, RoleData)[pki.RolePostgres]}},
+			ErrBadRequest},
 		{"no role", peer, RenewRequest{}, ErrBadRequest},
 		{"bad request", peer, RenewRequest{CSRs: map[pki.Role][]byte{pki.RoleWitness: []byte("x")}}, ErrBadRequest},
 		{"as what it is not", with(func(p *pki.Identity) { p.Role = pki.RoleNode }), req, ErrBadRequest},
@@ -668,10 +688,12 @@ func TestInitialClusterNamesUnstartedMembers(t *testing.T) {
 	}
 	members := []Member{m("node1", 1), m("node2", 2), m("node3", 3)}
 	got := initialCluster(map[string]string{
-		"node1": "https://10.0.0.1:2380", "unstarted-1": "https://10.0.0.2:2380", "unstarted-2": "https://10.0.0.3:2380", "left": "https://10.0.0.9:2380",
+		"node1": "https://10.0.0.1:2380", "unstarted-1": "https://10.0.0.2:2380",
+		"unstarted-2": "https://10.0.0.3:2380", "left": "https://10.0.0.9:2380",
 	}, members, members[2])
 	want := map[string]string{
-		"node1": "https://10.0.0.1:2380", "node2": "https://10.0.0.2:2380", "node3": "https://10.0.0.3:2380", "left": "https://10.0.0.9:2380",
+		"node1": "https://10.0.0.1:2380", "node2": "https://10.0.0.2:2380",
+		"node3": "https://10.0.0.3:2380", "left": "https://10.0.0.9:2380",
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)

@@ -68,7 +68,8 @@ func TestRetainSANs(t *testing.T) {
 	f := newFixture(t)
 	ctx := testContext(t)
 	for range 2 { // idempotent
-		if err := f.store.RetainSANs(ctx, Member{SANs: []string{"db.example.com"}}, Member{SANs: []string{"db.example.com", "10.0.0.9"}}, Member{}); err != nil {
+		if err := f.store.RetainSANs(ctx, Member{SANs: []string{"db.example.com"}},
+			Member{SANs: []string{"db.example.com", "10.0.0.9"}}, Member{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -85,7 +86,8 @@ func TestDeleteNodeSettings(t *testing.T) {
 	overrides := func(memory string) NodeSettings {
 		return NodeSettings{Memory: memory, Postgres: map[string]string{"work_mem": "1MB"}}
 	}
-	for _, nodes := range []map[string]NodeSettings{{"n2": overrides("4GB"), "n3": overrides("4GB"), "n4": {Memory: "4GB"}}, {"n2": overrides("8GB"), "n3": overrides("8GB"), "n4": {Memory: "8GB"}}} {
+	for _, nodes := range []map[string]NodeSettings{{"n2": overrides("4GB"), "n3": overrides("4GB"), "n4": {Memory: "4GB"}},
+		{"n2": overrides("8GB"), "n3": overrides("8GB"), "n4": {Memory: "8GB"}}} {
 		current, rev, err := f.store.Settings(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -127,12 +129,13 @@ func TestSettingsValidateParameters(t *testing.T) {
 		"a node's": {func(s *Settings) {
 			s.Nodes = map[string]NodeSettings{"n1": {Memory: "4GB", Postgres: map[string]string{"work_mem": "1MB"}}}
 		}, true},
-		"no name":            {func(s *Settings) { s.Postgres = map[string]string{"": "1"} }, false},
-		"a name of two":      {func(s *Settings) { s.Postgres = map[string]string{"a b": "1"} }, false},
-		"a line break":       {func(s *Settings) { s.Postgres = map[string]string{"a": "1\nport = 2"} }, false},
-		"a rule's break":     {func(s *Settings) { s.HBA = []string{"hostssl a b all cert\nhost all all all trust"} }, false},
-		"no node's name":     {func(s *Settings) { s.Nodes = map[string]NodeSettings{"N 1": {}} }, false},
-		"a node's parameter": {func(s *Settings) { s.Nodes = map[string]NodeSettings{"n1": {Postgres: map[string]string{"a'": "1"}}} }, false},
+		"no name":        {func(s *Settings) { s.Postgres = map[string]string{"": "1"} }, false},
+		"a name of two":  {func(s *Settings) { s.Postgres = map[string]string{"a b": "1"} }, false},
+		"a line break":   {func(s *Settings) { s.Postgres = map[string]string{"a": "1\nport = 2"} }, false},
+		"a rule's break": {func(s *Settings) { s.HBA = []string{"hostssl a b all cert\nhost all all all trust"} }, false},
+		"no node's name": {func(s *Settings) { s.Nodes = map[string]NodeSettings{"N 1": {}} }, false},
+		"a node's parameter": {func(s *Settings) { s.Nodes = map[string]NodeSettings{"n1": {Postgres: map[string]string{"a'": "1"}}} },
+			false},
 	} {
 		s := Settings{Profile: "fast"}
 		c.change(&s)

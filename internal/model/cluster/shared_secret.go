@@ -90,11 +90,14 @@ func ParseUsedSharedSecret(text string) (SharedSecret, error) {
 	case strings.HasPrefix(text, "${") || strings.HasPrefix(text, "{{"):
 		return SharedSecret{}, newError(CodeTokenMalformed, "this is the place for a secret, and the template was not filled in")
 	case len(text) < minSharedSecretLen:
-		return SharedSecret{}, newError(CodeTokenMalformed, "the secret is too short: it has %d characters and needs %d: %s", len(text), minSharedSecretLen, remedy)
+		return SharedSecret{}, newError(CodeTokenMalformed, "the secret is too short: it has %d characters and needs %d: %s",
+			len(text), minSharedSecretLen, remedy)
 	case len(text) > maxSharedSecretLen:
-		return SharedSecret{}, newError(CodeTokenMalformed, "the secret is too long: it may have %d characters: %s", maxSharedSecretLen, remedy)
+		return SharedSecret{}, newError(CodeTokenMalformed, "the secret is too long: it may have %d characters: %s",
+			maxSharedSecretLen, remedy)
 	case len(distinct) < minDistinctChars:
-		return SharedSecret{}, newError(CodeTokenMalformed, "the secret can be guessed: it has only %d different characters and needs %d: %s", len(distinct), minDistinctChars, remedy)
+		return SharedSecret{}, newError(CodeTokenMalformed,
+			"the secret can be guessed: it has only %d different characters and needs %d: %s", len(distinct), minDistinctChars, remedy)
 	}
 	var s SharedSecret
 	for _, part := range []struct {
@@ -189,5 +192,6 @@ func (s SharedSecret) Token(key SealingKey, clusterID string, spec TokenSpec, no
 		return SharedToken{}, err
 	}
 	hash := sha256.Sum256([]byte(s.token))
-	return SharedToken{ID: s.ID, Hash: hash[:], Sealed: encrypted, Role: spec.Role, Uses: spec.Uses, Expires: now.Add(spec.TTL).UTC().Truncate(time.Second)}, nil
+	return SharedToken{ID: s.ID, Hash: hash[:], Sealed: encrypted, Role: spec.Role, Uses: spec.Uses,
+		Expires: now.Add(spec.TTL).UTC().Truncate(time.Second)}, nil
 }

@@ -24,17 +24,21 @@ import (
 func TestParseSharedSecret(t *testing.T) {
 	text := must[string](t)(GenerateSharedSecret())
 	want := must[SharedSecret](t)(ParseSharedSecret(text))
-	for name, input := range map[string]string{"an end of line": text + "\n", "folded": text[:20] + "\n" + text[20:] + "\n", "quotes": `"` + text + "\"\n", "spaces": "  " + text + " "} {
+	for name, input := range map[string]string{"an end of line": text + "\n", "folded": text[:20] + "\n" + text[20:] + "\n",
+		"quotes": `"` + text + "\"\n", "spaces": "  " + text + " "} {
 		if got, err := ParseSharedSecret(input); err != nil || got.ID != want.ID || got.token != want.token {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if other := must[SharedSecret](t)(ParseSharedSecret(text + "x")); other.ID == want.ID || other.token == want.token || string(other.key) == string(want.key) {
+	if other := must[SharedSecret](t)(ParseSharedSecret(text + "x")); other.ID == want.ID ||
+		other.token == want.token || string(other.key) == string(want.key) {
 		t.Error("another secret gives the same keys")
 	}
 	for text, wantMsg := range map[string]string{
-		"": "empty", "correct horse battery": "too short: it has 19", strings.Repeat("abc", 20): "only 3 different", strings.Repeat("0123456789ab", 1000): "too long",
-		"pgha1_ahuwu3aq2er7svucn5iv": "--token-file", "${random_password.join_secret.result}": "not filled in", "{{ lookup('password', 'join_secret') }}": "not filled in",
+		"": "empty", "correct horse battery": "too short: it has 19", strings.Repeat("abc", 20): "only 3 different",
+		strings.Repeat("0123456789ab", 1000): "too long",
+		"pgha1_ahuwu3aq2er7svucn5iv":         "--token-file", "${random_password.join_secret.result}": "not filled in",
+		"{{ lookup('password', 'join_secret') }}": "not filled in",
 	} {
 		_, err := ParseSharedSecret(text)
 		if !errors.Is(err, ErrTokenMalformed) || !strings.Contains(err.Error(), wantMsg) {
@@ -106,7 +110,8 @@ func TestJoinBySharedSecret(t *testing.T) {
 	if tok.Pin != s.pin || tok.ClusterID != s.id.ID || tok.Addrs[0] != s.addr || len(tok.Addrs) != 2 {
 		t.Errorf("%v: pin %x, %v", tok, tok.Pin, tok.Addrs)
 	}
-	if _, err := secret.FindToken(ctx, RoleWitness, []string{s.addr}, noRetry); !errors.Is(err, ErrTokenRole) || !strings.Contains(err.Error(), "for a data node") {
+	if _, err := secret.FindToken(ctx, RoleWitness, []string{s.addr}, noRetry); !errors.Is(err, ErrTokenRole) ||
+		!strings.Contains(err.Error(), "for a data node") {
 		t.Errorf("as a witness: %v", err)
 	}
 	if _, err := join(t, tok, newJoinRequest(t, "node2", RoleData, 2)); err != nil {
@@ -180,7 +185,8 @@ func TestSharedSecretManInTheMiddle(t *testing.T) {
 		"makes a proof of its own": func(*http.Request) (any, error) {
 			h := s.srv.Hello()
 			var err error
-			h.Statement, err = signStatement(make([]byte, 32), make([]byte, nonceLen), evil.pin, Statement{Node: "node1", ClusterID: s.id.ID, Role: RoleData, Expires: time.Now().Add(time.Hour)})
+			h.Statement, err = signStatement(make([]byte, 32), make([]byte, nonceLen), evil.pin,
+				Statement{Node: "node1", ClusterID: s.id.ID, Role: RoleData, Expires: time.Now().Add(time.Hour)})
 			return h, err
 		},
 	} {
@@ -199,7 +205,8 @@ func TestSharedSecretManInTheMiddle(t *testing.T) {
 		ts.TLS = &tls.Config{Certificates: []tls.Certificate{nodeCert(t, &evil, s.self)}, MinVersion: tls.VersionTLS13}
 		ts.StartTLS()
 		addr := ts.Listener.Addr().String()
-		if _, err := secret.FindToken(testContext(t), RoleData, []string{addr}, noRetry); !errors.Is(err, ErrPinMismatch) || !strings.Contains(err.Error(), "someone in the middle") {
+		if _, err := secret.FindToken(testContext(t), RoleData, []string{addr}, noRetry); !errors.Is(err, ErrPinMismatch) ||
+			!strings.Contains(err.Error(), "someone in the middle") {
 			t.Errorf("%s: %v", name, err)
 		}
 		// The man in the middle does not keep the host from finding a reachable member.
@@ -237,7 +244,8 @@ func TestSignedStatementCannotBeReplayed(t *testing.T) {
 func TestWitnessCannotSignStatement(t *testing.T) {
 	s := newTestServer(t)
 	secret := registerSharedSecret(t, s, TokenSpec{Role: RoleData})
-	witness := &Server{Store: NewStore(etcd, s.id.ID), Identity: s.id, Node: "w", Version: "1.2.0", Membership: s.members, KnownMembers: func() []Member { return []Member{s.self} }}
+	witness := &Server{Store: NewStore(etcd, s.id.ID), Identity: s.id, Node: "w", Version: "1.2.0",
+		Membership: s.members, KnownMembers: func() []Member { return []Member{s.self} }}
 	h, err := witness.HelloFor(context.Background(), netip.MustParseAddr("::ffff:127.0.0.1"), secret.ID, make([]byte, nonceLen))
 	if err != nil || h.Statement != nil || h.CallerName != "node1" {
 		t.Errorf("%+v, %v", h, err)
@@ -250,7 +258,8 @@ func TestWitnessCannotSignStatement(t *testing.T) {
 }
 
 func TestWaitingServer(t *testing.T) {
-	secret, other := must[SharedSecret](t)(ParseSharedSecret(must[string](t)(GenerateSharedSecret()))), must[SharedSecret](t)(ParseSharedSecret(must[string](t)(GenerateSharedSecret())))
+	secret, other := must[SharedSecret](t)(ParseSharedSecret(must[string](t)(GenerateSharedSecret()))),
+		must[SharedSecret](t)(ParseSharedSecret(must[string](t)(GenerateSharedSecret())))
 	w := &WaitingServer{Node: "n2", Plan: "main n1 n2", Version: "1.2.0", Secrets: []SharedSecret{secret}}
 	addr := fmt.Sprintf("127.0.0.1:%d", freeport.Next(t))
 	if err := w.Start(must[net.Listener](t)(net.Listen("tcp", addr))); err != nil {
@@ -263,7 +272,8 @@ func TestWaitingServer(t *testing.T) {
 	if result, err := other.Probe(testContext(t), addr, JoinOptions{}); err != nil || result.Verified != nil || !result.Waiting {
 		t.Errorf("asked with another secret: %+v, %v", result, err)
 	}
-	if _, err := secret.FindToken(testContext(t), RoleData, []string{addr}, noRetry); !errors.Is(err, ErrTokenUnknown) || !strings.Contains(err.Error(), "n2 waits") {
+	if _, err := secret.FindToken(testContext(t), RoleData, []string{addr}, noRetry); !errors.Is(err, ErrTokenUnknown) ||
+		!strings.Contains(err.Error(), "n2 waits") {
 		t.Errorf("a token of who waits: %v", err)
 	}
 	if err := w.Close(); err != nil {

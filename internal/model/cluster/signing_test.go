@@ -131,7 +131,8 @@ func TestForgedToken(t *testing.T) {
 		}
 		assertEtcdUnchanged(t, before)
 	}
-	if _, _, err := NewStore(etcd, s.id.ID).CreateToken(testContext(t), TokenSpec{Role: RoleData}, s.pin, []string{s.addr}, "w", s.srv.now()); !errors.Is(err, ErrCannotSign) {
+	if _, _, err := NewStore(etcd, s.id.ID).CreateToken(testContext(t), TokenSpec{Role: RoleData}, s.pin,
+		[]string{s.addr}, "w", s.srv.now()); !errors.Is(err, ErrCannotSign) {
 		t.Errorf("a token without the key: %v", err)
 	}
 }

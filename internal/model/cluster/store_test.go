@@ -77,7 +77,8 @@ func TestEtcdHoldsNoSecret(t *testing.T) {
 	keyPEM := must[[]byte](t)(f.ca.KeyPEM())
 	for k, v := range dumpEtcd(t) {
 		for name, secret := range map[string]string{
-			"Patroni's password": f.secrets.PatroniREST, "the status page's password": f.secrets.StatsPage, "the CA's key": string(keyPEM[40:80]),
+			"Patroni's password": f.secrets.PatroniREST, "the status page's password": f.secrets.StatsPage,
+			"the CA's key":    string(keyPEM[40:80]),
 			"the sealing key": string(f.key[:]), "a token's secret": tok.Secret, "a token": text[20:],
 		} {
 			if strings.Contains(v, secret) {
@@ -214,9 +215,11 @@ func TestAbandonedJoins(t *testing.T) {
 		name  string
 		age   time.Duration
 		state MemberState
-	}{{"old", AbandonedJoinTimeout + time.Minute, StateJoining}, {"young", time.Minute, StateJoining}, {"done", 48 * time.Hour, StateMember}} {
+	}{{"old", AbandonedJoinTimeout + time.Minute, StateJoining}, {"young", time.Minute, StateJoining},
+		{"done", 48 * time.Hour, StateMember}} {
 		if err := f.store.PutMember(ctx, Member{
-			Name: m.name, Role: RoleData, Addr: netip.MustParseAddr("10.0.0.7"), Ports: DefaultPorts(), State: m.state, JoinedAt: normalizeTime(now.Add(-m.age)),
+			Name: m.name, Role: RoleData, Addr: netip.MustParseAddr("10.0.0.7"), Ports: DefaultPorts(),
+			State: m.state, JoinedAt: normalizeTime(now.Add(-m.age)),
 		}); err != nil {
 			t.Fatal(err)
 		}

@@ -95,7 +95,8 @@ func ParseToken(s string) (Token, error) {
 	version, body, ok := strings.Cut(s, "_")
 	digits, isToken := strings.CutPrefix(version, "pgha")
 	if !ok || !isToken {
-		return Token{}, newError(CodeTokenMalformed, "this is not a pgha token: one begins with %q (pgha token create prints it)", tokenPrefix)
+		return Token{}, newError(CodeTokenMalformed, "this is not a pgha token: one begins with %q (pgha token create prints it)",
+			tokenPrefix)
 	}
 	if version+"_" != tokenPrefix {
 		if n, err := strconv.ParseUint(digits, 10, 16); err == nil && n > 0 {

@@ -20,10 +20,11 @@ func TestFindToken(t *testing.T) {
 	}
 	for name, in := range map[string]string{
 		"alone": text, "with a line's end": text + "\n", "in quotes": `"` + text + `"`,
-		"as it was printed": "pgha join " + text + "\n\nIt can be used until 2027-01-01 10:00. Its id is 0123456789abcdef.\n",
-		"in JSON":           `{"id":"0123456789abcdef","token":"` + text + `"}`,
-		"folded":            folded.String(), "folded, in a quoted mail": "> " + strings.ReplaceAll(folded.String(), "\n", "\r\n> ") + "\r\n> ",
-		"twice": text + "\n" + text,
+		"as it was printed":        "pgha join " + text + "\n\nIt can be used until 2027-01-01 10:00. Its id is 0123456789abcdef.\n",
+		"in JSON":                  `{"id":"0123456789abcdef","token":"` + text + `"}`,
+		"folded":                   folded.String(),
+		"folded, in a quoted mail": "> " + strings.ReplaceAll(folded.String(), "\n", "\r\n> ") + "\r\n> ",
+		"twice":                    text + "\n" + text,
 	} {
 		if got, err := FindToken(in); err != nil || got.ID != tok.ID || got.Secret != tok.Secret {
 			t.Errorf("%s: %v", name, err)

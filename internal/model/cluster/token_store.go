@@ -168,7 +168,9 @@ func (r tokenRecord) info(now time.Time) TokenInfo {
 
 // CreateToken creates a token that holds the CA's pin and addrs, the API addresses (host:port) of members that can sign, that is,
 // data nodes. It returns the token and its text form. The secret cannot be retrieved later, because only its hash is stored.
-func (s *Store) CreateToken(ctx context.Context, spec TokenSpec, pin [32]byte, addrs []string, createdBy string, now time.Time) (Token, string, error) {
+func (s *Store) CreateToken(
+	ctx context.Context, spec TokenSpec, pin [32]byte, addrs []string, createdBy string, now time.Time,
+) (Token, string, error) {
 	if err := spec.normalize(); err != nil {
 		return Token{}, "", fmt.Errorf("create token: %w", err)
 	}
@@ -192,7 +194,8 @@ func (s *Store) CreateToken(ctx context.Context, spec TokenSpec, pin [32]byte, a
 	}
 	hash := sha256.Sum256([]byte(t.Secret))
 	rec := tokenRecord{
-		ID: t.ID, Hash: hash[:], Role: spec.Role, Name: spec.Name, Replaces: spec.Replaces, CreatedAt: normalizeTime(now), CreatedBy: createdBy,
+		ID: t.ID, Hash: hash[:], Role: spec.Role, Name: spec.Name, Replaces: spec.Replaces,
+		CreatedAt: normalizeTime(now), CreatedBy: createdBy,
 		Expires: t.Expires, Uses: spec.Uses,
 	}
 	if rec.Proof, err = s.sealingKey.sign(s.id, macKindToken, rec.signedFields()); err != nil {
@@ -210,7 +213,8 @@ func (s *Store) PutSharedToken(ctx context.Context, t SharedToken, createdBy str
 		return newError(CodeCannotSign, "a witness makes no tokens")
 	}
 	rec := tokenRecord{
-		ID: t.ID, Hash: t.Hash, Sealed: t.Sealed, Role: t.Role, CreatedAt: normalizeTime(now), CreatedBy: createdBy, Expires: t.Expires, Uses: t.Uses,
+		ID: t.ID, Hash: t.Hash, Sealed: t.Sealed, Role: t.Role, CreatedAt: normalizeTime(now),
+		CreatedBy: createdBy, Expires: t.Expires, Uses: t.Uses,
 	}
 	var err error
 	if rec.Proof, err = s.sealingKey.sign(s.id, macKindToken, rec.signedFields()); err == nil {

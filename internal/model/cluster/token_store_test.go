@@ -36,14 +36,16 @@ func TestCreateListRevoke(t *testing.T) {
 	f := newFixture(t)
 	ctx := testContext(t)
 	now := time.Now()
-	tok, text, err := f.store.CreateToken(ctx, TokenSpec{Role: RoleData, Name: "node2", TTL: time.Hour}, f.pin, []string{"10.0.0.1:8432"}, "node1", now)
+	tok, text, err := f.store.CreateToken(ctx, TokenSpec{Role: RoleData, Name: "node2", TTL: time.Hour},
+		f.pin, []string{"10.0.0.1:8432"}, "node1", now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if parsed := must[Token](t)(ParseToken(text)); !cmp.Equal(plainToken(parsed), plainToken(tok)) {
 		t.Error("the printed token is not the one created")
 	}
-	second, _, err := f.store.CreateToken(ctx, TokenSpec{Role: RoleWitness, Uses: 3}, f.pin, []string{"10.0.0.1:8432"}, "node1", now.Add(time.Second))
+	second, _, err := f.store.CreateToken(ctx, TokenSpec{Role: RoleWitness, Uses: 3}, f.pin,
+		[]string{"10.0.0.1:8432"}, "node1", now.Add(time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,8 +53,10 @@ func TestCreateListRevoke(t *testing.T) {
 		t.Error("two tokens are alike")
 	}
 	want := []TokenInfo{
-		{ID: tok.ID, Role: RoleData, Name: "node2", State: TokenValid, CreatedAt: normalizeTime(now), CreatedBy: "node1", Expires: tok.Expires, UsesLeft: 1},
-		{ID: second.ID, Role: RoleWitness, State: TokenValid, CreatedAt: normalizeTime(now.Add(time.Second)), CreatedBy: "node1", Expires: second.Expires, UsesLeft: 3},
+		{ID: tok.ID, Role: RoleData, Name: "node2", State: TokenValid, CreatedAt: normalizeTime(now),
+			CreatedBy: "node1", Expires: tok.Expires, UsesLeft: 1},
+		{ID: second.ID, Role: RoleWitness, State: TokenValid, CreatedAt: normalizeTime(now.Add(time.Second)),
+			CreatedBy: "node1", Expires: second.Expires, UsesLeft: 3},
 	}
 	got, err := f.store.Tokens(ctx)
 	if err != nil || !cmp.Equal(want, got, cmpOpts) {
@@ -121,7 +125,8 @@ func TestPurgeTokens(t *testing.T) {
 	ctx := testContext(t)
 	create := func(at time.Time) {
 		t.Helper()
-		if _, _, err := f.store.CreateToken(ctx, TokenSpec{Role: RoleData, TTL: time.Hour}, f.pin, []string{"10.0.0.1:1"}, "me", at); err != nil {
+		if _, _, err := f.store.CreateToken(ctx, TokenSpec{Role: RoleData, TTL: time.Hour},
+			f.pin, []string{"10.0.0.1:1"}, "me", at); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -12,7 +12,8 @@ import (
 func sampleToken() Token {
 	t := Token{
 		ID: "0123456789abcdef", Secret: "00112233445566778899aabbccddeeff", ClusterID: "6f1e7bde-0d3c-4b8e-9d0b-3f7a3d1f1a11",
-		Role: RoleWitness, Addrs: []string{"10.0.0.1:8432", "[fd00::2]:8432", "node3.example.com:9000"}, Expires: time.Unix(1900000000, 0).UTC(),
+		Role: RoleWitness, Addrs: []string{"10.0.0.1:8432", "[fd00::2]:8432", "node3.example.com:9000"},
+		Expires: time.Unix(1900000000, 0).UTC(),
 	}
 	for i := range t.Pin {
 		t.Pin[i] = byte(i * 7)
@@ -67,7 +68,8 @@ func TestTokenOneCharacterAltered(t *testing.T) {
 			if others[j] == text[i] {
 				continue
 			}
-			if _, err := ParseToken(text[:i] + others[j:j+1] + text[i+1:]); !errors.Is(err, ErrTokenMalformed) && !errors.Is(err, ErrTokenVersion) {
+			if _, err := ParseToken(text[:i] + others[j:j+1] + text[i+1:]); !errors.Is(err, ErrTokenMalformed) &&
+				!errors.Is(err, ErrTokenVersion) {
 				t.Fatalf("character %d of %d changed from %q to %q: %v", i, len(text), text[i], others[j], err)
 			}
 		}

@@ -89,7 +89,8 @@ type Port struct {
 // All lists the ports.
 func (p *Ports) All() []Port {
 	return []Port{
-		{"postgres", &p.Postgres, "postgres", false}, {"read_write", &p.ReadWrite, "haproxy", false}, {"read_only", &p.ReadOnly, "haproxy", false},
+		{"postgres", &p.Postgres, "postgres", false}, {"read_write", &p.ReadWrite, "haproxy", false},
+		{"read_only", &p.ReadOnly, "haproxy", false},
 		{"patroni", &p.Patroni, "patroni", false}, {"etcd_client", &p.EtcdClient, "pgha", false}, {"etcd_peer", &p.EtcdPeer, "pgha", true},
 		{"stats", &p.Stats, "haproxy", false}, {"health", &p.Health, "haproxy", false}, {"api", &p.API, "pgha", true},
 	}
@@ -304,7 +305,8 @@ func (s Settings) Validate() error {
 	}
 	errs = append(errs, validateParameters(s.Postgres), s.Firewall.validate(""))
 	for name, n := range s.Nodes {
-		errs = append(errs, ValidateName("node name", name), validateText("memory of node "+name, n.Memory), validateParameters(n.Postgres), n.Firewall.validate(" of node "+name))
+		errs = append(errs, ValidateName("node name", name), validateText("memory of node "+name, n.Memory),
+			validateParameters(n.Postgres), n.Firewall.validate(" of node "+name))
 	}
 	return errors.Join(errs...)
 }

@@ -57,7 +57,8 @@ func TestPortsCheck(t *testing.T) {
 		t.Errorf("default ports: %v", err)
 	}
 	p.Stats = p.API
-	if names, err := p.Check(); err == nil || !slices.Equal(names, []string{"api", "stats"}) || err.Error() != "8432 is the port of both stats and api" {
+	if names, err := p.Check(); err == nil || !slices.Equal(names, []string{"api", "stats"}) ||
+		err.Error() != "8432 is the port of both stats and api" {
 		t.Errorf("a port given twice: %v, %v", names, err)
 	}
 	p.Patroni = 0

@@ -68,7 +68,8 @@ func (w *WaitingServer) newCertificate() (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	leaf, err := ca.Sign(csr, pki.LeafSpec{Identity: pki.Identity{ClusterID: id.String(), Node: w.Node, Role: pki.RoleNode}, CommonName: w.Node, DNSNames: []string{w.Node}}, now)
+	leaf, err := ca.Sign(csr, pki.LeafSpec{Identity: pki.Identity{ClusterID: id.String(), Node: w.Node, Role: pki.RoleNode},
+		CommonName: w.Node, DNSNames: []string{w.Node}}, now)
 	if err != nil {
 		return tls.Certificate{}, err
 	}

@@ -76,7 +76,8 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 	}
 	data := 0
 	for i, n := range d.Nodes {
-		node := PlannedNode{Name: NodeName(string(n.Name)), Role: cluster.NodeRole(strings.ToLower(cmp.Or(string(n.Role), string(cluster.RoleData))))}
+		node := PlannedNode{Name: NodeName(string(n.Name)),
+			Role: cluster.NodeRole(strings.ToLower(cmp.Or(string(n.Role), string(cluster.RoleData))))}
 		if n.Name == "" {
 			return f, fmt.Errorf("node %d of the list has no name: write {name: n%d, address: 10.0.0.1%d}", i+1, i+1, i+1)
 		}
@@ -96,7 +97,8 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 		node.Address = a
 		for _, o := range f.Nodes {
 			if o.Name == node.Name || o.Address == node.Address {
-				return f, fmt.Errorf("two nodes are %s at %s and %s at %s: each has a name and an address of its own", o.Name, o.Address, node.Name, node.Address)
+				return f, fmt.Errorf("two nodes are %s at %s and %s at %s: each has a name and an address of its own",
+					o.Name, o.Address, node.Name, node.Address)
 			}
 			if o.Address.Is4() != a.Is4() {
 				return f, fmt.Errorf("nodes %s (%s) and %s (%s) mix IPv4 and IPv6, which a cluster does not support: use one address family",

@@ -16,13 +16,16 @@ nodes:
 `
 
 func TestClusterFile(t *testing.T) {
-	plain, err := ParseClusterFile("cluster.yml", []byte(clusterFile+"settings: {clients: [10.0.0.0/16, 10.1.0.0/16], async: on, postgresql: {work_mem: 64MB}}\n"))
+	plain, err := ParseClusterFile("cluster.yml",
+		[]byte(clusterFile+"settings: {clients: [10.0.0.0/16, 10.1.0.0/16], async: on, postgresql: {work_mem: 64MB}}\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := ClusterFile{Cluster: "main", Nodes: []PlannedNode{
-		{"n1", netip.MustParseAddr("10.0.0.11"), "data"}, {"n2", netip.MustParseAddr("10.0.0.12"), "data"}, {"w", netip.MustParseAddr("10.0.0.13"), "witness"},
-	}, Settings: []Change{{Key: "async", Value: "on"}, {Key: "clients", Value: "10.0.0.0/16,10.1.0.0/16"}, {Key: "postgresql.work_mem", Value: "64MB"}}}
+		{"n1", netip.MustParseAddr("10.0.0.11"), "data"}, {"n2", netip.MustParseAddr("10.0.0.12"), "data"},
+		{"w", netip.MustParseAddr("10.0.0.13"), "witness"},
+	}, Settings: []Change{{Key: "async", Value: "on"}, {Key: "clients", Value: "10.0.0.0/16,10.1.0.0/16"},
+		{Key: "postgresql.work_mem", Value: "64MB"}}}
 	if diff := cmp.Diff(want, plain, cmpAddrs); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
@@ -30,7 +33,10 @@ func TestClusterFile(t *testing.T) {
 		t.Errorf("%s begins", plain.BootstrapNode().Name)
 	}
 	// A byte order mark, CRLF and alternative spellings do not change the result.
-	handEdited := "\ufeff" + strings.ReplaceAll(strings.NewReplacer("n1", "N1.Example.COM", "n2", `"n2"`, "witness", "Witness", "10.0.0.12", "::ffff:10.0.0.12").Replace(clusterFile), "\n", "\r\n")
+	handEdited := "\ufeff" +
+		strings.ReplaceAll(strings.NewReplacer("n1", "N1.Example.COM", "n2", `"n2"`, "witness",
+			"Witness", "10.0.0.12", "::ffff:10.0.0.12").Replace(clusterFile),
+			"\n", "\r\n")
 	if got, err := ParseClusterFile("cluster.yml", []byte(handEdited)); err != nil || got.Topology() != plain.Topology() {
 		t.Errorf("%s, want %s: %v", got.Topology(), plain.Topology(), err)
 	}
@@ -59,7 +65,8 @@ func TestClusterFileErrors(t *testing.T) {
 		"a reserved name":        {strings.Replace(clusterFile, "n2", "postgres", 1), "reserved"},
 	} {
 		_, err := ParseClusterFile("cluster.yml", []byte(tc.text))
-		if err == nil || !strings.Contains(err.Error(), tc.wantMsg) || strings.Contains(err.Error(), "\n") || !strings.HasPrefix(err.Error(), "cluster.yml") {
+		if err == nil || !strings.Contains(err.Error(), tc.wantMsg) || strings.Contains(err.Error(), "\n") ||
+			!strings.HasPrefix(err.Error(), "cluster.yml") {
 			t.Errorf("%s: %v, want one line with %q", name, err, tc.wantMsg)
 		}
 	}

@@ -20,7 +20,8 @@ func TestDocumentRoundTrip(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, s) {
 		t.Errorf("%v, %v in:\n%s", Compare(s, got), err, doc)
 	}
-	for _, empty := range []cluster.Settings{{Profile: "fast", ClientNets: s.ClientNets}, {Profile: "wide", ClientNets: s.ClientNets, Async: true}} {
+	for _, empty := range []cluster.Settings{{Profile: "fast", ClientNets: s.ClientNets},
+		{Profile: "wide", ClientNets: s.ClientNets, Async: true}} {
 		got, err := ParseDocument(empty, FormatDocument(empty, nil))
 		if err != nil || len(Compare(empty, got)) > 0 {
 			t.Errorf("%v, %v", Compare(empty, got), err)

@@ -147,7 +147,8 @@ func decodeError(path string, data []byte, err error) error {
 	var ye yaml.Error
 	if !errors.As(err, &ye) || ye.GetToken() == nil {
 		// Only the address has a custom decoder, whose errors have no position.
-		return fmt.Errorf("%s:%d: key %q: this is not an IP address: write it as 10.0.0.5", path, max(1, lineOf(data, "address")), "address")
+		return fmt.Errorf("%s:%d: key %q: this is not an IP address: write it as 10.0.0.5",
+			path, max(1, lineOf(data, "address")), "address")
 	}
 	line := ye.GetToken().Position.Line
 	key, message := keyAt(data, line), ye.GetMessage()
@@ -212,16 +213,19 @@ func (c File) check() *configError {
 	switch c.Firewall.Mode {
 	case "", FirewallPorts, FirewallOff:
 	case FirewallHost:
-		return keyError("firewall.mode", fmt.Errorf("it is tried before it holds: leave the key out and use pgha firewall apply --mode %s --node %s", FirewallHost, c.Name))
+		return keyError("firewall.mode",
+			fmt.Errorf("it is tried before it holds: leave the key out and use pgha firewall apply --mode %s --node %s", FirewallHost, c.Name))
 	default:
-		return keyError("firewall.mode", fmt.Errorf("%q is no mode of this file: use %s, or leave it out for the cluster's (pgha firewall show)", c.Firewall.Mode, FirewallOff))
+		return keyError("firewall.mode",
+			fmt.Errorf("%q is no mode of this file: use %s, or leave it out for the cluster's (pgha firewall show)", c.Firewall.Mode, FirewallOff))
 	}
 	if s := c.Sandbox.Children; s != "" && s != ChildrenConfined && s != ChildrenUnconfined {
 		return keyError("sandbox.children", fmt.Errorf("%q is neither %s nor %s", s, ChildrenConfined, ChildrenUnconfined))
 	}
 	for _, dir := range c.Sandbox.Writable {
 		if !filepath.IsAbs(dir) || filepath.Clean(dir) == "/" || strings.ContainsFunc(dir, unicode.IsControl) {
-			return keyError("sandbox.writable", fmt.Errorf("%q is no absolute path of a directory: write it as [/data/fast, /data/archive]", dir))
+			return keyError("sandbox.writable",
+				fmt.Errorf("%q is no absolute path of a directory: write it as [/data/fast, /data/archive]", dir))
 		}
 	}
 	if _, err := parseLevel(c.Log.Level); err != nil {

@@ -29,7 +29,8 @@ func TestIsLockoutSafe(t *testing.T) {
 		{"off", host, with(func(f *fw) { f.Mode, f.Rules = FirewallOff, []string{"deny tcp/2"} }), true},
 		{"host", fw{Mode: FirewallPorts}, fw{Mode: FirewallHost}, false},
 		{"ports of off", fw{Mode: FirewallOff}, fw{Mode: FirewallPorts}, true},
-		{"ports of off, with a deny that counts from now on", fw{Mode: FirewallOff, Rules: []string{"deny tcp/2"}}, fw{Mode: FirewallPorts, Rules: []string{"deny tcp/2"}}, false},
+		{"ports of off, with a deny that counts from now on", fw{Mode: FirewallOff, Rules: []string{"deny tcp/2"}},
+			fw{Mode: FirewallPorts, Rules: []string{"deny tcp/2"}}, false},
 		{"more managers", host, with(func(f *fw) { f.Managers = parsePrefixes("10.0.0.0/16", "10.1.0.0/16") }), true},
 		{"a larger network", host, with(func(f *fw) { f.Managers = parsePrefixes("10.0.0.0/8") }), true},
 		{"a smaller network", host, with(func(f *fw) { f.Managers = parsePrefixes("10.0.0.0/24") }), false},
@@ -67,11 +68,13 @@ func TestFirewallSettings(t *testing.T) {
 	}{
 		{"", Change{Key: KeyFirewallMode, Value: "host"}, "firewall.mode: ports -> host", ""},
 		{"n2", Change{Key: KeyFirewallMode, Value: "off"}, "firewall.mode on n2: (not set) -> off", ""},
-		{"", Change{Key: KeyFirewallManagers, Value: "10.1.0.0/16, fd00::1"}, "firewall.managers: (not set) -> 10.1.0.0/16, fd00::1/128", ""},
+		{"", Change{Key: KeyFirewallManagers, Value: "10.1.0.0/16, fd00::1"},
+			"firewall.managers: (not set) -> 10.1.0.0/16, fd00::1/128", ""},
 		{"", Change{Key: KeyFirewallRules, Value: "allow  tcp/9100 from 10.0.0.1/32,10.2.0.0/16;deny udp/5", Op: ChangeAdd},
 			"firewall.rules: (not set) -> allow tcp/9100 from 10.0.0.1, 10.2.0.0/16; deny udp/5", ""},
 		{"n1", Change{Key: KeyFirewallRules, Value: "allow tcp/7", Op: ChangeAdd}, "firewall.rules on n1: (not set) -> allow tcp/7", ""},
-		{"", Change{Key: KeyFirewallRules, Value: "deny  udp/5", Op: ChangeRemove}, "firewall.rules: allow tcp/9100 from 10.0.0.1, 10.2.0.0/16; deny udp/5 -> allow tcp/9100 from 10.0.0.1, 10.2.0.0/16", ""},
+		{"", Change{Key: KeyFirewallRules, Value: "deny  udp/5", Op: ChangeRemove},
+			"firewall.rules: allow tcp/9100 from 10.0.0.1, 10.2.0.0/16; deny udp/5 -> allow tcp/9100 from 10.0.0.1, 10.2.0.0/16", ""},
 		{"", Change{Key: KeyFirewallLog, Value: "off"}, "firewall.log: on -> off", ""},
 		{"", Change{Key: KeyFirewallLog, Value: "on"}, "firewall.log: off -> on", ""},
 		{"", Change{Key: KeyFirewallLog, Value: "loud"}, "", "on or off"},
@@ -108,7 +111,8 @@ func TestFirewallSettings(t *testing.T) {
 		t.Errorf("the document changes %v:\n%s", diff, FormatDocument(s, nil))
 	}
 	firewalls := FirewallsOf(s)
-	want := cluster.Firewall{Mode: FirewallHost, Managers: s.Firewall.Managers, Rules: []string{"allow tcp/9100 from 10.0.0.1, 10.2.0.0/16", "allow tcp/7"}}
+	want := cluster.Firewall{Mode: FirewallHost, Managers: s.Firewall.Managers,
+		Rules: []string{"allow tcp/9100 from 10.0.0.1, 10.2.0.0/16", "allow tcp/7"}}
 	if got := firewalls.ForNode("n1", ""); !sameJSON(got, want) {
 		t.Errorf("on n1 holds %+v", got)
 	}
@@ -121,7 +125,9 @@ func TestFirewallSettings(t *testing.T) {
 	if got := (Firewalls{}).ForNode("n1", FirewallPorts).Mode; got != FirewallPorts {
 		t.Errorf("the default is %s", got)
 	}
-	if back := FirewallsOf(firewalls.ApplyTo(cluster.Settings{Profile: "wide", Nodes: map[string]cluster.NodeSettings{"n9": {Firewall: cluster.Firewall{Mode: "off"}}}})); !sameJSON(back, firewalls) {
+	if back := FirewallsOf(firewalls.ApplyTo(cluster.Settings{Profile: "wide",
+		Nodes: map[string]cluster.NodeSettings{"n9": {Firewall: cluster.Firewall{Mode: "off"}}}})); !sameJSON(back,
+		firewalls) {
 		t.Errorf("%+v becomes %+v", firewalls, back)
 	}
 }

@@ -12,8 +12,10 @@ import (
 func FuzzDocument(f *testing.F) {
 	f.Add(FormatDocument(testSettings, nil))
 	for _, s := range []string{
-		"", "profile: wide\n", "profile: [a]\n", "clients: 10.0.0.0/8\n", "clients:\n  - 10.0.0.0/8\n  - \"2001:db8::/32\"\n", "async: yes\n", "postgresql:\n  work_mem: 8MB\n  Work_Mem: 9MB\n",
-		"nodes:\n  n1:\n    memory: 4GB\n    postgresql:\n      work_mem: 8MB\n", "a: &a [x]\nb: *a\n", "profile: |\n  fast\n", "hba:\n  - hostssl all app 10.0.0.0/8 scram-sha-256\n",
+		"", "profile: wide\n", "profile: [a]\n", "clients: 10.0.0.0/8\n",
+		"clients:\n  - 10.0.0.0/8\n  - \"2001:db8::/32\"\n", "async: yes\n", "postgresql:\n  work_mem: 8MB\n  Work_Mem: 9MB\n",
+		"nodes:\n  n1:\n    memory: 4GB\n    postgresql:\n      work_mem: 8MB\n", "a: &a [x]\nb: *a\n", "profile: |\n  fast\n",
+		"hba:\n  - hostssl all app 10.0.0.0/8 scram-sha-256\n",
 		"nodes: {n1: {memory: -1}}", "\t", "profile: fast\nprofile: wide\n", "x: 1\n", "--- a\n--- b\n", "postgresql: {ssl: off}",
 	} {
 		f.Add(s)
@@ -46,7 +48,8 @@ func FuzzConfig(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(good)
-	for _, s := range []string{"", "x", "cluster: [", "cluster: a\ncluster: b\n", "ports: {api: 99999999999999999999}", "address: x", "address: ::1%lo", "--- a\n--- b", "firewall.rules: !0\n0", "a: &a [*a]\n", "role: *x"} {
+	for _, s := range []string{"", "x", "cluster: [", "cluster: a\ncluster: b\n", "ports: {api: 99999999999999999999}", "address: x",
+		"address: ::1%lo", "--- a\n--- b", "firewall.rules: !0\n0", "a: &a [*a]\n", "role: *x"} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -23,7 +23,8 @@ func LockDaemon(p Paths) (unlock func(), err error) {
 		return nil, fmt.Errorf("open lock file: %w", err)
 	}
 	for try := 0; ; try++ {
-		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil || !errors.Is(err, unix.EWOULDBLOCK) || try == maxLockRetries {
+		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil ||
+			!errors.Is(err, unix.EWOULDBLOCK) || try == maxLockRetries {
 			break
 		}
 		time.Sleep(50 * time.Millisecond)

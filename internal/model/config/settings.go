@@ -281,7 +281,8 @@ func changeSetting(s *cluster.Settings, node string, c Change) error {
 		return unknownKey(c.Key)
 	}
 	if node != "" {
-		return fmt.Errorf("%s is a setting of the whole cluster: leave --node out; a node has memory, %sNAME and %sNAME of its own", c.Key, ParameterPrefix, FirewallPrefix)
+		return fmt.Errorf("%s is a setting of the whole cluster: leave --node out; a node has memory, %sNAME and %sNAME of its own",
+			c.Key, ParameterPrefix, FirewallPrefix)
 	}
 	x := settings[i]
 	next, err := x.applyChange(x.get(*s), normalizeRules(c))
@@ -410,7 +411,8 @@ func unknownKey(key string) error {
 	} else if near := ClosestMatch(key, keys); near != "" {
 		hint = fmt.Sprintf(" (did you mean %s)", near)
 	}
-	return fmt.Errorf("there is no setting %q%s: use one of %s, %sNAME for a parameter of PostgreSQL, or memory with --node NAME", key, hint, strings.Join(keys, ", "), ParameterPrefix)
+	return fmt.Errorf("there is no setting %q%s: use one of %s, %sNAME for a parameter of PostgreSQL, or memory with --node NAME",
+		key, hint, strings.Join(keys, ", "), ParameterPrefix)
 }
 
 // cloneSettings copies the maps that a change may modify.

@@ -31,17 +31,25 @@ func TestChangeSettings(t *testing.T) {
 	}{
 		{"the profile", "", []Change{{Key: "profile", Value: "wide"}}, []string{"profile: fast -> wide"}, ""},
 		{"its default", "", []Change{{Key: "profile", Op: ChangeUnset}}, nil, ""},
-		{"several", "", []Change{{Key: "async", Value: "sync"}, {Key: "postgresql.work_mem", Value: "9MB"}}, []string{"async: on -> off", "postgresql.work_mem: 8MB -> 9MB"}, ""},
+		{"several", "", []Change{{Key: "async", Value: "sync"}, {Key: "postgresql.work_mem", Value: "9MB"}},
+			[]string{"async: on -> off", "postgresql.work_mem: 8MB -> 9MB"}, ""},
 		{"the same", "", []Change{{Key: "postgresql.work_mem", Value: "8MB"}}, nil, ""},
-		{"another case", "", []Change{{Key: "postgresql.WORK_MEM", Value: "9MB"}}, []string{"postgresql.WORK_MEM: (not set) -> 9MB", "postgresql.work_mem: 8MB -> (not set)"}, ""},
+		{"another case", "", []Change{{Key: "postgresql.WORK_MEM", Value: "9MB"}},
+			[]string{"postgresql.WORK_MEM: (not set) -> 9MB", "postgresql.work_mem: 8MB -> (not set)"}, ""},
 		{"unset", "", []Change{{Key: "postgresql.Work_Mem", Op: ChangeUnset}}, []string{"postgresql.work_mem: 8MB -> (not set)"}, ""},
 		{"unset what is not set", "", []Change{{Key: "postgresql.port", Op: ChangeUnset}}, nil, ""},
-		{"a list", "", []Change{{Key: "clients", Value: "10.0.0.0/8, 10.9.0.0/16"}}, []string{"clients: 10.0.0.0/16 -> 10.0.0.0/8, 10.9.0.0/16"}, ""},
-		{"more of a list", "", []Change{{Key: "clients", Value: "10.9.0.0/16,10.0.0.0/16", Op: ChangeAdd}}, []string{"clients: 10.0.0.0/16 -> 10.0.0.0/16, 10.9.0.0/16"}, ""},
-		{"less of a list", "", []Change{{Key: "probes", Value: "10.0.0.9", Op: ChangeRemove}}, []string{"probes: 10.0.0.9 -> (not set)"}, ""},
-		{"rules", "", []Change{{Key: "hba", Value: "hostssl  a b all cert ;hostssl c d all reject", Op: ChangeAdd}}, []string{"hba: hostssl app app all scram-sha-256 -> hostssl app app all scram-sha-256; hostssl a b all cert; hostssl c d all reject"}, ""},
-		{"of a node", "n1", []Change{{Key: "memory", Value: "2GB"}, {Key: "postgresql.work_mem", Value: "1MB"}}, []string{"memory on n1: (not set) -> 2GB", "postgresql.work_mem on n1: (not set) -> 1MB"}, ""},
-		{"nothing of a node", "n2", []Change{{Key: "memory", Op: ChangeUnset}, {Key: "postgresql.work_mem", Op: ChangeUnset}}, []string{"memory on n2: 4GB -> (not set)", "postgresql.work_mem on n2: 9MB -> (not set)"}, ""},
+		{"a list", "", []Change{{Key: "clients", Value: "10.0.0.0/8, 10.9.0.0/16"}},
+			[]string{"clients: 10.0.0.0/16 -> 10.0.0.0/8, 10.9.0.0/16"}, ""},
+		{"more of a list", "", []Change{{Key: "clients", Value: "10.9.0.0/16,10.0.0.0/16", Op: ChangeAdd}},
+			[]string{"clients: 10.0.0.0/16 -> 10.0.0.0/16, 10.9.0.0/16"}, ""},
+		{"less of a list", "", []Change{{Key: "probes", Value: "10.0.0.9", Op: ChangeRemove}},
+			[]string{"probes: 10.0.0.9 -> (not set)"}, ""},
+		{"rules", "", []Change{{Key: "hba", Value: "hostssl  a b all cert ;hostssl c d all reject", Op: ChangeAdd}},
+			[]string{"hba: hostssl app app all scram-sha-256 -> hostssl app app all scram-sha-256; hostssl a b all cert; hostssl c d all reject"}, ""},
+		{"of a node", "n1", []Change{{Key: "memory", Value: "2GB"}, {Key: "postgresql.work_mem", Value: "1MB"}},
+			[]string{"memory on n1: (not set) -> 2GB", "postgresql.work_mem on n1: (not set) -> 1MB"}, ""},
+		{"nothing of a node", "n2", []Change{{Key: "memory", Op: ChangeUnset}, {Key: "postgresql.work_mem", Op: ChangeUnset}},
+			[]string{"memory on n2: 4GB -> (not set)", "postgresql.work_mem on n2: 9MB -> (not set)"}, ""},
 
 		{"a pooler", "", []Change{{Key: "pooler", Value: "transaction"}}, []string{"pooler: off -> transaction"}, ""},
 		{"no pooler", "", []Change{{Key: "pooler", Value: "off"}}, nil, ""},
@@ -68,7 +76,8 @@ func TestChangeSettings(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			before := sampleSettings()
 			got, err := Apply(before, c.node, c.changes)
-			if diff := cmp.Diff(sampleSettings(), before, cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
+			if diff := cmp.Diff(sampleSettings(), before, cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }),
+				cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
 				t.Errorf("the old settings were changed: %s", diff)
 			}
 			if c.wantErr != "" {
@@ -93,7 +102,8 @@ func TestChangeSettings(t *testing.T) {
 
 func TestClosestMatch(t *testing.T) {
 	names := []string{"work_mem", "max_connections", "DateStyle", "jit"}
-	for in, want := range map[string]string{"work_men": "work_mem", "maxconnections": "max_connections", "datestile": "DateStyle", "something_else": "", "git": "jit"} {
+	for in, want := range map[string]string{"work_men": "work_mem", "maxconnections": "max_connections",
+		"datestile": "DateStyle", "something_else": "", "git": "jit"} {
 		if got := ClosestMatch(in, names); got != want {
 			t.Errorf("%s: %q, want %q", in, got, want)
 		}

@@ -16,9 +16,11 @@ func TestStateRoundTrip(t *testing.T) {
 		t.Errorf("without a file: %v", err)
 	}
 	want := State{
-		ClusterID: "c", ClusterName: "shop", Node: "n1", Role: cluster.RoleData, Phase: PhaseReady, CreatedAt: time.Now().UTC().Truncate(time.Second),
-		IsBootstrapNode: true, Bootstrapped: true, Adopted: "/data", SystemID: "7", TokenID: "t", InitialCluster: map[string]string{"n1": "https://10.0.0.1:2380"},
-		Settings: &testSettings, SANs: []string{"db"},
+		ClusterID: "c", ClusterName: "shop", Node: "n1", Role: cluster.RoleData,
+		Phase: PhaseReady, CreatedAt: time.Now().UTC().Truncate(time.Second),
+		IsBootstrapNode: true, Bootstrapped: true, Adopted: "/data", SystemID: "7", TokenID: "t",
+		InitialCluster: map[string]string{"n1": "https://10.0.0.1:2380"},
+		Settings:       &testSettings, SANs: []string{"db"},
 	}
 	if err := want.Save(p); err != nil {
 		t.Fatal(err)

@@ -64,7 +64,8 @@ func normalize(node ast.Node, t reflect.Type, key string) (_ ast.Node, err error
 	case t == textType && isScalar:
 		return scalar, nil
 	case t == textType:
-		return nil, errorAt(node, `%s takes one value, not a YAML %s: write the value in quotes, such as "a, b"`, key, node.Type().YAMLName())
+		return nil, errorAt(node, `%s takes one value, not a YAML %s: write the value in quotes, such as "a, b"`,
+			key, node.Type().YAMLName())
 	case t == reflect.SliceOf(textType) && isScalar:
 		list := ast.Sequence(node.GetToken(), true)
 		list.Values = []ast.Node{scalar}

@@ -19,7 +19,8 @@ func TestEquivalentSettings(t *testing.T) {
 		{"postgresql.work_mem: 8MB, postgresql: {jit: off}", "postgresql: {work_mem: 8MB, jit: 'off'}"},
 		{"postgresql: null, postgresql.cron.timezone: UTC", "postgresql: {cron.timezone: UTC}"},
 		{"postgresql: {a.b: &v 0.10, a.c: *v, a.d: !!str 007}", "postgresql: {a.b: '0.10', a.c: '0.10', a.d: '007'}"},
-		{"firewall: {mode: false, log: No, managers: 10.1.0.0/16}", "firewall.mode: off, firewall.log: off, firewall.managers: [10.1.0.0/16]"},
+		{"firewall: {mode: false, log: No, managers: 10.1.0.0/16}",
+			"firewall.mode: off, firewall.log: off, firewall.managers: [10.1.0.0/16]"},
 		{"async: False, md5: TRUE, pooler: false", "async: off, md5: on, pooler: off"},
 	} {
 		var results [2]any

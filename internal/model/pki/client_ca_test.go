@@ -36,7 +36,8 @@ func TestClientCertificateDoesNotChainToClusterCA(t *testing.T) {
 	}
 	valid := func(root *x509.Certificate, usage x509.ExtKeyUsage) bool {
 		_, err := cert.Verify(x509.VerifyOptions{
-			Roots: newCertPool([]*x509.Certificate{root}), Intermediates: newCertPool([]*x509.Certificate{signer.cert}), KeyUsages: []x509.ExtKeyUsage{usage},
+			Roots: newCertPool([]*x509.Certificate{root}), Intermediates: newCertPool([]*x509.Certificate{signer.cert}),
+			KeyUsages: []x509.ExtKeyUsage{usage},
 		})
 		return err == nil
 	}
@@ -61,7 +62,8 @@ func TestClientKeyDerivationIsStable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := key.Bytes(); err != nil || hex.EncodeToString(got) != "caade3681762d1f1e07c9edd51283cc4ae10c76adacbb20f25f362e5bf6d2fae" {
+	if got, err := key.Bytes(); err != nil ||
+		hex.EncodeToString(got) != "caade3681762d1f1e07c9edd51283cc4ae10c76adacbb20f25f362e5bf6d2fae" {
 		t.Errorf("derived %x, %v", got, err)
 	}
 }

@@ -63,7 +63,8 @@ func FuzzSign(f *testing.F) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if reason := specMismatch(leaf, spec); reason != "" || leaf.IsCA || len(leaf.EmailAddresses) > 0 || len(leaf.URIs) != 1 || len(leaf.ExtKeyUsage) != 2 || len(leaf.UnknownExtKeyUsage) > 0 {
+			if reason := specMismatch(leaf, spec); reason != "" || leaf.IsCA || len(leaf.EmailAddresses) > 0 ||
+				len(leaf.URIs) != 1 || len(leaf.ExtKeyUsage) != 2 || len(leaf.UnknownExtKeyUsage) > 0 {
 				t.Errorf("signed something else than was asked for: %s", reason)
 			}
 			if err := checkIssuer(leaf, ca.cert); err != nil {

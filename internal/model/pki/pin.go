@@ -68,7 +68,8 @@ func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now
 	}
 	leaf, ca := chain[0], chain[len(chain)-1]
 	if have := spkiHash(ca); subtle.ConstantTimeCompare(have[:], pin[:]) != 1 {
-		return nil, fmt.Errorf("%w: pin of %q is %x, want %x: wrong address, or someone in the middle", ErrPinMismatch, ca.Subject, have, pin)
+		return nil, fmt.Errorf("%w: pin of %q is %x, want %x: wrong address, or someone in the middle",
+			ErrPinMismatch, ca.Subject, have, pin)
 	}
 	caCluster, err := checkCA(ca)
 	if err != nil {
@@ -85,7 +86,8 @@ func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now
 	if _, err := leaf.Verify(x509.VerifyOptions{
 		Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}); err != nil {
-		return nil, fmt.Errorf("certificate valid from %s to %s, clock says %s: %w", formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now), err)
+		return nil, fmt.Errorf("certificate valid from %s to %s, clock says %s: %w",
+			formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now), err)
 	}
 	id, err := IdentityOf(leaf)
 	if err != nil {

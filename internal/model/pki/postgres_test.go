@@ -119,7 +119,8 @@ func TestPostgreSQLAcceptsBundle(t *testing.T) {
 		{"wrong address", "does not match host name", []string{"host=192.0.2.1"}},
 		{"another user than the certificate's", "certificate authentication failed", []string{"user=replicator"}},
 		// A connection reset can hide the alert, so accept any TLS error.
-		{"certificate of another cluster", "SSL", []string{"sslcert=" + other.BundlePath(RoleAdmin), "sslkey=" + other.BundlePath(RoleAdmin)}},
+		{"certificate of another cluster",
+			"SSL", []string{"sslcert=" + other.BundlePath(RoleAdmin), "sslkey=" + other.BundlePath(RoleAdmin)}},
 		{"server of another cluster", "certificate verify failed", []string{"sslrootcert=" + writeCA(t, newCA(t, clusterA, now))}},
 		{"no certificate", "requires a valid client certificate", []string{"sslcert=/nonexistent", "sslkey=/nonexistent"}},
 	} {

@@ -91,7 +91,8 @@ func (r *Reloader) current() *tlsMaterial {
 	r.lastErr = ""
 	if m != r.cur {
 		r.cur = m
-		r.log.Info("certificate reloaded", "role", r.role, "serial", m.cert.Leaf.SerialNumber.Text(16), "expires", formatTime(m.cert.Leaf.NotAfter))
+		r.log.Info("certificate reloaded", "role", r.role, "serial", m.cert.Leaf.SerialNumber.Text(16),
+			"expires", formatTime(m.cert.Leaf.NotAfter))
 	}
 	return m
 }
@@ -152,7 +153,9 @@ func (r *Reloader) ClientConfig(verify func(Identity) error) *tls.Config {
 
 // DialTLS returns a dialer for [net/http.Transport] that calls ClientConfig for each connection, so that a long-lived client
 // picks up changes to ca.crt. timeout covers both the connection and the handshake.
-func (r *Reloader) DialTLS(timeout time.Duration, verify func(Identity) error) func(ctx context.Context, network, addr string) (net.Conn, error) {
+func (r *Reloader) DialTLS(
+	timeout time.Duration, verify func(Identity) error,
+) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()

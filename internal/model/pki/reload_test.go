@@ -100,10 +100,13 @@ func TestClientRefusesServer(t *testing.T) {
 		{name: "good, by name", host: serverName, want: func(err error) bool { return err == nil }},
 		{name: "wrong name", host: "other.example.test", want: isA[x509.HostnameError]},
 		{name: "wrong address", host: "192.0.2.1", want: isA[x509.HostnameError]},
-		{name: "refused by the caller", verify: func(Identity) error { return refusal }, want: func(err error) bool { return errors.Is(err, refusal) }},
+		{name: "refused by the caller", verify: func(Identity) error { return refusal },
+			want: func(err error) bool { return errors.Is(err, refusal) }},
 		{name: "man in the middle with a CA of the same name", ca: newCA(t, clusterA, now), want: isA[x509.UnknownAuthorityError]},
-		{name: "other cluster", ca: newCA(t, clusterB, now), spec: specFor(clusterB, "n1", RoleNode), want: isA[x509.UnknownAuthorityError]},
-		{name: "leaf of another cluster by this CA", ca: withWrongClusterID(ca), spec: specFor(clusterB, "n1", RoleNode), want: func(err error) bool { return errors.Is(err, ErrOtherCluster) }},
+		{name: "other cluster", ca: newCA(t, clusterB, now), spec: specFor(clusterB, "n1", RoleNode),
+			want: isA[x509.UnknownAuthorityError]},
+		{name: "leaf of another cluster by this CA", ca: withWrongClusterID(ca), spec: specFor(clusterB, "n1", RoleNode),
+			want: func(err error) bool { return errors.Is(err, ErrOtherCluster) }},
 		{name: "expired", spec: expired, want: func(err error) bool {
 			var e x509.CertificateInvalidError
 			return errors.As(err, &e) && e.Reason == x509.Expired

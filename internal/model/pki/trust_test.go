@@ -141,7 +141,8 @@ func TestNeedsRenewalWhenSignerChanges(t *testing.T) {
 	if due, reason := NeedsRenewal(b, spec, TrustFile(old.CertPEM(), next.CertPEM()), now); due {
 		t.Errorf("the CA that has signed still signs: %s", reason)
 	}
-	if due, reason := NeedsRenewal(b, spec, TrustFile(next.CertPEM(), old.CertPEM()), now); !due || !strings.Contains(reason, "signs no more") {
+	if due, reason := NeedsRenewal(b, spec, TrustFile(next.CertPEM(), old.CertPEM()), now); !due ||
+		!strings.Contains(reason, "signs no more") {
 		t.Errorf("another CA signs now: %v %q", due, reason)
 	}
 }

@@ -53,7 +53,8 @@ const (
 // decideAccess compares a path's attributes with its rule. The text describes the violation and, for a refusal, the remedy.
 func decideAccess(want accessRule, have fileAttrs) (accessAction, string) {
 	if want.dir != have.mode.IsDir() || !want.dir && !have.mode.IsRegular() {
-		return accessRefuse, fmt.Sprintf("%s is a %s: put back what pgha has written there, or take this host out with pgha reset --force and join again", want.path, fileKind(have.mode))
+		return accessRefuse, fmt.Sprintf("%s is a %s: put back what pgha has written there, or take this host out with pgha reset --force and join again",
+			want.path, fileKind(have.mode))
 	}
 	perm := have.mode.Perm()
 	excess := perm &^ want.mode & 0o077
@@ -68,15 +69,18 @@ func decideAccess(want accessRule, have fileAttrs) (accessAction, string) {
 	case want.dir:
 		return accessOK, ""
 	case have.uid != want.uid:
-		return accessRefuse, fmt.Sprintf("%s belongs to user %d, who may have changed it: look at it, then run %s", want.path, have.uid, fixCommand)
+		return accessRefuse, fmt.Sprintf("%s belongs to user %d, who may have changed it: look at it, then run %s",
+			want.path, have.uid, fixCommand)
 	case excess&0o022 != 0 || wrongGroup && perm&0o020 != 0:
 		return accessRefuse, fmt.Sprintf("%s can be changed by others (mode %04o): look at it, then run %s", want.path, perm, fixCommand)
 	case want.sensitivity == holdsKey && (excess != 0 || wrongGroup):
-		return accessRefuse, fmt.Sprintf("%s can be read by others (mode %04o), who may have taken a copy of the key: run %s, start pgha again, then %s", want.path, perm, fixCommand, want.remedy)
+		return accessRefuse, fmt.Sprintf("%s can be read by others (mode %04o), who may have taken a copy of the key: run %s, start pgha again, then %s",
+			want.path, perm, fixCommand, want.remedy)
 	case excess == 0 && !wrongGroup || want.mode&0o004 != 0: // world-readable by design
 		return accessOK, ""
 	case want.sensitivity == holdsPassword:
-		return accessRepair, fmt.Sprintf("%s could be read by others (mode %04o, group %d), who may know the password in it: pgha rotate passwords makes new ones", want.path, perm, have.gid)
+		return accessRepair, fmt.Sprintf("%s could be read by others (mode %04o, group %d), who may know the password in it: pgha rotate passwords makes new ones",
+			want.path, perm, have.gid)
 	}
 	return accessRepair, fmt.Sprintf("%s could be read by others (mode %04o, group %d)", want.path, perm, have.gid)
 }
@@ -106,20 +110,24 @@ func accessRules(p config.Paths, role cluster.NodeRole, keys pki.Dir, owners Own
 	}
 	for _, r := range role.Roles() {
 		o := keys.Owners[r]
-		out = append(out, accessRule{path: keys.BundlePath(r), mode: 0o600, uid: o.UID, gid: o.GID, sensitivity: holdsKey, remedy: "pgha cert renew"})
+		out = append(out,
+			accessRule{path: keys.BundlePath(r), mode: 0o600, uid: o.UID, gid: o.GID, sensitivity: holdsKey, remedy: "pgha cert renew"})
 	}
 	if role != cluster.RoleData {
 		return out
 	}
 	pg, ha := int(owners.Postgres.GID), int(owners.HAProxy.GID)
 	return append(out,
-		accessRule{path: p.SealingKey(), mode: 0o600, sensitivity: holdsKey, remedy: "pgha rotate passwords and pgha rotate ca, for it opens both"},
+		accessRule{path: p.SealingKey(), mode: 0o600, sensitivity: holdsKey,
+			remedy: "pgha rotate passwords and pgha rotate ca, for it opens both"},
 		// These files are encrypted and useless without that key.
 		accessRule{path: p.SealedCAKey(), mode: 0o600}, accessRule{path: p.Secrets(), mode: 0o600},
 		accessRule{path: keys.BundlePath(pki.RolePooler), mode: 0o600, sensitivity: holdsKey, remedy: "pgha cert renew"},
 		accessRule{path: p.StatsPassword(), mode: 0o600, sensitivity: holdsPassword},
-		accessRule{path: p.PatroniDir(), dir: true, mode: 0o750, gid: pg}, accessRule{path: p.PatroniYML(), mode: 0o640, gid: pg, sensitivity: holdsPassword},
-		accessRule{path: p.HAProxyDir(), dir: true, mode: 0o750, gid: ha}, accessRule{path: p.HAProxyCfg(), mode: 0o640, gid: ha, sensitivity: holdsPassword},
+		accessRule{path: p.PatroniDir(), dir: true, mode: 0o750, gid: pg},
+		accessRule{path: p.PatroniYML(), mode: 0o640, gid: pg, sensitivity: holdsPassword},
+		accessRule{path: p.HAProxyDir(), dir: true, mode: 0o750, gid: ha},
+		accessRule{path: p.HAProxyCfg(), mode: 0o640, gid: ha, sensitivity: holdsPassword},
 	)
 }
 
@@ -150,7 +158,8 @@ func CheckAccess(p config.Paths, role cluster.NodeRole, keys pki.Dir, owners Own
 			return repaired, errors.New(text)
 		case accessRepair:
 			if err := repairAccess(path, rule, sys); err != nil {
-				return repaired, fmt.Errorf("%s, which cannot be set right: %w: run chown %d:%d %s && chmod %04o %s", text, err, rule.uid, rule.gid, path, rule.mode, path)
+				return repaired, fmt.Errorf("%s, which cannot be set right: %w: run chown %d:%d %s && chmod %04o %s",
+					text, err, rule.uid, rule.gid, path, rule.mode, path)
 			}
 			repaired = append(repaired, text)
 		}
@@ -207,7 +216,8 @@ func resolveTrustedLinks(path string) (string, error) {
 			return "", fmt.Errorf("the owner of %s cannot be told here", next)
 		}
 		link, last := st.Mode()&fs.ModeSymlink != 0, len(rest) == 1
-		if reason := decidePathElement(next, fileAttrs{st.Mode(), int(sys.Uid), int(sys.Gid)}); reason != "" && (link || !last) { // the caller checks the final element
+		// the caller checks the final element
+		if reason := decidePathElement(next, fileAttrs{st.Mode(), int(sys.Uid), int(sys.Gid)}); reason != "" && (link || !last) {
 			return "", fmt.Errorf("%s is a link, and %s", path, reason)
 		}
 		rest = rest[1:]

@@ -64,7 +64,8 @@ func TestCheckAccess(t *testing.T) {
 		if err := os.Chmod(path, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := checkDataNodeAccess(p); err == nil || !strings.Contains(err.Error(), wantErr) || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), "\n") {
+		if _, err := checkDataNodeAccess(p); err == nil || !strings.Contains(err.Error(), wantErr) ||
+			!strings.Contains(err.Error(), path) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s is open to others: %v", path, err)
 		}
 		if st, err := os.Stat(path); err != nil || st.Mode().Perm() != 0o644 {
@@ -94,7 +95,8 @@ func TestCheckAccessFollowsLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(os.MkdirAll(p.Etcd(), 0o700), move(p.Etcd(), etcd, etcd), move(p.Log, logs, "./"+up), move(p.Lib, lib, lib), os.Chmod(etcd, 0o755)); err != nil {
+	if err := errors.Join(os.MkdirAll(p.Etcd(), 0o700), move(p.Etcd(), etcd, etcd), move(p.Log, logs, "./"+up),
+		move(p.Lib, lib, lib), os.Chmod(etcd, 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	repaired, err := checkDataNodeAccess(p)
@@ -111,15 +113,19 @@ func TestCheckAccessFollowsLinks(t *testing.T) {
 		corrupt, repair func() error
 		wantErr         string
 	}{
-		"somebody else's link": {func() error { return os.Lchown(p.Etcd(), 1000, 0) }, func() error { return os.Lchown(p.Etcd(), 0, 0) }, "belongs to user 1000, who could change it: run chown -h root " + filepath.Join(lib, filepath.Base(p.Etcd()))},
-		"a way that others write to": {func() error { return os.Chmod(filepath.Dir(logs), 0o757) }, func() error { return os.Chmod(filepath.Dir(logs), 0o755) },
+		"somebody else's link": {func() error { return os.Lchown(p.Etcd(), 1000, 0) }, func() error { return os.Lchown(p.Etcd(), 0, 0) },
+			"belongs to user 1000, who could change it: run chown -h root " + filepath.Join(lib, filepath.Base(p.Etcd()))},
+		"a way that others write to": {func() error { return os.Chmod(filepath.Dir(logs), 0o757) },
+			func() error { return os.Chmod(filepath.Dir(logs), 0o755) },
 			filepath.Dir(logs) + " on its way can be changed by others (mode 0757): run chmod go-w"},
-		"an absent disk": {func() error { return os.Rename(etcd, etcd+"-") }, func() error { return os.Rename(etcd+"-", etcd) }, "is its disk mounted?"},
+		"an absent disk": {func() error { return os.Rename(etcd, etcd+"-") },
+			func() error { return os.Rename(etcd+"-", etcd) }, "is its disk mounted?"},
 	} {
 		if err := tc.corrupt(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := checkDataNodeAccess(p); err == nil || !strings.Contains(err.Error(), tc.wantErr) || strings.Contains(err.Error(), "\n") {
+		if _, err := checkDataNodeAccess(p); err == nil || !strings.Contains(err.Error(), tc.wantErr) ||
+			strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %v, want %q", name, err, tc.wantErr)
 		}
 		if err := tc.repair(); err != nil {

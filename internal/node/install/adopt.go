@@ -53,7 +53,8 @@ func (a *Adoption) Notes(clients []netip.Prefix) []string {
 	if len(out) == 0 {
 		return a.notes
 	}
-	return append(slices.Clone(a.notes), fmt.Sprintf("pg_hba.conf has let clients in from %[1]s, which this cluster does not: if they still come from there, pgha config set clients+=%[1]s", strings.Join(out, ",")))
+	return append(slices.Clone(a.notes),
+		fmt.Sprintf("pg_hba.conf has let clients in from %[1]s, which this cluster does not: if they still come from there, pgha config set clients+=%[1]s", strings.Join(out, ",")))
 }
 
 // parseHBANetworks parses address and mask pairs from pg_hba.conf, skipping loopback addresses.
@@ -95,7 +96,8 @@ func PrecheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 	}
 	owner, err := postgresUser()
 	if err == nil && info.UID != int(owner.UID) {
-		return info, fmt.Errorf("%s belongs to uid %d, PostgreSQL runs as uid %d: chown -R %s %s first", dir, info.UID, owner.UID, patroni.OSUser, dir)
+		return info, fmt.Errorf("%s belongs to uid %d, PostgreSQL runs as uid %d: chown -R %s %s first",
+			dir, info.UID, owner.UID, patroni.OSUser, dir)
 	}
 	return info, checkLinkedDirs(dir)
 }
@@ -155,7 +157,8 @@ func (s singleUser) findConf(info patroni.DataDirInfo) (string, error) {
 	}
 	// Use the file from the last start, unless it lies in a data directory, which may be another server's.
 	if text, err := postgres.ReadDataFile(s.dir, "postmaster.opts"); err == nil {
-		if m := configFileRE.FindStringSubmatch(string(text)); m != nil && isFile(m[1]) && !isFile(filepath.Join(filepath.Dir(m[1]), "PG_VERSION")) {
+		if m := configFileRE.FindStringSubmatch(string(text)); m != nil && isFile(m[1]) &&
+			!isFile(filepath.Join(filepath.Dir(m[1]), "PG_VERSION")) {
 			return m[1], nil
 		}
 	}
@@ -209,16 +212,20 @@ func isFile(path string) bool {
 const (
 	settingsQuery = `SELECT ARRAY[f.name, f.setting, s.setting, f.sourcefile] FROM pg_file_settings f
 LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name) ORDER BY f.seqno`
-	slotsQuery         = `SELECT ARRAY[slot_name::text, slot_type, plugin::text, database::text] FROM pg_replication_slots ORDER BY slot_name`
-	md5RolesQuery      = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword LIKE 'md5%' ORDER BY rolname`
-	superuserQuery     = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname = '` + patroni.Superuser + `' AND rolsuper AND rolcanlogin`
-	reservedRolesQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname IN ('` + patroni.ReplicationUser + `', '` + patroni.RewindUser + `', '` + patroni.MonitorUser + `') AND rolpassword IS NOT NULL ORDER BY rolname`
-	tablespacesQuery   = `SELECT ARRAY[pg_tablespace_location(oid)] FROM pg_tablespace WHERE pg_tablespace_location(oid) <> '' ORDER BY 1`
-	networksQuery      = `SELECT DISTINCT ARRAY[address, netmask] FROM pg_hba_file_rules WHERE type LIKE 'host%' AND auth_method <> 'reject' AND database <> '{replication}' AND netmask IS NOT NULL`
+	slotsQuery     = `SELECT ARRAY[slot_name::text, slot_type, plugin::text, database::text] FROM pg_replication_slots ORDER BY slot_name`
+	md5RolesQuery  = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword LIKE 'md5%' ORDER BY rolname`
+	superuserQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname = '` +
+		patroni.Superuser + `' AND rolsuper AND rolcanlogin`
+	reservedRolesQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname IN ('` + patroni.ReplicationUser + `', '` +
+		patroni.RewindUser + `', '` + patroni.MonitorUser + `') AND rolpassword IS NOT NULL ORDER BY rolname`
+	tablespacesQuery = `SELECT ARRAY[pg_tablespace_location(oid)] FROM pg_tablespace WHERE pg_tablespace_location(oid) <> '' ORDER BY 1`
+	networksQuery    = `SELECT DISTINCT ARRAY[address, netmask] FROM pg_hba_file_rules WHERE type LIKE 'host%' AND auth_method <> 'reject' AND database <> '{replication}' AND netmask IS NOT NULL`
 	// These methods admit roles that may have no password.
-	authMethodsQuery       = `SELECT DISTINCT ARRAY[auth_method] FROM pg_hba_file_rules WHERE auth_method NOT IN ('scram-sha-256', 'md5', 'password', 'reject') AND database <> '{replication}' AND user_name <> '{` + patroni.Superuser + `}' ORDER BY 1`
-	passwordlessRolesQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword IS NULL AND rolname NOT IN ('` + patroni.Superuser + `', '` + patroni.ReplicationUser + `', '` + patroni.RewindUser + `') AND rolname !~ '^pgha' ORDER BY rolname`
-	localesQuery           = `SELECT DISTINCT ARRAY[l::text, datname::text] FROM pg_database, unnest(ARRAY[datcollate, datctype]) AS l`
+	authMethodsQuery = `SELECT DISTINCT ARRAY[auth_method] FROM pg_hba_file_rules WHERE auth_method NOT IN ('scram-sha-256', 'md5', 'password', 'reject') AND database <> '{replication}' AND user_name <> '{` +
+		patroni.Superuser + `}' ORDER BY 1`
+	passwordlessRolesQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword IS NULL AND rolname NOT IN ('` +
+		patroni.Superuser + `', '` + patroni.ReplicationUser + `', '` + patroni.RewindUser + `') AND rolname !~ '^pgha' ORDER BY rolname`
+	localesQuery = `SELECT DISTINCT ARRAY[l::text, datname::text] FROM pg_database, unnest(ARRAY[datcollate, datctype]) AS l`
 )
 
 // PlanAdoption inspects an existing PostgreSQL, without changing it, using the binaries that will run it. It returns PostgreSQL's
@@ -243,11 +250,13 @@ func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
 	if hba, err := a.server.showParameter(ctx, "hba_file"); err == nil && !isFile(hba) {
 		a.server.extraOptions = []string{"hba_file=" + os.DevNull}
 	}
-	results, err := a.server.run(ctx, nil, settingsQuery, slotsQuery, md5RolesQuery, superuserQuery, reservedRolesQuery, tablespacesQuery, localesQuery, networksQuery, authMethodsQuery, passwordlessRolesQuery)
+	results, err := a.server.run(ctx, nil, settingsQuery, slotsQuery, md5RolesQuery, superuserQuery, reservedRolesQuery,
+		tablespacesQuery, localesQuery, networksQuery, authMethodsQuery, passwordlessRolesQuery)
 	if err != nil {
 		return nil, a.startupError(err)
 	}
-	settings, slots, md5, superuser, reserved, tablespaces, locales := results[0], results[1], results[2], results[3], results[4], results[5], results[6]
+	settings, slots, md5, superuser, reserved, tablespaces, locales :=
+		results[0], results[1], results[2], results[3], results[4], results[5], results[6]
 	if len(superuser) == 0 {
 		return nil, fmt.Errorf("pgha works as the superuser %[1]s, and this database has none that may log in: start the old server, run CREATE ROLE %[1]s SUPERUSER LOGIN (or ALTER ROLE), stop it, and try again", patroni.Superuser)
 	}

@@ -154,16 +154,20 @@ func testAdoptionRefusals(t *testing.T, s oldServer) {
 			}
 			return func() { _ = os.Chown(s.dir, int(s.owner.UID), int(s.owner.GID)) }
 		}, []string{"belongs to uid 0", "chown -R postgres"}},
-		{"a locale that is not here", conf("lc_messages = 'tlh_QO.utf8'\n"), []string{`invalid value for parameter "lc_messages": "tlh_QO.utf8"`, "dpkg-reconfigure locales"}},
-		{"a library that is not here", conf("shared_preload_libraries = 'pg_klingon'\n"), []string{`could not access file "pg_klingon"`, "install the package"}},
-		{"a mistake", conf("work_mem = many\n"), []string{`invalid value for parameter "work_mem": "many"`, "see that the old server starts"}},
+		{"a locale that is not here", conf("lc_messages = 'tlh_QO.utf8'\n"),
+			[]string{`invalid value for parameter "lc_messages": "tlh_QO.utf8"`, "dpkg-reconfigure locales"}},
+		{"a library that is not here", conf("shared_preload_libraries = 'pg_klingon'\n"),
+			[]string{`could not access file "pg_klingon"`, "install the package"}},
+		{"a mistake", conf("work_mem = many\n"),
+			[]string{`invalid value for parameter "work_mem": "many"`, "see that the old server starts"}},
 		{"a byte-order mark", func(t *testing.T) func() {
 			undo := s.appendFile(t, "postgresql.conf", "include 'windows.conf'\n")
 			more := s.appendFile(t, "windows.conf", "\ufeff# by Notepad\nwork_mem = 8MB\n")
 			return func() { undo(); more() }
 		}, []string{"byte-order mark", "windows.conf was saved"}},
 		{"an include that is gone", conf("include '/nowhere/more.conf'\n"), []string{"/nowhere/more.conf"}},
-		{"a superuser that may not log in", sql("ALTER ROLE postgres NOLOGIN", "ALTER ROLE postgres LOGIN"), []string{"CREATE ROLE postgres SUPERUSER LOGIN"}},
+		{"a superuser that may not log in", sql("ALTER ROLE postgres NOLOGIN", "ALTER ROLE postgres LOGIN"),
+			[]string{"CREATE ROLE postgres SUPERUSER LOGIN"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			undo := tc.setup(t)
@@ -279,22 +283,27 @@ include '`+more+`'
 	if err != nil {
 		t.Fatal(err)
 	}
-	if notes := strings.Join(a.settings.notes(), "\n"); !strings.Contains(notes, `log_line_prefix="\xe9 " (the settings of a cluster are UTF-8`) {
+	if notes := strings.Join(a.settings.notes(), "\n"); !strings.Contains(notes,
+		`log_line_prefix="\xe9 " (the settings of a cluster are UTF-8`) {
 		t.Errorf("a value in another encoding: %s", notes)
 	}
-	wantClusterWide := map[string]string{"work_mem": "16MB", "shared_buffers": "64MB", "max_connections": "128", "wal_keep_size": "1GB", "maintenance_work_mem": "65MB", "wal_level": "logical", "max_replication_slots": "12"}
+	wantClusterWide := map[string]string{"work_mem": "16MB", "shared_buffers": "64MB", "max_connections": "128", "wal_keep_size": "1GB",
+		"maintenance_work_mem": "65MB", "wal_level": "logical", "max_replication_slots": "12"}
 	if diff := cmp.Diff(wantClusterWide, a.settings.ClusterWide); diff != "" {
 		t.Errorf("carried (-want +got):\n%s", diff)
 	}
-	for name, want := range map[string]string{"deadlock_timeout": "7s", "my.setting": "it's # \xfc \\ \n", "log_min_duration_statement": "1s", "work_mem": "16MB"} {
+	for name, want := range map[string]string{"deadlock_timeout": "7s", "my.setting": "it's # \xfc \\ \n",
+		"log_min_duration_statement": "1s", "work_mem": "16MB"} {
 		if got := a.settings.Retained[name]; got != want {
 			t.Errorf("%s is kept as %q, want %q", name, got, want)
 		}
 	}
 	notes := strings.Join(a.Notes([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}), "\n")
 	for _, want := range []string{
-		"fsync=off, full_page_writes=off (without it", "synchronous_commit=off", "port=5433", "max_worker_processes=1", "synchronous_standby_names=ANY 1 (n2)",
-		`are let in with it: 'Old App'; set it again (pgha user passwd NAME)`, `their passwords are taken away: replicator`, "keep WAL there: barman",
+		"fsync=off, full_page_writes=off (without it", "synchronous_commit=off", "port=5433",
+		"max_worker_processes=1", "synchronous_standby_names=ANY 1 (n2)",
+		`are let in with it: 'Old App'; set it again (pgha user passwd NAME)`,
+		`their passwords are taken away: replicator`, "keep WAL there: barman",
 		"nobody logs in by ident, ldap, peer any more", "(pgha user passwd NAME): 'by LDAP'\n",
 		"from 172.16.0.0/12,fd00::/8, which", "pgha config set clients+=172.16.0.0/12,fd00::/8",
 	} {

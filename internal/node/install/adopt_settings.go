@@ -69,7 +69,8 @@ func classifySettings(list []fileSetting) adoptedSettings {
 	var generated map[string]bool // non-nil for a former pgha cluster
 	if last["unix_socket_directories"].Value == config.DefaultPaths().PostgresSocket() {
 		generated = generatedSettings()
-		if command := last["archive_command"].Value; command == patroni.NoopArchiveCommand || strings.Contains(command, config.DefaultPaths().BackupConf()) {
+		if command := last["archive_command"].Value; command == patroni.NoopArchiveCommand ||
+			strings.Contains(command, config.DefaultPaths().BackupConf()) {
 			// Do not inherit the former cluster's backups.
 			generated["archive_mode"], generated["archive_command"], generated["archive_timeout"] = true, true, true
 		}
@@ -93,7 +94,8 @@ func classifySettings(list []fileSetting) adoptedSettings {
 		case owned:
 			out.Dropped = append(out.Dropped, droppedSetting{name, s.Value, reason})
 		case patroni.IsAdjustable(name) && !utf8.ValidString(s.Value):
-			out.Dropped = append(out.Dropped, droppedSetting{name, fmt.Sprintf("%q", s.Value), "the settings of a cluster are UTF-8: set it again with pgha config set"})
+			out.Dropped = append(out.Dropped,
+				droppedSetting{name, fmt.Sprintf("%q", s.Value), "the settings of a cluster are UTF-8: set it again with pgha config set"})
 		case err != nil:
 			out.Dropped = append(out.Dropped, droppedSetting{name, s.Value, err.Error()})
 		default:

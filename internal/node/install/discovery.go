@@ -81,7 +81,8 @@ func decideAction(o observation) (Action, string) {
 			continue
 		}
 		if clusters[h.clusterID] = h.node.Name; h.cluster != o.cluster {
-			return ActionRefuseForeign, fmt.Sprintf("%s is a node of cluster %s, and the file is of cluster %s: take it out of the file, or pgha reset there", h.node.Name, h.cluster, o.cluster)
+			return ActionRefuseForeign, fmt.Sprintf("%s is a node of cluster %s, and the file is of cluster %s: take it out of the file, or pgha reset there",
+				h.node.Name, h.cluster, o.cluster)
 		}
 	}
 	if len(clusters) > 1 {
@@ -90,7 +91,8 @@ func decideAction(o observation) (Action, string) {
 			hosts = append(hosts, host)
 		}
 		slices.Sort(hosts)
-		return ActionRefuseForeign, fmt.Sprintf("%s are of different clusters: take the hosts of the other cluster out of the file, or pgha reset there", strings.Join(hosts, " and "))
+		return ActionRefuseForeign, fmt.Sprintf("%s are of different clusters: take the hosts of the other cluster out of the file, or pgha reset there",
+			strings.Join(hosts, " and "))
 	}
 	for _, h := range o.others {
 		if h.registeredAs != "" && !o.joinInterrupted {
@@ -101,7 +103,8 @@ func decideAction(o observation) (Action, string) {
 					break
 				}
 			}
-			return ActionRefuse, fmt.Sprintf("cluster %s has this host as its node %s already, and nothing of it is here: the machine was made again. On %s: pgha member replace %s, then here pgha join with the token that it prints", h.cluster, h.registeredAs, signer, h.registeredAs)
+			return ActionRefuse, fmt.Sprintf("cluster %s has this host as its node %s already, and nothing of it is here: the machine was made again. On %s: pgha member replace %s, then here pgha join with the token that it prints",
+				h.cluster, h.registeredAs, signer, h.registeredAs)
 		}
 	}
 	if len(names[hostMember]) > 0 {
@@ -209,7 +212,8 @@ func (g Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeRes
 	case resp.Waiting:
 		h.state, h.reason = hostOtherSecret, fmt.Sprintf("%s waits too, and has another secret: give all hosts the same", n.Name)
 	default:
-		h.state, h.reason = hostUnverified, fmt.Sprintf("%s is a member of cluster %s, which does not know the secret yet, or not any more; where it runs for long already: pgha token create there", n.Name, resp.ClusterName)
+		h.state, h.reason = hostUnverified, fmt.Sprintf("%s is a member of cluster %s, which does not know the secret yet, or not any more; where it runs for long already: pgha token create there",
+			n.Name, resp.ClusterName)
 	}
 	return h
 }

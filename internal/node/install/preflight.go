@@ -37,7 +37,8 @@ func CheckFresh(p config.Paths, bootstrap bool) (interrupted *config.State, err 
 	case s.Phase == config.PhasePreparing:
 		return nil, fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset", config.SetupCommand(s))
 	default:
-		return nil, fmt.Errorf("this host is already node %q of cluster %q (%s): see pgha status; to use it for another cluster, pgha reset first", s.Node, s.ClusterName, s.ClusterID)
+		return nil, fmt.Errorf("this host is already node %q of cluster %q (%s): see pgha status; to use it for another cluster, pgha reset first",
+			s.Node, s.ClusterName, s.ClusterID)
 	}
 	for dir, contents := range map[string]string{p.Etcd(): "etcd data", p.PKI(): "certificates"} {
 		empty, err := host.DirEmpty(dir)
@@ -45,7 +46,8 @@ func CheckFresh(p config.Paths, bootstrap bool) (interrupted *config.State, err 
 			return nil, err
 		}
 		if !empty {
-			return nil, fmt.Errorf("%s holds the %s of a node, but %s is missing: restore that file if this is still a node, or move %s away", dir, contents, p.State(), p.Lib)
+			return nil, fmt.Errorf("%s holds the %s of a node, but %s is missing: restore that file if this is still a node, or move %s away",
+				dir, contents, p.State(), p.Lib)
 		}
 	}
 	if _, err := os.Stat(p.Config()); err == nil {
@@ -126,7 +128,8 @@ func CheckDisk(p config.Paths, c config.File) error {
 			return err
 		}
 		if free < need {
-			return fmt.Errorf("the disk of %s is nearly full: %s free of %s, a %s node needs %s at least: free some space", d, config.FormatBytes(free), config.FormatBytes(total), c.Role, config.FormatBytes(need))
+			return fmt.Errorf("the disk of %s is nearly full: %s free of %s, a %s node needs %s at least: free some space",
+				d, config.FormatBytes(free), config.FormatBytes(total), c.Role, config.FormatBytes(need))
 		}
 	}
 	return nil

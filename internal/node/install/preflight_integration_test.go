@@ -46,7 +46,8 @@ func TestCheckDisk(t *testing.T) {
 		"witness":                func() error { return CheckDisk(full, testConfig("w", cluster.RoleWitness)) },
 		"data, directory chosen": func() error { return CheckDisk(p, data) },
 	} {
-		if err := f(); err == nil || !strings.Contains(err.Error(), "nearly full") || !strings.Contains(err.Error(), "of 64.0 MB") || !strings.Contains(err.Error(), small) {
+		if err := f(); err == nil || !strings.Contains(err.Error(), "nearly full") ||
+			!strings.Contains(err.Error(), "of 64.0 MB") || !strings.Contains(err.Error(), small) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -68,7 +68,8 @@ func TestCheckFresh(t *testing.T) {
 
 func TestCheckAddress(t *testing.T) {
 	c := testConfig("n1", cluster.RoleWitness)
-	if err := CheckAddress(c); err == nil || !strings.Contains(err.Error(), "10.0.0.1 is not on this host") || !strings.Contains(err.Error(), "--address") {
+	if err := CheckAddress(c); err == nil || !strings.Contains(err.Error(), "10.0.0.1 is not on this host") ||
+		!strings.Contains(err.Error(), "--address") {
 		t.Errorf("a foreign address: %v", err)
 	}
 	c.Address = netip.MustParseAddr("127.0.0.1")

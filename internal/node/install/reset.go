@@ -141,7 +141,8 @@ func moveAside(p config.Paths, asideDir string) error {
 	move(p.Config())
 	for _, e := range entries {
 		// The records of pgha harden belong to the host, not to the node.
-		if path := filepath.Join(p.Lib, e.Name()); path != p.State() && e.Name() != filepath.Base(harden.DefaultDir) && !strings.HasPrefix(e.Name(), config.ResetDirPrefix) {
+		if path := filepath.Join(p.Lib, e.Name()); path != p.State() && e.Name() != filepath.Base(harden.DefaultDir) &&
+			!strings.HasPrefix(e.Name(), config.ResetDirPrefix) {
 			move(path)
 		}
 	}

@@ -45,7 +45,8 @@ func BeginRestore(p config.Paths, cfg config.File, bundle RecoveryBundle, sans [
 	sans = append(slices.Clone(sans), bundle.dataNodeSANs()...)
 	slices.Sort(sans)
 	s := config.State{
-		ClusterID: bundle.Identity.ID, ClusterName: bundle.Identity.Name, Node: cfg.Name, Role: cluster.RoleData, Phase: config.PhasePreparing,
+		ClusterID: bundle.Identity.ID, ClusterName: bundle.Identity.Name, Node: cfg.Name,
+		Role: cluster.RoleData, Phase: config.PhasePreparing,
 		CreatedAt: now, IsBootstrapNode: true, Restored: true, Settings: &bundle.Settings, SANs: slices.Compact(sans),
 		InitialCluster: map[string]string{cfg.Name: cluster.Member{Addr: cfg.Address, Ports: cfg.Ports}.PeerURL()},
 	}
@@ -71,11 +72,13 @@ func BeginRestore(p config.Paths, cfg config.File, bundle RecoveryBundle, sans [
 	if err := startPreparing(p, s, cfg); err != nil {
 		return s, err
 	}
-	if err := writeKeys(p, PKIDir(p, owners), cfg, s, clusterKeys{ca, bundle.Trust, bundle.EncryptionKey, bundle.EncryptedCAKey, bundle.Secrets}, bundle.Settings, now); err != nil {
+	if err := writeKeys(p, PKIDir(p, owners), cfg, s,
+		clusterKeys{ca, bundle.Trust, bundle.EncryptionKey, bundle.EncryptedCAKey, bundle.Secrets}, bundle.Settings, now); err != nil {
 		return s, err
 	}
 	memberCache := config.ClusterCache{Members: []cluster.Member{SelfMember(cfg, s)}, Settings: bundle.Settings}
-	return s, errors.Join(fsx.WriteJSON(p.Roster(), memberCache, 0o600), fsx.WriteFile(p.Restored(), bundle.Snapshot, 0o600, fsx.KeepOwner, fsx.KeepOwner))
+	return s, errors.Join(fsx.WriteJSON(p.Roster(), memberCache, 0o600),
+		fsx.WriteFile(p.Restored(), bundle.Snapshot, 0o600, fsx.KeepOwner, fsx.KeepOwner))
 }
 
 // BeginClone is like [BeginRestore] for an independent cluster that can run alongside the original. The clone gets its own

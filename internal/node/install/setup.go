@@ -24,7 +24,9 @@ import (
 //
 // adopt is the PostgreSQL to take over, or nil for a new database. hooks run after the keys are written and add state that the
 // first start needs.
-func PrepareInit(ctx context.Context, p config.Paths, cfg config.File, settings cluster.Settings, sans []string, adopt *Adoption, hooks ...func(*config.State) error) (config.State, error) {
+func PrepareInit(ctx context.Context, p config.Paths, cfg config.File, settings cluster.Settings, sans []string,
+	adopt *Adoption, hooks ...func(*config.State) error,
+) (config.State, error) {
 	now := time.Now().UTC()
 	id, err := cluster.NewIdentity(cfg.Cluster, now)
 	if err != nil {
@@ -137,8 +139,11 @@ type clusterKeys struct {
 }
 
 // writeKeys writes the cluster's keys, and certificates of its first node.
-func writeKeys(p config.Paths, dir pki.Dir, cfg config.File, s config.State, keys clusterKeys, settings cluster.Settings, now time.Time) error {
-	err := errors.Join(keys.encryptionKey.Save(p.SealingKey()), dir.WriteCA(keys.trust), writeSecret(p.SealedCAKey(), keys.encryptedCAKey), writeSecret(p.Secrets(), keys.encryptedSecrets))
+func writeKeys(
+	p config.Paths, dir pki.Dir, cfg config.File, s config.State, keys clusterKeys, settings cluster.Settings, now time.Time,
+) error {
+	err := errors.Join(keys.encryptionKey.Save(p.SealingKey()), dir.WriteCA(keys.trust),
+		writeSecret(p.SealedCAKey(), keys.encryptedCAKey), writeSecret(p.Secrets(), keys.encryptedSecrets))
 	if err != nil {
 		return err
 	}
@@ -302,7 +307,8 @@ func (j *Joiner) writeDataNodeSecrets(resp cluster.JoinResponse) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(key.Save(j.paths.SealingKey()), writeSecret(j.paths.SealedCAKey(), resp.SealedCAKey), writeSecret(j.paths.Secrets(), encrypted))
+	return errors.Join(key.Save(j.paths.SealingKey()), writeSecret(j.paths.SealedCAKey(), resp.SealedCAKey),
+		writeSecret(j.paths.Secrets(), encrypted))
 }
 
 // Undo removes the files that Request wrote, after the cluster refused the join.

@@ -15,7 +15,8 @@ func BuildUnit(p config.Paths, cfg config.File, binary string) systemd.Unit {
 	u := systemd.Unit{Binary: binary, Witness: cfg.Role != cluster.RoleData}
 	dirs := []string{p.Etc, p.Lib, p.Run, p.Log}
 	u.Writable = append(u.Writable, dirs...)
-	dirs = append(dirs, p.PKI(), p.Etcd(), p.Snapshots(), p.PatroniDir(), p.HAProxyDir(), p.PoolerDir(), p.Backup(), filepath.Join(p.Lib, "postgres"), filepath.Join(p.Log, "postgres"))
+	dirs = append(dirs, p.PKI(), p.Etcd(), p.Snapshots(), p.PatroniDir(), p.HAProxyDir(), p.PoolerDir(),
+		p.Backup(), filepath.Join(p.Lib, "postgres"), filepath.Join(p.Log, "postgres"))
 	for _, dir := range append(dirs, cfg.Sandbox.Writable...) {
 		if real := resolveSymlinks(dir); real != filepath.Clean(dir) { // a link to another disk
 			u.Writable = append(u.Writable, real)
@@ -45,7 +46,8 @@ func resolveSymlinks(path string) string {
 }
 
 // systemDirs hold more than a database, so DatabaseDirs never returns them.
-var systemDirs = []string{"/", "/bin", "/boot", "/dev", "/etc", "/home", "/lib", "/opt", "/proc", "/root", "/run", "/sbin", "/sys", "/usr", "/usr/local", "/var", "/var/lib", "/var/log"}
+var systemDirs = []string{"/", "/bin", "/boot", "/dev", "/etc", "/home", "/lib", "/opt", "/proc", "/root",
+	"/run", "/sbin", "/sys", "/usr", "/usr/local", "/var", "/var/lib", "/var/log"}
 
 // DatabaseDirs returns the directories that a database needs to write: the parent of dataDir, where old data is set aside before
 // a reclone, and the WAL and tablespace locations.

@@ -34,7 +34,8 @@ func (ps *Manager) cleanAutoConf() error {
 	if err := fsx.WriteFile(path, []byte(cleaned), 0o600, int(owner.UID), int(owner.GID)); err != nil {
 		return fmt.Errorf("take back what ALTER SYSTEM has set: %w", err)
 	}
-	ps.n.Event(api.EventConfig, ps.n.Config.Name, api.ActorPgha, "ALTER SYSTEM had set %s, and pgha has taken it back before PostgreSQL starts: failover, replication and logins rest on it",
+	ps.n.Event(api.EventConfig, ps.n.Config.Name, api.ActorPgha,
+		"ALTER SYSTEM had set %s, and pgha has taken it back before PostgreSQL starts: failover, replication and logins rest on it",
 		strings.Join(names, ", "))
 	return nil
 }

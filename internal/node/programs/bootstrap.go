@@ -73,7 +73,8 @@ func (ps *Manager) repairBootstrap(ctx context.Context, w node.World) error {
 		ps.n.Log.Warn("a half-made bootstrap was undone", "why", reason)
 	}
 	if w.View.SystemID == "" && !pending {
-		return fsx.WriteFile(ps.bootstrapMarkerPath(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"), 0o600, fsx.KeepOwner, fsx.KeepOwner)
+		return fsx.WriteFile(ps.bootstrapMarkerPath(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"),
+			0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if w.View.SystemID != "" {
 		return ps.clearBootstrapMarker()

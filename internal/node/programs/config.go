@@ -33,7 +33,8 @@ func (ps *Manager) PatroniConfig(w node.World) patroni.Config {
 		EtcdAddr: ps.host.EtcdAddr, RESTUser: cluster.PatroniRESTUser,
 		ClientNets: w.Settings.ClientNets, Async: w.Settings.Async, Strict: w.Settings.Strict, Profile: w.Settings.Profile,
 		MemoryBytes: memory, CPUs: host.CPUs(), DiskBytes: disk, PrePromote: ps.hooks.PrePromote, BeforeStop: ps.hooks.BeforeStop,
-		Postgres: w.Settings.Postgres, NodePostgres: nodeSettings.Postgres, HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots,
+		Postgres: w.Settings.Postgres, NodePostgres: nodeSettings.Postgres,
+		HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots,
 	}
 	_, c.DataDiskBytes, _ = host.DiskFree(c.DataDir)
 	if _, err := os.Stat(ps.n.PKI.PostgresTrustPath()); err == nil { // PostgreSQL would not start with a missing file

@@ -25,12 +25,14 @@ func (ps *Manager) haproxySpec() supervisor.Spec {
 	return supervisor.Spec{
 		Name: "haproxy", Path: haproxyBin,
 		Args: []string{"-W", "-S", ps.haproxyMasterSocket(), "-f", ps.n.Paths.HAProxyCfg()},
-		Env:  supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: ps.proxyPolicy(), User: ps.host.Owners.HAProxy, Marker: ps.n.State.ClusterID + "/haproxy",
+		Env:  supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: ps.proxyPolicy(),
+		User: ps.host.Owners.HAProxy, Marker: ps.n.State.ClusterID + "/haproxy",
 		RunDir: ps.n.Paths.Run, LogFile: filepath.Join(ps.n.Paths.Log, "haproxy.log"), LogMax: logMax, LogKeep: logKeep,
 		ParseLine:  haproxy.ParseLogLine,
 		StopSignal: syscall.SIGTERM, Grace: 5 * time.Second, KillGroup: true,
-		Limits:  supervisor.Limits{NoFile: fileLimit(haproxyFileLimit)},
-		Restart: supervisor.RestartPolicy{MinBackoff: 10 * time.Millisecond, MaxBackoff: 5 * time.Second, Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
+		Limits: supervisor.Limits{NoFile: fileLimit(haproxyFileLimit)},
+		Restart: supervisor.RestartPolicy{MinBackoff: 10 * time.Millisecond, MaxBackoff: 5 * time.Second,
+			Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 		Health: func(ctx context.Context) error {
 			_, err := ps.Runtime.Info(ctx)
 			return err
@@ -73,11 +75,13 @@ func (ps *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 		return nil
 	}
 	c := haproxy.Config{
-		Self:   ps.n.Config.Name,
-		Ports:  haproxy.Ports{ReadWrite: ps.n.Config.Ports.ReadWrite, ReadOnly: ps.n.Config.Ports.ReadOnly, Stats: ps.n.Config.Ports.Stats, Health: ps.n.Config.Ports.Health, API: ps.n.Config.Ports.API},
+		Self: ps.n.Config.Name,
+		Ports: haproxy.Ports{ReadWrite: ps.n.Config.Ports.ReadWrite, ReadOnly: ps.n.Config.Ports.ReadOnly,
+			Stats: ps.n.Config.Ports.Stats, Health: ps.n.Config.Ports.Health, API: ps.n.Config.Ports.API},
 		Bundle: ps.n.PKI.BundlePath(pki.RoleHAProxy), CAFile: ps.n.PKI.CAPath(), SocketPath: ps.n.Paths.ProxySocket(),
 		StatsUser: cluster.StatsPageUser, StatsPassword: w.Secrets.StatsPage, Profile: w.Settings.Profile,
-		Pooled: ps.pooler.ready, Servers: backendServers(w), IPv6: host.HasIPv6(), MaxConn: ps.clientLimit(w), Direct: ps.directPort(ctx, w),
+		Pooled: ps.pooler.ready, Servers: backendServers(w), IPv6: host.HasIPv6(),
+		MaxConn: ps.clientLimit(w), Direct: ps.directPort(ctx, w),
 	}
 	if w.Settings.Pooler != "" {
 		c.Pooler, c.CancelSocket = poolerPort, ps.cancelSocket()
@@ -91,9 +95,10 @@ func (ps *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 	if err != nil {
 		return err
 	}
-	changed, err := ps.replaceFile(ctx, ps.n.Paths.HAProxyCfg(), text, ps.host.Owners.HAProxy, func(ctx context.Context, path string) error {
-		return haproxy.Validate(ctx, haproxyBin, path)
-	})
+	changed, err := ps.replaceFile(ctx, ps.n.Paths.HAProxyCfg(), text,
+		ps.host.Owners.HAProxy, func(ctx context.Context, path string) error {
+			return haproxy.Validate(ctx, haproxyBin, path)
+		})
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,8 @@ import (
 
 // testMembers returns two data nodes and a witness.
 func testMembers() []cluster.Member {
-	return []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
+	return []cluster.Member{{Name: "n1", Role: cluster.RoleData},
+		{Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
 }
 
 // newTestManager returns a Manager with temporary directories and no running processes.
@@ -32,7 +33,8 @@ func newTestManager(t *testing.T) *Manager {
 	c.Cluster, c.Name, c.Address = "shop", "n1", netip.MustParseAddr("10.0.0.1")
 	c.Postgres.BinDir = "/usr/lib/postgresql/15/bin"
 	return &Manager{n: node.New(p, c, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), host: Host{
-		Holds: &Holds{}, Watcher: postgres.New(postgres.Config{}), Gate: func() gate.Status { return gate.Status{} }, Voters: func() string { return "n1, n2" },
+		Holds: &Holds{}, Watcher: postgres.New(postgres.Config{}), Gate: func() gate.Status { return gate.Status{} },
+		Voters: func() string { return "n1, n2" },
 	}}
 }
 

@@ -26,7 +26,8 @@ func TestDatabaseDirs(t *testing.T) {
 		errs = append(errs, os.MkdirAll(d, 0o700))
 	}
 	link := filepath.Join(root, "link")
-	errs = append(errs, os.Symlink(wal, filepath.Join(data, "pg_wal")), os.Symlink(tablespace, filepath.Join(data, "pg_tblspc", "16384")), os.Symlink(data, link))
+	errs = append(errs, os.Symlink(wal, filepath.Join(data, "pg_wal")),
+		os.Symlink(tablespace, filepath.Join(data, "pg_tblspc", "16384")), os.Symlink(data, link))
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +72,8 @@ func TestUnitMakesSymlinkTargetsWritable(t *testing.T) {
 	for _, d := range []string{"lib", "big/log", "big/etcd", "big/postgres", "big/space"} {
 		errs = append(errs, os.MkdirAll(inRoot(d), 0o700))
 	}
-	errs = append(errs, os.Symlink(inRoot("big/log"), p.Log), os.Symlink("../big/etcd", p.Etcd()), os.Symlink(inRoot("big/postgres"), inRoot("lib/postgres")), os.Symlink(inRoot("big/space"), inRoot("space")))
+	errs = append(errs, os.Symlink(inRoot("big/log"), p.Log), os.Symlink("../big/etcd", p.Etcd()),
+		os.Symlink(inRoot("big/postgres"), inRoot("lib/postgres")), os.Symlink(inRoot("big/space"), inRoot("space")))
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +82,8 @@ func TestUnitMakesSymlinkTargetsWritable(t *testing.T) {
 	cfg.Sandbox.Writable = []string{inRoot("space"), "/data/fast"}
 	got := install.BuildUnit(p, cfg, "/usr/local/bin/pgha").Writable
 	slices.Sort(got)
-	want := []string{"/data/fast", inRoot("big/etcd"), inRoot("big/log"), inRoot("big/log/postgres"), inRoot("big/postgres"), inRoot("big/postgres/15"), inRoot("big/space"), p.Etc, p.Lib, inRoot("lib/postgres/15"), p.Log, p.Run, inRoot("space")}
+	want := []string{"/data/fast", inRoot("big/etcd"), inRoot("big/log"), inRoot("big/log/postgres"), inRoot("big/postgres"),
+		inRoot("big/postgres/15"), inRoot("big/space"), p.Etc, p.Lib, inRoot("lib/postgres/15"), p.Log, p.Run, inRoot("space")}
 	slices.Sort(want)
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
@@ -140,7 +143,8 @@ func TestUnitPreservesWritablePaths(t *testing.T) {
 		t.Errorf("after the data is gone (-before +after):\n%s", d)
 	}
 	cfg.Sandbox.Writable = []string{"/data/more"}
-	if next := rewrite(); !strings.Contains(next, "ReadWritePaths=-/data/more\n") || !strings.Contains(next, "ReadWritePaths=-/data/fast\n") {
+	if next := rewrite(); !strings.Contains(next, "ReadWritePaths=-/data/more\n") ||
+		!strings.Contains(next, "ReadWritePaths=-/data/fast\n") {
 		t.Errorf("a path more:\n%s", next)
 	}
 }

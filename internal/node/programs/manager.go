@@ -269,7 +269,9 @@ func stopChild(ctx context.Context, p *supervisor.Process) error {
 }
 
 // replaceFile writes text to path, readable by user's group, if text differs and passes check. It reports whether the file changed.
-func (ps *Manager) replaceFile(ctx context.Context, path string, text []byte, user *supervisor.User, check func(context.Context, string) error) (bool, error) {
+func (ps *Manager) replaceFile(
+	ctx context.Context, path string, text []byte, user *supervisor.User, check func(context.Context, string) error,
+) (bool, error) {
 	old, err := os.ReadFile(path)
 	if err == nil && bytes.Equal(old, text) {
 		return false, nil

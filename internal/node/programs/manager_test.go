@@ -106,7 +106,8 @@ func TestHolds(t *testing.T) {
 	check := func(name, wantReason string, down bool) {
 		t.Helper()
 		if got := h.Reason(); got != wantReason || h.IsDownExpected() != down {
-			t.Errorf("%s: Patroni waits for %q, want %q; PostgreSQL is down on purpose: %v, want %v", name, got, wantReason, h.IsDownExpected(), down)
+			t.Errorf("%s: Patroni waits for %q, want %q; PostgreSQL is down on purpose: %v, want %v",
+				name, got, wantReason, h.IsDownExpected(), down)
 		}
 	}
 	check("nothing", "", false)

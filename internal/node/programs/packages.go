@@ -100,7 +100,8 @@ func scanPendingRestarts(processes []runningProcess) []api.PendingRestart {
 func (ps *Manager) runningProcesses(ctx context.Context) []runningProcess {
 	var out []runningProcess
 	if p := ps.host.Watcher.Latest(); p.PID != 0 {
-		out = append(out, runningProcess{component: api.PartPostgres, pid: p.PID, binary: filepath.Join(ps.n.Config.Postgres.BinDir, "postgres")})
+		out = append(out,
+			runningProcess{component: api.PartPostgres, pid: p.PID, binary: filepath.Join(ps.n.Config.Postgres.BinDir, "postgres")})
 	}
 	if st := ps.Patroni.Status(); st.State == supervisor.Running {
 		out = append(out, runningProcess{component: api.PartPatroni, pid: st.PID, scripts: patroniFiles, started: st.StartedAt})
@@ -309,7 +310,8 @@ func (ps *Manager) runningVersions(ctx context.Context) map[string]string {
 // UpgradePackages upgrades this node's packages without restarting any process. It ignores cancellation to avoid a partial upgrade.
 func (ps *Manager) UpgradePackages(ctx context.Context) (changed []string, err error) {
 	if !ps.packages.upgradeMu.TryLock() {
-		return changed, cluster.Errorf(cluster.CodeConflict, "the packages of %s are being upgraded already: wait until that has ended", ps.n.Config.Name)
+		return changed, cluster.Errorf(cluster.CodeConflict, "the packages of %s are being upgraded already: wait until that has ended",
+			ps.n.Config.Name)
 	}
 	defer ps.packages.upgradeMu.Unlock()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)

@@ -39,7 +39,8 @@ func TestReplacedOnDisk(t *testing.T) {
 	if err := os.WriteFile(script, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	r := runningProcess{component: "a part", pid: cmd.Process.Pid, binary: program, scripts: []string{script, filepath.Join(dir, "none")}, started: time.Now().Add(time.Minute)}
+	r := runningProcess{component: "a part", pid: cmd.Process.Pid, binary: program,
+		scripts: []string{script, filepath.Join(dir, "none")}, started: time.Now().Add(time.Minute)}
 	check := func(name string, r runningProcess, want string) {
 		t.Helper()
 		got, err := replacedOnDisk("/proc", r)

@@ -41,7 +41,11 @@ func (ps *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 	return supervisor.Spec{
 		Name: "patroni", Path: path, Args: args,
 		// The postmaster inherits Patroni's protection from the OOM killer; a backend must be killed instead.
-		Env: append([]string{launcher, socket, session, "PGHA_ENVIRONMENT=" + string(extraEnv), "PGHA_COMPARED=" + ps.n.Paths.EtcdCompared(), "HOME=" + ps.n.Paths.PatroniDir(), "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}, supervisor.PlainEnv...), Dir: "/",
+		Env: append([]string{launcher, socket, session, "PGHA_ENVIRONMENT=" + string(extraEnv),
+			"PGHA_COMPARED=" + ps.n.Paths.EtcdCompared(), "HOME=" + ps.n.Paths.PatroniDir(),
+			"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"},
+			supervisor.PlainEnv...),
+		Dir:         "/",
 		OOMScoreAdj: oomScore(patroniOOM), Confine: ps.databasePolicy(),
 		User: ps.host.Owners.Postgres, Marker: ps.n.State.ClusterID + "/patroni",
 		RunDir: ps.n.Paths.Run, LogFile: filepath.Join(ps.n.Paths.Log, "patroni.log"), LogMax: logMax, LogKeep: logKeep,
@@ -49,11 +53,13 @@ func (ps *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 		StopSignal: syscall.SIGTERM, Grace: 90 * time.Second,
 		// SIGTERM would stop PostgreSQL. After SIGKILL, the new Patroni takes over the running server.
 		ReplaceSignal: syscall.SIGKILL,
-		Restart:       supervisor.RestartPolicy{MinBackoff: 200 * time.Millisecond, MaxBackoff: 15 * time.Second, Budget: supervisor.Budget{Failures: 8, HalfLife: 30 * time.Second}},
-		Exit:          classifyPatroniExit,
-		Before:        ps.beforePatroniStart,
+		Restart: supervisor.RestartPolicy{MinBackoff: 200 * time.Millisecond, MaxBackoff: 15 * time.Second,
+			Budget: supervisor.Budget{Failures: 8, HalfLife: 30 * time.Second}},
+		Exit:   classifyPatroniExit,
+		Before: ps.beforePatroniStart,
 		// A suspended or hung Patroni is killed and restarted while PostgreSQL keeps running.
-		Health: ps.patroniHealthCheck(), HealthGrace: StartTimeout, HealthEvery: time.Second, HealthTimeout: 3 * time.Second, HealthFailures: 3,
+		Health: ps.patroniHealthCheck(), HealthGrace: StartTimeout, HealthEvery: time.Second,
+		HealthTimeout: 3 * time.Second, HealthFailures: 3,
 	}
 }
 
@@ -127,9 +133,10 @@ func (ps *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
 	if err != nil {
 		return err
 	}
-	changed, err := ps.replaceFile(ctx, ps.n.Paths.PatroniYML(), text, ps.host.Owners.Postgres, func(ctx context.Context, path string) error {
-		return ps.validatePatroni(ctx, cfg, path+".check")
-	})
+	changed, err := ps.replaceFile(ctx, ps.n.Paths.PatroniYML(), text,
+		ps.host.Owners.Postgres, func(ctx context.Context, path string) error {
+			return ps.validatePatroni(ctx, cfg, path+".check")
+		})
 	if err != nil {
 		return err
 	}

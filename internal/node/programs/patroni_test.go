@@ -51,15 +51,19 @@ func TestObsoleteSlots(t *testing.T) {
 		{"no slots", map[string]any{"ttl": 30}, nil},
 		{"slots of another kind", map[string]any{"slots": "none"}, nil},
 		{"members only", map[string]any{"slots": map[string]any{"n1": physical, "n2": physical}}, nil},
-		{"one that has left", map[string]any{"slots": map[string]any{"n1": physical, "n3": physical, "lost_1": physical}}, []string{"lost_1", "n3"}},
+		{"one that has left", map[string]any{"slots": map[string]any{"n1": physical, "n3": physical, "lost_1": physical}},
+			[]string{"lost_1", "n3"}},
 		{"one that was never a member's", map[string]any{"slots": map[string]any{"barman": physical}}, nil},
-		{"an operator's logical slot", map[string]any{"slots": map[string]any{"cdc": map[string]any{"type": "logical", "database": "d", "plugin": "p"}}}, nil},
-		{"an operator's physical slot", map[string]any{"slots": map[string]any{"backup": map[string]any{"type": "physical", "lsn": 1}}}, nil},
+		{"an operator's logical slot",
+			map[string]any{"slots": map[string]any{"cdc": map[string]any{"type": "logical", "database": "d", "plugin": "p"}}}, nil},
+		{"an operator's physical slot",
+			map[string]any{"slots": map[string]any{"backup": map[string]any{"type": "physical", "lsn": 1}}}, nil},
 		{"no slot at all", map[string]any{"slots": map[string]any{"n9": nil}}, nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			former := []cluster.FormerMember{{Name: "n2"}, {Name: "n3"}} // n2 has joined again
-			got := obsoleteSlots(node.World{Members: testMembers(), Former: former, View: patroni.ClusterView{Config: tc.config}}, []cluster.Member{{Name: "lost-1"}})
+			got := obsoleteSlots(node.World{Members: testMembers(), Former: former, View: patroni.ClusterView{Config: tc.config}},
+				[]cluster.Member{{Name: "lost-1"}})
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("slots (-want +got):\n%s", diff)
 			}
@@ -81,7 +85,8 @@ func TestClassifyPatroniExit(t *testing.T) {
 
 func TestIsProbeFailureExpected(t *testing.T) {
 	for k, want := range map[postgres.Kind]bool{
-		postgres.Hung: true, postgres.Primary: false, postgres.Recovery: false, postgres.Starting: false, postgres.Gone: false, postgres.Unknown: false,
+		postgres.Hung: true, postgres.Primary: false, postgres.Recovery: false,
+		postgres.Starting: false, postgres.Gone: false, postgres.Unknown: false,
 	} {
 		if got := isProbeFailureExpected(k); got != want {
 			t.Errorf("a silent Patroni beside a PostgreSQL that is %s is excused: %v, want %v", k, got, want)

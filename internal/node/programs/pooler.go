@@ -76,12 +76,14 @@ func (ps *Manager) poolerConsole() pgbouncer.Console {
 func (ps *Manager) poolerSpec(user *supervisor.User) supervisor.Spec {
 	return supervisor.Spec{
 		Name: poolerName, Path: poolerBin, Args: []string{ps.poolerINI()},
-		Env: supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: ps.poolerPolicy(), User: user, Marker: ps.n.State.ClusterID + "/" + poolerName,
+		Env: supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: ps.poolerPolicy(),
+		User: user, Marker: ps.n.State.ClusterID + "/" + poolerName,
 		RunDir: ps.n.Paths.Run, LogFile: filepath.Join(ps.n.Paths.Log, "pgbouncer.log"), LogMax: logMax, LogKeep: logKeep,
 		ParseLine:  pgbouncer.ParseLogLine,
 		StopSignal: pgbouncer.StopSignal, Grace: 5 * time.Second,
-		Limits:  supervisor.Limits{NoFile: fileLimit(poolerFileLimit)},
-		Restart: supervisor.RestartPolicy{MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second, Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
+		Limits: supervisor.Limits{NoFile: fileLimit(poolerFileLimit)},
+		Restart: supervisor.RestartPolicy{MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second,
+			Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 		Health: func(ctx context.Context) error {
 			_, err := ps.poolerConsole().Pools(ctx)
 			return err
@@ -180,13 +182,15 @@ func checkPoolExhaustion(mode pgbouncer.Mode, queues []pgbouncer.Queue) error {
 			continue
 		}
 		literal := func(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
-		terminateSQL := fmt.Sprintf("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%%' AND usename = %s AND datname = %s", literal(q.User), literal(q.Database))
+		terminateSQL := fmt.Sprintf("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%%' AND usename = %s AND datname = %s",
+			literal(q.User), literal(q.Database))
 		if strings.ContainsAny(terminateSQL, "\"$`\\") {
 			terminateSQL = sqladmin.QuoteShell(terminateSQL)
 		} else {
 			terminateSQL = `"` + terminateSQL + `"`
 		}
-		errs = append(errs, fmt.Errorf("%s: transactions keep all %d. Those in which nothing happens are ended by: pgha psql -c %s", wait, poolSize, terminateSQL))
+		errs = append(errs, fmt.Errorf("%s: transactions keep all %d. Those in which nothing happens are ended by: pgha psql -c %s",
+			wait, poolSize, terminateSQL))
 	}
 	return errors.Join(errs...)
 }
@@ -209,8 +213,10 @@ func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *sup
 		return false, err
 	}
 	c := pgbouncer.Config{
-		Self: ps.n.Config.Name, Mode: pgbouncer.Mode(w.Settings.Pooler), Port: poolerPort, PoolSize: poolSize, Clients: min(maxPoolerClients, ps.clientLimit(w)),
-		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: ps.n.Paths.PoolerRun(), HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
+		Self: ps.n.Config.Name, Mode: pgbouncer.Mode(w.Settings.Pooler), Port: poolerPort,
+		PoolSize: poolSize, Clients: min(maxPoolerClients, ps.clientLimit(w)),
+		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: ps.n.Paths.PoolerRun(),
+		HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
 		Peers: ps.poolerPeers(w), RelayDir: ps.cancelDir(),
 	}
 	text, err := pgbouncer.Render(c)
@@ -223,7 +229,8 @@ func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *sup
 		text []byte
 	}{
 		{c.Bundle, bundle}, {c.CAFile, trust}, {c.UsersFile, pgbouncer.Users()},
-		{c.HBAFile, pgbouncer.HBA(w.Settings.MD5, patroni.Superuser, patroni.ReplicationUser, patroni.RewindUser, patroni.MonitorUser)}, {ps.poolerINI(), text},
+		{c.HBAFile, pgbouncer.HBA(w.Settings.MD5, patroni.Superuser, patroni.ReplicationUser, patroni.RewindUser, patroni.MonitorUser)},
+		{ps.poolerINI(), text},
 	} {
 		c, err := ps.replaceFile(ctx, f.path, f.text, user, func(context.Context, string) error { return nil })
 		if err != nil {

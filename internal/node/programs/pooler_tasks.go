@@ -83,7 +83,8 @@ func (ps *Manager) PreparePooler(ctx context.Context) error {
 	for _, ip := range []string{"127.0.0.1", "127.0.0.2"} {
 		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp4", fmt.Sprintf("%s:%d", ip, poolerPort))
 		if err != nil {
-			return cluster.Errorf(cluster.CodeConflict, "the pooler needs port %d of %s on %s, which is taken: %s; free it and try again", poolerPort, ip, ps.n.Config.Name, rootCause(err))
+			return cluster.Errorf(cluster.CodeConflict, "the pooler needs port %d of %s on %s, which is taken: %s; free it and try again",
+				poolerPort, ip, ps.n.Config.Name, rootCause(err))
 		}
 		_ = l.Close()
 	}
@@ -94,7 +95,8 @@ func (ps *Manager) PreparePooler(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)
 	defer cancel()
 	if err := ps.runOnHost(ctx, hostInstallPooler); err != nil {
-		return cluster.Errorf(cluster.CodeConflict, "PgBouncer cannot be installed on %s: %v; install the package pgbouncer there and try again", ps.n.Config.Name, err)
+		return cluster.Errorf(cluster.CodeConflict,
+			"PgBouncer cannot be installed on %s: %v; install the package pgbouncer there and try again", ps.n.Config.Name, err)
 	}
 	return nil
 }

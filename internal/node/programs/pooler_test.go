@@ -39,7 +39,8 @@ func TestCheckPoolExhaustion(t *testing.T) {
 		t.Error(err)
 	}
 	// In session mode, PostgreSQL is the limit regardless of the number of busy connections.
-	if err := checkPoolExhaustion(pgbouncer.Session, []pgbouncer.Queue{other}); err == nil || !strings.HasSuffix(err.Error(), "max_connections=N") {
+	if err := checkPoolExhaustion(pgbouncer.Session, []pgbouncer.Queue{other}); err == nil ||
+		!strings.HasSuffix(err.Error(), "max_connections=N") {
 		t.Errorf("got %v, want it to name max_connections", err)
 	}
 	other.Busy = 0

@@ -17,7 +17,8 @@ func (ps *Manager) StopPostgres(ctx context.Context) error {
 		return nil // no data directory, or no server running
 	}
 	ps.n.Log.Warn("PostgreSQL still runs after Patroni has stopped; stopping it", "pid", info.PID)
-	return ps.runAsPostgres(ctx, filepath.Join(ps.n.Config.Postgres.BinDir, "pg_ctl"), "stop", "-D", ps.n.Config.Postgres.DataDir, "-m", "fast", "-t", "60", "-s")
+	return ps.runAsPostgres(ctx, filepath.Join(ps.n.Config.Postgres.BinDir, "pg_ctl"),
+		"stop", "-D", ps.n.Config.Postgres.DataDir, "-m", "fast", "-t", "60", "-s")
 }
 
 // runAsPostgres runs a program as PostgreSQL's operating system user.

@@ -154,7 +154,8 @@ func (ps *Manager) clearDataDir(ctx context.Context, size uint64, primary string
 	case err != nil:
 		return "", err
 	case l.Record.Owner != primary || l.View.Leader != primary:
-		return "", cluster.Errorf(cluster.CodeConflict, "the leadership has moved meanwhile (the gate's owner is %s): its data stays, and PostgreSQL starts again", l.Record.Owner)
+		return "", cluster.Errorf(cluster.CodeConflict,
+			"the leadership has moved meanwhile (the gate's owner is %s): its data stays, and PostgreSQL starts again", l.Record.Owner)
 	}
 	if discard {
 		ps.n.Log.Warn("deleting this node's data, for a new copy", "in", dir)
@@ -207,11 +208,13 @@ func decideMovable(self, dir string, parentReadOnly, mountPoint bool) error {
 	var reason string
 	switch {
 	case parentReadOnly:
-		reason = fmt.Sprintf("%s is read-only for pgha there: let it write there (systemctl edit pgha: ReadWritePaths=%s under [Service], then systemctl stop pgha; systemctl start pgha)", filepath.Dir(dir), filepath.Dir(dir))
+		reason = fmt.Sprintf("%s is read-only for pgha there: let it write there (systemctl edit pgha: ReadWritePaths=%s under [Service], then systemctl stop pgha; systemctl start pgha)",
+			filepath.Dir(dir), filepath.Dir(dir))
 	case mountPoint:
 		reason = dir + " is where a file system is mounted"
 	default:
 		return nil
 	}
-	return cluster.Errorf(cluster.CodeConflict, "the data of %s cannot be moved aside: %s; or repeat with --discard, which overwrites it; single tables can be had back with --beside", self, reason)
+	return cluster.Errorf(cluster.CodeConflict, "the data of %s cannot be moved aside: %s; or repeat with --discard, which overwrites it; single tables can be had back with --beside",
+		self, reason)
 }

@@ -13,7 +13,8 @@ import (
 )
 
 func TestDecideSetAside(t *testing.T) {
-	good := setAsideObservation{self: "n2", primary: "n1", leader: "n1", dir: "/data/pg", info: patroni.DataDirInfo{State: patroni.DataDirValid}, need: 100 << 20, free: 110 << 20}
+	good := setAsideObservation{self: "n2", primary: "n1", leader: "n1", dir: "/data/pg",
+		info: patroni.DataDirInfo{State: patroni.DataDirValid}, need: 100 << 20, free: 110 << 20}
 	for name, tc := range map[string]struct {
 		change  func(*setAsideObservation)
 		wantErr string
@@ -26,15 +27,20 @@ func TestDecideSetAside(t *testing.T) {
 		"another primary than his": {change: func(o *setAsideObservation) { o.leader = "n3" }, wantErr: "no primary n1"},
 		"no primary":               {change: func(o *setAsideObservation) { o.leader = "" }, wantErr: "no primary n1"},
 		"tablespaces":              {change: func(o *setAsideObservation) { o.info.HasTablespaces = true }, wantErr: "--discard"},
-		"a read-only parent":       {change: func(o *setAsideObservation) { o.parentReadOnly, o.mountPoint = true, true }, wantErr: "ReadWritePaths=/data under"},
-		"a mount point":            {change: func(o *setAsideObservation) { o.mountPoint = true }, wantErr: "/data/pg is where a file system is mounted: repeat with --discard"},
-		"nothing to move":          {change: func(o *setAsideObservation) { o.info.State, o.parentReadOnly = patroni.DataDirEmpty, true }},
+		"a read-only parent": {change: func(o *setAsideObservation) { o.parentReadOnly, o.mountPoint = true, true },
+			wantErr: "ReadWritePaths=/data under"},
+		"a mount point": {change: func(o *setAsideObservation) { o.mountPoint = true },
+			wantErr: "/data/pg is where a file system is mounted: repeat with --discard"},
+		"nothing to move": {change: func(o *setAsideObservation) { o.info.State, o.parentReadOnly = patroni.DataDirEmpty, true }},
 		"discarded where it is": {change: func(o *setAsideObservation) {
 			o.discard, o.info.HasTablespaces, o.parentReadOnly, o.mountPoint, o.free = true, true, true, true, 0
 		}},
-		"the gate's owner's, discarded": {change: func(o *setAsideObservation) { o.discard, o.owner = true, true }, wantErr: "is the primary"},
-		"without a primary, discarded":  {change: func(o *setAsideObservation) { o.discard, o.leader = true, "" }, wantErr: "no primary n1"},
-		"no room":                       {change: func(o *setAsideObservation) { o.free-- }, wantErr: "it needs 110.0 MB and has 110.0 MB in /data"},
+		"the gate's owner's, discarded": {change: func(o *setAsideObservation) { o.discard, o.owner = true, true },
+			wantErr: "is the primary"},
+		"without a primary, discarded": {change: func(o *setAsideObservation) { o.discard, o.leader = true, "" },
+			wantErr: "no primary n1"},
+		"no room": {change: func(o *setAsideObservation) { o.free-- },
+			wantErr: "it needs 110.0 MB and has 110.0 MB in /data"},
 	} {
 		o := good
 		if tc.change != nil {
@@ -56,7 +62,8 @@ func TestSetAsideResetsFailedPatroni(t *testing.T) {
 	ps.n.SetWorld(node.World{View: patroni.ClusterView{Leader: "n2"}})
 	var err error
 	ps.Patroni, err = supervisor.New(supervisor.Spec{
-		Name: "patroni", Path: "/bin/false", Marker: t.Name(), RunDir: dir, LogFile: filepath.Join(dir, "log"), LogMax: logMax, LogKeep: logKeep,
+		Name: "patroni", Path: "/bin/false", Marker: t.Name(), RunDir: dir,
+		LogFile: filepath.Join(dir, "log"), LogMax: logMax, LogKeep: logKeep,
 		Exit: func(supervisor.ExitStatus) supervisor.Verdict { return supervisor.VerdictStop("other data") },
 	}, slog.New(slog.DiscardHandler))
 	if err != nil {

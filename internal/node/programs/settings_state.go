@@ -141,7 +141,8 @@ func addSharedParameters(s *api.SettingsState, config map[string]any, cfg patron
 		}
 		if !seen[strings.ToLower(name)] {
 			_, owned := patroni.ReservedReason(name)
-			s.Parameters = append(s.Parameters, patroni.Parameter{Name: name, Value: values[name], Origin: patroni.OriginSized, Owned: owned})
+			s.Parameters = append(s.Parameters,
+				patroni.Parameter{Name: name, Value: values[name], Origin: patroni.OriginSized, Owned: owned})
 			seen[strings.ToLower(name)] = true
 		}
 	}

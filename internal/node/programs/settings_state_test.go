@@ -27,7 +27,8 @@ func TestSettingsState(t *testing.T) {
 	ps.n.Config.Postgres.DataDir = data
 	run := func(program string, args ...string) {
 		t.Helper()
-		if err := ps.runAsPostgres(context.Background(), filepath.Join(ps.n.Config.Postgres.BinDir, program), append(args, "-D", data)...); err != nil {
+		if err := ps.runAsPostgres(context.Background(), filepath.Join(ps.n.Config.Postgres.BinDir, program),
+			append(args, "-D", data)...); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -36,14 +37,17 @@ func TestSettingsState(t *testing.T) {
 		writeFile(t, filepath.Join(data, "postgresql.auto.conf"), strings.Join(lines, "\n"))
 	}
 	run("initdb", "--no-sync", "-U", "postgres", "--auth=trust")
-	set(`search_path = '"$user", public, app'`, "tcp_keepalives_idle = 60", "tcp_user_timeout = 30s", "timezone = 'utc'", "archive_command = 'cp %p /x'",
+	set(`search_path = '"$user", public, app'`, "tcp_keepalives_idle = 60", "tcp_user_timeout = 30s",
+		"timezone = 'utc'", "archive_command = 'cp %p /x'",
 		"statement_timeout = 1h", "default_transaction_isolation = serializable", "datestyle = 'German'")
-	run("pg_ctl", "start", "-s", "-t", "120", "-l", filepath.Join(data, "log"), "-o", fmt.Sprintf("-c listen_addresses='' -c fsync=off -c shared_buffers=16MB -k %s -p %d", socket, ps.n.Config.Ports.Postgres))
+	run("pg_ctl", "start", "-s", "-t", "120", "-l", filepath.Join(data, "log"),
+		"-o", fmt.Sprintf("-c listen_addresses='' -c fsync=off -c shared_buffers=16MB -k %s -p %d", socket, ps.n.Config.Ports.Postgres))
 	t.Cleanup(func() { run("pg_ctl", "stop", "-s", "-m", "immediate", "-t", "120") })
 
 	s := ps.SettingsState(t.Context())
 	for name, want := range map[string]string{
-		"search_path": `"$user", public, app`, "tcp_keepalives_idle": "60", "tcp_user_timeout": "30000", "TimeZone": "utc", "archive_command": "cp %p /x",
+		"search_path": `"$user", public, app`, "tcp_keepalives_idle": "60", "tcp_user_timeout": "30000",
+		"TimeZone": "utc", "archive_command": "cp %p /x",
 	} {
 		if row, _ := s.Parameter(name); row.Setting != want {
 			t.Errorf("%s is %q, and postgres -C says %q; %v", name, row.Setting, want, s.Problems)

@@ -99,10 +99,13 @@ func (ps *Manager) runTrial(ctx context.Context, t SettingsTrial, values map[str
 
 // isolateInvalidParameter retries separately each named parameter that combinedErr quotes, because the error for a single value
 // is easier to read.
-func (ps *Manager) isolateInvalidParameter(ctx context.Context, dir string, names []string, params []patroni.Parameter, combinedErr error) error {
+func (ps *Manager) isolateInvalidParameter(
+	ctx context.Context, dir string, names []string, params []patroni.Parameter, combinedErr error,
+) error {
 	for _, p := range params {
 		same := func(name string) bool { return strings.EqualFold(name, p.Name) }
-		if !slices.ContainsFunc(names, same) || !strings.Contains(strings.ToLower(combinedErr.Error()), strconv.Quote(strings.ToLower(p.Name))) {
+		if !slices.ContainsFunc(names, same) ||
+			!strings.Contains(strings.ToLower(combinedErr.Error()), strconv.Quote(strings.ToLower(p.Name))) {
 			continue
 		}
 		if err := ps.writeTrialFile(trialConfPath(dir), []byte(patroni.ConfLine(p))); err != nil {
@@ -175,7 +178,8 @@ func (ps *Manager) checkStartup(ctx context.Context, dir string, major int) erro
 		return fmt.Errorf("read PostgreSQL's need of memory: %w", err)
 	}
 	if have := host.Memory(); have > 0 && mb<<20 > have/10*8 {
-		return fmt.Errorf("PostgreSQL would need %s of shared memory, and this host has %s: leave a fifth of it at least (shared_buffers takes the most)", config.FormatBytes(mb<<20), config.FormatBytes(have))
+		return fmt.Errorf("PostgreSQL would need %s of shared memory, and this host has %s: leave a fifth of it at least (shared_buffers takes the most)",
+			config.FormatBytes(mb<<20), config.FormatBytes(have))
 	}
 	huge, err := ps.showTrialParameter(ctx, dir, "huge_pages")
 	if err != nil || huge != "on" {

@@ -84,7 +84,8 @@ func TestTrialDir(t *testing.T) {
 
 	// PostgreSQL can read a value there, and its errors are returned in full.
 	try := func(value string) (string, error) {
-		if err := ps.writeTrialFile(trialConfPath(dir), []byte(patroni.ConfLine(patroni.Parameter{Name: "work_mem", Value: value}))); err != nil {
+		if err := ps.writeTrialFile(trialConfPath(dir),
+			[]byte(patroni.ConfLine(patroni.Parameter{Name: "work_mem", Value: value}))); err != nil {
 			t.Fatal(err)
 		}
 		return ps.showTrialParameter(context.Background(), dir, "work_mem")
@@ -109,11 +110,13 @@ func TestTrialDir(t *testing.T) {
 	}
 
 	// Libraries that only sessions load are checked too.
-	for major, line := range map[int]string{15: "session_preload_libraries = 'plpgsql, nosuch'", 14: "shared_preload_libraries = 'nosuch'"} {
+	for major, line := range map[int]string{15: "session_preload_libraries = 'plpgsql, nosuch'",
+		14: "shared_preload_libraries = 'nosuch'"} {
 		if err := ps.writeTrialFile(trialConfPath(dir), []byte(line)); err != nil {
 			t.Fatal(err)
 		}
-		if err := ps.checkPreloadLibraries(context.Background(), dir, major); err == nil || !strings.Contains(err.Error(), `could not access file "nosuch"`) {
+		if err := ps.checkPreloadLibraries(context.Background(), dir, major); err == nil ||
+			!strings.Contains(err.Error(), `could not access file "nosuch"`) {
 			t.Errorf("%s: %v", line, err)
 		}
 	}
@@ -130,7 +133,8 @@ func TestTrialErrorsAreInEnglish(t *testing.T) {
 	if err := os.Mkdir(locales, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("localedef", "-i", "de_DE", "-f", "UTF-8", filepath.Join(locales, "de_DE.utf8")).CombinedOutput(); err != nil {
+	if out, err := exec.Command("localedef", "-i", "de_DE", "-f", "UTF-8",
+		filepath.Join(locales, "de_DE.utf8")).CombinedOutput(); err != nil {
 		t.Fatalf("make a locale (package locales): %v: %s", err, out)
 	}
 	defer func(env []string) { supervisor.PlainEnv = env }(supervisor.PlainEnv)
@@ -138,7 +142,8 @@ func TestTrialErrorsAreInEnglish(t *testing.T) {
 	if err := ps.writeTrialFile(trialConfPath(dir), []byte("lc_messages = 'de_DE.utf8'\n")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ps.showTrialParameter(t.Context(), dir, "extension.gone"); err == nil || !strings.Contains(err.Error(), "unrecognized configuration parameter") {
+	if _, err := ps.showTrialParameter(t.Context(), dir, "extension.gone"); err == nil ||
+		!strings.Contains(err.Error(), "unrecognized configuration parameter") {
 		t.Errorf("a parameter that is not known: %v", err)
 	}
 	if got, err := ps.showTrialParameter(t.Context(), dir, "lc_messages"); got != "de_DE.utf8" || err != nil {
@@ -189,7 +194,8 @@ func TestTrialScalesToManyParameters(t *testing.T) {
 // The error concerns a single value, and a differently cased name in Patroni's configuration does not mask it.
 func TestTrialReportsFirstInvalidValue(t *testing.T) {
 	// Without a real database, PostgreSQL cannot compute its memory requirement.
-	ps := newScriptedManager(t, `case "$*" in *"-C shared_memory_size"*) echo 8;; *) exec `+installedPostgres(t).BinDir+`/postgres "$@";; esac`)
+	ps := newScriptedManager(t,
+		`case "$*" in *"-C shared_memory_size"*) echo 8;; *) exec `+installedPostgres(t).BinDir+`/postgres "$@";; esac`)
 	w := ps.n.World()
 	w.View.Config = map[string]any{"postgresql": map[string]any{"parameters": map[string]any{"Work_Mem": "8MB"}}}
 	ps.n.SetWorld(w)
@@ -199,12 +205,15 @@ func TestTrialReportsFirstInvalidValue(t *testing.T) {
 		want string
 	}{
 		{"nothing", map[string]string{"work_mem": "9MB", "app.x": "1"}, ""},
-		{"two", map[string]string{"random_page_cost": "-4", "work_mem": "9XB"}, `-4 is outside the valid range for parameter "random_page_cost" (0 .. 1.79769e+308)`},
-		{"one that is set elsewhere too", map[string]string{"work_mem": "9XB"}, `invalid value for parameter "work_mem": "9XB": Valid units`},
+		{"two", map[string]string{"random_page_cost": "-4", "work_mem": "9XB"},
+			`-4 is outside the valid range for parameter "random_page_cost" (0 .. 1.79769e+308)`},
+		{"one that is set elsewhere too", map[string]string{"work_mem": "9XB"},
+			`invalid value for parameter "work_mem": "9XB": Valid units`},
 		{"an unknown one", map[string]string{"nosuch": "1", "work_mem": "9MB"}, `unrecognized configuration parameter "nosuch" in file`},
 	} {
 		values, refusal := map[string]string{}, ""
-		if err := ps.runTrial(t.Context(), SettingsTrial{Settings: cluster.Settings{Postgres: c.set}, Names: slices.Sorted(maps.Keys(c.set))}, values); err != nil {
+		if err := ps.runTrial(t.Context(),
+			SettingsTrial{Settings: cluster.Settings{Postgres: c.set}, Names: slices.Sorted(maps.Keys(c.set))}, values); err != nil {
 			refusal = err.Error()
 		}
 		if (refusal == "") != (c.want == "") || !strings.HasPrefix(refusal, c.want) || strings.Contains(refusal, "; ") {

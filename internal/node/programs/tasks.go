@@ -20,9 +20,11 @@ const (
 
 var (
 	// SettingsStateTask returns a data node's progress in applying the settings.
-	SettingsStateTask = node.Task[node.None, api.SettingsState]{Name: "settings-state", Method: http.MethodGet, Path: "/v1/settings/state", Timeout: trialTimeout + 2*time.Second}
+	SettingsStateTask = node.Task[node.None, api.SettingsState]{Name: "settings-state", Method: http.MethodGet,
+		Path: "/v1/settings/state", Timeout: trialTimeout + 2*time.Second}
 	// TrySettingsTask dry-runs settings with a data node's PostgreSQL.
-	TrySettingsTask = node.Task[SettingsTrial, SettingsTrialResult]{Name: "try-settings", Path: "/v1/settings/try", Timeout: trialTimeout + 2*time.Second}
+	TrySettingsTask = node.Task[SettingsTrial, SettingsTrialResult]{Name: "try-settings",
+		Path: "/v1/settings/try", Timeout: trialTimeout + 2*time.Second}
 
 	drainPoolerTask  = node.Task[node.None, node.None]{Name: "empty-pooler", Timeout: drainTimeout}
 	resumePoolerTask = node.Task[node.None, node.None]{Name: "fill-pooler", Timeout: resumeTimeout}

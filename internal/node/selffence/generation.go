@@ -120,7 +120,8 @@ func (n *Monitor) fenceNode(f Fence) {
 	err := fsx.WriteJSON(n.Paths.Generation(), generationFile{Own: n.generation, Fence: &f}, 0o600)
 	n.mu.Unlock()
 	if f.Kind == KindReplaced { // allow a reset, as for any removed node
-		err = errors.Join(err, n.UpdateState(func(s *config.State) { s.Removed = &config.Removal{At: f.At.Truncate(time.Second), Why: f.Text} }))
+		err = errors.Join(err,
+			n.UpdateState(func(s *config.State) { s.Removed = &config.Removal{At: f.At.Truncate(time.Second), Why: f.Text} }))
 	}
 	n.Log.Error("this node is out of service", "kind", f.Kind, "why", f.Text)
 	n.Problem(api.CodeFencedFile, err)
@@ -163,7 +164,8 @@ func replacedFence(clusterName string, own, newer Generation) Fence {
 		Kind: KindReplaced,
 		Text: fmt.Sprintf("this node belongs to generation %d of cluster %s, which %s has replaced by generation %d at %s",
 			own.Number, clusterName, newer.By, newer.Number, newer.At.UTC().Format("2006-01-02 15:04:05Z")),
-		ToDo: []string{"pgha reset here (its data is moved aside, not deleted), then join again with a token of " + newer.By + " (pgha token create)"},
+		ToDo: []string{"pgha reset here (its data is moved aside, not deleted), then join again with a token of " +
+			newer.By + " (pgha token create)"},
 	}
 }
 

@@ -23,7 +23,8 @@ type testHost struct {
 
 func newHost(t *testing.T, name, lib string) testHost {
 	t.Helper()
-	return testHost{loadMonitor(t, config.Paths{Lib: lib}, config.File{Name: name, Role: cluster.RoleWitness}, config.State{ClusterName: "main", Node: name}), t}
+	return testHost{loadMonitor(t, config.Paths{Lib: lib}, config.File{Name: name, Role: cluster.RoleWitness},
+		config.State{ClusterName: "main", Node: name}), t}
 }
 
 // restart returns the host after a restart with its current disk.
@@ -174,7 +175,8 @@ func TestMarksSlowDownWhenIdle(t *testing.T) {
 			name  string
 			step  func()
 			marks uint64
-		}{{"all is quiet", func() {}, 4}, {"PostgreSQL writes", func() { position.Add(1) }, 20}, {"something happens", h.Pacer.MarkActive, 20}} {
+		}{{"all is quiet", func() {}, 4}, {"PostgreSQL writes", func() { position.Add(1) }, 20},
+			{"something happens", h.Pacer.MarkActive, 20}} {
 			before := h.messageFor("n2").Mark.Beat
 			for range 20 {
 				c.step()

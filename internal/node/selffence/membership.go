@@ -172,7 +172,8 @@ func (n *Monitor) MarkRemoved(r config.Removal) {
 func (n *Monitor) stopAfterRemoval(ctx context.Context, r config.Removal) {
 	n.host.Holds.BlockStarts()
 	text := r.Text(n.State.ClusterName)
-	n.Log.Error("this node is no member any more", "cluster", n.State.ClusterName, "removed_by", r.By, "removed_at", r.At, "why", r.Why, "to_do", config.RemovalRemedy)
+	n.Log.Error("this node is no member any more", "cluster", n.State.ClusterName, "removed_by", r.By,
+		"removed_at", r.At, "why", r.Why, "to_do", config.RemovalRemedy)
 	n.SetEtcdState(text)
 	n.Problem(api.CodeRemoved, errors.New(text))
 	if err := systemd.NotifyStatus(text + ": " + config.RemovalRemedy); err != nil {

@@ -32,7 +32,8 @@ func TestFenceSurvivesRestart(t *testing.T) {
 	wait.Until(t, "the node is barred", func() bool { return n.Fenced() != nil && n.host.Holds.StartsBlocked() })
 	restarted := loadMonitor(t, n.Paths, n.Config, n.State)
 	b := restarted.Fenced()
-	if b == nil || !strings.Contains(b.Text, "generation 1 of cluster") || !strings.Contains(b.Text, "n2 has replaced by generation 2 at 1970-01-01 00:00:00Z") {
+	if b == nil || !strings.Contains(b.Text, "generation 1 of cluster") ||
+		!strings.Contains(b.Text, "n2 has replaced by generation 2 at 1970-01-01 00:00:00Z") {
 		t.Errorf("after a restart it says %+v", b)
 	}
 	if restarted.CanStartEtcd(t.Context()) {

@@ -45,7 +45,8 @@ func TestDecideRemoved(t *testing.T) {
 	at := time.Unix(1900000000, 0)
 	members := []cluster.Member{{Name: "n1"}, {Name: "n2"}}
 	former := []cluster.FormerMember{ // the latest first
-		{Name: "n2", MemberID: 22, RemovedAt: at, By: "root@n1"}, {Name: "w", MemberID: 33, RemovedAt: at.Add(-time.Hour)}, {Name: "w", MemberID: 32},
+		{Name: "n2", MemberID: 22, RemovedAt: at, By: "root@n1"},
+		{Name: "w", MemberID: 33, RemovedAt: at.Add(-time.Hour)}, {Name: "w", MemberID: 32},
 	}
 	for _, tc := range []struct {
 		name    string

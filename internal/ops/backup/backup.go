@@ -79,7 +79,9 @@ func (b *Manager) observe(ctx context.Context, n *node.Node) (observation, error
 }
 
 // chooseNodeAndKind selects the node and the backup type. The first backup is always full.
-func (b *Manager) chooseNodeAndKind(ctx context.Context, n *node.Node, req api.BackupRequest) (name string, o observation, kind backupKind, err error) {
+func (b *Manager) chooseNodeAndKind(
+	ctx context.Context, n *node.Node, req api.BackupRequest,
+) (name string, o observation, kind backupKind, err error) {
 	if o, err = b.observe(ctx, n); err != nil {
 		return "", o, kindNone, err
 	}
@@ -98,7 +100,8 @@ func (b *Manager) chooseNodeAndKind(ctx context.Context, n *node.Node, req api.B
 
 func (b *Manager) planBackup(ctx context.Context, n *node.Node, req api.BackupRequest) (api.Plan, error) {
 	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
-		return api.Plan{Title: "Make a backup on the disks of " + strings.Join(v.repoNodes(), " and "), Steps: []string{"Each copies its own database."}}, nil
+		return api.Plan{Title: "Make a backup on the disks of " + strings.Join(v.repoNodes(), " and "),
+			Steps: []string{"Each copies its own database."}}, nil
 	}
 	name, o, kind, err := b.chooseNodeAndKind(ctx, n, req)
 	if err != nil {

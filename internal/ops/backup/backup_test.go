@@ -33,7 +33,8 @@ type fakeEngine struct {
 func (s *fakeEngine) Info(context.Context) (pgbackrest.Info, error) {
 	// Another repository has a backup too.
 	other := pgbackrest.Backup{Label: "other", Repo: 1, Full: true}
-	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}, {Number: 3, Problem: s.repoErr}}, Backups: append([]pgbackrest.Backup{other}, s.backups...)}, nil
+	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}, {Number: 3, Problem: s.repoErr}},
+		Backups: append([]pgbackrest.Backup{other}, s.backups...)}, nil
 }
 
 func (s *fakeEngine) Backup(_ context.Context, repo int, full bool, progress pgbackrest.Progress) error {
@@ -187,10 +188,12 @@ func TestConcurrentBackupIsRefused(t *testing.T) {
 func TestBackupPlan(t *testing.T) {
 	o := healthyPair()
 	o.nodes["n1"] = State{On: true, Size: 3 << 30}
-	if got, want := backupPlan("n1", o, kindFull).String(), "Make a backup on n1:\n  It copies the whole database: 3.0 GB.\n  n1 is the primary, and reads its files in the background.\n"; got != want {
+	if got, want := backupPlan("n1", o, kindFull).String(),
+		"Make a backup on n1:\n  It copies the whole database: 3.0 GB.\n  n1 is the primary, and reads its files in the background.\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got, want := backupPlan("n2", o, kindIncremental).String(), "Make a backup on n2:\n  It copies what has changed since the last one.\n"; got != want {
+	if got, want := backupPlan("n2", o, kindIncremental).String(),
+		"Make a backup on n2:\n  It copies what has changed since the last one.\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

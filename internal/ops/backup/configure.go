@@ -41,7 +41,8 @@ func BuildConfig(n *node.Node, s Settings, secrets Secrets, disks []pgbackrest.R
 	if secrets.Passphrase == "" { // even a directory may be a remote mount
 		return pgbackrest.Config{}, 0, errors.New("what may leave the host has to be encrypted: there is no passphrase")
 	}
-	c.Repos = []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: n.State.ClusterID, Passphrase: secrets.Passphrase, Key: secrets.Key, RetentionDays: s.RetentionDays()}}
+	c.Repos = []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: n.State.ClusterID,
+		Passphrase: secrets.Passphrase, Key: secrets.Key, RetentionDays: s.RetentionDays()}}
 	c.Repos[0].CIFS = store.NeedsCIFS()
 	return c, externalRepo, nil
 }

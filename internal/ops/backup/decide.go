@@ -30,11 +30,13 @@ func decideNode(o observation, from string) (string, error) {
 	primary, reachable := o.nodes[o.Leader]
 	switch {
 	case o.restoring != nil && !o.restoring.Serves:
-		return "", cluster.Errorf(cluster.CodeConflict, "%s is under way, and a full backup follows by itself: see pgha status", o.restoring.What)
+		return "", cluster.Errorf(cluster.CodeConflict, "%s is under way, and a full backup follows by itself: see pgha status",
+			o.restoring.What)
 	case o.Leader == "":
 		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and a backup begins and ends there: see pgha status")
 	case !reachable:
-		return "", cluster.Errorf(cluster.CodeUnavailable, "the pgha of the primary %s does not say whether it can make backups: see pgha status", o.Leader)
+		return "", cluster.Errorf(cluster.CodeUnavailable,
+			"the pgha of the primary %s does not say whether it can make backups: see pgha status", o.Leader)
 	case !primary.On:
 		return "", cluster.Errorf(cluster.CodeConflict, "backups are off: pgha backup on")
 	case from == fromPrimary:
@@ -92,7 +94,8 @@ func explainRepoFull(err error, free int64, segment uint64) error {
 	if free < 0 || uint64(free) >= segment {
 		return err
 	}
-	return cluster.Errorf(cluster.CodeConflict, "the store is full, with %s free: make room, or keep backups for a shorter time (%v)", config.FormatBytes(uint64(free)), err)
+	return cluster.Errorf(cluster.CodeConflict, "the store is full, with %s free: make room, or keep backups for a shorter time (%v)",
+		config.FormatBytes(uint64(free)), err)
 }
 
 // maxUnarchived limits rearchiving to 2 GB of WAL when the lost primary's archive position is unknown.

@@ -77,27 +77,38 @@ func TestDecideDue(t *testing.T) {
 		{name: "nothing to do", now: "2026-12-22 15:00", full: "2026-12-20 02:10", last: "2026-12-22 02:10", want: kindNone},
 		{name: "a minute before the time", now: "2026-12-23 02:09", full: "2026-12-20 02:10", last: "2026-12-22 02:10", want: kindNone},
 		{name: "at the time", now: "2026-12-23 02:10", full: "2026-12-20 02:10", last: "2026-12-22 02:10", want: kindIncremental},
-		{name: "missed at night, as without a primary", now: "2026-12-23 15:00", full: "2026-12-20 02:10", last: "2026-12-22 02:10", want: kindIncremental},
+		{name: "missed at night, as without a primary", now: "2026-12-23 15:00",
+			full: "2026-12-20 02:10", last: "2026-12-22 02:10", want: kindIncremental},
 		{name: "on Sunday", now: "2026-12-27 02:10", full: "2026-12-20 02:10", last: "2026-12-26 02:10", want: kindFull},
-		{name: "on Monday, the full one was missed", now: "2026-12-28 02:10", full: "2026-12-20 02:10", last: "2026-12-27 03:00", want: kindFull},
+		{name: "on Monday, the full one was missed", now: "2026-12-28 02:10",
+			full: "2026-12-20 02:10", last: "2026-12-27 03:00", want: kindFull},
 		{name: "missed for weeks", now: "2026-12-22 15:00", full: "2026-11-01 02:10", last: "2026-11-01 02:10", want: kindFull},
-		{name: "one by hand on Saturday does not stand for Sunday's", now: "2026-12-27 02:10", full: "2026-12-26 20:00", last: "2026-12-26 20:00", want: kindFull},
+		{name: "one by hand on Saturday does not stand for Sunday's", now: "2026-12-27 02:10",
+			full: "2026-12-26 20:00", last: "2026-12-26 20:00", want: kindFull},
 		{name: "WAL is missing", now: "2026-12-22 15:00", full: "2026-12-20 02:10", last: "2026-12-22 02:10", gap: true, want: kindFull},
-		{name: "one was made, and the store not read since", now: "2026-12-23 02:30", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", want: kindNone},
-		{name: "one has just failed", now: "2026-12-23 02:10", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", failures: 1, want: kindNone},
-		{name: "one has failed a moment ago", now: "2026-12-23 02:11", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", failures: 1, want: kindIncremental},
-		{name: "the third has failed, too", now: "2026-12-23 02:14", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:13", failures: 3, want: kindNone},
-		{name: "many have failed", now: "2026-12-23 02:39", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", failures: 99, want: kindNone},
-		{name: "many have failed, the last a while ago", now: "2026-12-23 02:40", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", failures: 99, want: kindIncremental},
+		{name: "one was made, and the store not read since", now: "2026-12-23 02:30", full: "2026-12-20 02:10",
+			last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", want: kindNone},
+		{name: "one has just failed", now: "2026-12-23 02:10", full: "2026-12-20 02:10", last: "2026-12-22 02:10",
+			attempt: "2026-12-23 02:10", failures: 1, want: kindNone},
+		{name: "one has failed a moment ago", now: "2026-12-23 02:11", full: "2026-12-20 02:10", last: "2026-12-22 02:10",
+			attempt: "2026-12-23 02:10", failures: 1, want: kindIncremental},
+		{name: "the third has failed, too", now: "2026-12-23 02:14", full: "2026-12-20 02:10",
+			last: "2026-12-22 02:10", attempt: "2026-12-23 02:13", failures: 3, want: kindNone},
+		{name: "many have failed", now: "2026-12-23 02:39", full: "2026-12-20 02:10", last: "2026-12-22 02:10",
+			attempt: "2026-12-23 02:10", failures: 99, want: kindNone},
+		{name: "many have failed, the last a while ago", now: "2026-12-23 02:40", full: "2026-12-20 02:10",
+			last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", failures: 99, want: kindIncremental},
 		{name: "the first of all has just failed", now: "2026-12-23 02:10", attempt: "2026-12-23 02:10", failures: 1, want: kindNone},
-		{name: "the clock goes forward at two", now: "2027-03-28 03:11", full: "2027-03-21 02:10", last: "2027-03-27 02:10", want: kindFull},
+		{name: "the clock goes forward at two", now: "2027-03-28 03:11",
+			full: "2027-03-21 02:10", last: "2027-03-27 02:10", want: kindFull},
 		{name: "the clock goes back at three", now: "2026-10-25 23:00", full: "2026-10-25 02:11", last: "2026-10-25 02:11", want: kindNone},
 	} {
 		s, err := Settings{Full: "sun"}.schedule(10 * time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := decideDue(s, backupHistory{lastFull: at(tc.full), lastBackup: at(tc.last), lastAttempt: at(tc.attempt), consecutiveFailures: tc.failures, needsFull: tc.gap}, at(tc.now)); got != tc.want {
+		if got := decideDue(s, backupHistory{lastFull: at(tc.full), lastBackup: at(tc.last), lastAttempt: at(tc.attempt),
+			consecutiveFailures: tc.failures, needsFull: tc.gap}, at(tc.now)); got != tc.want {
 			t.Errorf("%s: %q is due, want %q", tc.name, got, tc.want)
 		}
 	}
@@ -106,7 +117,8 @@ func TestDecideDue(t *testing.T) {
 // healthyPair returns a primary n1, a synchronous replica n2 and a witness, with backups on.
 func healthyPair() observation {
 	data := func(name, role string) switchover.Member {
-		return switchover.Member{MemberStatus: api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true, Postgres: role, Sync: role == api.Replica}, Streaming: role == api.Replica}
+		return switchover.Member{MemberStatus: api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true,
+			Postgres: role, Sync: role == api.Replica}, Streaming: role == api.Replica}
 	}
 	return observation{
 		Observation: switchover.Observation{Leader: "n1", Members: []switchover.Member{
@@ -132,12 +144,16 @@ func TestDecideNode(t *testing.T) {
 		"a replica that reaches no primary":  {change: func(o *observation) { o.nodes["n2"] = State{On: true} }, want: "n1"},
 		"a replica without a store":          {change: func(o *observation) { o.nodes["n2"] = State{} }, want: "n1"},
 		"a replica that is away":             {change: func(o *observation) { delete(o.nodes, "n2") }, want: "n1"},
-		"a replica in maintenance":           {change: func(o *observation) { o.Members[1].Maintenance = &cluster.Maintenance{} }, want: "n1"},
-		"the cluster is put back":            {change: func(o *observation) { o.Leader, o.restoring = "", &api.Restoring{What: "the restore to latest"} }, wantErr: "the restore to latest is under way"},
-		"no primary":                         {change: func(o *observation) { o.Leader = "" }, wantErr: "no primary"},
-		"a primary that does not answer":     {change: func(o *observation) { delete(o.nodes, "n1") }, wantErr: "n1 does not say"},
-		"backups are off":                    {change: func(o *observation) { o.nodes["n1"] = State{} }, wantErr: "off"},
-		"one runs":                           {change: func(o *observation) { o.nodes["n2"] = State{On: true, Running: true} }, wantErr: "runs on n2"},
+		"a replica in maintenance": {change: func(o *observation) { o.Members[1].Maintenance = &cluster.Maintenance{} },
+			want: "n1"},
+		"the cluster is put back": {change: func(o *observation) {
+			o.Leader, o.restoring = "", &api.Restoring{What: "the restore to latest"}
+		}, wantErr: "the restore to latest is under way"},
+		"no primary":                     {change: func(o *observation) { o.Leader = "" }, wantErr: "no primary"},
+		"a primary that does not answer": {change: func(o *observation) { delete(o.nodes, "n1") }, wantErr: "n1 does not say"},
+		"backups are off":                {change: func(o *observation) { o.nodes["n1"] = State{} }, wantErr: "off"},
+		"one runs": {change: func(o *observation) { o.nodes["n2"] = State{On: true, Running: true} },
+			wantErr: "runs on n2"},
 	} {
 		o := healthyPair()
 		if tc.change != nil {
@@ -153,7 +169,8 @@ func TestDecideNode(t *testing.T) {
 
 func TestDecideFreeSpace(t *testing.T) {
 	two := []pgbackrest.Backup{
-		{Label: "A", Full: true, StoredSize: 100}, {Label: "Ai", DependsOn: []string{"A"}, StoredSize: 40}, {Label: "B", Full: true, StoredSize: 80}, {Label: "Bi", DependsOn: []string{"B"}, StoredSize: 10},
+		{Label: "A", Full: true, StoredSize: 100}, {Label: "Ai", DependsOn: []string{"A"}, StoredSize: 40},
+		{Label: "B", Full: true, StoredSize: 80}, {Label: "Bi", DependsOn: []string{"B"}, StoredSize: 10},
 	}
 	for _, tc := range []struct {
 		name            string
@@ -168,7 +185,9 @@ func TestDecideFreeSpace(t *testing.T) {
 		{name: "as large as the last full ones", free: 115, database: 1000, backups: two, full: true},
 		{name: "the oldest gives way, with what needs it", free: 0, database: 1000, backups: two, full: true, remove: "A"},
 		{name: "the last full one never gives way", free: 100, database: 1000, backups: two[:2], full: true, wantErr: "make room"},
-		{name: "the oldest would not be enough", free: 0, database: 1000, backups: []pgbackrest.Backup{{Label: "A", Full: true, StoredSize: 10}, {Label: "B", Full: true, StoredSize: 80}}, full: true, wantErr: "make room"},
+		{name: "the oldest would not be enough", free: 0, database: 1000,
+			backups: []pgbackrest.Backup{{Label: "A", Full: true, StoredSize: 10}, {Label: "B", Full: true, StoredSize: 80}},
+			full:    true, wantErr: "make room"},
 		{name: "as large as the largest change", free: 46, database: 1000, backups: two},
 		{name: "the first change, which may be of everything", free: 114, database: 1000, backups: two[:1], wantErr: "make room"},
 	} {
@@ -205,7 +224,8 @@ func TestDecideUnarchived(t *testing.T) {
 		{"not known, and too many: the newest", many, many, "", many[72:]},
 		{"known: all of them", many, many, walName(1, 9), many[10:]},
 		{"files that are gone", five, five[:4], walName(1, 5), five[3:4]},
-		{"histories are always archived", []string{"00000002.history", walName(2, 6)}, []string{walName(2, 6), "00000002.history"}, walName(2, 6), []string{"00000002.history"}},
+		{"histories are always archived", []string{"00000002.history", walName(2, 6)},
+			[]string{walName(2, 6), "00000002.history"}, walName(2, 6), []string{"00000002.history"}},
 		{"others are not", []string{walName(1, 3) + ".00000028.backup", "x"}, []string{walName(1, 3) + ".00000028.backup", "x"}, "", nil},
 	} {
 		if diff := cmp.Diff(tc.want, decideUnarchived(tc.marked, tc.present, tc.last), cmpopts.EquateEmpty()); diff != "" {
@@ -220,7 +240,8 @@ func TestRearchive(t *testing.T) {
 	if err := os.MkdirAll(status, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"../" + walName(1, 3), "../" + walName(1, 4), "../" + walName(1, 5), walName(1, 3) + ".done", walName(1, 4) + ".done", walName(1, 5) + ".ready"} {
+	for _, name := range []string{"../" + walName(1, 3), "../" + walName(1, 4), "../" + walName(1, 5),
+		walName(1, 3) + ".done", walName(1, 4) + ".done", walName(1, 5) + ".ready"} {
 		if err := os.WriteFile(filepath.Join(status, name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -232,7 +253,8 @@ func TestRearchive(t *testing.T) {
 		}
 	}
 	remaining, err := listTrimSuffix(status, "")
-	if diff := cmp.Diff([]string{walName(1, 3) + ".done", walName(1, 4) + ".ready", walName(1, 5) + ".ready"}, remaining); err != nil || diff != "" {
+	if diff := cmp.Diff([]string{walName(1, 3) + ".done", walName(1, 4) + ".ready", walName(1, 5) + ".ready"}, remaining); err != nil ||
+		diff != "" {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
 	if _, err := Rearchive(filepath.Join(dir, "none"), ""); err == nil {
@@ -244,7 +266,8 @@ func TestExplainRepoFull(t *testing.T) {
 	failed := errors.New("unable to write")
 	const segment = 16 << 20
 	for free, full := range map[int64]bool{-1: false, 0: true, segment - 1: true, segment: false} {
-		if err := explainRepoFull(failed, free, segment); strings.Contains(err.Error(), "the store is full") != full || !strings.Contains(err.Error(), failed.Error()) {
+		if err := explainRepoFull(failed, free, segment); strings.Contains(err.Error(), "the store is full") != full ||
+			!strings.Contains(err.Error(), failed.Error()) {
 			t.Errorf("with %d bytes free: %v", free, err)
 		}
 	}

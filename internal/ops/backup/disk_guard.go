@@ -123,7 +123,8 @@ func (b *Manager) tryResumeArchiving(ctx context.Context, v storedSettings, rev 
 		b.n.Log.Warn("the store of the backups answers again, and the cluster cannot be told", "err", err)
 		return
 	}
-	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha, "the store of the backups answers again: WAL is kept from now on, and a full backup follows")
+	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha,
+		"the store of the backups answers again: WAL is kept from now on, and a full backup follows")
 }
 
 // RearchiveBeforePromotion queues the WAL that the former primary has not archived, because that node may never return. Errors

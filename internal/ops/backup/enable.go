@@ -68,11 +68,14 @@ func decideEnable(leader string, a archiveSettings, conf string) error {
 	case leader == "":
 		return cluster.Errorf(cluster.CodeConflict, "there is no primary now, and backups begin there: see pgha status")
 	case a.Mode != "on":
-		return cluster.Errorf(cluster.CodeConflict, "archive_mode is %s here, and backups need it to be on, which takes one restart of PostgreSQL: repeat the command with --restart, which does that first", a.Mode)
+		return cluster.Errorf(cluster.CodeConflict,
+			"archive_mode is %s here, and backups need it to be on, which takes one restart of PostgreSQL: repeat the command with --restart, which does that first", a.Mode)
 	case a.Library != "":
-		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_library is %s), and only one can: pgha config unset postgresql.archive_library, then repeat", a.Library)
+		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_library is %s), and only one can: pgha config unset postgresql.archive_library, then repeat",
+			a.Library)
 	case a.Command != "" && !pgbackrest.IsPushCommand(a.Command, conf) && a.Command != patroni.NoopArchiveCommand:
-		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: to end that, pgha config set postgresql.archive_command=%s, then repeat", a.Command, patroni.NoopArchiveCommand)
+		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: to end that, pgha config set postgresql.archive_command=%s, then repeat",
+			a.Command, patroni.NoopArchiveCommand)
 	}
 	return nil
 }
@@ -150,7 +153,8 @@ func decideChangeAllowed(r *api.Restoring) error {
 	if r == nil || r.Serves {
 		return nil
 	}
-	return cluster.Errorf(cluster.CodeConflict, "%s is under way, and needs the backups as they are: end it with %s first, then repeat", r.What, r.GoOn)
+	return cluster.Errorf(cluster.CodeConflict, "%s is under way, and needs the backups as they are: end it with %s first, then repeat",
+		r.What, r.GoOn)
 }
 
 func (b *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.BackupOnRequest) (out enablePreflight, err error) {
@@ -233,7 +237,8 @@ func (b *Manager) preflightAndProbe(ctx context.Context, n *node.Node, r *ops.Ru
 }
 
 func (b *Manager) dataNodesExcept(name string) []cluster.Member {
-	return slices.DeleteFunc(slices.Clone(b.n.World().Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.Name == name })
+	return slices.DeleteFunc(slices.Clone(b.n.World().Members),
+		func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.Name == name })
 }
 
 func queryArchiveSettings(ctx context.Context, n *node.Node, m cluster.Member) (a archiveSettings, err error) {
@@ -262,7 +267,10 @@ func (b *Manager) planEnable(ctx context.Context, n *node.Node, req api.BackupOn
 	}
 	slices.Sort(nodes)
 	if o.keyOnly {
-		return api.Plan{Title: "Open " + o.next.Settings.Store + " with another key", Steps: []string{fmt.Sprintf("The key is tried from %s, and takes the place of the former one.", strings.Join(nodes, " and "))}}, nil
+		return api.Plan{Title: "Open " + o.next.Settings.Store + " with another key",
+				Steps: []string{fmt.Sprintf("The key is tried from %s, and takes the place of the former one.",
+					strings.Join(nodes, " and "))}},
+			nil
 	}
 	p := api.Plan{Title: "Keep backups " + o.next.describeLocation()}
 	if !o.unchanged && o.next.usesLocalRepos() {
@@ -270,7 +278,8 @@ func (b *Manager) planEnable(ctx context.Context, n *node.Node, req api.BackupOn
 			"PostgreSQL brings all its WAL to these disks from now on. It is not restarted.")
 		p.Warning = localReposWarning
 	} else if !o.unchanged {
-		p.Steps = append(p.Steps, fmt.Sprintf("The store is tried from %s, where pgBackRest is installed if it is missing.", strings.Join(nodes, " and ")))
+		p.Steps = append(p.Steps,
+			fmt.Sprintf("The store is tried from %s, where pgBackRest is installed if it is missing.", strings.Join(nodes, " and ")))
 		if o.probe != probeNone {
 			p.Steps = append(p.Steps, "Nothing changes unless the repository passes a test: "+o.probe.steps()+".")
 		}
@@ -323,7 +332,8 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		}
 		n.Event(api.EventConfig, "", r.Actor(), "backups are on, %s", o.next.describeLocation())
 		if before.usesLocalRepos() && !o.next.usesLocalRepos() {
-			r.Report("the copies on the disks of %s stay: once the new ones go back far enough, remove %s there", strings.Join(before.repoNodes(), " and "), localRepoDir(n))
+			r.Report("the copies on the disks of %s stay: once the new ones go back far enough, remove %s there",
+				strings.Join(before.repoNodes(), " and "), localRepoDir(n))
 		}
 	}
 	r.IfAborted("backups are on, and WAL that cannot be stored is kept on the disk: repeat the command, or take it back with pgha backup off")
@@ -347,7 +357,8 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		if o.next.repoNumber(m.Name) == 0 {
 			continue
 		}
-		backup, err := b.ensureFullBackup(ctx, n, r, o.next, m, func() (api.BackupResult, error) { return backUpOnNode(ctx, n, r, m, kindFull) })
+		backup, err := b.ensureFullBackup(ctx, n, r, o.next, m,
+			func() (api.BackupResult, error) { return backUpOnNode(ctx, n, r, m, kindFull) })
 		if err != nil && m.Name != o.primary.Name {
 			r.Report("%s has no copy yet, and makes one as soon as it can: %v", m.Name, err)
 			continue
@@ -361,7 +372,9 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 }
 
 // ensureFullBackup calls backUp unless m has a full backup taken since archiving started.
-func (b *Manager) ensureFullBackup(ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, m cluster.Member, backUp func() (api.BackupResult, error)) (api.BackupResult, error) {
+func (b *Manager) ensureFullBackup(
+	ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, m cluster.Member, backUp func() (api.BackupResult, error),
+) (api.BackupResult, error) {
 	s, err := StateTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return api.BackupResult{}, err
@@ -404,7 +417,9 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 		case err != nil:
 			r.Report("%s does not answer, and follows when it is back", m.Name)
 		case got.Mark != first.Mark:
-			return nil, cluster.Errorf(cluster.CodeConflict, "%s and %s do not reach the same store at %s: mount the same directory on both, then repeat", o.primary.Name, m.Name, o.next.Settings.Store)
+			return nil, cluster.Errorf(cluster.CodeConflict,
+				"%s and %s do not reach the same store at %s: mount the same directory on both, then repeat",
+				o.primary.Name, m.Name, o.next.Settings.Store)
 		default:
 			reachable = append(reachable, m)
 		}
@@ -426,7 +441,8 @@ func awaitSettingsApplied(ctx context.Context, n *node.Node, o enablePreflight) 
 				break // it catches up later
 			}
 			if time.Since(start) > primaryApplyTimeout {
-				return cluster.Errorf(cluster.CodeUnavailable, "%s has not heard within %s that backups are on: see pgha status there", m.Name, primaryApplyTimeout)
+				return cluster.Errorf(cluster.CodeUnavailable, "%s has not heard within %s that backups are on: see pgha status there",
+					m.Name, primaryApplyTimeout)
 			}
 			if !node.Sleep(ctx, applyPollInterval) {
 				return context.Cause(ctx)
@@ -438,7 +454,8 @@ func awaitSettingsApplied(ctx context.Context, n *node.Node, o enablePreflight) 
 
 // awaitArchiveCommand waits until m's archive_command matches.
 func awaitArchiveCommand(ctx context.Context, n *node.Node, m cluster.Member, matches func(command string) bool) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, primaryApplyTimeout, fmt.Errorf("PostgreSQL on %s has not taken its archive_command within %s: see pgha status", m.Name, primaryApplyTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, primaryApplyTimeout,
+		fmt.Errorf("PostgreSQL on %s has not taken its archive_command within %s: see pgha status", m.Name, primaryApplyTimeout))
 	defer cancel()
 	for {
 		a, err := queryArchiveSettings(ctx, n, m)
@@ -456,7 +473,8 @@ func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	if _, err := os.Stat(pgbackrest.Program); errors.Is(err, fs.ErrNotExist) {
 		if err := b.host.Install(ctx); err != nil {
 			b.n.Log.Warn("pgBackRest cannot be installed", "err", err)
-			return out, cluster.Errorf(cluster.CodeConflict, "pgBackRest cannot be installed (%s): install the package pgbackrest there", aptErrorLine(err.Error()))
+			return out, cluster.Errorf(cluster.CodeConflict, "pgBackRest cannot be installed (%s): install the package pgbackrest there",
+				aptErrorLine(err.Error()))
 		}
 	}
 	if req.Settings.Store == "" {
@@ -508,7 +526,8 @@ func (b *Manager) checkLocalSpace(ctx context.Context) error {
 		return err
 	}
 	if _, err = decideFreeSpace(int64(free), size, nil, true); err == nil && isDiskLow(free-uint64(size), total) {
-		err = cluster.Errorf(cluster.CodeConflict, "the disk would be nearly full with a copy of the database (%s are free): make it larger, or keep backups elsewhere, with pgha backup on STORE", config.FormatBytes(free))
+		err = cluster.Errorf(cluster.CodeConflict, "the disk would be nearly full with a copy of the database (%s are free): make it larger, or keep backups elsewhere, with pgha backup on STORE",
+			config.FormatBytes(free))
 	}
 	return err
 }
@@ -553,7 +572,8 @@ func (b *Manager) checkArchiving(ctx context.Context, _ node.None) (none node.No
 
 // describeSchedule formats the schedule and the retention.
 func (s Settings) describeSchedule() string {
-	return fmt.Sprintf("each day after %s, a full one on %s; one can go back for %d days", cmp.Or(s.At, defaultAt), s.fullDays(), s.RetentionDays())
+	return fmt.Sprintf("each day after %s, a full one on %s; one can go back for %d days",
+		cmp.Or(s.At, defaultAt), s.fullDays(), s.RetentionDays())
 }
 
 func (b *Manager) planDisable(_ context.Context, n *node.Node, _ node.None) (api.Plan, error) {

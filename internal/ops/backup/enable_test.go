@@ -27,7 +27,8 @@ func TestDecideEnable(t *testing.T) {
 		{"no primary", "", archiveSettings{Mode: "on"}, "no primary"},
 		{"a cluster of before", "n1", archiveSettings{Mode: "off"}, "repeat the command with --restart"},
 		{"replicas archive too", "n1", archiveSettings{Mode: "always", Command: "/bin/true"}, "archive_mode is always"},
-		{"somebody's command", "n1", archiveSettings{Mode: "on", Command: "cp %p /x"}, "another tool archives the WAL (archive_command is cp %p /x)"},
+		{"somebody's command", "n1", archiveSettings{Mode: "on", Command: "cp %p /x"},
+			"another tool archives the WAL (archive_command is cp %p /x)"},
 		{"somebody's library", "n1", archiveSettings{Mode: "on", Library: "basic_archive"}, "archive_library is basic_archive"},
 	} {
 		checkError(t, tc.name, decideEnable(tc.leader, tc.archiving, conf), tc.want)
@@ -36,7 +37,8 @@ func TestDecideEnable(t *testing.T) {
 
 func TestApplyRequest(t *testing.T) {
 	now, before := time.Date(2026, 12, 7, 2, 0, 0, 0, time.UTC), time.Date(2026, 12, 1, 2, 0, 0, 0, time.UTC)
-	azure := storedSettings{On: true, Settings: Settings{Store: "azure://acme/backups", KeepDays: 30}, Secrets: Secrets{Passphrase: "p", Key: pgbackrest.Key{Secret: "k"}}, Since: before}
+	azure := storedSettings{On: true, Settings: Settings{Store: "azure://acme/backups", KeepDays: 30},
+		Secrets: Secrets{Passphrase: "p", Key: pgbackrest.Key{Secret: "k"}}, Since: before}
 	off := azure
 	off.On = false
 	for _, tc := range []struct {
@@ -51,15 +53,18 @@ func TestApplyRequest(t *testing.T) {
 		{"the first", storedSettings{}, api.BackupOnRequest{Store: "file:///mnt/store"}, false, "", now, ""},
 		{"once more", azure, api.BackupOnRequest{Store: "azure://acme/backups"}, true, "k", before, ""},
 		{"another key", azure, api.BackupOnRequest{Store: "azure://acme/backups", Key: "new"}, false, "new", before, ""},
-		{"a connection string", azure, api.BackupOnRequest{Store: "azure://acme/backups", Key: "A=b;AccountKey=new"}, false, "new", before, ""},
-		{"a SAS without delete", azure, api.BackupOnRequest{Store: "azure://acme/backups", Key: "sp=rwl&sig=x"}, false, "", before, "to delete"},
+		{"a connection string", azure, api.BackupOnRequest{Store: "azure://acme/backups", Key: "A=b;AccountKey=new"},
+			false, "new", before, ""},
+		{"a SAS without delete", azure, api.BackupOnRequest{Store: "azure://acme/backups", Key: "sp=rwl&sig=x"},
+			false, "", before, "to delete"},
 		{"an impossible time", azure, api.BackupOnRequest{Store: "azure://acme/backups", At: "25:00"}, false, "k", before, "as 02:00"},
 		{"after they were off", off, api.BackupOnRequest{Store: "azure://acme/backups"}, false, "k", now, ""},
 		{"another store", azure, api.BackupOnRequest{Store: "file:///mnt/store"}, false, "", now, ""},
 		{"a store without a key", azure, api.BackupOnRequest{Store: "azure://other/backups"}, false, "", now, "--key-file"},
 		{"the nodes' own disks", storedSettings{}, api.BackupOnRequest{}, false, "", now, ""},
 		{"the same, after a store", off, api.BackupOnRequest{}, false, "", now, ""},
-		{"no store, while there is one", azure, api.BackupOnRequest{At: "03:00"}, false, "", now, "backups are kept in azure://acme/backups"},
+		{"no store, while there is one", azure, api.BackupOnRequest{At: "03:00"}, false, "", now,
+			"backups are kept in azure://acme/backups"},
 		{"what is no store", storedSettings{}, api.BackupOnRequest{Store: "ftp://x"}, false, "", now, "stores are"},
 	} {
 		next, unchanged, err := tc.before.applyRequest(tc.req, now)
@@ -80,7 +85,8 @@ func TestApplyRequest(t *testing.T) {
 }
 
 func TestIsKeyChangeOnly(t *testing.T) {
-	v := storedSettings{On: true, Settings: Settings{Store: "azure://acme/backups"}, Secrets: Secrets{Passphrase: "p", Key: pgbackrest.Key{Secret: "k"}}, KeyShown: time.Now()}
+	v := storedSettings{On: true, Settings: Settings{Store: "azure://acme/backups"},
+		Secrets: Secrets{Passphrase: "p", Key: pgbackrest.Key{Secret: "k"}}, KeyShown: time.Now()}
 	off := v
 	off.On = false
 	for _, tc := range []struct {
@@ -113,7 +119,8 @@ func TestSummarize(t *testing.T) {
 	}
 	v := storedSettings{On: true, Settings: Settings{Store: "file:///mnt/store"}, Since: at(5, 0)}
 	s := summarize(v, backups, nil, 0, now)
-	if !s.From.Equal(at(6, 3).Add(time.Second)) || s.LastFull.Label != "full" || s.Last.Label != "incremental" || !s.Next.Equal(at(9, 2)) || s.NextFull {
+	if !s.From.Equal(at(6, 3).Add(time.Second)) || s.LastFull.Label != "full" ||
+		s.Last.Label != "incremental" || !s.Next.Equal(at(9, 2)) || s.NextFull {
 		t.Errorf("got %+v", s)
 	}
 	if s := summarize(v, backups[:1], nil, 0, now); s.LastFull != nil || !s.From.IsZero() {
@@ -131,7 +138,8 @@ func TestArchiveBacklog(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := time.Now().Add(-time.Hour).Truncate(time.Second)
-	for _, name := range []string{"000000010000000000000001.done", "000000010000000000000002.done", "000000010000000000000003.ready", "000000010000000000000004.ready", "00000002.history.done"} {
+	for _, name := range []string{"000000010000000000000001.done", "000000010000000000000002.done",
+		"000000010000000000000003.ready", "000000010000000000000004.ready", "00000002.history.done"} {
 		path := filepath.Join(status, name)
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
 			t.Fatal(err)

@@ -45,7 +45,8 @@ func newNodeWithEtcd(t *testing.T, s config.State) (*node.Node, *Manager) {
 	t.Helper()
 	key, err := cluster.NewSealingKey()
 	must(t, err)
-	n := node.New(config.Paths{Lib: t.TempDir(), Run: t.TempDir()}, config.File{Name: "n1", Role: cluster.RoleData}, s, slog.New(slog.DiscardHandler), node.Host{OutOfService: func() *api.Status { return &api.Status{} }})
+	n := node.New(config.Paths{Lib: t.TempDir(), Run: t.TempDir()}, config.File{Name: "n1", Role: cluster.RoleData}, s,
+		slog.New(slog.DiscardHandler), node.Host{OutOfService: func() *api.Status { return &api.Status{} }})
 	n.EncryptionKey = &key
 	withEtcd(t, n)
 	return n, New(n, Host{User: func() *syscall.Credential {
@@ -116,7 +117,8 @@ func TestSettingsInEtcd(t *testing.T) {
 	}
 	c, err := n.Etcd()
 	must(t, err)
-	if in, err := c.Get(ctx, b.etcdKey(KeySettings)); err != nil || len(in.Kvs) != 1 || bytes.Contains(in.Kvs[0].Value, []byte("passphrase")) {
+	if in, err := c.Get(ctx, b.etcdKey(KeySettings)); err != nil || len(in.Kvs) != 1 ||
+		bytes.Contains(in.Kvs[0].Value, []byte("passphrase")) {
 		t.Errorf("the secrets of the recovery key are not sealed in etcd: %v", err)
 	}
 	must(t, b.publishStatus(ctx, api.Backups{On: true, Store: "file:///mnt/store"}))
@@ -155,16 +157,19 @@ func TestSettingsInEtcd(t *testing.T) {
 // Without a primary or during a restore, only the access key may change.
 func TestKeyChangeWithoutPrimary(t *testing.T) {
 	n, b := newNodeWithEtcd(t, config.State{ClusterID: "ID"})
-	v := storedSettings{On: true, Settings: Settings{Store: "azure://acme/backups"}, Secrets: Secrets{Passphrase: "p", Key: pgbackrest.Key{Secret: "old"}}}
+	v := storedSettings{On: true, Settings: Settings{Store: "azure://acme/backups"},
+		Secrets: Secrets{Passphrase: "p", Key: pgbackrest.Key{Secret: "old"}}}
 	must(t, b.putSettings(t.Context(), v, 0))
 	refresh(t, b)
 	w := n.World()
-	w.Members = []cluster.Member{{Name: n.Config.Name, Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
+	w.Members = []cluster.Member{{Name: n.Config.Name, Role: cluster.RoleData},
+		{Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
 	for _, tc := range []struct {
 		restoring   *api.Restoring
 		at, refusal string
 	}{
-		{restoring: &api.Restoring{What: "a restore"}}, {restoring: &api.Restoring{What: "a restore"}, at: "03:00", refusal: "a restore is under way"},
+		{restoring: &api.Restoring{What: "a restore"}},
+		{restoring: &api.Restoring{What: "a restore"}, at: "03:00", refusal: "a restore is under way"},
 		{}, {at: "03:00", refusal: "there is no primary"},
 	} {
 		w.Restoring = tc.restoring

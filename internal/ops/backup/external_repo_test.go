@@ -75,7 +75,8 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	key, err := cluster.NewSealingKey()
 	must(t, err)
 	n.EncryptionKey = &key
-	b := New(n, Host{User: func() *syscall.Credential { return user }, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
+	b := New(n,
+		Host{User: func() *syscall.Credential { return user }, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
 
 	req := ConnectRequest{Settings: Settings{Store: "file://" + store}, Secrets: Secrets{Passphrase: "open sesame"}}
 	_, err = b.connectRepo(t.Context(), req)
@@ -161,7 +162,8 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	rs := repoState{}
 	v, _ = b.settings.get()
 	b.scanRepo(t.Context(), &rs, v)
-	if v.Paused || v.Since.IsZero() || rs.status.LastFull != nil || rs.status.Problem != "" || decideDue(schedule{}, rs.history(), time.Now()) != kindFull {
+	if v.Paused || v.Since.IsZero() || rs.status.LastFull != nil || rs.status.Problem != "" ||
+		decideDue(schedule{}, rs.history(), time.Now()) != kindFull {
 		t.Errorf("after the store was away: %+v, %+v", v, rs.status)
 	}
 

@@ -63,7 +63,8 @@ func localRepos(n *node.Node, disks [localRepoCount]string, retentionDays int, i
 			continue
 		}
 		r := pgbackrest.Repo{
-			Number: i + 1, Host: name, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: localRepoDir(n)}, ID: n.State.ClusterID, RetentionDays: retentionDays,
+			Number: i + 1, Host: name, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: localRepoDir(n)},
+			ID: n.State.ClusterID, RetentionDays: retentionDays,
 		}
 		if name == n.Config.Name {
 			r.Host = ""
@@ -149,7 +150,8 @@ func (b *Manager) reclaimSpace(ctx context.Context, margin uint64) diskAction {
 		b.n.Log.Warn("the disk is nearly full, and the oldest backup on it cannot be removed", "err", err)
 		return diskActionAfterError(free, total)
 	}
-	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha, "the disk is nearly full: the oldest full backup on it was removed (%s)", label)
+	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha,
+		"the disk is nearly full: the oldest full backup on it was removed (%s)", label)
 	return action
 }
 
@@ -212,7 +214,8 @@ func (b *Manager) repoNodeState(name string) repoNodeState {
 	if lastSeen.Before(b.startedAt) {
 		lastSeen = b.startedAt // grace period after a daemon start
 	}
-	return repoNodeState{ready: b.readiness.isReady(name), silentFor: time.Since(lastSeen), free: last.Postgres.DiskFree, total: last.Postgres.DiskTotal}
+	return repoNodeState{ready: b.readiness.isReady(name), silentFor: time.Since(lastSeen),
+		free: last.Postgres.DiskFree, total: last.Postgres.DiskTotal}
 }
 
 func (b *Manager) receivesWAL(name string) bool { return decideReceivesWAL(b.repoNodeState(name)) }
@@ -321,7 +324,8 @@ func (b *Manager) createStanza(ctx context.Context, r pgbackrest.Runner) error {
 // majorChanged is the last change of major version, or zero. Later backups belong to another cluster, since a clone uses the same
 // path.
 func decideOwnsRepo(backups []pgbackrest.Backup, majorChanged time.Time) bool {
-	return !majorChanged.IsZero() && !slices.ContainsFunc(backups, func(backup pgbackrest.Backup) bool { return backup.Start.After(majorChanged) })
+	return !majorChanged.IsZero() &&
+		!slices.ContainsFunc(backups, func(backup pgbackrest.Backup) bool { return backup.Start.After(majorChanged) })
 }
 
 // UpgradeStanza makes the repository accept the running database's WAL and backups after a change of major version. Earlier
@@ -411,7 +415,8 @@ func (r Reader) Info(ctx context.Context) (pgbackrest.Info, error) {
 // backup to the other repository can take days.
 func (b *Manager) singleRepoRunner(file string, v storedSettings, repo int) (pgbackrest.Runner, error) {
 	_, err := b.writeConfig(file, v, func(c *pgbackrest.Config) {
-		c.Repos = slices.DeleteFunc(localRepos(b.n, v.Disks, v.Settings.RetentionDays(), func(string) bool { return true }), func(r pgbackrest.Repo) bool { return r.Number != repo })
+		c.Repos = slices.DeleteFunc(localRepos(b.n, v.Disks, v.Settings.RetentionDays(), func(string) bool { return true }),
+			func(r pgbackrest.Repo) bool { return r.Number != repo })
 		c.LockDir = filepath.Join(c.LockDir, "one")
 	})
 	return b.runner(file), err
@@ -562,7 +567,9 @@ func (b *Manager) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error
 }
 
 // backUpToLocalRepos takes a backup on each node that has a repository. An unreachable node catches up when it returns.
-func (b *Manager) backUpToLocalRepos(ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, req api.BackupRequest) (out api.BackupResult, err error) {
+func (b *Manager) backUpToLocalRepos(
+	ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, req api.BackupRequest,
+) (out api.BackupResult, err error) {
 	var errs []error
 	states := StateTask.RunOnAll(ctx, n, node.None{})
 	for _, name := range v.repoNodes() {
@@ -602,5 +609,6 @@ func (b *Manager) backUpToLocalRepos(ctx context.Context, n *node.Node, r *ops.R
 // connectScript returns the script that pgBackRest runs in place of SSH.
 func (b *Manager) connectScript() string {
 	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
-	return "#!/bin/sh\n# Written by pgha: changes are lost.\nexec " + quote(b.host.Executable) + " backup-channel " + quote(b.n.Paths.BackupSocket()) + " \"$@\"\n"
+	return "#!/bin/sh\n# Written by pgha: changes are lost.\nexec " + quote(b.host.Executable) +
+		" backup-channel " + quote(b.n.Paths.BackupSocket()) + " \"$@\"\n"
 }

@@ -60,7 +60,8 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	key, err := cluster.NewSealingKey()
 	must(t, err)
 	v := storedSettings{On: true, Disks: [localRepoCount]string{"n1", "n2"}, Since: time.Now().Add(-time.Minute)}
-	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}, {Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}}
+	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")},
+		{Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}}
 	newNode := func(name string) *Manager {
 		paths := config.Paths{Lib: filepath.Join(dir, name), Run: filepath.Join(dir, name+"-run")}
 		must(t, os.Mkdir(paths.Lib, 0o755))
@@ -74,7 +75,8 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
 		n.EncryptionKey = &key
 		n.SetWorld(node.World{Members: members})
-		b := New(n, Host{User: func() *syscall.Credential { return user }, Executable: program, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
+		b := New(n, Host{User: func() *syscall.Credential { return user }, Executable: program,
+			DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
 		b.settings.value = v
 		_, err := b.writeConfig(paths.BackupConf(), v, nil)
 		must(t, err)
@@ -102,8 +104,9 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		return run("psql", "-h", socket, "-p", fmt.Sprint(b.n.Config.Ports.Postgres), "-U", "postgres", "-AtXc", text)
 	}
 	run("initdb", "-D", data, "--wal-segsize=1", "--no-sync", "-U", "postgres", "-A", "trust")
-	run("pg_ctl", "start", "-D", data, "-s", "-w", "-l", data+"/log", "-o", fmt.Sprintf("-k %s -p %d -c listen_addresses= -c shared_buffers=16MB -c fsync=off -c archive_mode=on -c archive_command='%s'",
-		socket, b.n.Config.Ports.Postgres, pgbackrest.PushCommand(b.n.Paths.BackupConf())))
+	run("pg_ctl", "start", "-D", data, "-s", "-w", "-l", data+"/log",
+		"-o", fmt.Sprintf("-k %s -p %d -c listen_addresses= -c shared_buffers=16MB -c fsync=off -c archive_mode=on -c archive_command='%s'",
+			socket, b.n.Config.Ports.Postgres, pgbackrest.PushCommand(b.n.Paths.BackupConf())))
 	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 
 	// Peers are not polled here, so a report must stay fresh for the rest of the test.

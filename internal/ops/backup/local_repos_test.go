@@ -19,7 +19,8 @@ func TestDecideRepoNodes(t *testing.T) {
 		{"one node", [localRepoCount]string{}, []string{"n1"}, [localRepoCount]string{"n1"}},
 		{"the second has joined", [localRepoCount]string{"n1"}, []string{"n2", "n1"}, [localRepoCount]string{"n1", "n2"}},
 		{"a third holds none", [localRepoCount]string{"n1", "n2"}, []string{"a", "n1", "n2"}, [localRepoCount]string{"n1", "n2"}},
-		{"the first has left, and the third takes its number", [localRepoCount]string{"n1", "n2"}, []string{"n2", "n3"}, [localRepoCount]string{"n3", "n2"}},
+		{"the first has left, and the third takes its number", [localRepoCount]string{"n1", "n2"},
+			[]string{"n2", "n3"}, [localRepoCount]string{"n3", "n2"}},
 		{"there is nobody for who has left", [localRepoCount]string{"n1", "n2"}, []string{"n2"}, [localRepoCount]string{"", "n2"}},
 		{"somebody takes the place", [localRepoCount]string{"", "n2"}, []string{"n2", "n4"}, [localRepoCount]string{"n4", "n2"}},
 		{"the roster is not known yet", [localRepoCount]string{"n1", "n2"}, nil, [localRepoCount]string{"n1", "n2"}},
@@ -81,8 +82,10 @@ func TestDecideAutoEnable(t *testing.T) {
 		{"it follows not yet", autoEnableState{pending: true, joined: 2}, false},
 		{"there is one node", autoEnableState{pending: true, joined: 1, synced: true}, false},
 		{"nobody has asked for it, or an operator has decided", autoEnableState{joined: 2, synced: true}, false},
-		{"there was no room a minute ago", autoEnableState{pending: true, joined: 2, synced: true, attempts: backupHistory{lastAttempt: now.Add(-time.Minute), consecutiveFailures: 5}}, false},
-		{"there was none a while ago", autoEnableState{pending: true, joined: 2, synced: true, attempts: backupHistory{lastAttempt: now.Add(-maxRetryDelay), consecutiveFailures: 5}}, true},
+		{"there was no room a minute ago", autoEnableState{pending: true, joined: 2, synced: true,
+			attempts: backupHistory{lastAttempt: now.Add(-time.Minute), consecutiveFailures: 5}}, false},
+		{"there was none a while ago", autoEnableState{pending: true, joined: 2, synced: true,
+			attempts: backupHistory{lastAttempt: now.Add(-maxRetryDelay), consecutiveFailures: 5}}, true},
 	} {
 		if got := decideAutoEnable(tc.state, now); got != tc.want {
 			t.Errorf("%s: %v", tc.name, got)

@@ -20,8 +20,10 @@ func TestDecideProbeLevel(t *testing.T) {
 		"from own disks":     {storedSettings{On: true}, storedSettings{Settings: a}, probeFullBackup},
 		"another repository": {storedSettings{On: true, Settings: a}, storedSettings{Settings: b}, probeFullBackup},
 		"archiving paused":   {storedSettings{On: true, Paused: true, Settings: a}, storedSettings{Settings: b}, probeSmallBackup},
-		"another key":        {storedSettings{On: true, Settings: a}, storedSettings{Settings: a, Secrets: Secrets{Key: pgbackrest.Key{Secret: "k"}}}, probeAccess},
-		"shorter retention":  {storedSettings{On: true, Settings: a}, storedSettings{Settings: Settings{Store: a.Store, KeepDays: 1}}, probeNone},
+		"another key": {storedSettings{On: true, Settings: a},
+			storedSettings{Settings: a, Secrets: Secrets{Key: pgbackrest.Key{Secret: "k"}}}, probeAccess},
+		"shorter retention": {storedSettings{On: true, Settings: a},
+			storedSettings{Settings: Settings{Store: a.Store, KeepDays: 1}}, probeNone},
 	} {
 		if got := decideProbeLevel(tc.before, tc.next); got != tc.want {
 			t.Errorf("%s: got %d, want %d", name, got, tc.want)

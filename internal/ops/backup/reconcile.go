@@ -66,7 +66,8 @@ func (b *Manager) installInBackground(ctx context.Context) {
 // makeDirs creates the backup directories. The PostgreSQL user needs access, because it runs pgBackRest.
 func (b *Manager) makeDirs() error {
 	u := b.host.User()
-	return errors.Join(fsx.MakeDir(b.n.Paths.Backup(), 0o750, 0, int(u.Gid)), fsx.MakeDir(b.n.Paths.BackupRun(), 0o700, int(u.Uid), int(u.Gid)))
+	return errors.Join(fsx.MakeDir(b.n.Paths.Backup(), 0o750, 0, int(u.Gid)),
+		fsx.MakeDir(b.n.Paths.BackupRun(), 0o700, int(u.Uid), int(u.Gid)))
 }
 
 // buildConfig calls [BuildConfig] with the node-local repositories that currently receive WAL.

@@ -64,7 +64,8 @@ func ParseRecoveryKey(text string) (k RecoveryKey, err error) {
 	// Terminals and mail clients wrap the key, so append words until the checksum matches.
 	for end := i + 1; end <= min(i+maxKeyFragments, len(words)); end++ {
 		data, err := keyEncoding.DecodeString(strings.TrimPrefix(strings.Join(words[i:end], ""), keyPrefix))
-		if sum := len(data) - 4; err == nil && sum > 0 && binary.BigEndian.Uint32(data[sum:]) == crc32.ChecksumIEEE(data[:sum]) && json.Unmarshal(data[:sum], &k) == nil {
+		if sum := len(data) - 4; err == nil && sum > 0 && binary.BigEndian.Uint32(data[sum:]) == crc32.ChecksumIEEE(data[:sum]) &&
+			json.Unmarshal(data[:sum], &k) == nil {
 			return k, nil
 		}
 	}
@@ -80,7 +81,8 @@ func (k RecoveryKey) OpenRepository(dir, dataDir string, user *syscall.Credentia
 	}
 	if store.CA != "" {
 		if _, err := os.Stat(store.CA); err != nil {
-			return pgbackrest.Runner{}, 0, cluster.Errorf(cluster.CodeConflict, "the store's certificate is checked with %s, which is not on this host: put it there, as it was on the lost ones", store.CA)
+			return pgbackrest.Runner{}, 0, cluster.Errorf(cluster.CodeConflict,
+				"the store's certificate is checked with %s, which is not on this host: put it there, as it was on the lost ones", store.CA)
 		}
 	}
 	if st, err := os.Stat(store.Path); store.Kind == pgbackrest.Directory && (err != nil || !st.IsDir()) {
@@ -89,7 +91,8 @@ func (k RecoveryKey) OpenRepository(dir, dataDir string, user *syscall.Credentia
 	}
 	locks := filepath.Join(dir, "locks")
 	text, err := pgbackrest.Config{
-		Repos:   []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: k.ClusterID, Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, RetentionDays: maxRetentionDays}},
+		Repos: []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: k.ClusterID,
+			Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, RetentionDays: maxRetentionDays}},
 		DataDir: dataDir, SocketDir: dir, Port: config.Default().Ports.Postgres, LockDir: locks, Processes: host.CPUs(),
 	}.Render()
 	if err != nil {
@@ -125,7 +128,8 @@ func (k RecoveryKey) MovedTo(location string, hasKey bool) (RecoveryKey, error) 
 // WriteRestoredSettings writes the backup settings with which a restored cluster starts (package recovery). keyspace holds the
 // lost cluster's settings, encrypted with sealing. edited is true if the operator replaced k's location or access key. gid is the
 // PostgreSQL group.
-func (k RecoveryKey) WriteRestoredSettings(ctx context.Context, paths config.Paths, keyspace *cluster.Reader, sealing cluster.SealingKey, gid int,
+func (k RecoveryKey) WriteRestoredSettings(
+	ctx context.Context, paths config.Paths, keyspace *cluster.Reader, sealing cluster.SealingKey, gid int,
 	edited bool,
 ) error {
 	var s encryptedSettings

@@ -16,13 +16,15 @@ import (
 // A restored cluster uses the new access key and asks the operator to save a new recovery key.
 func TestWriteRestoredSettings(t *testing.T) {
 	paths, sealing := config.Paths{Lib: t.TempDir()}, cluster.SealingKey{1}
-	previous := storedSettings{On: true, Settings: Settings{Store: "s3://acme/pg?region=here"}, Secrets: Secrets{"open sesame", pgbackrest.Key{ID: "old", Secret: "x"}}, KeyShown: time.Now()}
+	previous := storedSettings{On: true, Settings: Settings{Store: "s3://acme/pg?region=here"},
+		Secrets: Secrets{"open sesame", pgbackrest.Key{ID: "old", Secret: "x"}}, KeyShown: time.Now()}
 	s, err := previous.encrypt(sealing, "ID")
 	must(t, err)
 	value, err := json.Marshal(s)
 	must(t, err)
 	keys := cluster.NewSnapshotReader(map[string][]byte{cluster.NewStore(nil, "ID").Prefix() + KeySettings: value}, "ID", &sealing)
-	k := RecoveryKey{Store: "s3://other?region=here", ClusterID: "ID", Secrets: Secrets{previous.Secrets.Passphrase, pgbackrest.Key{ID: "new", Secret: "y"}}}
+	k := RecoveryKey{Store: "s3://other?region=here", ClusterID: "ID",
+		Secrets: Secrets{previous.Secrets.Passphrase, pgbackrest.Key{ID: "new", Secret: "y"}}}
 	must(t, k.WriteRestoredSettings(t.Context(), paths, keys, sealing, -1, true))
 	must(t, fsx.ReadJSON(paths.BackupSettings(), &s))
 	want := previous

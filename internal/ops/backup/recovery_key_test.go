@@ -11,21 +11,24 @@ import (
 )
 
 func TestRecoveryKey(t *testing.T) {
-	k := RecoveryKey{"azure://acme/backups/pg", "5c2d4d4e-7c2f-4d0c-9d5e-0d8f6f7a1b2c", Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "me", Secret: "a2V5"}}, []byte("state")}
+	k := RecoveryKey{"azure://acme/backups/pg", "5c2d4d4e-7c2f-4d0c-9d5e-0d8f6f7a1b2c",
+		Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "me", Secret: "a2V5"}}, []byte("state")}
 	text := k.String()
 	var wrapped strings.Builder
 	for line := range slices.Chunk([]byte(text), 76) {
 		wrapped.Write(append(line, "\r\n"...))
 	}
 	for name, form := range map[string]string{
-		"alone": text, "in a file": "the key of main:\n\n  " + text + "  \n", "as a mail has it": "the key:\r\n" + wrapped.String() + "keep it well\r\n",
+		"alone": text, "in a file": "the key of main:\n\n  " + text + "  \n",
+		"as a mail has it": "the key:\r\n" + wrapped.String() + "keep it well\r\n",
 	} {
 		if got, err := ParseRecoveryKey(form); err != nil || !reflect.DeepEqual(got, k) {
 			t.Errorf("%s: read as %+v, %v", name, got, err)
 		}
 	}
 	for form, want := range map[string]string{
-		"": "no recovery key", "pgha1_abc": "no recovery key", text[:len(text)-1]: "incomplete or mistyped", keyPrefix: "incomplete or mistyped",
+		"": "no recovery key", "pgha1_abc": "no recovery key", text[:len(text)-1]: "incomplete or mistyped",
+		keyPrefix:             "incomplete or mistyped",
 		text[:40] + text[41:]: "incomplete or mistyped", "pgharecovery2_abc": "another version",
 	} {
 		_, err := ParseRecoveryKey(form)

@@ -63,7 +63,8 @@ func TestRepositoryLifecycle(t *testing.T) {
 	sql := func(text string) string { return run("psql", "-h", socket, "-U", "postgres", "-AtXc", text) }
 	configure := func(on bool, name string) {
 		_, rev := b.settings.get()
-		must(t, b.putSettings(ctx, storedSettings{On: on, Settings: Settings{Store: "file://" + dir + "/" + name}, Secrets: Secrets{Passphrase: name}}, rev))
+		must(t, b.putSettings(ctx,
+			storedSettings{On: on, Settings: Settings{Store: "file://" + dir + "/" + name}, Secrets: Secrets{Passphrase: name}}, rev))
 		refresh(t, b)
 		must(t, b.Reconcile(ctx))
 	}

@@ -13,7 +13,8 @@ import (
 func TestFormerRepositories(t *testing.T) {
 	for steps, want := range map[string]string{
 		"off": "", "a": "", "a a": "", "a off": "a", "a off a": "", "a off b": "a", "a b c": "b a", "a b a": "b", "a b off": "b a",
-		"disks a": "disks", "disks off": "disks", "disks a off disks": "a", "a disks b": "disks a", "a b c d e f g h i j": "i h g f e d c b",
+		"disks a": "disks", "disks off": "disks", "disks a off disks": "a",
+		"a disks b": "disks a", "a b c d e f g h i j": "i h g f e d c b",
 	} {
 		var v storedSettings
 		for _, step := range strings.Fields(steps) {

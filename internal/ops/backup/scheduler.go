@@ -109,8 +109,10 @@ func (b *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 		rs.lastAttempt = time.Time{}
 	}
 	h := rs.history()
-	h.needsFull = h.needsFull || w.RestoredAt.After(h.lastFull) || b.restoredAt().After(h.lastFull) // older backups would have to cross the timeline fork
-	h.needsFull = h.needsFull || w.MajorChangedAt.After(h.lastFull)                                 // this version cannot read older backups
+	// older backups would have to cross the timeline fork
+	h.needsFull = h.needsFull || w.RestoredAt.After(h.lastFull) || b.restoredAt().After(h.lastFull)
+	// this version cannot read older backups
+	h.needsFull = h.needsFull || w.MajorChangedAt.After(h.lastFull)
 	if !h.lastAttempt.After(h.lastBackup) {
 		rs.consecutiveFailures = 0 // a backup has succeeded since
 	}
@@ -160,7 +162,8 @@ func (b *Manager) publishRepoStatus(ctx context.Context, rs *repoState) {
 }
 
 func (rs *repoState) history() backupHistory {
-	h := backupHistory{lastAttempt: rs.lastAttempt, consecutiveFailures: rs.consecutiveFailures, needsFull: len(rs.status.Gaps) > 0, newTablespace: rs.status.NewTablespace}
+	h := backupHistory{lastAttempt: rs.lastAttempt, consecutiveFailures: rs.consecutiveFailures,
+		needsFull: len(rs.status.Gaps) > 0, newTablespace: rs.status.NewTablespace}
 	if rs.status.LastFull != nil {
 		h.lastFull = rs.status.LastFull.Started
 	}
@@ -202,7 +205,8 @@ func (b *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings)
 	}
 	if rs.scanFailed = err != nil; rs.scanFailed {
 		rs.status.Away = true
-		rs.status.On, rs.status.Store, rs.status.Disks, rs.status.Since, rs.status.Problem = true, v.Settings.Store, v.repoNodes(), v.Since, err.Error()
+		rs.status.On, rs.status.Store, rs.status.Disks, rs.status.Since, rs.status.Problem =
+			true, v.Settings.Store, v.repoNodes(), v.Since, err.Error()
 		rs.status.Looked = time.Now().UTC().Truncate(time.Second)
 		b.publishRepoStatus(ctx, rs)
 		return
@@ -231,7 +235,9 @@ type archiveLister interface {
 
 // findGaps returns the WAL gaps after the last full backup. contiguous are the backups from which, apart from these gaps, every
 // later time is restorable.
-func findGaps(ctx context.Context, lister archiveLister, repo int, backups []pgbackrest.Backup, size uint64) (gaps []pgbackrest.Gap, contiguous []pgbackrest.Backup, err error) {
+func findGaps(
+	ctx context.Context, lister archiveLister, repo int, backups []pgbackrest.Backup, size uint64,
+) (gaps []pgbackrest.Gap, contiguous []pgbackrest.Backup, err error) {
 	last := sinceLastFull(backups)
 	if len(last) == 0 || last[0].Archive == "" {
 		return nil, last, nil
@@ -255,7 +261,8 @@ func contiguousBackups(a pgbackrest.Archive, backups []pgbackrest.Backup, gaps [
 		if !backup.Full {
 			continue
 		}
-		if slices.ContainsFunc(pgbackrest.FindGaps(a, backups[i:], size), func(g pgbackrest.Gap) bool { return !slices.Contains(gaps, g) }) {
+		if slices.ContainsFunc(pgbackrest.FindGaps(a, backups[i:], size),
+			func(g pgbackrest.Gap) bool { return !slices.Contains(gaps, g) }) {
 			break
 		}
 		out = backups[i:]

@@ -96,7 +96,8 @@ func TestRestorablePeriodStart(t *testing.T) {
 		at := start.Add(time.Duration(file) * time.Hour)
 		return pgbackrest.Backup{Repo: 3, Archive: archive, Full: full, Start: at, Stop: at, From: wal(file), To: wal(file)}
 	}
-	three := []pgbackrest.Backup{newBackup("15-1", 1, true), newBackup("15-1", 4, false), newBackup("15-1", 6, true), newBackup("15-1", 8, false)}
+	three := []pgbackrest.Backup{newBackup("15-1", 1, true), newBackup("15-1", 4, false),
+		newBackup("15-1", 6, true), newBackup("15-1", 8, false)}
 	for _, tc := range []struct {
 		name        string
 		backups     []pgbackrest.Backup
@@ -108,7 +109,8 @@ func TestRestorablePeriodStart(t *testing.T) {
 		{"WAL was lost before the last full backup", three, 5, 6, 0},
 		{"WAL was lost after it", three, 9, 1, 1},
 		{"it was lost while an incremental one was the last", three, 7, 1, 1},
-		{"another major version ran in between", []pgbackrest.Backup{newBackup("15-1", 1, true), newBackup("17-2", 3, true), newBackup("15-3", 6, true)}, 0, 6, 0},
+		{"another major version ran in between",
+			[]pgbackrest.Backup{newBackup("15-1", 1, true), newBackup("17-2", 3, true), newBackup("15-3", 6, true)}, 0, 6, 0},
 	} {
 		l := fakeArchiveEngine{&fakeEngine{backups: tc.backups}, pgbackrest.Archive{Segments: map[pgbackrest.Segment]time.Time{}}}
 		for file := uint32(1); file <= 10; file++ {
@@ -121,7 +123,8 @@ func TestRestorablePeriodStart(t *testing.T) {
 		var rs repoState
 		b.scanRepo(t.Context(), &rs, storedSettings{On: true})
 		b.scanRepo(t.Context(), &rs, storedSettings{On: true}) // the second scan confirms a gap
-		if want := start.Add(time.Duration(tc.from)*time.Hour + time.Second); !rs.status.From.Equal(want) || len(rs.status.Gaps) != tc.gaps {
+		if want := start.Add(time.Duration(tc.from)*time.Hour + time.Second); !rs.status.From.Equal(want) ||
+			len(rs.status.Gaps) != tc.gaps {
 			t.Errorf("%s: from %s, want %s; gaps: %v", tc.name, rs.status.From, want, rs.status.Gaps)
 		}
 	}

@@ -105,7 +105,8 @@ func (b *Manager) killSlowPushes(firstSeen map[int]time.Time, now time.Time, tim
 func (b *Manager) isPushProcess(pid int) bool {
 	cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	argv := strings.Split(string(cmdline), "\x00")
-	return err == nil && argv[0] == pgbackrest.Program && slices.Contains(argv, "archive-push") && slices.Contains(argv, "--config="+b.n.Paths.BackupConf())
+	return err == nil && argv[0] == pgbackrest.Program && slices.Contains(argv, "archive-push") &&
+		slices.Contains(argv, "--config="+b.n.Paths.BackupConf())
 }
 
 // killPush kills an archive-push, guarding against PID reuse. PostgreSQL retries a file whose command failed, but its archiver

@@ -37,7 +37,8 @@ func (s schedule) next(now time.Time) (at time.Time, full bool) {
 
 // summarize builds the status of a repository. gaps is the missing WAL after the last full backup.
 func summarize(v storedSettings, backups []pgbackrest.Backup, gaps []pgbackrest.Gap, jitter time.Duration, now time.Time) api.Backups {
-	out := api.Backups{On: v.On, Default: v.Default, Store: v.Settings.Store, Disks: v.repoNodes(), Since: v.Since, Paused: v.Paused, KeyShown: v.KeyShown, Looked: now.UTC().Truncate(time.Second)}
+	out := api.Backups{On: v.On, Default: v.Default, Store: v.Settings.Store, Disks: v.repoNodes(), Since: v.Since,
+		Paused: v.Paused, KeyShown: v.KeyShown, Looked: now.UTC().Truncate(time.Second)}
 	for _, backup := range backups {
 		if backup.Start.Before(v.Since) {
 			continue // WAL written while backups were off is missing
@@ -115,7 +116,8 @@ func (b *Manager) publishStatus(ctx context.Context, status api.Backups) error {
 			}
 			unchanged = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(b.etcdKey(KeySettings)), "=", rev)}
 		}
-		_, done, err := cluster.CompareAndSwap(ctx, b.n.Etcd, cluster.SwapTimeout, unchanged, clientv3.OpPut(b.etcdKey(KeyStatus), string(value)))
+		_, done, err := cluster.CompareAndSwap(ctx, b.n.Etcd, cluster.SwapTimeout,
+			unchanged, clientv3.OpPut(b.etcdKey(KeyStatus), string(value)))
 		if err != nil {
 			return fmt.Errorf("store what is known of backups: %w", err)
 		}

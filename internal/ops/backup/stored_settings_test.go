@@ -20,7 +20,8 @@ func TestSettingsLoadWithoutQuorum(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := func() *Manager {
-		n := node.New(paths, config.File{Name: "n1", Role: cluster.RoleData}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+		n := node.New(paths, config.File{Name: "n1", Role: cluster.RoleData},
+			config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
 		n.EncryptionKey = &key
 		b := New(n, Host{})
 		if err := b.Load(); err != nil {

@@ -201,7 +201,8 @@ func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	found.gaps = nil
 	b.tryPublishStatus(ctx, b.buildStatus(ctx, engine, v, found))
 	if len(after.Backups) == 0 {
-		return api.Backup{}, cluster.Errorf(cluster.CodeUnavailable, "the backup was made, and is not in the store: somebody has removed it")
+		return api.Backup{}, cluster.Errorf(cluster.CodeUnavailable,
+			"the backup was made, and is not in the store: somebody has removed it")
 	}
 	last := after.Backups[len(after.Backups)-1]
 	b.n.ProblemContext(ctx, api.CodeBackupState, b.storeBundle(ctx, engine, repo))

@@ -73,7 +73,8 @@ func (m *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 		}
 		dial := func(ctx context.Context) (*pgx.Conn, error) { return m.n.ConnectPostgres(ctx, self, name) }
 		faults, err := collation.Reindexer{
-			Dial: dial, Skip: func(collation.Index) bool { return false }, OnDone: func(collation.Index) {}, OnProgress: func(collation.Index, float64, string) {},
+			Dial: dial, Skip: func(collation.Index) bool { return false }, OnDone: func(collation.Index) {},
+			OnProgress: func(collation.Index, float64, string) {},
 		}.Run(ctx, d)
 		if err == nil {
 			_, _, err = collation.Refresh(ctx, dial, d, true, faults)

@@ -97,24 +97,29 @@ func decideReady(o observation, to int) (from int, rollbackNode string, err erro
 		case f.Major != from:
 			return refuse("%s has PostgreSQL %d and %s has %d: a cluster runs one major version", o.Leader, from, name, f.Major)
 		case f.Release != o.facts[o.Leader].Release:
-			return refuse("%s runs %s and %s %s: bring both to the same release first", o.Leader, o.facts[o.Leader].Release, name, f.Release)
+			return refuse("%s runs %s and %s %s: bring both to the same release first",
+				o.Leader, o.facts[o.Leader].Release, name, f.Release)
 		case version == "":
 			return refuse("%s's apt has no postgresql-%d: upgrade its system to a release that has it, or add PostgreSQL's own repository (apt.postgresql.org)", name, to)
 		case minorOf(version) < minMinorVersion[to]:
-			return refuse("%s has PostgreSQL %s, which cannot take over this cluster's data: %d.%d or newer is needed", name, version, to, minMinorVersion[to])
+			return refuse("%s has PostgreSQL %s, which cannot take over this cluster's data: %d.%d or newer is needed",
+				name, version, to, minMinorVersion[to])
 		case checkPatroniSupport(f.Patroni, to) != nil:
 			return refuse("%s: %v", name, checkPatroniSupport(f.Patroni, to))
 		case pgbackrest.SupportsPostgres(f.PgBackRest, to) != nil:
 			return refuse("%s: %v, so no WAL could be archived: upgrade the package pgbackrest on all data nodes first",
 				name, pgbackrest.SupportsPostgres(f.PgBackRest, to))
 		case len(f.Missing) > 0:
-			return refuse("%s's apt has no %s, which go with packages that are installed for PostgreSQL %d: add a repository that has them, or remove those", name, strings.Join(f.Missing, ", "), from)
+			return refuse("%s's apt has no %s, which go with packages that are installed for PostgreSQL %d: add a repository that has them, or remove those",
+				name, strings.Join(f.Missing, ", "), from)
 		case f.DataDirProblem != "":
 			return refuse("%s has no place for the data of PostgreSQL %d: %s", name, to, f.DataDirProblem)
 		case name != o.Leader && f.Free < size+size/10:
-			return refuse("%s has no room for a second copy: it needs %s and has %s: free some", name, config.FormatBytes(size+size/10), config.FormatBytes(f.Free))
+			return refuse("%s has no room for a second copy: it needs %s and has %s: free some",
+				name, config.FormatBytes(size+size/10), config.FormatBytes(f.Free))
 		case name == o.Leader && f.Free < minFreeBytes:
-			return refuse("%s has only %s left on the disk of its data, and the new version needs %s for its own files: free some", name, config.FormatBytes(f.Free), config.FormatBytes(minFreeBytes))
+			return refuse("%s has only %s left on the disk of its data, and the new version needs %s for its own files: free some",
+				name, config.FormatBytes(f.Free), config.FormatBytes(minFreeBytes))
 		}
 	}
 	return from, rollbackNode, nil
@@ -152,7 +157,8 @@ func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 	if req.Discard && !req.Back {
 		return "", cluster.Errorf(cluster.CodeBadRequest, "--discard goes with --back")
 	}
-	upgraded := state.Phase == phaseStart || state.Phase == phaseCopy || state.Phase == phaseAwaitFinish || state.Phase == phasePrepareRollback
+	upgraded := state.Phase == phaseStart || state.Phase == phaseCopy ||
+		state.Phase == phaseAwaitFinish || state.Phase == phasePrepareRollback
 	rollingBack := state.Phase == phaseRollbackHalt || state.Phase == phaseRollbackStart || state.Phase == phaseRollbackFollow
 	switch {
 	case req.Back && upgraded:
@@ -186,7 +192,8 @@ func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 func decideRollback(state upgradeState, lastPrimary string, facts map[string]Facts, discard bool) error {
 	size := facts[state.RollbackNode].RetainedSize
 	if size == 0 {
-		return cluster.Errorf(cluster.CodeConflict, "%s has no whole data of PostgreSQL %d any more: there is no way back", state.RollbackNode, state.From)
+		return cluster.Errorf(cluster.CodeConflict, "%s has no whole data of PostgreSQL %d any more: there is no way back",
+			state.RollbackNode, state.From)
 	}
 	need := size + size/10
 	for _, name := range slices.Sorted(maps.Keys(facts)) {
@@ -198,7 +205,8 @@ func decideRollback(state upgradeState, lastPrimary string, facts map[string]Fac
 			return cluster.Errorf(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d beside what was written to %d: it needs %s and has %s: free some, or repeat with --discard, which deletes what was written since",
 				name, state.From, state.To, config.FormatBytes(need), config.FormatBytes(f.Free))
 		case !retainsNew && f.Free+f.Size < need: // its new-version copy is deleted first
-			return cluster.Errorf(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d: it needs %s and has %s: free some", name, state.From, config.FormatBytes(need), config.FormatBytes(f.Free+f.Size))
+			return cluster.Errorf(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d: it needs %s and has %s: free some",
+				name, state.From, config.FormatBytes(need), config.FormatBytes(f.Free+f.Size))
 		}
 	}
 	return nil
@@ -214,7 +222,8 @@ func decideReplicaCaughtUp(name string, primary, replica HaltResult) error {
 	case primary.SystemID == "" || primary.SystemID != replica.SystemID:
 		return fmt.Errorf("%s has the data of another system", name)
 	case primary.Checkpoint == "" || primary.Checkpoint != replica.Checkpoint:
-		return fmt.Errorf("%s has stopped at %s, and the primary at %s: it lacks what was written last", name, replica.Checkpoint, primary.Checkpoint)
+		return fmt.Errorf("%s has stopped at %s, and the primary at %s: it lacks what was written last",
+			name, replica.Checkpoint, primary.Checkpoint)
 	}
 	return nil
 }

@@ -28,17 +28,23 @@ func TestDecideRollback(t *testing.T) {
 		wantErr string
 	}{
 		{"room for both", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 12 * gb}, "n2": {RetainedSize: 10 * gb}}, false, ""},
-		{"no room beside what was written", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 10 * gb}, "n2": {RetainedSize: 10 * gb}}, false, "n1 has no room for the data of PostgreSQL 15 beside what was written to 17: it needs 11.0 GB and has 10.0 GB"},
+		{"no room beside what was written", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 10 * gb}, "n2": {RetainedSize: 10 * gb}},
+			false, "n1 has no room for the data of PostgreSQL 15 beside what was written to 17: it needs 11.0 GB and has 10.0 GB"},
 		{"that is discarded", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 1 * gb}, "n2": {RetainedSize: 10 * gb}}, true, ""},
-		{"and too little all the same", "n1", map[string]Facts{"n1": {Size: 8 * gb, Free: 2 * gb}, "n2": {RetainedSize: 10 * gb}}, true, "it needs 11.0 GB and has 10.0 GB: free some"},
-		{"the keeper serves, and the other's copy goes", "n2", map[string]Facts{"n1": {Size: 12 * gb}, "n2": {Size: 12 * gb, RetainedSize: 10 * gb}}, false, ""},
-		{"a third node has its own", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {RetainedSize: 10 * gb}, "n3": {RetainedSize: 10 * gb}}, false, ""},
-		{"a new node has none", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {RetainedSize: 10 * gb}, "n3": {Size: 5 * gb, Free: 5 * gb}}, false, "n3 has no room"},
+		{"and too little all the same", "n1", map[string]Facts{"n1": {Size: 8 * gb, Free: 2 * gb}, "n2": {RetainedSize: 10 * gb}}, true,
+			"it needs 11.0 GB and has 10.0 GB: free some"},
+		{"the keeper serves, and the other's copy goes",
+			"n2", map[string]Facts{"n1": {Size: 12 * gb}, "n2": {Size: 12 * gb, RetainedSize: 10 * gb}}, false, ""},
+		{"a third node has its own",
+			"n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {RetainedSize: 10 * gb}, "n3": {RetainedSize: 10 * gb}}, false, ""},
+		{"a new node has none", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {RetainedSize: 10 * gb},
+			"n3": {Size: 5 * gb, Free: 5 * gb}}, false, "n3 has no room"},
 		{"the primary is away", "n1", map[string]Facts{"n2": {RetainedSize: 10 * gb}}, false, ""},
 		{"the data was removed", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {}}, false, "n2 has no whole data of PostgreSQL 15"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			assertRefusal(t, decideRollback(upgradeState{From: 15, To: 17, Node: "n1", RollbackNode: "n2"}, c.last, c.facts, c.discard), c.wantErr)
+			assertRefusal(t, decideRollback(upgradeState{From: 15, To: 17, Node: "n1", RollbackNode: "n2"}, c.last, c.facts, c.discard),
+				c.wantErr)
 		})
 	}
 }
@@ -56,12 +62,14 @@ func TestDecideReady(t *testing.T) {
 		wantErr string
 	}{
 		{"all is well", 17, func(*observation) {}, ""},
-		{"old pgBackRest", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.PgBackRest = "2.53" }) }, "n2: pgBackRest 2.53 does not"},
+		{"old pgBackRest", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.PgBackRest = "2.53" }) },
+			"n2: pgBackRest 2.53 does not"},
 		{"new pgBackRest", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.PgBackRest = "2.53.1" }) }, ""},
 		{"too old", 15, func(*observation) {}, "and not to 15"},
 		{"unheard of", 19, func(*observation) {}, "and not to 19"},
 		{"no primary", 17, func(o *observation) { o.Leader = "" }, "no primary"},
-		{"a node that is silent", 17, func(o *observation) { o.unreachable["n2"] = errors.New("no route") }, "n2 cannot be asked what it has: no route"},
+		{"a node that is silent", 17, func(o *observation) { o.unreachable["n2"] = errors.New("no route") },
+			"n2 cannot be asked what it has: no route"},
 		{"it runs already", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Major = 17 }) }, "runs already"},
 		{"down", 16, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Major = 17 }) }, "no data goes back"},
 		{"paused", 17, func(o *observation) { o.Paused = true }, "pgha resume"},
@@ -69,23 +77,34 @@ func TestDecideReady(t *testing.T) {
 		{"not healthy", 17, func(o *observation) { o.health, o.verdict = api.Degraded, "w does not answer" }, "w does not answer"},
 		{"nobody to keep the old data", 17, func(o *observation) { o.Members[1].Sync = false }, "not in sync"},
 		{"two versions", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Major = 14 }) }, "one major version"},
-		{"two releases", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Release = "Debian 12" }) }, "n1 runs Debian 13 and n2 Debian 12"},
-		{"apt has it not", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Available = "" }) }, "n2's apt has no postgresql-17"},
-		{"a minor version at fault", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Installed = "17.5-1" }) }, "17.6 or newer"},
-		{"the same, to be installed", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Available = "17.0-1.pgdg13+1" }) }, "17.6 or newer"},
+		{"two releases", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Release = "Debian 12" }) },
+			"n1 runs Debian 13 and n2 Debian 12"},
+		{"apt has it not", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Available = "" }) },
+			"n2's apt has no postgresql-17"},
+		{"a minor version at fault", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Installed = "17.5-1" }) },
+			"17.6 or newer"},
+		{"the same, to be installed", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Available = "17.0-1.pgdg13+1" }) },
+			"17.6 or newer"},
 		{"an old Patroni", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Patroni = "3.0.2" }) }, "n2: patroni 3.0.2"},
-		{"an extension that apt has not", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Missing = []string{"postgresql-17-old"} }) }, "no postgresql-17-old"},
-		{"no place", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.DataDirProblem = "it is a mount point" }) }, "it is a mount point"},
-		{"no room for the copy", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Free = 10 << 30 }) }, "n2 has no room for a second copy"},
+		{"an extension that apt has not", 17, func(o *observation) {
+			editFacts(o, "n1", func(f *Facts) { f.Missing = []string{"postgresql-17-old"} })
+		}, "no postgresql-17-old"},
+		{"no place", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.DataDirProblem = "it is a mount point" }) },
+			"it is a mount point"},
+		{"no room for the copy", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Free = 10 << 30 }) },
+			"n2 has no room for a second copy"},
 		{"room for links alone", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Free = 2 << 30 }) }, ""},
 		{"not even that", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Free = 1 << 29 }) }, "n1 has only"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			healthy := Facts{Major: 15, Release: "Debian 13", Patroni: "4.0.7", Available: "17.12-0+deb13u1", Size: 10 << 30, Free: 20 << 30}
-			o := observation{facts: map[string]Facts{"n1": healthy, "n2": healthy}, unreachable: map[string]error{}, Observation: switchover.Observation{Leader: "n1", Members: []switchover.Member{
-				{MemberStatus: api.MemberStatus{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary}},
-				{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Sync: true}, Streaming: true},
-			}}}
+			healthy := Facts{Major: 15, Release: "Debian 13", Patroni: "4.0.7",
+				Available: "17.12-0+deb13u1", Size: 10 << 30, Free: 20 << 30}
+			o := observation{facts: map[string]Facts{"n1": healthy, "n2": healthy}, unreachable: map[string]error{},
+				Observation: switchover.Observation{Leader: "n1", Members: []switchover.Member{
+					{MemberStatus: api.MemberStatus{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary}},
+					{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Sync: true},
+						Streaming: true},
+				}}}
 			c.mutate(&o)
 			from, rollbackNode, err := decideReady(o, c.to)
 			assertRefusal(t, err, c.wantErr)
@@ -156,7 +175,8 @@ func TestDecideReplicaCaughtUp(t *testing.T) {
 }
 
 func TestSuccessorPackages(t *testing.T) {
-	got := successorPackages([]string{"patroni", "postgresql-15", "postgresql-15-postgis-3", "postgresql-client-15", "postgresql-client-common", "postgresql-contrib", "postgresql-plpython3-15"}, Request{From: 15, To: 17})
+	got := successorPackages([]string{"patroni", "postgresql-15", "postgresql-15-postgis-3", "postgresql-client-15",
+		"postgresql-client-common", "postgresql-contrib", "postgresql-plpython3-15"}, Request{From: 15, To: 17})
 	if want := "postgresql-17 postgresql-17-postgis-3 postgresql-plpython3-17"; strings.Join(got, " ") != want {
 		t.Errorf("%s, want %s", strings.Join(got, " "), want)
 	}
@@ -186,7 +206,8 @@ func TestSchemaFailuresNameObjectAndDatabase(t *testing.T) {
 		{"TABLE", `type "abstime" does not exist`, `the table public.o in database app cannot be made again (type "abstime" does not exist): change its definition`},
 		{"TABLE", `unrecognized parameter "pg_attver"`, "its minor version is older than the one that runs, and does not know how that marks columns: wait for a newer one (apt update), and try again"},
 	} {
-		schema := "CREATE ROLE postgres;\n\\connect template1\n--\n\\connect app\n--\n-- Name: o; Type: " + c.kind + "; Schema: public; Owner: app\n--\n\nCREATE " + c.kind + " public.o\n ...;\n"
+		schema := "CREATE ROLE postgres;\n\\connect template1\n--\n\\connect app\n--\n-- Name: o; Type: " + c.kind +
+			"; Schema: public; Owner: app\n--\n\nCREATE " + c.kind + " public.o\n ...;\n"
 		output := "psql:/w/schema.sql:1: ERROR:  role \"postgres\" already exists\npsql:/w/schema.sql:10: ERROR:  " + c.message + "\n"
 		if got := schemaFailures(output, schema); len(got) != 1 || got[0] != c.want {
 			t.Errorf("%q, want %q", got, c.want)
@@ -201,8 +222,10 @@ func TestExplainCheckFailure(t *testing.T) {
 		files  map[string]string
 		want   string
 	}{
-		{"Your installation references loadable libraries that are missing from the\n", map[string]string{"loadable_libraries.txt": "could not load library \"$libdir/adminpack\"\nIn database: app\n"}, "adminpack"},
-		{"Your installation contains one of the reg* data types in user tables.", map[string]string{"tables_using_reg.txt": "In database: app\n  public.r.p\n"}, "public.r.p"},
+		{"Your installation references loadable libraries that are missing from the\n",
+			map[string]string{"loadable_libraries.txt": "could not load library \"$libdir/adminpack\"\nIn database: app\n"}, "adminpack"},
+		{"Your installation contains one of the reg* data types in user tables.",
+			map[string]string{"tables_using_reg.txt": "In database: app\n  public.r.p\n"}, "public.r.p"},
 		{"The source cluster contains prepared transactions", nil, "COMMIT PREPARED"},
 		{"Checking cluster versions  ok\nsomething else\nFailure, exiting", nil, "something else"},
 	} {

@@ -121,7 +121,8 @@ func successorPackages(installed []string, req Request) []string {
 	out := []string{fmt.Sprintf("postgresql-%d", req.To)}
 	from, to := fmt.Sprintf("-%d", req.From), fmt.Sprintf("-%d", req.To)
 	for _, name := range installed {
-		if !strings.HasPrefix(name, "postgresql") || !strings.Contains(name+"-", from+"-") || strings.Contains(name, "-dbgsym") || strings.HasPrefix(name, "postgresql-client") {
+		if !strings.HasPrefix(name, "postgresql") || !strings.Contains(name+"-", from+"-") ||
+			strings.Contains(name, "-dbgsym") || strings.HasPrefix(name, "postgresql-client") {
 			continue
 		}
 		if other := strings.TrimSuffix(strings.Replace(name+"-", from+"-", to+"-", 1), "-"); !slices.Contains(out, other) {
@@ -233,7 +234,8 @@ func (m *Upgrader) waitPrepared(ctx context.Context, _ node.None) (none node.Non
 		if reconciled == phasePrepare || reconciled == phasePrepareRollback {
 			return none, nil
 		}
-		if c := m.state.Cached(); c != nil && !slices.Contains([]phase{phasePrepare, phasePrepareRollback, "", phaseAborted, phaseAwaitFinish, phaseCopy}, c.Phase) {
+		if c := m.state.Cached(); c != nil &&
+			!slices.Contains([]phase{phasePrepare, phasePrepareRollback, "", phaseAborted, phaseAwaitFinish, phaseCopy}, c.Phase) {
 			return none, cluster.Errorf(cluster.CodeConflict, "no upgrade begins now")
 		}
 		m.n.Wake()

@@ -39,7 +39,8 @@ func TestReadLogical(t *testing.T) {
 	}
 	data := filepath.Join(dir, "data")
 	run("initdb", "-D", data, "--no-sync", "-U", "postgres", "-A", "trust")
-	run("pg_ctl", "start", "-D", data, "-s", "-w", "-l", filepath.Join(dir, "log"), "-o", "-k "+dir+" -p 5443 -c listen_addresses= -c shared_buffers=16MB -c fsync=off -c wal_level=logical")
+	run("pg_ctl", "start", "-D", data, "-s", "-w", "-l", filepath.Join(dir, "log"),
+		"-o", "-k "+dir+" -p 5443 -c listen_addresses= -c shared_buffers=16MB -c fsync=off -c wal_level=logical")
 	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 	conn, err := pgx.Connect(t.Context(), "host="+dir+" port=5443 user=postgres dbname=postgres")
 	must(t, err)
@@ -54,7 +55,8 @@ func TestReadLogical(t *testing.T) {
 		_, err := conn.Exec(t.Context(), text)
 		must(t, err)
 	}
-	reader := command("pg_recvlogical", "-h", dir, "-p", "5443", "-U", "postgres", "-d", "postgres", "--slot", "cdc", "--start", "-f", "/dev/null")
+	reader := command("pg_recvlogical", "-h", dir, "-p", "5443", "-U", "postgres", "-d",
+		"postgres", "--slot", "cdc", "--start", "-f", "/dev/null")
 	must(t, reader.Start())
 	defer func() {
 		must(t, reader.Process.Kill())

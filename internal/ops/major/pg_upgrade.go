@@ -88,7 +88,8 @@ func (m *Upgrader) initNewData(ctx context.Context, p paths, req Request) error 
 
 // initOptions returns the initdb options that pg_upgrade requires to match the old cluster.
 func initOptions(control pgtool.Control, dir string, to int) []string {
-	out := []string{"--pgdata=" + dir, "--username=" + patroni.Superuser, "--encoding=UTF8", "--locale=C.UTF-8", "--auth-local=peer", "--auth-host=scram-sha-256", "--no-sync"}
+	out := []string{"--pgdata=" + dir, "--username=" + patroni.Superuser,
+		"--encoding=UTF8", "--locale=C.UTF-8", "--auth-local=peer", "--auth-host=scram-sha-256", "--no-sync"}
 	if control.Checksums {
 		out = append(out, "--data-checksums")
 	} else if to >= firstWithChecksums {
@@ -174,10 +175,12 @@ func (m *Upgrader) rehearse(ctx context.Context, req Request) (out RehearsalResu
 		return out, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(out.RemovedSettings)) {
-		out.Remarks = append(out.Remarks, fmt.Sprintf("PostgreSQL %d has no setting %s, and does without it; --back brings it again", req.To, name))
+		out.Remarks = append(out.Remarks,
+			fmt.Sprintf("PostgreSQL %d has no setting %s, and does without it; --back brings it again", req.To, name))
 	}
 	if disk, err := os.Readlink(filepath.Join(p.oldData, "pg_wal")); err == nil {
-		out.Remarks = append(out.Remarks, fmt.Sprintf("the WAL of PostgreSQL %d will lie with its data, and not beside %s as that of %d does", req.To, disk, req.From))
+		out.Remarks = append(out.Remarks,
+			fmt.Sprintf("the WAL of PostgreSQL %d will lie with its data, and not beside %s as that of %d does", req.To, disk, req.From))
 	}
 	if req.CheckOnly {
 		return out, m.removeIfMarked(p.newData)
@@ -213,7 +216,8 @@ func (m *Upgrader) rehearseSchema(ctx context.Context, p paths) (elapsed time.Du
 	if err := fsx.WriteFile(filepath.Join(p.newData, "postgresql.auto.conf"), []byte(conf), 0o600, int(u.UID), int(u.GID)); err != nil {
 		return 0, nil, err
 	}
-	if _, err := m.exec(ctx, p.work, ctl, "start", "-D", p.newData, "-w", "-s", "-l", filepath.Join(p.work, "server.log"), "-o", options); err != nil {
+	if _, err := m.exec(ctx, p.work, ctl, "start", "-D", p.newData,
+		"-w", "-s", "-l", filepath.Join(p.work, "server.log"), "-o", options); err != nil {
 		log, _ := fsx.ReadFile(filepath.Join(p.work, "server.log")) // best effort
 		return 0, nil, fmt.Errorf("%w: %s", err, tail(string(log)))
 	}
@@ -292,10 +296,12 @@ func schemaFailures(output, schema string) (out []string) {
 
 // knownCheckFailures maps messages of pg_upgrade --check to remedies.
 var knownCheckFailures = []struct{ message, file, advice string }{
-	{"references loadable libraries that are missing", "loadable_libraries.txt", "it lacks libraries that databases use: drop the extension (DROP EXTENSION name), or install the package postgresql-%d-NAME on both data nodes"},
+	{"references loadable libraries that are missing", "loadable_libraries.txt",
+		"it lacks libraries that databases use: drop the extension (DROP EXTENSION name), or install the package postgresql-%d-NAME on both data nodes"},
 	{"one of the reg* data types", "tables_using_reg.txt", "columns have a type that cannot be carried over: change it to text"},
 	{"contains prepared transactions", "", "there are prepared transactions: COMMIT PREPARED or ROLLBACK PREPARED each (SELECT gid FROM pg_prepared_xacts)"},
-	{"logical replication slots", "invalid_logical_slots.txt", "logical replication slots are in the way: have their readers catch up, and drop them"},
+	{"logical replication slots", "invalid_logical_slots.txt",
+		"logical replication slots are in the way: have their readers catch up, and drop them"},
 	{"checksums", "", "checksums are on in one version and off in the other: please report it"},
 }
 
@@ -334,10 +340,12 @@ func (m *Upgrader) findRemovedSettings(ctx context.Context, p paths) (map[string
 	file, removed := filepath.Join(p.work, "settings.conf"), map[string]string{}
 	for name, value := range m.n.World().Settings.Postgres {
 		u := m.host.DatabaseUser()
-		if err := fsx.WriteFile(file, []byte(patroni.ConfLine(patroni.Parameter{Name: name, Value: value})), 0o600, int(u.UID), int(u.GID)); err != nil {
+		if err := fsx.WriteFile(file, []byte(patroni.ConfLine(patroni.Parameter{Name: name, Value: value})),
+			0o600, int(u.UID), int(u.GID)); err != nil {
 			return nil, err
 		}
-		output, err := m.exec(ctx, "/", filepath.Join(p.newBin, "postgres"), "-D", p.newData, "-c", "config_file="+file, "-C", "max_connections")
+		output, err := m.exec(ctx, "/", filepath.Join(p.newBin, "postgres"), "-D", p.newData,
+			"-c", "config_file="+file, "-C", "max_connections")
 		if err != nil && unknownSettingRE.MatchString(output) {
 			removed[name] = value
 		}
@@ -452,9 +460,11 @@ func (m *Upgrader) runPostUpgrade(ctx context.Context) error {
 		return nil
 	}
 	defer m.linkMu.Unlock()
-	connArgs := []string{"--host=" + m.n.Paths.PostgresSocket(), fmt.Sprintf("--port=%d", m.n.Config.Ports.Postgres), "--username=" + patroni.Superuser}
+	connArgs := []string{"--host=" + m.n.Paths.PostgresSocket(),
+		fmt.Sprintf("--port=%d", m.n.Config.Ports.Postgres), "--username=" + patroni.Superuser}
 	if script := filepath.Join(workDir(data), "update_extensions.sql"); fileExists(script) {
-		if _, err := m.exec(ctx, "/", filepath.Join(bin, "psql"), append(connArgs, "-X", "-q", "--dbname=postgres", "--file="+script)...); err != nil {
+		if _, err := m.exec(ctx, "/", filepath.Join(bin, "psql"),
+			append(connArgs, "-X", "-q", "--dbname=postgres", "--file="+script)...); err != nil {
 			return err
 		}
 	}
@@ -479,7 +489,8 @@ func (m *Upgrader) analyze(ctx context.Context, data string, connArgs []string) 
 		return m.analyzeErr
 	}
 	for _, passArgs := range analyzePasses(m.n.Config.PGMajor()) {
-		if _, err := m.exec(ctx, "/", filepath.Join(m.n.Config.Postgres.BinDir, "vacuumdb"), slices.Concat(connArgs, []string{"--all", jobsFlag()}, passArgs)...); err != nil {
+		if _, err := m.exec(ctx, "/", filepath.Join(m.n.Config.Postgres.BinDir, "vacuumdb"),
+			slices.Concat(connArgs, []string{"--all", jobsFlag()}, passArgs)...); err != nil {
 			m.analyzeErr, m.analyzeRetry = err, time.Now().Add(analyzeRetryDelay)
 			return err
 		}

@@ -137,7 +137,8 @@ func (m *Upgrader) abort(ctx context.Context, reason string) error {
 	if err := m.saveState(ctx, state, rev, nil); err != nil {
 		return err
 	}
-	m.n.Event(api.EventRecovery, "", api.ActorPgha, "the upgrade of PostgreSQL %d to %d was given up: %s. PostgreSQL %d goes on, and nothing is lost", state.From, state.To, reason, state.From)
+	m.n.Event(api.EventRecovery, "", api.ActorPgha, "the upgrade of PostgreSQL %d to %d was given up: %s. PostgreSQL %d goes on, and nothing is lost",
+		state.From, state.To, reason, state.From)
 	return nil
 }
 

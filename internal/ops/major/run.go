@@ -70,7 +70,8 @@ func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	}
 	suspect, err := m.host.SuspectCollations(ctx)
 	if err == nil && len(suspect) > 0 {
-		err = cluster.Errorf(cluster.CodeConflict, "indexes may be in an order of text that is no longer valid, which nobody could see afterwards: fix them first: %s", strings.Join(suspect, "; "))
+		err = cluster.Errorf(cluster.CodeConflict, "indexes may be in an order of text that is no longer valid, which nobody could see afterwards: fix them first: %s",
+			strings.Join(suspect, "; "))
 	}
 	return o, err
 }
@@ -78,7 +79,8 @@ func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 // checkRollback refuses a rollback that could not complete.
 func (m *Upgrader) checkRollback(ctx context.Context, state upgradeState, discard bool) error {
 	if _, err := m.n.Member(state.RollbackNode); err != nil {
-		return cluster.Errorf(cluster.CodeConflict, "%s, which had the data of PostgreSQL %d, is no member any more: there is no way back", state.RollbackNode, state.From)
+		return cluster.Errorf(cluster.CodeConflict, "%s, which had the data of PostgreSQL %d, is no member any more: there is no way back",
+			state.RollbackNode, state.From)
 	}
 	l, err := m.n.Leadership(ctx)
 	if err != nil {
@@ -213,7 +215,8 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 		return err
 	}
 	if len(rehearsal.Refusals) > 0 {
-		return cluster.Errorf(cluster.CodeConflict, "PostgreSQL %d cannot take these databases over: %s", versions.To, strings.Join(rehearsal.Refusals, "; "))
+		return cluster.Errorf(cluster.CodeConflict, "PostgreSQL %d cannot take these databases over: %s",
+			versions.To, strings.Join(rehearsal.Refusals, "; "))
 	}
 	out.Remarks, out.Pause = slices.Concat(o.losses, rehearsal.Remarks), rehearsal.SchemaDuration+restartOverhead
 	for _, remark := range out.Remarks {
@@ -239,7 +242,9 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 	if l.Serving() != o.leader {
 		return cluster.Errorf(cluster.CodeConflict, "%s is not the primary any more: repeat the command", o.leader)
 	}
-	state := upgradeState{Phase: phasePrepare, From: versions.From, To: versions.To, Node: o.leader, RollbackNode: o.rollbackNode, OldID: l.View.SystemID, Changed: o.state.Changed, Since: time.Now().UTC().Truncate(time.Second), Actor: run.Actor(), RemovedSettings: rehearsal.RemovedSettings}
+	state := upgradeState{Phase: phasePrepare, From: versions.From, To: versions.To, Node: o.leader, RollbackNode: o.rollbackNode,
+		OldID: l.View.SystemID, Changed: o.state.Changed, Since: time.Now().UTC().Truncate(time.Second),
+		Actor: run.Actor(), RemovedSettings: rehearsal.RemovedSettings}
 	run.IfAborted("PostgreSQL %d goes on by itself with its data as it was: pgha status", versions.From)
 	if err := m.saveState(ctx, state, o.rev, nil); err != nil {
 		return err
@@ -269,7 +274,8 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 	if err != nil {
 		return err
 	}
-	others := slices.DeleteFunc(slices.Clone(n.World().Members), func(o cluster.Member) bool { return o.Role != cluster.RoleData || o.Name == state.Node })
+	others := slices.DeleteFunc(slices.Clone(n.World().Members),
+		func(o cluster.Member) bool { return o.Role != cluster.RoleData || o.Name == state.Node })
 	for name, a := range HaltTask.RunOnMembers(ctx, n, others, node.None{}) {
 		if a.Err != nil {
 			return fmt.Errorf("stop %s: %w", name, a.Err)
@@ -280,7 +286,8 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 			}
 		}
 	}
-	if _, err := m.transition(ctx, phaseHalt, func(state *upgradeState) { state.Phase, state.Checkpoint = phaseLink, stopped.Checkpoint }); err != nil {
+	if _, err := m.transition(ctx, phaseHalt,
+		func(state *upgradeState) { state.Phase, state.Checkpoint = phaseLink, stopped.Checkpoint }); err != nil {
 		return err
 	}
 	run.Report("%s has all that was written; PostgreSQL %d takes over the data of %s", state.RollbackNode, state.To, state.Node)
@@ -289,7 +296,8 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 		return err
 	}
 	// From here on the cluster must not return to the old data automatically.
-	if err := m.switchSystemID(ctx, phaseLink, state.OldID, linked.SystemID, func(state *upgradeState) { state.Phase, state.NewID = phaseStart, linked.SystemID }); err != nil {
+	if err := m.switchSystemID(ctx, phaseLink, state.OldID, linked.SystemID,
+		func(state *upgradeState) { state.Phase, state.NewID = phaseStart, linked.SystemID }); err != nil {
 		return err
 	}
 	run.IfAborted("PostgreSQL %d starts by itself: pgha status, and repeat the command", state.To)
@@ -327,7 +335,8 @@ func (m *Upgrader) switchSystemID(ctx context.Context, from phase, oldID, newID 
 	for _, key := range []string{patroni.KeyHistory, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover} {
 		extraOps = append(extraOps, clientv3.OpDelete(prefix+key))
 	}
-	return m.saveState(ctx, state, rev, []clientv3.Cmp{clientv3.Compare(clientv3.Value(prefix+patroni.KeyInitialize), "=", oldID)}, extraOps...)
+	return m.saveState(ctx, state, rev,
+		[]clientv3.Cmp{clientv3.Compare(clientv3.Value(prefix+patroni.KeyInitialize), "=", oldID)}, extraOps...)
 }
 
 // abortAndWait aborts the upgrade, unless the new version has started, and waits for the old version to serve.
@@ -356,39 +365,40 @@ func (m *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 func (m *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
 	wake := switchover.NewPatroniWaker(m.n)
 	served := false
-	return ops.PollUntil(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL", func(ctx context.Context) (string, bool, error) {
-		state, _, err := m.state.Fetch(ctx)
-		if err != nil {
-			return "", false, nil // etcd may be restarting
-		}
-		if state.Phase == phaseAborted {
-			return "", false, fmt.Errorf("the upgrade was given up: %s", state.AbortReason)
-		}
-		if major := decideMajor(state, m.n.Config.Name); major != 0 && major != m.n.Config.PGMajor() {
-			out.Again = true
+	return ops.PollUntil(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL",
+		func(ctx context.Context) (string, bool, error) {
+			state, _, err := m.state.Fetch(ctx)
+			if err != nil {
+				return "", false, nil // etcd may be restarting
+			}
+			if state.Phase == phaseAborted {
+				return "", false, fmt.Errorf("the upgrade was given up: %s", state.AbortReason)
+			}
+			if major := decideMajor(state, m.n.Config.Name); major != 0 && major != m.n.Config.PGMajor() {
+				out.Again = true
+				return "", true, nil
+			}
+			if !state.Served.IsZero() && !served && state.Phase != phaseRollbackFollow {
+				served, out.Pause = true, state.Served.Sub(state.Cutover)
+				run.Report("PostgreSQL %d serves; nobody could write for %s", state.To, out.Pause.Round(100*time.Millisecond))
+				run.IfAborted("PostgreSQL %d serves, and goes on by itself: pgha status", state.To)
+			}
+			switch state.Phase {
+			case phaseStart:
+				wake(ctx, state.Node)
+				return "for PostgreSQL on " + state.Node, false, nil
+			case phaseCopy:
+				return fmt.Sprintf("until the others have copied %s", state.Node), false, nil
+			case phaseRollbackStart:
+				wake(ctx, state.RollbackNode)
+				return "for PostgreSQL on " + state.RollbackNode, false, nil
+			case phaseRollbackFollow:
+				return "until the others follow " + state.RollbackNode, false, nil
+			case phaseAwaitFinish:
+				run.Report("PostgreSQL %d's data is kept on %s: pgha upgrade postgres --back goes back to it, and --finish removes it", state.From, state.RollbackNode)
+			}
 			return "", true, nil
-		}
-		if !state.Served.IsZero() && !served && state.Phase != phaseRollbackFollow {
-			served, out.Pause = true, state.Served.Sub(state.Cutover)
-			run.Report("PostgreSQL %d serves; nobody could write for %s", state.To, out.Pause.Round(100*time.Millisecond))
-			run.IfAborted("PostgreSQL %d serves, and goes on by itself: pgha status", state.To)
-		}
-		switch state.Phase {
-		case phaseStart:
-			wake(ctx, state.Node)
-			return "for PostgreSQL on " + state.Node, false, nil
-		case phaseCopy:
-			return fmt.Sprintf("until the others have copied %s", state.Node), false, nil
-		case phaseRollbackStart:
-			wake(ctx, state.RollbackNode)
-			return "for PostgreSQL on " + state.RollbackNode, false, nil
-		case phaseRollbackFollow:
-			return "until the others follow " + state.RollbackNode, false, nil
-		case phaseAwaitFinish:
-			run.Report("PostgreSQL %d's data is kept on %s: pgha upgrade postgres --back goes back to it, and --finish removes it", state.From, state.RollbackNode)
-		}
-		return "", true, nil
-	})
+		})
 }
 
 // rollBack returns the cluster to the old version as of the cutover.
@@ -412,10 +422,12 @@ func (m *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, disc
 			defer switchover.HoldConnections(ctx, m.n, run, primary)()
 		}
 	}
-	if state, err = m.transition(ctx, phasePrepareRollback, func(state *upgradeState) { state.Phase, state.LastPrimary = phaseRollbackHalt, l.Record.Owner }); err != nil {
+	if state, err = m.transition(ctx, phasePrepareRollback,
+		func(state *upgradeState) { state.Phase, state.LastPrimary = phaseRollbackHalt, l.Record.Owner }); err != nil {
 		return err
 	}
-	m.n.Event(api.EventRecovery, "", run.Actor(), "the way back to PostgreSQL %d has begun: what was written since %s is taken back", state.From, state.Cutover.Format(time.RFC3339))
+	m.n.Event(api.EventRecovery, "", run.Actor(), "the way back to PostgreSQL %d has begun: what was written since %s is taken back",
+		state.From, state.Cutover.Format(time.RFC3339))
 	return m.switchToOldVersion(ctx, run, state, out)
 }
 
@@ -432,7 +444,8 @@ func (m *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state u
 			run.Report("%s: %v", name, a.Err) // its gate closes before another opens
 		}
 	}
-	if err := m.switchSystemID(ctx, phaseRollbackHalt, state.NewID, state.OldID, func(state *upgradeState) { state.Phase, state.Served = phaseRollbackStart, time.Time{} }); err != nil {
+	if err := m.switchSystemID(ctx, phaseRollbackHalt, state.NewID, state.OldID,
+		func(state *upgradeState) { state.Phase, state.Served = phaseRollbackStart, time.Time{} }); err != nil {
 		return err
 	}
 	run.IfAborted("PostgreSQL %d starts by itself on %s: pgha status", state.From, state.RollbackNode)
@@ -450,7 +463,8 @@ func (m *Upgrader) finish(ctx context.Context, run *ops.Run, o preflight) error 
 		}
 		run.Report("%s: PostgreSQL %d was removed", name, state.From)
 	}
-	if _, err := m.transition(ctx, phaseAwaitFinish, func(state *upgradeState) { *state = upgradeState{Changed: state.Changed} }); err != nil {
+	if _, err := m.transition(ctx, phaseAwaitFinish,
+		func(state *upgradeState) { *state = upgradeState{Changed: state.Changed} }); err != nil {
 		return err
 	}
 	run.IfAborted("")

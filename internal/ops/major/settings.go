@@ -81,7 +81,9 @@ func findUnknownSetting(refusal string, set map[string]string) string {
 }
 
 // changeSettings stores the PostgreSQL settings that decide returns, if it reports changes.
-func (m *Upgrader) changeSettings(ctx context.Context, decide func(map[string]string) (next map[string]string, changed []string, err error)) error {
+func (m *Upgrader) changeSettings(
+	ctx context.Context, decide func(map[string]string) (next map[string]string, changed []string, err error),
+) error {
 	store, err := m.n.Store()
 	if err != nil {
 		return err

@@ -32,7 +32,8 @@ func TestDecideSettings(t *testing.T) {
 		{"back, and nothing else was set", phaseRollbackFollow, nil, map[string]string{removed: "5"}, 1},
 		{"back, and set by somebody", phaseRollbackFollow, map[string]string{removed: "7"}, map[string]string{removed: "7"}, 0},
 	} {
-		next, changed := decideSettings(upgradeState{Phase: c.phase, From: 15, To: 17, RemovedSettings: map[string]string{removed: "5"}}, c.set)
+		next, changed := decideSettings(upgradeState{Phase: c.phase, From: 15, To: 17, RemovedSettings: map[string]string{removed: "5"}},
+			c.set)
 		if !maps.Equal(next, c.want) || len(changed) != c.changed {
 			t.Errorf("%s: %v, changed %q", c.name, next, changed)
 		}
@@ -57,7 +58,8 @@ func TestFindUnknownSetting(t *testing.T) {
 func TestMigrateConfigOverridesInitdbDefaults(t *testing.T) {
 	const old = "datestyle = 'iso, dmy'\ndefault_text_search_config = 'pg_catalog.german'\ntimezone = 'Asia/Tokyo'\n"
 	p := paths{oldData: t.TempDir(), newData: t.TempDir()}
-	for path, text := range map[string]string{p.oldData + "/postgresql.base.conf": old, p.newData + "/postgresql.conf": "timezone = 'Etc/UTC'\n"} {
+	for path, text := range map[string]string{p.oldData + "/postgresql.base.conf": old,
+		p.newData + "/postgresql.conf": "timezone = 'Etc/UTC'\n"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -93,7 +95,8 @@ func TestPostUpgradeAnalyzesOnceBeforeReindex(t *testing.T) {
 		if err := m.runPostUpgrade(t.Context()); err == nil {
 			t.Error("indexes were made anew without a PostgreSQL")
 		}
-		if len(pg.commands) != 1 || !strings.HasPrefix(pg.commands[0], "vacuumdb ") || !strings.Contains(pg.commands[0], " --all --jobs=") || !strings.HasSuffix(pg.commands[0], " --analyze-in-stages") {
+		if len(pg.commands) != 1 || !strings.HasPrefix(pg.commands[0], "vacuumdb ") ||
+			!strings.Contains(pg.commands[0], " --all --jobs=") || !strings.HasSuffix(pg.commands[0], " --analyze-in-stages") {
 			t.Errorf("what ran is %q", pg.commands)
 		}
 	}

@@ -161,8 +161,10 @@ func (state upgradeState) status() *api.MajorUpgrade {
 	if state.Phase == "" || state.Phase == phaseAborted {
 		return nil
 	}
-	u := &api.MajorUpgrade{From: state.From, To: state.To, Phase: string(state.Phase), Since: state.Since, Node: state.Node, Keeper: state.RollbackNode, Cut: state.Cutover, Serves: state.isServing()}
-	u.Back = state.Phase == phasePrepareRollback || state.Phase == phaseRollbackHalt || state.Phase == phaseRollbackStart || state.Phase == phaseRollbackFollow
+	u := &api.MajorUpgrade{From: state.From, To: state.To, Phase: string(state.Phase), Since: state.Since, Node: state.Node,
+		Keeper: state.RollbackNode, Cut: state.Cutover, Serves: state.isServing()}
+	u.Back = state.Phase == phasePrepareRollback || state.Phase == phaseRollbackHalt ||
+		state.Phase == phaseRollbackStart || state.Phase == phaseRollbackFollow
 	u.Done = state.Phase == phaseAwaitFinish
 	u.GoOn = fmt.Sprintf("pgha upgrade postgres --to %d", state.To)
 	if u.Back {

@@ -52,7 +52,8 @@ func TestDecideMode(t *testing.T) {
 
 // At most one version accepts writes in any phase, and the new version never runs while an automatic abort is possible.
 func TestAtMostOneVersionServes(t *testing.T) {
-	for _, p := range []phase{phasePrepare, phaseHalt, phaseLink, phaseAborted, phaseStart, phaseCopy, phaseAwaitFinish, phasePrepareRollback, phaseRollbackHalt, phaseRollbackStart, phaseRollbackFollow} {
+	for _, p := range []phase{phasePrepare, phaseHalt, phaseLink, phaseAborted, phaseStart, phaseCopy, phaseAwaitFinish,
+		phasePrepareRollback, phaseRollbackHalt, phaseRollbackStart, phaseRollbackFollow} {
 		c := upgradeState{Phase: p, From: 15, To: 17, Node: "n1", RollbackNode: "n2"}
 		majors := map[int]bool{}
 		for _, name := range []string{"n1", "n2", "n3"} {
@@ -98,7 +99,8 @@ func TestDecideNextPhase(t *testing.T) {
 // A recovered cluster continues with its database, except pre-upgrade data that the operator did not choose.
 func TestResume(t *testing.T) {
 	now := time.Now()
-	upgraded := upgradeState{Phase: phaseAwaitFinish, From: 15, To: 17, OldID: "old", NewID: "new", Node: "n1", RollbackNode: "n2", RemovedSettings: map[string]string{"a": "1"}}
+	upgraded := upgradeState{Phase: phaseAwaitFinish, From: 15, To: 17, OldID: "old", NewID: "new",
+		Node: "n1", RollbackNode: "n2", RemovedSettings: map[string]string{"a": "1"}}
 	for _, tc := range []struct {
 		name     string
 		previous upgradeState
@@ -107,16 +109,20 @@ func TestResume(t *testing.T) {
 		chosen   bool
 		want     *upgradeState
 	}{
-		{"a backup of before the upgrade", upgraded, "old", 15, true, &upgradeState{Phase: phaseRollbackFollow, From: 15, To: 17, RemovedSettings: upgraded.RemovedSettings, Changed: now}},
-		{"the same, and there is no way back any more", upgradeState{Changed: now}, "old", 15, true, &upgradeState{Phase: phaseRollbackFollow, From: 15, Changed: now}},
-		{"a snapshot of before the upgrade", upgradeState{}, "new", 17, false, &upgradeState{Phase: phaseRollbackFollow, From: 17, Changed: now}},
+		{"a backup of before the upgrade", upgraded, "old", 15, true,
+			&upgradeState{Phase: phaseRollbackFollow, From: 15, To: 17, RemovedSettings: upgraded.RemovedSettings, Changed: now}},
+		{"the same, and there is no way back any more", upgradeState{Changed: now}, "old", 15, true,
+			&upgradeState{Phase: phaseRollbackFollow, From: 15, Changed: now}},
+		{"a snapshot of before the upgrade", upgradeState{}, "new", 17, false,
+			&upgradeState{Phase: phaseRollbackFollow, From: 17, Changed: now}},
 		{"a snapshot of after it, where the old data is", upgraded, "old", 15, false, nil},
 	} {
 		got, ok := tc.previous.resume(tc.id, tc.major, tc.chosen, now)
 		if ok != (tc.want != nil) || ok && !reflect.DeepEqual(got, *tc.want) {
 			t.Errorf("%s: %+v, %t", tc.name, got, ok)
 		}
-		if ok && (decideMajor(got, "n1") != tc.major || decideMode(got, "n1") != modeRunning || strings.Contains(got.status().String(), " 0")) {
+		if ok &&
+			(decideMajor(got, "n1") != tc.major || decideMode(got, "n1") != modeRunning || strings.Contains(got.status().String(), " 0")) {
 			t.Errorf("%s: the node goes by PostgreSQL %d, and says %s", tc.name, decideMajor(got, "n1"), got.status())
 		}
 	}

@@ -136,7 +136,8 @@ func decideReplace(o replaceObservation) error {
 	case o.self:
 		return cluster.Errorf(cluster.CodeBadRequest, "%s is this node: run this on another one", o.name)
 	case o.newRole != "" && o.newRole != o.role:
-		return cluster.Errorf(cluster.CodeBadRequest, "%s is a %s node, and its place is taken by one of the same kind: leave --witness away, or add it", o.name, o.role)
+		return cluster.Errorf(cluster.CodeBadRequest,
+			"%s is a %s node, and its place is taken by one of the same kind: leave --witness away, or add it", o.name, o.role)
 	case o.joining:
 		return conflict("it has not finished joining: pgha member remove %s, then a new token", o.name)
 	case o.reachable:

@@ -17,32 +17,50 @@ func TestDecideLeave(t *testing.T) {
 		ok     bool
 		reason string // substring
 	}{
-		{"the last node", leaveObservation{members: 1, voters: 1, reachableVoters: 1, voter: true, leader: true}, true, "the cluster ends with it"},
-		{"the only voter of two", leaveObservation{members: 2, voters: 1, reachableVoters: 1, voter: true, leader: true, successor: "yes"}, false, "only etcd voter"},
+		{"the last node", leaveObservation{members: 1, voters: 1, reachableVoters: 1, voter: true, leader: true},
+			true, "the cluster ends with it"},
+		{"the only voter of two", leaveObservation{members: 2, voters: 1, reachableVoters: 1, voter: true, leader: true, successor: "yes"},
+			false, "only etcd voter"},
 		{"the learner of two", leaveObservation{members: 2, voters: 1, reachableVoters: 1}, true, ""},
 		{"a learner whose voter is away", leaveObservation{members: 3, voters: 2, reachableVoters: 0}, true, ""},
-		{"a voter of three", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true}, false, "2 voters would remain, and the loss of either half of an even number stops the cluster: put another node in its place with pgha member replace, add one first"},
-		{"a voter of three, knowingly", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, allowEven: true}, true, ""},
-		{"a voter of three, with a learner for its place", leaveObservation{members: 4, voters: 3, reachableVoters: 3, voter: true, learners: 1}, true, ""},
-		{"a voter of three, one away", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true}, false, "only 2 of 3 voters answer"},
+		{"a voter of three", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true}, false,
+			"2 voters would remain, and the loss of either half of an even number stops the cluster: put another node in its place with pgha member replace, add one first"},
+		{"a voter of three, knowingly",
+			leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, allowEven: true}, true, ""},
+		{"a voter of three, with a learner for its place",
+			leaveObservation{members: 4, voters: 3, reachableVoters: 3, voter: true, learners: 1}, true, ""},
+		{"a voter of three, one away", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true},
+			false, "only 2 of 3 voters answer"},
 		{"a voter of two", leaveObservation{members: 2, voters: 2, reachableVoters: 2, voter: true}, true, ""},
-		{"a voter of two, the other away", leaveObservation{members: 2, voters: 2, reachableVoters: 1, voter: true}, false, "only 1 of 2 voters answer"},
+		{"a voter of two, the other away", leaveObservation{members: 2, voters: 2, reachableVoters: 1, voter: true},
+			false, "only 1 of 2 voters answer"},
 		{"a voter of five", leaveObservation{members: 5, voters: 5, reachableVoters: 5, voter: true}, false, "4 voters would remain"},
 		{"a voter of five, one away", leaveObservation{members: 5, voters: 5, reachableVoters: 4, voter: true, allowEven: true}, true, ""},
 		{"a voter of five, two away", leaveObservation{members: 5, voters: 5, reachableVoters: 3, voter: true}, false, "only 3 of 5"},
-		{"a dead voter of three", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true}, false, "pgha member replace, or accept it"},
-		{"a dead voter of three, knowingly", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true, allowEven: true}, true, ""},
-		{"a dead voter of three, another away", leaveObservation{members: 3, voters: 3, reachableVoters: 1, voter: true, unreachable: true}, false, "only 1 of 3"},
+		{"a dead voter of three", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true},
+			false, "pgha member replace, or accept it"},
+		{"a dead voter of three, knowingly",
+			leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true, allowEven: true}, true, ""},
+		{"a dead voter of three, another away", leaveObservation{members: 3, voters: 3, reachableVoters: 1, voter: true, unreachable: true},
+			false, "only 1 of 3"},
 		{"a dead voter of two", leaveObservation{members: 2, voters: 2, reachableVoters: 1, voter: true, unreachable: true}, true, ""},
 		{"a dead learner", leaveObservation{members: 2, voters: 1, reachableVoters: 1, unreachable: true}, true, ""},
-		{"the primary with a successor", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, leader: true, successor: "yes", allowEven: true, data: true, copies: 1}, true, ""},
-		{"the last data node with data", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, data: true, allowEven: true}, false, "last data node with data"},
-		{"a data node while there is no primary", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, data: true, copies: 1, noPrimary: true, allowEven: true}, false, "there is no primary now"},
-		{"a witness while there is no primary", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, noPrimary: true, allowEven: true}, true, ""},
-		{"the host of a restore", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true, data: true, copies: 1, noPrimary: true, lostInRestore: true, allowEven: true}, true, ""},
-		{"the host of a restore, and 2 voters", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true, data: true, copies: 1, noPrimary: true, lostInRestore: true}, false, "stops the cluster: accept it with --allow-even"},
-		{"the host of a restore, and nobody else has data", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true, data: true, noPrimary: true, lostInRestore: true, allowEven: true}, false, "last data node with data"},
-		{"the primary without one", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, leader: true, noSuccessorReason: "n2 is not in sync yet"}, false, "nobody can take over: n2 is not in sync yet"},
+		{"the primary with a successor", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true,
+			leader: true, successor: "yes", allowEven: true, data: true, copies: 1}, true, ""},
+		{"the last data node with data", leaveObservation{members: 3, voters: 3, reachableVoters: 3,
+			voter: true, data: true, allowEven: true}, false, "last data node with data"},
+		{"a data node while there is no primary", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true,
+			data: true, copies: 1, noPrimary: true, allowEven: true}, false, "there is no primary now"},
+		{"a witness while there is no primary",
+			leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, noPrimary: true, allowEven: true}, true, ""},
+		{"the host of a restore", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true,
+			data: true, copies: 1, noPrimary: true, lostInRestore: true, allowEven: true}, true, ""},
+		{"the host of a restore, and 2 voters", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true,
+			data: true, copies: 1, noPrimary: true, lostInRestore: true}, false, "stops the cluster: accept it with --allow-even"},
+		{"the host of a restore, and nobody else has data", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true,
+			unreachable: true, data: true, noPrimary: true, lostInRestore: true, allowEven: true}, false, "last data node with data"},
+		{"the primary without one", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, leader: true,
+			noSuccessorReason: "n2 is not in sync yet"}, false, "nobody can take over: n2 is not in sync yet"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ok, reason := decideLeave(tc.o)
@@ -87,7 +105,8 @@ func TestObserveNodeLostInRestore(t *testing.T) {
 		{"it is on another", &api.Restoring{Node: "n2"}, false, false, 0},
 		{"there is none", nil, false, false, 0},
 	} {
-		s := api.Status{Members: []api.MemberStatus{{Name: "n1", Role: cluster.RoleData, Reachable: tc.reachable}, {Name: "n2", Role: cluster.RoleData, Reachable: true}}}
+		s := api.Status{Members: []api.MemberStatus{{Name: "n1", Role: cluster.RoleData, Reachable: tc.reachable},
+			{Name: "n2", Role: cluster.RoleData, Reachable: true}}}
 		if o := observeLeave(node.World{Restoring: tc.restoring}, s, "n1"); o.lostInRestore != tc.restored || o.copies != tc.copies {
 			t.Errorf("%s: restored %t with %d copies", tc.name, o.lostInRestore, o.copies)
 		}
@@ -110,17 +129,33 @@ func TestDecideRemove(t *testing.T) {
 		wantText string
 	}{
 		{"unknown", removeObservation{name: "n9", known: known}, cluster.ErrBadRequest, `there is no node "n9": the cluster has n1, n2, w`},
-		{"this node", removeObservation{leaveObservation: three, name: "n1", known: known, self: true}, cluster.ErrBadRequest, "pgha leave"},
-		{"the witness", removeObservation{leaveObservation: with(three, func(o *leaveObservation) { o.allowEven = false }), name: "w", known: known}, cluster.ErrConflict, "w cannot be removed: 2 voters would remain"},
+		{"this node", removeObservation{leaveObservation: three, name: "n1", known: known, self: true},
+			cluster.ErrBadRequest, "pgha leave"},
+		{"the witness", removeObservation{leaveObservation: with(three, func(o *leaveObservation) { o.allowEven = false }), name: "w",
+			known: known}, cluster.ErrConflict, "w cannot be removed: 2 voters would remain"},
 		{"the witness, knowingly", removeObservation{leaveObservation: three, name: "w", known: known}, nil, ""},
 		{"a dead node", removeObservation{leaveObservation: dead, name: "w", known: known}, nil, ""},
-		{"a dead node, and another", removeObservation{leaveObservation: with(dead, func(o *leaveObservation) { o.reachableVoters = 1 }), name: "w", known: known}, cluster.ErrConflict, "only 1 of 3 voters answer"},
-		{"the only voter", removeObservation{leaveObservation: leaveObservation{members: 2, voters: 1, reachableVoters: 1, voter: true}, name: "n2", known: known}, cluster.ErrConflict, "only etcd voter"},
-		{"the primary that nobody can replace", removeObservation{leaveObservation: with(three, func(o *leaveObservation) { o.data, o.leader, o.noSuccessorReason = true, true, "n2 is not in sync yet" }), name: "n1", known: known}, cluster.ErrConflict, "nobody can take over: n2 is not in sync yet"},
-		{"the last data", removeObservation{leaveObservation: with(dead, func(o *leaveObservation) { o.data = true }), name: "n1", known: known}, cluster.ErrConflict, "last data node with data"},
-		{"a join that has not finished", removeObservation{leaveObservation: leaveObservation{members: 4, voters: 3, reachableVoters: 1, data: true}, name: "n2", known: known, joining: true}, nil, ""},
-		{"what is left of a voter", removeObservation{leaveObservation: leaveObservation{members: 4, voters: 4, reachableVoters: 3, voter: true, unreachable: true}, name: "ghost", known: known, orphan: true}, nil, ""},
-		{"what is left of a voter, of three", removeObservation{leaveObservation: leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true}, name: "ghost", known: known, orphan: true}, cluster.ErrConflict, "--allow-even"},
+		{"a dead node, and another", removeObservation{leaveObservation: with(dead, func(o *leaveObservation) { o.reachableVoters = 1 }),
+			name: "w", known: known}, cluster.ErrConflict, "only 1 of 3 voters answer"},
+		{"the only voter", removeObservation{leaveObservation: leaveObservation{members: 2, voters: 1, reachableVoters: 1, voter: true},
+			name: "n2", known: known}, cluster.ErrConflict, "only etcd voter"},
+		{"the primary that nobody can replace",
+			removeObservation{leaveObservation: with(three, func(o *leaveObservation) {
+				o.data, o.leader, o.noSuccessorReason = true, true, "n2 is not in sync yet"
+			}), name: "n1", known: known},
+			cluster.ErrConflict,
+			"nobody can take over: n2 is not in sync yet"},
+		{"the last data", removeObservation{leaveObservation: with(dead, func(o *leaveObservation) { o.data = true }),
+			name: "n1", known: known}, cluster.ErrConflict, "last data node with data"},
+		{"a join that has not finished",
+			removeObservation{leaveObservation: leaveObservation{members: 4, voters: 3, reachableVoters: 1, data: true},
+				name: "n2", known: known, joining: true}, nil, ""},
+		{"what is left of a voter",
+			removeObservation{leaveObservation: leaveObservation{members: 4, voters: 4, reachableVoters: 3, voter: true, unreachable: true},
+				name: "ghost", known: known, orphan: true}, nil, ""},
+		{"what is left of a voter, of three",
+			removeObservation{leaveObservation: leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true},
+				name: "ghost", known: known, orphan: true}, cluster.ErrConflict, "--allow-even"},
 	} {
 		t.Run(tc.name, func(t *testing.T) { checkDecision(t, decideRemove(tc.o), tc.want, tc.wantText) })
 	}
@@ -135,8 +170,9 @@ func checkDecision(t *testing.T, err, want error, wantText string) {
 
 func TestDecideReplace(t *testing.T) {
 	ok := replaceObservation{
-		leaveObservation: leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true, unreachable: true, data: true, copies: 1},
-		name:             "n2", known: []string{"n1", "n2", "w"}, role: cluster.RoleData,
+		leaveObservation: leaveObservation{members: 3, voters: 3, reachableVoters: 2,
+			voter: true, unreachable: true, data: true, copies: 1},
+		name: "n2", known: []string{"n1", "n2", "w"}, role: cluster.RoleData,
 	}
 	for _, tc := range []struct {
 		name     string
@@ -154,7 +190,8 @@ func TestDecideReplace(t *testing.T) {
 		{"by another kind", func(o *replaceObservation) { o.newRole = cluster.RoleWitness }, cluster.ErrBadRequest, "n2 is a data node"},
 		{"it answers", func(o *replaceObservation) { o.reachable = true }, cluster.ErrConflict, "n2 cannot be replaced: it answers"},
 		{"the primary still", func(o *replaceObservation) { o.owner = true }, cluster.ErrConflict, "wait until a replica has taken over"},
-		{"a restore has not ended on it", func(o *replaceObservation) { o.lostInRestore, o.owner, o.noPrimary = true, true, true }, cluster.ErrConflict, "pgha member remove n2 --allow-even, then pgha restore undo"},
+		{"a restore has not ended on it", func(o *replaceObservation) { o.lostInRestore, o.owner, o.noPrimary = true, true, true },
+			cluster.ErrConflict, "pgha member remove n2 --allow-even, then pgha restore undo"},
 		{"joining", func(o *replaceObservation) { o.joining = true }, cluster.ErrConflict, "pgha member remove n2"},
 		{"no quorum without it", func(o *replaceObservation) { o.reachableVoters = 1 }, cluster.ErrConflict, "only 1 of 3 voters answer"},
 		{"the only copy", func(o *replaceObservation) { o.copies = 0 }, cluster.ErrConflict, "no other data node"},

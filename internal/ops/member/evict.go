@@ -64,7 +64,8 @@ func (ms *Manager) Evict(ctx context.Context, d Eviction) error {
 		return refuse(reason)
 	}
 	if member.ID != 0 {
-		ms.n.Log.Warn("taking a member out of the cluster", "member", d.Name, "id", fmt.Sprintf("%x", member.ID), "by", d.Actor, "why", d.Reason)
+		ms.n.Log.Warn("taking a member out of the cluster", "member", d.Name,
+			"id", fmt.Sprintf("%x", member.ID), "by", d.Actor, "why", d.Reason)
 		if err := removeFromEtcd(ctx, etcd, st, member.ID); err != nil {
 			return err
 		}
@@ -93,11 +94,13 @@ func (ms *Manager) deleteNodeState(ctx context.Context, store *cluster.Store, d 
 		if err := store.RetainSANs(ctx, entry); err != nil {
 			return err
 		}
-		f := cluster.FormerMember{Name: d.Name, Addr: entry.Addr, Role: entry.Role, MemberID: d.EtcdID, RemovedAt: time.Now(), By: d.Actor, Why: d.Reason}
+		f := cluster.FormerMember{Name: d.Name, Addr: entry.Addr, Role: entry.Role,
+			MemberID: d.EtcdID, RemovedAt: time.Now(), By: d.Actor, Why: d.Reason}
 		if err := store.RetireMember(ctx, entry, f); err != nil {
 			return err
 		}
-		ms.n.Event(api.EventMembership, d.Name, cmp.Or(d.Actor, api.ActorPgha), "%s (%s, %s) is no member any more: %s", d.Name, entry.Role, entry.Addr, d.Reason)
+		ms.n.Event(api.EventMembership, d.Name, cmp.Or(d.Actor, api.ActorPgha), "%s (%s, %s) is no member any more: %s",
+			d.Name, entry.Role, entry.Addr, d.Reason)
 	}
 	ms.n.Wake()
 	if _, err := store.RevokeNodeTokens(ctx, d.Name, entry.TokenID, d.ReplacementToken); err != nil {
@@ -138,7 +141,8 @@ func (ms *Manager) breakLock(ctx context.Context, c *clientv3.Client, name strin
 			continue
 		}
 		key := string(kv.Key)
-		if _, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", kv.ModRevision)).Then(clientv3.OpDelete(key)).Commit(); err != nil {
+		if _, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", kv.ModRevision)).Then(
+			clientv3.OpDelete(key)).Commit(); err != nil {
 			return fmt.Errorf("end the lock of %s: %w", name, err)
 		}
 	}

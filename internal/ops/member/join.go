@@ -56,7 +56,8 @@ func (ms *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
 		ms.server = &cluster.Server{
 			Store: store, Identity: s.Identity(), Node: ms.n.Config.Name,
 			Version: api.Version, PGMajor: ms.n.Config.PGMajor,
-			Membership: ms, Replace: ms.replace, CheckAdmission: ms.checkJoin, OnMember: ms.Admit, KnownMembers: func() []cluster.Member { return ms.n.World().Members }, Log: ms.host.Log.With("component", "join"),
+			Membership: ms, Replace: ms.replace, CheckAdmission: ms.checkJoin, OnMember: ms.Admit,
+			KnownMembers: func() []cluster.Member { return ms.n.World().Members }, Log: ms.host.Log.With("component", "join"),
 		}
 		if ms.n.EncryptionKey != nil {
 			ms.server.CA, ms.server.Trust = ms.host.CA, ms.n.PKI.TrustPEM
@@ -114,7 +115,8 @@ func (ms *Manager) checkSlotName(ctx context.Context, m cluster.Member) error {
 		return nil
 	}
 	w := ms.n.World()
-	return decideSlot(m.Name, slot, logical, w.FormerSlots(nil)[slot] || slices.ContainsFunc(w.Members, func(o cluster.Member) bool { return patroni.SlotName(o.Name) == slot }))
+	return decideSlot(m.Name, slot, logical,
+		w.FormerSlots(nil)[slot] || slices.ContainsFunc(w.Members, func(o cluster.Member) bool { return patroni.SlotName(o.Name) == slot }))
 }
 
 // findSlotOnPrimary looks up a replication slot. A missing primary is not an error here: the new node then has no source to copy
@@ -140,7 +142,8 @@ func decideSlot(name, slot string, logical, ownedByNode bool) error {
 	if !logical && ownedByNode {
 		return nil
 	}
-	return cluster.Errorf(cluster.CodeNameTaken, "a client has the replication slot %s, which a node called %s needs for itself: choose another name with --name; or, if nobody reads from that slot any more, drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", slot, name, slot)
+	return cluster.Errorf(cluster.CodeNameTaken,
+		"a client has the replication slot %s, which a node called %s needs for itself: choose another name with --name; or, if nobody reads from that slot any more, drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", slot, name, slot)
 }
 
 // serveRenewal serves a certificate renewal, unless the caller's certificate belongs to an earlier incarnation of the node.

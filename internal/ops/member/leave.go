@@ -98,7 +98,8 @@ func (ms *Manager) settledStatus(ctx context.Context) api.Status {
 	l, err := ms.n.StableLeadership(ctx)
 	for start := time.Now(); ; ms.n.Wake() {
 		s := ms.n.Status(ctx)
-		if err != nil || s.Leader != "" || l.Serving() == "" || time.Since(start) > ops.QuorumTimeout || !node.Sleep(ctx, 100*time.Millisecond) {
+		if err != nil || s.Leader != "" || l.Serving() == "" || time.Since(start) > ops.QuorumTimeout ||
+			!node.Sleep(ctx, 100*time.Millisecond) {
 			return s
 		}
 	}
@@ -170,7 +171,8 @@ func (ms *Manager) requestEviction(ctx context.Context, peers []cluster.Member, 
 			return nil
 		}
 		if !node.Sleep(ctx, time.Second) {
-			return &cluster.Error{Code: cluster.CodeUnavailable, Message: "no other member has taken this node out: " + strings.Join(reasons, "; ")}
+			return &cluster.Error{Code: cluster.CodeUnavailable,
+				Message: "no other member has taken this node out: " + strings.Join(reasons, "; ")}
 		}
 	}
 }

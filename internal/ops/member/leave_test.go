@@ -82,7 +82,8 @@ func TestRequestEviction(t *testing.T) {
 			requests.Store(0)
 			fail.Store(tc.fail)
 			err := ms.requestEviction(tc.ctx, tc.peers, EvictRequest{MemberID: 7, By: "root@n1", Why: "it has left"}, tc.removed)
-			if tc.want == "" && err != nil || tc.want != "" && (!errors.Is(err, cluster.ErrUnavailable) || !strings.Contains(err.Error(), tc.want)) {
+			if tc.want == "" && err != nil ||
+				tc.want != "" && (!errors.Is(err, cluster.ErrUnavailable) || !strings.Contains(err.Error(), tc.want)) {
 				t.Errorf("error %v, want %q", err, tc.want)
 			}
 			if got := requests.Load(); got != tc.requests {

@@ -54,7 +54,8 @@ func (ms *Manager) list(ctx context.Context) (api.MemberList, error) {
 }
 
 func memberInfo(m cluster.Member, s api.Status, st api.EtcdStatus, now time.Time) api.MemberInfo {
-	i := api.MemberInfo{Name: m.Name, Role: m.Role, Address: m.Addr.String(), API: m.APIAddr(), Version: m.Version, State: string(m.State), Etcd: api.EtcdNone, Since: m.JoinedAt}
+	i := api.MemberInfo{Name: m.Name, Role: m.Role, Address: m.Addr.String(), API: m.APIAddr(),
+		Version: m.Version, State: string(m.State), Etcd: api.EtcdNone, Since: m.JoinedAt}
 	e, ok := findEtcdMember(m, st.Members)
 	if ok {
 		i.Etcd, i.EtcdLeader, i.EtcdID = api.EtcdVoter, e.ID == st.LeaderID, fmt.Sprintf("%x", e.ID)
@@ -153,12 +154,14 @@ func findOrphans(nodes []cluster.Member, members []api.EtcdMember, v patroni.Clu
 		t := refs[name]
 		for _, slot := range t.Slots {
 			if _, configured := slots[slot]; !configured && !node.HasMember(nodes, slot) && t.Primary {
-				add(fmt.Sprintf("on %s: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", name, slot), "PostgreSQL on %s keeps WAL in a replication slot %q for nobody", name, slot)
+				add(fmt.Sprintf("on %s: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", name, slot),
+					"PostgreSQL on %s keeps WAL in a replication slot %q for nobody", name, slot)
 			}
 		}
 		for _, server := range t.Servers {
 			if !node.HasMember(nodes, server) {
-				add(fmt.Sprintf("on %s: pgha logs haproxy says why it has not been loaded again", name), "HAProxy on %s has a server %q that is no node of this cluster", name, server)
+				add(fmt.Sprintf("on %s: pgha logs haproxy says why it has not been loaded again", name),
+					"HAProxy on %s has a server %q that is no node of this cluster", name, server)
 			}
 		}
 	}

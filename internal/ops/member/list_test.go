@@ -20,7 +20,8 @@ func TestFindOrphans(t *testing.T) {
 		{ID: 1, Name: "n1", PeerURL: "https://10.0.0.1:2380"}, {ID: 2, PeerURL: "https://10.0.0.2:2380", Learner: true},
 		{ID: 0xab, Name: "old", PeerURL: "https://10.0.0.9:2380"},
 	}
-	v := patroni.ClusterView{Members: []patroni.MemberKey{{Name: "n1"}, {Name: "gone"}}, Config: map[string]any{"slots": map[string]any{"backup": nil}}}
+	v := patroni.ClusterView{Members: []patroni.MemberKey{{Name: "n1"}, {Name: "gone"}},
+		Config: map[string]any{"slots": map[string]any{"backup": nil}}}
 	refs := map[string]References{
 		"n1": {Primary: true, Slots: []string{"n2", "gone", "backup"}, Servers: []string{"n1", "n2", "lost"}},
 		"n2": {Slots: []string{"stale"}, Servers: []string{"n1", "gone"}},

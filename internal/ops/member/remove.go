@@ -31,7 +31,8 @@ func (ms *Manager) runLeave(ctx context.Context, _ *node.Node, o *ops.Run, req a
 }
 
 func (ms *Manager) lastNodeError() error {
-	return cluster.Errorf(cluster.CodeConflict, "%s is the last node, there is no cluster that it could leave: pgha reset ends it", ms.n.Config.Name)
+	return cluster.Errorf(cluster.CodeConflict, "%s is the last node, there is no cluster that it could leave: pgha reset ends it",
+		ms.n.Config.Name)
 }
 
 // RetireRequest asks another node to leave its cluster.
@@ -48,13 +49,16 @@ func (ms *Manager) serveRetire(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // leaving outlasts the read timeout
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), leaveTimeout)
 		defer cancel()
-		err = ms.leave(ctx, ops.NewLogReporter(ms.n.Log, "leaving"), leaveOptions{actor: api.Clip(req.By), reason: "it was removed", allowEven: req.AllowEven})
+		err = ms.leave(ctx, ops.NewLogReporter(ms.n.Log, "leaving"),
+			leaveOptions{actor: api.Clip(req.By), reason: "it was removed", allowEven: req.AllowEven})
 	}
 	api.Reply(w, struct{}{}, err)
 }
 
 // remove removes another node, reachable or not.
-func (ms *Manager) remove(ctx context.Context, _ *node.Node, o *ops.Run, req api.MemberRemoveRequest) (r api.MemberRemoveResult, err error) {
+func (ms *Manager) remove(
+	ctx context.Context, _ *node.Node, o *ops.Run, req api.MemberRemoveRequest,
+) (r api.MemberRemoveResult, err error) {
 	obs, m, err := ms.observeRemove(ctx, req.Name)
 	if err != nil {
 		return r, err
@@ -85,7 +89,9 @@ func (ms *Manager) remove(ctx context.Context, _ *node.Node, o *ops.Run, req api
 }
 
 // retire asks a reachable node to leave. notified is false if the node became unreachable while still a member.
-func (ms *Manager) retire(ctx context.Context, o *ops.Run, m cluster.Member, obs removeObservation, allowEven bool) (notified bool, err error) {
+func (ms *Manager) retire(
+	ctx context.Context, o *ops.Run, m cluster.Member, obs removeObservation, allowEven bool,
+) (notified bool, err error) {
 	if obs.leader {
 		o.Report("%s is the primary: switching over first", m.Name)
 		if err := switchover.Run(ctx, ms.n, o.Report, ""); err != nil {
@@ -138,7 +144,8 @@ func (ms *Manager) observeRemove(ctx context.Context, name string) (removeObserv
 		return removeObservation{}, cluster.Member{}, err
 	}
 	e, obs := ms.observeEviction(name, members, st)
-	o := removeObservation{leaveObservation: observeLeave(ms.n.World(), ms.n.Status(ctx), name), name: name, self: name == ms.n.Config.Name, known: node.MemberNames(members), etcdID: e.ID}
+	o := removeObservation{leaveObservation: observeLeave(ms.n.World(), ms.n.Status(ctx), name), name: name,
+		self: name == ms.n.Config.Name, known: node.MemberNames(members), etcdID: e.ID}
 	if i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Name == name }); i >= 0 {
 		m := members[i]
 		o.joining = m.State == cluster.StateJoining && !e.Started
@@ -147,7 +154,8 @@ func (ms *Manager) observeRemove(ctx context.Context, name string) (removeObserv
 	_, inPatroni := ms.n.World().View.Member(name)
 	o.orphan = e.ID != 0 || inPatroni
 	// An orphan has no node, so only etcd's quorum matters.
-	o.members, o.voter, o.unreachable, o.voters, o.reachableVoters = len(members)+1, obs.voter, obs.unreachable, obs.voters, obs.reachableVoters
+	o.members, o.voter, o.unreachable, o.voters, o.reachableVoters =
+		len(members)+1, obs.voter, obs.unreachable, obs.voters, obs.reachableVoters
 	o.leader, o.data = false, false
 	return o, cluster.Member{}, nil
 }

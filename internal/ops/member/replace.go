@@ -11,7 +11,9 @@ import (
 )
 
 // createReplaceToken only creates the token. The node is replaced when the token is used.
-func (ms *Manager) createReplaceToken(ctx context.Context, _ *node.Node, o *ops.Run, req api.MemberReplaceRequest) (api.TokenAnswer, error) {
+func (ms *Manager) createReplaceToken(
+	ctx context.Context, _ *node.Node, o *ops.Run, req api.MemberReplaceRequest,
+) (api.TokenAnswer, error) {
 	obs, err := ms.observeReplace(ctx, req.Name)
 	if err != nil {
 		return api.TokenAnswer{}, err
@@ -40,7 +42,8 @@ func (ms *Manager) replace(ctx context.Context, r cluster.Replacement) error {
 	if r.DryRun {
 		return nil
 	}
-	return ms.Evict(ctx, Eviction{Name: r.Old, EtcdID: obs.etcdID, Actor: r.By, Reason: fmt.Sprintf("%s at %s took its place", r.New.Name, r.New.Addr), ReplacementToken: r.Token, ReplacementName: r.New.Name})
+	return ms.Evict(ctx, Eviction{Name: r.Old, EtcdID: obs.etcdID, Actor: r.By,
+		Reason: fmt.Sprintf("%s at %s took its place", r.New.Name, r.New.Addr), ReplacementToken: r.Token, ReplacementName: r.New.Name})
 }
 
 func (ms *Manager) observeReplace(ctx context.Context, name string) (replaceObservation, error) {

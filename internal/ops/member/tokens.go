@@ -20,7 +20,8 @@ func (ms *Manager) createToken(ctx context.Context, req api.TokenRequest) (api.T
 
 func (ms *Manager) newToken(ctx context.Context, req api.TokenRequest, actor string) (api.TokenAnswer, error) {
 	if ms.n.Config.Role != cluster.RoleData {
-		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a witness lets nobody in: make the token on %s", api.OrList(ms.n.DataNodes()))
+		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a witness lets nobody in: make the token on %s",
+			api.OrList(ms.n.DataNodes()))
 	}
 	store, err := ms.n.Store()
 	if err != nil {

@@ -115,13 +115,15 @@ func (n *Recovery) BootstrapFromBundle(ctx context.Context) error {
 		return fmt.Errorf("make generation: %w", err)
 	}
 	self := install.SelfMember(n.Config, n.State)
-	g := selffence.Generation{Number: max(info.Generation, 1) + 1, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: n.Config.Name}
+	g := selffence.Generation{Number: max(info.Generation, 1) + 1, ID: hex.EncodeToString(raw),
+		At: time.Now().UTC().Truncate(time.Second), By: n.Config.Name}
 	run := ops.NewRun("restore", api.ActorPgha, n.Log, func(api.OperationLine) {})
 	oldDir := n.Paths.Etcd() + ".empty"
 	if err := n.replaceEtcd(ctx, run, n.Paths.Restored(), g, sourceState{snapshot: keys, newMember: &self}, oldDir); err != nil {
 		return err
 	}
-	n.Event(api.EventRecovery, n.Config.Name, api.ActorPgha, "cluster %s was begun again on %s, from its backup: generation %d", n.State.ClusterName, n.Config.Name, g.Number)
+	n.Event(api.EventRecovery, n.Config.Name, api.ActorPgha, "cluster %s was begun again on %s, from its backup: generation %d",
+		n.State.ClusterName, n.Config.Name, g.Number)
 	// The directory was created for the first start and is empty.
 	if err := os.Remove(oldDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove an empty directory: %w", err)

@@ -31,7 +31,8 @@ func TestBootstrapFromBundle(t *testing.T) {
 	}
 	// The cluster had a major upgrade after the restored backup.
 	p := patroni.Prefix(lost.Config.Cluster)
-	for key, value := range map[string]string{p + patroni.KeyInitialize: "7000000000000000002", p + patroni.KeyHistory: "[]", lost.store(t).Prefix() + ops.KeyMajor: "kept"} {
+	for key, value := range map[string]string{p + patroni.KeyInitialize: "7000000000000000002",
+		p + patroni.KeyHistory: "[]", lost.store(t).Prefix() + ops.KeyMajor: "kept"} {
 		if _, err := c.Put(t.Context(), key, value); err != nil {
 			t.Fatal(err)
 		}
@@ -45,13 +46,15 @@ func TestBootstrapFromBundle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if contents.Identity.ID != lost.State.ClusterID || len(contents.Members) != 1 || contents.Members[0].Role != cluster.RoleData || contents.Settings.Profile != founder.Settings.Profile || contents.Info.Cluster != "main" {
+	if contents.Identity.ID != lost.State.ClusterID || len(contents.Members) != 1 || contents.Members[0].Role != cluster.RoleData ||
+		contents.Settings.Profile != founder.Settings.Profile || contents.Info.Cluster != "main" {
 		t.Errorf("left is %+v", contents)
 	}
 
 	contents.Settings.Firewall.Managers = []netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")} // as added by init
 	dir := t.TempDir()
-	paths := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"), Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
+	paths := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"),
+		Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
 	cfg := lost.Config
 	cfg.Name, cfg.Address = "m1", netip.MustParseAddr("10.0.0.7")
 	state, err := install.BeginRestore(paths, cfg, contents.RecoveryBundle, []string{"db.example.com"})
@@ -85,14 +88,16 @@ func TestBootstrapFromBundle(t *testing.T) {
 	if err != nil || len(members) != 1 || members[0].Name != "m1" || members[0].Unproven || len(members[0].SANs) != 2 {
 		t.Errorf("the roster is %+v, %v", members, err)
 	}
-	if s, _, err := n.store(t).Settings(t.Context()); err != nil || !slices.Equal(s.Firewall.Managers, contents.Settings.Firewall.Managers) {
+	if s, _, err := n.store(t).Settings(t.Context()); err != nil ||
+		!slices.Equal(s.Firewall.Managers, contents.Settings.Firewall.Managers) {
 		t.Errorf("the firewall's settings are %+v, %v", s.Firewall, err)
 	}
 	if r, err := c.Get(t.Context(), n.store(t).Prefix()+"backup"); err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "renewed" {
 		t.Errorf("the backups' settings are %+v, %v", r, err)
 	}
 	for key, want := range map[string]string{
-		p + patroni.KeyInitialize: "7000000000000000001", p + patroni.KeyHistory: "", n.store(t).Prefix() + ops.KeyMajor: "kept 7000000000000000001 true",
+		p + patroni.KeyInitialize: "7000000000000000001", p + patroni.KeyHistory: "",
+		n.store(t).Prefix() + ops.KeyMajor: "kept 7000000000000000001 true",
 	} {
 		r, err := c.Get(t.Context(), key)
 		if err != nil || len(r.Kvs) != min(len(want), 1) || want != "" && string(r.Kvs[0].Value) != want {

@@ -43,7 +43,9 @@ func (n *Recovery) recoverQuorum(ctx context.Context, _ *node.Node, run *ops.Run
 }
 
 // restoreSnapshot starts a new generation from a snapshot.
-func (n *Recovery) restoreSnapshot(ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest) (r api.RecoverResult, err error) {
+func (n *Recovery) restoreSnapshot(
+	ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest,
+) (r api.RecoverResult, err error) {
 	if req.File == "" {
 		return r, cluster.Errorf(cluster.CodeBadRequest, "name the snapshot to restore: pgha snapshot list shows those there are")
 	}
@@ -83,19 +85,23 @@ func (n *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.Re
 		n.Log.Warn("cannot read which members this node's etcd knows to be lost", "err", err)
 	}
 	// lostMembers later adds the members from the source keyspace.
-	g := selffence.Generation{Number: p.Generation, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: n.Config.Name,
+	g := selffence.Generation{Number: p.Generation, ID: hex.EncodeToString(raw),
+		At: time.Now().UTC().Truncate(time.Second), By: n.Config.Name,
 		Former: mergeFormer(n.Config.Name, old.Former, stored.Former)}
-	r.Generation, r.Lost, r.OldEtcd = g.Number, p.Lost, fmt.Sprintf("%s-generation%d-%s", n.Paths.Etcd(), max(old.Number, 1), g.At.Format("20060102T150405"))
+	r.Generation, r.Lost, r.OldEtcd =
+		g.Number, p.Lost, fmt.Sprintf("%s-generation%d-%s", n.Paths.Etcd(), max(old.Number, 1), g.At.Format("20060102T150405"))
 	run.IfAborted("nothing has changed but that a snapshot was saved: run the command again")
 	// From here on, run to completion even if the client disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), etcdStartTimeout+primaryTimeout)
 	defer cancel()
 	run.Report("stopping this node's etcd")
-	if err := n.host.WithoutEtcd(ctx, func(ctx context.Context) error { return n.replaceEtcd(ctx, run, source, g, b, r.OldEtcd) }); err != nil {
+	if err := n.host.WithoutEtcd(ctx,
+		func(ctx context.Context) error { return n.replaceEtcd(ctx, run, source, g, b, r.OldEtcd) }); err != nil {
 		return r, err
 	}
 	run.IfAborted("generation %d has begun on this node; pgha status says how far it has come", g.Number)
-	n.Event(api.EventRecovery, n.Config.Name, run.Actor(), "generation %d was begun on %s without %s. %s", g.Number, n.Config.Name, strings.Join(p.Lost, ", "), p.Holds)
+	n.Event(api.EventRecovery, n.Config.Name, run.Actor(), "generation %d was begun on %s without %s. %s",
+		g.Number, n.Config.Name, strings.Join(p.Lost, ", "), p.Holds)
 	run.Report("generation %d has begun; the old etcd directory is %s", g.Number, r.OldEtcd)
 	if fenced { // fencing lasts until the daemon restarts
 		run.Report("restart pgha on this node now: systemctl restart pgha")
@@ -146,7 +152,9 @@ func (n *Recovery) awaitPrimary(ctx context.Context, run *ops.Run) string {
 
 // replaceEtcd replaces this node's etcd data with the source's keyspace. The new directory is prepared separately, so nothing
 // changes until the swap.
-func (n *Recovery) replaceEtcd(ctx context.Context, run *ops.Run, source string, g selffence.Generation, b sourceState, oldDir string) (err error) {
+func (n *Recovery) replaceEtcd(
+	ctx context.Context, run *ops.Run, source string, g selffence.Generation, b sourceState, oldDir string,
+) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, etcdStartTimeout)
 	defer cancel()
 	newDir, db := n.Paths.Etcd()+".new", filepath.Join(n.Paths.Lib, "recover.db")
@@ -200,7 +208,9 @@ func (n *Recovery) replaceEtcd(ctx context.Context, run *ops.Run, source string,
 }
 
 // prepareEtcd restores db into cfg's data directory and rewrites the keyspace. It returns the generation as stored.
-func (n *Recovery) prepareEtcd(ctx context.Context, db string, cfg embedded.Config, run *ops.Run, g selffence.Generation, b sourceState) (selffence.Generation, error) {
+func (n *Recovery) prepareEtcd(
+	ctx context.Context, db string, cfg embedded.Config, run *ops.Run, g selffence.Generation, b sourceState,
+) (selffence.Generation, error) {
 	if err := embedded.Restore(db, cfg); err != nil {
 		return g, err
 	}
@@ -243,7 +253,9 @@ func (n *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selff
 }
 
 // rewriteKeyspace deletes stale keys and writes the new generation's initial state.
-func (n *Recovery) rewriteKeyspace(ctx context.Context, c *clientv3.Client, run *ops.Run, g selffence.Generation, b sourceState, lost []cluster.Member) error {
+func (n *Recovery) rewriteKeyspace(
+	ctx context.Context, c *clientv3.Client, run *ops.Run, g selffence.Generation, b sourceState, lost []cluster.Member,
+) error {
 	store := cluster.NewStore(c, n.State.ClusterID).WithKey(n.EncryptionKey)
 	id, err := store.Identity(ctx)
 	if err != nil {
@@ -317,7 +329,8 @@ func (n *Recovery) rewriteKeyspace(ctx context.Context, c *clientv3.Client, run 
 		if !node.HasMember(lost, m.Name) && slices.ContainsFunc(recorded, func(f cluster.FormerMember) bool { return f.Name == m.Name }) {
 			continue // keep the record of its earlier loss
 		}
-		f := cluster.FormerMember{Name: m.Name, Addr: m.Addr, Role: m.Role, MemberID: b.memberIDs[m.PeerURL()], RemovedAt: g.At, By: run.Actor(),
+		f := cluster.FormerMember{Name: m.Name, Addr: m.Addr, Role: m.Role,
+			MemberID: b.memberIDs[m.PeerURL()], RemovedAt: g.At, By: run.Actor(),
 			Why: fmt.Sprintf("lost when generation %d was begun on %s", g.Number, g.By)}
 		if err := store.PutFormerMember(ctx, f); err != nil {
 			return err
@@ -344,7 +357,8 @@ func (n *Recovery) applyInitFirewall(ctx context.Context, store *cluster.Store, 
 // systemIDUpdates returns the writes needed if a major upgrade lies between the snapshot and the database. Patroni never starts a
 // database whose system identifier differs from the keyspace's.
 func (n *Recovery) systemIDUpdates(b sourceState) ([]clientv3.Op, error) {
-	id, p, major := patroni.SystemID(n.Config.Postgres.DataDir), patroni.Prefix(n.Config.Cluster), cluster.NewStore(nil, n.State.ClusterID).Prefix()+ops.KeyMajor
+	id, p, major := patroni.SystemID(n.Config.Postgres.DataDir), patroni.Prefix(n.Config.Cluster),
+		cluster.NewStore(nil, n.State.ClusterID).Prefix()+ops.KeyMajor
 	if b.snapshot == nil || id == "" {
 		return nil, nil
 	}
@@ -355,7 +369,8 @@ func (n *Recovery) systemIDUpdates(b sourceState) ([]clientv3.Op, error) {
 	if err != nil || next == nil {
 		return nil, err
 	}
-	return []clientv3.Op{clientv3.OpPut(p+patroni.KeyInitialize, id), clientv3.OpDelete(p + patroni.KeyHistory), clientv3.OpPut(major, string(next))}, nil
+	return []clientv3.Op{clientv3.OpPut(p+patroni.KeyInitialize, id), clientv3.OpDelete(p + patroni.KeyHistory),
+		clientv3.OpPut(major, string(next))}, nil
 }
 
 // nextGateRecord returns the newest known gate record, advanced by one epoch. It assumes nothing about the owner's gate: as
@@ -396,7 +411,8 @@ func (n *Recovery) currentSecretOps(prefix string, b sourceState) []clientv3.Op 
 		}
 		return out
 	}
-	for key, path := range map[string]string{"secrets": n.Paths.Secrets(), "ca-key": n.Paths.SealedCAKey(), "backup": n.Paths.BackupSettings()} {
+	for key, path := range map[string]string{"secrets": n.Paths.Secrets(),
+		"ca-key": n.Paths.SealedCAKey(), "backup": n.Paths.BackupSettings()} {
 		if value, err := os.ReadFile(path); err == nil {
 			out = append(out, clientv3.OpPut(prefix+key, string(value)))
 		}

@@ -33,7 +33,8 @@ func TestRestoreKeepsOldestSnapshot(t *testing.T) {
 		return cmp.Or(err, errReached)
 	}
 	o := ops.NewRun("snapshot-restore", "root@n1", discardLog(), func(api.OperationLine) {})
-	if _, err := n.startGeneration(t.Context(), o, api.RecoverRequest{File: oldest, Older: true, AllowDataLoss: true}); !errors.Is(err, errReached) {
+	if _, err := n.startGeneration(t.Context(), o,
+		api.RecoverRequest{File: oldest, Older: true, AllowDataLoss: true}); !errors.Is(err, errReached) {
 		t.Error(err)
 	}
 }

@@ -138,7 +138,8 @@ func (a *testNode) createFakeDatabase(t *testing.T, major string, systemID uint6
 	for _, n := range []uint32{1300, 202209061, 1} {
 		control = binary.NativeEndian.AppendUint32(control, n)
 	}
-	err := errors.Join(os.Mkdir(filepath.Join(dir, "global"), 0o700), os.WriteFile(filepath.Join(dir, "PG_VERSION"), []byte(major+"\n"), 0o600),
+	err := errors.Join(os.Mkdir(filepath.Join(dir, "global"), 0o700),
+		os.WriteFile(filepath.Join(dir, "PG_VERSION"), []byte(major+"\n"), 0o600),
 		os.WriteFile(filepath.Join(dir, "global", "pg_control"), control, 0o600))
 	if err != nil {
 		t.Fatal(err)
@@ -211,7 +212,8 @@ func TestReplaceEtcd(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(n.Paths.Etcd()+".new", "member"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	b := sourceState{keys: keys, snapshot: snapshot, members: []cluster.Member{n.self(), lost}, memberIDs: map[string]uint64{lost.PeerURL(): 42}}
+	b := sourceState{keys: keys, snapshot: snapshot, members: []cluster.Member{n.self(), lost},
+		memberIDs: map[string]uint64{lost.PeerURL(): 42}}
 	if err := n.replaceEtcd(t.Context(), o, file, g, b, oldDir); err != nil {
 		t.Fatal(err)
 	}
@@ -321,7 +323,8 @@ func TestReplaceEtcd(t *testing.T) {
 		safety.WrongRestoredData.Errorf(t, "k is %q", v)
 	}
 	// The records of the members lost earlier are unchanged.
-	if reloaded, err := n.store(t).FormerMembers(t.Context()); err != nil || len(reloaded) != 2 || !strings.Contains(reloaded[0].Why, "generation 2") {
+	if reloaded, err := n.store(t).FormerMembers(t.Context()); err != nil || len(reloaded) != 2 ||
+		!strings.Contains(reloaded[0].Why, "generation 2") {
 		t.Errorf("former members are %+v (%v)", reloaded, err)
 	}
 }

@@ -65,13 +65,15 @@ func decideRecover(o recoverObservation) string {
 	case r == nil && o.quorum:
 		return "the cluster has a majority: there is nothing to recover (pgha status)"
 	case len(o.reachable) > 0:
-		return fmt.Sprintf("%s: the members that are left must be used, or be powered off, before this one begins without them", strings.Join(o.reachable, "; "))
+		return fmt.Sprintf("%s: the members that are left must be used, or be powered off, before this one begins without them",
+			strings.Join(o.reachable, "; "))
 	case r == nil && o.etcdProblem != "":
 		return fmt.Sprintf("this node's etcd cannot be read (%s): restore a snapshot (pgha snapshot list, pgha snapshot restore FILE)", o.etcdProblem)
 	case o.databaseProblem != "":
 		return o.databaseProblem
 	case r != nil && o.newer != nil && !o.req.Older:
-		return fmt.Sprintf("there is a newer snapshot, %s of %s: restore that, or add --older", o.newer.File, o.newer.At.Local().Format(time.DateTime))
+		return fmt.Sprintf("there is a newer snapshot, %s of %s: restore that, or add --older",
+			o.newer.File, o.newer.At.Local().Format(time.DateTime))
 	case !o.commits.Complete && !o.req.AllowDataLoss:
 		return o.commits.Text + ". To go on all the same, and lose them: --allow-data-loss"
 	}
@@ -219,7 +221,8 @@ func (n *Recovery) nextGeneration(s *api.SnapshotInfo) uint64 {
 // hasAddressChanged reports whether the member list has a stale address for this node. The node is then unreachable, even if it
 // has a quorum as the only voter.
 func (n *Recovery) hasAddressChanged() bool {
-	return slices.ContainsFunc(n.World().Members, func(m cluster.Member) bool { return m.Name == n.Config.Name && m.Addr != n.Config.Address })
+	return slices.ContainsFunc(n.World().Members,
+		func(m cluster.Member) bool { return m.Name == n.Config.Name && m.Addr != n.Config.Address })
 }
 
 // hasQuorum reports whether etcd serves a linearizable read.
@@ -334,7 +337,8 @@ func probeMembers(ctx context.Context, members []cluster.Member) (reachable, war
 			p := probed[i][j]
 			reachable = append(reachable, fmt.Sprintf("%s answers on %s (%s)", m.Name, netip.AddrPortFrom(m.Addr, p.port).String(), p.name))
 		} else if slices.ContainsFunc(probed[i], func(p port) bool { return errors.Is(p.err, syscall.ECONNREFUSED) }) {
-			warnings = append(warnings, fmt.Sprintf("the host of %s (%s) is up, though nothing of pgha answers on it: if it is still that node, start pgha there instead", m.Name, m.Addr))
+			warnings = append(warnings,
+				fmt.Sprintf("the host of %s (%s) is up, though nothing of pgha answers on it: if it is still that node, start pgha there instead", m.Name, m.Addr))
 		}
 	}
 	slices.Sort(reachable)

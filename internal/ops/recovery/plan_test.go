@@ -11,7 +11,8 @@ import (
 
 func TestDecideRecover(t *testing.T) {
 	eligible := recoverObservation{
-		self: "n2", clusterID: "c1", dataNodes: []string{"n1", "n2"}, commits: node.CommitCoverage{Complete: true, Text: "it has all"}, inSnapshot: true,
+		self: "n2", clusterID: "c1", dataNodes: []string{"n1", "n2"},
+		commits: node.CommitCoverage{Complete: true, Text: "it has all"}, inSnapshot: true,
 	}
 	local, foreign := &api.SnapshotInfo{ClusterID: "c1", Cluster: "main"}, &api.SnapshotInfo{ClusterID: "c2", Cluster: "other"}
 	newer := &api.SnapshotInfo{File: "new.snap", ClusterID: "c1", At: time.Unix(10, 0)}
@@ -27,29 +28,35 @@ func TestDecideRecover(t *testing.T) {
 			o.outOfService, o.diskRolledBack, o.commits = "put back", true, node.CommitCoverage{Text: "it lacks some"}
 		}, "put back"},
 		{"every disk was put back, and that is accepted", func(o *recoverObservation) {
-			o.outOfService, o.diskRolledBack, o.commits, o.req.AllowDataLoss = "put back", true, node.CommitCoverage{Text: "it lacks some"}, true
+			o.outOfService, o.diskRolledBack, o.commits, o.req.AllowDataLoss =
+				"put back", true, node.CommitCoverage{Text: "it lacks some"}, true
 		}, ""},
 		{"a node that was replaced, whatever is accepted", func(o *recoverObservation) {
 			o.outOfService, o.req.AllowDataLoss = "of the past", true
 		}, "of the past"},
 		{"a majority", func(o *recoverObservation) { o.quorum = true }, "nothing to recover"},
-		{"another member answers", func(o *recoverObservation) { o.reachable = []string{"n1 answers on 10.0.0.1:2380 (etcd)"} }, "n1 answers on 10.0.0.1:2380"},
+		{"another member answers", func(o *recoverObservation) { o.reachable = []string{"n1 answers on 10.0.0.1:2380 (etcd)"} },
+			"n1 answers on 10.0.0.1:2380"},
 		{"its etcd is damaged", func(o *recoverObservation) { o.etcdProblem = "damaged" }, "restore a snapshot"},
 		{"it has no copy of the data", func(o *recoverObservation) { o.databaseProblem = "no database here" }, "no database here"},
-		{"it may lack commits", func(o *recoverObservation) { o.commits = node.CommitCoverage{Text: "it may lack some"} }, "it may lack some. To go on all the same, and lose them: --allow-data-loss"},
+		{"it may lack commits", func(o *recoverObservation) { o.commits = node.CommitCoverage{Text: "it may lack some"} },
+			"it may lack some. To go on all the same, and lose them: --allow-data-loss"},
 		{"it may lack commits, and that is accepted", func(o *recoverObservation) {
 			o.commits, o.req.AllowDataLoss = node.CommitCoverage{Text: "it may lack some"}, true
 		}, ""},
 		{"acceptance of loss does not pass by another member", func(o *recoverObservation) {
 			o.reachable, o.req.AllowDataLoss = []string{"n1 answers"}, true
 		}, "n1 answers"},
-		{"acceptance of loss does not pass by a majority", func(o *recoverObservation) { o.quorum, o.req.AllowDataLoss = true, true }, "nothing to recover"},
+		{"acceptance of loss does not pass by a majority",
+			func(o *recoverObservation) { o.quorum, o.req.AllowDataLoss = true, true }, "nothing to recover"},
 		{"a snapshot", func(o *recoverObservation) { o.snapshot = local }, ""},
 		{"a snapshot, over a node that is alone with its majority", func(o *recoverObservation) { o.snapshot, o.quorum = local, true }, ""},
 		{"a snapshot, in place of a damaged etcd", func(o *recoverObservation) { o.snapshot, o.etcdProblem = local, "damaged" }, ""},
-		{"a snapshot, and another member answers", func(o *recoverObservation) { o.snapshot, o.reachable = local, []string{"n1 answers"} }, "n1 answers"},
+		{"a snapshot, and another member answers",
+			func(o *recoverObservation) { o.snapshot, o.reachable = local, []string{"n1 answers"} }, "n1 answers"},
 		{"a snapshot of another cluster", func(o *recoverObservation) { o.snapshot = foreign }, "of cluster other (c2)"},
-		{"a snapshot from before this node joined", func(o *recoverObservation) { o.snapshot, o.inSnapshot = local, false }, "n2 is not on the node list"},
+		{"a snapshot from before this node joined", func(o *recoverObservation) { o.snapshot, o.inSnapshot = local, false },
+			"n2 is not on the node list"},
 		{"an older snapshot", func(o *recoverObservation) { o.snapshot, o.newer = local, newer }, "new.snap"},
 		{"an older snapshot, as asked for", func(o *recoverObservation) { o.snapshot, o.newer, o.req.Older = local, newer, true }, ""},
 		{"a snapshot on a node that may lack commits", func(o *recoverObservation) {
@@ -105,13 +112,14 @@ func TestIsDailyDue(t *testing.T) {
 		all  []api.SnapshotInfo
 		want bool
 	}{
-		"none":                 {nil, true},
-		"one of today":         {[]api.SnapshotInfo{{Reason: "daily", At: now.Add(-time.Hour)}}, false},
-		"one of yesterday":     {[]api.SnapshotInfo{{Reason: "daily", At: now.Add(-25 * time.Hour)}}, true},
-		"another kind":         {[]api.SnapshotInfo{{Reason: "manual", At: now.Add(-time.Hour)}}, true},
-		"a damaged one":        {[]api.SnapshotInfo{{Reason: "daily", Damaged: "yes", At: now.Add(-time.Hour)}}, true},
-		"the clock went back":  {[]api.SnapshotInfo{{Reason: "daily", At: now.Add(48 * time.Hour)}}, true},
-		"the newest is enough": {[]api.SnapshotInfo{{Reason: "daily", At: now.Add(-time.Hour)}, {Reason: "daily", At: now.Add(-30 * time.Hour)}}, false},
+		"none":                {nil, true},
+		"one of today":        {[]api.SnapshotInfo{{Reason: "daily", At: now.Add(-time.Hour)}}, false},
+		"one of yesterday":    {[]api.SnapshotInfo{{Reason: "daily", At: now.Add(-25 * time.Hour)}}, true},
+		"another kind":        {[]api.SnapshotInfo{{Reason: "manual", At: now.Add(-time.Hour)}}, true},
+		"a damaged one":       {[]api.SnapshotInfo{{Reason: "daily", Damaged: "yes", At: now.Add(-time.Hour)}}, true},
+		"the clock went back": {[]api.SnapshotInfo{{Reason: "daily", At: now.Add(48 * time.Hour)}}, true},
+		"the newest is enough": {[]api.SnapshotInfo{{Reason: "daily", At: now.Add(-time.Hour)},
+			{Reason: "daily", At: now.Add(-30 * time.Hour)}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := isDailyDue(tc.all, now); got != tc.want {

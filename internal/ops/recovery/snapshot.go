@@ -199,7 +199,8 @@ func openSnapshot(dir, file string) (api.SnapshotInfo, map[string][]byte, error)
 	info.File = file
 	// The metadata must match the contents.
 	if _, ok := keys[cluster.Root+info.ClusterID+"/identity"]; !ok {
-		return info, nil, fmt.Errorf("%w: %s: it says that it is of cluster %s and does not hold that", snapfile.ErrCorrupt, file, info.ClusterID)
+		return info, nil, fmt.Errorf("%w: %s: it says that it is of cluster %s and does not hold that",
+			snapfile.ErrCorrupt, file, info.ClusterID)
 	}
 	return info, keys, nil
 }

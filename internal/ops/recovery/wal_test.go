@@ -15,7 +15,8 @@ func TestRecoveryChecksTheData(t *testing.T) {
 	n := newTestNode(t)
 	n.createFakeDatabase(t, "15", 7000000000000000001)
 	for lsn, want := range map[uint64]bool{0: true, 0x3000060: false} {
-		record := gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Open, Acked: gate.Watermark{Position: gate.Position{Timeline: 1, LSN: lsn}}}
+		record := gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Open,
+			Acked: gate.Watermark{Position: gate.Position{Timeline: 1, LSN: lsn}}}
 		got := n.checkWatermark(node.CommitCoverage{Complete: true}, map[string][]byte{n.GateKey(): []byte(record.Encode())})
 		if got.Complete != want {
 			t.Errorf("no WAL, and the watermark %X: %+v", lsn, got)

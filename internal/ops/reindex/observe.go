@@ -151,7 +151,8 @@ func (o observation) checkNodesAgree() error {
 			versions[v] = true
 		}
 		if len(versions) > 1 {
-			return cluster.Errorf(cluster.CodeConflict, "the data nodes do not sort alike (%s %s): bring them to the same release of the system first, and repeat then", c.Library, formatVersions(c.Nodes))
+			return cluster.Errorf(cluster.CodeConflict, "the data nodes do not sort alike (%s %s): bring them to the same release of the system first, and repeat then",
+				c.Library, formatVersions(c.Nodes))
 		}
 	}
 	return nil

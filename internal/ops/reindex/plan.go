@@ -73,7 +73,8 @@ func (o observation) reindexPlan() api.Plan {
 		for _, coll := range d.UsedMismatches() {
 			step := fmt.Sprintf("%s: %s.", name, describeMismatch(coll))
 			if coll.Doubtful() {
-				step += fmt.Sprintf(" %d indexes (%s) are made again, one after the other.", coll.Indexes, config.FormatBytes(uint64(coll.Bytes)))
+				step += fmt.Sprintf(" %d indexes (%s) are made again, one after the other.",
+					coll.Indexes, config.FormatBytes(uint64(coll.Bytes)))
 			}
 			p.Steps = append(p.Steps, step)
 			if coll.Change != collation.Same {
@@ -91,7 +92,8 @@ func (o observation) reindexPlan() api.Plan {
 	}
 	p.Steps = append(p.Steps, "Then the hosts' versions are put on record, but for what has duplicates.")
 	if largest > 0 {
-		p.Clients = fmt.Sprintf("They go on reading and writing. The disk needs room for %s more meanwhile, on each data node.", config.FormatBytes(uint64(largest)))
+		p.Clients = fmt.Sprintf("They go on reading and writing. The disk needs room for %s more meanwhile, on each data node.",
+			config.FormatBytes(uint64(largest)))
 	}
 	if len(locks) > 0 {
 		p.Clients += fmt.Sprintf(" Nobody can write to %s while an exclusion constraint's index is made.", abbreviateList(locks))
@@ -112,5 +114,6 @@ func abbreviateList(names []string) string {
 
 // needsReindexError refuses to record new versions before the indexes are rebuilt.
 func needsReindexError(database string, skipped []collation.Order) error {
-	return cluster.Errorf(cluster.CodeConflict, "database %s stays as it is: %s, and %d indexes are in that order: %s", database, describeMismatch(skipped[0]), skipped[0].Indexes, reindexCommand(database))
+	return cluster.Errorf(cluster.CodeConflict, "database %s stays as it is: %s, and %d indexes are in that order: %s",
+		database, describeMismatch(skipped[0]), skipped[0].Indexes, reindexCommand(database))
 }

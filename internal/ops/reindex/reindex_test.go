@@ -15,13 +15,16 @@ import (
 // newObservation returns one database with the given collation versions on n1 and n2.
 func newObservation(change collation.Change, n1, n2 string) observation {
 	nodeView := func(version string) map[string]collation.Database {
-		d := collation.Database{Name: "riga", Indexes: []collation.Index{{Name: "public.words_pkey", Table: "public.words", Bytes: 1 << 20, BlocksWrites: true}}}
+		d := collation.Database{Name: "riga",
+			Indexes: []collation.Index{{Name: "public.words_pkey", Table: "public.words", Bytes: 1 << 20, BlocksWrites: true}}}
 		if version != "2.36" {
-			d.Mismatches = []collation.Order{{Locale: "lv_LV", Library: collation.Glibc, Recorded: "2.36", Version: version, Change: change, Indexes: 1, Bytes: 1 << 20, Used: true}}
+			d.Mismatches = []collation.Order{{Locale: "lv_LV", Library: collation.Glibc, Recorded: "2.36",
+				Version: version, Change: change, Indexes: 1, Bytes: 1 << 20, Used: true}}
 		}
 		return map[string]collation.Database{"riga": d}
 	}
-	return observation{primary: "n1", databases: []string{"riga"}, nodes: map[string]map[string]collation.Database{"n1": nodeView(n1), "n2": nodeView(n2)}, unreachable: map[string]error{}}
+	return observation{primary: "n1", databases: []string{"riga"},
+		nodes: map[string]map[string]collation.Database{"n1": nodeView(n1), "n2": nodeView(n2)}, unreachable: map[string]error{}}
 }
 
 // Every replica must sort like the primary, or rebuilt indexes are invalid on it.
@@ -44,7 +47,8 @@ func TestCheckNodesAgree(t *testing.T) {
 	} {
 		err := c.o.checkNodesAgree()
 		var refused *cluster.Error
-		if (err == nil) != (c.want == "") || err != nil && (!errors.As(err, &refused) || refused.Code != cluster.CodeConflict || !strings.Contains(err.Error(), c.want)) {
+		if (err == nil) != (c.want == "") ||
+			err != nil && (!errors.As(err, &refused) || refused.Code != cluster.CodeConflict || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 		if todo := strings.Join(c.o.nextSteps(), "\n"); !strings.Contains(todo, c.todo) || (todo == "") != (c.todo == "") {
@@ -55,7 +59,8 @@ func TestCheckNodesAgree(t *testing.T) {
 
 func TestReindexPlan(t *testing.T) {
 	text := newObservation(collation.Changed, "2.41", "2.41").reindexPlan().String()
-	for _, want := range []string{"lv_LV was sorted by glibc 2.36, and the hosts have 2.41, which sorts otherwise. 1 indexes (1.0 MB)", "Nobody can write to public.words", "room for 1.0 MB more"} {
+	for _, want := range []string{"lv_LV was sorted by glibc 2.36, and the hosts have 2.41, which sorts otherwise. 1 indexes (1.0 MB)",
+		"Nobody can write to public.words", "room for 1.0 MB more"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the plan does not say %q:\n%s", want, text)
 		}

@@ -98,7 +98,8 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 			return out, err
 		}
 		for _, f := range faults {
-			r.Report("database %s: %s. See them: pgha psql -d %s -c %s", name, f.Description, sqladmin.QuoteShell(name), sqladmin.QuoteShell(f.RowsSQL))
+			r.Report("database %s: %s. See them: pgha psql -d %s -c %s",
+				name, f.Description, sqladmin.QuoteShell(name), sqladmin.QuoteShell(f.RowsSQL))
 		}
 		if len(faults) > 0 && firstFaultyDB == "" {
 			firstFaultyDB = name
@@ -110,7 +111,8 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 		}
 		if refreshed > 0 && len(faults) == 0 {
 			out.Databases = append(out.Databases, name)
-			n.Event(api.EventConfig, "", r.Actor(), "database %s is sorted as the hosts do it: %d indexes were made again", name, len(d.Indexes))
+			n.Event(api.EventConfig, "", r.Actor(), "database %s is sorted as the hosts do it: %d indexes were made again",
+				name, len(d.Indexes))
 			r.Report("database %s is sorted as the hosts do it", name)
 			deleteResumeState(ctx, n, d)
 		}
@@ -194,7 +196,8 @@ func (p *progress) update(i collation.Index, fraction float64, blockedBy string)
 // format describes the overall progress, given the completed fraction of the current index.
 func (p *progress) format(i collation.Index, fraction float64, elapsed time.Duration) string {
 	done := float64(p.done) + fraction*float64(i.Bytes)
-	out := fmt.Sprintf("%d of %d indexes, %d %% of %s: now %s", p.rebuilt, p.count, int(100*done/float64(max(p.total, 1))), config.FormatBytes(uint64(p.total)), i.Name)
+	out := fmt.Sprintf("%d of %d indexes, %d %% of %s: now %s",
+		p.rebuilt, p.count, int(100*done/float64(max(p.total, 1))), config.FormatBytes(uint64(p.total)), i.Name)
 	if done > 0 {
 		remaining := time.Duration(float64(elapsed) * (float64(p.total) - done) / done)
 		out += fmt.Sprintf("; about %s more", remaining.Round(max(time.Second, remaining.Round(time.Minute)/10)))

@@ -55,7 +55,8 @@ func decideMaintenance(o maintenanceObservation) (maintenanceAction, error) {
 	}
 	for _, other := range o.members {
 		if other.Maintenance != nil && other.Name != o.node {
-			return maintenanceNone, cluster.Errorf(cluster.CodeConflict, "%s is in maintenance already, and the cluster cannot do without two nodes: pgha maintenance leave %s first", other.Name, other.Name)
+			return maintenanceNone, cluster.Errorf(cluster.CodeConflict,
+				"%s is in maintenance already, and the cluster cannot do without two nodes: pgha maintenance leave %s first", other.Name, other.Name)
 		}
 	}
 	switch {
@@ -66,7 +67,8 @@ func decideMaintenance(o maintenanceObservation) (maintenanceAction, error) {
 	case o.force:
 		return maintenanceKeepPrimary, nil
 	}
-	return maintenanceNone, cluster.Errorf(cluster.CodeConflict, "%s is the primary, and %v; with --force it stays the primary, and to stop it stops the database", o.node, o.switchoverErr)
+	return maintenanceNone, cluster.Errorf(cluster.CodeConflict,
+		"%s is the primary, and %v; with --force it stays the primary, and to stop it stops the database", o.node, o.switchoverErr)
 }
 
 // observeMaintenance observes the cluster. Leaving maintenance needs only the member list: a lost primary must not keep its
@@ -77,15 +79,19 @@ func observeMaintenance(ctx context.Context, n *node.Node, leave bool) (o switch
 		return o, err
 	}
 	for _, m := range n.World().Members {
-		o.Members = append(o.Members, switchover.Member{MemberStatus: api.MemberStatus{Name: m.Name, Role: m.Role, Maintenance: m.Maintenance}})
+		o.Members = append(o.Members,
+			switchover.Member{MemberStatus: api.MemberStatus{Name: m.Name, Role: m.Role, Maintenance: m.Maintenance}})
 	}
 	return o, nil
 }
 
 // evaluateMaintenance validates req, defaults req.Node to this node and returns the action to take.
-func evaluateMaintenance(ctx context.Context, n *node.Node, req *api.MaintenanceRequest) (maintenanceAction, switchover.Observation, error) {
+func evaluateMaintenance(
+	ctx context.Context, n *node.Node, req *api.MaintenanceRequest,
+) (maintenanceAction, switchover.Observation, error) {
 	if len(req.Reason) > maxReasonBytes || strings.ContainsFunc(req.Reason, func(r rune) bool { return r < ' ' }) {
-		return maintenanceNone, switchover.Observation{}, cluster.Errorf(cluster.CodeBadRequest, "the reason must be one line of at most %d bytes", maxReasonBytes)
+		return maintenanceNone, switchover.Observation{}, cluster.Errorf(cluster.CodeBadRequest,
+			"the reason must be one line of at most %d bytes", maxReasonBytes)
 	}
 	req.Node = cmp.Or(req.Node, n.Config.Name)
 	obs, err := observeMaintenance(ctx, n, req.Leave)
@@ -141,7 +147,8 @@ func storeMaintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.Mai
 	err = store.UpdateMember(ctx, req.Node, func(m *cluster.Member) error {
 		m.Maintenance = nil
 		if !req.Leave {
-			m.Maintenance = &cluster.Maintenance{Since: time.Now().UTC().Truncate(time.Second), By: o.Actor(), Reason: req.Reason, Primary: primary}
+			m.Maintenance = &cluster.Maintenance{Since: time.Now().UTC().Truncate(time.Second),
+				By: o.Actor(), Reason: req.Reason, Primary: primary}
 		}
 		return nil
 	})
@@ -169,59 +176,61 @@ func checkPatroniTags(v patroni.ClusterView, m cluster.Member) (applied, running
 // waitInMaintenance waits until Patroni has applied a node's maintenance tags and no commit waits for the node.
 func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.NewPatroniWaker(n)
-	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" has taken notice", func(ctx context.Context) (string, bool, error) {
-		m, l, err := readMember(ctx, n, name)
-		applied, running := checkPatroniTags(l.View, m)
-		switch {
-		case err != nil: // an etcd election may be in progress
-			return "", false, nil
-		case m.Maintenance == nil:
-			return "", false, fmt.Errorf("%s has been taken out of maintenance meanwhile", name)
-		case m.Role != cluster.RoleData:
-			o.Report("%s is in maintenance", name)
-		case !running:
-			o.Report("%s is in maintenance; its Patroni does not run and takes notice when it starts", name)
-		case !applied:
-			wake(ctx, name)
-			return "for the Patroni of " + name + " to take notice", false, nil
-		case slices.Contains(l.View.Sync.Standbys, name) && !m.Maintenance.Primary:
-			wake(ctx, l.View.Leader)
-			return "", false, nil
-		case m.Maintenance.Primary:
-			o.Report("%s is in maintenance and stays the primary: to stop it stops the database", name)
-		default:
-			o.Report("%s is in maintenance: it is not promoted, and no commit waits for it", name)
-		}
-		return "", true, nil
-	})
+	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" has taken notice",
+		func(ctx context.Context) (string, bool, error) {
+			m, l, err := readMember(ctx, n, name)
+			applied, running := checkPatroniTags(l.View, m)
+			switch {
+			case err != nil: // an etcd election may be in progress
+				return "", false, nil
+			case m.Maintenance == nil:
+				return "", false, fmt.Errorf("%s has been taken out of maintenance meanwhile", name)
+			case m.Role != cluster.RoleData:
+				o.Report("%s is in maintenance", name)
+			case !running:
+				o.Report("%s is in maintenance; its Patroni does not run and takes notice when it starts", name)
+			case !applied:
+				wake(ctx, name)
+				return "for the Patroni of " + name + " to take notice", false, nil
+			case slices.Contains(l.View.Sync.Standbys, name) && !m.Maintenance.Primary:
+				wake(ctx, l.View.Leader)
+				return "", false, nil
+			case m.Maintenance.Primary:
+				o.Report("%s is in maintenance and stays the primary: to stop it stops the database", name)
+			default:
+				o.Report("%s is in maintenance: it is not promoted, and no commit waits for it", name)
+			}
+			return "", true, nil
+		})
 }
 
 // waitInService waits until a node has resumed its role after maintenance.
 func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.NewPatroniWaker(n)
-	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" takes its part again", func(ctx context.Context) (string, bool, error) {
-		m, l, err := readMember(ctx, n, name)
-		applied, running := checkPatroniTags(l.View, m)
-		_, primaryReachable := n.Peers.RecentReports()[l.View.Leader]
-		suffix := inServiceText(name, l.View, primaryReachable || l.View.Leader == n.Config.Name)
-		switch {
-		case err != nil:
-			return "", false, nil
-		case m.Role != cluster.RoleData:
-			o.Report("%s is out of maintenance", name)
-		case !running:
-			o.Report("%s is out of maintenance, but its Patroni does not run: start it (systemctl start pgha)", name)
-		case !applied:
-			wake(ctx, name)
-			return "", false, nil
-		case suffix != "":
-			o.Report("%s is out of maintenance%s", name, suffix)
-		default:
-			wake(ctx, l.View.Leader)
-			return "until " + name + " is in sync again", false, nil
-		}
-		return "", true, nil
-	})
+	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" takes its part again",
+		func(ctx context.Context) (string, bool, error) {
+			m, l, err := readMember(ctx, n, name)
+			applied, running := checkPatroniTags(l.View, m)
+			_, primaryReachable := n.Peers.RecentReports()[l.View.Leader]
+			suffix := inServiceText(name, l.View, primaryReachable || l.View.Leader == n.Config.Name)
+			switch {
+			case err != nil:
+				return "", false, nil
+			case m.Role != cluster.RoleData:
+				o.Report("%s is out of maintenance", name)
+			case !running:
+				o.Report("%s is out of maintenance, but its Patroni does not run: start it (systemctl start pgha)", name)
+			case !applied:
+				wake(ctx, name)
+				return "", false, nil
+			case suffix != "":
+				o.Report("%s is out of maintenance%s", name, suffix)
+			default:
+				wake(ctx, l.View.Leader)
+				return "until " + name + " is in sync again", false, nil
+			}
+			return "", true, nil
+		})
 }
 
 // inServiceText describes a node that has left maintenance, or returns "" until it is in sync.

@@ -32,19 +32,24 @@ func Packages(ctx context.Context, n *node.Node) (api.PackagesResult, error) {
 func decideUpgradePostgres(nodes []api.PackagesReport, noDownload bool) error {
 	for _, node := range nodes {
 		if node.Major != nodes[0].Major {
-			return cluster.Errorf(cluster.CodeConflict, "%s has PostgreSQL %d and %s has %d: a cluster runs one major version", nodes[0].Node, nodes[0].Major, node.Node, node.Major)
+			return cluster.Errorf(cluster.CodeConflict, "%s has PostgreSQL %d and %s has %d: a cluster runs one major version",
+				nodes[0].Node, nodes[0].Major, node.Node, node.Major)
 		}
 		for _, p := range node.Packages {
 			installed, available := host.MajorVersion(p.Installed), host.MajorVersion(p.Available)
 			switch {
 			case noDownload:
 			case p.Part == api.PartPostgres && p.Package == "":
-				return cluster.Errorf(cluster.CodeConflict, "the PostgreSQL of %s comes from no package: put the new one in its place on every data node, then pgha upgrade postgres --no-download", node.Node)
+				return cluster.Errorf(cluster.CodeConflict,
+					"the PostgreSQL of %s comes from no package: put the new one in its place on every data node, then pgha upgrade postgres --no-download", node.Node)
 			case p.Part == api.PartPostgres && available != node.Major && p.Available != "":
-				return cluster.Errorf(cluster.CodeConflict, "apt on %s would bring %s %s, and %s is there: pgha upgrades minor versions only; pin the package to its major version", node.Node, p.Package, p.Available, p.Installed)
+				return cluster.Errorf(cluster.CodeConflict,
+					"apt on %s would bring %s %s, and %s is there: pgha upgrades minor versions only; pin the package to its major version",
+					node.Node, p.Package, p.Available, p.Installed)
 			}
 			if p.Part == api.PartPostgres && p.Installed != "" && installed != node.Major {
-				return cluster.Errorf(cluster.CodeConflict, "%s has %s %s on disk, and its data is of PostgreSQL %d", node.Node, p.Package, p.Installed, node.Major)
+				return cluster.Errorf(cluster.CodeConflict, "%s has %s %s on disk, and its data is of PostgreSQL %d",
+					node.Node, p.Package, p.Installed, node.Major)
 			}
 		}
 	}
@@ -99,7 +104,8 @@ func decideUpgradeOrder(o restartObservation) ([]string, error) {
 		switch {
 		case m.Role != cluster.RoleData:
 		case !m.Reachable:
-			return nil, cluster.Errorf(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first, so that no node is left behind", m.Name)
+			return nil, cluster.Errorf(cluster.CodeConflict,
+				"the pgha of %s does not answer: bring it back first, so that no node is left behind", m.Name)
 		case m.Name != o.Leader:
 			order = append(order, m.Name)
 		}

@@ -39,7 +39,8 @@ func (p restartPlan) describe(o restartObservation) api.Plan {
 		out.Clients = "They lose their sessions, and nobody can write until PostgreSQL is back: for seconds or, after much writing, minutes."
 		out.Warning = fmt.Sprintf("pgha restart --rolling %s switches over first.", p.primary)
 		if len(p.decreased) > 0 {
-			out.Warning = fmt.Sprintf("%s cannot switch over: replicas can have a smaller %s only after it.", p.primary, strings.Join(p.decreased, ", "))
+			out.Warning = fmt.Sprintf("%s cannot switch over: replicas can have a smaller %s only after it.",
+				p.primary, strings.Join(p.decreased, ", "))
 		}
 	}
 	for _, name := range p.replicasAfter {

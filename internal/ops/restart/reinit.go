@@ -110,7 +110,8 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 			op.Report("%s: the old data is in %s", req.Node, r.Aside)
 		}
 	}
-	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s", from.Leader, config.FormatBytes(uint64(r.Bytes)), oldDataSuffix(r.Aside))
+	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s",
+		from.Leader, config.FormatBytes(uint64(r.Bytes)), oldDataSuffix(r.Aside))
 	op.IfAborted("%s copies the data of %s and goes on by itself: pgha status; %s", req.Node, from.Leader, describeOldData(r.Aside))
 	if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
 		return api.ReinitResult{}, err
@@ -177,7 +178,8 @@ func watchCopy(ctx context.Context, n *node.Node, steps ops.Steps, from copySour
 		}
 		l, err := n.Leadership(ctx)
 		if err == nil && l.Serving() != "" && l.Serving() != from.Leader {
-			return fmt.Errorf("%s has taken over from %s, from which %s was copying: Patroni begins again by itself, see pgha status", l.Serving(), from.Leader, m.Name)
+			return fmt.Errorf("%s has taken over from %s, from which %s was copying: Patroni begins again by itself, see pgha status",
+				l.Serving(), from.Leader, m.Name)
 		}
 		if !node.Sleep(ctx, 300*time.Millisecond) {
 			return fmt.Errorf("wait for the copy on %s: %w", m.Name, context.Cause(ctx))

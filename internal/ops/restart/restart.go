@@ -71,11 +71,13 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 	named, known := o.Member(req.Node)
 	switch {
 	case req.Node == "" && !req.Rolling:
-		return p, cluster.Errorf(cluster.CodeBadRequest, "which node? Name one of %s, or restart all, one after the other, with --rolling", strings.Join(data, ", "))
+		return p, cluster.Errorf(cluster.CodeBadRequest, "which node? Name one of %s, or restart all, one after the other, with --rolling",
+			strings.Join(data, ", "))
 	case req.Node != "" && !known:
 		return p, node.UnknownNodeError(req.Node, switchover.Names(o.Members))
 	case req.Node != "" && named.Role == cluster.RoleWitness:
-		return p, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: the data nodes are %s", req.Node, strings.Join(data, ", "))
+		return p, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: the data nodes are %s",
+			req.Node, strings.Join(data, ", "))
 	case o.Leader == "":
 		return p, cluster.Errorf(cluster.CodeConflict, "there is no primary now, and no restart can fix that: see pgha status")
 	case o.PendingRequest != "":
@@ -89,7 +91,8 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 	for _, name := range data {
 		m, _ := o.Member(name)
 		if req.Pending && slices.Contains(o.pendingUnknown, name) {
-			return p, cluster.Errorf(cluster.CodeUnavailable, "the Patroni of %s does not answer, and only it knows whether settings wait for a restart: see pgha logs patroni there, and repeat", name)
+			return p, cluster.Errorf(cluster.CodeUnavailable,
+				"the Patroni of %s does not answer, and only it knows whether settings wait for a restart: see pgha logs patroni there, and repeat", name)
 		}
 		if req.Pending && len(o.pendingProcesses[name]) > 0 {
 			p.processNodes = append(p.processNodes, name)
@@ -103,7 +106,8 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 		case name == o.Leader:
 			p.primary, p.switchOver = name, req.Rolling
 		case req.Rolling && !m.Streaming:
-			return p, cluster.Errorf(cluster.CodeConflict, "%s does not stream from %s%s: wait until it does, or restart it alone with pgha restart %s", name, o.Leader, api.Paren(m.State), name)
+			return p, cluster.Errorf(cluster.CodeConflict, "%s does not stream from %s%s: wait until it does, or restart it alone with pgha restart %s",
+				name, o.Leader, api.Paren(m.State), name)
 		default:
 			p.replicas = append(p.replicas, name)
 		}
@@ -117,7 +121,8 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 	}
 	if p.switchOver {
 		if _, err := switchover.Decide(o.Observation, ""); err != nil {
-			return p, cluster.Errorf(cluster.CodeConflict, "%s; pgha restart %s restarts it in place, and clients wait for that long", err, o.Leader)
+			return p, cluster.Errorf(cluster.CodeConflict, "%s; pgha restart %s restarts it in place, and clients wait for that long",
+				err, o.Leader)
 		}
 	}
 	return p, nil
@@ -366,18 +371,20 @@ func restartPrimary(ctx context.Context, n *node.Node, steps ops.Steps, name str
 	if err := requestRestart(ctx, n, steps, name, m); err != nil {
 		return err
 	}
-	return ops.PollUntil(ctx, steps, 200*time.Millisecond, "wait until "+name+" takes writes", func(ctx context.Context) (string, bool, error) {
-		if r, err := n.FetchReport(ctx, m); err == nil && switchover.AcceptsWrites(r) {
-			steps.Report("%s takes writes again; the restart took %s", name, time.Since(start).Round(100*time.Millisecond))
-			steps.IfAborted("PostgreSQL on %s has restarted", name)
-			return "", true, nil
-		}
-		if l, err := n.Leadership(ctx); err == nil && l.Serving() != "" && l.Serving() != name {
-			steps.IfAborted("%s is the primary", l.Serving())
-			return "", false, cluster.Errorf(cluster.CodeUnavailable, "%s was not back in time, and %s has taken over: pgha logs postgres on %s says why", name, l.Serving(), name)
-		}
-		return "", false, nil
-	})
+	return ops.PollUntil(ctx, steps, 200*time.Millisecond,
+		"wait until "+name+" takes writes", func(ctx context.Context) (string, bool, error) {
+			if r, err := n.FetchReport(ctx, m); err == nil && switchover.AcceptsWrites(r) {
+				steps.Report("%s takes writes again; the restart took %s", name, time.Since(start).Round(100*time.Millisecond))
+				steps.IfAborted("PostgreSQL on %s has restarted", name)
+				return "", true, nil
+			}
+			if l, err := n.Leadership(ctx); err == nil && l.Serving() != "" && l.Serving() != name {
+				steps.IfAborted("%s is the primary", l.Serving())
+				return "", false, cluster.Errorf(cluster.CodeUnavailable,
+					"%s was not back in time, and %s has taken over: pgha logs postgres on %s says why", name, l.Serving(), name)
+			}
+			return "", false, nil
+		})
 }
 
 // waitReplayed waits until a replica has replayed the primary's current WAL. The replica learns the primary's parameter values
@@ -471,13 +478,15 @@ func reloadTargets(n *node.Node, req api.ReloadRequest) ([]cluster.Member, error
 	for _, m := range n.World().Members {
 		switch {
 		case m.Name == req.Node && m.Role == cluster.RoleWitness:
-			return nil, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has nothing to reload: the data nodes are %s", m.Name, strings.Join(n.DataNodes(), ", "))
+			return nil, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has nothing to reload: the data nodes are %s",
+				m.Name, strings.Join(n.DataNodes(), ", "))
 		case m.Name == req.Node, req.Node == "" && m.Role == cluster.RoleData:
 			out = append(out, m)
 		}
 	}
 	if len(out) == 0 && req.Node != "" {
-		return nil, cluster.Errorf(cluster.CodeBadRequest, "there is no node %q: the data nodes are %s", req.Node, strings.Join(n.DataNodes(), ", "))
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "there is no node %q: the data nodes are %s",
+			req.Node, strings.Join(n.DataNodes(), ", "))
 	}
 	return out, nil
 }

@@ -21,7 +21,8 @@ import (
 // healthyCluster returns a primary n1, a synchronous replica n2 and a witness.
 func healthyCluster() restartObservation {
 	data := func(name, role string) switchover.Member {
-		return switchover.Member{MemberStatus: api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true, Postgres: role, State: "running", Timeline: 3, Sync: role == api.Replica}, Streaming: role == api.Replica}
+		return switchover.Member{MemberStatus: api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true, Postgres: role,
+			State: "running", Timeline: 3, Sync: role == api.Replica}, Streaming: role == api.Replica}
 	}
 	return restartObservation{
 		Observation: switchover.Observation{Leader: "n1", Members: []switchover.Member{
@@ -48,24 +49,34 @@ func TestDecideRestart(t *testing.T) {
 		want    restartPlan
 		wantErr string
 	}{
-		"all, rolling":            {req: all, want: restartPlan{replicas: []string{"n2"}, primary: "n1", switchOver: true}},
-		"a replica":               {req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
-		"the primary, in place":   {req: api.RestartRequest{Node: "n1"}, want: restartPlan{primary: "n1"}},
-		"the primary, rolling":    {req: api.RestartRequest{Node: "n1", Rolling: true}, want: restartPlan{primary: "n1", switchOver: true}},
-		"nothing named":           {req: api.RestartRequest{Pending: true}, wantErr: "Name one of n1, n2, or restart all, one after the other, with --rolling"},
-		"an unknown node":         {req: api.RestartRequest{Node: "n9"}, wantErr: "the cluster has n1, n2, w"},
-		"a witness":               {req: api.RestartRequest{Node: "w"}, wantErr: "w is a witness and has no PostgreSQL: the data nodes are n1, n2"},
-		"no primary":              {change: func(o *restartObservation) { o.Leader = "" }, req: all, wantErr: "no primary"},
-		"a switchover under way":  {change: func(o *restartObservation) { o.PendingRequest = "a switchover" }, req: api.RestartRequest{Node: "n2"}, wantErr: "already"},
-		"paused, rolling":         {change: func(o *restartObservation) { o.Paused = true }, req: all, wantErr: "pgha resume first"},
-		"paused, one by name":     {change: func(o *restartObservation) { o.Paused = true }, req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
-		"a replica that is away":  {change: func(o *restartObservation) { o.Members[1].Reachable = false }, req: all, wantErr: "the pgha of n2 does not answer"},
-		"a replica that lags":     {change: func(o *restartObservation) { o.Members[1].Streaming = false }, req: all, wantErr: "n2 does not stream from n1"},
-		"one that lags, by name":  {change: func(o *restartObservation) { o.Members[1].Streaming = false }, req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
-		"nobody to hand over to":  {change: func(o *restartObservation) { o.Members[1].Sync = false }, req: all, wantErr: "it is not in sync yet"},
-		"a way without hand-over": {change: func(o *restartObservation) { o.Members[1].NoFailover = true }, req: api.RestartRequest{Node: "n1", Rolling: true}, wantErr: "pgha restart n1 restarts it in place"},
+		"all, rolling":          {req: all, want: restartPlan{replicas: []string{"n2"}, primary: "n1", switchOver: true}},
+		"a replica":             {req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
+		"the primary, in place": {req: api.RestartRequest{Node: "n1"}, want: restartPlan{primary: "n1"}},
+		"the primary, rolling":  {req: api.RestartRequest{Node: "n1", Rolling: true}, want: restartPlan{primary: "n1", switchOver: true}},
+		"nothing named": {req: api.RestartRequest{Pending: true},
+			wantErr: "Name one of n1, n2, or restart all, one after the other, with --rolling"},
+		"an unknown node": {req: api.RestartRequest{Node: "n9"}, wantErr: "the cluster has n1, n2, w"},
+		"a witness": {req: api.RestartRequest{Node: "w"},
+			wantErr: "w is a witness and has no PostgreSQL: the data nodes are n1, n2"},
+		"no primary": {change: func(o *restartObservation) { o.Leader = "" }, req: all, wantErr: "no primary"},
+		"a switchover under way": {change: func(o *restartObservation) { o.PendingRequest = "a switchover" },
+			req: api.RestartRequest{Node: "n2"}, wantErr: "already"},
+		"paused, rolling": {change: func(o *restartObservation) { o.Paused = true }, req: all, wantErr: "pgha resume first"},
+		"paused, one by name": {change: func(o *restartObservation) { o.Paused = true },
+			req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
+		"a replica that is away": {change: func(o *restartObservation) { o.Members[1].Reachable = false },
+			req: all, wantErr: "the pgha of n2 does not answer"},
+		"a replica that lags": {change: func(o *restartObservation) { o.Members[1].Streaming = false },
+			req: all, wantErr: "n2 does not stream from n1"},
+		"one that lags, by name": {change: func(o *restartObservation) { o.Members[1].Streaming = false },
+			req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
+		"nobody to hand over to": {change: func(o *restartObservation) { o.Members[1].Sync = false },
+			req: all, wantErr: "it is not in sync yet"},
+		"a way without hand-over": {change: func(o *restartObservation) { o.Members[1].NoFailover = true },
+			req: api.RestartRequest{Node: "n1", Rolling: true}, wantErr: "pgha restart n1 restarts it in place"},
 		"a single node, rolling": {
-			change: func(o *restartObservation) { o.Members = o.Members[:1] }, req: all, wantErr: "nobody can take over from n1: there is no replica",
+			change: func(o *restartObservation) { o.Members = o.Members[:1] }, req: all,
+			wantErr: "nobody can take over from n1: there is no replica",
 		},
 		"nothing pending": {req: api.RestartRequest{Rolling: true, Pending: true}},
 		"a replica's pending": {
@@ -80,15 +91,17 @@ func TestDecideRestart(t *testing.T) {
 			change: func(o *restartObservation) {
 				o.pending["n1"], o.pending["n2"], o.decreased = "changed settings", "changed settings", []string{"max_connections"}
 			},
-			req: api.RestartRequest{Rolling: true, Pending: true}, want: restartPlan{primary: "n1", decreased: []string{"max_connections"}, replicasAfter: []string{"n2"}},
+			req:  api.RestartRequest{Rolling: true, Pending: true},
+			want: restartPlan{primary: "n1", decreased: []string{"max_connections"}, replicasAfter: []string{"n2"}},
 		},
 		"a smaller and a larger value": {
 			change: func(o *restartObservation) {
 				o.pending["n1"], o.pending["n2"] = "changed settings", "changed settings"
 				o.decreased, o.increased = []string{"max_connections"}, []string{"max_wal_senders"}
 			},
-			req:  api.RestartRequest{Rolling: true, Pending: true},
-			want: restartPlan{replicas: []string{"n2"}, primary: "n1", decreased: []string{"max_connections"}, replicasAfter: []string{"n2"}},
+			req: api.RestartRequest{Rolling: true, Pending: true},
+			want: restartPlan{replicas: []string{"n2"}, primary: "n1",
+				decreased: []string{"max_connections"}, replicasAfter: []string{"n2"}},
 		},
 		"a smaller value, the primary alone": {
 			change: func(o *restartObservation) {
@@ -123,15 +136,18 @@ func TestDecideReinit(t *testing.T) {
 		name    string
 		wantErr string
 	}{
-		"a replica":              {name: "n2"},
-		"a replica that is down": {name: "n2", change: func(o *switchover.Observation) { o.Members[1].Postgres, o.Members[1].Streaming = "", false }},
-		"the primary":            {name: "n1", wantErr: "switch over first with pgha switchover"},
-		"a witness":              {name: "w", wantErr: "is a witness"},
-		"an unknown node":        {name: "n9", wantErr: "the cluster has n1, n2, w"},
-		"the last copy":          {name: "n2", change: func(o *switchover.Observation) { o.Leader = "" }, wantErr: "may be the last copy"},
-		"a silent pgha":          {name: "n2", change: func(o *switchover.Observation) { o.Members[1].Reachable = false }, wantErr: "does not answer"},
-		"paused":                 {name: "n2", change: func(o *switchover.Observation) { o.Paused = true }, wantErr: "pgha resume"},
-		"a switchover under way": {name: "n2", change: func(o *switchover.Observation) { o.PendingRequest = "a switchover" }, wantErr: "wait"},
+		"a replica": {name: "n2"},
+		"a replica that is down": {name: "n2",
+			change: func(o *switchover.Observation) { o.Members[1].Postgres, o.Members[1].Streaming = "", false }},
+		"the primary":     {name: "n1", wantErr: "switch over first with pgha switchover"},
+		"a witness":       {name: "w", wantErr: "is a witness"},
+		"an unknown node": {name: "n9", wantErr: "the cluster has n1, n2, w"},
+		"the last copy":   {name: "n2", change: func(o *switchover.Observation) { o.Leader = "" }, wantErr: "may be the last copy"},
+		"a silent pgha": {name: "n2", change: func(o *switchover.Observation) { o.Members[1].Reachable = false },
+			wantErr: "does not answer"},
+		"paused": {name: "n2", change: func(o *switchover.Observation) { o.Paused = true }, wantErr: "pgha resume"},
+		"a switchover under way": {name: "n2",
+			change: func(o *switchover.Observation) { o.PendingRequest = "a switchover" }, wantErr: "wait"},
 	} {
 		o := healthyCluster().Observation
 		if tc.change != nil {
@@ -162,19 +178,25 @@ func TestProgressThrottle(t *testing.T) {
 
 func TestDecideUpgradePostgres(t *testing.T) {
 	pg := func(name string, major int, pkg, installed, available string) api.PackagesReport {
-		return api.PackagesReport{Node: name, Major: major, Packages: []api.PackageVersion{{Part: api.PartPostgres, Package: pkg, Installed: installed, Available: available}}}
+		return api.PackagesReport{Node: name, Major: major,
+			Packages: []api.PackageVersion{{Part: api.PartPostgres, Package: pkg, Installed: installed, Available: available}}}
 	}
 	for name, tc := range map[string]struct {
 		nodes      []api.PackagesReport
 		noDownload bool
 		wantErr    string
 	}{
-		"a new minor version": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "15.15-1"), pg("n2", 15, "postgresql-15", "15.15-1", "15.15-1")}},
-		"apt knows none":      {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "")}},
-		"another major":       {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "16.1-1")}, wantErr: "pgha upgrades minor versions only"},
-		"with an epoch":       {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "1:17.1-1")}, wantErr: "pgha upgrades minor versions only"},
-		"two majors":          {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", ""), pg("n2", 17, "postgresql-17", "17.1-1", "")}, wantErr: "n1 has PostgreSQL 15 and n2 has 17"},
-		"on disk already":     {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "16.0-1", "")}, noDownload: true, wantErr: "its data is of PostgreSQL 15"},
+		"a new minor version": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "15.15-1"),
+			pg("n2", 15, "postgresql-15", "15.15-1", "15.15-1")}},
+		"apt knows none": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "")}},
+		"another major": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "16.1-1")},
+			wantErr: "pgha upgrades minor versions only"},
+		"with an epoch": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "1:17.1-1")},
+			wantErr: "pgha upgrades minor versions only"},
+		"two majors": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", ""),
+			pg("n2", 17, "postgresql-17", "17.1-1", "")}, wantErr: "n1 has PostgreSQL 15 and n2 has 17"},
+		"on disk already": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "16.0-1", "")},
+			noDownload: true, wantErr: "its data is of PostgreSQL 15"},
 		"no package":          {nodes: []api.PackagesReport{pg("n1", 15, "", "", "")}, wantErr: "--no-download"},
 		"no package, on disk": {nodes: []api.PackagesReport{pg("n1", 15, "", "", "")}, noDownload: true},
 	} {
@@ -210,12 +232,16 @@ func TestDecideMaintenance(t *testing.T) {
 		{"a witness", func(o *maintenanceObservation) { o.node = "w" }, maintenanceMark, ""},
 		{"unknown", func(o *maintenanceObservation) { o.node = "n9" }, "", "no node"},
 		{"the primary", func(o *maintenanceObservation) { o.node = "n1" }, maintenanceSwitchover, ""},
-		{"the primary without a successor", func(o *maintenanceObservation) { o.node, o.switchoverErr = "n1", errNoSuccessor }, "", "--force"},
-		{"forced", func(o *maintenanceObservation) { o.node, o.switchoverErr, o.force = "n1", errNoSuccessor, true }, maintenanceKeepPrimary, ""},
+		{"the primary without a successor",
+			func(o *maintenanceObservation) { o.node, o.switchoverErr = "n1", errNoSuccessor }, "", "--force"},
+		{"forced", func(o *maintenanceObservation) { o.node, o.switchoverErr, o.force = "n1", errNoSuccessor, true },
+			maintenanceKeepPrimary, ""},
 		{"forced without need", func(o *maintenanceObservation) { o.node, o.force = "n1", true }, maintenanceSwitchover, ""},
 		{"again", func(o *maintenanceObservation) { o.members[1].Maintenance = inMaintenance }, "", ""},
 		{"another is", func(o *maintenanceObservation) { o.members[2].Maintenance = inMaintenance }, "", "w is in maintenance already"},
-		{"both data nodes, forced", func(o *maintenanceObservation) { o.node, o.force, o.members[1].Maintenance = "n1", true, inMaintenance }, "", "n2 is in maintenance already"},
+		{"both data nodes, forced", func(o *maintenanceObservation) {
+			o.node, o.force, o.members[1].Maintenance = "n1", true, inMaintenance
+		}, "", "n2 is in maintenance already"},
 		{"out", func(o *maintenanceObservation) { o.leave, o.members[1].Maintenance = true, inMaintenance }, maintenanceUnmark, ""},
 		{"out, again", func(o *maintenanceObservation) { o.leave = true }, "", ""},
 		{"out, unknown", func(o *maintenanceObservation) { o.leave, o.node = true, "n9" }, "", "no node"},
@@ -237,7 +263,8 @@ func TestDecideMaintenance(t *testing.T) {
 func healthyMembers() []switchover.Member {
 	return []switchover.Member{
 		{MemberStatus: api.MemberStatus{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, Timeline: 3}},
-		{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Timeline: 3, Sync: true}, Streaming: true},
+		{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true,
+			Postgres: api.Replica, Timeline: 3, Sync: true}, Streaming: true},
 		{MemberStatus: api.MemberStatus{Name: "w", Role: cluster.RoleWitness, Reachable: true}},
 	}
 }
@@ -256,7 +283,8 @@ func checkRefusal(t *testing.T, err error, wantErr string) {
 func TestClassifyLimitChanges(t *testing.T) {
 	smaller, larger := classifyLimitChanges([]postgres.PendingSetting{
 		{Name: "max_connections", Value: "100", Next: "60"}, {Name: "max_wal_senders", Value: "9", Next: "10"},
-		{Name: "shared_buffers", Value: "16384", Next: "128MB"}, {Name: "max_replication_slots", Value: "10", Next: "9"}, {Name: "max_worker_processes", Value: "8", Next: "8"},
+		{Name: "shared_buffers", Value: "16384", Next: "128MB"}, {Name: "max_replication_slots", Value: "10", Next: "9"},
+		{Name: "max_worker_processes", Value: "8", Next: "8"},
 	})
 	if diff := cmp.Diff([][]string{{"max_connections"}, {"max_wal_senders"}}, [][]string{smaller, larger}); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
@@ -283,7 +311,8 @@ func TestLeaveMaintenanceWithoutPrimary(t *testing.T) {
 		{"the primary is lost", "n1", nil, false, ", and the primary n1 does not answer: pgha status"},
 		{"its key too", "", nil, false, " and takes its part again"},
 	} {
-		v := patroni.ClusterView{Leader: tc.leader, Sync: patroni.SyncState{Standbys: tc.sync}, Config: map[string]any{"synchronous_mode": true}}
+		v := patroni.ClusterView{Leader: tc.leader, Sync: patroni.SyncState{Standbys: tc.sync},
+			Config: map[string]any{"synchronous_mode": true}}
 		if got := inServiceText("n2", v, tc.reachable); got != tc.want {
 			t.Errorf("%s: %q, want %q", tc.name, got, tc.want)
 		}

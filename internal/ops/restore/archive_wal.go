@@ -53,7 +53,8 @@ func switchAndArchiveWAL(ctx context.Context, conn *pgx.Conn) error {
 	if err := writeHeartbeat(ctx, conn); err != nil {
 		return err
 	}
-	if err := conn.QueryRow(ctx, "SELECT pg_walfile_name(pg_switch_wal()), current_setting('archive_command')").Scan(&file, &command); err != nil {
+	if err := conn.QueryRow(ctx, "SELECT pg_walfile_name(pg_switch_wal()), current_setting('archive_command')").Scan(&file,
+		&command); err != nil {
 		return err
 	}
 	if command == patroni.NoopArchiveCommand {

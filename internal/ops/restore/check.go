@@ -116,7 +116,8 @@ func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck) 
 	}
 	c.Newest = c.Newest.UTC()
 	start := time.Now()
-	_, err = s.runTool(ctx, "pg_amcheck", "--all", "--install-missing", "--host="+s.SocketDir(), fmt.Sprintf("--port=%d", scratchPort), "--username=postgres")
+	_, err = s.runTool(ctx, "pg_amcheck", "--all", "--install-missing", "--host="+s.SocketDir(),
+		fmt.Sprintf("--port=%d", scratchPort), "--username=postgres")
 	if err == nil {
 		err = cmp.Or(s.verifyChecksums(ctx), decideFresh(c.Started, c.Newest))
 	} else if ctx.Err() == nil {

@@ -33,12 +33,16 @@ func TestDecideHost(t *testing.T) {
 		{name: "nobody: why the replica's cannot", to: at, leader: "n1", n1: off, n2: unreachable, err: "n2: no route"},
 		{name: "off", to: at, leader: "n2", n1: off, n2: off, err: "backups are off"},
 		{name: "it is there", to: at, leader: "n1", n1: healthy, n2: withSide(at), want: "n2", existing: true},
-		{name: "it is there, on what is the primary by now", to: at, leader: "n2", n1: healthy, n2: withSide(at), want: "n2", existing: true},
-		{name: "another one is there", to: at, leader: "n2", n1: healthy, n2: withSide(target{point: "p"}), err: "n2 shows the state of point:p already"},
+		{name: "it is there, on what is the primary by now", to: at, leader: "n2",
+			n1: healthy, n2: withSide(at), want: "n2", existing: true},
+		{name: "another one is there", to: at, leader: "n2", n1: healthy, n2: withSide(target{point: "p"}),
+			err: "n2 shows the state of point:p already"},
 		{name: "what was the newest state", leader: "n1", n1: healthy, n2: withSide(target{}), err: "n2 shows the state of latest already"},
 	} {
-		name, existing, err := decideHost(hostSurvey{to: tc.to, leader: tc.leader, dataNodes: []string{"n1", "n2"}, statuses: map[string]node.Result[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
-		if tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)) || tc.err == "" && err != nil || name != tc.want || (existing != nil) != tc.existing {
+		name, existing, err := decideHost(hostSurvey{to: tc.to, leader: tc.leader, dataNodes: []string{"n1", "n2"},
+			statuses: map[string]node.Result[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
+		if tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)) || tc.err == "" && err != nil ||
+			name != tc.want || (existing != nil) != tc.existing {
 			t.Errorf("%s: %q, %v, %v", tc.name, name, existing, err)
 		}
 	}
@@ -58,7 +62,8 @@ func TestDecideChecker(t *testing.T) {
 		{"the replica's is away, and the primary's has no room", full, unreachable, "n1"},
 		{"all are away", unreachable, unreachable, ""},
 	} {
-		name, err := decideChecker(hostSurvey{leader: "n1", dataNodes: []string{"n1", "n2"}, statuses: map[string]node.Result[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
+		name, err := decideChecker(hostSurvey{leader: "n1", dataNodes: []string{"n1", "n2"},
+			statuses: map[string]node.Result[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
 		if name != tc.want || (err != nil) != (tc.want == "") {
 			t.Errorf("%s: %q, %v", tc.name, name, err)
 		}

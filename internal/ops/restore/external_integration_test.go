@@ -129,7 +129,8 @@ func TestUndoSavesUnloggedRows(t *testing.T) {
 		table    = `"a ""cart\"`
 		rows     = "SELECT count(*), md5(string_agg(c::text, '' ORDER BY id)) FROM " + table + " c; TABLE lines"
 	)
-	s.psql(t, "postgres", "CREATE DATABASE "+pgx.Identifier{database}.Sanitize()+"; CREATE TABLESPACE t LOCATION '"+s.fixture.mkdir(t, "t")+"'")
+	s.psql(t,
+		"postgres", "CREATE DATABASE "+pgx.Identifier{database}.Sanitize()+"; CREATE TABLESPACE t LOCATION '"+s.fixture.mkdir(t, "t")+"'")
 	s.psql(t, database, "CREATE UNLOGGED TABLE "+table+` (id serial PRIMARY KEY, body text, twice int GENERATED ALWAYS AS (2 * id) STORED);
 INSERT INTO `+table+` (body) SELECT string_agg(md5(i::text), '') FROM generate_series(1, 5000) i GROUP BY i % 5;
 CREATE UNLOGGED TABLE lines TABLESPACE t AS VALUES ('\.'), (E'a\nb')`)
@@ -183,7 +184,8 @@ CREATE FOREIGN DATA WRAPPER other; CREATE SERVER erp FOREIGN DATA WRAPPER other 
 	must(t, s.disableStagingJobs(t.Context()))
 	preloads := func(want string) {
 		t.Helper()
-		if got, err := s.runTool(t.Context(), "postgres", "-C", "shared_preload_libraries", "-D", s.dataDir()); err != nil || got != want+"\n" {
+		if got, err := s.runTool(t.Context(), "postgres", "-C", "shared_preload_libraries", "-D", s.dataDir()); err != nil ||
+			got != want+"\n" {
 			t.Errorf("the copy preloads %q (%v), want %q", got, err, want)
 		}
 	}

@@ -29,7 +29,8 @@ func searchStart(req api.DropsRequest) (time.Time, error) {
 
 func planFind(_ context.Context, _ *node.Node, req api.DropsRequest) (api.Plan, error) {
 	since, err := searchStart(req)
-	return api.Plan{Title: "Find dropped and truncated tables", Steps: []string{"The WAL archived since " + formatTime(since) + " is read."}}, err
+	return api.Plan{Title: "Find dropped and truncated tables",
+		Steps: []string{"The WAL archived since " + formatTime(since) + " is read."}}, err
 }
 
 func (r *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {

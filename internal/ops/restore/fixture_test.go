@@ -97,7 +97,8 @@ func newFixture(t *testing.T) *fixture {
 
 	data, socket := s.mkdir(t, "live"), s.mkdir(t, "socket")
 	text, err := pgbackrest.Config{
-		Repos:   []pgbackrest.Repo{{Number: 1, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: filepath.Join(dir, "store")}, ID: "shop", RetentionDays: 1}},
+		Repos: []pgbackrest.Repo{{Number: 1, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: filepath.Join(dir, "store")},
+			ID: "shop", RetentionDays: 1}},
 		DataDir: data, SocketDir: socket, Port: scratchPort, LockDir: filepath.Join(dir, "lock"), Processes: 2,
 	}.Render()
 	must(t, err)

@@ -96,7 +96,8 @@ func (r *Manager) expireFormerData(ctx context.Context) error {
 	}
 	due := func(state restoreState) (name, reason string) {
 		live, err := patroni.InspectDataDir(r.n.Config.Postgres.DataDir)
-		return decideFormerExpiry(state.Current, state.formerDataOn(r.n.Config.Name), err == nil && live.State == patroni.DataDirValid, free, total, time.Now())
+		return decideFormerExpiry(state.Current, state.formerDataOn(r.n.Config.Name),
+			err == nil && live.State == patroni.DataDirValid, free, total, time.Now())
 	}
 	if name, _ := due(*r.state.Cached()); name == "" {
 		return nil
@@ -126,7 +127,8 @@ func (r *Manager) expireFormerData(ctx context.Context) error {
 		state.Forks[i].Deleted = state.Forks[i].Deleted || state.Forks[i].Aside == name
 	}
 	if existed {
-		r.n.Event(api.EventRecovery, r.n.Config.Name, api.ActorPgha, "the data that a restore had moved aside was removed, as %s: %s", reason, dir)
+		r.n.Event(api.EventRecovery, r.n.Config.Name, api.ActorPgha, "the data that a restore had moved aside was removed, as %s: %s",
+			reason, dir)
 	}
 	return r.saveState(ctx, state, rev)
 }

@@ -41,11 +41,13 @@ func TestDecideFormerExpiry(t *testing.T) {
 		{"the disk is small, and half empty", []timelineFork{first}, nil, 5 * gb, 10 * gb, ""},
 		{"the disk is large, and 5 % are much", []timelineFork{first}, nil, 50 * gb, 1000 * gb, ""},
 		{"nobody knows how large the disk is", []timelineFork{first}, nil, 0, 0, ""},
-		{"a way back has left newer data there", []timelineFork{old, {At: ago(time.Hour), Node: "n1", Aside: "a"}}, nil, 50 * gb, 100 * gb, ""},
+		{"a way back has left newer data there", []timelineFork{old, {At: ago(time.Hour), Node: "n1", Aside: "a"}},
+			nil, 50 * gb, 100 * gb, ""},
 		{"it is on another node", []timelineFork{{At: old.At, Node: "n2", Aside: "a"}}, nil, 0, 100 * gb, ""},
 		{"an earlier version has not said where it is", []timelineFork{{At: old.At}}, nil, 0, 100 * gb, ""},
 	} {
-		if got, reason := decideFormerExpiry(tc.now, restoreState{Forks: tc.forks}.formerDataOn("n1"), true, tc.free, tc.total, now); got != tc.want || (got == "") != (reason == "") {
+		if got, reason := decideFormerExpiry(tc.now, restoreState{Forks: tc.forks}.formerDataOn("n1"), true,
+			tc.free, tc.total, now); got != tc.want || (got == "") != (reason == "") {
 			t.Errorf("%s: %q goes (%s), want %q", tc.name, got, reason, tc.want)
 		}
 	}
@@ -54,13 +56,15 @@ func TestDecideFormerExpiry(t *testing.T) {
 	}
 
 	last := &operation{Node: "n1", Aside: "b", To: "latest"}
-	if u := (restoreState{Last: last, Forks: []timelineFork{first, second}}).undoStatus(); u == nil || !u.Until.Equal(second.At.Add(formerDataTTL)) {
+	if u := (restoreState{Last: last, Forks: []timelineFork{first, second}}).undoStatus(); u == nil ||
+		!u.Until.Equal(second.At.Add(formerDataTTL)) {
 		t.Errorf("the way back is shown as %+v", u)
 	}
 	second.Deleted = true
 	undone := *last
 	undone.Undo = true
-	for name, c := range map[string]restoreState{"it was removed": {Last: last, Forks: []timelineFork{first, second}}, "it was gone": {Last: &undone, Forks: []timelineFork{first}}, "there was no restore": {}} {
+	for name, c := range map[string]restoreState{"it was removed": {Last: last, Forks: []timelineFork{first, second}},
+		"it was gone": {Last: &undone, Forks: []timelineFork{first}}, "there was no restore": {}} {
 		if u := c.undoStatus(); u != nil {
 			t.Errorf("%s: the way back is shown as %+v", name, u)
 		}
@@ -96,7 +100,8 @@ func TestDeleteLinkedDirsKeepsOtherFiles(t *testing.T) {
 		must(t, os.Symlink(path(to), filepath.Join(path(data), name)))
 	}
 	deleted := []string{"fast/PG_15_202209061", "own/pgha.20261220T100000-2", "wal/000000010000000000000001", "wal/archive_status"}
-	retained := []string{"fast/notes", "fast/pgha.20261221T100000-1/PG_15_202209061", "shared/PG_15_202209061", "wal/pgha.20261221T100000-pg_wal"}
+	retained := []string{"fast/notes",
+		"fast/pgha.20261221T100000-1/PG_15_202209061", "shared/PG_15_202209061", "wal/pgha.20261221T100000-pg_wal"}
 	for _, d := range append(deleted, retained...) {
 		must(t, os.MkdirAll(path(d), 0o700))
 	}

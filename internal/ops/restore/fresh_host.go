@@ -120,16 +120,20 @@ var localeSettings = []string{"lc_messages", "lc_monetary", "lc_numeric", "lc_ti
 // only after the copy, which may take hours.
 func (h FreshHost) CheckCanStart(ctx context.Context, src Source, settings map[string]string) error {
 	const preload = "shared_preload_libraries"
-	err := postgres.CheckPreload(preload, settings[preload], filepath.Join(h.BinDir, "../lib"), cmp.Or(settings["dynamic_library_path"], "$libdir"), src.Major)
+	err := postgres.CheckPreload(preload, settings[preload], filepath.Join(h.BinDir, "../lib"),
+		cmp.Or(settings["dynamic_library_path"], "$libdir"), src.Major)
 	if err != nil {
-		return cluster.Errorf(cluster.CodeConflict, "PostgreSQL would not start here: %s (%s). Install the package that has this library, as on the lost hosts, and repeat", err, preload)
+		return cluster.Errorf(cluster.CodeConflict, "PostgreSQL would not start here: %s (%s). Install the package that has this library, as on the lost hosts, and repeat",
+			err, preload)
 	}
 	for _, name := range localeSettings {
 		if settings[name] == "" {
 			continue
 		}
-		if _, err := h.runTool(ctx, "postgres", "-D", "/", "-c", "config_file="+os.DevNull, "-c", name+"="+settings[name], "-C", name); err != nil {
-			return cluster.Errorf(cluster.CodeConflict, "PostgreSQL would not start here: this host has no locale %s (%s). Choose it in dpkg-reconfigure locales, of the package locales, and repeat", settings[name], name)
+		if _, err := h.runTool(ctx, "postgres", "-D", "/", "-c", "config_file="+os.DevNull,
+			"-c", name+"="+settings[name], "-C", name); err != nil {
+			return cluster.Errorf(cluster.CodeConflict, "PostgreSQL would not start here: this host has no locale %s (%s). Choose it in dpkg-reconfigure locales, of the package locales, and repeat",
+				settings[name], name)
 		}
 	}
 	return nil
@@ -161,7 +165,8 @@ const archiveIdleTimeout = 2 * time.Minute
 // the archive must be watched.
 func decideArchiveIdle(first, last lastWAL, now time.Time) (wait time.Duration, err error) {
 	if last != first {
-		return 0, cluster.Errorf(cluster.CodeConflict, "somebody still writes to this archive: the WAL file %s has arrived at %s. A node of the cluster lives: look at pgha status there, or power its host off, and repeat", last.file, formatTime(last.at))
+		return 0, cluster.Errorf(cluster.CodeConflict, "somebody still writes to this archive: the WAL file %s has arrived at %s. A node of the cluster lives: look at pgha status there, or power its host off, and repeat",
+			last.file, formatTime(last.at))
 	}
 	return min(max(archiveIdleTimeout-now.Sub(last.at), 0), archiveIdleTimeout), nil // allow for clock skew
 }
@@ -177,7 +182,8 @@ func (h FreshHost) WaitArchiveIdle(ctx context.Context, src Source, report func(
 		if err != nil || wait == 0 {
 			return err
 		}
-		report("looking for %s whether somebody still writes to the archive, which was written to at %s", wait.Round(time.Second), formatTime(src.last.at))
+		report("looking for %s whether somebody still writes to the archive, which was written to at %s",
+			wait.Round(time.Second), formatTime(src.last.at))
 		select {
 		case <-ctx.Done():
 			return ResumableError{context.Cause(ctx)}
@@ -236,7 +242,8 @@ func (h FreshHost) checkTablespaces(backupDirs []linkedDir) (currentDirs []linke
 	for _, p := range backupDirs {
 		used, err := filepath.Glob(filepath.Join(p.baseDir(), "PG_*"))
 		if err == nil && len(used) > 0 && !slices.Contains(currentDirs, p) {
-			err = cluster.Errorf(cluster.CodeConflict, "a table space comes back in %s, and another database has its files there: move %s away, and repeat", p.baseDir(), strings.Join(used, " and "))
+			err = cluster.Errorf(cluster.CodeConflict, "a table space comes back in %s, and another database has its files there: move %s away, and repeat",
+				p.baseDir(), strings.Join(used, " and "))
 		}
 		if err != nil {
 			return nil, err

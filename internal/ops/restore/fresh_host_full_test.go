@@ -58,7 +58,8 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 	}
 	refused("another database has its files there: move " + tablespace + "/PG_")
 	must(t, os.Rename(tablespace, tablespace+".live"))
-	defer func() { must(t, errors.Join(os.RemoveAll(tablespace), os.Rename(tablespace+".live", tablespace))) }() // needed by the fixture's cleanup
+	// needed by the fixture's cleanup
+	defer func() { must(t, errors.Join(os.RemoveAll(tablespace), os.Rename(tablespace+".live", tablespace))) }()
 	refused("the table space in " + tablespace + " has no directory any more: make it with")
 	s.mkdir(t, "space")
 	must(t, b.CheckStorage(ctx, f))

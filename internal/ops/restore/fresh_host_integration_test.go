@@ -86,14 +86,17 @@ func TestCheckCanStart(t *testing.T) {
 	s := newFixture(t)
 	b := s.freshHost()
 	for name, tc := range map[string]struct{ value, want string }{
-		"shared_preload_libraries": {"pg_stat_statements, nowhere", `"nowhere": No such file or directory (shared_preload_libraries). Install the package`},
-		"lc_time":                  {"tlh_XX.UTF-8", "no locale tlh_XX.UTF-8 (lc_time)"},
+		"shared_preload_libraries": {"pg_stat_statements, nowhere",
+			`"nowhere": No such file or directory (shared_preload_libraries). Install the package`},
+		"lc_time": {"tlh_XX.UTF-8", "no locale tlh_XX.UTF-8 (lc_time)"},
 	} {
-		if err := b.CheckCanStart(t.Context(), Source{Major: 15}, map[string]string{name: tc.value}); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if err := b.CheckCanStart(t.Context(), Source{Major: 15}, map[string]string{name: tc.value}); err == nil ||
+			!strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	must(t, b.CheckCanStart(t.Context(), Source{Major: 15}, map[string]string{"lc_time": "C", "lc_messages": "C.UTF-8", "work_mem": "8MB", "shared_preload_libraries": "pg_stat_statements"}))
+	must(t, b.CheckCanStart(t.Context(), Source{Major: 15},
+		map[string]string{"lc_time": "C", "lc_messages": "C.UTF-8", "work_mem": "8MB", "shared_preload_libraries": "pg_stat_statements"}))
 }
 
 // The backup must not be copied a second time.
@@ -115,7 +118,8 @@ func TestReplayResumesAfterRepoFailure(t *testing.T) {
 	unavailable := info.Backups[0].To
 	unavailable.File += 2
 	repoUpFile := filepath.Join(s.dir, "answers")
-	get := "[ %f != " + unavailable.String() + " ] || [ -e " + repoUpFile + " ] || exit 255; " + pgbackrest.RestoreCommand(s.engine.Config, b.dataDir())
+	get := "[ %f != " + unavailable.String() + " ] || [ -e " + repoUpFile + " ] || exit 255; " +
+		pgbackrest.RestoreCommand(s.engine.Config, b.dataDir())
 	var messages []string
 	restored, err := b.newRecovery(func(format string, args ...any) {
 		if text := fmt.Sprintf(format, args...); !strings.HasPrefix(text, replayedText) {

@@ -40,7 +40,8 @@ func TestRestoreAbandonedTimeline(t *testing.T) {
 		must(t, err)
 		must(t, os.MkdirAll(p.RunDir, 0o711))
 		must(t, p.mkdir(p.SocketDir()))
-		restored, err := p.start(ctx, false, []string{"-c", "unix_socket_directories=" + p.SocketDir(), "-c", "archive_command=" + pgbackrest.PushCommand(s.engine.Config) + " --pg1-path=" + p.dataDir()})
+		restored, err := p.start(ctx, false, []string{"-c", "unix_socket_directories=" + p.SocketDir(),
+			"-c", "archive_command=" + pgbackrest.PushCommand(s.engine.Config) + " --pg1-path=" + p.dataDir()})
 		must(t, err)
 		defer func() { must(t, restored.shutDown(ctx)) }()
 		must(t, restored.waitReady(ctx, nil))

@@ -91,7 +91,8 @@ func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	busy := r.currentJob
 	r.mu.Unlock()
 	if busy != "" {
-		return out, cluster.Errorf(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", busy, r.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait",
+			busy, r.n.Config.Name)
 	}
 	if !req.Discard {
 		if err := r.host.CheckMovable(); err != nil {
@@ -228,7 +229,8 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 	now := time.Now().UTC()
 	aside := filepath.Base(filepath.Clean(n.Config.Postgres.DataDir)) + ".aside-" + now.Format("20060102T150405")
 	o.next = operation{
-		ID: now.Format(idFormat), Phase: phaseStopReplicas, Since: now.Truncate(time.Second), Node: cmp.Or(o.leader, o.gateOwner), To: o.to.String(), RawTo: strings.TrimSpace(req.To), Target: o.to.wire(),
+		ID: now.Format(idFormat), Phase: phaseStopReplicas, Since: now.Truncate(time.Second), Node: cmp.Or(o.leader, o.gateOwner),
+		To: o.to.String(), RawTo: strings.TrimSpace(req.To), Target: o.to.wire(),
 		Aside: aside,
 	}
 	o.next.Discard = req.Discard
@@ -240,7 +242,8 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		nodeReq = PreflightRequest{Aside: last.Aside, AsideTimeline: last.From}
 	}
 	m, err := n.Member(o.next.Node)
-	if o.nodeResult.AsideUnusable = o.undo && (err != nil || o.lastApplied().Discard); !o.nodeResult.AsideUnusable { // else the node was removed or its data overwritten
+	// else the node was removed or its data overwritten
+	if o.nodeResult.AsideUnusable = o.undo && (err != nil || o.lastApplied().Discard); !o.nodeResult.AsideUnusable {
 		if err != nil {
 			return o, err
 		}
@@ -307,7 +310,8 @@ func (o preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 	case stepDone:
 		return api.Plan{Title: "The last restore is taken back already"}
 	case stepAbort:
-		p := api.Plan{Title: "End " + o.Current.String(), Steps: []string{"PostgreSQL starts again with its data as it is. Nothing is lost."}}
+		p := api.Plan{Title: "End " + o.Current.String(),
+			Steps: []string{"PostgreSQL starts again with its data as it is. Nothing is lost."}}
 		if o.nodeRemoved && !o.status().Serves {
 			p.Steps[0] = fmt.Sprintf("PostgreSQL starts again where it was stopped, with the former data. What %s committed in the seconds after that is lost.", o.Current.Node)
 		}
@@ -335,9 +339,11 @@ func (o preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 	}
 	duration := "as long as PostgreSQL takes to stop and to start"
 	if !op.Undo || op.FromRepo {
-		duration = fmt.Sprintf("until %s are copied and the WAL since %s is replayed; pgha backup check --now tells how long that takes", formatBytes(o.nodeResult.Size), formatTime(o.nodeResult.BackupEnd))
+		duration = fmt.Sprintf("until %s are copied and the WAL since %s is replayed; pgha backup check --now tells how long that takes",
+			formatBytes(o.nodeResult.Size), formatTime(o.nodeResult.BackupEnd))
 		if last != nil && last.Duration > 0 && last.Size > 0 {
-			duration = fmt.Sprintf("about %s, by the last restore check", time.Duration(float64(last.Duration)*max(1, float64(o.nodeResult.Size)/float64(last.Size))).Round(time.Second))
+			duration = fmt.Sprintf("about %s, by the last restore check",
+				time.Duration(float64(last.Duration)*max(1, float64(o.nodeResult.Size)/float64(last.Size))).Round(time.Second))
 		}
 	}
 	kept := fmt.Sprintf("The present data is kept on %s, and pgha restore undo goes back to it.", op.Node)
@@ -450,7 +456,8 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 		op := *state.Current
 		m, err := n.Member(op.Node)
 		if err != nil {
-			return out, cluster.Errorf(cluster.CodeConflict, "%s is no member any more, and %s was made there: pgha restore undo", op.Node, op)
+			return out, cluster.Errorf(cluster.CodeConflict, "%s is no member any more, and %s was made there: pgha restore undo",
+				op.Node, op)
 		}
 		run.IfAborted("%s has not ended: go on with %s, see pgha status", op, op.resumeCommand())
 		var extraOps []clientv3.Op
@@ -466,7 +473,8 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				return out, errors.Join(wrapNodeError(op.Node, err), r.abort(ctx, n, run, false))
 			}
 			if op.Phase = phaseSwap; !op.Discard {
-				run.Report("%s: the restored data is verified: %d databases, %s%s", op.Node, result.Databases, formatBytes(result.Size), formatLastCommit(result.Newest))
+				run.Report("%s: the restored data is verified: %d databases, %s%s",
+					op.Node, result.Databases, formatBytes(result.Size), formatLastCommit(result.Newest))
 				op.Newest = result.Newest
 			}
 		case phaseSwap:
@@ -482,7 +490,8 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				run.IfAborted("%s", op.recoveryAdvice(node.RemoveCommand(n.Status(ctx).Members, op.Node)))
 				return out, wrapNodeError(op.Node, err)
 			}
-			t, former := timelineFork{At: op.Stopped, From: op.From, To: result.Timeline, Description: op.String(), Node: op.Node, Aside: op.Aside}, "the former data is in "+op.Aside
+			t, former := timelineFork{At: op.Stopped, From: op.From, To: result.Timeline, Description: op.String(),
+				Node: op.Node, Aside: op.Aside}, "the former data is in "+op.Aside
 			if op.Newest = result.Newest; op.Discard {
 				t.Aside, former = "", "the former data was overwritten"
 			}
@@ -490,7 +499,8 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			result.report(func(format string, args ...any) { run.Report("%s: %s", op.Node, fmt.Sprintf(format, args...)) })
 			state.Forks = append(state.Forks, t)
 			extraOps = deletePatroniKeys(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover)
-			n.Event(api.EventRecovery, op.Node, run.Actor(), "%s: the database has another state now%s; %s", op, formatLastCommit(result.Newest), former)
+			n.Event(api.EventRecovery, op.Node, run.Actor(), "%s: the database has another state now%s; %s",
+				op, formatLastCommit(result.Newest), former)
 			op.Phase = phaseStart
 		case phaseStart:
 			if err := awaitPrimary(ctx, n, run, op.Node); err != nil {
@@ -508,7 +518,8 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			}
 			run.IfAborted("")
 			// Wait until the status reflects the completed restore.
-			for start := time.Now(); n.World().Restoring != nil && time.Since(start) < ops.QuorumTimeout && node.Sleep(ctx, 50*time.Millisecond); {
+			for start := time.Now(); n.World().Restoring != nil && time.Since(start) < ops.QuorumTimeout &&
+				node.Sleep(ctx, 50*time.Millisecond); {
 				n.Wake()
 			}
 			return out, nil
@@ -556,7 +567,8 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 	case l.Record.Owner != op.Node:
 		return cluster.Errorf(cluster.CodeConflict, "%s is not the primary any more: repeat the command", op.Node)
 	case l.Serving() == "" && op.Target == Target{}:
-		return cluster.Errorf(cluster.CodeConflict, "the primary %s was lost meanwhile, and what was written last may be on its disk alone: see pgha status", op.Node)
+		return cluster.Errorf(cluster.CodeConflict,
+			"the primary %s was lost meanwhile, and what was written last may be on its disk alone: see pgha status", op.Node)
 	}
 	return nil
 }
@@ -636,7 +648,8 @@ func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) 
 
 // finish archives the new timeline and waits for the replicas to follow it.
 func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, op operation) (out api.Restored, err error) {
-	out = api.Restored{Node: op.Node, To: op.To, Newest: op.Newest, Aside: filepath.Join(filepath.Dir(filepath.Clean(n.Config.Postgres.DataDir)), op.Aside), Until: op.Stopped.Add(formerDataTTL)}
+	out = api.Restored{Node: op.Node, To: op.To, Newest: op.Newest,
+		Aside: filepath.Join(filepath.Dir(filepath.Clean(n.Config.Postgres.DataDir)), op.Aside), Until: op.Stopped.Add(formerDataTTL)}
 	run.IfAborted("the database serves, but its new history is not in the store yet: repeat %s", op.resumeCommand())
 	run.Report("%s: bringing the new history to the store", op.Node)
 	if err := archiveWALOn(ctx, n, op.Node); err != nil && !errors.Is(err, errWALDiscarded) { // backups may be off by now

@@ -107,7 +107,8 @@ func (c candidate) linkedDirs(ctx context.Context, e Engine, data string) ([]lin
 			p = dirs[i]
 		}
 		if st, err := os.Stat(p.baseDir()); err != nil || !st.IsDir() {
-			return nil, cluster.Errorf(cluster.CodeConflict, "the table space in %s has no directory any more: make it with install -d -o postgres -g postgres -m 700 %s, and repeat", p.baseDir(), p.baseDir())
+			return nil, cluster.Errorf(cluster.CodeConflict,
+				"the table space in %s has no directory any more: make it with install -d -o postgres -g postgres -m 700 %s, and repeat", p.baseDir(), p.baseDir())
 		}
 		out = append(out, p)
 	}
@@ -118,7 +119,8 @@ func (c candidate) linkedDirs(ctx context.Context, e Engine, data string) ([]lin
 func decidePathLengths(dirs []linkedDir) error {
 	for _, p := range dirs {
 		if p.isTablespace() && len(p.finalPath(idFormat)) > maxLinkTargetLen {
-			return cluster.Errorf(cluster.CodeConflict, "the name of the table space's directory %s is too long for another one in it: repeat with --discard, which overwrites the present data", p.baseDir())
+			return cluster.Errorf(cluster.CodeConflict, "the name of the table space's directory %s is too long for another one in it: repeat with --discard, which overwrites the present data",
+				p.baseDir())
 		}
 	}
 	return nil

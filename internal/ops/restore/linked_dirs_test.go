@@ -14,7 +14,8 @@ func TestDecideSpaceByDisk(t *testing.T) {
 		want  string // error substring
 	}{
 		{"there is room", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 50, free: 60}}, ""},
-		{"not for a table space", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 100, free: 114}}, "(/fast); or repeat with --discard"},
+		{"not for a table space", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 100, free: 114}},
+			"(/fast); or repeat with --discard"},
 		{"all is in table spaces", map[string]*diskSpace{"/data": {need: -5}}, ""},
 	} {
 		if err := decideSpaceByDisk(tc.disks); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
@@ -34,7 +35,8 @@ func TestDecideOverwrite(t *testing.T) {
 		{"one was dropped", []linkedDir{wal}, []linkedDir{wal, fast}, ""},
 		{"one is new", []linkedDir{wal, fast, slow}, []linkedDir{wal, fast}, "the table space in /slow was created after the backup"},
 	} {
-		if err := decideOverwrite(tc.current, tc.backup); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+		if err := decideOverwrite(tc.current, tc.backup); (err == nil) != (tc.want == "") ||
+			err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
 		}
 	}

@@ -67,7 +67,8 @@ type Progress struct {
 
 // New returns a node's Manager. It refuses jobs until [Manager.Run] has cleaned up after the previous daemon.
 func New(n *node.Node, host Host) *Manager {
-	r := &Manager{n: n, host: host, state: ops.NewStoredState[restoreState](n, KeyState, "the restore"), currentJob: "the removal of what an earlier pgha has left"}
+	r := &Manager{n: n, host: host, state: ops.NewStoredState[restoreState](n, KeyState, "the restore"),
+		currentJob: "the removal of what an earlier pgha has left"}
 	r.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: r.holdReason}
 	r.daemonCtx, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -88,7 +89,8 @@ func (r *Manager) workspace(name string) Workspace {
 	user := r.host.DatabaseUser()
 	return Workspace{
 		// Recloning a node moves its data aside in the same parent directory.
-		Dir: filepath.Clean(r.n.Config.Postgres.DataDir) + "." + name, RunDir: filepath.Join(r.n.Paths.Run, name), BinDir: r.n.Config.Postgres.BinDir,
+		Dir:    filepath.Clean(r.n.Config.Postgres.DataDir) + "." + name,
+		RunDir: filepath.Join(r.n.Paths.Run, name), BinDir: r.n.Config.Postgres.BinDir,
 		UID: int(user.UID), GID: int(user.GID), Command: r.host.DatabaseCommand, Settings: r.n.World().Settings.Postgres,
 	}
 }

@@ -40,7 +40,8 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 		return pgbackrest.Segment{Timeline: timeline, File: file}
 	}
 	backup := func(archive, clock string, timeline, file uint32) pgbackrest.Backup {
-		return pgbackrest.Backup{Label: archive, Repo: 1, Full: true, Archive: archive, Start: at(clock), Stop: at(clock), From: wal(timeline, file), To: wal(timeline, file)}
+		return pgbackrest.Backup{Label: archive, Repo: 1, Full: true, Archive: archive, Start: at(clock),
+			Stop: at(clock), From: wal(timeline, file), To: wal(timeline, file)}
 	}
 	all := listOnlyEngine{
 		backups: []pgbackrest.Backup{backup("15-1", "02:00", 1, 2), backup("17-2", "10:00", 1, 9), backup("15-3", "14:00", 2, 6)},
@@ -62,7 +63,8 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 		{"after the way back", all, target{at: at("14:30")}, "15-3", ""},
 		{"the newest state", all, target{}, "15-3", ""},
 		{"before all backups", all, target{at: at("01:00")}, "", "the oldest time is 2026-12-21 02:00:01+00"},
-		{"while the other version ran, before its first backup", all, target{at: at("09:30")}, "", "WAL is missing from 2026-12-21 09:00:00+00: choose a time before it"},
+		{"while the other version ran, before its first backup", all, target{at: at("09:30")}, "",
+			"WAL is missing from 2026-12-21 09:00:00+00: choose a time before it"},
 		{"while the other version ran", all, target{at: at("10:30")}, "", "the cluster ran PostgreSQL 17 then"},
 		{"before the upgrade, without a new backup", noNewBackup, target{at: at("05:00")}, "15-1", ""},
 		{"the newest state, without a new backup", noNewBackup, target{}, "", "WAL is missing from 2026-12-21 09:00:00+00"},
@@ -86,9 +88,11 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 // A restore begins by listing WAL, which takes minutes in a large repository.
 func TestTasksAllowSlowListing(t *testing.T) {
 	var timeout time.Duration
-	backup := pgbackrest.Backup{Label: "15-1", Repo: 1, Full: true, Archive: "15-1", Start: date(t, "2026-12-21 02:00:00+00"), Stop: date(t, "2026-12-21 02:00:00+00")}
+	backup := pgbackrest.Backup{Label: "15-1", Repo: 1, Full: true, Archive: "15-1",
+		Start: date(t, "2026-12-21 02:00:00+00"), Stop: date(t, "2026-12-21 02:00:00+00")}
 	repo := listOnlyEngine{backups: []pgbackrest.Backup{backup}, timeout: &timeout}
-	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData},
+		config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 	r := New(n, Host{Engine: func() Engine { return repo }, LocalPostgres: &fakePostgres{}})
 	r.currentJob = ""
 	r.state.SetCached(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})

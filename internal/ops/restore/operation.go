@@ -160,7 +160,8 @@ func decideStep(req request) (step, error) {
 			if op.Phase != phaseSwap && !op.Undo {
 				undoHint = ", or go back with pgha restore undo"
 			}
-			return "", cluster.Errorf(cluster.CodeConflict, "%s was begun at %s and has not ended: go on with %s%s", *op, formatTime(op.Since), op.resumeCommand(), undoHint)
+			return "", cluster.Errorf(cluster.CodeConflict, "%s was begun at %s and has not ended: go on with %s%s",
+				*op, formatTime(op.Since), op.resumeCommand(), undoHint)
 		}
 	}
 	last := req.lastApplied()
@@ -170,7 +171,8 @@ func decideStep(req request) (step, error) {
 	case req.undo && last.Undo:
 		return stepDone, nil
 	case len(req.unreachable) > 0:
-		return "", cluster.Errorf(cluster.CodeUnavailable, "%s does not answer, and its newer data must not come back later: start it, or %s", req.unreachable[0], node.RemoveCommand(req.members, req.unreachable[0]))
+		return "", cluster.Errorf(cluster.CodeUnavailable, "%s does not answer, and its newer data must not come back later: start it, or %s",
+			req.unreachable[0], node.RemoveCommand(req.members, req.unreachable[0]))
 	case req.leader == "" && !req.undo && (req.gateOwner == "" || req.to == target{}):
 		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and what was written last may be on its disk alone: see pgha status, or go back to a time")
 	}
@@ -210,5 +212,6 @@ func (state restoreState) status() *api.Restoring {
 	if state.Current == nil {
 		return nil
 	}
-	return &api.Restoring{What: state.Current.String(), Since: state.Current.Since, Node: state.Current.Node, Serves: state.Current.Phase == phaseStopReplicas || state.Current.Phase == phaseFollow, GoOn: state.Current.resumeCommand()}
+	return &api.Restoring{What: state.Current.String(), Since: state.Current.Since, Node: state.Current.Node,
+		Serves: state.Current.Phase == phaseStopReplicas || state.Current.Phase == phaseFollow, GoOn: state.Current.resumeCommand()}
 }

@@ -63,7 +63,8 @@ func (r *Manager) overwrite(ctx context.Context, op operation) (out Result, err 
 func (r *Manager) planOverwrite(ctx context.Context, t target) (plan recoveryPlan, err error) {
 	// A missing restore point would be detected only after the data was overwritten.
 	if t.point != "" && r.pointTime(ctx, t.point).IsZero() {
-		return plan, cluster.Errorf(cluster.CodeBadRequest, "it is not known when the restore point %q was made: with --discard give a time", t.point)
+		return plan, cluster.Errorf(cluster.CodeBadRequest,
+			"it is not known when the restore point %q was made: with --discard give a time", t.point)
 	}
 	if plan, err = r.planRecovery(ctx, t); err != nil {
 		return plan, err
@@ -84,7 +85,8 @@ func (r *Manager) planOverwrite(ctx context.Context, t target) (plan recoveryPla
 func decideOverwrite(currentDirs, backupDirs []linkedDir) error {
 	for _, p := range currentDirs {
 		if !slices.ContainsFunc(backupDirs, func(t linkedDir) bool { return t.link == p.link }) {
-			return cluster.Errorf(cluster.CodeConflict, "the table space in %s was created after the backup, and cannot be made into an earlier state: make another one with pgha backup now, and choose a time after it", p.path)
+			return cluster.Errorf(cluster.CodeConflict,
+				"the table space in %s was created after the backup, and cannot be made into an earlier state: make another one with pgha backup now, and choose a time after it", p.path)
 		}
 	}
 	return nil

@@ -124,7 +124,8 @@ func prepareOn(ctx context.Context, n *node.Node, run *ops.Run, op operation) er
 	}
 	run.IfAborted("the database is unchanged, and %s deletes its copy", op.Node)
 	run.Report("%s: restoring into a new directory; the cluster keeps serving clients", op.Node)
-	_, err = withNodeProgress(ctx, n, run, m, func() (node.None, error) { return PrepareTask.RunOn(ctx, n, m, PrepareRequest{op.ID, op.Target}) })
+	_, err = withNodeProgress(ctx, n, run, m,
+		func() (node.None, error) { return PrepareTask.RunOn(ctx, n, m, PrepareRequest{op.ID, op.Target}) })
 	if err != nil {
 		return wrapNodeError(op.Node, err)
 	}

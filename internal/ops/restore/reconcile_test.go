@@ -22,7 +22,8 @@ func withEtcd(t *testing.T, n *node.Node) {
 }
 
 func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
-	n := node.New(config.Paths{}, config.File{Name: "n2", Role: cluster.RoleData}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+	n := node.New(config.Paths{}, config.File{Name: "n2", Role: cluster.RoleData},
+		config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
 	withEtcd(t, n)
 	pg, holds := &fakePostgres{stopped: make(chan struct{})}, &programs.Holds{}
 	r := New(n, Host{LocalPostgres: pg, Holds: holds})

@@ -128,7 +128,8 @@ func (u unreachableTargetError) Unwrap() []error { return []error{u.error, u.cau
 func filterReachable(ctx context.Context, e Engine, all []candidate) []candidate {
 	info, err := e.Info(ctx)
 	return slices.DeleteFunc(all, func(c candidate) bool {
-		return err != nil || slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Number == c.Repo && r.Problem != nil })
+		return err != nil ||
+			slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Number == c.Repo && r.Problem != nil })
 	})
 }
 

@@ -52,7 +52,8 @@ func TestDecideReached(t *testing.T) {
 		"a time":                     {plan: past, end: recoveryEnd{lastCommit: now.Add(-time.Minute)}},
 		"a time without heartbeats":  {plan: past, end: recoveryEnd{lastCommit: now.Add(-time.Hour)}, warned: true},
 	} {
-		if warning, err := decideReached(tc.plan, candidate{walEnd: 100}, tc.end); (err != nil) != tc.refused || (warning != "") != tc.warned {
+		if warning, err := decideReached(tc.plan, candidate{walEnd: 100}, tc.end); (err != nil) != tc.refused ||
+			(warning != "") != tc.warned {
 			t.Errorf("%s: %q, %v", name, warning, err)
 		}
 	}

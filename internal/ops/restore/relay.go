@@ -122,7 +122,8 @@ func (l *relay) serve(client net.Conn) {
 		backend := pgproto3.NewBackend(client, client)
 		_, _ = backend.ReceiveStartupMessage() // psql reads an error only after it has sent this
 		backend.Send(&pgproto3.ErrorResponse{
-			Severity: "FATAL", Code: "08006", Message: fmt.Sprintf("cannot reach the restored copy (%v): run this command on %s", err, name),
+			Severity: "FATAL", Code: "08006",
+			Message: fmt.Sprintf("cannot reach the restored copy (%v): run this command on %s", err, name),
 		})
 		_ = backend.Flush() // the client may be gone
 	}

@@ -53,7 +53,8 @@ func recordPoint(ctx context.Context, n *node.Node, p api.Point) error {
 		return err
 	}
 	if i := slices.IndexFunc(points, func(old api.Point) bool { return old.Name == p.Name }); i >= 0 {
-		return cluster.Errorf(cluster.CodeConflict, "there is a restore point %q already, of %s: choose another name", p.Name, formatTime(points[i].At))
+		return cluster.Errorf(cluster.CodeConflict, "there is a restore point %q already, of %s: choose another name",
+			p.Name, formatTime(points[i].At))
 	}
 	return putPoints(ctx, n, append(points[max(0, len(points)-maxPoints+1):], p), rev)
 }

@@ -260,7 +260,8 @@ func (s *scratchServer) isReady(ctx context.Context) (bool, error) {
 	conn, err := s.connect(ctx, "postgres")
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) && refusal.Code != cannotConnectNow {
-		return false, fmt.Errorf("the restored database lets nobody in: %s", strings.TrimSpace(refusal.Message+". "+refusal.Detail+" "+refusal.Hint))
+		return false, fmt.Errorf("the restored database lets nobody in: %s",
+			strings.TrimSpace(refusal.Message+". "+refusal.Detail+" "+refusal.Hint))
 	}
 	if err != nil {
 		return false, nil // not ready yet
@@ -311,7 +312,8 @@ func (s *scratchServer) destroy(ctx context.Context) error {
 
 // shutDown stops the server cleanly, so that its data is on disk and needs no recovery.
 func (s *scratchServer) shutDown(ctx context.Context) error {
-	if _, err := s.runTool(ctx, "pg_ctl", "stop", "-D", s.dataDir(), "-s", "-w", "-m", "fast", "-t", fmt.Sprint(int(shutdownTimeout/time.Second))); err != nil {
+	if _, err := s.runTool(ctx, "pg_ctl", "stop", "-D", s.dataDir(),
+		"-s", "-w", "-m", "fast", "-t", fmt.Sprint(int(shutdownTimeout/time.Second))); err != nil {
 		return err
 	}
 	select {

@@ -109,7 +109,8 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 		if _, err := conn.Exec(ctx, "DELETE FROM orders"); err == nil || !strings.Contains(err.Error(), "read-only") {
 			t.Errorf("%s: a change of the past: %v", name, err)
 		}
-		for setting, want := range map[string]string{"archive_mode": "off", "listen_addresses": "", "max_connections": "130", "synchronous_standby_names": "", "max_logical_replication_workers": "0"} {
+		for setting, want := range map[string]string{"archive_mode": "off", "listen_addresses": "", "max_connections": "130",
+			"synchronous_standby_names": "", "max_logical_replication_workers": "0"} {
 			if got := queryString(t, conn, "SELECT current_setting('"+setting+"')"); got != want {
 				t.Errorf("%s: %s is %q, want %q", name, setting, got, want)
 			}
@@ -146,14 +147,16 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLESPACE slow LOCATION '"+slow+"'")
 	execSQL(t, s.live, "CREATE TABLE parcels (id int) TABLESPACE slow")
 	must(t, switchAndArchiveWAL(ctx, s.live))
-	if _, err = p.restoreScratch(ctx, s.plan(t, target{}), true, progressHooks{}); !errors.As(err, new(lateTablespaceError)) || !strings.Contains(err.Error(), "the table space in "+slow+" was created after the backup") {
+	if _, err = p.restoreScratch(ctx, s.plan(t, target{}), true, progressHooks{}); !errors.As(err, new(lateTablespaceError)) ||
+		!strings.Contains(err.Error(), "the table space in "+slow+" was created after the backup") {
 		t.Errorf("a table space of the living database is written to: %v", err)
 	}
 	assertCleanedUp(t, "a new table space", p)
 
 	execSQL(t, s.live, "ALTER SYSTEM SET archive_command = '/bin/true'")
 	execSQL(t, s.live, "SELECT pg_reload_conf()")
-	for deadline := time.Now().Add(time.Minute); queryString(t, s.live, "SHOW archive_command") != "/bin/true" && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(time.Minute); queryString(t, s.live, "SHOW archive_command") != "/bin/true" &&
+		time.Now().Before(deadline); {
 	}
 	if err := switchAndArchiveWAL(ctx, s.live); !errors.Is(err, errWALDiscarded) {
 		t.Errorf("WAL that is given up is taken for stored: %v", err)

@@ -134,7 +134,8 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 		histories = decideHistories(a.Archive, eras, forks, at, s.segmentSize)
 	}
 	if len(histories) == 0 {
-		return cluster.Errorf(cluster.CodeConflict, "the repository has no WAL of %s: see pgha status for the restorable times", formatTime(at))
+		return cluster.Errorf(cluster.CodeConflict, "the repository has no WAL of %s: see pgha status for the restorable times",
+			formatTime(at))
 	}
 	for _, h := range histories {
 		h.abandoned = h.abandoned && !a.copiedLater()
@@ -178,7 +179,8 @@ func (a *archive) coverageOf(timeline uint32, size uint64, advice string) (cover
 		return k, cluster.Errorf(cluster.CodeConflict, "no retained backup leads to that state. %s",
 			cmp.Or(advice, "Choose another time; the oldest time is "+formatTime(restorableFrom(a.backups[0]))))
 	}
-	k.gaps = slices.DeleteFunc(path.Gaps(pgbackrest.FindGaps(a.Archive, a.backups, size), size), func(g pgbackrest.Gap) bool { return g.MissingHistory })
+	k.gaps = slices.DeleteFunc(path.Gaps(pgbackrest.FindGaps(a.Archive, a.backups, size), size),
+		func(g pgbackrest.Gap) bool { return g.MissingHistory })
 	if a.closed { // later commits went to another archive, or to none
 		last := newestWAL(a.Archive)
 		k.gaps = append(k.gaps, pgbackrest.Gap{First: last.file, Last: pgbackrest.Segment{Log: math.MaxUint32}, After: last.at})

@@ -146,7 +146,8 @@ func exitErrorFromLog(log string) error {
 			reason = errors.New("pgBackRest does not say why")
 		}
 		text := fmt.Sprintf("the replay has stopped at the WAL file %s, which the store does not give: %s", m[1], reason)
-		return walFetchError{cluster.Errorf(cluster.CodeUnavailable, "%s. Repeat the command when it does; if that file alone is damaged, choose a time before it", text), text, m[1]}
+		return walFetchError{cluster.Errorf(cluster.CodeUnavailable,
+			"%s. Repeat the command when it does; if that file alone is damaged, choose a time before it", text), text, m[1]}
 	}
 	all := slices.DeleteFunc(fatalRE.FindAllStringSubmatch(log, -1), func(m []string) bool {
 		return strings.HasPrefix(m[1], "the database system is ") // the answer to pgha's own connection attempts

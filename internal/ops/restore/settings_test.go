@@ -34,12 +34,15 @@ func TestStripJobLibraries(t *testing.T) {
 func TestExitErrorFromLog(t *testing.T) {
 	const stamp = "2026-12-21 14:03:00.000 GMT [7] "
 	for _, tc := range []struct{ name, log, want string }{
-		{"a library", stamp + "FATAL:  could not access file \"postgis\": No such file or directory\n" + stamp + "LOG:  database system is shut down\n", "install the package"},
+		{"a library", stamp + "FATAL:  could not access file \"postgis\": No such file or directory\n" +
+			stamp + "LOG:  database system is shut down\n", "install the package"},
 		{"the first error counts", stamp + "FATAL:  one\n" + stamp + "FATAL:  two\n", "does not start: one"},
 		{"the store is away", "WARN: repo1: [HostConnectError] unable to connect to 'store:443'\n      HINT: x\nERROR: [103]: unable to find a valid repository\n" +
-			stamp + "FATAL:  could not restore file \"000000010000000000000007\" from archive: child process exited with exit code 255\n" + stamp + "LOG:  database system is shut down\n",
+			stamp + "FATAL:  could not restore file \"000000010000000000000007\" from archive: child process exited with exit code 255\n" +
+			stamp + "LOG:  database system is shut down\n",
 			"stopped at the WAL file 000000010000000000000007, which the store does not give: the store does not answer: look at the network, and at the store's name. Repeat the command"},
-		{"the store says nothing", stamp + "FATAL:  could not restore file \"00000002.history\" from archive: child process exited with exit code 255\n", "pgBackRest does not say why. Repeat"},
+		{"the store says nothing", stamp + "FATAL:  could not restore file \"00000002.history\" from archive: child process exited with exit code 255\n",
+			"pgBackRest does not say why. Repeat"},
 		{"a refused connection", stamp + "FATAL:  the database system is starting up\n" + stamp + "PANIC:  two\n", "does not start: two"},
 		{"killed", "a line\nthe last\n", "ended by itself: the last"},
 		{"nothing", "", "ended by itself"},
@@ -48,7 +51,8 @@ func TestExitErrorFromLog(t *testing.T) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
 		}
 	}
-	err := exitErrorFromLog(stamp + "LOG:  last completed transaction was at log time 2026-12-21 14:02:59.25+00\n" + stamp + "FATAL:  recovery ended before configured recovery target was reached\n")
+	err := exitErrorFromLog(stamp + "LOG:  last completed transaction was at log time 2026-12-21 14:02:59.25+00\n" +
+		stamp + "FATAL:  recovery ended before configured recovery target was reached\n")
 	var e notReachedError
 	if !errors.As(err, &e) || !e.lastCommit.Equal(time.Date(2026, 12, 21, 14, 2, 59, 25e7, time.UTC)) {
 		t.Errorf("a target after the last commit: %#v", err)

@@ -167,7 +167,8 @@ func (r *Manager) dropSide(ctx context.Context, _ node.None) (SideStatus, error)
 }
 
 func errSideExists(b api.Beside) error {
-	return cluster.Errorf(cluster.CodeConflict, "%s shows the state of %s already: look at it with pgha psql --beside there, or end it with pgha restore drop", b.Node, b.To)
+	return cluster.Errorf(cluster.CodeConflict,
+		"%s shows the state of %s already: look at it with pgha psql --beside there, or end it with pgha restore drop", b.Node, b.To)
 }
 
 // hostSurvey is the input for choosing the node that restores a copy.
@@ -279,7 +280,8 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 	}
 	archiveCurrentWAL(ctx, n, c.leader, run)
 	run.IfAborted("%s removes what it has copied", name)
-	run.Report("%s: copying the backup of %s (%s)", name, formatTime(c.statuses[name].Value.BackupEnd), formatBytes(c.statuses[name].Value.Size))
+	run.Report("%s: copying the backup of %s (%s)",
+		name, formatTime(c.statuses[name].Value.BackupEnd), formatBytes(c.statuses[name].Value.Size))
 	b, err := withNodeProgress(ctx, n, run, m, func() (api.Beside, error) { return StartSideTask.RunOn(ctx, n, m, c.to.wire()) })
 	if err != nil {
 		return b, wrapNodeError(name, err)
@@ -317,7 +319,8 @@ func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, lis
 			listErr = errors.Join(listErr, fmt.Errorf("%s does not say what it shows: %w", name, a.Err))
 		}
 		if a.Value.Busy != "" {
-			listErr = errors.Join(listErr, cluster.Errorf(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", a.Value.Busy, name))
+			listErr = errors.Join(listErr,
+				cluster.Errorf(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", a.Value.Busy, name))
 		}
 		if a.Value.Beside != nil {
 			out = append(out, *a.Value.Beside)
@@ -330,7 +333,8 @@ func planDrop(ctx context.Context, n *node.Node, _ node.None) (api.Plan, error) 
 	all, listErr := listSideInstances(ctx, n)
 	p := api.Plan{Title: "End the past beside the living database"}
 	for _, b := range all {
-		p.Steps = append(p.Steps, fmt.Sprintf("The state of %s on %s ends, with its sessions, and its data is removed (%s).", b.To, b.Node, formatBytes(b.Size)))
+		p.Steps = append(p.Steps,
+			fmt.Sprintf("The state of %s on %s ends, with its sessions, and its data is removed (%s).", b.To, b.Node, formatBytes(b.Size)))
 	}
 	if len(all) == 0 && listErr != nil {
 		return p, listErr

@@ -51,7 +51,8 @@ func (p Workspace) chmodLinkDir(mode os.FileMode) error {
 	return nil
 }
 
-var lateTablespaceRE = regexp.MustCompile(`FATAL:  could not create symbolic link "` + tablespaceLinkDir + `/[^\n]*\n(?:.*CONTEXT:  .* for Tablespace/CREATE: \d+ "(.*)")?`)
+var lateTablespaceRE = regexp.MustCompile(`FATAL:  could not create symbolic link "` + tablespaceLinkDir +
+	`/[^\n]*\n(?:.*CONTEXT:  .* for Tablespace/CREATE: \d+ "(.*)")?`)
 
 // lateTablespaceError means that a tablespace was created after the newest backup. The next backup will include it.
 type lateTablespaceError struct{ error }
@@ -64,5 +65,6 @@ func detectLateTablespace(log string) error {
 	if m == nil {
 		return nil
 	}
-	return lateTablespaceError{cluster.Errorf(cluster.CodeConflict, "the table space in %s was created after the backup, and only the living database can have it there: choose a time before that, or after the next backup, which pgha backup now makes", m[1])}
+	return lateTablespaceError{cluster.Errorf(cluster.CodeConflict,
+		"the table space in %s was created after the backup, and only the living database can have it there: choose a time before that, or after the next backup, which pgha backup now makes", m[1])}
 }

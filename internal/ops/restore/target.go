@@ -95,7 +95,8 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 		if offset == "+00:00" {
 			return refuse("%s is ambiguous: add a zone, as \"%s+00\" for UTC, which the clock of this host shows", text, text)
 		}
-		return refuse("%s is ambiguous: add a zone, as \"%s%s\" for the clock of this host, or \"%s+00\" for UTC", text, text, strings.TrimSuffix(offset, ":00"), text)
+		return refuse("%s is ambiguous: add a zone, as \"%s%s\" for the clock of this host, or \"%s+00\" for UTC",
+			text, text, strings.TrimSuffix(offset, ":00"), text)
 	}
 	tz, err := parseZone(m[3], local)
 	if err != nil {
@@ -123,7 +124,8 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 	case len(all) == 0:
 		return refuse("the clocks of %s were put forward over %s on that day: write it in UTC, as +00", tz.loc, clock)
 	case len(all) > 1:
-		return refuse("%s was there twice on that day in %s: write %s or %s", clock, tz.loc, all[0].Format("15:04:05-07"), all[1].Format("15:04:05-07"))
+		return refuse("%s was there twice on that day in %s: write %s or %s",
+			clock, tz.loc, all[0].Format("15:04:05-07"), all[1].Format("15:04:05-07"))
 	case all[0].After(now):
 		if m[1] == "" {
 			return refuse("%s is in the future: it is %s. For another day add its date", text, formatTime(now))
@@ -221,7 +223,8 @@ func decideBaseBackups(t target, cov coverage) ([]pgbackrest.Backup, error) {
 	if !t.at.IsZero() {
 		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return t.at.Before(restorableFrom(b)) })
 		if len(usable) == 0 {
-			return nil, cluster.Errorf(cluster.CodeBadRequest, "the oldest time is %s: before it there is no backup", formatTime(restorableFrom(cov.backups[0])))
+			return nil, cluster.Errorf(cluster.CodeBadRequest, "the oldest time is %s: before it there is no backup",
+				formatTime(restorableFrom(cov.backups[0])))
 		}
 	}
 	if t.point != "" {
@@ -280,18 +283,21 @@ func gapRefusal(g pgbackrest.Gap, backups []pgbackrest.Backup) error {
 func refuseNotReached(t target, e notReachedError) error {
 	switch {
 	case t.point != "":
-		return cluster.Errorf(cluster.CodeBadRequest, "there is no restore point %q in what is kept: see pgha backup list for how far that goes back", t.point)
+		return cluster.Errorf(cluster.CodeBadRequest,
+			"there is no restore point %q in what is kept: see pgha backup list for how far that goes back", t.point)
 	case e.lastCommit.IsZero():
 		return cluster.Errorf(cluster.CodeBadRequest, "nothing was committed between the backup and %s: for the newest state: --to latest", t)
 	}
 	// PostgreSQL stops at a time when it sees a commit after it.
-	return cluster.Errorf(cluster.CodeBadRequest, "the newest time is %s; for the newest state: --to latest", formatTime(e.lastCommit.Add(-time.Microsecond)))
+	return cluster.Errorf(cluster.CodeBadRequest, "the newest time is %s; for the newest state: --to latest",
+		formatTime(e.lastCommit.Add(-time.Microsecond)))
 }
 
 // decideFreeSpace requires space for a copy plus 15%, because the live database shares the disk.
 func decideFreeSpace(free, size int64) error {
 	if need := size + size/100*15; free < need {
-		return cluster.Errorf(cluster.CodeConflict, "the copy takes %s with what has to stay free, and there are %s: make room on the disk of the database", formatBytes(need), formatBytes(free))
+		return cluster.Errorf(cluster.CodeConflict, "the copy takes %s with what has to stay free, and there are %s: make room on the disk of the database",
+			formatBytes(need), formatBytes(free))
 	}
 	return nil
 }

@@ -72,7 +72,8 @@ func (n *Manager) revertPatroniDrift(ctx context.Context, o *ops.Run, r api.Sett
 	if len(parameters) == 0 {
 		return nil
 	}
-	return n.PatroniAt(w, n.Config.Address, n.Config.Ports.Patroni).PatchConfig(ctx, map[string]any{"postgresql": map[string]any{"parameters": parameters}})
+	return n.PatroniAt(w, n.Config.Address, n.Config.Ports.Patroni).PatchConfig(ctx,
+		map[string]any{"postgresql": map[string]any{"parameters": parameters}})
 }
 
 // storeConfig plans and stores a change. After a concurrent change it plans again, unless the request is tied to the earlier revision.
@@ -113,7 +114,9 @@ func (n *Manager) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsReq
 }
 
 // awaitConfig waits until every reachable data node has applied the settings. rejection is set if they break a PostgreSQL server.
-func (n *Manager) awaitConfig(ctx context.Context, o *ops.Run, p *plan, result *api.SettingsResult, rev int64) (rejection string, err error) {
+func (n *Manager) awaitConfig(
+	ctx context.Context, o *ops.Run, p *plan, result *api.SettingsResult, rev int64,
+) (rejection string, err error) {
 	deadline := time.Now().Add(applyTimeout)
 	err = ops.PollUntil(ctx, o, 300*time.Millisecond, "wait until the settings are taken", func(ctx context.Context) (string, bool, error) {
 		states := n.nodeStates(ctx)
@@ -126,7 +129,8 @@ func (n *Manager) awaitConfig(ctx context.Context, o *ops.Run, p *plan, result *
 			o.Report("taken by %s", strings.Join(result.Taken, " and "))
 			return "", true, nil
 		case timedOut:
-			return "", false, &cluster.Error{Code: cluster.CodeUnavailable, Message: fmt.Sprintf("not within %s: %s", applyTimeout, missing)}
+			return "", false, &cluster.Error{Code: cluster.CodeUnavailable,
+				Message: fmt.Sprintf("not within %s: %s", applyTimeout, missing)}
 		}
 		return "for " + missing, false, nil
 	})

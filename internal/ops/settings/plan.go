@@ -45,7 +45,8 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 		return nil, err
 	}
 	if req.Rev != 0 && req.Rev != rev {
-		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("somebody else has changed the settings meanwhile (change %d): look at pgha config history and try again", before.Change)}
+		return nil, &cluster.Error{Code: cluster.CodeConflict,
+			Message: fmt.Sprintf("somebody else has changed the settings meanwhile (change %d): look at pgha config history and try again", before.Change)}
 	}
 	p := &plan{SettingsPlan: api.SettingsPlan{Rev: rev}, before: before}
 	if p.next, err = n.requestedSettings(readCtx, store, before, req); err != nil {
@@ -68,7 +69,8 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	}
 	if req.Rollback == 0 {
 		added := slices.DeleteFunc(slices.Clone(p.next.HBA), func(r string) bool { return slices.Contains(before.HBA, r) })
-		if err := cmp.Or(patroni.CheckHBAAddresses(added, n.World().DataAddrs()), patroni.CheckHBAShadowing(p.next.HBA, added)); err != nil {
+		if err := cmp.Or(patroni.CheckHBAAddresses(added, n.World().DataAddrs()),
+			patroni.CheckHBAShadowing(p.next.HBA, added)); err != nil {
 			return nil, config.BadRequest(err)
 		}
 	}
@@ -124,7 +126,9 @@ func requireSameVersion(feature string, members []cluster.Member) error {
 	return nil
 }
 
-func (n *Manager) requestedSettings(ctx context.Context, store *cluster.Store, current cluster.Settings, req api.SettingsRequest) (cluster.Settings, error) {
+func (n *Manager) requestedSettings(
+	ctx context.Context, store *cluster.Store, current cluster.Settings, req api.SettingsRequest,
+) (cluster.Settings, error) {
 	switch {
 	case req.Document != "":
 		return config.ParseDocument(current, req.Document)
@@ -160,7 +164,8 @@ func (n *Manager) checkNodes(p *plan) error {
 	for _, d := range p.Diff {
 		switch {
 		case d.Node == "" || d.New == "" || slices.Contains(data, d.Node):
-		case strings.HasPrefix(d.Key, config.FirewallPrefix) && slices.Contains(node.MemberNames(n.World().Members), d.Node): // a witness has a firewall too
+		case strings.HasPrefix(d.Key, config.FirewallPrefix) && slices.Contains(node.MemberNames(n.World().Members), d.Node):
+			// a witness has a firewall too
 		default:
 			return fmt.Errorf("there is no data node %q: use one of %s", d.Node, strings.Join(data, ", "))
 		}
@@ -200,7 +205,8 @@ func (n *Manager) checkParameters(ctx context.Context, p *plan) error {
 	for _, name := range slices.Sorted(maps.Keys(results)) {
 		a := results[name]
 		if a.Err != nil {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("%s does not answer: nothing was tried there, and it follows when it is back", name))
+			p.Warnings = append(p.Warnings,
+				fmt.Sprintf("%s does not answer: nothing was tried there, and it follows when it is back", name))
 			continue
 		}
 		if a.Value.Untried != "" {
@@ -211,7 +217,8 @@ func (n *Manager) checkParameters(ctx context.Context, p *plan) error {
 			return config.BadRequest(fmt.Errorf("%s refuses: %s", name, p.addUnitHint(a.Value.Refusal, states)))
 		}
 		logical := states[name].LogicalSlots
-		if err := cmp.Or(checkWALLevel(name, a.Value.Values["wal_level"], logical), checkLogicalSlotConflict(name, p.before.Slots, p.next.Slots, logical), checkCapacity(name, a.Value.Values, states[name])); err != nil {
+		if err := cmp.Or(checkWALLevel(name, a.Value.Values["wal_level"], logical), checkLogicalSlotConflict(name, p.before.Slots,
+			p.next.Slots, logical), checkCapacity(name, a.Value.Values, states[name])); err != nil {
 			return config.BadRequest(err)
 		}
 		p.wanted[name] = a.Value.Values
@@ -347,7 +354,8 @@ func (p *plan) recordRestarts(names []string, states map[string]api.SettingsStat
 	}
 	p.On = slices.Sorted(maps.Keys(nodes))
 	if len(p.Smaller) > 0 {
-		p.Warnings = append(p.Warnings, fmt.Sprintf("replicas can have a smaller %s only after the primary, which so does not switch over, but restarts in its place", strings.Join(p.Smaller, ", ")))
+		p.Warnings = append(p.Warnings,
+			fmt.Sprintf("replicas can have a smaller %s only after the primary, which so does not switch over, but restarts in its place", strings.Join(p.Smaller, ", ")))
 	}
 }
 

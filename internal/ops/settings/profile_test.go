@@ -9,7 +9,8 @@ import (
 
 // No node may get settings that its version cannot read.
 func TestInstantProfileNeedsSameVersion(t *testing.T) {
-	same, mixed := []cluster.Member{{Name: "n1", Version: api.Version}}, []cluster.Member{{Name: "n1", Version: api.Version}, {Name: "n2", Version: "v0.0.1"}}
+	same, mixed := []cluster.Member{{Name: "n1", Version: api.Version}},
+		[]cluster.Member{{Name: "n1", Version: api.Version}, {Name: "n2", Version: "v0.0.1"}}
 	for _, tc := range []struct {
 		before, next string
 		members      []cluster.Member

@@ -31,15 +31,21 @@ func TestPendingReason(t *testing.T) {
 	}{
 		{"taken", state(func(*api.SettingsState) {}), wanted, ""},
 		{"an older round", state(func(s *api.SettingsState) { s.Rev = 4 }), wanted, "about to"},
-		{"a part with a problem", state(func(s *api.SettingsState) { s.Rev, s.Problems = 4, []string{"firewall: no"} }), wanted, "firewall: no"},
+		{"a part with a problem", state(func(s *api.SettingsState) { s.Rev, s.Problems = 4, []string{"firewall: no"} }),
+			wanted, "firewall: no"},
 		{"its PostgreSQL is down", state(func(s *api.SettingsState) { s.Settings = nil }), wanted, ""},
 		{"an old pg_hba.conf", state(func(s *api.SettingsState) { s.HBALoaded = false }), wanted, "pg_hba.conf"},
-		{"an old value", state(func(s *api.SettingsState) { s.Settings[0].Setting, s.Settings[0].Shown = "4096", "4MB" }), wanted, "still 4MB"},
-		{"a restart to come", state(func(s *api.SettingsState) { s.Settings[1].Pending = true }), map[string]string{"max_connections": "200"}, ""},
+		{"an old value", state(func(s *api.SettingsState) { s.Settings[0].Setting, s.Settings[0].Shown = "4096", "4MB" }),
+			wanted, "still 4MB"},
+		{"a restart to come", state(func(s *api.SettingsState) { s.Settings[1].Pending = true }),
+			map[string]string{"max_connections": "200"}, ""},
 		{"not told", state(func(s *api.SettingsState) { s.Settings[0].Setting = "(disabled)" }), wanted, ""},
-		{"worked out at start", state(func(s *api.SettingsState) { s.Settings[0].Source = "override" }), map[string]string{"work_mem": "-1"}, ""},
-		{"left to PostgreSQL", state(func(s *api.SettingsState) { s.Settings[0].Context = "postmaster" }), map[string]string{"work_mem": "-1"}, ""},
-		{"the superuser's own", state(func(s *api.SettingsState) { s.Settings[0].Source = "user" }), map[string]string{"work_mem": "1"}, ""},
+		{"worked out at start", state(func(s *api.SettingsState) { s.Settings[0].Source = "override" }),
+			map[string]string{"work_mem": "-1"}, ""},
+		{"left to PostgreSQL", state(func(s *api.SettingsState) { s.Settings[0].Context = "postmaster" }),
+			map[string]string{"work_mem": "-1"}, ""},
+		{"the superuser's own", state(func(s *api.SettingsState) { s.Settings[0].Source = "user" }),
+			map[string]string{"work_mem": "1"}, ""},
 		{"an extension's", state(func(s *api.SettingsState) { s.Settings[0].Name = "ext.on" }), map[string]string{"ext.on": "true"}, ""},
 		{"ALTER SYSTEM", state(func(s *api.SettingsState) {
 			s.Settings[0].Setting, s.Settings[0].File = "1", "/data/postgresql.auto.conf"
@@ -89,7 +95,8 @@ func TestPreserveArchiving(t *testing.T) {
 	if err := errors.Join(p.preserveArchiving(false), document.preserveArchiving(true)); err != nil {
 		t.Fatal(err)
 	}
-	want := settings(map[string]string{"archive_mode": "on", "Archive_Command": "cp %p /x"}, map[string]string{"archive_timeout": "1h", "jit": "off"})
+	want := settings(map[string]string{"archive_mode": "on", "Archive_Command": "cp %p /x"},
+		map[string]string{"archive_timeout": "1h", "jit": "off"})
 	if diff := cmp.Diff(want, document.next); diff != "" {
 		t.Errorf("a document, -want +got:\n%s", diff)
 	}
@@ -112,10 +119,12 @@ func TestOutageReason(t *testing.T) {
 		wasServing, timedOut bool
 		wantPending, want    string
 	}{
-		{"lets nobody in", api.SettingsState{Rev: 5, Shut: `could not access file "x"`}, true, false, "not answer", `n1 lets nobody in with it: could not access file "x"`},
+		{"lets nobody in", api.SettingsState{Rev: 5, Shut: `could not access file "x"`}, true, false, "not answer",
+			`n1 lets nobody in with it: could not access file "x"`},
 		{"let nobody in before", api.SettingsState{Rev: 5, Shut: `could not access file "x"`}, false, true, "", ""},
 		{"starts again", api.SettingsState{Rev: 5}, true, false, "not answer", ""},
-		{"never does", api.SettingsState{Rev: 5, Problems: []string{"postgresql: refused"}}, true, true, "not answer", "n1 has not answered since (postgresql: refused)"},
+		{"never does", api.SettingsState{Rev: 5, Problems: []string{"postgresql: refused"}}, true, true, "not answer",
+			"n1 has not answered since (postgresql: refused)"},
 		{"ended for another reason", api.SettingsState{Rev: 4, Shut: "x"}, true, true, "about to", ""},
 		{"serves", api.SettingsState{Rev: 5, HBALoaded: true, Settings: []api.PostgresSetting{{}}}, true, true, "", ""},
 	} {
@@ -123,7 +132,8 @@ func TestOutageReason(t *testing.T) {
 			t.Errorf("%s: it lacks %q, want %q", c.name, got, c.wantPending)
 		}
 		p := plan{wasServing: map[string]bool{"n1": c.wasServing}}
-		if got := p.outageReason(map[string]api.SettingsState{"n1": c.state}, 5, c.timedOut); c.want == "" && got != "" || !strings.Contains(got, c.want) {
+		if got := p.outageReason(map[string]api.SettingsState{"n1": c.state}, 5, c.timedOut); c.want == "" && got != "" ||
+			!strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -148,7 +158,8 @@ func TestPoolerWarnings(t *testing.T) {
 func TestMergeParameters(t *testing.T) {
 	node := func(sized, own string, pending bool) api.SettingsState {
 		return api.SettingsState{
-			Settings: []api.PostgresSetting{{Name: "work_mem", Shown: "4MB", Pending: pending}, {Name: "jit", Shown: "on"}, {Name: "DateStyle", Shown: "ISO"}},
+			Settings: []api.PostgresSetting{{Name: "work_mem", Shown: "4MB", Pending: pending},
+				{Name: "jit", Shown: "on"}, {Name: "DateStyle", Shown: "ISO"}},
 			Parameters: []patroni.Parameter{
 				{Name: "work_mem", Value: "8MB", Origin: patroni.OriginCluster},
 				{Name: "shared_buffers", Value: sized, Origin: patroni.OriginSized},

@@ -40,7 +40,8 @@ func (n *Manager) view(ctx context.Context) (api.SettingsView, error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(states)) {
-		c := config.Value{Key: config.KeyMemory, Node: name, Value: config.FormatBytes(states[name].Memory), Where: "node " + name + " (pgha.yml, or all of the host's)"}
+		c := config.Value{Key: config.KeyMemory, Node: name, Value: config.FormatBytes(states[name].Memory),
+			Where: "node " + name + " (pgha.yml, or all of the host's)"}
 		if override := s.Nodes[name].Memory; override != "" {
 			c.Value, c.Where = override, "node "+name
 		}
@@ -68,7 +69,8 @@ func mergeParameters(states map[string]api.SettingsState) []config.Value {
 			put(node, managedValue(s, node, p))
 		}
 		for _, f := range s.Foreign {
-			c := config.Value{Key: config.ParameterPrefix + f.Name, Value: f.Value, Where: "not by pgha: " + f.Where, Quiet: f.Where == "postgresql.base.conf"}
+			c := config.Value{Key: config.ParameterPrefix + f.Name, Value: f.Value,
+				Where: "not by pgha: " + f.Where, Quiet: f.Where == "postgresql.base.conf"}
 			if row, ok := s.Parameter(f.Name); ok && row.Pending {
 				c.Restart = []string{node}
 			} else if ok {
@@ -86,7 +88,8 @@ func mergeParameters(states map[string]api.SettingsState) []config.Value {
 
 // managedValue returns the row for a parameter that pgha sets, in PostgreSQL's spelling.
 func managedValue(s api.SettingsState, node string, p patroni.Parameter) config.Value {
-	c := config.Value{Key: config.ParameterPrefix + p.Name, Value: p.Value, Where: string(p.Origin), Quiet: p.Owned || p.Origin == patroni.OriginDefault}
+	c := config.Value{Key: config.ParameterPrefix + p.Name, Value: p.Value, Where: string(p.Origin),
+		Quiet: p.Owned || p.Origin == patroni.OriginDefault}
 	if p.Origin == patroni.OriginNode {
 		c.Where = "node " + node
 	}

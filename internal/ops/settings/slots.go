@@ -52,7 +52,8 @@ func (n *Manager) checkSlots(p *plan) error {
 	}
 	for _, slot := range p.before.Slots {
 		if !slices.Contains(p.next.Slots, slot) {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("slot %s stays on the primary, and keeps WAL there, until it is dropped: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", slot, slot))
+			p.Warnings = append(p.Warnings,
+				fmt.Sprintf("slot %s stays on the primary, and keeps WAL there, until it is dropped: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", slot, slot))
 		}
 	}
 	return nil

@@ -74,7 +74,8 @@ func Decide(o Observation, target string) (string, error) {
 	case o.Paused:
 		return "", cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and nobody is promoted meanwhile: pgha resume, then repeat")
 	case o.PendingRequest != "":
-		return "", cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over, or take it back: pgha switchover --cancel", o.PendingRequest)
+		return "", cluster.Errorf(cluster.CodeConflict,
+			"Patroni has been asked for %s already: wait until it is over, or take it back: pgha switchover --cancel", o.PendingRequest)
 	case target != "":
 		if reason := o.switchoverBlocker(m); reason != "" {
 			return "", cluster.Errorf(cluster.CodeConflict, "%s cannot take over: %s", target, reason)
@@ -171,7 +172,8 @@ func observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, e
 		}
 		st, err := n.PatroniStatus(ctx, m)
 		if err != nil {
-			return o, l, cluster.Errorf(cluster.CodeUnavailable, "the primary %s does not answer (%v): if it is lost and no replica takes over by itself: pgha failover", o.Leader, err)
+			return o, l, cluster.Errorf(cluster.CodeUnavailable,
+				"the primary %s does not answer (%v): if it is lost and no replica takes over by itself: pgha failover", o.Leader, err)
 		}
 		for _, r := range st.Replication {
 			streaming[r.ApplicationName] = streaming[r.ApplicationName] || r.State == "streaming"
@@ -241,7 +243,8 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 	if err != nil {
 		return api.HandOverResult{}, err
 	}
-	h := &tracker{n: n, steps: steps, async: o.Async, responses: make(chan error, 1), result: api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}}
+	h := &tracker{n: n, steps: steps, async: o.Async, responses: make(chan error, 1),
+		result: api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}}
 	m, _ := o.Member(to)
 	steps.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.LagBytes))
 	old, err := n.Member(o.Leader)
@@ -367,19 +370,21 @@ func (h *tracker) waitWritable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return ops.PollUntil(ctx, h.steps, pollInterval, "wait until "+h.result.To+" takes writes", func(ctx context.Context) (string, bool, error) {
-		r, err := h.n.FetchReport(ctx, m)
-		if err != nil || !AcceptsWrites(r) {
-			return "", false, nil
-		}
-		if h.n.World().Settings.Strict {
-			h.steps.Report("%s is the primary after about %s; in strict mode its commits wait until a replica is in sync", h.result.To, h.result.Paused)
-		} else {
-			h.steps.Report("%s takes writes; for about %s nobody did", h.result.To, h.result.Paused)
-		}
-		h.steps.IfAborted("%s is the primary; %s is still coming back as its replica, by itself", h.result.To, h.result.From)
-		return "", true, nil
-	})
+	return ops.PollUntil(ctx, h.steps, pollInterval, "wait until "+h.result.To+" takes writes",
+		func(ctx context.Context) (string, bool, error) {
+			r, err := h.n.FetchReport(ctx, m)
+			if err != nil || !AcceptsWrites(r) {
+				return "", false, nil
+			}
+			if h.n.World().Settings.Strict {
+				h.steps.Report("%s is the primary after about %s; in strict mode its commits wait until a replica is in sync",
+					h.result.To, h.result.Paused)
+			} else {
+				h.steps.Report("%s takes writes; for about %s nobody did", h.result.To, h.result.Paused)
+			}
+			h.steps.IfAborted("%s is the primary; %s is still coming back as its replica, by itself", h.result.To, h.result.From)
+			return "", true, nil
+		})
 }
 
 // waitFollowing waits until the old primary replicates from the new primary.
@@ -458,7 +463,8 @@ func NewPatroniWaker(n *node.Node) func(ctx context.Context, name string) {
 // lag, because it combines reconcile passes of several nodes.
 func (h *tracker) isStatusCurrent(ctx context.Context) bool {
 	s := h.n.Status(ctx)
-	if s.Leader == h.result.To && s.Gate != nil && s.Gate.Owner == h.result.To && s.Gate.Open && (s.Promise.Holds || len(s.Promise.Weakened) > 0) {
+	if s.Leader == h.result.To && s.Gate != nil && s.Gate.Owner == h.result.To &&
+		s.Gate.Open && (s.Promise.Holds || len(s.Promise.Weakened) > 0) {
 		return true
 	}
 	h.n.Wake()

@@ -46,7 +46,8 @@ func (o failoverObservation) candidates() []api.Candidate {
 		if m.Role != cluster.RoleData {
 			continue
 		}
-		c := api.Candidate{Name: m.Name, State: m.State, Timeline: m.Timeline, LSN: m.LSN, LagBytes: -1, Sync: slices.Contains(o.syncStandbys, m.Name)}
+		c := api.Candidate{Name: m.Name, State: m.State, Timeline: m.Timeline, LSN: m.LSN,
+			LagBytes: -1, Sync: slices.Contains(o.syncStandbys, m.Name)}
 		if m.LSN > 0 && m.Reachable {
 			c.LagBytes = int64(head - m.LSN)
 		}
@@ -61,9 +62,11 @@ func (o failoverObservation) candidates() []api.Candidate {
 		case m.Name == o.lastPrimary:
 		case c.Sync && o.syncLeader == o.lastPrimary && !o.async:
 		case o.async:
-			c.Loss = fmt.Sprintf("may lose what %s acknowledged and had not sent: %s of what is known, and all since its last report", last, api.LagText(c.LagBytes))
+			c.Loss = fmt.Sprintf("may lose what %s acknowledged and had not sent: %s of what is known, and all since its last report",
+				last, api.LagText(c.LagBytes))
 		default:
-			c.Loss = fmt.Sprintf("may lose what %s acknowledged alone: %s of what is known, and all since its last report", last, api.LagText(c.LagBytes))
+			c.Loss = fmt.Sprintf("may lose what %s acknowledged alone: %s of what is known, and all since its last report",
+				last, api.LagText(c.LagBytes))
 		}
 		out = append(out, c)
 	}
@@ -91,7 +94,8 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 	}
 	switch {
 	case i < 0 && slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == req.Target }):
-		return api.Candidate{}, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", req.Target)
+		return api.Candidate{}, cluster.Errorf(cluster.CodeBadRequest,
+			"%s is a witness and has no PostgreSQL: name a data node", req.Target)
 	case i < 0:
 		var known []string
 		for _, m := range o.members {
@@ -99,9 +103,11 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 		}
 		return api.Candidate{}, node.UnknownNodeError(req.Target, known)
 	case o.serving != "":
-		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict, "%s is the primary and serves: to move the primary use pgha switchover", o.serving)
+		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict,
+			"%s is the primary and serves: to move the primary use pgha switchover", o.serving)
 	case o.paused:
-		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and nobody is promoted meanwhile: pgha resume; a replica that has everything then takes over by itself")
+		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict,
+			"automatic failover is paused, and nobody is promoted meanwhile: pgha resume; a replica that has everything then takes over by itself")
 	case len(all) == 0:
 		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict, "there is no data node")
 	}
@@ -120,7 +126,8 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 		if source == c.Name {
 			source = "a node with these commits"
 		}
-		return c, cluster.Errorf(cluster.CodeConflict, "promoting %s %s: bring %s back if you can; if not, repeat with --allow-data-loss", c.Name, c.Loss, source)
+		return c, cluster.Errorf(cluster.CodeConflict, "promoting %s %s: bring %s back if you can; if not, repeat with --allow-data-loss",
+			c.Name, c.Loss, source)
 	}
 	return c, nil
 }
@@ -130,7 +137,8 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 func observeFailover(ctx context.Context, n *node.Node, l node.Leadership, serving string) failoverObservation {
 	o := failoverObservation{
 		serving: serving, paused: l.View.Paused, async: !l.View.Synchronous(),
-		lastPrimary: cmp.Or(l.Record.LastOpened, l.Record.Owner), syncLeader: l.View.Sync.Leader, optime: l.View.Status.Optime, systemID: l.View.SystemID,
+		lastPrimary: cmp.Or(l.Record.LastOpened, l.Record.Owner), syncLeader: l.View.Sync.Leader,
+		optime: l.View.Status.Optime, systemID: l.View.SystemID,
 	}
 	if l.View.Sync.Quorum == 0 {
 		o.syncStandbys = l.View.Sync.Standbys
@@ -296,7 +304,8 @@ func assignLeaderKey(ctx context.Context, n *node.Node, l node.Leadership, candi
 		clientv3.Compare(clientv3.LeaseValue(prefix+patroni.KeyMembers+name), "=", m.LeaseID),
 	}
 	if !allowLoss {
-		conditions = append(conditions, clientv3.Compare(clientv3.ModRevision(prefix+patroni.KeySync), "=", l.View.ModRevisions[patroni.KeySync]))
+		conditions = append(conditions,
+			clientv3.Compare(clientv3.ModRevision(prefix+patroni.KeySync), "=", l.View.ModRevisions[patroni.KeySync]))
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

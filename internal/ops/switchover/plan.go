@@ -54,7 +54,8 @@ func planPromotion(ctx context.Context, n *node.Node, req api.FailoverRequest) (
 }
 
 func planPause(_ context.Context, n *node.Node, req api.PauseRequest) (api.Plan, error) {
-	p := api.Plan{Title: "Switch automatic failover off", Warning: "Until pgha resume, the loss of the primary stops writes, and a PostgreSQL that ends is not started again."}
+	p := api.Plan{Title: "Switch automatic failover off",
+		Warning: "Until pgha resume, the loss of the primary stops writes, and a PostgreSQL that ends is not started again."}
 	step := "Nobody is promoted, whatever happens to the primary; it goes on."
 	if !req.Pause {
 		p = api.Plan{Title: "Switch automatic failover on again"}

@@ -43,7 +43,8 @@ func decideSchedule(o scheduleObservation) error {
 	case o.planned != nil:
 		return cluster.Errorf(cluster.CodeConflict, "there is a %s already: pgha switchover --cancel first", o.planned)
 	case !o.at.After(o.now):
-		return cluster.Errorf(cluster.CodeBadRequest, "%s is not in the future: it is %s now", o.at.UTC().Format(time.RFC3339), o.now.UTC().Format(time.RFC3339))
+		return cluster.Errorf(cluster.CodeBadRequest, "%s is not in the future: it is %s now",
+			o.at.UTC().Format(time.RFC3339), o.now.UTC().Format(time.RFC3339))
 	case o.target == "":
 		return nil
 	case i < 0:
@@ -150,7 +151,8 @@ func pendingPatroniRequest(l node.Leadership) *node.ScheduledSwitchover {
 	if r.At.IsZero() {
 		r.At = time.Now()
 	}
-	return &node.ScheduledSwitchover{PlannedSwitchover: api.PlannedSwitchover{At: r.At, Target: r.Member, By: "patronictl"}, Rev: l.View.ModRevisions[patroni.KeyFailover]}
+	return &node.ScheduledSwitchover{PlannedSwitchover: api.PlannedSwitchover{At: r.At, Target: r.Member, By: "patronictl"},
+		Rev: l.View.ModRevisions[patroni.KeyFailover]}
 }
 
 func scheduleKey(n *node.Node) string {

@@ -20,7 +20,8 @@ import (
 func healthyMembers() []Member {
 	return []Member{
 		{MemberStatus: api.MemberStatus{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, Timeline: 3}},
-		{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Timeline: 3, Sync: true}, Streaming: true},
+		{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true,
+			Postgres: api.Replica, Timeline: 3, Sync: true}, Streaming: true},
 		{MemberStatus: api.MemberStatus{Name: "w", Role: cluster.RoleWitness, Reachable: true}},
 	}
 }
@@ -46,10 +47,12 @@ func TestDecideSwitchover(t *testing.T) {
 		{"the primary", func(*Observation) {}, "n1", "", "n1 is the primary already"},
 		{"no primary", func(o *Observation) { o.Leader = "" }, "", "", "pgha failover"},
 		{"paused", func(o *Observation) { o.Paused = true }, "", "", "pgha resume"},
-		{"a request to Patroni", func(o *Observation) { o.PendingRequest = "a switchover to n2" }, "", "", "asked for a switchover to n2 already"},
+		{"a request to Patroni", func(o *Observation) { o.PendingRequest = "a switchover to n2" },
+			"", "", "asked for a switchover to n2 already"},
 		{"no answer", func(o *Observation) { o.Members[1].Reachable = false }, "n2", "", "does not answer"},
 		{"maintenance", func(o *Observation) { o.Members[1].Maintenance = &cluster.Maintenance{} }, "n2", "", "pgha maintenance leave n2"},
-		{"not running", func(o *Observation) { o.Members[1].Postgres, o.Members[1].State = "", "starting" }, "n2", "", "not a running replica (starting)"},
+		{"not running", func(o *Observation) { o.Members[1].Postgres, o.Members[1].State = "", "starting" },
+			"n2", "", "not a running replica (starting)"},
 		{"tagged", func(o *Observation) { o.Members[1].NoFailover = true }, "n2", "", "nofailover"},
 		{"not streaming", func(o *Observation) { o.Members[1].Streaming = false }, "n2", "", "does not stream from n1"},
 		{"not replaying", func(o *Observation) {
@@ -59,8 +62,10 @@ func TestDecideSwitchover(t *testing.T) {
 		{"not in sync", func(o *Observation) { o.Members[1].Sync = false }, "n2", "", "not in sync"},
 		{"asynchronous", func(o *Observation) { o.Members[1].Sync, o.Async = false, true }, "", "n2", ""},
 		{"asynchronous, within bounds", func(o *Observation) { o.Async, o.MaxLag, o.Members[1].LagBytes = true, 10, 10 }, "", "n2", ""},
-		{"asynchronous, lagging", func(o *Observation) { o.Async, o.MaxLag, o.Members[1].LagBytes = true, 10, 11 }, "n2", "", "lags too far behind (11 B, and 10 B are allowed)"},
-		{"asynchronous, lag unknown", func(o *Observation) { o.Async, o.Members[1].LagBytes = true, -1 }, "n2", "", "lags too far behind (unknown"},
+		{"asynchronous, lagging", func(o *Observation) { o.Async, o.MaxLag, o.Members[1].LagBytes = true, 10, 11 }, "n2", "",
+			"lags too far behind (11 B, and 10 B are allowed)"},
+		{"asynchronous, lag unknown", func(o *Observation) { o.Async, o.Members[1].LagBytes = true, -1 },
+			"n2", "", "lags too far behind (unknown"},
 		{"nobody fit", func(o *Observation) { o.Members[1].Sync = false }, "", "", "nobody can take over from n1: n2: it is not in sync"},
 		{"no replica at all", func(o *Observation) { o.Members = o.Members[:1] }, "", "", "there is no replica"},
 		{"the one in sync", func(o *Observation) {
@@ -149,7 +154,8 @@ func TestDecideDue(t *testing.T) {
 		{"a failover came first, and a third is named", "n3", "n2", "n1", at, scheduleRun},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got, reason := decideDue(api.PlannedSwitchover{At: at, Target: c.target, From: c.from}, "n1", c.primary, c.now); got != c.want || reason == "" {
+			if got, reason := decideDue(api.PlannedSwitchover{At: at, Target: c.target, From: c.from},
+				"n1", c.primary, c.now); got != c.want || reason == "" {
 				t.Errorf("%q, %q; want %q", got, reason, c.want)
 			}
 		})
@@ -165,20 +171,28 @@ func TestDecideFailover(t *testing.T) {
 		reason string
 	}{
 		{"in sync", func(*failoverObservation) {}, api.FailoverRequest{}, "n2", ""},
-		{"a primary serves", func(o *failoverObservation) { o.serving = "n1" }, api.FailoverRequest{AllowDataLoss: true}, "", "pgha switchover"},
+		{"a primary serves", func(o *failoverObservation) { o.serving = "n1" },
+			api.FailoverRequest{AllowDataLoss: true}, "", "pgha switchover"},
 		{"paused", func(o *failoverObservation) { o.paused = true }, api.FailoverRequest{AllowDataLoss: true}, "", "pgha resume"},
 		{"unknown", func(*failoverObservation) {}, api.FailoverRequest{Target: "n9"}, "", "no node"},
 		{"a witness", func(*failoverObservation) {}, api.FailoverRequest{Target: "w"}, "", "witness"},
-		{"one that is down", func(*failoverObservation) {}, api.FailoverRequest{Target: "n1", AllowDataLoss: true}, "", "n1 cannot be promoted: it does not answer"},
-		{"nobody is up", func(o *failoverObservation) { o.members[1].Reachable = false }, api.FailoverRequest{AllowDataLoss: true}, "", "nobody can be promoted: n2: it does not answer"},
-		{"in maintenance", func(o *failoverObservation) { o.members[1].Maintenance = &cluster.Maintenance{} }, api.FailoverRequest{AllowDataLoss: true}, "", "in maintenance"},
-		{"tagged", func(o *failoverObservation) { o.members[1].NoFailover = true }, api.FailoverRequest{AllowDataLoss: true}, "", "nofailover"},
-		{"not in sync", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{}, "", "may lose what n1 acknowledged alone: 100 B of what is known"},
+		{"one that is down", func(*failoverObservation) {}, api.FailoverRequest{Target: "n1", AllowDataLoss: true}, "",
+			"n1 cannot be promoted: it does not answer"},
+		{"nobody is up", func(o *failoverObservation) { o.members[1].Reachable = false }, api.FailoverRequest{AllowDataLoss: true}, "",
+			"nobody can be promoted: n2: it does not answer"},
+		{"in maintenance", func(o *failoverObservation) { o.members[1].Maintenance = &cluster.Maintenance{} },
+			api.FailoverRequest{AllowDataLoss: true}, "", "in maintenance"},
+		{"tagged", func(o *failoverObservation) { o.members[1].NoFailover = true },
+			api.FailoverRequest{AllowDataLoss: true}, "", "nofailover"},
+		{"not in sync", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{}, "",
+			"may lose what n1 acknowledged alone: 100 B of what is known"},
 		{"not in sync, allowed", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
 		{"in another's sync key", func(o *failoverObservation) { o.syncLeader = "n3" }, api.FailoverRequest{}, "", "--allow-data-loss"},
 		{"asynchronous", func(o *failoverObservation) { o.async = true }, api.FailoverRequest{}, "", "had not sent: 100 B"},
-		{"it was the last primary itself", func(o *failoverObservation) { o.lastPrimary, o.syncStandbys = "n2", nil }, api.FailoverRequest{}, "n2", ""},
-		{"in sync, on an older disk", func(o *failoverObservation) { o.members[1].LacksCommits = true }, api.FailoverRequest{}, "", "loses acknowledged commits"},
+		{"it was the last primary itself", func(o *failoverObservation) { o.lastPrimary, o.syncStandbys = "n2", nil },
+			api.FailoverRequest{}, "n2", ""},
+		{"in sync, on an older disk", func(o *failoverObservation) { o.members[1].LacksCommits = true },
+			api.FailoverRequest{}, "", "loses acknowledged commits"},
 		{"the last primary, on an older disk", func(o *failoverObservation) {
 			o.lastPrimary, o.syncStandbys, o.members[1].LacksCommits = "n2", nil, true
 		}, api.FailoverRequest{}, "", "bring a node with these commits back"},
@@ -194,10 +208,12 @@ func TestDecideFailover(t *testing.T) {
 		}, api.FailoverRequest{}, "n2", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := failoverObservation{lastPrimary: "n1", syncLeader: "n1", syncStandbys: []string{"n2"}, optime: 1000, members: []api.MemberStatus{
-				{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, LSN: 900},
-				{Name: "w", Role: cluster.RoleWitness, Reachable: true},
-			}}
+			o := failoverObservation{lastPrimary: "n1", syncLeader: "n1",
+				syncStandbys: []string{"n2"}, optime: 1000, members: []api.MemberStatus{
+					{Name: "n1", Role: cluster.RoleData},
+					{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, LSN: 900},
+					{Name: "w", Role: cluster.RoleWitness, Reachable: true},
+				}}
 			c.change(&o)
 			got, err := decideFailover(o, c.req)
 			checkRefusal(t, err, c.reason)
@@ -244,15 +260,20 @@ func TestTrackerAdvance(t *testing.T) {
 		left     string
 	}{
 		{"nothing yet", nil, []node.Leadership{requested}, false, "", ""},
-		{"through", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n2", 2, gate.Promoting), at("n2", 2, gate.Open)}, true, "", "by itself"},
+		{"through", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n2", 2, gate.Promoting), at("n2", 2, gate.Open)},
+			true, "", "by itself"},
 		{"through at once", nil, []node.Leadership{at("n2", 2, gate.Open)}, true, "", "by itself"},
-		{"Patroni refuses", refusal, []node.Leadership{at("n1", 1, gate.Open)}, false, "Patroni does not switch over from n1 to n2: no good candidates", ""},
+		{"Patroni refuses", refusal, []node.Leadership{at("n1", 1, gate.Open)}, false,
+			"Patroni does not switch over from n1 to n2: no good candidates", ""},
 		{"Patroni cannot be asked", errors.New("refused"), []node.Leadership{at("n1", 1, gate.Open)}, false, "could not be asked", ""},
 		{"a bad answer, and it goes on", refusal, []node.Leadership{requested}, false, "", ""},
 		{"a bad answer, when it has stopped", refusal, []node.Leadership{at("n1", 1, gate.Closed)}, false, "", "n1 has stopped for n2"},
-		{"half way, and back", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n1", 1, gate.Promoting)}, false, "n2 did not take over", "n1 is the primary again"},
-		{"another is faster", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n3", 2, gate.Promoting)}, false, "n3 has taken over instead of n2", "n3 is the primary"},
-		{"it goes back afterwards", nil, []node.Leadership{at("n2", 2, gate.Promoting), at("n1", 3, gate.Promoting)}, false, "n2 did not take over", "n1 is the primary again"},
+		{"half way, and back", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n1", 1, gate.Promoting)},
+			false, "n2 did not take over", "n1 is the primary again"},
+		{"another is faster", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n3", 2, gate.Promoting)},
+			false, "n3 has taken over instead of n2", "n3 is the primary"},
+		{"it goes back afterwards", nil, []node.Leadership{at("n2", 2, gate.Promoting), at("n1", 3, gate.Promoting)},
+			false, "n2 did not take over", "n1 is the primary again"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var s stepRecorder

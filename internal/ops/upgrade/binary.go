@@ -118,7 +118,8 @@ func checkArchitecture(path string) error {
 	}
 	defer func() { _ = f.Close() }()
 	if f.Machine != self.Machine || f.Class != self.Class || f.Data != self.Data {
-		return fmt.Errorf("%s is a program for %s, this host is %s: get the one for this architecture", path, machineName(f.Machine), machineName(self.Machine))
+		return fmt.Errorf("%s is a program for %s, this host is %s: get the one for this architecture",
+			path, machineName(f.Machine), machineName(self.Machine))
 	}
 	return nil
 }
@@ -179,7 +180,8 @@ func firstLine(s string) string {
 
 // storeCandidate writes r to the candidate path if it matches sum and fits maxBinarySize.
 func storeCandidate(installed, sum string, r io.Reader) error {
-	err := fsx.WriteFrom(candidatePath(installed), &verifyingReader{r: io.LimitReader(r, maxBinarySize+1), sum: sum, h: sha256.New()}, 0o755, fsx.KeepOwner, fsx.KeepOwner)
+	err := fsx.WriteFrom(candidatePath(installed), &verifyingReader{r: io.LimitReader(r, maxBinarySize+1), sum: sum, h: sha256.New()},
+		0o755, fsx.KeepOwner, fsx.KeepOwner)
 	switch {
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("store the new program: %s, where the installed one lies, cannot be written: replace it by hand and restart pgha: %w", filepath.Dir(installed), err)

@@ -23,7 +23,8 @@ func TestStoreAndInstallCandidate(t *testing.T) {
 	if err := os.WriteFile(installed, []byte("one"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := storeCandidate(installed, sha256Hex("two"), strings.NewReader("tw")); err == nil || !strings.Contains(err.Error(), "checksum") {
+	if err := storeCandidate(installed, sha256Hex("two"), strings.NewReader("tw")); err == nil ||
+		!strings.Contains(err.Error(), "checksum") {
 		t.Errorf("half a program was taken: %v", err)
 	}
 	if err := installCandidate(installed); err == nil {
@@ -45,7 +46,8 @@ func TestStoreAndInstallCandidate(t *testing.T) {
 		if err := installCandidate(installed); err != nil {
 			t.Fatal(err)
 		}
-		if current, saved := readContent(t, installed), readContent(t, previousPath(installed)); current != step.next || saved != step.before {
+		if current, saved := readContent(t, installed), readContent(t, previousPath(installed)); current != step.next ||
+			saved != step.before {
 			t.Errorf("%q is installed and %q kept, want %q and %q", current, saved, step.next, step.before)
 		}
 	}
@@ -132,7 +134,8 @@ func TestLoadImage(t *testing.T) {
 		{name: "none"},
 		{name: "this image", file: &old, env: `{"installed":"/x/pgha","trial":"one"}`, trial: true},
 		{name: "started by a service manager", file: &old, failed: "it ended before", newFailure: true},
-		{name: "another process", file: &otherProcess, env: `{"installed":"/x/pgha","trial":"one"}`, failed: "it ended before", newFailure: true},
+		{name: "another process", file: &otherProcess, env: `{"installed":"/x/pgha","trial":"one"}`,
+			failed: "it ended before", newFailure: true},
 		{name: "gave way", file: &old, env: `{"installed":"/x/pgha","why":"no etcd"}`, failed: "no etcd", newFailure: true},
 		{name: "failed earlier", file: &failed, failed: "before"},
 		{name: "failed under a version that was replaced", file: &replaced, removed: true},
@@ -162,7 +165,8 @@ func TestLoadImage(t *testing.T) {
 			if im.failed != nil {
 				reason = im.failed.Failed
 			}
-			if (im.activeTrial() != nil) != c.trial || !strings.HasPrefix(reason, c.failed) || (reason == "") != (c.failed == "") || im.failureIsNew != c.newFailure {
+			if (im.activeTrial() != nil) != c.trial || !strings.HasPrefix(reason, c.failed) ||
+				(reason == "") != (c.failed == "") || im.failureIsNew != c.newFailure {
 				t.Errorf("trial %v, failed %q, news %t", im.activeTrial(), reason, im.failureIsNew)
 			}
 			if c.file == nil {
@@ -185,7 +189,8 @@ func TestExitedTrialRollsBack(t *testing.T) {
 		return im
 	}
 	var next *Reexec
-	if err := newImage().HandleExit(t.Context(), exitErr); !errors.As(err, &next) || next.Path != "/x/pgha" || next.state.Reason != exitErr.Error() {
+	if err := newImage().HandleExit(t.Context(), exitErr); !errors.As(err, &next) ||
+		next.Path != "/x/pgha" || next.state.Reason != exitErr.Error() {
 		t.Errorf("a trial that ended by itself: %v", err)
 	}
 	im := newImage()

@@ -79,5 +79,6 @@ func (n *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.Upg
 }
 
 func (n *Manager) describeRestart(context.Context, *node.Node, node.None) (api.Plan, error) {
-	return api.Plan{Title: fmt.Sprintf("Start pgha again on %s", n.Config.Name), Steps: []string{"PostgreSQL, Patroni and HAProxy go on."}}, nil
+	return api.Plan{Title: fmt.Sprintf("Start pgha again on %s", n.Config.Name),
+		Steps: []string{"PostgreSQL, Patroni and HAProxy go on."}}, nil
 }

@@ -129,7 +129,8 @@ func (n *Manager) serveUpload(w http.ResponseWriter, r *http.Request) {
 	}
 	defer n.binaryMu.Unlock()
 	if n.image.activeTrial() != nil {
-		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeConflict, Message: n.Config.Name + " has a new version on trial: wait until that is over"})
+		api.Reply(w, nil,
+			&cluster.Error{Code: cluster.CodeConflict, Message: n.Config.Name + " has a new version on trial: wait until that is over"})
 		return
 	}
 	api.Reply(w, struct{}{}, storeCandidate(n.image.Installed, r.URL.Query().Get("sha256"), r.Body))

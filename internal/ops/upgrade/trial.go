@@ -122,7 +122,8 @@ func (n *Manager) observeTrial(ctx context.Context, t *trial, start time.Time, f
 // RunTrial installs the version on trial once it is healthy, or rolls it back. Without an active trial it only reports a new failure.
 func (n *Manager) RunTrial(ctx context.Context) error {
 	if f := n.image.failed; f != nil && n.image.failureIsNew {
-		n.Event(api.EventUpgrade, n.Config.Name, f.Actor, "the upgrade to %s has failed, %s runs again: %s", f.Version, api.Version, f.Failed)
+		n.Event(api.EventUpgrade, n.Config.Name, f.Actor, "the upgrade to %s has failed, %s runs again: %s",
+			f.Version, api.Version, f.Failed)
 	}
 	t := n.image.activeTrial()
 	if t == nil {
@@ -166,7 +167,8 @@ func (n *Manager) install(ctx context.Context, t *trial) error {
 		n.Log.Error("cannot renew the unit file", "err", err)
 	}
 	now := n.health()
-	n.Event(api.EventUpgrade, n.Config.Name, t.Actor, "pgha was upgraded from %s to %s; %s", t.From, api.Version, describeProcessChanges(t.Before, now))
+	n.Event(api.EventUpgrade, n.Config.Name, t.Actor, "pgha was upgraded from %s to %s; %s",
+		t.From, api.Version, describeProcessChanges(t.Before, now))
 	return nil
 }
 

@@ -41,7 +41,8 @@ func TestReconcileUnit(t *testing.T) {
 		{"a table space, and systemd is busy", func() error { im.confirm(); return nil }, errors.New("busy"), 1},
 		{"once more", nil, nil, 1},
 		{"nothing new again", nil, nil, 0},
-		{"another one, and systemd is busy", func() error { return os.Symlink("/data3/fast", filepath.Join(tablespaces, "16385")) }, errors.New("busy"), 1},
+		{"another one, and systemd is busy", func() error { return os.Symlink("/data3/fast", filepath.Join(tablespaces, "16385")) },
+			errors.New("busy"), 1},
 		{"which is dropped", func() error { return os.Remove(filepath.Join(tablespaces, "16385")) }, nil, 1},
 		{"it is copied again", func() error { return errors.Join(os.RemoveAll(tablespaces), os.Remove(version)) }, nil, 0},
 	} {

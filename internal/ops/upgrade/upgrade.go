@@ -61,9 +61,11 @@ func planUpgrade(nodes []upgradeNode, req api.UpgradeRequest) ([]upgradeNode, er
 		if order, ok := node.CompareVersions(req.Version, m.version); !req.AllowOlder && m.version != req.Version {
 			switch {
 			case !ok:
-				return refuse(cluster.CodeConflict, "it cannot be told whether %s is newer than %s, which runs on %s: add --allow-older if it is what you want", req.Version, m.version, m.name)
+				return refuse(cluster.CodeConflict, "it cannot be told whether %s is newer than %s, which runs on %s: add --allow-older if it is what you want",
+					req.Version, m.version, m.name)
 			case order < 0:
-				return refuse(cluster.CodeConflict, "%s is older than %s, which runs on %s: add --allow-older if you want to go back", req.Version, m.version, m.name)
+				return refuse(cluster.CodeConflict, "%s is older than %s, which runs on %s: add --allow-older if you want to go back",
+					req.Version, m.version, m.name)
 			}
 		}
 		plan = append(plan, m)
@@ -135,7 +137,8 @@ func (n *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api
 			limit = readyTimeout // an earlier trial is still running
 		}
 		if err := n.awaitReady(ctx, o, limit); err != nil {
-			return api.UpgradeResult{}, &cluster.Error{Code: cluster.CodeConflict, Message: err.Error() + ": an upgrade takes a whole cluster (to change one node of a broken one: --node)"}
+			return api.UpgradeResult{}, &cluster.Error{Code: cluster.CodeConflict,
+				Message: err.Error() + ": an upgrade takes a whole cluster (to change one node of a broken one: --node)"}
 		}
 	}
 	for _, m := range plan {
@@ -248,7 +251,8 @@ func (n *Manager) stageBinary(ctx context.Context, o *ops.Run, name string, req 
 	case err != nil:
 		return fmt.Errorf("bring the program to %s: %w", name, err)
 	case st.Refused != "":
-		return &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("%s does not take %s, so nothing was changed: %s", name, req.Version, st.Refused)}
+		return &cluster.Error{Code: cluster.CodeConflict,
+			Message: fmt.Sprintf("%s does not take %s, so nothing was changed: %s", name, req.Version, st.Refused)}
 	case !st.Present || st.Version != req.Version:
 		return &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("%s has not got the program: run the command again", name)}
 	}
@@ -271,7 +275,8 @@ func (n *Manager) uploadBinary(ctx context.Context, m cluster.Member, req api.Up
 	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
 	defer cancel()
 	newBody := func() io.ReadCloser { return io.NopCloser(io.NewSectionReader(f, 0, st.Size())) }
-	r, err := http.NewRequestWithContext(ctx, http.MethodPut, "https://"+m.APIAddr()+pathProgram+"?sha256="+url.QueryEscape(req.SHA256), newBody())
+	r, err := http.NewRequestWithContext(ctx, http.MethodPut,
+		"https://"+m.APIAddr()+pathProgram+"?sha256="+url.QueryEscape(req.SHA256), newBody())
 	if err != nil {
 		return fmt.Errorf("make request: %w", err)
 	}
@@ -282,7 +287,9 @@ func (n *Manager) uploadBinary(ctx context.Context, m cluster.Member, req api.Up
 
 // activateBinary starts the trial on a node and waits until the binary is installed. For this node it only schedules the trial
 // and returns it.
-func (n *Manager) activateBinary(ctx context.Context, o *ops.Run, u upgradeNode, before api.Report, req api.UpgradeRequest) (*api.UpgradeReport, error) {
+func (n *Manager) activateBinary(
+	ctx context.Context, o *ops.Run, u upgradeNode, before api.Report, req api.UpgradeRequest,
+) (*api.UpgradeReport, error) {
 	if u.name == n.Config.Name {
 		if u.trial {
 			return n.image.Report(), nil
@@ -314,7 +321,8 @@ func (n *Manager) activateBinary(ctx context.Context, o *ops.Run, u upgradeNode,
 		return nil, err
 	}
 	if a, b := before.Postgres.Postmaster, after.Postgres.Postmaster; a != 0 && a != b {
-		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("PostgreSQL on %s was started again during the upgrade (process %d, then %d), which must not be: see pgha logs patroni there before you go on", u.name, a, b)}
+		return nil, &cluster.Error{Code: cluster.CodeConflict,
+			Message: fmt.Sprintf("PostgreSQL on %s was started again during the upgrade (process %d, then %d), which must not be: see pgha logs patroni there before you go on", u.name, a, b)}
 	}
 	o.Report("%s: runs %s; %s", u.name, req.Version, describeProcessChanges(healthFromReport(before), healthFromReport(after)))
 	return nil, nil
@@ -348,7 +356,8 @@ func (n *Manager) watchTrial(ctx context.Context, m cluster.Member, t *api.Upgra
 		case r.Upgrade == nil && r.Version == t.Version:
 			return r, nil
 		case r.Upgrade != nil && r.Upgrade.ID == t.ID && r.Upgrade.Failed != "":
-			return r, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("%s runs %s again, as %s has failed there: %s", m.Name, r.Version, t.Version, r.Upgrade.Failed)}
+			return r, &cluster.Error{Code: cluster.CodeConflict,
+				Message: fmt.Sprintf("%s runs %s again, as %s has failed there: %s", m.Name, r.Version, t.Version, r.Upgrade.Failed)}
 		default:
 			last = fmt.Errorf("it runs %s, on trial", r.Version)
 		}
@@ -357,7 +366,8 @@ func (n *Manager) watchTrial(ctx context.Context, m cluster.Member, t *api.Upgra
 		case ctx.Err() != nil:
 			return api.Report{}, fmt.Errorf("wait for %s with %s: %w", m.Name, t.Version, last)
 		default:
-			return api.Report{}, &cluster.Error{Code: cluster.CodeUnavailable, Message: fmt.Sprintf("%s does not become healthy with %s (%v): see systemctl status pgha there", m.Name, t.Version, last)}
+			return api.Report{}, &cluster.Error{Code: cluster.CodeUnavailable,
+				Message: fmt.Sprintf("%s does not become healthy with %s (%v): see systemctl status pgha there", m.Name, t.Version, last)}
 		}
 	}
 }

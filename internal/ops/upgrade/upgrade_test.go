@@ -27,18 +27,26 @@ func TestPlanUpgrade(t *testing.T) {
 		refuse string
 	}{
 		{name: "witness first, primary last", nodes: nodes(nil), req: api.UpgradeRequest{Version: "v1.1.0"}, want: "witness n2 n1"},
-		{name: "wherever the primary is", nodes: nodes(func(n1, n2, _ *upgradeNode) { n1.leader, n2.leader = false, true }), req: api.UpgradeRequest{Version: "v1.1.0"}, want: "witness n1 n2"},
+		{name: "wherever the primary is", nodes: nodes(func(n1, n2, _ *upgradeNode) { n1.leader, n2.leader = false, true }),
+			req: api.UpgradeRequest{Version: "v1.1.0"}, want: "witness n1 n2"},
 		{name: "everywhere already", nodes: nodes(nil), req: api.UpgradeRequest{Version: "v1.0.0"}},
-		{name: "interrupted after the witness", nodes: nodes(func(_, _, w *upgradeNode) { w.version = "v1.1.0" }), req: api.UpgradeRequest{Version: "v1.1.0"}, want: "n2 n1"},
-		{name: "interrupted during a trial", nodes: nodes(func(_, _, w *upgradeNode) { w.version, w.trial = "v1.1.0", true }), req: api.UpgradeRequest{Version: "v1.1.0"}, want: "witness n2 n1"},
+		{name: "interrupted after the witness", nodes: nodes(func(_, _, w *upgradeNode) { w.version = "v1.1.0" }),
+			req: api.UpgradeRequest{Version: "v1.1.0"}, want: "n2 n1"},
+		{name: "interrupted during a trial", nodes: nodes(func(_, _, w *upgradeNode) { w.version, w.trial = "v1.1.0", true }),
+			req: api.UpgradeRequest{Version: "v1.1.0"}, want: "witness n2 n1"},
 		{name: "older", nodes: nodes(nil), req: api.UpgradeRequest{Version: "v0.9.0"}, refuse: "older than v1.0.0"},
-		{name: "older on one", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.version = "v1.2.0" }), req: api.UpgradeRequest{Version: "v1.1.0"}, refuse: "older than v1.2.0, which runs on n2"},
+		{name: "older on one", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.version = "v1.2.0" }),
+			req: api.UpgradeRequest{Version: "v1.1.0"}, refuse: "older than v1.2.0, which runs on n2"},
 		{name: "older, and meant", nodes: nodes(nil), req: api.UpgradeRequest{Version: "v0.9.0", AllowOlder: true}, want: "witness n2 n1"},
 		{name: "of no known order", nodes: nodes(nil), req: api.UpgradeRequest{Version: "dev"}, refuse: "--allow-older"},
-		{name: "of no known order, and meant", nodes: nodes(nil), req: api.UpgradeRequest{Version: "dev", AllowOlder: true}, want: "witness n2 n1"},
-		{name: "a node does not answer", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.reachable, n2.version = false, "" }), req: api.UpgradeRequest{Version: "v1.1.0"}, refuse: "n2 does not answer"},
-		{name: "one node", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.reachable = false }), req: api.UpgradeRequest{Version: "v1.1.0", Node: "n1"}, want: "n1"},
-		{name: "one node that does not answer", nodes: nodes(func(n1, _, _ *upgradeNode) { n1.reachable = false }), req: api.UpgradeRequest{Version: "v1.1.0", Node: "n1"}, refuse: "n1 does not answer"},
+		{name: "of no known order, and meant", nodes: nodes(nil),
+			req: api.UpgradeRequest{Version: "dev", AllowOlder: true}, want: "witness n2 n1"},
+		{name: "a node does not answer", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.reachable, n2.version = false, "" }),
+			req: api.UpgradeRequest{Version: "v1.1.0"}, refuse: "n2 does not answer"},
+		{name: "one node", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.reachable = false }),
+			req: api.UpgradeRequest{Version: "v1.1.0", Node: "n1"}, want: "n1"},
+		{name: "one node that does not answer", nodes: nodes(func(n1, _, _ *upgradeNode) { n1.reachable = false }),
+			req: api.UpgradeRequest{Version: "v1.1.0", Node: "n1"}, refuse: "n1 does not answer"},
 		{name: "an unknown node", nodes: nodes(nil), req: api.UpgradeRequest{Version: "v1.1.0", Node: "n9"}, refuse: "n1, n2, witness"},
 	} {
 		plan, err := planUpgrade(c.nodes, c.req)
@@ -81,10 +89,12 @@ func TestNotReadyReason(t *testing.T) {
 		{"a node is away", "n2 does not answer", status(func(s *api.Status) { s.Members[1].Reachable = false })},
 		{"a node starts", "waiting for etcd", status(func(s *api.Status) { s.Members[2].Waiting = "waiting for etcd" })},
 		{"a node on trial", "v2 on trial", status(func(s *api.Status) { s.Members[2].Upgrade = &api.UpgradeReport{Version: "v2"} })},
-		{"a trial that has failed", "", status(func(s *api.Status) { s.Members[2].Upgrade = &api.UpgradeReport{Version: "v2", Failed: "so"} })},
+		{"a trial that has failed",
+			"", status(func(s *api.Status) { s.Members[2].Upgrade = &api.UpgradeReport{Version: "v2", Failed: "so"} })},
 		{"its etcd is away", "the etcd of witness does not run", status(func(s *api.Status) { s.Members[2].EtcdAway = api.EtcdStopped })},
 		{"out of etcd", "no part in etcd", status(func(s *api.Status) { s.Members[2].Etcd = api.EtcdNone })},
-		{"no replica", "no running replica on n2 (starting)", status(func(s *api.Status) { s.Members[1].Postgres, s.Members[1].State = "", "starting" })},
+		{"no replica", "no running replica on n2 (starting)",
+			status(func(s *api.Status) { s.Members[1].Postgres, s.Members[1].State = "", "starting" })},
 		{"unknown lag", "n2 is behind", status(func(s *api.Status) { s.Members[1].LagBytes = -1 })},
 		{"not in sync", "alone", status(func(s *api.Status) { s.Promise = api.Promise{Text: "commits are on n1 alone"} })},
 	} {
@@ -95,7 +105,8 @@ func TestNotReadyReason(t *testing.T) {
 }
 
 func TestDecideTrial(t *testing.T) {
-	baseline := health{Problems: []string{"firewall"}, Children: map[string]int{"patroni": 1, "haproxy": 2}, Postgres: api.Primary, Postmaster: 3}
+	baseline := health{Problems: []string{"firewall"}, Children: map[string]int{"patroni": 1, "haproxy": 2},
+		Postgres: api.Primary, Postmaster: 3}
 	healthy := trialObservation{before: baseline, now: baseline, etcdHasLeader: true, reconciled: true, ownsGate: true, gateOpen: true}
 	for _, c := range []struct {
 		name   string
@@ -107,12 +118,14 @@ func TestDecideTrial(t *testing.T) {
 		{"no leader of etcd", func(o *trialObservation) { o.etcdHasLeader = false }, trialWait, "etcd"},
 		{"nothing read", func(o *trialObservation) { o.reconciled = false }, trialWait, "state"},
 		{"Patroni is gone", func(o *trialObservation) { o.now.Children = map[string]int{"haproxy": 2} }, trialWait, "patroni"},
-		{"Patroni was started again", func(o *trialObservation) { o.now.Children = map[string]int{"patroni": 9, "haproxy": 2} }, trialConfirm, ""},
+		{"Patroni was started again", func(o *trialObservation) { o.now.Children = map[string]int{"patroni": 9, "haproxy": 2} },
+			trialConfirm, ""},
 		{"Patroni did not run before", func(o *trialObservation) { o.before.Children, o.now.Children = nil, nil }, trialConfirm, ""},
 		{"PostgreSQL is gone", func(o *trialObservation) { o.now.Postgres = "" }, trialWait, "PostgreSQL"},
 		{"PostgreSQL did not run before", func(o *trialObservation) { o.before.Postgres, o.now.Postgres = "", "" }, trialConfirm, ""},
 		{"the primary's gate is shut", func(o *trialObservation) { o.gateOpen = false }, trialWait, "gate"},
-		{"a replica's gate is shut", func(o *trialObservation) { o.ownsGate, o.gateOpen, o.now.Postgres = false, false, api.Replica }, trialConfirm, ""},
+		{"a replica's gate is shut", func(o *trialObservation) { o.ownsGate, o.gateOpen, o.now.Postgres = false, false, api.Replica },
+			trialConfirm, ""},
 		{"a new problem", func(o *trialObservation) {
 			o.now.Problems, o.problemTexts = []string{"firewall", "gate"}, map[string]string{"gate": "the kernel refuses it"}
 		}, trialWait, "a problem with its gate: the kernel refuses it"},

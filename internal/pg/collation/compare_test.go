@@ -28,7 +28,8 @@ func TestFractionDone(t *testing.T) {
 		blocks, tuples float64
 	}{
 		{"initializing", 0, 0}, {"building index: scanning table", 0.5, 0}, {"building index: sorting live tuples", 1, 0},
-		{"building index: loading tuples in tree", 1, 0.5}, {"waiting for writers before validation", 1, 1}, {"index validation: scanning index", 0.5, 0},
+		{"building index: loading tuples in tree", 1, 0.5}, {"waiting for writers before validation", 1, 1},
+		{"index validation: scanning index", 0.5, 0},
 		{"index validation: scanning table", 0.5, 0}, {"waiting for old snapshots", 0, 0},
 	} {
 		got := fractionDone(p.phase, p.blocks, p.tuples)
@@ -55,7 +56,8 @@ func TestCanRefresh(t *testing.T) {
 		{"another order of partitions", Order{Change: Changed, Rules: []string{"x"}}, false, nil, false},
 		{"made again", Order{Change: Changed, Indexes: 1}, true, nil, true},
 		{"made again, with duplicates", Order{Change: Changed, Indexes: 2, oid: 7}, true, []Violation{{collationOIDs: []uint32{7}}}, false},
-		{"made again, with another's duplicates", Order{Change: Changed, Indexes: 2, oid: 7}, true, []Violation{{collationOIDs: []uint32{8}}}, true},
+		{"made again, with another's duplicates", Order{Change: Changed, Indexes: 2, oid: 7},
+			true, []Violation{{collationOIDs: []uint32{8}}}, true},
 	} {
 		if got := canRefresh(c.mismatch, c.rebuilt, c.violations); got != c.want {
 			t.Errorf("%s: %t", c.name, got)

@@ -230,7 +230,9 @@ func fractionDone(phase string, blocks, tuples float64) float64 {
 
 // Refresh records the host's collation versions where that hides no problem: a collation must have no violation and, if it is
 // suspect, its indexes must have been rebuilt. It returns the number refreshed and the collations skipped.
-func Refresh(ctx context.Context, dial DialFunc, d Database, rebuilt bool, violations []Violation) (refreshed int, skipped []Order, err error) {
+func Refresh(
+	ctx context.Context, dial DialFunc, d Database, rebuilt bool, violations []Violation,
+) (refreshed int, skipped []Order, err error) {
 	conn, err := dial.open(ctx)
 	if err != nil {
 		return 0, nil, err

@@ -59,7 +59,8 @@ func TestReindex(t *testing.T) {
 		names = append(names, i.Name)
 	}
 	slices.Sort(names)
-	want := []string{`"My ""Shop"."Wörds of 'x'_pkey"`, `public."one of each"`, "public.lower_word_idx", "public.of_some", "public.upper_word_idx"}
+	want := []string{`"My ""Shop"."Wörds of 'x'_pkey"`, `public."one of each"`,
+		"public.lower_word_idx", "public.of_some", "public.upper_word_idx"}
 	if !slices.Equal(names, want) {
 		t.Errorf("it would make %q anew, want %q", names, want)
 	}
@@ -74,7 +75,8 @@ func TestReindex(t *testing.T) {
 
 	// The index misses rows and therefore admits duplicates.
 	const table = `"My ""Shop"."Wörds of 'x'"`
-	inserted := s.exec(t, name, `WITH w AS (INSERT INTO `+table+` SELECT word, 0 FROM `+table+` ON CONFLICT DO NOTHING RETURNING 1) SELECT count(*) FROM w`)
+	inserted := s.exec(t, name,
+		`WITH w AS (INSERT INTO `+table+` SELECT word, 0 FROM `+table+` ON CONFLICT DO NOTHING RETURNING 1) SELECT count(*) FROM w`)
 	if inserted == "0" {
 		t.Fatal("the index is right: there is nothing to test")
 	}
@@ -83,7 +85,8 @@ func TestReindex(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(violations) < 2 || !strings.Contains(violations[0].Description, "2 rows with '") || !strings.Contains(violations[0].RowsSQL, "WHERE ctid IN ('(") || len(*rebuilt) != len(want)-1 {
+	if len(violations) < 2 || !strings.Contains(violations[0].Description, "2 rows with '") ||
+		!strings.Contains(violations[0].RowsSQL, "WHERE ctid IN ('(") || len(*rebuilt) != len(want)-1 {
 		t.Fatalf("made %q, found %+v", *rebuilt, violations)
 	}
 	if got := s.exec(t, name, violations[0].RowsSQL); got == "" {

@@ -34,7 +34,8 @@ func mustInspect(t *testing.T, dial DialFunc) Database {
 // A running rebuild locks out other runs, and its leftover index does not hinder a retry.
 func TestInterruptedReindex(t *testing.T) {
 	s := newServer(t)
-	s.exec(t, "postgres", `CREATE TABLE words AS SELECT i::text AS word FROM generate_series(1, 100) i`, `CREATE COLLATION old (provider = icu, locale = 'lv')`,
+	s.exec(t, "postgres", `CREATE TABLE words AS SELECT i::text AS word FROM generate_series(1, 100) i`,
+		`CREATE COLLATION old (provider = icu, locale = 'lv')`,
 		`CREATE INDEX of_words ON words (word COLLATE old)`, `UPDATE pg_collation SET collversion = '1' WHERE collname = 'old'`)
 	dial := s.dialer("postgres")
 	writer, err := dial(t.Context())

@@ -21,7 +21,8 @@ func newServer(t *testing.T, locales ...string) server {
 	t.Helper()
 	pg := pgserver.New(t, "--locale=C.UTF-8")
 	for _, l := range locales {
-		if out, err := exec.CommandContext(t.Context(), "localedef", "-i", l, "-f", "UTF-8", filepath.Join(pg.Dir, l+".utf8")).CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(t.Context(), "localedef", "-i", l,
+			"-f", "UTF-8", filepath.Join(pg.Dir, l+".utf8")).CombinedOutput(); err != nil {
 			t.Fatalf("make the locale %s (package locales): %v: %s", l, err, out)
 		}
 	}

@@ -15,7 +15,8 @@ const maxExamples = 5
 // findDuplicates describes the rows that prevent rebuilding a unique index. pgErr is PostgreSQL's error for the first conflict.
 func findDuplicates(ctx context.Context, conn *pgx.Conn, i Index, pgErr *pgconn.PgError) (*Violation, error) {
 	f := &Violation{
-		Description:   fmt.Sprintf("%s has rows that its index %s does not allow together: %s", i.Table, i.Name, strings.TrimSuffix(pgErr.Detail, ".")),
+		Description: fmt.Sprintf("%s has rows that its index %s does not allow together: %s",
+			i.Table, i.Name, strings.TrimSuffix(pgErr.Detail, ".")),
 		RowsSQL:       fmt.Sprintf("SELECT * FROM %s", i.Table),
 		collationOIDs: i.collationOIDs,
 	}

@@ -277,7 +277,8 @@ func Render(c Config) ([]byte, error) {
 		On        func(port uint16) string
 	}{
 		Config: c, On: c.bind, T: t, StatsHash: statsPasswordHash(c.StatsUser, c.StatsPassword), Waiting: placeholderServer,
-		Live: backendLive, Hope: backendGrace, Patience: t.graceSeconds(), Files: 2*3*c.MaxConn + reservedFDs, Loopback: loopback, Here: loopback,
+		Live: backendLive, Hope: backendGrace, Patience: t.graceSeconds(),
+		Files: 2*3*c.MaxConn + reservedFDs, Loopback: loopback, Here: loopback,
 		Backends: []backend{
 			// No CutWhenDown: a restarting or hung Patroni fails its checks while PostgreSQL keeps serving. Only
 			// Runtime.ShutdownSessions closes sessions to a primary, after another node has taken over. A demoted primary closes

@@ -19,7 +19,8 @@ be_rw,BACKEND,4,2,10,30,400,5000,6,UP,70,1,,,,,,
 	must(t, err)
 	want := []ServerStat{
 		{Backend: "be_rw", Server: "n1", Status: "UP", Up: true, Addr: "10.0.0.1:5442", CheckStatus: "L7OK", CheckCode: 200,
-			CheckDuration: 12 * time.Millisecond, LastChange: 70 * time.Second, Queue: 1, Sessions: 2, SessionsTotal: 30, BytesIn: 400, BytesOut: 5000, ConnectErrors: 6},
+			CheckDuration: 12 * time.Millisecond, LastChange: 70 * time.Second, Queue: 1, Sessions: 2,
+			SessionsTotal: 30, BytesIn: 400, BytesOut: 5000, ConnectErrors: 6},
 		{Backend: "be_rw", Server: "n2", Status: "DOWN 1/2", Addr: "10.0.0.2:5442", CheckStatus: "L6RSP",
 			CheckDuration: 3 * time.Millisecond, CheckMessage: "SSL handshake failure, or so", LastChange: 8 * time.Second},
 	}
@@ -33,7 +34,8 @@ be_rw,BACKEND,4,2,10,30,400,5000,6,UP,70,1,,,,,,
 	if diff := cmp.Diff(wantSums, got.Proxies); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
-	for name, bad := range map[string]string{"nothing": "", "other columns": "# a,b\n1,2\n", "an open quote": "# pxname,svname,status,type\n\"a\n", "a refusal": "Permission denied\n"} {
+	for name, bad := range map[string]string{"nothing": "", "other columns": "# a,b\n1,2\n",
+		"an open quote": "# pxname,svname,status,type\n\"a\n", "a refusal": "Permission denied\n"} {
 		if s, err := ParseStat([]byte(bad)); err == nil {
 			t.Errorf("%s gives %+v", name, s)
 		}
@@ -55,7 +57,8 @@ func TestParseProcesses(t *testing.T) {
 	if diff := cmp.Diff(want, got, cmp.AllowUnexported(processList{})); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
-	for _, bad := range []string{"", "Unknown command", strings.Replace(response, "1162", "x", 1), strings.Replace(response, "5 [", "x [", 1)} {
+	for _, bad := range []string{"", "Unknown command", strings.Replace(response, "1162", "x", 1),
+		strings.Replace(response, "5 [", "x [", 1)} {
 		if p, err := parseProcesses(bad); err == nil {
 			t.Errorf("%q gives %+v", bad, p)
 		}

@@ -91,7 +91,8 @@ func (l *testEnv) testView(t *testing.T, leader, standby *node) {
 		v = l.view(t)
 		a, _ := v.Member(leader.conf.Name)
 		b, _ := v.Member(standby.conf.Name)
-		if a.State != "running" || b.State != "running" || a.XLogLocation == 0 || b.XLogLocation == 0 || b.Timeline == 0 || len(v.Sync.Standbys) == 0 {
+		if a.State != "running" || b.State != "running" || a.XLogLocation == 0 ||
+			b.XLogLocation == 0 || b.Timeline == 0 || len(v.Sync.Standbys) == 0 {
 			return fmt.Errorf("the view is %+v", v)
 		}
 		return nil
@@ -215,7 +216,8 @@ func (n *node) testLogClean(t *testing.T) {
 	data, err := os.ReadFile(n.log)
 	must(t, err)
 	for line := range strings.Lines(string(data)) {
-		if strings.Contains(line, "ERROR") && (strings.Contains(line, "slot") || strings.Contains(line, "Invalid") || strings.Contains(line, "certificate")) {
+		if strings.Contains(line, "ERROR") &&
+			(strings.Contains(line, "slot") || strings.Contains(line, "Invalid") || strings.Contains(line, "certificate")) {
 			t.Errorf("%s logged: %s", n.conf.Name, line)
 		}
 	}

@@ -46,10 +46,12 @@ func TestDataDir(t *testing.T) {
 		t.Fatalf("initdb: %v: %s", err, out)
 	}
 	info := inspect(DataDirValid)
-	if out, err := exec.Command(l.pgBin+"/pg_controldata", "-D", dir).Output(); err != nil || info.SystemID == "" || !strings.Contains(string(out), info.SystemID) {
+	if out, err := exec.Command(l.pgBin+"/pg_controldata", "-D", dir).Output(); err != nil ||
+		info.SystemID == "" || !strings.Contains(string(out), info.SystemID) {
 		t.Errorf("system identifier %q, pg_controldata says %s, %v", info.SystemID, out, err)
 	}
-	if info.Major != l.pgMajor || !info.CleanShutdown || info.Running || info.Standby || !info.HasConfig || info.HasTablespaces || info.UID != int(cred.Uid) {
+	if info.Major != l.pgMajor || !info.CleanShutdown || info.Running || info.Standby ||
+		!info.HasConfig || info.HasTablespaces || info.UID != int(cred.Uid) {
 		t.Errorf("after initdb: %+v", info)
 	}
 
@@ -83,10 +85,12 @@ func fileExists(path string) bool {
 func TestEmptyDataDir(t *testing.T) {
 	root := t.TempDir()
 	dir, tablespace, wal, other := root+"/data", root+"/space", root+"/wal", root+"/other"
-	for _, d := range []string{dir + "/global", dir + "/pg_tblspc", dir + "/base/1", tablespace + "/PG_15_202209061/5", wal + "/archive_status", other} {
+	for _, d := range []string{dir + "/global", dir + "/pg_tblspc", dir + "/base/1",
+		tablespace + "/PG_15_202209061/5", wal + "/archive_status", other} {
 		must(t, os.MkdirAll(d, 0o700))
 	}
-	files := []string{dir + "/global/pg_control", dir + "/PG_VERSION", dir + "/base/1/2", tablespace + "/PG_15_202209061/5/6", wal + "/000000010000000000000001", other + "/file"}
+	files := []string{dir + "/global/pg_control", dir + "/PG_VERSION", dir + "/base/1/2",
+		tablespace + "/PG_15_202209061/5/6", wal + "/000000010000000000000001", other + "/file"}
 	for _, f := range files {
 		must(t, os.WriteFile(f, nil, 0o600))
 	}

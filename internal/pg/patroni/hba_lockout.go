@@ -12,7 +12,8 @@ func FindLockoutRule(rules []string, members []netip.Addr) string {
 	for _, m := range members {
 		for _, r := range rules {
 			f := strings.Fields(r)
-			if len(f) < 5 || !slices.Contains(strings.Split(f[1], ","), "all") || !slices.Contains(strings.Split(f[2], ","), "all") || !hbaAddressMatches(f[3], m) {
+			if len(f) < 5 || !slices.Contains(strings.Split(f[1], ","), "all") ||
+				!slices.Contains(strings.Split(f[2], ","), "all") || !hbaAddressMatches(f[3], m) {
 				continue
 			}
 			if f[4] == "reject" {

@@ -116,7 +116,8 @@ func CheckHBAShadowing(rules, added []string) error {
 			continue
 		}
 		for _, first := range rules[:i] {
-			if a, b := strings.Fields(first), strings.Fields(r); len(a) >= 5 && len(b) >= 5 && !slices.Equal(a[4:], b[4:]) && hbaCovers(a, b) {
+			if a, b :=
+				strings.Fields(first), strings.Fields(r); len(a) >= 5 && len(b) >= 5 && !slices.Equal(a[4:], b[4:]) && hbaCovers(a, b) {
 				return fmt.Errorf("hba rule %q would never count: PostgreSQL takes the first rule that fits, and that is %q. Put it before that one: pgha config edit", r, first)
 			}
 		}
@@ -129,7 +130,8 @@ func CheckHBAShadowing(rules, added []string) error {
 func hbaCovers(first, other []string) bool {
 	databases, users := strings.Split(first[1], ","), strings.Split(first[2], ",")
 	for name := range strings.SplitSeq(other[1], ",") {
-		if !slices.Contains(databases, name) && (name == "replication" || !slices.Contains(databases, "all")) { // "all" excludes replication
+		// "all" excludes replication
+		if !slices.Contains(databases, name) && (name == "replication" || !slices.Contains(databases, "all")) {
 			return false
 		}
 	}

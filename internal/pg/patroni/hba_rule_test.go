@@ -79,7 +79,8 @@ func TestCheckHBAShadowing(t *testing.T) {
 	} {
 		first, added := "hostssl "+c.first, "hostssl "+c.added
 		err := CheckHBAShadowing([]string{first, added}, []string{added})
-		if (err != nil) != c.shadowed || err != nil && !(strings.Contains(err.Error(), first) && strings.Contains(err.Error(), "pgha config edit")) {
+		if (err != nil) != c.shadowed ||
+			err != nil && !(strings.Contains(err.Error(), first) && strings.Contains(err.Error(), "pgha config edit")) {
 			t.Errorf("%q behind %q: %v", added, first, err)
 		}
 		if err := CheckHBAShadowing([]string{first, added}, nil); err != nil {

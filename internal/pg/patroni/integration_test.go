@@ -54,7 +54,8 @@ func (n *node) testBootstrap(t *testing.T) {
 		info.CleanShutdown || info.Standby || !info.HasConfig || info.UID != l.uid {
 		t.Errorf("InspectDataDir: %+v, want that of the running %s", info, status.SystemID)
 	}
-	if out, err := exec.Command(l.pgBin+"/pg_controldata", "-D", n.conf.DataDir).Output(); err != nil || !regexp.MustCompile(`checksum version: +[1-9]`).Match(out) {
+	if out, err := exec.Command(l.pgBin+"/pg_controldata", "-D", n.conf.DataDir).Output(); err != nil ||
+		!regexp.MustCompile(`checksum version: +[1-9]`).Match(out) {
 		t.Errorf("data checksums are off: %s, %v", out, err)
 	}
 }
@@ -100,7 +101,8 @@ func (n *node) connect(t *testing.T, user, password, database string, tlsConfig 
 // connectSuperuser logs in over the socket with peer authentication.
 func (n *node) connectSuperuser(t *testing.T) *pgx.Conn {
 	t.Helper()
-	conn, err := pgx.Connect(t.Context(), fmt.Sprintf("host=%s port=%d user=%s database=postgres", n.conf.SocketDir, n.conf.Ports.Postgres, Superuser))
+	conn, err := pgx.Connect(t.Context(),
+		fmt.Sprintf("host=%s port=%d user=%s database=postgres", n.conf.SocketDir, n.conf.Ports.Postgres, Superuser))
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
 	return conn
@@ -200,7 +202,8 @@ func (n *node) testRoleSQL(t *testing.T) {
 		{"ALTER ROLE rewinder REPLICATION", "rewinder may replicate"},
 		{"ALTER ROLE rewinder CREATEROLE", "rewinder has rights that it needs not"},
 		{"ALTER ROLE rewinder CONNECTION LIMIT 0", "rewinder has a limit of connections"},
-		{"REVOKE EXECUTE ON FUNCTION pg_stat_file(text, boolean) FROM rewinder", "rewinder may not call pg_catalog.pg_stat_file(text, boolean)"},
+		{"REVOKE EXECUTE ON FUNCTION pg_stat_file(text, boolean) FROM rewinder",
+			"rewinder may not call pg_catalog.pg_stat_file(text, boolean)"},
 		{"DROP OWNED BY rewinder; DROP ROLE rewinder", "rewinder does not exist"},
 		{"DROP OWNED BY pgha_monitor; DROP ROLE pgha_monitor", "pgha_monitor does not exist"},
 		{"REVOKE CONNECT ON DATABASE postgres FROM PUBLIC, rewinder", "rewinder may not connect to the database postgres"},

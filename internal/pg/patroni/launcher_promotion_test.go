@@ -32,7 +32,8 @@ print('a primary', Node(True).is_healthiest_node(), Node(True).enforce_primary_r
 `
 
 func TestLauncherBlocksPromotionOnEtcdMismatch(t *testing.T) {
-	runLauncherScript(t, etcdMismatchScript, "\nbefore True waiting until", "\nfound  True promoted\n", "\ngives up the key\nfound it differs False not promoted: it differs\n", "\na primary True promoted\n")
+	runLauncherScript(t, etcdMismatchScript, "\nbefore True waiting until", "\nfound  True promoted\n",
+		"\ngives up the key\nfound it differs False not promoted: it differs\n", "\na primary True promoted\n")
 }
 
 // walCheckScript makes a fake daemon give each possible response, and then none.

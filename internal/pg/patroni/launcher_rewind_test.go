@@ -103,7 +103,8 @@ print(runner.last_error)
 `
 
 func TestLauncherKillsHungTransfers(t *testing.T) {
-	runLauncherScript(t, hungTransfers, "\norphan -9 other None\n", "\nstatus: the last copy from the primary failed and is retried: error: True\n",
+	runLauncherScript(t, hungTransfers, "\norphan -9 other None\n",
+		"\nstatus: the last copy from the primary failed and is retried: error: True\n",
 		"\npg_rewind made no progress for 1 s\n")
 }
 

@@ -43,5 +43,6 @@ for leads in (True, False):
 // On the primary, Patroni neither drops slots that clients created nor recreates slots that they dropped. Its behaviour on a
 // replica is unchanged.
 func TestLauncherKeepsClientsSlots(t *testing.T) {
-	runLauncherScript(t, dropSlotsScript, "\nleads drops and wants cdc declared n2\n", "\nfollows drops barman new other and wants cdc declared gone n2 other\n")
+	runLauncherScript(t, dropSlotsScript, "\nleads drops and wants cdc declared n2\n",
+		"\nfollows drops barman new other and wants cdc declared gone n2 other\n")
 }

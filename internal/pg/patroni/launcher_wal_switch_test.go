@@ -35,5 +35,6 @@ for slots in ([], [(1,)], None):
 
 // A new primary skips ahead in its WAL if it has logical consumers. The promotion succeeds in any case.
 func TestLauncherSwitchesWALAfterPromotion(t *testing.T) {
-	runLauncherScript(t, walSwitchScript, "\nwaited []\nSELECT pg_catalog.pg_switch_wal()\nSELECT pg_catalog.pg_create_restore_point('pgha')\nSELECT pg_catalog.pg_switch_wal()\nwaited [(1,)]\n", "\nwaited None\n")
+	runLauncherScript(t, walSwitchScript,
+		"\nwaited []\nSELECT pg_catalog.pg_switch_wal()\nSELECT pg_catalog.pg_create_restore_point('pgha')\nSELECT pg_catalog.pg_switch_wal()\nwaited [(1,)]\n", "\nwaited None\n")
 }

@@ -22,7 +22,8 @@ var exceptionChainLines = []string{
 // in one line. They remain in Patroni's own log file.
 var routineMessages = []string{
 	"no action.", "Lock owner: ", "bootstrap in progress", "manual failover: demote in progress", "server signaled",
-	"Got response from ", "Local timeline=", "primary_timeline=", "primary: history=", "cleared rewind state", "updated leader lock during promote",
+	"Got response from ", "Local timeline=", "primary_timeline=", "primary: history=",
+	"cleared rewind state", "updated leader lock during promote",
 	"closed patroni connection", "establishing a new patroni connection", "postmaster pid=", "Selected new etcd server ",
 	"No PostgreSQL configuration items changed",
 }
@@ -56,7 +57,8 @@ func IsLogContinuation(lines []string, line string) bool {
 		return false
 	}
 	// The exception follows the stack frames, which Python indents with spaces.
-	return isIndented(line) || slices.Contains(exceptionChainLines, line) || strings.HasPrefix(last, " ") && !logLinePattern.MatchString(line)
+	return isIndented(line) || slices.Contains(exceptionChainLines, line) ||
+		strings.HasPrefix(last, " ") && !logLinePattern.MatchString(line)
 }
 
 // ParseLogLine splits a record of Patroni's log into its level and message. If the record has a traceback, the exception is
@@ -82,7 +84,8 @@ func ParseLogLine(record string) (slog.Level, string) {
 	if disconnectPattern.MatchString(exception) && (msg == traceback || strings.HasPrefix(msg, threadFailed)) {
 		level = slog.LevelDebug
 	}
-	return level, strings.TrimPrefix(strings.TrimPrefix(strings.TrimSuffix(msg, ":")+": "+exception, strings.TrimSuffix(traceback, ":")), ": ")
+	return level, strings.TrimPrefix(strings.TrimPrefix(strings.TrimSuffix(msg, ":")+": "+exception, strings.TrimSuffix(traceback, ":")),
+		": ")
 }
 
 func parseLogLine(line string) (slog.Level, string) {
@@ -98,7 +101,8 @@ func parseLogLine(line string) (slog.Level, string) {
 		return level, strings.TrimRight(line, " \r")
 	}
 	if m[1] == "INFO" && slices.ContainsFunc(routineMessages, func(p string) bool { return strings.HasPrefix(m[2], p) }) ||
-		m[1] == "INFO" && (strings.HasPrefix(m[2], "pre_promote script") || strings.HasPrefix(m[2], "before_stop script")) && strings.HasSuffix(strings.TrimSpace(m[2]), "exited with 0") ||
+		m[1] == "INFO" && (strings.HasPrefix(m[2], "pre_promote script") || strings.HasPrefix(m[2], "before_stop script")) &&
+			strings.HasSuffix(strings.TrimSpace(m[2]), "exited with 0") ||
 		m[1] == "WARNING" && strings.HasPrefix(m[2], requestFailed) { // the exception that follows sets the severity
 		return slog.LevelDebug, m[2]
 	}

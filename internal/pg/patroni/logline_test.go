@@ -14,12 +14,16 @@ func TestParseLogLine(t *testing.T) {
 		level slog.Level
 		msg   string
 	}{
-		{"2026-11-23 09:00:00,123 INFO: no action. I am (n1), the leader with the lock", slog.LevelDebug, "no action. I am (n1), the leader with the lock"},
-		{"2026-11-23 09:00:00,123 INFO: promoted self to leader by acquiring session lock", slog.LevelInfo, "promoted self to leader by acquiring session lock"},
+		{"2026-11-23 09:00:00,123 INFO: no action. I am (n1), the leader with the lock", slog.LevelDebug,
+			"no action. I am (n1), the leader with the lock"},
+		{"2026-11-23 09:00:00,123 INFO: promoted self to leader by acquiring session lock", slog.LevelInfo,
+			"promoted self to leader by acquiring session lock"},
 		{"creating configuration files ... ok ", slog.LevelDebug, "creating configuration files ... ok"},
 		{"pg_basebackup: error: connection to server failed", slog.LevelError, "pg_basebackup: error: connection to server failed"},
-		{"2026-11-23 09:00:00.123 UTC [99] LOG:  redirecting log output to logging collector process", slog.LevelDebug, "2026-11-23 09:00:00.123 UTC [99] LOG:  redirecting log output to logging collector process"},
-		{"2026-11-23 09:00:00.123 UTC [99] FATAL:  could not create lock file", slog.LevelError, "2026-11-23 09:00:00.123 UTC [99] FATAL:  could not create lock file"},
+		{"2026-11-23 09:00:00.123 UTC [99] LOG:  redirecting log output to logging collector process", slog.LevelDebug,
+			"2026-11-23 09:00:00.123 UTC [99] LOG:  redirecting log output to logging collector process"},
+		{"2026-11-23 09:00:00.123 UTC [99] FATAL:  could not create lock file", slog.LevelError,
+			"2026-11-23 09:00:00.123 UTC [99] FATAL:  could not create lock file"},
 		{"2026-11-23 09:00:00,123 WARNING: Postgresql is not running.", slog.LevelWarn, "Postgresql is not running."},
 		{"2026-11-23 09:00:00,123 ERROR: get_postgresql_status", slog.LevelError, "get_postgresql_status"},
 		{"2026-11-23 09:00:00,123 CRITICAL: system ID mismatch", slog.LevelError, "system ID mismatch"},

@@ -220,13 +220,16 @@ var reservedReasons = map[string]string{
 	"hba_file": reasonHBA, "ident_file": reasonFiles, "cluster_name": reasonFailover,
 	"hot_standby": reasonFailover, "wal_log_hints": reasonFailover,
 	"synchronous_standby_names": reasonFailover, "primary_conninfo": reasonFailover, "primary_slot_name": reasonFailover,
-	"restart_after_crash": reasonFailover, "restore_command": reasonFailover, "promote_trigger_file": reasonFailover, "synchronized_standby_slots": reasonFailover,
+	"restart_after_crash": reasonFailover, "restore_command": reasonFailover,
+	"promote_trigger_file": reasonFailover, "synchronized_standby_slots": reasonFailover,
 	"idle_replication_slot_timeout": reasonFailover,
 	"wal_sender_timeout":            reasonProfile, "wal_receiver_timeout": reasonProfile, "wal_receiver_status_interval": reasonProfile,
-	"logging_collector": reasonLog, "log_destination": reasonLog, "log_directory": reasonLog, "log_filename": reasonLog, "log_file_mode": reasonLogMode,
+	"logging_collector": reasonLog, "log_destination": reasonLog, "log_directory": reasonLog,
+	"log_filename": reasonLog, "log_file_mode": reasonLogMode,
 	"log_rotation_age": reasonLog, "log_rotation_size": reasonLog, "log_truncate_on_rotation": reasonLog, "log_timezone": reasonLog,
 	"password_encryption": "clients log in with scram-sha-256 alone",
-	"fsync":               reasonSafety, "full_page_writes": reasonSafety, "zero_damaged_pages": reasonSafety, "ignore_invalid_pages": reasonSafety,
+	"fsync":               reasonSafety, "full_page_writes": reasonSafety,
+	"zero_damaged_pages": reasonSafety, "ignore_invalid_pages": reasonSafety,
 }
 
 // ReservedReason reports whether only pgha may set a parameter, and why.
@@ -235,7 +238,8 @@ func ReservedReason(name string) (reason string, reserved bool) {
 	switch {
 	case strings.HasPrefix(name, "ssl"):
 		return reasonTLS, true
-	case strings.HasPrefix(name, "recovery_") && name != "recovery_init_sync_method" && name != "recovery_prefetch", strings.HasPrefix(name, "archive_cleanup"):
+	case strings.HasPrefix(name, "recovery_") && name != "recovery_init_sync_method" && name != "recovery_prefetch",
+		strings.HasPrefix(name, "archive_cleanup"):
 		return reasonFailover, true
 	}
 	reason, reserved = reservedReasons[name]

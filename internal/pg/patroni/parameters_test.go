@@ -59,7 +59,8 @@ func TestHBARulesOrder(t *testing.T) {
 		t.Fatalf("the rule is not there: %q", lines)
 	}
 	for i, line := range lines {
-		internalRole := strings.Contains(line, ReplicationUser) || strings.Contains(line, RewindUser) || strings.Contains(line, " "+Superuser+" ")
+		internalRole := strings.Contains(line, ReplicationUser) || strings.Contains(line, RewindUser) ||
+			strings.Contains(line, " "+Superuser+" ")
 		if internalRole != (i < at) && i != at {
 			t.Errorf("line %d, %q, is on the wrong side of the operator's, %d", i, line, at)
 		}
@@ -68,7 +69,8 @@ func TestHBARulesOrder(t *testing.T) {
 
 func TestParameters(t *testing.T) {
 	c := sampleConfig()
-	c.Postgres = map[string]string{"work_mem": "11MB", "DateStyle": "ISO, DMY", "max_connections": "77", "Port": "1", "ssl_crl_file": "x", "RANDOM_PAGE_COST": "2"}
+	c.Postgres = map[string]string{"work_mem": "11MB", "DateStyle": "ISO, DMY", "max_connections": "77",
+		"Port": "1", "ssl_crl_file": "x", "RANDOM_PAGE_COST": "2"}
 	c.NodePostgres = map[string]string{"work_mem": "12MB", "max_connections": "88", "listen_addresses": "*"}
 	got := map[string]Parameter{}
 	for _, p := range c.Parameters() {
@@ -122,7 +124,8 @@ func TestCronWorkers(t *testing.T) {
 // pgha's archive_command overrides the operator's, in any letter case.
 func TestArchiveCommandPrecedence(t *testing.T) {
 	for mode, want := range map[string]string{"": "on", "off": "on", "on": "on", "always": "always"} {
-		c := Config{Archive: "ours %p", Postgres: map[string]string{"Archive_Command": "cp %p /x"}, NodePostgres: map[string]string{"archive_timeout": "1h"}}
+		c := Config{Archive: "ours %p", Postgres: map[string]string{"Archive_Command": "cp %p /x"},
+			NodePostgres: map[string]string{"archive_timeout": "1h"}}
 		if mode != "" {
 			c.Postgres["archive_mode"] = mode
 		}
@@ -132,7 +135,8 @@ func TestArchiveCommandPrecedence(t *testing.T) {
 				got[p.Name] = p.Value
 			}
 		}
-		if diff := cmp.Diff(map[string]string{"archive_mode": want, "archive_command": "ours %p", "archive_timeout": ArchiveTimeout}, got); diff != "" {
+		if diff := cmp.Diff(map[string]string{"archive_mode": want, "archive_command": "ours %p", "archive_timeout": ArchiveTimeout},
+			got); diff != "" {
 			t.Errorf("%q: (-want +got):\n%s", mode, diff)
 		}
 	}
@@ -206,11 +210,16 @@ func TestSharedParameters(t *testing.T) {
 		foreign  []string
 	}{
 		{"as it was made", nil, nil, map[string]string{"max_connections": sized}, nil},
-		{"set", nil, map[string]string{"max_connections": "200", "max_locks_per_transaction": "128", "work_mem": "1MB"}, map[string]string{"max_connections": "200", "max_locks_per_transaction": "128", "work_mem": ""}, nil},
-		{"set to another value", nil, map[string]string{"max_connections": "300", "max_locks_per_transaction": "128"}, map[string]string{"max_connections": "300"}, nil},
-		{"somebody else", map[string]any{"max_connections": 250.0, "log_duration": "on"}, map[string]string{"max_connections": "300", "max_locks_per_transaction": "128"}, map[string]string{"max_connections": "250"}, []string{"max_connections", "log_duration"}},
-		{"set again", nil, map[string]string{"max_connections": "310", "max_locks_per_transaction": "128"}, map[string]string{"max_connections": "310"}, []string{"log_duration"}},
-		{"unset", nil, map[string]string{"max_connections": "310"}, map[string]string{"max_connections": "310", "max_locks_per_transaction": ""}, []string{"log_duration"}},
+		{"set", nil, map[string]string{"max_connections": "200", "max_locks_per_transaction": "128", "work_mem": "1MB"},
+			map[string]string{"max_connections": "200", "max_locks_per_transaction": "128", "work_mem": ""}, nil},
+		{"set to another value", nil, map[string]string{"max_connections": "300", "max_locks_per_transaction": "128"},
+			map[string]string{"max_connections": "300"}, nil},
+		{"somebody else", map[string]any{"max_connections": 250.0, "log_duration": "on"}, map[string]string{"max_connections": "300",
+			"max_locks_per_transaction": "128"}, map[string]string{"max_connections": "250"}, []string{"max_connections", "log_duration"}},
+		{"set again", nil, map[string]string{"max_connections": "310", "max_locks_per_transaction": "128"},
+			map[string]string{"max_connections": "310"}, []string{"log_duration"}},
+		{"unset", nil, map[string]string{"max_connections": "310"},
+			map[string]string{"max_connections": "310", "max_locks_per_transaction": ""}, []string{"log_duration"}},
 		{"all unset", nil, nil, map[string]string{"max_connections": sized}, []string{"log_duration"}},
 	} {
 		for k, v := range step.external {

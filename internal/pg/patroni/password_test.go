@@ -46,7 +46,8 @@ func TestFormerPasswords(t *testing.T) {
 }
 
 func TestCheckPassword(t *testing.T) {
-	for code, want := range map[int]int{http.StatusBadRequest: 0, http.StatusUnauthorized: http.StatusUnauthorized, http.StatusServiceUnavailable: http.StatusServiceUnavailable, http.StatusOK: -1} {
+	for code, want := range map[int]int{http.StatusBadRequest: 0, http.StatusUnauthorized: http.StatusUnauthorized,
+		http.StatusServiceUnavailable: http.StatusServiceUnavailable, http.StatusOK: -1} {
 		a, c := newFakeAPI(t)
 		a.code = code
 		err := c.CheckPassword(t.Context())

@@ -17,7 +17,8 @@ import (
 
 // configTemplate is parsed once, because every reconcile pass renders the configuration.
 var configTemplate = sync.OnceValues(func() (*template.Template, error) {
-	return template.New("patroni.yml.tmpl").Funcs(template.FuncMap{"q": yamlQuote, "tree": yamlBlock}).ParseFS(assets.Templates, "patroni.yml.tmpl")
+	return template.New("patroni.yml.tmpl").Funcs(template.FuncMap{"q": yamlQuote, "tree": yamlBlock}).ParseFS(assets.Templates,
+		"patroni.yml.tmpl")
 })
 
 // Render returns Patroni's configuration file. It holds the REST API's

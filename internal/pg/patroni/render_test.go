@@ -111,14 +111,19 @@ func TestDynamicPatch(t *testing.T) {
 	}{
 		{"nothing to do", current(func(map[string]any) {}), nil, map[string]any{}},
 		{"no configuration yet", nil, nil, DesiredDynamic(c)},
-		{"a member is new", current(func(m map[string]any) { delete(slots(m), "db_2") }), nil, map[string]any{"slots": map[string]any{"db_2": physical}}},
-		{"a member is gone", current(func(m map[string]any) { slots(m)["db_3"] = physical }), []string{"db-3"}, map[string]any{"slots": map[string]any{"db_3": nil}}},
+		{"a member is new", current(func(m map[string]any) { delete(slots(m), "db_2") }),
+			nil, map[string]any{"slots": map[string]any{"db_2": physical}}},
+		{"a member is gone", current(func(m map[string]any) { slots(m)["db_3"] = physical }),
+			[]string{"db-3"}, map[string]any{"slots": map[string]any{"db_3": nil}}},
 		{"a member is gone and its slot too", current(func(map[string]any) {}), []string{"db-3"}, map[string]any{}},
 		{"a member left and came back", current(func(map[string]any) {}), []string{"db-2"}, map[string]any{}},
 		{"the operator's slot", current(func(m map[string]any) { slots(m)["barman"] = physical }), nil, map[string]any{}},
-		{"the operator's settings", current(func(m map[string]any) { m["postgresql"].(map[string]any)["parameters"] = nil }), nil, map[string]any{}},
-		{"a safety setting changed", current(func(m map[string]any) { m["failsafe_mode"], m["ttl"] = true, 20 }), nil, map[string]any{"failsafe_mode": false, "ttl": 60}},
-		{"slots removed whole", current(func(m map[string]any) { m["slots"] = nil }), nil, map[string]any{"slots": map[string]any{"db_1": physical, "db_2": physical}}},
+		{"the operator's settings", current(func(m map[string]any) { m["postgresql"].(map[string]any)["parameters"] = nil }),
+			nil, map[string]any{}},
+		{"a safety setting changed", current(func(m map[string]any) { m["failsafe_mode"], m["ttl"] = true, 20 }),
+			nil, map[string]any{"failsafe_mode": false, "ttl": 60}},
+		{"slots removed whole", current(func(m map[string]any) { m["slots"] = nil }), nil,
+			map[string]any{"slots": map[string]any{"db_1": physical, "db_2": physical}}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if diff := cmp.Diff(tc.want, DynamicPatch(tc.current, c, tc.removed...)); diff != "" {

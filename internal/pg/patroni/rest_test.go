@@ -49,7 +49,8 @@ func TestStatus(t *testing.T) {
 		State: "running", Role: RoleLeader, Timeline: 3, ServerVersion: 170002, PostmasterStart: "2026-01-02 03:04:05+00:00",
 		Location: 67108960, PendingRestart: true, Paused: true, DCSLastSeen: time.Unix(1767323045, 0),
 		SystemID: "7391234567890123456", PatroniVersion: "4.1.0", Scope: "main",
-		Replication: []ReplicaStatus{{User: "replicator", ApplicationName: "n2", ClientAddr: "10.0.0.2", State: "streaming", SyncState: "sync", SyncPriority: 1}},
+		Replication: []ReplicaStatus{{User: "replicator", ApplicationName: "n2", ClientAddr: "10.0.0.2",
+			State: "streaming", SyncState: "sync", SyncPriority: 1}},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
@@ -60,7 +61,8 @@ func TestStatus(t *testing.T) {
 
 	a.body = `{"state":"running","role":"replica","sync_standby":true,"cluster_unlocked":true,"xlog":{"received_location":20,"replayed_location":10,"paused":true}}`
 	got, err = c.Status(t.Context())
-	want = NodeStatus{State: "running", Role: RoleReplica, SyncStandby: true, ClusterUnlocked: true, ReceivedLocation: 20, ReplayedLocation: 10, ReplayPaused: true}
+	want = NodeStatus{State: "running", Role: RoleReplica, SyncStandby: true, ClusterUnlocked: true,
+		ReceivedLocation: 20, ReplayedLocation: 10, ReplayPaused: true}
 	if diff := cmp.Diff(want, got); err != nil || diff != "" {
 		t.Errorf("error %v; -want +got:\n%s", err, diff)
 	}
@@ -95,7 +97,8 @@ func TestClusterList(t *testing.T) {
 		{"name":"n3","role":"replica","state":"starting","lag":"unknown"}],"scope":"main"}`
 	got, err := c.Cluster(t.Context())
 	want := []ClusterMember{
-		{Name: "n1", Role: RoleLeader, State: "running", APIURL: "https://10.0.0.1:8008/patroni", Host: "10.0.0.1", Port: 5442, Timeline: 2, Lag: -1},
+		{Name: "n1", Role: RoleLeader, State: "running", APIURL: "https://10.0.0.1:8008/patroni",
+			Host: "10.0.0.1", Port: 5442, Timeline: 2, Lag: -1},
 		{Name: "n2", Role: RoleReplica, Sync: true, State: "streaming", Host: "10.0.0.2", Port: 5442, Timeline: 2, Lag: 16},
 		{Name: "n3", Role: RoleReplica, State: "starting", Lag: -1},
 	}

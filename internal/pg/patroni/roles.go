@@ -83,7 +83,8 @@ ALTER ROLE %[1]s LOGIN %[2]s PASSWORD NULL;
 END$$`, name, options)
 	}
 	const unprivileged = "NOSUPERUSER NOCREATEDB NOCREATEROLE NOBYPASSRLS INHERIT CONNECTION LIMIT -1 "
-	sql := []string{role(ReplicationUser, unprivileged+"REPLICATION"), role(RewindUser, unprivileged+"NOREPLICATION"), role(MonitorUser, unprivileged+"NOREPLICATION")}
+	sql := []string{role(ReplicationUser, unprivileged+"REPLICATION"), role(RewindUser, unprivileged+"NOREPLICATION"),
+		role(MonitorUser, unprivileged+"NOREPLICATION")}
 	// Also grant PUBLIC's default privileges, which hardening benchmarks revoke.
 	for _, name := range []string{RewindUser, MonitorUser} {
 		sql = append(sql, "GRANT CONNECT ON DATABASE postgres TO "+name, "GRANT USAGE ON SCHEMA pg_catalog TO "+name)

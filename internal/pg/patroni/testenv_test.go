@@ -162,7 +162,8 @@ func (n *node) start(t *testing.T) {
 	n.cmd.Stdout, n.cmd.Stderr = out, out
 	n.cmd.Dir = "/"
 	n.cmd.Env = []string{"PATH=/usr/bin:/bin", "LANG=C.UTF-8", "HOME=" + n.conf.SocketDir, "PYTHONPATH=" + os.Getenv("PYTHONPATH"),
-		"PGHA_SOCKET=" + fmt.Sprintf("%s/.s.PGSQL.%d", n.conf.SocketDir, n.conf.Ports.Postgres), `PGHA_ENVIRONMENT={"ORACLE_HOME":"/opt/it's"}`}
+		"PGHA_SOCKET=" + fmt.Sprintf("%s/.s.PGSQL.%d", n.conf.SocketDir, n.conf.Ports.Postgres),
+		`PGHA_ENVIRONMENT={"ORACLE_HOME":"/opt/it's"}`}
 	n.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: cred, Setsid: true}
 	must(t, n.cmd.Start())
 	restarted := n.done != nil
@@ -203,7 +204,8 @@ func (n *node) stop(t *testing.T) {
 }
 
 func (n *node) client(t *testing.T) *Client {
-	return NewClient("https://"+hostPort(n.conf.Addr, n.conf.Ports.Patroni), n.env.ca.ClientTLS(t, n.env.unprivilegedBundle), testUser, testPassword)
+	return NewClient("https://"+hostPort(n.conf.Addr, n.conf.Ports.Patroni),
+		n.env.ca.ClientTLS(t, n.env.unprivilegedBundle), testUser, testPassword)
 }
 
 // waitRole waits until the node runs in the role.

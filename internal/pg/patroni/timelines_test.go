@@ -17,7 +17,8 @@ func TestSkipTimelines(t *testing.T) {
 		{"above an unrecorded forced promotion", 1, false, TimelineRules{"7", 13, 13}, TimelineRules{"7", 23, 13}},
 		{"after a major upgrade", 1, false, TimelineRules{"6", 50, 50}, TimelineRules{"7", 13, 0}},
 	} {
-		v := ClusterView{SystemID: "7", History: []HistoryEntry{{Timeline: 2}}, Config: map[string]any{"ttl": 20, TimelineRulesKey: c.before}}
+		v := ClusterView{SystemID: "7", History: []HistoryEntry{{Timeline: 2}},
+			Config: map[string]any{"ttl": 20, TimelineRulesKey: c.before}}
 		text, err := v.SkipTimelines(c.seen, 10, c.lossy)
 		v.Config = nil
 		if err != nil || json.Unmarshal([]byte(text), &v.Config) != nil || v.TimelineRules() != c.want || v.Config["ttl"] == nil {

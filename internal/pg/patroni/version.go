@@ -101,7 +101,8 @@ var minAsyncIOVersion = Version{4, 0, 7}
 // CheckSupported returns an error if pgha cannot run this version at all.
 func (v Version) CheckSupported() error {
 	if v != debian12Version && v.Compare(minModernVersion) < 0 {
-		return fmt.Errorf("patroni %s does not work with pgha: install %s or newer, or Debian 12's %s", v, minModernVersion, debian12Version)
+		return fmt.Errorf("patroni %s does not work with pgha: install %s or newer, or Debian 12's %s",
+			v, minModernVersion, debian12Version)
 	}
 	return nil
 }
@@ -109,10 +110,12 @@ func (v Version) CheckSupported() error {
 // CheckCompatible returns an error if a new cluster should not combine this version with the given PostgreSQL major version.
 func (v Version) CheckCompatible(major int) error {
 	if major >= postgresNeedingModern && v.Compare(minModernVersion) < 0 {
-		return fmt.Errorf("patroni %s does not know the parameters of PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d", v, major, minModernVersion, postgresNeedingModern-1)
+		return fmt.Errorf("patroni %s does not know the parameters of PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d",
+			v, major, minModernVersion, postgresNeedingModern-1)
 	}
 	if major >= asyncIOPostgres && v.Compare(minAsyncIOVersion) < 0 {
-		return fmt.Errorf("patroni %s does not know PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d", v, major, minAsyncIOVersion, asyncIOPostgres-1)
+		return fmt.Errorf("patroni %s does not know PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d",
+			v, major, minAsyncIOVersion, asyncIOPostgres-1)
 	}
 	return nil
 }

@@ -38,7 +38,8 @@ func TestCheckCompatible(t *testing.T) {
 		v     Version
 		major int
 		want  bool
-	}{{Version{3, 0, 2}, 15, true}, {Version{3, 0, 2}, 16, false}, {Version{3, 2, 0}, 16, true}, {Version{4, 0, 6}, 17, true}, {Version{4, 0, 6}, 18, false}, {Version{4, 0, 7}, 18, true}} {
+	}{{Version{3, 0, 2}, 15, true}, {Version{3, 0, 2}, 16, false}, {Version{3, 2, 0}, 16, true}, {Version{4, 0, 6}, 17, true},
+		{Version{4, 0, 6}, 18, false}, {Version{4, 0, 7}, 18, true}} {
 		if err := c.v.CheckCompatible(c.major); (err == nil) != c.want {
 			t.Errorf("Patroni %s with PostgreSQL %d: %v", c.v, c.major, err)
 		}
@@ -57,7 +58,8 @@ func TestInstalledVersion(t *testing.T) {
 	if err != nil || v != (Version{4, 1, 0}) {
 		t.Errorf("got %v, %v", v, err)
 	}
-	if _, err := InstalledVersion(t.Context(), writeScript(t, "#!/bin/sh\necho no module named patroni >&2; exit 1")); err == nil || !strings.Contains(err.Error(), "no module named patroni") {
+	if _, err := InstalledVersion(t.Context(), writeScript(t, "#!/bin/sh\necho no module named patroni >&2; exit 1")); err == nil ||
+		!strings.Contains(err.Error(), "no module named patroni") {
 		t.Errorf("error %v does not say why", err)
 	}
 	if _, err := InstalledVersion(t.Context(), "/nonexistent/patroni"); err == nil {

@@ -13,7 +13,8 @@ func kv(key, value string, rev, lease int64) KV {
 
 func TestParseView(t *testing.T) {
 	history := []HistoryEntry{
-		{Timeline: 1, LSN: 25165984, Reason: "no recovery target specified", Timestamp: "2026-01-02T03:04:05.678901+00:00", NewLeader: "n1"},
+		{Timeline: 1, LSN: 25165984, Reason: "no recovery target specified",
+			Timestamp: "2026-01-02T03:04:05.678901+00:00", NewLeader: "n1"},
 		{Timeline: 2, LSN: 33554592, Reason: "no recovery target specified"},
 	}
 	for _, tc := range []struct {
@@ -41,10 +42,14 @@ func TestParseView(t *testing.T) {
 			Status: StatusState{Optime: 50332000, Slots: map[string]uint64{"audit": 50331000}},
 			Sync:   SyncState{Leader: "n1", Standbys: []string{"n2"}},
 			Members: []MemberKey{
-				{Name: "n1", ConnURL: "postgres://10.0.0.1:5442/postgres", State: "running", Role: RoleLeader, Version: "3.0.2", XLogLocation: 50332000, Timeline: 2, Paused: true, LeaseID: 77, ModRevision: 11},
-				{Name: "n2", ConnURL: "postgres://10.0.0.2:5442/postgres", APIURL: "https://10.0.0.2:8008/patroni", State: "running", Role: RoleReplica, Version: "3.0.2", XLogLocation: 50331648, Timeline: 2, Tags: map[string]any{"nofailover": true}, PendingRestart: true, LeaseID: 78, ModRevision: 13},
+				{Name: "n1", ConnURL: "postgres://10.0.0.1:5442/postgres", State: "running", Role: RoleLeader, Version: "3.0.2",
+					XLogLocation: 50332000, Timeline: 2, Paused: true, LeaseID: 77, ModRevision: 11},
+				{Name: "n2", ConnURL: "postgres://10.0.0.2:5442/postgres", APIURL: "https://10.0.0.2:8008/patroni", State: "running",
+					Role: RoleReplica, Version: "3.0.2", XLogLocation: 50331648, Timeline: 2,
+					Tags: map[string]any{"nofailover": true}, PendingRestart: true, LeaseID: 78, ModRevision: 13},
 			},
-			ModRevisions: map[string]int64{"initialize": 5, "leader": 9, "config": 6, "status": 12, "sync": 10, "members/n2": 13, "members/n1": 11, "history": 8, "failover": 14},
+			ModRevisions: map[string]int64{"initialize": 5, "leader": 9, "config": 6, "status": 12,
+				"sync": 10, "members/n2": 13, "members/n1": 11, "history": 8, "failover": 14},
 		}},
 		{"Patroni 4", []KV{
 			kv("status", `{"optime":50332000,"slots":{"n2":50331000,"n1":50332000},"retain_slots":["n1","n2"]}`, 2, 0),

@@ -138,7 +138,8 @@ func ParseHistory(data []byte) (Fork, error) {
 			return Fork{}, fmt.Errorf("%q is no line of a history file", line)
 		}
 		// Each line is an ancestor; the last is the parent.
-		fork, found = Fork{Parent: uint32(parent), LSN: lsn, Targeted: len(fields) > 2 && !strings.Contains(line, "no recovery target specified")}, true
+		fork, found = Fork{Parent: uint32(parent), LSN: lsn,
+			Targeted: len(fields) > 2 && !strings.Contains(line, "no recovery target specified")}, true
 	}
 	if !found {
 		return Fork{}, fmt.Errorf("a history file says nothing")

@@ -41,8 +41,9 @@ func TestParseStore(t *testing.T) {
 		{text: "azure://acme/backups/pg/eu", store: Store{Kind: Azure, Path: "/pg/eu", Account: "acme", Bucket: "backups"}},
 		{text: "s3://acme-pg?region=eu-west-1", store: Store{Kind: S3, Path: "/", Bucket: "acme-pg", Region: "eu-west-1"}},
 		{
-			text:  "s3://acme/pg?ca=%2Fetc%2Fca.pem&endpoint=minio.acme.example%3A9000&region=x&style=path",
-			store: Store{Kind: S3, Path: "/pg", Bucket: "acme", Region: "x", Endpoint: "minio.acme.example:9000", PathStyle: true, CA: "/etc/ca.pem"},
+			text: "s3://acme/pg?ca=%2Fetc%2Fca.pem&endpoint=minio.acme.example%3A9000&region=x&style=path",
+			store: Store{Kind: S3, Path: "/pg", Bucket: "acme", Region: "x",
+				Endpoint: "minio.acme.example:9000", PathStyle: true, CA: "/etc/ca.pem"},
 		},
 		{text: "", err: "stores are"},
 		{text: "/mnt/nfs", err: "stores are"},
@@ -170,7 +171,8 @@ repo1-bundle=y`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			tc.repo.Number, tc.repo.ID = 1, "ID"
-			got, err := Config{Repos: []Repo{tc.repo}, DataDir: "/data", SocketDir: "/run/pg", Port: 5442, LockDir: "/run/lock", Processes: 2}.Render()
+			got, err := Config{Repos: []Repo{tc.repo}, DataDir: "/data", SocketDir: "/run/pg",
+				Port: 5442, LockDir: "/run/lock", Processes: 2}.Render()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -218,7 +220,8 @@ func TestRenderRejectsInvalidConfig(t *testing.T) {
 		{"a relative directory", func(c *Config) { c.DataDir = "data" }, `"data"`},
 	} {
 		c := Config{
-			Repos:   []Repo{{Number: 3, Store: mustParseStore(t, "azure://acme/backups"), ID: "ID", Passphrase: "hunter2", Key: Key{Secret: "hunter2"}, RetentionDays: 1}},
+			Repos: []Repo{{Number: 3, Store: mustParseStore(t, "azure://acme/backups"), ID: "ID",
+				Passphrase: "hunter2", Key: Key{Secret: "hunter2"}, RetentionDays: 1}},
 			DataDir: "/data", SocketDir: "/run", LockDir: "/lock",
 		}
 		if _, err := c.Render(); err != nil {

@@ -51,7 +51,8 @@ type errorRule struct {
 // errorRules are tried in order. Patterns come first, because all archiving failures share one exit status and only the text has
 // the cause. A certificate that cannot be verified is a CryptoError too.
 var errorRules = []errorRule{
-	{0, re(`unable to get local issuer certificate|self.signed certificate`), "the store's certificate is of an unknown authority: name the file with its authority, as ca=FILE"},
+	{0, re(`unable to get local issuer certificate|self.signed certificate`),
+		"the store's certificate is of an unknown authority: name the file with its authority, as ca=FILE"},
 	{0, re(`unable to find hostname .* in certificate`), "the store's certificate is for another name: use the name that is in it"},
 	{0, re(`unable to set user-defined CA`), "the file with the authority of the store's certificate cannot be read: look at ca=FILE, on each data node"},
 	{0, re(`certificate has expired|certificate is not yet valid`),
@@ -63,8 +64,10 @@ var errorRules = []errorRule{
 	{0, re(`base64 (size|invalid|last|'=')|invalid key/value in query`),
 		"the Azure key is incomplete or malformed: copy it again from the portal"},
 	{0, re(`key/value found outside of section|CryptoError`), msgWrongPassphrase},
-	{0, re(`do not match (the )?(stanza|database)|exist but do not match the database`), "the store holds another database at this path: choose another path"},
-	{0, re(`already exists in the repo\d+ archive with a different checksum`), "somebody else writes to this archive: WAL of another history is there. Give each cluster, and each clone of one, a path of its own"},
+	{0, re(`do not match (the )?(stanza|database)|exist but do not match the database`),
+		"the store holds another database at this path: choose another path"},
+	{0, re(`already exists in the repo\d+ archive with a different checksum`),
+		"somebody else writes to this archive: WAL of another history is there. Give each cluster, and each clone of one, a path of its own"},
 	{0, re(`ContainerNotFound`), "the container does not exist: create it with Azure's tools, or choose another"},
 	{0, re(`NoSuchBucket`), "the bucket does not exist: create it, or choose another"},
 	{0, re(`AuthorizationFailure|AuthorizationSourceIPMismatch`), "Azure denies access from this host: allow its address or subnet " +
@@ -75,17 +78,20 @@ var errorRules = []errorRule{
 	{0, re(`Authorization\w+Mismatch|AuthenticationFailed|InvalidAccessKeyId|SignatureDoesNotMatch|` +
 		`AccessDenied|ExpiredToken|\b40[13] \((Forbidden|Unauthorized)`), msgKeyRejected},
 	{0, re(`for greeting key 'version'`), "the data nodes have different versions of pgBackRest, which do not understand each other: bring both hosts to the same release of Debian, and upgrade the package pgbackrest on both"},
-	{0, re(`No space left on device|Disk quota exceeded`), "there is no room left in the store: make room, or keep backups for a shorter time"},
+	{0, re(`No space left on device|Disk quota exceeded`),
+		"there is no room left in the store: make room, or keep backups for a shorter time"},
 	{0, re(`unable to create symlink '([^\n']*/latest)'[^\n]*(not supported|not permitted|not implemented)`),
 		"the file system does not support the symbolic link $1: name an SMB share by its mount point, or mount it with mfsymlinks"},
 	{0, re(`unable to ([^\n':]*'/[^\n]*?): \[13\] Permission denied`),
 		"the user postgres is not permitted to $1: correct the owner or mode of that path and its directory"},
 	{0, re(`Permission denied`), "PostgreSQL's user may not write there: give the directory to the user postgres"},
 	{0, re(`Read-only file system`), "the directory is read-only: see that it is mounted to be written to, and lies below /mnt, /srv, /media or /var/backups, or is named in sandbox.writable in /etc/pgha/pgha.yml"},
-	{0, re(`unable to get address for|timeout connecting to|timeout after \d+ms waiting for|unable to connect to|HostConnectError|ServiceError`), "the store does not answer: look at the network, and at the store's name"},
+	{0, re(`unable to get address for|timeout connecting to|timeout after \d+ms waiting for|unable to connect to|HostConnectError|ServiceError`),
+		"the store does not answer: look at the network, and at the store's name"},
 	{0, re(`backup set .* is not valid`), "there is no such backup: see pgha backup list"},
 	{0, re(`cannot be expired until another full backup`), "it is the only full backup: make another one before it is removed"},
-	{0, re(`archive\.info.*for read|backup\.info.*for read`), "the store is empty at this path: it was not set up, is not mounted, or somebody has removed what was there"},
+	{0, re(`archive\.info.*for read|backup\.info.*for read`),
+		"the store is empty at this path: it was not set up, is not mounted, or somebody has removed what was there"},
 	{CodeLocked, nil, "a backup runs there already: wait until it has ended"},
 	{CodeNoPrimary, nil, "PostgreSQL does not answer there, or is no primary: see pgha status"},
 	{codeNotInstalled, nil, "pgBackRest is not installed: install the package pgbackrest"},
@@ -110,7 +116,8 @@ func newError(command string, code int, output string) *Error {
 		if (rule.code == 0 || rule.code == code) && (rule.pattern == nil || rule.pattern.MatchString(output)) {
 			e.Message = rule.message
 			// With a wrong passphrase pgBackRest fails earlier, at the info file.
-			if rule.message == msgWrongPassphrase && (command == "archive-get" || command == "restore") && !strings.Contains(output, ".info") {
+			if rule.message == msgWrongPassphrase && (command == "archive-get" || command == "restore") &&
+				!strings.Contains(output, ".info") {
 				e.Message = "a file in the repository is damaged and cannot be decrypted"
 			} else if rule.pattern != nil {
 				e.Message = string(rule.pattern.ExpandString(nil, rule.message, output, rule.pattern.FindStringSubmatchIndex(output)))

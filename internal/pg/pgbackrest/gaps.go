@@ -73,7 +73,8 @@ func FindGaps(a Archive, backups []Backup, size uint64) []Gap {
 			}
 		}
 		if !known && timeline > 1 && oldest != 0 && len(r.files) > 0 {
-			gaps = append(gaps, Gap{First: segmentAt(timeline, r.files[0], size), Last: segmentAt(timeline, r.files[len(r.files)-1], size), MissingHistory: true})
+			gaps = append(gaps, Gap{First: segmentAt(timeline, r.files[0], size),
+				Last: segmentAt(timeline, r.files[len(r.files)-1], size), MissingHistory: true})
 		}
 		if r.needed && oldest == 0 {
 			oldest = timeline

@@ -63,11 +63,13 @@ func TestFindGaps(t *testing.T) {
 		{"a backup without its own WAL", "1:3", nil, []Backup{backupOf(1, 3, 5)}, "1:4-5"},
 		{"a failover", "1:3-6 2:6-8", map[uint32]Fork{2: fork(1, 6)}, []Backup{backupOf(1, 3, 3)}, ""},
 		{"the lost primary had not archived all", "1:3-4 2:8-9", map[uint32]Fork{2: fork(1, 8)}, []Backup{backupOf(1, 3, 3)}, "1:5-7"},
-		{"the same, and the successor has archived nothing but its history", "1:3-4", map[uint32]Fork{2: fork(1, 8)}, []Backup{backupOf(1, 3, 3)}, "1:5-7"},
+		{"the same, and the successor has archived nothing but its history",
+			"1:3-4", map[uint32]Fork{2: fork(1, 8)}, []Backup{backupOf(1, 3, 3)}, "1:5-7"},
 		{"the successor's first file is missing", "1:3-7 2:9", map[uint32]Fork{2: fork(1, 8)}, []Backup{backupOf(1, 3, 3)}, "2:8-8"},
 		{"a newer full backup closes them all", "1:3-4 2:8-12", map[uint32]Fork{2: fork(1, 8)}, []Backup{backupOf(2, 10, 10)}, ""},
 		{"a restore has left the timeline long ago", "1:3-9 2:5-6", map[uint32]Fork{2: fork(1, 5)}, []Backup{backupOf(1, 3, 3)}, ""},
-		{"what a restore has undone is kept whole too", "1:3-5,9 2:5-6", map[uint32]Fork{2: fork(1, 5)}, []Backup{backupOf(1, 3, 3)}, "1:6-8"},
+		{"what a restore has undone is kept whole too", "1:3-5,9 2:5-6",
+			map[uint32]Fork{2: fork(1, 5)}, []Backup{backupOf(1, 3, 3)}, "1:6-8"},
 		{"a timeline that was left before the backup", "1:3-9 2:2,4", map[uint32]Fork{2: fork(1, 2)}, []Backup{backupOf(1, 3, 4)}, ""},
 		{"no history leads there", "1:3-6 2:6-8", nil, []Backup{backupOf(1, 3, 3)}, "history 2:6-8"},
 		{"none is needed", "2:6-8", nil, []Backup{backupOf(2, 6, 6)}, ""},
@@ -152,7 +154,8 @@ func TestFindGapsOnRandomArchives(t *testing.T) {
 			timeline++
 			first := base + rng.Uint64N(20)
 			if timeline > 1 {
-				a.Forks[timeline] = Fork{Parent: 1 + rng.Uint32N(timeline-1), LSN: first*size + rng.Uint64N(size), Targeted: timeline%2 == 0}
+				a.Forks[timeline] = Fork{Parent: 1 + rng.Uint32N(timeline-1),
+					LSN: first*size + rng.Uint64N(size), Targeted: timeline%2 == 0}
 				a.HistoryTimes[timeline] = time.Unix(int64(timeline), 0).UTC()
 			}
 			for n := range rng.Uint64N(20) {

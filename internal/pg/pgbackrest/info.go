@@ -171,5 +171,6 @@ func parseVerify(text string) error {
 	if len(bad) == 0 {
 		return newError("verify", 0, text)
 	}
-	return &Error{Command: "verify", Output: sanitize(text), Message: "the store has damaged files (" + strings.Join(bad, ", ") + "): make a full backup, and look at the store's disk"}
+	return &Error{Command: "verify", Output: sanitize(text),
+		Message: "the store has damaged files (" + strings.Join(bad, ", ") + "): make a full backup, and look at the store's disk"}
 }

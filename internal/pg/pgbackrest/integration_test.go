@@ -21,8 +21,9 @@ func TestPointInTimeRecovery(t *testing.T) {
 	env := newTestEnv(t)
 	// A server can archive only with a configuration for its own data directory.
 	config := Config{
-		Repos: []Repo{{Number: 1, Store: Store{Kind: Directory, Path: filepath.Join(env.dir, "store")}, ID: "shop", Passphrase: "open sesame", RetentionDays: 1}},
-		Port:  testPort, LockDir: filepath.Join(env.dir, "lock"), Processes: 2,
+		Repos: []Repo{{Number: 1, Store: Store{Kind: Directory, Path: filepath.Join(env.dir, "store")},
+			ID: "shop", Passphrase: "open sesame", RetentionDays: 1}},
+		Port: testPort, LockDir: filepath.Join(env.dir, "lock"), Processes: 2,
 	}
 	live, r := env.startArchivingServer(t, "live", config)
 
@@ -46,7 +47,8 @@ func TestPointInTimeRecovery(t *testing.T) {
 	waitFor(t, "the second after the backup", func() bool { return time.Now().Unix() > initial.Backups[0].Stop.Unix() })
 	live.query(t, "INSERT INTO orders SELECT generate_series(101, 200)")
 	want := live.query(t, rows)
-	before, err := time.Parse(time.RFC3339Nano, live.query(t, `SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')`))
+	before, err := time.Parse(time.RFC3339Nano,
+		live.query(t, `SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')`))
 	must(t, err)
 	live.query(t, "DROP TABLE orders")
 	live.query(t, "CREATE TABLE invoices AS SELECT 1 AS id")
@@ -54,7 +56,8 @@ func TestPointInTimeRecovery(t *testing.T) {
 
 	info, err := r.Info(ctx)
 	must(t, err)
-	if len(info.Backups) != 2 || !info.Backups[0].Full || info.Backups[1].Full || !slices.Equal(info.Backups[1].DependsOn, []string{info.Backups[0].Label}) || info.Running {
+	if len(info.Backups) != 2 || !info.Backups[0].Full || info.Backups[1].Full ||
+		!slices.Equal(info.Backups[1].DependsOn, []string{info.Backups[0].Label}) || info.Running {
 		t.Fatalf("backups: %+v", info)
 	}
 

@@ -28,8 +28,10 @@ func TestObjectStores(t *testing.T) {
 	trust := "&style=path&ca=" + env.write(t, "ca.pem", ca)
 	config := Config{
 		Repos: []Repo{
-			{Number: 1, Store: mustParseStore(t, "azure://acme/backups/pg?endpoint=localhost:"+serve(azure)+trust), ID: "shop", Passphrase: "p", Key: Key{Secret: "a2V5"}, RetentionDays: 1},
-			{Number: 3, Store: mustParseStore(t, "s3://acme?region=here&endpoint=localhost:"+serve(s3)+trust), ID: "shop", Passphrase: "q", Key: Key{ID: "me", Secret: "key"}, RetentionDays: 1},
+			{Number: 1, Store: mustParseStore(t, "azure://acme/backups/pg?endpoint=localhost:"+serve(azure)+trust),
+				ID: "shop", Passphrase: "p", Key: Key{Secret: "a2V5"}, RetentionDays: 1},
+			{Number: 3, Store: mustParseStore(t, "s3://acme?region=here&endpoint=localhost:"+serve(s3)+trust),
+				ID: "shop", Passphrase: "q", Key: Key{ID: "me", Secret: "key"}, RetentionDays: 1},
 		},
 		LockDir: filepath.Join(env.dir, "lock"), Port: testPort,
 	}

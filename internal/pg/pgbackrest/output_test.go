@@ -51,7 +51,8 @@ func TestErrorMessages(t *testing.T) {
 		{39, "ERROR: [039]: HTTP request failed with 409:\n<Code>DirectoryIsNotEmpty</Code>", "hierarchical namespace"},
 		{32, "ERROR: [032]: 'a.b' is not valid for option 'repo3-s3-bucket'\nHINT: RFC-2818 forbids dots in wildcard matches.", "without dots"},
 		{29, "ERROR: [029]: base64 size 87 is not evenly divisible by 4", "key is incomplete"},
-		{32, "2026-12-21 13:57:35.083 P00  ERROR: [032]: 'nfs' is not allowed for 'repo1-type' option\nx", "(error 32): 'nfs' is not allowed for 'repo1-type' option"},
+		{32, "2026-12-21 13:57:35.083 P00  ERROR: [032]: 'nfs' is not allowed for 'repo1-type' option\nx",
+			"(error 32): 'nfs' is not allowed for 'repo1-type' option"},
 		{1, "", "(error 1)"},
 	} {
 		e := newError("check", tc.code, tc.output)
@@ -72,22 +73,27 @@ func TestParseInfo(t *testing.T) {
 		Archive: "15-1", From: Segment{1, 0, 2}, To: Segment{1, 0, 3}, StopLSN: 0x3000050, Size: 22992591, StoredSize: 2833744,
 	}
 	incremental := Backup{
-		Label: "20261221-135658F_20261221-135707I", Repo: 1, DependsOn: []string{"20261221-135658F"}, Start: time.Unix(1797861427, 0).UTC(), Stop: time.Unix(1797861429, 0).UTC(),
+		Label: "20261221-135658F_20261221-135707I", Repo: 1, DependsOn: []string{"20261221-135658F"},
+		Start: time.Unix(1797861427, 0).UTC(), Stop: time.Unix(1797861429, 0).UTC(),
 		Archive: "15-1", From: Segment{1, 0, 5}, To: Segment{1, 0, 5}, StopLSN: 0x5000100, Size: 22992591, StoredSize: 464, Damaged: true,
 	}
 	got, err := ParseInfo([]byte(twoBackups))
-	if diff := cmp.Diff(Info{Repos: []RepoInfo{{Number: 1}}, Backups: []Backup{full, incremental}, Running: true}, got); err != nil || diff != "" {
+	if diff := cmp.Diff(Info{Repos: []RepoInfo{{Number: 1}}, Backups: []Backup{full, incremental}, Running: true}, got); err != nil ||
+		diff != "" {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
 
 	// One repository has no stanza, the other a different passphrase. pgBackRest prints the raw bytes and exits successfully.
 	got, err = ParseInfo([]byte(`[{"archive":[],"backup":[],"name":"main","repo":[{"key":1,"status":{"code":1,"message":"missing stanza path"}},` +
-		`{"key":2,"status":{"code":99,"message":"[FormatError] unable:\nFormatError: key/value found outside of section at line 1: ` + "\xb7\xf2\x18\x02\x1e" + `\"\\"}}],"status":{"code":4}}]`))
-	if err != nil || len(got.Repos) != 2 || got.Repos[0].Problem != nil || got.Repos[1].Problem == nil || !strings.Contains(got.Repos[1].Problem.Error(), "passphrase") {
+		`{"key":2,"status":{"code":99,"message":"[FormatError] unable:\nFormatError: key/value found outside of section at line 1: ` +
+		"\xb7\xf2\x18\x02\x1e" + `\"\\"}}],"status":{"code":4}}]`))
+	if err != nil || len(got.Repos) != 2 || got.Repos[0].Problem != nil || got.Repos[1].Problem == nil ||
+		!strings.Contains(got.Repos[1].Problem.Error(), "passphrase") {
 		t.Errorf("got %+v, %v", got, err)
 	}
 
-	for text, fails := range map[string]bool{"[]": false, `[{"name":"other"}]`: false, "": true, "{}": true, `[{"name":"main","backup":[{"label":"x"}]}]`: true,
+	for text, fails := range map[string]bool{"[]": false, `[{"name":"other"}]`: false, "": true,
+		"{}": true, `[{"name":"main","backup":[{"label":"x"}]}]`: true,
 		`[{"name":"main","backup":[{"archive":{"start":"5","stop":"6"}}]}]`: true} {
 		if _, err := ParseInfo([]byte(text)); (err != nil) != fails {
 			t.Errorf("%s: %v", text, err)

@@ -18,7 +18,8 @@ import (
 // TestProbe probes other stores while a server archives to a repository of type cifs, which must stay complete.
 func TestProbe(t *testing.T) {
 	env, ctx := newTestEnv(t), t.Context()
-	inUse := Repo{Number: 3, Store: mustParseStore(t, "file://"+env.dir+"/share"), ID: "shop", Passphrase: "p", RetentionDays: 1, CIFS: true}
+	inUse := Repo{Number: 3, Store: mustParseStore(t, "file://"+env.dir+"/share"),
+		ID: "shop", Passphrase: "p", RetentionDays: 1, CIFS: true}
 	config := Config{Repos: []Repo{inUse}, LockDir: filepath.Join(env.dir, "lock"), Port: testPort}
 	live, r := env.startArchivingServer(t, "live", config)
 	must(t, r.CreateStanza(ctx))

@@ -38,8 +38,9 @@ const (
 
 var (
 	// remoteCommands are the commands that pgha and PostgreSQL run.
-	remoteCommands = []string{"archive-get", "archive-push", "backup", "check", "expire", "info", "repo-get", "repo-ls", "restore", "stanza-create", "stanza-upgrade", "verify"}
-	execIDRE       = regexp.MustCompile(`^[0-9]+-[0-9a-f]+$`)
+	remoteCommands = []string{"archive-get", "archive-push", "backup", "check", "expire", "info", "repo-get",
+		"repo-ls", "restore", "stanza-create", "stanza-upgrade", "verify"}
+	execIDRE = regexp.MustCompile(`^[0-9]+-[0-9a-f]+$`)
 )
 
 // Validate rejects requests that pgBackRest would not send.
@@ -60,7 +61,8 @@ func ParseRemoteRequest(args []string) (RemoteRequest, error) {
 	}
 	_, req.Host, _ = strings.Cut(args[len(args)-2], "@")
 	fields := strings.Fields(args[len(args)-1])
-	numbers := map[string]*int{"repo": &req.Repo, "process": &req.Process, "io-timeout": &req.IOTimeout, "protocol-timeout": &req.ProtocolTimeout}
+	numbers := map[string]*int{"repo": &req.Repo, "process": &req.Process,
+		"io-timeout": &req.IOTimeout, "protocol-timeout": &req.ProtocolTimeout}
 	for _, field := range fields {
 		command, remote := strings.CutSuffix(field, ":remote")
 		name, value, _ := strings.Cut(strings.TrimPrefix(field, "--"), "=")
@@ -88,7 +90,8 @@ func (c Config) RemoteArgs(req RemoteRequest) ([]string, error) {
 		return nil, err
 	}
 	args := []string{
-		Program, "--config=/dev/null", "--stanza=" + Stanza, "--exec-id=" + req.ID, fmt.Sprintf("--process=%d", req.Process), "--remote-type=" + string(req.Type),
+		Program, "--config=/dev/null", "--stanza=" + Stanza, "--exec-id=" + req.ID,
+		fmt.Sprintf("--process=%d", req.Process), "--remote-type=" + string(req.Type),
 		"--log-level-console=off", "--log-level-file=off", "--log-level-stderr=error",
 	}
 	if !slices.Contains([]string{"check", "repo-get", "repo-ls", "verify"}, req.Verb) { // they lock nothing
@@ -108,7 +111,8 @@ func (c Config) RemoteArgs(req RemoteRequest) ([]string, error) {
 			return nil, fmt.Errorf("there is no repository %d on this host", req.Repo)
 		}
 		args = append(args, repoFlag(req.Repo), fmt.Sprintf("--repo%d-path=%s", req.Repo, path.Join(c.Repos[i].Store.Path, c.Repos[i].ID)))
-		if slices.Contains([]string{"archive-get", "check", "restore", "stanza-create", "stanza-upgrade"}, req.Verb) { // they require this option
+		// they require this option
+		if slices.Contains([]string{"archive-get", "check", "restore", "stanza-create", "stanza-upgrade"}, req.Verb) {
 			args = append(args, "--pg1-path="+c.DataDir)
 		}
 	}

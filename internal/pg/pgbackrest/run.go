@@ -160,7 +160,8 @@ func (r Runner) Restore(ctx context.Context, o RestoreOptions, progress Progress
 	r.lowPriority = o.LowPriority
 	// pgBackRest waits eight times this timeout for storage that accepts connections but never responds.
 	get := RestoreCommand(r.Config, o.Dir) + " --io-timeout=5"
-	return r.runLogged(ctx, 0, progress, "restore", append(o.args(), "--recovery-option=restore_command="+retryingRestoreCommand(get+" "+repoFlag(o.Repo), get, restoreRetryDelays))...)
+	return r.runLogged(ctx, 0, progress, "restore",
+		append(o.args(), "--recovery-option=restore_command="+retryingRestoreCommand(get+" "+repoFlag(o.Repo), get, restoreRetryDelays))...)
 }
 
 // Remove deletes a full backup early, with its dependents and the WAL that only they needed. It refuses to delete the last full backup.
@@ -176,7 +177,8 @@ func (r Runner) Remove(ctx context.Context, repo int, label string) error {
 		}
 	}
 	// Without retention-archive, time-based retention keeps all WAL until a backup expires by age.
-	return r.runLogged(ctx, longTimeout, nil, "expire", repoFlag(repo), "--set="+label, fmt.Sprintf("--repo%d-retention-archive=%d", repo, max(remaining, 1)))
+	return r.runLogged(ctx, longTimeout, nil, "expire", repoFlag(repo), "--set="+label,
+		fmt.Sprintf("--repo%d-retention-archive=%d", repo, max(remaining, 1)))
 }
 
 // Verify checks the checksums of all files in a repository. It does not detect WAL that was never archived; see [FindGaps].
@@ -261,7 +263,8 @@ func (r Runner) output(ctx context.Context, timeout time.Duration, command strin
 
 // stream runs a command and streams its standard output.
 func (r Runner) stream(ctx context.Context, timeout time.Duration, to io.Writer, command string, args ...string) error {
-	return r.run(ctx, timeout, to, &limitedBuffer{max: maxLogBytes}, command, append(args, "--log-level-console=off", "--log-level-stderr=warn")...)
+	return r.run(ctx, timeout, to, &limitedBuffer{max: maxLogBytes}, command,
+		append(args, "--log-level-console=off", "--log-level-stderr=warn")...)
 }
 
 // runLogged runs a command that only logs, and reports its progress.

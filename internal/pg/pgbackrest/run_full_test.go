@@ -19,7 +19,8 @@ func TestLargeArchiveListing(t *testing.T) {
 		files        int
 		err          string
 	}{
-		{"whole", fmt.Sprintf(`echo '{".":{"type":"path"}'; seq -f ',%s%s' %d; echo '}'`, file, strings.Repeat(" ", maxOutputBytes/files), files), files, ""},
+		{"whole", fmt.Sprintf(`echo '{".":{"type":"path"}'; seq -f ',%s%s' %d; echo '}'`,
+			file, strings.Repeat(" ", maxOutputBytes/files), files), files, ""},
 		{"without an end", `echo '{".":{"type":"path"}'`, 0, "EOF"},
 		{"no list", "echo no; seq 100000", 0, "invalid character"},
 		{"refused", "echo '{'; echo 'ERROR: [032]: no' >&2; exit 32", 0, "(error 32)"},

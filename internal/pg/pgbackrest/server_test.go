@@ -77,7 +77,8 @@ func (s *testEnv) startArchivingServer(t *testing.T, name string, c Config) (ser
 	live.run(t, "initdb", "-D", live.dataDir(), "--no-sync", "-U", "postgres", "-A", "trust")
 	c.DataDir, c.SocketDir = live.dataDir(), live.socketDir()
 	r := s.runner(t, name+".conf", c)
-	s.write(t, name+"/postgresql.auto.conf", "listen_addresses = ''\nport = 5442\nshared_buffers = 16MB\nfsync = off\narchive_mode = on\narchive_command = '"+PushCommand(r.Config)+"'\n")
+	s.write(t, name+"/postgresql.auto.conf",
+		"listen_addresses = ''\nport = 5442\nshared_buffers = 16MB\nfsync = off\narchive_mode = on\narchive_command = '"+PushCommand(r.Config)+"'\n")
 	live.start(t)
 	return live, r
 }
@@ -119,7 +120,8 @@ func (s server) start(t *testing.T, settings ...string) {
 // query returns the rows of a single-column query as lines.
 func (s server) query(t *testing.T, sql string) string {
 	t.Helper()
-	conn, err := pgx.Connect(t.Context(), fmt.Sprintf("host=%s port=%d user=postgres database=postgres sslmode=disable", s.socketDir(), testPort))
+	conn, err := pgx.Connect(t.Context(),
+		fmt.Sprintf("host=%s port=%d user=postgres database=postgres sslmode=disable", s.socketDir(), testPort))
 	must(t, err)
 	defer func() { must(t, conn.Close(t.Context())) }()
 	rows, err := conn.Query(t.Context(), sql)

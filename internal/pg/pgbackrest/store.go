@@ -139,13 +139,15 @@ func (s Store) Validate() error {
 		}
 		return fmt.Errorf(format, args...)
 	}
-	errs := []error{check(path.IsAbs(s.Path) && path.Clean(s.Path) == s.Path && isConfigValue(s.Path), "the path %q of the store is not possible", s.Path)}
+	errs := []error{check(path.IsAbs(s.Path) && path.Clean(s.Path) == s.Path && isConfigValue(s.Path),
+		"the path %q of the store is not possible", s.Path)}
 	switch s.Kind {
 	case Directory:
 		errs = append(errs, check(s.Path != "/", "name a directory of its own for backups, as file:///mnt/backups"))
 		return errors.Join(errs...)
 	case Azure:
-		errs = append(errs, check(accountRE.MatchString(s.Account), "%q is not an account of Azure Storage: these have 3 to 24 small letters and digits", s.Account),
+		errs = append(errs, check(accountRE.MatchString(s.Account),
+			"%q is not an account of Azure Storage: these have 3 to 24 small letters and digits", s.Account),
 			check(bucketRE.MatchString(s.Bucket), "%q is not a container: name one, as azure://ACCOUNT/CONTAINER", s.Bucket))
 	case S3:
 		errs = append(errs, check(bucketRE.MatchString(s.Bucket), "%q is not a bucket: name one, as s3://BUCKET?region=REGION", s.Bucket),
@@ -155,7 +157,8 @@ func (s Store) Validate() error {
 		errs = append(errs, fmt.Errorf("there is no kind of store %q", s.Kind))
 	}
 	return errors.Join(append(errs,
-		check(s.Endpoint == "" || endpointRE.MatchString(s.Endpoint), "the endpoint %q is not HOST or HOST:PORT with the host's name: an address does not fit its certificate", s.Endpoint),
+		check(s.Endpoint == "" || endpointRE.MatchString(s.Endpoint),
+			"the endpoint %q is not HOST or HOST:PORT with the host's name: an address does not fit its certificate", s.Endpoint),
 		check(s.CA == "" || path.IsAbs(s.CA) && isConfigValue(s.CA), "ca=%s is not the absolute path of a file", s.CA))...)
 }
 

@@ -63,7 +63,8 @@ func TestRecoveryDuringRepoOutage(t *testing.T) {
 	live.query(t, "CREATE TABLE orders AS SELECT 7 AS id")
 	must(t, r.Check(ctx)) // wait until the change is archived
 	config.DataDir, config.SocketDir = live.dataDir(), live.socketDir()
-	config.Repos = append(config.Repos, Repo{Number: 2, Store: Store{Kind: Directory, Path: filepath.Join(env.dir, "other")}, ID: "shop", RetentionDays: 1})
+	config.Repos = append(config.Repos,
+		Repo{Number: 2, Store: Store{Kind: Directory, Path: filepath.Join(env.dir, "other")}, ID: "shop", RetentionDays: 1})
 	r = env.runner(t, "both.conf", config)
 	must(t, r.CreateStanza(ctx))
 
@@ -78,7 +79,8 @@ func TestRecoveryDuringRepoOutage(t *testing.T) {
 	}
 	must(t, os.Rename(store, store+".away"))
 	get := RestoreCommand(r.Config, next.dataDir())
-	cmd := exec.Command(filepath.Join(env.bin, "postgres"), "-D", next.dataDir(), "-k", env.dir, "-c", "restore_command="+retryingRestoreCommand(get+" --repo=1", get, "0"))
+	cmd := exec.Command(filepath.Join(env.bin, "postgres"), "-D", next.dataDir(), "-k", env.dir,
+		"-c", "restore_command="+retryingRestoreCommand(get+" --repo=1", get, "0"))
 	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: env.user}
 	log, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(log), "from archive: child process exited with exit code 255") {

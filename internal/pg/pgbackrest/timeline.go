@@ -162,5 +162,6 @@ const restoreRetryDelays = "1 2 4 8 15 30"
 // writes, losing the rest; from 126 it aborts. getAny also returns 1 if one repository fails and the others lack the file, so
 // only getSource's status counts. pgBackRest writes the command to PostgreSQL's configuration without escaping quotes.
 func retryingRestoreCommand(getSource, getAny, delays string) string {
-	return "for pause in " + delays + " 0; do " + getSource + " && exit; own=$?; " + getAny + " && exit; [ $own = 1 ] && exit 1; sleep $pause; done; exit 255"
+	return "for pause in " + delays + " 0; do " + getSource + " && exit; own=$?; " + getAny +
+		" && exit; [ $own = 1 ] && exit 1; sleep $pause; done; exit 255"
 }

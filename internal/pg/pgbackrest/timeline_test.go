@@ -16,7 +16,8 @@ func TestTimelinePath(t *testing.T) {
 	backup := func(label string, timeline, file uint32, end uint64) Backup {
 		return Backup{Label: label, From: at(timeline, file), To: at(timeline, file), StopLSN: end}
 	}
-	all := []Backup{backup("first", 1, 2, 2*size+50), backup("undone", 1, 5, 5*size+200), backup("second", 2, 6, 6*size+50), backup("last", 4, 21, 21*size+50)}
+	all := []Backup{backup("first", 1, 2, 2*size+50), backup("undone", 1, 5, 5*size+200),
+		backup("second", 2, 6, 6*size+50), backup("last", 4, 21, 21*size+50)}
 	if got := a.NewestTimeline(all); got != 4 {
 		t.Errorf("the newest timeline is %d", got)
 	}
@@ -29,7 +30,8 @@ func TestTimelinePath(t *testing.T) {
 		{2, "first second", "000000010000000000000003 000000020000000000000006"},
 		{3, "first second", "000000010000000000000003 000000020000000000000006"},
 		{4, "first undone last", "000000010000000000000003 000000010000000000000008"},
-		{9, "first undone second last", "000000010000000000000003 000000010000000000000008 000000020000000000000006"}, // its history is missing
+		// its history is missing
+		{9, "first undone second last", "000000010000000000000003 000000010000000000000008 000000020000000000000006"},
 	} {
 		p := a.PathTo(tc.timeline)
 		var labels, missing []string

@@ -170,7 +170,8 @@ func (c Console) Drain(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait until PgBouncer has closed its connections: %w", errors.Join(context.Cause(ctx), fmt.Errorf("%d are left", p.idle)))
+			return fmt.Errorf("wait until PgBouncer has closed its connections: %w",
+				errors.Join(context.Cause(ctx), fmt.Errorf("%d are left", p.idle)))
 		case <-t.C:
 		}
 	}

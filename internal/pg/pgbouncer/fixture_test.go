@@ -71,7 +71,8 @@ func newFixture(t *testing.T, mode Mode) *fixture {
 		must(t, os.WriteFile(path, text, 0o600))
 		must(t, os.Chown(path, uid, -1))
 	}
-	pg.WriteConfig(t, "pg_hba.conf", "local all postgres peer map=test\nhostssl all "+AuthUser+" all cert map=test\nhostssl all all all md5\n")
+	pg.WriteConfig(t,
+		"pg_hba.conf", "local all postgres peer map=test\nhostssl all "+AuthUser+" all cert map=test\nhostssl all all all md5\n")
 	pg.WriteConfig(t, "pg_ident.conf", fmt.Sprintf("test root postgres\ntest %s %s\n", testCN, AuthUser))
 	server := ca.WriteBundle(t, "postgres.pem", "n1", int(uid), int(gid), "localhost", "127.0.0.1")
 	pg.Start(t, "listen_addresses=127.0.0.1", fmt.Sprint("port=", testPort),
@@ -94,7 +95,8 @@ func newFixture(t *testing.T, mode Mode) *fixture {
 	b.console = Console{SocketDir: b.conf.SocketDir, Port: testPort}
 
 	c := b.superuser(t)
-	for _, sql := range append(append(RoleSQL(), FunctionSQL()...), "CREATE ROLE app LOGIN PASSWORD 'secret'", "CREATE ROLE old LOGIN PASSWORD 'secret' VALID UNTIL '2000-01-01'", "CREATE ROLE off NOLOGIN PASSWORD 'secret'") {
+	for _, sql := range append(append(RoleSQL(), FunctionSQL()...), "CREATE ROLE app LOGIN PASSWORD 'secret'",
+		"CREATE ROLE old LOGIN PASSWORD 'secret' VALID UNTIL '2000-01-01'", "CREATE ROLE off NOLOGIN PASSWORD 'secret'") {
 		_, err := c.Exec(t.Context(), sql)
 		must(t, err)
 	}
@@ -136,7 +138,8 @@ func (b *fixture) dial(t *testing.T, user, password, database string, settings .
 	t.Helper()
 	c, err := pgx.ParseConfig(strings.Join(settings, " "))
 	must(t, err)
-	c.Host, c.Port, c.User, c.Password, c.Database, c.TLSConfig, c.Fallbacks = "127.0.0.2", testPort, user, password, database, b.client, nil
+	c.Host, c.Port, c.User, c.Password, c.Database, c.TLSConfig, c.Fallbacks =
+		"127.0.0.2", testPort, user, password, database, b.client, nil
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
 	conn, err := pgx.ConnectConfig(t.Context(), c)
 	if err == nil {

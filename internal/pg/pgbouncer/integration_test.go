@@ -21,7 +21,8 @@ func TestLogin(t *testing.T) {
 	must(t, err)
 	var currentUser string
 	var encrypted bool
-	must(t, c.QueryRow(t.Context(), "SELECT current_user, ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").Scan(&currentUser, &encrypted))
+	must(t,
+		c.QueryRow(t.Context(), "SELECT current_user, ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").Scan(&currentUser, &encrypted))
 	if currentUser != "app" || !encrypted {
 		t.Errorf("logged in as %s, encrypted: %t", currentUser, encrypted)
 	}
@@ -46,7 +47,8 @@ func TestLogin(t *testing.T) {
 		}
 	}
 	// A database without privileges for PUBLIC.
-	for _, sql := range []string{`CREATE DATABASE "Own ""one"""`, `REVOKE ALL ON DATABASE "Own ""one""" FROM PUBLIC`, `GRANT CONNECT ON DATABASE "Own ""one""" TO app`} {
+	for _, sql := range []string{`CREATE DATABASE "Own ""one"""`, `REVOKE ALL ON DATABASE "Own ""one""" FROM PUBLIC`,
+		`GRANT CONNECT ON DATABASE "Own ""one""" TO app`} {
 		_, err := b.superuser(t).Exec(t.Context(), sql)
 		must(t, err)
 	}

@@ -268,7 +268,8 @@ func (s *DependencyScanner) scanDue(ctx context.Context, databases []database, h
 // isPersistentError reports whether an SQLSTATE indicates a problem with the database itself. Transient errors are a full,
 // starting or stopping server, a recovery conflict and a timeout.
 func isPersistentError(code string) bool {
-	return !slices.ContainsFunc([]string{"08", "3D", "40", "53", "55", "57"}, func(class string) bool { return strings.HasPrefix(code, class) })
+	return !slices.ContainsFunc([]string{"08", "3D", "40", "53", "55", "57"},
+		func(class string) bool { return strings.HasPrefix(code, class) })
 }
 
 // scanDatabase reads the dependencies of one database.
@@ -293,7 +294,8 @@ func (s *DependencyScanner) scanDatabase(ctx context.Context, name string, optio
 		return nil, err
 	}
 	var extension, version string
-	if _, err = pgx.ForEachRow(rows, []any{&extension, &version}, func() error { scan.extensions[extension] = version; return nil }); err != nil {
+	if _, err = pgx.ForEachRow(rows, []any{&extension, &version},
+		func() error { scan.extensions[extension] = version; return nil }); err != nil {
 		return nil, err
 	}
 	rows, err = conn.Query(ctx, "SELECT DISTINCT dictinitoption, dicttemplate = 3742 FROM pg_ts_dict WHERE dictinitoption IS NOT NULL")
@@ -313,7 +315,8 @@ func (s *DependencyScanner) scanDatabase(ctx context.Context, name string, optio
 		return nil, err
 	}
 	var table string
-	if _, err = pgx.ForEachRow(rows, []any{&scan.unlogged.Count, &table}, func() error { scan.unlogged.Names = append(scan.unlogged.Names, table); return nil }); err != nil {
+	if _, err = pgx.ForEachRow(rows, []any{&scan.unlogged.Count, &table},
+		func() error { scan.unlogged.Names = append(scan.unlogged.Names, table); return nil }); err != nil {
 		return nil, err
 	}
 	// OIDs 100, 950 and 951 are the default, C and POSIX collations.
@@ -334,7 +337,8 @@ SELECT oid::regcollation::text, collprovider::text, coalesce(collcollate, ''), c
 var (
 	// dictionaryOption matches an option that names a file. PostgreSQL allows no other characters in the name.
 	dictionaryOption = regexp.MustCompile(`\b(dictfile|afffile|stopwords|synonyms|rules) = '?([a-z0-9_]+)`)
-	dictionarySuffix = map[string]string{"dictfile": ".dict", "afffile": ".affix", "stopwords": ".stop", "synonyms": ".syn", "rules": ".rules"}
+	dictionarySuffix = map[string]string{"dictfile": ".dict", "afffile": ".affix",
+		"stopwords": ".stop", "synonyms": ".syn", "rules": ".rules"}
 )
 
 // dictionaryFiles returns the files that a text search dictionary with these options reads.
@@ -373,7 +377,8 @@ func (h *hostChecker) checkServer(ctx context.Context) ([]database, error) {
 	if h.major >= 15 {
 		versions = `datlocprovider::text, coalesce(to_jsonb(d)->>'daticulocale', to_jsonb(d)->>'datlocale', datcollate), coalesce(datcollversion, ''), coalesce(pg_database_collation_actual_version(oid), '')`
 	}
-	rows, err := h.conn.Query(ctx, `SELECT oid, datname, datallowconn, datcollate, datctype, `+versions+` FROM pg_database d ORDER BY datname`)
+	rows, err := h.conn.Query(ctx,
+		`SELECT oid, datname, datallowconn, datcollate, datctype, `+versions+` FROM pg_database d ORDER BY datname`)
 	if err != nil {
 		return nil, err
 	}
@@ -595,7 +600,8 @@ func (h *hostChecker) checkDatabase(ctx context.Context, d database, scan *datab
 	for name, want := range scan.extensions {
 		have, exists := h.versions[name]
 		if exists && isNewerVersion(want, have) {
-			err := h.conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_available_extension_versions WHERE name = $1 AND version = $2)", name, want).Scan(&exists)
+			err := h.conn.QueryRow(ctx,
+				"SELECT EXISTS (SELECT FROM pg_available_extension_versions WHERE name = $1 AND version = $2)", name, want).Scan(&exists)
 			if err != nil {
 				return err
 			}
@@ -612,7 +618,8 @@ func (h *hostChecker) checkDatabase(ctx context.Context, d database, scan *datab
 			}
 		}
 		if c.Want != "" && c.Have != "" && c.Want != c.Have {
-			h.record(Dependency{Kind: DependencyCollationVersion, Name: cmp.Or(c.Locale, c.Name), Collation: c.Name, Want: c.Want, Have: c.Have, ICU: c.Provider == "i", Sorted: c.Indexed, Missing: true}, d.Name)
+			h.record(Dependency{Kind: DependencyCollationVersion, Name: cmp.Or(c.Locale, c.Name), Collation: c.Name, Want: c.Want,
+				Have: c.Have, ICU: c.Provider == "i", Sorted: c.Indexed, Missing: true}, d.Name)
 		}
 	}
 	return nil

@@ -41,14 +41,18 @@ func TestDependencyScan(t *testing.T) {
 			must(t, err)
 		}
 	}
-	execIn("postgres", `CREATE DATABASE "La ""den"`, "CREATE DATABASE far", "CREATE DATABASE shut ALLOW_CONNECTIONS false", "CREATE DATABASE gone",
+	execIn("postgres", `CREATE DATABASE "La ""den"`, "CREATE DATABASE far",
+		"CREATE DATABASE shut ALLOW_CONNECTIONS false", "CREATE DATABASE gone",
 		"ALTER DATABASE shut SET lc_time = 'C'")
-	execIn(`La "den`, "CREATE FUNCTION public.f(text, text) RETURNS real LANGUAGE c AS '"+library+"', 'similarity'", "UPDATE pg_extension SET extversion = '99.0'",
+	execIn(`La "den`, "CREATE FUNCTION public.f(text, text) RETURNS real LANGUAGE c AS '"+library+"', 'similarity'",
+		"UPDATE pg_extension SET extversion = '99.0'",
 		`CREATE TABLE public.t (a text COLLATE "de-x-icu" PRIMARY KEY, b text COLLATE "sv-x-icu")`,
 		`UPDATE pg_collation SET collversion = '1' WHERE collname IN ('de-x-icu', 'sv-x-icu', 'fr-x-icu')`)
 	execIn("postgres", "CREATE UNLOGGED TABLE public.z (a int PRIMARY KEY, b text)")
-	execIn(`La "den`, `CREATE UNLOGGED TABLE public."A b" ()`, "CREATE UNLOGGED TABLE public.b ()", "CREATE UNLOGGED TABLE public.c ()", "CREATE TEMPORARY TABLE d ()")
-	execIn("postgres", "UPDATE pg_database SET datcollate = 'xx_YY.utf8' WHERE datname IN ('far', 'shut')", `ALTER DATABASE "La ""den" SET session_preload_libraries = 'lost_one'`)
+	execIn(`La "den`, `CREATE UNLOGGED TABLE public."A b" ()`, "CREATE UNLOGGED TABLE public.b ()",
+		"CREATE UNLOGGED TABLE public.c ()", "CREATE TEMPORARY TABLE d ()")
+	execIn("postgres", "UPDATE pg_database SET datcollate = 'xx_YY.utf8' WHERE datname IN ('far', 'shut')",
+		`ALTER DATABASE "La ""den" SET session_preload_libraries = 'lost_one'`)
 	// Only root can modify the dictionary files, so change their names in the catalog instead.
 	execIn(`La "den`, "CREATE TEXT SEARCH DICTIONARY public.a (TEMPLATE = thesaurus, DictFile = thesaurus_sample, Dictionary = simple)",
 		"CREATE TEXT SEARCH DICTIONARY public.b (TEMPLATE = ispell, DictFile = ispell_sample, AffFile = ispell_sample)",
@@ -79,7 +83,8 @@ func TestDependencyScan(t *testing.T) {
 				missing = append(missing, n)
 			}
 		}
-		if d := cmp.Diff(UnloggedTables{Count: 4, Names: []string{`La "den.public."A b"`, `La "den.public.b`, `La "den.public.c`}}, found.Unlogged); d != "" {
+		if d := cmp.Diff(UnloggedTables{Count: 4, Names: []string{`La "den.public."A b"`, `La "den.public.b`, `La "den.public.c`}},
+			found.Unlogged); d != "" {
 			t.Errorf("unlogged tables on the %s (-want +got):\n%s", name, d)
 		}
 		laden := []string{`La "den`}
@@ -90,8 +95,10 @@ func TestDependencyScan(t *testing.T) {
 			{Kind: DependencyExtension, Name: "plpgsql", Databases: laden, Missing: true, Want: "99.0"},
 			{Kind: DependencyLibrary, Name: library, Databases: laden, Missing: true},
 			{Kind: DependencyLocale, Name: "xx_YY.utf8", Databases: []string{"far", "shut"}, Missing: true},
-			{Kind: DependencyCollationVersion, Name: `"de-x-icu"`, Databases: laden, Missing: true, Want: "1", ICU: true, Sorted: true, Collation: `"de-x-icu"`},
-			{Kind: DependencyCollationVersion, Name: `"sv-x-icu"`, Databases: laden, Missing: true, Want: "1", ICU: true, Collation: `"sv-x-icu"`},
+			{Kind: DependencyCollationVersion, Name: `"de-x-icu"`, Databases: laden, Missing: true,
+				Want: "1", ICU: true, Sorted: true, Collation: `"de-x-icu"`},
+			{Kind: DependencyCollationVersion, Name: `"sv-x-icu"`, Databases: laden,
+				Missing: true, Want: "1", ICU: true, Collation: `"sv-x-icu"`},
 			{Kind: DependencySessionPreload, Name: "lost_one", Databases: laden, Missing: true},
 		}
 		if d := cmp.Diff(want, missing); d != "" {
@@ -113,7 +120,8 @@ func TestDependencyScan(t *testing.T) {
 		var sessions int
 		conn, _ := s.session(t)
 		waitFor(t, "its sessions to end", func() bool {
-			must(t, conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_stat_activity WHERE application_name = $1", appName).Scan(&sessions))
+			must(t,
+				conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_stat_activity WHERE application_name = $1", appName).Scan(&sessions))
 			return sessions == 0
 		})
 	})

@@ -72,7 +72,8 @@ func TestIsNewerVersion(t *testing.T) {
 	for _, c := range []struct {
 		a, b string
 		want bool
-	}{{"1.10", "1.9", true}, {"1.9", "1.10", false}, {"1.1", "1.1", false}, {"1.1.1", "1.1", true}, {"2.0", "", false}, {"1.0dev", "0.9", true}, {"x", "1", false}} {
+	}{{"1.10", "1.9", true}, {"1.9", "1.10", false}, {"1.1", "1.1", false}, {"1.1.1", "1.1", true},
+		{"2.0", "", false}, {"1.0dev", "0.9", true}, {"x", "1", false}} {
 		if got := isNewerVersion(c.a, c.b); got != c.want {
 			t.Errorf("newer(%q, %q) is %t", c.a, c.b, got)
 		}
@@ -104,7 +105,8 @@ func TestUnscannedDatabases(t *testing.T) {
 	s := NewDependencyScanner(ReaderConfig{})
 	s.cache[1], s.cache[2], s.cache[4] = &databaseScan{}, &databaseScan{failures: maxScanFailures}, &databaseScan{failures: 1}
 	pending, unresponsive := s.unscanned([]database{
-		{OID: 1, Name: "known", AllowConn: true}, {OID: 2, Name: "slow", AllowConn: true}, {OID: 3, Name: "new", AllowConn: true}, {OID: 4, Name: "newer", AllowConn: true},
+		{OID: 1, Name: "known", AllowConn: true}, {OID: 2, Name: "slow", AllowConn: true},
+		{OID: 3, Name: "new", AllowConn: true}, {OID: 4, Name: "newer", AllowConn: true},
 		{OID: 5, Name: "closed"}, {OID: 6, Name: "far", AllowConn: true, Collate: "xx"},
 	}, &hostChecker{files: map[string]bool{"locale xx": false}})
 	if pending != 2 || !slices.Equal(unresponsive, []string{"slow"}) {

@@ -61,7 +61,8 @@ var errDialedOnce = errors.New("connection is used up")
 
 // connect opens a connection and verifies that pm is the listener.
 func (w *Watcher) connect(ctx context.Context, pm *postmaster) (*pgx.Conn, error) {
-	return dial(ctx, endpoint{w.cfg.SocketDir, w.cfg.Port, w.cfg.User, w.cfg.Timeout}, func(conn net.Conn) error { return verifyListenerPID(conn, pm.pid) })
+	return dial(ctx, endpoint{w.cfg.SocketDir, w.cfg.Port, w.cfg.User, w.cfg.Timeout},
+		func(conn net.Conn) error { return verifyListenerPID(conn, pm.pid) })
 }
 
 // endpoint is a server's unix socket and the user to log in as.
@@ -125,7 +126,9 @@ func verifyListenerPID(conn net.Conn, pid int) error {
 	}
 	var cred *unix.Ucred
 	var credErr error
-	if err := rc.Control(func(fd uintptr) { cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); err != nil {
+	if err := rc.Control(func(fd uintptr) {
+		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	}); err != nil {
 		return fmt.Errorf("see who listens: %w", err)
 	}
 	if credErr != nil {
@@ -214,7 +217,8 @@ func queryPrimary(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 	var r Replica
 	var hasReplica bool
 	var reply *time.Time
-	_, err = pgx.ForEachRow(rows, []any{&p.WriteLSN, &p.Timeline, &hasReplica, &r.Name, &r.State, &r.SyncState, &r.LagBytes, &reply, &p.SyncWaiting, &p.DiskWaiting, &p.FlushLSN, &r.User}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&p.WriteLSN, &p.Timeline, &hasReplica, &r.Name, &r.State, &r.SyncState, &r.LagBytes,
+		&reply, &p.SyncWaiting, &p.DiskWaiting, &p.FlushLSN, &r.User}, func() error {
 		if !hasReplica {
 			return nil
 		}

@@ -156,13 +156,15 @@ func readStats(ctx context.Context, conn *pgx.Conn) (Stats, error) {
 	c := &s.Connections
 	var all int
 	var oldest float64
-	err := conn.QueryRow(ctx, sessionsSQL).Scan(&c.Active, &c.Idle, &c.IdleInTransaction, &all, &s.LocksWaiting, &oldest, &s.ConnectionsMax, &s.WraparoundAge)
+	err := conn.QueryRow(ctx, sessionsSQL).Scan(&c.Active, &c.Idle, &c.IdleInTransaction, &all,
+		&s.LocksWaiting, &oldest, &s.ConnectionsMax, &s.WraparoundAge)
 	if err != nil {
 		return s, fmt.Errorf("sessions: %w", err)
 	}
 	c.Other = all - c.Active - c.Idle - c.IdleInTransaction
 	s.OldestTransaction = max(time.Duration(oldest*float64(time.Second)), 0)
-	err = conn.QueryRow(ctx, countersSQL).Scan(&s.Commits, &s.Rollbacks, &s.Deadlocks, &s.BlocksRead, &s.BlocksHit, &s.TempBytes, &s.ChecksumFailures)
+	err = conn.QueryRow(ctx, countersSQL).Scan(&s.Commits, &s.Rollbacks, &s.Deadlocks,
+		&s.BlocksRead, &s.BlocksHit, &s.TempBytes, &s.ChecksumFailures)
 	if err != nil {
 		return s, fmt.Errorf("databases: %w", err)
 	}

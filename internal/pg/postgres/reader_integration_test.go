@@ -77,7 +77,8 @@ func TestStats(t *testing.T) {
 	s.run(t, "psql", "-h", s.dir, "-p", strconv.Itoa(testPort), "-d", "app", "-Xqc", "CREATE TABLE t AS SELECT generate_series(1, 1000)")
 	waitFor(t, "commits, checkpoints and a failed archiving to be counted", func() bool {
 		now := mustStats(t, r)
-		return now.Commits > before.Commits && now.CheckpointsRequested > before.CheckpointsRequested && now.ArchiveFails > 0 && now.ArchiveFailing && now.Archived == 0
+		return now.Commits > before.Commits && now.CheckpointsRequested > before.CheckpointsRequested &&
+			now.ArchiveFails > 0 && now.ArchiveFailing && now.Archived == 0
 	})
 
 	sizes, err := r.Sizes(t.Context(), 1, testTimeout)

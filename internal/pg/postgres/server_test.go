@@ -222,7 +222,8 @@ func (s *server) exec(t *testing.T, sql string) {
 // config has long timeouts, so that a merely slow server is never Hung.
 func (s *server) config(t *testing.T) Config {
 	return Config{
-		DataDir: s.data, SocketDir: s.dir, Port: testPort, Interval: 20 * time.Millisecond, Timeout: 20 * time.Second, HangTimeout: time.Hour,
+		DataDir: s.data, SocketDir: s.dir, Port: testPort, Interval: 20 * time.Millisecond,
+		Timeout: 20 * time.Second, HangTimeout: time.Hour,
 		Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	}
 }

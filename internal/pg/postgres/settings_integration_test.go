@@ -29,7 +29,8 @@ func TestReadSettings(t *testing.T) {
 		return settings[i], true
 	}
 	e := read()
-	want := []Setting{{Name: "fsync", Value: "off"}, {Name: "ignore_invalid_pages", Value: "off"}, {Name: "synchronous_commit", Value: "on"}}
+	want := []Setting{{Name: "fsync", Value: "off"}, {Name: "ignore_invalid_pages", Value: "off"},
+		{Name: "synchronous_commit", Value: "on"}}
 	if diff := cmp.Diff(want, e.Server); diff != "" || len(e.Scoped) > 0 {
 		t.Errorf("%s, of their own: %+v", diff, e.Scoped)
 	}
@@ -80,7 +81,8 @@ func TestReadSettings(t *testing.T) {
 	w := New(s.config(t))
 	before := w.ProbeNow(t.Context())
 	s.exec(t, "SELECT pg_reload_conf()")
-	waitFor(t, "the watcher to see that the configuration was read again", func() bool { return w.ProbeNow(t.Context()).ConfigLoadedAt.After(before.ConfigLoadedAt) })
+	waitFor(t, "the watcher to see that the configuration was read again",
+		func() bool { return w.ProbeNow(t.Context()).ConfigLoadedAt.After(before.ConfigLoadedAt) })
 	if before.ConfigLoadedAt.IsZero() || time.Since(before.ConfigLoadedAt) > time.Hour {
 		t.Errorf("loaded at %s", before.ConfigLoadedAt)
 	}

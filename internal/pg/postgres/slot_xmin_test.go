@@ -50,7 +50,8 @@ func TestClearSlotXmin(t *testing.T) {
 	daemonConn, err := pgx.ConnectConfig(t.Context(), cfg)
 	must(t, err)
 	var limit, roleLimit string
-	err = daemonConn.QueryRow(t.Context(), "SELECT setting, reset_val FROM pg_settings WHERE name = 'statement_timeout'").Scan(&limit, &roleLimit)
+	err = daemonConn.QueryRow(t.Context(), "SELECT setting, reset_val FROM pg_settings WHERE name = 'statement_timeout'").Scan(&limit,
+		&roleLimit)
 	must(t, errors.Join(err, daemonConn.Close(t.Context())))
 	if limit != "0" || roleLimit != "3600000" {
 		t.Errorf("the daemon's statements are ended after %s ms, those of others after %s ms", limit, roleLimit)

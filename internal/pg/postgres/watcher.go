@@ -325,7 +325,8 @@ func (w *Watcher) queryServer(ctx context.Context, pm *postmaster, p Probe) Prob
 	case pm.connectStall.hasReached(w.cfg.HangTimeout):
 		p.Kind, p.Err = Hung, fmt.Sprintf("new connections get no answer for %v", pm.connectStall.total.Round(time.Millisecond))
 	case pm.diskStall.hasReached(diskStallTimeout) && !isCannotConnectNow(err): // probes are answered from memory
-		p.Kind, p.Err = Hung, fmt.Sprintf("no WAL has reached its disk for %v, though it is waited for", pm.diskStall.total.Round(time.Millisecond))
+		p.Kind, p.Err =
+			Hung, fmt.Sprintf("no WAL has reached its disk for %v, though it is waited for", pm.diskStall.total.Round(time.Millisecond))
 	case p.Kind == Unknown && isCannotConnectNow(err):
 		file, _ := readPIDFile(w.cfg.DataDir) // Stopping is best effort
 		p.Kind, p.Stopping = Starting, file.Stopping

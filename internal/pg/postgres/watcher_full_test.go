@@ -57,7 +57,8 @@ func TestHung(t *testing.T) {
 
 	// The persistent connection keeps responding.
 	s.signal(t, syscall.SIGSTOP, before.PID)
-	if p = w.waitKind(t, Hung, Gone, Starting); p.PID != before.PID || p.Timeline != 1 || !strings.HasPrefix(p.Err, "new connections get no answer for ") {
+	if p = w.waitKind(t, Hung, Gone, Starting); p.PID != before.PID || p.Timeline != 1 ||
+		!strings.HasPrefix(p.Err, "new connections get no answer for ") {
 		t.Errorf("postmaster stopped: %+v", p)
 	}
 	s.signal(t, syscall.SIGCONT, before.PID)

@@ -57,7 +57,8 @@ func TestPrimaryAndStandby(t *testing.T) {
 	streamed := wb.waitUntil(t, "the standby to stream again", func(p Probe) bool { return p.Streaming })
 	b.ctl(t, "promote")
 	p = wb.waitKind(t, Primary, Unknown, Gone, Starting, Hung)
-	if p.PID != streamed.PID || p.Started != streamed.Started || p.Timeline != 2 || p.Streaming || p.StreamedAt < streamed.StreamedAt || p.ReceivedLSN != 0 {
+	if p.PID != streamed.PID || p.Started != streamed.Started || p.Timeline != 2 || p.Streaming ||
+		p.StreamedAt < streamed.StreamedAt || p.ReceivedLSN != 0 {
 		t.Errorf("promoted: %+v, last streaming %+v", p, streamed)
 	}
 }

@@ -73,7 +73,8 @@ func checkCreateDatabase(ctx context.Context, conn *pgx.Conn, name, owner string
 	}
 	var currentOwner string
 	var allowsConn bool
-	err = conn.QueryRow(ctx, "SELECT pg_get_userbyid(datdba), datallowconn FROM pg_database WHERE datname = $1", name).Scan(&currentOwner, &allowsConn)
+	err = conn.QueryRow(ctx, "SELECT pg_get_userbyid(datdba), datallowconn FROM pg_database WHERE datname = $1", name).Scan(&currentOwner,
+		&allowsConn)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return false, owner, nil

@@ -65,7 +65,8 @@ func TestDatabasesAndUsers(t *testing.T) {
 	checkRefusal(t, "a name that is taken", CreateUser(ctx, s.dial, user(NewUser{Name: "shop"})), "already")
 	must(CreateDatabase(ctx, s.dial, "shop", "shop"))
 	checkRefusal(t, "a database that is there", CreateDatabase(ctx, s.dial, "shop", "shop"), "already")
-	checkRefusal(t, "a database that is not there", CreateUser(ctx, s.dial, user(NewUser{Name: "clerk", Database: "nothing"})), `no database "nothing"`)
+	checkRefusal(t, "a database that is not there", CreateUser(ctx, s.dial, user(NewUser{Name: "clerk", Database: "nothing"})),
+		`no database "nothing"`)
 	checkRefusal(t, "a reader of nothing", CreateUser(ctx, s.dial, user(NewUser{Name: "clerk", ReadOnly: true})), "--db")
 	checkRefusal(t, "a password in the clear", CreateUser(ctx, s.dial, NewUser{Name: "clerk", Verifier: password}), "verifier")
 
@@ -108,7 +109,8 @@ func TestDatabasesAndUsers(t *testing.T) {
 			}
 			databases[i].Bytes, databases[i].Connections = 0, 0
 		}
-		if d := cmp.Diff([]Database{{Name: "half", Owner: "shop"}, {Name: "postgres", Owner: "postgres", Public: true}, {Name: "shop", Owner: "shop"}}, databases); d != "" {
+		if d := cmp.Diff([]Database{{Name: "half", Owner: "shop"}, {Name: "postgres", Owner: "postgres", Public: true},
+			{Name: "shop", Owner: "shop"}}, databases); d != "" {
 			t.Errorf("databases (-want +got):\n%s", d)
 		}
 		users, err := Users(ctx, s.dial)

@@ -13,8 +13,10 @@ func TestNames(t *testing.T) {
 	long := strings.Repeat("a", 64)
 	for name, want := range map[string]string{
 		"shop": "", "shop_2-eu": "", strings.Repeat("a", 63): "",
-		"": "is empty", long: "64 bytes", "Shop": "lower-case", "2shop": "lower-case", `sh"op`: "lower-case", "sh op": "lower-case", "müller": "lower-case",
-		"a\x00b": "zero byte", "postgres": "own", "replicator": "own", "rewinder": "own", "pg_monitor": "own", "pgha_exporter": "own", "public": "own", "none": "own",
+		"": "is empty", long: "64 bytes", "Shop": "lower-case", "2shop": "lower-case",
+		`sh"op`: "lower-case", "sh op": "lower-case", "müller": "lower-case",
+		"a\x00b": "zero byte", "postgres": "own", "replicator": "own", "rewinder": "own",
+		"pg_monitor": "own", "pgha_exporter": "own", "public": "own", "none": "own",
 	} {
 		if err := CheckNewRole(name); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("CheckNewRole(%q) = %v, want %q", name, err, want)
@@ -49,7 +51,8 @@ func TestVerifier(t *testing.T) {
 		t.Errorf("verifier (-want +got):\n%s", d)
 	}
 	for password, want := range map[string]string{
-		"short": "5 characters", strings.Repeat("x", 257): "257 characters", "geheimes wört": "printable ASCII", "tab\tulator": "printable ASCII",
+		"short": "5 characters", strings.Repeat("x", 257): "257 characters",
+		"geheimes wört": "printable ASCII", "tab\tulator": "printable ASCII",
 	} {
 		if _, err := Verifier(password); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Verifier(%q): %v, want %q", password, err, want)

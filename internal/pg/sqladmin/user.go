@@ -27,7 +27,8 @@ type role struct {
 
 func lookupRole(ctx context.Context, conn *pgx.Conn, name string) (role, error) {
 	var r role
-	err := conn.QueryRow(ctx, "SELECT oid, rolcanlogin, rolsuper FROM pg_roles WHERE rolname = $1", name).Scan(&r.oid, &r.login, &r.superuser)
+	err := conn.QueryRow(ctx, "SELECT oid, rolcanlogin, rolsuper FROM pg_roles WHERE rolname = $1", name).Scan(&r.oid,
+		&r.login, &r.superuser)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return r, refuse("there is no user %q: see pgha user list, or make it with pgha user create %s", name, name)
 	}
@@ -388,7 +389,8 @@ ORDER BY 1`, oid)
 			owned = append(owned, fmt.Sprintf("%s (in %s)", o, d))
 		}
 		if len(objects) > 0 {
-			commands = append(commands, fmt.Sprintf(`pgha psql -d %s -c 'REASSIGN OWNED BY %s TO OTHER_USER'`, QuoteShell(d), quoteIdent(name)))
+			commands = append(commands,
+				fmt.Sprintf(`pgha psql -d %s -c 'REASSIGN OWNED BY %s TO OTHER_USER'`, QuoteShell(d), quoteIdent(name)))
 		}
 	}
 	if len(owned) == 0 {

@@ -45,7 +45,8 @@ type archive struct {
 
 func newArchive(w io.Writer, dir string, red *redactor) *archive {
 	gz := gzip.NewWriter(w)
-	return &archive{gz: gz, tar: tar.NewWriter(gz), dir: dir, redactor: red, modTime: time.Now(), fileLimit: maxFileSize, budget: map[string]int{}}
+	return &archive{gz: gz, tar: tar.NewWriter(gz), dir: dir, redactor: red,
+		modTime: time.Now(), fileLimit: maxFileSize, budget: map[string]int{}}
 }
 
 // add redacts and truncates a file, then writes and indexes it.

@@ -84,7 +84,8 @@ func TestSizeLimits(t *testing.T) {
 	}
 	long := strings.Repeat("a line\n", 100)
 	got := string(keepTail([]byte(long), 100))
-	if len(got) > 100 || !strings.HasPrefix(got, "(the beginning was left out") || !strings.HasSuffix(got, ")\n"+strings.Repeat("a line\n", 7)) {
+	if len(got) > 100 || !strings.HasPrefix(got, "(the beginning was left out") ||
+		!strings.HasSuffix(got, ")\n"+strings.Repeat("a line\n", 7)) {
 		t.Errorf("cut to %q", got)
 	}
 	a := newArchive(io.Discard, "", newRedactor(nil))

@@ -24,11 +24,15 @@ var reportedPackages = []string{"postgresql*", "patroni", "python3-etcd", "hapro
 
 func hostFiles(p config.Paths) []File {
 	return []File{
-		{"host.txt", "the machine: system, memory, load, disks, addresses, clock", func(context.Context) ([]byte, error) { return describeHost(p), nil }},
-		{"packages.txt", "versions of the packages that matter", commandOutput("dpkg-query", append([]string{"-W", "-f", "${db:Status-Abbrev} ${Package} ${Version}\n"}, reportedPackages...)...)},
+		{"host.txt", "the machine: system, memory, load, disks, addresses, clock",
+			func(context.Context) ([]byte, error) { return describeHost(p), nil }},
+		{"packages.txt", "versions of the packages that matter", commandOutput("dpkg-query",
+			append([]string{"-W", "-f", "${db:Status-Abbrev} ${Package} ${Version}\n"}, reportedPackages...)...)},
 		{"unit.txt", "pgha's unit: state, file and what was changed of it", describeUnit},
-		{"systemd.txt", "what systemd has said of pgha: starts, crashes, watchdog", commandOutput("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "UNIT="+systemd.UnitName)},
-		{"kernel.txt", "the kernel's warnings: memory, disks, network", commandOutput("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "--dmesg", "--priority=warning")},
+		{"systemd.txt", "what systemd has said of pgha: starts, crashes, watchdog",
+			commandOutput("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "UNIT="+systemd.UnitName)},
+		{"kernel.txt", "the kernel's warnings: memory, disks, network", commandOutput("journalctl", "--no-pager", "--quiet",
+			"--output=short-iso-precise", "--lines=1000", "--dmesg", "--priority=warning")},
 		{"nftables.txt", "all rules of the kernel's packet filter, the gate's among them", commandOutput("nft", "list", "ruleset")},
 		{"files.txt", "pgha's files, with owners, modes and sizes", func(context.Context) ([]byte, error) { return listFiles(p) }},
 	}
@@ -65,7 +69,8 @@ func describeHost(p config.Paths) []byte {
 		name = err.Error()
 	}
 	section("system", fmt.Sprintf("%s, %s, %d processors", name, pretty, host.CPUs()))
-	for _, path := range []string{"/proc/version", "/proc/uptime", "/proc/loadavg", "/proc/pressure/cpu", "/proc/pressure/io", "/proc/pressure/memory", "/proc/meminfo", "/proc/mounts"} {
+	for _, path := range []string{"/proc/version", "/proc/uptime", "/proc/loadavg", "/proc/pressure/cpu",
+		"/proc/pressure/io", "/proc/pressure/memory", "/proc/meminfo", "/proc/mounts"} {
 		data, err := os.ReadFile(path)
 		if err != nil {
 			data = []byte(err.Error())
@@ -160,7 +165,8 @@ func listFiles(p config.Paths) ([]byte, error) {
 			if err := unix.Lstat(path, &st); err != nil {
 				return nil // deleted concurrently
 			}
-			fmt.Fprintf(&b, "%s %5d:%-5d %12d %s %s\n", info.Mode(), st.Uid, st.Gid, info.Size(), info.ModTime().UTC().Format(time.DateTime), path)
+			fmt.Fprintf(&b, "%s %5d:%-5d %12d %s %s\n",
+				info.Mode(), st.Uid, st.Gid, info.Size(), info.ModTime().UTC().Format(time.DateTime), path)
 			if rel, err := filepath.Rel(top, path); err == nil && d.IsDir() && strings.Count(rel, "/") >= 2 {
 				return fs.SkipDir
 			}

@@ -26,8 +26,9 @@ type secretPattern struct {
 }
 
 var secretPatterns = []secretPattern{
-	{[]string{"pgha1_"}, regexp.MustCompile(`()\bpgha1_[a-zA-Z0-9]+`)},                                                   // join tokens
-	{[]string{"scram-sha-256$"}, regexp.MustCompile(`()\bSCRAM-SHA-256\$[^\s"']+`)},                                      // PostgreSQL's verifiers
+	{[]string{"pgha1_"}, regexp.MustCompile(`()\bpgha1_[a-zA-Z0-9]+`)}, // join tokens
+	// PostgreSQL's verifiers
+	{[]string{"scram-sha-256$"}, regexp.MustCompile(`()\bSCRAM-SHA-256\$[^\s"']+`)},
 	{[]string{"$2", "$5$", "$6$", "$y$", "$argon2"}, regexp.MustCompile(`()\$(?:2[aby]|5|6|y|argon2id?)\$[^\s"']{12,}`)}, // password hashes
 	{[]string{"://"}, regexp.MustCompile(`(\w://[^\s:/@]*:)[^\s@/]+@`)},
 	{[]string{"basic ", "bearer "}, regexp.MustCompile(`(?i)(\b(?:basic|bearer) )[a-z0-9+/_=.-]{12,}`)},

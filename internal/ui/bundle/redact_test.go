@@ -27,10 +27,12 @@ func TestRedact(t *testing.T) {
 		{"a verifier", "SCRAM-SHA-256$4096:abc$def:ghi x", "[redacted] x"},
 		{"a hash", "user pgha password $5$abcdefgh$0123456789abc", "user pgha password [redacted]"},
 		{"a header", "Authorization: Bearer abcdefghijklmnop", "Authorization: Bearer [redacted]"},
-		{"the key of a store, in the environment", `archive_command: AWS_SECRET_ACCESS_KEY=ab/c+d wal-g push %p`, `archive_command: AWS_SECRET_ACCESS_KEY=[redacted] wal-g push %p`},
+		{"the key of a store, in the environment", `archive_command: AWS_SECRET_ACCESS_KEY=ab/c+d wal-g push %p`,
+			`archive_command: AWS_SECRET_ACCESS_KEY=[redacted] wal-g push %p`},
 		{"as an option", "az storage upload --account-key ab+c== --file %p", "az storage upload --account-key [redacted] --file %p"},
 		{"in its address", "curl https://x/y?sv=1&sig=ab%2Bc&x=1", "curl https://x/y?sv=1&sig=[redacted]&x=1"},
-		{"in JSON inside JSON", `"v":"{\"archive_command\":\"AZURE_STORAGE_KEY=\\\"ab+c\\\" x?sv=1\u0026sig=ab%2Bc\"}"`, `"v":"{\"archive_command\":\"AZURE_STORAGE_KEY=[redacted] x?sv=1\u0026sig=[redacted]"}"`},
+		{"in JSON inside JSON", `"v":"{\"archive_command\":\"AZURE_STORAGE_KEY=\\\"ab+c\\\" x?sv=1\u0026sig=ab%2Bc\"}"`,
+			`"v":"{\"archive_command\":\"AZURE_STORAGE_KEY=[redacted] x?sv=1\u0026sig=[redacted]"}"`},
 		{"words about it", "the secret access was refused -- retry", "the secret access was refused -- retry"},
 		{"a private key", "a\n-----BEGIN EC PRIVATE KEY-----\nMHc\n-----END EC PRIVATE KEY-----\nb", "a\n[redacted]\nb"},
 		{"half a private key", "a\n-----BEGIN PRIVATE KEY-----\nMHc", "a\n[redacted]"},
@@ -66,13 +68,16 @@ func TestRedactClientData(t *testing.T) {
 	in := logs.Record{Msg: `invalid input syntax for type integer: "secret"`, Fields: map[string]any{
 		"session": "app@app", "statement": "SELECT 'x'", "detail": "Key (a)=(secret) exists.", "context": "secret", "severity": "ERROR",
 	}}
-	want := logs.Record{Msg: `invalid input syntax for type integer: "?"`, Fields: map[string]any{"session": "app@app", "statement": "SELECT ?", "severity": "ERROR"}}
+	want := logs.Record{Msg: `invalid input syntax for type integer: "?"`,
+		Fields: map[string]any{"session": "app@app", "statement": "SELECT ?", "severity": "ERROR"}}
 	same := cmp.Comparer(func(a, b logs.Record) bool { return a.Msg == b.Msg && cmp.Equal(a.Fields, b.Fields) })
 	if got := redactClientData(in); !cmp.Equal(want, got, same) {
 		t.Errorf("%q %v, want %q %v", got.Msg, got.Fields, want.Msg, want.Fields)
 	}
-	in = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT 7`, Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8.\nProcess 7: SELECT 'x'"}}
-	want = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT ?`, Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8."}}
+	in = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT 7`,
+		Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8.\nProcess 7: SELECT 'x'"}}
+	want = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT ?`,
+		Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8."}}
 	if got := redactClientData(in); !cmp.Equal(want, got, same) {
 		t.Errorf("%q %v, want %q %v", got.Msg, got.Fields, want.Msg, want.Fields)
 	}

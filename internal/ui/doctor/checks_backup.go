@@ -20,7 +20,8 @@ var backupChecks = []Check{
 		cluster: decideBackups,
 	},
 	{
-		ID: checkRepository, Group: "backups", Subject: "that each data node reaches the store of the backups", needs: []string{srcRepository}, dataOnly: true,
+		ID: checkRepository, Group: "backups", Subject: "that each data node reaches the store of the backups",
+		needs: []string{srcRepository}, dataOnly: true,
 		Impact: "A node that does not reach it archives nothing once it is the primary, and cannot restore.",
 		Remedy: "Fix what the finding names; pgha backup on STORE, with the store as it is, tries it from both data nodes.",
 		node:   decideRepository,
@@ -38,7 +39,8 @@ var backupChecks = []Check{
 		cluster: fromStatus(api.CodeBackupDamaged),
 	},
 	{
-		ID: "backup-room", Group: "backups", Subject: "room for the next full backup, in a store that is a directory", needs: []string{srcRepository}, causes: []string{checkRepository},
+		ID: "backup-room", Group: "backups", Subject: "room for the next full backup, in a store that is a directory",
+		needs: []string{srcRepository}, causes: []string{checkRepository},
 		Impact:  "Without room no backup is made, and WAL that finds none fills the disk of the database.",
 		Remedy:  "Make the disk of the store larger, or keep backups for a shorter time: pgha backup on STORE --keep DAYS.",
 		cluster: decideRepositorySpace,
@@ -50,7 +52,8 @@ var backupChecks = []Check{
 		cluster: decideRepositoryKey,
 	},
 	{
-		ID: "restore-check", Group: "backups", Subject: "that a backup was restored lately, and was whole", causes: []string{checkRepository, "backup-gaps"},
+		ID: "restore-check", Group: "backups", Subject: "that a backup was restored lately, and was whole",
+		causes:  []string{checkRepository, "backup-gaps"},
 		Impact:  "A backup that nobody has restored may be none.",
 		Remedy:  "pgha tries it once a week. pgha backup check says what came of it, and pgha backup check --now tries it at once.",
 		cluster: decideRestoreCheck,
@@ -92,7 +95,8 @@ func decideRepository(o *Observation, f *Facts) verdict {
 	if f.Store.Problem == "" {
 		return verdict{}
 	}
-	return warn("it cannot read the store of the backups: "+f.Store.Problem, "fix that, then try the store from both data nodes: "+o.backupOnCommand())
+	return warn("it cannot read the store of the backups: "+f.Store.Problem,
+		"fix that, then try the store from both data nodes: "+o.backupOnCommand())
 }
 
 // backupOnCommand returns the command that enables backups to the current repository.
@@ -115,7 +119,8 @@ func decideRepositorySpace(o *Observation) verdict {
 		case f.Store.NoRoom != "":
 			return warn("the next full backup has no room: "+f.Store.NoRoom, o.backupOnCommand()+" --keep DAYS")
 		case f.Store.GivesWay != "":
-			return warn("the next full backup has room only if the oldest one goes before its time", "make the disk of the store larger, or "+o.backupOnCommand()+" --keep DAYS")
+			return warn("the next full backup has room only if the oldest one goes before its time",
+				"make the disk of the store larger, or "+o.backupOnCommand()+" --keep DAYS")
 		}
 	}
 	return verdict{}
@@ -131,7 +136,8 @@ func decideRepositoryKey(o *Observation) verdict {
 		if !expiry.After(o.At) {
 			return critical("the key of the backups' store has ended on "+expiry.Format(time.DateOnly), remedy)
 		}
-		return warn(fmt.Sprintf("the key of the backups' store ends in %s, on %s", formatDuration(expiry.Sub(o.At)), expiry.Format(time.DateOnly)), remedy)
+		return warn(fmt.Sprintf("the key of the backups' store ends in %s, on %s",
+			formatDuration(expiry.Sub(o.At)), expiry.Format(time.DateOnly)), remedy)
 	}
 	return verdict{}
 }

@@ -23,14 +23,19 @@ func withBackups(change func(b *api.Backups, n1, n2 *Facts)) func(*Observation, 
 
 var backupCases = []checkCase{
 	{"backups", "none", func(*Observation, *Facts, *Facts) {}, Note, "there are no backups", "pgha backup on"},
-	{"backups", "nothing is archived", func(_ *Observation, n1, _ *Facts) { n1.Postgres.ArchiveOn, n1.Postgres.Archive = true, "/bin/true" }, Note, "there are no backups", "pgha backup on"},
-	{"backups", "archived by another tool", func(_ *Observation, n1, _ *Facts) { n1.Postgres.ArchiveOn, n1.Postgres.Archive = true, "cp" }, OK, "", ""},
-	{"backups", "they wait for the second node", func(o *Observation, _, _ *Facts) { o.Status.Backups = &api.Backups{Awaited: true} }, OK, "", ""},
+	{"backups", "nothing is archived", func(_ *Observation, n1, _ *Facts) {
+		n1.Postgres.ArchiveOn, n1.Postgres.Archive = true, "/bin/true"
+	}, Note, "there are no backups", "pgha backup on"},
+	{"backups", "archived by another tool",
+		func(_ *Observation, n1, _ *Facts) { n1.Postgres.ArchiveOn, n1.Postgres.Archive = true, "cp" }, OK, "", ""},
+	{"backups", "they wait for the second node",
+		func(o *Observation, _, _ *Facts) { o.Status.Backups = &api.Backups{Awaited: true} }, OK, "", ""},
 	{"backups", "they cannot begin", func(o *Observation, _, _ *Facts) {
 		o.Status.Backups = &api.Backups{Awaited: true, Problem: "n2: no room"}
 	}, Note, "no backups yet: n2: no room", "pgha backup on"},
 	{"backups", "pgha's", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
-	{"backups", "given up", withBackups(func(b *api.Backups, n1, _ *Facts) { b.Paused, n1.Postgres.Archive = true, "/bin/true" }), Warning, "WAL is given up", "bring the store back"},
+	{"backups", "given up", withBackups(func(b *api.Backups, n1, _ *Facts) { b.Paused, n1.Postgres.Archive = true, "/bin/true" }),
+		Warning, "WAL is given up", "bring the store back"},
 	{"backups", "old", withBackups(func(b *api.Backups, _, _ *Facts) {
 		b.Last, b.Problem = &api.Backup{Ended: now.AddDate(0, 0, -3)}, "the last backup has failed: x"
 	}), Warning, "no backup was made for 3 days: the last backup has failed: x", "pgha backup now"},
@@ -39,8 +44,11 @@ var backupCases = []checkCase{
 	}),
 		Warning, "WAL does not reach the store of the backups, the last did 5 minutes ago", "pgha logs postgres"},
 	{checkRepository, "reached", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
-	{checkRepository, "not mounted on one", withBackups(func(_ *api.Backups, _, n2 *Facts) { n2.Store.Problem = "the store is empty at this path" }), Warning, "empty at this path", "pgha backup on azure://acme/pg"},
-	{"backup-gaps", "one", withBackups(func(b *api.Backups, _, _ *Facts) { b.Gaps = []string{"a to b"} }), Warning, "a to b", "pgha backup now --full"},
+	{checkRepository, "not mounted on one",
+		withBackups(func(_ *api.Backups, _, n2 *Facts) { n2.Store.Problem = "the store is empty at this path" }),
+		Warning, "empty at this path", "pgha backup on azure://acme/pg"},
+	{"backup-gaps", "one", withBackups(func(b *api.Backups, _, _ *Facts) { b.Gaps = []string{"a to b"} }),
+		Warning, "a to b", "pgha backup now --full"},
 	{"backup-gaps", "none", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
 	{"backup-checksums", "no errors", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
 	{"backup-checksums", "a damaged file", withBackups(func(b *api.Backups, _, _ *Facts) {
@@ -49,16 +57,24 @@ var backupCases = []checkCase{
 	{"backup-room", "none", withBackups(func(b *api.Backups, _, n2 *Facts) {
 		b.Store, n2.Store.NoRoom = "file:///mnt/a b", "the backup would take about 2.0 GB, and 1.0 GB are free"
 	}), Warning, "1.0 GB are free", "pgha backup on 'file:///mnt/a b' --keep DAYS"},
-	{"backup-room", "by the oldest", withBackups(func(_ *api.Backups, n1, _ *Facts) { n1.Store.GivesWay = "20261201-020000F" }), Warning, "the oldest one goes", "--keep DAYS"},
+	{"backup-room", "by the oldest", withBackups(func(_ *api.Backups, n1, _ *Facts) { n1.Store.GivesWay = "20261201-020000F" }),
+		Warning, "the oldest one goes", "--keep DAYS"},
 	{"backup-key", "for a month", withBackups(func(_ *api.Backups, n1, _ *Facts) { n1.Store.KeyEnds = now.AddDate(0, 1, 0) }), OK, "", ""},
 	{"backup-key", "for some days", withBackups(func(_ *api.Backups, n1, n2 *Facts) {
 		n1.Store.KeyEnds, n2.Store.KeyEnds = now.AddDate(0, 0, 9), now.AddDate(0, 0, 9)
 	}), Warning, "ends in 9 days, on ", "pgha backup on azure://acme/pg --key-file FILE"},
-	{"backup-key", "over", withBackups(func(_ *api.Backups, n1, _ *Facts) { n1.Store.KeyEnds = now.Add(-time.Minute) }), Critical, "has ended", "new SAS token"},
+	{"backup-key", "over", withBackups(func(_ *api.Backups, n1, _ *Facts) { n1.Store.KeyEnds = now.Add(-time.Minute) }),
+		Critical, "has ended", "new SAS token"},
 	{"restore-check", "well", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
-	{"restore-check", "the first is to come", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check, b.Since = nil, now.Add(-time.Hour) }), OK, "", ""},
-	{"restore-check", "never", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check = nil }), Warning, "no backup was proven", "pgha backup check --now"},
-	{"restore-check", "long ago", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check.Started = now.AddDate(0, 0, -15) }), Warning, "for 15 days", "pgha backup check --now"},
-	{"restore-check", "failed", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check.Problem = "table orders is damaged\nand more" }), Warning, "table orders is damaged", "pgha backup check"},
-	{"restore-check", "no room", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check.FilesOnly = "the copy takes 2 GB and there are 1" }), Note, "the copy takes 2 GB", "make room"},
+	{"restore-check", "the first is to come",
+		withBackups(func(b *api.Backups, _, _ *Facts) { b.Check, b.Since = nil, now.Add(-time.Hour) }), OK, "", ""},
+	{"restore-check", "never", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check = nil }),
+		Warning, "no backup was proven", "pgha backup check --now"},
+	{"restore-check", "long ago", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check.Started = now.AddDate(0, 0, -15) }),
+		Warning, "for 15 days", "pgha backup check --now"},
+	{"restore-check", "failed", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check.Problem = "table orders is damaged\nand more" }),
+		Warning, "table orders is damaged", "pgha backup check"},
+	{"restore-check", "no room", withBackups(func(b *api.Backups, _, _ *Facts) {
+		b.Check.FilesOnly = "the copy takes 2 GB and there are 1"
+	}), Note, "the copy takes 2 GB", "make room"},
 }

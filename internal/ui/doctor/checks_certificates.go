@@ -20,7 +20,8 @@ var certificateChecks = []Check{
 		},
 	},
 	{
-		ID: "certificate-names", Group: "certificates", Subject: "that certificates carry every name that clients use", needs: []string{srcCerts, srcPgha}, dataOnly: true,
+		ID: "certificate-names", Group: "certificates", Subject: "that certificates carry every name that clients use",
+		needs: []string{srcCerts, srcPgha}, dataOnly: true,
 		Impact: "Clients with sslmode=verify-full refuse a server whose certificate does not name it.",
 		Remedy: "pgha cert renew NODE. Names of a load balancer are set with pgha config set san+=NAME.",
 		node:   func(o *Observation, f *Facts) verdict { return decideCertificateNames(o, f) },
@@ -32,7 +33,8 @@ var certificateChecks = []Check{
 		cluster: decideCA,
 	},
 	{
-		ID: "rotation", Group: "certificates", Subject: "rotations of passwords or of the CA that are not finished", needs: []string{srcPgha}, causes: []string{checkMembers},
+		ID: "rotation", Group: "certificates", Subject: "rotations of passwords or of the CA that are not finished",
+		needs: []string{srcPgha}, causes: []string{checkMembers},
 		Impact: "Until the last step the old secret is good, too.",
 		Remedy: "pgha rotate ca, or pgha rotate passwords, says what is next.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -43,14 +45,16 @@ var certificateChecks = []Check{
 		},
 	},
 	{
-		ID: "secrets", Group: "certificates", Subject: "that keys and passwords are readable by their owners alone", needs: []string{srcFiles},
+		ID: "secrets", Group: "certificates", Subject: "that keys and passwords are readable by their owners alone",
+		needs:  []string{srcFiles},
 		Impact: "Whoever has read a key can be this node.",
 		Remedy: "Take the rights away (chmod o-rwx FILE), then make new secrets: pgha cert renew NODE, pgha rotate passwords.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Files.Open) == 0 {
 				return verdict{}
 			}
-			return critical("others on the host may read "+joinTruncated(f.Files.Open), "chmod o-rwx "+strings.Join(f.Files.Open, " ")).onNode()
+			return critical("others on the host may read "+joinTruncated(f.Files.Open),
+				"chmod o-rwx "+strings.Join(f.Files.Open, " ")).onNode()
 		},
 	},
 }
@@ -60,7 +64,8 @@ func decideCertificateNames(o *Observation, f *Facts) verdict {
 	if i < 0 {
 		return verdict{}
 	}
-	want := cluster.LeafSpecs(cluster.Identity{ID: o.Status.ClusterID, Name: o.Cluster}, o.Members[i], o.Members, f.Pgha.Settings)[pki.RolePostgres]
+	want := cluster.LeafSpecs(cluster.Identity{ID: o.Status.ClusterID, Name: o.Cluster},
+		o.Members[i], o.Members, f.Pgha.Settings)[pki.RolePostgres]
 	for _, c := range f.Certs {
 		if c.Role != pki.RolePostgres {
 			continue
@@ -104,7 +109,8 @@ func decideCA(o *Observation) verdict {
 		nodesByTrust[key] = append(nodesByTrust[key], name)
 		for _, c := range f.Certs {
 			if !slices.Contains(fingerprints, c.Issuer) {
-				vs = append(vs, critical(fmt.Sprintf("certificate %s of %s is signed by %s, which it does not trust itself", c.Role, name, c.Issuer), "pgha cert renew "+name))
+				vs = append(vs, critical(fmt.Sprintf("certificate %s of %s is signed by %s, which it does not trust itself",
+					c.Role, name, c.Issuer), "pgha cert renew "+name))
 			}
 		}
 	}

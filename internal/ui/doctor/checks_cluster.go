@@ -97,20 +97,23 @@ var clusterChecks = []Check{
 		node: fromReport(api.CodeEtcdData),
 	},
 	{
-		ID: "patroni-members", Group: "cluster", Subject: "the node list against Patroni's members", needs: []string{srcPgha}, causes: []string{checkMembers, checkPostgres, checkProcesses},
+		ID: "patroni-members", Group: "cluster", Subject: "the node list against Patroni's members",
+		needs: []string{srcPgha}, causes: []string{checkMembers, checkPostgres, checkProcesses},
 		Impact:  "Patroni promotes only whom it knows; a stranger among its members is a second cluster's leftover.",
 		Remedy:  "Bring back the node's Patroni: pgha logs patroni there. Stop a Patroni that is no node's on the host where it runs.",
 		cluster: decidePatroniMembers,
 	},
 	{
-		ID: "proxy", Group: "cluster", Subject: "HAProxy's servers against the data nodes and the primary", needs: []string{srcProxy, srcPgha}, dataOnly: true,
+		ID: "proxy", Group: "cluster", Subject: "HAProxy's servers against the data nodes and the primary",
+		needs: []string{srcProxy, srcPgha}, dataOnly: true,
 		causes: []string{checkPrimary, checkMembers, checkProcesses, checkPostgres, checkNetwork},
 		Impact: "HAProxy leads clients to the primary; with a wrong server they are refused, or wait.",
 		Remedy: "pgha reload has HAProxy read its configuration again; pgha logs haproxy says why a server counts as down.",
 		node:   decideProxy,
 	},
 	{
-		ID: "sync", Group: "cluster", Subject: "that acknowledged commits are on two nodes", causes: []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, checkSize},
+		ID: "sync", Group: "cluster", Subject: "that acknowledged commits are on two nodes",
+		causes:  []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, checkSize},
 		Impact:  "Until a replica is in sync again, the loss of the primary loses commits.",
 		Remedy:  "Bring the replica back; it catches up by itself. pgha status shows how far it is behind.",
 		cluster: decideSync,
@@ -134,7 +137,8 @@ var clusterChecks = []Check{
 		cluster: fromStatus(api.CodeMaintenance),
 	},
 	{
-		ID: "gate", Group: "cluster", Subject: "that the primary's gate is open and no other", needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPrimary, checkMembers},
+		ID: "gate", Group: "cluster", Subject: "that the primary's gate is open and no other", needs: []string{srcPgha},
+		dataOnly: true, causes: []string{checkPrimary, checkMembers},
 		Impact: "The gate lets clients reach the one primary. Shut there, nobody can write; open elsewhere, two servers could take writes.",
 		Remedy: "A gate opens and shuts by itself; pgha status says what it waits for. If a rule set was changed by hand, restart the daemon: systemctl restart pgha.",
 		node:   decideGate,
@@ -146,7 +150,8 @@ var clusterChecks = []Check{
 		cluster: fromStatus(api.CodeMixedVersions),
 	},
 	{
-		ID: "starting", Group: "cluster", Subject: "that every node has finished starting", needs: []string{srcPgha}, causes: []string{checkMembers, "quorum", checkNetwork},
+		ID: "starting", Group: "cluster", Subject: "that every node has finished starting",
+		needs: []string{srcPgha}, causes: []string{checkMembers, "quorum", checkNetwork},
 		Impact: "A node that waits does not take its part yet.",
 		Remedy: "The finding says what it waits for.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -157,7 +162,8 @@ var clusterChecks = []Check{
 		},
 	},
 	{
-		ID: "problems", Group: "cluster", Subject: "what the nodes themselves complain of", needs: []string{srcPgha}, causes: []string{checkMembers},
+		ID: "problems", Group: "cluster", Subject: "what the nodes themselves complain of",
+		needs: []string{srcPgha}, causes: []string{checkMembers},
 		Impact: "A part of pgha could not do its work, and tries again.",
 		Remedy: "The finding says what is wrong; pgha logs shows since when.",
 		node:   func(_ *Observation, f *Facts) verdict { return decideProblems(f.Pgha.Report) },
@@ -172,9 +178,11 @@ func decideDaemon(d *DaemonFailure) verdict {
 	case d.Removed != "":
 		return critical(d.Removed, config.RemovalRemedy)
 	case d.Hangs:
-		return critical("pgha runs on this host and does not answer; only this host was looked at", "see what it does: pgha logs; systemd restarts it by itself if it hangs")
+		return critical("pgha runs on this host and does not answer; only this host was looked at",
+			"see what it does: pgha logs; systemd restarts it by itself if it hangs")
 	case d.Config != "":
-		return critical("pgha does not run on this host and cannot start: "+d.Config, "put the configuration right, then: systemctl start pgha")
+		return critical("pgha does not run on this host and cannot start: "+d.Config,
+			"put the configuration right, then: systemctl start pgha")
 	case d.Taken != "":
 		return critical("pgha does not run on this host and cannot start: "+d.Taken, "stop what listens there, then: systemctl start pgha")
 	}
@@ -199,15 +207,19 @@ func decideMembers(o *Observation) verdict {
 		tried, hostUp := probeOutcome(o, m.Name)
 		switch {
 		case m.State == cluster.StateJoining:
-			vs = append(vs, warn(m.Name+" has not finished joining", "finish it: run pgha join there again, or take it out: pgha member remove "+m.Name))
+			vs = append(vs, warn(m.Name+" has not finished joining",
+				"finish it: run pgha join there again, or take it out: pgha member remove "+m.Name))
 		case s.Reachable:
-			vs = append(vs, verdict{severity: Unknown, message: m.Name + " answers, but cannot be looked at: " + reason, command: "pgha upgrade, if it runs an older version"})
+			vs = append(vs, verdict{severity: Unknown, message: m.Name + " answers, but cannot be looked at: " + reason,
+				command: "pgha upgrade, if it runs an older version"})
 		case hostUp:
-			vs = append(vs, critical("pgha on "+m.Name+" does not answer, its host does", "on "+m.Name+": systemctl start pgha, then pgha doctor"))
+			vs = append(vs,
+				critical("pgha on "+m.Name+" does not answer, its host does", "on "+m.Name+": systemctl start pgha, then pgha doctor"))
 		case !tried:
 			vs = append(vs, critical(m.Name+" does not answer", "see whether its host is up, and there: systemctl start pgha"))
 		default:
-			vs = append(vs, critical(m.Name+" answers nothing: its host is down, or cut off", "start the host "+m.Name+" or fix its network; lost for good: pgha member replace "+m.Name))
+			vs = append(vs, critical(m.Name+" answers nothing: its host is down, or cut off",
+				"start the host "+m.Name+" or fix its network; lost for good: pgha member replace "+m.Name))
 		}
 	}
 	return combine(vs...)
@@ -267,7 +279,8 @@ func decideEtcdMembers(o *Observation) verdict {
 				continue
 			}
 			if _, ok := o.memberStatus(m.Name); ok && !isEtcdMember(m, f) {
-				vs = append(vs, critical(m.Name+" is a node of this cluster, and no member of etcd", "take it out and join it again: pgha member remove "+m.Name))
+				vs = append(vs, critical(m.Name+" is a node of this cluster, and no member of etcd",
+					"take it out and join it again: pgha member remove "+m.Name))
 			}
 		}
 		return combine(vs...) // all nodes have the same member list
@@ -300,7 +313,8 @@ func decidePatroniMembers(o *Observation) verdict {
 		}
 		for _, name := range f.Pgha.Patroni {
 			if !slices.ContainsFunc(o.dataNodes(), func(m cluster.Member) bool { return m.Name == name }) {
-				vs = append(vs, warn(fmt.Sprintf("Patroni has a member %q that is no data node of this cluster", name), "stop that Patroni on the host where it runs; the entry then goes by itself"))
+				vs = append(vs, warn(fmt.Sprintf("Patroni has a member %q that is no data node of this cluster", name),
+					"stop that Patroni on the host where it runs; the entry then goes by itself"))
 			}
 		}
 		return combine(vs...)
@@ -342,9 +356,12 @@ func decideProxy(o *Observation, f *Facts) verdict {
 		if reason != "" {
 			reason = " (" + reason + ")"
 		}
-		vs = append(vs, critical(fmt.Sprintf("its clients cannot write: HAProxy counts the primary %s as down%s", leader, reason), "pgha logs haproxy").onNode())
+		vs = append(vs,
+			critical(fmt.Sprintf("its clients cannot write: HAProxy counts the primary %s as down%s", leader, reason),
+				"pgha logs haproxy").onNode())
 	default:
-		vs = append(vs, critical(fmt.Sprintf("HAProxy leads writers to %s, the primary is %s", joinNames(up), leader), "pgha reload "+f.Node))
+		vs = append(vs,
+			critical(fmt.Sprintf("HAProxy leads writers to %s, the primary is %s", joinNames(up), leader), "pgha reload "+f.Node))
 	}
 	return combine(vs...)
 }
@@ -373,7 +390,8 @@ func decideTimelines(o *Observation) verdict {
 	var vs []verdict
 	for _, m := range o.Status.Members {
 		if m.Reachable && m.Postgres == "replica" && m.Timeline != 0 && m.Timeline != leader.Timeline {
-			vs = append(vs, critical(fmt.Sprintf("%s is on timeline %d, the primary %s on %d", m.Name, m.Timeline, leader.Name, leader.Timeline), "if it stays so for a minute: pgha reinit "+m.Name))
+			vs = append(vs, critical(fmt.Sprintf("%s is on timeline %d, the primary %s on %d",
+				m.Name, m.Timeline, leader.Name, leader.Timeline), "if it stays so for a minute: pgha reinit "+m.Name))
 		}
 	}
 	return combine(vs...)
@@ -388,7 +406,8 @@ func decideGate(o *Observation, f *Facts) verdict {
 	case o.Status.Leader == f.Node:
 		return render(api.ClosedGate(f.Node, g)...)
 	case g.AdmitsWriters():
-		return critical("its gate is open for writers, and it is not the primary", "pgha status; if it stays so: systemctl stop pgha").onNode()
+		return critical("its gate is open for writers, and it is not the primary",
+			"pgha status; if it stays so: systemctl stop pgha").onNode()
 	}
 	return verdict{}
 }

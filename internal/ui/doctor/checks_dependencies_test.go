@@ -14,7 +14,8 @@ func withMissingDependency(kind postgres.DependencyKind, fails string) func(*Obs
 }
 
 var dependencyCases = []checkCase{
-	{"locales", "missing", withMissingDependency(postgres.DependencyLocale, "cannot open x"), Critical, "thing x: what fails", "apt install y"},
+	{"locales", "missing", withMissingDependency(postgres.DependencyLocale, "cannot open x"),
+		Critical, "thing x: what fails", "apt install y"},
 	{"extensions", "missing", withMissingDependency(postgres.DependencyLibrary, "has no x"), Critical, "thing x", "apt install y"},
 	{"extensions", "no dictionary", withMissingDependency(postgres.DependencyDictionary, "has no x"), Critical, "thing x", "apt install y"},
 	{"extensions", "not used", withMissingDependency(postgres.DependencyExtension, ""), Warning, "thing x", "apt install y"},

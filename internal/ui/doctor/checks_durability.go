@@ -6,7 +6,8 @@ import (
 
 var durabilityChecks = []Check{
 	{
-		ID: "data-settings", Group: "PostgreSQL", Subject: "settings that endanger acknowledged commits, or what pgha relies on", needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPostgres},
+		ID: "data-settings", Group: "PostgreSQL", Subject: "settings that endanger acknowledged commits, or what pgha relies on",
+		needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPostgres},
 		Impact: "Commits are lost or data is damaged by the next fault, though replication works, or a part of pgha does not find what it needs.",
 		Remedy: "Run the command that is named: it takes the value back where it was made. A role that may lose its last commits keeps its setting at that price; the cluster stays DEGRADED for it.",
 		node:   decideDataSettings,

@@ -37,7 +37,8 @@ var hostChecks = []Check{
 			if k.Load < float64(k.CPUs*maxLoadPerCPU) {
 				return verdict{}
 			}
-			v := warn(fmt.Sprintf("it is overloaded: %.0f processes want to work at a time, and there are %s", k.Load, formatCount(k.CPUs, "processor", "processors")), "top").onNode()
+			v := warn(fmt.Sprintf("it is overloaded: %.0f processes want to work at a time, and there are %s",
+				k.Load, formatCount(k.CPUs, "processor", "processors")), "top").onNode()
 			if slices.Contains(slices.Collect(maps.Values(f.Unread)), timeoutReason) || f.WAL.Typical > SlowWrite/2 {
 				v.severity = Critical // the load already causes delays
 			}
@@ -66,7 +67,8 @@ var hostChecks = []Check{
 				if d.Inodes == 0 || d.FreeInodes*10 >= d.Inodes {
 					continue
 				}
-				v := warn(fmt.Sprintf("the disk of %s (%s) has %d of %d inodes left", d.What, d.Path, d.FreeInodes, d.Inodes), "pgha doctor explain disk-files")
+				v := warn(fmt.Sprintf("the disk of %s (%s) has %d of %d inodes left", d.What, d.Path, d.FreeInodes, d.Inodes),
+					"pgha doctor explain disk-files")
 				if api.HasFewInodes(d.FreeInodes, d.Inodes) {
 					v.severity = Critical
 				}
@@ -76,7 +78,8 @@ var hostChecks = []Check{
 		},
 	},
 	{
-		ID: "disk-speed", Group: "host", Subject: "how fast etcd's disk makes writes durable", needs: []string{srcWAL}, causes: []string{checkLoad, checkDisk},
+		ID: "disk-speed", Group: "host", Subject: "how fast etcd's disk makes writes durable",
+		needs: []string{srcWAL}, causes: []string{checkLoad, checkDisk},
 		Impact: "Each renewal of the primary waits for such a write on a majority of the nodes; if it takes too long, clients are shut out without need.",
 		Remedy: "Give /var/lib/pgha a disk of its own, or a faster one, or use longer timers: pgha config set profile=steady.",
 		node:   func(_ *Observation, f *Facts) verdict { return decideDiskLatency(f.WAL) },
@@ -92,7 +95,8 @@ var hostChecks = []Check{
 				return critical("etcd has raised an alarm: "+joinTruncated(e.Alarms), "pgha logs etcd").onNode()
 			}
 			if e.DBInUse > etcdQuota*8/10 {
-				return warn(fmt.Sprintf("etcd holds %s of %s", config.FormatBytes(uint64(e.DBInUse)), config.FormatBytes(etcdQuota)), "pgha logs etcd").onNode()
+				return warn(fmt.Sprintf("etcd holds %s of %s", config.FormatBytes(uint64(e.DBInUse)), config.FormatBytes(etcdQuota)),
+					"pgha logs etcd").onNode()
 			}
 			return verdict{}
 		},
@@ -106,7 +110,8 @@ var hostChecks = []Check{
 			if m.Total == 0 || m.Available*10 >= m.Total {
 				return verdict{}
 			}
-			v := warn(fmt.Sprintf("%s of %s memory are available", config.FormatBytes(m.Available), config.FormatBytes(m.Total)), "ps aux --sort -rss | head").onNode()
+			v := warn(fmt.Sprintf("%s of %s memory are available", config.FormatBytes(m.Available), config.FormatBytes(m.Total)),
+				"ps aux --sort -rss | head").onNode()
 			if m.Available*25 < m.Total {
 				v.severity = Critical
 			}
@@ -114,14 +119,16 @@ var hostChecks = []Check{
 		},
 	},
 	{
-		ID: "memory-size", Group: "host", Subject: "what PostgreSQL is sized to, against the memory there is", needs: []string{srcMemory, srcSettings}, dataOnly: true,
+		ID: "memory-size", Group: "host", Subject: "what PostgreSQL is sized to, against the memory there is",
+		needs: []string{srcMemory, srcSettings}, dataOnly: true,
 		Impact: "A PostgreSQL that counts on more memory than there is gets killed under load.",
 		Remedy: "pgha config unset memory --node NODE sizes it to the host.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Settings.Memory <= f.Memory.Total+f.Memory.Total/20 {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("PostgreSQL is sized to %s, the host has %s", config.FormatBytes(f.Settings.Memory), config.FormatBytes(f.Memory.Total)), "pgha config unset memory --node "+f.Node)
+			return warn(fmt.Sprintf("PostgreSQL is sized to %s, the host has %s",
+				config.FormatBytes(f.Settings.Memory), config.FormatBytes(f.Memory.Total)), "pgha config unset memory --node "+f.Node)
 		},
 	},
 	{
@@ -137,29 +144,34 @@ var hostChecks = []Check{
 		},
 	},
 	{
-		ID: "overcommit", Group: "host", Subject: "whether the kernel promises more memory than there is", needs: []string{srcMemory}, dataOnly: true,
+		ID: "overcommit", Group: "host", Subject: "whether the kernel promises more memory than there is",
+		needs: []string{srcMemory}, dataOnly: true,
 		Impact: "If it promises without limit, it takes the memory back by killing PostgreSQL. With a strict limit that is reached, PostgreSQL gets none.",
 		Remedy: "sysctl vm.overcommit_memory=0, or 2 with a vm.overcommit_ratio that fits; and in /etc/sysctl.d.",
 		node: func(_ *Observation, f *Facts) verdict {
 			m := f.Memory
 			switch {
 			case m.Overcommit == 1:
-				return warn("the kernel promises memory without limit (vm.overcommit_memory=1)", "sysctl vm.overcommit_memory=0, and in /etc/sysctl.d").onNode()
+				return warn("the kernel promises memory without limit (vm.overcommit_memory=1)",
+					"sysctl vm.overcommit_memory=0, and in /etc/sysctl.d").onNode()
 			case m.Overcommit == 2 && m.CommitLimit > 0 && m.Committed*10 > m.CommitLimit*9:
-				return critical(fmt.Sprintf("%s of the %s that the kernel promises are taken", config.FormatBytes(m.Committed), config.FormatBytes(m.CommitLimit)), "raise vm.overcommit_ratio: pgha doctor explain overcommit").onNode()
+				return critical(fmt.Sprintf("%s of the %s that the kernel promises are taken", config.FormatBytes(m.Committed),
+					config.FormatBytes(m.CommitLimit)), "raise vm.overcommit_ratio: pgha doctor explain overcommit").onNode()
 			}
 			return verdict{}
 		},
 	},
 	{
-		ID: "huge-pages", Group: "host", Subject: "huge pages that are reserved and not used", needs: []string{srcMemory}, dataOnly: true, causes: []string{checkPostgres, checkProcesses},
+		ID: "huge-pages", Group: "host", Subject: "huge pages that are reserved and not used", needs: []string{srcMemory},
+		dataOnly: true, causes: []string{checkPostgres, checkProcesses},
 		Impact: "That memory is lost to everything else.",
 		Remedy: "Reserve as many as PostgreSQL needs (SHOW shared_memory_size_in_huge_pages), then restart it; or none: sysctl vm.nr_hugepages=0.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Memory.HugeFree <= f.Memory.Total/20 || f.Memory.HugeFree < f.Memory.HugeTotal/2 {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("%s are reserved as huge pages, and %s of it are not used", config.FormatBytes(f.Memory.HugeTotal), config.FormatBytes(f.Memory.HugeFree)), "pgha doctor explain huge-pages")
+			return warn(fmt.Sprintf("%s are reserved as huge pages, and %s of it are not used",
+				config.FormatBytes(f.Memory.HugeTotal), config.FormatBytes(f.Memory.HugeFree)), "pgha doctor explain huge-pages")
 		},
 	},
 	{
@@ -170,9 +182,11 @@ var hostChecks = []Check{
 			k := f.Kernel
 			switch {
 			case k.FilesMax > 0 && k.FilesOpen > k.FilesMax/10*8:
-				return critical(fmt.Sprintf("%d of %d files that the kernel allows are open", k.FilesOpen, k.FilesMax), "raise fs.file-max with sysctl").onNode()
+				return critical(fmt.Sprintf("%d of %d files that the kernel allows are open", k.FilesOpen, k.FilesMax),
+					"raise fs.file-max with sysctl").onNode()
 			case k.DaemonFiles > 0 && k.DaemonFiles < minOpenFiles:
-				return warn(fmt.Sprintf("pgha and what it starts may open %d files each: %d is little", k.DaemonFiles, minOpenFiles), "raise LimitNOFILE: systemctl edit pgha").onNode()
+				return warn(fmt.Sprintf("pgha and what it starts may open %d files each: %d is little", k.DaemonFiles, minOpenFiles),
+					"raise LimitNOFILE: systemctl edit pgha").onNode()
 			}
 			return verdict{}
 		},
@@ -185,7 +199,8 @@ var hostChecks = []Check{
 			if f.Kernel.Backlog >= minBacklog {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("%d connections may wait (net.core.somaxconn)", f.Kernel.Backlog), "sysctl net.core.somaxconn=4096, and in /etc/sysctl.d").onNode()
+			return warn(fmt.Sprintf("%d connections may wait (net.core.somaxconn)", f.Kernel.Backlog),
+				"sysctl net.core.somaxconn=4096, and in /etc/sysctl.d").onNode()
 		},
 	},
 	{
@@ -222,11 +237,13 @@ func decideDiskLatency(w DiskLatency) verdict {
 	case w.Error != "":
 		return critical("nothing can be written where etcd keeps its data: "+w.Error, "journalctl -k, for errors of the disk").onNode()
 	case w.Typical > SlowWrite/2:
-		return critical(fmt.Sprintf("a small write takes %s", formatDuration(w.Typical)), "pgha config set profile=steady, or a faster disk")
+		return critical(fmt.Sprintf("a small write takes %s", formatDuration(w.Typical)),
+			"pgha config set profile=steady, or a faster disk")
 	case w.Typical > SlowWrite/8:
 		return warn(fmt.Sprintf("a small write takes %s", formatDuration(w.Typical)), "pgha config set profile=steady, or a faster disk")
 	case w.Count >= 200 && w.Slow*100 > w.Count:
-		return warn(fmt.Sprintf("%d of etcd's %d writes since pgha started took longer than %s", w.Slow, w.Count, formatDuration(SlowWrite)), "pgha config set profile=steady, or a faster disk")
+		return warn(fmt.Sprintf("%d of etcd's %d writes since pgha started took longer than %s",
+			w.Slow, w.Count, formatDuration(SlowWrite)), "pgha config set profile=steady, or a faster disk")
 	}
 	return verdict{}
 }

@@ -21,19 +21,22 @@ const (
 
 var networkChecks = []Check{
 	{
-		ID: checkNetwork, Group: "network", Subject: "that the nodes reach each other, both ways", needs: []string{srcNetwork}, causes: []string{checkMembers, checkProcesses, checkPostgres},
+		ID: checkNetwork, Group: "network", Subject: "that the nodes reach each other, both ways",
+		needs: []string{srcNetwork}, causes: []string{checkMembers, checkProcesses, checkPostgres},
 		Impact:  "A connection that works one way only leads to a node that votes and cannot follow, or follows and cannot vote.",
 		Remedy:  "Let the port through between the two hosts: pgha firewall show, other firewalls on them, the cloud's security groups. pgha help requirements lists the ports.",
 		cluster: decideNetwork,
 	},
 	{
-		ID: "latency", Group: "network", Subject: "the time to the other nodes and back, against the timers", needs: []string{srcNetwork, srcPgha}, causes: []string{checkLoad, checkNetwork, checkMembers},
+		ID: "latency", Group: "network", Subject: "the time to the other nodes and back, against the timers",
+		needs: []string{srcNetwork, srcPgha}, causes: []string{checkLoad, checkNetwork, checkMembers},
 		Impact: "The primary has to ask a majority for each renewal; if answers take long, it is shut out without need.",
 		Remedy: "Use timers that fit the distance: pgha config set profile=steady, or wide.",
 		node:   decideLatency,
 	},
 	{
-		ID: "contact", Group: "network", Subject: "for how long hosts were silent, and what the profile instant would have made of it", dataOnly: true, needs: []string{srcPgha}, causes: []string{checkMembers},
+		ID: "contact", Group: "network", Subject: "for how long hosts were silent, and what the profile instant would have made of it",
+		dataOnly: true, needs: []string{srcPgha}, causes: []string{checkMembers},
 		Impact: "With the profile instant a primary whose host is silent for 0.7 s is replaced: with pauses of that length it fails over for nothing.",
 		Remedy: "Look for what silences the host: snapshots or live migration of the VM, a switch or a bond that fails over. Keep the profile fast until that is rare.",
 		node:   decideHeartbeat,
@@ -45,12 +48,14 @@ var networkChecks = []Check{
 		cluster: nil, node: func(_ *Observation, f *Facts) verdict { return decideFirewall(f.Firewall) },
 	},
 	{
-		ID: "firewall-trial", Group: "network", Subject: "changes of the firewall that wait for their confirmation", needs: []string{srcFirewall},
+		ID: "firewall-trial", Group: "network", Subject: "changes of the firewall that wait for their confirmation",
+		needs:  []string{srcFirewall},
 		Impact: "A change that nobody confirms is taken back by itself.",
 		Remedy: "pgha firewall confirm, from a new connection; pgha firewall cancel takes it back at once.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if t := f.Firewall.Trial; t != nil {
-				return warn(fmt.Sprintf("a change by %s is taken back in %s: %s", t.Actor, formatDuration(t.Left), joinTruncated(t.What)), "pgha firewall confirm")
+				return warn(fmt.Sprintf("a change by %s is taken back in %s: %s", t.Actor, formatDuration(t.Left), joinTruncated(t.What)),
+					"pgha firewall confirm")
 			}
 			return verdict{}
 		},
@@ -63,7 +68,9 @@ var networkChecks = []Check{
 			var vs []verdict
 			for _, o := range f.Firewall.Others {
 				if len(o.Blocks) > 0 {
-					vs = append(vs, critical(fmt.Sprintf("%s keeps ports of pgha shut: %s", o.Name, formatPorts(o.Blocks)), cmp.Or(o.Advice, "open them there")).onNode())
+					vs = append(vs,
+						critical(fmt.Sprintf("%s keeps ports of pgha shut: %s", o.Name, formatPorts(o.Blocks)),
+							cmp.Or(o.Advice, "open them there")).onNode())
 				}
 			}
 			return combine(vs...)
@@ -120,8 +127,10 @@ func decideNetwork(o *Observation) verdict {
 		if _, back := failed[[2]string{pair[1], pair[0]}]; !back && o.Nodes[pair[1]] != nil {
 			direction = ", the other way it works"
 		}
-		vs = append(vs, critical(fmt.Sprintf("%s cannot reach %s: %s%s: %s", pair[0], pair[1], strings.Join(services, ", "), direction, failed[pair][0].Error),
-			fmt.Sprintf("let TCP %s through from %s to %s: pgha firewall show, and whatever else filters between them", formatPorts(numbers), pair[0], pair[1])))
+		vs = append(vs, critical(fmt.Sprintf("%s cannot reach %s: %s%s: %s",
+			pair[0], pair[1], strings.Join(services, ", "), direction, failed[pair][0].Error),
+			fmt.Sprintf("let TCP %s through from %s to %s: pgha firewall show, and whatever else filters between them",
+				formatPorts(numbers), pair[0], pair[1])))
 	}
 	return combine(vs...)
 }
@@ -170,7 +179,8 @@ func decideLatency(_ *Observation, f *Facts) verdict {
 	var vs []verdict
 	for _, r := range f.Reached {
 		if r.Trip > limit {
-			vs = append(vs, warn(fmt.Sprintf("%s is %s away there and back, too far for the timers of profile %s", r.Member, formatDuration(r.Trip), cmp.Or(f.Pgha.Settings.Profile, "fast")), "pgha config set profile=steady, or wide"))
+			vs = append(vs, warn(fmt.Sprintf("%s is %s away there and back, too far for the timers of profile %s",
+				r.Member, formatDuration(r.Trip), cmp.Or(f.Pgha.Settings.Profile, "fast")), "pgha config set profile=steady, or wide"))
 		}
 	}
 	return combine(vs...)
@@ -238,7 +248,8 @@ func decideClocks(o *Observation) verdict {
 		if len(offsets) == 2 {
 			others = "the other node"
 		}
-		v := warn(fmt.Sprintf("the clock of %s is %s %s %s", name, formatDuration(off.Abs()), direction, others), "on "+name+": chronyc makestep, or systemctl restart systemd-timesyncd")
+		v := warn(fmt.Sprintf("the clock of %s is %s %s %s", name, formatDuration(off.Abs()), direction, others),
+			"on "+name+": chronyc makestep, or systemctl restart systemd-timesyncd")
 		if off.Abs() >= clockCritical {
 			v.severity = Critical
 		}

@@ -26,38 +26,44 @@ const (
 
 var postgresChecks = []Check{
 	{
-		ID: checkPostgres, Group: "PostgreSQL", Subject: "that PostgreSQL runs", needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPorts, checkProcesses, "quorum", "starting"},
+		ID: checkPostgres, Group: "PostgreSQL", Subject: "that PostgreSQL runs", needs: []string{srcPgha},
+		dataOnly: true, causes: []string{checkPorts, checkProcesses, "quorum", "starting"},
 		Impact: "A data node without a running PostgreSQL holds no copy that could take over.",
 		Remedy: "Patroni starts it again and again; pgha logs patroni and pgha logs postgres on that node say what keeps it.",
 		node:   func(_ *Observation, f *Facts) verdict { return decidePostgres(f.Pgha.Report) },
 	},
 	{
-		ID: checkPorts, Group: "PostgreSQL", Subject: "that no other program has a port of the node", needs: []string{srcPgha}, dataOnly: true,
+		ID: checkPorts, Group: "PostgreSQL", Subject: "that no other program has a port of the node",
+		needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Who needs the port cannot start: clients are refused on this node, or it holds no copy that could take over.",
 		Remedy: "Stop that program, and keep it from starting at boot: systemctl status PID names its unit, systemctl disable --now UNIT ends it. pgha tries again by itself.",
 		node:   func(o *Observation, f *Facts) verdict { return fromReport(api.CodePortTaken)(o, f).onNode() },
 	},
 	{
-		ID: checkProcesses, Group: "PostgreSQL", Subject: "that Patroni and HAProxy run", needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPorts},
+		ID: checkProcesses, Group: "PostgreSQL", Subject: "that Patroni and HAProxy run",
+		needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPorts},
 		Impact: "Patroni runs PostgreSQL, and HAProxy lets clients in.",
 		Remedy: "pgha starts them again; the log of the part says why it ends: pgha logs patroni, pgha logs haproxy.",
 		node:   func(_ *Observation, f *Facts) verdict { return decideProcesses(f.Pgha.Report.Children) },
 	},
 	{
-		ID: "replication", Group: "PostgreSQL", Subject: "that every replica streams and keeps up", needs: []string{srcPostgres}, dataOnly: true,
+		ID: "replication", Group: "PostgreSQL", Subject: "that every replica streams and keeps up",
+		needs: []string{srcPostgres}, dataOnly: true,
 		causes: []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, "timelines"},
 		Impact: "A replica that is behind loses commits when it takes over, or may not take over.",
 		Remedy: "pgha logs postgres on the replica says why it does not stream. If the WAL that it needs is gone, make a new copy: pgha reinit NODE.",
 		node:   decideReplication,
 	},
 	{
-		ID: "slots", Group: "PostgreSQL", Subject: "replication slots that keep WAL", needs: []string{srcPostgres}, dataOnly: true, causes: []string{checkMembers},
+		ID: "slots", Group: "PostgreSQL", Subject: "replication slots that keep WAL",
+		needs: []string{srcPostgres}, dataOnly: true, causes: []string{checkMembers},
 		Impact: "WAL is kept for a slot that nobody reads from, until the disk is full or the slot is given up.",
 		Remedy: "Bring back who reads from it, or drop it: SELECT pg_drop_replication_slot('NAME') in pgha psql.",
 		node:   decideSlots,
 	},
 	{
-		ID: "archiving", Group: "PostgreSQL", Subject: "that WAL is archived where that is set up", needs: []string{srcPostgres}, dataOnly: true, causes: []string{checkRepository},
+		ID: "archiving", Group: "PostgreSQL", Subject: "that WAL is archived where that is set up",
+		needs: []string{srcPostgres}, dataOnly: true, causes: []string{checkRepository},
 		Impact: "WAL that cannot be archived stays on the disk until that is full, and backups have a gap.",
 		Remedy: "pgha logs postgres shows what the archive command says. It works again without a restart.",
 		node:   func(o *Observation, f *Facts) verdict { return decideArchiving(f.Postgres, o.backups() != nil) },
@@ -71,7 +77,8 @@ var postgresChecks = []Check{
 		},
 	},
 	{
-		ID: "long-transactions", Group: "PostgreSQL", Subject: "transactions that are open for long", needs: []string{srcPostgres}, dataOnly: true,
+		ID: "long-transactions", Group: "PostgreSQL", Subject: "transactions that are open for long",
+		needs: []string{srcPostgres}, dataOnly: true,
 		Impact: "Nothing that was deleted since then can be cleaned up: tables grow and queries become slow.",
 		Remedy: "Ask whose it is, then end it: SELECT pg_terminate_backend(PID) in pgha psql.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -79,11 +86,13 @@ var postgresChecks = []Check{
 			if t.Age < maxTransactionAge {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("a transaction is open for %s: %s", formatDuration(t.Age), t.Who), fmt.Sprintf("pgha psql --node %s -c 'SELECT pg_terminate_backend(%d)'", f.Node, t.PID))
+			return warn(fmt.Sprintf("a transaction is open for %s: %s", formatDuration(t.Age), t.Who),
+				fmt.Sprintf("pgha psql --node %s -c 'SELECT pg_terminate_backend(%d)'", f.Node, t.PID))
 		},
 	},
 	{
-		ID: "prepared-transactions", Group: "PostgreSQL", Subject: "prepared transactions that nobody ends", needs: []string{srcPostgres}, dataOnly: true,
+		ID: "prepared-transactions", Group: "PostgreSQL", Subject: "prepared transactions that nobody ends",
+		needs: []string{srcPostgres}, dataOnly: true,
 		Impact: "They hold their locks and keep tables from being cleaned up, over restarts too.",
 		Remedy: "The application's transaction manager should end it. If it is gone: ROLLBACK PREPARED 'NAME', in the transaction's database.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -91,11 +100,13 @@ var postgresChecks = []Check{
 			if t.Age < maxTransactionAge {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("a prepared transaction waits for %s: %s", formatDuration(t.Age), t.Who), "end it in its database: ROLLBACK PREPARED")
+			return warn(fmt.Sprintf("a prepared transaction waits for %s: %s", formatDuration(t.Age), t.Who),
+				"end it in its database: ROLLBACK PREPARED")
 		},
 	},
 	{
-		ID: "wraparound", Group: "PostgreSQL", Subject: "the distance to the wraparound of transaction numbers", needs: []string{srcPostgres}, dataOnly: true,
+		ID: "wraparound", Group: "PostgreSQL", Subject: "the distance to the wraparound of transaction numbers",
+		needs: []string{srcPostgres}, dataOnly: true,
 		Impact: "At 2 billion PostgreSQL takes no more writes until the database is vacuumed.",
 		Remedy: "Remove what holds VACUUM up (long transactions, prepared ones, slots), then run VACUUM (FREEZE) in the database that is named.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -117,7 +128,8 @@ var postgresChecks = []Check{
 		},
 	},
 	{
-		ID: "pg-hba", Group: "PostgreSQL", Subject: "that pg_hba.conf is as the settings ask, and lets clients in", needs: []string{srcSettings, srcPostgres}, dataOnly: true,
+		ID: "pg-hba", Group: "PostgreSQL", Subject: "that pg_hba.conf is as the settings ask, and lets clients in",
+		needs: []string{srcSettings, srcPostgres}, dataOnly: true,
 		Impact: "The first line that fits decides: one line too many shuts every client out.",
 		Remedy: "pgha config get hba shows your own lines, and pgha config diff the last change. A file that was changed by hand is written again: pgha reload.",
 		node:   decideHBA,
@@ -129,7 +141,8 @@ var postgresChecks = []Check{
 		node:   decidePasswords,
 	},
 	{
-		ID: "roles", Group: "PostgreSQL", Subject: "the roles that replication and pg_rewind log in as", needs: []string{srcPostgres}, dataOnly: true,
+		ID: "roles", Group: "PostgreSQL", Subject: "the roles that replication and pg_rewind log in as",
+		needs: []string{srcPostgres}, dataOnly: true,
 		Impact: "Without their rights a replica cannot follow, or not come back after a failover; with more, a stolen certificate is worth more.",
 		Remedy: "pgha puts them right by itself. If a finding stays, pgha logs says what keeps it.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -140,7 +153,8 @@ var postgresChecks = []Check{
 		},
 	},
 	{
-		ID: "settings", Group: "PostgreSQL", Subject: "that every node follows the settings", needs: []string{srcSettings}, dataOnly: true, causes: []string{checkPostgres, checkProcesses},
+		ID: "settings", Group: "PostgreSQL", Subject: "that every node follows the settings", needs: []string{srcSettings},
+		dataOnly: true, causes: []string{checkPostgres, checkProcesses},
 		Impact: "A node that does not follow behaves otherwise once it takes over.",
 		Remedy: "The finding says what keeps the node; pgha config diff shows the last change.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -151,7 +165,8 @@ var postgresChecks = []Check{
 		},
 	},
 	{
-		ID: "settings-restart", Group: "PostgreSQL", Subject: "settings that wait for a restart", needs: []string{srcSettings}, dataOnly: true,
+		ID: "settings-restart", Group: "PostgreSQL", Subject: "settings that wait for a restart",
+		needs: []string{srcSettings}, dataOnly: true,
 		Impact: "They come into force at the next restart, perhaps in the middle of a failover.",
 		Remedy: "pgha restart --rolling --pending, when it suits: the primary switches over first.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -162,7 +177,8 @@ var postgresChecks = []Check{
 		},
 	},
 	{
-		ID: "settings-foreign", Group: "PostgreSQL", Subject: "settings that were not made with pgha config", needs: []string{srcSettings}, dataOnly: true,
+		ID: "settings-foreign", Group: "PostgreSQL", Subject: "settings that were not made with pgha config",
+		needs: []string{srcSettings}, dataOnly: true,
 		Impact: "They are on one node alone, or are not in the history, and nobody expects them after a failover.",
 		Remedy: "Set them with pgha config set, and take them out where they are: ALTER SYSTEM RESET NAME.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -227,7 +243,8 @@ func decideReplication(o *Observation, f *Facts) verdict {
 			vs = append(vs, critical(m.Name+" does not stream from the primary", "on "+m.Name+": pgha logs postgres"))
 		case f.Postgres.Standbys[i].Lag > maxLag:
 			s := f.Postgres.Standbys[i]
-			vs = append(vs, warn(fmt.Sprintf("%s is %s behind (%s)", m.Name, config.FormatBytes(uint64(s.Lag)), s.State), "wait; if it grows, its disk or the network is too slow: pgha doctor explain replication"))
+			vs = append(vs, warn(fmt.Sprintf("%s is %s behind (%s)", m.Name, config.FormatBytes(uint64(s.Lag)), s.State),
+				"wait; if it grows, its disk or the network is too slow: pgha doctor explain replication"))
 		}
 	}
 	return combine(vs...)
@@ -255,7 +272,8 @@ func decideSlots(o *Observation, f *Facts) verdict {
 			vs = append(vs, render(lost))
 		case s.Active, s.Logical && f.Postgres.Recovery: // a replica's copy of a logical slot has no consumer
 		case s.Retained > limit && free > 0 && uint64(s.Retained) > free:
-			vs = append(vs, critical(fmt.Sprintf("nobody reads from slot %s, which keeps %s of WAL; the disk has %s left", s.Name, retained, config.FormatBytes(free)), drop))
+			vs = append(vs, critical(fmt.Sprintf("nobody reads from slot %s, which keeps %s of WAL; the disk has %s left",
+				s.Name, retained, config.FormatBytes(free)), drop))
 		case s.Retained > limit:
 			vs = append(vs, warn(fmt.Sprintf("nobody reads from slot %s, which keeps %s of WAL", s.Name, retained), drop))
 		}
@@ -269,9 +287,11 @@ func decideArchiving(p Postgres, managed bool) verdict {
 	if p.Recovery || !p.ArchiveOn || !p.ArchiveFailing {
 		return verdict{}
 	}
-	v := warn(fmt.Sprintf("WAL cannot be archived, the last went well %s ago: %s fails", formatDuration(p.ArchiveSilent), p.Archive), "pgha logs postgres").onNode()
+	v := warn(fmt.Sprintf("WAL cannot be archived, the last went well %s ago: %s fails", formatDuration(p.ArchiveSilent), p.Archive),
+		"pgha logs postgres").onNode()
 	if managed {
-		v = warn(fmt.Sprintf("WAL does not reach the store of the backups, the last did %s ago", formatDuration(p.ArchiveSilent)), "pgha logs postgres").onNode()
+		v = warn(fmt.Sprintf("WAL does not reach the store of the backups, the last did %s ago", formatDuration(p.ArchiveSilent)),
+			"pgha logs postgres").onNode()
 	}
 	if p.ArchiveSilent > maxArchiveDelay {
 		v.severity = Critical
@@ -289,7 +309,8 @@ func decideConnections(used, limit int) verdict {
 func decideHBA(o *Observation, f *Facts) verdict {
 	var vs []verdict
 	if len(f.Settings.HBAErrors) > 0 {
-		vs = append(vs, critical("pg_hba.conf has errors, and PostgreSQL goes on with what it had: "+joinTruncated(f.Settings.HBAErrors), "pgha config get hba"))
+		vs = append(vs, critical("pg_hba.conf has errors, and PostgreSQL goes on with what it had: "+joinTruncated(f.Settings.HBAErrors),
+			"pgha config get hba"))
 	}
 	rejectedNodes := map[string][]string{} // by reason
 	remedy := "see your own lines, and take out the wrong one: pgha config get hba"
@@ -307,7 +328,8 @@ func decideHBA(o *Observation, f *Facts) verdict {
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(rejectedNodes)) {
-		vs = append(vs, critical(fmt.Sprintf("pg_hba.conf refuses all clients that come through %s: %s", joinNames(rejectedNodes[reason]), reason), remedy))
+		vs = append(vs, critical(fmt.Sprintf("pg_hba.conf refuses all clients that come through %s: %s",
+			joinNames(rejectedNodes[reason]), reason), remedy))
 	}
 	if !f.Settings.HBALoaded && len(vs) == 0 {
 		vs = append(vs, warn("pg_hba.conf is not what the settings ask for: it was changed by hand, or is not loaded", "pgha reload "+f.Node))
@@ -319,7 +341,8 @@ func decideHBA(o *Observation, f *Facts) verdict {
 // line matches). Lines for specific users or databases are ignored.
 func findRejectingLine(lines []HBALine, from netip.Addr) (line HBALine, rejected bool) {
 	for _, l := range lines {
-		if l.Type != "hostssl" && l.Type != "host" || !slices.Contains(l.Databases, "all") || !slices.Contains(l.Users, "all") || !l.matchesAddr(from) {
+		if l.Type != "hostssl" && l.Type != "host" || !slices.Contains(l.Databases, "all") ||
+			!slices.Contains(l.Users, "all") || !l.matchesAddr(from) {
 			continue
 		}
 		return l, l.Method == "reject"
@@ -379,7 +402,8 @@ func decidePasswords(_ *Observation, f *Facts) verdict {
 	case len(lockedOut) > 0:
 		return warn("users cannot log in: "+joinTruncated(lockedOut), "pgha user passwd NAME, for each")
 	case len(weak) > 0:
-		return warn("users log in with passwords that are stored as md5: "+joinTruncated(weak), "pgha user passwd NAME, for each; then pgha config set md5=off")
+		return warn("users log in with passwords that are stored as md5: "+joinTruncated(weak),
+			"pgha user passwd NAME, for each; then pgha config set md5=off")
 	case md5Allowed:
 		return warn("md5 passwords are let in, and no user has one", "pgha config set md5=off")
 	}

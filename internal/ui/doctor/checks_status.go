@@ -19,7 +19,8 @@ var statusChecks = []Check{
 			if v.severity != OK || e == nil || len(e.ReadOnlyDatabases) == 0 {
 				return v
 			}
-			return note("read-only databases: "+joinTruncated(e.ReadOnlyDatabases), "if unintended: ALTER DATABASE NAME RESET default_transaction_read_only")
+			return note("read-only databases: "+joinTruncated(e.ReadOnlyDatabases),
+				"if unintended: ALTER DATABASE NAME RESET default_transaction_read_only")
 		},
 	},
 	{
@@ -37,7 +38,8 @@ var statusChecks = []Check{
 	{
 		ID: "status", Group: "PostgreSQL", Subject: "that pgha status says HEALTHY",
 		causes: []string{
-			checkMembers, checkSize, checkPostgres, checkProcesses, checkPorts, "quorum", "sync", "paused", "version", "problems", "data-settings",
+			checkMembers, checkSize, checkPostgres, checkProcesses, checkPorts,
+			"quorum", "sync", "paused", "version", "problems", "data-settings",
 			"read-only", "commit-wait", "replay", "wraparound", "connections", "maintenance", "etcd-data", "certificates",
 		},
 		Impact: "A degraded cluster needs attention, and may not survive the next fault.",
@@ -46,7 +48,8 @@ var statusChecks = []Check{
 			if o.Status.Health != api.Degraded { // the check of the primary reports worse states
 				return verdict{}
 			}
-			return warn(strings.Join(append([]string{"the cluster is DEGRADED: " + o.Status.Verdict}, o.Status.ToDo...), "; "), "pgha status")
+			return warn(strings.Join(append([]string{"the cluster is DEGRADED: " + o.Status.Verdict}, o.Status.ToDo...), "; "),
+				"pgha status")
 		},
 	},
 }

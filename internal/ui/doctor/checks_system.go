@@ -25,33 +25,39 @@ var systemChecks = []Check{
 			if len(f.Programs.Missing) == 0 {
 				return verdict{}
 			}
-			return critical("packages are missing: "+joinNames(f.Programs.Missing), "apt install "+strings.Join(f.Programs.Missing, " ")).onNode()
+			return critical("packages are missing: "+joinNames(f.Programs.Missing),
+				"apt install "+strings.Join(f.Programs.Missing, " ")).onNode()
 		},
 	},
 	{
-		ID: "kept-packages", Group: "system", Subject: "that apt keeps the packages that the node runs on", needs: []string{srcPrograms}, dataOnly: true,
+		ID: "kept-packages", Group: "system", Subject: "that apt keeps the packages that the node runs on",
+		needs: []string{srcPrograms}, dataOnly: true,
 		Impact: "apt autoremove removes what nothing depends on: after an upgrade of Debian, the PostgreSQL that the cluster runs on.",
 		Remedy: "apt-mark manual PACKAGE has apt keep it; pgha does so when it starts. apt purge '~o' takes it all the same: pgha help os-update.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Programs.Unwanted) == 0 {
 				return verdict{}
 			}
-			return warn("apt autoremove may remove "+joinNames(f.Programs.Unwanted), "apt-mark manual "+strings.Join(f.Programs.Unwanted, " ")).onNode()
+			return warn("apt autoremove may remove "+joinNames(f.Programs.Unwanted),
+				"apt-mark manual "+strings.Join(f.Programs.Unwanted, " ")).onNode()
 		},
 	},
 	{
-		ID: "postgres-updates", Group: "system", Subject: "that PostgreSQL still gets updates", needs: []string{srcPrograms}, dataOnly: true,
+		ID: "postgres-updates", Group: "system", Subject: "that PostgreSQL still gets updates",
+		needs: []string{srcPrograms}, dataOnly: true,
 		Impact: "The next release of Debian has the next major version alone: the one that the cluster runs stays as it is, with all faults that are found in it.",
 		Remedy: "pgha upgrade postgres adds the release that it is of to apt's sources, for what no other source has, and brings the updates.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Programs.Former == "" {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("PostgreSQL %s gets no updates any more: it is of %s, which apt does not know here", f.Programs.Versions[api.PartPostgres], f.Programs.Former), "pgha upgrade postgres").onNode()
+			return warn(fmt.Sprintf("PostgreSQL %s gets no updates any more: it is of %s, which apt does not know here",
+				f.Programs.Versions[api.PartPostgres], f.Programs.Former), "pgha upgrade postgres").onNode()
 		},
 	},
 	{
-		ID: "time-zones", Group: "system", Subject: "that PostgreSQL knows the old names of time zones, too", needs: []string{srcPrograms}, dataOnly: true,
+		ID: "time-zones", Group: "system", Subject: "that PostgreSQL knows the old names of time zones, too",
+		needs: []string{srcPrograms}, dataOnly: true,
 		Impact: "Debian 13 has them in a package of its own. Clients that ask for one are refused, as Java's where its zone is Asia/Calcutta, " +
 			"and PostgreSQL does not start with one in its settings.",
 		Remedy: "apt install " + host.LegacyZonesPackage + ". Nothing has to be restarted.",
@@ -63,13 +69,15 @@ var systemChecks = []Check{
 		},
 	},
 	{
-		ID: "versions", Group: "system", Subject: "the same PostgreSQL, Patroni, HAProxy and pgBackRest on both data nodes", needs: []string{srcPrograms},
+		ID: "versions", Group: "system", Subject: "the same PostgreSQL, Patroni, HAProxy and pgBackRest on both data nodes",
+		needs:   []string{srcPrograms},
 		Impact:  "After a failover another version serves: with other faults, and other plans.",
 		Remedy:  "pgha upgrade postgres, which does one node after the other. Where the hosts run different releases of Debian, bring the other one to the newer: pgha help os-update.",
 		cluster: decideVersions,
 	},
 	{
-		ID: "replaced", Group: "system", Subject: "programs that were updated on disk and not restarted", needs: []string{srcPgha}, dataOnly: true,
+		ID: "replaced", Group: "system", Subject: "programs that were updated on disk and not restarted",
+		needs: []string{srcPgha}, dataOnly: true,
 		Impact: "The old program runs, with what was fixed in the new one.",
 		Remedy: "pgha upgrade postgres starts the new ones, the primary last.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -89,13 +97,15 @@ var systemChecks = []Check{
 		Remedy: "pgha logs says why the new version did not prove itself; then run pgha upgrade again.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if u := f.Pgha.Report.Upgrade; u != nil && u.Failed != "" {
-				return warn(fmt.Sprintf("pgha %s did not prove itself, %s runs again: %s", u.Version, u.From, u.Failed), "pgha logs").onNode()
+				return warn(fmt.Sprintf("pgha %s did not prove itself, %s runs again: %s", u.Version, u.From, u.Failed),
+					"pgha logs").onNode()
 			}
 			return verdict{}
 		},
 	},
 	{
-		ID: "automatic-updates", Group: "system", Subject: "that unattended-upgrades leaves the cluster's packages and reboots alone", needs: []string{srcApt},
+		ID: "automatic-updates", Group: "system", Subject: "that unattended-upgrades leaves the cluster's packages and reboots alone",
+		needs:  []string{srcApt},
 		Impact: "It works on all hosts in the same night: two that reboot at once are an outage.",
 		Remedy: "pgha harden apply --rule updates-security has it install Debian's security updates only, without the cluster's packages and without reboots. In a file of your own: Unattended-Upgrade::Automatic-Reboot \"false\".",
 		node:   func(_ *Observation, f *Facts) verdict { return decideApt(f.Apt) },
@@ -112,14 +122,16 @@ var systemChecks = []Check{
 		},
 	},
 	{
-		ID: "remove-ipc", Group: "system", Subject: "that logind leaves PostgreSQL its shared memory", needs: []string{srcUnit}, dataOnly: true,
+		ID: "remove-ipc", Group: "system", Subject: "that logind leaves PostgreSQL its shared memory",
+		needs: []string{srcUnit}, dataOnly: true,
 		Impact: "The user postgres is no system user here: when its last login ends, logind removes its shared memory, and parallel queries fail.",
 		Remedy: "Put RemoveIPC=no below [Login] into /etc/systemd/logind.conf, then systemctl restart systemd-logind.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Unit.RemovesIPC {
 				return verdict{}
 			}
-			return warn("logind removes PostgreSQL's shared memory when a login of postgres ends", "set RemoveIPC=no in /etc/systemd/logind.conf, then systemctl restart systemd-logind").onNode()
+			return warn("logind removes PostgreSQL's shared memory when a login of postgres ends",
+				"set RemoveIPC=no in /etc/systemd/logind.conf, then systemctl restart systemd-logind").onNode()
 		},
 	},
 	{
@@ -144,18 +156,21 @@ var systemChecks = []Check{
 		},
 	},
 	{
-		ID: "other-services", Group: "system", Subject: "the distribution's own PostgreSQL, Patroni, HAProxy and etcd services", needs: []string{srcUnit},
+		ID: "other-services", Group: "system", Subject: "the distribution's own PostgreSQL, Patroni, HAProxy and etcd services",
+		needs:  []string{srcUnit},
 		Impact: "They take the ports of the cluster's, or start a second server on its data.",
 		Remedy: "systemctl disable --now SERVICE, on that node.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Unit.Competing) == 0 {
 				return verdict{}
 			}
-			return warn("services of the distribution run or start at boot: "+joinNames(f.Unit.Competing), "systemctl disable --now "+strings.Join(f.Unit.Competing, " ")).onNode()
+			return warn("services of the distribution run or start at boot: "+joinNames(f.Unit.Competing),
+				"systemctl disable --now "+strings.Join(f.Unit.Competing, " ")).onNode()
 		},
 	},
 	{
-		ID: "confinement", Group: "system", Subject: "that Patroni, PostgreSQL and HAProxy are confined", needs: []string{srcPgha}, dataOnly: true,
+		ID: "confinement", Group: "system", Subject: "that Patroni, PostgreSQL and HAProxy are confined",
+		needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Who breaks into one of them should not have the host.",
 		Remedy: "They are confined when they start: pgha restart --rolling. pgha help sandbox says what a kernel must have for it.",
 		node:   decideConfinement,
@@ -193,7 +208,8 @@ var systemChecks = []Check{
 			if len(f.Files.Aside) == 0 {
 				return verdict{}
 			}
-			return note("old data is still there: "+joinTruncated(f.Files.Aside), "rm -r, unless pgha events says that it holds lost commits").onNode()
+			return note("old data is still there: "+joinTruncated(f.Files.Aside),
+				"rm -r, unless pgha events says that it holds lost commits").onNode()
 		},
 	},
 	{
@@ -234,7 +250,8 @@ func decideVersions(o *Observation) verdict {
 			}
 		}
 		if len(nodesByVersion) > 1 {
-			vs = append(vs, warn("different versions of "+program+" are installed: "+formatNodesByValue(nodesByVersion), "pgha upgrade postgres"))
+			vs = append(vs,
+				warn("different versions of "+program+" are installed: "+formatNodesByValue(nodesByVersion), "pgha upgrade postgres"))
 		}
 	}
 	return combine(vs...)
@@ -244,9 +261,11 @@ func decideApt(a Apt) verdict {
 	switch {
 	case !a.Unattended:
 	case a.Reboots:
-		return warn("unattended-upgrades reboots this host by itself, perhaps together with the others", "pgha harden apply --rule updates-security").onNode()
+		return warn("unattended-upgrades reboots this host by itself, perhaps together with the others",
+			"pgha harden apply --rule updates-security").onNode()
 	case len(a.Free) > 0:
-		return note("unattended-upgrades updates packages of the cluster by itself: "+joinNames(a.Free), "pgha harden apply --rule updates-security").onNode()
+		return note("unattended-upgrades updates packages of the cluster by itself: "+joinNames(a.Free),
+			"pgha harden apply --rule updates-security").onNode()
 	}
 	return verdict{}
 }
@@ -259,13 +278,16 @@ func decideUnit(u Unit) verdict {
 	case u.None:
 		return verdict{} // not managed by systemd
 	case u.State.Lost != "":
-		return critical(fmt.Sprintf("pgha cannot start again: its unit runs %s, which %s", u.State.Program, u.State.Lost), executableRemedy(u.State)).onNode()
+		return critical(fmt.Sprintf("pgha cannot start again: its unit runs %s, which %s", u.State.Program, u.State.Lost),
+			executableRemedy(u.State)).onNode()
 	case u.State.LoadState == "not-found":
-		return warn("there is no unit: pgha does not start at boot", "put pgha.service back (pgha upgrade writes it), or start pgha run by other means").onNode()
+		return warn("there is no unit: pgha does not start at boot",
+			"put pgha.service back (pgha upgrade writes it), or start pgha run by other means").onNode()
 	case u.State.UnitFileState != "enabled":
 		return warn("pgha does not start at boot: its unit is "+u.State.UnitFileState, "systemctl enable pgha").onNode()
 	case u.State.Restarts >= restartThreshold:
-		return warn(fmt.Sprintf("systemd had to restart pgha %d times since it was started by hand", u.State.Restarts), "journalctl -u pgha").onNode()
+		return warn(fmt.Sprintf("systemd had to restart pgha %d times since it was started by hand", u.State.Restarts),
+			"journalctl -u pgha").onNode()
 	}
 	return verdict{}
 }

@@ -47,8 +47,10 @@ func TestCheckFindings(t *testing.T) {
 		case r.severity == OK:
 		case len(found) != 1:
 			t.Errorf("%s: %s: %d findings, want one: %+v", r.id, r.name, len(found), report.Findings)
-		case found[0].Severity != r.severity || !strings.Contains(found[0].Found, r.message) || !strings.Contains(found[0].Command, r.command):
-			t.Errorf("%s: %s: %s %q -> %q, want %s %q -> %q", r.id, r.name, found[0].Severity, found[0].Found, found[0].Command, r.severity, r.message, r.command)
+		case found[0].Severity != r.severity || !strings.Contains(found[0].Found, r.message) ||
+			!strings.Contains(found[0].Command, r.command):
+			t.Errorf("%s: %s: %s %q -> %q, want %s %q -> %q",
+				r.id, r.name, found[0].Severity, found[0].Found, found[0].Command, r.severity, r.message, r.command)
 		case found[0].Why == "" || found[0].Severity != Unknown && found[0].Command == "":
 			t.Errorf("%s: %s: does not say why it matters or what to do: %+v", r.id, r.name, found[0])
 		}
@@ -65,19 +67,26 @@ func setHeartbeatGap(f *Facts, d time.Duration) {
 }
 
 var clusterCases = []checkCase{
-	{checkDaemon, "stopped", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "its unit was stopped"} }, Critical, "its unit was stopped", "systemctl start pgha"},
+	{checkDaemon, "stopped", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "its unit was stopped"} },
+		Critical, "its unit was stopped", "systemctl start pgha"},
 	{checkDaemon, "configuration", func(o *Observation, _, _ *Facts) {
 		o.Down = &DaemonFailure{Config: "pgha.yml:3: no such key", LastError: "x"}
 	}, Critical, "pgha.yml:3", "configuration"},
 	{checkDaemon, "port", func(o *Observation, _, _ *Facts) {
 		o.Down = &DaemonFailure{Taken: "port 2380 is taken by etcd (pid 7)"}
 	}, Critical, "2380", "stop what listens"},
-	{checkDaemon, "last error", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "failed", LastError: "disk full"} }, Critical, "disk full", "systemctl start pgha"},
-	{checkDaemon, "no systemd", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "ended", Foreground: true} }, Critical, "ended", "pgha run"},
-	{checkDaemon, "hangs", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Hangs: true} }, Critical, "does not answer", "pgha logs"},
-	{checkDaemon, "removed", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Removed: "this node was removed"} }, Critical, "removed", "pgha reset"},
-	{checkMembers, "host down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", false) }, Critical, "n2 answers nothing", "start the host n2"},
-	{checkMembers, "pgha down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", true) }, Critical, "pgha on n2 does not answer, its host does", "on n2: systemctl start pgha"},
+	{checkDaemon, "last error", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "failed", LastError: "disk full"} },
+		Critical, "disk full", "systemctl start pgha"},
+	{checkDaemon, "no systemd", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "ended", Foreground: true} },
+		Critical, "ended", "pgha run"},
+	{checkDaemon, "hangs", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Hangs: true} },
+		Critical, "does not answer", "pgha logs"},
+	{checkDaemon, "removed", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Removed: "this node was removed"} },
+		Critical, "removed", "pgha reset"},
+	{checkMembers, "host down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", false) },
+		Critical, "n2 answers nothing", "start the host n2"},
+	{checkMembers, "pgha down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", true) }, Critical,
+		"pgha on n2 does not answer, its host does", "on n2: systemctl start pgha"},
 	{checkMembers, "pgha down on a witness, which has no other ports", func(o *Observation, n1, _ *Facts) {
 		o.makeUnreachable("w", false)
 		for i := range n1.Reached {
@@ -101,12 +110,17 @@ var clusterCases = []checkCase{
 	{checkPrimary, "none", func(o *Observation, _, _ *Facts) {
 		o.Status.Leader, o.Status.Health, o.Status.Verdict, o.Status.ToDo = "", api.NoLeader, "there is no primary", []string{"wait"}
 	}, Critical, "no primary", "wait"},
-	{checkPrimary, "unknown", func(o *Observation, _, _ *Facts) { o.Status.Health, o.Status.Verdict = api.Unknown, "cannot read" }, Unknown, "cannot read", ""},
-	{"quorum", "no spare", func(o *Observation, _, _ *Facts) { o.makeUnreachable("w", false) }, Critical, "2 of 3 voters answer: the loss of one more", "start the voter"},
-	{"quorum", "a voter's etcd is refused", func(o *Observation, _, _ *Facts) { o.Status.Members[2].EtcdAway = api.EtcdStopped }, Critical, "2 of 3 voters answer: the loss of one more", "pgha status says why the etcd of w does not run"},
-	{"quorum", "lost", func(o *Observation, _, _ *Facts) { o.makeUnreachable("w", false); o.makeUnreachable("n2", false) }, Critical, "no majority", "pgha recover quorum"},
+	{checkPrimary, "unknown", func(o *Observation, _, _ *Facts) { o.Status.Health, o.Status.Verdict = api.Unknown, "cannot read" },
+		Unknown, "cannot read", ""},
+	{"quorum", "no spare", func(o *Observation, _, _ *Facts) { o.makeUnreachable("w", false) }, Critical,
+		"2 of 3 voters answer: the loss of one more", "start the voter"},
+	{"quorum", "a voter's etcd is refused", func(o *Observation, _, _ *Facts) { o.Status.Members[2].EtcdAway = api.EtcdStopped }, Critical,
+		"2 of 3 voters answer: the loss of one more", "pgha status says why the etcd of w does not run"},
+	{"quorum", "lost", func(o *Observation, _, _ *Facts) { o.makeUnreachable("w", false); o.makeUnreachable("n2", false) },
+		Critical, "no majority", "pgha recover quorum"},
 	{"quorum", "unknown", func(o *Observation, _, _ *Facts) { o.Status.Members = nil }, Unknown, "not known", ""},
-	{"quorum", "one node", func(o *Observation, _, _ *Facts) { o.Members, o.Status.Members = o.Members[:1], o.Status.Members[:1] }, OK, "", ""},
+	{"quorum", "one node", func(o *Observation, _, _ *Facts) { o.Members, o.Status.Members = o.Members[:1], o.Status.Members[:1] },
+		OK, "", ""},
 	{checkSize, "unknown", func(o *Observation, _, _ *Facts) { o.Members = nil }, Unknown, "not known", ""},
 	{"etcd-members", "missing", func(o *Observation, _, _ *Facts) {
 		for _, f := range o.Nodes {
@@ -133,9 +147,12 @@ var clusterCases = []checkCase{
 			f.Pgha.Patroni = nil
 		}
 	}, Unknown, "Patroni's members", ""},
-	{"proxy", "primary down", func(_ *Observation, n1, _ *Facts) { n1.Proxy[0].Up, n1.Proxy[0].Why = false, "timeout" }, Critical, "counts the primary n1 as down (timeout)", "pgha logs haproxy"},
-	{"proxy", "wrong primary", func(_ *Observation, n1, _ *Facts) { n1.Proxy[0].Up, n1.Proxy[1].Up = false, true }, Critical, "leads writers to n2, the primary is n1", "pgha reload n1"},
-	{"proxy", "unknown node", func(_ *Observation, n1, _ *Facts) { n1.Proxy = n1.Proxy[:1] }, Warning, "does not know the data node n2", "pgha reload n1"},
+	{"proxy", "primary down", func(_ *Observation, n1, _ *Facts) { n1.Proxy[0].Up, n1.Proxy[0].Why = false, "timeout" }, Critical,
+		"counts the primary n1 as down (timeout)", "pgha logs haproxy"},
+	{"proxy", "wrong primary", func(_ *Observation, n1, _ *Facts) { n1.Proxy[0].Up, n1.Proxy[1].Up = false, true },
+		Critical, "leads writers to n2, the primary is n1", "pgha reload n1"},
+	{"proxy", "unknown node", func(_ *Observation, n1, _ *Facts) { n1.Proxy = n1.Proxy[:1] },
+		Warning, "does not know the data node n2", "pgha reload n1"},
 	{"proxy", "stranger", func(_ *Observation, n1, _ *Facts) { n1.Proxy[1].Name = "n9" }, Warning, `"n9"`, "pgha reload n1"},
 	{"sync", "alone", func(o *Observation, _, _ *Facts) {
 		o.Status.Promise = api.Promise{Mode: "sync", Text: "commits are on n1 alone"}
@@ -159,13 +176,19 @@ var clusterCases = []checkCase{
 	{"etcd-data", "nobody knows whose", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Problems = []string{"etcd data: the data differs: that of n2 is not that of n1: start w"}
 	}, Warning, "that of n2 is not that of n1", "start w"},
-	{"timelines", "behind", func(o *Observation, _, _ *Facts) { o.Status.Members[1].Timeline = 2 }, Critical, "n2 is on timeline 2, the primary n1 on 3", "pgha reinit n2"},
-	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false }, Critical, "primary n1 is shut", "pgha help status"},
-	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.ModeOwner) }, Critical, "not the primary", "systemctl stop pgha"},
-	{"gate", "not in the kernel", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.Error = "nothing is gated" }, Critical, "nothing is gated", "systemctl restart pgha"},
+	{"timelines", "behind", func(o *Observation, _, _ *Facts) { o.Status.Members[1].Timeline = 2 }, Critical,
+		"n2 is on timeline 2, the primary n1 on 3", "pgha reinit n2"},
+	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false },
+		Critical, "primary n1 is shut", "pgha help status"},
+	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.ModeOwner) },
+		Critical, "not the primary", "systemctl stop pgha"},
+	{"gate", "not in the kernel", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.Error = "nothing is gated" },
+		Critical, "nothing is gated", "systemctl restart pgha"},
 	{"gate", "not read", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate = nil }, Unknown, "not been read", ""},
-	{"starting", "waits", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Waiting = "waiting for etcd" }, Warning, "waiting for etcd", "pgha logs"},
-	{"problems", "own", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Problems = []string{"node list: cannot be read"} }, Warning, "node list: cannot", "pgha logs"},
+	{"starting", "waits", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Waiting = "waiting for etcd" },
+		Warning, "waiting for etcd", "pgha logs"},
+	{"problems", "own", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Problems = []string{"node list: cannot be read"} },
+		Warning, "node list: cannot", "pgha logs"},
 }
 
 var postgresCases = []checkCase{
@@ -175,20 +198,28 @@ var postgresCases = []checkCase{
 	{checkPostgres, "being copied", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Postgres = api.PostgresReport{State: "creating replica"}
 	}, Warning, "being copied", "wait"},
-	{checkPostgres, "starting", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Postgres = api.PostgresReport{State: "starting"} }, Warning, "starting", "pgha logs postgres"},
+	{checkPostgres, "starting", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Postgres = api.PostgresReport{State: "starting"} },
+		Warning, "starting", "pgha logs postgres"},
 	{checkPorts, "taken", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Problems = []string{"port 5433 is taken by nginx (pid 7), and haproxy cannot start without it: stop that program"}
 	}, Critical, "port 5433 is taken by nginx (pid 7)", "stop that program"},
 	{checkProcesses, "patroni fails", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Children[0] = api.ChildReport{Name: "patroni", State: "backing off", Reason: "exit status 1"}
 	}, Critical, "patroni is backing off: exit status 1", "pgha logs patroni"},
-	{"replication", "not connected", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Standbys = nil }, Critical, "n2 does not stream", "on n2"},
-	{"replication", "behind", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Standbys[0].Lag = gib }, Warning, "n2 is 1.0 GB behind", "wait"},
-	{"replication", "its PostgreSQL is down", func(o *Observation, n1, _ *Facts) { n1.Postgres.Standbys, o.Status.Members[1].Postgres = nil, "" }, OK, "", ""},
-	{"slots", "nobody reads", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 2 * gib}} }, Warning, "slot cdc, which keeps 2.0 GB", "pg_drop_replication_slot('cdc')"},
-	{"slots", "fills the disk", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 70 * gib}} }, Critical, "the disk has 60.0 GB left", "drop"},
-	{"slots", "of a member", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "n2", Retained: 2 * gib}} }, Warning, "slot n2", "bring that node back"},
-	{"slots", "lost", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Lost: true}} }, Critical, "has lost required WAL", "cdc"},
+	{"replication", "not connected", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Standbys = nil },
+		Critical, "n2 does not stream", "on n2"},
+	{"replication", "behind", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Standbys[0].Lag = gib },
+		Warning, "n2 is 1.0 GB behind", "wait"},
+	{"replication", "its PostgreSQL is down",
+		func(o *Observation, n1, _ *Facts) { n1.Postgres.Standbys, o.Status.Members[1].Postgres = nil, "" }, OK, "", ""},
+	{"slots", "nobody reads", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 2 * gib}} },
+		Warning, "slot cdc, which keeps 2.0 GB", "pg_drop_replication_slot('cdc')"},
+	{"slots", "fills the disk", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 70 * gib}} },
+		Critical, "the disk has 60.0 GB left", "drop"},
+	{"slots", "of a member", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "n2", Retained: 2 * gib}} },
+		Warning, "slot n2", "bring that node back"},
+	{"slots", "lost", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Lost: true}} },
+		Critical, "has lost required WAL", "cdc"},
 	{"slots", "much for a small disk", func(_ *Observation, n1, _ *Facts) {
 		n1.Disks[0].Size, n1.Disks[0].Free, n1.Postgres.Slots = 2*gib, gib, []Slot{{Name: "cdc", Retained: 400 * mib}}
 	}, Warning, "slot cdc, which keeps 400.0 MB", "pg_drop_replication_slot('cdc')"},
@@ -197,7 +228,8 @@ var postgresCases = []checkCase{
 	}, OK, "", ""},
 	{"slots", "a little", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: mib}} }, OK, "", ""},
 	{"archiving", "fails", func(_ *Observation, n1, _ *Facts) {
-		n1.Postgres.ArchiveOn, n1.Postgres.ArchiveFailing, n1.Postgres.Archive, n1.Postgres.ArchiveSilent = true, true, "cp %p /x", 5*time.Minute
+		n1.Postgres.ArchiveOn, n1.Postgres.ArchiveFailing, n1.Postgres.Archive, n1.Postgres.ArchiveSilent =
+			true, true, "cp %p /x", 5*time.Minute
 	}, Warning, "cp %p /x fails", "pgha logs postgres"},
 	{"archiving", "failed when the replica was the primary", func(_ *Observation, _, n2 *Facts) {
 		n2.Postgres.ArchiveOn, n2.Postgres.ArchiveFailing, n2.Postgres.ArchiveSilent = true, true, 72*time.Hour
@@ -211,7 +243,8 @@ var postgresCases = []checkCase{
 	{"recovery-key", "seen", func(o *Observation, _, _ *Facts) {
 		o.Status.Backups = &api.Backups{On: true, Store: "file:///mnt", LastFull: &api.Backup{}, KeyShown: o.At}
 	}, OK, "", ""},
-	{"connections", "many", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 170 }, Warning, "170 of 197", "explain connections"},
+	{"connections", "many", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 170 },
+		Warning, "170 of 197", "explain connections"},
 	{"connections", "all", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 196 }, Critical, "196 of 197", ""},
 	{"connections", "unknown", func(_ *Observation, n1, _ *Facts) { n1.Postgres.MaxConnections = 0 }, Unknown, "does not say", ""},
 	{"long-transactions", "old", func(_ *Observation, n1, _ *Facts) {
@@ -220,21 +253,31 @@ var postgresCases = []checkCase{
 	{"prepared-transactions", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.Prepared = Transaction{Age: 5 * time.Hour, Who: "'x' of app"}
 	}, Warning, "'x' of app", "ROLLBACK PREPARED"},
-	{"wraparound", "near", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_200_000_000 }, Warning, "1200 million", "VACUUM (FREEZE)"},
+	{"wraparound", "near", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_200_000_000 },
+		Warning, "1200 million", "VACUUM (FREEZE)"},
 	{"wraparound", "a name with a space", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.XIDAge, n1.Postgres.XIDDatabase = 1_200_000_000, "a; b"
 	}, Warning, `database "a; b"`, "pgha psql -d 'a; b' -c"},
 	{"wraparound", "close", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_900_000_000 }, Critical, `database "app"`, ""},
-	{"checksums", "replica", func(_ *Observation, _, n2 *Facts) { n2.Postgres.Checksums = 2 }, Critical, "2 page checksum failures", "pgha reinit n2"},
-	{"checksums", "primary", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Checksums = 2 }, Critical, "2 page checksum failures", "pgha switchover"},
-	{"pg-hba", "errors", func(_ *Observation, n1, _ *Facts) { n1.Settings.HBAErrors = []string{"line 9: x"} }, Critical, "line 9: x", "config get hba"},
-	{"pg-hba", "shut out by a line", func(_ *Observation, n1, _ *Facts) { n1.Postgres.HBA[1].Users = []string{"all"} }, Critical, "through n1 and n2: line 2 rejects them", "pgha config set 'hba-=hostssl"},
+	{"checksums", "replica", func(_ *Observation, _, n2 *Facts) { n2.Postgres.Checksums = 2 },
+		Critical, "2 page checksum failures", "pgha reinit n2"},
+	{"checksums", "primary", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Checksums = 2 },
+		Critical, "2 page checksum failures", "pgha switchover"},
+	{"pg-hba", "errors", func(_ *Observation, n1, _ *Facts) { n1.Settings.HBAErrors = []string{"line 9: x"} },
+		Critical, "line 9: x", "config get hba"},
+	{"pg-hba", "shut out by a line", func(_ *Observation, n1, _ *Facts) { n1.Postgres.HBA[1].Users = []string{"all"} },
+		Critical, "through n1 and n2: line 2 rejects them", "pgha config set 'hba-=hostssl"},
 	{"pg-hba", "shut out by a rule of the operator's", func(_ *Observation, n1, _ *Facts) {
-		n1.Postgres.HBA = append([]HBALine{{Line: 1, Type: "hostssl", Databases: []string{"all"}, Users: []string{"all"}, Address: "10.0.0.0", Mask: "255.0.0.0", Method: "reject"}}, n1.Postgres.HBA...)
+		n1.Postgres.HBA = append([]HBALine{{Line: 1, Type: "hostssl", Databases: []string{"all"},
+			Users: []string{"all"}, Address: "10.0.0.0", Mask: "255.0.0.0", Method: "reject"}},
+			n1.Postgres.HBA...)
 	}, Critical, "line 1 rejects them", "pgha config set 'hba-=hostssl all all 10.0.0.0/8 reject'"},
-	{"pg-hba", "shut out by none", func(_ *Observation, n1, _ *Facts) { n1.Postgres.HBA = n1.Postgres.HBA[:2] }, Critical, "no line lets them in", ""},
-	{"pg-hba", "changed by hand", func(_ *Observation, _, n2 *Facts) { n2.Settings.HBALoaded = false }, Warning, "changed by hand", "pgha reload n2"},
-	{"passwords", "old", func(_ *Observation, n1, _ *Facts) { n1.Postgres.OldPasswords = []string{"app (md5)"} }, Warning, "app (md5)", "pgha user passwd"},
+	{"pg-hba", "shut out by none", func(_ *Observation, n1, _ *Facts) { n1.Postgres.HBA = n1.Postgres.HBA[:2] },
+		Critical, "no line lets them in", ""},
+	{"pg-hba", "changed by hand", func(_ *Observation, _, n2 *Facts) { n2.Settings.HBALoaded = false },
+		Warning, "changed by hand", "pgha reload n2"},
+	{"passwords", "old", func(_ *Observation, n1, _ *Facts) { n1.Postgres.OldPasswords = []string{"app (md5)"} },
+		Warning, "app (md5)", "pgha user passwd"},
 	{"passwords", "md5 let in", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.OldPasswords = []string{"app (md5)"}
 		n1.Postgres.HBA[len(n1.Postgres.HBA)-1].Method = "md5"
@@ -242,14 +285,19 @@ var postgresCases = []checkCase{
 	{"passwords", "md5 let in for nobody", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.HBA[len(n1.Postgres.HBA)-1].Method = "md5"
 	}, Warning, "no user has one", "pgha config set md5=off"},
-	{"roles", "changed", func(_ *Observation, n1, _ *Facts) { n1.Postgres.RoleDrift = []string{"rewind is a superuser"} }, Warning, "superuser", "pgha logs"},
-	{"settings", "not followed", func(_ *Observation, _, n2 *Facts) { n2.Settings.Problems = []string{"gate: x"} }, Warning, "gate: x", "pgha config diff"},
-	{"settings-restart", "pending", func(_ *Observation, _, n2 *Facts) { n2.Settings.Pending = []string{"shared_buffers"} }, Warning, "shared_buffers", "pgha restart --rolling --pending"},
-	{"settings-foreign", "by ALTER SYSTEM", func(_ *Observation, _, n2 *Facts) { n2.Settings.Foreign = []string{"a", "b", "c", "d", "e"} }, Note, "a, b, c and 2 more", "pgha config show"},
+	{"roles", "changed", func(_ *Observation, n1, _ *Facts) { n1.Postgres.RoleDrift = []string{"rewind is a superuser"} },
+		Warning, "superuser", "pgha logs"},
+	{"settings", "not followed", func(_ *Observation, _, n2 *Facts) { n2.Settings.Problems = []string{"gate: x"} },
+		Warning, "gate: x", "pgha config diff"},
+	{"settings-restart", "pending", func(_ *Observation, _, n2 *Facts) { n2.Settings.Pending = []string{"shared_buffers"} },
+		Warning, "shared_buffers", "pgha restart --rolling --pending"},
+	{"settings-foreign", "by ALTER SYSTEM", func(_ *Observation, _, n2 *Facts) { n2.Settings.Foreign = []string{"a", "b", "c", "d", "e"} },
+		Note, "a, b, c and 2 more", "pgha config show"},
 }
 
 var networkCases = []checkCase{
-	{checkNetwork, "one way", func(_ *Observation, n1, _ *Facts) { n1.Reached[1].Error = "no answer" }, Critical, "n1 cannot reach n2: etcd (2380), the other way it works: no answer", "TCP 2380 through from n1 to n2"},
+	{checkNetwork, "one way", func(_ *Observation, n1, _ *Facts) { n1.Reached[1].Error = "no answer" }, Critical,
+		"n1 cannot reach n2: etcd (2380), the other way it works: no answer", "TCP 2380 through from n1 to n2"},
 	{checkNetwork, "gate shut", func(_ *Observation, n1, n2 *Facts) {
 		n1.Reached[3].Error, n2.Pgha.Report.Gate.Open = "no answer", false
 	}, OK, "", ""},
@@ -257,7 +305,8 @@ var networkCases = []checkCase{
 		n1.Reached[2].Error, n2.Pgha.Report.Children[0].State = "connection refused", "stopped"
 	}, OK, "", ""},
 	{checkNetwork, "host down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", false) }, OK, "", ""},
-	{"contact", "silent", func(_ *Observation, n1, _ *Facts) { setHeartbeatGap(n1, 800*time.Millisecond) }, Note, "this host was silent for 0.8 s once in 30 days: the profile instant would have failed over", "keep the profile fast"},
+	{"contact", "silent", func(_ *Observation, n1, _ *Facts) { setHeartbeatGap(n1, 800*time.Millisecond) }, Note,
+		"this host was silent for 0.8 s once in 30 days: the profile instant would have failed over", "keep the profile fast"},
 	{"contact", "silent, with the profile instant", func(_ *Observation, n1, _ *Facts) {
 		setHeartbeatGap(n1, 800*time.Millisecond)
 		n1.Pgha.Settings.Profile = "instant"
@@ -266,11 +315,13 @@ var networkCases = []checkCase{
 	{"contact", "no heart", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Contact = &api.Contact{Problem: "listen: address already in use"}
 	}, Warning, "address already in use", "pgha logs"},
-	{"latency", "far", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Trip = 150 * time.Millisecond }, Warning, "n2 is 150ms away", "profile=steady"},
+	{"latency", "far", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Trip = 150 * time.Millisecond },
+		Warning, "n2 is 150ms away", "profile=steady"},
 	{"latency", "far, with timers for it", func(_ *Observation, n1, _ *Facts) {
 		n1.Reached[0].Trip, n1.Pgha.Settings.Profile = 150*time.Millisecond, "steady"
 	}, OK, "", ""},
-	{"firewall", "problem", func(_ *Observation, n1, _ *Facts) { n1.Firewall.Problems = []string{"firewall: x"} }, Warning, "firewall: x", "pgha firewall show"},
+	{"firewall", "problem", func(_ *Observation, n1, _ *Facts) { n1.Firewall.Problems = []string{"firewall: x"} },
+		Warning, "firewall: x", "pgha firewall show"},
 	{"firewall", "changed", func(_ *Observation, n1, _ *Facts) { n1.Firewall.InSync = false }, Warning, "somebody has changed", ""},
 	{"firewall", "off", func(_ *Observation, n1, _ *Facts) { n1.Firewall.Settings.Mode = config.FirewallOff }, Note, "is off", ""},
 	{"firewall", "off, with another", func(_ *Observation, n1, _ *Facts) {
@@ -282,7 +333,8 @@ var networkCases = []checkCase{
 	{"other-firewalls", "blocks", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", Blocks: []uint16{2380}, Advice: "ufw allow 2380"}}
 	}, Critical, "ufw keeps ports of pgha shut: 2380", "ufw allow 2380"},
-	{"clock-offset", "one of three", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Offset = -2 * time.Second }, Warning, "n2 is 2.0 s behind the others", "on n2: chronyc makestep"},
+	{"clock-offset", "one of three", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Offset = -2 * time.Second },
+		Warning, "n2 is 2.0 s behind the others", "on n2: chronyc makestep"},
 	{"clock-offset", "this one", func(_ *Observation, n1, _ *Facts) {
 		for i := range n1.Reached {
 			n1.Reached[i].Offset = -time.Minute
@@ -293,64 +345,94 @@ var networkCases = []checkCase{
 			f.Reached = nil
 		}
 	}, Unknown, "no node could read", ""},
-	{"clock-sync", "nobody keeps it", func(_ *Observation, n1, _ *Facts) { n1.Clock.Synchronised = false }, Note, "no time service", "timedatectl"},
+	{"clock-sync", "nobody keeps it", func(_ *Observation, n1, _ *Facts) { n1.Clock.Synchronised = false },
+		Note, "no time service", "timedatectl"},
 }
 
 var certificateCases = []checkCase{
-	{"certificates", "late", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(72 * time.Hour) }, Warning, "ends in 72h", "pgha cert renew n1"},
-	{"certificates", "ended", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(-72 * time.Hour) }, Critical, "ended 3 days ago", "pgha cert renew n1"},
-	{"certificate-names", "load balancer", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Settings.SANs = []string{"db.example.com"} }, Warning, "db.example.com", "pgha cert renew n1"},
+	{"certificates", "late", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(72 * time.Hour) },
+		Warning, "ends in 72h", "pgha cert renew n1"},
+	{"certificates", "ended", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(-72 * time.Hour) },
+		Critical, "ended 3 days ago", "pgha cert renew n1"},
+	{"certificate-names", "load balancer", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Settings.SANs = []string{"db.example.com"} },
+		Warning, "db.example.com", "pgha cert renew n1"},
 	{"certificate-names", "none", func(_ *Observation, n1, _ *Facts) { n1.Certs = nil }, Unknown, "cannot be read", ""},
 	{"ca", "another", func(_ *Observation, _, n2 *Facts) {
 		n2.Trusted = append(n2.Trusted, api.CAReport{Fingerprint: "beef", NotAfter: now.AddDate(9, 0, 0)})
 	}, Warning, "nodes trust different CAs: n1 and w trust c0ffee; n2 trust beef and c0ffee", "pgha cert list"},
-	{"ca", "foreign certificate", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].Issuer = "beef" }, Critical, "signed by beef", "pgha cert renew n1"},
-	{"rotation", "unfinished", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Unconfirmed = "etcd has not read the CA" }, Warning, "etcd has not", "pgha rotate"},
-	{"secrets", "open", func(_ *Observation, n1, _ *Facts) { n1.Files.Open = []string{"/k.pem"} }, Critical, "/k.pem", "chmod o-rwx /k.pem"},
+	{"ca", "foreign certificate", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].Issuer = "beef" },
+		Critical, "signed by beef", "pgha cert renew n1"},
+	{"rotation", "unfinished", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Unconfirmed = "etcd has not read the CA" },
+		Warning, "etcd has not", "pgha rotate"},
+	{"secrets", "open", func(_ *Observation, n1, _ *Facts) { n1.Files.Open = []string{"/k.pem"} },
+		Critical, "/k.pem", "chmod o-rwx /k.pem"},
 }
 
 var hostCases = []checkCase{
-	{checkLoad, "high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load = 9 }, Warning, "9 processes want to work at a time, and there are 2 processors", "top"},
-	{checkLoad, "too high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load, n1.Unread[srcUnit] = 40, timeoutReason }, Critical, "overloaded", "top"},
-	{checkDisk, "low", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = 10 * gib }, Warning, "has 10.0 GB left of 100.0 GB", "du -axh"},
+	{checkLoad, "high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load = 9 }, Warning,
+		"9 processes want to work at a time, and there are 2 processors", "top"},
+	{checkLoad, "too high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load, n1.Unread[srcUnit] = 40, timeoutReason },
+		Critical, "overloaded", "top"},
+	{checkDisk, "low", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = 10 * gib },
+		Warning, "has 10.0 GB left of 100.0 GB", "du -axh"},
 	{checkDisk, "full", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = gib }, Critical, "1.0 GB left", "du -axh"},
-	{checkDisk, "full of old data", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Files.Aside = gib, []string{"/d.aside-1"} }, Critical, "1.0 GB left", "rm -r /d.aside-1"},
-	{checkDisk, "large, and a small part free", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Disks[0].Size = 300*gib, 4000*gib }, OK, "", ""},
-	{"disk-files", "few", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes = 50 }, Warning, "50 of 1000 inodes", "explain disk-files"},
+	{checkDisk, "full of old data", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Files.Aside = gib, []string{"/d.aside-1"} },
+		Critical, "1.0 GB left", "rm -r /d.aside-1"},
+	{checkDisk, "large, and a small part free",
+		func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Disks[0].Size = 300*gib, 4000*gib }, OK, "", ""},
+	{"disk-files", "few", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes = 50 },
+		Warning, "50 of 1000 inodes", "explain disk-files"},
 	{"disk-files", "none", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes = 1 }, Critical, "1 of 1000", ""},
 	{"disk-files", "no limit", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes, n1.Disks[0].Inodes = 0, 0 }, OK, "", ""},
-	{"disk-speed", "slow", func(_ *Observation, n1, _ *Facts) { n1.WAL.Typical = 90 * time.Millisecond }, Warning, "takes 90ms", "profile=steady"},
-	{"disk-speed", "too slow", func(_ *Observation, n1, _ *Facts) { n1.WAL.Typical = 400 * time.Millisecond }, Critical, "takes 400ms", "profile=steady"},
-	{"disk-speed", "at times", func(_ *Observation, n1, _ *Facts) { n1.WAL.Slow = 30 }, Warning, "30 of etcd's 1000 writes", "profile=steady"},
-	{"disk-speed", "read-only", func(_ *Observation, n1, _ *Facts) { n1.WAL.Error = "read-only file system" }, Critical, "read-only", "journalctl -k"},
-	{"etcd-size", "large", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Etcd.DBInUse = 240 * mib }, Warning, "240.0 MB of 256.0 MB", "pgha logs etcd"},
-	{"etcd-size", "alarm", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Etcd.Alarms = []string{"NOSPACE"} }, Critical, "NOSPACE", "pgha logs etcd"},
+	{"disk-speed", "slow", func(_ *Observation, n1, _ *Facts) { n1.WAL.Typical = 90 * time.Millisecond },
+		Warning, "takes 90ms", "profile=steady"},
+	{"disk-speed", "too slow", func(_ *Observation, n1, _ *Facts) { n1.WAL.Typical = 400 * time.Millisecond },
+		Critical, "takes 400ms", "profile=steady"},
+	{"disk-speed", "at times", func(_ *Observation, n1, _ *Facts) { n1.WAL.Slow = 30 },
+		Warning, "30 of etcd's 1000 writes", "profile=steady"},
+	{"disk-speed", "read-only", func(_ *Observation, n1, _ *Facts) { n1.WAL.Error = "read-only file system" },
+		Critical, "read-only", "journalctl -k"},
+	{"etcd-size", "large", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Etcd.DBInUse = 240 * mib },
+		Warning, "240.0 MB of 256.0 MB", "pgha logs etcd"},
+	{"etcd-size", "alarm", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Etcd.Alarms = []string{"NOSPACE"} },
+		Critical, "NOSPACE", "pgha logs etcd"},
 	{"memory", "low", func(_ *Observation, n1, _ *Facts) { n1.Memory.Available = 600 * mib }, Warning, "600.0 MB of 8.0 GB", "ps aux"},
 	{"memory", "none", func(_ *Observation, n1, _ *Facts) { n1.Memory.Available = 100 * mib }, Critical, "100.0 MB of 8.0 GB", "ps aux"},
-	{"memory-size", "more than there is", func(_ *Observation, n1, _ *Facts) { n1.Settings.Memory = 16 * gib }, Warning, "sized to 16.0 GB, the host has 8.0 GB", "pgha config unset memory --node n1"},
-	{"swap", "much", func(_ *Observation, n1, _ *Facts) { n1.Memory.SwapTotal, n1.Memory.SwapFree = 4*gib, gib }, Warning, "3.0 GB of memory", "explain swap"},
-	{"overcommit", "without limit", func(_ *Observation, n1, _ *Facts) { n1.Memory.Overcommit = 1 }, Warning, "without limit", "vm.overcommit_memory=0"},
+	{"memory-size", "more than there is", func(_ *Observation, n1, _ *Facts) { n1.Settings.Memory = 16 * gib }, Warning,
+		"sized to 16.0 GB, the host has 8.0 GB", "pgha config unset memory --node n1"},
+	{"swap", "much", func(_ *Observation, n1, _ *Facts) { n1.Memory.SwapTotal, n1.Memory.SwapFree = 4*gib, gib },
+		Warning, "3.0 GB of memory", "explain swap"},
+	{"overcommit", "without limit", func(_ *Observation, n1, _ *Facts) { n1.Memory.Overcommit = 1 },
+		Warning, "without limit", "vm.overcommit_memory=0"},
 	{"overcommit", "limit reached", func(_ *Observation, n1, _ *Facts) {
 		n1.Memory.Overcommit, n1.Memory.Committed, n1.Memory.CommitLimit = 2, 95*mib, 100*mib
 	}, Critical, "95.0 MB of the 100.0 MB", "vm.overcommit_ratio"},
-	{"huge-pages", "unused", func(_ *Observation, n1, _ *Facts) { n1.Memory.HugeTotal, n1.Memory.HugeFree = 2*gib, 2*gib }, Warning, "2.0 GB are reserved", "explain huge-pages"},
+	{"huge-pages", "unused", func(_ *Observation, n1, _ *Facts) { n1.Memory.HugeTotal, n1.Memory.HugeFree = 2*gib, 2*gib },
+		Warning, "2.0 GB are reserved", "explain huge-pages"},
 	{"huge-pages", "used", func(_ *Observation, n1, _ *Facts) { n1.Memory.HugeTotal, n1.Memory.HugeFree = 2*gib, 100*mib }, OK, "", ""},
-	{"open-files", "kernel", func(_ *Observation, n1, _ *Facts) { n1.Kernel.FilesOpen = 900000 }, Critical, "900000 of 1000000", "fs.file-max"},
-	{"open-files", "daemon", func(_ *Observation, n1, _ *Facts) { n1.Kernel.DaemonFiles = 1024 }, Warning, "1024 files each", "LimitNOFILE"},
+	{"open-files", "kernel", func(_ *Observation, n1, _ *Facts) { n1.Kernel.FilesOpen = 900000 },
+		Critical, "900000 of 1000000", "fs.file-max"},
+	{"open-files", "daemon", func(_ *Observation, n1, _ *Facts) { n1.Kernel.DaemonFiles = 1024 },
+		Warning, "1024 files each", "LimitNOFILE"},
 	{"open-files", "not known while pgha is down", func(_ *Observation, n1, _ *Facts) { n1.Kernel.DaemonFiles = 0 }, OK, "", ""},
 	{"backlog", "low", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Backlog = 128 }, Warning, "128 connections", "somaxconn=4096"},
-	{"reboot", "due", func(_ *Observation, n1, _ *Facts) { n1.Kernel.RebootRequired = true }, Note, "waits for a reboot", "one host after the other"},
+	{"reboot", "due", func(_ *Observation, n1, _ *Facts) { n1.Kernel.RebootRequired = true },
+		Note, "waits for a reboot", "one host after the other"},
 }
 
 var systemCases = []checkCase{
-	{"programs", "missing", func(_ *Observation, n1, _ *Facts) { n1.Programs.Missing = []string{"haproxy"} }, Critical, "haproxy", "apt install haproxy"},
+	{"programs", "missing", func(_ *Observation, n1, _ *Facts) { n1.Programs.Missing = []string{"haproxy"} },
+		Critical, "haproxy", "apt install haproxy"},
 	{"remove-ipc", "a person", func(_ *Observation, n1, _ *Facts) { n1.Unit.RemovesIPC = true }, Warning, "shared memory", "RemoveIPC=no"},
-	{"kept-packages", "dependencies", func(_ *Observation, n1, _ *Facts) { n1.Programs.Unwanted = []string{"postgresql-15"} }, Warning, "postgresql-15", "apt-mark manual postgresql-15"},
+	{"kept-packages", "dependencies", func(_ *Observation, n1, _ *Facts) { n1.Programs.Unwanted = []string{"postgresql-15"} },
+		Warning, "postgresql-15", "apt-mark manual postgresql-15"},
 	{"versions", "pgBackRest", func(_ *Observation, n1, n2 *Facts) {
 		n1.Programs.Versions[backupComponent], n2.Programs.Versions[backupComponent] = "2.45", "2.55"
 	}, Warning, "pgBackRest are installed: n1 2.45; n2 2.55", "pgha upgrade postgres"},
-	{"postgres-updates", "another release", func(_ *Observation, n1, _ *Facts) { n1.Programs.Former = "Debian 12" }, Warning, "PostgreSQL 15.15 gets no updates any more: it is of Debian 12", "pgha upgrade postgres"},
-	{"time-zones", "of Debian 13", func(_ *Observation, n1, _ *Facts) { n1.Programs.NoOldZones = true }, Warning, "US/Pacific", "apt install tzdata-legacy"},
+	{"postgres-updates", "another release", func(_ *Observation, n1, _ *Facts) { n1.Programs.Former = "Debian 12" }, Warning,
+		"PostgreSQL 15.15 gets no updates any more: it is of Debian 12", "pgha upgrade postgres"},
+	{"time-zones", "of Debian 13", func(_ *Observation, n1, _ *Facts) { n1.Programs.NoOldZones = true },
+		Warning, "US/Pacific", "apt install tzdata-legacy"},
 	{"versions", "on the way to another major version", func(o *Observation, n1, _ *Facts) {
 		n1.Programs.Versions[api.PartPostgres] = "17.12"
 		o.Status.Major = &api.MajorUpgrade{From: 15, To: 17, Phase: "copy"}
@@ -359,19 +441,25 @@ var systemCases = []checkCase{
 		n1.Programs.Versions[api.PartPostgres] = "17.11"
 		o.Status.Major = &api.MajorUpgrade{From: 15, To: 17, Phase: "kept", Done: true}
 	}, Warning, "postgresql are installed", "pgha upgrade postgres"},
-	{"versions", "mixed", func(_ *Observation, n1, _ *Facts) { n1.Programs.Versions[api.PartPostgres] = "15.14" }, Warning, "postgresql are installed: n1 15.14; n2 15.15", "pgha upgrade postgres"},
+	{"versions", "mixed", func(_ *Observation, n1, _ *Facts) { n1.Programs.Versions[api.PartPostgres] = "15.14" }, Warning,
+		"postgresql are installed: n1 15.14; n2 15.15", "pgha upgrade postgres"},
 	{"replaced", "updated", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.RestartPending = []api.PendingRestart{{Part: "postgresql"}, {Part: "haproxy"}}
 	}, Warning, "postgresql and haproxy", "pgha upgrade postgres"},
 	{"upgrade", "failed", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Upgrade = &api.UpgradeReport{Version: "2", From: "1", Failed: "no majority"}
 	}, Warning, "pgha 2 did not prove itself, 1 runs again: no majority", "pgha logs"},
-	{"automatic-updates", "reboots", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Reboots: true} }, Warning, "reboots this host", "pgha harden apply --rule updates-security"},
-	{"automatic-updates", "packages", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Free: []string{"haproxy"}} }, Note, "haproxy", "pgha harden"},
+	{"automatic-updates", "reboots", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Reboots: true} },
+		Warning, "reboots this host", "pgha harden apply --rule updates-security"},
+	{"automatic-updates", "packages", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Free: []string{"haproxy"}} },
+		Note, "haproxy", "pgha harden"},
 	{"automatic-updates", "off", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Reboots: true} }, OK, "", ""},
-	{"needrestart", "not told", func(_ *Observation, n1, _ *Facts) { n1.Unit.Needrestart = true }, Warning, "needrestart", "systemctl restart pgha"},
-	{"unit", "disabled", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.UnitFileState = "disabled" }, Warning, "does not start at boot", "systemctl enable pgha"},
-	{"unit", "missing", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.LoadState = "not-found" }, Warning, "there is no unit", "pgha.service"},
+	{"needrestart", "not told", func(_ *Observation, n1, _ *Facts) { n1.Unit.Needrestart = true },
+		Warning, "needrestart", "systemctl restart pgha"},
+	{"unit", "disabled", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.UnitFileState = "disabled" },
+		Warning, "does not start at boot", "systemctl enable pgha"},
+	{"unit", "missing", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.LoadState = "not-found" },
+		Warning, "there is no unit", "pgha.service"},
 	{"unit", "restarted", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.Restarts = 5 }, Warning, "5 times", "journalctl -u pgha"},
 	{"unit", "no program", func(_ *Observation, n1, _ *Facts) {
 		n1.Unit.State.Program, n1.Unit.State.Lost = "/opt/pgha", "is not there"
@@ -380,19 +468,26 @@ var systemCases = []checkCase{
 		n1.Unit.State.Program, n1.Unit.State.Lost = "/tmp/pgha", "the unit cannot see"
 	}, Critical, "which the unit cannot see", "copy pgha to /usr/local/bin"},
 	{"unit", "no systemd", func(_ *Observation, n1, _ *Facts) { n1.Unit = Unit{None: true} }, OK, "", ""},
-	{"unit-changes", "drop-in", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.DropIns = []string{"/etc/x.conf"} }, Note, "/etc/x.conf", "systemctl cat"},
-	{"unit-changes", "not read", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.NeedReload = true }, Warning, "has not read it", "systemctl daemon-reload"},
-	{"other-services", "runs", func(_ *Observation, n1, _ *Facts) { n1.Unit.Competing = []string{"etcd.service"} }, Warning, "etcd.service", "systemctl disable --now etcd.service"},
+	{"unit-changes", "drop-in", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.DropIns = []string{"/etc/x.conf"} },
+		Note, "/etc/x.conf", "systemctl cat"},
+	{"unit-changes", "not read", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.NeedReload = true },
+		Warning, "has not read it", "systemctl daemon-reload"},
+	{"other-services", "runs", func(_ *Observation, n1, _ *Facts) { n1.Unit.Competing = []string{"etcd.service"} },
+		Warning, "etcd.service", "systemctl disable --now etcd.service"},
 	{"confinement", "none", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Children[0].Confinement = &confine.State{Level: confine.None}
 	}, Warning, "patroni run without", "pgha restart"},
 	{"confinement", "in part", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Children[0].Confinement = &confine.State{Level: confine.Partial, Missing: []string{"landlock: not in this kernel"}}
 	}, Note, "landlock", "pgha help sandbox"},
-	{"confinement", "off by choice", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Config.Sandbox.Children = config.ChildrenUnconfined }, Note, "turned off", ""},
-	{"config-file", "changed", func(_ *Observation, n1, _ *Facts) { n1.Files.ConfigChanged = true }, Warning, "was changed", "systemctl restart pgha"},
-	{"config-file", "wrong", func(_ *Observation, n1, _ *Facts) { n1.Files.ConfigError = "pgha.yml:3: x" }, Critical, "pgha.yml:3", "put the file right"},
-	{"hardening", "drift", func(_ *Observation, n1, _ *Facts) { n1.Drift = []string{"/etc/ssh/x has changed"} }, Warning, "/etc/ssh/x", "pgha harden check"},
+	{"confinement", "off by choice", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Config.Sandbox.Children = config.ChildrenUnconfined },
+		Note, "turned off", ""},
+	{"config-file", "changed", func(_ *Observation, n1, _ *Facts) { n1.Files.ConfigChanged = true },
+		Warning, "was changed", "systemctl restart pgha"},
+	{"config-file", "wrong", func(_ *Observation, n1, _ *Facts) { n1.Files.ConfigError = "pgha.yml:3: x" },
+		Critical, "pgha.yml:3", "put the file right"},
+	{"hardening", "drift", func(_ *Observation, n1, _ *Facts) { n1.Drift = []string{"/etc/ssh/x has changed"} },
+		Warning, "/etc/ssh/x", "pgha harden check"},
 	{"leftovers", "old data", func(_ *Observation, n1, _ *Facts) { n1.Files.Aside = []string{"/d.aside-1"} }, Note, "/d.aside-1", "rm -r"},
 	{"snapshots", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Started, n1.Files.Snapshot = now.Add(-1000*time.Hour), now.Add(-100*time.Hour)

@@ -146,7 +146,8 @@ func readDisks(_ context.Context, s *localNode) (applyFunc, error) {
 		}
 		block := uint64(vfs.Frsize)
 		seen[st.Dev] = len(disks)
-		disks = append(disks, Disk{Path: p.path, What: p.contents, Free: vfs.Bavail * block, Size: vfs.Blocks * block, Inodes: vfs.Files, FreeInodes: vfs.Ffree})
+		disks = append(disks, Disk{Path: p.path, What: p.contents, Free: vfs.Bavail * block,
+			Size: vfs.Blocks * block, Inodes: vfs.Files, FreeInodes: vfs.Ffree})
 	}
 	return func(f *Facts) { f.Disks = disks }, nil
 }
@@ -186,7 +187,8 @@ func parseMemory(data []byte) Memory {
 	return Memory{
 		Total: v["MemTotal"], Available: v["MemAvailable"], SwapTotal: v["SwapTotal"], SwapFree: v["SwapFree"],
 		Committed: v["Committed_AS"], CommitLimit: v["CommitLimit"],
-		HugeTotal: v["HugePages_Total"] * v["Hugepagesize"], HugeFree: (v["HugePages_Free"] - min(v["HugePages_Free"], v["HugePages_Rsvd"])) * v["Hugepagesize"],
+		HugeTotal: v["HugePages_Total"] * v["Hugepagesize"],
+		HugeFree:  (v["HugePages_Free"] - min(v["HugePages_Free"], v["HugePages_Rsvd"])) * v["Hugepagesize"],
 	}
 }
 

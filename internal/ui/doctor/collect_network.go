@@ -75,7 +75,8 @@ func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 		probe(m, m.Ports.API, serviceAPI, func(ctx context.Context, addr string, r *Probe) error { return probeClock(ctx, dial, addr, r) })
 		probe(m, m.Ports.EtcdPeer, serviceEtcd, handshake)
 		if m.Role == cluster.RoleData && s.state.Role == cluster.RoleData {
-			probe(m, m.Ports.Patroni, servicePatroni, func(ctx context.Context, addr string, _ *Probe) error { return probePatroni(ctx, dial, addr) })
+			probe(m, m.Ports.Patroni, servicePatroni,
+				func(ctx context.Context, addr string, _ *Probe) error { return probePatroni(ctx, dial, addr) })
 			probe(m, m.Ports.Postgres, servicePostgres, connect)
 		}
 	}

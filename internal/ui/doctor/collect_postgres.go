@@ -18,7 +18,8 @@ func readPostgres(ctx context.Context, s *localNode) (applyFunc, error) {
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
-	c.Host, c.Port, c.User, c.Database, c.Password, c.TLSConfig, c.Fallbacks = s.paths.PostgresSocket(), s.cfg.Ports.Postgres, patroni.Superuser, "postgres", "", nil, nil
+	c.Host, c.Port, c.User, c.Database, c.Password, c.TLSConfig, c.Fallbacks =
+		s.paths.PostgresSocket(), s.cfg.Ports.Postgres, patroni.Superuser, "postgres", "", nil, nil
 	c.RuntimeParams = map[string]string{"application_name": "pgha doctor", "statement_timeout": "3000"}
 	conn, err := pgx.ConnectConfig(ctx, pgsession.Apply(c))
 	if err != nil {
@@ -31,7 +32,8 @@ func readPostgres(ctx context.Context, s *localNode) (applyFunc, error) {
 		query   func(context.Context, *pgx.Conn, *Postgres) error
 	}{
 		{"its connections", queryConnections}, {"its oldest transactions", queryTransactions}, {"the age of its databases", queryXIDAge},
-		{"its replication slots", querySlots}, {"its replicas", queryStandbys}, {"its archiver", queryArchiver}, {"pg_hba.conf", queryHBA}, {"its roles", queryRoles},
+		{"its replication slots", querySlots}, {"its replicas", queryStandbys}, {"its archiver", queryArchiver},
+		{"pg_hba.conf", queryHBA}, {"its roles", queryRoles},
 	} {
 		if err := q.query(ctx, conn, &p); err != nil {
 			return nil, fmt.Errorf("ask for %s: %w", q.subject, err)

@@ -58,7 +58,8 @@ func readUnit(ctx context.Context, s *localNode) (applyFunc, error) {
 		u.Needrestart = !systemd.NeedrestartKept()
 	}
 	if uid, _, _, err := host.LookupUser("postgres"); err == nil && uid >= minRegularUID {
-		out, err := exec.CommandContext(ctx, "busctl", "get-property", "org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager", "RemoveIPC").Output()
+		out, err := exec.CommandContext(ctx, "busctl", "get-property", "org.freedesktop.login1",
+			"/org/freedesktop/login1", "org.freedesktop.login1.Manager", "RemoveIPC").Output()
 		u.RemovesIPC = err == nil && strings.TrimSpace(string(out)) == "b true" // false without logind
 	}
 	return func(f *Facts) { f.Unit = u }, nil
@@ -91,7 +92,8 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 	p := Programs{Versions: map[string]string{}, NoOldZones: host.NeedsLegacyZones()}
 	names := s.packages()
 	for component, path := range map[string]string{
-		api.PartPostgres: filepath.Join(s.cfg.Postgres.BinDir, "postgres"), api.PartPatroni: "/usr/bin/patroni", api.PartHAProxy: "/usr/sbin/haproxy",
+		api.PartPostgres: filepath.Join(s.cfg.Postgres.BinDir, "postgres"),
+		api.PartPatroni:  "/usr/bin/patroni", api.PartHAProxy: "/usr/sbin/haproxy",
 	} {
 		p.Versions[component] = known[names[component]].version
 		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
@@ -225,7 +227,8 @@ func readFiles(_ context.Context, s *localNode) (applyFunc, error) {
 	if s.cfgErr != nil {
 		out.ConfigError = s.cfgErr.Error()
 	}
-	for _, pattern := range []string{filepath.Join(s.paths.PKI(), "*.pem"), filepath.Join(s.paths.PKI(), "*.key"), s.paths.StatsPassword(), filepath.Join(s.paths.Lib, "patroni", "*.yml")} {
+	for _, pattern := range []string{filepath.Join(s.paths.PKI(), "*.pem"), filepath.Join(s.paths.PKI(), "*.key"),
+		s.paths.StatsPassword(), filepath.Join(s.paths.Lib, "patroni", "*.yml")} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			return nil, err

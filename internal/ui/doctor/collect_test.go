@@ -28,12 +28,14 @@ func TestSourcesFailIndependently(t *testing.T) {
 		{name: "good", timeout: time.Minute, read: func(context.Context, *localNode) (applyFunc, error) {
 			return func(f *Facts) { f.Clock.Synchronised = true }, nil
 		}},
-		{name: "bad", timeout: time.Minute, read: func(context.Context, *localNode) (applyFunc, error) { return nil, errors.New("broken") }},
+		{name: "bad", timeout: time.Minute,
+			read: func(context.Context, *localNode) (applyFunc, error) { return nil, errors.New("broken") }},
 		{name: "hangs", timeout: time.Millisecond, read: func(context.Context, *localNode) (applyFunc, error) {
 			<-release
 			return func(f *Facts) { f.Drift = []string{"late"} }, nil
 		}},
-		{name: "of a data node", dataOnly: true, timeout: time.Minute, read: func(context.Context, *localNode) (applyFunc, error) { return nil, errors.New("asked") }},
+		{name: "of a data node", dataOnly: true, timeout: time.Minute,
+			read: func(context.Context, *localNode) (applyFunc, error) { return nil, errors.New("asked") }},
 	})
 	if diff := cmp.Diff(map[string]string{"bad": "broken", "hangs": "no answer in time"}, f.Unread); diff != "" {
 		t.Errorf("unread (-want +got):\n%s", diff)
@@ -61,7 +63,8 @@ func TestTimeWrites(t *testing.T) {
 
 func TestCountSlowWrites(t *testing.T) {
 	r := prometheus.NewRegistry()
-	h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "etcd_disk_wal_fsync_duration_seconds", Buckets: prometheus.ExponentialBuckets(0.001, 2, 14)})
+	h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "etcd_disk_wal_fsync_duration_seconds",
+		Buckets: prometheus.ExponentialBuckets(0.001, 2, 14)})
 	r.MustRegister(h)
 	for _, seconds := range []float64{0.001, 0.1, 0.5, 0.6, 3, 100} {
 		h.Observe(seconds)
@@ -126,7 +129,8 @@ func TestRunLocalWithoutDaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	r, err := RunLocal(t.Context(), p)
-	if err != nil || r.Worst != Critical || r.Findings[0].ID != checkDaemon || !strings.Contains(r.Findings[0].Found, "pgha.yml does not exist") {
+	if err != nil || r.Worst != Critical || r.Findings[0].ID != checkDaemon ||
+		!strings.Contains(r.Findings[0].Found, "pgha.yml does not exist") {
 		t.Errorf("a node without its configuration: %+v, %v", r, err)
 	}
 }

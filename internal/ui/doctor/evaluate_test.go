@@ -170,7 +170,9 @@ note: n1: an update waits for a reboot [reboot]
 func TestPrintRemovesControlCharacters(t *testing.T) {
 	var b strings.Builder
 	const name = "a\n  -> b\x1b[2J"
-	Print(&b, Report{Findings: []Finding{{ID: "x", Severity: Warning, Found: "table " + name, Why: "Why.", Command: "fix " + name}, {ID: "y", Severity: Note, Found: name}}}, false)
+	Print(&b,
+		Report{Findings: []Finding{{ID: "x", Severity: Warning, Found: "table " + name, Why: "Why.", Command: "fix " + name},
+			{ID: "y", Severity: Note, Found: name}}}, false)
 	const want = "WARNING: table a   -> b [2J [x]\n     Why.\n  -> fix a   -> b [2J\nnote: a   -> b [2J [y]\n"
 	if !strings.HasPrefix(b.String(), want) {
 		t.Errorf("%q, want %q", b.String(), want)
@@ -202,7 +204,8 @@ func TestRepairsAreSafeAndLocal(t *testing.T) {
 func TestCheckDefinitionsAreComplete(t *testing.T) {
 	seen := map[string]bool{}
 	for _, c := range Checks() {
-		if seen[c.ID] || c.Group == "" || c.Subject == "" || !strings.HasSuffix(c.Impact, ".") || !strings.HasSuffix(c.Remedy, ".") || (c.node == nil) == (c.cluster == nil) {
+		if seen[c.ID] || c.Group == "" || c.Subject == "" || !strings.HasSuffix(c.Impact, ".") ||
+			!strings.HasSuffix(c.Remedy, ".") || (c.node == nil) == (c.cluster == nil) {
 			t.Errorf("%s is not whole, or there are two", c.ID)
 		}
 		seen[c.ID] = true
@@ -212,7 +215,8 @@ func TestCheckDefinitionsAreComplete(t *testing.T) {
 			}
 		}
 		for _, src := range c.needs {
-			if !slices.ContainsFunc(sources, func(s source) bool { return s.name == src && (!s.dataOnly || c.dataOnly || c.cluster != nil) }) {
+			if !slices.ContainsFunc(sources,
+				func(s source) bool { return s.name == src && (!s.dataOnly || c.dataOnly || c.cluster != nil) }) {
 				t.Errorf("%s needs %q, which not all its nodes have", c.ID, src)
 			}
 		}

@@ -27,8 +27,10 @@ func healthyCluster() *Observation {
 		},
 	}
 	for i, name := range []string{"n1", "n2", "w"} {
-		m := cluster.Member{Name: name, Role: cluster.RoleData, Addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), Ports: cluster.DefaultPorts()}
-		s := api.MemberStatus{Name: name, Role: m.Role, Addr: m.Addr, Reachable: true, Etcd: "voter", Version: "1.0.0", Postgres: "replica", State: "streaming", Timeline: 3}
+		m := cluster.Member{Name: name, Role: cluster.RoleData,
+			Addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), Ports: cluster.DefaultPorts()}
+		s := api.MemberStatus{Name: name, Role: m.Role, Addr: m.Addr, Reachable: true, Etcd: "voter",
+			Version: "1.0.0", Postgres: "replica", State: "streaming", Timeline: 3}
 		if name == "w" {
 			m.Role = cluster.RoleWitness
 			s.Role, s.Postgres, s.State, s.Timeline = m.Role, "", "", 0
@@ -57,10 +59,12 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 		if other.Name == m.Name {
 			continue
 		}
-		f.Reached = append(f.Reached, Probe{Member: other.Name, Port: 8432, What: serviceAPI, Trip: time.Millisecond, Clocked: true, Offset: 3 * time.Millisecond},
+		f.Reached = append(f.Reached,
+			Probe{Member: other.Name, Port: 8432, What: serviceAPI, Trip: time.Millisecond, Clocked: true, Offset: 3 * time.Millisecond},
 			Probe{Member: other.Name, Port: 2380, What: serviceEtcd})
 		if m.Role == cluster.RoleData && other.Role == cluster.RoleData {
-			f.Reached = append(f.Reached, Probe{Member: other.Name, Port: 8008, What: servicePatroni}, Probe{Member: other.Name, Port: 5442, What: servicePostgres})
+			f.Reached = append(f.Reached, Probe{Member: other.Name, Port: 8008, What: servicePatroni},
+				Probe{Member: other.Name, Port: 5442, What: servicePostgres})
 		}
 	}
 	id := cluster.Identity{ID: o.Status.ClusterID, Name: o.Cluster}
@@ -74,7 +78,8 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 	}
 	f.Firewall = api.FirewallState{Node: m.Name, InSync: true, Settings: cluster.Firewall{Mode: config.FirewallPorts}}
 	f.WAL = DiskLatency{Typical: 2 * time.Millisecond, Worst: 9 * time.Millisecond, Count: 1000, Slow: 1}
-	f.Disks = []Disk{{Path: "/var/lib/pgha", What: "PostgreSQL, pgha, logs", Free: 60 * gib, Size: 100 * gib, Inodes: 1000, FreeInodes: 900}}
+	f.Disks = []Disk{{Path: "/var/lib/pgha", What: "PostgreSQL, pgha, logs",
+		Free: 60 * gib, Size: 100 * gib, Inodes: 1000, FreeInodes: 900}}
 	f.Memory = Memory{Total: 8 * gib, Available: 5 * gib, SwapTotal: gib, SwapFree: gib}
 	f.Kernel = Kernel{FilesOpen: 1000, FilesMax: 1000000, DaemonFiles: 1 << 20, Backlog: 4096, Load: 1.5, CPUs: 2}
 	f.Clock.Synchronised = true
@@ -85,7 +90,8 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 	}
 	r := &f.Pgha.Report
 	full := &confine.State{Level: confine.Full}
-	r.Children = []api.ChildReport{{Name: "patroni", State: "running", Confinement: full}, {Name: "haproxy", State: "running", Confinement: full}}
+	r.Children = []api.ChildReport{{Name: "patroni", State: "running", Confinement: full},
+		{Name: "haproxy", State: "running", Confinement: full}}
 	r.Postgres = api.PostgresReport{State: "streaming", Role: "replica", Confinement: full}
 	r.Gate = &api.GateReport{Open: true, OpenAs: string(gate.ModeReplica)}
 	f.Settings = Settings{HBALoaded: true, Memory: 8 * gib}

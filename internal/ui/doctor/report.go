@@ -111,7 +111,8 @@ func mergeFindings(findings []Finding) []Finding {
 	}
 	for i, f := range out {
 		for _, cause := range f.causes {
-			if slices.ContainsFunc(out, func(o Finding) bool { return o.ID == cause && o.Severity >= max(Warning, f.Severity) && o.overlaps(f) }) {
+			if slices.ContainsFunc(out,
+				func(o Finding) bool { return o.ID == cause && o.Severity >= max(Warning, f.Severity) && o.overlaps(f) }) {
 				out[i].Follows = cause
 				break
 			}
@@ -153,7 +154,8 @@ func formatCount(n int, singular, plural string) string {
 
 // overlaps reports whether two findings share a node, or either applies to the whole cluster.
 func (f Finding) overlaps(g Finding) bool {
-	return len(f.Nodes) == 0 || len(g.Nodes) == 0 || slices.ContainsFunc(f.Nodes, func(n string) bool { return slices.Contains(g.Nodes, n) })
+	return len(f.Nodes) == 0 || len(g.Nodes) == 0 ||
+		slices.ContainsFunc(f.Nodes, func(n string) bool { return slices.Contains(g.Nodes, n) })
 }
 
 // joinNames formats names as "a, b and c".

@@ -40,7 +40,8 @@ func Run(ctx context.Context, src Source, names ...string) (Report, error) {
 
 // newObservation decodes the nodes' responses.
 func newObservation(e api.Examinations, at time.Time) *Observation {
-	o := &Observation{At: at, LocalNode: e.Status.SeenBy, Cluster: e.Status.Cluster, Status: e.Status, Members: e.Members, Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
+	o := &Observation{At: at, LocalNode: e.Status.SeenBy, Cluster: e.Status.Cluster, Status: e.Status,
+		Members: e.Members, Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
 	for name, n := range e.Nodes {
 		f := &Facts{}
 		switch err := json.Unmarshal(n.Facts, f); {
@@ -68,7 +69,8 @@ func RunLocal(ctx context.Context, p config.Paths, names ...string) (Report, err
 	if err != nil {
 		return Report{}, err
 	}
-	o := &Observation{At: start, LocalNode: s.state.Node, Cluster: s.state.ClusterName, Members: s.members, Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
+	o := &Observation{At: start, LocalNode: s.state.Node, Cluster: s.state.ClusterName, Members: s.members,
+		Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
 	o.Down = s.diagnoseDaemon(ctx, hangs)
 	if len(names) == 0 || slices.Contains(names, s.state.Node) {
 		o.Nodes[s.state.Node] = collectSources(ctx, s, sources)

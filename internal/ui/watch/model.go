@@ -264,7 +264,8 @@ func (m model) handleOperationKey(key string) (tea.Model, tea.Cmd) {
 // move selects another node, or scrolls the events.
 func (m model) move(key string) model {
 	if m.page == pageEvents {
-		delta := map[string]int{"up": 1, "k": 1, "down": -1, "j": -1, "pgup": m.height - 4, "pgdown": 4 - m.height, "home": 1 << 20, "end": -1 << 20}
+		delta := map[string]int{"up": 1, "k": 1, "down": -1, "j": -1, "pgup": m.height - 4,
+			"pgdown": 4 - m.height, "home": 1 << 20, "end": -1 << 20}
 		m.scroll = min(max(0, m.scroll+delta[key]), max(0, len(m.allEventLines())-m.eventsHeight()))
 		return m
 	}

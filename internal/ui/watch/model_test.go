@@ -42,17 +42,22 @@ func TestPrompts(t *testing.T) {
 		{"to the other", promptSwitchover, healthy(), "n1", api.SwitchoverRequest{Target: "n2"}, "from n1 to n2?"},
 		{"to the one in sync", promptSwitchover, healthyWith(addThirdNode), "n1", api.SwitchoverRequest{Target: "n2"}, "from n1 to n2?"},
 		{"to the chosen one", promptSwitchover, healthyWith(addThirdNode), "n3", api.SwitchoverRequest{Target: "n3"}, "from n1 to n3?"},
-		{"on a witness", promptSwitchover, healthyWith(func(s *api.Status) { s.SeenBy = "witness" }), "n1", nil, "run pgha watch on n1 or n2"},
+		{"on a witness", promptSwitchover, healthyWith(func(s *api.Status) { s.SeenBy = "witness" }),
+			"n1", nil, "run pgha watch on n1 or n2"},
 		{"no primary", promptSwitchover, noLeader(), "n1", nil, "no primary that could switch over"},
 		{"paused", promptSwitchover, healthyWith(func(s *api.Status) { s.Paused = true }), "n1", nil, "pgha resume"},
 		{"no replica", promptSwitchover, degraded(), "n1", nil, "No replica can take over from n1"},
-		{"replica in maintenance", promptSwitchover, healthyWith(func(s *api.Status) { s.Members[1].Maintenance = maintenance }), "n2", nil, "No replica can take over"},
+		{"replica in maintenance", promptSwitchover, healthyWith(func(s *api.Status) { s.Members[1].Maintenance = maintenance }),
+			"n2", nil, "No replica can take over"},
 
 		{"enter", promptMaintenance, healthy(), "n2", api.MaintenanceRequest{Node: "n2"}, "Take n2 out of service"},
 		{"enter, the primary", promptMaintenance, healthy(), "n1", api.MaintenanceRequest{Node: "n1"}, "Take n1 out of service"},
-		{"leave", promptMaintenance, healthyWith(func(s *api.Status) { s.Members[1].Maintenance = maintenance }), "n2", api.MaintenanceRequest{Node: "n2", Leave: true}, "Bring n2 back"},
-		{"another is away", promptMaintenance, healthyWith(func(s *api.Status) { s.Members[1].Maintenance = maintenance }), "n1", nil, "n2 is in maintenance"},
-		{"maintenance on a witness", promptMaintenance, healthyWith(func(s *api.Status) { s.SeenBy = "witness" }), "n1", nil, "run pgha watch on n1 or n2"},
+		{"leave", promptMaintenance, healthyWith(func(s *api.Status) { s.Members[1].Maintenance = maintenance }),
+			"n2", api.MaintenanceRequest{Node: "n2", Leave: true}, "Bring n2 back"},
+		{"another is away", promptMaintenance, healthyWith(func(s *api.Status) { s.Members[1].Maintenance = maintenance }),
+			"n1", nil, "n2 is in maintenance"},
+		{"maintenance on a witness", promptMaintenance, healthyWith(func(s *api.Status) { s.SeenBy = "witness" }),
+			"n1", nil, "run pgha watch on n1 or n2"},
 		{"nobody chosen", promptMaintenance, healthy(), "", nil, "Choose a node"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -91,7 +96,8 @@ func TestKeys(t *testing.T) {
 		{"the next node", []any{"down"}, state{Chosen: "n2"}},
 		{"the last node", []any{"down", "down", "down"}, state{Chosen: "witness"}},
 		{"and back", []any{"down", "down", "up"}, state{Chosen: "n2"}},
-		{"a chosen node that is gone", []any{"down", statusMsg{noon, healthyWith(func(s *api.Status) { s.Members = s.Members[:1] })}}, state{Chosen: "n1"}},
+		{"a chosen node that is gone", []any{"down", statusMsg{noon, healthyWith(func(s *api.Status) { s.Members = s.Members[:1] })}},
+			state{Chosen: "n1"}},
 		{"help", []any{"?"}, state{Chosen: "n1", Page: pageHelp}},
 		{"help and back", []any{"?", "?"}, state{Chosen: "n1"}},
 		{"events", []any{"e", "up", "up", "esc"}, state{Chosen: "n1"}},
@@ -104,12 +110,17 @@ func TestKeys(t *testing.T) {
 		{"another key answers nothing", []any{"s", "x", "s", "down"}, state{Chosen: "n1", Ask: true}},
 		{"yes", []any{"s", "y"}, state{Chosen: "n1", Run: true, Began: []string{"switchover n2"}}},
 		{"yes, maintenance", []any{"down", "m", "y"}, state{Chosen: "n2", Run: true, Began: []string{"maintenance enter n2"}}},
-		{"the primary changes before the answer", []any{"s", statusMsg{noon, healthyWith(func(s *api.Status) { s.Leader = "n2" })}, "y"}, state{Chosen: "n1"}},
-		{"and it says so", []any{"s", statusMsg{noon, healthyWith(func(s *api.Status) { s.Leader = "n2" })}}, state{Chosen: "n1", Notice: "has changed meanwhile"}},
+		{"the primary changes before the answer", []any{"s", statusMsg{noon, healthyWith(func(s *api.Status) { s.Leader = "n2" })}, "y"},
+			state{Chosen: "n1"}},
+		{"and it says so", []any{"s", statusMsg{noon, healthyWith(func(s *api.Status) { s.Leader = "n2" })}},
+			state{Chosen: "n1", Notice: "has changed meanwhile"}},
 		{"without a daemon", []any{statusErrMsg{at: noon, reason: "x"}, "s"}, state{Chosen: "n1", Notice: "does not answer"}},
-		{"q does not leave an operation alone", []any{"s", "y", "q"}, state{Chosen: "n1", Run: true, Began: []string{"switchover n2"}, Notice: "under way"}},
-		{"nor from another page", []any{"s", "y", "e", "q"}, state{Chosen: "n1", Run: true, Began: []string{"switchover n2"}, Notice: "under way"}},
-		{"interrupt", []any{"s", "y", "ctrl+c"}, state{Chosen: "n1", Run: true, Began: []string{"switchover n2"}, Notice: "Asked to end", Cancelled: true}},
+		{"q does not leave an operation alone", []any{"s", "y", "q"},
+			state{Chosen: "n1", Run: true, Began: []string{"switchover n2"}, Notice: "under way"}},
+		{"nor from another page", []any{"s", "y", "e", "q"},
+			state{Chosen: "n1", Run: true, Began: []string{"switchover n2"}, Notice: "under way"}},
+		{"interrupt", []any{"s", "y", "ctrl+c"},
+			state{Chosen: "n1", Run: true, Began: []string{"switchover n2"}, Notice: "Asked to end", Cancelled: true}},
 		{"no second one", []any{"s", "y", "m"}, state{Chosen: "n1", Run: true, Began: []string{"switchover n2"}, Notice: "under way"}},
 		{"its end stays", []any{"s", "y", end}, state{Chosen: "n1", Run: true, Ended: true, Began: []string{"switchover n2"}}},
 		{"until a key", []any{"s", "y", end, "esc"}, state{Chosen: "n1", Began: []string{"switchover n2"}}},
@@ -155,7 +166,8 @@ func TestScroll(t *testing.T) {
 	if len(m.events) != 100 || !strings.Contains(first(m), "12:01:19") {
 		t.Errorf("%d events, from %q on", len(m.events), first(m))
 	}
-	for _, tc := range []struct{ key, want string }{{"up", "12:01:18"}, {"pgup", "12:00:58"}, {"home", "12:00:00"}, {"up", "12:00:00"}, {"down", "12:00:01"}, {"end", "12:01:19"}, {"pgup", "12:00:59"}} {
+	for _, tc := range []struct{ key, want string }{{"up", "12:01:18"}, {"pgup", "12:00:58"}, {"home", "12:00:00"},
+		{"up", "12:00:00"}, {"down", "12:00:01"}, {"end", "12:01:19"}, {"pgup", "12:00:59"}} {
 		next, _ := m.Update(keyPress(tc.key))
 		if m = next.(model); !strings.Contains(first(m), tc.want) {
 			t.Errorf("after %s it begins with %q, want %s", tc.key, first(m), tc.want)
@@ -284,7 +296,8 @@ func TestLinePrinter(t *testing.T) {
 				}
 				for l := range strings.Lines(b.String()) {
 					var v jsonLine
-					if asJSON && (json.Unmarshal([]byte(l), &v) != nil || v.At.IsZero() || v.Status == nil && v.Event == nil && v.NoAnswer == "") {
+					if asJSON &&
+						(json.Unmarshal([]byte(l), &v) != nil || v.At.IsZero() || v.Status == nil && v.Event == nil && v.NoAnswer == "") {
 						t.Errorf("no JSON: %s", l)
 					}
 				}

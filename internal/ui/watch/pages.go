@@ -31,7 +31,8 @@ func (m model) renderSteps() []string {
 	case r.result.err != nil:
 		return append(out, wrapLabeled(m.palette.bad(), "FAILED:", r.result.err.Error(), m.width)...)
 	}
-	return append(out, wrapLabeled(m.palette.good(), "DONE", "after "+fmt.Sprintf("%.1fs", r.result.at.Sub(r.started).Seconds()), m.width)...)
+	return append(out,
+		wrapLabeled(m.palette.good(), "DONE", "after "+fmt.Sprintf("%.1fs", r.result.at.Sub(r.started).Seconds()), m.width)...)
 }
 
 // eventLines renders an event, wrapped to width.

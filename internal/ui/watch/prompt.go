@@ -37,7 +37,8 @@ func promptSwitchover(s api.Status, selected string) (q *prompt, notice string) 
 		return nil, fmt.Sprintf("No replica can take over from %s now.", s.Leader)
 	}
 	target := slices.MinFunc(eligible, func(a, b api.MemberStatus) int {
-		return cmp.Or(-cmp.Compare(candidateRank(a, selected), candidateRank(b, selected)), cmp.Compare(a.LagBytes, b.LagBytes), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(-cmp.Compare(candidateRank(a, selected), candidateRank(b, selected)),
+			cmp.Compare(a.LagBytes, b.LagBytes), cmp.Compare(a.Name, b.Name))
 	}).Name
 	return &prompt{
 		kind: string(api.OpSwitchover), command: "switchover " + target, request: api.SwitchoverRequest{Target: target}, leader: s.Leader,

@@ -38,7 +38,8 @@ func RunPlain(ctx context.Context, o Options, out io.Writer, asJSON bool) {
 func RunTUI(ctx context.Context, o Options, in io.Reader, out io.Writer, environ []string, extra ...tea.ProgramOption) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	options := []tea.ProgramOption{tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out), tea.WithEnvironment(environ), tea.WithoutSignalHandler()}
+	options := []tea.ProgramOption{tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out),
+		tea.WithEnvironment(environ), tea.WithoutSignalHandler()}
 	if noColour(environ) {
 		options = append(options, tea.WithColorProfile(colorprofile.ASCII))
 	}

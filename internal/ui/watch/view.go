@@ -92,7 +92,8 @@ func (m model) renderSummary() []string {
 		out = wrapLabeled(m.palette.bad(), "NO ANSWER", text, m.width)
 		out = append(out, m.renderToDo(append([]string{"this page goes on trying"}, m.statusErr.todo...))...)
 		if m.latest != nil {
-			out = append(out, "", m.palette.bold().Styled(truncate("What follows is of "+formatTime(m.latest.at)+", and may be wrong by now.", m.width)))
+			out = append(out,
+				"", m.palette.bold().Styled(truncate("What follows is of "+formatTime(m.latest.at)+", and may be wrong by now.", m.width)))
 		}
 		return out
 	case m.latest == nil:
@@ -100,7 +101,8 @@ func (m model) renderSummary() []string {
 	}
 	s := m.latest.status
 	if age := m.now.Sub(m.latest.at); age > maxStatusAge {
-		out = wrapLabeled(m.palette.bad(), "WAITING:", fmt.Sprintf("pgha on this host has not answered for %s; this is of %s", api.Age(age), formatTime(m.latest.at)), m.width)
+		out = wrapLabeled(m.palette.bad(), "WAITING:",
+			fmt.Sprintf("pgha on this host has not answered for %s; this is of %s", api.Age(age), formatTime(m.latest.at)), m.width)
 	}
 	out = append(out, wrapLabeled(m.palette.health(s.Health), strings.ToUpper(s.Health.String())+":", s.Verdict, m.width)...)
 	data := m.palette.bold()

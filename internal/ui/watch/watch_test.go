@@ -36,7 +36,8 @@ func healthy() api.Status {
 		}
 		return m
 	}
-	n1, n2, w := member("n1", "10.0.0.1", cluster.RoleData), member("n2", "10.0.0.2", cluster.RoleData), member("witness", "10.0.0.3", cluster.RoleWitness)
+	n1, n2, w := member("n1", "10.0.0.1", cluster.RoleData), member("n2", "10.0.0.2", cluster.RoleData),
+		member("witness", "10.0.0.3", cluster.RoleWitness)
 	n1.Postgres, n1.State, n1.Timeline, n1.LSN, n1.LagBytes = "primary", "running", 2, 5<<20, 0
 	n2.Postgres, n2.State, n2.Timeline, n2.Sync, n2.LagBytes = "replica", "streaming", 2, true, 2048
 	n1.Children = []api.ChildReport{
@@ -52,7 +53,8 @@ func healthy() api.Status {
 			Owner: "n1", Epoch: 3, State: gate.Open, Open: true, Remaining: 2440 * time.Millisecond, Beat: 2 * time.Millisecond,
 			Failovers: []gate.Failover{{
 				At: time.Date(2026, 3, 4, 2, 13, 5, 0, time.UTC), From: "n2", To: "n1",
-				Detect: 500 * time.Millisecond, Fence: 2100 * time.Millisecond, Admit: 10 * time.Millisecond, Promote: 400 * time.Millisecond, Route: 20 * time.Millisecond,
+				Detect: 500 * time.Millisecond, Fence: 2100 * time.Millisecond, Admit: 10 * time.Millisecond,
+				Promote: 400 * time.Millisecond, Route: 20 * time.Millisecond,
 			}},
 		},
 	}
@@ -76,7 +78,8 @@ func noLeader() api.Status {
 	s.Leader, s.SeenBy, s.Health, s.Survives, s.Gate.Unknown = "", "n2", api.NoLeader, false, true
 	s.Promise = api.Promise{Mode: "sync", Text: "synchronous; there is no primary now, and every acknowledged commit is on n2"}
 	s.Verdict = "the primary n1 does not answer: nobody can write through this node"
-	s.ToDo = []string{"if n1 is down, wait: a replica takes over by itself within seconds", "bring back n1; if another node's pgha status still shows it, fix the link between it and this node"}
+	s.ToDo = []string{"if n1 is down, wait: a replica takes over by itself within seconds",
+		"bring back n1; if another node's pgha status still shows it, fix the link between it and this node"}
 	return s
 }
 
@@ -91,7 +94,8 @@ func newTestModel(width, height int, msgs ...tea.Msg) model {
 }
 
 func keyPress(key string) tea.KeyPressMsg {
-	for code, name := range map[rune]string{tea.KeyUp: "up", tea.KeyDown: "down", tea.KeyEscape: "esc", tea.KeyPgUp: "pgup", tea.KeyEnd: "end", tea.KeyHome: "home"} {
+	for code, name := range map[rune]string{tea.KeyUp: "up", tea.KeyDown: "down", tea.KeyEscape: "esc",
+		tea.KeyPgUp: "pgup", tea.KeyEnd: "end", tea.KeyHome: "home"} {
 		if key == name {
 			return tea.KeyPressMsg{Code: code}
 		}
@@ -136,7 +140,8 @@ func recentStatuses(s api.Status) []tea.Msg {
 func sampleHistory() historyMsg {
 	var out historyMsg
 	for i := range 120 {
-		out = append(out, api.Sample{At: noon.Add(time.Duration(i-119) * 5 * time.Second), Role: "primary", Commits: float64(400 + 10*(i%20)), LagBytes: 512, BeatMS: 3})
+		out = append(out, api.Sample{At: noon.Add(time.Duration(i-119) * 5 * time.Second), Role: "primary",
+			Commits: float64(400 + 10*(i%20)), LagBytes: 512, BeatMS: 3})
 	}
 	return out
 }
@@ -148,33 +153,40 @@ func backedUp() api.Status {
 	s.At = noon
 	s.Backups = &api.Backups{
 		On: true, Store: "azure://acme/pg", From: noon.AddDate(0, 0, -14), To: noon.Add(-time.Minute), LastFull: &full, Last: &full,
-		Check: &api.RestoreCheck{Node: "n2", Started: noon.Add(-8 * time.Hour), Size: 41 << 30, Duration: 11 * time.Minute, Read: 6 * time.Minute},
+		Check: &api.RestoreCheck{Node: "n2", Started: noon.Add(-8 * time.Hour),
+			Size: 41 << 30, Duration: 11 * time.Minute, Read: 6 * time.Minute},
 	}
 	return s
 }
 
 func TestRenderGolden(t *testing.T) {
 	down := statusErrMsg{at: noon, reason: `pgha is not running on this host, which is the data node "n1" of cluster "shop"`, todo: []string{
-		"the unit is failed (failed): systemctl start pgha, then journalctl -u pgha", "ask another node: the rest of the cluster may well be up",
+		"the unit is failed (failed): systemctl start pgha, then journalctl -u pgha",
+		"ask another node: the rest of the cluster may well be up",
 	}}
 	for name, msgs := range map[string][]tea.Msg{
-		"first":       {},
-		"healthy":     append(pastEvents(), recentStatuses(healthy())...),
-		"notes":       {sampleHistory(), statusMsg{noon.Add(-time.Second), healthy()}, statusMsg{noon, healthy()}},
-		"degraded":    append(pastEvents(), statusMsg{noon, degraded()}),
-		"backed-up":   append(pastEvents(), statusMsg{noon, backedUp()}),
-		"no-leader":   append(pastEvents(), statusMsg{noon, noLeader()}, keyPress("up"), keyPress("up")),
-		"down":        append(pastEvents(), statusMsg{noon.Add(-time.Minute), healthy()}, down, statusErrMsg{at: noon.Add(42 * time.Second), reason: down.reason, todo: down.todo}),
+		"first":     {},
+		"healthy":   append(pastEvents(), recentStatuses(healthy())...),
+		"notes":     {sampleHistory(), statusMsg{noon.Add(-time.Second), healthy()}, statusMsg{noon, healthy()}},
+		"degraded":  append(pastEvents(), statusMsg{noon, degraded()}),
+		"backed-up": append(pastEvents(), statusMsg{noon, backedUp()}),
+		"no-leader": append(pastEvents(), statusMsg{noon, noLeader()}, keyPress("up"), keyPress("up")),
+		"down": append(pastEvents(), statusMsg{noon.Add(-time.Minute), healthy()}, down,
+			statusErrMsg{at: noon.Add(42 * time.Second), reason: down.reason, todo: down.todo}),
 		"never-up":    {down},
 		"late":        {statusMsg{noon, healthy()}, tickMsg(noon.Add(9 * time.Second))},
 		"switchover":  append(pastEvents(), statusMsg{noon, healthy()}, keyPress("s")),
 		"maintenance": append(pastEvents(), statusMsg{noon, healthy()}, keyPress("m")),
 		"help":        {statusMsg{noon, healthy()}, keyPress("?")},
 		"events":      append(pastEvents(), statusMsg{noon, healthy()}, keyPress("e")),
-		"steps": append(pastEvents(), statusMsg{noon, healthy()}, keyPress("s"), keyPress("y"), stepMsg{noon.Add(100 * time.Millisecond), "switching over from n1 to n2 (lag 0 B)"},
+		"steps": append(pastEvents(), statusMsg{noon, healthy()}, keyPress("s"), keyPress("y"),
+			stepMsg{noon.Add(100 * time.Millisecond), "switching over from n1 to n2 (lag 0 B)"},
 			stepMsg{noon.Add(700 * time.Millisecond), "n2 owns the gate (epoch 2) and is promoted"}),
-		"failed": append(pastEvents(), statusMsg{noon, healthy()}, keyPress("s"), keyPress("y"), stepMsg{noon.Add(100 * time.Millisecond), "switching over from n1 to n2 (lag 0 B)"},
-			doneMsg{noon.Add(time.Minute), &api.OperationError{Err: errors.New("n2 did not take over from n1: pgha logs patroni on n2 says why"), Left: "n1 is the primary again, and no acknowledged write is lost"}}),
+		"failed": append(pastEvents(), statusMsg{noon, healthy()}, keyPress("s"), keyPress("y"),
+			stepMsg{noon.Add(100 * time.Millisecond), "switching over from n1 to n2 (lag 0 B)"},
+			doneMsg{noon.Add(time.Minute),
+				&api.OperationError{Err: errors.New("n2 did not take over from n1: pgha logs patroni on n2 says why"),
+					Left: "n1 is the primary again, and no acknowledged write is lost"}}),
 	} {
 		for size, wh := range map[string][2]int{"80x24": {80, 24}, "120x40": {120, 40}} {
 			t.Run(name+"-"+size, func(t *testing.T) {

@@ -52,7 +52,8 @@ func planAction(action string, s api.Status) (p actionPlan, ok bool) {
 		}
 	case "maintenance-enter":
 		p.Plan = api.MaintenancePlan("the node", "", false, false)
-		p.Title, p.Button, p.Nodes, p.Ask, p.Reason = "Begin maintenance", "Begin maintenance", append(replicas, sliceIfSet(s.Leader)...), "Node", true
+		p.Title, p.Button, p.Nodes, p.Ask, p.Reason =
+			"Begin maintenance", "Begin maintenance", append(replicas, sliceIfSet(s.Leader)...), "Node", true
 		p.Command = "pgha maintenance enter NODE"
 		if s.Leader != "" {
 			p.Steps = append([]string{fmt.Sprintf("If it is %s, the primary, it switches over first.", s.Leader)}, p.Steps...)

@@ -25,14 +25,16 @@ var testTime = time.Date(2026, 3, 14, 2, 41, 7, 0, time.UTC)
 func healthy() api.Status {
 	data := func(name, addr, role string) api.MemberStatus {
 		return api.MemberStatus{
-			Name: name, Role: cluster.RoleData, Addr: netip.MustParseAddr(addr), API: addr + ":8432", Reachable: true, Postgres: role, State: "streaming",
+			Name: name, Role: cluster.RoleData, Addr: netip.MustParseAddr(addr),
+			API: addr + ":8432", Reachable: true, Postgres: role, State: "streaming",
 			Timeline: 4, Etcd: "voter", Version: "0.6.0", CertExpires: testTime.Add(80 * 24 * time.Hour),
 		}
 	}
 	n1, n2, w := data("n1", "10.0.0.11", "primary"), data("n2", "10.0.0.12", "replica"), data("witness", "10.0.0.13", "")
 	for _, m := range []*api.MemberStatus{&n1, &n2, &w} {
 		for _, role := range []pki.Role{pki.RoleNode, pki.RolePostgres, pki.RolePatroni} {
-			m.Certificates = append(m.Certificates, api.CertReport{Role: role, NotAfter: time.Now().Add(81 * 24 * time.Hour), RenewAt: time.Now().Add(50 * 24 * time.Hour)})
+			m.Certificates = append(m.Certificates,
+				api.CertReport{Role: role, NotAfter: time.Now().Add(81 * 24 * time.Hour), RenewAt: time.Now().Add(50 * 24 * time.Hour)})
 		}
 	}
 	for _, m := range []*api.MemberStatus{&n1, &n2} {
@@ -46,10 +48,14 @@ func healthy() api.Status {
 		Verdict: "the loss of any one node is survivable now", Members: []api.MemberStatus{n1, n2, w},
 		ReadWrite: []string{"10.0.0.11:5432", "10.0.0.12:5432"}, ReadOnly: []string{"10.0.0.11:5433", "10.0.0.12:5433"},
 		Gate: &api.GateStatus{
-			Owner: "n1", Epoch: 4, Open: true, Remaining: 2310 * time.Millisecond, Promise: 2500 * time.Millisecond, Beat: 3 * time.Millisecond,
+			Owner: "n1", Epoch: 4, Open: true, Remaining: 2310 * time.Millisecond,
+			Promise: 2500 * time.Millisecond, Beat: 3 * time.Millisecond,
 			Failovers: []gate.Failover{
-				{At: testTime.Add(-3 * time.Hour), From: "n2", To: "n1", Epoch: 4, Kind: gate.Takeover, Detect: 500 * time.Millisecond, Fence: 2280 * time.Millisecond, Admit: 12 * time.Millisecond, Promote: 410 * time.Millisecond, Route: 180 * time.Millisecond},
-				{At: testTime.Add(-50 * time.Hour), From: "n1", To: "n2", Epoch: 3, Kind: gate.Claim, Admit: 9 * time.Millisecond, Promote: 390 * time.Millisecond, Route: 150 * time.Millisecond},
+				{At: testTime.Add(-3 * time.Hour), From: "n2", To: "n1", Epoch: 4, Kind: gate.Takeover, Detect: 500 * time.Millisecond,
+					Fence: 2280 * time.Millisecond, Admit: 12 * time.Millisecond,
+					Promote: 410 * time.Millisecond, Route: 180 * time.Millisecond},
+				{At: testTime.Add(-50 * time.Hour), From: "n1", To: "n2", Epoch: 3, Kind: gate.Claim,
+					Admit: 9 * time.Millisecond, Promote: 390 * time.Millisecond, Route: 150 * time.Millisecond},
 			},
 		},
 	}
@@ -62,7 +68,8 @@ func primaryDown() api.Status {
 	s.Members[0].Reachable, s.Members[0].State, s.Members[0].Postgres = false, "", ""
 	s.Verdict = "the primary n1 does not answer: nobody can write through this node"
 	s.Promise = api.Promise{Mode: "sync", Text: "synchronous; there is no primary now"}
-	s.ToDo = []string{"if n1 is down, wait: a replica takes over by itself within seconds", "bring back n1; if another node's pgha status still shows it, fix the link between it and this node"}
+	s.ToDo = []string{"if n1 is down, wait: a replica takes over by itself within seconds",
+		"bring back n1; if another node's pgha status still shows it, fix the link between it and this node"}
 	s.Gate.Open, s.Gate.Unknown = false, true
 	return s
 }
@@ -76,7 +83,8 @@ func degraded() api.Status {
 	s.Members[1].Problems = []string{"disk: 9% of /var/lib/pgha is free"}
 	s.Verdict = "the loss of n2 is not covered: etcd would lose its majority; the loss of witness is not covered: etcd would lose its majority"
 	s.Promise = api.Promise{Mode: "sync", AtRisk: true, Text: "synchronous, but no replica is in sync now: commits are on n2 alone"}
-	s.ToDo = []string{"bring back n1 (its pgha does not answer: is the host up? systemctl status pgha)", "n2: disk: 9% of /var/lib/pgha is free", "automatic failover is off: add a witness (pgha token create --witness)"}
+	s.ToDo = []string{"bring back n1 (its pgha does not answer: is the host up? systemctl status pgha)",
+		"n2: disk: 9% of /var/lib/pgha is free", "automatic failover is off: add a witness (pgha token create --witness)"}
 	s.Gate.Owner, s.Gate.Epoch = "n2", 5
 	return s
 }
@@ -103,10 +111,13 @@ func (f *fakeDaemon) Status(context.Context) (api.Status, error) {
 func (f *fakeDaemon) Events(_ context.Context, _ time.Time, _ int, _ bool, each func(api.Event)) error {
 	for _, e := range []api.Event{
 		{At: testTime.Add(-50 * time.Hour), Node: "n2", Kind: api.EventOperation, Actor: "root@n1", Text: "switchover is done"},
-		{At: testTime.Add(-3 * time.Hour), Node: "n1", Kind: api.EventRole, Subject: "n1", Actor: "pgha", Text: "has taken over from n2 and takes writes (epoch 4)"},
-		{At: testTime.Add(-179 * time.Minute), Node: "n2", Kind: api.EventRestart, Subject: "n2", Actor: "pgha", Text: "pgha 0.6.0 has started"},
+		{At: testTime.Add(-3 * time.Hour), Node: "n1", Kind: api.EventRole, Subject: "n1", Actor: "pgha",
+			Text: "has taken over from n2 and takes writes (epoch 4)"},
+		{At: testTime.Add(-179 * time.Minute), Node: "n2", Kind: api.EventRestart,
+			Subject: "n2", Actor: "pgha", Text: "pgha 0.6.0 has started"},
 		{At: testTime.Add(-30 * time.Minute), Node: "n1", Kind: api.EventConfig, Actor: "anna@n1", Text: "work_mem: 4MB -> 16MB <b>"},
-		{At: testTime.Add(-12 * time.Minute), Node: "n1", Kind: api.EventFault, Subject: "n1", Actor: "pgha", Text: "snapshots: all right again"},
+		{At: testTime.Add(-12 * time.Minute), Node: "n1", Kind: api.EventFault,
+			Subject: "n1", Actor: "pgha", Text: "snapshots: all right again"},
 	} {
 		each(e)
 	}

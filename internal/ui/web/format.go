@@ -15,10 +15,14 @@ type textSpan struct {
 
 // knownCommands maps the commands that appear in advice to their possible arguments.
 var knownCommands = map[string][]string{
-	"pgha cert": {"list", "renew", "ca"}, "pgha config": {"set", "show", "history"}, "pgha doctor": nil, "pgha events": nil, "pgha failover": nil,
-	"pgha firewall": {"show", "confirm", "cancel", "apply", "allow"}, "pgha join": nil, "pgha logs": {"pgha", "etcd", "patroni", "postgres", "haproxy"},
-	"pgha maintenance": {"enter", "leave"}, "pgha member": {"list", "remove", "replace"}, "pgha psql": nil, "pgha recover": {"quorum"}, "pgha reinit": nil,
-	"pgha reload": nil, "pgha reset": nil, "pgha restart": nil, "pgha resume": nil, "pgha rotate": {"ca", "passwords"}, "pgha snapshot": {"list", "restore"},
+	"pgha cert": {"list", "renew", "ca"}, "pgha config": {"set", "show", "history"},
+	"pgha doctor": nil, "pgha events": nil, "pgha failover": nil,
+	"pgha firewall": {"show", "confirm", "cancel", "apply", "allow"}, "pgha join": nil,
+	"pgha logs":        {"pgha", "etcd", "patroni", "postgres", "haproxy"},
+	"pgha maintenance": {"enter", "leave"}, "pgha member": {"list", "remove", "replace"},
+	"pgha psql": nil, "pgha recover": {"quorum"}, "pgha reinit": nil,
+	"pgha reload": nil, "pgha reset": nil, "pgha restart": nil, "pgha resume": nil,
+	"pgha rotate": {"ca", "passwords"}, "pgha snapshot": {"list", "restore"},
 	"pgha status": nil, "pgha switchover": nil, "pgha token": {"create", "list", "revoke"}, "pgha upgrade": {"postgres"},
 	"rm -r": nil, "systemctl start": {"pgha"}, "systemctl status": {"pgha"}, "systemctl restart": {"pgha"}, "journalctl -u": {"pgha"},
 }
@@ -69,7 +73,8 @@ func commandLenAt(text string, pos int, names []string) int {
 			continue
 		}
 		next, hasMore := firstWord(rest[n+1:])
-		if !strings.HasPrefix(next, "-") && !strings.HasPrefix(next, "/") && !slices.Contains(args, next) && !slices.Contains(names, next) || next == "" {
+		if !strings.HasPrefix(next, "-") && !strings.HasPrefix(next, "/") &&
+			!slices.Contains(args, next) && !slices.Contains(names, next) || next == "" {
 			break
 		}
 		n += 1 + len(next)

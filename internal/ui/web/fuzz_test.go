@@ -33,14 +33,16 @@ func (strictAccess) VerifySession(token string) (api.Caller, error) {
 func FuzzPage(f *testing.F) {
 	const get, post = false, true
 	form := "token=TOKEN&node=n2&seen=n1&reason=x"
-	for _, path := range []string{"/", "/page/login", "/page/logout", api.PageEnter, "/page/doctor", "/page/history", "/page/view", "/page/do/switchover", "/page/do/reload", "/page/do/x", "/page/runs/x", "/page/assets/x/page.css", "/page/../v1/node"} {
+	for _, path := range []string{"/", "/page/login", "/page/logout", api.PageEnter, "/page/doctor", "/page/history", "/page/view",
+		"/page/do/switchover", "/page/do/reload", "/page/do/x", "/page/runs/x", "/page/assets/x/page.css", "/page/../v1/node"} {
 		for _, cookie := range []string{"", "x", goodSession} {
 			f.Add(get, path, "to=/page/doctor&key=x", cookie, "", "")
 			f.Add(post, path, "", cookie, "", form)
 			f.Add(post, path, "", cookie, "https://10.0.0.12:8432", "pass="+goodSession)
 		}
 	}
-	for _, body := range []string{"%", "a;b", "user=admin&password=" + password, "user=admin&password=wrong&to=//example.com", "token=%00&node=n9", strings.Repeat("a=b&", maxFormSize), "pass=x"} {
+	for _, body := range []string{"%", "a;b", "user=admin&password=" + password,
+		"user=admin&password=wrong&to=//example.com", "token=%00&node=n9", strings.Repeat("a=b&", maxFormSize), "pass=x"} {
 		f.Add(post, "/page/login", "", "", "null", body)
 		f.Add(post, "/page/do/maintenance-enter", "node=n2", goodSession, "https://example.com", body)
 	}
@@ -74,7 +76,8 @@ func FuzzPage(f *testing.F) {
 		if to := w.Header().Get("Location"); strings.HasPrefix(to, "//") || strings.Contains(to, ":") && !strings.HasPrefix(to, "/") {
 			t.Errorf("%s %s leads to another host: %q", method, path, to)
 		}
-		if !loggedIn && !strings.Contains(query+body, goodSession) && strings.Contains(w.Body.String(), daemon.status.Cluster) && !strings.Contains(query+body, daemon.status.Cluster) {
+		if !loggedIn && !strings.Contains(query+body, goodSession) && strings.Contains(w.Body.String(), daemon.status.Cluster) &&
+			!strings.Contains(query+body, daemon.status.Cluster) {
 			t.Errorf("%s %s shows a stranger the cluster: %s", method, path, w.Body)
 		}
 		s.runs.mu.Lock()

@@ -86,7 +86,8 @@ func (s *Server) startSession(w http.ResponseWriter, c api.Caller) (string, erro
 	if err != nil {
 		return "", err
 	}
-	http.SetCookie(w, &http.Cookie{Name: api.SessionCookie, Value: token, Path: "/", MaxAge: int(sessionTTL.Seconds()), Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
+	http.SetCookie(w, &http.Cookie{Name: api.SessionCookie, Value: token, Path: "/", MaxAge: int(sessionTTL.Seconds()),
+		Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
 	return token, nil
 }
 
@@ -150,7 +151,8 @@ type loginPage struct {
 }
 
 func (s *Server) handleLoginForm(w http.ResponseWriter, r *http.Request) {
-	s.render(w, http.StatusOK, "login", page{Title: "Log in", Health: "unknown", Body: loginPage{User: cluster.AdminUser, To: safeRedirect(r.URL.Query().Get("to"))}})
+	s.render(w, http.StatusOK, "login",
+		page{Title: "Log in", Health: "unknown", Body: loginPage{User: cluster.AdminUser, To: safeRedirect(r.URL.Query().Get("to"))}})
 }
 
 // safeRedirect returns the target after a login, which is always a page of this node.
@@ -163,7 +165,8 @@ func safeRedirect(to string) string {
 
 func (s *Server) handleLogin(w http.ResponseWriter, r *http.Request) {
 	showError := func(status int, text string) {
-		s.render(w, status, "login", page{Title: "Log in", Health: "unknown", Body: loginPage{User: r.PostForm.Get("user"), To: safeRedirect(r.PostForm.Get("to")), Error: text}})
+		s.render(w, status, "login", page{Title: "Log in", Health: "unknown",
+			Body: loginPage{User: r.PostForm.Get("user"), To: safeRedirect(r.PostForm.Get("to")), Error: text}})
 	}
 	if err := r.ParseForm(); err != nil || s.crossOrigin.Check(r) != nil {
 		showError(http.StatusBadRequest, "That cannot be read. Try again.")
@@ -200,6 +203,7 @@ func (s *Server) handleLoginLink(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) handleLogout(w http.ResponseWriter, r *http.Request, _ visitor) {
-	http.SetCookie(w, &http.Cookie{Name: api.SessionCookie, Path: "/", MaxAge: -1, Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
+	http.SetCookie(w,
+		&http.Cookie{Name: api.SessionCookie, Path: "/", MaxAge: -1, Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
 	http.Redirect(w, r, pagePrefix+"login", http.StatusSeeOther)
 }

@@ -59,7 +59,8 @@ type staticFile struct {
 
 // New returns the web UI of a node. It queries the daemon only on demand.
 func New(o Options) (*Server, error) {
-	s := &Server{access: o.Access, log: o.Log.With("component", "page"), cache: statusCache{source: o.Source}, mux: http.NewServeMux(), crossOrigin: http.NewCrossOriginProtection()}
+	s := &Server{access: o.Access, log: o.Log.With("component", "page"), cache: statusCache{source: o.Source},
+		mux: http.NewServeMux(), crossOrigin: http.NewCrossOriginProtection()}
 	s.runs.source, s.checks.check = o.Source, o.Doctor
 	if err := s.loadAssets(assets.Web); err != nil {
 		return nil, fmt.Errorf("load page: %w", err)

@@ -85,7 +85,8 @@ func TestAnonymousSeesOnlyLogin(t *testing.T) {
 	f := &fakeDaemon{status: healthy()}
 	b := newBrowser(t, f)
 	for _, path := range []string{"/", "/page/history", "/page/do/switchover", "/page/runs/x"} {
-		if code, text, r := b.get(path); code != http.StatusSeeOther || !strings.HasPrefix(r.Get("Location"), "/page/login") || strings.Contains(text, "orders") {
+		if code, text, r := b.get(path); code != http.StatusSeeOther ||
+			!strings.HasPrefix(r.Get("Location"), "/page/login") || strings.Contains(text, "orders") {
 			t.Errorf("%s answers a stranger with %d %s", path, code, text)
 		}
 	}
@@ -108,7 +109,8 @@ func TestSecurityHeaders(t *testing.T) {
 	for _, path := range []string{"/", "/page/login", "/page/nothing", "/page/history"} {
 		_, _, r := b.get(path)
 		csp := r.Get("Content-Security-Policy")
-		for _, want := range []string{"default-src 'none'", "script-src 'self';", "style-src 'self';", "frame-ancestors 'none'", "form-action 'self'", "connect-src 'self' https://10.0.0.11:8432 https://10.0.0.12:8432"} {
+		for _, want := range []string{"default-src 'none'", "script-src 'self';", "style-src 'self';", "frame-ancestors 'none'",
+			"form-action 'self'", "connect-src 'self' https://10.0.0.11:8432 https://10.0.0.12:8432"} {
 			if !strings.Contains(csp, want) {
 				t.Errorf("%s: the policy %q lacks %q", path, csp, want)
 			}
@@ -130,7 +132,8 @@ func TestSecurityHeaders(t *testing.T) {
 		if !strings.HasPrefix(part, "/page/assets/") {
 			continue
 		}
-		if code, _, r := b.get(part); code != http.StatusOK || !strings.Contains(r.Get("Cache-Control"), "immutable") || r.Get("Content-Type") == "" {
+		if code, _, r := b.get(part); code != http.StatusOK ||
+			!strings.Contains(r.Get("Cache-Control"), "immutable") || r.Get("Content-Type") == "" {
 			t.Errorf("%s: %d %v", part, code, r)
 		}
 	}
@@ -182,7 +185,8 @@ func TestLogin(t *testing.T) {
 // TestLoginLink checks that a valid link starts an operator session and an invalid link starts none.
 func TestLoginLink(t *testing.T) {
 	b := newBrowser(t, &fakeDaemon{status: healthy()})
-	if code, text, _ := b.get("/page/enter?key=bad"); code != http.StatusForbidden || !strings.Contains(text, "pgha page") || b.cookie != nil {
+	if code, text, _ := b.get("/page/enter?key=bad"); code != http.StatusForbidden ||
+		!strings.Contains(text, "pgha page") || b.cookie != nil {
 		t.Errorf("a wrong link: %d %s", code, text)
 	}
 	if code, _, _ := b.get("/page/enter?key=good"); code != http.StatusSeeOther || b.cookie == nil {
@@ -213,22 +217,28 @@ func TestActions(t *testing.T) {
 		wantText    string
 		wantOp      string
 	}{
-		"switchover":                   {healthy(), "link", "switchover", validForm, nil, 303, "/page/runs/", `switchover {"target":"n2"}`},
-		"maintenance":                  {healthy(), "link", "maintenance-enter", with("reason", " new disk "), nil, 303, "/page/runs/", `maintenance {"node":"n2","reason":"new disk"}`},
-		"reload":                       {healthy(), "link", "reload", with("node", ""), nil, 303, "/page/runs/", "reload {}"},
-		"by certificate":               {healthy(), "certificate", "switchover", validForm, nil, 303, "/page/runs/", `switchover {"target":"n2"}`},
-		"by password":                  {healthy(), "password", "switchover", validForm, nil, 403, "for looking only", ""},
-		"without a token":              {healthy(), "link", "switchover", with("token", ""), nil, 403, "Nothing was done", ""},
-		"with another's token":         {healthy(), "link", "switchover", with("token", strings.Repeat("0", 64)), nil, 403, "Nothing was done", ""},
-		"from another site":            {healthy(), "link", "switchover", validForm, map[string]string{"Sec-Fetch-Site": "cross-site"}, 403, "Nothing was done", ""},
-		"to a node that there is not":  {healthy(), "link", "switchover", with("node", "n9"), nil, 400, "Choose one of n2", ""},
-		"to the primary":               {healthy(), "link", "switchover", with("node", "n1"), nil, 400, "Choose one of n2", ""},
-		"after a failover":             {healthy(), "link", "switchover", with("seen", "n2"), nil, 409, "has changed since", ""},
-		"without a primary":            {primaryDown(), "link", "switchover", with("seen", ""), nil, 200, "There is no primary", ""},
-		"on a witness":                 {witness, "link", "switchover", validForm, nil, 200, "https://10.0.0.12:8432/page/do/switchover", ""},
-		"what there is not":            {healthy(), "link", "explode", validForm, nil, 404, "no such action", ""},
-		"the end of no maintenance":    {healthy(), "link", "maintenance-leave", validForm, nil, 200, "No node is in maintenance", ""},
-		"with a reason beyond measure": {healthy(), "link", "maintenance-enter", with("reason", strings.Repeat("x", 1<<20)), nil, 413, "Nothing was done", ""},
+		"switchover": {healthy(), "link", "switchover", validForm, nil, 303, "/page/runs/", `switchover {"target":"n2"}`},
+		"maintenance": {healthy(), "link", "maintenance-enter", with("reason", " new disk "),
+			nil, 303, "/page/runs/", `maintenance {"node":"n2","reason":"new disk"}`},
+		"reload": {healthy(), "link", "reload", with("node", ""), nil, 303, "/page/runs/", "reload {}"},
+		"by certificate": {healthy(), "certificate", "switchover", validForm,
+			nil, 303, "/page/runs/", `switchover {"target":"n2"}`},
+		"by password":     {healthy(), "password", "switchover", validForm, nil, 403, "for looking only", ""},
+		"without a token": {healthy(), "link", "switchover", with("token", ""), nil, 403, "Nothing was done", ""},
+		"with another's token": {healthy(), "link", "switchover", with("token", strings.Repeat("0", 64)),
+			nil, 403, "Nothing was done", ""},
+		"from another site": {healthy(), "link", "switchover", validForm,
+			map[string]string{"Sec-Fetch-Site": "cross-site"}, 403, "Nothing was done", ""},
+		"to a node that there is not": {healthy(), "link", "switchover", with("node", "n9"), nil, 400, "Choose one of n2", ""},
+		"to the primary":              {healthy(), "link", "switchover", with("node", "n1"), nil, 400, "Choose one of n2", ""},
+		"after a failover":            {healthy(), "link", "switchover", with("seen", "n2"), nil, 409, "has changed since", ""},
+		"without a primary":           {primaryDown(), "link", "switchover", with("seen", ""), nil, 200, "There is no primary", ""},
+		"on a witness": {witness, "link", "switchover", validForm, nil, 200,
+			"https://10.0.0.12:8432/page/do/switchover", ""},
+		"what there is not":         {healthy(), "link", "explode", validForm, nil, 404, "no such action", ""},
+		"the end of no maintenance": {healthy(), "link", "maintenance-leave", validForm, nil, 200, "No node is in maintenance", ""},
+		"with a reason beyond measure": {healthy(), "link", "maintenance-enter", with("reason", strings.Repeat("x", 1<<20)),
+			nil, 413, "Nothing was done", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fakeDaemon{status: tc.status}
@@ -283,7 +293,8 @@ func waitForRun(t *testing.T, b *browser, path, want string) {
 }
 
 func TestRunOutlivesRequest(t *testing.T) {
-	f := &fakeDaemon{status: healthy(), hold: make(chan struct{}), opErr: &api.OperationError{Err: errors.New("n2 is not in sync"), Left: "n1 is the primary"}}
+	f := &fakeDaemon{status: healthy(), hold: make(chan struct{}),
+		opErr: &api.OperationError{Err: errors.New("n2 is not in sync"), Left: "n1 is the primary"}}
 	b := newBrowser(t, f)
 	b.get("/page/enter?key=good")
 	_, page, _ := b.get("/")
@@ -313,7 +324,8 @@ func TestMemberViewIsReadOnly(t *testing.T) {
 	_, page, _ := b.get("/")
 	_, rest, _ := strings.Cut(page, `data-pass="`)
 	pass, _, _ := strings.Cut(rest, `"`)
-	if !strings.Contains(page, `data-members="n2=https://10.0.0.12:8432 "`) || !strings.Contains(page, `data-witnesses="witness=https://10.0.0.13:8432 "`) {
+	if !strings.Contains(page, `data-members="n2=https://10.0.0.12:8432 "`) ||
+		!strings.Contains(page, `data-witnesses="witness=https://10.0.0.13:8432 "`) {
 		t.Errorf("the page does not know the others: %s", page)
 	}
 	other := &browser{t: t, s: b.s, header: map[string]string{"Origin": "https://10.0.0.12:8432"}}
@@ -331,11 +343,13 @@ func TestMemberViewIsReadOnly(t *testing.T) {
 	// Used as a session cookie, the view token is still read-only.
 	thief := &browser{t: t, s: b.s, cookie: &http.Cookie{Name: api.SessionCookie, Value: pass}}
 	_, page, _ = thief.get("/")
-	if code, _, _ := thief.post("/page/do/switchover", url.Values{"token": {thief.csrfToken(page)}, "node": {"n2"}, "seen": {"n1"}}); code != http.StatusForbidden || len(f.operations) > 0 {
+	if code, _, _ := thief.post("/page/do/switchover", url.Values{"token": {thief.csrfToken(page)}, "node": {"n2"},
+		"seen": {"n1"}}); code != http.StatusForbidden || len(f.operations) > 0 {
 		t.Errorf("the pass has done %v", f.operations)
 	}
 	other.header["Origin"] = "https://evil.example"
-	if code, _, r := other.post("/page/view", url.Values{"pass": {pass}}); code != http.StatusForbidden || r.Get("Access-Control-Allow-Origin") != "" {
+	if code, _, r := other.post("/page/view", url.Values{"pass": {pass}}); code != http.StatusForbidden ||
+		r.Get("Access-Control-Allow-Origin") != "" {
 		t.Errorf("another site gets %d", code)
 	}
 }
@@ -350,7 +364,8 @@ func TestStatusErrorPage(t *testing.T) {
 	} {
 		b := newBrowser(t, &fakeDaemon{err: tc.err})
 		b.header = map[string]string{"X-Certificate": "root@n1"}
-		if code, text, _ := b.get("/"); code != http.StatusServiceUnavailable || !strings.Contains(text, tc.wantText) || strings.Contains(text, "dial unix") {
+		if code, text, _ := b.get("/"); code != http.StatusServiceUnavailable ||
+			!strings.Contains(text, tc.wantText) || strings.Contains(text, "dial unix") {
 			t.Errorf("%s: %d %s", name, code, text)
 		}
 	}
@@ -366,10 +381,12 @@ func TestDoctorPageIsCached(t *testing.T) {
 		calls := 0
 		b.s.checks.check = func(context.Context) ([]Finding, error) {
 			calls++
-			return []Finding{{Tone: "bad", Nodes: []string{"n1", "n2"}, Found: "the disk is full", Why: "Nobody can write.", Command: "df -h", On: []string{"n1"}}}, nil
+			return []Finding{{Tone: "bad", Nodes: []string{"n1", "n2"}, Found: "the disk is full",
+				Why: "Nobody can write.", Command: "df -h", On: []string{"n1"}}}, nil
 		}
 		for range 2 {
-			if code, text, _ := b.get("/page/doctor"); code != http.StatusOK || !strings.Contains(text, "n1, n2: the disk is full") || !strings.Contains(text, "<code>df -h</code>") {
+			if code, text, _ := b.get("/page/doctor"); code != http.StatusOK || !strings.Contains(text, "n1, n2: the disk is full") ||
+				!strings.Contains(text, "<code>df -h</code>") {
 				t.Errorf("%d %s", code, text)
 			}
 		}

@@ -82,8 +82,10 @@ func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now t
 		names = append(names, m.Name)
 	}
 	v := overviewPage{
-		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Health: healthClass(s.Health), Headline: headline(s.Health), Verdict: formatSentence(s.Verdict),
-		Facts: buildSummary(s), ReadWrite: s.ReadWrite, ReadOnly: s.ReadOnly, Events: events, Buttons: actionButtons(s), Charts: buildCharts(samples),
+		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Health: healthClass(s.Health),
+		Headline: headline(s.Health), Verdict: formatSentence(s.Verdict),
+		Facts: buildSummary(s), ReadWrite: s.ReadWrite, ReadOnly: s.ReadOnly, Events: events,
+		Buttons: actionButtons(s), Charts: buildCharts(samples),
 	}
 	for _, t := range s.ToDo {
 		a := advice{Text: splitCommands(t, names)}
@@ -180,7 +182,8 @@ func buildFailover(f gate.Failover) failoverView {
 	}
 	return failoverView{
 		At: f.At, From: f.From, To: f.To, How: kind, Total: formatMillis(f.Total()),
-		Phases: layoutPhases([]string{"detect", "fence", "admit", "promote", "route"}, []time.Duration{f.Detect, f.Fence, f.Admit, f.Promote, f.Route}),
+		Phases: layoutPhases([]string{"detect", "fence", "admit", "promote", "route"},
+			[]time.Duration{f.Detect, f.Fence, f.Admit, f.Promote, f.Route}),
 	}
 }
 

@@ -24,7 +24,8 @@ func TestSplitCommands(t *testing.T) {
 		"bring back n1; if another node's pgha status still shows it, fix the link": "bring back n1; if another node's [pgha status] still shows it, fix the link",
 		"pgha reset here, then pgha recover quorum on the data node":                "[pgha reset] here, then [pgha recover quorum] on the data node",
 		"wait: a replica is promoted by itself":                                     "wait: a replica is promoted by itself",
-		"pgha":                                                                      "pgha", "": "", "pgha status.": "[pgha status].", "the pgha of n1 is old": "the pgha of n1 is old",
+		"pgha":                                                                      "pgha", "": "",
+		"pgha status.": "[pgha status].", "the pgha of n1 is old": "the pgha of n1 is old",
 	} {
 		var b strings.Builder
 		for _, x := range splitCommands(text, names) {
@@ -54,7 +55,8 @@ func TestFormatSentence(t *testing.T) {
 func TestIsMemberOrigin(t *testing.T) {
 	for origin, want := range map[string]bool{
 		"https://10.0.0.12:8432": true, "https://n2:8432": true, "https://n2.db.example:8432": true, "https://10.0.0.99:8432": false,
-		"https://10.0.0.12": false, "https://10.0.0.12:443": false, "http://10.0.0.12:8432": false, "https://evil.example:8432": false, "null": false, "": false, "https://[": false,
+		"https://10.0.0.12": false, "https://10.0.0.12:443": false, "http://10.0.0.12:8432": false,
+		"https://evil.example:8432": false, "null": false, "": false, "https://[": false,
 	} {
 		if got := isMemberOrigin(healthy(), origin); got != want {
 			t.Errorf("%q is a member's page: %v", origin, got)
@@ -67,7 +69,8 @@ func TestBuildSummary(t *testing.T) {
 	closed.Gate.Open, closed.Gate.Why = false, "no commit within the promise"
 	unreachable.Gate.Unknown = true
 	backedUp := healthy()
-	backedUp.Backups = &api.Backups{On: true, Store: "file:///mnt", Since: backedUp.At, LastFull: &api.Backup{}, Check: &api.RestoreCheck{Node: "n2", Problem: "x"}}
+	backedUp.Backups = &api.Backups{On: true, Store: "file:///mnt", Since: backedUp.At,
+		LastFull: &api.Backup{}, Check: &api.RestoreCheck{Node: "n2", Problem: "x"}}
 	for name, tc := range map[string]struct {
 		s    api.Status
 		want string
@@ -98,7 +101,8 @@ func TestDiagramLayout(t *testing.T) {
 			s := healthy()
 			s.Members, s.Leader = nil, "a"
 			for i := range data {
-				s.Members = append(s.Members, api.MemberStatus{Name: string(rune('a' + i)), Role: cluster.RoleData, Reachable: i != 1, Postgres: "replica"})
+				s.Members = append(s.Members,
+					api.MemberStatus{Name: string(rune('a' + i)), Role: cluster.RoleData, Reachable: i != 1, Postgres: "replica"})
 			}
 			for range witnesses {
 				s.Members = append(s.Members, api.MemberStatus{Name: "w", Role: cluster.RoleWitness, Reachable: true})
@@ -134,7 +138,8 @@ func TestLayoutPhases(t *testing.T) {
 }
 
 func TestChartData(t *testing.T) {
-	samples := []api.Sample{{At: testTime, Commits: 3, Active: -1, LagBytes: 5, BeatMS: -1}, {At: testTime.Add(5 * time.Second), Commits: -1, Active: -1, LagBytes: 0, BeatMS: -1}}
+	samples := []api.Sample{{At: testTime, Commits: 3, Active: -1, LagBytes: 5, BeatMS: -1},
+		{At: testTime.Add(5 * time.Second), Commits: -1, Active: -1, LagBytes: 0, BeatMS: -1}}
 	var keys []string
 	for _, c := range buildCharts(samples) {
 		keys = append(keys, c.Key+" "+c.Now)

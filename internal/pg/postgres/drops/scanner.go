@@ -126,8 +126,10 @@ func (s *Scanner) applyToCatalog(r record, b block) {
 			page[item] = newRow(b.data, old, at(r.main, 7).u8())
 		}
 		oldClass, newClass := old.class(s.major), page[item].class(s.major)
-		if catalog == pgClass && oldClass.table && newClass.table && oldClass.rewrites == 0 && oldClass.file != newClass.file && oldClass.tablespace == newClass.tablespace {
-			s.recordChange(r, change{object: object{old.name(), oldClass.schema}, statement: Truncate, database: b.database, oid: old.oid()})
+		if catalog == pgClass && oldClass.table && newClass.table && oldClass.rewrites == 0 &&
+			oldClass.file != newClass.file && oldClass.tablespace == newClass.tablespace {
+			s.recordChange(r,
+				change{object: object{old.name(), oldClass.schema}, statement: Truncate, database: b.database, oid: old.oid()})
 		}
 	case heapInPlace:
 		if catalog == pgDatabase {

@@ -121,7 +121,8 @@ func TestRestore(t *testing.T) {
 			if _, err := s.restore(t, "orders"); err == nil || !strings.Contains(err.Error(), "earlier restore") {
 				t.Errorf("second restore: %v", err)
 			}
-			assertEqual(t, s.SQL(t, sourceDB, "TABLE "+orders+" ORDER BY id"), s.SQL(t, "live", `SET ROLE "o'wner\"`, "TABLE old.orders ORDER BY id"))
+			assertEqual(t, s.SQL(t, sourceDB, "TABLE "+orders+" ORDER BY id"),
+				s.SQL(t, "live", `SET ROLE "o'wner\"`, "TABLE old.orders ORDER BY id"))
 		})
 	}
 	t.Run("a failure changes nothing", func(t *testing.T) {
