@@ -1,28 +1,23 @@
-// Package daemon runs a node: the one place where etcd, Patroni, HAProxy, the
-// firewall and the certificates meet. It holds the node's roles, the order in
-// which its parts start, the loops that bring the host to the desired state,
-// and the API through which operators and peers speak to it. What that API says and
-// takes is in the package api, what can be set in config, and what makes a host a node in
-// install.
+// Package daemon runs a node: it ties together etcd, Patroni, HAProxy, the firewall and the certificates. It defines the node's
+// roles, the start order of its components, the loops that reconcile the host with the desired state, and the API for operators
+// and peers. The API's types are in package api, the settings in config, and host setup in install.
 //
-// What every part needs of the whole is in a [node.Node], and a [Daemon] is one with all
-// that runs on its host. Each other subject has a package of its own below node. It gets what
-// it needs of this node as its Host, and knows nothing of the daemon. What is left here is the
-// order of the parts, what this node reports, and its etcd member: how it starts, whom it lets
-// in, and what its leader has to do for all.
+// A [node.Node] holds the state that all components share, and a [Daemon] adds everything that runs on the host. Each other
+// subject has its own package, which receives its dependencies as a Host and does not import daemon. This package orders the
+// components, builds the node's report, and runs the etcd member: its startup, its access control, and the cluster-wide duties of
+// its leader.
 //
 // Invariants:
 //
-//   - A node that has a cluster identity never makes a new one: a missing or
-//     foreign CA, certificate or etcd member stops it with both values shown.
-//   - Children (Patroni, HAProxy) outlive the daemon. It adopts them before
-//     anything that can wait, and stops them only when it was asked to stop.
-//   - What the daemon does to the host is derived from the roster, the settings
-//     and Patroni's keys, again and again; no step relies on an earlier event.
-//   - What an operator asks for is an [api.Op]: it holds the cluster's lock from
-//     its first look to its end, tells its steps, can be repeated, and ends with
-//     the command line that asked for it. What several nodes have to do stands in
-//     etcd, and each follows it in its rounds, also one that was down.
-//   - PostgreSQL's leadership is handed over in one place, [switchover.Execute].
-//   - Decisions are pure functions (decide…); effects stand elsewhere.
+//   - A node that has a cluster identity never creates a new one. A missing or foreign CA, certificate or etcd member stops it
+//     with an error that shows both values.
+//   - Child processes (Patroni, HAProxy) outlive the daemon. It adopts them before any step that can block, and stops them only
+//     when it is asked to stop.
+//   - Reconciliation is level-triggered: each pass derives the host's state from the member list, the settings and Patroni's
+//     keys. No step relies on an earlier event.
+//   - An operator's request is an [api.Op]. It holds the cluster lock from its first check to its end, reports its steps, is
+//     idempotent, and is canceled when the requesting command exits. Work for several nodes is stored in etcd, and each node
+//     applies it in its reconcile passes, even if it was down at the time.
+//   - All switchovers go through [switchover.Execute].
+//   - Decisions are pure functions (decide…), separate from their side effects.
 package daemon
