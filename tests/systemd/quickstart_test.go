@@ -404,7 +404,7 @@ func waitUnitRunning(ctx context.Context, t *testing.T, m *machine.Machine) {
 }
 
 // checkRestartCount verifies how often systemd has restarted pgha since the last manual start. It allows one extra restart for a
-// known etcd bug: see etcdRace in lab/testbed.
+// known etcd bug: see etcdRaceMessage in lab/testbed.
 func (cs *clusterSuite) checkRestartCount(ctx context.Context, t *testing.T, m *machine.Machine, want int) {
 	t.Helper()
 	got := unitProperty(ctx, t, m, "NRestarts")

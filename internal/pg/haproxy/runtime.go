@@ -116,9 +116,8 @@ func (r Runtime) ShutdownSessions(ctx context.Context, backend, server string) e
 	return nil
 }
 
-// SetCert replaces the certificate that was loaded from path, for all binds and
-// servers that use it, without a reload. The file itself is the caller's to
-// write, for the next reload. A pem that does not fit changes nothing.
+// SetCert replaces the certificate loaded from path in all binds and servers, without a reload. An invalid pem changes
+// nothing. The caller must also write the file, for the next reload.
 //
 // Use Master.Reload to replace a CA file. HAProxy 2.6 can crash if both a certificate and a CA file that health checks use
 // are replaced at runtime.
