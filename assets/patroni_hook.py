@@ -1,63 +1,61 @@
-# Patroni runs this at two moments, with the socket of the node's pgha daemon, for
-# how many seconds to wait at the most, and which moment it is:
+# Patroni hook. Arguments: the pgha daemon's socket, a timeout in seconds, and the event.
 #
-# promote (its setting pre_promote): it has taken the leader key and is about to
-# promote PostgreSQL. The daemon answers when the kernel has cut the old primary
-# off; without that answer there is no promotion.
+# promote (pre_promote): Patroni holds the leader key and is about to promote PostgreSQL. The daemon responds once the
+# kernel has fenced the old primary. Without that response there is no promotion.
 #
-# stop (its setting before_stop): it is about to stop PostgreSQL. The daemon answers
-# when clients are done. PostgreSQL is stopped without that answer too.
+# stop (before_stop): Patroni is about to stop PostgreSQL. The daemon responds once clients have drained. PostgreSQL
+# stops even without a response.
 #
-# Clients wait meanwhile: this imports nothing that takes long, as the module socket
-# does. Written by pgha; changes made here are overwritten.
+# Clients wait while this runs, so it avoids slow imports such as socket.
+#
+# Written by pgha; changes made here are overwritten.
 import _socket
 import sys
 import time
 
-# An answer is good for a moment only: whoever was stopped since it was given
-# asks again.
-FRESH = 2.0
+# An approval expires quickly: if this process was suspended meanwhile, it repeats the request.
+APPROVAL_TTL = 2.0
 
 
-def ask(path, timeout):
+def post(path, timeout):
     s = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     try:
         s.settimeout(timeout)
         s.connect(sys.argv[1])
         s.sendall(b"POST " + path + b" HTTP/1.0\r\n\r\n")
-        answer = b""
+        response = b""
         while True:
-            part = s.recv(4096)
-            if not part:
+            chunk = s.recv(4096)
+            if not chunk:
                 break
-            answer += part
+            response += chunk
     finally:
         s.close()
-    head, _, body = answer.decode(errors="replace").partition("\r\n\r\n")
+    head, _, body = response.decode(errors="replace").partition("\r\n\r\n")
     return head.split(" ")[1:2] == ["200"], body.strip()
 
 
-patience = float(sys.argv[2])
+total_timeout = float(sys.argv[2])
 if sys.argv[3] == "stop":
     try:
-        yes, why = ask(b"/v1/stop", patience)
+        ok, reason = post(b"/v1/stop", total_timeout)
     except OSError as e:
-        yes, why = False, "pgha cannot be told that PostgreSQL stops: %s" % e
-    if not yes:
-        print(why, file=sys.stderr)
+        ok, reason = False, "pgha cannot be told that PostgreSQL stops: %s" % e
+    if not ok:
+        print(reason, file=sys.stderr)
     sys.exit(0)
 
-why = "pgha was not asked"
-end = time.monotonic() + patience
-while time.monotonic() < end:
-    asked = time.monotonic()
+reason = "pgha was not asked"
+deadline = time.monotonic() + total_timeout
+while time.monotonic() < deadline:
+    sent_at = time.monotonic()
     try:
-        yes, body = ask(b"/v1/admit", FRESH)
-        if yes and time.monotonic() - asked < FRESH:
+        ok, body = post(b"/v1/admit", APPROVAL_TTL)
+        if ok and time.monotonic() - sent_at < APPROVAL_TTL:
             sys.exit(0)
-        why = "pgha: " + body
+        reason = "pgha: " + body
     except OSError as e:
-        why = "pgha cannot be asked whether to promote: %s" % e
+        reason = "pgha cannot be asked whether to promote: %s" % e
         time.sleep(0.2)
-print(why, file=sys.stderr)
+print(reason, file=sys.stderr)
 sys.exit(1)

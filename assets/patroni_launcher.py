@@ -1,39 +1,29 @@
-"""Starts Patroni with a safe way to keep the leader key and the synchronous
-standbys.
+"""Starts Patroni with patches that protect the leader key and synchronous replication.
 
-Patroni before 3.0.3 renews a lost leadership by writing the leader key without
-a comparison: after a pause longer than its ttl (a frozen or cut-off host), an
-old primary overwrites the key of the primary that was promoted meanwhile, both
-write on, and acknowledged commits are lost. The one method at fault is replaced
-by a compare-and-swap.
+Patroni before 3.0.3 renews lost leadership by writing the leader key unconditionally. After a pause longer than its ttl
+(a frozen or partitioned host), an old primary overwrites the new primary's key, both accept writes, and acknowledged
+commits are lost. The faulty method is replaced by a compare-and-swap.
 
-Patroni before 3.1.2 forgets synchronous_standby_names when it is started beside
-a PostgreSQL that runs, as after its own death: commits wait for nobody from
-then on, while the sync key still says that the standby has them all. It is
-given the value that it wrote before.
+Patroni before 3.1.2 drops synchronous_standby_names when it starts with PostgreSQL already running, such as after its
+own crash. Commits become asynchronous while the sync key still lists the standby. The patch restores the value that
+Patroni last wrote.
 
-Patroni before 3.0.3 has no before_stop. It is added, for stops that Patroni
-prepares: a switchover, a restart and its own end.
+Patroni before 3.0.3 has no before_stop hook. It is added for planned stops: switchover, restart and shutdown.
 
-Every version counts a standby as synchronous once PostgreSQL's settings name it and
-it has caught up. But backends wait only when the checkpointer tells them, and that
-reads no settings during an immediate checkpoint, such as Patroni's own after each
-promotion: until it is over, commits are acknowledged alone. So a standby has to
-catch up with what was written before commits were proved to wait for it. And when
-synchronous mode ends, commits wait until the sync key no longer says that they do.
+Every version counts a standby as synchronous once it is configured and has caught up. But backends wait only after the
+checkpointer applies the setting, which it does not do during an immediate checkpoint, such as Patroni's after each
+promotion. A standby must therefore reach the LSN at which commits were verified to wait for it. When synchronous mode
+is turned off, commits wait until the sync key is deleted.
 
-Patroni takes a PostgreSQL that runs for dead if the clock was set since its start, and
-starts another one beside it; and it sleeps for as long as the clock was put back.
+After a clock step, Patroni considers a running PostgreSQL dead and starts a second instance. It also oversleeps by the
+size of a backward step.
 
-This program proves that the replacements work, and only then hands over to
-Patroni. If anything is not as expected it refuses.
+The launcher self-tests the patches and refuses to start Patroni on any unexpected result.
 
-Every version is made to lose less time. Patroni waits in whole seconds for what
-takes tenths: an old primary for its last checkpoint and its successor, a new one for
-its standby, both for PostgreSQL to start. Until that is over, commits are on one node
-alone. And it leaves Nagle's algorithm on: what it writes to etcd, or answers, goes out
-in two parts, and the second one waits for 40 ms until the other side confirms the
-first. Four writes come before a promotion.
+Other patches cut latency in every version. Patroni polls in whole seconds for events that take tenths: the old
+primary's last checkpoint and successor, the new primary's standby, and PostgreSQL's startup. Meanwhile commits are on
+one node only. Patroni also leaves Nagle's algorithm on, so the second packet of each etcd write or REST response waits
+40 ms for an ACK. Four writes precede a promotion.
 """
 import contextlib
 import glob
@@ -59,8 +49,8 @@ logger = logging.getLogger(__name__)
 FIXED_IN = (3, 0, 3)
 STANDBYS_FIXED_IN = (3, 1, 2)
 
-# What pgha writes to the sync key as the standby's name when it is not sure of it.
-NOBODY = '.'
+# The name that pgha writes to the sync key when the synchronous standby is uncertain.
+UNKNOWN_STANDBY = '.'
 
 
 def refuse(reason):
@@ -98,10 +88,8 @@ def patched_update_leader(etcd3):
         retry.deadline = retry.stoptime - time.time()
         if retry.deadline < 1:
             raise etcd3.Etcd3Error('update_leader timeout')
-        # The lease is a new one, or what we know is out of date. The key is moved
-        # to our lease only if it still names us. A key that is gone is not made
-        # again: others may have led meanwhile, so this node has to win the race
-        # like anybody else.
+        # The lease is new, or the cached state is stale. Attach the key to our lease only if it still names us. A
+        # missing key is not recreated: another node may have led meanwhile, so this node must win the leader race.
         key = etcd3.base64_encode(self.leader_path)
         name = etcd3.base64_encode(self._name)
         compare = {'key': key, 'target': 'VALUE', 'result': 'EQUAL', 'value': name}
@@ -140,9 +128,8 @@ class StubClient(object):
 
 
 def prove(etcd3):
-    """Runs the method in use against an etcd where somebody else leads, and
-    against one where this node does."""
-    for owner, keeps in (('n2', False), ('n1', True)):
+    """Checks that _update_leader renews this node's leader key and never overwrites another node's."""
+    for owner, renews in (('n2', False), ('n1', True)):
         client = StubClient(etcd3.base64_encode(owner))
 
         class Stub(object):
@@ -156,13 +143,12 @@ def prove(etcd3):
                 kwargs.pop('retry', None)
                 return method(*args, **kwargs)
 
-        if bool(etcd3.Etcd3._update_leader(Stub())) is not keeps or bool(client.written) is not keeps:
-            refuse('the leader key of %s would be %s by n1' % (owner, 'lost' if keeps else 'overwritten'))
+        if bool(etcd3.Etcd3._update_leader(Stub())) is not renews or bool(client.written) is not renews:
+            refuse('the leader key of %s would be %s by n1' % (owner, 'lost' if renews else 'overwritten'))
 
 
 def written_standby_names(path):
-    """Returns the synchronous_standby_names that Patroni has written to its
-    postgresql.conf, or None. A file of somebody else's says nothing."""
+    """Returns synchronous_standby_names from postgresql.conf, or None if it is unset or Patroni did not write the file."""
     try:
         with open(path) as f:
             text = f.read()
@@ -186,8 +172,7 @@ def patched_server_parameters(original):
 
 
 def prove_standbys(pgconfig):
-    """Has a configuration made beside a PostgreSQL whose commits wait, and beside
-    one whose commits do not."""
+    """Checks that a new ConfigHandler preserves synchronous_standby_names, whether set or unset."""
     for names in ('"n2"', "2 (n2,\"it's\")", None):
         with tempfile.NamedTemporaryFile('w', suffix='.conf', delete=False) as f:
             path = f.name
@@ -196,31 +181,30 @@ def prove_standbys(pgconfig):
                 if names:
                     w.write_param('synchronous_standby_names', names)
 
-            class Nothing(object):
+            class NoOp(object):
                 def __getattr__(self, name):
                     return lambda *args, **kwargs: None
 
             class Server(object):
-                scope, major_version, citus_handler = 'proof', 150000, Nothing()
+                scope, major_version, citus_handler = 'proof', 150000, NoOp()
 
             handler = pgconfig.ConfigHandler.__new__(pgconfig.ConfigHandler)
             handler._postgresql, handler._synchronous_standby_names = Server(), None
             handler._postgresql_conf, handler._config_dir = path, os.path.dirname(path)
             config = {'parameters': {}, 'listen': '127.0.0.1:5432', 'synchronous_mode': True}
-            for _ in range(2):  # it must not depend on being asked once
+            for _ in range(2):  # the value must survive a second call
                 got = handler.get_server_parameters(config).get('synchronous_standby_names')
                 if got != names:
                     refuse('the synchronous standbys %s would become %s' % (names, got))
-            handler._synchronous_standby_names = None  # given up by Patroni itself
+            handler._synchronous_standby_names = None  # cleared by Patroni itself
             if handler.get_server_parameters(config).get('synchronous_standby_names') is not None:
                 refuse('the synchronous standbys %s could not be given up' % names)
         finally:
             os.unlink(path)
 
 
-def sleeps(pid: int) -> Optional[int]:
-    """How often the process has gone to sleep; None while it is awake or has a signal
-    to see to."""
+def sleep_count(pid: int) -> Optional[int]:
+    """Returns how often the process has slept, or None if it is awake or has a pending signal."""
     with open('/proc/%d/status' % pid) as f:
         status = dict(line.split(':', 1) for line in f)
     asleep = status['State'].split()[0] == 'S' and int(status['ShdPnd'], 16) == 0
@@ -228,35 +212,36 @@ def sleeps(pid: int) -> Optional[int]:
 
 
 def commits_wait(postgresql: Any, seconds: float = 0.5) -> bool:
-    """Whether all commits from now on wait for the standbys in PostgreSQL's settings.
-    The checkpointer has them wait, and the senders of WAL end that. Each is told to
-    read the settings, as the postmaster may not have come to it. Then the checkpointer
-    must be seen at one of the places where it sleeps with all of them applied."""
-    def ask(column: str, backend: str) -> list:
+    """Reports whether all future commits wait for the configured standbys.
+
+    The checkpointer enables the wait, and WAL senders release it. Each gets a SIGHUP, which the postmaster may not have
+    forwarded yet. The checkpointer must then be seen in a wait event that it reaches only with all settings applied.
+    """
+    def query_activity(column: str, backend: str) -> list:
         return [row[0] for row in postgresql.query(
             "SELECT %s FROM pg_catalog.pg_stat_activity WHERE backend_type = '%s'" % (column, backend))]
 
     try:
-        checkpointer, = ask('pid', 'checkpointer')
-        for pid in [checkpointer] + ask('pid', 'walsender'):
+        checkpointer, = query_activity('pid', 'checkpointer')
+        for pid in [checkpointer] + query_activity('pid', 'walsender'):
             os.kill(pid, signal.SIGHUP)
         end = time.monotonic() + seconds
         while time.monotonic() < end:
-            # It slept through the question if it has not gone to sleep since.
-            before = sleeps(checkpointer)
-            where = ask('wait_event', 'checkpointer')
-            if before and where[0] in ('CheckpointerMain', 'CheckpointWriteDelay') and sleeps(checkpointer) == before:
+            # An unchanged count proves that it slept throughout the query.
+            before = sleep_count(checkpointer)
+            wait_events = query_activity('wait_event', 'checkpointer')
+            if before and wait_events[0] in ('CheckpointerMain', 'CheckpointWriteDelay') and sleep_count(checkpointer) == before:
                 return True
             time.sleep(0.01)
-        why = 'the checkpointer is busy'
-    except (OSError, LookupError, ValueError) as e:  # one of them has just ended
-        why = repr(e)
-    logger.warning('pgha: no standby is synchronous yet, as commits may not wait for it: %s', why)
+        reason = 'the checkpointer is busy'
+    except (OSError, LookupError, ValueError) as e:  # a process has just exited
+        reason = repr(e)
+    logger.warning('pgha: no standby is synchronous yet, as commits may not wait for it: %s', reason)
     return False
 
 
-def once_commits_wait(original: Callable, proof: Callable[[Any], bool] = commits_wait) -> Callable:
-    """Has the position that a new standby must reach noted when there is proof."""
+def with_commit_wait_check(original: Callable, proof: Callable[[Any], bool] = commits_wait) -> Callable:
+    """Records the LSN that a new standby must reach only after commits are verified to wait."""
     def _handle_synchronous_standby_names_change(self):
         before = self._synchronous_standby_names
         original(self)
@@ -265,19 +250,19 @@ def once_commits_wait(original: Callable, proof: Callable[[Any], bool] = commits
             self._proof_needed = bool(names)
         if not getattr(self, '_proof_needed', False):
             return
-        self._primary_flush_lsn = sys.maxsize  # which nobody reaches
+        self._primary_flush_lsn = sys.maxsize  # unreachable
         if not proof(self._postgresql):
             return
         self._proof_needed = False
-        self._synchronous_standby_names = None  # as if they had changed just now
+        self._synchronous_standby_names = None  # force change detection
         self._postgresql.reset_cluster_info_state(None)
         original(self)
 
     return _handle_synchronous_standby_names_change
 
 
-def prove_once_commits_wait(sync: Any) -> None:
-    """Names a standby, first without proof that commits wait for it."""
+def verify_commit_wait_check(sync: Any) -> None:
+    """Checks that a standby does not count as synchronous before commits wait for it."""
     class Server(object):
         position = 0
 
@@ -291,22 +276,22 @@ def prove_once_commits_wait(sync: Any) -> None:
             self.position += 1
             return self.position
 
-    proofs, noted = iter((False, True)), []
-    change = once_commits_wait(sync.SyncHandler._handle_synchronous_standby_names_change, lambda _: next(proofs))
+    proofs, recorded = iter((False, True)), []
+    change = with_commit_wait_check(sync.SyncHandler._handle_synchronous_standby_names_change, lambda _: next(proofs))
     handler = sync.SyncHandler(Server())
     for _ in range(3):
         change(handler)
-        noted.append(handler._primary_flush_lsn)
-    if noted != [sys.maxsize, 2, 2]:
-        refuse('a standby would be synchronous from %s on, before commits wait for it' % noted)
+        recorded.append(handler._primary_flush_lsn)
+    if recorded != [sys.maxsize, 2, 2]:
+        refuse('a standby would be synchronous from %s on, before commits wait for it' % recorded)
 
 
-def key_first(original: Callable) -> Callable:
-    """Leaves commits waiting for as long as the sync key says so. Where pgha has put nobody
-    into it, PostgreSQL may not have what was written last: it is written again."""
+def with_sync_key_deleted_first(original: Callable) -> Callable:
+    """Keeps commits synchronous until the sync key is deleted. If the key holds pgha's placeholder name, PostgreSQL may
+    lack the last written setting, so it is rewritten."""
     def process_sync_replication(self):
         sync = self.cluster.sync
-        if not sync.is_empty and NOBODY in sync.members:
+        if not sync.is_empty and UNKNOWN_STANDBY in sync.members:
             config = self.state_handler.config
             config._synchronous_standby_names = config._server_parameters['synchronous_standby_names'] = ''
         if not self.is_synchronous_mode() and not sync.is_empty and not self.dcs.delete_sync_state(sync[0]):
@@ -316,13 +301,13 @@ def key_first(original: Callable) -> Callable:
     return process_sync_replication
 
 
-def keep_promises() -> None:
+def patch_sync_replication() -> None:
     from patroni.postgresql import sync
     from patroni import ha
-    prove_once_commits_wait(sync)
+    verify_commit_wait_check(sync)
     handler = sync.SyncHandler
-    handler._handle_synchronous_standby_names_change = once_commits_wait(handler._handle_synchronous_standby_names_change)
-    ha.Ha.process_sync_replication = key_first(ha.Ha.process_sync_replication)
+    handler._handle_synchronous_standby_names_change = with_commit_wait_check(handler._handle_synchronous_standby_names_change)
+    ha.Ha.process_sync_replication = with_sync_key_deleted_first(ha.Ha.process_sync_replication)
     enforce_strict_mode()
 
 
@@ -361,11 +346,12 @@ def enforce_strict_mode() -> None:
     ConfigHandler.write_postgresql_conf, ha.Ha.run_cycle = write_postgresql_conf, run_cycle
 
 
-def leave_room(handler: Any) -> None:
-    """Has a new primary go on in WAL behind whatever readers of changes may have from
-    the lost one: that is sent when the primary has written it, which may be before
-    the standby has. A reader that asks for changes from there on would never get the
-    first ones of the new primary. One that sorts out for itself what it has is safe."""
+def advance_wal(handler: Any) -> None:
+    """Advances a new primary's WAL past any LSN that logical consumers may have received from the lost primary.
+
+    Changes can reach a consumer before the standby. A consumer that resumes from such an LSN would miss the new
+    primary's first changes. A consumer that deduplicates changes itself is safe.
+    """
     with handler.get_local_connection_cursor() as cur:
         cur.execute("SELECT 1 FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary")
         if not cur.fetchall():
@@ -375,7 +361,7 @@ def leave_room(handler: Any) -> None:
             if not cur.fetchone()[0]:
                 break
             time.sleep(0.01)
-        # A switch ends the file, which may be near; the second one adds a whole file.
+        # The first switch may be near the segment's end; the second adds a full segment.
         for statement in ('pg_switch_wal()', "pg_create_restore_point('pgha')", 'pg_switch_wal()'):
             cur.execute('SELECT pg_catalog.' + statement)
 
@@ -383,40 +369,41 @@ def leave_room(handler: Any) -> None:
 def with_room(original: Callable) -> Callable:
     def _wait_promote(self, *args, **kwargs):
         try:
-            leave_room(self.slots_handler)
-        except Exception as e:  # nothing that a promotion may fail for
+            advance_wal(self.slots_handler)
+        except Exception as e:  # must not fail the promotion
             logger.warning('pgha: readers of changes may miss the first ones: %r', e)
         return original(self, *args, **kwargs)
 
     return _wait_promote
 
 
-def leads(server: Any) -> bool:
+def is_primary_server(server: Any) -> bool:
     return (getattr(server, 'is_primary', None) or server.is_leader)()
 
 
 def keep_clients_slots() -> None:
-    """Leaves the slots on the primary that clients made to them. Patroni would drop
-    those that its configuration has not, and make those anew that it has and their
-    client has dropped. pgha tells it of the logical ones (by: client), so that
-    replicas get copies; a slot whose WAL is gone must stay, or its reader would go on
-    without a word about what it missed."""
+    """Stops Patroni from managing client-created slots on the primary.
+
+    Patroni would drop unconfigured slots and recreate configured slots that their client dropped. pgha configures
+    logical slots (by: client) so that replicas get copies. A slot whose WAL is lost must stay, or its consumer would
+    silently skip changes.
+    """
     from patroni.postgresql import slots as module
     handler = module.SlotsHandler
     ignore, drop = handler.ignore_replication_slot, handler._drop_incorrect_slots
 
     def ignore_replication_slot(self, cluster, name):
-        return leads(self._postgresql) and name not in self._wanted_slots or ignore(self, cluster, name)
+        return is_primary_server(self._postgresql) and name not in self._wanted_slots or ignore(self, cluster, name)
 
     def _drop_incorrect_slots(self, cluster, slots, *args):
-        if leads(self._postgresql):
+        if is_primary_server(self._postgresql):
             clients = [name for name, slot in slots.items() if slot.get('by') == 'client']
             if any(name not in self._replication_slots for name in clients):
                 self._schedule_load_slots = True
                 self.load_replication_slots()
             for name in clients:
-                have = self._replication_slots.get(name)
-                if not have or have.get('wal_status') == 'lost' or not module.compare_slots(slots[name], have):
+                existing = self._replication_slots.get(name)
+                if not existing or existing.get('wal_status') == 'lost' or not module.compare_slots(slots[name], existing):
                     del slots[name]
         self._wanted_slots = set(slots)
         return drop(self, cluster, slots, *args)
@@ -487,10 +474,11 @@ def copy_failover_slots() -> None:
 
 
 def start_copies_as_such() -> None:
-    """Keeps a copy of the primary from writing on its own. One whose first start has
-    failed, as for want of a library, looks to Patroni like a primary that has crashed,
-    and is started without anybody to follow: it ends its WAL by itself. Later it would
-    go on behind that in the primary's, and never have what stands there."""
+    """Skips crash recovery for a fresh base backup.
+
+    If its first start failed, such as for a missing library, Patroni treats it as a crashed primary and starts it
+    standalone, which writes WAL. Replication would resume after that WAL and skip the primary's records in that range.
+    """
     from patroni import ha
     recover = ha.Ha._handle_crash_recovery
 
@@ -501,9 +489,9 @@ def start_copies_as_such() -> None:
     ha.Ha._handle_crash_recovery = _handle_crash_recovery
 
 
-def compared() -> Optional[str]:
-    """Why nothing may be promoted here, as etcd has other data on this node than on the
-    rest: '' if it may. None: it was not compared with them since the host's boot."""
+def etcd_hash_mismatch() -> Optional[str]:
+    """Returns the etcd hash mismatch that blocks promotion, '' if the hashes match, or None if no check has run since
+    boot."""
     path = os.environ.get('PGHA_COMPARED')
     try:
         with open(path or os.devnull) as f:
@@ -513,7 +501,7 @@ def compared() -> Optional[str]:
 
 
 def is_promoted(server: Any) -> bool:
-    return leads(server) or server.role in ('master', 'promoted', 'primary')
+    return is_primary_server(server) or server.role in ('master', 'promoted', 'primary')
 
 
 def ask_daemon(server: Any, path: bytes) -> tuple:
@@ -526,8 +514,8 @@ def ask_daemon(server: Any, path: bytes) -> tuple:
             s.settimeout(5)
             s.connect(shlex.split(hook)[-3])  # the first argument of patroni_hook.py
             s.sendall(b'GET %s HTTP/1.0\r\n\r\n' % path)
-            with s.makefile() as answer:
-                head, _, reason = answer.read().partition('\n\n')
+            with s.makefile() as response:
+                head, _, reason = response.read().partition('\n\n')
         return int(head.split()[1]), reason.strip()
     except (OSError, LookupError, ValueError) as e:
         return 503, 'pgha does not answer: %r' % e
@@ -600,60 +588,59 @@ def require_acknowledged_commits() -> None:
 
 
 def leave_the_lead_to_others() -> None:
-    """Keeps a node that may not be promoted from taking the leader key and, before it is
-    refused, from writing to the sync key that it alone has every commit: then the one that
-    has them all would not stand for election."""
+    """Keeps a node that may not be promoted from taking the leader key. Before being refused, it would record in the
+    sync key that it alone has every commit, which excludes the up-to-date node from the election."""
     from patroni import ha
     enforce, healthiest = ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node
 
     def enforce_primary_role(self, *args):
-        why = '' if is_promoted(self.state_handler) else compared()
-        if why is None:
+        reason = '' if is_promoted(self.state_handler) else etcd_hash_mismatch()
+        if reason is None:
             return 'waiting until this node\'s data of etcd was compared with that of the others'
-        if why:
+        if reason:
             self.release_leader_key_voluntarily()
-            return 'not promoted: ' + why
+            return 'not promoted: ' + reason
         return enforce(self, *args)
 
     def is_healthiest_node(self):
-        return (is_promoted(self.state_handler) or not compared()) and healthiest(self)
+        return (is_promoted(self.state_handler) or not etcd_hash_mismatch()) and healthiest(self)
 
     ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node = enforce_primary_role, is_healthiest_node
 
 
-def places_of_copy(data_dir: str, major: int, spaces: list, stamp: str) -> dict:
-    """Where a copy has its table spaces, if not where the other node has them: a copy
-    begins in empty directories only. There may be data that was moved aside and leads
-    there, as after a restore, or the disk's lost+found: then a place gets another one
-    inside. What a copy has left that was cut off is removed first, by the record of where
-    it began. Nothing else is."""
+def places_of_copy(data_dir: str, major: int, tablespaces: list, stamp: str) -> dict:
+    """Returns the tablespace mappings for a base backup, which needs empty directories.
+
+    A location may hold lost+found, or data that was moved aside, such as by a restore. It is then mapped to a
+    subdirectory. Only the recorded leftovers of an interrupted base backup are deleted first.
+    """
     record = data_dir + '.copy'
     kept = {os.path.realpath(link) for link in glob.glob(glob.escape(data_dir) + '.*/pg_tblspc/*')}
     try:
         with open(record) as f:
-            begun = json.load(f)
+            interrupted = json.load(f)
     except (OSError, ValueError):
-        begun = []
-    for place in begun:
-        for left in glob.glob('%s/PG_%d_*' % (glob.escape(place), major)):
-            if os.path.realpath(place) not in kept:
-                shutil.rmtree(left)
-    places = {}
-    for number, place in spaces:
-        if os.path.isdir(place) and os.listdir(place):
-            own = re.match(r'(pgsql_tmp\.)?pgha\.', os.path.basename(place))
-            home = os.path.dirname(place) if own else place
-            places[place] = os.path.join(home, 'pgha.%s-%s' % (stamp, number))
+        interrupted = []
+    for location in interrupted:
+        for leftover in glob.glob('%s/PG_%d_*' % (glob.escape(location), major)):
+            if os.path.realpath(location) not in kept:
+                shutil.rmtree(leftover)
+    mappings = {}
+    for number, location in tablespaces:
+        if os.path.isdir(location) and os.listdir(location):
+            own = re.match(r'(pgsql_tmp\.)?pgha\.', os.path.basename(location))
+            home = os.path.dirname(location) if own else location
+            mappings[location] = os.path.join(home, 'pgha.%s-%s' % (stamp, number))
     try:
         with open(record, 'w') as f:
-            json.dump([places.get(place, place) for _, place in spaces], f)
+            json.dump([mappings.get(location, location) for _, location in tablespaces], f)
     except OSError as e:
         logger.warning('pgha: if this copy is cut off, what it leaves in table spaces stays: %r', e)
-    return places
+    return mappings
 
 
-def find_places_for_copies() -> None:
-    """Has a replica copied although the places of its table spaces are not empty."""
+def patch_tablespace_mapping() -> None:
+    """Lets Patroni clone a replica whose tablespace locations are not empty."""
     from patroni.postgresql import bootstrap, connection
     create, copy = bootstrap.Bootstrap.create_replica, bootstrap.Bootstrap.basebackup
 
@@ -661,16 +648,16 @@ def find_places_for_copies() -> None:
         pg, self._places = self._postgresql, {}
         try:
             if not pg.data_directory_empty():
-                pg.remove_data_directory()  # with its table spaces
+                pg.remove_data_directory()  # including its tablespaces
             login = clone_member.conn_kwargs(pg.config.get('authentication')['rewind'])
             login['dbname'] = login.get('dbname') or pg.database
             with connection.get_connection_cursor(**login) as cur:
                 cur.execute("SELECT oid, pg_catalog.pg_tablespace_location(oid), pg_catalog.current_setting('server_version_num')::int / 10000"
                             " FROM pg_catalog.pg_tablespace WHERE pg_catalog.pg_tablespace_location(oid) <> ''")
-                spaces = cur.fetchall()
-            if spaces:
-                self._places = places_of_copy(pg.data_dir, spaces[0][2], [row[:2] for row in spaces], time.strftime('%Y%m%dT%H%M%S', time.gmtime()))
-        except Exception as e:  # without table spaces it works all the same
+                tablespaces = cur.fetchall()
+            if tablespaces:
+                self._places = places_of_copy(pg.data_dir, tablespaces[0][2], [row[:2] for row in tablespaces], time.strftime('%Y%m%dT%H%M%S', time.gmtime()))
+        except Exception as e:  # a clone without tablespaces still works
             logger.warning('pgha: cannot look for the places of table spaces: %r', e)
         done = create(self, clone_member, *args)
         if done == 0 and os.path.exists(pg.data_dir + '.copy'):
@@ -678,9 +665,9 @@ def find_places_for_copies() -> None:
         return done
 
     def basebackup(self, conn_url, env, options):
-        for place, other in self._places.items():
-            logger.info('pgha: %s is not empty: the table space is copied to %s', place, other)
-            options = list(options) + [{'tablespace-mapping': '='.join(p.replace('=', '\\=') for p in (place, other))}]
+        for location, other in self._places.items():
+            logger.info('pgha: %s is not empty: the table space is copied to %s', location, other)
+            options = list(options) + [{'tablespace-mapping': '='.join(p.replace('=', '\\=') for p in (location, other))}]
         return copy(self, conn_url, env, options)
 
     bootstrap.Bootstrap.create_replica, bootstrap.Bootstrap.basebackup = create_replica, basebackup
@@ -721,47 +708,49 @@ def override_application_defaults() -> None:
     psycopg.connect, CancellableSubprocess.call, ConfigHandler.reload_config = connect_with_options, call_with_options, reload_overridden
 
 
-class Home(object):
-    """The module os, with the environment in which Debian starts PostgreSQL. Scripts and
-    libraries in it find their user's .pgpass and .pg_service.conf, and this PostgreSQL
-    where nothing else is said. Not by PGPORT: that would also count for other hosts, so
-    the socket has the usual name too. What else Patroni runs keeps its own environment."""
+class PostmasterOS(object):
+    """A proxy for the os module with the environment in which Debian starts PostgreSQL.
+
+    Scripts and libraries in the server find their user's .pgpass and .pg_service.conf, and connect to this instance by
+    default. PGPORT would also affect other hosts, so the socket gets a symlink with the default name instead. Patroni's
+    other children keep their environment.
+    """
 
     def __init__(self, socket_path: str) -> None:
-        place, name = os.path.split(socket_path)
-        usual = os.path.join(place, '.s.PGSQL.5432')
-        if usual != socket_path and not os.path.lexists(usual):
-            os.symlink(name, usual)
-        self.environ = dict(os.environ, HOME=pwd.getpwuid(os.getuid()).pw_dir, PGHOST=place)
+        location, name = os.path.split(socket_path)
+        default_path = os.path.join(location, '.s.PGSQL.5432')
+        if default_path != socket_path and not os.path.lexists(default_path):
+            os.symlink(name, default_path)
+        self.environ = dict(os.environ, HOME=pwd.getpwuid(os.getuid()).pw_dir, PGHOST=location)
         self.environ.update(json.loads(os.environ.get('PGHA_ENVIRONMENT', '{}')) or {})
 
     def __getattr__(self, name: str) -> Any:
         return getattr(os, name)
 
 
-def start_at_home() -> None:
+def patch_postmaster_environment() -> None:
     from patroni.postgresql import postmaster
     if 'PGHA_SOCKET' in os.environ:
-        postmaster.os = Home(os.environ['PGHA_SOCKET'])
+        postmaster.os = PostmasterOS(os.environ['PGHA_SOCKET'])
 
 
-def whatever_the_clock_says(original: Callable, error: type) -> Callable:
-    """Knows a server by its program and directory. Patroni compares two notes of when it
-    was started, one of which moves when the clock is set."""
+def without_start_time_check(original: Callable, error: type) -> Callable:
+    """Identifies the postmaster by process name and directory. Patroni compares two start times, and a clock step
+    shifts only one of them."""
     def _is_postmaster_process(self):
-        noted = self._postmaster_pid
+        recorded = self._postmaster_pid
         try:
-            if self.name() == 'postgres' and os.path.realpath(self.cwd()) == os.path.realpath(noted.get('data_dir', '')):
-                self._postmaster_pid = dict(noted, start_time='0')  # which is not compared
-        except error:  # it has ended, or is somebody else's
+            if self.name() == 'postgres' and os.path.realpath(self.cwd()) == os.path.realpath(recorded.get('data_dir', '')):
+                self._postmaster_pid = dict(recorded, start_time='0')  # 0 skips the comparison
+        except error:  # exited, or owned by another user
             pass
         return original(self)
 
     return _is_postmaster_process
 
 
-def prove_whatever_the_clock_says(server: Any) -> None:
-    """Asks about a server from before the clock was set, and about others with its number."""
+def verify_postmaster_detection(server: Any) -> None:
+    """Checks that the postmaster is recognized after a clock step, and that a process reusing its PID is not."""
     class Process(object):
         pid, _postmaster_pid = -1, {'data_dir': '/', 'start_time': '3600'}
 
@@ -769,14 +758,13 @@ def prove_whatever_the_clock_says(server: Any) -> None:
             self.name, self.cwd = lambda: program, lambda: directory
             self.create_time, self.ppid = lambda: 0.0, lambda: -1
 
-    for program, directory, is_it in (('postgres', '/', True), ('postgres', '/proc', False), ('python3', '/', False)):
-        if server._is_postmaster_process(Process(program, directory)) is not is_it:
-            refuse('%s in %s would %sbe its PostgreSQL once the clock is set' % (program, directory, 'not ' if is_it else ''))
+    for program, directory, expected in (('postgres', '/', True), ('postgres', '/proc', False), ('python3', '/', False)):
+        if server._is_postmaster_process(Process(program, directory)) is not expected:
+            refuse('%s in %s would %sbe its PostgreSQL once the clock is set' % (program, directory, 'not ' if expected else ''))
 
 
-def pause_as_agreed(original: Callable) -> Callable:
-    """Has Patroni pause for loop_wait at most. It counts from when it ran last, by a clock
-    that may have been put back since: it would sleep for as long as that."""
+def with_capped_sleep(original: Callable) -> Callable:
+    """Caps Patroni's sleep at loop_wait. It schedules by the wall clock, so a backward step would extend the sleep."""
     def schedule_next_run(self):
         self.next_run = min(self.next_run, time.time())
         return original(self)
@@ -788,10 +776,10 @@ def bear_with_the_clock() -> None:
     from patroni.__main__ import Patroni
     from patroni.postgresql import postmaster
     server = postmaster.PostmasterProcess
-    if 'data_dir' not in inspect.signature(server._is_postmaster_process).parameters:  # else it looks there itself
-        server._is_postmaster_process = whatever_the_clock_says(server._is_postmaster_process, postmaster.psutil.Error)
-        prove_whatever_the_clock_says(server)
-    Patroni.schedule_next_run = pause_as_agreed(Patroni.schedule_next_run)
+    if 'data_dir' not in inspect.signature(server._is_postmaster_process).parameters:  # otherwise Patroni checks the directory
+        server._is_postmaster_process = without_start_time_check(server._is_postmaster_process, postmaster.psutil.Error)
+        verify_postmaster_detection(server)
+    Patroni.schedule_next_run = with_capped_sleep(Patroni.schedule_next_run)
 
 
 def with_before_stop(original):
@@ -808,9 +796,8 @@ def with_before_stop(original):
     return stop
 
 
-class Brief(object):
-    """The module time, in which the wait for another node is a short one. What has
-    not come by then is looked for again in Patroni's next round."""
+class ShortSleepTime(object):
+    """A proxy for the time module that shortens the wait for another node. Patroni checks again in its next cycle."""
 
     def __getattr__(self, name):
         return getattr(time, name)
@@ -821,15 +808,15 @@ class Brief(object):
 
 
 def look_sooner():
-    from patroni import postgresql, utils, ha  # in another order they import one another
-    ha.time = Brief()
+    from patroni import postgresql, utils, ha  # this order avoids a circular import
+    ha.time = ShortSleepTime()
     postgresql.STOP_POLLING_INTERVAL = 0.1
     postgresql.polling_loop = lambda timeout, interval=1: utils.polling_loop(timeout, interval / 5.0)
 
 
 def start_postmaster(conn: Any, cmdline: list, env: dict) -> None:
-    """Starts PostgreSQL and tells its process id, in a Python of its own that ends then.
-    For Patroni's function of that kind it would first load most of Patroni."""
+    """Starts PostgreSQL from a short-lived Python process and sends its PID. Patroni's equivalent would first import
+    most of Patroni."""
     os.setsid()
     try:
         conn.send(subprocess.Popen(cmdline, close_fds=True, env=env).pid)
@@ -844,7 +831,7 @@ def start_sooner() -> None:
         postmaster.pg_ctl_start = start_postmaster
 
 
-def without_delay(original):
+def with_tcp_nodelay(original):
     def set_socket_options(self, sock, socket_options):
         original(self, sock, socket_options)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -856,14 +843,14 @@ def send_at_once():
     from patroni import api
     from patroni.dcs import etcd3
     api.RestApiHandler.disable_nagle_algorithm = True
-    etcd3.Etcd3.set_socket_options = without_delay(etcd3.Etcd3.set_socket_options)
+    etcd3.Etcd3.set_socket_options = with_tcp_nodelay(etcd3.Etcd3.set_socket_options)
 
 
-def only_what_is_new(original: Callable) -> Callable:
-    """Has the status written when it has changed. Patroni 3.0 compares it with a note that
-    says there are no slots, where the status says nothing of them: they always differ."""
+def without_redundant_writes(original: Callable) -> Callable:
+    """Writes the status only when it changed. Patroni 3.0 caches None for slots where the status omits the key, so the
+    two always differ."""
     def write_status(self, value):
-        self._last_status = {key: was for key, was in self._last_status.items() if was is not None or key in value}
+        self._last_status = {key: cached for key, cached in self._last_status.items() if cached is not None or key in value}
         return original(self, value)
 
     return write_status
@@ -871,7 +858,7 @@ def only_what_is_new(original: Callable) -> Callable:
 
 def write_less() -> None:
     from patroni import dcs
-    dcs.AbstractDCS.write_status = only_what_is_new(dcs.AbstractDCS.write_status)
+    dcs.AbstractDCS.write_status = without_redundant_writes(dcs.AbstractDCS.write_status)
 
 
 def protect_diverged_data() -> None:
@@ -887,18 +874,18 @@ def protect_diverged_data() -> None:
 
 def main():
     from patroni.version import __version__
-    for better, lack in ((look_sooner, 'loses more time than it has to'), (send_at_once, 'loses more time than it has to'),
+    for patch, drawback in ((look_sooner, 'loses more time than it has to'), (send_at_once, 'loses more time than it has to'),
                          (start_sooner, 'loses more time than it has to'), (write_less, 'writes more than it has to'),
-                         (start_at_home, 'starts PostgreSQL without its environment')):
+                         (patch_postmaster_environment, 'starts PostgreSQL without its environment')):
         try:
-            better()
-        except Exception as e:  # it is safe all the same
-            sys.stderr.write('pgha: Patroni %s %s: %r\n' % (__version__, lack, e))
-    for keep in (keep_promises, keep_clients_slots, keep_rolled_back_wal, start_copies_as_such, require_acknowledged_commits,
-                 leave_the_lead_to_others, find_places_for_copies, bear_with_the_clock, override_application_defaults,
+            patch()
+        except Exception as e:  # not needed for safety
+            sys.stderr.write('pgha: Patroni %s %s: %r\n' % (__version__, drawback, e))
+    for safety_patch in (patch_sync_replication, keep_clients_slots, keep_rolled_back_wal, start_copies_as_such, require_acknowledged_commits,
+                 leave_the_lead_to_others, patch_tablespace_mapping, bear_with_the_clock, override_application_defaults,
                  protect_diverged_data):
         try:
-            keep()
+            safety_patch()
         except Exception as e:
             refuse('Patroni %s is not as expected: %r' % (__version__, e))
     if version_of(__version__) < FIXED_IN:

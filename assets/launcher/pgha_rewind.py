@@ -14,7 +14,7 @@ from pgha_transfer import report
 
 logger = logging.getLogger(__name__)
 
-# This file is in the data directory while pg_rewind runs. patroni/startable.go reads it too.
+# This file is in the data directory while pg_rewind runs. The Go package patroni reads it too.
 MARKER = 'pgha_rewind_started'
 # In strict mode, a node waits this long for a free connection slot on the primary before it gives up the rewind.
 SLOT_WAIT_SECONDS = 30
@@ -33,7 +33,7 @@ def may_hold_only_copy(synchronous: bool, timeline: Optional[int], keep_below: i
     return not synchronous and not restored
 
 
-def fork_of(history: list[Any], timeline: Optional[int]) -> tuple[int, bool]:
+def fork_point(history: list[Any], timeline: Optional[int]) -> tuple[int, bool]:
     """Returns the LSN at which the primary's history left a timeline (0 if unknown), and whether a restore abandoned the timeline."""
     lines = [line for line in history if line[0] <= (timeline or 0)]
     if not lines:
@@ -74,18 +74,18 @@ def tablespaces(data_dir: str) -> list[Path]:
     return [path for link in Path(data_dir).glob('pg_tblspc/*') if link.is_symlink() for path in link.resolve().glob('PG_%s_*' % major)]
 
 
-def require_room(data_dir: str) -> None:
-    """Raises OSError unless each file system has room for its part of the data once more, plus a tenth."""
+def require_free_space(data_dir: str) -> None:
+    """Raises OSError unless each file system has free space for a second copy of its data, plus 10%."""
     needed: dict[int, int] = {}
-    for place in [Path(data_dir)] + tablespaces(data_dir):
-        size, device = 0, place.stat().st_dev
-        for parent, directories, files in os.walk(place):
+    for location in [Path(data_dir)] + tablespaces(data_dir):
+        size, device = 0, location.stat().st_dev
+        for parent, directories, files in os.walk(location):
             directories[:] = [name for name in directories if name not in ('pg_wal', 'pgsql_tmp')]
             size += sum(os.lstat(os.path.join(parent, name)).st_size for name in files)
         needed[device] = needed.get(device, 0) + size + size // 10
-        free = shutil.disk_usage(place).free
+        free = shutil.disk_usage(location).free
         if free < needed[device]:
-            raise OSError('no room for a second copy: %s needs %d MB and has %d MB free' % (place.parent, needed[device] >> 20, free >> 20))
+            raise OSError('no room for a second copy: %s needs %d MB and has %d MB free' % (location.parent, needed[device] >> 20, free >> 20))
 
 
 def move_aside(server: Any, kind: str, reason: str) -> str:
@@ -93,7 +93,7 @@ def move_aside(server: Any, kind: str, reason: str) -> str:
     data_dir = os.path.normpath(server.data_dir)
     aside = '%s.%s-%s' % (data_dir, kind, time.strftime('%Y%m%dT%H%M%S', time.gmtime()))
     try:
-        require_room(data_dir)
+        require_free_space(data_dir)
         if os.path.islink(data_dir):  # the new copy would be on another disk
             raise OSError(data_dir + ' is a symbolic link')
         os.rename(data_dir, aside)
@@ -111,8 +111,8 @@ def move_aside(server: Any, kind: str, reason: str) -> str:
 
 def delete_aside(aside: str) -> None:
     """Tablespace and WAL directories may also hold other copies, so only the files of this one are deleted."""
-    for place in tablespaces(aside):
-        shutil.rmtree(place)
+    for location in tablespaces(aside):
+        shutil.rmtree(location)
     for segment in Path(aside, 'pg_wal').glob('[0-9A-F]' * 8 + '*'):
         segment.unlink()
     shutil.rmtree(aside)
@@ -128,7 +128,7 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
     """Runs with PostgreSQL stopped. False lets Patroni delete the data directory."""
     server, rewind = ha.state_handler, ha._rewind
     in_recovery, timeline, lsn = rewind._get_local_timeline_lsn_from_controldata()
-    fork, restored = fork_of(rewind.primary_history, timeline)
+    fork, restored = fork_point(rewind.primary_history, timeline)
     if may_hold_only_copy(ha.is_synchronous_mode(), timeline, rule(ha, 'keep_below'), restored) and not (
             in_recovery is False and no_commits_between(server, timeline, fork, lsn)):
         move_aside(server, 'aside', 'this node may have the only copy of commits that an asynchronous or forced failover lost')

@@ -18,7 +18,7 @@ STALL_SECONDS = 300
 
 
 def report(kind: str, text: str) -> None:
-    """Passes a 'problem' or an 'event' to the daemon (node/databases/datadir.go). An empty text withdraws it."""
+    """Passes a 'problem' or an 'event' to the daemon (Go package databases). An empty text clears it."""
     if text:
         logger.warning('pgha: %s', text)
     if 'PGHA_SOCKET' not in os.environ:
@@ -34,14 +34,14 @@ def report(kind: str, text: str) -> None:
         logger.warning('pgha: cannot write %s: %r', path, e)
 
 
-def alive(process: Any) -> bool:
+def is_alive(process: Any) -> bool:
     try:
         return bool(process.is_running() and process.status() != psutil.STATUS_ZOMBIE)
     except psutil.NoSuchProcess:
         return False
 
 
-def target_of(command: list[str]) -> str:
+def target_directory(command: list[str]) -> str:
     """Returns the directory that a transfer started by Patroni writes to, or '' for any other command."""
     if command and os.path.basename(command[0]) in PROGRAMS:
         for before, word in zip(command, command[1:]):
@@ -50,24 +50,24 @@ def target_of(command: list[str]) -> str:
     return ''
 
 
-def end_transfers(data_dir: str) -> set[str]:
+def kill_transfers(data_dir: str) -> set[str]:
     """Kills all transfers into data_dir, waits for their exit, and returns the names of the programs."""
-    ended = set()
+    killed = set()
     for process in psutil.process_iter():
         with contextlib.suppress(psutil.Error):
             command = process.cmdline()
             # In a container the same path is another directory.
-            if target_of(command) != data_dir or not same_parent(process.pid, data_dir):
+            if target_directory(command) != data_dir or not same_parent(process.pid, data_dir):
                 continue
             logger.warning('pgha: killing %s (process %d)', command[0], process.pid)
-            ended.add(os.path.basename(command[0]))
+            killed.add(os.path.basename(command[0]))
             family = [process] + process.children(recursive=True)
             for member in family:
                 with contextlib.suppress(psutil.NoSuchProcess):
                     member.kill()
-            while any(map(alive, family)):
+            while any(map(is_alive, family)):
                 time.sleep(0.02)
-    return ended
+    return killed
 
 
 def same_parent(pid: int, data_dir: str) -> bool:
@@ -79,7 +79,7 @@ def same_parent(pid: int, data_dir: str) -> bool:
 
 
 def watch(runner: Any, data_dir: str, done: threading.Event, stalled: threading.Event) -> None:
-    """Ends a transfer that has not run for STALL_SECONDS, and the WAL receiver that a killed pg_basebackup leaves behind."""
+    """Kills a transfer that has been idle for STALL_SECONDS, and the WAL receiver orphaned by a killed pg_basebackup."""
     last, idle = None, 0
     while not done.wait(1):
         process = runner._process
@@ -92,8 +92,8 @@ def watch(runner: Any, data_dir: str, done: threading.Event, stalled: threading.
             last, idle = now, 0 if busy else idle + 1
         if idle >= STALL_SECONDS:
             stalled.set()
-        if stalled.is_set() or not alive(process):
-            end_transfers(data_dir)
+        if stalled.is_set() or not is_alive(process):
+            kill_transfers(data_dir)
 
 
 def first_error(stderr: str) -> str:
@@ -116,10 +116,10 @@ def install() -> None:
     call, init = runner.call, ha.__init__
 
     def supervised_call(self: Any, command: list[str], *args: Any, **kwargs: Any) -> Any:
-        data_dir, program = target_of(command), os.path.basename(command[0])
+        data_dir, program = target_directory(command), os.path.basename(command[0])
         if not data_dir:
             return call(self, command, *args, **kwargs)
-        end_transfers(data_dir)
+        kill_transfers(data_dir)
         command = [word + KEEPALIVES if before == '--source-server' or word.startswith('--dbname=') else word
                    for before, word in zip([''] + command, command)]
         output = kwargs.setdefault('communicate', {})
@@ -143,7 +143,7 @@ def install() -> None:
         return status
 
     def init_without_orphans(self: Any, patroni: Any) -> None:
-        remove_unfinished_copy(patroni.postgresql, 'pg_basebackup' in end_transfers(patroni.postgresql.data_dir))
+        remove_unfinished_copy(patroni.postgresql, 'pg_basebackup' in kill_transfers(patroni.postgresql.data_dir))
         report('problem', '')
         init(self, patroni)
 
