@@ -3,8 +3,8 @@
 # They need the labels cluster and node on every series, and job="pgha" on up:
 # "pgha monitoring export" writes a scrape configuration that sets them.
 #
-# critical: clients cannot write, or the only copy of something is in danger, and
-#   it does not fix itself. Wake somebody.
+# critical: clients cannot write, or the only copy of some data is at risk, and
+#   recovery is not automatic. Page the on-call engineer.
 # warning: for the next working day.
 #
 # The annotations of each alert: summary (what happened), description (what it
@@ -17,8 +17,7 @@
 groups:
   - name: pgha-cluster
     rules:
-      # A failover or a switchover takes seconds. After half a minute it does not
-      # come by itself any more.
+      # A failover or switchover takes seconds. After 30 s, automatic recovery is unlikely.
       - alert: PghaNoPrimary
         expr: |
           max by (cluster) (pgha_cluster_health{state=~"healthy|degraded"}) == 0
@@ -70,8 +69,8 @@ groups:
             `pgha status`: the line "Gate" gives the reason. Without a majority, start the voters that it names.
           runbook: docs/status.md#when-a-gate-stays-shut
 
-      # The promise is renewed each half second, so that four fifths of it are left on
-      # average. With less than half, single renewals come too late.
+      # The write lease is renewed every 0.5 s, so 80% of it remains on average. Below 50%, some
+      # renewals are late.
       - alert: PghaGateNearlyExpires
         expr: |
           avg_over_time(pgha_gate_remaining_seconds[5m]) < 0.5 * avg_over_time(pgha_gate_promise_seconds[5m])
@@ -88,8 +87,8 @@ groups:
             `pgha logs etcd` for slow disks and lost peers. If the machines cannot do better, use slower timers: `pgha config set profile=steady`.
           runbook: docs/requirements.md#profiles-and-distances
 
-      # A reboot, or a copy of a small database, is over in ten minutes. It is silent
-      # while all replicas are in maintenance, and not for that of another node.
+      # A reboot, or cloning a small database, takes under ten minutes. Suppressed while all
+      # replicas are in maintenance, but not by maintenance of another node.
       - alert: PghaNoReplica
         expr: |
           pgha_gate_open * pgha_gate_owner == 1
@@ -110,7 +109,7 @@ groups:
             `pgha reinit NODE`. Machine lost: `pgha member replace NODE`.
           runbook: docs/runbooks/replace-a-vm.md
 
-      # A replica that returns catches up first; that is no fault.
+      # A returning replica needs time to catch up.
       - alert: PghaPromiseBroken
         expr: |
           max by (cluster) (pgha_cluster_synchronous) == 1
@@ -130,7 +129,7 @@ groups:
             `pgha status` shows the replica's lag. If it shrinks, wait. If not: `pgha logs postgres` on the replica, then `pgha reinit NODE`.
           runbook: docs/runbooks/reinit.md
 
-      # Made by hand, and past pgha config, which refuses it.
+      # Set manually, bypassing pgha config, which rejects it.
       - alert: PghaSettingLosesCommits
         expr: max by (cluster) (pgha_cluster_promise_weakened{commits="all"}) > 0
         for: 5m
@@ -142,7 +141,7 @@ groups:
           action: "`pgha status` names the setting and the command that takes it back."
           runbook: docs/status.md
 
-      # A role may have chosen it: a load that can be repeated need not wait.
+      # May be intentional: a repeatable bulk load need not wait for the standby.
       - alert: PghaRoleLosesCommits
         expr: max by (cluster) (pgha_cluster_promise_weakened{commits="some"}) > 0
         for: 1h
@@ -154,8 +153,8 @@ groups:
           action: "`pgha status` names them, and the command that takes the setting back. If it is meant to be so, silence this alert."
           runbook: docs/status.md
 
-      # It names what no other alert does, such as a missing witness. The others come
-      # first.
+      # Covers causes without their own alert, such as a missing witness. Other alerts take
+      # precedence.
       - alert: PghaNodeLossNotCovered
         expr: |
           max by (cluster) (pgha_cluster_survives_node_loss) == 0
@@ -207,8 +206,8 @@ groups:
 
   - name: pgha-nodes
     rules:
-      # What the majority of the nodes sees: one that is cut off sees all others down.
-      # A reboot takes less than five minutes.
+      # Uses the majority's view, because a partitioned node sees all others as down. A reboot takes
+      # under five minutes.
       - alert: PghaNodeDown
         expr: |
           avg by (cluster, member) (pgha_member_up) < 0.5
@@ -223,7 +222,7 @@ groups:
             Start its host if that is down. Then, on it: `systemctl start pgha`; `pgha doctor` says why it does not run. Lost for good: `pgha member replace {{ $labels.member }}`.
           runbook: docs/runbooks/replace-a-vm.md
 
-      # All targets of a cluster at once: either all is dark, or Prometheus is cut off.
+      # All targets are down: either the cluster is, or Prometheus cannot reach it.
       - alert: PghaClusterSilent
         expr: max by (cluster) (up{job="pgha"}) == 0
         for: 2m
@@ -264,8 +263,8 @@ groups:
             `pgha monitoring export DIR` and replace the old files. If it is a target already: `pgha firewall show` there, and the target's error in Prometheus.
           runbook: docs/monitoring.md#no-numbers
 
-      # pgha itself calls a disk nearly full below 5 %, and hands a primary over to a
-      # node with more room.
+      # Below 5% free, pgha considers a disk nearly full and switches over to a node with more free
+      # space.
       - alert: PghaDiskFull
         expr: pgha_disk_free_bytes / pgha_disk_size_bytes < 0.05
         for: 1m
@@ -282,13 +281,12 @@ groups:
             primary and the replica has room: `pgha switchover`.
           runbook: docs/failures.md
 
-      # Only where a good part is in use already, since a fresh database grows fast at
-      # first.
+      # Ignores mostly empty disks, because a new database grows fast at first.
       - alert: PghaDiskWillFill
         expr: |
           predict_linear(pgha_disk_free_bytes[6h], 24 * 3600) < 0
           and pgha_disk_free_bytes / pgha_disk_size_bytes < 0.4
-        for: 3h # the weekly restore check has a copy for a while
+        for: 3h # the weekly restore check holds a temporary copy
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: the {{ $labels.disk }} disk of {{ $labels.node }} is full within a day"
@@ -298,8 +296,8 @@ groups:
             See what grows: WAL (a slot or a failing archive), temporary files, or the databases, in the dashboard. Make the disk larger.
           runbook: docs/monitoring.md#the-dashboard
 
-      # A node joins only within 5 s of the others. The median over all nodes names the
-      # one that is wrong, not those that are compared with it.
+      # Joining requires an offset within 5 s. The median over all nodes singles out the wrong
+      # clock.
       - alert: PghaClockOffset
         expr: quantile by (cluster, member) (0.5, abs(pgha_member_clock_offset_seconds)) > 2
         for: 10m
@@ -312,7 +310,7 @@ groups:
           action: "On {{ $labels.member }}: `timedatectl`. Install chrony if no time service runs."
           runbook: docs/failures.md#clocks
 
-      # They live 90 days and are renewed with 30 left.
+      # Certificates are valid for 90 days and are renewed with 30 left.
       - alert: PghaCertificateExpires
         expr: (pgha_certificate_expiry_timestamp_seconds{certificate!="ca"} - time()) < 15 * 86400
         for: 1h
@@ -324,7 +322,7 @@ groups:
           action: "`pgha cert renew {{ $labels.node }}` says what is wrong."
           runbook: docs/runbooks/rotate.md#certificates
 
-      # What it signs ends with it, so that nothing else tells in time.
+      # Certificates expire with their CA, so no other alert fires early enough.
       - alert: PghaCAExpires
         expr: min by (cluster) (pgha_certificate_expiry_timestamp_seconds{certificate="ca"} - time()) < 365 * 86400
         for: 1h
@@ -336,7 +334,7 @@ groups:
           action: "`pgha rotate ca`, in three steps that no session notices."
           runbook: docs/runbooks/rotate.md#replace-the-certificate-authority
 
-      # pgha puts its table back at once, so that this lasts only if it cannot.
+      # pgha restores its table immediately, so drift persists only if that fails.
       - alert: PghaFirewallDrift
         expr: pgha_firewall_in_sync == 0
         for: 5m
@@ -361,7 +359,7 @@ groups:
           action: "From a new connection: `pgha firewall confirm`. To take it back now: `pgha firewall cancel`."
           runbook: docs/runbooks/firewall.md
 
-      # One start after a crash or an upgrade is no reason to look.
+      # A single restart after a crash or an upgrade needs no attention.
       - alert: PghaChildRestarts
         expr: increase(pgha_child_restarts_total[30m]) > 2.5
         labels: {severity: warning}
@@ -417,8 +415,8 @@ groups:
           action: "`pgha status` names it. Start its host, or replace it: `pgha member replace NODE`."
           runbook: docs/runbooks/replace-a-vm.md
 
-      # A leader sends a heartbeat each 0.1 s. Disks that need as long for one write
-      # cost elections, and renewals of the gate.
+      # The leader sends a heartbeat every 0.1 s. Writes that slow cause elections and missed write
+      # lease renewals.
       - alert: PghaEtcdSlowDisk
         expr: |
           histogram_quantile(0.99, sum by (cluster, node, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.1
@@ -447,7 +445,7 @@ groups:
 
   - name: pgha-postgres
     rules:
-      # The first copy of a large database takes longer: that is no fault.
+      # The initial clone of a large database can legitimately take longer.
       - alert: PghaPostgresDown
         expr: |
           pgha_postgres_up == 0
@@ -462,7 +460,7 @@ groups:
             `pgha status`: with "creating replica" or "starting", wait. Otherwise `pgha logs postgres` and `pgha logs patroni` on {{ $labels.node }}.
           runbook: docs/runbooks/reinit.md
 
-      # Clients come through HAProxy, with a data node's address, whatever their own is.
+      # Clients connect through HAProxy, so PostgreSQL sees a data node's address.
       - alert: PghaClientsRefused
         expr: max by (cluster, rule) (pgha_postgres_clients_refused) == 1
         for: 1m
@@ -487,8 +485,8 @@ groups:
           action: "`pgha status` names the cause and the remedy."
           runbook: docs/status.md#when-clients-cannot-commit
 
-      # Forced vacuums begin at 200 million. At a billion they have failed for long,
-      # and half of the way is left; at 1.6 billion days are, or hours.
+      # Forced vacuums begin at 200 million. At a billion they have long been failing and half the
+      # XID range remains; at 1.6 billion, days or hours remain.
       - alert: PghaWraparound
         expr: pgha_postgres_wraparound_age > 1e9 <= 1.6e9
         for: 10m
@@ -530,7 +528,7 @@ groups:
             Slots of former members: `pgha member list`.
           runbook: docs/logical-replication.md#what-survives-what
 
-      # Lag in seconds grows on an idle primary too; so some bytes have to be missing.
+      # Lag in seconds also grows on an idle primary, so lag in bytes is required too.
       - alert: PghaReplicaLags
         expr: pgha_postgres_lag_seconds > 60 and (pgha_postgres_lag_bytes + pgha_postgres_replay_lag_bytes) > 16e6
         for: 5m
@@ -573,7 +571,7 @@ groups:
             application use a pool, or `pgha config set postgresql.max_connections=N`, which waits for a restart.
           runbook: docs/runbooks/settings.md
 
-      # It keeps vacuum from removing rows, in every table, and its locks.
+      # A long transaction holds its locks and blocks vacuum from removing rows in every table.
       - alert: PghaLongTransaction
         expr: |
           pgha_postgres_oldest_transaction_seconds > 3600
@@ -589,8 +587,8 @@ groups:
             `pgha psql -c "SELECT pg_terminate_backend(PID)"`.
           runbook: docs/monitoring.md#the-dashboard
 
-      # One failure is tried again at once. A replica has the last one from when it was the
-      # primary. pgha's own backups have PghaArchiveBehind.
+      # A single failure is retried immediately. A replica retains its last failure as primary.
+      # PghaArchiveBehind covers pgha's own backups.
       - alert: PghaArchivingFails
         expr: |
           pgha_postgres_wal_archive_failing == 1
@@ -617,7 +615,7 @@ groups:
           action: "`pgha backup` says whether the store answers; `pgha logs postgres` on the primary has what pgBackRest says."
           runbook: docs/backups.md#are-my-backups-good
 
-      # It is looked at each hour, and each 2 minutes while it is away.
+      # The repository is checked hourly, and every 2 minutes while unreachable.
       - alert: PghaBackupStoreDown
         expr: max by (cluster) (pgha_backup_store_up) == 0
         for: 15m
@@ -629,7 +627,7 @@ groups:
           action: "`pgha backup` says why, and `pgha doctor` from which nodes."
           runbook: docs/backups.md#are-my-backups-good
 
-      # A token cannot be made longer; a new one is made with Azure's tools.
+      # A token cannot be extended; create a new token with Azure's tools.
       - alert: PghaBackupKeyEnds
         expr: min by (cluster) (pgha_backup_key_expiry_timestamp_seconds) - time() < 14 * 86400
         for: 5m
@@ -641,7 +639,7 @@ groups:
           action: "Make a new token, then `pgha backup on STORE --key-file FILE` with the same store."
           runbook: docs/backups.md#are-my-backups-good
 
-      # One is made each day, and may take two hours.
+      # Backups run daily and may take two hours.
       - alert: PghaBackupOld
         expr: |
           time() - max by (cluster) (pgha_backup_last_success_timestamp_seconds) > 26 * 3600
@@ -666,7 +664,7 @@ groups:
           action: "`pgha backup` says what is wrong with the store. Bring it back, or make the disk larger."
           runbook: docs/backups.md#are-my-backups-good
 
-      # It is looked for twice before it is told.
+      # A gap is reported only after two checks.
       - alert: PghaBackupGap
         expr: max by (cluster) (pgha_backup_wal_gaps) > 0
         for: 15m
@@ -678,7 +676,7 @@ groups:
           action: "`pgha backup` names the files, and says why no full backup was made; `pgha backup now --full` makes one."
           runbook: docs/backups.md#are-my-backups-good
 
-      # It is made again after a day by itself.
+      # The check is retried automatically after a day.
       - alert: PghaRestoreCheckFailed
         expr: min by (cluster) (pgha_backup_check_ok) == 0
         for: 5m
@@ -690,7 +688,7 @@ groups:
           action: "`pgha backup check` says what was wrong and what to do; `pgha backup check --now` tries again."
           runbook: docs/runbooks/restore.md#the-restore-check
 
-      # One is made each week, and one that fails each day.
+      # The check runs weekly, or daily after a failure.
       - alert: PghaRestoreCheckOld
         expr: time() - max by (cluster) (pgha_backup_check_last_success_timestamp_seconds) > 14 * 86400
         for: 5m
@@ -702,8 +700,8 @@ groups:
           action: "`pgha backup check --now` says what keeps it."
           runbook: docs/runbooks/restore.md#the-restore-check
 
-      # It stays until the statistics are reset, as by a new copy: a damaged page does
-      # not fix itself.
+      # Fires until the statistics are reset, such as by a new clone: a corrupt page does not repair
+      # itself.
       - alert: PghaChecksumFailure
         expr: pgha_postgres_checksum_failures_total > 0
         labels: {severity: critical}
