@@ -1,5 +1,5 @@
-# make lint. What the linters cannot see (the import direction, doc comments,
-# file sizes, forbidden calls) is held by tests/deps, as part of go test.
+# Configuration for make lint. tests/deps enforces the rules that linters cannot: import direction,
+# doc comments, file sizes and forbidden calls.
 version: "2"
 
 run:
@@ -24,7 +24,7 @@ linters:
     - wastedassign
   settings:
     depguard:
-      # A library that one package wraps stays inside it.
+      # Only the package that wraps a library may import it.
       rules:
         logs:
           files: ["!$test"]
@@ -45,13 +45,13 @@ linters:
             - { pkg: github.com/urfave/cli, desc: only the command line knows of flags }
     errcheck:
       exclude-functions:
-        # To a terminal, a strings.Builder or a hash: nobody could act on the error.
+        # Errors from writing to a terminal, a strings.Builder or a hash are not actionable.
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
     funlen:
       lines: 80
-      statements: -1 # lines say it
+      statements: -1 # the line limit is enough
       ignore-comments: true
     govet:
       enable-all: true
@@ -59,7 +59,7 @@ linters:
         - fieldalignment # fields are ordered for the reader
         - shadow # err in an inner scope is the idiom
     misspell:
-      ignore-rules: [patronis, nmae, adress] # the last two are what tests mistype
+      ignore-rules: [patronis, nmae, adress] # the last two are deliberate typos in tests
     nolintlint:
       require-explanation: true
       require-specific: true

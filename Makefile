@@ -4,11 +4,11 @@
 
 GO ?= $(or $(shell command -v go),/usr/local/go/bin/go)
 BIN ?= bin/pgha
-# A release is what VERSION says; what is built between two has the number of commits, too,
-# so that each is newer than the one before. Outside of git there is none to tell.
+# The VERSION file names the release. In a git checkout the commit count is appended, so that each build sorts after the
+# previous build.
 VERSION ?= v$(shell cat VERSION)$(shell n=$$(git rev-list --count HEAD 2>/dev/null) && echo "-$$n-g$$(git describe --always --exclude '*' --dirty)")
 
-# All is compiled in one way, and so only once; the race detector alone wants another.
+# Shared flags let all targets reuse the build cache. Only the race detector needs others.
 export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
 
@@ -23,10 +23,10 @@ FULL_PACKAGES = $(TEST_PACKAGES) \
 	nmap openssh-server openssh-client ansible-core chromium prometheus \
 	python3-psycopg2 libpostgresql-jdbc-java bsh nodejs
 
-# Beside them, what it takes to boot a virtual machine.
+# Additional packages for booting a virtual machine.
 SCAN_PACKAGES = qemu-system-x86 seabios openssh-client
 
-# As a user, only what needs it runs as root: compiling does not.
+# Only steps that need root use sudo; compiling does not.
 SUDO := $(if $(filter 0,$(shell id -u)),,sudo)
 GO_BIN = $(shell $(GO) env GOROOT)/bin
 # sudo resets PATH, and some tests run go.
@@ -73,25 +73,25 @@ install: build ## install bin/pgha as /usr/local/bin/pgha
 # arm64 as well: make package ARCH=arm64
 ARCH ?= $(shell $(GO) env GOARCH)
 
-package: ## make a Debian package in dist/ (ARCH, MAINTAINER)
+package: ## build a Debian package in dist/ (ARCH, MAINTAINER)
 	@GOARCH=$(ARCH) $(MAKE) --no-print-directory build BIN=dist/pgha-$(VERSION)-linux-$(ARCH)
 	@GOARCH= $(GO) build -buildvcs=false -o bin/manual ./cmd/pgha
 	@packaging/build dist/pgha-$(VERSION)-linux-$(ARCH) $(VERSION) $(ARCH) bin/manual
 
-release: ## make what is published, in dist/: programs, packages, an apt repository, checksums (GPG_KEY, MAINTAINER)
+release: ## build release artifacts in dist/: binaries, packages, an apt repository, checksums (GPG_KEY, MAINTAINER)
 	@rm -rf dist
 	@for arch in amd64 arm64; do $(MAKE) --no-print-directory package ARCH=$$arch || exit; done
 	@$(GO) run ./packaging/sbom dist/pgha-$(VERSION)-linux-amd64 $(VERSION) > dist/pgha-$(VERSION).cdx.json
 	@packaging/index dist
 	@cd dist && sha256sum pgha* > SHA256SUMS && if [ "$$GPG_KEY" ]; then gpg --batch --yes -u "$$GPG_KEY" --armor --detach-sign SHA256SUMS; fi && ls -l
 
-demo: build ## bring up a real three-node cluster on this machine and pull its primary's plug
+demo: build ## start a three-node cluster on this machine and kill its primary
 	$(SUDO) $(BIN) demo --yes
 
 unit: go-version ## run go test ./... without privileges; root runs it as the user nobody
 	tests/unprivileged.sh $(GO) test ./...
 
-test: test-deps build bin/runner ## test the packages, the real programs, and clusters through the main job
+test: test-deps build bin/runner ## run the unit, integration and core cluster tests
 	@bin/runner bin/test.log $(GO_TEST) -tags integration -p 4 -- $(CORE_SUITES) ./...
 
 # Clusters mostly wait, so the race detector runs beside them. It would see only the clients of a cluster.
@@ -123,20 +123,20 @@ go-version:
 	@$(GO) list -m >/dev/null || \
 		{ echo "pgha needs Go $$(sed -n 's/^go //p' go.mod) or newer: see https://go.dev/doc/install, or set GO=/path/to/go" >&2; exit 1; }
 
-debian13: deps build ## test booted hosts on Debian 13, and two data nodes with different releases' C library
+debian13: deps build ## test booted hosts on Debian 13, and two data nodes with different libc versions
 	PGHA_SUITE=trixie $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/systemd/...
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestCollationOfAnotherRelease ./tests/ordinary
 
-# Any two that Debian has: 18 comes from its testing release.
+# Any two PostgreSQL versions in Debian; 18 comes from testing.
 FROM ?= 15
 TO ?= 17
 
-major: deps build ## upgrade a cluster from PostgreSQL 15 (FROM) to 17 (TO), back, and there again, under writes
+major: deps build ## upgrade from PostgreSQL 15 (FROM) to 17 (TO), roll back and upgrade again, under writes
 	PGHA_FROM=$(FROM) PGHA_TO=$(TO) $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/major
 
-# A run takes hours: ROUNDS=1 does each fault once.
+# A run takes hours; ROUNDS=1 injects each fault once.
 ROUNDS ?= 20
-# of the gate's simulation, with seeds that no run has had before
+# The number of gate simulation schedules. Each run uses new seeds.
 SCHEDULES ?= 5000000
 
 # The lifetime test: the first seed, the number of seeds, the steps of each, and the test restores between two steps.
@@ -149,17 +149,17 @@ lifetime: deps build ## check random sequences of failures, backups and restores
 	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) PGHA_STEPS=$(STEPS) PGHA_PROBES=$(PROBES) \
 		$(GO_TEST) -tags full -timeout 48h -v -run TestLifetime ./tests/lifetime
 
-soak: deps build lifetime ## run make lifetime, do every fault 20 times (ROUNDS) and write docs/FAULTS.md
+soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROUNDS) and write docs/FAULTS.md
 	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./internal/gate
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/faults
 	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -tags full -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/faults
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 2h $(ROOT_EXEC) -v -run TestThree ./tests/e2e
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) $(GO) test -tags full -timeout 2h $(ROOT_EXEC) -v -run TestSwitchover ./tests/day2
 
-# It takes long, as the processor is emulated.
+# Debian releases to scan. Scans are slow because the CPU is emulated.
 SUITES ?= bookworm trixie
 
-scan: deps build ## run a cluster on hardened hosts; let OpenSCAP and Lynis look before and after; write docs/HARDENING.md
+scan: deps build ## run a cluster on hardened hosts; scan with OpenSCAP and Lynis before and after; write docs/HARDENING.md
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run HardenedHosts ./tests/systemd
 	@$(SUDO) bin/install-packages $(SCAN_PACKAGES)
 	$(GO) build -buildvcs=false -o bin/scan ./tests/scan
@@ -167,15 +167,15 @@ scan: deps build ## run a cluster on hardened hosts; let OpenSCAP and Lynis look
 		$(SUDO) env PGHA_SUITE=$$suite PGHA_BIN=$(abspath $(BIN)) PGHA_CACHE=$(PGHA_CACHE) bin/scan; \
 	done
 
-# Beside the tests' packages, what pgha is measured against.
+# Additional packages for the benchmark baseline.
 BENCH_PACKAGES = etcd-server postgresql-contrib
-# Which rows, and how often each: see docs/BENCHMARKS.md.
+# The rows to measure and the runs per row: see docs/BENCHMARKS.md.
 ROWS ?=
 RUNS ?= 5
 
 bench: deps build ## measure outages and costs of pgha and of Debian's packages (ROWS, RUNS); write docs/BENCHMARKS.md
 ifeq ($(ROWS),major)
-# On hosts of its own, and for the terminal alone.
+# This row uses its own hosts and only prints its result.
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/major
 else
 	@$(SUDO) bin/install-packages $(BENCH_PACKAGES)
@@ -185,7 +185,7 @@ endif
 
 FUZZTIME ?= 30s
 
-fuzz: ## feed each decoder of what others send with made-up input for FUZZTIME
+fuzz: ## fuzz each decoder of external input for FUZZTIME
 	@set -e; for dir in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n 1 dirname | sort -u); do \
 		for name in $$(grep -ohE '^func Fuzz[A-Za-z0-9]+' $$dir/*_test.go | cut -d ' ' -f 2); do \
 			echo "$$dir $$name"; \
@@ -224,5 +224,5 @@ lint-python: bin/install-packages ## run flake8 on Python files, and mypy on tho
 lint-workflows: ## check the GitHub Actions workflows
 	$(GO) tool -modfile=.ci/tools/actionlint/go.mod actionlint .github/workflows/*.yml
 
-clean: ## remove what the build and the tests keep
+clean: ## remove build output and test caches
 	$(SUDO) rm -rf bin .cache /var/cache/pgha-tests
