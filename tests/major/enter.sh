@@ -13,7 +13,7 @@ for d in proc sys dev; do mount --rbind "/$d" "$dir/root/$d"; done
 mount --bind "$dir/tmp" "$dir/root/tmp"
 install -m 755 "$test" "$dir/root/usr/local/bin/major.test"
 install -m 755 "$bin" "$dir/root/usr/local/bin/pgha"
-# Not only chroot: who enters the namespace of a host would find the old root.
+# With chroot alone, a process entering a host's namespace would see the old root.
 mkdir -p "$dir/root/mnt/before"
 cd "$dir/root"
 pivot_root . mnt/before

@@ -17,7 +17,7 @@ printf 'deb %s %s main\n' "$mirror" trixie "$mirror" trixie-updates "$mirror" bo
 for major; do
 	[ "$major" -lt 18 ] || echo "deb $mirror forky main" >"$root/etc/apt/sources.list.d/forky.list"
 done
-# What is newer than Debian 13 comes only with a PostgreSQL that needs it.
+# Install packages newer than Debian 13 only if a PostgreSQL version requires them.
 printf 'Package: *\nPin: release n=forky\nPin-Priority: 100\n' >"$root/etc/apt/preferences.d/forky"
 apt-config dump Acquire | grep -Ev '::(IndexTargets|Changelogs|CompressionTypes)|""' >"$root/apt-host.conf"
 export APT_CONFIG=/apt-host.conf DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8

@@ -1,6 +1,6 @@
 # Usage: sh -c "$(cat prepare.sh)" prepare ROOT IMAGE AUTHORIZED_KEYS PACKAGES...
-# Makes of the root file system ROOT, whose apt cache has the packages, what
-# Debian's installer leaves behind, and IMAGE of that. Runs in a mount namespace.
+# Turns the root file system ROOT, whose apt cache has the packages, into a default
+# Debian installation and writes it to IMAGE. Runs in a mount namespace.
 set -eu
 umask 022
 root=$1 image=$2 keys=$3
@@ -13,21 +13,21 @@ mount -t devtmpfs devtmpfs "$root/dev"
 mount -t devpts devpts "$root/dev/pts"
 mount -t tmpfs tmpfs "$root/run"
 
-# These make a throw-away machine quick.
+# Remove the speed-ups for disposable machines.
 rm -r "$root/etc/dpkg/dpkg.cfg.d/90unsafe-io" "$root/etc/systemd/system-generators"
-# The installer writes this one too; the apt of this host may not have it.
+# The installer adds the security source, which this host may lack.
 grep -q security "$root/etc/apt/sources.list" ||
 	awk '$3 !~ /-/ { print $1, $2 "-security", $3 "-security", $4; exit }' "$root/etc/apt/sources.list" >>"$root/etc/apt/sources.list"
 echo node >"$root/etc/hostname"
 printf '127.0.0.1 localhost\n::1 localhost\n10.0.2.15 node\n' >"$root/etc/hosts"
 unset TMPDIR
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8
-# Here rather than by pgha init, which would take its time on an emulated processor.
+# Install here, because pgha init would be slow on an emulated CPU.
 no_cluster="$root/etc/postgresql-common/createcluster.d/none.conf"
 mkdir -p "${no_cluster%/*}"
 echo 'create_main_cluster = false' >"$no_cluster"
 chroot "$root" apt-get install --yes --quiet --no-install-recommends "$@"
-chroot "$root" apt-get purge --yes --quiet --auto-remove cloud-init # the installer does not bring it
+chroot "$root" apt-get purge --yes --quiet --auto-remove cloud-init # not part of a default installation
 rm "$no_cluster"
 
 cat >"$root/etc/fstab" <<EOF

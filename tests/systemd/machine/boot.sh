@@ -1,11 +1,11 @@
 # Usage: sh -c "$(cat boot.sh)" boot DIR LOWER CGROUP NETNS NAME
 # Runs in mount and PID namespaces and a cgroup that belong to one boot of one
-# machine; whatever it mounts is gone when it is.
+# machine; its mounts disappear when it exits.
 set -eu
 dir=$1 lower=$2 cgroup=$3 netns=$4 name=$5
 
 mount --make-rprivate /
-# nspawn looks for one hierarchy here, also on hosts where v1 ones lie beside it.
+# nspawn expects the unified hierarchy here, even on hosts that also have cgroup v1.
 mount --bind "$cgroup" /sys/fs/cgroup
 mount -t overlay -o "lowerdir=$lower,upperdir=$dir/upper,workdir=$dir/work" overlay "$dir/root"
 mount --no-canonicalize --bind "$netns" "$dir/netns"

@@ -13,7 +13,7 @@ sources=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'I
 	awk -v s="$suite" '$2 == s || $2 == s "-updates" || $2 == s "-security"' | sort -u)
 mirror=$(echo "$sources" | awk -v s="$suite" '$2 == s && $3 == "main" { print $1; exit }')
 if [ -z "$mirror" ]; then
-	# Another release than the host's: the mirror of that one has it too.
+	# The suite differs from the host's; the host's mirror serves it too.
 	mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' |
 		awk -v c="$VERSION_CODENAME" '$2 == c && $3 == "main" { print $1; exit }')
 	sources="$mirror $suite main
@@ -30,29 +30,29 @@ export http_proxy https_proxy
 debootstrap --variant=minbase --include="$base" "$suite" "$root" "$mirror"
 
 echo "$sources" | sed 's/^/deb /' >"$root/etc/apt/sources.list"
-# Only how the host reaches the mirror, and only while building: its other
-# settings may, as those of container images do, empty the cache after each run.
+# Copy only the host's mirror access settings, and only for the build. Other settings, such as in
+# container images, may empty the cache after each run.
 apt-config dump Acquire | grep -Ev '::(IndexTargets|Changelogs|CompressionTypes)|""' >"$root/apt-host.conf"
 export APT_CONFIG=/apt-host.conf DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8
 chroot "$root" apt-get update
-chroot "$root" apt-get install --yes --no-install-recommends sudo cloud-init # more than debootstrap can order
+chroot "$root" apt-get install --yes --no-install-recommends sudo cloud-init # debootstrap cannot order their dependencies
 chroot "$root" apt-get install --yes --download-only $(echo "$download" | tr , ' ')
 rm "$root/apt-host.conf"
 
 # Each machine gets its own identity, and none of this host's.
 : >"$root/etc/machine-id"
 rm -f "$root/etc/resolv.conf" "$root/etc/hostname" "$root/etc/hosts"
-# An update that finds no mirror says so at once; apt goes on with the lists it has.
+# Fail fast without a mirror; apt continues with its existing lists.
 echo 'Acquire::Retries "0";' >"$root/etc/apt/apt.conf.d/90retries"
 # Machines are thrown away; dpkg need not wait for their disks.
 echo force-unsafe-io >"$root/etc/dpkg/dpkg.cfg.d/90unsafe-io"
 # There is no mirror to reach from a machine; its timers would only hold dpkg's lock.
 rm -f "$root"/etc/systemd/system/timers.target.wants/apt-daily*.timer
-# What sets a host up at its first boot does so where a test wants it.
+# cloud-init runs only in tests that enable it.
 touch "$root/etc/cloud/cloud-init.disabled"
 
-# Each installation has systemd read its units again, often, and run these first: of
-# all that they look for, a machine has file systems alone.
+# Package installs reload systemd often, and each reload runs all generators. Mask the unneeded
+# generators.
 mkdir -p "$root/etc/systemd/system-generators"
 for generator in "$root"/usr/lib/systemd/system-generators/*; do
 	case ${generator##*/} in
@@ -61,7 +61,7 @@ for generator in "$root"/usr/lib/systemd/system-generators/*; do
 	esac
 done
 
-# apt reads its lists each time, too: they name what can be installed, and no more.
+# apt parses its lists on every run, so trim them to installed and cached packages.
 {
 	chroot "$root" dpkg-query --show --showformat '${Package}\n'
 	ls "$root/var/cache/apt/archives" | sed -n 's/_.*\.deb$//p'
