@@ -12,18 +12,18 @@ restapi:
   certfile: "/var/lib/pgha/pki/patroni.pem"
   keyfile: "/var/lib/pgha/pki/patroni.pem"
   cafile: "/var/lib/pgha/pki/ca.pem"
-  # Of TLS 1.2, which Python has as its floor; 1.3 has its own.
+  # Applies to TLS 1.2, Python's minimum; 1.3 has its own cipher suites.
   ciphers: "ECDHE+AESGCM:ECDHE+CHACHA20"
-  # A client certificate to ask anything, the password as well to change anything.
+  # Every request needs a client certificate; changes also need the password.
   verify_client: "required"
-  # From 4.0.8 on Patroni answers with so many threads, 5 by default: checks that wait
-  # for a PostgreSQL that hangs would take them all.
+  # Since 4.0.8 Patroni defaults to 5 API threads, which checks against a hung PostgreSQL would
+  # exhaust.
   thread_pool_size: 32
   authentication:
     username: "pgha"
     password: "s3cret"
 
-# Also what Patroni uses to call the other members.
+# Patroni also uses these to call the other members.
 ctl:
   cacert: "/var/lib/pgha/pki/ca.pem"
   certfile: "/var/lib/pgha/pki/patroni.pem"
@@ -74,7 +74,7 @@ bootstrap:
   initdb:
     - data-checksums
     - encoding: "UTF8"
-    # The same order of text on every host and after every upgrade of libc.
+    # The same collation on every host and after every libc upgrade.
     - locale: "C.UTF-8"
     - auth-local: "peer"
     - auth-host: "scram-sha-256"
@@ -89,8 +89,7 @@ postgresql:
   # the firewall does with the port.
   use_unix_socket: true
   use_unix_socket_repl: true
-  # While a replica is copied there is no spare: the copy does not wait for a
-  # checkpoint that takes minutes.
+  # Redundancy is reduced while a replica is cloned, so do not wait minutes for a checkpoint.
   basebackup:
     - checkpoint: "fast"
   pre_promote: "/usr/bin/pgha hook promote"
