@@ -127,7 +127,7 @@ class StubClient(object):
         return True
 
 
-def prove(etcd3):
+def verify_update_leader(etcd3):
     """Checks that _update_leader renews this node's leader key and never overwrites another node's."""
     for owner, renews in (('n2', False), ('n1', True)):
         client = StubClient(etcd3.base64_encode(owner))
@@ -171,7 +171,7 @@ def patched_server_parameters(original):
     return get_server_parameters
 
 
-def prove_standbys(pgconfig):
+def verify_standby_names(pgconfig):
     """Checks that a new ConfigHandler preserves synchronous_standby_names, whether set or unset."""
     for names in ('"n2"', "2 (n2,\"it's\")", None):
         with tempfile.NamedTemporaryFile('w', suffix='.conf', delete=False) as f:
@@ -366,7 +366,7 @@ def advance_wal(handler: Any) -> None:
             cur.execute('SELECT pg_catalog.' + statement)
 
 
-def with_room(original: Callable) -> Callable:
+def with_wal_advance(original: Callable) -> Callable:
     def _wait_promote(self, *args, **kwargs):
         try:
             advance_wal(self.slots_handler)
@@ -410,7 +410,7 @@ def keep_clients_slots() -> None:
 
     handler.ignore_replication_slot, handler._drop_incorrect_slots = ignore_replication_slot, _drop_incorrect_slots
     from patroni.postgresql import Postgresql
-    Postgresql._wait_promote = with_room(Postgresql._wait_promote)
+    Postgresql._wait_promote = with_wal_advance(Postgresql._wait_promote)
     keep_slots_in_maintenance()
     copy_failover_slots()
 
@@ -473,7 +473,7 @@ def copy_failover_slots() -> None:
     Postgresql._query, SlotsHandler._get_leader_connection_cursor = _query, _get_leader_connection_cursor
 
 
-def start_copies_as_such() -> None:
+def skip_base_backup_recovery() -> None:
     """Skips crash recovery for a fresh base backup.
 
     If its first start failed, such as for a missing library, Patroni treats it as a crashed primary and starts it
@@ -587,7 +587,7 @@ def require_acknowledged_commits() -> None:
     ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node = enforce_primary_role, is_healthiest_node
 
 
-def leave_the_lead_to_others() -> None:
+def guard_leader_key() -> None:
     """Keeps a node that may not be promoted from taking the leader key. Before being refused, it would record in the
     sync key that it alone has every commit, which excludes the up-to-date node from the election."""
     from patroni import ha
@@ -608,7 +608,7 @@ def leave_the_lead_to_others() -> None:
     ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node = enforce_primary_role, is_healthiest_node
 
 
-def places_of_copy(data_dir: str, major: int, tablespaces: list, stamp: str) -> dict:
+def tablespace_mappings(data_dir: str, major: int, tablespaces: list, stamp: str) -> dict:
     """Returns the tablespace mappings for a base backup, which needs empty directories.
 
     A location may hold lost+found, or data that was moved aside, such as by a restore. It is then mapped to a
@@ -656,7 +656,7 @@ def patch_tablespace_mapping() -> None:
                             " FROM pg_catalog.pg_tablespace WHERE pg_catalog.pg_tablespace_location(oid) <> ''")
                 tablespaces = cur.fetchall()
             if tablespaces:
-                self._places = places_of_copy(pg.data_dir, tablespaces[0][2], [row[:2] for row in tablespaces], time.strftime('%Y%m%dT%H%M%S', time.gmtime()))
+                self._places = tablespace_mappings(pg.data_dir, tablespaces[0][2], [row[:2] for row in tablespaces], time.strftime('%Y%m%dT%H%M%S', time.gmtime()))
         except Exception as e:  # a clone without tablespaces still works
             logger.warning('pgha: cannot look for the places of table spaces: %r', e)
         done = create(self, clone_member, *args)
@@ -772,7 +772,7 @@ def with_capped_sleep(original: Callable) -> Callable:
     return schedule_next_run
 
 
-def bear_with_the_clock() -> None:
+def tolerate_clock_steps() -> None:
     from patroni.__main__ import Patroni
     from patroni.postgresql import postmaster
     server = postmaster.PostmasterProcess
@@ -807,7 +807,7 @@ class ShortSleepTime(object):
         time.sleep(0.5 if seconds == 2 else seconds)
 
 
-def look_sooner():
+def shorten_poll_intervals():
     from patroni import postgresql, utils, ha  # this order avoids a circular import
     ha.time = ShortSleepTime()
     postgresql.STOP_POLLING_INTERVAL = 0.1
@@ -825,7 +825,7 @@ def start_postmaster(conn: Any, cmdline: list, env: dict) -> None:
         conn.send(None)
 
 
-def start_sooner() -> None:
+def speed_up_postmaster_start() -> None:
     from patroni.postgresql import postmaster
     if list(inspect.signature(postmaster.pg_ctl_start).parameters) == ['conn', 'cmdline', 'env']:
         postmaster.pg_ctl_start = start_postmaster
@@ -839,7 +839,7 @@ def with_tcp_nodelay(original):
     return set_socket_options
 
 
-def send_at_once():
+def enable_tcp_nodelay():
     from patroni import api
     from patroni.dcs import etcd3
     api.RestApiHandler.disable_nagle_algorithm = True
@@ -856,7 +856,7 @@ def without_redundant_writes(original: Callable) -> Callable:
     return write_status
 
 
-def write_less() -> None:
+def skip_redundant_writes() -> None:
     from patroni import dcs
     dcs.AbstractDCS.write_status = without_redundant_writes(dcs.AbstractDCS.write_status)
 
@@ -874,15 +874,15 @@ def protect_diverged_data() -> None:
 
 def main():
     from patroni.version import __version__
-    for patch, drawback in ((look_sooner, 'loses more time than it has to'), (send_at_once, 'loses more time than it has to'),
-                         (start_sooner, 'loses more time than it has to'), (write_less, 'writes more than it has to'),
+    for patch, drawback in ((shorten_poll_intervals, 'loses more time than it has to'), (enable_tcp_nodelay, 'loses more time than it has to'),
+                         (speed_up_postmaster_start, 'loses more time than it has to'), (skip_redundant_writes, 'writes more than it has to'),
                          (patch_postmaster_environment, 'starts PostgreSQL without its environment')):
         try:
             patch()
         except Exception as e:  # not needed for safety
             sys.stderr.write('pgha: Patroni %s %s: %r\n' % (__version__, drawback, e))
-    for safety_patch in (patch_sync_replication, keep_clients_slots, keep_rolled_back_wal, start_copies_as_such, require_acknowledged_commits,
-                 leave_the_lead_to_others, patch_tablespace_mapping, bear_with_the_clock, override_application_defaults,
+    for safety_patch in (patch_sync_replication, keep_clients_slots, keep_rolled_back_wal, skip_base_backup_recovery, require_acknowledged_commits,
+                 guard_leader_key, patch_tablespace_mapping, tolerate_clock_steps, override_application_defaults,
                  protect_diverged_data):
         try:
             safety_patch()
@@ -894,7 +894,7 @@ def main():
         Postgresql.stop = with_before_stop(Postgresql.stop)
         try:
             etcd3.Etcd3._update_leader = patched_update_leader(etcd3)
-            prove(etcd3)
+            verify_update_leader(etcd3)
         except Exception as e:
             refuse('Patroni %s is not as expected: %r' % (__version__, e))
     if version_of(__version__) < STANDBYS_FIXED_IN:
@@ -902,7 +902,7 @@ def main():
         try:
             handler = pgconfig.ConfigHandler
             handler.get_server_parameters = patched_server_parameters(handler.get_server_parameters)
-            prove_standbys(pgconfig)
+            verify_standby_names(pgconfig)
         except Exception as e:
             refuse('Patroni %s is not as expected: %r' % (__version__, e))
     from patroni.__main__ import main as patroni_main

@@ -8,7 +8,7 @@ import "testing"
 const crashRecoveryScript = `
 import os, tempfile, types
 from patroni import postgresql, ha  # Patroni 4 has an import cycle if ha comes first
-launcher.start_copies_as_such()
+launcher.skip_base_backup_recovery()
 class Executor:
     def try_run_async(self, action, func):
         print('alone:', action)

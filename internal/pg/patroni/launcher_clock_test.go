@@ -29,7 +29,7 @@ class Patroni(__main__.Patroni):
         self.next_run = time.time() + 3600
 known('as it came:')
 Patroni().schedule_next_run()
-launcher.bear_with_the_clock()
+launcher.tolerate_clock_steps()
 known('replaced:')
 known('of another directory:', '/')
 Patroni().schedule_next_run()

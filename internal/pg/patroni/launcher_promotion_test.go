@@ -10,7 +10,7 @@ const etcdMismatchScript = `
 from patroni import postgresql, ha  # Patroni 4 has an import cycle if ha comes first
 ha.Ha.enforce_primary_role = lambda self, *args: 'promoted'
 ha.Ha.is_healthiest_node = lambda self: True
-launcher.leave_the_lead_to_others()
+launcher.guard_leader_key()
 class Server:
     def __init__(self, primary):
         self.role, self.is_leader = 'master' if primary else 'replica', lambda: primary

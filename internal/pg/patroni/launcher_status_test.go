@@ -7,7 +7,7 @@ import "testing"
 // statusWriteScript makes Patroni write its status, each time after reading the previous value.
 const statusWriteScript = `
 from patroni import dcs
-launcher.write_less()
+launcher.skip_redundant_writes()
 class Store:
     cluster = None
     _OPTIME = 'optime'

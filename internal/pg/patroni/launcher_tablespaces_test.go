@@ -13,7 +13,7 @@ with tempfile.TemporaryDirectory() as top:
         os.makedirs(made)
     os.symlink(fast, data + '.aside-1/pg_tblspc/7')
     def copy(what, *spaces):
-        places = launcher.places_of_copy(data, 15, [(n, top + p) for n, p in spaces], 'now')
+        places = launcher.tablespace_mappings(data, 15, [(n, top + p) for n, p in spaces], 'now')
         print(what, {k[len(top):]: v[len(top):] for k, v in places.items()})
         return places
     copy('moved aside:', (7, '/fast'))

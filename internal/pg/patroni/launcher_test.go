@@ -20,22 +20,22 @@ import launcher
 const verifyPatchesScript = `
 from patroni.dcs import etcd3
 try:
-    launcher.prove(etcd3)
+    launcher.verify_update_leader(etcd3)
     print('as it came: safe')
 except SystemExit as e:
     print('as it came: refused with', e.code)
 etcd3.Etcd3._update_leader = launcher.patched_update_leader(etcd3)
-launcher.prove(etcd3)
+launcher.verify_update_leader(etcd3)
 print('replaced: safe')
 from patroni.postgresql import config
 try:
-    launcher.prove_standbys(config)
+    launcher.verify_standby_names(config)
     print('standbys, as it came: safe')
 except SystemExit as e:
     print('standbys, as it came: refused with', e.code)
 handler = config.ConfigHandler
 handler.get_server_parameters = launcher.patched_server_parameters(handler.get_server_parameters)
-launcher.prove_standbys(config)
+launcher.verify_standby_names(config)
 print('standbys, replaced: safe')
 class Server:
     config = {'before_stop': '/bin/sh -c "echo asked; exit 1"'}
@@ -58,7 +58,7 @@ for text in ('3.0.2', '3.0.3', '3.1.1', '3.1.2', '4.0.0'):
 // latencyScript exercises the patches that shorten delays in every version.
 const latencyScript = `
 import socket
-launcher.look_sooner()
+launcher.shorten_poll_intervals()
 from patroni import ha
 class Clock:
     name, sleep = 'of the clock', staticmethod(lambda seconds: print('slept', seconds))
@@ -80,7 +80,7 @@ class Server(postgresql.Postgresql):
     pgcommand = latest_checkpoint_location = lambda self, *args: 7
     config, _checkpoint_locations_from_controldata = {}, lambda self, data: (7,)  # for Patroni 4
 Server()._do_stop('fast', True, False, None, lambda at: print('handed over at', at), None, None)
-launcher.send_at_once()
+launcher.enable_tcp_nodelay()
 from patroni import api
 from patroni.dcs import etcd3
 class Etcd(etcd3.Etcd3):
@@ -135,7 +135,7 @@ func TestLauncherSelectsPatchesByVersion(t *testing.T) {
 // startPostgresScript makes Patroni start a missing and a fake postgres binary.
 const startPostgresScript = `
 from patroni.postgresql import postmaster
-launcher.start_sooner()
+launcher.speed_up_postmaster_start()
 print(postmaster.pg_ctl_start.__name__)
 program = sys.argv[1] + '/postgres'
 print('none:', postmaster.PostmasterProcess.start(program, sys.argv[1], 'conf', []))

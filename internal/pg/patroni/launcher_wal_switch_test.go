@@ -29,7 +29,7 @@ class Handler:
 for slots in ([], [(1,)], None):
     class Server:
         slots_handler = Handler(slots)
-        _wait_promote = launcher.with_room(lambda self, seconds: print('waited', seconds))
+        _wait_promote = launcher.with_wal_advance(lambda self, seconds: print('waited', seconds))
     Server()._wait_promote(slots)
 `
 

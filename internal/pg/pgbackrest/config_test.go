@@ -126,7 +126,9 @@ repo1-cipher-pass=p
 repo1-retention-full-type=time
 repo1-retention-full=14
 repo1-bundle=y`},
-		{"Azure with a token, in another cloud", Repo{Store: mustParseStore(t, "azure://acme/backups/pg?endpoint=blob.core.chinacloudapi.cn"), Passphrase: "p", Key: Key{Secret: "?sv=2022&sig=x%3D"}, RetentionDays: 14}, `
+		{"Azure with a token, in another cloud",
+			Repo{Store: mustParseStore(t, "azure://acme/backups/pg?endpoint=blob.core.chinacloudapi.cn"),
+				Passphrase: "p", Key: Key{Secret: "?sv=2022&sig=x%3D"}, RetentionDays: 14}, `
 repo1-path=/pg/ID
 repo1-type=azure
 repo1-azure-account=acme
@@ -139,7 +141,8 @@ repo1-cipher-pass=p
 repo1-retention-full-type=time
 repo1-retention-full=14
 repo1-bundle=y`},
-		{"S3", Repo{Store: mustParseStore(t, "s3://acme/pg?region=eu-west-1"), Passphrase: "p", Key: Key{ID: "AKIA", Secret: "s"}, RetentionDays: 14}, `
+		{"S3", Repo{Store: mustParseStore(t, "s3://acme/pg?region=eu-west-1"),
+			Passphrase: "p", Key: Key{ID: "AKIA", Secret: "s"}, RetentionDays: 14}, `
 repo1-path=/pg/ID
 repo1-type=s3
 repo1-s3-bucket=acme
@@ -152,7 +155,9 @@ repo1-cipher-pass=p
 repo1-retention-full-type=time
 repo1-retention-full=14
 repo1-bundle=y`},
-		{"a server of one's own that speaks as S3", Repo{Store: mustParseStore(t, "s3://acme?region=x&endpoint=minio:9000&style=path&ca=/etc/ca.pem"), Passphrase: "p", Key: Key{ID: "i", Secret: "s"}, RetentionDays: 14}, `
+		{"a server of one's own that speaks as S3",
+			Repo{Store: mustParseStore(t, "s3://acme?region=x&endpoint=minio:9000&style=path&ca=/etc/ca.pem"),
+				Passphrase: "p", Key: Key{ID: "i", Secret: "s"}, RetentionDays: 14}, `
 repo1-path=/ID
 repo1-type=s3
 repo1-s3-bucket=acme
