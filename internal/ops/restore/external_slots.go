@@ -12,8 +12,8 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// externalOf describes an in-place restore or its undo. Call it before the present data is moved or overwritten.
-func (r *Manager) externalOf(op operation) externalState {
+// captureExternalState describes an in-place restore or its undo. Call it before the present data is moved or overwritten.
+func (r *Manager) captureExternalState(op operation) externalState {
 	state := externalState{rewound: op.rewinds(), slots: logicalSlotsOnDisk(r.n.Config.Postgres.DataDir)}
 	// The present data may be damaged, so Patroni's list counts too. But an undo must keep
 	// the slots in the former data, which that list still has shortly after the restore.

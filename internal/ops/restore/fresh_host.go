@@ -209,7 +209,7 @@ func (h FreshHost) Restore(ctx context.Context, src Source, report func(format s
 	case err == nil:
 		out.report(report)
 		return out.Newest, nil
-	case h.hasResumableCopy() && !errors.As(err, new(notReachedError)):
+	case h.hasResumableCopy() && !errors.As(err, new(targetNotReachedError)):
 		return newest, errors.Join(ResumableError{asRefusal(err)}, h.killProcesses(cleanupCtx))
 	default:
 		return newest, errors.Join(asRefusal(err), h.Clear(cleanupCtx))
@@ -268,7 +268,7 @@ func (h FreshHost) prepareDirs(ctx context.Context, c candidate, opts *pgbackres
 	if err := h.killProcesses(ctx); err != nil {
 		return err
 	}
-	if opts.Delta = h.hasResumableCopy() && decideOverwrite(currentDirs, backupDirs) == nil; opts.Delta {
+	if opts.Delta = h.hasResumableCopy() && checkTablespacesInBackup(currentDirs, backupDirs) == nil; opts.Delta {
 		return h.chownTree(h.dataDir())
 	}
 	if err := h.Clear(ctx); err != nil {

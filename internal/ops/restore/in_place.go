@@ -239,7 +239,7 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		last := o.lastApplied()
 		o.next.Undo, o.next.Node, o.next.Aside, o.next.To, o.next.RawTo, o.next.Target = true, last.Node, last.Aside, "", "", Target{}
 		o.next.Discard = false // an undo needs no space
-		nodeReq = PreflightRequest{Aside: last.Aside, AsideTimeline: last.From}
+		nodeReq = PreflightRequest{Aside: last.Aside, AsideTimeline: last.StoppedTimeline}
 	}
 	m, err := n.Member(o.next.Node)
 	// else the node was removed or its data overwritten
@@ -253,7 +253,7 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 	}
 	if o.nodeResult.AsideUnusable {
 		// Without the former data, recover from the repository to the end of its timeline.
-		o.next.FromRepo, o.next.Target, o.next.Discard = true, Target{Timeline: o.lastApplied().From}, req.Discard
+		o.next.FromRepo, o.next.Target, o.next.Discard = true, Target{Timeline: o.lastApplied().StoppedTimeline}, req.Discard
 		o.next.Aside = aside
 		o.next.Node = cmp.Or(o.leader, o.next.Node)
 		if m, err = n.Member(o.next.Node); err != nil {
@@ -490,7 +490,7 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				run.IfAborted("%s", op.recoveryAdvice(node.RemoveCommand(n.Status(ctx).Members, op.Node)))
 				return out, wrapNodeError(op.Node, err)
 			}
-			t, former := timelineFork{At: op.Stopped, From: op.From, To: result.Timeline, Description: op.String(),
+			t, former := timelineFork{At: op.Stopped, From: op.StoppedTimeline, To: result.Timeline, Description: op.String(),
 				Node: op.Node, Aside: op.Aside}, "the former data is in "+op.Aside
 			if op.Newest = result.Newest; op.Discard {
 				t.Aside, former = "", "the former data was overwritten"
@@ -580,7 +580,7 @@ func (r *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m c
 	if err != nil {
 		return out, err
 	}
-	op.Stopped, op.From, op.SegmentSize, op.Clean = halted.At, halted.Timeline, halted.SegmentSize, halted.Clean
+	op.Stopped, op.StoppedTimeline, op.SegmentSize, op.CleanShutdown = halted.At, halted.Timeline, halted.SegmentSize, halted.Clean
 	switch {
 	case op.Discard:
 		run.Report("%s: bringing all WAL to the store", m.Name)

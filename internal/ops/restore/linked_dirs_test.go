@@ -35,7 +35,7 @@ func TestDecideOverwrite(t *testing.T) {
 		{"one was dropped", []linkedDir{wal}, []linkedDir{wal, fast}, ""},
 		{"one is new", []linkedDir{wal, fast, slow}, []linkedDir{wal, fast}, "the table space in /slow was created after the backup"},
 	} {
-		if err := decideOverwrite(tc.current, tc.backup); (err == nil) != (tc.want == "") ||
+		if err := checkTablespacesInBackup(tc.current, tc.backup); (err == nil) != (tc.want == "") ||
 			err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
 		}

@@ -44,11 +44,11 @@ type operation struct {
 	Target   Target `json:"target,omitzero"`
 	// Discard overwrites the data instead of moving it aside.
 	Discard bool `json:"discard,omitempty"`
-	// Stopped is when the database was stopped, on timeline From.
-	Stopped time.Time `json:"stopped,omitzero"`
-	From    uint32    `json:"from,omitempty"`
-	// Clean means that PostgreSQL shut down cleanly, so all its commits were archived.
-	Clean bool `json:"clean,omitempty"`
+	// Stopped is when the database was stopped, on timeline StoppedTimeline.
+	Stopped         time.Time `json:"stopped,omitzero"`
+	StoppedTimeline uint32    `json:"from,omitempty"`
+	// CleanShutdown means that PostgreSQL shut down cleanly, so all its commits were archived.
+	CleanShutdown bool `json:"clean,omitempty"`
 	// SegmentSize is the WAL segment size.
 	SegmentSize uint64 `json:"segment,omitempty"`
 	// Newest is the time of the last restored commit, or zero if unknown.

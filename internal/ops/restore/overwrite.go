@@ -21,7 +21,7 @@ import (
 // isOverwriting reports whether the operation may have modified the live data.
 func (op operation) isOverwriting() bool { return op.Discard && op.Phase == phaseSwap }
 
-// checkOverwrite checks, while the data is still intact, that the repository reaches the target.
+// checkOverwrite checks, while the data is still intact, that the archived WAL reaches the recovery target.
 func (r *Manager) checkOverwrite(ctx context.Context, op operation, control pgtool.Control) error {
 	plan, err := r.planOverwrite(ctx, op.Target.target())
 	if err != nil {
@@ -32,31 +32,31 @@ func (r *Manager) checkOverwrite(ctx context.Context, op operation, control pgto
 			"the last WAL was archived at %s, and later commits are only in the data that --discard would overwrite: choose an earlier time",
 			formatTime(plan.last.at))
 	}
-	return decideComplete(plan, control)
+	return checkLastWALArchived(plan, control)
 }
 
 // overwrite restores the target over this node's data. It resumes after an interruption.
 func (r *Manager) overwrite(ctx context.Context, op operation) (out Result, err error) {
 	r.downtime.Stopping.Lock() // keep Reconcile from stopping the recovering server
 	defer r.downtime.Stopping.Unlock()
-	data := filepath.Clean(r.n.Config.Postgres.DataDir)
-	if m, ok, err := readMarker(data, op.ID); err != nil || ok {
+	dataDir := filepath.Clean(r.n.Config.Postgres.DataDir)
+	if m, ok, err := readMarker(dataDir, op.ID); err != nil || ok {
 		return m.Result, err
 	}
 	plan, err := r.planOverwrite(ctx, op.Target.target())
 	if err != nil {
 		return out, asRefusal(err)
 	}
-	for i, c := range plan.candidates { // the primary stopped after the target, perhaps without another commit
-		plan.candidates[i].abandoned = c.abandoned || op.Clean && c.timeline == op.From && op.Stopped.Sub(plan.last.at) < archiveDelay
+	for i, c := range plan.candidates { // after a clean shutdown, the WAL's end also covers later targets
+		plan.candidates[i].abandoned = c.abandoned || op.CleanShutdown && c.timeline == op.StoppedTimeline && op.Stopped.Sub(plan.last.at) < archiveDelay
 	}
-	p := r.rebuildWorkspace()
-	p.existingData, p.highestTimeline, p.external = data, r.highestTimeline(ctx), r.externalOf(op)
-	out, err = p.overwriteRecovery(plan, r.trackProgress()).restoreDurable(ctx, plan)
+	workspace := r.rebuildWorkspace()
+	workspace.existingData, workspace.highestTimeline, workspace.external = dataDir, r.highestTimeline(ctx), r.captureExternalState(op)
+	out, err = workspace.overwriteRecovery(plan, r.trackProgress()).restoreDurable(ctx, plan)
 	if err != nil {
 		return out, asRefusal(err)
 	}
-	return out, p.writeMarker(op.ID, out)
+	return out, workspace.writeMarker(op.ID, out)
 }
 
 // planOverwrite plans a recovery that overwrites this node's data.
@@ -69,20 +69,20 @@ func (r *Manager) planOverwrite(ctx context.Context, t target) (plan recoveryPla
 	if plan, err = r.planRecovery(ctx, t); err != nil {
 		return plan, err
 	}
-	data := filepath.Clean(r.n.Config.Postgres.DataDir)
-	backupDirs, err := plan.linkedDirs(ctx, data)
+	dataDir := filepath.Clean(r.n.Config.Postgres.DataDir)
+	backupDirs, err := plan.linkedDirs(ctx, dataDir)
 	if err != nil {
 		return plan, err
 	}
-	currentDirs, err := listLinkedDirs(data)
+	currentDirs, err := listLinkedDirs(dataDir)
 	if err != nil {
 		return plan, err
 	}
-	return plan, decideOverwrite(currentDirs, backupDirs)
+	return plan, checkTablespacesInBackup(currentDirs, backupDirs)
 }
 
-// decideOverwrite refuses a tablespace that the backup lacks, which would leave a mix of both states.
-func decideOverwrite(currentDirs, backupDirs []linkedDir) error {
+// checkTablespacesInBackup refuses a tablespace that the backup lacks, which would leave a mix of current and restored data.
+func checkTablespacesInBackup(currentDirs, backupDirs []linkedDir) error {
 	for _, p := range currentDirs {
 		if !slices.ContainsFunc(backupDirs, func(t linkedDir) bool { return t.link == p.link }) {
 			return cluster.Errorf(cluster.CodeConflict,

@@ -142,7 +142,7 @@ func (r *Manager) archiveRemainingWAL(ctx context.Context, op operation) (contro
 // resumeFormer makes the data that a restore moved aside ready to serve again.
 func (r *Manager) resumeFormer(ctx context.Context, op operation) (Result, error) {
 	p := r.rebuildWorkspace()
-	p.Dir, p.existingData, p.highestTimeline, p.external = "", r.asidePath(op), r.highestTimeline(ctx), r.externalOf(op)
+	p.Dir, p.existingData, p.highestTimeline, p.external = "", r.asidePath(op), r.highestTimeline(ctx), r.captureExternalState(op)
 	if m, ok, err := readMarker(p.dataDir(), op.ID); err != nil || ok {
 		return m.Result, err
 	}
@@ -195,7 +195,7 @@ func (r *Manager) completeCopy(ctx context.Context, op operation, control pgtool
 	}
 	plan, err := r.planReplacement(ctx, t)
 	if err == nil {
-		err = decideComplete(plan, control)
+		err = checkLastWALArchived(plan, control)
 	}
 	if err != nil {
 		return out, err
@@ -210,8 +210,8 @@ func archivedEnd(control pgtool.Control) (uint64, error) {
 	return checkpoint / control.SegmentSize * control.SegmentSize, err
 }
 
-// decideComplete refuses a restore to the latest state if the repository lacks the stopped primary's last WAL file.
-func decideComplete(plan recoveryPlan, control pgtool.Control) error {
+// checkLastWALArchived refuses a restore to the latest state if the repository lacks the stopped primary's last WAL file.
+func checkLastWALArchived(plan recoveryPlan, control pgtool.Control) error {
 	end, err := archivedEnd(control)
 	if c := plan.first(); plan.to == (target{}) && (c.timeline != control.Timeline || c.walEnd+2*control.SegmentSize < end) {
 		return errNotArchived(errors.New("the repository lacks the last WAL file"))
@@ -222,7 +222,7 @@ func decideComplete(plan recoveryPlan, control pgtool.Control) error {
 // newCopy is the recovery into a new directory that will replace this node's data.
 func (r *Manager) newCopy(ctx context.Context, plan recoveryPlan) *recovery {
 	p := r.rebuildWorkspace()
-	p.highestTimeline, p.external = r.highestTimeline(ctx), r.externalOf(operation{Target: plan.to.wire()})
+	p.highestTimeline, p.external = r.highestTimeline(ctx), r.captureExternalState(operation{Target: plan.to.wire()})
 	return p.replacementRecovery(filepath.Clean(r.n.Config.Postgres.DataDir), plan, r.trackProgress())
 }
 

@@ -54,7 +54,7 @@ func (d damagedBackupError) Unwrap() error { return d.error }
 // isWorthTrying reports whether the next candidate can succeed after a candidate failed with err.
 func isWorthTrying(next, failed candidate, to target, err error) bool {
 	switch {
-	case errors.As(err, new(notReachedError)):
+	case errors.As(err, new(targetNotReachedError)):
 		// A restore point may be older than the backup.
 		return next.timeline != failed.timeline || to.point != "" && next.Stop.Before(failed.Stop)
 	case next.timeline != failed.timeline:
@@ -83,7 +83,7 @@ func (r *recovery) tryCandidates(ctx context.Context, plan recoveryPlan, try fun
 		if errors.As(err, new(*pgbackrest.Error)) && len(remaining) > 0 {
 			remaining = filterReachable(ctx, plan.engine, remaining)
 		}
-		var unreached notReachedError
+		var unreached targetNotReachedError
 		switch {
 		case len(remaining) == 0 && errors.As(err, &unreached):
 			return skipped, errors.Join(firstDamage, unreachableTargetError{refuseNotReached(plan.to, unreached), unreached})
@@ -119,7 +119,7 @@ func (c candidate) adviseEarlierTime(err error) error {
 // unreachableTargetError is the refusal for a target that is not in the WAL.
 type unreachableTargetError struct {
 	error
-	cause notReachedError
+	cause targetNotReachedError
 }
 
 func (u unreachableTargetError) Unwrap() []error { return []error{u.error, u.cause} }
@@ -175,7 +175,7 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 		return s, err
 	}
 	// PostgreSQL reaches a time only when it sees a later commit.
-	var unreached notReachedError
+	var unreached targetNotReachedError
 	if c.abandoned && errors.As(err, &unreached) {
 		if s, err = r.replay(ctx, c.timeline, nil); err == nil {
 			s.lastCommit = unreached.lastCommit

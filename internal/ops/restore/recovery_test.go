@@ -26,8 +26,8 @@ func TestWorthTrying(t *testing.T) {
 		"a missing library":     {err: cause},
 		"unreadable WAL":        {err: walFetchError{error: cause}, want: [3]bool{false, true, false}},
 		"a younger tablespace":  {err: lateTablespaceError{cause}, want: [3]bool{false, true, false}},
-		"a time after the WAL":  {err: notReachedError{}, want: [3]bool{false, false, true}},
-		"an older named target": {err: notReachedError{}, to: target{point: "p"}, want: [3]bool{true, false, true}},
+		"a time after the WAL":  {err: targetNotReachedError{}, want: [3]bool{false, false, true}},
+		"an older named target": {err: targetNotReachedError{}, to: target{point: "p"}, want: [3]bool{true, false, true}},
 	} {
 		for i, next := range []candidate{older, newer, otherTimeline} {
 			if got := isWorthTrying(next, failed, tc.to, tc.err); got != tc.want[i] {
@@ -74,7 +74,7 @@ func TestDecideComplete(t *testing.T) {
 		"a target in the past": {to: target{point: "p"}, timeline: 1, lastFile: 3},
 	} {
 		c := candidate{history: history{timeline: tc.timeline}, walEnd: (tc.lastFile - 1) * size}
-		if err := decideComplete(recoveryPlan{to: tc.to, candidates: []candidate{c}}, stopped); (err != nil) != tc.refused {
+		if err := checkLastWALArchived(recoveryPlan{to: tc.to, candidates: []candidate{c}}, stopped); (err != nil) != tc.refused {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -126,7 +126,7 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 		t.Error("the living database has lost its table space")
 	}
 
-	var unreached notReachedError
+	var unreached targetNotReachedError
 	_, err = p.restoreScratch(ctx, s.plan(t, target{at: time.Now()}), true, progressHooks{})
 	if !errors.As(err, &unreached) || unreached.lastCommit.Before(before) {
 		t.Errorf("a target after the last commit: %v, %v", err, unreached.lastCommit)

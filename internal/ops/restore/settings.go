@@ -47,6 +47,7 @@ func stripJobLibraries(preload string) string {
 	return strings.Join(out, ", ")
 }
 
+// scratchSettings returns the settings of a temporary, isolated server that recovers a backup.
 func scratchSettings(control pgtool.Control, preload string, readOnly bool) map[string]string {
 	set := map[string]string{
 		// Override the paths and addresses in the backup's configuration.
@@ -91,7 +92,8 @@ func durableSettings(control pgtool.Control, preload string) map[string]string {
 	return set
 }
 
-// withoutRecoverySettings filters the text of postgresql.auto.conf. Under Patroni, the server would otherwise stop at the target again.
+// withoutRecoverySettings removes restore_command and recovery_* from the text of postgresql.auto.conf. Under Patroni, the server
+// would otherwise stop at the target again.
 func withoutRecoverySettings(conf string) string {
 	var out strings.Builder
 	for line := range strings.Lines(conf) {
@@ -111,11 +113,11 @@ func settingArgs(set map[string]string) (args []string) {
 	return args
 }
 
-// notReachedError means that the WAL ends before the target.
-type notReachedError struct{ lastCommit time.Time } // zero if there is no commit
+// targetNotReachedError means that the WAL ends before the recovery target.
+type targetNotReachedError struct{ lastCommit time.Time } // zero if there is no commit
 
 // Error implements error.
-func (e notReachedError) Error() string { return "the WAL in the store ends before that" }
+func (e targetNotReachedError) Error() string { return "the WAL in the store ends before that" }
 
 // walFetchError means that the repository failed before the server reached its target. The replay can resume.
 type walFetchError struct {
@@ -135,7 +137,7 @@ var (
 // exitErrorFromLog returns the reason why a server exited before its target.
 func exitErrorFromLog(log string) error {
 	if strings.Contains(log, "recovery ended before configured recovery target was reached") {
-		return notReachedError{lastCommitFromLog(log)}
+		return targetNotReachedError{lastCommitFromLog(log)}
 	}
 	if err := detectLateTablespace(log); err != nil {
 		return err

@@ -53,7 +53,7 @@ func TestExitErrorFromLog(t *testing.T) {
 	}
 	err := exitErrorFromLog(stamp + "LOG:  last completed transaction was at log time 2026-12-21 14:02:59.25+00\n" +
 		stamp + "FATAL:  recovery ended before configured recovery target was reached\n")
-	var e notReachedError
+	var e targetNotReachedError
 	if !errors.As(err, &e) || !e.lastCommit.Equal(time.Date(2026, 12, 21, 14, 2, 59, 25e7, time.UTC)) {
 		t.Errorf("a target after the last commit: %#v", err)
 	}

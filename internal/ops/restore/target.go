@@ -280,7 +280,7 @@ func gapRefusal(g pgbackrest.Gap, backups []pgbackrest.Backup) error {
 }
 
 // refuseNotReached suggests a reachable target when the WAL ends before t.
-func refuseNotReached(t target, e notReachedError) error {
+func refuseNotReached(t target, e targetNotReachedError) error {
 	switch {
 	case t.point != "":
 		return cluster.Errorf(cluster.CodeBadRequest,

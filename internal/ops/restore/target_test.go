@@ -181,7 +181,7 @@ func TestRefuseNotReached(t *testing.T) {
 		{target{at: date(t, "2026-12-21 12:00:00+00")}, time.Time{}, "nothing was committed between the backup and 2026-12-21 12:00:00+00"},
 		{target{point: "p"}, date(t, "2026-12-21 10:41:22+00"), `there is no restore point "p"`},
 	} {
-		if err := refuseNotReached(tc.to, notReachedError{tc.newest}); !strings.Contains(err.Error(), tc.want) {
+		if err := refuseNotReached(tc.to, targetNotReachedError{tc.newest}); !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.to, err, tc.want)
 		}
 	}

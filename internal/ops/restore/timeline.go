@@ -33,7 +33,7 @@ func (r *Manager) highestTimeline(ctx context.Context) (highest uint32) {
 			highest = max(highest, t.From, t.To)
 		}
 		if c.Current != nil {
-			highest = max(highest, c.Current.From)
+			highest = max(highest, c.Current.StoppedTimeline)
 		}
 	}
 	data := r.n.Config.Postgres.DataDir
