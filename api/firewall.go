@@ -15,7 +15,8 @@ const PathFirewall = "/v1/firewall"
 // ConfirmWithin is the default time allowed to confirm a trial change.
 const ConfirmWithin = time.Minute
 
-// FirewallRequest asks for a firewall change.
+// FirewallRequest asks for a firewall change. Force allows it even if it locks out the caller's SSH session or a node cannot run
+// the trial.
 type FirewallRequest struct {
 	Node   string   `json:"node,omitempty"` // "" = cluster-wide settings
 	Mode   string   `json:"mode,omitempty"` // "" = unchanged
@@ -26,7 +27,7 @@ type FirewallRequest struct {
 	// Managers replaces the management networks. An empty list removes all; nil leaves them unchanged.
 	Managers []string `json:"managers"`
 
-	Within  time.Duration `json:"within,omitempty"`  // nanoseconds; 0 = ConfirmWithin
+	Within  time.Duration `json:"within,omitempty"`  // time to confirm, in nanoseconds; 0 = ConfirmWithin
 	Session string        `json:"session,omitempty"` // the CLI's SSH session, from SSHConnection
 	Force   bool          `json:"force,omitempty"`
 }
@@ -70,7 +71,7 @@ type FirewallResult struct {
 	Until  time.Time `json:"until,omitzero"`   // when an unconfirmed trial is reverted
 }
 
-// FirewallEnd confirms or reverts a trial change.
+// FirewallEnd is the request to confirm or revert a trial change.
 type FirewallEnd struct {
 	Session string `json:"session,omitempty"`
 	Force   bool   `json:"force,omitempty"`
@@ -101,7 +102,7 @@ type FirewallState struct {
 	SSH      []uint16            `json:"ssh"` // sshd's ports
 	Others   []OtherFirewall     `json:"others,omitempty"`
 	Trial    *FirewallTrialState `json:"trial,omitempty"`
-	Returned string              `json:"returned,omitempty"` // how the last trial ended, unless confirmed
+	Returned string              `json:"returned,omitempty"` // describes the last rollback of a trial
 	Problems []string            `json:"problems,omitempty"`
 }
 
@@ -112,7 +113,7 @@ type FirewallCount struct {
 	Bytes   uint64 `json:"bytes"`
 }
 
-// OtherFirewall is another packet filter on the host.
+// OtherFirewall is another packet filter on the host. The What field describes it.
 type OtherFirewall struct {
 	Name   string   `json:"name"`
 	What   string   `json:"what"`
@@ -120,12 +121,12 @@ type OtherFirewall struct {
 	Advice string   `json:"advice,omitempty"`
 }
 
-// FirewallTrialState is a change that waits for its confirmation.
+// FirewallTrialState is a change that is reverted unless confirmed in time. The What field lists the changed settings.
 type FirewallTrialState struct {
 	ID    string        `json:"id"`
 	Actor string        `json:"actor"`
 	What  []string      `json:"what"`
-	Left  time.Duration `json:"left"` // nanoseconds
+	Left  time.Duration `json:"left"` // time left to confirm, in nanoseconds
 	Here  bool          `json:"here"` // the trial applies to this node
 	// LoggedIn is set if a new SSH login was seen since the trial began.
 	LoggedIn bool `json:"logged_in,omitempty"`
