@@ -11,10 +11,12 @@ const (
 	// maxLearnerLag is how many raft entries a learner may lag and still count as in sync: as many as a busy cluster commits
 	// between two reports. etcd itself requires 90% of the log.
 	maxLearnerLag = 100
-	// orphanLearnerTimeout is how long an unlisted learner that never started is kept, since a join may be in progress.
+	// orphanLearnerTimeout is how long a learner that never started and is not on pgha's member list is kept, since a join may be
+	// in progress.
 	orphanLearnerTimeout = 10 * time.Minute
-	// listedWitnessTimeout is how long an even number of voters without a witness waits for a witness on the member list.
-	// unlistedWitnessTimeout applies if none is listed yet: a replaced witness is removed shortly before its successor is added.
+	// listedWitnessTimeout is how long the free seat is reserved for a witness on pgha's member list, when the number of voters
+	// is even and no witness votes. unlistedWitnessTimeout applies if none is listed yet: a replaced witness is removed shortly
+	// before its successor is added.
 	listedWitnessTimeout, unlistedWitnessTimeout = time.Minute, 10 * time.Second
 )
 
@@ -24,10 +26,11 @@ type MembershipObservation struct {
 	Reachable map[uint64]bool   // the member's API responded recently
 	Applied   map[uint64]uint64 // raft applied index that each member reported; missing = unknown
 	Committed uint64            // the leader's committed index
-	// Expected holds the names or peer URLs on the member list. It is empty if the list could not be read; then no member is removed.
+	// Expected holds the names or peer URLs on pgha's member list, whereas Members is etcd's. It is empty if the list could not
+	// be read; then no member is removed.
 	Expected      map[string]bool
-	NotStartedFor map[uint64]time.Duration // how long a member has been listed without having run
-	Witnesses     map[string]bool          // peer URLs of the listed witnesses
+	NotStartedFor map[uint64]time.Duration // how long a member has been in etcd without starting
+	Witnesses     map[string]bool          // peer URLs of the witnesses on pgha's member list
 	EvenFor       time.Duration            // how long the number of voters has been even
 }
 
