@@ -18,7 +18,7 @@ func TestClosedAfterInstall(t *testing.T) {
 	h.expectAllDropped(nil)
 }
 
-func TestOpenPasses(t *testing.T) {
+func TestOnlyOpenGatePassesTraffic(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	for _, role := range []Role{Owner, Replica, Owner} {
@@ -94,10 +94,10 @@ func TestOtherConnectionsUnaffected(t *testing.T) {
 // A COMMIT reaches the old primary in time but finishes too late. The client must not get the reply unless the gate reopens.
 func TestInFlightReplyIsBlocked(t *testing.T) {
 	h := newHost(t)
-	for _, w := range h.routes {
-		t.Run(w.name, func(t *testing.T) {
+	for _, rt := range h.routes {
+		t.Run(rt.name, func(t *testing.T) {
 			h.open(Owner, longTTL)
-			s := h.connect(w)
+			s := h.connect(rt)
 			must(t, s.sendRequest(waitTimeout))
 			// Let the gate expire.
 			h.openBriefly(Owner)
@@ -116,12 +116,13 @@ func TestInFlightReplyIsBlocked(t *testing.T) {
 	}
 }
 
+// Once ownership has moved to another node, the closed gate resets connections so that clients do not wait.
 func TestMovedResetsConnections(t *testing.T) {
 	h := newHost(t)
-	for _, w := range h.routes {
-		t.Run(w.name, func(t *testing.T) {
+	for _, rt := range h.routes {
+		t.Run(rt.name, func(t *testing.T) {
 			h.open(Owner, longTTL)
-			idle, busy := h.connect(w), h.connect(w)
+			idle, busy := h.connect(rt), h.connect(rt)
 			must(t, busy.sendRequest(waitTimeout))
 			must(t, h.k.SetMoved(t.Context(), true))
 			if s := h.state(); !s.Installed || s.Open || s.Role != "" || !s.Moved {
@@ -140,7 +141,7 @@ func TestMovedResetsConnections(t *testing.T) {
 					t.Errorf("an established session ends with %v, want a reset", err)
 				}
 			}
-			if _, err := h.dial(w, waitTimeout); !errors.Is(err, unix.ECONNREFUSED) {
+			if _, err := h.dial(rt, waitTimeout); !errors.Is(err, unix.ECONNREFUSED) {
 				t.Errorf("connecting gives %v, want a refusal", err)
 			}
 			if s := h.state(); s.Reset.Packets < before.Reset.Packets+3 || s.Reset.Bytes <= before.Reset.Bytes {
@@ -150,8 +151,8 @@ func TestMovedResetsConnections(t *testing.T) {
 			if s := h.state(); s.Open || s.Moved {
 				t.Errorf("state is %+v, want plainly shut", s)
 			}
-			_, err := h.dial(w, shortTimeout)
-			expectDropped(t, w.name+": a new connection", err)
+			_, err := h.dial(rt, shortTimeout)
+			expectDropped(t, rt.name+": a new connection", err)
 		})
 	}
 }
