@@ -117,14 +117,14 @@ type RestoreOptions struct {
 	WALDir        string
 	// Backup is the backup's label; "" means the newest.
 	Backup string
-	// Timeline is followed to its end; 0: the newest.
+	// Timeline is the recovery target timeline; 0 means the newest.
 	Timeline uint32
 	// CurrentTimeline means that Timeline is the backup's own, whose history file the repository may lack.
 	CurrentTimeline bool
 	// Delta rewrites only the files in Dir that differ.
 	Delta bool
-	// KeepArchiveMode is for a permanent server, which retains its WAL until it gets the real archive_command. Otherwise
-	// archiving is off, as for a side instance.
+	// KeepArchiveMode leaves archive_mode unchanged, so that a server that will go live retains its WAL until it gets the real
+	// archive_command. Otherwise archiving is off, as for a side instance.
 	KeepArchiveMode bool
 	// LowPriority yields CPU and I/O to PostgreSQL. It suits restores that cause no downtime.
 	LowPriority bool
@@ -251,7 +251,7 @@ func (r Runner) Fingerprint(ctx context.Context, repo int) (string, error) {
 
 func repoFlag(repo int) string { return fmt.Sprintf("--repo=%d", repo) }
 
-// output runs a command and returns its standard output. TestDocumentedCommands finds the calls of ask, answer and tell by name.
+// output runs a command and returns its standard output. TestDocumentedCommands finds the calls of output, stream and runLogged by name.
 func (r Runner) output(ctx context.Context, timeout time.Duration, command string, args ...string) ([]byte, error) {
 	stdout := &limitedBuffer{max: maxOutputBytes}
 	err := r.stream(ctx, timeout, stdout, command, args...)
