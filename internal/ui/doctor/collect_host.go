@@ -34,21 +34,21 @@ func readDiskLatency(ctx context.Context, s *localNode) (applyFunc, error) {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		dir = s.paths.Lib
 	}
-	w := DiskLatency{}
+	latency := DiskLatency{}
 	if s.daemon != nil {
 		var err error
-		if w.Count, w.Slow, err = countSlowWrites(prometheus.DefaultGatherer); err != nil {
+		if latency.Count, latency.Slow, err = countSlowWrites(prometheus.DefaultGatherer); err != nil {
 			return nil, err
 		}
 	}
 	latencies, err := timeWrites(ctx, dir)
 	if err != nil {
-		w.Error = err.Error()
+		latency.Error = err.Error()
 	} else {
 		slices.Sort(latencies)
-		w.Typical, w.Worst = latencies[len(latencies)/2], latencies[len(latencies)-1]
+		latency.Typical, latency.Worst = latencies[len(latencies)/2], latencies[len(latencies)-1]
 	}
-	return func(f *Facts) { f.WAL = w }, nil
+	return func(f *Facts) { f.WAL = latency }, nil
 }
 
 func timeWrites(ctx context.Context, dir string) (latencies []time.Duration, err error) {
