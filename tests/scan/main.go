@@ -69,14 +69,14 @@ func measure(ctx context.Context) error {
 	p.Result.Versions.Content = version
 	for i, host := range p.Hosts {
 		r := &p.Result.Runs[i]
-		if r.Index != 0 {
+		if r.LynisIndex != 0 {
 			continue // scanned before the interruption
 		}
 		if err := scanHost(ctx, host, content, r); err != nil {
 			return fmt.Errorf("the host %s: %w", describeStage(r.Profile), err)
 		}
 		logf("%s: CIS %.2f (%d pass, %d fail), Lynis %d with %d findings",
-			describeStage(r.Profile), r.Score, r.Pass, r.Fail, r.Index, len(r.Lynis))
+			describeStage(r.Profile), r.Score, r.Pass, r.Fail, r.LynisIndex, len(r.Lynis))
 		if err := p.save(); err != nil {
 			return err
 		}

@@ -63,7 +63,7 @@ func (r *Result) render(b *strings.Builder) {
 	b.WriteString("| host | CIS level 1 score | rules passed | failed | not applicable | Lynis index | Lynis findings |\n|---|---:|---:|---:|---:|---:|---:|\n")
 	for _, run := range r.Runs {
 		fmt.Fprintf(b, "| %s | %.2f | %d | %d | %d | %d | %d |\n",
-			describeStage(run.Profile), run.Score, run.Pass, run.Fail, run.NotApplicable, run.Index, len(run.Lynis))
+			describeStage(run.Profile), run.Score, run.Pass, run.Fail, run.NotApplicable, run.LynisIndex, len(run.Lynis))
 	}
 	b.WriteString("\nLeft with profile strict:\n\n| findings | reason |\n|---|---|\n")
 	groups := map[int][]string{}

@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func load(t *testing.T) []Result {
+func mustLoadResults(t *testing.T) []Result {
 	t.Helper()
 	results, err := loadResults("results")
 	if err != nil {
@@ -19,9 +19,9 @@ func load(t *testing.T) []Result {
 	return results
 }
 
-func TestFindingsHaveReasons(t *testing.T) {
+func TestRemainingFindingsAreJustified(t *testing.T) {
 	used := map[string]bool{}
-	for _, r := range load(t) {
+	for _, r := range mustLoadResults(t) {
 		for _, finding := range r.unexplained() {
 			t.Errorf("%s: %q is left and has no reason: fix it in harden, or give the reason in reasons.go", r.Suite, finding)
 		}
@@ -45,13 +45,13 @@ func TestFindingsHaveReasons(t *testing.T) {
 }
 
 func TestHardeningNeverLowersScores(t *testing.T) {
-	for _, r := range load(t) {
+	for _, r := range mustLoadResults(t) {
 		if len(r.Runs) != 1+len(profiles) {
 			t.Errorf("%s: %d runs, want one before harden and one with each of %v", r.Suite, len(r.Runs), profiles)
 			continue
 		}
 		for i, run := range r.Runs[1:] {
-			if before := r.Runs[i]; run.Score < before.Score || run.Index < before.Index {
+			if before := r.Runs[i]; run.Score < before.Score || run.LynisIndex < before.LynisIndex {
 				t.Errorf("%s: the scores %s are lower than %s", r.Suite, describeStage(run.Profile), describeStage(before.Profile))
 			}
 		}
@@ -63,7 +63,7 @@ func TestPageMatchesResults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want, err := fillPage(page, load(t))
+	want, err := fillPage(page, mustLoadResults(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,19 +119,19 @@ func TestReadLynis(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{"MAIL-8818", "SSH-7408 AllowTcpForwarding (set YES to NO)"}
-	if got.Index != 63 || !slices.Equal(got.Lynis, want) {
-		t.Errorf("index %d, findings %q; want 63, %q", got.Index, got.Lynis, want)
+	if got.LynisIndex != 63 || !slices.Equal(got.Lynis, want) {
+		t.Errorf("index %d, findings %q; want 63, %q", got.LynisIndex, got.Lynis, want)
 	}
 	if err := new(Run).readLynis("suggestion[]=A|b|-|-|\n"); err == nil {
 		t.Error("a report without an index is taken")
 	}
 }
 
-func TestReadCheck(t *testing.T) {
+func TestReadHardenReport(t *testing.T) {
 	const report = `{"profile":"strict","rules":[{"id":"a","status":"ok"},{"id":"b","status":"wrong"},{"id":"c","status":"skipped"},
 {"id":"pg-d","status":"ok"},{"id":"pg-e","status":"failed"}]}`
 	var got Run
-	if err := got.readCheck(report); err != nil {
+	if err := got.readHardenReport(report); err != nil {
 		t.Fatal(err)
 	}
 	want := Run{Host: Rules{OK: 1, Wrong: []string{"b"}, Skipped: []string{"c"}}, Postgres: Rules{OK: 1, Wrong: []string{"pg-e"}}}
@@ -139,7 +139,7 @@ func TestReadCheck(t *testing.T) {
 		t.Errorf("rules (-want +got):\n%s", d)
 	}
 	for _, bad := range []string{"", "{}"} {
-		if err := new(Run).readCheck(bad); err == nil {
+		if err := new(Run).readHardenReport(bad); err == nil {
 			t.Errorf("%q is taken for a report", bad)
 		}
 	}

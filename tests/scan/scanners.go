@@ -24,7 +24,7 @@ type Run struct {
 	NotApplicable int     `json:"cis_not_applicable"`
 	Unknown       int     `json:"cis_unknown"` // the scanner could not tell
 
-	Index int `json:"lynis_index"` // of 100
+	LynisIndex int `json:"lynis_index"` // of 100
 
 	CIS   []string `json:"cis_findings"`   // rules that failed
 	Lynis []string `json:"lynis_findings"` // tests, with the detail that some have
@@ -146,7 +146,7 @@ func (r *Run) readLynis(report string) error {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		switch key {
 		case "hardening_index":
-			if r.Index, err = strconv.Atoi(value); err != nil {
+			if r.LynisIndex, err = strconv.Atoi(value); err != nil {
 				return fmt.Errorf("read index of Lynis: %w", err)
 			}
 		case "warning[]", "suggestion[]":
@@ -159,7 +159,7 @@ func (r *Run) readLynis(report string) error {
 			r.Lynis = append(r.Lynis, finding)
 		}
 	}
-	if r.Index == 0 {
+	if r.LynisIndex == 0 {
 		return errors.New("read report of Lynis: it has no index")
 	}
 	slices.Sort(r.Lynis)
@@ -172,11 +172,11 @@ func (r *Run) runHardenCheck(ctx context.Context, v *vm) error {
 	if err != nil {
 		return err
 	}
-	return r.readCheck(out)
+	return r.readHardenReport(out)
 }
 
-// readCheck splits the output of pgha harden check into host and PostgreSQL rules.
-func (r *Run) readCheck(out string) error {
+// readHardenReport splits the output of pgha harden check into host and PostgreSQL rules.
+func (r *Run) readHardenReport(out string) error {
 	var report harden.Report
 	if err := json.Unmarshal([]byte(out), &report); err != nil {
 		return fmt.Errorf("read what pgha harden check says: %w", err)
