@@ -48,7 +48,8 @@ func (r *Manager) overwrite(ctx context.Context, op operation) (out Result, err 
 		return out, asRefusal(err)
 	}
 	for i, c := range plan.candidates { // after a clean shutdown, the WAL's end also covers later targets
-		plan.candidates[i].abandoned = c.abandoned || op.CleanShutdown && c.timeline == op.StoppedTimeline && op.Stopped.Sub(plan.last.at) < archiveDelay
+		plan.candidates[i].abandoned = c.abandoned ||
+			op.CleanShutdown && c.timeline == op.StoppedTimeline && op.Stopped.Sub(plan.last.at) < archiveDelay
 	}
 	workspace := r.rebuildWorkspace()
 	workspace.existingData, workspace.highestTimeline, workspace.external = dataDir, r.highestTimeline(ctx), r.captureExternalState(op)
