@@ -64,7 +64,7 @@ var backupCases = []struct {
 			// Later cases need the disk space.
 			return took, size, errors.Join(err, os.RemoveAll(from), os.RemoveAll(from+"-back"))
 		}},
-	{"whole", "`pgha restore --to latest`: the whole cluster, shut meanwhile", restoreInPlace()},
+	{"whole", "`pgha restore --to latest`: in place", restoreInPlace()},
 	{"discard", "the same with `--discard`, over the data", restoreInPlace("--discard")},
 }
 
