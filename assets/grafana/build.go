@@ -118,7 +118,7 @@ func variable(name, label, values string) *dashboard.QueryVariableBuilder {
 //nolint:staticcheck // The schema's next version cannot be imported by Grafana before 12.
 func Build() (dashboard.Dashboard, error) {
 	b := dashboard.NewDashboardBuilder("PostgreSQL cluster (pgha)").Uid("pgha").Tags([]string{"pgha", "postgresql"}).
-		Description("A cluster of pgha: its state first, then what may have led to it.").
+		Description("The current state of a pgha cluster, followed by possible causes.").
 		Time("now-3h", "now").Refresh("30s").Tooltip(dashboard.DashboardCursorSyncCrosshair).Editable().
 		WithVariable(dashboard.NewDatasourceVariableBuilder("datasource").Label("Prometheus").Type("prometheus")).
 		WithVariable(variable("cluster", "Cluster", "label_values(pgha_build_info, cluster)")).

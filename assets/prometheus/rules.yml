@@ -12,7 +12,7 @@
 # runbook (the page of pgha's documentation, which "pgha help ALERT" shows on any node).
 #
 # "pgha_gate_open * pgha_gate_owner == 1" is the node that clients can write on:
-# its kernel lets them through, and the cluster has admitted it for writing.
+# it holds the write lease and is not fenced.
 
 groups:
   - name: pgha-cluster
@@ -25,14 +25,13 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: nobody can write"
+          summary: "{{ $labels.cluster }}: no primary accepts writes"
           description: >-
-            No node that answers knows of a primary that takes writes, and none was promoted within the seconds that a failover takes.
-          data: >-
-            Not by itself. It can be, if a replica is promoted that lacks commits: pgha refuses that unless it is told --allow-data-loss.
+            No reachable node knows of a primary that accepts writes, and no replica was promoted within the normal failover time.
+          data: "Only if a replica that lacks commits is promoted. pgha refuses that without --allow-data-loss."
           action: >-
-            `pgha doctor` on any node says what is wrong and which command fixes it. Start the hosts that are down first. If the last primary
-            is lost for good: `pgha failover`. A restore or another major version of PostgreSQL keeps clients out on purpose: `pgha status`.
+            `pgha doctor` on any node shows the cause and the remedy. First start any hosts that are down. If the last primary is
+            permanently lost: `pgha failover`. A restore or a major upgrade of PostgreSQL blocks clients on purpose: see `pgha status`.
           runbook: docs/runbooks/switchover.md#there-is-no-primary-and-none-comes
 
       # Two nodes are scraped up to one interval apart, so that a failover can look
@@ -42,14 +41,14 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $value }} nodes take writes at once"
+          summary: "{{ $labels.cluster }}: split-brain: {{ $value }} nodes accept writes at once"
           description: >-
-            Each of them believes that the cluster has admitted it for writing, and its kernel lets clients through. This must never happen:
-            clients may be writing two different histories.
-          data: "Yes: what clients write on all but one of them is going to be lost."
+            Each of these nodes reports that it holds the write lease and is not fenced. This must never happen: their data may be
+            diverging.
+          data: "Yes: the writes on all but one of these nodes will be lost."
           action: >-
-            `pgha status` on each node: the primary with the highest timeline (TL) is the right one. Power off every other one at once, and keep
-            its disk: it holds what has to be merged by hand.
+            Run `pgha status` on each node, and keep the primary with the highest timeline (TL). Power off every other primary immediately,
+            and keep its disk: its writes must be merged manually.
           runbook: docs/status.md#the-gate
 
       - alert: PghaGateShut
@@ -60,13 +59,12 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: the kernel of {{ $labels.node }} keeps clients from the primary"
+          summary: "{{ $labels.cluster }}: the primary {{ $labels.node }} is fenced"
           description: >-
-            PostgreSQL on {{ $labels.node }} runs as the primary, but its gate is shut and no other node has taken over: nobody can write.
-            The gate stays open only while the node can renew its promise with a majority behind it.
-          data: "No. Nothing is acknowledged while the gate is shut."
-          action: >-
-            `pgha status`: the line "Gate" gives the reason. Without a majority, start the voters that it names.
+            PostgreSQL on {{ $labels.node }} runs as the primary, but is fenced, and no replica was promoted: clients cannot write. A
+            primary is fenced when it cannot renew its write lease with a quorum.
+          data: "No. A fenced primary acknowledges no commits."
+          action: "`pgha status` shows the reason for the fencing. If quorum is lost, start the voters that it lists."
           runbook: docs/status.md#when-a-gate-stays-shut
 
       # The write lease is renewed every 0.5 s, so 80% of it remains on average. Below 50%, some
@@ -78,13 +76,14 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the gate of {{ $labels.node }} is renewed late"
+          summary: "{{ $labels.cluster }}: {{ $labels.node }} renews its write lease late"
           description: >-
-            On average {{ $value | humanizeDuration }} are left of the promise that keeps the primary open for clients. If it runs out they
-            are shut out, and a replica takes over although PostgreSQL is well. etcd's disks or the network between the nodes are too slow.
+            On average, {{ $value | humanizeDuration }} of the write lease remain. If the lease expires, the primary is fenced and the
+            cluster fails over although PostgreSQL is healthy. etcd's disks or the network between the nodes are too slow.
           data: "No."
           action: >-
-            `pgha logs etcd` for slow disks and lost peers. If the machines cannot do better, use slower timers: `pgha config set profile=steady`.
+            Check `pgha logs etcd` for slow disks and lost peers. If the hosts cannot be made faster, use longer timeouts:
+            `pgha config set profile=steady`.
           runbook: docs/requirements.md#profiles-and-distances
 
       # A reboot, or cloning a small database, takes under ten minutes. Suppressed while all
@@ -102,11 +101,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: no replica follows the primary {{ $labels.node }}"
-          description: "Clients are served, but if {{ $labels.node }} is lost nobody can take over."
-          data: "Yes: what was committed since the replica left is on {{ $labels.node }} alone."
+          description: "Clients are served, but failover is impossible if {{ $labels.node }} is lost."
+          data: "Yes: all commits since the replica disconnected are on {{ $labels.node }} alone."
           action: >-
-            `pgha status` shows the replica's state. Host down: start it. PostgreSQL down: `pgha logs postgres` there. It cannot follow any more:
-            `pgha reinit NODE`. Machine lost: `pgha member replace NODE`.
+            `pgha status` shows the replica's state. If its host is down, start it. If PostgreSQL is down: `pgha logs postgres` there. If
+            the replica cannot catch up: `pgha reinit NODE`. If the host is permanently lost: `pgha member replace NODE`.
           runbook: docs/runbooks/replace-a-vm.md
 
       # A returning replica needs time to catch up.
@@ -122,9 +121,9 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: commits do not wait for a replica"
           description: >-
-            The cluster is synchronous, and a replica streams, but it is not in sync: commits are acknowledged when they are on the primary
-            alone, and the replica is not promoted by itself.
-          data: "Yes: the loss of the primary would lose what the replica has not received."
+            Synchronous replication is configured, but the streaming replica is not in sync: commits are acknowledged when they are on the
+            primary alone, and the replica would not be promoted automatically.
+          data: "Yes: if the primary is lost, so are the commits that the replica has not received."
           action: >-
             `pgha status` shows the replica's lag. If it shrinks, wait. If not: `pgha logs postgres` on the replica, then `pgha reinit NODE`.
           runbook: docs/runbooks/reinit.md
@@ -135,10 +134,12 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: a setting of PostgreSQL lets acknowledged commits be lost"
-          description: "Somebody has set synchronous_commit, fsync or the like in PostgreSQL itself. Replication works, and does not help."
-          data: "Yes: the loss of a node, or a power cut, loses commits that clients were told are safe."
-          action: "`pgha status` names the setting and the command that takes it back."
+          summary: "{{ $labels.cluster }}: a PostgreSQL setting allows acknowledged commits to be lost"
+          description: >-
+            A setting such as synchronous_commit or fsync was changed directly in PostgreSQL. Replication works, but does not prevent the
+            loss.
+          data: "Yes: a node failure or a power cut loses acknowledged commits."
+          action: "`pgha status` shows the setting and the command that reverts it."
           runbook: docs/status.md
 
       # May be intentional: a repeatable bulk load need not wait for the standby.
@@ -147,10 +148,10 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the last commits of some roles or databases are lost with the primary"
-          description: "A role or a database has a synchronous_commit of its own, and its commits do not wait for a second node."
-          data: "Only of those roles and databases."
-          action: "`pgha status` names them, and the command that takes the setting back. If it is meant to be so, silence this alert."
+          summary: "{{ $labels.cluster }}: a failover can lose the latest commits of some roles or databases"
+          description: "A role or database overrides synchronous_commit, so its commits do not wait for a second node."
+          data: "Only the commits of those roles and databases."
+          action: "`pgha status` lists them, with the command that reverts the setting. If the setting is intended, silence this alert."
           runbook: docs/status.md
 
       # Covers causes without their own alert, such as a missing witness. Other alerts take
@@ -163,22 +164,22 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: there is a node whose loss would stop writes"
-          description: "One node more than can be spared now is needed to go on."
-          data: "Only if that node is lost for good."
-          action: "`pgha status` says which node, why, and what to do. Without a witness: `pgha token create --witness`."
+          summary: "{{ $labels.cluster }}: the loss of one node could stop writes"
+          description: "At least one node is a single point of failure."
+          data: "Only if that node is permanently lost."
+          action: "`pgha status` shows the node, the cause and the remedy. If the cluster has no witness: `pgha token create --witness`."
           runbook: docs/status.md
 
       - alert: PghaFailover
         expr: max by (cluster) (increase(pgha_failovers_total{kind="failover"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: a replica has taken over"
+          summary: "{{ $labels.cluster }}: the cluster has failed over"
           description: >-
-            The primary was lost, and another node is the primary now. Clients were without writes for some seconds and connect again by
-            themselves. Somebody should find out why.
-          data: "No, with synchronous replication. With --async, what had not reached the replica is lost."
-          action: "`pgha events --since 1h` tells what happened, `pgha status` whether the old primary is back as a replica."
+            The primary failed, and a replica was promoted. Clients could not write for a few seconds and had to reconnect. Investigate the
+            cause.
+          data: "No, with synchronous replication. With --async, commits that had not reached the replica are lost."
+          action: "`pgha events --since 1h` shows what happened, and `pgha status` shows whether the old primary has rejoined as a replica."
           runbook: docs/failures.md
 
       # Long enough for planned work, short enough not to be forgotten over night.
@@ -188,9 +189,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: automatic failover has been off for more than an hour"
-          description: "Somebody has paused it. If the primary is lost, nobody takes over."
+          description: "An operator paused automatic failover. If the primary fails, no replica is promoted."
           data: "No."
-          action: "`pgha events --since 1d` says who and when. When the work is done: `pgha resume`."
+          action: "`pgha events --since 1d` shows who paused it and when. When the work is done: `pgha resume`."
           runbook: docs/runbooks/switchover.md#switching-automatic-failover-off-for-a-while
 
       - alert: PghaMaintenanceForLong
@@ -199,8 +200,9 @@ groups:
         labels: {severity: warning, node: "{{ $labels.member }}"}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.member }} has been in maintenance for more than 12 hours"
-          description: "It is not promoted, and no commit waits for it. Alerts about a missing replica are silent meanwhile."
-          data: "Yes, with two data nodes: every commit is on the primary alone until it is back in sync."
+          description: >-
+            A node in maintenance is not promoted, and commits do not wait for it. Alerts about a missing replica are suppressed meanwhile.
+          data: "Yes, with two data nodes: every commit is on the primary alone until the node is back in sync."
           action: "When the work is done: `pgha maintenance leave {{ $labels.member }}`."
           runbook: docs/runbooks/maintenance.md
 
@@ -216,10 +218,11 @@ groups:
         labels: {severity: warning, node: "{{ $labels.member }}"}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.member }} does not answer the other nodes"
-          description: "The host is down or cut off, or pgha on it does not run. The others go on without it."
-          data: "Not yet. If it has the only replica, PghaNoReplica follows."
+          description: "The host is down or unreachable, or its pgha daemon is not running. The other nodes continue without it."
+          data: "Not yet. If this node is the only replica, PghaNoReplica fires next."
           action: >-
-            Start its host if that is down. Then, on it: `systemctl start pgha`; `pgha doctor` says why it does not run. Lost for good: `pgha member replace {{ $labels.member }}`.
+            Start the host if it is down, then run `systemctl start pgha` there; `pgha doctor` shows why the daemon is not running. If the
+            host is permanently lost: `pgha member replace {{ $labels.member }}`.
           runbook: docs/runbooks/replace-a-vm.md
 
       # All targets are down: either the cluster is, or Prometheus cannot reach it.
@@ -230,11 +233,12 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: no node answers Prometheus"
           description: >-
-            All hosts are down, or Prometheus cannot reach or authenticate to any of them. Nothing is known of the cluster, and no other alert can fire.
+            All hosts are down, or Prometheus cannot reach or authenticate to any of them. The cluster's state is unknown, and no other
+            alert can fire.
           data: "Unknown."
           action: >-
-            Log in to any node: `pgha status`. If that is HEALTHY, look at the error of the targets in Prometheus (Status, Targets): a refused
-            credential is replaced by `pgha monitoring export DIR`.
+            Run `pgha status` on any node. If it reports HEALTHY, check the targets' errors in Prometheus (Status, Targets). Replace a
+            rejected credential with `pgha monitoring export DIR`.
           runbook: docs/monitoring.md#no-numbers
 
       - alert: PghaNotScraped
@@ -242,8 +246,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Prometheus knows of no pgha cluster"
-          description: "These rules are loaded, but no target has the label job=pgha: nothing is watched."
+          summary: "Prometheus does not scrape any pgha cluster"
+          description: "These rules are loaded, but no target has the label job=pgha: no cluster is monitored."
           data: "Unknown."
           action: "`pgha monitoring export DIR` on a data node writes the scrape configuration; put it into prometheus.yml."
           runbook: docs/monitoring.md
@@ -255,12 +259,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.node }} runs, but Prometheus gets no numbers from it"
+          summary: "{{ $labels.cluster }}: {{ $labels.node }} is running, but Prometheus cannot scrape it"
           description: >-
-            It has joined since the scrape configuration was written, or a firewall or the credential keeps Prometheus out. Alerts about it are silent.
+            The node joined after the scrape configuration was exported, a firewall blocks Prometheus, or the credential is rejected. Alerts
+            about this node cannot fire.
           data: "No."
           action: >-
-            `pgha monitoring export DIR` and replace the old files. If it is a target already: `pgha firewall show` there, and the target's error in Prometheus.
+            Run `pgha monitoring export DIR` and replace the old files. If the node is already a target, check `pgha firewall show` there,
+            and the target's error in Prometheus.
           runbook: docs/monitoring.md#no-numbers
 
       # Below 5% free, pgha considers a disk nearly full and switches over to a node with more free
@@ -272,13 +278,14 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: the {{ $labels.disk }} disk of {{ $labels.node }} has {{ $value | humanizePercentage }} left"
           description: >-
-            disk=data holds PostgreSQL, which stops when it is full; disk=state holds etcd, without which the node is no voter.
-          data: "No, but PostgreSQL can stay down until there is room."
+            disk=data holds PostgreSQL, which stops when the disk is full; disk=state holds etcd, without which the node cannot vote.
+          data: "No, but PostgreSQL can stay down until space is freed."
           action: >-
-            {{ if eq $labels.disk "data" }}{{ range query (printf "pgha_old_data{cluster=%q,node=%q}" $labels.cluster $labels.node) }}Old data is still
-            there; when nobody needs it, on {{ .Labels.node }}: `rm -r {{ .Labels.path }}`. {{ end }}{{ end }}`pgha doctor` names what else can go. Or make
-            the disk larger. Never delete in pg_wal by hand. What holds WAL back: the alerts PghaSlotRetainsWal and PghaArchivingFails. If it is the
-            primary and the replica has room: `pgha switchover`.
+            {{ if eq $labels.disk "data" }}{{ range query (printf "pgha_old_data{cluster=%q,node=%q}" $labels.cluster $labels.node) }}An old
+            data directory remains; if you no longer need it, delete it on {{ .Labels.node }}: `rm -r {{ .Labels.path }}`.
+            {{ end }}{{ end }}`pgha doctor` lists other files that can be deleted. Or enlarge the disk. Never delete files in pg_wal
+            manually. For retained WAL, see the alerts PghaSlotRetainsWal and PghaArchivingFails. If this node is the primary and the
+            replica has free space: `pgha switchover`.
           runbook: docs/failures.md
 
       # Ignores mostly empty disks, because a new database grows fast at first.
@@ -289,11 +296,11 @@ groups:
         for: 3h # the weekly restore check holds a temporary copy
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the {{ $labels.disk }} disk of {{ $labels.node }} is full within a day"
-          description: "If it goes on growing as in the last six hours."
+          summary: "{{ $labels.cluster }}: the {{ $labels.disk }} disk of {{ $labels.node }} will be full within a day"
+          description: "The estimate is based on the growth in the last six hours."
           data: "No."
           action: >-
-            See what grows: WAL (a slot or a failing archive), temporary files, or the databases, in the dashboard. Make the disk larger.
+            Check in the dashboard what is growing: WAL (a slot or failing archiving), temporary files or the databases. Enlarge the disk.
           runbook: docs/monitoring.md#the-dashboard
 
       # Joining requires an offset within 5 s. The median over all nodes singles out the wrong
@@ -304,8 +311,7 @@ groups:
         labels: {severity: warning, node: "{{ $labels.member }}"}
         annotations:
           summary: "{{ $labels.cluster }}: the clock of {{ $labels.member }} is {{ $value | humanizeDuration }} off"
-          description: >-
-            The gate does not use the wall clock, but certificates and join tokens do, and logs cannot be compared.
+          description: "Fencing does not depend on the wall clock, but certificates, join tokens and log timestamps do."
           data: "No."
           action: "On {{ $labels.member }}: `timedatectl`. Install chrony if no time service runs."
           runbook: docs/failures.md#clocks
@@ -316,10 +322,10 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: certificate {{ $labels.certificate }} of {{ $labels.node }} ends in {{ $value | humanizeDuration }}"
-          description: "It should have renewed itself. When it ends, the node is refused by the others, and clients refuse it."
+          summary: "{{ $labels.cluster }}: certificate {{ $labels.certificate }} of {{ $labels.node }} expires in {{ $value | humanizeDuration }}"
+          description: "Automatic renewal has not happened. Once the certificate expires, the other nodes and clients reject this node."
           data: "No."
-          action: "`pgha cert renew {{ $labels.node }}` says what is wrong."
+          action: "`pgha cert renew {{ $labels.node }}` shows why the renewal fails."
           runbook: docs/runbooks/rotate.md#certificates
 
       # Certificates expire with their CA, so no other alert fires early enough.
@@ -328,10 +334,10 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the certificate authority ends in {{ $value | humanizeDuration }}"
-          description: "When it ends, the nodes refuse one another, and clients refuse them. Then it can no longer be replaced."
+          summary: "{{ $labels.cluster }}: the CA certificate expires in {{ $value | humanizeDuration }}"
+          description: "Once the CA expires, the nodes reject each other, clients reject the nodes, and the CA can no longer be rotated."
           data: "No."
-          action: "`pgha rotate ca`, in three steps that no session notices."
+          action: "Run `pgha rotate ca`. Its three steps do not interrupt sessions."
           runbook: docs/runbooks/rotate.md#replace-the-certificate-authority
 
       # pgha restores its table immediately, so drift persists only if that fails.
@@ -340,11 +346,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the firewall of {{ $labels.node }} is not what it should be"
+          summary: "{{ $labels.cluster }}: the firewall of {{ $labels.node }} differs from the expected rules"
           description: >-
-            The kernel does not hold pgha's rules, and pgha cannot put them back. Its ports may be open to everybody, or shut to the other nodes.
-          data: "No. The gate is another table."
-          action: "`pgha firewall show --node {{ $labels.node }}` names the difference and other firewalls; `pgha logs pgha` why it fails."
+            The kernel does not have pgha's rules, and pgha cannot reapply them. The node's ports may be open to all addresses, or closed to
+            the other nodes.
+          data: "No. Fencing uses a separate nftables table."
+          action: >-
+            `pgha firewall show --node {{ $labels.node }}` shows the difference and any other firewalls; `pgha logs pgha` shows why the
+            rules cannot be applied.
           runbook: docs/runbooks/firewall.md
 
       # A trial lasts 60 s unless it was given longer, an hour at most.
@@ -353,10 +362,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: a change of the firewall of {{ $labels.node }} waits for its confirmation"
-          description: "It is on trial, and is taken back by itself when its time is over."
+          summary: "{{ $labels.cluster }}: a firewall change on {{ $labels.node }} awaits confirmation"
+          description: "The change is rolled back automatically unless it is confirmed in time."
           data: "No."
-          action: "From a new connection: `pgha firewall confirm`. To take it back now: `pgha firewall cancel`."
+          action: "From a new connection: `pgha firewall confirm`. To roll the change back now: `pgha firewall cancel`."
           runbook: docs/runbooks/firewall.md
 
       # A single restart after a crash or an upgrade needs no attention.
@@ -364,12 +373,12 @@ groups:
         expr: increase(pgha_child_restarts_total[30m]) > 2.5
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.child }} on {{ $labels.node }} does not stay up"
+          summary: "{{ $labels.cluster }}: {{ $labels.child }} on {{ $labels.node }} keeps restarting"
           description: >-
-            pgha has started it {{ $value | humanize }} times in half an hour. Without HAProxy nobody connects through this node; without Patroni
-            it neither follows nor takes over.
+            pgha has restarted the process {{ $value | humanize }} times in half an hour. Without HAProxy, clients cannot connect through
+            this node; without Patroni, the node can neither follow a primary nor be promoted.
           data: "No."
-          action: "On {{ $labels.node }}: `pgha logs {{ $labels.child }}` has its last words."
+          action: "On {{ $labels.node }}: `pgha logs {{ $labels.child }}` shows the last output of the process."
           runbook: docs/messages.md#the-daemon
 
       - alert: PghaRestartPending
@@ -377,12 +386,13 @@ groups:
         for: 24h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $labels.node }} still runs old programs or settings"
+          summary: "{{ $labels.cluster }}: {{ $labels.node }} still runs old binaries or settings"
           description: >-
-            A package was upgraded, or a setting of PostgreSQL changed, more than a day ago, and what runs has not been restarted since.
-            Security updates may not be in force.
+            A package upgrade or a changed PostgreSQL setting has needed a restart for more than a day. Security updates may not be in
+            effect.
           data: "No."
-          action: "`pgha status` says which. New packages: `pgha upgrade postgres`. Settings: `pgha restart --rolling --pending`."
+          action: >-
+            `pgha status` shows what is pending. For packages: `pgha upgrade postgres`. For settings: `pgha restart --rolling --pending`.
           runbook: docs/runbooks/restart.md
 
   - name: pgha-etcd
@@ -392,12 +402,13 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: etcd has no majority"
+          summary: "{{ $labels.cluster }}: etcd has no quorum"
           description: >-
-            Less than a majority of the voters is up. Writes go on only while every node still answers the primary; otherwise nobody can write.
+            Too few etcd voters are up. Writes continue only while every node still answers the primary; otherwise clients cannot write.
           data: "No."
           action: >-
-            `pgha status` names the voters that are down: start them. Lost for good: `pgha recover quorum` on the data node that is left.
+            `pgha status` lists the voters that are down: start them. If they are permanently lost: `pgha recover quorum` on the surviving
+            data node.
           runbook: docs/runbooks/recover.md
 
       # A cluster of one voter has no margin by design: pgha status says so.
@@ -409,10 +420,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: no further voter may be lost"
+          summary: "{{ $labels.cluster }}: etcd loses quorum if another voter fails"
           description: "One of etcd's voters is down. The loss of another one stops writes."
           data: "No."
-          action: "`pgha status` names it. Start its host, or replace it: `pgha member replace NODE`."
+          action: "`pgha status` shows which voter is down. Start its host, or replace it: `pgha member replace NODE`."
           runbook: docs/runbooks/replace-a-vm.md
 
       # The leader sends a heartbeat every 0.1 s. Writes that slow cause elections and missed write
@@ -423,11 +434,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: etcd's disk on {{ $labels.node }} needs {{ $value | humanizeDuration }} for a write"
-          description: "One in a hundred takes longer. The gate's promise is renewed by such writes: if they take seconds, clients are shut out."
+          summary: "{{ $labels.cluster }}: etcd's disk write latency on {{ $labels.node }} is {{ $value | humanizeDuration }}"
+          description: >-
+            This is the 99th percentile. Write lease renewals depend on these writes: if they take seconds, the primary is fenced.
           data: "No."
-          action: >-
-            Look for what else writes to the disk of /var/lib/pgha, or give it a faster one. Until then: `pgha config set profile=steady`.
+          action: "Check for other load on the disk of /var/lib/pgha, or use a faster disk. Until then: `pgha config set profile=steady`."
           runbook: docs/requirements.md#disks
 
       - alert: PghaEtcdNearQuota
@@ -437,10 +448,10 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: etcd's database on {{ $labels.node }} is {{ $value | humanizePercentage }} full"
           description: >-
-            pgha keeps little in it and gives free pages back each hour, so something else writes there. When it is full etcd takes no writes, and
-            the gate shuts.
+            pgha stores little in etcd and defragments it hourly, so another client is writing to it. At its quota, etcd refuses writes, and
+            the primary is fenced.
           data: "No."
-          action: "`pgha snapshot save` first; then `pgha logs etcd` and `pgha events` for who writes."
+          action: "Run `pgha snapshot save` first; then check `pgha logs etcd` and `pgha events` for the source of the writes."
           runbook: docs/status.md#what-to-do
 
   - name: pgha-postgres
@@ -453,11 +464,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: PostgreSQL does not run on {{ $labels.node }}"
-          description: "pgha is there, but PostgreSQL does not answer. If it was the primary, the other node has taken over."
+          summary: "{{ $labels.cluster }}: PostgreSQL is not running on {{ $labels.node }}"
+          description: >-
+            The pgha daemon is running, but PostgreSQL does not answer. If this node was the primary, the cluster has failed over.
           data: "If this was the only replica: commits are on the primary alone."
           action: >-
-            `pgha status`: with "creating replica" or "starting", wait. Otherwise `pgha logs postgres` and `pgha logs patroni` on {{ $labels.node }}.
+            If `pgha status` shows "creating replica" or "starting", wait. Otherwise check `pgha logs postgres` and `pgha logs patroni` on
+            {{ $labels.node }}.
           runbook: docs/runbooks/reinit.md
 
       # Clients connect through HAProxy, so PostgreSQL sees a data node's address.
@@ -468,10 +481,9 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: PostgreSQL refuses all clients"
           description: >-
-            A rule that somebody has set for pg_hba.conf refuses all clients: `{{ $labels.rule }}`. PostgreSQL itself is well, and sessions that are
-            open go on.
+            A custom pg_hba.conf rule refuses all clients: `{{ $labels.rule }}`. PostgreSQL is healthy, and open sessions continue.
           data: "No."
-          action: "Take the rule out, on any data node: `pgha config set 'hba-={{ $labels.rule }}'`."
+          action: "Remove the rule, on any data node: `pgha config set 'hba-={{ $labels.rule }}'`."
           runbook: docs/runbooks/settings.md
 
       - alert: PghaWritesBlocked
@@ -493,11 +505,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: vacuum on {{ $labels.node }} is {{ $value | humanize }} transactions behind"
-          description: "Something keeps it from freezing old rows. At 2.1 billion (2.1G) PostgreSQL refuses all writes, to protect the data."
+          description: >-
+            Vacuum is unable to freeze old rows. At 2.1 billion (2.1G), PostgreSQL refuses all writes to prevent transaction ID wraparound.
           data: "No."
-          action: &freeze >-
-            Find what holds vacuum back: `pgha psql -c "SELECT pid, age(backend_xmin), query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`,
-            also pg_prepared_xacts and pg_replication_slots. End it, then `pgha psql -d DATABASE -c "VACUUM (FREEZE)"` in the oldest database.
+          action: >-
+            Find what blocks vacuum:
+            `pgha psql -c "SELECT pid, age(backend_xmin), query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`; also check
+            pg_prepared_xacts and pg_replication_slots. Remove the blocker, then run `pgha psql -d DATABASE -c "VACUUM (FREEZE)"` in the
+            oldest database.
           runbook: docs/monitoring.md#wraparound
       - alert: PghaWraparoundNear
         expr: pgha_postgres_wraparound_age > 1.6e9
@@ -506,8 +521,12 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: PostgreSQL on {{ $labels.node }} is about to refuse writes"
           description: "Vacuum is {{ $value | humanize }} transactions behind. At 2.1 billion PostgreSQL refuses all writes until it has been vacuumed."
-          data: "No, but writes stop for as long as a vacuum of everything takes."
-          action: *freeze
+          data: "No, but writes stop until all databases are vacuumed."
+          action: >-
+            Find what blocks vacuum:
+            `pgha psql -c "SELECT pid, age(backend_xmin), query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`; also check
+            pg_prepared_xacts and pg_replication_slots. Remove the blocker, then run `pgha psql -d DATABASE -c "VACUUM (FREEZE)"` in the
+            oldest database.
           runbook: docs/monitoring.md#wraparound
 
       # PostgreSQL drops a slot's WAL at a third of the disk (max_slot_wal_keep_size),
@@ -519,13 +538,15 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: slot {{ $labels.slot }} on {{ $labels.node }} holds back {{ $value | humanize1024 }}B of WAL"
+          summary: "{{ $labels.cluster }}: slot {{ $labels.slot }} on {{ $labels.node }} retains {{ $value | humanize1024 }}B of WAL"
           description: >-
-            Whoever reads from it is gone or too slow. At a third of the disk PostgreSQL gives it up; a replica must then be copied again.
+            The slot's consumer is disconnected or too slow. At a third of the disk, PostgreSQL invalidates the slot and deletes its WAL; a
+            replica must then be reinitialized.
           data: "No."
           action: >-
-            Bring its reader back. If there is none any more: `pgha psql --node {{ $labels.node }} -c "SELECT pg_drop_replication_slot('{{ $labels.slot }}')"`.
-            Slots of former members: `pgha member list`.
+            Reconnect the consumer. If it no longer exists:
+            `pgha psql --node {{ $labels.node }} -c "SELECT pg_drop_replication_slot('{{ $labels.slot }}')"`. For slots of former members,
+            see `pgha member list`.
           runbook: docs/logical-replication.md#what-survives-what
 
       # Lag in seconds also grows on an idle primary, so lag in bytes is required too.
@@ -535,10 +556,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.node }} is {{ $value | humanizeDuration }} behind the primary"
-          description: "Who reads on port 5433 sees old data, and a failover takes longer, since it has to replay the rest first."
-          data: "With synchronous replication no. With --async, what it lacks is lost with the primary."
+          description: >-
+            Clients on port 5433 read stale data, and a failover takes longer, because the replica must first replay the remaining WAL.
+          data: "No, with synchronous replication. With --async, a failover loses the commits that the replica lacks."
           action: >-
-            Long queries on the replica hold replay back: `pgha psql --node {{ $labels.node }} -c "SELECT pid, now() - xact_start, query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`.
+            Long queries on the replica delay replay:
+            `pgha psql --node {{ $labels.node }} -c "SELECT pid, now() - xact_start, query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`.
             Otherwise its disk or the network is too slow.
           runbook: docs/monitoring.md#the-dashboard
 
@@ -550,12 +573,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the replica {{ $labels.node }} receives nothing from the primary"
-          description: "PostgreSQL runs there and answers reads with ever older data, but the primary does not know of it."
+          summary: "{{ $labels.cluster }}: the replica {{ $labels.node }} is not streaming from the primary"
+          description: "The replica is running but not connected to the primary, so it serves increasingly stale data."
           data: "If this is the only replica: yes, commits are on the primary alone."
           action: >-
-            `pgha logs postgres` on {{ $labels.node }}. "requested WAL segment has already been removed" or a timeline that has diverged:
-            `pgha reinit {{ $labels.node }}`.
+            Check `pgha logs postgres` on {{ $labels.node }}. If it shows "requested WAL segment has already been removed" or a diverged
+            timeline: `pgha reinit {{ $labels.node }}`.
           runbook: docs/runbooks/reinit.md
 
       - alert: PghaConnectionsNearLimit
@@ -563,12 +586,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: {{ $value }} connections on {{ $labels.node }}, more than 85 % of what it takes"
-          description: "At the limit clients are refused."
+          summary: "{{ $labels.cluster }}: {{ $value }} connections on {{ $labels.node }}, more than 85 % of the limit"
+          description: "At the limit, new clients are refused."
           data: "No."
           action: >-
-            `pgha psql -c "SELECT usename, state, count(*) FROM pg_stat_activity GROUP BY 1, 2 ORDER BY 3 DESC"` shows whose they are. Let the
-            application use a pool, or `pgha config set postgresql.max_connections=N`, which waits for a restart.
+            `pgha psql -c "SELECT usename, state, count(*) FROM pg_stat_activity GROUP BY 1, 2 ORDER BY 3 DESC"` shows the connections by
+            user. Use a connection pool, or `pgha config set postgresql.max_connections=N`, which needs a restart.
           runbook: docs/runbooks/settings.md
 
       # A long transaction holds its locks and blocks vacuum from removing rows in every table.
@@ -580,11 +603,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: a transaction on {{ $labels.node }} has been open for {{ $value | humanizeDuration }}"
-          description: "Tables grow meanwhile, because vacuum may not remove what it could still see; it may also hold locks."
+          description: >-
+            Tables bloat, because vacuum cannot remove rows that the transaction can still see. The transaction may also hold locks.
           data: "No."
           action: >-
-            `pgha psql -c "SELECT pid, usename, state, now() - xact_start, query FROM pg_stat_activity ORDER BY xact_start LIMIT 5"`; end it with
-            `pgha psql -c "SELECT pg_terminate_backend(PID)"`.
+            Find the session with
+            `pgha psql -c "SELECT pid, usename, state, now() - xact_start, query FROM pg_stat_activity ORDER BY xact_start LIMIT 5"`;
+            terminate it with `pgha psql -c "SELECT pg_terminate_backend(PID)"`.
           runbook: docs/monitoring.md#the-dashboard
 
       # A single failure is retried immediately. A replica retains its last failure as primary.
@@ -598,8 +623,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.node }} cannot archive its WAL"
-          description: "Each file is kept until it is archived, so the disk fills. Point-in-time recovery ends at the last one that was."
-          data: "Backups are: what is not archived cannot be restored from them."
+          description: >-
+            Each WAL file is kept until it is archived, so the disk fills. Point-in-time recovery is possible only up to the last archived
+            file.
+          data: "Backups are at risk: commits in unarchived WAL cannot be restored."
           action: "`pgha logs postgres` on {{ $labels.node }} has the output of archive_command."
           runbook: docs/runbooks/settings.md
 
@@ -609,10 +636,10 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: WAL has not reached the store of the backups for {{ $value | humanizeDuration }}"
-          description: "It is kept on the primary's disk. When that is 85 % full, it is given up, so that the database goes on."
-          data: "Backups are: if both data nodes are lost now, so is what was written since."
-          action: "`pgha backup` says whether the store answers; `pgha logs postgres` on the primary has what pgBackRest says."
+          summary: "{{ $labels.cluster }}: WAL has not reached the backup repository for {{ $value | humanizeDuration }}"
+          description: "Unarchived WAL accumulates on the primary's disk. At 85 % disk usage, pgha deletes it to keep the database running."
+          data: "Backups are at risk: if both data nodes are lost now, so are all unarchived commits."
+          action: "`pgha backup` shows whether the repository is reachable; `pgha logs postgres` on the primary shows pgBackRest's errors."
           runbook: docs/backups.md#are-my-backups-good
 
       # The repository is checked hourly, and every 2 minutes while unreachable.
@@ -621,10 +648,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the store of the backups cannot be read"
-          description: "No backup can be made, and none be restored, until it answers again."
-          data: "Backups are. The database is not."
-          action: "`pgha backup` says why, and `pgha doctor` from which nodes."
+          summary: "{{ $labels.cluster }}: the backup repository cannot be read"
+          description: "Backups and restores are impossible until the repository is readable again."
+          data: "Backups are at risk. The database is not."
+          action: "`pgha backup` shows the cause, and `pgha doctor` the affected nodes."
           runbook: docs/backups.md#are-my-backups-good
 
       # A token cannot be extended; create a new token with Azure's tools.
@@ -633,10 +660,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the key of the backups' store ends in {{ $value | humanizeDuration }}"
-          description: "From then on no WAL and no backup gets there, and the primary's disk fills."
+          summary: "{{ $labels.cluster }}: the backup repository's access key expires in {{ $value | humanizeDuration }}"
+          description: "Once the key expires, WAL archiving and backups fail, and the primary's disk fills."
           data: "Not yet."
-          action: "Make a new token, then `pgha backup on STORE --key-file FILE` with the same store."
+          action: "Create a new token, then run `pgha backup on STORE --key-file FILE` with the same repository."
           runbook: docs/backups.md#are-my-backups-good
 
       # Backups run daily and may take two hours.
@@ -647,10 +674,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: no backup was made for {{ $value | humanizeDuration }}"
-          description: "A restore takes longer the older the last backup is, as it has to go through all WAL since."
-          data: "No, as long as WAL reaches the store."
-          action: "`pgha backup` says why the last one has failed; `pgha backup now` makes one."
+          summary: "{{ $labels.cluster }}: the last backup is {{ $value | humanizeDuration }} old"
+          description: "The older the last backup, the longer a restore takes, because it must replay all later WAL."
+          data: "No, as long as WAL archiving works."
+          action: "`pgha backup` shows why the last backup failed; `pgha backup now` starts a new one."
           runbook: docs/backups.md#are-my-backups-good
 
       - alert: PghaBackupDiskFills
@@ -658,10 +685,14 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: WAL that cannot be stored fills the disk, and is given up in {{ $value | humanizeDuration }}"
-          description: "The store of the backups is away, and the disk is more than 70 % full. At 85 % the database goes first: WAL is no longer kept."
-          data: "Backups are: from then on nothing can be restored until there is another full backup. The database is not."
-          action: "`pgha backup` says what is wrong with the store. Bring it back, or make the disk larger."
+          summary: "{{ $labels.cluster }}: unarchived WAL is filling the disk, and will be deleted in {{ $value | humanizeDuration }}"
+          description: >-
+            The backup repository is unreachable, and the disk is more than 70 % full. At 85 %, pgha deletes unarchived WAL to keep the
+            database running.
+          data: >-
+            Backups are at risk: you cannot restore to any time between the deleted WAL and the next full backup. The database is not at
+            risk.
+          action: "`pgha backup` shows the repository's error. Fix it, or enlarge the disk."
           runbook: docs/backups.md#are-my-backups-good
 
       # A gap is reported only after two checks.
@@ -670,10 +701,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: WAL is missing in the store of the backups"
-          description: "Nothing that was written after the gap can be restored, until there is another full backup. pgha makes one by itself."
-          data: "Backups are. The database is not."
-          action: "`pgha backup` names the files, and says why no full backup was made; `pgha backup now --full` makes one."
+          summary: "{{ $labels.cluster }}: WAL is missing from the backup repository"
+          description: "Commits after the gap cannot be restored until the next full backup, which pgha starts automatically."
+          data: "Backups are at risk. The database is not."
+          action: "`pgha backup` lists the missing files and shows why no full backup has run; `pgha backup now --full` starts one."
           runbook: docs/backups.md#are-my-backups-good
 
       # The check is retried automatically after a day.
@@ -682,10 +713,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: the last backup could not be restored, or was not whole"
-          description: "pgha restores the newest state once a week and reads all of it. Something was wrong with it: after an accident it might not help."
-          data: "Backups are, and the database too if `pgha backup check` speaks of damage."
-          action: "`pgha backup check` says what was wrong and what to do; `pgha backup check --now` tries again."
+          summary: "{{ $labels.cluster }}: the last backup could not be restored, or is corrupt"
+          description: >-
+            Once a week, pgha restores the latest backup and WAL and reads all data. This check failed, so a real restore may fail too.
+          data: "Backups are at risk. So is the database, if `pgha backup check` reports damage."
+          action: "`pgha backup check` shows the cause and the remedy; `pgha backup check --now` repeats the check."
           runbook: docs/runbooks/restore.md#the-restore-check
 
       # The check runs weekly, or daily after a failure.
@@ -694,10 +726,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: no backup has been proven to restore for {{ $value | humanizeDuration }}"
-          description: "pgha tries it once a week by itself, on a data node with room for a copy, and could not."
-          data: "Not known: that is what the check is for."
-          action: "`pgha backup check --now` says what keeps it."
+          summary: "{{ $labels.cluster }}: no restore check has passed for {{ $value | humanizeDuration }}"
+          description: "The weekly restore check could not run. It needs a data node with enough free space for a restored copy."
+          data: "Unknown until a restore check passes."
+          action: "`pgha backup check --now` shows what prevents the check."
           runbook: docs/runbooks/restore.md#the-restore-check
 
       # Fires until the statistics are reset, such as by a new clone: a corrupt page does not repair
@@ -707,11 +739,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: PostgreSQL on {{ $labels.node }} has read {{ $value }} damaged pages"
-          description: "The disk, its controller or memory has changed data. Queries that need these pages fail."
-          data: "Yes, on this node. The other one has its own copy, which is probably good."
+          description: "The disk, its controller or memory has corrupted data. Queries that read these pages fail."
+          data: "Yes, on this node. The other data node has its own copy, which is probably intact."
           action: >-
-            Check the other node first: `pgha status` must show it in sync. If {{ $labels.node }} is the primary: `pgha switchover`. Then copy it
-            again, `pgha reinit {{ $labels.node }}`, and suspect its disk.
+            Check the other node first: `pgha status` must show it in sync. If {{ $labels.node }} is the primary: `pgha switchover`. Then
+            reinitialize the damaged node with `pgha reinit {{ $labels.node }}`, and check its disk.
           runbook: docs/runbooks/reinit.md
 
   - name: pgha-proxy
@@ -726,7 +758,8 @@ groups:
           summary: "{{ $labels.cluster }}: clients that connect through {{ $labels.node }} do not reach the primary"
           description: "There is a primary, but HAProxy on {{ $labels.node }} does not see it. Clients with both addresses use the other node."
           data: "No."
-          action: "`pgha status` on {{ $labels.node }}: can it reach the primary's host? Then `pgha logs haproxy` there."
+          action: >-
+            Check with `pgha status` on {{ $labels.node }} whether the primary's host is reachable. Then read `pgha logs haproxy` there.
           runbook: docs/failures.md
 
       - alert: PghaProxyDown
@@ -734,8 +767,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }}: HAProxy on {{ $labels.node }} does not run"
-          description: "Nobody connects through {{ $labels.node }}. Clients with both addresses use the other node."
+          summary: "{{ $labels.cluster }}: HAProxy on {{ $labels.node }} is not running"
+          description: "Clients cannot connect through {{ $labels.node }}. Clients with both addresses use the other node."
           data: "No."
           action: "On {{ $labels.node }}: `pgha status`, then `pgha logs haproxy`."
           runbook: docs/messages.md#the-daemon
@@ -746,7 +779,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: HAProxy on {{ $labels.node }} uses {{ $value | humanizePercentage }} of its sessions ({{ $labels.proxy }})"
-          description: "Further clients wait until one leaves."
+          description: "At the limit, new clients wait until a session closes."
           data: "No."
-          action: "Spread clients over both nodes, and let the application use a pool."
+          action: "Spread clients over both nodes, and use a connection pool."
           runbook: docs/requirements.md#memory-and-connections

@@ -22,9 +22,9 @@ import (
 func demoCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "demo",
-		Usage: "run a real three-node cluster on this machine, pull the plug of its primary, and show what clients see",
-		Description: "The hosts are network namespaces of their own; PostgreSQL, Patroni, HAProxy, etcd and nftables are real.\n" +
-			"Nothing of this machine is changed, but for packages that are missing.",
+		Usage: "run a real three-node cluster on this machine, cut its primary's power, and show the failover",
+		Description: "The hosts are network namespaces; PostgreSQL, Patroni, HAProxy, pgBackRest, etcd and nftables are real.\n" +
+			"The demo installs missing packages and changes nothing else on this machine.",
 		Flags:  []cli.Flag{yesFlag},
 		Action: runDemo,
 	}
@@ -35,7 +35,7 @@ func runDemo(c *cli.Context) (err error) {
 		return err
 	}
 	if missing := install.MissingPackages(host.RoleData, 0); len(missing) > 0 {
-		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo needs %s, and installs it with the distribution's package manager. Go on?",
+		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo installs %s with the distribution's package manager. Continue?",
 			setup.PackageNames(missing))); err != nil {
 			return err
 		}
@@ -45,11 +45,11 @@ func runDemo(c *cli.Context) (err error) {
 	}
 	bin, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program's path: %w", err)
+		return fmt.Errorf("find the path of this binary: %w", err)
 	}
 	dir, err := os.MkdirTemp("", "pgha-demo-")
 	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	// The PostgreSQL user must be able to traverse dir.
 	if err := os.Chmod(dir, 0o711); err != nil {
@@ -107,7 +107,7 @@ func (d *demo) run(ctx context.Context) error {
 	if oldPrimary == "n1" {
 		survivor = "n2"
 	}
-	d.progress.printf("pulling the plug of %s, the primary", oldPrimary)
+	d.progress.printf("cutting the power of %s, the primary", oldPrimary)
 	poweredOffAt := time.Now()
 	if err := d.bed.PowerOff(oldPrimary); err != nil {
 		return err
@@ -119,13 +119,13 @@ func (d *demo) run(ctx context.Context) error {
 	if _, err := w.WaitAck(ctx); err != nil {
 		return err
 	}
-	d.progress.printf("%s is the primary and the application writes again", survivor)
+	d.progress.printf("failover complete: %s is the primary, and the application is writing again", survivor)
 	showDemoStatus(d.out, s)
 	outage, outageStart, _ := testbed.LongestOutage(w.Writes())
-	d.progress.printf("the application was without a write for %.1f s (from %.1f s after the power cut)",
+	d.progress.printf("the application could not write for %.1f s (starting %.1f s after the power cut)",
 		outage.Seconds(), max(0, outageStart.Sub(poweredOffAt).Seconds()))
 
-	d.progress.printf("%s gets its power back", oldPrimary)
+	d.progress.printf("powering %s on again", oldPrimary)
 	if err := d.bed.PowerOn(ctx, oldPrimary); err != nil {
 		return err
 	}
@@ -137,19 +137,19 @@ func (d *demo) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.progress.printf("%s has rejoined as a replica by itself", oldPrimary)
+	d.progress.printf("%s has automatically rejoined as a replica", oldPrimary)
 	showDemoStatus(d.out, s)
 	if len(lost) > 0 {
-		return fmt.Errorf("%d acknowledged commits are lost, the first is %d: this must not happen", len(lost), lost[0])
+		return fmt.Errorf("%d acknowledged commits were lost, starting with row %d: this is a bug", len(lost), lost[0])
 	}
-	fmt.Fprintf(d.out, "\nThe primary's host lost its power. Outage for the application: %.1f s. Acknowledged commits: %d, lost: 0.\n",
+	fmt.Fprintf(d.out, "\nThe primary's host lost power. Outage for the application: %.1f s. Acknowledged commits: %d, lost: 0.\n",
 		outage.Seconds(), len(testbed.Acked(writes)))
 	return nil
 }
 
 // createCluster runs the commands that an operator would run on three VMs.
 func (d *demo) createCluster(ctx context.Context) error {
-	d.progress.printf("making three hosts: n1, n2 and witness")
+	d.progress.printf("creating three hosts: n1, n2 and witness")
 	if err := d.bed.AddHosts(ctx, "n1", "n2", "witness"); err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (d *demo) waitForInterrupt(ctx context.Context) {
 		}
 		fmt.Fprintf(&b, "  # a shell on %s (%s, %s)\n  nsenter -t %d -m -n -p -u -i\n", h.Name(), role, h.Addr(), h.PID())
 	}
-	fmt.Fprintf(&b, "\nThere: %s status   %s psql   %s logs -f patroni\n", d.bin, d.bin, d.bin)
+	fmt.Fprintf(&b, "\nIn that shell, try: %s status   %s psql   %s logs -f patroni\n", d.bin, d.bin, d.bin)
 	fmt.Fprint(d.out, b.String())
 	<-ctx.Done()
 	fmt.Fprintln(d.out, "\ncleaning up")

@@ -103,7 +103,7 @@ func runCommand(cmd *exec.Cmd, host string) (string, error) {
 func memFile(name string) (*os.File, error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("make file for %s: %w", name, err)
+		return nil, fmt.Errorf("create file for %s: %w", name, err)
 	}
 	return os.NewFile(uintptr(fd), name), nil
 }

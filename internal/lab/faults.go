@@ -166,7 +166,7 @@ func (h *Host) SignalAll(match func(Proc) bool, sig syscall.Signal) (int, error)
 			return len(signaled), nil
 		}
 		if time.Now().After(deadline) {
-			return len(signaled), fmt.Errorf("send %v on %s: processes go on for %v", sig, h.name, freezeTimeout)
+			return len(signaled), fmt.Errorf("send %v on %s: processes are still running after %v", sig, h.name, freezeTimeout)
 		}
 		time.Sleep(pollInterval)
 	}
@@ -176,7 +176,7 @@ func (h *Host) SignalAll(match func(Proc) bool, sig syscall.Signal) (int, error)
 // still work. It returns after the thaw, which happens even if this process dies.
 func (h *Host) StallDisk(path string, d time.Duration) error {
 	if !h.hasVolume(path) {
-		return fmt.Errorf("stall disk: %s on %s is no volume: add the host with HostOptions.Volumes", path, h.name)
+		return fmt.Errorf("stall disk: %s on %s is not a volume: add the host with HostOptions.Volumes", path, h.name)
 	}
 	dir, err := os.Open(h.Path(path))
 	if err != nil {

@@ -111,11 +111,11 @@ func (h *Host) PowerOn(ctx context.Context) error {
 func (h *Host) boot(ctx context.Context) (_ *initProc, err error) {
 	in, stdin, err := os.Pipe()
 	if err != nil {
-		return nil, fmt.Errorf("make pipe: %w", err)
+		return nil, fmt.Errorf("create pipe: %w", err)
 	}
 	replyPipe, out, err := os.Pipe()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make pipe: %w", err), in.Close(), stdin.Close())
+		return nil, errors.Join(fmt.Errorf("create pipe: %w", err), in.Close(), stdin.Close())
 	}
 	defer func() { _ = replyPipe.Close() }()
 	cmd := exec.Command("/proc/self/exe")

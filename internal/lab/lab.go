@@ -91,7 +91,7 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 		return nil, errors.New("create lab: this process is a host's init: call lab.MaybeInit first thing in main")
 	}
 	if os.Geteuid() != 0 {
-		return nil, errors.New("create lab: root is needed to make namespaces: run it with sudo")
+		return nil, errors.New("create lab: creating namespaces requires root: use sudo")
 	}
 	for _, tool := range []string{"nsenter", "setpriv"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -166,7 +166,7 @@ func (l *Lab) startThread() error {
 
 func (l *Lab) enterSwitch() (err error) {
 	if err := unix.Unshare(unix.CLONE_NEWNET | unix.CLONE_NEWNS); err != nil {
-		return fmt.Errorf("make the switch's namespaces (a container must be privileged): %w", err)
+		return fmt.Errorf("create the switch's namespaces (a container must be privileged): %w", err)
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)

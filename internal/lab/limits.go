@@ -59,7 +59,7 @@ func (g *cgroup) limit(h *Host, controller string, settings map[string]int64) er
 		return err
 	}
 	if err := os.MkdirAll(g.mount, 0o755); err != nil {
-		return fmt.Errorf("make mount point: %w", err)
+		return fmt.Errorf("create mount point: %w", err)
 	}
 	if err := unix.Mount("pgha-lab", g.mount, "cgroup", 0, controllers); err != nil {
 		return fmt.Errorf("mount control groups: %w", err)
@@ -67,7 +67,7 @@ func (g *cgroup) limit(h *Host, controller string, settings map[string]int64) er
 	g.parent = filepath.Join(g.mount, parent)
 	dir := filepath.Join(g.parent, fmt.Sprintf("pgha-lab-%d-%s", os.Getpid(), h.name))
 	if err := os.Mkdir(dir, 0o755); err != nil {
-		return fmt.Errorf("make control group: %w", err)
+		return fmt.Errorf("create control group: %w", err)
 	}
 	g.dir = dir
 	for file, value := range settings {
@@ -169,5 +169,5 @@ func ownCgroup(controller string) (controllers, group string, err error) {
 			return field[1], field[2], nil
 		}
 	}
-	return "", "", fmt.Errorf("the %s controller is in no hierarchy of control groups, version 1", controller)
+	return "", "", fmt.Errorf("the %s controller is not in a cgroup v1 hierarchy", controller)
 }

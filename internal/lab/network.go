@@ -63,7 +63,7 @@ func (l *Lab) setUpSwitch() error {
 	// scans all of it.
 	err := os.WriteFile("/proc/sys/net/ipv4/tcp_child_ehash_entries", []byte("8192"), 0)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("give hosts their own tables of sessions: %w", err)
+		return fmt.Errorf("enable per-host TCP hash tables: %w", err)
 	}
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.HardwareAddr = bridge, macOf(clientHost)

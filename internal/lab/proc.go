@@ -217,7 +217,7 @@ func (h *Host) stopAll() (stopped []int, err error) {
 		}
 		withInit = withInit || allHalted
 		if time.Now().After(deadline) {
-			return stopped, fmt.Errorf("some processes do not stop within %v", freezeTimeout)
+			return stopped, fmt.Errorf("some processes did not stop within %v", freezeTimeout)
 		}
 		time.Sleep(pollInterval)
 	}
@@ -278,10 +278,10 @@ func (h *Host) FillDisk(path string) (undo func() error, err error) {
 	}
 	var st unix.Statfs_t
 	if err := unix.Statfs(h.Path(path), &st); err != nil {
-		return nil, fmt.Errorf("fill disk: look at %s on %s: %w", path, h.name, err)
+		return nil, fmt.Errorf("fill disk: statfs %s on %s: %w", path, h.name, err)
 	}
 	if st.Type != unix.TMPFS_MAGIC && !h.hasVolume(path) {
-		return nil, fmt.Errorf("fill disk: %s on %s lies on the machine's disk: add the host with TmpfsBytes or Volumes", path, h.name)
+		return nil, fmt.Errorf("fill disk: %s on %s is on the machine's disk: add the host with TmpfsBytes or Volumes", path, h.name)
 	}
 	name := filepath.Join(path, ".pgha-lab-fill")
 	f, err := os.OpenFile(h.Path(name), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)

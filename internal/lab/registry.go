@@ -78,7 +78,7 @@ func (c *claim) release() (err error) {
 func (r registry) lock() (*os.File, error) {
 	for {
 		if err := os.MkdirAll(r.dir, 0o755); err != nil {
-			return nil, fmt.Errorf("make registry: %w", err)
+			return nil, fmt.Errorf("create registry: %w", err)
 		}
 		f, err := os.Open(r.dir)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -172,7 +172,7 @@ func (r registry) createMountPoints() error {
 		if _, err := os.Stat(p); errors.Is(err, fs.ErrNotExist) {
 			missing = append(missing, p)
 		} else if err != nil {
-			return fmt.Errorf("look at mount point: %w", err)
+			return fmt.Errorf("stat mount point: %w", err)
 		}
 	}
 	if len(missing) == 0 {
@@ -183,7 +183,7 @@ func (r registry) createMountPoints() error {
 	}
 	for _, p := range missing {
 		if err := os.Mkdir(p, 0o755); err != nil {
-			return fmt.Errorf("make mount point: %w", err)
+			return fmt.Errorf("create mount point: %w", err)
 		}
 	}
 	return nil
@@ -267,7 +267,7 @@ func killAll(ctx context.Context, match func(pid int) bool) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%d processes do not die: %w", remaining, ctx.Err())
+			return fmt.Errorf("%d processes did not exit: %w", remaining, ctx.Err())
 		case <-time.After(pollInterval):
 		}
 	}

@@ -24,12 +24,12 @@ func (h *Host) mountVolumes(volumes []Volume) error {
 	for i, v := range volumes {
 		rel, ok := strings.CutPrefix(filepath.Clean(v.Path), "/var/lib/pgha/")
 		if !ok {
-			return fmt.Errorf("volume %s does not lie below /var/lib/pgha", v.Path)
+			return fmt.Errorf("volume %s is not below /var/lib/pgha", v.Path)
 		}
 		point := filepath.Join(h.dir, "lib", rel)
 		image := filepath.Join(h.dir, fmt.Sprintf("volume-%d.ext4", i))
 		if err := os.MkdirAll(point, 0o755); err != nil {
-			return fmt.Errorf("make mount point: %w", err)
+			return fmt.Errorf("create mount point: %w", err)
 		}
 		if err := makeImage(image, v.Bytes); err != nil {
 			return err
@@ -49,10 +49,10 @@ func (h *Host) mountVolumes(volumes []Volume) error {
 func makeImage(path string, bytes int64) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
-		return fmt.Errorf("make volume: %w", err)
+		return fmt.Errorf("create volume: %w", err)
 	}
 	if err := errors.Join(f.Truncate(bytes), f.Close()); err != nil {
-		return fmt.Errorf("make volume: %w", err)
+		return fmt.Errorf("create volume: %w", err)
 	}
 	if err := runTool("mkfs.ext4", "-q", "-m", "0", path); err != nil {
 		return err

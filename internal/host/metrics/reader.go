@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-var errReadTimeout = errors.New("it does not answer")
+var errReadTimeout = errors.New("the component does not answer")
 
 // componentReader runs at most one Read of a component at a time.
 type componentReader struct {

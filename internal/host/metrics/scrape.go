@@ -37,14 +37,14 @@ type File struct {
 // Cluster-specific file names include the cluster name, so clusters can share a directory.
 func (s ScrapeConfig) Files(dir string) ([]File, error) {
 	if !path.IsAbs(dir) {
-		return nil, fmt.Errorf("%q is no absolute path: Prometheus has to find its files by it", dir)
+		return nil, fmt.Errorf("%q is not an absolute path: Prometheus needs one to find its files", dir)
 	}
 	if s.Cluster == "" || len(s.Targets) == 0 {
-		return nil, errors.New("there is no node to ask")
+		return nil, errors.New("there is no node to scrape")
 	}
-	token := File{Name: "token-" + s.Cluster, Description: "lets Prometheus read the numbers, and nothing else; keep it secret",
+	token := File{Name: "token-" + s.Cluster, Description: "grants Prometheus access to the metrics only; keep it secret",
 		Data: []byte(s.Token + "\n"), Secret: true}
-	ca := File{Name: "ca-" + s.Cluster + ".crt", Description: "proves the nodes to Prometheus", Data: s.CA}
+	ca := File{Name: "ca-" + s.Cluster + ".crt", Description: "CA certificate with which Prometheus verifies the nodes", Data: s.CA}
 	t, err := template.New("").Funcs(template.FuncMap{"quote": strconv.Quote}).ParseFS(assets.Templates, "scrape.yml.tmpl")
 	if err != nil {
 		return nil, fmt.Errorf("read the template of the scrape configuration: %w", err)
@@ -58,7 +58,7 @@ func (s ScrapeConfig) Files(dir string) ([]File, error) {
 		return nil, fmt.Errorf("write the scrape configuration: %w", err)
 	}
 	return []File{
-		{Name: "scrape-" + s.Cluster + ".yml", Description: fmt.Sprintf("%d nodes to ask", len(s.Targets)), Data: config.Bytes()},
+		{Name: "scrape-" + s.Cluster + ".yml", Description: fmt.Sprintf("%d nodes to scrape", len(s.Targets)), Data: config.Bytes()},
 		token, ca,
 		{Name: "rules.yml", Description: "alert rules, the same for all clusters", Data: assets.PrometheusRules},
 		{Name: "dashboard.json", Description: "for Grafana, the same for all clusters", Data: assets.GrafanaDashboard},

@@ -58,7 +58,7 @@ func (b *Bed) CA(host string) (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, errors.New("the cluster's CA is no certificate")
+		return nil, errors.New("the cluster's CA file contains no certificate")
 	}
 	return pool, nil
 }
@@ -301,7 +301,7 @@ func (w *Writer) WaitLateAttempts() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.lateAttempts > 0 {
-			return fmt.Errorf("there are %d", w.lateAttempts)
+			return fmt.Errorf("%d are still running", w.lateAttempts)
 		}
 		return nil
 	})
@@ -330,7 +330,7 @@ func (w *Writer) WaitAck(ctx context.Context) (Write, error) {
 
 func orNoAttempts(err error) error {
 	if err == nil {
-		return errors.New("nothing was tried")
+		return errors.New("no write was attempted")
 	}
 	return err
 }
@@ -375,7 +375,7 @@ func Failed(writes []Write) []Write {
 // LostCommits returns the acknowledged IDs that are missing on the primary.
 func (b *Bed) LostCommits(ctx context.Context, host string, writes []Write) ([]int64, error) {
 	var out string
-	err := Until(ctx, "a primary to ask for its rows", func() (err error) { // a switchover may be in progress
+	err := Until(ctx, "a primary to query", func() (err error) { // a switchover may be in progress
 		out, err = b.Pgha(ctx, host, "psql", "-d", AppDatabase, "-X", "-A", "-t", "-c", "SELECT id FROM t")
 		return err
 	})

@@ -96,13 +96,13 @@ func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 	defer b.mu.Unlock()
 	out, err := os.OpenFile(filepath.Join(b.dir, host+".out"), os.O_CREATE|os.O_WRONLY|os.O_APPEND|os.O_TRUNC, 0o600)
 	if err != nil {
-		return fmt.Errorf("make output file: %w", err)
+		return fmt.Errorf("create output file: %w", err)
 	}
 	// The daemon outlives ctx. Like a systemd service, it leads its own session, and so has its own autogroup.
 	cmd := b.Host(host).Command(context.WithoutCancel(ctx), "setsid", append([]string{b.bin}, args...)...)
 	stderr, err := os.OpenFile(filepath.Join(b.dir, host+".err"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return errors.Join(fmt.Errorf("make output file: %w", err), out.Close())
+		return errors.Join(fmt.Errorf("create output file: %w", err), out.Close())
 	}
 	stderrOffset, err := stderr.Seek(0, io.SeekEnd)
 	if err != nil {
@@ -231,13 +231,13 @@ func (b *Bed) startAndRead(ctx context.Context, host string, v any, args ...stri
 		case <-d.done:
 			if s, isJoin := v.(*api.Status); isJoin && d.hitEtcdRace { // under systemd, join would keep waiting
 				if *s, err = b.Status(ctx, host); err == nil && (s.Health == api.Unknown || s.Waiting != "") {
-					err = fmt.Errorf("it was started again, and says: %s %s", s.Verdict, s.Waiting)
+					err = fmt.Errorf("the daemon was restarted and reports: %s %s", s.Verdict, s.Waiting)
 				}
 				return err
 			}
-			return Permanent(fmt.Errorf("pgha %s ended: %w: %s", args[0], d.err, lastLines(b.Stderr(host), 15)))
+			return Permanent(fmt.Errorf("pgha %s exited: %w: %s", args[0], d.err, lastLines(b.Stderr(host), 15)))
 		default:
-			return fmt.Errorf("it has printed no result yet; last it said: %s", lastLines(b.Stderr(host), 3))
+			return fmt.Errorf("the command has printed no result yet; last output: %s", lastLines(b.Stderr(host), 3))
 		}
 	})
 }
@@ -261,7 +261,7 @@ func (b *Bed) Signal(host string, sig syscall.Signal) error {
 	case <-d.done:
 		return nil
 	case <-time.After(3 * time.Minute):
-		return fmt.Errorf("pgha on %s did not end within three minutes of %v", host, sig)
+		return fmt.Errorf("pgha on %s did not exit within three minutes of %v", host, sig)
 	}
 }
 
@@ -275,7 +275,7 @@ func (b *Bed) WaitExit(ctx context.Context, host string) error {
 	case <-d.done:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for the end of pgha on %s: %w", host, context.Cause(ctx))
+		return fmt.Errorf("wait for pgha on %s to exit: %w", host, context.Cause(ctx))
 	}
 }
 

@@ -46,21 +46,22 @@ func planAction(action string, s api.Status) (p actionPlan, ok bool) {
 		p.Plan = api.SwitchoverPlan(s.Leader, "The new primary")
 		p.Title, p.Button, p.Nodes, p.Ask, p.Command = "Switch over", "Switch over", replicas, "New primary", "pgha switchover"
 		if s.Leader == "" {
-			p.Refused = "There is no primary to switch over from. A replica takes over by itself; if none does, see pgha failover."
+			p.Refused = "There is no primary to switch over from. A replica is promoted automatically; if that fails, " +
+				"see pgha failover."
 		} else if len(replicas) == 0 {
 			p.Refused = "There is no replica to switch over to."
 		}
 	case "maintenance-enter":
 		p.Plan = api.MaintenancePlan("the node", "", false, false)
 		p.Title, p.Button, p.Nodes, p.Ask, p.Reason =
-			"Begin maintenance", "Begin maintenance", append(replicas, sliceIfSet(s.Leader)...), "Node", true
+			"Start maintenance", "Start maintenance", append(replicas, sliceIfSet(s.Leader)...), "Node", true
 		p.Command = "pgha maintenance enter NODE"
 		if s.Leader != "" {
-			p.Steps = append([]string{fmt.Sprintf("If it is %s, the primary, it switches over first.", s.Leader)}, p.Steps...)
-			p.Clients = "Nothing, unless the node is the primary: then sessions end, and clients connect again."
+			p.Steps = append([]string{fmt.Sprintf("If you choose %s, the primary, a switchover runs first.", s.Leader)}, p.Steps...)
+			p.Clients = "Clients are not affected, unless the node is the primary: then their sessions are closed, and they reconnect."
 		}
 		if inMaintenance != "" {
-			p.Refused = inMaintenance + " is in maintenance already. End that first."
+			p.Refused = inMaintenance + " is in maintenance already. End its maintenance first."
 		}
 	case "maintenance-leave":
 		p.Plan = api.MaintenanceEndPlan(inMaintenance)
@@ -80,7 +81,7 @@ func planAction(action string, s api.Status) (p actionPlan, ok bool) {
 	}
 	for _, m := range s.Members {
 		if m.Name == s.SeenBy && m.Role == cluster.RoleWitness {
-			p.Refused = fmt.Sprintf("%s is a witness and cannot do this. Open the page of a data node:", m.Name)
+			p.Refused = fmt.Sprintf("%s is a witness and cannot run this operation. Open the page of a data node:", m.Name)
 			p.Links = dataNodeLinks(s)
 		}
 	}
@@ -145,7 +146,8 @@ func (s *Server) handleAction(w http.ResponseWriter, r *http.Request, v visitor)
 		s.handleConfirm(w, r, v)
 		return
 	case p.Seen != r.PostForm.Get("seen"):
-		s.renderConfirm(w, r, v, http.StatusConflict, "The primary has changed since you were asked. Nothing was done: look again.")
+		s.renderConfirm(w, r, v, http.StatusConflict, "The primary has changed since you opened this page. Nothing was done: "+
+			"review the plan again.")
 		return
 	case len(p.Nodes) > 0 && !slices.Contains(p.Nodes, target):
 		s.renderConfirm(w, r, v, http.StatusBadRequest, "Choose one of "+strings.Join(p.Nodes, ", ")+". Nothing was done.")
@@ -157,7 +159,7 @@ func (s *Server) handleAction(w http.ResponseWriter, r *http.Request, v visitor)
 		s.renderConfirm(w, r, v, http.StatusConflict, formatSentence(err.Error()))
 		return
 	}
-	s.log.Info("operation asked for on the page", "kind", kind, "node", target, "actor", v.Name)
+	s.log.Info("operation requested from the web page", "kind", kind, "node", target, "actor", v.Name)
 	http.Redirect(w, r, pagePrefix+"runs/"+id, http.StatusSeeOther)
 }
 

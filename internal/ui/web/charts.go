@@ -23,10 +23,10 @@ type chartSpec struct {
 
 // chartSpecs is in display order.
 var chartSpecs = []chartSpec{
-	{"commits", "Commits a second", "rate", func(s api.Sample) float64 { return s.Commits }},
-	{"active", "Clients at work", "count", func(s api.Sample) float64 { return float64(s.Active) }},
+	{"commits", "Commits per second", "rate", func(s api.Sample) float64 { return s.Commits }},
+	{"active", "Active sessions", "count", func(s api.Sample) float64 { return float64(s.Active) }},
 	{"lag", "Replication lag", "bytes", func(s api.Sample) float64 { return float64(s.LagBytes) }},
-	{"beat", "Renewal of the gate", "ms", func(s api.Sample) float64 { return s.BeatMS }},
+	{"beat", "Lease renewal latency", "ms", func(s api.Sample) float64 { return s.BeatMS }},
 }
 
 // buildCharts returns the charts that have data.

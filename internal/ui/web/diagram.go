@@ -135,7 +135,7 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 	case !m.Reachable && m.Waiting != "":
 		c.Tone, c.Mark = "warn", "joining"
 	case !m.Reachable:
-		c.Tone, c.Mark = "bad", "no answer"
+		c.Tone, c.Mark = "bad", "unreachable"
 	case m.Maintenance != nil:
 		c.Tone, c.Mark = "warn", "maintenance"
 	case len(m.Problems) > 0:
@@ -147,7 +147,7 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 	}
 	switch {
 	case !m.Reachable:
-		vote.Value, vote.Tone = "not seen", "idle"
+		vote.Value, vote.Tone = "unknown", "idle"
 	case m.EtcdAway != "":
 		vote.Value, vote.Tone = m.EtcdAway, "bad"
 	}
@@ -156,14 +156,14 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 		c.Rows = []row{vote}
 		return c
 	}
-	proxy := row{Icon: "proxy", Title: "HAProxy", Value: "passes clients on", Tone: "good"}
+	proxy := row{Icon: "proxy", Title: "HAProxy", Value: "routing clients", Tone: "good"}
 	for _, child := range m.Children {
 		if child.Name == "haproxy" && child.State != "running" {
 			proxy.Value, proxy.Tone = truncate(child.State, 18), "bad"
 		}
 	}
 	if !m.Reachable {
-		proxy.Value, proxy.Tone = "not seen", "idle"
+		proxy.Value, proxy.Tone = "unknown", "idle"
 	}
 	c.Rows = []row{proxy, gateRow(s, m), postgresRow(m), vote}
 	for i := range c.Rows {
@@ -178,25 +178,25 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 func voteText(m api.MemberStatus) string {
 	switch {
 	case m.EtcdLeader:
-		return "votes, leads"
+		return "etcd leader"
 	case m.Etcd == "voter":
 		return "votes"
 	case m.Etcd == "learner":
-		return "learns, no vote yet"
+		return "learner"
 	}
-	return "no member"
+	return "not a member"
 }
 
 // gateRow shows whether the node's gate admits writes.
 func gateRow(s api.Status, m api.MemberStatus) row {
-	r := row{Icon: "shut", Title: "Gate", Value: "shut to writes", Tone: "idle"}
+	r := row{Icon: "shut", Title: "Gate", Value: "writes blocked", Tone: "idle"}
 	g := s.Gate
 	switch {
 	case g == nil:
-		r.Value = "not known"
+		r.Value = "unknown"
 	case g.Owner != m.Name:
 	case g.Unknown:
-		r.Value, r.Tone = "shuts by itself", "bad"
+		r.Value, r.Tone = "lease expiring", "bad"
 	case g.Open:
 		r.Icon, r.Value, r.Tone = "open", "open, "+formatSeconds(g.Remaining)+" left", "good"
 	default:
@@ -211,7 +211,7 @@ func postgresRow(m api.MemberStatus) row {
 	case m.Postgres == "primary":
 		r.Value, r.Tone = "primary", "lead"
 	case !m.Reachable:
-		r.Value, r.Tone = "not seen", "idle"
+		r.Value, r.Tone = "unknown", "idle"
 	case m.Postgres == "replica" && m.Sync:
 		r.Value = "replica, in sync"
 	case m.Postgres == "replica":
@@ -219,7 +219,7 @@ func postgresRow(m api.MemberStatus) row {
 	case m.State != "":
 		r.Value, r.Tone = truncate(m.State, 18), "bad"
 	default:
-		r.Value, r.Tone = "does not run", "bad"
+		r.Value, r.Tone = "not running", "bad"
 	}
 	return r
 }
@@ -294,7 +294,7 @@ func connectorPath(a card, ya int, b card, yb int) string {
 
 // replicationLine returns the line from the primary l to the replica c.
 func replicationLine(m api.MemberStatus, c, l card, wide bool) line {
-	out := line{Tone: "wal", Label: "replicates, lag " + formatLag(m), Anchor: "middle"}
+	out := line{Tone: "wal", Label: "streaming, lag " + formatLag(m), Anchor: "middle"}
 	switch {
 	case !m.Reachable || m.Postgres != "replica":
 		out.Tone, out.Label = "cut", "no replication"
@@ -346,7 +346,7 @@ func altText(s api.Status) string {
 			text += " has no running PostgreSQL"
 		}
 		if m.EtcdLeader {
-			text += " and leads etcd"
+			text += " and is the etcd leader"
 		}
 		parts = append(parts, text)
 	}

@@ -97,11 +97,12 @@ func (s *Server) requireCSRFToken(next visitorHandler) visitorHandler {
 		err := r.ParseForm()
 		switch {
 		case isBodyTooLarge(err):
-			s.renderError(w, http.StatusRequestEntityTooLarge, "That is too long. Nothing was done.")
+			s.renderError(w, http.StatusRequestEntityTooLarge, "The request is too long. Nothing was done.")
 		case err != nil:
 			s.renderError(w, http.StatusBadRequest, "The form cannot be read. Nothing was done.")
 		case s.crossOrigin.Check(r) != nil || !hmac.Equal([]byte(r.PostForm.Get("token")), []byte(v.csrfToken())):
-			s.renderError(w, http.StatusForbidden, "This was not sent from this page, or you have logged in again since. Nothing was done: reload the page.")
+			s.renderError(w, http.StatusForbidden, "The form came from another site or from an earlier login. Nothing was done: "+
+				"reload the page.")
 		default:
 			next(w, r, v)
 		}
@@ -123,7 +124,7 @@ func (s *Server) requireMemberOrigin(next visitorHandler) http.HandlerFunc {
 		}
 		origin := r.Header.Get("Origin")
 		if !isMemberOrigin(snap.status, origin) {
-			s.renderError(w, http.StatusForbidden, "Only the pages of this cluster's members may ask for this.")
+			s.renderError(w, http.StatusForbidden, "Only the pages of this cluster's members may request this view.")
 			return
 		}
 		w.Header().Set("Access-Control-Allow-Origin", origin)
@@ -169,7 +170,7 @@ func (s *Server) handleLogin(w http.ResponseWriter, r *http.Request) {
 			Body: loginPage{User: r.PostForm.Get("user"), To: safeRedirect(r.PostForm.Get("to")), Error: text}})
 	}
 	if err := r.ParseForm(); err != nil || s.crossOrigin.Check(r) != nil {
-		showError(http.StatusBadRequest, "That cannot be read. Try again.")
+		showError(http.StatusBadRequest, "The login form cannot be read. Try again.")
 		return
 	}
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr) // unparsable addresses share a rate limit
@@ -185,7 +186,7 @@ func (s *Server) handleLogin(w http.ResponseWriter, r *http.Request) {
 		showError(refusal.Code.HTTPStatus(), formatSentence(refusal.Message))
 	default:
 		s.log.Warn("cannot check a password", "err", err)
-		showError(http.StatusServiceUnavailable, "The password cannot be checked now: pgha logs on this node says why.")
+		showError(http.StatusServiceUnavailable, "The password cannot be checked now: pgha logs on this node shows why.")
 	}
 }
 
@@ -196,7 +197,7 @@ func (s *Server) handleLoginLink(w http.ResponseWriter, r *http.Request) {
 		_, err = s.startSession(w, caller)
 	}
 	if err != nil {
-		s.renderError(w, http.StatusForbidden, "This link was used, or is too old: pgha page on a data node makes a new one.")
+		s.renderError(w, http.StatusForbidden, "This link was already used or has expired: pgha page on a data node creates a new one.")
 		return
 	}
 	http.Redirect(w, r, "/", http.StatusSeeOther)

@@ -57,12 +57,12 @@ func (s *Server) renderUnavailable(w http.ResponseWriter, r *http.Request, v vis
 	}
 	s.log.Warn("cannot read the status for the page", "err", err)
 	p := s.newPage(v, s.cache.lastStatus())
-	text := "This node cannot tell the cluster's status now. Ask another one, or see why: pgha logs."
+	text := "This node cannot determine the cluster's status. Try another node, or find the cause: pgha logs."
 	var refusal *cluster.Error
 	if errors.As(err, &refusal) {
 		text = formatSentence(refusal.Message)
 	}
-	p.Title, p.Health, p.Live, p.Body = "Cannot tell", "unknown", refreshSeconds, text
+	p.Title, p.Health, p.Live, p.Body = "Status unknown", "unknown", refreshSeconds, text
 	s.render(w, http.StatusServiceUnavailable, "message", p)
 }
 

@@ -48,7 +48,7 @@ type runTracker struct {
 func (r *runTracker) start(ctx context.Context, kind, title, actor string, req json.RawMessage) (string, error) {
 	id, err := uuid.NewRandom()
 	if err != nil {
-		return "", fmt.Errorf("make id of operation: %w", err)
+		return "", fmt.Errorf("generate operation ID: %w", err)
 	}
 	op := &run{ID: id.String(), Title: title, Actor: actor, Began: time.Now()}
 	r.mu.Lock()
@@ -60,7 +60,7 @@ func (r *runTracker) start(ctx context.Context, kind, title, actor string, req j
 		}
 	}
 	if active >= maxConcurrentRuns {
-		return "", errors.New("other operations that were begun on this page are still under way: wait until they have ended")
+		return "", errors.New("other operations started from this page are still running: wait for them to finish")
 	}
 	r.runs = append(r.runs, op)
 	if excess := len(r.runs) - maxRetainedRuns; excess > 0 {
@@ -88,7 +88,7 @@ func (r *runTracker) execute(ctx context.Context, op *run, kind string, req json
 	case errors.As(err, &opErr):
 		op.Error, op.Left = opErr.Err.Error(), opErr.Left
 	case err != nil:
-		op.Error, op.Left = err.Error(), "look at the cluster's status and events"
+		op.Error, op.Left = err.Error(), "check the cluster's status and events"
 	}
 }
 
@@ -110,7 +110,8 @@ func (r *runTracker) get(id string) (run, bool) {
 func (s *Server) handleRun(w http.ResponseWriter, r *http.Request, v visitor) {
 	op, ok := s.runs.get(r.PathValue("id"))
 	if !ok {
-		s.renderError(w, http.StatusNotFound, "This page has begun no such operation, or pgha has started again since. The events say how it ended.")
+		s.renderError(w, http.StatusNotFound, "This operation was not started from this page, or pgha has restarted since. "+
+			"See the events for its result.")
 		return
 	}
 	p := s.newPage(v, s.cache.lastStatus())

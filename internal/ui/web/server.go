@@ -204,8 +204,8 @@ type link struct{ Name, Origin string }
 func (s *Server) render(w http.ResponseWriter, status int, name string, p page) {
 	var b bytes.Buffer
 	if err := s.pages[name].Execute(&b, p); err != nil {
-		s.log.Error("cannot write page", "page", name, "err", err)
-		http.Error(w, "This page cannot be shown: pgha logs says why.", http.StatusInternalServerError)
+		s.log.Error("cannot render page", "page", name, "err", err)
+		http.Error(w, "This page cannot be displayed: pgha logs shows why.", http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Security-Policy", s.contentSecurityPolicy()) // the members may have just been loaded

@@ -72,7 +72,7 @@ func headline(h api.Health) string {
 	case api.NoLeader:
 		return "No primary"
 	}
-	return "Cannot tell"
+	return "Status unknown"
 }
 
 // buildOverview returns the content of the main page. It is pure.
@@ -129,17 +129,17 @@ func formatSentence(text string) string {
 
 // buildSummary describes whether clients can write and whether data is at risk.
 func buildSummary(s api.Status) []summaryItem {
-	writes := summaryItem{"bad", "Writes", "nobody can write"}
+	writes := summaryItem{"bad", "Writes", "none; clients cannot write"}
 	switch g := s.Gate; {
 	case s.Health == api.Unknown:
-		writes = summaryItem{"idle", "Writes", "not known here"}
+		writes = summaryItem{"idle", "Writes", "unknown to this node"}
 	case s.Leader == "":
 	case g != nil && !g.Unknown && !g.Open:
-		writes.Text = fmt.Sprintf("%s is the primary, and its gate is shut: %s", s.Leader, g.Why)
+		writes.Text = fmt.Sprintf("%s is fenced: %s", s.Leader, g.Why)
 	case g != nil && g.Unknown:
-		writes = summaryItem{"warn", "Writes", fmt.Sprintf("%s is the primary; its pgha does not answer", s.Leader)}
+		writes = summaryItem{"warn", "Writes", fmt.Sprintf("%s, but its pgha daemon does not answer", s.Leader)}
 	default:
-		writes = summaryItem{"good", "Writes", s.Leader + " takes them"}
+		writes = summaryItem{"good", "Writes", s.Leader + " accepts writes"}
 	}
 	data := summaryItem{"good", "Data", s.Promise.Text}
 	switch {
@@ -256,9 +256,9 @@ func childText(c api.ChildReport) string {
 	switch c.Restarts {
 	case 0:
 	case 1:
-		text += ", started again once"
+		text += ", restarted once"
 	default:
-		text += fmt.Sprintf(", started again %d times", c.Restarts)
+		text += fmt.Sprintf(", restarted %d times", c.Restarts)
 	}
 	return text
 }
