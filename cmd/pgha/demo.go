@@ -16,6 +16,7 @@ import (
 	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node/install"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/setup"
 )
 
@@ -34,7 +35,11 @@ func runDemo(c *cli.Context) (err error) {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
-	if missing := install.MissingPackages(host.RoleData, 0); len(missing) > 0 {
+	missing := install.MissingPackages(host.RoleData, 0)
+	if _, err := os.Stat(pgbackrest.Program); err != nil {
+		missing = append(missing, host.Package{Name: "pgbackrest", Purpose: "creates backups"})
+	}
+	if len(missing) > 0 {
 		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo installs %s with the distribution's package manager. Continue?",
 			setup.PackageNames(missing))); err != nil {
 			return err
@@ -154,7 +159,7 @@ func (d *demo) createCluster(ctx context.Context) error {
 		return err
 	}
 	d.progress.printf("n1$ pgha init")
-	r, err := d.bed.Init(ctx, "n1")
+	r, err := d.bed.Init(ctx, "n1", "--backups") // the default, except with the lab's --no-service
 	if err != nil {
 		return err
 	}
@@ -166,6 +171,10 @@ func (d *demo) createCluster(ctx context.Context) error {
 	if _, err := d.bed.Join(ctx, "witness", r.Witness.Token, "--witness"); err != nil {
 		return err
 	}
+	d.progress.printf("waiting for the first backup, which starts automatically")
+	if _, err := d.bed.WaitStatus(ctx, "n1", "the first backup", isFirstBackupOver); err != nil {
+		return err
+	}
 	s, err := d.bed.WaitHealthy(ctx, "n1")
 	if err != nil {
 		return err
@@ -173,6 +182,12 @@ func (d *demo) createCluster(ctx context.Context) error {
 	d.progress.printf("n1$ pgha status")
 	showDemoStatus(d.out, s)
 	return d.bed.CreateApp(ctx, "n1")
+}
+
+// isFirstBackupOver reports whether the first backup has completed or failed. A failure, such as a lack of disk space, appears in
+// the status and must not block the demo.
+func isFirstBackupOver(s api.Status) bool {
+	return s.Backups != nil && (s.Backups.LastFull != nil || s.Backups.Problem != "")
 }
 
 // checkProxies verifies that port 5432 of every data node routes to the primary.
