@@ -58,7 +58,7 @@ PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/
 
 .DEFAULT_GOAL := help
 .PHONY: help install package release build demo unit test test-full scenario race debian13 major soak lifetime scan bench fuzz \
-	go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
+	screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -87,6 +87,11 @@ release: ## build release artifacts in dist/: binaries, packages, an apt reposit
 
 demo: build ## start a three-node cluster on this machine and kill its primary
 	$(SUDO) $(BIN) demo --yes
+
+screenshot: deps build ## save the web page after a real failover as docs/images/failover.png
+	@mkdir -p docs/images
+	PGHA_FAILOVER_IMAGE=$(abspath bin/failover.png) $(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestFailoverScreenshot$$' ./tests/day2
+	cp bin/failover.png docs/images/failover.png
 
 unit: go-version ## run go test ./... without privileges; root runs it as the user nobody
 	tests/unprivileged.sh $(GO) test ./...
