@@ -49,7 +49,7 @@ func TestScrapeFiles(t *testing.T) {
 
 func TestScrapeFilesRejectInvalidInput(t *testing.T) {
 	s := ScrapeConfig{Cluster: "main", Targets: []Target{{"n1", "10.0.0.11:8432"}}}
-	if _, err := s.Files("pgha"); err == nil || !strings.Contains(err.Error(), "no absolute path") {
+	if _, err := s.Files("pgha"); err == nil || !strings.Contains(err.Error(), "not an absolute path") {
 		t.Errorf("a relative path: %v", err)
 	}
 	s.Targets = nil
