@@ -12,7 +12,7 @@
     const at = m.indexOf("=");
     return { name: m.slice(0, at), origin: m.slice(at + 1) };
   });
-  const homeName = document.querySelector(".seen")?.textContent.match(/^as (\S+)/)?.[1] || "This node";
+  const homeName = document.querySelector(".seen")?.textContent.match(/^seen by ([^,]+)/)?.[1] || "This node";
   let lastResponseAt = new Date(); // when this page's own node last answered
   let probing = false;
   let shownNode = homeName; // the node whose view is displayed
@@ -101,7 +101,7 @@
     const since = lastResponseAt.toLocaleTimeString([], { hour12: false });
     const parts = [document.createElement("b"), ""];
     parts[0].textContent = `${homeName} has not answered since ${since}. `;
-    parts[1] = from ? `This is what ${from.name} sees. ` : "What you see is from then: no other node answers this page either. A browser that has not accepted another node's certificate yet cannot ask it; open it yourself: ";
+    parts[1] = from ? `Showing the status from ${from.name}. ` : "The status below is stale, because no other node answers either. Your browser may first need to accept another node's certificate; open its page: ";
     const links = (from ? [from] : members).flatMap((m) => {
       const a = document.createElement("a");
       a.href = m.origin + "/";
@@ -160,6 +160,8 @@
   };
   const clock = (at, withSeconds) => new Date(at * 1000).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", second: withSeconds ? "2-digit" : undefined, hour12: false });
   const steps = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10000, 20000, 50000, 100000];
+  // Whole-number axis steps, so that no two ticks round to the same label.
+  const axisSteps = { count: { incrs: steps }, bytes: { incrs: Array.from({ length: 50 }, (_, i) => 2 ** i) } };
   let hour = null; // the latest history response
 
   function plot(figure, chart, times, marks) {
@@ -175,7 +177,7 @@
       scales: { y: { range: (_, low, high) => [0, high > 0 ? high * 1.15 : 1] } },
       axes: [
         { ...axis, size: 24, space: 70, grid: { show: false }, values: (_, all) => all.map((at) => clock(at, all.length > 1 && all[1] - all[0] < 60)) },
-        { ...axis, size: 52, space: 32, grid: { stroke: colour("edge"), width: 1 }, ...(chart.unit === "count" ? { incrs: steps } : {}), values: (_, all) => all.map(format) },
+        { ...axis, size: 52, space: 32, grid: { stroke: colour("edge"), width: 1 }, ...axisSteps[chart.unit], values: (_, all) => all.map(format) },
       ],
       series: [{}, { stroke: colour("lead"), width: 1.6, fill: colour("lead-tint"), points: { show: false } }],
       hooks: {

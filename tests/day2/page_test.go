@@ -34,7 +34,7 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 	b.awaitText(".refusal", "Wrong user or password")
 	login(password)
 	b.awaitText("h1", "Healthy")
-	b.awaitText(".facts", from+" takes them")
+	b.awaitText(".facts", from+" accepts writes")
 	b.do(chromedp.WaitVisible(chromedp.CSS(".plot canvas")))
 	if hosts := b.requestedHosts(); !slices.Equal(hosts, []string{r.Addr(from) + ":8432"}) {
 		t.Errorf("the page has asked %v", hosts)
@@ -43,19 +43,19 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 
 	// The password grants read-only access. Actions need a link issued on a data node.
 	b.click("Switch over")
-	b.awaitText(".warning", "for looking only")
+	b.awaitText(".warning", "read-only")
 	var link api.PageLink
 	clustertest.Decode(t, r.MustRun(t, from, "page", "--json"), &link)
 	b.open(link.URL)
 	b.click("Switch over")
-	b.awaitText("main", "What clients notice")
+	b.awaitText("main", "Effect on clients")
 	b.checkLayouts("ask")
 	b.click("Switch over")
 	b.awaitText("main", "takes writes")
 	b.awaitText("main", "Done.")
 	b.saveScreenshot("done")
-	b.click("The cluster's page")
-	b.awaitText(".facts", to+" takes them")
+	b.click("Back to overview")
+	b.awaitText(".facts", to+" accepts writes")
 	r.awaitEvent(t, "witness", api.EventOperation, "", "switchover is done")
 	r.AwaitCommit(t, w)
 
@@ -68,7 +68,7 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 	}
 	b.awaitText("#away", to+" has not answered since")
 	b.checkLayouts("failing")
-	b.awaitText(".facts", from+" takes them")
+	b.awaitText(".facts", from+" accepts writes")
 	b.awaitText("h1", "Degraded")
 	b.awaitText(".todo", "bring back "+to)
 	b.checkLayouts("degraded")
@@ -76,7 +76,7 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 	if err := r.PowerOn(t.Context(), to); err != nil {
 		t.Fatal(err)
 	}
-	b.awaitText(".seen", "as "+to+" sees it")
+	b.awaitText(".seen", "seen by "+to+",")
 	b.awaitText("h1", "Healthy")
 	if !runAction(b, chromedp.Evaluate[bool](`document.getElementById("away").hidden`)) {
 		t.Error("the page still says that its node does not answer")

@@ -72,7 +72,7 @@ func planAction(action string, s api.Status) (p actionPlan, ok bool) {
 		}
 	case "reload":
 		p.Plan = api.ReloadPlan("")
-		p.Button, p.Command = "Reload", "pgha reload"
+		p.Button, p.Command = "Reload config", "pgha reload"
 	default:
 		return actionPlan{}, false
 	}

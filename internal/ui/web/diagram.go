@@ -147,7 +147,7 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 	}
 	switch {
 	case !m.Reachable:
-		vote.Value, vote.Tone = "unknown", "idle"
+		vote.Tone = "idle"
 	case m.EtcdAway != "":
 		vote.Value, vote.Tone = m.EtcdAway, "bad"
 	}
@@ -177,10 +177,12 @@ func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
 
 func voteText(m api.MemberStatus) string {
 	switch {
+	case !m.Reachable && m.Etcd == "voter":
+		return "voter (down)"
 	case m.EtcdLeader:
 		return "etcd leader"
 	case m.Etcd == "voter":
-		return "votes"
+		return "voter"
 	case m.Etcd == "learner":
 		return "learner"
 	}
@@ -189,7 +191,7 @@ func voteText(m api.MemberStatus) string {
 
 // gateRow shows whether the node's gate admits writes.
 func gateRow(s api.Status, m api.MemberStatus) row {
-	r := row{Icon: "shut", Title: "Gate", Value: "writes blocked", Tone: "idle"}
+	r := row{Icon: "shut", Title: "Fencing", Value: "writes blocked", Tone: "idle"}
 	g := s.Gate
 	switch {
 	case g == nil:
@@ -198,9 +200,9 @@ func gateRow(s api.Status, m api.MemberStatus) row {
 	case g.Unknown:
 		r.Value, r.Tone = "lease expiring", "bad"
 	case g.Open:
-		r.Icon, r.Value, r.Tone = "open", "open, "+formatSeconds(g.Remaining)+" left", "good"
+		r.Icon, r.Value, r.Tone = "open", "holds write lease", "good"
 	default:
-		r.Value, r.Tone = "shut", "bad"
+		r.Value, r.Tone = "fenced", "bad"
 	}
 	return r
 }
@@ -351,7 +353,7 @@ func altText(s api.Status) string {
 		parts = append(parts, text)
 	}
 	if s.Gate != nil {
-		parts = append(parts, "the gate is "+s.Gate.GateText())
+		parts = append(parts, "fencing: "+s.Gate.GateText())
 	}
 	return strings.Join(parts, "; ") + "."
 }

@@ -65,6 +65,6 @@ func (s *Server) handleDoctor(w http.ResponseWriter, r *http.Request, v visitor)
 		return
 	}
 	p := s.newPage(v, s.cache.lastStatus())
-	p.Title, p.Body = "Check", doctorPage{at, findings}
+	p.Title, p.Body = "Doctor", doctorPage{at, findings}
 	s.render(w, http.StatusOK, "doctor", p)
 }

@@ -15,7 +15,8 @@ type textSpan struct {
 
 // knownCommands maps the commands that appear in advice to their possible arguments.
 var knownCommands = map[string][]string{
-	"pgha cert": {"list", "renew", "ca"}, "pgha config": {"set", "show", "history"},
+	"pgha backup": {"on", "off", "now", "list", "check", "key", "STORE"},
+	"pgha cert":   {"list", "renew", "ca"}, "pgha config": {"set", "show", "history"},
 	"pgha doctor": nil, "pgha events": nil, "pgha failover": nil,
 	"pgha firewall": {"show", "confirm", "cancel", "apply", "allow"}, "pgha join": nil,
 	"pgha logs":        {"pgha", "etcd", "patroni", "postgres", "haproxy"},

@@ -223,7 +223,7 @@ func TestActions(t *testing.T) {
 		"reload": {healthy(), "link", "reload", with("node", ""), nil, 303, "/page/runs/", "reload {}"},
 		"by certificate": {healthy(), "certificate", "switchover", validForm,
 			nil, 303, "/page/runs/", `switchover {"target":"n2"}`},
-		"by password":     {healthy(), "password", "switchover", validForm, nil, 403, "for looking only", ""},
+		"by password":     {healthy(), "password", "switchover", validForm, nil, 403, "login is read-only", ""},
 		"without a token": {healthy(), "link", "switchover", with("token", ""), nil, 403, "Nothing was done", ""},
 		"with another's token": {healthy(), "link", "switchover", with("token", strings.Repeat("0", 64)),
 			nil, 403, "Nothing was done", ""},
@@ -281,7 +281,7 @@ func waitForRun(t *testing.T, b *browser, path, want string) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		_, text, _ := b.get(path)
-		if strings.Contains(text, "Under way") {
+		if strings.Contains(text, "Running since") {
 			continue
 		}
 		if !strings.Contains(text, want) || !strings.Contains(text, "switching over from n1") {
@@ -304,15 +304,15 @@ func TestRunOutlivesRequest(t *testing.T) {
 	for range maxConcurrentRuns - 1 {
 		b.post("/page/do/switchover", form)
 	}
-	if code, text, _ := b.post("/page/do/switchover", form); code != http.StatusConflict || !strings.Contains(text, "still under way") {
+	if code, text, _ := b.post("/page/do/switchover", form); code != http.StatusConflict || !strings.Contains(text, "still running") {
 		t.Errorf("one operation too many: %d %s", code, text)
 	}
-	if _, text, _ := b.get(at); !strings.Contains(text, "Under way") {
+	if _, text, _ := b.get(at); !strings.Contains(text, "Running since") {
 		t.Errorf("the operation is not shown: %s", text)
 	}
 	close(f.hold)
-	waitForRun(t, b, at, "Not done: n2 is not in sync <br>State now: n1 is the primary")
-	if code, text, _ := b.get("/page/runs/unknown"); code != http.StatusNotFound || !strings.Contains(text, "The events say") {
+	waitForRun(t, b, at, "Failed: n2 is not in sync <br>Current state: n1 is the primary")
+	if code, text, _ := b.get("/page/runs/unknown"); code != http.StatusNotFound || !strings.Contains(text, "See the events") {
 		t.Errorf("an unknown operation: %d %s", code, text)
 	}
 }
@@ -359,7 +359,7 @@ func TestStatusErrorPage(t *testing.T) {
 		err      error
 		wantText string
 	}{
-		"an error":  {errors.New("dial unix /run/pgha/pgha.sock"), "cannot tell the cluster"},
+		"an error":  {errors.New("dial unix /run/pgha/pgha.sock"), "cannot determine the cluster"},
 		"a refusal": {&cluster.Error{Code: cluster.CodeUnavailable, Message: "this node is starting"}, "This node is starting."},
 	} {
 		b := newBrowser(t, &fakeDaemon{err: tc.err})

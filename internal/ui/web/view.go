@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -21,8 +22,8 @@ type overviewPage struct {
 	Facts           []summaryItem
 	ToDo            []advice
 	Pictures        []diagram
-	ReadWrite       []string
-	ReadOnly        []string
+	ReadWrite       []endpoint
+	ReadOnly        []endpoint
 	Charts          []chart
 	Failovers       []failoverView
 	Events          []api.Event
@@ -84,7 +85,7 @@ func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now t
 	v := overviewPage{
 		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Health: healthClass(s.Health),
 		Headline: headline(s.Health), Verdict: formatSentence(s.Verdict),
-		Facts: buildSummary(s), ReadWrite: s.ReadWrite, ReadOnly: s.ReadOnly, Events: events,
+		Facts: buildSummary(s), ReadWrite: buildEndpoints(s, s.ReadWrite), ReadOnly: buildEndpoints(s, s.ReadOnly), Events: events,
 		Buttons: actionButtons(s), Charts: buildCharts(samples),
 	}
 	for _, t := range s.ToDo {
@@ -129,17 +130,17 @@ func formatSentence(text string) string {
 
 // buildSummary describes whether clients can write and whether data is at risk.
 func buildSummary(s api.Status) []summaryItem {
-	writes := summaryItem{"bad", "Writes", "none; clients cannot write"}
+	writes := summaryItem{"bad", "Primary", "none; clients cannot write"}
 	switch g := s.Gate; {
 	case s.Health == api.Unknown:
-		writes = summaryItem{"idle", "Writes", "unknown to this node"}
+		writes = summaryItem{"idle", "Primary", "unknown to this node"}
 	case s.Leader == "":
 	case g != nil && !g.Unknown && !g.Open:
 		writes.Text = fmt.Sprintf("%s is fenced: %s", s.Leader, g.Why)
 	case g != nil && g.Unknown:
-		writes = summaryItem{"warn", "Writes", fmt.Sprintf("%s, but its pgha daemon does not answer", s.Leader)}
+		writes = summaryItem{"warn", "Primary", fmt.Sprintf("%s, but its pgha daemon does not answer", s.Leader)}
 	default:
-		writes = summaryItem{"good", "Writes", s.Leader + " accepts writes"}
+		writes = summaryItem{"good", "Primary", s.Leader + " accepts writes"}
 	}
 	data := summaryItem{"good", "Data", s.Promise.Text}
 	switch {
@@ -157,10 +158,10 @@ func buildSummary(s api.Status) []summaryItem {
 	}
 	if lines := s.Backups.Lines(s.At); len(lines) > 0 {
 		tone := "good"
-		if s.Backups.LastFull == nil || len(s.Backups.Conditions(s.At)) > 0 {
+		if s.Backups.LastFull == nil || len(s.Backups.Conditions(s.At)) > 0 || len(s.Backups.Disks) > 0 {
 			tone = "warn"
 		}
-		out = append(out, summaryItem{tone, "Backups", lines[0]})
+		out = append(out, summaryItem{tone, "Backups", lines[0] + localBackupWarning(s)})
 		if c := s.Backups.Check; s.Backups.LastFull != nil {
 			tone := "good"
 			if c == nil || c.Problem != "" || c.FilesOnly != "" {
@@ -171,6 +172,36 @@ func buildSummary(s api.Status) []summaryItem {
 	}
 	if s.Planned != nil {
 		out = append(out, summaryItem{"idle", "Planned", s.Planned.String()})
+	}
+	return out
+}
+
+// localBackupWarning returns a suffix for the backup summary if the backups are only on the data nodes' disks.
+func localBackupWarning(s api.Status) string {
+	if len(s.Backups.Disks) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	for _, m := range s.Members {
+		if !m.Reachable && slices.Contains(s.Backups.Disks, m.Name) {
+			fmt.Fprintf(&b, "; the copy on %s is unreachable", m.Name)
+		}
+	}
+	return b.String() + "; no off-site copy: pgha backup on STORE"
+}
+
+// endpoint is an address that clients connect to.
+type endpoint struct {
+	Address string
+	Down    bool // its node is unreachable
+}
+
+func buildEndpoints(s api.Status, addresses []string) []endpoint {
+	var out []endpoint
+	for _, address := range addresses {
+		parsed, err := netip.ParseAddrPort(address)
+		down := err == nil && slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return !m.Reachable && m.Addr == parsed.Addr() })
+		out = append(out, endpoint{address, down})
 	}
 	return out
 }
@@ -281,7 +312,8 @@ func actionButtons(s api.Status) []button {
 	if s.Health == api.Unknown {
 		return nil
 	}
-	if s.Leader != "" {
+	isReplica := func(m api.MemberStatus) bool { return m.Reachable && m.Postgres == "replica" }
+	if s.Leader != "" && slices.ContainsFunc(s.Members, isReplica) {
 		out = append(out, button{"switchover", "Switch over"})
 	}
 	inMaintenance := ""
@@ -295,5 +327,5 @@ func actionButtons(s api.Status) []button {
 	} else {
 		out = append(out, button{"maintenance-enter", "Maintenance"})
 	}
-	return append(out, button{"reload", "Reload"})
+	return append(out, button{"reload", "Reload config"})
 }

@@ -1,6 +1,8 @@
 package web
 
 import (
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -75,14 +77,14 @@ func TestBuildSummary(t *testing.T) {
 		s    api.Status
 		want string
 	}{
-		"healthy":                {healthy(), "good Writes: n1 takes them; good Data: synchronous: every acknowledged commit is on n1 and n2"},
-		"no primary":             {primaryDown(), "bad Writes: nobody can write; warn Data: synchronous; there is no primary now"},
-		"one node left":          {degraded(), "good Writes: n2 takes them; bad Data at risk: synchronous, but no replica is in sync now: commits are on n2 alone"},
-		"a shut gate":            {closed, "bad Writes: n1 is the primary, and its gate is shut: no commit within the promise; good Data: synchronous: every acknowledged commit is on n1 and n2"},
-		"a primary without pgha": {unreachable, "warn Writes: n1 is the primary; its pgha does not answer; good Data: synchronous: every acknowledged commit is on n1 and n2"},
-		"a restore that failed": {backedUp, "good Writes: n1 takes them; good Data: synchronous: every acknowledged commit is on n1 and n2; " +
+		"healthy":                {healthy(), "good Primary: n1 accepts writes; good Data: synchronous: every acknowledged commit is on n1 and n2"},
+		"no primary":             {primaryDown(), "bad Primary: none; clients cannot write; warn Data: synchronous; there is no primary now"},
+		"one node left":          {degraded(), "good Primary: n2 accepts writes; bad Data at risk: synchronous, but no replica is in sync now: commits are on n2 alone"},
+		"a shut gate":            {closed, "bad Primary: n1 is fenced: no commit within the promise; good Data: synchronous: every acknowledged commit is on n1 and n2"},
+		"a primary without pgha": {unreachable, "warn Primary: n1, but its pgha daemon does not answer; good Data: synchronous: every acknowledged commit is on n1 and n2"},
+		"a restore that failed": {backedUp, "good Primary: n1 accepts writes; good Data: synchronous: every acknowledged commit is on n1 and n2; " +
 			"warn Backups: " + backedUp.Backups.Lines(backedUp.At)[0] + "; warn Restore check: " + backedUp.Backups.CheckText()},
-		"a node that starts": {unknown, "idle Writes: not known here"},
+		"a node that starts": {unknown, "idle Primary: unknown to this node"},
 	} {
 		var got []string
 		for _, f := range buildSummary(tc.s) {
@@ -164,5 +166,41 @@ func TestAdviceShowsSeverity(t *testing.T) {
 	got := buildOverview(s, nil, history, s.At).ToDo
 	if len(got) != 2 || got[0].Severity != api.SeverityCritical || got[1].Severity != "" {
 		t.Errorf("to-do list = %+v, want a critical line and a line without severity", got)
+	}
+}
+
+func TestOverviewShowsUnreachableReplica(t *testing.T) {
+	for _, down := range []bool{false, true} {
+		s := healthy()
+		replica := &s.Members[1]
+		replica.Reachable = !down
+		s.ReadWrite = []string{netip.AddrPortFrom(s.Members[0].Addr, 5432).String(), netip.AddrPortFrom(replica.Addr, 5432).String()}
+		s.Backups = &api.Backups{On: true, Disks: []string{"n1", "n2"}}
+		v := buildOverview(s, nil, nil, s.At)
+		if v.ReadWrite[0].Down || v.ReadWrite[1].Down != down {
+			t.Errorf("down=%t: endpoints = %+v", down, v.ReadWrite)
+		}
+		if slices.Contains(v.Buttons, button{"switchover", "Switch over"}) == down {
+			t.Errorf("down=%t: buttons = %+v", down, v.Buttons)
+		}
+		if got := voteText(*replica); (got == "voter (down)") != down {
+			t.Errorf("down=%t: etcd role = %q", down, got)
+		}
+		if got := localBackupWarning(s); strings.Contains(got, "the copy on n2 is unreachable") != down {
+			t.Errorf("down=%t: backup warning = %q", down, got)
+		}
+	}
+}
+
+func TestSummaryWarnsWithoutOffSiteBackup(t *testing.T) {
+	for tone, disks := range map[string][]string{"good": nil, "warn": {"n1", "n2"}} {
+		s := healthy()
+		last := &api.Backup{Started: s.At, Ended: s.At}
+		s.Backups = &api.Backups{On: true, Disks: disks, Since: s.At, KeyShown: s.At, Looked: s.At, LastFull: last, Last: last}
+		items := buildSummary(s)
+		got := items[slices.IndexFunc(items, func(i summaryItem) bool { return i.Label == "Backups" })]
+		if got.Tone != tone || strings.Contains(got.Text, "no off-site copy") != (disks != nil) {
+			t.Errorf("backups on disks %v = %+v, want tone %s", disks, got, tone)
+		}
 	}
 }
