@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"pgha/api"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 )
 
@@ -29,13 +30,11 @@ func TestFailoverScreenshot(t *testing.T) {
 	w, err := r.StartWriter(t.Context(), r.NextID(), from, to)
 	clustertest.Must(t, err)
 	defer w.Stop()
-	r.AwaitCommit(t, w)
-	time.Sleep(chartFillTime)
+	r.fillCharts(t, w)
 
 	clustertest.Must(t, r.PowerOff(from))
 	r.AwaitStatus(t, to, "the failover", func(s api.Status) bool { return s.Leader == to })
-	r.AwaitCommit(t, w)
-	time.Sleep(chartFillTime)
+	r.fillCharts(t, w)
 
 	b := openBrowser(t, r)
 	var link api.PageLink
@@ -47,7 +46,16 @@ func TestFailoverScreenshot(t *testing.T) {
 	// Crop the page above the node details and events.
 	height := runAction(b, chromedp.Evaluate[int64](`Math.floor(document.getElementById("h-nodes").closest("section").offsetTop)`))
 	b.do(chromedp.EmulateViewport(1240, height))
-	time.Sleep(time.Second) // the charts are redrawn after a resize
+	b.open("https://" + r.Addr(to) + ":8432/") // draws the charts at the final size
+	b.do(chromedp.WaitVisible(chromedp.CSS(".plot canvas")))
 	path := cmp.Or(os.Getenv("PGHA_FAILOVER_IMAGE"), filepath.Join(t.ArtifactDir(), "failover.png"))
 	clustertest.Must(t, os.WriteFile(path, runAction(b, chromedp.CaptureScreenshot()), 0o644))
+}
+
+// fillCharts waits until the client has kept committing for chartFillTime.
+func (r *testRig) fillCharts(t *testing.T, w *testbed.Writer) {
+	t.Helper()
+	for start := time.Now(); time.Since(start) < chartFillTime; {
+		r.AwaitCommit(t, w)
+	}
 }

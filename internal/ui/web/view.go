@@ -200,8 +200,8 @@ func buildEndpoints(s api.Status, addresses []string) []endpoint {
 	var out []endpoint
 	for _, address := range addresses {
 		parsed, err := netip.ParseAddrPort(address)
-		down := err == nil && slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return !m.Reachable && m.Addr == parsed.Addr() })
-		out = append(out, endpoint{address, down})
+		isDown := func(m api.MemberStatus) bool { return !m.Reachable && m.Addr == parsed.Addr() }
+		out = append(out, endpoint{address, err == nil && slices.ContainsFunc(s.Members, isDown)})
 	}
 	return out
 }
