@@ -2,15 +2,34 @@
 package docs
 
 import (
+	"cmp"
 	"embed"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 //go:embed *.md runbooks/*.md
 var pages embed.FS
+
+//go:embed aliases.txt
+var aliasFile string
+
+// aliases maps search terms and former names to topics.
+var aliases = sync.OnceValue(func() map[string]string {
+	targets := map[string]string{}
+	for line := range strings.Lines(aliasFile) {
+		if target, names, ok := strings.Cut(line, ":"); ok && line[0] != '#' {
+			for _, name := range strings.Fields(names) {
+				targets[name] = target
+			}
+		}
+	}
+	return targets
+})
 
 // Topics lists the page names that Find accepts.
 func Topics() []string {
@@ -20,6 +39,9 @@ func Topics() []string {
 	}
 	return out
 }
+
+// HasTopic reports whether name is a page or an alias.
+func HasTopic(name string) bool { return aliases()[name] != "" || slices.Contains(Topics(), name) }
 
 // pagePaths returns the paths of all pages, runbooks last.
 func pagePaths() []string {
@@ -35,93 +57,94 @@ func pagePaths() []string {
 	return out
 }
 
-// redirects maps old page and section names to their replacements. Alert rules exported by earlier versions still use the old names.
-var redirects = map[string]string{
-	"operators-guide":          "status",
-	"checksums":                "reinit#switch-data-checksums-on",
-	"lost-majority":            "recover#most-nodes-are-lost-for-good",
-	"one-node-after-power-cut": "recover#after-a-power-cut-only-one-node-comes-back",
-	"restored-vm":              "recover#a-vm-was-put-back-from-a-snapshot",
-	"rotate-ca":                "rotate#replace-the-certificate-authority",
-	"rotate-secrets":           "rotate",
-	"snapshots":                "recover#snapshots-of-the-clusters-state",
-	"wiped-disk":               "replace-a-vm",
-	"witness-lost":             "replace-a-vm",
-
-	"backups":                          "backups", // the page, not a section of another page
-	"connecting":                       "connect",
-	"failover":                         "status#the-gate",
-	"pgha-init":                        "requirements#profiles-and-distances",
-	"status-line-by-line":              "status",
-	"troubleshooting-by-message":       "messages",
-	"what-happens-when-something-dies": "failures",
-}
-
 // Title returns a page's first line.
 func Title(topic string) string {
 	title, _, _ := strings.Cut(Find(topic), "\n")
 	return strings.TrimLeft(title, "# ")
 }
 
-// Find returns a page or section as text, or "" if there is none. topic is a page path or name with an optional "#SECTION", or
-// only a section name. Old names are redirected.
+// Find returns a page or section as text, or "" if there is none. topic is a page's path or name with an optional "#SECTION",
+// a section's name, or an entry of aliases.txt. Case does not matter.
 func Find(topic string) string {
-	name, section, _ := strings.Cut(strings.TrimPrefix(topic, "docs/"), "#")
-	name = strings.TrimSuffix(name, ".md")
+	name, anchor, _ := strings.Cut(strings.ToLower(topic), "#")
 	if name == "" {
 		return ""
 	}
-	for _, file := range pagePaths() {
-		if bare := strings.TrimSuffix(file, ".md"); name == bare || name == path.Base(bare) {
-			return renderSection(file, section)
-		}
-	}
-	target, redirected := redirects[path.Base(name)]
-	if section == "" && redirected {
+	name = strings.TrimSuffix(path.Base(name), ".md")
+	if target := aliases()[strings.TrimSuffix(name+"#"+anchor, "#")]; target != "" {
 		return Find(target)
 	}
-	if section == "" {
-		section = name
-	} else if !redirected {
-		return ""
-	}
-	if moved := redirects[section]; moved != "" {
-		return Find(moved)
-	}
 	for _, file := range pagePaths() {
-		if text := renderSection(file, section); text != "" {
+		if strings.EqualFold(name+".md", path.Base(file)) {
+			return renderSection(file, anchor)
+		}
+	}
+	if anchor == "" {
+		return findSection(name)
+	}
+	if page := aliases()[name]; page != "" { // the page was renamed or split
+		return cmp.Or(Find(page+"#"+anchor), Find(anchor), Find(page))
+	}
+	return ""
+}
+
+// findSection returns the first section of any page that has, or formerly had, the anchor.
+func findSection(anchor string) string {
+	for _, file := range pagePaths() {
+		if text := renderSection(file, anchor); text != "" {
 			return text
 		}
 	}
-	return Find(target)
+	for _, alias := range slices.Sorted(maps.Keys(aliases())) {
+		if strings.HasSuffix(alias, "#"+anchor) {
+			return Find(alias)
+		}
+	}
+	return ""
+}
+
+// section is a heading with the text up to the next heading of any level.
+type section struct {
+	level               int
+	title, anchor, text string
 }
 
 var notInAnchors = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 
-// renderSection returns a section with its subsections, or the entire page if section is empty.
-func renderSection(file, section string) string {
+// readSections splits a page at its headings.
+func readSections(file string) []section {
 	data, _ := pages.ReadFile(file) // listed by pagePaths; cannot fail
-	var out strings.Builder
-	depth, fenced := 0, false // depth is the section's heading level, once found
+	var sections []section
+	inCode := false
 	for line := range strings.Lines(string(data)) {
 		if strings.HasPrefix(line, "```") {
-			fenced = !fenced
+			inCode = !inCode
 		}
-		title := strings.TrimLeft(line, "#")
-		if level := len(line) - len(title); level > 0 && !fenced {
-			if depth > 0 && level <= depth {
-				break
-			}
-			anchor := notInAnchors.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), "")
-			if depth == 0 && strings.ReplaceAll(anchor, " ", "-") == section {
-				depth = level
-			}
+		if level := len(line) - len(strings.TrimLeft(line, "#")); level > 0 && !inCode || sections == nil {
+			title := strings.TrimSpace(line[level:])
+			anchor := strings.ReplaceAll(notInAnchors.ReplaceAllString(strings.ToLower(title), ""), " ", "-")
+			sections = append(sections, section{level: level, title: title, anchor: anchor})
 		}
-		if depth > 0 || section == "" {
-			out.WriteString(line)
-		}
+		sections[len(sections)-1].text += line
 	}
-	return linkPattern.ReplaceAllStringFunc(out.String(), func(l string) string { return renderLink(file, l) })
+	return sections
+}
+
+// renderSection returns a section with its subsections, or the entire page if anchor is empty.
+func renderSection(file, anchor string) string {
+	sections := readSections(file)
+	first := slices.IndexFunc(sections, func(s section) bool { return anchor == "" || s.anchor == anchor })
+	if first < 0 {
+		return ""
+	}
+	text := sections[first].text
+	for _, s := range sections[first+1:] {
+		if anchor != "" && s.level <= sections[first].level {
+			break
+		}
+		text += s.text
+	}
+	return linkPattern.ReplaceAllStringFunc(text, func(l string) string { return renderLink(file, l) })
 }
 
 var linkPattern = regexp.MustCompile(`\[([^\]]+)\]\(([^)\s]+)\)`)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"regexp"
@@ -47,9 +48,8 @@ func simplifyHelp(commands []*cli.Command) {
 
 // linkManualPages makes each command's help refer to the manual page of the same name, if any.
 func linkManualPages(commands []*cli.Command) {
-	pages := docs.Topics()
 	for _, c := range commands {
-		if slices.Contains(pages, c.Name) {
+		if docs.HasTopic(c.Name) {
 			c.Description = strings.TrimSpace(c.Description + "\n\nMore: pgha help " + c.Name + ".md")
 		}
 	}
@@ -58,7 +58,7 @@ func linkManualPages(commands []*cli.Command) {
 func helpCommand() *cli.Command {
 	return &cli.Command{
 		Name: "help", Aliases: []string{"h"}, ArgsUsage: "[TOPIC]", HideHelpCommand: true,
-		Usage: "explain a command, an alert, a finding of pgha doctor, or another TOPIC: pgha help topics lists them",
+		Usage: "explain a command, alert or check, or search the manual: pgha help topics lists the pages",
 		BashComplete: func(c *cli.Context) {
 			fmt.Fprintln(c.App.Writer, strings.Join(helpTopics(c.App), "\n"))
 		},
@@ -70,10 +70,8 @@ func helpCommand() *cli.Command {
 				return listTopics(c.App.Writer)
 			case isCommandPath(c.App.Commands, c.Args().Slice()):
 				return c.App.RunContext(c.Context, slices.Concat([]string{"pgha"}, c.Args().Slice(), []string{"--help"}))
-			case c.NArg() > 1:
-				return fmt.Errorf("no command %q: see pgha help", strings.Join(c.Args().Slice(), " "))
 			}
-			return printTopic(c.App, c.Args().First())
+			return printTopic(c.App, strings.Fields(strings.Join(c.Args().Slice(), " ")))
 		},
 	}
 }
@@ -90,28 +88,42 @@ func isCommandPath(commands []*cli.Command, words []string) bool {
 	return true
 }
 
-// printTopic prints the help for a doctor check, manual page or alert.
-func printTopic(app *cli.App, topic string) error {
-	check, err := doctor.Find(topic)
-	if err == nil {
-		doctor.Explain(app.Writer, check)
+// printTopic prints the manual page, doctor check or alert runbook that the words name. Otherwise it searches the manual.
+func printTopic(app *cli.App, words []string) error {
+	topic := strings.Join(words, "-")
+	if len(topic) > maxTopicBytes {
+		return fmt.Errorf("the topic is longer than %d bytes: use fewer words", maxTopicBytes)
 	}
-	page := docs.Find(topic)
-	if page == "" {
-		page = docs.Find(alertRunbooks()[topic])
-	}
-	if page == "" && err != nil {
-		if suggestion := suggestName(topic, helpTopics(app)); suggestion != "" {
-			return fmt.Errorf("no help on %q: did you mean pgha help %s?", topic, suggestion)
-		}
-		return fmt.Errorf("no help on %q: pgha help topics lists what there is", topic)
-	}
-	if page != "" && err == nil {
-		fmt.Fprintln(app.Writer)
-	}
+	page := cmp.Or(docs.Find(topic), docs.Find(alertRunbooks()[topic]))
 	fmt.Fprint(app.Writer, page)
-	return nil
+	if check, err := doctor.Find(topic); err == nil {
+		if page != "" {
+			fmt.Fprint(app.Writer, "\n## The check in pgha doctor\n\n")
+		}
+		doctor.Explain(app.Writer, check)
+		return nil
+	}
+	if page != "" {
+		return nil
+	}
+	query := strings.Join(words, " ")
+	if matches := docs.Search(words); len(matches) > 0 {
+		fmt.Fprintf(app.Writer, "Best matches for %q in the manual:\n", query)
+		for _, m := range matches[:min(len(matches), maxSearchResults)] {
+			fmt.Fprintf(app.Writer, "\npgha help %s\n    %s\n", m.Topic, m.Excerpt)
+		}
+		return nil
+	}
+	if suggestion := suggestName(topic, helpTopics(app)); suggestion != "" {
+		return fmt.Errorf("no help on %q: did you mean pgha help %s?", query, suggestion)
+	}
+	return fmt.Errorf("no help on %q: pgha help topics lists the pages", query)
 }
+
+const (
+	maxTopicBytes    = 1000
+	maxSearchResults = 8
+)
 
 var alertRulePattern = regexp.MustCompile(`(?s)- alert: (\w+)\n.*?runbook: (\S+)`)
 
@@ -148,7 +160,7 @@ func listTopics(w io.Writer) error {
 	for _, name := range docs.Topics() {
 		fmt.Fprintf(t, "%s.md\t%s\n", name, docs.Title(name))
 	}
-	fmt.Fprint(t, "\nAlso: each command, each alert by its name, and each check that pgha doctor explain lists.\n")
+	fmt.Fprint(t, "\nA topic can also be a command, an alert, a doctor check, or words to search for.\n")
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)
 	}
@@ -192,7 +204,7 @@ func flagUsageError(err error, flags []cli.Flag, remedy string) error {
 			names = append(names, f.Names()[0])
 		}
 		if suggestion := suggestName(m[1], names); suggestion != "" {
-			return fmt.Errorf("%w: did you mean --%s? Else %s", err, suggestion, remedy)
+			return fmt.Errorf("%w: did you mean --%s? Otherwise %s", err, suggestion, remedy)
 		}
 	}
 	return fmt.Errorf("%w: %s", err, remedy)

@@ -103,7 +103,7 @@ func receiver(d *ast.FuncDecl) string {
 var mayExit = map[string]string{
 	"cmd/pgha/main.go main":               "it returns the command's exit status",
 	"internal/lab/init.go MaybeInit":      "in a host's first process there is no main to return to",
-	"embedded/retry.go recoverIfStopping":     "what it has recovered from may be a fault",
+	"embedded/retry.go recoverIfStopping": "what it has recovered from may be a fault",
 	"packaging/sbom/main.go main":         "it returns the command's exit status",
 	"tests/scan/main.go main":             "it returns the command's exit status",
 	"tests/bench/main.go main":            "it returns the command's exit status",
@@ -205,10 +205,10 @@ func TestNoTodoComments(t *testing.T) {
 	}
 }
 
-// bannedTerms maps terms that the manual does not use to their replacements.
+// bannedTerms maps everyday paraphrases to the standard terms that the manual uses.
 var bannedTerms = map[string]string{
-	`anew`: "again", `[Mm]end(s|ed)?`: "fix", `roster`: "node list", `hand(s|ed|ing)? over`: "switch over",
-	`(a|no|its|the) quorum`: "majority", `a?synchronous standby`: "replica",
+	`anew`: "again", `[Mm]end(s|ed)?`: "fix", `roster`: "member list", `hand(s|ed|ing)? over`: "switch over",
+	`table spaces?`: "tablespace", `order of text`: "collation", `takes writes`: "accepts writes", `[Ss]omebody|[Ww]hoever`: "a noun",
 }
 
 // Operators must be able to find a message's terms in the manual.
