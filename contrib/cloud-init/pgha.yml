@@ -1,5 +1,5 @@
 #cloud-config
-# The user data of all VMs of a cluster, as a template of Terraform: see README.md.
+# Terraform template for the user data of every VM in a cluster. See README.md.
 package_update: true
 write_files:
   - path: /etc/apt/sources.list.d/pgha.sources

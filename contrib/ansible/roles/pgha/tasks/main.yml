@@ -1,9 +1,9 @@
-# Each step can be repeated: what a run has left, the next one finishes.
+# Every task is idempotent, so the next run completes an interrupted one.
 - name: Wait for a host that is late
   ansible.builtin.wait_for_connection: {timeout: "{{ pgha_wait }}"}
-  become: false # what is wrong with sudo is told by the next task
+  become: false # the next task reports sudo errors
 
-- name: Install pgha where there is none # over one that runs, pgha upgrade does it
+- name: Install pgha where there is none # use pgha upgrade to replace a running binary
   ansible.builtin.copy: {src: "{{ pgha_program }}", dest: /usr/local/bin/pgha, mode: "0755", force: false}
   when: pgha_program != ""
 
@@ -42,7 +42,7 @@
   register: pgha_init
   changed_when: (pgha_init.stdout | default('{}', true) | from_json).changed | default(false)
   failed_when: false
-  no_log: true # tokens are in what it prints; why it has failed is told below
+  no_log: true # the output contains tokens; a later task reports errors
 
 - name: Join it
   when: inventory_hostname != pgha_voice and not (pgha_member and pgha_unit.rc == 0) and hostvars[pgha_voice].pgha_init.rc | default(0) == 0
@@ -50,7 +50,7 @@
   vars:
     witness: "{{ inventory_hostname in groups.pgha_witness | default([]) }}"
     kind: "{{ ['--witness'] if witness else [] }}"
-    # A new cluster has made a token for the first of each kind.
+    # pgha init creates one token for each role.
     alike: "{{ groups.pgha_witness if witness else groups.pgha_data | difference([pgha_voice]) }}"
     begun: "{{ hostvars[pgha_voice].pgha_init.stdout | default('{}', true) | from_json }}"
     made: "{{ begun['witness_token' if witness else 'join_token'] | default({}) if inventory_hostname == alike[0] else {} }}"
