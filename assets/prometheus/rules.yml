@@ -32,7 +32,7 @@ groups:
           action: >-
             `pgha doctor` on any node shows the cause and the remedy. First start any hosts that are down. If the last primary is
             permanently lost: `pgha failover`. A restore or a major upgrade of PostgreSQL blocks clients on purpose: see `pgha status`.
-          runbook: docs/runbooks/switchover.md#there-is-no-primary-and-none-comes
+          runbook: docs/runbooks/switchover.md#no-primary-manual-failover
 
       # Two nodes are scraped up to one interval apart, so that a failover can look
       # like this for one sample.
@@ -49,7 +49,7 @@ groups:
           action: >-
             Run `pgha status` on each node, and keep the primary with the highest timeline (TL). Power off every other primary immediately,
             and keep its disk: its writes must be merged manually.
-          runbook: docs/status.md#the-gate
+          runbook: docs/status.md#fencing-and-the-write-lease
 
       - alert: PghaGateShut
         expr: |
@@ -65,7 +65,7 @@ groups:
             primary is fenced when it cannot renew its write lease with a quorum.
           data: "No. A fenced primary acknowledges no commits."
           action: "`pgha status` shows the reason for the fencing. If quorum is lost, start the voters that it lists."
-          runbook: docs/status.md#when-a-gate-stays-shut
+          runbook: docs/status.md#when-the-primary-stays-fenced
 
       # The write lease is renewed every 0.5 s, so 80% of it remains on average. Below 50%, some
       # renewals are late.
@@ -84,7 +84,7 @@ groups:
           action: >-
             Check `pgha logs etcd` for slow disks and lost peers. If the hosts cannot be made faster, use longer timeouts:
             `pgha config set profile=steady`.
-          runbook: docs/requirements.md#profiles-and-distances
+          runbook: docs/requirements.md#timing-profiles-and-network-latency
 
       # A reboot, or cloning a small database, takes under ten minutes. Suppressed while all
       # replicas are in maintenance, but not by maintenance of another node.
@@ -192,7 +192,7 @@ groups:
           description: "An operator paused automatic failover. If the primary fails, no replica is promoted."
           data: "No."
           action: "`pgha events --since 1d` shows who paused it and when. When the work is done: `pgha resume`."
-          runbook: docs/runbooks/switchover.md#switching-automatic-failover-off-for-a-while
+          runbook: docs/runbooks/switchover.md#pause-automatic-failover
 
       - alert: PghaMaintenanceForLong
         expr: max by (cluster, member) (pgha_member_maintenance) == 1
@@ -239,7 +239,7 @@ groups:
           action: >-
             Run `pgha status` on any node. If it reports HEALTHY, check the targets' errors in Prometheus (Status, Targets). Replace a
             rejected credential with `pgha monitoring export DIR`.
-          runbook: docs/monitoring.md#no-numbers
+          runbook: docs/monitoring.md#missing-metrics
 
       - alert: PghaNotScraped
         expr: absent(up{job="pgha"})
@@ -267,7 +267,7 @@ groups:
           action: >-
             Run `pgha monitoring export DIR` and replace the old files. If the node is already a target, check `pgha firewall show` there,
             and the target's error in Prometheus.
-          runbook: docs/monitoring.md#no-numbers
+          runbook: docs/monitoring.md#missing-metrics
 
       # Below 5% free, pgha considers a disk nearly full and switches over to a node with more free
       # space.
@@ -338,7 +338,7 @@ groups:
           description: "Once the CA expires, the nodes reject each other, clients reject the nodes, and the CA can no longer be rotated."
           data: "No."
           action: "Run `pgha rotate ca`. Its three steps do not interrupt sessions."
-          runbook: docs/runbooks/rotate.md#replace-the-certificate-authority
+          runbook: docs/runbooks/rotate.md#rotate-the-certificate-authority
 
       # pgha restores its table immediately, so drift persists only if that fails.
       - alert: PghaFirewallDrift
@@ -379,7 +379,7 @@ groups:
             this node; without Patroni, the node can neither follow a primary nor be promoted.
           data: "No."
           action: "On {{ $labels.node }}: `pgha logs {{ $labels.child }}` shows the last output of the process."
-          runbook: docs/messages.md#the-daemon
+          runbook: docs/troubleshooting.md#the-daemon
 
       - alert: PghaRestartPending
         expr: pgha_restart_pending > 0 or pgha_postgres_pending_restart == 1
@@ -452,7 +452,7 @@ groups:
             the primary is fenced.
           data: "No."
           action: "Run `pgha snapshot save` first; then check `pgha logs etcd` and `pgha events` for the source of the writes."
-          runbook: docs/status.md#what-to-do
+          runbook: docs/status.md#problems-and-remedies
 
   - name: pgha-postgres
     rules:
@@ -513,7 +513,7 @@ groups:
             `pgha psql -c "SELECT pid, age(backend_xmin), query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`; also check
             pg_prepared_xacts and pg_replication_slots. Remove the blocker, then run `pgha psql -d DATABASE -c "VACUUM (FREEZE)"` in the
             oldest database.
-          runbook: docs/monitoring.md#wraparound
+          runbook: docs/monitoring.md#transaction-id-wraparound
       - alert: PghaWraparoundNear
         expr: pgha_postgres_wraparound_age > 1.6e9
         for: 1m
@@ -527,7 +527,7 @@ groups:
             `pgha psql -c "SELECT pid, age(backend_xmin), query FROM pg_stat_activity ORDER BY 2 DESC NULLS LAST LIMIT 5"`; also check
             pg_prepared_xacts and pg_replication_slots. Remove the blocker, then run `pgha psql -d DATABASE -c "VACUUM (FREEZE)"` in the
             oldest database.
-          runbook: docs/monitoring.md#wraparound
+          runbook: docs/monitoring.md#transaction-id-wraparound
 
       # PostgreSQL drops a slot's WAL at a third of the disk (max_slot_wal_keep_size),
       # and its replica must then be copied again.
@@ -547,7 +547,7 @@ groups:
             Reconnect the consumer. If it no longer exists:
             `pgha psql --node {{ $labels.node }} -c "SELECT pg_drop_replication_slot('{{ $labels.slot }}')"`. For slots of former members,
             see `pgha member list`.
-          runbook: docs/logical-replication.md#what-survives-what
+          runbook: docs/logical-replication.md#replication-slots-after-failover-and-restore
 
       # Lag in seconds also grows on an idle primary, so lag in bytes is required too.
       - alert: PghaReplicaLags
@@ -640,7 +640,7 @@ groups:
           description: "Unarchived WAL accumulates on the primary's disk. At 85 % disk usage, pgha deletes it to keep the database running."
           data: "Backups are at risk: if both data nodes are lost now, so are all unarchived commits."
           action: "`pgha backup` shows whether the repository is reachable; `pgha logs postgres` on the primary shows pgBackRest's errors."
-          runbook: docs/backups.md#are-my-backups-good
+          runbook: docs/backups.md#check-the-backups
 
       # The repository is checked hourly, and every 2 minutes while unreachable.
       - alert: PghaBackupStoreDown
@@ -652,7 +652,7 @@ groups:
           description: "Backups and restores are impossible until the repository is readable again."
           data: "Backups are at risk. The database is not."
           action: "`pgha backup` shows the cause, and `pgha doctor` the affected nodes."
-          runbook: docs/backups.md#are-my-backups-good
+          runbook: docs/backups.md#check-the-backups
 
       # A token cannot be extended; create a new token with Azure's tools.
       - alert: PghaBackupKeyEnds
@@ -664,7 +664,7 @@ groups:
           description: "Once the key expires, WAL archiving and backups fail, and the primary's disk fills."
           data: "Not yet."
           action: "Create a new token, then run `pgha backup on STORE --key-file FILE` with the same repository."
-          runbook: docs/backups.md#are-my-backups-good
+          runbook: docs/backups.md#check-the-backups
 
       # Backups run daily and may take two hours.
       - alert: PghaBackupOld
@@ -678,7 +678,7 @@ groups:
           description: "The older the last backup, the longer a restore takes, because it must replay all later WAL."
           data: "No, as long as WAL archiving works."
           action: "`pgha backup` shows why the last backup failed; `pgha backup now` starts a new one."
-          runbook: docs/backups.md#are-my-backups-good
+          runbook: docs/backups.md#check-the-backups
 
       - alert: PghaBackupDiskFills
         expr: min by (cluster) (pgha_backup_disk_lasts_seconds) >= 0
@@ -693,7 +693,7 @@ groups:
             Backups are at risk: you cannot restore to any time between the deleted WAL and the next full backup. The database is not at
             risk.
           action: "`pgha backup` shows the repository's error. Fix it, or enlarge the disk."
-          runbook: docs/backups.md#are-my-backups-good
+          runbook: docs/backups.md#check-the-backups
 
       # A gap is reported only after two checks.
       - alert: PghaBackupGap
@@ -705,7 +705,7 @@ groups:
           description: "Commits after the gap cannot be restored until the next full backup, which pgha starts automatically."
           data: "Backups are at risk. The database is not."
           action: "`pgha backup` lists the missing files and shows why no full backup has run; `pgha backup now --full` starts one."
-          runbook: docs/backups.md#are-my-backups-good
+          runbook: docs/backups.md#check-the-backups
 
       # The check is retried automatically after a day.
       - alert: PghaRestoreCheckFailed
@@ -718,7 +718,7 @@ groups:
             Once a week, pgha restores the latest backup and WAL and reads all data. This check failed, so a real restore may fail too.
           data: "Backups are at risk. So is the database, if `pgha backup check` reports damage."
           action: "`pgha backup check` shows the cause and the remedy; `pgha backup check --now` repeats the check."
-          runbook: docs/runbooks/restore.md#the-restore-check
+          runbook: docs/runbooks/point-in-time-recovery.md#the-restore-check
 
       # The check runs weekly, or daily after a failure.
       - alert: PghaRestoreCheckOld
@@ -730,7 +730,7 @@ groups:
           description: "The weekly restore check could not run. It needs a data node with enough free space for a restored copy."
           data: "Unknown until a restore check passes."
           action: "`pgha backup check --now` shows what prevents the check."
-          runbook: docs/runbooks/restore.md#the-restore-check
+          runbook: docs/runbooks/point-in-time-recovery.md#the-restore-check
 
       # Fires until the statistics are reset, such as by a new clone: a corrupt page does not repair
       # itself.
@@ -771,7 +771,7 @@ groups:
           description: "Clients cannot connect through {{ $labels.node }}. Clients with both addresses use the other node."
           data: "No."
           action: "On {{ $labels.node }}: `pgha status`, then `pgha logs haproxy`."
-          runbook: docs/messages.md#the-daemon
+          runbook: docs/troubleshooting.md#the-daemon
 
       - alert: PghaProxySessionsNearLimit
         expr: pgha_proxy_sessions / (pgha_proxy_sessions_max > 0) > 0.85

@@ -268,7 +268,7 @@ func (n *Daemon) describeQuorumWait() string {
 	return s + ")"
 }
 
-// etcdClientAddr returns etcd's only client address. It is on loopback because only the local Patroni needs it (docs/design.md).
+// etcdClientAddr returns etcd's only client address. It is on loopback because only the local Patroni needs it (docs/architecture.md).
 func (n *Daemon) etcdClientAddr() string {
 	return hostPort(netip.AddrFrom4([4]byte{127, 0, 0, 1}), n.Config.Ports.EtcdClient)
 }

@@ -170,7 +170,7 @@ func quorumLossAdvice(self string, role cluster.NodeRole, members []cluster.Memb
 			return m.Role == cluster.RoleData && !slices.Contains(missingData, m.Name)
 		}) {
 			out = append(out, "if all data nodes are permanently lost, stop pgha on this witness and restore the backups on a new host "+
-				"(pgha help total-loss): pgha init --restore-file FILE")
+				"(pgha help disaster-recovery): pgha init --restore-file FILE")
 		}
 		return out
 	}

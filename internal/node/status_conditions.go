@@ -131,7 +131,7 @@ func verdictConditions(o observation, v verdict) (out api.Conditions) {
 	out = append(out, v.conditions...)
 	for _, m := range o.members {
 		if m.LacksCommits {
-			out = append(out, api.CodeCommitsMissing.New(lacksCommitsText(m.Name), "pgha help when-no-node-takes-over").On(m.Name))
+			out = append(out, api.CodeCommitsMissing.New(lacksCommitsText(m.Name), "pgha help when-no-replica-is-promoted").On(m.Name))
 		}
 	}
 	// A single data node and unsafe settings have conditions of their own.

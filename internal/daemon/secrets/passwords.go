@@ -14,7 +14,7 @@ import (
 )
 
 // rotatePasswords gives Patroni's API and the status page new passwords. The
-// roles that pgha uses in PostgreSQL have none (docs/design.md).
+// roles that pgha uses in PostgreSQL have none (docs/architecture.md).
 func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run, _ node.None) (api.RotatePasswordsResult, error) {
 	store, err := n.Store()
 	if err != nil {

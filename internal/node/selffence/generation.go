@@ -25,7 +25,7 @@ import (
 
 // A cluster starts a new generation whenever it is recovered from one surviving node or from a snapshot. Nodes of an older
 // generation can still have a quorum among themselves. They must stop serving once they learn that they were replaced
-// (docs/design.md).
+// (docs/architecture.md).
 
 const (
 	// formerMemberInterval paces attempts to contact a lost node, which may never return.

@@ -1,5 +1,5 @@
 // Package recovery takes snapshots of the cluster's state and starts a new generation on one data node: from that node's etcd
-// after the other members were lost, or from a snapshot (docs/design.md).
+// after the other members were lost, or from a snapshot (docs/architecture.md).
 //
 // Invariants:
 //

@@ -295,7 +295,7 @@ func (n *Recovery) databaseProblem() string {
 	}
 	const cannotStart = "PostgreSQL cannot start on this node, so the recovered cluster would have no primary"
 	if err := patroni.CheckStartable(n.Config.Postgres.DataDir); err != nil {
-		return fmt.Sprintf("%s: %v. Recover on another data node, or from the backups: pgha help total-loss", cannotStart, err)
+		return fmt.Sprintf("%s: %v. Recover on another data node, or from the backups: pgha help disaster-recovery", cannotStart, err)
 	}
 	if n.host.StartFailure != nil {
 		if reason := n.host.StartFailure(); reason != "" {

@@ -74,7 +74,7 @@ var clusterChecks = []Check{
 	{
 		ID: "quorum", Group: "cluster", Subject: "how many voters may still be lost", causes: []string{checkMembers},
 		Impact:  "Writes need a majority of etcd's voters.",
-		Remedy:  "Bring back the voters that are down. If a majority is lost for good: pgha help lost-majority.",
+		Remedy:  "Bring back the voters that are down. If a majority is lost for good: pgha help quorum.",
 		cluster: decideQuorum,
 	},
 	{
@@ -253,7 +253,7 @@ func decideQuorum(o *Observation) verdict {
 		return verdict{severity: Unknown, message: "etcd's voters are not known here", command: "pgha status"}
 	case spare < 0:
 		return critical(fmt.Sprintf("%d of %d voters answer: there is no majority, and nobody can write", up, voters),
-			"start the voters that are down; all data nodes destroyed: pgha help total-loss; others lost for good: pgha recover quorum")
+			"start the voters that are down; all data nodes destroyed: pgha help disaster-recovery; others lost for good: pgha recover quorum")
 	case spare == 0 && voters > 2:
 		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), remedy)
 	}
