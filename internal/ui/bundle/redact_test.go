@@ -86,3 +86,22 @@ func TestRedactClientData(t *testing.T) {
 		t.Errorf("the server's own words became %q %v", got.Msg, got.Fields)
 	}
 }
+
+func TestRedactQuotedValues(t *testing.T) {
+	for _, c := range [][2]string{
+		{`syntax error at or near "'secret'"`, `syntax error at or near "?"`},
+		{`value "123" is out of range for type smallint`, `value "?" is out of range for type smallint`},
+		{`"secret" is not a valid binary digit`, `"?" is not a valid binary digit`},
+		{`syntax error at or near "'a" table "secret" b'"`, `syntax error at or near "?"`},
+		{`syntax error at or near "'secret statement: secret'"`, `syntax error at or near "?"`},
+		{"syntax error at or near \"'truncated\nsecret", `syntax error at or near "?"`},
+		{`could not parse value: "secret"`, `could not parse value: "?"`},
+		{`invalid value for parameter "work_mem": "secret"`, `invalid value for parameter "work_mem": "?"`},
+		{`column "a" of relation "t" does not exist`, `column "a" of relation "t" does not exist`},
+		{`statement: SELECT '{"a": "b"}', "c", 'secret'`, `statement: SELECT ?, "c", ?`},
+	} {
+		if got := redactClientData(logs.Record{Msg: c[0], Fields: map[string]any{"session": "app@app"}}).Msg; got != c[1] {
+			t.Errorf("%q became %q, want %q", c[0], got, c[1])
+		}
+	}
+}
