@@ -324,7 +324,7 @@ func (r *engine) itemsOf(rule Rule) ([]Item, error) {
 	}
 	items, err := rule.Items(r.ctx, r.Host)
 	if err != nil {
-		return nil, fmt.Errorf("find out what rule %s wants, which holds it too: %w", rule.ID, err)
+		return nil, fmt.Errorf("evaluate rule %s, which also manages this path: %w", rule.ID, err)
 	}
 	r.items[rule.ID] = items
 	return items, nil
@@ -360,7 +360,7 @@ func Apply(ctx context.Context, h *Host, o Options) (Report, error) {
 	}
 	err = r.reloadAll()
 	if ctx.Err() != nil {
-		err = errors.Join(fmt.Errorf("%w: rules before are applied, run it again to go on", context.Cause(ctx)), err)
+		err = errors.Join(fmt.Errorf("%w: the earlier rules are applied; run the command again to resume", context.Cause(ctx)), err)
 	}
 	return report, err
 }
@@ -398,7 +398,7 @@ func (r *engine) applyRule(rule Rule, result *Result) {
 }
 
 // errNeedsOperator means that only the operator can satisfy the rule.
-var errNeedsOperator = errors.New("left to you")
+var errNeedsOperator = errors.New("manual action required")
 
 func addService(all []Service, s Service) []Service {
 	if slices.ContainsFunc(all, func(o Service) bool {
@@ -431,7 +431,7 @@ func (r *engine) reloadAll() error {
 			}
 		}
 		if err := r.runAll(ctx, s.Reload); err != nil {
-			errs = append(errs, fmt.Errorf("put it in force: %w", err))
+			errs = append(errs, fmt.Errorf("reload the service: %w", err))
 		}
 	}
 	r.pendingReloads = nil

@@ -124,7 +124,7 @@ func (h *Host) IsContainer() bool {
 // SkipInContainer is a Rule.SkipReason for kernel-wide settings.
 func SkipInContainer(h *Host) string {
 	if h.IsContainer() {
-		return "in a container: its host decides"
+		return "in a container: controlled by the host"
 	}
 	return ""
 }

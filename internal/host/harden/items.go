@@ -48,7 +48,7 @@ type File struct {
 func (f File) Key() string { return "path " + f.Path }
 
 // Wanted implements Item.
-func (f File) Wanted() string { return f.Path + " is pgha's" }
+func (f File) Wanted() string { return f.Path + " is managed by pgha" }
 
 // Inspect implements Item.
 func (f File) Inspect(_ context.Context, h *Host) (string, bool, error) {
@@ -62,13 +62,13 @@ func (f File) Inspect(_ context.Context, h *Host) (string, bool, error) {
 	}
 	switch {
 	case s.equal(want):
-		return f.Path + " is pgha's", true, nil
+		return f.Path + " is managed by pgha", true, nil
 	case s.Type == typeFile && s.Sum == want.Sum:
 		return fmt.Sprintf("%s is a %s", f.Path, s), false, nil
 	case s.Type == typeAbsent:
 		return "no " + f.Path, false, nil
 	}
-	return f.Path + " has other content", false, nil
+	return f.Path + " has different content", false, nil
 }
 
 //nolint:unparam // as pathItem has it
@@ -112,7 +112,7 @@ func (a Absent) Inspect(_ context.Context, h *Host) (string, bool, error) {
 	if s.Type == typeAbsent {
 		return "no " + a.Path, true, nil
 	}
-	return "there is " + a.Path, false, nil
+	return "found " + a.Path, false, nil
 }
 
 //nolint:unparam // as pathItem has it
@@ -121,7 +121,7 @@ func (a Absent) service() *Service          { return a.Service }
 
 func (a Absent) edit(_ *Host, from pathState) (pathState, error) {
 	if from.Type == typeDir {
-		return pathState{}, fmt.Errorf("%s is a directory: look at what is in it and move it away", a.Path)
+		return pathState{}, fmt.Errorf("%s is a directory: check its contents and move it away", a.Path)
 	}
 	return pathState{Type: typeAbsent}, nil
 }
@@ -293,7 +293,7 @@ type CommentOut struct {
 func (c CommentOut) Key() string { return "path " + c.Path }
 
 // Wanted implements Item.
-func (c CommentOut) Wanted() string { return c.Path + " has no line like " + c.Match.String() }
+func (c CommentOut) Wanted() string { return c.Path + " has no line matching " + c.Match.String() }
 
 // Inspect implements Item.
 func (c CommentOut) Inspect(_ context.Context, h *Host) (string, bool, error) {

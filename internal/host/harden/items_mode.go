@@ -90,10 +90,10 @@ func (h *Host) openPerm(path string) (*os.File, *unix.Stat_t, error) {
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
 		var st unix.Stat_t
 		if err := unix.Stat(h.Path(dir), &st); err != nil {
-			return nil, nil, fmt.Errorf("look at %s: %w", dir, err)
+			return nil, nil, fmt.Errorf("stat %s: %w", dir, err)
 		}
 		if st.Uid != 0 || st.Mode&0o022 != 0 {
-			return nil, nil, fmt.Errorf("%s is left alone: others than root can write to %s", path, dir)
+			return nil, nil, fmt.Errorf("%s was not changed: users other than root can write to %s", path, dir)
 		}
 		if dir == "/" {
 			break
@@ -102,16 +102,16 @@ func (h *Host) openPerm(path string) (*os.File, *unix.Stat_t, error) {
 	// O_NONBLOCK keeps a FIFO from blocking the open.
 	f, err := os.OpenFile(h.Path(path), os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if errors.Is(err, unix.ELOOP) {
-		return nil, nil, fmt.Errorf("%s is a link and is left alone: set the mode where it leads by hand", path)
+		return nil, nil, fmt.Errorf("%s is a link and was not changed: set the mode of its target manually", path)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	var st unix.Stat_t
 	if err = unix.Fstat(int(f.Fd()), &st); err != nil {
-		err = fmt.Errorf("look at %s: %w", path, err)
+		err = fmt.Errorf("stat %s: %w", path, err)
 	} else if kind := st.Mode & unix.S_IFMT; kind != unix.S_IFREG && kind != unix.S_IFDIR {
-		err = fmt.Errorf("%s is neither a file nor a directory, and is left alone", path)
+		err = fmt.Errorf("%s is neither a file nor a directory, and was not changed", path)
 	}
 	if err != nil {
 		_ = f.Close()
@@ -187,7 +187,7 @@ func permProbe(name string, perms []Perm) Probe {
 				continue
 			}
 			if err != nil {
-				return "", false, fmt.Errorf("look at %s: %w", p.Path, err)
+				return "", false, fmt.Errorf("stat %s: %w", p.Path, err)
 			}
 			mode := st.Mode & 0o7777
 			want := mode & modeBits(p.Max)
@@ -216,7 +216,7 @@ func (h *Host) isPrivateDir(dir string) (bool, error) {
 		return true, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look at %s: %w", dir, err)
+		return false, fmt.Errorf("stat %s: %w", dir, err)
 	}
 	return st.Mode&0o007 == 0, nil
 }

@@ -111,7 +111,7 @@ func (h *Host) restorePackages(ctx context.Context, s systemState, force bool) e
 		}
 		for line := range strings.Lines(out) {
 			if f := strings.Fields(line); len(f) > 1 && (f[0] == "Purg" || f[0] == "Remv") && !slices.Contains(toPurge, f[1]) {
-				return fmt.Errorf("purge %s: %s is installed by now and needs it: remove that first, or keep the rule",
+				return fmt.Errorf("purge %s: required by %s, which was installed later: remove that first, or keep the rule",
 					strings.Join(toPurge, " "), f[1])
 			}
 		}

@@ -126,7 +126,7 @@ func (h *Host) unitState(ctx context.Context, name string) (string, error) {
 			strings.Contains(err.Error(), "does not exist") {
 			enabled = "not-found"
 		} else {
-			return "", fmt.Errorf("look at unit %s: %w", name, err)
+			return "", fmt.Errorf("check unit %s: %w", name, err)
 		}
 	}
 	active, _ := h.Run(ctx, "systemctl", "is-active", name)
@@ -213,7 +213,7 @@ func (u Unit) apply(ctx context.Context, h *Host) error {
 		_, err = h.Run(ctx, "systemctl", "mask", "--now", u.Name)
 	}
 	if err != nil {
-		return fmt.Errorf("have unit %s %s: %w", u.Name, u.State, err)
+		return fmt.Errorf("set unit %s to %s: %w", u.Name, u.State, err)
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (h *Host) restoreUnit(ctx context.Context, s systemState) error {
 			continue
 		}
 		if err := os.MkdirAll(filepath.Dir(h.Path(path)), 0o755); err != nil {
-			return fmt.Errorf("make directory of %s: %w", path, err)
+			return fmt.Errorf("create directory of %s: %w", path, err)
 		}
 		if err := h.writeState(path, pathState{Type: typeLink, Target: s.Links[path]}); err != nil {
 			return err
@@ -368,5 +368,5 @@ func (h *Host) restore(ctx context.Context, s systemState, force bool) error {
 	case "postgres":
 		return h.restoreParameters(ctx, s)
 	}
-	return fmt.Errorf("the record has a %q, which this version does not know: use the version of pgha that applied it", s.Kind)
+	return fmt.Errorf("the record has an entry of unknown kind %q: use the version of pgha that applied it", s.Kind)
 }

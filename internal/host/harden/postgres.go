@@ -28,7 +28,7 @@ type Postgres interface {
 
 func skipWithoutPostgres(h *Host) string {
 	if h.Postgres == nil {
-		return "no data node of a running cluster"
+		return "not a data node of a running cluster"
 	}
 	return ""
 }
@@ -94,7 +94,7 @@ func (p Parameters) findMismatches(ctx context.Context, h *Host) (found string, 
 			switch {
 			case i >= 0 && w.accepts(value):
 			case configured[w.Name] == w.Value && (i < 0 || nodes[node][i][2] == "true"):
-				text += ", and is set from the next restart on"
+				text += " (change pending a restart)"
 			default:
 				bad = true
 			}
@@ -180,7 +180,7 @@ func (h *Host) currentParameters(ctx context.Context, s systemState) (string, er
 // restoreParameters restores the operator's previous values.
 func (h *Host) restoreParameters(ctx context.Context, s systemState) error {
 	if h.Postgres == nil {
-		return errors.New("the parameters of PostgreSQL are the cluster's, and its daemon does not answer here: start pgha, then revert again")
+		return errors.New("cannot revert PostgreSQL parameters because the daemon does not answer: start pgha, then revert again")
 	}
 	values, err := decodeParameters(s.Original)
 	if err != nil {

@@ -64,7 +64,7 @@ func (h *Host) loadRecord() (*record, error) {
 		return nil, err
 	}
 	if r.Version != recordVersion {
-		return nil, fmt.Errorf("%s has version %d, this pgha knows %d: use the pgha that wrote it",
+		return nil, fmt.Errorf("%s has version %d, but this binary supports %d: use the version of pgha that wrote it",
 			h.recordPath(), r.Version, recordVersion)
 	}
 	return r, nil
@@ -118,10 +118,10 @@ func (r *record) save() error {
 		return r.remove()
 	}
 	if err := os.MkdirAll(filepath.Dir(h.Path(h.Dir)), 0o711); err != nil {
-		return fmt.Errorf("make directory of record: %w", err)
+		return fmt.Errorf("create the record directory: %w", err)
 	}
 	if err := os.MkdirAll(filepath.Join(h.Path(h.Dir), "originals"), 0o700); err != nil {
-		return fmt.Errorf("make directory of record: %w", err)
+		return fmt.Errorf("create the record directory: %w", err)
 	}
 	saveBlob := func(s pathState) error {
 		if s.Type != typeFile || s.data == nil {
@@ -148,7 +148,7 @@ func (r *record) save() error {
 		}
 		for _, s := range states {
 			if err := saveBlob(s); err != nil {
-				return fmt.Errorf("keep original: %w", err)
+				return fmt.Errorf("save original: %w", err)
 			}
 		}
 	}
@@ -183,7 +183,7 @@ func (h *Host) loadContent(s pathState) (pathState, error) {
 		return s, fmt.Errorf("read original: %w", err)
 	}
 	if checksum(data) != s.Sum {
-		return s, fmt.Errorf("%s is damaged: its content is another one's", h.blobPath(s.Sum))
+		return s, fmt.Errorf("%s is damaged: checksum mismatch", h.blobPath(s.Sum))
 	}
 	s.data = data
 	return s, nil
@@ -201,7 +201,7 @@ func (h *Host) lock() (unlock func(), err error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = f.Close()
-		return nil, errors.New("another pgha harden runs on this host: wait until it is done")
+		return nil, errors.New("another pgha harden is running on this host: wait until it finishes")
 	}
 	return func() { _ = f.Close() }, nil
 }

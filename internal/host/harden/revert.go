@@ -33,7 +33,8 @@ func (e *ChangedError) Error() string {
 	for _, f := range e.Findings {
 		out.WriteString(f.Text + "\n" + f.Diff)
 	}
-	fmt.Fprintf(&out, "%d changed since pgha harden did, and nothing was changed now: --force overwrites them, --rule chooses other rules", len(e.Findings))
+	fmt.Fprintf(&out, "%d modified since pgha harden last ran, so nothing was changed: --force overwrites them, "+
+		"--rule selects other rules", len(e.Findings))
 	return out.String()
 }
 
@@ -98,9 +99,9 @@ func (h *Host) pathDrift(e *entry, forRevert bool) (*Finding, error) {
 	if err != nil {
 		return nil, err
 	}
-	text := e.Path + " is not as pgha left it"
+	text := e.Path + " was changed outside pgha"
 	if current.equal(*e.Original) {
-		text = e.Path + " is again as it was before pgha"
+		text = e.Path + " was reset to its state before hardening"
 	}
 	return &Finding{Key: e.Key, Rules: e.Rules, Text: text, Diff: diffStates(e.Path, applied, current)}, nil
 }
@@ -121,7 +122,7 @@ func (h *Host) systemDrift(ctx context.Context, e *entry, forRevert bool) (*Find
 		return nil, nil
 	}
 	return &Finding{Key: e.Key, Rules: e.Rules,
-		Text: fmt.Sprintf("%s %s is %q; pgha left it %q", e.System.Kind, e.System.Name, current, applied)}, nil
+		Text: fmt.Sprintf("%s %s is %q; pgha set it to %q", e.System.Kind, e.System.Name, current, applied)}, nil
 }
 
 // Revert undoes the rules in o.IDs, or all rules, in reverse order. A shared resource is recomputed from the remaining rules. If
@@ -161,7 +162,7 @@ func Revert(ctx context.Context, h *Host, o Options) error {
 	var errs []error
 	for _, e := range slices.Backward(slices.Clone(r.record.Entries)) {
 		if ctx.Err() != nil {
-			errs = append(errs, fmt.Errorf("%w: run it again to go on", context.Cause(ctx)))
+			errs = append(errs, fmt.Errorf("%w: run the command again to resume", context.Cause(ctx)))
 			break
 		}
 		if err := r.revertEntry(e, ids); err != nil {
@@ -254,9 +255,9 @@ func (r *engine) revertEntry(e *entry, ids []string) error {
 
 func describeReverted(remaining []string) string {
 	if len(remaining) == 0 {
-		return "as it was"
+		return "restored"
 	}
-	return "as " + strings.Join(remaining, ", ") + " wants it"
+	return "now as required by " + strings.Join(remaining, ", ")
 }
 
 // revertParent removes a directory that was made for a file, if it is empty.
@@ -268,10 +269,10 @@ func (r *engine) revertParent(e *entry) error {
 	}
 	names, err := os.ReadDir(r.Path(e.Path))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("look into %s: %w", e.Path, err)
+		return fmt.Errorf("list %s: %w", e.Path, err)
 	}
 	if len(names) > 0 {
-		r.logf("%s stays: there is %s in it, which is not pgha's", e.Path, filepath.Join(e.Path, names[0].Name()))
+		r.logf("%s was kept: it contains %s, which pgha did not create", e.Path, filepath.Join(e.Path, names[0].Name()))
 		return r.record.drop(e.Key)
 	}
 	if err := r.writeState(e.Path, *e.Original); err != nil {
@@ -290,7 +291,7 @@ func (r *engine) validateAndReload() error {
 		}
 		err := r.runAll(ctx, s.Check)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("what was there before does not validate, and is not put in force: %w", err))
+			errs = append(errs, fmt.Errorf("the restored configuration does not validate and was not loaded: %w", err))
 		}
 		return err != nil
 	})

@@ -37,43 +37,45 @@ func newAccountRules() []Rule {
 	}
 	return []Rule{
 		{
-			ID: "login-defs-max-days", Title: "Passwords of new accounts are good for a year", Profile: Strict,
-			Why:   "a password that nobody uses any more must not open the host for ever",
-			Refs:  []string{"CIS Debian 12 1.1.0 5.4.1.1", "Lynis AUTH-9286"},
-			Risk:  "accounts that are made from now on have to change their password once a year, those with a key and no password too, or they are shut out: chage -M -1 -I -1 NAME; accounts that exist and service accounts are not touched",
+			ID: "login-defs-max-days", Title: "Passwords of new accounts expire after a year", Profile: Strict,
+			Why:  "an unused password must not stay valid forever",
+			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1", "Lynis AUTH-9286"},
+			Risk: "new accounts, including key-only ones, are locked unless their password is changed yearly (to exempt one: " +
+				"chage -M -1 -I -1 NAME); existing and service accounts are not affected",
 			Items: loginDef("PASS_MAX_DAYS", "365", between(1, 365)),
 		},
 		{
-			ID: "login-defs-warn-age", Title: "People are told a week before their password expires", Profile: Server,
-			Why:   "who is not told is locked out",
+			ID: "login-defs-warn-age", Title: "Users are warned a week before their password expires", Profile: Server,
+			Why:   "without a warning, users get locked out",
 			Refs:  []string{"CIS Debian 12 1.1.0 5.4.1.3"},
 			Items: loginDef("PASS_WARN_AGE", "7", between(7, 60)),
 		},
 		{
-			ID: "login-defs-min-days", Title: "A new password stays for a day", Profile: Strict,
-			Why:   "the list of old passwords is no good if it can be run through in a minute",
+			ID: "login-defs-min-days", Title: "The minimum password age is one day", Profile: Strict,
+			Why:   "the password history is useless if users can cycle through it in a minute",
 			Refs:  []string{"CIS Debian 12 1.1.0 5.4.1.2", "Lynis AUTH-9286"},
-			Risk:  "who has just set a password cannot change it again the same day; root can",
+			Risk:  "users cannot change a password twice in one day; root can",
 			Items: loginDef("PASS_MIN_DAYS", "1", between(1, 7)),
 		},
 		{
 			ID: "login-defs-hash", Title: "Passwords are hashed with yescrypt", Profile: Server,
-			Why:   "hashes that leak must be slow to try",
+			Why:   "leaked hashes must be slow to crack",
 			Refs:  []string{"CIS Debian 12 1.1.0 5.4.1.4", "ANSSI R68", "Lynis AUTH-9230"},
 			Items: loginDef("ENCRYPT_METHOD", "YESCRYPT", nil),
 		},
 		{
-			ID: "login-defs-umask", Title: "Homes and files of people are not for others", Profile: Server,
-			Why:   "what is not meant for all should not be readable by all",
+			ID: "login-defs-umask", Title: "New home directories and files are not world-readable", Profile: Server,
+			Why:   "files should be private by default",
 			Refs:  []string{"CIS Debian 12 1.1.0 5.4.3.3", "ANSSI R36", "Lynis AUTH-9328"},
-			Risk:  "files that people make from now on are not readable by others",
+			Risk:  "new files are not readable by other users",
 			Items: loginDef("UMASK", "027", func(v string) bool { return v == "077" || v == "0077" }),
 		},
 		{
-			ID: "useradd-inactive", Title: "New accounts are closed 45 days after their password has expired", Profile: Strict,
-			Why:  "an account that nobody uses is one that nobody watches",
+			ID: "useradd-inactive", Title: "New accounts are disabled 45 days after their password expires", Profile: Strict,
+			Why:  "misuse of a dormant account goes unnoticed",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.5"},
-			Risk: "for accounts that useradd makes from now on, keys included, also those that have a key and no password: chage -M -1 -I -1 NAME; system accounts have passwords that do not expire",
+			Risk: "affects new accounts from useradd, including key logins and key-only accounts (to exempt one: " +
+				"chage -M -1 -I -1 NAME); passwords of system accounts do not expire",
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Setting{Path: "/etc/default/useradd", Name: "INACTIVE", Value: "45", Sep: "=", OK: between(0, 45)}}, nil
 			},
@@ -85,10 +87,10 @@ func newAccountRules() []Rule {
 func shellRules() []Rule {
 	return []Rule{
 		{
-			ID: "shell-umask", Title: "Shells begin with umask 027", Profile: Server,
-			Why:  "what is not meant for all should not be readable by all",
+			ID: "shell-umask", Title: "Shells start with umask 027", Profile: Server,
+			Why:  "files should be private by default",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.3.3", "ANSSI R36", "Lynis AUTH-9328"},
-			Risk: "files that are made in a shell are not readable by others; a script that relies on it has to set their mode",
+			Risk: "files created in a shell are not world-readable; scripts that need this must set the mode",
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				line := "umask 027"
 				if h.hasStricterUmask() {
@@ -101,10 +103,10 @@ func shellRules() []Rule {
 			},
 		},
 		{
-			ID: "shell-timeout", Title: "A shell that is idle for a quarter of an hour ends", Profile: Strict,
-			Why:  "a screen that was left open is open to who walks by",
+			ID: "shell-timeout", Title: "Idle shells exit after 15 minutes", Profile: Strict,
+			Why:  "an unattended terminal can be misused",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.3.2", "ANSSI R32"},
-			Risk: "idle shells end, also in screen and tmux; what runs in them goes on until it ends",
+			Risk: "idle shells exit, also in screen and tmux; running commands are not interrupted",
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{File{Path: "/etc/profile.d/50-pgha-timeout.sh", Content: shellTimeoutScript}}, nil
 			},
@@ -116,10 +118,11 @@ func shellRules() []Rule {
 func humanAccountRules() []Rule {
 	return []Rule{
 		{
-			ID: "people-password-age", Title: "Passwords of the people who are there are good for a year", Profile: Strict,
-			Why:  "a password that nobody uses any more must not open the host for ever",
+			ID: "people-password-age", Title: "Passwords of existing users expire after a year", Profile: Strict,
+			Why:  "an unused password must not stay valid forever",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1", "CIS Debian 12 1.1.0 5.4.1.5"},
-			Risk: "people have to change their password once a year, or their account is closed 45 days later, keys included; never root and never an account of a service",
+			Risk: "users must change their password yearly, or their account is disabled 45 days later, including key logins; " +
+				"root and service accounts are exempt",
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				recent, _, err := usersByPasswordAge(h)
 				var items []Item
@@ -130,12 +133,12 @@ func humanAccountRules() []Rule {
 			},
 		},
 		{
-			ID: "people-password-old", Title: "Nobody has had a password for a year", Profile: Strict,
-			Why:  "an age would lock them out, so they get none before they have changed it",
+			ID: "people-password-old", Title: "No password is older than a year", Profile: Strict,
+			Why:  "expiry would lock these users out, so it is enabled only after they change their password",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1"},
-			Risk: "nothing is changed: have them change it, then apply again",
+			Risk: "nothing is changed: have the users change their passwords, then apply again",
 			Items: func(context.Context, *Host) ([]Item, error) {
-				const label = "passwords that are too old to give them an age"
+				const label = "passwords too old to enable expiry"
 				return []Item{Probe{Name: label, Want: label + ": none", Check: func(_ context.Context, h *Host) (string, bool, error) {
 					_, old, err := usersByPasswordAge(h)
 					return formatFindings(label, old), err == nil && len(old) == 0, err
@@ -143,12 +146,12 @@ func humanAccountRules() []Rule {
 			},
 		},
 		{
-			ID: "accounts-key-only-age", Title: "Accounts without a password do not expire with one", Profile: Server,
-			Why:  "who comes in with a key alone cannot change a password, and would be shut out",
+			ID: "accounts-key-only-age", Title: "Accounts without a password have no password expiry", Profile: Server,
+			Why:  "a key-only user cannot change a password and would be locked out",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1", "CIS Debian 12 1.1.0 5.4.1.5"},
 			Risk: "nothing is changed",
 			Items: func(context.Context, *Host) ([]Item, error) {
-				const label = "accounts with no password and an age for it"
+				const label = "key-only accounts with password expiry"
 				return []Item{Probe{Name: label, Want: label + ": none", Check: func(_ context.Context, h *Host) (string, bool, error) {
 					found, err := expiringKeyOnlyAccounts(h)
 					return formatFindings(label, found), err == nil && len(found) == 0, err
@@ -156,10 +159,10 @@ func humanAccountRules() []Rule {
 			},
 		},
 		{
-			ID: "home-modes", Title: "Homes of people are closed to others", Profile: Server,
-			Why:  "history and key files lie in homes",
+			ID: "home-modes", Title: "Home directories are private", Profile: Server,
+			Why:  "home directories contain shell history and keys",
 			Refs: []string{"CIS Debian 12 1.1.0 7.2.9-10", "ANSSI R50", "Lynis HOME-9304"},
-			Risk: "nothing is changed: homes are not root's, who could be led elsewhere",
+			Risk: "nothing is changed: a user could redirect root's chmod with a symlink",
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				users, err := humanAccounts(h)
 				if err != nil {
@@ -179,7 +182,7 @@ func humanAccountRules() []Rule {
 						perms = append(perms, Perm{Path: p.Home + "/" + name, Max: 0o640})
 					}
 				}
-				return []Item{permProbe("files of people that are open to others", perms)}, nil
+				return []Item{permProbe("user files accessible to others", perms)}, nil
 			},
 		},
 	}

@@ -9,10 +9,11 @@ import (
 func aideRules() []Rule {
 	return []Rule{
 		{
-			ID: "aide", Title: "AIDE tells which of the system's files have changed", Profile: Strict,
-			Why:        "what an intruder replaces is found the day after",
-			Refs:       []string{"CIS Debian 12 1.1.0 6.3.1", "CIS Debian 12 1.1.0 6.3.2", "ANSSI R76", "Lynis FINT-4350"},
-			Risk:       "it reads the system's files once a day, and now for the first time, in the background with the lowest priority; never the database's",
+			ID: "aide", Title: "AIDE detects changes to system files", Profile: Strict,
+			Why:  "files replaced by an intruder are detected within a day",
+			Refs: []string{"CIS Debian 12 1.1.0 6.3.1", "CIS Debian 12 1.1.0 6.3.2", "ANSSI R76", "Lynis FINT-4350"},
+			Risk: "AIDE reads the system files now and then daily, in the background at the lowest priority; " +
+				"database files are excluded",
 			SkipReason: SkipInContainer,
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				return []Item{

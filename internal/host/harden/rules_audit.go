@@ -14,7 +14,7 @@ func auditRules() []Rule {
 	return []Rule{
 		{
 			ID: "audit-daemon", Title: "auditd runs", Profile: Strict,
-			Why:        "without a record nobody can say afterwards who did what",
+			Why:        "actions cannot be traced without an audit log",
 			Refs:       []string{"CIS Debian 12 1.1.0 6.2.1.1", "CIS Debian 12 1.1.0 6.2.1.2", "ANSSI R33", "ANSSI R73", "Lynis ACCT-9628"},
 			Risk:       "up to 80 MB in /var/log/audit",
 			SkipReason: SkipInContainer,
@@ -24,9 +24,9 @@ func auditRules() []Rule {
 		},
 		{
 			ID: "audit-retention", Title: "auditd rotates its files, and a full disk stops auditd instead of the host", Profile: Strict,
-			Why:        "a record that fills the disk would stop the database",
+			Why:        "an audit log that fills the disk would stop the database",
 			Refs:       []string{"CIS Debian 12 1.1.0 6.2.2.1", "CIS Debian 12 1.1.0 6.2.2.4"},
-			Risk:       "where auditd has not rotated its files, it does now, and deletes the oldest for good; max_log_file_action = KEEP_LOGS keeps all",
+			Risk:       "auditd starts rotating its logs and permanently deletes the oldest; max_log_file_action = KEEP_LOGS keeps all",
 			SkipReason: SkipInContainer,
 			Items: func(context.Context, *Host) ([]Item, error) {
 				s := func(key, value string, ok func(string) bool) Setting {
@@ -57,11 +57,11 @@ func auditRules() []Rule {
 			},
 		},
 		{
-			ID: "audit-rules", Title: "Changes to accounts, rights, time, network, logins and pgha's own files are recorded", Profile: Strict,
-			Why: "these are what an intruder changes first",
+			ID: "audit-rules", Title: "Changes to accounts, permissions, time, network, logins and pgha's files are audited", Profile: Strict,
+			Why: "intruders change these first",
 			Refs: []string{"CIS Debian 12 1.1.0 6.2.3.1", "CIS Debian 12 1.1.0 6.2.3.3-5",
 				"CIS Debian 12 1.1.0 6.2.3.8-19", "ANSSI R73", "Lynis ACCT-9630"},
-			Risk:       "what people do in shells takes a little longer; PostgreSQL and other services are not looked at",
+			Risk:       "interactive commands are slightly slower; PostgreSQL and other services are not audited",
 			SkipReason: SkipInContainer,
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				return []Item{File{
@@ -72,8 +72,8 @@ func auditRules() []Rule {
 			},
 		},
 		{
-			ID: "audit-file-modes", Title: "Only root and its group see what is audited", Profile: Strict,
-			Why:        "who knows the rules knows how to get around them",
+			ID: "audit-file-modes", Title: "Only root and its group can read audit rules and logs", Profile: Strict,
+			Why:        "an attacker who knows the rules can evade them",
 			Refs:       []string{"CIS Debian 12 1.1.0 6.2.4.1-7"},
 			SkipReason: SkipInContainer,
 			Items: func(_ context.Context, h *Host) ([]Item, error) {

@@ -10,8 +10,8 @@ import (
 func cronRules() []Rule {
 	return []Rule{
 		{
-			ID: "cron-modes", Title: "Only root reads and writes what cron runs", Profile: Server,
-			Why:        "who can write there is root at the next full hour",
+			ID: "cron-modes", Title: "Only root can read and write system cron jobs", Profile: Server,
+			Why:        "write access to these files gives root access",
 			Refs:       []string{"CIS Debian 12 1.1.0 2.4.1.2-7", "Lynis SCHD-7704"},
 			SkipReason: skipWithoutCron,
 			Items: func(context.Context, *Host) ([]Item, error) {
@@ -23,10 +23,10 @@ func cronRules() []Rule {
 			},
 		},
 		{
-			ID: "cron-allow", Title: "Who may use cron is written down", Profile: Server,
-			Why:        "a crontab is how an intruder comes back",
+			ID: "cron-allow", Title: "Only listed users can use cron", Profile: Server,
+			Why:        "intruders use crontabs for persistence",
 			Refs:       []string{"CIS Debian 12 1.1.0 2.4.1.8"},
-			Risk:       "accounts other than root, postgres and those that have a crontab now cannot make one until they are in /etc/cron.allow",
+			Risk:       "accounts other than root, postgres and current crontab owners must be added to /etc/cron.allow to use cron",
 			SkipReason: skipWithoutCron,
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				users, err := cronUsers(h)
@@ -44,13 +44,13 @@ func cronRules() []Rule {
 			},
 		},
 		{
-			ID: "at-allow", Title: "Who may use at is written down", Profile: Server,
-			Why:  "a job of at is how an intruder comes back",
+			ID: "at-allow", Title: "Only listed users can use at", Profile: Server,
+			Why:  "intruders use at jobs for persistence",
 			Refs: []string{"CIS Debian 12 1.1.0 2.4.2.1"},
 			Risk: "accounts other than root cannot use at until they are in /etc/at.allow",
 			SkipReason: func(h *Host) string {
 				if !h.Exists("/usr/bin/at") {
-					return "no at"
+					return "at is not installed"
 				}
 				return ""
 			},
@@ -67,7 +67,7 @@ func cronRules() []Rule {
 
 func skipWithoutCron(h *Host) string {
 	if !h.Exists("/usr/sbin/cron") {
-		return "no cron"
+		return "cron is not installed"
 	}
 	return ""
 }

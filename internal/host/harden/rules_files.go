@@ -15,8 +15,8 @@ import (
 func fileRules() []Rule {
 	return []Rule{
 		{
-			ID: "system-file-modes", Title: "Accounts and their hashes are root's", Profile: Server,
-			Why:  "who can write there is root; who can read the hashes can try them",
+			ID: "system-file-modes", Title: "Account files and password hashes are protected", Profile: Server,
+			Why:  "write access gives root access, and readable hashes can be cracked",
 			Refs: []string{"CIS Debian 12 1.1.0 7.1.1-10", "ANSSI R50", "Lynis FILE-7524"},
 			Items: func(context.Context, *Host) ([]Item, error) {
 				var items []Item
@@ -41,16 +41,16 @@ func fileRules() []Rule {
 				), nil
 			},
 		},
-		fileScanRule("files-world-writable", "Nothing that everybody can write to", "what all can write to, one can use against another",
+		fileScanRule("files-world-writable", "No files are world-writable", "one user can attack another through a world-writable file",
 			[]string{"CIS Debian 12 1.1.0 7.1.11", "ANSSI R54", "Lynis FILE-6310"}, func(f scannedFile) bool {
 				if f.mode&fs.ModeSymlink != 0 || f.mode.Perm()&0o002 == 0 {
 					return false
 				}
 				return f.mode.IsRegular() || f.mode.IsDir() && f.mode&fs.ModeSticky == 0
 			}),
-		fileScanRule("files-unowned", "Everything has an owner", "who gets the number next gets the files",
+		fileScanRule("files-unowned", "Every file has an owner", "the next account with that ID would inherit the files",
 			[]string{"CIS Debian 12 1.1.0 7.1.12", "ANSSI R53"}, func(f scannedFile) bool { return f.unowned }),
-		fileScanRule("files-setuid", "No programs run as root but Debian's own", "each is a way to become root",
+		fileScanRule("files-setuid", "No setuid or setgid binaries except Debian's own", "each is a possible privilege escalation",
 			[]string{"CIS Debian 12 1.1.0 7.1.13", "ANSSI R56"}, func(f scannedFile) bool {
 				return f.mode.IsRegular() && f.mode&(fs.ModeSetuid|fs.ModeSetgid) != 0 &&
 					!slices.Contains(knownSetuidPrograms, filepath.Base(f.path))
@@ -79,7 +79,7 @@ func fileScanRule(id, title, rationale string, refs []string, violates func(scan
 	label := strings.ReplaceAll(id, "-", " ")
 	return Rule{
 		ID: id, Title: title, Profile: Strict, Why: rationale, Refs: refs,
-		Risk: "nothing is changed: what is found is for you to look at",
+		Risk: "nothing is changed: review the files that are listed",
 		Items: func(context.Context, *Host) ([]Item, error) {
 			return []Item{Probe{Name: label, Want: label + ": none", Check: func(ctx context.Context, h *Host) (string, bool, error) {
 				found, err := h.scanFiles(ctx, violates)
@@ -102,7 +102,7 @@ func (h *Host) scanFiles(ctx context.Context, violates func(scannedFile) bool) (
 	}
 	root, err := os.Stat(h.Path("/"))
 	if err != nil {
-		return nil, fmt.Errorf("look at /: %w", err)
+		return nil, fmt.Errorf("stat /: %w", err)
 	}
 	device := root.Sys().(*syscall.Stat_t).Dev
 	var found []string
@@ -138,7 +138,7 @@ func (h *Host) scanFiles(ctx context.Context, violates func(scannedFile) bool) (
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("look at all files: %w", err)
+		return nil, fmt.Errorf("scan files: %w", err)
 	}
 	return found, nil
 }

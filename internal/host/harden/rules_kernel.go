@@ -43,12 +43,12 @@ func moduleRule(r Rule, names ...string) Rule {
 
 func moduleRules() []Rule {
 	return []Rule{
-		moduleRule(Rule{ID: "modules-filesystems", Profile: Server, Title: "File systems that no server mounts cannot be loaded",
+		moduleRule(Rule{ID: "modules-filesystems", Profile: Server, Title: "Rarely used file systems cannot be loaded",
 			Why:  "A crafted image of a rarely used file system is a way into the kernel.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.1.1.1-1.1.1.5", "CIS Debian 13 1.0.0 1.1.1.1-1.1.1.5"}},
 			"cramfs", "freevxfs", "hfs", "hfsplus", "jffs2"),
 		moduleRule(Rule{ID: "modules-usb-storage", Profile: Server, Title: "USB disks cannot be attached",
-			Why:  "Data leaves, and programs enter, on a stick.",
+			Why:  "USB drives can be used to steal data or install malware.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.1.1.9", "CIS Debian 13 1.0.0 1.1.1.10", "Lynis USB-1000"},
 			Risk: "a USB disk does not show up: modprobe refuses usb-storage"},
 			"usb-storage"),
@@ -56,12 +56,12 @@ func moduleRules() []Rule {
 			Why:  "A FireWire device can read all memory.",
 			Refs: []string{"CIS Debian 13 1.0.0 1.1.1.9", "Lynis STRG-1846"}},
 			"firewire-core"),
-		moduleRule(Rule{ID: "modules-network", Profile: Server, Title: "Network protocols that pgha does not speak cannot be loaded",
-			Why:  "Any user can have the kernel load them with a socket, and they have had many holes.",
+		moduleRule(Rule{ID: "modules-network", Profile: Server, Title: "Unused network protocols cannot be loaded",
+			Why:  "Any user can load these modules by opening a socket, and they have had many vulnerabilities.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.2.1-3.2.4", "CIS Debian 13 1.0.0 3.2.1-3.2.6", "Lynis NETW-3200"}},
 			"dccp", "sctp", "rds", "tipc", "atm", "can"),
 		moduleRule(Rule{ID: "modules-overlay", Profile: Strict, Title: "The overlay file system cannot be loaded",
-			Why:  "It is there for containers, and has had many holes.",
+			Why:  "The module is meant for containers and has had many vulnerabilities.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.1.1.6", "CIS Debian 13 1.0.0 1.1.1.6"},
 			Risk: "docker and podman do not start containers"},
 			"overlay"),
@@ -70,19 +70,19 @@ func moduleRules() []Rule {
 
 func coreDumpRules() []Rule {
 	return []Rule{
-		{ID: "core-limits", Profile: Server, Title: "Programs of users leave no core dumps",
+		{ID: "core-limits", Profile: Server, Title: "User processes write no core dumps",
 			Why:  "A dump of PostgreSQL holds rows, keys and passwords, and fills the disk.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.11", "Lynis KRNL-5820"},
-			Risk: "a crash leaves no dump to look at; services have a limit of their own in their unit",
+			Risk: "a crash leaves no dump for debugging; services have their own limit in their unit",
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Block{Path: "/etc/security/limits.d/pgha.conf", Lines: []string{"* hard core 0", "root hard core 0"}}}, nil
 			}},
-		sysctlRule(Rule{ID: "core-suid", Profile: Server, Title: "Programs that change their user leave no core dumps",
-			Why:  "Such a dump holds what only root may read.",
+		sysctlRule(Rule{ID: "core-suid", Profile: Server, Title: "Setuid processes write no core dumps",
+			Why:  "Such a dump contains privileged data.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.4", "ANSSI R14"}},
 			kernelParam{name: "fs.suid_dumpable", value: "0"}),
 		{ID: "core-systemd", Profile: Server, Title: "systemd keeps no core dumps",
-			Why:  "They would pile up in /var/lib/systemd/coredump, with all that memory held.",
+			Why:  "Dumps of process memory would accumulate in /var/lib/systemd/coredump.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.12", "CIS Debian 13 1.0.0 1.5.13", "Lynis KRNL-5820"},
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				const main = "/etc/systemd/coredump.conf"
@@ -103,8 +103,8 @@ const bannerText = "Authorized users only. All activity may be monitored and rep
 
 func bannerRules() []Rule {
 	banner := func(id, path, where string, refs ...string) Rule {
-		return Rule{ID: id, Profile: Server, Title: "The text " + where + " names no system and says who may log in",
-			Why:  "The name and version of the system are not told to strangers, and who gets in was warned.",
+		return Rule{ID: id, Profile: Server, Title: "The banner " + where + " warns users and hides the OS version",
+			Why:  "The banner must not reveal the OS, and must warn against unauthorized use.",
 			Refs: refs, Risk: "the text of " + path + " is replaced",
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{File{Path: path, Content: bannerText}}, nil
@@ -122,7 +122,7 @@ func bannerRules() []Rule {
 func apparmorRules() []Rule {
 	return []Rule{
 		{ID: "apparmor", Profile: Server, Title: "AppArmor is installed and on, with the profiles as shipped",
-			Why:        "Programs that have a profile can do what it lists and no more, even when they are taken over.",
+			Why:        "A profile limits a process even if it is compromised.",
 			Refs:       []string{"CIS Debian 12 1.1.0 1.3.1.1", "CIS Debian 13 1.0.0 1.3.1.1", "ANSSI R45", "Lynis MACF-6208"},
 			SkipReason: SkipInContainer,
 			Items: func(context.Context, *Host) ([]Item, error) {
@@ -140,8 +140,8 @@ func apparmorRules() []Rule {
 				}, nil
 			}},
 		sysctlRule(Rule{ID: "apparmor-unconfined", Profile: Server,
-			Title: "A program without a profile cannot change to one to get rid of limits",
-			Why:   "Otherwise unprivileged programs escape restrictions on name spaces.",
+			Title: "Unconfined processes cannot switch profiles to evade restrictions",
+			Why:   "Otherwise unprivileged processes escape namespace restrictions.",
 			Refs:  []string{"CIS Debian 13 1.0.0 1.3.1.4"}},
 			kernelParam{name: "kernel.apparmor_restrict_unprivileged_unconfined", value: "1"}),
 	}
@@ -231,19 +231,19 @@ func remountItems(ctx context.Context, h *Host, point string, options []string) 
 func mountRules() []Rule {
 	options := []string{"nodev", "nosuid", "noexec"}
 	return []Rule{
-		{ID: "mount-dev-shm", Profile: Server, Title: "/dev/shm holds no programs and no devices",
-			Why: "It is writable by everybody, and so where an intruder puts a program first.",
+		{ID: "mount-dev-shm", Profile: Server, Title: "/dev/shm allows no executables or devices",
+			Why: "The directory is world-writable, so intruders often place binaries there.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.1.2.2.1-1.1.2.2.4",
 				"CIS Debian 13 1.0.0 1.1.2.2.1-1.1.2.2.4", "ANSSI R28", "Lynis FILE-6374"},
 			Items: func(ctx context.Context, h *Host) ([]Item, error) {
 				return append([]Item{fstabEntry{"/dev/shm", options, "tmpfs /dev/shm tmpfs rw,nodev,nosuid,noexec 0 0"}},
 					remountItems(ctx, h, "/dev/shm", options)...), nil
 			}},
-		{ID: "mount-tmp", Profile: Strict, Title: "/tmp is in memory, limited in size, and holds no programs and no devices", Reboot: true,
-			Why: "It is writable by everybody, and what is left there is gone after a boot.",
+		{ID: "mount-tmp", Profile: Strict, Title: "/tmp is a size-limited tmpfs without executables or devices", Reboot: true,
+			Why: "The directory is world-writable, and a tmpfs is cleared at boot.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.1.2.1.1-1.1.2.1.4",
 				"CIS Debian 13 1.0.0 1.1.2.1.1-1.1.2.1.4", "ANSSI R28", "Lynis FILE-6374"},
-			Risk: "/tmp has room for a fifth of the memory, programs in it do not run, and it is empty after a boot; /var/tmp is as it was",
+			Risk: "/tmp is limited to 20% of RAM, cannot run executables, and its files are lost at reboot; /var/tmp is unchanged",
 			Items: func(ctx context.Context, h *Host) ([]Item, error) {
 				items := []Item{
 					fstabEntry{"/tmp", options, "tmpfs /tmp tmpfs rw,nodev,nosuid,noexec,size=20%,nr_inodes=1m,mode=1777 0 0"},

@@ -29,24 +29,24 @@ func loggingRules() []Rule {
 	return []Rule{
 		{
 			ID: "journald-persistent", Title: "The journal survives a reboot", Profile: Server,
-			Why:   "what led to a reboot is what one wants to read after it",
+			Why:   "the logs are needed to find the cause of a reboot",
 			Refs:  []string{"CIS Debian 12 1.1.0 6.1.2.4", "Lynis LOGG-2130"},
 			Risk:  "the journal takes up to a tenth of the disk, at most 4 GB",
 			Items: journald("Storage", "persistent"),
 		},
 		{
 			ID: "journald-compress", Title: "The journal is compressed", Profile: Server,
-			Why:   "it reaches further back in the same space",
+			Why:   "more history fits in the same space",
 			Refs:  []string{"CIS Debian 12 1.1.0 6.1.2.3"},
 			Items: journald("Compress", "yes"),
 		},
 		{
-			ID: "journald-forward", Title: "The journal is not written a second time", Profile: Server,
-			Why:  "two copies take twice the space, and one of them is read by nobody",
+			ID: "journald-forward", Title: "The journal is not forwarded to syslog", Profile: Server,
+			Why:  "an unused second copy wastes space",
 			Refs: []string{"CIS Debian 12 1.1.0 6.1.2.2"},
 			SkipReason: func(h *Host) string {
 				if h.Exists("/etc/rsyslog.conf") || h.Exists("/etc/syslog-ng/syslog-ng.conf") {
-					return "a syslog daemon is installed, which gets its lines that way"
+					return "an installed syslog daemon depends on forwarding"
 				}
 				return ""
 			},
@@ -60,8 +60,8 @@ func loggingRules() []Rule {
 			},
 		},
 		{
-			ID: "rsyslog-file-mode", Title: "rsyslog's files are not for others", Profile: Server,
-			Why:  "logs tell names, addresses and now and then a password",
+			ID: "rsyslog-file-mode", Title: "rsyslog's files are not world-readable", Profile: Server,
+			Why:  "logs contain names, addresses and sometimes passwords",
 			Refs: []string{"CIS Debian 12 1.1.0 6.1.3.4", "ANSSI R71"},
 			SkipReason: func(h *Host) string {
 				if !h.Exists("/etc/rsyslog.conf") {
@@ -79,20 +79,20 @@ func loggingRules() []Rule {
 			},
 		},
 		{
-			ID: "log-file-modes", Title: "Logs are not for others", Profile: Server,
-			Why:   "logs tell names, addresses and now and then a password",
+			ID: "log-file-modes", Title: "Logs are not world-readable", Profile: Server,
+			Why:   "logs contain names, addresses and sometimes passwords",
 			Refs:  []string{"CIS Debian 12 1.1.0 6.1.4.1"},
-			Risk:  "who is neither root nor in a log's group cannot read it; last and w go on working for root",
+			Risk:  "only root and a log's group can read it; last and w still work for root",
 			Items: logModeItems,
 		},
 		{
-			ID: "log-login-modes", Title: "Records of logins stay closed after a boot", Profile: Server,
-			Why:  "the system opens them again at every boot",
+			ID: "log-login-modes", Title: "Login records stay private after a reboot", Profile: Server,
+			Why:  "the system resets their permissions at every boot",
 			Refs: []string{"CIS Debian 12 1.1.0 6.1.4.1"},
 			SkipReason: func(h *Host) string {
 				data, err := h.ReadFile("/usr/lib/tmpfiles.d/var.conf")
 				if err != nil || !strings.Contains(string(data), "/var/log/wtmp") {
-					return "this release does not make them at boot"
+					return "this release does not create login records at boot"
 				}
 				return ""
 			},

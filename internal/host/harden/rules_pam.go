@@ -21,31 +21,32 @@ const (
 func pamRules() []Rule {
 	return []Rule{
 		{
-			ID: "pam-password-quality", Title: "New passwords are long and mixed", Profile: Server,
-			Why: "a password that a list holds is guessed",
+			ID: "pam-password-quality", Title: "New passwords must be long and complex", Profile: Server,
+			Why: "dictionary passwords are easy to guess",
 			Refs: []string{"CIS Debian 12 1.1.0 5.3.1.3", "CIS Debian 12 1.1.0 5.3.2.3",
 				"CIS Debian 12 1.1.0 5.3.3.2.1-8", "ANSSI R31", "ANSSI R68", "Lynis AUTH-9262"},
-			Risk:       "root, too, cannot set a password of fewer than 14 characters",
+			Risk:       "even root cannot set a password of fewer than 14 characters",
 			SkipReason: skipUnmanagedPAM, Items: passwordQualityItems,
 		},
 		{
 			ID: "pam-password-history", Title: "The last 24 passwords are refused", Profile: Server,
-			Why:        "a password that has leaked must not come back",
+			Why:        "a leaked password must not be reused",
 			Refs:       []string{"CIS Debian 12 1.1.0 5.3.2.4", "CIS Debian 12 1.1.0 5.3.3.3.1-3"},
 			SkipReason: skipUnmanagedPAM, Items: passwordHistoryItems,
 		},
 		{
-			ID: "pam-faillock", Title: "Four wrong passwords lock an account for a quarter of an hour", Profile: Server,
-			Why:        "guessing takes years instead of hours",
-			Refs:       []string{"CIS Debian 12 1.1.0 5.3.2.2", "CIS Debian 12 1.1.0 5.3.3.1.1-2", "ANSSI R31", "Lynis AUTH-9282"},
-			Risk:       "somebody who knows an account's name can lock its password out; logins with keys are not affected, and faillock --user NAME --reset unlocks",
+			ID: "pam-faillock", Title: "Four wrong passwords lock an account for 15 minutes", Profile: Server,
+			Why:  "guessing takes years instead of hours",
+			Refs: []string{"CIS Debian 12 1.1.0 5.3.2.2", "CIS Debian 12 1.1.0 5.3.3.1.1-2", "ANSSI R31", "Lynis AUTH-9282"},
+			Risk: "an attacker who knows an account's name can lock its password; key logins are not affected, " +
+				"and faillock --user NAME --reset unlocks it",
 			SkipReason: skipUnmanagedPAM, Items: faillockItems,
 		},
 		{
 			ID: "pam-faillock-root", Title: "Wrong passwords lock root, too", Profile: Strict,
-			Why:        "root's password is the one most guessed at",
+			Why:        "root is the most common target of password guessing",
 			Refs:       []string{"CIS Debian 12 1.1.0 5.3.3.1.3", "ANSSI R31"},
-			Risk:       "wrong passwords at the console keep root out there for a quarter of an hour; keys are not affected",
+			Risk:       "wrong passwords lock root out of the console for 15 minutes; key logins are not affected",
 			SkipReason: skipUnmanagedPAM,
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{
@@ -55,8 +56,8 @@ func pamRules() []Rule {
 			},
 		},
 		{
-			ID: "pam-no-empty-password", Title: "An empty password opens nothing", Profile: Server,
-			Why:        "an account that was made without a password must not be open to all",
+			ID: "pam-no-empty-password", Title: "Empty passwords are rejected", Profile: Server,
+			Why:        "an account created without a password must not be open to everyone",
 			Refs:       []string{"CIS Debian 12 1.1.0 5.3.3.4.1"},
 			Risk:       "accounts with an empty password cannot log in: set one",
 			SkipReason: skipUnmanagedPAM, Items: noEmptyPasswordItems,

@@ -87,48 +87,48 @@ func oneOf(values ...string) func(string) bool {
 func postgresLoginRules() []Rule {
 	return []Rule{
 		{
-			ID: "pg-hba-tls", Title: "Nobody logs in over the network without TLS", Profile: Server,
-			Why: "passwords and data could be read on the way", Refs: postgresRefs("5.2", "5.5", "6.8"),
+			ID: "pg-hba-tls", Title: "Network logins require TLS", Profile: Server,
+			Why: "passwords and data could be read in transit", Refs: postgresRefs("5.2", "5.5", "6.8"),
 			Items: postgresProbe("lines of pg_hba.conf without TLS", "none", hbaCheck(hbaWithoutTLS)),
 		},
 		{
-			ID: "pg-hba-methods", Title: "Who logs in proves who it is, with SCRAM, a certificate or the account", Profile: Server,
-			Why: "trust asks for nothing, md5 and password give the password away", Refs: postgresRefs("5.1", "5.2"),
+			ID: "pg-hba-methods", Title: "Logins require SCRAM, certificate or peer authentication", Profile: Server,
+			Why: "trust does not authenticate; md5 and password expose the password", Refs: postgresRefs("5.1", "5.2"),
 			Items: postgresProbe("lines of pg_hba.conf with a weak method", "none", hbaCheck(hbaWeakMethods)),
 		},
 		{
-			ID: "pg-hba-superuser", Title: "Superusers log in from elsewhere with a certificate or not at all", Profile: Server,
-			Why: "a superuser's password that leaks is the whole cluster", Refs: postgresRefs("5.8"),
-			Items: postgresProbe("superusers that may log in from elsewhere with a password",
+			ID: "pg-hba-superuser", Title: "Remote superuser logins require a certificate", Profile: Server,
+			Why: "a leaked superuser password compromises the whole cluster", Refs: postgresRefs("5.8"),
+			Items: postgresProbe("superusers that can log in remotely with a password",
 				"none: ALTER ROLE NAME NOSUPERUSER", checkRemoteSuperusers),
 		},
 		{
-			ID: "pg-hba-last", Title: "The last line of pg_hba.conf refuses everybody else", Profile: Server,
-			Why: "who reads it sees that nothing was forgotten", Refs: postgresRefs("5.2"),
+			ID: "pg-hba-last", Title: "The last line of pg_hba.conf rejects all other connections", Profile: Server,
+			Why: "an explicit default makes the file easier to audit", Refs: postgresRefs("5.2"),
 			Items: postgresProbe("end of pg_hba.conf", "reject for all", hbaCheck(hbaMissingFinalReject)),
 		},
 		{
-			ID: "pg-hba-narrow", Title: "Passwords are taken from named networks alone", Profile: Strict,
-			Why: "a password that leaks is good for nothing elsewhere", Refs: postgresRefs("5.6"),
-			Risk: "nothing is changed: pgha config set clients=10.0.0.0/16 does",
-			Items: postgresProbe("lines of pg_hba.conf for the whole world",
+			ID: "pg-hba-narrow", Title: "Password logins are limited to listed networks", Profile: Strict,
+			Why: "a leaked password is then useless from other networks", Refs: postgresRefs("5.6"),
+			Risk: "nothing is changed: set the networks yourself, such as pgha config set clients=10.0.0.0/16",
+			Items: postgresProbe("lines of pg_hba.conf that admit any address",
 				"none: pgha config set clients=NETWORK,...", hbaCheck(hbaOpenToWorld)),
 		},
 		{
-			ID: "pg-password-encryption", Title: "Passwords are stored for SCRAM", Profile: Server,
-			Why: "what md5 stores is as good as the password", Refs: postgresRefs("5.9"),
-			Items: settingsProbe("storage of passwords", "scram-sha-256", Parameter{Name: "password_encryption", Value: "scram-sha-256"}),
+			ID: "pg-password-encryption", Title: "New passwords are hashed with SCRAM", Profile: Server,
+			Why: "an md5 hash is enough to log in", Refs: postgresRefs("5.9"),
+			Items: settingsProbe("password hashing", "scram-sha-256", Parameter{Name: "password_encryption", Value: "scram-sha-256"}),
 		},
 		{
-			ID: "pg-password-hashes", Title: "No role has a password that was stored otherwise", Profile: Server,
-			Why: "what md5 stores is as good as the password", Refs: postgresRefs("5.9"),
-			Items: postgresProbe("roles whose password is not stored for SCRAM",
+			ID: "pg-password-hashes", Title: "All existing passwords are hashed with SCRAM", Profile: Server,
+			Why: "an md5 hash is enough to log in", Refs: postgresRefs("5.9"),
+			Items: postgresProbe("roles whose password is not hashed with SCRAM",
 				`none: pgha user passwd NAME, or \password in psql`, queryCheck(
 					"SELECT rolname FROM pg_catalog.pg_authid WHERE rolpassword IS NOT NULL AND rolpassword NOT LIKE 'SCRAM-SHA-256$%' ORDER BY 1")),
 		},
 		{
-			ID: "pg-authentication-timeout", Title: "A login takes half a minute at most", Profile: Server,
-			Why: "connections that never log in keep others out", Refs: postgresRefs("5.4"),
+			ID: "pg-authentication-timeout", Title: "Authentication times out after 30 seconds", Profile: Server,
+			Why: "unauthenticated connections use up connection slots", Refs: postgresRefs("5.4"),
 			Items: parameterItems("authentication timeout", Parameter{Name: "authentication_timeout", Value: "30s", OK: between(1, 60-1)}),
 		},
 	}
@@ -138,26 +138,26 @@ func postgresLogRules() []Rule {
 	on := oneOf("on")
 	return []Rule{
 		{
-			ID: "pg-log-connections", Title: "Logins and their ends are logged", Profile: Server,
-			Why: "who was there can be told afterwards", Refs: postgresRefs("3.1.20", "3.1.21"),
+			ID: "pg-log-connections", Title: "Connections and disconnections are logged", Profile: Server,
+			Why: "access can be traced afterwards", Refs: postgresRefs("3.1.20", "3.1.21"),
 			Risk: "two lines in the log for each connection",
 			Items: parameterItems("log of connections", Parameter{Name: "log_connections", Value: "on", OK: noneOf("off", "")},
 				Parameter{Name: "log_disconnections", Value: "on"}),
 		},
 		{
-			ID: "pg-log-statement", Title: "Changes of the schema and of roles are logged", Profile: Server,
-			Why: "who changed what can be told afterwards", Refs: postgresRefs("3.1.25"),
-			Risk:  "a password that somebody writes into ALTER ROLE is in the log, too: pgha user and psql's \\password send none",
+			ID: "pg-log-statement", Title: "Schema and role changes are logged", Profile: Server,
+			Why: "changes can be traced to a user", Refs: postgresRefs("3.1.25"),
+			Risk:  "a plaintext password in ALTER ROLE is logged too; pgha user and psql's \\password do not send one",
 			Items: parameterItems("log of statements", Parameter{Name: "log_statement", Value: "ddl", OK: oneOf("ddl", "mod", "all")}),
 		},
 		{
-			ID: "pg-log-replication", Title: "Commands of replication are logged", Profile: Server,
-			Why: "a copy of all data is made that way", Refs: postgresRefs("7.2"),
+			ID: "pg-log-replication", Title: "Replication commands are logged", Profile: Server,
+			Why: "replication can copy all data", Refs: postgresRefs("7.2"),
 			Items: parameterItems("log of replication", Parameter{Name: "log_replication_commands", Value: "on"}),
 		},
 		{
-			ID: "pg-log-files", Title: "The log is written to files of its own, for nobody else to read", Profile: Server,
-			Why: "statements in it hold data", Refs: postgresRefs("3.1.2-9", "3.1.26", "3.1.27"),
+			ID: "pg-log-files", Title: "PostgreSQL logs to its own private files", Profile: Server,
+			Why: "logged statements contain data", Refs: postgresRefs("3.1.2-9", "3.1.26", "3.1.27"),
 			Items: settingsProbe("log files", "as pgha sets them",
 				Parameter{Name: "logging_collector", Value: "on", OK: on},
 				Parameter{Name: "log_file_mode", Value: "0600", OK: oneOf("0600", "0400")},
@@ -166,9 +166,9 @@ func postgresLogRules() []Rule {
 				Parameter{Name: "log_directory", OK: func(v string) bool { return strings.HasPrefix(v, "/") }}),
 		},
 		{
-			ID: "pg-log-content", Title: "A line of the log tells when, who, from where and what went wrong", Profile: Server,
-			Why: "a line without them helps nobody", Refs: postgresRefs("3.1.14-19", "3.1.22-24"),
-			Items: settingsProbe("content of the log", "as PostgreSQL and pgha have it by default",
+			ID: "pg-log-content", Title: "Log lines show the time, user, client and error", Profile: Server,
+			Why: "an investigation needs these details", Refs: postgresRefs("3.1.14-19", "3.1.22-24"),
+			Items: settingsProbe("content of the log", "the defaults of PostgreSQL and pgha",
 				Parameter{Name: "log_line_prefix", OK: func(v string) bool {
 					for _, part := range []string{"%m", "%p", "%u", "%d", "%a", "%h"} {
 						if !strings.Contains(v, part) {
@@ -188,8 +188,8 @@ func postgresLogRules() []Rule {
 		},
 		{
 			ID: "pg-audit", Title: "pgaudit is in use, where it is installed", Profile: Strict,
-			Why: "the log then tells who has been given what", Refs: postgresRefs("3.2"),
-			Risk:  "it needs a restart of PostgreSQL: pgha restart --rolling --pending",
+			Why: "the log then records granted privileges", Refs: postgresRefs("3.2"),
+			Risk:  "requires a restart of PostgreSQL: pgha restart --rolling --pending",
 			Items: pgauditItems,
 		},
 	}
@@ -239,8 +239,8 @@ func postgresServerRules() []Rule {
 	off := oneOf("off")
 	return []Rule{
 		{
-			ID: "pg-tls", Title: "TLS is on, from version 1.2, with ciphers that keep the past secret", Profile: Server,
-			Why: "what is recorded today must not be read when a key leaks tomorrow", Refs: postgresRefs("6.8"),
+			ID: "pg-tls", Title: "TLS 1.2 or later is on, with forward secrecy", Profile: Server,
+			Why: "recorded traffic must stay unreadable if a key leaks later", Refs: postgresRefs("6.8"),
 			Items: settingsProbe("TLS", "as pgha sets it",
 				Parameter{Name: "ssl", OK: oneOf("on")},
 				Parameter{Name: "ssl_min_protocol_version", OK: oneOf("tlsv1.2", "tlsv1.3")},
@@ -248,16 +248,16 @@ func postgresServerRules() []Rule {
 				Parameter{Name: "ssl_prefer_server_ciphers", OK: oneOf("on")}),
 		},
 		{
-			ID: "pg-checksums", Title: "Data has checksums", Profile: Server,
-			Why: "a disk that lies is found before the last good backup is gone", Refs: postgresRefs("1.3.3"),
+			ID: "pg-checksums", Title: "Data checksums are enabled", Profile: Server,
+			Why: "corruption is detected before the last good backup expires", Refs: postgresRefs("1.3.3"),
 			// Until all nodes have checksums, pg_rewind leaves pages that PostgreSQL rejects.
 			Risk:  "nothing is changed: run pg_checksums --enable on one stopped replica, start it, pgha switchover to it, and pgha reinit every other data node at once (pgha help checksums)",
 			Items: settingsProbe("checksums", "on", Parameter{Name: "data_checksums", OK: oneOf("on")}),
 		},
 		{
-			ID: "pg-safe-settings", Title: "Nothing is set that damages data or loads foreign code", Profile: Server,
+			ID: "pg-safe-settings", Title: "No setting risks corruption or loads untrusted code", Profile: Server,
 			Why: "each is a way to lose data or to run code as the server", Refs: postgresRefs("6.2-6"),
-			Items: settingsProbe("settings", "as PostgreSQL has them by default",
+			Items: settingsProbe("settings", "PostgreSQL's defaults",
 				Parameter{Name: "fsync", OK: oneOf("on")},
 				Parameter{Name: "full_page_writes", OK: oneOf("on")},
 				Parameter{Name: "zero_damaged_pages", OK: off},
@@ -272,20 +272,20 @@ func postgresServerRules() []Rule {
 				Parameter{Name: "row_security", OK: oneOf("on")}),
 		},
 		{
-			ID: "pg-socket", Title: "The socket is not for every account of the host", Profile: Server,
-			Why: "who is on the host may try to log in", Refs: postgresRefs("2.5"),
+			ID: "pg-socket", Title: "Access to the Unix socket is restricted", Profile: Server,
+			Why: "otherwise any local user can try to log in", Refs: postgresRefs("2.5"),
 			Items: settingsProbe("mode of the socket", "0770 or less",
 				Parameter{Name: "unix_socket_permissions", OK: oneOf("0700", "0770", "0750", "0600", "0660")}),
 		},
 		{
-			ID: "pg-data-modes", Title: "The data directory is PostgreSQL's alone", Profile: Server,
-			Why: "its files hold all data in the clear", Refs: postgresRefs("1.3", "2.2", "2.4"),
-			Risk:  "nothing is changed: the directory is not root's, who could be led elsewhere",
+			ID: "pg-data-modes", Title: "The data directory is private to PostgreSQL", Profile: Server,
+			Why: "the files contain all data unencrypted", Refs: postgresRefs("1.3", "2.2", "2.4"),
+			Risk:  "nothing is changed: the directory's owner could redirect root's chmod with a symlink",
 			Items: dataDirModeItems,
 		},
 		{
-			ID: "pg-passfiles", Title: "No password lies in a file of the account postgres", Profile: Server,
-			Why: "who reads the file is who the password makes one", Refs: postgresRefs("2.3"),
+			ID: "pg-passfiles", Title: "The postgres account has no password files", Profile: Server,
+			Why: "a user who reads such a file can log in with the password", Refs: postgresRefs("2.3"),
 			Items: passfileItems,
 		},
 	}

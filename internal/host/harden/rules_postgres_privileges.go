@@ -19,14 +19,14 @@ func postgresPrivilegeRules() []Rule {
 	return []Rule{
 		{
 			ID: "pg-superusers", Title: "postgres is the only superuser", Profile: Server,
-			Why: "a superuser is the operating system's account, too", Refs: postgresRefs("4.2"),
+			Why: "a superuser has full access to the server's OS account", Refs: postgresRefs("4.2"),
 			Risk: "nothing is changed",
-			Items: postgresProbe("further superusers", "none: ALTER ROLE NAME NOSUPERUSER", queryCheck(
+			Items: postgresProbe("other superusers", "none: ALTER ROLE NAME NOSUPERUSER", queryCheck(
 				"SELECT rolname FROM pg_catalog.pg_roles WHERE rolsuper AND rolname <> 'postgres' ORDER BY 1")),
 		},
 		{
-			ID: "pg-role-attributes", Title: "No role passes by the rights on rows, replicates or makes roles, but pgha's", Profile: Server,
-			Why: "each reads everything, or can come to", Refs: postgresRefs("4.2", "4.5", "7.1"),
+			ID: "pg-role-attributes", Title: "Only pgha's roles have BYPASSRLS, REPLICATION or CREATEROLE", Profile: Server,
+			Why: "each attribute can give access to all data", Refs: postgresRefs("4.2", "4.5", "7.1"),
 			Risk: "nothing is changed",
 			Items: postgresProbe("roles with BYPASSRLS, REPLICATION or CREATEROLE",
 				"none: ALTER ROLE NAME NOBYPASSRLS NOREPLICATION NOCREATEROLE", queryCheck(
@@ -35,16 +35,16 @@ func postgresPrivilegeRules() []Rule {
 				WHERE (rolbypassrls OR rolreplication OR rolcreaterole) AND NOT rolsuper AND rolname NOT IN `+pghaRoles+` ORDER BY 1`)),
 		},
 		{
-			ID: "pg-public-schema", Title: "Not everybody may create in the schema public", Profile: Server,
-			Why: "who may can put a function there that others call", Refs: postgresRefs("4.8"),
-			Risk: "nothing is changed; PostgreSQL has it so from version 15 on, and a database that comes from before keeps what it had",
+			ID: "pg-public-schema", Title: "PUBLIC cannot create objects in the schema public", Profile: Server,
+			Why: "any user could plant a function that others call", Refs: postgresRefs("4.8"),
+			Risk: "nothing is changed; this is the default since PostgreSQL 15, but older databases keep their privileges",
 			Items: postgresProbe("schema public open to all", "no: REVOKE CREATE ON SCHEMA public FROM PUBLIC", allDatabasesCheck(
 				`SELECT 'CREATE on public' FROM pg_catalog.pg_namespace n, LATERAL pg_catalog.aclexplode(coalesce(n.nspacl, pg_catalog.acldefault('n', n.nspowner))) a
 				WHERE n.nspname = 'public' AND a.grantee = 0 AND a.privilege_type = 'CREATE'`)),
 		},
 		{
-			ID: "pg-security-definer", Title: "Functions that run as a superuser say where they look for names", Profile: Server,
-			Why: "who calls one without a search_path can have it run code of their own as the superuser", Refs: postgresRefs("4.3"),
+			ID: "pg-security-definer", Title: "Superusers' SECURITY DEFINER functions set search_path", Profile: Server,
+			Why: "without a search_path, callers can run their own code as the superuser", Refs: postgresRefs("4.3"),
 			Risk: "nothing is changed",
 			Items: postgresProbe("functions with SECURITY DEFINER of a superuser, without search_path",
 				"none: ALTER FUNCTION ... SET search_path = pg_catalog, pg_temp", allDatabasesCheck(
@@ -55,15 +55,15 @@ func postgresPrivilegeRules() []Rule {
 				ORDER BY 1`)),
 		},
 		{
-			ID: "pg-untrusted-languages", Title: "No language that can do what the server can", Profile: Server,
-			Why: "a function in it reads files and runs programs", Refs: postgresRefs("1.5", "6.2"),
+			ID: "pg-untrusted-languages", Title: "No untrusted procedural language is installed", Profile: Server,
+			Why: "functions in such a language can read files and run programs", Refs: postgresRefs("1.5", "6.2"),
 			Risk: "nothing is changed",
 			Items: postgresProbe("untrusted languages", "none: DROP EXTENSION", allDatabasesCheck(
 				"SELECT lanname FROM pg_catalog.pg_language WHERE lanispl AND NOT lanpltrusted ORDER BY 1")),
 		},
 		{
-			ID: "pg-file-access", Title: "Nobody but superusers reaches files and programs of the server", Profile: Server,
-			Why: "who does is the server's account", Refs: postgresRefs("4.7"),
+			ID: "pg-file-access", Title: "Only superusers can access server files and programs", Profile: Server,
+			Why: "this access is equivalent to the server's OS account", Refs: postgresRefs("4.7"),
 			Risk:  "nothing is changed",
 			Items: postgresProbe("access to files and programs", "none: REVOKE the role, DROP EXTENSION", checkFileAccess),
 		},
@@ -218,7 +218,7 @@ func dataDirModeItems(ctx context.Context, h *Host) ([]Item, error) {
 		}
 		perms = append(perms, Perm{Path: row[0], Max: 0o640})
 	}
-	return []Item{permProbe("files of PostgreSQL that are open to others", perms)}, nil
+	return []Item{permProbe("PostgreSQL files accessible to other users", perms)}, nil
 }
 
 // passfileItems checks the password file locations of libpq and Patroni. pgha's own file is in a private directory.

@@ -23,15 +23,15 @@ func privilegeRules() []Rule {
 func sudoRules() []Rule {
 	return []Rule{
 		{
-			ID: "sudo-defaults", Title: "sudo logs, asks again after a quarter of an hour and has a terminal of its own", Profile: Server,
-			Why:        "who did what as root can be read, and a program that was started under sudo cannot type into its terminal",
+			ID: "sudo-defaults", Title: "sudo logs commands, times out after 15 minutes and uses a pty", Profile: Server,
+			Why:        "root commands can be traced, and cannot inject input into the user's terminal",
 			Refs:       []string{"CIS Debian 12 1.1.0 5.2.2", "CIS Debian 12 1.1.0 5.2.3", "CIS Debian 12 1.1.0 5.2.6", "ANSSI R39"},
 			SkipReason: skipWithoutSudo,
 			Items:      sudoDefaultsItems,
 		},
 		{
-			ID: "sudo-file-modes", Title: "Only root reads and writes what sudo allows", Profile: Server,
-			Why:        "who can write there is root, who can read there knows whom to attack",
+			ID: "sudo-file-modes", Title: "Only root can read and write the sudoers files", Profile: Server,
+			Why:        "write access gives root access; read access reveals the privileged accounts",
 			Refs:       []string{"ANSSI R50"},
 			SkipReason: skipWithoutSudo,
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
@@ -48,9 +48,9 @@ func sudoRules() []Rule {
 		},
 		{
 			ID: "sudo-asks", Title: "sudo asks for a password", Profile: Strict,
-			Why:        "who finds an open shell must not be root with one word",
+			Why:        "an unattended shell must not give root access",
 			Refs:       []string{"CIS Debian 12 1.1.0 5.2.4", "CIS Debian 12 1.1.0 5.2.5"},
-			Risk:       "nothing is changed: cloud images rely on it, and an account with a key and no password could not use sudo any more",
+			Risk:       "nothing is changed: cloud images rely on NOPASSWD, and key-only accounts could no longer use sudo",
 			SkipReason: skipWithoutSudo,
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Probe{Name: "sudo without a password",
@@ -58,8 +58,8 @@ func sudoRules() []Rule {
 			},
 		},
 		{
-			ID: "su-group", Title: "su is for a group that nobody is in", Profile: Strict,
-			Why:  "sudo is logged and can be given by the command; su is for whoever has guessed a password",
+			ID: "su-group", Title: "su is restricted to an empty group", Profile: Strict,
+			Why:  "sudo is logged and can be granted per command; su needs only a guessed password",
 			Refs: []string{"CIS Debian 12 1.1.0 5.2.7", "Lynis AUTH-9218"},
 			Risk: "only root may use su; others use sudo",
 			SkipReason: func(h *Host) string {
@@ -94,30 +94,30 @@ func sudoRules() []Rule {
 func identityRules() []Rule {
 	return []Rule{
 		{
-			ID: "accounts-root", Title: "root alone has uid 0", Profile: Server,
-			Why:  "a second root is a way in that nobody looks at",
+			ID: "accounts-root", Title: "Only root has uid 0", Profile: Server,
+			Why:  "a second root account is a hidden back door",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.2.1", "CIS Debian 12 1.1.0 5.4.2.2", "Lynis AUTH-9204"},
-			Items: accountProbe("accounts with uid 0", "root alone",
+			Items: accountProbe("accounts with uid 0", "only root",
 				func(a Account) bool { return a.UID == 0 && (a.Name != "root" || a.GID != 0) }),
 		},
 		{
 			ID: "accounts-empty-password", Title: "No account has an empty password", Profile: Server,
-			Why:  "it is open to everybody",
+			Why:  "such an account is open to everyone",
 			Refs: []string{"CIS Debian 12 1.1.0 7.2.2", "Lynis AUTH-9283"},
 			Items: accountProbe("accounts with an empty password", "none: set one with passwd NAME, or lock it with passwd --lock NAME",
 				func(a Account) bool { return a.Password == "" }),
 		},
 		{
-			ID: "accounts-service-shell", Title: "Accounts of services have no shell", Profile: Server,
-			Why:  "a service that is taken over gives no login",
+			ID: "accounts-service-shell", Title: "Service accounts have no shell", Profile: Server,
+			Why:  "a compromised service must not provide a login",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.2.7"},
 			Risk: "nothing is changed; postgres keeps its shell, which runbooks and cron use",
-			Items: accountProbe("accounts of services with a shell", "none but postgres: usermod --shell /usr/sbin/nologin NAME",
+			Items: accountProbe("service accounts with a shell", "none but postgres: usermod --shell /usr/sbin/nologin NAME",
 				func(a Account) bool { return a.UID > 0 && a.UID < 1000 && a.HasLoginShell() && a.Name != "postgres" }),
 		},
 		{
 			ID: "accounts-unique", Title: "No two accounts share a name or an id", Profile: Server,
-			Why:  "what one did cannot be told from what the other did",
+			Why:  "their actions could not be distinguished",
 			Refs: []string{"CIS Debian 12 1.1.0 7.2.5", "CIS Debian 12 1.1.0 7.2.7", "Lynis AUTH-9208"},
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Probe{Name: "accounts that share a name or an id", Want: "none", Check: checkDuplicateAccounts}}, nil

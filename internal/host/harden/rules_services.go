@@ -44,8 +44,8 @@ func serviceRules() []Rule {
 	var rules []Rule
 	for _, s := range unneededServices {
 		r := Rule{
-			ID: "service-" + s.id, Title: s.title + " does not run", Profile: s.profile,
-			Why:        "what does not run cannot be attacked",
+			ID: "service-" + s.id, Title: s.title + " is disabled", Profile: s.profile,
+			Why:        "fewer services mean a smaller attack surface",
 			Refs:       []string{"CIS Debian 12 1.1.0 " + s.ref, "ANSSI R62"},
 			SkipReason: skipMissingOrUsed(s.id, s.units),
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
@@ -59,18 +59,18 @@ func serviceRules() []Rule {
 			},
 		}
 		if s.profile == Strict {
-			r.Risk = "what this host does with it ends"
+			r.Risk = "anything that depends on this service stops working"
 		}
 		rules = append(rules, r)
 	}
 	return append(rules, Rule{
-		ID: "mail-local", Title: "No mail is taken from the network", Profile: Server,
-		Why:  "a mail server that listens is one to attack",
+		ID: "mail-local", Title: "No mail is accepted from the network", Profile: Server,
+		Why:  "a listening mail server can be attacked",
 		Refs: []string{"CIS Debian 12 1.1.0 2.1.21", "ANSSI R74", "Lynis MAIL-8818"},
 		Risk: "nothing is changed",
 		Items: func(context.Context, *Host) ([]Item, error) {
 			return []Item{Probe{Name: "mail from the network",
-				Want: "nothing but loopback listens on ports 25, 465 and 587", Check: checkMailListeners}}, nil
+				Want: "ports 25, 465 and 587 listen only on loopback", Check: checkMailListeners}}, nil
 		},
 	})
 }
@@ -107,14 +107,14 @@ var usageChecks = []struct {
 	{[]string{"rpcbind", "nfs-server"}, []string{"/var/lib/nfs/etab"}, regexp.MustCompile(`(?m)^(/\S*)`),
 		"%s is exported over NFS, which needs it"},
 	{[]string{"rpcbind", "nis"}, []string{"/etc/nsswitch.conf"}, regexp.MustCompile(`(?m)^(passwd):[^#\n]*\bnis\b`),
-		"%s in nsswitch.conf names NIS: people could not log in without it"},
+		"%s in nsswitch.conf names NIS: users could not log in without it"},
 	{[]string{"telnet"}, []string{"/etc/inetd.conf", "/etc/inetd.d/*"},
 		regexp.MustCompile(`(?m)^\s*([^#\s]\S*)[ \t]+(?:stream|dgram|seqpacket|raw|rdm)\s`), otherServiceNote},
 	{[]string{"xinetd"}, []string{"/etc/xinetd.conf", "/etc/xinetd.d/*"},
 		regexp.MustCompile(`(?m)^\s*service\s+(\S+)\s*\{[^}]*\}`), otherServiceNote},
 }
 
-const otherServiceNote = "it starts %s, too, and stays: take telnet out of its configuration by hand"
+const otherServiceNote = "the service also starts %s and is kept: remove telnet from its configuration manually"
 
 var xinetdDisabled = regexp.MustCompile(`(?m)^\s*disable\s*=\s*yes`)
 

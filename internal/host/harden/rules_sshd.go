@@ -11,7 +11,7 @@ import (
 
 func skipWithoutSshd(h *Host) string {
 	if !h.Exists(sshdBinary) {
-		return "no sshd here"
+		return "sshd is not installed"
 	}
 	return ""
 }
@@ -108,7 +108,7 @@ func sshdRules() []Rule {
 func sshdFileRules() []Rule {
 	return []Rule{
 		{ID: "sshd-config-mode", Profile: Server, Title: "Only root reads the configuration of sshd", SkipReason: skipWithoutSshd,
-			Why: "It tells who may come in, and how.", Refs: cisRefs("5.1.1", "5.1.1", "Lynis FILE-7524"),
+			Why: "The configuration reveals which users can log in, and how.", Refs: cisRefs("5.1.1", "5.1.1", "Lynis FILE-7524"),
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				items := []Item{Mode{Path: sshdConfig, Max: 0o600, Owner: "root", Group: "root"}}
 				files, err := filepath.Glob(h.Path("/etc/ssh/sshd_config.d/*.conf"))
@@ -124,7 +124,8 @@ func sshdFileRules() []Rule {
 				return items, nil
 			}},
 		{ID: "sshd-key-modes", Profile: Server, Title: "Only root reads the host's keys", SkipReason: skipWithoutSshd,
-			Why: "Who has them can pose as this host.", Refs: slices.Concat(cisRefs("5.1.2", "5.1.2"), cisRefs("5.1.3", "5.1.3")),
+			Why:  "An attacker with these keys can impersonate the host.",
+			Refs: slices.Concat(cisRefs("5.1.2", "5.1.2"), cisRefs("5.1.3", "5.1.3")),
 			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				files, err := filepath.Glob(h.Path("/etc/ssh/ssh_host_*_key*"))
 				if err != nil {
@@ -147,12 +148,12 @@ func sshdFileRules() []Rule {
 func sshdCryptoRules() []Rule {
 	return []Rule{
 		sshdRule(Rule{ID: "sshd-ciphers", Profile: Server, Title: "sshd encrypts with strong ciphers only",
-			Why: "Weak ones can be forced on a client that knows no better.", Refs: cisRefs("5.1.6", "5.1.6"),
+			Why: "A client can be downgraded to a weak cipher.", Refs: cisRefs("5.1.6", "5.1.6"),
 			Risk: "clients older than ten years do not connect"},
 			restrictList("Ciphers", "chacha20-poly1305@openssh.com", "aes256-gcm@openssh.com",
 				"aes128-gcm@openssh.com", "aes256-ctr", "aes192-ctr", "aes128-ctr")),
-		sshdRule(Rule{ID: "sshd-kex", Profile: Server, Title: "sshd agrees on keys with strong methods only",
-			Why: "A weak one lets a recording be read later.", Refs: cisRefs("5.1.12", "5.1.12"),
+		sshdRule(Rule{ID: "sshd-kex", Profile: Server, Title: "sshd uses strong key exchange methods only",
+			Why: "A weak method lets recorded traffic be decrypted later.", Refs: cisRefs("5.1.12", "5.1.12"),
 			Risk: "clients older than ten years do not connect"},
 			restrictList("KexAlgorithms", "mlkem768x25519-sha256", "sntrup761x25519-sha512",
 				"sntrup761x25519-sha512@openssh.com", "curve25519-sha256", "curve25519-sha256@libssh.org",
@@ -167,75 +168,75 @@ func sshdCryptoRules() []Rule {
 
 func sshdLimitRules() []Rule {
 	return []Rule{
-		sshdRule(Rule{ID: "sshd-max-auth-tries", Profile: Server, Title: "A connection has four tries to log in",
+		sshdRule(Rule{ID: "sshd-max-auth-tries", Profile: Server, Title: "A connection gets four authentication attempts",
 			Why: "Guessing takes longer, and is logged sooner.", Refs: cisRefs("5.1.16", "5.1.17", "Lynis SSH-7408"),
 			Risk: "an agent that offers many keys is refused before it offers the right one: ssh -o IdentitiesOnly=yes -i KEY"},
 			keepIfAcceptable("MaxAuthTries", "4", between(1, 4))),
 		sshdRule(Rule{ID: "sshd-max-sessions", Profile: Server, Title: "A connection carries ten sessions at most",
-			Why: "One connection cannot use up the host.", Refs: cisRefs("5.1.17", "5.1.18")},
+			Why: "One connection cannot exhaust the host's resources.", Refs: cisRefs("5.1.17", "5.1.18")},
 			keepIfAcceptable("MaxSessions", "10", between(1, 10))),
-		sshdRule(Rule{ID: "sshd-max-startups", Profile: Server, Title: "Connections that have not logged in are limited",
-			Why: "Strangers cannot keep the operator out by holding all of them.", Refs: cisRefs("5.1.18", "5.1.19")},
+		sshdRule(Rule{ID: "sshd-max-startups", Profile: Server, Title: "Unauthenticated connections are limited",
+			Why: "Attackers cannot lock the operator out by holding all connections.", Refs: cisRefs("5.1.18", "5.1.19")},
 			keepIfAcceptable("MaxStartups", "10:30:60", isMaxStartupsCompliant)),
-		sshdRule(Rule{ID: "sshd-login-grace", Profile: Server, Title: "A login has a minute",
+		sshdRule(Rule{ID: "sshd-login-grace", Profile: Server, Title: "Authentication times out after a minute",
 			Why: "Connections that never log in do not pile up.", Refs: cisRefs("5.1.13", "5.1.14")},
 			keepIfAcceptable("LoginGraceTime", "60", between(1, 60))),
 		sshdRule(Rule{ID: "sshd-client-alive", Profile: Server, Title: "A client that does not answer is disconnected",
 			Why:  "A session that was left behind by a broken network does not stay open.",
 			Refs: cisRefs("5.1.7", "5.1.7", "Lynis SSH-7408"),
-			Risk: "a session whose network is gone ends after a quarter of an hour"},
+			Risk: "a session that lost its network is closed after 15 minutes"},
 			keepIfAcceptable("ClientAliveInterval", "300", between(1, 300)), keepIfAcceptable("ClientAliveCountMax", "3", between(1, 3))),
-		sshdRule(Rule{ID: "sshd-log-level", Profile: Server, Title: "sshd logs who comes in",
-			Why: "Without it nobody knows afterwards.", Refs: cisRefs("5.1.14", "5.1.15")},
+		sshdRule(Rule{ID: "sshd-log-level", Profile: Server, Title: "sshd logs every login",
+			Why: "Logins cannot be traced without a log.", Refs: cisRefs("5.1.14", "5.1.15")},
 			keepIfAcceptable("LogLevel", "INFO", func(s string) bool { return s == "INFO" || s == "VERBOSE" })),
 		sshdRule(Rule{ID: "sshd-banner", Profile: Server, Title: "sshd warns before the login",
-			Why: "Who gets in was told that he may not.", Refs: cisRefs("5.1.5", "5.1.5")},
+			Why: "Users are warned against unauthorized access.", Refs: cisRefs("5.1.5", "5.1.5")},
 			directive{name: "Banner", value: "/etc/issue.net"}),
 	}
 }
 
 func sshdAccessRules() []Rule {
 	return []Rule{
-		sshdRule(Rule{ID: "sshd-no-empty-passwords", Profile: Server, Title: "An account without a password does not log in",
-			Why: "Its name would be all that it takes.", Refs: cisRefs("5.1.19", "5.1.20")},
+		sshdRule(Rule{ID: "sshd-no-empty-passwords", Profile: Server, Title: "An account without a password cannot log in",
+			Why: "The account name alone would give access.", Refs: cisRefs("5.1.19", "5.1.20")},
 			directive{name: "PermitEmptyPasswords", value: "no"}),
-		sshdRule(Rule{ID: "sshd-no-user-environment", Profile: Server, Title: "Users do not set the environment of their login",
+		sshdRule(Rule{ID: "sshd-no-user-environment", Profile: Server, Title: "Users cannot set their login environment",
 			Why: "LD_PRELOAD gets around limits on what an account may run.", Refs: cisRefs("5.1.21", "5.1.22")},
 			directive{name: "PermitUserEnvironment", value: "no"}),
 		sshdRule(Rule{ID: "sshd-no-rhosts", Profile: Server, Title: ".rhosts files are ignored",
-			Why: "They let a whole host in for its name.", Refs: cisRefs("5.1.11", "5.1.11")},
+			Why: "These files trust a whole host by its name.", Refs: cisRefs("5.1.11", "5.1.11")},
 			directive{name: "IgnoreRhosts", value: "yes"}),
-		sshdRule(Rule{ID: "sshd-no-host-based", Profile: Server, Title: "A host is not let in for its key alone",
-			Why: "One host that is taken over would open the others.", Refs: cisRefs("5.1.10", "5.1.10")},
+		sshdRule(Rule{ID: "sshd-no-host-based", Profile: Server, Title: "Host-based authentication is disabled",
+			Why: "One compromised host would give access to the others.", Refs: cisRefs("5.1.10", "5.1.10")},
 			directive{name: "HostbasedAuthentication", value: "no"}),
 		sshdRule(Rule{ID: "sshd-pam", Profile: Server, Title: "Logins go through PAM",
-			Why: "Limits, locks and expiry of accounts are its business.", Refs: cisRefs("5.1.22", "5.1.23")},
+			Why: "PAM enforces limits, lockouts and account expiry.", Refs: cisRefs("5.1.22", "5.1.23")},
 			directive{name: "UsePAM", value: "yes"}),
 		sshdRule(Rule{ID: "sshd-no-x11", Profile: Server, Title: "X11 is not forwarded",
-			Why: "The host could read the keyboard of whoever logs in.", Refs: []string{"Lynis SSH-7408"},
-			Risk: "graphical programs on this host do not show up at the operator's"},
+			Why: "The host could read the keystrokes of connected users.", Refs: []string{"Lynis SSH-7408"},
+			Risk: "graphical programs cannot be displayed over SSH"},
 			directive{name: "X11Forwarding", value: "no"}),
 		limitAccessRule(),
 		rootLoginRule(),
 		sshdRule(Rule{ID: "sshd-no-passwords", Profile: Strict, Title: "Logins are by key only", SkipReason: skipWithoutKeyLogin,
 			Why: "A key cannot be guessed.", Refs: []string{"ANSSI OpenSSH R10"},
-			Risk: "whoever has a password only is kept out"},
+			Risk: "users without a key are locked out"},
 			directive{name: "PasswordAuthentication", value: "no"}, directive{name: "KbdInteractiveAuthentication", value: "no"}),
 		sshdRule(Rule{ID: "sshd-no-forwarding", Profile: Strict, Title: "No connections are forwarded",
-			Why: "A login is no way around the firewall.", Refs: cisRefs("5.1.8", "5.1.8", "Lynis SSH-7408"),
-			Risk: "tunnels, jumps over this host and agents do not work"},
+			Why: "A login must not bypass the firewall.", Refs: cisRefs("5.1.8", "5.1.8", "Lynis SSH-7408"),
+			Risk: "tunnels, agent forwarding and use as a jump host stop working"},
 			directive{name: "DisableForwarding", value: "yes"}),
-		sshdRule(Rule{ID: "sshd-no-gssapi", Profile: Strict, Title: "Kerberos does not log in",
-			Why: "What is not used need not be reachable before the login.", Refs: cisRefs("5.1.9", "5.1.9"),
-			Risk: "logins with a Kerberos ticket end"},
+		sshdRule(Rule{ID: "sshd-no-gssapi", Profile: Strict, Title: "Kerberos authentication is disabled",
+			Why: "Unused authentication methods add attack surface.", Refs: cisRefs("5.1.9", "5.1.9"),
+			Risk: "logins with a Kerberos ticket stop working"},
 			directive{name: "GSSAPIAuthentication", value: "no"}),
 	}
 }
 
 // limitAccessRule denies SSH to service accounts. An allowlist would be stricter, but would lock out operator accounts created later.
 func limitAccessRule() Rule {
-	return Rule{ID: "sshd-limit-access", Profile: Server, Title: "Service accounts do not log in over SSH", SkipReason: skipWithoutSshd,
-		Why: "A key that somebody slips into a service's home directory opens nothing.", Refs: cisRefs("5.1.4", "5.1.4"),
+	return Rule{ID: "sshd-limit-access", Profile: Server, Title: "Service accounts cannot log in over SSH", SkipReason: skipWithoutSshd,
+		Why: "A key planted in a service's home directory gives no access.", Refs: cisRefs("5.1.4", "5.1.4"),
 		Risk: "logging in as postgres is refused, unless it has keys already",
 		Items: func(ctx context.Context, h *Host) ([]Item, error) {
 			settings, err := h.SshdSettings(ctx)
@@ -277,10 +278,10 @@ func lockoutReason(h *Host, affects func(account string) bool) string {
 		return err.Error()
 	}
 	if access.admin == "" && !access.rootHasKey {
-		return "no account with a key can become root: it would lock everybody out. Make one, with a key and sudo"
+		return "no account with a key can become root: this rule would lock everybody out. Create an account with a key and sudo"
 	}
 	if access.passwordOnlyUser != "" && affects(access.passwordOnlyUser) {
-		return fmt.Sprintf("you are logged in as %s, who has no key: it would lock you out. Add one first", access.passwordOnlyUser)
+		return fmt.Sprintf("you are logged in as %s, who has no key: this rule would lock you out. Add a key first", access.passwordOnlyUser)
 	}
 	return ""
 }
@@ -289,8 +290,8 @@ func lockoutReason(h *Host, affects func(account string) bool) string {
 // it disables only root's password logins.
 func rootLoginRule() Rule {
 	return Rule{ID: "sshd-root-login", Profile: Server,
-		Title: "Root does not log in, or by key only where no other account could become root",
-		Why:   "An account of one's own says in the log who it was, and root's name need not be guessed.",
+		Title: "Root login is disabled, or key-only if no other account can become root",
+		Why:   "Personal accounts identify users in the log, and every attacker knows the name root.",
 		Refs:  cisRefs("5.1.20", "5.1.21", "Lynis SSH-7412"),
 		Risk:  "log in with the other account and use sudo; scripts that log in as root stop working",
 		SkipReason: func(h *Host) string {

@@ -121,7 +121,7 @@ func sysctlRule(r Rule, parameters ...kernelParam) Rule {
 		case len(present) == 0:
 			return "this kernel has no " + parameters[0].name
 		case h.IsContainer() && (!strings.HasPrefix(present[0], "net.") || unix.Access(h.Path(sysctlPath(present[0])), unix.W_OK) != nil):
-			return "in a container: its host decides"
+			return "in a container: controlled by the host"
 		case extraSkip != nil:
 			return extraSkip(h)
 		}
@@ -174,33 +174,33 @@ func networkRules() []Rule {
 			Refs:  []string{"CIS Debian 12 1.1.0 3.3.4", "CIS Debian 13 1.0.0 3.3.1.7"}},
 			kernelParam{name: "net.ipv4.icmp_echo_ignore_broadcasts", value: "1"}),
 		sysctlRule(Rule{ID: "sysctl-no-accept-redirects", Profile: Server, Title: "ICMP redirects are not followed",
-			Why:  "A forged redirect moves the cluster's traffic through somebody else's host.",
+			Why:  "A forged redirect routes the cluster's traffic through an attacker's host.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.5", "CIS Debian 13 1.0.0 3.3.1.8", "CIS Debian 13 1.0.0 3.3.2.3", "ANSSI R12"}},
 			netConfParams("accept_redirects", "0", "ipv4", "ipv6")...),
 		sysctlRule(Rule{ID: "sysctl-no-secure-redirects", Profile: Server, Title: "ICMP redirects of gateways are not followed either",
 			Why:  "The gateway's address can be forged as well as any other.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.6", "CIS Debian 13 1.0.0 3.3.1.10", "ANSSI R12"}},
 			netConfParams("secure_redirects", "0", "ipv4")...),
-		sysctlRule(Rule{ID: "sysctl-rp-filter", Profile: Server, Title: "Packets from addresses that cannot be there are dropped",
-			Why: "A forged source address is recognised when no way leads back to it. The loose mode is used: the strict one that CIS asks for " +
-				"drops good packets on hosts with several interfaces or moving addresses.",
+		sysctlRule(Rule{ID: "sysctl-rp-filter", Profile: Server, Title: "Reverse path filtering is enabled",
+			Why: "Packets with an unroutable source address are dropped. The loose mode is used: " +
+				"the strict mode that CIS requires drops valid packets on hosts with several interfaces or virtual IPs.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.7", "CIS Debian 13 1.0.0 3.3.1.12", "ANSSI R12"}},
 			rpFilterParam("all"), rpFilterParam("default")),
-		sysctlRule(Rule{ID: "sysctl-no-source-route", Profile: Server, Title: "Packets that name their route are dropped",
-			Why:  "The sender would choose the way around what filters.",
+		sysctlRule(Rule{ID: "sysctl-no-source-route", Profile: Server, Title: "Source-routed packets are dropped",
+			Why:  "A sender could route packets around a firewall.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.8", "CIS Debian 13 1.0.0 3.3.1.14", "CIS Debian 13 1.0.0 3.3.2.5", "ANSSI R12"}},
 			netConfParams("accept_source_route", "0", "ipv4", "ipv6")...),
 		sysctlRule(Rule{ID: "sysctl-log-martians", Profile: Server, Title: "Packets with impossible addresses are logged",
-			Why:  "They tell of forgery or of a misconfigured network.",
+			Why:  "Such packets indicate spoofing or a misconfigured network.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.9", "CIS Debian 13 1.0.0 3.3.1.16"},
 			Risk: "lines \"martian source\" in the kernel's log, rate-limited by the kernel"},
 			netConfParams("log_martians", "1", "ipv4")...),
-		sysctlRule(Rule{ID: "sysctl-syncookies", Profile: Server, Title: "SYN floods are met with cookies",
+		sysctlRule(Rule{ID: "sysctl-syncookies", Profile: Server, Title: "SYN cookies are enabled",
 			Why:  "Connections are still accepted when the backlog is full.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.10", "CIS Debian 13 1.0.0 3.3.1.18", "ANSSI R12"}},
 			kernelParam{name: "net.ipv4.tcp_syncookies", value: "1", ok: func(s string) bool { return s == "2" }}),
-		sysctlRule(Rule{ID: "sysctl-no-router-advertisements", Profile: Server, Title: "The kernel follows no IPv6 router advertisements",
-			Why:        "Anybody on the link can send one and become the router.",
+		sysctlRule(Rule{ID: "sysctl-no-router-advertisements", Profile: Server, Title: "IPv6 router advertisements are ignored",
+			Why:        "Any host on the link could advertise itself as the router.",
 			Refs:       []string{"CIS Debian 12 1.1.0 3.3.11", "CIS Debian 13 1.0.0 3.3.2.7", "ANSSI R13"},
 			SkipReason: skipIfAutoconfigured},
 			netConfParams("accept_ra", "0", "ipv6")...),
@@ -208,7 +208,7 @@ func networkRules() []Rule {
 			Why:  "A late packet of an old connection cannot get into a new one.",
 			Refs: []string{"ANSSI R12", "RFC 1337"}},
 			kernelParam{name: "net.ipv4.tcp_rfc1337", value: "1"}),
-		sysctlRule(Rule{ID: "sysctl-bpf-jit", Profile: Strict, Title: "Compiled BPF programs are blinded for everybody",
+		sysctlRule(Rule{ID: "sysctl-bpf-jit", Profile: Strict, Title: "BPF JIT hardening is enabled for all users",
 			Why:  "Constants in a program cannot be used to place code in the kernel.",
 			Refs: []string{"ANSSI R9", "Lynis KRNL-6000"}, Risk: "tools that trace with BPF run slower"},
 			kernelParam{name: "net.core.bpf_jit_harden", value: "2"}),
@@ -232,7 +232,7 @@ var routingSoftware = map[string]string{
 func skipIfRouting(h *Host) string {
 	for path, name := range routingSoftware {
 		if h.Exists(path) {
-			return name + " is here and has the kernel forward packets"
+			return name + " is installed and needs packet forwarding"
 		}
 	}
 	return ""
@@ -260,12 +260,12 @@ func skipIfAutoconfigured(h *Host) string {
 
 func kernelRules() []Rule {
 	return []Rule{
-		sysctlRule(Rule{ID: "sysctl-aslr", Profile: Server, Title: "Programs are laid out at random in memory",
-			Why:  "An attack cannot know where code and data are.",
+		sysctlRule(Rule{ID: "sysctl-aslr", Profile: Server, Title: "Address space layout randomization (ASLR) is enabled",
+			Why:  "An attacker cannot predict the addresses of code and data.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.1", "CIS Debian 13 1.0.0 1.5.9", "ANSSI R9"}},
 			kernelParam{name: "kernel.randomize_va_space", value: "2"}),
 		sysctlRule(Rule{ID: "sysctl-ptrace", Profile: Server, Title: "A process may trace its own children only",
-			Why:  "One that is taken over cannot read the memory of another of the same user, keys and passwords in it.",
+			Why:  "A compromised process cannot read keys and passwords from the user's other processes.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.2", "CIS Debian 13 1.0.0 1.5.3", "ANSSI R11"},
 			Risk: "gdb and strace attach to a running process as root only"},
 			kernelParam{name: "kernel.yama.ptrace_scope", value: "1", ok: atLeast(1)}),
@@ -277,28 +277,28 @@ func kernelRules() []Rule {
 			kernelParam{name: "fs.protected_fifos", value: "1", ok: atLeast(1)},
 			kernelParam{name: "fs.protected_regular", value: "2", ok: atLeast(1)}),
 		sysctlRule(Rule{ID: "sysctl-dmesg", Profile: Server, Title: "Only root reads the kernel's log",
-			Why:  "It holds addresses that help an attack.",
-			Refs: []string{"CIS Debian 13 1.0.0 1.5.5", "ANSSI R9"}, Risk: "dmesg asks for sudo"},
+			Why:  "The log contains addresses that help an attacker.",
+			Refs: []string{"CIS Debian 13 1.0.0 1.5.5", "ANSSI R9"}, Risk: "dmesg requires sudo"},
 			kernelParam{name: "kernel.dmesg_restrict", value: "1"}),
 		sysctlRule(Rule{ID: "sysctl-kptr", Profile: Server, Title: "Only root sees addresses in the kernel",
-			Why:  "They tell an attack where to aim.",
+			Why:  "Kernel addresses make exploits easier.",
 			Refs: []string{"CIS Debian 13 1.0.0 1.5.8", "ANSSI R9"}},
 			kernelParam{name: "kernel.kptr_restrict", value: "1", ok: atLeast(1)}),
-		sysctlRule(Rule{ID: "sysctl-perf", Profile: Server, Title: "Only root measures the kernel with perf",
-			Why:  "The interface has had many holes.",
+		sysctlRule(Rule{ID: "sysctl-perf", Profile: Server, Title: "Only root can profile the kernel with perf",
+			Why:  "The interface has had many vulnerabilities.",
 			Refs: []string{"ANSSI R9"}},
 			kernelParam{name: "kernel.perf_event_paranoid", value: "3", ok: atLeast(2)}),
 		sysctlRule(Rule{ID: "sysctl-bpf", Profile: Server, Title: "Only root loads BPF programs",
-			Why:  "The checker of such programs has had many holes.",
+			Why:  "The BPF verifier has had many vulnerabilities.",
 			Refs: []string{"ANSSI R9"}},
 			// The value 1 cannot be reverted without a reboot.
 			kernelParam{name: "kernel.unprivileged_bpf_disabled", value: "2", ok: atLeast(1)}),
-		sysctlRule(Rule{ID: "sysctl-sysrq", Profile: Strict, Title: "The console has no magic keys",
-			Why:  "Who reaches the console cannot sync, kill or reboot without logging in.",
+		sysctlRule(Rule{ID: "sysctl-sysrq", Profile: Strict, Title: "The magic SysRq key is disabled",
+			Why:  "Console users cannot sync, kill or reboot without logging in.",
 			Refs: []string{"ANSSI R9", "Lynis KRNL-6000"}, Risk: "a host that hangs can only be reset by its hypervisor"},
 			kernelParam{name: "kernel.sysrq", value: "0"}),
 		sysctlRule(Rule{ID: "sysctl-fifos", Profile: Strict, Title: "FIFOs in group-writable shared directories are protected too",
-			Why:  "A FIFO planted there cannot be fed by a privileged program.",
+			Why:  "A privileged process cannot be tricked into writing to a planted FIFO.",
 			Refs: []string{"ANSSI R14", "Lynis KRNL-6000"}},
 			kernelParam{name: "fs.protected_fifos", value: "2"}),
 	}

@@ -9,15 +9,15 @@ import (
 func timeRules() []Rule {
 	return []Rule{
 		{
-			ID: "time-sync", Title: "The clock is kept right", Profile: Server,
-			Why:        "certificates, logs and leases are told by the clock",
+			ID: "time-sync", Title: "The clock is synchronized", Profile: Server,
+			Why:        "certificates, logs and leases depend on the clock",
 			Refs:       []string{"CIS Debian 12 1.1.0 2.3.1.1", "ANSSI R71", "Lynis TIME-3104"},
 			SkipReason: SkipInContainer,
 			Items:      timeSyncItems,
 		},
 		{
-			ID: "time-servers", Title: "It is written down whom the clock follows", Profile: Server,
-			Why:  "a clock that follows whoever answers can be turned",
+			ID: "time-servers", Title: "NTP servers are configured explicitly", Profile: Server,
+			Why:  "an untrusted time server can shift the clock",
 			Refs: []string{"CIS Debian 12 1.1.0 2.3.2.1", "CIS Debian 12 1.1.0 2.3.3.1"},
 			SkipReason: func(h *Host) string {
 				if reason := SkipInContainer(h); reason != "" {

@@ -12,11 +12,12 @@ import (
 func updateRules() []Rule {
 	return []Rule{
 		{
-			ID: "updates-security", Title: "Security updates are installed by themselves, but not the cluster's own packages",
+			ID: "updates-security", Title: "Security updates are installed automatically, except for the cluster's packages",
 			Profile: Server,
-			Why:     "a hole that is known is used within days; the database is upgraded by pgha upgrade, a node at a time",
+			Why:     "known vulnerabilities are exploited within days; pgha upgrade updates the database one node at a time",
 			Refs:    []string{"ANSSI R61", "Lynis PKGS-7420"},
-			Risk:    "services other than the cluster's may restart when their packages are updated; the host never reboots by itself",
+			Risk: "services other than the cluster's may restart when their packages are updated; " +
+				"the host never reboots automatically",
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{
 					Packages{Names: []string{"unattended-upgrades"}, ModifiedPaths: []string{"/etc/apt/apt.conf.d/20auto-upgrades"}},
@@ -26,7 +27,7 @@ func updateRules() []Rule {
 			},
 		},
 		{
-			ID: "updates-no-restart", Title: "needrestart leaves the cluster alone", Profile: Server,
+			ID: "updates-no-restart", Title: "needrestart does not restart the cluster's services", Profile: Server,
 			Why:  "an update of a library must not restart the database on all nodes at once",
 			Refs: []string{"Lynis PKGS-7420"},
 			Items: func(context.Context, *Host) ([]Item, error) {
@@ -34,8 +35,8 @@ func updateRules() []Rule {
 			},
 		},
 		{
-			ID: "updates-signed", Title: "Packages come from signed sources alone", Profile: Server,
-			Why:  "who sits between the host and its mirror must not choose what is installed",
+			ID: "updates-signed", Title: "Packages come only from signed sources", Profile: Server,
+			Why:  "an attacker between the host and its mirror must not be able to replace packages",
 			Refs: []string{"CIS Debian 12 1.1.0 1.2.1.1", "ANSSI R59", "Lynis PKGS-7388"},
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Probe{Name: "sources without a signature",

@@ -39,7 +39,7 @@ func (h *Host) SshdSettings(ctx context.Context) (map[string][]string, error) {
 	}
 	// sshd -T needs this directory. It stays empty and disappears at the next boot.
 	if err := os.MkdirAll(h.Path(sshdRuntimeDir), 0o755); err != nil {
-		return nil, fmt.Errorf("make %s: %w", sshdRuntimeDir, err)
+		return nil, fmt.Errorf("create %s: %w", sshdRuntimeDir, err)
 	}
 	out, err := h.Run(ctx, sshdBinary, "-T", "-C", "lport=22") // "Match LocalPort" requires a port
 	if err != nil {

@@ -101,11 +101,11 @@ func (h *Host) readState(path string) (pathState, error) {
 		return pathState{Type: typeAbsent}, nil
 	}
 	if err != nil {
-		return pathState{}, fmt.Errorf("look at %s: %w", path, err)
+		return pathState{}, fmt.Errorf("stat %s: %w", path, err)
 	}
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
-		return pathState{}, fmt.Errorf("look at %s: no owner", path)
+		return pathState{}, fmt.Errorf("stat %s: no owner", path)
 	}
 	s := pathState{Mode: st.Mode & 0o7777, UID: int(st.Uid), GID: int(st.Gid)}
 	switch {
@@ -155,10 +155,10 @@ func (h *Host) writeState(path string, want pathState) error {
 	case typeDir:
 		if current.Type == typeAbsent {
 			if err := os.Mkdir(full, 0o700); err != nil {
-				return fmt.Errorf("make %s: %w", path, err)
+				return fmt.Errorf("create %s: %w", path, err)
 			}
 		} else if current.Type != typeDir {
-			return fmt.Errorf("make directory %s: there is a %s: move it away", path, current.Type)
+			return fmt.Errorf("create directory %s: a %s exists at that path: move it away", path, current.Type)
 		}
 	case typeFile:
 		if current.Type == typeDir {
@@ -194,7 +194,7 @@ func (h *Host) setLink(full string, want pathState) error {
 		return fmt.Errorf("remove %s: %w", tmp, err)
 	}
 	if err := os.Symlink(want.Target, tmp); err != nil {
-		return fmt.Errorf("make link: %w", err)
+		return fmt.Errorf("create link: %w", err)
 	}
 	if err := errors.Join(os.Lchown(tmp, want.UID, want.GID), os.Rename(tmp, full)); err != nil {
 		return fmt.Errorf("put link %s in place: %w", full, err)

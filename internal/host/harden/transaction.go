@@ -47,7 +47,7 @@ func (tx *transaction) apply() (conflict string, err error) {
 				return "", err
 			}
 			if t.conflict {
-				return fmt.Sprintf("%s was changed since pgha did, and is left alone (--force changes it all the same):\n%s",
+				return fmt.Sprintf("%s was changed since pgha harden last ran, and was skipped (--force changes it anyway):\n%s",
 					path, t.externalDiff), nil
 			}
 			if err := tx.applyPath(t, item.service()); err != nil {
@@ -180,7 +180,7 @@ func (tx *transaction) validate() error {
 	tx.Host.invalidateCache()
 	for _, s := range tx.services {
 		if err := tx.runAll(tx.ctx, s.Check); err != nil {
-			return fmt.Errorf("it does not validate: %w", err)
+			return fmt.Errorf("the new configuration does not validate: %w", err)
 		}
 	}
 	for _, item := range tx.items[tx.rule.ID] {
@@ -192,7 +192,7 @@ func (tx *transaction) validate() error {
 			if _, probe := item.(Probe); probe && len(tx.undo) == 0 {
 				return errNeedsOperator
 			}
-			return fmt.Errorf("it has no effect: %s; wanted: %s", found, item.Wanted())
+			return fmt.Errorf("the change has no effect: %s; wanted: %s", found, item.Wanted())
 		}
 	}
 	return nil
@@ -238,7 +238,7 @@ func (tx *transaction) rollback() error {
 		}
 		if err := u.do(ctx); err != nil {
 			failed[u.key] = true
-			errs = append(errs, fmt.Errorf("put %s back (pgha harden revert tries again): %w", u.key, err))
+			errs = append(errs, fmt.Errorf("roll back %s (pgha harden revert tries again): %w", u.key, err))
 		}
 	}
 	delete(tx.items, tx.rule.ID)
