@@ -86,7 +86,7 @@ func keepTail(data []byte, limit int) []byte {
 	if len(data) <= limit {
 		return data
 	}
-	const note = "(the beginning was left out: it is too long)\n"
+	const note = "(the beginning was left out: file too long)\n"
 	if limit < len(note) {
 		return nil
 	}
@@ -101,7 +101,7 @@ func keepTail(data []byte, limit int) []byte {
 func (a *archive) mergeNode(node string, src io.Reader) error {
 	gz, err := gzip.NewReader(src)
 	if err != nil {
-		return fmt.Errorf("read its part: %w", err)
+		return fmt.Errorf("read the node's archive: %w", err)
 	}
 	r := tar.NewReader(io.LimitReader(gz, 2*maxNodeSize))
 	files := map[string][]byte{}
@@ -111,7 +111,7 @@ func (a *archive) mergeNode(node string, src io.Reader) error {
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("read its part: %w", err)
+			return fmt.Errorf("read the node's archive: %w", err)
 		}
 		name := path.Clean(h.Name)
 		if h.Typeflag != tar.TypeReg || path.IsAbs(name) || strings.HasPrefix(name, "..") {
@@ -119,13 +119,13 @@ func (a *archive) mergeNode(node string, src io.Reader) error {
 		}
 		data, err := io.ReadAll(io.LimitReader(r, maxFileSize+1))
 		if err != nil {
-			return fmt.Errorf("read its part: %w", err)
+			return fmt.Errorf("read the node's archive: %w", err)
 		}
 		files[name] = data
 	}
 	var index []Entry
 	if err := json.Unmarshal(files[nodeIndexFile], &index); err != nil {
-		return fmt.Errorf("read what its part holds: %w", err)
+		return fmt.Errorf("read the index of the node's archive: %w", err)
 	}
 	for _, e := range index {
 		data, present := files[path.Clean(e.Name)]
@@ -157,7 +157,7 @@ func formatIndex(head string, index []Entry) string {
 		}
 	}
 	if missing.Len() == 0 {
-		missing.WriteString("nothing: everything could be had\n")
+		missing.WriteString("nothing: all files were collected\n")
 	}
 	return head + "\nFILES\n" + present.String() + "\nMISSING\n" + missing.String()
 }

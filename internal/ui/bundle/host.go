@@ -26,14 +26,14 @@ func hostFiles(p config.Paths) []File {
 	return []File{
 		{"host.txt", "the machine: system, memory, load, disks, addresses, clock",
 			func(context.Context) ([]byte, error) { return describeHost(p), nil }},
-		{"packages.txt", "versions of the packages that matter", commandOutput("dpkg-query",
+		{"packages.txt", "versions of the relevant packages", commandOutput("dpkg-query",
 			append([]string{"-W", "-f", "${db:Status-Abbrev} ${Package} ${Version}\n"}, reportedPackages...)...)},
-		{"unit.txt", "pgha's unit: state, file and what was changed of it", describeUnit},
-		{"systemd.txt", "what systemd has said of pgha: starts, crashes, watchdog",
+		{"unit.txt", "pgha's unit: state, file and drop-ins", describeUnit},
+		{"systemd.txt", "systemd's messages about pgha: starts, crashes, watchdog",
 			commandOutput("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "UNIT="+systemd.UnitName)},
 		{"kernel.txt", "the kernel's warnings: memory, disks, network", commandOutput("journalctl", "--no-pager", "--quiet",
 			"--output=short-iso-precise", "--lines=1000", "--dmesg", "--priority=warning")},
-		{"nftables.txt", "all rules of the kernel's packet filter, the gate's among them", commandOutput("nft", "list", "ruleset")},
+		{"nftables.txt", "all nftables rules, including the fencing gate", commandOutput("nft", "list", "ruleset")},
 		{"files.txt", "pgha's files, with owners, modes and sizes", func(context.Context) ([]byte, error) { return listFiles(p) }},
 	}
 }
@@ -68,7 +68,7 @@ func describeHost(p config.Paths) []byte {
 	if err != nil {
 		name = err.Error()
 	}
-	section("system", fmt.Sprintf("%s, %s, %d processors", name, pretty, host.CPUs()))
+	section("system", fmt.Sprintf("%s, %s, %d CPUs", name, pretty, host.CPUs()))
 	for _, path := range []string{"/proc/version", "/proc/uptime", "/proc/loadavg", "/proc/pressure/cpu",
 		"/proc/pressure/io", "/proc/pressure/memory", "/proc/meminfo", "/proc/mounts"} {
 		data, err := os.ReadFile(path)
@@ -117,11 +117,11 @@ func describeClock() string {
 	text := fmt.Sprintf("%s (%s)", now.UTC().Format(time.RFC3339Nano), now.Format("MST -0700"))
 	switch {
 	case err != nil:
-		return text + ": whether it is kept in step cannot be told: " + err.Error()
+		return text + ": synchronization status unknown: " + err.Error()
 	case state == unix.TIME_ERROR || t.Status&unix.STA_UNSYNC != 0:
-		return text + ": NOT kept in step by a time service"
+		return text + ": NOT synchronized by a time service"
 	}
-	return fmt.Sprintf("%s: kept in step, error at most %s", text, time.Duration(t.Maxerror)*time.Microsecond)
+	return fmt.Sprintf("%s: synchronized, maximum error %s", text, time.Duration(t.Maxerror)*time.Microsecond)
 }
 
 func describeUnit(ctx context.Context) ([]byte, error) {

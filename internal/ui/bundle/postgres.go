@@ -28,10 +28,10 @@ var diagnosticQueries = []diagnosticQuery{
 		  date_trunc('second', backend_start) AS started, now() - xact_start AS transaction_for, now() - state_change AS state_for,
 		  pg_blocking_pids(pid) AS blocked_by, left(query, 1000) AS query
 		FROM pg_stat_activity ORDER BY xact_start NULLS LAST LIMIT 2000`, "query"},
-	{"replication", "who streams from here, and how far behind", `
+	{"replication", "connected replicas and their lag", `
 		SELECT pid, usename, application_name, client_addr, state, sync_state, sent_lsn, write_lsn, flush_lsn, replay_lsn, write_lag, flush_lag, replay_lag
 		FROM pg_stat_replication`, ""},
-	{"receiver", "from whom this one streams", `
+	{"receiver", "the WAL receiver and its upstream server", `
 		SELECT pid, status, receive_start_lsn, written_lsn, flushed_lsn, received_tli, last_msg_receipt_time, latest_end_lsn, slot_name, sender_host, sender_port
 		FROM pg_stat_wal_receiver`, ""},
 	{"slots", "replication slots, and the WAL that they keep", `
@@ -41,7 +41,7 @@ var diagnosticQueries = []diagnosticQuery{
 		SELECT name, CASE WHEN name ~ '(command|conninfo|password|secret|key)' AND setting <> '' AND name <> 'password_encryption' THEN '(set; not shown)' ELSE setting END AS setting,
 		  unit, source, pending_restart
 		FROM ` + pgsession.Configured + ` WHERE source <> 'default' OR pending_restart ORDER BY name`, ""},
-	{"databases", "databases: sizes, conflicts, age of transaction numbers", `
+	{"databases", "databases: sizes, conflicts, transaction ID age", `
 		SELECT d.datname, pg_size_pretty(pg_database_size(d.oid)) AS size, age(d.datfrozenxid) AS xid_age, s.numbackends, s.xact_commit, s.xact_rollback,
 		  s.conflicts, s.deadlocks, s.temp_bytes, s.stats_reset
 		FROM pg_database d LEFT JOIN pg_stat_database s ON s.datid = d.oid ORDER BY d.datname`, ""},
@@ -50,7 +50,7 @@ var diagnosticQueries = []diagnosticQuery{
 		  CASE WHEN pg_is_in_recovery() THEN pg_last_wal_receive_lsn() ELSE pg_current_wal_lsn() END AS lsn,
 		  pg_last_wal_replay_lsn() AS replayed, pg_last_xact_replay_timestamp() AS last_replayed_commit
 		FROM pg_control_checkpoint() c`, ""},
-	{"locks", "locks that somebody waits for", `
+	{"locks", "lock waits", `
 		SELECT l.pid, l.locktype, l.mode, l.granted, l.relation::regclass AS relation, l.waitstart, pg_blocking_pids(l.pid) AS blocked_by
 		FROM pg_locks l WHERE NOT l.granted ORDER BY l.waitstart LIMIT 1000`, ""},
 }
@@ -76,7 +76,7 @@ func (v diagnosticQuery) run(ctx context.Context, conn *pgx.Conn) ([]byte, error
 	// The simple protocol returns every type in PostgreSQL's text format.
 	rows, err := conn.Query(ctx, v.sql, pgx.QueryExecModeSimpleProtocol)
 	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL: %w", err)
+		return nil, fmt.Errorf("query PostgreSQL: %w", err)
 	}
 	defer rows.Close()
 	var b bytes.Buffer
@@ -107,7 +107,7 @@ func (v diagnosticQuery) run(ctx context.Context, conn *pgx.Conn) ([]byte, error
 		count++
 	}
 	if err := rows.Err(); err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL: %w", err)
+		return nil, fmt.Errorf("query PostgreSQL: %w", err)
 	}
 	if err := w.Flush(); err != nil {
 		return nil, err

@@ -51,7 +51,7 @@ func Write(ctx context.Context, r Request, w io.Writer) ([]Entry, error) {
 	if r.LocalOnly {
 		peers = nil
 	}
-	r.Progress("asking the cluster")
+	r.Progress("collecting the cluster's state")
 	local := api.NewLocal(r.Paths)
 	a.collect(ctx, append(slices.Clone(r.Files),
 		File{"settings.json", "the cluster's settings", asJSON(local.Settings)},
@@ -66,7 +66,7 @@ func Write(ctx context.Context, r Request, w io.Writer) ([]Entry, error) {
 	for i, name := range peers {
 		wg.Go(func() { errs[i] = fetchNodeArchive(ctx, members, name, &nodeArchives[i]) })
 	}
-	r.Progress("looking at " + members.Self)
+	r.Progress("collecting files from " + members.Self)
 	for _, i := range localFiles(r.Paths) {
 		i.Name = members.Self + "/" + i.Name
 		a.collect(ctx, []File{i})
@@ -80,19 +80,19 @@ func Write(ctx context.Context, r Request, w io.Writer) ([]Entry, error) {
 			errs[i] = a.mergeNode(name, &nodeArchives[i])
 		}
 		if errs[i] != nil {
-			a.addMissing(name+"/", "all of "+name+"'s own part", errs[i])
+			a.addMissing(name+"/", "all of "+name+"'s files", errs[i])
 		}
 	}
 	if ctx.Err() != nil {
 		return nil, errors.Join(errors.New("interrupted"), a.close())
 	}
-	head := fmt.Sprintf(`Report of pgha %s, made on %s at %s.
+	head := fmt.Sprintf(`Report of pgha %s, created on %s at %s.
 
-Passwords, keys, tokens, and what SQL statements say of data were taken out. Names of
-hosts, databases and users, and addresses, are in it.
+Passwords, keys, tokens and literals in SQL statements were redacted. The report contains
+addresses and the names of hosts, databases and users.
 
 Begin with status.txt and events.txt, and read log.txt around the time in question.
-Their times are in the time zone %s. NODE/ holds what each node says of itself.
+Their times are in the time zone %s. NODE/ holds each node's own files.
 `, api.Version, members.Self, time.Now().Format(time.RFC3339), time.Now().Format("MST (-07:00)"))
 	a.writeRaw("INDEX.txt", red.redact([]byte(formatIndex(head, a.index))))
 	return a.index, a.close()
@@ -107,7 +107,7 @@ func fetchNodeArchive(ctx context.Context, members *api.Members, name string, ds
 	}
 	defer func() { _ = body.Close() }() // read-only
 	if _, err := io.Copy(dst, io.LimitReader(body, maxNodeSize)); err != nil {
-		return fmt.Errorf("read its part: %w", err)
+		return fmt.Errorf("read the node's archive: %w", err)
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func (a *archive) addLogs(ctx context.Context, r Request, members *api.Members, 
 		sources = append(sources, logs.Source{Node: name, Read: members.Logs(name)})
 	}
 	for _, l := range []struct{ name, description, component string }{
-		{"log.txt", "the logs of all nodes in the order of time", ""},
+		{"log.txt", "the logs of all nodes in chronological order", ""},
 		{"postgres.txt", "PostgreSQL's logs of all nodes, with its clients' errors but not their data", logs.Postgres},
 	} {
 		var b bytes.Buffer
@@ -141,7 +141,7 @@ func (a *archive) addLogs(ctx context.Context, r Request, members *api.Members, 
 		a.add(l.name, l.description, b.Bytes())
 		for _, s := range sources {
 			if err := missing[s.Node]; err != nil {
-				a.addMissing(l.name, "the part of "+s.Node, err)
+				a.addMissing(l.name, "the log of "+s.Node, err)
 			}
 		}
 	}

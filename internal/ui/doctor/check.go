@@ -152,9 +152,13 @@ func unreadFindings(o *Observation, unread map[[2]string][]string) []Finding {
 	keys := slices.SortedFunc(maps.Keys(unread), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) })
 	var out []Finding
 	for _, k := range keys {
-		f := c.finding(verdict{severity: Unknown, message: fmt.Sprintf("%s (%s)", k[1], o.Nodes[k[0]].Unread[k[1]])}, []string{k[0]})
+		label := k[1]
+		if label == srcRepository { // older nodes send this key, so it cannot be reworded
+			label = "the backup repository"
+		}
+		f := c.finding(verdict{severity: Unknown, message: fmt.Sprintf("%s (%s)", label, o.Nodes[k[0]].Unread[k[1]])}, []string{k[0]})
 		if o.Nodes[k[0]].Unread[k[1]] == timeoutReason {
-			f.Command = "pgha doctor, once more: it was only too slow"
+			f.Command = "the check timed out; run it again: pgha doctor"
 		}
 		f.NotMade = unread[k]
 		f.causes = append([]string{checkLoad}, sourceCauses[k[1]]...)

@@ -15,21 +15,22 @@ const checkRepository = "backup-store"
 var backupChecks = []Check{
 	{
 		ID: "backups", Group: "backups", Subject: "backups", needs: []string{srcPostgres}, causes: []string{checkRepository},
-		Impact:  "Replication is no backup: it repeats a DROP TABLE on the other node at once.",
-		Remedy:  "Name a store for them, which is not on the nodes: pgha backup on STORE. Where they are on, pgha backup says why the last one has failed.",
+		Impact: "Replication is not a backup: a DROP TABLE is replicated immediately.",
+		Remedy: "Set up an off-site backup repository: pgha backup on STORE. If backups are on, " +
+			"pgha backup shows why the last one failed.",
 		cluster: decideBackups,
 	},
 	{
-		ID: checkRepository, Group: "backups", Subject: "that each data node reaches the store of the backups",
+		ID: checkRepository, Group: "backups", Subject: "that each data node can reach the backup repository",
 		needs: []string{srcRepository}, dataOnly: true,
-		Impact: "A node that does not reach it archives nothing once it is the primary, and cannot restore.",
-		Remedy: "Fix what the finding names; pgha backup on STORE, with the store as it is, tries it from both data nodes.",
+		Impact: "A node that cannot reach the repository cannot restore, or archive WAL when it is the primary.",
+		Remedy: "Fix the reported error, then test the current repository from both data nodes: pgha backup on STORE.",
 		node:   decideRepository,
 	},
 	{
-		ID: "backup-gaps", Group: "backups", Subject: "that no WAL is missing in the store",
-		Impact:  "Nothing that was written after a gap can be restored, until there is another full backup.",
-		Remedy:  "pgha makes a full backup by itself; pgha backup now --full does not wait for it.",
+		ID: "backup-gaps", Group: "backups", Subject: "that no WAL is missing from the backup repository",
+		Impact:  "Changes made after a gap cannot be restored until the next full backup.",
+		Remedy:  "pgha takes a full backup automatically; pgha backup now --full starts one immediately.",
 		cluster: fromStatus(api.CodeWALGap),
 	},
 	{
@@ -39,23 +40,24 @@ var backupChecks = []Check{
 		cluster: fromStatus(api.CodeBackupDamaged),
 	},
 	{
-		ID: "backup-room", Group: "backups", Subject: "room for the next full backup, in a store that is a directory",
+		ID: "backup-room", Group: "backups", Subject: "free space for the next full backup in a directory repository",
 		needs: []string{srcRepository}, causes: []string{checkRepository},
-		Impact:  "Without room no backup is made, and WAL that finds none fills the disk of the database.",
-		Remedy:  "Make the disk of the store larger, or keep backups for a shorter time: pgha backup on STORE --keep DAYS.",
+		Impact:  "Without free space, backups fail and unarchived WAL fills the database disk.",
+		Remedy:  "Enlarge the repository's disk, or shorten the retention: pgha backup on STORE --keep DAYS.",
 		cluster: decideRepositorySpace,
 	},
 	{
-		ID: "backup-key", Group: "backups", Subject: "that the key of the store does not end soon", needs: []string{srcRepository},
-		Impact:  "From its end on nothing gets to the store, and WAL fills the disk of the database.",
-		Remedy:  "Make a new SAS token with Azure's tools, and give it to pgha: pgha backup on STORE --key-file FILE, with the store as it is.",
+		ID: "backup-key", Group: "backups", Subject: "that the backup repository's access key does not expire soon",
+		needs:   []string{srcRepository},
+		Impact:  "Once the key expires, backups and archiving fail, and WAL fills the database disk.",
+		Remedy:  "Create a new SAS token in Azure, and set it for the current repository: pgha backup on STORE --key-file FILE.",
 		cluster: decideRepositoryKey,
 	},
 	{
-		ID: "restore-check", Group: "backups", Subject: "that a backup was restored lately, and was whole",
+		ID: "restore-check", Group: "backups", Subject: "that a recent restore check succeeded",
 		causes:  []string{checkRepository, "backup-gaps"},
-		Impact:  "A backup that nobody has restored may be none.",
-		Remedy:  "pgha tries it once a week. pgha backup check says what came of it, and pgha backup check --now tries it at once.",
+		Impact:  "An untested backup may not be restorable.",
+		Remedy:  "pgha tests a restore weekly. pgha backup check shows the result, and pgha backup check --now runs a test immediately.",
 		cluster: decideRestoreCheck,
 	},
 }
@@ -88,15 +90,19 @@ func decideBackups(o *Observation) verdict {
 		}
 		return note("there are no backups yet: "+b.Problem, "pgha backup on")
 	}
-	return note("there are no backups: pgha makes none, and no WAL is archived here", "pgha backup on STORE")
+	return note("there are no backups: backups are off, and WAL is not archived", "pgha backup on STORE")
 }
 
 func decideRepository(o *Observation, f *Facts) verdict {
 	if f.Store.Problem == "" {
 		return verdict{}
 	}
-	return warn("it cannot read the store of the backups: "+f.Store.Problem,
-		"fix that, then try the store from both data nodes: "+o.backupOnCommand())
+	if b := o.backups(); b != nil && b.Store == "" {
+		return warn("cannot read the backups on the data nodes' own disks: "+f.Store.Problem,
+			"check the load, disks and network of the data nodes, then run pgha doctor again")
+	}
+	return warn("cannot read the backup repository: "+f.Store.Problem,
+		"fix this error, then test the repository from both data nodes: "+o.backupOnCommand())
 }
 
 // backupOnCommand returns the command that enables backups to the current repository.
@@ -117,10 +123,10 @@ func decideRepositorySpace(o *Observation) verdict {
 		switch {
 		case o.backups() == nil:
 		case f.Store.NoRoom != "":
-			return warn("the next full backup has no room: "+f.Store.NoRoom, o.backupOnCommand()+" --keep DAYS")
+			return warn("not enough free space for the next full backup: "+f.Store.NoRoom, o.backupOnCommand()+" --keep DAYS")
 		case f.Store.GivesWay != "":
-			return warn("the next full backup has room only if the oldest one goes before its time",
-				"make the disk of the store larger, or "+o.backupOnCommand()+" --keep DAYS")
+			return warn("the next full backup fits only if the oldest one is deleted early",
+				"enlarge the repository's disk, or "+o.backupOnCommand()+" --keep DAYS")
 		}
 	}
 	return verdict{}
@@ -132,11 +138,11 @@ func decideRepositoryKey(o *Observation) verdict {
 		if o.backups() == nil || expiry.IsZero() || expiry.Sub(o.At) > api.StoreKeyWarning {
 			continue
 		}
-		remedy := "make a new SAS token, then " + o.backupOnCommand() + " --key-file FILE"
+		remedy := "create a new SAS token, then " + o.backupOnCommand() + " --key-file FILE"
 		if !expiry.After(o.At) {
-			return critical("the key of the backups' store has ended on "+expiry.Format(time.DateOnly), remedy)
+			return critical("the backup repository's access key expired on "+expiry.Format(time.DateOnly), remedy)
 		}
-		return warn(fmt.Sprintf("the key of the backups' store ends in %s, on %s",
+		return warn(fmt.Sprintf("the backup repository's access key expires in %s, on %s",
 			formatDuration(expiry.Sub(o.At)), expiry.Format(time.DateOnly)), remedy)
 	}
 	return verdict{}
@@ -155,9 +161,10 @@ func decideRestoreCheck(o *Observation) verdict {
 	case failed.severity != OK:
 		return failed
 	case o.At.Sub(since) > api.RestoreCheckMaxAge:
-		return warn(fmt.Sprintf("no backup was proven to restore for %s", formatDuration(o.At.Sub(since))), "pgha backup check --now")
+		return warn(fmt.Sprintf("no restore check has succeeded for %s", formatDuration(o.At.Sub(since))), "pgha backup check --now")
 	case c != nil && c.FilesOnly != "":
-		return note("backups are not restored for a check: "+c.FilesOnly, "make room on a data node, then pgha backup check --now")
+		return note("the restore check verifies only the backup files: "+c.FilesOnly,
+			"free up space on a data node, then pgha backup check --now")
 	}
 	return verdict{}
 }

@@ -13,8 +13,9 @@ import (
 var certificateChecks = []Check{
 	{
 		ID: "certificates", Group: "certificates", Subject: "that certificates are renewed in time", needs: []string{srcCerts},
-		Impact: "With a certificate that has ended a node cannot speak to the others, or clients refuse it.",
-		Remedy: "pgha cert renew NODE. They renew themselves at two thirds of their life; pgha logs says what kept them from it.",
+		Impact: "Other nodes and clients reject a node whose certificate has expired.",
+		Remedy: "pgha cert renew NODE. Certificates are renewed automatically at two thirds of their lifetime; " +
+			"pgha logs shows why that failed.",
 		node: func(o *Observation, f *Facts) verdict {
 			return render(api.ExpiringCertificates(f.Node, f.Certs, f.Trusted, o.At)...)
 		},
@@ -27,33 +28,35 @@ var certificateChecks = []Check{
 		node:   func(o *Observation, f *Facts) verdict { return decideCertificateNames(o, f) },
 	},
 	{
-		ID: "ca", Group: "certificates", Subject: "that all nodes trust the same CA, and that it lives on", needs: []string{srcCerts},
-		Impact:  "A node that trusts another CA refuses the others, and is refused.",
-		Remedy:  "pgha cert list shows whom each node trusts. pgha rotate ca replaces the CA, in three steps that no session notices.",
+		ID: "ca", Group: "certificates", Subject: "that all nodes trust the same CA, and that it does not expire soon",
+		needs:  []string{srcCerts},
+		Impact: "Nodes that trust different CAs reject each other.",
+		Remedy: "pgha cert list shows the CAs that each node trusts. pgha rotate ca replaces the CA in three steps, " +
+			"without interrupting sessions.",
 		cluster: decideCA,
 	},
 	{
-		ID: "rotation", Group: "certificates", Subject: "rotations of passwords or of the CA that are not finished",
+		ID: "rotation", Group: "certificates", Subject: "unfinished password or CA rotations",
 		needs: []string{srcPgha}, causes: []string{checkMembers},
-		Impact: "Until the last step the old secret is good, too.",
-		Remedy: "pgha rotate ca, or pgha rotate passwords, says what is next.",
+		Impact: "The old secret stays valid until the last step.",
+		Remedy: "pgha rotate ca or pgha rotate passwords shows the next step.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Pgha.Report.Unconfirmed == "" {
 				return verdict{}
 			}
-			return warn("a rotation waits for this node: "+f.Pgha.Report.Unconfirmed, "pgha rotate --help")
+			return warn("a rotation is waiting for this node: "+f.Pgha.Report.Unconfirmed, "pgha rotate --help")
 		},
 	},
 	{
-		ID: "secrets", Group: "certificates", Subject: "that keys and passwords are readable by their owners alone",
+		ID: "secrets", Group: "certificates", Subject: "that only their owners can read keys and passwords",
 		needs:  []string{srcFiles},
-		Impact: "Whoever has read a key can be this node.",
-		Remedy: "Take the rights away (chmod o-rwx FILE), then make new secrets: pgha cert renew NODE, pgha rotate passwords.",
+		Impact: "A user who can read a key can impersonate this node.",
+		Remedy: "Remove the permissions (chmod o-rwx FILE), then replace the secrets: pgha cert renew NODE, pgha rotate passwords.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Files.Open) == 0 {
 				return verdict{}
 			}
-			return critical("others on the host may read "+joinTruncated(f.Files.Open),
+			return critical("other users on the host can read "+joinTruncated(f.Files.Open),
 				"chmod o-rwx "+strings.Join(f.Files.Open, " ")).onNode()
 		},
 	},
@@ -109,7 +112,7 @@ func decideCA(o *Observation) verdict {
 		nodesByTrust[key] = append(nodesByTrust[key], name)
 		for _, c := range f.Certs {
 			if !slices.Contains(fingerprints, c.Issuer) {
-				vs = append(vs, critical(fmt.Sprintf("certificate %s of %s is signed by %s, which it does not trust itself",
+				vs = append(vs, critical(fmt.Sprintf("certificate %s of %s is signed by %s, which that node does not trust",
 					c.Role, name, c.Issuer), "pgha cert renew "+name))
 			}
 		}

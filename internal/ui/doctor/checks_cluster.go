@@ -31,23 +31,24 @@ const (
 var clusterChecks = []Check{
 	{
 		ID: checkDaemon, Group: "cluster", Subject: "the daemon on this host",
-		Impact: "Without it a primary is shut out within seconds, and the node neither votes nor takes over.",
-		Remedy: "Remove the cause that is named, then start the unit: systemctl start pgha. PostgreSQL may still run; starting pgha does not restart it.",
+		Impact: "Without the daemon a primary is fenced within seconds, and the node cannot vote or be promoted.",
+		Remedy: "Fix the cause shown, then start the unit: systemctl start pgha. PostgreSQL may still be running; " +
+			"starting pgha does not restart it.",
 		cluster: func(o *Observation) verdict {
 			return decideDaemon(o.Down)
 		},
 	},
 	{
 		ID: checkMembers, Group: "cluster", Subject: "that every node answers",
-		Impact: "A node that is gone is no longer there when the next one fails.",
-		Remedy: "Start the host, or pgha on it. If the machine is lost for good, put a new one in its place: pgha help replace-a-vm.",
+		Impact: "While a node is down, the cluster may not survive another failure.",
+		Remedy: "Start the host, or pgha on it. If the machine is lost for good, replace it: pgha help replace-a-vm.",
 		cluster: func(o *Observation) verdict {
 			return decideMembers(o)
 		},
 	},
 	{
-		ID: checkUnread, Group: "cluster", Subject: "that everything could be looked at",
-		Impact: "What cannot be read may be wrong.",
+		ID: checkUnread, Group: "cluster", Subject: "that all checks could run",
+		Impact: "A skipped check may hide a problem.",
 		Remedy: "The finding names the source and why it cannot be read; fix that and run pgha doctor again.",
 		cluster: func(*Observation) verdict {
 			return verdict{} // see unreadFindings
@@ -55,8 +56,8 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: checkPrimary, Group: "cluster", Subject: "that there is a primary", causes: []string{checkMembers},
-		Impact: "Without a primary nobody can write.",
-		Remedy: "A replica takes over by itself within seconds if it may. If none does, status says why: pgha status.",
+		Impact: "Without a primary, clients cannot write.",
+		Remedy: "An eligible replica is promoted automatically within seconds. If none is, see why: pgha status.",
 		cluster: func(o *Observation) verdict {
 			if o.Status.Health == api.Healthy || o.Status.Health == api.Degraded {
 				return verdict{}
@@ -72,100 +73,104 @@ var clusterChecks = []Check{
 		},
 	},
 	{
-		ID: "quorum", Group: "cluster", Subject: "how many voters may still be lost", causes: []string{checkMembers},
-		Impact:  "Writes need a majority of etcd's voters.",
-		Remedy:  "Bring back the voters that are down. If a majority is lost for good: pgha help lost-majority.",
+		ID: "quorum", Group: "cluster", Subject: "how many more voters can fail", causes: []string{checkMembers},
+		Impact:  "Writes need a quorum of etcd's voters.",
+		Remedy:  "Start the voters that are down. If quorum is lost for good: pgha help lost-majority.",
 		cluster: decideQuorum,
 	},
 	{
 		ID: checkSize, Group: "cluster", Subject: "two data nodes and a witness",
 		Impact:  "With fewer, the loss of one machine stops writes or loses the data.",
-		Remedy:  "Make a token and join the machine that is missing: pgha token create, or pgha token create --witness.",
+		Remedy:  "Create a token and join the missing node: pgha token create, or pgha token create --witness.",
 		cluster: decideSize,
 	},
 	{
-		ID: "etcd-members", Group: "cluster", Subject: "the node list against etcd's members", needs: []string{srcPgha},
-		Impact:  "A member that no machine stands behind counts as a voter that is down for ever.",
-		Remedy:  "pgha member list shows both; pgha member remove takes out what is nobody's.",
+		ID: "etcd-members", Group: "cluster", Subject: "that etcd's members match the member list", needs: []string{srcPgha},
+		Impact:  "An orphaned etcd member counts as a voter that is permanently down.",
+		Remedy:  "pgha member list shows both lists; pgha member remove removes an orphaned member.",
 		cluster: decideEtcdMembers,
 	},
 	{
 		ID: "etcd-data", Group: "cluster", Subject: "that etcd's members hold the same data", needs: []string{srcPgha},
-		Impact: "On a member that holds other data something may succeed that has failed on all the rest: its node cannot be the primary.",
-		Remedy: "Take the node out and join it again, so that it gets a new copy: pgha reset there, pgha token create on another one, pgha join. " +
-			"Is nobody promoted, as only a lost node could tell who is right? Stop pgha on the other nodes, then on the best data node: pgha recover quorum.",
+		Impact: "A transaction that failed on the other members may succeed on a diverged member, so its node cannot be the primary.",
+		Remedy: "Remove and rejoin the node to give it a fresh copy: pgha reset there, pgha token create on another node, pgha join. " +
+			"If no node is promoted because only a lost node could break the tie, stop pgha on the other nodes, " +
+			"then run on the best data node: pgha recover quorum.",
 		node: fromReport(api.CodeEtcdData),
 	},
 	{
-		ID: "patroni-members", Group: "cluster", Subject: "the node list against Patroni's members",
+		ID: "patroni-members", Group: "cluster", Subject: "that Patroni's members match the member list",
 		needs: []string{srcPgha}, causes: []string{checkMembers, checkPostgres, checkProcesses},
-		Impact:  "Patroni promotes only whom it knows; a stranger among its members is a second cluster's leftover.",
-		Remedy:  "Bring back the node's Patroni: pgha logs patroni there. Stop a Patroni that is no node's on the host where it runs.",
+		Impact:  "Patroni promotes only its own members. An unknown member is left over from another cluster.",
+		Remedy:  "For a missing node, run pgha logs patroni there. Stop an unknown Patroni on the host where it runs.",
 		cluster: decidePatroniMembers,
 	},
 	{
-		ID: "proxy", Group: "cluster", Subject: "HAProxy's servers against the data nodes and the primary",
+		ID: "proxy", Group: "cluster", Subject: "that HAProxy's servers match the data nodes and the primary",
 		needs: []string{srcProxy, srcPgha}, dataOnly: true,
 		causes: []string{checkPrimary, checkMembers, checkProcesses, checkPostgres, checkNetwork},
-		Impact: "HAProxy leads clients to the primary; with a wrong server they are refused, or wait.",
-		Remedy: "pgha reload has HAProxy read its configuration again; pgha logs haproxy says why a server counts as down.",
+		Impact: "HAProxy routes clients to the primary; with a wrong server, connections fail or hang.",
+		Remedy: "pgha reload reloads HAProxy's configuration; pgha logs haproxy shows why a server is marked down.",
 		node:   decideProxy,
 	},
 	{
 		ID: "sync", Group: "cluster", Subject: "that acknowledged commits are on two nodes",
 		causes:  []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, checkSize},
 		Impact:  "Until a replica is in sync again, the loss of the primary loses commits.",
-		Remedy:  "Bring the replica back; it catches up by itself. pgha status shows how far it is behind.",
+		Remedy:  "Bring the replica back; it catches up automatically. pgha status shows its lag.",
 		cluster: decideSync,
 	},
 	{
 		ID: "timelines", Group: "cluster", Subject: "that replicas are on the primary's timeline", causes: []string{checkPrimary},
-		Impact:  "A replica on another timeline has a history of its own: it follows nobody and cannot take over.",
-		Remedy:  "Patroni rewinds such a replica by itself, which takes a moment after a failover. If it stays, make a new copy: pgha reinit NODE.",
+		Impact: "A replica on another timeline has diverged: it does not replicate and cannot be promoted.",
+		Remedy: "Patroni rewinds such a replica automatically, shortly after a failover. If the problem persists, " +
+			"rebuild the replica: pgha reinit NODE.",
 		cluster: decideTimelines,
 	},
 	{
 		ID: "paused", Group: "cluster", Subject: "that automatic failover is on",
-		Impact:  "While it is paused, nobody takes over from a primary that is lost.",
-		Remedy:  "pgha resume, when the work is done for which it was paused.",
+		Impact:  "While failover is paused, a failed primary is not replaced.",
+		Remedy:  "Run pgha resume when the planned work is done.",
 		cluster: fromStatus(api.CodeFailoverPaused),
 	},
 	{
 		ID: "maintenance", Group: "cluster", Subject: "nodes in maintenance",
-		Impact:  "A node in maintenance is not promoted: the other has no successor.",
+		Impact:  "A node in maintenance is not promoted, so the primary cannot fail over to it.",
 		Remedy:  "pgha maintenance leave NODE, when the work is done.",
 		cluster: fromStatus(api.CodeMaintenance),
 	},
 	{
-		ID: "gate", Group: "cluster", Subject: "that the primary's gate is open and no other", needs: []string{srcPgha},
+		ID: "gate", Group: "cluster", Subject: "that the fencing gate is open on the primary and no other node", needs: []string{srcPgha},
 		dataOnly: true, causes: []string{checkPrimary, checkMembers},
-		Impact: "The gate lets clients reach the one primary. Shut there, nobody can write; open elsewhere, two servers could take writes.",
-		Remedy: "A gate opens and shuts by itself; pgha status says what it waits for. If a rule set was changed by hand, restart the daemon: systemctl restart pgha.",
-		node:   decideGate,
+		Impact: "The fencing gate admits clients to one primary. If it is closed there, writes fail; if it is open elsewhere, " +
+			"split-brain is possible.",
+		Remedy: "The gate opens and closes automatically; pgha status shows what it waits for. " +
+			"If nftables rules were changed manually, restart the daemon: systemctl restart pgha.",
+		node: decideGate,
 	},
 	{
-		ID: "version", Group: "cluster", Subject: "the same pgha on all nodes",
-		Impact:  "Nodes of neighbouring versions work together, for as long as an upgrade takes.",
+		ID: "version", Group: "cluster", Subject: "that all nodes run the same pgha version",
+		Impact:  "Adjacent versions are meant to run together only during an upgrade.",
 		Remedy:  "Finish the upgrade: pgha upgrade, on a data node that has the newer version.",
 		cluster: fromStatus(api.CodeMixedVersions),
 	},
 	{
 		ID: "starting", Group: "cluster", Subject: "that every node has finished starting",
 		needs: []string{srcPgha}, causes: []string{checkMembers, "quorum", checkNetwork},
-		Impact: "A node that waits does not take its part yet.",
-		Remedy: "The finding says what it waits for.",
+		Impact: "A node that is still starting is not in service yet.",
+		Remedy: "The finding shows what the node is waiting for.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Pgha.Report.Waiting == "" {
 				return verdict{}
 			}
-			return warn("it is still starting: "+f.Pgha.Report.Waiting, "pgha logs").onNode()
+			return warn("the node is still starting: "+f.Pgha.Report.Waiting, "pgha logs").onNode()
 		},
 	},
 	{
-		ID: "problems", Group: "cluster", Subject: "what the nodes themselves complain of",
+		ID: "problems", Group: "cluster", Subject: "problems reported by the nodes",
 		needs: []string{srcPgha}, causes: []string{checkMembers},
-		Impact: "A part of pgha could not do its work, and tries again.",
-		Remedy: "The finding says what is wrong; pgha logs shows since when.",
+		Impact: "A pgha component has failed and is retrying.",
+		Remedy: "The finding describes the problem; pgha logs shows when it began.",
 		node:   func(_ *Observation, f *Facts) verdict { return decideProblems(f.Pgha.Report) },
 	},
 }
@@ -178,20 +183,21 @@ func decideDaemon(d *DaemonFailure) verdict {
 	case d.Removed != "":
 		return critical(d.Removed, config.RemovalRemedy)
 	case d.Hangs:
-		return critical("pgha runs on this host and does not answer; only this host was looked at",
-			"see what it does: pgha logs; systemd restarts it by itself if it hangs")
+		return critical("pgha is running on this host but does not answer; only this host was checked",
+			"check pgha logs; systemd restarts the daemon automatically if it hangs")
 	case d.Config != "":
-		return critical("pgha does not run on this host and cannot start: "+d.Config,
-			"put the configuration right, then: systemctl start pgha")
+		return critical("pgha is not running on this host and cannot start: "+d.Config,
+			"fix the configuration, then: systemctl start pgha")
 	case d.Taken != "":
-		return critical("pgha does not run on this host and cannot start: "+d.Taken, "stop what listens there, then: systemctl start pgha")
+		return critical("pgha is not running on this host and cannot start: "+d.Taken,
+			"stop the process that uses the port, then: systemctl start pgha")
 	}
-	text, remedy := "pgha does not run on this host ("+d.Cause+")", "systemctl start pgha"
+	text, remedy := "pgha is not running on this host ("+d.Cause+")", "systemctl start pgha"
 	if d.LastError != "" {
 		text += "; its last error: " + d.LastError
 	}
 	if d.Foreground {
-		remedy = "start it as it was started before: pgha run"
+		remedy = "start the daemon the same way as before: pgha run"
 	}
 	return critical(text, remedy)
 }
@@ -208,18 +214,18 @@ func decideMembers(o *Observation) verdict {
 		switch {
 		case m.State == cluster.StateJoining:
 			vs = append(vs, warn(m.Name+" has not finished joining",
-				"finish it: run pgha join there again, or take it out: pgha member remove "+m.Name))
+				"run pgha join there again, or remove the node: pgha member remove "+m.Name))
 		case s.Reachable:
-			vs = append(vs, verdict{severity: Unknown, message: m.Name + " answers, but cannot be looked at: " + reason,
+			vs = append(vs, verdict{severity: Unknown, message: m.Name + " answers, but cannot be checked: " + reason,
 				command: "pgha upgrade, if it runs an older version"})
 		case hostUp:
 			vs = append(vs,
-				critical("pgha on "+m.Name+" does not answer, its host does", "on "+m.Name+": systemctl start pgha, then pgha doctor"))
+				critical("pgha on "+m.Name+" does not answer, but its host is up", "on "+m.Name+": systemctl start pgha, then pgha doctor"))
 		case !tried:
-			vs = append(vs, critical(m.Name+" does not answer", "see whether its host is up, and there: systemctl start pgha"))
+			vs = append(vs, critical(m.Name+" does not answer", "check that the host is up, and run there: systemctl start pgha"))
 		default:
-			vs = append(vs, critical(m.Name+" answers nothing: its host is down, or cut off",
-				"start the host "+m.Name+" or fix its network; lost for good: pgha member replace "+m.Name))
+			vs = append(vs, critical(m.Name+" is unreachable: its host or network is down",
+				"start the host "+m.Name+" or fix its network; if it is lost for good: pgha member replace "+m.Name))
 		}
 	}
 	return combine(vs...)
@@ -243,7 +249,7 @@ func decideQuorum(o *Observation) verdict {
 	for i, m := range members {
 		members[i].Reachable = m.Reachable || o.Nodes[m.Name] != nil // status has a shorter timeout
 		if m.Voter() && m.EtcdAway != "" {
-			remedy = fmt.Sprintf("pgha status says why the etcd of %s %s", m.Name, m.EtcdAway)
+			remedy = fmt.Sprintf("pgha status shows why etcd on %s %s", m.Name, m.EtcdAway)
 		}
 	}
 	voters, up := api.CountVoters(members)
@@ -252,7 +258,7 @@ func decideQuorum(o *Observation) verdict {
 	case voters == 0:
 		return verdict{severity: Unknown, message: "etcd's voters are not known here", command: "pgha status"}
 	case spare < 0:
-		return critical(fmt.Sprintf("%d of %d voters answer: there is no majority, and nobody can write", up, voters),
+		return critical(fmt.Sprintf("%d of %d voters answer: there is no quorum, and clients cannot write", up, voters),
 			"start the voters that are down; all data nodes destroyed: pgha help total-loss; others lost for good: pgha recover quorum")
 	case spare == 0 && voters > 2:
 		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), remedy)
@@ -279,8 +285,8 @@ func decideEtcdMembers(o *Observation) verdict {
 				continue
 			}
 			if _, ok := o.memberStatus(m.Name); ok && !isEtcdMember(m, f) {
-				vs = append(vs, critical(m.Name+" is a node of this cluster, and no member of etcd",
-					"take it out and join it again: pgha member remove "+m.Name))
+				vs = append(vs, critical(m.Name+" is a node of this cluster, but not a member of etcd",
+					"remove and rejoin the node: pgha member remove "+m.Name))
 			}
 		}
 		return combine(vs...) // all nodes have the same member list
@@ -288,7 +294,7 @@ func decideEtcdMembers(o *Observation) verdict {
 	if !o.hasSource(srcPgha) {
 		return verdict{} // reported as an unread source
 	}
-	return verdict{severity: Unknown, message: "no node could tell etcd's members", command: "pgha member list"}
+	return verdict{severity: Unknown, message: "no node could list etcd's members", command: "pgha member list"}
 }
 
 func isEtcdMember(m cluster.Member, f *Facts) bool {
@@ -308,13 +314,13 @@ func decidePatroniMembers(o *Observation) verdict {
 		var vs []verdict
 		for _, m := range o.dataNodes() {
 			if m.State != cluster.StateJoining && !slices.Contains(f.Pgha.Patroni, m.Name) {
-				vs = append(vs, critical(m.Name+" is a data node, and Patroni does not know it", "see why: pgha logs patroni, on "+m.Name))
+				vs = append(vs, critical(m.Name+" is a data node, but not a member of Patroni", "see why: pgha logs patroni, on "+m.Name))
 			}
 		}
 		for _, name := range f.Pgha.Patroni {
 			if !slices.ContainsFunc(o.dataNodes(), func(m cluster.Member) bool { return m.Name == name }) {
-				vs = append(vs, warn(fmt.Sprintf("Patroni has a member %q that is no data node of this cluster", name),
-					"stop that Patroni on the host where it runs; the entry then goes by itself"))
+				vs = append(vs, warn(fmt.Sprintf("Patroni has a member %q that is not a data node of this cluster", name),
+					"stop that Patroni on the host where it runs; its entry then expires"))
 			}
 		}
 		return combine(vs...)
@@ -322,7 +328,7 @@ func decidePatroniMembers(o *Observation) verdict {
 	if !o.hasSource(srcPgha) {
 		return verdict{}
 	}
-	return verdict{severity: Unknown, message: "no node could tell Patroni's members", command: "pgha status"}
+	return verdict{severity: Unknown, message: "no node could list Patroni's members", command: "pgha status"}
 }
 
 func decideProxy(o *Observation, f *Facts) verdict {
@@ -347,7 +353,7 @@ func decideProxy(o *Observation, f *Facts) verdict {
 	}
 	for _, name := range known {
 		if !slices.ContainsFunc(o.dataNodes(), func(m cluster.Member) bool { return m.Name == name }) {
-			vs = append(vs, warn(fmt.Sprintf("HAProxy has a server %q that is no data node", name), "pgha reload "+f.Node))
+			vs = append(vs, warn(fmt.Sprintf("HAProxy has a server %q that is not a data node", name), "pgha reload "+f.Node))
 		}
 	}
 	switch leader := o.Status.Leader; {
@@ -357,11 +363,11 @@ func decideProxy(o *Observation, f *Facts) verdict {
 			reason = " (" + reason + ")"
 		}
 		vs = append(vs,
-			critical(fmt.Sprintf("its clients cannot write: HAProxy counts the primary %s as down%s", leader, reason),
+			critical(fmt.Sprintf("clients of this node cannot write: HAProxy marks the primary %s as down%s", leader, reason),
 				"pgha logs haproxy").onNode())
 	default:
 		vs = append(vs,
-			critical(fmt.Sprintf("HAProxy leads writers to %s, the primary is %s", joinNames(up), leader), "pgha reload "+f.Node))
+			critical(fmt.Sprintf("HAProxy routes writes to %s, but the primary is %s", joinNames(up), leader), "pgha reload "+f.Node))
 	}
 	return combine(vs...)
 }
@@ -391,7 +397,7 @@ func decideTimelines(o *Observation) verdict {
 	for _, m := range o.Status.Members {
 		if m.Reachable && m.Postgres == "replica" && m.Timeline != 0 && m.Timeline != leader.Timeline {
 			vs = append(vs, critical(fmt.Sprintf("%s is on timeline %d, the primary %s on %d",
-				m.Name, m.Timeline, leader.Name, leader.Timeline), "if it stays so for a minute: pgha reinit "+m.Name))
+				m.Name, m.Timeline, leader.Name, leader.Timeline), "if this persists for a minute: pgha reinit "+m.Name))
 		}
 	}
 	return combine(vs...)
@@ -400,14 +406,14 @@ func decideTimelines(o *Observation) verdict {
 func decideGate(o *Observation, f *Facts) verdict {
 	switch g := f.Pgha.Report.Gate; {
 	case g == nil:
-		return verdict{severity: Unknown, message: "the gate has not been read yet", command: "pgha status"}
+		return verdict{severity: Unknown, message: "the state of the fencing gate is not known yet", command: "pgha status"}
 	case g.Error != "":
-		return critical("its gate is not in order: "+g.Error, "systemctl restart pgha").onNode()
+		return critical("the fencing gate has an error: "+g.Error, "systemctl restart pgha").onNode()
 	case o.Status.Leader == f.Node:
 		return render(api.ClosedGate(f.Node, g)...)
 	case g.AdmitsWriters():
-		return critical("its gate is open for writers, and it is not the primary",
-			"pgha status; if it stays so: systemctl stop pgha").onNode()
+		return critical("the node's fencing gate is open for writes, but it is not the primary",
+			"pgha status; if this persists: systemctl stop pgha").onNode()
 	}
 	return verdict{}
 }

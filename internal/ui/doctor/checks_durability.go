@@ -6,11 +6,12 @@ import (
 
 var durabilityChecks = []Check{
 	{
-		ID: "data-settings", Group: "PostgreSQL", Subject: "settings that endanger acknowledged commits, or what pgha relies on",
+		ID: "data-settings", Group: "PostgreSQL", Subject: "settings that endanger acknowledged commits or interfere with pgha",
 		needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPostgres},
-		Impact: "Commits are lost or data is damaged by the next fault, though replication works, or a part of pgha does not find what it needs.",
-		Remedy: "Run the command that is named: it takes the value back where it was made. A role that may lose its last commits keeps its setting at that price; the cluster stays DEGRADED for it.",
-		node:   decideDataSettings,
+		Impact: "The next failure can lose commits or corrupt data although replication works, or a pgha feature stops working.",
+		Remedy: "Run the command shown: it resets the value where it was set. " +
+			"A role that can afford to lose its last commits may keep its setting, but the cluster stays DEGRADED.",
+		node: decideDataSettings,
 	},
 }
 
@@ -24,7 +25,7 @@ func decideDataSettings(_ *Observation, f *Facts) verdict {
 		v := render(c)
 		if len(e.Dangers) > 1 { // each setting has its own remedy
 			v.message += " (" + c.Remedy + ")"
-			v.command = "run the command behind each"
+			v.command = "run the command shown after each setting"
 		}
 		vs = append(vs, v)
 	}

@@ -29,16 +29,17 @@ const maxLoadPerCPU = 4
 
 var hostChecks = []Check{
 	{
-		ID: checkLoad, Group: "host", Subject: "whether the host keeps up with its work", needs: []string{srcKernel},
-		Impact: "On an overloaded host everything answers late: the primary's renewals, without which clients are shut out, and these checks.",
-		Remedy: "See what runs: top; what waits for the disk is in state D. If it is PostgreSQL, look for the queries: SELECT state, query FROM pg_stat_activity in pgha psql. Longer timers bridge it: pgha config set profile=steady.",
+		ID: checkLoad, Group: "host", Subject: "the host's load average", needs: []string{srcKernel},
+		Impact: "Overload delays these checks and the primary's lease renewals. If the write lease expires, clients are blocked.",
+		Remedy: "Check the processes with top; state D means waiting for disk I/O. For PostgreSQL, list the queries: SELECT state, " +
+			"query FROM pg_stat_activity in pgha psql. Longer timeouts tolerate more load: pgha config set profile=steady.",
 		node: func(_ *Observation, f *Facts) verdict {
 			k := f.Kernel
 			if k.Load < float64(k.CPUs*maxLoadPerCPU) {
 				return verdict{}
 			}
-			v := warn(fmt.Sprintf("it is overloaded: %.0f processes want to work at a time, and there are %s",
-				k.Load, formatCount(k.CPUs, "processor", "processors")), "top").onNode()
+			v := warn(fmt.Sprintf("the host is overloaded: load average %.0f on %s",
+				k.Load, formatCount(k.CPUs, "CPU", "CPUs")), "top").onNode()
 			if slices.Contains(slices.Collect(maps.Values(f.Unread)), timeoutReason) || f.WAL.Typical > SlowWrite/2 {
 				v.severity = Critical // the load already causes delays
 			}
@@ -48,7 +49,8 @@ var hostChecks = []Check{
 	{
 		ID: checkDisk, Group: "host", Subject: "free space on the disks", needs: []string{srcDisks},
 		Impact: "PostgreSQL stops when its disk is full, and etcd does too.",
-		Remedy: "See what takes the space: du -axh --max-depth=2 DIRECTORY | sort -h | tail. Never delete anything in pg_wal; slots and a failing archive command keep it there (pgha doctor). Old data directories can go.",
+		Remedy: "Check the disk usage: du -axh --max-depth=2 DIRECTORY | sort -h | tail. Never delete anything in pg_wal; " +
+			"slots and a failing archive command retain WAL (pgha doctor). Old data directories can be deleted.",
 		node: func(_ *Observation, f *Facts) verdict {
 			var vs []verdict
 			for _, d := range f.Disks {
@@ -58,8 +60,8 @@ var hostChecks = []Check{
 		},
 	},
 	{
-		ID: "disk-files", Group: "host", Subject: "files that may still be made on the disks", needs: []string{srcDisks},
-		Impact: "A disk without free inodes is full, whatever space it has.",
+		ID: "disk-files", Group: "host", Subject: "free inodes on the disks", needs: []string{srcDisks},
+		Impact: "Without free inodes no file can be created, even if there is free space.",
 		Remedy: "Find the directory with too many files: du --inodes -x DIRECTORY | sort -n | tail.",
 		node: func(_ *Observation, f *Facts) verdict {
 			var vs []verdict
@@ -78,17 +80,17 @@ var hostChecks = []Check{
 		},
 	},
 	{
-		ID: "disk-speed", Group: "host", Subject: "how fast etcd's disk makes writes durable",
+		ID: "disk-speed", Group: "host", Subject: "the fsync latency of etcd's disk",
 		needs: []string{srcWAL}, causes: []string{checkLoad, checkDisk},
-		Impact: "Each renewal of the primary waits for such a write on a majority of the nodes; if it takes too long, clients are shut out without need.",
-		Remedy: "Give /var/lib/pgha a disk of its own, or a faster one, or use longer timers: pgha config set profile=steady.",
+		Impact: "Each lease renewal of the primary waits for a write on a quorum of nodes; slow writes can block clients unnecessarily.",
+		Remedy: "Move /var/lib/pgha to a dedicated or faster disk, or use longer timeouts: pgha config set profile=steady.",
 		node:   func(_ *Observation, f *Facts) verdict { return decideDiskLatency(f.WAL) },
 	},
 	{
 		ID: "etcd-size", Group: "host", Subject: "etcd's size and alarms", needs: []string{srcPgha}, causes: []string{checkDisk},
-		Impact: "At its limit etcd takes no more writes, and so no failover is possible.",
-		Remedy: "pgha keeps little in etcd, makes room by itself and ends etcd's alarms within seconds. If one lasts, see why: pgha logs etcd. " +
-			"If what is in use fills it, systemctl restart pgha, on one node after the other, doubles the room.",
+		Impact: "At its quota etcd rejects writes, so no failover is possible.",
+		Remedy: "pgha stores little in etcd, reclaims space automatically and clears alarms within seconds. If an alarm persists, " +
+			"see why: pgha logs etcd. If live data fills etcd, systemctl restart pgha on one node at a time doubles the quota.",
 		node: func(_ *Observation, f *Facts) verdict {
 			e := f.Pgha.Etcd
 			if len(e.Alarms) > 0 {
@@ -103,8 +105,9 @@ var hostChecks = []Check{
 	},
 	{
 		ID: "memory", Group: "host", Subject: "free memory", needs: []string{srcMemory},
-		Impact: "When it is used up the kernel kills processes, most likely PostgreSQL's.",
-		Remedy: "See who uses it: ps aux --sort -rss | head. Lower what PostgreSQL is sized to: pgha config set memory=SIZE --node NODE.",
+		Impact: "When memory runs out, the kernel kills processes, most likely PostgreSQL's.",
+		Remedy: "Check the memory usage: ps aux --sort -rss | head. Reduce PostgreSQL's memory: " +
+			"pgha config set memory=SIZE --node NODE.",
 		node: func(_ *Observation, f *Facts) verdict {
 			m := f.Memory
 			if m.Total == 0 || m.Available*10 >= m.Total {
@@ -119,21 +122,21 @@ var hostChecks = []Check{
 		},
 	},
 	{
-		ID: "memory-size", Group: "host", Subject: "what PostgreSQL is sized to, against the memory there is",
+		ID: "memory-size", Group: "host", Subject: "that PostgreSQL's memory settings fit the host",
 		needs: []string{srcMemory, srcSettings}, dataOnly: true,
-		Impact: "A PostgreSQL that counts on more memory than there is gets killed under load.",
-		Remedy: "pgha config unset memory --node NODE sizes it to the host.",
+		Impact: "If PostgreSQL is sized for more memory than the host has, it is killed under load.",
+		Remedy: "pgha config unset memory --node NODE sizes PostgreSQL for the host.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Settings.Memory <= f.Memory.Total+f.Memory.Total/20 {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("PostgreSQL is sized to %s, the host has %s",
+			return warn(fmt.Sprintf("PostgreSQL is sized for %s, but the host has %s",
 				config.FormatBytes(f.Settings.Memory), config.FormatBytes(f.Memory.Total)), "pgha config unset memory --node "+f.Node)
 		},
 	},
 	{
 		ID: "swap", Group: "host", Subject: "memory that is swapped out", needs: []string{srcMemory}, causes: []string{"memory"},
-		Impact: "A database or an etcd that waits for its own memory answers too late.",
+		Impact: "Swapping makes PostgreSQL and etcd respond too slowly.",
 		Remedy: "Free memory first. Then: swapoff -a && swapon -a.",
 		node: func(_ *Observation, f *Facts) verdict {
 			used := f.Memory.SwapTotal - min(f.Memory.SwapFree, f.Memory.SwapTotal)
@@ -144,18 +147,19 @@ var hostChecks = []Check{
 		},
 	},
 	{
-		ID: "overcommit", Group: "host", Subject: "whether the kernel promises more memory than there is",
+		ID: "overcommit", Group: "host", Subject: "the kernel's memory overcommit",
 		needs: []string{srcMemory}, dataOnly: true,
-		Impact: "If it promises without limit, it takes the memory back by killing PostgreSQL. With a strict limit that is reached, PostgreSQL gets none.",
-		Remedy: "sysctl vm.overcommit_memory=0, or 2 with a vm.overcommit_ratio that fits; and in /etc/sysctl.d.",
+		Impact: "With unlimited overcommit, the kernel reclaims memory by killing PostgreSQL. At a strict limit, " +
+			"PostgreSQL's allocations fail.",
+		Remedy: "sysctl vm.overcommit_memory=0, or 2 with a suitable vm.overcommit_ratio; persist the value in /etc/sysctl.d.",
 		node: func(_ *Observation, f *Facts) verdict {
 			m := f.Memory
 			switch {
 			case m.Overcommit == 1:
-				return warn("the kernel promises memory without limit (vm.overcommit_memory=1)",
-					"sysctl vm.overcommit_memory=0, and in /etc/sysctl.d").onNode()
+				return warn("the kernel overcommits memory without limit (vm.overcommit_memory=1)",
+					"sysctl vm.overcommit_memory=0, and persist it in /etc/sysctl.d").onNode()
 			case m.Overcommit == 2 && m.CommitLimit > 0 && m.Committed*10 > m.CommitLimit*9:
-				return critical(fmt.Sprintf("%s of the %s that the kernel promises are taken", config.FormatBytes(m.Committed),
+				return critical(fmt.Sprintf("%s of the kernel's commit limit of %s is in use", config.FormatBytes(m.Committed),
 					config.FormatBytes(m.CommitLimit)), "raise vm.overcommit_ratio: pgha doctor explain overcommit").onNode()
 			}
 			return verdict{}
@@ -164,20 +168,20 @@ var hostChecks = []Check{
 	{
 		ID: "huge-pages", Group: "host", Subject: "huge pages that are reserved and not used", needs: []string{srcMemory},
 		dataOnly: true, causes: []string{checkPostgres, checkProcesses},
-		Impact: "That memory is lost to everything else.",
+		Impact: "Reserved huge pages are unavailable for other uses.",
 		Remedy: "Reserve as many as PostgreSQL needs (SHOW shared_memory_size_in_huge_pages), then restart it; or none: sysctl vm.nr_hugepages=0.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Memory.HugeFree <= f.Memory.Total/20 || f.Memory.HugeFree < f.Memory.HugeTotal/2 {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("%s are reserved as huge pages, and %s of it are not used",
+			return warn(fmt.Sprintf("%s is reserved as huge pages, of which %s is not used",
 				config.FormatBytes(f.Memory.HugeTotal), config.FormatBytes(f.Memory.HugeFree)), "pgha doctor explain huge-pages")
 		},
 	},
 	{
-		ID: "open-files", Group: "host", Subject: "how many files may be open", needs: []string{srcKernel},
-		Impact: "Each connection and each table takes some; without them clients are refused.",
-		Remedy: "Raise fs.file-max with sysctl, or take a lower LimitNOFILE out of the unit: systemctl edit pgha.",
+		ID: "open-files", Group: "host", Subject: "open file limits", needs: []string{srcKernel},
+		Impact: "Connections and tables need file descriptors; when these run out, clients are refused.",
+		Remedy: "Raise fs.file-max with sysctl, or remove a lower LimitNOFILE from the unit: systemctl edit pgha.",
 		node: func(_ *Observation, f *Facts) verdict {
 			k := f.Kernel
 			switch {
@@ -185,33 +189,34 @@ var hostChecks = []Check{
 				return critical(fmt.Sprintf("%d of %d files that the kernel allows are open", k.FilesOpen, k.FilesMax),
 					"raise fs.file-max with sysctl").onNode()
 			case k.DaemonFiles > 0 && k.DaemonFiles < minOpenFiles:
-				return warn(fmt.Sprintf("pgha and what it starts may open %d files each: %d is little", k.DaemonFiles, minOpenFiles),
+				return warn(fmt.Sprintf("pgha and its child processes may open %d files each; at least %d is recommended",
+					k.DaemonFiles, minOpenFiles),
 					"raise LimitNOFILE: systemctl edit pgha").onNode()
 			}
 			return verdict{}
 		},
 	},
 	{
-		ID: "backlog", Group: "host", Subject: "how many connections may wait to be taken", needs: []string{srcKernel}, dataOnly: true,
-		Impact: "After a failover all clients connect at once; what does not fit is dropped, and tried again a second later.",
-		Remedy: "sysctl net.core.somaxconn=4096, and in /etc/sysctl.d. It is the kernel's default: something has lowered it.",
+		ID: "backlog", Group: "host", Subject: "the size of the listen backlog", needs: []string{srcKernel}, dataOnly: true,
+		Impact: "After a failover all clients connect at once; connections beyond the backlog are dropped and retried a second later.",
+		Remedy: "Restore the kernel's default with sysctl net.core.somaxconn=4096, and persist it in /etc/sysctl.d.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Kernel.Backlog >= minBacklog {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("%d connections may wait (net.core.somaxconn)", f.Kernel.Backlog),
-				"sysctl net.core.somaxconn=4096, and in /etc/sysctl.d").onNode()
+			return warn(fmt.Sprintf("the listen backlog is only %d connections (net.core.somaxconn)", f.Kernel.Backlog),
+				"sysctl net.core.somaxconn=4096, and persist it in /etc/sysctl.d").onNode()
 		},
 	},
 	{
-		ID: "reboot", Group: "host", Subject: "updates that wait for a reboot", needs: []string{srcKernel},
-		Impact: "Until then the old kernel runs, with what was fixed in the new one.",
+		ID: "reboot", Group: "host", Subject: "updates that require a reboot", needs: []string{srcKernel},
+		Impact: "Until the reboot, the host runs the old kernel without the new fixes.",
 		Remedy: "Reboot the hosts one after the other, each when pgha status says HEALTHY: pgha help os-update.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Kernel.RebootRequired {
 				return verdict{}
 			}
-			return note("an update waits for a reboot", "reboot, one host after the other").onNode()
+			return note("an update requires a reboot", "reboot, one host after the other").onNode()
 		},
 	},
 }
@@ -221,7 +226,7 @@ func decideDisk(d Disk, oldDataDirs []string) verdict {
 	text := fmt.Sprintf("the disk of %s (%s) has %s left of %s", d.What, d.Path, config.FormatBytes(d.Free), config.FormatBytes(d.Size))
 	remedy := "du -axh --max-depth=2 " + d.Path + " | sort -h | tail"
 	if len(oldDataDirs) > 0 && strings.Contains(d.What, servicePostgres) {
-		remedy = "old data is still there; unless you need it, as for commits that a failover lost: rm -r " + strings.Join(oldDataDirs, " ")
+		remedy = "delete the old data, unless you need it to recover commits lost in a failover: rm -r " + strings.Join(oldDataDirs, " ")
 	}
 	switch {
 	case api.IsDiskLow(d.Free, d.Size):
@@ -235,7 +240,7 @@ func decideDisk(d Disk, oldDataDirs []string) verdict {
 func decideDiskLatency(w DiskLatency) verdict {
 	switch {
 	case w.Error != "":
-		return critical("nothing can be written where etcd keeps its data: "+w.Error, "journalctl -k, for errors of the disk").onNode()
+		return critical("cannot write to etcd's data directory: "+w.Error, "check for disk errors: journalctl -k").onNode()
 	case w.Typical > SlowWrite/2:
 		return critical(fmt.Sprintf("a small write takes %s", formatDuration(w.Typical)),
 			"pgha config set profile=steady, or a faster disk")

@@ -23,38 +23,43 @@ var networkChecks = []Check{
 	{
 		ID: checkNetwork, Group: "network", Subject: "that the nodes reach each other, both ways",
 		needs: []string{srcNetwork}, causes: []string{checkMembers, checkProcesses, checkPostgres},
-		Impact:  "A connection that works one way only leads to a node that votes and cannot follow, or follows and cannot vote.",
-		Remedy:  "Let the port through between the two hosts: pgha firewall show, other firewalls on them, the cloud's security groups. pgha help requirements lists the ports.",
+		Impact: "With one-way connectivity, a node may vote but not replicate, or replicate but not vote.",
+		Remedy: "Open the port between the two hosts. Check pgha firewall show, other host firewalls and cloud security groups. " +
+			"pgha help requirements lists the ports.",
 		cluster: decideNetwork,
 	},
 	{
-		ID: "latency", Group: "network", Subject: "the time to the other nodes and back, against the timers",
+		ID: "latency", Group: "network", Subject: "that the network latency suits the timing profile",
 		needs: []string{srcNetwork, srcPgha}, causes: []string{checkLoad, checkNetwork, checkMembers},
-		Impact: "The primary has to ask a majority for each renewal; if answers take long, it is shut out without need.",
-		Remedy: "Use timers that fit the distance: pgha config set profile=steady, or wide.",
+		Impact: "Each lease renewal needs a quorum; high latency can fence the primary unnecessarily.",
+		Remedy: "Use timeouts that suit the latency: pgha config set profile=steady, or wide.",
 		node:   decideLatency,
 	},
 	{
-		ID: "contact", Group: "network", Subject: "for how long hosts were silent, and what the profile instant would have made of it",
+		ID: "contact", Group: "network", Subject: "heartbeat gaps, and whether the profile instant would have failed over",
 		dataOnly: true, needs: []string{srcPgha}, causes: []string{checkMembers},
-		Impact: "With the profile instant a primary whose host is silent for 0.7 s is replaced: with pauses of that length it fails over for nothing.",
-		Remedy: "Look for what silences the host: snapshots or live migration of the VM, a switch or a bond that fails over. Keep the profile fast until that is rare.",
-		node:   decideHeartbeat,
+		Impact: "The profile instant fails over after 0.7 s without a heartbeat from the primary, " +
+			"so such pauses cause unnecessary failovers.",
+		Remedy: "Find the cause of the pauses: VM snapshots, live migration, or a switch or bond failover. " +
+			"Keep the profile fast until pauses are rare.",
+		node: decideHeartbeat,
 	},
 	{
 		ID: "firewall", Group: "network", Subject: "pgha's own firewall", needs: []string{srcFirewall}, causes: []string{checkMembers},
-		Impact:  "It lets in who has to come in, and nobody else.",
-		Remedy:  "pgha writes its table again when somebody changes it. If that fails, the finding says why; pgha firewall show has the rules and what was dropped.",
+		Impact: "The firewall admits only the traffic that the cluster and its clients need.",
+		Remedy: "pgha restores its nftables table after an external change. If that fails, the finding shows why; " +
+			"pgha firewall show lists the rules and dropped packets.",
 		cluster: nil, node: func(_ *Observation, f *Facts) verdict { return decideFirewall(f.Firewall) },
 	},
 	{
-		ID: "firewall-trial", Group: "network", Subject: "changes of the firewall that wait for their confirmation",
+		ID: "firewall-trial", Group: "network", Subject: "unconfirmed firewall changes",
 		needs:  []string{srcFirewall},
-		Impact: "A change that nobody confirms is taken back by itself.",
-		Remedy: "pgha firewall confirm, from a new connection; pgha firewall cancel takes it back at once.",
+		Impact: "An unconfirmed change is rolled back automatically.",
+		Remedy: "Run pgha firewall confirm from a new connection; pgha firewall cancel rolls the change back immediately.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if t := f.Firewall.Trial; t != nil {
-				return warn(fmt.Sprintf("a change by %s is taken back in %s: %s", t.Actor, formatDuration(t.Left), joinTruncated(t.What)),
+				return warn(fmt.Sprintf("a change by %s will be rolled back in %s: %s",
+					t.Actor, formatDuration(t.Left), joinTruncated(t.What)),
 					"pgha firewall confirm")
 			}
 			return verdict{}
@@ -62,15 +67,15 @@ var networkChecks = []Check{
 	},
 	{
 		ID: "other-firewalls", Group: "network", Subject: "other firewalls on the hosts", needs: []string{srcFirewall},
-		Impact: "What another firewall drops, pgha cannot let in.",
+		Impact: "pgha cannot admit traffic that another firewall drops.",
 		Remedy: "Open pgha's ports there, with the command that the finding names, or turn that firewall off and use pgha firewall apply --mode host.",
 		node: func(_ *Observation, f *Facts) verdict {
 			var vs []verdict
 			for _, o := range f.Firewall.Others {
 				if len(o.Blocks) > 0 {
 					vs = append(vs,
-						critical(fmt.Sprintf("%s keeps ports of pgha shut: %s", o.Name, formatPorts(o.Blocks)),
-							cmp.Or(o.Advice, "open them there")).onNode())
+						critical(fmt.Sprintf("%s blocks pgha's ports: %s", o.Name, formatPorts(o.Blocks)),
+							cmp.Or(o.Advice, "open the ports in that firewall")).onNode())
 				}
 			}
 			return combine(vs...)
@@ -78,19 +83,21 @@ var networkChecks = []Check{
 	},
 	{
 		ID: "clock-offset", Group: "network", Subject: "that the clocks agree", needs: []string{srcNetwork},
-		Impact:  "With clocks apart no node can join, certificates are not valid yet or no longer, and logs cannot be put side by side. Failover does not depend on it.",
-		Remedy:  "Have a time service keep the clock: apt install chrony, then chronyc makestep. systemd-timesyncd does too.",
+		Impact: "With clock skew, nodes cannot join, certificates appear invalid, and logs cannot be correlated. " +
+			"Failover is not affected.",
+		Remedy:  "Synchronize the clock: apt install chrony, then chronyc makestep. systemd-timesyncd also works.",
 		cluster: decideClocks,
 	},
 	{
-		ID: "clock-sync", Group: "network", Subject: "that a time service keeps the clock", needs: []string{srcClock},
-		Impact: "A clock that nobody keeps drifts by seconds a week.",
-		Remedy: "apt install chrony, or systemctl enable --now systemd-timesyncd; then timedatectl shows whether it is synchronized. Some hypervisors keep the clock without telling the kernel.",
+		ID: "clock-sync", Group: "network", Subject: "that the clock is synchronized (NTP)", needs: []string{srcClock},
+		Impact: "An unsynchronized clock drifts by seconds a week.",
+		Remedy: "apt install chrony, or systemctl enable --now systemd-timesyncd; then check with timedatectl. " +
+			"Some hypervisors synchronize the clock without informing the kernel.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Clock.Synchronised {
 				return verdict{}
 			}
-			return note("the kernel knows of no time service that keeps the clock", "timedatectl").onNode()
+			return note("the kernel reports that no time service synchronizes the clock", "timedatectl").onNode()
 		},
 	},
 }
@@ -125,11 +132,11 @@ func decideNetwork(o *Observation) verdict {
 		}
 		direction := ""
 		if _, back := failed[[2]string{pair[1], pair[0]}]; !back && o.Nodes[pair[1]] != nil {
-			direction = ", the other way it works"
+			direction = ", although the reverse direction works"
 		}
 		vs = append(vs, critical(fmt.Sprintf("%s cannot reach %s: %s%s: %s",
 			pair[0], pair[1], strings.Join(services, ", "), direction, failed[pair][0].Error),
-			fmt.Sprintf("let TCP %s through from %s to %s: pgha firewall show, and whatever else filters between them",
+			fmt.Sprintf("let TCP %s through from %s to %s: check pgha firewall show and any other firewall between them",
 				formatPorts(numbers), pair[0], pair[1])))
 	}
 	return combine(vs...)
@@ -162,14 +169,14 @@ func decideHeartbeat(_ *Observation, f *Facts) verdict {
 		return verdict{}
 	}
 	if r.Contact.Problem != "" {
-		return warn("its heart cannot do its part: "+r.Contact.Problem, "pgha logs")
+		return warn("the heartbeat is not working: "+r.Contact.Problem, "pgha logs")
 	}
 	text, profile := r.Contact.Text("this host", r.Gate.Promise, f.At), cmp.Or(f.Pgha.Settings.Profile, "fast")
 	switch {
 	case text == "":
 		return verdict{}
 	case profile == "instant":
-		return warn(text+": as the primary, it is replaced each time", "pgha config set profile=fast")
+		return warn(text+": on the primary, each such pause causes a failover", "pgha config set profile=fast")
 	}
 	return note(text+": "+api.WouldFailOver, "keep the profile "+profile)
 }
@@ -179,7 +186,7 @@ func decideLatency(_ *Observation, f *Facts) verdict {
 	var vs []verdict
 	for _, r := range f.Reached {
 		if r.Trip > limit {
-			vs = append(vs, warn(fmt.Sprintf("%s is %s away there and back, too far for the timers of profile %s",
+			vs = append(vs, warn(fmt.Sprintf("the round trip to %s takes %s, too long for profile %s",
 				r.Member, formatDuration(r.Trip), cmp.Or(f.Pgha.Settings.Profile, "fast")), "pgha config set profile=steady, or wide"))
 		}
 	}
@@ -191,10 +198,10 @@ func decideFirewall(s api.FirewallState) verdict {
 	case len(s.Problems) > 0:
 		return warn(joinTruncated(s.Problems), "pgha firewall show")
 	case !s.InSync:
-		return warn("somebody has changed pgha's table; it is written again by itself", "pgha firewall show")
+		return warn("pgha's nftables table was changed externally; it will be restored automatically", "pgha firewall show")
 	case s.File == config.FirewallOff || s.Settings.Mode == config.FirewallOff:
 		if len(s.Others) == 0 {
-			return note("pgha's firewall is off, and no other was found: whoever reaches the host reaches its ports", "pgha firewall show")
+			return note("pgha's firewall is off, and no other was found: the host's ports are unprotected", "pgha firewall show")
 		}
 	}
 	return verdict{}
@@ -224,7 +231,7 @@ func decideClocks(o *Observation) verdict {
 		if len(o.Members) < 2 || len(o.NodeErrors) == len(o.Members)-1 {
 			return verdict{} // no peer to compare with
 		}
-		return verdict{severity: Unknown, message: "no node could read another's clock", command: "timedatectl, on each"}
+		return verdict{severity: Unknown, message: "no node could read another's clock", command: "run timedatectl on each node"}
 	}
 	offsets := map[string]time.Duration{best.Node: 0}
 	for _, r := range best.Reached {

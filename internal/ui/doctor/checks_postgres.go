@@ -28,96 +28,102 @@ var postgresChecks = []Check{
 	{
 		ID: checkPostgres, Group: "PostgreSQL", Subject: "that PostgreSQL runs", needs: []string{srcPgha},
 		dataOnly: true, causes: []string{checkPorts, checkProcesses, "quorum", "starting"},
-		Impact: "A data node without a running PostgreSQL holds no copy that could take over.",
-		Remedy: "Patroni starts it again and again; pgha logs patroni and pgha logs postgres on that node say what keeps it.",
+		Impact: "A data node cannot be promoted while its PostgreSQL is down.",
+		Remedy: "Patroni keeps trying to start PostgreSQL; pgha logs patroni and pgha logs postgres on that node show why it fails.",
 		node:   func(_ *Observation, f *Facts) verdict { return decidePostgres(f.Pgha.Report) },
 	},
 	{
-		ID: checkPorts, Group: "PostgreSQL", Subject: "that no other program has a port of the node",
+		ID: checkPorts, Group: "PostgreSQL", Subject: "that no other process uses the node's ports",
 		needs: []string{srcPgha}, dataOnly: true,
-		Impact: "Who needs the port cannot start: clients are refused on this node, or it holds no copy that could take over.",
-		Remedy: "Stop that program, and keep it from starting at boot: systemctl status PID names its unit, systemctl disable --now UNIT ends it. pgha tries again by itself.",
-		node:   func(o *Observation, f *Facts) verdict { return fromReport(api.CodePortTaken)(o, f).onNode() },
+		Impact: "The service that needs the port cannot start: the node refuses clients or cannot be promoted.",
+		Remedy: "Stop and disable that process: systemctl status PID shows its unit, and systemctl disable --now UNIT stops it. " +
+			"pgha retries automatically.",
+		node: func(o *Observation, f *Facts) verdict { return fromReport(api.CodePortTaken)(o, f).onNode() },
 	},
 	{
 		ID: checkProcesses, Group: "PostgreSQL", Subject: "that Patroni and HAProxy run",
 		needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPorts},
-		Impact: "Patroni runs PostgreSQL, and HAProxy lets clients in.",
-		Remedy: "pgha starts them again; the log of the part says why it ends: pgha logs patroni, pgha logs haproxy.",
+		Impact: "Patroni manages PostgreSQL, and HAProxy accepts client connections.",
+		Remedy: "pgha restarts them; the log of each shows why it exits: pgha logs patroni, pgha logs haproxy.",
 		node:   func(_ *Observation, f *Facts) verdict { return decideProcesses(f.Pgha.Report.Children) },
 	},
 	{
 		ID: "replication", Group: "PostgreSQL", Subject: "that every replica streams and keeps up",
 		needs: []string{srcPostgres}, dataOnly: true,
 		causes: []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, "timelines"},
-		Impact: "A replica that is behind loses commits when it takes over, or may not take over.",
-		Remedy: "pgha logs postgres on the replica says why it does not stream. If the WAL that it needs is gone, make a new copy: pgha reinit NODE.",
-		node:   decideReplication,
+		Impact: "A lagging replica loses commits when it is promoted, or is not eligible for promotion.",
+		Remedy: "pgha logs postgres on the replica shows why it does not stream. If the WAL that it needs was deleted, rebuild it: " +
+			"pgha reinit NODE.",
+		node: decideReplication,
 	},
 	{
-		ID: "slots", Group: "PostgreSQL", Subject: "replication slots that keep WAL",
+		ID: "slots", Group: "PostgreSQL", Subject: "replication slots that retain WAL",
 		needs: []string{srcPostgres}, dataOnly: true, causes: []string{checkMembers},
-		Impact: "WAL is kept for a slot that nobody reads from, until the disk is full or the slot is given up.",
-		Remedy: "Bring back who reads from it, or drop it: SELECT pg_drop_replication_slot('NAME') in pgha psql.",
+		Impact: "An inactive slot retains WAL until the disk is full or the slot is invalidated.",
+		Remedy: "Restart the slot's consumer, or drop the slot: SELECT pg_drop_replication_slot('NAME') in pgha psql.",
 		node:   decideSlots,
 	},
 	{
-		ID: "archiving", Group: "PostgreSQL", Subject: "that WAL is archived where that is set up",
+		ID: "archiving", Group: "PostgreSQL", Subject: "that WAL archiving works, if enabled",
 		needs: []string{srcPostgres}, dataOnly: true, causes: []string{checkRepository},
-		Impact: "WAL that cannot be archived stays on the disk until that is full, and backups have a gap.",
-		Remedy: "pgha logs postgres shows what the archive command says. It works again without a restart.",
+		Impact: "Unarchived WAL accumulates until the disk is full, and backups have a gap.",
+		Remedy: "pgha logs postgres shows the archive command's error. Archiving resumes without a restart.",
 		node:   func(o *Observation, f *Facts) verdict { return decideArchiving(f.Postgres, o.backups() != nil) },
 	},
 	{
 		ID: "connections", Group: "PostgreSQL", Subject: "free connections", needs: []string{srcPostgres}, dataOnly: true,
-		Impact: "When they are used up, clients are refused.",
-		Remedy: "Find who holds them: SELECT usename, state, count(*) FROM pg_stat_activity GROUP BY 1, 2 in pgha psql. Pool them in the application, or allow more: pgha config set --restart postgresql.max_connections=N.",
+		Impact: "When all connections are in use, new clients are refused.",
+		Remedy: "List the connections: SELECT usename, state, count(*) FROM pg_stat_activity GROUP BY 1, 2 in pgha psql. " +
+			"Pool them in the application, or allow more: pgha config set --restart postgresql.max_connections=N.",
 		node: func(_ *Observation, f *Facts) verdict {
 			return decideConnections(f.Postgres.Connections, f.Postgres.MaxConnections)
 		},
 	},
 	{
-		ID: "long-transactions", Group: "PostgreSQL", Subject: "transactions that are open for long",
+		ID: "long-transactions", Group: "PostgreSQL", Subject: "long-running transactions",
 		needs: []string{srcPostgres}, dataOnly: true,
-		Impact: "Nothing that was deleted since then can be cleaned up: tables grow and queries become slow.",
-		Remedy: "Ask whose it is, then end it: SELECT pg_terminate_backend(PID) in pgha psql.",
+		Impact: "VACUUM cannot remove rows deleted since the transaction began: tables bloat and queries slow down.",
+		Remedy: "Check with the session's owner, then terminate it: SELECT pg_terminate_backend(PID) in pgha psql.",
 		node: func(_ *Observation, f *Facts) verdict {
 			t := f.Postgres.Oldest
 			if t.Age < maxTransactionAge {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("a transaction is open for %s: %s", formatDuration(t.Age), t.Who),
+			return warn(fmt.Sprintf("a transaction has been open for %s: %s", formatDuration(t.Age), t.Who),
 				fmt.Sprintf("pgha psql --node %s -c 'SELECT pg_terminate_backend(%d)'", f.Node, t.PID))
 		},
 	},
 	{
-		ID: "prepared-transactions", Group: "PostgreSQL", Subject: "prepared transactions that nobody ends",
+		ID: "prepared-transactions", Group: "PostgreSQL", Subject: "abandoned prepared transactions",
 		needs: []string{srcPostgres}, dataOnly: true,
-		Impact: "They hold their locks and keep tables from being cleaned up, over restarts too.",
-		Remedy: "The application's transaction manager should end it. If it is gone: ROLLBACK PREPARED 'NAME', in the transaction's database.",
+		Impact: "Prepared transactions hold their locks and hold back VACUUM, even across restarts.",
+		Remedy: "The application's transaction manager should resolve the transaction. If the manager is gone: " +
+			"ROLLBACK PREPARED 'NAME', in the transaction's database.",
 		node: func(_ *Observation, f *Facts) verdict {
 			t := f.Postgres.Prepared
 			if t.Age < maxTransactionAge {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("a prepared transaction waits for %s: %s", formatDuration(t.Age), t.Who),
-				"end it in its database: ROLLBACK PREPARED")
+			return warn(fmt.Sprintf("a prepared transaction has been pending for %s: %s", formatDuration(t.Age), t.Who),
+				"roll the transaction back in its database: ROLLBACK PREPARED")
 		},
 	},
 	{
-		ID: "wraparound", Group: "PostgreSQL", Subject: "the distance to the wraparound of transaction numbers",
+		ID: "wraparound", Group: "PostgreSQL", Subject: "the distance to transaction ID wraparound",
 		needs: []string{srcPostgres}, dataOnly: true,
-		Impact: "At 2 billion PostgreSQL takes no more writes until the database is vacuumed.",
-		Remedy: "Remove what holds VACUUM up (long transactions, prepared ones, slots), then run VACUUM (FREEZE) in the database that is named.",
+		Impact: "At an age of 2 billion, PostgreSQL rejects writes until the database is vacuumed.",
+		Remedy: "Clear anything that holds back VACUUM (long or prepared transactions, slots), " +
+			"then run VACUUM (FREEZE) in the database shown.",
 		node: func(_ *Observation, f *Facts) verdict {
 			return render(api.Wraparound(f.Postgres.XIDDatabase, "transaction or multixact", f.Postgres.XIDAge)...)
 		},
 	},
 	{
-		ID: "checksums", Group: "PostgreSQL", Subject: "pages whose checksum was wrong", needs: []string{srcPostgres}, dataOnly: true,
-		Impact: "The disk or the memory has changed data. The other node has its own copy.",
-		Remedy: "On a replica: pgha reinit NODE. On the primary: switch over first (pgha switchover), then make a new copy. Look for errors of the disk: journalctl -k. " +
-			"After a repair by other means, clear the counter: SELECT pg_stat_reset() in the affected database.",
+		ID: "checksums", Group: "PostgreSQL", Subject: "page checksum failures", needs: []string{srcPostgres}, dataOnly: true,
+		Impact: "The disk or memory has corrupted data. The other node has its own copy.",
+		Remedy: "On a replica: pgha reinit NODE. On the primary: switch over first (pgha switchover), then rebuild the node. " +
+			"Check for disk errors: journalctl -k. After a repair by other means, clear the counter: " +
+			"SELECT pg_stat_reset() in the affected database.",
 		node: func(_ *Observation, f *Facts) verdict {
 			v := render(api.ChecksumFailures(f.Postgres.Checksums)...)
 			v.command = "pgha reinit " + f.Node
@@ -128,23 +134,25 @@ var postgresChecks = []Check{
 		},
 	},
 	{
-		ID: "pg-hba", Group: "PostgreSQL", Subject: "that pg_hba.conf is as the settings ask, and lets clients in",
+		ID: "pg-hba", Group: "PostgreSQL", Subject: "that pg_hba.conf matches the settings and admits clients",
 		needs: []string{srcSettings, srcPostgres}, dataOnly: true,
-		Impact: "The first line that fits decides: one line too many shuts every client out.",
-		Remedy: "pgha config get hba shows your own lines, and pgha config diff the last change. A file that was changed by hand is written again: pgha reload.",
-		node:   decideHBA,
+		Impact: "The first matching line applies, so one wrong line can reject every client.",
+		Remedy: "pgha config get hba shows your own lines, and pgha config diff the last change. " +
+			"To overwrite manual edits of the file: pgha reload.",
+		node: decideHBA,
 	},
 	{
 		ID: "passwords", Group: "PostgreSQL", Subject: "passwords that cannot be used", needs: []string{srcPostgres}, dataOnly: true,
-		Impact: "A password that has expired lets nobody in. One that is stored as md5 does with md5=on alone, and whoever reads what is stored can log in with it.",
+		Impact: "An expired password is rejected. An md5 password works only with md5=on, and its stored hash is enough to log in.",
 		Remedy: "Set the password again: pgha user passwd NAME. Without md5 passwords, pgha config set md5=off.",
 		node:   decidePasswords,
 	},
 	{
 		ID: "roles", Group: "PostgreSQL", Subject: "the roles that replication and pg_rewind log in as",
 		needs: []string{srcPostgres}, dataOnly: true,
-		Impact: "Without their rights a replica cannot follow, or not come back after a failover; with more, a stolen certificate is worth more.",
-		Remedy: "pgha puts them right by itself. If a finding stays, pgha logs says what keeps it.",
+		Impact: "With missing privileges, a replica cannot stream or rejoin after a failover; " +
+			"extra privileges make a stolen certificate more dangerous.",
+		Remedy: "pgha repairs these roles automatically. If the finding persists, pgha logs shows why.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Postgres.Recovery || len(f.Postgres.RoleDrift) == 0 {
 				return verdict{}
@@ -153,22 +161,22 @@ var postgresChecks = []Check{
 		},
 	},
 	{
-		ID: "settings", Group: "PostgreSQL", Subject: "that every node follows the settings", needs: []string{srcSettings},
+		ID: "settings", Group: "PostgreSQL", Subject: "that every node has applied the settings", needs: []string{srcSettings},
 		dataOnly: true, causes: []string{checkPostgres, checkProcesses},
-		Impact: "A node that does not follow behaves otherwise once it takes over.",
-		Remedy: "The finding says what keeps the node; pgha config diff shows the last change.",
+		Impact: "A node with different settings behaves differently after a failover.",
+		Remedy: "The finding shows the cause; pgha config diff shows the last change.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Settings.Problems) == 0 {
 				return verdict{}
 			}
-			return warn("it does not follow the settings: "+joinTruncated(f.Settings.Problems), "pgha config diff")
+			return warn("the node has not applied the settings: "+joinTruncated(f.Settings.Problems), "pgha config diff")
 		},
 	},
 	{
-		ID: "settings-restart", Group: "PostgreSQL", Subject: "settings that wait for a restart",
+		ID: "settings-restart", Group: "PostgreSQL", Subject: "settings that are pending a restart",
 		needs: []string{srcSettings}, dataOnly: true,
-		Impact: "They come into force at the next restart, perhaps in the middle of a failover.",
-		Remedy: "pgha restart --rolling --pending, when it suits: the primary switches over first.",
+		Impact: "These settings take effect at the next restart, possibly during a failover.",
+		Remedy: "Run pgha restart --rolling --pending at a convenient time: the primary switches over first.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Settings.Pending) == 0 {
 				return verdict{}
@@ -177,15 +185,15 @@ var postgresChecks = []Check{
 		},
 	},
 	{
-		ID: "settings-foreign", Group: "PostgreSQL", Subject: "settings that were not made with pgha config",
+		ID: "settings-foreign", Group: "PostgreSQL", Subject: "settings changed outside pgha config",
 		needs: []string{srcSettings}, dataOnly: true,
-		Impact: "They are on one node alone, or are not in the history, and nobody expects them after a failover.",
-		Remedy: "Set them with pgha config set, and take them out where they are: ALTER SYSTEM RESET NAME.",
+		Impact: "Such settings exist on one node only or are missing from the history, and cause surprises after a failover.",
+		Remedy: "Set them with pgha config set, and remove the originals: ALTER SYSTEM RESET NAME.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Settings.Foreign) == 0 {
 				return verdict{}
 			}
-			return note("settings were made past pgha config: "+joinTruncated(f.Settings.Foreign), "pgha config show")
+			return note("settings were changed outside pgha config: "+joinTruncated(f.Settings.Foreign), "pgha config show")
 		},
 	},
 }
@@ -204,11 +212,11 @@ func decidePostgres(r api.Report) verdict {
 	case r.Postgres.Role != "":
 		return verdict{}
 	case isCloning(r):
-		return warn("it is being copied from the primary", "wait: pgha status shows when it is done")
+		return warn("the data is being copied from the primary", "wait: pgha status shows when it is done")
 	case r.Postgres.State == "starting":
-		return warn("PostgreSQL is starting", "wait, or see what it does: pgha logs postgres").onNode()
+		return warn("PostgreSQL is starting", "wait, or check the progress: pgha logs postgres").onNode()
 	}
-	return critical("PostgreSQL does not run: "+r.Postgres.State, "pgha logs patroni").onNode()
+	return critical("PostgreSQL is not running: "+r.Postgres.State, "pgha logs patroni").onNode()
 }
 
 func isCloning(r api.Report) bool { return strings.Contains(r.Postgres.State, "creating replica") }
@@ -244,7 +252,7 @@ func decideReplication(o *Observation, f *Facts) verdict {
 		case f.Postgres.Standbys[i].Lag > maxLag:
 			s := f.Postgres.Standbys[i]
 			vs = append(vs, warn(fmt.Sprintf("%s is %s behind (%s)", m.Name, config.FormatBytes(uint64(s.Lag)), s.State),
-				"wait; if it grows, its disk or the network is too slow: pgha doctor explain replication"))
+				"wait; if the lag grows, the replica's disk or the network is too slow: pgha doctor explain replication"))
 		}
 	}
 	return combine(vs...)
@@ -261,7 +269,8 @@ func decideSlots(o *Observation, f *Facts) verdict {
 	var vs []verdict
 	for _, s := range f.Postgres.Slots {
 		lost := api.LostSlot(f.Node, s.Name)
-		drop := fmt.Sprintf("bring back who reads from it, or drop it: pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", f.Node, s.Name)
+		drop := fmt.Sprintf("bring back the slot's consumer, or drop the slot: "+
+			"pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", f.Node, s.Name)
 		if slices.ContainsFunc(o.dataNodes(), func(m cluster.Member) bool { return patroni.SlotName(m.Name) == s.Name }) {
 			drop = "bring that node back; if it is gone for good: pgha member remove"
 			lost.Remedy = drop
@@ -272,10 +281,10 @@ func decideSlots(o *Observation, f *Facts) verdict {
 			vs = append(vs, render(lost))
 		case s.Active, s.Logical && f.Postgres.Recovery: // a replica's copy of a logical slot has no consumer
 		case s.Retained > limit && free > 0 && uint64(s.Retained) > free:
-			vs = append(vs, critical(fmt.Sprintf("nobody reads from slot %s, which keeps %s of WAL; the disk has %s left",
+			vs = append(vs, critical(fmt.Sprintf("inactive slot %s retains %s of WAL; the disk has %s left",
 				s.Name, retained, config.FormatBytes(free)), drop))
 		case s.Retained > limit:
-			vs = append(vs, warn(fmt.Sprintf("nobody reads from slot %s, which keeps %s of WAL", s.Name, retained), drop))
+			vs = append(vs, warn(fmt.Sprintf("inactive slot %s retains %s of WAL", s.Name, retained), drop))
 		}
 	}
 	return combine(vs...)
@@ -287,10 +296,11 @@ func decideArchiving(p Postgres, managed bool) verdict {
 	if p.Recovery || !p.ArchiveOn || !p.ArchiveFailing {
 		return verdict{}
 	}
-	v := warn(fmt.Sprintf("WAL cannot be archived, the last went well %s ago: %s fails", formatDuration(p.ArchiveSilent), p.Archive),
+	v := warn(fmt.Sprintf("WAL cannot be archived (the last success was %s ago): %s fails", formatDuration(p.ArchiveSilent), p.Archive),
 		"pgha logs postgres").onNode()
 	if managed {
-		v = warn(fmt.Sprintf("WAL does not reach the store of the backups, the last did %s ago", formatDuration(p.ArchiveSilent)),
+		v = warn(fmt.Sprintf("WAL cannot be archived to the backup repository (the last success was %s ago)",
+			formatDuration(p.ArchiveSilent)),
 			"pgha logs postgres").onNode()
 	}
 	if p.ArchiveSilent > maxArchiveDelay {
@@ -301,7 +311,7 @@ func decideArchiving(p Postgres, managed bool) verdict {
 
 func decideConnections(used, limit int) verdict {
 	if limit <= 0 {
-		return verdict{severity: Unknown, message: "PostgreSQL does not say how many connections it allows"}
+		return verdict{severity: Unknown, message: "PostgreSQL did not report its connection limit"}
 	}
 	return render(api.ConnectionUsage(used, limit, api.ConnectionsWarning)...)
 }
@@ -309,15 +319,15 @@ func decideConnections(used, limit int) verdict {
 func decideHBA(o *Observation, f *Facts) verdict {
 	var vs []verdict
 	if len(f.Settings.HBAErrors) > 0 {
-		vs = append(vs, critical("pg_hba.conf has errors, and PostgreSQL goes on with what it had: "+joinTruncated(f.Settings.HBAErrors),
+		vs = append(vs, critical("pg_hba.conf has errors, so PostgreSQL keeps the previous rules: "+joinTruncated(f.Settings.HBAErrors),
 			"pgha config get hba"))
 	}
 	rejectedNodes := map[string][]string{} // by reason
-	remedy := "see your own lines, and take out the wrong one: pgha config get hba"
+	remedy := "review your own lines and remove the wrong one: pgha config get hba"
 	for _, m := range o.dataNodes() {
 		// Sessions come from the nodes' own HAProxy.
 		if line, rejected := findRejectingLine(f.Postgres.HBA, m.Addr); rejected {
-			reason := "no line lets them in"
+			reason := "no line admits them"
 			if line.Line > 0 {
 				reason = fmt.Sprintf("line %d rejects them", line.Line)
 			}
@@ -332,7 +342,7 @@ func decideHBA(o *Observation, f *Facts) verdict {
 			joinNames(rejectedNodes[reason]), reason), remedy))
 	}
 	if !f.Settings.HBALoaded && len(vs) == 0 {
-		vs = append(vs, warn("pg_hba.conf is not what the settings ask for: it was changed by hand, or is not loaded", "pgha reload "+f.Node))
+		vs = append(vs, warn("pg_hba.conf does not match the settings: it was changed by hand, or is not loaded", "pgha reload "+f.Node))
 	}
 	return combine(vs...)
 }
@@ -405,7 +415,7 @@ func decidePasswords(_ *Observation, f *Facts) verdict {
 		return warn("users log in with passwords that are stored as md5: "+joinTruncated(weak),
 			"pgha user passwd NAME, for each; then pgha config set md5=off")
 	case md5Allowed:
-		return warn("md5 passwords are let in, and no user has one", "pgha config set md5=off")
+		return warn("md5 passwords are allowed, but no user has one", "pgha config set md5=off")
 	}
 	return verdict{}
 }

@@ -4,9 +4,10 @@ import "pgha/api"
 
 var recoveryChecks = []Check{
 	{
-		ID: "recovery-key", Group: "backups", Subject: "that somebody has seen the key to the backups",
-		Impact:  "Without it nobody can read the backups when all hosts are lost.",
-		Remedy:  "Keep what pgha backup key prints where you keep passwords, and not on these hosts. When the store or its key has changed, so has this one.",
+		ID: "recovery-key", Group: "backups", Subject: "that the recovery key has been exported",
+		Impact: "Without the recovery key, the backups cannot be read after all hosts are lost.",
+		Remedy: "Save the output of pgha backup key in a password manager, not on these hosts. " +
+			"Save it again whenever the repository or its access key changes.",
 		cluster: fromStatus(api.CodeRecoveryKeyUnsaved),
 	},
 }

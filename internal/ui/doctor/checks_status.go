@@ -13,7 +13,7 @@ var statusChecks = []Check{
 	{
 		ID: "read-only", Group: "PostgreSQL", Subject: "read-only defaults", needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Writes fail in every session that does not override default_transaction_read_only.",
-		Remedy: "Reset the setting where it was made. A single role or database may stay read-only.",
+		Remedy: "Reset the parameter where it was set. A single role or database may stay read-only.",
 		node: func(o *Observation, f *Facts) verdict {
 			v, e := fromReport(api.CodeReadOnly)(o, f), f.Pgha.Report.Postgres.Evidence
 			if v.severity != OK || e == nil || len(e.ReadOnlyDatabases) == 0 {
@@ -25,15 +25,16 @@ var statusChecks = []Check{
 	},
 	{
 		ID: "commit-wait", Group: "PostgreSQL", Subject: "commits that wait for a replica", needs: []string{srcPgha}, dataOnly: true,
-		Impact: "COMMIT does not return, and keeps its locks, until a synchronous replica confirms it.",
+		Impact: "COMMIT does not return, and keeps its locks, until a synchronous replica acknowledges it.",
 		Remedy: "Bring the replica back or repair its network. With synchronous_commit=remote_apply, stalled replay also blocks commits.",
 		node:   fromReport(api.CodeCommitWait),
 	},
 	{
 		ID: "replay", Group: "PostgreSQL", Subject: "that replicas replay WAL", needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Readers of the replica see old data, WAL accumulates on its disk, and a failover takes longer.",
-		Remedy: "End the blocking session, or resume a paused replay. max_standby_streaming_delay limits how long queries may block replay.",
-		node:   fromReport(api.CodeReplayStalled),
+		Remedy: "Terminate the blocking session, or resume a paused replay. " +
+			"max_standby_streaming_delay limits how long queries may block replay.",
+		node: fromReport(api.CodeReplayStalled),
 	},
 	{
 		ID: "status", Group: "PostgreSQL", Subject: "that pgha status says HEALTHY",
@@ -43,7 +44,7 @@ var statusChecks = []Check{
 			"read-only", "commit-wait", "replay", "wraparound", "connections", "maintenance", "etcd-data", "certificates",
 		},
 		Impact: "A degraded cluster needs attention, and may not survive the next fault.",
-		Remedy: "Follow the arrows in pgha status.",
+		Remedy: "Follow the lines marked -> in pgha status.",
 		cluster: func(o *Observation) verdict {
 			if o.Status.Health != api.Degraded { // the check of the primary reports worse states
 				return verdict{}

@@ -19,8 +19,8 @@ const maxSnapshotAge = 50 * time.Hour
 var systemChecks = []Check{
 	{
 		ID: "programs", Group: "system", Subject: "the programs that a node needs", needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "Without them the node goes on until the next restart, and not beyond.",
-		Remedy: "Install what is missing with apt install; pgha upgrade postgres brings all nodes to the same version.",
+		Impact: "Without these packages the node fails at its next restart.",
+		Remedy: "Install the missing packages with apt install; pgha upgrade postgres brings all nodes to the same version.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Programs.Missing) == 0 {
 				return verdict{}
@@ -32,8 +32,9 @@ var systemChecks = []Check{
 	{
 		ID: "kept-packages", Group: "system", Subject: "that apt keeps the packages that the node runs on",
 		needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "apt autoremove removes what nothing depends on: after an upgrade of Debian, the PostgreSQL that the cluster runs on.",
-		Remedy: "apt-mark manual PACKAGE has apt keep it; pgha does so when it starts. apt purge '~o' takes it all the same: pgha help os-update.",
+		Impact: "After a Debian upgrade, apt autoremove can remove the cluster's PostgreSQL, because no package depends on it.",
+		Remedy: "apt-mark manual PACKAGE protects a package; pgha does this at startup. apt purge '~o' still removes it: " +
+			"pgha help os-update.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Programs.Unwanted) == 0 {
 				return verdict{}
@@ -45,41 +46,43 @@ var systemChecks = []Check{
 	{
 		ID: "postgres-updates", Group: "system", Subject: "that PostgreSQL still gets updates",
 		needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "The next release of Debian has the next major version alone: the one that the cluster runs stays as it is, with all faults that are found in it.",
-		Remedy: "pgha upgrade postgres adds the release that it is of to apt's sources, for what no other source has, and brings the updates.",
+		Impact: "A new Debian release ships only a newer major version, so the cluster's version gets no bug or security fixes.",
+		Remedy: "pgha upgrade postgres adds the previous Debian release to apt's sources, " +
+			"only for packages that no other source has, and installs the updates.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Programs.Former == "" {
 				return verdict{}
 			}
-			return warn(fmt.Sprintf("PostgreSQL %s gets no updates any more: it is of %s, which apt does not know here",
+			return warn(fmt.Sprintf("PostgreSQL %s gets no updates: it comes from %s, which is not in apt's sources",
 				f.Programs.Versions[api.PartPostgres], f.Programs.Former), "pgha upgrade postgres").onNode()
 		},
 	},
 	{
-		ID: "time-zones", Group: "system", Subject: "that PostgreSQL knows the old names of time zones, too",
+		ID: "time-zones", Group: "system", Subject: "that legacy time zone names are installed",
 		needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "Debian 13 has them in a package of its own. Clients that ask for one are refused, as Java's where its zone is Asia/Calcutta, " +
+		Impact: "Debian 13 packages legacy names separately. Clients that use one, such as Java with Asia/Calcutta, are refused, " +
 			"and PostgreSQL does not start with one in its settings.",
 		Remedy: "apt install " + host.LegacyZonesPackage + ". Nothing has to be restarted.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Programs.NoOldZones {
 				return verdict{}
 			}
-			return warn("it has no old names of time zones, as US/Pacific", "apt install "+host.LegacyZonesPackage).onNode()
+			return warn("legacy time zone names such as US/Pacific are missing", "apt install "+host.LegacyZonesPackage).onNode()
 		},
 	},
 	{
 		ID: "versions", Group: "system", Subject: "the same PostgreSQL, Patroni, HAProxy and pgBackRest on both data nodes",
-		needs:   []string{srcPrograms},
-		Impact:  "After a failover another version serves: with other faults, and other plans.",
-		Remedy:  "pgha upgrade postgres, which does one node after the other. Where the hosts run different releases of Debian, bring the other one to the newer: pgha help os-update.",
+		needs:  []string{srcPrograms},
+		Impact: "After a failover, clients get a different version, with different bugs and query plans.",
+		Remedy: "pgha upgrade postgres updates one node at a time. If the hosts run different Debian releases, " +
+			"upgrade the older one: pgha help os-update.",
 		cluster: decideVersions,
 	},
 	{
-		ID: "replaced", Group: "system", Subject: "programs that were updated on disk and not restarted",
+		ID: "replaced", Group: "system", Subject: "binaries that were updated on disk but not restarted",
 		needs: []string{srcPgha}, dataOnly: true,
-		Impact: "The old program runs, with what was fixed in the new one.",
-		Remedy: "pgha upgrade postgres starts the new ones, the primary last.",
+		Impact: "The old binary is still running, without the new fixes.",
+		Remedy: "pgha upgrade postgres restarts the services, the primary last.",
 		node: func(_ *Observation, f *Facts) verdict {
 			var parts []string
 			for _, p := range f.Pgha.Report.RestartPending {
@@ -88,31 +91,32 @@ var systemChecks = []Check{
 			if len(parts) == 0 {
 				return verdict{}
 			}
-			return warn("new versions are on disk and the old ones run: "+joinNames(parts), "pgha upgrade postgres")
+			return warn("new versions are installed, but the old ones are still running: "+joinNames(parts), "pgha upgrade postgres")
 		},
 	},
 	{
 		ID: "upgrade", Group: "system", Subject: "upgrades of pgha that have failed", needs: []string{srcPgha},
-		Impact: "The node went back to the version before.",
-		Remedy: "pgha logs says why the new version did not prove itself; then run pgha upgrade again.",
+		Impact: "The node was rolled back to the previous version.",
+		Remedy: "pgha logs shows why the new version failed; then run pgha upgrade again.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if u := f.Pgha.Report.Upgrade; u != nil && u.Failed != "" {
-				return warn(fmt.Sprintf("pgha %s did not prove itself, %s runs again: %s", u.Version, u.From, u.Failed),
+				return warn(fmt.Sprintf("the upgrade to pgha %s failed and was rolled back to %s: %s", u.Version, u.From, u.Failed),
 					"pgha logs").onNode()
 			}
 			return verdict{}
 		},
 	},
 	{
-		ID: "automatic-updates", Group: "system", Subject: "that unattended-upgrades leaves the cluster's packages and reboots alone",
+		ID: "automatic-updates", Group: "system", Subject: "that unattended-upgrades neither updates the cluster's packages nor reboots",
 		needs:  []string{srcApt},
-		Impact: "It works on all hosts in the same night: two that reboot at once are an outage.",
-		Remedy: "pgha harden apply --rule updates-security has it install Debian's security updates only, without the cluster's packages and without reboots. In a file of your own: Unattended-Upgrade::Automatic-Reboot \"false\".",
-		node:   func(_ *Observation, f *Facts) verdict { return decideApt(f.Apt) },
+		Impact: "unattended-upgrades runs on all hosts in the same night; two simultaneous reboots cause an outage.",
+		Remedy: "pgha harden apply --rule updates-security limits unattended-upgrades to Debian's security updates, " +
+			"without the cluster's packages or reboots. Or set in your own file: Unattended-Upgrade::Automatic-Reboot \"false\".",
+		node: func(_ *Observation, f *Facts) verdict { return decideApt(f.Apt) },
 	},
 	{
-		ID: "needrestart", Group: "system", Subject: "that needrestart leaves pgha alone", needs: []string{srcUnit},
-		Impact: "It restarts services after updates by itself, pgha too.",
+		ID: "needrestart", Group: "system", Subject: "that needrestart does not restart pgha", needs: []string{srcUnit},
+		Impact: "needrestart automatically restarts services after updates, including pgha.",
 		Remedy: "Restart the daemon, which writes needrestart's exception again: systemctl restart pgha.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Unit.Needrestart {
@@ -122,28 +126,29 @@ var systemChecks = []Check{
 		},
 	},
 	{
-		ID: "remove-ipc", Group: "system", Subject: "that logind leaves PostgreSQL its shared memory",
+		ID: "remove-ipc", Group: "system", Subject: "that logind does not remove PostgreSQL's shared memory",
 		needs: []string{srcUnit}, dataOnly: true,
-		Impact: "The user postgres is no system user here: when its last login ends, logind removes its shared memory, and parallel queries fail.",
+		Impact: "postgres is not a system user here: at its last logout, logind removes its shared memory, and parallel queries fail.",
 		Remedy: "Put RemoveIPC=no below [Login] into /etc/systemd/logind.conf, then systemctl restart systemd-logind.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Unit.RemovesIPC {
 				return verdict{}
 			}
-			return warn("logind removes PostgreSQL's shared memory when a login of postgres ends",
+			return warn("logind removes PostgreSQL's shared memory when the user postgres logs out",
 				"set RemoveIPC=no in /etc/systemd/logind.conf, then systemctl restart systemd-logind").onNode()
 		},
 	},
 	{
 		ID: "unit", Group: "system", Subject: "that systemd starts pgha at boot and need not restart it", needs: []string{srcUnit},
 		Impact: "A node that does not start at boot is missing after the next power cut.",
-		Remedy: "systemctl enable pgha; journalctl -u pgha says why it was restarted. Its program has to lie where it stays, as /usr/local/bin/pgha.",
-		node:   func(_ *Observation, f *Facts) verdict { return decideUnit(f.Unit) },
+		Remedy: "systemctl enable pgha; journalctl -u pgha shows why it was restarted. The binary needs a permanent path, " +
+			"such as /usr/local/bin/pgha.",
+		node: func(_ *Observation, f *Facts) verdict { return decideUnit(f.Unit) },
 	},
 	{
 		ID: "unit-changes", Group: "system", Subject: "changes to the unit",
 		Impact: "A drop-in can widen or narrow what pgha may do, and stays when pgha is upgraded.",
-		Remedy: "systemctl cat pgha shows them; systemctl revert pgha takes them out.",
+		Remedy: "systemctl cat pgha shows the drop-ins; systemctl revert pgha removes them.",
 		needs:  []string{srcUnit},
 		node: func(_ *Observation, f *Facts) verdict {
 			switch {
@@ -158,41 +163,41 @@ var systemChecks = []Check{
 	{
 		ID: "other-services", Group: "system", Subject: "the distribution's own PostgreSQL, Patroni, HAProxy and etcd services",
 		needs:  []string{srcUnit},
-		Impact: "They take the ports of the cluster's, or start a second server on its data.",
+		Impact: "These services occupy the cluster's ports, or start a second server on its data.",
 		Remedy: "systemctl disable --now SERVICE, on that node.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Unit.Competing) == 0 {
 				return verdict{}
 			}
-			return warn("services of the distribution run or start at boot: "+joinNames(f.Unit.Competing),
+			return warn("the distribution's services are running or enabled: "+joinNames(f.Unit.Competing),
 				"systemctl disable --now "+strings.Join(f.Unit.Competing, " ")).onNode()
 		},
 	},
 	{
 		ID: "confinement", Group: "system", Subject: "that Patroni, PostgreSQL and HAProxy are confined",
 		needs: []string{srcPgha}, dataOnly: true,
-		Impact: "Who breaks into one of them should not have the host.",
-		Remedy: "They are confined when they start: pgha restart --rolling. pgha help sandbox says what a kernel must have for it.",
+		Impact: "A compromised service must not give access to the whole host.",
+		Remedy: "The services are confined when they start: pgha restart --rolling. pgha help sandbox lists the kernel requirements.",
 		node:   decideConfinement,
 	},
 	{
-		ID: checkConfig, Group: "system", Subject: "that the daemon has read pgha.yml as it is", needs: []string{srcFiles, srcPgha},
-		Impact: "What was changed comes into force at the next start, which may be at night; an error in it keeps pgha from starting.",
-		Remedy: "systemctl restart pgha: PostgreSQL and its sessions go on.",
+		ID: checkConfig, Group: "system", Subject: "that the daemon has loaded the current pgha.yml", needs: []string{srcFiles, srcPgha},
+		Impact: "Changes take effect at the next start, which may be unattended; an error in the file prevents pgha from starting.",
+		Remedy: "systemctl restart pgha: PostgreSQL and its sessions keep running.",
 		node: func(_ *Observation, f *Facts) verdict {
 			switch {
 			case f.Files.ConfigError != "":
-				return critical("pgha could not start again: "+f.Files.ConfigError, "put the file right").onNode()
+				return critical("pgha would fail to restart: "+f.Files.ConfigError, "fix pgha.yml").onNode()
 			case f.Files.ConfigChanged:
-				return warn("pgha.yml was changed since pgha has read it", "systemctl restart pgha").onNode()
+				return warn("pgha.yml was changed after the daemon loaded it", "systemctl restart pgha").onNode()
 			}
 			return verdict{}
 		},
 	},
 	{
-		ID: "hardening", Group: "system", Subject: "what pgha harden has set, if it has", needs: []string{srcHarden},
-		Impact: "Somebody has changed what an audit relies on.",
-		Remedy: "pgha harden check shows the rules; pgha harden apply puts them back in force.",
+		ID: "hardening", Group: "system", Subject: "drift from the rules that pgha harden applied", needs: []string{srcHarden},
+		Impact: "A setting that audits rely on was changed.",
+		Remedy: "pgha harden check shows the rules; pgha harden apply reapplies them.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Drift) == 0 {
 				return verdict{}
@@ -214,18 +219,18 @@ var systemChecks = []Check{
 	},
 	{
 		ID: "snapshots", Group: "system", Subject: "that the cluster's state is saved every day", needs: []string{srcFiles, srcPgha},
-		Impact: "With it a cluster that has lost its majority is begun again.",
-		Remedy: "pgha snapshot save makes one now; pgha logs says why the daily one is missing.",
+		Impact: "A snapshot is used to recover a cluster that has lost quorum.",
+		Remedy: "pgha snapshot save takes a snapshot now; pgha logs shows why the daily one is missing.",
 		node: func(o *Observation, f *Facts) verdict {
 			if o.At.Sub(f.Pgha.Report.Started) < maxSnapshotAge || o.At.Sub(f.Files.Snapshot) < maxSnapshotAge {
 				return verdict{}
 			}
-			return warn("the cluster's state was not saved for two days", "pgha snapshot save").onNode()
+			return warn("the cluster's state has not been saved for two days", "pgha snapshot save").onNode()
 		},
 	},
 	{
-		ID: "join-tokens", Group: "system", Subject: "join tokens that nobody has used", needs: []string{srcPgha},
-		Impact: "While one is valid, everybody may speak to the port of pgha's API, and who has the token may join.",
+		ID: "join-tokens", Group: "system", Subject: "unused join tokens", needs: []string{srcPgha},
+		Impact: "While a token is valid, the API port is open to all addresses, and any host with the token can join.",
 		Remedy: "pgha token list, then pgha token revoke ID.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Pgha.JoinOpen {
@@ -261,10 +266,10 @@ func decideApt(a Apt) verdict {
 	switch {
 	case !a.Unattended:
 	case a.Reboots:
-		return warn("unattended-upgrades reboots this host by itself, perhaps together with the others",
+		return warn("unattended-upgrades reboots this host automatically, possibly together with the others",
 			"pgha harden apply --rule updates-security").onNode()
 	case len(a.Free) > 0:
-		return note("unattended-upgrades updates packages of the cluster by itself: "+joinNames(a.Free),
+		return note("unattended-upgrades automatically updates the cluster's packages: "+joinNames(a.Free),
 			"pgha harden apply --rule updates-security").onNode()
 	}
 	return verdict{}
@@ -282,7 +287,7 @@ func decideUnit(u Unit) verdict {
 			executableRemedy(u.State)).onNode()
 	case u.State.LoadState == "not-found":
 		return warn("there is no unit: pgha does not start at boot",
-			"put pgha.service back (pgha upgrade writes it), or start pgha run by other means").onNode()
+			"restore pgha.service (pgha upgrade writes it), or start pgha run by other means").onNode()
 	case u.State.UnitFileState != "enabled":
 		return warn("pgha does not start at boot: its unit is "+u.State.UnitFileState, "systemctl enable pgha").onNode()
 	case u.State.Restarts >= restartThreshold:
@@ -295,9 +300,9 @@ func decideUnit(u Unit) verdict {
 // executableRemedy returns the advice for a unit whose executable cannot be started.
 func executableRemedy(s systemd.UnitState) string {
 	if systemd.Passing(s.Program) || systemd.Hidden(s.Program) {
-		return "copy pgha to /usr/local/bin, name that in ExecStart= of " + systemd.UnitPath + ", then systemctl daemon-reload"
+		return "copy pgha to /usr/local/bin, set that path in ExecStart= of " + systemd.UnitPath + ", then systemctl daemon-reload"
 	}
-	return "put pgha back there"
+	return "restore the binary at that path"
 }
 
 func decideConfinement(_ *Observation, f *Facts) verdict {
@@ -326,7 +331,7 @@ func decideConfinement(_ *Observation, f *Facts) verdict {
 	case len(unconfined) > 0:
 		return warn(joinNames(unconfined)+" run without confinement", "pgha restart --rolling")
 	case len(missing) > 0:
-		return note("confined in part: "+joinTruncated(missing), "pgha help sandbox")
+		return note("only partly confined: "+joinTruncated(missing), "pgha help sandbox")
 	}
 	return verdict{}
 }

@@ -33,7 +33,7 @@ type localNode struct {
 	log     *slog.Logger
 }
 
-var errDaemonDown = errors.New("pgha does not run here")
+var errDaemonDown = errors.New("pgha is not running on this host")
 
 // applyFunc stores a source's result. Only the collector calls it, so a source that timed out cannot change the facts.
 type applyFunc func(*Facts)

@@ -65,7 +65,7 @@ func timeWrites(ctx context.Context, dir string) (latencies []time.Duration, err
 			return nil, err
 		}
 		if err := unix.Fdatasync(int(f.Fd())); err != nil {
-			return nil, fmt.Errorf("make a write in %s durable: %w", dir, err)
+			return nil, fmt.Errorf("fsync in %s: %w", dir, err)
 		}
 		latencies = append(latencies, time.Since(writeStart))
 	}
@@ -98,7 +98,7 @@ func openUnlinkedFile(dir string) (*os.File, error) {
 func countSlowWrites(g prometheus.Gatherer) (count, slow uint64, err error) {
 	families, err := g.Gather()
 	if err != nil {
-		return 0, 0, fmt.Errorf("read etcd's figures: %w", err)
+		return 0, 0, fmt.Errorf("read etcd's metrics: %w", err)
 	}
 	for _, fam := range families {
 		if fam.GetName() != "etcd_disk_wal_fsync_duration_seconds" {
@@ -134,7 +134,7 @@ func readDisks(_ context.Context, s *localNode) (applyFunc, error) {
 		if err := unix.Stat(p.path, &st); errors.Is(err, unix.ENOENT) {
 			continue // the directory is being recreated
 		} else if err != nil {
-			return nil, fmt.Errorf("look at %s: %w", p.path, err)
+			return nil, fmt.Errorf("stat %s: %w", p.path, err)
 		}
 		if i, ok := seen[st.Dev]; ok {
 			disks[i].What += ", " + p.contents
@@ -200,7 +200,7 @@ func readNumbers(path string, want int) ([]uint64, error) {
 	}
 	fields := strings.Fields(string(data))
 	if len(fields) < want {
-		return nil, fmt.Errorf("read %s: %d numbers are expected, it holds %q", path, want, data)
+		return nil, fmt.Errorf("read %s: expected %d numbers, found %q", path, want, data)
 	}
 	out := make([]uint64, want)
 	for i := range out {

@@ -151,10 +151,10 @@ func fetchPeerTime(ctx context.Context, c *http.Client, addr string) (time.Time,
 	}
 	var a api.AliveAnswer
 	if resp.StatusCode != http.StatusOK {
-		return a.At, errors.New("it answers " + strconv.Itoa(resp.StatusCode))
+		return a.At, errors.New("HTTP status " + strconv.Itoa(resp.StatusCode))
 	}
 	if err := json.Unmarshal(body, &a); err != nil {
-		return a.At, fmt.Errorf("read its answer: %w", err)
+		return a.At, fmt.Errorf("read the response: %w", err)
 	}
 	return a.At, nil
 }

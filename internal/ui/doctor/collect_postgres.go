@@ -36,7 +36,7 @@ func readPostgres(ctx context.Context, s *localNode) (applyFunc, error) {
 		{"pg_hba.conf", queryHBA}, {"its roles", queryRoles},
 	} {
 		if err := q.query(ctx, conn, &p); err != nil {
-			return nil, fmt.Errorf("ask for %s: %w", q.subject, err)
+			return nil, fmt.Errorf("query %s: %w", q.subject, err)
 		}
 	}
 	return func(f *Facts) { f.Postgres = p }, nil

@@ -33,7 +33,7 @@ func readClock(ctx context.Context, _ *localNode) (applyFunc, error) {
 		synchronized, err = systemd.ClockSynchronised(ctx)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask whether the clock is synchronised: %w", err)
+		return nil, fmt.Errorf("check clock synchronization: %w", err)
 	}
 	return func(f *Facts) { f.Clock.Synchronised = synchronized }, nil
 }
@@ -83,7 +83,7 @@ func (s *localNode) packages() map[string]string {
 
 func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 	if s.cfgErr != nil {
-		return nil, errors.New("pgha.yml, which says where they are, cannot be read")
+		return nil, errors.New("pgha.yml, which has the paths of the binaries, cannot be read")
 	}
 	known, err := queryInstalledPackages(ctx, s)
 	if err != nil {

@@ -53,7 +53,7 @@ func printFinding(b *strings.Builder, r Report, f Finding, showAll bool) {
 		fmt.Fprintf(b, "  -> %s%s\n", where, api.Printable(f.Command))
 	}
 	if showAll && len(f.NotMade) > 0 {
-		fmt.Fprintf(b, "     (not made: %s)\n", strings.Join(f.NotMade, ", "))
+		fmt.Fprintf(b, "     (skipped: %s)\n", strings.Join(f.NotMade, ", "))
 	}
 	if f.Follows != "" {
 		fmt.Fprintf(b, "     (follows from: %s)\n", f.Follows)
@@ -73,7 +73,7 @@ func summaryText(r Report) string {
 		switch n := r.Count(s); {
 		case n == 0:
 		case s == Unknown:
-			parts = append(parts, fmt.Sprintf("%d that cannot be told", n))
+			parts = append(parts, fmt.Sprintf("%d undetermined", n))
 		case s == Warning && n > 1:
 			parts = append(parts, fmt.Sprintf("%d warnings", n))
 		default:

@@ -139,7 +139,8 @@ func mergeUnread(findings []Finding) []Finding {
 	}
 	for i := range out {
 		if n := len(out[i].NotMade); n > 0 {
-			out[i].Found = fmt.Sprintf("%s not made, for this cannot be read: %s", formatCount(n, "check was", "checks were"), out[i].Found)
+			out[i].Found = fmt.Sprintf("%s skipped because these sources cannot be read: %s",
+				formatCount(n, "check was", "checks were"), out[i].Found)
 		}
 	}
 	return out

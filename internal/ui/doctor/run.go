@@ -82,7 +82,7 @@ func RunLocal(ctx context.Context, p config.Paths, names ...string) (Report, err
 
 // diagnoseDaemon finds out why the daemon does not answer.
 func (s *localNode) diagnoseDaemon(ctx context.Context, hangs bool) *DaemonFailure {
-	d := &DaemonFailure{Hangs: hangs, Cause: "it was not started, or has ended"}
+	d := &DaemonFailure{Hangs: hangs, Cause: "the daemon was not started, or has exited"}
 	if r := s.state.Removed; r != nil {
 		d.Removed = r.Text(s.state.ClusterName)
 	}
