@@ -42,7 +42,7 @@ var backupCases = []checkCase{
 	{"archiving", "pgha's backups fail", withBackups(func(_ *api.Backups, n1, _ *Facts) {
 		n1.Postgres.ArchiveFailing, n1.Postgres.ArchiveSilent = true, 5*time.Minute
 	}),
-		Warning, "WAL does not reach the store of the backups, the last did 5 minutes ago", "pgha logs postgres"},
+		Warning, "WAL cannot be archived to the backup repository (the last success was 5 minutes ago)", "pgha logs postgres"},
 	{checkRepository, "reached", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
 	{checkRepository, "not mounted on one",
 		withBackups(func(_ *api.Backups, _, n2 *Facts) { n2.Store.Problem = "the store is empty at this path" }),
@@ -61,23 +61,23 @@ var backupCases = []checkCase{
 		b.Store, n2.Store.NoRoom = "file:///mnt/a b", "the backup would take about 2.0 GB, and 1.0 GB are free"
 	}), Warning, "1.0 GB are free", "pgha backup on 'file:///mnt/a b' --keep DAYS"},
 	{"backup-room", "by the oldest", withBackups(func(_ *api.Backups, n1, _ *Facts) { n1.Store.GivesWay = "20261201-020000F" }),
-		Warning, "the oldest one goes", "--keep DAYS"},
+		Warning, "the oldest one is deleted", "--keep DAYS"},
 	{"backup-key", "for a month", withBackups(func(_ *api.Backups, n1, _ *Facts) { n1.Store.KeyEnds = now.AddDate(0, 1, 0) }), OK, "", ""},
 	{"backup-key", "for some days", withBackups(func(_ *api.Backups, n1, n2 *Facts) {
 		n1.Store.KeyEnds, n2.Store.KeyEnds = now.AddDate(0, 0, 9), now.AddDate(0, 0, 9)
-	}), Warning, "ends in 9 days, on ", "pgha backup on azure://acme/pg --key-file FILE"},
+	}), Warning, "expires in 9 days, on ", "pgha backup on azure://acme/pg --key-file FILE"},
 	{"backup-key", "over", withBackups(func(_ *api.Backups, n1, _ *Facts) { n1.Store.KeyEnds = now.Add(-time.Minute) }),
-		Critical, "has ended", "new SAS token"},
+		Critical, "expired on", "new SAS token"},
 	{"restore-check", "well", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
 	{"restore-check", "the first is to come",
 		withBackups(func(b *api.Backups, _, _ *Facts) { b.Check, b.Since = nil, now.Add(-time.Hour) }), OK, "", ""},
 	{"restore-check", "never", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check = nil }),
-		Warning, "no backup was proven", "pgha backup check --now"},
+		Warning, "no restore check has succeeded", "pgha backup check --now"},
 	{"restore-check", "long ago", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check.Started = now.AddDate(0, 0, -15) }),
 		Warning, "for 15 days", "pgha backup check --now"},
 	{"restore-check", "failed", withBackups(func(b *api.Backups, _, _ *Facts) { b.Check.Problem = "table orders is damaged\nand more" }),
 		Warning, "table orders is damaged", "pgha backup check"},
 	{"restore-check", "no room", withBackups(func(b *api.Backups, _, _ *Facts) {
 		b.Check.FilesOnly = "the copy takes 2 GB and there are 1"
-	}), Note, "the copy takes 2 GB", "make room"},
+	}), Note, "the copy takes 2 GB", "free up space"},
 }

@@ -12,7 +12,7 @@ var durabilityCases = []checkCase{
 			{Name: "log_directory", Value: "/x", Harm: "HARM", Command: "pgha one"},
 			{Name: "synchronous_commit", Value: "off", Whose: "role batch", Harm: "HARM", Commits: true, Command: "pgha two"},
 		}}
-	}, Warning, "log_directory=/x: HARM (pgha one); synchronous_commit=off of role batch: HARM (pgha two)", "behind each"},
+	}, Warning, "log_directory=/x: HARM (pgha one); synchronous_commit=off of role batch: HARM (pgha two)", "after each setting"},
 	{"data-settings", "taken back", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Postgres.Evidence = &api.Evidence{Looked: true,
 			TakenBack: []api.TakenBack{{Name: "ssl_cert_file", Value: "/x", Why: "WHY", At: now}}}

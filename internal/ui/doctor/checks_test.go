@@ -74,7 +74,7 @@ var clusterCases = []checkCase{
 	}, Critical, "pgha.yml:3", "configuration"},
 	{checkDaemon, "port", func(o *Observation, _, _ *Facts) {
 		o.Down = &DaemonFailure{Taken: "port 2380 is taken by etcd (pid 7)"}
-	}, Critical, "2380", "stop what listens"},
+	}, Critical, "2380", "stop the process that uses the port"},
 	{checkDaemon, "last error", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "failed", LastError: "disk full"} },
 		Critical, "disk full", "systemctl start pgha"},
 	{checkDaemon, "no systemd", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "ended", Foreground: true} },
@@ -84,21 +84,21 @@ var clusterCases = []checkCase{
 	{checkDaemon, "removed", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Removed: "this node was removed"} },
 		Critical, "removed", "pgha reset"},
 	{checkMembers, "host down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", false) },
-		Critical, "n2 answers nothing", "start the host n2"},
+		Critical, "n2 is unreachable", "start the host n2"},
 	{checkMembers, "pgha down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", true) }, Critical,
-		"pgha on n2 does not answer, its host does", "on n2: systemctl start pgha"},
+		"pgha on n2 does not answer, but its host is up", "on n2: systemctl start pgha"},
 	{checkMembers, "pgha down on a witness, which has no other ports", func(o *Observation, n1, _ *Facts) {
 		o.makeUnreachable("w", false)
 		for i := range n1.Reached {
 			n1.Reached[i].Refused = n1.Reached[i].Member == "w"
 		}
-	}, Critical, "pgha on w does not answer, its host does", "on w: systemctl start pgha"},
+	}, Critical, "pgha on w does not answer, but its host is up", "on w: systemctl start pgha"},
 	{checkMembers, "nobody could try", func(o *Observation, _, _ *Facts) {
 		o.makeUnreachable("n2", false)
 		for _, f := range o.Nodes {
 			f.Reached = nil
 		}
-	}, Critical, "n2 does not answer", "see whether its host is up"},
+	}, Critical, "n2 does not answer", "check that the host is up"},
 	{checkMembers, "older version", func(o *Observation, _, _ *Facts) {
 		delete(o.Nodes, "n2")
 		o.NodeErrors["n2"] = "answered 404 Not Found"
@@ -115,9 +115,9 @@ var clusterCases = []checkCase{
 	{"quorum", "no spare", func(o *Observation, _, _ *Facts) { o.makeUnreachable("w", false) }, Critical,
 		"2 of 3 voters answer: the loss of one more", "start the voter"},
 	{"quorum", "a voter's etcd is refused", func(o *Observation, _, _ *Facts) { o.Status.Members[2].EtcdAway = api.EtcdStopped }, Critical,
-		"2 of 3 voters answer: the loss of one more", "pgha status says why the etcd of w does not run"},
+		"2 of 3 voters answer: the loss of one more", "pgha status shows why etcd on w does not run"},
 	{"quorum", "lost", func(o *Observation, _, _ *Facts) { o.makeUnreachable("w", false); o.makeUnreachable("n2", false) },
-		Critical, "no majority", "pgha recover quorum"},
+		Critical, "no quorum", "pgha recover quorum"},
 	{"quorum", "unknown", func(o *Observation, _, _ *Facts) { o.Status.Members = nil }, Unknown, "not known", ""},
 	{"quorum", "one node", func(o *Observation, _, _ *Facts) { o.Members, o.Status.Members = o.Members[:1], o.Status.Members[:1] },
 		OK, "", ""},
@@ -126,7 +126,7 @@ var clusterCases = []checkCase{
 		for _, f := range o.Nodes {
 			f.Pgha.Etcd.Members = f.Pgha.Etcd.Members[:2]
 		}
-	}, Critical, "w is a node of this cluster, and no member of etcd", "pgha member remove w"},
+	}, Critical, "w is a node of this cluster, but not a member of etcd", "pgha member remove w"},
 	{"etcd-members", "unknown", func(o *Observation, _, _ *Facts) {
 		for _, f := range o.Nodes {
 			f.Pgha.Etcd = api.EtcdStatus{}
@@ -136,7 +136,7 @@ var clusterCases = []checkCase{
 		for _, f := range o.Nodes {
 			f.Pgha.Patroni = []string{"n1"}
 		}
-	}, Critical, "Patroni does not know it", "on n2"},
+	}, Critical, "not a member of Patroni", "on n2"},
 	{"patroni-members", "stranger", func(o *Observation, _, _ *Facts) {
 		for _, f := range o.Nodes {
 			f.Pgha.Patroni = []string{"n1", "n2", "n3"}
@@ -148,9 +148,9 @@ var clusterCases = []checkCase{
 		}
 	}, Unknown, "Patroni's members", ""},
 	{"proxy", "primary down", func(_ *Observation, n1, _ *Facts) { n1.Proxy[0].Up, n1.Proxy[0].Why = false, "timeout" }, Critical,
-		"counts the primary n1 as down (timeout)", "pgha logs haproxy"},
+		"marks the primary n1 as down (timeout)", "pgha logs haproxy"},
 	{"proxy", "wrong primary", func(_ *Observation, n1, _ *Facts) { n1.Proxy[0].Up, n1.Proxy[1].Up = false, true },
-		Critical, "leads writers to n2, the primary is n1", "pgha reload n1"},
+		Critical, "routes writes to n2, but the primary is n1", "pgha reload n1"},
 	{"proxy", "unknown node", func(_ *Observation, n1, _ *Facts) { n1.Proxy = n1.Proxy[:1] },
 		Warning, "does not know the data node n2", "pgha reload n1"},
 	{"proxy", "stranger", func(_ *Observation, n1, _ *Facts) { n1.Proxy[1].Name = "n9" }, Warning, `"n9"`, "pgha reload n1"},
@@ -184,7 +184,7 @@ var clusterCases = []checkCase{
 		Critical, "not the primary", "systemctl stop pgha"},
 	{"gate", "not in the kernel", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.Error = "nothing is gated" },
 		Critical, "nothing is gated", "systemctl restart pgha"},
-	{"gate", "not read", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate = nil }, Unknown, "not been read", ""},
+	{"gate", "not read", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate = nil }, Unknown, "not known yet", ""},
 	{"starting", "waits", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Waiting = "waiting for etcd" },
 		Warning, "waiting for etcd", "pgha logs"},
 	{"problems", "own", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Problems = []string{"node list: cannot be read"} },
@@ -213,7 +213,7 @@ var postgresCases = []checkCase{
 	{"replication", "its PostgreSQL is down",
 		func(o *Observation, n1, _ *Facts) { n1.Postgres.Standbys, o.Status.Members[1].Postgres = nil, "" }, OK, "", ""},
 	{"slots", "nobody reads", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 2 * gib}} },
-		Warning, "slot cdc, which keeps 2.0 GB", "pg_drop_replication_slot('cdc')"},
+		Warning, "slot cdc retains 2.0 GB", "pg_drop_replication_slot('cdc')"},
 	{"slots", "fills the disk", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 70 * gib}} },
 		Critical, "the disk has 60.0 GB left", "drop"},
 	{"slots", "of a member", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "n2", Retained: 2 * gib}} },
@@ -222,7 +222,7 @@ var postgresCases = []checkCase{
 		Critical, "has lost required WAL", "cdc"},
 	{"slots", "much for a small disk", func(_ *Observation, n1, _ *Facts) {
 		n1.Disks[0].Size, n1.Disks[0].Free, n1.Postgres.Slots = 2*gib, gib, []Slot{{Name: "cdc", Retained: 400 * mib}}
-	}, Warning, "slot cdc, which keeps 400.0 MB", "pg_drop_replication_slot('cdc')"},
+	}, Warning, "slot cdc retains 400.0 MB", "pg_drop_replication_slot('cdc')"},
 	{"slots", "the copy of a logical one", func(_ *Observation, _, n2 *Facts) {
 		n2.Postgres.Slots = []Slot{{Name: "cdc", Logical: true, Retained: 2 * gib}}
 	}, OK, "", ""},
@@ -246,7 +246,7 @@ var postgresCases = []checkCase{
 	{"connections", "many", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 170 },
 		Warning, "170 of 197", "explain connections"},
 	{"connections", "all", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 196 }, Critical, "196 of 197", ""},
-	{"connections", "unknown", func(_ *Observation, n1, _ *Facts) { n1.Postgres.MaxConnections = 0 }, Unknown, "does not say", ""},
+	{"connections", "unknown", func(_ *Observation, n1, _ *Facts) { n1.Postgres.MaxConnections = 0 }, Unknown, "did not report", ""},
 	{"long-transactions", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.Oldest = Transaction{Age: 5 * time.Hour, Who: "app in app, idle in transaction", PID: 77}
 	}, Warning, "5 hours: app in app", "pg_terminate_backend(77)"},
@@ -273,7 +273,7 @@ var postgresCases = []checkCase{
 			n1.Postgres.HBA...)
 	}, Critical, "line 1 rejects them", "pgha config set 'hba-=hostssl all all 10.0.0.0/8 reject'"},
 	{"pg-hba", "shut out by none", func(_ *Observation, n1, _ *Facts) { n1.Postgres.HBA = n1.Postgres.HBA[:2] },
-		Critical, "no line lets them in", ""},
+		Critical, "no line admits them", ""},
 	{"pg-hba", "changed by hand", func(_ *Observation, _, n2 *Facts) { n2.Settings.HBALoaded = false },
 		Warning, "changed by hand", "pgha reload n2"},
 	{"passwords", "old", func(_ *Observation, n1, _ *Facts) { n1.Postgres.OldPasswords = []string{"app (md5)"} },
@@ -297,7 +297,7 @@ var postgresCases = []checkCase{
 
 var networkCases = []checkCase{
 	{checkNetwork, "one way", func(_ *Observation, n1, _ *Facts) { n1.Reached[1].Error = "no answer" }, Critical,
-		"n1 cannot reach n2: etcd (2380), the other way it works: no answer", "TCP 2380 through from n1 to n2"},
+		"n1 cannot reach n2: etcd (2380), although the reverse direction works: no answer", "TCP 2380 through from n1 to n2"},
 	{checkNetwork, "gate shut", func(_ *Observation, n1, n2 *Facts) {
 		n1.Reached[3].Error, n2.Pgha.Report.Gate.Open = "no answer", false
 	}, OK, "", ""},
@@ -310,29 +310,29 @@ var networkCases = []checkCase{
 	{"contact", "silent, with the profile instant", func(_ *Observation, n1, _ *Facts) {
 		setHeartbeatGap(n1, 800*time.Millisecond)
 		n1.Pgha.Settings.Profile = "instant"
-	}, Warning, "it is replaced each time", "profile=fast"},
+	}, Warning, "each such pause causes a failover", "profile=fast"},
 	{"contact", "silent for a moment", func(_ *Observation, n1, _ *Facts) { setHeartbeatGap(n1, 500*time.Millisecond) }, OK, "", ""},
 	{"contact", "no heart", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Contact = &api.Contact{Problem: "listen: address already in use"}
 	}, Warning, "address already in use", "pgha logs"},
 	{"latency", "far", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Trip = 150 * time.Millisecond },
-		Warning, "n2 is 150ms away", "profile=steady"},
+		Warning, "round trip to n2 takes 150ms", "profile=steady"},
 	{"latency", "far, with timers for it", func(_ *Observation, n1, _ *Facts) {
 		n1.Reached[0].Trip, n1.Pgha.Settings.Profile = 150*time.Millisecond, "steady"
 	}, OK, "", ""},
 	{"firewall", "problem", func(_ *Observation, n1, _ *Facts) { n1.Firewall.Problems = []string{"firewall: x"} },
 		Warning, "firewall: x", "pgha firewall show"},
-	{"firewall", "changed", func(_ *Observation, n1, _ *Facts) { n1.Firewall.InSync = false }, Warning, "somebody has changed", ""},
+	{"firewall", "changed", func(_ *Observation, n1, _ *Facts) { n1.Firewall.InSync = false }, Warning, "changed externally", ""},
 	{"firewall", "off", func(_ *Observation, n1, _ *Facts) { n1.Firewall.Settings.Mode = config.FirewallOff }, Note, "is off", ""},
 	{"firewall", "off, with another", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.File, n1.Firewall.Others = config.FirewallOff, []api.OtherFirewall{{Name: "ufw"}}
 	}, OK, "", ""},
 	{"firewall-trial", "on trial", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.Trial = &api.FirewallTrialState{Actor: "root", Left: 40 * time.Second, What: []string{"mode host"}}
-	}, Warning, "taken back in 40.0 s: mode host", "pgha firewall confirm"},
+	}, Warning, "rolled back in 40.0 s: mode host", "pgha firewall confirm"},
 	{"other-firewalls", "blocks", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", Blocks: []uint16{2380}, Advice: "ufw allow 2380"}}
-	}, Critical, "ufw keeps ports of pgha shut: 2380", "ufw allow 2380"},
+	}, Critical, "ufw blocks pgha's ports: 2380", "ufw allow 2380"},
 	{"clock-offset", "one of three", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Offset = -2 * time.Second },
 		Warning, "n2 is 2.0 s behind the others", "on n2: chronyc makestep"},
 	{"clock-offset", "this one", func(_ *Observation, n1, _ *Facts) {
@@ -370,7 +370,7 @@ var certificateCases = []checkCase{
 
 var hostCases = []checkCase{
 	{checkLoad, "high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load = 9 }, Warning,
-		"9 processes want to work at a time, and there are 2 processors", "top"},
+		"load average 9 on 2 CPUs", "top"},
 	{checkLoad, "too high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load, n1.Unread[srcUnit] = 40, timeoutReason },
 		Critical, "overloaded", "top"},
 	{checkDisk, "low", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = 10 * gib },
@@ -399,16 +399,16 @@ var hostCases = []checkCase{
 	{"memory", "low", func(_ *Observation, n1, _ *Facts) { n1.Memory.Available = 600 * mib }, Warning, "600.0 MB of 8.0 GB", "ps aux"},
 	{"memory", "none", func(_ *Observation, n1, _ *Facts) { n1.Memory.Available = 100 * mib }, Critical, "100.0 MB of 8.0 GB", "ps aux"},
 	{"memory-size", "more than there is", func(_ *Observation, n1, _ *Facts) { n1.Settings.Memory = 16 * gib }, Warning,
-		"sized to 16.0 GB, the host has 8.0 GB", "pgha config unset memory --node n1"},
+		"sized for 16.0 GB, but the host has 8.0 GB", "pgha config unset memory --node n1"},
 	{"swap", "much", func(_ *Observation, n1, _ *Facts) { n1.Memory.SwapTotal, n1.Memory.SwapFree = 4*gib, gib },
 		Warning, "3.0 GB of memory", "explain swap"},
 	{"overcommit", "without limit", func(_ *Observation, n1, _ *Facts) { n1.Memory.Overcommit = 1 },
 		Warning, "without limit", "vm.overcommit_memory=0"},
 	{"overcommit", "limit reached", func(_ *Observation, n1, _ *Facts) {
 		n1.Memory.Overcommit, n1.Memory.Committed, n1.Memory.CommitLimit = 2, 95*mib, 100*mib
-	}, Critical, "95.0 MB of the 100.0 MB", "vm.overcommit_ratio"},
+	}, Critical, "95.0 MB of the kernel's commit limit of 100.0 MB", "vm.overcommit_ratio"},
 	{"huge-pages", "unused", func(_ *Observation, n1, _ *Facts) { n1.Memory.HugeTotal, n1.Memory.HugeFree = 2*gib, 2*gib },
-		Warning, "2.0 GB are reserved", "explain huge-pages"},
+		Warning, "2.0 GB is reserved", "explain huge-pages"},
 	{"huge-pages", "used", func(_ *Observation, n1, _ *Facts) { n1.Memory.HugeTotal, n1.Memory.HugeFree = 2*gib, 100*mib }, OK, "", ""},
 	{"open-files", "kernel", func(_ *Observation, n1, _ *Facts) { n1.Kernel.FilesOpen = 900000 },
 		Critical, "900000 of 1000000", "fs.file-max"},
@@ -417,7 +417,7 @@ var hostCases = []checkCase{
 	{"open-files", "not known while pgha is down", func(_ *Observation, n1, _ *Facts) { n1.Kernel.DaemonFiles = 0 }, OK, "", ""},
 	{"backlog", "low", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Backlog = 128 }, Warning, "128 connections", "somaxconn=4096"},
 	{"reboot", "due", func(_ *Observation, n1, _ *Facts) { n1.Kernel.RebootRequired = true },
-		Note, "waits for a reboot", "one host after the other"},
+		Note, "requires a reboot", "one host after the other"},
 }
 
 var systemCases = []checkCase{
@@ -430,7 +430,7 @@ var systemCases = []checkCase{
 		n1.Programs.Versions[backupComponent], n2.Programs.Versions[backupComponent] = "2.45", "2.55"
 	}, Warning, "pgBackRest are installed: n1 2.45; n2 2.55", "pgha upgrade postgres"},
 	{"postgres-updates", "another release", func(_ *Observation, n1, _ *Facts) { n1.Programs.Former = "Debian 12" }, Warning,
-		"PostgreSQL 15.15 gets no updates any more: it is of Debian 12", "pgha upgrade postgres"},
+		"PostgreSQL 15.15 gets no updates: it comes from Debian 12", "pgha upgrade postgres"},
 	{"time-zones", "of Debian 13", func(_ *Observation, n1, _ *Facts) { n1.Programs.NoOldZones = true },
 		Warning, "US/Pacific", "apt install tzdata-legacy"},
 	{"versions", "on the way to another major version", func(o *Observation, n1, _ *Facts) {
@@ -448,7 +448,7 @@ var systemCases = []checkCase{
 	}, Warning, "postgresql and haproxy", "pgha upgrade postgres"},
 	{"upgrade", "failed", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Upgrade = &api.UpgradeReport{Version: "2", From: "1", Failed: "no majority"}
-	}, Warning, "pgha 2 did not prove itself, 1 runs again: no majority", "pgha logs"},
+	}, Warning, "pgha 2 failed and was rolled back to 1: no majority", "pgha logs"},
 	{"automatic-updates", "reboots", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Reboots: true} },
 		Warning, "reboots this host", "pgha harden apply --rule updates-security"},
 	{"automatic-updates", "packages", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Free: []string{"haproxy"}} },
@@ -463,7 +463,7 @@ var systemCases = []checkCase{
 	{"unit", "restarted", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.Restarts = 5 }, Warning, "5 times", "journalctl -u pgha"},
 	{"unit", "no program", func(_ *Observation, n1, _ *Facts) {
 		n1.Unit.State.Program, n1.Unit.State.Lost = "/opt/pgha", "is not there"
-	}, Critical, "its unit runs /opt/pgha, which is not there", "put pgha back there"},
+	}, Critical, "its unit runs /opt/pgha, which is not there", "restore the binary"},
 	{"unit", "a program in /tmp", func(_ *Observation, n1, _ *Facts) {
 		n1.Unit.State.Program, n1.Unit.State.Lost = "/tmp/pgha", "the unit cannot see"
 	}, Critical, "which the unit cannot see", "copy pgha to /usr/local/bin"},
@@ -485,13 +485,13 @@ var systemCases = []checkCase{
 	{"config-file", "changed", func(_ *Observation, n1, _ *Facts) { n1.Files.ConfigChanged = true },
 		Warning, "was changed", "systemctl restart pgha"},
 	{"config-file", "wrong", func(_ *Observation, n1, _ *Facts) { n1.Files.ConfigError = "pgha.yml:3: x" },
-		Critical, "pgha.yml:3", "put the file right"},
+		Critical, "pgha.yml:3", "fix pgha.yml"},
 	{"hardening", "drift", func(_ *Observation, n1, _ *Facts) { n1.Drift = []string{"/etc/ssh/x has changed"} },
 		Warning, "/etc/ssh/x", "pgha harden check"},
 	{"leftovers", "old data", func(_ *Observation, n1, _ *Facts) { n1.Files.Aside = []string{"/d.aside-1"} }, Note, "/d.aside-1", "rm -r"},
 	{"snapshots", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Started, n1.Files.Snapshot = now.Add(-1000*time.Hour), now.Add(-100*time.Hour)
-	}, Warning, "not saved", "pgha snapshot save"},
+	}, Warning, "not been saved", "pgha snapshot save"},
 	{"snapshots", "new node", func(_ *Observation, n1, _ *Facts) { n1.Files.Snapshot = time.Time{} }, OK, "", ""},
 	{"join-tokens", "open", func(_ *Observation, n1, _ *Facts) { n1.Pgha.JoinOpen = true }, Note, "still valid", "pgha token list"},
 }

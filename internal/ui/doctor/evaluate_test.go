@@ -47,7 +47,8 @@ func TestUnreadSourcePassesNoCheck(t *testing.T) {
 			continue
 		}
 		text, skipped := r.Findings[0].Found, r.Findings[0].NotMade
-		if !strings.Contains(text, "cannot be read: "+src.name+" (permission denied)") {
+		label := strings.ReplaceAll(src.name, srcRepository, "the backup repository")
+		if !strings.Contains(text, "cannot be read: "+label+" (permission denied)") {
 			t.Errorf("%s: %q", src.name, text)
 		}
 		for _, c := range Checks() {
@@ -139,17 +140,17 @@ func TestPrint(t *testing.T) {
 	o.makeUnreachable("w", false)
 	var b strings.Builder
 	Print(&b, Evaluate(o), false)
-	const want = `CRITICAL: w answers nothing: its host is down, or cut off [members]
-     A node that is gone is no longer there when the next one fails.
-  -> start the host w or fix its network; lost for good: pgha member replace w
+	const want = `CRITICAL: w is unreachable: its host or network is down [members]
+     While a node is down, the cluster may not survive another failure.
+  -> start the host w or fix its network; if it is lost for good: pgha member replace w
 CRITICAL: n1 and n2: the disk of PostgreSQL, pgha, logs (/var/lib/pgha) has 1.0 GB left of 100.0 GB [disk-space]
      PostgreSQL stops when its disk is full, and etcd does too.
   -> on n1 and n2: du -axh --max-depth=2 /var/lib/pgha | sort -h | tail
 WARNING: n2: pgha does not start at boot: its unit is disabled [unit]
      A node that does not start at boot is missing after the next power cut.
   -> on n2: systemctl enable pgha
-note: there are no backups: pgha makes none, and no WAL is archived here [backups]
-note: n1: an update waits for a reboot [reboot]
+note: there are no backups: backups are off, and WAL is not archived [backups]
+note: n1: an update requires a reboot [reboot]
 1 more finding follows from these (--all)
 
 2 critical and 1 warning. %d checks passed. More about a finding: pgha doctor explain ID
