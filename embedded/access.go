@@ -50,7 +50,7 @@ func deniedAction(caller Caller, prefix string, req any) string {
 		return "" // refers to an existing watch of this stream
 	case *pb.LeaseGrantRequest:
 		if r.GetID() != 0 {
-			return "choose the number of a lease"
+			return "choose a lease ID"
 		}
 		return ""
 	case *pb.LeaseKeepAliveRequest:
@@ -58,9 +58,9 @@ func deniedAction(caller Caller, prefix string, req any) string {
 	case *pb.MemberListRequest: // Patroni sends this at startup
 		return ""
 	case *pb.LeaseRevokeRequest:
-		return "end a lease"
+		return "revoke a lease"
 	case *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest:
-		return "look at leases"
+		return "inspect leases"
 	case *pb.CompactionRequest:
 		return "compact the history"
 	case *pb.MemberAddRequest, *pb.MemberRemoveRequest, *pb.MemberUpdateRequest, *pb.MemberPromoteRequest:
@@ -108,7 +108,7 @@ func deniedOpAction(prefix string, op *pb.RequestOp, depth int) string {
 	case *pb.RequestOp_RequestTxn:
 		return deniedTxnAction(prefix, o.RequestTxn, depth+1)
 	}
-	return "an empty operation"
+	return "send an empty operation"
 }
 
 // deniedRangeAction returns "" if all keys in [key, end) begin with prefix. An empty end means key alone, and "\x00" all keys from key on.
@@ -121,7 +121,7 @@ func deniedRangeAction(prefix, verb string, key, end []byte) string {
 	case !bytes.Equal(end, []byte{0}) && bytes.Compare(end, prefixEnd) <= 0:
 		return ""
 	default:
-		return fmt.Sprintf("%s %s and keys behind %s", verb, quoteKey(key), quoteKey([]byte(prefix)))
+		return fmt.Sprintf("%s %s and keys outside %s", verb, quoteKey(key), quoteKey([]byte(prefix)))
 	}
 	return verb + " " + quoteKey(key)
 }

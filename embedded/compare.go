@@ -50,7 +50,7 @@ type Comparison struct {
 }
 
 // errUnstableMismatch means that consecutive comparisons found different mismatches.
-var errUnstableMismatch = errors.New("compare etcd's members: their data was changing")
+var errUnstableMismatch = errors.New("compare etcd's members: their data changed during the comparison")
 
 // Compare compares the keyspace hashes of all members. Unlike etcd's own check it only reports a mismatch and raises no alarm,
 // which would block all writes. Unreachable members are skipped, and nothing is assumed about their data.
@@ -268,15 +268,15 @@ func decideDivergence(members []Member, hashes map[uint64]uint32, self, leader u
 			damaged = m.label()
 		}
 	}
-	c.Differs = fmt.Sprintf("that of %s is not that of %s", damaged, strings.Join(matching, " and "))
-	c.Remedy = fmt.Sprintf("on %s pgha reset, then join it again", damaged)
+	c.Differs = fmt.Sprintf("the copy on %s does not match the copy on %s", damaged, strings.Join(matching, " and "))
+	c.Remedy = fmt.Sprintf("on %s run pgha reset, then join it again", damaged)
 	switch {
 	case hasQuorum:
 	case len(unreachable) > 0:
-		c.Differs += ", and which is right shows when there are more to compare"
+		c.Differs += ", and more members must be reachable to identify the correct copy"
 		c.Remedy = "start " + strings.Join(unreachable, " and ")
 	default:
-		c.Differs += ", and nobody can tell which is right; the others copy " + matching[0]
+		c.Differs += ", and the correct copy cannot be identified; the other members replicate from " + matching[0]
 	}
 	return c
 }

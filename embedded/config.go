@@ -130,7 +130,7 @@ func (c Config) validate() error {
 		addErr("name %q must not be empty or contain '=', ',' or spaces", c.Name)
 	}
 	if c.DataDir == "" {
-		addErr("data directory is empty")
+		addErr("data directory is not set")
 	}
 	if c.Token == "" {
 		addErr("cluster token is empty")
@@ -152,7 +152,7 @@ func (c Config) validate() error {
 		addErr("election timeout %s must be at least five times the heartbeat %s", c.Profile.Election, c.Profile.Heartbeat)
 	}
 	if c.QuotaBytes < 1<<20 || c.WALSegmentBytes < 1<<16 {
-		addErr("quota %d or log segment %d bytes too small", c.QuotaBytes, c.WALSegmentBytes)
+		addErr("quota (%d bytes) or WAL segment size (%d bytes) is too small", c.QuotaBytes, c.WALSegmentBytes)
 	}
 	return errors.Join(errs...)
 }

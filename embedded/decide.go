@@ -51,7 +51,7 @@ func (a MembershipAction) None() bool { return len(a.Promote) == 0 && a.Remove =
 func DecideMembership(o MembershipObservation) (MembershipAction, string) {
 	vs := voters(o.Members)
 	if len(vs) == 0 {
-		return MembershipAction{}, "the membership is not known"
+		return MembershipAction{}, "the etcd membership is unknown"
 	}
 	var ready, waiting, unexpected []Member
 	for _, m := range o.Members {
@@ -69,14 +69,15 @@ func DecideMembership(o MembershipObservation) (MembershipAction, string) {
 	if even && len(ready) > 0 {
 		next := ready[max(0, slices.IndexFunc(ready, o.isListedWitness))]
 		if !o.isListedWitness(next) && o.awaitsWitness(vs) {
-			return MembershipAction{}, fmt.Sprintf("%s waits: a witness may be about to take the free place", next.label())
+			return MembershipAction{}, fmt.Sprintf("%s stays a learner for now: a witness may be about to become the missing voter",
+				next.label())
 		}
 		return MembershipAction{Promote: []uint64{next.ID}},
-			fmt.Sprintf("promoting %s: %d voters bear no more losses than %d", next.label(), len(vs), len(vs)-1)
+			fmt.Sprintf("promoting %s: %d voters tolerate no more failures than %d", next.label(), len(vs), len(vs)-1)
 	}
 	for _, m := range unexpected {
 		if m.Started || o.NotStartedFor[m.ID] > orphanLearnerTimeout {
-			return MembershipAction{Remove: m.ID}, fmt.Sprintf("removing %s: it is not on the node list", m.label())
+			return MembershipAction{Remove: m.ID}, fmt.Sprintf("removing %s: it is not on the member list", m.label())
 		}
 	}
 	if !even && len(ready) >= 2 {
@@ -107,7 +108,7 @@ func (o MembershipObservation) notReadyReason(m Member) string {
 	case !o.Reachable[m.ID]:
 		return "to answer"
 	case !known:
-		return "to report how far it is"
+		return "to report its progress"
 	case o.Committed > applied && o.Committed-applied > maxLearnerLag:
 		return fmt.Sprintf("to catch up (%d entries behind)", o.Committed-applied)
 	default:
@@ -125,9 +126,9 @@ func (o MembershipObservation) idleReason(vs, ready, waiting []Member) string {
 	learners := len(ready) + len(waiting)
 	switch {
 	case len(vs)%2 == 0 && learners == 0:
-		return fmt.Sprintf("%d voters bear no more losses than %d: add a member (pgha token create, or --witness)", len(vs), len(vs)-1)
+		return fmt.Sprintf("%d voters tolerate no more failures than %d: add a member (pgha token create, or --witness)", len(vs), len(vs)-1)
 	case len(vs)%2 == 0:
-		return fmt.Sprintf("%d voters bear no more losses than %d: %s", len(vs), len(vs)-1, wait)
+		return fmt.Sprintf("%d voters tolerate no more failures than %d: %s", len(vs), len(vs)-1, wait)
 	case learners >= 2:
 		return wait
 	case len(vs) == 1 && learners == 0:
@@ -137,7 +138,7 @@ func (o MembershipObservation) idleReason(vs, ready, waiting []Member) string {
 	case len(vs) == 1:
 		return joinReasons("automatic failover is off: add a witness (pgha token create --witness)", wait)
 	case learners == 1:
-		return joinReasons(fmt.Sprintf("%s stays a learner until another member joins: %d voters bear no more losses than %d",
+		return joinReasons(fmt.Sprintf("%s stays a learner until another member joins: %d voters tolerate no more failures than %d",
 			slices.Concat(ready, waiting)[0].label(), len(vs)+1, len(vs)), wait)
 	default:
 		return ""
@@ -179,9 +180,9 @@ func DecideLeaderPlacement(o PlacementObservation) (target uint64, reason string
 	case o.LeaderID == 0:
 		return 0, "etcd has no leader"
 	case len(vs) < 2:
-		return 0, "the only voter leads"
+		return 0, "the etcd leader is the only voter"
 	case o.PostgresLeader == "" && !o.Damaged:
-		return 0, "PostgreSQL has no known leader"
+		return 0, "PostgreSQL has no known primary"
 	}
 	i := slices.IndexFunc(o.Members, func(m Member) bool { return m.ID == o.LeaderID })
 	if i < 0 {
@@ -198,11 +199,11 @@ func DecideLeaderPlacement(o PlacementObservation) (target uint64, reason string
 	})
 	switch {
 	case len(candidates) == 0 && mayStay:
-		return 0, "the etcd leader is off PostgreSQL's leader, and no witness is reachable and in sync"
+		return 0, "the etcd leader is not on the primary's host, and no witness is reachable and in sync"
 	case len(candidates) == 0:
 		return 0, "no other voter is reachable and in sync"
 	case o.SinceLastMove < o.MinInterval:
-		return 0, fmt.Sprintf("the etcd leader was moved %s ago, the next move may come after %s", o.SinceLastMove, o.MinInterval)
+		return 0, fmt.Sprintf("the etcd leader was moved %s ago; the minimum interval between moves is %s", o.SinceLastMove, o.MinInterval)
 	}
 	best := slices.MinFunc(candidates, func(a, b Member) int {
 		switch {
@@ -221,6 +222,6 @@ func DecideLeaderPlacement(o PlacementObservation) (target uint64, reason string
 			return 1
 		}
 	})
-	return best.ID, fmt.Sprintf("moving the etcd leader from %s to %s; PostgreSQL's leader is %s",
+	return best.ID, fmt.Sprintf("moving the etcd leader from %s to %s; the PostgreSQL primary is %s",
 		leader.label(), best.label(), o.PostgresLeader)
 }

@@ -69,7 +69,8 @@ func (r *denialLog) onHandshakeFailure(port string) func(*tls.Conn, error) {
 			return
 		}
 		r.record("a connection from "+remoteHost(c), port, err.Error(),
-			"it has no certificate of this cluster that is valid now: renew it (pgha cert renew), or find out who it is")
+			"the client has no certificate that is currently valid for this cluster: renew it (pgha cert renew), "+
+				"or investigate the connection")
 	}
 }
 

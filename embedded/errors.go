@@ -9,7 +9,7 @@ var (
 	// ErrCorrupt means that the data directory is damaged.
 	ErrCorrupt = errors.New("etcd data is damaged")
 	// ErrDiskFull means that there is too little free disk space.
-	ErrDiskFull = errors.New("no space for etcd")
+	ErrDiskFull = errors.New("not enough disk space for etcd")
 	// ErrFull means that live data fills etcd's quota.
 	ErrFull = errors.New("etcd is full")
 	// ErrIO means that the disk failed to read or write.
@@ -22,7 +22,7 @@ var (
 	ErrInUse = errors.New("etcd data directory in use")
 	// ErrOtherCluster means that the data, or the members that were asked,
 	// belong to another cluster.
-	ErrOtherCluster = errors.New("etcd data or members of another cluster")
+	ErrOtherCluster = errors.New("etcd data or members belong to another cluster")
 	// ErrNeedsRejoin means that the cluster knows this member as one that has
 	// run, but its data is gone: it must be removed and added again.
 	ErrNeedsRejoin = errors.New("etcd member lost its data")

@@ -118,7 +118,7 @@ func (h *fatalHook) OnWrite(ce *zapcore.CheckedEntry, fields []zapcore.Field) {
 			// This can fail on a full disk; Start checks the free space anyway.
 			h.log.Error("cannot record why etcd failed", "error", err)
 		}
-		h.log.Error("etcd failed, this process must end", "cause", causeName(h.err), "error", h.err)
+		h.log.Error("etcd failed; this process must exit", "cause", causeName(h.err), "error", h.err)
 		if h.cfg.OnFatal != nil {
 			h.cfg.OnFatal(h.err)
 		}
@@ -150,9 +150,9 @@ func classifyFatal(msg string, fields []zapcore.Field) error {
 	}
 	switch {
 	case errors.Is(cause, syscall.ENOSPC), errors.Is(cause, syscall.EDQUOT), has("no space left on device", "disk quota exceeded"):
-		return fmt.Errorf("%w: %s; free space and start again", ErrDiskFull, text)
+		return fmt.Errorf("%w: %s; free up disk space and restart", ErrDiskFull, text)
 	case errors.Is(cause, syscall.EIO), errors.Is(cause, syscall.EROFS), has("input/output error", "read-only file system"):
-		return fmt.Errorf("%w: %s; check the disk and the kernel's log", ErrIO, text)
+		return fmt.Errorf("%w: %s; check the disk and the kernel log", ErrIO, text)
 	case has("tocommit", "Was the raft log corrupted, truncated, or lost"):
 		return fmt.Errorf("%w: %s; %s", ErrNeedsRejoin, text, adviceRejoin)
 	case errors.Is(cause, wal.ErrCRCMismatch), errors.Is(cause, wal.ErrSnapshotMismatch), errors.Is(cause, wal.ErrSnapshotNotFound),
@@ -165,4 +165,4 @@ func classifyFatal(msg string, fields []zapcore.Field) error {
 }
 
 // adviceRejoin is the remedy for a member with unusable data.
-const adviceRejoin = "take this host out of the cluster (pgha reset --force) and join it again"
+const adviceRejoin = "reset this host (pgha reset --force) and join it to the cluster again"

@@ -62,7 +62,8 @@ func inspect(cfg Config) (dataInfo, error) {
 		return dataInfo{}, err
 	}
 	if db.applied > w.lastIndex {
-		return dataInfo{}, corruptErrorf("the log %s ends at entry %d, the database has applied %d: the end of the log is lost",
+		return dataInfo{}, corruptErrorf("the log %s ends at entry %d, but the database has applied entry %d: "+
+			"the end of the log is lost",
 			cfg.walDir(), w.lastIndex, db.applied)
 	}
 	return dataInfo{memberID: w.memberID, removed: db.removed[types.ID(w.memberID).String()]}, nil
@@ -83,7 +84,7 @@ func checkDBWithoutWAL(cfg Config) error {
 		return err
 	}
 	if db.applied > 0 || db.members > 0 {
-		return corruptErrorf("database %s is there and its log %s is gone", cfg.dbPath(), cfg.walDir())
+		return corruptErrorf("database %s exists, but its log %s is missing", cfg.dbPath(), cfg.walDir())
 	}
 	return nil
 }
@@ -144,7 +145,7 @@ func inspectSegment(name string, last bool, info *walInfo) (err error) {
 		case wal.MetadataType:
 			var m etcdserverpb.Metadata
 			if err := proto.Unmarshal(rec.Data, &m); err != nil {
-				return corruptErrorf("log segment %s: read its owner: %v", name, err)
+				return corruptErrorf("log segment %s: read its metadata: %v", name, err)
 			}
 			info.memberID = m.GetNodeID()
 		case wal.EntryType:

@@ -36,9 +36,10 @@ func (g *interceptor) authorize(req any) error {
 		return nil
 	}
 	g.refused.record(string(g.caller), "client", action,
-		"Patroni does not ask for this: find out who works as its user on this host; pgha rotate ca makes a stolen certificate worthless")
+		"Patroni never sends this request: check which processes run as its user on this host; "+
+			"pgha rotate ca invalidates a stolen certificate")
 	return status.Error(codes.PermissionDenied, fmt.Sprintf(
-		"%s may not %s: its certificate opens the keys under %s alone; use pgha's commands for the rest (pgha --help)",
+		"%s may not %s: its certificate only grants access to keys under %s; use pgha's commands for other tasks (pgha --help)",
 		g.caller, action, g.prefix))
 }
 

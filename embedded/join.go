@@ -55,7 +55,7 @@ func joinCluster(ctx context.Context, cfg Config) (map[string]string, error) {
 			continue // that peer may lag behind: ask the others
 		}
 		if self := members[i]; !self.IsLearner || self.Name != "" {
-			return nil, fmt.Errorf("%w: the cluster lists %s (%s) as a member that has run, but %s is empty; %s",
+			return nil, fmt.Errorf("%w: the cluster lists %s (%s) as a member that has run before, but %s is empty; %s",
 				ErrNeedsRejoin, cfg.PeerURL, self.ID, cfg.DataDir, adviceRejoin)
 		}
 		return initialCluster(cfg, members), nil
@@ -64,9 +64,9 @@ func joinCluster(ctx context.Context, cfg Config) (map[string]string, error) {
 	case answered:
 		return nil, fmt.Errorf("%w: the cluster does not list %s; join it with a token first", ErrNotMember, cfg.PeerURL)
 	case len(failures) == 0:
-		return nil, fmt.Errorf("%w: a member without data must be told whom to ask (initial cluster)", ErrConfig)
+		return nil, fmt.Errorf("%w: a member without data needs a list of peers (initial cluster)", ErrConfig)
 	default:
-		return nil, fmt.Errorf("%w: %s; check that the members run and that their peer port is open to this node",
+		return nil, fmt.Errorf("%w: %s; check that the members are running and that their peer port is open to this node",
 			ErrNoPeer, strings.Join(failures, ", "))
 	}
 }

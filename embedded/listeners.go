@@ -141,7 +141,8 @@ func (p *listeners) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if certs := r.TLS.PeerCertificates; len(certs) > 0 {
 			name = certs[0].Subject.CommonName
 		}
-		p.refused.record(name, "client", err.Error(), "if nobody on this host should have done this, find out who runs as the user that has this certificate")
+		p.refused.record(name, "client", err.Error(), "if this request is unexpected, "+
+			"check which processes on this host run as the user that owns this certificate")
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
@@ -196,7 +197,7 @@ func (l *peerAuthListener) Accept() (net.Conn, error) {
 			return c, nil
 		}
 		l.refused.record("a connection from "+remoteHost(c), "peer", err.Error(),
-			"if nobody on that host should have done this, find out who runs as the user that has this certificate")
+			"if this connection is unexpected, check which processes on that host run as the user that owns this certificate")
 		_ = c.Close()
 	}
 }

@@ -103,8 +103,8 @@ func (s *Server) Relieve(ctx context.Context, defragDue bool) (disarmed []string
 			if time.Since(s.stillFullAt) >= maintenanceRetryInterval {
 				s.stillFullAt = time.Now()
 			}
-			return nil, fmt.Errorf("%w: %d of %d MiB are in use, and at the end of them nothing is written any more; "+
-				"to double the room: systemctl restart pgha, on one node after the other", ErrFull, sizes.inUse>>20, s.cfg.QuotaBytes>>20)
+			return nil, fmt.Errorf("%w: %d of %d MiB are in use, and etcd rejects all writes at the limit; to double the quota, "+
+				"run systemctl restart pgha on one node at a time", ErrFull, sizes.inUse>>20, s.cfg.QuotaBytes>>20)
 		}
 		if err != nil {
 			return nil, err
@@ -132,7 +132,7 @@ func (s *Server) disarm(ctx context.Context, alarms []*pb.AlarmMember) (disarmed
 		// Bypass the client, which treats member ID 0 as all members.
 		_, err := s.es.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.GetMemberID(), Alarm: a.GetAlarm()})
 		if err != nil {
-			return disarmed, fmt.Errorf("end etcd's alarm %s of %s: %w", a.GetAlarm(), member, err)
+			return disarmed, fmt.Errorf("disarm etcd alarm %s of %s: %w", a.GetAlarm(), member, err)
 		}
 		disarmed = append(disarmed, fmt.Sprintf("%s of %s", a.GetAlarm(), member))
 	}

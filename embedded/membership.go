@@ -48,7 +48,7 @@ func (s *Server) AddLearner(ctx context.Context, peerURL string) (Member, []Memb
 	}
 	i := slices.IndexFunc(members, func(m Member) bool { return m.PeerURL == peerURL })
 	if i < 0 {
-		return Member{}, nil, fmt.Errorf("add learner %s: it was removed again meanwhile", peerURL)
+		return Member{}, nil, fmt.Errorf("add learner %s: it was removed concurrently", peerURL)
 	}
 	return members[i], members, nil
 }
@@ -102,7 +102,7 @@ func (s *Server) MoveLeader(ctx context.Context, to uint64) error {
 		return nil
 	}
 	if lead == 0 {
-		return fmt.Errorf("move etcd leader: there is none now")
+		return fmt.Errorf("move etcd leader: etcd currently has no leader")
 	}
 	ctx, cancel := context.WithTimeout(ctx, moveLeaderTimeout)
 	defer cancel()

@@ -36,7 +36,7 @@ type startPlan struct {
 // preflight rejects conditions that would make etcd exit, and decides how to start. It does not change existing data.
 func preflight(ctx context.Context, cfg Config) (startPlan, error) {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
-		return startPlan{}, fmt.Errorf("make etcd data directory: %w", err)
+		return startPlan{}, fmt.Errorf("create etcd data directory: %w", err)
 	}
 	rec, err := readFatalRecord(cfg.FatalFile)
 	if err != nil {
@@ -70,11 +70,11 @@ func preflight(ctx context.Context, cfg Config) (startPlan, error) {
 		return startPlan{}, removedError(id)
 	}
 	if rec != nil && rec.blocksStart(id) {
-		return startPlan{}, fmt.Errorf("%w: recorded %s in %s: %s (to try this data again all the same, delete that file)",
+		return startPlan{}, fmt.Errorf("%w: recorded %s in %s: %s (to retry with this data anyway, delete that file)",
 			rec.err(), rec.Time.Format("2006-01-02 15:04:05Z"), cfg.FatalFile, rec.Message)
 	}
 	if rec != nil {
-		cfg.Log.Warn("etcd ended with an error last time, starting again", "cause", rec.Cause, "at", rec.Time, "error", rec.Message)
+		cfg.Log.Warn("etcd's previous run failed; starting again", "cause", rec.Cause, "at", rec.Time, "error", rec.Message)
 	}
 	return startPlan{
 		state: "existing", cluster: map[string]string{cfg.Name: cfg.PeerURL}, memberID: id,
@@ -91,7 +91,8 @@ func planFirstStart(ctx context.Context, cfg Config) (startPlan, error) {
 	if len(cfg.initialPeers()) > 0 {
 		_, err := joinCluster(ctx, cfg)
 		if err == nil || errors.Is(err, ErrNotMember) {
-			return startPlan{}, fmt.Errorf("%w: asked to make a new cluster, but the members of one answer; join that", ErrOtherCluster)
+			return startPlan{}, fmt.Errorf("%w: cannot create a new cluster, because members of an existing cluster answer; "+
+				"join that cluster", ErrOtherCluster)
 		}
 		if !errors.Is(err, ErrNoPeer) {
 			return startPlan{}, err
@@ -103,7 +104,7 @@ func planFirstStart(ctx context.Context, cfg Config) (startPlan, error) {
 func memberIDString(id uint64) string { return fmt.Sprintf("%x", id) }
 
 func removedError(id string) error {
-	return fmt.Errorf("%w: member %s; its data is of no use any more: %s", ErrRemoved, id, adviceRejoin)
+	return fmt.Errorf("%w: member %s; its etcd data is no longer usable: %s", ErrRemoved, id, adviceRejoin)
 }
 
 // checkSpace requires free space for the WAL segment that etcd preallocates at startup. After a full disk it requires twice as
@@ -126,7 +127,7 @@ func checkSpace(cfg Config, hasData bool, rec *fatalRecord) error {
 			return fmt.Errorf("read free space of %s: %w", dir, err)
 		}
 		if free := st.Bavail * uint64(st.Bsize); free < need {
-			return fmt.Errorf("%w: %s has %d MiB free and etcd needs %d MiB to start; free space and start again",
+			return fmt.Errorf("%w: %s has %d MiB free and etcd needs %d MiB to start; free up disk space and restart",
 				ErrDiskFull, dir, free>>20, (need+1<<20-1)>>20)
 		}
 	}
@@ -150,10 +151,10 @@ func checkIdentity(cfg Config, hasData bool) error {
 	err := fsx.ReadJSON(cfg.identityPath(), &id)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && hasData:
-		return fmt.Errorf("%w: %s holds an etcd member that was not made by pgha (no %s); move it aside",
+		return fmt.Errorf("%w: %s contains an etcd member that was not created by pgha (no %s); move it aside",
 			ErrOtherCluster, cfg.DataDir, filepath.Base(cfg.identityPath()))
 	case err != nil && hasData:
-		return fmt.Errorf("read whose data %s is: %w", cfg.DataDir, err)
+		return fmt.Errorf("read cluster identity in %s: %w", cfg.DataDir, err)
 	case err == nil && hasData && id.Token != cfg.Token:
 		return fmt.Errorf("%w: %s belongs to cluster %s, this node to cluster %s; move the directory aside",
 			ErrOtherCluster, cfg.DataDir, id.Token, cfg.Token)
@@ -161,7 +162,7 @@ func checkIdentity(cfg Config, hasData bool) error {
 		return nil
 	}
 	if err := fsx.WriteJSON(cfg.identityPath(), identity{Token: cfg.Token}, 0o600); err != nil {
-		return fmt.Errorf("write whose data %s is: %w", cfg.DataDir, err)
+		return fmt.Errorf("write cluster identity in %s: %w", cfg.DataDir, err)
 	}
 	return nil
 }

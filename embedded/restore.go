@@ -75,7 +75,7 @@ func HoldsMember(cfg Config) bool {
 // swap may have happened; the old data is then at fresh or aside.
 func Exchange(fresh, dir, aside string) error {
 	if _, err := os.Lstat(aside); err == nil {
-		return fmt.Errorf("replace etcd data: %s is there already: %w", aside, os.ErrExist)
+		return fmt.Errorf("replace etcd data: %s already exists: %w", aside, os.ErrExist)
 	}
 	if _, err := os.Lstat(dir); errors.Is(err, os.ErrNotExist) {
 		if err := os.Rename(fresh, dir); err != nil {

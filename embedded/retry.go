@@ -26,7 +26,8 @@ const (
 	lostRequestTimeout = time.Second
 )
 
-var errRequestLost = status.Error(codes.Unavailable, "etcd's leadership has moved meanwhile, and there is no answer: look, and try again")
+var errRequestLost = status.Error(codes.Unavailable, "the etcd leader changed and the request got no answer: "+
+	"check whether it took effect, then try again")
 
 // isDropped reports whether etcd dropped a request because there is no leader, leadership is being transferred, or the leader
 // changed during a read. Nothing was proposed, so a retry is safe.

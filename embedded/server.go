@@ -76,7 +76,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		}
 		s, err := start(ctx, cfg, p)
 		if errors.Is(err, errMembershipChanged) && attempt < maxJoinAttempts && ctx.Err() == nil {
-			cfg.Log.Debug("membership changed while joining, asking again", "error", err)
+			cfg.Log.Debug("membership changed while joining; retrying", "error", err)
 			continue
 		}
 		return s, err
@@ -162,9 +162,10 @@ func startError(cfg Config, err error) error {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%w: %w; find the other process with 'ss -ltnp' and stop it, or change the port", ErrPortInUse, err)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("%w: %w; give this host that address back (ip addr shows what it has); if all hosts have new ones: pgha help all-hosts-have-new-addresses", ErrAddress, err)
+		return fmt.Errorf("%w: %w; assign that address to this host again (ip addr shows its current addresses); "+
+			"if all hosts have new ones: pgha help all-hosts-have-new-addresses", ErrAddress, err)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return fmt.Errorf("%w: %w; free space and start again", ErrDiskFull, err)
+		return fmt.Errorf("%w: %w; free up disk space and restart", ErrDiskFull, err)
 	case has("already been bootstrapped"):
 		return fmt.Errorf("%w: %w, but %s is empty; %s", ErrNeedsRejoin, err, cfg.DataDir, adviceRejoin)
 	case has("does not match with snapshot"), has("of the backend is missing"):
@@ -234,7 +235,7 @@ func (s *Server) shutdown() {
 	case <-s.es.StopNotify():
 	case <-time.After(leaderTransferTimeout):
 		if !runWithTimeout(stopTimeout, s.es.HardStop) || !clientClosed {
-			s.log.Warn("etcd does not stop, leaving it behind", "client_closed", clientClosed)
+			s.log.Warn("etcd did not stop in time; abandoning it", "client_closed", clientClosed)
 		}
 	}
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
@@ -355,10 +356,10 @@ func (s *Server) WaitReady(ctx context.Context) error {
 
 func (s *Server) notReadyReason() string {
 	if err := s.checkRunning(); err != nil {
-		return "etcd has ended"
+		return "etcd has stopped"
 	}
 	if s.es.Leader() == 0 {
-		return fmt.Sprintf("no leader yet: a majority of the %d voters must run and reach each other",
+		return fmt.Sprintf("no leader yet: a quorum of the %d voters must be running and connected",
 			len(voters(s.members())))
 	}
 	if s.es.ClusterVersion() == nil {
@@ -368,7 +369,7 @@ func (s *Server) notReadyReason() string {
 		select {
 		case <-s.es.ReadyNotify():
 		default:
-			return "the client port does not serve yet: this member has not made itself known through the leader"
+			return "the client port is not ready: this member has not registered with the etcd leader yet"
 		}
 	}
 	return ""

@@ -100,7 +100,7 @@ func (c Config) Database() string { return c.dbPath() }
 func KeysOf(cfg Config) (map[string][]byte, int64, error) {
 	keys, rev, err := Keys(cfg.dbPath())
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, 0, fmt.Errorf("%s holds no etcd database: %w", cfg.DataDir, fs.ErrNotExist)
+		return nil, 0, fmt.Errorf("%s contains no etcd database: %w", cfg.DataDir, fs.ErrNotExist)
 	}
 	return keys, rev, err
 }

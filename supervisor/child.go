@@ -174,14 +174,14 @@ func withNoFile(n uint64, start func() error) error {
 	defer rlimitMu.Unlock()
 	var old unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &old); err != nil {
-		return fmt.Errorf("get limit of open files: %w", err)
+		return fmt.Errorf("get open file limit: %w", err)
 	}
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n, Max: max(n, old.Max)}); err != nil {
-		return fmt.Errorf("set limit of open files to %d: %w", n, err)
+		return fmt.Errorf("set open file limit to %d: %w", n, err)
 	}
 	err := start()
 	if rerr := unix.Setrlimit(unix.RLIMIT_NOFILE, &old); rerr != nil {
-		return errors.Join(err, fmt.Errorf("restore limit of open files: %w", rerr))
+		return errors.Join(err, fmt.Errorf("restore open file limit: %w", rerr))
 	}
 	return err
 }
@@ -278,7 +278,7 @@ func killGroup(leader *child, marker string) error {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	return errors.Join(append(errs, fmt.Errorf("kill process group %d: processes are left", leader.pid))...)
+	return errors.Join(append(errs, fmt.Errorf("kill process group %d: some processes are still running", leader.pid))...)
 }
 
 func groupMembers(leader *child, marker string) ([]*child, error) {

@@ -33,14 +33,14 @@ func prepareConfined(s Spec, attr *syscall.ProcAttr) (c *confineReport, path str
 	}
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
-		return nil, "", nil, fmt.Errorf("make socket pair: %w", err)
+		return nil, "", nil, fmt.Errorf("create socket pair: %w", err)
 	}
 	// The shim writes without a poller, so its end must block.
 	err = unix.SetNonblock(fds[1], false)
 	c = &confineReport{parentEnd: os.NewFile(uintptr(fds[0]), "confine:ours"), childEnd: os.NewFile(uintptr(fds[1]), "confine:theirs")}
 	if err != nil {
 		c.close()
-		return nil, "", nil, fmt.Errorf("make socket pair: %w", err)
+		return nil, "", nil, fmt.Errorf("create socket pair: %w", err)
 	}
 	attr.Files = append(attr.Files, c.childEnd.Fd()) // confine.ReportFD
 	return c, path, argv, nil
@@ -49,7 +49,7 @@ func prepareConfined(s Spec, attr *syscall.ProcAttr) (c *confineReport, path str
 // wait blocks until the shim has executed the program, and returns the sandbox state or the shim's error.
 func (c *confineReport) wait() (*confine.State, error) {
 	if err := errors.Join(c.childEnd.Close(), c.parentEnd.SetReadDeadline(time.Now().Add(confineTimeout))); err != nil {
-		return nil, fmt.Errorf("wait until it is confined: %w", err)
+		return nil, fmt.Errorf("wait for sandbox setup: %w", err)
 	}
 	state, err := confine.ReadReport(c.parentEnd)
 	return &state, err

@@ -98,33 +98,33 @@ type observation struct {
 func decideLeftover(o observation) (action, string) {
 	switch {
 	case o.recorded && !o.sameBoot:
-		return actIgnore, "the pid file is from another boot"
+		return actIgnore, "the pid file is from an earlier boot"
 	case !o.alive:
-		return actIgnore, "it has ended"
+		return actIgnore, "the process has exited"
 	case o.recorded && !o.sameStart:
-		return actIgnore, "its pid belongs to another process now"
+		return actIgnore, "the pid now belongs to another process"
 	case o.recorded && o.marker == markerAbsent:
-		return actIgnore, "it does not carry our marker"
+		return actIgnore, "the process lacks this supervisor's marker"
 	case o.recorded && o.marker == markerOther:
-		return actRefuse, "it carries another marker"
+		return actRefuse, "the process has a different marker"
 	case o.recorded && !o.sameHash:
-		return actReplace, "it was started with another configuration"
+		return actReplace, "the process was started with a different configuration"
 	case o.recorded && !o.sameArgv:
-		return actReplace, "it runs with another command line"
+		return actReplace, "the process has a different command line"
 	case o.recorded:
 		return actAdopt, "recorded in the pid file"
 	case !o.leader || o.descendant:
-		return actIgnore, "it was started by another process with our marker"
+		return actIgnore, "the process was started by another process with the same marker"
 	case o.marker == markerUnreadable && o.sameArgv && o.sameUser:
 		return actAdopt, "found by its command line"
 	case o.marker != markerSame:
-		return actIgnore, "it does not carry our marker"
+		return actIgnore, "the process lacks this supervisor's marker"
 	case !o.sameProgram:
-		return actIgnore, "it is another program, started by a child of ours"
+		return actIgnore, "the process is a different binary, started by a supervised process"
 	case !o.sameArgv:
-		return actReplace, "it runs with another command line"
+		return actReplace, "the process has a different command line"
 	case !o.sameUser:
-		return actReplace, "it runs as another user"
+		return actReplace, "the process runs as another user"
 	default:
 		return actAdopt, "found by its marker"
 	}
@@ -214,7 +214,7 @@ func recordedLeftover(s Spec, log *slog.Logger) ([]leftover, error) {
 	}
 	switch act {
 	case actIgnore:
-		log.Info("no living process behind the pid file", "pid", pf.PID, "reason", reason)
+		log.Info("the pid file is stale", "pid", pf.PID, "reason", reason)
 		return nil, nil
 	case actRefuse:
 		return nil, fmt.Errorf("process %d, recorded in %s, belongs to %q and not to %q: stop it first",
@@ -296,7 +296,7 @@ func scanLeftovers(s Spec) ([]leftover, error) {
 	if len(found) > 1 {
 		// There is no way to tell which process to adopt.
 		for i := range found {
-			found[i].action, found[i].reason = actReplace, "there is more than one"
+			found[i].action, found[i].reason = actReplace, "more than one matching process is running"
 		}
 	}
 	return found, nil

@@ -133,13 +133,13 @@ func (l *loop) advance() {
 		}
 		l.p.update(func(s *Status) { s.PID, s.Adopted, s.StartedAt = old.pid, true, old.startedAt })
 		if err := old.watch(); err != nil {
-			l.p.log.Warn("cannot watch a leftover", "pid", old.pid, "err", err)
+			l.p.log.Warn("cannot watch a leftover process", "pid", old.pid, "err", err)
 		}
 		sig := l.p.spec.ReplaceSignal
 		if l.intent == intentStop {
 			sig = l.p.spec.StopSignal
 		}
-		l.terminate(sig, fmt.Sprintf("ending leftover pid %d: %s", old.pid, old.reason))
+		l.terminate(sig, fmt.Sprintf("terminating leftover pid %d: %s", old.pid, old.reason))
 		return
 	}
 	if l.intent == intentStop {
@@ -224,12 +224,12 @@ func (l *loop) stop(sig syscall.Signal) {
 	switch {
 	case previous == intentStop:
 	case l.child != nil && previous != intentRun: // already terminating
-		l.p.setState(Stopping, "stop asked for")
+		l.p.setState(Stopping, "stop requested")
 	case l.child != nil:
-		l.terminate(sig, "stop asked for")
+		l.terminate(sig, "stop requested")
 	case l.beforeResult != nil:
 		l.cancel() // launch finishes the stop once Before returns
-		l.p.setState(Stopping, "stop asked for")
+		l.p.setState(Stopping, "stop requested")
 	default:
 		l.finish(Stopped, "stopped")
 	}
@@ -237,7 +237,7 @@ func (l *loop) stop(sig syscall.Signal) {
 
 func (l *loop) restart(c command) {
 	if l.intent == intentStop {
-		c.restarted <- errors.New("it is being stopped")
+		c.restarted <- errors.New("the process is being stopped")
 		return
 	}
 	l.waiters = append(l.waiters, c.restarted)
@@ -340,7 +340,7 @@ func (l *loop) attach(c *child, reason string) {
 	l.child, l.hungReason, l.started = c, "", true
 	if adj := l.p.spec.OOMScoreAdj; adj != nil {
 		if err := setOOMScore(c.pid, *adj); err != nil && c.isAlive() {
-			l.p.log.Warn("cannot protect the process from the OOM killer as wished", "err", err)
+			l.p.log.Warn("cannot protect the process from the OOM killer", "err", err)
 		}
 	}
 	if err := c.watch(); err != nil {
@@ -361,7 +361,7 @@ func (l *loop) handleExit(st ExitStatus) {
 	l.health.stop()
 	if l.p.spec.KillGroup {
 		if err := killGroup(c, l.p.spec.Marker); err != nil {
-			l.p.log.Warn("cannot end the rest of the process group", "err", err)
+			l.p.log.Warn("cannot kill the rest of the process group", "err", err)
 		}
 	}
 	l.tail.poll(true)
@@ -394,7 +394,7 @@ func (l *loop) handleExit(st ExitStatus) {
 func (l *loop) handleUnexpectedExit(st ExitStatus) {
 	reason := st.String()
 	if st.Signal == syscall.SIGKILL {
-		reason = "killed from outside, by an operator or by the kernel for want of memory: " + reason
+		reason = "killed externally, by an operator or the kernel's OOM killer: " + reason
 	}
 	switch {
 	case l.hungReason != "":
@@ -416,7 +416,7 @@ func (l *loop) handleFailure(reason string) {
 	l.budget, wait, exhausted = l.budget.recordFailure(l.p.spec.Restart, time.Now(), rand.Float64())
 	switch {
 	case exhausted && l.p.spec.Restart.GiveUp:
-		l.finish(Failed, fmt.Sprintf("given up, more than %d failures: %s", l.p.spec.Restart.Budget.Failures, reason))
+		l.finish(Failed, fmt.Sprintf("gave up after more than %d failures: %s", l.p.spec.Restart.Budget.Failures, reason))
 		return
 	case exhausted:
 		l.p.setState(Failed, fmt.Sprintf("more than %d failures, next attempt in %v: %s",

@@ -127,7 +127,7 @@ func (p *Process) StopBy(ctx context.Context, sig syscall.Signal) error {
 	select {
 	case <-l.done:
 	case <-ctx.Done():
-		return fmt.Errorf("stop %s: it is still %s: %w", p.spec.Name, p.Status().State, ctx.Err())
+		return fmt.Errorf("stop %s: the process is still %s: %w", p.spec.Name, p.Status().State, ctx.Err())
 	}
 	if p.Status().State == Failed { // it exited on its own just before
 		p.setState(Stopped, "stopped")
@@ -332,7 +332,7 @@ func (p *Process) unlockLifecycle() { <-p.lifecycle }
 // process exits.
 func acquireLockFile(s Spec) (*os.File, error) {
 	if err := os.MkdirAll(s.RunDir, 0o755); err != nil {
-		return nil, fmt.Errorf("make run directory: %w", err)
+		return nil, fmt.Errorf("create run directory: %w", err)
 	}
 	f, err := os.OpenFile(s.file(".lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

@@ -102,7 +102,7 @@ func (t *tail) copyToRotated(from, to int64) error {
 	_, err = io.Copy(dst, io.NewSectionReader(t.f, from, to-from))
 	if err := errors.Join(err, dst.Close()); err != nil {
 		if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
-			t.log.Warn("disk full: old output is dropped", "file", t.rotatedPath(1), "err", err)
+			t.log.Warn("disk full: old log output is discarded", "file", t.rotatedPath(1), "err", err)
 			return nil
 		}
 		return fmt.Errorf("copy to old log file: %w", err)

@@ -176,12 +176,12 @@ func (s Spec) withDefaults() (Spec, error) {
 		check(ok && k != "" && !strings.Contains(e, "\x00"), "environment entry %q is not KEY=value", k)
 	}
 	for _, a := range s.Args {
-		check(!strings.Contains(a, "\x00"), "argument %q holds a NUL byte", a)
+		check(!strings.Contains(a, "\x00"), "argument %q contains a NUL byte", a)
 	}
 	check(s.LogMax == 0 || s.LogMax >= minLogMax, "log maximum %d is below %d bytes", s.LogMax, minLogMax)
 	check(s.LogKeep >= 0, "number of kept logs %d is negative", s.LogKeep)
 	if s.OOMScoreAdj != nil {
-		check(*s.OOMScoreAdj >= -1000 && *s.OOMScoreAdj <= 1000, "OOM score adjustment %d is not within -1000 and 1000", *s.OOMScoreAdj)
+		check(*s.OOMScoreAdj >= -1000 && *s.OOMScoreAdj <= 1000, "OOM score adjustment %d is not between -1000 and 1000", *s.OOMScoreAdj)
 	}
 	check(s.Grace >= 0 && s.HealthEvery >= 0 && s.HealthTimeout >= 0 && s.HealthGrace >= 0 && s.HealthFailures >= 0,
 		"grace and health settings must not be negative")
@@ -189,7 +189,7 @@ func (s Spec) withDefaults() (Spec, error) {
 	check(r.MinBackoff >= 0 && r.MaxBackoff >= 0 && r.Budget.Failures >= 0 && r.Budget.HalfLife >= 0,
 		"restart policy must not be negative")
 	s.setDefaults()
-	check(r.MinBackoff <= r.MaxBackoff, "smallest back-off %v is above the largest %v", r.MinBackoff, r.MaxBackoff)
+	check(r.MinBackoff <= r.MaxBackoff, "minimum back-off %v is above the maximum %v", r.MinBackoff, r.MaxBackoff)
 	if err := errors.Join(errs...); err != nil {
 		return s, fmt.Errorf("check process %q: %w", s.Name, err)
 	}

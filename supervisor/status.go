@@ -106,7 +106,7 @@ func (e ExitStatus) String() string {
 	var b strings.Builder
 	switch {
 	case !e.Known:
-		b.WriteString("ended, exit status unknown (it was adopted)")
+		b.WriteString("exited, exit status unknown (adopted process)")
 	case e.Signal != 0:
 		fmt.Fprintf(&b, "killed by %s", unix.SignalName(e.Signal))
 		if e.Core {

@@ -62,7 +62,7 @@ type tailPos struct {
 // openOutput opens LogFile for appending, as the child's output. The child's user owns it, so that the child can reopen it as /dev/stderr.
 func openOutput(s Spec) (*os.File, error) {
 	if err := os.MkdirAll(filepath.Dir(s.LogFile), 0o755); err != nil {
-		return nil, fmt.Errorf("make directory of log file: %w", err)
+		return nil, fmt.Errorf("create log directory: %w", err)
 	}
 	f, err := os.OpenFile(s.LogFile, os.O_WRONLY|os.O_APPEND|os.O_CREATE|syscall.O_NOFOLLOW, 0o640)
 	if err != nil {
@@ -328,7 +328,7 @@ func (t *tail) close() {
 		return
 	}
 	if err := t.save(); err != nil {
-		t.log.Warn("cannot save how far the output has been read", "err", err)
+		t.log.Warn("cannot save the log read position", "err", err)
 	}
 	_ = t.f.Close()
 	t.f = nil

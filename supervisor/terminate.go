@@ -24,7 +24,7 @@ func Terminate(ctx context.Context, pid int, sig syscall.Signal, timeout time.Du
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("process %d did not end within %s", pid, timeout)
+			return fmt.Errorf("process %d did not exit within %s", pid, timeout)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

@@ -15,7 +15,7 @@ func ClockSynchronised(ctx context.Context) (bool, error) {
 	}
 	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
 	if err != nil {
-		return false, fmt.Errorf("connect to the system's bus: %w", err)
+		return false, fmt.Errorf("connect to the system bus: %w", err)
 	}
 	defer func() { _ = conn.Close() }() // read-only
 	var synced bool
@@ -23,7 +23,7 @@ func ClockSynchronised(ctx context.Context) (bool, error) {
 	err = timedate.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0,
 		"org.freedesktop.timedate1", "NTPSynchronized").Store(&synced)
 	if err != nil {
-		return false, fmt.Errorf("ask systemd-timedated: %w", err)
+		return false, fmt.Errorf("query systemd-timedated: %w", err)
 	}
 	return synced, nil
 }

@@ -41,8 +41,7 @@ var (
 func FirewallUnitText(binPath, policyPath string) (unit, dropIn []byte, err error) {
 	for _, path := range []string{binPath, policyPath} {
 		if !safePathPattern.MatchString(path) || filepath.Clean(path) != path {
-			return nil, nil, fmt.Errorf("path %q cannot stand in a unit file: "+
-				"use an absolute path of letters, digits and . _ + -", path)
+			return nil, nil, fmt.Errorf("path %q cannot be used in a unit file: use an absolute path of letters, digits and . _ + -", path)
 		}
 	}
 	data := struct{ Binary, Policy string }{binPath, policyPath}

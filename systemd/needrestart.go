@@ -43,7 +43,7 @@ func writeNeedrestartConfig(path string) error {
 		err = fsx.WriteFile(path, []byte(needrestartConfig), 0o644, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if err != nil {
-		return fmt.Errorf("keep needrestart away: %w", err)
+		return fmt.Errorf("write needrestart exclusions: %w", err)
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func LetNeedrestart() error { return removeNeedrestartConfig(NeedrestartPath) }
 
 func removeNeedrestartConfig(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("let needrestart do its work: %w", err)
+		return fmt.Errorf("remove needrestart exclusions: %w", err)
 	}
 	// These fail harmlessly if needrestart has its own files in the directories.
 	_ = os.Remove(filepath.Dir(path))

@@ -29,7 +29,7 @@ func unstartableReason(path string, v sandboxSettings) string {
 	case v.privateTmp && (isWithin(path, "/tmp") || isWithin(path, "/var/tmp")), hidesHome && Hidden(path):
 		return "the unit cannot see"
 	case errors.Is(err, fs.ErrNotExist):
-		return "is not there"
+		return "does not exist"
 	case Passing(path):
 		return "the next boot removes"
 	}

@@ -69,7 +69,7 @@ func Quiesce(ctx context.Context, statePath string, patterns ...string) ([]UnitC
 		return quiesce(ctx, conn, changes)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("quiesce the distribution's units: %w", err)
+		return nil, fmt.Errorf("stop and disable the distribution's units: %w", err)
 	}
 	return changes, nil
 }

@@ -71,7 +71,7 @@ func (u Unit) templateData() (unitTemplateData, error) {
 	}
 	for _, d := range slices.Concat(dirs, u.Data) {
 		if !filepath.IsAbs(d) || strings.ContainsAny(d, "\x00\n\r") {
-			return v, fmt.Errorf("directory %q cannot stand in a unit file: use another name", d)
+			return v, fmt.Errorf("directory %q cannot be used in a unit file: use another name", d)
 		}
 	}
 	for _, d := range u.Data {

@@ -24,7 +24,7 @@ func SocketPorts(ctx context.Context, unit string) ([]uint16, error) {
 		}
 		listen, err := conn.GetUnitTypePropertyContext(ctx, unit, "Socket", "Listen")
 		if err != nil {
-			return fmt.Errorf("read what %s listens on: %w", unit, err)
+			return fmt.Errorf("read the listen addresses of %s: %w", unit, err)
 		}
 		ports = listenPorts(listen.Value.Value())
 		return nil

@@ -45,8 +45,8 @@ func Available() bool {
 // UnitText renders the unit file. The binary's path must be absolute, clean, and made of letters, digits and "/._+-".
 func UnitText(u Unit) ([]byte, error) {
 	if !safePathPattern.MatchString(u.Binary) || filepath.Clean(u.Binary) != u.Binary {
-		return nil, fmt.Errorf("path of the pgha binary %q cannot stand in a unit file: "+
-			"move it to an absolute path of letters, digits and . _ + -, as /usr/local/bin/pgha", u.Binary)
+		return nil, fmt.Errorf("path of the pgha binary %q cannot be used in a unit file: move it to an absolute path of letters, "+
+			"digits and . _ + -, such as /usr/local/bin/pgha", u.Binary)
 	}
 	v, err := u.templateData()
 	if err != nil {

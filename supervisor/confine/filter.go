@@ -122,7 +122,7 @@ func assemble(p Policy) ([]bpf.RawInstruction, error) {
 // loadFilter installs the filter on the current thread, which later calls exec.
 func loadFilter(p Policy) error {
 	if !seccomp.Supported() {
-		return unsupportedError{"this kernel has none"}
+		return unsupportedError{"not supported by this kernel"}
 	}
 	raw, err := assemble(p)
 	if err != nil {

@@ -15,7 +15,7 @@ var writableDevices = []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/rand
 // restrictFiles limits file access to the system paths and the directories of p, and blocks signals to processes outside the sandbox.
 func restrictFiles(p Policy) error {
 	if abi, err := ll.LandlockGetABIVersion(); err != nil || abi < 1 {
-		return unsupportedError{fmt.Sprintf("this kernel has none, does not use it, or a container forbids it (%v)", err)}
+		return unsupportedError{fmt.Sprintf("not supported by this kernel, disabled, or blocked by a container (%v)", err)}
 	}
 	err := landlock.V5.BestEffort().RestrictPaths(
 		landlock.RODirs(append(append([]string{}, systemDirs...), p.Read...)...).IgnoreIfMissing(),

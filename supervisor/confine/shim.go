@@ -124,7 +124,7 @@ func dropBoundingSet(Policy) error {
 		}
 		err = unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0)
 		if errors.Is(err, unix.EPERM) {
-			return unsupportedError{"this process may not change it (CAP_SETPCAP)"}
+			return unsupportedError{"this process lacks the required capability (CAP_SETPCAP)"}
 		}
 		if err != nil {
 			return err

@@ -66,15 +66,16 @@ func Observe(pid int, recorded *State) (State, error) {
 	}
 	var s State
 	if recorded == nil && !seen["bounding set"] {
-		return State{Level: None, Missing: []string{"it was started by a pgha that did not confine it, or with that turned off: its next start does"}}, nil
+		return State{Level: None, Missing: []string{"the process was started by an older pgha or with sandboxing off: " +
+			"the sandbox applies from its next start"}}, nil
 	}
 	if recorded == nil {
-		recorded = &State{Layers: slices.Sorted(maps.Keys(seen)), Missing: []string{"whether there is more is not recorded"}}
+		recorded = &State{Layers: slices.Sorted(maps.Keys(seen)), Missing: []string{"other sandbox layers are not recorded"}}
 	}
 	s.Missing = slices.Clone(recorded.Missing)
 	for _, l := range recorded.Layers {
 		if active, visible := seen[l]; visible && !active {
-			s.Missing = append(s.Missing, l+": the kernel shows that it is not in force")
+			s.Missing = append(s.Missing, l+": not active according to the kernel")
 			continue
 		}
 		s.Layers = append(s.Layers, l)
@@ -94,9 +95,9 @@ func ReadReport(r io.Reader) (State, error) {
 		case errors.Is(err, io.EOF) && received:
 			return s, nil
 		case errors.Is(err, io.EOF):
-			return s, errors.New("it ended before it was confined")
+			return s, errors.New("the process exited before it was sandboxed")
 		case err != nil:
-			return s, fmt.Errorf("wait until it is confined: %w", err)
+			return s, fmt.Errorf("wait for sandbox setup: %w", err)
 		case o.Error != "":
 			return s, errors.New(o.Error)
 		}

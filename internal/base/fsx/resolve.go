@@ -135,7 +135,8 @@ func (w *walk) readLink(name string) (string, error) {
 	}
 	if user.restricted() {
 		if w.user.restricted() && w.user != user {
-			return "", fmt.Errorf("the path has links of uid %d and uid %d, and %w: remove the link %s", w.user, user, ErrUnsafePath, name)
+			return "", fmt.Errorf("the path has links owned by uid %d and uid %d, and %w: remove the link %s",
+				w.user, user, ErrUnsafePath, name)
 		}
 		w.user = user
 	}
@@ -154,8 +155,8 @@ func (w *walk) check() error {
 	if err := unix.Fstatat(w.dir, "", &st, unix.AT_EMPTY_PATH); err != nil || ChosenBy(st.Uid) == w.user {
 		return err
 	}
-	return fmt.Errorf("a link or path of uid %d leads to a directory of uid %d, and %w: "+
-		"remove the link or, if it is intended, give the directory to uid %[1]d", w.user, st.Uid, ErrUnsafePath)
+	return fmt.Errorf("a link or path controlled by uid %d leads to a directory owned by uid %d, and %w: remove the link or, "+
+		"if it is intended, chown the directory to uid %[1]d", w.user, st.Uid, ErrUnsafePath)
 }
 
 func openAt(dir int, name string, flags int) (int, error) {

@@ -115,11 +115,12 @@ func singleAddress(addrs []hostAddr, candidate func(hostAddr) bool) (netip.Addr,
 	}
 	switch len(found) {
 	case 0:
-		return netip.Addr{}, errors.New("this host has no address that others can reach: configure the network, or name the address")
+		return netip.Addr{}, errors.New("this host has no address that other nodes can reach: configure the network, " +
+			"or specify the address")
 	case 1:
 		return found[0], nil
 	}
-	return netip.Addr{}, fmt.Errorf("this host has several addresses (%s): name the one that the other nodes can reach",
+	return netip.Addr{}, fmt.Errorf("this host has several addresses (%s): specify the one that the other nodes can reach",
 		strings.Join(texts, ", "))
 }
 

@@ -30,7 +30,7 @@ var packageMajorRE = regexp.MustCompile(`\bpostgresql(?:-[a-z][a-z0-9+.]*)*-(\d+
 func InstalledHeld(ctx context.Context, major int) ([]string, error) {
 	out, err := exec.CommandContext(ctx, "dpkg-query", "-W", "-f", "${db:Status-Abbrev} ${Package}\n").Output()
 	if err != nil {
-		return nil, fmt.Errorf("ask dpkg what is installed: %w", err)
+		return nil, fmt.Errorf("list installed packages with dpkg: %w", err)
 	}
 	var names []string
 	for line := range strings.Lines(string(out)) {
@@ -110,7 +110,7 @@ func MarkManual(ctx context.Context, names []string, out io.Writer) error {
 	cmd := exec.CommandContext(ctx, "apt-mark", append([]string{"manual", "--"}, names...)...)
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("mark %s as wanted: %w", strings.Join(names, " "), err)
+		return fmt.Errorf("mark %s as manually installed: %w", strings.Join(names, " "), err)
 	}
 	return nil
 }

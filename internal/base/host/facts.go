@@ -126,15 +126,15 @@ func lookupNSS(name string) ([]string, error) {
 	defer cancel()
 	entry, err := exec.CommandContext(ctx, "getent", "passwd", name).Output()
 	if err != nil {
-		return nil, fmt.Errorf("ask for user %q: %w", name, err)
+		return nil, fmt.Errorf("look up user %q: %w", name, err)
 	}
 	f := strings.Split(string(entry), ":")
 	if len(f) < 4 || f[0] != name {
-		return nil, fmt.Errorf("ask for user %q: the answer is %q", name, entry)
+		return nil, fmt.Errorf("look up user %q: unexpected output %q", name, entry)
 	}
 	groups, err := exec.CommandContext(ctx, "id", "-G", name).Output()
 	if err != nil {
-		return nil, fmt.Errorf("ask for groups of user %q: %w", name, err)
+		return nil, fmt.Errorf("look up groups of user %q: %w", name, err)
 	}
 	return append(f[2:4:4], strings.Fields(string(groups))...), nil
 }

@@ -84,11 +84,11 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 		return fmt.Errorf("write PostgreSQL package settings: %w", err)
 	}
 	if err := i.policy.install(); err != nil {
-		return fmt.Errorf("keep services from starting: %w", err)
+		return fmt.Errorf("prevent services from starting: %w", err)
 	}
 	defer func() {
 		if rerr := i.policy.restore(); rerr != nil {
-			err = errors.Join(err, fmt.Errorf("let services start again: %w", rerr))
+			err = errors.Join(err, fmt.Errorf("allow services to start again: %w", rerr))
 		}
 	}()
 	holds, err := listHolds(ctx)
@@ -132,7 +132,8 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 	if err != nil {
 		err = errors.Join(err, updateErr)
 		if noMirrorRE.MatchString(err.Error()) {
-			return fmt.Errorf("install %s: no mirror answers: this host needs a way out (a NAT gateway, or a proxy in apt's settings), a mirror that it reaches, or an image that has these packages: %w", joinNames(pkgs), err)
+			return fmt.Errorf("install %s: no mirror answers: this host needs outbound access (a NAT gateway or an apt proxy), "+
+				"a reachable mirror, or an image that includes these packages: %w", joinNames(pkgs), err)
 		}
 		return fmt.Errorf("install %s: %w", joinNames(pkgs), err)
 	}
@@ -145,7 +146,7 @@ const allowHeld = "--allow-change-held-packages"
 func listHolds(ctx context.Context) ([]string, error) {
 	list, err := exec.CommandContext(ctx, "apt-mark", "showhold").Output()
 	if err != nil {
-		return nil, fmt.Errorf("ask apt which packages are on hold: %w", err)
+		return nil, fmt.Errorf("list held apt packages: %w", err)
 	}
 	return strings.Fields(string(list)), nil
 }
@@ -170,7 +171,7 @@ func finishInterrupted(ctx context.Context, apt string, out io.Writer, options [
 	}
 	list, lerr := exec.CommandContext(ctx, "dpkg-query", "--show", "--showformat", "${db:Status-Abbrev} ${binary:Package}\n").Output()
 	if lerr != nil {
-		return errors.Join(err, fmt.Errorf("look for packages that are torn: %w", lerr))
+		return errors.Join(err, fmt.Errorf("list half-installed packages: %w", lerr))
 	}
 	broken := needsReinstallRE.FindAllSubmatch(list, -1)
 	if len(broken) == 0 {

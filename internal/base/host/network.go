@@ -40,12 +40,12 @@ func TCPStallCount() (uint64, error) {
 	} {
 		data, err := os.ReadFile("/proc/thread-self/net/" + table)
 		if err != nil {
-			return 0, fmt.Errorf("read the kernel's counters of TCP: %w", err)
+			return 0, fmt.Errorf("read the kernel's TCP counters: %w", err)
 		}
 		for column, sign := range columns {
 			v, err := parseCounter(string(data), column)
 			if err != nil {
-				return 0, fmt.Errorf("read the kernel's counters of TCP: %w", err)
+				return 0, fmt.Errorf("read the kernel's TCP counters: %w", err)
 			}
 			n += sign * v
 		}
@@ -64,5 +64,5 @@ func parseCounter(table, name string) (uint64, error) {
 			}
 		}
 	}
-	return 0, fmt.Errorf("there is no %s", name)
+	return 0, fmt.Errorf("counter %s not found", name)
 }

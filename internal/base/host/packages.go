@@ -46,18 +46,18 @@ func MissingPackages(role string) []Package {
 	}
 	if patroni, err := findBinary("patroni"); err != nil {
 		missing = append(missing,
-			Package{Name: "patroni", Purpose: "runs PostgreSQL and follows the cluster's leader"},
-			Package{Name: "python3-etcd", Purpose: "Patroni's way to etcd"},
+			Package{Name: "patroni", Purpose: "manages PostgreSQL and its replication"},
+			Package{Name: "python3-etcd", Purpose: "Patroni's etcd client"},
 			Package{Name: "python3-idna", Purpose: "verifies etcd's certificate"})
 	} else if !hasEtcdClient(patroni) {
-		missing = append(missing, Package{Name: "python3-etcd", Purpose: "Patroni's way to etcd"},
+		missing = append(missing, Package{Name: "python3-etcd", Purpose: "Patroni's etcd client"},
 			Package{Name: "python3-idna", Purpose: "verifies etcd's certificate"})
 	}
 	if _, err := findBinary("haproxy"); err != nil {
-		missing = append(missing, Package{Name: "haproxy", Purpose: "leads connections to the primary"})
+		missing = append(missing, Package{Name: "haproxy", Purpose: "routes connections to the primary"})
 	}
 	if NeedsLegacyZones() {
-		missing = append(missing, Package{Name: LegacyZonesPackage, Purpose: "old names of time zones", Optional: true})
+		missing = append(missing, Package{Name: LegacyZonesPackage, Purpose: "legacy time zone names", Optional: true})
 	}
 	return missing
 }
@@ -113,7 +113,7 @@ func findBinary(name string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("find program %s: %w", name, err)
+	return "", fmt.Errorf("find binary %s: %w", name, err)
 }
 
 // PG is an installed PostgreSQL.
@@ -132,7 +132,7 @@ func postgresBinDirs(usr string) ([]PG, error) {
 	for _, layout := range []string{"lib/postgresql/*/bin/postgres", "pgsql-*/bin/postgres"} {
 		paths, err := filepath.Glob(filepath.Join(usr, layout))
 		if err != nil {
-			return nil, fmt.Errorf("look for PostgreSQL: %w", err)
+			return nil, fmt.Errorf("find PostgreSQL: %w", err)
 		}
 		for _, path := range paths {
 			bin := filepath.Dir(path)

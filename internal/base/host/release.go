@@ -76,7 +76,7 @@ func removeSources(apt string, keep []PG) error {
 		sources, pins := sourceFiles(apt, d.postgres)
 		for _, path := range []string{sources, pins} {
 			if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				errs = append(errs, fmt.Errorf("have apt forget Debian %d: %w", d.version, err))
+				errs = append(errs, fmt.Errorf("remove the apt source for Debian %d: %w", d.version, err))
 			}
 		}
 	}
@@ -105,17 +105,18 @@ func addOlderReleases(ctx context.Context, names []string, out io.Writer) (added
 			return added, err
 		}
 		sources, pins := sourceFiles("/etc/apt", major)
-		fmt.Fprintf(out, "PostgreSQL %d is of Debian %d: %s has apt find it there\n", major, d.version, sources)
+		fmt.Fprintf(out, "PostgreSQL %d comes from Debian %d: adding the apt source %s\n", major, d.version, sources)
 		for path, text := range map[string]string{sources: renderSources(list, d), pins: renderPins(d)} {
 			if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-				return added, fmt.Errorf("tell apt of Debian %d: %w", d.version, err)
+				return added, fmt.Errorf("add the apt source for Debian %d: %w", d.version, err)
 			}
 			if err := fsx.WriteFile(path, []byte(text), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
-				return added, fmt.Errorf("tell apt of Debian %d: %w", d.version, err)
+				return added, fmt.Errorf("add the apt source for Debian %d: %w", d.version, err)
 			}
 		}
 		if _, err := indexTargets(ctx); err != nil { // invalid sources would break apt entirely
-			return added, errors.Join(fmt.Errorf("tell apt of Debian %d: %w", d.version, err), os.Remove(sources), os.Remove(pins))
+			return added, errors.Join(fmt.Errorf("add the apt source for Debian %d: %w", d.version, err),
+				os.Remove(sources), os.Remove(pins))
 		}
 		added = true
 	}
@@ -128,7 +129,7 @@ func indexTargets(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT) $(SIGNED_BY)",
 		"Identifier: Packages", "Origin: Debian").Output()
 	if err != nil {
-		return "", fmt.Errorf("ask apt for its sources: %w", err)
+		return "", fmt.Errorf("list apt sources: %w", err)
 	}
 	return string(out), nil
 }

@@ -13,7 +13,7 @@ import (
 func RemovePackages(ctx context.Context, names []string, out io.Writer) error {
 	apt, err := exec.LookPath("apt-get")
 	if err != nil {
-		return fmt.Errorf("remove %s: this host has no apt-get: remove them yourself", strings.Join(names, " "))
+		return fmt.Errorf("remove %s: this host has no apt-get: remove the packages manually", strings.Join(names, " "))
 	}
 	if err := runApt(ctx, apt, out, "remove", append([]string{"--yes", allowHeld, "--"}, names...)...); err != nil {
 		return err

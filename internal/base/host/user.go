@@ -24,5 +24,5 @@ func EnsureUser(ctx context.Context, name string) error {
 	if _, _, _, lookupErr := LookupUser(name); lookupErr == nil {
 		return nil // created concurrently
 	}
-	return fmt.Errorf("make user %s: %w: %s", name, err, strings.TrimSpace(string(out)))
+	return fmt.Errorf("create user %s: %w: %s", name, err, strings.TrimSpace(string(out)))
 }

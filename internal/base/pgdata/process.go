@@ -25,7 +25,7 @@ func StatDir(path string) (Dir, error) {
 	d := Dir{path: filepath.Clean(path)}
 	err := unix.Stat(path, &d.stat)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return Dir{}, fmt.Errorf("look at data directory %s: %w", path, err)
+		return Dir{}, fmt.Errorf("stat data directory %s: %w", path, err)
 	}
 	d.exists = err == nil
 	return d, nil
@@ -57,7 +57,7 @@ func (d Dir) IsCwdOf(pid int) (bool, error) {
 		}
 	}
 	if err != nil {
-		return false, fmt.Errorf("see where process %d works: %w", pid, err)
+		return false, fmt.Errorf("read working directory of process %d: %w", pid, err)
 	}
 	if d.exists && cwd.Dev == d.stat.Dev && cwd.Ino == d.stat.Ino {
 		return true, nil
@@ -68,7 +68,7 @@ func (d Dir) IsCwdOf(pid int) (bool, error) {
 	var target string
 	err = procstat.Inspect(pid, func() (err error) { target, err = os.Readlink(link); return err })
 	if err != nil && !IsProcessGone(err) {
-		return false, fmt.Errorf("see where process %d works: %w", pid, err)
+		return false, fmt.Errorf("read working directory of process %d: %w", pid, err)
 	}
 	return target == d.path+" (deleted)", nil
 }

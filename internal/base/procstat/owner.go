@@ -12,7 +12,7 @@ import (
 )
 
 // ErrHidden means that even its own user cannot inspect a process, because it has capabilities or made itself non-dumpable.
-var ErrHidden = errors.New("hidden from its own user")
+var ErrHidden = errors.New("not even the owner of the process can inspect it")
 
 // Inspect calls f, which reads files under /proc/PID that need ptrace access. The process's own user has that access, but root
 // without CAP_SYS_PTRACE does not. So if f fails with fs.ErrPermission, Inspect retries it with that user's file system IDs. Only

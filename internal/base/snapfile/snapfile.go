@@ -36,7 +36,7 @@ const (
 func Write(path string, meta any, write func(io.Writer) error) (err error) {
 	line, err := json.Marshal(meta)
 	if err != nil {
-		return fmt.Errorf("encode description: %w", err)
+		return fmt.Errorf("encode snapshot metadata: %w", err)
 	}
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".tmp-*") // mode 0600
@@ -65,7 +65,7 @@ func Write(path string, meta any, write func(io.Writer) error) (err error) {
 	}
 	// Unlike a rename, a link never replaces a file.
 	if err := os.Link(f.Name(), path); err != nil {
-		return fmt.Errorf("put %s in place: %w", path, err)
+		return fmt.Errorf("create %s: %w", path, err)
 	}
 	return fsx.SyncDir(dir)
 }
@@ -115,13 +115,13 @@ func readVerified(path string, meta any, read func(io.Reader) error) (err error)
 	defer func() { err = errors.Join(err, f.Close()) }()
 	head := make([]byte, bodyOffset)
 	if _, err := io.ReadFull(f, head); err != nil || !bytes.HasPrefix(head, []byte(magic)) {
-		return corruptError(path, "it is no snapshot of pgha")
+		return corruptError(path, "the file is not a pgha snapshot")
 	}
 	sum := sha256.New()
 	in := bufio.NewReaderSize(f, maxMeta)
 	line, err := in.ReadSlice('\n')
 	if err != nil {
-		return corruptError(path, "it is cut off")
+		return corruptError(path, "the file is truncated")
 	}
 	line = bytes.Clone(line)
 	sum.Write(line)
@@ -129,7 +129,7 @@ func readVerified(path string, meta any, read func(io.Reader) error) (err error)
 		return err
 	}
 	if want := string(head[hashOffset : bodyOffset-1]); hex.EncodeToString(sum.Sum(nil)) != want {
-		return corruptError(path, "its content does not fit its hash")
+		return corruptError(path, "the content does not match its checksum")
 	}
 	if err := json.Unmarshal(line, meta); err != nil {
 		return corruptError(path, err)

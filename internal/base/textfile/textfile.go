@@ -33,7 +33,7 @@ func Read(path string) (string, error) {
 		return "", fmt.Errorf("read %s: %w", path, err)
 	}
 	if len(data) > MaxSize {
-		return "", fmt.Errorf("%s has more than %d MB: this is another file", path, MaxSize>>20)
+		return "", fmt.Errorf("%s is larger than %d MB: check that this is the right file", path, MaxSize>>20)
 	}
 	text, err := Decode(data)
 	if err != nil {
@@ -48,13 +48,13 @@ func Decode(data []byte) (string, error) {
 	if len(data) >= 2 && (binary.BigEndian.Uint16(data) == 0xfeff || binary.LittleEndian.Uint16(data) == 0xfeff) {
 		decoded, err := unicode.UTF16(unicode.BigEndian, unicode.ExpectBOM).NewDecoder().Bytes(data)
 		if err != nil || len(data)%2 != 0 {
-			return "", errors.New("is damaged UTF-16: save it as UTF-8")
+			return "", errors.New("contains invalid UTF-16: save it as UTF-8")
 		}
 		data = decoded
 	}
 	data = bytes.TrimPrefix(data, []byte("\ufeff"))
 	if bytes.IndexByte(data, 0) >= 0 {
-		return "", errors.New("is no text, or saved as UTF-16: save it as UTF-8")
+		return "", errors.New("is not a text file, or is encoded as UTF-16: save it as UTF-8")
 	}
 	if !utf8.Valid(data) {
 		line := 1
@@ -65,7 +65,7 @@ func Decode(data []byte) (string, error) {
 			}
 			rest = after
 		}
-		return "", fmt.Errorf("is not saved as UTF-8: see the letters of line %d, and save it again", line)
+		return "", fmt.Errorf("is not valid UTF-8: check the characters in line %d, and save it as UTF-8", line)
 	}
 	return strings.ReplaceAll(string(data), "\r\n", "\n"), nil
 }

@@ -79,11 +79,11 @@ func (h detector) advice(o Other) string {
 			add("netfilter-persistent save")
 		}
 	case nameService:
-		add("Nothing has to be done: pgha puts its tables back at once, and while it is down its unit %s keeps its ports shut.", "pgha-firewall.service")
-		add("To spare the gap, let the file replace its own table alone, as here the one that Debian's has:")
+		add("No action is needed: pgha restores its tables immediately, and while pgha is down, %s keeps its ports blocked.", "pgha-firewall.service")
+		add("To avoid the brief gap, make the file replace only its own table. For Debian's default file:")
 		add(`sed -i 's/^flush ruleset$/add table inet filter; delete table inet filter/' /etc/nftables.conf`)
 	case nameDocker:
-		add("Publish ports of containers on 127.0.0.1, or keep strangers out in docker's own chain, as here from port 8080:")
+		add("Publish container ports on 127.0.0.1, or restrict access in Docker's own chain. For example, for port 8080:")
 		add("iptables -I DOCKER-USER -p tcp -m conntrack --ctorigdstport 8080 ! -s 10.0.0.0/8 -j DROP")
 	case nameLegacy:
 		add("iptables-legacy -S; ip6tables-legacy -S")
@@ -110,7 +110,7 @@ func (h detector) tableAdvice(o Other, grants []grant) []string {
 		}
 	}
 	if len(lines) > 0 {
-		lines = append(lines, "And put the same rules into the file that the table is loaded from.")
+		lines = append(lines, "Also add these rules to the file that the table is loaded from.")
 	}
 	return lines
 }

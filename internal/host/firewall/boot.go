@@ -24,7 +24,7 @@ func CompileBoot(p Policy) (Ruleset, error) {
 func (f *Firewall) ApplyBoot(ctx context.Context, p Policy) (written bool, err error) {
 	r, err := CompileBoot(p)
 	if err != nil {
-		return false, fmt.Errorf("compile firewall policy for the boot: %w", err)
+		return false, fmt.Errorf("compile boot-time firewall policy: %w", err)
 	}
 	if r.IsOff() {
 		return false, nil
@@ -40,9 +40,9 @@ func (f *Firewall) ApplyBoot(ctx context.Context, p Policy) (written bool, err e
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("write firewall table for the boot: %w", err)
+		return false, fmt.Errorf("write boot-time firewall table: %w", err)
 	}
 	f.applied = &r
-	f.log.Info("firewall table written: this node is shut until pgha is up", "mode", p.Mode)
+	f.log.Info("firewall table written: this node's ports are blocked until pgha is up", "mode", p.Mode)
 	return true, nil
 }

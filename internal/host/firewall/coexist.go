@@ -63,7 +63,8 @@ func identifyOthers(found foreignRuleset, p Policy, localAddr netip.Addr, root s
 	}
 	for _, c := range found.chains {
 		if strings.HasPrefix(c.name, "DOCKER") {
-			add(Other{Name: "docker", Description: "docker publishes ports of containers: packets to these are forwarded, and pgha's firewall looks at those to this host alone"})
+			add(Other{Name: "docker", Description: "docker publishes container ports: that traffic is forwarded, " +
+				"and pgha's firewall only filters traffic to the host itself"})
 		}
 		if !c.base {
 			continue
@@ -165,12 +166,12 @@ func (h detector) describe(name string, c foreignChain) string {
 	case nameFirewalld:
 		return "firewalld is active: packets have to pass its zones as well"
 	case namePersistent:
-		return "iptables-persistent loads rules of iptables at boot: packets have to pass these as well"
+		return "iptables-persistent loads iptables rules at boot: packets have to pass these as well"
 	}
 	if c.defaultDrop {
-		return fmt.Sprintf("the chain %s of the table %s drops what it does not accept", c.name, c.table)
+		return fmt.Sprintf("chain %s in table %s drops packets by default", c.name, c.table)
 	}
-	return fmt.Sprintf("the chain %s of the table %s has rules that drop packets to pgha's ports", c.name, c.table)
+	return fmt.Sprintf("chain %s in table %s has rules that drop packets to pgha's ports", c.name, c.table)
 }
 
 var flushRulesetPattern = regexp.MustCompile(`(?m)^\s*flush\s+ruleset\s*(;|#|$)`)
@@ -182,7 +183,8 @@ func (h detector) detectFromFiles(add func(Other)) error {
 		return err
 	}
 	if isUnitEnabled(h.root, nameService) && flushRulesetPattern.MatchString(conf) {
-		add(Other{Name: nameService, Description: "/etc/nftables.conf has \"flush ruleset\": each start, reload and stop of nftables.service removes all tables, pgha's too"})
+		add(Other{Name: nameService, Description: "/etc/nftables.conf has \"flush ruleset\": each start, " +
+			"reload and stop of nftables.service removes all tables, including pgha's"})
 	}
 	ufw, err := h.readFile("etc/ufw/ufw.conf")
 	if err != nil {
@@ -193,10 +195,11 @@ func (h detector) detectFromFiles(add func(Other)) error {
 		return err
 	}
 	if strings.Contains("\n"+ufw, "\nENABLED=yes") && isUnitEnabled(h.root, "ufw.service") {
-		add(Other{Name: nameUFW, Description: "ufw is switched on, but its chains are not in nf_tables now: it comes back at the next boot, or uses iptables-legacy"})
+		add(Other{Name: nameUFW, Description: "ufw is enabled, but its chains are not in nf_tables: " +
+			"it either loads them at the next boot or uses iptables-legacy"})
 	}
 	if h.persistent {
-		add(Other{Name: namePersistent, Description: "iptables-persistent loads rules of iptables at boot"})
+		add(Other{Name: namePersistent, Description: "iptables-persistent loads iptables rules at boot"})
 	}
 	if strings.TrimSpace(legacy) != "" {
 		add(Other{Name: nameLegacy,

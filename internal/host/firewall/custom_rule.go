@@ -78,12 +78,12 @@ func parseCustomRule(s string) (CustomRule, error) {
 	e.Comment = strings.TrimSpace(comment)
 	words := strings.Fields(s)
 	if len(words) < 2 {
-		return e, fmt.Errorf("is not complete: write it as %q", customRuleExample)
+		return e, fmt.Errorf("the rule is incomplete: use a form such as %q", customRuleExample)
 	}
 	e.Action = words[0]
 	proto, ports, ok := strings.Cut(words[1], "/")
 	if !ok {
-		return e, fmt.Errorf("%q is no protocol and port: write tcp/9100 or udp/5000-5100", words[1])
+		return e, fmt.Errorf("%q is not a protocol and port: use a form such as tcp/9100 or udp/5000-5100", words[1])
 	}
 	e.Proto = proto
 	var err error
@@ -94,7 +94,7 @@ func parseCustomRule(s string) (CustomRule, error) {
 		return e, nil
 	}
 	if words[2] != "from" {
-		return e, fmt.Errorf("%q is not expected: write \"from\" and networks, or # and a comment", words[2])
+		return e, fmt.Errorf("%q is not expected: after the port, use \"from\" and networks, or # and a comment", words[2])
 	}
 	for text := range strings.SplitSeq(strings.Join(words[3:], " "), ",") {
 		network, err := parseNetwork(strings.TrimSpace(text))
@@ -116,7 +116,7 @@ func parsePorts(s string) (PortRange, error) {
 		n, err := strconv.ParseUint(text, 10, 64)
 		switch {
 		case err != nil && !errors.Is(err, strconv.ErrRange):
-			return r, fmt.Errorf("%q is no port: write a number from 1 to 65535, or a range as 5000-5100", s)
+			return r, fmt.Errorf("%q is not a port: use a number from 1 to 65535, or a range such as 5000-5100", s)
 		case err != nil || n < 1 || n > 65535:
 			return r, fmt.Errorf("port %s is out of range: use 1 to 65535", text)
 		}
@@ -132,7 +132,7 @@ func parseNetwork(s string) (netip.Prefix, error) {
 	}
 	p, err := netip.ParsePrefix(s)
 	if err != nil {
-		return p, fmt.Errorf("%q is no network: write an address, or a network as 10.0.0.0/8", s)
+		return p, fmt.Errorf("%q is not a network: use an IP address, or a network such as 10.0.0.0/8", s)
 	}
 	return p, nil
 }
@@ -141,24 +141,24 @@ func parseNetwork(s string) (netip.Prefix, error) {
 func (e CustomRule) validate() error {
 	switch {
 	case e.Action != ActionAllow && e.Action != ActionDeny:
-		return fmt.Errorf("%q is no action: use allow or deny", e.Action)
+		return fmt.Errorf("%q is not an action: use allow or deny", e.Action)
 	case e.Proto != ProtoTCP && e.Proto != ProtoUDP:
-		return fmt.Errorf("%q is no protocol: use tcp or udp", e.Proto)
+		return fmt.Errorf("%q is not a supported protocol: use tcp or udp", e.Proto)
 	case e.Ports.First == 0 || e.Ports.Last == 0:
 		return errors.New("port 0 is out of range: use 1 to 65535")
 	case e.Ports.First > e.Ports.Last:
 		return fmt.Errorf("port range %s runs backwards: write %d-%d", e.Ports, e.Ports.Last, e.Ports.First)
 	case len(e.Comment) > maxCommentBytes:
-		return fmt.Errorf("its comment has %d bytes: use at most %d", len(e.Comment), maxCommentBytes)
+		return fmt.Errorf("the comment has %d bytes: use at most %d", len(e.Comment), maxCommentBytes)
 	case strings.TrimSpace(e.Comment) != e.Comment, strings.ContainsFunc(e.Comment, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return errors.New("its comment has characters that cannot be printed, or blanks around it: leave them out")
+		return errors.New("the comment has unprintable characters or surrounding white space: remove them")
 	}
 	for _, f := range e.From {
 		if err := checkPrefix("network", f); err != nil {
 			return err
 		}
 		if f.Masked() != f {
-			return fmt.Errorf("%s is an address inside a network: write %s or %s", f, f.Masked(), f.Addr())
+			return fmt.Errorf("%s has host bits set: use %s or %s", f, f.Masked(), f.Addr())
 		}
 	}
 	return nil
@@ -220,9 +220,9 @@ func (p Policy) checkCustomRules() error {
 				continue
 			}
 			if earlier.Action == e.Action {
-				err = fmt.Errorf("says nothing that %q does not say already: leave it out", earlier)
+				err = fmt.Errorf("is already covered by %q: remove the redundant rule", earlier)
 			} else {
-				err = fmt.Errorf("contradicts %q, which comes first and always decides: put this one before it, or leave one out", earlier)
+				err = fmt.Errorf("contradicts %q, which comes first and always wins: put this rule before it, or leave one out", earlier)
 			}
 		}
 		if err != nil {
@@ -240,12 +240,13 @@ func (p Policy) checkDeny(e CustomRule) error {
 			continue
 		}
 		if len(e.From) == 0 && clusterPorts[n.name] {
-			return fmt.Errorf("port %d (%s) is pgha's own between members, who have to reach it: leave the port out, strangers do not reach it", n.port, n.name)
+			return fmt.Errorf("port %d (%s) must stay open between members: leave the port out; pgha already blocks it for other hosts", n.port, n.name)
 		}
 		for _, m := range p.Members {
 			for _, f := range e.From {
 				if f.Contains(m.Unmap()) {
-					return fmt.Errorf("network %s holds the member %s, which has to reach port %d (%s): name networks without members",
+					return fmt.Errorf("network %s contains the member %s, which has to reach port %d (%s): "+
+						"specify networks without members",
 						f, m.Unmap(), n.port, n.name)
 				}
 			}
@@ -253,7 +254,7 @@ func (p Policy) checkDeny(e CustomRule) error {
 	}
 	for _, port := range p.SSH {
 		if p.Mode == ModeHost && len(e.From) == 0 && e.Ports.contains(port) {
-			return fmt.Errorf("it would let nobody in by SSH on port %d: name who may come in as managers instead", port)
+			return fmt.Errorf("the rule would block all SSH access on port %d: list the allowed networks as managers instead", port)
 		}
 	}
 	return nil

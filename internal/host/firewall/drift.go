@@ -51,9 +51,9 @@ func compareTable(conn *nftables.Conn, want Ruleset) (string, error) {
 	case i < 0 && want.IsOff():
 		return "", nil
 	case i < 0:
-		return "the table is not there", nil
+		return "the table is missing", nil
 	case want.IsOff():
-		return "the table is there", nil
+		return "the table exists", nil
 	case tables[i].Flags&nftables.TableFlagDormant != 0:
 		return "the table is dormant", nil
 	}
@@ -81,10 +81,10 @@ func compareChains(conn *nftables.Conn, want Ruleset) (string, error) {
 	for _, w := range want.Chains {
 		i := slices.IndexFunc(chains, func(c *nftables.Chain) bool { return c.Name == w.Name })
 		if i < 0 {
-			return fmt.Sprintf("chain %s is not there", w.Name), nil
+			return fmt.Sprintf("chain %s is missing", w.Name), nil
 		}
 		if !sameChain(chains[i], w) {
-			return fmt.Sprintf("chain %s has another type, hook, priority or policy", w.Name), nil
+			return fmt.Sprintf("chain %s has a different type, hook, priority or policy", w.Name), nil
 		}
 	}
 	return "", nil
@@ -138,11 +138,11 @@ func compareSets(conn *nftables.Conn, want Ruleset) (string, error) {
 	for _, w := range want.Sets {
 		i := slices.IndexFunc(sets, func(s *nftables.Set) bool { return s.Name == w.Name })
 		if i < 0 {
-			return fmt.Sprintf("set %s is not there", w.Name), nil
+			return fmt.Sprintf("set %s is missing", w.Name), nil
 		}
 		if k := w.toNftables(); sets[i].KeyType.Name != w.Type || sets[i].Interval != k.Interval || sets[i].HasTimeout != k.HasTimeout ||
 			sets[i].Timeout != k.Timeout || sets[i].Dynamic != k.Dynamic || sets[i].Size != k.Size {
-			return fmt.Sprintf("set %s has another type", w.Name), nil
+			return fmt.Sprintf("set %s has a different type", w.Name), nil
 		}
 		if w.Size != 0 {
 			continue // the kernel populates this set
@@ -153,7 +153,7 @@ func compareSets(conn *nftables.Conn, want Ruleset) (string, error) {
 		}
 		if w.Timeout != 0 {
 			if !w.matchesTimedElements(have, time.Now()) {
-				return fmt.Sprintf("set %s has other elements", w.Name), nil
+				return fmt.Sprintf("set %s has different elements", w.Name), nil
 			}
 			continue
 		}
@@ -162,7 +162,7 @@ func compareSets(conn *nftables.Conn, want Ruleset) (string, error) {
 		}
 		if !slices.EqualFunc(sortedElements(have), sortedElements(w.encoded),
 			func(a, b nftables.SetElement) bool { return compareElements(a, b) == 0 }) {
-			return fmt.Sprintf("set %s has other elements", w.Name), nil
+			return fmt.Sprintf("set %s has different elements", w.Name), nil
 		}
 	}
 	return "", nil

@@ -86,7 +86,7 @@ func (f *Firewall) Apply(ctx context.Context, p Policy) error {
 			return fmt.Errorf("read firewall table back: %w", err)
 		}
 		if diff != "" {
-			return fmt.Errorf("verify firewall table: the kernel does not hold what was written: %s", diff)
+			return fmt.Errorf("verify firewall table: the kernel's rules differ from those just written: %s", diff)
 		}
 		return nil
 	})

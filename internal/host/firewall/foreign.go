@@ -113,7 +113,7 @@ func (t *foreignTable) readSets(conn *nftables.Conn, nftTable *nftables.Table, m
 				key := r.first.AsSlice()
 				_, err := conn.FindSetElements(s, []nftables.SetElement{{Key: key}})
 				if err != nil && !errors.Is(err, unix.ENOENT) {
-					return fmt.Errorf("look for %s in set %s of table %s: %w", r, s.Name, t, err)
+					return fmt.Errorf("look up %s in set %s of table %s: %w", r, s.Name, t, err)
 				}
 				hasMember[string(key)] = err == nil
 			}

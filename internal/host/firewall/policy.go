@@ -128,20 +128,20 @@ func (p Policy) Validate() error {
 	var errs []error
 	ports := p.Ports.all()
 	if len(ports) == 0 {
-		errs = append(errs, errors.New("firewall policy names no port"))
+		errs = append(errs, errors.New("firewall policy has no ports"))
 	}
 	seen := map[uint16]string{}
 	for _, n := range ports {
 		if other, ok := seen[n.port]; ok {
-			errs = append(errs, fmt.Errorf("port %d is given to both %s and %s", n.port, other, n.name))
+			errs = append(errs, fmt.Errorf("port %d is assigned to both %s and %s", n.port, other, n.name))
 		}
 		seen[n.port] = n.name
 	}
 	if p.JoinOpen && p.Ports.API == 0 {
-		errs = append(errs, errors.New("firewall policy opens the API for joining but names no API port"))
+		errs = append(errs, errors.New("firewall policy opens the API for joining but has no API port"))
 	}
 	if len(p.Members) == 0 {
-		errs = append(errs, errors.New("firewall policy names no member: it would cut this node off from its cluster"))
+		errs = append(errs, errors.New("firewall policy has no members: it would cut this node off from its cluster"))
 	}
 	for _, a := range p.Members {
 		errs = append(errs, checkAddr("member", a))
@@ -168,20 +168,20 @@ func (p Policy) checkSSH(pghaPorts map[uint16]string) error {
 		if port == 0 {
 			errs = append(errs, errors.New("port 0 is out of range for SSH: use 1 to 65535"))
 		} else if name, ok := pghaPorts[port]; ok {
-			errs = append(errs, fmt.Errorf("port %d is given to both %s and SSH", port, name))
+			errs = append(errs, fmt.Errorf("port %d is assigned to both %s and SSH", port, name))
 		}
 	}
 	if len(p.SSH) == 0 && len(p.Managers)+len(p.Live) > 0 {
-		errs = append(errs, errors.New("firewall policy says who may come in by SSH but names no port of SSH"))
+		errs = append(errs, errors.New("firewall policy lists SSH sources but has no SSH port"))
 	}
 	for _, m := range p.Managers {
-		errs = append(errs, checkPrefix("managers' network", m))
+		errs = append(errs, checkPrefix("management network", m))
 	}
 	for _, a := range p.Live {
 		errs = append(errs, checkAddr("SSH peer", a))
 	}
 	if len(p.Live) > 0 && p.LiveFor < time.Millisecond {
-		errs = append(errs, fmt.Errorf("firewall policy lets SSH peers in for %s: use a millisecond or more", p.LiveFor))
+		errs = append(errs, fmt.Errorf("firewall policy allows SSH peers for %s: use a millisecond or more", p.LiveFor))
 	}
 	return errors.Join(errs...)
 }

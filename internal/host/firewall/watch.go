@@ -24,7 +24,7 @@ func (f *Firewall) Watch(ctx context.Context, onForeignChange func()) error {
 		}
 		diff, err := f.drift(ctx)
 		if err == nil && diff != "" {
-			f.log.Warn("firewall table was changed by somebody else", "difference", diff)
+			f.log.Warn("firewall table was changed by another process", "difference", diff)
 			onForeignChange()
 		}
 		return err

@@ -17,7 +17,7 @@ const (
 	slowNodeDelay = 3 * time.Second
 )
 
-var errSlowNode = errors.New("it has not answered yet, and is waited for")
+var errSlowNode = errors.New("the node has not answered yet; still waiting")
 
 // Source is a node and its log stream.
 type Source struct {
@@ -176,7 +176,7 @@ func (t *aggregator) readSource(ctx context.Context, i int, s Source, ready func
 	for {
 		err := s.Read(ctx, q, sink)
 		if err == nil && t.q.Follow && ctx.Err() == nil && t.q.Until.IsZero() {
-			err = errors.New("its log has ended")
+			err = errors.New("the log stream was closed")
 		}
 		if err != nil && !live {
 			t.errs[i] = err

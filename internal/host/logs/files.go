@@ -62,7 +62,7 @@ func (f Files) newReaders(q Query) []*logReader {
 	}
 	parser := &postgresParser{}
 	db := &logReader{
-		missingMsg: fmt.Sprintf("PostgreSQL has written no log on this host yet (%s)", f.Postgres),
+		missingMsg: fmt.Sprintf("PostgreSQL has not written a log on this host yet (%s)", f.Postgres),
 		list:       f.postgresFiles, feed: parser.feed, flush: parser.flush,
 	}
 	switch q.Component {

@@ -32,7 +32,7 @@ func (q Query) Check() error {
 	case q.Lines < 0:
 		return fmt.Errorf("%d lines cannot be shown: use 0 or more", q.Lines)
 	case !q.Since.IsZero() && !q.Until.IsZero() && q.Until.Before(q.Since):
-		return fmt.Errorf("the end, %s, is before the beginning, %s",
+		return fmt.Errorf("the end time %s is before the start time %s",
 			q.Until.Local().Format(time.DateTime), q.Since.Local().Format(time.DateTime))
 	}
 	return nil
@@ -103,7 +103,7 @@ func ParseValues(v url.Values) (Query, error) {
 		}
 		t, err := time.Parse(time.RFC3339Nano, s)
 		if err != nil {
-			return q, fmt.Errorf("%s %q is no time as 2026-01-31T12:00:00Z", name, s)
+			return q, fmt.Errorf("%s %q is not a time: use a form such as 2026-01-31T12:00:00Z", name, s)
 		}
 		*to = t
 	}
@@ -115,7 +115,7 @@ func ParseValues(v url.Values) (Query, error) {
 		}
 		n, err := strconv.Atoi(s)
 		if err != nil {
-			return q, fmt.Errorf("%s %q is no number", name, s)
+			return q, fmt.Errorf("%s %q is not a number", name, s)
 		}
 		set(n)
 	}

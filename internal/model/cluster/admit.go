@@ -34,7 +34,7 @@ func (s *Store) readJoinView(ctx context.Context, tokenID string) (joinView, err
 		clientv3.OpGet(s.key(keyCAKey)),
 	).Commit()
 	if err != nil {
-		return joinView{}, fmt.Errorf("read node list and token: %w", err)
+		return joinView{}, fmt.Errorf("read member list and token: %w", err)
 	}
 	v := joinView{rev: resp.Header.Revision}
 	if kvs := resp.Responses[0].GetResponseRange().Kvs; len(kvs) > 0 {
@@ -44,7 +44,7 @@ func (s *Store) readJoinView(ctx context.Context, tokenID string) (joinView, err
 		v.token.rev, v.found = kvs[0].ModRevision, true
 	}
 	if v.members, err = s.decodeMembers(resp.Responses[1].GetResponseRange().Kvs); err != nil {
-		return joinView{}, fmt.Errorf("read node list: %w", err)
+		return joinView{}, fmt.Errorf("read member list: %w", err)
 	}
 	for i, decode := range []func([]byte) error{
 		func(b []byte) error { return json.Unmarshal(b, &v.settings) },
@@ -67,7 +67,7 @@ func (s *Store) readJoinView(ctx context.Context, tokenID string) (joinView, err
 func (s *Store) admit(ctx context.Context, v joinView, self Member, now time.Time) (bool, error) {
 	self, err := s.signMember(self)
 	if err != nil {
-		return false, fmt.Errorf("vouch for member %s: %w", self.Name, err)
+		return false, fmt.Errorf("sign the entry of member %s: %w", self.Name, err)
 	}
 	data, err := json.Marshal(self)
 	if err != nil {

@@ -86,7 +86,7 @@ func (o JoinOptions) retry(ctx context.Context, retryable []Code, try func() err
 		delay := o.RetryInterval/2 + rand.N(o.RetryInterval)
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("join: %w; last: %w", ctx.Err(), err)
+			return fmt.Errorf("join: %w; last error: %w", ctx.Err(), err)
 		case <-time.After(delay):
 		}
 	}
@@ -126,7 +126,7 @@ func (j *joiner) tryAllAddrs(ctx context.Context) (JoinResponse, error) {
 // combineFailures merges the errors of all addresses. The result has the most severe code, in the order of tryNextCodes.
 func combineFailures(failed []failedAttempt) error {
 	if len(failed) == 0 {
-		return newError(CodeTokenMalformed, "the token names no address")
+		return newError(CodeTokenMalformed, "the token contains no address")
 	}
 	worst := slices.MinFunc(failed, func(a, b failedAttempt) int {
 		return slices.Index(tryNextCodes, a.err.Code) - slices.Index(tryNextCodes, b.err.Code)
@@ -138,7 +138,7 @@ func combineFailures(failed []failedAttempt) error {
 	for _, f := range failed {
 		parts = append(parts, f.addr+": "+f.err.Message)
 	}
-	head := "no member of the cluster took this node in"
+	head := "no member of the cluster admitted this node"
 	if worst.err.Code == CodeUnreachable {
 		head = "no member of the cluster can be reached"
 	}
@@ -184,7 +184,7 @@ func (j *joiner) tryAddr(ctx context.Context, addr string) (JoinResponse, error)
 // checkHello checks the member's cluster ID and clock before the request is sent.
 func (j *joiner) checkHello(h Hello, addr string, sent time.Time, rtt time.Duration) error {
 	if h.ClusterID != j.tok.ClusterID {
-		return newError(CodeOtherCluster, "%s is of cluster %s (%s), the token of cluster %s",
+		return newError(CodeOtherCluster, "%s belongs to cluster %s (%s), but the token is for cluster %s",
 			addr, h.ClusterName, h.ClusterID, j.tok.ClusterID)
 	}
 	// The member read its clock during the round trip. The midpoint is the best estimate, with an error of at most rtt/2.
@@ -193,7 +193,7 @@ func (j *joiner) checkHello(h Hello, addr string, sent time.Time, rtt time.Durat
 		return clockSkewError(skew, h.Node, h.Time, "this node", localTime)
 	}
 	if !h.CanSign {
-		return newError(CodeCannotSign, "%s is a witness and cannot take members in", h.Node)
+		return newError(CodeCannotSign, "%s is a witness and cannot admit members", h.Node)
 	}
 	return nil
 }
@@ -201,10 +201,10 @@ func (j *joiner) checkHello(h Hello, addr string, sent time.Time, rtt time.Durat
 // checkResponse rejects a response that a node could not start with.
 func (j *joiner) checkResponse(r JoinResponse, req JoinRequest) error {
 	if r.ID != j.tok.ClusterID {
-		return newError(CodeOtherCluster, "the answer is of cluster %s, the token of cluster %s", r.ID, j.tok.ClusterID)
+		return newError(CodeOtherCluster, "the response is from cluster %s, but the token is for cluster %s", r.ID, j.tok.ClusterID)
 	}
 	if pin, err := pki.PinOf(r.CAPEM); err != nil || pin != j.tok.Pin {
-		return newError(CodePinMismatch, "the answer holds another CA than the one that the token pins")
+		return newError(CodePinMismatch, "the CA in the response is not the one that the token pins")
 	}
 	complete := len(r.Members) > 0 && r.InitialCluster[req.Name] != ""
 	for _, role := range req.Role.Roles() {
@@ -214,7 +214,7 @@ func (j *joiner) checkResponse(r JoinResponse, req JoinRequest) error {
 		complete = complete && r.Secrets != nil && len(r.SealedCAKey) > 0 && len(r.ClusterKey) == len(SealingKey{})
 	}
 	if !complete {
-		return newError(CodeVersion, "the answer is not complete: install the same version of pgha on both nodes")
+		return newError(CodeVersion, "the response is incomplete: install the same version of pgha on both nodes")
 	}
 	return nil
 }
@@ -266,7 +266,8 @@ func doRequest(ctx context.Context, c *http.Client, method, addr, path string, b
 		return &e
 	}
 	if err := json.Unmarshal(data, out); err != nil {
-		return newError(CodeVersion, "%s gave an answer that this version of pgha does not understand: install the same on both nodes", addr)
+		return newError(CodeVersion, "%s sent a response that this version of pgha does not understand: "+
+			"install the same version on both nodes", addr)
 	}
 	return nil
 }
@@ -280,12 +281,15 @@ func transportError(addr string, err error) *Error {
 	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.Is(err, pki.ErrPinMismatch):
-		return newError(CodePinMismatch, "%s does not prove that it is of the token's cluster: there is someone in the middle, or the token is of another cluster (%s); nothing was sent",
+		return newError(CodePinMismatch, "%s could not prove that it belongs to the token's cluster: "+
+			"this is a man-in-the-middle attack, or the token is for another cluster (%s); nothing was sent",
 			addr, err).withCause(err)
 	case errors.Is(err, pki.ErrOtherCluster):
-		return newError(CodeOtherCluster, "%s is of another cluster than the token (%s); nothing was sent", addr, err).withCause(err)
+		return newError(CodeOtherCluster, "the token does not match %s, which belongs to another cluster (%s); nothing was sent",
+			addr, err).withCause(err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return newError(CodeClockSkew, "by this node's clock the certificate of %s is not valid now (%s): set the clock and repeat",
+		return newError(CodeClockSkew, "the certificate of %s is not valid according to this node's clock (%s): "+
+			"set the clock and try again",
 			addr, err).withCause(err)
 	default:
 		return newError(CodeUnreachable, "%s", err).withCause(err)

@@ -117,11 +117,11 @@ func DecryptCredential(k SealingKey, clusterID string, c Credential) (string, er
 // NewCredential generates a secret of the given kind and replaces the existing credential. It requires the sealing key.
 func (s *Store) NewCredential(ctx context.Context, kind CredentialKind, node string, now time.Time) (string, Credential, error) {
 	if s.sealingKey == nil {
-		return "", Credential{}, newError(CodeCannotSign, "a witness makes no passwords: run this on a data node")
+		return "", Credential{}, newError(CodeCannotSign, "a witness cannot create passwords: run this on a data node")
 	}
 	secret, next, err := newCredential(kind)
 	if err != nil {
-		return "", Credential{}, fmt.Errorf("make credential: %w", err)
+		return "", Credential{}, fmt.Errorf("create credential: %w", err)
 	}
 	key := s.key(dirCredentials) + string(kind)
 	resp, err := s.r.Get(ctx, key)
@@ -137,7 +137,7 @@ func (s *Store) NewCredential(ctx context.Context, kind CredentialKind, node str
 		return "", Credential{}, err
 	}
 	if next.Proof, err = s.sealingKey.sign(s.id, macKindCredential, next.signedFields()); err != nil {
-		return "", Credential{}, fmt.Errorf("make credential: %w", err)
+		return "", Credential{}, fmt.Errorf("create credential: %w", err)
 	}
 	if err := s.put(ctx, key, next, rev); err != nil {
 		return "", Credential{}, fmt.Errorf("write credential: %w", err)

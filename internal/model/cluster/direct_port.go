@@ -13,7 +13,7 @@ func ParseDirectPort(text string) (uint16, error) {
 	}
 	port, err := strconv.ParseUint(text, 10, 16)
 	if err != nil || port < 1024 {
-		return 0, fmt.Errorf("direct_port is off or a port from 1024 to 65535, such as 5434, not %q", text)
+		return 0, fmt.Errorf("direct_port must be off or a port from 1024 to 65535, such as 5434, not %q", text)
 	}
 	return uint16(port), nil
 }

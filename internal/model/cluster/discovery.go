@@ -24,7 +24,7 @@ type ProbeResult struct {
 func (s SharedSecret) Probe(ctx context.Context, addr string, opts JoinOptions) (ProbeResult, error) {
 	nonce, err := newNonce()
 	if err != nil {
-		return ProbeResult{}, fmt.Errorf("ask %s: %w", addr, err)
+		return ProbeResult{}, fmt.Errorf("probe %s: %w", addr, err)
 	}
 	var result ProbeResult
 	var clusterID string
@@ -39,7 +39,8 @@ func (s SharedSecret) Probe(ctx context.Context, addr string, opts JoinOptions) 
 	}
 	stmt, ok := s.verifyStatement(*result.Statement, nonce, result.Pin)
 	if !ok || stmt.ClusterID != "" && stmt.ClusterID != clusterID {
-		return result, newError(CodePinMismatch, "%s does not prove that it knows the secret: there is someone in the middle; nothing was sent", addr)
+		return result, newError(CodePinMismatch, "%s could not prove that it knows the secret: possible man-in-the-middle attack; "+
+			"nothing was sent", addr)
 	}
 	result.Verified = &stmt
 	return result, nil
@@ -70,11 +71,12 @@ func (s SharedSecret) findTokenOnce(ctx context.Context, role NodeRole, addrs []
 		var e *Error
 		switch {
 		case err == nil && result.Verified != nil:
-			e = newError(CodeTokenUnknown, "%s waits for the cluster itself", result.Node)
+			e = newError(CodeTokenUnknown, "%s is also waiting for the cluster", result.Node)
 		case err == nil && !result.CanSign:
-			e = newError(CodeCannotSign, "%s is a witness and cannot take members in", result.Node)
+			e = newError(CodeCannotSign, "%s is a witness and cannot admit members", result.Node)
 		case err == nil:
-			e = newError(CodeTokenUnknown, "%s (cluster %s) does not know this secret yet, or not any more; where it runs for long already: pgha token create there",
+			e = newError(CodeTokenUnknown, "%s (cluster %s) does not know this secret yet, or no longer accepts it; "+
+				"if the cluster is not new, run pgha token create on that node",
 				result.Node, result.ClusterName)
 		case ctx.Err() != nil || !errors.As(err, &e):
 			return Token{}, err
@@ -87,7 +89,8 @@ func (s SharedSecret) findTokenOnce(ctx context.Context, role NodeRole, addrs []
 // tokenFromProbe builds a token from the verified statement of the member at addr, which it lists first.
 func (s SharedSecret) tokenFromProbe(result ProbeResult, role NodeRole, addr string, addrs []string) (Token, error) {
 	if p := result.Verified; p.Role != role {
-		return Token{}, newError(CodeTokenRole, "this secret is for a %s node, and this host is to be a %s node: give it the other one, or leave --witness as it has to be",
+		return Token{}, newError(CodeTokenRole, "this secret is for a %s node, but this host is joining as a %s node: "+
+			"use the other secret, or correct the --witness flag",
 			p.Role, role)
 	}
 	others := slices.DeleteFunc(slices.Clone(addrs), func(a string) bool { return a == addr })

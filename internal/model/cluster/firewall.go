@@ -62,7 +62,7 @@ func (f Firewall) validate(nodeSuffix string) error {
 	}
 	for _, p := range f.Managers {
 		if !p.IsValid() || p != p.Masked() {
-			errs = append(errs, fmt.Errorf("managers' network %s%s is not a network: did you mean %s", p, nodeSuffix, p.Masked()))
+			errs = append(errs, fmt.Errorf("management network %s%s is not a network: did you mean %s", p, nodeSuffix, p.Masked()))
 		}
 	}
 	for _, r := range f.Rules {

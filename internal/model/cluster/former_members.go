@@ -53,7 +53,7 @@ func (s *Store) PutFormerMember(ctx context.Context, f FormerMember) error {
 		_, err = s.c.Do(ctx, op)
 	}
 	if err != nil {
-		return fmt.Errorf("remember former member %s: %w", f.Name, err)
+		return fmt.Errorf("record former member %s: %w", f.Name, err)
 	}
 	return s.pruneFormerMembers(ctx)
 }
@@ -72,7 +72,7 @@ func (s *Store) RetireMember(ctx context.Context, m Member, f FormerMember) erro
 		ops = append(ops, clientv3.OpDelete(key))
 	}
 	if _, err := s.compareAndSwap(ctx, atRevision(key, m.Rev), ops...); err != nil {
-		return fmt.Errorf("take out member %s: %w", f.Name, err)
+		return fmt.Errorf("remove member %s: %w", f.Name, err)
 	}
 	return s.pruneFormerMembers(ctx)
 }
@@ -109,7 +109,7 @@ func (s *Store) pruneFormerMembers(ctx context.Context) error {
 		ops = append(ops, clientv3.OpDelete(s.formerKey(f)))
 	}
 	if _, err := s.c.Txn(ctx).Then(ops...).Commit(); err != nil {
-		return fmt.Errorf("forget the oldest former members: %w", err)
+		return fmt.Errorf("delete the oldest records of former members: %w", err)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 		s.writeResponse(w, body, nil)
 		return
 	}
-	s.log().Info("took a node in", "node", req.Name, "role", string(req.Role),
+	s.log().Info("admitted a node", "node", req.Name, "role", string(req.Role),
 		"addr", req.Addr, "token", req.TokenID, "remote", r.RemoteAddr)
 	s.writeResponse(w, body, nil)
 }
@@ -96,14 +96,14 @@ func (s *Server) handleRenew(w http.ResponseWriter, r *http.Request) {
 func decodeBody(w http.ResponseWriter, r *http.Request, v any) error {
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(v); err != nil {
 		// Drop the decoder's error, which may quote the body.
-		return newError(CodeBadRequest, "the request is not the JSON that this version of pgha understands")
+		return newError(CodeBadRequest, "the request is not in a JSON format that this version of pgha understands")
 	}
 	return nil
 }
 
 func (s *Server) writeResponse(w http.ResponseWriter, body []byte, err error) {
 	if err != nil {
-		s.log().Error("cannot encode an answer", "error", err)
+		s.log().Error("cannot encode a response", "error", err)
 		http.Error(w, "internal error", http.StatusInternalServerError)
 		return
 	}
@@ -114,7 +114,7 @@ func (s *Server) writeResponse(w http.ResponseWriter, body []byte, err error) {
 func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error, node string) {
 	var e *Error
 	if !errors.As(err, &e) {
-		e = newError(CodeUnavailable, "%s cannot do this now: %s", s.Node, oneLine(err)).withCause(err)
+		e = newError(CodeUnavailable, "%s cannot handle the request now: %s", s.Node, oneLine(err)).withCause(err)
 	}
 	attrs := []any{"path", r.URL.Path, "node", node, "remote", r.RemoteAddr, "code", string(e.Code), "reason", e.Message}
 	if e.cause != nil {

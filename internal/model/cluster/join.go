@@ -161,7 +161,7 @@ func checkRoles(csrs map[pki.Role][]byte, node NodeRole, requireAll bool) error 
 		}
 	}
 	if len(csrs) == 0 || requireAll && len(csrs) != len(allowed) {
-		return fmt.Errorf("certificate requests are missing: there are %d, a %s node has %d", len(csrs), string(node), len(allowed))
+		return fmt.Errorf("certificate requests are missing: got %d, but a %s node needs %d", len(csrs), string(node), len(allowed))
 	}
 	return nil
 }
@@ -197,18 +197,20 @@ func decideJoin(f joinFacts, req JoinRequest, csrHash string) (joinAction, error
 		return joinRefused, clockSkewError(skew, f.node, f.now, req.Name, req.Time)
 	}
 	if !CompatibleVersions(f.version, req.Version) {
-		return joinRefused, newError(CodeVersion, "pgha is %s here and %s on %s: install the same version on both",
+		return joinRefused, newError(CodeVersion, "the cluster runs pgha %s, but version %s is installed on %s: "+
+			"install the same version on both",
 			f.version, req.Version, req.Name)
 	}
 	if req.Role == RoleData && f.pgMajor != 0 && req.PGMajor != f.pgMajor {
-		return joinRefused, newError(CodePGMajor, "the cluster runs PostgreSQL %d, %s has PostgreSQL %d: install PostgreSQL %d on it",
+		return joinRefused, newError(CodePGMajor, "the cluster runs PostgreSQL %d, but %s has PostgreSQL %d: "+
+			"install PostgreSQL %d on that host",
 			f.pgMajor, req.Name, req.PGMajor, f.pgMajor)
 	}
 	for _, m := range f.members {
 		if m.Name == req.Name && m.TokenID == req.TokenID && m.CSRHash == csrHash {
 			if m.Addr != req.Addr || m.Ports != req.Ports || m.Role != req.Role {
 				return joinRefused, newError(CodeNameTaken,
-					"the join of %s was begun with address %s and other ports or the like: repeat it with the same", m.Name, m.Addr)
+					"the join of %s was started with a different address, ports or role (address %s): retry with the original values", m.Name, m.Addr)
 			}
 			return joinRetry, nil
 		}
@@ -228,7 +230,8 @@ func decideJoin(f joinFacts, req JoinRequest, csrHash string) (joinAction, error
 			continue
 		}
 		if m.Name == req.Name {
-			return joinRefused, newError(CodeNameTaken, "the cluster has a member %s already (%s, %s, since %s): choose another name; or run pgha leave on that node, or pgha member replace %s if it is gone for good",
+			return joinRefused, newError(CodeNameTaken, "the cluster has a member %s already (%s, %s, since %s): "+
+				"choose another name; or run pgha leave on that node, or pgha member replace %s if it is permanently lost",
 				m.Name, m.Addr, string(m.State), formatTime(m.JoinedAt), m.Name)
 		}
 		if m.Addr == req.Addr {
@@ -248,7 +251,7 @@ func decideToken(f joinFacts, req JoinRequest) error {
 			f.token.ID, f.token.Wrong)
 	}
 	if req.Role != f.token.Role {
-		return newError(CodeTokenRole, "the token %s is for a %s node, %s is to be a %s node: create one for that role",
+		return newError(CodeTokenRole, "the token %s is for a %s node, but %s is joining as a %s node: create a token for that role",
 			f.token.ID, string(f.token.Role), req.Name, string(req.Role))
 	}
 	if f.token.Name != "" && req.Name != f.token.Name {
@@ -271,7 +274,8 @@ func formatTokenUses(r tokenRecord) string {
 
 func clockSkewError(skew time.Duration, a string, at time.Time, b string, bt time.Time) error {
 	const layout = "2006-01-02T15:04:05.000Z"
-	return newError(CodeClockSkew, "the clocks are %s apart: on %s it is %s, on %s it is %s: synchronise both and repeat (at most %s is allowed)",
+	return newError(CodeClockSkew, "the clocks are %s apart: %s reports %s, and %s reports %s: "+
+		"synchronize both and try again (at most %s is allowed)",
 		skew.Round(time.Millisecond), a, at.UTC().Format(layout), b, bt.UTC().Format(layout), MaxClockSkew)
 }
 

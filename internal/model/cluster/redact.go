@@ -9,7 +9,7 @@ import (
 
 // errSecretJSON keeps secrets out of JSON logs and plaintext files. Encoding fails because a redacted value would go unnoticed
 // until the next read.
-var errSecretJSON = errors.New("a value that holds secrets is not encoded as JSON: seal it")
+var errSecretJSON = errors.New("a value that contains secrets cannot be encoded as JSON: encrypt it")
 
 // Every type that holds a secret has the same three methods, by value: Format
 // (which fmt prefers for every verb, unlike String), LogValue and MarshalJSON.

@@ -53,7 +53,7 @@ func (s CAState) TrustPEM() []byte { return pki.TrustFile(s.Certs...) }
 // StartRotation adds a trusted CA, given its certificate and encrypted key. The current CA keeps signing.
 func (s CAState) StartRotation(next, nextKey []byte) (CAState, error) {
 	if s.Phase != CADone || len(s.Certs) != 1 || len(s.Keys) != 1 {
-		return s, fmt.Errorf("start in phase %s: another CA is being introduced already", s.Phase)
+		return s, fmt.Errorf("start CA rotation in phase %s: another rotation is already in progress", s.Phase)
 	}
 	s.Step, s.Phase, s.Signed = s.Step+1, CATrust, false
 	s.Certs, s.Keys = [][]byte{s.Certs[0], next}, [][]byte{s.Keys[0], nextKey}
@@ -68,7 +68,7 @@ func (s CAState) SignWithOld() (CAState, error) { return s.swapSigner(CASign, CA
 
 func (s CAState) swapSigner(from, to CAPhase) (CAState, error) {
 	if s.Phase != from || len(s.Certs) != 2 || len(s.Keys) != 2 {
-		return s, fmt.Errorf("go to phase %s from phase %s: that is not the order", to, s.Phase)
+		return s, fmt.Errorf("the CA rotation cannot go to phase %s from phase %s", to, s.Phase)
 	}
 	s.Step, s.Phase, s.Signed = s.Step+1, to, true
 	s.Certs, s.Keys = [][]byte{s.Certs[1], s.Certs[0]}, [][]byte{s.Keys[1], s.Keys[0]}
@@ -170,10 +170,10 @@ type RotationProgress struct {
 func (s *Store) PutRotationProgress(ctx context.Context, node string, t RotationProgress) error {
 	data, err := json.Marshal(t)
 	if err != nil {
-		return fmt.Errorf("encode what %s has taken: %w", node, err)
+		return fmt.Errorf("encode rotation progress of %s: %w", node, err)
 	}
 	if _, err := s.c.Put(ctx, s.key(dirRotationProgress+node), string(data)); err != nil {
-		return fmt.Errorf("write what %s has taken: %w", node, err)
+		return fmt.Errorf("write rotation progress of %s: %w", node, err)
 	}
 	return nil
 }
@@ -183,7 +183,7 @@ func (s *Reader) RotationProgressByNode(ctx context.Context) (map[string]Rotatio
 	dir := s.key(dirRotationProgress)
 	resp, err := s.r.Get(ctx, dir, clientv3.WithPrefix())
 	if err != nil {
-		return nil, fmt.Errorf("read what the nodes have taken: %w", err)
+		return nil, fmt.Errorf("read rotation progress: %w", err)
 	}
 	out := map[string]RotationProgress{}
 	for _, kv := range resp.Kvs {

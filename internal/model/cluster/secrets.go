@@ -110,7 +110,8 @@ func LoadSealingKey(path string) (SealingKey, error) {
 		return SealingKey{}, fmt.Errorf("load sealing key: %w", err)
 	}
 	if st.Mode().Perm()&0o077 != 0 {
-		return SealingKey{}, fmt.Errorf("load sealing key: %s is open to others (mode %04o): run chmod 600 on it", path, st.Mode().Perm())
+		return SealingKey{}, fmt.Errorf("load sealing key: %s is accessible to other users (mode %04o): run chmod 600 on it",
+			path, st.Mode().Perm())
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -132,18 +133,18 @@ func LoadSealingKey(path string) (SealingKey, error) {
 const ciphertextVersion = 1
 
 // ErrDecrypt means that the key, cluster ID or name is wrong, or that the ciphertext was altered.
-var ErrDecrypt = errors.New("sealed value does not open: wrong key, or it belongs elsewhere, or it was altered")
+var ErrDecrypt = errors.New("cannot decrypt the value: the key is wrong, or the value was moved or altered")
 
 // Encrypt encrypts plain with XChaCha20-Poly1305 and a random nonce. Decryption requires the same clusterID and name.
 func Encrypt(k SealingKey, clusterID, name string, plain []byte) ([]byte, error) {
 	aead, err := k.aead()
 	if err != nil {
-		return nil, fmt.Errorf("seal %s: %w", name, err)
+		return nil, fmt.Errorf("encrypt %s: %w", name, err)
 	}
 	out := make([]byte, 1+aead.NonceSize(), 1+aead.NonceSize()+len(plain)+aead.Overhead())
 	out[0] = ciphertextVersion
 	if _, err := rand.Read(out[1:]); err != nil {
-		return nil, fmt.Errorf("seal %s: %w", name, err)
+		return nil, fmt.Errorf("encrypt %s: %w", name, err)
 	}
 	return aead.Seal(out, out[1:], plain, associatedData(clusterID, name)), nil
 }
@@ -152,15 +153,15 @@ func Encrypt(k SealingKey, clusterID, name string, plain []byte) ([]byte, error)
 func Decrypt(k SealingKey, clusterID, name string, encrypted []byte) ([]byte, error) {
 	aead, err := k.aead()
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", name, err)
+		return nil, fmt.Errorf("decrypt %s: %w", name, err)
 	}
 	headerLen := 1 + aead.NonceSize()
 	if len(encrypted) < headerLen || encrypted[0] != ciphertextVersion {
-		return nil, fmt.Errorf("open %s: %w", name, ErrDecrypt)
+		return nil, fmt.Errorf("decrypt %s: %w", name, ErrDecrypt)
 	}
 	plain, err := aead.Open(nil, encrypted[1:headerLen], encrypted[headerLen:], associatedData(clusterID, name))
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", name, ErrDecrypt)
+		return nil, fmt.Errorf("decrypt %s: %w", name, ErrDecrypt)
 	}
 	return plain, nil
 }
@@ -188,7 +189,7 @@ func DecryptSecrets(k SealingKey, clusterID string, encrypted []byte) (Secrets, 
 	}
 	var s Secrets
 	if err := json.Unmarshal(data, &s); err != nil {
-		return Secrets{}, errors.New("decode secrets: not the JSON that was sealed")
+		return Secrets{}, errors.New("decode secrets: the decrypted value is not the expected JSON")
 	}
 	return s, nil
 }

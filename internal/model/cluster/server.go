@@ -102,7 +102,7 @@ func (s *Server) HelloFor(ctx context.Context, remote netip.Addr, id string, non
 		return h, nil
 	}
 	if len(nonce) != nonceLen {
-		return h, newError(CodeBadRequest, "a question with a secret's id needs %d random bytes", nonceLen)
+		return h, newError(CodeBadRequest, "a request with a secret ID needs a nonce of %d bytes", nonceLen)
 	}
 	ctx, cancel := context.WithTimeout(ctx, secretLookupTimeout)
 	defer cancel()
@@ -151,7 +151,7 @@ func (s *Server) Join(ctx context.Context, remote netip.Addr, req JoinRequest) (
 		return JoinResponse{}, newError(CodeTooManyAttempts, "too many failed attempts from %s: wait a minute", remote)
 	}
 	if !s.canSign() {
-		return JoinResponse{}, newError(CodeCannotSign, "%s is a witness and cannot take members in: ask a data node", s.Node)
+		return JoinResponse{}, newError(CodeCannotSign, "%s is a witness and cannot admit members: use a data node", s.Node)
 	}
 	ca, err := s.CA()
 	if err != nil {
@@ -167,7 +167,7 @@ func (s *Server) Join(ctx context.Context, remote netip.Addr, req JoinRequest) (
 			return resp, err
 		}
 	}
-	return JoinResponse{}, newError(CodeUnavailable, "the node list keeps changing: repeat the join")
+	return JoinResponse{}, newError(CodeUnavailable, "the member list keeps changing: retry the join")
 }
 
 // tryJoin evaluates the request against one revision of the store. done is
@@ -184,7 +184,8 @@ func (s *Server) tryJoin(
 	}
 	if !key.verify(s.Identity.ID, macKindToken, v.token.signedFields(), v.token.Proof) {
 		return JoinResponse{}, false, newError(CodeTokenUnknown,
-			"token %s was not made by a data node of the cluster %s, or was changed since: revoke it (pgha token revoke %s), make another on a data node, and find out who wrote it",
+			"token %s was not created by a data node of cluster %s, or has been modified: revoke it (pgha token revoke %s), "+
+				"create another on a data node, and investigate its origin",
 			v.token.ID, s.Identity.Name, v.token.ID)
 	}
 	hash, err := req.validate()
@@ -217,7 +218,7 @@ func (s *Server) tryJoin(
 	}
 	if action == joinReplace {
 		if s.Replace == nil {
-			return JoinResponse{}, false, newError(CodeCannotSign, "%s cannot replace a member: ask another data node", s.Node)
+			return JoinResponse{}, false, newError(CodeCannotSign, "%s cannot replace a member: use another data node", s.Node)
 		}
 		r := Replacement{Old: v.token.Replaces, By: v.token.CreatedBy, Token: v.token.ID, New: self, DryRun: req.DryRun}
 		if err := s.Replace(ctx, r); err != nil {
@@ -256,12 +257,13 @@ func (s *Server) authenticate(ctx context.Context, remote netip.Addr, v joinView
 	s.authFailures.Record(remote, s.now())
 	cause := errors.New("token id is not known")
 	if v.found {
-		cause = fmt.Errorf("wrong secret for token %s (%d before)", v.token.ID, v.token.Wrong)
+		cause = fmt.Errorf("wrong secret for token %s (%d earlier failures)", v.token.ID, v.token.Wrong)
 		if err := s.Store.recordWrongSecret(ctx, v.token.ID); err != nil {
 			cause = fmt.Errorf("%w; %w", cause, err)
 		}
 	}
-	return newError(CodeTokenUnknown, "the cluster %s does not know this token: it was deleted, or made elsewhere; create a new one (pgha token create)",
+	return newError(CodeTokenUnknown, "the cluster %s does not know this token: it was deleted, or created by another cluster; "+
+		"create a new one (pgha token create)",
 		s.Identity.Name).withCause(cause)
 }
 
@@ -301,7 +303,7 @@ func (s *Server) trustPEM(ca *pki.CA) ([]byte, error) {
 		return nil, fmt.Errorf("load CA certificates: %w", err)
 	}
 	if first, err := pki.SigningCert(trust); err != nil || !bytes.Equal(first, ca.CertPEM()) {
-		return nil, newError(CodeUnavailable, "%s is just changing to another CA: repeat the join", s.Node)
+		return nil, newError(CodeUnavailable, "%s is switching to a new CA: retry the join", s.Node)
 	}
 	return trust, nil
 }
@@ -332,7 +334,8 @@ func (s *Server) finishJoin(ctx context.Context, self Member, resp JoinResponse)
 	}
 	initial, err := s.Membership.AddLearner(ctx, self.PeerURL())
 	if err != nil {
-		return JoinResponse{}, newError(CodeMembership, "%s is on the node list, but etcd does not take it in yet (%s): repeat the same command",
+		return JoinResponse{}, newError(CodeMembership, "%s is on the member list, but etcd cannot add it yet (%s): "+
+			"repeat the same command",
 			self.Name, oneLine(err)).withCause(err)
 	}
 	resp.Members, _, err = s.Store.Members(ctx)
@@ -363,7 +366,7 @@ func initialCluster(etcd map[string]string, members []Member, self Member) map[s
 // peer is no longer a member, and [ErrOtherCluster] if peer belongs to another cluster.
 func (s *Server) Renew(ctx context.Context, peer pki.Identity, req RenewRequest) (RenewResponse, error) {
 	if peer.ClusterID != s.Identity.ID {
-		return RenewResponse{}, newError(CodeOtherCluster, "%s is of cluster %s, this is cluster %s (%s)",
+		return RenewResponse{}, newError(CodeOtherCluster, "%s belongs to cluster %s, but this is cluster %s (%s)",
 			peer.Node, peer.ClusterID, s.Identity.ID, s.Identity.Name)
 	}
 	if !peer.Role.IsNode() {
@@ -371,7 +374,7 @@ func (s *Server) Renew(ctx context.Context, peer pki.Identity, req RenewRequest)
 			"certificates are renewed with the node's own certificate, not with the one for %q", string(peer.Role))
 	}
 	if !s.canSign() {
-		return RenewResponse{}, newError(CodeCannotSign, "%s is a witness and cannot sign: ask a data node", s.Node)
+		return RenewResponse{}, newError(CodeCannotSign, "%s is a witness and cannot sign certificates: use a data node", s.Node)
 	}
 	members, _, err := s.Store.Members(ctx)
 	if err != nil {
@@ -384,7 +387,8 @@ func (s *Server) Renew(ctx context.Context, peer pki.Identity, req RenewRequest)
 	self := members[i]
 	if self.Role.Own() != peer.Role {
 		// Only a join, which needs a token, may assign a role.
-		return RenewResponse{}, newError(CodeBadRequest, "%s proves itself as a %s, and the node list has it as a %s node: remove it and let it join again",
+		return RenewResponse{}, newError(CodeBadRequest, "%s has a %s certificate, but the member list shows it as a %s node: "+
+			"remove the node and join it again",
 			peer.Node, peer.Role, self.Role)
 	}
 	if err := checkRoles(req.CSRs, self.Role, false); err != nil {

@@ -44,7 +44,7 @@ func (s *Store) ChangeSettings(ctx context.Context, before, set Settings, rev in
 	}
 	changeJSON, err := json.Marshal(c)
 	if err != nil {
-		return c, 0, fmt.Errorf("encode change of settings: %w", err)
+		return c, 0, fmt.Errorf("encode settings change: %w", err)
 	}
 	key := s.key(keyConfig)
 	ops := []clientv3.Op{clientv3.OpPut(key, string(setJSON)), clientv3.OpPut(s.historyKey(c.ID), string(changeJSON))}
@@ -62,7 +62,7 @@ func (s *Store) ChangeSettings(ctx context.Context, before, set Settings, rev in
 func (s *Store) SettingsHistory(ctx context.Context) ([]SettingsChange, error) {
 	r, err := s.c.Get(ctx, s.key(dirHistory), clientv3.WithPrefix())
 	if err != nil {
-		return nil, fmt.Errorf("read history of settings: %w", err)
+		return nil, fmt.Errorf("read settings history: %w", err)
 	}
 	out := make([]SettingsChange, 0, len(r.Kvs))
 	for _, kv := range r.Kvs {
@@ -122,7 +122,7 @@ func (s *Store) DeleteNodeSettings(ctx context.Context, name string, replaced bo
 		return has
 	})
 	if err != nil {
-		return fmt.Errorf("forget settings of %s: %w", name, err)
+		return fmt.Errorf("delete settings of %s: %w", name, err)
 	}
 	if replaced {
 		return nil
@@ -139,14 +139,14 @@ func (s *Store) DeleteNodeSettings(ctx context.Context, name string, replaced bo
 		delete(c.Before.Nodes, name)
 		data, err := json.Marshal(c)
 		if err != nil {
-			return fmt.Errorf("forget settings of %s in change %d: %w", name, c.ID, err)
+			return fmt.Errorf("delete settings of %s from change %d: %w", name, c.ID, err)
 		}
 		key := s.historyKey(c.ID) // may have been pruned meanwhile
 		exists := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), ">", 0)}
 		puts = append(puts, clientv3.OpTxn(exists, []clientv3.Op{clientv3.OpPut(key, string(data))}, nil))
 	}
 	if _, err := s.c.Txn(ctx).Then(puts...).Commit(); err != nil {
-		return fmt.Errorf("forget settings of %s in their history: %w", name, err)
+		return fmt.Errorf("delete settings of %s from the history: %w", name, err)
 	}
 	return nil
 }

@@ -81,19 +81,20 @@ func ParseUsedSharedSecret(text string) (SharedSecret, error) {
 	for _, r := range text {
 		distinct[r] = true
 	}
-	const remedy = "pgha token generate makes a good one"
+	const remedy = "pgha token generate creates a strong secret"
 	switch {
 	case text == "":
 		return SharedSecret{}, newError(CodeTokenMalformed, "the secret is empty: %s", remedy)
 	case strings.HasPrefix(text, tokenPrefix):
-		return SharedSecret{}, newError(CodeTokenMalformed, "this is a join token and no shared secret: pgha join --token-file takes it")
+		return SharedSecret{}, newError(CodeTokenMalformed, "this is a join token, not a shared secret: "+
+			"pass it to pgha join --token-file")
 	case strings.HasPrefix(text, "${") || strings.HasPrefix(text, "{{"):
-		return SharedSecret{}, newError(CodeTokenMalformed, "this is the place for a secret, and the template was not filled in")
+		return SharedSecret{}, newError(CodeTokenMalformed, "this is a placeholder, not a secret: the template was not filled in")
 	case len(text) < minSharedSecretLen:
 		return SharedSecret{}, newError(CodeTokenMalformed, "the secret is too short: it has %d characters and needs %d: %s",
 			len(text), minSharedSecretLen, remedy)
 	case len(text) > maxSharedSecretLen:
-		return SharedSecret{}, newError(CodeTokenMalformed, "the secret is too long: it may have %d characters: %s",
+		return SharedSecret{}, newError(CodeTokenMalformed, "the secret is too long: the maximum is %d characters: %s",
 			maxSharedSecretLen, remedy)
 	case len(distinct) < minDistinctChars:
 		return SharedSecret{}, newError(CodeTokenMalformed,

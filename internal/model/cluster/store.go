@@ -69,7 +69,7 @@ func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settin
 		return fmt.Errorf("create cluster: %w", err)
 	}
 	if id.ID != s.id {
-		return newError(CodeOtherCluster, "create cluster: the identity is of cluster %s, the store of cluster %s", id.ID, s.id)
+		return newError(CodeOtherCluster, "create cluster: the identity belongs to cluster %s, but the etcd store to cluster %s", id.ID, s.id)
 	}
 	if err := self.Validate(); err != nil {
 		return fmt.Errorf("create cluster: %w", err)
@@ -78,7 +78,7 @@ func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settin
 		return fmt.Errorf("create cluster: %w", err)
 	}
 	if len(encryptedSecrets) == 0 || len(encryptedCAKey) == 0 {
-		return fmt.Errorf("create cluster: the sealed secrets or the sealed CA key are missing")
+		return fmt.Errorf("create cluster: the encrypted secrets or the encrypted CA key are missing")
 	}
 	self, err := s.signMember(self)
 	if err != nil {
@@ -120,12 +120,14 @@ func checkSameCluster(want Identity, kvs []*mvccpb.KeyValue) error {
 			return fmt.Errorf("read identity %s: %w", kv.Key, err)
 		}
 		if have.ID != want.ID || have.Name != want.Name {
-			return newError(CodeOtherCluster, "etcd holds cluster %s (%s), not %s (%s): a node belongs to one cluster for its life; reset it to use it for another",
+			return newError(CodeOtherCluster, "etcd contains cluster %s (%s), not %s (%s): a node belongs to only one cluster; "+
+				"reset the node to use it in another",
 				have.Name, have.ID, want.Name, want.ID)
 		}
 		return nil
 	}
-	return newError(CodeOtherCluster, "etcd holds keys under %s but no cluster identity, not cluster %s (%s)", Root, want.Name, want.ID)
+	return newError(CodeOtherCluster, "etcd contains keys under %s but no cluster identity; expected cluster %s (%s)",
+		Root, want.Name, want.ID)
 }
 
 func encode3(a, b, c any) (string, string, string, error) {
@@ -172,7 +174,7 @@ func atRevision(key string, rev int64) []clientv3.Cmp {
 }
 
 func conflictError(key string) error {
-	return newError(CodeConflict, "%s was changed by someone else in between: read it again and repeat", key)
+	return newError(CodeConflict, "%s was changed concurrently: read it again and retry", key)
 }
 
 // Identity returns the stored identity; [ErrNoCluster] when there is none.
@@ -189,18 +191,18 @@ func (s *Reader) Identity(ctx context.Context) (Identity, error) {
 }
 
 func (s *Reader) noClusterError() error {
-	return newError(CodeNoCluster, "etcd does not hold cluster %s", s.id)
+	return newError(CodeNoCluster, "etcd has no data for cluster %s", s.id)
 }
 
 // Members returns the members sorted by name, and the etcd revision of the read.
 func (s *Reader) Members(ctx context.Context) ([]Member, int64, error) {
 	resp, err := s.r.Get(ctx, s.key(dirMembers), clientv3.WithPrefix())
 	if err != nil {
-		return nil, 0, fmt.Errorf("read node list: %w", err)
+		return nil, 0, fmt.Errorf("read member list: %w", err)
 	}
 	ms, err := s.decodeMembers(resp.Kvs)
 	if err != nil {
-		return nil, 0, fmt.Errorf("read node list: %w", err)
+		return nil, 0, fmt.Errorf("read member list: %w", err)
 	}
 	return ms, resp.Header.Revision, nil
 }
@@ -333,7 +335,7 @@ func (s *Reader) EncryptedCAKey(ctx context.Context) ([]byte, error) {
 func (s *Reader) getEncrypted(ctx context.Context, k string) ([]byte, error) {
 	resp, err := s.r.Get(ctx, s.key(k))
 	if err != nil {
-		return nil, fmt.Errorf("read sealed %s: %w", k, err)
+		return nil, fmt.Errorf("read encrypted %s: %w", k, err)
 	}
 	if len(resp.Kvs) == 0 {
 		return nil, s.noClusterError()

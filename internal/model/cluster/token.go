@@ -95,12 +95,13 @@ func ParseToken(s string) (Token, error) {
 	version, body, ok := strings.Cut(s, "_")
 	digits, isToken := strings.CutPrefix(version, "pgha")
 	if !ok || !isToken {
-		return Token{}, newError(CodeTokenMalformed, "this is not a pgha token: one begins with %q (pgha token create prints it)",
+		return Token{}, newError(CodeTokenMalformed, "this is not a pgha token: a token begins with %q (pgha token create prints one)",
 			tokenPrefix)
 	}
 	if version+"_" != tokenPrefix {
 		if n, err := strconv.ParseUint(digits, 10, 16); err == nil && n > 0 {
-			return Token{}, newError(CodeTokenVersion, "the token is of version %d, this pgha reads version 1: install the same pgha on both nodes", n)
+			return Token{}, newError(CodeTokenVersion, "the token has format version %d, but this pgha reads version 1: "+
+				"install the same pgha version on both nodes", n)
 		}
 		return Token{}, malformedTokenError()
 	}
@@ -120,7 +121,7 @@ func ParseToken(s string) (Token, error) {
 }
 
 func malformedTokenError() error {
-	return newError(CodeTokenMalformed, "the token is incomplete or mistyped: copy it again, whole, as one word")
+	return newError(CodeTokenMalformed, "the token is incomplete or mistyped: copy it again in full, without spaces")
 }
 
 // decodeToken decodes the fields. b must have at least tokenHeaderLen bytes.
@@ -155,7 +156,7 @@ func decodeToken(b []byte) (Token, error) {
 
 func validateTokenAddrs(addrs []string) error {
 	if len(addrs) == 0 || len(addrs) > maxTokenAddrs {
-		return fmt.Errorf("a token holds 1 to %d addresses, not %d", maxTokenAddrs, len(addrs))
+		return fmt.Errorf("a token must have 1 to %d addresses, not %d", maxTokenAddrs, len(addrs))
 	}
 	for _, a := range addrs {
 		host, port, err := net.SplitHostPort(a)

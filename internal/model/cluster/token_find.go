@@ -16,7 +16,7 @@ var (
 // mail client.
 func FindToken(text string) (Token, error) {
 	if len(text) > 4*maxTokenLen {
-		return Token{}, newError(CodeTokenMalformed, "this is too long for a token: give what pgha token create has printed")
+		return Token{}, newError(CodeTokenMalformed, "the input is too long for a token: use the output of pgha token create")
 	}
 	var found []Token
 	var lastErr error
@@ -42,7 +42,7 @@ func FindToken(text string) (Token, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		return Token{}, newError(CodeTokenMalformed, "there are %d tokens in it: give the one that is for this host", len(found))
+		return Token{}, newError(CodeTokenMalformed, "the input contains %d tokens: pass only the one for this host", len(found))
 	case lastErr != nil:
 		return Token{}, lastErr
 	}

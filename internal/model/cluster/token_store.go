@@ -50,19 +50,19 @@ func (s *TokenSpec) normalize() error {
 		s.TTL = DefaultTokenTTL
 	}
 	if s.TTL < MinTokenTTL || s.TTL > MaxTokenTTL {
-		return fmt.Errorf("a token lives %s to %s, not %s", MinTokenTTL, MaxTokenTTL, s.TTL)
+		return fmt.Errorf("a token's lifetime must be %s to %s, not %s", MinTokenTTL, MaxTokenTTL, s.TTL)
 	}
 	if s.Uses == 0 {
 		s.Uses = 1
 	}
 	if s.Uses < 1 || s.Uses > MaxTokenUses {
-		return fmt.Errorf("a token has 1 to %d uses, not %d", MaxTokenUses, s.Uses)
+		return fmt.Errorf("a token must have 1 to %d uses, not %d", MaxTokenUses, s.Uses)
 	}
 	if s.Name != "" && s.Uses > 1 {
-		return fmt.Errorf("a token for the one node %s cannot have %d uses", s.Name, s.Uses)
+		return fmt.Errorf("a token for a single node (%s) cannot have %d uses", s.Name, s.Uses)
 	}
 	if s.Replaces != "" && s.Uses > 1 {
-		return fmt.Errorf("a token that replaces the one node %s cannot have %d uses", s.Replaces, s.Uses)
+		return fmt.Errorf("a token that replaces a single node (%s) cannot have %d uses", s.Replaces, s.Uses)
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func (s *Store) CreateToken(
 		return Token{}, "", fmt.Errorf("create token: %w", err)
 	}
 	if s.sealingKey == nil {
-		return Token{}, "", newError(CodeCannotSign, "a witness makes no tokens: run this on a data node")
+		return Token{}, "", newError(CodeCannotSign, "a witness cannot create tokens: run this on a data node")
 	}
 	if err := s.PurgeTokens(ctx, now); err != nil {
 		return Token{}, "", fmt.Errorf("create token: %w", err)
@@ -210,7 +210,7 @@ func (s *Store) CreateToken(
 // PutSharedToken stores the token of a [SharedSecret], unless it already exists.
 func (s *Store) PutSharedToken(ctx context.Context, t SharedToken, createdBy string, now time.Time) error {
 	if s.sealingKey == nil {
-		return newError(CodeCannotSign, "a witness makes no tokens")
+		return newError(CodeCannotSign, "a witness cannot create tokens")
 	}
 	rec := tokenRecord{
 		ID: t.ID, Hash: t.Hash, Sealed: t.Sealed, Role: t.Role, CreatedAt: normalizeTime(now),
@@ -221,7 +221,7 @@ func (s *Store) PutSharedToken(ctx context.Context, t SharedToken, createdBy str
 		err = s.put(ctx, s.tokenKey(t.ID), rec, 0)
 	}
 	if err != nil && !isCode(err, CodeConflict) {
-		return fmt.Errorf("make the token of a shared secret: %w", err)
+		return fmt.Errorf("create the token for a shared secret: %w", err)
 	}
 	return nil
 }
@@ -310,7 +310,7 @@ func (s *Store) updateToken(ctx context.Context, id string, change func(*tokenRe
 			return fmt.Errorf("update token %s: %w", id, err)
 		}
 		if !ok {
-			return newError(CodeNoToken, "there is no token %q: pgha token list shows those there are", id)
+			return newError(CodeNoToken, "there is no token %q: pgha token list shows all tokens", id)
 		}
 		if !change(&r) {
 			return nil

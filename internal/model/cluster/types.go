@@ -28,7 +28,7 @@ func NewIdentity(name string, now time.Time) (Identity, error) {
 	}
 	id, err := uuid.NewRandom()
 	if err != nil {
-		return Identity{}, fmt.Errorf("make cluster id: %w", err)
+		return Identity{}, fmt.Errorf("generate cluster id: %w", err)
 	}
 	return Identity{ID: id.String(), Name: name, CreatedAt: normalizeTime(now)}, nil
 }
@@ -195,7 +195,7 @@ func validateAddr(a netip.Addr) error {
 	case !a.IsValid():
 		return errors.New("the node's address is missing")
 	case a.IsUnspecified(), a.IsMulticast(), a.Zone() != "", a.Is4In6():
-		return fmt.Errorf("address %s cannot be a node's address: give the one at which the other nodes reach this one", a)
+		return fmt.Errorf("address %s cannot be a node's address: specify the address at which the other nodes reach this node", a)
 	}
 	return nil
 }
@@ -249,7 +249,7 @@ func ValidatePooler(mode string) error {
 	if mode == "" || slices.Contains(PoolerModes, mode) {
 		return nil
 	}
-	return fmt.Errorf("pooler is off, %s, not %q", strings.Join(PoolerModes, " or "), mode)
+	return fmt.Errorf("pooler must be off, %s, not %q", strings.Join(PoolerModes, " or "), mode)
 }
 
 // MaxDrain is the maximum of Settings.Drain.
@@ -262,7 +262,7 @@ func ParseDrain(text string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 || d > MaxDrain {
-		return 0, fmt.Errorf("drain is a time of at most %s, as 5s, not %q", MaxDrain, text)
+		return 0, fmt.Errorf("drain must be a duration of at most %s, such as 5s, not %q", MaxDrain, text)
 	}
 	return d, nil
 }
@@ -282,7 +282,8 @@ func (s Settings) Validate() error {
 		errs = append(errs, err)
 	}
 	if s.Strict && s.Async {
-		errs = append(errs, errors.New("async=on acknowledges commits on one node alone, which strict=on forbids: set one of them to off"))
+		errs = append(errs, errors.New("async=on acknowledges commits that are on only one node, which strict=on forbids: "+
+			"set one of them to off"))
 	}
 	if !slices.Contains(Profiles, s.Profile) {
 		errs = append(errs, fmt.Errorf("profile %q is not known: use one of %s", s.Profile, strings.Join(Profiles, ", ")))
@@ -316,7 +317,7 @@ var slotRE = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 // ValidateSlot checks the name of a replication slot.
 func ValidateSlot(name string) error {
 	if !slotRE.MatchString(name) {
-		return fmt.Errorf("slot %q is not possible: use small letters, digits and '_', 63 at most", name)
+		return fmt.Errorf("slot name %q is not valid: use up to 63 lower-case letters, digits and '_'", name)
 	}
 	return nil
 }
@@ -331,7 +332,7 @@ func validateParameters(p map[string]string) error {
 	var errs []error
 	for name, value := range p {
 		if len(name) > 128 || !parameterRE.MatchString(name) {
-			errs = append(errs, fmt.Errorf("%q is not the name of a parameter of PostgreSQL", name))
+			errs = append(errs, fmt.Errorf("%q is not a valid PostgreSQL parameter name", name))
 		}
 		errs = append(errs, validateText("value of "+name, value))
 	}
@@ -343,7 +344,7 @@ func validateText(label, s string) error {
 	case len(s) > maxValueLen:
 		return fmt.Errorf("%s is longer than %d bytes", label, maxValueLen)
 	case !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl):
-		return fmt.Errorf("%s holds a line break or another control character", label)
+		return fmt.Errorf("%s contains a line break or another control character", label)
 	}
 	return nil
 }
@@ -361,7 +362,7 @@ var reservedNames = []string{"admin", "haproxy", "localhost", "patroni", "pgha",
 // and states the allowed form.
 func ValidateName(kind, s string) error {
 	if !nameRE.MatchString(s) {
-		return fmt.Errorf("%s %q is not allowed: use 1 to 31 of a-z, 0-9 and _, beginning with a letter", kind, s)
+		return fmt.Errorf("%s %q is not allowed: use 1 to 31 characters from a-z, 0-9 and _, beginning with a letter", kind, s)
 	}
 	return nil
 }
@@ -393,7 +394,7 @@ func ParseSAN(s string) (string, error) {
 	}
 	last := s[strings.LastIndexByte(s, '.')+1:]
 	if _, err := netip.ParseAddr(s); err != nil && strings.Trim(last, "0123456789") == "" {
-		return "", fmt.Errorf("%q is no IP address: it has four numbers up to 255, without zeros in front", s)
+		return "", fmt.Errorf("%q is not an IP address: use four numbers up to 255, without leading zeros", s)
 	}
 	return s, nil
 }

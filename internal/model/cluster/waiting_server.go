@@ -34,7 +34,7 @@ const waitingRequestTimeout = 10 * time.Second
 func (w *WaitingServer) Start(l net.Listener) error {
 	cert, err := w.newCertificate()
 	if err != nil {
-		return fmt.Errorf("answer the other hosts: %w", err)
+		return fmt.Errorf("start the discovery server: %w", err)
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+PathHello, w.handleHello)

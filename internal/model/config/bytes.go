@@ -13,14 +13,14 @@ func ParseBytes(s string) (uint64, error) {
 		if num, ok := strings.CutSuffix(s, unit); ok {
 			n, err := strconv.ParseUint(strings.TrimSpace(num), 10, 64-10*(i+1))
 			if err != nil {
-				return 0, fmt.Errorf("%q is not a size: write it as 512MB or 4GB", s)
+				return 0, fmt.Errorf("%q is not a size: use a value such as 512MB or 4GB", s)
 			}
 			return n << (10 * (i + 1)), nil
 		}
 	}
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%q is not a size: write it as 512MB or 4GB", s)
+		return 0, fmt.Errorf("%q is not a size: use a value such as 512MB or 4GB", s)
 	}
 	return n, nil
 }

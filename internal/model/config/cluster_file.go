@@ -59,7 +59,7 @@ func ParseClusterFile(path string, data []byte) (ClusterFile, error) {
 		return ClusterFile{}, decodeError(path, []byte(plain), err)
 	}
 	if err := decodeYAML(dec, new(any)); !errors.Is(err, io.EOF) {
-		return ClusterFile{}, fmt.Errorf("%s: there is more than one YAML document in it: give each cluster a file of its own", path)
+		return ClusterFile{}, fmt.Errorf("%s: the file contains more than one YAML document: use a separate file for each cluster", path)
 	}
 	f, err := d.toClusterFile()
 	if err != nil {
@@ -85,19 +85,20 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 			return f, err
 		}
 		if node.Role != cluster.RoleData && node.Role != cluster.RoleWitness {
-			return f, fmt.Errorf("node %s has the role %q: it is data or witness", node.Name, n.Role)
+			return f, fmt.Errorf("node %s has the role %q: use data or witness", node.Name, n.Role)
 		}
 		a, err := netip.ParseAddr(string(n.Address))
 		if a = a.Unmap(); err == nil {
 			err = checkAddress(a)
 		}
 		if err != nil {
-			return f, fmt.Errorf("node %s has the address %q: write the IP address at which the others reach it, as 10.0.0.11", node.Name, n.Address)
+			return f, fmt.Errorf("node %s has the address %q: specify the IP address at which the other nodes reach it, "+
+				"such as 10.0.0.11", node.Name, n.Address)
 		}
 		node.Address = a
 		for _, o := range f.Nodes {
 			if o.Name == node.Name || o.Address == node.Address {
-				return f, fmt.Errorf("two nodes are %s at %s and %s at %s: each has a name and an address of its own",
+				return f, fmt.Errorf("nodes %s at %s and %s at %s conflict: each node needs a unique name and address",
 					o.Name, o.Address, node.Name, node.Address)
 			}
 			if o.Address.Is4() != a.Is4() {
@@ -112,11 +113,11 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 	}
 	switch {
 	case len(f.Nodes) < 2:
-		return f, errors.New("it lists fewer than two nodes: a cluster of one is begun with pgha init")
+		return f, errors.New("the file lists fewer than two nodes: create a single-node cluster with pgha init")
 	case data == 0:
-		return f, errors.New("all of its nodes are witnesses: list a data node")
+		return f, errors.New("all listed nodes are witnesses: list a data node")
 	case len(d.Settings.Nodes) > 0:
-		return f, errors.New("settings of single nodes have no place in it: pgha config set --node NAME")
+		return f, errors.New("per-node settings are not allowed in this file: use pgha config set --node NAME")
 	}
 	_, err := Apply(cluster.Settings{}, "", f.Settings)
 	return f, err

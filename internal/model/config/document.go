@@ -17,9 +17,9 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-const documentHeader = `# All settings of the cluster. Save and leave the editor: what differs is shown and
-# checked, and you are asked before anything is changed. An unchanged file changes
-# nothing. What you take away goes back to its default.
+const documentHeader = `# All cluster settings. When you save and exit, pgha validates and shows your changes,
+# and asks for confirmation before applying them. An unchanged file changes nothing.
+# A setting that you delete reverts to its default.
 `
 
 // FormatDocument formats the settings as YAML for an editor. values are the effective settings; automatically sized parameters
@@ -43,14 +43,14 @@ func FormatDocument(s cluster.Settings, values []Value) string {
 			fmt.Fprintf(&b, "  - %s\n", strconv.Quote(v))
 		}
 	}
-	b.WriteString("\n# Parameters of PostgreSQL, for all nodes.\n")
+	b.WriteString("\n# PostgreSQL parameters for all nodes.\n")
 	writeParameters(&b, "", s.Postgres)
 	for _, v := range values {
 		if name, ok := strings.CutPrefix(v.Key, ParameterPrefix); ok && v.Node == "" && !v.Quiet && v.Where == string(patroni.OriginSized) {
 			fmt.Fprintf(&b, "  # %s: %s  (%s)\n", name, strconv.Quote(v.Value), v.Where)
 		}
 	}
-	fmt.Fprintf(&b, "\n# Single nodes: memory (what PostgreSQL is sized to; %s), firewall.NAME and postgresql.\n", describeHostMemory())
+	fmt.Fprintf(&b, "\n# Per-node settings: memory (used to size PostgreSQL; %s), firewall.NAME and postgresql.\n", describeHostMemory())
 	b.WriteString("nodes:\n")
 	if len(s.Nodes) == 0 {
 		b.WriteString("  # n1:\n  #   memory: \"4GB\"\n  #   postgresql:\n  #     work_mem: \"8MB\"\n")
@@ -130,7 +130,8 @@ func ParseDocument(current cluster.Settings, doc string) (cluster.Settings, erro
 		return current, BadRequest(documentError(err))
 	}
 	if err := decodeYAML(dec, new(any)); !errors.Is(err, io.EOF) {
-		return current, BadRequest(errors.New("there is more than one YAML document in the settings, and only the first would count: take out the line ---"))
+		return current, BadRequest(errors.New("the settings contain more than one YAML document, and only the first would apply: " +
+			"remove the line ---"))
 	}
 	s := cluster.Settings{Change: current.Change}
 	for _, x := range settings {

@@ -126,7 +126,7 @@ func Parse(path string, file []byte) (File, error) {
 		return File{}, decodeError(path, data, err)
 	}
 	if err := decodeYAML(dec, new(any)); !errors.Is(err, io.EOF) {
-		return File{}, fmt.Errorf("%s: there is more than one YAML document in it: only the first would count", path)
+		return File{}, fmt.Errorf("%s: the file contains more than one YAML document: only the first would apply", path)
 	}
 	c.Firewall.Mode, c.Sandbox.Children = normalizeSwitch(c.Firewall.Mode), normalizeSwitch(c.Sandbox.Children)
 	if err := c.check(); err != nil {
@@ -147,7 +147,7 @@ func decodeError(path string, data []byte, err error) error {
 	var ye yaml.Error
 	if !errors.As(err, &ye) || ye.GetToken() == nil {
 		// Only the address has a custom decoder, whose errors have no position.
-		return fmt.Errorf("%s:%d: key %q: this is not an IP address: write it as 10.0.0.5",
+		return fmt.Errorf("%s:%d: key %q: the value is not an IP address: use a form such as 10.0.0.5",
 			path, max(1, lineOf(data, "address")), "address")
 	}
 	line := ye.GetToken().Position.Line
@@ -159,7 +159,7 @@ func decodeError(path string, data []byte, err error) error {
 	case errors.As(err, &overflow):
 		message = fmt.Sprintf("%s is out of range: it must be %s", overflow.SrcNum, describeType(overflow.DstType))
 	case errors.As(err, &typ):
-		message = fmt.Sprintf("a %s stands here: it must be %s", typ.SrcType, describeType(typ.DstType))
+		message = fmt.Sprintf("the value has type %s: it must be %s", typ.SrcType, describeType(typ.DstType))
 	case errors.As(err, &unknown):
 		message = "there is no such key"
 		if name := "." + ye.GetToken().Value; !strings.HasSuffix("."+key, name) { // in braces, or first in a list item
@@ -199,7 +199,7 @@ func (c File) check() *configError {
 		return keyError("name", err)
 	}
 	if c.Role != cluster.RoleData && c.Role != cluster.RoleWitness {
-		return keyError("role", fmt.Errorf("%q is no role: use %s or %s", c.Role, cluster.RoleData, cluster.RoleWitness))
+		return keyError("role", fmt.Errorf("%q is not a role: use %s or %s", c.Role, cluster.RoleData, cluster.RoleWitness))
 	}
 	if err := checkAddress(c.Address); err != nil {
 		return keyError("address", err)
@@ -214,10 +214,10 @@ func (c File) check() *configError {
 	case "", FirewallPorts, FirewallOff:
 	case FirewallHost:
 		return keyError("firewall.mode",
-			fmt.Errorf("it is tried before it holds: leave the key out and use pgha firewall apply --mode %s --node %s", FirewallHost, c.Name))
+			fmt.Errorf("this mode needs a trial run first: remove the key and use pgha firewall apply --mode %s --node %s", FirewallHost, c.Name))
 	default:
 		return keyError("firewall.mode",
-			fmt.Errorf("%q is no mode of this file: use %s, or leave it out for the cluster's (pgha firewall show)", c.Firewall.Mode, FirewallOff))
+			fmt.Errorf("%q is not a valid mode in this file: use %s, or remove the key to use the cluster's mode (pgha firewall show)", c.Firewall.Mode, FirewallOff))
 	}
 	if s := c.Sandbox.Children; s != "" && s != ChildrenConfined && s != ChildrenUnconfined {
 		return keyError("sandbox.children", fmt.Errorf("%q is neither %s nor %s", s, ChildrenConfined, ChildrenUnconfined))
@@ -225,7 +225,7 @@ func (c File) check() *configError {
 	for _, dir := range c.Sandbox.Writable {
 		if !filepath.IsAbs(dir) || filepath.Clean(dir) == "/" || strings.ContainsFunc(dir, unicode.IsControl) {
 			return keyError("sandbox.writable",
-				fmt.Errorf("%q is no absolute path of a directory: write it as [/data/fast, /data/archive]", dir))
+				fmt.Errorf("%q is not a valid absolute directory path: use a list such as [/data/fast, /data/archive]", dir))
 		}
 	}
 	if _, err := parseLevel(c.Log.Level); err != nil {
@@ -257,9 +257,9 @@ func (c File) check() *configError {
 func CheckEnvVar(name, value string) error {
 	switch {
 	case name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(value, "\x00"):
-		return fmt.Errorf("%q cannot stand in an environment: write it as NAME: value", name)
+		return fmt.Errorf("%q is not a valid environment variable: write it as NAME: value", name)
 	case strings.HasPrefix(name, "PGHA_") || strings.HasPrefix(name, "PG_OOM_"):
-		return fmt.Errorf("%s is set by pgha: leave it out", name)
+		return fmt.Errorf("%s is set by pgha: remove it", name)
 	}
 	return nil
 }
@@ -268,7 +268,7 @@ func CheckEnvVar(name, value string) error {
 func checkAddress(a netip.Addr) error {
 	switch {
 	case !a.IsValid():
-		return errors.New("it is missing: give the address at which the other nodes reach this one")
+		return errors.New("the value is missing: specify the address at which the other nodes reach this node")
 	case a.IsUnspecified(), a.IsLoopback(), a.IsMulticast(), a.Zone() != "", a.Is4In6():
 		return fmt.Errorf("%q is not an address that other nodes can reach", a)
 	}
@@ -348,7 +348,7 @@ func (c *File) SetPort(s string) error {
 	name, num, ok := strings.Cut(s, "=")
 	n, err := strconv.ParseUint(num, 10, 16)
 	if !ok || err != nil || n == 0 {
-		return errors.New("write it as NAME=N with N from 1 to 65535")
+		return errors.New("use the form NAME=N with N from 1 to 65535")
 	}
 	for _, p := range c.Ports.All() {
 		if p.Name == name {
@@ -371,7 +371,7 @@ func PortNames() string {
 func parseLevel(s string) (slog.Level, error) {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(s)); err != nil {
-		return l, fmt.Errorf("%q is no level: use debug, info, warn or error", s)
+		return l, fmt.Errorf("%q is not a log level: use debug, info, warn or error", s)
 	}
 	return l, nil
 }

@@ -34,19 +34,19 @@ type firewallSetting struct {
 var firewallSettings = []firewallSetting{
 	{
 		key: KeyFirewallMode, defaultValue: cluster.FirewallModes[0],
-		help: "ports: guard pgha's ports; host: refuse everything else too (pgha firewall apply); off",
+		help: "ports: protect pgha's ports; host: also block all other inbound traffic (pgha firewall apply); off",
 		get:  func(f cluster.Firewall) []string { return sliceOrNil(f.Mode) },
 		set: func(f *cluster.Firewall, v []string) error {
 			f.Mode = strings.Join(v, " ")
 			if f.Mode != "" && !slices.Contains(cluster.FirewallModes, f.Mode) {
-				return fmt.Errorf("firewall.mode: %q is no mode: use one of %s", f.Mode, strings.Join(cluster.FirewallModes, ", "))
+				return fmt.Errorf("firewall.mode: %q is not a valid mode: use one of %s", f.Mode, strings.Join(cluster.FirewallModes, ", "))
 			}
 			return nil
 		},
 	},
 	{
 		key: KeyFirewallManagers, list: true, separator: ",",
-		help: "networks from where SSH is let in, in the mode host; none is everywhere",
+		help: "networks that may connect by SSH in host mode; empty allows all",
 		get:  func(f cluster.Firewall) []string { return Strings(f.Managers) },
 		set: func(f *cluster.Firewall, v []string) (err error) {
 			f.Managers, err = parseAll(v, func(t string) (netip.Prefix, error) {
@@ -56,7 +56,7 @@ var firewallSettings = []firewallSetting{
 				}
 				switch {
 				case err != nil || p.Addr().Is4In6():
-					return p, fmt.Errorf("firewall.managers: %q is not a network: write it as 10.0.0.0/16 or 2001:db8::/48", t)
+					return p, fmt.Errorf("firewall.managers: %q is not a network: use a form such as 10.0.0.0/16 or 2001:db8::/48", t)
 				case p != p.Masked():
 					return p, fmt.Errorf("firewall.managers: %s is not a network: did you mean %s", p, p.Masked())
 				}
@@ -67,7 +67,7 @@ var firewallSettings = []firewallSetting{
 	},
 	{
 		key: KeyFirewallRules, list: true, separator: ";",
-		help: "your rules: allow|deny tcp|udp/PORT[-PORT] [from NETWORK, ...] [# comment]",
+		help: "custom rules: allow|deny tcp|udp/PORT[-PORT] [from NETWORK, ...] [# comment]",
 		get:  func(f cluster.Firewall) []string { return f.Rules },
 		set: func(f *cluster.Firewall, v []string) (err error) {
 			f.Rules, err = parseAll(v, CanonicalRule)
@@ -75,14 +75,14 @@ var firewallSettings = []firewallSetting{
 		},
 	},
 	{
-		key: KeyFirewallLog, defaultValue: "on", help: "off: dropped packets are counted and not logged",
+		key: KeyFirewallLog, defaultValue: "on", help: "off: dropped packets are counted but not logged",
 		get: func(f cluster.Firewall) []string { return sliceOrNil(f.Log) },
 		set: func(f *cluster.Firewall, v []string) error {
 			switch f.Log = strings.Join(v, " "); f.Log {
 			case "on", "off", "":
 				return nil
 			}
-			return fmt.Errorf("firewall.log is on or off, not %q", f.Log)
+			return fmt.Errorf("firewall.log must be on or off, not %q", f.Log)
 		},
 	},
 }
@@ -223,7 +223,8 @@ func CheckLockoutRisk(before, next cluster.Settings, nodes []string) error {
 		if IsLockoutSafe(old.ForNode(name, ""), new.ForNode(name, "")) {
 			continue
 		}
-		return fmt.Errorf("this changes the firewall of %s so that it could shut you out, and has to be tried first: pgha firewall plan, then pgha firewall apply", name)
+		return fmt.Errorf("this change to the firewall of %s could lock you out, so it needs a trial run: pgha firewall plan, "+
+			"then pgha firewall apply", name)
 	}
 	return nil
 }

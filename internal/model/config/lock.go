@@ -31,7 +31,7 @@ func LockDaemon(p Paths) (unlock func(), err error) {
 	}
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		pid, _ := io.ReadAll(io.LimitReader(f, 20)) // only for the message
-		err = fmt.Errorf("pgha runs on this host already (pid %s): see pgha status", bytes.TrimSpace(pid))
+		err = fmt.Errorf("pgha is already running on this host (pid %s): see pgha status", bytes.TrimSpace(pid))
 	}
 	if err == nil {
 		err = errors.Join(f.Truncate(0), writeAtStart(f, fmt.Sprintln(os.Getpid())))
@@ -65,7 +65,7 @@ func LockSetup(ctx context.Context, p Paths, onWait func()) (unlock func(), err 
 		break
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("wait for the pgha init or join that runs on this host: %w", err), f.Close())
+		return nil, errors.Join(fmt.Errorf("wait for another pgha init or join on this host: %w", err), f.Close())
 	}
 	return func() { _ = f.Close() }, nil
 }

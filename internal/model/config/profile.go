@@ -45,9 +45,12 @@ func validateTimers(g gate.Timers, election, ttl, loop, retry time.Duration) err
 		}
 	}
 	must(loop > 0 && retry > 0, "Patroni's loop_wait %s and retry_timeout %s must be above 0", loop, retry)
-	must(ttl >= loop+2*retry, "Patroni's ttl of %s is below loop_wait %s and twice retry_timeout %s: it would lose its key while it still tries", ttl, loop, retry)
-	must(g.Promise < retry, "the gate's promise of %s is not below Patroni's retry_timeout of %s: Patroni would demote a primary whose gate is open", g.Promise, retry)
-	must(g.Promise+gate.Margin(g.Promise) < ttl, "the gate's promise of %s is not below Patroni's ttl of %s", g.Promise, ttl)
-	must(election < g.Promise, "an election of etcd takes %s, and the gate's promise lasts only %s: a change of etcd's leader would shut it", election, g.Promise)
+	must(ttl >= loop+2*retry, "Patroni's ttl of %s is below loop_wait %s plus twice retry_timeout %s: "+
+		"the leader key would expire while Patroni is still retrying", ttl, loop, retry)
+	must(g.Promise < retry, "the write lease of %s is not below Patroni's retry_timeout of %s: "+
+		"Patroni would demote a primary that still holds the lease", g.Promise, retry)
+	must(g.Promise+gate.Margin(g.Promise) < ttl, "the write lease of %s is not below Patroni's ttl of %s", g.Promise, ttl)
+	must(election < g.Promise, "an etcd election takes %s, and the write lease lasts only %s: "+
+		"a change of etcd's leader would fence the primary", election, g.Promise)
 	return errors.Join(errs...)
 }

@@ -79,7 +79,7 @@ type setting struct {
 
 var settings = []setting{
 	{
-		key: "profile", help: "timers of the whole cluster: " + strings.Join(cluster.Profiles, ", "),
+		key: "profile", help: "failover timeouts for the whole cluster: " + strings.Join(cluster.Profiles, ", "),
 		get: func(s cluster.Settings) []string { return []string{s.Profile} },
 		set: func(s *cluster.Settings, v []string) error {
 			s.Profile = cluster.Profiles[0]
@@ -90,7 +90,7 @@ var settings = []setting{
 		},
 	},
 	{
-		key: "async", help: "on: commits do not wait for a replica, and a failover may lose the last ones",
+		key: "async", help: "on: commits do not wait for a replica, and a failover may lose the most recent commits",
 		get: func(s cluster.Settings) []string { return onOff(s.Async) },
 		set: func(s *cluster.Settings, v []string) error {
 			switch strings.Join(v, " ") {
@@ -99,32 +99,32 @@ var settings = []setting{
 			case "off", "sync", "false", "no", "":
 				s.Async = false
 			default:
-				return fmt.Errorf("async is on or off, not %q", v[0])
+				return fmt.Errorf("async must be on or off, not %q", v[0])
 			}
 			return nil
 		},
 	},
 	{
-		key: "strict", help: "on: no commit is acknowledged on one node alone, so writes wait while no replica is in sync",
+		key: "strict", help: "on: a commit is acknowledged only once a replica has it, so writes wait while no replica is in sync",
 		get: func(s cluster.Settings) []string { return onOff(s.Strict) },
 		set: func(s *cluster.Settings, v []string) error { return setSwitch(&s.Strict, "strict", v) },
 	},
 	{
-		key: "md5", help: "on: a role whose password is still stored as MD5 may log in with it; all others use scram-sha-256 as ever",
+		key: "md5", help: "on: a role whose password is still stored as MD5 may log in with it; all other roles use scram-sha-256",
 		get: func(s cluster.Settings) []string { return onOff(s.MD5) },
 		set: func(s *cluster.Settings, v []string) error { return setSwitch(&s.MD5, "md5", v) },
 	},
 	{
-		key: "clients", help: "networks from where applications connect; the firewall lets nobody else in", list: true, separator: ",",
+		key: "clients", help: "networks that applications connect from; the firewall blocks all other clients", list: true, separator: ",",
 		get: func(s cluster.Settings) []string { return Strings(s.ClientNets) },
 		set: func(s *cluster.Settings, v []string) (err error) {
 			if len(v) == 0 {
-				return fmt.Errorf("clients cannot be empty: nobody could connect any more (0.0.0.0/0 is everybody)")
+				return fmt.Errorf("clients cannot be empty: no application could connect (0.0.0.0/0 allows all IPv4 addresses)")
 			}
 			s.ClientNets, err = parseAll(v, func(t string) (netip.Prefix, error) {
 				p, err := netip.ParsePrefix(t)
 				if err != nil || p.Addr().Is4In6() {
-					return p, fmt.Errorf("clients: %q is not a network: write it as 10.0.0.0/16, or 10.0.0.7/32 for one host", t)
+					return p, fmt.Errorf("clients: %q is not a network: use a form such as 10.0.0.0/16, or 10.0.0.7/32 for one host", t)
 				}
 				return p, nil
 			})
@@ -132,7 +132,7 @@ var settings = []setting{
 		},
 	},
 	{
-		key: "probes", help: "addresses from where a load balancer probes", list: true, separator: ",",
+		key: "probes", help: "source addresses of load balancer health checks", list: true, separator: ",",
 		get: func(s cluster.Settings) []string { return Strings(s.ProbeAddrs) },
 		set: func(s *cluster.Settings, v []string) (err error) {
 			s.ProbeAddrs, err = parseAll(v, func(t string) (netip.Addr, error) {
@@ -146,7 +146,7 @@ var settings = []setting{
 		},
 	},
 	{
-		key: "san", help: "further names and addresses in the certificates, as the load balancer's", list: true, separator: ",",
+		key: "san", help: "additional names and addresses in the certificates, such as the load balancer's", list: true, separator: ",",
 		get: func(s cluster.Settings) []string { return s.SANs },
 		set: func(s *cluster.Settings, v []string) (err error) {
 			s.SANs, err = parseAll(v, cluster.ParseSAN)
@@ -154,7 +154,7 @@ var settings = []setting{
 		},
 	},
 	{
-		key: "drain", help: "how long an open transaction may go on before a planned switchover ends it: 0s to 1m",
+		key: "drain", help: "how long an open transaction may continue before a planned switchover terminates it: 0s to 1m",
 		get: func(s cluster.Settings) []string { return []string{s.DrainFor(DefaultDrain).String()} },
 		set: func(s *cluster.Settings, v []string) error {
 			text := strings.Join(v, " ")
@@ -166,7 +166,8 @@ var settings = []setting{
 		},
 	},
 	{
-		key: "pooler", help: "PgBouncer before PostgreSQL on port 5432: off, transaction (connections live through a switchover) or session",
+		key: "pooler", help: "PgBouncer in front of PostgreSQL on port 5432: off, " +
+			"transaction (connections survive a switchover) or session",
 		get: func(s cluster.Settings) []string { return []string{cmp.Or(s.Pooler, "off")} },
 		set: func(s *cluster.Settings, v []string) error {
 			s.Pooler = strings.Join(v, " ")
@@ -177,7 +178,8 @@ var settings = []setting{
 		},
 	},
 	{
-		key: "direct_port", help: "a port that leads to the primary without the pooler, for migrations and pg_dump: off, or a port such as 5434",
+		key: "direct_port", help: "a port that connects to the primary without the pooler, for migrations and pg_dump: off, " +
+			"or a port such as 5434",
 		get: func(s cluster.Settings) []string {
 			if s.DirectPort == 0 {
 				return []string{"off"}
@@ -190,7 +192,7 @@ var settings = []setting{
 		},
 	},
 	{
-		key: "hba", help: "your rules of pg_hba.conf, before pgha's for everyone: hostssl DATABASE USER ADDRESS METHOD", list: true, separator: ";",
+		key: "hba", help: "custom pg_hba.conf rules, placed before pgha's catch-all rules: hostssl DATABASE USER ADDRESS METHOD", list: true, separator: ";",
 		get: func(s cluster.Settings) []string { return s.HBA },
 		set: func(s *cluster.Settings, v []string) (err error) {
 			s.HBA, err = parseAll(v, patroni.ParseHBARule)
@@ -198,7 +200,7 @@ var settings = []setting{
 		},
 	},
 	{
-		key: "slots", help: "physical replication slots that each primary has, for backup tools; logical ones need no setting", list: true, separator: ",",
+		key: "slots", help: "permanent physical replication slots on the primary, for backup tools; logical slots need no setting", list: true, separator: ",",
 		get: func(s cluster.Settings) []string { return s.Slots },
 		set: func(s *cluster.Settings, v []string) (err error) {
 			s.Slots, err = parseAll(v, func(t string) (string, error) { return t, cluster.ValidateSlot(t) })
@@ -214,7 +216,7 @@ func setSwitch(dst *bool, key string, v []string) error {
 	case "off", "false", "no", "":
 		*dst = false
 	default:
-		return fmt.Errorf("%s is on or off, not %q", key, v[0])
+		return fmt.Errorf("%s must be on or off, not %q", key, v[0])
 	}
 	return nil
 }
@@ -274,14 +276,14 @@ func changeSetting(s *cluster.Settings, node string, c Change) error {
 	case node != "" && strings.HasPrefix(c.Key, FirewallPrefix):
 		return changeNodeFirewall(s, node, c)
 	case c.Key == KeyMemory:
-		return fmt.Errorf("memory is a setting of one node: add --node NAME")
+		return fmt.Errorf("memory is a per-node setting: add --node NAME")
 	}
 	i := slices.IndexFunc(settings, func(x setting) bool { return x.key == c.Key })
 	if i < 0 {
 		return unknownKey(c.Key)
 	}
 	if node != "" {
-		return fmt.Errorf("%s is a setting of the whole cluster: leave --node out; a node has memory, %sNAME and %sNAME of its own",
+		return fmt.Errorf("%s applies to the whole cluster: omit --node; the per-node settings are memory, %sNAME and %sNAME",
 			c.Key, ParameterPrefix, FirewallPrefix)
 	}
 	x := settings[i]
@@ -301,7 +303,7 @@ func (x setting) applyChange(current []string, c Change) ([]string, error) {
 		case ChangeSet:
 			return []string{c.Value}, nil
 		}
-		return nil, fmt.Errorf("%s is one value, no list: write %s=VALUE", x.key, x.key)
+		return nil, fmt.Errorf("%s takes one value, not a list: write %s=VALUE", x.key, x.key)
 	}
 	var items []string
 	for v := range strings.SplitSeq(c.Value, x.separator) {
@@ -324,12 +326,12 @@ func (x setting) applyChange(current []string, c Change) ([]string, error) {
 	case ChangeRemove:
 		for _, v := range items {
 			if !slices.Contains(current, v) {
-				return nil, fmt.Errorf("%s does not hold %q: it is %s", x.key, v, joinValues(x, current))
+				return nil, fmt.Errorf("%s does not contain %q: its value is %s", x.key, v, joinValues(x, current))
 			}
 		}
 		return slices.DeleteFunc(slices.Clone(current), func(v string) bool { return slices.Contains(items, v) }), nil
 	}
-	return nil, fmt.Errorf("there is no change %q", c.Op)
+	return nil, fmt.Errorf("unknown change operation %q", c.Op)
 }
 
 func joinValues(x setting, values []string) string {
@@ -338,7 +340,7 @@ func joinValues(x setting, values []string) string {
 
 func changeParameter(s *cluster.Settings, node, name string, c Change) error {
 	if c.Op != ChangeSet && c.Op != ChangeUnset {
-		return fmt.Errorf("%s is one value, no list: write %s=VALUE", c.Key, c.Key)
+		return fmt.Errorf("%s takes one value, not a list: write %s=VALUE", c.Key, c.Key)
 	}
 	dst := &s.Postgres
 	n := s.Nodes[node]
@@ -356,7 +358,7 @@ func changeParameter(s *cluster.Settings, node, name string, c Change) error {
 			return err
 		}
 		if node != "" && patroni.IsShared(name) {
-			return fmt.Errorf("%s must be the same on all nodes: leave --node out", name)
+			return fmt.Errorf("%s must be the same on all nodes: omit --node", name)
 		}
 		if *dst == nil {
 			*dst = map[string]string{}
@@ -380,7 +382,7 @@ func changeMemory(s *cluster.Settings, node string, c Change) error {
 	case ChangeUnset:
 		n.Memory = ""
 	default:
-		return fmt.Errorf("memory is one value, no list: write memory=4GB")
+		return fmt.Errorf("memory takes one value, not a list: write memory=4GB")
 	}
 	putNode(s, node, n)
 	return nil
@@ -411,7 +413,7 @@ func unknownKey(key string) error {
 	} else if near := ClosestMatch(key, keys); near != "" {
 		hint = fmt.Sprintf(" (did you mean %s)", near)
 	}
-	return fmt.Errorf("there is no setting %q%s: use one of %s, %sNAME for a parameter of PostgreSQL, or memory with --node NAME",
+	return fmt.Errorf("there is no setting %q%s: use one of %s, %sNAME for a PostgreSQL parameter, or memory with --node NAME",
 		key, hint, strings.Join(keys, ", "), ParameterPrefix)
 }
 

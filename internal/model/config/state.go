@@ -69,7 +69,7 @@ func LoadState(p Paths) (State, error) {
 		return s, fmt.Errorf("read node state: %w", err)
 	}
 	if s.ClusterID == "" || s.Node == "" {
-		return s, fmt.Errorf("read node state: %s names no cluster and node: restore it from a backup, or pgha reset", p.State())
+		return s, fmt.Errorf("read node state: %s lacks the cluster ID or node name: restore it from a backup, or run pgha reset", p.State())
 	}
 	return s, nil
 }
@@ -102,7 +102,8 @@ func LoadNode(p Paths) (State, File, error) {
 		return state, File{}, err
 	}
 	if cfg.Name != state.Node || cfg.Cluster != state.ClusterName || cfg.Role != state.Role {
-		return state, cfg, fmt.Errorf("%s says this is the %s node %q of cluster %q, but the data on disk belongs to the %s node %q of cluster %q: put the configuration right, or pgha reset",
+		return state, cfg, fmt.Errorf("%s describes the %s node %q of cluster %q, "+
+			"but the data on disk belongs to the %s node %q of cluster %q: correct the configuration, or run pgha reset",
 			p.Config(), cfg.Role, cfg.Name, cfg.Cluster, state.Role, state.Node, state.ClusterName)
 	}
 	return state, cfg, nil
@@ -142,7 +143,7 @@ func (r Removal) Text(clusterName string) string {
 }
 
 // RemovalRemedy tells the operator how to reuse a removed node.
-const RemovalRemedy = "take it in again, or use the host for something else: pgha reset, then pgha join TOKEN"
+const RemovalRemedy = "to free this host for other uses, run pgha reset; to rejoin the cluster: pgha reset, then pgha join TOKEN"
 
 // ClusterCache is the state that a node needs before etcd is available. The firewall must admit the members so that a quorum can
 // form, and the API needs the credentials because operators log in during outages.

@@ -13,7 +13,7 @@ import (
 )
 
 // errYAML reports a document that made the decoder panic, so the fault has no location.
-var errYAML = errors.New("this is no YAML that can be read: take out tags (!), anchors (&) and aliases (*)")
+var errYAML = errors.New("the YAML cannot be parsed: remove tags (!), anchors (&) and aliases (*)")
 
 // text is a YAML scalar as written, regardless of its apparent type. A []text also accepts a single scalar.
 type text string

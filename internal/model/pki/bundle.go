@@ -82,7 +82,7 @@ func splitBundle(data []byte) (Bundle, error) {
 		}
 	}
 	if len(bytes.TrimSpace(rest)) > 0 {
-		return Bundle{}, errors.New("data after the last PEM block: file cut off or damaged")
+		return Bundle{}, errors.New("data after the last PEM block: file is truncated or damaged")
 	}
 	if b.KeyPEM == nil || b.CertPEM == nil || b.CAPEM == nil {
 		return Bundle{}, errors.New("incomplete: want one key, the leaf and its CA")

@@ -182,10 +182,11 @@ func (ca *CA) leafTemplate(spec LeafSpec, now time.Time) (*x509.Certificate, err
 		return nil, err
 	}
 	if spec.Identity.ClusterID != ca.clusterID {
-		return nil, fmt.Errorf("%w: asked for %s, this CA signs for %s", ErrOtherCluster, spec.Identity.ClusterID, ca.clusterID)
+		return nil, fmt.Errorf("%w: the request is for %s, but this CA signs for %s",
+			ErrOtherCluster, spec.Identity.ClusterID, ca.clusterID)
 	}
 	if now.Before(ca.cert.NotBefore) || now.After(ca.cert.NotAfter) {
-		return nil, fmt.Errorf("the CA is valid from %s to %s and the clock says %s: check the clock",
+		return nil, fmt.Errorf("the CA is valid from %s to %s, but the current time is %s: check the clock",
 			formatTime(ca.cert.NotBefore), formatTime(ca.cert.NotAfter), formatTime(now))
 	}
 	lifetime := spec.Lifetime
@@ -231,15 +232,15 @@ func (s LeafSpec) validate() error {
 	}
 	for _, name := range s.DNSNames {
 		if _, err := netip.ParseAddr(name); err == nil {
-			return fmt.Errorf("name %q is an address: it belongs among the addresses", name)
+			return fmt.Errorf("name %q is an address: list it as an IP address, not as a DNS name", name)
 		}
 		if len(name) > 253 || !dnsRE.MatchString(strings.ToLower(name)) {
-			return fmt.Errorf("name %q is no DNS name", name)
+			return fmt.Errorf("name %q is not a DNS name", name)
 		}
 	}
 	for _, ip := range s.IPs {
 		if !ip.IsValid() || ip.Zone() != "" || ip.IsUnspecified() {
-			return fmt.Errorf("address %q cannot stand in a certificate", ip)
+			return fmt.Errorf("address %q cannot be used in a certificate", ip)
 		}
 	}
 	return nil
@@ -284,10 +285,10 @@ func csrPublicKey(csrPEM []byte) (*ecdsa.PublicKey, error) {
 	}
 	pub, ok := req.PublicKey.(*ecdsa.PublicKey)
 	if !ok {
-		return nil, fmt.Errorf("certificate request holds an %s key, want ECDSA", req.PublicKeyAlgorithm)
+		return nil, fmt.Errorf("certificate request has an %s key, want ECDSA", req.PublicKeyAlgorithm)
 	}
 	if bits := pub.Params().BitSize; bits < 256 {
-		return nil, fmt.Errorf("certificate request holds a key of %d bits, want 256 or more", bits)
+		return nil, fmt.Errorf("certificate request has a key of %d bits, want 256 or more", bits)
 	}
 	if err := req.CheckSignature(); err != nil {
 		return nil, fmt.Errorf("check signature of certificate request: %w", err)
@@ -299,13 +300,13 @@ func csrPublicKey(csrPEM []byte) (*ecdsa.PublicKey, error) {
 // the key: otherwise another host could present the CA's public key in a forged certificate.
 func checkCA(cert *x509.Certificate) (clusterID string, err error) {
 	if !cert.BasicConstraintsValid || !cert.IsCA {
-		return "", fmt.Errorf("certificate %q is no CA", cert.Subject)
+		return "", fmt.Errorf("certificate %q is not a CA", cert.Subject)
 	}
 	if err := checkIssuer(cert, cert); err != nil {
 		return "", fmt.Errorf("certificate %q is not self-signed: %w", cert.Subject, err)
 	}
 	if err := validateClusterID(cert.Subject.SerialNumber); err != nil {
-		return "", fmt.Errorf("certificate %q is no pgha CA: %w", cert.Subject, err)
+		return "", fmt.Errorf("certificate %q is not a pgha CA: %w", cert.Subject, err)
 	}
 	return cert.Subject.SerialNumber, nil
 }

@@ -62,7 +62,7 @@ func (d Dir) WriteBundle(r Role, b Bundle) error {
 		return fmt.Errorf("write %s bundle: %w", r, err)
 	}
 	if id.Role != r {
-		return fmt.Errorf("write %s bundle: certificate is of role %q", r, id.Role)
+		return fmt.Errorf("write %s bundle: certificate is for role %q", r, id.Role)
 	}
 	if err := d.ensureDir(); err != nil {
 		return err
@@ -150,14 +150,14 @@ func (d Dir) Verify(clusterID, node string, r Role) error {
 		return fmt.Errorf("%s: %w: found %s, want %s", path, ErrOtherCluster, id, want)
 	}
 	if id != want {
-		return fmt.Errorf("%s: certificate is of %s, want %s", path, id, want)
+		return fmt.Errorf("%s: certificate is for %s, want %s", path, id, want)
 	}
 	ca, err := findIssuer(b.Leaf, cas)
 	if err != nil {
 		return fmt.Errorf("%s does not chain to %s: %w", path, d.CAPath(), err)
 	}
 	if bundledCA, err := parseCert(b.CAPEM); err != nil || !bytes.Equal(bundledCA.Raw, ca.Raw) {
-		return fmt.Errorf("%s carries another CA certificate than %s", path, d.CAPath())
+		return fmt.Errorf("%s contains a different CA certificate than %s", path, d.CAPath())
 	}
 	return nil
 }
@@ -170,11 +170,11 @@ func (d Dir) checkAccess(r Role) error {
 		return fmt.Errorf("check %s bundle: %w", r, err)
 	}
 	if m := st.Mode().Perm(); m&0o077 != 0 {
-		return fmt.Errorf("%s has mode %04o, want %04o: its key is open to others", path, m, fs.FileMode(bundleMode))
+		return fmt.Errorf("%s has mode %04o, want %04o: its key is accessible to other users", path, m, fs.FileMode(bundleMode))
 	}
 	sys, ok := st.Sys().(*syscall.Stat_t)
 	if !ok {
-		return fmt.Errorf("check owner of %s: not supported here", path)
+		return fmt.Errorf("check owner of %s: not supported on this platform", path)
 	}
 	want, ok := d.Owners[r]
 	if !ok {

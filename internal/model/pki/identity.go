@@ -42,7 +42,7 @@ var (
 	ErrOtherCluster = errors.New("certificate belongs to another cluster")
 	// ErrPinMismatch means that the server's certificate does not chain to the pinned CA: the address is wrong, or there is a man
 	// in the middle.
-	ErrPinMismatch = errors.New("server is not backed by the pinned CA")
+	ErrPinMismatch = errors.New("server certificate is not signed by the pinned CA")
 	// ErrNoIdentity means that a certificate has no pgha identity, or that the peer presented no verified certificate.
 	ErrNoIdentity = errors.New("no pgha identity")
 )
@@ -73,7 +73,7 @@ func (id Identity) Validate() error {
 		return err
 	}
 	if !nodeRE.MatchString(id.Node) {
-		return fmt.Errorf("node name %q: use 1 to 63 of a-z, 0-9 and _, beginning with a letter", id.Node)
+		return fmt.Errorf("node name %q: use 1 to 63 characters from a-z, 0-9 and _, beginning with a letter", id.Node)
 	}
 	if !id.Role.Valid() {
 		return fmt.Errorf("role %q is unknown", id.Role)

@@ -68,7 +68,7 @@ func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now
 	}
 	leaf, ca := chain[0], chain[len(chain)-1]
 	if have := spkiHash(ca); subtle.ConstantTimeCompare(have[:], pin[:]) != 1 {
-		return nil, fmt.Errorf("%w: pin of %q is %x, want %x: wrong address, or someone in the middle",
+		return nil, fmt.Errorf("%w: pin of %q is %x, want %x: wrong address, or a man-in-the-middle attack",
 			ErrPinMismatch, ca.Subject, have, pin)
 	}
 	caCluster, err := checkCA(ca)
@@ -86,7 +86,7 @@ func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now
 	if _, err := leaf.Verify(x509.VerifyOptions{
 		Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}); err != nil {
-		return nil, fmt.Errorf("certificate valid from %s to %s, clock says %s: %w",
+		return nil, fmt.Errorf("certificate valid from %s to %s, current time is %s: %w",
 			formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now), err)
 	}
 	id, err := IdentityOf(leaf)
@@ -97,7 +97,7 @@ func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now
 		return nil, fmt.Errorf("%w: certificate of %s, want %s", ErrOtherCluster, id, clusterID)
 	}
 	if !id.Role.IsNode() {
-		return nil, fmt.Errorf("certificate is of role %q, want a node's", id.Role)
+		return nil, fmt.Errorf("certificate is for role %q, want a node certificate", id.Role)
 	}
 	return ca, nil
 }

@@ -26,13 +26,14 @@ func NeedsRenewal(b Bundle, spec LeafSpec, trustPEM []byte, now time.Time) (bool
 		return true, reason
 	}
 	if !now.Before(b.Leaf.NotAfter) {
-		return true, "it expired at " + formatTime(b.Leaf.NotAfter)
+		return true, "the certificate expired at " + formatTime(b.Leaf.NotAfter)
 	}
 	if now.Before(b.Leaf.NotBefore) { // peers reject it
-		return true, "it is valid from " + formatTime(b.Leaf.NotBefore) + " on alone: the clock was ahead when it was made"
+		return true, "the certificate is not valid until " + formatTime(b.Leaf.NotBefore) + ": the clock was ahead when it was issued"
 	}
 	if due := renewAt(b.Leaf); !now.Before(due) {
-		return true, fmt.Sprintf("two thirds of its life have passed: due %s, expires %s", formatTime(due), formatTime(b.Leaf.NotAfter))
+		return true, fmt.Sprintf("two thirds of the certificate's lifetime have passed: renewal due %s, expires %s",
+			formatTime(due), formatTime(b.Leaf.NotAfter))
 	}
 	return false, ""
 }
@@ -56,14 +57,14 @@ func chainMismatch(b Bundle, trustPEM []byte) string {
 	ca := cas[0]
 	if err := checkIssuer(b.Leaf, ca); err != nil {
 		if _, formerErr := findIssuer(b.Leaf, cas[1:]); len(cas) > 1 && formerErr == nil {
-			return "it was signed by a CA that signs no more"
+			return "the certificate was signed by a CA that is being retired"
 		}
-		return fmt.Sprintf("it does not chain to the cluster's CA: %v", err)
+		return fmt.Sprintf("the certificate does not chain to the cluster's CA: %v", err)
 	}
 	// A CA renewed with its old key: the leaf verifies, yet the chain that is
 	// served still ends in the old certificate.
 	if bundledCA, err := parseCert(b.CAPEM); err != nil || !bytes.Equal(bundledCA.Raw, ca.Raw) {
-		return "the CA certificate beside it is not the cluster's"
+		return "the CA certificate in the bundle is not the cluster's"
 	}
 	return ""
 }
@@ -74,10 +75,10 @@ func specMismatch(leaf *x509.Certificate, spec LeafSpec) string {
 		return err.Error()
 	}
 	if id != spec.Identity {
-		return fmt.Sprintf("it is of %s, want %s", id, spec.Identity)
+		return fmt.Sprintf("the certificate is for %s, want %s", id, spec.Identity)
 	}
 	if leaf.Subject.CommonName != spec.CommonName {
-		return fmt.Sprintf("its common name is %q, want %q", leaf.Subject.CommonName, spec.CommonName)
+		return fmt.Sprintf("the certificate's common name is %q, want %q", leaf.Subject.CommonName, spec.CommonName)
 	}
 	have := LeafSpec{DNSNames: leaf.DNSNames}
 	for _, ip := range leaf.IPAddresses {
@@ -85,10 +86,10 @@ func specMismatch(leaf *x509.Certificate, spec LeafSpec) string {
 		have.IPs = append(have.IPs, addr)
 	}
 	if h, w := have.dnsNames(), spec.signedNames(); !slices.Equal(h, w) {
-		return fmt.Sprintf("its names are %v, want %v", h, w)
+		return fmt.Sprintf("the certificate's names are %v, want %v", h, w)
 	}
 	if h, w := have.ips(), spec.ips(); !slices.Equal(h, w) {
-		return fmt.Sprintf("its addresses are %v, want %v", h, w)
+		return fmt.Sprintf("the certificate's addresses are %v, want %v", h, w)
 	}
 	return ""
 }

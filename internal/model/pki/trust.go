@@ -95,7 +95,7 @@ func SameTrust(a, b []byte) bool {
 func Fingerprint(certPEM []byte) (string, error) {
 	block, _ := pem.Decode(certPEM)
 	if block == nil || block.Type != pemCertificate {
-		return "", errors.New("take fingerprint: no certificate")
+		return "", errors.New("compute fingerprint: no certificate")
 	}
 	return fingerprint(block.Bytes), nil
 }
@@ -115,7 +115,7 @@ func parseTrust(data []byte) ([]*x509.Certificate, string, error) {
 			if cas == nil {
 				break // not PEM; reported below
 			}
-			return nil, "", errors.New("data after the last PEM block: file cut off or damaged")
+			return nil, "", errors.New("data after the last PEM block: file is truncated or damaged")
 		}
 		ca, id, err := parseCA(pem.EncodeToMemory(block))
 		switch {
@@ -124,7 +124,7 @@ func parseTrust(data []byte) ([]*x509.Certificate, string, error) {
 		case cluster != "" && id != cluster:
 			return nil, "", fmt.Errorf("%w: CAs of %s and of %s in one file", ErrOtherCluster, cluster, id)
 		case slices.ContainsFunc(cas, ca.Equal):
-			return nil, "", fmt.Errorf("the CA certificate %s is there twice", fingerprint(ca.Raw))
+			return nil, "", fmt.Errorf("the CA certificate %s appears twice", fingerprint(ca.Raw))
 		case len(cas) == maxTrustedCAs:
 			return nil, "", fmt.Errorf("there are more than %d CA certificates", maxTrustedCAs)
 		}

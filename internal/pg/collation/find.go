@@ -109,7 +109,7 @@ func Inspect(ctx context.Context, conn *pgx.Conn) (d Database, err error) {
 	var major int
 	err = conn.QueryRow(ctx, "SELECT oid, datname, current_setting('server_version_num')::int / 10000 FROM pg_database WHERE datname = current_database()").Scan(&d.OID, &d.Name, &major)
 	if err != nil {
-		return d, fmt.Errorf("look how text is sorted: %w", err)
+		return d, fmt.Errorf("check collation versions: %w", err)
 	}
 	query := collationsSQL
 	if major >= 15 { // older servers record no version per database
@@ -122,7 +122,7 @@ func Inspect(ctx context.Context, conn *pgx.Conn) (d Database, err error) {
 		})
 	}
 	if err != nil {
-		return d, fmt.Errorf("look how text is sorted in database %s: %w", d.Name, err)
+		return d, fmt.Errorf("check collation versions in database %s: %w", d.Name, err)
 	}
 	d.Mismatches = slices.DeleteFunc(d.Mismatches, func(o Order) bool { return o.Version == "" || o.Version == o.Recorded })
 	var oids []uint32
@@ -135,7 +135,7 @@ func Inspect(ctx context.Context, conn *pgx.Conn) (d Database, err error) {
 		return d, nil
 	}
 	if err := d.findDependents(ctx, conn, oids); err != nil {
-		return d, fmt.Errorf("look for what is sorted in database %s: %w", d.Name, err)
+		return d, fmt.Errorf("find objects that depend on collations in database %s: %w", d.Name, err)
 	}
 	slices.SortStableFunc(d.Mismatches, func(a, b Order) int {
 		return cmp.Or(boolInt(b.Used)-boolInt(a.Used), cmp.Compare(a.Name, b.Name))

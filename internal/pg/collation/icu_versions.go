@@ -22,11 +22,11 @@ WHERE collprovider = 'i' AND collversion IS NOT NULL
   AND (EXISTS (SELECT FROM pg_attribute WHERE attcollation = c.oid AND attrelid >= 16384) OR EXISTS (SELECT FROM pg_index WHERE c.oid = ANY (indcollation::oid[])))
 ORDER BY 1, 2`)
 	if err != nil {
-		return nil, fmt.Errorf("look by which ICU text is sorted: %w", err)
+		return nil, fmt.Errorf("read ICU collation versions: %w", err)
 	}
 	out, err := pgx.CollectRows(rows, pgx.RowToStructByPos[ICUVersion])
 	if err != nil {
-		return nil, fmt.Errorf("look by which ICU text is sorted: %w", err)
+		return nil, fmt.Errorf("read ICU collation versions: %w", err)
 	}
 	return out, nil
 }
@@ -37,7 +37,7 @@ func RestoreICUVersions(ctx context.Context, conn *pgx.Conn, versions []ICUVersi
 		_, err := conn.Exec(ctx, `UPDATE pg_catalog.pg_collation SET collversion = $3
 WHERE collnamespace = (SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = $1) AND collname = $2 AND collprovider = 'i' AND collversion <> $3`, r.Schema, r.Name, r.Version)
 		if err != nil {
-			return fmt.Errorf("put on record by which ICU %s.%s was sorted: %w", r.Schema, r.Name, err)
+			return fmt.Errorf("record the ICU version of collation %s.%s: %w", r.Schema, r.Name, err)
 		}
 	}
 	return nil

@@ -70,7 +70,7 @@ type Violation struct {
 }
 
 // ErrBusy means that another session is rebuilding the same indexes.
-var ErrBusy = errors.New("its indexes are being made again already")
+var ErrBusy = errors.New("another session is already rebuilding the indexes")
 
 // Run rebuilds d's indexes in sequence and then checks its constraints. If conflicting rows prevent a rebuild, it records a
 // violation and continues.
@@ -82,7 +82,7 @@ func (m Reindexer) Run(ctx context.Context, d Database) (violations []Violation,
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	var locked bool
 	if err := conn.QueryRow(ctx, "SELECT pg_try_advisory_lock($1)", int64(lockKey)).Scan(&locked); err != nil {
-		return nil, fmt.Errorf("reserve the indexes of database %s: %w", d.Name, err)
+		return nil, fmt.Errorf("take the reindex lock in database %s: %w", d.Name, err)
 	}
 	if !locked {
 		return nil, ErrBusy
@@ -126,7 +126,7 @@ WHERE `+leftoverIndexSQL+` AND n.nspname <> 'pg_toast' AND NOT EXISTS (SELECT FR
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("drop what a cut REINDEX has left: %w", err)
+		return fmt.Errorf("drop indexes left by an interrupted REINDEX: %w", err)
 	}
 	return nil
 }
@@ -144,17 +144,17 @@ func (m Reindexer) rebuildIndex(ctx context.Context, conn *pgx.Conn, i *Index) (
 	switch {
 	case err == nil:
 	case !errors.As(err, &pgErr):
-		return nil, fmt.Errorf("make the index %s again: %w", i.Name, err)
+		return nil, fmt.Errorf("rebuild index %s: %w", i.Name, err)
 	case pgErr.Code == "42P01" || pgErr.Code == "42704" || pgErr.Code == "3F000": // it was dropped meanwhile
 		i.OID = 0
 		return nil, nil
 	case pgErr.Code == "23505" || pgErr.Code == "23P01":
 		return findDuplicates(ctx, conn, *i, pgErr)
 	default:
-		return nil, fmt.Errorf("make the index %s again: %w", i.Name, err)
+		return nil, fmt.Errorf("rebuild index %s: %w", i.Name, err)
 	}
 	if err := conn.QueryRow(ctx, "SELECT coalesce(to_regclass($1)::oid, 0)", i.Name).Scan(&i.OID); err != nil {
-		return nil, fmt.Errorf("look for the index %s: %w", i.Name, err)
+		return nil, fmt.Errorf("look up index %s: %w", i.Name, err)
 	}
 	return nil, nil
 }
@@ -248,7 +248,7 @@ func Refresh(
 			sql = "ALTER DATABASE " + pgx.Identifier{d.Name}.Sanitize() + " REFRESH COLLATION VERSION"
 		}
 		if _, err := conn.Exec(ctx, sql); err != nil {
-			return refreshed, skipped, fmt.Errorf("put on record by which version database %s is sorted: %w", d.Name, err)
+			return refreshed, skipped, fmt.Errorf("refresh collation versions in database %s: %w", d.Name, err)
 		}
 		refreshed++
 	}

@@ -15,7 +15,7 @@ const maxExamples = 5
 // findDuplicates describes the rows that prevent rebuilding a unique index. pgErr is PostgreSQL's error for the first conflict.
 func findDuplicates(ctx context.Context, conn *pgx.Conn, i Index, pgErr *pgconn.PgError) (*Violation, error) {
 	f := &Violation{
-		Description: fmt.Sprintf("%s has rows that its index %s does not allow together: %s",
+		Description: fmt.Sprintf("%s has conflicting rows that its index %s does not allow: %s",
 			i.Table, i.Name, strings.TrimSuffix(pgErr.Detail, ".")),
 		RowsSQL:       fmt.Sprintf("SELECT * FROM %s", i.Table),
 		collationOIDs: i.collationOIDs,
@@ -31,7 +31,7 @@ func findDuplicates(ctx context.Context, conn *pgx.Conn, i Index, pgErr *pgconn.
   CASE WHEN coalesce((to_jsonb(i)->>'indnullsnotdistinct')::bool, false) THEN 'true' ELSE string_agg(pg_get_indexdef(i.indexrelid, k.n::int, false) || ' IS NOT NULL', ' AND ') END
 FROM pg_index i CROSS JOIN LATERAL unnest(i.indcollation::oid[]) WITH ORDINALITY k(o, n) WHERE i.indexrelid = $1 GROUP BY i.indexrelid`, i.OID).Scan(&columnsOnly, &keys, &where)
 	if err != nil {
-		return nil, fmt.Errorf("look for the key of %s: %w", i.Name, err)
+		return nil, fmt.Errorf("look up the key of %s: %w", i.Name, err)
 	}
 	if !columnsOnly {
 		return f, nil
@@ -41,12 +41,12 @@ FROM pg_index i CROSS JOIN LATERAL unnest(i.indcollation::oid[]) WITH ORDINALITY
 		text[n] = "(" + key + ")::text"
 	}
 	if _, err := conn.Exec(ctx, disableIndexScansSQL); err != nil {
-		return nil, fmt.Errorf("look for duplicates in %s: %w", i.Table, err)
+		return nil, fmt.Errorf("check for duplicates in %s: %w", i.Table, err)
 	}
 	rows, err := conn.Query(ctx, fmt.Sprintf(`SELECT ARRAY[%s], (array_agg(ctid::text))[1:%d], count(*), count(*) OVER () FROM ONLY %s WHERE %s GROUP BY %s HAVING count(*) > 1 LIMIT %d`,
 		strings.Join(text, ", "), maxExamples, i.Table, where, strings.Join(keys, ", "), maxExamples))
 	if err != nil {
-		return nil, fmt.Errorf("look for duplicates in %s: %w", i.Table, err)
+		return nil, fmt.Errorf("check for duplicates in %s: %w", i.Table, err)
 	}
 	var key []*string
 	var keyCTIDs, ctids, examples []string
@@ -63,7 +63,7 @@ FROM pg_index i CROSS JOIN LATERAL unnest(i.indcollation::oid[]) WITH ORDINALITY
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("look for duplicates in %s: %w", i.Table, err)
+		return nil, fmt.Errorf("check for duplicates in %s: %w", i.Table, err)
 	}
 	if len(examples) == 0 { // just repaired, or not detectable by this query
 		return f, nil
@@ -79,7 +79,7 @@ FROM pg_index i CROSS JOIN LATERAL unnest(i.indcollation::oid[]) WITH ORDINALITY
 // checkConstraints finds rows that violate partition bounds or check constraints under the host's sort order.
 func (d Database) checkConstraints(ctx context.Context, conn *pgx.Conn) (out []Violation, err error) {
 	if _, err := conn.Exec(ctx, disableIndexScansSQL); err != nil {
-		return nil, fmt.Errorf("look at partitions and constraints: %w", err)
+		return nil, fmt.Errorf("check partitions and constraints: %w", err)
 	}
 	for _, r := range d.constraints {
 		from := fmt.Sprintf("FROM %s WHERE NOT (%s)", r.Table, r.Condition)
@@ -88,12 +88,13 @@ func (d Database) checkConstraints(ctx context.Context, conn *pgx.Conn) (out []V
 		}
 		var count int
 		if err := conn.QueryRow(ctx, "SELECT count(*) "+from).Scan(&count); err != nil {
-			return nil, fmt.Errorf("look for rows that break %s: %w", r.Description, err)
+			return nil, fmt.Errorf("check for rows that violate %s: %w", r.Description, err)
 		}
 		if count > 0 {
 			out = append(out, Violation{
-				Description: fmt.Sprintf("%d rows break %s in the order of this host, which no index fixes", count, r.Description),
-				RowsSQL:     "SELECT ctid, * " + from, collationOIDs: r.collationOIDs,
+				Description: fmt.Sprintf("%d rows violate %s under this host's collation, which reindexing cannot fix",
+					count, r.Description),
+				RowsSQL: "SELECT ctid, * " + from, collationOIDs: r.collationOIDs,
 			})
 		}
 	}

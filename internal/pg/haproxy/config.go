@@ -178,14 +178,14 @@ func (c Config) validate() error {
 		case !namePattern.MatchString(s.Name):
 			addErr("server name %q must be letters, digits, '-', '_' and '.'", s.Name)
 		case seen[s.Name]:
-			addErr("server %q is named twice", s.Name)
+			addErr("server %q is listed twice", s.Name)
 		case !s.Addr.IsValid() || s.Addr.Zone() != "" || s.Postgres == 0 || s.Patroni == 0:
 			addErr("address %q and ports %d and %d of server %q are not all valid", s.Addr, s.Postgres, s.Patroni, s.Name)
 		}
 		seen[s.Name] = true
 	}
 	if !namePattern.MatchString(c.Self) {
-		addErr("own name %q must be letters, digits, '-', '_' and '.'", c.Self)
+		addErr("local node name %q must be letters, digits, '-', '_' and '.'", c.Self)
 	}
 	ports := []uint16{c.Ports.ReadWrite, c.Ports.ReadOnly, c.Ports.Stats, c.Ports.Health, c.Ports.API}
 	slices.Sort(ports)
@@ -193,32 +193,32 @@ func (c Config) validate() error {
 		addErr("the five ports must be set and different, not %+v", c.Ports)
 	}
 	if c.Pooler != 0 && slices.Contains(ports, c.Pooler) || c.Pooled && c.Pooler == 0 {
-		addErr("the pooler's port must be set and another than the five, not %d", c.Pooler)
+		addErr("the pooler's port must be set and differ from the other ports, not %d", c.Pooler)
 	}
 	if c.Direct != 0 && (slices.Contains(ports, c.Direct) || c.Direct == c.Pooler) {
 		addErr("the direct port %d must differ from the other ports", c.Direct)
 	}
 	if c.CancelSocket != "" && !pathPattern.MatchString(c.CancelSocket) {
-		addErr("path of the cancel socket must be absolute and plain, not %q", c.CancelSocket)
+		addErr("path of the cancel socket must be absolute and without special characters, not %q", c.CancelSocket)
 	}
 	for _, p := range []struct{ label, path string }{
 		{"certificate", c.Bundle}, {"status page's certificate", c.StatsBundle}, {"CA file", c.CAFile},
 		{"runtime socket", c.SocketPath}, {"state file", c.StateFile},
 	} {
 		if !pathPattern.MatchString(p.path) {
-			addErr("path of the %s must be absolute and plain, not %q", p.label, p.path)
+			addErr("path of the %s must be absolute and without special characters, not %q", p.label, p.path)
 		}
 	}
 	if !namePattern.MatchString(c.StatsUser) || c.StatsPassword == "" {
-		addErr("user and password of the status page must be set, and the user a plain name")
+		addErr("user and password of the status page must be set, and the user name must not contain special characters")
 	}
 	if c.User != "" && !namePattern.MatchString(c.User) {
-		addErr("user %q is not a plain name", c.User)
+		addErr("user %q contains special characters", c.User)
 	}
 	switch c.Profile {
 	case "", ProfileFast, ProfileInstant, ProfileSteady, ProfileWide:
 	default:
-		addErr("profile %q is none of fast, instant, steady, wide", c.Profile)
+		addErr("profile %q is not one of fast, instant, steady, wide", c.Profile)
 	}
 	return errors.Join(errs...)
 }

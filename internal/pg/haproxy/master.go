@@ -12,7 +12,7 @@ import (
 
 // ErrReloadFailed means that HAProxy rejected the new configuration and keeps running with the old configuration. Validate
 // returns the reason.
-var ErrReloadFailed = errors.New("haproxy refused the new configuration and goes on with the old one")
+var ErrReloadFailed = errors.New("haproxy rejected the new configuration and keeps running with the old one")
 
 // Master is a client for the master process of an HAProxy started with -W and -S Socket.
 type Master struct{ Socket string }
@@ -63,7 +63,7 @@ func parseProcesses(response string) (processList, error) {
 		}
 		reloads, err := strconv.Atoi(f[2])
 		if err != nil {
-			return processList{}, fmt.Errorf("no number of reloads in %q", line)
+			return processList{}, fmt.Errorf("no reload count in %q", line)
 		}
 		switch f[1] {
 		case "master":
@@ -105,7 +105,7 @@ func (m Master) Reload(ctx context.Context) error {
 		// Another reload is in progress, so ours did not start.
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("reload HAProxy: another reload does not end: %w", ctx.Err())
+			return fmt.Errorf("reload HAProxy: another reload has not finished: %w", ctx.Err())
 		case <-tick.C:
 		}
 	}

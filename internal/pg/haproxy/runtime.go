@@ -43,7 +43,7 @@ func sendCommand(ctx context.Context, socket, cmd string) (string, error) {
 	}
 	var out bytes.Buffer
 	if _, err := io.Copy(&out, io.LimitReader(conn, maxResponseSize)); err != nil {
-		return "", fmt.Errorf("read HAProxy's answer: %w", errors.Join(ctx.Err(), err))
+		return "", fmt.Errorf("read HAProxy's response: %w", errors.Join(ctx.Err(), err))
 	}
 	return strings.TrimSpace(out.String()), nil
 }
@@ -73,7 +73,7 @@ func (r Runtime) exec(ctx context.Context, cmd string, successTexts ...string) e
 
 func serverRef(backend, server string) (string, error) {
 	if !namePattern.MatchString(backend) || !namePattern.MatchString(server) {
-		return "", fmt.Errorf("%q and %q do not name a server", backend, server)
+		return "", fmt.Errorf("backend name %q or server name %q is not valid", backend, server)
 	}
 	return backend + "/" + server, nil
 }
@@ -99,7 +99,7 @@ func (r Runtime) RouteWrites(ctx context.Context, owner string, open bool, other
 		err = r.exec(ctx, strings.Join(commands, "; "))
 	}
 	if err != nil {
-		return fmt.Errorf("lead new sessions to the primary: %w", err)
+		return fmt.Errorf("route new sessions to the primary: %w", err)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (r Runtime) ShutdownSessions(ctx context.Context, backend, server string) e
 		err = r.exec(ctx, "shutdown sessions server "+t)
 	}
 	if err != nil {
-		return fmt.Errorf("cut the sessions to a server: %w", err)
+		return fmt.Errorf("close the sessions to a server: %w", err)
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (r Runtime) ShutdownSessions(ctx context.Context, backend, server string) e
 // are replaced at runtime.
 func (r Runtime) SetCert(ctx context.Context, path string, pem []byte) error {
 	if !pathPattern.MatchString(path) {
-		return fmt.Errorf("replace a certificate in HAProxy: %q is no path that it can have loaded", path)
+		return fmt.Errorf("replace a certificate in HAProxy: %q is not a valid certificate path", path)
 	}
 	// An empty line would end the payload.
 	var lines []string
@@ -281,7 +281,7 @@ func parseStatLines(data []byte) ([]statLine, error) {
 		return nil, err
 	}
 	if len(rows) == 0 {
-		return nil, errors.New("they are empty")
+		return nil, errors.New("the response is empty")
 	}
 	column := map[string]int{}
 	for i, name := range rows[0] {

@@ -66,25 +66,26 @@ type BootstrapObservation struct {
 func DecideBootstrapRepair(o BootstrapObservation) (BootstrapAction, string) {
 	switch {
 	case o.Leader != "":
-		return BootstrapNothing, fmt.Sprintf("the cluster has a leader, %s", o.Leader)
+		return BootstrapNothing, fmt.Sprintf("the cluster has a primary, %s", o.Leader)
 	case o.Initialized && o.SystemID != "":
 		return BootstrapNothing, fmt.Sprintf("the cluster is initialised with system identifier %s", o.SystemID)
 	case !o.BootstrapNode:
-		return BootstrapNothing, "another node makes the cluster"
+		return BootstrapNothing, "another node bootstraps the cluster"
 	case o.PatroniRunning:
-		return BootstrapWait, "patroni runs and may be making the cluster"
+		return BootstrapWait, "Patroni is running and may be bootstrapping the cluster"
 	case o.DataDir == DataDirValid && !o.Pending:
-		return BootstrapNothing, "the data directory holds a database that was there before"
+		return BootstrapNothing, "the data directory contains an existing database"
 	case o.PostgresRunning && !o.Pending:
-		return BootstrapRefuse, "postgresql runs in a data directory without a valid control file"
+		return BootstrapRefuse, "PostgreSQL is running in a data directory without a valid control file"
 	case o.PostgresRunning:
-		return BootstrapStopPostgres, "postgresql of the unfinished bootstrap still runs"
+		return BootstrapStopPostgres, "PostgreSQL is still running from the unfinished bootstrap"
 	case o.DataDir == DataDirEmpty && !o.Initialized:
-		return BootstrapNothing, "nothing has been begun"
+		return BootstrapNothing, "no bootstrap has been started"
 	case o.DataDir == DataDirPartial && !o.Initialized && !o.Pending:
-		return BootstrapRefuse, "the data directory holds files but no database, and no bootstrap was begun: empty it or move it away"
+		return BootstrapRefuse, "the data directory contains files but no database, and no bootstrap was started: " +
+			"empty it or move it away"
 	default:
-		return BootstrapRepair, "a bootstrap was begun on this node and cut off"
+		return BootstrapRepair, "a bootstrap on this node was interrupted"
 	}
 }
 

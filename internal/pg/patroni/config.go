@@ -152,7 +152,7 @@ func (c Config) validate() error {
 	}
 	for label, name := range map[string]string{"scope": c.Scope, "name": c.Name} {
 		if !namePattern.MatchString(name) {
-			addError("%s %q must be lower-case letters, digits, '-', '_' and '.', at most 63", label, name)
+			addError("%s %q must be lower-case letters, digits, '-', '_' and '.', at most 63 characters", label, name)
 		}
 	}
 	if !c.Addr.IsValid() || c.Addr.IsUnspecified() {
@@ -162,7 +162,7 @@ func (c Config) validate() error {
 		addError("ports of PostgreSQL and Patroni must be set")
 	}
 	for label, path := range map[string]string{
-		"data directory": c.DataDir, "program directory": c.BinDir, "socket directory": c.SocketDir,
+		"data directory": c.DataDir, "binary directory": c.BinDir, "socket directory": c.SocketDir,
 		"log directory": c.LogDir, "certificate": c.Bundle, "PostgreSQL certificate": c.PostgresBundle, "CA file": c.CAFile,
 	} {
 		if !filepath.IsAbs(path) {
@@ -173,12 +173,12 @@ func (c Config) validate() error {
 		addError("etcd address must be IP:PORT: %w", err)
 	}
 	if c.RESTUser == "" || c.RESTPassword == "" || strings.Contains(c.RESTUser, ":") {
-		addError("user and password of the REST API must be set, and the user may hold no ':'")
+		addError("user and password of the REST API must be set, and the user name must not contain ':'")
 	}
 	switch c.Profile {
 	case "", ProfileFast, ProfileInstant, ProfileSteady, ProfileWide:
 	default:
-		addError("profile %q is none of fast, instant, steady, wide", c.Profile)
+		addError("profile %q is not one of fast, instant, steady, wide", c.Profile)
 	}
 	errs = append(errs, validateMembers(c.Members, c.Name)...)
 	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })

@@ -218,7 +218,7 @@ func openDataRoots(dir string) (roots []*os.Root, err error) {
 		case ok && path == dir:
 			owner = st.Uid
 		case !ok || st.Uid != owner: // PostgreSQL's user may have put any link there
-			return roots, fmt.Errorf("%s leads to a directory that is not its owner's", path)
+			return roots, fmt.Errorf("%s points to a directory with a different owner than the data directory", path)
 		}
 	}
 	return roots, nil

@@ -23,13 +23,14 @@ func ParseHBARule(line string) (string, error) {
 		return "", fmt.Errorf("hba rule %q: %s", strings.Join(f, " "), fmt.Sprintf(format, args...))
 	}
 	if len(f) == 0 {
-		return reject("it is empty: write it as hostssl DATABASE USER ADDRESS METHOD")
+		return reject("the rule is empty: write it as hostssl DATABASE USER ADDRESS METHOD")
 	}
 	if f[0] != "hostssl" {
-		return reject("it begins with %q: only hostssl is possible, because clients always use TLS and the unix socket is pgha's own", f[0])
+		return reject("the rule begins with %q: only hostssl is allowed, "+
+			"because clients always use TLS and the unix socket is reserved for pgha", f[0])
 	}
 	if len(f) < 5 {
-		return reject("it has %d fields: write it as hostssl DATABASE USER ADDRESS METHOD", len(f))
+		return reject("the rule has %d fields: write it as hostssl DATABASE USER ADDRESS METHOD", len(f))
 	}
 	if err := validateHBANames("database", f[1]); err != nil {
 		return reject("%s", err)
@@ -39,7 +40,7 @@ func ParseHBARule(line string) (string, error) {
 	}
 	for name := range strings.SplitSeq(f[2], ",") {
 		if slices.Contains([]string{Superuser, ReplicationUser, RewindUser, MonitorUser}, name) {
-			return reject("the role %s logs in as pgha has it, by certificate; it needs no rule", name)
+			return reject("the role %s needs no rule: its certificate authentication is managed by pgha", name)
 		}
 	}
 	if err := validateHBAAddress(f[3]); err != nil {
@@ -48,18 +49,18 @@ func ParseHBARule(line string) (string, error) {
 	switch method := f[4]; method {
 	case "scram-sha-256", "cert", "reject":
 	case "trust":
-		return reject("trust would let anybody in without a proof of who it is: use scram-sha-256, cert or reject")
+		return reject("trust would let anybody in without authentication: use scram-sha-256, cert or reject")
 	case "md5", "password":
-		return reject("%s is a weaker password login: use scram-sha-256", method)
+		return reject("%s is a weaker authentication method: use scram-sha-256", method)
 	default:
 		if _, err := netip.ParseAddr(method); err == nil {
-			return reject("write the network in one field, as 10.0.0.0/16")
+			return reject("write the network in one field, such as 10.0.0.0/16")
 		}
-		return reject("there is no method %q here: use scram-sha-256, cert or reject", method)
+		return reject("method %q is not supported: use scram-sha-256, cert or reject", method)
 	}
 	for _, o := range f[5:] {
 		if o != "clientcert=verify-full" && o != "clientcert=verify-ca" || f[4] == "reject" {
-			return reject("the option %q is not possible: use clientcert=verify-full or clientcert=verify-ca, or none", o)
+			return reject("the option %q is not supported: use clientcert=verify-full or clientcert=verify-ca, or no option", o)
 		}
 	}
 	return strings.Join(f, " "), nil
@@ -69,9 +70,9 @@ func validateHBANames(kind, list string) error {
 	for name := range strings.SplitSeq(list, ",") {
 		switch {
 		case name == "":
-			return fmt.Errorf("a %s is missing: write several as a,b without spaces", kind)
+			return fmt.Errorf("a %s is missing: separate names with commas and no spaces, such as a,b", kind)
 		case !hbaNamePattern.MatchString(name):
-			return fmt.Errorf("%s %q is not possible: write all, or names of letters, digits, '_', '.', '$' and '-'", kind, name)
+			return fmt.Errorf("%s %q is not valid: use all, or names of letters, digits, '_', '.', '$' and '-'", kind, name)
 		}
 	}
 	return nil
@@ -84,11 +85,11 @@ func validateHBAAddress(s string) error {
 	p, err := netip.ParsePrefix(s)
 	switch {
 	case err != nil:
-		return fmt.Errorf("address %q is no network: write all, or a network as 10.0.0.0/16", s)
+		return fmt.Errorf("address %q is not a network: use all, or a network such as 10.0.0.0/16", s)
 	case p != p.Masked():
 		return fmt.Errorf("address %s is not a network: did you mean %s", p, p.Masked())
 	case p.Addr().Is4In6():
-		return errors.New("write the IPv4 network as IPv4")
+		return errors.New("write the IPv4 network in IPv4 notation")
 	}
 	return nil
 }
@@ -102,7 +103,9 @@ func CheckHBAAddresses(rules []string, members []netip.Addr) error {
 			continue
 		}
 		f[3] = "all"
-		return fmt.Errorf("hba rule %q fits nobody: PostgreSQL sees clients with the address of the data node that they come through, not with their own. Write %q; from where they may come is set with clients=",
+		return fmt.Errorf("hba rule %q matches no client: "+
+			"PostgreSQL sees the address of the data node that a client connects through, not the client's own. Use %q, "+
+			"and restrict client networks with clients=",
 			r, strings.Join(f, " "))
 	}
 	return nil
@@ -118,7 +121,8 @@ func CheckHBAShadowing(rules, added []string) error {
 		for _, first := range rules[:i] {
 			if a, b :=
 				strings.Fields(first), strings.Fields(r); len(a) >= 5 && len(b) >= 5 && !slices.Equal(a[4:], b[4:]) && hbaCovers(a, b) {
-				return fmt.Errorf("hba rule %q would never count: PostgreSQL takes the first rule that fits, and that is %q. Put it before that one: pgha config edit", r, first)
+				return fmt.Errorf("hba rule %q would never apply: PostgreSQL uses the first matching rule, which is %q. "+
+					"Put the new rule before it: pgha config edit", r, first)
 			}
 		}
 	}

@@ -55,7 +55,7 @@ func Interpreter(patroniBin string) (path string, args []string, err error) {
 	line, ok := strings.CutPrefix(first, "#!")
 	words := strings.Fields(line)
 	if !ok || len(words) == 0 {
-		return "", nil, errors.New(patroniBin + " is no script: cannot tell which Python runs it")
+		return "", nil, errors.New(patroniBin + " is not a script: cannot determine its Python interpreter")
 	}
 	return words[0], words[1:], nil
 }

@@ -169,7 +169,7 @@ func CheckShared(name, value, base string) error {
 	switch name {
 	case "track_commit_timestamp":
 		if value != "on" && value != "off" {
-			return fmt.Errorf("%s is %q: write on or off", name, value)
+			return fmt.Errorf("%s is %q: use on or off", name, value)
 		}
 		return nil
 	case "wal_level":
@@ -185,7 +185,7 @@ func CheckShared(name, value, base string) error {
 		return fmt.Errorf("%s is %q, which is not a number", name, base)
 	}
 	if n < minimum {
-		return fmt.Errorf("%s is %s: the cluster needs %d at least", name, value, minimum)
+		return fmt.Errorf("%s is %s: the cluster needs at least %d", name, value, minimum)
 	}
 	return nil
 }
@@ -202,15 +202,15 @@ func StandbyNeedsAtLeastPrimary(name string) bool {
 
 // Reasons why pgha reserves a parameter.
 const (
-	reasonAddress  = "pgha sets where PostgreSQL listens: the gate, HAProxy and Patroni rely on it"
-	reasonTLS      = "the certificates and the TLS of PostgreSQL are pgha's"
-	reasonFiles    = "pgha and Patroni set where PostgreSQL's files are"
-	reasonHBA      = "pg_hba.conf is pgha's: add rules with pgha config set hba+=..."
+	reasonAddress  = "fencing, HAProxy and Patroni rely on the listen settings that pgha manages"
+	reasonTLS      = "PostgreSQL's certificates and TLS settings are managed by pgha"
+	reasonFiles    = "PostgreSQL's file locations are managed by pgha and Patroni"
+	reasonHBA      = "pg_hba.conf is managed by pgha: add rules with pgha config set hba+=..."
 	reasonFailover = "replication and failover rely on it, and Patroni sets it"
-	reasonLog      = "pgha logs reads PostgreSQL's log files where and as pgha has them written"
-	reasonLogMode  = "the log may hold data: a log agent gets to read it as pgha help watch says"
-	reasonProfile  = "it moves with the timers of the whole cluster: pgha config set profile=..."
-	reasonSafety   = "without it a crash loses or damages data"
+	reasonLog      = "pgha logs relies on the location and format of PostgreSQL's log files"
+	reasonLogMode  = "the log may contain sensitive data: to give a log agent access, see pgha help watch"
+	reasonProfile  = "the value follows the timeout profile of the whole cluster: pgha config set profile=..."
+	reasonSafety   = "any other value can lose or corrupt data after a crash"
 )
 
 var reservedReasons = map[string]string{
@@ -227,7 +227,7 @@ var reservedReasons = map[string]string{
 	"logging_collector": reasonLog, "log_destination": reasonLog, "log_directory": reasonLog,
 	"log_filename": reasonLog, "log_file_mode": reasonLogMode,
 	"log_rotation_age": reasonLog, "log_rotation_size": reasonLog, "log_truncate_on_rotation": reasonLog, "log_timezone": reasonLog,
-	"password_encryption": "clients log in with scram-sha-256 alone",
+	"password_encryption": "new passwords always use scram-sha-256",
 	"fsync":               reasonSafety, "full_page_writes": reasonSafety,
 	"zero_damaged_pages": reasonSafety, "ignore_invalid_pages": reasonSafety,
 }
@@ -252,10 +252,11 @@ func CheckParameter(name, value string) error {
 		return fmt.Errorf("%s cannot be set: %s", strings.ToLower(name), reason)
 	}
 	if strings.EqualFold(name, "wal_level") && value != "replica" && value != "logical" {
-		return fmt.Errorf("wal_level is %q: write logical, which logical replication needs, or replica", value)
+		return fmt.Errorf("wal_level is %q: use replica, or logical for logical replication", value)
 	}
 	if strings.EqualFold(name, "synchronous_commit") && !slices.Contains([]string{"on", "remote_apply"}, strings.ToLower(value)) {
-		return fmt.Errorf("synchronous_commit %q would acknowledge commits that a failover loses: use on or remote_apply; a role or a session may set its own, and pgha config set async=on is for the whole cluster", value)
+		return fmt.Errorf("synchronous_commit %q would acknowledge commits that a failover loses: use on or remote_apply; "+
+			"a role or session may override it, and pgha config set async=on applies to the whole cluster", value)
 	}
 	return nil
 }

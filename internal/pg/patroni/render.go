@@ -125,7 +125,7 @@ func yamlBlock(indent int, m map[string]any) (string, error) {
 		case int, bool:
 			fmt.Fprintf(&b, " %v", v)
 		default:
-			return "", fmt.Errorf("render %s: %T has no place in the tree", k, v)
+			return "", fmt.Errorf("render %s: unsupported type %T", k, v)
 		}
 	}
 	return b.String(), nil

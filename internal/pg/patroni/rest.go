@@ -18,7 +18,7 @@ var (
 	// ErrHung means that Patroni responds but its main loop is stalled.
 	ErrHung = errors.New("patroni's main loop has not run for longer than its ttl")
 	// ErrConflict means that a concurrent change came first; read again and retry.
-	ErrConflict = errors.New("the configuration changed meanwhile")
+	ErrConflict = errors.New("the configuration was changed concurrently")
 )
 
 // StatusError is an unexpected HTTP status from the REST API.
@@ -211,7 +211,7 @@ func (c *Client) Liveness(ctx context.Context) error {
 		err = ErrHung
 	}
 	if err != nil {
-		return fmt.Errorf("check that Patroni at %s lives: %w", c.base, err)
+		return fmt.Errorf("check liveness of Patroni at %s: %w", c.base, err)
 	}
 	return nil
 }
@@ -303,7 +303,7 @@ func (c *Client) doJSON(ctx context.Context, method, path string, body, out any)
 		return err
 	}
 	if err := json.Unmarshal(data, out); err != nil {
-		return fmt.Errorf("decode the answer to %s %s: %w", method, path, err)
+		return fmt.Errorf("decode the response to %s %s: %w", method, path, err)
 	}
 	return nil
 }
@@ -339,7 +339,7 @@ func (c *Client) doOnce(ctx context.Context, method, path string, body []byte, p
 	}
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, reader)
 	if err != nil {
-		return nil, fmt.Errorf("make the request: %w", err)
+		return nil, fmt.Errorf("create the request: %w", err)
 	}
 	if method != http.MethodGet {
 		req.SetBasicAuth(c.user, password)
@@ -351,7 +351,7 @@ func (c *Client) doOnce(ctx context.Context, method, path string, body []byte, p
 	defer func() { _ = resp.Body.Close() }()
 	data, err := io.ReadAll(io.LimitReader(resp.Body, maxBody))
 	if err != nil {
-		return nil, fmt.Errorf("read the answer to %s %s: %w", method, path, err)
+		return nil, fmt.Errorf("read the response to %s %s: %w", method, path, err)
 	}
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
 		message := strings.TrimSpace(string(data))

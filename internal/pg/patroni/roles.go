@@ -54,8 +54,8 @@ SELECT name || ' ' || what FROM role, LATERAL (VALUES
   (replication AND NOT rolreplication, 'may not replicate'),
   (NOT replication AND rolreplication, 'may replicate'),
   (rolsuper, 'is a superuser'),
-  (rolcreatedb OR rolcreaterole OR rolbypassrls, 'has rights that it needs not'),
-  (rolconnlimit <> -1, 'has a limit of connections')
+  (rolcreatedb OR rolcreaterole OR rolbypassrls, 'has unnecessary privileges'),
+  (rolconnlimit <> -1, 'has a connection limit')
 ) AS v (wrong, what) WHERE wrong
 UNION ALL
 SELECT name || ' may not call ' || f FROM role JOIN (VALUES %[3]s) AS v (who, f) ON who = name
@@ -67,8 +67,8 @@ SELECT name || ' ' || what FROM role, LATERAL (VALUES
 ) AS v (wrong, what) WHERE name <> '%[1]s' AND oid IS NOT NULL AND NOT rolsuper AND wrong
 UNION ALL
 SELECT name || ' ' || what FROM role, LATERAL (VALUES
-  (NOT pg_catalog.pg_has_role(oid, 'pg_monitor', 'USAGE'), 'is no member of pg_monitor'),
-  (NOT EXISTS (SELECT FROM pg_catalog.pg_db_role_setting s WHERE s.setrole = oid AND s.setdatabase = 0 AND s.setconfig @> '{%[5]s}'), 'has other settings')
+  (NOT pg_catalog.pg_has_role(oid, 'pg_monitor', 'USAGE'), 'is not a member of pg_monitor'),
+  (NOT EXISTS (SELECT FROM pg_catalog.pg_db_role_setting s WHERE s.setrole = oid AND s.setdatabase = 0 AND s.setconfig @> '{%[5]s}'), 'has different settings')
 ) AS v (wrong, what) WHERE name = '%[4]s' AND oid IS NOT NULL AND wrong`,
 		ReplicationUser, RewindUser, strings.Join(functions, ", "), MonitorUser, strings.Join(monitorSettings, ","))
 }

@@ -16,13 +16,13 @@ type safeguard struct {
 
 // safeguards are set on every node to override an adopted configuration. Only synchronous_commit has more than one safe value.
 var safeguards = []safeguard{
-	{"synchronous_commit", "on", "commits are acknowledged before a second node has them, and lost with the primary", true},
-	{"fsync", "on", "a power cut loses acknowledged commits and damages the data", true},
-	{"full_page_writes", "on", "a power cut damages the data", true},
-	{"data_sync_retry", "off", "a write that the disk has refused is taken for done, and acknowledged commits are lost", true},
-	{"zero_damaged_pages", "off", "damaged pages are emptied, and their rows are lost", false},
-	{"ignore_invalid_pages", "off", "a recovery leaves out what it does not find, and rows are lost", false},
-	{"ignore_checksum_failure", "off", "damaged pages are read as if they were whole, and copied", false},
+	{"synchronous_commit", "on", "commits are acknowledged before a second node has them, and are lost if the primary fails", true},
+	{"fsync", "on", "a power cut loses acknowledged commits and corrupts the data", true},
+	{"full_page_writes", "on", "a power cut corrupts the data", true},
+	{"data_sync_retry", "off", "a failed disk write is treated as successful, and acknowledged commits are lost", true},
+	{"zero_damaged_pages", "off", "damaged pages are zeroed, and their rows are lost", false},
+	{"ignore_invalid_pages", "off", "recovery skips WAL records for invalid pages, and rows are lost", false},
+	{"ignore_checksum_failure", "off", "damaged pages are read as if they were intact, and the corruption spreads", false},
 }
 
 func safetyParameters() map[string]any {

@@ -73,7 +73,7 @@ func ModuleVersion() (Version, error) {
 		}
 		return v, nil
 	}
-	return Version{}, errors.New("there is no Patroni in " + strings.Join(moduleDirs, " or ") + ": apt-get install patroni")
+	return Version{}, errors.New("no Patroni installation found in " + strings.Join(moduleDirs, " or ") + ": apt-get install patroni")
 }
 
 // String returns the version as Patroni prints it.
@@ -110,11 +110,11 @@ func (v Version) CheckSupported() error {
 // CheckCompatible returns an error if a new cluster should not combine this version with the given PostgreSQL major version.
 func (v Version) CheckCompatible(major int) error {
 	if major >= postgresNeedingModern && v.Compare(minModernVersion) < 0 {
-		return fmt.Errorf("patroni %s does not know the parameters of PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d",
+		return fmt.Errorf("patroni %s does not support the parameters of PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d",
 			v, major, minModernVersion, postgresNeedingModern-1)
 	}
 	if major >= asyncIOPostgres && v.Compare(minAsyncIOVersion) < 0 {
-		return fmt.Errorf("patroni %s does not know PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d",
+		return fmt.Errorf("patroni %s does not support PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d",
 			v, major, minAsyncIOVersion, asyncIOPostgres-1)
 	}
 	return nil

@@ -96,7 +96,7 @@ const placeholderStandby = "."
 func LeaderOnlySync(leader string) ([]byte, error) {
 	data, err := json.Marshal(map[string]string{"leader": leader, "sync_standby": placeholderStandby})
 	if err != nil {
-		return nil, fmt.Errorf("encode who confirms commits: %w", err)
+		return nil, fmt.Errorf("encode synchronous replication state: %w", err)
 	}
 	return data, nil
 }

@@ -78,7 +78,7 @@ func (c Config) validate() error {
 	var errs []error
 	addErr := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	if !namePattern.MatchString(c.Self) {
-		addErr("own name %q must be letters, digits, '-', '_' and '.'", c.Self)
+		addErr("local node name %q must be letters, digits, '-', '_' and '.'", c.Self)
 	}
 	if c.Mode != Transaction && c.Mode != Session {
 		addErr("mode %q is neither %s nor %s", c.Mode, Transaction, Session)
@@ -90,11 +90,11 @@ func (c Config) validate() error {
 		{"certificate", c.Bundle}, {"CA file", c.CAFile}, {"console", c.SocketDir}, {"rules", c.HBAFile}, {"users", c.UsersFile},
 	} {
 		if !pathPattern.MatchString(p.path) {
-			addErr("path of the %s must be absolute and plain, not %q", p.label, p.path)
+			addErr("path of the %s must be absolute and without special characters, not %q", p.label, p.path)
 		}
 	}
 	if len(c.Peers) > 0 && !pathPattern.MatchString(c.RelayDir) {
-		addErr("path of the cancel relay must be absolute and plain, not %q", c.RelayDir)
+		addErr("path of the cancel relay must be absolute and without special characters, not %q", c.RelayDir)
 	}
 	return errors.Join(errs...)
 }

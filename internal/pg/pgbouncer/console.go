@@ -57,7 +57,7 @@ func (c Console) query(ctx context.Context, commands ...string) ([]map[string]st
 	for _, command := range commands {
 		results, err := conn.Exec(ctx, command).ReadAll()
 		if err != nil {
-			return nil, fmt.Errorf("ask PgBouncer for %s: %w", command, err)
+			return nil, fmt.Errorf("run PgBouncer command %s: %w", command, err)
 		}
 		rows = nil
 		for _, r := range results {
@@ -138,7 +138,7 @@ func (c Console) Version(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if len(rows) != 1 {
-		return "", fmt.Errorf("ask PgBouncer for its version: %d answers", len(rows))
+		return "", fmt.Errorf("query PgBouncer's version: got %d rows", len(rows))
 	}
 	return strings.TrimPrefix(rows[0]["version"], "PgBouncer "), nil
 }
@@ -171,7 +171,7 @@ func (c Console) Drain(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("wait until PgBouncer has closed its connections: %w",
-				errors.Join(context.Cause(ctx), fmt.Errorf("%d are left", p.idle)))
+				errors.Join(context.Cause(ctx), fmt.Errorf("%d connections are still open", p.idle)))
 		case <-t.C:
 		}
 	}

@@ -143,7 +143,7 @@ func (s *DependencyScanner) Scan(ctx context.Context) (DependencyReport, error) 
 	h := &hostChecker{conn: conn, deps: map[string]*Dependency{}, files: map[string]bool{}}
 	databases, err := h.checkServer(ctx)
 	if err != nil {
-		return DependencyReport{}, fmt.Errorf("ask PostgreSQL what its databases need: %w", err)
+		return DependencyReport{}, fmt.Errorf("query the dependencies of the databases: %w", err)
 	}
 	s.scanDue(ctx, databases, h)
 	out := DependencyReport{Recovery: h.recovery}
@@ -155,7 +155,7 @@ func (s *DependencyScanner) Scan(ctx context.Context) (DependencyReport, error) 
 		}
 		out.Unlogged.add(d.Name, scan.unlogged)
 		if err := h.checkDatabase(ctx, d, scan); err != nil {
-			return DependencyReport{}, fmt.Errorf("look for what database %s needs: %w", d.Name, err)
+			return DependencyReport{}, fmt.Errorf("check the dependencies of database %s: %w", d.Name, err)
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(h.deps)) {

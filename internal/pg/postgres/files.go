@@ -31,7 +31,7 @@ func ReadDataFile(dir, name string) (data []byte, err error) {
 	case err != nil:
 		return nil, err
 	case !st.Mode().IsRegular() || st.Size() > MaxDataFileSize:
-		return nil, fmt.Errorf("%s in %s is none of PostgreSQL's files", name, dir)
+		return nil, fmt.Errorf("%s in %s is too large or not a regular file", name, dir)
 	}
 	return io.ReadAll(io.LimitReader(f, MaxDataFileSize))
 }

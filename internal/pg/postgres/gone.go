@@ -35,7 +35,7 @@ func proveGone(dataDir string) (pgdata.PIDFile, string, error) {
 			return file, "", err
 		}
 		if running {
-			return file, fmt.Sprintf("process %d of the pid file is a server", max(file.PID, -file.PID)), nil
+			return file, fmt.Sprintf("process %d from the pid file is a running server", max(file.PID, -file.PID)), nil
 		}
 	}
 	if file.HasShm {
@@ -44,7 +44,7 @@ func proveGone(dataDir string) (pgdata.PIDFile, string, error) {
 			return file, "", err
 		}
 		if n > 0 {
-			return file, fmt.Sprintf("the postmaster has ended; processes left on its shared memory: %d", n), nil
+			return file, fmt.Sprintf("the postmaster has exited; processes still attached to its shared memory: %d", n), nil
 		}
 	}
 	// Checking the segment is not enough if the PID file or the segment was removed (only attached processes then retain its ID),
@@ -56,7 +56,7 @@ func proveGone(dataDir string) (pgdata.PIDFile, string, error) {
 			return file, "", err
 		}
 		if pid != 0 {
-			return file, fmt.Sprintf("process %d works in the data directory and holds shared memory", pid), nil
+			return file, fmt.Sprintf("process %d is running in the data directory and holds shared memory", pid), nil
 		}
 	}
 	// A server that starts writes its pid file before it touches anything.
@@ -88,7 +88,7 @@ func shmAttachCount(key int32, id int) (uint64, error) {
 		return shmAttachCountFromProc(key, id)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("look at shared memory %d: %w", id, err)
+		return 0, fmt.Errorf("inspect shared memory segment %d: %w", id, err)
 	}
 	if desc.Perm.Key != key {
 		return 0, nil
@@ -100,7 +100,7 @@ func shmAttachCount(key int32, id int) (uint64, error) {
 func shmAttachCountFromProc(key int32, id int) (uint64, error) {
 	table, err := os.ReadFile("/proc/sysvipc/shm")
 	if err != nil {
-		return 0, fmt.Errorf("look at shared memory %d: %w", id, err)
+		return 0, fmt.Errorf("inspect shared memory segment %d: %w", id, err)
 	}
 	for line := range strings.Lines(string(table)) {
 		// key shmid perms size cpid lpid nattch …
@@ -110,7 +110,7 @@ func shmAttachCountFromProc(key int32, id int) (uint64, error) {
 		}
 		n, err := strconv.ParseUint(f[6], 10, 64)
 		if err != nil {
-			return 0, fmt.Errorf("look at shared memory %d: %w", id, err)
+			return 0, fmt.Errorf("inspect shared memory segment %d: %w", id, err)
 		}
 		return n, nil
 	}

@@ -17,12 +17,12 @@ SELECT slot_name::text, pg_drop_replication_slot(slot_name)::text FROM pg_replic
 func DropLostSlots(ctx context.Context, conn *pgx.Conn, names []string) ([]string, error) {
 	rows, err := conn.Query(ctx, dropLostSlotsSQL, names)
 	if err != nil {
-		return nil, fmt.Errorf("drop slots that were given up: %w", err)
+		return nil, fmt.Errorf("drop invalidated replication slots: %w", err)
 	}
 	var dropped []string
 	var name, void string
 	if _, err = pgx.ForEachRow(rows, []any{&name, &void}, func() error { dropped = append(dropped, name); return nil }); err != nil {
-		return dropped, fmt.Errorf("drop slots that were given up: %w", err)
+		return dropped, fmt.Errorf("drop invalidated replication slots: %w", err)
 	}
 	return dropped, nil
 }

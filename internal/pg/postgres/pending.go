@@ -23,11 +23,11 @@ SELECT lower(s.name), s.setting, f.setting
 func ReadPendingSettings(ctx context.Context, conn *pgx.Conn) ([]PendingSetting, error) {
 	rows, err := conn.Query(ctx, pendingSQL)
 	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL what waits for a restart: %w", err)
+		return nil, fmt.Errorf("query settings that are pending a restart: %w", err)
 	}
 	out, err := pgx.CollectRows(rows, pgx.RowToStructByPos[PendingSetting])
 	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL what waits for a restart: %w", err)
+		return nil, fmt.Errorf("query settings that are pending a restart: %w", err)
 	}
 	return out, nil
 }

@@ -57,7 +57,7 @@ SELECT count(*) FILTER (WHERE pg_terminate_backend(pid)) FROM pg_stat_replicatio
 
 // errDialedOnce keeps pgx from dialing again to cancel a statement. The server times the statement out itself, and a suspended
 // server should not get more connections.
-var errDialedOnce = errors.New("connection is used up")
+var errDialedOnce = errors.New("this connection cannot be reopened")
 
 // connect opens a connection and verifies that pm is the listener.
 func (w *Watcher) connect(ctx context.Context, pm *postmaster) (*pgx.Conn, error) {
@@ -118,21 +118,21 @@ func dial(ctx context.Context, target endpoint, check func(net.Conn) error) (*pg
 func verifyListenerPID(conn net.Conn, pid int) error {
 	unixConn, ok := conn.(*net.UnixConn)
 	if !ok {
-		return fmt.Errorf("see who listens: %s is not a unix socket", conn.RemoteAddr().Network())
+		return fmt.Errorf("identify the listening process: %s is not a unix socket", conn.RemoteAddr().Network())
 	}
 	rc, err := unixConn.SyscallConn()
 	if err != nil {
-		return fmt.Errorf("see who listens: %w", err)
+		return fmt.Errorf("identify the listening process: %w", err)
 	}
 	var cred *unix.Ucred
 	var credErr error
 	if err := rc.Control(func(fd uintptr) {
 		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	}); err != nil {
-		return fmt.Errorf("see who listens: %w", err)
+		return fmt.Errorf("identify the listening process: %w", err)
 	}
 	if credErr != nil {
-		return fmt.Errorf("see who listens: %w", credErr)
+		return fmt.Errorf("identify the listening process: %w", credErr)
 	}
 	if int(cred.Pid) != pid {
 		return fmt.Errorf("process %d listens on the socket, not the postmaster %d of the data directory", cred.Pid, pid)
@@ -188,7 +188,7 @@ func (w *Watcher) dropConn() {
 func queryRole(ctx context.Context, conn *pgx.Conn, p Probe) (Probe, error) {
 	var recovery bool
 	if err := conn.QueryRow(ctx, roleSQL).Scan(&recovery, &p.ConfigLoadedAt, &p.StandbyNames); err != nil {
-		return p, fmt.Errorf("ask PostgreSQL for its role: %w", err)
+		return p, fmt.Errorf("query PostgreSQL's role: %w", err)
 	}
 	if recovery {
 		p.Kind = Recovery
@@ -201,7 +201,7 @@ func queryRole(ctx context.Context, conn *pgx.Conn, p Probe) (Probe, error) {
 func queryRecovery(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 	err := conn.QueryRow(ctx, recoverySQL).Scan(&p.ReceivedLSN, &p.ReplayedLSN, &p.Streaming, &p.Timeline)
 	if err != nil {
-		return fmt.Errorf("ask PostgreSQL how far it has recovered: %w", err)
+		return fmt.Errorf("query PostgreSQL's recovery position: %w", err)
 	}
 	if p.Streaming {
 		p.StreamedAt = p.At
@@ -212,7 +212,7 @@ func queryRecovery(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 func queryPrimary(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 	rows, err := conn.Query(ctx, primarySQL)
 	if err != nil {
-		return fmt.Errorf("ask PostgreSQL for its replicas: %w", err)
+		return fmt.Errorf("query PostgreSQL's replicas: %w", err)
 	}
 	var r Replica
 	var hasReplica bool
@@ -233,7 +233,7 @@ func queryPrimary(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("ask PostgreSQL for its replicas: %w", err)
+		return fmt.Errorf("query PostgreSQL's replicas: %w", err)
 	}
 	return nil
 }

@@ -204,7 +204,7 @@ func (r *Reader) Sizes(ctx context.Context, limit int, timeout time.Duration) (S
 	target.timeout = timeout
 	conn, err := dial(ctx, target, acceptAnyListener)
 	if err != nil {
-		return Sizes{}, fmt.Errorf("read PostgreSQL's sizes: %w", err)
+		return Sizes{}, fmt.Errorf("read database and WAL sizes: %w", err)
 	}
 	defer forceClose(conn)
 	s := Sizes{At: time.Now()}

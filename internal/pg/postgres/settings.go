@@ -77,27 +77,27 @@ SELECT d.datname::text, s.subname::text, s.subsynccommit
 func ReadSettings(ctx context.Context, conn *pgx.Conn, names []string) (EffectiveSettings, error) {
 	rows, err := conn.Query(ctx, serverSQL, names)
 	if err != nil {
-		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for its settings: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("query pg_settings: %w", err)
 	}
 	loaded, err := pgx.CollectRows(rows, pgx.RowToStructByPos[loadedRow])
 	if err != nil {
-		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for its settings: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("query pg_settings: %w", err)
 	}
 	rows, err = conn.Query(ctx, filesSQL)
 	if err != nil {
-		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for its files' settings: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("query pg_file_settings: %w", err)
 	}
 	files, err := pgx.CollectRows(rows, pgx.RowToStructByPos[fileRow])
 	if err != nil {
-		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for its files' settings: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("query pg_file_settings: %w", err)
 	}
 	e := mergeSettings(loaded, files, names)
 	rows, err = conn.Query(ctx, scopedSettingsSQL, names)
 	if err != nil {
-		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for the settings of roles and databases: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("query the settings of roles and databases: %w", err)
 	}
 	if e.Scoped, err = pgx.CollectRows(rows, pgx.RowToStructByPos[ScopedSetting]); err != nil {
-		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for the settings of roles and databases: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("query the settings of roles and databases: %w", err)
 	}
 	if e.Subscriptions, err = Subscriptions(ctx, conn); err != nil {
 		return EffectiveSettings{}, err
@@ -109,11 +109,11 @@ func ReadSettings(ctx context.Context, conn *pgx.Conn, names []string) (Effectiv
 func Subscriptions(ctx context.Context, conn *pgx.Conn) ([]Subscription, error) {
 	rows, err := conn.Query(ctx, subscriptionSQL)
 	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL for its subscriptions: %w", err)
+		return nil, fmt.Errorf("query subscriptions: %w", err)
 	}
 	out, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Subscription])
 	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL for its subscriptions: %w", err)
+		return nil, fmt.Errorf("query subscriptions: %w", err)
 	}
 	return out, nil
 }

@@ -35,7 +35,7 @@ func InactiveXminSlots(ctx context.Context, conn *pgx.Conn) ([]XminSlot, error) 
 			return found, nil
 		}
 	}
-	return nil, fmt.Errorf("look for slots that hold rows back: %w", err)
+	return nil, fmt.Errorf("find replication slots that hold back vacuum: %w", err)
 }
 
 var slotNamePattern = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
@@ -44,11 +44,11 @@ var slotNamePattern = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 // catalog xmin. cfg must be able to log in for replication. It fails if the replica has reconnected.
 func ClearSlotXmin(ctx context.Context, cfg *pgconn.Config, slot XminSlot) (err error) {
 	if !slotNamePattern.MatchString(slot.Slot) {
-		return fmt.Errorf("%q is no replication slot", slot.Slot)
+		return fmt.Errorf("%q is not a valid replication slot name", slot.Slot)
 	}
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("release the rows that slot %s holds: %w", slot.Slot, err)
+			err = fmt.Errorf("clear the xmin of slot %s: %w", slot.Slot, err)
 		}
 	}()
 	cfg = cfg.Copy()
@@ -65,7 +65,7 @@ func ClearSlotXmin(ctx context.Context, cfg *pgconn.Config, slot XminSlot) (err 
 		return err
 	}
 	if len(system) != 1 || len(system[0].Rows) != 1 || len(system[0].Rows[0]) < 3 {
-		return errors.New("the server does not say where it is")
+		return errors.New("the server did not report its WAL position")
 	}
 	f := conn.Frontend()
 	f.Send(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION SLOT %s PHYSICAL %s", slot.Slot, system[0].Rows[0][2])})

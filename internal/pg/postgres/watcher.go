@@ -64,7 +64,7 @@ func New(cfg Config) *Watcher {
 		connectCheckInterval: connectCheckInterval,
 		trigger:              make(chan struct{}, 1),
 		sem:                  make(chan struct{}, 1),
-		latest:               Probe{At: cfg.Now(), Kind: Unknown, Err: "not asked yet"},
+		latest:               Probe{At: cfg.Now(), Kind: Unknown, Err: "not checked yet"},
 		subs:                 map[chan Probe]struct{}{},
 	}
 }
@@ -175,7 +175,7 @@ func (w *Watcher) Follow(ctx context.Context, fn func(Probe)) {
 // probe is Unknown.
 func (w *Watcher) ProbeNow(ctx context.Context) Probe {
 	if err := w.lock(ctx); err != nil {
-		return Probe{At: w.cfg.Now(), Kind: Unknown, Err: fmt.Sprintf("ask PostgreSQL: %v", err)}
+		return Probe{At: w.cfg.Now(), Kind: Unknown, Err: fmt.Sprintf("query PostgreSQL: %v", err)}
 	}
 	defer w.unlock()
 	return w.probe(ctx)
@@ -271,7 +271,7 @@ func (w *Watcher) observe(ctx context.Context, p Probe) Probe {
 	file, remaining, err := proveGone(w.cfg.DataDir)
 	switch {
 	case err != nil:
-		p.Err = fmt.Sprintf("see whether PostgreSQL is gone: %v", err)
+		p.Err = fmt.Sprintf("check whether PostgreSQL has exited: %v", err)
 	case remaining != "":
 		p.Err = remaining
 	default:
@@ -326,7 +326,8 @@ func (w *Watcher) queryServer(ctx context.Context, pm *postmaster, p Probe) Prob
 		p.Kind, p.Err = Hung, fmt.Sprintf("new connections get no answer for %v", pm.connectStall.total.Round(time.Millisecond))
 	case pm.diskStall.hasReached(diskStallTimeout) && !isCannotConnectNow(err): // probes are answered from memory
 		p.Kind, p.Err =
-			Hung, fmt.Sprintf("no WAL has reached its disk for %v, though it is waited for", pm.diskStall.total.Round(time.Millisecond))
+			Hung, fmt.Sprintf("no WAL has been flushed to disk for %v, although sessions are waiting for it",
+				pm.diskStall.total.Round(time.Millisecond))
 	case p.Kind == Unknown && isCannotConnectNow(err):
 		file, _ := readPIDFile(w.cfg.DataDir) // Stopping is best effort
 		p.Kind, p.Stopping = Starting, file.Stopping

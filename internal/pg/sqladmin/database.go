@@ -47,7 +47,7 @@ func CreateDatabase(ctx context.Context, dial Dial, name, owner string) error {
 	// Before PostgreSQL 15, any role may create tables in the public schema.
 	return dial.withConn(ctx, name, func(conn *pgx.Conn) error {
 		if _, err := conn.Exec(ctx, DefaultSearchPath+"REVOKE CREATE ON SCHEMA public FROM PUBLIC"); err != nil {
-			return fmt.Errorf("close the schema public of %s: %w", name, err)
+			return fmt.Errorf("revoke CREATE on schema public in %s: %w", name, err)
 		}
 		return nil
 	})
@@ -79,11 +79,12 @@ func checkCreateDatabase(ctx context.Context, conn *pgx.Conn, name, owner string
 	case errors.Is(err, pgx.ErrNoRows):
 		return false, owner, nil
 	case err != nil:
-		return false, owner, fmt.Errorf("look for database %s: %w", name, err)
+		return false, owner, fmt.Errorf("look up database %s: %w", name, err)
 	case allowsConn:
-		return true, owner, refuse("there is a database %q already, of %s: choose another name", name, currentOwner)
+		return true, owner, refuse("database %q already exists, owned by %s: choose another name", name, currentOwner)
 	case currentOwner != owner:
-		return true, owner, refuse("there is a database %q already, of %s, that takes no connections: choose another name, or give the owner it has", name, currentOwner)
+		return true, owner, refuse("database %q already exists, owned by %s, and does not accept connections: choose another name, "+
+			"or specify its current owner", name, currentOwner)
 	}
 	return true, owner, nil
 }
@@ -114,7 +115,7 @@ func createDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) err
 		"ALTER DATABASE " + quoteIdent(name) + " ALLOW_CONNECTIONS true",
 	} {
 		if _, err := conn.Exec(ctx, sql); err != nil {
-			return fmt.Errorf("complete database %s: %w", name, err)
+			return fmt.Errorf("finish creating database %s: %w", name, err)
 		}
 	}
 	return nil

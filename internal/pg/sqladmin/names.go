@@ -32,7 +32,7 @@ func checkNewName(kind, name string, check func(string) error) error {
 		return err
 	}
 	if !newNamePattern.MatchString(name) {
-		return fmt.Errorf("%q cannot be the name of a %s: use lower-case letters, digits, _ and -, beginning with a letter", name, kind)
+		return fmt.Errorf("%q is not a valid %s name: use lower-case letters, digits, _ and -, beginning with a letter", name, kind)
 	}
 	return nil
 }
@@ -41,14 +41,14 @@ func checkNewName(kind, name string, check func(string) error) error {
 func CheckRole(name string) error {
 	switch {
 	case slices.Contains(reservedRoles, name), strings.HasPrefix(name, "pg_"), strings.HasPrefix(name, "pgha"):
-		return fmt.Errorf("%q is pgha's or PostgreSQL's own and no application's user: choose another name", name)
+		return fmt.Errorf("the user name %q is reserved for pgha or PostgreSQL: choose another name", name)
 	}
 	return checkLength("user", name)
 }
 
 func checkDatabase(name string) error {
 	if slices.Contains(reservedDatabases, name) || strings.HasPrefix(name, "pg_") {
-		return fmt.Errorf("%q is PostgreSQL's own and no application's database: choose another name", name)
+		return fmt.Errorf("the database name %q is reserved for PostgreSQL: choose another name", name)
 	}
 	return checkLength("database", name)
 }
@@ -56,11 +56,11 @@ func checkDatabase(name string) error {
 func checkLength(kind, name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("the name of the %s is empty", kind)
+		return fmt.Errorf("the %s name is empty", kind)
 	case len(name) > maxNameLen:
-		return fmt.Errorf("the name of the %s has %d bytes: PostgreSQL keeps %d", kind, len(name), maxNameLen)
+		return fmt.Errorf("the %s name has %d bytes: PostgreSQL allows at most %d", kind, len(name), maxNameLen)
 	case strings.ContainsRune(name, 0):
-		return fmt.Errorf("the name of the %s holds a zero byte", kind)
+		return fmt.Errorf("the %s name contains a zero byte", kind)
 	}
 	return nil
 }

@@ -32,12 +32,12 @@ func Verifier(password string) (string, error) {
 	}
 	for _, r := range password {
 		if r < ' ' || r > '~' {
-			return "", errors.New("the password holds characters that clients encode in different ways: use printable ASCII")
+			return "", errors.New("the password contains characters that clients encode in different ways: use printable ASCII")
 		}
 	}
 	salt := make([]byte, scramSaltLen)
 	if _, err := rand.Read(salt); err != nil {
-		return "", fmt.Errorf("make salt: %w", err)
+		return "", fmt.Errorf("generate salt: %w", err)
 	}
 	return verifierWithSalt(password, salt)
 }
@@ -45,7 +45,7 @@ func Verifier(password string) (string, error) {
 func verifierWithSalt(password string, salt []byte) (string, error) {
 	salted, err := pbkdf2.Key(sha256.New, password, salt, scramIterations, sha256.Size)
 	if err != nil {
-		return "", fmt.Errorf("derive key of the password: %w", err)
+		return "", fmt.Errorf("derive key from the password: %w", err)
 	}
 	mac := func(text string) []byte {
 		h := hmac.New(sha256.New, salted)
@@ -62,7 +62,7 @@ var verifierPattern = regexp.MustCompile(`^SCRAM-SHA-256\$[0-9]{4,9}:[A-Za-z0-9+
 // checkVerifier rejects a malformed verifier, which PostgreSQL would treat as a cleartext password.
 func checkVerifier(s string) error {
 	if !verifierPattern.MatchString(s) {
-		return errors.New("this is no SCRAM-SHA-256 verifier")
+		return errors.New("the value is not a SCRAM-SHA-256 verifier")
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func GeneratePassword() (string, error) {
 	out := make([]byte, 0, generatedLength)
 	for b := make([]byte, generatedLength); ; {
 		if _, err := rand.Read(b); err != nil {
-			return "", fmt.Errorf("make password: %w", err)
+			return "", fmt.Errorf("generate password: %w", err)
 		}
 		for _, v := range b {
 			if int(v) < limit {

@@ -30,10 +30,10 @@ func lookupRole(ctx context.Context, conn *pgx.Conn, name string) (role, error) 
 	err := conn.QueryRow(ctx, "SELECT oid, rolcanlogin, rolsuper FROM pg_roles WHERE rolname = $1", name).Scan(&r.oid,
 		&r.login, &r.superuser)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return r, refuse("there is no user %q: see pgha user list, or make it with pgha user create %s", name, name)
+		return r, refuse("there is no user %q: see pgha user list, or create it with pgha user create %s", name, name)
 	}
 	if err != nil {
-		return r, fmt.Errorf("look for user %s: %w", name, err)
+		return r, fmt.Errorf("look up user %s: %w", name, err)
 	}
 	return r, nil
 }
@@ -70,7 +70,7 @@ func checkNewUser(ctx context.Context, dial Dial, u NewUser) error {
 		return &Refusal{err.Error()}
 	}
 	if u.ReadOnly && u.Database == "" {
-		return refuse("a user that may only read needs the database that it reads: --db NAME")
+		return refuse("a read-only user needs a database: add --db NAME")
 	}
 	if u.Database != "" {
 		return checkDatabaseUsable(ctx, dial, u.Database)
@@ -83,7 +83,7 @@ func checkRoleNameFree(ctx context.Context, conn *pgx.Conn, name string) error {
 	var missing *Refusal
 	switch {
 	case err == nil:
-		return refuse("there is a user %q already: a new password is pgha user passwd %s", name, name)
+		return refuse("user %q already exists: to change the password, run pgha user passwd %s", name, name)
 	case !errors.As(err, &missing):
 		return err
 	}
@@ -99,11 +99,11 @@ func checkDatabaseUsable(ctx context.Context, dial Dial, name string) error {
 		err := conn.QueryRow(ctx, "SELECT datallowconn FROM pg_database WHERE datname = $1", name).Scan(&allowsConn)
 		switch {
 		case errors.Is(err, pgx.ErrNoRows):
-			return refuse("there is no database %q: see pgha db list, or make it with pgha db create %s", name, name)
+			return refuse("there is no database %q: see pgha db list, or create it with pgha db create %s", name, name)
 		case err != nil:
-			return fmt.Errorf("look for database %s: %w", name, err)
+			return fmt.Errorf("look up database %s: %w", name, err)
 		case !allowsConn:
-			return refuse("the database %q takes no connections: if its making was interrupted, run pgha db create %s again", name, name)
+			return refuse("the database %q does not accept connections: if its creation was interrupted, run pgha db create %s again", name, name)
 		}
 		return nil
 	})
@@ -137,7 +137,7 @@ func grantStatements(ctx context.Context, tx pgx.Tx, u NewUser) ([]string, error
 	var owner string
 	err := tx.QueryRow(ctx, "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()").Scan(&owner)
 	if err != nil {
-		return nil, fmt.Errorf("look for the owner of database %s: %w", u.Database, err)
+		return nil, fmt.Errorf("look up the owner of database %s: %w", u.Database, err)
 	}
 	rows, err := tx.Query(ctx, `SELECT nspname::text FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname <> 'information_schema' ORDER BY 1`)
 	if err != nil {
@@ -193,7 +193,7 @@ func withLoginRole(ctx context.Context, dial Dial, name string, do func(*pgx.Con
 			return err
 		}
 		if !r.login {
-			return refuse("%q is a group: it does not log in", name)
+			return refuse("%q is a group role and cannot log in", name)
 		}
 		return do(conn)
 	})
@@ -264,7 +264,8 @@ func withDroppableRole(ctx context.Context, dial Dial, name string, do func(*pgx
 			return err
 		}
 		if r.superuser {
-			return refuse("%q is a superuser and no application's user: take that away first with pgha psql -c 'ALTER ROLE %s NOSUPERUSER'", name, quoteIdent(name))
+			return refuse("%q is a superuser, not an application user: "+
+				"first remove that attribute with pgha psql -c 'ALTER ROLE %s NOSUPERUSER'", name, quoteIdent(name))
 		}
 		if err := checkOwnsNothing(ctx, conn, dial, name, r.oid); err != nil {
 			return err
@@ -299,7 +300,7 @@ func dropUser(ctx context.Context, conn *pgx.Conn, dial Dial, name string, r rol
 				return err
 			})
 			if err != nil {
-				return fmt.Errorf("take away the privileges of %s in database %s: %w", name, d, err)
+				return fmt.Errorf("revoke the privileges of %s in database %s: %w", name, d, err)
 			}
 		}
 		if _, err := conn.Exec(ctx, "DROP ROLE "+quoteIdent(name)); err != nil {
@@ -337,10 +338,10 @@ func terminateSessions(ctx context.Context, conn *pgx.Conn, oid uint32) error {
 	var remaining int
 	err := conn.QueryRow(ctx, `SELECT count(*)::int FROM (SELECT pg_terminate_backend(pid, 10000) AS ended FROM pg_stat_activity WHERE usesysid = $1) s WHERE NOT ended`, oid).Scan(&remaining)
 	if err != nil {
-		return fmt.Errorf("end sessions: %w", err)
+		return fmt.Errorf("terminate sessions: %w", err)
 	}
 	if remaining > 0 {
-		return fmt.Errorf("end sessions: %d have not ended", remaining)
+		return fmt.Errorf("terminate sessions: %d are still running", remaining)
 	}
 	return nil
 }
@@ -356,7 +357,7 @@ WHERE s.refclassid = 'pg_authid'::regclass AND s.refobjid = $1 AND d.datname <> 
 			return out, nil
 		}
 	}
-	return nil, fmt.Errorf("look for what refers to the user: %w", err)
+	return nil, fmt.Errorf("find objects that depend on the user: %w", err)
 }
 
 // checkOwnsNothing refuses a role that owns objects, and explains how to reassign them.
@@ -383,7 +384,7 @@ ORDER BY 1`, oid)
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("look for what the user owns in database %s: %w", d, err)
+			return fmt.Errorf("find objects that the user owns in database %s: %w", d, err)
 		}
 		for _, o := range objects {
 			owned = append(owned, fmt.Sprintf("%s (in %s)", o, d))
@@ -400,7 +401,8 @@ ORDER BY 1`, oid)
 	if more := len(owned) - maxOwnedShown; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
-	return refuse("the user %q owns %s: give that to another user first (%s), or drop it", name, text, strings.Join(commands, "; "))
+	return refuse("the user %q owns %s: first reassign these objects to another user (%s), or drop them",
+		name, text, strings.Join(commands, "; "))
 }
 
 // QuoteShell quotes a name for a shell if necessary.
