@@ -53,8 +53,8 @@ func TestDeniedAction(t *testing.T) {
 		{"read the directory itself", get("/service/demo", ""), `read "/service/demo"`},
 		{"read without a key", get("", ""), `read ""`},
 		{"read everything", get("\x00", "\x00"), `read "\x00"`},
-		{"read everything behind an own key", get(prefix, "\x00"), "keys behind"},
-		{"read past the own prefix", get(prefix, "/service/demo1"), "keys behind"},
+		{"read everything behind an own key", get(prefix, "\x00"), "keys outside"},
+		{"read past the own prefix", get(prefix, "/service/demo1"), "keys outside"},
 		{"read up to the own prefix", get("/service/", "/service/demo0"), `read "/service/"`},
 		{"read the gate's record", get("/pgha-gate/x/record", ""), "/pgha-gate/"},
 		{"a long key is cut", get(strings.Repeat("k", 300), ""), strings.Repeat("k", 80) + `"…`},
@@ -67,7 +67,7 @@ func TestDeniedAction(t *testing.T) {
 		{"delete everything", del("\x00", "\x00"), "delete"},
 		{"watch own keys", watch(prefix, "/service/demo0"), ""},
 		{"watch another key", watch("/pgha/", "/pgha0"), `watch "/pgha/"`},
-		{"watch everything behind", watch(prefix, "\x00"), "keys behind"},
+		{"watch everything behind", watch(prefix, "\x00"), "keys outside"},
 		{"end a watch", &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{}}, ""},
 
 		{"transaction on own keys", &pb.TxnRequest{
@@ -91,11 +91,11 @@ func TestDeniedAction(t *testing.T) {
 		{"an operation that is none", &pb.TxnRequest{Success: []*pb.RequestOp{{}}}, "empty"},
 
 		{"get a lease", &pb.LeaseGrantRequest{TTL: 60}, ""},
-		{"choose a lease", &pb.LeaseGrantRequest{TTL: 60, ID: 7}, "number of a lease"},
+		{"choose a lease", &pb.LeaseGrantRequest{TTL: 60, ID: 7}, "choose a lease ID"},
 		{"keep a lease", &pb.LeaseKeepAliveRequest{ID: 7}, ""},
-		{"end a lease", &pb.LeaseRevokeRequest{ID: 7}, "end a lease"},
-		{"look at a lease", &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}, "look at leases"},
-		{"list leases", &pb.LeaseLeasesRequest{}, "look at leases"},
+		{"revoke a lease", &pb.LeaseRevokeRequest{ID: 7}, "revoke a lease"},
+		{"look at a lease", &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}, "inspect leases"},
+		{"list leases", &pb.LeaseLeasesRequest{}, "inspect leases"},
 
 		{"list members", &pb.MemberListRequest{}, ""},
 		{"add a member", &pb.MemberAddRequest{}, "membership"},

@@ -37,7 +37,7 @@ func TestDecideMembership(t *testing.T) {
 		want    MembershipAction
 		reason  string // substring; "-" = must be empty
 	}{
-		{name: "nothing known", reason: "not known"},
+		{name: "nothing known", reason: "is unknown"},
 		{name: "one voter alone", members: []Member{va}, reason: "failover is off: add a second node and a witness"},
 		{
 			name: "one learner waits for a witness", members: []Member{va, lx},
@@ -88,7 +88,7 @@ func TestDecideMembership(t *testing.T) {
 		},
 		{
 			name: "interrupted between two promotions", members: []Member{va, vb, lx},
-			want: MembershipAction{Promote: []uint64{11}}, reason: "2 voters bear no more losses than 1",
+			want: MembershipAction{Promote: []uint64{11}}, reason: "2 voters tolerate no more failures than 1",
 		},
 		{
 			name: "an even number takes one of two, not both", members: []Member{va, vb, lx, ly},
@@ -101,7 +101,8 @@ func TestDecideMembership(t *testing.T) {
 		},
 		{
 			name: "a witness was replaced, and the new one is not on the roster yet", members: []Member{va, vb, lx},
-			change: func(o *MembershipObservation) { o.EvenFor = 9 * time.Second }, reason: "x waits: a witness may be about to",
+			change: func(o *MembershipObservation) { o.EvenFor = 9 * time.Second },
+			reason: "x stays a learner for now: a witness may be about to",
 		},
 		{
 			name: "the new witness has not started", members: []Member{va, vb, lx, lu},
@@ -109,7 +110,7 @@ func TestDecideMembership(t *testing.T) {
 				delete(o.Applied, 13)
 				o.EvenFor, o.Witnesses = 59*time.Second, map[string]bool{"https://u": true}
 			},
-			reason: "x waits",
+			reason: "x stays a learner for now",
 		},
 		{
 			name: "the new witness does not start", members: []Member{va, vb, lx, lu},
@@ -147,7 +148,7 @@ func TestDecideMembership(t *testing.T) {
 		{
 			name: "a learner outside the roster goes", members: []Member{va, lx, ly},
 			change: func(o *MembershipObservation) { o.Expected = without("x") },
-			want:   MembershipAction{Remove: 11}, reason: "removing x: it is not on the node list",
+			want:   MembershipAction{Remove: 11}, reason: "removing x: it is not on the member list",
 		},
 		{
 			name: "a join between its steps may stay", members: []Member{va, lx, lu},
@@ -238,7 +239,7 @@ func TestDecideLeaderPlacement(t *testing.T) {
 		reason string
 	}{
 		{"to the witness for choice, though another is further", func(*PlacementObservation) {},
-			9, "from a to w; PostgreSQL's leader is a"},
+			9, "from a to w; the PostgreSQL primary is a"},
 		{"the witness is away", func(o *PlacementObservation) { delete(o.Reachable, 9) }, 2, "to b"},
 		{"the witness is behind", func(o *PlacementObservation) { o.Applied[9] = 100 }, 2, "to b"},
 		{"the witness is unknown", func(o *PlacementObservation) { delete(o.Applied, 9) }, 2, "to b"},
@@ -248,15 +249,15 @@ func TestDecideLeaderPlacement(t *testing.T) {
 		{"never to a learner", func(o *PlacementObservation) { o.Members = []Member{va, lx} }, 0, "only voter"},
 		{"nobody in sync", func(o *PlacementObservation) { o.Applied = nil }, 0, "no other voter"},
 		{"from another data node to the witness", func(o *PlacementObservation) { o.LeaderID = 2 },
-			9, "from b to w; PostgreSQL's leader is a"},
+			9, "from b to w; the PostgreSQL primary is a"},
 		{"elsewhere, and the witness is away", func(o *PlacementObservation) { o.LeaderID = 2; delete(o.Reachable, 9) },
-			0, "off PostgreSQL's leader"},
+			0, "not on the primary's host"},
 		{"elsewhere, and there is no witness", func(o *PlacementObservation) {
 			o.LeaderID, o.Members, o.Applied[3], o.Reachable[3] = 2, []Member{va, vb, vc}, 5001, true
-		}, 0, "off PostgreSQL's leader"},
+		}, 0, "not on the primary's host"},
 		{"already on the witness", func(o *PlacementObservation) { o.LeaderID = 9 }, 0, "is on the witness"},
 		{"no etcd leader", func(o *PlacementObservation) { o.LeaderID = 0 }, 0, "no leader"},
-		{"no PostgreSQL leader", func(o *PlacementObservation) { o.PostgresLeader = "" }, 0, "PostgreSQL has no known leader"},
+		{"no PostgreSQL leader", func(o *PlacementObservation) { o.PostgresLeader = "" }, 0, "PostgreSQL has no known primary"},
 		{"a leader that is not listed", func(o *PlacementObservation) { o.LeaderID = 77 }, 0, "not among the members"},
 		{"damaged, and the witness is away",
 			func(o *PlacementObservation) { o.LeaderID, o.Damaged = 2, true; delete(o.Reachable, 9) }, 1, "to a"},

@@ -65,7 +65,7 @@ func TestStartRejectsCorruptData(t *testing.T) {
 				must(t, os.Remove(name))
 			}
 		}, ErrCorrupt, "the end of the log is lost"},
-		{"log gone", func(t *testing.T, c Config) { must(t, os.RemoveAll(c.walDir())) }, ErrCorrupt, "is gone"},
+		{"log gone", func(t *testing.T, c Config) { must(t, os.RemoveAll(c.walDir())) }, ErrCorrupt, "is missing"},
 		{"database gone", func(t *testing.T, c Config) { must(t, os.Remove(c.dbPath())) }, ErrCorrupt, "is missing"},
 		{"database empty", func(t *testing.T, c Config) { must(t, os.Truncate(c.dbPath(), 0)) }, ErrCorrupt, ""},
 		{"database cut short", func(t *testing.T, c Config) {
@@ -77,7 +77,7 @@ func TestStartRejectsCorruptData(t *testing.T) {
 		{"both heads of the database gone", func(t *testing.T, c Config) {
 			overwrite(t, c.dbPath(), 0, make([]byte, 8192))
 		}, ErrCorrupt, "database"},
-		{"not made here", func(t *testing.T, c Config) { must(t, os.Remove(c.identityPath())) }, ErrOtherCluster, "was not made by pgha"},
+		{"not made here", func(t *testing.T, c Config) { must(t, os.Remove(c.identityPath())) }, ErrOtherCluster, "was not created by pgha"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestStartRejectsCorruptData(t *testing.T) {
 			if !errors.Is(err, tt.want) || err != nil && !strings.Contains(err.Error(), tt.text) {
 				t.Errorf("got %v, want %v with %q", err, tt.want, tt.text)
 			}
-			if err != nil && !strings.Contains(err.Error(), "join it again") && errors.Is(err, ErrCorrupt) {
+			if err != nil && !strings.Contains(err.Error(), "join it to the cluster again") && errors.Is(err, ErrCorrupt) {
 				t.Errorf("%v does not say what to do", err)
 			}
 		})

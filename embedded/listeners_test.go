@@ -151,7 +151,7 @@ func TestCallerAuthorization(t *testing.T) {
 		{"/v3/kv/deleterange", `{"key":"` + first + `","range_end":"AA=="}`, 403, "may not delete"},
 		{"/v3/lease/grant", `{"TTL":"30"}`, 200, `"TTL":"30"`},
 		{"/v3/lease/keepalive", fmt.Sprintf(`{"ID":"%d"}`, lease.ID), 200, `"TTL":"30"`},
-		{"/v3/lease/revoke", fmt.Sprintf(`{"ID":"%d"}`, lease.ID), 403, "may not end a lease"},
+		{"/v3/lease/revoke", fmt.Sprintf(`{"ID":"%d"}`, lease.ID), 403, "may not revoke a lease"},
 		{"/v3/watch", `{"create_request":{"key":"` + first + `","range_end":"` + last + `"}}`, 200, `"created":true`},
 		{"/v3/watch", `{"create_request":{"key":"` + foreign + `"}}`, 403, "may not watch"},
 		{"/v3/cluster/member/list", ``, 200, url},

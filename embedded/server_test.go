@@ -180,7 +180,7 @@ func TestConfigValidation(t *testing.T) {
 		t.Error("a refused configuration left a data directory")
 	}
 	good.Bootstrap = false
-	if _, err := Start(testContext(t), good); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "whom to ask") {
+	if _, err := Start(testContext(t), good); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "needs a list of peers") {
 		t.Errorf("joining nobody: %v, want ErrConfig", err)
 	}
 }

@@ -125,7 +125,7 @@ func TestNewReportsAllSpecErrors(t *testing.T) {
 	}
 	for _, want := range []string{
 		`name "Bad Name"`, `path "sh"`, "argument", `"NOVALUE"`, `"KEY"`, `working directory "x"`, `run directory "run"`, `log file "log"`,
-		"log maximum 1", "kept logs -1", "adjustment 2000", "negative", "marker", "smallest back-off 1h0m0s",
+		"log maximum 1", "kept logs -1", "adjustment 2000", "negative", "marker", "minimum back-off 1h0m0s",
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("no %s in: %v", want, err)
@@ -167,7 +167,7 @@ func TestExitStatusString(t *testing.T) {
 	for want, e := range map[string]ExitStatus{
 		"exit code 3":                                   {Known: true, Code: 3},
 		"killed by SIGSEGV (core dumped)":               {Known: true, Code: -1, Signal: syscall.SIGSEGV, Core: true},
-		"ended, exit status unknown (it was adopted)":   {Code: -1},
+		"exited, exit status unknown (adopted process)": {Code: -1},
 		"exit code 1; last output: b | c | d":           {Known: true, Code: 1, LastLog: []string{"a", "b", "c", "d"}},
 		"exit code 0; last output: " + long[:300] + "…": {Known: true, LastLog: []string{long}},
 	} {

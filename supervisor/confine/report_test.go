@@ -7,10 +7,10 @@ import (
 
 func TestReadReport(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                           "it ended before it was confined",
+		"":                           "the process exited before it was sandboxed",
 		`{"state":{"level":"full"}}`: "",
 		`{"state":{}}` + "\n" + `{"error":"no exec"}`: "no exec",
-		`{"st`: "wait until it is confined: unexpected EOF",
+		`{"st`: "wait for sandbox setup: unexpected EOF",
 	} {
 		got := ""
 		if _, err := ReadReport(strings.NewReader(text)); err != nil {

@@ -29,7 +29,7 @@ func TestDecode(t *testing.T) {
 		}
 	}
 	for data, wantErr := range map[string]string{
-		"a: b\nname: zo\xeb\n": "line 2", "a\x00b\x00": "UTF-16", "\xff\xfea": "damaged",
+		"a: b\nname: zo\xeb\n": "line 2", "a\x00b\x00": "UTF-16", "\xff\xfea": "invalid UTF-16",
 	} {
 		if got, err := Decode([]byte(data)); err == nil || !strings.Contains(err.Error(), wantErr) {
 			t.Errorf("%q: %q, %v", data, got, err)

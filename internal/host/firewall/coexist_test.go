@@ -208,7 +208,7 @@ func TestDetectOthers(t *testing.T) {
 			}},
 		"ufw at the next boot": {"",
 			map[string]string{"etc/ufw/ufw.conf": "# x\nENABLED=yes\n", "etc/systemd/system/multi-user.target.wants/ufw.service": ""},
-			map[string]string{nameUFW: "its chains are not in nf_tables now"}},
+			map[string]string{nameUFW: "its chains are not in nf_tables:"}},
 		"ufw that is off": {"",
 			map[string]string{"etc/ufw/ufw.conf": "ENABLED=no\n", "etc/systemd/system/multi-user.target.wants/ufw.service": ""}, nil},
 		"firewalld": {`table inet firewalld {
@@ -229,7 +229,7 @@ func TestDetectOthers(t *testing.T) {
 		"iptables-legacy": {"", map[string]string{"proc/self/net/ip_tables_names": "filter\nnat\n"},
 			map[string]string{nameLegacy: "filter, nat"}},
 		"a table of their own": {"table inet filter { chain in { type filter hook input priority 0; policy drop; tcp dport 2380 accept; } }", nil,
-			map[string]string{"table inet filter": "the chain in of the table inet filter drops what it does not accept [5432]\n" +
+			map[string]string{"table inet filter": "chain in in table inet filter drops packets by default [5432]\n" +
 				"nft insert rule inet filter in ip saddr { 10.0.0.11-10.0.0.12 } tcp dport { 5432 } accept\n"}},
 	}
 	for name, tc := range tests {

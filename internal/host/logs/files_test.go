@@ -125,11 +125,11 @@ func TestStreamErrors(t *testing.T) {
 	f := tempFiles(t)
 	sink := Sink{Record: func(Record) error { return nil }, Past: func() error { return nil }}
 	for want, q := range map[string]Query{
-		"there is no log yet":                   {Lines: 1},
-		"has written no log on this host yet":   {Component: Postgres, Lines: 1},
-		`no component "mysql": use one of pgha`: {Component: "mysql"},
-		"-1 lines":                              {Lines: -1},
-		"is before the beginning":               {Since: baseTime, Until: baseTime.Add(-1)},
+		"there is no log yet":                    {Lines: 1},
+		"has not written a log on this host yet": {Component: Postgres, Lines: 1},
+		`no component "mysql": use one of pgha`:  {Component: "mysql"},
+		"-1 lines":                               {Lines: -1},
+		"is before the start time":               {Since: baseTime, Until: baseTime.Add(-1)},
 	} {
 		if err := f.Stream(t.Context(), q, sink); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: error %v, want %q", q, err, want)

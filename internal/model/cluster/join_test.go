@@ -82,7 +82,7 @@ func TestDecideJoin(t *testing.T) {
 		{"repeat with other ports", func(f *joinFacts, r *JoinRequest) {
 			consumeToken(f, r)
 			r.Ports.EtcdPeer = 999
-		}, joinRefused, ErrNameTaken, "repeat it with the same"},
+		}, joinRefused, ErrNameTaken, "retry with the original values"},
 		{"repeat with a revoked token", func(f *joinFacts, r *JoinRequest) {
 			consumeToken(f, r)
 			f.token.RevokedAt = &revoked
@@ -135,10 +135,11 @@ func TestDecideJoin(t *testing.T) {
 		{"clock behind", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(-MaxClockSkew - time.Millisecond) },
 			joinRefused, ErrClockSkew, "17:46:34.999Z"},
 		{"clock ahead", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(time.Hour) }, joinRefused, ErrClockSkew,
-			"on node1 it is 2030-03-17T17:46:40.000Z, on node2 it is 2030-03-17T18:46:40.000Z"},
+			"node1 reports 2030-03-17T17:46:40.000Z, and node2 reports 2030-03-17T18:46:40.000Z"},
 		{"other PostgreSQL", func(_ *joinFacts, r *JoinRequest) { r.PGMajor = 17 }, joinRefused, ErrPGMajor, "install PostgreSQL 15"},
 		{"no PostgreSQL", func(_ *joinFacts, r *JoinRequest) { r.PGMajor = 0 }, joinRefused, ErrPGMajor, "PostgreSQL 15"},
-		{"other version", func(_ *joinFacts, r *JoinRequest) { r.Version = "1.4.0" }, joinRefused, ErrVersion, "1.2.0 here and 1.4.0"},
+		{"other version", func(_ *joinFacts, r *JoinRequest) { r.Version = "1.4.0" }, joinRefused, ErrVersion,
+			"pgha 1.2.0, but version 1.4.0"},
 		{"name taken", func(_ *joinFacts, r *JoinRequest) { r.Name = "node1" }, joinRefused, ErrNameTaken, "node1 already (10.0.0.1"},
 		{"address taken", func(_ *joinFacts, r *JoinRequest) { r.Addr = addr("10.0.0.1") },
 			joinRefused, ErrAddressTaken, "node1 has the address 10.0.0.1"},
@@ -172,9 +173,9 @@ func TestJoinRequestValidate(t *testing.T) {
 		`port api: 0 is out of range`:            func(r *JoinRequest) { r.Ports.API = 0 },
 		`"a b" is neither`:                       func(r *JoinRequest) { r.SANs = []string{"a b"} },
 		`a witness node gets no certificate for`: func(r *JoinRequest) { r.CSRs = newCSRs(t, RoleData) },
-		`there are 0`:                            func(r *JoinRequest) { r.CSRs = nil },
+		`got 0`:                                  func(r *JoinRequest) { r.CSRs = nil },
 		`a data node gets no certificate for "w`: func(r *JoinRequest) { r.Role = RoleData },
-		`there are 4, a data node has 5`: func(r *JoinRequest) {
+		`got 4, but a data node needs 5`: func(r *JoinRequest) {
 			r.Role, r.CSRs = RoleData, newCSRs(t, RoleData)
 			delete(r.CSRs, pki.RoleAdmin)
 		},

@@ -206,8 +206,8 @@ func TestJoinClockSkew(t *testing.T) {
 			built = true
 			return req, nil
 		}, JoinOptions{RetryTimeout: -1, Now: func() time.Time { return time.Now().Add(off) }})
-		if !errors.Is(err, ErrClockSkew) || !strings.Contains(err.Error(), "on node1 it is") ||
-			!strings.Contains(err.Error(), "on this node it is") {
+		if !errors.Is(err, ErrClockSkew) || !strings.Contains(err.Error(), "node1 reports") ||
+			!strings.Contains(err.Error(), "this node reports") {
 			t.Errorf("clock off by %s: %v", off, err)
 		}
 		if built {
@@ -252,7 +252,7 @@ func TestJoinManInTheMiddle(t *testing.T) {
 		tok := tok
 		tok.Addrs = []string{ts.Listener.Addr().String()}
 		_, err := Join(testContext(t), tok, build, noRetry)
-		if !errors.Is(err, ErrPinMismatch) || !strings.Contains(err.Error(), "someone in the middle") {
+		if !errors.Is(err, ErrPinMismatch) || !strings.Contains(err.Error(), "man-in-the-middle") {
 			t.Errorf("%s: %v", name, err)
 		}
 		ts.Close()
@@ -709,7 +709,7 @@ func TestJoinWithEtcdUnavailable(t *testing.T) {
 	}
 	s.srv.Store = NewStore(closed, s.id.ID)
 	_, err := join(t, tok, req)
-	if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "node1 cannot do this now: read node list and token") {
+	if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "node1 cannot handle the request now: read member list and token") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -206,7 +206,7 @@ func TestSharedSecretManInTheMiddle(t *testing.T) {
 		ts.StartTLS()
 		addr := ts.Listener.Addr().String()
 		if _, err := secret.FindToken(testContext(t), RoleData, []string{addr}, noRetry); !errors.Is(err, ErrPinMismatch) ||
-			!strings.Contains(err.Error(), "someone in the middle") {
+			!strings.Contains(err.Error(), "man-in-the-middle") {
 			t.Errorf("%s: %v", name, err)
 		}
 		// The man in the middle does not keep the host from finding a reachable member.
@@ -273,7 +273,7 @@ func TestWaitingServer(t *testing.T) {
 		t.Errorf("asked with another secret: %+v, %v", result, err)
 	}
 	if _, err := secret.FindToken(testContext(t), RoleData, []string{addr}, noRetry); !errors.Is(err, ErrTokenUnknown) ||
-		!strings.Contains(err.Error(), "n2 waits") {
+		!strings.Contains(err.Error(), "n2 is also waiting") {
 		t.Errorf("a token of who waits: %v", err)
 	}
 	if err := w.Close(); err != nil {

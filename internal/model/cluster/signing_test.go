@@ -126,7 +126,7 @@ func TestForgedToken(t *testing.T) {
 		overwrite(t, s.store.tokenKey(tok.ID), forge)
 		before := dumpEtcd(t)
 		_, err := join(t, tok, newJoinRequest(t, "node2", RoleWitness, 2))
-		if !errors.Is(err, ErrTokenUnknown) || !strings.Contains(err.Error(), "was not made by a data node") {
+		if !errors.Is(err, ErrTokenUnknown) || !strings.Contains(err.Error(), "was not created by a data node") {
 			t.Errorf("%s: %v", name, err)
 		}
 		assertEtcdUnchanged(t, before)

@@ -18,7 +18,8 @@ func TestValidateName(t *testing.T) {
 		if (err == nil) != ok {
 			t.Errorf("ValidateName(%q) = %v, want ok=%v", name, err, ok)
 		}
-		if err != nil && (!strings.HasPrefix(err.Error(), "node name") || !strings.Contains(err.Error(), "1 to 31 of a-z, 0-9 and _")) {
+		if err != nil && (!strings.HasPrefix(err.Error(), "node name") ||
+			!strings.Contains(err.Error(), "1 to 31 characters from a-z, 0-9 and _")) {
 			t.Errorf("ValidateName(%q): %q does not say what is allowed", name, err)
 		}
 	}

@@ -45,7 +45,7 @@ func TestClusterFile(t *testing.T) {
 func TestClusterFileErrors(t *testing.T) {
 	for name, tc := range map[string]struct{ text, wantMsg string }{
 		"empty":                  {"# later\n", "is empty"},
-		"two documents":          {clusterFile + "---\n" + clusterFile, "each cluster a file of its own"},
+		"two documents":          {clusterFile + "---\n" + clusterFile, "a separate file for each cluster"},
 		"two clusters":           {clusterFile + "cluster: other\n", `cluster.yml:6: key "cluster"`},
 		"an unknown key":         {clusterFile + "secret: x\n", `cluster.yml:6: key "secret": there is no such key`},
 		"an unknown setting":     {clusterFile + "settings: {client: [10.0.0.0/16]}\n", "there is no such key"},
@@ -56,11 +56,11 @@ func TestClusterFileErrors(t *testing.T) {
 		"two address families":   {strings.Replace(clusterFile, "10.0.0.12", "'fd00::12'", 1), "mix IPv4 and IPv6"},
 		"one node":               {"nodes: [{name: n1, address: 10.0.0.11}]\n", "pgha init"},
 		"witnesses alone":        {strings.ReplaceAll(clusterFile, "}", ", role: witness}"), "role"},
-		"a role that is none":    {strings.Replace(clusterFile, "witness", "arbiter", 1), `"arbiter": it is data or witness`},
-		"a name for an address":  {strings.Replace(clusterFile, "10.0.0.12", "n2.example.com", 1), "write the IP address"},
-		"an address with a zero": {strings.Replace(clusterFile, "10.0.0.12", "10.0.0.012", 1), "write the IP address"},
+		"a role that is none":    {strings.Replace(clusterFile, "witness", "arbiter", 1), `"arbiter": use data or witness`},
+		"a name for an address":  {strings.Replace(clusterFile, "10.0.0.12", "n2.example.com", 1), "specify the IP address"},
+		"an address with a zero": {strings.Replace(clusterFile, "10.0.0.12", "10.0.0.012", 1), "specify the IP address"},
 		"one address twice":      {strings.Replace(clusterFile, "10.0.0.12", "10.0.0.11", 1), "n1 at 10.0.0.11 and n2 at 10.0.0.11"},
-		"one name twice":         {strings.Replace(clusterFile, "n2", "N1", 1), "each has a name"},
+		"one name twice":         {strings.Replace(clusterFile, "n2", "N1", 1), "needs a unique name"},
 		"a node without a name":  {strings.Replace(clusterFile, "name: n2, ", "", 1), "node 2 of the list has no name"},
 		"a reserved name":        {strings.Replace(clusterFile, "n2", "postgres", 1), "reserved"},
 	} {

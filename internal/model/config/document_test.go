@@ -62,7 +62,7 @@ func TestParseDocument(t *testing.T) {
 		{"no YAML", head + "postgresql: [\n", "line 2"},
 		{"a list of parameters", head + "postgresql:\n  - work_mem\n", "line"},
 		{"a second document", head + "---\nasync: on\n", "line ---"},
-		{"Latin-1", head + "san: [b\xfccher.example]\n", "UTF-8: see the letters of line 2"},
+		{"Latin-1", head + "san: [b\xfccher.example]\n", "UTF-8: check the characters in line 2"},
 		{"no clients", "profile: wide\n", "cannot be empty"},
 		{"a wrong rule", head + "hba: [host all all all trust]\n", "only hostssl"},
 		{"an owned parameter", head + "postgresql:\n  port: 1\n", "port cannot be set"},

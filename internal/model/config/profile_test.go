@@ -40,7 +40,7 @@ func TestValidateTimers(t *testing.T) {
 		{"no room for beats", func(x *timers) { x.gate.Promise = 4 * x.gate.RenewInterval / 2 }, "three beats"},
 		{"ttl too short", func(x *timers) { x.ttl = 44 * time.Second }, "ttl of 44s"},
 		{"a promise as long as retry_timeout", func(x *timers) { x.gate.Promise = 20 * time.Second }, "retry_timeout of 20s"},
-		{"an election as long as the promise", func(x *timers) { x.election = x.gate.Promise }, "an election of etcd"},
+		{"an election as long as the promise", func(x *timers) { x.election = x.gate.Promise }, "an etcd election"},
 		{"no loop_wait", func(x *timers) { x.loop = 0 }, "loop_wait"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -143,7 +143,7 @@ func (r Removal) Text(clusterName string) string {
 }
 
 // RemovalRemedy tells the operator how to reuse a removed node.
-const RemovalRemedy = "to free this host for other uses, run pgha reset; to rejoin the cluster: pgha reset, then pgha join TOKEN"
+const RemovalRemedy = "to reuse this host, run pgha reset, then pgha join TOKEN if it should rejoin the cluster"
 
 // ClusterCache is the state that a node needs before etcd is available. The firewall must admit the members so that a quorum can
 // form, and the API needs the credentials because operators log in during outages.

@@ -87,7 +87,7 @@ func TestVerify(t *testing.T) {
 		}, want: []string{"does not chain"}},
 		{name: "CA renewed with its key", damage: func(t *testing.T, d Dir) {
 			must(t, d.WriteCA(renewCAWithSameKey(t, ca)))
-		}, want: []string{"another CA certificate"}},
+		}, want: []string{"a different CA certificate"}},
 		{name: "mode", damage: func(t *testing.T, d Dir) {
 			must(t, os.Chmod(d.BundlePath(RoleNode), 0o640))
 		}, want: []string{"0640", "0600"}},

@@ -30,14 +30,14 @@ func TestParseBundle(t *testing.T) {
 		{"empty", nil, "incomplete"},
 		{"no key", cat(b.CertPEM, b.CAPEM), "incomplete"},
 		{"no CA", cat(b.KeyPEM, b.CertPEM), "incomplete"},
-		{"cut off", b.Encode()[:len(b.Encode())-40], "cut off"},
+		{"cut off", b.Encode()[:len(b.Encode())-40], "truncated"},
 		{"two keys", cat(b.KeyPEM, b.Encode()), "unexpected"},
 		{"three certificates", cat(b.Encode(), b.CAPEM), "unexpected"},
 		{"strange block", cat(pem.EncodeToMemory(&pem.Block{Type: "EC PARAMETERS"}), b.Encode()), "EC PARAMETERS"},
 		{"key of another", cat(other.KeyPEM, b.CertPEM, b.CAPEM), "does not belong"},
 		{"CA of another", cat(b.KeyPEM, b.CertPEM, other.CAPEM), "issued by"},
 		{"CA before leaf", cat(b.KeyPEM, b.CAPEM, b.CertPEM), "does not belong"},
-		{"leaf in the place of the CA", cat(b.KeyPEM, b.CertPEM, b.CertPEM), "is no CA"},
+		{"leaf in the place of the CA", cat(b.KeyPEM, b.CertPEM, b.CertPEM), "is not a CA"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			got, err := ParseBundle(tc.data)

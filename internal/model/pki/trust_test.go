@@ -25,8 +25,8 @@ func TestTrustFile(t *testing.T) {
 		{"two, with blank lines", append(append([]byte("\n"), next.CertPEM()...), append([]byte("\n\n"), old.CertPEM()...)...), 2, ""},
 		{"none", nil, 0, "no PEM block"},
 		{"garbage", []byte("x"), 0, "no PEM block"},
-		{"cut off", append(TrustFile(old.CertPEM()), "-----BEGIN CERT"...), 0, "cut off"},
-		{"a leaf", TrustFile(old.CertPEM(), leaf.CertPEM), 0, "no CA"},
+		{"cut off", append(TrustFile(old.CertPEM()), "-----BEGIN CERT"...), 0, "truncated"},
+		{"a leaf", TrustFile(old.CertPEM(), leaf.CertPEM), 0, "not a CA"},
 		{"a key", TrustFile(old.CertPEM(), leaf.KeyPEM), 0, "PRIVATE KEY"},
 		{"another cluster's", TrustFile(old.CertPEM(), foreign.CertPEM()), 0, clusterB},
 		{"twice the same", TrustFile(old.CertPEM(), old.CertPEM()), 0, "twice"},
@@ -142,7 +142,7 @@ func TestNeedsRenewalWhenSignerChanges(t *testing.T) {
 		t.Errorf("the CA that has signed still signs: %s", reason)
 	}
 	if due, reason := NeedsRenewal(b, spec, TrustFile(next.CertPEM(), old.CertPEM()), now); !due ||
-		!strings.Contains(reason, "signs no more") {
+		!strings.Contains(reason, "being retired") {
 		t.Errorf("another CA signs now: %v %q", due, reason)
 	}
 }

@@ -55,13 +55,13 @@ func TestRenderRejectsInvalidConfig(t *testing.T) {
 	}{
 		"no servers":        {func(c *Config) { c.Servers = nil }, "no data nodes"},
 		"odd name":          {func(c *Config) { c.Servers[0].Name = "a b" }, `server name "a b"`},
-		"two of a name":     {func(c *Config) { c.Servers[0].Name = "db-1" }, `"db-1" is named twice`},
+		"two of a name":     {func(c *Config) { c.Servers[0].Name = "db-1" }, `"db-1" is listed twice`},
 		"no address":        {func(c *Config) { c.Servers[0].Addr = netip.Addr{} }, `of server "db-2" are not all valid`},
 		"no Patroni port":   {func(c *Config) { c.Servers[0].Patroni = 0 }, `of server "db-2" are not all valid`},
-		"no own name":       {func(c *Config) { c.Self = "" }, "own name"},
+		"no own name":       {func(c *Config) { c.Self = "" }, "local node name"},
 		"a port twice":      {func(c *Config) { c.Ports.Health = 5432 }, "five ports must be set and different"},
-		"pooler's port":     {func(c *Config) { c.Pooler = 5432 }, "the pooler's port must be set and another"},
-		"pooler, no port":   {func(c *Config) { c.Pooled = true }, "the pooler's port must be set and another"},
+		"pooler's port":     {func(c *Config) { c.Pooler = 5432 }, "the pooler's port must be set and differ"},
+		"pooler, no port":   {func(c *Config) { c.Pooled = true }, "the pooler's port must be set and differ"},
 		"no port":           {func(c *Config) { c.Ports.Stats = 0 }, "five ports must be set and different"},
 		"path with a space": {func(c *Config) { c.Bundle = "/a b" }, "path of the certificate"},
 		"relative path":     {func(c *Config) { c.CAFile = "ca.pem" }, "path of the CA file"},
@@ -69,7 +69,7 @@ func TestRenderRejectsInvalidConfig(t *testing.T) {
 		"no password":       {func(c *Config) { c.StatsPassword = "" }, "password of the status page"},
 		"odd stats user":    {func(c *Config) { c.StatsUser = "a b" }, "password of the status page"},
 		"odd user":          {func(c *Config) { c.User = "a b" }, `user "a b"`},
-		"profile":           {func(c *Config) { c.Profile = "brisk" }, `profile "brisk" is none of`},
+		"profile":           {func(c *Config) { c.Profile = "brisk" }, `profile "brisk" is not one of`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := sampleConfig()

@@ -100,7 +100,7 @@ func TestEmptyDataDir(t *testing.T) {
 	must(t, os.Symlink(wal, dir+"/pg_wal"))
 
 	must(t, os.Chown(tablespace, 12345, -1))
-	if err := EmptyDataDir(dir); err == nil || !strings.Contains(err.Error(), "not its owner's") {
+	if err := EmptyDataDir(dir); err == nil || !strings.Contains(err.Error(), "a different owner") {
 		t.Errorf("a link to what is another's: %v", err)
 	}
 	for _, f := range files {

@@ -200,8 +200,8 @@ func (n *node) testRoleSQL(t *testing.T) {
 		{"ALTER ROLE replicator SUPERUSER", "replicator is a superuser"},
 		{"ALTER ROLE rewinder NOLOGIN", "rewinder may not log in"},
 		{"ALTER ROLE rewinder REPLICATION", "rewinder may replicate"},
-		{"ALTER ROLE rewinder CREATEROLE", "rewinder has rights that it needs not"},
-		{"ALTER ROLE rewinder CONNECTION LIMIT 0", "rewinder has a limit of connections"},
+		{"ALTER ROLE rewinder CREATEROLE", "rewinder has unnecessary privileges"},
+		{"ALTER ROLE rewinder CONNECTION LIMIT 0", "rewinder has a connection limit"},
 		{"REVOKE EXECUTE ON FUNCTION pg_stat_file(text, boolean) FROM rewinder",
 			"rewinder may not call pg_catalog.pg_stat_file(text, boolean)"},
 		{"DROP OWNED BY rewinder; DROP ROLE rewinder", "rewinder does not exist"},
@@ -212,10 +212,10 @@ func (n *node) testRoleSQL(t *testing.T) {
 		{"REVOKE EXECUTE ON FUNCTION pg_is_in_recovery() FROM PUBLIC, rewinder", "rewinder may not call pg_catalog.pg_is_in_recovery()"},
 		// pgha's roles keep privileges that hardening revokes from PUBLIC.
 		{"REVOKE EXECUTE ON FUNCTION pg_current_wal_insert_lsn(), current_setting(text) FROM PUBLIC", ""},
-		{"ALTER ROLE pgha_monitor CREATEDB", "pgha_monitor has rights that it needs not"},
-		{"REVOKE pg_monitor FROM pgha_monitor", "pgha_monitor is no member of pg_monitor"},
-		{"ALTER ROLE pgha_monitor SET statement_timeout = 0", "pgha_monitor has other settings"},
-		{"ALTER ROLE pgha_monitor RESET ALL", "pgha_monitor has other settings"},
+		{"ALTER ROLE pgha_monitor CREATEDB", "pgha_monitor has unnecessary privileges"},
+		{"REVOKE pg_monitor FROM pgha_monitor", "pgha_monitor is not a member of pg_monitor"},
+		{"ALTER ROLE pgha_monitor SET statement_timeout = 0", "pgha_monitor has different settings"},
+		{"ALTER ROLE pgha_monitor RESET ALL", "pgha_monitor has different settings"},
 	} {
 		_, err := conn.Exec(t.Context(), c.change)
 		must(t, err)

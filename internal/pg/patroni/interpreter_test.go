@@ -12,7 +12,7 @@ func TestInterpreterRejectsBinary(t *testing.T) {
 	if err := os.WriteFile(bin, []byte("\x7fELF"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := Interpreter(bin); err == nil || !strings.Contains(err.Error(), "no script") {
+	if _, _, err := Interpreter(bin); err == nil || !strings.Contains(err.Error(), "not a script") {
 		t.Fatalf("got %v", err)
 	}
 }

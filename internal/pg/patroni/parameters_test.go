@@ -23,25 +23,25 @@ func TestParseHBARule(t *testing.T) {
 		}
 	}
 	for in, want := range map[string]string{
-		"":                                                "it is empty",
+		"":                                                "the rule is empty",
 		"host all all all scram-sha-256":                  "only hostssl",
 		"local all all trust":                             "only hostssl",
 		"hostssl all all all":                             "4 fields",
 		"hostssl all all all trust":                       "trust would let anybody in",
 		"hostssl all all all md5":                         "use scram-sha-256",
-		"hostssl all all all peer":                        "no method",
+		"hostssl all all all peer":                        `method "peer" is not supported`,
 		"hostssl all all 10.0.0.1/8 cert":                 "did you mean 10.0.0.0/8",
-		"hostssl all all db.example cert":                 "no network",
-		"hostssl all all 10.0.0.0 255.0.0.0 cert":         "no network",
+		"hostssl all all db.example cert":                 "not a network",
+		"hostssl all all 10.0.0.0 255.0.0.0 cert":         "not a network",
 		"hostssl all postgres all reject":                 "the role postgres",
 		"hostssl all a,replicator all reject":             "the role replicator",
-		"hostssl @file all all cert":                      "not possible",
+		"hostssl @file all all cert":                      "not valid",
 		"hostssl a, b all all cert":                       "a database is missing",
-		`hostssl "a b" all all cert`:                      "not possible",
+		`hostssl "a b" all all cert`:                      "not valid",
 		"hostssl all all all cert map=x":                  "option",
 		"hostssl all all all reject clientcert=verify-ca": "option",
-		"hostssl all /regex all cert":                     "not possible",
-		"hostssl all # all cert":                          "not possible",
+		"hostssl all /regex all cert":                     "not valid",
+		"hostssl all # all cert":                          "not valid",
 	} {
 		if got, err := ParseHBARule(in); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q gave %q, %v; want %q", in, got, err, want)
@@ -149,17 +149,17 @@ func TestCheckParameter(t *testing.T) {
 		{"synchronous_commit", "remote_apply", ""},
 		{"synchronous_commit", "off", "a failover loses"},
 		{"Synchronous_Commit", "local", "a failover loses"},
-		{"Port", "1", "where PostgreSQL listens"},
-		{"ssl_min_protocol_version", "TLSv1", "pgha's"},
+		{"Port", "1", "listen settings"},
+		{"ssl_min_protocol_version", "TLSv1", "managed by pgha"},
 		{"recovery_target_time", "x", "Patroni"},
 		{"recovery_prefetch", "off", ""},
 		{"archive_command", "cp %p /x", ""},
 		{"hba_file", "/x", "hba+="},
 		{"log_file_mode", "0640", "pgha help watch"},
-		{"fsync", "off", "loses or damages"},
+		{"fsync", "off", "lose or corrupt"},
 		{"wal_level", "logical", ""},
 		{"wal_level", "replica", ""},
-		{"WAL_level", "minimal", "write logical"},
+		{"WAL_level", "minimal", "use replica, or logical"},
 	} {
 		err := CheckParameter(c.name, c.value)
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
@@ -172,11 +172,11 @@ func TestCheckParameter(t *testing.T) {
 func TestCheckShared(t *testing.T) {
 	for _, c := range []struct{ name, value, base, want string }{
 		{"max_connections", "100", "100", ""},
-		{"max_connections", "24", "24", "25 at least"},
+		{"max_connections", "24", "24", "at least 25"},
 		{"max_connections", "0x64", "100", "whole number"},
 		{"max_connections", "100.4", "100", "whole number"},
 		{"wal_keep_size", "1GB", "1024", ""},
-		{"wal_keep_size", "8MB", "8", "16 at least"},
+		{"wal_keep_size", "8MB", "8", "at least 16"},
 		{"track_commit_timestamp", "on", "on", ""},
 		{"track_commit_timestamp", "t", "on", "on or off"},
 		{"wal_level", "logical", "logical", ""},

@@ -73,7 +73,7 @@ func TestRenderRejectsInvalidConfig(t *testing.T) {
 		{"relative path", func(c *Config) { c.DataDir = "data" }, "path of the data directory must be absolute"},
 		{"etcd by name", func(c *Config) { c.EtcdAddr = "localhost:2379" }, "etcd address must be IP:PORT"},
 		{"no password", func(c *Config) { c.RESTPassword = "" }, "password of the REST API"},
-		{"profile", func(c *Config) { c.Profile = "brisk" }, `profile "brisk" is none of`},
+		{"profile", func(c *Config) { c.Profile = "brisk" }, `profile "brisk" is not one of`},
 		{"not on the node list", func(c *Config) { c.Members = c.Members[1:] }, `"db-1" is not among the members`},
 		{"slot shared", func(c *Config) {
 			c.Members = append(c.Members, Member{Name: "db.1", Addr: netip.MustParseAddr("10.0.0.3")})

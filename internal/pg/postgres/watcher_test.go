@@ -124,7 +124,7 @@ func TestPostmasterKilled(t *testing.T) {
 	})
 	for range 20 {
 		w.waitUntil(t, "a look at the busy session", func(p Probe) bool {
-			return p.Kind == Unknown && strings.HasSuffix(p.Err, "processes left on its shared memory: 1")
+			return p.Kind == Unknown && strings.HasSuffix(p.Err, "processes still attached to its shared memory: 1")
 		}, Gone)
 	}
 	checkGone(t, s.data, false)

@@ -83,7 +83,7 @@ func TestDatabasesAndUsers(t *testing.T) {
 
 	t.Run("a creation that was interrupted", func(t *testing.T) {
 		s.mustExecAs(t, "postgres", "", "postgres", "CREATE DATABASE half OWNER shop TEMPLATE template0 ALLOW_CONNECTIONS false")
-		checkRefusal(t, "by another owner", CreateDatabase(ctx, s.dial, "half", "clerk"), "of shop")
+		checkRefusal(t, "by another owner", CreateDatabase(ctx, s.dial, "half", "clerk"), "owned by shop")
 		checkRefusal(t, "a user for it", CreateUser(ctx, s.dial, user(NewUser{Name: "early", Database: "half"})), "again")
 		must(CreateDatabase(ctx, s.dial, "half", "shop"))
 		s.mustExecAs(t, "shop", password, "half", "CREATE TABLE t (n int)")
@@ -97,7 +97,7 @@ func TestDatabasesAndUsers(t *testing.T) {
 		}
 		s.mustExecAs(t, "clerk", "another password", "shop", "SELECT")
 		checkRefusal(t, "nobody", SetPassword(ctx, s.dial, "nobody", mustVerifier(t, password)), "no user")
-		checkRefusal(t, "pgha's own", SetPassword(ctx, s.dial, "replicator", mustVerifier(t, password)), "own")
+		checkRefusal(t, "pgha's own", SetPassword(ctx, s.dial, "replicator", mustVerifier(t, password)), "reserved")
 	})
 
 	t.Run("lists", func(t *testing.T) {
@@ -132,10 +132,10 @@ func TestDatabasesAndUsers(t *testing.T) {
 
 	t.Run("drop", func(t *testing.T) {
 		err := DropUser(ctx, s.dial, "clerk")
-		checkRefusal(t, "an owner of a table", err, `owns table own (in shop): give that to another user first (pgha psql -d shop -c 'REASSIGN OWNED BY "clerk" TO OTHER_USER')`)
+		checkRefusal(t, "an owner of a table", err, `owns table own (in shop): first reassign these objects to another user (pgha psql -d shop -c 'REASSIGN OWNED BY "clerk" TO OTHER_USER')`)
 		s.mustExecAs(t, "clerk", "another password", "shop", "SELECT") // nothing has changed
 		checkRefusal(t, "an owner of databases", DropUser(ctx, s.dial, "shop"), "database half (in postgres)")
-		checkRefusal(t, "a superuser", DropUser(ctx, s.dial, "postgres"), "own")
+		checkRefusal(t, "a superuser", DropUser(ctx, s.dial, "postgres"), "reserved")
 		checkRefusal(t, "nobody", DropUser(ctx, s.dial, "nobody"), "no user")
 
 		s.mustExecAs(t, "postgres", "", "shop", `REASSIGN OWNED BY "clerk" TO shop`)

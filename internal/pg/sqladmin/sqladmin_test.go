@@ -15,8 +15,8 @@ func TestNames(t *testing.T) {
 		"shop": "", "shop_2-eu": "", strings.Repeat("a", 63): "",
 		"": "is empty", long: "64 bytes", "Shop": "lower-case", "2shop": "lower-case",
 		`sh"op`: "lower-case", "sh op": "lower-case", "müller": "lower-case",
-		"a\x00b": "zero byte", "postgres": "own", "replicator": "own", "rewinder": "own",
-		"pg_monitor": "own", "pgha_exporter": "own", "public": "own", "none": "own",
+		"a\x00b": "zero byte", "postgres": "reserved", "replicator": "reserved", "rewinder": "reserved",
+		"pg_monitor": "reserved", "pgha_exporter": "reserved", "public": "reserved", "none": "reserved",
 	} {
 		if err := CheckNewRole(name); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("CheckNewRole(%q) = %v, want %q", name, err, want)
@@ -24,7 +24,8 @@ func TestNames(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"shop": "", "replicator": "", // reserved only as a role name
-		"template1": "own", "postgres": "own", "all": "own", "replication": "own", "Shop": "lower-case", "": "is empty", long: "64 bytes",
+		"template1": "reserved", "postgres": "reserved", "all": "reserved", "replication": "reserved",
+		"Shop": "lower-case", "": "is empty", long: "64 bytes",
 	} {
 		if err := CheckNewDatabase(name); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("CheckNewDatabase(%q) = %v, want %q", name, err, want)
