@@ -24,7 +24,7 @@ func backupCommand() *cli.Command {
 	flags := []cli.Flag{timeout, yesFlag, jsonFlag, dryRunFlag}
 	return &cli.Command{
 		Name: "backup", Category: "recovery",
-		Usage: "show the backups, and to which time one can go back",
+		Usage: "show and manage backups and the point-in-time recovery window",
 		Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
 			s, err := localClient().Status(c.Context)
@@ -43,31 +43,33 @@ func backupCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "on", ArgsUsage: "[STORE]",
-				Usage: "keep backups and all WAL, and make the first backup",
+				Usage: "enable backups and WAL archiving, and take the first backup",
 				UsageText: "pgha backup on   # on the data nodes' own disks\n" +
 					"pgha backup on --keep 30 azure://ACCOUNT/CONTAINER   # asks for the key",
-				Description: "Without STORE they are kept on the data nodes' own disks, and end with these hosts.\n" +
-					"STORE is file:///DIRECTORY, which all data nodes have mounted, azure://ACCOUNT/CONTAINER[/PATH]\n" +
-					"or s3://BUCKET[/PATH]?region=REGION. A server other than the provider's is named with endpoint=HOST.",
+				Description: "Without STORE, backups are kept on the data nodes' own disks and are lost with these hosts.\n" +
+					"STORE is the backup repository: file:///DIRECTORY (mounted on all data nodes), " +
+					"azure://ACCOUNT/CONTAINER[/PATH]\n" +
+					"or s3://BUCKET[/PATH]?region=REGION. For compatible storage such as MinIO, add endpoint=HOST.",
 				Flags: append([]cli.Flag{
-					&cli.StringFlag{Name: "key-file", Usage: "read the store's key from `FILE`, - for standard input; S3's as ID:SECRET",
-						DefaultText: "asked for"},
-					&cli.StringFlag{Name: "at", Usage: "make a backup each day after `TIME`, by the clock of the host",
+					&cli.StringFlag{Name: "key-file", Usage: "read the repository's access key (S3: ID:SECRET) from `FILE`, " +
+						"- for standard input",
+						DefaultText: "prompt"},
+					&cli.StringFlag{Name: "at", Usage: "take the daily backup after `TIME`, in the host's time zone",
 						DefaultText: "02:00"},
-					&cli.StringFlag{Name: "full", Usage: "copy the whole database on these `DAYS`, as sun,wed", DefaultText: "sun"},
-					&cli.IntFlag{Name: "keep", Usage: "be able to go back for `DAYS`", DefaultText: "14"},
-					&cli.BoolFlag{Name: "restart", Usage: "restart PostgreSQL first, where it cannot archive its WAL without that"},
+					&cli.StringFlag{Name: "full", Usage: "take a full backup on these `DAYS`, such as sun,wed", DefaultText: "sun"},
+					&cli.IntFlag{Name: "keep", Usage: "retention period in `DAYS`", DefaultText: "14"},
+					&cli.BoolFlag{Name: "restart", Usage: "restart PostgreSQL first if WAL archiving requires a restart"},
 				}, flags...),
 				Action: runBackupOn,
 			},
 			{
-				Name: "now", Usage: "make a backup at once, of what has changed since the last one",
-				Flags:  append([]cli.Flag{&cli.BoolFlag{Name: "full", Usage: "copy the whole database"}}, flags...),
+				Name: "now", Usage: "take an incremental backup now",
+				Flags:  append([]cli.Flag{&cli.BoolFlag{Name: "full", Usage: "take a full backup"}}, flags...),
 				Action: runBackupNow,
 			},
-			{Name: "list", Usage: "list the backups in the store", Flags: []cli.Flag{jsonFlag},
+			{Name: "list", Usage: "list the backups in the repository", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).BackupList, printBackupList)},
-			{Name: "off", Usage: "make no more backups; those that there are stay", Flags: flags, Action: runBackupOff},
+			{Name: "off", Usage: "disable backups; existing backups are kept", Flags: flags, Action: runBackupOff},
 		},
 	}
 }
@@ -76,9 +78,9 @@ func printBackups(w io.Writer, b *api.Backups, now time.Time) {
 	if !b.On {
 		fmt.Fprintln(w, "Backups  "+b.OffText())
 		if len(b.Disks) > 0 {
-			fmt.Fprintf(w, "Those that were made before are on %s.\n", b.Place())
+			fmt.Fprintf(w, "Earlier backups are on %s.\n", b.Place())
 		} else if b.Store != "" {
-			fmt.Fprintf(w, "Those that were made before are in %s.\n", b.Store)
+			fmt.Fprintf(w, "Earlier backups are in %s.\n", b.Store)
 		}
 		return
 	}
@@ -86,7 +88,7 @@ func printBackups(w io.Writer, b *api.Backups, now time.Time) {
 		fmt.Fprintf(w, "%-8s %s\n", []string{"Backups", ""}[min(i, 1)], line)
 	}
 	if b.Waiting > 0 {
-		fmt.Fprintf(w, "         %d WAL files wait to be stored, the oldest for %s\n", b.Waiting, api.Age(now.Sub(b.WaitingSince)))
+		fmt.Fprintf(w, "         %d WAL files are waiting to be archived, the oldest for %s\n", b.Waiting, api.Age(now.Sub(b.WaitingSince)))
 	}
 	printToDo(w, b.ToDo(now))
 	if b.Problem != "" {
@@ -148,7 +150,7 @@ func enableArchiving(c *cli.Context) (bool, error) {
 		return false, nil
 	}
 	if !canSkipPrompt(c) {
-		if err := confirm(false, "PostgreSQL restarts, one node after the other, and the primary switches over. Then the backups begin. Go on?"); err != nil {
+		if err := confirm(false, "Enabling backups needs a rolling restart of PostgreSQL, with a switchover. Continue?"); err != nil {
 			return false, err
 		}
 	}
@@ -157,7 +159,7 @@ func enableArchiving(c *cli.Context) (bool, error) {
 		return false, err
 	}
 	if _, err := perform(c, p, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true}); err != nil {
-		return false, fmt.Errorf("archive_mode is on from the next restart of PostgreSQL on, which has failed: %w", err)
+		return false, fmt.Errorf("archive_mode=on needs a restart of PostgreSQL, which failed: %w", err)
 	}
 	return true, nil
 }
@@ -232,9 +234,9 @@ func readRepoKey(file string, kind pgbackrest.Kind) (string, error) {
 	case !isTerminal(os.Stdin):
 		return "", nil
 	default:
-		question := "Account key, SAS token, SAS URL or connection string (none: as before): "
+		question := "Account key, SAS token, SAS URL or connection string (empty keeps the current key): "
 		if kind == pgbackrest.S3 {
-			question = "Key as ID:SECRET (none: as before): "
+			question = "Key as ID:SECRET (empty keeps the current key): "
 		}
 		fmt.Fprint(os.Stderr, question)
 		var input []byte
@@ -243,7 +245,7 @@ func readRepoKey(file string, kind pgbackrest.Kind) (string, error) {
 		fmt.Fprintln(os.Stderr)
 	}
 	if err != nil {
-		return "", fmt.Errorf("read the store's key: %w", err)
+		return "", fmt.Errorf("read the repository's access key: %w", err)
 	}
 	if key := strings.TrimSpace(text); key != "" || file == "" {
 		return key, nil
@@ -262,10 +264,10 @@ func parseRepoKey(text string, kind pgbackrest.Kind) (id, secret string, err err
 	}
 	id, text, ok := strings.Cut(text, ":")
 	if !ok || id == "" {
-		return "", "", errors.New("a key of S3 is written as ID:SECRET")
+		return "", "", errors.New("an S3 key must have the form ID:SECRET")
 	}
 	if text == "" || strings.ContainsAny(text, "\r\n") {
-		return "", "", errors.New("the key is one line, and this is none")
+		return "", "", errors.New("the key must be one line and not empty")
 	}
 	return id, text, nil
 }

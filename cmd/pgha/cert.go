@@ -18,13 +18,13 @@ import (
 
 func certCommand() *cli.Command {
 	return &cli.Command{
-		Name: "cert", Category: "settings", Usage: "list and renew node certificates, issue user ones, print the CA",
+		Name: "cert", Category: "settings", Usage: "list and renew node certificates, issue client certificates, print the CA",
 		Subcommands: []*cli.Command{
 			{Name: "list", Usage: "list the certificates of all nodes", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Certificates, printCerts)},
 			{
 				Name: "renew", Usage: "renew this node's certificates now, or NODE's, or all; nothing is restarted", ArgsUsage: "[NODE...]",
-				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "all", Usage: "renew those of all nodes, one node after the other"}},
+				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "all", Usage: "renew the certificates of all nodes, one node at a time"}},
 					timeoutFlag, jsonFlag, dryRunFlag), Action: renewCerts,
 			},
 			{Name: "ca", Usage: "print the CA certificate that clients need (sslrootcert)", Action: func(c *cli.Context) error {
@@ -45,7 +45,7 @@ func certCommand() *cli.Command {
 
 func printCerts(w io.Writer, nodes []api.CertsReport) error {
 	t := newTable(w)
-	fmt.Fprintln(t, "NODE\tCERTIFICATE\tISSUED BY\tENDS\tDAYS LEFT\tRENEWED BY ITSELF\tNAMES")
+	fmt.Fprintln(t, "NODE\tCERTIFICATE\tISSUED BY\tEXPIRES\tDAYS LEFT\tAUTO-RENEWAL\tNAMES")
 	for _, n := range nodes {
 		if !n.Reachable {
 			fmt.Fprintf(t, "%s\tdoes not answer\t\t\t\t\t\n", n.Node)
@@ -73,7 +73,7 @@ func printCerts(w io.Writer, nodes []api.CertsReport) error {
 func renewCerts(c *cli.Context) error {
 	names := c.Args().Slice()
 	if c.Bool("all") && len(names) > 0 {
-		return errors.New("--all and names of nodes exclude each other: give one")
+		return errors.New("give either --all or node names, not both")
 	}
 	if c.Bool("all") || len(names) > 0 {
 		return performAndShowStatus(c, api.OpRenewCerts, api.RenewOrder{Nodes: names})
@@ -87,13 +87,14 @@ func renewCerts(c *cli.Context) error {
 		return performAndShowStatus(c, api.OpRenewCerts, api.RenewOrder{Nodes: []string{self.Name}})
 	}
 	if isDryRun(c) {
-		return printDryRun(c, api.Plan{Title: "Renew certificates", Steps: []string{self.Name + ": all of them, by the same CA."}})
+		return printDryRun(c,
+			api.Plan{Title: "Renew certificates", Steps: []string{self.Name + ": renew all certificates with the same CA."}})
 	}
 	// Only data nodes run operations, so a witness renews its own certificates directly.
 	ctx := c.Context
 	if c.IsSet("timeout") {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, c.Duration("timeout"), errors.New("it took longer than --timeout"))
+		ctx, cancel = context.WithTimeoutCause(ctx, c.Duration("timeout"), errors.New("the renewal took longer than --timeout"))
 		defer cancel()
 	}
 	if err := local.RenewCertificates(ctx); err != nil {
@@ -106,6 +107,6 @@ func renewCerts(c *cli.Context) error {
 	if c.Bool("json") {
 		return outputJSON(c, certs)
 	}
-	fmt.Fprintln(c.App.Writer, "Renewed; every part was told to load them.")
+	fmt.Fprintln(c.App.Writer, "Renewed the certificates and signalled all components to reload them.")
 	return printCerts(c.App.Writer, certs)
 }

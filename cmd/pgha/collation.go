@@ -19,26 +19,26 @@ import (
 
 func collationCommand() *cli.Command {
 	return &cli.Command{
-		Name: "collation", Category: "operations", Usage: "show whether text is sorted as when its indexes were made, and rebuild them",
-		Description: "Another release of the operating system may sort text otherwise: indexes then miss rows, and let\n" +
-			"duplicates in. Alone it compares the versions on record with those of all data nodes.",
+		Name: "collation", Category: "operations", Usage: "check for collation changes and rebuild the affected indexes",
+		Description: "An OS upgrade can change collations: indexes then miss rows and allow duplicates.\n" +
+			"Without a subcommand, this compares the recorded collation versions with those of all data nodes.",
 		Flags:  []cli.Flag{jsonFlag},
 		Action: queryAction((*api.Local).Collations, printCollations),
 		Subcommands: []*cli.Command{
 			{
-				Name: "refresh", ArgsUsage: "[DATABASE]", Usage: "put the hosts' versions on record where text is sorted as before",
+				Name: "refresh", ArgsUsage: "[DATABASE]", Usage: "record the new collation versions where the sort order is unchanged",
 				Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
 				Action: func(c *cli.Context) error {
 					return runCollationOperation(c, api.OpCollationRefresh)
 				},
 			},
 			{
-				Name: "reindex", ArgsUsage: "[DATABASE]", Usage: "rebuild the indexes whose order may have changed, while clients go on",
-				Description: "One index after the other, and then the hosts' versions are put on record. After an interruption,\n" +
-					"repeat the command: it goes on where it was. Duplicates are named, and stay.",
+				Name: "reindex", ArgsUsage: "[DATABASE]", Usage: "rebuild, online, the indexes whose collation may have changed",
+				Description: "Rebuilds one index at a time, then records the new collation versions. After an interruption,\n" +
+					"repeat the command to resume. Duplicate rows are reported, not deleted.",
 				Flags: []cli.Flag{
 					&cli.DurationFlag{Name: "timeout", Value: 30 * 24 * time.Hour, DefaultText: "none",
-						Usage: "stop after this long; what is rebuilt stays so"},
+						Usage: "stop after this long; rebuilt indexes are kept"},
 					yesFlag, jsonFlag, dryRunFlag,
 				},
 				Action: func(c *cli.Context) error {
@@ -52,7 +52,7 @@ func collationCommand() *cli.Command {
 // runCollationOperation refreshes or reindexes the named database, or all databases.
 func runCollationOperation(c *cli.Context, op api.Op[api.CollationRequest, api.CollationResult]) error {
 	if c.NArg() > 1 {
-		return fmt.Errorf("%s takes one DATABASE at most: without one it is about all", commandName(c))
+		return fmt.Errorf("%s takes one DATABASE at most: omit it for all databases", commandName(c))
 	}
 	req := api.CollationRequest{Database: c.Args().First()}
 	if op == api.OpCollationReindex {
@@ -68,11 +68,11 @@ func printCollations(w io.Writer, list api.Collations) error {
 		fmt.Fprintf(os.Stderr, "pgha: %s does not answer: %s\n", name, list.Silent[name])
 	}
 	if len(list.Collations) == 0 {
-		fmt.Fprintln(w, "Text is sorted as when its indexes were made, in all databases.")
+		fmt.Fprintln(w, "No collation has changed in any database.")
 		return nil
 	}
 	t := newTable(w)
-	fmt.Fprintln(t, "DATABASE\tLOCALE\tSORTED BY\tHOSTS HAVE\tORDER\tINDEXES")
+	fmt.Fprintln(t, "DATABASE\tLOCALE\tRECORDED\tINSTALLED\tORDER\tINDEXES")
 	for _, o := range list.Collations {
 		var hosts []string
 		for _, name := range slices.Sorted(maps.Keys(o.Nodes)) {
@@ -92,10 +92,11 @@ func printCollations(w io.Writer, list api.Collations) error {
 			continue
 		}
 		for _, rule := range o.Rules {
-			fmt.Fprintf(w, "In %s, %s rests on this order, which no index fixes.\n", api.Printable(o.Database), api.Printable(rule))
+			fmt.Fprintf(w, "In %s, %s depends on this collation and is not fixed by reindexing.\n",
+				api.Printable(o.Database), api.Printable(rule))
 		}
 		if o.Change == collation.Unknown && o.Indexes > 0 {
-			fmt.Fprintf(w, "Whether %s has changed for the text in %s, amcheck tells: pgha help collation.md\n",
+			fmt.Fprintf(w, "Use amcheck to see whether a change of %s affects the data in %s: pgha help collation.md\n",
 				o.Locale, api.Printable(o.Database))
 		}
 	}

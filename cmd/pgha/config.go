@@ -19,36 +19,36 @@ import (
 	"pgha/internal/model/config"
 )
 
-var nodeFlag = &cli.StringFlag{Name: "node", Usage: "of this node alone"}
+var nodeFlag = &cli.StringFlag{Name: "node", Usage: "apply to this node only"}
 
 func configCommand() *cli.Command {
-	restart := &cli.BoolFlag{Name: "restart", Usage: "then restart PostgreSQL where a change needs it, one node after the other"}
+	restart := &cli.BoolFlag{Name: "restart", Usage: "do a rolling restart of PostgreSQL if a change requires one"}
 	changeFlags := append([]cli.Flag{nodeFlag, restart}, operationFlags...)
 	return &cli.Command{
 		Name: "config", Category: "settings", Usage: "show and change the settings of the cluster and of PostgreSQL",
 		Subcommands: []*cli.Command{
 			{Name: "show", Usage: "list the settings, and where each comes from", Flags: []cli.Flag{
-				&cli.BoolFlag{Name: "all", Usage: "every parameter of PostgreSQL, also those that nobody has set"}, nodeFlag, jsonFlag,
+				&cli.BoolFlag{Name: "all", Usage: "include PostgreSQL parameters that are at their default"}, nodeFlag, jsonFlag,
 			}, Action: showConfig},
 			{Name: "get", Usage: "print one setting's value", ArgsUsage: "KEY", Flags: []cli.Flag{nodeFlag}, Action: getConfig},
-			{Name: "set", Usage: "change settings on all nodes, while they run",
+			{Name: "set", Usage: "change settings on all nodes, online",
 				ArgsUsage: "KEY=VALUE...", Flags: changeFlags, Action: setConfig,
 				UsageText: "pgha config set postgresql.work_mem=64MB clients+=10.9.0.0/16\n" +
 					"pgha config set --restart postgresql.max_connections=300",
-				Description: "KEY is a setting of pgha config show; postgresql.NAME is a parameter of PostgreSQL.\n" +
-					"A list takes KEY+=VALUE and KEY-=VALUE too. Several changes are made as one."},
-			{Name: "unset", Usage: "go back to a setting's default", ArgsUsage: "KEY...", Flags: changeFlags, Action: unsetConfig},
+				Description: "KEY is a setting listed by pgha config show; postgresql.NAME is a PostgreSQL parameter.\n" +
+					"Lists also accept KEY+=VALUE and KEY-=VALUE. Several changes are applied together."},
+			{Name: "unset", Usage: "reset a setting to its default", ArgsUsage: "KEY...", Flags: changeFlags, Action: unsetConfig},
 			{Name: "edit", Usage: "change all settings in an editor",
 				Flags: append([]cli.Flag{restart}, operationFlags...), Action: editConfig},
 			{Name: "export", Usage: "print all settings as a file for config apply", Action: exportConfig},
-			{Name: "apply", Usage: "make the settings those of a file; what is not in it goes back to its default", ArgsUsage: "FILE",
+			{Name: "apply", Usage: "apply the settings in a file; all other settings are reset to their defaults", ArgsUsage: "FILE",
 				Flags: append([]cli.Flag{restart}, operationFlags...), Action: applyConfig},
-			{Name: "diff", Usage: "show what differs between now and before a change (the last)",
+			{Name: "diff", Usage: "compare the current settings with those before a change (default: the last)",
 				ArgsUsage: "[CHANGE]", Flags: []cli.Flag{jsonFlag}, Action: diffConfig},
-			{Name: "history", Usage: "list the changes: when, who, what", Flags: []cli.Flag{
-				&cli.IntFlag{Name: "n", Value: 20, Usage: "so many, the newest; 0 = all that are kept"}, jsonFlag,
+			{Name: "history", Usage: "list the changes with their time and author", Flags: []cli.Flag{
+				&cli.IntFlag{Name: "n", Value: 20, Usage: "number of recent changes to show; 0 for all"}, jsonFlag,
 			}, Action: showConfigHistory},
-			{Name: "rollback", Usage: "go back to the settings before a change", ArgsUsage: "CHANGE",
+			{Name: "rollback", Usage: "roll back to the settings before a change", ArgsUsage: "CHANGE",
 				Flags: append([]cli.Flag{restart}, operationFlags...), Action: rollbackConfig},
 		},
 	}
@@ -87,7 +87,7 @@ func checkDataNode(v api.SettingsView, name string) error {
 
 func printConfig(w io.Writer, v api.SettingsView) error {
 	t := newTable(w)
-	fmt.Fprintln(t, "KEY\tNODE\tVALUE\tWHERE IT COMES FROM\tPENDING RESTART")
+	fmt.Fprintln(t, "KEY\tNODE\tVALUE\tSOURCE\tPENDING RESTART")
 	for _, x := range v.Values {
 		restart := "-"
 		if len(x.Restart) > 0 {
@@ -132,7 +132,8 @@ func setConfig(c *cli.Context) error {
 	for _, arg := range c.Args().Slice() {
 		key, value, ok := strings.Cut(arg, "=")
 		if !ok || key == "" {
-			return fmt.Errorf("config set takes KEY=VALUE, as profile=steady or postgresql.work_mem=64MB, and was given %q: see pgha config show", arg)
+			return fmt.Errorf("config set takes KEY=VALUE, such as profile=steady or postgresql.work_mem=64MB, but was given %q: "+
+				"see pgha config show", arg)
 		}
 		change := config.Change{Key: key, Value: value}
 		if k, ok := strings.CutSuffix(key, "+"); ok {
@@ -143,7 +144,7 @@ func setConfig(c *cli.Context) error {
 		req.Changes = append(req.Changes, change)
 	}
 	if len(req.Changes) == 0 {
-		return errors.New("config set needs a KEY=VALUE, as profile=steady: see pgha config show")
+		return errors.New("config set needs a KEY=VALUE, such as profile=steady: see pgha config show")
 	}
 	return confirmAndChangeConfig(c, req)
 }
@@ -152,7 +153,7 @@ func unsetConfig(c *cli.Context) error {
 	req := api.SettingsRequest{Node: c.String("node")}
 	for _, key := range c.Args().Slice() {
 		if strings.Contains(key, "=") {
-			return fmt.Errorf("config unset takes a KEY alone, and was given %q", key)
+			return fmt.Errorf("config unset takes a KEY without a value, but was given %q", key)
 		}
 		req.Changes = append(req.Changes, config.Change{Key: key, Op: config.ChangeUnset})
 	}
@@ -191,7 +192,8 @@ func impactWarnings(p api.SettingsPlan, restart bool) []string {
 		switch {
 		case d.Key == "clients":
 			if removed := removedNetworks(d.Old, d.New); len(removed) > 0 {
-				out = append(out, fmt.Sprintf("Clients from %s cannot connect any more, and lose their sessions, unless another network of the new list holds them.",
+				out = append(out, fmt.Sprintf("Clients from %s cannot connect any more and are disconnected, "+
+					"unless another listed network includes them.",
 					strings.Join(removed, " and ")))
 			}
 		case d.Key == "async" && d.New == "on":
@@ -201,15 +203,16 @@ func impactWarnings(p api.SettingsPlan, restart bool) []string {
 		case d.Key == "strict":
 			out = append(out, "While no replica is in sync, commits are acknowledged on the primary alone and are lost if its disk is lost.")
 		case d.Key == "md5" && d.New == "off":
-			out = append(out, "Roles whose password is still stored as MD5 cannot log in any more. Who they are: pgha doctor")
+			out = append(out, "Roles whose password is still stored as MD5 cannot log in any more. To list them: pgha doctor")
 		case d.Key == "md5":
-			out = append(out, "Passwords that are stored as MD5 are taken: whoever reads what is stored can log in with it.")
+			out = append(out, "MD5 passwords are accepted: anyone who reads a stored hash can log in with it.")
 		case d.Key == "hba":
-			out = append(out, "Other rules decide who may log in.")
+			out = append(out, "The pg_hba.conf rules change, which may lock out clients.")
 		}
 	}
 	if restart && len(p.Smaller) > 0 {
-		out = append(out, "PostgreSQL restarts wherever that is needed, the primary in its place: its sessions end, and nobody can write until it is back.")
+		out = append(out, "PostgreSQL restarts where needed, the primary in place: its sessions are terminated, "+
+			"and writes stop until it is back.")
 	} else if restart && len(p.Diff) > 0 {
 		out = append(out, "PostgreSQL restarts wherever that is needed, one node after the other, and the primary switches over.")
 	}
@@ -259,7 +262,7 @@ func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 	if c.Bool("restart") && len(r.Pending) > 0 {
 		document["restart"], err = perform(c, progress, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true})
 		if err != nil {
-			return fmt.Errorf("change %d is made, and PostgreSQL was to be restarted: %w", r.Change, err)
+			return fmt.Errorf("change %d was applied, but the restart of PostgreSQL failed: %w", r.Change, err)
 		}
 		r.Pending = nil
 	}
@@ -272,7 +275,7 @@ func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 
 func printSettingsPlan(w io.Writer, p api.SettingsPlan) {
 	if len(p.Diff) == 0 {
-		fmt.Fprintln(w, "The settings are so already.")
+		fmt.Fprintln(w, "The settings already have these values.")
 		return
 	}
 	for _, d := range p.Diff {
@@ -298,21 +301,21 @@ func printNoChange(c *cli.Context, p api.SettingsPlan) error {
 func printSettingsResult(w io.Writer, r api.SettingsResult) {
 	fmt.Fprintln(w)
 	if r.Change == 0 {
-		fmt.Fprintln(w, "The settings are so already: nothing was changed.")
+		fmt.Fprintln(w, "The settings already have these values: nothing was changed.")
 		return
 	}
-	fmt.Fprintf(w, "Change %d, taken by %s:\n", r.Change, strings.Join(r.Taken, " and "))
+	fmt.Fprintf(w, "Change %d, applied on %s:\n", r.Change, strings.Join(r.Taken, " and "))
 	for _, d := range r.Diff {
 		fmt.Fprintln(w, "  "+d.String())
 	}
 	if len(r.Silent) > 0 {
-		fmt.Fprintf(w, "%s did not answer, and follows when it is back.\n", strings.Join(r.Silent, " and "))
+		fmt.Fprintf(w, "%s did not answer and will apply the change when reachable.\n", strings.Join(r.Silent, " and "))
 	}
 	if len(r.Pending) > 0 {
 		fmt.Fprintf(w, "%s takes effect when PostgreSQL has been restarted on %s: pgha restart --rolling --pending\n",
 			strings.Join(r.Restart, ", "), strings.Join(r.Pending, " and "))
 	}
-	fmt.Fprintf(w, "To go back: pgha config rollback %d\n", r.Change)
+	fmt.Fprintf(w, "To undo: pgha config rollback %d\n", r.Change)
 }
 
 func rollbackConfig(c *cli.Context) error {
@@ -332,7 +335,7 @@ func rollbackConfig(c *cli.Context) error {
 	if len(p.Diff) == 0 {
 		return printNoChange(c, p)
 	}
-	if err := confirm(c.Bool("yes"), fmt.Sprintf("Go back to the settings before change %d?", id)); err != nil {
+	if err := confirm(c.Bool("yes"), fmt.Sprintf("Roll back to the settings before change %d?", id)); err != nil {
 		return err
 	}
 	req.Rev = p.Rev

@@ -24,14 +24,15 @@ func exportConfig(c *cli.Context) error {
 // applyConfig replaces all settings with the contents of a file.
 func applyConfig(c *cli.Context) error {
 	if c.NArg() != 1 {
-		return errors.New("config apply needs one FILE with all settings, - for standard input: pgha config export prints those of now")
+		return errors.New("config apply needs one FILE with all settings, - for standard input: " +
+			"pgha config export prints the current settings")
 	}
 	text, err := textfile.Read(c.Args().First())
 	if err != nil {
 		return err
 	}
 	if strings.TrimSpace(text) == "" {
-		return fmt.Errorf("%s is empty: pgha config export prints what it may hold", c.Args().First())
+		return fmt.Errorf("%s is empty: pgha config export prints a valid file", c.Args().First())
 	}
 	return confirmAndChangeConfig(c, api.SettingsRequest{Document: text})
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // editErrorPrefix marks the validation error at the top of the edited file.
-const editErrorPrefix = "# MISTAKE: "
+const editErrorPrefix = "# ERROR: "
 
 // editConfig opens all settings in an editor and applies them once they are valid.
 func editConfig(c *cli.Context) error {
@@ -27,18 +27,18 @@ func editConfig(c *cli.Context) error {
 	}
 	f, err := os.CreateTemp("", "pgha-settings-*.yml")
 	if err != nil {
-		return fmt.Errorf("make a file to edit: %w", err)
+		return fmt.Errorf("create temporary file: %w", err)
 	}
 	path := f.Name()
 	if err := f.Close(); err != nil {
-		return fmt.Errorf("make a file to edit: %w", err)
+		return fmt.Errorf("create temporary file: %w", err)
 	}
 	req := api.SettingsRequest{Rev: doc.Rev}
 	err = editAndApply(c, local, path, doc.Text, &req)
 	if err == nil || errors.Is(err, errDeclined) && req.Document == "" {
 		return errors.Join(err, os.Remove(path))
 	}
-	return fmt.Errorf("%w (what you wrote is in %s)", err, path)
+	return fmt.Errorf("%w (your edits are saved in %s)", err, path)
 }
 
 func editAndApply(c *cli.Context, local *api.Local, path, text string, req *api.SettingsRequest) error {
@@ -74,7 +74,7 @@ func editUntilValid(c *cli.Context, local *api.Local, path, text string, req *ap
 		isRetry := strings.HasPrefix(text, editErrorPrefix)
 		if string(data) == text {
 			if isRetry {
-				return api.SettingsPlan{}, fmt.Errorf("the mistake was left as it is: %w", errDeclined)
+				return api.SettingsPlan{}, fmt.Errorf("the error was not corrected: %w", errDeclined)
 			}
 			return api.SettingsPlan{Rev: req.Rev, Diff: []config.Diff{}}, nil
 		}

@@ -64,7 +64,7 @@ func fetchConnStrings(ctx context.Context, user, database string, readOnly bool)
 	local := localClient()
 	status, err := local.Status(ctx)
 	if err != nil {
-		return newConnStrings(user, database, nil, ""), fmt.Errorf("where to connect cannot be told: %w", err)
+		return newConnStrings(user, database, nil, ""), fmt.Errorf("the connection addresses cannot be determined: %w", err)
 	}
 	hosts := status.ReadWrite
 	if readOnly {

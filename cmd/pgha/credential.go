@@ -14,10 +14,10 @@ func adminPasswordCommand() *cli.Command {
 	return &cli.Command{
 		Name: "admin-password", Category: "monitoring",
 		Usage: "show the password of the web page, the same on every node; --new replaces it",
-		Description: "It lets user " + cluster.AdminUser + " see what pgha shows at https://NODE:8432/, and change nothing.\n" +
-			"It is made when it is asked for first: until then nobody can log in.\n" +
-			"A new one ends all sessions. Only root on a data node can ask.",
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "new", Usage: "make a new one: the former one lets nobody in any more"}, jsonFlag},
+		Description: "The password gives user " + cluster.AdminUser + " read-only access to https://NODE:8432/.\n" +
+			"It is generated on first request; until then, password login is disabled.\n" +
+			"A new password logs out all sessions. Requires root on a data node.",
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "new", Usage: "generate a new password and revoke the old one"}, jsonFlag},
 		Action: func(c *cli.Context) error {
 			return showCredential(c, cluster.CredentialAdmin, func(a api.CredentialAnswer) string {
 				return fmt.Sprintf("for user %s at https://NODE:8432/, any node", a.User)
@@ -29,10 +29,10 @@ func adminPasswordCommand() *cli.Command {
 func scrapeTokenCommand() *cli.Command {
 	return &cli.Command{
 		Name: "scrape-token", Category: "monitoring",
-		Usage: "show the token by which a monitoring system reads /metrics of every node; --new replaces it",
-		Description: "It goes into the header \"Authorization: Bearer TOKEN\" and opens https://NODE:8432/metrics alone.\n" +
-			"It is made when it is asked for first. Only root on a data node can ask.",
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "new", Usage: "make a new one: the former one lets nobody in any more"}, jsonFlag},
+		Usage: "show the token for scraping /metrics on every node; --new replaces it",
+		Description: "Send the token in the header \"Authorization: Bearer TOKEN\". It is valid only for https://NODE:8432/metrics\n" +
+			"and is generated on first request. Requires root on a data node.",
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "new", Usage: "generate a new token and revoke the old one"}, jsonFlag},
 		Action: func(c *cli.Context) error {
 			return showCredential(c, cluster.CredentialScrape, func(api.CredentialAnswer) string {
 				return "for https://NODE:8432/metrics of every node, as Authorization: Bearer TOKEN"
@@ -51,7 +51,7 @@ func showCredential(c *cli.Context, kind cluster.CredentialKind, usage func(api.
 		return outputJSON(c, a)
 	}
 	fmt.Fprintln(c.App.Writer, a.Secret)
-	created := "made " + a.MadeAt.Local().Format("2006-01-02 15:04")
+	created := "created " + a.MadeAt.Local().Format("2006-01-02 15:04")
 	if a.Made {
 		created = "new"
 	}

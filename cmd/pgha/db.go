@@ -17,15 +17,15 @@ import (
 
 func dbCommand() *cli.Command {
 	return &cli.Command{
-		Name: "db", Category: "settings", Usage: "make and list databases for applications",
+		Name: "db", Category: "settings", Usage: "create and list databases, and print connection strings",
 		Subcommands: []*cli.Command{
 			{
 				Name: "create", ArgsUsage: "NAME",
-				Usage: "make a database that only its owner, and users made for it, can connect to",
+				Usage: "create a database that only its owner and its users can connect to",
 				UsageText: "pgha user create app\n" +
 					"pgha db create --owner app shop",
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "owner", Usage: "the `USER` that it belongs to: make that first with pgha user create",
+					&cli.StringFlag{Name: "owner", Usage: "the `USER` that owns the database (see pgha user create)",
 						DefaultText: "the superuser"},
 					ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
@@ -65,7 +65,7 @@ func dbCommand() *cli.Command {
 }
 
 // ifMissingFlag makes a create command idempotent, for automation.
-var ifMissingFlag = &cli.BoolFlag{Name: "if-missing", Usage: "change nothing, and succeed, if it is there already"}
+var ifMissingFlag = &cli.BoolFlag{Name: "if-missing", Usage: "succeed without changes if NAME already exists"}
 
 // skipIfExists reports whether --if-missing is set and the database or user exists. If so, it prints the command's result.
 func skipIfExists(c *cli.Context, kind, name string) (exists bool, err error) {
@@ -86,7 +86,7 @@ func skipIfExists(c *cli.Context, kind, name string) (exists bool, err error) {
 	if c.Bool("json") {
 		return true, outputJSON(c, map[string]any{kind: name, "changed": false})
 	}
-	fmt.Fprintf(c.App.Writer, "The %s %s is there already.\n", kind, name)
+	fmt.Fprintf(c.App.Writer, "The %s %s already exists.\n", kind, name)
 	return true, nil
 }
 
@@ -100,9 +100,9 @@ func nameArg(c *cli.Context) (string, error) {
 
 func printDatabases(w io.Writer, list []sqladmin.Database) error {
 	t := newTable(w)
-	fmt.Fprintln(t, "DATABASE\tOWNER\tSIZE\tSESSIONS\tWHO MAY CONNECT")
+	fmt.Fprintln(t, "DATABASE\tOWNER\tSIZE\tSESSIONS\tACCESS")
 	for _, d := range list {
-		access := "its owner and users made for it"
+		access := "owner and granted users"
 		if d.Public {
 			access = "every user"
 		}

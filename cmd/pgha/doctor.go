@@ -17,13 +17,13 @@ import (
 func doctorCommand() *cli.Command {
 	return &cli.Command{
 		Name: "doctor", Category: "cluster",
-		Usage: "say what is wrong with the nodes, why it matters and which command fixes it",
-		Description: "It changes nothing without --fix, and works on this host alone while pgha is down.\n" +
-			"Exit status: 0 nothing is wrong, 1 warnings, 2 something is critical, 3 something could not be told.",
+		Usage: "check the nodes for problems and show how to fix them",
+		Description: "Changes nothing without --fix. While the daemon is down, only this host is checked.\n" +
+			"Exit status: 0 no problems, 1 warnings, 2 critical, 3 unknown.",
 		Flags: []cli.Flag{
-			&cli.StringSliceFlag{Name: "node", Usage: "look at `NODE` alone; may be repeated"},
-			&cli.BoolFlag{Name: "all", Usage: "show what is fine too, and what follows from other findings"},
-			&cli.BoolFlag{Name: "fix", Usage: "fix what can be fixed without a risk; it asks first"},
+			&cli.StringSliceFlag{Name: "node", Usage: "check only `NODE`; may be repeated"},
+			&cli.BoolFlag{Name: "all", Usage: "also show passed checks and secondary findings"},
+			&cli.BoolFlag{Name: "fix", Usage: "apply the safe fixes, after confirmation"},
 			yesFlag, jsonFlag,
 		},
 		Action: func(c *cli.Context) error { return withUnknownExitStatus(runDoctor(c)) },
@@ -74,7 +74,7 @@ func runDoctor(c *cli.Context) error {
 func applyRepairs(c *cli.Context, r doctor.Report) (bool, error) {
 	repairs := doctor.Repairs(r)
 	if len(repairs) == 0 {
-		fmt.Fprintln(os.Stderr, "there is nothing that --fix may do from this host")
+		fmt.Fprintln(os.Stderr, "--fix has no safe fix to apply from this host")
 		return false, nil
 	}
 	fmt.Fprintln(os.Stderr, "these commands would be run:")
@@ -98,7 +98,7 @@ func runRepairCommand(ctx context.Context, argv []string) error {
 	if path == "pgha" {
 		self, err := os.Executable()
 		if err != nil {
-			return fmt.Errorf("find own program: %w", err)
+			return fmt.Errorf("find own binary: %w", err)
 		}
 		path = self
 	}

@@ -38,17 +38,18 @@ func ruleFlagValues(c *cli.Context, name string) []string {
 }
 
 func firewallCommand() *cli.Command {
-	nodeOnly := &cli.StringFlag{Name: "node", Usage: "what this `NODE` alone has otherwise; for all nodes if left out"}
+	nodeOnly := &cli.StringFlag{Name: "node", Usage: "apply to this `NODE` only; default: all nodes"}
 	confirmWithin := &cli.DurationFlag{Name: "confirm-within", Value: api.ConfirmWithin,
-		Usage: "take it back unless it is confirmed within this time"}
-	force := &cli.BoolFlag{Name: "force", Usage: "also where it shuts out the SSH session that you are using, or a node cannot try it"}
+		Usage: "roll back the change unless it is confirmed within this time"}
+	force := &cli.BoolFlag{Name: "force", Usage: "apply even if the change blocks your SSH session, or a node cannot test it"}
 	changeFlags := []cli.Flag{
-		&cli.StringFlag{Name: "mode", Usage: "`MODE` ports: guard pgha's own ports; host: refuse everything else too; off"},
-		&cli.StringSliceFlag{Name: "managers", Usage: "`NETWORK`s from where SSH is let in, in the mode host; any is everywhere"},
+		&cli.StringFlag{Name: "mode", Usage: "`MODE` ports: protect pgha's ports; host: also block all other ports; off"},
+		&cli.StringSliceFlag{Name: "managers", Usage: "`NETWORK`s allowed to use SSH in host mode, or any"},
 		&cli.GenericFlag{Name: "allow", Value: &ruleList{},
-			Usage: "let in: `RULE` such as \"tcp/9100 from 10.0.0.0/8 # node exporter\"; repeat it"},
-		&cli.GenericFlag{Name: "deny", Value: &ruleList{}, Usage: "keep out: `RULE` as with --allow; it goes before what is allowed"},
-		&cli.GenericFlag{Name: "remove", Value: &ruleList{}, Usage: "take a rule of yours away: `RULE` as pgha firewall show prints it"},
+			Usage: "add an allow `RULE`, such as \"tcp/9100 from 10.0.0.0/8 # node exporter\" (repeatable)"},
+		&cli.GenericFlag{Name: "deny", Value: &ruleList{}, Usage: "add a deny `RULE`, written as for --allow; " +
+			"deny rules take precedence"},
+		&cli.GenericFlag{Name: "remove", Value: &ruleList{}, Usage: "remove a custom `RULE`, as printed by pgha firewall show"},
 		&cli.StringFlag{Name: "log", Usage: "on or off: dropped packets go to the kernel's log, a few a second"},
 		nodeOnly,
 	}
@@ -57,12 +58,12 @@ func firewallCommand() *cli.Command {
 			Name: name, ArgsUsage: "RULE", Usage: usage,
 			Description: "RULE is a protocol and a port or a range of ports, from everywhere or from networks, with a comment:\n" +
 				"   pgha firewall " + name + " \"tcp/9100 from 10.0.0.0/8, 2001:db8::/32 # node exporter\"",
-			Flags: append([]cli.Flag{&cli.BoolFlag{Name: "remove", Usage: "take the rule away"}, nodeOnly, confirmWithin, force},
+			Flags: append([]cli.Flag{&cli.BoolFlag{Name: "remove", Usage: "remove the rule"}, nodeOnly, confirmWithin, force},
 				operationFlags...),
 			Action: func(c *cli.Context) error {
 				text := strings.Join(c.Args().Slice(), " ")
 				if text == "" {
-					return fmt.Errorf("firewall %s needs a RULE, as tcp/9100 from 10.0.0.0/8", name)
+					return fmt.Errorf("firewall %s needs a RULE, such as tcp/9100 from 10.0.0.0/8", name)
 				}
 				var req api.FirewallRequest
 				switch {
@@ -78,28 +79,29 @@ func firewallCommand() *cli.Command {
 		}
 	}
 	return &cli.Command{
-		Name: "firewall", Category: "operations", Usage: "see and change whom the hosts let in",
+		Name: "firewall", Category: "operations", Usage: "show and change the firewall rules",
 		Subcommands: []*cli.Command{
 			{
-				Name: "show", Usage: "show who is let in, what was dropped, and what else filters on the hosts",
-				Flags: []cli.Flag{&cli.StringFlag{Name: "node", Usage: "this `NODE` alone"},
-					&cli.BoolFlag{Name: "nft", Usage: "with the ruleset, as nft reads it"}, jsonFlag},
+				Name: "show", Usage: "show the rules, dropped packets and other firewalls on the hosts",
+				Flags: []cli.Flag{&cli.StringFlag{Name: "node", Usage: "show only this `NODE`"},
+					&cli.BoolFlag{Name: "nft", Usage: "include the nftables ruleset"}, jsonFlag},
 				Action: showFirewall,
 			},
 			{
-				Name: "plan", Usage: "show what a change would come to on each node, and change nothing",
+				Name: "plan", Usage: "preview a change on each node",
 				Flags: append([]cli.Flag{force, jsonFlag}, changeFlags...), Action: planFirewall,
 			},
 			{
-				Name: "apply", Usage: "change the firewall; what could shut you out is taken back unless you confirm it",
-				Description: "Each node tries the change until it is confirmed, and returns by itself to what was before if it is not: also when its\n" +
-					"daemon is killed, and at a reboot. Open connections go on either way, so log in again to see that you still can, and confirm there.",
+				Name: "apply", Usage: "change the firewall; a change that could lock you out is rolled back unless confirmed",
+				Description: "Each node automatically rolls back an unconfirmed change, " +
+					"even if its daemon is killed or the host reboots.\n" +
+					"Open connections are not affected, so log in again to test your access, and confirm from the new session.",
 				Flags: append(append([]cli.Flag{confirmWithin, force}, changeFlags...), operationFlags...), Action: applyFirewall,
 			},
 			{
-				Name: "confirm", Usage: "keep the change that is on trial; from a new connection, which proves that one can be made",
+				Name: "confirm", Usage: "keep the change on trial; run this from a new SSH session",
 				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "force",
-					Usage: "also from the SSH session that applied it, or while a node does not answer"}},
+					Usage: "confirm even from the SSH session that applied the change, or while a node does not answer"}},
 					operationFlags...),
 				Action: func(c *cli.Context) error {
 					return endFirewallTrial(c, api.OpFirewallConfirm,
@@ -107,11 +109,11 @@ func firewallCommand() *cli.Command {
 				},
 			},
 			{
-				Name: "cancel", Usage: "take back the change that is on trial", Flags: operationFlags,
+				Name: "cancel", Usage: "roll back the change on trial", Flags: operationFlags,
 				Action: func(c *cli.Context) error { return endFirewallTrial(c, api.OpFirewallCancel, api.FirewallEnd{}) },
 			},
-			ruleCommand("allow", "let somebody in on every node"),
-			ruleCommand("deny", "keep somebody out on every node"),
+			ruleCommand("allow", "add an allow rule on every node"),
+			ruleCommand("deny", "add a deny rule on every node"),
 			bootFirewallCommand(), guardFirewallCommand(),
 		},
 	}
@@ -121,7 +123,7 @@ func firewallCommand() *cli.Command {
 
 func bootFirewallCommand() *cli.Command {
 	return &cli.Command{
-		Name: "boot", Hidden: true, Usage: "shut this node's ports until pgha is up",
+		Name: "boot", Hidden: true, Usage: "block this node's ports until pgha is up",
 		Action: func(c *cli.Context) error {
 			log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 			return perimeter.ApplyBootPolicy(c.Context, config.DefaultPaths(), log)
@@ -132,7 +134,7 @@ func bootFirewallCommand() *cli.Command {
 // guardFirewallCommand returns the hidden command that the daemon starts to revert an unconfirmed change.
 func guardFirewallCommand() *cli.Command {
 	return &cli.Command{
-		Name: "guard", Hidden: true, ArgsUsage: "ID", Usage: "take a change back that is on trial, when no daemon does",
+		Name: "guard", Hidden: true, ArgsUsage: "ID", Usage: "roll back an unconfirmed change if the daemon does not",
 		Action: func(c *cli.Context) error {
 			log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 			perimeter.RunGuard(c.Context, config.DefaultPaths(), c.Args().First(), log)
@@ -176,7 +178,7 @@ func applyFirewall(c *cli.Context) error {
 func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 	req = withFirewallFlags(c, req)
 	if req.Within <= 0 {
-		return errors.New("--confirm-within must be above 0, as 60s")
+		return errors.New("--confirm-within must be above 0, such as 60s")
 	}
 	p, err := localClient().PlanFirewall(c.Context, req)
 	if err != nil {
@@ -198,12 +200,13 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 	}
 	switch {
 	case len(r.Diff) == 0:
-		fmt.Fprintln(c.App.Writer, "The firewall's settings are so already: nothing was changed.")
+		fmt.Fprintln(c.App.Writer, "The firewall already has these settings: nothing was changed.")
 	case r.Try:
-		fmt.Fprintf(c.App.Writer, "On trial until %s. Log in again, then: pgha firewall confirm\nTo take it back now: pgha firewall cancel\n",
+		fmt.Fprintf(c.App.Writer, "On trial until %s. Log in again, then: pgha firewall confirm\n"+
+			"To roll back now: pgha firewall cancel\n",
 			r.Until.UTC().Format(time.TimeOnly+" UTC"))
 	default:
-		fmt.Fprintf(c.App.Writer, "Change %d is in force. To go back: pgha config rollback %d\n", r.Change, r.Change)
+		fmt.Fprintf(c.App.Writer, "Change %d is in force. To undo: pgha config rollback %d\n", r.Change, r.Change)
 	}
 	return nil
 }
@@ -241,7 +244,7 @@ func planFirewall(c *cli.Context) error {
 
 func printFirewallPlan(w io.Writer, p api.FirewallPlan, confirmTimeout time.Duration) {
 	if len(p.Diff) == 0 {
-		fmt.Fprintln(w, "The firewall's settings are so already.")
+		fmt.Fprintln(w, "The firewall already has these settings.")
 		return
 	}
 	for _, d := range p.Diff {
@@ -260,10 +263,10 @@ func printFirewallPlan(w io.Writer, p api.FirewallPlan, confirmTimeout time.Dura
 		}
 	}
 	if len(p.Silent) > 0 {
-		fmt.Fprintf(w, "%s does not answer, and follows when it is back.\n", strings.Join(p.Silent, " and "))
+		fmt.Fprintf(w, "%s does not answer and will apply the change when reachable.\n", strings.Join(p.Silent, " and "))
 	}
 	if p.Try {
-		fmt.Fprintf(w, "It could shut somebody out: each node tries it for %s, and returns unless it is confirmed.\n", confirmTimeout)
+		fmt.Fprintf(w, "This change could lock users out: after %s, each node rolls it back unless it is confirmed.\n", confirmTimeout)
 	}
 }
 
@@ -314,7 +317,7 @@ func nodeFirewallView(v api.FirewallView, name string) (api.FirewallView, error)
 func printFirewall(w io.Writer, s api.FirewallState, nft bool) error {
 	fmt.Fprintf(w, "%s: mode %s", s.Node, s.Settings.Mode)
 	if s.File == config.FirewallOff {
-		fmt.Fprint(w, " (its pgha.yml says so, before the cluster's settings)")
+		fmt.Fprint(w, " (set in pgha.yml, which overrides the cluster's settings)")
 	}
 	fmt.Fprintln(w)
 	if t := s.Trial; t != nil && t.Here {
@@ -327,16 +330,16 @@ func printFirewall(w io.Writer, s api.FirewallState, nft bool) error {
 		fmt.Fprintln(w, "  "+line)
 	}
 	if !s.InSync {
-		fmt.Fprintln(w, "  NOT IN FORCE: the kernel's table is not as it should be")
+		fmt.Fprintln(w, "  NOT IN FORCE: the nftables table differs from these rules")
 	} else if n := s.Written["drift"]; n > 0 {
-		fmt.Fprintf(w, "  in force; put back %d times since pgha has started, because somebody else had changed it\n", n)
+		fmt.Fprintf(w, "  in force; restored %d times since pgha started, after changes by another process\n", n)
 	} else {
 		fmt.Fprintln(w, "  in force")
 	}
 	for _, o := range s.Others {
-		fmt.Fprintf(w, "  also filters here: %s: %s\n", o.Name, o.What)
+		fmt.Fprintf(w, "  other firewall: %s: %s\n", o.Name, o.What)
 		if len(o.Blocks) > 0 {
-			fmt.Fprintf(w, "    it keeps shut what pgha opens: %v\n", o.Blocks)
+			fmt.Fprintf(w, "    blocks ports that pgha opens: %v\n", o.Blocks)
 		}
 		for line := range strings.Lines(o.Advice) {
 			fmt.Fprintln(w, "    "+strings.TrimRight(line, "\n"))

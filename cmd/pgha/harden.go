@@ -23,27 +23,28 @@ const exitHardenViolations = 2
 
 var (
 	profileFlag = &cli.StringFlag{Name: "profile", Value: string(harden.Server),
-		Usage: "server: nothing that a database host misses; strict: more, at a price that each rule names"}
+		Usage: "server: rules that are safe on a database host; strict: more rules, with documented side effects"}
 	ruleFlag        = &cli.StringSliceFlag{Name: "rule", Usage: "only the rule with this `ID`, of either profile; may be repeated"}
-	hardenForceFlag = &cli.BoolFlag{Name: "force", Usage: "go on although somebody has changed files since: apply keeps what was added, revert takes it away"}
+	hardenForceFlag = &cli.BoolFlag{Name: "force", Usage: "continue even if files were edited since: apply keeps the additions, " +
+		"revert deletes them"}
 )
 
 func hardenCommand() *cli.Command {
 	return &cli.Command{
 		Name: "harden", Category: "host",
-		Usage: "make this host fit for an audit, and take that back",
-		Description: "It works on a node and on any other host with Debian 12 or 13, on this host alone, and needs root.\n" +
-			"check and plan change nothing. apply keeps what was there; revert restores it, to the byte.",
+		Usage: "harden this host's OS for an audit, or revert the hardening",
+		Description: "Applies to this host only, which can be any Debian 12 or 13 host, and needs root.\n" +
+			"check and plan change nothing. apply saves the original state; revert restores it exactly.",
 		Subcommands: []*cli.Command{
-			{Name: "check", Usage: "say of each rule whether it holds; ends with 2 if one does not",
+			{Name: "check", Usage: "check each rule; exit status 2 if any fails",
 				Flags: []cli.Flag{profileFlag, ruleFlag, jsonFlag}, Action: runHardenCheck},
-			{Name: "plan", Usage: "show what apply would change, as a difference",
+			{Name: "plan", Usage: "show what apply would change, as a diff",
 				Flags: []cli.Flag{profileFlag, ruleFlag, jsonFlag, hardenForceFlag}, Action: runHardenPlan},
-			{Name: "apply", Usage: "change what is not as wanted; what was there is kept",
+			{Name: "apply", Usage: "enforce the rules and save the original state",
 				Flags: []cli.Flag{profileFlag, ruleFlag, yesFlag, jsonFlag, hardenForceFlag, dryRunFlag}, Action: runHardenApply},
-			{Name: "revert", Usage: "restore what was there before apply, exactly",
+			{Name: "revert", Usage: "restore the exact state before apply",
 				Flags: []cli.Flag{ruleFlag, yesFlag, hardenForceFlag}, Action: runHardenRevert},
-			{Name: "show", Usage: "explain a rule: why, what it refers to, what an operator may notice; without ID, list all",
+			{Name: "show", Usage: "explain a rule's purpose, references and side effects; without ID, list all",
 				ArgsUsage: "[ID]", Flags: []cli.Flag{jsonFlag}, Action: runHardenShow},
 		},
 	}
@@ -159,7 +160,7 @@ func runHardenPlan(c *cli.Context) error {
 		fmt.Fprintf(c.App.Writer, "# %s: %s\n", strings.TrimPrefix(change.Key, "path "), strings.Join(change.Rules, ", "))
 		switch {
 		case change.Conflict:
-			fmt.Fprintf(c.App.Writer, "# changed since pgha harden did, and left alone without --force:\n%s", change.Diff)
+			fmt.Fprintf(c.App.Writer, "# edited after hardening, and skipped without --force:\n%s", change.Diff)
 		case change.Diff != "":
 			fmt.Fprint(c.App.Writer, change.Diff)
 		default:
@@ -172,7 +173,7 @@ func runHardenPlan(c *cli.Context) error {
 			fmt.Fprintf(c.App.Writer, "FAILED %s: %s\n", r.ID, r.Note)
 		}
 	}
-	fmt.Fprintf(c.App.Writer, "%d of %d rules do not hold; apply makes %d changes\n",
+	fmt.Fprintf(c.App.Writer, "%d of %d rules are not met; apply makes %d changes\n",
 		report.Count(harden.Noncompliant)+report.Count(harden.Failed), len(report.Results), len(changes))
 	return nil
 }
@@ -231,7 +232,7 @@ func hardenQuestion(changes []harden.Change, report harden.Report) string {
 			fmt.Fprintf(&out, "  %-32s   notice: %s\n", "", rule.Risk)
 		}
 	}
-	fmt.Fprintf(&out, "%d changes; pgha harden plan shows each, pgha harden revert takes them back.\nGo on?", len(changes))
+	fmt.Fprintf(&out, "%d changes; pgha harden plan shows each, pgha harden revert undoes them.\nContinue?", len(changes))
 	return out.String()
 }
 

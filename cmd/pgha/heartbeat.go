@@ -13,7 +13,7 @@ import (
 // heartbeatCommand returns the hidden command that runs the heartbeat process.
 func heartbeatCommand() *cli.Command {
 	return &cli.Command{
-		Name: "heart", Hidden: true, ArgsUsage: "GENERATION SOCKET", Usage: "stay in contact with the other nodes, for the daemon",
+		Name: "heart", Hidden: true, ArgsUsage: "GENERATION SOCKET", Usage: "exchange heartbeats with the other nodes (internal)",
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 2 {
 				return errors.New("heart is for the daemon alone: it needs a generation and a socket")

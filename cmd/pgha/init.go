@@ -15,33 +15,35 @@ import (
 func initCommand() *cli.Command {
 	return &cli.Command{
 		Name: "init", Category: "cluster",
-		Usage: "make this host the first node of a new cluster",
+		Usage: "create a new cluster with this host as the first node",
 		UsageText: "pgha init --clients 10.0.0.0/16   # applications connect from this network\n" +
 			"pgha init --adopt /var/lib/postgresql/15/main   # with the data of the PostgreSQL that is here",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "cluster", Value: "main", Usage: "`NAME` of the cluster"},
-			&cli.StringSliceFlag{Name: "clients", Usage: "`NETWORK` that applications connect from, as 10.0.0.0/16 (repeatable); default: this host's own network"},
+			&cli.StringSliceFlag{Name: "clients", Usage: "`NETWORK` that applications connect from, " +
+				"such as 10.0.0.0/16 (repeatable); default: this host's own network"},
 			&cli.StringSliceFlag{Name: "probe", Usage: "`IP` from which a load balancer probes (repeatable)",
 				Value: cli.NewStringSlice(setup.DefaultProbe)},
-			&cli.BoolFlag{Name: "async", Usage: "do not wait for the replica at each commit: faster, and the loss of the primary may lose the last commits"},
+			&cli.BoolFlag{Name: "async", Usage: "use asynchronous replication: faster, but a failover may lose the last commits"},
 			&cli.StringFlag{Name: "profile", Value: setup.DefaultProfile,
 				Usage: "timers: fast, instant (hosts that never pause), steady (slow disks) or wide (distant sites)"},
 			&cli.StringFlag{Name: "adopt", Usage: "take over the existing PostgreSQL data directory `DIR`"},
 			&cli.StringFlag{Name: "restore", Usage: "like --restore-file, but other users may see the recovery `KEY` on the command line"},
 			&cli.StringFlag{Name: "restore-file", Usage: "restore a lost cluster with the recovery key in `FILE` (- for standard input)"},
 			&cli.StringFlag{Name: "store", Usage: "with --restore-file: the `STORE` to which the backups were moved or copied"},
-			&cli.StringFlag{Name: "key-file", Usage: "with --restore: read the key that the backups' store takes now from `FILE`; S3's as ID:SECRET",
-				DefaultText: "that of the recovery key"},
-			&cli.StringFlag{Name: "to", Usage: "with --restore: the `TIME` to go back to, as \"2026-12-21 14:02:59+00\"",
+			&cli.StringFlag{Name: "key-file", Usage: "with --restore: read the repository's current access key (S3: " +
+				"ID:SECRET) from `FILE`",
+				DefaultText: "from the recovery key"},
+			&cli.StringFlag{Name: "to", Usage: "with --restore: the `TIME` to restore to, such as \"2026-12-21 14:02:59+00\"",
 				DefaultText: "the newest state"},
-			&cli.StringFlag{Name: "as", Usage: "with --restore: make a copy, as a cluster `NAME` of its own beside the one that may live"},
+			&cli.StringFlag{Name: "as", Usage: "with --restore: create an independent copy named `NAME`; the original may keep running"},
 			&cli.BoolFlag{Name: "backups", Usage: "keep backups on the data nodes' own disks as soon as there are two",
-				DefaultText: "true, but with --adopt and --no-service"},
-			&cli.BoolFlag{Name: "no-backups", Usage: "keep none until pgha backup on"},
-			&cli.StringFlag{Name: "secret-file", Usage: "let a data node join that has the secret in `FILE` too (pgha token generate)"},
+				DefaultText: "true, except with --adopt or --no-service"},
+			&cli.BoolFlag{Name: "no-backups", Usage: "disable backups until pgha backup on"},
+			&cli.StringFlag{Name: "secret-file", Usage: "let data nodes join with the shared secret in `FILE` (pgha token generate)"},
 			&cli.StringFlag{Name: "witness-secret-file",
-				Usage: "let a witness join that has the secret in `FILE` too; it must be another one"},
-			&cli.DurationFlag{Name: "secret-ttl", Usage: "how long these secrets let hosts join, as 30m or 24h",
+				Usage: "let a witness join with the shared secret in `FILE`, which must differ from the data nodes' secret"},
+			&cli.DurationFlag{Name: "secret-ttl", Usage: "how long these secrets are valid, such as 30m or 24h",
 				Value: cluster.DefaultTokenTTL},
 		}, nodeFlags()...),
 		Action: setupAction(runInit, printInit),
@@ -51,15 +53,15 @@ func initCommand() *cli.Command {
 func runInit(c *cli.Context, s *setup.Setup) error {
 	if c.IsSet("restore") || c.IsSet("restore-file") {
 		if c.IsSet("secret-file") || c.IsSet("witness-secret-file") {
-			return errors.New("a secret does not go with --restore: let the others join with tokens, which it prints")
+			return errors.New("a secret cannot be used with --restore: join the other hosts with the tokens that the restore prints")
 		}
 		return runInitRestore(c, s)
 	}
 	if c.IsSet("to") || c.IsSet("as") || c.IsSet("key-file") {
-		return errors.New("--to, --as and --key-file go with --restore KEY: a new cluster has no past")
+		return errors.New("--to, --as and --key-file require --restore KEY: a new cluster has no backups")
 	}
 	if c.IsSet("store") {
-		return errors.New("--store needs --restore-file: a new cluster gets its store with pgha backup on STORE")
+		return errors.New("--store needs --restore-file: set a new cluster's backup repository with pgha backup on STORE")
 	}
 	return s.Init(c.Context, initOptions(c))
 }
@@ -95,13 +97,14 @@ Each token works once, until %s. The CA for clients (sslrootcert) is %s.
 	if state.Restored {
 		fmt.Fprintln(c.App.Writer, "Databases, users and passwords are restored. Connect clients to the address above.")
 	} else {
-		fmt.Fprintln(c.App.Writer, "Make a user and a database for your application: pgha user create app, pgha db create --owner app app")
+		fmt.Fprintln(c.App.Writer, "After the second VM has joined, create a user and a database: pgha user create app, "+
+			"pgha db create --owner app app")
 	}
 	switch {
 	case state.Restored && state.Adopted == "":
-		fmt.Fprintln(c.App.Writer, "A full backup of it is made by itself, in the same store: pgha backup")
+		fmt.Fprintln(c.App.Writer, "A full backup to the same repository starts automatically: pgha backup")
 	case state.Backups:
-		fmt.Fprintln(c.App.Writer, "Backups begin by themselves when the second VM has joined, on the disks of both: pgha backup")
+		fmt.Fprintln(c.App.Writer, "Backups to both nodes' disks start automatically when the second VM has joined: pgha backup")
 	}
 	return nil
 }

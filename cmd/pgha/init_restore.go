@@ -20,7 +20,8 @@ func runInitRestore(c *cli.Context, s *setup.Setup) error {
 	}
 	for _, flag := range []string{"cluster", "clients", "probe", "async", "profile", "adopt"} {
 		if c.IsSet(flag) {
-			return fmt.Errorf("--%s does not go with --restore: the cluster comes back as it was. Change it afterwards, with pgha config set", flag)
+			return fmt.Errorf("--%s cannot be used with --restore, which restores the original settings. "+
+				"Change them afterwards with pgha config set", flag)
 		}
 	}
 	key, err := readRecoveryKey(c) // hides the key from ps before Restore waits for the setup lock

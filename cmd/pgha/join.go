@@ -15,16 +15,16 @@ import (
 func joinCommand() *cli.Command {
 	return &cli.Command{
 		Name: "join", Category: "cluster",
-		Usage:     "make this host a node of the cluster that gave the TOKEN, or has the same secret",
+		Usage:     "join this host to a cluster, with a TOKEN or a shared secret",
 		ArgsUsage: "[TOKEN]",
 		UsageText: "pgha join TOKEN   # the second data node\n" +
 			"pgha join --witness TOKEN   # the small third host",
 		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: "witness", Usage: "vote only: no PostgreSQL on this host"},
-			&cli.DurationFlag{Name: "wait", Usage: "go on trying for `TIME` while the cluster cannot be reached, as 15m",
+			&cli.BoolFlag{Name: "witness", Usage: "join as a witness: etcd quorum only, no PostgreSQL"},
+			&cli.DurationFlag{Name: "wait", Usage: "retry for `TIME`, such as 15m, while the cluster is unreachable",
 				DefaultText: "try once"},
-			&cli.StringFlag{Name: "token-file", Usage: "read the token from `FILE` (- for standard input), so that it is on no command line"},
-			&cli.StringFlag{Name: "secret-file", Usage: "join by the secret in `FILE`, which pgha init was given too, instead of a token"},
+			&cli.StringFlag{Name: "token-file", Usage: "read the token from `FILE` (- for standard input) to keep it off the command line"},
+			&cli.StringFlag{Name: "secret-file", Usage: "join with the shared secret in `FILE` instead of a token"},
 			&cli.StringSliceFlag{Name: "server", Usage: "with --secret-file: `ADDRESS` of a data node to ask (repeatable, or with commas)"},
 		}, nodeFlags()...),
 		Action: setupAction(runJoin, printJoin),
@@ -63,7 +63,7 @@ func runJoin(c *cli.Context, s *setup.Setup) error {
 			return errors.New("give a token or --secret-file, not both")
 		}
 		if !c.IsSet("secret-file") {
-			return errors.New("--server goes with --secret-file: a token holds the addresses")
+			return errors.New("--server requires --secret-file: a token already contains the addresses")
 		}
 		return s.JoinWithSecret(c.Context, o, c.String("secret-file"), c.StringSlice("server"))
 	}

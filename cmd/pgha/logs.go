@@ -20,15 +20,15 @@ func logsCommand() *cli.Command {
 		Name: "logs", Category: "cluster",
 		Usage:     "show the log of this node or of several, or of one COMPONENT",
 		ArgsUsage: "[" + strings.Join(logs.Components, "|") + "]",
-		Description: "Without a COMPONENT: all of them, but what PostgreSQL and HAProxy log of clients' sessions.\n" +
-			"It needs no daemon on this node.",
+		Description: "Without a COMPONENT, shows all logs except the session logs of PostgreSQL and HAProxy.\n" +
+			"Works while the local daemon is down.",
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "all-nodes", Aliases: []string{"a"}, Usage: "of all nodes, in the order of time"},
-			&cli.StringSliceFlag{Name: "node", Usage: "of the node `NAME`; may be repeated"},
-			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "go on as lines come"},
-			&cli.IntFlag{Name: "lines", Aliases: []string{"n"}, Value: 50, Usage: "how many `LINES` back to begin; with --since all"},
+			&cli.BoolFlag{Name: "all-nodes", Aliases: []string{"a"}, Usage: "merge the logs of all nodes by time"},
+			&cli.StringSliceFlag{Name: "node", Usage: "show the log of node `NAME`; may be repeated"},
+			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "follow new lines"},
+			&cli.IntFlag{Name: "lines", Aliases: []string{"n"}, Value: 50, Usage: "number of `LINES` to show; all with --since"},
 			&cli.StringFlag{Name: "since", Aliases: []string{"S"},
-				Usage: "from `TIME` on, as 2h, 15:04, 2026-01-31 or 2026-01-31T12:00:00Z"},
+				Usage: "start at `TIME`, such as 2h, 15:04, 2026-01-31 or 2026-01-31T12:00:00Z"},
 			&cli.StringFlag{Name: "until", Aliases: []string{"U"}, Usage: "up to `TIME`"},
 			&cli.StringFlag{Name: "level", Aliases: []string{"p"}, Usage: "debug, info, warn or error: this `LEVEL` and above"},
 			jsonFlag,

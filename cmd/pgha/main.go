@@ -89,7 +89,7 @@ func wantsJSON(args []string) bool {
 func newApp() *cli.App {
 	app := &cli.App{
 		Name:    "pgha",
-		Usage:   "PostgreSQL that survives the loss of a machine",
+		Usage:   "high availability for PostgreSQL on two servers and a witness",
 		Version: api.Version,
 		Description: "On the first host:   pgha init\n" +
 			"On the second host:  pgha join TOKEN\n" +
@@ -177,7 +177,7 @@ func setUsageErrorHandlers(c *cli.Command) {
 }
 
 var jsonFlag = &cli.BoolFlag{Name: "json", Usage: "print JSON"}
-var yesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"}
+var yesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"}
 
 // hiddenYesFlag replaces yesFlag on commands that never prompt.
 var hiddenYesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Hidden: true}

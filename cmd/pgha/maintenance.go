@@ -12,11 +12,12 @@ func maintenanceCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "enter", ArgsUsage: "[NODE]",
-				Usage:       "switch over if NODE (this one) is the primary, and do not promote NODE until it leaves",
-				Description: "It holds across reboots, and status shows it. While a data node is in maintenance, the loss of the primary is not survivable.",
+				Usage: "exclude NODE (default: this node) from promotion, and switch over if it is the primary",
+				Description: "Maintenance persists across reboots and appears in status. While a data node is in maintenance, " +
+					"the loss of the primary is not survivable.",
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "reason", Usage: "`TEXT` that status shows"},
-					&cli.BoolFlag{Name: "force", Usage: "also on a primary that nobody can take over from: it stays the primary"},
+					&cli.BoolFlag{Name: "force", Usage: "enter even if no replica can take over; the node stays the primary"},
 					shortTimeoutFlag, jsonFlag, dryRunFlag,
 				},
 				Action: func(c *cli.Context) error {
@@ -24,7 +25,7 @@ func maintenanceCommand() *cli.Command {
 				},
 			},
 			{
-				Name: "leave", ArgsUsage: "[NODE]", Usage: "bring NODE (this one) back, and wait until it takes its part again",
+				Name: "leave", ArgsUsage: "[NODE]", Usage: "return NODE (default: this node) to service and wait until it is ready",
 				Flags: []cli.Flag{shortTimeoutFlag, jsonFlag, dryRunFlag},
 				Action: func(c *cli.Context) error {
 					return runMaintenance(c, api.MaintenanceRequest{Leave: true})

@@ -19,24 +19,26 @@ func memberCommand() *cli.Command {
 	return &cli.Command{
 		Name: "member", Category: "cluster", Usage: "show, remove and replace the cluster's nodes",
 		Subcommands: []*cli.Command{
-			{Name: "list", Usage: "show the nodes, and what in the cluster belongs to none",
+			{Name: "list", Usage: "list the nodes and any orphaned entries",
 				Flags: []cli.Flag{jsonFlag}, Action: listMembers},
 			{
-				Name: "remove", Usage: "take another node out of the cluster, dead or alive", ArgsUsage: "NAME",
-				Description: "The primary switches over first. A node that answers stops its PostgreSQL; one that does not is told when it comes back.\n" +
-					"What is left of a node that is none, by the name or the id that pgha member list shows, goes too.",
+				Name: "remove", Usage: "remove another node from the cluster, whether or not it is running", ArgsUsage: "NAME",
+				Description: "A primary switches over first. A reachable node stops its PostgreSQL; " +
+					"an unreachable node is notified when it comes back.\n" +
+					"To remove an orphaned entry, give the name or ID that pgha member list shows.",
 				Flags:  append([]cli.Flag{allowEvenFlag}, operationFlags...),
 				Action: removeMember,
 			},
 			{
-				Name: "replace", Usage: "make the token with which a new node takes the place of one that is gone for good", ArgsUsage: "NAME",
-				Description: "The old node is taken out in the moment in which the new one joins, be it with the same name and address or with others.\n" +
-					"If the old one answers again before that, the join is refused.",
+				Name: "replace", Usage: "create a join token for a host that replaces a lost node", ArgsUsage: "NAME",
+				Description: "The old node is removed when the new one joins, with the same or a different name and address.\n" +
+					"If the old node answers again before that, the join is refused.",
 				UsageText: "pgha member replace n2   # on a node that runs\n" +
 					"pgha join TOKEN   # on the new host",
 				Flags: append([]cli.Flag{
 					&cli.BoolFlag{Name: "witness", Usage: "the node to replace is a witness"},
-					&cli.DurationFlag{Name: "ttl", Usage: "how long the token can be used, as 30m or 24h", Value: cluster.DefaultTokenTTL},
+					&cli.DurationFlag{Name: "ttl", Usage: "how long the token is valid, such as 30m or 24h",
+						Value: cluster.DefaultTokenTTL},
 				}, timeoutFlag, jsonFlag, dryRunFlag),
 				Action: replaceMember,
 			},
@@ -81,11 +83,11 @@ func printMembers(w io.Writer, l api.MemberList) {
 	if len(l.Former) == 0 {
 		return
 	}
-	fmt.Fprintln(w, "\nMembers once:")
+	fmt.Fprintln(w, "\nFormer members:")
 	t = newTable(w)
 	for _, f := range l.Former {
 		fmt.Fprintf(t, "  %s\t%s\t%s\tuntil %s\t%s (%s)\n",
-			f.Name, f.Role, f.Addr, f.RemovedAt.Local().Format(time.DateTime), f.Why, cmp.Or(f.By, "by itself"))
+			f.Name, f.Role, f.Addr, f.RemovedAt.Local().Format(time.DateTime), f.Why, cmp.Or(f.By, "automatically"))
 	}
 	_ = t.Flush()
 }
@@ -105,7 +107,7 @@ func replaceMember(c *cli.Context) error {
 		return err
 	}
 	if c.Duration("ttl") <= 0 {
-		return errors.New("--ttl must be more than nothing: leave it out for a day")
+		return errors.New("--ttl must be positive: the default is one day")
 	}
 	req := api.MemberReplaceRequest{Name: name, TTL: c.Duration("ttl")}
 	if c.Bool("witness") {
@@ -122,7 +124,8 @@ func replaceMember(c *cli.Context) error {
 	if a.Role == cluster.RoleWitness {
 		join += "--witness "
 	}
-	fmt.Fprintf(c.App.Writer, "On the new host:\n\n%s%s\n\n%s is taken out when it joins. The token can be used until %s. Its id is %s.\n",
+	fmt.Fprintf(c.App.Writer, "On the new host:\n\n%s%s\n\n"+
+		"%s is removed when the new host joins. The token can be used until %s. Its id is %s.\n",
 		join, a.Token, name, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
 	return nil
 }

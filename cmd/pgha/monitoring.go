@@ -28,16 +28,16 @@ func monitoringCommand() *cli.Command {
 		}
 	}
 	return &cli.Command{
-		Name: "monitoring", Category: "monitoring", Usage: "what Prometheus and Grafana need to watch this cluster",
+		Name: "monitoring", Category: "monitoring", Usage: "export the configuration for Prometheus and Grafana",
 		Subcommands: []*cli.Command{
 			{
 				Name: "export", ArgsUsage: "DIR",
-				Usage: "write it all to DIR: nodes to ask, credential, CA, alert rules, dashboard",
-				Description: "Run it on a data node. What is in DIR under the same names is replaced, so repeat it\n" +
-					"when a node has joined or left. Several clusters can share one DIR.",
+				Usage: "write the scrape targets, token, CA, alert rules and dashboard to DIR",
+				Description: "Run this on a data node, and again after a node joins or leaves. Files with the same names\n" +
+					"are overwritten. Several clusters can share one DIR.",
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "at", Value: "/etc/prometheus/pgha",
-						Usage: "the `DIR` that the files will be in where Prometheus runs"},
+						Usage: "the files' `DIR` on the Prometheus host"},
 					jsonFlag,
 				},
 				Action: exportMonitoring,

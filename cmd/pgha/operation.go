@@ -19,11 +19,11 @@ import (
 	"pgha/api"
 )
 
-var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long; the command says what is not finished",
+var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long and report the unfinished steps",
 	DefaultText: "one hour"}
 
 // dryRunFlag is shared by the commands that change state.
-var dryRunFlag = &cli.BoolFlag{Name: "dry-run", Usage: "say what would be done, and change nothing"}
+var dryRunFlag = &cli.BoolFlag{Name: "dry-run", Usage: "show the plan and change nothing"}
 
 // operationFlags are the flags common to operations.
 var operationFlags = []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag}
@@ -73,7 +73,7 @@ func confirmPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error 
 	}
 	p, err := fetchPlan(c.Context, op, req)
 	if errors.Is(err, errDryRunUnsupported) {
-		return confirm(false, fmt.Sprintf("This is %s. Go on?", commandName(c)))
+		return confirm(false, fmt.Sprintf("Run %s?", commandName(c)))
 	}
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func confirmPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error 
 }
 
 // errDryRunUnsupported means that the daemon is too old to return a plan.
-var errDryRunUnsupported = errors.New("the pgha that runs on this host is older than this program, and cannot say what it would do")
+var errDryRunUnsupported = errors.New("the daemon on this host is older than this binary and does not support dry runs")
 
 // fetchPlan requests an operation's plan from the local daemon.
 func fetchPlan[In, Out any](ctx context.Context, op api.Op[In, Out], req In) (p api.Plan, err error) {
@@ -102,7 +102,7 @@ func fetchPlan[In, Out any](ctx context.Context, op api.Op[In, Out], req In) (p 
 func newOperationRequest(req any, timeout time.Duration) (api.OperationRequest, error) {
 	id, err := uuid.NewRandom()
 	if err != nil {
-		return api.OperationRequest{}, fmt.Errorf("make id of operation: %w", err)
+		return api.OperationRequest{}, fmt.Errorf("generate operation ID: %w", err)
 	}
 	body, err := json.Marshal(req)
 	if err != nil {

@@ -17,8 +17,8 @@ func pageCommand() *cli.Command {
 	return &cli.Command{
 		Name: "page", Category: "monitoring",
 		Usage: "print a link that opens this node's web page as you, without a password",
-		Description: "Who opens it may also switch over, begin and end maintenance and reload on the page; who logs in with\n" +
-			"the password may only look. The link works once, within two minutes. Only root on a data node can ask.",
+		Description: "The link also allows switchover, maintenance and reload; a password login is read-only.\n" +
+			"The link works once, within two minutes. Requires root on a data node.",
 		Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
 			l, err := localClient().PageLink(c.Context, operatorName())

@@ -25,7 +25,7 @@ const psqlPrimaryTimeout = 5 * time.Second
 func psqlCommand() *cli.Command {
 	return &cli.Command{
 		Name: "psql", Category: "cluster",
-		Usage:     "open a session as the superuser, on the primary, on --node, or in the past that pgha restore shows --beside it",
+		Usage:     "run psql as the superuser on the primary, another --node, or the restored copy (--beside)",
 		ArgsUsage: "[--node NAME | --beside] [psql's own options and arguments]",
 		// All options except a leading --node or --beside are passed to psql.
 		SkipFlagParsing: true,
@@ -96,7 +96,7 @@ func runPsql(c *cli.Context) error {
 			return execPsqlOnMember(paths, m, args)
 		}
 	}
-	return fmt.Errorf("%q is no data node of this cluster: use one of %s", target, strings.Join(names, ", "))
+	return fmt.Errorf("%q is not a data node of this cluster: use one of %s", target, strings.Join(names, ", "))
 }
 
 // findPsql returns the path of psql. Debian's wrapper adds a better line editor but starts more slowly, so non-interactive use

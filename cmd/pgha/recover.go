@@ -14,18 +14,18 @@ import (
 	"pgha/internal/model/config"
 )
 
-var allowLossFlag = &cli.BoolFlag{Name: "allow-data-loss", Usage: "go on where confirmed commits may be missing on this node"}
+var allowLossFlag = &cli.BoolFlag{Name: "allow-data-loss", Usage: "continue even if acknowledged commits may be lost"}
 
 func recoverCommand() *cli.Command {
 	return &cli.Command{
 		Name: "recover", Category: "recovery",
-		Usage: "begin the cluster again from what is left of it",
+		Usage: "recover the cluster after a permanent loss of quorum",
 		Subcommands: []*cli.Command{{
 			Name:  "quorum",
-			Usage: "on the data node that is left: go on without the others, which are lost for good",
-			Description: "For a cluster that has lost most of its nodes for good. The others are declared lost and taken off\n" +
-				"the node list; this node becomes the primary of a new generation of the cluster. Destroy the other hosts,\n" +
-				"or power them off, first: one that still runs, and that this node cannot reach, may still take writes.",
+			Usage: "on the surviving data node: continue without the permanently lost nodes",
+			Description: "For a cluster that has permanently lost its quorum. The other nodes are removed from the member list,\n" +
+				"and this node becomes the primary of a new cluster generation. First destroy or power off the other hosts:\n" +
+				"an unreachable host that is still running may accept writes (split-brain).",
 			Flags: append([]cli.Flag{allowLossFlag}, operationFlags...),
 			Action: func(c *cli.Context) error {
 				return runRecovery(c, api.OpRecoverQuorum, api.RecoverRequest{AllowDataLoss: c.Bool(allowLossFlag.Name)})
@@ -37,15 +37,15 @@ func recoverCommand() *cli.Command {
 func snapshotRestoreCommand() *cli.Command {
 	return &cli.Command{
 		Name: "restore", ArgsUsage: "FILE",
-		Usage: "begin the cluster again from a snapshot of its state; the database is not touched",
-		Description: "For a cluster whose state is lost or damaged on all nodes. It restores the node list, the settings and\n" +
-			"Patroni's configuration, not the database: that stays as it is on this node. All other nodes are\n" +
-			"declared lost, and join again; stop pgha on those that are left first.",
-		Flags: append([]cli.Flag{allowLossFlag, &cli.BoolFlag{Name: "older", Usage: "restore it although a newer snapshot is at hand"}},
+		Usage: "restore the cluster state from an etcd snapshot; the database is not touched",
+		Description: "For a cluster whose state is lost or damaged on all nodes. Restores the member list, the settings and\n" +
+			"Patroni's configuration; this node's database is unchanged. All other nodes are\n" +
+			"declared lost and must join again; stop pgha on them first.",
+		Flags: append([]cli.Flag{allowLossFlag, &cli.BoolFlag{Name: "older", Usage: "restore even if a newer snapshot exists"}},
 			operationFlags...),
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 1 {
-				return errors.New("restore needs one file, after the flags: pgha snapshot list shows those there are")
+				return errors.New("restore needs one file, after the flags: see pgha snapshot list")
 			}
 			file, err := filepath.Abs(c.Args().First())
 			if err != nil {
@@ -79,7 +79,8 @@ func runRecovery(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult
 	defer cancel()
 	plan, err := api.NewLocal(paths).PlanRecovery(ctx, req)
 	if errors.Is(err, api.ErrNotRunning) {
-		return errors.New("pgha is not running on this host: start it first (systemctl start pgha), it waits for the others and does this meanwhile")
+		return errors.New("pgha is not running on this host: start it first (systemctl start pgha); " +
+			"the recovery works while the daemon waits for quorum")
 	}
 	if err != nil {
 		return err

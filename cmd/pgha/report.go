@@ -21,14 +21,14 @@ import (
 func reportCommand() *cli.Command {
 	return &cli.Command{
 		Name: "report", Category: "cluster",
-		Usage: "write what somebody needs who is to help: status, events, logs and settings of all nodes, in one archive",
-		Description: "Passwords, keys, tokens and the data in SQL statements are taken out; names and addresses stay.\n" +
-			"It changes nothing, and works while the daemon or other nodes are down: what is missing stands in its INDEX.txt.",
+		Usage: "write a support bundle with the status, events, logs and settings of all nodes",
+		Description: "Passwords, keys, tokens and data in SQL statements are redacted; names and addresses are not.\n" +
+			"Changes nothing, and works while the daemon or other nodes are down: INDEX.txt lists the missing files.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "output", Aliases: []string{"o"},
 				Usage: "write to `FILE`, which must not exist, instead of pgha-report-CLUSTER-TIME.tar.gz here"},
-			&cli.StringFlag{Name: "since", Usage: "with logs from `TIME` on, as 2h, 15:04 or 2026-01-31", Value: "24h"},
-			&cli.BoolFlag{Name: "this-node", Usage: "ask no other node"},
+			&cli.StringFlag{Name: "since", Usage: "include logs since `TIME`, such as 2h, 15:04 or 2026-01-31", Value: "24h"},
+			&cli.BoolFlag{Name: "this-node", Usage: "include only this node"},
 		},
 		Action: writeReport,
 	}
@@ -69,7 +69,7 @@ func writeReport(c *cli.Context) (err error) {
 	}
 	st, err := os.Stat(path)
 	if err != nil {
-		return fmt.Errorf("look at the report: %w", err)
+		return fmt.Errorf("check the report: %w", err)
 	}
 	missing := 0
 	for _, e := range index {
@@ -79,7 +79,8 @@ func writeReport(c *cli.Context) (err error) {
 		}
 	}
 	fmt.Fprintf(c.App.Writer, "%s (%s, %d files, %d missing)\n", path, config.FormatBytes(uint64(st.Size())), len(index)-missing, missing)
-	fmt.Fprintln(os.Stderr, "It holds no passwords, but names of hosts, databases and users, and addresses: look at it before you give it away.")
+	fmt.Fprintln(os.Stderr, "The report has no passwords, but has addresses and names of hosts, databases and users: "+
+		"review it before sharing.")
 	return nil
 }
 
@@ -96,7 +97,7 @@ func reportFiles(paths config.Paths) []bundle.File {
 			printStatus(&b, s)
 			return b.Bytes(), nil
 		}},
-		{Name: "status.json", Description: "the same for programs, with more in it", Get: func(ctx context.Context) ([]byte, error) {
+		{Name: "status.json", Description: "the detailed status as JSON", Get: func(ctx context.Context) ([]byte, error) {
 			s, err := local.Status(ctx)
 			if err != nil {
 				return nil, err
@@ -115,7 +116,7 @@ func reportFiles(paths config.Paths) []bundle.File {
 				doctor.Print(&b, r, true)
 				return b.Bytes(), nil
 			}},
-		{Name: "events.txt", Description: "what has happened in the cluster, and who did it",
+		{Name: "events.txt", Description: "the cluster's event log",
 			Get: func(ctx context.Context) ([]byte, error) {
 				var b bytes.Buffer
 				err := local.Events(ctx, time.Time{}, 0, false, func(e api.Event) { fmt.Fprintln(&b, e.Line()) })

@@ -17,7 +17,7 @@ func resetCommand() *cli.Command {
 		Name: "reset", Category: "cluster",
 		Usage: "take this host out of its cluster; its data is moved aside, not deleted",
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "force", Usage: "reset this host even if the other nodes do not answer, or would lose their majority"},
+			&cli.BoolFlag{Name: "force", Usage: "reset this host even if the other nodes do not answer or would lose quorum"},
 			yesFlag, jsonFlag, dryRunFlag,
 		},
 		Action: func(c *cli.Context) error {
@@ -29,9 +29,9 @@ func resetCommand() *cli.Command {
 func leaveCommand() *cli.Command {
 	return &cli.Command{
 		Name: "leave", Category: "cluster",
-		Usage: "take this host out of its cluster in order: switchover, leave, reset; its data is moved aside, not deleted",
-		Description: "A host that cannot leave because its cluster is gone, or has forgotten it, is for pgha reset. A node that does not\n" +
-			"answer is taken out on another one: pgha member remove, or pgha member replace.",
+		Usage: "leave the cluster cleanly, with a switchover if needed; the data is moved aside, not deleted",
+		Description: "If the cluster is gone or no longer lists this host, use pgha reset. For a node that does not\n" +
+			"answer, run on another node: pgha member remove, or pgha member replace.",
 		Flags: append([]cli.Flag{allowEvenFlag}, operationFlags...),
 		Action: func(c *cli.Context) error {
 			return runReset(c, (*setup.Setup).Leave, api.LeaveRequest{AllowEven: c.Bool("allow-even")})
@@ -56,7 +56,7 @@ func runReset(c *cli.Context, reset resetMethod, req api.LeaveRequest) error {
 		if c.Bool("json") {
 			return outputJSON(c, r)
 		}
-		fmt.Fprintf(c.App.Writer, "This host is no node any more. Its old data is in %s; remove it when you are sure.\n",
+		fmt.Fprintf(c.App.Writer, "This host is no longer a node. Its old data is in %s; delete the data when you no longer need it.\n",
 			strings.Join(install.SetAsideDirs(r.MovedTo), " and "))
 		if r.PostgresOff {
 			fmt.Fprint(c.App.Writer, setup.PostgresOffNotice)

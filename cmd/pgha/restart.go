@@ -16,13 +16,12 @@ func restartCommand() *cli.Command {
 	return &cli.Command{
 		Name: "restart", Category: "operations", ArgsUsage: "[NODE]",
 		Usage: "restart PostgreSQL on one node, or with --rolling on all, one after the other",
-		Description: "With --rolling replicas come first, each is waited for until it streams and is in sync, and\n" +
-			"a switchover comes before the primary's turn: clients see no more than its pause. Without it, and\n" +
-			"for a smaller max_connections and its like, the primary restarts in its place, and clients wait\n" +
-			"and lose their sessions.",
+		Description: "With --rolling, each replica restarts and catches up, and a switchover precedes the primary's restart:\n" +
+			"clients notice only the switchover. Without --rolling, or to lower a setting such as max_connections,\n" +
+			"the primary restarts in place: clients are disconnected and must wait.",
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "rolling", Usage: "replicas first, and a switchover before the primary's turn"},
-			&cli.BoolFlag{Name: "pending", Usage: "only where changed settings or new versions wait for it"},
+			&cli.BoolFlag{Name: "pending", Usage: "restart only nodes with pending settings or updates"},
 		}, operationFlags...),
 		Action: func(c *cli.Context) error {
 			name, err := optionalNodeArg(c)
@@ -76,7 +75,7 @@ func currentStatus(ctx context.Context) (api.Status, error) {
 func reloadCommand() *cli.Command {
 	return &cli.Command{
 		Name: "reload", Category: "operations", ArgsUsage: "[NODE]",
-		Usage: "have Patroni, PostgreSQL and HAProxy read their configuration again, on one node or all",
+		Usage: "reload the configuration of Patroni, PostgreSQL and HAProxy, on one node or all",
 		Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
 			name, err := optionalNodeArg(c)
@@ -91,11 +90,11 @@ func reloadCommand() *cli.Command {
 func reinitCommand() *cli.Command {
 	return &cli.Command{
 		Name: "reinit", Category: "operations", ArgsUsage: "NODE",
-		Usage: "replace a replica's data by a new copy of the primary's",
-		Description: "The old data is moved aside, not deleted, for which there must be room. With --discard it is\n" +
+		Usage: "rebuild a replica from the primary",
+		Description: "The old data is moved aside, which needs free space. With --discard it is\n" +
 			"deleted first. Until the copy is complete, the data is on the primary alone.",
 		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: "discard", Usage: "delete the old data first, where there is no room for two copies"},
+			&cli.BoolFlag{Name: "discard", Usage: "delete the old data first, if there is no space for two copies"},
 		}, operationFlags...),
 		Action: func(c *cli.Context) error {
 			name, err := optionalNodeArg(c)

@@ -19,27 +19,28 @@ import (
 
 // restoreTimeoutFlag replaces timeoutFlag for operations that copy a whole database.
 var restoreTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 7 * 24 * time.Hour, DefaultText: "a week",
-	Usage: "give up after this long; what was copied is removed"}
+	Usage: "cancel after this long and delete the partial copy"}
 
 // discardFlag is for hosts without free space for a second copy.
-var discardFlag = &cli.BoolFlag{Name: "discard", Usage: "overwrite the present data, where there is no room for a second copy: there is no way back but to what is in the store"}
+var discardFlag = &cli.BoolFlag{Name: "discard", Usage: "overwrite the current data, if there is no space for a second copy: " +
+	"data that is not in the backup repository is lost"}
 
 func restoreCommand() *cli.Command {
 	return &cli.Command{
 		Name: "restore", Category: "operations", Usage: "restore a table, a read-only copy or the whole cluster to an earlier time",
-		Description: "pgha restore --to \"2026-12-21 14:02:59+00\" --beside copies a backup to the replica's host, replays the WAL\n" +
-			"up to that time, and lets one read it with pgha psql --beside. The living database goes on.\n" +
+		Description: "pgha restore --to \"2026-12-21 14:02:59+00\" --beside restores a temporary read-only copy on the replica's host,\n" +
+			"which you can query with pgha psql --beside. The live database keeps running.\n" +
 			"With --table one table is restored. If it still exists, the old rows go into a separate schema.\n" +
-			"With neither flag the whole cluster is put back, for everybody. pgha restore undo takes that back.\n" +
-			"Times have a zone, as 14:02+01 or \"2026-12-21 14:02:59 UTC\"; or they are \"10 min ago\", latest, or point:NAME.",
+			"With neither flag the whole cluster is restored, discarding later writes. pgha restore undo reverts that.\n" +
+			"Times need a zone, such as 14:02+01 or \"2026-12-21 14:02:59 UTC\"; or use \"10 min ago\", latest, or point:NAME.",
 		UsageText: "pgha restore --to \"10 min ago\" --beside   # look, and change nothing\n" +
 			"pgha psql --beside\n" +
 			"pgha restore find   # when was a table dropped?\n" +
 			"pgha restore --to \"10 min ago\" --table orders   # restore one table\n" +
 			"pgha restore --to \"10 min ago\"   # put the whole cluster back",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "to", Usage: "the `TIME` to go back to"},
-			&cli.BoolFlag{Name: "beside", Usage: "show it beside the living database, read-only"},
+			&cli.StringFlag{Name: "to", Usage: "the `TIME` to restore to"},
+			&cli.BoolFlag{Name: "beside", Usage: "restore into a temporary read-only instance"},
 			&cli.GenericFlag{Name: "table", Value: new(countedString),
 				Usage: "restore only the table `NAME`, such as orders or sales.orders"},
 			&cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: "the `DATABASE` of --table, if several have such a table"},
@@ -49,9 +50,9 @@ func restoreCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			switch {
 			case c.Args().Present():
-				return fmt.Errorf("%q is not understood: give the time in quotes, as --to \"2026-12-21 14:02:59+00\"", c.Args().First())
+				return fmt.Errorf("unexpected argument %q: give the time in quotes, such as --to \"2026-12-21 14:02:59+00\"", c.Args().First())
 			case c.String("to") == "":
-				return errors.New("to which time? As in pgha restore --to \"2026-12-21 14:02:59+00\" --beside")
+				return errors.New("restore needs a target time, for example: pgha restore --to \"2026-12-21 14:02:59+00\" --beside")
 			case c.IsSet("table"): // an empty name must not restore the whole cluster
 				return restoreTable(c)
 			case c.IsSet("database"):
@@ -64,7 +65,7 @@ func restoreCommand() *cli.Command {
 			return performAndPrint(c, api.OpRestoreBeside, api.BesideRequest{To: c.String("to"), Asked: time.Now()}, printSideInstance)
 		},
 		Subcommands: []*cli.Command{restoreFindCommand(), {
-			Name: "undo", Usage: "take back the last restore of the whole cluster, or one that has not ended",
+			Name: "undo", Usage: "undo the last restore of the whole cluster, or an unfinished one",
 			Flags: []cli.Flag{discardFlag, restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag},
 			Action: func(c *cli.Context) error {
 				if c.IsSet("table") || c.IsSet("database") {
@@ -73,7 +74,7 @@ func restoreCommand() *cli.Command {
 				return restoreCluster(c, api.RestoreRequest{Undo: true, Discard: c.Bool("discard")})
 			},
 		}, {
-			Name: "drop", Usage: "end what is shown beside the living database, and remove its data",
+			Name: "drop", Usage: "stop the temporary instance and delete its data",
 			Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
 			Action: func(c *cli.Context) error {
 				return performAndPrint(c, api.OpRestoreDrop, struct{}{}, nil)
@@ -118,7 +119,7 @@ func execPsqlOnSideInstance(ctx context.Context, args []string) error {
 		return err
 	}
 	if len(instances) == 0 {
-		return errors.New("there is nothing beside the living database: show the past with pgha restore --to TIME --beside")
+		return errors.New("there is no restored copy: create one with pgha restore --to TIME --beside")
 	}
 	cfg, err := config.Load(config.DefaultPaths().Config())
 	if err != nil {
@@ -142,11 +143,11 @@ func withRecoveryCommands(backup *cli.Command) *cli.Command {
 
 func backupPointCommand() *cli.Command {
 	return &cli.Command{
-		Name: "point", ArgsUsage: "NAME", Usage: "name the present moment, before something dangerous, and wait until one can go back to it",
+		Name: "point", ArgsUsage: "NAME", Usage: "create a named restore point and wait until it is archived",
 		Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 1 {
-				return errors.New("backup point needs one NAME, as before-release-7; give one with spaces in quotes")
+				return errors.New("backup point needs one NAME, such as before-release-7; quote a name with spaces")
 			}
 			return performAndPrint(c, api.OpBackupPoint, api.PointRequest{Name: c.Args().First()}, nil)
 		},
@@ -155,10 +156,10 @@ func backupPointCommand() *cli.Command {
 
 func backupCheckCommand() *cli.Command {
 	return &cli.Command{
-		Name: "check", Usage: "say what came of the last restore check, or make one --now",
-		Description: "A check restores the newest state into a directory of its own, starts it, looks for the newest heartbeat,\n" +
-			"reads every table and index, and removes it. How long the restore took is how long it would take in earnest.",
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "now", Usage: "make one"}, restoreTimeoutFlag, jsonFlag, dryRunFlag},
+		Name: "check", Usage: "show the result of the last restore check, or run one --now",
+		Description: "A check restores the latest state into a temporary instance, verifies the latest heartbeat, reads every\n" +
+			"table and index, and deletes the copy. A real restore would take as long as the check's restore.",
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "now", Usage: "run a restore check"}, restoreTimeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
 			var last *api.RestoreCheck
 			if c.Bool("now") {
@@ -179,7 +180,7 @@ func backupCheckCommand() *cli.Command {
 					return err
 				}
 			case last == nil:
-				fmt.Fprintln(c.App.Writer, "There was no restore check yet: pgha backup check --now makes one.")
+				fmt.Fprintln(c.App.Writer, "There was no restore check yet: pgha backup check --now runs one.")
 			case !c.Bool("now"): // with --now, the steps showed the result
 				fmt.Fprintf(c.App.Writer, "Last restore check, on %s at %s: %s\n",
 					last.Node, last.Started.Format("2006-01-02 15:04:05-07"), last.Words())

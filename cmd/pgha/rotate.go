@@ -10,7 +10,7 @@ import (
 
 func rotateCommand() *cli.Command {
 	return &cli.Command{
-		Name: "rotate", Category: "settings", Usage: "replace the cluster's passwords or its certificate authority; no session breaks",
+		Name: "rotate", Category: "settings", Usage: "rotate the cluster's passwords or its CA without interrupting sessions",
 		Subcommands: []*cli.Command{
 			{
 				Name: "passwords", Usage: "new passwords for Patroni's API and the HAProxy page, on all data nodes",
@@ -19,11 +19,11 @@ func rotateCommand() *cli.Command {
 			},
 			{
 				Name: "ca", Usage: "replace the certificate authority, in three steps: this, then --sign, then --finish",
-				Description: "pgha rotate ca           makes a new CA, which every node trusts beside the present one\n" +
-					"pgha rotate ca --sign    reissues all certificates by it, once clients have the file of both (pgha cert ca)\n" +
-					"pgha rotate ca --finish  takes the former CA out of trust\n" +
+				Description: "pgha rotate ca           creates a new CA; every node trusts both CAs\n" +
+					"pgha rotate ca --sign    reissues all certificates, once clients trust both CAs (pgha cert ca)\n" +
+					"pgha rotate ca --finish  stops trusting the old CA\n" +
 					"pgha rotate ca --back    undoes the first or the second step\n\n" +
-					"A step that is interrupted, or waits for a node that is down, goes on when the command is repeated.",
+					"Repeat the command to resume a step that was interrupted or is waiting for a node.",
 				Flags: append([]cli.Flag{
 					&cli.BoolFlag{Name: "sign", Usage: "have the new CA sign all certificates"},
 					&cli.BoolFlag{Name: "finish", Usage: "trust the new CA alone"},
@@ -45,9 +45,10 @@ func rotateCA(c *cli.Context) error {
 	req, question := api.RotateCARequest{Step: api.RotateCAStart}, ""
 	stepFlags := 0
 	for _, f := range []struct{ flag, step, question string }{
-		{"sign", api.RotateCASign, "Clients that check the server and have only the former CA cannot connect from now on (--back undoes it). Have all clients got the file of both?"},
-		{"finish", api.RotateCAFinish, "The former CA is trusted no more; this cannot be undone. Go on?"},
-		{"back", api.RotateCABack, "Undo the last step of the replacement of the CA?"},
+		{"sign", api.RotateCASign, "Clients that verify the server with only the old CA will fail to connect (--back undoes this). " +
+			"Do all clients trust both CAs?"},
+		{"finish", api.RotateCAFinish, "The old CA will no longer be trusted. This cannot be undone. Continue?"},
+		{"back", api.RotateCABack, "Undo the last step of the CA rotation?"},
 	} {
 		if c.Bool(f.flag) {
 			stepFlags++
@@ -59,7 +60,7 @@ func rotateCA(c *cli.Context) error {
 	}
 	if req.FormerDestroyed = c.Bool("former-destroyed"); req.FormerDestroyed &&
 		req.Step != api.RotateCAFinish && req.Step != api.RotateCABack {
-		return errors.New("--former-destroyed goes with --finish or --back, which drop a CA")
+		return errors.New("--former-destroyed requires --finish or --back, which drop a CA")
 	}
 	if question != "" {
 		if err := confirm(canSkipPrompt(c), question); err != nil {

@@ -29,7 +29,7 @@ func runCommand() *cli.Command {
 	return &cli.Command{
 		Name: "run", Category: "daemon",
 		Usage: "run this host's node in the foreground (the systemd unit does this)",
-		Flags: []cli.Flag{&cli.BoolFlag{Name: "check", Usage: "only see whether this program could run it"}},
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "check", Usage: "only check that this binary can run the node"}},
 		Action: func(c *cli.Context) error {
 			if err := host.CheckRoot(); err != nil {
 				return err

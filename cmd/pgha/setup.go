@@ -18,10 +18,11 @@ func nodeFlags() []cli.Flag {
 	return []cli.Flag{
 		dryRunFlag,
 		&cli.StringFlag{Name: "name", Usage: "this node's `NAME` (a-z, 0-9, _); default: the host's name"},
-		&cli.StringFlag{Name: "address", Usage: "`IP` at which the other nodes reach this one; default: that of the default route, and for join that from which the cluster is reached"},
+		&cli.StringFlag{Name: "address", Usage: "`IP` at which the other nodes reach this one; default: " +
+			"the source address of the default route, or for join of the route to the cluster"},
 		&cli.StringSliceFlag{Name: "san", Usage: "another `NAME` or IP that clients connect to, such as the load balancer's (repeatable)"},
-		&cli.StringSliceFlag{Name: "port", Usage: "another port, as `NAME=N`; names: " + config.PortNames()},
-		&cli.StringFlag{Name: "memory", Usage: "size PostgreSQL to this much memory, as `4GB`; default: all of the host's"},
+		&cli.StringSliceFlag{Name: "port", Usage: "override a port with `NAME=N`; names: " + config.PortNames()},
+		&cli.StringFlag{Name: "memory", Usage: "tune PostgreSQL for this much RAM, such as `4GB`; default: all RAM"},
 		&cli.BoolFlag{Name: "no-service", Usage: "run in the foreground instead of as a systemd unit"},
 		yesFlag, jsonFlag,
 	}

@@ -26,7 +26,7 @@ func snapshotCommand() *cli.Command {
 			},
 			{
 				Name:   "list",
-				Usage:  "list this node's snapshots: one a day, and one from before each dangerous operation, are kept by themselves",
+				Usage:  "list this node's snapshots, taken automatically every day and before risky operations",
 				Flags:  []cli.Flag{jsonFlag},
 				Action: runSnapshotList,
 			},

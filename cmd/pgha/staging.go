@@ -36,7 +36,7 @@ func stageInput(file string) (string, func(), error) {
 // stageOutput returns a path that the daemon can write, a function that moves the result to file, and a cleanup function.
 func stageOutput(file string) (path string, move func() error, cleanup func(), err error) {
 	if _, err := os.Lstat(file); err == nil {
-		return "", nil, nil, fmt.Errorf("%s is there already: choose another name", file)
+		return "", nil, nil, fmt.Errorf("%s already exists: choose another name", file)
 	}
 	if _, err := os.Stat(filepath.Dir(file)); err != nil {
 		return "", nil, nil, fmt.Errorf("find where to save: %w", err)

@@ -13,17 +13,17 @@ import (
 
 // shortTimeoutFlag bounds the wait for the result of a short operation.
 var shortTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute,
-	Usage: "stop waiting after this long; what has begun goes on"}
+	Usage: "stop waiting after this long; the operation continues"}
 
 func switchoverCommand() *cli.Command {
 	return &cli.Command{
 		Name: "switchover", Category: "operations", ArgsUsage: "[NODE]",
-		Usage: "make a replica the primary, the best one or NODE, without losing anything",
+		Usage: "promote NODE or the best replica, without data loss",
 		UsageText: "pgha switchover\n" +
 			"pgha switchover --at +2h n2   # n2 is the primary in two hours",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "at", Usage: "carry it out at `TIME`: 2026-01-31T03:00:00Z, or +2h from now"},
-			&cli.BoolFlag{Name: "cancel", Usage: "cancel the one that is planned"},
+			&cli.StringFlag{Name: "at", Usage: "schedule the switchover for `TIME`: 2026-01-31T03:00:00Z, or +2h from now"},
+			&cli.BoolFlag{Name: "cancel", Usage: "cancel the scheduled switchover"},
 			shortTimeoutFlag, jsonFlag, dryRunFlag,
 		},
 		Action: func(c *cli.Context) error {
@@ -48,10 +48,10 @@ func switchoverCommand() *cli.Command {
 func failoverCommand() *cli.Command {
 	return &cli.Command{
 		Name: "failover", Category: "operations", ArgsUsage: "[NODE]",
-		Usage:       "promote a replica where there is no primary and none comes by itself",
-		Description: "Shows what each node lacks and what its promotion would lose. While a primary serves, use switchover.",
+		Usage:       "promote a replica when there is no primary and no automatic failover",
+		Description: "Shows the data that each node's promotion would lose. If the primary is running, use switchover.",
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "allow-data-loss", Usage: "promote a node that may lack confirmed commits"},
+			&cli.BoolFlag{Name: "allow-data-loss", Usage: "promote a node even if acknowledged commits may be lost"},
 			shortTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
 		},
 		Action: func(c *cli.Context) error {
@@ -104,5 +104,5 @@ func parseAt(s string, now time.Time) (time.Time, error) {
 	} else if t, err := time.Parse(time.RFC3339, s); err == nil {
 		return t, nil
 	}
-	return time.Time{}, fmt.Errorf("--at %q is no time: write it as 2026-01-31T03:00:00Z (with its zone) or +2h", s)
+	return time.Time{}, fmt.Errorf("--at %q is not a time: write it as 2026-01-31T03:00:00Z (with its zone) or +2h", s)
 }

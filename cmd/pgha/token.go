@@ -16,24 +16,25 @@ import (
 
 func tokenCommand() *cli.Command {
 	return &cli.Command{
-		Name: "token", Category: "cluster", Usage: "make, list and revoke join tokens",
+		Name: "token", Category: "cluster", Usage: "create, list and revoke join tokens",
 		Subcommands: []*cli.Command{
 			{
-				Name: "create", Usage: "make a token for a new node; it is shown once",
+				Name: "create", Usage: "create a token for a new node; it is shown once",
 				Flags: []cli.Flag{
 					&cli.BoolFlag{Name: "witness", Usage: "for a witness instead of a data node"},
 					&cli.StringFlag{Name: "name", Usage: "only a node of this `NAME` may use it"},
-					&cli.DurationFlag{Name: "ttl", Usage: "how long it can be used, as 30m or 24h", Value: cluster.DefaultTokenTTL},
+					&cli.DurationFlag{Name: "ttl", Usage: "how long the token is valid, such as 30m or 24h",
+						Value: cluster.DefaultTokenTTL},
 					&cli.IntFlag{Name: "uses", Usage: "how many nodes may use it", Value: 1},
 					jsonFlag,
 				},
 				Action: createToken,
 			},
-			{Name: "generate", Usage: "print a secret that all hosts can be given before there is a cluster; it asks nobody",
+			{Name: "generate", Usage: "generate a shared join secret offline, before the cluster exists",
 				Flags: []cli.Flag{jsonFlag}, Action: generateSecret},
 			{Name: "list", Usage: "list the tokens, without their secrets", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Tokens, printTokens)},
-			{Name: "revoke", Usage: "make a token useless", ArgsUsage: "ID", Flags: []cli.Flag{jsonFlag}, Action: revokeToken},
+			{Name: "revoke", Usage: "revoke a token", ArgsUsage: "ID", Flags: []cli.Flag{jsonFlag}, Action: revokeToken},
 		},
 	}
 }
@@ -41,7 +42,7 @@ func tokenCommand() *cli.Command {
 func createToken(c *cli.Context) error {
 	// In the request, 0 would select the default.
 	if c.Duration("ttl") <= 0 || c.Int("uses") <= 0 {
-		return errors.New("--ttl and --uses must be more than nothing: leave them out for a day and one node")
+		return errors.New("--ttl and --uses must be positive: the defaults are one day and one node")
 	}
 	req := api.TokenRequest{Role: cluster.RoleData, Name: c.String("name"), TTL: c.Duration("ttl"), Uses: c.Int("uses")}
 	join := "pgha join "
@@ -55,14 +56,14 @@ func createToken(c *cli.Context) error {
 	if c.Bool("json") {
 		return outputJSON(c, a)
 	}
-	fmt.Fprintf(c.App.Writer, "%s%s\n\nIt can be used until %s. Its id is %s.\n",
+	fmt.Fprintf(c.App.Writer, "%s%s\n\nThe token can be used until %s. Its id is %s.\n",
 		join, a.Token, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
 	return nil
 }
 
 func printTokens(w io.Writer, tokens []cluster.TokenInfo) error {
 	if len(tokens) == 0 {
-		fmt.Fprintln(w, "There are no tokens. Make one: pgha token create [--witness]")
+		fmt.Fprintln(w, "There are no tokens. Create one: pgha token create [--witness]")
 		return nil
 	}
 	t := newTable(w)
@@ -70,7 +71,7 @@ func printTokens(w io.Writer, tokens []cluster.TokenInfo) error {
 	for _, token := range tokens {
 		allowed := cmp.Or(token.Name, "any")
 		if token.Shared {
-			allowed = "who has the secret"
+			allowed = "shared secret"
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", token.ID, token.Role, allowed, token.State, token.UsesLeft,
 			token.Expires.Local().Format(time.DateTime), token.CreatedBy, strings.Join(token.UsedBy, ","))

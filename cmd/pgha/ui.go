@@ -54,7 +54,7 @@ func confirmClusterName(plan, cluster string) error {
 	if !isTerminal(os.Stdin) {
 		return fmt.Errorf("there is no terminal to ask on: run it with --yes (%w)", errDeclined)
 	}
-	fmt.Fprintf(os.Stderr, "%sTo go on, type the cluster's name (%s): ", plan, cluster)
+	fmt.Fprintf(os.Stderr, "%sTo continue, type the cluster's name (%s): ", plan, cluster)
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read answer: %w", err)

@@ -26,19 +26,19 @@ const (
 func upCommand() *cli.Command {
 	return &cli.Command{
 		Name: "up", Category: "cluster",
-		Usage: "make the hosts of a file one cluster: the same command and file on each of them, at any time",
-		Description: "The file lists the nodes, and the settings that are not to have their default:\n\n" +
-			"   cluster: main\n   nodes:\n     - {name: n1, address: 10.0.0.11}\n     - {name: n2, address: 10.0.0.12}\n     - {name: w, address: 10.0.0.13, role: witness}\n" +
-			"   settings: {clients: [10.0.0.0/16]}\n\n" +
-			"Beside it lie the secrets join.secret (data nodes) and witness.secret (all), from pgha token generate.\n" +
-			"Exit status: 0 this host is a node as the file has it; 2 the file or a secret is wrong; 3 a host is of another\n" +
-			"cluster; 4 the others were not there in time, run it again; 1 anything else.",
+		Usage: "create or join a cluster unattended, with the same file on every host",
+		Description: "The file lists the nodes and any non-default settings:\n\n   cluster: main\n   nodes:\n" +
+			"     - {name: n1, address: 10.0.0.11}\n     - {name: n2, address: 10.0.0.12}\n" +
+			"     - {name: w, address: 10.0.0.13, role: witness}\n   settings: {clients: [10.0.0.0/16]}\n\n" +
+			"Its directory must contain join.secret (data nodes) and witness.secret (all), from pgha token generate.\n" +
+			"Exit status: 0 this host matches the file; 2 the file or a secret is invalid; 3 a host belongs to another\n" +
+			"cluster; 4 timed out waiting for the other hosts, run the command again; 1 any other error.",
 		UsageText: "pgha up --dry-run\n" +
 			"pgha up --yes --wait 30m   # on each host, in any order",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "the cluster's `FILE`", Value: "/etc/pgha/cluster.yml"},
 			&cli.DurationFlag{Name: "wait", Usage: "how long to wait for the other hosts", Value: 10 * time.Minute},
-			&cli.StringFlag{Name: "memory", Usage: "size PostgreSQL on this host to this much memory, as `4GB`; default: all of it"},
+			&cli.StringFlag{Name: "memory", Usage: "tune PostgreSQL on this host for this much RAM, such as `4GB`; default: all RAM"},
 			&cli.BoolFlag{Name: "no-service", Usage: "run in the foreground instead of as a systemd unit"},
 			dryRunFlag, yesFlag, jsonFlag,
 		},

@@ -27,11 +27,10 @@ const (
 func upgradeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "upgrade", Category: "operations",
-		Usage: "run another version of pgha on every node, without a restart of PostgreSQL",
-		Description: "Bring the new pgha to one data node and run it there: ./pgha upgrade. It goes to every\n" +
-			"node and takes over from the version that runs, a node at a time, the witness first and the\n" +
-			"primary last. PostgreSQL, Patroni and HAProxy go on; no client notices. A version that does not\n" +
-			"become healthy on a node gives way to the one before by itself, and the upgrade ends there.\n" +
+		Usage: "upgrade pgha on every node, without a restart of PostgreSQL",
+		Description: "Copy the new binary to one data node and run it there: ./pgha upgrade. Nodes are upgraded one at\n" +
+			"a time, the witness first and the primary last. PostgreSQL, Patroni and HAProxy keep running; clients are not\n" +
+			"affected. A node that does not become healthy rolls back automatically, and the upgrade stops.\n" +
 			"After an interruption, repeat the command.",
 		UsageText: "./pgha upgrade --dry-run   # the new program, not the installed one\n" +
 			"./pgha upgrade",
@@ -39,7 +38,7 @@ func upgradeCommand() *cli.Command {
 			&cli.StringFlag{Name: "binary", Usage: "the new pgha, a `FILE` on this host", DefaultText: "the one that runs this command"},
 			&cli.StringFlag{Name: "node", Usage: "only this `NODE`, whatever state the others are in"},
 			&cli.BoolFlag{Name: "allow-older", Usage: "install the new pgha even if it is older, or its version is unknown"},
-			&cli.BoolFlag{Name: "restart", Usage: "start the version that runs again, on this host alone"},
+			&cli.BoolFlag{Name: "restart", Usage: "restart the current version of the daemon, on this host only"},
 		}, operationFlags...),
 		Subcommands: []*cli.Command{upgradePostgresCommand()},
 		Action: func(c *cli.Context) error {
@@ -102,7 +101,7 @@ func confirmUpgrade(c *cli.Context, version string) ([]string, error) {
 		return toUpgrade, nil
 	}
 	return toUpgrade, confirm(canSkipPrompt(c),
-		fmt.Sprintf("%s\nThis runs pgha %s on %s. PostgreSQL, Patroni and HAProxy go on, and no client notices. Go on?",
+		fmt.Sprintf("%s\nThis installs pgha %s on %s. PostgreSQL, Patroni and HAProxy keep running; clients are not affected. Continue?",
 			api.VersionsText(s.Members), version, cmp.Or(onlyNode, "every node, one after the other")))
 }
 
@@ -141,7 +140,7 @@ func upgradeAll(c *cli.Context, p *progress, req api.UpgradeRequest) error {
 func checkUpgradeTrial(report api.Report, want api.UpgradeReport) (bool, error) {
 	u := report.Upgrade
 	if u != nil && u.Failed != "" && (u.ID == want.ID || want.ID == "" && u.Started.After(want.Started)) {
-		return false, fmt.Errorf("this host runs %s again, as %s has failed: %s", report.Version, u.Version, u.Failed)
+		return false, fmt.Errorf("this host rolled back to %s because %s has failed: %s", report.Version, u.Version, u.Failed)
 	}
 	if u == nil && report.Version != want.Version {
 		return false, fmt.Errorf("this host's pgha has started again as %s, without a trial of %s: look at pgha events, and repeat the command",
@@ -153,7 +152,7 @@ func checkUpgradeTrial(report api.Report, want api.UpgradeReport) (bool, error) 
 // restartDaemon makes the local daemon re-execute its binary.
 func restartDaemon(c *cli.Context) error {
 	if c.IsSet("binary") || c.IsSet("node") || c.IsSet("allow-older") {
-		return errors.New("--restart runs the version of this host again: it goes with no other choice")
+		return errors.New("--restart restarts this host's current version and cannot be used with --binary, --node or --allow-older")
 	}
 	p, before := newProgress(), time.Now()
 	if _, err := perform(c, p, api.OpRestartDaemon, struct{}{}); err != nil {
@@ -167,7 +166,7 @@ func restartDaemon(c *cli.Context) error {
 
 // waitForDaemonRestart waits until the local daemon has started after the given time and isReady accepts its report.
 func waitForDaemonRestart(ctx context.Context, p *progress, after time.Time, isReady func(api.Report) (bool, error)) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, daemonRestartTimeout, fmt.Errorf("not within %s", daemonRestartTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, daemonRestartTimeout, fmt.Errorf("timed out after %s", daemonRestartTimeout))
 	defer cancel()
 	local := localClient()
 	var lastErr error
@@ -179,17 +178,18 @@ func waitForDaemonRestart(ctx context.Context, p *progress, after time.Time, isR
 		case err != nil:
 			lastErr = err
 		case !r.Started.After(after):
-			lastErr = errors.New("the one before has not ended")
+			lastErr = errors.New("the old process has not exited")
 		default:
 			ok, err := isReady(r)
 			if ok || err != nil {
 				return err
 			}
-			lastErr = fmt.Errorf("it is not healthy yet %s", r.Waiting)
+			lastErr = fmt.Errorf("not healthy yet %s", r.Waiting)
 		}
 		p.printf("waiting for this host's daemon to start again")
 		if !sleep(ctx, 200*time.Millisecond) {
-			return fmt.Errorf("%w: this host's daemon: %w. It goes on by itself: see pgha status, and repeat the command", context.Cause(ctx), lastErr)
+			return fmt.Errorf("%w: this host's daemon: %w. The restart continues in the background: see pgha status, "+
+				"and repeat the command", context.Cause(ctx), lastErr)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 // resume the operation.
 func upgradeMajor(c *cli.Context) error {
 	if c.Bool("no-download") {
-		return errors.New("--no-download is for minor versions: it does not go with --to, --back and --finish")
+		return errors.New("--no-download is for minor versions and cannot be used with --to, --back or --finish")
 	}
 	req := api.MajorRequest{To: c.Int("to"), Check: c.Bool("check"), Back: c.Bool("back"),
 		Discard: c.Bool("discard"), Finish: c.Bool("finish")}

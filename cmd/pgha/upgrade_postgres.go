@@ -16,20 +16,20 @@ import (
 func upgradePostgresCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "postgres",
-		Usage: "bring PostgreSQL, Patroni and HAProxy to their newest versions",
-		Description: "Without --to, to their newest minor versions, node by node. Shows which versions run, are installed, and apt has; upgrades the packages of one node after\n" +
-			"the other, and restarts what they have replaced: replicas first, and after a switchover\n" +
+		Usage: "upgrade PostgreSQL, Patroni and HAProxy",
+		Description: "Without --to, installs the latest minor versions. Shows the running, installed and available versions,\n" +
+			"then upgrades and restarts one node at a time: replicas first, and after a switchover\n" +
 			"the former primary. After an interruption, repeat the command.",
 		UsageText: "pgha upgrade postgres\n" +
 			"pgha upgrade postgres --to 17 --check\n" +
 			"pgha upgrade postgres --to 17",
 		Flags: append([]cli.Flag{
 			&cli.IntFlag{Name: "to", Usage: "upgrade to this major `VERSION`, while clients wait for some seconds"},
-			&cli.BoolFlag{Name: "check", Usage: "with --to: install it beside, try all of it, and interrupt nobody"},
-			&cli.BoolFlag{Name: "back", Usage: "go back to the major version before; what was written since is taken back"},
-			&cli.BoolFlag{Name: "discard", Usage: "with --back: delete what was written since, where there is no room to keep it"},
-			&cli.BoolFlag{Name: "finish", Usage: "remove the data and the packages of the major version before"},
-			&cli.BoolFlag{Name: "no-download", Usage: "leave the packages as they are on disk, and restart what is not the same"},
+			&cli.BoolFlag{Name: "check", Usage: "with --to: install the new version and test the upgrade, without downtime"},
+			&cli.BoolFlag{Name: "back", Usage: "roll back to the previous major version, discarding every write since the upgrade"},
+			&cli.BoolFlag{Name: "discard", Usage: "with --back: delete the upgraded data, if there is no space to keep it"},
+			&cli.BoolFlag{Name: "finish", Usage: "delete the previous major version's data and packages"},
+			&cli.BoolFlag{Name: "no-download", Usage: "install no packages; only restart processes that differ from the installed version"},
 		}, operationFlags...),
 		Action: func(c *cli.Context) error {
 			if err := host.CheckRoot(); err != nil {

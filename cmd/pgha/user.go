@@ -18,26 +18,26 @@ import (
 
 func userCommand() *cli.Command {
 	return &cli.Command{
-		Name: "user", Category: "settings", Usage: "make, list and drop users for applications",
+		Name: "user", Category: "settings", Usage: "create, list and drop database users",
 		Subcommands: []*cli.Command{
 			{
-				Name: "create", ArgsUsage: "NAME", Usage: "make a user, and show how to connect as it, once",
+				Name: "create", ArgsUsage: "NAME", Usage: "create a user and show its password once",
 				UsageText: "pgha user create app\n" +
 					"pgha user create --db shop --read-only reports   # reads database shop, and no more",
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "db", Usage: "let the user work in the database `NAME`"},
-					&cli.BoolFlag{Name: "read-only", Usage: "let the user read there, and no more"},
+					&cli.StringFlag{Name: "db", Usage: "grant access to the database `NAME`"},
+					&cli.BoolFlag{Name: "read-only", Usage: "grant read-only access"},
 					passwordFileFlag, ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
 				Action: createUser,
 			},
 			{
-				Name: "passwd", ArgsUsage: "NAME", Usage: "give a user another password, and show it once",
+				Name: "passwd", ArgsUsage: "NAME", Usage: "change a user's password and show it once",
 				Flags:  []cli.Flag{passwordFileFlag, timeoutFlag, jsonFlag, dryRunFlag},
 				Action: changePassword,
 			},
 			{
-				Name: "drop", ArgsUsage: "NAME", Usage: "drop a user that owns nothing, with its privileges, and end its sessions",
+				Name: "drop", ArgsUsage: "NAME", Usage: "drop a user that owns nothing, with its privileges, and terminate its sessions",
 				Flags:  []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag},
 				Action: dropUser,
 			},
