@@ -44,7 +44,7 @@ func completionCommand() *cli.Command {
 			case "fish":
 				script, err := c.App.ToFishCompletion()
 				if err != nil {
-					return fmt.Errorf("make completion script: %w", err)
+					return fmt.Errorf("create completion script: %w", err)
 				}
 				fmt.Fprint(c.App.Writer, script)
 			default:

@@ -83,7 +83,7 @@ func fetchConnStrings(ctx context.Context, user, database string, readOnly bool)
 
 func (c connStrings) print(w io.Writer) error {
 	_, err := fmt.Fprintf(w, `
-Clients connect over TLS and check whom they speak to. They need the cluster's CA in a file
+Clients connect over TLS and verify the server. They need the cluster's CA in a file
 (pgha cert ca > %s), and the password in PGPASSWORD or ~/.pgpass.
 
 psql, psycopg and others with libpq:
@@ -98,7 +98,7 @@ JDBC:
 
     %s
 
-node-postgres, which takes one address: that of a load balancer, or of a node:
+node-postgres, which accepts only one address (use a load balancer for failover):
 
     %s
 `, clientCAFile, c.Libpq, c.URL, c.JDBC, c.NodePostgres)

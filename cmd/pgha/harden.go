@@ -252,7 +252,7 @@ func runHardenRevert(c *cli.Context) error {
 	if len(ids) == 0 {
 		ids = applied
 	}
-	question := fmt.Sprintf("This restores what was there before these rules were applied:\n  %s\nGo on?", strings.Join(ids, "\n  "))
+	question := fmt.Sprintf("This restores what was there before these rules were applied:\n  %s\nContinue?", strings.Join(ids, "\n  "))
 	if err := confirm(c.Bool("yes"), question); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ func initCommand() *cli.Command {
 		Name: "init", Category: "cluster",
 		Usage: "create a new cluster with this host as the first node",
 		UsageText: "pgha init --clients 10.0.0.0/16   # applications connect from this network\n" +
-			"pgha init --adopt /var/lib/postgresql/15/main   # with the data of the PostgreSQL that is here",
+			"pgha init --adopt /var/lib/postgresql/15/main   # keep an existing database",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "cluster", Value: "main", Usage: "`NAME` of the cluster"},
 			&cli.StringSliceFlag{Name: "clients", Usage: "`NETWORK` that applications connect from, " +
@@ -85,7 +85,7 @@ func printInit(c *cli.Context, r setup.Result) error {
 		return outputJSON(c, r)
 	}
 	fmt.Fprintf(c.App.Writer, `
-Cluster %q runs: node %s accepts writes on %s, over TLS only.
+Cluster %q is running: node %s accepts writes on %s, over TLS only.
 
 On the second VM:        %s
 

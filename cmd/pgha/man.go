@@ -15,7 +15,7 @@ func manual() []*cli.Command {
 		Action: func(c *cli.Context) error {
 			page, err := c.App.ToManWithSection(8)
 			if err != nil {
-				return fmt.Errorf("make the man page: %w", err)
+				return fmt.Errorf("create the man page: %w", err)
 			}
 			fmt.Fprint(c.App.Writer, page)
 			return nil

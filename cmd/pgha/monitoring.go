@@ -67,7 +67,7 @@ func exportMonitoring(c *cli.Context) error {
 	}
 	dir := c.Args().First()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make the directory: %w", err)
+		return fmt.Errorf("create the directory: %w", err)
 	}
 	for _, f := range files {
 		mode := os.FileMode(0o644)
@@ -128,7 +128,7 @@ func printMonitoringSetup(w io.Writer, dir, installDir string, s metrics.ScrapeC
    Prometheus before 2.43 (Debian 12) does not know the second line: append the entry
    of scrape-%[2]s.yml to scrape_configs instead.
 3. systemctl reload prometheus
-   The nodes let clients' networks in (pgha config get clients). If Prometheus is in none:
+   The firewall allows the client networks (pgha config get clients). If Prometheus is in none:
      pgha firewall allow "tcp/%[3]s from ADDRESS # Prometheus"
 4. In Grafana: Dashboards, New, Import, dashboard.json.
 `, installDir, s.Cluster, s.Targets[0].Address[strings.LastIndexByte(s.Targets[0].Address, ':')+1:])

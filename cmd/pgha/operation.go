@@ -78,7 +78,7 @@ func confirmPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error 
 	if err != nil {
 		return err
 	}
-	return confirm(false, p.String()+"Go on?")
+	return confirm(false, p.String()+"Continue?")
 }
 
 // errDryRunUnsupported means that the daemon is too old to return a plan.

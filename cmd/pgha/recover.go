@@ -91,7 +91,7 @@ func runRecovery(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult
 	if plan.Refusal != "" {
 		return errors.New(plan.Refusal)
 	}
-	if err := confirm(canSkipPrompt(c), plan.Plan().String()+"Go on?"); err != nil {
+	if err := confirm(canSkipPrompt(c), plan.Plan().String()+"Continue?"); err != nil {
 		return err
 	}
 	return performAndShowStatus(c, op, req)

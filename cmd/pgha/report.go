@@ -54,7 +54,7 @@ func writeReport(c *cli.Context) (err error) {
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return fmt.Errorf("make the report's file: %w", err)
+		return fmt.Errorf("create the report's file: %w", err)
 	}
 	p := newProgress()
 	index, err := bundle.Write(c.Context, bundle.Request{

@@ -33,11 +33,11 @@ func restoreCommand() *cli.Command {
 			"With --table one table is restored. If it still exists, the old rows go into a separate schema.\n" +
 			"With neither flag the whole cluster is restored, discarding later writes. pgha restore undo reverts that.\n" +
 			"Times need a zone, such as 14:02+01 or \"2026-12-21 14:02:59 UTC\"; or use \"10 min ago\", latest, or point:NAME.",
-		UsageText: "pgha restore --to \"10 min ago\" --beside   # look, and change nothing\n" +
+		UsageText: "pgha restore --to \"10 min ago\" --beside   # a read-only copy\n" +
 			"pgha psql --beside\n" +
 			"pgha restore find   # when was a table dropped?\n" +
 			"pgha restore --to \"10 min ago\" --table orders   # restore one table\n" +
-			"pgha restore --to \"10 min ago\"   # put the whole cluster back",
+			"pgha restore --to \"10 min ago\"   # restore the whole cluster",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "the `TIME` to restore to"},
 			&cli.BoolFlag{Name: "beside", Usage: "restore into a temporary read-only instance"},

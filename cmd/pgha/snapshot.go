@@ -97,7 +97,7 @@ func runSnapshotList(c *cli.Context) error {
 		return outputJSON(c, all)
 	}
 	t := newTable(c.App.Writer)
-	fmt.Fprintln(t, "TIME\tCLUSTER\tREVISION\tGENERATION\tNODE\tSIZE\tWHY\tFILE")
+	fmt.Fprintln(t, "TIME\tCLUSTER\tREVISION\tGENERATION\tNODE\tSIZE\tREASON\tFILE")
 	for _, s := range all {
 		if s.Damaged != "" {
 			fmt.Fprintf(t, "%s\t-\t-\t-\t-\t%s\tDAMAGED\t%s\n",

@@ -56,7 +56,7 @@ func newStagingPath(name string) (path string, cleanup func(), err error) {
 	}
 	dir, err := os.MkdirTemp(lib, "exchange-")
 	if err != nil {
-		return "", nil, fmt.Errorf("make directory for the daemon: %w", err)
+		return "", nil, fmt.Errorf("create directory for the daemon: %w", err)
 	}
 	return filepath.Join(dir, name), func() { _ = os.RemoveAll(dir) }, nil
 }

@@ -67,7 +67,7 @@ func printTokens(w io.Writer, tokens []cluster.TokenInfo) error {
 		return nil
 	}
 	t := newTable(w)
-	fmt.Fprintln(t, "ID\tROLE\tFOR\tSTATE\tUSES LEFT\tEXPIRES\tMADE ON\tUSED BY")
+	fmt.Fprintln(t, "ID\tROLE\tFOR\tSTATE\tUSES LEFT\tEXPIRES\tCREATED ON\tUSED BY")
 	for _, token := range tokens {
 		allowed := cmp.Or(token.Name, "any")
 		if token.Shared {

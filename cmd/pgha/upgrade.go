@@ -32,7 +32,7 @@ func upgradeCommand() *cli.Command {
 			"a time, the witness first and the primary last. PostgreSQL, Patroni and HAProxy keep running; clients are not\n" +
 			"affected. A node that does not become healthy rolls back automatically, and the upgrade stops.\n" +
 			"After an interruption, repeat the command.",
-		UsageText: "./pgha upgrade --dry-run   # the new program, not the installed one\n" +
+		UsageText: "./pgha upgrade --dry-run   # the new binary, not the installed one\n" +
 			"./pgha upgrade",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "binary", Usage: "the new pgha, a `FILE` on this host", DefaultText: "the one that runs this command"},
@@ -58,7 +58,7 @@ func runUpgrade(c *cli.Context) error {
 	if file == "" {
 		var err error
 		if file, err = os.Executable(); err != nil {
-			return fmt.Errorf("find this program's path: %w", err)
+			return fmt.Errorf("find own binary: %w", err)
 		}
 	}
 	file, err := filepath.Abs(file)

@@ -53,7 +53,7 @@ func upgradePostgresCommand() *cli.Command {
 
 func printPackages(w io.Writer, packages api.PackagesResult) error {
 	t := newTable(w)
-	fmt.Fprintln(t, "NODE\tPACKAGE\tRUNS\tINSTALLED\tAVAILABLE\t")
+	fmt.Fprintln(t, "NODE\tPACKAGE\tRUNNING\tINSTALLED\tAVAILABLE\t")
 	for _, n := range packages.Nodes {
 		for _, p := range n.Packages {
 			pending := ""

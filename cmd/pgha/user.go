@@ -23,7 +23,7 @@ func userCommand() *cli.Command {
 			{
 				Name: "create", ArgsUsage: "NAME", Usage: "create a user and show its password once",
 				UsageText: "pgha user create app\n" +
-					"pgha user create --db shop --read-only reports   # reads database shop, and no more",
+					"pgha user create --db shop --read-only reports   # read-only access to shop",
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "db", Usage: "grant access to the database `NAME`"},
 					&cli.BoolFlag{Name: "read-only", Usage: "grant read-only access"},
@@ -177,7 +177,7 @@ func dropUser(c *cli.Context) error {
 
 func printUsers(w io.Writer, list []sqladmin.User) error {
 	t := newTable(w)
-	fmt.Fprintln(t, "USER\tDATABASES\tSESSIONS\tLOGS IN BY\t")
+	fmt.Fprintln(t, "USER\tDATABASES\tSESSIONS\tAUTHENTICATION\t")
 	for _, u := range list {
 		var notes []string
 		for _, n := range []struct {

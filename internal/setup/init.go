@@ -71,7 +71,8 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		}
 	}
 	if nets := settings.ClientNets; len(nets) == 1 && nets[0].IsSingleIP() && len(o.Clients) == 0 {
-		s.Progress("note: this host's address is a network of its own (%s), and no other client is let in: pgha config set clients+=NETWORK", nets[0])
+		s.Progress("note: this host's network has a single address (%s), and no other client can connect: "+
+			"pgha config set clients+=NETWORK", nets[0])
 	}
 	adoption, err := s.inspectIfStopped(ctx, settings.ClientNets, adopt)
 	if err != nil {
@@ -95,7 +96,7 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 	if err != nil {
 		return errors.Join(err, s.restoreServices(ctx))
 	}
-	s.Progress("making the certificate authority, certificates and secrets of cluster %q", cfg.Cluster)
+	s.Progress("creating the CA, certificates and secrets of cluster %q", cfg.Cluster)
 	record := recordBootstrap(s.Paths, secrets, o.wantsBackups(s.Foreground != nil))
 	if _, err := s.sys.prepareInit(ctx, s.Paths, cfg, settings, sans, adoption, record); err != nil {
 		return errors.Join(err, install.RemovePrepared(s.Paths), s.restoreServices(ctx))
@@ -167,7 +168,7 @@ func (s *Setup) inspectIfStopped(ctx context.Context, clients []netip.Prefix, di
 	pg, err := s.sys.choosePostgres(info.Major)
 	switch {
 	case info.Running:
-		s.Progress("PostgreSQL runs on %s: what will not be as before is told once it is stopped", dir)
+		s.Progress("PostgreSQL is running on %s: changes in behavior are listed once it is stopped", dir)
 	case err == nil:
 		return s.inspectAdopted(ctx, pg.BinDir, clients, dir)
 	}
@@ -179,7 +180,7 @@ func (s *Setup) inspectAdopted(ctx context.Context, binDir string, clients []net
 	if dir == "" {
 		return nil, nil
 	}
-	s.Progress("looking at the database of %s", dir)
+	s.Progress("inspecting the database in %s", dir)
 	a, err := install.PlanAdoption(ctx, binDir, dir)
 	if err != nil {
 		return nil, err

@@ -66,7 +66,7 @@ func (s *Setup) JoinWithSecret(ctx context.Context, o JoinOptions, secretFile st
 		return err
 	}
 	o.started = time.Now()
-	s.Progress("asking %s", strings.Join(addrs, ", "))
+	s.Progress("contacting %s", strings.Join(addrs, ", "))
 	tok, err := secret.FindToken(ctx, o.Role, addrs, s.retryOptions(o))
 	if err != nil {
 		return err
@@ -81,10 +81,11 @@ func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Toke
 		return err
 	}
 	if now := time.Now(); now.After(tok.Expires) {
-		return fmt.Errorf("this token expired at %s: make a new one with pgha token create", tok.Expires.Local().Format(time.DateTime))
+		return fmt.Errorf("this token expired at %s: create a new one with pgha token create", tok.Expires.Local().Format(time.DateTime))
 	}
 	if interrupted != nil && interrupted.ClusterID != tok.ClusterID {
-		return fmt.Errorf("an unfinished join of this host is to cluster %s, this token is of cluster %s: clean up with pgha reset first",
+		return fmt.Errorf("an unfinished join of this host is to cluster %s, but this token is for cluster %s: "+
+			"clean up with pgha reset first",
 			interrupted.ClusterID, tok.ClusterID)
 	}
 	if o.Address == "" {
@@ -97,7 +98,7 @@ func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Toke
 	if err := s.sys.checkNoUserData(ctx, o.Role, ""); err != nil { // before waiting for the cluster
 		return err
 	}
-	s.Progress("asking %s", strings.Join(tok.Addrs, ", "))
+	s.Progress("contacting %s", strings.Join(tok.Addrs, ", "))
 	sans, err := o.certificateNames()
 	if err != nil {
 		return err
@@ -125,7 +126,7 @@ func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Toke
 	if _, err := j.Finish(resp); err != nil {
 		return fmt.Errorf("%w\nNothing is lost: run the same command again", err)
 	}
-	s.Progress("the cluster has taken this node in")
+	s.Progress("the cluster has accepted this node")
 	return s.startNode(ctx, func(ctx context.Context) (api.Status, error) { return s.waitJoined(ctx, o.Role) }, report)
 }
 
@@ -159,12 +160,12 @@ func serverAddrs(servers []string) ([]string, error) {
 			host, p = strings.Trim(s, "[]"), port
 		}
 		if n, err := strconv.ParseUint(p, 10, 16); host == "" || strings.ContainsAny(host, "/ @") || err != nil || n == 0 {
-			return nil, fmt.Errorf("--server %q is no address: write 10.0.0.11, or with another port 10.0.0.11:%s", s, port)
+			return nil, fmt.Errorf("--server %q is not an address: write 10.0.0.11, or with another port 10.0.0.11:%s", s, port)
 		}
 		out = append(out, net.JoinHostPort(host, p))
 	}
 	if len(out) == 0 {
-		return nil, errors.New("--secret-file needs the data nodes to ask: --server 10.0.0.11,10.0.0.12")
+		return nil, errors.New("--secret-file needs the data nodes' addresses: --server 10.0.0.11,10.0.0.12")
 	}
 	return out, nil
 }

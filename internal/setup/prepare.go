@@ -35,7 +35,7 @@ func (s *Setup) prepareHost(ctx context.Context, cfg *config.File, src dataSourc
 	if s.DryRun {
 		return dryRun("Make this host a node", plan)
 	}
-	if err := s.Confirm(plan + "Go on?"); err != nil {
+	if err := s.Confirm(plan + "Continue?"); err != nil {
 		if len(missing) > 0 {
 			err = fmt.Errorf("%s must be installed: %w", PackageNames(missing), err)
 		}
@@ -69,13 +69,14 @@ func describeInstall(ctx context.Context, cfg *config.File, missing []host.Packa
 	var b strings.Builder
 	fmt.Fprintf(&b, "This makes %s the %s node %q (address %s).\n", hostname(), cfg.Role, cfg.Name, cfg.Address)
 	if len(missing) > 0 {
-		fmt.Fprintf(&b, "It installs %s with the distribution's package manager.\n", PackageNames(missing))
+		fmt.Fprintf(&b, "Setup installs %s with the distribution's package manager.\n", PackageNames(missing))
 		if former := host.MissingReleaseSource(ctx, major); former != "" && cfg.Role == cluster.RoleData {
-			fmt.Fprintf(&b, "The cluster runs PostgreSQL %d, which is of %s: it adds that to apt's sources, for what no other source has.\n", major, former)
+			fmt.Fprintf(&b, "The cluster runs PostgreSQL %d from %s: setup adds that release to apt's sources, "+
+				"only for packages that no other source has.\n", major, former)
 		}
 	}
 	if cfg.Role == cluster.RoleData {
-		b.WriteString("It stops and disables the distribution's own postgresql, patroni, haproxy and etcd services.\n")
+		b.WriteString("Setup stops and disables the distribution's own postgresql, patroni, haproxy and etcd services.\n")
 	}
 	return b.String()
 }
@@ -94,11 +95,11 @@ func PackageNames(pkgs []host.Package) string {
 func (s *Setup) installBinary() (string, error) {
 	bin, err := os.Executable()
 	if err != nil {
-		return "", fmt.Errorf("find this program's path: %w", err)
+		return "", fmt.Errorf("find own binary: %w", err)
 	}
 	to, copied, err := s.sys.installBinary(bin)
 	if copied {
-		s.Progress("this program is in %s for a while only: copied to %s", bin, to)
+		s.Progress("%s is not a permanent location for the binary: copied to %s", bin, to)
 	}
 	return to, err
 }
@@ -114,7 +115,7 @@ func (s *Setup) disableServices(ctx context.Context, role cluster.NodeRole) erro
 	}
 	// On a fresh host, the record's directory does not exist yet.
 	if err := os.MkdirAll(s.Paths.Lib, 0o711); err != nil {
-		return fmt.Errorf("make state directory: %w", err)
+		return fmt.Errorf("create state directory: %w", err)
 	}
 	changes, err := s.sys.disableUnits(ctx, s.Paths.Units(), patterns...)
 	if err != nil {

@@ -32,9 +32,9 @@ type ResetResult struct {
 }
 
 // PostgresOffNotice explains why a reset does not restart the PostgreSQL service whose data was adopted.
-const PostgresOffNotice = "The distribution's PostgreSQL, whose data that was, stays off: " +
-	"the cluster goes on elsewhere, and clients must not find the old data.\n" +
-	"To start it on purpose: systemctl unmask postgresql.service postgresql@.service && systemctl enable --now postgresql.service\n"
+const PostgresOffNotice = "The distribution's PostgreSQL service stays off: the cluster keeps running elsewhere, " +
+	"and clients must not reach the stale data.\n" +
+	"To start the service anyway: systemctl unmask postgresql.service postgresql@.service && systemctl enable --now postgresql.service\n"
 
 // Reset removes the node from this host in any state, and moves its data aside. A member leaves its cluster first.
 func (s *Setup) Reset(ctx context.Context, o ResetOptions) (r ResetResult, err error) {
@@ -44,9 +44,9 @@ func (s *Setup) Reset(ctx context.Context, o ResetOptions) (r ResetResult, err e
 	}
 	aside := s.Paths.Aside(time.Now())
 	if s.DryRun {
-		return r, dryRun("Make this host no node any more", describeReset(s.Paths, state, aside))
+		return r, dryRun("Remove the node from this host", describeReset(s.Paths, state, aside))
 	}
-	if err := s.Confirm(describeReset(s.Paths, state, aside) + "Go on?"); err != nil {
+	if err := s.Confirm(describeReset(s.Paths, state, aside) + "Continue?"); err != nil {
 		return r, err
 	}
 	switch {
@@ -57,10 +57,11 @@ func (s *Setup) Reset(ctx context.Context, o ResetOptions) (r ResetResult, err e
 		s.Progress("leaving the cluster")
 		err := o.RemoveMember()
 		if err != nil && !o.Force {
-			return r, fmt.Errorf("%w\nWith --force this host is reset all the same; the others then go on counting it as a member that is down", err)
+			return r, fmt.Errorf("%w\n"+
+				"With --force this host is reset anyway; the other nodes then still count it as a member that is down", err)
 		}
 		if err != nil {
-			s.Progress("the cluster was not told: %v", err)
+			s.Progress("the cluster was not notified: %v", err)
 		}
 	}
 	return s.resetHost(ctx, state, aside)
@@ -74,12 +75,12 @@ func (s *Setup) Leave(ctx context.Context, o ResetOptions) (r ResetResult, err e
 	}
 	switch {
 	case state.Phase != config.PhaseReady:
-		return r, errors.New("this host has not finished becoming a node: pgha reset cleans up")
+		return r, errors.New("this host has not finished its setup: clean up with pgha reset")
 	case state.Removed != nil:
 		return r, fmt.Errorf("%s: %s", state.Removed.Text(state.ClusterName), config.RemovalRemedy)
 	}
 	aside := s.Paths.Aside(time.Now())
-	if err := s.Confirm(describeReset(s.Paths, state, aside) + "Go on?"); err != nil {
+	if err := s.Confirm(describeReset(s.Paths, state, aside) + "Continue?"); err != nil {
 		return r, err
 	}
 	if err := o.RemoveMember(); err != nil || s.DryRun {
@@ -98,7 +99,7 @@ func (s *Setup) loadNode(command string, force bool) (config.State, error) {
 		return state, fmt.Errorf("this host is not a node: there is nothing to %s", command)
 	}
 	if err != nil && !force {
-		return state, fmt.Errorf("%w (pgha reset --force goes on without it)", err)
+		return state, fmt.Errorf("%w (pgha reset --force ignores this error)", err)
 	}
 	return state, nil
 }
@@ -106,7 +107,7 @@ func (s *Setup) loadNode(command string, force bool) (config.State, error) {
 // describeReset lists the changes that resetHost makes.
 func describeReset(paths config.Paths, state config.State, aside string) string {
 	text := fmt.Sprintf("This takes the %s node %q out of cluster %q (%s): it stops PostgreSQL, HAProxy and etcd here,\n"+
-		"moves what is in %s to %s, and puts the firewall and the distribution's services back.\n",
+		"moves the contents of %s to %s, and restores the firewall and the distribution's services.\n",
 		state.Role, state.Node, state.ClusterName, state.ClusterID, paths.Lib, aside)
 	if state.Adopted != "" && !state.Restored { // a restored directory is below paths.Lib
 		text += fmt.Sprintf("The adopted data directory %s stays where it is.\n", state.Adopted)
@@ -115,7 +116,7 @@ func describeReset(paths config.Paths, state config.State, aside string) string 
 		}
 	}
 	if _, err := os.Stat(paths.BackupConf()); err == nil {
-		text += fmt.Sprintf("The cluster's backups stay in their store. Only who has %s can read them.\n",
+		text += fmt.Sprintf("The cluster's backups stay in their repository. Reading them requires %s.\n",
 			filepath.Join(aside, filepath.Base(paths.Backup()), filepath.Base(paths.BackupConf())))
 	}
 	return text
@@ -157,7 +158,7 @@ func resetSteps(paths config.Paths, aside string, keepPostgresOff bool) []instal
 		}}}, steps...)
 		// The services need the ports that the earlier steps free, and the record that the last step moves aside.
 		steps = slices.Insert(steps, len(steps)-1, install.Step{
-			Name: "put the distribution's services back", Run: func(ctx context.Context) error {
+			Name: "restore the distribution's services", Run: func(ctx context.Context) error {
 				var except []string
 				if keepPostgresOff {
 					except = systemd.PostgresUnits()

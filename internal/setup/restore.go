@@ -98,14 +98,14 @@ func (r *restoreRun) restoreNode(ctx context.Context, cfg config.File, resume bo
 		return errors.Join(err, r.restoreServices(ctx))
 	}
 	if resume {
-		r.Progress("an earlier attempt was interrupted: going on with what it has copied")
+		r.Progress("resuming an interrupted restore")
 		if err := install.RemovePrepared(r.Paths); err != nil {
 			return errors.Join(err, r.restoreServices(ctx))
 		}
 	}
 	err := r.restoreData(ctx, cfg)
 	if errors.As(err, new(restore.ResumableError)) {
-		return fmt.Errorf("%w\nWhat was copied stays here: fix that and repeat the command, which copies only what differs. To give up: pgha reset", err)
+		return fmt.Errorf("%w\nThe copied files are kept: fix the error and repeat the command to resume. To cancel: pgha reset", err)
 	}
 	if err != nil {
 		return errors.Join(err, r.restorer.Clear(context.WithoutCancel(ctx)), install.RemovePrepared(r.Paths), r.restoreServices(ctx))
@@ -139,9 +139,9 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 		return err
 	}
 	if newest.IsZero() {
-		r.Progress("the database is there")
+		r.Progress("the database is restored")
 	} else {
-		r.Progress("the database is there; its last commit is of %s", newest.UTC().Format(utcLayout))
+		r.Progress("the database is restored; its last commit was at %s", newest.UTC().Format(utcLayout))
 	}
 	if !r.Clone { // check again: the restore may have taken hours
 		if err := r.restorer.WaitArchiveIdle(ctx, r.target, r.Progress); err != nil {

@@ -38,7 +38,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	}
 	uid, gid, groups, err := host.LookupUser(patroni.OSUser)
 	if err != nil {
-		return fmt.Errorf("look up the user %s, which the package pgbackrest makes: %w", patroni.OSUser, err)
+		return fmt.Errorf("look up the user %s, which the package pgbackrest creates: %w", patroni.OSUser, err)
 	}
 	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
 	r.dir = filepath.Join(r.Paths.Run, "restore")
@@ -47,7 +47,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 			return err
 		}
 	}
-	r.Progress("looking at %s", r.Key.Store)
+	r.Progress("reading the backup repository %s", r.Key.Store)
 	engine, repo, err := r.Key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), user)
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	}
 	var refusal *pgbackrest.Error
 	if errors.As(err, &refusal) && refusal.IsKeyRejected() {
-		return fmt.Errorf("%w. Give one that it takes, with --key-file FILE", err)
+		return fmt.Errorf("%w. Give a valid access key with --key-file FILE", err)
 	}
 	if err != nil {
 		return err
@@ -87,8 +87,8 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		r.Progress("%s", line)
 	}
 	if !r.Clone && (bundle.Legacy || r.StoreMoved) {
-		r.Progress("warning: lost hosts that run an older pgha, or use another copy of the store, cannot detect this restore " +
-			"and would accept writes: destroy them, or run pgha reset there")
+		r.Progress("warning: lost hosts that run an older pgha, or use another copy of the repository, " +
+			"cannot detect this restore and would accept writes: destroy them, or run pgha reset there")
 	}
 	note, err := r.allowSSHClient(cfg, host.SSHConnection())
 	if err != nil {
@@ -106,14 +106,14 @@ func (s *Setup) ensurePgBackRest(ctx context.Context) error {
 		return err
 	}
 	if s.DryRun {
-		return errors.New("without pgBackRest nobody can look into the store: install the package pgbackrest, and repeat")
+		return errors.New("reading the backup repository requires pgBackRest: install the package pgbackrest, and repeat the command")
 	}
-	if err := s.Confirm("To look into the store pgBackRest has to be installed here. Go on?"); err != nil {
+	if err := s.Confirm("Reading the backup repository requires pgBackRest. Install it?"); err != nil {
 		return err
 	}
 	s.Progress("installing pgbackrest")
 	if err := os.MkdirAll(s.Paths.Lib, 0o711); err != nil { // for the record of the package's disabled service
-		return fmt.Errorf("make state directory: %w", err)
+		return fmt.Errorf("create state directory: %w", err)
 	}
 	return programs.EnsurePgBackRest(ctx, s.Paths, os.Stderr)
 }
@@ -125,26 +125,27 @@ func (r *restoreRun) describeBackup(ctx context.Context) []string {
 	for _, m := range r.saved.Members {
 		nodes = append(nodes, fmt.Sprintf("%s (%s)", m.Name, m.Addr))
 	}
-	size := fmt.Sprintf("its database has %s, of PostgreSQL %d", config.FormatBytes(uint64(r.target.Size)), r.target.Major)
+	size := fmt.Sprintf("database size %s, PostgreSQL %d", config.FormatBytes(uint64(r.target.Size)), r.target.Major)
 	if check := restore.SavedCheck(ctx, r.saved.Keys); check != nil && check.Duration > 0 && check.Size > 0 {
-		size += fmt.Sprintf("; to restore %s took %s in the last restore check",
+		size += fmt.Sprintf("; restoring %s took %s in the last restore check",
 			config.FormatBytes(uint64(check.Size)), check.Duration.Round(time.Second))
 	}
-	target := "it comes back as it was at " + r.target.To
+	target := "the cluster is restored as of " + r.target.To
 	if r.target.To == "latest" {
-		target = "it comes back with all that has reached the store, the last at " + at(r.target.LastArchived())
+		target = "the cluster is restored with all archived WAL, last archived at " + at(r.target.LastArchived())
 	}
 	found := fmt.Sprintf("found cluster %q (%s) of %s", r.saved.Identity.Name, r.saved.Identity.ID, strings.Join(nodes, ", "))
 	if r.Clone {
 		return []string{
-			found, size, strings.Replace(target, "it comes back", fmt.Sprintf("%q becomes a copy of it", r.CloneName), 1),
-			"the copy has a CA and backups of its own, and the users and passwords of the other; its subscriptions and scheduled jobs are off",
+			found, size, strings.Replace(target, "the cluster", fmt.Sprintf("the copy %q", r.CloneName), 1),
+			"the copy has its own CA and backups, and the original's users and passwords; its subscriptions and scheduled jobs are off",
 		}
 	}
 	return []string{
 		found, size, target,
-		"settings, CA and passwords are those of " + at(r.saved.Info.At),
-		"note: see to it that the lost hosts do not start again: until they have looked into the store, they would be the same cluster a second time",
+		"settings, CA and passwords are restored as of " + at(r.saved.Info.At),
+		"note: make sure that the lost hosts do not start again: until they check the backup repository, " +
+			"they would run as a second cluster (split-brain)",
 	}
 }
 
@@ -162,7 +163,7 @@ func (r *restoreRun) allowSSHClient(cfg config.File, session string) (note strin
 	client, _, _ := strings.Cut(session, " ")
 	from, err := netip.ParseAddr(client)
 	if err != nil {
-		return fmt.Sprintf("SSH is let in from %s alone: if you come from elsewhere now, run pgha config set %s+=NETWORK",
+		return fmt.Sprintf("SSH is allowed only from %s: to connect from elsewhere, run pgha config set %s+=NETWORK",
 			joinPrefixes(firewall.Managers), config.KeyFirewallManagers), nil
 	}
 	from = from.Unmap().WithZone("")
@@ -175,7 +176,7 @@ func (r *restoreRun) allowSSHClient(cfg config.File, session string) (note strin
 	}
 	r.saved.Settings, err = config.Apply(r.saved.Settings, node,
 		[]config.Change{{Key: config.KeyFirewallManagers, Value: from.String(), Op: config.ChangeAdd}})
-	return fmt.Sprintf("SSH is let in from %s alone, and you are logged in from %s: %s gets that too",
+	return fmt.Sprintf("SSH is allowed only from %s, and you are logged in from %s: adding that address to %s",
 		joinPrefixes(firewall.Managers), from, config.KeyFirewallManagers), err
 }
 
@@ -201,7 +202,8 @@ func (r *restoreRun) checkRestorable(ctx context.Context, cfg config.File) error
 		r.Progress("note: %s", w)
 	}
 	if !slices.ContainsFunc(r.saved.Settings.ClientNets, func(n netip.Prefix) bool { return n.Contains(cfg.Address) }) {
-		r.Progress("note: clients are let in from %s alone, and this host has %s: if they come from elsewhere now, run pgha config set clients+=NETWORK",
+		r.Progress("note: clients are allowed only from %s, and this host has %s: if they now connect from elsewhere, "+
+			"run pgha config set clients+=NETWORK",
 			joinPrefixes(r.saved.Settings.ClientNets), cfg.Address)
 	}
 	return r.restorer.WaitArchiveIdle(ctx, r.target, r.Progress)

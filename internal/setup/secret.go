@@ -20,7 +20,7 @@ type joinSecret struct {
 
 var errSameSecret = cluster.Errorf(cluster.CodeTokenMalformed,
 	"data nodes and witness have the same secret: give the witness another one (pgha token generate), "+
-		"for it must not learn what data nodes know")
+		"so that it cannot obtain the data nodes' keys")
 
 // readSecret reads a shared secret from a file.
 func (s *Setup) readSecret(path string) (cluster.SharedSecret, error) {

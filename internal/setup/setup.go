@@ -85,11 +85,12 @@ func (s *Setup) Lock(ctx context.Context) (err error) {
 	case s.Foreground != nil: // the command runs as long as the node, so it would never release the lock
 		return nil
 	case !s.sys.hasSystemd():
-		return errors.New("this host was not booted with systemd: run it in the foreground with --no-service, and have pgha run started at each boot")
+		return errors.New("this host was not booted with systemd: run in the foreground with --no-service, " +
+			"and start pgha run at each boot")
 	case s.DryRun || s.unlock != nil:
 		return nil
 	}
-	s.unlock, err = config.LockSetup(ctx, s.Paths, func() { s.Progress("another pgha makes this host a node: waiting for it") })
+	s.unlock, err = config.LockSetup(ctx, s.Paths, func() { s.Progress("waiting for another setup command on this host to finish") })
 	return err
 }
 

@@ -99,7 +99,7 @@ func (s *Setup) repeatIfNode(ctx context.Context, name string, matches func(conf
 }
 
 func unchangedPlan(state config.State) api.Plan {
-	return api.Plan{Title: fmt.Sprintf("Nothing: this host is node %s of cluster %q already", state.Node, state.ClusterName)}
+	return api.Plan{Title: fmt.Sprintf("Nothing to do: this host is node %s of cluster %q already", state.Node, state.ClusterName)}
 }
 
 // ensureRunning starts an existing node if necessary, waits until it is active in the cluster, and reports the result.

@@ -52,7 +52,8 @@ func (s *Setup) Up(ctx context.Context, o UpOptions) error {
 	case state.Removed != nil:
 		return cluster.Errorf(cluster.CodeOtherCluster, "%s: %s", state.Removed.Text(state.ClusterName), config.RemovalRemedy)
 	case state.ClusterName != u.hosts.File.Cluster || state.Node != u.hosts.Self.Name || state.Role != u.hosts.Self.Role:
-		return cluster.Errorf(cluster.CodeOtherCluster, "this host is the %s node %s of cluster %s, and %s has it as the %s node %s of cluster %s: put the file right, or pgha reset first",
+		return cluster.Errorf(cluster.CodeOtherCluster, "this host is the %s node %s of cluster %s, "+
+			"but %s lists it as the %s node %s of cluster %s: correct the file, or run pgha reset first",
 			state.Role, state.Node, state.ClusterName, u.Path, u.hosts.Self.Role, u.hosts.Self.Name, u.hosts.File.Cluster)
 	case state.Phase == config.PhaseReady:
 		return u.reconcile(ctx, state)
@@ -118,7 +119,8 @@ func (u *upRun) readSecrets() error {
 		}
 		s, err := u.readSecret(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = fmt.Errorf("%s is missing: write the same secret there on all hosts that are to have it (pgha token generate; the witness has witness.secret alone)", path)
+			err = fmt.Errorf("%s is missing: write the same secret to this file on each host (pgha token generate; "+
+				"the witness gets only witness.secret)", path)
 		}
 		if err != nil {
 			return config.BadRequest(err)
@@ -136,7 +138,7 @@ func (u *upRun) createOrJoin(ctx context.Context) error {
 	if u.DryRun {
 		next, reason, _ := u.sys.probeHosts(u.hosts, ctx)
 		title := map[install.Action]string{
-			install.ActionWait: "Wait for the other hosts", install.ActionBootstrap: "Begin the cluster on this host",
+			install.ActionWait: "Wait for the other hosts", install.ActionBootstrap: "Create the cluster on this host",
 			install.ActionJoin: "Join the cluster",
 		}[next]
 		if err := permanentError(next, reason); err != nil {
@@ -232,7 +234,7 @@ func (u *upRun) finish(_ context.Context, r Result) error {
 	dataFile, witnessFile := install.SecretFiles(u.Path)
 	for _, path := range []string{dataFile, witnessFile} {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			u.Progress("note: %s is of no more use, and stays: %v", path, err)
+			u.Progress("note: %s is no longer needed but could not be deleted: %v", path, err)
 		}
 	}
 	return u.Ready(r)
@@ -248,7 +250,7 @@ func (u *upRun) reconcile(ctx context.Context, state config.State) error {
 		plan := unchangedPlan(state)
 		plan.Steps = config.FormatDiffs(changes.Diff)
 		if len(changes.Diff) > 0 {
-			plan.Title = "Change settings to those of " + u.Path
+			plan.Title = "Apply the settings in " + u.Path
 		}
 		return DryRunError{plan}
 	}
@@ -260,7 +262,7 @@ func (u *upRun) reconcile(ctx context.Context, state config.State) error {
 			applied, err = u.ApplySettings(ctx, plan, api.SettingsRequest{Changes: u.hosts.File.Settings})
 		}
 		if err != nil {
-			return fmt.Errorf("this host is node %s of cluster %s, and its settings are not those of %s: %w",
+			return fmt.Errorf("this host is node %s of cluster %s, but the settings in %s were not applied: %w",
 				state.Node, state.ClusterName, u.Path, err)
 		}
 		if applied.Change != 0 { // 0 also if another host was faster

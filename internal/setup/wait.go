@@ -15,9 +15,9 @@ import (
 // waitStatus polls the local daemon until done returns true. The string from done names the unmet condition, for the progress
 // output and for the error after a timeout.
 func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(api.Status) (bool, string)) (api.Status, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it took longer than %s", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("timed out after %s", limit))
 	defer cancel()
-	local, missing := api.NewLocal(s.Paths), "the daemon to start"
+	local, missing := api.NewLocal(s.Paths), "waiting for the daemon to start"
 	for {
 		attempt, stop := context.WithTimeout(ctx, 10*time.Second)
 		status, err := local.Status(attempt)
@@ -35,10 +35,10 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return status, fmt.Errorf("%w; still waiting: %s. The node goes on by itself: pgha status, pgha logs",
+				return status, fmt.Errorf("%w (%s). Startup continues in the background: pgha status, pgha logs",
 					context.Cause(ctx), missing)
 			}
-			return status, fmt.Errorf("interrupted while waiting: %s. The node goes on by itself: pgha status, pgha logs", missing)
+			return status, fmt.Errorf("interrupted (%s). Startup continues in the background: pgha status, pgha logs", missing)
 		case <-time.After(300 * time.Millisecond):
 		}
 	}
@@ -80,7 +80,7 @@ func isWritable(s api.Status) (ok bool, missing string) {
 		return false, cmp.Or(missing, s.Waiting, postgresState(s), s.Verdict)
 	}
 	// The gate opens shortly after the promotion.
-	return s.Gate != nil && s.Gate.Open && s.Gate.Owner == s.Leader, cmp.Or(missing, "the gate to open")
+	return s.Gate != nil && s.Gate.Open && s.Gate.Owner == s.Leader, cmp.Or(missing, "waiting for the write lease")
 }
 
 // isActive reports whether the local node performs its role, and otherwise the unmet condition.
@@ -89,7 +89,7 @@ func isActive(s api.Status, role cluster.NodeRole) (bool, string) {
 	case m.Name == "", s.Waiting != "":
 		return false, cmp.Or(s.Waiting, s.Verdict)
 	case role == cluster.RoleWitness:
-		return m.Etcd != "none" && s.Leader != "", "this node to take part in etcd"
+		return m.Etcd != "none" && s.Leader != "", "waiting for this node to join etcd"
 	case m.Postgres == "primary", m.Postgres == "replica":
 		return true, ""
 	default:
@@ -107,7 +107,7 @@ func hasJoined(s api.Status, role cluster.NodeRole) (bool, string) {
 	}
 	if role != cluster.RoleWitness {
 		done = m.Postgres == "replica" && m.LagBytes == 0
-		missing = fmt.Sprintf("the copy of the data (PostgreSQL: %s)", cmp.Or(m.StartFailure, m.State, "starting"))
+		missing = fmt.Sprintf("waiting for the copy of the data (PostgreSQL: %s)", cmp.Or(m.StartFailure, m.State, "starting"))
 	}
 	return done, cmp.Or(strings.Join(s.Problems, "; "), missing)
 }

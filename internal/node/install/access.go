@@ -53,7 +53,7 @@ const (
 // decideAccess compares a path's attributes with its rule. The text describes the violation and, for a refusal, the remedy.
 func decideAccess(want accessRule, have fileAttrs) (accessAction, string) {
 	if want.dir != have.mode.IsDir() || !want.dir && !have.mode.IsRegular() {
-		return accessRefuse, fmt.Sprintf("%s is a %s: put back what pgha has written there, or take this host out with pgha reset --force and join again",
+		return accessRefuse, fmt.Sprintf("%s is a %s: restore the original, or remove this host with pgha reset --force and join again",
 			want.path, fileKind(have.mode))
 	}
 	perm := have.mode.Perm()
@@ -69,17 +69,19 @@ func decideAccess(want accessRule, have fileAttrs) (accessAction, string) {
 	case want.dir:
 		return accessOK, ""
 	case have.uid != want.uid:
-		return accessRefuse, fmt.Sprintf("%s belongs to user %d, who may have changed it: look at it, then run %s",
+		return accessRefuse, fmt.Sprintf("%s belongs to user %d, who may have changed it: inspect the file, then run %s",
 			want.path, have.uid, fixCommand)
 	case excess&0o022 != 0 || wrongGroup && perm&0o020 != 0:
-		return accessRefuse, fmt.Sprintf("%s can be changed by others (mode %04o): look at it, then run %s", want.path, perm, fixCommand)
+		return accessRefuse, fmt.Sprintf("%s can be changed by others (mode %04o): inspect the file, then run %s",
+			want.path, perm, fixCommand)
 	case want.sensitivity == holdsKey && (excess != 0 || wrongGroup):
 		return accessRefuse, fmt.Sprintf("%s can be read by others (mode %04o), who may have taken a copy of the key: run %s, start pgha again, then %s",
 			want.path, perm, fixCommand, want.remedy)
 	case excess == 0 && !wrongGroup || want.mode&0o004 != 0: // world-readable by design
 		return accessOK, ""
 	case want.sensitivity == holdsPassword:
-		return accessRepair, fmt.Sprintf("%s could be read by others (mode %04o, group %d), who may know the password in it: pgha rotate passwords makes new ones",
+		return accessRepair, fmt.Sprintf("%s could be read by others (mode %04o, group %d), who may know the password in it: "+
+			"run pgha rotate passwords",
 			want.path, perm, have.gid)
 	}
 	return accessRepair, fmt.Sprintf("%s could be read by others (mode %04o, group %d)", want.path, perm, have.gid)
@@ -119,7 +121,7 @@ func accessRules(p config.Paths, role cluster.NodeRole, keys pki.Dir, owners Own
 	pg, ha := int(owners.Postgres.GID), int(owners.HAProxy.GID)
 	return append(out,
 		accessRule{path: p.SealingKey(), mode: 0o600, sensitivity: holdsKey,
-			remedy: "pgha rotate passwords and pgha rotate ca, for it opens both"},
+			remedy: "pgha rotate passwords and pgha rotate ca, because this key decrypts both"},
 		// These files are encrypted and useless without that key.
 		accessRule{path: p.SealedCAKey(), mode: 0o600}, accessRule{path: p.Secrets(), mode: 0o600},
 		accessRule{path: keys.BundlePath(pki.RolePooler), mode: 0o600, sensitivity: holdsKey, remedy: "pgha cert renew"},
@@ -150,7 +152,7 @@ func CheckAccess(p config.Paths, role cluster.NodeRole, keys pki.Dir, owners Own
 		}
 		sys, ok := st.Sys().(*syscall.Stat_t)
 		if !ok {
-			return repaired, fmt.Errorf("check access to %s: its owner cannot be told here", rule.path)
+			return repaired, fmt.Errorf("check access to %s: cannot determine the owner", rule.path)
 		}
 		action, text := decideAccess(rule, fileAttrs{st.Mode(), int(sys.Uid), int(sys.Gid)})
 		switch action {
@@ -158,7 +160,7 @@ func CheckAccess(p config.Paths, role cluster.NodeRole, keys pki.Dir, owners Own
 			return repaired, errors.New(text)
 		case accessRepair:
 			if err := repairAccess(path, rule, sys); err != nil {
-				return repaired, fmt.Errorf("%s, which cannot be set right: %w: run chown %d:%d %s && chmod %04o %s",
+				return repaired, fmt.Errorf("%s, and the repair failed: %w: run chown %d:%d %s && chmod %04o %s",
 					text, err, rule.uid, rule.gid, path, rule.mode, path)
 			}
 			repaired = append(repaired, text)
@@ -213,7 +215,7 @@ func resolveTrustedLinks(path string) (string, error) {
 		}
 		sys, ok := st.Sys().(*syscall.Stat_t)
 		if !ok {
-			return "", fmt.Errorf("the owner of %s cannot be told here", next)
+			return "", fmt.Errorf("cannot determine the owner of %s", next)
 		}
 		link, last := st.Mode()&fs.ModeSymlink != 0, len(rest) == 1
 		// the caller checks the final element
@@ -226,7 +228,7 @@ func resolveTrustedLinks(path string) (string, error) {
 			continue
 		}
 		if links++; links > maxLinks {
-			return "", fmt.Errorf("%s is a link that leads nowhere", path)
+			return "", fmt.Errorf("%s has too many levels of symbolic links", path)
 		}
 		target, err := os.Readlink(next)
 		if err != nil {
@@ -248,10 +250,10 @@ func decidePathElement(path string, have fileAttrs) string {
 	}
 	switch {
 	case have.uid != 0:
-		return fmt.Sprintf("%s on its way belongs to user %d, who could change it: run chown -h root %s", path, have.uid, path)
+		return fmt.Sprintf("%s in its path belongs to user %d, who could change it: run chown -h root %s", path, have.uid, path)
 	case have.mode&fs.ModeSymlink != 0: // a symlink's mode is irrelevant
 	case writers != 0 && have.mode&fs.ModeSticky == 0: // the sticky bit protects root's entries
-		return fmt.Sprintf("%s on its way can be changed by others (mode %04o): run chmod go-w %s", path, have.mode.Perm(), path)
+		return fmt.Sprintf("%s in its path can be changed by others (mode %04o): run chmod go-w %s", path, have.mode.Perm(), path)
 	}
 	return ""
 }

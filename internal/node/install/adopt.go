@@ -54,7 +54,8 @@ func (a *Adoption) Notes(clients []netip.Prefix) []string {
 		return a.notes
 	}
 	return append(slices.Clone(a.notes),
-		fmt.Sprintf("pg_hba.conf has let clients in from %[1]s, which this cluster does not: if they still come from there, pgha config set clients+=%[1]s", strings.Join(out, ",")))
+		fmt.Sprintf("the old pg_hba.conf allowed clients from %[1]s, but this cluster does not: to allow them, "+
+			"run pgha config set clients+=%[1]s", strings.Join(out, ",")))
 }
 
 // parseHBANetworks parses address and mask pairs from pg_hba.conf, skipping loopback addresses.
@@ -87,12 +88,13 @@ func PrecheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 	case info.State != patroni.DataDirValid:
 		return info, fmt.Errorf("%s is not a PostgreSQL data directory", dir)
 	case info.Recovery:
-		return info, fmt.Errorf("%s is a restored backup whose recovery is still to come (recovery.signal): start PostgreSQL on it, wait until it is promoted, stop it, and try again", dir)
+		return info, fmt.Errorf("%s is a restored backup that still needs recovery (recovery.signal): start PostgreSQL on it, "+
+			"wait for the promotion, stop PostgreSQL, and try again", dir)
 	case info.Standby:
 		return info, fmt.Errorf("%s belongs to a standby: adopt the primary's data directory; if the primary is lost, promote this one first (pg_ctl promote) and stop it", dir)
 	}
 	if err := patroni.CheckPostgresVersion(info.Major); err != nil {
-		return info, fmt.Errorf("%s is of PostgreSQL %d: bring it to a version that pgha runs with pg_upgrade first: %w", dir, info.Major, err)
+		return info, fmt.Errorf("%s is from PostgreSQL %d: upgrade to a supported version with pg_upgrade first: %w", dir, info.Major, err)
 	}
 	owner, err := postgresUser()
 	if err == nil && info.UID != int(owner.UID) {
@@ -106,7 +108,7 @@ func PrecheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 func checkLinkedDirs(dir string) error {
 	links, err := filepath.Glob(filepath.Join(dir, "pg_tblspc", "*"))
 	if err != nil {
-		return fmt.Errorf("look for table spaces: %w", err)
+		return fmt.Errorf("list tablespaces: %w", err)
 	}
 	for _, link := range append(links, filepath.Join(dir, "pg_wal")) {
 		if _, err := os.Stat(link); err != nil {
@@ -114,7 +116,7 @@ func checkLinkedDirs(dir string) error {
 			if rerr != nil {
 				target = link
 			}
-			return fmt.Errorf("%s of this database is not there (%s leads to it): mount its disk first", target, link)
+			return fmt.Errorf("%s is missing (%s links to it): mount its disk first", target, link)
 		}
 	}
 	return nil
@@ -127,11 +129,11 @@ func CheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 	case err != nil:
 		return info, err
 	case info.Running:
-		return info, fmt.Errorf("a PostgreSQL runs on %s (pid %d): stop it first (systemctl stop postgresql)", dir, info.PID)
+		return info, fmt.Errorf("PostgreSQL is running on %s (pid %d): stop it first (systemctl stop postgresql)", dir, info.PID)
 	case info.CleanShutdown && !info.HasBackupLabel:
 		return info, nil
 	}
-	reason := "the PostgreSQL of " + dir + " was not shut down in order"
+	reason := "PostgreSQL in " + dir + " was not shut down cleanly"
 	if info.HasBackupLabel {
 		reason = dir + " is a backup that was restored and has not been recovered"
 	}
@@ -143,7 +145,8 @@ func CheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 	if server.conf, err = server.findConf(info); err != nil {
 		return info, err
 	}
-	return info, fmt.Errorf("%s: start it and stop it, or have it recover with\n  %s\nand try again", reason, server.recoverCommand())
+	return info, fmt.Errorf("%s: start and stop the server, or run crash recovery with\n  %s\nand try again",
+		reason, server.recoverCommand())
 }
 
 var configFileRE = regexp.MustCompile(`"(?:--)?config[-_]file=([^"]+)"`)
@@ -258,7 +261,8 @@ func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
 	settings, slots, md5, superuser, reserved, tablespaces, locales :=
 		results[0], results[1], results[2], results[3], results[4], results[5], results[6]
 	if len(superuser) == 0 {
-		return nil, fmt.Errorf("pgha works as the superuser %[1]s, and this database has none that may log in: start the old server, run CREATE ROLE %[1]s SUPERUSER LOGIN (or ALTER ROLE), stop it, and try again", patroni.Superuser)
+		return nil, fmt.Errorf("pgha needs the superuser %[1]s, which is missing or cannot log in: start the old server, "+
+			"run CREATE ROLE %[1]s SUPERUSER LOGIN (or ALTER ROLE), stop it, and try again", patroni.Superuser)
 	}
 	if err := a.checkLocales(ctx, locales); err != nil {
 		return nil, err
@@ -273,7 +277,8 @@ func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
 	a.addNotes(slots, md5, reserved, tablespaces)
 	a.addLoginNotes(results[8], results[9])
 	if env := Environment(dir); len(env) > 0 {
-		a.notes = append(a.notes, fmt.Sprintf("the server's environment stays (%s): give it to the second data node too, as postgres.environment in its %s",
+		a.notes = append(a.notes, fmt.Sprintf("the server's environment is kept (%s): set it on the second data node too, "+
+			"as postgres.environment in its %s",
 			strings.Join(slices.Sorted(maps.Keys(env)), ", "), config.DefaultPaths().Config()))
 	}
 	return a, nil
@@ -281,7 +286,7 @@ func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
 
 // startupError adds a remedy to PostgreSQL's startup error.
 func (a *Adoption) startupError(err error) error {
-	remedy := "fix that, see that the old server starts, stop it, and try again"
+	remedy := "fix the error, check that the old server starts, stop it, and try again"
 	text := err.Error()
 	bomFile := findFileWithBOM(text)
 	switch {
@@ -290,7 +295,7 @@ func (a *Adoption) startupError(err error) error {
 	case strings.Contains(text, "could not access file"), strings.Contains(text, "could not load library"):
 		remedy = "install the package that has this library, and try again"
 	case strings.Contains(text, "setlocale"), strings.Contains(text, `parameter "lc_`):
-		remedy = "make this locale (dpkg-reconfigure locales), and try again"
+		remedy = "generate this locale (dpkg-reconfigure locales), and try again"
 	case strings.Contains(text, `database "postgres" does not exist`):
 		remedy = "start the old server, run CREATE DATABASE postgres, stop it, and try again"
 	}
@@ -324,7 +329,8 @@ func (a *Adoption) checkLocales(ctx context.Context, rows [][]string) error {
 		}
 		known[r[0]] = true
 		if _, err := a.server.showParameter(ctx, "lc_monetary", "lc_monetary="+r[0]); err != nil {
-			return fmt.Errorf("the database %q needs the locale %q, which this host lacks: make it (dpkg-reconfigure locales), and try again", r[1], r[0])
+			return fmt.Errorf("the database %q needs the locale %q, which this host lacks: generate it (dpkg-reconfigure locales), "+
+				"and try again", r[1], r[0])
 		}
 	}
 	return nil
@@ -346,16 +352,19 @@ func (a *Adoption) addNotes(slots, md5, reserved, tablespaces [][]string) {
 	a.notes = append(a.notes, a.settings.notes()...)
 	if len(md5) > 0 {
 		a.md5 = true
-		add("these roles have a password stored as MD5, and are let in with it: %s; set it again (pgha user passwd NAME), and then pgha config set md5=off", joinFirstColumn(md5))
+		add("these roles have a password stored as MD5, which is still accepted: %s; reset each password (pgha user passwd NAME), "+
+			"and then pgha config set md5=off", joinFirstColumn(md5))
 	}
 	if len(reserved) > 0 {
-		add("these roles are pgha's, which log in by certificate alone; their passwords are taken away: %s", joinFirstColumn(reserved))
+		add("these roles are reserved for pgha and use certificates only; their passwords are removed: %s", joinFirstColumn(reserved))
 	}
 	if physical := slices.DeleteFunc(slots, func(s []string) bool { return s[1] == "logical" }); len(physical) > 0 {
-		add("these physical replication slots stay on this server, and keep WAL there: %s; have a backup tool's go with the primary (pgha config set slots+=NAME), and drop those of old standbys (SELECT pg_drop_replication_slot('NAME'))", joinFirstColumn(physical))
+		add("these physical replication slots stay on this server and retain WAL: %s; "+
+			"let a backup tool's slot follow the primary (pgha config set slots+=NAME), "+
+			"and drop the slots of old standbys (SELECT pg_drop_replication_slot('NAME'))", joinFirstColumn(physical))
 	}
 	if len(tablespaces) > 0 {
-		add("before pgha join, make the places of the table spaces on the second host too, empty and owned by %s: %s", patroni.OSUser, joinFirstColumn(tablespaces))
+		add("before pgha join, create the tablespace directories on the second host, empty and owned by %s: %s", patroni.OSUser, joinFirstColumn(tablespaces))
 	}
 }
 
@@ -366,7 +375,7 @@ func (a *Adoption) addLoginNotes(methods, passwordless [][]string) {
 	if dropped == "" || dropped == "peer" && len(passwordless) == 0 {
 		return
 	}
-	text := "nobody logs in by " + dropped + " any more, or over the socket in /var/run/postgresql: clients need a password"
+	text := "logins by " + dropped + " and over the socket in /var/run/postgresql stop working: clients need a password"
 	if len(passwordless) > 0 {
 		text += "; these roles have none, and are locked out until you give them one (pgha user passwd NAME): " + joinFirstColumn(passwordless)
 	}

@@ -95,7 +95,8 @@ func classifySettings(list []fileSetting) adoptedSettings {
 			out.Dropped = append(out.Dropped, droppedSetting{name, s.Value, reason})
 		case patroni.IsAdjustable(name) && !utf8.ValidString(s.Value):
 			out.Dropped = append(out.Dropped,
-				droppedSetting{name, fmt.Sprintf("%q", s.Value), "the settings of a cluster are UTF-8: set it again with pgha config set"})
+				droppedSetting{name, fmt.Sprintf("%q", s.Value), "cluster settings must be UTF-8: " +
+					"set the value again with pgha config set"})
 		case err != nil:
 			out.Dropped = append(out.Dropped, droppedSetting{name, s.Value, err.Error()})
 		default:

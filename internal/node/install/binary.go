@@ -26,7 +26,7 @@ func ensureBinaryAt(bin, dest string) (path string, copied bool, err error) {
 	}
 	content, err := os.ReadFile(bin)
 	if err != nil {
-		return "", false, fmt.Errorf("read this program: %w", err)
+		return "", false, fmt.Errorf("read this binary: %w", err)
 	}
 	if old, err := os.ReadFile(dest); err == nil && bytes.Equal(old, content) {
 		return dest, false, nil
@@ -35,7 +35,8 @@ func ensureBinaryAt(bin, dest string) (path string, copied bool, err error) {
 		err = fsx.WriteFile(dest, content, 0o755, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if err != nil {
-		return "", false, fmt.Errorf("%s does not stay there: move this program to a directory such as /usr/bin, and run it from there: %w", bin, err)
+		return "", false, fmt.Errorf("%s is not a permanent location: move the binary to a directory such as /usr/bin, "+
+			"and run it from there: %w", bin, err)
 	}
 	return dest, true, nil
 }

@@ -81,7 +81,8 @@ func decideAction(o observation) (Action, string) {
 			continue
 		}
 		if clusters[h.clusterID] = h.node.Name; h.cluster != o.cluster {
-			return ActionRefuseForeign, fmt.Sprintf("%s is a node of cluster %s, and the file is of cluster %s: take it out of the file, or pgha reset there",
+			return ActionRefuseForeign, fmt.Sprintf("%s is a node of cluster %s, but the file describes cluster %s: "+
+				"remove the host from the file, or run pgha reset there",
 				h.node.Name, h.cluster, o.cluster)
 		}
 	}
@@ -91,7 +92,8 @@ func decideAction(o observation) (Action, string) {
 			hosts = append(hosts, host)
 		}
 		slices.Sort(hosts)
-		return ActionRefuseForeign, fmt.Sprintf("%s are of different clusters: take the hosts of the other cluster out of the file, or pgha reset there",
+		return ActionRefuseForeign, fmt.Sprintf("%s belong to different clusters: remove the other cluster's hosts from the file, "+
+			"or run pgha reset there",
 			strings.Join(hosts, " and "))
 	}
 	for _, h := range o.others {
@@ -103,7 +105,8 @@ func decideAction(o observation) (Action, string) {
 					break
 				}
 			}
-			return ActionRefuse, fmt.Sprintf("cluster %s has this host as its node %s already, and nothing of it is here: the machine was made again. On %s: pgha member replace %s, then here pgha join with the token that it prints",
+			return ActionRefuse, fmt.Sprintf("cluster %s already lists this host as node %s, but the node's data is missing: "+
+				"the host was rebuilt. On %s: pgha member replace %s, then run pgha join here with the token that it prints",
 				h.cluster, h.registeredAs, signer, h.registeredAs)
 		}
 	}
@@ -117,15 +120,15 @@ func decideAction(o observation) (Action, string) {
 	}
 	switch {
 	case !o.isBootstrapNode:
-		return ActionWait, "the first data node begins the cluster"
+		return ActionWait, "the first data node creates the cluster"
 	case o.joinInterrupted:
 		return ActionWait, "a join of this host was interrupted, and its cluster does not answer"
 	case len(names[hostWaiting]) == 0:
-		return ActionWait, "no other host waits yet"
+		return ActionWait, "no other host is waiting yet"
 	case slices.ContainsFunc(o.others, func(h probeResult) bool { return h.state == hostUnreachable && h.node.Role == cluster.RoleData }):
 		return ActionWait, "a data node that does not answer may hold the cluster"
 	}
-	return ActionBootstrap, "no host holds a cluster; waiting for one too: " + strings.Join(names[hostWaiting], " and ")
+	return ActionBootstrap, "no host holds a cluster; also waiting: " + strings.Join(names[hostWaiting], " and ")
 }
 
 const probeTimeout = 15 * time.Second
@@ -196,7 +199,8 @@ func (g Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeRes
 	resp, err := g.SecretFor(n.Role).Probe(ctx, apiAddr(n.Address), cluster.JoinOptions{Dial: dial})
 	if err != nil {
 		if h.state, h.reason = hostUnreachable, err.Error(); connected.Load() {
-			h.state, h.reason = hostUnverified, fmt.Sprintf("%s (%s) cannot say yet whether it holds a cluster: %s", n.Name, n.Address, err)
+			h.state, h.reason =
+				hostUnverified, fmt.Sprintf("%s (%s) has not yet reported whether it holds a cluster: %s", n.Name, n.Address, err)
 		}
 		return h
 	}
@@ -208,11 +212,11 @@ func (g Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeRes
 	case verified != nil && verified.Node == n.Name && verified.Plan == g.File.Topology():
 		h.state = hostWaiting
 	case verified != nil:
-		h.state, h.reason = hostOtherPlan, fmt.Sprintf("%s has another list of hosts: give all of them the same file", n.Name)
+		h.state, h.reason = hostOtherPlan, fmt.Sprintf("%s has a different list of hosts: use the same file on all hosts", n.Name)
 	case resp.Waiting:
-		h.state, h.reason = hostOtherSecret, fmt.Sprintf("%s waits too, and has another secret: give all hosts the same", n.Name)
+		h.state, h.reason = hostOtherSecret, fmt.Sprintf("%s is waiting with a different secret: use the same secret on all hosts", n.Name)
 	default:
-		h.state, h.reason = hostUnverified, fmt.Sprintf("%s is a member of cluster %s, which does not know the secret yet, or not any more; where it runs for long already: pgha token create there",
+		h.state, h.reason = hostUnverified, fmt.Sprintf("%s is a member of cluster %s, where the secret is not yet valid or has expired; for an established cluster, run pgha token create there",
 			n.Name, resp.ClusterName)
 	}
 	return h

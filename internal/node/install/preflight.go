@@ -51,7 +51,7 @@ func CheckFresh(p config.Paths, bootstrap bool) (interrupted *config.State, err 
 		}
 	}
 	if _, err := os.Stat(p.Config()); err == nil {
-		return nil, fmt.Errorf("%s is there, but this host is no node: move it away first", p.Config())
+		return nil, fmt.Errorf("%s exists, but this host is not a node: move it away first", p.Config())
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("look for a configuration: %w", err)
 	}
@@ -65,7 +65,7 @@ func CheckAddress(c config.File) error {
 		return err
 	}
 	if !ok {
-		return fmt.Errorf("address %s is not on this host: give the one that the other nodes reach it by (--address)", c.Address)
+		return fmt.Errorf("address %s is not on this host: give the address at which the other nodes reach this host (--address)", c.Address)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func CheckPorts(c config.File) error {
 		}
 	}
 	if len(conflicts) > 0 {
-		return fmt.Errorf("%s: stop what listens there, or choose another port (--port NAME=N)", strings.Join(conflicts, ", "))
+		return fmt.Errorf("%s: stop that process, or choose another port (--port NAME=N)", strings.Join(conflicts, ", "))
 	}
 	return nil
 }

@@ -119,7 +119,7 @@ func RemoveFirewall(ctx context.Context) error {
 // incomplete reset is recognizable.
 func moveAside(p config.Paths, asideDir string) error {
 	if err := os.Mkdir(asideDir, 0o711); err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("make %s: %w", asideDir, err)
+		return fmt.Errorf("create %s: %w", asideDir, err)
 	}
 	entries, err := os.ReadDir(p.Lib)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -242,13 +242,13 @@ func (j *Joiner) loadKeys(req *cluster.JoinRequest) error {
 				key, _, err = pki.NewKeyAndCSR(j.cfg.Name)
 			}
 			if err != nil {
-				return fmt.Errorf("make key %s: %w", role, err)
+				return fmt.Errorf("create key %s: %w", role, err)
 			}
 			j.keys[role] = key
 		}
 		csr, err := pki.CSRFor(j.keys[role], j.cfg.Name)
 		if err != nil {
-			return fmt.Errorf("make certificate request %s: %w", role, err)
+			return fmt.Errorf("create certificate request %s: %w", role, err)
 		}
 		req.CSRs[role] = csr
 	}

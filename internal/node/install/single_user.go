@@ -89,7 +89,7 @@ FROM unnest(f) WITH ORDINALITY AS u (v, n)) FROM (%s) AS q (f)) TO STDOUT`, i, q
 	err := cmd.Run()
 	// postgres exits with status 0 even if statements fail.
 	if text := postgres.ParseSingleUserError(stderr.String()); text != "" {
-		return nil, fmt.Errorf("PostgreSQL says: %s", text)
+		return nil, fmt.Errorf("PostgreSQL reports: %s", text)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("run PostgreSQL in single-user mode: %w", err)
@@ -132,7 +132,7 @@ func (s singleUser) showParameter(ctx context.Context, name string, options ...s
 	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
 		if text := postgres.ParseStartupError(stderr.String()); text != "" {
-			return "", fmt.Errorf("PostgreSQL says: %s", text)
+			return "", fmt.Errorf("PostgreSQL reports: %s", text)
 		}
 		return "", fmt.Errorf("ask PostgreSQL for %s: %w", name, err)
 	}
