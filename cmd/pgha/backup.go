@@ -23,7 +23,7 @@ func backupCommand() *cli.Command {
 	timeout := &cli.DurationFlag{Name: timeoutFlag.Name, Usage: timeoutFlag.Usage, Value: 7 * 24 * time.Hour, DefaultText: "a week"}
 	flags := []cli.Flag{timeout, yesFlag, jsonFlag, dryRunFlag}
 	return &cli.Command{
-		Name: "backup", Category: "recovery",
+		Name:  "backup",
 		Usage: "show and manage backups and the point-in-time recovery window",
 		Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {

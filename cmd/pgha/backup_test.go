@@ -94,7 +94,7 @@ func TestPrintBackups(t *testing.T) {
 		{"off", api.Backups{Store: "file:///mnt/store"}, []string{"pgha backup on", "are in file:///mnt/store"}},
 		{"a store that is away", api.Backups{On: true, Store: "file:///mnt/store", Since: now, Waiting: 3,
 			WaitingSince: now.Add(-time.Hour), Problem: "the store does not answer"},
-			[]string{"no full backup", "3 WAL files wait", "  -> WAL has not reached the store", "  -> the store does not answer\n"}},
+			[]string{"no full backup", "3 WAL files are waiting", "  -> WAL has not reached the store", "  -> the store does not answer\n"}},
 	} {
 		var out strings.Builder
 		printBackups(&out, &tc.b, now)

@@ -18,7 +18,7 @@ import (
 
 func certCommand() *cli.Command {
 	return &cli.Command{
-		Name: "cert", Category: "settings", Usage: "list and renew node certificates, issue client certificates, print the CA",
+		Name: "cert", Usage: "list and renew node certificates, issue client certificates, print the CA",
 		Subcommands: []*cli.Command{
 			{Name: "list", Usage: "list the certificates of all nodes", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Certificates, printCerts)},

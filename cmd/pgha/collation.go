@@ -19,7 +19,7 @@ import (
 
 func collationCommand() *cli.Command {
 	return &cli.Command{
-		Name: "collation", Category: "operations", Usage: "check for collation changes and rebuild the affected indexes",
+		Name: "collation", Usage: "check for collation changes and rebuild the affected indexes",
 		Description: "An OS upgrade can change collations: indexes then miss rows and allow duplicates.\n" +
 			"Without a subcommand, this compares the recorded collation versions with those of all data nodes.",
 		Flags:  []cli.Flag{jsonFlag},

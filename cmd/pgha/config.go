@@ -25,7 +25,7 @@ func configCommand() *cli.Command {
 	restart := &cli.BoolFlag{Name: "restart", Usage: "do a rolling restart of PostgreSQL if a change requires one"}
 	changeFlags := append([]cli.Flag{nodeFlag, restart}, operationFlags...)
 	return &cli.Command{
-		Name: "config", Category: "settings", Usage: "show and change the settings of the cluster and of PostgreSQL",
+		Name: "config", Usage: "show and change the settings of the cluster and of PostgreSQL",
 		Subcommands: []*cli.Command{
 			{Name: "show", Usage: "list the settings, and where each comes from", Flags: []cli.Flag{
 				&cli.BoolFlag{Name: "all", Usage: "include PostgreSQL parameters that are at their default"}, nodeFlag, jsonFlag,
@@ -172,17 +172,26 @@ func confirmAndChangeConfig(c *cli.Context, req api.SettingsRequest) error {
 	if err != nil {
 		return err
 	}
-	warnings := impactWarnings(p, c.Bool("restart"))
-	if len(warnings) == 0 {
+	if len(impactWarnings(p, c.Bool("restart"))) == 0 {
 		return changeConfig(c, req)
 	}
-	printSettingsPlan(os.Stderr, p)
-	fmt.Fprintln(os.Stderr, strings.Join(warnings, "\n"))
+	printPlanWithImpact(os.Stderr, p, c.Bool("restart"))
 	if err := confirm(false, "Make these changes?"); err != nil {
 		return err
 	}
 	req.Rev = p.Rev
 	return changeConfig(c, req)
+}
+
+// printPlanWithImpact prints a plan and its impactWarnings, ahead of a confirmation prompt.
+func printPlanWithImpact(w io.Writer, p api.SettingsPlan, restart bool) {
+	printSettingsPlan(w, p)
+	if len(p.Diff) == 0 {
+		return
+	}
+	for _, warning := range impactWarnings(p, restart) {
+		fmt.Fprintln(w, warning)
+	}
 }
 
 // impactWarnings describes the effects of a plan that applications may notice.
@@ -331,7 +340,7 @@ func rollbackConfig(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	printSettingsPlan(os.Stderr, p)
+	printPlanWithImpact(os.Stderr, p, c.Bool("restart"))
 	if len(p.Diff) == 0 {
 		return printNoChange(c, p)
 	}

@@ -50,7 +50,7 @@ func editAndApply(c *cli.Context, local *api.Local, path, text string, req *api.
 		fmt.Fprintln(os.Stderr, "Nothing was changed.")
 		return printNoChange(c, p)
 	}
-	printSettingsPlan(os.Stderr, p)
+	printPlanWithImpact(os.Stderr, p, c.Bool("restart"))
 	if err := confirm(canSkipPrompt(c), "Make these changes?"); err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ func TestImpactWarnings(t *testing.T) {
 			false, "Clients from fd00::/64 cannot"},
 		{"asynchronous", config.Diff{Key: "async", Old: "off", New: "on"}, false, "may lose"},
 		{"synchronous", config.Diff{Key: "async", Old: "on", New: "off"}, false, ""},
-		{"rules", config.Diff{Key: "hba", Old: "hostssl a b all cert"}, false, "who may log in"},
+		{"rules", config.Diff{Key: "hba", Old: "hostssl a b all cert"}, false, "pg_hba.conf rules change"},
 		{"a restart", config.Diff{Key: "postgresql.work_mem", New: "9MB"}, true, "restarts"},
 	} {
 		got := strings.Join(impactWarnings(api.SettingsPlan{Diff: []config.Diff{c.diff}}, c.restart), "\n")

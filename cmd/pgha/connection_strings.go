@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"pgha/internal/pg/sqladmin"
 )
 
 // connStrings holds a connection string for each driver, with timeouts that outlast a failover.
@@ -18,6 +20,8 @@ type connStrings struct {
 	JDBC  string `json:"jdbc"`
 	// NodePostgres names a single node, because that driver accepts only one address.
 	NodePostgres string `json:"node_postgres"`
+
+	warning string // printed after the strings
 }
 
 // connectTimeoutSeconds returns the per-host connection timeout for a profile. A failover completes within that time.
@@ -52,6 +56,11 @@ func newConnStrings(user, database string, hosts []string, profile string) connS
 	}
 	if len(hosts) > 0 {
 		c.NodePostgres = libpq(hosts[:1], "")
+	}
+	if len(hosts) == 1 {
+		c.warning = "\nWarning: the cluster has only one data node, so applications that use these strings cannot fail over.\n" +
+			"After the second data node has joined, get new strings: " +
+			fmt.Sprintf("pgha db url --user %s %s\n", sqladmin.QuoteShell(user), sqladmin.QuoteShell(database))
 	}
 	return c
 }
@@ -101,7 +110,7 @@ JDBC:
 node-postgres, which accepts only one address (use a load balancer for failover):
 
     %s
-`, clientCAFile, c.Libpq, c.URL, c.JDBC, c.NodePostgres)
+%s`, clientCAFile, c.Libpq, c.URL, c.JDBC, c.NodePostgres, c.warning)
 	if err != nil {
 		return fmt.Errorf("print: %w", err)
 	}

@@ -12,7 +12,7 @@ import (
 
 func adminPasswordCommand() *cli.Command {
 	return &cli.Command{
-		Name: "admin-password", Category: "monitoring",
+		Name:  "admin-password",
 		Usage: "show the password of the web page, the same on every node; --new replaces it",
 		Description: "The password gives user " + cluster.AdminUser + " read-only access to https://NODE:8432/.\n" +
 			"It is generated on first request; until then, password login is disabled.\n" +
@@ -28,7 +28,7 @@ func adminPasswordCommand() *cli.Command {
 
 func scrapeTokenCommand() *cli.Command {
 	return &cli.Command{
-		Name: "scrape-token", Category: "monitoring",
+		Name:  "scrape-token",
 		Usage: "show the token for scraping /metrics on every node; --new replaces it",
 		Description: "Send the token in the header \"Authorization: Bearer TOKEN\". It is valid only for https://NODE:8432/metrics\n" +
 			"and is generated on first request. Requires root on a data node.",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,7 +18,7 @@ import (
 
 func dbCommand() *cli.Command {
 	return &cli.Command{
-		Name: "db", Category: "settings", Usage: "create and list databases, and print connection strings",
+		Name: "db", Usage: "create and list databases, and print connection strings",
 		Subcommands: []*cli.Command{
 			{
 				Name: "create", ArgsUsage: "NAME",
@@ -58,10 +59,60 @@ func dbCommand() *cli.Command {
 					return conns.print(c.App.Writer)
 				},
 			},
+			{
+				Name: "url", ArgsUsage: "NAME", Usage: "print the connection strings for a database", Action: showConnStrings,
+				Flags: []cli.Flag{
+					&cli.StringFlag{Name: "user", Usage: "connect as `USER`; a read-only user gets the read-only port",
+						DefaultText: "the database's owner"},
+					jsonFlag,
+				},
+			},
 			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Databases, printDatabases)},
 		},
 	}
+}
+
+func showConnStrings(c *cli.Context) error {
+	name, err := nameArg(c)
+	if err != nil {
+		return err
+	}
+	databases, err := localClient().Databases(c.Context)
+	if err != nil {
+		return err
+	}
+	users, err := localClient().Users(c.Context)
+	if err != nil {
+		return err
+	}
+	user, err := findLogin(databases, users, name, c.String("user"))
+	if err != nil {
+		return err
+	}
+	conns, err := fetchConnStrings(c.Context, user.Name, name, user.ReadOnly)
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		return outputJSON(c, conns)
+	}
+	return conns.print(c.App.Writer)
+}
+
+// findLogin returns the named application user, by default the owner of database.
+func findLogin(databases []sqladmin.Database, users []sqladmin.User, database, name string) (sqladmin.User, error) {
+	i := slices.IndexFunc(databases, func(d sqladmin.Database) bool { return d.Name == database })
+	if i < 0 {
+		return sqladmin.User{}, fmt.Errorf("database %q does not exist: see pgha db list", database)
+	}
+	name = cmp.Or(name, databases[i].Owner)
+	for _, u := range users {
+		if u.Name == name && !u.Own {
+			return u, nil
+		}
+	}
+	return sqladmin.User{}, fmt.Errorf("%q is not an application user: choose one with --user (see pgha user list)", name)
 }
 
 // ifMissingFlag makes a create command idempotent, for automation.

@@ -16,7 +16,7 @@ import (
 
 func doctorCommand() *cli.Command {
 	return &cli.Command{
-		Name: "doctor", Category: "cluster",
+		Name:  "doctor",
 		Usage: "check the nodes for problems and show how to fix them",
 		Description: "Changes nothing without --fix. While the daemon is down, only this host is checked.\n" +
 			"Exit status: 0 no problems, 1 warnings, 2 critical, 3 unknown.",

@@ -79,7 +79,7 @@ func firewallCommand() *cli.Command {
 		}
 	}
 	return &cli.Command{
-		Name: "firewall", Category: "operations", Usage: "show and change the firewall rules",
+		Name: "firewall", Usage: "show and change the firewall rules",
 		Subcommands: []*cli.Command{
 			{
 				Name: "show", Usage: "show the rules, dropped packets and other firewalls on the hosts",

@@ -31,7 +31,7 @@ var (
 
 func hardenCommand() *cli.Command {
 	return &cli.Command{
-		Name: "harden", Category: "host",
+		Name:  "harden",
 		Usage: "harden this host's OS for an audit, or revert the hardening",
 		Description: "Applies to this host only, which can be any Debian 12 or 13 host, and needs root.\n" +
 			"check and plan change nothing. apply saves the original state; revert restores it exactly.",

@@ -14,7 +14,7 @@ import (
 
 func initCommand() *cli.Command {
 	return &cli.Command{
-		Name: "init", Category: "cluster",
+		Name:  "init",
 		Usage: "create a new cluster with this host as the first node",
 		UsageText: "pgha init --clients 10.0.0.0/16   # applications connect from this network\n" +
 			"pgha init --adopt /var/lib/postgresql/15/main   # keep an existing database",
@@ -106,5 +106,6 @@ Each token works once, until %s. The CA for clients (sslrootcert) is %s.
 	case state.Backups:
 		fmt.Fprintln(c.App.Writer, "Backups to both nodes' disks start automatically when the second VM has joined: pgha backup")
 	}
+	fmt.Fprintln(c.App.Writer, "Instead of sudo -u postgres psql, systemctl status postgresql and patronictl list, use: pgha psql, pgha status")
 	return nil
 }

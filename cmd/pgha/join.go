@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -14,7 +15,7 @@ import (
 
 func joinCommand() *cli.Command {
 	return &cli.Command{
-		Name: "join", Category: "cluster",
+		Name:      "join",
 		Usage:     "join this host to a cluster, with a TOKEN or a shared secret",
 		ArgsUsage: "[TOKEN]",
 		UsageText: "pgha join TOKEN   # the second data node\n" +
@@ -82,6 +83,23 @@ func printJoin(c *cli.Context, r setup.Result) error {
 		}{r.Status, r.Changed})
 	}
 	fmt.Fprintln(c.App.Writer)
-	printStatus(c.App.Writer, r.Status)
+	printStatus(c.App.Writer, withStartupAdvice(r.Status))
 	return nil
+}
+
+// withStartupAdvice replaces the advice for a stopped PostgreSQL on nodes that are only starting, which is normal during a join.
+func withStartupAdvice(s api.Status) api.Status {
+	s.ToDo = slices.Clone(s.ToDo)
+	for _, c := range s.Conditions {
+		isStarting := func(m api.MemberStatus) bool {
+			return m.Name == c.Node && m.State == "starting" && m.StartFailure == ""
+		}
+		if c.Code != api.CodePostgresStopped || !slices.ContainsFunc(s.Members, isStarting) {
+			continue
+		}
+		if i := slices.Index(s.ToDo, c.String()); i >= 0 {
+			s.ToDo[i] = "PostgreSQL is still starting on " + c.Node + ", which is normal after a join. To check on it: pgha status"
+		}
+	}
+	return s
 }

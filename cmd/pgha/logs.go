@@ -17,7 +17,7 @@ import (
 
 func logsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "logs", Category: "cluster",
+		Name:      "logs",
 		Usage:     "show the log of this node or of several, or of one COMPONENT",
 		ArgsUsage: "[" + strings.Join(logs.Components, "|") + "]",
 		Description: "Without a COMPONENT, shows all logs except the session logs of PostgreSQL and HAProxy.\n" +

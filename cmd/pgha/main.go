@@ -19,6 +19,7 @@ import (
 	"pgha/api"
 	"pgha/internal/lab"
 	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 	"pgha/internal/ops/upgrade"
 )
 
@@ -56,12 +57,22 @@ func run(args []string) int {
 	exit := exitError{code: 1, err: err}
 	errors.As(err, &exit)
 	if exit.err != nil {
-		fmt.Fprintln(os.Stderr, "pgha: "+err.Error())
+		fmt.Fprintln(os.Stderr, "pgha: "+errorText(err, config.DefaultPaths()))
 		if wantsJSON(args) && app.Metadata[jsonPrinted] == nil {
 			_ = printJSON(app.Writer, newJSONError(err)) // the exit status still reports the failure
 		}
 	}
 	return exit.code
+}
+
+// errorText returns the message for err. On a host that is not a node, it reports that instead of the missing daemon.
+func errorText(err error, paths config.Paths) string {
+	if errors.Is(err, api.ErrNotRunning) {
+		if _, stateErr := config.LoadState(paths); errors.Is(stateErr, config.ErrNoNode) {
+			return stateErr.Error()
+		}
+	}
+	return err.Error()
 }
 
 // jsonError is the --json output of a failed command.
@@ -131,6 +142,7 @@ func newApp() *cli.App {
 		setUsageErrorHandlers(c)
 		acceptYesFlag(c)
 	}
+	groupCommands(app.Commands)
 	linkManualPages(app.Commands)
 	simplifyHelp(app.Commands)
 	return app

@@ -182,7 +182,8 @@ func TestHelp(t *testing.T) {
 	for _, c := range [][2]string{
 		{"completion fish", "complete -c pgha"},
 		{"", "pgha join --witness TOKEN"},
-		{"token", "make a token for a new node"},
+		{"token", "create a token for a new node"},
+		{"--help", "COMMANDS:\n   Daily use:\n     status "},
 		{"init --help", "--no-service"},
 		{"psql --help", "--node NAME"},
 		{"version", "pgha " + api.Version},

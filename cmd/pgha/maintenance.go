@@ -8,7 +8,7 @@ import (
 
 func maintenanceCommand() *cli.Command {
 	return &cli.Command{
-		Name: "maintenance", Category: "operations", Usage: "take a node out of service for a while",
+		Name: "maintenance", Usage: "take a node out of service for a while",
 		Subcommands: []*cli.Command{
 			{
 				Name: "enter", ArgsUsage: "[NODE]",

@@ -17,7 +17,7 @@ var allowEvenFlag = &cli.BoolFlag{Name: "allow-even", Usage: "accept that an eve
 
 func memberCommand() *cli.Command {
 	return &cli.Command{
-		Name: "member", Category: "cluster", Usage: "show, remove and replace the cluster's nodes",
+		Name: "member", Usage: "show, remove and replace the cluster's nodes",
 		Subcommands: []*cli.Command{
 			{Name: "list", Usage: "list the nodes and any orphaned entries",
 				Flags: []cli.Flag{jsonFlag}, Action: listMembers},

@@ -28,7 +28,7 @@ func monitoringCommand() *cli.Command {
 		}
 	}
 	return &cli.Command{
-		Name: "monitoring", Category: "monitoring", Usage: "export the configuration for Prometheus and Grafana",
+		Name: "monitoring", Usage: "export the configuration for Prometheus and Grafana",
 		Subcommands: []*cli.Command{
 			{
 				Name: "export", ArgsUsage: "DIR",

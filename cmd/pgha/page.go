@@ -15,7 +15,7 @@ import (
 
 func pageCommand() *cli.Command {
 	return &cli.Command{
-		Name: "page", Category: "monitoring",
+		Name:  "page",
 		Usage: "print a link that opens this node's web page as you, without a password",
 		Description: "The link also allows switchover, maintenance and reload; a password login is read-only.\n" +
 			"The link works once, within two minutes. Requires root on a data node.",

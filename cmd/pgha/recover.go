@@ -18,7 +18,7 @@ var allowLossFlag = &cli.BoolFlag{Name: "allow-data-loss", Usage: "continue even
 
 func recoverCommand() *cli.Command {
 	return &cli.Command{
-		Name: "recover", Category: "recovery",
+		Name:  "recover",
 		Usage: "recover the cluster after a permanent loss of quorum",
 		Subcommands: []*cli.Command{{
 			Name:  "quorum",

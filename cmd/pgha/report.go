@@ -20,7 +20,7 @@ import (
 
 func reportCommand() *cli.Command {
 	return &cli.Command{
-		Name: "report", Category: "cluster",
+		Name:  "report",
 		Usage: "write a support bundle with the status, events, logs and settings of all nodes",
 		Description: "Passwords, keys, tokens and data in SQL statements are redacted; names and addresses are not.\n" +
 			"Changes nothing, and works while the daemon or other nodes are down: INDEX.txt lists the missing files.",

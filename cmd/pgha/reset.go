@@ -14,7 +14,7 @@ import (
 
 func resetCommand() *cli.Command {
 	return &cli.Command{
-		Name: "reset", Category: "cluster",
+		Name:  "reset",
 		Usage: "take this host out of its cluster; its data is moved aside, not deleted",
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "force", Usage: "reset this host even if the other nodes do not answer or would lose quorum"},
@@ -28,7 +28,7 @@ func resetCommand() *cli.Command {
 
 func leaveCommand() *cli.Command {
 	return &cli.Command{
-		Name: "leave", Category: "cluster",
+		Name:  "leave",
 		Usage: "leave the cluster cleanly, with a switchover if needed; the data is moved aside, not deleted",
 		Description: "If the cluster is gone or no longer lists this host, use pgha reset. For a node that does not\n" +
 			"answer, run on another node: pgha member remove, or pgha member replace.",

@@ -14,7 +14,7 @@ import (
 
 func restartCommand() *cli.Command {
 	return &cli.Command{
-		Name: "restart", Category: "operations", ArgsUsage: "[NODE]",
+		Name: "restart", ArgsUsage: "[NODE]",
 		Usage: "restart PostgreSQL on one node, or with --rolling on all, one after the other",
 		Description: "With --rolling, each replica restarts and catches up, and a switchover precedes the primary's restart:\n" +
 			"clients notice only the switchover. Without --rolling, or to lower a setting such as max_connections,\n" +
@@ -74,7 +74,7 @@ func currentStatus(ctx context.Context) (api.Status, error) {
 
 func reloadCommand() *cli.Command {
 	return &cli.Command{
-		Name: "reload", Category: "operations", ArgsUsage: "[NODE]",
+		Name: "reload", ArgsUsage: "[NODE]",
 		Usage: "reload the configuration of Patroni, PostgreSQL and HAProxy, on one node or all",
 		Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
@@ -89,7 +89,7 @@ func reloadCommand() *cli.Command {
 
 func reinitCommand() *cli.Command {
 	return &cli.Command{
-		Name: "reinit", Category: "operations", ArgsUsage: "NODE",
+		Name: "reinit", ArgsUsage: "NODE",
 		Usage: "rebuild a replica from the primary",
 		Description: "The old data is moved aside, which needs free space. With --discard it is\n" +
 			"deleted first. Until the copy is complete, the data is on the primary alone.",

@@ -27,7 +27,7 @@ var discardFlag = &cli.BoolFlag{Name: "discard", Usage: "overwrite the current d
 
 func restoreCommand() *cli.Command {
 	return &cli.Command{
-		Name: "restore", Category: "operations", Usage: "restore a table, a read-only copy or the whole cluster to an earlier time",
+		Name: "restore", Usage: "restore a table, a read-only copy or the whole cluster to an earlier time",
 		Description: "pgha restore --to \"2026-12-21 14:02:59+00\" --beside restores a temporary read-only copy on the replica's host,\n" +
 			"which you can query with pgha psql --beside. The live database keeps running.\n" +
 			"With --table one table is restored. If it still exists, the old rows go into a separate schema.\n" +

@@ -10,7 +10,7 @@ import (
 
 func rotateCommand() *cli.Command {
 	return &cli.Command{
-		Name: "rotate", Category: "settings", Usage: "rotate the cluster's passwords or its CA without interrupting sessions",
+		Name: "rotate", Usage: "rotate the cluster's passwords or its CA without interrupting sessions",
 		Subcommands: []*cli.Command{
 			{
 				Name: "passwords", Usage: "new passwords for Patroni's API and the HAProxy page, on all data nodes",

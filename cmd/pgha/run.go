@@ -27,7 +27,7 @@ import (
 
 func runCommand() *cli.Command {
 	return &cli.Command{
-		Name: "run", Category: "daemon",
+		Name:  "run",
 		Usage: "run this host's node in the foreground (the systemd unit does this)",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "check", Usage: "only check that this binary can run the node"}},
 		Action: func(c *cli.Context) error {

@@ -15,7 +15,7 @@ import (
 
 func snapshotCommand() *cli.Command {
 	return &cli.Command{
-		Name: "snapshot", Category: "recovery",
+		Name:  "snapshot",
 		Usage: "save and restore the cluster's state (not the database)",
 		Subcommands: []*cli.Command{
 			{

@@ -17,7 +17,7 @@ var shortTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute
 
 func switchoverCommand() *cli.Command {
 	return &cli.Command{
-		Name: "switchover", Category: "operations", ArgsUsage: "[NODE]",
+		Name: "switchover", ArgsUsage: "[NODE]",
 		Usage: "promote NODE or the best replica, without data loss",
 		UsageText: "pgha switchover\n" +
 			"pgha switchover --at +2h n2   # n2 is the primary in two hours",
@@ -47,7 +47,7 @@ func switchoverCommand() *cli.Command {
 
 func failoverCommand() *cli.Command {
 	return &cli.Command{
-		Name: "failover", Category: "operations", ArgsUsage: "[NODE]",
+		Name: "failover", ArgsUsage: "[NODE]",
 		Usage:       "promote a replica when there is no primary and no automatic failover",
 		Description: "Shows the data that each node's promotion would lose. If the primary is running, use switchover.",
 		Flags: []cli.Flag{
@@ -80,7 +80,7 @@ func resumeCommand() *cli.Command {
 
 func newPauseCommand(op api.Op[api.PauseRequest, map[string]bool], usage string, pause bool) *cli.Command {
 	return &cli.Command{
-		Name: string(op), Category: "operations", Usage: usage, Flags: []cli.Flag{shortTimeoutFlag, jsonFlag, dryRunFlag},
+		Name: string(op), Usage: usage, Flags: []cli.Flag{shortTimeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
 			return performAndShowStatus(c, op, api.PauseRequest{Pause: pause})
 		},

@@ -20,7 +20,7 @@ func TestParseAt(t *testing.T) {
 		}
 	}
 	for _, s := range []string{"", "+", "+0s", "+-2h", "-2h", "2h", "tomorrow", "03:00", "2026-01-31", "2026-01-31T03:00:00"} {
-		if got, err := parseAt(s, now); err == nil || !strings.Contains(err.Error(), "is no time") {
+		if got, err := parseAt(s, now); err == nil || !strings.Contains(err.Error(), "is not a time") {
 			t.Errorf("%q was read as %s, %v", s, got, err)
 		}
 	}
@@ -30,7 +30,7 @@ func TestOperationArguments(t *testing.T) {
 	for line, want := range map[string]string{
 		"switchover n1 n2":              "one NODE at most",
 		"switchover --cancel n2":        "--cancel takes neither",
-		"switchover --at tomorrow":      "is no time",
+		"switchover --at tomorrow":      "is not a time",
 		"failover --allow-data-loss":    "not running", // fetches the plan before prompting
 		"pause n1":                      "takes no argument",
 		"maintenance enter n1 n2":       "one NODE at most",

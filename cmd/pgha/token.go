@@ -16,7 +16,7 @@ import (
 
 func tokenCommand() *cli.Command {
 	return &cli.Command{
-		Name: "token", Category: "cluster", Usage: "create, list and revoke join tokens",
+		Name: "token", Usage: "create, list and revoke join tokens",
 		Subcommands: []*cli.Command{
 			{
 				Name: "create", Usage: "create a token for a new node; it is shown once",

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -25,7 +24,7 @@ const (
 
 func upCommand() *cli.Command {
 	return &cli.Command{
-		Name: "up", Category: "cluster",
+		Name:  "up",
 		Usage: "create or join a cluster unattended, with the same file on every host",
 		Description: "The file lists the nodes and any non-default settings:\n\n   cluster: main\n   nodes:\n" +
 			"     - {name: n1, address: 10.0.0.11}\n     - {name: n2, address: 10.0.0.12}\n" +
@@ -49,10 +48,7 @@ func upCommand() *cli.Command {
 func runUp(c *cli.Context, s *setup.Setup) error {
 	o := setup.UpOptions{Path: c.String("file"), Memory: c.String("memory"), Wait: c.Duration("wait")}
 	o.ApplySettings = func(ctx context.Context, plan api.SettingsPlan, req api.SettingsRequest) (r api.SettingsResult, err error) {
-		printSettingsPlan(os.Stderr, plan)
-		if warnings := impactWarnings(plan, false); len(warnings) > 0 {
-			fmt.Fprintln(os.Stderr, strings.Join(warnings, "\n"))
-		}
+		printPlanWithImpact(os.Stderr, plan, false)
 		if err := s.Confirm("Make these changes?"); err != nil {
 			return r, err
 		}

@@ -26,7 +26,7 @@ const (
 
 func upgradeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "upgrade", Category: "operations",
+		Name:  "upgrade",
 		Usage: "upgrade pgha on every node, without a restart of PostgreSQL",
 		Description: "Copy the new binary to one data node and run it there: ./pgha upgrade. Nodes are upgraded one at\n" +
 			"a time, the witness first and the primary last. PostgreSQL, Patroni and HAProxy keep running; clients are not\n" +

@@ -18,7 +18,7 @@ import (
 
 func userCommand() *cli.Command {
 	return &cli.Command{
-		Name: "user", Category: "settings", Usage: "create, list and drop database users",
+		Name: "user", Usage: "create, list and drop database users",
 		Subcommands: []*cli.Command{
 			{
 				Name: "create", ArgsUsage: "NAME", Usage: "create a user and show its password once",
@@ -134,7 +134,7 @@ func changePassword(c *cli.Context) error {
 	return printLogin(c, req, s)
 }
 
-// printLogin prints the connection strings, and the password if it was generated.
+// printLogin prints the password if it was generated, and the connection strings. Text output omits them without a database.
 func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 	conns, err := fetchConnStrings(c.Context, u.Name, u.Database, u.ReadOnly)
 	if c.Bool("json") {
@@ -150,6 +150,11 @@ func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 	}
 	if s.generated {
 		fmt.Fprintf(c.App.Writer, "\nThe password of %s, shown this once:\n\n    %s\n", u.Name, s.password)
+	}
+	if u.Database == "" {
+		fmt.Fprintf(c.App.Writer, "\nTo create a database for this user: pgha db create --owner %[1]s NAME\n"+
+			"To print connection strings: pgha db url --user %[1]s NAME\n", sqladmin.QuoteShell(u.Name))
+		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("user %s is ready, but %w", u.Name, err)

@@ -17,7 +17,7 @@ const watchOperationTimeout = 2 * time.Minute
 
 func watchCommand() *cli.Command {
 	return &cli.Command{
-		Name: "watch", Category: "cluster",
+		Name:  "watch",
 		Usage: "show the cluster live, and act on it: switchover, maintenance",
 		Description: "? shows the keys. Without a terminal, as in a pipe, it writes a line for each change of state\n" +
 			"and each event until Ctrl-C.",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
@@ -47,8 +48,8 @@ func (s *Setup) prepareHost(ctx context.Context, cfg *config.File, src dataSourc
 		}
 	}
 	if len(missing) > 0 {
-		s.Progress("installing %s", PackageNames(missing))
-		if err := s.sys.installPackages(ctx, missing, os.Stderr); err != nil {
+		s.Progress("installing %s (this can take a few minutes)", PackageNames(missing))
+		if err := s.sys.installPackages(ctx, missing, io.Discard); err != nil { // the error includes apt's last lines
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/netip"
 	"os"
@@ -115,7 +116,7 @@ func (s *Setup) ensurePgBackRest(ctx context.Context) error {
 	if err := os.MkdirAll(s.Paths.Lib, 0o711); err != nil { // for the record of the package's disabled service
 		return fmt.Errorf("create state directory: %w", err)
 	}
-	return programs.EnsurePgBackRest(ctx, s.Paths, os.Stderr)
+	return programs.EnsurePgBackRest(ctx, s.Paths, io.Discard)
 }
 
 // describeBackup describes the cluster and the recovery target, as lines of progress output.

@@ -46,7 +46,7 @@ func TestUpDecisions(t *testing.T) {
 		dryRun string
 		code   cluster.Code
 	}{
-		install.ActionBootstrap:     {"dry run: Begin the cluster", ""},
+		install.ActionBootstrap:     {"dry run: Create the cluster", ""},
 		install.ActionJoin:          {"dry run: Join the cluster", ""},
 		install.ActionWait:          {"dry run: Wait for the other hosts", cluster.CodeUnreachable},
 		install.ActionRefuse:        {"the reason", cluster.CodeNameTaken},
@@ -114,7 +114,7 @@ func TestUpAppliesSettings(t *testing.T) {
 		"unchanged":               {calls: "ready"},
 		"changed":                 {diff: diff, applied: api.SettingsResult{Change: 1}, calls: "apply ready"},
 		"another host was faster": {diff: diff, calls: "apply ready"},
-		"failed":                  {diff: diff, fail: "apply", err: "its settings are not those of", calls: "apply"},
+		"failed":                  {diff: diff, fail: "apply", err: "were not applied", calls: "apply"},
 		"dry run":                 {diff: diff, dryRun: true, err: "dry run: Change settings"},
 		"unchanged dry run":       {dryRun: true, err: "dry run: Nothing"},
 	} {

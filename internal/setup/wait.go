@@ -10,6 +10,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 )
 
 // waitStatus polls the local daemon until done returns true. The string from done names the unmet condition, for the progress
@@ -44,8 +45,12 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 	}
 }
 
-// waitingText adds the prefix "waiting", unless the daemon has done so.
+// waitingText adds the prefix "waiting", unless the daemon has done so. Patroni is unreachable during every normal start, so only
+// the error after a timeout reports that state.
 func waitingText(condition string) string {
+	if strings.Contains(condition, "PostgreSQL: "+node.StatePatroniUnreachable) {
+		return "starting Patroni"
+	}
 	if strings.HasPrefix(condition, "waiting ") {
 		return condition
 	}

@@ -17,8 +17,8 @@ func TestIsWritable(t *testing.T) {
 		missing string
 	}{
 		{"etcd starts", api.Status{SeenBy: "n1", Waiting: "etcd: starting this member"}, false, "etcd: starting this member"},
-		{"a primary without a gate yet", api.Status{SeenBy: "n1", Leader: "n1"}, false, "the gate to open"},
-		{"the gate is closed", api.Status{SeenBy: "n1", Leader: "n1", Gate: &api.GateStatus{Owner: "n1"}}, false, "the gate to open"},
+		{"a primary without a gate yet", api.Status{SeenBy: "n1", Leader: "n1"}, false, "waiting for the write lease"},
+		{"the gate is closed", api.Status{SeenBy: "n1", Leader: "n1", Gate: &api.GateStatus{Owner: "n1"}}, false, "waiting for the write lease"},
 		{"the gate is open", api.Status{SeenBy: "n1", Leader: "n1", Gate: &api.GateStatus{Owner: "n1", Open: true}}, true, ""},
 	} {
 		if ok, missing := isWritable(c.s); ok != c.ok || !ok && missing != c.missing {
@@ -56,7 +56,10 @@ func TestHasJoined(t *testing.T) {
 }
 
 func TestWaitingText(t *testing.T) {
-	for in, want := range map[string]string{"the copy": "waiting: the copy", "waiting for etcd": "waiting for etcd"} {
+	for in, want := range map[string]string{
+		"the copy": "waiting: the copy", "waiting for etcd": "waiting for etcd",
+		"PostgreSQL: patroni does not answer": "starting Patroni",
+	} {
 		if got := waitingText(in); got != want {
 			t.Errorf("waitingText(%q) = %q, want %q", in, got, want)
 		}
@@ -77,5 +80,5 @@ func TestMissingMember(t *testing.T) {
 func TestWaitStatusTimesOut(t *testing.T) {
 	h := newFakeHost(t)
 	_, err := h.waitStatus(t.Context(), time.Millisecond, isWritable)
-	h.expect(err, "still waiting: the daemon to start", "")
+	h.expect(err, "waiting for the daemon to start", "")
 }

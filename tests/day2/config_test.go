@@ -371,7 +371,7 @@ func (r *testRig) testAsyncReplication(t *testing.T, w *testbed.Writer) {
 // testConfigEditor checks that the editor reopens with the error at the top until the text is valid.
 func (r *testRig) testConfigEditor(t *testing.T, w *testbed.Writer) {
 	script := `#!/bin/sh
-if grep -q '^# MISTAKE: .*9XB' "$1"; then
+if grep -q '^# ERROR: .*9XB' "$1"; then
 	sed -i 's/9XB/9MB/' "$1"
 else
 	sed -i 's/^postgresql:$/postgresql:\n  maintenance_work_mem: 9XB\n  seq_page_cost: 1.50/' "$1"

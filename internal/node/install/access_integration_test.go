@@ -117,7 +117,7 @@ func TestCheckAccessFollowsLinks(t *testing.T) {
 			"belongs to user 1000, who could change it: run chown -h root " + filepath.Join(lib, filepath.Base(p.Etcd()))},
 		"a way that others write to": {func() error { return os.Chmod(filepath.Dir(logs), 0o757) },
 			func() error { return os.Chmod(filepath.Dir(logs), 0o755) },
-			filepath.Dir(logs) + " on its way can be changed by others (mode 0757): run chmod go-w"},
+			filepath.Dir(logs) + " in its path can be changed by others (mode 0757): run chmod go-w"},
 		"an absent disk": {func() error { return os.Rename(etcd, etcd+"-") },
 			func() error { return os.Rename(etcd+"-", etcd) }, "is its disk mounted?"},
 	} {
@@ -138,7 +138,7 @@ func TestCheckAccessFollowsLinks(t *testing.T) {
 	if err := errors.Join(os.Remove(p.Etcd()), os.Symlink(p.Etcd(), p.Etcd())); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := checkDataNodeAccess(p); err == nil || !strings.Contains(err.Error(), "leads nowhere") {
+	if _, err := checkDataNodeAccess(p); err == nil || !strings.Contains(err.Error(), "too many levels of symbolic links") {
 		t.Errorf("a link to itself: %v", err)
 	}
 	if err := errors.Join(os.Remove(p.Etcd()), os.Symlink(p.Config(), p.Etcd())); err != nil {

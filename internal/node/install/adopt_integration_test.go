@@ -139,15 +139,15 @@ func testAdoptionRefusals(t *testing.T, s oldServer) {
 		want  []string
 	}{
 		{"a standby", file("standby.signal"), []string{"belongs to a standby", "adopt the primary's"}},
-		{"a recovery to come", file("recovery.signal"), []string{"restored backup", "wait until it is promoted"}},
+		{"a recovery to come", file("recovery.signal"), []string{"restored backup", "wait for the promotion"}},
 		{"a backup", file("backup_label"), []string{"restored and has not been recovered", "runuser -u postgres", "--single"}},
-		{"WAL's disk away", moved("pg_wal"), []string{"pg_wal of this database is not there", "mount its disk"}},
+		{"WAL's disk away", moved("pg_wal"), []string{"pg_wal is missing", "mount its disk"}},
 		{"table space's disk away", func(t *testing.T) func() {
 			if err := os.Symlink("/nowhere/fast", inDataDir("pg_tblspc/16384")); err != nil {
 				t.Fatal(err)
 			}
 			return func() { _ = os.Remove(inDataDir("pg_tblspc/16384")) }
-		}, []string{"/nowhere/fast of this database is not there", "mount its disk"}},
+		}, []string{"/nowhere/fast is missing", "mount its disk"}},
 		{"another owner", func(t *testing.T) func() {
 			if err := os.Chown(s.dir, 0, 0); err != nil {
 				t.Fatal(err)
@@ -159,7 +159,7 @@ func testAdoptionRefusals(t *testing.T, s oldServer) {
 		{"a library that is not here", conf("shared_preload_libraries = 'pg_klingon'\n"),
 			[]string{`could not access file "pg_klingon"`, "install the package"}},
 		{"a mistake", conf("work_mem = many\n"),
-			[]string{`invalid value for parameter "work_mem": "many"`, "see that the old server starts"}},
+			[]string{`invalid value for parameter "work_mem": "many"`, "check that the old server starts"}},
 		{"a byte-order mark", func(t *testing.T) func() {
 			undo := s.appendFile(t, "postgresql.conf", "include 'windows.conf'\n")
 			more := s.appendFile(t, "windows.conf", "\ufeff# by Notepad\nwork_mem = 8MB\n")
@@ -195,7 +195,7 @@ func testAdoptAfterCrash(t *testing.T, s oldServer) {
 		t.Fatal("PostgreSQL has survived")
 	}
 	_, err := PlanAdoption(t.Context(), s.binDir, s.dir)
-	if err == nil || !strings.Contains(err.Error(), "was not shut down in order") {
+	if err == nil || !strings.Contains(err.Error(), "was not shut down cleanly") {
 		t.Fatalf("after a crash: %v", err)
 	}
 	lines := strings.Split(err.Error(), "\n")
@@ -284,7 +284,7 @@ include '`+more+`'
 		t.Fatal(err)
 	}
 	if notes := strings.Join(a.settings.notes(), "\n"); !strings.Contains(notes,
-		`log_line_prefix="\xe9 " (the settings of a cluster are UTF-8`) {
+		`log_line_prefix="\xe9 " (cluster settings must be UTF-8`) {
 		t.Errorf("a value in another encoding: %s", notes)
 	}
 	wantClusterWide := map[string]string{"work_mem": "16MB", "shared_buffers": "64MB", "max_connections": "128", "wal_keep_size": "1GB",
@@ -302,10 +302,10 @@ include '`+more+`'
 	for _, want := range []string{
 		"fsync=off, full_page_writes=off (without it", "synchronous_commit=off", "port=5433",
 		"max_worker_processes=1", "synchronous_standby_names=ANY 1 (n2)",
-		`are let in with it: 'Old App'; set it again (pgha user passwd NAME)`,
-		`their passwords are taken away: replicator`, "keep WAL there: barman",
-		"nobody logs in by ident, ldap, peer any more", "(pgha user passwd NAME): 'by LDAP'\n",
-		"from 172.16.0.0/12,fd00::/8, which", "pgha config set clients+=172.16.0.0/12,fd00::/8",
+		`still accepted: 'Old App'; reset each password (pgha user passwd NAME)`,
+		`their passwords are removed: replicator`, "retain WAL: barman",
+		"logins by ident, ldap, peer and over", "(pgha user passwd NAME): 'by LDAP'\n",
+		"from 172.16.0.0/12,fd00::/8, but", "pgha config set clients+=172.16.0.0/12,fd00::/8",
 	} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("the notes do not say %q:\n%s", want, notes)
