@@ -204,11 +204,10 @@ func TestHelp(t *testing.T) {
 func TestCompletion(t *testing.T) {
 	defer func(args []string) { os.Args = args }(os.Args)
 	for args, want := range map[string][]string{
-		"": {"init", "join", "up", "status", "doctor", "watch", "config", "token", "psql", "logs", "report",
-			"cert", "run", "reset", "member", "leave", "demo", "version", "completion",
-			"events", "rotate", "switchover", "failover", "pause", "resume", "maintenance", "upgrade", "recover", "snapshot", "restart",
-			"reload", "reinit", "collation", "db", "user", "harden", "firewall", "admin-password",
-			"scrape-token", "page", "monitoring", "backup", "restore", "help", "h"},
+		"": {"status", "watch", "doctor", "psql", "logs", "events", "backup", "switchover", "db", "user", "config",
+			"init", "join", "up", "token", "member", "leave", "reset", "maintenance", "restart", "reload", "upgrade", "collation",
+			"pause", "resume", "page", "admin-password", "monitoring", "scrape-token", "report", "restore", "failover", "reinit",
+			"recover", "snapshot", "firewall", "cert", "rotate", "harden", "help", "h", "demo", "run", "completion", "version"},
 		"config":     {"show", "get", "set", "unset", "edit", "export", "apply", "diff", "history", "rollback", "help", "h"},
 		"token":      {"create", "generate", "list", "revoke", "help", "h"},
 		"member":     {"list", "remove", "replace", "help", "h"},

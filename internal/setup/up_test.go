@@ -115,7 +115,7 @@ func TestUpAppliesSettings(t *testing.T) {
 		"changed":                 {diff: diff, applied: api.SettingsResult{Change: 1}, calls: "apply ready"},
 		"another host was faster": {diff: diff, calls: "apply ready"},
 		"failed":                  {diff: diff, fail: "apply", err: "were not applied", calls: "apply"},
-		"dry run":                 {diff: diff, dryRun: true, err: "dry run: Change settings"},
+		"dry run":                 {diff: diff, dryRun: true, err: "dry run: Apply the settings"},
 		"unchanged dry run":       {dryRun: true, err: "dry run: Nothing"},
 	} {
 		t.Run(name, func(t *testing.T) {
