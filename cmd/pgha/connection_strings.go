@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"pgha/internal/pg/sqladmin"
 )
 
 // connStrings holds a connection string for each driver, with timeouts that outlast a failover.
@@ -18,6 +20,8 @@ type connStrings struct {
 	JDBC  string `json:"jdbc"`
 	// NodePostgres names a single node, because that driver accepts only one address.
 	NodePostgres string `json:"node_postgres"`
+
+	warning string // printed after the strings
 }
 
 // connectTimeoutSeconds returns the per-host connection timeout for a profile. A failover completes within that time.
@@ -53,6 +57,11 @@ func newConnStrings(user, database string, hosts []string, profile string) connS
 	if len(hosts) > 0 {
 		c.NodePostgres = libpq(hosts[:1], "")
 	}
+	if len(hosts) == 1 {
+		c.warning = "\nWarning: the cluster has only one data node, so applications that use these strings cannot fail over.\n" +
+			"After the second data node has joined, get new strings: " +
+			fmt.Sprintf("pgha db url --user %s %s\n", sqladmin.QuoteShell(user), sqladmin.QuoteShell(database))
+	}
 	return c
 }
 
@@ -64,7 +73,7 @@ func fetchConnStrings(ctx context.Context, user, database string, readOnly bool)
 	local := localClient()
 	status, err := local.Status(ctx)
 	if err != nil {
-		return newConnStrings(user, database, nil, ""), fmt.Errorf("where to connect cannot be told: %w", err)
+		return newConnStrings(user, database, nil, ""), fmt.Errorf("the connection addresses cannot be determined: %w", err)
 	}
 	hosts := status.ReadWrite
 	if readOnly {
@@ -83,7 +92,7 @@ func fetchConnStrings(ctx context.Context, user, database string, readOnly bool)
 
 func (c connStrings) print(w io.Writer) error {
 	_, err := fmt.Fprintf(w, `
-Clients connect over TLS and check whom they speak to. They need the cluster's CA in a file
+Clients connect over TLS and verify the server. They need the cluster's CA in a file
 (pgha cert ca > %s), and the password in PGPASSWORD or ~/.pgpass.
 
 psql, psycopg and others with libpq:
@@ -98,10 +107,10 @@ JDBC:
 
     %s
 
-node-postgres, which takes one address: that of a load balancer, or of a node:
+node-postgres, which accepts only one address (use a load balancer for failover):
 
     %s
-`, clientCAFile, c.Libpq, c.URL, c.JDBC, c.NodePostgres)
+%s`, clientCAFile, c.Libpq, c.URL, c.JDBC, c.NodePostgres, c.warning)
 	if err != nil {
 		return fmt.Errorf("print: %w", err)
 	}

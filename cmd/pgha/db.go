@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,15 +18,15 @@ import (
 
 func dbCommand() *cli.Command {
 	return &cli.Command{
-		Name: "db", Category: "settings", Usage: "make and list databases for applications",
+		Name: "db", Usage: "create and list databases, and print connection strings",
 		Subcommands: []*cli.Command{
 			{
 				Name: "create", ArgsUsage: "NAME",
-				Usage: "make a database that only its owner, and users made for it, can connect to",
+				Usage: "create a database that only its owner and its users can connect to",
 				UsageText: "pgha user create app\n" +
 					"pgha db create --owner app shop",
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "owner", Usage: "the `USER` that it belongs to: make that first with pgha user create",
+					&cli.StringFlag{Name: "owner", Usage: "the `USER` that owns the database (see pgha user create)",
 						DefaultText: "the superuser"},
 					ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
@@ -58,14 +59,64 @@ func dbCommand() *cli.Command {
 					return conns.print(c.App.Writer)
 				},
 			},
+			{
+				Name: "url", ArgsUsage: "NAME", Usage: "print the connection strings for a database", Action: showConnStrings,
+				Flags: []cli.Flag{
+					&cli.StringFlag{Name: "user", Usage: "connect as `USER`; a read-only user gets the read-only port",
+						DefaultText: "the database's owner"},
+					jsonFlag,
+				},
+			},
 			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Databases, printDatabases)},
 		},
 	}
 }
 
+func showConnStrings(c *cli.Context) error {
+	name, err := nameArg(c)
+	if err != nil {
+		return err
+	}
+	databases, err := localClient().Databases(c.Context)
+	if err != nil {
+		return err
+	}
+	users, err := localClient().Users(c.Context)
+	if err != nil {
+		return err
+	}
+	user, err := findLogin(databases, users, name, c.String("user"))
+	if err != nil {
+		return err
+	}
+	conns, err := fetchConnStrings(c.Context, user.Name, name, user.ReadOnly)
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		return outputJSON(c, conns)
+	}
+	return conns.print(c.App.Writer)
+}
+
+// findLogin returns the named application user, by default the owner of database.
+func findLogin(databases []sqladmin.Database, users []sqladmin.User, database, name string) (sqladmin.User, error) {
+	i := slices.IndexFunc(databases, func(d sqladmin.Database) bool { return d.Name == database })
+	if i < 0 {
+		return sqladmin.User{}, fmt.Errorf("database %q does not exist: see pgha db list", database)
+	}
+	name = cmp.Or(name, databases[i].Owner)
+	for _, u := range users {
+		if u.Name == name && !u.Own {
+			return u, nil
+		}
+	}
+	return sqladmin.User{}, fmt.Errorf("%q is not an application user: choose one with --user (see pgha user list)", name)
+}
+
 // ifMissingFlag makes a create command idempotent, for automation.
-var ifMissingFlag = &cli.BoolFlag{Name: "if-missing", Usage: "change nothing, and succeed, if it is there already"}
+var ifMissingFlag = &cli.BoolFlag{Name: "if-missing", Usage: "succeed without changes if NAME already exists"}
 
 // skipIfExists reports whether --if-missing is set and the database or user exists. If so, it prints the command's result.
 func skipIfExists(c *cli.Context, kind, name string) (exists bool, err error) {
@@ -86,7 +137,7 @@ func skipIfExists(c *cli.Context, kind, name string) (exists bool, err error) {
 	if c.Bool("json") {
 		return true, outputJSON(c, map[string]any{kind: name, "changed": false})
 	}
-	fmt.Fprintf(c.App.Writer, "The %s %s is there already.\n", kind, name)
+	fmt.Fprintf(c.App.Writer, "The %s %s already exists.\n", kind, name)
 	return true, nil
 }
 
@@ -100,9 +151,9 @@ func nameArg(c *cli.Context) (string, error) {
 
 func printDatabases(w io.Writer, list []sqladmin.Database) error {
 	t := newTable(w)
-	fmt.Fprintln(t, "DATABASE\tOWNER\tSIZE\tSESSIONS\tWHO MAY CONNECT")
+	fmt.Fprintln(t, "DATABASE\tOWNER\tSIZE\tSESSIONS\tACCESS")
 	for _, d := range list {
-		access := "its owner and users made for it"
+		access := "owner and granted users"
 		if d.Public {
 			access = "every user"
 		}

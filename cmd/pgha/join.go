@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -14,17 +15,17 @@ import (
 
 func joinCommand() *cli.Command {
 	return &cli.Command{
-		Name: "join", Category: "cluster",
-		Usage:     "make this host a node of the cluster that gave the TOKEN, or has the same secret",
+		Name:      "join",
+		Usage:     "join this host to a cluster, with a TOKEN or a shared secret",
 		ArgsUsage: "[TOKEN]",
 		UsageText: "pgha join TOKEN   # the second data node\n" +
 			"pgha join --witness TOKEN   # the small third host",
 		Flags: append([]cli.Flag{
-			&cli.BoolFlag{Name: "witness", Usage: "vote only: no PostgreSQL on this host"},
-			&cli.DurationFlag{Name: "wait", Usage: "go on trying for `TIME` while the cluster cannot be reached, as 15m",
+			&cli.BoolFlag{Name: "witness", Usage: "join as a witness: etcd quorum only, no PostgreSQL"},
+			&cli.DurationFlag{Name: "wait", Usage: "retry for `TIME`, such as 15m, while the cluster is unreachable",
 				DefaultText: "try once"},
-			&cli.StringFlag{Name: "token-file", Usage: "read the token from `FILE` (- for standard input), so that it is on no command line"},
-			&cli.StringFlag{Name: "secret-file", Usage: "join by the secret in `FILE`, which pgha init was given too, instead of a token"},
+			&cli.StringFlag{Name: "token-file", Usage: "read the token from `FILE` (- for standard input) to keep it off the command line"},
+			&cli.StringFlag{Name: "secret-file", Usage: "join with the shared secret in `FILE` instead of a token"},
 			&cli.StringSliceFlag{Name: "server", Usage: "with --secret-file: `ADDRESS` of a data node to ask (repeatable, or with commas)"},
 		}, nodeFlags()...),
 		Action: setupAction(runJoin, printJoin),
@@ -63,7 +64,7 @@ func runJoin(c *cli.Context, s *setup.Setup) error {
 			return errors.New("give a token or --secret-file, not both")
 		}
 		if !c.IsSet("secret-file") {
-			return errors.New("--server goes with --secret-file: a token holds the addresses")
+			return errors.New("--server requires --secret-file: a token already contains the addresses")
 		}
 		return s.JoinWithSecret(c.Context, o, c.String("secret-file"), c.StringSlice("server"))
 	}
@@ -82,6 +83,23 @@ func printJoin(c *cli.Context, r setup.Result) error {
 		}{r.Status, r.Changed})
 	}
 	fmt.Fprintln(c.App.Writer)
-	printStatus(c.App.Writer, r.Status)
+	printStatus(c.App.Writer, withStartupAdvice(r.Status))
 	return nil
+}
+
+// withStartupAdvice replaces the advice for a stopped PostgreSQL on nodes that are only starting, which is normal during a join.
+func withStartupAdvice(s api.Status) api.Status {
+	s.ToDo = slices.Clone(s.ToDo)
+	for _, c := range s.Conditions {
+		isStarting := func(m api.MemberStatus) bool {
+			return m.Name == c.Node && m.State == "starting" && m.StartFailure == ""
+		}
+		if c.Code != api.CodePostgresStopped || !slices.ContainsFunc(s.Members, isStarting) {
+			continue
+		}
+		if i := slices.Index(s.ToDo, c.String()); i >= 0 {
+			s.ToDo[i] = "PostgreSQL is still starting on " + c.Node + ", which is normal after a join. To check on it: pgha status"
+		}
+	}
+	return s
 }

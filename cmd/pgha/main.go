@@ -19,6 +19,7 @@ import (
 	"pgha/api"
 	"pgha/internal/lab"
 	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 	"pgha/internal/ops/upgrade"
 )
 
@@ -56,12 +57,22 @@ func run(args []string) int {
 	exit := exitError{code: 1, err: err}
 	errors.As(err, &exit)
 	if exit.err != nil {
-		fmt.Fprintln(os.Stderr, "pgha: "+err.Error())
+		fmt.Fprintln(os.Stderr, "pgha: "+errorText(err, config.DefaultPaths()))
 		if wantsJSON(args) && app.Metadata[jsonPrinted] == nil {
 			_ = printJSON(app.Writer, newJSONError(err)) // the exit status still reports the failure
 		}
 	}
 	return exit.code
+}
+
+// errorText returns the message for err. On a host that is not a node, it reports that instead of the missing daemon.
+func errorText(err error, paths config.Paths) string {
+	if errors.Is(err, api.ErrNotRunning) {
+		if _, stateErr := config.LoadState(paths); errors.Is(stateErr, config.ErrNoNode) {
+			return stateErr.Error()
+		}
+	}
+	return err.Error()
 }
 
 // jsonError is the --json output of a failed command.
@@ -89,7 +100,7 @@ func wantsJSON(args []string) bool {
 func newApp() *cli.App {
 	app := &cli.App{
 		Name:    "pgha",
-		Usage:   "PostgreSQL that survives the loss of a machine",
+		Usage:   "high availability for PostgreSQL on two servers and a witness",
 		Version: api.Version,
 		Description: "On the first host:   pgha init\n" +
 			"On the second host:  pgha join TOKEN\n" +
@@ -131,6 +142,7 @@ func newApp() *cli.App {
 		setUsageErrorHandlers(c)
 		acceptYesFlag(c)
 	}
+	groupCommands(app.Commands)
 	linkManualPages(app.Commands)
 	simplifyHelp(app.Commands)
 	return app
@@ -177,7 +189,7 @@ func setUsageErrorHandlers(c *cli.Command) {
 }
 
 var jsonFlag = &cli.BoolFlag{Name: "json", Usage: "print JSON"}
-var yesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"}
+var yesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"}
 
 // hiddenYesFlag replaces yesFlag on commands that never prompt.
 var hiddenYesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Hidden: true}

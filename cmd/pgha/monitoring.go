@@ -28,16 +28,16 @@ func monitoringCommand() *cli.Command {
 		}
 	}
 	return &cli.Command{
-		Name: "monitoring", Category: "monitoring", Usage: "what Prometheus and Grafana need to watch this cluster",
+		Name: "monitoring", Usage: "export the configuration for Prometheus and Grafana",
 		Subcommands: []*cli.Command{
 			{
 				Name: "export", ArgsUsage: "DIR",
-				Usage: "write it all to DIR: nodes to ask, credential, CA, alert rules, dashboard",
-				Description: "Run it on a data node. What is in DIR under the same names is replaced, so repeat it\n" +
-					"when a node has joined or left. Several clusters can share one DIR.",
+				Usage: "write the scrape targets, token, CA, alert rules and dashboard to DIR",
+				Description: "Run this on a data node, and again after a node joins or leaves. Files with the same names\n" +
+					"are overwritten. Several clusters can share one DIR.",
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "at", Value: "/etc/prometheus/pgha",
-						Usage: "the `DIR` that the files will be in where Prometheus runs"},
+						Usage: "the files' `DIR` on the Prometheus host"},
 					jsonFlag,
 				},
 				Action: exportMonitoring,
@@ -67,7 +67,7 @@ func exportMonitoring(c *cli.Context) error {
 	}
 	dir := c.Args().First()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make the directory: %w", err)
+		return fmt.Errorf("create the directory: %w", err)
 	}
 	for _, f := range files {
 		mode := os.FileMode(0o644)
@@ -128,7 +128,7 @@ func printMonitoringSetup(w io.Writer, dir, installDir string, s metrics.ScrapeC
    Prometheus before 2.43 (Debian 12) does not know the second line: append the entry
    of scrape-%[2]s.yml to scrape_configs instead.
 3. systemctl reload prometheus
-   The nodes let clients' networks in (pgha config get clients). If Prometheus is in none:
+   The firewall allows the client networks (pgha config get clients). If Prometheus is in none:
      pgha firewall allow "tcp/%[3]s from ADDRESS # Prometheus"
 4. In Grafana: Dashboards, New, Import, dashboard.json.
 `, installDir, s.Cluster, s.Targets[0].Address[strings.LastIndexByte(s.Targets[0].Address, ':')+1:])

@@ -15,7 +15,7 @@ import (
 
 func snapshotCommand() *cli.Command {
 	return &cli.Command{
-		Name: "snapshot", Category: "recovery",
+		Name:  "snapshot",
 		Usage: "save and restore the cluster's state (not the database)",
 		Subcommands: []*cli.Command{
 			{
@@ -26,7 +26,7 @@ func snapshotCommand() *cli.Command {
 			},
 			{
 				Name:   "list",
-				Usage:  "list this node's snapshots: one a day, and one from before each dangerous operation, are kept by themselves",
+				Usage:  "list this node's snapshots, taken automatically every day and before risky operations",
 				Flags:  []cli.Flag{jsonFlag},
 				Action: runSnapshotList,
 			},
@@ -97,7 +97,7 @@ func runSnapshotList(c *cli.Context) error {
 		return outputJSON(c, all)
 	}
 	t := newTable(c.App.Writer)
-	fmt.Fprintln(t, "TIME\tCLUSTER\tREVISION\tGENERATION\tNODE\tSIZE\tWHY\tFILE")
+	fmt.Fprintln(t, "TIME\tCLUSTER\tREVISION\tGENERATION\tNODE\tSIZE\tREASON\tFILE")
 	for _, s := range all {
 		if s.Damaged != "" {
 			fmt.Fprintf(t, "%s\t-\t-\t-\t-\t%s\tDAMAGED\t%s\n",

@@ -18,26 +18,26 @@ import (
 
 func userCommand() *cli.Command {
 	return &cli.Command{
-		Name: "user", Category: "settings", Usage: "make, list and drop users for applications",
+		Name: "user", Usage: "create, list and drop database users",
 		Subcommands: []*cli.Command{
 			{
-				Name: "create", ArgsUsage: "NAME", Usage: "make a user, and show how to connect as it, once",
+				Name: "create", ArgsUsage: "NAME", Usage: "create a user and show its password once",
 				UsageText: "pgha user create app\n" +
-					"pgha user create --db shop --read-only reports   # reads database shop, and no more",
+					"pgha user create --db shop --read-only reports   # read-only access to shop",
 				Flags: []cli.Flag{
-					&cli.StringFlag{Name: "db", Usage: "let the user work in the database `NAME`"},
-					&cli.BoolFlag{Name: "read-only", Usage: "let the user read there, and no more"},
+					&cli.StringFlag{Name: "db", Usage: "grant access to the database `NAME`"},
+					&cli.BoolFlag{Name: "read-only", Usage: "grant read-only access"},
 					passwordFileFlag, ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
 				Action: createUser,
 			},
 			{
-				Name: "passwd", ArgsUsage: "NAME", Usage: "give a user another password, and show it once",
+				Name: "passwd", ArgsUsage: "NAME", Usage: "change a user's password and show it once",
 				Flags:  []cli.Flag{passwordFileFlag, timeoutFlag, jsonFlag, dryRunFlag},
 				Action: changePassword,
 			},
 			{
-				Name: "drop", ArgsUsage: "NAME", Usage: "drop a user that owns nothing, with its privileges, and end its sessions",
+				Name: "drop", ArgsUsage: "NAME", Usage: "drop a user that owns nothing, with its privileges, and terminate its sessions",
 				Flags:  []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag},
 				Action: dropUser,
 			},
@@ -134,7 +134,7 @@ func changePassword(c *cli.Context) error {
 	return printLogin(c, req, s)
 }
 
-// printLogin prints the connection strings, and the password if it was generated.
+// printLogin prints the password if it was generated, and the connection strings. Text output omits them without a database.
 func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 	conns, err := fetchConnStrings(c.Context, u.Name, u.Database, u.ReadOnly)
 	if c.Bool("json") {
@@ -150,6 +150,11 @@ func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 	}
 	if s.generated {
 		fmt.Fprintf(c.App.Writer, "\nThe password of %s, shown this once:\n\n    %s\n", u.Name, s.password)
+	}
+	if u.Database == "" {
+		fmt.Fprintf(c.App.Writer, "\nTo create a database for this user: pgha db create --owner %[1]s NAME\n"+
+			"To print connection strings: pgha db url --user %[1]s NAME\n", sqladmin.QuoteShell(u.Name))
+		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("user %s is ready, but %w", u.Name, err)
@@ -177,7 +182,7 @@ func dropUser(c *cli.Context) error {
 
 func printUsers(w io.Writer, list []sqladmin.User) error {
 	t := newTable(w)
-	fmt.Fprintln(t, "USER\tDATABASES\tSESSIONS\tLOGS IN BY\t")
+	fmt.Fprintln(t, "USER\tDATABASES\tSESSIONS\tAUTHENTICATION\t")
 	for _, u := range list {
 		var notes []string
 		for _, n := range []struct {
