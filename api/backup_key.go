@@ -32,6 +32,6 @@ func (b *Backups) KeyConditions() Conditions {
 	if b == nil || !b.On || b.Store == "" || b.LastFull == nil || !b.KeyShown.IsZero() {
 		return nil
 	}
-	c := CodeRecoveryKeyUnsaved.New("nobody has seen the recovery key of the backups: they are lost with the hosts", "pgha backup key")
-	return Conditions{c.ShownAs("keep the recovery key away from these hosts, as without it the backups are lost with them: pgha backup key")}
+	c := CodeRecoveryKeyUnsaved.New("the recovery key has not been saved: without it, the backups are lost with the hosts", "pgha backup key")
+	return Conditions{c.ShownAs("save the recovery key outside the cluster, or the backups are lost with the hosts: pgha backup key")}
 }

@@ -73,7 +73,7 @@ func (b Backup) DamageText() string {
 	if more := b.DamagedFileCount - len(b.DamagedFiles); more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
-	return text + "; the data on " + cmp.Or(b.DamagedNode, "the node that made it") + " is damaged"
+	return text + "; the data on " + cmp.Or(b.DamagedNode, "the node that took it") + " is damaged"
 }
 
 // DamageRemedy is the advice that follows [Backup.DamageText].
@@ -148,7 +148,7 @@ func (b *Backups) Lines(now time.Time) []string {
 		return nil
 	}
 	if b.LastFull == nil {
-		return []string{fmt.Sprintf("nothing can be restored to a time after %s yet: no full backup in %s has begun since",
+		return []string{fmt.Sprintf("times after %s are not restorable yet: %s must first receive a newer full backup",
 			TargetTime(b.Since), b.Place())}
 	}
 	to := "the end of the archived WAL" // only a primary that archives knows that time
@@ -171,7 +171,7 @@ func (b *Backups) Lines(now time.Time) []string {
 		out = append(out, "later times are not restorable until a backup has the new tablespace: one starts soon, or run pgha backup now")
 	}
 	if len(b.Disks) > 0 {
-		out = append(out, "these copies end with the hosts: for one elsewhere, pgha backup on STORE")
+		out = append(out, "no off-site copy: these backups are lost with the data nodes; add one with pgha backup on STORE")
 	}
 	return out
 }
@@ -180,18 +180,18 @@ func (b *Backups) Lines(now time.Time) []string {
 func (b *Backups) OffText() string {
 	switch {
 	case b == nil || !b.Awaited:
-		return "none: pgha backup on keeps them on the data nodes' disks, or elsewhere"
+		return "none: pgha backup on enables them, on the data nodes' disks or off-site"
 	case b.Problem != "":
-		return "none yet: " + b.Problem + ". Then they begin by themselves, or at once with pgha backup on"
+		return "none yet: " + b.Problem + ". Backups then start automatically, or immediately with pgha backup on"
 	}
-	return "none yet: they begin by themselves, on the disks of two data nodes, as soon as both are there"
+	return "none yet: backups to local disks start automatically when two data nodes are up"
 }
 
 // CheckText summarizes the last restore check in one line.
 func (b *Backups) CheckText() string {
 	switch c := b.Check; {
 	case c == nil:
-		return "none yet: the first follows by itself"
+		return "none yet: the first runs automatically"
 	case c.Problem != "":
 		return TargetTime(c.Started) + " on " + c.Node + ": FAILED (pgha backup check)"
 	default:
@@ -219,38 +219,39 @@ func (b *Backups) Conditions(now time.Time) (out Conditions) {
 		return nil
 	}
 	if b.Paused && len(b.Disks) > 0 {
-		out = append(out, CodeArchivingSuspended.New("a disk with backups was nearly full, and WAL is no longer kept",
-			"make room, and a full backup follows by itself; or name a store elsewhere: pgha backup on STORE"))
+		out = append(out, CodeArchivingSuspended.New("a disk with backups was nearly full, so WAL is discarded instead of archived",
+			"free disk space, and a full backup starts automatically; or use an off-site repository: pgha backup on STORE"))
 	} else if b.Paused {
-		out = append(out, CodeArchivingSuspended.New("the store of the backups was away until the disk was nearly full, and WAL is given up",
-			"bring the store back, and a full backup follows by itself"))
+		out = append(out, CodeArchivingSuspended.New("the backup repository was unreachable until the disk was nearly full, "+
+			"so WAL is discarded instead of archived",
+			"make the repository reachable, and a full backup starts automatically"))
 	}
 	if waited := now.Sub(b.WaitingSince); b.Waiting > 0 && waited > ArchiveMaxDelay {
-		message := "WAL has not reached the store of the backups for " + Age(waited) + ", and fills the disk"
+		message := "WAL has not reached the backup repository for " + Age(waited) + " and is filling the disk"
 		out = append(out, CodeArchivingLate.New(message, "pgha logs postgres"))
 	}
 	if b.DiskLasts > 0 && !b.Paused {
-		c := CodeArchivingFillsDisk.New("WAL that cannot be stored fills the disk: in "+Age(b.DiskLasts)+
-			" at this rate it is given up, and nothing from then on can be restored until there is another full backup",
-			"Bring the store back, or make the disk larger: pgha backup says what is wrong")
+		c := CodeArchivingFillsDisk.New("unarchived WAL is filling the disk: in "+Age(b.DiskLasts)+
+			" at this rate it will be deleted, and later times cannot be restored until the next full backup",
+			"Make the backup repository reachable, or enlarge the disk: pgha backup shows the cause")
 		out = append(out, c.ShownAs(c.Message+". "+c.Remedy))
 	}
 	for _, gap := range b.Gaps {
-		message := "WAL is missing in the store (" + gap + "), and nothing after it can be restored"
+		message := "WAL is missing in the backup repository (" + gap + "), and times after the gap cannot be restored"
 		out = append(out, CodeWALGap.New(message, "pgha backup now --full").About(gap))
 	}
 	for _, damaged := range b.Damaged {
 		out = append(out, CodeBackupDamaged.New(damaged.DamageText(), DamageRemedy).About(damaged.Label))
 	}
 	if late := b.Late(now); late > 0 {
-		message := "no backup was made for " + Age(late)
+		message := "no backup has been taken for " + Age(late)
 		out = append(out, CodeBackupOverdue.New(message+Because(b.Problem), "pgha backup now").ShownAs(message+": pgha backup now"))
 	}
 	if check := b.Check; check != nil && check.Problem != "" {
 		firstLine, _, _ := strings.Cut(check.Problem, "\n")
-		c := CodeRestoreCheckFailed.New("the last backup that was restored for a check was not whole: "+firstLine, "pgha backup check")
-		out = append(out, c.ShownAs("the backups may be of no use: the restore check of "+TargetTime(check.Started)+
-			" has found something wrong; pgha backup check says what"))
+		c := CodeRestoreCheckFailed.New("the last restore check failed: "+firstLine, "pgha backup check")
+		out = append(out, c.ShownAs("the backups may be unusable: the restore check of "+TargetTime(check.Started)+
+			" failed; pgha backup check shows why"))
 	}
 	return out
 }

@@ -39,7 +39,7 @@ func newRequest(ctx context.Context, method, url string, in any) (*http.Request,
 	}
 	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
-		return nil, fmt.Errorf("make request: %w", err)
+		return nil, fmt.Errorf("create request: %w", err)
 	}
 	return req, nil
 }
@@ -54,7 +54,7 @@ func Do(c *http.Client, req *http.Request, out any) error {
 	defer func() { _ = resp.Body.Close() }()
 	data, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
-		return fmt.Errorf("read answer of %s: %w", url, err)
+		return fmt.Errorf("read response from %s: %w", url, err)
 	}
 	if resp.StatusCode >= 300 {
 		var e cluster.Error
@@ -67,7 +67,7 @@ func Do(c *http.Client, req *http.Request, out any) error {
 		return nil
 	}
 	if err := json.Unmarshal(data, out); err != nil {
-		return fmt.Errorf("decode answer of %s: %w", url, err)
+		return fmt.Errorf("decode response from %s: %w", url, err)
 	}
 	return nil
 }

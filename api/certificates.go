@@ -73,7 +73,8 @@ func AllCACerts(p config.Paths) (pem []byte, note string, err error) {
 		return nil, "", err
 	}
 	if len(cas) > 1 {
-		note = fmt.Sprintf("The CA is being replaced: this file holds %s, which signs, and %s. Give it to every client whole.",
+		note = fmt.Sprintf("The CA is being replaced: this file contains the signing CA %s, and %s. "+
+			"Give the entire file to every client.",
 			cas[0].Fingerprint, cas[1].Fingerprint)
 	}
 	return trust, note, nil

@@ -41,7 +41,7 @@ func (l *Local) Etcd(ctx context.Context) (EtcdView, error) {
 func (l *Local) Metrics(ctx context.Context) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://pgha"+PathMetrics, nil)
 	if err != nil {
-		return nil, fmt.Errorf("make request: %w", err)
+		return nil, fmt.Errorf("create request: %w", err)
 	}
 	resp, err := l.http.Do(req)
 	if err != nil {

@@ -33,7 +33,7 @@ func (c Candidate) String() string {
 	if c.Sync {
 		role = "sync"
 	}
-	outcome := "loses nothing that was acknowledged"
+	outcome := "loses no acknowledged commit"
 	switch {
 	case c.Unfit != "":
 		outcome = "cannot be promoted: " + c.Unfit

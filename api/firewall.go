@@ -48,7 +48,7 @@ func (p FirewallPlan) Plan() Plan {
 		}
 	}
 	if p.Try {
-		out.Warning = "It is taken back by itself unless it is confirmed in time (pgha firewall confirm)."
+		out.Warning = "The change is rolled back automatically unless you confirm it in time (pgha firewall confirm)."
 	}
 	return out
 }

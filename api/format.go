@@ -70,9 +70,9 @@ func (m MemberStatus) Unfit(subject string) string {
 	case m.EtcdAway != "":
 		return subject + " has an etcd that " + m.EtcdAway
 	case m.EtcdDiffers:
-		return subject + " holds other data of etcd than the rest"
+		return subject + " has etcd data that differs from the other members'"
 	case m.EtcdUnsure:
-		return subject + " may have lost a write of etcd"
+		return subject + " may have lost an etcd write"
 	}
 	return ""
 }

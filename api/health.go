@@ -64,8 +64,8 @@ func ClosedGate(primary string, g *GateReport) Conditions {
 	if g == nil || g.AdmitsWriters() {
 		return nil
 	}
-	message := "the gate of the primary " + primary + " is shut" + Paren(g.Why)
-	return Conditions{CodeGateShut.New(message, "wait; if it stays shut: pgha help status").On(primary)}
+	message := "the fencing gate of the primary " + primary + " is closed" + Paren(g.Why)
+	return Conditions{CodeGateShut.New(message, "wait; if it stays closed: pgha help status").On(primary)}
 }
 
 // ChecksumFailures returns a condition if PostgreSQL has read damaged pages.
@@ -73,7 +73,7 @@ func ChecksumFailures(count int64) Conditions {
 	if count <= 0 {
 		return nil
 	}
-	message := fmt.Sprintf("PostgreSQL counts %d page checksum failures", count)
+	message := fmt.Sprintf("PostgreSQL reports %d page checksum failures", count)
 	return Conditions{CodeChecksumFailures.New(message, "pgha doctor explain checksums")}
 }
 
@@ -117,12 +117,12 @@ func ExpiringCertificates(node string, certs []CertReport, trusted []CAReport, n
 			continue
 		}
 		message, remedy :=
-			fmt.Sprintf("certificate %s ends in %s and was not renewed", c.Role, left.Round(time.Hour)), "pgha cert renew "+node
+			fmt.Sprintf("certificate %s expires in %s and was not renewed", c.Role, left.Round(time.Hour)), "pgha cert renew "+node
 		if left <= 0 {
-			message = fmt.Sprintf("certificate %s ended %s ago", c.Role, Age(-left))
+			message = fmt.Sprintf("certificate %s expired %s ago", c.Role, Age(-left))
 		}
 		if len(trusted) > 0 && !c.NotAfter.Before(trusted[0].NotAfter) {
-			remedy = "it ends with the CA: pgha rotate ca"
+			remedy = "it expires with the CA: pgha rotate ca"
 		}
 		out = append(out, CodeCertificateExpiring.New(message, remedy).About(string(c.Role)).CriticalIf(left <= 0))
 	}

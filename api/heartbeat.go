@@ -50,7 +50,7 @@ func (c *Contact) Text(name string, lease time.Duration, now time.Time) string {
 	if n > 1 {
 		qualifier = "up to "
 	}
-	return fmt.Sprintf("%s was silent for %s%.1f s %s in %d days", name, qualifier, longest.Seconds(), times, gapWindowDays)
+	return fmt.Sprintf("%s was unresponsive for %s%.1f s %s in %d days", name, qualifier, longest.Seconds(), times, gapWindowDays)
 }
 
 // ContactText describes the hosts whose heartbeat gaps would have caused a failover under the "instant" profile, or returns "".

@@ -25,7 +25,7 @@ func (m *Members) Logs(name string) logs.Stream {
 	return func(ctx context.Context, q logs.Query, sink logs.Sink) error {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
-		idleTimer := time.AfterFunc(logSearchTimeout, func() { cancel(errors.New("it says nothing more")) })
+		idleTimer := time.AfterFunc(logSearchTimeout, func() { cancel(errors.New("the node stopped responding")) })
 		defer idleTimer.Stop()
 		body, err := m.Get(ctx, name, PathLogs+"?"+q.Values().Encode())
 		if err != nil {
@@ -55,9 +55,9 @@ func (m *Members) Logs(name string) logs.Stream {
 		case ctx.Err() != nil && !errors.Is(context.Cause(ctx), context.Canceled):
 			return context.Cause(ctx)
 		case s.Err() != nil:
-			return fmt.Errorf("read its log: %w", s.Err())
+			return fmt.Errorf("read the node's log: %w", s.Err())
 		case !caughtUp:
-			return errors.New("its log breaks off")
+			return errors.New("the log stream ended unexpectedly")
 		}
 		return nil
 	}

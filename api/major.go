@@ -58,7 +58,7 @@ func (u MajorUpgrade) String() string {
 		return fmt.Sprintf("the return to PostgreSQL %d", u.From)
 	}
 	if u.Back {
-		return fmt.Sprintf("the way back from PostgreSQL %d to %d", u.To, u.From)
+		return fmt.Sprintf("the rollback from PostgreSQL %d to %d", u.To, u.From)
 	}
 	return fmt.Sprintf("the upgrade of PostgreSQL %d to %d", u.From, u.To)
 }
@@ -72,12 +72,13 @@ func (u *MajorUpgrade) Conditions() Conditions {
 	case u == nil:
 		return nil
 	case u.Done:
-		message := fmt.Sprintf("PostgreSQL %d's data is kept on %s as the way back to %s", u.From, u.Keeper, TargetTime(u.Cut))
-		c := CodeMajorUpgrade.New(message, "when nobody needs it: pgha upgrade postgres --finish")
+		message := fmt.Sprintf("the PostgreSQL %d data is kept on %s for a rollback to %s", u.From, u.Keeper, TargetTime(u.Cut))
+		c := CodeMajorUpgrade.New(message, "to delete it: pgha upgrade postgres --finish")
 		return Conditions{c.ShownAs(message + "; " + c.Remedy)}
 	case u.Serves && !u.Cut.IsZero() && !u.Back:
-		const format = "PostgreSQL %d runs on %s alone since %s, and the others copy it: what was written since is on one disk"
+		const format = "PostgreSQL %d has run on %s alone since %s while the replicas are rebuilt: " +
+			"writes since then are on one disk only"
 		return Conditions{CodeMajorUpgrade.New(fmt.Sprintf(format, u.To, u.Node, TargetTime(u.Cut)), "")}
 	}
-	return Conditions{CodeMajorUpgrade.New(u.String()+" is under way", "wait for it; if the command was cut off, it goes on with "+u.GoOn)}
+	return Conditions{CodeMajorUpgrade.New(u.String()+" is in progress", "wait; if the command was interrupted, resume it with "+u.GoOn)}
 }

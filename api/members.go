@@ -37,7 +37,7 @@ func OpenMembers(p config.Paths) (*Members, error) {
 	}
 	members, err := config.CachedMembers(p)
 	if err != nil {
-		return nil, fmt.Errorf("read who is a member: %w", err)
+		return nil, fmt.Errorf("read the member list: %w", err)
 	}
 	if !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == cfg.Name }) {
 		members = append(members, cluster.Member{Name: cfg.Name, Role: cfg.Role, Addr: cfg.Address, Ports: cfg.Ports})
@@ -81,39 +81,39 @@ func (m *Members) Get(ctx context.Context, name, path string) (io.ReadCloser, er
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+m.All[i].APIAddr()+path, nil)
 	if err != nil {
-		return nil, fmt.Errorf("make request: %w", err)
+		return nil, fmt.Errorf("create request: %w", err)
 	}
 	resp, err := m.client.Do(req)
 	if err != nil {
 		if u := (*url.Error)(nil); errors.As(err, &u) {
 			err = u.Err // omit the URL, which does not help the operator
 		}
-		return nil, fmt.Errorf("pgha there does not answer: %w", err)
+		return nil, fmt.Errorf("the node's daemon does not answer: %w", err)
 	}
 	if resp.StatusCode < 300 {
 		return resp.Body, nil
 	}
 	data, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err = errors.Join(err, resp.Body.Close()); err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read response: %w", err)
 	}
 	var e cluster.Error
 	if json.Unmarshal(data, &e) == nil && e.Message != "" {
 		return nil, &e
 	}
 	if resp.StatusCode == http.StatusNotFound {
-		return nil, errors.New("its pgha is too old for this: upgrade it")
+		return nil, errors.New("the node's pgha is too old for this request: upgrade it")
 	}
-	return nil, fmt.Errorf("it answered %s", resp.Status)
+	return nil, fmt.Errorf("the node answered %s", resp.Status)
 }
 
 // IsPeer accepts the node certificates of a cluster, and no others.
 func IsPeer(clusterID string, id pki.Identity) error {
 	if id.ClusterID != clusterID {
-		return fmt.Errorf("the certificate is of cluster %s, this is cluster %s", id.ClusterID, clusterID)
+		return fmt.Errorf("the certificate belongs to cluster %s, but this is cluster %s", id.ClusterID, clusterID)
 	}
 	if !id.Role.IsNode() {
-		return fmt.Errorf("the certificate is of role %s, not of a node", id.Role)
+		return fmt.Errorf("the certificate has the role %s and is not a node certificate", id.Role)
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func (l *Local) Operate(ctx context.Context, kind string, req OperationRequest, 
 	}
 	var o OperationLine
 	if err := json.Unmarshal(last, &o); err != nil || !o.Done {
-		return &OperationError{Err: ErrWentAway, Left: "look at pgha status and pgha events"}
+		return &OperationError{Err: ErrWentAway, Left: "check pgha status and pgha events"}
 	}
 	if o.Error != nil {
 		return &OperationError{Err: o.Error, Left: o.Left}
@@ -75,7 +75,7 @@ func (l *Local) Operate(ctx context.Context, kind string, req OperationRequest, 
 }
 
 // ErrWentAway means that the daemon disconnected and the operation's outcome is unknown.
-var ErrWentAway = errors.New("the daemon went away before the operation ended")
+var ErrWentAway = errors.New("the daemon disconnected before the operation finished")
 
 // OperationError holds the cause of a failed operation and the state that it left.
 type OperationError struct {

@@ -37,16 +37,17 @@ func (p Plan) String() string {
 	return out
 }
 
-const switchoverClientImpact = "Open transactions have a few seconds to finish; then sessions end, and clients connect again. New connections wait meanwhile, for about a second."
+const switchoverClientImpact = "Open transactions have a few seconds to finish; then sessions are closed, " +
+	"and clients must reconnect. New connections wait for about a second."
 
 // SwitchoverPlan returns the plan for a switchover.
 func SwitchoverPlan(from, to string) Plan {
 	return Plan{
-		Title: fmt.Sprintf("Hand the primary over from %s to %s", from, to),
+		Title: fmt.Sprintf("Switch the primary over from %s to %s", from, to),
 		Steps: []string{
-			fmt.Sprintf("%s writes a checkpoint, stops taking writes and shuts its gate.", from),
-			fmt.Sprintf("%s has every acknowledged commit, and takes over.", to),
-			fmt.Sprintf("%s comes back as its replica.", from),
+			fmt.Sprintf("%s writes a checkpoint, stops accepting writes and is fenced.", from),
+			fmt.Sprintf("%s has every acknowledged commit and is promoted.", to),
+			fmt.Sprintf("%s rejoins as a replica.", from),
 		},
 		Clients: switchoverClientImpact,
 	}
@@ -60,7 +61,8 @@ func ReloadPlan(node string) Plan {
 	}
 	return Plan{
 		Title: "Reload the configuration",
-		Steps: []string{fmt.Sprintf("On %s, Patroni, PostgreSQL and HAProxy read their configuration again. Settings that need a restart wait for one.", target)},
+		Steps: []string{fmt.Sprintf("On %s, Patroni, PostgreSQL and HAProxy reload their configuration. "+
+			"Settings that need a restart stay pending.", target)},
 	}
 }
 
@@ -70,16 +72,17 @@ func MaintenancePlan(node, successor string, staysPrimary, witness bool) Plan {
 	p := Plan{Title: fmt.Sprintf("Take %s out of service for maintenance", node)}
 	switch {
 	case witness:
-		p.Steps = []string{"Status shows it as in maintenance. Nothing else changes until you stop it."}
+		p.Steps = []string{"The status shows the witness as in maintenance. Nothing else changes until you stop the witness."}
 		return p
 	case staysPrimary:
-		p.Steps = []string{fmt.Sprintf("Nobody can take over: %s stays the primary.", node)}
-		p.Warning = "To stop it stops the database."
+		p.Steps = []string{fmt.Sprintf("No replica can take over: %s stays the primary.", node)}
+		p.Warning = "Stopping this node stops the database."
 		return p
 	case successor != "":
-		p.Steps, p.Clients = []string{fmt.Sprintf("%s hands the primary over to %s first.", node, successor)}, switchoverClientImpact
+		p.Steps, p.Clients = []string{fmt.Sprintf("%s first switches over to %s.", node, successor)}, switchoverClientImpact
 	}
-	p.Steps = append(p.Steps, fmt.Sprintf("Until you bring it back, also across reboots, %s is not promoted, and no commit waits for it.", node))
+	p.Steps = append(p.Steps, fmt.Sprintf("Until you end the maintenance, even across reboots, %s is not promoted, "+
+		"and no commit waits for it.", node))
 	p.Warning = "Until then the loss of the primary may not be survivable."
 	return p
 }
@@ -88,6 +91,6 @@ func MaintenancePlan(node, successor string, staysPrimary, witness bool) Plan {
 func MaintenanceEndPlan(node string) Plan {
 	return Plan{
 		Title: fmt.Sprintf("Bring %s back from maintenance", node),
-		Steps: []string{fmt.Sprintf("%s takes its part again: it may be promoted as soon as it is in sync, and commits are on it too.", node)},
+		Steps: []string{fmt.Sprintf("%s returns to service: once in sync, it receives every commit and can be promoted.", node)},
 	}
 }

@@ -39,24 +39,27 @@ type RecoverPlan struct {
 
 // Plan returns the human-readable form of p, including the checks that only the operator can make.
 func (p RecoverPlan) Plan() Plan {
-	from := "what its etcd holds"
+	from := "its local etcd data"
 	if s := p.Snapshot; s != nil {
 		from = fmt.Sprintf("the snapshot %s, taken on %s at %s (revision %d)",
 			s.File, s.Node, s.At.Local().Format(time.DateTime), s.Revision)
 	}
 	out := Plan{
-		Title: fmt.Sprintf("Begin generation %d of cluster %q on %s, from %s", p.Generation, p.Cluster, p.Node, from),
+		Title: fmt.Sprintf("Start generation %d of cluster %q on %s, from %s", p.Generation, p.Cluster, p.Node, from),
 		Steps: []string{"Data: " + p.Holds + "."},
 	}
 	if len(p.Lost) > 0 {
 		out.Steps = append(out.Steps,
-			fmt.Sprintf("Lost: %s. They are taken off the node list for good and have to be reset and join again.", strings.Join(p.Lost, ", ")))
-		out.Warning = fmt.Sprintf("None of them answers %s. That is no proof that they are down: make sure that each is destroyed, or powered off. Two of them that can reach each other and clients, but not %s, would be a second primary, until they hear of %s and stop.", p.Node, p.Node, p.Node)
+			fmt.Sprintf("Lost: %s. These nodes are permanently removed from the member list; to return, "+
+				"they must be reset and join again.", strings.Join(p.Lost, ", ")))
+		out.Warning = fmt.Sprintf("None of these nodes answers %s, but they may still be running: "+
+			"make sure that each is destroyed or powered off. Two of them that reach each other and clients, but not %s, "+
+			"would run a second primary (split-brain) until they reach %s and stop.", p.Node, p.Node, p.Node)
 	}
 	for _, w := range p.Warnings {
 		out.Steps = append(out.Steps, "Note: "+w+".")
 	}
-	out.Steps = append(out.Steps, "The present etcd directory is kept beside the new one.")
+	out.Steps = append(out.Steps, "The current etcd directory is kept next to the new one.")
 	return out
 }
 

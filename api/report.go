@@ -50,7 +50,7 @@ type Danger struct {
 // Short returns the setting and its scope.
 func (d Danger) Short() string {
 	if d.Whose != "" {
-		return fmt.Sprintf("%s=%s of %s", d.Name, d.Value, d.Whose)
+		return fmt.Sprintf("%s=%s for %s", d.Name, d.Value, d.Whose)
 	}
 	return d.Name + "=" + d.Value
 }
@@ -68,7 +68,7 @@ type TakenBack struct {
 
 // String describes the reverted setting and the reason.
 func (t TakenBack) String() string {
-	return fmt.Sprintf("ALTER SYSTEM had set %s to '%s', and pgha has taken it back: %s", t.Name, strings.Trim(t.Value, `"`), t.Why)
+	return fmt.Sprintf("ALTER SYSTEM had set %s to '%s', and pgha reverted it: %s", t.Name, strings.Trim(t.Value, `"`), t.Why)
 }
 
 // Report returns this node's report.
@@ -172,11 +172,11 @@ func (r PostgresReport) Replays(node string) string {
 func (r PostgresReport) ReplayBacklog(node string) Conditions {
 	switch {
 	case r.ReplayPaused:
-		return Conditions{CodeReplayBehind.New("PostgreSQL receives changes and does not replay them, as that is paused",
+		return Conditions{CodeReplayBehind.New("PostgreSQL receives WAL, but replay is paused",
 			"pgha psql --node "+node+" -c 'SELECT pg_wal_replay_resume()'")}
 	case r.Unreplayed > MuchUnreplayed:
-		message := "PostgreSQL has yet to replay " + LagText(int64(r.Unreplayed)) + ", and nobody could write meanwhile if it took over now"
-		return Conditions{CodeReplayBehind.New(message, "wait, or end the long queries on it")}
+		message := "PostgreSQL has yet to replay " + LagText(int64(r.Unreplayed)) + " of WAL, which would delay a failover to this replica"
+		return Conditions{CodeReplayBehind.New(message, "wait, or cancel its long-running queries")}
 	}
 	return nil
 }

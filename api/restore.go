@@ -66,9 +66,9 @@ func (c RestoreCheck) Words() string {
 	case c.Problem != "":
 		return c.Problem
 	case c.FilesOnly != "":
-		return "nothing was restored, and the store's files are whole: " + c.FilesOnly
+		return "the repository's files are intact, but no restore was tested: " + c.FilesOnly
 	}
-	return fmt.Sprintf("whole, %s in %s; every table and index was read in %s",
+	return fmt.Sprintf("intact, %s in %s; every table and index was read in %s",
 		config.FormatBytes(uint64(max(c.Size, 0))), c.Duration.Round(time.Second), c.Read.Round(time.Second))
 }
 
@@ -108,7 +108,7 @@ type Undo struct {
 
 // String describes the restore and how to revert it.
 func (u Undo) String() string {
-	return fmt.Sprintf("to %s, at %s: pgha restore undo takes that back until %s, if the disk of %s does not need the room before",
+	return fmt.Sprintf("to %s, at %s: pgha restore undo can revert it until %s, unless %s runs low on disk space first",
 		u.To, TargetTime(u.At), formatDateTime(u.Until), u.Node)
 }
 

@@ -33,7 +33,7 @@ func (l *Local) stream(
 	if resp.StatusCode >= 300 {
 		data, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 		if err != nil {
-			return nil, fmt.Errorf("read answer: %w", err)
+			return nil, fmt.Errorf("read response: %w", err)
 		}
 		var e cluster.Error
 		if json.Unmarshal(data, &e) == nil && e.Message != "" {
@@ -55,7 +55,7 @@ func (l *Local) stream(
 		}
 	}
 	if err := s.Err(); err != nil {
-		return last, fmt.Errorf("read answer: %w", err)
+		return last, fmt.Errorf("read response: %w", err)
 	}
 	return last, nil
 }
@@ -68,7 +68,7 @@ func localError(err error) error {
 	case errors.Is(err, os.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		return ErrNotRunning
 	case errors.Is(err, os.ErrPermission):
-		return errors.New("speak to pgha: this needs root: run it with sudo")
+		return errors.New("connect to the daemon: this needs root: run it with sudo")
 	}
 	return err
 }

@@ -18,12 +18,12 @@ import (
 func eventsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "events", Category: "cluster",
-		Usage:       "show what has happened in the cluster, and who did it",
-		Description: "The cluster keeps the newest 2000 events, and every node shows the same.",
+		Usage:       "show the cluster's event log: failovers, faults and operator actions",
+		Description: "The cluster keeps the newest 2000 events. Every node shows the same log.",
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "go on until Ctrl-C"},
-			&cli.StringFlag{Name: "since", Usage: "from `TIME` on, as 2h, 2026-01-31 or 2026-01-31T12:00:00Z"},
-			&cli.IntFlag{Name: "lines", Aliases: []string{"n"}, Value: 50, Usage: "of the past, show the last `N` at most; 0 shows all"},
+			&cli.BoolFlag{Name: "follow", Aliases: []string{"f"}, Usage: "show new events until Ctrl-C"},
+			&cli.StringFlag{Name: "since", Usage: "start at `TIME`, such as 2h, 2026-01-31 or 2026-01-31T12:00:00Z"},
+			&cli.IntFlag{Name: "lines", Aliases: []string{"n"}, Value: 50, Usage: "show at most the last `N` past events; 0 shows all"},
 			jsonFlag,
 		},
 		Action: showEvents,
@@ -40,7 +40,7 @@ func showEvents(c *cli.Context) error {
 	}
 	lines := c.Int("lines")
 	if lines < 0 {
-		return fmt.Errorf("--lines %d is below 0", lines)
+		return fmt.Errorf("--lines %d must not be negative", lines)
 	}
 	if c.IsSet("since") && !c.IsSet("lines") {
 		lines = 0
@@ -58,7 +58,7 @@ func showEvents(c *cli.Context) error {
 		return followEvents(c.Context, local, since, lines, show)
 	}
 	ctx, cancel := context.WithTimeoutCause(c.Context, statusTimeout,
-		fmt.Errorf("pgha has not answered within %s: see what it does: pgha logs", statusTimeout))
+		fmt.Errorf("pgha has not answered within %s: check its log: pgha logs", statusTimeout))
 	defer cancel()
 	return local.Events(ctx, since, lines, false, show)
 }
@@ -68,7 +68,7 @@ func followEvents(ctx context.Context, local *api.Local, since time.Time, lines 
 	hasConnected := false
 	return api.FollowEvents(ctx, local, since, lines, show, func(err error) error {
 		if err == nil || errors.Is(err, io.ErrUnexpectedEOF) {
-			fmt.Fprintln(os.Stderr, "pgha: the daemon has gone away; events go on when it is back")
+			fmt.Fprintln(os.Stderr, "pgha: the daemon disconnected; events resume when it is back")
 		} else if !hasConnected {
 			return err
 		}
@@ -99,5 +99,5 @@ func parseTime(flag, s string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("--%s %q is no time: write it as 2h, 15:04, 2026-01-31 or 2026-01-31T12:00:00Z", flag, s)
+	return time.Time{}, fmt.Errorf("--%s %q is not a time: use a form such as 2h, 15:04, 2026-01-31 or 2026-01-31T12:00:00Z", flag, s)
 }

@@ -22,8 +22,8 @@ import (
 func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Category: "cluster",
-		Usage:       "show the cluster, and whether the loss of any one node is survivable now",
-		Description: "Exit status: 0 healthy, 1 degraded, 2 no primary: nobody can write, 3 cannot tell.",
+		Usage:       "show the cluster's health, its members and how to fix problems",
+		Description: "Exit status: 0 healthy, 1 degraded, 2 no primary (clients cannot write), 3 unknown.",
 		UsageText: "pgha status\n" +
 			"until sudo pgha status > /dev/null; do sleep 5; done   # wait until the cluster is healthy",
 		Flags: []cli.Flag{jsonFlag},
@@ -105,8 +105,8 @@ func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (r
 	case state.Removed != nil:
 		return state.Removed.Text(state.ClusterName), []string{config.RemovalRemedy}
 	case errors.Is(cause, context.DeadlineExceeded):
-		reason = fmt.Sprintf("pgha runs on this host and has not answered within %s", statusTimeout)
-		return reason, append(todo, "see what it does: pgha logs", "ask another node: the rest of the cluster may well be up")
+		reason = fmt.Sprintf("pgha is running on this host but has not answered within %s", statusTimeout)
+		return reason, append(todo, "check its log: pgha logs", "ask another node: the rest of the cluster may be up")
 	case !errors.Is(cause, api.ErrNotRunning):
 		return cause.Error(), todo
 	}
@@ -122,7 +122,7 @@ func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (r
 		reason += "; its last error: " + line
 	}
 	todo = append(todo, unitHints(ctx)...)
-	return reason, append(todo, "ask another node: the rest of the cluster may well be up")
+	return reason, append(todo, "ask another node: the rest of the cluster may be up")
 }
 
 // describePostgresState describes whether PostgreSQL is running while the daemon is down.
@@ -130,10 +130,10 @@ func describePostgresState(dir string) string {
 	f, err := pgdata.ReadPIDFile(dir)
 	if err == nil {
 		if running, err := pgdata.HasCwd(f.PID, dir); err == nil && running {
-			return "its PostgreSQL runs on, but the kernel lets no client in until pgha is back"
+			return "PostgreSQL is still running, but fencing blocks its clients until pgha is back"
 		}
 	}
-	return "its PostgreSQL does not run either"
+	return "PostgreSQL is not running either"
 }
 
 // unitHints returns the systemd unit's state and the commands to run next.
@@ -146,7 +146,7 @@ func unitHints(ctx context.Context) []string {
 		return []string{"systemctl status pgha"}
 	}
 	if st.Lost != "" {
-		return []string{fmt.Sprintf("the unit runs %s, which %s: pgha doctor says what to do", st.Program, st.Lost)}
+		return []string{fmt.Sprintf("the unit runs %s, which %s: pgha doctor shows what to do", st.Program, st.Lost)}
 	}
 	return []string{fmt.Sprintf("the unit is %s (%s): systemctl start pgha, then journalctl -u pgha", st.ActiveState, st.SubState)}
 }
@@ -168,13 +168,13 @@ func printStatus(w io.Writer, s api.Status) {
 	fmt.Fprintln(w)
 	printLine("Cluster  %s (%s)%s, seen by %s", s.Cluster, s.ClusterID, generation, s.SeenBy)
 	if s.Gate != nil {
-		printLine("Gate     %s", s.Gate.GateText())
+		printLine("Fencing  %s", s.Gate.GateText())
 		if len(s.Gate.Failovers) > 0 {
 			printLine("Failover %s", api.FailoverText(s.Gate.Failovers[0]))
 		}
 	}
 	if text := s.ContactText(time.Now()); text != "" {
-		printLine("Contact  %s", text)
+		printLine("Stalls   %s", text)
 	}
 	if s.Health != api.Unknown && s.Leader != "" && (s.Backups == nil || !s.Backups.On) {
 		printLine("Backups  %s", s.Backups.OffText())
@@ -189,11 +189,11 @@ func printStatus(w io.Writer, s api.Status) {
 		printLine("Planned  %s (pgha switchover --cancel)", s.Planned)
 	}
 	if s.JoinTokens > 0 {
-		printLine("Joining  open to who has an unused token or secret (%d): pgha token list, pgha token revoke ID", s.JoinTokens)
+		printLine("Joining  open to hosts with an unused token or secret (%d): pgha token list, pgha token revoke ID", s.JoinTokens)
 	}
 	fmt.Fprintln(w)
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(t, "MEMBER\tADDRESS\tROLE\tSTATE\tTL\tLAG\tETCD\tCERTIFICATE ENDS")
+	fmt.Fprintln(t, "MEMBER\tADDRESS\tROLE\tSTATE\tTL\tLAG\tETCD\tCERTIFICATE EXPIRES")
 	for _, m := range s.Members {
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.Addr, m.RoleText(), m.StateText(),
 			m.TimelineText(), m.LagText(), m.EtcdText(), api.DateText(m.CertExpires, time.Now()))

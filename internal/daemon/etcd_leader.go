@@ -103,9 +103,9 @@ func (d *leaderDuties) updateOwnMember(ctx context.Context, store *cluster.Store
 		case old.Version == api.Version && !old.Unproven:
 		case old.Version == api.Version:
 			d.n.Event(api.EventSecrets, m.Name, api.ActorPgha,
-				"%s has vouched for itself as a %s node: somebody had taken the proof of it away", m.Name, d.n.Config.Role)
+				"%s has reconfirmed its role as a %s node: the proof of its role had been removed from the member list", m.Name, d.n.Config.Role)
 		default:
-			d.n.Event(api.EventUpgrade, m.Name, api.ActorPgha, "pgha on %s is version %s now, it was %s", m.Name, api.Version, old.Version)
+			d.n.Event(api.EventUpgrade, m.Name, api.ActorPgha, "pgha on %s is now version %s (was %s)", m.Name, api.Version, old.Version)
 		}
 		return nil
 	}
@@ -190,7 +190,7 @@ func (d *leaderDuties) promoteLearner(ctx context.Context, srv *embedded.Server,
 	for {
 		err := srv.Promote(ctx, id)
 		if err == nil {
-			d.n.Event(api.EventMembership, d.memberName(st, id), api.ActorPgha, "its etcd member votes now")
+			d.n.Event(api.EventMembership, d.memberName(st, id), api.ActorPgha, "its etcd member is now a voter")
 			d.n.Wake()
 			return nil
 		}
@@ -278,7 +278,7 @@ func (d *leaderDuties) placeLeader(ctx context.Context, srv *embedded.Server, st
 	}
 	return d.n.members.UnlessEvicting(func() error {
 		d.lastMove = time.Now()
-		d.n.Log.Info("moving etcd's leadership", "to", fmt.Sprintf("%x", target), "why", reason)
+		d.n.Log.Info("transferring etcd leadership", "to", fmt.Sprintf("%x", target), "why", reason)
 		return srv.MoveLeader(ctx, target)
 	})
 }
@@ -302,7 +302,7 @@ const etcdCatchUpTimeout = 10 * time.Second
 func (n *Daemon) aliveHandler(w http.ResponseWriter, _ *http.Request) {
 	var err error
 	if n.World().ViewReadAt.IsZero() && time.Since(n.started) < etcdCatchUpTimeout {
-		err = errors.New("pgha has just started here")
+		err = errors.New("pgha has just started on this node")
 	}
 	api.Reply(w, api.AliveAnswer{At: time.Now()}, err)
 }
@@ -316,7 +316,7 @@ func (d *leaderDuties) reclaimEtcdSpace(ctx context.Context, srv *embedded.Serve
 	}
 	cleared, err := srv.Relieve(ctx, defrag)
 	for _, alarm := range cleared {
-		d.n.Event(api.EventFault, d.n.Config.Name, api.ActorPgha, "etcd took no writes for the alarm %s; it does again", alarm)
+		d.n.Event(api.EventFault, d.n.Config.Name, api.ActorPgha, "etcd accepts writes again: the alarm %s is cleared", alarm)
 	}
 	d.n.ProblemContext(ctx, api.CodeEtcdSpace, err)
 }

@@ -35,7 +35,7 @@ func (r *eventRecorder) recordChildRestarts(n *Daemon) {
 		}
 		r.pids[st.Name] = st.PID
 		if old != 0 {
-			n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "%s was started again, as process %d instead of %d%s",
+			n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "%s was restarted as process %d, previously %d%s",
 				st.Name, st.PID, old, api.Paren(st.Reason))
 		}
 	}
@@ -79,7 +79,7 @@ func (r *eventRecorder) recordQuorumLoss(n *Daemon, st embedded.Status, now time
 		r.quorumLostAt = now
 	case st.HasLeader && !r.quorumLostAt.IsZero():
 		if outage := now.Sub(r.quorumLostAt); outage > minReportedQuorumLoss && st.IsLeader {
-			n.Event(api.EventFault, "", api.ActorPgha, "etcd has a majority again; it had none for %s", outage.Round(time.Second))
+			n.Event(api.EventFault, "", api.ActorPgha, "etcd has a quorum again, after %s without one", outage.Round(time.Second))
 		}
 		r.quorumLostAt = time.Time{}
 	}

@@ -97,7 +97,7 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 		if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
 			taken := install.PortConflicts(n.Config, st.Name)
 			if len(taken) == 0 {
-				c := api.CodeProcessFailing.New(st.Name+" does not stay up: "+st.Reason, "pgha logs "+st.Name).About(st.Name)
+				c := api.CodeProcessFailing.New(st.Name+" keeps exiting: "+st.Reason, "pgha logs "+st.Name).About(st.Name)
 				r.Conditions = append(r.Conditions, c.ShownAs(c.Message))
 			}
 			r.TakenPorts = append(r.TakenPorts, taken...)
@@ -166,9 +166,9 @@ func (n *Daemon) diskConditions() api.Conditions {
 	for _, d := range dirs {
 		free, total, err := host.DiskFree(d)
 		if err == nil && api.IsDiskLow(free, total) {
-			what := "pgha doctor says what takes the room"
+			what := "pgha doctor shows what uses the space"
 			if old := oldDataDirs(n.Config.Postgres.DataDir); len(old) > 0 && d == n.Config.Postgres.DataDir {
-				what = "data that was set aside is still there; when nobody needs it: rm -r " + strings.Join(old, " ")
+				what = "old data directories remain; if you no longer need them: rm -r " + strings.Join(old, " ")
 			}
 			message := fmt.Sprintf("disk nearly full: %s has %s left of %s", d, config.FormatBytes(free), config.FormatBytes(total))
 			return api.Conditions{api.CodeDiskLow.New(message, what)}

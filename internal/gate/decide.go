@@ -65,7 +65,7 @@ func holdsLeaderKey(self string, v View) bool {
 func decideTakeover(o observation, g guards) (bool, string) {
 	v := o.view
 	if v.Record == nil {
-		return false, "the gate has no owner yet"
+		return false, "no node holds the write lease yet"
 	}
 	owner := v.Record.Owner
 	switch {
@@ -74,7 +74,7 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	case o.deferReason != "":
 		return false, o.deferReason
 	case owner == o.self:
-		return false, "this node is the owner"
+		return false, "this node holds the write lease"
 	case v.Paused:
 		return false, "Patroni is paused"
 	case v.NoFailover:
@@ -82,35 +82,35 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	case o.local.Stopping:
 		return false, "this node is being stopped"
 	case v.SwitchoverTarget != "" && v.SwitchoverTarget != o.self:
-		return false, "a switchover to " + v.SwitchoverTarget + " is under way"
+		return false, "a switchover to " + v.SwitchoverTarget + " is in progress"
 	case v.Leader != "" && v.Leader != owner:
 		return false, "the leader key names " + v.Leader + ": Patroni decides"
 	}
 	if ok, left := isLeaseExpired(o, g); !ok {
-		return false, fmt.Sprintf("%s may still be open for %s", owner, left.Round(time.Millisecond))
+		return false, fmt.Sprintf("the write lease of %s may still be valid for %s", owner, left.Round(time.Millisecond))
 	}
 	switch {
 	case o.oath > 0:
-		return false, fmt.Sprintf("this node has promised %s to keep off for %s", owner, o.oath.Round(time.Millisecond))
+		return false, fmt.Sprintf("this node has agreed with %s not to take over for %s", owner, o.oath.Round(time.Millisecond))
 	case o.quorumFor < o.timers.SettleDelay && g.enabled(guardQuorum):
-		return false, fmt.Sprintf("this node has had a majority for only %s", o.quorumFor.Round(time.Millisecond))
+		return false, fmt.Sprintf("this node has had a quorum for only %s", o.quorumFor.Round(time.Millisecond))
 	case o.cooldown > 0:
-		return false, fmt.Sprintf("a promotion has failed here; next try in %s", o.cooldown.Round(time.Second))
+		return false, fmt.Sprintf("a promotion has failed on this node; next attempt in %s", o.cooldown.Round(time.Second))
 	case o.local.Process != Recovery:
-		return false, "PostgreSQL here is " + string(o.local.Process) + ", not a running replica"
+		return false, "the local PostgreSQL is " + string(o.local.Process) + ", not a running replica"
 	case o.localAge > maxLocalAge:
-		return false, fmt.Sprintf("PostgreSQL here has not been heard of for %s", o.localAge.Round(time.Millisecond))
+		return false, fmt.Sprintf("the local PostgreSQL has not responded for %s", o.localAge.Round(time.Millisecond))
 	case !o.local.PatroniUp:
-		return false, "Patroni here does not answer"
+		return false, "the local Patroni does not answer"
 	case v.Lease == 0:
-		return false, "Patroni here has no session in etcd"
+		return false, "the local Patroni has no session in etcd"
 	case v.SystemID != "" && o.local.SystemID != "" && v.SystemID != o.local.SystemID:
 		// Timelines are not comparable: data from before a major upgrade may be on a higher timeline.
-		return false, fmt.Sprintf("the data here is of the system %s, and the cluster's of %s", o.local.SystemID, v.SystemID)
+		return false, fmt.Sprintf("the local data has the system identifier %s, but the cluster has %s", o.local.SystemID, v.SystemID)
 	case v.Timeline == 0 && o.local.Timeline != 0 && v.Synchronous && v.Record.State == Closed:
 		// A stopped PostgreSQL reports no timeline. A node in the sync key has acknowledged its commits and so is on its timeline.
 	case v.Timeline == 0 || v.Timeline != o.local.Timeline:
-		return false, fmt.Sprintf("PostgreSQL here is on timeline %d, that of %s on %d", o.local.Timeline, owner, v.Timeline)
+		return false, fmt.Sprintf("the local PostgreSQL is on timeline %d, but %s is on %d", o.local.Timeline, owner, v.Timeline)
 	}
 	ok, reason := hasRequiredCommits(o)
 	if refusal := checkWAL(o, g).Refusal; ok && refusal != "" {
@@ -125,7 +125,7 @@ func hasRequiredCommits(o observation) (bool, string) {
 	if v.Synchronous {
 		switch {
 		case v.Sync.Leader != v.Record.Owner:
-			return false, "the sync key is not of " + v.Record.Owner
+			return false, "the sync key does not belong to " + v.Record.Owner
 		case !slices.Contains(v.Sync.Standbys, o.self):
 			return false, "this node is not a synchronous replica: it may lack acknowledged commits"
 		case v.Sync.Quorum > 0:
@@ -142,7 +142,7 @@ func hasRequiredCommits(o observation) (bool, string) {
 		return false, fmt.Sprintf("this node had stopped streaming %s before %s was lost",
 			(sinceStreaming - o.recordAge).Round(time.Millisecond), v.Record.Owner)
 	}
-	return true, "asynchronous replica within bounds"
+	return true, "asynchronous replica within the lag limit"
 }
 
 // decideClaim decides whether the holder of the leader key may become the owner. It handles promotions that Patroni initiates.
@@ -156,25 +156,25 @@ func decideClaim(o observation, g guards) (bool, string) {
 	case v.Leader != o.self:
 		return false, "this node does not hold the leader key"
 	case v.Record == nil:
-		return false, "the gate has no owner yet"
+		return false, "no node holds the write lease yet"
 	case v.Record.Owner == o.self:
-		return false, "this node is the owner"
+		return false, "this node holds the write lease"
 	case o.oath > 0:
-		return false, fmt.Sprintf("this node has promised to keep off for %s", o.oath.Round(time.Millisecond))
+		return false, fmt.Sprintf("this node has agreed not to take over for %s", o.oath.Round(time.Millisecond))
 	case o.local.Process == Primary && v.Record.LastOpened != o.self && v.Record.LastOpened != "":
 		// This node was frozen or partitioned while another took writes, and Patroni gives the key to any primary without
 		// checking for missing commits. It must rejoin as a replica, which Patroni does check.
-		return false, "PostgreSQL here takes writes and has not been admitted"
+		return false, "the local PostgreSQL is writable, but its promotion was not approved"
 	case o.local.Process != Recovery && o.local.Process != Primary:
-		return false, "PostgreSQL here is " + string(o.local.Process)
+		return false, "the local PostgreSQL is " + string(o.local.Process)
 	}
 	if refusal := checkWAL(o, g).Refusal; refusal != "" {
 		return false, refusal
 	}
 	if ok, left := isLeaseExpired(o, g); !ok {
-		return false, fmt.Sprintf("%s may still be open for %s", v.Record.Owner, left.Round(time.Millisecond))
+		return false, fmt.Sprintf("the write lease of %s may still be valid for %s", v.Record.Owner, left.Round(time.Millisecond))
 	}
-	return true, "holds the leader key, and the promise of " + v.Record.Owner + " is over"
+	return true, "this node holds the leader key, and the write lease of " + v.Record.Owner + " has expired"
 }
 
 // decideCreate decides whether this node may write the cluster's first record.
@@ -185,18 +185,18 @@ func decideCreate(o observation) (bool, string) {
 	case o.deferReason != "":
 		return false, o.deferReason
 	case o.view.Record != nil:
-		return false, "there is a record"
+		return false, "a lease record exists"
 	case o.view.Leader != o.self:
 		return false, "this node does not hold the leader key"
 	case o.oath > 0:
-		return false, "this node has promised to keep off"
+		return false, "this node has agreed not to take over"
 	case o.local.Process != Primary && o.local.Process != Recovery:
-		return false, "PostgreSQL here is " + string(o.local.Process)
+		return false, "the local PostgreSQL is " + string(o.local.Process)
 	case o.recordAge < o.timers.Promise+Margin(o.timers.Promise):
 		// The record may have been deleted while its owner is still running.
-		return false, "the record has not been missing for long"
+		return false, "the lease record has not been missing for long"
 	}
-	return true, "the leader of a cluster without a record"
+	return true, "this node holds the leader key, and there is no lease record"
 }
 
 // decideOwner returns the owner's next operation: Renew, Release or None.
@@ -207,7 +207,7 @@ func decideOwner(o observation) (Kind, string) {
 		case v.Record.State == Closed:
 			return None, reason
 		case !o.kernelClosed:
-			return None, reason + "; shutting the gate first"
+			return None, reason + "; closing the fencing gate first"
 		}
 		return Release, reason
 	}
@@ -228,7 +228,7 @@ func releaseReason(o observation) string {
 	case o.local.Process == Gone && o.local.Restarting:
 		return "" // PostgreSQL will be back on this node shortly
 	case o.local.Process == Gone:
-		return "PostgreSQL is gone"
+		return "PostgreSQL is not running"
 	case o.local.Process == Hung && o.hungFor >= o.timers.HungTimeout && v.HasSuccessor:
 		return fmt.Sprintf("PostgreSQL has hung for %s", o.hungFor.Round(time.Second))
 	case o.recoveringFor >= o.timers.RemedyDelay && !o.local.Restarting && v.Synchronous &&
@@ -267,18 +267,18 @@ func decideRemedy(o observation, attempts int, otherOwnerFor time.Duration) (rem
 	case owner && v.Leader == "" && !v.Paused && !v.HasSuccessor && o.local.Process == Recovery &&
 		o.promotingFor >= 3*o.timers.RemedyDelay && attempts == 0:
 		// After a failed promotion, Patroni backs off for one lease TTL to let other nodes try. A restart clears the backoff.
-		return remedyRestartPatroni, "it leaves the leader key to others, and no other node may take it"
+		return remedyRestartPatroni, "Patroni leaves the leader key to other nodes, and no other node may take it"
 	case owner && v.Leader == o.self && o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && v.HasSuccessor:
 		return remedyAbandonPromotion, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Second))
 	case owner && v.Leader == o.self && o.local.Process == Recovery && o.promotingFor >= o.timers.RemedyDelay && attempts == 0:
 		return remedyRestartPatroni, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Millisecond))
 	case v.Record != nil && !owner && !v.Paused && o.local.isWritable() && otherOwnerFor >= o.timers.RemedyDelay && attempts == 0:
 		// A hung PostgreSQL responds neither to Patroni nor to a shutdown signal.
-		return remedyStopPostgres, fmt.Sprintf("%s is the owner and PostgreSQL here has not been demoted within %s",
+		return remedyStopPostgres, fmt.Sprintf("%s holds the write lease, and the local PostgreSQL has not been demoted within %s",
 			v.Record.Owner, otherOwnerFor.Round(time.Millisecond))
 	case v.Record != nil && !owner && o.admitted && otherOwnerFor >= o.timers.RemedyDelay && attempts == 0:
 		// Stopping Patroni does not cancel a promotion in progress.
-		return remedyStopPostgres, "it may still act on a permission to promote that is no longer good"
+		return remedyStopPostgres, "PostgreSQL may still complete a promotion whose approval has expired"
 	}
 	return remedyNone, ""
 }

@@ -206,7 +206,7 @@ func (g *Gate) nextOp() Op {
 			v := g.m.view
 			g.log.Log(context.Background(), level, takeoverMessage(ownerOf(v), stateOf(v), g.cfg.Clock.Now().Sub(g.m.seenAt)))
 		}
-		g.log.Log(context.Background(), level, "writing the gate's record", "kind", string(op.Kind),
+		g.log.Log(context.Background(), level, "writing the lease record", "kind", string(op.Kind),
 			"state", string(op.Put.State), "epoch", op.Put.Epoch, "why", reason)
 		g.trace.recordSend(op, g.m)
 	}
@@ -228,9 +228,9 @@ func (g *Gate) logBlockedTakeover(reason string) {
 
 func takeoverMessage(owner string, s State, recordAge time.Duration) string {
 	if s == Closed {
-		return "taking over: " + owner + " has shut its gate and given it up"
+		return "taking over: " + owner + " has fenced itself and released the write lease"
 	}
-	return fmt.Sprintf("taking over: %s has not renewed its promise for %s", owner, recordAge.Round(10*time.Millisecond))
+	return fmt.Sprintf("taking over: %s has not renewed its write lease for %s", owner, recordAge.Round(10*time.Millisecond))
 }
 
 func (g *Gate) execute(ctx context.Context, op Op) response {
@@ -257,7 +257,7 @@ func (g *Gate) handleResponse(resp response) bool {
 	}
 	if resp.err != nil {
 		if hadQuorum {
-			g.log.Warn("etcd does not answer the gate", "kind", string(resp.op.Kind), "err", resp.err)
+			g.log.Warn("etcd does not answer requests for the write lease", "kind", string(resp.op.Kind), "err", resp.err)
 		}
 		return false
 	}
@@ -267,12 +267,12 @@ func (g *Gate) handleResponse(resp response) bool {
 	g.trace.recordResponse(resp, g.m, now)
 	after := g.m.view
 	if !resp.res.Committed && resp.op.Kind != Read {
-		g.log.Warn("the gate's record was not written: something else had changed first",
+		g.log.Warn("the lease record was not written because of a concurrent change",
 			"kind", string(resp.op.Kind), "leader", after.Leader)
 	}
 	changed := ownerOf(before) != ownerOf(after) || stateOf(before) != stateOf(after) || before.Leader != after.Leader
 	if changed {
-		g.log.Info("the gate has changed", "owner", ownerOf(after), "state", string(stateOf(after)), "leader", after.Leader)
+		g.log.Info("the write lease has changed", "owner", ownerOf(after), "state", string(stateOf(after)), "leader", after.Leader)
 		if ownerOf(after) != "" && ownerOf(after) != g.cfg.Self {
 			g.otherOwnerSince = now
 		}
@@ -340,7 +340,7 @@ func (g *Gate) syncKernel(ctx context.Context) {
 		g.m.ApplyFailed(w)
 	}
 	if err != nil && (g.kernelErr == nil || err.Error() != g.kernelErr.Error()) && ctx.Err() == nil {
-		g.log.Error("cannot set the gate", "want", string(w.Mode), "err", err)
+		g.log.Error("cannot update the fencing gate", "want", string(w.Mode), "err", err)
 	}
 	previousMode := g.applied.Mode
 	g.confirmed, g.kernelErr, g.applied = err == nil, err, w
@@ -351,9 +351,9 @@ func (g *Gate) syncKernel(ctx context.Context) {
 }
 
 var modeMessages = map[Mode]string{
-	ModeClosed:  "the kernel shuts clients out of PostgreSQL",
-	ModeReplica: "the kernel lets clients through to read",
-	ModeOwner:   "the kernel lets clients through to write",
+	ModeClosed:  "the fencing gate blocks PostgreSQL's clients",
+	ModeReplica: "the fencing gate admits clients for reads",
+	ModeOwner:   "the fencing gate admits clients for writes",
 }
 
 // needsUpdate reports whether w must be written to the kernel. A replica's deadline advances with every probe, but a few updates
@@ -404,7 +404,7 @@ func (g *Gate) requestOaths(ctx context.Context, oathsDone chan<- bool) bool {
 		if err == nil {
 			g.m.RecordOaths(at, d, g.cfg.Clock.Now())
 		} else {
-			g.waitReason = "no majority, and not everybody agrees to keep off: " + err.Error()
+			g.waitReason = "no quorum, and not all members have agreed to postpone a failover: " + err.Error()
 		}
 		g.mu.Unlock()
 		g.Kick()
@@ -437,10 +437,10 @@ func (g *Gate) remediate(now Instant) {
 	g.mu.Unlock()
 	switch action {
 	case remedyRestartPatroni:
-		g.log.Warn("helping Patroni", "by", "restarting it", "why", reason)
+		g.log.Warn("unblocking Patroni", "by", "restarting it", "why", reason)
 		g.cfg.Remediator.RestartPatroni(reason)
 	case remedyStopPostgres:
-		g.log.Warn("helping Patroni", "by", "stopping PostgreSQL", "why", reason)
+		g.log.Warn("unblocking Patroni", "by", "stopping PostgreSQL", "why", reason)
 		g.cfg.Remediator.StopPostgres(reason)
 	}
 }
@@ -551,7 +551,7 @@ func (g *Gate) Admit(ctx context.Context) error {
 		g.mu.Unlock()
 		if ok && g.cfg.PersistAdmission != nil {
 			if err := g.cfg.PersistAdmission(); err != nil {
-				return fmt.Errorf("note that this node may be promoted: %w", err)
+				return fmt.Errorf("record that this node may be promoted: %w", err)
 			}
 		}
 		if ok {
@@ -598,7 +598,7 @@ func (g *Gate) Extend(ctx context.Context, d time.Duration) error {
 			g.mu.Lock()
 			g.m.CancelExtend() // or all later records would promise d
 			g.mu.Unlock()
-			return errors.New("promise a longer gate: " + ctx.Err().Error())
+			return errors.New("extend the write lease: " + ctx.Err().Error())
 		case <-t.C:
 		}
 	}

@@ -127,11 +127,11 @@ func (m *Machine) heartbeatRemaining(now Instant) (left time.Duration, inactiveR
 		return max(c.status.Until.Sub(now), time.Millisecond), ""
 	case m.timers.HeartbeatTTL == 0:
 	case c.status.ConfigAt == (Instant{}):
-		return 0, "this node's heart does not run yet"
+		return 0, "the heartbeat process is not running yet"
 	case len(c.status.Responsive) == 0:
-		return 0, "no other member answers its heart"
+		return 0, "no other member answers heartbeats"
 	default:
-		return 0, "contact with the others has just begun"
+		return 0, "heartbeats have only just started"
 	}
 	return 0, ""
 }

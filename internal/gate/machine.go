@@ -180,7 +180,7 @@ func (m *Machine) desired(now Instant) DesiredState {
 		return m.desiredAsOwner(o)
 	}
 	if o.admitted {
-		return DesiredState{Mode: ModeClosed, Reason: "PostgreSQL may be promoted by a permission given before"}
+		return DesiredState{Mode: ModeClosed, Reason: "PostgreSQL may still complete a promotion that was approved earlier"}
 	}
 	if m.local.Process == Recovery {
 		// A verified replica remains a replica until pre_promote requests admission.
@@ -188,7 +188,7 @@ func (m *Machine) desired(now Instant) DesiredState {
 			return DesiredState{Mode: ModeReplica, Until: until, Reason: "PostgreSQL is in recovery"}
 		}
 	}
-	w := DesiredState{Mode: ModeClosed, Reason: "this node is not the owner"}
+	w := DesiredState{Mode: ModeClosed, Reason: "this node does not hold the write lease"}
 	w.Reject = m.view.Record != nil && m.wasOwner && m.local.Process != Recovery
 	return w
 }
@@ -199,12 +199,12 @@ func (m *Machine) desiredAsOwner(o observation) DesiredState {
 	}
 	switch {
 	case m.local.Process == Recovery || (m.local.Process == Gone && m.local.Restarting):
-		return DesiredState{Mode: ModeClosed, Reason: "PostgreSQL does not take writes yet"}
+		return DesiredState{Mode: ModeClosed, Reason: "PostgreSQL does not accept writes yet"}
 	case m.leaseExpiry.Mono <= o.now.Mono:
 		// Any element in the kernel expires automatically within the promise.
-		return DesiredState{Mode: ModeUnchanged, Reason: "no commit within the promise"}
+		return DesiredState{Mode: ModeUnchanged, Reason: "the write lease was not renewed in time"}
 	case m.view.Record.State != Open:
-		return DesiredState{Mode: ModeClosed, Reason: "the record does not say yet that it opens"}
+		return DesiredState{Mode: ModeClosed, Reason: "the lease record is not marked open yet"}
 	case m.local.Process == Primary || m.wasPrimary:
 		return DesiredState{Mode: ModeOwner, Until: m.leaseExpiry, RequireHeartbeat: m.requiresHeartbeat(o.now), Reason: "owner"}
 	}
@@ -240,17 +240,17 @@ func (m *Machine) Admit(now Instant) (bool, string) {
 		_, reason := decideClaim(m.observe(now), m.disabled)
 		return false, reason
 	case m.leaseExpiry.Mono <= now.Mono:
-		return false, "no commit within the promise"
+		return false, "the write lease was not renewed in time"
 	case releaseReason(m.observe(now)) != "":
 		return false, releaseReason(m.observe(now))
 	case !m.kernelClosed && !m.wasPrimary && m.disabled.enabled(guardCloseFirst):
-		return false, "the gate of the replica is not yet shut"
+		return false, "the replica's fencing gate is not closed yet"
 	}
 	if refusal := m.CheckWAL(now).Refusal; refusal != "" {
 		return false, refusal
 	}
 	m.admittedAt = now
-	return true, "this node is the owner"
+	return true, "this node holds the write lease"
 }
 
 // RestoreAdmission records that an earlier daemon admitted a promotion of the running PostgreSQL that has not been observed yet.
@@ -530,11 +530,12 @@ func (m *Machine) GrantOath(owner string, epoch uint64, d time.Duration, now Ins
 	case m.distrustReason != "" && d <= time.Minute:
 		// This node will not take over, and has no trusted data on which to refuse.
 	case m.hasView && r != nil && (r.Owner != owner || r.Epoch != epoch):
-		return fmt.Errorf("the gate is owned by %s since epoch %d", r.Owner, r.Epoch)
+		return fmt.Errorf("%s has held the write lease since epoch %d", r.Owner, r.Epoch)
 	case m.quorum && !m.wasSuspended(now) && min(now.Sub(m.quorumSince), now.Sub(m.seenAt)) >= stuckOwnerTimeout:
-		return fmt.Errorf("this node has a majority, and %s has not committed for %s", owner, now.Sub(m.seenAt).Round(time.Second))
+		return fmt.Errorf("this node has a quorum, and %s has not renewed its write lease for %s",
+			owner, now.Sub(m.seenAt).Round(time.Second))
 	case d > time.Minute:
-		return fmt.Errorf("%s is longer than any promise", d)
+		return fmt.Errorf("%s is longer than any write lease", d)
 	}
 	m.oathUntil = later(m.oathUntil, now.Add(d+Margin(d)))
 	return nil

@@ -46,17 +46,18 @@ func Margin(promise time.Duration) time.Duration { return 50*time.Millisecond + 
 func (t Timers) Validate() error {
 	switch {
 	case t.RenewInterval <= 0 || t.PollInterval <= 0 || t.TxnTimeout <= 0:
-		return fmt.Errorf("gate timers: beat %s, poll %s and attempt %s must be above 0", t.RenewInterval, t.PollInterval, t.TxnTimeout)
+		return fmt.Errorf("gate timers: renewal interval %s, poll interval %s and timeout %s must be above 0",
+			t.RenewInterval, t.PollInterval, t.TxnTimeout)
 	case t.TxnTimeout > t.RenewInterval:
-		return fmt.Errorf("gate timers: an attempt of %s does not fit between beats %s apart", t.TxnTimeout, t.RenewInterval)
+		return fmt.Errorf("gate timers: a timeout of %s does not fit between renewals %s apart", t.TxnTimeout, t.RenewInterval)
 	case t.Promise < 3*t.RenewInterval+t.TxnTimeout:
-		return fmt.Errorf("gate timers: a promise of %s has no room for three beats of %s and an attempt of %s",
+		return fmt.Errorf("gate timers: a write lease of %s is too short for three renewals %s apart and a timeout of %s",
 			t.Promise, t.RenewInterval, t.TxnTimeout)
 	case t.HeartbeatTTL != 0 && (t.HeartbeatTTL < 5*HeartbeatInterval || t.HeartbeatTTL > MaxHeartbeatTTL):
-		return fmt.Errorf("gate timers: a contact of %s is not between five questions, %s apart, and %s",
+		return fmt.Errorf("gate timers: a heartbeat lease of %s is not between five intervals of %s and %s",
 			t.HeartbeatTTL, HeartbeatInterval, MaxHeartbeatTTL)
 	case t.SettleDelay < t.RenewInterval+t.TxnTimeout:
-		return fmt.Errorf("gate timers: a settling time of %s leaves a living owner no beat of %s", t.SettleDelay, t.RenewInterval)
+		return fmt.Errorf("gate timers: a settling time of %s is too short for a renewal interval of %s", t.SettleDelay, t.RenewInterval)
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func ParseRecord(data []byte) (Record, error) {
 	// An overflowing promise would appear expired.
 	if r.Owner == "" || r.PromiseMS <= 0 || r.Promise().Milliseconds() != r.PromiseMS ||
 		(r.State != Promoting && r.State != Open && r.State != Closed) {
-		return Record{}, fmt.Errorf("parse gate record: %s is not one", data)
+		return Record{}, fmt.Errorf("parse gate record: %s is invalid", data)
 	}
 	return r, nil
 }

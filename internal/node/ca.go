@@ -22,9 +22,11 @@ func CAFlag(p cluster.CAPhase) string {
 func CANextStep(p cluster.CAPhase) string {
 	switch p {
 	case cluster.CATrust:
-		return "give every client that checks the server the file that pgha cert ca prints now (it holds both), then run pgha rotate ca --sign"
+		return "give the output of pgha cert ca (it contains both CAs) to every client that verifies the server, " +
+			"then run pgha rotate ca --sign"
 	case cluster.CASign:
-		return "when all clients have got on with the new certificates, run pgha rotate ca --finish; until then pgha rotate ca --back undoes the change"
+		return "when all clients work with the new certificates, run pgha rotate ca --finish; " +
+			"until then pgha rotate ca --back undoes the change"
 	}
 	return ""
 }
@@ -37,7 +39,7 @@ func DescribeCA(s *cluster.CAState) string {
 		fingerprints = append(fingerprints, f)
 	}
 	if len(fingerprints) == 1 {
-		return "the CA " + fingerprints[0] + " signs and is trusted alone"
+		return "the CA " + fingerprints[0] + " signs and is the only trusted CA"
 	}
-	return fmt.Sprintf("the CA %s signs, and %s is trusted beside it", fingerprints[0], fingerprints[1])
+	return fmt.Sprintf("the CA %s signs, and %s is also trusted", fingerprints[0], fingerprints[1])
 }

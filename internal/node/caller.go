@@ -42,7 +42,8 @@ func (n *Node) CheckNotReplaced(r *http.Request, name string) error {
 			continue
 		}
 		if leaf := r.TLS.VerifiedChains[0][0]; IssuedBeforeJoin(leaf, m) {
-			return NotPeerError(fmt.Errorf("the certificate of %s is of %s, and the node of that name has joined at %s: this host was replaced",
+			return NotPeerError(fmt.Errorf("the certificate of %s was issued at %s, but the node of that name joined at %s: "+
+				"this host was replaced",
 				name, pki.IssuedAt(leaf).UTC().Format(time.RFC3339), m.JoinedAt.UTC().Format(time.RFC3339)))
 		}
 	}

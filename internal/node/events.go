@@ -99,7 +99,7 @@ func (n *Node) RunEventWriter(ctx context.Context) error {
 		case <-t.C:
 		}
 		if err := n.storeEvents(ctx); err != nil {
-			n.Log.Debug("events wait for etcd", "err", err)
+			n.Log.Debug("events are queued until etcd is available", "err", err)
 		}
 		if time.Since(lastPrune) > eventPruneInterval {
 			lastPrune = time.Now()

@@ -34,7 +34,7 @@ func (n *Node) RecordFailover(ctx context.Context, f gate.Failover) error {
 		ops = append(ops, clientv3.OpDelete(key(0), clientv3.WithRange(key(f.Epoch-maxFailoverRecords))))
 	}
 	if _, err := c.Txn(ctx).Then(ops...).Commit(); err != nil {
-		return fmt.Errorf("keep the record of a failover: %w", err)
+		return fmt.Errorf("store the failover record: %w", err)
 	}
 	return nil
 }

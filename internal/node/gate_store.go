@@ -63,7 +63,7 @@ func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
 	}
 	resp, err := c.Txn(ctx).Then(append(write, reads...)...).Commit()
 	if err != nil {
-		return gate.Result{}, fmt.Errorf("%s the gate's record: %w", op.Kind, err)
+		return gate.Result{}, fmt.Errorf("access the lease record (%s): %w", op.Kind, err)
 	}
 	got := resp.Responses[len(write):]
 	r := gate.Result{Committed: op.Kind == gate.Read || resp.Responses[0].GetResponseTxn().GetSucceeded()}

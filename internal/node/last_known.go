@@ -81,7 +81,7 @@ func (n *Node) RecordKnownState(w World, record []byte, revision int64, position
 		return nil
 	}
 	if err := fsx.UpdateJSON(n.Paths.Known(), k, 0o600); err != nil {
-		return fmt.Errorf("note the cluster's state: %w", err)
+		return fmt.Errorf("save the cluster state: %w", err)
 	}
 	n.known.saved = k
 	n.Problem(api.CodeStateCache, nil) // a corrupt file has been replaced
@@ -116,10 +116,11 @@ func EvaluateCoverage(self string, k KnownState) CommitCoverage {
 	r := k.Record
 	switch {
 	case r == nil:
-		return CommitCoverage{Text: "this node does not know who was the primary, so it may lack acknowledged commits"}
+		return CommitCoverage{Text: "this node does not know which node was the primary, so it may lack acknowledged commits"}
 	case r.LastOpened == self, r.Owner == self:
 		return CommitCoverage{Complete: true,
-			Text: fmt.Sprintf("this node was the primary at %s, when it last saw the cluster whole: it has every commit that was acknowledged until then", at)}
+			Text: fmt.Sprintf("this node was the primary at %s, when it last had a quorum: "+
+				"it has every commit that was acknowledged until then", at)}
 	}
 	primary := r.LastOpened
 	if primary == "" {
@@ -127,18 +128,19 @@ func EvaluateCoverage(self string, k KnownState) CommitCoverage {
 	}
 	if !k.Async && k.Sync.Leader == primary && slices.Contains(k.Sync.Standbys, self) && k.Sync.Quorum == 0 {
 		return CommitCoverage{Complete: true,
-			Text: fmt.Sprintf("this node was the synchronous replica of %s at %s, when it last saw the cluster whole: it has every commit that was acknowledged until then", primary, at)}
+			Text: fmt.Sprintf("this node was the synchronous replica of %s at %s, when it last had a quorum: "+
+				"it has every commit that was acknowledged until then", primary, at)}
 	}
 	coverage := CommitCoverage{}
-	reason := "was no synchronous replica"
+	reason := "was not a synchronous replica"
 	if k.Async {
 		reason = "was an asynchronous replica"
 	}
-	coverage.Text = fmt.Sprintf("this node %s of %s at %s, when it last saw the cluster whole: it may lack commits that %s has acknowledged",
+	coverage.Text = fmt.Sprintf("this node %s of %s at %s, when it last had a quorum: it may lack commits that %s has acknowledged",
 		reason, primary, at, primary)
 	if k.Position > 0 && k.Optime > k.Position {
 		coverage.Lacks = k.Optime - k.Position
-		coverage.Text += fmt.Sprintf(", at least %s of them, and all that it wrote later", config.FormatBytes(coverage.Lacks))
+		coverage.Text += fmt.Sprintf(", at least %s of WAL and all later writes", config.FormatBytes(coverage.Lacks))
 	} else {
 		coverage.Text += " since"
 	}
@@ -160,10 +162,11 @@ func quorumLossAdvice(self string, role cluster.NodeRole, members []cluster.Memb
 	if len(missing) == 0 {
 		return nil
 	}
-	out := []string{"start " + strings.Join(missing, " or ") + ": nobody can write before a majority of the voters is up"}
+	out := []string{"start " + strings.Join(missing, " or ") + ": clients cannot write until etcd has a quorum"}
 	if role != cluster.RoleData {
 		if len(missingData) > 0 {
-			out = append(out, fmt.Sprintf("this witness has no data; if the others are lost for good, the cluster is recovered on a data node (pgha recover quorum there): here it is not possible; that needs one of %s",
+			out = append(out, fmt.Sprintf("this witness has no data; if the other nodes are lost for good, "+
+				"run pgha recover quorum on a surviving data node, one of %s",
 				strings.Join(missingData, ", ")))
 		}
 		if !slices.ContainsFunc(members, func(m cluster.Member) bool {
@@ -175,11 +178,12 @@ func quorumLossAdvice(self string, role cluster.NodeRole, members []cluster.Memb
 		return out
 	}
 	coverage := EvaluateCoverage(self, k)
-	newer := "; what others have acknowledged after that without this node would be on their disks alone"
+	newer := "; commits acknowledged later without this node exist only on the other nodes' disks"
 	out = append(out, coverage.Text+newer)
 	if len(missing) == len(members)-1 {
 		out = append(out,
-			fmt.Sprintf("only if %s are lost for good (destroyed, or powered off and never to return as they are): pgha recover quorum", strings.Join(missing, " and ")))
+			fmt.Sprintf("only if %s are lost for good (destroyed, or powered off and never started again with their data): "+
+				"pgha recover quorum", strings.Join(missing, " and ")))
 	}
 	return out
 }

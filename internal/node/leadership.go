@@ -44,7 +44,7 @@ func (n *Node) Leadership(ctx context.Context) (Leadership, error) {
 	defer cancel()
 	r, err := c.Txn(ctx).Then(clientv3.OpGet(n.GateKey()), clientv3.OpGet(patroni.Prefix(n.Config.Cluster), clientv3.WithPrefix())).Commit()
 	if err != nil {
-		return l, fmt.Errorf("read who leads: %w", err)
+		return l, fmt.Errorf("read the current primary: %w", err)
 	}
 	for _, kv := range r.Responses[0].GetResponseRange().Kvs {
 		if l.Record, err = gate.ParseRecord(kv.Value); err != nil {

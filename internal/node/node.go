@@ -282,7 +282,7 @@ func (n *Node) SetWaitReason(reason string) {
 	}
 	n.Log.Info("start", "state", reason)
 	if err := systemd.NotifyStatus(reason); err != nil {
-		n.Log.Warn("cannot tell systemd", "err", err)
+		n.Log.Warn("cannot notify systemd", "err", err)
 	}
 }
 

@@ -70,17 +70,17 @@ type Sample struct {
 func activity(prev, cur Sample) string {
 	switch {
 	case cur.Owner != prev.Owner || cur.Epoch != prev.Epoch || cur.State != prev.State:
-		return "the gate has another owner or state"
+		return "the write lease has a new holder or state"
 	case cur.Leader != prev.Leader:
 		return "Patroni's leader key has changed"
 	case cur.Late:
-		return "the primary or etcd is not heard of"
+		return "the primary or etcd is unresponsive"
 	case cur.Kind != prev.Kind || cur.PID != prev.PID:
-		return "PostgreSQL has become something else"
+		return "PostgreSQL's state has changed"
 	case cur.Kind != "" && cur.Kind != postgres.Primary && !(cur.Kind == postgres.Recovery && cur.Following):
-		return "PostgreSQL is neither a primary nor follows one"
+		return "PostgreSQL is neither a primary nor a streaming replica"
 	case slices.ContainsFunc(prev.Standbys, func(s string) bool { return !slices.Contains(cur.Standbys, s) }):
-		return "a replica has gone"
+		return "a replica has disconnected"
 	case cur.Unreachable > 0:
 		return "a member does not answer"
 	}

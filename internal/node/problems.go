@@ -45,7 +45,7 @@ func (n *Node) RecordCondition(c api.Condition, err error) {
 	switch {
 	case detail == old:
 	case detail == "":
-		event.Text, event.Resolved = label+": all right again", true
+		event.Text, event.Resolved = label+": resolved", true
 		n.recordEvent(slog.LevelInfo, event)
 	case numberRE.ReplaceAllString(detail, "") != numberRE.ReplaceAllString(old, ""):
 		n.recordEvent(slog.LevelError, event)

@@ -67,24 +67,25 @@ func assess(o observation) verdict {
 	switch {
 	case !o.hasView, o.partitioned:
 		v.health, v.outage = api.Unknown, api.CodeStateUnknown
-		v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known, as this node cannot read the cluster's state"}
+		v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known, because this node cannot read the cluster's state"}
 		v.text = "this node cannot read the cluster's state"
 		v.todo = append(o.problems.Lines(), "wait for this node to start, or ask another one: pgha status")
 		if o.partitioned {
-			v.outage, v.text = api.CodeEtcdPartitioned, "this node's etcd is cut off from the leader, so this node cannot tell"
+			v.outage, v.text = api.CodeEtcdPartitioned, "this node's etcd is cut off from the etcd leader, "+
+				"so the cluster's state is unknown here"
 			to := cmp.Or(strings.Join(unreachableNames(o.members, api.MemberStatus.Voter), " and "), "etcd's leader")
-			v.todo = []string{"if it lasts, fix the link between this node and " + to, "ask another node meanwhile: pgha status"}
+			v.todo = []string{"if this persists, fix the link between this node and " + to, "ask another node meanwhile: pgha status"}
 		}
 		return v
 	case !o.quorum && reachable > voters/2:
 		v.health, v.outage = api.NoLeader, api.CodeEtcdElection
-		v.text = "etcd has no leader just now: nobody may write until it has elected one"
-		v.todo = []string{"wait: it takes a few seconds; if it lasts, see why: pgha logs etcd"}
+		v.text = "etcd is electing a leader: clients cannot write until it has one"
+		v.todo = []string{"wait a few seconds; if this persists: pgha logs etcd"}
 		return v
 	case !o.quorum:
 		down := unreachableNames(o.members, api.MemberStatus.Voter)
 		v.health, v.outage, v.quorumLost = api.NoLeader, api.CodeQuorumLost, len(down) > 0
-		v.text = fmt.Sprintf("%s: %d of %d voters are no majority, so nobody may write",
+		v.text = fmt.Sprintf("%s: %d of %d voters are not a quorum, so clients cannot write",
 			strings.Join(append(describeUnreachable(down), describeEtcdOutages(o.members)...), " and "), reachable, voters)
 		if v.quorumLost {
 			v.todo = []string{"start the voters that are down: " + strings.Join(down, ", ")}
@@ -97,7 +98,7 @@ func assess(o observation) verdict {
 		return v
 	case o.restoring != nil && !o.restoring.Serves:
 		v.health, v.outage = api.NoLeader, api.CodeRestoreRunning
-		v.text = fmt.Sprintf("%s is under way on %s since %s: nobody is let in until the database was looked at",
+		v.text = fmt.Sprintf("%s is in progress on %s (started %s): clients are blocked until the database is verified",
 			o.restoring.What, o.restoring.Node, o.restoring.Since.UTC().Format("15:04:05Z"))
 		if slices.Contains(unreachableNames(o.members, func(api.MemberStatus) bool { return true }), o.restoring.Node) {
 			v.text = o.restoring.Node + " does not answer; " + v.text
@@ -106,19 +107,20 @@ func assess(o observation) verdict {
 		return v
 	case o.major != nil && !o.major.Serves:
 		v.health, v.outage = api.NoLeader, api.CodeMajorUpgrade
-		v.text = fmt.Sprintf("%s is under way on %s since %s: clients wait until it is over",
+		v.text = fmt.Sprintf("%s is in progress on %s (started %s): clients wait until it finishes",
 			o.major, o.major.Node, o.major.Since.UTC().Format("15:04:05Z"))
 		return v
 	case o.unreachableLeader != "":
 		v.health, v.outage = api.NoLeader, api.CodePrimaryUnreachable
-		v.text = fmt.Sprintf("the primary %s does not answer: nobody can write through this node", o.unreachableLeader)
+		v.text = fmt.Sprintf("the primary %s does not answer: clients cannot write through this node", o.unreachableLeader)
 		v.todo = append(unreachableLeaderToDo(o), o.reported.Lines()...)
 		return v
 	case o.leader == "":
 		v.health, v.outage = api.NoLeader, api.CodeNoPrimary
-		v.text = "there is no primary: nobody can write"
+		v.text = "there is no primary: clients cannot write"
 		v.todo = append(unreachableMembers(o.members).Lines(), o.reported.Lines()...) // may explain the lack of a promotion
-		v.todo = append(v.todo, failoverToDo(o, "wait: a replica is promoted by itself; if none is within a minute, see why: pgha logs patroni on each data node")...)
+		v.todo = append(v.todo, failoverToDo(o, "wait: a replica is promoted automatically; if none is within a minute, see why: "+
+			"pgha logs patroni on each data node")...)
 		return v
 	}
 	gaps := singlePointsOfFailure(o, voters)
@@ -158,7 +160,7 @@ func describeUnreachable(names []string) []string {
 func describeEtcdOutages(members []api.MemberStatus) (out []string) {
 	for _, m := range members {
 		if m.EtcdAway != "" {
-			out = append(out, "the etcd of "+m.Name+" "+m.EtcdAway)
+			out = append(out, "etcd on "+m.Name+" "+m.EtcdAway)
 		}
 	}
 	return out
@@ -169,13 +171,13 @@ func restoringToDo(r api.Restoring, members []api.MemberStatus) []string {
 	i := slices.IndexFunc(members, func(m api.MemberStatus) bool { return m.Name == r.Node })
 	switch {
 	case i < 0:
-		return []string{r.Node + " is no member any more, and the others have the former data: pgha restore undo"}
+		return []string{r.Node + " is no longer a member, and the other nodes have the data from before the restore: pgha restore undo"}
 	case !members[i].Reachable:
 		return append(unreachableMembers(members).Lines(),
-			fmt.Sprintf("then go on with %s; if %s is lost for good: %s, then pgha restore undo",
+			fmt.Sprintf("then resume with %s; if %s is lost for good: %s, then pgha restore undo",
 				r.GoOn, r.Node, RemoveCommand(members, r.Node)))
 	}
-	return []string{"wait for it; if the command was cut off, it goes on with " + r.GoOn}
+	return []string{"wait; if the command was interrupted, resume it with " + r.GoOn}
 }
 
 // RemoveCommand returns the command that removes a permanently lost member.
@@ -205,7 +207,8 @@ func LeavesEvenVoters(voters, learners int) bool {
 
 // unreachableLeaderToDo covers both a dead primary, whose lease must expire, and a network partition.
 func unreachableLeaderToDo(o observation) []string {
-	return append(failoverToDo(o, fmt.Sprintf("if %s is down, wait: a replica takes over by itself within seconds", o.unreachableLeader)),
+	return append(failoverToDo(o,
+		fmt.Sprintf("if %s is down, wait: a replica takes over automatically within seconds", o.unreachableLeader)),
 		fmt.Sprintf("bring back %s; if another node's pgha status still shows it, fix the link between it and this node", o.unreachableLeader))
 }
 
@@ -219,7 +222,7 @@ func failoverToDo(o observation, wait string) []string {
 	reason, last := failoverBlocker(o), cmp.Or(o.lastPrimary, o.unreachableLeader)
 	switch {
 	case o.paused:
-		return append(stoppedServers(o).Lines(), "automatic failover is paused, and no replica is promoted by itself: pgha resume")
+		return append(stoppedServers(o).Lines(), "automatic failover is paused, so no replica is promoted: pgha resume")
 	case reason == "", last == "": // there never was a primary, or it is unknown
 		return []string{wait}
 	case slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == last && m.LacksCommits }):

@@ -14,7 +14,7 @@ import (
 // They are decided during an outage too, so that a failover does not appear to resolve them.
 func clusterConditions(o observation) (out api.Conditions) {
 	if e := o.evidence[o.leader]; e != nil && !e.Looked {
-		out = append(out, waitCondition(api.CodeInspectionPending, "pgha looks at what PostgreSQL on "+o.leader+" does with commits").
+		out = append(out, waitCondition(api.CodeInspectionPending, "checking the settings of PostgreSQL on "+o.leader+" for durability").
 			On(o.leader).About("settings"))
 	}
 	out = slices.Concat(out, unreachableMembers(o.members), stoppedServers(o))
@@ -28,7 +28,7 @@ func clusterConditions(o observation) (out api.Conditions) {
 	}
 	if r := o.restoring; r != nil {
 		out = append(out,
-			api.CodeRestoreRunning.New(r.What+" has not ended", "wait for it; if the command was cut off, it goes on with "+r.GoOn))
+			api.CodeRestoreRunning.New(r.What+" has not finished", "wait; if the command was interrupted, resume it with "+r.GoOn))
 	}
 	return append(out, o.problems...)
 }
@@ -41,11 +41,13 @@ func waitCondition(code api.Code, message string) api.Condition {
 // memberConditions checks one member's database inspection, replication and etcd link.
 func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
 	if m.Unseen > 0 {
-		count := fmt.Sprintf("%d databases need", m.Unseen)
+		count := fmt.Sprintf("%d databases", m.Unseen)
 		if m.Unseen == 1 {
-			count = "1 database needs"
+			count = "1 database"
 		}
-		out = append(out, waitCondition(api.CodeInspectionPending, "pgha looks at what "+count+" on "+m.Name).On(m.Name).About("databases"))
+		out = append(out,
+			waitCondition(api.CodeInspectionPending, "checking the extensions and locales of "+count+" on "+m.Name).On(m.Name).About(
+				"databases"))
 	}
 	advise := func(code api.Code, state, remedy string) api.Conditions {
 		return append(out, code.New(m.Name+" "+state, remedy).On(m.Name).ShownAs(remedy))
@@ -61,7 +63,7 @@ func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
 	case o.leader == "" || m.Name == o.leader:
 	case !needsSyncReplica && m.NotStreaming:
 		return advise(api.CodeReplicaNotStreaming, "does not stream from the primary",
-			"wait until "+m.Name+" streams; if it does not, see why there: pgha logs postgres")
+			"wait until "+m.Name+" streams; if it does not, run on that node: pgha logs postgres")
 	case needsSyncReplica && m.Reachable && m.Postgres == api.Replica && m.Maintenance == nil && m.EtcdAway == "":
 		return advise(api.CodeReplicaNotInSync, "is not in sync", "wait until "+m.Name+" is in sync (lag "+api.LagText(m.LagBytes)+")")
 	}
@@ -82,13 +84,14 @@ func topologyConditions(members []api.MemberStatus) api.Conditions {
 	}
 	switch voters, _ := api.CountVoters(members); {
 	case data == 1:
-		c := api.CodeSingleDataNode.New("there is one data node: its loss is the loss of the data", "pgha token create")
+		c := api.CodeSingleDataNode.New("there is only one data node: if it is lost, the data is lost", "pgha token create")
 		return api.Conditions{c.ShownAs("add a second data node: " + c.Remedy)}
 	case voters == 1 && learners < 2:
 		c := api.CodeNoWitness.New("there is no witness: automatic failover is off", addWitness)
 		return api.Conditions{c.ShownAs("automatic failover is off: add a witness" + api.Paren(addWitness))}
 	case voters == 1:
-		c := api.CodeVotersPending.New("only one node votes yet: automatic failover is off", "wait until all are in sync: pgha status")
+		c := api.CodeVotersPending.New("only one node is a voter so far: automatic failover is off",
+			"wait until all are in sync: pgha status")
 		return api.Conditions{c.ShownAs("wait: the new members become voters when both are in sync")}
 	case voters > 0 && voters%2 == 0: // no voters are known while the local etcd member is down
 		c := api.CodeEvenVoters.New(fmt.Sprintf("etcd has %d voters, and the loss of either half stops it", voters), addWitness)
@@ -99,7 +102,7 @@ func topologyConditions(members []api.MemberStatus) api.Conditions {
 
 // unreachableMembers returns a condition for each member whose daemon does not answer. They share one line.
 func unreachableMembers(members []api.MemberStatus) (out api.Conditions) {
-	const remedy = "start its host if that is down, then on it: systemctl start pgha"
+	const remedy = "start the host if it is down, then run there: systemctl start pgha"
 	down := unreachableNames(members, func(api.MemberStatus) bool { return true })
 	line := "bring back " + strings.Join(down, ", ") + " (its pgha does not answer): " + remedy
 	for _, name := range down {

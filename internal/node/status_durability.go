@@ -17,7 +17,7 @@ func evaluateDurability(o observation) api.Promise {
 		return p
 	case !e.Looked:
 		return api.Promise{Mode: p.Mode,
-			Text: fmt.Sprintf("not known yet: pgha looks at what PostgreSQL on %s does with commits", o.leader)}
+			Text: fmt.Sprintf("not known yet: checking the settings of PostgreSQL on %s for durability", o.leader)}
 	}
 	p = applyUnsafeSettings(p, o)
 	p.Text += unloggedText(o.unlogged)
@@ -37,7 +37,7 @@ func unloggedText(u postgres.UnloggedTables) string {
 	if u.Count > len(u.Names) {
 		names += ", …"
 	}
-	return fmt.Sprintf("; %s empty after each change of the primary: %s", subject, names)
+	return fmt.Sprintf("; %s emptied by every failover or switchover: %s", subject, names)
 }
 
 // applyUnsafeSettings downgrades p for unsafe settings on the primary and its synchronous replicas.
@@ -68,9 +68,9 @@ func applyUnsafeSettings(p api.Promise, o observation) api.Promise {
 	case len(all) > 0:
 		p.Text = "asynchronous, but " + strings.Join(all, "; ")
 	case p.Mode == "sync":
-		p.Text += ", but those of " + strings.Join(some, ", ")
+		p.Text += ", except those of " + strings.Join(some, ", ")
 	default:
-		p.Text += ", and a crash commits of " + strings.Join(some, ", ")
+		p.Text += ", and a crash may lose commits of " + strings.Join(some, ", ")
 	}
 	p.Holds, p.AtRisk = false, true
 	return p
@@ -128,7 +128,8 @@ func replicationDurability(o observation) api.Promise {
 		return api.Promise{Mode: "sync", Holds: true,
 			Text: "synchronous: every acknowledged commit is on " + o.leader + " and " + strings.Join(sync, ", ")}
 	case len(listed) > 0:
-		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous: every acknowledged commit is on %s and %s, which is away",
+		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous: every acknowledged commit is on %s and %s, "+
+			"which is unavailable",
 			o.leader, strings.Join(listed, ", "))}
 	}
 	return api.Promise{Mode: "sync", AtRisk: true,
@@ -139,13 +140,13 @@ func asyncDurability(o observation, lag int64, replicas int) api.Promise {
 	switch {
 	case o.leader == "":
 		return api.Promise{Mode: "async", AtRisk: true,
-			Text: "asynchronous; there is no primary now, and what it had not sent to a replica is on its disk alone"}
+			Text: "asynchronous; there is no primary now, and unreplicated commits are only on the last primary's disk"}
 	case replicas == 0:
 		return api.Promise{Mode: "async", AtRisk: true,
 			Text: "asynchronous, and no replica streams: the loss of the primary would lose data"}
 	}
 	return api.Promise{Mode: "async", Holds: true,
-		Text: fmt.Sprintf("asynchronous: the loss of the primary would lose what a replica has not received (now %s)", api.LagText(lag))}
+		Text: fmt.Sprintf("asynchronous: the loss of the primary would lose the commits that no replica has received (now %s)", api.LagText(lag))}
 }
 
 func durabilityWithoutPrimary(last string, sync, listed []string) api.Promise {

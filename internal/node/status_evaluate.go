@@ -240,7 +240,7 @@ func orphanMembers(roster []cluster.Member, members []api.EtcdMember) (out api.C
 	for _, e := range members {
 		if !slices.ContainsFunc(roster, func(m cluster.Member) bool { return m.Name == e.Name || m.PeerURL() == e.PeerURL }) {
 			id, message :=
-				fmt.Sprintf("%x", e.ID), fmt.Sprintf("etcd has a member %q (%s) that is no node of this cluster", e.Name, e.PeerURL)
+				fmt.Sprintf("%x", e.ID), fmt.Sprintf("etcd has a member %q (%s) that is not a node of this cluster", e.Name, e.PeerURL)
 			out = append(out, api.CodeEtcdOrphanMember.New(message, "pgha member remove "+id).About(id))
 		}
 	}
@@ -260,7 +260,7 @@ func caExpiry(trusted []api.CAReport, now time.Time, from, to time.Duration) api
 	if left := max(0, at.Sub(now)); left < from || left >= to {
 		return nil
 	}
-	message := "the CA ends on " + at.UTC().Format(time.DateOnly) + ", and with it every connection among the nodes"
+	message := "the CA expires on " + at.UTC().Format(time.DateOnly) + ", after which the nodes cannot connect to each other"
 	return api.Conditions{api.CodeCAExpiring.New(message, "pgha rotate ca")}
 }
 
@@ -285,8 +285,9 @@ func caNotes(w World, trusted []api.CAReport, now time.Time) api.Conditions {
 	since := w.CA.At.Local().Format(time.DateTime)
 	switch {
 	case len(behind) > 0:
-		message := fmt.Sprintf("the CA is being replaced since %s, and %s has not followed yet", since, strings.Join(behind, " and "))
-		remedy := "it does so by itself when it can (pgha rotate ca" + CAFlag(w.CA.Phase) + " waits for it)"
+		message := fmt.Sprintf("the CA is being replaced (started %s), and the change is still pending on %s",
+			since, strings.Join(behind, " and "))
+		remedy := "nodes apply it automatically when they can (pgha rotate ca" + CAFlag(w.CA.Phase) + " waits for that)"
 		return api.Conditions{api.CodeCARotating.New(message, remedy)}
 	case w.CA.Phase != cluster.CADone:
 		return api.Conditions{api.CodeCARotating.New("the CA is being replaced ("+DescribeCA(w.CA)+" since "+since+")",
@@ -315,8 +316,8 @@ func lostAddress(node string, own netip.Addr, have []net.Addr, others bool) api.
 	if others {
 		other = ", or pgha reset and join again"
 	}
-	message := fmt.Sprintf("this host has no longer the address %s, by which the cluster knows it (it has %s)", own, strings.Join(now, ", "))
-	return api.Conditions{api.CodeAddressLost.New(message, "give it that back"+other).On(node)}
+	message := fmt.Sprintf("this host no longer has its cluster address %s (it has %s)", own, strings.Join(now, ", "))
+	return api.Conditions{api.CodeAddressLost.New(message, "restore that address"+other).On(node)}
 }
 
 // confinementLevels returns the confinement level of each process on a node.
@@ -340,7 +341,7 @@ func confinementLevels(r api.Report) map[string]confine.Level {
 func maintenanceConditions(members []cluster.Member, now time.Time) (out api.Conditions) {
 	for _, m := range members {
 		if mt := m.Maintenance; mt != nil {
-			message := fmt.Sprintf("%s is in maintenance since %s (%s%s)",
+			message := fmt.Sprintf("%s is in maintenance, for %s so far (%s%s)",
 				m.Name, api.Age(now.Sub(mt.Since)), mt.By, api.Because(mt.Reason))
 			out = append(out, api.CodeMaintenance.New(message, "pgha maintenance leave "+m.Name).On(m.Name))
 		}
@@ -357,7 +358,7 @@ func uninspectedDatabases(members []api.MemberStatus) (out api.Conditions) {
 				more = fmt.Sprintf(" and %d more", n-1)
 			}
 			message := m.Name + ": database " + m.Silent[0] + more +
-				": whether this host has what it needs is not known, as looks at it fail"
+				": the check for missing extensions and locales keeps failing"
 			out = append(out, api.CodeDatabaseUninspected.New(message, "pgha logs postgres").On(m.Name))
 		}
 	}
@@ -388,7 +389,8 @@ func pendingRestarts(members []api.MemberStatus) api.Conditions {
 		return out
 	}
 	return slices.Concat(installedVersionsToDo(members),
-		perNode(api.CodePackagesPending, programs, "new versions are installed on %s, and the old ones run", "pgha upgrade postgres"),
-		perNode(api.CodeSettingsPending, settings, "changed settings wait for a restart of PostgreSQL on %s",
+		perNode(api.CodePackagesPending, programs, "new versions are installed on %s, but the old ones are still running",
+			"pgha upgrade postgres"),
+		perNode(api.CodeSettingsPending, settings, "changed settings need a restart of PostgreSQL on %s",
 			"pgha restart --rolling --pending"))
 }

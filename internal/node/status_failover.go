@@ -30,7 +30,7 @@ func singlePointsOfFailure(o observation, voters int) (gaps api.Conditions) {
 			}
 		}
 		if remaining < voters/2+1 {
-			reason := "etcd would lose its majority"
+			reason := "etcd would lose its quorum"
 			if voters == 1 && lost.Voter() {
 				reason = "it is the only etcd voter"
 			}
@@ -73,7 +73,7 @@ func clientAccessBlocker(o observation, lost api.MemberStatus) string {
 	if len(down) == 0 {
 		return ""
 	}
-	return "clients cannot come in through " + strings.Join(down, " or ") + ", where HAProxy does not run"
+	return "clients cannot connect through " + strings.Join(down, " or ") + ", where HAProxy is not running"
 }
 
 // FailoverBlocker returns why no replica could take over from the primary of s, or "".

@@ -138,7 +138,7 @@ func (n *Node) handleTask(w http.ResponseWriter, r *http.Request, task string, r
 	if readBody {
 		err := api.Read(w, r, &req)
 		if err == nil && json.Unmarshal(req, &map[string]json.RawMessage{}) != nil {
-			err = cluster.Errorf(cluster.CodeBadRequest, "the request cannot be read: it is no object")
+			err = cluster.Errorf(cluster.CodeBadRequest, "the request cannot be read: it is not a JSON object")
 		}
 		if err != nil {
 			api.Reply(w, nil, err)

@@ -80,13 +80,13 @@ func mixedVersionsToDo(members []api.MemberStatus) api.Conditions {
 	}
 	target := newest.Name
 	if !ordered || newest.Role != cluster.RoleData {
-		target = "a data node with the newer one"
+		target = "a data node with the newer version"
 	}
-	message := "different versions of pgha run" + api.Paren(api.VersionsText(members))
-	out := api.Conditions{api.CodeMixedVersions.New(message, "finish it with pgha upgrade on "+target)}
+	message := "the nodes run different versions of pgha" + api.Paren(api.VersionsText(members))
+	out := api.Conditions{api.CodeMixedVersions.New(message, "finish the upgrade with pgha upgrade on "+target)}
 	for _, m := range members {
 		if u := m.Upgrade; u != nil && u.Failed != "" {
-			message := fmt.Sprintf("%s runs %s again, as %s has failed there: %s", m.Name, m.Version, u.Version, u.Failed)
+			message := fmt.Sprintf("%s was rolled back to %s, because %s has failed there: %s", m.Name, m.Version, u.Version, u.Failed)
 			out = append(out, api.CodeUpgradeRolledBack.New(message, "pgha logs").On(m.Name).ShownAs(message))
 		}
 	}
@@ -114,11 +114,11 @@ func installedVersionsToDo(members []api.MemberStatus) api.Conditions {
 	}
 	var out api.Conditions
 	for _, c := range order {
-		todo := "pgha upgrade" + cmp.Or(onDataNode[c], " on a data node that has it, too") // the command needs a data node
+		todo := "pgha upgrade" + cmp.Or(onDataNode[c], " on a data node that also has this version") // the command needs a data node
 		if older, ok := CompareVersions(c.installed, c.running); ok && older < 0 {
-			todo = "the next start would go back: install " + c.running + " there"
+			todo = "the next start would downgrade: install " + c.running + " there"
 		}
-		message := fmt.Sprintf("pgha %s is installed on %s, %s runs", c.installed, strings.Join(nodes[c], " and "), c.running)
+		message := fmt.Sprintf("pgha %s is installed on %s, but %s is running", c.installed, strings.Join(nodes[c], " and "), c.running)
 		out = append(out, api.CodeUpgradePending.New(message, todo).About(c.installed))
 	}
 	return out

@@ -159,7 +159,7 @@ func (c *cancelGuard) apply(ctx context.Context, p postgres.Probe) (err error) {
 	if len(discard) > 0 {
 		if err = c.g.Kernel.Disconnect(discard); err == nil {
 			maps.DeleteFunc(c.commits, func(client netip.AddrPort, _ unconfirmedCommit) bool { return discard[client] })
-			c.g.n.Log.Info("closed sessions whose commits ended before the synchronous replica confirmed them", "sessions", len(discard))
+			c.g.n.Log.Info("closed sessions whose commits were interrupted before the synchronous replica acknowledged them", "sessions", len(discard))
 		}
 	}
 	minLength := uint32(warningLength)
@@ -200,6 +200,6 @@ func (g *Keeper) terminateAbandoned(ctx context.Context, waits []postgres.Commit
 		})
 	}
 	if err != nil {
-		g.n.Log.Debug("cannot end the waiting commits of disconnected clients", "err", err)
+		g.n.Log.Debug("cannot terminate the waiting commits of disconnected clients", "err", err)
 	}
 }

@@ -54,19 +54,19 @@ func decideStandbyLost(o standbyObservation) (standbyAction, string) {
 	case o.waiting == 0:
 		return standbyNone, "no commit waits"
 	case !o.connected && o.waiting < standbySilenceTimeout:
-		return standbyNone, "it has only just gone"
+		return standbyNone, "the replica has only just disconnected"
 	case !o.connected && o.sinceWake < wakeInterval:
 		return standbyNone, "Patroni was woken"
 	case !o.connected:
 		return standbyWake, fmt.Sprintf("commits have waited for %s for a synchronous replica that is not connected", round(o.waiting))
 	case o.silent < standbySilenceTimeout:
-		return standbyNone, "it shows signs of life"
+		return standbyNone, "the replica shows signs of life"
 	case o.nodeAlive:
-		return standbyNone, "its node answers: it is slow, not gone"
+		return standbyNone, "the replica's node answers: it is slow, not down"
 	case o.failedPings < maxFailedPings:
-		return standbyPing, fmt.Sprintf("commits wait, and it has been silent for %s", round(o.silent))
+		return standbyPing, fmt.Sprintf("commits are waiting, and the replica has been silent for %s", round(o.silent))
 	}
-	return standbyDrop, fmt.Sprintf("commits wait, it has been silent for %s, and its node has not answered %d times",
+	return standbyDrop, fmt.Sprintf("commits are waiting, the replica has been silent for %s, and its node has not answered %d times",
 		round(o.silent), o.failedPings)
 }
 
@@ -88,7 +88,7 @@ func decideSyncWake(o syncWakeObservation) (bool, string) {
 	if !o.primary || !o.synchronous || o.hasSyncStandby || o.candidate == "" || o.sinceWake < syncWakeInterval {
 		return false, ""
 	}
-	return true, o.candidate + " follows, and no replica confirms commits yet"
+	return true, o.candidate + " is streaming, and there is no synchronous replica yet"
 }
 
 // unlistedStandbyTimeout is how long commits may wait for a standby that is not in the sync key. It exceeds Patroni's sleep while
@@ -122,7 +122,7 @@ func decideSyncRecheck(c syncObservation) (bool, string) {
 	if len(c.listed) > 0 || c.standbyNames == patroni.AbsentStandby || c.waiting < unlistedStandbyTimeout {
 		return false, ""
 	}
-	return true, fmt.Sprintf("commits have waited for %s for a replica that is none any more", c.waiting.Round(time.Second))
+	return true, fmt.Sprintf("commits have waited for %s for a replica that is no longer synchronous", c.waiting.Round(time.Second))
 }
 
 // standbyTracker derives standby observations from successive probes.
@@ -219,19 +219,19 @@ func decidePatroni(o patroniObservation) (bool, string) {
 	maxAge := maxMissedLoops * o.loopWait
 	switch {
 	case !o.running:
-		return false, "it does not run"
+		return false, "Patroni is not running"
 	case o.stoppedFor >= patroniStoppedTimeout:
 		return true, fmt.Sprintf("it has been stopped by a signal for %s", o.stoppedFor.Round(time.Millisecond))
 	case o.leaseAge == 0 || o.loopWait == 0 || o.leaseAge <= maxAge:
-		return false, "it goes its rounds"
+		return false, "Patroni's loop is running"
 	case o.uptime < max(maxAge, programs.StartTimeout):
-		return false, "it has only just started"
+		return false, "Patroni has only just started"
 	case o.quorumFor <= maxAge:
-		return false, "etcd was not there"
+		return false, "etcd was unavailable"
 	case o.hung:
-		return false, "it waits for PostgreSQL, which hangs"
+		return false, "Patroni is waiting for PostgreSQL, which hangs"
 	}
-	return true, fmt.Sprintf("it has not renewed its session for %s, with rounds of %s", o.leaseAge, o.loopWait)
+	return true, fmt.Sprintf("Patroni has not renewed its session for %s, with a loop_wait of %s", o.leaseAge, o.loopWait)
 }
 
 // crashRestartDelay is the time that a successor gets to take over from a crashed PostgreSQL.
@@ -257,11 +257,11 @@ func decideServer(o serverObservation) (bool, string) {
 	switch {
 	case o.stopping || o.sinceWake < wakeInterval:
 	case isLeader && o.kind == postgres.Gone:
-		return true, "PostgreSQL has crashed and nobody has taken over"
+		return true, "PostgreSQL has crashed and no replica has taken over"
 	case isLeader && o.kind == postgres.Recovery:
-		return true, "PostgreSQL runs and is not promoted yet"
+		return true, "PostgreSQL is running but not promoted yet"
 	case o.streaming && !o.reportedRunning:
-		return true, "PostgreSQL follows the primary, and the cluster does not know"
+		return true, "PostgreSQL streams from the primary, but Patroni has not reported that yet"
 	}
 	return false, ""
 }
@@ -283,21 +283,21 @@ type quorumObservation struct {
 func decideWithoutQuorum(o quorumObservation) (bool, string) {
 	switch {
 	case o.quorum:
-		return false, "etcd has a majority"
+		return false, "etcd has a quorum"
 	case o.held:
-		return true, "waiting for a majority of etcd"
+		return true, "waiting for an etcd quorum"
 	case !o.primary:
-		return false, "there is no primary here to keep"
+		return false, "this node is not the primary"
 	case o.paused:
 		return false, "Patroni is paused"
 	case !o.agreed:
-		return false, "not everybody agrees to keep off"
+		return false, "not all members have agreed to postpone a failover"
 	case o.retryTimeout == 0:
-		return false, "it is not known for how long Patroni tries"
+		return false, "Patroni's retry_timeout is not known"
 	case o.lostFor < o.retryTimeout/2:
-		return false, "Patroni tries on"
+		return false, "Patroni is still retrying"
 	}
-	return true, "waiting for a majority of etcd, which has been lost for " + o.lostFor.Round(time.Second).String()
+	return true, "waiting for an etcd quorum, which has been lost for " + o.lostFor.Round(time.Second).String()
 }
 
 const (
@@ -341,14 +341,14 @@ type diskObservation struct {
 // without a candidate.
 func decideDisk(o diskObservation) (candidate string, low bool, reason string) {
 	if !o.primary || o.total == 0 || o.free >= lowDiskThreshold(o.total) {
-		return "", false, "there is room"
+		return "", false, "there is enough free space"
 	}
 	prefix := config.FormatBytes(o.free) + " are left for PostgreSQL's WAL"
 	switch {
 	case o.paused:
 		return "", true, prefix + ", and Patroni is paused"
 	case o.switchoverPending:
-		return "", true, prefix + ", and a switchover is under way"
+		return "", true, prefix + ", and a switchover is in progress"
 	case o.sinceSwitchover < minSwitchoverInterval:
 		return "", true, prefix + ", and a switchover was tried " + o.sinceSwitchover.Round(time.Second).String() + " ago"
 	}
@@ -359,7 +359,7 @@ func decideDisk(o diskObservation) (candidate string, low bool, reason string) {
 		case r.ineligible != "":
 			reason = prefix + ", and " + r.name + " cannot take over: " + r.ineligible
 		case r.free < 2*max(lowDiskThreshold(r.total), o.free):
-			reason = prefix + ", and " + r.name + " has not clearly more: " + config.FormatBytes(r.free)
+			reason = prefix + ", and " + r.name + " has too little free space as well: " + config.FormatBytes(r.free)
 		case r.free > best:
 			best, candidate = r.free, r.name
 		}
@@ -381,7 +381,8 @@ type diskHoldObservation struct {
 
 // decideDiskHold decides whether Patroni must wait for free space, without which PostgreSQL exits after every start.
 func decideDiskHold(o diskHoldObservation) (bool, string) {
-	reason := fmt.Sprintf("waiting for disk space: PostgreSQL cannot run with %s left for its WAL; free some room, and it starts by itself with %s",
+	reason := fmt.Sprintf("waiting for disk space: PostgreSQL cannot run with %s left for its WAL; "+
+		"it starts automatically when %s are free",
 		config.FormatBytes(o.free), config.FormatBytes(minFreeToResume))
 	switch {
 	case o.total == 0:

@@ -191,7 +191,7 @@ func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 // drain waits for long transactions or, once new connections are held, for all clients.
 func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bool) (r switchover.HoldResult, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, p.drainTimeout+maxOneShotAge+switchover.HoldTimeout,
-		errors.New("the sessions have not ended in time"))
+		errors.New("the sessions did not finish in time"))
 	defer cancel()
 	o := drainObservation{drainTimeout: p.drainTimeout, held: held}
 	start, emptyPolls := time.Now(), 0
@@ -209,7 +209,7 @@ func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bo
 			// Clients get 57P01 (admin_shutdown), on which pools reconnect. Sessions that have begun a transaction meanwhile are spared.
 			if _, err := c.Exec(ctx,
 				"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = ANY($1) AND state = 'idle'", terminate); err != nil {
-				return r, fmt.Errorf("end idle sessions: %w", err)
+				return r, fmt.Errorf("terminate idle sessions: %w", err)
 			}
 			for _, pid := range terminate {
 				terminated[pid] = true

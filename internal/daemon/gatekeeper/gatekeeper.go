@@ -73,20 +73,20 @@ type Host struct {
 }
 
 // reasonEtcdUnverified explains why promotions are refused right after startup.
-const reasonEtcdUnverified = "no comparison has shown yet whether this node's data of etcd is that of the others"
+const reasonEtcdUnverified = "this node's etcd data has not been verified against the other members yet"
 
 // New installs the gate, closed unless an earlier daemon left it open.
 func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	k, err := kernel.New(host.Log, n.Config.Ports.Postgres)
 	if err != nil {
-		return nil, fmt.Errorf("open nftables (the gate needs them): %w", err)
+		return nil, fmt.Errorf("open nftables (required for fencing): %w", err)
 	}
 	if err := k.Install(ctx); err != nil {
-		return nil, fmt.Errorf("install the gate: %w", err)
+		return nil, fmt.Errorf("install the fencing gate: %w", err)
 	}
 	previous, err := k.Read(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("read the gate: %w", err)
+		return nil, fmt.Errorf("read the fencing gate: %w", err)
 	}
 	g := &Keeper{n: n, host: host, Kernel: k, adapter: &kernelAdapter{k: k}, Renewals: metrics.NewRenewals(),
 		failoverCounts: map[string]int{Failover: 0, Switchover: 0}}
@@ -275,7 +275,8 @@ func lockoutError(p postgres.Probe, since time.Duration) error {
 	if since < 10*time.Second {
 		return nil
 	}
-	return fmt.Errorf("%s. Clients go on, and nobody looks after it: end sessions if they have taken all connections; if %[2]s may not log in, run ALTER ROLE %[2]s LOGIN as another superuser", p.Err, patroni.Superuser)
+	return fmt.Errorf("%s. Clients are still served, but PostgreSQL is unmonitored: "+
+		"close sessions if all connection slots are in use; if %[2]s may not log in, run ALTER ROLE %[2]s LOGIN as another superuser", p.Err, patroni.Superuser)
 }
 
 // instantAt converts a reading of the watcher's monotonic clock, which the gate shares, to an Instant. The wall time is the
@@ -355,7 +356,7 @@ func (g *Keeper) onRenewal(took time.Duration, committed bool, err error) {
 // RestartPatroni implements gate.Remediator.
 func (g *Keeper) RestartPatroni(reason string) {
 	if err := g.host.Programs.KillPatroni(reason); err != nil {
-		g.n.Log.Error("Patroni cannot be ended", "why", reason, "err", err) // retried if still necessary
+		g.n.Log.Error("cannot stop Patroni", "why", reason, "err", err) // retried if still necessary
 	}
 }
 
@@ -388,7 +389,7 @@ func (g *Keeper) Report(ctx context.Context) *api.GateReport {
 	case err != nil:
 		r.Error = err.Error()
 	case !st.Installed:
-		r.Error = "the gate is not in the kernel: nothing is gated"
+		r.Error = "the fencing gate's nftables rules are missing: this node cannot be fenced"
 	}
 	r.Open, r.OpenAs, r.Remaining, r.Dropped = st.Open, string(st.Role), st.Remaining, st.Dropped.Packets
 	return r

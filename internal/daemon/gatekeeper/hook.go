@@ -54,13 +54,13 @@ func (g *Keeper) lastPrimaryFile() string { return filepath.Join(g.n.Paths.Run, 
 func (g *Keeper) saveLastPrimary(p postmaster) {
 	_ = os.Remove(g.admissionFile()) // used up; a leftover file could apply to any postmaster
 	if err := fsx.WriteJSON(g.lastPrimaryFile(), p, 0o600); err != nil {
-		g.n.Log.Warn("cannot note which PostgreSQL takes writes, for the next daemon", "err", err)
+		g.n.Log.Warn("cannot record the primary's postmaster for the next daemon", "err", err)
 	}
 }
 
 func (g *Keeper) loadLastPrimary() (p postmaster) {
 	if err := fsx.ReadJSON(g.lastPrimaryFile(), &p); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		g.n.Log.Warn("cannot read which PostgreSQL took writes", "err", err)
+		g.n.Log.Warn("cannot read the record of the primary's postmaster", "err", err)
 	}
 	return p
 }
@@ -149,7 +149,7 @@ func (g *Keeper) serveHook(ctx context.Context) error {
 		err := g.beforeStop(r.Context())
 		g.host.BeforeStop() // PostgreSQL stops once this handler replies
 		if err != nil {
-			g.n.Log.Warn("clients may see errors, as PostgreSQL stops", "err", err)
+			g.n.Log.Warn("clients may see errors while PostgreSQL stops", "err", err)
 		}
 		api.Reply(w, struct{}{}, err)
 	})

@@ -16,10 +16,10 @@ func (g *Keeper) CollectMetrics(ctx context.Context, a *metrics.Recorder) error 
 	a.Set("pgha_gate_fencings_total", float64(s.Fenced))
 	k, err := g.Kernel.Read(ctx)
 	if err != nil {
-		return fmt.Errorf("read the gate: %w", err)
+		return fmt.Errorf("read the fencing gate: %w", err)
 	}
 	if !k.Installed {
-		return errors.New("the gate is not in the kernel: nothing is gated")
+		return errors.New("the fencing gate's nftables rules are missing: this node cannot be fenced")
 	}
 	a.SetBool("pgha_gate_open", k.Open)
 	a.Set("pgha_gate_remaining_seconds", k.Remaining.Seconds())

@@ -49,7 +49,7 @@ func (p gatePeers) RequestNoTakeover(ctx context.Context, epoch uint64, d time.D
 		})
 	}
 	if others == 0 {
-		return errors.New("there is nobody to ask")
+		return errors.New("the cluster has no other member")
 	}
 	return group.Wait()
 }
@@ -69,7 +69,7 @@ func (g *Keeper) Endpoint(n *node.Node) node.Endpoint {
 				return err
 			}
 			if members := slices.Sorted(slices.Values(node.MemberNames(n.World().Members))); !slices.Equal(members, req.Members) {
-				return fmt.Errorf("this node knows the members %s", strings.Join(members, ", "))
+				return fmt.Errorf("this node has a different member list: %s", strings.Join(members, ", "))
 			}
 			if g == nil {
 				return nil

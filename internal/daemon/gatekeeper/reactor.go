@@ -101,7 +101,7 @@ func (r *reactor) watchStandbys(ctx context.Context) {
 		if mismatch, reason := decideSyncRecheck(c); mismatch && monotonic()-recheckedAt >= syncWakeInterval {
 			recheckedAt, watch.since = monotonic(), 0 // start over if this does not help
 			if done, err := r.forceSyncRecheck(ctx, v); done || err != nil {
-				r.g.n.Log.Warn("having Patroni check who confirms commits", "why", reason, "err", err)
+				r.g.n.Log.Warn("making Patroni choose the synchronous replicas again", "why", reason, "err", err)
 			}
 		}
 	})
@@ -124,10 +124,10 @@ func (r *reactor) forceSyncRecheck(ctx context.Context, v patroni.ClusterView) (
 	resp, err := c.Txn(txnCtx).If(clientv3.Compare(clientv3.ModRevision(key), "=", v.ModRevisions[patroni.KeySync])).Then(
 		clientv3.OpPut(key, string(value))).Commit()
 	if err != nil {
-		return false, fmt.Errorf("write who confirms commits: %w", err)
+		return false, fmt.Errorf("write Patroni's sync key: %w", err)
 	}
 	if resp.Succeeded {
-		r.wakePatroni(ctx, "who confirms commits is not sure")
+		r.wakePatroni(ctx, "the synchronous replicas must be chosen again")
 	}
 	return resp.Succeeded, nil
 }
@@ -191,7 +191,7 @@ func (r *reactor) wakePatroni(ctx context.Context, reason string, args ...any) {
 	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
 	defer cancel()
 	err := r.g.n.PatroniAt(w, r.g.n.Config.Address, r.g.n.Config.Ports.Patroni).Wake(ctx)
-	r.g.n.Log.Info("Patroni is woken", append(args, "why", reason, "err", err)...)
+	r.g.n.Log.Info("woke Patroni", append(args, "why", reason, "err", err)...)
 }
 
 // newPatroniCheck returns a check that restarts a stuck Patroni.
@@ -229,7 +229,7 @@ func (r *reactor) newPatroniCheck(ctx context.Context) func() {
 			o.leaseAge, o.loopWait = r.patroniLeaseAge(ctx)
 		}
 		if restart, reason := decidePatroni(o); restart && ctx.Err() == nil {
-			r.g.n.Log.Warn("restarting Patroni; PostgreSQL goes on", "pid", pid, "why", reason)
+			r.g.n.Log.Warn("restarting Patroni; PostgreSQL keeps running", "pid", pid, "why", reason)
 			r.g.RestartPatroni(reason)
 			o.stoppedFor, o.leaseAge = 0, 0
 		}
@@ -364,7 +364,7 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 		candidate, low, reason := decideDisk(o)
 		var err error
 		if low {
-			err = fmt.Errorf("%s: free some room in %s, or PostgreSQL stops", reason, r.g.n.Config.Postgres.DataDir)
+			err = fmt.Errorf("%s: free disk space in %s, or PostgreSQL will stop", reason, r.g.n.Config.Postgres.DataDir)
 		}
 		r.g.n.ProblemContext(ctx, api.CodePrimaryDisk, err)
 		if !low {
@@ -372,7 +372,7 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 		}
 		if candidate != "" && ctx.Err() == nil {
 			switchedAt = now
-			r.g.n.Event(api.EventRole, r.g.n.Config.Name, api.ActorPgha, "handing the primary over to %s: %s", candidate, reason)
+			r.g.n.Event(api.EventRole, r.g.n.Config.Name, api.ActorPgha, "switching over to %s: %s", candidate, reason)
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
 			run := ops.NewLogReporter(r.g.n.Log, api.CodeDiskSwitchover.Label())
@@ -394,7 +394,7 @@ func ineligibleReason(name string, r api.PostgresReport, w node.World, p postgre
 	case m.Tags["nofailover"] == true:
 		return "it is tagged nofailover"
 	case r.DiskTotal == 0:
-		return "its disk is not known"
+		return "its free disk space is not known"
 	case r.Timeline != p.Timeline:
 		return "it is on another timeline"
 	case w.View.Synchronous() && !slices.Contains(w.View.Sync.Standbys, name):
@@ -439,5 +439,5 @@ func (r *reactor) diskHoldReason() string {
 // quorumHoldReason explains why Patroni is stopped while PostgreSQL runs.
 func quorumHoldReason() string {
 	_, reason := decideWithoutQuorum(quorumObservation{held: true})
-	return reason + ", and PostgreSQL goes on without Patroni"
+	return reason + "; PostgreSQL keeps running without Patroni"
 }

@@ -88,10 +88,10 @@ func (g *Keeper) reapDownNodes(ctx context.Context) error {
 		return down[s.Remote] && s.UID == g.host.Owners.HAProxy.UID
 	})
 	if killed > 0 {
-		g.n.Log.Info("sessions with lost nodes ended", "sessions", killed)
+		g.n.Log.Info("closed sessions with unreachable nodes", "sessions", killed)
 	}
 	if err != nil {
-		return fmt.Errorf("end sessions with lost nodes: %w", err)
+		return fmt.Errorf("close sessions with unreachable nodes: %w", err)
 	}
 	return nil
 }
@@ -134,10 +134,10 @@ func (g *Keeper) reapDeadPeers(ctx context.Context) error {
 	limit := deadPeerTimeout(w.Settings.Profile)
 	killed, err := g.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool { return s.IsPeerDead(limit) })
 	if killed > 0 {
-		g.n.Log.Info("sessions ended whose other end answers no more", "sessions", killed, "for", limit)
+		g.n.Log.Info("closed sessions with unresponsive peers", "sessions", killed, "for", limit)
 	}
 	if err != nil {
-		return fmt.Errorf("end sessions whose other end is gone: %w", err)
+		return fmt.Errorf("close sessions with unresponsive peers: %w", err)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func (g *Keeper) reportRoleChanges(ctx context.Context) {
 				kind = api.EventFault
 			}
 			if g.host.Holds.StartsBlocked() {
-				text += ", as it was asked to"
+				text += ", as requested"
 			}
 			g.n.Event(kind, g.n.Config.Name, api.ActorPgha, "%s", text)
 		}
@@ -53,5 +53,5 @@ func roleChangeMessage(last, p postgres.Probe) string {
 	case postgres.Hung:
 		return "PostgreSQL hangs: " + p.Err
 	}
-	return "PostgreSQL has ended"
+	return "PostgreSQL has stopped"
 }

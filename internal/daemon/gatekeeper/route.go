@@ -151,7 +151,8 @@ func (r *router) apply(ctx context.Context, want route) error {
 	if want.open {
 		level = slog.LevelInfo
 	}
-	r.g.n.Log.Log(ctx, level, "HAProxy leads to the owner", "owner", want.owner, "epoch", want.epoch, "open", want.open)
+	r.g.n.Log.Log(ctx, level, "HAProxy routes writes to the holder of the write lease",
+		"owner", want.owner, "epoch", want.epoch, "open", want.open)
 	return nil
 }
 

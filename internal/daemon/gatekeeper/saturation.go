@@ -77,7 +77,7 @@ func (g *Keeper) watchOverload(ctx context.Context) {
 			problem = fmt.Errorf("PostgreSQL runs %d or more queries per CPU, and Patroni gets no CPU time: reduce the load or add CPUs",
 				postgres.SaturationThreshold)
 		case overloadTerminateReaders:
-			g.n.Log.Warn("ending queries that leave this replica no CPU time to take over", "err", g.terminateReaders(ctx))
+			g.n.Log.Warn("terminating queries that leave this replica no CPU time to take over", "err", g.terminateReaders(ctx))
 		}
 		g.n.ProblemContext(ctx, api.CodeCPU, problem)
 		switch {

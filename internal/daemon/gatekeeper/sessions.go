@@ -58,7 +58,7 @@ func (g *Keeper) unblockPromotion(ctx context.Context) {
 		err := g.withPostgres(ctx, func(c *pgx.Conn) error { return terminateSessions(ctx, c, replayBlockersSQL, everySession) })
 		if err != nil && !warned {
 			warned = true
-			g.n.Log.Warn("the promotion may wait for clients that read here", "err", err)
+			g.n.Log.Warn("read-only sessions may delay the promotion", "err", err)
 		}
 		if !node.Sleep(ctx, unblockInterval) || !g.Gate.Status().Self {
 			return
@@ -91,7 +91,7 @@ func terminateSessions(ctx context.Context, c *pgx.Conn, query string, args ...a
 			return err
 		}
 		if !node.Sleep(ctx, drainPollInterval) {
-			return fmt.Errorf("%d sessions have not ended within %s", found.RowsAffected(), terminateTimeout)
+			return fmt.Errorf("%d sessions did not terminate within %s", found.RowsAffected(), terminateTimeout)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func (g *Keeper) pollSizes(ctx context.Context) {
 		start := time.Now()
 		s, err := g.Stats.Sizes(ctx, maxSizedDatabases, sizesTimeout)
 		if err != nil {
-			g.n.Log.Debug("no sizes for the metrics", "err", err)
+			g.n.Log.Debug("cannot read database sizes for the metrics", "err", err)
 			g.sizes.Store(nil)
 		} else {
 			g.sizes.Store(&s)

@@ -29,7 +29,7 @@ func Serve(ctx context.Context, log *slog.Logger, socket string, kernel func(por
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "unix", socket)
 	if err != nil {
-		return fmt.Errorf("listen to the daemon: %w", err)
+		return fmt.Errorf("listen for the daemon: %w", err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	if err := os.Chmod(socket, 0o600); err != nil {
@@ -61,7 +61,7 @@ func (s *server) accept(ctx context.Context, l net.Listener) {
 			return
 		}
 		if err != nil {
-			s.log.Error("cannot listen to the daemon", "err", err)
+			s.log.Error("cannot accept the daemon's connection", "err", err)
 			time.Sleep(time.Second)
 			continue
 		}
@@ -84,7 +84,7 @@ func (s *server) read(conn net.Conn) {
 		}
 		if cmd.Membership != nil {
 			if err := s.agent.SetMembership(*cmd.Membership); err != nil {
-				s.log.Error("cannot do all of it", "err", err)
+				s.log.Error("cannot fully apply the member list", "err", err)
 			}
 			s.agent.ForceReport()
 		}

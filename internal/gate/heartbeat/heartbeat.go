@@ -203,7 +203,7 @@ func (h *Agent) tick() time.Duration {
 	}
 	if len(revokers) > 0 && h.loggedRevokeRev != cfg.Rev {
 		h.loggedRevokeRev = cfg.Rev
-		h.cfg.Log.Info("the primary's host is silent: asking the others to close its record",
+		h.cfg.Log.Info("the primary's host is unresponsive: asking the other members to revoke its heartbeat lease",
 			"owner", cfg.Owner, "revision", cfg.Rev, "others", revokers)
 	}
 	if h.isMeasuring() {
@@ -258,7 +258,7 @@ func (h *Agent) send(key []byte, to netip.AddrPort, m message) {
 		_, err = h.conn.WriteToUDPAddrPort(p, to)
 	}
 	if err != nil { // for example, the network is down; this shows up as a gap
-		h.cfg.Log.Debug("cannot send", "to", to, "err", err)
+		h.cfg.Log.Debug("cannot send a heartbeat", "to", to, "err", err)
 	}
 }
 
@@ -322,7 +322,7 @@ func (h *Agent) handleRequest(name string, from netip.AddrPort, secret []byte, r
 	case req.Owner != "":
 		if reply.Left, reply.OK = h.m.Revoke(req.Owner, req.Rev, req.TTL, now); h.loggedRevokeRev != req.Rev {
 			h.loggedRevokeRev = req.Rev
-			h.cfg.Log.Info("asked to close the record of a primary that is silent", "by", name, "owner", req.Owner,
+			h.cfg.Log.Info("asked to revoke the heartbeat lease of an unresponsive primary", "by", name, "owner", req.Owner,
 				"revision", req.Rev, "closes", reply.OK, "over_in", reply.Left)
 		}
 	default:
@@ -391,7 +391,7 @@ func (h *Agent) report(now gate.Instant) {
 		return
 	}
 	if r.Status.RevokedRev != 0 && r.Status.RevokedRev != h.lastReport.Status.RevokedRev {
-		h.cfg.Log.Info("the record of the silent primary is closed", "revision", r.Status.RevokedRev)
+		h.cfg.Log.Info("the heartbeat lease of the unresponsive primary is revoked", "revision", r.Status.RevokedRev)
 	}
 	h.lastReport = r
 	h.cfg.OnReport(r)

@@ -35,7 +35,7 @@ const (
 	maxPacketSize = 1000
 )
 
-var errUnauthenticated = errors.New("the message is not of a member")
+var errUnauthenticated = errors.New("the message is not from a member")
 
 // DeriveKey derives the key for a requester's messages from the recipient's secret.
 func DeriveKey(secret []byte, requester string) []byte {

@@ -41,6 +41,6 @@ func TuneProcess(log *slog.Logger) {
 	}
 	// This covers all threads, because the process leads its own group.
 	if err := errors.Join(unix.Setpriority(unix.PRIO_PGRP, 0, priority.Nice), priority.RaiseSession()); err != nil {
-		log.Debug("cannot get priority", "err", err)
+		log.Debug("cannot raise the process priority", "err", err)
 	}
 }

@@ -71,7 +71,7 @@ func (k *Kernel) KillMatching(ctx context.Context, ports []PortFilter, match fun
 		return destroySocket(conn, family, establishedStates, id, &killed)
 	})
 	if err != nil {
-		return killed, fmt.Errorf("end sessions: %w", nftwatch.Explain(err))
+		return killed, fmt.Errorf("close sessions: %w", nftwatch.Explain(err))
 	}
 	return killed, nil
 }

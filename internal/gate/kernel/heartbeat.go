@@ -93,7 +93,7 @@ func (l *nftConn) readHeartbeatState(port uint16) (s heartbeatState, diff string
 	case err != nil:
 		return s, "", fmt.Errorf("read table: %w", err)
 	case snap.table == nil:
-		return s, "the table is not there", nil
+		return s, "the table is missing", nil
 	case snap.table.Flags&nftables.TableFlagDormant != 0:
 		return s, "the table is dormant", nil
 	}
@@ -107,12 +107,12 @@ func (l *nftConn) readHeartbeatState(port uint16) (s heartbeatState, diff string
 	for _, set := range snap.sets {
 		if !slices.Contains([]string{setHeartbeat, setNeeded}, set.Name) || set.KeyType.Name != nftables.TypeInetService.Name ||
 			!set.HasTimeout || set.Timeout != 0 || set.Interval || set.IsMap {
-			return s, "set " + set.Name + " is another", nil
+			return s, "set " + set.Name + " differs", nil
 		}
 		for _, e := range snap.elements[set.Name] {
 			switch {
 			case !bytes.Equal(e.Key, binaryutil.BigEndian.PutUint16(port)) || e.Timeout == 0:
-				return s, "set " + set.Name + " has another port, or one for ever", nil
+				return s, "set " + set.Name + " has a different port, or one without a timeout", nil
 			case set.Name == setNeeded:
 				s.required = true
 			default:
@@ -146,11 +146,11 @@ func (k *Kernel) requireHeartbeat(l *nftConn, until gate.Instant) error {
 		return nil
 	}
 	if err := l.replaceHeartbeatTable(k.port, needed); err != nil {
-		return fmt.Errorf("write table of contact: %w", err)
+		return fmt.Errorf("write heartbeat table: %w", err)
 	}
-	k.log.Info("the kernel asks for contact", "port", k.port, "because", diff)
+	k.log.Info("the fencing gate now requires heartbeats", "port", k.port, "because", diff)
 	if s, diff, err = l.readHeartbeatState(k.port); err == nil && (diff != "" || !s.required) {
-		err = fmt.Errorf("the kernel does not hold what was written: %s", diff)
+		err = fmt.Errorf("the nftables rules differ from those just written: %s", diff)
 	}
 	return err
 }
@@ -161,7 +161,7 @@ func (k *Kernel) disableHeartbeat(l *nftConn) error {
 	}
 	l.deleteHeartbeatTable()
 	if err := l.nft.Flush(); err != nil {
-		return fmt.Errorf("remove table of contact: %w", err)
+		return fmt.Errorf("remove heartbeat table: %w", err)
 	}
 	k.heartbeatDisabled = true
 	return nil
@@ -180,7 +180,7 @@ func (k *Kernel) RenewHeartbeat(ctx context.Context, until gate.Instant) error {
 		return k.renewHeartbeat(l, until)
 	})
 	if err != nil {
-		return fmt.Errorf("hold gate open: %w", err)
+		return fmt.Errorf("renew heartbeat lease: %w", err)
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func (k *Kernel) ReleaseConnections(ctx context.Context) error {
 		return l.nft.Flush()
 	})
 	if err != nil {
-		return fmt.Errorf("let new connections go: %w", err)
+		return fmt.Errorf("release held connections: %w", err)
 	}
 	return nil
 }

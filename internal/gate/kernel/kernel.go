@@ -21,12 +21,12 @@ const MinRemaining = 10 * time.Millisecond
 
 var (
 	// ErrExpired means that the deadline has passed or is less than MinRemaining away. The gate is closed.
-	ErrExpired = errors.New("the promise has run out")
+	ErrExpired = errors.New("the write lease has expired")
 	// ErrNotInstalled means that the gate's table is missing or incomplete.
-	ErrNotInstalled = errors.New("the gate's table is not in the kernel or not whole: install it")
+	ErrNotInstalled = errors.New("the fencing gate's nftables table is missing or incomplete: install it")
 )
 
-const diffConcurrentChange = "somebody has just changed it"
+const diffConcurrentChange = "another process has just changed the table"
 
 // Role is the role in which a node's PostgreSQL serves clients.
 type Role string
@@ -93,7 +93,7 @@ func WithClock(c gate.Clock) Option { return func(k *Kernel) { k.clock = c } }
 // New returns the gate for a TCP port without changing the kernel. It fails without nf_tables or CAP_NET_ADMIN.
 func New(log *slog.Logger, port uint16, opts ...Option) (*Kernel, error) {
 	if port == 0 {
-		return nil, errors.New("make gate: the port is 0")
+		return nil, errors.New("create gate: the port is 0")
 	}
 	k := &Kernel{log: log.With("component", "gate"), port: port, clock: gate.SystemClock{}, beforeSend: func() {}}
 	for _, opt := range opts {
@@ -193,7 +193,7 @@ func (k *Kernel) CloseGate(ctx context.Context) error {
 		return k.verifyOrReplace(l, l.nft.Flush(), isClosed, nil)
 	})
 	if err != nil {
-		return fmt.Errorf("shut gate: %w", err)
+		return fmt.Errorf("close gate: %w", err)
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (k *Kernel) SetMoved(ctx context.Context, on bool) error {
 		return k.verifyOrReplace(l, l.nft.Flush(), func(s State) bool { return s.Moved == on && (!on || isClosed(s)) }, &on)
 	})
 	if err != nil {
-		return fmt.Errorf("set gate's moved to %t: %w", on, err)
+		return fmt.Errorf("set the gate's moved flag to %t: %w", on, err)
 	}
 	return nil
 }
@@ -282,13 +282,13 @@ func (k *Kernel) replaceTable(l *nftConn, reason string, moved bool) error {
 	if err := l.writeTable(k.port, moved); err != nil {
 		return fmt.Errorf("write table: %w", err)
 	}
-	k.log.Info("gate written to the kernel, shut", "port", k.port, "moved", moved, "because", reason)
+	k.log.Info("installed the fencing gate, closed", "port", k.port, "moved", moved, "because", reason)
 	s, diff, err := l.readState(k.port)
 	if err == nil && diff == "" && (!isClosed(s) || s.Moved != moved) {
 		diff = diffConcurrentChange
 	}
 	if err == nil && diff != "" {
-		err = fmt.Errorf("the kernel does not hold what was written: %s", diff)
+		err = fmt.Errorf("the nftables rules differ from those just written: %s", diff)
 	}
 	return err
 }

@@ -51,7 +51,7 @@ func (l *nftConn) readSnapshot(table *nftables.Table) (snapshot, error) {
 			return snap, readErr
 		}
 	}
-	return snapshot{}, errors.New("the ruleset does not stop changing")
+	return snapshot{}, errors.New("the ruleset keeps changing")
 }
 
 func (l *nftConn) readTable(table *nftables.Table) (snap snapshot, err error) {
@@ -102,7 +102,7 @@ func (l *nftConn) readTable(table *nftables.Table) (snap snapshot, err error) {
 func verifyTable(snap snapshot, port uint16) (s State, diff string) {
 	switch {
 	case snap.table == nil:
-		return State{}, "the table is not there"
+		return State{}, "the table is missing"
 	case snap.table.Flags&nftables.TableFlagDormant != 0:
 		return State{}, "the table is dormant"
 	}
@@ -115,7 +115,7 @@ func verifyTable(snap snapshot, port uint16) (s State, diff string) {
 	}
 	for _, name := range counterNames {
 		if _, ok := snap.counters[name]; !ok {
-			return State{}, fmt.Sprintf("counter %s is not there", name)
+			return State{}, fmt.Sprintf("counter %s is missing", name)
 		}
 	}
 	s = State{
@@ -142,10 +142,10 @@ func verifyChains(snap snapshot, want []chain) (wall int64, diff string) {
 	for _, w := range want {
 		i := slices.IndexFunc(snap.chains, func(c *nftables.Chain) bool { return c.Name == w.name })
 		if i < 0 {
-			return 0, fmt.Sprintf("chain %s is not there", w.name)
+			return 0, fmt.Sprintf("chain %s is missing", w.name)
 		}
 		if !hasExpectedHook(snap.chains[i], w.hook) {
-			return 0, fmt.Sprintf("chain %s has another type, hook, priority or policy", w.name)
+			return 0, fmt.Sprintf("chain %s has a different type, hook, priority or policy", w.name)
 		}
 		rules := snap.rules[w.name]
 		if len(rules) != len(w.rules) {
@@ -157,7 +157,7 @@ func verifyChains(snap snapshot, want []chain) (wall int64, diff string) {
 				wall, ok = guardTime(exprs)
 			}
 			if !ok {
-				return 0, fmt.Sprintf("rule %d of chain %s is another", j+1, w.name)
+				return 0, fmt.Sprintf("rule %d of chain %s differs", j+1, w.name)
 			}
 		}
 	}
@@ -185,15 +185,15 @@ func verifySets(snap snapshot, port uint16) (diff string) {
 	for _, name := range setNames {
 		i := slices.IndexFunc(snap.sets, func(s *nftables.Set) bool { return s.Name == name })
 		if i < 0 {
-			return fmt.Sprintf("set %s is not there", name)
+			return fmt.Sprintf("set %s is missing", name)
 		}
 		if s := snap.sets[i]; s.KeyType.Name != nftables.TypeInetService.Name || !s.HasTimeout || s.Timeout != 0 || s.Interval || s.IsMap {
-			return fmt.Sprintf("set %s has another type", name)
+			return fmt.Sprintf("set %s has a different type", name)
 		}
 		for _, e := range snap.elements[name] {
 			switch {
 			case !bytes.Equal(e.Key, binaryutil.BigEndian.PutUint16(port)):
-				return fmt.Sprintf("set %s has another port", name)
+				return fmt.Sprintf("set %s has a different port", name)
 			case name != setMoved && e.Timeout == 0:
 				return fmt.Sprintf("the port in set %s has no timeout", name)
 			}

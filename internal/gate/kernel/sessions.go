@@ -38,7 +38,7 @@ func (k *Kernel) KillSessions(ctx context.Context) (int, error) {
 	}
 	n, err := k.killSessions()
 	if err != nil {
-		return n, fmt.Errorf("end sessions of port %d: %w", k.port, nftwatch.Explain(err))
+		return n, fmt.Errorf("close sessions on port %d: %w", k.port, nftwatch.Explain(err))
 	}
 	return n, nil
 }

@@ -22,7 +22,7 @@ func (k *Kernel) Watch(ctx context.Context, onChange func()) error {
 				return err
 			}
 		}
-		k.log.Warn("gate is missing or was changed by somebody else")
+		k.log.Warn("the fencing gate is missing or was changed by another process")
 		onChange()
 		return nil
 	}

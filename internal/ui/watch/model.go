@@ -127,7 +127,7 @@ func (m model) applyStatus(a statusMsg) model {
 		m.selected = names[0]
 	}
 	if m.prompt != nil && m.prompt.leader != a.status.Leader {
-		m.prompt, m.notice = nil, "The primary has changed meanwhile, and nothing was begun. Look again."
+		m.prompt, m.notice = nil, "The primary has changed, so the operation was not started. Check the status."
 	}
 	return m
 }
@@ -211,7 +211,7 @@ func togglePage(current, to page) page {
 // openPrompt opens the prompt bound to key.
 func (m model) openPrompt(key string) model {
 	if m.latest == nil || m.statusErr != nil {
-		m.notice = "pgha does not answer on this host: nothing can be done from here."
+		m.notice = "pgha does not answer on this host, so no operation can be started here."
 		return m
 	}
 	f := promptSwitchover
@@ -247,7 +247,7 @@ func (m model) handleOperationKey(key string) (tea.Model, tea.Cmd) {
 		return m.handleKey(key)
 	case key == "ctrl+c":
 		m.op.cancel()
-		m.notice = "Asked to end: what state that leaves comes in a moment."
+		m.notice = "Interrupting the operation. The resulting state is shown in a moment."
 	case key == "up" || key == "down":
 		return m.move(key), nil
 	case key == "e" || key == "?":
@@ -256,7 +256,7 @@ func (m model) handleOperationKey(key string) (tea.Model, tea.Cmd) {
 			m.page = pageHelp
 		}
 	default:
-		m.notice = "The " + m.op.kind + " is under way: wait for its end, or Ctrl-C to interrupt it."
+		m.notice = "The " + m.op.kind + " is in progress: wait for it, or press Ctrl-C to interrupt it."
 	}
 	return m, nil
 }

@@ -21,7 +21,7 @@ func (m model) renderPrompt() []string {
 func (m model) renderSteps() []string {
 	r := m.op
 	since := func(t time.Time) string { return fmt.Sprintf("  %5.1fs  ", max(0, t.Sub(r.started).Seconds())) }
-	out := []string{m.palette.bold().Styled(truncate(fmt.Sprintf("pgha %s, begun %s", r.command, formatTime(r.started)), m.width))}
+	out := []string{m.palette.bold().Styled(truncate(fmt.Sprintf("pgha %s, started %s", r.command, formatTime(r.started)), m.width))}
 	for _, s := range r.steps {
 		out = append(out, wrap(since(s.at), s.text, m.width)...)
 	}
@@ -93,23 +93,23 @@ func (m model) renderEventsPage(height int) []string {
 func (m model) renderHelp() []string {
 	out := []string{m.palette.bold().Styled("KEYS")}
 	for _, l := range [][2]string{
-		{"up, down", "choose a node; its processes, certificates and problems are below the table"},
-		{"s", "hand the primary over to the chosen node, or to the best replica: pgha switchover"},
-		{"m", "take the chosen node out of service, or bring it back: pgha maintenance"},
-		{"e", "all events, to scroll through: pgha events"},
-		{"q", "quit; the cluster goes on"},
+		{"up, down", "select a node; its processes, certificates and problems are below the table"},
+		{"s", "switch over to the selected node, or to the best replica: pgha switchover"},
+		{"m", "start or end maintenance of the selected node: pgha maintenance"},
+		{"e", "scroll through all events: pgha events"},
+		{"q", "quit; the cluster keeps running"},
 	} {
 		out = append(out, wrap(pad("  "+l[0], 13), l[1], m.width)...)
 	}
 	out = append(out, "", m.palette.bold().Styled("WORDS"))
 	for _, l := range [][2]string{
 		{"HEALTHY", "the loss of any one node is survivable, and nothing needs attention"},
-		{"DEGRADED", "clients are served, but something is missing; the arrows (->) say what to do"},
-		{"NO LEADER", "nobody can write"},
-		{"UNKNOWN", "this node cannot tell; ask another one"},
-		{"NO ANSWER", "pgha does not answer on this host; PostgreSQL may run all the same"},
+		{"DEGRADED", "the cluster has a primary but needs attention; lines with -> show what to do"},
+		{"NO LEADER", "there is no primary: clients cannot write"},
+		{"UNKNOWN", "this node cannot read the cluster's state; ask another node"},
+		{"NO ANSWER", "pgha does not answer on this host; PostgreSQL may still be running"},
 	} {
 		out = append(out, wrap(pad("  "+l[0], 13), l[1], m.width)...)
 	}
-	return append(append(out, ""), wrap("", "s and m ask before they do anything, and say what will happen.", m.width)...)
+	return append(append(out, ""), wrap("", "s and m show their plan and ask for confirmation first.", m.width)...)
 }

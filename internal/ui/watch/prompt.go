@@ -26,9 +26,9 @@ func promptSwitchover(s api.Status, selected string) (q *prompt, notice string) 
 	case isWitness(s, s.SeenBy):
 		return nil, witnessNotice(s)
 	case s.Leader == "":
-		return nil, "There is no primary that could switch over. If no replica takes over by itself: pgha failover"
+		return nil, "There is no primary to switch over from. If no replica is promoted automatically: pgha failover"
 	case s.Paused:
-		return nil, "Automatic failover is paused, and nobody is promoted meanwhile: pgha resume"
+		return nil, "Automatic failover is paused, so no replica can be promoted: pgha resume"
 	}
 	eligible := slices.DeleteFunc(slices.Clone(s.Members), func(m api.MemberStatus) bool {
 		return m.Role != cluster.RoleData || m.Name == s.Leader || m.Unfit("it") != ""
@@ -66,7 +66,7 @@ func promptMaintenance(s api.Status, selected string) (q *prompt, notice string)
 	for _, m := range s.Members {
 		switch {
 		case m.Name != selected && m.Maintenance != nil:
-			return nil, fmt.Sprintf("%s is in maintenance, and the cluster cannot do without two nodes: choose it and press m first.", m.Name)
+			return nil, fmt.Sprintf("%s is in maintenance, and only one node may be at a time: select it and press m first.", m.Name)
 		case m.Name != selected:
 		case m.Maintenance != nil:
 			q.command, q.request = "maintenance leave "+selected, api.MaintenanceRequest{Node: selected, Leave: true}
@@ -81,7 +81,7 @@ func promptMaintenance(s api.Status, selected string) (q *prompt, notice string)
 		}
 	}
 	if q.request == nil {
-		return nil, "Choose a node with the arrows first."
+		return nil, "Select a node with the arrow keys first."
 	}
 	return q, ""
 }

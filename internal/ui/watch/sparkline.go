@@ -160,8 +160,8 @@ func (t timeSeries) sparklines(width int, now time.Time) []string {
 	var out []string
 	for _, c := range []metric{
 		load,
-		{"replica's lag", func(p point) float64 { return p.lag }, size},
-		{"gate's renewal", func(p point) float64 { return p.renewal }, func(v float64) string { return fmt.Sprintf("%.0f ms", 1000*v) }},
+		{"replica lag", func(p point) float64 { return p.lag }, size},
+		{"lease renewal", func(p point) float64 { return p.renewal }, func(v float64) string { return fmt.Sprintf("%.0f ms", 1000*v) }},
 	} {
 		text, highest := "unknown", 0.0
 		if v := t.latest(now, c.value); !math.IsNaN(v) {

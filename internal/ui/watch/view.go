@@ -90,19 +90,21 @@ func (m model) renderSummary() []string {
 	case m.statusErr != nil:
 		text := fmt.Sprintf("since %s (%s): %s", formatTime(m.failingSince), api.Age(m.now.Sub(m.failingSince)), m.statusErr.reason)
 		out = wrapLabeled(m.palette.bad(), "NO ANSWER", text, m.width)
-		out = append(out, m.renderToDo(append([]string{"this page goes on trying"}, m.statusErr.todo...))...)
+		out = append(out, m.renderToDo(append([]string{"retrying automatically"}, m.statusErr.todo...))...)
 		if m.latest != nil {
 			out = append(out,
-				"", m.palette.bold().Styled(truncate("What follows is of "+formatTime(m.latest.at)+", and may be wrong by now.", m.width)))
+				"",
+				m.palette.bold().Styled(truncate("The status below is from "+formatTime(m.latest.at)+" and may be out of date.", m.width)))
 		}
 		return out
 	case m.latest == nil:
-		return []string{truncate("Asking pgha on this host…", m.width)}
+		return []string{truncate("Connecting to the daemon on this host…", m.width)}
 	}
 	s := m.latest.status
 	if age := m.now.Sub(m.latest.at); age > maxStatusAge {
 		out = wrapLabeled(m.palette.bad(), "WAITING:",
-			fmt.Sprintf("pgha on this host has not answered for %s; this is of %s", api.Age(age), formatTime(m.latest.at)), m.width)
+			fmt.Sprintf("pgha on this host has not answered for %s; this status is from %s", api.Age(age), formatTime(m.latest.at)),
+			m.width)
 	}
 	out = append(out, wrapLabeled(m.palette.health(s.Health), strings.ToUpper(s.Health.String())+":", s.Verdict, m.width)...)
 	data := m.palette.bold()
@@ -204,7 +206,7 @@ func (m model) renderDetails() []string {
 		out = append(out, wrapLabeled(m.palette.bad(), s.Name+", problem:", p, m.width)...)
 	}
 	if !s.Reachable {
-		return append(out, wrap(s.Name+": ", "its pgha does not answer, so nothing more is known", m.width)...)
+		return append(out, wrap(s.Name+": ", "its daemon does not answer, so no details are available", m.width)...)
 	}
 	var processes []string
 	for _, c := range s.Children {
@@ -221,16 +223,17 @@ func (m model) renderDetails() []string {
 		out = append(out, wrap(s.Name+": ", strings.Join(processes, "; "), m.width)...)
 	}
 	for _, p := range s.RestartPending {
-		out = append(out, wrap(s.Name+": ", fmt.Sprintf("%s was replaced on disk and waits for a restart", p.Part), m.width)...)
+		out = append(out, wrap(s.Name+": ", fmt.Sprintf("%s was replaced on disk and needs a restart", p.Part), m.width)...)
 	}
 	if s.SettingsPending {
-		out = append(out, wrap(s.Name+": ", "changed settings wait for a restart of PostgreSQL", m.width)...)
+		out = append(out, wrap(s.Name+": ", "changed settings need a restart of PostgreSQL", m.width)...)
 	}
 	if u := s.Upgrade; u != nil && u.Failed != "" {
-		out = append(out, wrap(s.Name+": ", "its last upgrade has failed: "+u.Failed, m.width)...)
+		out = append(out, wrap(s.Name+": ", "its last upgrade failed: "+u.Failed, m.width)...)
 	}
 	if !s.CertExpires.IsZero() {
-		out = append(out, wrap(s.Name+": ", "certificates end "+api.DateText(s.CertExpires, m.now)+" and renew themselves", m.width)...)
+		out = append(out,
+			wrap(s.Name+": ", "certificates expire "+api.DateText(s.CertExpires, m.now)+" and renew automatically", m.width)...)
 	}
 	return out
 }
@@ -241,7 +244,7 @@ func (m model) renderGate() []string {
 	if g == nil {
 		return nil
 	}
-	out := wrap("Gate:          ", g.GateText(), m.width)
+	out := wrap("Fencing:       ", g.GateText(), m.width)
 	if len(g.Failovers) > 0 {
 		out = append(out, wrap("Last failover: ", api.FailoverText(g.Failovers[0]), m.width)...)
 	}
