@@ -19,16 +19,16 @@ func TestBackupsToDo(t *testing.T) {
 		{"off", &Backups{Last: ago(99 * time.Hour)}, nil, ""},
 		{"well", &Backups{On: true, Last: ago(25 * time.Hour)}, &ArchiveReport{Waiting: 3, Since: now.Add(-9 * time.Minute)}, ""},
 		{"the first is being made", &Backups{On: true, Since: now.Add(-time.Hour)}, nil, ""},
-		{"the first was never made", &Backups{On: true, Since: now.Add(-27 * time.Hour)}, nil, "no backup was made"},
+		{"the first was never made", &Backups{On: true, Since: now.Add(-27 * time.Hour)}, nil, "no backup has been taken"},
 		{"old", &Backups{On: true, Last: ago(27 * time.Hour)}, nil, "pgha backup now"},
 		{"the store is away", &Backups{On: true, Last: ago(time.Hour)},
-			&ArchiveReport{Waiting: 1, Since: now.Add(-11 * time.Minute)}, "WAL has not reached the store"},
+			&ArchiveReport{Waiting: 1, Since: now.Add(-11 * time.Minute)}, "WAL has not reached the backup repository"},
 		{"the disk fills", &Backups{On: true, Last: ago(time.Hour)},
 			&ArchiveReport{Waiting: 9, Since: now.Add(-time.Minute), Lasts: 3 * time.Hour}, "in 3h"},
-		{"given up", &Backups{On: true, Last: ago(time.Hour), Paused: true}, nil, "bring the store back"},
+		{"given up", &Backups{On: true, Last: ago(time.Hour), Paused: true}, nil, "make the repository reachable"},
 		{"a restore check that was well", &Backups{On: true, Last: ago(time.Hour), Check: &RestoreCheck{}}, nil, ""},
 		{"one that was not", &Backups{On: true, Last: ago(time.Hour), Check: &RestoreCheck{Problem: "x"}}, nil, "pgha backup check"},
-		{"a gap", &Backups{On: true, Last: ago(time.Hour), Gaps: []string{"a to b"}}, nil, "WAL is missing in the store (a to b)"},
+		{"a gap", &Backups{On: true, Last: ago(time.Hour), Gaps: []string{"a to b"}}, nil, "WAL is missing in the backup repository (a to b)"},
 	} {
 		got := strings.Join(tc.b.With(tc.r, now).ToDo(now), "\n")
 		if (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
@@ -46,11 +46,11 @@ func TestBackupsLines(t *testing.T) {
 	from := "2026-12-06 11:00:01" + zoneOffset(full.Ended)
 	want := "restorable to any time from " + from + " to 2026-12-08 11:59:00" + zoneOffset(now) + ", from file:///mnt/store\n" +
 		"last full " + from + " (1h0m0s), next 2026-12-09 02:00\n" +
-		"last restore check none yet: the first follows by itself"
+		"last restore check none yet: the first runs automatically"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	if lines := (&Backups{On: true, Store: "x"}).Lines(now); len(lines) != 1 || !strings.Contains(lines[0], "no full backup in x") {
+	if lines := (&Backups{On: true, Store: "x"}).Lines(now); len(lines) != 1 || !strings.Contains(lines[0], "x must first receive a newer full backup") {
 		t.Errorf("without a backup: %q", lines)
 	}
 }
@@ -81,8 +81,8 @@ func TestCheckTextIsOneLine(t *testing.T) {
 	c := RestoreCheck{Node: "n2", Started: time.Date(2026, 12, 6, 4, 10, 0, 0, time.Local),
 		Size: 41 << 30, Duration: 11 * time.Minute, Read: 3 * time.Minute}
 	for want, change := range map[string]func(*RestoreCheck){
-		" on n2: whole, 41.0 GB in 11m0s; every table and index was read in 3m0s": func(*RestoreCheck) {},
-		" on n2: nothing was restored": func(c *RestoreCheck) {
+		" on n2: intact, 41.0 GB in 11m0s; every table and index was read in 3m0s": func(*RestoreCheck) {},
+		" on n2: the repository's files are intact, but no restore was tested": func(c *RestoreCheck) {
 			c.FilesOnly = "there is no room"
 		},
 		" on n2: FAILED (pgha backup check)": func(c *RestoreCheck) {

@@ -189,7 +189,54 @@ func (c Code) Severity() Severity {
 	return SeverityWarning
 }
 
-// Label returns the name with which a component's messages begin. Labels cross versions: an upgrade stores those of
+// Title returns the name with which a component's messages begin. Unlike a label, it may change between versions.
+func (c Code) Title() string { return cmp.Or(titles[c], c.Label()) }
+
+// LabelTitle returns the title for a label. Any other text is returned unchanged.
+func LabelTitle(label string) string {
+	for code, title := range titles {
+		if code.Label() == label {
+			return title
+		}
+	}
+	return label
+}
+
+var titles = map[Code]string{
+	CodeEtcdCheckFile:    "etcd check file",
+	CodeEtcdMismatchFile: "etcd mismatch file",
+	CodeMemberCache:      "member list cache",
+	CodeMemberRoles:      "member roles",
+	CodeFenced:           "self-fencing",
+	CodeFencedFile:       "self-fencing marker",
+	CodeFencedStop:       "shutdown after self-fencing",
+	CodeRemovedFile:      "removal marker",
+	CodeRemovedStop:      "shutdown after removal",
+	CodeGate:             "fencing gate",
+	CodeGateWatch:        "fencing gate monitor",
+	CodeHeartbeat:        "heartbeat process",
+	CodeContact:          "heartbeats",
+	CodeContactFile:      "heartbeat history",
+	CodeSessionCleanup:   "session cleanup",
+	CodeDiskSwitchover:   "switchover on low disk space",
+	CodePostgresAccess:   "connection to PostgreSQL",
+	CodePostgresLog:      "PostgreSQL log",
+	CodeClientSlots:      "client replication slots",
+	CodePoolerInstall:    "pooler installation",
+	CodePoolerStop:       "pooler shutdown",
+	CodePoolerRole:       "pooler role",
+	CodePoolerQueue:      "pooler queue",
+	CodePoolerCancel:     "pooler cancel relay",
+	CodeBackupSettings:   "backup settings",
+	CodeBackupCopies:     "local backup copies",
+	CodeBackupState:      "cluster state backup",
+	CodeDataLayout:       "data layout",
+	CodeScratchServers:   "temporary instances",
+	CodeFormerData:       "pre-restore data",
+	CodeMajorUpgradeStep: "major upgrade step",
+}
+
+// Label identifies a component's problem. Labels cross versions: an upgrade stores those of
 // the active problems, and is rolled back if the new version has a problem with another label.
 func (c Code) Label() string { return cmp.Or(labels[c], strings.ReplaceAll(string(c), "_", " ")) }
 

@@ -38,7 +38,7 @@ type Event struct {
 	Subject string    `json:"subject,omitempty"` // affected node
 	Actor   string    `json:"actor"`             // an operator, or pgha
 	Text    string    `json:"text"`
-	// Code is set if a condition began or changed, and also Resolved if it ended.
+	// Code is set if a condition began, changed or ended. Resolved is set if a condition or another fault ended.
 	Code     Code `json:"code,omitempty"`
 	Resolved bool `json:"resolved,omitempty"`
 }

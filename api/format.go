@@ -79,6 +79,9 @@ func (m MemberStatus) Unfit(subject string) string {
 
 // EtcdText returns the member's role in etcd.
 func (m MemberStatus) EtcdText() string {
+	if !m.Reachable && m.Waiting == "" && m.Voter() {
+		return m.Etcd + " (down)"
+	}
 	if m.EtcdLeader {
 		return m.Etcd + " (leader)"
 	}
@@ -129,7 +132,7 @@ func (e Event) Line() string {
 		subject = "-"
 	}
 	return fmt.Sprintf("%s  %-10s  %-12s  %s (%s)",
-		e.At.Local().Format("2006-01-02 15:04:05.000"), e.Kind, subject, Printable(e.Text), Printable(e.Actor))
+		e.At.Local().Format("2006-01-02 15:04:05.000"), e.KindText(), subject, Printable(e.Text), Printable(e.Actor))
 }
 
 // Printable strips terminal control characters from s, which may come from logs, packages or other programs.
@@ -189,4 +192,12 @@ func Paren(s string) string {
 		return ""
 	}
 	return " (" + s + ")"
+}
+
+// KindText returns the event's kind for display: the end of a fault is shown as "resolved".
+func (e Event) KindText() string {
+	if e.Resolved {
+		return "resolved"
+	}
+	return string(e.Kind)
 }

@@ -45,23 +45,21 @@ type GateStatus struct {
 
 // GateText describes the state of the gate.
 func (s GateStatus) GateText() string {
-	format := func(d time.Duration) string { return d.Round(10 * time.Millisecond).String() }
 	var b strings.Builder
 	switch {
 	case s.Unknown:
-		fmt.Fprintf(&b, "owned by %s, whose pgha does not answer", s.Owner)
+		fmt.Fprintf(&b, "write lease last held by %s, whose daemon does not answer", s.Owner)
 	case s.Open:
-		fmt.Fprintf(&b, "open on %s for %s without another commit; the last took %s",
-			s.Owner, format(s.Remaining), s.Beat.Round(time.Millisecond))
+		fmt.Fprintf(&b, "active, write lease held by %s (last renewal took %s)", s.Owner, s.Beat.Round(time.Millisecond))
 		// The failover steps after the gate closes take 200 ms.
 		switch failoverTime := s.Promise + gate.Margin(s.Promise) + 200*time.Millisecond; {
 		case s.Contact > 0:
-			fmt.Fprintf(&b, "; for %s without another member: the loss of its host takes about 1 s", format(s.Contact))
+			b.WriteString("; heartbeats are active: a failover takes about 1 s")
 		case s.Alone != "":
-			fmt.Fprintf(&b, "; the loss of its host takes about %.1f s: %s", failoverTime.Seconds(), s.Alone)
+			fmt.Fprintf(&b, "; a failover takes about %.1f s: %s", failoverTime.Seconds(), s.Alone)
 		}
 	default:
-		fmt.Fprintf(&b, "shut on its owner %s: %s", s.Owner, s.Why)
+		fmt.Fprintf(&b, "blocking clients on %s: %s", s.Owner, s.Why)
 	}
 	return b.String()
 }

@@ -18,15 +18,15 @@ func TestHeartbeatGapText(t *testing.T) {
 		want string
 	}{
 		"none": {nil, ""},
-		"one":  {[]heartbeat.Gap{gap(day, 820*ms)}, "n1 was silent for 0.8 s once in 30 days"},
+		"one":  {[]heartbeat.Gap{gap(day, 820*ms)}, "n1 was unresponsive for 0.8 s once in 30 days"},
 		"two": {[]heartbeat.Gap{gap(2*day, 1200*ms), gap(day, 820*ms)},
-			"n1 was silent for up to 1.2 s twice in 30 days"},
+			"n1 was unresponsive for up to 1.2 s twice in 30 days"},
 		"three": {[]heartbeat.Gap{gap(2*day, 700*ms), gap(day, 820*ms), gap(day, 2*time.Second)},
-			"n1 was silent for up to 2.0 s 3 times in 30 days"},
+			"n1 was unresponsive for up to 2.0 s 3 times in 30 days"},
 		"short":                          {[]heartbeat.Gap{gap(day, 699*ms)}, ""},
 		"long ago":                       {[]heartbeat.Gap{gap(31*day, 820*ms)}, ""},
 		"this profile fails over, too":   {[]heartbeat.Gap{gap(day, 2603*ms)}, ""},
-		"it would just not have done so": {[]heartbeat.Gap{gap(day, 2602*ms)}, "n1 was silent for 2.6 s once in 30 days"},
+		"it would just not have done so": {[]heartbeat.Gap{gap(day, 2602*ms)}, "n1 was unresponsive for 2.6 s once in 30 days"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := &Contact{Gaps: tc.gaps}

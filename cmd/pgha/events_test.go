@@ -73,7 +73,7 @@ func TestFollowEvents(t *testing.T) {
 	if diff := cmp.Diff([]string{"50 ", "0 2026-01-02T12:59:00Z"}, queries); diff != "" {
 		t.Errorf("asked for (-want +got):\n%s", diff)
 	}
-	if strings.Count(stderr, "the daemon has gone away") != 1 {
+	if strings.Count(stderr, "the daemon disconnected") != 1 {
 		t.Errorf("standard error: %q", stderr)
 	}
 	if err := followEvents(t.Context(), api.NewLocal(config.Paths{Run: t.TempDir()}),
@@ -102,7 +102,7 @@ func TestTruncatedStreamIsAnError(t *testing.T) {
 	}
 	var opErr *api.OperationError
 	if err := local.Operate(t.Context(), "x", api.OperationRequest{}, nil, func(string) {}); !errors.As(err, &opErr) ||
-		!strings.Contains(err.Error(), "went away") {
+		!strings.Contains(err.Error(), "disconnected") {
 		t.Errorf("an operation: %v", err)
 	}
 }

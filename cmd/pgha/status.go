@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"strings"
 	"text/tabwriter"
@@ -157,6 +158,9 @@ func printStatus(w io.Writer, s api.Status) {
 	printLine := func(format string, args ...any) { fmt.Fprintln(w, api.Printable(fmt.Sprintf(format, args...))) }
 	printLine("%s: %s", strings.ToUpper(s.Health.String()), s.Verdict)
 	printLine("Data: %s", s.Promise.DataText())
+	if text := s.FailoverSummary(); text != "" {
+		printLine("%s", text)
+	}
 	if s.Waiting != "" {
 		printLine("This node is starting: %s", s.Waiting)
 	}
@@ -170,7 +174,8 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.Gate != nil {
 		printLine("Fencing  %s", s.Gate.GateText())
 		if len(s.Gate.Failovers) > 0 {
-			printLine("Failover %s", api.FailoverText(s.Gate.Failovers[0]))
+			last := s.Gate.Failovers[0]
+			printLine("Last     %s %s", api.FailoverNoun(last), api.FailoverText(last))
 		}
 	}
 	if text := s.ContactText(time.Now()); text != "" {
@@ -200,9 +205,9 @@ func printStatus(w io.Writer, s api.Status) {
 	}
 	// w is a buffer or a terminal, so there is nowhere to report a write error.
 	_ = t.Flush()
-	fmt.Fprintf(w, "\nRead-write  %s\nRead-only   %s\n", strings.Join(s.ReadWrite, "  "), strings.Join(s.ReadOnly, "  "))
+	fmt.Fprintf(w, "\nRead-write  %s\nRead-only   %s\n", formatEndpoints(s.ReadWrite, s.Members), formatEndpoints(s.ReadOnly, s.Members))
 	if len(s.Direct) > 0 {
-		fmt.Fprintf(w, "Direct      %s\n", strings.Join(s.Direct, "  "))
+		fmt.Fprintf(w, "Direct      %s\n", formatEndpoints(s.Direct, s.Members))
 	}
 }
 
@@ -210,4 +215,19 @@ func printToDo(w io.Writer, todo []string) {
 	for _, t := range todo {
 		fmt.Fprintf(w, "  -> %s\n", api.Printable(t))
 	}
+}
+
+// formatEndpoints joins client addresses, and marks those of unreachable nodes.
+func formatEndpoints(endpoints []string, members []api.MemberStatus) string {
+	var out []string
+	for _, endpoint := range endpoints {
+		addr, err := netip.ParseAddrPort(endpoint)
+		for _, m := range members {
+			if err == nil && m.Addr == addr.Addr() && !m.Reachable && m.Postgres == "" && m.Waiting == "" {
+				endpoint += " (unreachable)"
+			}
+		}
+		out = append(out, endpoint)
+	}
+	return strings.Join(out, "  ")
 }

@@ -47,9 +47,9 @@ HEALTHY: the loss of any one node is survivable now
 Data: synchronous: every acknowledged commit is on n1 and n2
 
 Cluster  shop (0b3e), seen by n1
-Backups  none: pgha backup on keeps them on the data nodes' disks, or elsewhere
+Backups  none: pgha backup on enables them, on the data nodes' disks or off-site
 
-MEMBER  ADDRESS   ROLE            STATE      TL  LAG     ETCD            CERTIFICATE ENDS
+MEMBER  ADDRESS   ROLE            STATE      TL  LAG     ETCD            CERTIFICATE EXPIRES
 n1      10.0.0.1  primary         running    2   -       voter           -
 n2      10.0.0.2  replica (sync)  streaming  2   2.0 KB  voter           -
 w       10.0.0.3  witness         running    -   -       voter (leader)  -
@@ -68,9 +68,9 @@ Data: synchronous: every acknowledged commit is on n1 and n2
   -> automatic failover is off: add a witness (pgha token create --witness)
 
 Cluster  shop (0b3e), seen by n1
-Backups  none: pgha backup on keeps them on the data nodes' disks, or elsewhere
+Backups  none: pgha backup on enables them, on the data nodes' disks or off-site
 
-MEMBER  ADDRESS   ROLE            STATE      TL  LAG  ETCD            CERTIFICATE ENDS
+MEMBER  ADDRESS   ROLE            STATE      TL  LAG  ETCD            CERTIFICATE EXPIRES
 n1      10.0.0.1  primary         running    2   -    voter (leader)  -
 n2      10.0.0.2  replica (sync)  streaming  2   0 B  learner         -
 
@@ -87,9 +87,9 @@ Data: synchronous: every acknowledged commit is on n1 and n2; 1 unlogged table i
   -> n2: database a   -> b [2J
 
 Cluster  shop (0b3e), seen by n1
-Backups  none: pgha backup on keeps them on the data nodes' disks, or elsewhere
+Backups  none: pgha backup on enables them, on the data nodes' disks or off-site
 
-MEMBER  ADDRESS  ROLE  STATE  TL  LAG  ETCD  CERTIFICATE ENDS
+MEMBER  ADDRESS  ROLE  STATE  TL  LAG  ETCD  CERTIFICATE EXPIRES
 
 Read-write  10.0.0.1:5432  10.0.0.2:5432
 Read-only   10.0.0.1:5433  10.0.0.2:5433
@@ -100,22 +100,22 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 			s.Members[1].Sync, s.Members[1].LagBytes = false, -1
 			s.SeenBy, s.Leader, s.Health = "n2", "", api.NoLeader
 			s.Promise.Text, s.Verdict, s.ToDo =
-				"synchronous; there is no primary now", "there is no primary: nobody can write", []string{"first", "second"}
+				"synchronous; there is no primary now", "there is no primary: clients cannot write", []string{"first", "second"}
 		}, `
-NO LEADER: there is no primary: nobody can write
+NO LEADER: there is no primary: clients cannot write
 Data: synchronous; there is no primary now
   -> first
   -> second
 
 Cluster  shop (0b3e), seen by n2
 
-MEMBER  ADDRESS   ROLE     STATE        TL  LAG      ETCD            CERTIFICATE ENDS
-n1      10.0.0.1  -        UNREACHABLE  2   unknown  voter           -
+MEMBER  ADDRESS   ROLE     STATE        TL  LAG      ETCD            CERTIFICATE EXPIRES
+n1      10.0.0.1  -        UNREACHABLE  2   unknown  voter (down)    -
 n2      10.0.0.2  replica  streaming    2   unknown  voter           -
 w       10.0.0.3  witness  running      -   -        voter (leader)  -
 
-Read-write  10.0.0.1:5432  10.0.0.2:5432
-Read-only   10.0.0.1:5433  10.0.0.2:5433
+Read-write  10.0.0.1:5432 (unreachable)  10.0.0.2:5432
+Read-only   10.0.0.1:5433 (unreachable)  10.0.0.2:5433
 `},
 		{"the primary's pgha is down", func(s *api.Status) {
 			s.Members[0].Reachable, s.Members[0].State, s.Members[0].LagBytes = false, "", -1
@@ -125,10 +125,10 @@ DEGRADED: x
 Data: synchronous: every acknowledged commit is on n1 and n2
 
 Cluster  shop (0b3e), seen by n1
-Backups  none: pgha backup on keeps them on the data nodes' disks, or elsewhere
+Backups  none: pgha backup on enables them, on the data nodes' disks or off-site
 
-MEMBER  ADDRESS   ROLE            STATE      TL  LAG     ETCD            CERTIFICATE ENDS
-n1      10.0.0.1  primary         PGHA DOWN  2   -       voter           -
+MEMBER  ADDRESS   ROLE            STATE      TL  LAG     ETCD            CERTIFICATE EXPIRES
+n1      10.0.0.1  primary         PGHA DOWN  2   -       voter (down)    -
 n2      10.0.0.2  replica (sync)  streaming  2   2.0 KB  voter           -
 w       10.0.0.3  witness         running    -   -       voter (leader)  -
 
@@ -151,7 +151,7 @@ This node is starting: waiting for etcd
 
 Cluster  shop (0b3e), seen by n1
 
-MEMBER  ADDRESS   ROLE  STATE     TL  LAG      ETCD   CERTIFICATE ENDS
+MEMBER  ADDRESS   ROLE  STATE     TL  LAG      ETCD   CERTIFICATE EXPIRES
 n1      10.0.0.1  -     starting  -   unknown  voter  -
 n2      10.0.0.2  -     joining   -   unknown  none   -
 
@@ -200,7 +200,7 @@ func TestShowOfflineStatus(t *testing.T) {
 			api.ErrNotRunning, []string{damaged}},
 		{"a daemon that does not answer", func(p config.Paths) error { return state.Save(p) },
 			errors.Join(errors.New("get"), context.DeadlineExceeded),
-			[]string{"pgha runs on this host and has not answered within 15s", "pgha logs", "ask another node"}},
+			[]string{"pgha is running on this host but has not answered within 15s", "pgha logs", "ask another node"}},
 		{"an unknown trouble", func(p config.Paths) error { return state.Save(p) }, errors.New("it hangs"), []string{"it hangs"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

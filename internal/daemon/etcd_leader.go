@@ -63,6 +63,7 @@ func (d *leaderDuties) runPass(ctx context.Context) error {
 	if d.n.Config.Role != cluster.RoleData { // data nodes get better and earlier signals from PostgreSQL and the gate
 		d.n.Pacer.Observe(node.Sample{Leader: d.n.World().View.Leader, Late: !st.HasLeader, Unreachable: d.n.Peers.UnreachableCount()})
 	}
+	d.recorder.recordSyncChanges(d.n, time.Now())
 	d.recorder.recordQuorumLoss(d.n, st, time.Now())
 	d.recorder.recordPeerChanges(d.n, d.n.World().Members, st.IsLeader, time.Now())
 	if !st.HasLeader {
@@ -316,7 +317,7 @@ func (d *leaderDuties) reclaimEtcdSpace(ctx context.Context, srv *embedded.Serve
 	}
 	cleared, err := srv.Relieve(ctx, defrag)
 	for _, alarm := range cleared {
-		d.n.Event(api.EventFault, d.n.Config.Name, api.ActorPgha, "etcd accepts writes again: the alarm %s is cleared", alarm)
+		d.n.ResolvedEvent(d.n.Config.Name, "etcd accepts writes again: the alarm %s is cleared", alarm)
 	}
 	d.n.ProblemContext(ctx, api.CodeEtcdSpace, err)
 }

@@ -29,7 +29,7 @@ func TestJoinIsAnnouncedOnce(t *testing.T) {
 	f.must(err)
 	count := 0
 	for _, e := range events {
-		if strings.Contains(e.Text, "has joined") || strings.Contains(e.Text, "vouched") {
+		if strings.Contains(e.Text, "has joined") || strings.Contains(e.Text, "reconfirmed") {
 			count++
 		}
 	}

@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"fmt"
+	"strings"
 	"time"
 
 	"pgha/api"
@@ -20,6 +22,7 @@ type eventRecorder struct {
 	unreachableSince map[string]time.Time // by node
 	lastSeen         map[string]time.Time // by node
 	quorumLostAt     time.Time            // zero while there is a quorum
+	aloneSince       time.Time            // zero unless this node is a primary without a synchronous replica
 }
 
 // recordChildRestarts emits an event when Patroni, HAProxy or PgBouncer has restarted.
@@ -57,7 +60,7 @@ func (r *eventRecorder) recordPeerChanges(n *Daemon, members []cluster.Member, i
 		case reachable && wasUnreachable:
 			delete(r.unreachableSince, m.Name)
 			if isLeader {
-				n.Event(api.EventFault, m.Name, api.ActorPgha, "pgha on %s answers again, after %s",
+				n.ResolvedEvent(m.Name, "pgha on %s answers again, after %s",
 					m.Name, now.Sub(since).Round(time.Second))
 			}
 		case !reachable && !wasUnreachable && !r.lastSeen[m.Name].IsZero():
@@ -79,8 +82,39 @@ func (r *eventRecorder) recordQuorumLoss(n *Daemon, st embedded.Status, now time
 		r.quorumLostAt = now
 	case st.HasLeader && !r.quorumLostAt.IsZero():
 		if outage := now.Sub(r.quorumLostAt); outage > minReportedQuorumLoss && st.IsLeader {
-			n.Event(api.EventFault, "", api.ActorPgha, "etcd has a quorum again, after %s without one", outage.Round(time.Second))
+			n.ResolvedEvent("", "etcd has a quorum again, after %s without one", outage.Round(time.Second))
 		}
 		r.quorumLostAt = time.Time{}
 	}
+}
+
+// recordSyncChanges emits an event on the primary when it loses its last synchronous replica, and when it has one again.
+func (r *eventRecorder) recordSyncChanges(n *Daemon, now time.Time) {
+	w, self := n.World(), n.Config.Name
+	switch {
+	case !w.ViewFresh:
+	case w.View.Leader != self || !w.View.Synchronous():
+		r.aloneSince = time.Time{}
+	case w.View.Sync.Leader == self || w.View.Sync.Leader == "":
+		if text := r.observeSync(self, w.View.Sync.Standbys, w.Settings.Strict, now); text != "" {
+			n.Event(api.EventRole, self, api.ActorPgha, "%s", text)
+		}
+	}
+}
+
+// observeSync tracks whether the primary has synchronous replicas. It returns the text of a change, or "".
+func (r *eventRecorder) observeSync(primary string, standbys []string, strict bool, now time.Time) string {
+	switch since := r.aloneSince; {
+	case len(standbys) == 0 && since.IsZero():
+		r.aloneSince = now
+		if strict {
+			return "no replica is in sync: writes wait, because strict mode is on"
+		}
+		return "no replica is in sync: new commits are on " + primary + " alone"
+	case len(standbys) > 0 && !since.IsZero():
+		r.aloneSince = time.Time{}
+		return fmt.Sprintf("commits are on %s and %s, after %s without a synchronous replica",
+			primary, strings.Join(standbys, ", "), now.Sub(since).Round(time.Second))
+	}
+	return ""
 }

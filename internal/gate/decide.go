@@ -243,7 +243,7 @@ func releaseReason(o observation) string {
 
 func orNobody(name string) string {
 	if name == "" {
-		return "nobody"
+		return "no node"
 	}
 	return name
 }

@@ -27,32 +27,32 @@ func TestAdmit(t *testing.T) {
 		ok     bool
 		reason string
 	}{
-		{"the owner, shut", closeGate, 0, true, "is the owner"},
-		{"the owner, at the end of its promise", closeGate, 2299 * ms, true, "is the owner"},
-		{"the owner, after its promise", closeGate, 2300 * ms, false, "no commit within the promise"},
-		{"not known to be shut", func(*Machine, Instant) {}, 0, false, "not yet shut"},
+		{"the owner, shut", closeGate, 0, true, "this node holds the write lease"},
+		{"the owner, at the end of its promise", closeGate, 2299 * ms, true, "this node holds the write lease"},
+		{"the owner, after its promise", closeGate, 2300 * ms, false, "the write lease was not renewed in time"},
+		{"not known to be shut", func(*Machine, Instant) {}, 0, false, "not closed yet"},
 		{"shut, and then told to open", func(m *Machine, now Instant) {
 			closeGate(m, now)
 			m.BeginApply(DesiredState{Mode: ModeReplica, Until: now.Add(time.Second), decidedAt: now})
-		}, 0, false, "not yet shut"},
+		}, 0, false, "not closed yet"},
 		{"shut, and then somebody else has changed the rules", func(m *Machine, now Instant) {
 			closeGate(m, now)
 			m.BeginApply(DesiredState{Mode: ModeUnchanged})
-		}, 0, false, "not yet shut"},
+		}, 0, false, "not closed yet"},
 		{"another has the leader key", func(m *Machine, now Instant) { closeGate(m, now); m.view.Leader = "n2" }, 0, false, "names n2"},
-		{"PostgreSQL is gone", func(m *Machine, now Instant) {
+		{"PostgreSQL is not running", func(m *Machine, now Instant) {
 			closeGate(m, now)
 			m.SetLocal(LocalState{At: now.Add(ms), Process: Gone})
-		}, 0, false, "PostgreSQL is gone"},
-		{"not promoted for long", closeGate, 9 * time.Second, false, "no commit within the promise"},
+		}, 0, false, "PostgreSQL is not running"},
+		{"not promoted for long", closeGate, 9 * time.Second, false, "the write lease was not renewed in time"},
 		{"it says that it is shut", func(m *Machine, now Instant) {
 			closeGate(m, now)
 			m.view.Record.State = Closed
 			m.HandleResult(Op{Kind: Read, At: now}, Result{View: m.view}, nil, now)
-		}, 0, false, "no commit within the promise"},
+		}, 0, false, "the write lease was not renewed in time"},
 		{"nothing is read yet", func(m *Machine, now Instant) { closeGate(m, now); m.hasView = false }, 0, false, "not been read"},
 		{"another is the owner", func(m *Machine, now Instant) { closeGate(m, now); m.view.Record.Owner = "n2" },
-			0, false, "n2 may still be open"},
+			0, false, "n2 may still be valid"},
 		{"another is the owner and has the leader key", func(m *Machine, now Instant) {
 			closeGate(m, now)
 			m.view.Record.Owner, m.view.Leader = "n2", "n2"
@@ -98,13 +98,13 @@ func TestGrantOath(t *testing.T) {
 		{"the owner asks", 5 * time.Second, nil, "n1", 4, d, ""},
 		{"nothing is known yet", 0, func(m *Machine, _ Instant) { m.hasView = false }, "n3", 1, d, ""},
 		{"there is no record", 0, func(m *Machine, _ Instant) { m.view.Record = nil }, "n1", 4, d, ""},
-		{"another owner", 0, nil, "n3", 4, d, "owned by n1 since epoch 4"},
-		{"another epoch", 0, nil, "n1", 3, d, "owned by n1 since epoch 4"},
-		{"this node itself is the owner", 0, func(m *Machine, _ Instant) { m.view.Record.Owner = "n2" }, "n1", 4, d, "owned by n2"},
+		{"another owner", 0, nil, "n3", 4, d, "n1 has held the write lease since epoch 4"},
+		{"another epoch", 0, nil, "n1", 3, d, "n1 has held the write lease since epoch 4"},
+		{"this node itself is the owner", 0, func(m *Machine, _ Instant) { m.view.Record.Owner = "n2" }, "n1", 4, d, "n2 has held the write lease"},
 		{"another owner, by a member that holds other data", 0, func(m *Machine, _ Instant) { m.Distrust("etcd differs") }, "n3", 4, d, ""},
 		{"for a minute", 0, nil, "n1", 4, time.Minute, ""},
-		{"for longer", 0, nil, "n1", 4, time.Minute + ms, "longer than any promise"},
-		{"the owner has been silent for long, and here is a majority", stuckOwnerTimeout, nil, "n1", 4, d, "n1 has not committed for 30s"},
+		{"for longer", 0, nil, "n1", 4, time.Minute + ms, "longer than any write lease"},
+		{"the owner has been silent for long, and here is a majority", stuckOwnerTimeout, nil, "n1", 4, d, "n1 has not renewed its write lease for 30s"},
 		{"not yet so long", stuckOwnerTimeout - 100*ms, nil, "n1", 4, d, ""},
 		{"silent for long, and no quorum here either", stuckOwnerTimeout, func(m *Machine, now Instant) {
 			m.HandleResult(Op{Kind: Read, At: now}, Result{}, errNoAnswer, now)

@@ -245,7 +245,7 @@ func (w *world) applyFault(f *fault, h *host) {
 		if w.chance(500_000) {
 			step /= 1000
 		}
-		if !h.pgha.inLoop { // not while a write to the kernel is under way
+		if !h.pgha.inLoop { // not while a write to the kernel is in progress
 			h.wall += step
 			w.checkInvariants()
 		}

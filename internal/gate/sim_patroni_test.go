@@ -10,7 +10,7 @@ type patroni struct {
 	proc
 	lease             int64
 	lastEtcdReply     time.Duration
-	busy              bool          // a promotion, demotion or start is under way
+	busy              bool          // a promotion, demotion or start is in progress
 	backoffUntil      time.Duration // stays out of the leader race until then
 	timerGen          int
 	hookCalls         int

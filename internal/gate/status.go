@@ -94,6 +94,9 @@ type Failover struct {
 	To    string    `json:"to"`
 	Epoch uint64    `json:"epoch"`
 	Kind  Kind      `json:"kind"` // Takeover, or Claim if Patroni initiated it
+	// Planned is set for a requested switchover. Read it with [Failover.IsSwitchover].
+	Planned bool `json:"planned,omitempty"`
+	Loss    Loss `json:"loss,omitempty"`
 	// The durations of the consecutive phases.
 	Detect  time.Duration `json:"detect"`  // until a renewal was overdue
 	Fence   time.Duration `json:"fence"`   // until the old owner's gate was certainly closed
@@ -109,6 +112,7 @@ func (f Failover) Total() time.Duration { return f.Detect + f.Fence + f.Admit + 
 type failoverTracer struct {
 	self       string
 	onComplete func(Failover)
+	facts      epochFacts
 
 	f                                          Failover
 	requested, acquired                        bool // ownership
@@ -122,6 +126,9 @@ func (t *failoverTracer) recordSend(op Op, m *Machine) {
 	}
 	t.requested = true
 	t.f = Failover{From: ownerOf(m.view), To: t.self, Epoch: op.Put.Epoch, Kind: op.Kind}
+	t.facts = t.facts.update(t.self, m.view)
+	t.f.Loss = decideLoss(t.facts, m.view, m.local.WAL)
+	t.f.Planned = t.facts.planned && stateOf(m.view) == Closed && t.f.Loss != LossForced
 	t.lastSeenAt, t.sentAt = m.seenAt, op.At
 	t.f.At = time.Unix(0, t.lastSeenAt.Wall)
 	if stateOf(m.view) != Closed {
@@ -135,6 +142,7 @@ func (t *failoverTracer) recordSend(op Op, m *Machine) {
 }
 
 func (t *failoverTracer) recordResponse(resp response, m *Machine, now Instant) {
+	t.facts = t.facts.update(t.self, m.view)
 	switch {
 	case t.requested && m.isOwner() && m.view.Record.Epoch == t.f.Epoch:
 		// Rely on the record, because the response may be lost, for example when etcd loses its leader.

@@ -44,6 +44,12 @@ func (n *Node) Event(kind api.EventKind, subject, actor, format string, args ...
 	n.recordEvent(slog.LevelInfo, api.Event{Kind: kind, Subject: subject, Actor: actor, Text: fmt.Sprintf(format, args...)})
 }
 
+// ResolvedEvent records the end of a fault, like [Node.Event].
+func (n *Node) ResolvedEvent(subject, format string, args ...any) {
+	n.recordEvent(slog.LevelInfo,
+		api.Event{Kind: api.EventFault, Subject: subject, Actor: api.ActorPgha, Text: fmt.Sprintf(format, args...), Resolved: true})
+}
+
 // recordEvent logs e at level, sets its node and time, and queues it.
 func (n *Node) recordEvent(level slog.Level, e api.Event) {
 	n.Pacer.MarkActive()

@@ -28,14 +28,14 @@ func TestEvaluateCoverage(t *testing.T) {
 		lacks    uint64
 		want     string
 	}{
-		{"nothing is known", KnownState{}, false, 0, "does not know who was the primary"},
+		{"nothing is known", KnownState{}, false, 0, "does not know which node was the primary"},
 		{"the primary", KnownState{At: at, Record: record("n2", "n2")}, true, 0, "was the primary at"},
 		{"it had just taken over", KnownState{At: at, Record: record("n2", "n1")}, true, 0, "was the primary"},
 		{"another has taken over and never opened", KnownState{At: at, Record: record("n1", "n2")}, true, 0, "was the primary"},
 		{"the synchronous replica", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n1", "n2")},
 			true, 0, "synchronous replica of n1"},
 		{"the primary had gone on alone", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n1")},
-			false, 0, "was no synchronous replica of n1"},
+			false, 0, "was not a synchronous replica of n1"},
 		{"the sync key is of a primary before", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n3", "n2")},
 			false, 0, "may lack"},
 		{"one of several of which any may lack a commit", KnownState{At: at, Record: record("n1", "n1"),

@@ -25,12 +25,13 @@ var numberRE = regexp.MustCompile(`\b(\d[\d.]*(h|ms|m|s)?)+\b`)
 func (n *Node) Problem(code api.Code, err error) { n.RecordCondition(api.Condition{Code: code}, err) }
 
 // RecordCondition is [Node.Problem] with the subject, severity and remedy of c, each optional. A subject replaces the
-// code's label. An event is logged when the condition begins, changes or ends.
+// code's label and title. An event is logged when the condition begins, changes or ends.
 func (n *Node) RecordCondition(c api.Condition, err error) {
 	label, detail := cmp.Or(c.Subject, c.Code.Label()), ""
+	title := cmp.Or(c.Subject, c.Code.Title())
 	if err != nil {
 		detail = err.Error() + api.Because(c.Remedy)
-		c.Node, c.Message, c.Text = n.Config.Name, label+": "+err.Error(), label+": "+detail
+		c.Node, c.Message, c.Text = n.Config.Name, title+": "+err.Error(), title+": "+detail
 		c.Severity, c.Remedy = cmp.Or(c.Severity, c.Code.Severity()), cmp.Or(c.Remedy, "pgha logs")
 	}
 	n.mu.Lock()
@@ -45,7 +46,7 @@ func (n *Node) RecordCondition(c api.Condition, err error) {
 	switch {
 	case detail == old:
 	case detail == "":
-		event.Text, event.Resolved = label+": resolved", true
+		event.Text, event.Resolved = title+": resolved", true
 		n.recordEvent(slog.LevelInfo, event)
 	case numberRE.ReplaceAllString(detail, "") != numberRE.ReplaceAllString(old, ""):
 		n.recordEvent(slog.LevelError, event)

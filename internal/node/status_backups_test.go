@@ -27,8 +27,8 @@ func TestStatusReportsBackupProblems(t *testing.T) {
 		reports["n1"] = api.Report{Name: "n1", Postgres: api.PostgresReport{Role: api.Primary, Archive: archive}}
 		s := n.EvaluateStatus(t.Context(), w, reports)
 		todo := strings.Join(s.ToDo, "\n")
-		if s.Health != api.Degraded || s.Backups == nil || s.Backups.Waiting != 2 || !strings.Contains(todo, "no backup was made") ||
-			!strings.Contains(todo, "WAL has not reached the store") {
+		if s.Health != api.Degraded || s.Backups == nil || s.Backups.Waiting != 2 || !strings.Contains(todo, "no backup has been taken") ||
+			!strings.Contains(todo, "WAL has not reached the backup repository") {
 			t.Errorf("%s, %+v, to do:\n%s", s.Health, s.Backups, todo)
 		}
 		if w.Backups = nil; n.EvaluateStatus(t.Context(), w, reports).Backups != nil {

@@ -24,7 +24,7 @@ func TestDurabilityFollowsEvidence(t *testing.T) {
 	}{
 		{"as promised", func(*observation, *api.Evidence, *api.Evidence) {}, api.Healthy, true, intact, nil},
 		{"not looked at yet", func(_ *observation, n1, _ *api.Evidence) { n1.Looked = false }, api.Degraded, false,
-			"not known yet: pgha looks at what PostgreSQL on n1 does with commits", nil},
+			"not known yet: checking the settings of PostgreSQL on n1 for durability", nil},
 		{"a replica not looked at yet", func(_ *observation, _, n2 *api.Evidence) { n2.Looked = false }, api.Healthy, true, intact, nil},
 		{"an earlier pgha, which does not look", func(o *observation, _, _ *api.Evidence) { o.evidence["n1"] = nil },
 			api.Healthy, true, intact, nil},
@@ -36,19 +36,19 @@ func TestDurabilityFollowsEvidence(t *testing.T) {
 			n2.Dangers = []api.Danger{{Name: "fsync", Value: "off", Harm: "HARM", Commits: true}}
 		}, api.Degraded, false, "synchronous, but fsync=off on n2: HARM", []string{"fsync=off"}},
 		{"some commits", func(_ *observation, n1, _ *api.Evidence) { n1.Dangers = []api.Danger{role} }, api.Degraded, false,
-			intact + ", but those of role batch (synchronous_commit=off)", []string{"synchronous_commit=off of role batch"}},
+			intact + ", except those of role batch (synchronous_commit=off)", []string{"synchronous_commit=off for role batch"}},
 		{"no commits", func(_ *observation, n1, _ *api.Evidence) {
 			n1.Dangers = []api.Danger{{Name: "log_directory", Value: "x"}}
 		}, api.Healthy, true, intact, nil},
 		{"an unlogged table", func(o *observation, _, _ *api.Evidence) {
 			o.unlogged = postgres.UnloggedTables{Count: 1, Names: []string{"app.public.cache"}}
-		}, api.Healthy, true, intact + "; 1 unlogged table is empty after each change of the primary: app.public.cache", nil},
+		}, api.Healthy, true, intact + "; 1 unlogged table is emptied by every failover or switchover: app.public.cache", nil},
 		{"many unlogged tables", func(o *observation, _, _ *api.Evidence) {
 			o.unlogged = postgres.UnloggedTables{Count: 9, Names: []string{"a.public.x", "b.public.x"}}
-		}, api.Healthy, true, intact + "; 9 unlogged tables are empty after each change of the primary: a.public.x, b.public.x, …", nil},
+		}, api.Healthy, true, intact + "; 9 unlogged tables are emptied by every failover or switchover: a.public.x, b.public.x, …", nil},
 		{"asynchronous", func(o *observation, n1, _ *api.Evidence) { o.async, n1.Dangers = true, []api.Danger{role} }, api.Degraded, false,
-			"asynchronous: the loss of the primary would lose what a replica has not received (now 0 B), and a crash commits of role batch (synchronous_commit=off)",
-			[]string{"synchronous_commit=off of role batch"}},
+			"asynchronous: the loss of the primary would lose the commits that no replica has received (now 0 B), and a crash may lose commits of role batch (synchronous_commit=off)",
+			[]string{"synchronous_commit=off for role batch"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			o := healthyObservation()

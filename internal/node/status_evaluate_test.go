@@ -37,7 +37,7 @@ func TestMissingAddressAdvice(t *testing.T) {
 	for peersReachable, remedy := range map[bool]string{true: "or pgha reset and join again",
 		false: "if all hosts have new ones: pgha help all-hosts-have-new-addresses"} {
 		got := strings.Join(lostAddress("n1", configured, host("127.0.0.1/8", "10.0.0.77/24", "fe80::1/64"), peersReachable).Lines(), "")
-		for _, want := range []string{"10.0.0.1,", "(it has 10.0.0.77)", remedy} {
+		for _, want := range []string{"address 10.0.0.1 ", "(it has 10.0.0.77)", remedy} {
 			if !strings.Contains(got, want) {
 				t.Errorf("a host with another address: %q, want %q in it", got, want)
 			}
@@ -236,7 +236,7 @@ func TestStatusWhenPartitioned(t *testing.T) {
 			replica := report(false)
 			replica.Postgres.Role = api.Replica
 			s := newNodeN2(false).EvaluateStatus(t.Context(), w, map[string]api.Report{"n1": tc.n1, "n2": replica, "w": report(false)})
-			if s.Health != tc.want || strings.Contains(strings.Join(s.ToDo, "\n"), "nobody can write") {
+			if s.Health != tc.want || strings.Contains(strings.Join(s.ToDo, "\n"), "clients cannot write") {
 				t.Errorf("%s: %s: %s, %q; want %s", tc.name, s.Health, s.Verdict, s.ToDo, tc.want)
 			}
 		}
@@ -278,7 +278,7 @@ func TestOrphanEtcdMembers(t *testing.T) {
 		t.Errorf("ghosts among members of the node list: %q", got)
 	}
 	got := orphanMembers(testMembers(), append(members, api.EtcdMember{Name: "old", PeerURL: "https://10.0.0.7:2380"})).Lines()
-	if len(got) != 1 || !strings.Contains(got[0], `"old" (https://10.0.0.7:2380) that is no node`) {
+	if len(got) != 1 || !strings.Contains(got[0], `"old" (https://10.0.0.7:2380) that is not a node`) {
 		t.Errorf("ghosts = %q", got)
 	}
 }
@@ -286,7 +286,7 @@ func TestOrphanEtcdMembers(t *testing.T) {
 func TestMaintenanceToDo(t *testing.T) {
 	m := cluster.Member{Name: "n2",
 		Maintenance: &cluster.Maintenance{Since: time.Now().Add(-2 * time.Hour), By: "root@n1", Reason: "kernel update"}}
-	want := "n2 is in maintenance since 2h (root@n1: kernel update): pgha maintenance leave n2"
+	want := "n2 is in maintenance, for 2h so far (root@n1: kernel update): pgha maintenance leave n2"
 	if got := maintenanceConditions([]cluster.Member{{Name: "n1"}, m}, time.Now()).Lines(); len(got) != 1 || got[0] != want {
 		t.Errorf("%q, want %q", got, want)
 	}
@@ -331,8 +331,8 @@ func TestPendingRestartsToDo(t *testing.T) {
 		{Name: "n2", RestartPending: pending(api.PartPatroni), SettingsPending: true}, {Name: "w"},
 	}).Lines()
 	want := []string{
-		"new versions are installed on n1 (postgresql, haproxy) and n2 (patroni), and the old ones run: pgha upgrade postgres",
-		"changed settings wait for a restart of PostgreSQL on n2: pgha restart --rolling --pending",
+		"new versions are installed on n1 (postgresql, haproxy) and n2 (patroni), but the old ones are still running: pgha upgrade postgres",
+		"changed settings need a restart of PostgreSQL on n2: pgha restart --rolling --pending",
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("what is to do (-want +got):\n%s", d)

@@ -18,7 +18,7 @@ func TestDeficientCandidateDegradesCluster(t *testing.T) {
 	}
 	o.leader, o.unreachableLeader = "", "n1"
 	o.members[0].Reachable, o.members[0].Postgres = false, ""
-	if todo := strings.Join(assess(o).todo, "\n"); !strings.Contains(todo, "takes over by itself") {
+	if todo := strings.Join(assess(o).todo, "\n"); !strings.Contains(todo, "takes over automatically") {
 		t.Errorf("while the primary is silent: %s", todo)
 	}
 	o = healthyObservation()

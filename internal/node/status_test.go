@@ -31,13 +31,13 @@ func TestAssess(t *testing.T) {
 		{"etcd is of no use here", func(o *observation) { o.hasView = false; o.problems = reportedBy("n1", "etcd: its data is damaged") },
 			api.Unknown, false, "cannot read", "its data is damaged", false},
 		{"no majority", func(o *observation) { o.quorum = false; o.members[1].Reachable = false; o.members[2].Reachable = false },
-			api.NoLeader, false, "n2 and w do not answer: 1 of 3 voters are no majority", "n2, w", false},
+			api.NoLeader, false, "n2 and w do not answer: 1 of 3 voters are not a quorum", "n2, w", false},
 		{"etcd has just lost its leader", func(o *observation) { o.quorum, o.electing = false, true },
 			api.Healthy, true, "survivable now", "", true},
 		{"etcd has just lost its leader and the majority", func(o *observation) {
 			o.quorum, o.electing, o.members[1].Reachable, o.members[2].Reachable = false, true, false, false
-		}, api.NoLeader, false, "1 of 3 voters are no majority", "n2, w", false},
-		{"etcd elects", func(o *observation) { o.quorum = false }, api.NoLeader, false, "etcd has no leader just now", "wait", true},
+		}, api.NoLeader, false, "1 of 3 voters are not a quorum", "n2, w", false},
+		{"etcd elects", func(o *observation) { o.quorum = false }, api.NoLeader, false, "etcd is electing a leader", "wait", true},
 		{"the only voter is lost, as a learner sees it", func(o *observation) {
 			o.hasView = false
 			o.members = o.members[:2]
@@ -52,7 +52,7 @@ func TestAssess(t *testing.T) {
 				"", false, reportedBy(o.members[1].Name, "etcd data: that of n2 is not that of w: start n1")
 		}, api.NoLeader, false, "no primary", "n2: etcd data: that of n2 is not that of w: start n1", false},
 		{"no primary, paused", func(o *observation) { o.leader, o.paused = "", true; o.members[0].Postgres = "" }, api.NoLeader,
-			false, "no primary", "no replica is promoted by itself: pgha resume", false},
+			false, "no primary", "no replica is promoted: pgha resume", false},
 		{"no primary, and the replica was not in sync",
 			func(o *observation) { o.leader, o.members[0].Reachable, o.members[1].Sync = "", false, false },
 			api.NoLeader, false, "no primary", "no replica can take over: n2 is not in sync yet; bring back n1; if it is lost for good: pgha failover", false},
@@ -62,7 +62,7 @@ func TestAssess(t *testing.T) {
 		}, api.NoLeader, false, "no primary", "n2 is in maintenance: leave\nno replica can take over: n2 is in maintenance; bring back n1", false},
 		{"no primary, and the replica is being promoted", func(o *observation) {
 			o.leader, o.promoting, o.members[0].Reachable, o.members[1].Sync = "", "n2", false, false
-		}, api.NoLeader, false, "no primary", "wait: a replica is promoted by itself", false},
+		}, api.NoLeader, false, "no primary", "wait: a replica is promoted automatically", false},
 		{"the primary was lost in its promotion", func(o *observation) {
 			o.leader, o.unreachableLeader, o.members[1].Reachable, o.members[1].Sync = "", "n2", false, false
 			o.members[0].Postgres = api.Replica
@@ -79,12 +79,12 @@ func TestAssess(t *testing.T) {
 		{"primary silent, paused", func(o *observation) {
 			o.leader, o.unreachableLeader, o.paused = "", "n1", true
 			o.members[0].Reachable, o.members[0].Postgres = false, ""
-		}, api.NoLeader, false, "n1 does not answer", "no replica is promoted by itself: pgha resume", false},
+		}, api.NoLeader, false, "n1 does not answer", "no replica is promoted: pgha resume", false},
 		{"primary silent", func(o *observation) {
 			o.leader, o.unreachableLeader = "", "n1"
 			o.members[0].Reachable, o.members[0].Postgres = false, ""
 		},
-			api.NoLeader, false, "n1 does not answer", "takes over by itself within seconds", false},
+			api.NoLeader, false, "n1 does not answer", "takes over automatically within seconds", false},
 		{"primary silent, replica behind", func(o *observation) {
 			o.leader, o.unreachableLeader = "", "n1"
 			o.members[0].Reachable, o.members[0].Postgres, o.members[1].Sync = false, "", false
@@ -96,24 +96,24 @@ func TestAssess(t *testing.T) {
 		{"the witness's etcd is refused", func(o *observation) {
 			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
 		}, api.Degraded, false,
-			"the etcd of w does not run; the loss of n1 or n2 is not covered: etcd would lose its majority", "w: etcd: no space", true},
+			"etcd on w does not run; the loss of n1 or n2 is not covered: etcd would lose its quorum", "w: etcd: no space", true},
 		{"the witness's etcd is refused, and the replica lost", func(o *observation) {
 			o.quorum, o.members[1].Reachable = false, false
 			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
 		}, api.NoLeader, false,
-			"n2 does not answer and the etcd of w does not run: 1 of 3 voters are no majority", "are down: n2\nw: etcd: no space", false},
+			"n2 does not answer and etcd on w does not run: 1 of 3 voters are not a quorum", "are down: n2\nw: etcd: no space", false},
 		{"cut off from etcd's leader", func(o *observation) { o.quorum, o.partitioned, o.members[2].Reachable = false, true, false },
-			api.Unknown, false, "this node's etcd is cut off from the leader", "fix the link between this node and w", false},
+			api.Unknown, false, "this node's etcd is cut off from the etcd leader", "fix the link between this node and w", false},
 		{"cut off from etcd's leader alone", func(o *observation) { o.quorum, o.partitioned = false, true },
-			api.Unknown, false, "this node's etcd is cut off from the leader", "fix the link between this node and etcd's leader", false},
+			api.Unknown, false, "this node's etcd is cut off from the etcd leader", "fix the link between this node and etcd's leader", false},
 		{"the replica is cut off from etcd's leader", func(o *observation) {
 			o.members[1].EtcdAway, o.members[1].Sync, o.members[2].EtcdLeader = api.EtcdDeaf, false, true
-		}, api.Degraded, false, "the etcd of n2 hears no leader; the loss of n1 or w is not covered",
+		}, api.Degraded, false, "etcd on n2 hears no leader; the loss of n1 or w is not covered",
 			"fix the link between n2 and etcd's leader w", false},
 		{"no HAProxy beside the primary's", func(o *observation) {
 			o.members[1].Children = []api.ChildReport{{Name: api.PartHAProxy, State: "failed"}}
 			o.reported = reportedBy(o.members[1].Name, "haproxy: failed")
-		}, api.Degraded, false, "the loss of n1 is not covered: clients cannot come in through n2", "n2: haproxy: failed", true},
+		}, api.Degraded, false, "the loss of n1 is not covered: clients cannot connect through n2", "n2: haproxy: failed", true},
 		{"replica stopped", func(o *observation) { o.members[1].Postgres = ""; o.members[1].State = "stopped" },
 			api.Degraded, false, "n2 is not a running replica (stopped)", "not running on n2", false},
 		{"replica not in sync", func(o *observation) { o.members[1].Sync = false }, api.Degraded,
@@ -142,24 +142,24 @@ func TestAssess(t *testing.T) {
 			api.Degraded, false, "the loss of n1 is not covered: it is the only etcd voter",
 			"add a witness (pgha token create --witness)", true},
 		{"a data node is missing", func(o *observation) { o.members = []api.MemberStatus{o.members[0], o.members[2]} },
-			api.Degraded, false, "lose its majority", "add a second data node: pgha token create", false},
+			api.Degraded, false, "lose its quorum", "add a second data node: pgha token create", false},
 		{"two learners wait", func(o *observation) { o.members[1].Etcd = api.EtcdLearner; o.members[2].Etcd = api.EtcdLearner },
 			api.Degraded, false, "only etcd voter", "become voters", true},
 		{"a restore", func(o *observation) {
 			o.leader, o.restoring = "", &api.Restoring{What: "the restore to latest", Node: "n1", GoOn: "pgha restore"}
-		}, api.NoLeader, false, "the restore to latest is under way on n1",
-			"wait for it; if the command was cut off, it goes on with pgha restore", false},
+		}, api.NoLeader, false, "the restore to latest is in progress on n1",
+			"wait; if the command was interrupted, resume it with pgha restore", false},
 		{"a restore whose host is gone", func(o *observation) {
 			o.leader, o.members[0].Reachable, o.restoring =
 				"", false, &api.Restoring{What: "the restore to latest", Node: "n1", GoOn: "pgha restore"}
 		}, api.NoLeader, false, "n1 does not answer; the restore",
-			"then go on with pgha restore; if n1 is lost for good: pgha member remove n1 --allow-even, then pgha restore undo", false},
+			"then resume with pgha restore; if n1 is lost for good: pgha member remove n1 --allow-even, then pgha restore undo", false},
 		{"a restore whose host was removed", func(o *observation) {
 			o.leader, o.members, o.restoring = "", o.members[1:], &api.Restoring{Node: "n1", GoOn: "pgha restore"}
-		}, api.NoLeader, false, "under way on n1", "n1 is no member any more, and the others have the former data: pgha restore undo", false},
-		{"two voters", func(o *observation) { o.members = o.members[:2] }, api.Degraded, false, "lose its majority", "2 voters", true},
+		}, api.NoLeader, false, "in progress on n1", "n1 is no longer a member, and the other nodes have the data from before the restore: pgha restore undo", false},
+		{"two voters", func(o *observation) { o.members = o.members[:2] }, api.Degraded, false, "lose its quorum", "2 voters", true},
 		{"databases nobody has looked at", func(o *observation) { o.members[1].Unseen = 7 }, api.Degraded, true, "needs attention",
-			"wait: pgha looks at what 7 databases need on n2", true},
+			"wait: checking the extensions and locales of 7 databases on n2", true},
 		{"a database that never answers", func(o *observation) { o.members[1].Silent = []string{"big"} },
 			api.Healthy, true, "survivable", "", true},
 		{"a member's problem", func(o *observation) { o.reported = reportedBy(o.members[1].Name, "disk nearly full") },
@@ -205,7 +205,7 @@ func TestDurabilityUnderFailures(t *testing.T) {
 		text   string
 	}{
 		{"all is well", nil, false, "every acknowledged commit is on n1 and n2"},
-		{"the replica is away, and Patroni has not taken notice", []func(*observation){lose(1)}, false, "on n1 and n2, which is away"},
+		{"the replica is away, and Patroni has not taken notice", []func(*observation){lose(1)}, false, "on n1 and n2, which is unavailable"},
 		{"the replica is away", []func(*observation){lose(1), func(o *observation) { o.members[1].Sync = false }},
 			true, "commits are on n1 alone"},
 		{"the primary is away", []func(*observation){lose(0)}, false, "no primary now, and every acknowledged commit is on n2"},
@@ -219,11 +219,11 @@ func TestDurabilityUnderFailures(t *testing.T) {
 			o.leader, o.unreachableLeader, o.members[0].Postgres, o.members[1].Sync = "", "n2", api.Replica, false
 		}}, false, "no primary now, and every acknowledged commit is on n1"},
 		{"async", []func(*observation){func(o *observation) { o.async = true; o.members[1].LagBytes = 1024 }},
-			false, "has not received (now 1.0 KB)"},
+			false, "no replica has received (now 1.0 KB)"},
 		{"async, the replica is away", []func(*observation){func(o *observation) { o.async = true }, lose(1)}, true, "no replica streams"},
 		{"async, no stream", []func(*observation){func(o *observation) { o.async, o.members[1].NotStreaming = true, true }},
 			true, "no replica streams"},
-		{"async, the primary is away", []func(*observation){func(o *observation) { o.async = true }, lose(0)}, true, "on its disk alone"},
+		{"async, the primary is away", []func(*observation){func(o *observation) { o.async = true }, lose(0)}, true, "only on the last primary's disk"},
 		{"unknown", []func(*observation){func(o *observation) { o.hasView = false }}, false, "not known"},
 	} {
 		o := healthyObservation()

@@ -62,14 +62,14 @@ func TestMixedVersions(t *testing.T) {
 		{[]api.MemberStatus{data("n1", "v1.0.0"), data("n2", "v1.0.0"), witness("v1.0.0")}, nil},
 		{[]api.MemberStatus{data("n1", "dev"), data("n2", "dev"), data("n3", "")}, nil},
 		{[]api.MemberStatus{data("n1", "v1.0.0"), data("n2", "v1.1.0"), witness("v1.1.0")},
-			[]string{"different versions of pgha run (n1: v1.0.0; n2, w: v1.1.0): finish it with pgha upgrade on n2"}},
+			[]string{"the nodes run different versions of pgha (n1: v1.0.0; n2, w: v1.1.0): finish the upgrade with pgha upgrade on n2"}},
 		{[]api.MemberStatus{witness("v1.1.0"), data("n1", "v1.0.0"), data("n2", "v1.1.0")},
-			[]string{"different versions of pgha run (w, n2: v1.1.0; n1: v1.0.0): finish it with pgha upgrade on n2"}},
+			[]string{"the nodes run different versions of pgha (w, n2: v1.1.0; n1: v1.0.0): finish the upgrade with pgha upgrade on n2"}},
 		{[]api.MemberStatus{failed, witness("v1.1.0")},
-			[]string{"different versions of pgha run (n1: v1.0.0; w: v1.1.0): finish it with pgha upgrade on a data node with the newer one",
-				"n1 runs v1.0.0 again, as v1.1.0 has failed there: no etcd"}},
+			[]string{"the nodes run different versions of pgha (n1: v1.0.0; w: v1.1.0): finish the upgrade with pgha upgrade on a data node with the newer version",
+				"n1 was rolled back to v1.0.0, because v1.1.0 has failed there: no etcd"}},
 		{[]api.MemberStatus{data("n1", "dev"), data("n2", "v1.1.0")},
-			[]string{"different versions of pgha run (n1: dev; n2: v1.1.0): finish it with pgha upgrade on a data node with the newer one"}},
+			[]string{"the nodes run different versions of pgha (n1: dev; n2: v1.1.0): finish the upgrade with pgha upgrade on a data node with the newer version"}},
 	} {
 		if d := cmp.Diff(c.want, mixedVersionsToDo(c.members).Lines()); d != "" {
 			t.Errorf("%s (-want +got):\n%s", api.VersionsText(c.members), d)
@@ -87,11 +87,11 @@ func TestInstalledVersionsToDo(t *testing.T) {
 		want    []string
 	}{
 		{[]api.MemberStatus{node("n1", cluster.RoleData, ""), node("w", cluster.RoleWitness, "")}, nil},
-		{[]api.MemberStatus{w, n1, n2}, []string{"pgha v0.3.0 is installed on w and n1 and n2, v0.2.0 runs: pgha upgrade on n1"}},
-		{[]api.MemberStatus{w}, []string{"pgha v0.3.0 is installed on w, v0.2.0 runs: pgha upgrade on a data node that has it, too"}},
+		{[]api.MemberStatus{w, n1, n2}, []string{"pgha v0.3.0 is installed on w and n1 and n2, but v0.2.0 is running: pgha upgrade on n1"}},
+		{[]api.MemberStatus{w}, []string{"pgha v0.3.0 is installed on w, but v0.2.0 is running: pgha upgrade on a data node that also has this version"}},
 		{[]api.MemberStatus{n1, node("n2", cluster.RoleData, "v0.1.0")}, []string{
-			"pgha v0.3.0 is installed on n1, v0.2.0 runs: pgha upgrade on n1",
-			"pgha v0.1.0 is installed on n2, v0.2.0 runs: the next start would go back: install v0.2.0 there"}},
+			"pgha v0.3.0 is installed on n1, but v0.2.0 is running: pgha upgrade on n1",
+			"pgha v0.1.0 is installed on n2, but v0.2.0 is running: the next start would downgrade: install v0.2.0 there"}},
 	} {
 		if d := cmp.Diff(c.want, installedVersionsToDo(c.members).Lines()); d != "" {
 			t.Errorf("(-want +got):\n%s", d)

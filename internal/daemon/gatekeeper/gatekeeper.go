@@ -323,12 +323,17 @@ func (g *Keeper) onFailover(f gate.Failover) {
 	if g.n.State.Restored && !node.HasMember(g.n.World().Members, f.From) {
 		return // the first start after a total loss takes over the lost primary's record, which is not a failover
 	}
+	f.Loss = lossWithSettings(f.Loss, g.n.Peers.LastReport(f.From).Postgres.Evidence)
 	g.mu.Lock()
 	g.unsavedFailovers = append(g.unsavedFailovers, f)
 	g.failoverCounts[FailoverKind(f)]++
 	g.mu.Unlock()
 	g.n.Wake()
-	g.n.Event(api.EventRole, f.To, api.ActorPgha, "%s %s", f.Kind, api.FailoverText(f))
+	text := api.FailoverNoun(f) + " " + api.FailoverText(f)
+	if !f.IsSwitchover() {
+		text += ". " + api.LossText(f)
+	}
+	g.n.Event(api.EventRole, f.To, api.ActorPgha, "%s", text)
 	g.n.Log.Debug("failover complete", "from", f.From, "to", f.To, "epoch", f.Epoch,
 		"kind", string(f.Kind), "total_ms", f.Total().Milliseconds(),
 		"detect_ms", f.Detect.Milliseconds(), "fence_ms", f.Fence.Milliseconds(), "admit_ms", f.Admit.Milliseconds(),
@@ -425,4 +430,20 @@ func FailoverKind(f gate.Failover) string {
 		return Switchover
 	}
 	return Failover
+}
+
+// lossWithSettings withdraws gate.LossNone unless the old primary's last report shows that its settings were safe.
+func lossWithSettings(loss gate.Loss, e *api.Evidence) gate.Loss {
+	switch {
+	case loss != gate.LossNone:
+		return loss
+	case e == nil || !e.Looked:
+		return gate.LossUnknownSettings
+	}
+	for _, d := range e.Dangers {
+		if d.Commits {
+			return gate.LossUnsafeSettings
+		}
+	}
+	return loss
 }

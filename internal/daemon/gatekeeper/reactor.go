@@ -375,7 +375,7 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 			r.g.n.Event(api.EventRole, r.g.n.Config.Name, api.ActorPgha, "switching over to %s: %s", candidate, reason)
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
-			run := ops.NewLogReporter(r.g.n.Log, api.CodeDiskSwitchover.Label())
+			run := ops.NewLogReporter(r.g.n.Log, api.CodeDiskSwitchover.Title())
 			_, err := switchover.Execute(ctx, r.g.n, run, candidate, false)
 			r.g.n.ProblemContext(ctx, api.CodeDiskSwitchover, err)
 			if err != nil && run.AbortState == "" { // never started (for example, no replica is in sync), and the disk keeps filling

@@ -20,7 +20,7 @@ func TestRoleChangeMessage(t *testing.T) {
 		{"nothing new", probe(postgres.Primary, 7, 2), probe(postgres.Primary, 7, 2), ""},
 		{"promoted", probe(postgres.Recovery, 7, 2), probe(postgres.Primary, 7, 3), "PostgreSQL is the primary, on timeline 3"},
 		{"demoted", probe(postgres.Gone, 7, 3), probe(postgres.Recovery, 8, 3), "PostgreSQL runs as a replica"},
-		{"crashed", probe(postgres.Primary, 7, 3), probe(postgres.Gone, 7, 3), "PostgreSQL has ended"},
+		{"crashed", probe(postgres.Primary, 7, 3), probe(postgres.Gone, 7, 3), "PostgreSQL has stopped"},
 		{"hangs", probe(postgres.Primary, 7, 3), postgres.Probe{Kind: postgres.Hung, PID: 7, Err: "no answer for 5s"},
 			"PostgreSQL hangs: no answer for 5s"},
 		{"answers again", probe(postgres.Hung, 7, 3), probe(postgres.Primary, 7, 3), "PostgreSQL answers again, as the primary"},

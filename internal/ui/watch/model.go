@@ -196,6 +196,9 @@ func (m model) handleKey(key string) (tea.Model, tea.Cmd) {
 		return m.move(key), nil
 	case "s", "m":
 		m.page = pageCluster
+		if m.op != nil {
+			return m.handleOperationKey(key)
+		}
 		m = m.openPrompt(key)
 	}
 	return m, nil

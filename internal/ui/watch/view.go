@@ -112,6 +112,9 @@ func (m model) renderSummary() []string {
 		data = m.palette.bad()
 	}
 	out = append(out, wrapLabeled(data, "Data:", s.Promise.DataText(), m.width)...)
+	if text := s.FailoverSummary(); text != "" {
+		out = append(out, wrap("", text, m.width)...)
+	}
 	if s.Waiting != "" {
 		out = append(out, wrapLabeled(m.palette.bold(), "This node is starting:", s.Waiting, m.width)...)
 	}
@@ -246,7 +249,7 @@ func (m model) renderGate() []string {
 	}
 	out := wrap("Fencing:       ", g.GateText(), m.width)
 	if len(g.Failovers) > 0 {
-		out = append(out, wrap("Last failover: ", api.FailoverText(g.Failovers[0]), m.width)...)
+		out = append(out, wrap("Last "+api.FailoverNoun(g.Failovers[0])+": ", api.FailoverText(g.Failovers[0]), m.width)...)
 	}
 	return out
 }

@@ -52,7 +52,8 @@ func healthy() api.Status {
 		Gate: &api.GateStatus{
 			Owner: "n1", Epoch: 3, State: gate.Open, Open: true, Remaining: 2440 * time.Millisecond, Beat: 2 * time.Millisecond,
 			Failovers: []gate.Failover{{
-				At: time.Date(2026, 3, 4, 2, 13, 5, 0, time.UTC), From: "n2", To: "n1",
+				Loss: gate.LossNone,
+				At:   time.Date(2026, 3, 4, 2, 13, 5, 0, time.UTC), From: "n2", To: "n1",
 				Detect: 500 * time.Millisecond, Fence: 2100 * time.Millisecond, Admit: 10 * time.Millisecond,
 				Promote: 400 * time.Millisecond, Route: 20 * time.Millisecond,
 			}},
@@ -65,7 +66,7 @@ func degraded() api.Status {
 	n2 := &s.Members[1]
 	n2.Reachable, n2.State, n2.Postgres, n2.Sync, n2.LagBytes, n2.CertExpires = false, "", "", false, -1, time.Time{}
 	s.Health, s.Survives = api.Degraded, false
-	s.Verdict = "n2 does not answer; the loss of n1 or witness is not covered: etcd would lose its majority"
+	s.Verdict = "n2 does not answer; the loss of n1 or witness is not covered: etcd would lose its quorum"
 	s.Promise = api.Promise{Mode: "sync", AtRisk: true, Text: "synchronous, but no replica is in sync now: commits are on n1 alone"}
 	s.ToDo = []string{"bring back n2 (its pgha does not answer: is the host up? systemctl status pgha)"}
 	s.Members[0].Problems = []string{"disk nearly full: /var/lib/pgha/postgres/15/data has 1.0 GB left of 40.0 GB"}
@@ -77,8 +78,8 @@ func noLeader() api.Status {
 	s.Members[0].Reachable, s.Members[0].Postgres, s.Members[0].State = false, "", ""
 	s.Leader, s.SeenBy, s.Health, s.Survives, s.Gate.Unknown = "", "n2", api.NoLeader, false, true
 	s.Promise = api.Promise{Mode: "sync", Text: "synchronous; there is no primary now, and every acknowledged commit is on n2"}
-	s.Verdict = "the primary n1 does not answer: nobody can write through this node"
-	s.ToDo = []string{"if n1 is down, wait: a replica takes over by itself within seconds",
+	s.Verdict = "the primary n1 does not answer: clients cannot write through this node"
+	s.ToDo = []string{"if n1 is down, wait: a replica takes over automatically within seconds",
 		"bring back n1; if another node's pgha status still shows it, fix the link between it and this node"}
 	return s
 }
@@ -109,9 +110,9 @@ func keyPress(key string) tea.KeyPressMsg {
 func pastEvents() []tea.Msg {
 	var out []tea.Msg
 	for i, e := range []api.Event{
-		{Kind: api.EventMembership, Subject: "witness", Text: "its etcd member votes now"},
+		{Kind: api.EventMembership, Subject: "witness", Text: "its etcd member is now a voter"},
 		{Kind: api.EventFault, Subject: "n2", Text: "pgha on n2 does not answer"},
-		{Kind: api.EventRole, Subject: "n1", Text: "takeover 2026-03-04 02:13:05  n2 -> n1 in 3030 ms (detect 500, fence 2100, admit 10, promote 400, route 20)"},
+		{Kind: api.EventRole, Subject: "n1", Text: "failover 2026-03-04 02:13:05  n2 -> n1 in 3030 ms (detect 500, fence 2100, admit 10, promote 400, route 20)"},
 		{Kind: api.EventFault, Subject: "n2", Text: "pgha on n2 answers again, after 4m10s"},
 		{Kind: api.EventConfig, Actor: "root@n1", Text: "change 3 of the settings: max_connections from 100 to 200\x1b[31m"},
 	} {
@@ -162,7 +163,7 @@ func backedUp() api.Status {
 func TestRenderGolden(t *testing.T) {
 	down := statusErrMsg{at: noon, reason: `pgha is not running on this host, which is the data node "n1" of cluster "shop"`, todo: []string{
 		"the unit is failed (failed): systemctl start pgha, then journalctl -u pgha",
-		"ask another node: the rest of the cluster may well be up",
+		"ask another node: the rest of the cluster may be up",
 	}}
 	for name, msgs := range map[string][]tea.Msg{
 		"first":     {},

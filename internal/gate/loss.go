@@ -1,0 +1,65 @@
+package gate
+
+import "slices"
+
+// Loss says whether a change of owner may have lost acknowledged commits. It is empty in the records of older versions.
+type Loss string
+
+// The values of [Loss].
+const (
+	LossNone            Loss = "none"             // a synchronous replica had all WAL up to the watermark
+	LossAsync           Loss = "async"            // replication was asynchronous
+	LossForced          Loss = "forced"           // an operator removed the watermark
+	LossUnverified      Loss = "unverified"       // the sync key or the watermark gave no proof
+	LossUnsafeSettings  Loss = "unsafe_settings"  // like LossNone, but settings let commits skip the replica
+	LossUnknownSettings Loss = "unknown_settings" // like LossNone, but the old primary had not reported its settings
+)
+
+// epochFacts retains facts about the current owner that Patroni or an operator erases just before a promotion.
+// They are used for reports only.
+type epochFacts struct {
+	epoch   uint64
+	inSync  bool // the owner's last sync key listed this node
+	planned bool // a switchover to this node was requested
+	marked  bool // the record has had a watermark
+}
+
+func (e epochFacts) update(self string, v View) epochFacts {
+	r := v.Record
+	if r == nil {
+		return epochFacts{}
+	}
+	if r.Epoch != e.epoch {
+		e = epochFacts{epoch: r.Epoch}
+	}
+	// A node that Patroni is about to promote overwrites the sync key.
+	if v.Leader != self || v.Sync.Leader != self && v.Sync.Leader != "" {
+		e.inSync = v.Sync.Leader == r.Owner && v.Sync.Quorum == 0 && slices.Contains(v.Sync.Standbys, self)
+	}
+	if v.SwitchoverTarget != "" || v.Leader == r.Owner && r.State == Open {
+		e.planned = v.SwitchoverTarget == self
+	}
+	e.marked = r.Acked.LSN != 0 || e.marked && v.Leader != r.Owner
+	return e
+}
+
+// decideLoss classifies the promotion of a node whose WAL ends at wal.
+func decideLoss(e epochFacts, v View, wal Position) Loss {
+	switch mark := v.Watermark(); {
+	case e.marked && v.Record.Acked.LSN == 0:
+		return LossForced
+	case !v.Synchronous:
+		return LossAsync
+	case e.inSync && mark.LSN != 0 && wal.Reaches(mark):
+		return LossNone
+	}
+	return LossUnverified
+}
+
+// IsSwitchover reports whether the change of owner was planned.
+func (f Failover) IsSwitchover() bool {
+	if f.Loss == "" { // older versions do not record Planned
+		return f.Kind == Claim && f.Detect == 0 && f.Fence == 0
+	}
+	return f.Planned
+}
