@@ -28,7 +28,8 @@ func TestBackupsToDo(t *testing.T) {
 		{"given up", &Backups{On: true, Last: ago(time.Hour), Paused: true}, nil, "make the repository reachable"},
 		{"a restore check that was well", &Backups{On: true, Last: ago(time.Hour), Check: &RestoreCheck{}}, nil, ""},
 		{"one that was not", &Backups{On: true, Last: ago(time.Hour), Check: &RestoreCheck{Problem: "x"}}, nil, "pgha backup check"},
-		{"a gap", &Backups{On: true, Last: ago(time.Hour), Gaps: []string{"a to b"}}, nil, "WAL is missing in the backup repository (a to b)"},
+		{"a gap", &Backups{On: true, Last: ago(time.Hour), Gaps: []string{"a to b"}}, nil,
+			"WAL is missing in the backup repository (a to b)"},
 	} {
 		got := strings.Join(tc.b.With(tc.r, now).ToDo(now), "\n")
 		if (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
@@ -50,7 +51,8 @@ func TestBackupsLines(t *testing.T) {
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	if lines := (&Backups{On: true, Store: "x"}).Lines(now); len(lines) != 1 || !strings.Contains(lines[0], "x must first receive a newer full backup") {
+	if lines := (&Backups{On: true, Store: "x"}).Lines(now); len(lines) != 1 ||
+		!strings.Contains(lines[0], "x must first receive a newer full backup") {
 		t.Errorf("without a backup: %q", lines)
 	}
 }

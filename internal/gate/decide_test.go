@@ -84,7 +84,8 @@ func TestDecideTakeover(t *testing.T) {
 			func(o *observation) { setHeartbeatLease(o, 600); o.revoked, o.oath = true, ms }, false, "agreed with a not to take over"},
 		{"an oath", eligibleCandidate, func(o *observation) { o.oath = ms }, false, "agreed with a not to take over"},
 		{"a majority for too short a time", eligibleCandidate, func(o *observation) { o.quorumFor = 999 * ms }, false, "quorum for only"},
-		{"a promotion has failed on this node", eligibleCandidate, func(o *observation) { o.cooldown = time.Second }, false, "has failed on this node"},
+		{"a promotion has failed on this node", eligibleCandidate, func(o *observation) { o.cooldown = time.Second }, false,
+			"has failed on this node"},
 		{"PostgreSQL is a primary", eligibleCandidate, func(o *observation) { o.local.Process = Primary }, false, "not a running replica"},
 		{"PostgreSQL is not running", eligibleCandidate, func(o *observation) { o.local.Process = Gone }, false, "not a running replica"},
 		{"old news", eligibleCandidate, func(o *observation) { o.localAge = 1001 * ms }, false, "not responded"},
@@ -96,7 +97,7 @@ func TestDecideTakeover(t *testing.T) {
 		{"the cluster's own system", eligibleCandidate, func(o *observation) { o.view.SystemID, o.local.SystemID = "7", "7" }, true, ""},
 		{"an unknown timeline", eligibleCandidate, func(o *observation) { o.view.Timeline, o.local.Timeline = 0, 0 }, false, "timeline 0"},
 		{"none of a PostgreSQL that was open lately", eligibleCandidate,
-			func(o *observation) { o.view.Timeline = 0 }, false, "that of a on 0"},
+			func(o *observation) { o.view.Timeline = 0 }, false, "but a is on 0"},
 		{"none of a PostgreSQL that has stopped", eligibleCandidate,
 			func(o *observation) { o.view.Timeline, o.view.Record.State = 0, Closed }, true, ""},
 		{"none, and none here", eligibleCandidate,
@@ -106,7 +107,7 @@ func TestDecideTakeover(t *testing.T) {
 		{"none after a stop, and not in sync", eligibleCandidate,
 			func(o *observation) { o.view.Timeline, o.view.Record.State, o.view.Sync.Standbys = 0, Closed, nil }, false, "may lack"},
 		{"none after a stop, asynchronous", asyncCandidate,
-			func(o *observation) { o.view.Timeline, o.view.Record.State = 0, Closed }, false, "that of a on 0"},
+			func(o *observation) { o.view.Timeline, o.view.Record.State = 0, Closed }, false, "but a is on 0"},
 		{"the sync key is another's", eligibleCandidate, func(o *observation) { o.view.Sync.Leader = "c" }, false, "does not belong to a"},
 		{"not a synchronous replica", eligibleCandidate, func(o *observation) { o.view.Sync.Standbys = []string{"c"} }, false, "may lack"},
 		{"no synchronous replica", eligibleCandidate, func(o *observation) { o.view.Sync.Standbys = nil }, false, "may lack"},
@@ -165,7 +166,8 @@ func TestDecideClaimAndCreate(t *testing.T) {
 		}, false, "promotion was not approved"},
 		{"claim: another holds the key", claim, eligibleCandidate, func(*observation) {}, false, "does not hold"},
 		{"claim: no record", claim, noRecord, func(*observation) {}, false, "no node holds the write lease"},
-		{"claim: the owner itself", claim, holder, func(o *observation) { o.view.Record.Owner = "b" }, false, "this node holds the write lease"},
+		{"claim: the owner itself", claim, holder, func(o *observation) { o.view.Record.Owner = "b" }, false,
+			"this node holds the write lease"},
 		{"claim: its etcd member holds other data", claim, holder,
 			func(o *observation) { o.distrustReason = "etcd differs" }, false, "etcd differs"},
 		{"claim: nothing was compared yet", claim, holder, func(o *observation) { o.deferReason = "not compared" }, false, "not compared"},
@@ -351,11 +353,11 @@ func TestTimersValidate(t *testing.T) {
 		}
 	}
 	for name, invalidate := range map[string]func(*Timers){
-		"must be above 0":      func(t *Timers) { t.PollInterval = 0 },
-		"does not fit between": func(t *Timers) { t.TxnTimeout = t.RenewInterval + 1 },
-		"too short for three":    func(t *Timers) { t.Promise = 3*t.RenewInterval + t.TxnTimeout - 1 },
-		"five intervals":       func(t *Timers) { t.HeartbeatTTL = 499 * ms },
-		"too short for a renewal interval":      func(t *Timers) { t.SettleDelay = t.RenewInterval + t.TxnTimeout - 1 },
+		"must be above 0":                  func(t *Timers) { t.PollInterval = 0 },
+		"does not fit between":             func(t *Timers) { t.TxnTimeout = t.RenewInterval + 1 },
+		"too short for three":              func(t *Timers) { t.Promise = 3*t.RenewInterval + t.TxnTimeout - 1 },
+		"five intervals":                   func(t *Timers) { t.HeartbeatTTL = 499 * ms },
+		"too short for a renewal interval": func(t *Timers) { t.SettleDelay = t.RenewInterval + t.TxnTimeout - 1 },
 	} {
 		timers := TimersFor("fast")
 		invalidate(&timers)

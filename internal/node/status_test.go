@@ -223,7 +223,8 @@ func TestDurabilityUnderFailures(t *testing.T) {
 		{"async, the replica is away", []func(*observation){func(o *observation) { o.async = true }, lose(1)}, true, "no replica streams"},
 		{"async, no stream", []func(*observation){func(o *observation) { o.async, o.members[1].NotStreaming = true, true }},
 			true, "no replica streams"},
-		{"async, the primary is away", []func(*observation){func(o *observation) { o.async = true }, lose(0)}, true, "only on the last primary's disk"},
+		{"async, the primary is away", []func(*observation){func(o *observation) { o.async = true }, lose(0)}, true,
+			"only on the last primary's disk"},
 		{"unknown", []func(*observation){func(o *observation) { o.hasView = false }}, false, "not known"},
 	} {
 		o := healthyObservation()

@@ -268,7 +268,8 @@ func TestDecideDisk(t *testing.T) {
 		{"no replica", full(func(o *diskObservation) { o.replicas = nil }), "", true, "no replica"},
 		{"a replica that cannot take over", full(func(o *diskObservation) { o.replicas[0].ineligible = "it is not in sync" }),
 			"", true, "n2 cannot take over: it is not in sync"},
-		{"the replica is nearly full too", full(func(o *diskObservation) { o.replicas[0].free = 2*gb - 1 }), "", true, "too little free space"},
+		{"the replica is nearly full too", full(func(o *diskObservation) { o.replicas[0].free = 2*gb - 1 }), "", true,
+			"too little free space"},
 		{"a small disk, and twice as much on the replica", full(func(o *diskObservation) {
 			o.free, o.total, o.replicas[0].free, o.replicas[0].total = 60<<20, gb, 128<<20, gb
 		}), "n2", true, ""},

@@ -63,6 +63,7 @@ func healthy() api.Status {
 
 func degraded() api.Status {
 	s := healthy()
+	s.Gate.Failovers[0].Epoch = s.Gate.Epoch // shows the failover summary
 	n2 := &s.Members[1]
 	n2.Reachable, n2.State, n2.Postgres, n2.Sync, n2.LagBytes, n2.CertExpires = false, "", "", false, -1, time.Time{}
 	s.Health, s.Survives = api.Degraded, false
