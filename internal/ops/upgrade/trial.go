@@ -86,7 +86,7 @@ func decideTrial(o trialObservation) (trialAction, string) {
 	default:
 		for _, p := range o.now.Problems {
 			if !slices.Contains(o.before.Problems, p) {
-				missing = "there is a problem with its " + p + api.Because(o.problemTexts[p])
+				missing = "there is a problem with its " + api.LabelTitle(p) + api.Because(o.problemTexts[p])
 				break
 			}
 		}

@@ -128,7 +128,7 @@ func TestDecideTrial(t *testing.T) {
 			trialConfirm, ""},
 		{"a new problem", func(o *trialObservation) {
 			o.now.Problems, o.problemTexts = []string{"firewall", "gate"}, map[string]string{"gate": "the kernel refuses it"}
-		}, trialWait, "a problem with its gate: the kernel refuses it"},
+		}, trialWait, "a problem with its fencing gate: the kernel refuses it"},
 		{"an old problem has gone", func(o *trialObservation) { o.now.Problems = nil }, trialConfirm, ""},
 		{"out of time", func(o *trialObservation) { o.etcdHasLeader, o.elapsed = false, trialTimeout+time.Second }, trialRollback, "etcd"},
 		{"just in time", func(o *trialObservation) { o.elapsed = trialTimeout + time.Second }, trialConfirm, ""},
