@@ -434,7 +434,7 @@ func (b *Manager) reinstateRepo(ctx context.Context, v storedSettings, name stri
 	if err != nil {
 		return fmt.Errorf("bring %s the WAL that it has missed: %w", name, err) // a full backup closes the gap
 	}
-	b.n.Event(api.EventFault, name, api.ActorPgha, "%s holds backups again, with %d WAL files that it had missed", name, copied)
+	b.n.ResolvedEvent(name, "%s holds backups again, with %d WAL files that it had missed", name, copied)
 	return nil
 }
 
