@@ -143,7 +143,7 @@ func TestRemoteAPI(t *testing.T) {
 		{"a host whose clock was behind when it joined", pinned(nodeTLS.GetClientCertificate), membersAfterRejoin(time.Minute), ""},
 		{"a node that was removed", pinned(nodeTLS.GetClientCertificate), testMembers()[1:], `node \"n1\" is not a member`},
 		{"no certificate", pinned(nil), testMembers(), "needs the certificate of a node"},
-		{"the operator's certificate", pinned(admin.ClientConfig(nil).GetClientCertificate), testMembers(), "not of a node"},
+		{"the operator's certificate", pinned(admin.ClientConfig(nil).GetClientCertificate), testMembers(), "not a node"},
 		{"another cluster's node", pinned(foreign.Certs.ClientConfig(nil).GetClientCertificate), testMembers(), "bad certificate"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -16,8 +16,8 @@ func TestIsPeer(t *testing.T) {
 		want string
 	}{
 		{pki.Identity{ClusterID: "here", Node: "n2", Role: pki.RoleNode}, ""},
-		{pki.Identity{ClusterID: "there", Node: "n2", Role: pki.RoleNode}, "of cluster there, this is cluster here"},
-		{pki.Identity{ClusterID: "here", Node: "n2", Role: pki.RolePatroni}, "of role patroni"},
+		{pki.Identity{ClusterID: "there", Node: "n2", Role: pki.RoleNode}, "to cluster there, but this is cluster here"},
+		{pki.Identity{ClusterID: "here", Node: "n2", Role: pki.RolePatroni}, "has the role patroni"},
 	} {
 		err := n.VerifyPeer(tc.id)
 		if (tc.want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), tc.want) {

@@ -361,7 +361,7 @@ func TestMemberLeaveAPI(t *testing.T) {
 	}{
 		{"no etcd member", clientFor("n2", pki.RoleNode), member.EvictRequest{}, cluster.ErrBadRequest, "must name its etcd member"},
 		{"no certificate", anonymous, n2, cluster.ErrNoMember, "needs the certificate of a node"},
-		{"the operator's certificate", clientFor("n2", pki.RoleAdmin), n2, cluster.ErrNoMember, "not of a node"},
+		{"the operator's certificate", clientFor("n2", pki.RoleAdmin), n2, cluster.ErrNoMember, "not a node"},
 		{"another node's member", clientFor("n3", pki.RoleNode), n2, cluster.ErrConflict, "joined again"},
 		{"a name in the question", clientFor("n3", pki.RoleNode), map[string]string{"name": "n2"}, cluster.ErrBadRequest, "name"},
 		{"the one that is asked", clientFor("n1", pki.RoleNode), n2, cluster.ErrConflict, "another member has to"},
