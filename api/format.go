@@ -70,15 +70,18 @@ func (m MemberStatus) Unfit(subject string) string {
 	case m.EtcdAway != "":
 		return subject + " has an etcd that " + m.EtcdAway
 	case m.EtcdDiffers:
-		return subject + " holds other data of etcd than the rest"
+		return subject + " has etcd data that differs from the other members'"
 	case m.EtcdUnsure:
-		return subject + " may have lost a write of etcd"
+		return subject + " may have lost an etcd write"
 	}
 	return ""
 }
 
 // EtcdText returns the member's role in etcd.
 func (m MemberStatus) EtcdText() string {
+	if !m.Reachable && m.Waiting == "" && m.Voter() {
+		return m.Etcd + " (down)"
+	}
 	if m.EtcdLeader {
 		return m.Etcd + " (leader)"
 	}
@@ -129,7 +132,7 @@ func (e Event) Line() string {
 		subject = "-"
 	}
 	return fmt.Sprintf("%s  %-10s  %-12s  %s (%s)",
-		e.At.Local().Format("2006-01-02 15:04:05.000"), e.Kind, subject, Printable(e.Text), Printable(e.Actor))
+		e.At.Local().Format("2006-01-02 15:04:05.000"), e.KindText(), subject, Printable(e.Text), Printable(e.Actor))
 }
 
 // Printable strips terminal control characters from s, which may come from logs, packages or other programs.
@@ -189,4 +192,12 @@ func Paren(s string) string {
 		return ""
 	}
 	return " (" + s + ")"
+}
+
+// KindText returns the event's kind for display: the end of a fault is shown as "resolved".
+func (e Event) KindText() string {
+	if e.Resolved {
+		return "resolved"
+	}
+	return string(e.Kind)
 }
