@@ -38,7 +38,7 @@ func (n *Daemon) backupHost() backup.Host {
 
 // backupsHandler lists the backups in the repository for the CLI.
 func (n *Daemon) backupsHandler(w http.ResponseWriter, r *http.Request) {
-	if err := n.RequireDataNode("has no key to the store"); err != nil {
+	if err := n.RequireDataNode("has no key for the backup repository"); err != nil {
 		api.Reply(w, nil, err)
 		return
 	}

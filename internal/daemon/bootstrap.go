@@ -25,7 +25,8 @@ func (n *Daemon) bootstrapCluster(ctx context.Context) error {
 		return n.markBootstrapped()
 	}
 	if n.State.Settings == nil {
-		return errors.New("found the cluster: the settings that init wrote are gone from the state file: pgha reset, then init again")
+		return errors.New("bootstrap the cluster: the settings that init wrote are missing from the state file: pgha reset, " +
+			"then init again")
 	}
 	secrets, err := os.ReadFile(n.Paths.Secrets())
 	if err != nil {
@@ -47,7 +48,7 @@ func (n *Daemon) bootstrapFromRestore(ctx context.Context) error {
 		return nil
 	}
 	if err := n.recovery.BootstrapFromBundle(ctx); err != nil {
-		return fmt.Errorf("begin the restored cluster: %w", err)
+		return fmt.Errorf("bootstrap the restored cluster: %w", err)
 	}
 	if err := n.markBootstrapped(); err != nil {
 		return err
@@ -61,7 +62,7 @@ func (n *Daemon) markBootstrapped() error {
 		return nil
 	}
 	if err := n.UpdateState(func(s *config.State) { s.Bootstrapped = true }); err != nil {
-		return fmt.Errorf("note that the cluster is founded: %w", err)
+		return fmt.Errorf("record the cluster's bootstrap: %w", err)
 	}
 	n.bootstrapped.Store(true)
 	return nil

@@ -234,7 +234,7 @@ func Open(opts Options) (*Daemon, error) {
 // openDataNode prepares the components that only data nodes have.
 func (n *Daemon) openDataNode() error {
 	if n.Config.Postgres.DataDir == "" {
-		return fmt.Errorf("%s: postgres.data_dir is missing: put back the directory of this node's data (%s, unless it was adopted)",
+		return fmt.Errorf("%s: postgres.data_dir is missing: set it to this node's data directory (%s, unless it was adopted)",
 			n.Paths.Config(), install.DefaultDataDir(n.Paths, n.Config.PGMajor()))
 	}
 	key, err := cluster.LoadSealingKey(n.Paths.SealingKey())
@@ -287,20 +287,20 @@ func (n *Daemon) components() []component {
 		{"lead", n.etcdLeaderLoop},
 		{"compare etcd's members", n.etcdHashCheckLoop},
 		{"watch peers", n.Peers.Run},
-		{"meet the others", n.selfFence.RunExchange},
+		{"exchange generations", n.selfFence.RunExchange},
 		{"stay out of service", n.selfFence.StopIfFenced},
 		{"save snapshots", n.recovery.RunDailySnapshots},
 		{"watch own membership", n.selfFence.WatchMembership},
 		{"watch firewall", n.firewall.Watch},
 		{"look after the firewall", n.firewall.Run},
 		{"keep events", n.RunEventWriter},
-		{"prove this version", n.upgrades.RunTrial},
+		{"check the new version", n.upgrades.RunTrial},
 		{"renew the unit", n.upgrades.MaintainUnit},
 		{"watch the installed program", n.upgrades.WatchInstalled},
 		{"keep a history", n.sampleLoop},
 	}
 	if n.heartbeat != nil {
-		all = append(all, component{"stay in contact", n.heartbeat.Run})
+		all = append(all, component{"run heartbeats", n.heartbeat.Run})
 	}
 	if n.Config.Role == cluster.RoleData {
 		all = append(all,
@@ -317,7 +317,7 @@ func (n *Daemon) components() []component {
 			component{"check what databases need", n.databases.MonitorDependencies},
 			component{"repair unlogged sequences", n.databases.RepairSequences},
 			component{"limit PostgreSQL's log", n.databases.LimitLog},
-			component{"look after scratch servers", n.restores.Run},
+			component{"manage temporary instances", n.restores.Run},
 			component{"report replication gaps after a restore", n.restores.ReportGaps},
 			component{"write heartbeats for backups", n.restores.RunHeartbeat},
 			component{"remove what restores have moved aside", n.restores.RunFormerDataCleanup},
@@ -330,7 +330,8 @@ func (n *Daemon) components() []component {
 			component{"replace the CA in its last days",
 				func(ctx context.Context) error { return n.secrets.RunAutoRotation(ctx, n.runner, n.keeper.IsPrimary) }},
 			component{"connect pgBackRest", n.backups.ServeChannel},
-			component{"keep room for WAL", func(ctx context.Context) error { return n.backups.RunDiskGuard(ctx, n.keeper.IsPrimary) }},
+			component{"keep free space for WAL",
+				func(ctx context.Context) error { return n.backups.RunDiskGuard(ctx, n.keeper.IsPrimary) }},
 			component{"keep copies on both disks",
 				func(ctx context.Context) error { return n.backups.RunCopyPlacement(ctx, n.keeper.IsPrimary) }},
 			component{"store the recovery bundle",
@@ -379,7 +380,7 @@ func (n *Daemon) Run(ctx context.Context) error {
 	n.programs.Adopt(ctx)
 	// The unit is ready once the daemon can report its status. A missing quorum must not make systemd restart it.
 	if err := systemd.NotifyReady(); err != nil {
-		n.Log.Warn("cannot tell systemd", "err", err)
+		n.Log.Warn("cannot notify systemd", "err", err)
 	}
 	n.setWatchdogTimeout(systemd.WatchdogInterval()) // a re-exec may have changed it
 	pingCtx, stopPing := context.WithCancel(context.WithoutCancel(ctx))
@@ -440,14 +441,14 @@ func waitForComponents(ctx, runCtx context.Context, group *errgroup.Group) error
 	case err := <-done:
 		return err
 	case <-time.After(componentStopTimeout):
-		return fmt.Errorf("%w (and other parts do not end)", context.Cause(runCtx))
+		return fmt.Errorf("%w (and other components did not stop)", context.Cause(runCtx))
 	}
 }
 
 func (n *Daemon) reportPermissionRepairs() {
 	for _, text := range n.permissionRepairs {
-		n.Log.Warn("set mode and owner right", "found", text)
-		n.Event(api.EventSecrets, n.Config.Name, api.ActorPgha, "%s: set right", text)
+		n.Log.Warn("corrected file mode and owner", "found", text)
+		n.Event(api.EventSecrets, n.Config.Name, api.ActorPgha, "%s: corrected", text)
 	}
 }
 
@@ -468,7 +469,7 @@ func (n *Daemon) stop(requested bool, reason systemd.StopReason) error {
 		err = errors.Join(n.keeper.ExtendLeaseForRestart(), n.programs.Detach(), n.heartbeat.Detach())
 	} else {
 		if err := systemd.NotifyStopping(); err != nil {
-			n.Log.Warn("cannot tell systemd", "err", err)
+			n.Log.Warn("cannot notify systemd", "err", err)
 		}
 		n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "the node stops, PostgreSQL with it: %s", reason)
 		n.holds.BlockStarts()
@@ -503,7 +504,7 @@ func (n *Daemon) pingWatchdog(ctx context.Context) error {
 		stuck := time.Since(n.lastProgress) > reconcileStallTimeout
 		n.mu.Unlock()
 		if stuck {
-			n.Log.Error("the reconciler is stuck; systemd will restart pgha, Patroni and HAProxy go on")
+			n.Log.Error("the reconciler is stuck; systemd will restart pgha, while Patroni and HAProxy keep running")
 			continue
 		}
 		if err := systemd.NotifyWatchdog(); err != nil {

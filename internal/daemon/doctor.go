@@ -38,7 +38,7 @@ type Doctor interface {
 	Diagnose(ctx context.Context, n *Daemon) (any, error)
 }
 
-var errNoEtcd = errors.New("etcd does not run")
+var errNoEtcd = errors.New("etcd is not running")
 
 // localEtcdStatus returns the local etcd member's view of its cluster.
 func (n *Daemon) localEtcdStatus(ctx context.Context) (api.EtcdStatus, error) {
@@ -73,7 +73,7 @@ type examineCache struct {
 	at   time.Time
 }
 
-var errNoDoctor = &cluster.Error{Code: cluster.CodeUnavailable, Message: "this pgha runs without its doctor"}
+var errNoDoctor = &cluster.Error{Code: cluster.CodeUnavailable, Message: "doctor is not available in this daemon"}
 
 // Vitals returns the daemon's current state. It needs no quorum, and returns within a second or two even if a component hangs.
 func (n *Daemon) Vitals(ctx context.Context) api.Vitals {

@@ -144,7 +144,7 @@ func (n *Daemon) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal 
 			if err := srv.Err(); err != nil {
 				return err
 			}
-			return errors.New("etcd has stopped by itself")
+			return errors.New("etcd stopped unexpectedly")
 		case err := <-ready:
 			if err != nil {
 				return err
@@ -258,7 +258,7 @@ func (n *Daemon) describeQuorumWait() string {
 	if len(w.Members) <= 1 {
 		return "starting this member"
 	}
-	s := "a majority of its voters must be up ("
+	s := "a quorum of its voters must be up ("
 	for i, m := range w.Members {
 		if i > 0 {
 			s += ", "

@@ -72,9 +72,9 @@ type etcdRestartFacts struct {
 func decideEtcdRestart(f etcdRestartFacts) (bool, string) {
 	switch {
 	case f.lockHolder != "":
-		return false, "it is the turn of " + f.lockHolder
+		return false, "the restart lock is held by " + f.lockHolder
 	case f.isVoter && len(f.unreachable) > 0:
-		return false, "a restart now would cost the majority, for " + strings.Join(f.unreachable, " and ") + " does not answer"
+		return false, "a restart now would lose the quorum, because " + strings.Join(f.unreachable, " and ") + " does not answer"
 	}
 	return true, ""
 }
@@ -120,7 +120,7 @@ func (n *Daemon) tryRestartEtcd(ctx context.Context, srv *embedded.Server) (stri
 		revokeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
 		_, _ = c.Revoke(revokeCtx, lease.ID) // otherwise it expires
-		return "it is the turn of another node", nil
+		return "another node holds the restart lock", nil
 	}
 	return "", n.restartEtcd(ctx, srv, lease.ID)
 }

@@ -184,7 +184,8 @@ func unverifiedMembersError(members []cluster.Member) error {
 	if len(names) == 0 {
 		return nil
 	}
-	return fmt.Errorf("the node list calls %s a data node, and no data node has written that: it counts as a witness here. Whoever is root on a voter can write such a thing: look at the witness first (SECURITY.md)",
+	return fmt.Errorf("%s is listed as a data node, but no data node approved it, so it counts as a witness here. "+
+		"Root on any voter can forge such an entry: check the witness first (SECURITY.md)",
 		strings.Join(names, " and "))
 }
 
@@ -199,7 +200,8 @@ func hbaLockoutError(w node.World) error {
 	if rule == "" {
 		return nil
 	}
-	return fmt.Errorf("your rule %q refuses all clients, who come with the address of a data node's HAProxy: pgha config set 'hba-=%s'", rule, rule)
+	return fmt.Errorf("your rule %q refuses all clients, because they connect from the address of a data node's HAProxy: "+
+		"pgha config set 'hba-=%s'", rule, rule)
 }
 
 // recordObserveResult reports repeated failures to read the cluster state. One failed pass is normal when etcd's leader changes.

@@ -60,21 +60,21 @@ func (n *Daemon) setWatchdogTimeout(d time.Duration) {
 		return
 	}
 	if err := systemd.Notify(fmt.Sprintf("WATCHDOG_USEC=%d\nWATCHDOG=1", d.Microseconds())); err != nil {
-		n.Log.Warn("cannot tell systemd", "err", err)
+		n.Log.Warn("cannot notify systemd", "err", err)
 	}
 }
 
 // stopForReexec stops the node's components before an exec. Errors are only logged: the next binary recovers as it would after a crash.
 func (n *Daemon) stopForReexec(next *upgrade.Reexec) error {
 	n.Event(api.EventRestart, n.Config.Name, api.ActorPgha,
-		"pgha gives way to another program in its process; Patroni, PostgreSQL and HAProxy go on")
+		"the daemon restarts in place; Patroni, PostgreSQL and HAProxy keep running")
 	if err := errors.Join(n.keeper.ExtendLeaseForRestart(), n.programs.Detach(), n.heartbeat.Detach(), n.FlushEvents()); err != nil {
-		n.Log.Error("cannot prepare for the next program", "err", err)
+		n.Log.Error("cannot prepare for the next binary", "err", err)
 	}
 	if s := n.etcd.Load(); s != nil {
 		n.setEtcd(nil)
 		s.Stop()
 	}
-	n.Log.Info("running another program in this process", "path", next.Path)
+	n.Log.Info("executing another binary in this process", "path", next.Path)
 	return next
 }

@@ -31,7 +31,7 @@ func checkSourceAddr(self cluster.Member, members []cluster.Member) error {
 					net.Masked(), link, own, own)
 			}
 		}
-		return fmt.Errorf("this host calls %s from %s, not from its own address %s, which alone is let in there: %s", m.Name, from, own, remedy)
+		return fmt.Errorf("this host connects to %s from %s, but only its configured address %s is allowed there: %s", m.Name, from, own, remedy)
 	}
 	return nil
 }

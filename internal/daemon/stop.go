@@ -61,9 +61,9 @@ func (n *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopRe
 		case target == "":
 			return nil
 		}
-		n.Event(api.EventRole, n.Config.Name, api.ActorPgha, "the node is to stop (%s): handing the primary over to %s first",
+		n.Event(api.EventRole, n.Config.Name, api.ActorPgha, "the node is stopping (%s): handing the primary over to %s first",
 			reason, target)
-		_, err = switchover.Execute(ctx, n.Node, ops.NewLogReporter(n.Log, "hand-over before the stop"), target, false)
+		_, err = switchover.Execute(ctx, n.Node, ops.NewLogReporter(n.Log, "switchover before the stop"), target, false)
 		return err
 	})
 	if err != nil {

@@ -68,7 +68,7 @@ func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFu
 				return
 			}
 			if !node.Sleep(end, 100*time.Millisecond) {
-				n.Log.Warn("cannot give the operation's lock back; it ends by itself", "seconds", lockTTL, "err", err)
+				n.Log.Warn("cannot release the cluster lock; it expires automatically", "seconds", lockTTL, "err", err)
 				return
 			}
 		}
@@ -98,7 +98,7 @@ func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFu
 	go func() {
 		renewLock(renewCtx, n, lease.ID, renewals)
 		if renewCtx.Err() == nil {
-			onLost(errors.New("the operation has lost the cluster's lock, as without a majority"))
+			onLost(errors.New("the operation lost the cluster lock, possibly because etcd has no quorum"))
 		}
 	}()
 	return func() { end(); release() }, nil
@@ -143,7 +143,7 @@ func grantLease(ctx context.Context, c *clientv3.Client) (lease *clientv3.LeaseG
 
 func errLockUnavailable(err error) error {
 	return &cluster.Error{Code: cluster.CodeUnavailable,
-		Message: "the cluster's lock cannot be had, so nothing was begun (is there a majority? pgha status): " + err.Error()}
+		Message: "cannot acquire the cluster lock, so nothing was started (check the quorum with pgha status): " + err.Error()}
 }
 
 func errLockHeld(value []byte) error {
@@ -152,6 +152,6 @@ func errLockHeld(value []byte) error {
 		return fmt.Errorf("decode lock: %w", err)
 	}
 	return &cluster.Error{Code: cluster.CodeConflict,
-		Message: fmt.Sprintf("another operation is under way: %s by %s, running on %s since %s: wait until it has ended",
+		Message: fmt.Sprintf("another operation is under way: %s by %s, running on %s since %s: wait until it finishes",
 			holder.Kind, holder.Actor, holder.Node, holder.Since.Format(time.DateTime))}
 }

@@ -55,7 +55,7 @@ func (m *CopyMeter) Describe(copied float64, now time.Time) string {
 	}
 	m.polled = now
 	if copied == m.copied {
-		return fmt.Sprintf("%.0f %% are copied, unchanged for %s", 100*copied, now.Sub(m.advanced).Round(time.Second))
+		return fmt.Sprintf("%.0f %% copied, unchanged for %s", 100*copied, now.Sub(m.advanced).Round(time.Second))
 	}
 	m.copied, m.advanced = copied, now
 	return FormatCopyProgress(copied, now.Sub(m.started))

@@ -65,7 +65,7 @@ func (r *Runner) Interrupt(id string) error {
 	defer r.mu.Unlock()
 	cancel, ok := r.cancel[id]
 	if !ok {
-		return cluster.Errorf(cluster.CodeConflict, "that operation does not run any more")
+		return cluster.Errorf(cluster.CodeConflict, "the operation is no longer running")
 	}
 	cancel(ErrInterrupted)
 	return nil
@@ -143,7 +143,7 @@ func (r *Runner) do(ctx context.Context, spec Spec, req api.OperationRequest, ru
 
 func plan(ctx context.Context, n *node.Node, spec Spec, req json.RawMessage) (api.Plan, error) {
 	if spec.Plan == nil {
-		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s cannot tell beforehand what it would do", spec.Name)
+		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s does not support a dry run", spec.Name)
 	}
 	return spec.Plan(ctx, n, req)
 }

@@ -27,10 +27,10 @@ func (t *Reporter) IfAborted(format string, args ...any) { t.AbortState = fmt.Sp
 // FormatCopyProgress describes the copied fraction (0 to 1) and the remaining time at the same rate. The first files allow no estimate.
 func FormatCopyProgress(done float64, elapsed time.Duration) string {
 	if done < 0.01 {
-		return "less than 1 % is copied"
+		return "less than 1 % copied"
 	}
 	remaining := time.Duration(float64(elapsed) * (1 - done) / done)
-	return fmt.Sprintf("%.0f %% are copied, about %s are left", 100*done, max(remaining, time.Second).Round(time.Second))
+	return fmt.Sprintf("%.0f %% copied, about %s left", 100*done, max(remaining, time.Second).Round(time.Second))
 }
 
 // NewLogReporter returns a Reporter that logs the steps of unattended work.

@@ -107,7 +107,7 @@ func (c *StoredState[T]) FetchWithRetry(ctx context.Context) (value T, rev int64
 func (c *StoredState[T]) Put(ctx context.Context, value T, rev int64, conditions []clientv3.Cmp, extraOps ...clientv3.Op) error {
 	data, err := json.Marshal(value)
 	if err != nil {
-		return fmt.Errorf("encode how far %s is: %w", c.subject, err)
+		return fmt.Errorf("encode the state of %s: %w", c.subject, err)
 	}
 	key := cluster.NewStore(nil, c.n.State.ClusterID).Prefix() + c.key
 	conditions = append(slices.Clone(conditions), clientv3.Compare(clientv3.ModRevision(key), "=", rev))
@@ -115,9 +115,9 @@ func (c *StoredState[T]) Put(ctx context.Context, value T, rev int64, conditions
 		append([]clientv3.Op{clientv3.OpPut(key, string(data))}, extraOps...)...)
 	switch {
 	case err != nil:
-		return fmt.Errorf("store how far %s is: %w", c.subject, err)
+		return fmt.Errorf("store the state of %s: %w", c.subject, err)
 	case !done:
-		return cluster.Errorf(cluster.CodeConflict, "somebody else has just changed how far %s is: look at pgha status, and repeat",
+		return cluster.Errorf(cluster.CodeConflict, "the state of %s was changed concurrently: check pgha status and try again",
 			c.subject)
 	}
 	return nil

@@ -102,11 +102,11 @@ func New(n *node.Node, host Host) (*Manager, error) {
 			Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 	}, host.Log)
 	if err != nil {
-		return nil, fmt.Errorf("prepare the heart: %w", err)
+		return nil, fmt.Errorf("prepare the heartbeat process: %w", err)
 	}
 	c.process = p
 	if err := fsx.ReadJSON(n.Paths.Contact(), &c.history); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		n.Log.Warn("what was measured of contact is lost", "err", err)
+		n.Log.Warn("the heartbeat history is lost", "err", err)
 		c.history = api.Contact{}
 	}
 	return c, nil
@@ -299,7 +299,7 @@ func (c *Manager) fetchKeys(ctx context.Context) {
 	c.mu.Unlock()
 	for name, a := range KeyTask.RunOnMembers(ctx, c.n, targets, KeyRequest{Asker: c.n.Config.Name}) {
 		if a.Err != nil { // the member is down, or its version has no heartbeats
-			c.n.Log.Debug("no key for contact", "member", name, "err", a.Err)
+			c.n.Log.Debug("no heartbeat key", "member", name, "err", a.Err)
 			continue
 		}
 		c.mu.Lock()

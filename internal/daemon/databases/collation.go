@@ -24,18 +24,18 @@ func describeCollationMismatch(dep postgres.Dependency, replica bool) (l api.Lac
 	harmless := changed == collation.Same || !dep.Sorted
 	switch {
 	case !dep.Sorted:
-		l.Text += "no index depends on it, only the version on record is old"
+		l.Text += "no index depends on the collation; only the recorded version is old"
 	case changed == collation.Same:
-		l.Text += "the order is the same, only the version on record is old"
+		l.Text += "the collation is unchanged; only the recorded version is old"
 	case changed == collation.Changed:
-		l.Text += "the order has changed, so that indexes miss rows here and let duplicates in"
-		l.Fails = fmt.Sprintf("sorts %s otherwise than %s, whose indexes would miss rows", dep.Name, dbNames)
+		l.Text += "the collation has changed, so indexes miss rows here and allow duplicates"
+		l.Fails = fmt.Sprintf("sorts %s differently from %s, whose indexes would miss rows", dep.Name, dbNames)
 	default:
-		l.Text += "whether the order has changed is not known; if it has, indexes miss rows here"
+		l.Text += "the collation may have changed; if so, indexes miss rows here"
 	}
 	l.Mend = collationRemedy(dep.Databases, !harmless)
 	if replica {
-		l.Mend = "bring both data nodes to the same release of the system, then: " + l.Mend
+		l.Mend = "upgrade both data nodes to the same OS release, then: " + l.Mend
 	}
 	return l, !replica || !harmless
 }

@@ -98,7 +98,7 @@ func (d *Manager) reportMissing(ctx context.Context, missing []api.Lack, recorde
 	current := map[string]api.Lack{}
 	for i, l := range missing {
 		if i == maxListedMissing {
-			text := fmt.Sprintf("this host lacks %d things more that they need", len(missing)-i)
+			text := fmt.Sprintf("this host lacks %d more dependencies", len(missing)-i)
 			current[problemMoreMissing] = api.Lack{What: problemMoreMissing, Text: text, Mend: "pgha doctor"}
 			break
 		}
@@ -131,23 +131,23 @@ func missingDependencies(self string, s postgres.DependencyReport, packages map[
 		case postgres.DependencyLocale:
 			l.What = "locale " + dep.Name
 			l.Fails = fmt.Sprintf("cannot open %s: it has no locale %s", dbNames, dep.Name)
-			l.Text = fmt.Sprintf("this host has no such locale, so nobody can open %s here", dbNames)
+			l.Text = fmt.Sprintf("this host has no such locale, so connections to %s fail here", dbNames)
 			// The server reads the list of locales at startup.
 			l.Mend = localeRemedy(dep.Name) + "; pgha restart " + self
 		case postgres.DependencyCollation:
 			l.What = "locale " + dep.Name
 			l.Fails = fmt.Sprintf("cannot sort or format by the locale %s in %s", dep.Name, dbNames)
-			l.Text = fmt.Sprintf("this host has no such locale, and what sorts or formats by it in %s fails here", dbNames)
+			l.Text = fmt.Sprintf("this host has no such locale, so queries that use it in %s fail here", dbNames)
 			l.Mend = localeRemedy(dep.Name) + "; pgha restart " + self
 		case postgres.DependencyLibrary:
 			l.What = "library " + name
 			l.Fails = fmt.Sprintf("has no library %s, which %s uses", name, dbNames)
-			l.Text = fmt.Sprintf("this host has no such library, and what %s calls of it fails here", dbNames)
+			l.Text = fmt.Sprintf("this host has no such library, so calls to it in %s fail here", dbNames)
 			l.Mend = libraryRemedy(dep.Name, packages)
 		case postgres.DependencySessionPreload:
 			l.What = "library " + name
-			l.Fails = fmt.Sprintf("lets nobody into %s: it has no library %s", dbNames, name)
-			l.Text = fmt.Sprintf("this host has no such library, and without it no session of %s begins here", dbNames)
+			l.Fails = fmt.Sprintf("rejects connections to %s: it has no library %s", dbNames, name)
+			l.Text = fmt.Sprintf("this host has no such library, so connections to %s fail here", dbNames)
 			l.Mend = libraryRemedy(dep.Name, packages)
 		case postgres.DependencySharedPreload:
 			l.What = "library " + name
@@ -163,19 +163,19 @@ func missingDependencies(self string, s postgres.DependencyReport, packages map[
 		case postgres.DependencyDictionary:
 			dir, file := filepath.Split(dep.Name)
 			l.What = "dictionary " + file
-			l.Fails = fmt.Sprintf("has no dictionary %s, by which %s searches text", file, dbNames)
-			l.Text = fmt.Sprintf("%s has no such file here, and what searches text by it in %s fails, writes to such tables too",
+			l.Fails = fmt.Sprintf("has no dictionary %s, which %s uses for text search", file, dbNames)
+			l.Text = fmt.Sprintf("%s has no such file here, so text searches and writes that use it in %s fail",
 				filepath.Clean(dir), dbNames)
 			l.Mend = "copy it from the other data node, or install its package as there"
 		case postgres.DependencyTablespace:
 			l.What = "table space in " + dep.Name
-			l.Fails = "has no directory " + dep.Name + " of a table space"
-			l.Text = "this host has no such directory, in which a table space is"
+			l.Fails = "has no directory " + dep.Name + " for a tablespace"
+			l.Text = "this host has no such directory, but a tablespace needs it"
 			l.Mend = "mount the disk that it is on, or make a new copy: pgha reinit " + self
 		case postgres.DependencyAccess:
 			l.What = dbNames
 			l.Fails = fmt.Sprintf("cannot open %s: %s", dbNames, dep.Name)
-			l.Text = fmt.Sprintf("nobody can open %s here: %s", dbNames, dep.Name)
+			l.Text = fmt.Sprintf("connections to %s fail here: %s", dbNames, dep.Name)
 			l.Mend = "pgha logs postgres"
 		case postgres.DependencyCollationVersion:
 			var reported bool
@@ -208,7 +208,7 @@ func describeMissingExtension(l api.Lack, dep postgres.Dependency, dbNames strin
 		return l
 	}
 	l.Fails = fmt.Sprintf("has version %s of the extension %s, and %s uses %s", dep.Have, dep.Name, dbNames, dep.Want)
-	l.Text = fmt.Sprintf("%s uses version %s, and this host has %s: what is new in it fails here", dbNames, dep.Want, dep.Have)
+	l.Text = fmt.Sprintf("%s uses version %s, and this host has %s: newer features fail here", dbNames, dep.Want, dep.Have)
 	return l
 }
 

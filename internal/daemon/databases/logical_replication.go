@@ -55,7 +55,7 @@ func missingSlotsError(self string, missing []string) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s has no copy of the logical slot %s yet: if it took over now, whoever reads from it would have to begin again", self, strings.Join(missing, ", "))
+	return fmt.Errorf("%s has no copy of the logical slot %s yet: after a failover now, its consumer would have to resynchronize", self, strings.Join(missing, ", "))
 }
 
 // lostSlotsError reports invalidated slots, except members' slots, which pgha handles itself.
@@ -64,7 +64,8 @@ func lostSlotsError(slots []postgres.Slot, members []cluster.Member) error {
 	for _, s := range slots {
 		if s.Lost && !slices.ContainsFunc(members, func(m cluster.Member) bool { return patroni.SlotName(m.Name) == s.Name }) {
 			errs = append(errs,
-				fmt.Errorf("slot %s is lost: its reader was away for more WAL than max_slot_wal_keep_size, and must begin again. Drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", s.Name, s.Name))
+				fmt.Errorf("slot %s is lost: its consumer fell behind by more than max_slot_wal_keep_size and must resynchronize. "+
+					"Drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", s.Name, s.Name))
 		}
 	}
 	return errors.Join(errs...)
@@ -78,7 +79,9 @@ func slotNameConflictError(slots []postgres.Slot, members []cluster.Member) erro
 		i := slices.IndexFunc(members,
 			func(m cluster.Member) bool { return m.Role == cluster.RoleData && patroni.SlotName(m.Name) == s.Name })
 		if i >= 0 && s.Logical() && !s.Temporary {
-			errs = append(errs, fmt.Errorf("a client made the logical slot %s, which the node %s needs for itself to follow a primary; it does not outlive a failover. Let its reader have one by another name, and drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
+			errs = append(errs, fmt.Errorf("a client made the logical slot %s, whose name the node %s needs for replication; "+
+				"the slot is lost in a failover. Move its consumer to another slot, and drop it: "+
+				"pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
 				s.Name, members[i].Name, s.Name))
 		}
 	}
@@ -144,7 +147,7 @@ WHERE rolcanlogin AND (rolreplication OR rolsuper) AND NOT rolname = ANY($1)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("give roles that replicate their time: %w", err)
+		return fmt.Errorf("set wal_sender_timeout for replication roles: %w", err)
 	}
 	return nil
 }
@@ -182,7 +185,8 @@ func (d *Manager) terminateImpostor(ctx context.Context, p postgres.Probe, last 
 		_, err = c.Exec(ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = $1 AND usename = $2`, s.Name, s.User)
 		return err
 	}()
-	text := fmt.Sprintf("%s replicates under the name of the node %s, and could confirm commits in its place: its connection is ended each time; give it another application_name (a subscription's is its own name)", s.User, s.Name)
+	text := fmt.Sprintf("%s replicates under the name of the node %s and could acknowledge commits in its place, "+
+		"so its connections are terminated: give it another application_name (a subscription uses its own name)", s.User, s.Name)
 	if err != nil {
 		text += fmt.Sprintf(" (this time it failed: %v)", err)
 	}

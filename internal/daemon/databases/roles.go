@@ -69,15 +69,15 @@ func (d *Manager) repairRoles(ctx context.Context) error {
 	sql := append([]string{"SET synchronous_commit = local"}, patroni.RoleSQL()...)
 	for _, s := range sql {
 		if _, err := c.Exec(ctx, s); err != nil {
-			return fmt.Errorf("put the database roles right (%s): %w", strings.Join(found, "; "), withRoleRemedy(err))
+			return fmt.Errorf("repair the database roles (%s): %w", strings.Join(found, "; "), withRoleRemedy(err))
 		}
 	}
 	for _, f := range found {
 		if f == patroni.MonitorUser+" does not exist" { // in a new cluster, or one of an earlier version
-			d.n.Log.Info("made a database role", "role", patroni.MonitorUser)
+			d.n.Log.Info("created a database role", "role", patroni.MonitorUser)
 			continue
 		}
-		d.n.Event(api.EventSecrets, d.n.Config.Name, api.ActorPgha, "a database role of pgha's own was changed by hand: %s; put right", f)
+		d.n.Event(api.EventSecrets, d.n.Config.Name, api.ActorPgha, "one of pgha's database roles was changed by hand: %s; reverted", f)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func withRoleRemedy(err error) error {
 		return fmt.Errorf("pgha cannot log in as %s (%s): run ALTER ROLE %s LOGIN %s",
 			patroni.Superuser, pg.Message, patroni.Superuser, hint)
 	case "42501": // insufficient_privilege
-		return fmt.Errorf("%s is no superuser any more (%s): run ALTER ROLE %s SUPERUSER %s",
+		return fmt.Errorf("%s is no longer a superuser (%s): run ALTER ROLE %s SUPERUSER %s",
 			patroni.Superuser, pg.Message, patroni.Superuser, hint)
 	}
 	return err

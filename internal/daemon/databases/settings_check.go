@@ -137,7 +137,7 @@ func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []p
 			continue
 		}
 		if _, err := c.Exec(ctx, "ALTER SYSTEM RESET "+pgx.Identifier{s.Name}.Sanitize()); err != nil {
-			return fmt.Errorf("take back what ALTER SYSTEM has set (%s): %w: take its line out of %s, then pgha reload %s",
+			return fmt.Errorf("revert ALTER SYSTEM (%s): %w: remove its line from %s, then pgha reload %s",
 				s.Name, err, filepath.Join(d.n.Config.Postgres.DataDir, patroni.AutoConf), d.n.Config.Name)
 		}
 		reverted = append(reverted, s)
@@ -157,7 +157,8 @@ func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []p
 func (d *Manager) recordReverted(name, value string) {
 	reason, _ := patroni.ReservedReason(name)
 	if name == "synchronous_standby_names" {
-		reason = "it says whom commits wait for, and who may take over; pgha config set async=on has them wait for nobody"
+		reason = "it determines which replicas commits wait for and which may be promoted; " +
+			"pgha config set async=on disables synchronous replication"
 	}
 	t := api.TakenBack{Name: name, Value: value, Why: reason, At: time.Now()}
 	d.n.Event(api.EventConfig, d.n.Config.Name, api.ActorPgha, "%s", t)
@@ -191,7 +192,7 @@ func (e *evidence) report(node string, async bool) (*api.Evidence, api.Condition
 	if !r.Looked {
 		if e.err != nil {
 			problems = append(problems,
-				api.CodeInspectionFailed.New("it is not known what PostgreSQL does with commits: "+e.err.Error(), ""))
+				api.CodeInspectionFailed.New("cannot check PostgreSQL's durability settings: "+e.err.Error(), ""))
 		}
 		return r, problems
 	}
@@ -247,11 +248,11 @@ func unsafeSettings(found postgres.EffectiveSettings, node string, async, primar
 		}
 		harm, _ := patroni.DurabilityRisk(s.Name, s.Value, async)
 		if harm != "" {
-			harm = "from the next reload or restart on " + harm
+			harm = "after the next reload or restart, " + harm
 		} else if reason, ok := patroni.AlterSystemRestriction(s.Name); ok && !patroni.IsAutoReverted(s.Name) &&
 			!slices.ContainsFunc(parameters,
 				func(p patroni.Parameter) bool { return strings.EqualFold(p.Name, s.Name) && p.Value == s.Value }) {
-			harm = "ALTER SYSTEM goes before pgha's value, and " + reason
+			harm = "ALTER SYSTEM overrides pgha's value, and " + reason
 		}
 		if harm != "" {
 			out = append(out, api.Danger{Name: s.Name, Value: s.Value, Harm: harm, Command: resetSystemCommand(node, s.Name)})
@@ -288,7 +289,7 @@ func unsafeSubscriptions(subscriptions []postgres.Subscription) []api.Danger {
 		}
 		out = append(out, api.Danger{Name: name, Value: s.SynchronousCommit,
 			Whose: fmt.Sprintf("subscription %s in database %s", s.Name, s.Database), Commits: true,
-			Harm: "changes are confirmed to the publisher before a second node has them, and are missing after the loss of the primary",
+			Harm: "changes are acknowledged to the publisher before a second node has them, and are lost after the loss of the primary",
 			Command: fmt.Sprintf("pgha psql -d %s -c %s", sqladmin.QuoteShell(s.Database),
 				sqladmin.QuoteShell("ALTER SUBSCRIPTION "+pgx.Identifier{s.Name}.Sanitize()+" SET (synchronous_commit = on)"))})
 	}

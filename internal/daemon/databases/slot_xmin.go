@@ -26,7 +26,7 @@ func (d *Manager) RunXminRelease(ctx context.Context) error {
 			continue
 		}
 		if err := d.releaseStaleXmins(ctx, firstSeen, time.Now()); err != nil && ctx.Err() == nil {
-			d.n.Log.Warn("rows may be held for a replica that is away", "err", err)
+			d.n.Log.Warn("the slot of a disconnected replica may hold back vacuum", "err", err)
 		}
 	}
 	return nil
@@ -64,7 +64,7 @@ func (d *Manager) releaseStaleXmins(ctx context.Context, firstSeen map[string]ti
 			errs = append(errs, err)
 			continue
 		}
-		d.n.Log.Info("rows released that a replica held which is away", "slot", h.Slot)
+		d.n.Log.Info("released the xmin of a disconnected replica", "slot", h.Slot)
 	}
 	for slot := range firstSeen {
 		if !held[slot] {

@@ -53,14 +53,14 @@ func (d *Manager) dropInvalidatedSlots(ctx context.Context, slots []postgres.Slo
 	defer cancel()
 	conn, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
-		return fmt.Errorf("drop slots that were given up: %w", err)
+		return fmt.Errorf("drop invalidated slots: %w", err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	dropped, err := postgres.DropLostSlots(ctx, conn, names)
 	for _, m := range members {
 		if slices.Contains(dropped, patroni.SlotName(m.Name)) {
 			d.n.Event(api.EventRecovery, m.Name, api.ActorPgha,
-				"it was away for more WAL than is kept for it; if it does not follow once it is back: pgha reinit %s", m.Name)
+				"the node fell too far behind, and its slot was dropped; if it does not catch up once it is back: pgha reinit %s", m.Name)
 		}
 	}
 	return err
@@ -74,7 +74,7 @@ func idleSlotsError(self string, slots []postgres.Slot, diskSize uint64, members
 		if s.Active || s.Logical() && !primary || diskSize == 0 || float64(s.Retained) < idleSlotWarnRatio*float64(diskSize) {
 			continue
 		}
-		text := fmt.Sprintf("nobody reads from slot %s, which keeps %s of WAL", s.Name, config.FormatBytes(s.Retained))
+		text := fmt.Sprintf("slot %s is inactive and retains %s of WAL", s.Name, config.FormatBytes(s.Retained))
 		i := slices.IndexFunc(members, func(m cluster.Member) bool { return patroni.SlotName(m.Name) == s.Name })
 		if i >= 0 {
 			errs = append(errs,
@@ -82,7 +82,7 @@ func idleSlotsError(self string, slots []postgres.Slot, diskSize uint64, members
 			continue
 		}
 		errs = append(errs,
-			fmt.Errorf("%s: bring back who reads from it, or drop it: pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", text, self, s.Name))
+			fmt.Errorf("%s: bring back its consumer, or drop it: pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", text, self, s.Name))
 	}
 	return errors.Join(errs...)
 }

@@ -106,7 +106,8 @@ func withRemedy(reason string, packages map[string]string) string {
 		return fmt.Sprintf("directory %q does not exist: install -d -m 700 -o postgres -g postgres %s", m[1], sqladmin.QuoteShell(m[1]))
 	}
 	if strings.Contains(reason, "Read-only file system") {
-		return reason + ": have the sandbox learn of this disk (systemctl stop pgha; systemctl start pgha); if that does not help, the kernel has made it read-only (dmesg)"
+		return reason + ": restart the service to add this disk to its sandbox (systemctl stop pgha; systemctl start pgha); " +
+			"if that does not help, the kernel has remounted the disk read-only (dmesg)"
 	}
 	return reason
 }

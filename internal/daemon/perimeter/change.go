@@ -70,7 +70,7 @@ func settingsChanges(r api.FirewallRequest, current cluster.Firewall) ([]config.
 		out = append(out, config.Change{Key: config.KeyFirewallRules, Value: strings.Join(rules, ";"), Op: op})
 	}
 	if len(out) == 0 && len(r.Allow)+len(r.Deny)+len(r.Remove) == 0 {
-		return nil, errors.New("nothing is asked for: give a mode, managers or a rule")
+		return nil, errors.New("no change requested: specify a mode, managers or a rule")
 	}
 	return out, nil
 }
@@ -80,12 +80,12 @@ func rulesAfter(r api.FirewallRequest, existing []string) ([]string, error) {
 	out := slices.Clone(existing)
 	parse := func(action, text string) (string, error) {
 		if strings.Contains(text, ";") {
-			return "", fmt.Errorf("rule %q holds a semicolon: leave it out", text)
+			return "", fmt.Errorf("rule %q contains a semicolon: remove it", text)
 		}
 		if first, _, _ := strings.Cut(strings.TrimSpace(text), " "); first != firewall.ActionAllow && first != firewall.ActionDeny {
 			text = action + " " + text
 		} else if first != action {
-			return "", fmt.Errorf("rule %q begins with %s, and was to %s", text, first, action)
+			return "", fmt.Errorf("rule %q begins with %s, but was given as a rule to %s", text, first, action)
 		}
 		return config.CanonicalRule(text)
 	}
@@ -191,7 +191,8 @@ func (f *Firewall) collectVerdicts(ctx context.Context, p *changePlan, req api.F
 		p.Nodes = append(p.Nodes, a.Value)
 	}
 	if p.Try && len(p.Silent) > 0 && !req.Force && (req.Node == "" || slices.Contains(p.Silent, req.Node)) {
-		return cluster.Errorf(cluster.CodeConflict, "%s does not answer, and could not try the change: bring it back first, name another node with --node, or use --force (it then takes the new rules untried when it is back)",
+		return cluster.Errorf(cluster.CodeConflict, "%s does not answer and cannot test the change: bring it back first, "+
+			"name another node with --node, or use --force (it then applies the new rules untested when it is back)",
 			strings.Join(p.Silent, " and "))
 	}
 	return nil
@@ -248,7 +249,7 @@ func (f *Firewall) runChange(ctx context.Context, _ *node.Node, o *ops.Run, req 
 	}
 	r = api.FirewallResult{FirewallPlan: p.FirewallPlan}
 	if len(p.Diff) == 0 {
-		o.Report("the firewall's settings are so already")
+		o.Report("the firewall already has these settings")
 		return r, nil
 	}
 	for _, d := range p.Diff {
@@ -257,7 +258,7 @@ func (f *Firewall) runChange(ctx context.Context, _ *node.Node, o *ops.Run, req 
 	printNotes(o, p.Nodes)
 	if p.Try {
 		if len(p.Silent) > 0 {
-			o.Report("%s does not answer, and follows when it is back", strings.Join(p.Silent, " and "))
+			o.Report("%s does not answer, and applies the change when it is back", strings.Join(p.Silent, " and "))
 		}
 		err = f.startTrial(ctx, o, req, p, &r)
 	} else {
@@ -285,7 +286,7 @@ func (f *Firewall) commitSettings(ctx context.Context, o *ops.Run, before, next 
 	if err != nil {
 		return 0, err
 	}
-	o.IfAborted("change %d of the settings is stored, and the nodes follow it by themselves", change.ID)
+	o.IfAborted("change %d of the settings is stored, and the nodes apply it automatically", change.ID)
 	f.n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(summary, "; "))
 	f.n.Wake()
 	return change.ID, f.waitUntilApplied(ctx, o, config.FirewallsOf(next))
@@ -321,7 +322,7 @@ func (f *Firewall) waitUntilApplied(ctx context.Context, o *ops.Run, want config
 		if len(pending) == 0 {
 			o.Report("in force on %s", strings.Join(done, ", "))
 			if len(unreachable) > 0 {
-				o.Report("no answer from %s: it follows when it is back", strings.Join(unreachable, ", "))
+				o.Report("no answer from %s: it applies the change when it is back", strings.Join(unreachable, ", "))
 			}
 			o.IfAborted("")
 			return "", true, nil

@@ -37,7 +37,7 @@ func (f *Firewall) startTrial(ctx context.Context, o *ops.Run, req api.FirewallR
 		}
 	}
 	r.Until = time.Now().Add(t.Within)
-	o.IfAborted("what was begun is taken back by itself within %s", t.Within)
+	o.IfAborted("the partial change is rolled back automatically within %s", t.Within)
 	members := slices.Clone(f.n.World().Members)
 	slices.SortStableFunc(members, func(a, b cluster.Member) int {
 		switch f.n.Config.Name {
@@ -58,11 +58,11 @@ func (f *Firewall) startTrial(ctx context.Context, o *ops.Run, req api.FirewallR
 			return fmt.Errorf("try on %s: %w", m.Name, err)
 		}
 		if slices.Contains(t.Nodes, m.Name) {
-			o.Report("%s tries it", m.Name)
+			o.Report("%s applies the change on trial", m.Name)
 		}
 	}
 	o.IfAborted("")
-	o.Report("unless it is confirmed by %s, it is taken back: log in again to see that you still can, and then: pgha firewall confirm", r.Until.UTC().Format(time.TimeOnly+" UTC"))
+	o.Report("the change is rolled back unless confirmed by %s: log in again to check your access, and then: pgha firewall confirm", r.Until.UTC().Format(time.TimeOnly+" UTC"))
 	return nil
 }
 
@@ -127,12 +127,13 @@ func (f *Firewall) runCancel(ctx context.Context, _ *node.Node, o *ops.Run, _ ap
 	if t == nil {
 		return none, noTrialError()
 	}
-	answers := f.rollBackTrial(ctx, t.ID, o.Actor()+" has taken it back")
+	answers := f.rollBackTrial(ctx, t.ID, o.Actor()+" cancelled it")
 	for _, name := range slices.Sorted(maps.Keys(answers)) {
 		if answers[name].Err != nil {
-			o.Report("%s does not answer: it returns by itself within %s", name, max(0, t.remaining(bootTimeNow())).Round(time.Second))
+			o.Report("%s does not answer: it rolls back automatically within %s",
+				name, max(0, t.remaining(bootTimeNow())).Round(time.Second))
 		}
 	}
-	o.Report("taken back: %s", strings.Join(t.What, "; "))
+	o.Report("rolled back: %s", strings.Join(t.What, "; "))
 	return none, nil
 }

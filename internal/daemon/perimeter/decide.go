@@ -48,9 +48,10 @@ func decideChange(o observation) (action api.FirewallAction, notes []string, err
 	}
 	if o.fileMode == config.FirewallOff {
 		if o.targeted {
-			return refuse("firewall.mode is off in its pgha.yml, which goes before the cluster's settings: take it out there and restart pgha")
+			return refuse("firewall.mode is off in its pgha.yml, which overrides the cluster's settings: " +
+				"remove that line and restart pgha")
 		}
-		return api.FirewallNone, []string{"firewall.mode is off in its pgha.yml: it follows when that is taken out"}, nil
+		return api.FirewallNone, []string{"firewall.mode is off in its pgha.yml: the change applies once that line is removed"}, nil
 	}
 	if fsx.SameJSON(o.old, o.next) && fsx.SameJSON(o.oldPolicy, o.newPolicy) {
 		return api.FirewallNone, nil, nil
@@ -59,16 +60,17 @@ func decideChange(o observation) (action api.FirewallAction, notes []string, err
 		return refuse("%s", api.OneLine(err.Error()))
 	}
 	if o.newPolicy.Mode == config.FirewallOff {
-		return api.FirewallApply, []string{"without a firewall everybody who reaches ports 5432 and 5433 may try passwords"}, nil
+		return api.FirewallApply, []string{"without a firewall, any host that reaches ports 5432 and 5433 can try passwords"}, nil
 	}
 	for _, m := range o.members {
 		if ok, reason := allowsTCP(o.newPolicy, m.Addr, o.newPolicy.Ports.EtcdPeer); !ok {
-			return refuse("%s, whose etcd must reach this node's, would be shut out: %s", m.Name, reason)
+			return refuse("%s, whose etcd must reach this node's, would be blocked: %s", m.Name, reason)
 		}
 	}
 	for _, a := range o.etcdPeers {
 		if ok, reason := allowsTCP(o.newPolicy, a, o.newPolicy.Ports.EtcdPeer); !ok {
-			return refuse("an etcd member is connected from %s, which would be cut off (%s): that address is not the one that the node list has for a node: see pgha member list", a, reason)
+			return refuse("an etcd member is connected from %s, which would be blocked (%s), because no member has that address: "+
+				"see pgha member list", a, reason)
 		}
 	}
 	if err := o.decideSSH(); err != nil {
@@ -90,12 +92,15 @@ func (o observation) decideSSH() error {
 		return nil
 	}
 	if o.newPolicy.Mode == config.FirewallHost && !slices.Contains(o.newPolicy.SSH, port) {
-		return cluster.Errorf(cluster.CodeConflict, "%s: your SSH session came in on port %d, and sshd is not known to listen there: it would be shut; allow it with --allow 'tcp/%d', or use --force if you have another way in",
+		return cluster.Errorf(cluster.CodeConflict, "%s: your SSH session came in on port %d, "+
+			"which would be blocked because sshd is not known to listen there: allow it with --allow 'tcp/%d', "+
+			"or use --force if you have another way in",
 			o.node, port, port)
 	}
 	if permanent := withoutSSHGrace(o.newPolicy); !client.IsLoopback() {
 		if ok, reason := allowsTCP(permanent, client, port); !ok {
-			return cluster.Errorf(cluster.CodeConflict, "%s: you are logged in from %s, which SSH would not be let in from any more (%s): add it with --managers, or use --force if you have another way in",
+			return cluster.Errorf(cluster.CodeConflict, "%s: you are logged in from %s, which would lose SSH access (%s): "+
+				"add it with --managers, or use --force if you have another way in",
 				o.node, client, reason)
 		}
 	}
@@ -114,7 +119,7 @@ func (o observation) sshNotes() []string {
 		notes = append(notes, fmt.Sprintf("no sshd was found: port %s is left open for one", formatPorts(o.newPolicy.SSH)))
 	}
 	if len(o.newPolicy.Managers) == 0 {
-		notes = append(notes, "SSH stays open to everybody: name your networks with --managers")
+		notes = append(notes, "SSH stays open to all addresses: name your networks with --managers")
 	}
 	var out []string
 	for _, a := range o.sshPeers {
@@ -125,7 +130,7 @@ func (o observation) sshNotes() []string {
 		}
 	}
 	if len(out) > 0 {
-		notes = append(notes, fmt.Sprintf("somebody is logged in from %s, which SSH is not let in from any more: it stays open to them for %s",
+		notes = append(notes, fmt.Sprintf("a user is logged in from %s, which loses SSH access after %s",
 			strings.Join(out, " and "), sshGracePeriod))
 	}
 	return notes
@@ -150,7 +155,8 @@ func (o observation) blockedPortNotes() []string {
 	if more := len(blocked) - maxListedPorts; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
-	return []string{fmt.Sprintf("somebody listens on %s, which will be shut: let in what others need, such as a VPN, with --allow '%s'", text, blocked[0])}
+	return []string{fmt.Sprintf("a service listens on %s, which will be blocked: open the ports that you need, such as a VPN's, "+
+		"with --allow '%s'", text, blocked[0])}
 }
 
 // isPortOpen reports whether p allows any source to reach a port. pgha's own ports are always open to their users.
@@ -198,7 +204,7 @@ func allowsTCP(p firewall.Policy, from netip.Addr, port uint16) (bool, string) {
 		}
 		return false, "it is in none of the managers' networks " + strings.Join(config.Strings(p.Managers), ", ")
 	}
-	return false, "nothing lets it in"
+	return false, "no rule allows it"
 }
 
 func containsAddr(networks []netip.Prefix, a netip.Addr) bool {
@@ -230,7 +236,8 @@ func decideConfirm(o confirmObservation) error {
 	case t == nil:
 		return cluster.Errorf(cluster.CodeConflict, "nothing waits for a confirmation")
 	case !o.settingsUnchanged:
-		return cluster.Errorf(cluster.CodeConflict, "the firewall's settings were changed meanwhile, so this change is not confirmed: it is taken back by itself; apply it again")
+		return cluster.Errorf(cluster.CodeConflict, "the firewall's settings were changed meanwhile, "+
+			"so this change is not confirmed and is rolled back automatically; apply it again")
 	case o.session != "" && !o.force && (t.SSH == o.session && t.By == o.node || slices.Contains(t.Logins, o.session)):
 		return cluster.Errorf(cluster.CodeConflict, "this SSH session was open before the change, and it proves nothing: connections that are open stay open; log in again, from where you will need it, and confirm there (or --force)")
 	}
@@ -239,10 +246,11 @@ func decideConfirm(o confirmObservation) error {
 		switch {
 		case !reachable && !o.force:
 			return cluster.Errorf(cluster.CodeConflict,
-				"%s has not answered since the change was applied: it is not confirmed and is taken back by itself (--force confirms it all the same)", name)
+				"%s has not answered since the change was applied: "+
+					"the change is not confirmed and is rolled back automatically (--force confirms it anyway)", name)
 		case reachable && remaining < minTimeToConfirm:
 			return cluster.Errorf(cluster.CodeConflict,
-				"%s is already back at the rules from before, or about to be: apply the change again, with a longer --confirm-within", name)
+				"%s has already rolled back, or is about to: apply the change again, with a longer --confirm-within", name)
 		}
 	}
 	return nil
@@ -257,7 +265,8 @@ func unverifiedSSHNodes(t *trial, states map[string]api.FirewallState) []api.Fir
 			continue
 		}
 		out = append(out, api.FirewallVerdict{Node: name, Notes: []string{
-			"nobody was seen to log in here by SSH since the change: do it now. If you are not let in, run on a data node: pgha firewall apply --managers any",
+			"no SSH login was seen here since the change: log in now. If that fails, run on a data node: " +
+				"pgha firewall apply --managers any",
 		}})
 	}
 	return out

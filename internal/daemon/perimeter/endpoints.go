@@ -76,7 +76,7 @@ func (f *Firewall) planConfirm(ctx context.Context, _ *node.Node, req api.Firewa
 		return api.Plan{}, err
 	}
 	p := c.FirewallPlan.Plan()
-	p.Title = "Confirm the change of the firewall: it stays"
+	p.Title = "Confirm the firewall change and make it permanent"
 	return p, nil
 }
 
@@ -87,7 +87,7 @@ func (f *Firewall) planCancel(context.Context, *node.Node, api.FirewallEnd) (api
 	if t == nil {
 		return api.Plan{}, noTrialError()
 	}
-	return api.Plan{Title: "Take back the change of the firewall", Steps: t.What}, nil
+	return api.Plan{Title: "Roll back the firewall change", Steps: t.What}, nil
 }
 
 func noTrialError() error {

@@ -138,7 +138,7 @@ func (f *Firewall) Enforce(ctx context.Context) error {
 		// A rule that the kernel rejects must not leave pgha's own ports unprotected.
 		p.Extra = nil
 		if f.syncTable(ctx, p) == nil {
-			err = fmt.Errorf("the firewall stands without your rules: %w", err)
+			err = fmt.Errorf("the firewall is active without your rules: %w", err)
 		}
 	}
 	switch {

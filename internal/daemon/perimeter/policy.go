@@ -149,7 +149,7 @@ func dropInvalidRules(p firewall.Policy) (firewall.Policy, error) {
 		candidate := valid
 		candidate.Extra = append(slices.Clone(valid.Extra), e)
 		if err := candidate.Validate(); err != nil {
-			errs = append(errs, fmt.Errorf("the firewall stands without your rule %q: %w", e, err))
+			errs = append(errs, fmt.Errorf("the firewall is active without your rule %q: %w", e, err))
 			continue
 		}
 		valid = candidate

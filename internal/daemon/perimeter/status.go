@@ -110,14 +110,14 @@ func (f *Firewall) Conditions() api.Conditions {
 		return nil
 	}
 	left := max(0, t.remaining(bootTimeNow())).Round(time.Second)
-	message := fmt.Sprintf("firewall: a change by %s is taken back in %s unless it is confirmed", t.Actor, left)
+	message := fmt.Sprintf("firewall: a change by %s is rolled back in %s unless it is confirmed", t.Actor, left)
 	return api.Conditions{api.CodeFirewallUnconfirmed.New(message, "pgha firewall confirm")}
 }
 
 // describeRules returns a readable summary of p.
 func describeRules(p firewall.Policy) []string {
 	if p.Mode == config.FirewallOff {
-		return []string{"everything is let in: the firewall is off"}
+		return []string{"all traffic is allowed: the firewall is off"}
 	}
 	var out []string
 	add := func(ports []uint16, sources, label string) {
@@ -145,9 +145,9 @@ func describeRules(p firewall.Policy) []string {
 		out = append(out, "your rule: "+e.String())
 	}
 	if p.Mode == config.FirewallHost {
-		return append(out, "answers to this host's own connections, ping, neighbours and DHCP are let in", "everything else is dropped")
+		return append(out, "replies to this host's own connections, ping, neighbour discovery and DHCP are allowed", "everything else is dropped")
 	}
-	return append(out, "everybody else is kept from pgha's ports; other ports of the host are left alone")
+	return append(out, "all other traffic to pgha's ports is blocked; the host's other ports are not filtered")
 }
 
 // fetchStates returns the firewall state of each reachable node.

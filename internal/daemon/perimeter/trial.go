@@ -105,7 +105,7 @@ func (f *Firewall) loadTrial() {
 	t, err := readTrial(f.n.Paths)
 	if err != nil {
 		// Without the file the node reverts to the settings, as it would at the deadline.
-		f.n.Log.Error("the firewall's change on trial is given up", "err", errors.Join(err, os.Remove(f.n.Paths.FirewallTrial())))
+		f.n.Log.Error("the unconfirmed firewall change is discarded", "err", errors.Join(err, os.Remove(f.n.Paths.FirewallTrial())))
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -116,7 +116,7 @@ func (f *Firewall) loadTrial() {
 	if t.Here {
 		// The guard may have been killed with the earlier daemon. If not, the duplicate exits.
 		if err := f.startGuard(t.ID); err != nil {
-			f.n.Log.Error("nobody but this daemon ends the firewall's change on trial", "err", err)
+			f.n.Log.Error("only this daemon can roll back the unconfirmed firewall change", "err", err)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func readTrial(p config.Paths) (*trial, error) {
 // startLocalTrial enforces a change on this node until its deadline.
 func (f *Firewall) startLocalTrial(ctx context.Context, t trial) error {
 	if t.ID == "" || t.Within < minConfirmWithin || t.Within > maxConfirmWithin {
-		return cluster.Errorf(cluster.CodeBadRequest, "the trial has no id, or is to go for %s", t.Within)
+		return cluster.Errorf(cluster.CodeBadRequest, "the trial has no ID, or its duration %s is out of range", t.Within)
 	}
 	f.trialStartMu.Lock()
 	defer f.trialStartMu.Unlock()
@@ -182,7 +182,7 @@ func (f *Firewall) startLocalTrial(ctx context.Context, t trial) error {
 	if err := f.Enforce(ctx); err != nil {
 		return errors.Join(err, f.abortLocalTrial(ctx, t.ID, "it could not begin"))
 	}
-	f.n.Event(api.EventConfig, f.n.Config.Name, t.Actor, "the firewall is tried for %s with %s", t.Within, strings.Join(t.What, "; "))
+	f.n.Event(api.EventConfig, f.n.Config.Name, t.Actor, "a firewall change is on trial for %s: %s", t.Within, strings.Join(t.What, "; "))
 	return nil
 }
 
@@ -231,15 +231,15 @@ func (f *Firewall) finishTrial(e trialOutcome) {
 	}
 	reason := f.lastRollback
 	if reason == "" {
-		reason = fmt.Sprintf("nobody has confirmed it within %s", t.Within)
+		reason = fmt.Sprintf("it was not confirmed within %s", t.Within)
 		if t.Boot != bootTimeNow().bootID {
-			reason = "the host has booted meanwhile"
+			reason = "the host has rebooted"
 		}
 	}
-	f.lastRollback = fmt.Sprintf("the change by %s was taken back at %s: %s",
+	f.lastRollback = fmt.Sprintf("the change by %s was rolled back at %s: %s",
 		t.Actor, time.Now().UTC().Format(time.TimeOnly+" UTC"), reason)
 	if t.Here {
-		f.n.Event(api.EventConfig, f.n.Config.Name, api.ActorPgha, "the firewall is back at the rules from before (%s): %s",
+		f.n.Event(api.EventConfig, f.n.Config.Name, api.ActorPgha, "the firewall change was rolled back (%s): %s",
 			strings.Join(t.What, "; "), reason)
 	}
 }
@@ -275,7 +275,7 @@ func RunGuard(ctx context.Context, p config.Paths, id string, log *slog.Logger) 
 	for {
 		if err != nil && err.Error() != lastLogged {
 			lastLogged = err.Error()
-			log.Error("the firewall's change on trial is guarded on", "id", id, "err", err)
+			log.Error("the guard of the unconfirmed firewall change failed and will retry", "id", id, "err", err)
 		}
 		var done bool
 		if done, err = guardOnce(ctx, p, id, log); done || !node.Sleep(ctx, guardPollInterval) {
@@ -329,7 +329,7 @@ func restorePreviousPolicy(ctx context.Context, p config.Paths, t *trial, log *s
 	if err := fw.Apply(ctx, t.Previous); err != nil {
 		return err
 	}
-	log.Warn("no daemon has ended the trial of the firewall's rules: they are taken away", "id", t.ID)
+	log.Warn("rolled back the unconfirmed firewall change, because the daemon did not", "id", t.ID)
 	if err := os.Remove(p.FirewallTrial()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove firewall's change on trial: %w", err)
 	}

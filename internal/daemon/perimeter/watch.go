@@ -115,7 +115,7 @@ func otherFirewallsError(others []firewall.Other) error {
 	var errs []error
 	for _, o := range others {
 		if len(o.BlockedPorts) > 0 {
-			errs = append(errs, fmt.Errorf("%s keeps the ports %s shut, which pgha's firewall opens: pgha firewall show says what to do",
+			errs = append(errs, fmt.Errorf("%s blocks the ports %s, which pgha's firewall opens: pgha firewall show explains what to do",
 				o.Name, formatPorts(o.BlockedPorts)))
 		}
 	}
@@ -126,5 +126,6 @@ func repeatedDriftError(count int) error {
 	if count < minReportedDrifts {
 		return nil
 	}
-	return fmt.Errorf("pgha's table was changed or removed by somebody else %d times within %s, and put back each time: find out who runs nft flush ruleset or restarts nftables.service", count, driftWindow)
+	return fmt.Errorf("another process changed or removed pgha's table %d times within %s, and it was restored each time: "+
+		"find the job that runs nft flush ruleset or restarts nftables.service", count, driftWindow)
 }

@@ -73,7 +73,8 @@ func (n *Manager) ApplyCA(w node.World) error {
 	}
 	if w.CA.Step < last {
 		// Any node that can write to etcd, even a witness, could otherwise restore a deliberately distrusted CA.
-		return fmt.Errorf("etcd holds step %d of the CA and this node has followed step %d already, so it stays with what it has: was etcd put back from an old snapshot? Then rotate the CA again (pgha rotate ca)", w.CA.Step, last)
+		return fmt.Errorf("etcd holds CA rotation step %d, but this node already applied step %d and keeps its CAs: "+
+			"if etcd was restored from an old snapshot, rotate the CA again (pgha rotate ca)", w.CA.Step, last)
 	}
 	if n.EncryptionKey != nil {
 		// Write the key before the certificate. A node that stops in between cannot sign, and resumes here.
@@ -115,7 +116,9 @@ func (n *Manager) checkOwnCertsTrusted(s *cluster.CAState) error {
 		// The bundle includes its issuing CA.
 		if !pki.SameTrust(b.CAPEM, s.Certs[0]) && (len(s.Certs) < 2 || !pki.SameTrust(b.CAPEM, s.Certs[1])) {
 			issuer, _ := pki.Fingerprint(b.CAPEM) // already parsed once
-			return fmt.Errorf("step %d of the CA does not trust the CA %s, which has signed this node's certificate %s, so this node stays with what it has: if it does not get on with the others any more, run pgha member replace %s on a data node and do what it says",
+			return fmt.Errorf("CA rotation step %d does not trust the CA %s, which signed this node's certificate %s, "+
+				"so this node keeps its CAs: if it can no longer connect to the others, "+
+				"run pgha member replace %s on a data node and follow the instructions",
 				s.Step, issuer, r, n.Config.Name)
 		}
 	}
@@ -167,7 +170,7 @@ func (n *Manager) setWaitReason(reason string) {
 func (n *Manager) applyPending(ctx context.Context, w node.World) (string, error) {
 	if w.CA != nil && w.Applied[n.Config.Name].CA != w.CA.Step {
 		if last, err := n.appliedCAStep(); err != nil || last < w.CA.Step {
-			return "it has not taken the CA certificates (see its problems)", err
+			return "it has not applied the CA certificates (see its problems)", err
 		}
 		due, err := n.dueCertificates(w, time.Now())
 		if err != nil || len(due) > 0 {
@@ -219,7 +222,7 @@ func (n *Manager) reloadTrust(ctx context.Context, w node.World) (string, error)
 		}),
 	)
 	if err != nil {
-		return "its parts are loading the CA certificates", err
+		return "its services are loading the CA certificates", err
 	}
 	if !n.isPatroniCertCurrent(ctx) {
 		return "its Patroni has not loaded the CA certificates yet", nil
@@ -260,7 +263,7 @@ func (n *Manager) checkPatroniPassword(ctx context.Context, w node.World) (strin
 		return "", nil
 	case errors.As(err, &status) && status.Code == http.StatusUnauthorized:
 		// The last reload may have come too early, so repeat it.
-		return "its Patroni has not taken the new password yet", programs.SignalIfRunning(n.host.Programs.Patroni, syscall.SIGHUP)
+		return "its Patroni has not loaded the new password yet", programs.SignalIfRunning(n.host.Programs.Patroni, syscall.SIGHUP)
 	}
 	return "its Patroni does not answer", nil
 }
@@ -301,7 +304,7 @@ func (n *Manager) dropOldPasswords(ctx context.Context, w node.World) error {
 		return nil // another node has done it
 	}
 	if err == nil {
-		n.Event(api.EventSecrets, "", api.ActorPgha, "every data node uses the new passwords; the former ones are forgotten")
+		n.Event(api.EventSecrets, "", api.ActorPgha, "every data node uses the new passwords; the old passwords are deleted")
 	}
 	return err
 }

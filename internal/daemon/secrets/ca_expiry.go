@@ -52,7 +52,7 @@ func (n *Manager) RunAutoRotation(ctx context.Context, runner *ops.Runner, ownsG
 			continue
 		}
 		if _, err := n.planCA(ctx, nil, step); err != nil { // check first: the operation would take a snapshot
-			n.Log.Warn("the CA ends, and cannot be replaced yet", "step", step.Step, "err", err)
+			n.Log.Warn("the CA expires soon and cannot be rotated yet", "step", step.Step, "err", err)
 			continue
 		}
 		req := api.OperationRequest{ID: "last-days-of-the-ca", Actor: api.ActorPgha, Timeout: autoRotationTimeout}

@@ -41,10 +41,11 @@ type rotationFacts struct {
 func decideRotation(f rotationFacts, step string) (caAction, string) {
 	phase, unconfirmed, joining := f.phase, f.unconfirmed, f.joining
 	if len(joining) > 0 && step != api.RotateCABack {
-		return caRefuse, fmt.Sprintf("%s is just joining: wait until it is a member, or take it out, and repeat",
+		return caRefuse, fmt.Sprintf("%s is still joining: wait until it is a member, or remove it, and try again",
 			strings.Join(joining, " and "))
 	}
-	unconfirmedMsg := fmt.Sprintf("not every member has confirmed the step before (%s): bring it up, run pgha rotate ca%s again, and then this",
+	unconfirmedMsg := fmt.Sprintf("not every member has confirmed the step before (%s): start those members, "+
+		"run pgha rotate ca%s again, then repeat this command",
 		strings.Join(unconfirmed, ", "), node.CAFlag(phase))
 	switch step {
 	case api.RotateCAStart:
@@ -52,9 +53,11 @@ func decideRotation(f rotationFacts, step string) (caAction, string) {
 		case phase == cluster.CATrust:
 			return caAwait, ""
 		case phase == cluster.CASign:
-			return caRefuse, "a replacement of the CA is under way, and the new one signs already: end it with pgha rotate ca --finish, or go back with --back"
+			return caRefuse, "a CA rotation is in progress, and the new CA already signs: complete it with pgha rotate ca --finish, " +
+				"or roll back with --back"
 		case len(unconfirmed) > 0:
-			return caRefuse, fmt.Sprintf("not every member has confirmed the end of the last replacement (%s): bring it up, run pgha rotate ca --finish again, and then this",
+			return caRefuse, fmt.Sprintf("not every member has confirmed the end of the last rotation (%s): start those members, "+
+				"run pgha rotate ca --finish again, then repeat this command",
 				strings.Join(unconfirmed, ", "))
 		}
 		return caStart, ""
@@ -63,7 +66,7 @@ func decideRotation(f rotationFacts, step string) (caAction, string) {
 		case phase == cluster.CASign:
 			return caAwait, ""
 		case phase == cluster.CADone:
-			return caRefuse, "no replacement of the CA is under way: begin one with pgha rotate ca"
+			return caRefuse, "no CA rotation is in progress: begin one with pgha rotate ca"
 		case len(unconfirmed) > 0:
 			return caRefuse, unconfirmedMsg
 		}
@@ -73,9 +76,10 @@ func decideRotation(f rotationFacts, step string) (caAction, string) {
 		case phase == cluster.CADone && len(unconfirmed) > 0:
 			return caAwait, ""
 		case phase == cluster.CADone:
-			return caRefuse, "no replacement of the CA is under way: begin one with pgha rotate ca"
+			return caRefuse, "no CA rotation is in progress: begin one with pgha rotate ca"
 		case phase == cluster.CATrust:
-			return caRefuse, "the new CA does not sign yet: give clients the file of both (pgha cert ca), then run pgha rotate ca --sign"
+			return caRefuse, "the new CA does not sign yet: give clients the file with both CAs (pgha cert ca), " +
+				"then run pgha rotate ca --sign"
 		case len(unconfirmed) > 0:
 			return caRefuse, unconfirmedMsg
 		case len(f.former) > 0:
@@ -89,7 +93,8 @@ func decideRotation(f rotationFacts, step string) (caAction, string) {
 		case phase == cluster.CATrust && !f.signed:
 			return caDrop, "" // the new CA has issued no certificates
 		case phase == cluster.CATrust && len(joining) > 0:
-			return caRefuse, fmt.Sprintf("%s is just joining, maybe by the CA that would be trusted no more: wait until it is a member, or take it out, and repeat",
+			return caRefuse, fmt.Sprintf("%s is still joining, possibly with the CA that would be dropped: "+
+				"wait until it is a member, or remove it, and try again",
 				strings.Join(joining, " and "))
 		case phase == cluster.CATrust && len(unconfirmed) > 0:
 			return caAwait, "" // they may have certificates from the new CA
@@ -100,14 +105,16 @@ func decideRotation(f rotationFacts, step string) (caAction, string) {
 		}
 		return caRefuse, "there is nothing to go back from: one CA is trusted, and it signs"
 	}
-	return caRefuse, fmt.Sprintf("%q is no step: use %s, %s, %s or %s",
+	return caRefuse, fmt.Sprintf("%q is not a step: use %s, %s, %s or %s",
 		step, api.RotateCAStart, api.RotateCASign, api.RotateCAFinish, api.RotateCABack)
 }
 
 // formerNodesRefusal explains why a CA cannot be dropped while nodes of a past generation have its certificates. They could not
 // learn that they were replaced, and a quorum of them would serve as the old cluster (split-brain).
 func formerNodesRefusal(former []string, step string) string {
-	return fmt.Sprintf("%s, of a generation that was replaced, could come back with certificates of the CA that is to be dropped, would be refused before it hears that it was replaced, and could serve on: destroy each such machine, or run pgha reset on it, and then give pgha rotate ca%s --former-destroyed",
+	return fmt.Sprintf("%s, of a replaced generation, could return with certificates of the CA that is to be dropped, "+
+		"never learn that it was replaced, and cause split-brain: destroy each such machine, or run pgha reset on it, "+
+		"and then run pgha rotate ca%s --former-destroyed",
 		strings.Join(former, " and "), caFlags[step])
 }
 
@@ -125,19 +132,19 @@ func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	if req.Step == api.RotateCABack { // resuming must not roll back a further step
 		resumeCommand = "pgha rotate ca" + node.CAFlag(state.Phase)
 	}
-	o.IfAborted("%s; every node follows by itself as soon as it can, and %s goes on waiting for that", node.DescribeCA(state), resumeCommand)
+	o.IfAborted("%s; every node applies this step automatically, and %s resumes waiting", node.DescribeCA(state), resumeCommand)
 	n.Wake()
 	doneMsg := map[cluster.CAPhase]string{
-		cluster.CATrust: "it trusts both CAs, in every part",
-		cluster.CASign:  "its certificates are of the new CA, in every part",
-		cluster.CADone:  "it trusts one CA alone, in every part",
+		cluster.CATrust: "all services trust both CAs",
+		cluster.CASign:  "all services use certificates from the new CA",
+		cluster.CADone:  "all services trust only one CA",
 	}[state.Phase]
 	_, err = n.waitForConfirmations(ctx, o, doneMsg, func(cluster.Member) bool { return true },
 		func(t cluster.RotationProgress) bool { return t.CA >= state.Step }, false)
 	var timeout *unconfirmedError
 	if errors.As(err, &timeout) {
 		return api.RotateCAResult{}, timeout.toOperationError(ctx, "this step is not done until every member has confirmed it; "+
-			resumeCommand+" goes on waiting, and a node that is gone for good is taken out with pgha member remove")
+			resumeCommand+" resumes waiting; remove a permanently lost node with pgha member remove")
 	}
 	if err != nil {
 		return api.RotateCAResult{}, err
@@ -180,7 +187,7 @@ func (n *Manager) AdvanceRotation(ctx context.Context, o *ops.Run, req api.Rotat
 		return nil, err
 	}
 	if action == caAwait {
-		o.Report("goes on: %s", node.DescribeCA(state))
+		o.Report("resuming: %s", node.DescribeCA(state))
 		return state, nil
 	}
 	next, err := n.nextCAState(*state, action)
@@ -269,7 +276,7 @@ func (n *Manager) localCAState(step int64) (*cluster.CAState, error) {
 	}
 	if len(certs) > 1 {
 		return nil, &cluster.Error{Code: cluster.CodeConflict,
-			Message: "etcd was put back to before the replacement of the CA that these nodes are in the middle of: put back a snapshot of etcd from later (pgha snapshot list)"}
+			Message: "etcd was restored to a state before the current CA rotation: restore a later etcd snapshot (pgha snapshot list)"}
 	}
 	key, err := os.ReadFile(n.Paths.SealedCAKey())
 	if err != nil {

@@ -77,7 +77,7 @@ func (n *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run
 	}
 	var unreachable []string
 	for _, m := range targets {
-		o.IfAborted("the certificates of the nodes named above are renewed, the others' are as they were; both are good")
+		o.IfAborted("the certificates of the nodes named above are renewed; the others are unchanged and still valid")
 		callCtx, cancel := context.WithTimeout(ctx, time.Minute)
 		var err error
 		if m.Name == n.Config.Name {
@@ -89,7 +89,7 @@ func (n *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run
 		var refusal *cluster.Error
 		switch {
 		case err == nil:
-			o.Report("%s: its certificates are renewed; open sessions go on", m.Name)
+			o.Report("%s: its certificates are renewed; open sessions stay connected", m.Name)
 			n.Event(api.EventSecrets, m.Name, o.Actor(), "the certificates of %s are renewed", m.Name)
 		case errors.As(err, &refusal):
 			return nil, &cluster.Error{Code: refusal.Code,
@@ -101,7 +101,8 @@ func (n *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run
 	}
 	if len(unreachable) > 0 {
 		return nil, &cluster.Error{Code: cluster.CodeUnavailable,
-			Message: fmt.Sprintf("%s did not answer; its certificates are as they were, and it renews them by itself in time: start it and repeat pgha cert renew %s",
+			Message: fmt.Sprintf("%s did not answer; its certificates are unchanged and renew automatically in time: "+
+				"start it and repeat pgha cert renew %s",
 				strings.Join(unreachable, " and "), unreachable[0])}
 	}
 	return n.fetchCertReports(ctx), nil

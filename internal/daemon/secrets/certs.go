@@ -175,7 +175,7 @@ func (n *Manager) renewRemotely(
 		err := n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), "/v1/renew", cluster.RenewRequest{CSRs: csrs}, &resp)
 		cancel()
 		if err == nil && !bytes.Equal(resp.CAPEM, localCA) {
-			err = errors.New("it signs with another CA than this node expects: it is just changing") // retried later
+			err = errors.New("it signs with an unexpected CA: a rotation is in progress") // retried later
 		}
 		if err == nil {
 			return resp.Certs, resp.CAPEM, nil

@@ -34,7 +34,8 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		}
 		if secrets.Former[len(secrets.Former)-1] != "" {
 			return &cluster.Error{Code: cluster.CodeConflict,
-				Message: fmt.Sprintf("a node has not taken the passwords of the last %d rotations: start it, or take it out of the cluster, and repeat", len(secrets.Former))}
+				Message: fmt.Sprintf("a node has not applied the passwords of the last %d rotations: start it, "+
+					"or remove it from the cluster, and try again", len(secrets.Former))}
 		}
 		if next, err = secrets.Rotate(); err != nil {
 			return err
@@ -48,8 +49,9 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 	if err != nil {
 		return api.RotatePasswordsResult{}, err
 	}
-	o.IfAborted("the new passwords are in force; nodes that have not taken them do so by themselves, and until then the former ones are tried too")
-	o.Report("new passwords for Patroni's API and the status page are sealed in the cluster")
+	o.IfAborted("the new passwords are in force; the remaining nodes apply them automatically, " +
+		"and until then the old passwords are tried too")
+	o.Report("new passwords for Patroni's API and the status page are stored encrypted in etcd")
 	n.Event(api.EventSecrets, "", o.Actor(), "new passwords for Patroni's API and the status page (generation %d)", next.Generation)
 	n.Wake()
 	unreachable, err := n.waitForConfirmations(ctx, o, "Patroni and HAProxy use the new passwords",
@@ -58,15 +60,15 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 	var timeout *unconfirmedError
 	if errors.As(err, &timeout) {
 		return api.RotatePasswordsResult{}, timeout.toOperationError(ctx,
-			"the new passwords are in force, and are taken by themselves when that is over")
+			"the new passwords are in force, and the remaining nodes apply them automatically")
 	}
 	if err != nil {
 		return api.RotatePasswordsResult{}, err
 	}
 	if len(unreachable) > 0 {
-		o.Report("%s did not answer: it takes the new passwords when it returns; until then the former ones stay known", strings.Join(unreachable, " and "))
+		o.Report("%s did not answer: it applies the new passwords when it returns; until then the old passwords are kept", strings.Join(unreachable, " and "))
 		return api.RotatePasswordsResult{Generation: next.Generation, Silent: unreachable}, nil
 	}
-	o.Report("the former passwords are forgotten")
+	o.Report("the old passwords are deleted")
 	return api.RotatePasswordsResult{Generation: next.Generation}, nil
 }

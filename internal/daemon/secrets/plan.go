@@ -11,8 +11,8 @@ import (
 
 func (n *Manager) planPasswords(context.Context, *node.Node, node.None) (api.Plan, error) {
 	return api.Plan{
-		Title: "Replace the passwords by which the nodes speak with each other",
-		Steps: []string{"Each node follows by itself, one that is away when it is back: the former ones are good until then."},
+		Title: "Rotate the passwords that the nodes use internally",
+		Steps: []string{"Each node applies them automatically. The old passwords stay valid until unreachable nodes are back."},
 	}, nil
 }
 
@@ -28,16 +28,16 @@ func (n *Manager) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequ
 	p := api.Plan{Title: "Replace the cluster's CA"}
 	switch action {
 	case caAwait:
-		p.Steps = []string{"It is waited until every member has followed: " + node.DescribeCA(state) + "."}
+		p.Steps = []string{"The command waits until every member has applied the step: " + node.DescribeCA(state) + "."}
 	case caStart:
-		p.Steps = []string{"A new CA is made, and every part of every node trusts both."}
+		p.Steps = []string{"A new CA is created, and all services on all nodes trust both CAs."}
 	case caSign:
-		p.Steps = []string{"Every part gets certificates of the new CA."}
-		p.Clients = "Those that check the server and have only the former CA cannot connect from then on (--back undoes it)."
+		p.Steps = []string{"All services get certificates from the new CA."}
+		p.Clients = "Clients that verify the server with only the old CA can no longer connect (--back undoes this)."
 	case caRollBack:
-		p.Steps = []string{"Every part gets certificates of the former CA again."}
+		p.Steps = []string{"All services get certificates from the old CA again."}
 	case caDrop:
-		p.Steps = []string{"One CA alone is trusted.", "Client certificates that were issued under the other CA stop working."}
+		p.Steps = []string{"Only one CA stays trusted.", "Client certificates that were issued under the other CA stop working."}
 		p.Warning = "This cannot be undone."
 	}
 	return p, nil
@@ -48,6 +48,6 @@ func (n *Manager) planCerts(_ context.Context, _ *node.Node, req api.RenewOrder)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	return api.Plan{Title: "Renew certificates", Steps: []string{fmt.Sprintf("%s: all of them, by the same CA.",
-		strings.Join(node.MemberNames(targets), ", "))}, Clients: "Sessions go on."}, nil
+	return api.Plan{Title: "Renew certificates", Steps: []string{fmt.Sprintf("%s: all certificates are reissued by the same CA.",
+		strings.Join(node.MemberNames(targets), ", "))}, Clients: "Sessions stay connected."}, nil
 }

@@ -53,7 +53,7 @@ func (s *Server) authorizeNode(r *http.Request, access node.Access) error {
 	}
 	// Only the certificate proves the data role, because any voter could write the member list.
 	if id.Role != pki.RoleNode || !slices.Contains(s.n.DataNodes(), id.Node) {
-		return cluster.Errorf(cluster.CodeNoMember, "only a data node may ask for this, and %s is none", id.Node)
+		return cluster.Errorf(cluster.CodeNoMember, "only a data node may make this request, and %s is not one", id.Node)
 	}
 	return nil
 }

@@ -172,7 +172,7 @@ func (s *Server) checkPassword(ctx context.Context, addr netip.Addr, user, passw
 	}
 	if !s.auth.checkLimiter.Allow() {
 		return &Refusal{Code: cluster.CodeTooManyAttempts,
-			Message: "too many are logging in at once: wait a second", RetryAfter: time.Second}
+			Message: "too many concurrent logins: wait a second", RetryAfter: time.Second}
 	}
 	if matches := c.Matches(password); !matches || user != cluster.AdminUser {
 		s.auth.failures.Record(addr, time.Now())

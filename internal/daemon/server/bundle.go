@@ -19,7 +19,7 @@ func (s *Server) serveBundle(w http.ResponseWriter, r *http.Request) {
 	}
 	if !s.bundleMu.TryLock() {
 		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeUnavailable,
-			Message: s.n.Config.Name + " makes its part of another report just now: try again"})
+			Message: s.n.Config.Name + " is busy with another report: try again"})
 		return
 	}
 	defer s.bundleMu.Unlock()

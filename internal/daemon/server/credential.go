@@ -22,7 +22,8 @@ func ForgedCredentialsError(kinds []cluster.CredentialKind) error {
 		if command == "" {
 			continue // a kind from a later version
 		}
-		errs = append(errs, fmt.Errorf("etcd holds a secret that no data node has made, so it lets nobody in: %s replaces it. Whoever is root on a voter can write such a thing: look at the witness first (SECURITY.md)", command))
+		errs = append(errs, fmt.Errorf("etcd holds a secret that no data node created, so it grants no access: %s replaces it. "+
+			"Root on any voter can forge such an entry: check the witness first (SECURITY.md)", command))
 	}
 	return errors.Join(errs...)
 }
@@ -32,7 +33,7 @@ func (s *Server) serveCredential(w http.ResponseWriter, r *http.Request) {
 	var req api.CredentialRequest
 	err := api.Read(w, r, &req)
 	if err == nil {
-		err = s.n.RequireDataNode("can check passwords and tokens, and knows none")
+		err = s.n.RequireDataNode("can verify passwords and tokens, but cannot show them")
 	}
 	var a api.CredentialAnswer
 	if err == nil {
@@ -71,9 +72,9 @@ func (s *Server) getOrCreateCredential(
 	switch kind {
 	case cluster.CredentialAdmin:
 		s.n.Event(api.EventSecrets, "", actor,
-			"a new password of %s for the web page: former ones, and who has logged in with them, are let in no more", cluster.AdminUser)
+			"a new password of %s for the web page: old passwords and their sessions are no longer valid", cluster.AdminUser)
 	case cluster.CredentialScrape:
-		s.n.Event(api.EventSecrets, "", actor, "a new token for monitoring systems: a former one is let in no more")
+		s.n.Event(api.EventSecrets, "", actor, "a new token for monitoring systems: the old token is no longer valid")
 	}
 	s.n.Wake()
 	for s.n.World().Credentials[kind].Hash != c.Hash { // it must work on this node once it is shown

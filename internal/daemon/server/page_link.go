@@ -57,7 +57,7 @@ func (p *pendingLinks) redeem(key string, now time.Time) (api.Caller, bool) {
 
 // createPageLink creates a login link for root on a data node, with root's full access.
 func (s *Server) createPageLink(_ context.Context, req api.PageLinkRequest) (l api.PageLink, err error) {
-	if err := s.n.RequireDataNode("lets nobody operate the cluster from its page"); err != nil {
+	if err := s.n.RequireDataNode("cannot operate the cluster from its web page"); err != nil {
 		return l, err
 	}
 	key, now := rand.Text(), time.Now()

@@ -19,7 +19,7 @@ type sessionClaims struct {
 	Operator bool   `json:"o,omitempty"`
 }
 
-var errInvalidSession = &Refusal{Code: cluster.CodeUnauthenticated, Message: "the session has ended: log in again"}
+var errInvalidSession = &Refusal{Code: cluster.CodeUnauthenticated, Message: "the session has expired: log in again"}
 
 // SignSession returns a session token for c that is valid for ttl. A data node's token works on all data nodes; a witness's works
 // only there, until it restarts. A password change invalidates it.

@@ -32,10 +32,10 @@ func (ps *Manager) cleanAutoConf() error {
 	}
 	owner := ps.host.Owners.Postgres
 	if err := fsx.WriteFile(path, []byte(cleaned), 0o600, int(owner.UID), int(owner.GID)); err != nil {
-		return fmt.Errorf("take back what ALTER SYSTEM has set: %w", err)
+		return fmt.Errorf("revert ALTER SYSTEM settings: %w", err)
 	}
 	ps.n.Event(api.EventConfig, ps.n.Config.Name, api.ActorPgha,
-		"ALTER SYSTEM had set %s, and pgha has taken it back before PostgreSQL starts: failover, replication and logins rest on it",
+		"ALTER SYSTEM had set %s, and pgha reverted it before starting PostgreSQL: failover, replication and logins depend on it",
 		strings.Join(names, ", "))
 	return nil
 }

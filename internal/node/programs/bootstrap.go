@@ -61,7 +61,7 @@ func (ps *Manager) repairBootstrap(ctx context.Context, w node.World) error {
 	case patroni.BootstrapRefuse, patroni.BootstrapWait:
 		return fmt.Errorf("start Patroni: %s", reason)
 	case patroni.BootstrapStopPostgres:
-		ps.n.Log.Warn("stopping the PostgreSQL of a half-made bootstrap", "why", reason)
+		ps.n.Log.Warn("stopping PostgreSQL after an incomplete bootstrap", "why", reason)
 		if err := ps.StopPostgres(ctx); err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func (ps *Manager) repairBootstrap(ctx context.Context, w node.World) error {
 		if err := ps.undoBootstrap(ctx, w, info.State); err != nil {
 			return err
 		}
-		ps.n.Log.Warn("a half-made bootstrap was undone", "why", reason)
+		ps.n.Log.Warn("an incomplete bootstrap was undone", "why", reason)
 	}
 	if w.View.SystemID == "" && !pending {
 		return fsx.WriteFile(ps.bootstrapMarkerPath(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"),
@@ -111,7 +111,7 @@ func (ps *Manager) undoBootstrap(ctx context.Context, w node.World, dir patroni.
 		if err != nil {
 			return err
 		}
-		ps.n.Log.Warn("the half-made data directory was moved aside", "to", to)
+		ps.n.Log.Warn("the incomplete data directory was moved aside", "to", to)
 	}
 	if !w.View.Initialized {
 		return nil
@@ -127,7 +127,7 @@ func (ps *Manager) undoBootstrap(ctx context.Context, w node.World, dir patroni.
 		If(clientv3.Compare(clientv3.Value(key), "=", "")).
 		Then(clientv3.OpDelete(key)).Commit()
 	if err != nil {
-		return fmt.Errorf("delete the marker of the half-made bootstrap: %w", err)
+		return fmt.Errorf("delete the marker of the incomplete bootstrap: %w", err)
 	}
 	return nil
 }

@@ -210,7 +210,7 @@ func (ps *Manager) RestartOutdated(ctx context.Context) (restarted []string, err
 		if err != nil {
 			return restarted, fmt.Errorf("start the new %s: %w", p.Part, err)
 		}
-		ps.n.Event(api.EventRestart, ps.n.Config.Name, api.ActorPgha, "%s was started again: %s", p.Part, p.Reason)
+		ps.n.Event(api.EventRestart, ps.n.Config.Name, api.ActorPgha, "%s was restarted: %s", p.Part, p.Reason)
 		restarted = append(restarted, p.Part)
 	}
 	ps.refreshPendingRestarts(ctx)

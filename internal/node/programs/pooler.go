@@ -148,7 +148,7 @@ func (ps *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
 		return fsx.WriteFile(ps.poolerReadyMarker(), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if time.Since(ps.pooler.enabledAt) > poolerReadyTimeout {
-		return fmt.Errorf("clients reach PostgreSQL without it: %w", err)
+		return fmt.Errorf("clients bypass the pooler: %w", err)
 	}
 	return nil
 }
@@ -178,7 +178,8 @@ func checkPoolExhaustion(mode pgbouncer.Mode, queues []pgbouncer.Queue) error {
 		}
 		wait := fmt.Sprintf("clients of %s wait for a connection to database %s, and get an error after a minute", q.User, q.Database)
 		if mode == pgbouncer.Session {
-			errs = append(errs, fmt.Errorf("%s: PostgreSQL takes no more of them; pgha logs pgbouncer says why. If there are too many, have applications hold fewer, or allow more: pgha config set --restart postgresql.max_connections=N", wait))
+			errs = append(errs, fmt.Errorf("%s: PostgreSQL accepts no more connections; pgha logs pgbouncer shows why. "+
+				"Reduce the applications' connections, or allow more: pgha config set --restart postgresql.max_connections=N", wait))
 			continue
 		}
 		literal := func(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
@@ -189,7 +190,7 @@ func checkPoolExhaustion(mode pgbouncer.Mode, queues []pgbouncer.Queue) error {
 		} else {
 			terminateSQL = `"` + terminateSQL + `"`
 		}
-		errs = append(errs, fmt.Errorf("%s: transactions keep all %d. Those in which nothing happens are ended by: pgha psql -c %s",
+		errs = append(errs, fmt.Errorf("%s: transactions hold all %d connections. To terminate idle transactions: pgha psql -c %s",
 			wait, poolSize, terminateSQL))
 	}
 	return errors.Join(errs...)

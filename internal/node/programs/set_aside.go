@@ -59,12 +59,11 @@ func decideSetAside(o setAsideObservation) error {
 			o.self, filepath.Dir(o.dir), o.dir, o.self, filepath.Dir(o.dir))
 	case o.mountPoint:
 		return cluster.Errorf(cluster.CodeConflict,
-			"%s cannot move its data aside, as %s is where a file system is mounted: repeat with --discard, which "+
-				"empties it"+discardRisk,
+			"%s cannot move its data aside, because %s is a mount point: repeat with --discard, which deletes its contents"+discardRisk,
 			o.self, o.dir)
 	case o.free < need:
 		return cluster.Errorf(cluster.CodeConflict,
-			"%s has no room for a second copy: it needs %s and has %s in %s: free some, or repeat with --discard, "+
+			"%s has too little free space for a second copy: it needs %s and has %s in %s: free some, or repeat with --discard, "+
 				"which deletes the old data first"+discardRisk,
 			o.self, config.FormatBytes(need), config.FormatBytes(o.free), filepath.Dir(o.dir))
 	}
@@ -132,11 +131,11 @@ func (ps *Manager) clearDataDir(ctx context.Context, size uint64, primary string
 		return "", nil
 	}
 	if !ps.setAsideMu.TryLock() {
-		return "", cluster.Errorf(cluster.CodeConflict, "the data of %s gives way to a new copy already", ps.n.Config.Name)
+		return "", cluster.Errorf(cluster.CodeConflict, "the data of %s is already being replaced", ps.n.Config.Name)
 	}
 	defer ps.n.Wake()
 	defer ps.setAsideMu.Unlock()
-	defer ps.host.Holds.HoldPatroni(true, func() string { return "waiting for the old data to give way" })()
+	defer ps.host.Holds.HoldPatroni(true, func() string { return "waiting for the data directory to be cleared" })()
 	// Run to completion even if the caller disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setAsideTimeout)
 	defer cancel()
@@ -155,7 +154,7 @@ func (ps *Manager) clearDataDir(ctx context.Context, size uint64, primary string
 		return "", err
 	case l.Record.Owner != primary || l.View.Leader != primary:
 		return "", cluster.Errorf(cluster.CodeConflict,
-			"the leadership has moved meanwhile (the gate's owner is %s): its data stays, and PostgreSQL starts again", l.Record.Owner)
+			"the primary has changed (%s holds the write lease): the data is kept, and PostgreSQL starts again", l.Record.Owner)
 	}
 	if discard {
 		ps.n.Log.Warn("deleting this node's data, for a new copy", "in", dir)
@@ -211,10 +210,11 @@ func decideMovable(self, dir string, parentReadOnly, mountPoint bool) error {
 		reason = fmt.Sprintf("%s is read-only for pgha there: let it write there (systemctl edit pgha: ReadWritePaths=%s under [Service], then systemctl stop pgha; systemctl start pgha)",
 			filepath.Dir(dir), filepath.Dir(dir))
 	case mountPoint:
-		reason = dir + " is where a file system is mounted"
+		reason = dir + " is a mount point"
 	default:
 		return nil
 	}
-	return cluster.Errorf(cluster.CodeConflict, "the data of %s cannot be moved aside: %s; or repeat with --discard, which overwrites it; single tables can be had back with --beside",
+	return cluster.Errorf(cluster.CodeConflict, "the data of %s cannot be moved aside: %s; or repeat with --discard, "+
+		"which overwrites it; to restore single tables, use --beside",
 		self, reason)
 }

@@ -172,11 +172,13 @@ func replacedFence(clusterName string, own, newer Generation) Fence {
 func rollbackFence(name, peer string, seen, local mark) Fence {
 	return Fence{
 		Kind: KindDiskRolledBack,
-		Text: fmt.Sprintf("this node's disk is older than what %s has seen of it (start %d beat %d there, start %d beat %d here): it was put back from a snapshot or a copy, and must not vote or serve as what it was then",
+		Text: fmt.Sprintf("this node's disk is older than what %s has seen of it (start %d mark %d there, start %d mark %d here): "+
+			"it was restored from a snapshot or a copy, and must not vote or serve clients",
 			peer, seen.Start, seen.Beat, local.Start, local.Beat),
 		ToDo: []string{
-			fmt.Sprintf("if the others have a majority: pgha reset --force here, pgha member replace %s on another node, then pgha join here with the token that it prints; the data is copied again", name),
-			"if no other node can go on: pgha recover quorum on the data node that was never put back, or least far",
+			fmt.Sprintf("if the others have a quorum: pgha reset --force here, pgha member replace %s on another node, "+
+				"then pgha join here with the token that it prints; the data is copied again", name),
+			"if no other node can continue: pgha recover quorum on the data node that was never rolled back, or rolled back the least",
 		},
 	}
 }

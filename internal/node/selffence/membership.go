@@ -53,7 +53,7 @@ func decideRemoved(members []cluster.Member, former []cluster.FormerMember, name
 		f, ok = cluster.FindFormerMember(former, name, 0)
 	}
 	if !ok { // the removal record was pruned
-		f = cluster.FormerMember{Name: name, MemberID: id, Why: "it is not on the node list"}
+		f = cluster.FormerMember{Name: name, MemberID: id, Why: "it is not on the member list"}
 	}
 	return f, true
 }
@@ -172,12 +172,12 @@ func (n *Monitor) MarkRemoved(r config.Removal) {
 func (n *Monitor) stopAfterRemoval(ctx context.Context, r config.Removal) {
 	n.host.Holds.BlockStarts()
 	text := r.Text(n.State.ClusterName)
-	n.Log.Error("this node is no member any more", "cluster", n.State.ClusterName, "removed_by", r.By,
+	n.Log.Error("this node is no longer a member", "cluster", n.State.ClusterName, "removed_by", r.By,
 		"removed_at", r.At, "why", r.Why, "to_do", config.RemovalRemedy)
 	n.SetEtcdState(text)
 	n.Problem(api.CodeRemoved, errors.New(text))
 	if err := systemd.NotifyStatus(text + ": " + config.RemovalRemedy); err != nil {
-		n.Log.Warn("cannot tell systemd", "err", err)
+		n.Log.Warn("cannot notify systemd", "err", err)
 	}
 	n.host.StopEtcd()
 	n.stopProcesses(ctx, api.CodeRemovedStop)

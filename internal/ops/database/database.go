@@ -27,7 +27,7 @@ var Operations = []ops.Spec{
 }
 
 func primaryDialer(ctx context.Context, n *node.Node) (sqladmin.Dial, error) {
-	if err := n.RequireDataNode("has no key to the data"); err != nil {
+	if err := n.RequireDataNode("has no access to the databases"); err != nil {
 		return nil, err
 	}
 	m, err := n.Primary(ctx)
@@ -57,8 +57,8 @@ func createDatabase(ctx context.Context, n *node.Node, r *ops.Run, in api.Databa
 		return in, convertRefusal(err)
 	}
 	owner := cmp.Or(in.Owner, "postgres")
-	r.Report("database %s belongs to %s; nobody else may connect to it", in.Name, owner)
-	n.Event(api.EventConfig, "", r.Actor(), "database %s was made, for %s", in.Name, owner)
+	r.Report("database %s belongs to %s; no other user may connect to it", in.Name, owner)
+	n.Event(api.EventConfig, "", r.Actor(), "database %s was created with owner %s", in.Name, owner)
 	return in, nil
 }
 
@@ -74,12 +74,12 @@ func createUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserReques
 	if err := sqladmin.CreateUser(ctx, dial, newUser(in)); err != nil {
 		return none, convertRefusal(err)
 	}
-	text := "user " + in.Name + " was made"
+	text := "user " + in.Name + " was created"
 	switch {
 	case in.ReadOnly:
-		text += ", and may read in database " + in.Database
+		text += " with read-only access to database " + in.Database
 	case in.Database != "":
-		text += ", and may read and write in database " + in.Database
+		text += " with read-write access to database " + in.Database
 	}
 	r.Report("%s", text)
 	n.Event(api.EventSecrets, "", r.Actor(), "%s", text)
@@ -103,9 +103,10 @@ func setPassword(ctx context.Context, n *node.Node, r *ops.Run, in api.UserReque
 // with the credentials of the last client login.
 func passwordChangeNotice(pooler string) string {
 	if pooler == string(pgbouncer.Transaction) {
-		return "Applications need it now: with the pooler, sessions that are open soon fail too. To change without errors, give them a second user instead."
+		return "Update applications now: with the pooler, open sessions soon fail too. To avoid errors, " +
+			"move them to a second user instead."
 	}
-	return "Sessions that are open go on."
+	return "Open sessions stay connected."
 }
 
 func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none struct{}, err error) {
@@ -121,7 +122,7 @@ func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest)
 		}
 		return none, convertRefusal(err)
 	}
-	r.Report("user %s was dropped, and its sessions were ended", in.Name)
+	r.Report("user %s was dropped, and its sessions were terminated", in.Name)
 	n.Event(api.EventSecrets, "", r.Actor(), "user %s was dropped", in.Name)
 	return none, nil
 }

@@ -24,33 +24,34 @@ func checkedPlan(ctx context.Context, n *node.Node, p api.Plan, check func(sqlad
 
 func planDatabase(ctx context.Context, n *node.Node, in api.DatabaseRequest) (api.Plan, error) {
 	return checkedPlan(ctx, n, api.Plan{
-		Title: "Make the database " + in.Name,
-		Steps: []string{fmt.Sprintf("It belongs to %s, and nobody else may connect to it.", cmp.Or(in.Owner, "postgres"))},
+		Title: "Create the database " + in.Name,
+		Steps: []string{fmt.Sprintf("The database belongs to %s, and no other user may connect to it.", cmp.Or(in.Owner, "postgres"))},
 	}, func(dial sqladmin.Dial) error { return sqladmin.CanCreateDatabase(ctx, dial, in.Name, in.Owner) })
 }
 
 func planUser(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
-	step := "It can log in, and may do nothing yet."
+	step := "The user can log in, but has no privileges yet."
 	switch {
 	case in.ReadOnly:
-		step = fmt.Sprintf("It can log in, and may read in the database %s.", in.Database)
+		step = fmt.Sprintf("The user can log in and read in the database %s.", in.Database)
 	case in.Database != "":
-		step = fmt.Sprintf("It can log in, and may read and write in the database %s.", in.Database)
+		step = fmt.Sprintf("The user can log in, read and write in the database %s.", in.Database)
 	}
-	return checkedPlan(ctx, n, api.Plan{Title: "Make the user " + in.Name, Steps: []string{step}}, func(dial sqladmin.Dial) error {
+	return checkedPlan(ctx, n, api.Plan{Title: "Create the user " + in.Name, Steps: []string{step}}, func(dial sqladmin.Dial) error {
 		return sqladmin.CanCreateUser(ctx, dial, newUser(in))
 	})
 }
 
 func planPassword(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
 	return checkedPlan(ctx, n, api.Plan{
-		Title: fmt.Sprintf("Give the user %s a new password", in.Name), Steps: []string{"The former one is good no more."},
+		Title: fmt.Sprintf("Give the user %s a new password", in.Name), Steps: []string{"The old password stops working."},
 		Clients: passwordChangeNotice(n.World().Settings.Pooler),
 	}, func(dial sqladmin.Dial) error { return sqladmin.CanLogIn(ctx, dial, in.Name) })
 }
 
 func planDrop(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
 	return checkedPlan(ctx, n, api.Plan{
-		Title: "Drop the user " + in.Name, Steps: []string{"Its sessions end, and it is dropped with its privileges."},
+		Title: "Drop the user " + in.Name, Steps: []string{"The user's sessions are terminated, " +
+			"and the user is dropped with its privileges."},
 	}, func(dial sqladmin.Dial) error { return sqladmin.CanDropUser(ctx, dial, in.Name) })
 }

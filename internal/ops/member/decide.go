@@ -32,14 +32,14 @@ type leaveObservation struct {
 // decideLeave reports whether a node may leave and, if not, why.
 func decideLeave(o leaveObservation) (bool, string) {
 	if o.members <= 1 {
-		return true, "this is the last node: the cluster ends with it"
+		return true, "this is the last node: removing it deletes the cluster"
 	}
 	if reason := quorumBlocker(o); reason != "" {
 		return false, reason
 	}
 	switch {
 	case o.leader && o.successor == "":
-		return false, "it is the primary and nobody can take over: " + o.noSuccessorReason
+		return false, "it is the primary and no replica can take over: " + o.noSuccessorReason
 	case o.data && o.noPrimary && !o.lostInRestore:
 		return false, "there is no primary now, and it may have the newest data: wait for a failover (pgha status), or see pgha failover"
 	case o.data && o.copies == 0:
@@ -63,7 +63,7 @@ func quorumBlocker(o leaveObservation) string {
 	case o.voters == 1:
 		return "it is the only etcd voter: the others would lose the cluster. Reset the others first, or add a witness so that they become voters"
 	case others < (o.voters-1)/2+1:
-		return fmt.Sprintf("only %d of %d voters answer: without this one the cluster would lose its majority", o.reachableVoters, o.voters)
+		return fmt.Sprintf("only %d of %d voters answer: without this node the cluster would lose its quorum", o.reachableVoters, o.voters)
 	}
 	return ""
 }
@@ -73,12 +73,12 @@ func evenVotersBlocker(o leaveObservation) string {
 	if !o.voter || o.allowEven || !node.LeavesEvenVoters(o.voters, o.learners) {
 		return ""
 	}
-	alternatives := "put another node in its place with pgha member replace, add one first (pgha token create, or --witness), or "
+	alternatives := "replace the node with pgha member replace, add one first (pgha token create, or --witness), or "
 	switch {
 	case o.lostInRestore: // no replacement can join until the restore ends
 		alternatives = ""
 	case o.unreachable: // etcd may refuse new members until it is removed
-		alternatives = "put another node in its place with pgha member replace, or "
+		alternatives = "replace the node with pgha member replace, or "
 	}
 	return fmt.Sprintf("%d voters would remain, and the loss of either half of an even number stops the cluster: %saccept it with --allow-even", o.voters-1, alternatives)
 }
@@ -98,7 +98,7 @@ type removeObservation struct {
 func decideRemove(o removeObservation) error {
 	switch {
 	case o.self:
-		return cluster.Errorf(cluster.CodeBadRequest, "%s is this node: pgha leave takes it out, or run this on another node", o.name)
+		return cluster.Errorf(cluster.CodeBadRequest, "%s is this node: use pgha leave, or run this command on another node", o.name)
 	case !slices.Contains(o.known, o.name) && !o.orphan:
 		return node.UnknownNodeError(o.name, o.known)
 	case o.joining:
@@ -137,17 +137,19 @@ func decideReplace(o replaceObservation) error {
 		return cluster.Errorf(cluster.CodeBadRequest, "%s is this node: run this on another one", o.name)
 	case o.newRole != "" && o.newRole != o.role:
 		return cluster.Errorf(cluster.CodeBadRequest,
-			"%s is a %s node, and its place is taken by one of the same kind: leave --witness away, or add it", o.name, o.role)
+			"%s is a %s node, and its replacement must have the same role: omit or add --witness", o.name, o.role)
 	case o.joining:
 		return conflict("it has not finished joining: pgha member remove %s, then a new token", o.name)
 	case o.reachable:
-		return conflict("it answers, and only a node that is gone for good is replaced like this: stop it first; or pgha leave on it, then pgha token create")
+		return conflict("it is still running, and only a permanently lost node can be replaced: stop it first; " +
+			"or run pgha leave on it, then pgha token create")
 	case o.lostInRestore: // a new node with its name would be mistaken for it
 		even := ""
 		if evenVotersBlocker(o.leaveObservation) != "" {
 			even = " --allow-even"
 		}
-		return conflict("a restore of the cluster has not ended on it: pgha member remove %s%s, then pgha restore undo; a new host can join after that", o.name, even)
+		return conflict("a cluster restore has not finished on it: pgha member remove %s%s, then pgha restore undo; "+
+			"a new host can join after that", o.name, even)
 	case o.owner:
 		return conflict("it is still the primary as far as the cluster knows: wait until a replica has taken over (pgha status), or see pgha failover")
 	}
@@ -155,7 +157,7 @@ func decideReplace(o replaceObservation) error {
 		return conflict("%s", reason)
 	}
 	if o.data && o.copies == 0 {
-		return conflict("no other data node runs that has the data")
+		return conflict("no other data node with the data is running")
 	}
 	return nil
 }

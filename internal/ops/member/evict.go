@@ -41,10 +41,10 @@ func (ms *Manager) Evict(ctx context.Context, d Eviction) error {
 		return ms.n.NotReadyError()
 	}
 	refuse := func(reason string) error {
-		return cluster.Errorf(cluster.CodeConflict, "%s does not take %s out of the cluster: %s", ms.n.Config.Name, d.Name, reason)
+		return cluster.Errorf(cluster.CodeConflict, "%s refuses to remove %s from the cluster: %s", ms.n.Config.Name, d.Name, reason)
 	}
 	if d.Name == ms.n.Config.Name || ms.host.IsLeaving() {
-		return refuse("another member has to, one that stays")
+		return refuse("a remaining member must do that")
 	}
 	// Store reads are linearizable, so the etcd membership read next is at least as recent as the request.
 	members, _, err := store.Members(ctx)
@@ -64,7 +64,7 @@ func (ms *Manager) Evict(ctx context.Context, d Eviction) error {
 		return refuse(reason)
 	}
 	if member.ID != 0 {
-		ms.n.Log.Warn("taking a member out of the cluster", "member", d.Name,
+		ms.n.Log.Warn("removing a member from the cluster", "member", d.Name,
 			"id", fmt.Sprintf("%x", member.ID), "by", d.Actor, "why", d.Reason)
 		if err := removeFromEtcd(ctx, etcd, st, member.ID); err != nil {
 			return err
@@ -99,7 +99,7 @@ func (ms *Manager) deleteNodeState(ctx context.Context, store *cluster.Store, d 
 		if err := store.RetireMember(ctx, entry, f); err != nil {
 			return err
 		}
-		ms.n.Event(api.EventMembership, d.Name, cmp.Or(d.Actor, api.ActorPgha), "%s (%s, %s) is no member any more: %s",
+		ms.n.Event(api.EventMembership, d.Name, cmp.Or(d.Actor, api.ActorPgha), "%s (%s, %s) is no longer a member: %s",
 			d.Name, entry.Role, entry.Addr, d.Reason)
 	}
 	ms.n.Wake()
@@ -143,7 +143,7 @@ func (ms *Manager) breakLock(ctx context.Context, c *clientv3.Client, name strin
 		key := string(kv.Key)
 		if _, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", kv.ModRevision)).Then(
 			clientv3.OpDelete(key)).Commit(); err != nil {
-			return fmt.Errorf("end the lock of %s: %w", name, err)
+			return fmt.Errorf("release the lock of %s: %w", name, err)
 		}
 	}
 	return nil

@@ -99,7 +99,8 @@ func decideAddMember(self string, voters int, unreachable []string) error {
 	if voters <= 1 || voters-len(unreachable) >= (voters+1)/2+1 {
 		return nil
 	}
-	return cluster.Errorf(cluster.CodeMembership, "etcd takes nobody in while it lacks %s: start %s again; or, if it is gone for good, put a new host in its place: pgha member replace %s, on %s",
+	return cluster.Errorf(cluster.CodeMembership, "etcd accepts no new members while it cannot reach %s: start %s again; or, "+
+		"if it is permanently lost, replace it: pgha member replace %s, on %s",
 		strings.Join(unreachable, " and "), unreachable[0], unreachable[0], self)
 }
 
@@ -143,7 +144,8 @@ func decideSlot(name, slot string, logical, ownedByNode bool) error {
 		return nil
 	}
 	return cluster.Errorf(cluster.CodeNameTaken,
-		"a client has the replication slot %s, which a node called %s needs for itself: choose another name with --name; or, if nobody reads from that slot any more, drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", slot, name, slot)
+		"a client has the replication slot %s, which a node named %s needs: choose another name with --name; or, "+
+			"if the slot is unused, drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", slot, name, slot)
 }
 
 // serveRenewal serves a certificate renewal, unless the caller's certificate belongs to an earlier incarnation of the node.

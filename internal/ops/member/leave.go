@@ -122,7 +122,7 @@ func (ms *Manager) depart(ctx context.Context, steps ops.Steps, r leaveOptions, 
 			return err
 		}
 	}
-	steps.Report("having %s taken out of the cluster", ms.n.Config.Name)
+	steps.Report("removing %s from the cluster", ms.n.Config.Name)
 	if err := ms.requestEviction(ctx, peers, EvictRequest{MemberID: id, By: r.actor, Why: r.reason}, etcd.Removed); err != nil {
 		return err
 	}
@@ -158,13 +158,13 @@ func (ms *Manager) requestEviction(ctx context.Context, peers []cluster.Member, 
 			err := ms.n.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), PathLeave, req, nil)
 			cancel()
 			if err == nil {
-				ms.n.Log.Warn("this node is no member any more", "asked", m.Name)
+				ms.n.Log.Warn("this node is no longer a member", "asked", m.Name)
 				return nil
 			}
 			var refusal *cluster.Error
 			answered = answered || errors.As(err, &refusal)
 			reasons = append(reasons, m.Name+": "+err.Error())
-			ms.n.Log.Warn("a member has not taken this node out", "asked", m.Name, "err", err)
+			ms.n.Log.Warn("a member failed to remove this node", "asked", m.Name, "err", err)
 		}
 		if removed() && (!answered || ctx.Err() != nil) {
 			ms.n.Log.Warn("this node's etcd member was removed, and no answer came")
@@ -172,7 +172,7 @@ func (ms *Manager) requestEviction(ctx context.Context, peers []cluster.Member, 
 		}
 		if !node.Sleep(ctx, time.Second) {
 			return &cluster.Error{Code: cluster.CodeUnavailable,
-				Message: "no other member has taken this node out: " + strings.Join(reasons, "; ")}
+				Message: "no other member removed this node: " + strings.Join(reasons, "; ")}
 		}
 	}
 }

@@ -136,17 +136,18 @@ func findOrphans(nodes []cluster.Member, members []api.EtcdMember, v patroni.Clu
 		if e.Learner {
 			kind = api.EtcdLearner
 		}
-		add(fmt.Sprintf("pgha member remove %x", e.ID), "etcd has a %s %q (%s) that is no node of this cluster", kind, e.Name, e.PeerURL)
+		add(fmt.Sprintf("pgha member remove %x", e.ID), "etcd has a %s %q (%s) that is not a node of this cluster", kind, e.Name, e.PeerURL)
 	}
 	for _, m := range nodes {
 		if _, ok := findEtcdMember(m, members); ok {
 			continue
 		}
-		add("pgha member remove "+m.Name+"; then pgha reset and pgha join on it", "%s is on the node list, but has no etcd member", m.Name)
+		add("pgha member remove "+m.Name+"; then pgha reset and pgha join on it",
+			"%s is on the member list, but has no etcd member", m.Name)
 	}
 	for _, k := range v.Members {
 		if !node.HasMember(nodes, k.Name) {
-			add("pgha member remove "+k.Name, "Patroni has a member %q that is no node of this cluster", k.Name)
+			add("pgha member remove "+k.Name, "Patroni has a member %q that is not a node of this cluster", k.Name)
 		}
 	}
 	slots, _ := v.Config["slots"].(map[string]any)
@@ -155,13 +156,13 @@ func findOrphans(nodes []cluster.Member, members []api.EtcdMember, v patroni.Clu
 		for _, slot := range t.Slots {
 			if _, configured := slots[slot]; !configured && !node.HasMember(nodes, slot) && t.Primary {
 				add(fmt.Sprintf("on %s: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", name, slot),
-					"PostgreSQL on %s keeps WAL in a replication slot %q for nobody", name, slot)
+					"PostgreSQL on %s retains WAL in replication slot %q, which belongs to no node", name, slot)
 			}
 		}
 		for _, server := range t.Servers {
 			if !node.HasMember(nodes, server) {
-				add(fmt.Sprintf("on %s: pgha logs haproxy says why it has not been loaded again", name),
-					"HAProxy on %s has a server %q that is no node of this cluster", name, server)
+				add(fmt.Sprintf("on %s: pgha logs haproxy shows why HAProxy was not reloaded", name),
+					"HAProxy on %s has a server %q that is not a node of this cluster", name, server)
 			}
 		}
 	}

@@ -19,7 +19,7 @@ func (ms *Manager) planLeave(ctx context.Context, n *node.Node, req api.LeaveReq
 	if ok, reason := decideLeave(o); !ok {
 		return api.Plan{}, cluster.Errorf(cluster.CodeConflict, "this node cannot leave: %s", reason)
 	}
-	p := api.Plan{Title: fmt.Sprintf("Take %s out of the cluster", n.Config.Name)}
+	p := api.Plan{Title: fmt.Sprintf("Remove %s from the cluster", n.Config.Name)}
 	if o.leader && o.members > 1 {
 		move := api.SwitchoverPlan(n.Config.Name, "the best replica")
 		p.Steps, p.Clients = []string{move.Title + " first."}, move.Clients
@@ -27,7 +27,7 @@ func (ms *Manager) planLeave(ctx context.Context, n *node.Node, req api.LeaveReq
 	if n.Config.Role == cluster.RoleData {
 		p.Steps = append(p.Steps, "PostgreSQL stops here. Its data is moved aside, not deleted.")
 	}
-	p.Steps = append(p.Steps, "The others count it as a member no more.")
+	p.Steps = append(p.Steps, "The node is removed from the member list.")
 	return p, nil
 }
 
@@ -40,16 +40,16 @@ func (ms *Manager) planRemove(ctx context.Context, _ *node.Node, req api.MemberR
 	if err := decideRemove(obs); err != nil {
 		return api.Plan{}, err
 	}
-	p := api.Plan{Title: fmt.Sprintf("Take %s out of the cluster for good", req.Name)}
+	p := api.Plan{Title: fmt.Sprintf("Remove %s from the cluster permanently", req.Name)}
 	switch {
 	case obs.orphan:
-		p.Steps = []string{"What is left of it is taken out."}
+		p.Steps = []string{"The node's leftover entries are removed."}
 	case obs.joining:
-		p.Steps = []string{"Its join, which was begun and not ended, is dropped."}
+		p.Steps = []string{"The node's unfinished join is cancelled."}
 	case obs.unreachable:
-		p.Steps = []string{"It does not answer: it is told when it comes back, and stops then."}
+		p.Steps = []string{"The node does not answer: when it comes back, it is notified and stops."}
 	case obs.etcdID == 0:
-		p.Steps = []string{"It has no etcd member any more: it is told, and stops what it still runs."}
+		p.Steps = []string{"The node no longer has an etcd member: it is notified and stops its services."}
 	default:
 		p.Steps = []string{"Its PostgreSQL stops; if it is the primary, it switches over first.", "Its data stays where it is."}
 	}
@@ -65,8 +65,8 @@ func (ms *Manager) planReplace(ctx context.Context, _ *node.Node, req api.Member
 	if err := decideReplace(obs); err != nil {
 		return api.Plan{}, err
 	}
-	return api.Plan{Title: fmt.Sprintf("Let a new host take the place of %s", req.Name), Steps: []string{
-		fmt.Sprintf("A token is made, with which a new %s can join.", cmp.Or(string(req.Role), "host")),
-		fmt.Sprintf("When it joins, %s is taken out.", req.Name),
+	return api.Plan{Title: fmt.Sprintf("Replace %s with a new host", req.Name), Steps: []string{
+		fmt.Sprintf("A join token for a new %s is created.", cmp.Or(string(req.Role), "host")),
+		fmt.Sprintf("When the new node joins, %s is removed.", req.Name),
 	}}, nil
 }

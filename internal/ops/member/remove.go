@@ -31,7 +31,7 @@ func (ms *Manager) runLeave(ctx context.Context, _ *node.Node, o *ops.Run, req a
 }
 
 func (ms *Manager) lastNodeError() error {
-	return cluster.Errorf(cluster.CodeConflict, "%s is the last node, there is no cluster that it could leave: pgha reset ends it",
+	return cluster.Errorf(cluster.CodeConflict, "%s is the last node and cannot leave: pgha reset deletes the cluster",
 		ms.n.Config.Name)
 }
 
@@ -72,14 +72,14 @@ func (ms *Manager) remove(
 	o.IfAborted("%s may be a member still: see pgha member list, and repeat the same command", req.Name)
 	switch {
 	case obs.orphan:
-		o.Report("taking out what is left of %s", req.Name)
+		o.Report("removing the leftover entries of %s", req.Name)
 	case obs.joining:
-		o.Report("dropping the join of %s that was begun at %s", req.Name, m.JoinedAt.Local().Format(time.DateTime))
-		d.Reason = "its join was dropped"
+		o.Report("cancelling the join of %s that started at %s", req.Name, m.JoinedAt.Local().Format(time.DateTime))
+		d.Reason = "its join was cancelled"
 	case obs.unreachable:
-		o.Report("%s does not answer: taking it out; it will be told when it comes back", req.Name)
+		o.Report("%s does not answer: removing it; it is notified when it comes back", req.Name)
 	case obs.etcdID == 0: // it cannot leave by itself
-		o.Report("%s has no etcd member any more: taking it out; it hears of it within seconds", req.Name)
+		o.Report("%s no longer has an etcd member: removing it; it is notified within seconds", req.Name)
 	default:
 		if r.Told, err = ms.retire(ctx, o, m, obs, req.AllowEven); err != nil || r.Told {
 			return r, err
@@ -98,7 +98,7 @@ func (ms *Manager) retire(
 			return false, err
 		}
 	}
-	o.Report("having %s stop its PostgreSQL and leave", m.Name)
+	o.Report("asking %s to stop PostgreSQL and leave", m.Name)
 	ctx, cancel := context.WithTimeout(ctx, retireTimeout)
 	defer cancel()
 	err = ms.n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathRetire, RetireRequest{AllowEven: allowEven, By: o.Actor()}, nil)
@@ -122,9 +122,9 @@ func (ms *Manager) retire(
 		return true, nil
 	}
 	if _, err2 := ms.n.FetchReport(ctx, m); err2 == nil {
-		return false, fmt.Errorf("have %s leave: %w", m.Name, err)
+		return false, fmt.Errorf("ask %s to leave: %w", m.Name, err)
 	}
-	o.Report("%s does not answer any more: taking it out; it will be told when it comes back", m.Name)
+	o.Report("%s does not answer any more: removing it; it is notified when it comes back", m.Name)
 	return false, nil
 }
 

@@ -22,7 +22,7 @@ func (ms *Manager) createReplaceToken(
 	if err := decideReplace(obs); err != nil {
 		return api.TokenAnswer{}, err
 	}
-	o.Report("%s does not answer: whoever joins with this token takes its place", req.Name)
+	o.Report("%s does not answer: the host that joins with this token replaces it", req.Name)
 	return ms.newToken(ctx, api.TokenRequest{Role: obs.role, TTL: req.TTL, Replaces: req.Name}, o.Actor())
 }
 

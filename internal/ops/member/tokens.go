@@ -20,7 +20,7 @@ func (ms *Manager) createToken(ctx context.Context, req api.TokenRequest) (api.T
 
 func (ms *Manager) newToken(ctx context.Context, req api.TokenRequest, actor string) (api.TokenAnswer, error) {
 	if ms.n.Config.Role != cluster.RoleData {
-		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a witness lets nobody in: make the token on %s",
+		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a witness cannot admit new nodes: create the token on %s",
 			api.OrList(ms.n.DataNodes()))
 	}
 	store, err := ms.n.Store()

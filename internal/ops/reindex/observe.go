@@ -27,7 +27,7 @@ type observation struct {
 // observe queries all data nodes about a database, or about all databases for "".
 func observe(ctx context.Context, n *node.Node, database string) (observation, error) {
 	o := observation{nodes: map[string]map[string]collation.Database{}, unreachable: map[string]error{}}
-	if err := n.RequireDataNode("has no key to the data"); err != nil {
+	if err := n.RequireDataNode("has no access to the databases"); err != nil {
 		return o, err
 	}
 	primary, err := n.Primary(ctx)
@@ -83,7 +83,7 @@ func listDatabases(ctx context.Context, n *node.Node, primary cluster.Member, on
 		return nil, fmt.Errorf("ask %s for its databases: %w", primary.Name, err)
 	}
 	if len(names) == 0 {
-		return nil, cluster.Errorf(cluster.CodeBadRequest, "there is no database %q that takes connections: see pgha db list", only)
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "there is no database %q that accepts connections: see pgha db list", only)
 	}
 	return names, nil
 }
@@ -93,7 +93,7 @@ func inspectDatabases(ctx context.Context, n *node.Node, m cluster.Member, names
 	for _, name := range names {
 		conn, err := n.ConnectPostgres(ctx, m, name)
 		if err != nil {
-			return nil, fmt.Errorf("ask %s how it sorts text: %w", m.Name, err)
+			return nil, fmt.Errorf("read the collation versions of %s: %w", m.Name, err)
 		}
 		err = collation.Prepare(ctx, conn)
 		if err == nil {
@@ -101,7 +101,7 @@ func inspectDatabases(ctx context.Context, n *node.Node, m cluster.Member, names
 		}
 		_ = conn.Close(context.WithoutCancel(ctx))
 		if err != nil {
-			return nil, fmt.Errorf("ask %s how it sorts text: %w", m.Name, err)
+			return nil, fmt.Errorf("read the collation versions of %s: %w", m.Name, err)
 		}
 	}
 	return out, nil
@@ -142,7 +142,8 @@ func (o observation) list() []api.Collation {
 // replica must sort like its predecessor.
 func (o observation) checkNodesAgree() error {
 	for _, name := range slices.Sorted(maps.Keys(o.unreachable)) {
-		return cluster.Errorf(cluster.CodeConflict, "%s does not answer, and it is not known how it sorts text (%s): bring it back first, or take it out of the cluster with pgha member remove %s",
+		return cluster.Errorf(cluster.CodeConflict, "%s does not answer, so its collation versions are unknown (%s): "+
+			"bring it back first, or remove it with pgha member remove %s",
 			name, o.unreachable[name], name)
 	}
 	for _, c := range o.list() {
@@ -151,7 +152,8 @@ func (o observation) checkNodesAgree() error {
 			versions[v] = true
 		}
 		if len(versions) > 1 {
-			return cluster.Errorf(cluster.CodeConflict, "the data nodes do not sort alike (%s %s): bring them to the same release of the system first, and repeat then",
+			return cluster.Errorf(cluster.CodeConflict, "the data nodes have different collation versions (%s %s): "+
+				"upgrade them to the same OS release, then try again",
 				c.Library, formatVersions(c.Nodes))
 		}
 	}

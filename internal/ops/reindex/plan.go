@@ -21,11 +21,11 @@ func describeMismatch(o collation.Order) string {
 	text := fmt.Sprintf("%s was sorted by %s %s, and the hosts have %s", o.Locale, o.Library, o.Recorded, o.Version)
 	switch o.Change {
 	case collation.Same:
-		return text + ", which sorts alike"
+		return text + ", which sorts the same way"
 	case collation.Changed:
-		return text + ", which sorts otherwise"
+		return text + ", which sorts differently"
 	}
-	return text + "; whether that sorts otherwise is not known"
+	return text + ", which may sort differently"
 }
 
 func planRefresh(ctx context.Context, n *node.Node, req api.CollationRequest) (api.Plan, error) {
@@ -36,7 +36,7 @@ func planRefresh(ctx context.Context, n *node.Node, req api.CollationRequest) (a
 	if err != nil {
 		return api.Plan{}, err
 	}
-	p := api.Plan{Title: "Put on record by which versions text is sorted"}
+	p := api.Plan{Title: "Refresh the recorded collation versions"}
 	var skipped []string
 	for _, name := range o.databases {
 		for _, coll := range o.nodes[o.primary][name].UsedMismatches() {
@@ -48,7 +48,7 @@ func planRefresh(ctx context.Context, n *node.Node, req api.CollationRequest) (a
 		}
 	}
 	if len(skipped) > 0 {
-		p.Warning = "This stays as it is until its indexes are made again (pgha collation reindex): " + strings.Join(skipped, " ")
+		p.Warning = "Skipped until the indexes are rebuilt (pgha collation reindex): " + strings.Join(skipped, " ")
 	}
 	return p, nil
 }
@@ -65,7 +65,7 @@ func planReindex(ctx context.Context, n *node.Node, req api.CollationRequest) (a
 }
 
 func (o observation) reindexPlan() api.Plan {
-	p := api.Plan{Title: "Make indexes on text again"}
+	p := api.Plan{Title: "Rebuild indexes that depend on changed collations"}
 	var largest int64
 	var locks, rules []string
 	for _, name := range o.databases {
@@ -73,7 +73,7 @@ func (o observation) reindexPlan() api.Plan {
 		for _, coll := range d.UsedMismatches() {
 			step := fmt.Sprintf("%s: %s.", name, describeMismatch(coll))
 			if coll.Doubtful() {
-				step += fmt.Sprintf(" %d indexes (%s) are made again, one after the other.",
+				step += fmt.Sprintf(" %d indexes (%s) are rebuilt, one after the other.",
 					coll.Indexes, config.FormatBytes(uint64(coll.Bytes)))
 			}
 			p.Steps = append(p.Steps, step)
@@ -90,16 +90,17 @@ func (o observation) reindexPlan() api.Plan {
 	if len(p.Steps) == 0 {
 		return p
 	}
-	p.Steps = append(p.Steps, "Then the hosts' versions are put on record, but for what has duplicates.")
+	p.Steps = append(p.Steps, "Then the collation versions are refreshed, except where duplicates were found.")
 	if largest > 0 {
-		p.Clients = fmt.Sprintf("They go on reading and writing. The disk needs room for %s more meanwhile, on each data node.",
+		p.Clients = fmt.Sprintf("Reads and writes continue. Each data node temporarily needs %s of free space.",
 			config.FormatBytes(uint64(largest)))
 	}
 	if len(locks) > 0 {
-		p.Clients += fmt.Sprintf(" Nobody can write to %s while an exclusion constraint's index is made.", abbreviateList(locks))
+		p.Clients += fmt.Sprintf(" Writes to %s are blocked while an exclusion constraint's index is rebuilt.", abbreviateList(locks))
 	}
 	if len(rules) > 0 {
-		p.Warning = fmt.Sprintf("An index does not fix rows that are in the wrong place in this order. They are looked for afterwards: %s.", abbreviateList(rules))
+		p.Warning = fmt.Sprintf("Reindexing does not fix rows that are misplaced under the new collation. "+
+			"These are checked afterwards: %s.", abbreviateList(rules))
 	}
 	return p
 }
@@ -114,6 +115,6 @@ func abbreviateList(names []string) string {
 
 // needsReindexError refuses to record new versions before the indexes are rebuilt.
 func needsReindexError(database string, skipped []collation.Order) error {
-	return cluster.Errorf(cluster.CodeConflict, "database %s stays as it is: %s, and %d indexes are in that order: %s",
+	return cluster.Errorf(cluster.CodeConflict, "database %s was not refreshed: %s, and %d indexes use that collation: %s",
 		database, describeMismatch(skipped[0]), skipped[0].Indexes, reindexCommand(database))
 }

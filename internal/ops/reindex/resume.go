@@ -90,7 +90,7 @@ func (m *resumeState) save(ctx context.Context, n *node.Node) {
 		_, err = c.Put(ctx, m.key, string(value))
 	}
 	if err != nil {
-		n.Log.Warn("cannot note which indexes are made again", "err", err)
+		n.Log.Warn("cannot save the reindex progress", "err", err)
 	}
 }
 
@@ -102,6 +102,6 @@ func deleteResumeState(ctx context.Context, n *node.Node, d collation.Database) 
 		_, err = c.Delete(ctx, resumeKey(n, d))
 	}
 	if err != nil {
-		n.Log.Warn("cannot forget which indexes are made again", "err", err)
+		n.Log.Warn("cannot delete the reindex progress", "err", err)
 	}
 }

@@ -62,7 +62,7 @@ func refresh(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 		}
 		if refreshed > 0 {
 			out.Databases = append(out.Databases, name)
-			r.Report("database %s: the hosts' versions are on record", name)
+			r.Report("database %s: collation versions refreshed", name)
 		}
 	}
 	if len(out.Databases) == 0 && refused == nil {
@@ -88,10 +88,10 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 		if len(d.Mismatches) == 0 {
 			continue
 		}
-		r.IfAborted("%d indexes are made again; repeat the command, and it goes on from there", prog.rebuilt)
+		r.IfAborted("%d indexes are rebuilt; repeat the command to resume", prog.rebuilt)
 		faults, err := rebuildIndexes(ctx, n, o.primary, d, prog)
 		if errors.Is(err, collation.ErrBusy) {
-			err = cluster.Errorf(cluster.CodeConflict, "database %s: %s: wait until that has ended, and repeat", name, err)
+			err = cluster.Errorf(cluster.CodeConflict, "database %s: %s: wait until that finishes, then try again", name, err)
 		}
 		out.Indexes = prog.rebuilt
 		if err != nil {
@@ -111,15 +111,16 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 		}
 		if refreshed > 0 && len(faults) == 0 {
 			out.Databases = append(out.Databases, name)
-			n.Event(api.EventConfig, "", r.Actor(), "database %s is sorted as the hosts do it: %d indexes were made again",
+			n.Event(api.EventConfig, "", r.Actor(), "database %s matches the hosts' collations: %d indexes were rebuilt",
 				name, len(d.Indexes))
-			r.Report("database %s is sorted as the hosts do it", name)
+			r.Report("database %s matches the hosts' collations", name)
 			deleteResumeState(ctx, n, d)
 		}
 	}
 	if len(allFaults) > 0 {
-		r.IfAborted("all other indexes are made again")
-		return out, cluster.Errorf(cluster.CodeConflict, "%d things have to be fixed by hand, the first in database %s: %s. Delete or change the rows that are wrong, then repeat: %s",
+		r.IfAborted("all other indexes are rebuilt")
+		return out, cluster.Errorf(cluster.CodeConflict, "%d problems need a manual fix, the first in database %s: %s. "+
+			"Delete or correct the affected rows, then repeat: %s",
 			len(allFaults), firstFaultyDB, allFaults[0].Description, reindexCommand(firstFaultyDB))
 	}
 	if len(out.Databases) == 0 {
@@ -131,7 +132,7 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 // rebuildIndexes rebuilds a database's indexes, skipping any that an earlier run completed.
 func rebuildIndexes(ctx context.Context, n *node.Node, primary string, d collation.Database, p *progress) ([]collation.Violation, error) {
 	if len(d.Indexes) > 0 {
-		p.steps.Report("database %s: making %d indexes again", d.Name, len(d.Indexes))
+		p.steps.Report("database %s: rebuilding %d indexes", d.Name, len(d.Indexes))
 	}
 	state, err := loadResumeState(ctx, n, d)
 	if err != nil {
@@ -179,7 +180,7 @@ func newProgress(steps ops.Steps, o observation) *progress {
 func (p *progress) indexDone(i collation.Index) {
 	p.rebuilt++
 	p.done += i.Bytes
-	p.steps.IfAborted("%d of %d indexes are made again; repeat the command, and it goes on from there", p.rebuilt, p.count)
+	p.steps.IfAborted("%d of %d indexes are rebuilt; repeat the command to resume", p.rebuilt, p.count)
 }
 
 func (p *progress) update(i collation.Index, fraction float64, blockedBy string) {

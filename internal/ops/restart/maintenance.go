@@ -68,7 +68,7 @@ func decideMaintenance(o maintenanceObservation) (maintenanceAction, error) {
 		return maintenanceKeepPrimary, nil
 	}
 	return maintenanceNone, cluster.Errorf(cluster.CodeConflict,
-		"%s is the primary, and %v; with --force it stays the primary, and to stop it stops the database", o.node, o.switchoverErr)
+		"%s is the primary, and %v; with --force it stays the primary, and stopping it causes an outage", o.node, o.switchoverErr)
 }
 
 // observeMaintenance observes the cluster. Leaving maintenance needs only the member list: a lost primary must not keep its
@@ -119,7 +119,7 @@ func runMaintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.Maint
 		}
 		o.IfAborted("the primary has switched over; %s is not in maintenance yet: repeat the command", req.Node)
 	case maintenanceKeepPrimary:
-		o.Report("nobody can take over: %s stays the primary", req.Node)
+		o.Report("no replica can take over: %s stays the primary", req.Node)
 	case maintenanceNone:
 		if req.Leave {
 			o.Report("%s is not in maintenance", req.Node)
@@ -157,11 +157,11 @@ func storeMaintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.Mai
 	}
 	n.Wake()
 	if req.Leave {
-		o.IfAborted("%s is out of maintenance; it takes its part again by itself", req.Node)
+		o.IfAborted("%s is out of maintenance and returns to service automatically", req.Node)
 		n.Event(api.EventOperation, req.Node, o.Actor(), "%s is out of maintenance", req.Node)
 		return nil
 	}
-	o.IfAborted("%s is in maintenance, and may not have taken notice yet", req.Node)
+	o.IfAborted("%s is in maintenance, but may not have applied the change yet", req.Node)
 	n.Event(api.EventOperation, req.Node, o.Actor(), "%s is in maintenance%s", req.Node, api.Because(req.Reason))
 	return nil
 }
@@ -176,7 +176,7 @@ func checkPatroniTags(v patroni.ClusterView, m cluster.Member) (applied, running
 // waitInMaintenance waits until Patroni has applied a node's maintenance tags and no commit waits for the node.
 func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.NewPatroniWaker(n)
-	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" has taken notice",
+	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" has applied the change",
 		func(ctx context.Context) (string, bool, error) {
 			m, l, err := readMember(ctx, n, name)
 			applied, running := checkPatroniTags(l.View, m)
@@ -188,15 +188,15 @@ func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name strin
 			case m.Role != cluster.RoleData:
 				o.Report("%s is in maintenance", name)
 			case !running:
-				o.Report("%s is in maintenance; its Patroni does not run and takes notice when it starts", name)
+				o.Report("%s is in maintenance; its Patroni is not running and applies the change when it starts", name)
 			case !applied:
 				wake(ctx, name)
-				return "for the Patroni of " + name + " to take notice", false, nil
+				return "for Patroni on " + name + " to apply the change", false, nil
 			case slices.Contains(l.View.Sync.Standbys, name) && !m.Maintenance.Primary:
 				wake(ctx, l.View.Leader)
 				return "", false, nil
 			case m.Maintenance.Primary:
-				o.Report("%s is in maintenance and stays the primary: to stop it stops the database", name)
+				o.Report("%s is in maintenance and stays the primary: stopping it causes an outage", name)
 			default:
 				o.Report("%s is in maintenance: it is not promoted, and no commit waits for it", name)
 			}
@@ -207,7 +207,7 @@ func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name strin
 // waitInService waits until a node has resumed its role after maintenance.
 func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.NewPatroniWaker(n)
-	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" takes its part again",
+	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" is back in service",
 		func(ctx context.Context) (string, bool, error) {
 			m, l, err := readMember(ctx, n, name)
 			applied, running := checkPatroniTags(l.View, m)
@@ -219,7 +219,7 @@ func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) e
 			case m.Role != cluster.RoleData:
 				o.Report("%s is out of maintenance", name)
 			case !running:
-				o.Report("%s is out of maintenance, but its Patroni does not run: start it (systemctl start pgha)", name)
+				o.Report("%s is out of maintenance, but its Patroni is not running: start it (systemctl start pgha)", name)
 			case !applied:
 				wake(ctx, name)
 				return "", false, nil
@@ -237,7 +237,7 @@ func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) e
 func inServiceText(name string, v patroni.ClusterView, primaryReachable bool) string {
 	switch {
 	case v.Leader == "" || v.Leader == name || !v.Synchronous() || slices.Contains(v.Sync.Standbys, name):
-		return " and takes its part again"
+		return " and back in service"
 	case !primaryReachable:
 		return ", and the primary " + v.Leader + " does not answer: pgha status"
 	}

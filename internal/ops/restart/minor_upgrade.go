@@ -41,10 +41,12 @@ func decideUpgradePostgres(nodes []api.PackagesReport, noDownload bool) error {
 			case noDownload:
 			case p.Part == api.PartPostgres && p.Package == "":
 				return cluster.Errorf(cluster.CodeConflict,
-					"the PostgreSQL of %s comes from no package: put the new one in its place on every data node, then pgha upgrade postgres --no-download", node.Node)
+					"PostgreSQL on %s was not installed from a package: install the new version on every data node, "+
+						"then pgha upgrade postgres --no-download", node.Node)
 			case p.Part == api.PartPostgres && available != node.Major && p.Available != "":
 				return cluster.Errorf(cluster.CodeConflict,
-					"apt on %s would bring %s %s, and %s is there: pgha upgrades minor versions only; pin the package to its major version",
+					"apt on %s would install %s %s over %s, but this command upgrades minor versions only; "+
+						"pin the package to its major version",
 					node.Node, p.Package, p.Available, p.Installed)
 			}
 			if p.Part == api.PartPostgres && p.Installed != "" && installed != node.Major {
@@ -92,7 +94,7 @@ func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.Upg
 		}
 	}
 	if len(out.Restarted)+len(out.Renewed) == 0 {
-		op.Report("everything runs as it is on disk: nothing was restarted")
+		op.Report("all processes already run the installed versions: nothing was restarted")
 	}
 	return out, nil
 }
@@ -105,7 +107,7 @@ func decideUpgradeOrder(o restartObservation) ([]string, error) {
 		case m.Role != cluster.RoleData:
 		case !m.Reachable:
 			return nil, cluster.Errorf(cluster.CodeConflict,
-				"the pgha of %s does not answer: bring it back first, so that no node is left behind", m.Name)
+				"the daemon on %s does not answer: bring it back first, so that all nodes are upgraded", m.Name)
 		case m.Name != o.Leader:
 			order = append(order, m.Name)
 		}
@@ -124,12 +126,12 @@ func upgradeNodePackages(ctx context.Context, n *node.Node, op *ops.Run, name st
 		return err
 	}
 	op.Report("%s: upgrading the packages on disk", name)
-	op.IfAborted("packages may be upgraded on %s, and what waits for a restart is in pgha status: repeat the command", name)
+	op.IfAborted("packages may have been upgraded on %s, and pgha status shows pending restarts: repeat the command", name)
 	u, err := UpgradePackagesTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return fmt.Errorf("upgrade the packages of %s: %w", name, err)
 	}
-	text := "they are the newest already"
+	text := "the packages are up to date"
 	if len(u.Changed) > 0 {
 		changed[name] = u.Changed
 		text = strings.Join(u.Changed, ", ")

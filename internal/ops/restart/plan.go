@@ -25,29 +25,29 @@ func (p restartPlan) describe(o restartObservation) api.Plan {
 	out := api.Plan{Title: "Restart PostgreSQL"}
 	step := func(format string, args ...any) { out.Steps = append(out.Steps, fmt.Sprintf(format, args...)) }
 	for _, name := range p.replicas {
-		step("%s restarts, and is waited for until it streams again.", name)
+		step("%s restarts; the command waits until it streams again.", name)
 	}
 	switch {
 	case p.primary == "":
 	case p.switchOver:
 		to, _ := switchover.Decide(o.Observation, "") // already checked by decideRestart
 		move := api.SwitchoverPlan(p.primary, to)
-		step("%s hands the primary over to %s, and restarts.", p.primary, to)
+		step("%s switches the primary over to %s, and restarts.", p.primary, to)
 		out.Clients = move.Clients
 	default:
-		step("%s, the primary, restarts in its place.", p.primary)
-		out.Clients = "They lose their sessions, and nobody can write until PostgreSQL is back: for seconds or, after much writing, minutes."
+		step("%s, the primary, restarts in place.", p.primary)
+		out.Clients = "Sessions are disconnected, and writes fail until PostgreSQL is back: for seconds, or minutes after heavy writes."
 		out.Warning = fmt.Sprintf("pgha restart --rolling %s switches over first.", p.primary)
 		if len(p.decreased) > 0 {
-			out.Warning = fmt.Sprintf("%s cannot switch over: replicas can have a smaller %s only after it.",
+			out.Warning = fmt.Sprintf("%s cannot switch over: replicas can lower %s only after the primary.",
 				p.primary, strings.Join(p.decreased, ", "))
 		}
 	}
 	for _, name := range p.replicasAfter {
-		step("%s restarts, and is waited for until it streams again.", name)
+		step("%s restarts; the command waits until it streams again.", name)
 	}
 	for _, name := range p.processNodes {
-		step("%s starts the new %s in the place of what runs; PostgreSQL goes on.", name, strings.Join(o.pendingProcesses[name], " and "))
+		step("%s restarts %s with the new version; PostgreSQL keeps running.", name, strings.Join(o.pendingProcesses[name], " and "))
 	}
 	return out
 }
@@ -66,10 +66,10 @@ func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.P
 	}
 	defer from.close(ctx)
 	p := api.Plan{
-		Title: fmt.Sprintf("Replace the data of %s by a new copy of that of %s", req.Node, from.Leader),
+		Title: fmt.Sprintf("Replace the data of %s with a new copy from %s", req.Node, from.Leader),
 		Steps: []string{
 			fmt.Sprintf("PostgreSQL on %s stops, and its data is moved aside.", req.Node),
-			fmt.Sprintf("It copies the data of %s: %s.", from.Leader, config.FormatBytes(uint64(from.bytes))),
+			fmt.Sprintf("The node copies the data of %s: %s.", from.Leader, config.FormatBytes(uint64(from.bytes))),
 		},
 		Warning: fmt.Sprintf("Until that is done, %s cannot take over.", req.Node),
 	}
@@ -106,9 +106,9 @@ func planUpgradePostgres(ctx context.Context, n *node.Node, req api.UpgradePostg
 	if err != nil {
 		return api.Plan{}, err
 	}
-	p := api.Plan{Title: "Bring PostgreSQL, Patroni and HAProxy to their newest minor versions"}
+	p := api.Plan{Title: "Upgrade PostgreSQL, Patroni and HAProxy to their latest minor versions"}
 	if req.NoDownload {
-		p.Title = "Restart what packages have replaced"
+		p.Title = "Restart processes whose packages were upgraded"
 	}
 	for _, name := range order {
 		var pending []string
@@ -130,7 +130,8 @@ func planUpgradePostgres(ctx context.Context, n *node.Node, req api.UpgradePostg
 		}
 	}
 	if len(p.Steps) > 0 {
-		p.Clients = "If PostgreSQL is among it, the primary switches over before its turn: sessions end, and clients connect again."
+		p.Clients = "If PostgreSQL must restart, the primary switches over first: sessions are disconnected, " +
+			"and clients must reconnect."
 	}
 	return p, nil
 }

@@ -30,15 +30,17 @@ func decideReinit(o switchover.Observation, name string) error {
 	case m.Role == cluster.RoleWitness:
 		return cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", name)
 	case o.Leader == "":
-		return cluster.Errorf(cluster.CodeConflict, "there is no primary to copy from, and what %s has may be the last copy: see pgha status", name)
+		return cluster.Errorf(cluster.CodeConflict, "there is no primary to copy from, and %s may have the last copy of the data: "+
+			"see pgha status", name)
 	case name == o.Leader:
-		return cluster.Errorf(cluster.CodeConflict, "%s is the primary, and its data is what the others copy: switch over first with pgha switchover", name)
+		return cluster.Errorf(cluster.CodeConflict, "%s is the primary, which the replicas copy from: "+
+			"switch over first with pgha switchover", name)
 	case !m.Reachable:
-		return cluster.Errorf(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first", name)
+		return cluster.Errorf(cluster.CodeConflict, "the daemon on %s does not answer: bring it back first", name)
 	case o.Paused:
 		return cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and Patroni copies nothing meanwhile: pgha resume first")
 	case o.PendingRequest != "":
-		return cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.PendingRequest)
+		return cluster.Errorf(cluster.CodeConflict, "Patroni already has a request for %s: wait until it finishes", o.PendingRequest)
 	}
 	return nil
 }
@@ -95,13 +97,13 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 		}
 	case req.Discard:
 		op.Report("%s: deleting its data", req.Node)
-		op.IfAborted("Patroni on %s was asked to delete its data and to copy that of %s, and goes on by itself: pgha status", req.Node, from.Leader)
+		op.IfAborted("Patroni on %s was asked to delete its data and copy from %s, and continues in the background: pgha status", req.Node, from.Leader)
 		if err := n.Patroni(m).Reinitialize(ctx, true); err != nil {
-			return api.ReinitResult{}, fmt.Errorf("have %s copy again: %w", req.Node, err)
+			return api.ReinitResult{}, fmt.Errorf("reinitialize %s: %w", req.Node, err)
 		}
 	default:
 		op.Report("%s: stopping PostgreSQL and moving its data aside", req.Node)
-		op.IfAborted("%s may have stopped; it starts again by itself, with its old data or a new copy: pgha status", req.Node)
+		op.IfAborted("%s may have stopped; it restarts automatically, with its old data or a new copy: pgha status", req.Node)
 		a, err := SetAsideTask.RunOn(ctx, n, m, SetAsideRequest{Bytes: uint64(r.Bytes), Primary: from.Leader})
 		if err != nil {
 			return api.ReinitResult{}, err
@@ -112,7 +114,7 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 	}
 	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s",
 		from.Leader, config.FormatBytes(uint64(r.Bytes)), oldDataSuffix(r.Aside))
-	op.IfAborted("%s copies the data of %s and goes on by itself: pgha status; %s", req.Node, from.Leader, describeOldData(r.Aside))
+	op.IfAborted("%s continues to copy from %s in the background: pgha status; %s", req.Node, from.Leader, describeOldData(r.Aside))
 	if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
 		return api.ReinitResult{}, err
 	}
@@ -134,7 +136,7 @@ func oldDataSuffix(path string) string {
 
 func describeOldData(path string) string {
 	if path == "" {
-		return "its old data is gone"
+		return "its old data was deleted"
 	}
 	return "its old data is in " + path
 }
@@ -178,7 +180,8 @@ func watchCopy(ctx context.Context, n *node.Node, steps ops.Steps, from copySour
 		}
 		l, err := n.Leadership(ctx)
 		if err == nil && l.Serving() != "" && l.Serving() != from.Leader {
-			return fmt.Errorf("%s has taken over from %s, from which %s was copying: Patroni begins again by itself, see pgha status",
+			return fmt.Errorf("%s has taken over from %s, from which %s was copying: Patroni restarts the copy automatically, "+
+				"see pgha status",
 				l.Serving(), from.Leader, m.Name)
 		}
 		if !node.Sleep(ctx, 300*time.Millisecond) {

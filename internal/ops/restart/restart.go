@@ -81,9 +81,10 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 	case o.Leader == "":
 		return p, cluster.Errorf(cluster.CodeConflict, "there is no primary now, and no restart can fix that: see pgha status")
 	case o.PendingRequest != "":
-		return p, cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.PendingRequest)
+		return p, cluster.Errorf(cluster.CodeConflict, "Patroni already has a request for %s: wait until it finishes", o.PendingRequest)
 	case req.Rolling && o.Paused:
-		return p, cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and nobody can take over meanwhile: pgha resume first, or restart the nodes one by one by their names")
+		return p, cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, so no replica can take over: "+
+			"pgha resume first, or restart each node by name")
 	}
 	if req.Node != "" {
 		data = []string{req.Node}
@@ -92,7 +93,7 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 		m, _ := o.Member(name)
 		if req.Pending && slices.Contains(o.pendingUnknown, name) {
 			return p, cluster.Errorf(cluster.CodeUnavailable,
-				"the Patroni of %s does not answer, and only it knows whether settings wait for a restart: see pgha logs patroni there, and repeat", name)
+				"Patroni on %s does not answer, so pending restarts are unknown: see pgha logs patroni there, and try again", name)
 		}
 		if req.Pending && len(o.pendingProcesses[name]) > 0 {
 			p.processNodes = append(p.processNodes, name)
@@ -102,7 +103,7 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 		}
 		switch {
 		case !m.Reachable:
-			return p, cluster.Errorf(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first", name)
+			return p, cluster.Errorf(cluster.CodeConflict, "the daemon on %s does not answer: bring it back first", name)
 		case name == o.Leader:
 			p.primary, p.switchOver = name, req.Rolling
 		case req.Rolling && !m.Streaming:
@@ -222,7 +223,7 @@ func restart(ctx context.Context, n *node.Node, op *ops.Run, req api.RestartRequ
 		return api.RestartResult{}, err
 	}
 	if p.empty() {
-		op.Report("nothing waits for a restart")
+		op.Report("no restart is pending")
 		return api.RestartResult{Restarted: []string{}}, nil
 	}
 	return executePlan(ctx, n, op, o, p)
@@ -293,14 +294,15 @@ func reportStillPending(ctx context.Context, n *node.Node, steps *ops.Run, befor
 		}
 		pending, err := hasPendingRestart(ctx, n, name)
 		if err != nil {
-			return fmt.Errorf("ask Patroni of %s whether something still waits for a restart: %w", name, err)
+			return fmt.Errorf("ask Patroni on %s for pending restarts: %w", name, err)
 		}
 		if pending {
 			r.StillPending = append(r.StillPending, name)
 		}
 	}
 	if len(r.StillPending) > 0 {
-		steps.Report("settings of %s are still not in force: a value became smaller that the primary has to take first: pgha restart --rolling --pending",
+		steps.Report("settings on %s are still pending, because the primary must apply a lowered value first: "+
+			"pgha restart --rolling --pending",
 			strings.Join(r.StillPending, ", "))
 	}
 	return nil
@@ -314,13 +316,13 @@ func requestRestart(ctx context.Context, n *node.Node, steps ops.Steps, leader s
 		if ctx.Err() != nil {
 			return fmt.Errorf("write a checkpoint on %s: %w", m.Name, context.Cause(ctx))
 		}
-		steps.Report("%s: without it: %v", m.Name, err)
+		steps.Report("%s: continuing without a checkpoint: %v", m.Name, err)
 	}
 	if m.Name == leader {
 		defer switchover.HoldConnections(ctx, n, steps, m)()
 	}
 	steps.Report("%s: restarting PostgreSQL", m.Name)
-	steps.IfAborted("PostgreSQL on %s was asked to restart, and does it by itself: pgha status", m.Name)
+	steps.IfAborted("the restart of PostgreSQL on %s continues in the background: pgha status", m.Name)
 	primary, err := n.Member(leader)
 	if err != nil {
 		return err
@@ -372,9 +374,9 @@ func restartPrimary(ctx context.Context, n *node.Node, steps ops.Steps, name str
 		return err
 	}
 	return ops.PollUntil(ctx, steps, 200*time.Millisecond,
-		"wait until "+name+" takes writes", func(ctx context.Context) (string, bool, error) {
+		"wait until "+name+" accepts writes", func(ctx context.Context) (string, bool, error) {
 			if r, err := n.FetchReport(ctx, m); err == nil && switchover.AcceptsWrites(r) {
-				steps.Report("%s takes writes again; the restart took %s", name, time.Since(start).Round(100*time.Millisecond))
+				steps.Report("%s accepts writes again; the restart took %s", name, time.Since(start).Round(100*time.Millisecond))
 				steps.IfAborted("PostgreSQL on %s has restarted", name)
 				return "", true, nil
 			}
@@ -407,7 +409,7 @@ func waitReplayed(ctx context.Context, n *node.Node, steps ops.Steps, replica, p
 			}
 		}
 		st, err := n.PatroniStatus(ctx, standby)
-		return "until " + replica + " has learned of it", err == nil && targetLSN > 0 && st.ReplayedLocation >= targetLSN, nil
+		return "until " + replica + " has replayed the change", err == nil && targetLSN > 0 && st.ReplayedLocation >= targetLSN, nil
 	})
 }
 
@@ -451,7 +453,7 @@ func restartBySwitchover(ctx context.Context, n *node.Node, steps ops.Steps, asy
 		return r.To, fmt.Errorf("ask Patroni of %s: %w", name, err)
 	}
 	if after.PostmasterStart != before.PostmasterStart {
-		steps.Report("%s: PostgreSQL has started again for its new role", name)
+		steps.Report("%s: PostgreSQL has restarted in its new role", name)
 		return r.To, nil
 	}
 	return r.To, restartReplica(ctx, n, steps, async, r.To, name)
@@ -465,10 +467,10 @@ func restartProcesses(ctx context.Context, n *node.Node, steps ops.Steps, name s
 	}
 	r, err := RestartProcessesTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
-		return nil, fmt.Errorf("start the new programs of %s: %w", name, err)
+		return nil, fmt.Errorf("restart the upgraded processes on %s: %w", name, err)
 	}
 	if len(r.Parts) > 0 {
-		steps.Report("%s: %s started again; PostgreSQL and sessions go on", name, strings.Join(r.Parts, " and "))
+		steps.Report("%s: %s restarted; PostgreSQL and its sessions keep running", name, strings.Join(r.Parts, " and "))
 	}
 	return r.Parts, nil
 }
@@ -506,7 +508,7 @@ func reload(ctx context.Context, n *node.Node, op *ops.Run, req api.ReloadReques
 			errs = append(errs, fmt.Errorf("reload %s: %w", m.Name, err))
 			continue
 		}
-		op.Report("%s: Patroni, PostgreSQL and HAProxy have read their configuration again", m.Name)
+		op.Report("%s: Patroni, PostgreSQL and HAProxy have reloaded their configuration", m.Name)
 		out.Reloaded = append(out.Reloaded, m.Name)
 	}
 	return out, errors.Join(errs...)

@@ -37,10 +37,10 @@ func (n *Manager) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.Se
 		return api.SettingsResult{}, err
 	}
 	if len(p.Diff) == 0 {
-		o.Report("the settings are so already")
+		o.Report("the settings already have these values")
 		return result, nil
 	}
-	o.IfAborted("change %d is stored, and the nodes follow it by themselves; pgha config rollback %d takes it back", change.ID, change.ID)
+	o.IfAborted("change %d is stored, and the nodes apply it automatically; pgha config rollback %d reverts it", change.ID, change.ID)
 	rejection, err := n.awaitConfig(ctx, o, p, &result, rev)
 	if err != nil {
 		return api.SettingsResult{}, err
@@ -65,7 +65,7 @@ func (n *Manager) revertPatroniDrift(ctx context.Context, o *ops.Run, r api.Sett
 	for _, c := range r.Changes {
 		name := strings.ToLower(strings.TrimPrefix(c.Key, config.ParameterPrefix))
 		if c.Op == config.ChangeSet && drifted[name] && cfg.Postgres[name] == c.Value {
-			o.Report("%s was changed to %s in Patroni's configuration: putting it back to %s", name, values[name], c.Value)
+			o.Report("%s was changed to %s in Patroni's configuration: resetting it to %s", name, values[name], c.Value)
 			parameters[name] = c.Value
 		}
 	}
@@ -118,22 +118,23 @@ func (n *Manager) awaitConfig(
 	ctx context.Context, o *ops.Run, p *plan, result *api.SettingsResult, rev int64,
 ) (rejection string, err error) {
 	deadline := time.Now().Add(applyTimeout)
-	err = ops.PollUntil(ctx, o, 300*time.Millisecond, "wait until the settings are taken", func(ctx context.Context) (string, bool, error) {
-		states := n.nodeStates(ctx)
-		missing, timedOut := n.describePendingNodes(states, p, result, rev), time.Now().After(deadline)
-		rejection = p.outageReason(states, rev, timedOut)
-		switch {
-		case rejection != "":
-			return "", true, nil
-		case missing == "":
-			o.Report("taken by %s", strings.Join(result.Taken, " and "))
-			return "", true, nil
-		case timedOut:
-			return "", false, &cluster.Error{Code: cluster.CodeUnavailable,
-				Message: fmt.Sprintf("not within %s: %s", applyTimeout, missing)}
-		}
-		return "for " + missing, false, nil
-	})
+	err = ops.PollUntil(ctx, o, 300*time.Millisecond, "wait until the settings are applied",
+		func(ctx context.Context) (string, bool, error) {
+			states := n.nodeStates(ctx)
+			missing, timedOut := n.describePendingNodes(states, p, result, rev), time.Now().After(deadline)
+			rejection = p.outageReason(states, rev, timedOut)
+			switch {
+			case rejection != "":
+				return "", true, nil
+			case missing == "":
+				o.Report("applied on %s", strings.Join(result.Taken, " and "))
+				return "", true, nil
+			case timedOut:
+				return "", false, &cluster.Error{Code: cluster.CodeUnavailable,
+					Message: fmt.Sprintf("not applied within %s: %s", applyTimeout, missing)}
+			}
+			return "for " + missing, false, nil
+		})
 	return rejection, err
 }
 
@@ -145,7 +146,7 @@ func (p *plan) outageReason(states map[string]api.SettingsState, rev int64, time
 		switch {
 		case !p.wasServing[name] || len(s.Settings) > 0 || s.Rev < rev:
 		case s.Shut != "":
-			return fmt.Sprintf("PostgreSQL on %s lets nobody in with it: %s", name, s.Shut)
+			return fmt.Sprintf("PostgreSQL on %s rejects all connections with this change: %s", name, s.Shut)
 		case timedOut:
 			return fmt.Sprintf("PostgreSQL on %s has not answered since (%s)", name, strings.Join(s.Problems, "; "))
 		}
@@ -206,7 +207,7 @@ func pendingReason(s api.SettingsState, rev int64, wanted map[string]string, was
 		if len(s.Problems) > 0 {
 			return strings.Join(s.Problems, "; ")
 		}
-		return "it is about to"
+		return "in progress"
 	}
 	if len(s.Settings) == 0 {
 		if wasServing {
@@ -222,7 +223,7 @@ func pendingReason(s api.SettingsState, rev int64, wanted map[string]string, was
 		switch {
 		case !ok || row.Setting == wanted[name] || row.Pending:
 		case strings.HasSuffix(row.File, "/postgresql.auto.conf"):
-			return fmt.Sprintf("%s is %s there by ALTER SYSTEM, which goes first: ALTER SYSTEM RESET %s", name, row.Shown, name)
+			return fmt.Sprintf("%s is overridden with %s by ALTER SYSTEM: ALTER SYSTEM RESET %s", name, row.Shown, name)
 		case mayNeverMatch(row, wanted[name]):
 		default:
 			return fmt.Sprintf("%s is still %s there", name, row.Shown)
@@ -252,7 +253,7 @@ func (n *Manager) pendingDynamicConfig() string {
 		return "it cannot be read now"
 	}
 	if len(patroni.DynamicPatch(w.View.Config, n.programs.PatroniConfig(w))) > 0 {
-		return "it is about to be changed"
+		return "update pending"
 	}
 	return ""
 }
@@ -279,17 +280,17 @@ func (n *Manager) rollBack(ctx context.Context, o *ops.Run, p *plan, c cluster.S
 	after.Change = c.ID
 	store, err := n.Store()
 	if err != nil {
-		return fmt.Errorf("%s; it could not be taken back: %w", reason, err)
+		return fmt.Errorf("%s; the rollback failed: %w", reason, err)
 	}
 	undo, _, err := store.ChangeSettings(ctx, after, p.before, rev, cluster.SettingsChange{
 		Actor: api.ActorPgha, What: []string{fmt.Sprintf("(back to before change %d: %s)", c.ID, reason)},
 	})
 	if err != nil {
-		return fmt.Errorf("%s; it could not be taken back: %w", reason, err)
+		return fmt.Errorf("%s; the rollback failed: %w", reason, err)
 	}
-	n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings takes change %d back: %s", undo.ID, c.ID, reason)
+	n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings rolls back change %d: %s", undo.ID, c.ID, reason)
 	n.Wake()
-	o.IfAborted("the settings are as before (change %d took change %d back)", undo.ID, c.ID)
+	o.IfAborted("the settings are as before (change %d rolled back change %d)", undo.ID, c.ID)
 	return &cluster.Error{Code: cluster.CodeBadRequest, Message: reason}
 }
 
@@ -346,7 +347,7 @@ func (n *Manager) preparePoolers(ctx context.Context, o *ops.Run, p *plan) error
 			return refusal
 		}
 		if a.Err != nil {
-			o.Report("%s does not answer, and follows when it is back", name)
+			o.Report("%s does not answer, and applies the change when it is back", name)
 		}
 	}
 	return nil

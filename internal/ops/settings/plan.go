@@ -46,7 +46,7 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	}
 	if req.Rev != 0 && req.Rev != rev {
 		return nil, &cluster.Error{Code: cluster.CodeConflict,
-			Message: fmt.Sprintf("somebody else has changed the settings meanwhile (change %d): look at pgha config history and try again", before.Change)}
+			Message: fmt.Sprintf("the settings were changed concurrently (change %d): check pgha config history and try again", before.Change)}
 	}
 	p := &plan{SettingsPlan: api.SettingsPlan{Rev: rev}, before: before}
 	if p.next, err = n.requestedSettings(readCtx, store, before, req); err != nil {
@@ -151,7 +151,7 @@ func findChange(history []cluster.SettingsChange, id int64) (cluster.SettingsCha
 			return c, nil
 		}
 	}
-	retained := "there was none yet"
+	retained := "the history is empty"
 	if len(history) > 0 {
 		retained = fmt.Sprintf("changes %d to %d are kept", history[0].ID, history[len(history)-1].ID)
 	}
@@ -206,11 +206,12 @@ func (n *Manager) checkParameters(ctx context.Context, p *plan) error {
 		a := results[name]
 		if a.Err != nil {
 			p.Warnings = append(p.Warnings,
-				fmt.Sprintf("%s does not answer: nothing was tried there, and it follows when it is back", name))
+				fmt.Sprintf("%s does not answer: the change was not validated there, and applies when the node is back", name))
 			continue
 		}
 		if a.Value.Untried != "" {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("%s %s: nothing was tried there, and it follows later", name, a.Value.Untried))
+			p.Warnings = append(p.Warnings,
+				fmt.Sprintf("%s %s: the change was not validated there, and applies later", name, a.Value.Untried))
 			continue
 		}
 		if a.Value.Refusal != "" {
@@ -232,7 +233,7 @@ func (n *Manager) checkParameters(ctx context.Context, p *plan) error {
 		}
 	}
 	if len(p.wanted) == 0 {
-		return &cluster.Error{Code: cluster.CodeUnavailable, Message: "no data node could try the settings: see pgha status"}
+		return &cluster.Error{Code: cluster.CodeUnavailable, Message: "no data node could validate the settings: see pgha status"}
 	}
 	p.recordRestarts(names, states)
 	return nil
@@ -256,12 +257,13 @@ func (p *plan) resolveParameters(names []string, states map[string]api.SettingsS
 		switch {
 		case !haveCatalog: // the trial run asks the postgres binary
 		case ok && found.Context == "internal":
-			return fmt.Errorf("%s cannot be set: it tells how PostgreSQL was built or made", found.Name)
+			return fmt.Errorf("%s cannot be set: it is fixed at build time or by initdb", found.Name)
 		case ok:
 			p.contexts[strings.ToLower(name)] = found.Context
 			p.rename(name, found.Name)
 		case strings.Contains(name, "."):
-			p.Warnings = append(p.Warnings, fmt.Sprintf("PostgreSQL does not know %s now: it counts once the extension is loaded", name))
+			p.Warnings = append(p.Warnings,
+				fmt.Sprintf("PostgreSQL does not know %s yet: it takes effect once the extension is loaded", name))
 		case !p.isSet(name): // any name may be unset
 		default:
 			return unknownParameter(name, states)
@@ -355,7 +357,7 @@ func (p *plan) recordRestarts(names []string, states map[string]api.SettingsStat
 	p.On = slices.Sorted(maps.Keys(nodes))
 	if len(p.Smaller) > 0 {
 		p.Warnings = append(p.Warnings,
-			fmt.Sprintf("replicas can have a smaller %s only after the primary, which so does not switch over, but restarts in its place", strings.Join(p.Smaller, ", ")))
+			fmt.Sprintf("replicas can lower %s only after the primary, so the primary restarts in place and does not switch over", strings.Join(p.Smaller, ", ")))
 	}
 }
 
@@ -377,7 +379,7 @@ func (n *Manager) configPlanHandler(w http.ResponseWriter, r *http.Request) {
 func checkArchiveChanges(parameters []string, backupsEnabled bool) error {
 	for _, name := range parameters {
 		if backupsEnabled && isArchiveParameter(name) {
-			return fmt.Errorf("%s cannot be changed while pgha makes backups, which rest on it: pgha backup off ends them", name)
+			return fmt.Errorf("%s cannot be changed while backups depend on it: pgha backup off disables them", name)
 		}
 	}
 	return nil
@@ -403,7 +405,7 @@ func (p *plan) preserveArchiving(document bool) (err error) {
 		if p.next, err = config.Apply(p.next, d.Node, []config.Change{keep}); err != nil {
 			return err
 		}
-		p.Warnings = append(p.Warnings, fmt.Sprintf("%s stays as it is, because pgha makes backups, which rest on it", name))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("%s is left unchanged, because backups depend on it", name))
 	}
 	return nil
 }

@@ -15,7 +15,8 @@ func checkWALLevel(node, level string, slots []string) error {
 	if level == "" || level == "logical" || len(slots) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s would not start with wal_level=%s, because it has the logical replication slot %s: end what reads from it, then pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
+	return fmt.Errorf("%s would not start with wal_level=%s, because it has the logical replication slot %s: stop its consumer, "+
+		"then pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
 		node, level, strings.Join(slots, ", "), slots[0])
 }
 
@@ -35,7 +36,8 @@ func checkCapacity(node string, wanted map[string]string, s api.SettingsState) e
 func checkLogicalSlotConflict(node string, before, next, logical []string) error {
 	for _, slot := range next {
 		if slices.Contains(logical, slot) && !slices.Contains(before, slot) {
-			return fmt.Errorf("slot %s is a logical one on %s, which goes with the primary without a setting: choose another name for a physical slot", slot, node)
+			return fmt.Errorf("slot %s is a logical slot on %s, which follows the primary automatically: "+
+				"choose another name for a physical slot", slot, node)
 		}
 	}
 	return nil
@@ -46,7 +48,7 @@ func (n *Manager) checkSlots(p *plan) error {
 	for _, slot := range p.next.Slots {
 		for _, m := range n.World().Members {
 			if patroni.SlotName(m.Name) == slot {
-				return fmt.Errorf("slot %s is that of the node %s: choose another name", slot, m.Name)
+				return fmt.Errorf("slot %s belongs to the node %s: choose another name", slot, m.Name)
 			}
 		}
 	}

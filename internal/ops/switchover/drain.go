@@ -27,9 +27,9 @@ type HoldResult struct {
 
 // String returns a one-line summary.
 func (r HoldResult) String() string {
-	text := fmt.Sprintf("%d idle sessions ended", r.Ended)
+	text := fmt.Sprintf("%d idle sessions terminated", r.Ended)
 	if r.Open > 0 {
-		text += fmt.Sprintf("; %d transactions were not over in time and are rolled back", r.Open)
+		text += fmt.Sprintf("; %d transactions did not finish in time and were rolled back", r.Open)
 	}
 	return text
 }
@@ -66,14 +66,14 @@ func HoldConnections(ctx context.Context, n *node.Node, steps ops.Steps, m clust
 	drain := timeBudget(ctx, n.World().Settings.DrainFor(config.DefaultDrain)).Round(time.Second)
 	steps.Report("open transactions on %s have %s to finish; then new connections wait", m.Name, drain)
 	if _, err := HoldTask.RunOn(ctx, n, m, HoldRequest{Drain: drain}); err != nil && ctx.Err() == nil {
-		steps.Report("without it: %v", err)
+		steps.Report("continuing without draining sessions: %v", err)
 	}
 	return func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		r, err := ReleaseTask.RunOn(ctx, n, m, node.None{})
 		if err != nil {
-			n.Log.Warn("new connections may be held until the kernel lets go by itself", "node", m.Name, "for", HoldTimeout, "err", err)
+			n.Log.Warn("new connections may be held until the kernel's timeout expires", "node", m.Name, "for", HoldTimeout, "err", err)
 		} else if r != (HoldResult{}) {
 			steps.Report("%s", r)
 		}

@@ -68,14 +68,16 @@ func Decide(o Observation, target string) (string, error) {
 	case target != "" && m.Role == cluster.RoleWitness:
 		return "", cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", target)
 	case o.Leader == "":
-		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary that could switch over: see pgha status; if no replica takes over by itself: pgha failover")
+		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary to switch over from: see pgha status; "+
+			"if no replica is promoted automatically: pgha failover")
 	case target == o.Leader:
 		return "", cluster.Errorf(cluster.CodeConflict, "%s is the primary already", target)
 	case o.Paused:
-		return "", cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and nobody is promoted meanwhile: pgha resume, then repeat")
+		return "", cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, so no replica can be promoted: pgha resume, "+
+			"then repeat")
 	case o.PendingRequest != "":
 		return "", cluster.Errorf(cluster.CodeConflict,
-			"Patroni has been asked for %s already: wait until it is over, or take it back: pgha switchover --cancel", o.PendingRequest)
+			"Patroni already has a request for %s: wait until it finishes, or cancel it: pgha switchover --cancel", o.PendingRequest)
 	case target != "":
 		if reason := o.switchoverBlocker(m); reason != "" {
 			return "", cluster.Errorf(cluster.CodeConflict, "%s cannot take over: %s", target, reason)
@@ -98,7 +100,7 @@ func Decide(o Observation, target string) (string, error) {
 		if len(reasons) == 0 {
 			reasons = []string{"there is no replica"}
 		}
-		return "", cluster.Errorf(cluster.CodeConflict, "nobody can take over from %s: %s", o.Leader, strings.Join(reasons, "; "))
+		return "", cluster.Errorf(cluster.CodeConflict, "no replica can take over from %s: %s", o.Leader, strings.Join(reasons, "; "))
 	}
 	best := slices.MinFunc(eligible, func(a, b Member) int {
 		return cmp.Or(-compareBool(a.Sync, b.Sync), cmp.Compare(a.LagBytes, b.LagBytes), cmp.Compare(a.Name, b.Name))
@@ -173,7 +175,7 @@ func observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, e
 		st, err := n.PatroniStatus(ctx, m)
 		if err != nil {
 			return o, l, cluster.Errorf(cluster.CodeUnavailable,
-				"the primary %s does not answer (%v): if it is lost and no replica takes over by itself: pgha failover", o.Leader, err)
+				"the primary %s does not answer (%v): if it is lost and no replica is promoted automatically: pgha failover", o.Leader, err)
 		}
 		for _, r := range st.Replication {
 			streaming[r.ApplicationName] = streaming[r.ApplicationName] || r.State == "streaming"
@@ -259,7 +261,7 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 		if ctx.Err() != nil {
 			return h.result, err
 		}
-		steps.Report("without it: %v", err)
+		steps.Report("continuing without a checkpoint: %v", err)
 	}
 	release := HoldConnections(ctx, n, steps, old)
 	if ctx.Err() != nil {
@@ -267,7 +269,7 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 		return h.result, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx))
 	}
 	steps.Report("asking Patroni")
-	steps.IfAborted("Patroni was asked to switch over from %s to %s and may still do so: pgha status shows who is the primary", o.Leader, to)
+	steps.IfAborted("Patroni was asked to switch over from %s to %s and may still do so: pgha status shows which node is the primary", o.Leader, to)
 	requestCtx, cancelRequest := context.WithCancel(ctx)
 	defer cancelRequest()
 	h.sendRequest = func() { h.responses <- n.Patroni(old).Switchover(requestCtx, o.Leader, to) }
@@ -295,7 +297,7 @@ func (h *tracker) waitGateOpen(ctx context.Context, to string) error {
 		l, err := h.n.Leadership(ctx)
 		if err == nil {
 			var done bool
-			last = fmt.Sprintf("the gate's record names %s, %s", l.Record.Owner, l.Record.State)
+			last = fmt.Sprintf("the write lease names %s, %s", l.Record.Owner, l.Record.State)
 			done, err = h.advance(l, to)
 			if done || err != nil {
 				return err
@@ -334,8 +336,9 @@ func (h *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 		}
 	case rec.Owner == from && !h.oldGateClosed:
 		h.oldGateClosed = true
-		h.steps.Report("%s has stopped and shut its gate", from)
-		h.steps.IfAborted("%s has stopped for %s to take over, which goes on by itself: pgha status shows who is the primary", from, to)
+		h.steps.Report("%s has stopped and is fenced", from)
+		h.steps.IfAborted("%s has stopped for %s to take over, and the switchover continues: "+
+			"pgha status shows which node is the primary", from, to)
 	case rec.Owner == from: // no new owner yet
 	case rec.Owner != to:
 		h.steps.IfAborted("%s is the primary, or about to be: see pgha status", rec.Owner)
@@ -344,8 +347,8 @@ func (h *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 		if !h.targetOwnsGate {
 			h.targetOwnsGate, h.oldGateClosed = true, true
 			h.result.Epoch = rec.Epoch
-			h.steps.Report("%s owns the gate (epoch %d) and is promoted", to, rec.Epoch)
-			h.steps.IfAborted("%s is being promoted and goes on by itself: pgha status", to)
+			h.steps.Report("%s holds the write lease (epoch %d) and is being promoted", to, rec.Epoch)
+			h.steps.IfAborted("the promotion of %s continues in the background: pgha status", to)
 		}
 		if rec.State == gate.Open {
 			h.result.Paused = time.Since(h.lastSeenOpen).Round(10 * time.Millisecond)
@@ -359,9 +362,9 @@ func (h *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 func patroniRefusal(err error, from, to string) error {
 	var status *patroni.StatusError
 	if errors.As(err, &status) {
-		return cluster.Errorf(cluster.CodeConflict, "Patroni does not switch over from %s to %s: %s", from, to, status.Message)
+		return cluster.Errorf(cluster.CodeConflict, "Patroni refused to switch over from %s to %s: %s", from, to, status.Message)
 	}
-	return cluster.Errorf(cluster.CodeUnavailable, "the Patroni of %s could not be asked to switch over: %v", from, err)
+	return cluster.Errorf(cluster.CodeUnavailable, "cannot ask Patroni on %s to switch over: %v", from, err)
 }
 
 // waitWritable waits until the new primary accepts writes through its gate.
@@ -370,7 +373,7 @@ func (h *tracker) waitWritable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return ops.PollUntil(ctx, h.steps, pollInterval, "wait until "+h.result.To+" takes writes",
+	return ops.PollUntil(ctx, h.steps, pollInterval, "wait until "+h.result.To+" accepts writes",
 		func(ctx context.Context) (string, bool, error) {
 			r, err := h.n.FetchReport(ctx, m)
 			if err != nil || !AcceptsWrites(r) {
@@ -380,9 +383,9 @@ func (h *tracker) waitWritable(ctx context.Context) error {
 				h.steps.Report("%s is the primary after about %s; in strict mode its commits wait until a replica is in sync",
 					h.result.To, h.result.Paused)
 			} else {
-				h.steps.Report("%s takes writes; for about %s nobody did", h.result.To, h.result.Paused)
+				h.steps.Report("%s accepts writes; writes were paused for about %s", h.result.To, h.result.Paused)
 			}
-			h.steps.IfAborted("%s is the primary; %s is still coming back as its replica, by itself", h.result.To, h.result.From)
+			h.steps.IfAborted("%s is the primary; %s rejoins as a replica automatically", h.result.To, h.result.From)
 			return "", true, nil
 		})
 }
@@ -408,7 +411,7 @@ func (h *tracker) waitFollowing(ctx context.Context) error {
 			last = errors.Join(err, lerr).Error()
 		case l.Record.Owner != h.result.To:
 			h.steps.IfAborted("%s is the primary, or about to be: see pgha status", l.Record.Owner)
-			return fmt.Errorf("%s has lost the leadership again, to %s", h.result.To, l.Record.Owner)
+			return fmt.Errorf("%s has lost the primary role again, to %s", h.result.To, l.Record.Owner)
 		case i < 0:
 			streamingPolls = 0
 		case l.View.Request != patroni.FailoverRequest{}:

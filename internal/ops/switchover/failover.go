@@ -53,7 +53,7 @@ func (o failoverObservation) candidates() []api.Candidate {
 		}
 		if c.Unfit = promotionBlocker(m); c.Unfit == "" && o.systemID != "" && m.SystemID != "" && m.SystemID != o.systemID {
 			// Its timeline may be higher but is not comparable.
-			c.Unfit = fmt.Sprintf("its data is of another system (%s) than the cluster's (%s), as that from before a major upgrade is", m.SystemID, o.systemID)
+			c.Unfit = fmt.Sprintf("its system identifier (%s) differs from the cluster's (%s); its data may predate a major upgrade", m.SystemID, o.systemID)
 		}
 		switch {
 		case c.Unfit != "":
@@ -62,10 +62,11 @@ func (o failoverObservation) candidates() []api.Candidate {
 		case m.Name == o.lastPrimary:
 		case c.Sync && o.syncLeader == o.lastPrimary && !o.async:
 		case o.async:
-			c.Loss = fmt.Sprintf("may lose what %s acknowledged and had not sent: %s of what is known, and all since its last report",
+			c.Loss = fmt.Sprintf("may lose what %s acknowledged and had not sent: a known lag of %s, "+
+				"plus all commits since its last report",
 				last, api.LagText(c.LagBytes))
 		default:
-			c.Loss = fmt.Sprintf("may lose what %s acknowledged alone: %s of what is known, and all since its last report",
+			c.Loss = fmt.Sprintf("may lose what %s acknowledged alone: a known lag of %s, plus all commits since its last report",
 				last, api.LagText(c.LagBytes))
 		}
 		out = append(out, c)
@@ -107,7 +108,8 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 			"%s is the primary and serves: to move the primary use pgha switchover", o.serving)
 	case o.paused:
 		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict,
-			"automatic failover is paused, and nobody is promoted meanwhile: pgha resume; a replica that has everything then takes over by itself")
+			"automatic failover is paused, so no replica can be promoted: pgha resume; "+
+				"a replica with all commits then takes over automatically")
 	case len(all) == 0:
 		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict, "there is no data node")
 	}
@@ -120,7 +122,7 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 		for _, c := range all {
 			reasons = append(reasons, c.Name+": "+c.Unfit)
 		}
-		return c, cluster.Errorf(cluster.CodeConflict, "nobody can be promoted: %s", strings.Join(reasons, "; "))
+		return c, cluster.Errorf(cluster.CodeConflict, "no node can be promoted: %s", strings.Join(reasons, "; "))
 	case c.Loss != "" && !req.AllowDataLoss:
 		source := cmp.Or(o.lastPrimary, "the last primary")
 		if source == c.Name {
@@ -163,7 +165,7 @@ func hasUnreachableLiveNode(members []api.MemberStatus, l node.Leadership) bool 
 // PlanFailover is a dry run of a failover. It does not wait until an unreachable primary is certainly fenced; the real failover
 // does, and then decides again.
 func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (api.FailoverPlan, error) {
-	if err := n.RequireDataNode("cannot judge the data nodes"); err != nil {
+	if err := n.RequireDataNode("cannot evaluate the data nodes"); err != nil {
 		return api.FailoverPlan{}, err
 	}
 	l, err := n.Leadership(ctx)
@@ -205,8 +207,8 @@ func failover(ctx context.Context, n *node.Node, o *ops.Run, req api.FailoverReq
 	if err := assignLeaderKey(ctx, n, l, c, req.AllowDataLoss); err != nil {
 		return api.HandOverResult{}, err
 	}
-	o.Report("%s is appointed", c.Name)
-	o.IfAborted("%s was appointed and is promoted by itself if it can be: pgha status", c.Name)
+	o.Report("%s is selected for promotion", c.Name)
+	o.IfAborted("%s was selected and is promoted automatically if possible: pgha status", c.Name)
 	h := &tracker{n: n, steps: o, result: api.HandOverResult{From: l.Record.Owner, To: c.Name}}
 	err = ops.PollUntil(ctx, o, pollInterval, "promote "+c.Name, func(ctx context.Context) (string, bool, error) {
 		current, err := n.Leadership(ctx)
@@ -241,7 +243,7 @@ func waitFenced(ctx context.Context, n *node.Node, steps ops.Steps) (l node.Lead
 			return l, "", nil
 		}
 		if !reported {
-			steps.Report("waiting until the gate of %s is surely shut (%s)", l.Record.Owner, fenceDelay.Round(100*time.Millisecond))
+			steps.Report("waiting until the write lease of %s has expired (%s)", l.Record.Owner, fenceDelay.Round(100*time.Millisecond))
 		}
 		if !node.Sleep(ctx, 2*pollInterval) {
 			return l, "", context.Cause(ctx)
@@ -327,7 +329,7 @@ func assignLeaderKey(ctx context.Context, n *node.Node, l node.Leadership, candi
 	r, err := c.Txn(ctx).If(conditions...).Then(writes...).Commit()
 	switch {
 	case err != nil:
-		return fmt.Errorf("appoint %s: %w", name, err)
+		return fmt.Errorf("assign the leader key to %s: %w", name, err)
 	case !r.Succeeded:
 		return cluster.Errorf(cluster.CodeConflict, "the leadership has changed just now: see pgha status, and repeat if there is still no primary")
 	}

@@ -27,7 +27,7 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 		if err := decideSchedule(observeSchedule(n.Status(ctx), req, n.World().Planned)); err != nil {
 			return api.Plan{}, err
 		}
-		p := api.SwitchoverPlan("Whoever is the primary then", cmp.Or(req.Target, "The best replica"))
+		p := api.SwitchoverPlan("The primary at that time", cmp.Or(req.Target, "The best replica"))
 		p.Title = "Switch over at " + req.At.UTC().Format(time.RFC3339)
 		return p, nil
 	}
@@ -43,23 +43,23 @@ func planPromotion(ctx context.Context, n *node.Node, req api.FailoverRequest) (
 	if err != nil {
 		return api.Plan{}, err
 	}
-	p := api.Plan{Title: fmt.Sprintf("Promote %s, as no primary serves", f.Promotes.Name), Clients: "They can write again."}
+	p := api.Plan{Title: fmt.Sprintf("Promote %s, because there is no primary", f.Promotes.Name), Clients: "Writes are accepted again."}
 	for _, c := range f.Candidates {
 		p.Steps = append(p.Steps, c.String())
 	}
 	if f.Promotes.Loss != "" {
-		p.Warning = "Commits that clients were told are safe may be lost for good."
+		p.Warning = "Acknowledged commits may be lost for good."
 	}
 	return p, nil
 }
 
 func planPause(_ context.Context, n *node.Node, req api.PauseRequest) (api.Plan, error) {
 	p := api.Plan{Title: "Switch automatic failover off",
-		Warning: "Until pgha resume, the loss of the primary stops writes, and a PostgreSQL that ends is not started again."}
-	step := "Nobody is promoted, whatever happens to the primary; it goes on."
+		Warning: "Until pgha resume, the loss of the primary stops writes, and a crashed PostgreSQL is not started again."}
+	step := "The primary keeps running. No replica is promoted if the primary fails."
 	if !req.Pause {
 		p = api.Plan{Title: "Switch automatic failover on again"}
-		step = "A replica that has everything takes over when the primary is lost."
+		step = "A replica with all commits takes over when the primary is lost."
 	}
 	if n.World().View.Paused != req.Pause {
 		p.Steps = []string{step}

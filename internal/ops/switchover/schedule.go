@@ -203,11 +203,11 @@ func decideDue(p api.PlannedSwitchover, self, primary string, now time.Time) (sc
 	case now.Before(p.At):
 		return scheduleWait, "it is not due"
 	case now.After(p.At.Add(maxScheduleDelay)):
-		return scheduleDrop, fmt.Sprintf("nobody could carry it out within %s", maxScheduleDelay)
+		return scheduleDrop, fmt.Sprintf("it could not run within %s", maxScheduleDelay)
 	case p.Target == self:
 		return scheduleDrop, self + " is the primary already"
 	case p.Target == "" && p.From != "" && p.From != self: // after a failover it would switch back to the failed node
-		return scheduleDrop, fmt.Sprintf("it was to take %s from its place, and %s is the primary now", p.From, self)
+		return scheduleDrop, fmt.Sprintf("it was meant to demote %s, and %s is the primary now", p.From, self)
 	}
 	return scheduleRun, "it is due"
 }
@@ -258,7 +258,7 @@ func scheduledOperation(p *node.ScheduledSwitchover) ops.Spec {
 	return ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode, nil,
 		func(ctx context.Context, n *node.Node, o *ops.Run, _ api.SwitchoverRequest) (any, error) {
 			if ok, err := claimSchedule(ctx, n, *p); err != nil || !ok {
-				return nil, errors.Join(err, errors.New("somebody else has taken it"))
+				return nil, errors.Join(err, errors.New("the switchover was already started or cancelled"))
 			}
 			n.Event(api.EventOperation, p.Target, p.By, "carrying out the planned %s", p)
 			r, err := Execute(ctx, n, o, p.Target, true)

@@ -51,12 +51,12 @@ func pause(ctx context.Context, n *node.Node, o *ops.Run, req api.PauseRequest) 
 		if err != nil {
 			return nil, err
 		}
-		o.Report("telling Patroni")
+		o.Report("updating Patroni's configuration")
 		o.IfAborted("whether automatic failover is %s is not known: see pgha status", state)
 		if err := n.Patroni(self).PatchConfig(ctx, map[string]any{"pause": value}); err != nil {
 			return nil, err
 		}
-		o.IfAborted("automatic failover is %s, but not every node has taken notice yet", state)
+		o.IfAborted("automatic failover is %s, but not every node has applied the change yet", state)
 	}
 	waitingFor := ""
 	for {
@@ -71,7 +71,7 @@ func pause(ctx context.Context, n *node.Node, o *ops.Run, req api.PauseRequest) 
 			if len(pending) == 0 && l.View.Paused == req.Pause {
 				for _, name := range n.DataNodes() {
 					if _, ok := l.View.Member(name); !ok {
-						o.Report("the Patroni of %s does not run; it takes notice when it starts", name)
+						o.Report("Patroni on %s is not running; it applies the change when it starts", name)
 					}
 				}
 				o.Report("automatic failover is %s", state)
@@ -80,11 +80,11 @@ func pause(ctx context.Context, n *node.Node, o *ops.Run, req api.PauseRequest) 
 			}
 			if text := strings.Join(pending, ", "); text != waitingFor && text != "" {
 				waitingFor = text
-				o.Report("waiting for %s to take notice", waitingFor)
+				o.Report("waiting for %s to apply the change", waitingFor)
 			}
 		}
 		if !node.Sleep(ctx, 2*pollInterval) {
-			return nil, fmt.Errorf("wait for %s to take notice: %w", waitingFor, context.Cause(ctx))
+			return nil, fmt.Errorf("wait for %s to apply the change: %w", waitingFor, context.Cause(ctx))
 		}
 	}
 }

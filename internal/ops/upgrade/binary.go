@@ -76,17 +76,17 @@ func Inspect(ctx context.Context, path string) (BinaryInfo, string, error) {
 	st, err := os.Stat(path)
 	switch {
 	case err != nil:
-		return info, "", fmt.Errorf("read program: %w", err)
+		return info, "", fmt.Errorf("read binary: %w", err)
 	case !st.Mode().IsRegular():
-		return info, "", fmt.Errorf("%s is no program: give the file of a pgha", path)
+		return info, "", fmt.Errorf("%s is not a regular file: specify a pgha binary", path)
 	case st.Size() > maxBinarySize:
-		return info, "", fmt.Errorf("%s is %s, no pgha is as large", path, config.FormatBytes(uint64(st.Size())))
+		return info, "", fmt.Errorf("%s is %s, too large for a pgha binary", path, config.FormatBytes(uint64(st.Size())))
 	}
 	if err := checkArchitecture(path); err != nil {
 		return info, "", err
 	}
 	if st.Mode().Perm()&0o111 == 0 {
-		return info, "", fmt.Errorf("%s may not be executed: chmod +x %s", path, path)
+		return info, "", fmt.Errorf("%s is not executable: chmod +x %s", path, path)
 	}
 	sum, err := fileSHA256(path)
 	if err != nil {
@@ -94,10 +94,10 @@ func Inspect(ctx context.Context, path string) (BinaryInfo, string, error) {
 	}
 	out, err := probeBinary(ctx, path, "version", "--json")
 	if err != nil {
-		return info, sum, fmt.Errorf("%s does not say its version, so it is no pgha that works here: %w", path, err)
+		return info, sum, fmt.Errorf("%s reports no version, so it is not a pgha binary that runs here: %w", path, err)
 	}
 	if err := json.Unmarshal(out, &info); err != nil || info.Program != programName || info.Version == "" {
-		return info, sum, fmt.Errorf("%s is no pgha: asked for its version it says %q", path, firstLine(string(out)))
+		return info, sum, fmt.Errorf("%s is not a pgha binary: its version output is %q", path, firstLine(string(out)))
 	}
 	return info, sum, nil
 }
@@ -106,19 +106,19 @@ func Inspect(ctx context.Context, path string) (BinaryInfo, string, error) {
 func checkArchitecture(path string) error {
 	self, err := elf.Open(selfExe)
 	if err != nil {
-		return fmt.Errorf("read this program: %w", err)
+		return fmt.Errorf("read the running binary: %w", err)
 	}
 	defer func() { _ = self.Close() }()
 	f, err := elf.Open(path)
 	if err != nil {
 		if errors.Is(err, fs.ErrPermission) {
-			return fmt.Errorf("read program: %w", err)
+			return fmt.Errorf("read binary: %w", err)
 		}
-		return fmt.Errorf("%s is no program for Linux: give the file of a pgha, unpacked", path)
+		return fmt.Errorf("%s is not a Linux executable: specify an unpacked pgha binary", path)
 	}
 	defer func() { _ = f.Close() }()
 	if f.Machine != self.Machine || f.Class != self.Class || f.Data != self.Data {
-		return fmt.Errorf("%s is a program for %s, this host is %s: get the one for this architecture",
+		return fmt.Errorf("%s is built for %s, but this host is %s: get the binary for this architecture",
 			path, machineName(f.Machine), machineName(self.Machine))
 	}
 	return nil
@@ -132,19 +132,19 @@ func machineName(m elf.Machine) string {
 func fileSHA256(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return "", fmt.Errorf("read program: %w", err)
+		return "", fmt.Errorf("read binary: %w", err)
 	}
 	defer func() { _ = f.Close() }()
 	h := sha256.New()
 	if _, err := io.Copy(h, f); err != nil {
-		return "", fmt.Errorf("read program: %w", err)
+		return "", fmt.Errorf("read binary: %w", err)
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
 // probeBinary runs an untested binary with limits on time and output.
 func probeBinary(ctx context.Context, path string, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("it has not ended within %s", probeTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("the binary did not exit within %s", probeTimeout))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env, cmd.Dir, cmd.WaitDelay = supervisor.PlainEnv, "/", time.Second
@@ -184,9 +184,10 @@ func storeCandidate(installed, sum string, r io.Reader) error {
 		0o755, fsx.KeepOwner, fsx.KeepOwner)
 	switch {
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("store the new program: %s, where the installed one lies, cannot be written: replace it by hand and restart pgha: %w", filepath.Dir(installed), err)
+		return fmt.Errorf("store the new binary: the installation directory %s is not writable: "+
+			"replace the binary by hand and restart pgha: %w", filepath.Dir(installed), err)
 	case err != nil:
-		return fmt.Errorf("store the new program: %w", err)
+		return fmt.Errorf("store the new binary: %w", err)
 	}
 	return nil
 }
@@ -206,10 +207,10 @@ func (c *verifyingReader) Read(p []byte) (int, error) {
 	k, err := c.r.Read(p)
 	_, _ = c.h.Write(p[:k]) // never fails
 	if c.n += int64(k); c.n > maxBinarySize {
-		return k, cluster.Errorf(cluster.CodeBadRequest, "the program is longer than %s", config.FormatBytes(maxBinarySize))
+		return k, cluster.Errorf(cluster.CodeBadRequest, "the binary is larger than %s", config.FormatBytes(maxBinarySize))
 	}
 	if errors.Is(err, io.EOF) && hex.EncodeToString(c.h.Sum(nil)) != c.sum {
-		return k, cluster.Errorf(cluster.CodeBadRequest, "what came is not the program that was announced: its checksum differs")
+		return k, cluster.Errorf(cluster.CodeBadRequest, "the received file is not the expected binary: its checksum differs")
 	}
 	return k, err
 }
@@ -227,7 +228,7 @@ func installRunningBinary(installed string) error {
 		return err
 	}
 	if err := copyBinary(selfExe, installed); err != nil {
-		return fmt.Errorf("put back the program that runs: %w", err)
+		return fmt.Errorf("reinstall the running binary: %w", err)
 	}
 	return nil
 }
@@ -235,7 +236,7 @@ func installRunningBinary(installed string) error {
 func copyBinary(from, to string) error {
 	f, err := os.Open(from)
 	if err != nil {
-		return fmt.Errorf("read program: %w", err)
+		return fmt.Errorf("read binary: %w", err)
 	}
 	defer func() { _ = f.Close() }()
 	return fsx.WriteFrom(to, f, 0o755, fsx.KeepOwner, fsx.KeepOwner)

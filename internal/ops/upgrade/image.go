@@ -135,10 +135,10 @@ func (im *Image) readTrial(ctx context.Context, p config.Paths) error {
 	default:
 		t.Failed, t.FailedAt = im.Reason, time.Now().UTC()
 		if t.Failed == "" {
-			t.Failed = "it ended before it had shown that it is healthy"
+			t.Failed = "it ended before passing its health check"
 		}
 		im.failed, im.failureIsNew = &t, true
-		im.log.Error("the new version has failed; the one before it runs again", "version", t.Version, "why", t.Failed)
+		im.log.Error("the new version has failed; rolled back to the previous version", "version", t.Version, "why", t.Failed)
 		return fsx.WriteJSON(p.Trial(), t, 0o600)
 	}
 	return nil
@@ -157,7 +157,7 @@ func (im *Image) HandleExit(ctx context.Context, err error) error {
 	if errors.As(err, &next) || ctx.Err() != nil {
 		return err
 	}
-	reason := "it ended by itself"
+	reason := "it exited unexpectedly"
 	if err != nil {
 		reason = err.Error()
 	}
@@ -169,7 +169,7 @@ func (im *Image) timeoutRollback(ctx context.Context) *Reexec {
 	if ctx.Err() != nil {
 		return nil // the installed binary would restart the node
 	}
-	return im.rollback("it was not healthy in time, and did not end either")
+	return im.rollback("it neither became healthy in time nor exited")
 }
 
 // rollback returns a Reexec of the installed binary.
@@ -256,11 +256,11 @@ func installCandidate(installed string) error {
 	// A downgrade may be started from the saved binary, and a retry must find that file unchanged.
 	if !sameContent(candidatePath(installed), previousPath(installed)) {
 		if err := savePrevious(installed); err != nil {
-			return fmt.Errorf("keep the program before: %w", err)
+			return fmt.Errorf("save the previous binary: %w", err)
 		}
 	}
 	if err := os.Rename(candidatePath(installed), installed); err != nil {
-		return fmt.Errorf("install the new program: %w", err)
+		return fmt.Errorf("install the new binary: %w", err)
 	}
 	return fsx.SyncDir(filepath.Dir(installed))
 }

@@ -73,12 +73,12 @@ func (n *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.Upg
 	}
 	p := api.Plan{Title: fmt.Sprintf("Run pgha %s", req.Version)}
 	for _, m := range nodes {
-		p.Steps = append(p.Steps, fmt.Sprintf("%s: in the place of %s. PostgreSQL, Patroni and HAProxy go on.", m.name, m.version))
+		p.Steps = append(p.Steps, fmt.Sprintf("%s: replaces %s. PostgreSQL, Patroni and HAProxy keep running.", m.name, m.version))
 	}
 	return p, nil
 }
 
 func (n *Manager) describeRestart(context.Context, *node.Node, node.None) (api.Plan, error) {
-	return api.Plan{Title: fmt.Sprintf("Start pgha again on %s", n.Config.Name),
-		Steps: []string{"PostgreSQL, Patroni and HAProxy go on."}}, nil
+	return api.Plan{Title: fmt.Sprintf("Restart the daemon on %s", n.Config.Name),
+		Steps: []string{"PostgreSQL, Patroni and HAProxy keep running."}}, nil
 }

@@ -47,7 +47,7 @@ func (n *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial
 		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf(format, args...)}
 	}
 	if !n.binaryMu.TryLock() {
-		return conflict("%s is about to change its program already", n.Config.Name)
+		return conflict("%s is already replacing its binary", n.Config.Name)
 	}
 	defer func() {
 		if err != nil { // on success, stay locked until the exec
@@ -65,7 +65,7 @@ func (n *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial
 	case st.Refused != "":
 		return conflict("%s", st.Refused)
 	case !st.Present:
-		return conflict("the program is not on %s any more: run the command again", n.Config.Name)
+		return conflict("the binary is no longer on %s: run the command again", n.Config.Name)
 	}
 	if err := installRunningBinary(n.image.Installed); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (n *Manager) runRestart(_ context.Context, _ *node.Node, o *ops.Run, _ node
 		return node.None{}, &cluster.Error{Code: cluster.CodeConflict, Message: n.Config.Name + text}
 	}
 	if !n.binaryMu.TryLock() {
-		return conflict(" is about to change its program already")
+		return conflict(" is already replacing its binary")
 	}
 	if n.image.activeTrial() != nil {
 		n.binaryMu.Unlock()
@@ -109,7 +109,7 @@ func (n *Manager) runRestart(_ context.Context, _ *node.Node, o *ops.Run, _ node
 		n.binaryMu.Unlock()
 		return node.None{}, err
 	}
-	o.Report("%s: pgha alone starts again", n.Config.Name)
+	o.Report("%s: restarting only the daemon", n.Config.Name)
 	o.AfterReply(n.RestartDaemon)
 	return struct{}{}, nil
 }
@@ -124,7 +124,7 @@ func (n *Manager) serveUpload(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(uploadTimeout))
 	if !n.binaryMu.TryLock() {
-		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeConflict, Message: "another program is on its way to " + n.Config.Name})
+		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeConflict, Message: "another binary is being uploaded to " + n.Config.Name})
 		return
 	}
 	defer n.binaryMu.Unlock()

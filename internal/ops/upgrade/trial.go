@@ -74,7 +74,7 @@ func decideTrial(o trialObservation) (trialAction, string) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.before.Children)) {
 		if missing == "" && o.now.Children[name] == 0 {
-			missing = name + " does not run"
+			missing = name + " is not running"
 		}
 	}
 	switch {
@@ -82,7 +82,7 @@ func decideTrial(o trialObservation) (trialAction, string) {
 	case o.before.Postgres != "" && o.now.Postgres == "":
 		missing = "PostgreSQL does not answer"
 	case o.ownsGate && o.now.Postgres == api.Primary && !o.gateOpen:
-		missing = "the gate is shut"
+		missing = "the fencing gate is closed"
 	default:
 		for _, p := range o.now.Problems {
 			if !slices.Contains(o.before.Problems, p) {
@@ -140,7 +140,7 @@ func (n *Manager) RunTrial(ctx context.Context) error {
 			action, reason = trialRollback, "it cannot be installed: "+err.Error()
 		}
 		if action == trialRollback {
-			n.Log.Error("the new version gives way to the one before", "version", api.Version, "before", t.From, "why", reason)
+			n.Log.Error("rolling back to the previous version", "version", api.Version, "before", t.From, "why", reason)
 			n.host.RequestReexec(n.image.rollback(reason))
 			return nil
 		}
@@ -161,7 +161,7 @@ func (n *Manager) install(ctx context.Context, t *trial) error {
 	}
 	n.image.confirm()
 	if err := removeTrialFile(n.Paths); err != nil {
-		n.Log.Error("cannot forget the trial that has gone well", "err", err)
+		n.Log.Error("cannot delete the record of the successful trial", "err", err)
 	}
 	if err := n.writeUnit(ctx, t.Installed); err != nil {
 		n.Log.Error("cannot renew the unit file", "err", err)
@@ -188,12 +188,12 @@ func describeProcessChanges(before, now health) string {
 	for _, name := range slices.Sorted(maps.Keys(before.Children)) {
 		add(name, before.Children[name], now.Children[name])
 	}
-	text := "nothing ran beside it"
+	text := "no other process kept running"
 	if len(unchanged) > 0 {
-		text = strings.Join(unchanged, ", ") + " went on"
+		text = strings.Join(unchanged, ", ") + " kept running"
 	}
 	if len(changed) > 0 {
-		text += "; " + strings.Join(changed, ", ") + " was started again"
+		text += "; " + strings.Join(changed, ", ") + " restarted"
 	}
 	return text
 }

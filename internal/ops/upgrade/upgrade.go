@@ -61,10 +61,11 @@ func planUpgrade(nodes []upgradeNode, req api.UpgradeRequest) ([]upgradeNode, er
 		if order, ok := node.CompareVersions(req.Version, m.version); !req.AllowOlder && m.version != req.Version {
 			switch {
 			case !ok:
-				return refuse(cluster.CodeConflict, "it cannot be told whether %s is newer than %s, which runs on %s: add --allow-older if it is what you want",
+				return refuse(cluster.CodeConflict, "cannot determine whether %s is newer than %s, which runs on %s: "+
+					"add --allow-older to install it anyway",
 					req.Version, m.version, m.name)
 			case order < 0:
-				return refuse(cluster.CodeConflict, "%s is older than %s, which runs on %s: add --allow-older if you want to go back",
+				return refuse(cluster.CodeConflict, "%s is older than %s, which runs on %s: add --allow-older to downgrade",
 					req.Version, m.version, m.name)
 			}
 		}
@@ -103,11 +104,11 @@ func notReadyReason(s api.Status) string {
 		case m.EtcdAway != "":
 			return "the etcd of " + m.Name + " " + m.EtcdAway
 		case m.Etcd == api.EtcdNone:
-			return m.Name + " takes no part in etcd"
+			return m.Name + " is not an etcd member"
 		case m.Role != cluster.RoleData || m.Name == s.Leader:
 			continue
 		case m.Postgres != api.Replica:
-			return fmt.Sprintf("PostgreSQL is no running replica on %s%s", m.Name, api.Paren(m.State))
+			return fmt.Sprintf("PostgreSQL is not running as a replica on %s%s", m.Name, api.Paren(m.State))
 		case m.LagBytes < 0:
 			return "it is not known how far " + m.Name + " is behind the primary"
 		}
@@ -138,7 +139,7 @@ func (n *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api
 		}
 		if err := n.awaitReady(ctx, o, limit); err != nil {
 			return api.UpgradeResult{}, &cluster.Error{Code: cluster.CodeConflict,
-				Message: err.Error() + ": an upgrade takes a whole cluster (to change one node of a broken one: --node)"}
+				Message: err.Error() + ": the whole cluster must be healthy for an upgrade (to upgrade one node anyway: --node)"}
 		}
 	}
 	for _, m := range plan {
@@ -149,7 +150,7 @@ func (n *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api
 			return api.UpgradeResult{}, err
 		}
 	}
-	o.IfAborted("some nodes may run %s, the others what they ran before, which work together; repeat the command to go on", req.Version)
+	o.IfAborted("some nodes may run %s and others the previous version, which is compatible; repeat the command to resume", req.Version)
 	for _, m := range plan {
 		if req.Node == "" {
 			if err := n.awaitReady(ctx, o, readyTimeout); err != nil {
@@ -207,7 +208,7 @@ func (n *Manager) awaitReady(ctx context.Context, o *ops.Run, limit time.Duratio
 			return nil
 		case node.Sleep(waitCtx, time.Second):
 		case ctx.Err() != nil:
-			return fmt.Errorf("wait for the cluster to be whole: %s", reason)
+			return fmt.Errorf("wait for the cluster to be healthy: %s", reason)
 		default:
 			return &cluster.Error{Code: cluster.CodeConflict, Message: reason}
 		}
@@ -242,19 +243,20 @@ func (n *Manager) stageBinary(ctx context.Context, o *ops.Run, name string, req 
 	}
 	st, err := check()
 	if err == nil && !st.Present {
-		o.Report("bringing %s to %s", req.Version, name)
+		o.Report("copying %s to %s", req.Version, name)
 		if err = n.uploadBinary(ctx, m, req); err == nil {
 			st, err = check()
 		}
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("bring the program to %s: %w", name, err)
+		return fmt.Errorf("copy the binary to %s: %w", name, err)
 	case st.Refused != "":
 		return &cluster.Error{Code: cluster.CodeConflict,
-			Message: fmt.Sprintf("%s does not take %s, so nothing was changed: %s", name, req.Version, st.Refused)}
+			Message: fmt.Sprintf("%s rejected %s, so nothing was changed: %s", name, req.Version, st.Refused)}
 	case !st.Present || st.Version != req.Version:
-		return &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("%s has not got the program: run the command again", name)}
+		return &cluster.Error{Code: cluster.CodeConflict,
+			Message: fmt.Sprintf("%s has not received the binary: run the command again", name)}
 	}
 	return nil
 }
@@ -270,7 +272,7 @@ func (n *Manager) uploadBinary(ctx context.Context, m cluster.Member, req api.Up
 	}
 	st, err := f.Stat()
 	if err != nil {
-		return fmt.Errorf("read program: %w", err)
+		return fmt.Errorf("read binary: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
 	defer cancel()
@@ -294,7 +296,7 @@ func (n *Manager) activateBinary(
 		if u.trial {
 			return n.image.Report(), nil
 		}
-		o.Report("%s: from %s to %s; pgha alone starts again", u.name, u.version, req.Version)
+		o.Report("%s: from %s to %s; restarting only the daemon", u.name, u.version, req.Version)
 		t, err := n.prepareTrial(ctx, req.SHA256, o.Actor())
 		if err != nil {
 			return nil, err
@@ -322,7 +324,8 @@ func (n *Manager) activateBinary(
 	}
 	if a, b := before.Postgres.Postmaster, after.Postgres.Postmaster; a != 0 && a != b {
 		return nil, &cluster.Error{Code: cluster.CodeConflict,
-			Message: fmt.Sprintf("PostgreSQL on %s was started again during the upgrade (process %d, then %d), which must not be: see pgha logs patroni there before you go on", u.name, a, b)}
+			Message: fmt.Sprintf("PostgreSQL on %s restarted unexpectedly during the upgrade (process %d, then %d): "+
+				"see pgha logs patroni there before you continue", u.name, a, b)}
 	}
 	o.Report("%s: runs %s; %s", u.name, req.Version, describeProcessChanges(healthFromReport(before), healthFromReport(after)))
 	return nil, nil
