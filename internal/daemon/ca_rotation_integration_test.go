@@ -70,7 +70,7 @@ func TestCARotationSteps(t *testing.T) {
 	must(err)
 	_, err = srv.Client().Put(t.Context(), store.Prefix()+selffence.KeyGeneration, string(g))
 	must(err)
-	expectRefusal(back, "n9 (127.0.0.9), of a generation")
+	expectRefusal(back, "n9 (127.0.0.9), of a replaced generation")
 	step(api.RotateCARequest{Step: api.RotateCASign}, cluster.CASign, true)
 	confirm("n1", "n2")
 	expectRefusal(api.RotateCARequest{Step: api.RotateCAFinish}, "pgha rotate ca --finish --former-destroyed")

@@ -16,7 +16,7 @@ func TestDescribeQuorumWait(t *testing.T) {
 		t.Errorf("nothing is known: %s", got)
 	}
 	n.SetWorld(node.World{Members: testMembers()})
-	if got := n.describeQuorumWait(); got != "a majority of its voters must be up (n1, n2, w)" {
+	if got := n.describeQuorumWait(); got != "a quorum of its voters must be up (n1, n2, w)" {
 		t.Errorf("of three: %s", got)
 	}
 }

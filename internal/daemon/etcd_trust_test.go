@@ -12,10 +12,10 @@ func TestDecideEtcdRestart(t *testing.T) {
 		reason string // "" if allowed
 	}{
 		{"all voters answer", etcdRestartFacts{isVoter: true}, ""},
-		{"a voter is silent", etcdRestartFacts{isVoter: true, unreachable: []string{"w"}}, "cost the majority, for w"},
+		{"a voter is silent", etcdRestartFacts{isVoter: true, unreachable: []string{"w"}}, "lose the quorum, because w"},
 		{"a learner costs no majority", etcdRestartFacts{unreachable: []string{"w"}}, ""},
-		{"another's turn", etcdRestartFacts{isVoter: true, lockHolder: "n2"}, "the turn of n2"},
-		{"a learner waits for its turn too", etcdRestartFacts{lockHolder: "n2"}, "the turn of n2"},
+		{"another's turn", etcdRestartFacts{isVoter: true, lockHolder: "n2"}, "lock is held by n2"},
+		{"a learner waits for its turn too", etcdRestartFacts{lockHolder: "n2"}, "lock is held by n2"},
 	} {
 		ok, reason := decideEtcdRestart(tc.facts)
 		if ok != (tc.reason == "") || !strings.Contains(reason, tc.reason) {

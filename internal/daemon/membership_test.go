@@ -159,10 +159,10 @@ func TestRemoveMember(t *testing.T) {
 		}
 	}
 	f.setReachable("n2", "n3")
-	expectRefusal("n1", 0, "another member has to")
+	expectRefusal("n1", 0, "a remaining member must")
 	expectRefusal("n2", f.memberID("n3"), "it has joined again")
 	f.n.holds.BlockStarts()
-	expectRefusal("n2", 0, "another member has to")
+	expectRefusal("n2", 0, "a remaining member must")
 	f.n.holds.UnblockStarts()
 	f.setReachable("n2") // n3 is unreachable
 	expectRefusal("n2", f.memberID("n2"), "only 2 of 3 voters answer")
@@ -364,7 +364,7 @@ func TestMemberLeaveAPI(t *testing.T) {
 		{"the operator's certificate", clientFor("n2", pki.RoleAdmin), n2, cluster.ErrNoMember, "not of a node"},
 		{"another node's member", clientFor("n3", pki.RoleNode), n2, cluster.ErrConflict, "joined again"},
 		{"a name in the question", clientFor("n3", pki.RoleNode), map[string]string{"name": "n2"}, cluster.ErrBadRequest, "name"},
-		{"the one that is asked", clientFor("n1", pki.RoleNode), n2, cluster.ErrConflict, "another member has to"},
+		{"the one that is asked", clientFor("n1", pki.RoleNode), n2, cluster.ErrConflict, "a remaining member must"},
 	} {
 		if err := leave(tc.c, tc.in); !errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.wantText) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.wantText)

@@ -21,7 +21,7 @@ func TestCheckSourceAddr(t *testing.T) {
 		want  string
 	}{
 		{"from its own", n1, n2, ""},
-		{"from another", n2, n3, "this host calls n3 from 127.0.0.1, not from its own address 127.0.0.2, which alone is let in there: ip route replace 127.0.0.0/8 dev lo src 127.0.0.2"},
+		{"from another", n2, n3, "this host connects to n3 from 127.0.0.1, but only its configured address 127.0.0.2 is allowed there: ip route replace 127.0.0.0/8 dev lo src 127.0.0.2"},
 		{"to a witness", n2, member("127.0.0.4", cluster.RoleWitness), ""},
 		{"of a witness", member("127.0.0.4", cluster.RoleWitness), n2, ""},
 	} {

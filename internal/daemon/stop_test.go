@@ -35,7 +35,7 @@ func TestDecideStop(t *testing.T) {
 		{"the primary", func(*switchover.Observation) {}, "n2", "", "n1"},
 		{"a replica", func(*switchover.Observation) {}, "", "", "n2"},
 		{"no primary", func(o *switchover.Observation) { o.Leader = "" }, "", "", "n1"},
-		{"nobody fit", func(o *switchover.Observation) { o.Members[1].Streaming = false }, "", "nobody can take over", "n1"},
+		{"nobody fit", func(o *switchover.Observation) { o.Members[1].Streaming = false }, "", "no replica can take over", "n1"},
 		{"paused", func(o *switchover.Observation) { o.Paused = true }, "", "paused", "n1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -12,11 +12,11 @@ func TestCopyMeter(t *testing.T) {
 		copied float64
 		want   string
 	}{
-		{0.5, "50 % are copied, about 10s are left"},
-		{0.5, "50 % are copied, unchanged for 10s"},
-		{0.5, "50 % are copied, unchanged for 20s"},
-		{0.8, "80 % are copied, about 10s are left"},
-		{0.25, "25 % are copied, about 30s are left"}, // a second attempt
+		{0.5, "50 % copied, about 10s left"},
+		{0.5, "50 % copied, unchanged for 10s"},
+		{0.5, "50 % copied, unchanged for 20s"},
+		{0.8, "80 % copied, about 10s left"},
+		{0.25, "25 % copied, about 30s left"}, // a second attempt
 	} {
 		now = now.Add(ProgressInterval)
 		if got := m.Describe(step.copied, now); got != step.want {

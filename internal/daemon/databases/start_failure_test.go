@@ -49,7 +49,7 @@ func TestWithRemedy(t *testing.T) {
 		`invalid value for parameter "lc_time": "de_DE.utf8"`:        `invalid value for parameter "lc_time": "de_DE.utf8": apt install locales; echo 'de_DE.UTF-8 UTF-8' >>/etc/locale.gen; locale-gen`,
 		`invalid value for parameter "TimeZone": "US/Pacific"`:       `invalid value for parameter "TimeZone": "US/Pacific": apt install tzdata-legacy`,
 		`directory "/srv/it's" does not exist: Create it`:            `directory "/srv/it's" does not exist: install -d -m 700 -o postgres -g postgres '/srv/it'\''s'`,
-		`open "pg_tblspc/16385/PG_15": Read-only file system`:        `open "pg_tblspc/16385/PG_15": Read-only file system: have the sandbox learn of this disk (systemctl stop pgha; systemctl start pgha); if that does not help, the kernel has made it read-only (dmesg)`,
+		`open "pg_tblspc/16385/PG_15": Read-only file system`:        `open "pg_tblspc/16385/PG_15": Read-only file system: restart the service to add this disk to its sandbox (systemctl stop pgha; systemctl start pgha); if that does not help, the kernel has remounted the disk read-only (dmesg)`,
 		"out of memory": "out of memory",
 	} {
 		if got := withRemedy(reason, packages); got != want {

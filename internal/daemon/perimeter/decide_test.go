@@ -43,10 +43,10 @@ func TestDecideChange(t *testing.T) {
 		note    string // expected among the notes
 		wantErr string
 	}{
-		{"the host is shut: tried", nil, api.FirewallTry, "SSH stays open to everybody", ""},
+		{"the host is shut: tried", nil, api.FirewallTry, "SSH stays open to all addresses", ""},
 		{"nothing changes", func(_, next *fw, _ *observation) { next.Mode = config.FirewallPorts }, api.FirewallNone, "", ""},
 		{"off opens everything", func(_, next *fw, _ *observation) { next.Mode = config.FirewallOff },
-			api.FirewallApply, "may try passwords", ""},
+			api.FirewallApply, "can try passwords", ""},
 		{"back from off guards pgha's ports alone", func(old, next *fw, _ *observation) {
 			old.Mode, next.Mode = config.FirewallOff, config.FirewallPorts
 		}, api.FirewallApply, "", ""},
@@ -75,7 +75,7 @@ func TestDecideChange(t *testing.T) {
 		}, "", "", "you are logged in from 10.9.0.7"},
 		{"and he has another way in", func(_, next *fw, o *observation) {
 			next.Managers, o.session, o.force = parsePrefixes("10.8.0.0/16"), session("10.9.0.7"), true
-		}, api.FirewallTry, "stays open to them for 15m", ""},
+		}, api.FirewallTry, "loses SSH access after 15m", ""},
 		{"his session over IPv6, shut out", func(_, next *fw, o *observation) {
 			next.Managers, o.session = parsePrefixes("10.9.0.0/16"), "2001:db8::7 50000 2001:db8::1 22"
 		}, "", "", "2001:db8::7"},
@@ -93,7 +93,7 @@ func TestDecideChange(t *testing.T) {
 		{"a VPN that ends here", func(_, next *fw, o *observation) {
 			o.listening = []listeningPort{{"udp", 51820}, {"udp", 8432}, {"udp", 68}, {"tcp", 22}, {"tcp", 5432}, {"tcp", 9100}}
 			next.Rules = []string{"allow tcp/9100 from 10.3.0.0/16"}
-		}, api.FirewallTry, "somebody listens on udp/51820, which will be shut: let in what others need, such as a VPN, with --allow 'udp/51820'", ""},
+		}, api.FirewallTry, "a service listens on udp/51820, which will be blocked: open the ports that you need, such as a VPN's, with --allow 'udp/51820'", ""},
 		{"much that is served, over both families", func(_, _ *fw, o *observation) {
 			o.listening = []listeningPort{{"udp", 500}, {"udp", 500}, {"udp", 4500}, {"tcp", 80},
 				{"tcp", 443}, {"tcp", 8080}, {"tcp", 9100}, {"tcp", 9187}}
@@ -147,9 +147,9 @@ func TestDecideConfirm(t *testing.T) {
 		{"the settings have changed", func(o *confirmObservation) { o.settingsUnchanged = false }, "changed meanwhile"},
 		{"a node does not answer", func(o *confirmObservation) { delete(o.remaining, "n2") }, "n2 has not answered"},
 		{"and is to follow later", func(o *confirmObservation) { delete(o.remaining, "n2"); o.force = true }, ""},
-		{"a node is back", func(o *confirmObservation) { o.remaining["n2"] = 0 }, "n2 is already back"},
+		{"a node is back", func(o *confirmObservation) { o.remaining["n2"] = 0 }, "n2 has already rolled back"},
 		{"a node is nearly back", func(o *confirmObservation) { o.remaining["n1"] = time.Second }, "about to be"},
-		{"force helps a node back to nothing", func(o *confirmObservation) { o.remaining["n1"] = 0; o.force = true }, "n1 is already back"},
+		{"force helps a node back to nothing", func(o *confirmObservation) { o.remaining["n1"] = 0; o.force = true }, "n1 has already rolled back"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			o := confirmObservation{trial: trial(), at: at, session: "10.9.0.7 50001 10.0.0.1 22", node: "n1", settingsUnchanged: true,
@@ -177,7 +177,7 @@ func TestUnverifiedSSHNodes(t *testing.T) {
 		want      []string
 	}{
 		{"the hosts are shut but to managers", config.Firewalls{}, config.Firewalls{All: host}, all},
-		{"SSH stays open to everybody", config.Firewalls{}, config.Firewalls{All: fw{Mode: config.FirewallHost}}, nil},
+		{"SSH stays open to all addresses", config.Firewalls{}, config.Firewalls{All: fw{Mode: config.FirewallHost}}, nil},
 		{"fewer managers", config.Firewalls{All: host},
 			config.Firewalls{All: fw{Mode: config.FirewallHost, Managers: parsePrefixes("10.9.1.0/24")}}, all},
 		{"managers where there were none", config.Firewalls{All: fw{Mode: config.FirewallHost}}, config.Firewalls{All: host}, all},
@@ -272,7 +272,7 @@ func TestSettingsChanges(t *testing.T) {
 		{"the other word", api.FirewallRequest{Allow: []string{"deny tcp/1"}}, nil, "was to allow"},
 		{"two in one", api.FirewallRequest{Allow: []string{"tcp/1; allow tcp/2"}}, nil, "semicolon"},
 		{"no rule", api.FirewallRequest{Deny: []string{"everything"}}, nil, "everything"},
-		{"nothing", api.FirewallRequest{}, nil, "nothing is asked for"},
+		{"nothing", api.FirewallRequest{}, nil, "no change requested"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got, err := settingsChanges(c.req, current)

@@ -215,12 +215,12 @@ func TestDescribeRules(t *testing.T) {
 		Members: parseAddrs("10.0.0.1"), SSH: []uint16{22, 2222}}
 	want := []string{
 		"members: 10.0.0.1 to 2380, 8432", "SSH: everybody to 22, 2222",
-		"answers to this host's own connections, ping, neighbours and DHCP are let in", "everything else is dropped",
+		"replies to this host's own connections, ping, neighbour discovery and DHCP are allowed", "everything else is dropped",
 	}
 	if diff := cmp.Diff(want, describeRules(p)); diff != "" {
 		t.Error(diff)
 	}
-	if diff := cmp.Diff([]string{"everything is let in: the firewall is off"},
+	if diff := cmp.Diff([]string{"all traffic is allowed: the firewall is off"},
 		describeRules(firewall.Policy{Mode: config.FirewallOff})); diff != "" {
 		t.Error(diff)
 	}

@@ -119,7 +119,7 @@ func TestApplyCAOnWitness(t *testing.T) {
 	if step, err := n.appliedCAStep(); err != nil || step != signing.Step {
 		t.Errorf("it has followed step %d (%v), want %d", step, err, signing.Step)
 	}
-	if reason, err := n.applyPending(t.Context(), w); err != nil || !strings.Contains(reason, "has not taken the CA certificates") {
+	if reason, err := n.applyPending(t.Context(), w); err != nil || !strings.Contains(reason, "has not applied the CA certificates") {
 		t.Errorf("it confirms what it has not taken: %q, %v", reason, err)
 	}
 	for _, r := range n.Config.Role.Roles() {

@@ -30,7 +30,7 @@ func TestDecideSetAside(t *testing.T) {
 		"a read-only parent": {change: func(o *setAsideObservation) { o.parentReadOnly, o.mountPoint = true, true },
 			wantErr: "ReadWritePaths=/data under"},
 		"a mount point": {change: func(o *setAsideObservation) { o.mountPoint = true },
-			wantErr: "/data/pg is where a file system is mounted: repeat with --discard"},
+			wantErr: "/data/pg is a mount point: repeat with --discard"},
 		"nothing to move": {change: func(o *setAsideObservation) { o.info.State, o.parentReadOnly = patroni.DataDirEmpty, true }},
 		"discarded where it is": {change: func(o *setAsideObservation) {
 			o.discard, o.info.HasTablespaces, o.parentReadOnly, o.mountPoint, o.free = true, true, true, true, 0
@@ -39,7 +39,7 @@ func TestDecideSetAside(t *testing.T) {
 			wantErr: "is the primary"},
 		"without a primary, discarded": {change: func(o *setAsideObservation) { o.discard, o.leader = true, "" },
 			wantErr: "no primary n1"},
-		"no room": {change: func(o *setAsideObservation) { o.free-- },
+		"too little free space": {change: func(o *setAsideObservation) { o.free-- },
 			wantErr: "it needs 110.0 MB and has 110.0 MB in /data"},
 	} {
 		o := good

@@ -42,7 +42,7 @@ func TestRefusedBeforeQueryingPostgres(t *testing.T) {
 
 // A password change affects open sessions only with transaction pooling.
 func TestPasswordChangeNotice(t *testing.T) {
-	for pooler, want := range map[string]string{"": "go on", "session": "go on", "transaction": "soon fail too"} {
+	for pooler, want := range map[string]string{"": "stay connected", "session": "stay connected", "transaction": "soon fail too"} {
 		if got := passwordChangeNotice(pooler); !strings.Contains(got, want) {
 			t.Errorf("with the pooler %q: %q, want %q", pooler, got, want)
 		}

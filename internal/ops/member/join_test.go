@@ -27,7 +27,7 @@ func TestDecideAddMember(t *testing.T) {
 		{1, nil, ""},
 		{2, nil, ""},
 		{3, nil, ""},
-		{3, []string{"n2"}, "lacks n2: start n2 again; or, if it is gone for good, put a new host in its place: pgha member replace n2, on n1"},
+		{3, []string{"n2"}, "cannot reach n2: start n2 again; or, if it is permanently lost, replace it: pgha member replace n2, on n1"},
 		{4, []string{"n2"}, ""},
 		{5, []string{"n2"}, ""},
 		{5, []string{"n2", "w"}, "lacks n2 and w: start n2 again"},

@@ -76,7 +76,7 @@ func TestRequestEviction(t *testing.T) {
 		{"removed, but its entry may be there", t.Context(), peers, 3, always, 4, ""},
 		{"removed, and nobody answers", t.Context(), peers[:1], 0, always, 0, ""},
 		{"removed, and no time left", canceled, peers, 0, always, 0, ""},
-		{"no time left", canceled, peers, 0, never, 0, "no other member has taken this node out: dead: "},
+		{"no time left", canceled, peers, 0, never, 0, "no other member removed this node: dead: "},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			requests.Store(0)

@@ -31,11 +31,11 @@ func TestFindOrphans(t *testing.T) {
 		got = append(got, g.What+" -> "+g.Mend)
 	}
 	want := []string{
-		`etcd has a voter "old" (https://10.0.0.9:2380) that is no node of this cluster -> pgha member remove ab`,
-		`lost is on the node list, but has no etcd member -> pgha member remove lost; then pgha reset and pgha join on it`,
-		`Patroni has a member "gone" that is no node of this cluster -> pgha member remove gone`,
-		`PostgreSQL on n1 keeps WAL in a replication slot "gone" for nobody -> on n1: pgha psql -c "SELECT pg_drop_replication_slot('gone')"`,
-		`HAProxy on n2 has a server "gone" that is no node of this cluster -> on n2: pgha logs haproxy says why it has not been loaded again`,
+		`etcd has a voter "old" (https://10.0.0.9:2380) that is not a node of this cluster -> pgha member remove ab`,
+		`lost is on the member list, but has no etcd member -> pgha member remove lost; then pgha reset and pgha join on it`,
+		`Patroni has a member "gone" that is not a node of this cluster -> pgha member remove gone`,
+		`PostgreSQL on n1 retains WAL in replication slot "gone", which belongs to no node -> on n1: pgha psql -c "SELECT pg_drop_replication_slot('gone')"`,
+		`HAProxy on n2 has a server "gone" that is not a node of this cluster -> on n2: pgha logs haproxy shows why HAProxy was not reloaded`,
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("ghosts (-want +got):\n%s", d)

@@ -41,8 +41,8 @@ func TestCheckNodesAgree(t *testing.T) {
 		{"nothing has changed", newObservation(collation.Changed, "2.36", "2.36"), "", ""},
 		{"both upgraded", newObservation(collation.Changed, "2.41", "2.41"), "", "pgha collation reindex riga"},
 		{"both upgraded, the same order", newObservation(collation.Same, "2.41", "2.41"), "", "pgha collation refresh"},
-		{"the primary alone", newObservation(collation.Changed, "2.41", "2.36"), "2.41 on n1, 2.36 on n2", "the same release"},
-		{"the replica alone", newObservation(collation.Changed, "2.36", "2.41"), "2.36 on n1, 2.41 on n2", "the same release"},
+		{"the primary alone", newObservation(collation.Changed, "2.41", "2.36"), "2.41 on n1, 2.36 on n2", "the same OS release"},
+		{"the replica alone", newObservation(collation.Changed, "2.36", "2.41"), "2.36 on n1, 2.41 on n2", "the same OS release"},
 		{"the replica is away", replicaDown, "n2 does not answer", "bring it back"},
 	} {
 		err := c.o.checkNodesAgree()
@@ -59,8 +59,8 @@ func TestCheckNodesAgree(t *testing.T) {
 
 func TestReindexPlan(t *testing.T) {
 	text := newObservation(collation.Changed, "2.41", "2.41").reindexPlan().String()
-	for _, want := range []string{"lv_LV was sorted by glibc 2.36, and the hosts have 2.41, which sorts otherwise. 1 indexes (1.0 MB)",
-		"Nobody can write to public.words", "room for 1.0 MB more"} {
+	for _, want := range []string{"lv_LV was sorted by glibc 2.36, and the hosts have 2.41, which sorts differently. 1 indexes (1.0 MB)",
+		"Writes to public.words are blocked", "room for 1.0 MB more"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the plan does not say %q:\n%s", want, text)
 		}

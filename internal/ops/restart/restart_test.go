@@ -65,7 +65,7 @@ func TestDecideRestart(t *testing.T) {
 		"paused, one by name": {change: func(o *restartObservation) { o.Paused = true },
 			req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
 		"a replica that is away": {change: func(o *restartObservation) { o.Members[1].Reachable = false },
-			req: all, wantErr: "the pgha of n2 does not answer"},
+			req: all, wantErr: "the daemon on n2 does not answer"},
 		"a replica that lags": {change: func(o *restartObservation) { o.Members[1].Streaming = false },
 			req: all, wantErr: "n2 does not stream from n1"},
 		"one that lags, by name": {change: func(o *restartObservation) { o.Members[1].Streaming = false },
@@ -142,7 +142,7 @@ func TestDecideReinit(t *testing.T) {
 		"the primary":     {name: "n1", wantErr: "switch over first with pgha switchover"},
 		"a witness":       {name: "w", wantErr: "is a witness"},
 		"an unknown node": {name: "n9", wantErr: "the cluster has n1, n2, w"},
-		"the last copy":   {name: "n2", change: func(o *switchover.Observation) { o.Leader = "" }, wantErr: "may be the last copy"},
+		"the last copy":   {name: "n2", change: func(o *switchover.Observation) { o.Leader = "" }, wantErr: "may have the last copy"},
 		"a silent pgha": {name: "n2", change: func(o *switchover.Observation) { o.Members[1].Reachable = false },
 			wantErr: "does not answer"},
 		"paused": {name: "n2", change: func(o *switchover.Observation) { o.Paused = true }, wantErr: "pgha resume"},
@@ -190,9 +190,9 @@ func TestDecideUpgradePostgres(t *testing.T) {
 			pg("n2", 15, "postgresql-15", "15.15-1", "15.15-1")}},
 		"apt knows none": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "")}},
 		"another major": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "16.1-1")},
-			wantErr: "pgha upgrades minor versions only"},
+			wantErr: "this command upgrades minor versions only"},
 		"with an epoch": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "1:17.1-1")},
-			wantErr: "pgha upgrades minor versions only"},
+			wantErr: "this command upgrades minor versions only"},
 		"two majors": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", ""),
 			pg("n2", 17, "postgresql-17", "17.1-1", "")}, wantErr: "n1 has PostgreSQL 15 and n2 has 17"},
 		"on disk already": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "16.0-1", "")},
@@ -212,7 +212,7 @@ func TestDecideUpgradeOrder(t *testing.T) {
 	}
 	o.Members[1].Reachable = false
 	_, err = decideUpgradeOrder(o)
-	checkError(t, "a node that is away", err, "so that no node is left behind")
+	checkError(t, "a node that is away", err, "so that all nodes are upgraded")
 	o = healthyCluster()
 	o.Members[1].Streaming = false
 	_, err = decideUpgradeOrder(o)
@@ -306,10 +306,10 @@ func TestLeaveMaintenanceWithoutPrimary(t *testing.T) {
 		reachable bool
 		want      string
 	}{
-		{"in sync", "n1", []string{"n2"}, true, " and takes its part again"},
+		{"in sync", "n1", []string{"n2"}, true, " and back in service"},
 		{"not yet", "n1", nil, true, ""},
 		{"the primary is lost", "n1", nil, false, ", and the primary n1 does not answer: pgha status"},
-		{"its key too", "", nil, false, " and takes its part again"},
+		{"its key too", "", nil, false, " and back in service"},
 	} {
 		v := patroni.ClusterView{Leader: tc.leader, Sync: patroni.SyncState{Standbys: tc.sync},
 			Config: map[string]any{"synchronous_mode": true}}

@@ -30,7 +30,7 @@ func TestPendingReason(t *testing.T) {
 		want   string // "" if applied
 	}{
 		{"taken", state(func(*api.SettingsState) {}), wanted, ""},
-		{"an older round", state(func(s *api.SettingsState) { s.Rev = 4 }), wanted, "about to"},
+		{"an older round", state(func(s *api.SettingsState) { s.Rev = 4 }), wanted, "in progress"},
 		{"a part with a problem", state(func(s *api.SettingsState) { s.Rev, s.Problems = 4, []string{"firewall: no"} }),
 			wanted, "firewall: no"},
 		{"its PostgreSQL is down", state(func(s *api.SettingsState) { s.Settings = nil }), wanted, ""},
@@ -120,12 +120,12 @@ func TestOutageReason(t *testing.T) {
 		wantPending, want    string
 	}{
 		{"lets nobody in", api.SettingsState{Rev: 5, Shut: `could not access file "x"`}, true, false, "not answer",
-			`n1 lets nobody in with it: could not access file "x"`},
+			`n1 rejects all connections with this change: could not access file "x"`},
 		{"let nobody in before", api.SettingsState{Rev: 5, Shut: `could not access file "x"`}, false, true, "", ""},
 		{"starts again", api.SettingsState{Rev: 5}, true, false, "not answer", ""},
 		{"never does", api.SettingsState{Rev: 5, Problems: []string{"postgresql: refused"}}, true, true, "not answer",
 			"n1 has not answered since (postgresql: refused)"},
-		{"ended for another reason", api.SettingsState{Rev: 4, Shut: "x"}, true, true, "about to", ""},
+		{"ended for another reason", api.SettingsState{Rev: 4, Shut: "x"}, true, true, "in progress", ""},
 		{"serves", api.SettingsState{Rev: 5, HBALoaded: true, Settings: []api.PostgresSetting{{}}}, true, true, "", ""},
 	} {
 		if got := pendingReason(c.state, 5, nil, c.wasServing); c.wantPending == "" && got != "" || !strings.Contains(got, c.wantPending) {

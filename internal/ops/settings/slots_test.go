@@ -30,7 +30,7 @@ func TestCheckWALLevel(t *testing.T) {
 func TestCheckLogicalSlotConflict(t *testing.T) {
 	logical := []string{"cdc"}
 	if err := checkLogicalSlotConflict("n1", nil, []string{"barman", "cdc"}, logical); err == nil ||
-		!strings.Contains(err.Error(), "slot cdc is a logical one on n1") {
+		!strings.Contains(err.Error(), "slot cdc is a logical slot on n1") {
 		t.Errorf("a slot of a reader's name: %v", err)
 	}
 	for _, before := range [][]string{nil, {"cdc"}} { // already configured slots are not checked

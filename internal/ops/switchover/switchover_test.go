@@ -179,13 +179,13 @@ func TestDecideFailover(t *testing.T) {
 		{"one that is down", func(*failoverObservation) {}, api.FailoverRequest{Target: "n1", AllowDataLoss: true}, "",
 			"n1 cannot be promoted: it does not answer"},
 		{"nobody is up", func(o *failoverObservation) { o.members[1].Reachable = false }, api.FailoverRequest{AllowDataLoss: true}, "",
-			"nobody can be promoted: n2: it does not answer"},
+			"no node can be promoted: n2: it does not answer"},
 		{"in maintenance", func(o *failoverObservation) { o.members[1].Maintenance = &cluster.Maintenance{} },
 			api.FailoverRequest{AllowDataLoss: true}, "", "in maintenance"},
 		{"tagged", func(o *failoverObservation) { o.members[1].NoFailover = true },
 			api.FailoverRequest{AllowDataLoss: true}, "", "nofailover"},
 		{"not in sync", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{}, "",
-			"may lose what n1 acknowledged alone: 100 B of what is known"},
+			"may lose what n1 acknowledged alone: a known lag of 100 B"},
 		{"not in sync, allowed", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
 		{"in another's sync key", func(o *failoverObservation) { o.syncLeader = "n3" }, api.FailoverRequest{}, "", "--allow-data-loss"},
 		{"asynchronous", func(o *failoverObservation) { o.async = true }, api.FailoverRequest{}, "", "had not sent: 100 B"},
@@ -201,7 +201,7 @@ func TestDecideFailover(t *testing.T) {
 		}, api.FailoverRequest{AllowDataLoss: true}, "n1", ""},
 		{"one with the data from before a major upgrade", func(o *failoverObservation) {
 			o.systemID, o.members[1].SystemID, o.members[1].Timeline = "7", "8", 9
-		}, api.FailoverRequest{AllowDataLoss: true}, "", "of another system (8)"},
+		}, api.FailoverRequest{AllowDataLoss: true}, "", "system identifier (8) differs"},
 		{"the one that loses nothing, though behind", func(o *failoverObservation) {
 			o.lastPrimary, o.syncLeader = "n3", "n3"
 			o.members[0].Reachable, o.members[0].Postgres, o.members[0].LSN = true, api.Replica, 950
@@ -261,11 +261,11 @@ func TestTrackerAdvance(t *testing.T) {
 	}{
 		{"nothing yet", nil, []node.Leadership{requested}, false, "", ""},
 		{"through", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n2", 2, gate.Promoting), at("n2", 2, gate.Open)},
-			true, "", "by itself"},
-		{"through at once", nil, []node.Leadership{at("n2", 2, gate.Open)}, true, "", "by itself"},
+			true, "", "in the background"},
+		{"through at once", nil, []node.Leadership{at("n2", 2, gate.Open)}, true, "", "in the background"},
 		{"Patroni refuses", refusal, []node.Leadership{at("n1", 1, gate.Open)}, false,
-			"Patroni does not switch over from n1 to n2: no good candidates", ""},
-		{"Patroni cannot be asked", errors.New("refused"), []node.Leadership{at("n1", 1, gate.Open)}, false, "could not be asked", ""},
+			"Patroni refused to switch over from n1 to n2: no good candidates", ""},
+		{"Patroni cannot be asked", errors.New("refused"), []node.Leadership{at("n1", 1, gate.Open)}, false, "cannot ask Patroni", ""},
 		{"a bad answer, and it goes on", refusal, []node.Leadership{requested}, false, "", ""},
 		{"a bad answer, when it has stopped", refusal, []node.Leadership{at("n1", 1, gate.Closed)}, false, "", "n1 has stopped for n2"},
 		{"half way, and back", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n1", 1, gate.Promoting)},

@@ -99,12 +99,12 @@ func TestInspectRefuses(t *testing.T) {
 	}
 	for path, want := range map[string]string{
 		filepath.Join(dir, "missing"): "no such file",
-		dir:                           "is no program",
-		script:                        "no program for Linux",
+		dir:                           "is not a regular file",
+		script:                        "not a Linux executable",
 		foreign:                       "for this architecture",
 		plain:                         "chmod +x",
-		"/bin/true":                   "is no pgha",
-		"/bin/false":                  "no pgha that works here",
+		"/bin/true":                   "is not a pgha binary",
+		"/bin/false":                  "not a pgha binary that runs here",
 	} {
 		if _, _, err := Inspect(t.Context(), path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", path, err, want)
