@@ -148,7 +148,7 @@ func TestDecideConfirm(t *testing.T) {
 		{"a node does not answer", func(o *confirmObservation) { delete(o.remaining, "n2") }, "n2 has not answered"},
 		{"and is to follow later", func(o *confirmObservation) { delete(o.remaining, "n2"); o.force = true }, ""},
 		{"a node is back", func(o *confirmObservation) { o.remaining["n2"] = 0 }, "n2 has already rolled back"},
-		{"a node is nearly back", func(o *confirmObservation) { o.remaining["n1"] = time.Second }, "about to be"},
+		{"a node is nearly back", func(o *confirmObservation) { o.remaining["n1"] = time.Second }, "or is about to"},
 		{"force helps a node back to nothing", func(o *confirmObservation) { o.remaining["n1"] = 0; o.force = true }, "n1 has already rolled back"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -269,7 +269,7 @@ func TestSettingsChanges(t *testing.T) {
 		{"all away", api.FirewallRequest{Remove: []string{"allow tcp/1", "allow tcp/2 from 10.0.0.0/8"}},
 			[]config.Change{{Key: config.KeyFirewallRules, Op: config.ChangeUnset}}, ""},
 		{"away what is not there", api.FirewallRequest{Remove: []string{"deny tcp/1"}}, nil, "there is no rule"},
-		{"the other word", api.FirewallRequest{Allow: []string{"deny tcp/1"}}, nil, "was to allow"},
+		{"the other word", api.FirewallRequest{Allow: []string{"deny tcp/1"}}, nil, "as a rule to allow"},
 		{"two in one", api.FirewallRequest{Allow: []string{"tcp/1; allow tcp/2"}}, nil, "semicolon"},
 		{"no rule", api.FirewallRequest{Deny: []string{"everything"}}, nil, "everything"},
 		{"nothing", api.FirewallRequest{}, nil, "no change requested"},

@@ -60,7 +60,7 @@ func TestDecideLeave(t *testing.T) {
 		{"the host of a restore, and nobody else has data", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true,
 			unreachable: true, data: true, noPrimary: true, lostInRestore: true, allowEven: true}, false, "last data node with data"},
 		{"the primary without one", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, leader: true,
-			noSuccessorReason: "n2 is not in sync yet"}, false, "nobody can take over: n2 is not in sync yet"},
+			noSuccessorReason: "n2 is not in sync yet"}, false, "no replica can take over: n2 is not in sync yet"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ok, reason := decideLeave(tc.o)
@@ -144,7 +144,7 @@ func TestDecideRemove(t *testing.T) {
 				o.data, o.leader, o.noSuccessorReason = true, true, "n2 is not in sync yet"
 			}), name: "n1", known: known},
 			cluster.ErrConflict,
-			"nobody can take over: n2 is not in sync yet"},
+			"no replica can take over: n2 is not in sync yet"},
 		{"the last data", removeObservation{leaveObservation: with(dead, func(o *leaveObservation) { o.data = true }),
 			name: "n1", known: known}, cluster.ErrConflict, "last data node with data"},
 		{"a join that has not finished",

@@ -30,7 +30,7 @@ func TestDecideAddMember(t *testing.T) {
 		{3, []string{"n2"}, "cannot reach n2: start n2 again; or, if it is permanently lost, replace it: pgha member replace n2, on n1"},
 		{4, []string{"n2"}, ""},
 		{5, []string{"n2"}, ""},
-		{5, []string{"n2", "w"}, "lacks n2 and w: start n2 again"},
+		{5, []string{"n2", "w"}, "cannot reach n2 and w: start n2 again"},
 	} {
 		err := decideAddMember("n1", c.voters, c.unreachable)
 		if (err != nil) != (c.wantErr != "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {

@@ -60,7 +60,7 @@ func TestCheckNodesAgree(t *testing.T) {
 func TestReindexPlan(t *testing.T) {
 	text := newObservation(collation.Changed, "2.41", "2.41").reindexPlan().String()
 	for _, want := range []string{"lv_LV was sorted by glibc 2.36, and the hosts have 2.41, which sorts differently. 1 indexes (1.0 MB)",
-		"Writes to public.words are blocked", "room for 1.0 MB more"} {
+		"Writes to public.words are blocked", "1.0 MB of free space"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the plan does not say %q:\n%s", want, text)
 		}

@@ -76,7 +76,7 @@ func TestDecideRestart(t *testing.T) {
 			req: api.RestartRequest{Node: "n1", Rolling: true}, wantErr: "pgha restart n1 restarts it in place"},
 		"a single node, rolling": {
 			change: func(o *restartObservation) { o.Members = o.Members[:1] }, req: all,
-			wantErr: "nobody can take over from n1: there is no replica",
+			wantErr: "no replica can take over from n1: there is no replica",
 		},
 		"nothing pending": {req: api.RestartRequest{Rolling: true, Pending: true}},
 		"a replica's pending": {
@@ -221,7 +221,7 @@ func TestDecideUpgradeOrder(t *testing.T) {
 
 func TestDecideMaintenance(t *testing.T) {
 	inMaintenance := &cluster.Maintenance{By: "root@n1"}
-	errNoSuccessor := cluster.Errorf(cluster.CodeConflict, "nobody can take over")
+	errNoSuccessor := cluster.Errorf(cluster.CodeConflict, "no replica can take over")
 	for _, c := range []struct {
 		name    string
 		change  func(*maintenanceObservation)

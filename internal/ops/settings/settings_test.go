@@ -103,7 +103,7 @@ func TestPreserveArchiving(t *testing.T) {
 	if diff := cmp.Diff(settings(map[string]string{"archive_mode": "on"}, map[string]string{"jit": "off"}), p.next); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
-	if len(p.Warnings) != 3 || !strings.HasPrefix(p.Warnings[1], "archive_mode stays") {
+	if len(p.Warnings) != 3 || !strings.HasPrefix(p.Warnings[1], "archive_mode is left unchanged") {
 		t.Errorf("it says %q", p.Warnings)
 	}
 	if err := checkArchiveChanges(p.changedParameters(), true); err != nil {

@@ -48,7 +48,7 @@ func TestDecideSwitchover(t *testing.T) {
 		{"no primary", func(o *Observation) { o.Leader = "" }, "", "", "pgha failover"},
 		{"paused", func(o *Observation) { o.Paused = true }, "", "", "pgha resume"},
 		{"a request to Patroni", func(o *Observation) { o.PendingRequest = "a switchover to n2" },
-			"", "", "asked for a switchover to n2 already"},
+			"", "", "already has a request for a switchover to n2"},
 		{"no answer", func(o *Observation) { o.Members[1].Reachable = false }, "n2", "", "does not answer"},
 		{"maintenance", func(o *Observation) { o.Members[1].Maintenance = &cluster.Maintenance{} }, "n2", "", "pgha maintenance leave n2"},
 		{"not running", func(o *Observation) { o.Members[1].Postgres, o.Members[1].State = "", "starting" },
@@ -66,7 +66,7 @@ func TestDecideSwitchover(t *testing.T) {
 			"lags too far behind (11 B, and 10 B are allowed)"},
 		{"asynchronous, lag unknown", func(o *Observation) { o.Async, o.Members[1].LagBytes = true, -1 },
 			"n2", "", "lags too far behind (unknown"},
-		{"nobody fit", func(o *Observation) { o.Members[1].Sync = false }, "", "", "nobody can take over from n1: n2: it is not in sync"},
+		{"nobody fit", func(o *Observation) { o.Members[1].Sync = false }, "", "", "no replica can take over from n1: n2: it is not in sync"},
 		{"no replica at all", func(o *Observation) { o.Members = o.Members[:1] }, "", "", "there is no replica"},
 		{"the one in sync", func(o *Observation) {
 			m := addReplica(o)
@@ -188,7 +188,7 @@ func TestDecideFailover(t *testing.T) {
 			"may lose what n1 acknowledged alone: a known lag of 100 B"},
 		{"not in sync, allowed", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
 		{"in another's sync key", func(o *failoverObservation) { o.syncLeader = "n3" }, api.FailoverRequest{}, "", "--allow-data-loss"},
-		{"asynchronous", func(o *failoverObservation) { o.async = true }, api.FailoverRequest{}, "", "had not sent: 100 B"},
+		{"asynchronous", func(o *failoverObservation) { o.async = true }, api.FailoverRequest{}, "", "had not sent: a known lag of 100 B"},
 		{"it was the last primary itself", func(o *failoverObservation) { o.lastPrimary, o.syncStandbys = "n2", nil },
 			api.FailoverRequest{}, "n2", ""},
 		{"in sync, on an older disk", func(o *failoverObservation) { o.members[1].LacksCommits = true },
