@@ -18,13 +18,13 @@ func TestDecideLeave(t *testing.T) {
 		reason string // substring
 	}{
 		{"the last node", leaveObservation{members: 1, voters: 1, reachableVoters: 1, voter: true, leader: true},
-			true, "the cluster ends with it"},
+			true, "removing it deletes the cluster"},
 		{"the only voter of two", leaveObservation{members: 2, voters: 1, reachableVoters: 1, voter: true, leader: true, successor: "yes"},
 			false, "only etcd voter"},
 		{"the learner of two", leaveObservation{members: 2, voters: 1, reachableVoters: 1}, true, ""},
 		{"a learner whose voter is away", leaveObservation{members: 3, voters: 2, reachableVoters: 0}, true, ""},
 		{"a voter of three", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true}, false,
-			"2 voters would remain, and the loss of either half of an even number stops the cluster: put another node in its place with pgha member replace, add one first"},
+			"2 voters would remain, and the loss of either half of an even number stops the cluster: replace the node with pgha member replace, add one first"},
 		{"a voter of three, knowingly",
 			leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, allowEven: true}, true, ""},
 		{"a voter of three, with a learner for its place",
@@ -60,7 +60,7 @@ func TestDecideLeave(t *testing.T) {
 		{"the host of a restore, and nobody else has data", leaveObservation{members: 3, voters: 3, reachableVoters: 2, voter: true,
 			unreachable: true, data: true, noPrimary: true, lostInRestore: true, allowEven: true}, false, "last data node with data"},
 		{"the primary without one", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true, leader: true,
-			noSuccessorReason: "n2 is not in sync yet"}, false, "nobody can take over: n2 is not in sync yet"},
+			noSuccessorReason: "n2 is not in sync yet"}, false, "no replica can take over: n2 is not in sync yet"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ok, reason := decideLeave(tc.o)
@@ -144,7 +144,7 @@ func TestDecideRemove(t *testing.T) {
 				o.data, o.leader, o.noSuccessorReason = true, true, "n2 is not in sync yet"
 			}), name: "n1", known: known},
 			cluster.ErrConflict,
-			"nobody can take over: n2 is not in sync yet"},
+			"no replica can take over: n2 is not in sync yet"},
 		{"the last data", removeObservation{leaveObservation: with(dead, func(o *leaveObservation) { o.data = true }),
 			name: "n1", known: known}, cluster.ErrConflict, "last data node with data"},
 		{"a join that has not finished",
@@ -188,7 +188,7 @@ func TestDecideReplace(t *testing.T) {
 		{"unknown", func(o *replaceObservation) { o.name = "n9" }, cluster.ErrBadRequest, "the cluster has n1, n2, w"},
 		{"this node", func(o *replaceObservation) { o.self = true }, cluster.ErrBadRequest, "another one"},
 		{"by another kind", func(o *replaceObservation) { o.newRole = cluster.RoleWitness }, cluster.ErrBadRequest, "n2 is a data node"},
-		{"it answers", func(o *replaceObservation) { o.reachable = true }, cluster.ErrConflict, "n2 cannot be replaced: it answers"},
+		{"it answers", func(o *replaceObservation) { o.reachable = true }, cluster.ErrConflict, "n2 cannot be replaced: it is still running"},
 		{"the primary still", func(o *replaceObservation) { o.owner = true }, cluster.ErrConflict, "wait until a replica has taken over"},
 		{"a restore has not ended on it", func(o *replaceObservation) { o.lostInRestore, o.owner, o.noPrimary = true, true, true },
 			cluster.ErrConflict, "pgha member remove n2 --allow-even, then pgha restore undo"},

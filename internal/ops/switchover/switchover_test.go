@@ -48,7 +48,7 @@ func TestDecideSwitchover(t *testing.T) {
 		{"no primary", func(o *Observation) { o.Leader = "" }, "", "", "pgha failover"},
 		{"paused", func(o *Observation) { o.Paused = true }, "", "", "pgha resume"},
 		{"a request to Patroni", func(o *Observation) { o.PendingRequest = "a switchover to n2" },
-			"", "", "asked for a switchover to n2 already"},
+			"", "", "already has a request for a switchover to n2"},
 		{"no answer", func(o *Observation) { o.Members[1].Reachable = false }, "n2", "", "does not answer"},
 		{"maintenance", func(o *Observation) { o.Members[1].Maintenance = &cluster.Maintenance{} }, "n2", "", "pgha maintenance leave n2"},
 		{"not running", func(o *Observation) { o.Members[1].Postgres, o.Members[1].State = "", "starting" },
@@ -66,7 +66,7 @@ func TestDecideSwitchover(t *testing.T) {
 			"lags too far behind (11 B, and 10 B are allowed)"},
 		{"asynchronous, lag unknown", func(o *Observation) { o.Async, o.Members[1].LagBytes = true, -1 },
 			"n2", "", "lags too far behind (unknown"},
-		{"nobody fit", func(o *Observation) { o.Members[1].Sync = false }, "", "", "nobody can take over from n1: n2: it is not in sync"},
+		{"nobody fit", func(o *Observation) { o.Members[1].Sync = false }, "", "", "no replica can take over from n1: n2: it is not in sync"},
 		{"no replica at all", func(o *Observation) { o.Members = o.Members[:1] }, "", "", "there is no replica"},
 		{"the one in sync", func(o *Observation) {
 			m := addReplica(o)
@@ -179,16 +179,16 @@ func TestDecideFailover(t *testing.T) {
 		{"one that is down", func(*failoverObservation) {}, api.FailoverRequest{Target: "n1", AllowDataLoss: true}, "",
 			"n1 cannot be promoted: it does not answer"},
 		{"nobody is up", func(o *failoverObservation) { o.members[1].Reachable = false }, api.FailoverRequest{AllowDataLoss: true}, "",
-			"nobody can be promoted: n2: it does not answer"},
+			"no node can be promoted: n2: it does not answer"},
 		{"in maintenance", func(o *failoverObservation) { o.members[1].Maintenance = &cluster.Maintenance{} },
 			api.FailoverRequest{AllowDataLoss: true}, "", "in maintenance"},
 		{"tagged", func(o *failoverObservation) { o.members[1].NoFailover = true },
 			api.FailoverRequest{AllowDataLoss: true}, "", "nofailover"},
 		{"not in sync", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{}, "",
-			"may lose what n1 acknowledged alone: 100 B of what is known"},
+			"may lose what n1 acknowledged alone: a known lag of 100 B"},
 		{"not in sync, allowed", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
 		{"in another's sync key", func(o *failoverObservation) { o.syncLeader = "n3" }, api.FailoverRequest{}, "", "--allow-data-loss"},
-		{"asynchronous", func(o *failoverObservation) { o.async = true }, api.FailoverRequest{}, "", "had not sent: 100 B"},
+		{"asynchronous", func(o *failoverObservation) { o.async = true }, api.FailoverRequest{}, "", "had not sent: a known lag of 100 B"},
 		{"it was the last primary itself", func(o *failoverObservation) { o.lastPrimary, o.syncStandbys = "n2", nil },
 			api.FailoverRequest{}, "n2", ""},
 		{"in sync, on an older disk", func(o *failoverObservation) { o.members[1].LacksCommits = true },
@@ -201,7 +201,7 @@ func TestDecideFailover(t *testing.T) {
 		}, api.FailoverRequest{AllowDataLoss: true}, "n1", ""},
 		{"one with the data from before a major upgrade", func(o *failoverObservation) {
 			o.systemID, o.members[1].SystemID, o.members[1].Timeline = "7", "8", 9
-		}, api.FailoverRequest{AllowDataLoss: true}, "", "of another system (8)"},
+		}, api.FailoverRequest{AllowDataLoss: true}, "", "system identifier (8) differs"},
 		{"the one that loses nothing, though behind", func(o *failoverObservation) {
 			o.lastPrimary, o.syncLeader = "n3", "n3"
 			o.members[0].Reachable, o.members[0].Postgres, o.members[0].LSN = true, api.Replica, 950
@@ -261,11 +261,11 @@ func TestTrackerAdvance(t *testing.T) {
 	}{
 		{"nothing yet", nil, []node.Leadership{requested}, false, "", ""},
 		{"through", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n2", 2, gate.Promoting), at("n2", 2, gate.Open)},
-			true, "", "by itself"},
-		{"through at once", nil, []node.Leadership{at("n2", 2, gate.Open)}, true, "", "by itself"},
+			true, "", "in the background"},
+		{"through at once", nil, []node.Leadership{at("n2", 2, gate.Open)}, true, "", "in the background"},
 		{"Patroni refuses", refusal, []node.Leadership{at("n1", 1, gate.Open)}, false,
-			"Patroni does not switch over from n1 to n2: no good candidates", ""},
-		{"Patroni cannot be asked", errors.New("refused"), []node.Leadership{at("n1", 1, gate.Open)}, false, "could not be asked", ""},
+			"Patroni refused to switch over from n1 to n2: no good candidates", ""},
+		{"Patroni cannot be asked", errors.New("refused"), []node.Leadership{at("n1", 1, gate.Open)}, false, "cannot ask Patroni", ""},
 		{"a bad answer, and it goes on", refusal, []node.Leadership{requested}, false, "", ""},
 		{"a bad answer, when it has stopped", refusal, []node.Leadership{at("n1", 1, gate.Closed)}, false, "", "n1 has stopped for n2"},
 		{"half way, and back", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n1", 1, gate.Promoting)},
