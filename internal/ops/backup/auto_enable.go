@@ -93,10 +93,10 @@ func overridesArchiving(parameters map[string]string) bool {
 func (b *Manager) disableDefaultBackups(ctx context.Context, v storedSettings, rev int64) {
 	v.On = false
 	if err := b.putSettings(ctx, v, rev); err != nil {
-		b.n.Log.Warn("another tool keeps the WAL, and the cluster cannot be told that pgha does not", "err", err)
+		b.n.Log.Warn("another tool archives the WAL, but the default backups cannot be turned off", "err", err)
 		return
 	}
-	b.n.Event(api.EventConfig, "", api.ActorPgha, "pgha makes no backups by itself, as the settings have another tool archive the WAL")
+	b.n.Event(api.EventConfig, "", api.ActorPgha, "the default backups are off, because another tool is configured to archive the WAL")
 	b.tryPublishStatus(ctx, api.Backups{Disks: v.repoNodes()})
 }
 

@@ -28,7 +28,7 @@ func segmentSize(dataDir string) uint64 {
 func ArchiveBacklog(dataDir string) (*api.ArchiveReport, error) {
 	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal", "archive_status"))
 	if err != nil {
-		return nil, fmt.Errorf("look for WAL that is not archived: %w", err)
+		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	var out api.ArchiveReport
 	for _, e := range entries {

@@ -100,8 +100,8 @@ func (b *Manager) chooseNodeAndKind(
 
 func (b *Manager) planBackup(ctx context.Context, n *node.Node, req api.BackupRequest) (api.Plan, error) {
 	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
-		return api.Plan{Title: "Make a backup on the disks of " + strings.Join(v.repoNodes(), " and "),
-			Steps: []string{"Each copies its own database."}}, nil
+		return api.Plan{Title: "Take a backup on the disks of " + strings.Join(v.repoNodes(), " and "),
+			Steps: []string{"Each node backs up its own data."}}, nil
 	}
 	name, o, kind, err := b.chooseNodeAndKind(ctx, n, req)
 	if err != nil {
@@ -111,14 +111,14 @@ func (b *Manager) planBackup(ctx context.Context, n *node.Node, req api.BackupRe
 }
 
 func backupPlan(name string, o observation, kind backupKind) api.Plan {
-	p := api.Plan{Title: fmt.Sprintf("Make a backup on %s", name)}
+	p := api.Plan{Title: fmt.Sprintf("Take a backup on %s", name)}
 	if kind == kindFull {
-		p.Steps = []string{fmt.Sprintf("It copies the whole database: %s.", config.FormatBytes(uint64(o.nodes[name].Size)))}
+		p.Steps = []string{fmt.Sprintf("A full backup copies all data: %s.", config.FormatBytes(uint64(o.nodes[name].Size)))}
 	} else {
-		p.Steps = []string{"It copies what has changed since the last one."}
+		p.Steps = []string{"An incremental backup copies the changes since the last backup."}
 	}
 	if name == o.Leader {
-		p.Steps = append(p.Steps, fmt.Sprintf("%s is the primary, and reads its files in the background.", name))
+		p.Steps = append(p.Steps, fmt.Sprintf("%s is the primary; the backup runs at low priority.", name))
 	}
 	return p
 }
@@ -146,8 +146,8 @@ func (b *Manager) backUpToExternalRepo(ctx context.Context, n *node.Node, r *ops
 // backUpOnNode takes a backup on m and reports its progress.
 func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Member, kind backupKind) (out api.BackupResult, err error) {
 	name := m.Name
-	r.Report("%s: making the backup (%s)", name, kind)
-	r.IfAborted("the backup on %s is not whole; those before it are as they were, and the next one goes on from its large files", name)
+	r.Report("%s: taking the backup (%s)", name, kind)
+	r.IfAborted("the backup on %s is incomplete; earlier backups are intact, and the next one reuses the large files already copied", name)
 	start := time.Now()
 	backup, err := ops.WithProgress(r, name, func() (float64, string) {
 		p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // BackupTask reports node failures
@@ -164,9 +164,9 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 	if backup.Damaged {
 		r.Report("%s: WARNING: %s (%s in %s)", name, backup.DamageText(), size, elapsed)
 	} else {
-		r.Report("%s: the backup %s is whole: %s in %s", name, backup.Label, size, elapsed)
+		r.Report("%s: the backup %s is complete: %s in %s", name, backup.Label, size, elapsed)
 	}
-	n.Event(api.EventOperation, name, r.Actor(), "the backup %s was made (%s)", backup.Label, kind)
+	n.Event(api.EventOperation, name, r.Actor(), "the backup %s completed (%s)", backup.Label, kind)
 	return api.BackupResult{Node: name, Backup: backup}, nil
 }
 

@@ -96,9 +96,9 @@ func (b *Manager) storeBundle(ctx context.Context, engine Engine, repo int) erro
 	return toRefusal(store.Attach(ctx, name+copySuffix, data))
 }
 
-var errNoBundle = cluster.Errorf(cluster.CodeConflict, "the store has no readable recovery bundle, "+
+var errNoBundle = cluster.Errorf(cluster.CodeConflict, "the repository has no readable recovery bundle, "+
 	"and so none of the cluster's settings and keys: if a data node still runs, run pgha backup key there to store a new bundle; "+
-	"if the store has a copy, name it with --store")
+	"if the repository has a copy, name it with --store")
 
 // Bundles reads the last bundle of each node and generation; without an error, there is at least one. damaged names the bundles
 // that have no intact copy. Any other failed read is an error: skipping the file could restore a CA that was replaced.

@@ -88,7 +88,7 @@ func (b *Manager) storeBundleIn(ctx context.Context, v storedSettings) error {
 		return err
 	}
 	if have, err := os.ReadFile(b.n.Paths.BackupConf()); err != nil || string(have) != want {
-		return errors.New("pgBackRest is not configured for the store yet")
+		return errors.New("pgBackRest is not configured for the repository yet")
 	}
 	return b.storeBundle(ctx, b.runner(b.n.Paths.BackupConf()), repo)
 }

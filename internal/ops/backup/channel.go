@@ -101,7 +101,7 @@ func (b *Manager) handlePeerRequest(w http.ResponseWriter, r *http.Request) {
 
 func (b *Manager) logChannelError(err error) {
 	if err != nil {
-		b.n.Log.Debug("a connection of pgBackRest has ended", "err", err)
+		b.n.Log.Debug("a pgBackRest connection was closed", "err", err)
 	}
 }
 

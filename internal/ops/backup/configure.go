@@ -39,7 +39,7 @@ func BuildConfig(n *node.Node, s Settings, secrets Secrets, disks []pgbackrest.R
 		return pgbackrest.Config{}, 0, err
 	}
 	if secrets.Passphrase == "" { // even a directory may be a remote mount
-		return pgbackrest.Config{}, 0, errors.New("what may leave the host has to be encrypted: there is no passphrase")
+		return pgbackrest.Config{}, 0, errors.New("an external repository must be encrypted, but there is no passphrase")
 	}
 	c.Repos = []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: n.State.ClusterID,
 		Passphrase: secrets.Passphrase, Key: secrets.Key, RetentionDays: s.RetentionDays()}}

@@ -24,19 +24,19 @@ type observation struct {
 func decideNode(o observation, from string) (string, error) {
 	for _, m := range o.Members {
 		if o.nodes[m.Name].Running {
-			return "", cluster.Errorf(cluster.CodeConflict, "a backup runs on %s already: wait until it has ended", m.Name)
+			return "", cluster.Errorf(cluster.CodeConflict, "a backup is already running on %s: wait until it has finished", m.Name)
 		}
 	}
 	primary, reachable := o.nodes[o.Leader]
 	switch {
 	case o.restoring != nil && !o.restoring.Serves:
-		return "", cluster.Errorf(cluster.CodeConflict, "%s is under way, and a full backup follows by itself: see pgha status",
+		return "", cluster.Errorf(cluster.CodeConflict, "%s is in progress, and a full backup follows automatically: see pgha status",
 			o.restoring.What)
 	case o.Leader == "":
-		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and a backup begins and ends there: see pgha status")
+		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary, and a backup needs one: see pgha status")
 	case !reachable:
 		return "", cluster.Errorf(cluster.CodeUnavailable,
-			"the pgha of the primary %s does not say whether it can make backups: see pgha status", o.Leader)
+			"the primary %s does not report its backup status: see pgha status", o.Leader)
 	case !primary.On:
 		return "", cluster.Errorf(cluster.CodeConflict, "backups are off: pgha backup on")
 	case from == fromPrimary:
@@ -84,7 +84,8 @@ func decideFreeSpace(free, databaseSize int64, backups []pgbackrest.Backup, full
 			return label, nil
 		}
 	}
-	return "", cluster.Errorf(cluster.CodeConflict, "the backup would take about %s, and %s are free: make room, or keep backups for a shorter time",
+	return "", cluster.Errorf(cluster.CodeConflict, "the backup needs about %s, but only %s is free: "+
+		"free up space or shorten the retention",
 		config.FormatBytes(uint64(need)), config.FormatBytes(uint64(free)))
 }
 
@@ -94,7 +95,7 @@ func explainRepoFull(err error, free int64, segment uint64) error {
 	if free < 0 || uint64(free) >= segment {
 		return err
 	}
-	return cluster.Errorf(cluster.CodeConflict, "the store is full, with %s free: make room, or keep backups for a shorter time (%v)",
+	return cluster.Errorf(cluster.CodeConflict, "the repository is full, with %s free: free up space or shorten the retention (%v)",
 		config.FormatBytes(uint64(free)), err)
 }
 

@@ -84,16 +84,18 @@ func (b *Manager) pauseArchivingIfFull(ctx context.Context, v storedSettings, re
 	if err != nil || err2 != nil {
 		return
 	}
-	reason := fmt.Sprintf("the disk is nearly full with %d WAL files that could not be stored: they are given up, and a full backup is made as soon as the store answers", r.Waiting)
+	reason := fmt.Sprintf("the disk is nearly full, so %d unarchived WAL files are discarded: "+
+		"later times cannot be restored until the next full backup, which starts when the repository is reachable", r.Waiting)
 	if !decidePause(uint64(r.Waiting)*segmentSize(b.n.Config.Postgres.DataDir), free, total) {
 		if !v.usesLocalRepos() || v.repoNumber(b.n.Config.Name) == 0 || b.reclaimSpace(ctx, 1) != actionPauseArchiving {
 			return
 		}
-		reason = "the disk is nearly full, and holds backups beside the database: no more WAL is kept until there is room. Make room, or name a store elsewhere: pgha backup on STORE"
+		reason = "the disk with the database and its backups is nearly full, so WAL is discarded instead of archived. Free up space, " +
+			"or use an off-site repository: pgha backup on STORE"
 	}
 	v.Paused = true
 	if err := b.putSettings(ctx, v, rev); err != nil {
-		b.n.Log.Warn("WAL fills the disk, and the cluster cannot be told to give it up", "err", err)
+		b.n.Log.Warn("unarchived WAL is filling the disk, but archiving cannot be paused", "err", err)
 		return
 	}
 	if w := b.n.World().Backups; w != nil {
@@ -120,11 +122,11 @@ func (b *Manager) tryResumeArchiving(ctx context.Context, v storedSettings, rev 
 	}
 	v.Paused, v.Since = false, time.Now().UTC().Truncate(time.Second)
 	if err := b.putSettings(ctx, v, rev); err != nil {
-		b.n.Log.Warn("the store of the backups answers again, and the cluster cannot be told", "err", err)
+		b.n.Log.Warn("the backup repository answers again, but archiving cannot be resumed", "err", err)
 		return
 	}
 	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha,
-		"the store of the backups answers again: WAL is kept from now on, and a full backup follows")
+		"the backup repository answers again: WAL archiving has resumed, and a full backup follows")
 }
 
 // RearchiveBeforePromotion queues the WAL that the former primary has not archived, because that node may never return. Errors
@@ -139,8 +141,8 @@ func (b *Manager) RearchiveBeforePromotion() {
 	}
 	files, err := Rearchive(b.n.Config.Postgres.DataDir, b.n.Peers.LastArchivedWAL())
 	if err != nil {
-		b.n.Log.Warn("WAL that the former primary had not archived may be missing in the store", "err", err)
+		b.n.Log.Warn("WAL that the former primary had not archived may be missing in the repository", "err", err)
 		return
 	}
-	b.n.Log.Info("archives what the former primary may not have", "files", len(files))
+	b.n.Log.Info("archiving WAL that the former primary may not have archived", "files", len(files))
 }

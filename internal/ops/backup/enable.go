@@ -66,15 +66,16 @@ type archiveSettings struct {
 func decideEnable(leader string, a archiveSettings, conf string) error {
 	switch {
 	case leader == "":
-		return cluster.Errorf(cluster.CodeConflict, "there is no primary now, and backups begin there: see pgha status")
+		return cluster.Errorf(cluster.CodeConflict, "there is no primary, and backups need one: see pgha status")
 	case a.Mode != "on":
 		return cluster.Errorf(cluster.CodeConflict,
-			"archive_mode is %s here, and backups need it to be on, which takes one restart of PostgreSQL: repeat the command with --restart, which does that first", a.Mode)
+			"archive_mode is %s, but backups need it on, which requires a restart of PostgreSQL: repeat the command with --restart", a.Mode)
 	case a.Library != "":
 		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_library is %s), and only one can: pgha config unset postgresql.archive_library, then repeat",
 			a.Library)
 	case a.Command != "" && !pgbackrest.IsPushCommand(a.Command, conf) && a.Command != patroni.NoopArchiveCommand:
-		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: to end that, pgha config set postgresql.archive_command=%s, then repeat",
+		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: "+
+			"disable it with pgha config set postgresql.archive_command=%s, then repeat",
 			a.Command, patroni.NoopArchiveCommand)
 	}
 	return nil
@@ -87,7 +88,8 @@ func (v storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (ne
 		return next, false, cluster.Errorf(cluster.CodeBadRequest, format, args...)
 	}
 	if req.Store == "" && before.On && before.Settings.Store != "" {
-		return refuse("backups are kept in %s: name it to change when they are made. To keep them on the data nodes' own disks instead, end them first: pgha backup off", before.Settings.Store)
+		return refuse("backups are kept in %s: name that repository to change the schedule. "+
+			"To use the data nodes' own disks instead, first run pgha backup off", before.Settings.Store)
 	}
 	store := pgbackrest.Store{Kind: pgbackrest.Directory}
 	next = before
@@ -111,7 +113,7 @@ func (v storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (ne
 	case req.Key != "":
 		next.Secrets.Key = pgbackrest.Key{ID: req.KeyID, Secret: req.Key}
 	case before.Settings.Store != next.Settings.Store:
-		return refuse("the store needs a key: name a file that holds it with --key-file")
+		return refuse("the repository needs an access key: pass it with --key-file")
 	}
 	if err := next.Secrets.Key.CheckForBackups(now); err != nil {
 		return refuse("%s", err)
@@ -153,7 +155,8 @@ func decideChangeAllowed(r *api.Restoring) error {
 	if r == nil || r.Serves {
 		return nil
 	}
-	return cluster.Errorf(cluster.CodeConflict, "%s is under way, and needs the backups as they are: end it with %s first, then repeat",
+	return cluster.Errorf(cluster.CodeConflict, "%s is in progress and needs the current backup settings: finish it with %s first, "+
+		"then repeat",
 		r.What, r.GoOn)
 }
 
@@ -244,14 +247,14 @@ func (b *Manager) dataNodesExcept(name string) []cluster.Member {
 func queryArchiveSettings(ctx context.Context, n *node.Node, m cluster.Member) (a archiveSettings, err error) {
 	c, err := n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
-		return a, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
+		return a, fmt.Errorf("query PostgreSQL on %s: %w", m.Name, err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	// With archive_mode off, PostgreSQL hides the command.
 	err = c.QueryRow(ctx, "SELECT current_setting('archive_mode'), coalesce(nullif(current_setting('archive_command'), '(disabled)'), ''), coalesce(current_setting('archive_library', true), '')").
 		Scan(&a.Mode, &a.Command, &a.Library)
 	if err != nil {
-		return a, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
+		return a, fmt.Errorf("query PostgreSQL on %s: %w", m.Name, err)
 	}
 	return a, nil
 }
@@ -267,29 +270,29 @@ func (b *Manager) planEnable(ctx context.Context, n *node.Node, req api.BackupOn
 	}
 	slices.Sort(nodes)
 	if o.keyOnly {
-		return api.Plan{Title: "Open " + o.next.Settings.Store + " with another key",
-				Steps: []string{fmt.Sprintf("The key is tried from %s, and takes the place of the former one.",
+		return api.Plan{Title: "Access " + o.next.Settings.Store + " with a new key",
+				Steps: []string{fmt.Sprintf("The new key is tested from %s and replaces the old key.",
 					strings.Join(nodes, " and "))}},
 			nil
 	}
 	p := api.Plan{Title: "Keep backups " + o.next.describeLocation()}
 	if !o.unchanged && o.next.usesLocalRepos() {
-		p.Steps = append(p.Steps, fmt.Sprintf("PgBackRest is installed on %s, where it is missing.", strings.Join(nodes, " and ")),
-			"PostgreSQL brings all its WAL to these disks from now on. It is not restarted.")
+		p.Steps = append(p.Steps, fmt.Sprintf("If missing, pgBackRest is installed on %s.", strings.Join(nodes, " and ")),
+			"PostgreSQL starts archiving its WAL to these disks. It is not restarted.")
 		p.Warning = localReposWarning
 	} else if !o.unchanged {
 		p.Steps = append(p.Steps,
-			fmt.Sprintf("The store is tried from %s, where pgBackRest is installed if it is missing.", strings.Join(nodes, " and ")))
+			fmt.Sprintf("The repository is tested from %s; pgBackRest is installed if it is missing.", strings.Join(nodes, " and ")))
 		if o.probe != probeNone {
 			p.Steps = append(p.Steps, "Nothing changes unless the repository passes a test: "+o.probe.steps()+".")
 		}
-		p.Steps = append(p.Steps, "PostgreSQL brings all its WAL there from now on. It is not restarted.")
+		p.Steps = append(p.Steps, "PostgreSQL starts archiving its WAL to the repository. It is not restarted.")
 	}
-	p.Steps = append(p.Steps, "A full backup is made if there is none, and others by themselves: "+o.next.Settings.describeSchedule()+".")
+	p.Steps = append(p.Steps, "A full backup is taken if there is none. Schedule: "+o.next.Settings.describeSchedule()+".")
 	return p, nil
 }
 
-const localReposWarning = "these copies end with the two hosts: a store elsewhere outlives them, pgha backup on STORE"
+const localReposWarning = "these backups are lost if both data nodes are lost. For an off-site repository: pgha backup on STORE"
 
 // describeLocation returns the backups' location for messages.
 func (v storedSettings) describeLocation() string {
@@ -317,8 +320,8 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		if err := b.putSettings(ctx, o.next, o.rev); err != nil {
 			return out, err
 		}
-		n.Event(api.EventSecrets, "", r.Actor(), "the backups' store is opened with another key")
-		r.Report("the store is opened with the new key from now on. The recovery key is another one too: pgha backup key")
+		n.Event(api.EventSecrets, "", r.Actor(), "the access key of the backup repository was changed")
+		r.Report("the new access key is in use. The recovery key has changed too: save it with pgha backup key")
 		out.Node = n.Config.Name
 		if w := n.World().Backups; w != nil && w.Last != nil {
 			out.Backup = *w.Last
@@ -332,11 +335,11 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		}
 		n.Event(api.EventConfig, "", r.Actor(), "backups are on, %s", o.next.describeLocation())
 		if before.usesLocalRepos() && !o.next.usesLocalRepos() {
-			r.Report("the copies on the disks of %s stay: once the new ones go back far enough, remove %s there",
+			r.Report("the backups on the disks of %s are kept: once the new backups go back far enough, delete %s there",
 				strings.Join(before.repoNodes(), " and "), localRepoDir(n))
 		}
 	}
-	r.IfAborted("backups are on, and WAL that cannot be stored is kept on the disk: repeat the command, or take it back with pgha backup off")
+	r.IfAborted("backups are on, and unarchived WAL accumulates on the disk: repeat the command, or revert with pgha backup off")
 	if err := awaitSettingsApplied(ctx, n, o); err != nil {
 		return out, err
 	}
@@ -344,7 +347,7 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 	if err := awaitArchiveCommand(ctx, n, o.primary, isPushCommand); err != nil {
 		return out, err
 	}
-	r.Report("%s: bringing a first WAL file there", o.primary.Name)
+	r.Report("%s: archiving the first WAL file", o.primary.Name)
 	if _, err := CheckArchivingTask.RunOn(ctx, n, o.primary, node.None{}); err != nil {
 		return out, err
 	}
@@ -360,7 +363,7 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		backup, err := b.ensureFullBackup(ctx, n, r, o.next, m,
 			func() (api.BackupResult, error) { return backUpOnNode(ctx, n, r, m, kindFull) })
 		if err != nil && m.Name != o.primary.Name {
-			r.Report("%s has no copy yet, and makes one as soon as it can: %v", m.Name, err)
+			r.Report("%s has no backup yet and will take one as soon as possible: %v", m.Name, err)
 			continue
 		}
 		if err != nil {
@@ -381,7 +384,7 @@ func (b *Manager) ensureFullBackup(
 	}
 	for _, backup := range slices.Backward(s.Backups) {
 		if backup.Full && !backup.Started.Before(v.Since) {
-			r.Report("there is a full backup of %s already", backup.Ended.Local().Format(time.DateTime))
+			r.Report("a full backup from %s already exists", backup.Ended.Local().Format(time.DateTime))
 			return api.BackupResult{Node: m.Name, Backup: backup}, nil
 		}
 	}
@@ -393,7 +396,7 @@ func (b *Manager) ensureFullBackup(
 func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enablePreflight) (reachable []cluster.Member, err error) {
 	req := ConnectRequest{Settings: o.next.Settings, Secrets: o.next.Secrets, Create: !o.keyOnly}
 	if o.keyOnly {
-		r.Report("%s: trying the key", o.primary.Name)
+		r.Report("%s: testing the key", o.primary.Name)
 	} else {
 		r.Report("%s: preparing to keep backups %s", o.primary.Name, o.next.describeLocation())
 	}
@@ -407,7 +410,7 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 	}
 	req.Create = false
 	for _, m := range o.others {
-		r.Report("%s: trying the same", m.Name)
+		r.Report("%s: checking the repository", m.Name)
 		got, err := ConnectTask.RunOn(ctx, n, m, req)
 		switch {
 		case errors.As(err, &refusal):
@@ -415,10 +418,10 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 		case err != nil && m.Name == n.Config.Name:
 			return nil, fmt.Errorf("%s: %w", m.Name, err)
 		case err != nil:
-			r.Report("%s does not answer, and follows when it is back", m.Name)
+			r.Report("%s does not answer; it applies the settings when it returns", m.Name)
 		case got.Mark != first.Mark:
 			return nil, cluster.Errorf(cluster.CodeConflict,
-				"%s and %s do not reach the same store at %s: mount the same directory on both, then repeat",
+				"%s and %s do not reach the same repository at %s: mount the same directory on both, then repeat",
 				o.primary.Name, m.Name, o.next.Settings.Store)
 		default:
 			reachable = append(reachable, m)
@@ -441,7 +444,7 @@ func awaitSettingsApplied(ctx context.Context, n *node.Node, o enablePreflight) 
 				break // it catches up later
 			}
 			if time.Since(start) > primaryApplyTimeout {
-				return cluster.Errorf(cluster.CodeUnavailable, "%s has not heard within %s that backups are on: see pgha status there",
+				return cluster.Errorf(cluster.CodeUnavailable, "%s did not apply the backup settings within %s: see pgha status there",
 					m.Name, primaryApplyTimeout)
 			}
 			if !node.Sleep(ctx, applyPollInterval) {
@@ -455,7 +458,7 @@ func awaitSettingsApplied(ctx context.Context, n *node.Node, o enablePreflight) 
 // awaitArchiveCommand waits until m's archive_command matches.
 func awaitArchiveCommand(ctx context.Context, n *node.Node, m cluster.Member, matches func(command string) bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, primaryApplyTimeout,
-		fmt.Errorf("PostgreSQL on %s has not taken its archive_command within %s: see pgha status", m.Name, primaryApplyTimeout))
+		fmt.Errorf("PostgreSQL on %s did not apply its archive_command within %s: see pgha status", m.Name, primaryApplyTimeout))
 	defer cancel()
 	for {
 		a, err := queryArchiveSettings(ctx, n, m)
@@ -526,7 +529,8 @@ func (b *Manager) checkLocalSpace(ctx context.Context) error {
 		return err
 	}
 	if _, err = decideFreeSpace(int64(free), size, nil, true); err == nil && isDiskLow(free-uint64(size), total) {
-		err = cluster.Errorf(cluster.CodeConflict, "the disk would be nearly full with a copy of the database (%s are free): make it larger, or keep backups elsewhere, with pgha backup on STORE",
+		err = cluster.Errorf(cluster.CodeConflict, "a backup would nearly fill the disk (%s free): enlarge the disk, "+
+			"or use an off-site repository with pgha backup on STORE",
 			config.FormatBytes(free))
 	}
 	return err
@@ -546,9 +550,9 @@ func checkDirExists(dir string) error {
 		if exists {
 			return nil
 		}
-		return cluster.Errorf(cluster.CodeConflict, "there is no directory %s: make it, or mount what holds it, and give it to the user postgres", dir)
+		return cluster.Errorf(cluster.CodeConflict, "there is no directory %s: create or mount it, and make the user postgres its owner", dir)
 	case <-time.After(statTimeout):
-		return cluster.Errorf(cluster.CodeConflict, "the directory %s does not answer: look at the server that it is mounted from", dir)
+		return cluster.Errorf(cluster.CodeConflict, "the directory %s does not answer: check its file server", dir)
 	}
 }
 
@@ -572,22 +576,22 @@ func (b *Manager) checkArchiving(ctx context.Context, _ node.None) (none node.No
 
 // describeSchedule formats the schedule and the retention.
 func (s Settings) describeSchedule() string {
-	return fmt.Sprintf("each day after %s, a full one on %s; one can go back for %d days",
+	return fmt.Sprintf("daily after %s, full on %s; retention %d days",
 		cmp.Or(s.At, defaultAt), s.fullDays(), s.RetentionDays())
 }
 
 func (b *Manager) planDisable(_ context.Context, n *node.Node, _ node.None) (api.Plan, error) {
 	v, _ := b.settings.get()
 	if !v.On {
-		return api.Plan{Title: "Make no more backups"}, nil
+		return api.Plan{Title: "Turn backups off"}, nil
 	}
 	if err := decideChangeAllowed(n.World().Restoring); err != nil {
 		return api.Plan{}, err
 	}
 	return api.Plan{
-		Title:   "Make no more backups",
-		Steps:   []string{"PostgreSQL keeps no more WAL " + v.describeLocation() + ".", "What is there stays, and can be restored."},
-		Warning: "nothing that is written from now on can be had back after an accident.",
+		Title:   "Turn backups off",
+		Steps:   []string{"PostgreSQL stops archiving WAL " + v.describeLocation() + ".", "Existing backups are kept and can be restored."},
+		Warning: "data written from now on cannot be restored if it is lost or deleted.",
 	}, nil
 }
 
@@ -598,15 +602,15 @@ func (b *Manager) disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.
 		return none, err
 	}
 	if !v.On && !b.isAutoEnablePending() {
-		r.Report("backups are off already")
+		r.Report("backups are already off")
 		return none, nil
 	}
 	if !v.On {
 		if err := b.putSettings(ctx, v, rev); err != nil {
 			return none, err
 		}
-		n.Event(api.EventConfig, "", r.Actor(), "no backups begin by themselves")
-		r.Report("no backups begin by themselves any more: pgha backup on begins them")
+		n.Event(api.EventConfig, "", r.Actor(), "no backups will start automatically")
+		r.Report("no backups will start automatically: turn them on with pgha backup on")
 		return none, b.publishStatus(ctx, api.Backups{})
 	}
 	if err := decideChangeAllowed(n.World().Restoring); err != nil {
@@ -616,7 +620,7 @@ func (b *Manager) disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.
 	if err := b.putSettings(ctx, v, rev); err != nil {
 		return none, err
 	}
-	n.Event(api.EventConfig, "", r.Actor(), "backups are off; those %s stay", v.describeLocation())
-	r.Report("no more backups are made; those %s stay", v.describeLocation())
+	n.Event(api.EventConfig, "", r.Actor(), "backups are off; existing backups %s are kept", v.describeLocation())
+	r.Report("backups are off; existing backups %s are kept", v.describeLocation())
 	return none, b.publishStatus(ctx, api.Backups{Store: v.Settings.Store, Disks: v.repoNodes()})
 }

@@ -17,7 +17,7 @@ func (b *Manager) InspectRepository(ctx context.Context) api.StoreLook {
 	if engine == nil {
 		return api.StoreLook{}
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, inspectTimeout, fmt.Errorf("the store did not answer within %s", inspectTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, inspectTimeout, fmt.Errorf("the repository did not answer within %s", inspectTimeout))
 	defer cancel()
 	out := api.StoreLook{On: true, KeyEnds: b.KeyExpiry()}
 	info, err := readRepoInfo(ctx, engine, repo)

@@ -147,11 +147,11 @@ func (b *Manager) reclaimSpace(ctx context.Context, margin uint64) diskAction {
 	}
 	label = cmp.Or(label, fulls[0].Label) // the running database matters more than a protected backup
 	if err := engine.Remove(ctx, repo, label); err != nil {
-		b.n.Log.Warn("the disk is nearly full, and the oldest backup on it cannot be removed", "err", err)
+		b.n.Log.Warn("the disk is nearly full, and its oldest backup cannot be deleted", "err", err)
 		return diskActionAfterError(free, total)
 	}
 	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha,
-		"the disk is nearly full: the oldest full backup on it was removed (%s)", label)
+		"the disk is nearly full: its oldest full backup was deleted (%s)", label)
 	return action
 }
 
@@ -273,13 +273,14 @@ func (b *Manager) reconcileLocalRepos(ctx context.Context, v storedSettings, rev
 			b.readiness.lastProgress = time.Now()
 		case d.silentFor >= peerSilenceTimeout:
 			if d.ready {
-				b.n.Event(api.EventFault, name, api.ActorPgha, "the backups are on the other disk alone, as %s does not answer", name)
+				b.n.Event(api.EventFault, name, api.ActorPgha, "backups go to only one disk, because %s does not answer", name)
 			}
 			b.readiness.markUnready(name, time.Time{}) // its state on return is unknown
 		case !d.ready && d.silentFor < 2*pollInterval && b.readiness.canPrepare(name):
 			errs = append(errs, b.reinstateRepo(ctx, v, name))
 		case !d.ready && d.silentFor < 2*pollInterval:
-			errs = append(errs, fmt.Errorf("%s answers and takes no WAL, so the backups are on the other disk alone: see pgha logs postgres, and whether both nodes have the same version of pgbackrest", name))
+			errs = append(errs, fmt.Errorf("%s is reachable but accepts no WAL, so backups go to only one disk: "+
+				"see pgha logs postgres, and check that both nodes have the same version of pgbackrest", name))
 		}
 	}
 	return errors.Join(errs...)
@@ -337,7 +338,7 @@ func (b *Manager) UpgradeStanza(ctx context.Context) error {
 	b.prepareMu.Lock()
 	defer b.prepareMu.Unlock()
 	if err := b.runner(b.n.Paths.BackupConf()).UpgradeStanza(ctx); err != nil {
-		return fmt.Errorf("have the store take another database: %w", toRefusal(err))
+		return fmt.Errorf("upgrade the pgBackRest stanza: %w", toRefusal(err))
 	}
 	return nil
 }
@@ -349,7 +350,7 @@ const prepareTimeout = 20 * time.Second
 func (b *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error {
 	for _, name := range v.repoNodes() {
 		d := b.repoNodeState(name)
-		err := errors.New("it does not answer")
+		err := errors.New("the node does not answer")
 		for start := time.Now(); d.self || d.silentFor < 2*pollInterval; {
 			err = b.prepareLocalRepo(ctx, v, name)
 			if err == nil || d.self || time.Since(start) > prepareTimeout || !node.Sleep(ctx, time.Second) {
@@ -361,7 +362,7 @@ func (b *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error
 		}
 		if err != nil {
 			b.readiness.markUnready(name, time.Time{})
-			b.n.Log.Warn("a node holds no copies yet", "node", name, "err", err)
+			b.n.Log.Warn("a node has no backup repository yet", "node", name, "err", err)
 		}
 	}
 	_, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil)
@@ -380,7 +381,7 @@ func (b *Manager) excludeUnreachable(v storedSettings) {
 		}
 	}
 	if _, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil); err != nil {
-		b.n.Log.Warn("WAL waits for a node that does not answer", "err", err)
+		b.n.Log.Warn("WAL archiving is blocked by an unreachable node", "err", err)
 	}
 }
 
@@ -432,9 +433,9 @@ func (b *Manager) reinstateRepo(ctx context.Context, v storedSettings, name stri
 	}
 	copied, err := b.backfillWAL(ctx, v, v.repoNumber(name))
 	if err != nil {
-		return fmt.Errorf("bring %s the WAL that it has missed: %w", name, err) // a full backup closes the gap
+		return fmt.Errorf("copy missed WAL to %s: %w", name, err) // a full backup closes the gap
 	}
-	b.n.Event(api.EventFault, name, api.ActorPgha, "%s holds backups again, with %d WAL files that it had missed", name, copied)
+	b.n.Event(api.EventFault, name, api.ActorPgha, "%s holds backups again and received %d missed WAL files", name, copied)
 	return nil
 }
 
@@ -550,18 +551,18 @@ func (b *Manager) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error
 	}
 	m, err := b.n.Member(leader)
 	if err != nil {
-		return nil, cluster.Errorf(cluster.CodeConflict, "there is no primary now, and a backup begins and ends there: see pgha status")
+		return nil, cluster.Errorf(cluster.CodeConflict, "there is no primary, and a backup needs one: see pgha status")
 	}
 	c, err := b.n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
+		return nil, fmt.Errorf("query PostgreSQL on %s: %w", m.Name, err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	p := pgbackrest.Primary{Host: m.Name}
 	err = c.QueryRow(ctx, "SELECT current_setting('data_directory'), NOT EXISTS (SELECT FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming')", b.n.Config.Name).
 		Scan(&p.DataDir, &p.CopyFiles)
 	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
+		return nil, fmt.Errorf("query PostgreSQL on %s: %w", m.Name, err)
 	}
 	return &p, nil
 }
@@ -582,7 +583,7 @@ func (b *Manager) backUpToLocalRepos(
 			continue
 		}
 		if s.Err != nil {
-			r.Report("%s does not answer, and makes a backup when it is back", name)
+			r.Report("%s does not answer; it takes a backup when it returns", name)
 			continue
 		}
 		m, err := n.Member(name)
@@ -601,7 +602,7 @@ func (b *Manager) backUpToLocalRepos(
 		out = backup
 	}
 	if len(errs) == 0 && out.Node == "" {
-		return out, cluster.Errorf(cluster.CodeUnavailable, "no node answers that holds backups on its disk: see pgha status")
+		return out, cluster.Errorf(cluster.CodeUnavailable, "no node with a local backup repository is reachable: see pgha status")
 	}
 	return out, errors.Join(errs...)
 }

@@ -29,7 +29,7 @@ func Rearchive(dataDir, last string) ([]string, error) {
 	}
 	dir, err := fsx.OpenRoot(status)
 	if err != nil {
-		return nil, fmt.Errorf("look for WAL that is not archived: %w", err)
+		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	defer func() { _ = dir.Close() }()
 	files := slices.DeleteFunc(decideUnarchived(marked, present, last), func(name string) bool { return isPlaceholder(wal, name) })
@@ -37,7 +37,7 @@ func Rearchive(dataDir, last string) ([]string, error) {
 		now := time.Now()
 		// The backlog's age is read from the modification time.
 		if err := errors.Join(dir.Chtimes(name+".done", now, now), dir.Rename(name+".done", name+".ready")); err != nil {
-			return nil, fmt.Errorf("have a WAL file archived: %w", err)
+			return nil, fmt.Errorf("queue a WAL file for archiving: %w", err)
 		}
 	}
 	if len(files) == 0 {
@@ -59,7 +59,7 @@ func isPlaceholder(wal, name string) bool {
 func listTrimSuffix(dir, suffix string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("look for WAL that is not archived: %w", err)
+		return nil, fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	var out []string
 	for _, e := range entries {

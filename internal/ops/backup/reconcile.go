@@ -25,7 +25,7 @@ func (b *Manager) Reconcile(ctx context.Context) error {
 		b.n.ProblemContext(ctx, api.CodeBackupInstall, nil)
 		// The file contains the repository's access key.
 		if err := os.Remove(b.n.Paths.BackupConf()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("remove the configuration of backups: %w", err)
+			return fmt.Errorf("remove the backup configuration: %w", err)
 		}
 		return nil
 	}
@@ -40,7 +40,7 @@ func (b *Manager) Reconcile(ctx context.Context) error {
 	}
 	if _, err := os.Stat(pgbackrest.Program); err != nil {
 		b.installInBackground(ctx)
-		return errors.New("WAL is kept on this disk, as pgBackRest is not installed here yet")
+		return errors.New("WAL accumulates on this disk, because pgBackRest is not installed yet")
 	}
 	b.n.ProblemContext(ctx, api.CodeBackupInstall, nil) // it may have been installed manually
 	_, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil)

@@ -56,10 +56,10 @@ func ParseRecoveryKey(text string) (k RecoveryKey, err error) {
 	words := strings.Fields(text)
 	i := slices.IndexFunc(words, func(w string) bool { return strings.HasPrefix(w, "pgharecovery") })
 	if i < 0 {
-		return refuse("this is no recovery key: one begins with " + keyPrefix + ", as pgha backup key has printed it")
+		return refuse("this is not a recovery key: a key begins with " + keyPrefix + " and is printed by pgha backup key")
 	}
 	if !strings.HasPrefix(words[i], keyPrefix) {
-		return refuse("the recovery key is of another version of pgha: install that one here, or a later one")
+		return refuse("the recovery key is from another version of pgha: install that version or a later one")
 	}
 	// Terminals and mail clients wrap the key, so append words until the checksum matches.
 	for end := i + 1; end <= min(i+maxKeyFragments, len(words)); end++ {
@@ -82,12 +82,12 @@ func (k RecoveryKey) OpenRepository(dir, dataDir string, user *syscall.Credentia
 	if store.CA != "" {
 		if _, err := os.Stat(store.CA); err != nil {
 			return pgbackrest.Runner{}, 0, cluster.Errorf(cluster.CodeConflict,
-				"the store's certificate is checked with %s, which is not on this host: put it there, as it was on the lost ones", store.CA)
+				"the repository's CA file %s is missing on this host: copy it to that path", store.CA)
 		}
 	}
 	if st, err := os.Stat(store.Path); store.Kind == pgbackrest.Directory && (err != nil || !st.IsDir()) {
 		return pgbackrest.Runner{}, 0, cluster.Errorf(cluster.CodeConflict,
-			"there is no directory %s, in which the backups are: mount it here first, or name its new location with --store", store.Path)
+			"there is no directory %s: mount the backup repository there, or name its new location with --store", store.Path)
 	}
 	locks := filepath.Join(dir, "locks")
 	text, err := pgbackrest.Config{
@@ -160,7 +160,7 @@ func (k RecoveryKey) restoredSettings(v storedSettings, edited bool, now time.Ti
 
 // exportRecoveryKey returns the recovery key and refreshes the bundle, so that the key restores the current state.
 func (b *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err error) {
-	if err := b.n.RequireDataNode("has no key to the store"); err != nil {
+	if err := b.n.RequireDataNode("has no key to the repository"); err != nil {
 		return out, err
 	}
 	if _, err := b.n.Store(); err != nil {
@@ -168,10 +168,11 @@ func (b *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err
 	}
 	v, rev := b.settings.get()
 	if !v.On {
-		return out, cluster.Errorf(cluster.CodeConflict, "backups are off, and there is nothing that a key could bring back: pgha backup on STORE")
+		return out, cluster.Errorf(cluster.CodeConflict, "backups are off, so there is no recovery key: pgha backup on STORE")
 	}
 	if v.Settings.Store == "" {
-		return out, cluster.Errorf(cluster.CodeConflict, "the backups are on the disks of the data nodes alone, and are lost with them: keep them elsewhere too, with pgha backup on STORE")
+		return out, cluster.Errorf(cluster.CodeConflict, "the backups are only on the data nodes' disks and would be lost with them: "+
+			"set up an off-site repository with pgha backup on STORE")
 	}
 	state, err := b.bundleKey()
 	if err != nil {

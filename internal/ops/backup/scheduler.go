@@ -124,7 +124,7 @@ func (b *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 	rs.lastAttempt = time.Now()
 	if w.MajorChangedAt.After(h.lastFull) { // the repository may have been unreachable during the upgrade
 		if err := b.UpgradeStanza(ctx); err != nil {
-			b.n.Log.Warn("the backups may be of the former major version", "err", err)
+			b.n.Log.Warn("cannot upgrade the pgBackRest stanza to the new major version", "err", err)
 		}
 	}
 	if rs.lastFailure = b.runScheduledBackup(ctx, runner, kind, rs.node); rs.lastFailure == "" {
@@ -181,7 +181,7 @@ func (b *Manager) runScheduledBackup(ctx context.Context, runner *ops.Runner, ki
 		return err.Error()
 	}
 	if result.Error != nil && ctx.Err() == nil {
-		return "the last backup has failed: " + result.Error.Message
+		return "the last backup failed: " + result.Error.Message
 	}
 	return ""
 }
@@ -224,7 +224,8 @@ func (b *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings)
 	rs.status.Problem = rs.lastFailure
 	b.publishRepoStatus(ctx, rs)
 	if len(rs.status.Gaps) > 0 && !alreadyReported {
-		b.n.Event(api.EventFault, "", api.ActorPgha, "WAL is missing in the store: %s; a full backup closes the gap", rs.status.Gaps[0])
+		b.n.Event(api.EventFault, "", api.ActorPgha, "WAL is missing in the repository: %s; a full backup closes the gap",
+			rs.status.Gaps[0])
 	}
 }
 

@@ -66,7 +66,7 @@ func (s Settings) Validate() error {
 		errs = append(errs, fmt.Errorf("backups are kept for 1 to %d days, not %d", maxRetentionDays, s.KeepDays))
 	}
 	if !slices.Contains([]string{"", fromReplica, fromPrimary}, s.From) {
-		errs = append(errs, fmt.Errorf("backups are made by the %s or the %s, not %q", fromReplica, fromPrimary, s.From))
+		errs = append(errs, fmt.Errorf("backups are taken on the %s or the %s, not %q", fromReplica, fromPrimary, s.From))
 	}
 	_, err := s.schedule(0)
 	return errors.Join(append(errs, err)...)
@@ -85,13 +85,13 @@ func (s Settings) schedule(jitter time.Duration) (schedule, error) {
 	var out schedule
 	at, err := time.Parse("15:04", cmp.Or(s.At, defaultAt))
 	if err != nil {
-		return out, fmt.Errorf("the time of backups is one of the day, as 02:00, not %q", s.At)
+		return out, fmt.Errorf("the backup time must be a time of day such as 02:00, not %q", s.At)
 	}
 	out.at = time.Duration(at.Hour())*time.Hour + time.Duration(at.Minute())*time.Minute + jitter
 	for _, name := range strings.Split(s.fullDays(), ",") {
 		i := slices.Index(weekdays, strings.TrimSpace(name))
 		if i < 0 {
-			return out, fmt.Errorf("full backups are made on days of the week, as sun,wed, not on %q", name)
+			return out, fmt.Errorf("the days for full backups must be weekdays such as sun,wed, not %q", name)
 		}
 		out.full[i] = true
 	}

@@ -51,7 +51,7 @@ func (b *Manager) UnblockShutdown() {
 func (b *Manager) blockArchiving() {
 	b.blockedUntil.Store(time.Now().Add(archiveBlockTTL).UnixNano())
 	if err := os.Remove(b.n.Paths.BackupConf()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		b.n.Log.Warn("PostgreSQL may take long to stop, as it tries to archive its WAL", "err", err)
+		b.n.Log.Warn("WAL archiving may delay PostgreSQL's shutdown", "err", err)
 	}
 }
 
@@ -96,7 +96,7 @@ func (b *Manager) killSlowPushes(firstSeen map[int]time.Time, now time.Time, tim
 		}
 		b.blockArchiving()
 		if err := b.killPush(pid); err != nil {
-			b.n.Log.Warn("PostgreSQL may take long to stop, as it tries to archive its WAL", "err", err)
+			b.n.Log.Warn("WAL archiving may delay PostgreSQL's shutdown", "err", err)
 		}
 	}
 }
@@ -124,7 +124,7 @@ func (b *Manager) killPush(pid int) error {
 		return nil
 	}
 	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-		return fmt.Errorf("end pgBackRest: %w", err)
+		return fmt.Errorf("kill pgBackRest: %w", err)
 	}
 	return nil
 }

@@ -94,7 +94,7 @@ func mergeStatus(all []api.Backups) api.Backups {
 // tryPublishStatus calls publishStatus and only logs a failure; the next scan publishes again.
 func (b *Manager) tryPublishStatus(ctx context.Context, status api.Backups) {
 	if err := b.publishStatus(ctx, status); err != nil && ctx.Err() == nil {
-		b.n.Log.Warn("cannot tell the others of the backups", "err", err)
+		b.n.Log.Warn("cannot publish the backup status", "err", err)
 	}
 }
 
@@ -103,7 +103,7 @@ func (b *Manager) publishStatus(ctx context.Context, status api.Backups) error {
 	status.Check = nil // stored separately
 	value, err := json.Marshal(status)
 	if err != nil {
-		return fmt.Errorf("encode what is known of backups: %w", err)
+		return fmt.Errorf("encode the backup status: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -119,7 +119,7 @@ func (b *Manager) publishStatus(ctx context.Context, status api.Backups) error {
 		_, done, err := cluster.CompareAndSwap(ctx, b.n.Etcd, cluster.SwapTimeout,
 			unchanged, clientv3.OpPut(b.etcdKey(KeyStatus), string(value)))
 		if err != nil {
-			return fmt.Errorf("store what is known of backups: %w", err)
+			return fmt.Errorf("store the backup status: %w", err)
 		}
 		if done {
 			b.n.Wake()

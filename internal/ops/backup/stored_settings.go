@@ -58,7 +58,7 @@ type encryptedSettings struct {
 func (v storedSettings) encrypt(key cluster.SealingKey, clusterID string) (encryptedSettings, error) {
 	plain, err := json.Marshal(v)
 	if err != nil {
-		return encryptedSettings{}, fmt.Errorf("encode the settings of backups: %w", err)
+		return encryptedSettings{}, fmt.Errorf("encode the backup settings: %w", err)
 	}
 	data, err := cluster.Encrypt(key, clusterID, KeySettings, plain)
 	return encryptedSettings{data}, err
@@ -67,10 +67,10 @@ func (v storedSettings) encrypt(key cluster.SealingKey, clusterID string) (encry
 func (s encryptedSettings) decrypt(key cluster.SealingKey, clusterID string) (v storedSettings, err error) {
 	plain, err := cluster.Decrypt(key, clusterID, KeySettings, s.Sealed)
 	if err != nil {
-		return v, fmt.Errorf("read the settings of backups: %w", err)
+		return v, fmt.Errorf("read the backup settings: %w", err)
 	}
 	if err := json.Unmarshal(plain, &v); err != nil {
-		return storedSettings{}, errors.New("read the settings of backups: they are of another version")
+		return storedSettings{}, errors.New("read the backup settings: another version of pgha wrote them")
 	}
 	return v, nil
 }
@@ -191,16 +191,16 @@ func (b *Manager) putSettings(ctx context.Context, v storedSettings, rev int64) 
 	}
 	value, err := json.Marshal(s)
 	if err != nil {
-		return fmt.Errorf("encode the settings of backups: %w", err)
+		return fmt.Errorf("encode the backup settings: %w", err)
 	}
 	key := b.etcdKey(KeySettings)
 	unchanged := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
 	_, done, err := cluster.CompareAndSwap(ctx, b.n.Etcd, cluster.SwapTimeout, unchanged, clientv3.OpPut(key, string(value)))
 	if err != nil {
-		return fmt.Errorf("store the settings of backups: %w", err)
+		return fmt.Errorf("store the backup settings: %w", err)
 	}
 	if !done {
-		return cluster.Errorf(cluster.CodeConflict, "somebody else has just changed the backups: look at pgha backup, and repeat")
+		return cluster.Errorf(cluster.CodeConflict, "the backup settings were changed concurrently: check pgha backup, then repeat")
 	}
 	b.n.Wake()
 	return nil

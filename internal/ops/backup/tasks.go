@@ -166,7 +166,8 @@ func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
 	}
 	if !b.running.exclusive.TryLock() {
-		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "a backup runs on %s already: wait until it has ended", b.n.Config.Name)
+		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "a backup is already running on %s: wait until it has finished",
+			b.n.Config.Name)
 	}
 	defer b.running.exclusive.Unlock()
 	b.running.setProgress(0)
@@ -184,7 +185,7 @@ func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 		return api.Backup{}, err
 	}
 	if remove != "" {
-		b.n.Log.Warn("there is no room for another backup: the oldest one gives way", "backup", remove)
+		b.n.Log.Warn("not enough free space for another backup: deleting the oldest", "backup", remove)
 		if err := engine.Remove(ctx, repo, remove); err != nil {
 			return api.Backup{}, err
 		}
@@ -202,7 +203,7 @@ func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	b.tryPublishStatus(ctx, b.buildStatus(ctx, engine, v, found))
 	if len(after.Backups) == 0 {
 		return api.Backup{}, cluster.Errorf(cluster.CodeUnavailable,
-			"the backup was made, and is not in the store: somebody has removed it")
+			"the backup completed but is missing from the repository: another process deleted it")
 	}
 	last := after.Backups[len(after.Backups)-1]
 	b.n.ProblemContext(ctx, api.CodeBackupState, b.storeBundle(ctx, engine, repo))

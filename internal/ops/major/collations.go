@@ -85,7 +85,7 @@ func (m *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 		return err
 	}
 	if err := fsx.Remove(file); err != nil {
-		return fmt.Errorf("note that text is sorted: %w", err)
+		return fmt.Errorf("record that the indexes were rebuilt: %w", err)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func decideReady(o observation, to int) (from int, rollbackNode string, err erro
 		return 0, "", cluster.Errorf(cluster.CodeBadRequest, "pgha upgrades to PostgreSQL 16, 17 or 18, and not to %d", to)
 	}
 	for name, err := range o.unreachable {
-		return refuse("%s cannot be asked what it has: %v", name, err)
+		return refuse("cannot inspect %s: %v", name, err)
 	}
 	if o.Leader == "" {
 		return refuse("there is no primary now: see pgha status")
@@ -66,15 +66,15 @@ func decideReady(o observation, to int) (from int, rollbackNode string, err erro
 	from = o.facts[o.Leader].Major
 	switch {
 	case from == to:
-		return refuse("PostgreSQL %d runs already", to)
+		return refuse("the cluster already runs PostgreSQL %d", to)
 	case from > to:
-		return refuse("PostgreSQL %d runs, and no data goes back to %d by itself: where it came from there, pgha upgrade postgres --back", from, to)
+		return refuse("PostgreSQL %d cannot be downgraded to %d: to roll back an upgrade, run pgha upgrade postgres --back", from, to)
 	case o.Paused:
 		return refuse("automatic failover is paused: pgha resume first")
 	case o.PendingRequest != "":
-		return refuse("Patroni has been asked for %s already: wait until it is over", o.PendingRequest)
+		return refuse("Patroni has a pending request for %s: wait until it has finished", o.PendingRequest)
 	case o.health != api.Healthy:
-		return refuse("the cluster is %s, and an upgrade takes a healthy one: %s", o.health, o.verdict)
+		return refuse("the cluster is %s, but must be healthy for an upgrade: %s", o.health, o.verdict)
 	}
 	if rollbackNode, err = switchover.Decide(o.Observation, ""); err != nil {
 		return from, "", err // no replica can retain the rollback data
@@ -97,12 +97,12 @@ func decideReady(o observation, to int) (from int, rollbackNode string, err erro
 		case f.Major != from:
 			return refuse("%s has PostgreSQL %d and %s has %d: a cluster runs one major version", o.Leader, from, name, f.Major)
 		case f.Release != o.facts[o.Leader].Release:
-			return refuse("%s runs %s and %s %s: bring both to the same release first",
+			return refuse("%s runs %s and %s runs %s: upgrade both to the same release first",
 				o.Leader, o.facts[o.Leader].Release, name, f.Release)
 		case version == "":
 			return refuse("%s's apt has no postgresql-%d: upgrade its system to a release that has it, or add PostgreSQL's own repository (apt.postgresql.org)", name, to)
 		case minorOf(version) < minMinorVersion[to]:
-			return refuse("%s has PostgreSQL %s, which cannot take over this cluster's data: %d.%d or newer is needed",
+			return refuse("%s has PostgreSQL %s, which cannot upgrade this cluster's data: %d.%d or newer is needed",
 				name, version, to, minMinorVersion[to])
 		case checkPatroniSupport(f.Patroni, to) != nil:
 			return refuse("%s: %v", name, checkPatroniSupport(f.Patroni, to))
@@ -110,15 +110,16 @@ func decideReady(o observation, to int) (from int, rollbackNode string, err erro
 			return refuse("%s: %v, so no WAL could be archived: upgrade the package pgbackrest on all data nodes first",
 				name, pgbackrest.SupportsPostgres(f.PgBackRest, to))
 		case len(f.Missing) > 0:
-			return refuse("%s's apt has no %s, which go with packages that are installed for PostgreSQL %d: add a repository that has them, or remove those",
+			return refuse("%s's apt has no %s to replace packages installed for PostgreSQL %d: add a repository that has them, "+
+				"or remove the old packages",
 				name, strings.Join(f.Missing, ", "), from)
 		case f.DataDirProblem != "":
-			return refuse("%s has no place for the data of PostgreSQL %d: %s", name, to, f.DataDirProblem)
+			return refuse("%s cannot create the data directory of PostgreSQL %d: %s", name, to, f.DataDirProblem)
 		case name != o.Leader && f.Free < size+size/10:
-			return refuse("%s has no room for a second copy: it needs %s and has %s: free some",
+			return refuse("%s lacks free space for a second copy (needs %s, has %s): free up space",
 				name, config.FormatBytes(size+size/10), config.FormatBytes(f.Free))
 		case name == o.Leader && f.Free < minFreeBytes:
-			return refuse("%s has only %s left on the disk of its data, and the new version needs %s for its own files: free some",
+			return refuse("%s has only %s free on its data disk, and the new version needs %s: free up space",
 				name, config.FormatBytes(f.Free), config.FormatBytes(minFreeBytes))
 		}
 	}
@@ -152,10 +153,10 @@ func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 		}
 	}
 	if actions != 1 || req.Check && req.To == 0 {
-		return "", cluster.Errorf(cluster.CodeBadRequest, "ask for one of --to VERSION, --back and --finish; --check goes with --to")
+		return "", cluster.Errorf(cluster.CodeBadRequest, "use exactly one of --to VERSION, --back and --finish; --check requires --to")
 	}
 	if req.Discard && !req.Back {
-		return "", cluster.Errorf(cluster.CodeBadRequest, "--discard goes with --back")
+		return "", cluster.Errorf(cluster.CodeBadRequest, "--discard requires --back")
 	}
 	upgraded := state.Phase == phaseStart || state.Phase == phaseCopy ||
 		state.Phase == phaseAwaitFinish || state.Phase == phasePrepareRollback
@@ -168,17 +169,18 @@ func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 	case req.Back && rollingBack:
 		return stepWait, nil
 	case req.Back:
-		return refuse("there is no way back to another major version: none was left, or pgha upgrade postgres --finish has removed it")
+		return refuse("cannot roll back: there was no major upgrade, or pgha upgrade postgres --finish has deleted the old data")
 	case rollingBack:
-		return refuse("%s is under way: go on with pgha upgrade postgres --back", *state.status())
+		return refuse("%s is in progress: resume with pgha upgrade postgres --back", *state.status())
 	case req.Finish && state.Phase == phaseAwaitFinish:
 		return stepFinish, nil
 	case req.Finish && upgraded:
-		return refuse("not all nodes run PostgreSQL %d yet, and until they do the data of %d is the second copy: wait for it (pgha status)", state.To, state.From)
+		return refuse("not all nodes run PostgreSQL %d yet, so the data of %d is still the second copy: "+
+			"wait until they do (pgha status)", state.To, state.From)
 	case req.Finish:
 		return stepDone, nil
 	case upgraded && req.To != state.To:
-		return refuse("PostgreSQL %d is kept as the way back: end that with pgha upgrade postgres --finish first", state.From)
+		return refuse("PostgreSQL %d is still kept for a rollback: delete it with pgha upgrade postgres --finish first", state.From)
 	case state.Phase == phaseAwaitFinish:
 		return stepDone, nil
 	case upgraded:
@@ -192,7 +194,7 @@ func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 func decideRollback(state upgradeState, lastPrimary string, facts map[string]Facts, discard bool) error {
 	size := facts[state.RollbackNode].RetainedSize
 	if size == 0 {
-		return cluster.Errorf(cluster.CodeConflict, "%s has no whole data of PostgreSQL %d any more: there is no way back",
+		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s no longer has intact data of PostgreSQL %d",
 			state.RollbackNode, state.From)
 	}
 	need := size + size/10
@@ -202,10 +204,12 @@ func decideRollback(state upgradeState, lastPrimary string, facts map[string]Fac
 		switch {
 		case f.RetainedSize > 0: // follows with its own old data
 		case retainsNew && f.Free < need:
-			return cluster.Errorf(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d beside what was written to %d: it needs %s and has %s: free some, or repeat with --discard, which deletes what was written since",
+			return cluster.Errorf(cluster.CodeConflict, "%s lacks free space for the data of both PostgreSQL %d and %d (needs %s, "+
+				"has %s): free up space, or repeat with --discard, which deletes all writes since the upgrade",
 				name, state.From, state.To, config.FormatBytes(need), config.FormatBytes(f.Free))
 		case !retainsNew && f.Free+f.Size < need: // its new-version copy is deleted first
-			return cluster.Errorf(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d: it needs %s and has %s: free some",
+			return cluster.Errorf(cluster.CodeConflict, "%s lacks free space for the data of PostgreSQL %d (needs %s, has %s): "+
+				"free up space",
 				name, state.From, config.FormatBytes(need), config.FormatBytes(f.Free+f.Size))
 		}
 	}
@@ -216,13 +220,13 @@ func decideRollback(state upgradeState, lastPrimary string, facts map[string]Fac
 func decideReplicaCaughtUp(name string, primary, replica HaltResult) error {
 	switch {
 	case primary.State != "shut down":
-		return fmt.Errorf("the primary has not stopped in order: %s", primary.State)
+		return fmt.Errorf("the primary did not shut down cleanly: %s", primary.State)
 	case replica.State != "shut down in recovery":
-		return fmt.Errorf("%s has not stopped in order: %s", name, replica.State)
+		return fmt.Errorf("%s did not shut down cleanly: %s", name, replica.State)
 	case primary.SystemID == "" || primary.SystemID != replica.SystemID:
-		return fmt.Errorf("%s has the data of another system", name)
+		return fmt.Errorf("the data on %s has another system identifier", name)
 	case primary.Checkpoint == "" || primary.Checkpoint != replica.Checkpoint:
-		return fmt.Errorf("%s has stopped at %s, and the primary at %s: it lacks what was written last",
+		return fmt.Errorf("%s stopped at %s and the primary at %s: the replica lacks the last writes",
 			name, replica.Checkpoint, primary.Checkpoint)
 	}
 	return nil

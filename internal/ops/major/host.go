@@ -144,7 +144,7 @@ func (m *Upgrader) checkNewDataDir(req Request) error {
 		return err
 	}
 	if info.HasTablespaces {
-		return errors.New("it has table spaces, which pgha does not upgrade yet")
+		return errors.New("the database has tablespaces, which pgha does not upgrade yet")
 	}
 	parent := filepath.Dir(other)
 	for {
@@ -155,16 +155,16 @@ func (m *Upgrader) checkNewDataDir(req Request) error {
 	}
 	var dataStat, parentStat unix.Stat_t
 	if err := errors.Join(unix.Stat(data, &dataStat), unix.Stat(parent, &parentStat)); err != nil {
-		return fmt.Errorf("look at %s: %w", parent, err)
+		return fmt.Errorf("check %s: %w", parent, err)
 	}
 	if dataStat.Dev != parentStat.Dev {
-		return fmt.Errorf("%s is on another file system than %s, so that it cannot share its files: mount the disk one directory higher", other, data)
+		return fmt.Errorf("%s and %s are on different file systems, which prevents hard links: mount the disk one directory higher", other, data)
 	}
 	if err := unix.Access(parent, unix.W_OK); err != nil {
-		return fmt.Errorf("%s is read-only for pgha: let it write there (sandbox.writable in pgha.yml)", parent)
+		return fmt.Errorf("%s is read-only for pgha: add it to sandbox.writable in pgha.yml", parent)
 	}
 	if _, err := os.Lstat(other); err == nil && !m.hasMarker(other) {
-		return fmt.Errorf("%s is there already, and pgha has not made it: move it elsewhere", other)
+		return fmt.Errorf("%s already exists and was not created by pgha: move it elsewhere", other)
 	}
 	return nil
 }
@@ -189,14 +189,14 @@ func (m *Upgrader) removeIfMarked(dir string) error {
 		return nil
 	}
 	if err := m.removeDataDir(dir); err != nil {
-		return fmt.Errorf("remove what was made for the upgrade: %w", err)
+		return fmt.Errorf("remove the upgrade's files: %w", err)
 	}
 	return m.unmark(dir)
 }
 
 func (m *Upgrader) unmark(dir string) error {
 	if err := errors.Join(fsx.RemoveAll(workDir(dir)), fsx.RemoveAll(markerPath(dir))); err != nil {
-		return fmt.Errorf("remove what was made for the upgrade: %w", err)
+		return fmt.Errorf("remove the upgrade's files: %w", err)
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (m *Upgrader) waitPrepared(ctx context.Context, _ node.None) (none node.Non
 		}
 		if c := m.state.Cached(); c != nil &&
 			!slices.Contains([]phase{phasePrepare, phasePrepareRollback, "", phaseAborted, phaseAwaitFinish, phaseCopy}, c.Phase) {
-			return none, cluster.Errorf(cluster.CodeConflict, "no upgrade begins now")
+			return none, cluster.Errorf(cluster.CodeConflict, "no upgrade is starting")
 		}
 		m.n.Wake()
 		if !node.Sleep(ctx, 100*time.Millisecond) {
@@ -261,7 +261,7 @@ func (m *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err e
 	}
 	nodeMode := decideMode(c, m.n.Config.Name)
 	if nodeMode == modeRunning || c.Phase == phasePrepare {
-		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade asks for the end of PostgreSQL on %s", m.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade requires stopping PostgreSQL on %s", m.n.Config.Name)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ops.HaltTimeout)
 	defer cancel()

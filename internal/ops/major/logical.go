@@ -54,7 +54,7 @@ func (m *Upgrader) checkLogical(ctx context.Context, leader string, from int) ([
 	}
 	conn, err := m.n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL on %s for logical slots: %w", leader, err)
+		return nil, fmt.Errorf("query PostgreSQL on %s for logical slots: %w", leader, err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	l, err := readLogical(ctx, conn)
@@ -72,23 +72,27 @@ func decideLogical(l logicalReplication, from int) (losses []string, err error) 
 		if !s.CaughtUp {
 			unread = append(unread, s.Name)
 		}
-		losses = append(losses, fmt.Sprintf("The logical slot %s ends, as PostgreSQL %d cannot pass it on. Afterwards its reader has to make it again, and to copy its tables again.", s.Name, from))
+		losses = append(losses, fmt.Sprintf("The logical slot %s is lost, because it cannot be migrated from PostgreSQL %d. "+
+			"Its consumer must then recreate it and copy its tables again.", s.Name, from))
 	}
 	if from >= firstWithSlots {
 		if len(unread) == 0 {
 			return nil, nil
 		}
 		// pg_upgrade checks this only after PostgreSQL has stopped.
-		return nil, cluster.Errorf(cluster.CodeConflict, "pg_upgrade fails on logical slots with unread changes, and these have no reader "+
-			"that is up to date (%s): start the readers and let them catch up, or drop a slot: "+
+		return nil, cluster.Errorf(cluster.CodeConflict, "pg_upgrade fails on logical slots with unread changes, "+
+			"and these have no consumer that is up to date (%s): start the consumers and let them catch up, or drop a slot: "+
 			"pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", strings.Join(unread, ", "), unread[0])
 	}
 	if len(unread) > 0 {
-		return nil, cluster.Errorf(cluster.CodeConflict, "PostgreSQL %d cannot pass on logical slots, and what their readers have not read would be lost to them (%s): start these readers and let them catch up, or drop a slot on purpose: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
+		return nil, cluster.Errorf(cluster.CodeConflict, "logical slots cannot be migrated from PostgreSQL %d, "+
+			"so their unread changes would be lost (%s): start the consumers and let them catch up, or drop a slot: "+
+			"pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
 			from, strings.Join(unread, ", "), unread[0])
 	}
 	for _, name := range l.subscriptions {
-		losses = append(losses, fmt.Sprintf("The subscription %s is switched off, and its publisher keeps WAL for it. Afterwards make it again for the same slot, with create_slot=false and copy_data=false.", name))
+		losses = append(losses, fmt.Sprintf("The subscription %s is disabled, and its publisher retains WAL for it. "+
+			"Afterwards recreate it for the same slot, with create_slot=false and copy_data=false.", name))
 	}
 	return losses, nil
 }

@@ -64,7 +64,7 @@ func (m *Upgrader) paths(req Request) (p paths, err error) {
 // initNewData runs the new version's initdb with options that match the old data.
 func (m *Upgrader) initNewData(ctx context.Context, p paths, req Request) error {
 	if _, err := os.Lstat(p.newData); err == nil && !m.hasMarker(p.newData) {
-		return fmt.Errorf("%s is there already, and pgha has not made it: move it elsewhere", p.newData)
+		return fmt.Errorf("%s already exists and was not created by pgha: move it elsewhere", p.newData)
 	}
 	if err := errors.Join(pgtool.KillAllIn(ctx, p.newData), m.removeIfMarked(p.newData)); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (m *Upgrader) preloadLibraries(ctx context.Context, p paths) string {
 // rehearse tries every upgrade step that needs no outage, and leaves an empty data directory of the new version for the upgrade.
 func (m *Upgrader) rehearse(ctx context.Context, req Request) (out RehearsalResult, err error) {
 	if !m.linkMu.TryLock() {
-		return out, cluster.Errorf(cluster.CodeConflict, "%s tries an upgrade already", m.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "%s is already testing an upgrade", m.n.Config.Name)
 	}
 	defer m.linkMu.Unlock()
 	p, err := m.paths(req)
@@ -176,11 +176,11 @@ func (m *Upgrader) rehearse(ctx context.Context, req Request) (out RehearsalResu
 	}
 	for _, name := range slices.Sorted(maps.Keys(out.RemovedSettings)) {
 		out.Remarks = append(out.Remarks,
-			fmt.Sprintf("PostgreSQL %d has no setting %s, and does without it; --back brings it again", req.To, name))
+			fmt.Sprintf("PostgreSQL %d has no setting %s, so the upgrade removes it; --back restores it", req.To, name))
 	}
 	if disk, err := os.Readlink(filepath.Join(p.oldData, "pg_wal")); err == nil {
 		out.Remarks = append(out.Remarks,
-			fmt.Sprintf("the WAL of PostgreSQL %d will lie with its data, and not beside %s as that of %d does", req.To, disk, req.From))
+			fmt.Sprintf("the WAL of PostgreSQL %d will be in its data directory, not next to %s as with %d", req.To, disk, req.From))
 	}
 	if req.CheckOnly {
 		return out, m.removeIfMarked(p.newData)
@@ -275,14 +275,15 @@ func schemaFailures(output, schema string) (out []string) {
 				database = c[1]
 			}
 		}
-		text := fmt.Sprintf("the %s in database %s cannot be made again (%s): drop it, and make it again afterwards", object, database, found[2])
+		text := fmt.Sprintf("the %s in database %s cannot be recreated (%s): drop it, and recreate it after the upgrade", object, database, found[2])
 		switch {
 		case object == "":
-			text = "the databases cannot be made again: " + found[2]
+			text = "the databases cannot be recreated: " + found[2]
 		case strings.Contains(found[2], unknownAttverMessage):
-			return append(out, "its minor version is older than the one that runs, and does not know how that marks columns: wait for a newer one (apt update), and try again")
+			return append(out, "its minor version predates the running one and lacks a column option that is in use: "+
+				"wait for a newer one (apt update), and try again")
 		case table: // dropping it would delete its rows
-			text = fmt.Sprintf("the %s in database %s cannot be made again (%s): change its definition", object, database, found[2])
+			text = fmt.Sprintf("the %s in database %s cannot be recreated (%s): change its definition", object, database, found[2])
 		}
 		if !slices.Contains(out, text) {
 			out = append(out, text)
@@ -297,11 +298,12 @@ func schemaFailures(output, schema string) (out []string) {
 // knownCheckFailures maps messages of pg_upgrade --check to remedies.
 var knownCheckFailures = []struct{ message, file, advice string }{
 	{"references loadable libraries that are missing", "loadable_libraries.txt",
-		"it lacks libraries that databases use: drop the extension (DROP EXTENSION name), or install the package postgresql-%d-NAME on both data nodes"},
+		"libraries that databases use are missing: drop the extension (DROP EXTENSION name), " +
+			"or install the package postgresql-%d-NAME on both data nodes"},
 	{"one of the reg* data types", "tables_using_reg.txt", "columns have a type that cannot be carried over: change it to text"},
 	{"contains prepared transactions", "", "there are prepared transactions: COMMIT PREPARED or ROLLBACK PREPARED each (SELECT gid FROM pg_prepared_xacts)"},
 	{"logical replication slots", "invalid_logical_slots.txt",
-		"logical replication slots are in the way: have their readers catch up, and drop them"},
+		"logical replication slots block the upgrade: let their consumers catch up, then drop the slots"},
 	{"checksums", "", "checksums are on in one version and off in the other: please report it"},
 }
 
@@ -365,7 +367,7 @@ func (m *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err e
 		return out, err
 	}
 	if c.Phase != phaseLink || c.Node != m.n.Config.Name || m.host.IsDatabaseRunning() {
-		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade asks for the data of %s now", m.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade requires running pg_upgrade on %s now", m.n.Config.Name)
 	}
 	m.linkMu.Lock()
 	defer m.linkMu.Unlock()
@@ -381,8 +383,8 @@ func (m *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err e
 	}
 	output, err := m.exec(ctx, p.work, filepath.Join(p.newBin, "pg_upgrade"), m.upgradeArgs(ctx, p, req, false)...)
 	if err != nil {
-		m.n.Log.Error("pg_upgrade has failed", "said", output)
-		return out, fmt.Errorf("take the data over: %w%s", err, failureLogTail(p.newData))
+		m.n.Log.Error("pg_upgrade failed", "said", output)
+		return out, fmt.Errorf("upgrade the data: %w%s", err, failureLogTail(p.newData))
 	}
 	if err := m.migrateConfig(ctx, p); err != nil {
 		return out, err
@@ -428,13 +430,13 @@ func (m *Upgrader) migrateConfig(ctx context.Context, p paths) error {
 		}
 		found := unknownSettingRE.FindStringSubmatch(output)
 		if found == nil {
-			return fmt.Errorf("have the new version read the old settings: %w", err)
+			return fmt.Errorf("check the old settings with the new version: %w", err)
 		}
 		if err := m.commentOutLine(found[2], found[3]); err != nil {
 			return err
 		}
 	}
-	return errors.New("the new version does not read the old settings")
+	return errors.New("the new version rejects the old settings")
 }
 
 func (m *Upgrader) commentOutLine(file, line string) error {

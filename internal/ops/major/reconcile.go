@@ -37,7 +37,7 @@ func (m *Upgrader) Resume(previous []byte, id string, chosen bool) ([]byte, erro
 	var state upgradeState
 	if len(previous) > 0 {
 		if err := json.Unmarshal(previous, &state); err != nil {
-			return nil, fmt.Errorf("read how far the upgrade of PostgreSQL was: %w", err)
+			return nil, fmt.Errorf("read the state of the PostgreSQL upgrade: %w", err)
 		}
 	}
 	next, ok := state.resume(id, m.n.Config.PGMajor(), chosen, time.Now().UTC())
@@ -67,7 +67,7 @@ func (m *Upgrader) Reconcile(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 2*ops.QuorumTimeout) // do not stall the pass
 		defer cancel()
 		if state.canAbort() {
-			return m.abort(ctx, "the command was cut off")
+			return m.abort(ctx, "the command was interrupted")
 		}
 		_, err := m.transition(ctx, phasePrepareRollback, func(state *upgradeState) { state.Phase = phaseCopy })
 		return err
@@ -96,14 +96,14 @@ func (m *Upgrader) Reconcile(ctx context.Context) error {
 		// The cached state may be stale, and must not stop a serving PostgreSQL.
 		current, _, err := m.state.Fetch(ctx)
 		if err != nil {
-			return fmt.Errorf("it is not known how far the upgrade of PostgreSQL is: %w", err)
+			return fmt.Errorf("the state of the PostgreSQL upgrade is unknown: %w", err)
 		}
 		if current.Phase != state.Phase {
 			return nil // handled in the next pass
 		}
 		m.downtime.StopInBackground(context.Background(), func(err error) {
 			if err != nil {
-				m.n.Log.Warn("PostgreSQL has to stop for its upgrade", "err", err)
+				m.n.Log.Warn("cannot stop PostgreSQL for its upgrade", "err", err)
 			}
 			m.n.Wake()
 		})
@@ -137,7 +137,8 @@ func (m *Upgrader) abort(ctx context.Context, reason string) error {
 	if err := m.saveState(ctx, state, rev, nil); err != nil {
 		return err
 	}
-	m.n.Event(api.EventRecovery, "", api.ActorPgha, "the upgrade of PostgreSQL %d to %d was given up: %s. PostgreSQL %d goes on, and nothing is lost",
+	m.n.Event(api.EventRecovery, "", api.ActorPgha, "the upgrade of PostgreSQL %d to %d was cancelled: %s. "+
+		"PostgreSQL %d stays in use, and nothing is lost",
 		state.From, state.To, reason, state.From)
 	return nil
 }
@@ -176,7 +177,7 @@ func (m *Upgrader) switchVersion(state upgradeState, major int) error {
 	if err := cfg.Save(m.n.Paths.Config()); err != nil {
 		return err
 	}
-	m.n.Event(api.EventRestart, m.n.Config.Name, api.ActorPgha, "this node goes by PostgreSQL %d from now on", major)
+	m.n.Event(api.EventRestart, m.n.Config.Name, api.ActorPgha, "this node now uses PostgreSQL %d", major)
 	m.host.Restart()
 	return nil
 }
@@ -186,14 +187,14 @@ func (m *Upgrader) switchVersion(state upgradeState, major int) error {
 func (m *Upgrader) retireNewData(state upgradeState, data, old string) error {
 	if isDisabledByUpgrade(old) {
 		if err := m.removeDataDir(old); err != nil {
-			return fmt.Errorf("remove data that PostgreSQL %d has taken over: %w", state.To, err)
+			return fmt.Errorf("remove the old data that was upgraded to PostgreSQL %d: %w", state.To, err)
 		}
 	}
 	switch _, err := os.Lstat(data); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("look at the data of PostgreSQL %d: %w", state.To, err)
+		return fmt.Errorf("check the data of PostgreSQL %d: %w", state.To, err)
 	case m.n.Config.Name != state.LastPrimary || state.Discard:
 		if err := m.removeDataDir(data); err != nil {
 			return fmt.Errorf("remove the data of PostgreSQL %d: %w", state.To, err)
@@ -202,7 +203,7 @@ func (m *Upgrader) retireNewData(state upgradeState, data, old string) error {
 	}
 	to, err := patroni.SetAside(data)
 	if err == nil {
-		m.n.Event(api.EventRecovery, m.n.Config.Name, api.ActorPgha, "what was written to PostgreSQL %d is kept in %s", state.To, to)
+		m.n.Event(api.EventRecovery, m.n.Config.Name, api.ActorPgha, "the data of PostgreSQL %d is kept in %s", state.To, to)
 	}
 	return err
 }
@@ -231,7 +232,7 @@ func (m *Upgrader) repairOldData(ctx context.Context, state upgradeState) error 
 	if isDisabledByUpgrade(data) {
 		control := filepath.Join(data, "global", "pg_control")
 		if err := fsx.Rename(control+".old", control); err != nil {
-			return fmt.Errorf("take the old data back: %w", err)
+			return fmt.Errorf("re-enable the old data directory: %w", err)
 		}
 		if err := fsx.SyncDir(filepath.Dir(control)); err != nil {
 			return err
@@ -246,7 +247,7 @@ func (m *Upgrader) holdReason() string {
 			return "waiting for " + u.String()
 		}
 	}
-	return "waiting for the end of an upgrade of PostgreSQL"
+	return "waiting for an upgrade of PostgreSQL to finish"
 }
 
 // MarkReconciled records that a reconcile pass has fully applied the phase in w.

@@ -70,7 +70,8 @@ func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	}
 	suspect, err := m.host.SuspectCollations(ctx)
 	if err == nil && len(suspect) > 0 {
-		err = cluster.Errorf(cluster.CodeConflict, "indexes may be in an order of text that is no longer valid, which nobody could see afterwards: fix them first: %s",
+		err = cluster.Errorf(cluster.CodeConflict, "a collation change may have corrupted indexes, and the upgrade would hide that: "+
+			"fix them first: %s",
 			strings.Join(suspect, "; "))
 	}
 	return o, err
@@ -79,7 +80,7 @@ func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 // checkRollback refuses a rollback that could not complete.
 func (m *Upgrader) checkRollback(ctx context.Context, state upgradeState, discard bool) error {
 	if _, err := m.n.Member(state.RollbackNode); err != nil {
-		return cluster.Errorf(cluster.CodeConflict, "%s, which had the data of PostgreSQL %d, is no member any more: there is no way back",
+		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s, which had the data of PostgreSQL %d, is no longer a member",
 			state.RollbackNode, state.From)
 	}
 	l, err := m.n.Leadership(ctx)
@@ -91,7 +92,7 @@ func (m *Upgrader) checkRollback(ctx context.Context, state upgradeState, discar
 		if a.Err == nil {
 			facts[name] = a.Value
 		} else if name == state.RollbackNode {
-			return fmt.Errorf("%s, which has the data of PostgreSQL %d, cannot be asked: start it first: %w", name, state.From, a.Err)
+			return fmt.Errorf("%s, which has the data of PostgreSQL %d, is unreachable: start it first: %w", name, state.From, a.Err)
 		}
 	}
 	return decideRollback(state, l.Record.Owner, facts, discard)
@@ -110,50 +111,51 @@ func (o preflight) describe(req api.MajorRequest) api.Plan {
 	state := o.state
 	switch o.step {
 	case stepDone:
-		return api.Plan{Title: "Nothing: it is as you wish"}
+		return api.Plan{Title: "Nothing to do"}
 	case stepWait:
 		return api.Plan{Title: "Wait for " + state.status().String()}
 	case stepFinish:
 		return api.Plan{
 			Title:   fmt.Sprintf("Remove PostgreSQL %d", state.From),
-			Steps:   []string{fmt.Sprintf("Its data and its packages are removed from every data node. PostgreSQL %d goes on.", state.To)},
-			Warning: fmt.Sprintf("there is no way back to PostgreSQL %d then", state.From),
+			Steps:   []string{fmt.Sprintf("Its data and packages are deleted from every data node. PostgreSQL %d keeps running.", state.To)},
+			Warning: fmt.Sprintf("you can no longer roll back to PostgreSQL %d afterwards", state.From),
 		}
 	case stepRollback, stepResumeRollback:
-		warning := fmt.Sprintf("what was written to PostgreSQL %d is only kept aside, on the node that is the primary now", state.To)
+		warning := fmt.Sprintf("the cluster loses all writes made to PostgreSQL %d; "+
+			"they remain only in a directory set aside on the current primary", state.To)
 		if state.Discard || req.Discard {
-			warning = fmt.Sprintf("what was written to PostgreSQL %d is deleted", state.To)
+			warning = fmt.Sprintf("all writes made to PostgreSQL %d are deleted", state.To)
 		}
 		return api.Plan{
-			Title: fmt.Sprintf("Go back to PostgreSQL %d", state.From),
+			Title: fmt.Sprintf("Roll back to PostgreSQL %d", state.From),
 			Steps: []string{
-				fmt.Sprintf("All that was written since %s is taken back.", state.Cutover.Local().Format(time.DateTime)),
-				fmt.Sprintf("%s starts with the data that it has kept; the others copy it.", state.RollbackNode),
+				fmt.Sprintf("Every write since %s is discarded.", state.Cutover.Local().Format(time.DateTime)),
+				fmt.Sprintf("%s starts with its data from before the upgrade; the other data nodes copy it.", state.RollbackNode),
 			},
-			Clients: "They wait for some seconds.",
+			Clients: "They wait for a few seconds.",
 			Warning: warning,
 		}
 	}
 	p := api.Plan{
 		Title: fmt.Sprintf("Upgrade PostgreSQL %d to %d", o.from, req.To),
 		Steps: []string{
-			fmt.Sprintf("PostgreSQL %d is installed beside %d, and all of it is tried while clients work.", req.To, o.from),
+			fmt.Sprintf("PostgreSQL %d is installed alongside %d, and the upgrade is tested without downtime.", req.To, o.from),
 		},
 	}
 	if req.Check {
 		for _, text := range o.losses {
 			p.Steps = append(p.Steps, "The upgrade itself: "+text)
 		}
-		p.Clients = "They notice nothing."
+		p.Clients = "They are not affected."
 		return p
 	}
 	p.Steps = append(p.Steps,
-		fmt.Sprintf("All PostgreSQL stop, and %s takes the data over in place.", o.leader),
-		fmt.Sprintf("%s keeps its data as the way back (pgha upgrade postgres --back), and copies that of %s.", o.rollbackNode, o.leader),
+		fmt.Sprintf("PostgreSQL stops on all nodes, and %s is upgraded in place.", o.leader),
+		fmt.Sprintf("%s keeps its old data for a rollback (pgha upgrade postgres --back) and is rebuilt from %s.", o.rollbackNode, o.leader),
 	)
 	p.Steps = append(p.Steps, o.losses...)
-	p.Clients = "They wait while the data is taken over, for seconds whatever its size; sessions end."
-	p.Warning = fmt.Sprintf("until %s has its copy, what is written then is on %s alone", o.rollbackNode, o.leader)
+	p.Clients = "Sessions are closed. New connections wait for seconds, regardless of the database's size."
+	p.Warning = fmt.Sprintf("until %s is rebuilt, new commits are only on %s", o.rollbackNode, o.leader)
 	return p
 }
 
@@ -170,8 +172,8 @@ func (m *Upgrader) run(ctx context.Context, n *node.Node, run *ops.Run, req api.
 		return out, err
 	}
 	if state.canAbort() { // this run holds the lock, so the earlier run has ended
-		run.Report("what was begun before was cut off: PostgreSQL %d goes on first", state.From)
-		if err := m.abortAndWait(ctx, run, errors.New("the command was cut off")); err != nil {
+		run.Report("an earlier upgrade was interrupted: returning to PostgreSQL %d first", state.From)
+		if err := m.abortAndWait(ctx, run, errors.New("the command was interrupted")); err != nil {
 			return out, err
 		}
 	}
@@ -203,28 +205,28 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 	if err != nil {
 		return err
 	}
-	run.Report("installing PostgreSQL %d beside %d", versions.To, versions.From)
+	run.Report("installing PostgreSQL %d alongside %d", versions.To, versions.From)
 	for name, a := range InstallTask.RunOnAll(ctx, n, versions) {
 		if a.Err != nil {
 			return fmt.Errorf("install PostgreSQL %d on %s: %w", versions.To, name, a.Err)
 		}
 	}
-	run.Report("%s: trying all of it while clients work", primary.Name)
+	run.Report("%s: testing the upgrade without downtime", primary.Name)
 	rehearsal, err := RehearseTask.RunOn(ctx, n, primary, Request{From: versions.From, To: versions.To, CheckOnly: req.Check})
 	if err != nil {
 		return err
 	}
 	if len(rehearsal.Refusals) > 0 {
-		return cluster.Errorf(cluster.CodeConflict, "PostgreSQL %d cannot take these databases over: %s",
+		return cluster.Errorf(cluster.CodeConflict, "PostgreSQL %d cannot upgrade these databases: %s",
 			versions.To, strings.Join(rehearsal.Refusals, "; "))
 	}
 	out.Remarks, out.Pause = slices.Concat(o.losses, rehearsal.Remarks), rehearsal.SchemaDuration+restartOverhead
 	for _, remark := range out.Remarks {
 		run.Report("%s", remark)
 	}
-	run.Report("nobody will be able to write for about %s", out.Pause.Round(time.Second))
+	run.Report("writes will be unavailable for about %s", out.Pause.Round(time.Second))
 	if req.Check {
-		run.Report("it can be done: pgha upgrade postgres --to %d", versions.To)
+		run.Report("the check passed. To upgrade: pgha upgrade postgres --to %d", versions.To)
 		return nil
 	}
 	out.Pause = 0
@@ -240,12 +242,12 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 		return err
 	}
 	if l.Serving() != o.leader {
-		return cluster.Errorf(cluster.CodeConflict, "%s is not the primary any more: repeat the command", o.leader)
+		return cluster.Errorf(cluster.CodeConflict, "%s is no longer the primary: repeat the command", o.leader)
 	}
 	state := upgradeState{Phase: phasePrepare, From: versions.From, To: versions.To, Node: o.leader, RollbackNode: o.rollbackNode,
 		OldID: l.View.SystemID, Changed: o.state.Changed, Since: time.Now().UTC().Truncate(time.Second),
 		Actor: run.Actor(), RemovedSettings: rehearsal.RemovedSettings}
-	run.IfAborted("PostgreSQL %d goes on by itself with its data as it was: pgha status", versions.From)
+	run.IfAborted("PostgreSQL %d resumes automatically with its data unchanged: pgha status", versions.From)
 	if err := m.saveState(ctx, state, o.rev, nil); err != nil {
 		return err
 	}
@@ -290,7 +292,7 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 		func(state *upgradeState) { state.Phase, state.Checkpoint = phaseLink, stopped.Checkpoint }); err != nil {
 		return err
 	}
-	run.Report("%s has all that was written; PostgreSQL %d takes over the data of %s", state.RollbackNode, state.To, state.Node)
+	run.Report("%s has every commit; upgrading to PostgreSQL %d on %s", state.RollbackNode, state.To, state.Node)
 	linked, err := LinkTask.RunOn(ctx, n, primary, node.None{})
 	if err != nil {
 		return err
@@ -300,7 +302,7 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 		func(state *upgradeState) { state.Phase, state.NewID = phaseStart, linked.SystemID }); err != nil {
 		return err
 	}
-	run.IfAborted("PostgreSQL %d starts by itself: pgha status, and repeat the command", state.To)
+	run.IfAborted("PostgreSQL %d starts automatically: pgha status, and repeat the command", state.To)
 	run.Report("%s: starting PostgreSQL %d", state.Node, state.To)
 	return nil
 }
@@ -312,7 +314,7 @@ func (m *Upgrader) transition(ctx context.Context, from phase, change func(*upgr
 		return state, err
 	}
 	if state.Phase != from {
-		return state, cluster.Errorf(cluster.CodeConflict, "the upgrade was ended by somebody else: see pgha events")
+		return state, cluster.Errorf(cluster.CodeConflict, "the upgrade was ended by another command: see pgha events")
 	}
 	change(&state)
 	return state, m.saveState(ctx, state, rev, nil)
@@ -325,7 +327,7 @@ func (m *Upgrader) switchSystemID(ctx context.Context, from phase, oldID, newID 
 		return err
 	}
 	if state.Phase != from {
-		return cluster.Errorf(cluster.CodeConflict, "the upgrade was ended by somebody else: see pgha events")
+		return cluster.Errorf(cluster.CodeConflict, "the upgrade was ended by another command: see pgha events")
 	}
 	change(&state)
 	state.Changed = time.Now().UTC()
@@ -350,13 +352,13 @@ func (m *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 	if err != nil || state.Phase != phaseAborted {
 		return err
 	}
-	run.Report("going back: PostgreSQL %d goes on with its data as it was", state.From)
+	run.Report("rolling back: PostgreSQL %d resumes with its data unchanged", state.From)
 	err = ops.PollUntil(ctx, run, outagePollInterval, "wait for the primary", func(ctx context.Context) (string, bool, error) {
 		l, err := m.n.Leadership(ctx)
 		return "", err == nil && l.Serving() != "", nil
 	})
 	if err == nil {
-		run.IfAborted("PostgreSQL %d serves, and nothing is lost", state.From)
+		run.IfAborted("PostgreSQL %d accepts writes, and nothing is lost", state.From)
 	}
 	return err
 }
@@ -372,7 +374,7 @@ func (m *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api
 				return "", false, nil // etcd may be restarting
 			}
 			if state.Phase == phaseAborted {
-				return "", false, fmt.Errorf("the upgrade was given up: %s", state.AbortReason)
+				return "", false, fmt.Errorf("the upgrade was cancelled: %s", state.AbortReason)
 			}
 			if major := decideMajor(state, m.n.Config.Name); major != 0 && major != m.n.Config.PGMajor() {
 				out.Again = true
@@ -380,22 +382,22 @@ func (m *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api
 			}
 			if !state.Served.IsZero() && !served && state.Phase != phaseRollbackFollow {
 				served, out.Pause = true, state.Served.Sub(state.Cutover)
-				run.Report("PostgreSQL %d serves; nobody could write for %s", state.To, out.Pause.Round(100*time.Millisecond))
-				run.IfAborted("PostgreSQL %d serves, and goes on by itself: pgha status", state.To)
+				run.Report("PostgreSQL %d accepts writes after %s of downtime", state.To, out.Pause.Round(100*time.Millisecond))
+				run.IfAborted("PostgreSQL %d accepts writes, and the upgrade continues automatically: pgha status", state.To)
 			}
 			switch state.Phase {
 			case phaseStart:
 				wake(ctx, state.Node)
 				return "for PostgreSQL on " + state.Node, false, nil
 			case phaseCopy:
-				return fmt.Sprintf("until the others have copied %s", state.Node), false, nil
+				return fmt.Sprintf("until the replicas have copied %s", state.Node), false, nil
 			case phaseRollbackStart:
 				wake(ctx, state.RollbackNode)
 				return "for PostgreSQL on " + state.RollbackNode, false, nil
 			case phaseRollbackFollow:
-				return "until the others follow " + state.RollbackNode, false, nil
+				return "until the replicas follow " + state.RollbackNode, false, nil
 			case phaseAwaitFinish:
-				run.Report("PostgreSQL %d's data is kept on %s: pgha upgrade postgres --back goes back to it, and --finish removes it", state.From, state.RollbackNode)
+				run.Report("PostgreSQL %d's data is kept on %s: pgha upgrade postgres --back rolls back to it, and --finish deletes it", state.From, state.RollbackNode)
 			}
 			return "", true, nil
 		})
@@ -426,14 +428,14 @@ func (m *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, disc
 		func(state *upgradeState) { state.Phase, state.LastPrimary = phaseRollbackHalt, l.Record.Owner }); err != nil {
 		return err
 	}
-	m.n.Event(api.EventRecovery, "", run.Actor(), "the way back to PostgreSQL %d has begun: what was written since %s is taken back",
+	m.n.Event(api.EventRecovery, "", run.Actor(), "the rollback to PostgreSQL %d has begun: every write since %s is discarded",
 		state.From, state.Cutover.Format(time.RFC3339))
 	return m.switchToOldVersion(ctx, run, state, out)
 }
 
 // switchToOldVersion stops the new version everywhere and starts the old version on the rollback node.
 func (m *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state upgradeState, out *api.MajorResult) error {
-	run.IfAborted("PostgreSQL %d stops: go on with pgha upgrade postgres --back", state.To)
+	run.IfAborted("PostgreSQL %d is stopping: resume with pgha upgrade postgres --back", state.To)
 	run.Report("stopping PostgreSQL %d", state.To)
 	for name, a := range HaltTask.RunOnAll(ctx, m.n, node.None{}) {
 		// An unreachable node learns from the stored phase that it must not start.
@@ -448,7 +450,7 @@ func (m *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state u
 		func(state *upgradeState) { state.Phase, state.Served = phaseRollbackStart, time.Time{} }); err != nil {
 		return err
 	}
-	run.IfAborted("PostgreSQL %d starts by itself on %s: pgha status", state.From, state.RollbackNode)
+	run.IfAborted("PostgreSQL %d starts automatically on %s: pgha status", state.From, state.RollbackNode)
 	run.Report("%s: starting PostgreSQL %d with the data that was kept", state.RollbackNode, state.From)
 	return m.waitForCompletion(ctx, run, out)
 }
@@ -468,6 +470,6 @@ func (m *Upgrader) finish(ctx context.Context, run *ops.Run, o preflight) error 
 		return err
 	}
 	run.IfAborted("")
-	m.n.Event(api.EventUpgrade, "", run.Actor(), "PostgreSQL %d was removed; there is no way back to it", state.From)
+	m.n.Event(api.EventUpgrade, "", run.Actor(), "PostgreSQL %d was removed; a rollback is no longer possible", state.From)
 	return nil
 }

@@ -21,7 +21,7 @@ func decideSettings(state upgradeState, set map[string]string) (next map[string]
 		switch {
 		case present && (state.Phase == phaseCopy || state.Phase == phaseAwaitFinish):
 			delete(next, name)
-			changed = append(changed, fmt.Sprintf("postgresql.%s is gone: PostgreSQL %d has no such setting", name, state.To))
+			changed = append(changed, fmt.Sprintf("postgresql.%s was removed: PostgreSQL %d has no such setting", name, state.To))
 		case !present && state.Phase == phaseRollbackFollow:
 			if next == nil {
 				next = map[string]string{}
@@ -63,7 +63,7 @@ func (m *Upgrader) pruneUnknownSettings(ctx context.Context, state upgradeState)
 				return next, changed, nil
 			}
 			delete(next, name)
-			changed = append(changed, fmt.Sprintf("postgresql.%s is gone: PostgreSQL %d has no such setting", name, state.From))
+			changed = append(changed, fmt.Sprintf("postgresql.%s was removed: PostgreSQL %d has no such setting", name, state.From))
 		}
 	})
 }

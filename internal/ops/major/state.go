@@ -195,7 +195,8 @@ func dirForVersion(dir string, from, to int) (string, error) {
 			return strings.Join(parts, "/"), nil
 		}
 	}
-	return "", fmt.Errorf("no directory in %s is named after its version, %d, so that there is no place for that of %d beside it: move the data to …/%d/… first (postgres.data_dir in pgha.yml)", dir, from, to, from)
+	return "", fmt.Errorf("the path %s has no directory named after version %d, so the path for %d cannot be derived: "+
+		"move the data to …/%d/… first (postgres.data_dir in pgha.yml)", dir, from, to, from)
 }
 
 func binDirForVersion(dir string, from, to int) string {

@@ -36,7 +36,7 @@ type bundle struct {
 // ExportBundle returns the cluster's state and keys in plaintext. The caller must encrypt them before they leave the host.
 func (n *Recovery) ExportBundle(ctx context.Context) (_ []byte, err error) {
 	if n.EncryptionKey == nil {
-		return nil, errors.New("a witness cannot open the cluster's secrets")
+		return nil, errors.New("a witness cannot decrypt the cluster's secrets")
 	}
 	dir, err := os.MkdirTemp(n.Paths.Lib, ".snapshot-")
 	if err != nil {
@@ -112,7 +112,7 @@ func (n *Recovery) BootstrapFromBundle(ctx context.Context) error {
 	}
 	raw := make([]byte, 8)
 	if _, err := rand.Read(raw); err != nil {
-		return fmt.Errorf("make generation: %w", err)
+		return fmt.Errorf("create generation: %w", err)
 	}
 	self := install.SelfMember(n.Config, n.State)
 	g := selffence.Generation{Number: max(info.Generation, 1) + 1, ID: hex.EncodeToString(raw),
@@ -122,7 +122,7 @@ func (n *Recovery) BootstrapFromBundle(ctx context.Context) error {
 	if err := n.replaceEtcd(ctx, run, n.Paths.Restored(), g, sourceState{snapshot: keys, newMember: &self}, oldDir); err != nil {
 		return err
 	}
-	n.Event(api.EventRecovery, n.Config.Name, api.ActorPgha, "cluster %s was begun again on %s, from its backup: generation %d",
+	n.Event(api.EventRecovery, n.Config.Name, api.ActorPgha, "cluster %s was restored from its backup on %s: generation %d",
 		n.State.ClusterName, n.Config.Name, g.Number)
 	// The directory was created for the first start and is empty.
 	if err := os.Remove(oldDir); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -47,7 +47,7 @@ func (n *Recovery) restoreSnapshot(
 	ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest,
 ) (r api.RecoverResult, err error) {
 	if req.File == "" {
-		return r, cluster.Errorf(cluster.CodeBadRequest, "name the snapshot to restore: pgha snapshot list shows those there are")
+		return r, cluster.Errorf(cluster.CodeBadRequest, "name the snapshot to restore: see pgha snapshot list")
 	}
 	return n.startGeneration(ctx, run, req)
 }
@@ -55,7 +55,7 @@ func (n *Recovery) restoreSnapshot(
 // startGeneration makes this node the only member of a new generation.
 func (n *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.RecoverRequest) (api.RecoverResult, error) {
 	var r api.RecoverResult
-	run.Report("looking whether any other member answers")
+	run.Report("checking whether any other member is reachable")
 	p, b, err := n.planRecovery(ctx, req)
 	if err != nil {
 		return r, err
@@ -67,9 +67,9 @@ func (n *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.Re
 	fenced := n.host.SelfFence.Fenced() != nil
 	if n.host.Etcd() != nil {
 		if r.Snapshot, err = n.addSnapshot(ctx, reasonBefore+"-"+run.Kind()); err != nil {
-			return r, fmt.Errorf("save the present state first: %w", err)
+			return r, fmt.Errorf("save the current state first: %w", err)
 		}
-		run.Report("the present state is saved in %s", r.Snapshot)
+		run.Report("the current state is saved in %s", r.Snapshot)
 	}
 	source := r.Snapshot
 	if req.File != "" {
@@ -77,12 +77,12 @@ func (n *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.Re
 	}
 	raw := make([]byte, 8)
 	if _, err := rand.Read(raw); err != nil {
-		return r, fmt.Errorf("make generation: %w", err)
+		return r, fmt.Errorf("create generation: %w", err)
 	}
 	old := n.host.SelfFence.Generation()
 	stored, err := selffence.GenerationFromKeys(b.keys, n.State.ClusterID)
 	if err != nil { // this may be the reason for the restore
-		n.Log.Warn("cannot read which members this node's etcd knows to be lost", "err", err)
+		n.Log.Warn("cannot read the lost members from this node's etcd", "err", err)
 	}
 	// lostMembers later adds the members from the source keyspace.
 	g := selffence.Generation{Number: p.Generation, ID: hex.EncodeToString(raw),
@@ -90,7 +90,7 @@ func (n *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.Re
 		Former: mergeFormer(n.Config.Name, old.Former, stored.Former)}
 	r.Generation, r.Lost, r.OldEtcd =
 		g.Number, p.Lost, fmt.Sprintf("%s-generation%d-%s", n.Paths.Etcd(), max(old.Number, 1), g.At.Format("20060102T150405"))
-	run.IfAborted("nothing has changed but that a snapshot was saved: run the command again")
+	run.IfAborted("a snapshot was saved, and nothing else has changed: run the command again")
 	// From here on, run to completion even if the client disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), etcdStartTimeout+primaryTimeout)
 	defer cancel()
@@ -99,7 +99,7 @@ func (n *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.Re
 		func(ctx context.Context) error { return n.replaceEtcd(ctx, run, source, g, b, r.OldEtcd) }); err != nil {
 		return r, err
 	}
-	run.IfAborted("generation %d has begun on this node; pgha status says how far it has come", g.Number)
+	run.IfAborted("generation %d has begun on this node; pgha status shows the progress", g.Number)
 	n.Event(api.EventRecovery, n.Config.Name, run.Actor(), "generation %d was begun on %s without %s. %s",
 		g.Number, n.Config.Name, strings.Join(p.Lost, ", "), p.Holds)
 	run.Report("generation %d has begun; the old etcd directory is %s", g.Number, r.OldEtcd)
@@ -163,9 +163,9 @@ func (n *Recovery) replaceEtcd(
 	cfg.DataDir = newDir
 	if embedded.HoldsMember(cfg) {
 		// An earlier attempt may have been interrupted right after the swap. This is then the only copy of the old etcd.
-		run.Report("an attempt was cut off; what it left is kept as %s", oldDir+"-before")
+		run.Report("an earlier attempt was interrupted; its files are kept as %s", oldDir+"-before")
 		if err := os.Rename(newDir, oldDir+"-before"); err != nil {
-			return fmt.Errorf("keep what an attempt left: %w", err)
+			return fmt.Errorf("keep the files of an earlier attempt: %w", err)
 		}
 	}
 	for _, leftover := range []string{newDir, db} { // of an interrupted attempt
@@ -185,7 +185,7 @@ func (n *Recovery) replaceEtcd(
 	segment := int64(16 << 20)
 	cfg.ClientURL, cfg.WALSegmentBytes, cfg.Bootstrap = "", segment, false
 	cfg.FatalFile = filepath.Join(newDir, "fatal.json")
-	run.Report("making a new etcd of one member from %s", source)
+	run.Report("creating a single-member etcd from %s", source)
 	if g, err = n.prepareEtcd(ctx, db, cfg, run, g, b); err != nil {
 		return errors.Join(fmt.Errorf("prepare the new etcd: %w", err), os.RemoveAll(newDir))
 	}
@@ -281,7 +281,7 @@ func (n *Recovery) rewriteKeyspace(
 		drop = append(drop, clientv3.OpDelete(members+n.Config.Name))
 	}
 	if _, err := c.Txn(ctx).Then(drop...).Commit(); err != nil {
-		return fmt.Errorf("drop what is of the past: %w", err)
+		return fmt.Errorf("delete stale keys: %w", err)
 	}
 	generation, err := json.Marshal(g)
 	if err != nil {
@@ -289,7 +289,7 @@ func (n *Recovery) rewriteKeyspace(
 	}
 	put := []clientv3.Op{clientv3.OpPut(store.Prefix()+selffence.KeyGeneration, string(generation))}
 	if r, ok := n.nextGateRecord(b); ok {
-		run.Report("the gate's record begins at epoch %d", r.Epoch)
+		run.Report("the write lease starts at epoch %d", r.Epoch)
 		put = append(put, clientv3.OpPut(n.GateKey(), r.Encode()))
 	}
 	put = append(put, n.currentSecretOps(store.Prefix(), b)...)

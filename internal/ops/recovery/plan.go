@@ -53,7 +53,9 @@ func decideRecover(o recoverObservation) string {
 	r := o.snapshot
 	switch {
 	case o.witness:
-		return fmt.Sprintf("this is a witness: it has no data and cannot open the cluster's secrets, so there is nothing to begin from. Run it on a data node (%s). If no data node is left, bring the cluster back from its backups on a new host: pgha init --restore KEY",
+		return fmt.Sprintf("this is a witness: it has no data and cannot decrypt the cluster's secrets. "+
+			"Run the command on a data node (%s). If no data node is left, restore the cluster from its backups on a new host: "+
+			"pgha init --restore KEY",
 			strings.Join(o.dataNodes, ", "))
 	case o.outOfService != "" && !(o.diskRolledBack && o.req.AllowDataLoss):
 		// The exception is for a cluster in which every disk was rolled back.
@@ -61,11 +63,11 @@ func decideRecover(o recoverObservation) string {
 	case r != nil && r.ClusterID != o.clusterID:
 		return fmt.Sprintf("the snapshot is of cluster %s (%s), this node belongs to cluster %s", r.Cluster, r.ClusterID, o.clusterID)
 	case r != nil && !o.inSnapshot:
-		return fmt.Sprintf("%s is not on the node list of the snapshot: restore a later one, or run it on a node that is", o.self)
+		return fmt.Sprintf("%s is not on the snapshot's member list: restore a later snapshot, or run the command on a listed node", o.self)
 	case r == nil && o.quorum:
-		return "the cluster has a majority: there is nothing to recover (pgha status)"
+		return "the cluster has quorum: there is nothing to recover (pgha status)"
 	case len(o.reachable) > 0:
-		return fmt.Sprintf("%s: the members that are left must be used, or be powered off, before this one begins without them",
+		return fmt.Sprintf("%s: use the remaining members, or power them off before recovering without them",
 			strings.Join(o.reachable, "; "))
 	case r == nil && o.etcdProblem != "":
 		return fmt.Sprintf("this node's etcd cannot be read (%s): restore a snapshot (pgha snapshot list, pgha snapshot restore FILE)", o.etcdProblem)
@@ -75,7 +77,7 @@ func decideRecover(o recoverObservation) string {
 		return fmt.Sprintf("there is a newer snapshot, %s of %s: restore that, or add --older",
 			o.newer.File, o.newer.At.Local().Format(time.DateTime))
 	case !o.commits.Complete && !o.req.AllowDataLoss:
-		return o.commits.Text + ". To go on all the same, and lose them: --allow-data-loss"
+		return o.commits.Text + ". To continue anyway and accept the loss of commits: --allow-data-loss"
 	}
 	return ""
 }
@@ -142,10 +144,12 @@ func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	}
 	o.commits = n.checkWatermark(node.EvaluateCoverage(n.Config.Name, b.lastKnown), b.keys)
 	if b.keys == nil && b.lastKnown.Record == nil {
-		o.commits = node.CommitCoverage{Text: "nothing is known of this cluster but what the snapshot says, so nobody can say whether this node has every acknowledged commit"}
+		o.commits = node.CommitCoverage{Text: "the snapshot is the only record of this cluster, " +
+			"so it is unknown whether this node has every acknowledged commit"}
 	}
 	if o.diskRolledBack {
-		o.commits = node.CommitCoverage{Text: "this node's disk was put back to an older state: it lacks whatever was acknowledged since"}
+		o.commits = node.CommitCoverage{Text: "this node's disk was rolled back to an older state: " +
+			"it lacks all commits acknowledged since"}
 	}
 	o.databaseProblem = n.databaseProblem()
 	others := slices.DeleteFunc(slices.Clone(b.members), func(m cluster.Member) bool { return m.Name == n.Config.Name })
@@ -338,7 +342,8 @@ func probeMembers(ctx context.Context, members []cluster.Member) (reachable, war
 			reachable = append(reachable, fmt.Sprintf("%s answers on %s (%s)", m.Name, netip.AddrPortFrom(m.Addr, p.port).String(), p.name))
 		} else if slices.ContainsFunc(probed[i], func(p port) bool { return errors.Is(p.err, syscall.ECONNREFUSED) }) {
 			warnings = append(warnings,
-				fmt.Sprintf("the host of %s (%s) is up, though nothing of pgha answers on it: if it is still that node, start pgha there instead", m.Name, m.Addr))
+				fmt.Sprintf("the host of %s (%s) is up, but refuses connections to pgha's ports: if it is still that node, "+
+					"start pgha there instead", m.Name, m.Addr))
 		}
 	}
 	slices.Sort(reachable)

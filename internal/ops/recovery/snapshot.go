@@ -185,7 +185,7 @@ func openSnapshot(dir, file string) (api.SnapshotInfo, map[string][]byte, error)
 	var info api.SnapshotInfo
 	dir, err := os.MkdirTemp(dir, ".snapshot-")
 	if err != nil {
-		return info, nil, fmt.Errorf("make room for the snapshot: %w", err)
+		return info, nil, fmt.Errorf("create a directory for the snapshot: %w", err)
 	}
 	db := filepath.Join(dir, "db")
 	var keys map[string][]byte
@@ -199,7 +199,7 @@ func openSnapshot(dir, file string) (api.SnapshotInfo, map[string][]byte, error)
 	info.File = file
 	// The metadata must match the contents.
 	if _, ok := keys[cluster.Root+info.ClusterID+"/identity"]; !ok {
-		return info, nil, fmt.Errorf("%w: %s: it says that it is of cluster %s and does not hold that",
+		return info, nil, fmt.Errorf("%w: %s: the snapshot names cluster %s but does not hold its state",
 			snapfile.ErrCorrupt, file, info.ClusterID)
 	}
 	return info, keys, nil
@@ -227,7 +227,7 @@ func (n *Recovery) takeSnapshot(ctx context.Context, file string) (api.SnapshotI
 		err = n.saveSnapshotTo(ctx, file, reasonManual, time.Now().UTC())
 	}
 	if errors.Is(err, fs.ErrExist) {
-		err = cluster.Errorf(cluster.CodeConflict, "%s is there already: choose another name", file)
+		err = cluster.Errorf(cluster.CodeConflict, "%s already exists: choose another name", file)
 	}
 	if err != nil {
 		return info, err

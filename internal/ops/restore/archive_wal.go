@@ -18,7 +18,7 @@ const archiveTimeout = time.Minute
 
 // errWALDiscarded means that archive_command discards WAL, for example after the disk was nearly full. PostgreSQL considers that
 // WAL archived.
-var errWALDiscarded = errors.New("no WAL is kept now")
+var errWALDiscarded = errors.New("WAL is currently discarded instead of archived")
 
 // archiveCurrentWAL makes the primary archive all commits so far plus a new commit, because PostgreSQL reaches a target time only
 // when it sees a later commit. On failure it warns, and the restore uses the WAL already archived.
@@ -28,7 +28,7 @@ func archiveCurrentWAL(ctx context.Context, n *node.Node, leader string, run *op
 		err = archiveWALOn(ctx, n, leader)
 	}
 	if err != nil && ctx.Err() == nil {
-		run.Report("the newest WAL is not in the store (%v): the last minutes may be missing", err)
+		run.Report("the newest WAL is not in the repository (%v): the last minutes may be missing", err)
 	}
 }
 

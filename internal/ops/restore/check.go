@@ -84,7 +84,7 @@ func (r *Manager) cleanUpCheck(ctx context.Context) {
 	if len(r.n.ProblemsOf(api.CodeScratchServers)) == 0 {
 		return
 	}
-	ctx, release, err := r.beginJob(ctx, "the removal of what a restore check has left")
+	ctx, release, err := r.beginJob(ctx, "the cleanup after a restore check")
 	if err != nil {
 		return // retried later
 	}
@@ -95,7 +95,7 @@ func (r *Manager) cleanUpCheck(ctx context.Context) {
 // checkResult records err as the check's finding. A canceled check returns an error instead.
 func checkResult(ctx context.Context, c api.RestoreCheck, err error) (api.RestoreCheck, error) {
 	if ctx.Err() != nil {
-		return c, fmt.Errorf("the restore check was ended: %w", context.Cause(ctx))
+		return c, fmt.Errorf("the restore check was cancelled: %w", context.Cause(ctx))
 	}
 	if err != nil {
 		c.Problem = asRefusal(err).Error()
@@ -139,7 +139,7 @@ func (s *scratchServer) verifyChecksums(ctx context.Context) error {
 	}
 	out, err := s.tools().Run(ctx, "pg_checksums", "--check", "--pgdata="+s.dataDir())
 	if first, _, _ := strings.Cut(out.Stderr, "\n"); err != nil && strings.Contains(first, "checksum verification failed") {
-		return fmt.Errorf("the restored database is damaged, and the living one may be (%s): see pgha doctor explain checksums",
+		return fmt.Errorf("the restored database is damaged, and the live database may be too (%s): see pgha doctor explain checksums",
 			strings.ReplaceAll(first, s.dataDir()+"/", ""))
 	}
 	return err
@@ -156,9 +156,9 @@ func (s *scratchServer) amcheckError(err error) error {
 	}
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != amcheckCorruptExit || s.hasExited() {
-		return fmt.Errorf("the restored database could not be read to its end: pgha backup check tries again. %s", text)
+		return fmt.Errorf("the restored database could not be read completely: retry with pgha backup check. %s", text)
 	}
-	return fmt.Errorf("the restored database is damaged, and the living one may be: run pg_amcheck --all there. %s", text)
+	return fmt.Errorf("the restored database is damaged, and the live database may be too: run pg_amcheck --all there. %s", text)
 }
 
 func (s *scratchServer) hasExited() bool {
@@ -174,9 +174,11 @@ func (s *scratchServer) hasExited() bool {
 func decideFresh(started, newest time.Time) error {
 	switch {
 	case newest.IsZero():
-		return errors.New("the restored database has no heartbeat: it is from before backups were turned on; make another one with pgha backup now --full")
+		return errors.New("the restored database has no heartbeat, because it is from before backups were turned on: " +
+			"run pgha backup now --full")
 	case started.Sub(newest) > maxHeartbeatAge:
-		return fmt.Errorf("the restored database ends at %s: what was committed later is not in the store; see pgha status for why WAL does not arrive there", formatTime(newest))
+		return fmt.Errorf("the restored database ends at %s: later commits are not in the repository; "+
+			"see pgha status for archiving errors", formatTime(newest))
 	}
 	return nil
 }
@@ -211,7 +213,7 @@ func decideChecker(c hostSurvey) (string, error) {
 		}
 	}
 	if first == "" {
-		return "", cluster.Errorf(cluster.CodeUnavailable, "no data node answers that could restore: see pgha status")
+		return "", cluster.Errorf(cluster.CodeUnavailable, "no data node is reachable for the restore: see pgha status")
 	}
 	return first, nil
 }
@@ -221,14 +223,14 @@ func planCheck(ctx context.Context, n *node.Node, _ node.None) (api.Plan, error)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	p := api.Plan{Title: "Restore the newest state on " + name + ", and read all of it"}
+	p := api.Plan{Title: "Restore the newest state on " + name + " and verify it"}
 	if err := c.statuses[name].Err; err != nil {
 		p.Warning = err.Error()
 	}
 	p.Steps = []string{
-		"It is restored into a directory of its own, and started there.",
-		"The newest heartbeat has to be in it, and every table and index is read.",
-		"Then it is removed. Result and duration are kept.",
+		"The backup is restored into a separate directory and started as a temporary instance.",
+		"The copy must contain the newest heartbeat, and every table and index is read.",
+		"The copy is then deleted. The result and duration are recorded.",
 	}
 	return p, nil
 }
@@ -243,7 +245,7 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 		return api.RestoreCheck{}, err
 	}
 	archiveCurrentWAL(ctx, n, c.leader, run)
-	run.IfAborted("%s removes what it has copied, and the last check is the one before", name)
+	run.IfAborted("%s deletes its copy, and the result of the previous check is kept", name)
 	run.Report("%s: restoring the newest state", name)
 	out, err := withNodeProgress(ctx, n, run, m, func() (api.RestoreCheck, error) { return CheckTask.RunOn(ctx, n, m, node.None{}) })
 	if err != nil {
@@ -321,7 +323,7 @@ func (r *Manager) Endpoints() []node.Endpoint {
 			api.Reply(w, c, err)
 		}),
 		node.Operator.Allow("GET "+api.PathBeside, func(w http.ResponseWriter, req *http.Request) {
-			if err := r.n.RequireDataNode("has no database to go back in"); err != nil {
+			if err := r.n.RequireDataNode("has no database to restore"); err != nil {
 				api.Reply(w, nil, err)
 				return
 			}

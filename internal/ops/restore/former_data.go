@@ -58,7 +58,7 @@ func decideFormerExpiry(current *operation, all []formerData, liveIntact bool, f
 	case at.Sub(all[0].at) >= formerDataTTL:
 		return all[0].name, fmt.Sprintf("it was kept for %d days", formerDataTTL/(24*time.Hour))
 	case total > 0 && free < minFreeBytes && total-min(free, total) >= total/100*maxUsedPercent:
-		return all[0].name, "the disk needs the room"
+		return all[0].name, "the disk is low on space"
 	}
 	return "", ""
 }
@@ -102,7 +102,7 @@ func (r *Manager) expireFormerData(ctx context.Context) error {
 	if name, _ := due(*r.state.Cached()); name == "" {
 		return nil
 	}
-	ctx, release, err := r.beginJob(ctx, "the removal of what a restore has moved aside")
+	ctx, release, err := r.beginJob(ctx, "the deletion of the data from before a restore")
 	if err != nil {
 		return nil // retried later
 	}
@@ -127,7 +127,7 @@ func (r *Manager) expireFormerData(ctx context.Context) error {
 		state.Forks[i].Deleted = state.Forks[i].Deleted || state.Forks[i].Aside == name
 	}
 	if existed {
-		r.n.Event(api.EventRecovery, r.n.Config.Name, api.ActorPgha, "the data that a restore had moved aside was removed, as %s: %s",
+		r.n.Event(api.EventRecovery, r.n.Config.Name, api.ActorPgha, "the data from before a restore was deleted, because %s: %s",
 			reason, dir)
 	}
 	return r.saveState(ctx, state, rev)

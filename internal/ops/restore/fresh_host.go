@@ -62,7 +62,7 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 		return src, asRefusal(err)
 	}
 	if len(info.Backups) == 0 && !slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Problem != nil }) {
-		return src, cluster.Errorf(cluster.CodeConflict, "there is no backup in the store, and nothing to restore")
+		return src, cluster.Errorf(cluster.CodeConflict, "there is no backup in the repository, and nothing to restore")
 	}
 	if src.plan, err = (selector{segmentSize: h.SegmentSize, forks: h.forks}).plan(ctx, h.Engine, t); err != nil {
 		return src, asRefusal(err)
@@ -79,7 +79,7 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 		src.last = newestWAL(stored)
 	}
 	if src.plan.abandonedHint != "" {
-		src.To = formatTime(src.last.at) + ", when the last WAL reached the store. " + src.plan.abandonedHint
+		src.To = formatTime(src.last.at) + ", when the last WAL reached the repository. " + src.plan.abandonedHint
 	}
 	return src, nil
 }
@@ -165,7 +165,8 @@ const archiveIdleTimeout = 2 * time.Minute
 // the archive must be watched.
 func decideArchiveIdle(first, last lastWAL, now time.Time) (wait time.Duration, err error) {
 	if last != first {
-		return 0, cluster.Errorf(cluster.CodeConflict, "somebody still writes to this archive: the WAL file %s has arrived at %s. A node of the cluster lives: look at pgha status there, or power its host off, and repeat",
+		return 0, cluster.Errorf(cluster.CodeConflict, "a node is still writing to this archive: the WAL file %s arrived at %s. "+
+			"Check pgha status on that node, or power its host off and repeat",
 			last.file, formatTime(last.at))
 	}
 	return min(max(archiveIdleTimeout-now.Sub(last.at), 0), archiveIdleTimeout), nil // allow for clock skew
@@ -182,7 +183,7 @@ func (h FreshHost) WaitArchiveIdle(ctx context.Context, src Source, report func(
 		if err != nil || wait == 0 {
 			return err
 		}
-		report("looking for %s whether somebody still writes to the archive, which was written to at %s",
+		report("waiting %s to check that no node still writes to the archive (last write: %s)",
 			wait.Round(time.Second), formatTime(src.last.at))
 		select {
 		case <-ctx.Done():
@@ -242,7 +243,8 @@ func (h FreshHost) checkTablespaces(backupDirs []linkedDir) (currentDirs []linke
 	for _, p := range backupDirs {
 		used, err := filepath.Glob(filepath.Join(p.baseDir(), "PG_*"))
 		if err == nil && len(used) > 0 && !slices.Contains(currentDirs, p) {
-			err = cluster.Errorf(cluster.CodeConflict, "a table space comes back in %s, and another database has its files there: move %s away, and repeat",
+			err = cluster.Errorf(cluster.CodeConflict, "a tablespace must be restored into %s, which has another database's files: "+
+				"move %s away, and repeat",
 				p.baseDir(), strings.Join(used, " and "))
 		}
 		if err != nil {
@@ -299,7 +301,7 @@ func (h FreshHost) Clear(ctx context.Context) error {
 		return err
 	}
 	if err := fsx.RemoveAll(h.dataDir()); err != nil {
-		return fmt.Errorf("remove what was restored: %w", err)
+		return fmt.Errorf("remove the restored data: %w", err)
 	}
 	return nil
 }

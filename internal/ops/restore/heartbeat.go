@@ -60,7 +60,7 @@ func (r *Manager) writeLocalHeartbeat(ctx context.Context) error {
 	defer cancel()
 	conn, err := r.n.ConnectLocalPostgres(ctx)
 	if err != nil {
-		return fmt.Errorf("connect to write it: %w", err)
+		return fmt.Errorf("connect to write the heartbeat: %w", err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	return writeHeartbeat(ctx, conn)
@@ -78,7 +78,7 @@ func writeHeartbeat(ctx context.Context, conn *pgx.Conn) error {
 	// Another session, such as an operation's, may create the table concurrently.
 	_, createErr := conn.Exec(ctx, heartbeatTableSQL)
 	if _, err = conn.Exec(ctx, heartbeatSQL); err != nil && createErr != nil {
-		return fmt.Errorf("make its table: %w", createErr)
+		return fmt.Errorf("create the heartbeat table: %w", createErr)
 	}
 	return err
 }

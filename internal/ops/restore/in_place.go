@@ -91,7 +91,7 @@ func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	busy := r.currentJob
 	r.mu.Unlock()
 	if busy != "" {
-		return out, cluster.Errorf(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait",
+		return out, cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: wait, or cancel the command that started it",
 			busy, r.n.Config.Name)
 	}
 	if !req.Discard {
@@ -113,7 +113,7 @@ func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	}
 	if _, err := r.engine(); err != nil {
 		return out, cluster.Errorf(cluster.CodeConflict,
-			"backups are off, so the present state could not be restored later: use --beside, or first run pgha backup on")
+			"backups are off, so the current state could not be restored later: use --beside, or first run pgha backup on")
 	}
 	makePlan := r.planReplacement
 	if req.Discard {
@@ -278,7 +278,7 @@ func (r *Manager) planInPlace(ctx context.Context, n *node.Node, req api.Restore
 	}
 	p.Steps = append(p.Steps, r.inPlaceLosses(ctx, o)...)
 	if unknown := r.unknownPointWarning(ctx, n, o); unknown != "" {
-		p.Warning = unknown + ". And " + p.Warning
+		p.Warning = unknown + ". Also, " + p.Warning
 	}
 	return p, nil
 }
@@ -301,19 +301,21 @@ func (r *Manager) unknownPointWarning(ctx context.Context, n *node.Node, o prefl
 			names = strings.TrimPrefix(fmt.Sprintf("%s, %q", names, p.Name), ", ")
 		}
 	}
-	return fmt.Sprintf("pgha has made no restore point %q (the last ones: %s). Whether there is one is found out while nobody can read or write: look with --beside first", o.to.point, names)
+	return fmt.Sprintf("there is no record of a restore point %q (most recent: %s). "+
+		"A missing point is detected only during the outage: check with --beside first", o.to.point, names)
 }
 
 // describe returns the operator's plan, with its effects and costs.
 func (o preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 	switch o.step {
 	case stepDone:
-		return api.Plan{Title: "The last restore is taken back already"}
+		return api.Plan{Title: "The last restore is already undone"}
 	case stepAbort:
-		p := api.Plan{Title: "End " + o.Current.String(),
-			Steps: []string{"PostgreSQL starts again with its data as it is. Nothing is lost."}}
+		p := api.Plan{Title: "Cancel " + o.Current.String(),
+			Steps: []string{"PostgreSQL restarts with its data unchanged. Nothing is lost."}}
 		if o.nodeRemoved && !o.status().Serves {
-			p.Steps[0] = fmt.Sprintf("PostgreSQL starts again where it was stopped, with the former data. What %s committed in the seconds after that is lost.", o.Current.Node)
+			p.Steps[0] = fmt.Sprintf("PostgreSQL restarts with the data that it had when it stopped. "+
+				"Commits made on %s in the seconds after that are lost.", o.Current.Node)
 		}
 		return p
 	case stepResume:
@@ -321,40 +323,41 @@ func (o preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 		if !o.undo { // the target may change once the data is overwritten
 			op.To = o.to.String()
 		}
-		return api.Plan{Title: fmt.Sprintf("Go on with %s, begun at %s", op, formatTime(op.Since))}
+		return api.Plan{Title: fmt.Sprintf("Resume %s, started at %s", op, formatTime(op.Since))}
 	}
 	op := o.next
-	p := api.Plan{Title: "Put the whole cluster back to the state of " + op.To}
+	p := api.Plan{Title: "Restore the whole cluster to " + op.To}
 	var lost string
 	switch {
 	case op.Undo:
-		p.Title = "Put the whole cluster back to before " + o.lastApplied().String()
-		lost = fmt.Sprintf("What was committed since %s is taken back.", formatTime(o.lastApplied().Stopped))
+		p.Title = "Return the whole cluster to its state before " + o.lastApplied().String()
+		lost = fmt.Sprintf("Every commit since %s is discarded.", formatTime(o.lastApplied().Stopped))
 	case !o.to.at.IsZero():
-		lost = fmt.Sprintf("All that was committed after %s is taken back: the last %s.", op.To, api.Age(now.Sub(o.to.at)))
+		lost = fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(o.to.at)))
 	case o.to.point != "":
-		lost = fmt.Sprintf("All that was committed after %s is taken back.", op.To)
+		lost = fmt.Sprintf("Every commit after %s is discarded.", op.To)
 	default:
-		lost = "No commit to a logged table is lost: the database is made again from its backup."
+		lost = "No commit to a logged table is lost: the database is rebuilt from its backup."
 	}
 	duration := "as long as PostgreSQL takes to stop and to start"
 	if !op.Undo || op.FromRepo {
-		duration = fmt.Sprintf("until %s are copied and the WAL since %s is replayed; pgha backup check --now tells how long that takes",
+		duration = fmt.Sprintf("until %s is copied and the WAL since %s is replayed; pgha backup check --now measures that time",
 			formatBytes(o.nodeResult.Size), formatTime(o.nodeResult.BackupEnd))
 		if last != nil && last.Duration > 0 && last.Size > 0 {
-			duration = fmt.Sprintf("about %s, by the last restore check",
+			duration = fmt.Sprintf("about %s, based on the last restore check",
 				time.Duration(float64(last.Duration)*max(1, float64(o.nodeResult.Size)/float64(last.Size))).Round(time.Second))
 		}
 	}
-	kept := fmt.Sprintf("The present data is kept on %s, and pgha restore undo goes back to it.", op.Node)
+	kept := fmt.Sprintf("The current data is kept on %s, and pgha restore undo goes back to it.", op.Node)
 	if op.Discard {
-		kept = fmt.Sprintf("The present data is NOT kept: it is overwritten on %s. Once that has begun there is no way back but to what is in the store.", op.Node)
+		kept = fmt.Sprintf("The current data is NOT kept: it is overwritten on %s. Once that has begun, "+
+			"only data in the backup repository can be recovered.", op.Node)
 	}
 	p.Steps = []string{
 		lost,
-		"Nobody can read or write meanwhile: " + duration + ".",
+		"Downtime for reads and writes: " + duration + ".",
 		kept,
-		"The replicas follow, and a full backup is made.",
+		"The replicas follow, and a full backup is taken.",
 	}
 	if o.copiesFirst() {
 		during := "Writes made during the copy are discarded too."
@@ -365,11 +368,11 @@ func (o preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 			duration, during)
 	}
 	if !o.backupsOn {
-		p.Steps[3] = "The replicas follow. Backups are off, and none is made."
+		p.Steps[3] = "The replicas follow. Backups are off, so no backup is taken."
 	}
-	p.Warning = "this is for everybody and all databases. To have single tables back, use --beside"
+	p.Warning = "this affects all clients and all databases. To recover single tables, use --beside"
 	if o.leader == "" {
-		p.Warning += ". There is no primary now: what was written last may not be in the store"
+		p.Warning += ". There is no primary now: the last commits may not be archived"
 	}
 	return p
 }
@@ -381,7 +384,7 @@ func (r *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 	}
 	switch o.step {
 	case stepDone:
-		run.Report("the last restore is taken back already")
+		run.Report("the last restore is already undone")
 		return api.Restored{Node: o.Last.Node}, nil
 	case stepAbort:
 		return out, r.abort(ctx, n, run, o.nodeRemoved)
@@ -394,7 +397,7 @@ func (r *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 				return out, err
 			}
 		}
-		run.Report("going on with %s, begun at %s", *o.Current, formatTime(o.Current.Since))
+		run.Report("resuming %s, started at %s", *o.Current, formatTime(o.Current.Since))
 	case stepBegin:
 		if err := r.start(ctx, n, run, o); err != nil {
 			return out, err
@@ -451,15 +454,15 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			return out, err
 		}
 		if state.Current == nil {
-			return out, cluster.Errorf(cluster.CodeConflict, "the restore was ended by somebody else: see pgha events")
+			return out, cluster.Errorf(cluster.CodeConflict, "the restore was ended by another command: see pgha events")
 		}
 		op := *state.Current
 		m, err := n.Member(op.Node)
 		if err != nil {
-			return out, cluster.Errorf(cluster.CodeConflict, "%s is no member any more, and %s was made there: pgha restore undo",
+			return out, cluster.Errorf(cluster.CodeConflict, "%s is no longer a member, and %s ran there: pgha restore undo",
 				op.Node, op)
 		}
-		run.IfAborted("%s has not ended: go on with %s, see pgha status", op, op.resumeCommand())
+		run.IfAborted("%s has not finished: resume with %s, see pgha status", op, op.resumeCommand())
 		var extraOps []clientv3.Op
 		switch op.Phase {
 		case phaseStopReplicas:
@@ -479,7 +482,7 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			}
 		case phaseSwap:
 			if op.Discard {
-				run.Report("%s: making the present data into the state of %s", m.Name, cmp.Or(op.To, "before the last restore"))
+				run.Report("%s: overwriting the current data with the state of %s", m.Name, cmp.Or(op.To, "before the last restore"))
 				_, err = withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.RunOn(ctx, n, m, node.None{}) })
 			}
 			var result Result
@@ -495,18 +498,18 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			if op.Newest = result.Newest; op.Discard {
 				t.Aside, former = "", "the former data was overwritten"
 			}
-			run.Report("%s: it is in place; %s", op.Node, former)
+			run.Report("%s: the restored data is in place; %s", op.Node, former)
 			result.report(func(format string, args ...any) { run.Report("%s: %s", op.Node, fmt.Sprintf(format, args...)) })
 			state.Forks = append(state.Forks, t)
 			extraOps = deletePatroniKeys(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover)
-			n.Event(api.EventRecovery, op.Node, run.Actor(), "%s: the database has another state now%s; %s",
+			n.Event(api.EventRecovery, op.Node, run.Actor(), "%s: the data was replaced%s; %s",
 				op, formatLastCommit(result.Newest), former)
 			op.Phase = phaseStart
 		case phaseStart:
 			if err := awaitPrimary(ctx, n, run, op.Node); err != nil {
 				return out, err
 			}
-			run.Report("%s: clients are served", op.Node)
+			run.Report("%s: accepting connections", op.Node)
 			op.Phase = phaseFollow
 		case phaseFollow:
 			if out, err = r.finish(ctx, n, run, m, op); err != nil {
@@ -543,7 +546,7 @@ func formatLastCommit(at time.Time) string {
 	if at.IsZero() {
 		return ""
 	}
-	return ", its last commit is of " + formatTime(at)
+	return ", last commit at " + formatTime(at)
 }
 
 // haltReplicas stops all failover candidates before the primary stops.
@@ -565,10 +568,10 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 	case err != nil:
 		return err
 	case l.Record.Owner != op.Node:
-		return cluster.Errorf(cluster.CodeConflict, "%s is not the primary any more: repeat the command", op.Node)
+		return cluster.Errorf(cluster.CodeConflict, "%s is no longer the primary: repeat the command", op.Node)
 	case l.Serving() == "" && op.Target == Target{}:
 		return cluster.Errorf(cluster.CodeConflict,
-			"the primary %s was lost meanwhile, and what was written last may be on its disk alone: see pgha status", op.Node)
+			"the primary %s has failed, and the last commits may be only on its disk: see pgha status", op.Node)
 	}
 	return nil
 }
@@ -583,13 +586,14 @@ func (r *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m c
 	op.Stopped, op.From, op.SegmentSize, op.Clean = halted.At, halted.Timeline, halted.SegmentSize, halted.Clean
 	switch {
 	case op.Discard:
-		run.Report("%s: bringing all WAL to the store", m.Name)
+		run.Report("%s: archiving the remaining WAL", m.Name)
 	case op.FromRepo:
-		run.Report("%s: making the state before the last restore from the store, as what was moved aside is gone or cannot go on", m.Name)
+		run.Report("%s: recovering the state before the last restore from the repository, "+
+			"because the former data is deleted or unusable", m.Name)
 	case op.Undo:
-		run.Report("%s: having the former data go on, with a history of its own", m.Name)
+		run.Report("%s: starting the former data on a new timeline", m.Name)
 	default:
-		run.Report("%s: archiving the last WAL and completing the state of %s", m.Name, op.To)
+		run.Report("%s: archiving the last WAL and completing the restore to %s", m.Name, op.To)
 	}
 	return withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.RunOn(ctx, n, m, node.None{}) })
 }
@@ -618,15 +622,15 @@ func (r *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRem
 	if err := r.saveState(ctx, state, rev, extraOps...); err != nil {
 		return err
 	}
-	run.Report("going back: PostgreSQL starts again with its data as it was")
-	n.Event(api.EventRecovery, "", run.Actor(), "%s has ended: PostgreSQL goes on with its data as it was", op)
-	run.IfAborted("PostgreSQL starts again with its data as it was: pgha status")
+	run.Report("rolling back: PostgreSQL restarts with its data unchanged")
+	n.Event(api.EventRecovery, "", run.Actor(), "%s was cancelled: PostgreSQL resumes with its data unchanged", op)
+	run.IfAborted("PostgreSQL restarts with its data unchanged: pgha status")
 	err = ops.PollUntil(ctx, run, time.Second, "wait for the primary", func(ctx context.Context) (string, bool, error) {
 		l, err := n.Leadership(ctx)
 		return "", err == nil && l.Serving() != "", nil
 	})
 	if err == nil {
-		run.IfAborted("the database is as it was")
+		run.IfAborted("the database is unchanged")
 	}
 	return err
 }
@@ -640,7 +644,7 @@ func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) 
 		}
 		wake(ctx, name)
 		if time.Since(since) > time.Minute {
-			return "for PostgreSQL on " + name + " longer than it should take: pgha logs patroni there", false, nil
+			return "for PostgreSQL on " + name + " longer than expected: see pgha logs patroni there", false, nil
 		}
 		return "for PostgreSQL to start on " + name, false, nil
 	})
@@ -650,19 +654,19 @@ func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) 
 func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, op operation) (out api.Restored, err error) {
 	out = api.Restored{Node: op.Node, To: op.To, Newest: op.Newest,
 		Aside: filepath.Join(filepath.Dir(filepath.Clean(n.Config.Postgres.DataDir)), op.Aside), Until: op.Stopped.Add(formerDataTTL)}
-	run.IfAborted("the database serves, but its new history is not in the store yet: repeat %s", op.resumeCommand())
-	run.Report("%s: bringing the new history to the store", op.Node)
+	run.IfAborted("the database accepts writes, but its new timeline is not archived yet: repeat %s", op.resumeCommand())
+	run.Report("%s: archiving the new timeline", op.Node)
 	if err := archiveWALOn(ctx, n, op.Node); err != nil && !errors.Is(err, errWALDiscarded) { // backups may be off by now
-		return out, fmt.Errorf("bring the new history to the store: %w", err)
+		return out, fmt.Errorf("archive the new timeline: %w", err)
 	}
 	s, err := TimelineArchivedTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return out, wrapNodeError(op.Node, err)
 	}
 	if out.Timeline = s.Timeline; !s.Archived {
-		return out, fmt.Errorf("the history of timeline %d has not got to the store: see pgha logs postgres on %s", s.Timeline, op.Node)
+		return out, fmt.Errorf("the history file of timeline %d is not archived: see pgha logs postgres on %s", s.Timeline, op.Node)
 	}
-	run.IfAborted("the database serves, and the replicas do not follow yet: pgha status")
+	run.IfAborted("the database accepts writes, but the replicas do not follow yet: pgha status")
 	for _, other := range n.World().Members {
 		if other.Role != cluster.RoleData || other.Name == op.Node {
 			continue
@@ -674,17 +678,18 @@ func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m clus
 			return out, err
 		}
 		if err != nil {
-			run.Report("%s does not follow yet. If it is copied again, it goes on by itself; else pgha reinit %s: see pgha status", other.Name, other.Name)
+			run.Report("%s is not replicating yet. A running rebuild continues automatically; otherwise run pgha reinit %s: "+
+				"see pgha status", other.Name, other.Name)
 		}
 	}
 	if backupsEnabled(n) {
-		run.Report("a full backup follows by itself")
+		run.Report("a full backup follows automatically")
 	}
 	if op.Discard {
 		out.Aside, out.Until = "", time.Time{}
 		return out, nil
 	}
-	run.Report("the former data is in %s on %s until %s, or until the disk needs the room", out.Aside, op.Node, formatTime(out.Until))
+	run.Report("the former data is in %s on %s; it is deleted at %s, or earlier if disk space runs low", out.Aside, op.Node, formatTime(out.Until))
 	if !op.Undo {
 		run.Report("until then pgha restore undo goes back to it")
 	}

@@ -47,7 +47,7 @@ type linkedDir struct {
 func listLinkedDirs(data string) (dirs []linkedDir, err error) {
 	links, err := filepath.Glob(filepath.Join(data, tablespaceLinkDir, "*"))
 	if err != nil {
-		return nil, fmt.Errorf("look for table spaces: %w", err)
+		return nil, fmt.Errorf("list tablespaces: %w", err)
 	}
 	for _, link := range append(links, filepath.Join(data, walDir)) {
 		path, err := os.Readlink(link)
@@ -55,7 +55,7 @@ func listLinkedDirs(data string) (dirs []linkedDir, err error) {
 		case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.EINVAL):
 			continue // not a symlink
 		case err != nil:
-			return nil, fmt.Errorf("look for parts of the database: %w", err)
+			return nil, fmt.Errorf("list tablespace and WAL directories: %w", err)
 		case !filepath.IsAbs(path):
 			path = filepath.Join(filepath.Dir(link), path)
 		}
@@ -108,7 +108,7 @@ func (c candidate) linkedDirs(ctx context.Context, e Engine, data string) ([]lin
 		}
 		if st, err := os.Stat(p.baseDir()); err != nil || !st.IsDir() {
 			return nil, cluster.Errorf(cluster.CodeConflict,
-				"the table space in %s has no directory any more: make it with install -d -o postgres -g postgres -m 700 %s, and repeat", p.baseDir(), p.baseDir())
+				"the tablespace in %s has no directory: create it with install -d -o postgres -g postgres -m 700 %s, and repeat", p.baseDir(), p.baseDir())
 		}
 		out = append(out, p)
 	}
@@ -119,7 +119,8 @@ func (c candidate) linkedDirs(ctx context.Context, e Engine, data string) ([]lin
 func decidePathLengths(dirs []linkedDir) error {
 	for _, p := range dirs {
 		if p.isTablespace() && len(p.finalPath(idFormat)) > maxLinkTargetLen {
-			return cluster.Errorf(cluster.CodeConflict, "the name of the table space's directory %s is too long for another one in it: repeat with --discard, which overwrites the present data",
+			return cluster.Errorf(cluster.CodeConflict, "the tablespace path %s is too long to restore into a subdirectory: "+
+				"repeat with --discard, which overwrites the current data",
 				p.baseDir())
 		}
 	}
@@ -186,10 +187,10 @@ func moveLinkedDirs(data string, to func(linkedDir) string) error {
 		}
 		link, next := filepath.Join(data, p.link), data+".link"
 		if err := fsx.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("lead to a part of the database: %w", err)
+			return fmt.Errorf("link a tablespace or WAL directory: %w", err)
 		}
 		if err := errors.Join(owner.Symlink(path, next), fsx.Rename(next, link), fsx.SyncDir(filepath.Dir(link))); err != nil {
-			return fmt.Errorf("lead to a part of the database: %w", err)
+			return fmt.Errorf("link a tablespace or WAL directory: %w", err)
 		}
 	}
 	return nil
@@ -219,20 +220,20 @@ func deleteLinkedDirs(former, live string) error {
 			continue // the node was recloned since
 		case p.baseDir() != p.path:
 			if err := owner.RemoveAll(p.path); err != nil {
-				return fmt.Errorf("remove a part of a database: %w", err)
+				return fmt.Errorf("remove a tablespace or WAL directory: %w", err)
 			}
 			continue
 		}
 		entries, err := os.ReadDir(p.path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("remove a part of a database: %w", err)
+			return fmt.Errorf("remove a tablespace or WAL directory: %w", err)
 		}
 		for _, e := range entries {
 			if p.isTablespace() && !strings.HasPrefix(e.Name(), "PG_") || !p.isTablespace() && !walEntryRE.MatchString(e.Name()) {
 				continue
 			}
 			if err := owner.RemoveAll(filepath.Join(p.path, e.Name())); err != nil {
-				return fmt.Errorf("remove a part of a database: %w", err)
+				return fmt.Errorf("remove a tablespace or WAL directory: %w", err)
 			}
 		}
 	}
@@ -299,7 +300,7 @@ func spaceByDisk(data string, size int64) (map[string]*diskSpace, error) {
 	diskOf := func(dir string) (*diskSpace, error) {
 		var st unix.Stat_t
 		if err := unix.Stat(dir, &st); err != nil {
-			return nil, fmt.Errorf("look for room in %s: %w", dir, err)
+			return nil, fmt.Errorf("check free space in %s: %w", dir, err)
 		}
 		if disks[st.Dev] == nil {
 			free, _, err := host.DiskFree(dir)
@@ -342,7 +343,7 @@ func spaceByDisk(data string, size int64) (map[string]*diskSpace, error) {
 func decideSpaceByDisk(space map[string]*diskSpace) error {
 	for dir, r := range space {
 		if err := decideFreeSpace(r.free, max(r.need, 0)); err != nil {
-			return cluster.Errorf(cluster.CodeConflict, "%s (%s); or repeat with --discard, which overwrites the present data", err, dir)
+			return cluster.Errorf(cluster.CodeConflict, "%s (%s); or repeat with --discard, which overwrites the current data", err, dir)
 		}
 	}
 	return nil

@@ -61,7 +61,7 @@ func formatWriteCount(count int64) string {
 	case count == 0:
 		return "No transaction has written anything since."
 	case count == 1:
-		return "This is one transaction at most."
+		return "At most one transaction is lost."
 	}
-	return fmt.Sprintf("These are %d transactions at most.", count)
+	return fmt.Sprintf("At most %d transactions are lost.", count)
 }

@@ -68,7 +68,7 @@ type Progress struct {
 // New returns a node's Manager. It refuses jobs until [Manager.Run] has cleaned up after the previous daemon.
 func New(n *node.Node, host Host) *Manager {
 	r := &Manager{n: n, host: host, state: ops.NewStoredState[restoreState](n, KeyState, "the restore"),
-		currentJob: "the removal of what an earlier pgha has left"}
+		currentJob: "the cleanup at startup"}
 	r.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: r.holdReason}
 	r.daemonCtx, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -129,7 +129,7 @@ func (r *Manager) Run(ctx context.Context) error {
 		r.side.cancel()
 	}
 	if err := clear(cleanupCtx); err != nil {
-		r.n.Log.Warn("a scratch server is left to the next pgha", "err", err)
+		r.n.Log.Warn("cannot remove a temporary instance; retrying at the next start", "err", err)
 	}
 	return nil
 }
@@ -140,14 +140,14 @@ func (r *Manager) beginJob(ctx context.Context, job string) (context.Context, fu
 	defer r.mu.Unlock()
 	switch {
 	case r.daemonCtx.Err() != nil:
-		return nil, nil, cluster.Errorf(cluster.CodeUnavailable, "the pgha of %s stops", r.n.Config.Name)
+		return nil, nil, cluster.Errorf(cluster.CodeUnavailable, "the daemon on %s is stopping", r.n.Config.Name)
 	case r.currentJob != "":
-		return nil, nil, cluster.Errorf(cluster.CodeConflict, "%s has to wait on %s: %s is under way", job, r.n.Config.Name, r.currentJob)
+		return nil, nil, cluster.Errorf(cluster.CodeConflict, "%s has to wait on %s: %s is in progress", job, r.n.Config.Name, r.currentJob)
 	}
 	r.currentJob, r.progress = job, Progress{}
 	r.jobs.Add(1)
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(r.daemonCtx, func() { cancel(errors.New("the pgha of this node stops")) })
+	stop := context.AfterFunc(r.daemonCtx, func() { cancel(errors.New("the daemon on this node is stopping")) })
 	return ctx, func() {
 		stop()
 		cancel(nil)

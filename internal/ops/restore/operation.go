@@ -58,7 +58,7 @@ type operation struct {
 // String names the operation for use inside a sentence.
 func (op operation) String() string {
 	if op.Undo {
-		return "the way back to before the last restore"
+		return "the undo of the last restore"
 	}
 	return "the restore to " + op.To
 }
@@ -80,7 +80,7 @@ func (op operation) recoveryAdvice(remove string) string {
 	if op.Discard && !op.Undo {
 		command += `; another target works too, and "latest" is the state before this restore`
 	}
-	return fmt.Sprintf("%s has not ended: go on with %s; if %s is lost for good: %s, then pgha restore undo", op, command, op.Node, remove)
+	return fmt.Sprintf("%s has not finished: resume with %s; if %s is lost for good: %s, then pgha restore undo", op, command, op.Node, remove)
 }
 
 // timelineFork records that a restore switched timelines. A restore to an earlier time must follow the timeline that was active then.
@@ -158,23 +158,24 @@ func decideStep(req request) (step, error) {
 		case req.undo && op.Phase == phaseSwap, !req.undo && op.Phase != phaseFollow:
 			undoHint := ""
 			if op.Phase != phaseSwap && !op.Undo {
-				undoHint = ", or go back with pgha restore undo"
+				undoHint = ", or cancel with pgha restore undo"
 			}
-			return "", cluster.Errorf(cluster.CodeConflict, "%s was begun at %s and has not ended: go on with %s%s",
+			return "", cluster.Errorf(cluster.CodeConflict, "%s started at %s and has not finished: resume with %s%s",
 				*op, formatTime(op.Since), op.resumeCommand(), undoHint)
 		}
 	}
 	last := req.lastApplied()
 	switch {
 	case req.undo && last == nil:
-		return "", cluster.Errorf(cluster.CodeConflict, "there is no restore to take back: this database was never put back to another time")
+		return "", cluster.Errorf(cluster.CodeConflict, "there is no restore to undo: this cluster was never restored in place")
 	case req.undo && last.Undo:
 		return stepDone, nil
 	case len(req.unreachable) > 0:
-		return "", cluster.Errorf(cluster.CodeUnavailable, "%s does not answer, and its newer data must not come back later: start it, or %s",
+		return "", cluster.Errorf(cluster.CodeUnavailable, "%s does not answer, and must not return later with its newer data: "+
+			"start it, or %s",
 			req.unreachable[0], node.RemoveCommand(req.members, req.unreachable[0]))
 	case req.leader == "" && !req.undo && (req.gateOwner == "" || req.to == target{}):
-		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and what was written last may be on its disk alone: see pgha status, or go back to a time")
+		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and the last commits may be only on the former primary's disk: see pgha status, or restore to a specific time")
 	}
 	return stepBegin, nil
 }

@@ -64,7 +64,7 @@ func (r *Manager) planOverwrite(ctx context.Context, t target) (plan recoveryPla
 	// A missing restore point would be detected only after the data was overwritten.
 	if t.point != "" && r.pointTime(ctx, t.point).IsZero() {
 		return plan, cluster.Errorf(cluster.CodeBadRequest,
-			"it is not known when the restore point %q was made: with --discard give a time", t.point)
+			"the time of the restore point %q is unknown: with --discard give a time", t.point)
 	}
 	if plan, err = r.planRecovery(ctx, t); err != nil {
 		return plan, err
@@ -86,7 +86,8 @@ func decideOverwrite(currentDirs, backupDirs []linkedDir) error {
 	for _, p := range currentDirs {
 		if !slices.ContainsFunc(backupDirs, func(t linkedDir) bool { return t.link == p.link }) {
 			return cluster.Errorf(cluster.CodeConflict,
-				"the table space in %s was created after the backup, and cannot be made into an earlier state: make another one with pgha backup now, and choose a time after it", p.path)
+				"the tablespace in %s was created after the backup and cannot be restored from it: run pgha backup now, "+
+					"and choose a time after that backup", p.path)
 		}
 	}
 	return nil
@@ -126,7 +127,7 @@ func (p Workspace) chownTree(dir string) error {
 	}
 	root, err := open(dir)
 	if err != nil {
-		return fmt.Errorf("look whose the data is: %w", err)
+		return fmt.Errorf("check the owner of the data: %w", err)
 	}
 	defer func() { _ = root.Close() }()
 	err = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
@@ -143,7 +144,7 @@ func (p Workspace) chownTree(dir string) error {
 		return root.Lchown(name, p.UID, p.GID)
 	})
 	if err != nil {
-		return fmt.Errorf("have all of the data be PostgreSQL's user's: %w", err)
+		return fmt.Errorf("change the data's owner to the PostgreSQL user: %w", err)
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func (r *Manager) assignedOperation(ctx context.Context, matches func(operation)
 		return op, err
 	}
 	if c.Current == nil || !matches(*c.Current) || c.Current.Node != r.n.Config.Name {
-		return op, cluster.Errorf(cluster.CodeConflict, "no restore asks for anything on %s now", r.n.Config.Name)
+		return op, cluster.Errorf(cluster.CodeConflict, "no restore step is pending on %s", r.n.Config.Name)
 	}
 	return *c.Current, nil
 }
@@ -103,7 +103,7 @@ func (r *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err err
 		return r.overwrite(ctx, op)
 	}
 	if r.host.IsDatabaseRunning() {
-		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
+		return out, fmt.Errorf("PostgreSQL is still running on %s", r.n.Config.Name)
 	}
 	if op.Undo && !op.FromRepo {
 		out, err = r.resumeFormer(ctx, op)
@@ -231,7 +231,7 @@ func pushPendingWAL(ctx context.Context, e Engine, dataDir string) error {
 	wal := filepath.Join(dataDir, "pg_wal")
 	ready, err := filepath.Glob(filepath.Join(wal, "archive_status", "*.ready"))
 	if err != nil {
-		return fmt.Errorf("look for WAL that is not stored: %w", err)
+		return fmt.Errorf("list unarchived WAL: %w", err)
 	}
 	for _, statusFile := range ready {
 		file := filepath.Join(wal, strings.TrimSuffix(filepath.Base(statusFile), ".ready"))
@@ -266,7 +266,7 @@ func (p Workspace) replacementRecovery(live string, plan recoveryPlan, hooks pro
 // since. It changes no committed data and is idempotent.
 func (p Workspace) resume(ctx context.Context, restoreCommand string, hooks progressHooks) (out Result, err error) {
 	if info, err := patroni.InspectDataDir(p.dataDir()); err != nil || info.State != patroni.DataDirValid {
-		return out, errors.Join(err, cluster.Errorf(cluster.CodeConflict, "there is no data any more in %s", p.dataDir()))
+		return out, errors.Join(err, cluster.Errorf(cluster.CodeConflict, "%s no longer contains a database", p.dataDir()))
 	}
 	if err := p.killProcesses(ctx); err != nil {
 		return out, err
@@ -292,7 +292,7 @@ func (p Workspace) killProcesses(ctx context.Context) error {
 		return err
 	}
 	if err := fsx.RemoveAll(p.RunDir); err != nil {
-		return fmt.Errorf("remove the scratch server's directory: %w", err)
+		return fmt.Errorf("remove the temporary instance's directory: %w", err)
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func (r *Manager) Reconcile(ctx context.Context) error {
 		if !mayRun && !r.host.IsDatabaseRunning() {
 			r.holdPatroni()
 		}
-		return fmt.Errorf("it is not known how far the restore of the cluster is: %w", err)
+		return fmt.Errorf("the state of the restore is unknown: %w", err)
 	}
 	if decideMayRun(latest.Current, r.n.Config.Name) {
 		r.downtime.Release()
@@ -76,7 +76,7 @@ func (r *Manager) Reconcile(ctx context.Context) error {
 	if r.host.IsDatabaseRunning() { // this node missed the halt request
 		r.downtime.StopInBackground(r.daemonCtx, func(err error) {
 			if err != nil {
-				r.n.Log.Warn("PostgreSQL has to stop for a restore of the cluster", "err", err)
+				r.n.Log.Warn("cannot stop PostgreSQL for a restore of the cluster", "err", err)
 			}
 		})
 	}
@@ -91,7 +91,7 @@ func (r *Manager) cleanUpAborted() {
 	if cleanedUp {
 		return
 	}
-	ctx, release, err := r.beginJob(r.daemonCtx, "the removal of what a restore has left")
+	ctx, release, err := r.beginJob(r.daemonCtx, "the cleanup after a restore")
 	if err != nil {
 		return // retried later
 	}
@@ -107,7 +107,7 @@ func (r *Manager) cleanUpAborted() {
 			err = pgtool.KillAllIn(ctx, r.asidePath(*last))
 		}
 		if err = errors.Join(err, r.rebuildWorkspace().Clear(ctx)); err != nil {
-			r.n.Log.Warn("what a restore has left is still there", "err", err)
+			r.n.Log.Warn("cannot clean up after a restore", "err", err)
 			return
 		}
 		r.mu.Lock()
@@ -127,9 +127,9 @@ func (r *Manager) holdPatroni() {
 func (r *Manager) holdReason() string {
 	state := r.state.Cached()
 	if state == nil || state.Current == nil {
-		return "waiting for the end of a restore"
+		return "waiting for a restore to finish"
 	}
-	return fmt.Sprintf("%s is under way: nobody is let in until the database was looked at", state.Current)
+	return fmt.Sprintf("%s is in progress: clients are blocked until the data is verified", state.Current)
 }
 
 // halt stops this node's PostgreSQL, and keeps it stopped.
@@ -155,7 +155,7 @@ func (r *Manager) handleHalt(ctx context.Context, _ node.None) (out HaltResult, 
 		return out, err
 	}
 	if decideMayRun(state.Current, r.n.Config.Name) {
-		return out, cluster.Errorf(cluster.CodeConflict, "no restore asks for the end of PostgreSQL on %s", r.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "no restore requires stopping PostgreSQL on %s", r.n.Config.Name)
 	}
 	// Finish the shutdown even if the caller disconnects.
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ops.HaltTimeout)

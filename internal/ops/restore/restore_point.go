@@ -53,7 +53,7 @@ func recordPoint(ctx context.Context, n *node.Node, p api.Point) error {
 		return err
 	}
 	if i := slices.IndexFunc(points, func(old api.Point) bool { return old.Name == p.Name }); i >= 0 {
-		return cluster.Errorf(cluster.CodeConflict, "there is a restore point %q already, of %s: choose another name",
+		return cluster.Errorf(cluster.CodeConflict, "a restore point %q already exists, created at %s: choose another name",
 			p.Name, formatTime(points[i].At))
 	}
 	return putPoints(ctx, n, append(points[max(0, len(points)-maxPoints+1):], p), rev)
@@ -77,10 +77,10 @@ func putPoints(ctx context.Context, n *node.Node, points []api.Point, rev int64)
 	unchanged := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
 	_, done, err := cluster.CompareAndSwap(ctx, n.Etcd, cluster.SwapTimeout, unchanged, clientv3.OpPut(key, string(value)))
 	if err != nil {
-		return fmt.Errorf("note the restore point: %w", err)
+		return fmt.Errorf("record the restore point: %w", err)
 	}
 	if !done {
-		return cluster.Errorf(cluster.CodeConflict, "somebody else makes a restore point just now: repeat")
+		return cluster.Errorf(cluster.CodeConflict, "another command is creating a restore point: try again")
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func putPoints(ctx context.Context, n *node.Node, points []api.Point, rev int64)
 func validatePointName(name string) error {
 	t, err := parseTarget(pointPrefix+name, time.Now(), time.Local)
 	if err == nil && t.point != strings.TrimSpace(name) {
-		err = cluster.Errorf(cluster.CodeBadRequest, "%q is no name of a restore point", name)
+		err = cluster.Errorf(cluster.CodeBadRequest, "%q is not a valid name for a restore point", name)
 	}
 	return err
 }
@@ -103,8 +103,8 @@ func planPoint(ctx context.Context, n *node.Node, req api.PointRequest) (api.Pla
 		return api.Plan{}, err
 	}
 	return api.Plan{
-		Title: fmt.Sprintf("Make the restore point %q", req.Name),
-		Steps: []string{fmt.Sprintf("%s notes it in its WAL, and brings that to the store.", m.Name)},
+		Title: fmt.Sprintf("Create the restore point %q", req.Name),
+		Steps: []string{fmt.Sprintf("%s writes the restore point to its WAL and archives that WAL.", m.Name)},
 	}, nil
 }
 
@@ -115,7 +115,7 @@ func createPoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 	}
 	w := n.World()
 	if w.Backups == nil || !w.Backups.On {
-		return out, cluster.Errorf(cluster.CodeConflict, "backups are off, and nobody could go back to it: pgha backup on STORE")
+		return out, cluster.Errorf(cluster.CodeConflict, "backups are off, so a restore point would be unusable: pgha backup on STORE")
 	}
 	m, err := n.Primary(ctx)
 	if err != nil {
@@ -141,16 +141,16 @@ func createPoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 		return out, errors.Join(cluster.Errorf(cluster.CodeConflict, "%s", refusal.Message), deletePointRecord(ctx, n, out))
 	}
 	if err != nil {
-		return out, fmt.Errorf("it is not known whether the restore point was made, so choose another name: %w", err)
+		return out, fmt.Errorf("the restore point may or may not have been created, so choose another name: %w", err)
 	}
-	run.IfAborted("the restore point is made, and reaches the store when WAL does: see pgha status")
+	run.IfAborted("the restore point was created, and is usable once its WAL is archived: see pgha status")
 	archiveCtx, cancel := context.WithTimeoutCause(ctx, archiveTimeout, fmt.Errorf("not archived within %s", archiveTimeout))
 	defer cancel()
 	if err := switchAndArchiveWAL(archiveCtx, conn); err != nil {
-		return out, fmt.Errorf("bring the restore point to the store: %w", err)
+		return out, fmt.Errorf("archive the restore point: %w", err)
 	}
 	run.IfAborted("")
-	run.Report("the restore point %q is in the store: pgha restore --to %q goes back to it", out.Name, pointPrefix+out.Name)
+	run.Report("the restore point %q is archived. To restore to it: pgha restore --to %q", out.Name, pointPrefix+out.Name)
 	n.Event(api.EventOperation, m.Name, run.Actor(), "restore point %q", out.Name)
 	return out, nil
 }

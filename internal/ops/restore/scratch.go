@@ -81,7 +81,7 @@ func (p Workspace) Clear(ctx context.Context) error {
 	}
 	for _, dir := range append([]string{p.Dir, p.RunDir}, p.externalDirs...) {
 		if err := fsx.RemoveAll(dir); err != nil {
-			return fmt.Errorf("remove the scratch server: %w", err)
+			return fmt.Errorf("remove the temporary instance: %w", err)
 		}
 	}
 	return nil
@@ -141,7 +141,7 @@ func (p Workspace) mkdir(dir string) error {
 		create = fsx.ChosenBy(p.UID).NewDir
 	}
 	if err := create(dir, 0o700, p.UID, p.GID); err != nil {
-		return fmt.Errorf("make room for the scratch server: %w", err)
+		return fmt.Errorf("create a directory for the temporary instance: %w", err)
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ func (p Workspace) runTool(ctx context.Context, program string, args ...string) 
 func (p Workspace) start(ctx context.Context, background bool, options []string) (*scratchServer, error) {
 	log, err := os.OpenFile(p.logPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("make the log of the scratch server: %w", err)
+		return nil, fmt.Errorf("create the log of the temporary instance: %w", err)
 	}
 	defer func() { _ = log.Close() }() // the server has its own descriptor
 	serverCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -208,7 +208,7 @@ func (p Workspace) start(ctx context.Context, background bool, options []string)
 	cmd.WaitDelay = pgtool.KillGrace
 	if err := cmd.Start(); err != nil {
 		cancel()
-		return nil, fmt.Errorf("start the scratch server: %w", err)
+		return nil, fmt.Errorf("start the temporary instance: %w", err)
 	}
 	if background { // the OOM killer must prefer it to the live server
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("1000"), 0) // it may have exited
@@ -230,7 +230,7 @@ func (s *scratchServer) waitReady(ctx context.Context, replayed func(file string
 		case <-s.exited:
 			return exitErrorFromLog(s.readLogTail())
 		case <-ctx.Done():
-			return fmt.Errorf("the scratch server has not got to its target: %w", context.Cause(ctx))
+			return fmt.Errorf("the temporary instance did not reach its recovery target: %w", context.Cause(ctx))
 		case <-tick.C:
 		}
 		if file := lastReplayed(s.readLogTail()); file != last {
@@ -260,7 +260,7 @@ func (s *scratchServer) isReady(ctx context.Context) (bool, error) {
 	conn, err := s.connect(ctx, "postgres")
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) && refusal.Code != cannotConnectNow {
-		return false, fmt.Errorf("the restored database lets nobody in: %s",
+		return false, fmt.Errorf("the restored database refuses connections: %s",
 			strings.TrimSpace(refusal.Message+". "+refusal.Detail+" "+refusal.Hint))
 	}
 	if err != nil {
@@ -305,7 +305,7 @@ func (s *scratchServer) destroy(ctx context.Context) error {
 	select {
 	case <-s.exited:
 	case <-ctx.Done():
-		return fmt.Errorf("end the scratch server: %w", context.Cause(ctx))
+		return fmt.Errorf("stop the temporary instance: %w", context.Cause(ctx))
 	}
 	return s.Clear(ctx)
 }

@@ -115,7 +115,7 @@ func settingArgs(set map[string]string) (args []string) {
 type notReachedError struct{ lastCommit time.Time } // zero if there is no commit
 
 // Error implements error.
-func (e notReachedError) Error() string { return "the WAL in the store ends before that" }
+func (e notReachedError) Error() string { return "the archived WAL ends before the recovery target" }
 
 // walFetchError means that the repository failed before the server reached its target. The replay can resume.
 type walFetchError struct {
@@ -143,24 +143,24 @@ func exitErrorFromLog(log string) error {
 	if m := fetchFailedRE.FindStringSubmatch(log); m != nil {
 		reason := pgbackrest.ArchiveGetError(log)
 		if reason == nil {
-			reason = errors.New("pgBackRest does not say why")
+			reason = errors.New("pgBackRest reported no reason")
 		}
-		text := fmt.Sprintf("the replay has stopped at the WAL file %s, which the store does not give: %s", m[1], reason)
+		text := fmt.Sprintf("the replay stopped at the WAL file %s, which cannot be fetched from the repository: %s", m[1], reason)
 		return walFetchError{cluster.Errorf(cluster.CodeUnavailable,
-			"%s. Repeat the command when it does; if that file alone is damaged, choose a time before it", text), text, m[1]}
+			"%s. Repeat the command when the file is available; if only that file is damaged, choose a time before it", text), text, m[1]}
 	}
 	all := slices.DeleteFunc(fatalRE.FindAllStringSubmatch(log, -1), func(m []string) bool {
 		return strings.HasPrefix(m[1], "the database system is ") // the answer to pgha's own connection attempts
 	})
 	if len(all) == 0 {
 		lines := strings.Split(strings.TrimSpace(log), "\n")
-		return fmt.Errorf("the scratch server has ended by itself: %s", lines[len(lines)-1])
+		return fmt.Errorf("the temporary instance exited unexpectedly: %s", lines[len(lines)-1])
 	}
 	reason := all[0][1] // later errors are consequences
 	if strings.Contains(reason, "could not access file") || strings.Contains(reason, "could not load library") {
-		return fmt.Errorf("the scratch server does not start: %s: install the package that has this library on this host too", reason)
+		return fmt.Errorf("the temporary instance does not start: %s: install the package that has this library on this host too", reason)
 	}
-	return damagedBackupError{fmt.Errorf("the scratch server does not start: %s", reason)}
+	return damagedBackupError{fmt.Errorf("the temporary instance does not start: %s", reason)}
 }
 
 // lastCommitFromLog returns the time of the last replayed commit, or zero if it is not logged.

@@ -114,7 +114,7 @@ func (r *Manager) planScratch(ctx context.Context, t target) (recoveryPlan, erro
 
 func (r *Manager) startSide(ctx context.Context, to Target) (api.Beside, error) {
 	t := to.target()
-	ctx, release, err := r.beginJob(ctx, "the state of "+t.String())
+	ctx, release, err := r.beginJob(ctx, "the restore of a copy as of "+t.String())
 	if err != nil {
 		return api.Beside{}, err
 	}
@@ -146,7 +146,7 @@ func (r *Manager) dropSide(ctx context.Context, _ node.None) (SideStatus, error)
 	if existing == nil {
 		return SideStatus{}, nil
 	}
-	ctx, release, err := r.beginJob(context.WithoutCancel(ctx), "the end of the state of "+existing.To)
+	ctx, release, err := r.beginJob(context.WithoutCancel(ctx), "the deletion of the restored copy as of "+existing.To)
 	if err != nil {
 		return SideStatus{}, err
 	}
@@ -168,7 +168,7 @@ func (r *Manager) dropSide(ctx context.Context, _ node.None) (SideStatus, error)
 
 func errSideExists(b api.Beside) error {
 	return cluster.Errorf(cluster.CodeConflict,
-		"%s shows the state of %s already: look at it with pgha psql --beside there, or end it with pgha restore drop", b.Node, b.To)
+		"%s already has a restored copy as of %s: query it with pgha psql --beside, or delete it with pgha restore drop", b.Node, b.To)
 }
 
 // hostSurvey is the input for choosing the node that restores a copy.
@@ -248,19 +248,19 @@ func (r *Manager) planBeside(ctx context.Context, n *node.Node, req api.BesideRe
 	if err != nil {
 		return api.Plan{}, err
 	}
-	p := api.Plan{Title: fmt.Sprintf("Show the state of %s beside the living database, on %s", c.to, name)}
+	p := api.Plan{Title: fmt.Sprintf("Restore a temporary copy as of %s on %s", c.to, name)}
 	if existing != nil {
 		return p, nil
 	}
 	l := c.statuses[name].Value
 	p.Steps = []string{
-		fmt.Sprintf("The backup of %s is copied, %s; %s are free.", formatTime(l.BackupEnd), formatBytes(l.Size), formatBytes(l.Free)),
-		"The WAL after it is replayed up to there.",
-		fmt.Sprintf("It can be read on %s with pgha psql --beside, until pgha restore drop.", name),
+		fmt.Sprintf("The backup from %s is copied (%s; %s free).", formatTime(l.BackupEnd), formatBytes(l.Size), formatBytes(l.Free)),
+		"WAL is replayed up to the target.",
+		fmt.Sprintf("You can query the copy on %s with pgha psql --beside, until pgha restore drop deletes it.", name),
 	}
 	p.Steps = append(p.Steps, besideLosses(ctx, n, c.leader)...)
 	if name == c.leader {
-		p.Warning = name + " is the primary: the copy takes some of its disk's time"
+		p.Warning = name + " is the primary: the copy adds I/O load to its disk"
 	}
 	return p, nil
 }
@@ -271,7 +271,7 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 		return api.Beside{}, err
 	}
 	if existing != nil {
-		run.Report("%s shows the state of %s since %s", name, existing.To, formatTime(existing.Since))
+		run.Report("%s has a restored copy as of %s, running since %s", name, existing.To, formatTime(existing.Since))
 		return *existing, nil
 	}
 	m, err := n.Member(name)
@@ -279,7 +279,7 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 		return api.Beside{}, err
 	}
 	archiveCurrentWAL(ctx, n, c.leader, run)
-	run.IfAborted("%s removes what it has copied", name)
+	run.IfAborted("%s deletes its partial copy", name)
 	run.Report("%s: copying the backup of %s (%s)",
 		name, formatTime(c.statuses[name].Value.BackupEnd), formatBytes(c.statuses[name].Value.Size))
 	b, err := withNodeProgress(ctx, n, run, m, func() (api.Beside, error) { return StartSideTask.RunOn(ctx, n, m, c.to.wire()) })
@@ -288,12 +288,12 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 	}
 	run.IfAborted("")
 	if b.Newest.IsZero() {
-		run.Report("%s: the state of %s is there", name, b.To)
+		run.Report("%s: the restored copy as of %s is ready", name, b.To)
 	} else {
-		run.Report("%s: the state of %s is there; its last commit is of %s", name, b.To, formatTime(b.Newest))
+		run.Report("%s: the restored copy as of %s is ready; last commit at %s", name, b.To, formatTime(b.Newest))
 	}
 	reportWarning(run.Report, b.Warning)
-	n.Event(api.EventOperation, name, run.Actor(), "the state of %s is shown beside the database", b.To)
+	n.Event(api.EventOperation, name, run.Actor(), "a temporary copy as of %s was restored", b.To)
 	return b, nil
 }
 
@@ -316,11 +316,12 @@ func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, lis
 	for _, name := range n.DataNodes() {
 		a := statuses[name]
 		if a.Err != nil {
-			listErr = errors.Join(listErr, fmt.Errorf("%s does not say what it shows: %w", name, a.Err))
+			listErr = errors.Join(listErr, fmt.Errorf("cannot list the restored copies on %s: %w", name, a.Err))
 		}
 		if a.Value.Busy != "" {
 			listErr = errors.Join(listErr,
-				cluster.Errorf(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", a.Value.Busy, name))
+				cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: wait, or cancel the command that started it",
+					a.Value.Busy, name))
 		}
 		if a.Value.Beside != nil {
 			out = append(out, *a.Value.Beside)
@@ -331,10 +332,11 @@ func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, lis
 
 func planDrop(ctx context.Context, n *node.Node, _ node.None) (api.Plan, error) {
 	all, listErr := listSideInstances(ctx, n)
-	p := api.Plan{Title: "End the past beside the living database"}
+	p := api.Plan{Title: "Delete the restored copy"}
 	for _, b := range all {
 		p.Steps = append(p.Steps,
-			fmt.Sprintf("The state of %s on %s ends, with its sessions, and its data is removed (%s).", b.To, b.Node, formatBytes(b.Size)))
+			fmt.Sprintf("The copy as of %s on %s is stopped, its sessions are closed, and its data is deleted (%s).",
+				b.To, b.Node, formatBytes(b.Size)))
 	}
 	if len(all) == 0 && listErr != nil {
 		return p, listErr
@@ -349,15 +351,15 @@ func runDrop(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) ([]ap
 		if err != nil {
 			return nil, err
 		}
-		run.IfAborted("%s may still have the state of %s: repeat pgha restore drop", b.Node, b.To)
+		run.IfAborted("%s may still have the restored copy as of %s: repeat pgha restore drop", b.Node, b.To)
 		if _, err := DropSideTask.RunOn(ctx, n, m, node.None{}); err != nil {
 			return nil, wrapNodeError(b.Node, err)
 		}
-		run.Report("%s: the state of %s has ended, and its data is removed", b.Node, b.To)
+		run.Report("%s: the restored copy as of %s was deleted", b.Node, b.To)
 	}
 	run.IfAborted("")
 	if len(all) == 0 && listErr == nil {
-		run.Report("there is nothing beside the living database")
+		run.Report("there is no restored copy")
 	}
 	return all, listErr
 }

@@ -19,7 +19,7 @@ func (r *Manager) swap(ctx context.Context, _ node.None) (out Result, err error)
 		return out, err
 	}
 	if r.host.IsDatabaseRunning() {
-		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
+		return out, fmt.Errorf("PostgreSQL is still running on %s", r.n.Config.Name)
 	}
 	data, aside := filepath.Clean(r.n.Config.Postgres.DataDir), r.asidePath(op)
 	restored, former := r.rebuildWorkspace().dataDir(), aside
@@ -58,7 +58,7 @@ func swapDirs(data, restored, former, id string) (Result, error) {
 	}
 	if _, err := os.Lstat(former); err == nil { // interrupted between the two moves
 		if err := fsx.Remove(data); err != nil && !errors.Is(err, fs.ErrNotExist) { // removes only an empty directory
-			return m.Result, fmt.Errorf("make room for the restored data: %w", err)
+			return m.Result, fmt.Errorf("remove the empty data directory: %w", err)
 		}
 	} else if err := moveDir(data, former); err != nil {
 		return m.Result, err

@@ -24,14 +24,14 @@ func (p Workspace) unlockTablespaces() error {
 	// Tablespaces dropped during the replay have left their links.
 	links, err := filepath.Glob(filepath.Join(p.dataDir(), tablespaceLinkDir, "*"))
 	if err != nil {
-		return fmt.Errorf("look for table spaces: %w", err)
+		return fmt.Errorf("list tablespaces: %w", err)
 	}
 	for _, link := range links {
 		if entries, err := filepath.Glob(filepath.Join(link, "PG_*")); err != nil || len(entries) > 0 {
 			continue
 		}
 		if err := fsx.Remove(link); err != nil {
-			return fmt.Errorf("forget a table space that was dropped: %w", err)
+			return fmt.Errorf("remove the link of a dropped tablespace: %w", err)
 		}
 	}
 	return nil
@@ -46,7 +46,7 @@ func (p Workspace) chmodLinkDir(mode os.FileMode) error {
 		err = dir.Chmod(mode)
 	}
 	if err != nil {
-		return fmt.Errorf("keep the living database's table spaces apart: %w", err)
+		return fmt.Errorf("protect the live database's tablespaces: %w", err)
 	}
 	return nil
 }
@@ -66,5 +66,6 @@ func detectLateTablespace(log string) error {
 		return nil
 	}
 	return lateTablespaceError{cluster.Errorf(cluster.CodeConflict,
-		"the table space in %s was created after the backup, and only the living database can have it there: choose a time before that, or after the next backup, which pgha backup now makes", m[1])}
+		"the tablespace in %s was created after the backup, and its directory belongs to the live database: "+
+			"choose a time before that, or run pgha backup now and choose a time after that backup", m[1])}
 }

@@ -72,7 +72,7 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 	}
 	if point, ok := strings.CutPrefix(text, pointPrefix); ok {
 		if point == "" || len(point) > maxPointNameLen || strings.ContainsFunc(point, func(r rune) bool { return r < ' ' }) {
-			return refuse("a restore point has a name of 1 to %d bytes, as point:before-release", maxPointNameLen)
+			return refuse("a restore point has a name of 1 to %d bytes, such as point:before-release", maxPointNameLen)
 		}
 		return target{point: point}, nil
 	}
@@ -87,15 +87,15 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 	m := timeRE.FindStringSubmatch(text)
 	switch {
 	case dateRE.MatchString(text):
-		return refuse("which time on %s? Write it as \"%s 14:02:59+00\"", text, text)
+		return refuse("%s has no time of day: use a form such as \"%s 14:02:59+00\"", text, text)
 	case m == nil, strings.EqualFold(m[3], "am"), strings.EqualFold(m[3], "pm"):
-		return refuse("%q is no time: write it as \"%s\", 14:02+01 or \"10 min ago\"; or latest, or point:NAME", text, formatTime(now))
+		return refuse("%q is not a time: use a form such as \"%s\", 14:02+01, \"10 min ago\", latest or point:NAME", text, formatTime(now))
 	case m[3] == "":
 		offset := now.In(local).Format("-07:00")
 		if offset == "+00:00" {
-			return refuse("%s is ambiguous: add a zone, as \"%s+00\" for UTC, which the clock of this host shows", text, text)
+			return refuse("%s is ambiguous: add a zone, such as \"%s+00\" for UTC, this host's time zone", text, text)
 		}
-		return refuse("%s is ambiguous: add a zone, as \"%s%s\" for the clock of this host, or \"%s+00\" for UTC",
+		return refuse("%s is ambiguous: add a zone, such as \"%s%s\" for this host's time zone, or \"%s+00\" for UTC",
 			text, text, strings.TrimSuffix(offset, ":00"), text)
 	}
 	tz, err := parseZone(m[3], local)
@@ -115,16 +115,16 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 	}
 	wall, err := time.Parse("2006-01-02 15:04:05", day+" "+clock)
 	if err != nil {
-		return refuse("there is no time %s %s", day, clock)
+		return refuse("%s %s is not a valid time", day, clock)
 	}
 	all := tz.instants(wall)
 	switch {
 	case len(all) == 0 && tz.abbrev != "":
-		return refuse("%s is not the zone of this host at that time, and others use the same letters: write it in hours, as +01", tz.abbrev)
+		return refuse("%s is ambiguous and is not this host's time zone at that time: use an offset such as +01", tz.abbrev)
 	case len(all) == 0:
-		return refuse("the clocks of %s were put forward over %s on that day: write it in UTC, as +00", tz.loc, clock)
+		return refuse("a clock change in %s skipped %s on that day: give the time in UTC, with +00", tz.loc, clock)
 	case len(all) > 1:
-		return refuse("%s was there twice on that day in %s: write %s or %s",
+		return refuse("%s occurred twice on that day in %s: write %s or %s",
 			clock, tz.loc, all[0].Format("15:04:05-07"), all[1].Format("15:04:05-07"))
 	case all[0].After(now):
 		if m[1] == "" {
@@ -151,7 +151,7 @@ func parseZone(text string, local *time.Location) (zone, error) {
 		hours, _ := strconv.Atoi(digits[:2])
 		minutes, _ := strconv.Atoi(digits[2:4])
 		if hours > 15 || minutes > 59 {
-			return zone{}, cluster.Errorf(cluster.CodeBadRequest, "%s is no zone: these are from -12 to +14", text)
+			return zone{}, cluster.Errorf(cluster.CodeBadRequest, "%s is not a time zone: offsets range from -12 to +14", text)
 		}
 		seconds := (hours*60 + minutes) * 60
 		if text[0] == '-' {
@@ -161,7 +161,7 @@ func parseZone(text string, local *time.Location) (zone, error) {
 	case strings.Contains(text, "/"):
 		loc, err := time.LoadLocation(text)
 		if err != nil {
-			return zone{}, cluster.Errorf(cluster.CodeBadRequest, "this host does not know the zone %s: write it in hours, as +01", text)
+			return zone{}, cluster.Errorf(cluster.CodeBadRequest, "this host does not know the zone %s: use an offset such as +01", text)
 		}
 		return zone{loc: loc}, nil
 	default:
@@ -223,7 +223,7 @@ func decideBaseBackups(t target, cov coverage) ([]pgbackrest.Backup, error) {
 	if !t.at.IsZero() {
 		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return t.at.Before(restorableFrom(b)) })
 		if len(usable) == 0 {
-			return nil, cluster.Errorf(cluster.CodeBadRequest, "the oldest time is %s: before it there is no backup",
+			return nil, cluster.Errorf(cluster.CodeBadRequest, "the oldest time is %s: there is no earlier backup",
 				formatTime(restorableFrom(cov.backups[0])))
 		}
 	}
@@ -284,7 +284,7 @@ func refuseNotReached(t target, e notReachedError) error {
 	switch {
 	case t.point != "":
 		return cluster.Errorf(cluster.CodeBadRequest,
-			"there is no restore point %q in what is kept: see pgha backup list for how far that goes back", t.point)
+			"there is no restore point %q in the retained WAL: see pgha backup list for the restorable period", t.point)
 	case e.lastCommit.IsZero():
 		return cluster.Errorf(cluster.CodeBadRequest, "nothing was committed between the backup and %s: for the newest state: --to latest", t)
 	}
@@ -296,7 +296,8 @@ func refuseNotReached(t target, e notReachedError) error {
 // decideFreeSpace requires space for a copy plus 15%, because the live database shares the disk.
 func decideFreeSpace(free, size int64) error {
 	if need := size + size/100*15; free < need {
-		return cluster.Errorf(cluster.CodeConflict, "the copy takes %s with what has to stay free, and there are %s: make room on the disk of the database",
+		return cluster.Errorf(cluster.CodeConflict, "the copy needs %s including a margin, but only %s is free: "+
+			"free up space on the data disk",
 			formatBytes(need), formatBytes(free))
 	}
 	return nil

@@ -48,12 +48,12 @@ func (r *Manager) highestTimeline(ctx context.Context) (highest uint32) {
 func listTimelines(data string) (all []uint32, err error) {
 	files, err := filepath.Glob(filepath.Join(data, walDir, "*.history"))
 	if err != nil {
-		return nil, fmt.Errorf("look for timelines: %w", err)
+		return nil, fmt.Errorf("list timelines: %w", err)
 	}
 	for _, file := range files {
 		text, err := fsx.ReadFile(file)
 		if err != nil {
-			return nil, fmt.Errorf("look for timelines: %w", err)
+			return nil, fmt.Errorf("list timelines: %w", err)
 		}
 		n, err := strconv.ParseUint(filepath.Base(file)[:8], 16, 32)
 		if err == nil && string(text) != timelinePlaceholder {
@@ -75,7 +75,7 @@ func (p Workspace) reserveTimelines(parent uint32) error {
 			continue
 		}
 		if err := fsx.WriteFile(file, []byte(timelinePlaceholder), 0o600, p.UID, p.GID); err != nil {
-			return fmt.Errorf("keep the number of timeline %d: %w", t, err)
+			return fmt.Errorf("reserve timeline %d: %w", t, err)
 		}
 	}
 	return nil
@@ -91,7 +91,7 @@ func (p Workspace) releaseTimelines() error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("forget the numbers of other timelines: %w", err)
+		return fmt.Errorf("release the reserved timelines: %w", err)
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (r *Manager) canResumeFormer(ctx context.Context, data string, stoppedOn ui
 		}
 		text, err := fsx.ReadFile(historyFile(data, t))
 		if err != nil {
-			return false, fmt.Errorf("look for timelines: %w", err)
+			return false, fmt.Errorf("list timelines: %w", err)
 		}
 		if local[t], err = pgbackrest.ParseHistory(text); err != nil {
 			return false, err

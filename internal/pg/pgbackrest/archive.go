@@ -130,19 +130,19 @@ func ParseHistory(data []byte) (Fork, error) {
 			continue
 		}
 		if len(fields) < 2 {
-			return Fork{}, fmt.Errorf("%q is no line of a history file", line)
+			return Fork{}, fmt.Errorf("%q is not a valid line of a history file", line)
 		}
 		parent, err := strconv.ParseUint(fields[0], 10, 32)
 		lsn, err2 := ParseLSN(fields[1])
 		if err != nil || err2 != nil {
-			return Fork{}, fmt.Errorf("%q is no line of a history file", line)
+			return Fork{}, fmt.Errorf("%q is not a valid line of a history file", line)
 		}
 		// Each line is an ancestor; the last is the parent.
 		fork, found = Fork{Parent: uint32(parent), LSN: lsn,
 			Targeted: len(fields) > 2 && !strings.Contains(line, "no recovery target specified")}, true
 	}
 	if !found {
-		return Fork{}, fmt.Errorf("a history file says nothing")
+		return Fork{}, fmt.Errorf("a history file is empty")
 	}
 	return fork, nil
 }
@@ -153,7 +153,7 @@ func ParseLSN(text string) (uint64, error) {
 	h, err := strconv.ParseUint(high, 16, 32)
 	l, err2 := strconv.ParseUint(low, 16, 32)
 	if err != nil || err2 != nil {
-		return 0, fmt.Errorf("%q is no place in the WAL", text)
+		return 0, fmt.Errorf("%q is not a WAL position", text)
 	}
 	return h<<32 | l, nil
 }

@@ -78,15 +78,16 @@ func (r Repo) validate() error {
 			errs = append(errs, errors.New(text))
 		}
 	}
-	check(r.Number > 0 && r.Number <= 256, "a repository has a number from 1 to 256")
-	check(r.RetentionDays > 0, "backups are kept for a day at least")
-	check(isConfigValue(r.ID) && !strings.Contains(r.ID, "/"), "a repository has a directory of its own")
-	check(r.Host == "" || r.Store.Kind == Directory && hostRE.MatchString(r.Host), "another host has directories alone, and a name")
-	check(r.Passphrase == "" || isConfigValue(r.Passphrase), "the passphrase has a space at an end, or a control character")
+	check(r.Number > 0 && r.Number <= 256, "a repository needs a number from 1 to 256")
+	check(r.RetentionDays > 0, "the retention must be at least one day")
+	check(isConfigValue(r.ID) && !strings.Contains(r.ID, "/"), "a repository needs a directory of its own")
+	check(r.Host == "" || r.Store.Kind == Directory && hostRE.MatchString(r.Host),
+		"a repository on another host must be a directory and have a valid host name")
+	check(r.Passphrase == "" || isConfigValue(r.Passphrase), "the passphrase has a leading or trailing space, or a control character")
 	if r.Store.Kind != Directory {
-		check(r.Passphrase != "", "what leaves the host has to be encrypted: there is no passphrase")
-		check(isConfigValue(r.Key.Secret), "the key of the store is missing, or holds a line break")
-		check(r.Store.Kind != S3 || isConfigValue(r.Key.ID), "the ID of the store's key is missing, or holds a line break")
+		check(r.Passphrase != "", "an external repository must be encrypted, but there is no passphrase")
+		check(isConfigValue(r.Key.Secret), "the key of the repository is missing, or holds a line break")
+		check(r.Store.Kind != S3 || isConfigValue(r.Key.ID), "the ID of the repository's key is missing, or holds a line break")
 	}
 	return errors.Join(errs...)
 }
@@ -113,7 +114,7 @@ func (c Config) Render() (string, error) {
 		}
 	}
 	if p := c.Primary; p != nil && (!hostRE.MatchString(p.Host) || !path.IsAbs(p.DataDir) || !isConfigValue(p.DataDir)) {
-		errs = append(errs, fmt.Errorf("%q has no primary in %q", p.Host, p.DataDir))
+		errs = append(errs, fmt.Errorf("invalid primary host %q or data directory %q", p.Host, p.DataDir))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return "", fmt.Errorf("configure pgBackRest: %w", err)

@@ -22,7 +22,7 @@ func (e *Error) Error() string { return e.Message }
 // IsKeyRejected reports whether a different access key might succeed.
 func (e *Error) IsKeyRejected() bool { return e.Message == msgKeyRejected }
 
-const msgKeyRejected = "the store refuses the key: it is wrong, has ended, or may not write there"
+const msgKeyRejected = "the repository refuses the key: the key is wrong, has expired, or lacks write permission"
 
 const (
 	msgHierarchicalNamespace = "the storage account has a hierarchical namespace (Data Lake Storage), in which pgBackRest cannot list " +
@@ -52,59 +52,63 @@ type errorRule struct {
 // the cause. A certificate that cannot be verified is a CryptoError too.
 var errorRules = []errorRule{
 	{0, re(`unable to get local issuer certificate|self.signed certificate`),
-		"the store's certificate is of an unknown authority: name the file with its authority, as ca=FILE"},
-	{0, re(`unable to find hostname .* in certificate`), "the store's certificate is for another name: use the name that is in it"},
-	{0, re(`unable to set user-defined CA`), "the file with the authority of the store's certificate cannot be read: look at ca=FILE, on each data node"},
+		"the repository's certificate is signed by an unknown CA: add ca=FILE"},
+	{0, re(`unable to find hostname .* in certificate`), "the repository's certificate is for another name: " +
+		"use the host name in the certificate"},
+	{0, re(`unable to set user-defined CA`), "the repository's CA file cannot be read: check ca=FILE on each data node"},
 	{0, re(`certificate has expired|certificate is not yet valid`),
-		"the store's TLS certificate has expired or is not valid yet: check this host's clock, or renew the certificate"},
+		"the repository's TLS certificate has expired or is not valid yet: check this host's clock, or renew the certificate"},
 	{0, re(`unable to verify certificate presented by ([^\n]*)`),
-		"the store's TLS certificate is invalid ($1): replace it, or check ca=FILE"},
+		"the repository's TLS certificate is invalid ($1): replace it, or check ca=FILE"},
 	{0, re(`RFC-2818 forbids dots`), msgBucketWithDots},
 	{0, re(`DirectoryIsNotEmpty|not permitted on a non-empty directory`), msgHierarchicalNamespace},
 	{0, re(`base64 (size|invalid|last|'=')|invalid key/value in query`),
 		"the Azure key is incomplete or malformed: copy it again from the portal"},
 	{0, re(`key/value found outside of section|CryptoError`), msgWrongPassphrase},
 	{0, re(`do not match (the )?(stanza|database)|exist but do not match the database`),
-		"the store holds another database at this path: choose another path"},
+		"the repository holds another database at this path: choose another path"},
 	{0, re(`already exists in the repo\d+ archive with a different checksum`),
-		"somebody else writes to this archive: WAL of another history is there. Give each cluster, and each clone of one, a path of its own"},
+		"another server writes to this archive, which has conflicting WAL: give each cluster and each clone its own path"},
 	{0, re(`ContainerNotFound`), "the container does not exist: create it with Azure's tools, or choose another"},
 	{0, re(`NoSuchBucket`), "the bucket does not exist: create it, or choose another"},
 	{0, re(`AuthorizationFailure|AuthorizationSourceIPMismatch`), "Azure denies access from this host: allow its address or subnet " +
 		"in the storage account's firewall and in the SAS, and check that public network access or a private endpoint is enabled"},
 	{0, re(`KeyBasedAuthenticationNotPermitted`),
 		"the storage account does not allow shared key access: allow it, or pass a user delegation SAS with --key-file"},
-	{0, re(`RequestTimeTooSkewed|Request date header too old`), "this host's clock differs too much from the store's: correct the clock"},
+	{0, re(`RequestTimeTooSkewed|Request date header too old`), "this host's clock differs too much from the repository's: " +
+		"correct the clock"},
 	{0, re(`Authorization\w+Mismatch|AuthenticationFailed|InvalidAccessKeyId|SignatureDoesNotMatch|` +
 		`AccessDenied|ExpiredToken|\b40[13] \((Forbidden|Unauthorized)`), msgKeyRejected},
-	{0, re(`for greeting key 'version'`), "the data nodes have different versions of pgBackRest, which do not understand each other: bring both hosts to the same release of Debian, and upgrade the package pgbackrest on both"},
+	{0, re(`for greeting key 'version'`), "the data nodes have different versions of pgBackRest, which are incompatible: " +
+		"upgrade both hosts to the same Debian release, and upgrade the package pgbackrest on both"},
 	{0, re(`No space left on device|Disk quota exceeded`),
-		"there is no room left in the store: make room, or keep backups for a shorter time"},
+		"the repository is full: free up space or shorten the retention"},
 	{0, re(`unable to create symlink '([^\n']*/latest)'[^\n]*(not supported|not permitted|not implemented)`),
 		"the file system does not support the symbolic link $1: name an SMB share by its mount point, or mount it with mfsymlinks"},
 	{0, re(`unable to ([^\n':]*'/[^\n]*?): \[13\] Permission denied`),
 		"the user postgres is not permitted to $1: correct the owner or mode of that path and its directory"},
-	{0, re(`Permission denied`), "PostgreSQL's user may not write there: give the directory to the user postgres"},
-	{0, re(`Read-only file system`), "the directory is read-only: see that it is mounted to be written to, and lies below /mnt, /srv, /media or /var/backups, or is named in sandbox.writable in /etc/pgha/pgha.yml"},
+	{0, re(`Permission denied`), "the user postgres may not write to the directory: make that user its owner"},
+	{0, re(`Read-only file system`), "the directory is read-only: check that it is mounted read-write, and is below /mnt, /srv, " +
+		"/media or /var/backups or listed in sandbox.writable in /etc/pgha/pgha.yml"},
 	{0, re(`unable to get address for|timeout connecting to|timeout after \d+ms waiting for|unable to connect to|HostConnectError|ServiceError`),
-		"the store does not answer: look at the network, and at the store's name"},
+		"the repository does not answer: check the network and the repository's address"},
 	{0, re(`backup set .* is not valid`), "there is no such backup: see pgha backup list"},
-	{0, re(`cannot be expired until another full backup`), "it is the only full backup: make another one before it is removed"},
+	{0, re(`cannot be expired until another full backup`), "the only full backup cannot be deleted: take another one first"},
 	{0, re(`archive\.info.*for read|backup\.info.*for read`),
-		"the store is empty at this path: it was not set up, is not mounted, or somebody has removed what was there"},
-	{CodeLocked, nil, "a backup runs there already: wait until it has ended"},
-	{CodeNoPrimary, nil, "PostgreSQL does not answer there, or is no primary: see pgha status"},
+		"the repository is empty at this path: it was not set up, is not mounted, or its files were deleted"},
+	{CodeLocked, nil, "a backup is already running: wait until it has finished"},
+	{CodeNoPrimary, nil, "PostgreSQL does not answer or is not a primary: see pgha status"},
 	{codeNotInstalled, nil, "pgBackRest is not installed: install the package pgbackrest"},
 	{codeCrypto, nil, msgWrongPassphrase},
 	{27, nil, "PostgreSQL does not answer there: see pgha status"},
-	{38, nil, "PostgreSQL runs in that directory: stop it before it is restored"},
+	{38, nil, "PostgreSQL is running in that directory: stop it before restoring"},
 	{40, nil, "the directory is not empty: choose another one"},
-	{CodeStopped, nil, "it was ended before it was done: repeat it"},
+	{CodeStopped, nil, "pgBackRest was interrupted: repeat the command"},
 	{68, nil, "PostgreSQL does not archive its WAL: see archive_mode and archive_command in pgha config"},
-	{82, nil, "PostgreSQL's WAL does not arrive in the store: see the log of PostgreSQL for why"},
+	{82, nil, "WAL does not arrive in the repository: see PostgreSQL's log for the cause"},
 }
 
-const msgWrongPassphrase = "this passphrase does not open the repository: give the one with which it was made, or choose another path"
+const msgWrongPassphrase = "this passphrase does not open the repository: use its original passphrase, or choose another path"
 
 func re(pattern string) *regexp.Regexp { return regexp.MustCompile(`(?s)` + pattern) }
 
@@ -125,7 +129,7 @@ func newError(command string, code int, output string) *Error {
 			return e
 		}
 	}
-	e.Message = fmt.Sprintf("pgBackRest cannot do %s (error %d): %s", command, code, firstError(output))
+	e.Message = fmt.Sprintf("pgBackRest %s failed (error %d): %s", command, code, firstError(output))
 	return e
 }
 

@@ -172,5 +172,5 @@ func parseVerify(text string) error {
 		return newError("verify", 0, text)
 	}
 	return &Error{Command: "verify", Output: sanitize(text),
-		Message: "the store has damaged files (" + strings.Join(bad, ", ") + "): make a full backup, and look at the store's disk"}
+		Message: "the repository has damaged files (" + strings.Join(bad, ", ") + "): make a full backup, and check the repository's disk"}
 }

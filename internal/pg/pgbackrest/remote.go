@@ -48,7 +48,7 @@ func (req RemoteRequest) Validate() error {
 	switch {
 	case !slices.Contains(remoteCommands, req.Verb), req.Type != RemoteRepo && req.Type != RemotePostgres, !execIDRE.MatchString(req.ID),
 		req.Type == RemoteRepo && (req.Repo < 1 || req.Repo > 256), req.Process < 0, req.IOTimeout < 0, req.ProtocolTimeout < 0:
-		return errors.New("this is nothing that pgBackRest asks of another host")
+		return errors.New("invalid pgBackRest remote request")
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func (req RemoteRequest) Validate() error {
 func ParseRemoteRequest(args []string) (RemoteRequest, error) {
 	var req RemoteRequest
 	if len(args) < 2 {
-		return req, errors.New("this is run by pgBackRest alone")
+		return req, errors.New("only pgBackRest runs this command")
 	}
 	_, req.Host, _ = strings.Cut(args[len(args)-2], "@")
 	fields := strings.Fields(args[len(args)-1])
@@ -76,7 +76,7 @@ func ParseRemoteRequest(args []string) (RemoteRequest, error) {
 		case dst != nil:
 			seconds, err := strconv.ParseFloat(value, 64) // timeouts may be fractional
 			if err != nil || seconds < 0 || seconds > 1e6 {
-				return req, fmt.Errorf("pgBackRest asks for %q", field)
+				return req, fmt.Errorf("invalid pgBackRest option %q", field)
 			}
 			*dst = int(seconds)
 		}

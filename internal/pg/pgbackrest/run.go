@@ -256,7 +256,7 @@ func (r Runner) output(ctx context.Context, timeout time.Duration, command strin
 	stdout := &limitedBuffer{max: maxOutputBytes}
 	err := r.stream(ctx, timeout, stdout, command, args...)
 	if err == nil && stdout.truncated {
-		err = fmt.Errorf("pgBackRest answers %s with more than %d MB", command, maxOutputBytes>>20)
+		err = fmt.Errorf("the output of pgBackRest %s exceeds %d MB", command, maxOutputBytes>>20)
 	}
 	return stdout.buf.Bytes(), err
 }
@@ -290,7 +290,7 @@ func Environment(major int) []string {
 func (r Runner) run(ctx context.Context, timeout time.Duration, out io.Writer, log logBuffer, command string, args ...string) error {
 	if timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the store did not answer within %s", timeout))
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the repository did not answer within %s", timeout))
 		defer cancel()
 	}
 	argv := []string{cmp.Or(r.Program, Program), "--config=" + r.Config, "--stanza=" + Stanza, command}
@@ -320,7 +320,7 @@ func (r Runner) run(ctx context.Context, timeout time.Duration, out io.Writer, l
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("pgBackRest was ended before it was done with %s: %w", command, context.Cause(ctx))
+		return fmt.Errorf("pgBackRest %s was interrupted: %w", command, context.Cause(ctx))
 	case errors.Is(err, fs.ErrNotExist):
 		return newError(command, codeNotInstalled, err.Error())
 	case !errors.As(err, &exit), !exit.Exited(): // not run, or killed

@@ -51,21 +51,23 @@ var (
 // accept endpoint=HOST[:PORT], style=path and ca=FILE.
 func ParseStore(text string) (Store, error) {
 	if !strings.HasPrefix(text, "file:") && LooksLikeKey(text) {
-		return Store{}, errors.New("a store is named without a key: use azure://ACCOUNT/CONTAINER, and pass the key with --key-file FILE")
+		return Store{}, errors.New("the repository URL must not contain a key: use azure://ACCOUNT/CONTAINER, " +
+			"and pass the key with --key-file FILE")
 	}
 	u, err := url.Parse(text)
 	if err != nil {
 		// The error of net/url repeats the text, which may hold a key.
-		return Store{}, errors.New("the store cannot be read: use azure://ACCOUNT/CONTAINER, s3://BUCKET?region=REGION or file:///DIRECTORY")
+		return Store{}, errors.New("the repository URL is invalid: use azure://ACCOUNT/CONTAINER, " +
+			"s3://BUCKET?region=REGION or file:///DIRECTORY")
 	}
 	if u.User != nil || u.Fragment != "" {
-		return Store{}, errors.New("a store is named without a key: it is asked for, or read from a file")
+		return Store{}, errors.New("the repository URL must not contain a key: enter the key at the prompt, or pass it in a file")
 	}
 	s := Store{Kind: Kind(u.Scheme), Path: u.Path}
 	switch s.Kind {
 	case Directory:
 		if u.Host != "" {
-			return Store{}, fmt.Errorf("a directory is named with three slashes: file:///%s%s", u.Host, u.Path)
+			return Store{}, fmt.Errorf("a directory URL needs three slashes: file:///%s%s", u.Host, u.Path)
 		}
 	case Azure:
 		s.Account = u.Host
@@ -77,9 +79,9 @@ func ParseStore(text string) (Store, error) {
 	default:
 		hint := fmt.Sprintf("not %q", u.Scheme+"://") // the rest may contain a key
 		if u.Scheme == "" {
-			hint = fmt.Sprintf("as file:///%s", strings.TrimPrefix(cmp.Or(u.Path, "mnt/backups"), "/"))
+			hint = fmt.Sprintf("such as file:///%s", strings.TrimPrefix(cmp.Or(u.Path, "mnt/backups"), "/"))
 		}
-		return Store{}, fmt.Errorf("stores are azure://ACCOUNT/CONTAINER, s3://BUCKET?region=REGION and file:///DIRECTORY, %s", hint)
+		return Store{}, fmt.Errorf("a repository URL is azure://ACCOUNT/CONTAINER, s3://BUCKET?region=REGION or file:///DIRECTORY, %s", hint)
 	}
 	if s.Path == "" {
 		s.Path = "/"
@@ -87,7 +89,7 @@ func ParseStore(text string) (Store, error) {
 	s.Path = path.Clean(s.Path)
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return Store{}, errors.New("what follows the ? of a store is NAME=VALUE&NAME=VALUE")
+		return Store{}, errors.New("the options after ? in a repository URL must have the form NAME=VALUE&NAME=VALUE")
 	}
 	for name, values := range query {
 		value := values[len(values)-1]
@@ -103,7 +105,8 @@ func ParseStore(text string) (Store, error) {
 		case name == "ca":
 			s.CA = value
 		default:
-			return Store{}, fmt.Errorf("a store of %s does not know %q: it has endpoint=HOST, style=path and ca=FILE, and S3 region=REGION", s.Kind, name)
+			return Store{}, fmt.Errorf("%s repositories have no option %q: use endpoint=HOST, style=path, ca=FILE or, for S3, "+
+				"region=REGION", s.Kind, name)
 		}
 	}
 	return s, s.Validate()
@@ -140,25 +143,26 @@ func (s Store) Validate() error {
 		return fmt.Errorf(format, args...)
 	}
 	errs := []error{check(path.IsAbs(s.Path) && path.Clean(s.Path) == s.Path && isConfigValue(s.Path),
-		"the path %q of the store is not possible", s.Path)}
+		"the repository path %q is invalid", s.Path)}
 	switch s.Kind {
 	case Directory:
-		errs = append(errs, check(s.Path != "/", "name a directory of its own for backups, as file:///mnt/backups"))
+		errs = append(errs, check(s.Path != "/", "name a directory of its own for backups, such as file:///mnt/backups"))
 		return errors.Join(errs...)
 	case Azure:
 		errs = append(errs, check(accountRE.MatchString(s.Account),
-			"%q is not an account of Azure Storage: these have 3 to 24 small letters and digits", s.Account),
-			check(bucketRE.MatchString(s.Bucket), "%q is not a container: name one, as azure://ACCOUNT/CONTAINER", s.Bucket))
+			"%q is not an Azure storage account name: use 3 to 24 lowercase letters and digits", s.Account),
+			check(bucketRE.MatchString(s.Bucket), "%q is not a container: name one, such as azure://ACCOUNT/CONTAINER", s.Bucket))
 	case S3:
-		errs = append(errs, check(bucketRE.MatchString(s.Bucket), "%q is not a bucket: name one, as s3://BUCKET?region=REGION", s.Bucket),
+		errs = append(errs,
+			check(bucketRE.MatchString(s.Bucket), "%q is not a bucket: name one, such as s3://BUCKET?region=REGION", s.Bucket),
 			check(s.PathStyle || !strings.Contains(s.Bucket, "."), "%q: %s", s.Bucket, msgBucketWithDots),
 			check(regionRE.MatchString(s.Region), "%q is not a region: add ?region=REGION", s.Region))
 	default:
-		errs = append(errs, fmt.Errorf("there is no kind of store %q", s.Kind))
+		errs = append(errs, fmt.Errorf("unknown repository type %q", s.Kind))
 	}
 	return errors.Join(append(errs,
 		check(s.Endpoint == "" || endpointRE.MatchString(s.Endpoint),
-			"the endpoint %q is not HOST or HOST:PORT with the host's name: an address does not fit its certificate", s.Endpoint),
+			"the endpoint %q is not HOST or HOST:PORT with a host name: an IP address would not match the certificate", s.Endpoint),
 		check(s.CA == "" || path.IsAbs(s.CA) && isConfigValue(s.CA), "ca=%s is not the absolute path of a file", s.CA))...)
 }
 

@@ -34,7 +34,7 @@ func parseTablespaces(data []byte) (out []Tablespace, err error) {
 		}
 	}
 	if err := json.Unmarshal(data, &stanzas); err != nil {
-		return nil, fmt.Errorf("read pgBackRest's list of table spaces: %w", err)
+		return nil, fmt.Errorf("read pgBackRest's list of tablespaces: %w", err)
 	}
 	for _, s := range stanzas {
 		for _, b := range s.Backup {

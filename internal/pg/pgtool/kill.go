@@ -37,7 +37,7 @@ func KillAllIn(ctx context.Context, dataDirs ...string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("end the processes in %s: %w", strings.Join(dataDirs, " and "), context.Cause(ctx))
+			return fmt.Errorf("terminate the processes in %s: %w", strings.Join(dataDirs, " and "), context.Cause(ctx))
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
@@ -57,7 +57,7 @@ func signal(pid int, dataDirs []string, sig unix.Signal) error {
 		return err
 	}
 	if err := unix.PidfdSendSignal(fd, sig, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-		return fmt.Errorf("end process %d: %w", pid, err)
+		return fmt.Errorf("terminate process %d: %w", pid, err)
 	}
 	return nil
 }
