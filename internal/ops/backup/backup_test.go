@@ -117,7 +117,7 @@ func TestBackupDeletesOldestWhenFull(t *testing.T) {
 				t.Fatalf("%s: %+v, %v", kind, out, err)
 			}
 		}
-		if len(steps) != 6 || !strings.Contains(steps[1], "is whole") {
+		if len(steps) != 6 || !strings.Contains(steps[1], "is complete") {
 			t.Errorf("told: %q", steps)
 		}
 		b.host.FreeSpace = func() int64 { return 20 }
@@ -144,15 +144,15 @@ func TestBackupFailures(t *testing.T) {
 		started bool
 	}{
 		{"off", nil, -1, "off on n1", false},
-		{"no room", &fakeEngine{}, 10, "make room", false},
+		{"no room", &fakeEngine{}, 10, "free up space", false},
 		{"a store that cannot be read", &fakeEngine{repoErr: errors.New("this passphrase does not open it")}, -1, "passphrase", true},
-		{"a backup that fails", &fakeEngine{backupErr: errors.New("the store does not answer")}, -1, "does not answer", true},
+		{"a backup that fails", &fakeEngine{backupErr: errors.New("the repository does not answer")}, -1, "does not answer", true},
 	} {
 		n, _ := newNode(t, cluster.RoleData, tc.engine, tc.free)
 		r := ops.NewRun("backup-now", "root@n1", n.Log, func(api.OperationLine) {})
 		_, err := backUpOnNode(t.Context(), n, r, n.World().Members[0], kindFull)
 		checkError(t, tc.name, err, tc.want)
-		if strings.Contains(r.AbortState(), "those before it are as they were") != tc.started {
+		if strings.Contains(r.AbortState(), "earlier backups are intact") != tc.started {
 			t.Errorf("%s: %q is left", tc.name, r.AbortState())
 		}
 	}
@@ -171,7 +171,7 @@ func TestConcurrentBackupIsRefused(t *testing.T) {
 		}()
 		<-s.started
 		_, err := BackupTask.RunOn(t.Context(), n, self, Request{})
-		checkError(t, "the second", err, "a backup runs on n1 already")
+		checkError(t, "the second", err, "a backup is already running on n1")
 		if p, err := ProgressTask.RunOn(t.Context(), n, self, node.None{}); err != nil || p.Done != 0.25 {
 			t.Errorf("progress: %+v, %v", p, err)
 		}
@@ -189,11 +189,11 @@ func TestBackupPlan(t *testing.T) {
 	o := healthyPair()
 	o.nodes["n1"] = State{On: true, Size: 3 << 30}
 	if got, want := backupPlan("n1", o, kindFull).String(),
-		"Make a backup on n1:\n  It copies the whole database: 3.0 GB.\n  n1 is the primary, and reads its files in the background.\n"; got != want {
+		"Take a backup on n1:\n  A full backup copies all data: 3.0 GB.\n  n1 is the primary; the backup runs at low priority.\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if got, want := backupPlan("n2", o, kindIncremental).String(),
-		"Make a backup on n2:\n  It copies what has changed since the last one.\n"; got != want {
+		"Take a backup on n2:\n  An incremental backup copies the changes since the last backup.\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

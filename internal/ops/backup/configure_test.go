@@ -33,7 +33,7 @@ func TestBuildConfig(t *testing.T) {
 			[]string{"repo3-path=/pg/ID", "repo3-azure-key=k", "repo3-retention-full=30"}, ""},
 		{"a store without its secrets", Settings{Store: "azure://acme/backups"}, Secrets{}, 0, nil, "passphrase"},
 		{"a mount that is not encrypted", Settings{Store: "file:///mnt/nfs"}, Secrets{}, 0, nil, "passphrase"},
-		{"no store at all", Settings{Store: "x"}, Secrets{}, 0, nil, "stores are"},
+		{"no store at all", Settings{Store: "x"}, Secrets{}, 0, nil, "a repository URL is"},
 	} {
 		c, repo, err := BuildConfig(n, tc.settings, tc.secrets,
 			localRepos(n, [localRepoCount]string{"n1", "n2"}, 3, func(string) bool { return true }))

@@ -36,7 +36,7 @@ func TestSettings(t *testing.T) {
 		{Settings{}, 3, ""},
 		{Settings{Store: "file:///mnt/nfs"}, 14, ""},
 		{Settings{Store: "azure://acme/backups", At: "23:59", Full: "sun, wed", KeepDays: 30, From: "primary"}, 30, ""},
-		{Settings{Store: "ftp://x"}, 14, "stores are"},
+		{Settings{Store: "ftp://x"}, 14, "a repository URL is"},
 		{Settings{At: "2 o'clock"}, 3, "02:00"},
 		{Settings{At: "24:00"}, 3, "24:00"},
 		{Settings{Full: "sunday"}, 3, "sunday"},
@@ -148,12 +148,12 @@ func TestDecideNode(t *testing.T) {
 			want: "n1"},
 		"the cluster is put back": {change: func(o *observation) {
 			o.Leader, o.restoring = "", &api.Restoring{What: "the restore to latest"}
-		}, wantErr: "the restore to latest is under way"},
+		}, wantErr: "the restore to latest is in progress"},
 		"no primary":                     {change: func(o *observation) { o.Leader = "" }, wantErr: "no primary"},
-		"a primary that does not answer": {change: func(o *observation) { delete(o.nodes, "n1") }, wantErr: "n1 does not say"},
+		"a primary that does not answer": {change: func(o *observation) { delete(o.nodes, "n1") }, wantErr: "n1 does not report"},
 		"backups are off":                {change: func(o *observation) { o.nodes["n1"] = State{} }, wantErr: "off"},
 		"one runs": {change: func(o *observation) { o.nodes["n2"] = State{On: true, Running: true} },
-			wantErr: "runs on n2"},
+			wantErr: "already running on n2"},
 	} {
 		o := healthyPair()
 		if tc.change != nil {
@@ -181,15 +181,15 @@ func TestDecideFreeSpace(t *testing.T) {
 	}{
 		{name: "a store that does not tell", free: -1, database: 1000, full: true},
 		{name: "the first, as large as the database", free: 1150, database: 1000, full: true},
-		{name: "the first, with too little room beside it", free: 1149, database: 1000, full: true, wantErr: "make room"},
+		{name: "the first, with too little room beside it", free: 1149, database: 1000, full: true, wantErr: "free up space"},
 		{name: "as large as the last full ones", free: 115, database: 1000, backups: two, full: true},
 		{name: "the oldest gives way, with what needs it", free: 0, database: 1000, backups: two, full: true, remove: "A"},
-		{name: "the last full one never gives way", free: 100, database: 1000, backups: two[:2], full: true, wantErr: "make room"},
+		{name: "the last full one never gives way", free: 100, database: 1000, backups: two[:2], full: true, wantErr: "free up space"},
 		{name: "the oldest would not be enough", free: 0, database: 1000,
 			backups: []pgbackrest.Backup{{Label: "A", Full: true, StoredSize: 10}, {Label: "B", Full: true, StoredSize: 80}},
-			full:    true, wantErr: "make room"},
+			full:    true, wantErr: "free up space"},
 		{name: "as large as the largest change", free: 46, database: 1000, backups: two},
-		{name: "the first change, which may be of everything", free: 114, database: 1000, backups: two[:1], wantErr: "make room"},
+		{name: "the first change, which may be of everything", free: 114, database: 1000, backups: two[:1], wantErr: "free up space"},
 	} {
 		remove, err := decideFreeSpace(tc.free, tc.database, tc.backups, tc.full)
 		checkError(t, tc.name, err, tc.wantErr)
@@ -266,7 +266,7 @@ func TestExplainRepoFull(t *testing.T) {
 	failed := errors.New("unable to write")
 	const segment = 16 << 20
 	for free, full := range map[int64]bool{-1: false, 0: true, segment - 1: true, segment: false} {
-		if err := explainRepoFull(failed, free, segment); strings.Contains(err.Error(), "the store is full") != full ||
+		if err := explainRepoFull(failed, free, segment); strings.Contains(err.Error(), "the repository is full") != full ||
 			!strings.Contains(err.Error(), failed.Error()) {
 			t.Errorf("with %d bytes free: %v", free, err)
 		}

@@ -12,7 +12,7 @@ func TestDecidePause(t *testing.T) {
 		backlog, free, total uint64
 		want                 bool
 	}{
-		{"the store answers", 0, 5 * gb, 100 * gb, false},
+		{"the repository answers", 0, 5 * gb, 100 * gb, false},
 		{"there is room yet", 20 * gb, 16 * gb, 100 * gb, false},
 		{"WAL fills the disk", 20 * gb, 14 * gb, 100 * gb, true},
 		{"something else fills it", 1 * gb, 2 * gb, 100 * gb, false},

@@ -65,7 +65,7 @@ func TestApplyRequest(t *testing.T) {
 		{"the same, after a store", off, api.BackupOnRequest{}, false, "", now, ""},
 		{"no store, while there is one", azure, api.BackupOnRequest{At: "03:00"}, false, "", now,
 			"backups are kept in azure://acme/backups"},
-		{"what is no store", storedSettings{}, api.BackupOnRequest{Store: "ftp://x"}, false, "", now, "stores are"},
+		{"what is no store", storedSettings{}, api.BackupOnRequest{Store: "ftp://x"}, false, "", now, "a repository URL is"},
 	} {
 		next, unchanged, err := tc.before.applyRequest(tc.req, now)
 		checkError(t, tc.name, err, tc.wantErr)

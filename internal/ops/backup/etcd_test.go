@@ -137,7 +137,7 @@ func TestSettingsInEtcd(t *testing.T) {
 	run, w := ops.NewRun("backup-off", "root@n1", n.Log, func(api.OperationLine) {}), n.World()
 	w.Restoring = &api.Restoring{What: "the restore to latest", GoOn: `pgha restore --to "latest" --discard`}
 	n.SetWorld(w)
-	const wantErr = `the restore to latest is under way, and needs the backups as they are: end it with pgha restore --to "latest" --discard first`
+	const wantErr = `the restore to latest is in progress and needs the current backup settings: finish it with pgha restore --to "latest" --discard first`
 	_, err = b.planDisable(ctx, n, node.None{})
 	checkError(t, "the plan of backup off", err, wantErr)
 	_, err = b.disable(ctx, n, run, node.None{})

@@ -80,7 +80,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 
 	req := ConnectRequest{Settings: Settings{Store: "file://" + store}, Secrets: Secrets{Passphrase: "open sesame"}}
 	_, err = b.connectRepo(t.Context(), req)
-	checkError(t, "a directory that the primary has not prepared", err, "the store is empty")
+	checkError(t, "a directory that the primary has not prepared", err, "the repository is empty")
 	req.Create = true
 	first, err := b.connectRepo(t.Context(), req)
 	must(t, err)
@@ -154,7 +154,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	chown(store, &syscall.Credential{})
 	b.tryResumeArchiving(t.Context(), v, rev)
 	if refresh(t, b); b.ArchiveCommand(nil) != "/bin/true" {
-		t.Errorf("the store is away, and archive_command is %s", b.ArchiveCommand(nil))
+		t.Errorf("the repository is away, and archive_command is %s", b.ArchiveCommand(nil))
 	}
 	chown(store, user)
 	b.tryResumeArchiving(t.Context(), v, rev)
@@ -177,7 +177,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	recreateDatabase()
 	req.Create = true
 	_, err = b.connectRepo(t.Context(), req)
-	checkError(t, "a database that was never this cluster's", err, "the store holds another database")
+	checkError(t, "a database that was never this cluster's", err, "the repository holds another database")
 	w := n.World()
 	setMajorChanged := func(at time.Time) {
 		w.MajorChangedAt = at
@@ -185,7 +185,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	}
 	setMajorChanged(time.Now().Add(-time.Hour))
 	_, err = b.connectRepo(t.Context(), req)
-	checkError(t, "backups that were made since the upgrade", err, "the store holds another database")
+	checkError(t, "backups that were made since the upgrade", err, "the repository holds another database")
 	setMajorChanged(time.Now())
 	if again, err := b.connectRepo(t.Context(), req); err != nil || again == first {
 		t.Errorf("after an upgrade to another major version while backups were off: %v", err)

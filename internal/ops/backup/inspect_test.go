@@ -23,7 +23,7 @@ func TestInspectRepository(t *testing.T) {
 		{"there is room", &fakeEngine{backups: []pgbackrest.Backup{full("a")}}, 200, "", "", ""},
 		{"nobody can tell", &fakeEngine{}, -1, "", "", ""},
 		{"away", &fakeEngine{repoErr: errors.New("it does not answer")}, 200, "does not answer", "", ""},
-		{"full", &fakeEngine{backups: []pgbackrest.Backup{full("a")}}, 50, "", "50 B are free", ""},
+		{"full", &fakeEngine{backups: []pgbackrest.Backup{full("a")}}, 50, "", "50 B is free", ""},
 		{"full without the oldest", &fakeEngine{backups: []pgbackrest.Backup{full("a"), full("b")}}, 50, "", "", "a"},
 	} {
 		_, b := newNode(t, cluster.RoleData, tc.s, tc.free)

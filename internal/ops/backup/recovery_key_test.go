@@ -27,7 +27,7 @@ func TestRecoveryKey(t *testing.T) {
 		}
 	}
 	for form, want := range map[string]string{
-		"": "no recovery key", "pgha1_abc": "no recovery key", text[:len(text)-1]: "incomplete or mistyped",
+		"": "not a recovery key", "pgha1_abc": "not a recovery key", text[:len(text)-1]: "incomplete or mistyped",
 		keyPrefix:             "incomplete or mistyped",
 		text[:40] + text[41:]: "incomplete or mistyped", "pgharecovery2_abc": "another version",
 	} {

@@ -17,7 +17,7 @@ import (
 
 // The retry is delayed, and does not happen while the repository is unreadable.
 func TestSchedulerRetriesFailedBackup(t *testing.T) {
-	s := &fakeEngine{repoErr: errors.New("the store does not answer")}
+	s := &fakeEngine{repoErr: errors.New("the repository does not answer")}
 	n, b := newNode(t, cluster.RoleData, s, -1) // without etcd no backup can be made
 	runner := ops.NewRunner(n, nil, b.Operations()...)
 	v := storedSettings{On: true, Since: time.Now().Add(-time.Hour)}
@@ -134,7 +134,7 @@ func TestFormerPrimaryClearsProblems(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, b := newNode(t, cluster.RoleData, &fakeEngine{}, -1)
 		b.settings.value.On = true
-		n.Problem(api.CodeBackupState, errors.New("the store does not answer"))
+		n.Problem(api.CodeBackupState, errors.New("the repository does not answer"))
 		n.Problem(api.CodeBackupCopies, errors.New("n2 takes no WAL"))
 		notOwner := func() bool { return false }
 		for _, loop := range []func(context.Context) error{

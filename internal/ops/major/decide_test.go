@@ -29,18 +29,18 @@ func TestDecideRollback(t *testing.T) {
 	}{
 		{"room for both", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 12 * gb}, "n2": {RetainedSize: 10 * gb}}, false, ""},
 		{"no room beside what was written", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 10 * gb}, "n2": {RetainedSize: 10 * gb}},
-			false, "n1 has no room for the data of PostgreSQL 15 beside what was written to 17: it needs 11.0 GB and has 10.0 GB"},
+			false, "n1 lacks free space for the data of both PostgreSQL 15 and 17 (needs 11.0 GB, has 10.0 GB"},
 		{"that is discarded", "n1", map[string]Facts{"n1": {Size: 12 * gb, Free: 1 * gb}, "n2": {RetainedSize: 10 * gb}}, true, ""},
 		{"and too little all the same", "n1", map[string]Facts{"n1": {Size: 8 * gb, Free: 2 * gb}, "n2": {RetainedSize: 10 * gb}}, true,
-			"it needs 11.0 GB and has 10.0 GB: free some"},
+			"(needs 11.0 GB, has 10.0 GB): free up space"},
 		{"the keeper serves, and the other's copy goes",
 			"n2", map[string]Facts{"n1": {Size: 12 * gb}, "n2": {Size: 12 * gb, RetainedSize: 10 * gb}}, false, ""},
 		{"a third node has its own",
 			"n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {RetainedSize: 10 * gb}, "n3": {RetainedSize: 10 * gb}}, false, ""},
 		{"a new node has none", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {RetainedSize: 10 * gb},
-			"n3": {Size: 5 * gb, Free: 5 * gb}}, false, "n3 has no room"},
+			"n3": {Size: 5 * gb, Free: 5 * gb}}, false, "n3 lacks free space"},
 		{"the primary is away", "n1", map[string]Facts{"n2": {RetainedSize: 10 * gb}}, false, ""},
-		{"the data was removed", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {}}, false, "n2 has no whole data of PostgreSQL 15"},
+		{"the data was removed", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {}}, false, "n2 no longer has intact data of PostgreSQL 15"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			assertRefusal(t, decideRollback(upgradeState{From: 15, To: 17, Node: "n1", RollbackNode: "n2"}, c.last, c.facts, c.discard),
@@ -69,16 +69,16 @@ func TestDecideReady(t *testing.T) {
 		{"unheard of", 19, func(*observation) {}, "and not to 19"},
 		{"no primary", 17, func(o *observation) { o.Leader = "" }, "no primary"},
 		{"a node that is silent", 17, func(o *observation) { o.unreachable["n2"] = errors.New("no route") },
-			"n2 cannot be asked what it has: no route"},
-		{"it runs already", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Major = 17 }) }, "runs already"},
-		{"down", 16, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Major = 17 }) }, "no data goes back"},
+			"cannot inspect n2: no route"},
+		{"it runs already", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Major = 17 }) }, "already runs"},
+		{"down", 16, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Major = 17 }) }, "cannot be downgraded"},
 		{"paused", 17, func(o *observation) { o.Paused = true }, "pgha resume"},
 		{"asked for something else", 17, func(o *observation) { o.PendingRequest = "a restart" }, "a restart"},
 		{"not healthy", 17, func(o *observation) { o.health, o.verdict = api.Degraded, "w does not answer" }, "w does not answer"},
 		{"nobody to keep the old data", 17, func(o *observation) { o.Members[1].Sync = false }, "not in sync"},
 		{"two versions", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Major = 14 }) }, "one major version"},
 		{"two releases", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Release = "Debian 12" }) },
-			"n1 runs Debian 13 and n2 Debian 12"},
+			"n1 runs Debian 13 and n2 runs Debian 12"},
 		{"apt has it not", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Available = "" }) },
 			"n2's apt has no postgresql-17"},
 		{"a minor version at fault", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Installed = "17.5-1" }) },
@@ -92,7 +92,7 @@ func TestDecideReady(t *testing.T) {
 		{"no place", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.DataDirProblem = "it is a mount point" }) },
 			"it is a mount point"},
 		{"no room for the copy", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Free = 10 << 30 }) },
-			"n2 has no room for a second copy"},
+			"n2 lacks free space for a second copy"},
 		{"room for links alone", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Free = 2 << 30 }) }, ""},
 		{"not even that", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Free = 1 << 29 }) }, "n1 has only"},
 	} {
@@ -125,13 +125,13 @@ func TestDecideStep(t *testing.T) {
 	}{
 		{"", api.MajorRequest{}, "", "one of --to"},
 		{"", api.MajorRequest{To: 17, Back: true}, "", "one of --to"},
-		{"", api.MajorRequest{Back: true, Check: true}, "", "--check goes with --to"},
-		{"", api.MajorRequest{To: 17, Discard: true}, "", "--discard goes with --back"},
+		{"", api.MajorRequest{Back: true, Check: true}, "", "--check requires --to"},
+		{"", api.MajorRequest{To: 17, Discard: true}, "", "--discard requires --back"},
 		{"", to, stepBegin, ""},
-		{"", back, "", "no way back"},
+		{"", back, "", "cannot roll back"},
 		{"", finish, stepDone, ""},
 		{phaseAborted, to, stepBegin, ""},
-		{phaseAborted, back, "", "no way back"},
+		{phaseAborted, back, "", "cannot roll back"},
 		{phaseStart, to, stepWait, ""},
 		{phaseStart, back, stepRollback, ""},
 		{phaseStart, finish, "", "second copy"},
@@ -164,9 +164,9 @@ func TestDecideReplicaCaughtUp(t *testing.T) {
 		wantErr          string
 	}{
 		{HaltResult{"7", "0/5", "shut down"}, HaltResult{"7", "0/5", "shut down in recovery"}, ""},
-		{HaltResult{"7", "0/5", "in production"}, HaltResult{"7", "0/5", "shut down in recovery"}, "not stopped in order"},
-		{HaltResult{"7", "0/5", "shut down"}, HaltResult{"7", "0/5", "in archive recovery"}, "n2 has not stopped in order"},
-		{HaltResult{"7", "0/5", "shut down"}, HaltResult{"7", "0/4", "shut down in recovery"}, "lacks what was written last"},
+		{HaltResult{"7", "0/5", "in production"}, HaltResult{"7", "0/5", "shut down in recovery"}, "not shut down cleanly"},
+		{HaltResult{"7", "0/5", "shut down"}, HaltResult{"7", "0/5", "in archive recovery"}, "n2 did not shut down cleanly"},
+		{HaltResult{"7", "0/5", "shut down"}, HaltResult{"7", "0/4", "shut down in recovery"}, "lacks the last writes"},
 		{HaltResult{"7", "0/5", "shut down"}, HaltResult{"8", "0/5", "shut down in recovery"}, "another system"},
 		{HaltResult{"7", "", "shut down"}, HaltResult{"7", "", "shut down in recovery"}, "lacks"},
 	} {
@@ -202,9 +202,9 @@ func TestInitOptions(t *testing.T) {
 
 func TestSchemaFailuresNameObjectAndDatabase(t *testing.T) {
 	for _, c := range []struct{ kind, message, want string }{
-		{"VIEW", `column "x" does not exist`, `the view public.o in database app cannot be made again (column "x" does not exist): drop it, and make it again afterwards`},
-		{"TABLE", `type "abstime" does not exist`, `the table public.o in database app cannot be made again (type "abstime" does not exist): change its definition`},
-		{"TABLE", `unrecognized parameter "pg_attver"`, "its minor version is older than the one that runs, and does not know how that marks columns: wait for a newer one (apt update), and try again"},
+		{"VIEW", `column "x" does not exist`, `the view public.o in database app cannot be recreated (column "x" does not exist): drop it, and recreate it after the upgrade`},
+		{"TABLE", `type "abstime" does not exist`, `the table public.o in database app cannot be recreated (type "abstime" does not exist): change its definition`},
+		{"TABLE", `unrecognized parameter "pg_attver"`, "its minor version predates the running one and lacks a column option that is in use: wait for a newer one (apt update), and try again"},
 	} {
 		schema := "CREATE ROLE postgres;\n\\connect template1\n--\n\\connect app\n--\n-- Name: o; Type: " + c.kind +
 			"; Schema: public; Owner: app\n--\n\nCREATE " + c.kind + " public.o\n ...;\n"

@@ -20,10 +20,10 @@ func TestDecideLogical(t *testing.T) {
 		wantErr string
 	}{
 		{"none", logicalReplication{}, 15, nil, ""},
-		{"from 16", all, 16, []string{"slot cdc ends", "subscription app.warehouse is switched off"}, ""},
+		{"from 16", all, 16, []string{"slot cdc is lost", "subscription app.warehouse is disabled"}, ""},
 		{"from 17", all, 17, nil, ""},
-		{"a reader is away", unread, 15, nil, "(old): start these readers and let them catch up, or drop a slot on purpose: pgha psql -c \"SELECT pg_drop_replication_slot('old')\""},
-		{"a reader is away, from 17", unread, 17, nil, "(old): start the readers"},
+		{"a reader is away", unread, 15, nil, "(old): start the consumers and let them catch up, or drop a slot: pgha psql -c \"SELECT pg_drop_replication_slot('old')\""},
+		{"a reader is away, from 17", unread, 17, nil, "(old): start the consumers"},
 	} {
 		losses, err := decideLogical(c.l, c.from)
 		assertRefusal(t, err, c.wantErr)

@@ -40,7 +40,7 @@ func TestDecideRecover(t *testing.T) {
 		{"its etcd is damaged", func(o *recoverObservation) { o.etcdProblem = "damaged" }, "restore a snapshot"},
 		{"it has no copy of the data", func(o *recoverObservation) { o.databaseProblem = "no database here" }, "no database here"},
 		{"it may lack commits", func(o *recoverObservation) { o.commits = node.CommitCoverage{Text: "it may lack some"} },
-			"it may lack some. To go on all the same, and lose them: --allow-data-loss"},
+			"it may lack some. To continue anyway and accept the loss of commits: --allow-data-loss"},
 		{"it may lack commits, and that is accepted", func(o *recoverObservation) {
 			o.commits, o.req.AllowDataLoss = node.CommitCoverage{Text: "it may lack some"}, true
 		}, ""},
@@ -56,7 +56,7 @@ func TestDecideRecover(t *testing.T) {
 			func(o *recoverObservation) { o.snapshot, o.reachable = local, []string{"n1 answers"} }, "n1 answers"},
 		{"a snapshot of another cluster", func(o *recoverObservation) { o.snapshot = foreign }, "of cluster other (c2)"},
 		{"a snapshot from before this node joined", func(o *recoverObservation) { o.snapshot, o.inSnapshot = local, false },
-			"n2 is not on the node list"},
+			"n2 is not on the snapshot's member list"},
 		{"an older snapshot", func(o *recoverObservation) { o.snapshot, o.newer = local, newer }, "new.snap"},
 		{"an older snapshot, as asked for", func(o *recoverObservation) { o.snapshot, o.newer, o.req.Older = local, newer, true }, ""},
 		{"a snapshot on a node that may lack commits", func(o *recoverObservation) {

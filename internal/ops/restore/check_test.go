@@ -40,7 +40,7 @@ func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	if c := check(time.Now()); c.Problem != "" || c.Newest.IsZero() || c.Read <= 0 {
 		t.Errorf("a whole database: %+v", c)
 	}
-	if c := check(time.Now().Add(time.Hour)); !strings.Contains(c.Problem, "what was committed later is not in the store") {
+	if c := check(time.Now().Add(time.Hour)); !strings.Contains(c.Problem, "later commits are not in the repository") {
 		t.Errorf("one that is an hour old: %+v", c)
 	}
 

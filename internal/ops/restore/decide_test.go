@@ -36,8 +36,8 @@ func TestDecideHost(t *testing.T) {
 		{name: "it is there, on what is the primary by now", to: at, leader: "n2",
 			n1: healthy, n2: withSide(at), want: "n2", existing: true},
 		{name: "another one is there", to: at, leader: "n2", n1: healthy, n2: withSide(target{point: "p"}),
-			err: "n2 shows the state of point:p already"},
-		{name: "what was the newest state", leader: "n1", n1: healthy, n2: withSide(target{}), err: "n2 shows the state of latest already"},
+			err: "n2 already has a restored copy as of point:p"},
+		{name: "what was the newest state", leader: "n1", n1: healthy, n2: withSide(target{}), err: "n2 already has a restored copy as of latest"},
 	} {
 		name, existing, err := decideHost(hostSurvey{to: tc.to, leader: tc.leader, dataNodes: []string{"n1", "n2"},
 			statuses: map[string]node.Result[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
@@ -78,7 +78,7 @@ func TestDecideFresh(t *testing.T) {
 	}{
 		{now.Add(-time.Minute), ""},
 		{now.Add(time.Second), ""}, // clock skew
-		{now.Add(-6 * time.Minute), "ends at 2026-12-21 04:04:00+00: what was committed later is not in the store"},
+		{now.Add(-6 * time.Minute), "ends at 2026-12-21 04:04:00+00: later commits are not in the repository"},
 		{time.Time{}, "has no heartbeat"},
 	} {
 		if err := decideFresh(now, tc.newest); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {

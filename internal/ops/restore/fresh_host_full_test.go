@@ -56,11 +56,11 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 			t.Errorf("there is room: %v, want %s", err, want)
 		}
 	}
-	refused("another database has its files there: move " + tablespace + "/PG_")
+	refused("has another database's files: move " + tablespace + "/PG_")
 	must(t, os.Rename(tablespace, tablespace+".live"))
 	// needed by the fixture's cleanup
 	defer func() { must(t, errors.Join(os.RemoveAll(tablespace), os.Rename(tablespace+".live", tablespace))) }()
-	refused("the table space in " + tablespace + " has no directory any more: make it with")
+	refused("the tablespace in " + tablespace + " has no directory: create it with")
 	s.mkdir(t, "space")
 	must(t, b.CheckStorage(ctx, f))
 	must(t, os.WriteFile(filepath.Join(tablespace, "note"), nil, 0o600))
@@ -87,7 +87,7 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 			t.Fatalf("a database that lets nobody in: %v", err)
 		}
 		if engine.last.Delta != wantDelta || len(files()) != 2 {
-			t.Errorf("it was copied as %+v, and the table space has %s", engine.last, files())
+			t.Errorf("it was copied as %+v, and the tablespace has %s", engine.last, files())
 		}
 	}
 	engine.err = errors.New("the store is away")
@@ -97,7 +97,7 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 	engine.err = nil
 	must(t, b.Clear(ctx))
 	if left := files(); len(left) != 1 || filepath.Base(left[0]) != "note" {
-		t.Errorf("in the table space's directory are left %s", left)
+		t.Errorf("in the tablespace's directory are left %s", left)
 	}
 	_, err = b.Restore(ctx, f, report)
 	if !errors.As(err, new(ResumableError)) {

@@ -75,7 +75,7 @@ func TestFreshHostRestoresLostDatabase(t *testing.T) {
 
 	execSQL(t, s.live, "INSERT INTO orders VALUES (101)") // the original is still running
 	must(t, switchAndArchiveWAL(ctx, s.live))
-	if err := b.WaitArchiveIdle(ctx, f, report); err == nil || !strings.Contains(err.Error(), "somebody still writes") {
+	if err := b.WaitArchiveIdle(ctx, f, report); err == nil || !strings.Contains(err.Error(), "a node is still writing") {
 		t.Errorf("a cluster that lives was taken for lost: %v", err)
 	}
 	must(t, b.Clear(context.Background()))

@@ -23,7 +23,7 @@ func TestDecideArchiveIdle(t *testing.T) {
 			wait: archiveIdleTimeout - 30*time.Second},
 		{name: "the store's clock is ahead", last: first, now: at.Add(-time.Hour), wait: archiveIdleTimeout},
 		{name: "another file has arrived", last: lastWAL{pgbackrest.Segment{Timeline: 1, File: 8}, at.Add(time.Minute)},
-			now: at.Add(time.Hour), err: "000000010000000000000008 has arrived at 2026-12-21 14:01:00+00"},
+			now: at.Add(time.Hour), err: "000000010000000000000008 arrived at 2026-12-21 14:01:00+00"},
 	} {
 		wait, err := decideArchiveIdle(first, tc.last, tc.now)
 		if wait != tc.wait || (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) {

@@ -14,9 +14,9 @@ func TestDecideSpaceByDisk(t *testing.T) {
 		want  string // error substring
 	}{
 		{"there is room", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 50, free: 60}}, ""},
-		{"not for a table space", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 100, free: 114}},
+		{"not for a tablespace", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 100, free: 114}},
 			"(/fast); or repeat with --discard"},
-		{"all is in table spaces", map[string]*diskSpace{"/data": {need: -5}}, ""},
+		{"all is in tablespaces", map[string]*diskSpace{"/data": {need: -5}}, ""},
 	} {
 		if err := decideSpaceByDisk(tc.disks); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
@@ -33,7 +33,7 @@ func TestDecideOverwrite(t *testing.T) {
 	}{
 		{"the same", []linkedDir{fast, wal}, []linkedDir{wal, fast}, ""},
 		{"one was dropped", []linkedDir{wal}, []linkedDir{wal, fast}, ""},
-		{"one is new", []linkedDir{wal, fast, slow}, []linkedDir{wal, fast}, "the table space in /slow was created after the backup"},
+		{"one is new", []linkedDir{wal, fast, slow}, []linkedDir{wal, fast}, "the tablespace in /slow was created after the backup"},
 	} {
 		if err := decideOverwrite(tc.current, tc.backup); (err == nil) != (tc.want == "") ||
 			err != nil && !strings.Contains(err.Error(), tc.want) {
@@ -48,7 +48,7 @@ func TestDecidePathLengths(t *testing.T) {
 		t.Error(err)
 	}
 	if err := decidePathLengths([]linkedDir{long}); err == nil || !strings.Contains(err.Error(), "too long") {
-		t.Errorf("a table space that no replica could copy: %v", err)
+		t.Errorf("a tablespace that no replica could copy: %v", err)
 	}
 }
 
@@ -73,6 +73,6 @@ func TestFinalizeLinkedDirsResumes(t *testing.T) {
 	must(t, os.Remove(filepath.Join(data, p.link)))
 	must(t, os.Symlink(p.path, filepath.Join(data, p.link)))
 	if err := finalizeLinkedDirs(data, id); err == nil || !strings.Contains(err.Error(), "is in the way") {
-		t.Errorf("a table space has taken the place of another: %v", err)
+		t.Errorf("a tablespace has taken the place of another: %v", err)
 	}
 }

@@ -58,10 +58,10 @@ func TestDecideStep(t *testing.T) {
 		{"another one after it", request{restoreState: done(false), to: at, leader: "n1"}, stepBegin, ""},
 		{"no primary, and nobody was", request{to: at}, "", "there is no primary"},
 		{"no primary, for a time", request{to: at, gateOwner: "n1"}, stepBegin, ""},
-		{"no primary, for the newest state", request{gateOwner: "n1"}, "", "what was written last may be on its disk alone"},
+		{"no primary, for the newest state", request{gateOwner: "n1"}, "", "the last commits may be only on the former primary's disk"},
 		{"paused", request{to: at, leader: "n1", paused: true}, "", "pgha resume, then repeat"},
 		{"a replica is away", request{to: at, leader: "n1", unreachable: []string{"n2"}}, "",
-			"n2 does not answer, and its newer data must not come back later: start it, or pgha member remove n2"},
+			"n2 does not answer, and must not return later with its newer data: start it, or pgha member remove n2"},
 
 		{"a voter is away", request{to: at, leader: "n1", unreachable: []string{"n2"}, members: voters},
 			"", "pgha member remove n2 --allow-even"},
@@ -70,9 +70,9 @@ func TestDecideStep(t *testing.T) {
 		{"it was cut off, and a replica is away",
 			request{restoreState: inPhase(phaseStart, false), to: at, unreachable: []string{"n2"}}, stepResume, ""},
 		{"it was cut off: another one", request{restoreState: inPhase(phaseRestore, false), to: other}, "",
-			`go on with pgha restore --to "2026-12-21 14:02:59+00", or go back with pgha restore undo`},
+			`resume with pgha restore --to "2026-12-21 14:02:59+00", or cancel with pgha restore undo`},
 		{"it was cut off when the data was moved: another one", request{restoreState: inPhase(phaseSwap, false), to: other}, "",
-			`go on with pgha restore --to "2026-12-21 14:02:59+00"`},
+			`resume with pgha restore --to "2026-12-21 14:02:59+00"`},
 		{"the data was to be overwritten: another one",
 			request{restoreState: restoreState{Current: &operation{Phase: phaseSwap, Node: "n1", To: at.String(), Discard: true}},
 				to: other}, stepResume, ""},
@@ -80,13 +80,13 @@ func TestDecideStep(t *testing.T) {
 
 		{"back, nothing was moved", request{restoreState: inPhase(phaseStopReplicas, false), undo: true, leader: "n1"}, stepAbort, ""},
 		{"back, nothing runs", request{restoreState: inPhase(phaseRestore, false), undo: true}, stepAbort, ""},
-		{"back, the data may be moved", request{restoreState: inPhase(phaseSwap, false), undo: true}, "", "go on with"},
+		{"back, the data may be moved", request{restoreState: inPhase(phaseSwap, false), undo: true}, "", "resume with"},
 		{"back, and the other state does not start", request{restoreState: inPhase(phaseStart, false), undo: true}, stepBegin, ""},
 		{"back, it serves", request{restoreState: inPhase(phaseFollow, false), undo: true, leader: "n1"}, stepBegin, ""},
 		{"back, it has ended", request{restoreState: done(false), undo: true, leader: "n1"}, stepBegin, ""},
 		{"back, a replica is away", request{restoreState: done(false), undo: true, leader: "n1", unreachable: []string{"n2"}},
 			"", "n2 does not answer"},
-		{"back, there was none", request{undo: true, leader: "n1"}, "", "there is no restore to take back"},
+		{"back, there was none", request{undo: true, leader: "n1"}, "", "there is no restore to undo"},
 		{"back twice", request{restoreState: done(true), undo: true, leader: "n1"}, stepDone, ""},
 
 		{"its node was lost for good", request{restoreState: inPhase(phaseSwap, false), undo: true, nodeRemoved: true, leader: "n2"},
@@ -95,7 +95,7 @@ func TestDecideStep(t *testing.T) {
 
 		{"the way back was cut off: the same", request{restoreState: inPhase(phaseRestore, true), undo: true}, stepResume, ""},
 		{"the way back was cut off: a restore", request{restoreState: inPhase(phaseRestore, true), to: at},
-			"", "go on with pgha restore undo"},
+			"", "resume with pgha restore undo"},
 	} {
 		got, err := decideStep(tc.request)
 		if tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)) || tc.err == "" && err != nil || got != tc.want {

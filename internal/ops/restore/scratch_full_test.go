@@ -123,7 +123,7 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 		assertCleanedUp(t, name, p)
 	}
 	if got := queryString(t, s.live, "SELECT count(*)::text FROM pg_tablespace WHERE spcname = 'fast'"); got != "1" {
-		t.Error("the living database has lost its table space")
+		t.Error("the living database has lost its tablespace")
 	}
 
 	var unreached notReachedError
@@ -148,10 +148,10 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLE parcels (id int) TABLESPACE slow")
 	must(t, switchAndArchiveWAL(ctx, s.live))
 	if _, err = p.restoreScratch(ctx, s.plan(t, target{}), true, progressHooks{}); !errors.As(err, new(lateTablespaceError)) ||
-		!strings.Contains(err.Error(), "the table space in "+slow+" was created after the backup") {
-		t.Errorf("a table space of the living database is written to: %v", err)
+		!strings.Contains(err.Error(), "the tablespace in "+slow+" was created after the backup") {
+		t.Errorf("a tablespace of the living database is written to: %v", err)
 	}
-	assertCleanedUp(t, "a new table space", p)
+	assertCleanedUp(t, "a new tablespace", p)
 
 	execSQL(t, s.live, "ALTER SYSTEM SET archive_command = '/bin/true'")
 	execSQL(t, s.live, "SELECT pg_reload_conf()")

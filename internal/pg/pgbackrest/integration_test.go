@@ -28,7 +28,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 	live, r := env.startArchivingServer(t, "live", config)
 
 	ctx := t.Context()
-	checkError(t, r.Backup(ctx, 1, false, nil), "the store is empty")
+	checkError(t, r.Backup(ctx, 1, false, nil), "the repository is empty")
 	must(t, r.CreateStanza(ctx))
 	must(t, r.CreateStanza(ctx)) // idempotent
 	must(t, r.Check(ctx))
@@ -83,7 +83,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 	if got := side.query(t, "SELECT current_setting('archive_mode')"); got != "off" {
 		t.Errorf("archive_mode is %s on a server to look at", got)
 	}
-	checkError(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: side.dataDir()}, nil), "PostgreSQL runs")
+	checkError(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: side.dataDir()}, nil), "PostgreSQL is running")
 
 	// A permanent server starts a timeline, which is archived from its beginning.
 	next := server{env, "next"}

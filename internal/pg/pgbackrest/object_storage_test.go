@@ -75,5 +75,5 @@ func TestObjectStores(t *testing.T) {
 	config.Repos[0].Store.CA = ""
 	file := filepath.Join(live.dataDir(), "pg_wal", live.query(t, "SELECT pg_walfile_name(pg_switch_wal())"))
 	// pgBackRest retries this repository for 5 s, and encrypts the file for the other.
-	checkError(t, env.runner(t, "trust.conf", config).runLogged(ctx, shortTimeout, nil, "archive-push", file), "unknown authority")
+	checkError(t, env.runner(t, "trust.conf", config).runLogged(ctx, shortTimeout, nil, "archive-push", file), "unknown CA")
 }

@@ -33,9 +33,9 @@ func TestRemoteRequestIgnoresPeerPaths(t *testing.T) {
 		{"another's repository", "pgbackrest@n2",
 			"pgbackrest --exec-id=1-a --remote-type=repo --repo=1 info:remote", "", "no repository 1"},
 		{"another verb", "pgbackrest@n2", "pgbackrest --exec-id=1-a --remote-type=repo --repo=2 stanza-delete:remote",
-			"", "nothing that pgBackRest asks"},
-		{"a command", "pgbackrest@n2", "rm -r /", "", "nothing that pgBackRest asks"},
-		{"an impossible time", "pgbackrest@n2", "pgbackrest --io-timeout=-1 info:remote", "", "asks for"},
+			"", "invalid pgBackRest remote request"},
+		{"a command", "pgbackrest@n2", "rm -r /", "", "invalid pgBackRest remote request"},
+		{"an impossible time", "pgbackrest@n2", "pgbackrest --io-timeout=-1 info:remote", "", "invalid pgBackRest option"},
 	} {
 		req, err := ParseRemoteRequest(append(ssh, tc.to, tc.text))
 		var argv []string

@@ -16,7 +16,7 @@ func TestProcessFailures(t *testing.T) {
 		name, script string
 		want         string
 	}{
-		{"ended", "echo >begun; exec sleep 600", "before it was done with backup: interrupted"},
+		{"ended", "echo >begun; exec sleep 600", "backup was interrupted: interrupted"},
 		{"dies", "kill -SEGV $$", "segmentation fault"},
 		{"is not there", "", "install the package pgbackrest"},
 	} {

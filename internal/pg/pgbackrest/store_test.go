@@ -86,7 +86,7 @@ func TestRecoveryDuringRepoOutage(t *testing.T) {
 	if err == nil || !strings.Contains(string(log), "from archive: child process exited with exit code 255") {
 		t.Fatalf("without the store the server ended with %v: %s", err, log)
 	}
-	checkError(t, ArchiveGetError(string(log)), "the store is empty")
+	checkError(t, ArchiveGetError(string(log)), "the repository is empty")
 
 	timer := time.AfterFunc(3*time.Second, func() { _ = os.Rename(store+".away", store) }) // on error, the start fails
 	defer timer.Stop()

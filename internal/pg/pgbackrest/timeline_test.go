@@ -60,7 +60,7 @@ func TestRetryingRestoreCommand(t *testing.T) {
 		{"there is no more", "1", "1", 1},
 		{"another repository has more", "1", "0", 0},
 		{"another one fails at the end", "1", "103", 1},
-		{"the store fails for a moment", "103 55 0", "103 55", 0},
+		{"the repository fails for a moment", "103 55 0", "103 55", 0},
 		{"the own one fails, and another lacks it", "103 0", "1", 0},
 		{"the own one fails, and another has it", "103", "0", 0},
 		{"it fails before it says that there is no more", "103 1", "103 1", 1},
