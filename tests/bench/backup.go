@@ -37,7 +37,7 @@ var backupCases = []struct {
 	name, title string
 	do          func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error)
 }{
-	{"nothing", "nothing, for comparison", func(ctx context.Context, _ *cluster, _ string) (time.Duration, int64, error) {
+	{"nothing", "baseline", func(ctx context.Context, _ *cluster, _ string) (time.Duration, int64, error) {
 		return 0, 0, sleep(ctx, baselineDuration)
 	}},
 	{"full", "`pgha backup now --full`", func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
@@ -46,13 +46,13 @@ var backupCases = []struct {
 		return 0, result.Backup.Stored, err
 	}},
 	{"basebackup", "`pg_basebackup`", baseBackup},
-	{"restore", "restore from `pgha backup`, until the database is there",
+	{"restore", "restore from `pgha backup`, until the database is available",
 		func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
 			var result api.RestoreCheck
 			err := c.system.(*pghaSystem).runJSON(ctx, primary, &result, "backup", "check", "--now", "--json")
 			return result.Duration, result.Size, err
 		}},
-	{"copy", "the copy of `pg_basebackup` copied back, without a start",
+	{"copy", "restore from `pg_basebackup`, file copy only",
 		func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
 			from, start := c.baseBackupDir(), time.Now()
 			if _, err := c.hosts().Host(primary).RunAs(ctx,
@@ -64,8 +64,8 @@ var backupCases = []struct {
 			// Later cases need the disk space.
 			return took, size, errors.Join(err, os.RemoveAll(from), os.RemoveAll(from+"-back"))
 		}},
-	{"whole", "`pgha restore --to latest`: in place", restoreInPlace()},
-	{"discard", "the same with `--discard`, over the data", restoreInPlace("--discard")},
+	{"whole", "`pgha restore --to latest`, in place", restoreInPlace()},
+	{"discard", "in-place restore with `--discard`, overwriting the data", restoreInPlace("--discard")},
 }
 
 const baselineDuration = 20 * time.Second
@@ -238,7 +238,8 @@ func (r results) backupTable() string {
 				continue
 			}
 			if b.Len() == 0 {
-				fmt.Fprintf(&b, "\n| a database of %d GB, while clients write | took | size | a write, median | 99th percentile | no write for | errors |\n|---|--:|--:|--:|--:|--:|--:|\n", g.Backup.GB)
+				fmt.Fprintf(&b, "\n| a database of %d GB, while clients write | duration | size | median write latency "+
+					"| 99th percentile | downtime | errors |\n|---|--:|--:|--:|--:|--:|--:|\n", g.Backup.GB)
 			}
 			size := "–"
 			if g.Backup.MB > 0 {

@@ -60,35 +60,35 @@ var costRows = []struct {
 	title, unit string
 	metric, of  string
 }{
-	{"writes a second, straight to PostgreSQL", "", costTPS, loadName("writes", "straight")},
-	{"writes a second, through HAProxy", "", costTPS, loadName("writes", "through HAProxy")},
-	{"a write straight to PostgreSQL, median", " ms", costP50, loadName("writes", "straight")},
-	{"a write straight to PostgreSQL, 99th percentile", " ms", costP99, loadName("writes", "straight")},
-	{"a write through HAProxy, median", " ms", costP50, loadName("writes", "through HAProxy")},
-	{"a write through HAProxy, 99th percentile", " ms", costP99, loadName("writes", "through HAProxy")},
-	{"reads a second, straight to PostgreSQL", "", costTPS, loadName("reads", "straight")},
-	{"reads a second, through HAProxy", "", costTPS, loadName("reads", "through HAProxy")},
-	{"CPU on the idle primary, of one core", " %", costCPU, onPrimary},
+	{"writes per second, directly to PostgreSQL", "", costTPS, loadName("writes", "straight")},
+	{"writes per second, through HAProxy", "", costTPS, loadName("writes", "through HAProxy")},
+	{"write latency, directly to PostgreSQL, median", " ms", costP50, loadName("writes", "straight")},
+	{"write latency, directly to PostgreSQL, 99th percentile", " ms", costP99, loadName("writes", "straight")},
+	{"write latency, through HAProxy, median", " ms", costP50, loadName("writes", "through HAProxy")},
+	{"write latency, through HAProxy, 99th percentile", " ms", costP99, loadName("writes", "through HAProxy")},
+	{"reads per second, directly to PostgreSQL", "", costTPS, loadName("reads", "straight")},
+	{"reads per second, through HAProxy", "", costTPS, loadName("reads", "through HAProxy")},
+	{"CPU on the idle primary (100 % is one core)", " %", costCPU, onPrimary},
 	{"CPU on the idle replica", " %", costCPU, onReplica},
 	{"CPU on the witness", " %", costCPU, onWitness},
 	{"CPU on the primary under writes through HAProxy", " %", costCPU, onPrimary + underLoad(loadName("writes", "through HAProxy"))},
-	{"CPU on the witness meanwhile", " %", costCPU, onWitness + underLoad(loadName("writes", "through HAProxy"))},
+	{"CPU on the witness under the same load", " %", costCPU, onWitness + underLoad(loadName("writes", "through HAProxy"))},
 	{"memory on the primary", " MB", costMemory, onPrimary},
 	{"memory on the primary under writes through HAProxy", " MB", costMemory, onPrimary + underLoad(loadName("writes", "through HAProxy"))},
 	{"memory on the replica", " MB", costMemory, onReplica},
 	{"memory on the witness", " MB", costMemory, onWitness},
-	{"memory without the pages of programs' files, on the primary", " MB", costOwnMemory, onPrimary},
-	{"the same on the witness", " MB", costOwnMemory, onWitness},
-	{"what all etcd members write to disk in an hour", " MB", costEtcdWrites, ""},
-	{"what all hosts send in an hour", " MB", costNetwork, ""},
-	{"size of the program", " MB", costBinary, ""},
-	{"`pgha init`, until the first node takes writes", " s", costInit, ""},
-	{"both `pgha join`, until any node may be lost", " s", costJoin, ""},
+	{"memory on the primary, excluding executable files", " MB", costOwnMemory, onPrimary},
+	{"memory on the witness, excluding executable files", " MB", costOwnMemory, onWitness},
+	{"disk writes per hour, all etcd members", " MB", costEtcdWrites, ""},
+	{"network traffic per hour, all hosts", " MB", costNetwork, ""},
+	{"binary size", " MB", costBinary, ""},
+	{"`pgha init`, until the first node accepts writes", " s", costInit, ""},
+	{"`pgha join` on two nodes, until the cluster is highly available", " s", costJoin, ""},
 }
 
 func (r results) costTable() string {
 	var b strings.Builder
-	b.WriteString("| cost | pgha | packages |\n|---|--:|--:|\n")
+	b.WriteString("| performance and resource use | pgha | packages |\n|---|--:|--:|\n")
 	for _, f := range costRows {
 		ours, stock := r.cost("pgha", f.metric, f.of), r.cost("stock", f.metric, f.of)
 		if len(ours)+len(stock) == 0 {

@@ -27,10 +27,10 @@ func (r Run) String() string {
 		s += fmt.Sprintf("; %d× %s", n, kind)
 	}
 	if r.SplitBrain > 0 {
-		s += fmt.Sprintf("; two primaries for %s s", formatSeconds(float64(r.SplitBrain)))
+		s += fmt.Sprintf("; split-brain for %s s", formatSeconds(float64(r.SplitBrain)))
 	}
 	if r.Broken != "" {
-		s += "; not whole again: " + r.Broken
+		s += "; no recovery: " + r.Broken
 	}
 	return s
 }
@@ -107,7 +107,7 @@ func (r results) render() string {
 		fmt.Fprintf(&b, "\nMeasured in %s.\n", o)
 	}
 	if len(r.Runs) > 0 {
-		fmt.Fprintf(&b, "\n%s\n![every run of each fault](benchmarks/outages.svg)\n\n%s", r.outageTable(), r.goalTable())
+		fmt.Fprintf(&b, "\n%s%s\n![Downtime in each run](benchmarks/outages.svg)\n%s", r.outageTable(), r.outageNotes(), r.phaseTable())
 	}
 	if len(r.Costs) > 0 {
 		fmt.Fprintf(&b, "\n%s", r.costTable())
@@ -155,7 +155,7 @@ var systemTitles = map[string]string{"pgha": "**pgha**", "stock": "packages"}
 // outageTable renders the effect of each fault on clients.
 func (r results) outageTable() string {
 	var b strings.Builder
-	b.WriteString("| what happens | | runs | no write for | errors | damage |\n|---|---|--:|--:|--:|---|\n")
+	b.WriteString("| scenario | system | runs | downtime | errors | data loss, split-brain |\n|---|---|--:|--:|--:|---|\n")
 	for _, f := range scenarios {
 		for _, system := range systemNames {
 			runs := r.runsFor(system, f.name)
@@ -181,7 +181,7 @@ func formatDamage(runs []Run) string {
 		out = append(out, lost.summary("", formatInt)+" writes lost")
 	}
 	if splitBrain := sampleOf(runs, func(r Run) Millis { return r.SplitBrain }); splitBrain.max() > 0 {
-		out = append(out, "two primaries for "+splitBrain.summary(" s", formatSeconds))
+		out = append(out, "split-brain for "+splitBrain.summary(" s", formatSeconds))
 	}
 	return cmp.Or(strings.Join(out, ", "), "none")
 }
@@ -191,16 +191,16 @@ func (f scenario) missedGoals(runs, stock []Run) []string {
 	var missed []string
 	took := gaps(runs)
 	if goal := float64(f.goal.Milliseconds()); took.median() > goal {
-		missed = append(missed, "the median is above it")
+		missed = append(missed, fmt.Sprintf("the median exceeds %s s", formatSeconds(goal)))
 	}
 	if limit := float64(f.maxGap.Milliseconds()); limit > 0 && took.max() > limit {
-		missed = append(missed, fmt.Sprintf("the longest is above %s s", formatSeconds(limit)))
+		missed = append(missed, fmt.Sprintf("the maximum exceeds %s s", formatSeconds(limit)))
 	}
 	if errors := sampleOf(runs, func(r Run) int { return r.Errors }); f.noErrors && errors.max() > 0 {
-		missed = append(missed, fmt.Sprintf("clients saw up to %s errors, and none was to", formatInt(errors.max())))
+		missed = append(missed, fmt.Sprintf("clients saw up to %s errors", formatInt(errors.max())))
 	}
 	if f.noFailover && slices.ContainsFunc(runs, func(r Run) bool { return r.Moved }) {
-		missed = append(missed, "there was a failover, and none was to be")
+		missed = append(missed, "there was a failover")
 	}
 	// Ignore differences below the interval between two client arrivals.
 	resolution := clientInterval / defaultClients
@@ -209,31 +209,42 @@ func (f scenario) missedGoals(runs, stock []Run) []string {
 	}
 	if len(stock) > 0 &&
 		max(gaps(stock).median()+float64(resolution.Milliseconds()), float64(noticeableGap.Milliseconds())) < took.median() {
-		missed = append(missed, fmt.Sprintf("the packages do it in %s s", formatSeconds(gaps(stock).median())))
+		missed = append(missed, fmt.Sprintf("the packages recover in %s s", formatSeconds(gaps(stock).median())))
 	}
 	return missed
 }
 
-// goalTable renders pgha's goals and the failover phases.
-func (r results) goalTable() string {
+// phaseTable renders the failover phases of the faults that moved the primary.
+func (r results) phaseTable() string {
+	var rows strings.Builder
+	for _, f := range scenarios {
+		if runs := r.runsFor("pgha", f.name); slices.ContainsFunc(runs, func(r Run) bool { return r.Phases != nil }) {
+			fmt.Fprintf(&rows, "| %s |%s\n", f.title, phaseCells(runs))
+		}
+	}
+	if rows.Len() == 0 {
+		return ""
+	}
+	return "\n| failover phases of pgha | detect | fence | admit | promote | route |\n|---|--:|--:|--:|--:|--:|\n" + rows.String()
+}
+
+// outageNotes lists missed goals and clusters that did not recover.
+func (r results) outageNotes() string {
 	var b strings.Builder
-	b.WriteString("| what happens | goal | pgha | detect | fence | admit | promote | route |\n|---|--:|---|--:|--:|--:|--:|--:|\n")
 	for _, f := range scenarios {
 		runs := r.runsFor("pgha", f.name)
 		if len(runs) == 0 {
 			continue
 		}
-		verdict := "reached"
 		if missed := f.missedGoals(runs, r.runsFor("stock", f.name)); len(missed) > 0 {
-			verdict = "**missed**: " + strings.Join(missed, "; ")
+			fmt.Fprintf(&b, "\n**Goal missed** (%s): %s.\n", f.title, strings.Join(missed, "; "))
 		}
-		fmt.Fprintf(&b, "| %s | ≤ %s s | %s |%s\n", f.title, formatSeconds(float64(f.goal.Milliseconds())), verdict, phaseCells(runs))
 	}
 	for _, f := range scenarios {
 		for _, system := range systemNames {
 			runs := r.runsFor(system, f.name)
 			if broken := slices.DeleteFunc(slices.Clone(runs), func(r Run) bool { return r.Broken == "" }); len(broken) > 0 {
-				fmt.Fprintf(&b, "\n%s, %s: in %d of %d runs not whole again by itself within %s.\n",
+				fmt.Fprintf(&b, "\n%s, %s: in %d of %d runs, the cluster did not recover automatically within %s.\n",
 					f.title, systemTitles[system], len(broken), len(runs), waitTimeout)
 			}
 		}
@@ -249,11 +260,7 @@ func phaseCells(runs []Run) string {
 		func(p *Phases) Millis { return p.Detect }, func(p *Phases) Millis { return p.Fence }, func(p *Phases) Millis { return p.Admit },
 		func(p *Phases) Millis { return p.Promote }, func(p *Phases) Millis { return p.Route },
 	} {
-		cell := "–"
-		if len(runs) > 0 {
-			cell = formatSeconds(sampleOf(runs, func(r Run) Millis { return phase(r.Phases) }).median()) + " s"
-		}
-		cells.WriteString(" " + cell + " |")
+		cells.WriteString(" " + formatSeconds(sampleOf(runs, func(r Run) Millis { return phase(r.Phases) }).median()) + " s |")
 	}
 	return cells.String()
 }

@@ -25,7 +25,7 @@ var glyphStyles = map[string]draw.GlyphStyle{
 func (r results) plot() ([]byte, error) {
 	plot.DefaultFont.Variant = "Sans"
 	p := plot.New()
-	p.X.Label.Text = "longest time without a write, seconds"
+	p.X.Label.Text = "write downtime in seconds"
 	p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, plot.LogTicks{Prec: -1}
 	p.X.Min, p.X.Max = minPlotSeconds, 100
 	p.Legend.Top, p.Legend.Padding, p.Legend.XOffs = true, vg.Points(3), vg.Points(-10)

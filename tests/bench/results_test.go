@@ -67,16 +67,18 @@ func TestGoals(t *testing.T) {
 		runs []Run
 		want string
 	}{
-		{runsWithGaps("pgha", "power-off", 2900, 2800, 5900), "| ≤ 3.00 s | reached | – | – | – | – | – |"},
-		{slow, "| **missed**: the median is above it; the longest is above 6.00 s | 0.50 s | 2.20 s | 0.01 s | 0.30 s | 0.05 s |"},
+		{runsWithGaps("pgha", "power-off", 2900, 2800, 5900), ""},
+		{slow, "the median exceeds 3.00 s; the maximum exceeds 6.00 s"},
+		{slow, "| 0.50 s | 2.20 s | 0.01 s | 0.30 s | 0.05 s |"},
 		{withErrors, "clients saw up to 2 errors"},
 		{moved, "there was a failover"},
 		{append(runsWithGaps("pgha", "partition", 3000), runsWithGaps("stock", "partition", 2000)...),
-			"**missed**: the packages do it in 2.00 s"},
-		{append(runsWithGaps("pgha", "witness-lost", 140), runsWithGaps("stock", "witness-lost", 90)...), "| ≤ 0.20 s | reached |"},
+			"**Goal missed** (network partition of the primary): the packages recover in 2.00 s"},
+		{append(runsWithGaps("pgha", "witness-lost", 140), runsWithGaps("stock", "witness-lost", 90)...), ""},
 	} {
-		if got := (results{Runs: c.runs}).goalTable(); !strings.Contains(got, c.want) {
-			t.Errorf("%s: it lacks %q:\n%s", c.runs[0].Row, c.want, got)
+		r := results{Runs: c.runs}
+		if got := r.outageNotes() + r.phaseTable(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: want %q, got:\n%s", c.runs[0].Row, c.want, got)
 		}
 	}
 }
@@ -87,7 +89,7 @@ func TestOutages(t *testing.T) {
 	got := r.outageTable()
 	for _, want := range []string{
 		"| **pgha** | 4 | 2.45 s (2.00–3.00) | 0 (0–0) | 0 (0–3) writes lost |",
-		"| packages | 1 | 40.00 s | 0 | two primaries for 7.00 s |",
+		"| packages | 1 | 40.00 s | 0 | split-brain for 7.00 s |",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("it lacks %s:\n%s", want, got)
@@ -165,8 +167,8 @@ func TestStressTable(t *testing.T) {
 	r.Stresses[0].Lost, r.Stresses[0].SplitBrain, r.Stresses[2].Broken = 2, 100, "it hangs"
 	got := r.stressTable()
 	for _, want := range []string{
-		"3 times for 0.5 s | none; 0.30 s; **2 writes lost**; **two primaries** for 0.10 s | – | **missed**: failover, 2× gate shut; 4.00 s | – |\n",
-		"3 times for 3 s | **not whole again** within 4m0s | – | – | – |\n",
+		"3 times for 0.5 s | none; 0.30 s; **2 writes lost**; **split-brain** for 0.10 s | – | **missed**: failover, 2× fenced; 4.00 s | – |\n",
+		"3 times for 3 s | **no recovery** within 4m0s | – | – | – |\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("it lacks %q:\n%s", want, got)
@@ -280,20 +282,19 @@ func TestScaleSection(t *testing.T) {
 		newRun("nodes-7", idleRow, Run{Busy: 0.99, Broken: "no room"}),
 		{Step: backupStep, Run: Run{Row: "full", Gap: 210, Errors: 1}, Backup: &Backup{GB: 1, Took: 27.8, MB: 512, Write: 9.5, Slow: 41.2}},
 		{Step: backupStep, Run: Run{Row: "whole", Gap: 30500}, Backup: &Backup{GB: 1, Took: 35}},
-		{Step: cloneStep, Run: Run{Row: cloneStep, Gap: 250}, Clone: &Clone{GB: 10, Took: 90.2, Renewals: 180, Slowest: 100, Lease: 2500}},
+		{Step: cloneStep, Run: Run{Row: cloneStep, Gap: 250}, Clone: &Clone{GB: 10, Took: 90.2, Fenced: 2}},
 	}}
 	got := r.scaleSection()
 	for _, want := range []string{
 		"| 5 data nodes | 16 | 16 (16–16) | 70 % | 81 % | 2 | 0.40 s | 0 | 3.00 s | 4 |\n",
-		"| 200 new connections a second | 200 | 120 | – | 100 % | 1 | 0.50 s | 0 | – | – |\n",
-		"\n200 new connections a second: this machine was too slow",
+		"| 200 new connections per second | 200 | 120 | – | 100 % | 1 | 0.50 s | 0 | – | – |\n",
 		"| 7 data nodes | 16 | – | 99 % | – | 0 | – | – | – | – |\n",
-		"\n7 data nodes: more than this machine can do: no room.\n",
-		"\n| a database of 1 GB, while clients write | took",
+		"\n7 data nodes: exceeds the test machine's capacity: no room.\n",
+		"\n| a database of 1 GB, while clients write | duration",
 		"\n| `pgha backup now --full` | 27.8 s | 512 MB | 9.50 ms | 41.2 ms | 0.21 s | 1 |\n",
 		" | 35.0 s | – | 0.00 ms | 0.00 ms | 30.50 s | 0 |\n",
-		"a primary with 10 GB while clients wrote, and was in sync after 90 s.",
-		"180 were answered, the slowest within 0.10 s, and 0 were not. After 2.50 s without an answer",
+		"a database of 10 GB under write load, and was in sync after 90 s.",
+		"at most 0.25 s of downtime and 0 errors. There was no failover. **The primary was fenced 2×.**",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("it lacks %q:\n%s", want, got)

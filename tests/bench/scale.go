@@ -37,14 +37,14 @@ type scaleStep struct {
 // scaleSteps with the same hosts are adjacent and share a cluster.
 var scaleSteps = []scaleStep{
 	{name: "nodes-2", title: "2 data nodes and a witness", hosts: allHosts, demand: defaultDemand},
-	{name: "connections-10", title: "10 new connections a second", hosts: allHosts, demand: connectsPerSecond(10)},
-	{name: "connections-50", title: "50 new connections a second", hosts: allHosts, demand: connectsPerSecond(50)},
-	{name: "connections-200", title: "200 new connections a second", hosts: allHosts, demand: connectsPerSecond(200)},
+	{name: "connections-10", title: "10 new connections per second", hosts: allHosts, demand: connectsPerSecond(10)},
+	{name: "connections-50", title: "50 new connections per second", hosts: allHosts, demand: connectsPerSecond(50)},
+	{name: "connections-200", title: "200 new connections per second", hosts: allHosts, demand: connectsPerSecond(200)},
 	{name: "sessions-1000", title: "1,000 sessions, each with a write every 3 s",
 		hosts: allHosts, demand: demand{clients: 1000, keepSessions: true}},
-	{name: "connections-50-pooler", title: "50 new connections a second, with the pooler",
+	{name: "connections-50-pooler", title: "50 new connections per second, with the pooler",
 		hosts: allHosts, demand: withPooler(connectsPerSecond(50))},
-	{name: "connections-200-pooler", title: "200 new connections a second, with the pooler",
+	{name: "connections-200-pooler", title: "200 new connections per second, with the pooler",
 		hosts: allHosts, demand: withPooler(connectsPerSecond(200))},
 	{name: "sessions-1000-pooler", title: "1,000 sessions, with the pooler", hosts: allHosts,
 		demand: withPooler(demand{clients: 1000, keepSessions: true})},
@@ -231,9 +231,9 @@ func (f *harness) measureIdleStep(ctx context.Context, s scaleStep) (r Run, err 
 	r.Busy = after.busySince(before)
 	switch {
 	case upErr != nil:
-		r.Broken = fmt.Sprintf("the cluster was not there after %s", bringUpTimeout)
+		r.Broken = fmt.Sprintf("the cluster was not ready after %s", bringUpTimeout)
 	case r.Busy > maxIdleCPU:
-		r.Broken = "the idle cluster leaves no room for clients"
+		r.Broken = "the idle cluster leaves no CPU time for clients"
 	}
 	return r, err
 }

@@ -8,10 +8,6 @@ import (
 	"strings"
 )
 
-// minRateFraction is the share of the target write rate below which the machine is saturated, so that a step measures the machine
-// rather than pgha.
-const minRateFraction = 0.9
-
 // scaleSection renders the scaling results.
 func (r results) scaleSection() string {
 	var table, notes strings.Builder
@@ -24,7 +20,7 @@ func (r results) scaleSection() string {
 			fmt.Fprintf(&cells, " %s | %s |",
 				gaps(runs).summary(" s", formatSeconds), sampleOf(runs, func(r Run) int { return r.Errors }).summary("", formatInt))
 			if slices.ContainsFunc(runs, func(r Run) bool { return r.Broken != "" }) {
-				fmt.Fprintf(&notes, "\n%s, %s: not whole again by itself within %s; no further runs.\n", s.title, f.title, stepTimeout)
+				fmt.Fprintf(&notes, "\n%s, %s: no automatic recovery within %s; no further runs.\n", s.title, f.title, stepTimeout)
 			}
 		}
 		idle := r.scaleRunsFor(s.name, idleRow)
@@ -36,17 +32,15 @@ func (r results) scaleSection() string {
 			rate.summary("", formatInt), formatCPUBusy(idle), formatCPUBusy(all), len(all), cells.String())
 		for _, run := range idle {
 			if run.Broken != "" {
-				fmt.Fprintf(&notes, "\n%s: more than this machine can do: %s.\n", s.title, run.Broken)
+				fmt.Fprintf(&notes, "\n%s: exceeds the test machine's capacity: %s.\n", s.title, run.Broken)
 			}
-		}
-		if len(all) > 0 && rate.median() < minRateFraction*s.demand.targetRate() {
-			fmt.Fprintf(&notes, "\n%s: this machine was too slow even before the fault.\n", s.title)
 		}
 	}
 	if table.Len() == 0 {
 		return r.cloneSection() + r.backupTable()
 	}
-	return "| pgha with | writes a second, wanted | done | processors busy, idle cluster | with clients | runs | switchover: no write for | errors | power-off: no write for | errors |\n" +
+	return "| configuration | writes/s attempted | writes/s acknowledged | CPU, idle | CPU, with clients | runs " +
+		"| switchover downtime | errors | power-off downtime | errors |\n" +
 		"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n" + table.String() + notes.String() + r.cloneSection() + r.backupTable()
 }
 
@@ -64,15 +58,16 @@ func (r results) cloneSection() string {
 		if g.Clone == nil {
 			continue
 		}
-		failoverNote := "The primary stayed where it was."
+		failoverNote := "There was no failover."
 		if g.Moved {
 			failoverNote = "**There was a failover.**"
 		}
-		fmt.Fprintf(&b, "\nA node joined a primary with %d GB while clients wrote, and was in sync after %s s. Of the gate's renewals, %d were answered, "+
-			"the slowest within %s s, and %d were not. After %s s without an answer it shuts: it did so %d times. %s "+
-			"Clients had no write for at most %s s, and %d errors.\n",
-			g.Clone.GB, formatInt(g.Clone.Took), g.Clone.Renewals, formatSeconds(float64(g.Clone.Slowest)), g.Clone.Failed,
-			formatSeconds(float64(g.Clone.Lease)), g.Clone.Fenced, failoverNote, formatSeconds(float64(g.Gap)), g.Errors)
+		if g.Clone.Fenced > 0 {
+			failoverNote += fmt.Sprintf(" **The primary was fenced %d×.**", g.Clone.Fenced)
+		}
+		fmt.Fprintf(&b, "\nA new replica cloned a database of %d GB under write load, and was in sync after %s s.\n"+
+			"Clients saw at most %s s of downtime and %d errors. %s\n",
+			g.Clone.GB, formatInt(g.Clone.Took), formatSeconds(float64(g.Gap)), g.Errors, failoverNote)
 	}
 	return b.String()
 }

@@ -52,7 +52,7 @@ var scenarios = []scenario{
 		},
 	},
 	{
-		name: "switchover-busy", title: "the same with half of the processors busy",
+		name: "switchover-busy", title: "switchover with half of the CPUs busy",
 		goal: 800 * time.Millisecond, noErrors: true, pghaOnly: true,
 		inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
 			stop, err := burnCPUs(ctx, max(runtime.NumCPU()/2, 1))
@@ -73,7 +73,7 @@ var scenarios = []scenario{
 		},
 	},
 	{name: "patroni-hung", title: "Patroni hung (SIGSTOP)", goal: noticeableGap, noFailover: true, inject: hangPatroni},
-	{name: "patroni-hung-async", title: "the same with asynchronous replication",
+	{name: "patroni-hung-async", title: "Patroni hung, asynchronous replication",
 		goal: noticeableGap, noFailover: true, async: true, inject: hangPatroni},
 	{
 		name: "patroni-killed", title: "Patroni killed", goal: noticeableGap, noFailover: true, minDuration: 5 * time.Second,
@@ -84,19 +84,19 @@ var scenarios = []scenario{
 	{name: "power-off", title: "power-off of the primary's host", goal: 3 * time.Second,
 		maxGap: 6 * time.Second, primaryUnreachable: true, inject: powerOff},
 	{
-		name: "power-off-instant", title: "the same with the profile instant",
+		name: "power-off-instant", title: "power-off, instant profile",
 		goal: 1200 * time.Millisecond, maxGap: 1600 * time.Millisecond,
 		primaryUnreachable: true, instant: true, pghaOnly: true, inject: powerOff,
 	},
-	{name: "partition", title: "the primary cut off from all", goal: 3500 * time.Millisecond,
+	{name: "partition", title: "network partition of the primary", goal: 3500 * time.Millisecond,
 		primaryUnreachable: true, inject: isolatePrimary},
 	{
-		name: "partition-instant", title: "cut off with the profile instant",
+		name: "partition-instant", title: "network partition, instant profile",
 		goal: 1200 * time.Millisecond, maxGap: 1600 * time.Millisecond,
 		primaryUnreachable: true, instant: true, pghaOnly: true, inject: isolatePrimary,
 	},
 	{
-		name: "haproxy-killed", title: "HAProxy killed, seen through its node", goal: time.Second,
+		name: "haproxy-killed", title: "HAProxy killed (clients of that node)", goal: time.Second,
 		viaPrimaryOnly: true, minDuration: 3 * time.Second,
 		inject: func(_ context.Context, c *cluster, primary string) (func() error, error) {
 			return nil, c.signal(primary, func(p lab.Proc) bool { return p.Comm == "haproxy" }, syscall.SIGKILL)
@@ -116,7 +116,7 @@ var scenarios = []scenario{
 		},
 	},
 	{
-		name: "etcd-leader-killed", title: "etcd's leader killed", goal: noticeableGap, minDuration: 5 * time.Second,
+		name: "etcd-leader-killed", title: "etcd leader killed", goal: noticeableGap, minDuration: 5 * time.Second,
 		setup: func(ctx context.Context, c *cluster) error { return c.moveEtcdLeader(ctx, witness) },
 		inject: func(ctx context.Context, c *cluster, _ string) (func() error, error) {
 			return nil, c.killEtcd(ctx, witness)
@@ -129,7 +129,7 @@ var scenarios = []scenario{
 		},
 	},
 	{ // baseline of the machine and its load: a lower bound for all scenarios
-		name: "nothing", title: "nothing, for comparison", goal: noticeableGap, minDuration: 5 * time.Second,
+		name: "nothing", title: "baseline", goal: noticeableGap, minDuration: 5 * time.Second,
 		inject: func(context.Context, *cluster, string) (func() error, error) { return nil, nil },
 	},
 }

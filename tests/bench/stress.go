@@ -51,7 +51,7 @@ func (a Alarms) String() string {
 	for _, p := range []struct {
 		n     int
 		label string
-	}{{a.Promotions, "failover"}, {a.GateClosures, "gate shut"}} {
+	}{{a.Promotions, "failover"}, {a.GateClosures, "fenced"}} {
 		switch {
 		case p.n == 1:
 			parts = append(parts, p.label)
@@ -154,7 +154,7 @@ func (r results) stressResult(system, row string) *Stress {
 // stressTable renders the false alarms.
 func (r results) stressTable() string {
 	var b strings.Builder
-	b.WriteString("| what is slow, and nothing is lost |")
+	b.WriteString("| slowdown (false alarms; downtime) |")
 	for _, profile := range profiles {
 		fmt.Fprintf(&b, " `%s` |", profile)
 	}
@@ -179,14 +179,14 @@ func (s stress) cell(profile string, result *Stress) string {
 	case result == nil:
 		return "–"
 	case result.Broken != "":
-		return fmt.Sprintf("**not whole again** within %s", waitTimeout)
+		return fmt.Sprintf("**no recovery** within %s", waitTimeout)
 	}
 	text := fmt.Sprintf("%s; %s s", result.Alarms, formatSeconds(float64(result.Gap)))
 	if result.Lost > 0 {
 		text += fmt.Sprintf("; **%d writes lost**", result.Lost)
 	}
 	if result.SplitBrain > 0 {
-		text += fmt.Sprintf("; **two primaries** for %s s", formatSeconds(float64(result.SplitBrain)))
+		text += fmt.Sprintf("; **split-brain** for %s s", formatSeconds(float64(result.SplitBrain)))
 	}
 	if result.Alarms != (Alarms{}) && s.stall > 0 && s.stall < toleratedStall[profile] {
 		return "**missed**: " + text

@@ -19,11 +19,11 @@ var stresses = slices.Concat(
 	stallScenarios("etcd-stalled", "etcd's disk on the primary's host stalls", func(primary string) []string { return []string{primary} }),
 	stallScenarios("all-etcd-stalled", "etcd's disks on all three hosts stall", func(string) []string { return allHosts }),
 	[]stress{
-		{scenario: scenario{name: "starved", title: "all of the primary's host has a tenth of a core for 20 s", inject: starveCPU}},
-		{scenario: scenario{name: "loss-5", title: "5 % of the packets between the hosts are lost for 15 s", inject: dropPackets(5)}},
-		{scenario: scenario{name: "loss-20", title: "20 % of them", inject: dropPackets(20)}},
-		{scenario: scenario{name: "loss-40", title: "40 % of them", inject: dropPackets(40)}},
-		{scenario: scenario{name: "out-of-memory", title: "a query takes all memory of the primary's host, and the kernel kills",
+		{scenario: scenario{name: "starved", title: "the primary's host is limited to 0.1 CPU cores for 20 s", inject: starveCPU}},
+		{scenario: scenario{name: "loss-5", title: "5 % packet loss between the hosts for 15 s", inject: dropPackets(5)}},
+		{scenario: scenario{name: "loss-20", title: "20 % packet loss for 15 s", inject: dropPackets(20)}},
+		{scenario: scenario{name: "loss-40", title: "40 % packet loss for 15 s", inject: dropPackets(40)}},
+		{scenario: scenario{name: "out-of-memory", title: "a query triggers the OOM killer on the primary's host",
 			minDuration: 5 * time.Second, inject: exhaustMemory}},
 	},
 )
