@@ -172,9 +172,9 @@ func scanHost(ctx context.Context, host image, content string, r *Run) error {
 
 func describeStage(profile string) string {
 	if profile == "" {
-		return "before harden"
+		return "before hardening"
 	}
-	return "with profile " + profile
+	return "with the " + profile + " profile"
 }
 
 // waitPrimary waits until the node takes writes.

@@ -65,7 +65,7 @@ func (r *Result) render(b *strings.Builder) {
 		fmt.Fprintf(b, "| %s | %.2f | %d | %d | %d | %d | %d |\n",
 			describeStage(run.Profile), run.Score, run.Pass, run.Fail, run.NotApplicable, run.LynisIndex, len(run.Lynis))
 	}
-	b.WriteString("\nLeft with profile strict:\n\n| findings | reason |\n|---|---|\n")
+	b.WriteString("\nThese findings remain with the strict profile:\n\n| findings | reason |\n|---|---|\n")
 	groups := map[int][]string{}
 	for _, finding := range r.remainingFindings() {
 		groups[reasonFor(finding)] = append(groups[reasonFor(finding)], finding)
@@ -79,7 +79,8 @@ func (r *Result) render(b *strings.Builder) {
 		only := slices.DeleteFunc(slices.Concat(run.CIS, run.Lynis),
 			func(f string) bool { return slices.Contains(r.remainingFindings(), f) })
 		if len(only) > 0 {
-			fmt.Fprintf(b, "\nLeft %s too, because only strict fixes it: %s.\n", describeStage(run.Profile), joinAsCode(only, ", "))
+			fmt.Fprintf(b, "\nThese findings also remain %s, because only strict fixes them: %s.\n",
+				describeStage(run.Profile), joinAsCode(only, ", "))
 		}
 	}
 	r.renderRules(b)
@@ -87,17 +88,19 @@ func (r *Result) render(b *strings.Builder) {
 
 // renderRules writes pgha harden's own results for the strict profile.
 func (r *Result) renderRules(b *strings.Builder) {
-	b.WriteString("\nThe rules of `pgha harden check --profile strict`:\n\n| host | of the host: hold | do not | do not apply | of PostgreSQL: hold | do not | do not apply |\n|---|---:|---:|---:|---:|---:|---:|\n")
+	b.WriteString("\nResults of `pgha harden check --profile strict`:\n\n" +
+		"| host | host rules passed | failed | not applicable | PostgreSQL rules passed | failed | not applicable |\n" +
+		"|---|---:|---:|---:|---:|---:|---:|\n")
 	for _, run := range r.Runs {
 		fmt.Fprintf(b, "| %s | %d | %d | %d | %d | %d | %d |\n", describeStage(run.Profile),
 			run.Host.OK, len(run.Host.Wrong), len(run.Host.Skipped), run.Postgres.OK, len(run.Postgres.Wrong), len(run.Postgres.Skipped))
 	}
 	first, last := r.Runs[0], r.Runs[len(r.Runs)-1]
 	if len(first.Postgres.Wrong) > 0 {
-		fmt.Fprintf(b, "\nOf PostgreSQL's, these did not hold before: %s.\n", joinAsCode(first.Postgres.Wrong, ", "))
+		fmt.Fprintf(b, "\nThese PostgreSQL rules failed before hardening: %s.\n", joinAsCode(first.Postgres.Wrong, ", "))
 	}
 	for _, id := range slices.Concat(last.Host.Wrong, last.Postgres.Wrong) {
-		fmt.Fprintf(b, "\n`%s` is left: %s.\n", id, ruleReason(id))
+		fmt.Fprintf(b, "\nThe rule `%s` needs a manual fix (%s).\n", id, ruleReason(id))
 	}
 }
 
