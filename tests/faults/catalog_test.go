@@ -50,17 +50,17 @@ var hostFaults = []fault{
 		},
 	},
 	{
-		name: "host-frozen", description: "all processes of the primary's host stand still for 30 s and go on",
+		name: "host-frozen", description: "all processes of the primary's host freeze for 30 s, then resume",
 		expect: expectFailover, minDuration: 30 * time.Second, maxGap: maxFailoverGap, inject: freezePrimary,
 	},
 	{
 		// Unless the launcher starts it, Patroni before 3.0.3 usually takes the primary role back here.
 		name:        "host-frozen-to-failover",
-		description: "all processes of the primary's host stand still and go on as soon as another has taken over", quick: true,
+		description: "all processes of the primary's host freeze, then resume right after the failover", quick: true,
 		expect: expectFailover, maxGap: maxFailoverGap, inject: freezePrimary,
 	},
 	{
-		name: "all-killed", description: "SIGKILL to every process of the primary's host; its kernel lives",
+		name: "all-killed", description: "SIGKILL to every process of the primary's host; the kernel keeps running",
 		expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.signal(r.primary, isAny, syscall.SIGKILL)
@@ -83,7 +83,7 @@ var networkFaults = []fault{
 		},
 	},
 	{
-		name: "link-silent", description: "the primary's packets vanish, both ways", quick: true,
+		name: "link-silent", description: "the primary's packets are dropped in both directions", quick: true,
 		expect: expectFailover, minDuration: 15 * time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.must(r.Lab.Isolate(r.primary))
@@ -91,40 +91,41 @@ var networkFaults = []fault{
 		},
 	},
 	{
-		name: "one-way-out", description: "what the primary sends to members is lost",
+		name: "one-way-out", description: "packets from the primary to the other nodes are dropped",
 		quick: true, expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			return r.partitionOneWay(direction{r.primary, r.replica}, direction{r.primary, "witness"})
 		},
 	},
 	{
-		name: "one-way-in", description: "what members send to the primary is lost", expect: expectFailover, maxGap: maxFailoverGap,
+		name: "one-way-in", description: "packets from the other nodes to the primary are dropped",
+		expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			return r.partitionOneWay(direction{r.replica, r.primary}, direction{"witness", r.primary})
 		},
 	},
 	{
-		name: "one-way-to-replica", description: "what the primary sends to its replica is lost",
+		name: "one-way-to-replica", description: "packets from the primary to the replica are dropped",
 		expect: expectEither, minDuration: 15 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.partitionOneWay(direction{r.primary, r.replica}) },
 	},
 	{
-		name: "one-way-from-replica", description: "what the replica sends to the primary is lost",
+		name: "one-way-from-replica", description: "packets from the replica to the primary are dropped",
 		expect: expectEither, minDuration: 15 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.partitionOneWay(direction{r.replica, r.primary}) },
 	},
 	{
-		name: "triangle", description: "primary and replica cannot reach each other, both reach the witness",
+		name: "triangle", description: "primary and replica cannot reach each other, but both reach the witness",
 		expect: expectNoFailover, minDuration: 20 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() { return r.partition(r.primary, r.replica) },
 	},
 	{
-		name: "triangle-primary", description: "primary and witness cannot reach each other, both reach the replica",
+		name: "triangle-primary", description: "primary and witness cannot reach each other, but both reach the replica",
 		expect: expectEither, minDuration: 20 * time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() { return r.partition(r.primary, "witness") },
 	},
 	{
-		name: "triangle-replica", description: "replica and witness cannot reach each other, both reach the primary",
+		name: "triangle-replica", description: "replica and witness cannot reach each other, but both reach the primary",
 		expect: expectNoFailover, minDuration: 20 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() { return r.partition(r.replica, "witness") },
 	},
@@ -145,7 +146,7 @@ func (r *trial) partitionOneWay(directions ...direction) func() {
 
 var processFaults = []fault{
 	{
-		name: "pgha-killed", description: "SIGKILL to the primary's pgha, which is started again at once",
+		name: "pgha-killed", description: "SIGKILL to the primary's pgha, which restarts immediately",
 		expect: expectEither, minDuration: 8 * time.Second, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.must(r.Kill(r.primary))
@@ -154,7 +155,7 @@ var processFaults = []fault{
 		},
 	},
 	{
-		name: "pgha-dead", description: "SIGKILL to the primary's pgha, which is not started again",
+		name: "pgha-dead", description: "SIGKILL to the primary's pgha, which does not restart",
 		expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.must(r.Kill(r.primary))
@@ -187,23 +188,24 @@ var processFaults = []fault{
 		},
 	},
 	{
-		name: "session-killed", description: "SIGKILL to a process of the primary's PostgreSQL, which then recovers and does not come to an end", quick: true,
+		name: "session-killed", description: "SIGKILL to a process of the primary's PostgreSQL; crash recovery then hangs", quick: true,
 		expect: expectFailover, maxGap: maxFailoverGap, inject: func(r *trial) func() { return r.holdInCrashRecovery(r.primary) },
 	},
 	{
-		name: "postgres-killed", description: "SIGKILL to all of the primary's PostgreSQL", expect: expectEither, maxGap: maxFailoverGap,
+		name: "postgres-killed", description: "SIGKILL to all PostgreSQL processes of the primary",
+		expect: expectEither, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.signal(r.primary, isPostgres, syscall.SIGKILL)
 			return func() {}
 		},
 	},
 	{
-		name: "postmaster-stopped", description: "SIGSTOP to the primary's postmaster: open sessions go on, new ones hang",
+		name: "postmaster-stopped", description: "SIGSTOP to the primary's postmaster: open sessions continue, new ones hang",
 		expect: expectEither, minDuration: 30 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.suspend(r.primary, r.postmasterMatcher(r.T, r.primary)) },
 	},
 	{
-		name: "postgres-stopped", description: "SIGSTOP to all of the primary's PostgreSQL, SIGCONT after the failover",
+		name: "postgres-stopped", description: "SIGSTOP to all PostgreSQL processes of the primary, SIGCONT after the failover",
 		expect: expectFailover, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.suspend(r.primary, isPostgres) },
 	},

@@ -50,7 +50,7 @@ var diskFaults = []fault{
 		inject: func(r *trial) func() { return r.stallDisks(5*time.Second, r.primary, postgresVolume) },
 	},
 	{
-		name: "postgres-stalled-90", description: "the disk of the primary's PostgreSQL stalls for 90 s, and nothing else does",
+		name: "postgres-stalled-90", description: "the disk of the primary's PostgreSQL stalls for 90 s; other disks work",
 		expect: expectFailover, minDuration: 90 * time.Second, maxGap: 85 * time.Second,
 		inject: func(r *trial) func() { return r.stallDisks(90*time.Second, r.primary, postgresVolume) },
 	},
@@ -109,8 +109,9 @@ var clockFaults = []fault{
 		inject: func(r *trial) func() { return r.shiftPatroniClock(r.primary, -time.Hour) },
 	},
 	{
-		name: "clock-forward-then-lost", description: "the clocks of both Patronis are set forward by 1 h, and then the primary's host loses power",
-		expect: expectFailover, maxGap: maxFailoverGap,
+		name:        "clock-forward-then-lost",
+		description: "Patroni's clocks on both data nodes are set forward by 1 h, and then the primary's host loses power",
+		expect:      expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			heal := r.shiftPatroniClock(r.replica, time.Hour)
 			r.shiftPatroniClock(r.primary, time.Hour)
@@ -122,7 +123,7 @@ var clockFaults = []fault{
 		},
 	},
 	{
-		name: "clock-set", description: "both data nodes' clocks have been set since PostgreSQL's start, and their Patronis die", quick: true,
+		name: "clock-set", description: "both data nodes' clocks change after PostgreSQL starts, then Patroni dies on both", quick: true,
 		expect: expectNoFailover, minDuration: 15 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() {
 			for _, h := range dataHosts {

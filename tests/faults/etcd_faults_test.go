@@ -20,7 +20,7 @@ var etcdFaults = []fault{
 		},
 	},
 	{
-		name: "both-leaders-silent", description: "etcd's leader is on the primary's host, whose packets vanish",
+		name: "both-leaders-silent", description: "etcd's leader is on the primary's host, whose packets are dropped",
 		expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.moveEtcdLeaderToPrimary()
@@ -49,12 +49,13 @@ var etcdFaults = []fault{
 		},
 	},
 	{
-		name: "quorum-lost", description: "etcd's members cannot reach each other for 10 s, everything else goes on", quick: true,
+		name: "quorum-lost", description: "etcd's members cannot reach each other for 10 s; other traffic flows", quick: true,
 		expect: expectNoFailover, minDuration: 10 * time.Second, maxGap: 8 * time.Second, inject: partitionEtcdPeers,
 	},
 	{
-		name: "quorum-lost-long", description: "etcd's members cannot reach each other for 60 s, longer than Patroni tries, everything else goes on",
-		expect: expectNoFailover, minDuration: 60 * time.Second, maxGap: 8 * time.Second,
+		name:        "quorum-lost-long",
+		description: "etcd's members cannot reach each other for 60 s, beyond Patroni's retry timeout; other traffic flows",
+		expect:      expectNoFailover, minDuration: 60 * time.Second, maxGap: 8 * time.Second,
 		inject: func(r *trial) func() {
 			heal := partitionEtcdPeers(r)
 			r.holdFault(40 * time.Second)
@@ -68,8 +69,9 @@ var etcdFaults = []fault{
 		},
 	},
 	{
-		name: "quorum-frozen", description: "SIGSTOP to pgha on the replica and on the witness for 10 s: nobody can say that it will not take over",
-		expect: expectNoFailover, maxGap: 40 * time.Second,
+		name:        "quorum-frozen",
+		description: "SIGSTOP to pgha on the replica and on the witness for 10 s: the primary cannot renew its write lease",
+		expect:      expectNoFailover, maxGap: 40 * time.Second,
 		script: func(r *trial) {
 			heal1, heal2 := r.suspend(r.replica, isDaemon), r.suspend("witness", isDaemon)
 			r.holdFault(10 * time.Second)

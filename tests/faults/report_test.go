@@ -50,15 +50,18 @@ func (p *report) add(f fault, res trialResult, failed bool) {
 
 const reportHeader = `# Faults
 
-Written by ` + "`make soak`" + `: every fault that the tests know, done to two data nodes and a witness on one machine, with synchronous
-replication, while clients write through HAProxy on both nodes and straight to both PostgreSQLs. A run has failed if a confirmed write was
-lost, two primaries confirmed writes, the registers were not linearizable, or the old primary's port was open when the new one confirmed its
-first write.
+This page lists the results of fault injection tests. ` + "`make soak`" + ` generates it, by default from 20 runs of each fault.
+The column "runs" gives the number of runs behind each row. Faults that were added after the measurement have no row yet.
 
-The last column is the longest time without a confirmed write, until the cluster was whole again: the median, and of several runs the range.
-[What a failure does](failures.md) says what clients see.
+The cluster has two data nodes and a witness on one machine, with synchronous replication. Clients write to both nodes, through HAProxy
+and directly. A run fails if an acknowledged write is lost, two primaries acknowledge writes (split-brain), reads and writes of the test's
+registers are not linearizable, or the old primary's port is still open when the new primary acknowledges its first write.
 
-| fault | what happens | runs | failed | failovers | no write for |
+Downtime is the longest interval without an acknowledged write, until the cluster is healthy again. **A figure without a range comes from
+a single run.** Other figures are medians. See the [benchmarks](BENCHMARKS.md) for repeated measurements, and
+[failure scenarios](failures.md) for the effect on clients.
+
+| fault | description | runs | failed | failovers | downtime |
 |---|---|--:|--:|--:|--:|
 `
 

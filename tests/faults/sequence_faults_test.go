@@ -32,7 +32,7 @@ var sequenceFaults = append(bootOrderFaults(),
 		},
 	},
 	fault{
-		name: "nemesis", description: "two faults at once, drawn by a seed", quick: true,
+		name: "nemesis", description: "two random faults at the same time", quick: true,
 		expect: expectEither, maxGap: 75 * time.Second, script: runNemesis,
 	},
 )
@@ -47,8 +47,9 @@ func bootOrderFaults() []fault {
 		}
 		names := roles("primary", "replica")
 		all = append(all, fault{
-			name: "all-off-" + strings.Join(names, "-"), description: "all hosts lose power; then return " + strings.Join(names, ", "),
-			expect: expectEither, maxGap: 4 * time.Minute,
+			name:        "all-off-" + strings.Join(names, "-"),
+			description: "all hosts lose power, then start in this order: " + strings.Join(names, ", "),
+			expect:      expectEither, maxGap: 4 * time.Minute,
 			script: func(r *trial) {
 				for _, h := range hosts {
 					r.powerOff(h)
