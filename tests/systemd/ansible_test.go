@@ -28,7 +28,7 @@ func (cs *clusterSuite) testAnsibleRole(t *testing.T) {
 	a := newAnsible(t, cs)
 	cs.witness.PowerOff()
 	first := a.start(ctx, t)
-	first.waitForOutput(ctx, t, "Wait for a host that is late")
+	first.waitForOutput(ctx, t, "Wait for the host to be reachable")
 	if err := cs.witness.PowerOn(ctx); err != nil {
 		t.Fatal(err)
 	}
