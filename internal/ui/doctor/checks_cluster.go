@@ -75,7 +75,7 @@ var clusterChecks = []Check{
 	{
 		ID: "quorum", Group: "cluster", Subject: "how many more voters can fail", causes: []string{checkMembers},
 		Impact:  "Writes need a quorum of etcd's voters.",
-		Remedy:  "Start the voters that are down. If quorum is lost for good: pgha help lost-majority.",
+		Remedy:  "Start the voters that are down. If quorum is lost for good: pgha help quorum.",
 		cluster: decideQuorum,
 	},
 	{
@@ -259,7 +259,7 @@ func decideQuorum(o *Observation) verdict {
 		return verdict{severity: Unknown, message: "etcd's voters are not known here", command: "pgha status"}
 	case spare < 0:
 		return critical(fmt.Sprintf("%d of %d voters answer: there is no quorum, and clients cannot write", up, voters),
-			"start the voters that are down; all data nodes destroyed: pgha help total-loss; others lost for good: pgha recover quorum")
+			"start the voters that are down; all data nodes destroyed: pgha help disaster-recovery; others lost for good: pgha recover quorum")
 	case spare == 0 && voters > 2:
 		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), remedy)
 	}
