@@ -17,7 +17,7 @@ import (
 
 func eventsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "events", Category: "cluster",
+		Name:        "events",
 		Usage:       "show the cluster's event log: failovers, faults and operator actions",
 		Description: "The cluster keeps the newest 2000 events. Every node shows the same log.",
 		Flags: []cli.Flag{

@@ -22,7 +22,7 @@ import (
 
 func statusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", Category: "cluster",
+		Name:        "status",
 		Usage:       "show the cluster's health, its members and how to fix problems",
 		Description: "Exit status: 0 healthy, 1 degraded, 2 no primary (clients cannot write), 3 unknown.",
 		UsageText: "pgha status\n" +

@@ -435,7 +435,7 @@ func (b *Manager) reinstateRepo(ctx context.Context, v storedSettings, name stri
 	if err != nil {
 		return fmt.Errorf("copy missed WAL to %s: %w", name, err) // a full backup closes the gap
 	}
-	b.n.Event(api.EventFault, name, api.ActorPgha, "%s holds backups again and received %d missed WAL files", name, copied)
+	b.n.ResolvedEvent(name, "%s holds backups again and received %d missed WAL files", name, copied)
 	return nil
 }
 

@@ -117,7 +117,9 @@ func settingArgs(set map[string]string) (args []string) {
 type targetNotReachedError struct{ lastCommit time.Time } // zero if there is no commit
 
 // Error implements error.
-func (e notReachedError) Error() string { return "the archived WAL ends before the recovery target" }
+func (e targetNotReachedError) Error() string {
+	return "the archived WAL ends before the recovery target"
+}
 
 // walFetchError means that the repository failed before the server reached its target. The replay can resume.
 type walFetchError struct {

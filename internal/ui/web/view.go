@@ -150,6 +150,9 @@ func buildSummary(s api.Status) []summaryItem {
 		data.Tone = "warn"
 	}
 	out := []summaryItem{writes}
+	if text := s.FailoverSummary(); text != "" {
+		out = slices.Insert(out, 0, summaryItem{"warn", "Failover", text})
+	}
 	if s.Promise.Text != "" {
 		out = append(out, data)
 	}
