@@ -103,7 +103,7 @@ func receiver(d *ast.FuncDecl) string {
 var mayExit = map[string]string{
 	"cmd/pgha/main.go main":               "it returns the command's exit status",
 	"internal/lab/init.go MaybeInit":      "in a host's first process there is no main to return to",
-	"embedded/retry.go recoverIfStopping":     "what it has recovered from may be a fault",
+	"embedded/retry.go recoverIfStopping": "what it has recovered from may be a fault",
 	"packaging/sbom/main.go main":         "it returns the command's exit status",
 	"tests/scan/main.go main":             "it returns the command's exit status",
 	"tests/bench/main.go main":            "it returns the command's exit status",

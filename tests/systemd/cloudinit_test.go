@@ -20,9 +20,9 @@ import (
 
 // testCloudInit bootstraps a cluster as fresh hosts boot, from the user data in contrib and a release's apt repository. The
 // witness boots late.
-func (j *clusterSuite) testCloudInit(t *testing.T) {
+func (cs *clusterSuite) testCloudInit(t *testing.T) {
 	ctx := timeoutContext(t, 15*time.Minute)
-	repository := j.buildAptRepository(t)
+	repository := cs.buildAptRepository(t)
 	values := map[string]string{"apt_url": "file:/srv/pgha/"}
 	for _, name := range []string{"join_secret", "witness_secret"} {
 		values[name] = strings.TrimSpace(runLocal(t, nil, bin, "token", "generate"))
@@ -36,7 +36,7 @@ func (j *clusterSuite) testCloudInit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range j.machines() {
+	for _, m := range cs.machines() {
 		mustRun(ctx, t, m, "rm", "-f", installPath)
 		mustRun(ctx, t, m, "rm", "/etc/cloud/cloud-init.disabled")
 		files, err := filepath.Glob(filepath.Join(repository, "*"))
@@ -45,7 +45,7 @@ func (j *clusterSuite) testCloudInit(t *testing.T) {
 		}
 		seed := t.TempDir()
 		for name, text := range map[string]string{
-			"user-data": renderUserData(string(template), m != j.witness, values),
+			"user-data": renderUserData(string(template), m != cs.witness, values),
 			"meta-data": "instance-id: " + m.Name() + "\nlocal-hostname: " + m.Name() + "\n",
 			// Stands in for the cloud provider's configuration.
 			"test.cfg": "datasource_list: [NoCloud]\nnetwork: {config: disabled}\nlocale: false\n",
@@ -67,7 +67,7 @@ func (j *clusterSuite) testCloudInit(t *testing.T) {
 		m.PowerOff()
 	}
 	boots := make(chan error, 2)
-	for _, m := range []*machine.Machine{j.n2, j.n1} {
+	for _, m := range []*machine.Machine{cs.n2, cs.n1} {
 		go func() { boots <- m.PowerOn(ctx) }()
 	}
 	for range 2 {
@@ -75,12 +75,12 @@ func (j *clusterSuite) testCloudInit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	waitStatus(t, j.n1, "a second data node", func(s api.Status) bool { return len(s.Members) == 2 })
-	if err := j.witness.PowerOn(ctx); err != nil {
+	waitStatus(t, cs.n1, "a second data node", func(s api.Status) bool { return len(s.Members) == 2 })
+	if err := cs.witness.PowerOn(ctx); err != nil {
 		t.Fatal(err)
 	}
-	waitHealthy(t, j.machines()...)
-	for _, m := range j.machines() {
+	waitHealthy(t, cs.machines()...)
+	for _, m := range cs.machines() {
 		if out := runLogged(ctx, t, m, 0, "cloud-init", "status", "--wait", "--long"); !strings.Contains(out, "status: done") {
 			t.Errorf("cloud-init on %s:\n%s", m.Name(), out)
 		}
@@ -88,66 +88,67 @@ func (j *clusterSuite) testCloudInit(t *testing.T) {
 		mustRun(ctx, t, m, "pgha", "up", "--yes")                     // reads the same cluster file
 		mustRun(ctx, t, m, "touch", "/etc/cloud/cloud-init.disabled") // cloud-init is no longer needed
 	}
-	j.checkPackageUpgrade(t, repository)
-	j.resetAllNodes(t)
-	for _, m := range j.machines() {
+	cs.checkPackageUpgrade(t, repository)
+	cs.resetAllNodes(t)
+	for _, m := range cs.machines() {
 		mustRun(ctx, t, m, "dpkg", "--remove", "pgha")
 	}
 }
 
 // checkPackageUpgrade verifies that the Debian package stops and starts no process, above all not PostgreSQL, and cannot be
 // removed from a node.
-func (j *clusterSuite) checkPackageUpgrade(t *testing.T, repository string) {
+func (cs *clusterSuite) checkPackageUpgrade(t *testing.T, repository string) {
 	t.Helper()
 	ctx := timeoutContext(t, 5*time.Minute)
 	processes := func() string {
-		return unitProperty(ctx, t, j.n1, "MainPID") + " " +
-			mustRun(ctx, t, j.n1, "sh", "-c", "head -n 1 /var/lib/pgha/postgres/*/data/postmaster.pid")
+		return unitProperty(ctx, t, cs.n1, "MainPID") + " " +
+			mustRun(ctx, t, cs.n1, "sh", "-c", "head -n 1 /var/lib/pgha/postgres/*/data/postmaster.pid")
 	}
 	before := processes()
-	if err := j.n1.Copy(j.buildPackage(t, repository, "v0.1.1"), "/root/pgha.deb"); err != nil {
+	if err := cs.n1.Copy(cs.buildPackage(t, repository, "v0.1.1"), "/root/pgha.deb"); err != nil {
 		t.Fatal(err)
 	}
-	if out := mustRun(ctx, t, j.n1, "dpkg", "--install", "/root/pgha.deb"); !strings.Contains(out, "pgha upgrade") {
+	if out := mustRun(ctx, t, cs.n1, "dpkg", "--install", "/root/pgha.deb"); !strings.Contains(out, "pgha upgrade") {
 		t.Errorf("the package does not say how its program comes to run: %s", out)
 	}
 	if after := processes(); after != before {
 		t.Errorf("daemon and PostgreSQL were processes %s, and are %s after the package has changed", before, after)
 	}
 	// allows a rollback after a reboot
-	mustRun(ctx, t, j.n1, "test", "/proc/"+unitProperty(ctx, t, j.n1, "MainPID")+"/exe", "-ef", "/usr/lib/pgha/pgha.previous")
+	mustRun(ctx, t, cs.n1, "test", "/proc/"+unitProperty(ctx, t, cs.n1, "MainPID")+"/exe", "-ef", "/usr/lib/pgha/pgha.previous")
 	// Install the package while the unit runs a manually copied binary.
-	mustRun(ctx, t, j.n1, "sh", "-ec", "cp /usr/lib/pgha/pgha "+installPath+"; pgha host-task unit "+installPath+"; systemctl restart pgha")
-	out := mustRun(ctx, t, j.n1, "dpkg", "--install", "/root/pgha.deb")
+	mustRun(ctx, t, cs.n1,
+		"sh", "-ec", "cp /usr/lib/pgha/pgha "+installPath+"; pgha host-task unit "+installPath+"; systemctl restart pgha")
+	out := mustRun(ctx, t, cs.n1, "dpkg", "--install", "/root/pgha.deb")
 	remedy := regexp.MustCompile(`(?m)^ +ln .*`).FindString(out)
 	if !strings.Contains(out, "runs "+installPath+", ") || remedy == "" {
 		t.Fatalf("the package does not say that its program is not used, and how it would be: %s", out)
 	}
-	mustRun(ctx, t, j.n1, "/var/lib/dpkg/info/pgha.prerm", "remove") // allowed, since the packaged binary is unused
-	runLogged(ctx, t, j.n1, 0, "sh", "-c", remedy)
-	mustRun(ctx, t, j.n1, "rm", installPath)
-	if got := unitProperty(ctx, t, j.n1, "ExecStart"); !strings.Contains(got, "path=/usr/lib/pgha/pgha ") {
+	mustRun(ctx, t, cs.n1, "/var/lib/dpkg/info/pgha.prerm", "remove") // allowed, since the packaged binary is unused
+	runLogged(ctx, t, cs.n1, 0, "sh", "-c", remedy)
+	mustRun(ctx, t, cs.n1, "rm", installPath)
+	if got := unitProperty(ctx, t, cs.n1, "ExecStart"); !strings.Contains(got, "path=/usr/lib/pgha/pgha ") {
 		t.Errorf("the unit starts %s", got)
 	}
-	waitHealthy(t, j.machines()...)
-	if out, err := j.n1.Run(ctx, "dpkg", "--remove", "pgha"); err == nil || !strings.Contains(out, "pgha leave") {
+	waitHealthy(t, cs.machines()...)
+	if out, err := cs.n1.Run(ctx, "dpkg", "--remove", "pgha"); err == nil || !strings.Contains(out, "pgha leave") {
 		t.Errorf("the package of a node was removed: %v: %s", err, out)
 	}
 }
 
 // buildAptRepository builds a release's apt repository and returns its directory.
-func (j *clusterSuite) buildAptRepository(t *testing.T) string {
+func (cs *clusterSuite) buildAptRepository(t *testing.T) string {
 	t.Helper()
 	dir, keys := t.TempDir(), t.TempDir()
 	env := []string{"GNUPGHOME=" + keys, "GPG_KEY=test@pgha.invalid"}
 	runLocal(t, env, "gpg", "--batch", "--quiet", "--passphrase", "", "--quick-generate-key", "test@pgha.invalid", "ed25519", "sign")
-	j.buildPackage(t, dir, "v0.1.0")
+	cs.buildPackage(t, dir, "v0.1.0")
 	runLocal(t, env, "../../packaging/index", dir)
 	return dir
 }
 
 // buildPackage builds a Debian package in dir and returns its path.
-func (j *clusterSuite) buildPackage(t *testing.T, dir, version string) string {
+func (cs *clusterSuite) buildPackage(t *testing.T, dir, version string) string {
 	t.Helper()
 	manual := filepath.Join(t.TempDir(), "manual") // the binary under test has no man page
 	if err := os.WriteFile(manual, []byte("#!/bin/sh\n[ \"$1\" = man ] || exec "+bin+" \"$@\"\n"), 0o755); err != nil {

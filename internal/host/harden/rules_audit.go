@@ -9,7 +9,6 @@ import (
 
 // auditRules returns the rules for auditd. Its logs are bounded (num_logs times max_log_file) unless the operator keeps them all,
 // a full disk never halts the host, and no rule audits every execve.
-
 func auditRules() []Rule {
 	return []Rule{
 		{
@@ -33,14 +32,6 @@ func auditRules() []Rule {
 					return Setting{Path: "/etc/audit/auditd.conf", Name: key, Value: value, Sep: " = ", OK: ok, Mode: 0o640,
 						Service: &Service{Reload: [][]string{{"systemctl", "kill", "--signal=HUP", "auditd.service"}},
 							Unit: "auditd.service"}}
-				}
-				keepsHostRunning := func(v string) bool {
-					action, _, _ := strings.Cut(strings.ToUpper(v), " ")
-					switch action {
-					case "IGNORE", "SYSLOG", "EMAIL", "EXEC", "ROTATE", "SUSPEND":
-						return true
-					}
-					return false
 				}
 				return []Item{
 					// On rotation, auditd immediately deletes all files beyond num_logs.
@@ -197,4 +188,14 @@ func operatorAuditRules(h *Host) map[string]bool {
 		}
 	}
 	return lines
+}
+
+// keepsHostRunning reports whether an auditd action neither halts the host nor enters single-user mode.
+func keepsHostRunning(v string) bool {
+	action, _, _ := strings.Cut(strings.ToUpper(v), " ")
+	switch action {
+	case "IGNORE", "SYSLOG", "EMAIL", "EXEC", "ROTATE", "SUSPEND":
+		return true
+	}
+	return false
 }

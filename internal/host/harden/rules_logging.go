@@ -18,14 +18,6 @@ ForwardToSyslog=no
 `
 
 func loggingRules() []Rule {
-	journald := func(key, value string) func(context.Context, *Host) ([]Item, error) {
-		return func(context.Context, *Host) ([]Item, error) {
-			return []Item{Setting{
-				Path: journaldConf, Section: "Journal", Name: key, Value: value, Sep: "=",
-				Service: journaldService,
-			}}, nil
-		}
-	}
 	return []Rule{
 		{
 			ID: "journald-persistent", Title: "The journal survives a reboot", Profile: Server,
@@ -145,4 +137,14 @@ func isRotatedLog(e fs.DirEntry) bool {
 	name := strings.TrimSuffix(e.Name(), ".gz")
 	end := name[strings.LastIndexByte(name, '.')+1:]
 	return end != name && end != "" && strings.Trim(end, "0123456789-") == ""
+}
+
+// journald returns a rule's Items function for one setting of journald.conf.
+func journald(key, value string) func(context.Context, *Host) ([]Item, error) {
+	return func(context.Context, *Host) ([]Item, error) {
+		return []Item{Setting{
+			Path: journaldConf, Section: "Journal", Name: key, Value: value, Sep: "=",
+			Service: journaldService,
+		}}, nil
+	}
 }

@@ -443,6 +443,14 @@ func (r *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o prefl
 	return nil
 }
 
+// awaitStatusCleared waits until the status reflects the completed restore.
+func awaitStatusCleared(ctx context.Context, n *node.Node) {
+	start := time.Now()
+	for n.World().Restoring != nil && time.Since(start) < ops.QuorumTimeout && node.Sleep(ctx, 50*time.Millisecond) {
+		n.Wake()
+	}
+}
+
 // runPhases runs the remaining phases of the stored operation.
 func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (out api.Restored, err error) {
 	for {
@@ -517,11 +525,7 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				return out, err
 			}
 			run.IfAborted("")
-			// Wait until the status reflects the completed restore.
-			for start := time.Now(); n.World().Restoring != nil && time.Since(start) < ops.QuorumTimeout &&
-				node.Sleep(ctx, 50*time.Millisecond); {
-				n.Wake()
-			}
+			awaitStatusCleared(ctx, n)
 			return out, nil
 		}
 		state.Current = &op

@@ -73,5 +73,5 @@ END$$`,
 	}
 }
 
-// ReadySQL, run as [AuthUser], checks that the verifier lookup works.
+// ReadySQL checks that the verifier lookup works. It must run as [AuthUser].
 const ReadySQL = "SELECT pg_catalog.count(*) FROM " + authSchema + ".login('')"
