@@ -187,7 +187,7 @@ func TestSecondDaemonIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = n.Run(t.Context())
-	if want := fmt.Sprintf("runs on this host already (pid %d)", os.Getpid()); err == nil || !strings.Contains(err.Error(), want) {
+	if want := fmt.Sprintf("is already running on this host (pid %d)", os.Getpid()); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("a second daemon: %v", err)
 	}
 	unlock()

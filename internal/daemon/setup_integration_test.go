@@ -108,7 +108,7 @@ func TestOpenRefuses(t *testing.T) {
 		{"damaged state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{") },
 			func(config.State) []string { return []string{"state.json"} }},
 		{"empty state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{}") },
-			func(config.State) []string { return []string{"names no cluster and node"} }},
+			func(config.State) []string { return []string{"lacks the cluster ID or node name"} }},
 		{"unfinished init", func(t *testing.T, p config.Paths, s config.State) { edit(t, p.State(), "ready", "preparing") },
 			func(config.State) []string { return []string{"pgha init was interrupted", "pgha reset"} }},
 		{"unfinished join", func(t *testing.T, p config.Paths, s config.State) {

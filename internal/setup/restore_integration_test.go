@@ -35,7 +35,7 @@ func TestRestoreWithRotatedStoreKey(t *testing.T) {
 		Secrets: backup.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "old", Secret: "secret"}},
 		State:   make([]byte, len(cluster.SealingKey{}))}
 	for id, want := range map[string]string{
-		"old": "refuses the key: it is wrong, has ended, or may not write there. Give a valid access key with --key-file FILE",
+		"old": "refuses the key: the key is wrong, has expired, or lacks write permission. Give a valid access key with --key-file FILE",
 		"new": "has no backup of this cluster", // the empty repository was listed
 	} {
 		h := newFakeHost(t)

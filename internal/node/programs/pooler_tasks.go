@@ -120,7 +120,7 @@ func (ps *Manager) ResumePoolers(ctx context.Context) {
 	ps.runOnPoolers(ctx, resumePoolerTask, resumeFailedMessage)
 }
 
-const resumeFailedMessage = "a PgBouncer goes on with a connection for each transaction"
+const resumeFailedMessage = "a PgBouncer still opens a server connection for each transaction"
 
 // runOnPoolers runs task on all data nodes if transaction pooling is on, and logs warning for each failure.
 func (ps *Manager) runOnPoolers(ctx context.Context, task node.Task[node.None, node.None], warning string) {

@@ -210,12 +210,8 @@ func buildEndpoints(s api.Status, addresses []string) []endpoint {
 }
 
 func buildFailover(f gate.Failover) failoverView {
-	kind := "failover"
-	if f.Detect == 0 && f.Fence == 0 {
-		kind = "switchover" // no wait for a write lease to expire
-	}
 	return failoverView{
-		At: f.At, From: f.From, To: f.To, How: kind, Total: formatMillis(f.Total()),
+		At: f.At, From: f.From, To: f.To, How: api.FailoverNoun(f), Total: formatMillis(f.Total()),
 		Phases: layoutPhases([]string{"detect", "fence", "admit", "promote", "route"},
 			[]time.Duration{f.Detect, f.Fence, f.Admit, f.Promote, f.Route}),
 	}
