@@ -132,7 +132,7 @@ func TestUpgradeWithPowerCuts(t *testing.T) {
 	}
 
 	c.Scenario(t, "refusals", func(t *testing.T) {
-		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--back"}, "there is no way back")
+		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--back"}, "cannot roll back: there was no major upgrade")
 		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--to", "14"}, "and not to 14")
 		c.MustRun(t, "n1", "psql", "-d", "app", "-X", "-c", "CREATE VIEW gone AS "+removedFeatures.query)
 		if _, err := tryUpgrade(t, "n1", "--to", newVersion, "--check"); err == nil ||
@@ -211,7 +211,7 @@ func TestUpgradeWithPowerCuts(t *testing.T) {
 		t.Logf("nobody could write for %s", out.Result.Pause)
 		checkMajorVersion(t, c, newVersion, "n1", "n2")
 		mustUpgrade(t, "n1", "--finish")
-		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--back"}, "there is no way back")
+		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--back"}, "--finish has deleted the old data")
 		checkMajorVersion(t, c, newVersion, "n1", "n2")
 	})
 }

@@ -182,8 +182,8 @@ func checkSwitchedOver(ctx context.Context, t *testing.T, m *machine.Machine, s 
 	if s.Leader == m.Name() || s.Leader == "" {
 		t.Errorf("the primary is %q after %s was stopped", s.Leader, m.Name())
 	}
-	log := mustRun(ctx, t, m, "sh", "-c", "grep -h 'hand-over before the stop' /var/log/pgha/pgha.log* | tail -n 6")
-	if !strings.Contains(log, "takes writes") {
+	log := mustRun(ctx, t, m, "sh", "-c", "grep -h 'switchover before the stop' /var/log/pgha/pgha.log* | tail -n 6")
+	if !strings.Contains(log, "accepts writes") {
 		t.Errorf("%s has stopped before the hand-over was through:\n%s", m.Name(), log)
 	}
 }

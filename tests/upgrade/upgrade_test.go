@@ -252,7 +252,7 @@ func (u *upgradeSuite) checkInvalidUpgrades(t *testing.T) {
 		{"n1", []string{"--binary", u.binaryPath("missing")}, []string{"no such file"}},
 		{"n1", []string{"--binary", wrongArch}, []string{"for this architecture"}},
 		{"n1", []string{"--binary", notExecutable}, []string{"chmod +x"}},
-		{"n1", []string{"--binary", "/bin/true"}, []string{"is no pgha"}},
+		{"n1", []string{"--binary", "/bin/true"}, []string{"is not a pgha binary"}},
 		{"n1", []string{"--binary", u.binaryPath("v0.9.0")}, []string{"v0.9.0 is older than v1.0.0"}},
 		{"n1", []string{"--binary", next, "--node", "n9"}, []string{`no node "n9"`, "n1, n2, witness"}},
 		{"witness", []string{"--binary", next}, []string{"n1 or n2"}},
