@@ -82,14 +82,14 @@ func testCorruptMember(t *testing.T, replacement, wantRead string) {
 		if m == n2 {
 			wantState = embedded.Apart
 		}
-		awaitComparison(t, m, wantState, "that of n2 is not that of n1 and n3")
+		awaitComparison(t, m, wantState, "the copy on n2 does not match the copy on n1 and n3")
 		retryUnavailable(t, "a write on "+m.cfg.Name,
 			func() (*clientv3.LeaseGrantResponse, error) { return m.Client().Grant(testCtx(t), 60) })
 	}
 	all[2].Stop()
 	// With two members left, neither can tell which is right.
-	awaitComparison(t, all[0], embedded.Unsure, "that of n2 is not that of n1")
-	awaitComparison(t, n2, embedded.Unsure, "which is right shows when there are more to compare")
+	awaitComparison(t, all[0], embedded.Unsure, "the copy on n2 does not match the copy on n1")
+	awaitComparison(t, n2, embedded.Unsure, "more members must be reachable to identify the correct copy")
 }
 
 // TestLostWriteIsDetected drops the last write from n2's disk. With no later writes, n2's state equals an earlier state of the
@@ -117,10 +117,10 @@ func TestLostWriteIsDetected(t *testing.T) {
 	if got := get(t, n2.Client(), "k"); got == "last" {
 		t.Fatal("n2 has what it should lack: this test shows nothing")
 	}
-	awaitComparison(t, n2, embedded.Apart, "that of n2 is not that of n1 and n3")
+	awaitComparison(t, n2, embedded.Apart, "the copy on n2 does not match the copy on n1 and n3")
 
 	all[2].Stop() // a single peer shows the mismatch, but not which side is right
-	awaitComparison(t, n2, embedded.Unsure, "is not that of")
+	awaitComparison(t, n2, embedded.Unsure, "does not match the copy on")
 }
 
 // TestLostWriteIsDetectedWithSlowLearner adds later writes and a learner that has only begun to replicate, whose old revision
@@ -147,8 +147,8 @@ func TestLostWriteIsDetectedWithSlowLearner(t *testing.T) {
 		}
 		return err == nil
 	})
-	awaitComparison(t, n2, embedded.Apart, "that of n2 is not that of n1 and n3")
-	awaitComparison(t, all[0], embedded.Alike, "that of n2 is not that of n1 and n3")
+	awaitComparison(t, n2, embedded.Apart, "the copy on n2 does not match the copy on n1 and n3")
+	awaitComparison(t, all[0], embedded.Alike, "the copy on n2 does not match the copy on n1 and n3")
 }
 
 // serveFirstRevision fakes a member that is stuck at revision 1. It fetches that revision's hash from the peer URL from.

@@ -114,7 +114,7 @@ func TestStopWithoutQuorum(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	err := n1.WaitReady(ctx)
-	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader yet: a majority of the 3 voters") {
+	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader yet: a quorum of the 3 voters") {
 		t.Errorf("WaitReady gives %v, want the deadline and what it waits for", err)
 	}
 	requireFastStop(t, "before it was ready", n1.Server)

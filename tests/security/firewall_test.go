@@ -59,7 +59,7 @@ func (g *firewallSuite) testPortsMode(t *testing.T, w *testbed.Writer) {
 func (g *firewallSuite) testInvalidChanges(t *testing.T, w *testbed.Writer) {
 	before := g.configHistory(t)
 	for _, c := range []struct{ args, wantTexts []string }{
-		{[]string{"apply", "--mode", "all"}, []string{`"all" is no mode`, "ports, host, off"}},
+		{[]string{"apply", "--mode", "all"}, []string{`"all" is not a valid mode`, "ports, host, off"}},
 		{[]string{"apply"}, []string{"needs a change"}},
 		{[]string{"apply", "--managers", "10.0.0.1/8"}, []string{"did you mean 10.0.0.0/8"}},
 		{[]string{"apply", "--managers", "somewhere"}, []string{"not a network"}},
@@ -68,21 +68,21 @@ func (g *firewallSuite) testInvalidChanges(t *testing.T, w *testbed.Writer) {
 		{[]string{"allow", "tcp/99999"}, []string{"99999 is out of range", "1 to 65535"}},
 		{[]string{"allow", "tcp/9100-9000"}, []string{"runs backwards"}},
 		{[]string{"allow", "9100"}, []string{"tcp/9100"}},
-		{[]string{"allow", "tcp/9100", "from", "10.0.0.300"}, []string{"no network"}},
+		{[]string{"allow", "tcp/9100", "from", "10.0.0.300"}, []string{"not a network"}},
 		{[]string{"allow", "deny tcp/9100"}, []string{"begins with deny"}},
 		{[]string{"allow"}, []string{"needs a RULE"}},
 		{[]string{"allow", "--remove", "tcp/9100"}, []string{"there is no rule"}},
 		// These rules would partition the cluster.
 		{[]string{"deny", "tcp/2380"}, []string{"etcdpeer", "leave the port out"}},
-		{[]string{"deny", "tcp/2000-3000 from 10.123.0.0/24"}, []string{"holds the member"}},
-		{[]string{"deny", "tcp/8432 from " + g.Addr("n2")}, []string{"holds the member " + g.Addr("n2")}},
+		{[]string{"deny", "tcp/2000-3000 from 10.123.0.0/24"}, []string{"contains the member"}},
+		{[]string{"deny", "tcp/8432 from " + g.Addr("n2")}, []string{"contains the member " + g.Addr("n2")}},
 		{[]string{"confirm"}, []string{"nothing waits for a confirmation"}},
 		{[]string{"cancel"}, []string{"nothing waits for a confirmation"}},
 	} {
 		g.MustFail(t, "n1", append([]string{"firewall"}, c.args...), c.wantTexts...)
 	}
 	g.MustFail(t, "witness", []string{"firewall", "apply", "--mode", "host"}, "run it on n1 or n2")
-	g.MustFail(t, "n1", []string{"config", "set", "--yes", "firewall.mode=host"}, "could shut you out", "pgha firewall apply")
+	g.MustFail(t, "n1", []string{"config", "set", "--yes", "firewall.mode=host"}, "could lock you out", "pgha firewall apply")
 	g.MustFail(t, "n1", []string{"config", "set", "--yes", "firewall.rules=allow tcp/0"}, "port 0 is out of range")
 	// These changes would lock out the current SSH session.
 	g.requireSSHError(t, "desk", "n1", "desk", []string{"firewall", "apply", "--mode", "host", "--managers", "10.99.0.0/16"},
@@ -108,7 +108,7 @@ func (g *firewallSuite) configHistory(t *testing.T) string {
 func (g *firewallSuite) testUnconfirmedTrial(t *testing.T, w *testbed.Writer) {
 	plan := g.mustSSH(t, "desk", "n1", "desk", "firewall", "plan", "--mode", "host", "--managers", g.Addr("desk"))
 	for _, want := range []string{"firewall.mode: ports -> host", "n1:", "witness:", "+ ",
-		"returns unless it is confirmed", "Nothing was changed"} {
+		"rolls it back unless it is confirmed", "Nothing was changed"} {
 		if !strings.Contains(plan, want) {
 			t.Errorf("the plan does not say %q:\n%s", want, plan)
 		}
@@ -136,8 +136,8 @@ func (g *firewallSuite) testUnconfirmedTrial(t *testing.T, w *testbed.Writer) {
 	g.awaitMode(t, "n1", config.FirewallPorts, false, nodes...)
 	g.waitPortOpen(t, "stranger", g.Addr("n2"), otherServicePort)
 	g.checkOpenPorts(t, "stranger", "witness", otherServicePorts)
-	g.MustFail(t, "n1", []string{"firewall", "confirm"}, "was taken back at", "apply it again")
-	if s := g.firewallStates(t, "n1")["n1"]; !strings.Contains(s.Returned, "nobody has confirmed it within 20s") {
+	g.MustFail(t, "n1", []string{"firewall", "confirm"}, "was rolled back at", "apply it again")
+	if s := g.firewallStates(t, "n1")["n1"]; !strings.Contains(s.Returned, "it was not confirmed within 20s") {
 		t.Errorf("show says %q of the trial", s.Returned)
 	}
 	g.RequireNoClientErrors(t, w)
