@@ -61,7 +61,7 @@ func TestTotalLoss(t *testing.T) {
 	clustertest.Must(t, old.Close(t.Context()))
 	r.MustRun(t, "n1", "backup", "point", "written") // waits until the WAL is archived
 	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key},
-		"the table space in "+tablespaceDir+" has no directory")
+		"the tablespace in "+tablespaceDir+" has no directory")
 	createTablespaceDir("m1")
 	createTablespaceDir("m2")
 	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key},
@@ -90,7 +90,7 @@ func TestTotalLoss(t *testing.T) {
 	if restored.ClusterID != initResult.ClusterID {
 		t.Errorf("the cluster was %s, and is %s", initResult.ClusterID, restored.ClusterID)
 	}
-	for _, want := range []string{`found cluster "main"`, "n1 (" + r.Addr("n1") + ")", "of PostgreSQL", "its last commit is of"} {
+	for _, want := range []string{`found cluster "main"`, "n1 (" + r.Addr("n1") + ")", ", PostgreSQL ", "its last commit was at"} {
 		if !strings.Contains(r.Stderr("m1"), want) {
 			t.Errorf("it does not say %q", want)
 		}
@@ -150,7 +150,7 @@ func TestClone(t *testing.T) {
 	r := sharedRig(t)
 	defer r.EnableBackups(t)()
 	key := r.RecoveryKeyFile(t, "n1")
-	r.MustFail(t, "witness", []string{"backup", "key"}, "a witness has no key to the store: run it on n1 or n2")
+	r.MustFail(t, "witness", []string{"backup", "key"}, "a witness has no key for the backup repository: run it on n1 or n2")
 	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "copy"))
 	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		r.Query(t, "n1", "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false); CREATE TABLE copied AS SELECT generate_series(1, 100) AS id")

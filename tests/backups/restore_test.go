@@ -49,7 +49,7 @@ func TestRestoreToSideInstance(t *testing.T) {
 		r.CheckData(t, safety.WrongRestoredData, replica, "SELECT count(*) FROM orders", "1000", "--beside")
 		r.MustFail(t, replica, []string{"psql", "--beside", "-d", testbed.AppDatabase, "-c", "DELETE FROM orders"}, "read-only")
 		r.CheckData(t, safety.WrongRestoredData, primary, "SELECT count(*) FROM orders", "1000", "--beside")
-		r.MustFail(t, "n1", []string{"restore", "--to", "latest", "--beside"}, replica+" shows the state of", "pgha restore drop")
+		r.MustFail(t, "n1", []string{"restore", "--to", "latest", "--beside"}, replica+" already has a restored copy as of", "pgha restore drop")
 		clustertest.Decode(t, r.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &b) // already running
 
 		dump := filepath.Join(t.TempDir(), "orders.sql") // the lab's hosts share it
@@ -62,7 +62,7 @@ func TestRestoreToSideInstance(t *testing.T) {
 		r.MustRun(t, "n1", "restore", "drop")
 		r.MustRun(t, "n2", "restore", "drop") // idempotent
 		r.checkNoSideInstance(t, replica)
-		r.MustFail(t, replica, []string{"psql", "--beside"}, "there is nothing beside")
+		r.MustFail(t, replica, []string{"psql", "--beside"}, "there is no restored copy")
 		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "a daemon dies with it", func(t *testing.T, w *testbed.Writer) {

@@ -42,7 +42,7 @@ func TestRestoreWholeCluster(t *testing.T) {
 		clustertest.Must(t, err)
 		return at
 	}
-	r.MustFail(t, "n1", []string{"restore", "undo", "--yes"}, "there is no restore to take back")
+	r.MustFail(t, "n1", []string{"restore", "undo", "--yes"}, "there is no restore to undo")
 	r.MustFail(t, "n1", []string{"restore", "--to", "latest"}, "run it with --yes")
 	w, err := r.StartWriter(t.Context(), r.NextID(), "n1", "n2")
 	clustertest.Must(t, err)
@@ -56,7 +56,7 @@ func TestRestoreWholeCluster(t *testing.T) {
 	sql("DROP TABLE invoices")
 	r.AwaitCommit(t, w)
 	to := before.Format("2006-01-02 15:04:05.999999-07")
-	if out := r.MustRun(t, "n2", "restore", "--to", to, "--dry-run"); !strings.Contains(out, "is taken back") ||
+	if out := r.MustRun(t, "n2", "restore", "--to", to, "--dry-run"); !strings.Contains(out, "is discarded") ||
 		!strings.Contains(out, "Nothing was changed") {
 		t.Errorf("the dry run says: %s", out)
 	}
@@ -100,7 +100,7 @@ func TestRestoreWholeCluster(t *testing.T) {
 	}
 	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the end of the killed daemon's lock", func() error {
 		out, err := r.Host("n1").Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", to, "--yes").CombinedOutput()
-		if err == nil || !strings.Contains(string(out), "has not ended: go on with pgha restore --to \"point:release 7\", or go back with pgha restore undo") {
+		if err == nil || !strings.Contains(string(out), "has not finished: resume with pgha restore --to \"point:release 7\", or cancel with pgha restore undo") {
 			return fmt.Errorf("another restore meanwhile: %w: %s", err, out)
 		}
 		return nil
@@ -173,7 +173,7 @@ func (r *testRig) checkHostLossDuringRestore(t *testing.T) {
 	scanner, overwriting := bufio.NewScanner(out), false
 	for scanner.Scan() {
 		t.Log(scanner.Text())
-		if !overwriting && strings.Contains(scanner.Text(), "making the present data into the state of") {
+		if !overwriting && strings.Contains(scanner.Text(), "overwriting the current data with the state of") {
 			overwriting = true
 			clustertest.Must(t, r.PowerOff(lost))
 		}

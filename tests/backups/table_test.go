@@ -37,7 +37,7 @@ func TestRestoreTable(t *testing.T) {
 		}
 		r.runLastLine(t, primary, restored, "-Xq")
 		r.Fixture.Check(t, safety.WrongRestoredData, primary)
-		r.MustFail(t, replica, []string{"psql", "--beside"}, "there is nothing beside")
+		r.MustFail(t, replica, []string{"psql", "--beside"}, "there is no restored copy")
 		r.RequireNoClientErrors(t, w)
 	})
 	r.Scenario(t, "a truncated table from the user's copy", func(t *testing.T) {

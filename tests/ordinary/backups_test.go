@@ -77,7 +77,7 @@ func createRepoDir(t *testing.T, c *clustertest.Cluster, repoDir string) {
 func enableAndLosePrimary(t *testing.T, c *clustertest.Cluster, repoDir string) {
 	c.MustFail(t, "n1", []string{"backup", "now"}, "backups are off", "pgha backup on")
 	c.MustFail(t, "n1", []string{"backup", "on", "--yes", "file://" + repoDir}, "there is no directory "+repoDir)
-	c.MustFail(t, "n1", []string{"backup", "on", "--yes", repoDir}, "stores are")
+	c.MustFail(t, "n1", []string{"backup", "on", "--yes", repoDir}, "a repository URL is")
 	createRepoDir(t, c, repoDir)
 	// A cluster created by an older pgha has archiving disabled.
 	c.MustRun(t, "n1", "config", "unset", "--yes", "--restart", "postgresql.archive_mode", "postgresql.archive_command")

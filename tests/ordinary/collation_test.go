@@ -30,9 +30,9 @@ func TestCollationOfAnotherRelease(t *testing.T) {
 
 	c.runScript(t, c.replica, upgrade)
 	c.MustRun(t, c.primary, "restart", c.replica)
-	const problem = "the order has changed, so that indexes miss rows here and let duplicates in: "
-	remedy := c.awaitRemedy(t, c.replica+" sorts lv_LV.utf8 otherwise than database riga", problem,
-		"bring both data nodes to the same release of the system, then: pgha collation reindex riga")
+	const problem = "the collation has changed, so indexes miss rows here and allow duplicates: "
+	remedy := c.awaitRemedy(t, c.replica+" sorts lv_LV.utf8 differently from database riga", problem,
+		"upgrade both data nodes to the same OS release, then: pgha collation reindex riga")
 	c.runScript(t, c.primary, upgrade)
 	c.MustRun(t, c.primary, "restart", "--yes", c.primary)
 	c.MustFail(t, c.primary, []string{"collation", "refresh", "riga"}, "pgha collation reindex riga")

@@ -40,8 +40,8 @@ func testDurabilitySettings(t *testing.T, c *clustertest.Cluster) {
 		sql(t, replica, "ALTER SYSTEM SET fsync = off", reload)
 		warnings := []string{
 			primary + ": synchronous_commit=off: ", primary + ": log_rotation_age=3d: ", replica + ": fsync=off: ",
-			"synchronous_commit=remote_write of database it's: ", "synchronous_commit=local of role Night Run: ",
-			"synchronous_commit=false of role Night Run in database it's: ",
+			"synchronous_commit=remote_write for database it's: ", "synchronous_commit=local for role Night Run: ",
+			"synchronous_commit=false for role Night Run in database it's: ",
 		}
 		s := c.AwaitStatus(t, "witness", "everything that is wrong", func(s api.Status) bool {
 			return !slices.ContainsFunc(warnings, func(w string) bool { return findToDo(s, w) == "" })
@@ -66,7 +66,7 @@ func testDurabilitySettings(t *testing.T, c *clustertest.Cluster) {
 			if i == 2 {
 				c.AwaitStatus(t, "witness", "the promise to name those who are left out", func(s api.Status) bool {
 					return strings.Contains(s.Promise.Text, "every acknowledged commit is on "+primary+" and "+replica+
-						", but those of database it's (synchronous_commit=remote_write), role Night Run") &&
+						", except those of database it's (synchronous_commit=remote_write), role Night Run") &&
 						s.Health == api.Degraded && !s.Promise.Holds
 				})
 			}

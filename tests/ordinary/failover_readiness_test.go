@@ -72,7 +72,7 @@ func testFailoverReadiness(t *testing.T, cluster *clustertest.Cluster) {
 		c.runScript(t, c.primary, "localedef -i de_DE -f UTF-8 /usr/lib/locale/de_DE.utf8")
 		c.execSQL(t, "postgres", `CREATE DATABASE "La ""den" LOCALE 'de_DE.utf8' TEMPLATE template0`)
 		remedy := c.awaitRemedy(t, c.replica+` cannot open database La "den: it has no locale de_DE.utf8`,
-			`nobody can open database La "den here: `, "apt install locales; ")
+			`connections to database La "den fail here: `, "apt install locales; ")
 		err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "pgha doctor to name the locale", func() error {
 			out, err := c.Host(c.primary).Command(clustertest.Within(t, clustertest.Timeout), bin, "doctor").CombinedOutput()
 			if text := string(out); err == nil || !strings.Contains(text, "locale de_DE.utf8") || !strings.Contains(text, "locale-gen") {
@@ -98,7 +98,7 @@ func testFailoverReadiness(t *testing.T, cluster *clustertest.Cluster) {
 		c.runScript(t, c.replica, "mkdir /run/pglib; cp -a "+lib+"/. /run/pglib; rm /run/pglib/pg_trgm.so; mount --bind /run/pglib "+lib)
 		c.execSQL(t, "app", "CREATE EXTENSION pg_trgm")
 		c.awaitRemedy(t, c.replica+" has no library pg_trgm, which database app uses",
-			"what database app calls of it fails here: ", "apt install postgresql-")
+			"calls to it in database app fail here: ", "apt install postgresql-")
 		c.runScript(t, c.replica, "umount -l $(dirname $(ls -d /usr/lib/postgresql/*/lib/pgxs | tail -n 1))")
 		c.AwaitHealthy(t)
 		c.execSQL(t, "app", "DROP EXTENSION pg_trgm")
