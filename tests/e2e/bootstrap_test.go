@@ -116,7 +116,7 @@ func checkBootstrapAfterPowerCut(e testEnv, host string) {
 		e.t.Errorf("of %d entries of the half-made directory %d were kept", len(partial), len(kept))
 	}
 	e.checkContains(e.mustRun(host, "logs", "-n", "1000", "pgha"),
-		"the half-made data directory was moved aside", aside[0][strings.LastIndex(aside[0], "data.failed"):])
+		"the incomplete data directory was moved aside", aside[0][strings.LastIndex(aside[0], "data.failed"):])
 }
 
 // checkSingleNodeWritable waits until host is the primary of a single-node cluster and checks that it accepts writes.

@@ -28,8 +28,8 @@ func checkPsql(e testEnv) {
 		e.t.Errorf("pgha psql is no TLS session of the superuser: %q", got)
 	}
 	e.mustFail("witness", []string{"a witness holds no key to the data"}, "psql", "-c", "SELECT 1")
-	e.mustFail("n1", []string{`"witness" is no data node`, "n1, n2"}, "psql", "--node", "witness", "-c", "SELECT 1")
-	e.mustFail("n1", []string{`"nobody" is no data node`}, "psql", "--node", "nobody", "-c", "SELECT 1")
+	e.mustFail("n1", []string{`"witness" is not a data node`, "n1, n2"}, "psql", "--node", "witness", "-c", "SELECT 1")
+	e.mustFail("n1", []string{`"nobody" is not a data node`}, "psql", "--node", "nobody", "-c", "SELECT 1")
 	e.mustFail("spare", []string{"this host is not a node"}, "psql", "-c", "SELECT 1")
 	if s := e.run("n1", "psql", "-X", "-c", "SELECT no_such_column"); s.code == 0 {
 		e.t.Error("pgha psql hides psql's exit status")
@@ -90,7 +90,7 @@ func checkJSON(e testEnv) {
 			e.decodeJSON(e.mustRun(host, args...), &v)
 		}
 	}
-	e.mustFail("witness", []string{"a witness lets nobody in: make the token on n1 or n2"}, "token", "create", "--json")
+	e.mustFail("witness", []string{"a witness cannot admit new nodes: create the token on n1 or n2"}, "token", "create", "--json")
 	var a api.TokenAnswer
 	// Leave the token valid, so that the firewall rules stay constant in later scenarios.
 	e.decodeJSON(e.mustRun("n1", "token", "create", "--json"), &a)

@@ -34,10 +34,11 @@ func TestDamagedEtcd(t *testing.T) {
 		return s.Leader == "" && findMember(s, "n2").Postgres == api.Replica &&
 			strings.Contains(strings.Join(s.ToDo, "\n"), "so PostgreSQL is not promoted here: start n1")
 	})
-	e.mustFail("n2", []string{"n2: it may have lost a write of etcd"}, "failover", "--yes", "--allow-data-loss")
+	e.mustFail("n2", []string{"n2: it may have lost an etcd write"}, "failover", "--yes", "--allow-data-loss")
 	e.must(e.bed.PowerOn(e.waitCtx(), "n1"))
 
-	const finding, command = "that of n2 is not that of n1 and witness, so this node cannot be the primary", "on n2 pgha reset"
+	const finding = "the copy on n2 does not match the copy on n1 and witness, so this node cannot be the primary"
+	const command = "on n2 run pgha reset"
 	for _, host := range []string{"n1", "n2", "witness"} {
 		s := e.awaitStatus(host, "n2 to be named", func(s api.Status) bool {
 			m, todo := findMember(s, "n2"), strings.Join(s.ToDo, "\n")
@@ -52,7 +53,7 @@ func TestDamagedEtcd(t *testing.T) {
 			return containsAll(e.run(host, "doctor").stdout, []string{finding, command})
 		})
 	}
-	e.mustFail("n1", []string{"other data of etcd than the rest"}, "switchover", "--yes")
+	e.mustFail("n1", []string{"etcd data that differs from the other members"}, "switchover", "--yes")
 
 	// Without the primary the comparison cannot be repeated. n2 must remember the result, also across a restart.
 	e.must(e.bed.PowerOff("n1"))

@@ -168,12 +168,13 @@ func (c *joinFixture) testBadJoins(t *testing.T) {
 	}
 	apt := mountOver("/usr/bin/apt-get", "/dev/null")
 	checkRejected(t, c.bed, "x1", []badInputCase{
-		{name: "a letter is missing", args: c.joinArgs(data[:len(data)-1]), want: []string{"incomplete or mistyped: copy it again, whole"}},
+		{name: "a letter is missing", args: c.joinArgs(data[:len(data)-1]),
+			want: []string{"incomplete or mistyped: copy it again in full"}},
 		{name: "a letter is missing in a file", args: c.joinArgs("--token-file", file), want: []string{"incomplete or mistyped"}},
 		{name: "a letter is wrong", args: c.joinArgs(mistype(data)), want: []string{"incomplete or mistyped"}},
 		{name: "cut in two", args: c.joinArgs(data[:50], data[50:]), want: []string{"join takes one token, but was given 2 arguments"}},
 		{name: "token of another version", args: c.joinArgs(strings.Replace(data, "pgha1_", "pgha2_", 1)),
-			want: []string{"of version 2, this pgha reads version 1"}},
+			want: []string{"format version 2, but this pgha reads version 1"}},
 		{name: "data token for a witness", args: c.joinArgs("--witness", data),
 			want: []string{"for a data node: run pgha join TOKEN, without --witness"}},
 		{name: "witness token for a data node", args: c.joinArgs(unused),
@@ -210,7 +211,7 @@ func (c *joinFixture) testBadJoins(t *testing.T) {
 		{name: "half a join to another cluster", args: c.joinArgs("--witness", unused),
 			setup: withFile("/var/lib/pgha/state.json", preparing),
 			want: []string{"unfinished join of this host is to cluster " + c.other.ClusterID,
-				"of cluster " + c.main.ClusterID, "pgha reset"}},
+				"for cluster " + c.main.ClusterID, "pgha reset"}},
 	}, etcdSnapshotter(c.etcd))
 }
 
@@ -232,8 +233,8 @@ func (c *joinFixture) testManInTheMiddle(t *testing.T) {
 		args := append([]string{"s_server", "-accept", "8432", "-cert", cert, "-key", key, "-quiet"}, extraArgs...)
 		return chainSetups(withAddress(c.bed.Addr("n1")), withServer(apiAddr(c.bed, "n1"), "openssl", args...))
 	}
-	want := []string{apiAddr(c.bed, "n1") + " does not prove that it is of the token's cluster",
-		"someone in the middle", "nothing was sent"}
+	want := []string{apiAddr(c.bed, "n1") + " could not prove that it belongs to the token's cluster",
+		"man-in-the-middle attack", "nothing was sent"}
 	checkRejected(t, c.bed, "x1", []badInputCase{
 		{name: "self-signed", args: c.joinArgs(c.main.Data.Token), setup: impersonate(cert, key), want: want},
 		{name: "from another cluster", args: c.joinArgs(c.main.Data.Token),
@@ -249,21 +250,21 @@ func (c *joinFixture) testBadCommandsOnNodes(t *testing.T) {
 			want: []string{`already node "n1" of cluster "main" (` + c.main.ClusterID, "pgha status", "pgha reset"}},
 		{name: "join on a node", args: []string{"join", "--no-service", "--yes", c.other.Data.Token},
 			want: []string{`already node "n1" of cluster "main"`, "pgha reset"}},
-		{name: "run beside the daemon", args: []string{"run"}, want: []string{"pgha runs on this host already (pid ", "pgha status"}},
+		{name: "run beside the daemon", args: []string{"run"}, want: []string{"pgha is already running on this host (pid ", "pgha status"}},
 		{name: "token that lives too short", args: []string{"token", "create", "--ttl", "1s"},
-			want: []string{"a token lives 1m0s to 168h0m0s, not 1s"}},
+			want: []string{"a token's lifetime must be 1m0s to 168h0m0s, not 1s"}},
 		{name: "token that lives too long", args: []string{"token", "create", "--ttl", "1000h"}, want: []string{"not 1000h0m0s"}},
 		{name: "token that lives never", args: []string{"token", "create", "--ttl", "0s"}, want: []string{"--ttl"}},
 		{name: "token with too many uses", args: []string{"token", "create", "--uses", "99"}, want: []string{"1 to 20 uses, not 99"}},
 		{name: "token without a use", args: []string{"token", "create", "--uses", "0"}, want: []string{"--uses"}},
 		{name: "token for a bad name", args: []string{"token", "create", "--name", "Y"}, want: []string{`"Y" is not allowed`}},
 		{name: "token for one, used by many", args: []string{"token", "create", "--name", "y", "--uses", "2"},
-			want: []string{"one node y cannot have 2 uses"}},
+			want: []string{"a single node (y) cannot have 2 uses"}},
 		{name: "revoke of nothing", args: []string{"token", "revoke", "0123"}, want: []string{`no token "0123"`, "pgha token list"}},
 		{name: "revoke of a path", args: []string{"token", "revoke", "../members/w1"}, want: []string{"no token"}},
 		{name: "psql on nobody", args: []string{"psql", "--node", "n7"},
-			want: []string{`"n7" is no data node of this cluster: use one of n1`}},
-		{name: "psql on the witness", args: []string{"psql", "--node=w1"}, want: []string{`"w1" is no data node`}},
+			want: []string{`"n7" is not a data node of this cluster: use one of n1`}},
+		{name: "psql on the witness", args: []string{"psql", "--node=w1"}, want: []string{`"w1" is not a data node`}},
 		{name: "logs of nothing", args: []string{"logs", "mysql"}, want: []string{`no component "mysql"`}},
 		{name: "tokens without root", args: []string{"token", "list"}, user: "nobody", want: []string{"this needs root: run it with sudo"}},
 		{name: "reset with nobody to ask", args: []string{"reset"}, want: []string{"--yes", "nothing was changed"}},

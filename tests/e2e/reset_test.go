@@ -20,7 +20,7 @@ func checkResetRefused(e testEnv) {
 	// n2 is the primary. While n1 is down, neither n2 nor the witness may leave.
 	e.must(e.bed.PowerOff("n1"))
 	e.awaitStatus("n2", "the loss of n1 to be seen", func(s api.Status) bool { return !findMember(s, "n1").Reachable })
-	want := []string{"this node cannot leave", "only 2 of 3 voters answer", "lose its majority", "--force"}
+	want := []string{"this node cannot leave", "only 2 of 3 voters answer", "lose its quorum", "--force"}
 	e.mustFail("witness", want, "reset", "--yes")
 	e.mustFail("n2", want, "reset", "--yes")
 	for _, host := range []string{"n2", "witness"} {
@@ -90,7 +90,7 @@ func checkResetWitness(e testEnv) {
 	if got := e.etcdMembers(c); got != "n1 n2" {
 		e.t.Errorf("after the reset of the witness etcd has %q", got)
 	}
-	e.awaitStatusOutput("n2", 1, "DEGRADED", "etcd would lose its majority", "pgha token create --witness")
+	e.awaitStatusOutput("n2", 1, "DEGRADED", "etcd would lose its quorum", "pgha token create --witness")
 	e.join("witness", e.createToken("n2", "--witness"), "--witness")
 	e.awaitHealthy("n1")
 	if got := e.etcdMembers(c); got != "n1 n2 witness" {

@@ -86,7 +86,7 @@ func (e testEnv) checkUpAfterDiskLoss() {
 	e.must(e.bed.Host("n1").PowerOn(e.waitCtx()))
 	e.mustRun("n1", "reset", "--yes", "--force") // the cluster is not notified
 	e.installClusterFile("n1")
-	e.mustFail("n1", []string{"made again", "On n2: pgha member replace n1"}, "up", "--no-service", "--yes", "--wait", "1m")
+	e.mustFail("n1", []string{"the host was rebuilt", "On n2: pgha member replace n1"}, "up", "--no-service", "--yes", "--wait", "1m")
 }
 
 func (e testEnv) checkUpAfterEdit() {
