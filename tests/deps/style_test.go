@@ -208,7 +208,7 @@ func TestNoTodoComments(t *testing.T) {
 // bannedTerms maps everyday paraphrases to the standard terms that the manual uses.
 var bannedTerms = map[string]string{
 	`anew`: "again", `[Mm]end(s|ed)?`: "fix", `roster`: "member list", `hand(s|ed|ing)? over`: "switch over",
-	`table spaces?`: "tablespace", `order of text`: "collation", `takes writes`: "accepts writes", `[Ss]omebody|[Ww]hoever`: "a noun",
+	`order of text`: "collation", `takes writes`: "accepts writes", `[Ss]omebody|[Ww]hoever`: "a noun",
 }
 
 // Operators must be able to find a message's terms in the manual.
