@@ -145,7 +145,7 @@ func (r *testRig) testConfigValidation(t *testing.T, w *testbed.Writer) {
 		{[]string{"postgresql.work_mem=9XB"}, []string{`invalid value for parameter "work_mem"`, "Valid units"}},
 		{[]string{"postgresql.work_mem=1kB"}, []string{"outside the valid range", "64"}},
 		{[]string{"postgresql.wal_compression=maybe"}, []string{"wal_compression", "Available values"}},
-		{[]string{"postgresql.listen_addresses=*"}, []string{"listen_addresses cannot be set", "the gate"}},
+		{[]string{"postgresql.listen_addresses=*"}, []string{"listen_addresses cannot be set", "fencing, HAProxy and Patroni rely on"}},
 		{[]string{"postgresql.ssl_ciphers=x"}, []string{"ssl_ciphers cannot be set"}},
 		{[]string{"postgresql.synchronous_commit=off"}, []string{"a failover loses", "async=on"}},
 		{[]string{"postgresql.server_version=9"}, []string{"cannot be set"}},
@@ -190,7 +190,7 @@ func (r *testRig) testConfigValidation(t *testing.T, w *testbed.Writer) {
 			t.Fatal(err)
 		}
 	}
-	r.MustFail(t, "n1", []string{"config", "set", "postgresql.session_preload_libraries=" + broken}, "lets nobody in", broken)
+	r.MustFail(t, "n1", []string{"config", "set", "postgresql.session_preload_libraries=" + broken}, "rejects all connections", broken)
 	r.awaitConfigRow(t, "postgresql.session_preload_libraries", func(x config.Value) bool { return x.Node == "" && x.Value == "" })
 	r.RequireNoClientErrors(t, w)
 }
@@ -296,7 +296,7 @@ func (r *testRig) testClientAccessRules(t *testing.T, w *testbed.Writer) {
 	r.setConfig(t, "set", "--json", "--yes", "hba+=hostssl all alice all reject;hostssl payroll all all reject")
 	r.MustFail(t, "n1", []string{"config", "set", "--yes", "hba+=hostssl payroll anna all scram-sha-256"},
 		`"hostssl payroll all all reject"`, "pgha config edit")
-	r.MustFail(t, "n1", []string{"config", "set", "hba-=hostssl all carol all reject"}, "does not hold")
+	r.MustFail(t, "n1", []string{"config", "set", "hba-=hostssl all carol all reject"}, "does not contain")
 	r.setConfig(t, "set", "--json", "--yes", "hba-="+rule)
 	if err := r.login(t, "bob"); err != nil {
 		t.Errorf("after the rule was taken away: %v", err)

@@ -47,7 +47,7 @@ func (r *testRig) testDoctor(t *testing.T) {
 			r.nft(t, replica, strings.Fields(c)...)
 		}
 		r.AwaitFinding(t, "witness", "network", doctor.Critical,
-			s.Leader+" cannot reach "+replica+": Patroni (8008), the other way it works", "let TCP 8008 through")
+			s.Leader+" cannot reach "+replica+": Patroni (8008), although the reverse direction works", "let TCP 8008 through")
 		r.nft(t, replica, "delete", "table", "inet", "cut")
 		r.AwaitNoFindings(t, "n2")
 	})
@@ -56,7 +56,7 @@ func (r *testRig) testDoctor(t *testing.T) {
 		if err := r.Kill(replica); err != nil {
 			t.Fatal(err)
 		}
-		r.AwaitFinding(t, "witness", "members", doctor.Critical, "pgha on "+replica+" does not answer, its host does",
+		r.AwaitFinding(t, "witness", "members", doctor.Critical, "pgha on "+replica+" does not answer, but its host is up",
 			"on "+replica+": systemctl start pgha")
 		report := r.RunDoctor(t, replica)
 		if first := report.Findings[0]; first.ID != "daemon" || !strings.Contains(first.Command, "pgha run") || len(report.Passed) < 10 {

@@ -63,7 +63,7 @@ func (r *testRig) testFailoverReporting(t *testing.T) {
 		lost := r.AwaitHealthy(t).Leader
 		next := clustertest.OtherDataNode(lost)
 		for _, e := range []struct{ kind, subject, text string }{
-			{"membership", "n2", "joined"}, {"membership", "witness", "votes now"}, {"role", lost, "is the primary"},
+			{"membership", "n2", "joined"}, {"membership", "witness", "is now a voter"}, {"role", lost, "is the primary"},
 		} {
 			r.awaitEvent(t, "witness", api.EventKind(e.kind), e.subject, e.text)
 		}
@@ -111,7 +111,7 @@ func (r *testRig) checkMergedLog(t *testing.T, lost, next string) {
 		out, err := r.Host(next).Command(timeoutCtx(t, waitTimeout), bin, "logs", "--all-nodes", "--since", "5m").CombinedOutput()
 		text = string(out)
 		for _, want := range []string{"the log of " + lost + " cannot be read",
-			"taking over: " + lost + " has not renewed its promise for ", "\nwitness "} {
+			"taking over: " + lost + " has not renewed its write lease for ", "\nwitness "} {
 			if err == nil && !strings.Contains(text, want) {
 				err = fmt.Errorf("it does not say %q", want)
 			}

@@ -42,7 +42,7 @@ func (r *testRig) testRejectedMemberChanges(t *testing.T, w *testbed.Writer) {
 	r.MustFail(t, "n1", []string{"member", "remove", "--yes"}, "needs one node's NAME")
 	r.MustFail(t, "n2", []string{"leave", "--yes"}, "this node cannot leave", evenVotersMsg)
 	r.MustFail(t, "witness", []string{"leave", "--yes"}, evenVotersMsg)
-	r.MustFail(t, "n1", []string{"member", "replace", "n2"}, "n2 cannot be replaced: it answers")
+	r.MustFail(t, "n1", []string{"member", "replace", "n2"}, "n2 cannot be replaced: it is still running")
 	r.MustFail(t, "n1", []string{"member", "replace", "--witness", "n2"}, "n2 is a data node")
 	r.MustFail(t, "witness", []string{"member", "remove", "--yes", "n2"}, "run it on n1 or n2")
 	r.MustFail(t, "n1", []string{"token", "create", "--replaces", "n2"}, "not defined")
@@ -118,7 +118,7 @@ func (r *testRig) testReplaceDataNode(t *testing.T, w *testbed.Writer) {
 	r.AwaitStatus(t, "n1", "the loss of n2 to be seen", func(s api.Status) bool { return len(s.Members) == 3 && !s.Members[1].Reachable })
 	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "n2"}, "pgha member replace")
 	plainToken := r.JoinToken(t, "n1", "token", "create", "--json")
-	r.awaitJoinRejected(t, plainToken, "etcd takes nobody in while it lacks n2", "pgha member replace n2")
+	r.awaitJoinRejected(t, plainToken, "etcd accepts no new members while it cannot reach n2", "pgha member replace n2")
 	token := r.JoinToken(t, "n1", "member", "replace", "--json", "n2")
 	start := time.Now()
 	r.MustJoin(t, "spare", token, "--name", "n2")
@@ -225,7 +225,7 @@ func (r *testRig) testReplaceWitness(t *testing.T, w *testbed.Writer) {
 	}
 	r.AwaitStatus(t, "n1", "the witness to be back", func(s api.Status) bool { return s.Health == api.Healthy })
 	r.MustFail(t, "spare", []string{"join", "--witness", "--no-service", "--yes", "--name", "w2", "--address", r.Addr("spare"), token},
-		"witness cannot be replaced: it answers")
+		"witness cannot be replaced: it is still running")
 	if err := r.PowerOff("witness"); err != nil {
 		t.Fatal(err)
 	}

@@ -51,7 +51,7 @@ func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
 	b.awaitText("main", "Effect on clients")
 	b.checkLayouts("ask")
 	b.click("Switch over")
-	b.awaitText("main", "takes writes")
+	b.awaitText("main", "accepts writes")
 	b.awaitText("main", "Done.")
 	b.saveScreenshot("done")
 	b.click("Back to overview")

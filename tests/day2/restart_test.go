@@ -271,7 +271,7 @@ func (r *testRig) testUsersAndDatabases(t *testing.T, _ *testbed.Writer) {
 		t.Errorf("the new password: %v", err)
 	}
 	r.MustFail(t, "n1", []string{"user", "create", "shop"}, "already", "pgha user passwd shop")
-	r.MustFail(t, "n1", []string{"user", "create", "replicator"}, "own")
+	r.MustFail(t, "n1", []string{"user", "create", "replicator"}, "is reserved")
 	r.MustFail(t, "n1", []string{"db", "create", "Shop"}, "lower-case")
 	r.MustFail(t, "witness", []string{"user", "list"}, "run it on n1 or n2")
 	r.MustFail(t, "n1", []string{"user", "drop", "--yes", "shop"}, "owns", "goods", "REASSIGN OWNED")

@@ -216,7 +216,7 @@ func (r *testRig) checkRolesRepaired(t *testing.T, leader string) {
 		t.Error(err)
 	}
 	for _, word := range []string{"replicator has a password", "replicator may not replicate", "rewinder may not log in",
-		"rewinder has rights", "rewinder may not call pg_catalog.pg_read_binary_file(text)"} {
+		"rewinder has unnecessary privileges", "rewinder may not call pg_catalog.pg_read_binary_file(text)"} {
 		r.awaitEventText(t, "witness", word)
 	}
 }
@@ -306,7 +306,7 @@ func (r *testRig) checkCARotation(t *testing.T, leader string, held *heldSession
 	r.AwaitStatus(t, leader, "another to lead etcd", func(s api.Status) bool {
 		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.EtcdLeader && m.Name != "witness" })
 	})
-	r.MustFail(t, leader, []string{"rotate", "ca", "--timeout", "15s"}, "witness does not answer", "pgha rotate ca goes on waiting")
+	r.MustFail(t, leader, []string{"rotate", "ca", "--timeout", "15s"}, "witness does not answer", "pgha rotate ca resumes waiting")
 	r.MustFail(t, leader, []string{"rotate", "ca", "--sign", "--yes"}, "confirmed the step before (", "witness)")
 	if err := r.PowerOn(t.Context(), "witness"); err != nil {
 		t.Fatal(err)
@@ -426,7 +426,7 @@ func (r *testRig) checkPasswordRotation(t *testing.T, leader, offlineHost string
 		t.Errorf("%s came back with other passwords", offlineHost)
 	}
 	r.checkPasswordsApplied(t, offlineHost, current)
-	r.awaitEventText(t, "witness", "the former ones are forgotten")
+	r.awaitEventText(t, "witness", "the old passwords are deleted")
 }
 
 // checkPasswordsApplied checks that Patroni and the stats page are configured with the passwords in s.

@@ -111,11 +111,11 @@ func (r *testRig) testWatch(t *testing.T, w *testbed.Writer) {
 	term := r.Terminal(t, from, "watch")
 	term.AwaitText(t, "HEALTHY: the loss of any one node is survivable now", "> "+from, "replica (sync)", "s switchover", "patroni running")
 	term.Type(t, "s")
-	term.AwaitText(t, "Hand the primary over from "+from+" to "+to+"?")
+	term.AwaitText(t, "Switch the primary over from "+from+" to "+to+"?")
 	term.Type(t, "n")
 	term.AwaitText(t, "Nothing was changed.")
 	term.Type(t, "s")
-	term.AwaitText(t, "Hand the primary over from "+from+" to "+to+"?")
+	term.AwaitText(t, "Switch the primary over from "+from+" to "+to+"?")
 	term.Type(t, "y")
 	term.AwaitText(t, "switching over from "+from+" to "+to)
 	term.AwaitText(t, from+" follows as a replica", "DONE") // the first steps may have scrolled away
@@ -132,7 +132,7 @@ func (r *testRig) testWatch(t *testing.T, w *testbed.Writer) {
 	term.Type(t, "m")
 	term.AwaitText(t, "Bring "+from+" back from maintenance?")
 	term.Type(t, "y")
-	term.AwaitText(t, from+" is out of maintenance and takes its part again", "DONE")
+	term.AwaitText(t, from+" is out of maintenance and back in service", "DONE")
 	term.Type(t, "q")
 	term.AwaitExit(t)
 }
@@ -181,7 +181,7 @@ func (r *testRig) testConnectionHolding(t *testing.T, _ *testbed.Writer) {
 
 func (r *testRig) testPlannedSwitchover(t *testing.T, w *testbed.Writer) {
 	from := r.AwaitHealthy(t).Leader
-	r.MustFail(t, from, []string{"switchover", "--at", "yesterday"}, "is no time")
+	r.MustFail(t, from, []string{"switchover", "--at", "yesterday"}, "is not a time")
 	r.MustFail(t, from, []string{"switchover", "--at", "2020-01-01T00:00:00Z"}, "is not in the future")
 	r.MustRun(t, from, "switchover", "--at", "+2h", clustertest.OtherDataNode(from))
 	r.MustFail(t, clustertest.OtherDataNode(from), []string{"switchover", "--at", "+3h"}, "already", "--cancel")

@@ -61,7 +61,7 @@ func (r *recoveryRig) testSnapshots(t *testing.T) {
 		})
 	}
 	r.MustRun(t, "n1", "snapshot", "save", "/var/lib/pgha/mine.snap")
-	r.MustFail(t, "n1", []string{"snapshot", "save", "/var/lib/pgha/mine.snap"}, "is there already")
+	r.MustFail(t, "n1", []string{"snapshot", "save", "/var/lib/pgha/mine.snap"}, "already exists")
 	r.MustFail(t, "n1", []string{"snapshot", "restore", "--yes", "/var/lib/pgha/mine.snap"}, "n2 answers on", "witness answers on")
 	r.MustFail(t, "n1", []string{"recover", "quorum", "--yes"}, "there is nothing to recover")
 	r.MustFail(t, "witness", []string{"recover", "quorum", "--yes"}, "this is a witness", "n1, n2")
