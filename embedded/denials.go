@@ -30,25 +30,25 @@ type denialEntry struct {
 	count    int // since loggedAt
 }
 
-func (r *denialLog) record(caller, port, action, advice string) {
-	r.total.Add(1)
+func (l *denialLog) record(caller, port, action, advice string) {
+	l.total.Add(1)
 	// Log asynchronously: peer connections are accepted serially, so a blocked log would stall them all.
-	if n := r.count(caller + " " + port); n > 0 {
-		go r.log.Warn("etcd has refused "+caller, "port", port, "what", action, "times", n, "advice", advice)
+	if n := l.count(caller + " " + port); n > 0 {
+		go l.log.Warn("etcd has refused "+caller, "port", port, "what", action, "times", n, "advice", advice)
 	}
 }
 
 // count adds a denial and returns the number to log, or 0 if rate-limited.
-func (r *denialLog) count(kind string) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	k := r.kinds[kind]
+func (l *denialLog) count(kind string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	k := l.kinds[kind]
 	if k == nil {
-		if r.kinds == nil || len(r.kinds) >= maxDenialKinds {
-			r.kinds = map[string]*denialEntry{}
+		if l.kinds == nil || len(l.kinds) >= maxDenialKinds {
+			l.kinds = map[string]*denialEntry{}
 		}
 		k = &denialEntry{}
-		r.kinds[kind] = k
+		l.kinds[kind] = k
 	}
 	k.count++
 	now := time.Now()
@@ -62,13 +62,13 @@ func (r *denialLog) count(kind string) int {
 
 // onHandshakeFailure returns a callback that records certificates rejected by TLS. It ignores clients that disconnect, such as
 // port checks and clients that reject this member's certificate.
-func (r *denialLog) onHandshakeFailure(port string) func(*tls.Conn, error) {
+func (l *denialLog) onHandshakeFailure(port string) func(*tls.Conn, error) {
 	return func(c *tls.Conn, err error) {
 		var op *net.OpError
 		if errors.Is(err, io.EOF) || errors.As(err, &op) { // closed by the client
 			return
 		}
-		r.record("a connection from "+remoteHost(c), port, err.Error(),
+		l.record("a connection from "+remoteHost(c), port, err.Error(),
 			"the client has no certificate that is currently valid for this cluster: renew it (pgha cert renew), "+
 				"or investigate the connection")
 	}

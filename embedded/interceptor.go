@@ -23,44 +23,44 @@ type interceptor struct {
 }
 
 // options uses the plain, not the chained, interceptors: they run first.
-func (g *interceptor) options() []grpc.ServerOption {
-	return []grpc.ServerOption{grpc.UnaryInterceptor(g.unary), grpc.StreamInterceptor(g.stream)}
+func (i *interceptor) options() []grpc.ServerOption {
+	return []grpc.ServerOption{grpc.UnaryInterceptor(i.unary), grpc.StreamInterceptor(i.stream)}
 }
 
 var errStopping = status.Error(codes.Unavailable, ErrStopped.Error())
 
 // authorize returns PermissionDenied if the caller may not make req.
-func (g *interceptor) authorize(req any) error {
-	action := deniedAction(g.caller, g.prefix, req)
+func (i *interceptor) authorize(req any) error {
+	action := deniedAction(i.caller, i.prefix, req)
 	if action == "" {
 		return nil
 	}
-	g.refused.record(string(g.caller), "client", action,
+	i.refused.record(string(i.caller), "client", action,
 		"Patroni never sends this request: check which processes run as its user on this host; "+
 			"pgha rotate ca invalidates a stolen certificate")
 	return status.Error(codes.PermissionDenied, fmt.Sprintf(
 		"%s may not %s: its certificate only grants access to keys under %s; use pgha's commands for other tasks (pgha --help)",
-		g.caller, action, g.prefix))
+		i.caller, action, i.prefix))
 }
 
-func (g *interceptor) isLearner() bool {
-	return g.es.IsMemberExist(g.es.MemberID()) && g.es.IsLearner()
+func (i *interceptor) isLearner() bool {
+	return i.es.IsMemberExist(i.es.MemberID()) && i.es.IsLearner()
 }
 
-func (g *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if g.ctx.Err() != nil {
+func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	if i.ctx.Err() != nil {
 		return nil, errStopping
 	}
-	if err := g.authorize(req); err != nil {
+	if err := i.authorize(req); err != nil {
 		return nil, err
 	}
-	resp, err := retryWrite(ctx, g.es, func(ctx context.Context) (any, error) { return g.dispatch(ctx, req, info, handler) })
+	resp, err := retryWrite(ctx, i.es, func(ctx context.Context) (any, error) { return i.dispatch(ctx, req, info, handler) })
 	return resp, toRetryable(err)
 }
 
 // dispatch passes req to etcd, bypassing the restrictions on learners.
-func (g *interceptor) dispatch(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if !g.isLearner() {
+func (i *interceptor) dispatch(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	if !i.isLearner() {
 		return handler(ctx, req)
 	}
 	switch r := req.(type) {
@@ -85,20 +85,20 @@ func (g *interceptor) dispatch(ctx context.Context, req any, info *grpc.UnarySer
 	}
 }
 
-func (g *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if g.ctx.Err() != nil {
+func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	if i.ctx.Err() != nil {
 		return errStopping
 	}
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
-	defer context.AfterFunc(g.ctx, cancel)()
-	wrapped := &authorizedStream{ServerStream: ss, ctx: ctx, cancel: cancel, authorize: g.authorize}
+	defer context.AfterFunc(i.ctx, cancel)()
+	wrapped := &authorizedStream{ServerStream: ss, ctx: ctx, cancel: cancel, authorize: i.authorize}
 	ss = wrapped
 	var err error
 	switch {
-	case g.isLearner() && info.FullMethod == pb.Watch_Watch_FullMethodName:
+	case i.isLearner() && info.FullMethod == pb.Watch_Watch_FullMethodName:
 		err = srv.(pb.WatchServer).Watch(&grpc.GenericServerStream[pb.WatchRequest, pb.WatchResponse]{ServerStream: ss})
-	case g.isLearner() && info.FullMethod == pb.Lease_LeaseKeepAlive_FullMethodName:
+	case i.isLearner() && info.FullMethod == pb.Lease_LeaseKeepAlive_FullMethodName:
 		err = srv.(pb.LeaseServer).LeaseKeepAlive(
 			&grpc.GenericServerStream[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]{ServerStream: ss})
 	default:
@@ -130,17 +130,17 @@ type authorizedStream struct {
 }
 
 // Context implements grpc.ServerStream.
-func (b *authorizedStream) Context() context.Context { return b.ctx }
+func (s *authorizedStream) Context() context.Context { return s.ctx }
 
 // RecvMsg implements grpc.ServerStream.
-func (b *authorizedStream) RecvMsg(m any) error {
-	if err := b.ServerStream.RecvMsg(m); err != nil {
+func (s *authorizedStream) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	err := b.authorize(m)
+	err := s.authorize(m)
 	if err != nil {
-		b.refused.Store(&err)
-		b.cancel() // looks like a client disconnect, so etcd logs no warning
+		s.refused.Store(&err)
+		s.cancel() // looks like a client disconnect, so etcd logs no warning
 	}
 	return err
 }

@@ -258,19 +258,19 @@ func (m legacyErrorMarshaler) Marshal(v any) ([]byte, error) {
 }
 
 // ServeHTTP implements http.Handler.
-func (d *callerHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (h *callerHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
-		d.rpc.ServeHTTP(w, r)
+		h.rpc.ServeHTTP(w, r)
 	case r.URL.Path == "/version":
-		d.version.ServeHTTP(w, r)
+		h.version.ServeHTTP(w, r)
 	default:
 		r.Body = http.MaxBytesReader(w, r.Body, maxJSONBytes)
-		d.gateway.ServeHTTP(w, r)
+		h.gateway.ServeHTTP(w, r)
 	}
 }
 
-func (d *callerHandler) close() {
-	_ = d.conn.Close() // it fails only when it is closed already
-	d.rpc.Stop()       // closes inner, too
+func (h *callerHandler) close() {
+	_ = h.conn.Close() // it fails only when it is closed already
+	h.rpc.Stop()       // closes inner, too
 }

@@ -42,22 +42,22 @@ type limiterEntry struct {
 const maxLimiterEntries = 1000
 
 // throttle reports whether to suppress a message and, if not, how many repeats were suppressed before it.
-func (t *logLimiter) throttle(message, peer string, at time.Time) (suppress bool, suppressed int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (l *logLimiter) throttle(message, peer string, at time.Time) (suppress bool, suppressed int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	key := message + "\n" + peer
-	r := t.entries[key]
+	r := l.entries[key]
 	if r != nil && at.Sub(r.loggedAt) < repeatLogInterval {
 		r.suppressed++
 		return true, 0
 	}
-	if r == nil && len(t.entries) == maxLimiterEntries {
-		clear(t.entries)
+	if r == nil && len(l.entries) == maxLimiterEntries {
+		clear(l.entries)
 	}
 	if r != nil {
 		suppressed = r.suppressed
 	}
-	t.entries[key] = &limiterEntry{loggedAt: at}
+	l.entries[key] = &limiterEntry{loggedAt: at}
 	return false, suppressed
 }
 

@@ -95,9 +95,9 @@ func (n *Daemon) takeSample(ctx context.Context, last postgres.Stats) (measureme
 	return s, stats
 }
 
-func (s *measurement) setRenewalLatency(g gate.Status) {
+func (m *measurement) setRenewalLatency(g gate.Status) {
 	if g.Self && g.Beat > 0 {
-		s.BeatMS = float64(g.Beat.Microseconds()) / 1000
+		m.BeatMS = float64(g.Beat.Microseconds()) / 1000
 	}
 }
 

@@ -22,8 +22,8 @@ type postgresCollector struct {
 	n *Daemon
 }
 
-func (m *postgresCollector) collect(ctx context.Context, a *metrics.Recorder) error {
-	p := m.n.watcher.Latest()
+func (c *postgresCollector) collect(ctx context.Context, a *metrics.Recorder) error {
+	p := c.n.watcher.Latest()
 	role := map[postgres.Kind]string{postgres.Primary: api.Primary, postgres.Recovery: api.Replica}[p.Kind]
 	a.SetBool("pgha_postgres_up", role != "")
 	a.SetEnum("pgha_postgres_role", role, api.Primary, api.Replica)
@@ -31,19 +31,19 @@ func (m *postgresCollector) collect(ctx context.Context, a *metrics.Recorder) er
 		a.SetBool("pgha_postgres_scrape_ok", false)
 		return nil // a stopped PostgreSQL is a valid result
 	}
-	m.collectReplication(p, a)
+	c.collectReplication(p, a)
 	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
-	s, err := m.n.keeper.Stats.Stats(ctx)
+	s, err := c.n.keeper.Stats.Stats(ctx)
 	a.SetBool("pgha_postgres_scrape_ok", err == nil)
 	if err != nil {
 		return err
 	}
 	setStatsMetrics(s, a)
 	if role == api.Primary {
-		setBackupMetrics(m.n.World().Backups.With(m.n.backups.ArchiveReport(true), time.Now()), m.n.backups.KeyExpiry(), a)
+		setBackupMetrics(c.n.World().Backups.With(c.n.backups.ArchiveReport(true), time.Now()), c.n.backups.KeyExpiry(), a)
 	}
-	if sizes := m.n.keeper.Sizes(); sizes != nil {
+	if sizes := c.n.keeper.Sizes(); sizes != nil {
 		a.Set("pgha_postgres_wal_directory_bytes", float64(sizes.WAL))
 		for _, d := range sizes.Databases {
 			a.Set("pgha_postgres_database_size_bytes", float64(d.Bytes), d.Name)
@@ -53,7 +53,7 @@ func (m *postgresCollector) collect(ctx context.Context, a *metrics.Recorder) er
 }
 
 // collectReplication sets the WAL position and lag from a successful probe.
-func (m *postgresCollector) collectReplication(p postgres.Probe, a *metrics.Recorder) {
+func (c *postgresCollector) collectReplication(p postgres.Probe, a *metrics.Recorder) {
 	if p.Timeline > 0 {
 		a.Set("pgha_postgres_timeline", float64(p.Timeline))
 	}
@@ -64,17 +64,17 @@ func (m *postgresCollector) collectReplication(p postgres.Probe, a *metrics.Reco
 		for _, name := range []string{"pgha_postgres_lag_bytes", "pgha_postgres_replay_lag_bytes", "pgha_postgres_lag_seconds"} {
 			a.Set(name, 0)
 		}
-		for name, lag := range standbyLags(p.Replicas, m.n.World().Members) {
+		for name, lag := range standbyLags(p.Replicas, c.n.World().Members) {
 			a.Set("pgha_postgres_standby_lag_bytes", float64(lag), name)
 		}
 		return
 	}
-	if lag := receiveLag(p.ReceivedLSN, m.n.Peers.RecentReports()); lag >= 0 {
+	if lag := receiveLag(p.ReceivedLSN, c.n.Peers.RecentReports()); lag >= 0 {
 		a.Set("pgha_postgres_lag_bytes", float64(lag))
 	}
 	if p.ReplayedLSN > 0 {
 		a.Set("pgha_postgres_replay_lag_bytes", float64(p.ReceivedLSN-p.ReplayedLSN))
-		a.Set("pgha_postgres_lag_seconds", replayDelay(m.n.History(), p.ReplayedLSN, time.Now()).Seconds())
+		a.Set("pgha_postgres_lag_seconds", replayDelay(c.n.History(), p.ReplayedLSN, time.Now()).Seconds())
 	}
 }
 

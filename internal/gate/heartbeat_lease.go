@@ -39,9 +39,9 @@ func (m *Machine) SetHeartbeatStatus(status HeartbeatStatus, now Instant) bool {
 }
 
 // selectPeers updates the peers to query, unless a record may list the current peers.
-func (c *heartbeatLease) selectPeers(d time.Duration, now Instant) {
-	if !c.advertised && (c.ttl != d || !slices.Equal(c.peers, c.status.Responsive)) {
-		c.peers, c.ttl, c.selectedAt, c.effectiveAt = c.status.Responsive, d, now, Instant{}
+func (l *heartbeatLease) selectPeers(d time.Duration, now Instant) {
+	if !l.advertised && (l.ttl != d || !slices.Equal(l.peers, l.status.Responsive)) {
+		l.peers, l.ttl, l.selectedAt, l.effectiveAt = l.status.Responsive, d, now, Instant{}
 	}
 }
 
@@ -85,7 +85,7 @@ func (m *Machine) heartbeatConfig(now Instant) (HeartbeatConfig, bool) {
 }
 
 // hasHeadroom reports whether the lease lasts long enough to commit a fallback record before it expires.
-func (c heartbeatLease) hasHeadroom(now Instant) bool { return c.status.Until.Sub(now) >= c.ttl/2 }
+func (l heartbeatLease) hasHeadroom(now Instant) bool { return l.status.Until.Sub(now) >= l.ttl/2 }
 
 // canRequireHeartbeat reports whether the kernel may be told to require heartbeats, so that the next record can list the peers.
 func (m *Machine) canRequireHeartbeat(now Instant) bool {

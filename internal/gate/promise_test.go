@@ -23,11 +23,11 @@ func newOwnerFixture(profile string) *ownerFixture {
 }
 
 // sendRenewal advances the clock to the next renewal and returns it.
-func (r *ownerFixture) sendRenewal(t *testing.T) Op {
+func (f *ownerFixture) sendRenewal(t *testing.T) Op {
 	t.Helper()
-	r.now = r.now.Add(r.m.timers.RenewInterval)
-	r.m.SetLocal(LocalState{At: r.now, Process: Primary, Timeline: 1, PatroniUp: true})
-	op, reason := r.m.NextOp(r.now)
+	f.now = f.now.Add(f.m.timers.RenewInterval)
+	f.m.SetLocal(LocalState{At: f.now, Process: Primary, Timeline: 1, PatroniUp: true})
+	op, reason := f.m.NextOp(f.now)
 	if op.Kind != Renew {
 		t.Fatalf("the owner sends %q: %s", op.Kind, reason)
 	}
@@ -35,14 +35,14 @@ func (r *ownerFixture) sendRenewal(t *testing.T) Op {
 }
 
 // commit commits a renewal and returns the resulting kernel state.
-func (r *ownerFixture) commit(op Op) DesiredState {
-	r.now = r.now.Add(3 * time.Millisecond)
-	r.view.Record, r.view.RecordRev = &op.Put, r.view.RecordRev+1
-	r.m.HandleResult(op, Result{Committed: true, View: r.view}, nil, r.now)
-	w := r.m.Desired(r.now)
+func (f *ownerFixture) commit(op Op) DesiredState {
+	f.now = f.now.Add(3 * time.Millisecond)
+	f.view.Record, f.view.RecordRev = &op.Put, f.view.RecordRev+1
+	f.m.HandleResult(op, Result{Committed: true, View: f.view}, nil, f.now)
+	w := f.m.Desired(f.now)
 	if w.Mode == ModeOwner {
-		r.m.BeginApply(w)
-		r.m.ConfirmApply(w)
+		f.m.BeginApply(w)
+		f.m.ConfirmApply(w)
 	}
 	return w
 }

@@ -28,32 +28,32 @@ type event struct {
 // eventQueue is a binary heap of events.
 type eventQueue []event
 
-func (s eventQueue) less(i, j int) bool {
-	return s[i].at < s[j].at || (s[i].at == s[j].at && s[i].seq < s[j].seq)
+func (q eventQueue) less(i, j int) bool {
+	return q[i].at < q[j].at || (q[i].at == q[j].at && q[i].seq < q[j].seq)
 }
 
-func (s *eventQueue) push(e event) {
-	*s = append(*s, e)
-	for i := len(*s) - 1; i > 0; {
+func (q *eventQueue) push(e event) {
+	*q = append(*q, e)
+	for i := len(*q) - 1; i > 0; {
 		parent := (i - 1) / 2
-		if !s.less(i, parent) {
+		if !q.less(i, parent) {
 			break
 		}
-		(*s)[i], (*s)[parent] = (*s)[parent], (*s)[i]
+		(*q)[i], (*q)[parent] = (*q)[parent], (*q)[i]
 		i = parent
 	}
 }
 
-func (s *eventQueue) pop() event {
-	h := *s
+func (q *eventQueue) pop() event {
+	h := *q
 	top, n := h[0], len(h)-1
 	h[0] = h[n]
 	h[n] = event{}
-	*s = h[:n]
+	*q = h[:n]
 	for i := 0; ; {
 		least := i
 		for c := 2*i + 1; c <= 2*i+2 && c < n; c++ {
-			if s.less(c, least) {
+			if q.less(c, least) {
 				least = c
 			}
 		}

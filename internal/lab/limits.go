@@ -53,23 +53,23 @@ const cgroupRemoveTimeout = 10 * time.Second
 // cgroup holds a host's processes. It is a child of the lab owner's cgroup, whose limits still apply.
 type cgroup struct{ mount, parent, dir string }
 
-func (g *cgroup) limit(h *Host, controller string, settings map[string]int64) error {
+func (c *cgroup) limit(h *Host, controller string, settings map[string]int64) error {
 	controllers, parent, err := ownCgroup(controller)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(g.mount, 0o755); err != nil {
+	if err := os.MkdirAll(c.mount, 0o755); err != nil {
 		return fmt.Errorf("create mount point: %w", err)
 	}
-	if err := unix.Mount("pgha-lab", g.mount, "cgroup", 0, controllers); err != nil {
+	if err := unix.Mount("pgha-lab", c.mount, "cgroup", 0, controllers); err != nil {
 		return fmt.Errorf("mount control groups: %w", err)
 	}
-	g.parent = filepath.Join(g.mount, parent)
-	dir := filepath.Join(g.parent, fmt.Sprintf("pgha-lab-%d-%s", os.Getpid(), h.name))
+	c.parent = filepath.Join(c.mount, parent)
+	dir := filepath.Join(c.parent, fmt.Sprintf("pgha-lab-%d-%s", os.Getpid(), h.name))
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("create control group: %w", err)
 	}
-	g.dir = dir
+	c.dir = dir
 	for file, value := range settings {
 		if err := os.WriteFile(filepath.Join(dir, file), strconv.AppendInt(nil, value, 10), 0); err != nil {
 			return fmt.Errorf("set limit: %w", err)
@@ -88,14 +88,14 @@ func (g *cgroup) limit(h *Host, controller string, settings map[string]int64) er
 }
 
 // removeLimit undoes limit, also after a partial failure.
-func (g *cgroup) removeLimit() error {
-	if g.dir != "" {
-		if err := g.remove(); err != nil {
+func (c *cgroup) removeLimit() error {
+	if c.dir != "" {
+		if err := c.remove(); err != nil {
 			return err
 		}
 	}
-	if g.parent != "" {
-		if err := unix.Unmount(g.mount, 0); err != nil {
+	if c.parent != "" {
+		if err := unix.Unmount(c.mount, 0); err != nil {
 			return fmt.Errorf("unmount control groups: %w", err)
 		}
 	}
@@ -103,12 +103,12 @@ func (g *cgroup) removeLimit() error {
 }
 
 // remove moves the processes out of the group, and removes it.
-func (g *cgroup) remove() error {
+func (c *cgroup) remove() error {
 	for deadline := time.Now().Add(cgroupRemoveTimeout); ; time.Sleep(pollInterval) {
-		if err := moveToCgroup(g.parent, func() ([]int, error) { return cgroupPIDs(g.dir) }); err != nil {
+		if err := moveToCgroup(c.parent, func() ([]int, error) { return cgroupPIDs(c.dir) }); err != nil {
 			return err
 		}
-		err := os.Remove(g.dir)
+		err := os.Remove(c.dir)
 		if err == nil {
 			return nil
 		}

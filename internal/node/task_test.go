@@ -18,13 +18,13 @@ import (
 // slowPeer simulates a host that takes an hour per task. While down it neither responds nor closes connections, as after a power loss.
 type slowPeer struct{ downFrom, downUntil time.Time }
 
-func (w slowPeer) RoundTrip(r *http.Request) (*http.Response, error) {
+func (p slowPeer) RoundTrip(r *http.Request) (*http.Response, error) {
 	delay := time.Hour
 	if r.URL.Path == api.PathNode {
 		delay = 0
 	}
-	if end := time.Now().Add(delay); !end.Before(w.downFrom) && end.Before(w.downUntil) {
-		delay = time.Until(w.downUntil)
+	if end := time.Now().Add(delay); !end.Before(p.downFrom) && end.Before(p.downUntil) {
+		delay = time.Until(p.downUntil)
 	}
 	if !Sleep(r.Context(), delay) {
 		return nil, r.Context().Err()

@@ -19,10 +19,10 @@ type Reporter struct {
 }
 
 // Report passes a step to Printf.
-func (t *Reporter) Report(format string, args ...any) { t.Printf(format, args...) }
+func (r *Reporter) Report(format string, args ...any) { r.Printf(format, args...) }
 
 // IfAborted records in AbortState the state that a failure would leave.
-func (t *Reporter) IfAborted(format string, args ...any) { t.AbortState = fmt.Sprintf(format, args...) }
+func (r *Reporter) IfAborted(format string, args ...any) { r.AbortState = fmt.Sprintf(format, args...) }
 
 // FormatCopyProgress describes the copied fraction (0 to 1) and the remaining time at the same rate. The first files allow no estimate.
 func FormatCopyProgress(done float64, elapsed time.Duration) string {

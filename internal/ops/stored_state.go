@@ -41,41 +41,41 @@ func NewStoredState[T any](n *node.Node, key, subject string) *StoredState[T] {
 }
 
 // Read loads and caches the state. Each reconcile pass calls it.
-func (c *StoredState[T]) Read(ctx context.Context, store *cluster.Reader) (value T, err error) {
-	value, _, err = c.read(ctx, store)
+func (s *StoredState[T]) Read(ctx context.Context, store *cluster.Reader) (value T, err error) {
+	value, _, err = s.read(ctx, store)
 	return value, err
 }
 
-func (c *StoredState[T]) read(ctx context.Context, store *cluster.Reader) (value T, rev int64, err error) {
-	if rev, _, err = store.Value(ctx, c.key, &value); err == nil {
-		c.SetCached(value)
+func (s *StoredState[T]) read(ctx context.Context, store *cluster.Reader) (value T, rev int64, err error) {
+	if rev, _, err = store.Value(ctx, s.key, &value); err == nil {
+		s.SetCached(value)
 	}
 	return value, rev, err
 }
 
 // SetCached replaces the cached value.
-func (c *StoredState[T]) SetCached(value T) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.cached = &value
+func (s *StoredState[T]) SetCached(value T) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cached = &value
 }
 
 // Cached returns the value that this node read last, or nil before the first read.
-func (c *StoredState[T]) Cached() *T {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.cached
+func (s *StoredState[T]) Cached() *T {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.cached
 }
 
 // Fetch does a quorum read of the state, and also returns the revision for [StoredState.Put].
-func (c *StoredState[T]) Fetch(ctx context.Context) (value T, rev int64, err error) {
-	store, err := c.n.Store()
+func (s *StoredState[T]) Fetch(ctx context.Context) (value T, rev int64, err error) {
+	store, err := s.n.Store()
 	if err != nil {
 		return value, 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, QuorumTimeout)
 	defer cancel()
-	return c.read(ctx, &store.Reader)
+	return s.read(ctx, &store.Reader)
 }
 
 // retryTimeout is how long a running operation waits for a quorum. An election takes seconds, and a voter's restart half a minute.
@@ -94,9 +94,9 @@ func RetryEtcd(ctx context.Context, request func(context.Context) error) error {
 }
 
 // FetchWithRetry is [StoredState.Fetch] for a running operation, which must survive an etcd leader election.
-func (c *StoredState[T]) FetchWithRetry(ctx context.Context) (value T, rev int64, err error) {
+func (s *StoredState[T]) FetchWithRetry(ctx context.Context) (value T, rev int64, err error) {
 	err = RetryEtcd(ctx, func(ctx context.Context) error {
-		value, rev, err = c.Fetch(ctx)
+		value, rev, err = s.Fetch(ctx)
 		return err
 	})
 	return value, rev, err
@@ -104,21 +104,21 @@ func (c *StoredState[T]) FetchWithRetry(ctx context.Context) (value T, rev int64
 
 // Put stores value and applies extraOps in one transaction, if the key is still at rev and the conditions hold. Like
 // [cluster.CompareAndSwap], it retries when a response is lost.
-func (c *StoredState[T]) Put(ctx context.Context, value T, rev int64, conditions []clientv3.Cmp, extraOps ...clientv3.Op) error {
+func (s *StoredState[T]) Put(ctx context.Context, value T, rev int64, conditions []clientv3.Cmp, extraOps ...clientv3.Op) error {
 	data, err := json.Marshal(value)
 	if err != nil {
-		return fmt.Errorf("encode the state of %s: %w", c.subject, err)
+		return fmt.Errorf("encode the state of %s: %w", s.subject, err)
 	}
-	key := cluster.NewStore(nil, c.n.State.ClusterID).Prefix() + c.key
+	key := cluster.NewStore(nil, s.n.State.ClusterID).Prefix() + s.key
 	conditions = append(slices.Clone(conditions), clientv3.Compare(clientv3.ModRevision(key), "=", rev))
-	_, done, err := cluster.CompareAndSwap(ctx, c.n.Etcd, retryTimeout, conditions,
+	_, done, err := cluster.CompareAndSwap(ctx, s.n.Etcd, retryTimeout, conditions,
 		append([]clientv3.Op{clientv3.OpPut(key, string(data))}, extraOps...)...)
 	switch {
 	case err != nil:
-		return fmt.Errorf("store the state of %s: %w", c.subject, err)
+		return fmt.Errorf("store the state of %s: %w", s.subject, err)
 	case !done:
 		return cluster.Errorf(cluster.CodeConflict, "the state of %s was changed concurrently: check pgha status and try again",
-			c.subject)
+			s.subject)
 	}
 	return nil
 }

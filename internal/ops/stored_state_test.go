@@ -20,7 +20,7 @@ type lossyKV struct {
 	drops int
 }
 
-func (d *lossyKV) Txn(ctx context.Context) clientv3.Txn { return &lossyTxn{d.KV.Txn(ctx), d} }
+func (k *lossyKV) Txn(ctx context.Context) clientv3.Txn { return &lossyTxn{k.KV.Txn(ctx), k} }
 
 type lossyTxn struct {
 	clientv3.Txn

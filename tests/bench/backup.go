@@ -139,17 +139,17 @@ func dirSize(dir string) (size int64, err error) {
 const backupTimeoutPerGB = 10 * time.Minute
 
 // measureBackups backs up and restores a database while clients write.
-func (f *harness) measureBackups(ctx context.Context, gb int) (all []ScaleRun, err error) {
-	if err := f.close(); err != nil {
+func (h *harness) measureBackups(ctx context.Context, gb int) (all []ScaleRun, err error) {
+	if err := h.close(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*waitTimeout+time.Duration(gb)*backupTimeoutPerGB)
 	defer cancel()
-	c, err := f.bringUp(ctx, "pgha", allHosts)
+	c, err := h.bringUp(ctx, "pgha", allHosts)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, f.drop("pgha"), c.deleteData(), os.RemoveAll(c.repoDir())) }()
+	defer func() { err = errors.Join(err, h.drop("pgha"), c.deleteData(), os.RemoveAll(c.repoDir())) }()
 	primary, err := c.awaitHealthy(ctx)
 	if err == nil {
 		err = c.createTables(ctx, primary)

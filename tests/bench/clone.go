@@ -57,18 +57,18 @@ const cloneTimeoutPerGB = time.Minute
 
 // measureClone joins a second data node to a large primary while clients write. The witness joins first, so that lease renewals
 // cross the network.
-func (f *harness) measureClone(ctx context.Context, gb int) (g ScaleRun, err error) {
-	if err := f.close(); err != nil {
+func (h *harness) measureClone(ctx context.Context, gb int) (g ScaleRun, err error) {
+	if err := h.close(); err != nil {
 		return g, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*waitTimeout+time.Duration(gb)*cloneTimeoutPerGB)
 	defer cancel()
 	const primary, joiner = "n1", "n2"
-	c, err := f.bringUp(ctx, "pgha", []string{primary, witness})
+	c, err := h.bringUp(ctx, "pgha", []string{primary, witness})
 	if err != nil {
 		return g, err
 	}
-	defer func() { err = errors.Join(err, f.drop("pgha"), c.deleteData()) }()
+	defer func() { err = errors.Join(err, h.drop("pgha"), c.deleteData()) }()
 	if err := c.createTables(ctx, primary); err != nil {
 		return g, err
 	}

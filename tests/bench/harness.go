@@ -19,34 +19,34 @@ type harness struct {
 }
 
 // measure injects a fault into a cluster, creating it if needed. A cluster that does not recover is discarded.
-func (f *harness) measure(ctx context.Context, name string, fault scenario) (Run, error) {
-	c, err := f.cluster(ctx, name)
+func (h *harness) measure(ctx context.Context, name string, fault scenario) (Run, error) {
+	c, err := h.cluster(ctx, name)
 	if err != nil {
 		return Run{}, err
 	}
 	r, err := c.measure(ctx, fault)
 	if err != nil || r.Broken != "" {
-		err = errors.Join(err, f.drop(name))
+		err = errors.Join(err, h.drop(name))
 	}
 	return r, err
 }
 
 // drop destroys a system's cluster, if any.
-func (f *harness) drop(name string) error {
-	c := f.clusters[name]
+func (h *harness) drop(name string) error {
+	c := h.clusters[name]
 	if c == nil {
 		return nil
 	}
-	delete(f.clusters, name)
+	delete(h.clusters, name)
 	return c.close()
 }
 
 // measureCosts measures a new cluster, first idle and then under load.
-func (f *harness) measureCosts(ctx context.Context, name string) ([]Cost, error) {
-	if err := f.drop(name); err != nil {
+func (h *harness) measureCosts(ctx context.Context, name string) ([]Cost, error) {
+	if err := h.drop(name); err != nil {
 		return nil, err
 	}
-	c, err := f.cluster(ctx, name)
+	c, err := h.cluster(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -65,19 +65,19 @@ func (f *harness) measureCosts(ctx context.Context, name string) ([]Cost, error)
 	return slices.Concat(c.setupCosts(), idle, load), err
 }
 
-func (f *harness) cluster(ctx context.Context, name string) (*cluster, error) {
-	if c := f.clusters[name]; c != nil {
+func (h *harness) cluster(ctx context.Context, name string) (*cluster, error) {
+	if c := h.clusters[name]; c != nil {
 		return c, nil
 	}
-	return f.bringUp(ctx, name, allHosts)
+	return h.bringUp(ctx, name, allHosts)
 }
 
 // bringUp creates a cluster. Only pgha supports hosts other than allHosts.
-func (f *harness) bringUp(ctx context.Context, name string, hosts []string) (*cluster, error) {
+func (h *harness) bringUp(ctx context.Context, name string, hosts []string) (*cluster, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, 2*waitTimeout, fmt.Errorf("not within %s", 2*waitTimeout))
 	defer cancel()
-	f.created++
-	dir := filepath.Join(f.dir, fmt.Sprintf("%s-%d", name, f.created))
+	h.created++
+	dir := filepath.Join(h.dir, fmt.Sprintf("%s-%d", name, h.created))
 	if err := os.Mkdir(dir, 0o711); err != nil {
 		return nil, fmt.Errorf("make directory: %w", err)
 	}
@@ -85,9 +85,9 @@ func (f *harness) bringUp(ctx context.Context, name string, hosts []string) (*cl
 	var s system
 	var err error
 	if profile, ok := strings.CutPrefix(name, stressPrefix); ok {
-		s, err = newStressSystem(ctx, dir, f.bin, profile)
+		s, err = newStressSystem(ctx, dir, h.bin, profile)
 	} else if name == "pgha" {
-		s, err = newPgha(ctx, dir, f.bin, hosts)
+		s, err = newPgha(ctx, dir, h.bin, hosts)
 	} else {
 		s, err = newStock(ctx, dir)
 	}
@@ -98,14 +98,14 @@ func (f *harness) bringUp(ctx context.Context, name string, hosts []string) (*cl
 		return nil, errors.Join(fmt.Errorf("bring up %s: %w", name, err), s.close())
 	}
 	logf("%-5s is up after %s", name, time.Since(start).Round(time.Second))
-	f.clusters[name] = &cluster{system: s, name: name, dir: dir}
-	return f.clusters[name], nil
+	h.clusters[name] = &cluster{system: s, name: name, dir: dir}
+	return h.clusters[name], nil
 }
 
-func (f *harness) close() error {
+func (h *harness) close() error {
 	var errs []error
-	for name := range f.clusters {
-		errs = append(errs, f.drop(name))
+	for name := range h.clusters {
+		errs = append(errs, h.drop(name))
 	}
 	return errors.Join(errs...)
 }

@@ -187,24 +187,24 @@ func formatDamage(runs []Run) string {
 }
 
 // missedGoals lists the goals that the runs miss, including being slower than the stock system.
-func (f scenario) missedGoals(runs, stock []Run) []string {
+func (s scenario) missedGoals(runs, stock []Run) []string {
 	var missed []string
 	took := gaps(runs)
-	if goal := float64(f.goal.Milliseconds()); took.median() > goal {
+	if goal := float64(s.goal.Milliseconds()); took.median() > goal {
 		missed = append(missed, fmt.Sprintf("the median exceeds %s s", formatSeconds(goal)))
 	}
-	if limit := float64(f.maxGap.Milliseconds()); limit > 0 && took.max() > limit {
+	if limit := float64(s.maxGap.Milliseconds()); limit > 0 && took.max() > limit {
 		missed = append(missed, fmt.Sprintf("the maximum exceeds %s s", formatSeconds(limit)))
 	}
-	if errors := sampleOf(runs, func(r Run) int { return r.Errors }); f.noErrors && errors.max() > 0 {
+	if errors := sampleOf(runs, func(r Run) int { return r.Errors }); s.noErrors && errors.max() > 0 {
 		missed = append(missed, fmt.Sprintf("clients saw up to %s errors", formatInt(errors.max())))
 	}
-	if f.noFailover && slices.ContainsFunc(runs, func(r Run) bool { return r.Moved }) {
+	if s.noFailover && slices.ContainsFunc(runs, func(r Run) bool { return r.Moved }) {
 		missed = append(missed, "there was a failover")
 	}
 	// Ignore differences below the interval between two client arrivals.
 	resolution := clientInterval / defaultClients
-	if f.viaPrimaryOnly {
+	if s.viaPrimaryOnly {
 		resolution *= 2 // only half of the clients count
 	}
 	if len(stock) > 0 &&

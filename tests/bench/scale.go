@@ -187,8 +187,8 @@ func (p *progress) addScaleRuns(g ...ScaleRun) error {
 }
 
 // hasCluster reports whether a pgha cluster with exactly these hosts is running.
-func (f *harness) hasCluster(hosts []string) bool {
-	c := f.clusters["pgha"]
+func (h *harness) hasCluster(hosts []string) bool {
+	c := h.clusters["pgha"]
 	return c != nil && slices.Equal(c.system.(*pghaSystem).hostNames, hosts)
 }
 
@@ -204,9 +204,9 @@ const (
 )
 
 // measureIdleStep creates a step's cluster and measures its CPU utilization.
-func (f *harness) measureIdleStep(ctx context.Context, s scaleStep) (r Run, err error) {
+func (h *harness) measureIdleStep(ctx context.Context, s scaleStep) (r Run, err error) {
 	r = Run{System: "pgha", Row: idleRow, Date: time.Now().UTC()}
-	if err := f.close(); err != nil {
+	if err := h.close(); err != nil {
 		return r, err
 	}
 	before, err := readCPUTicks()
@@ -215,7 +215,7 @@ func (f *harness) measureIdleStep(ctx context.Context, s scaleStep) (r Run, err 
 	}
 	upCtx, cancel := context.WithTimeoutCause(ctx, bringUpTimeout, fmt.Errorf("not within %s", bringUpTimeout))
 	defer cancel()
-	_, upErr := f.bringUp(upCtx, "pgha", s.hosts)
+	_, upErr := h.bringUp(upCtx, "pgha", s.hosts)
 	if ctx.Err() != nil || upErr != nil && upCtx.Err() == nil {
 		return r, upErr
 	}
@@ -242,16 +242,16 @@ func (f *harness) measureIdleStep(ctx context.Context, s scaleStep) (r Run, err 
 const stepTimeout = 2 * time.Minute
 
 // measureStep injects a fault into a step's cluster, creating it if needed.
-func (f *harness) measureStep(ctx context.Context, s scaleStep, fault scenario) (Run, error) {
-	if !f.hasCluster(s.hosts) {
-		if err := f.close(); err != nil {
+func (h *harness) measureStep(ctx context.Context, s scaleStep, fault scenario) (Run, error) {
+	if !h.hasCluster(s.hosts) {
+		if err := h.close(); err != nil {
 			return Run{}, err
 		}
-		if _, err := f.bringUp(ctx, "pgha", s.hosts); err != nil {
+		if _, err := h.bringUp(ctx, "pgha", s.hosts); err != nil {
 			return Run{}, err
 		}
 	}
-	c := f.clusters["pgha"]
+	c := h.clusters["pgha"]
 	c.demand, c.runTimeout = s.demand, stepTimeout
 	if c.demand.clients > defaultClients {
 		if err := c.raiseMaxConnections(ctx); err != nil {
@@ -268,7 +268,7 @@ func (f *harness) measureStep(ctx context.Context, s scaleStep, fault scenario) 
 		}
 		c.pooled = s.demand.pooled
 	}
-	return f.measure(ctx, "pgha", fault)
+	return h.measure(ctx, "pgha", fault)
 }
 
 // maxConnections exceeds the needs of every step. Lab hosts default to 60.

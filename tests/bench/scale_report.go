@@ -96,6 +96,6 @@ func readCPUTicks() (p cpuTicks, err error) {
 }
 
 // busySince returns the busy fraction of CPU time.
-func (p cpuTicks) busySince(before cpuTicks) float64 {
-	return (p.busy - before.busy) / (p.total - before.total)
+func (c cpuTicks) busySince(before cpuTicks) float64 {
+	return (c.busy - before.busy) / (c.total - before.total)
 }

@@ -90,30 +90,30 @@ func (c *cluster) alarms(ctx context.Context) (Alarms, error) {
 }
 
 // measureStress runs a stress scenario after destroying other clusters, which would add load.
-func (f *harness) measureStress(ctx context.Context, name string, s stress) (Stress, error) {
-	for other := range f.clusters {
+func (h *harness) measureStress(ctx context.Context, name string, s stress) (Stress, error) {
+	for other := range h.clusters {
 		if other != name {
-			if err := f.drop(other); err != nil {
+			if err := h.drop(other); err != nil {
 				return Stress{}, err
 			}
 		}
 	}
-	c, err := f.cluster(ctx, name)
+	c, err := h.cluster(ctx, name)
 	if err != nil {
 		return Stress{}, err
 	}
 	before, err := c.alarms(ctx)
 	if err != nil {
-		return Stress{}, errors.Join(err, f.drop(name))
+		return Stress{}, errors.Join(err, h.drop(name))
 	}
 	r, err := c.measure(ctx, s.scenario)
 	if err != nil {
-		return Stress{}, errors.Join(err, f.drop(name))
+		return Stress{}, errors.Join(err, h.drop(name))
 	}
 	after, err := c.alarms(ctx)
 	if r.Broken != "" {
 		// That is the result, whether or not all nodes answer.
-		return Stress{Run: r}, f.drop(name)
+		return Stress{Run: r}, h.drop(name)
 	}
 	return Stress{r, Alarms{after.Promotions - before.Promotions, after.GateClosures - before.GateClosures}}, err
 }

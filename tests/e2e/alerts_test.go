@@ -156,15 +156,15 @@ func (c *threeNodeCluster) startMonitoring(t *testing.T) *alertEnv {
 const prometheusAddr = "10.123.0.1:9090"
 
 // get fetches url and decodes the body as JSON, or stores it verbatim if dest is a *string.
-func (n *alertEnv) get(ctx context.Context, url string, dest any) error {
+func (e *alertEnv) get(ctx context.Context, url string, dest any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.ReplaceAll(url, `"`, "%22"), nil)
 	if err != nil {
 		return err
 	}
 	if strings.HasPrefix(url, "https") {
-		req.SetBasicAuth(cluster.AdminUser, n.password)
+		req.SetBasicAuth(cluster.AdminUser, e.password)
 	}
-	resp, err := n.web.Do(req)
+	resp, err := e.web.Do(req)
 	if err != nil {
 		return err
 	}
@@ -183,15 +183,15 @@ func (n *alertEnv) get(ctx context.Context, url string, dest any) error {
 var htmlTagRE = regexp.MustCompile(`<[^>]*>`)
 
 // awaitDiagnosis waits until status, doctor and the web page show the cause and the remedy, and the alert shows the remedy.
-func (n *alertEnv) awaitDiagnosis(t *testing.T, diag diagnosis) {
+func (e *alertEnv) awaitDiagnosis(t *testing.T, diag diagnosis) {
 	t.Helper()
 	sources := map[string]func(context.Context) (string, error){
-		"pgha status": func(ctx context.Context) (string, error) { return n.Pgha(ctx, "n1", "status") },
+		"pgha status": func(ctx context.Context) (string, error) { return e.Pgha(ctx, "n1", "status") },
 		"the page": func(ctx context.Context) (text string, err error) {
-			err = n.get(ctx, "https://"+n.Addr("n1")+":8432/", &text)
+			err = e.get(ctx, "https://"+e.Addr("n1")+":8432/", &text)
 			return html.UnescapeString(htmlTagRE.ReplaceAllString(text, "")), err
 		},
-		"pgha doctor": func(ctx context.Context) (string, error) { return n.runDoctor(ctx) },
+		"pgha doctor": func(ctx context.Context) (string, error) { return e.runDoctor(ctx) },
 	}
 	for name, read := range sources {
 		err := testbed.Until(timeoutCtx(t, stepTimeout), name+" to name what is wrong", func() error {
@@ -207,7 +207,7 @@ func (n *alertEnv) awaitDiagnosis(t *testing.T, diag diagnosis) {
 		}
 	}
 	err := testbed.Until(timeoutCtx(t, stepTimeout), "the alert "+diag.alert, func() error {
-		text, err := n.alertAnnotations(t.Context(), diag.alert)
+		text, err := e.alertAnnotations(t.Context(), diag.alert)
 		if err != nil {
 			return err
 		}
@@ -229,12 +229,12 @@ func containsAll(text string, words []string) error {
 	return nil
 }
 
-func (n *alertEnv) runDoctor(ctx context.Context) (string, error) {
-	out, err := n.Host("n1").Command(ctx, bin, "doctor").CombinedOutput()
+func (e *alertEnv) runDoctor(ctx context.Context) (string, error) {
+	out, err := e.Host("n1").Command(ctx, bin, "doctor").CombinedOutput()
 	return string(out), err
 }
 
-func (n *alertEnv) alertAnnotations(ctx context.Context, name string) (string, error) {
+func (e *alertEnv) alertAnnotations(ctx context.Context, name string) (string, error) {
 	var a struct {
 		Data struct {
 			Alerts []struct {
@@ -243,7 +243,7 @@ func (n *alertEnv) alertAnnotations(ctx context.Context, name string) (string, e
 			}
 		}
 	}
-	if err := n.get(ctx, "http://"+prometheusAddr+"/api/v1/alerts", &a); err != nil {
+	if err := e.get(ctx, "http://"+prometheusAddr+"/api/v1/alerts", &a); err != nil {
 		return "", err
 	}
 	var out, others []string
@@ -261,15 +261,15 @@ func (n *alertEnv) alertAnnotations(ctx context.Context, name string) (string, e
 }
 
 // applyRemedy runs the remedy as printed, but without a confirmation prompt. The hosts have no systemd, so systemctl start is emulated.
-func (n *alertEnv) applyRemedy(t *testing.T, diag diagnosis) {
+func (e *alertEnv) applyRemedy(t *testing.T, diag diagnosis) {
 	t.Helper()
 	if diag.remedy == "systemctl start pgha" {
-		if err := n.Run(timeoutCtx(t, stepTimeout), diag.host); err != nil {
+		if err := e.Run(timeoutCtx(t, stepTimeout), diag.host); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
-	out, err := n.Host(diag.host).Command(timeoutCtx(t, stepTimeout), "bash", "-c",
+	out, err := e.Host(diag.host).Command(timeoutCtx(t, stepTimeout), "bash", "-c",
 		`pgha() { "`+bin+`" "$@"; }; `+strings.Replace(diag.remedy, "pgha config set", "pgha config set --yes", 1)).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s on %s: %v: %s", diag.remedy, diag.host, err, out)
@@ -277,13 +277,13 @@ func (n *alertEnv) applyRemedy(t *testing.T, diag diagnosis) {
 }
 
 // awaitResolved waits until the alert and doctor's finding have cleared.
-func (n *alertEnv) awaitResolved(t *testing.T, diag diagnosis) {
+func (e *alertEnv) awaitResolved(t *testing.T, diag diagnosis) {
 	t.Helper()
 	err := testbed.Until(timeoutCtx(t, stepTimeout), diag.alert+" to end", func() error {
-		if text, err := n.alertAnnotations(t.Context(), diag.alert); err == nil {
+		if text, err := e.alertAnnotations(t.Context(), diag.alert); err == nil {
 			return errors.New(text)
 		}
-		text, err := n.runDoctor(t.Context())
+		text, err := e.runDoctor(t.Context())
 		if containsAll(text, []string{diag.remedy}) == nil {
 			return fmt.Errorf("pgha doctor still has it: %s (%w)", text, err)
 		}
@@ -295,8 +295,8 @@ func (n *alertEnv) awaitResolved(t *testing.T, diag diagnosis) {
 }
 
 // installExpiringCert gives n2 a certificate that expires in ten days, as if renewals had failed for weeks.
-func (n *alertEnv) installExpiringCert(t *testing.T) diagnosis {
-	dir := clustertest.PKI(n.Bed, "n2")
+func (e *alertEnv) installExpiringCert(t *testing.T) diagnosis {
+	dir := clustertest.PKI(e.Bed, "n2")
 	b, err := dir.Bundle(pki.RoleNode)
 	if err != nil {
 		t.Fatal(err)
@@ -314,7 +314,7 @@ func (n *alertEnv) installExpiringCert(t *testing.T) diagnosis {
 	key, csr, err := pki.NewKeyAndCSR(spec.CommonName)
 	if err == nil {
 		b.KeyPEM = key
-		b.CertPEM, err = clustertest.LoadCA(t, n.Bed, "n2").Sign(csr, spec, time.Now())
+		b.CertPEM, err = clustertest.LoadCA(t, e.Bed, "n2").Sign(csr, spec, time.Now())
 	}
 	if err == nil {
 		err = dir.WriteBundle(pki.RoleNode, b)
@@ -325,21 +325,21 @@ func (n *alertEnv) installExpiringCert(t *testing.T) diagnosis {
 	return diagnosis{keywords: []string{"certificate", "n2"}, remedy: "pgha cert renew n2", host: "n1", alert: "PghaCertificateExpires"}
 }
 
-func (n *alertEnv) killWitness(t *testing.T) diagnosis {
-	if err := n.Kill("witness"); err != nil {
+func (e *alertEnv) killWitness(t *testing.T) diagnosis {
+	if err := e.Kill("witness"); err != nil {
 		t.Fatal(err)
 	}
 	return diagnosis{keywords: []string{"witness"}, remedy: "systemctl start pgha", host: "witness", alert: "PghaNodeDown"}
 }
 
 // abandonSlot creates an unused slot, as a retired backup tool would leave behind, and generates WAL.
-func (n *alertEnv) abandonSlot(t *testing.T) diagnosis {
-	leader := n.state(t).leader
+func (e *alertEnv) abandonSlot(t *testing.T) diagnosis {
+	leader := e.state(t).leader
 	for _, sql := range []string{
 		"SELECT pg_create_physical_replication_slot('old_backup', true)",
 		"SELECT count(pg_logical_emit_message(true, 'fill', repeat('x', 1000000))) FROM generate_series(1, 300)",
 	} {
-		if _, err := n.Pgha(timeoutCtx(t, stepTimeout), leader, "psql", "-X", "-q", "-c", sql); err != nil {
+		if _, err := e.Pgha(timeoutCtx(t, stepTimeout), leader, "psql", "-X", "-q", "-c", sql); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -350,9 +350,9 @@ func (n *alertEnv) abandonSlot(t *testing.T) diagnosis {
 }
 
 // rejectAllClients adds an hba rule that rejects the nodes' own network. That blocks all clients, because they connect through the nodes.
-func (n *alertEnv) rejectAllClients(t *testing.T) diagnosis {
+func (e *alertEnv) rejectAllClients(t *testing.T) diagnosis {
 	const rule = "hostssl all all 10.123.0.0/24 reject"
-	if _, err := n.Pgha(timeoutCtx(t, stepTimeout), "n1", "config", "set", "--yes", "hba+="+rule); err != nil {
+	if _, err := e.Pgha(timeoutCtx(t, stepTimeout), "n1", "config", "set", "--yes", "hba+="+rule); err != nil {
 		t.Fatal(err)
 	}
 	return diagnosis{keywords: []string{"refuses all clients"}, remedy: "pgha config set 'hba-=" + rule + "'",
@@ -361,22 +361,22 @@ func (n *alertEnv) rejectAllClients(t *testing.T) diagnosis {
 
 // fillDiskWithOldData fills the primary's disk with a data directory that was moved aside and never deleted. pgha switches over,
 // but the disk stays full.
-func (n *alertEnv) fillDiskWithOldData(t *testing.T) diagnosis {
-	leader := n.state(t).leader
+func (e *alertEnv) fillDiskWithOldData(t *testing.T) diagnosis {
+	leader := e.state(t).leader
 	old := "/var/lib/pgha/postgres/15/data.aside-20260101T000000"
 	fill := func(file string) {
 		// Remove old WAL first, or its removal would free space later.
-		if _, err := n.Pgha(timeoutCtx(t, stepTimeout), leader, "psql", "--node", leader, "-X", "-q", "-c", "CHECKPOINT"); err != nil {
+		if _, err := e.Pgha(timeoutCtx(t, stepTimeout), leader, "psql", "--node", leader, "-X", "-q", "-c", "CHECKPOINT"); err != nil {
 			t.Fatal(err)
 		}
 		script := fmt.Sprintf(`mkdir -p %[1]s && cd %[1]s && much=$(($(df --output=avail -B1 . | tail -1) - 40000000)) && { [ $much -le 0 ] || fallocate -l $much %[2]s; }`, old, file)
-		if out, err := n.Host(leader).Command(timeoutCtx(t, stepTimeout), "sh", "-c", script).CombinedOutput(); err != nil {
+		if out, err := e.Host(leader).Command(timeoutCtx(t, stepTimeout), "sh", "-c", script).CombinedOutput(); err != nil {
 			t.Fatalf("fill the disk of %s: %v: %s", leader, err, out)
 		}
 	}
 	fill("16384")
 	next := replicaOf(api.Status{Leader: leader})
-	n.AwaitStatus(t, "witness", next+" to lead", func(s api.Status) bool {
+	e.AwaitStatus(t, "witness", next+" to lead", func(s api.Status) bool {
 		return s.Leader == next && mustFindMember(t, s, leader).Postgres == "replica"
 	})
 	fill("16385")

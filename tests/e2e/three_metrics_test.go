@@ -95,9 +95,9 @@ func (s *scraper) awaitSamples(t *testing.T, host, desc string, check func(sampl
 	}
 }
 
-func (n samples) checkValues(want samples) error {
+func (s samples) checkValues(want samples) error {
 	for name, v := range want {
-		if got, ok := n[name]; !ok || got != v {
+		if got, ok := s[name]; !ok || got != v {
 			return fmt.Errorf("%s is %v (there: %v), want %v", name, got, ok, v)
 		}
 	}
@@ -106,7 +106,7 @@ func (n samples) checkValues(want samples) error {
 
 // checkComplete returns an error that lists the missing metric families. It skips backup metrics, which appear only after the
 // first backup.
-func (n samples) checkComplete(witness bool, except ...string) error {
+func (s samples) checkComplete(witness bool, except ...string) error {
 	var missing []string
 	for _, f := range metrics.Families() {
 		if f.DataNodeOnly && witness || strings.HasPrefix(f.Name, "pgha_backup_") ||
@@ -114,7 +114,7 @@ func (n samples) checkComplete(witness bool, except ...string) error {
 			continue
 		}
 		found := f.Name == "pgha_conditions" // a healthy cluster has none
-		for name := range n {
+		for name := range s {
 			rest, ok := strings.CutPrefix(name, f.Name)
 			found = found || ok && (rest == "" || rest[0] == '{' || f.Type == metrics.Histogram && rest == "_count")
 		}

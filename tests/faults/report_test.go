@@ -25,15 +25,15 @@ type reportRow struct {
 	gaps                       []time.Duration
 }
 
-func (p *report) add(f fault, res trialResult, failed bool) {
-	if p.rows == nil {
-		p.rows = map[string]*reportRow{}
+func (r *report) add(f fault, res trialResult, failed bool) {
+	if r.rows == nil {
+		r.rows = map[string]*reportRow{}
 	}
-	row := p.rows[f.name]
+	row := r.rows[f.name]
 	if row == nil {
 		row = &reportRow{fault: f}
-		p.rows[f.name] = row
-		p.order = append(p.order, f.name)
+		r.rows[f.name] = row
+		r.order = append(r.order, f.name)
 	}
 	row.runs++
 	switch {
@@ -65,11 +65,11 @@ a single run.** Other figures are medians. See the [benchmarks](BENCHMARKS.md) f
 |---|---|--:|--:|--:|--:|
 `
 
-func (p *report) render() string {
+func (r *report) render() string {
 	var b strings.Builder
 	b.WriteString(reportHeader)
-	for _, name := range p.order {
-		row := p.rows[name]
+	for _, name := range r.order {
+		row := r.rows[name]
 		gap := "–"
 		if gaps := slices.Sorted(slices.Values(row.gaps)); len(gaps) > 0 {
 			gap = fmt.Sprintf("%.2f s", gaps[len(gaps)/2].Seconds())
@@ -83,9 +83,9 @@ func (p *report) render() string {
 }
 
 // write saves the report to PGHA_FAULTS_REPORT, by default docs/FAULTS.md.
-func (p *report) write() error {
+func (r *report) write() error {
 	path := cmp.Or(os.Getenv("PGHA_FAULTS_REPORT"), "../../docs/FAULTS.md")
-	if err := os.WriteFile(path, []byte(p.render()), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(r.render()), 0o644); err != nil {
 		return fmt.Errorf("write report: %w", err)
 	}
 	return nil

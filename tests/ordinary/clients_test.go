@@ -157,8 +157,8 @@ func powerOffLockHolder(t *testing.T, c *clustertest.Cluster, observer *pgx.Conn
 // blockingWriter simulates a slow consumer: Write blocks until unblock is closed.
 type blockingWriter struct{ unblock <-chan struct{} }
 
-func (r *blockingWriter) Write(p []byte) (int, error) {
-	<-r.unblock
+func (w *blockingWriter) Write(p []byte) (int, error) {
+	<-w.unblock
 	return io.Discard.Write(p)
 }
 

@@ -33,27 +33,27 @@ func newNodePair(t *testing.T, cluster *clustertest.Cluster) *nodePair {
 	return c
 }
 
-func (c *nodePair) execSQL(t *testing.T, database string, statements ...string) {
+func (p *nodePair) execSQL(t *testing.T, database string, statements ...string) {
 	t.Helper()
 	args := []string{"psql", "-d", database, "-X", "-q", "-v", "ON_ERROR_STOP=1"}
 	for _, s := range statements {
 		args = append(args, "-c", s)
 	}
-	c.MustRun(t, c.replica, args...)
+	p.MustRun(t, p.replica, args...)
 }
 
-func (c *nodePair) runScript(t *testing.T, host, script string) {
+func (p *nodePair) runScript(t *testing.T, host, script string) {
 	t.Helper()
-	if _, err := c.Host(host).Run(clustertest.Within(t, clustertest.Timeout), "sh", "-ec", script); err != nil {
+	if _, err := p.Host(host).Run(clustertest.Within(t, clustertest.Timeout), "sh", "-ec", script); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // awaitRemedy waits until status reports a problem with the replica, and returns the suggested remedy.
-func (c *nodePair) awaitRemedy(t *testing.T, verdict, problem, command string) string {
+func (p *nodePair) awaitRemedy(t *testing.T, verdict, problem, command string) string {
 	t.Helper()
 	var remedy string
-	c.AwaitStatus(t, c.primary, problem, func(s api.Status) bool {
+	p.AwaitStatus(t, p.primary, problem, func(s api.Status) bool {
 		i := slices.IndexFunc(s.ToDo, func(line string) bool { return strings.Contains(line, problem) })
 		if i < 0 || s.Health != api.Degraded || !strings.Contains(s.Verdict, verdict) {
 			return false

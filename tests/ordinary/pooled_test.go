@@ -161,13 +161,13 @@ func idleInTransaction(ctx context.Context, conn *pgx.Conn) error {
 }
 
 // awaitAll waits for every client's result or error, calling applyRemedy periodically meanwhile.
-func (h *stalledClients) awaitAll(t *testing.T, applyRemedy func()) {
+func (c *stalledClients) awaitAll(t *testing.T, applyRemedy func()) {
 	t.Helper()
-	close(h.resume)
-	for n := 0; n < h.n; n++ {
+	close(c.resume)
+	for n := 0; n < c.n; n++ {
 		var e clientResult
 		select {
-		case e = <-h.results:
+		case e = <-c.results:
 		case <-time.After(2 * time.Second):
 			applyRemedy()
 			n--

@@ -218,9 +218,9 @@ func cloneCert(t *testing.T, original, parent *x509.Certificate, signer any, usa
 }
 
 // tlsConfig returns a client configuration that verifies server and presents identity's certificate.
-func (k *endpointSuite) tlsConfig(identity caller, server string) *tls.Config {
-	cfg := &tls.Config{RootCAs: k.caPool, ServerName: server, MinVersion: tls.VersionTLS12}
-	if cert, ok := k.certs[identity]; ok {
+func (s *endpointSuite) tlsConfig(identity caller, server string) *tls.Config {
+	cfg := &tls.Config{RootCAs: s.caPool, ServerName: server, MinVersion: tls.VersionTLS12}
+	if cert, ok := s.certs[identity]; ok {
 		// Present the certificate even if the server does not list its CA.
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 	}

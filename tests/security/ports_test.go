@@ -117,23 +117,23 @@ var readOnlyCallers = map[string][]caller{
 	"GET /metrics":    {adminCert, adminPassword, scrapeToken},
 }
 
-func (r apiCase) wantStatus(identity caller) int {
-	if slices.Contains(readOnlyCallers[r.pattern], identity) {
+func (c apiCase) wantStatus(identity caller) int {
+	if slices.Contains(readOnlyCallers[c.pattern], identity) {
 		return 200
 	}
 	switch identity {
 	case dataNodeCert:
-		return r.dataNode
+		return c.dataNode
 	case witnessCert:
-		return r.witness
+		return c.witness
 	case formerMemberCert, nonMemberCert:
-		return r.nonMember
+		return c.nonMember
 	}
-	return r.anonymous
+	return c.anonymous
 }
 
 // testAPI checks each endpoint's authorization, and that apiCases covers every endpoint.
-func (k *endpointSuite) testAPI(t *testing.T) {
+func (s *endpointSuite) testAPI(t *testing.T) {
 	var patterns []string
 	for _, r := range apiCases {
 		if r.pattern != "" {
@@ -144,11 +144,11 @@ func (k *endpointSuite) testAPI(t *testing.T) {
 	if registered := slices.Sorted(slices.Values(daemon.Endpoints())); !slices.Equal(registered, patterns) {
 		t.Fatalf("the product has the endpoints %v, the table %v", registered, patterns)
 	}
-	k.c.MustFail(t, "witness", []string{"admin-password"}, "n1", "n2")
-	for _, host := range []string{k.node, "witness"} {
-		base := "https://" + k.c.Addr(host) + ":8432"
+	s.c.MustFail(t, "witness", []string{"admin-password"}, "n1", "n2")
+	for _, host := range []string{s.node, "witness"} {
+		base := "https://" + s.c.Addr(host) + ":8432"
 		for _, identity := range append([]caller{adminPassword, scrapeToken}, validCallers...) {
-			c := newHTTPClient(k.c.Lab.Dial, k.tlsConfig(identity, host))
+			c := newHTTPClient(s.c.Lab.Dial, s.tlsConfig(identity, host))
 			for _, r := range apiCases {
 				method, path, _ := strings.Cut(r.pattern, " ")
 				if r.pattern == "" {
@@ -160,7 +160,7 @@ func (k *endpointSuite) testAPI(t *testing.T) {
 				if want == skipped {
 					continue
 				}
-				status, text := doRequest(t, c, method, base+path, "[", k.authenticators[identity])
+				status, text := doRequest(t, c, method, base+path, "[", s.authenticators[identity])
 				var e cluster.Error
 				switch {
 				case host == "witness" && identity == dataNodeCert && r.witness == 403 && r.dataNode != 403:
@@ -176,30 +176,30 @@ func (k *endpointSuite) testAPI(t *testing.T) {
 			}
 		}
 		for _, identity := range invalidCallers {
-			c := newHTTPClient(k.c.Lab.Dial, k.tlsConfig(identity, host))
+			c := newHTTPClient(s.c.Lab.Dial, s.tlsConfig(identity, host))
 			for _, path := range []string{cluster.PathHello, "/v1/node"} {
 				if status, text := doRequest(t, c, http.MethodGet, base+path, "", nil); status != refusedByTLS {
 					t.Errorf("%s of %s with %s: %d %s", path, host, identity, status, text)
 				}
 			}
 		}
-		if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, nil), http.MethodGet,
-			"http://"+k.c.Addr(host)+":8432"+cluster.PathHello, "", nil); status == 200 {
+		if status, text := doRequest(t, newHTTPClient(s.c.Lab.Dial, nil), http.MethodGet,
+			"http://"+s.c.Addr(host)+":8432"+cluster.PathHello, "", nil); status == 200 {
 			t.Errorf("the API of %s answers plain HTTP: %s", host, text)
 		}
 	}
 	var hello cluster.Hello
-	if _, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, k.tlsConfig(anonymous, k.node)), http.MethodGet, "https://"+k.c.Addr(k.node)+
-		":8432"+cluster.PathHello, "", nil); json.Unmarshal([]byte(text), &hello) != nil || hello.Node != k.node {
-		t.Errorf("%s says hello with %s", k.node, text)
+	if _, text := doRequest(t, newHTTPClient(s.c.Lab.Dial, s.tlsConfig(anonymous, s.node)), http.MethodGet, "https://"+s.c.Addr(s.node)+
+		":8432"+cluster.PathHello, "", nil); json.Unmarshal([]byte(text), &hello) != nil || hello.Node != s.node {
+		t.Errorf("%s says hello with %s", s.node, text)
 	}
 }
 
 // checkEachCaller sends the requests as each caller in wants, and checks that invalidCallers are rejected.
-func (k *endpointSuite) checkEachCaller(t *testing.T, dial dialer, base, server string, requests [][2]string, wants map[caller]int) {
+func (s *endpointSuite) checkEachCaller(t *testing.T, dial dialer, base, server string, requests [][2]string, wants map[caller]int) {
 	t.Helper()
 	for _, identity := range slices.Sorted(maps.Keys(wants)) {
-		c := newHTTPClient(dial, k.tlsConfig(identity, server))
+		c := newHTTPClient(dial, s.tlsConfig(identity, server))
 		for _, r := range requests {
 			if status, text := doRequest(t, c, r[0], base+r[1], "{}", nil); status != wants[identity] {
 				t.Errorf("%s %s%s with %s: %d %.200s, want %d", r[0], base, r[1], identity, status, text, wants[identity])
@@ -207,7 +207,7 @@ func (k *endpointSuite) checkEachCaller(t *testing.T, dial dialer, base, server 
 		}
 	}
 	for _, identity := range invalidCallers {
-		if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(identity, server)),
+		if status, text := doRequest(t, newHTTPClient(dial, s.tlsConfig(identity, server)),
 			requests[0][0], base+requests[0][1], "", nil); status != refusedByTLS {
 			t.Errorf("%s with %s: %d %s", base, identity, status, text)
 		}
@@ -225,18 +225,18 @@ func statusForValidCerts(status int) map[caller]int {
 }
 
 // testPatroniREST checks that any cluster certificate can read PostgreSQL's state, as HAProxy does, and that changes require the password.
-func (k *endpointSuite) testPatroniREST(t *testing.T, password string) {
-	base, dial := "https://"+k.c.Addr(k.node)+":8008", dialer(k.c.Host(k.peer).Dial)
-	k.checkEachCaller(t, dial, base, k.node, [][2]string{{"GET", "/liveness"}, {"GET", "/patroni"}, {"GET", "/cluster"},
+func (s *endpointSuite) testPatroniREST(t *testing.T, password string) {
+	base, dial := "https://"+s.c.Addr(s.node)+":8008", dialer(s.c.Host(s.peer).Dial)
+	s.checkEachCaller(t, dial, base, s.node, [][2]string{{"GET", "/liveness"}, {"GET", "/patroni"}, {"GET", "/cluster"},
 		{"GET", "/history"}, {"GET", "/config"}, {"GET", "/metrics"}}, statusForValidCerts(200))
 	mutating := [][2]string{
 		{"POST", "/reload"}, {"POST", "/restart"}, {"POST", "/switchover"}, {"POST", "/failover"}, {"POST", "/reinitialize"},
 		{"POST", "/failsafe"}, {"POST", "/sigterm"}, {"POST", "/citus"},
 		{"PATCH", "/config"}, {"PUT", "/config"}, {"DELETE", "/restart"}, {"DELETE", "/switchover"},
 	}
-	k.checkEachCaller(t, dial, base, k.node, mutating, statusForValidCerts(401))
+	s.checkEachCaller(t, dial, base, s.node, mutating, statusForValidCerts(401))
 	for name, identity := range map[string]string{"another user": "admin", "a wrong password": cluster.PatroniRESTUser} {
-		c := newHTTPClient(dial, k.tlsConfig(haproxyCert, k.node))
+		c := newHTTPClient(dial, s.tlsConfig(haproxyCert, s.node))
 		if status, text := doRequest(t, c, http.MethodPatch, base+"/config",
 			"{}", func(r *http.Request) { r.SetBasicAuth(identity, "wrong"+password) }); status != 401 {
 			t.Errorf("Patroni with %s: %d %s", name, status, text)
@@ -244,12 +244,12 @@ func (k *endpointSuite) testPatroniREST(t *testing.T, password string) {
 	}
 	// The password works only together with a certificate.
 	authenticate := func(r *http.Request) { r.SetBasicAuth(cluster.PatroniRESTUser, password) }
-	if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(anonymous, k.node)), http.MethodPatch,
+	if status, text := doRequest(t, newHTTPClient(dial, s.tlsConfig(anonymous, s.node)), http.MethodPatch,
 		base+"/config", "{}", authenticate); status != refusedByTLS {
 		t.Errorf("Patroni with the password and no certificate: %d %s", status, text)
 	}
 	// an empty patch
-	if status, text := doRequest(t, newHTTPClient(dial, k.tlsConfig(dataNodeCert, k.node)),
+	if status, text := doRequest(t, newHTTPClient(dial, s.tlsConfig(dataNodeCert, s.node)),
 		http.MethodPatch, base+"/config", "{}", authenticate); status != 400 {
 		t.Errorf("Patroni with the password and a certificate: %d %s", status, text)
 	}
@@ -257,15 +257,15 @@ func (k *endpointSuite) testPatroniREST(t *testing.T, password string) {
 
 // testEtcdClientPort checks that etcd serves clients only on loopback, and only the local daemon and Patroni. TestEtcd covers
 // their key permissions.
-func (k *endpointSuite) testEtcdClientPort(t *testing.T) {
+func (s *endpointSuite) testEtcdClientPort(t *testing.T) {
 	const base = "https://127.0.0.1:2379"
-	dial := dialer(k.c.Host(k.node).Dial)
+	dial := dialer(s.c.Host(s.node).Dial)
 	requests := [][2]string{{"GET", "/version"}, {"POST", "/v3/kv/range"}, {"POST", "/v3/maintenance/status"},
 		{"GET", "/metrics"}, {"GET", "/health"}, {"GET", "/debug/pprof/"}}
-	k.checkEachCaller(t, dial, base, k.node, requests, statusForValidCerts(403))
+	s.checkEachCaller(t, dial, base, s.node, requests, statusForValidCerts(403))
 	for _, identity := range []caller{dataNodeCert, patroniCert} {
-		cert := k.localCerts[identity]
-		cfg := k.tlsConfig(anonymous, k.node)
+		cert := s.localCerts[identity]
+		cfg := s.tlsConfig(anonymous, s.node)
 		cfg.Certificates = []tls.Certificate{cert}
 		for path, want := range map[string]int{"/version": 200, "/metrics": 404, "/health": 404,
 			"/debug/pprof/": 404, "/debug/vars": 404, "/config/local/log": 404} {
@@ -274,8 +274,8 @@ func (k *endpointSuite) testEtcdClientPort(t *testing.T) {
 			}
 		}
 	}
-	for _, host := range []string{k.node, "witness"} {
-		if conn, err := k.c.Host(k.peer).Dial(clustertest.Within(t, 5*time.Second), "tcp", k.c.Addr(host)+":2379"); err == nil {
+	for _, host := range []string{s.node, "witness"} {
+		if conn, err := s.c.Host(s.peer).Dial(clustertest.Within(t, 5*time.Second), "tcp", s.c.Addr(host)+":2379"); err == nil {
 			_ = conn.Close()
 			t.Errorf("etcd on %s takes clients from other hosts", host)
 		}
@@ -283,22 +283,22 @@ func (k *endpointSuite) testEtcdClientPort(t *testing.T) {
 }
 
 // testEtcdPeerPort checks that etcd accepts only a node or witness certificate that contains the caller's address.
-func (k *endpointSuite) testEtcdPeerPort(t *testing.T) {
-	for _, host := range []string{k.node, "witness"} {
-		base, wants := "https://"+k.c.Addr(host)+":2380", statusForValidCerts(refusedByTLS)
+func (s *endpointSuite) testEtcdPeerPort(t *testing.T) {
+	for _, host := range []string{s.node, "witness"} {
+		base, wants := "https://"+s.c.Addr(host)+":2380", statusForValidCerts(refusedByTLS)
 		wants[dataNodeCert] = 200
 		// The witness's certificate lacks the data node's address, so it is rejected from there.
 		requests := [][2]string{{"GET", "/version"}, {"GET", "/members"}}
-		k.checkEachCaller(t, k.c.Host(k.peer).Dial, base, host, requests, withoutCallers(wants, nonMemberCert))
+		s.checkEachCaller(t, s.c.Host(s.peer).Dial, base, host, requests, withoutCallers(wants, nonMemberCert))
 		for path, want := range map[string]int{"/metrics": 404, "/debug/pprof/": 404, "/v3/kv/range": 404, "/health": 404} {
-			if status, text := doRequest(t, newHTTPClient(k.c.Host(k.peer).Dial, k.tlsConfig(dataNodeCert, host)),
+			if status, text := doRequest(t, newHTTPClient(s.c.Host(s.peer).Dial, s.tlsConfig(dataNodeCert, host)),
 				http.MethodGet, base+path, "", nil); status != want {
 				t.Errorf("etcd's %s for members: %d %.200s, want %d", path, status, text, want)
 			}
 		}
 	}
-	if status, text := doRequest(t, newHTTPClient(k.c.Host("witness").Dial, k.tlsConfig(witnessCert, k.node)),
-		http.MethodGet, "https://"+k.c.Addr(k.node)+":2380/version", "", nil); status != 200 {
+	if status, text := doRequest(t, newHTTPClient(s.c.Host("witness").Dial, s.tlsConfig(witnessCert, s.node)),
+		http.MethodGet, "https://"+s.c.Addr(s.node)+":2380/version", "", nil); status != 200 {
 		t.Errorf("etcd refuses the witness: %d %s", status, text)
 	}
 }
@@ -312,10 +312,10 @@ func withoutCallers(wants map[caller]int, identity ...caller) map[caller]int {
 }
 
 // testStatusPage checks that HAProxy's status page requires the password but no certificate.
-func (k *endpointSuite) testStatusPage(t *testing.T, password string) {
-	base := "https://" + k.c.Addr(k.node) + ":8404"
+func (s *endpointSuite) testStatusPage(t *testing.T, password string) {
+	base := "https://" + s.c.Addr(s.node) + ":8404"
 	for _, identity := range append(slices.Clone(validCallers), invalidCallers...) {
-		c := newHTTPClient(k.c.Lab.Dial, k.tlsConfig(identity, k.node))
+		c := newHTTPClient(s.c.Lab.Dial, s.tlsConfig(identity, s.node))
 		for _, path := range []string{"/", "/metrics", "/;csv"} {
 			for name, r := range map[string]struct {
 				user, password string
@@ -339,7 +339,7 @@ func (k *endpointSuite) testStatusPage(t *testing.T, password string) {
 		}
 	}
 	// The page is read-only, even with the password.
-	c := newHTTPClient(k.c.Lab.Dial, k.tlsConfig(anonymous, k.node))
+	c := newHTTPClient(s.c.Lab.Dial, s.tlsConfig(anonymous, s.node))
 	authenticate := func(r *http.Request) { r.SetBasicAuth(cluster.StatsPageUser, password) }
 	for _, backend := range []string{"be_rw", "%234", "%235"} {
 		doRequest(t, c, http.MethodPost, base+"/", "s=n1&s=n2&action=drain&b="+backend, func(r *http.Request) {
@@ -351,20 +351,20 @@ func (k *endpointSuite) testStatusPage(t *testing.T, password string) {
 		strings.Contains(text, "DRAIN") {
 		t.Errorf("a server was drained on the status page:\n%s", text)
 	}
-	if status, text := doRequest(t, newHTTPClient(k.c.Lab.Dial, nil), http.MethodGet,
-		"http://"+k.c.Addr(k.node)+":8404/", "", nil); status > 0 && status < 400 {
+	if status, text := doRequest(t, newHTTPClient(s.c.Lab.Dial, nil), http.MethodGet,
+		"http://"+s.c.Addr(s.node)+":8404/", "", nil); status > 0 && status < 400 {
 		t.Errorf("the status page answers plain HTTP: %s", text)
 	}
 }
 
 // testHealthPort checks that load balancer probes over plain HTTP learn only whether a service is up.
-func (k *endpointSuite) testHealthPort(t *testing.T) {
-	c := newHTTPClient(k.c.Lab.Dial, nil)
+func (s *endpointSuite) testHealthPort(t *testing.T) {
+	c := newHTTPClient(s.c.Lab.Dial, nil)
 	for path, want := range map[string]int{"/rw": 200, "/ro": 200, "/live": 200, "/": 404, "/metrics": 404, "/;csv": 404} {
 		for _, method := range []string{"GET", "POST"} {
 			// HAProxy's checks may miss a busy node
 			err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "an answer to "+method+" :8405"+path, func() error {
-				if status, text := doRequest(t, c, method, "http://"+k.c.Addr(k.node)+":8405"+path, "", nil); status != want ||
+				if status, text := doRequest(t, c, method, "http://"+s.c.Addr(s.node)+":8405"+path, "", nil); status != want ||
 					len(text) > 20 {
 					return fmt.Errorf("it is %d %s, want %d", status, text, want)
 				}
@@ -385,7 +385,7 @@ type login struct {
 
 // testPostgresAuth checks that every session requires TLS. Certificates authenticate only the superuser (the operator's) and
 // replication (Patroni's). An invalid certificate is rejected even with the right password.
-func (k *endpointSuite) testPostgresAuth(t *testing.T) {
+func (s *endpointSuite) testPostgresAuth(t *testing.T) {
 	const refused = "28000"
 	logins := map[string]login{
 		"the application":                 {testbed.AppUser, testbed.AppPassword, false},
@@ -416,7 +416,7 @@ func (k *endpointSuite) testPostgresAuth(t *testing.T) {
 				if l.plaintext && identity != anonymous || want == "TLS" && l.user != testbed.AppUser {
 					continue // rejected before the identity matters
 				}
-				if err := k.tryLogin(t, port, identity, l); !hasSQLState(err, want) {
+				if err := s.tryLogin(t, port, identity, l); !hasSQLState(err, want) {
 					t.Errorf("%s to %d with %s: %v, want %s", name, port, identity, err, describeSQLState(want))
 				}
 			}
@@ -443,9 +443,9 @@ func hasSQLState(err error, want string) bool {
 	return errors.As(err, &pg) && pg.Code == want
 }
 
-func (k *endpointSuite) tryLogin(t *testing.T, port uint16, identity caller, l login) error {
+func (s *endpointSuite) tryLogin(t *testing.T, port uint16, identity caller, l login) error {
 	t.Helper()
-	cfg, err := testbed.AppConfig(k.c.Lab, k.caPool, k.c.Addr(k.node), port)
+	cfg, err := testbed.AppConfig(s.c.Lab, s.caPool, s.c.Addr(s.node), port)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -453,13 +453,13 @@ func (k *endpointSuite) tryLogin(t *testing.T, port uint16, identity caller, l l
 	if l.user != testbed.AppUser {
 		cfg.Database = "postgres"
 	}
-	cfg.TLSConfig = k.tlsConfig(identity, k.c.Addr(k.node))
+	cfg.TLSConfig = s.tlsConfig(identity, s.c.Addr(s.node))
 	if l.plaintext {
 		cfg.TLSConfig = nil
 	}
 	if port == 5442 { // open to members only
 		cfg.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			return k.c.Host(k.peer).Dial(ctx, network, addr)
+			return s.c.Host(s.peer).Dial(ctx, network, addr)
 		}
 	}
 	conn, err := pgx.ConnectConfig(clustertest.Within(t, time.Minute), cfg)

@@ -13,10 +13,10 @@ type Cache[K comparable, V any] struct {
 }
 
 // Get returns the cached value for key, or computes it. Errors are not cached.
-func (r *Cache[K, V]) Get(key K, compute func() (V, error)) (V, error) {
-	r.mu.Lock()
-	v, ok := r.entries[key]
-	r.mu.Unlock()
+func (c *Cache[K, V]) Get(key K, compute func() (V, error)) (V, error) {
+	c.mu.Lock()
+	v, ok := c.entries[key]
+	c.mu.Unlock()
 	if ok {
 		return v, nil
 	}
@@ -24,11 +24,11 @@ func (r *Cache[K, V]) Get(key K, compute func() (V, error)) (V, error) {
 	if err != nil {
 		return v, err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.entries == nil || len(r.entries) >= maxEntries {
-		r.entries = map[K]V{}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.entries == nil || len(c.entries) >= maxEntries {
+		c.entries = map[K]V{}
 	}
-	r.entries[key] = v
+	c.entries[key] = v
 	return v, nil
 }

@@ -58,14 +58,14 @@ type retransmitTracker struct {
 
 // needsScan reports whether a peer may have been dead for limit, which implies a recent retransmission. The window is three times
 // limit because the backoff doubles. One scan per window runs in any case.
-func (u *retransmitTracker) needsScan(count uint64, limit time.Duration, now time.Time) bool {
-	if count != u.count {
-		u.count, u.changedAt = count, now
+func (r *retransmitTracker) needsScan(count uint64, limit time.Duration, now time.Time) bool {
+	if count != r.count {
+		r.count, r.changedAt = count, now
 	}
-	if now.Sub(u.changedAt) >= 3*limit && now.Sub(u.scannedAt) < 3*limit {
+	if now.Sub(r.changedAt) >= 3*limit && now.Sub(r.scannedAt) < 3*limit {
 		return false
 	}
-	u.scannedAt = now
+	r.scannedAt = now
 	return true
 }
 

@@ -29,36 +29,36 @@ type gapDetector struct {
 type clockSample struct{ local, remote time.Duration }
 
 // recordRequest records when a request was due. A suspended process or host sends it later than that.
-func (s *gapDetector) recordRequest(due gate.Instant) {
-	if s.since == (gate.Instant{}) {
-		s.since = due
+func (d *gapDetector) recordRequest(due gate.Instant) {
+	if d.since == (gate.Instant{}) {
+		d.since = due
 	}
 }
 
 // recordReply records a reply and returns the length of the gap that it ends. The peer's clock reveals how long the local clock
 // was frozen, as in a paused VM.
-func (s *gapDetector) recordReply(peer string, remote time.Duration, sent, now gate.Instant) time.Duration {
+func (d *gapDetector) recordReply(peer string, remote time.Duration, sent, now gate.Instant) time.Duration {
 	var frozen time.Duration
-	if r, ok := s.last[peer]; ok && now.Mono-r.local < time.Minute { // clocks drift apart
+	if r, ok := d.last[peer]; ok && now.Mono-r.local < time.Minute { // clocks drift apart
 		frozen = max((remote-r.remote)-(now.Mono-r.local), 0)
 		if frozen < minGap { // network latency and clock drift
 			frozen = 0
 		}
 	}
-	first := s.last == nil   // no peer may have been running before
+	first := d.last == nil   // no peer may have been running before
 	if first || frozen > 0 { // the other peers' samples predate the pause too
-		s.last = map[string]clockSample{}
+		d.last = map[string]clockSample{}
 	}
-	s.last[peer] = clockSample{now.Mono, remote}
-	if s.since == (gate.Instant{}) || sent.Mono < s.since.Mono {
+	d.last[peer] = clockSample{now.Mono, remote}
+	if d.since == (gate.Instant{}) || sent.Mono < d.since.Mono {
 		return frozen
 	}
-	gap := sent.Sub(s.since)
+	gap := sent.Sub(d.since)
 	if gap > 0 { // the gap began some time after the last answered request
-		gap += min(s.since.Sub(s.lastAnswered), gate.MeasureInterval) / 2
+		gap += min(d.since.Sub(d.lastAnswered), gate.MeasureInterval) / 2
 	}
 	gap += frozen
-	if s.since, s.lastAnswered = (gate.Instant{}), sent; first {
+	if d.since, d.lastAnswered = (gate.Instant{}), sent; first {
 		return 0
 	}
 	return gap

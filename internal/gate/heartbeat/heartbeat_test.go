@@ -12,7 +12,7 @@ import (
 
 type fakeClock struct{ at gate.Instant }
 
-func (s *fakeClock) Now() gate.Instant { return s.at }
+func (c *fakeClock) Now() gate.Instant { return c.at }
 
 // The previous secret is valid only temporarily, and an unset secret never is.
 func TestPreviousSecretExpires(t *testing.T) {

@@ -39,15 +39,15 @@ func connect(netns int) (l *nftConn, portID uint32, err error) {
 	return &nftConn{nft: nft, raw: raw}, portID, nil
 }
 
-func (l *nftConn) close() error { return errors.Join(l.nft.CloseLasting(), l.raw.Close()) }
+func (n *nftConn) close() error { return errors.Join(n.nft.CloseLasting(), n.raw.Close()) }
 
 // rules returns a table's rules by chain, in order. Expressions that the gate never uses are nil.
-func (l *nftConn) rules(table *nftables.Table) (map[string][][]expr.Any, error) {
+func (n *nftConn) rules(table *nftables.Table) (map[string][][]expr.Any, error) {
 	attrs, err := netlink.MarshalAttributes([]netlink.Attribute{{Type: unix.NFTA_RULE_TABLE, Data: []byte(table.Name + "\x00")}})
 	if err != nil {
 		return nil, err
 	}
-	msgs, err := l.raw.Execute(netlink.Message{
+	msgs, err := n.raw.Execute(netlink.Message{
 		Header: netlink.Header{
 			Type:  unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETRULE,
 			Flags: netlink.Request | netlink.Dump,

@@ -48,37 +48,37 @@ func heartbeatSet(name string) *nftables.Set {
 	return &nftables.Set{Table: heartbeatTable, Name: name, KeyType: nftables.TypeInetService, HasTimeout: true}
 }
 
-func (l *nftConn) deleteHeartbeatTable() {
-	l.nft.AddTable(heartbeatTable)
-	l.nft.DelTable(heartbeatTable)
+func (n *nftConn) deleteHeartbeatTable() {
+	n.nft.AddTable(heartbeatTable)
+	n.nft.DelTable(heartbeatTable)
 }
 
 // replaceHeartbeatTable writes a new table that holds no lease and requires one for the given time.
-func (l *nftConn) replaceHeartbeatTable(port uint16, needed time.Duration) error {
-	l.deleteHeartbeatTable()
-	l.nft.AddTable(heartbeatTable)
-	return l.fillHeartbeatTable(port, needed)
+func (n *nftConn) replaceHeartbeatTable(port uint16, needed time.Duration) error {
+	n.deleteHeartbeatTable()
+	n.nft.AddTable(heartbeatTable)
+	return n.fillHeartbeatTable(port, needed)
 }
 
 // createHeartbeatTable creates a table that requires no lease. It fails if the table exists, because that table may already
 // require a lease.
-func (l *nftConn) createHeartbeatTable(port uint16) error {
-	l.nft.CreateTable(heartbeatTable)
-	return l.fillHeartbeatTable(port, 0)
+func (n *nftConn) createHeartbeatTable(port uint16) error {
+	n.nft.CreateTable(heartbeatTable)
+	return n.fillHeartbeatTable(port, 0)
 }
 
-func (l *nftConn) fillHeartbeatTable(port uint16, needed time.Duration) error {
+func (n *nftConn) fillHeartbeatTable(port uint16, needed time.Duration) error {
 	for _, name := range []string{setHeartbeat, setNeeded} {
 		var elements []nftables.SetElement
 		if name == setNeeded && needed > 0 {
 			elements = portElement(port, needed)
 		}
-		if err := l.nft.AddSet(heartbeatSet(name), elements); err != nil {
+		if err := n.nft.AddSet(heartbeatSet(name), elements); err != nil {
 			return err
 		}
 	}
-	l.addChains(heartbeatTable, heartbeatLayout())
-	return l.nft.Flush()
+	n.addChains(heartbeatTable, heartbeatLayout())
+	return n.nft.Flush()
 }
 
 type heartbeatState struct {
@@ -87,8 +87,8 @@ type heartbeatState struct {
 }
 
 // readHeartbeatState reads the table. diff describes any deviation from the expected layout.
-func (l *nftConn) readHeartbeatState(port uint16) (s heartbeatState, diff string, err error) {
-	snap, err := l.readSnapshot(heartbeatTable)
+func (n *nftConn) readHeartbeatState(port uint16) (s heartbeatState, diff string, err error) {
+	snap, err := n.readSnapshot(heartbeatTable)
 	switch {
 	case err != nil:
 		return s, "", fmt.Errorf("read table: %w", err)

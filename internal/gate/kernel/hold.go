@@ -62,9 +62,9 @@ func (k *Kernel) ReleaseConnections(ctx context.Context) error {
 	return nil
 }
 
-func (l *nftConn) deleteHold() {
-	l.nft.AddTable(holdTable)
-	l.nft.DelTable(holdTable)
+func (n *nftConn) deleteHold() {
+	n.nft.AddTable(holdTable)
+	n.nft.DelTable(holdTable)
 }
 
 // clientStates are the TCP states ESTABLISHED, SYN_RECV and NEW_SYN_RECV.

@@ -25,8 +25,8 @@ type snapshot struct {
 }
 
 // readState reads the gate's table. diff describes any deviation; s is valid only if diff is empty.
-func (l *nftConn) readState(port uint16) (s State, diff string, err error) {
-	snap, err := l.readSnapshot(table)
+func (n *nftConn) readState(port uint16) (s State, diff string, err error) {
+	snap, err := n.readSnapshot(table)
 	if err != nil {
 		return State{}, "", fmt.Errorf("read table: %w", err)
 	}
@@ -35,15 +35,15 @@ func (l *nftConn) readState(port uint16) (s State, diff string, err error) {
 }
 
 // readSnapshot returns a consistent snapshot of a table. Reading takes several requests, so it retries if any table changed in between.
-func (l *nftConn) readSnapshot(table *nftables.Table) (snapshot, error) {
+func (n *nftConn) readSnapshot(table *nftables.Table) (snapshot, error) {
 	const attempts = 20
 	for range attempts {
-		before, err := l.nft.GetGen()
+		before, err := n.nft.GetGen()
 		if err != nil {
 			return snapshot{}, fmt.Errorf("read generation: %w", err)
 		}
-		snap, readErr := l.readTable(table)
-		after, err := l.nft.GetGen()
+		snap, readErr := n.readTable(table)
+		after, err := n.nft.GetGen()
 		if err != nil {
 			return snapshot{}, errors.Join(readErr, fmt.Errorf("read generation: %w", err))
 		}
@@ -54,8 +54,8 @@ func (l *nftConn) readSnapshot(table *nftables.Table) (snapshot, error) {
 	return snapshot{}, errors.New("the ruleset keeps changing")
 }
 
-func (l *nftConn) readTable(table *nftables.Table) (snap snapshot, err error) {
-	tables, err := l.nft.ListTablesOfFamily(table.Family)
+func (n *nftConn) readTable(table *nftables.Table) (snap snapshot, err error) {
+	tables, err := n.nft.ListTablesOfFamily(table.Family)
 	if err != nil {
 		return snapshot{}, fmt.Errorf("list tables: %w", err)
 	}
@@ -64,24 +64,24 @@ func (l *nftConn) readTable(table *nftables.Table) (snap snapshot, err error) {
 		return snapshot{}, nil
 	}
 	snap.table = tables[i]
-	chains, err := l.nft.ListChainsOfTableFamily(table.Family)
+	chains, err := n.nft.ListChainsOfTableFamily(table.Family)
 	if err != nil {
 		return snapshot{}, fmt.Errorf("list chains: %w", err)
 	}
 	snap.chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool { return c.Table.Name != table.Name })
-	if snap.rules, err = l.rules(table); err != nil {
+	if snap.rules, err = n.rules(table); err != nil {
 		return snapshot{}, fmt.Errorf("list rules: %w", err)
 	}
-	if snap.sets, err = l.nft.GetSets(table); err != nil {
+	if snap.sets, err = n.nft.GetSets(table); err != nil {
 		return snapshot{}, fmt.Errorf("list sets: %w", err)
 	}
 	snap.elements = map[string][]nftables.SetElement{}
 	for _, s := range snap.sets {
-		if snap.elements[s.Name], err = l.nft.GetSetElements(s); err != nil {
+		if snap.elements[s.Name], err = n.nft.GetSetElements(s); err != nil {
 			return snapshot{}, fmt.Errorf("list elements of set %s: %w", s.Name, err)
 		}
 	}
-	objects, err := l.nft.GetNamedObjects(table)
+	objects, err := n.nft.GetNamedObjects(table)
 	if err != nil {
 		return snapshot{}, fmt.Errorf("list counters: %w", err)
 	}

@@ -142,22 +142,22 @@ func namedSet(name string) *nftables.Set {
 // flushSets, setGuard, addPort and deleteTable add to the batch that the next
 // Flush of l.nft sends.
 
-func (l *nftConn) flushSets(names ...string) {
+func (n *nftConn) flushSets(names ...string) {
 	for _, name := range names {
-		l.nft.FlushSet(namedSet(name))
+		n.nft.FlushSet(namedSet(name))
 	}
 }
 
-func (l *nftConn) setGuard(wall int64) { l.setGuardIn(table, wall) }
+func (n *nftConn) setGuard(wall int64) { n.setGuardIn(table, wall) }
 
-func (l *nftConn) setGuardIn(table *nftables.Table, wall int64) {
+func (n *nftConn) setGuardIn(table *nftables.Table, wall int64) {
 	c := &nftables.Chain{Table: table, Name: chainGuard}
-	l.nft.FlushChain(c)
-	l.nft.AddRule(&nftables.Rule{Table: table, Chain: c, Exprs: guard(wall)})
+	n.nft.FlushChain(c)
+	n.nft.AddRule(&nftables.Rule{Table: table, Chain: c, Exprs: guard(wall)})
 }
 
-func (l *nftConn) addPort(set string, port uint16, timeout time.Duration) error {
-	return l.nft.SetAddElements(namedSet(set), portElement(port, timeout))
+func (n *nftConn) addPort(set string, port uint16, timeout time.Duration) error {
+	return n.nft.SetAddElements(namedSet(set), portElement(port, timeout))
 }
 
 func portElement(port uint16, timeout time.Duration) []nftables.SetElement {
@@ -166,41 +166,41 @@ func portElement(port uint16, timeout time.Duration) []nftables.SetElement {
 
 // deleteTable adds the table first, so that deleting it is valid whether or not
 // it was there.
-func (l *nftConn) deleteTable() {
-	l.nft.AddTable(table)
-	l.nft.DelTable(table)
+func (n *nftConn) deleteTable() {
+	n.nft.AddTable(table)
+	n.nft.DelTable(table)
 }
 
 // writeTable replaces the table in one batch, with the gate closed.
-func (l *nftConn) writeTable(port uint16, moved bool) error {
-	l.deleteTable()
-	l.nft.AddTable(table)
+func (n *nftConn) writeTable(port uint16, moved bool) error {
+	n.deleteTable()
+	n.nft.AddTable(table)
 	for _, name := range counterNames {
-		l.nft.AddObj(&nftables.NamedObj{Table: table, Name: name, Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}})
+		n.nft.AddObj(&nftables.NamedObj{Table: table, Name: name, Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}})
 	}
 	for _, name := range setNames {
 		var elements []nftables.SetElement
 		if moved && name == setMoved {
 			elements = portElement(port, 0)
 		}
-		if err := l.nft.AddSet(namedSet(name), elements); err != nil {
+		if err := n.nft.AddSet(namedSet(name), elements); err != nil {
 			return err
 		}
 	}
-	l.addChains(table, layout(port))
-	return l.nft.Flush()
+	n.addChains(table, layout(port))
+	return n.nft.Flush()
 }
 
-func (l *nftConn) addChains(table *nftables.Table, chains []chain) {
+func (n *nftConn) addChains(table *nftables.Table, chains []chain) {
 	policy := nftables.ChainPolicyAccept
 	for _, c := range chains {
 		nc := &nftables.Chain{Table: table, Name: c.name}
 		if c.hook != nil {
 			nc.Type, nc.Hooknum, nc.Priority, nc.Policy = nftables.ChainTypeFilter, c.hook, &chainPriority, &policy
 		}
-		l.nft.AddChain(nc)
+		n.nft.AddChain(nc)
 		for _, exprs := range c.rules {
-			l.nft.AddRule(&nftables.Rule{Table: table, Chain: nc, Exprs: exprs})
+			n.nft.AddRule(&nftables.Rule{Table: table, Chain: nc, Exprs: exprs})
 		}
 	}
 }

@@ -67,9 +67,9 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 	return nil
 }
 
-func (l *nftConn) deleteWithhold() {
-	l.nft.AddTable(withholdTable)
-	l.nft.DelTable(withholdTable)
+func (n *nftConn) deleteWithhold() {
+	n.nft.AddTable(withholdTable)
+	n.nft.DelTable(withholdTable)
 }
 
 func isDestination(addr netip.Addr) []expr.Any {

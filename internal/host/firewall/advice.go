@@ -44,8 +44,8 @@ func hostPrefixes(addrs []netip.Addr) []netip.Prefix {
 }
 
 // advice returns instructions for coexisting with another firewall.
-func (h detector) advice(o Other) string {
-	grants := h.p.grants(o.BlockedPorts)
+func (d detector) advice(o Other) string {
+	grants := d.p.grants(o.BlockedPorts)
 	var lines []string
 	each := func(line func(g grant, from netip.Prefix)) {
 		for _, g := range grants {
@@ -88,13 +88,13 @@ func (h detector) advice(o Other) string {
 	case nameLegacy:
 		add("iptables-legacy -S; ip6tables-legacy -S")
 	default:
-		lines = h.tableAdvice(o, grants)
+		lines = d.tableAdvice(o, grants)
 	}
 	return strings.Join(lines, "\n")
 }
 
 // tableAdvice returns the nft commands that open the ports in a custom table.
-func (h detector) tableAdvice(o Other, grants []grant) []string {
+func (d detector) tableAdvice(o Other, grants []grant) []string {
 	var lines []string
 	for _, g := range grants {
 		for _, v6 := range []bool{false, true} {

@@ -104,17 +104,17 @@ type detector struct {
 
 // blockedPorts returns the ports that the chain blocks for a member that needs them, or for all sources. It ignores address
 // families that the cluster does not use.
-func (h detector) blockedPorts(c foreignChain) []uint16 {
+func (d detector) blockedPorts(c foreignChain) []uint16 {
 	var from []netip.Addr
 	for _, v6 := range []bool{false, true} {
 		if v6 && c.table.family == nftables.TableFamilyIPv4 || !v6 && c.table.family == nftables.TableFamilyIPv6 {
 			continue
 		}
-		for _, r := range hostRanges(h.p.Members, v6) {
+		for _, r := range hostRanges(d.p.Members, v6) {
 			from = append(from, r.first)
 		}
 	}
-	if localAddr := h.localAddr.Unmap(); len(from) == 1 && from[0] == localAddr {
+	if localAddr := d.localAddr.Unmap(); len(from) == 1 && from[0] == localAddr {
 		from[0] = netip.Addr{} // sole member: future members may have any address
 	} else { // this host reaches itself through lo
 		from = slices.DeleteFunc(from, func(a netip.Addr) bool { return a == localAddr })
@@ -123,13 +123,13 @@ func (h detector) blockedPorts(c foreignChain) []uint16 {
 		return nil
 	}
 	var out []uint16
-	for _, n := range h.p.Ports.all() {
+	for _, n := range d.p.Ports.all() {
 		drops := func(a netip.Addr) bool { return c.blocks(packet{n.port, a}) }
 		var blocked bool
 		switch n.port {
-		case h.p.Ports.EtcdPeer, h.p.Ports.API: // used by every member
+		case d.p.Ports.EtcdPeer, d.p.Ports.API: // used by every member
 			blocked = slices.ContainsFunc(from, drops)
-		case h.p.Ports.Postgres, h.p.Ports.Patroni: // not used by a witness
+		case d.p.Ports.Postgres, d.p.Ports.Patroni: // not used by a witness
 			blocked = !slices.ContainsFunc(from, func(a netip.Addr) bool { return !drops(a) })
 		default: // not used by members
 			blocked = drops(netip.Addr{})
@@ -142,7 +142,7 @@ func (h detector) blockedPorts(c foreignChain) []uint16 {
 }
 
 // owner returns the name of the firewall that a base chain belongs to.
-func (h detector) owner(c foreignChain, found foreignRuleset) string {
+func (d detector) owner(c foreignChain, found foreignRuleset) string {
 	has := func(prefixes ...string) bool {
 		return slices.ContainsFunc(found.chains, func(o foreignChain) bool {
 			return o.table == c.table && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(o.name, p) })
@@ -153,13 +153,13 @@ func (h detector) owner(c foreignChain, found foreignRuleset) string {
 		return nameFirewalld
 	case has("ufw-", "ufw6-"):
 		return nameUFW
-	case h.persistent && c.table.family != nftables.TableFamilyINet && c.name == strings.ToUpper(c.name):
+	case d.persistent && c.table.family != nftables.TableFamilyINet && c.name == strings.ToUpper(c.name):
 		return namePersistent // iptables chains have upper-case names
 	}
 	return nameTable + c.table.String()
 }
 
-func (h detector) describe(name string, c foreignChain) string {
+func (d detector) describe(name string, c foreignChain) string {
 	switch name {
 	case nameUFW:
 		return "ufw is active: packets have to pass its rules as well"
@@ -177,28 +177,28 @@ func (h detector) describe(name string, c foreignChain) string {
 var flushRulesetPattern = regexp.MustCompile(`(?m)^\s*flush\s+ruleset\s*(;|#|$)`)
 
 // detectFromFiles adds firewalls that are not, or not always, visible in nf_tables.
-func (h detector) detectFromFiles(add func(Other)) error {
-	conf, err := h.readFile("etc/nftables.conf")
+func (d detector) detectFromFiles(add func(Other)) error {
+	conf, err := d.readFile("etc/nftables.conf")
 	if err != nil {
 		return err
 	}
-	if isUnitEnabled(h.root, nameService) && flushRulesetPattern.MatchString(conf) {
+	if isUnitEnabled(d.root, nameService) && flushRulesetPattern.MatchString(conf) {
 		add(Other{Name: nameService, Description: "/etc/nftables.conf has \"flush ruleset\": each start, " +
 			"reload and stop of nftables.service removes all tables, including pgha's"})
 	}
-	ufw, err := h.readFile("etc/ufw/ufw.conf")
+	ufw, err := d.readFile("etc/ufw/ufw.conf")
 	if err != nil {
 		return err
 	}
-	legacy, err := h.readFile("proc/self/net/ip_tables_names")
+	legacy, err := d.readFile("proc/self/net/ip_tables_names")
 	if err != nil {
 		return err
 	}
-	if strings.Contains("\n"+ufw, "\nENABLED=yes") && isUnitEnabled(h.root, "ufw.service") {
+	if strings.Contains("\n"+ufw, "\nENABLED=yes") && isUnitEnabled(d.root, "ufw.service") {
 		add(Other{Name: nameUFW, Description: "ufw is enabled, but its chains are not in nf_tables: " +
 			"it either loads them at the next boot or uses iptables-legacy"})
 	}
-	if h.persistent {
+	if d.persistent {
 		add(Other{Name: namePersistent, Description: "iptables-persistent loads iptables rules at boot"})
 	}
 	if strings.TrimSpace(legacy) != "" {
@@ -209,8 +209,8 @@ func (h detector) detectFromFiles(add func(Other)) error {
 }
 
 // readFile returns a file's content, or "" if it does not exist.
-func (h detector) readFile(name string) (string, error) {
-	text, err := os.ReadFile(filepath.Join(h.root, name))
+func (d detector) readFile(name string) (string, error) {
+	text, err := os.ReadFile(filepath.Join(d.root, name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

@@ -138,22 +138,22 @@ func parseNetwork(s string) (netip.Prefix, error) {
 }
 
 // validate checks the rule in isolation.
-func (e CustomRule) validate() error {
+func (c CustomRule) validate() error {
 	switch {
-	case e.Action != ActionAllow && e.Action != ActionDeny:
-		return fmt.Errorf("%q is not an action: use allow or deny", e.Action)
-	case e.Proto != ProtoTCP && e.Proto != ProtoUDP:
-		return fmt.Errorf("%q is not a supported protocol: use tcp or udp", e.Proto)
-	case e.Ports.First == 0 || e.Ports.Last == 0:
+	case c.Action != ActionAllow && c.Action != ActionDeny:
+		return fmt.Errorf("%q is not an action: use allow or deny", c.Action)
+	case c.Proto != ProtoTCP && c.Proto != ProtoUDP:
+		return fmt.Errorf("%q is not a supported protocol: use tcp or udp", c.Proto)
+	case c.Ports.First == 0 || c.Ports.Last == 0:
 		return errors.New("port 0 is out of range: use 1 to 65535")
-	case e.Ports.First > e.Ports.Last:
-		return fmt.Errorf("port range %s runs backwards: write %d-%d", e.Ports, e.Ports.Last, e.Ports.First)
-	case len(e.Comment) > maxCommentBytes:
-		return fmt.Errorf("the comment has %d bytes: use at most %d", len(e.Comment), maxCommentBytes)
-	case strings.TrimSpace(e.Comment) != e.Comment, strings.ContainsFunc(e.Comment, func(r rune) bool { return !unicode.IsPrint(r) }):
+	case c.Ports.First > c.Ports.Last:
+		return fmt.Errorf("port range %s runs backwards: write %d-%d", c.Ports, c.Ports.Last, c.Ports.First)
+	case len(c.Comment) > maxCommentBytes:
+		return fmt.Errorf("the comment has %d bytes: use at most %d", len(c.Comment), maxCommentBytes)
+	case strings.TrimSpace(c.Comment) != c.Comment, strings.ContainsFunc(c.Comment, func(r rune) bool { return !unicode.IsPrint(r) }):
 		return errors.New("the comment has unprintable characters or surrounding white space: remove them")
 	}
-	for _, f := range e.From {
+	for _, f := range c.From {
 		if err := checkPrefix("network", f); err != nil {
 			return err
 		}
@@ -165,10 +165,10 @@ func (e CustomRule) validate() error {
 }
 
 // String returns the rule in the syntax of ParseCustomRule.
-func (e CustomRule) String() string {
+func (c CustomRule) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s %s/%s", e.Action, e.Proto, e.Ports)
-	for i, f := range e.From {
+	fmt.Fprintf(&b, "%s %s/%s", c.Action, c.Proto, c.Ports)
+	for i, f := range c.From {
 		separator := ", "
 		if i == 0 {
 			separator = " from "
@@ -180,21 +180,21 @@ func (e CustomRule) String() string {
 			b.WriteString(f.String())
 		}
 	}
-	if e.Comment != "" {
-		b.WriteString(" # " + e.Comment)
+	if c.Comment != "" {
+		b.WriteString(" # " + c.Comment)
 	}
 	return b.String()
 }
 
 // covers reports whether every packet that o matches is matched by e too.
-func (e CustomRule) covers(o CustomRule) bool {
-	if e.Proto != o.Proto || o.Ports.First < e.Ports.First || o.Ports.Last > e.Ports.Last {
+func (c CustomRule) covers(o CustomRule) bool {
+	if c.Proto != o.Proto || o.Ports.First < c.Ports.First || o.Ports.Last > c.Ports.Last {
 		return false
 	}
-	if len(e.From) == 0 {
+	if len(c.From) == 0 {
 		return true
 	}
-	covering := append(aggregate(e.From, false), aggregate(e.From, true)...)
+	covering := append(aggregate(c.From, false), aggregate(c.From, true)...)
 	from := append(aggregate(o.From, false), aggregate(o.From, true)...)
 	for _, r := range from {
 		inside := false

@@ -86,7 +86,7 @@ func Aggregate(ctx context.Context, sources []Source, q Query, emit func(Record)
 }
 
 // awaitBacklogs waits until every source is ready. It reports slow nodes, so that the user knows the cause of the delay.
-func (t *aggregator) awaitBacklogs(sources []Source, ready []chan struct{}) {
+func (a *aggregator) awaitBacklogs(sources []Source, ready []chan struct{}) {
 	var late []int
 	after := time.After(slowNodeDelay)
 	for i := range sources {
@@ -100,14 +100,14 @@ func (t *aggregator) awaitBacklogs(sources []Source, ready []chan struct{}) {
 			case <-ready[j]:
 			default:
 				late = append(late, j)
-				t.reportStatus(sources[j].Node, errSlowNode)
+				a.reportStatus(sources[j].Node, errSlowNode)
 			}
 		}
 		<-ready[i]
 	}
 	for _, i := range late {
-		if t.errs[i] == nil {
-			t.reportStatus(sources[i].Node, nil)
+		if a.errs[i] == nil {
+			a.reportStatus(sources[i].Node, nil)
 		}
 	}
 }
@@ -132,22 +132,22 @@ type aggregator struct {
 	onStatus func(node string, err error)
 }
 
-func (t *aggregator) popReady(now time.Time) []Record {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.live.popReady(now)
+func (a *aggregator) popReady(now time.Time) []Record {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.live.popReady(now)
 }
 
-func (t *aggregator) reportStatus(node string, err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.onStatus(node, err)
+func (a *aggregator) reportStatus(node string, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.onStatus(node, err)
 }
 
 // readSource reads a source. It calls ready once the backlog is complete or has failed.
-func (t *aggregator) readSource(ctx context.Context, i int, s Source, ready func()) {
+func (a *aggregator) readSource(ctx context.Context, i int, s Source, ready func()) {
 	var once sync.Once
-	live, last, q := false, t.q.Since, t.q
+	live, last, q := false, a.q.Since, a.q
 	sink := Sink{
 		Record: func(r Record) error {
 			r.Node = s.Node
@@ -155,19 +155,19 @@ func (t *aggregator) readSource(ctx context.Context, i int, s Source, ready func
 				last = r.Time
 			}
 			if !live {
-				t.backlogs[i] = append(t.backlogs[i], r)
+				a.backlogs[i] = append(a.backlogs[i], r)
 				return nil
 			}
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			t.live.add(i, r, time.Now())
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			a.live.add(i, r, time.Now())
 			return nil
 		},
 	}
 	down := false
 	sink.Past = func() error {
 		if down {
-			t.reportStatus(s.Node, nil)
+			a.reportStatus(s.Node, nil)
 		}
 		live, down = true, false
 		once.Do(ready)
@@ -175,18 +175,18 @@ func (t *aggregator) readSource(ctx context.Context, i int, s Source, ready func
 	}
 	for {
 		err := s.Read(ctx, q, sink)
-		if err == nil && t.q.Follow && ctx.Err() == nil && t.q.Until.IsZero() {
+		if err == nil && a.q.Follow && ctx.Err() == nil && a.q.Until.IsZero() {
 			err = errors.New("the log stream was closed")
 		}
 		if err != nil && !live {
-			t.errs[i] = err
+			a.errs[i] = err
 			live, down = true, true
 			once.Do(ready)
 		} else if err != nil && !down && ctx.Err() == nil {
 			down = true
-			t.reportStatus(s.Node, err)
+			a.reportStatus(s.Node, err)
 		}
-		if err == nil || !t.q.Follow {
+		if err == nil || !a.q.Follow {
 			return
 		}
 		// Catch up on the records written during the outage.

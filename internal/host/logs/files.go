@@ -162,13 +162,13 @@ func (f Files) Stream(ctx context.Context, q Query, sink Sink) error {
 }
 
 // readBacklog returns the newest matching records. It leaves the newest file open at the read position.
-func (s *logReader) readBacklog(q Query) ([]Record, error) {
-	paths, err := s.list()
+func (l *logReader) readBacklog(q Query) ([]Record, error) {
+	paths, err := l.list()
 	if err != nil {
 		return nil, err
 	}
-	if len(paths) == 0 && s.missingMsg != "" {
-		return nil, errors.New(s.missingMsg)
+	if len(paths) == 0 && l.missingMsg != "" {
+		return nil, errors.New(l.missingMsg)
 	}
 	var out []Record
 	for _, path := range slices.Backward(paths) {
@@ -179,13 +179,13 @@ func (s *logReader) readBacklog(q Query) ([]Record, error) {
 		if err != nil {
 			return nil, fmt.Errorf("open log: %w", err)
 		}
-		if info, err := f.Stat(); err == nil && s.f != nil && info.ModTime().Before(q.Since) {
+		if info, err := f.Stat(); err == nil && l.f != nil && info.ModTime().Before(q.Since) {
 			_ = f.Close()
 			break
 		}
-		records, rest, err := s.readFile(f, q, q.Lines-len(out))
-		if s.f == nil {
-			s.f, s.partial = f, rest
+		records, rest, err := l.readFile(f, q, q.Lines-len(out))
+		if l.f == nil {
+			l.f, l.partial = f, rest
 		} else {
 			_ = f.Close()
 		}
@@ -200,7 +200,7 @@ func (s *logReader) readBacklog(q Query) ([]Record, error) {
 }
 
 // readFile returns the last n matching records of f.
-func (s *logReader) readFile(f *os.File, q Query, n int) (found []Record, rest []byte, err error) {
+func (l *logReader) readFile(f *os.File, q Query, n int) (found []Record, rest []byte, err error) {
 	keep := func(records []Record) {
 		for _, r := range records {
 			if n <= 0 || !q.matches(r) {
@@ -221,12 +221,12 @@ func (s *logReader) readFile(f *os.File, q Query, n int) (found []Record, rest [
 				break
 			}
 			if rest = after; !isOlderThan(line, q.Since) {
-				keep(s.feed(line))
+				keep(l.feed(line))
 			}
 		}
 		rest = bytes.Clone(rest)
 		if errors.Is(err, io.EOF) {
-			keep(s.flush())
+			keep(l.flush())
 			return Newest(found, n), rest, nil
 		}
 		if err != nil {
@@ -247,42 +247,42 @@ func isOlderThan(line []byte, since time.Time) bool {
 }
 
 // readNew returns the newly appended records, following rotations.
-func (s *logReader) readNew() (out []Record, err error) {
+func (l *logReader) readNew() (out []Record, err error) {
 	for {
-		if s.f == nil {
-			if s.f = s.openNewest(); s.f == nil {
+		if l.f == nil {
+			if l.f = l.openNewest(); l.f == nil {
 				return out, nil
 			}
 		}
-		data, err := io.ReadAll(s.f)
+		data, err := io.ReadAll(l.f)
 		if err != nil {
 			return out, fmt.Errorf("read log: %w", err)
 		}
-		s.partial = append(s.partial, data...)
+		l.partial = append(l.partial, data...)
 		for {
-			line, after, ok := bytes.Cut(s.partial, []byte("\n"))
+			line, after, ok := bytes.Cut(l.partial, []byte("\n"))
 			if !ok {
 				break
 			}
-			s.partial = bytes.Clone(after)
-			out = append(out, s.feed(line)...)
+			l.partial = bytes.Clone(after)
+			out = append(out, l.feed(line)...)
 		}
 		switch {
 		case len(data) > 0:
-		case s.next != nil: // f has not grown since its successor appeared
-			_ = s.f.Close()
-			s.f, s.partial, s.next = s.next, nil, nil
+		case l.next != nil: // f has not grown since its successor appeared
+			_ = l.f.Close()
+			l.f, l.partial, l.next = l.next, nil, nil
 		default:
-			if s.next = s.openNewest(); s.next == nil {
-				return append(out, s.flush()...), nil
+			if l.next = l.openNewest(); l.next == nil {
+				return append(out, l.flush()...), nil
 			}
 		}
 	}
 }
 
 // openNewest opens the newest file, or returns nil if it is already being read.
-func (s *logReader) openNewest() *os.File {
-	paths, err := s.list()
+func (l *logReader) openNewest() *os.File {
+	paths, err := l.list()
 	if err != nil || len(paths) == 0 {
 		return nil
 	}
@@ -290,11 +290,11 @@ func (s *logReader) openNewest() *os.File {
 	if err != nil {
 		return nil
 	}
-	if s.f == nil {
+	if l.f == nil {
 		return next
 	}
 	now, err := next.Stat()
-	old, oldErr := s.f.Stat()
+	old, oldErr := l.f.Stat()
 	if err != nil || oldErr != nil || os.SameFile(now, old) {
 		_ = next.Close()
 		return nil
@@ -302,8 +302,8 @@ func (s *logReader) openNewest() *os.File {
 	return next
 }
 
-func (s *logReader) close() {
-	for _, f := range []*os.File{s.f, s.next} {
+func (l *logReader) close() {
+	for _, f := range []*os.File{l.f, l.next} {
 		if f != nil {
 			_ = f.Close() // read-only
 		}

@@ -42,16 +42,16 @@ type arrival struct {
 	at time.Time
 }
 
-func (w *reorderBuffer) add(log int, r Record, now time.Time) {
-	w.logs[log] = append(w.logs[log], arrival{r, now})
+func (b *reorderBuffer) add(log int, r Record, now time.Time) {
+	b.logs[log] = append(b.logs[log], arrival{r, now})
 }
 
 // popReady removes and returns the records whose delay has elapsed, along with all older records.
-func (w *reorderBuffer) popReady(now time.Time) (out []Record) {
-	due := func(l []arrival) bool { return len(l) > 0 && now.Sub(l[0].at) >= w.delay }
-	for slices.ContainsFunc(w.logs, due) {
-		i := earliest(w.logs, func(a arrival) time.Time { return a.Time })
-		out, w.logs[i] = append(out, w.logs[i][0].Record), w.logs[i][1:]
+func (b *reorderBuffer) popReady(now time.Time) (out []Record) {
+	due := func(l []arrival) bool { return len(l) > 0 && now.Sub(l[0].at) >= b.delay }
+	for slices.ContainsFunc(b.logs, due) {
+		i := earliest(b.logs, func(a arrival) time.Time { return a.Time })
+		out, b.logs[i] = append(out, b.logs[i][0].Record), b.logs[i][1:]
 	}
 	return out
 }

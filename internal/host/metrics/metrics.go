@@ -56,10 +56,10 @@ type quietWriter struct {
 	disconnected bool
 }
 
-func (p *quietWriter) Write(data []byte) (int, error) {
-	if !p.disconnected {
-		_, err := p.ResponseWriter.Write(data)
-		p.disconnected = err != nil
+func (w *quietWriter) Write(data []byte) (int, error) {
+	if !w.disconnected {
+		_, err := w.ResponseWriter.Write(data)
+		w.disconnected = err != nil
 	}
 	return len(data), nil
 }
@@ -90,8 +90,8 @@ type Recorder struct {
 }
 
 // Set records the value of a metric from [Families]. Label values are given in declaration order.
-func (a *Recorder) Set(name string, value float64, labels ...string) {
-	d, ok := a.descs[name]
+func (r *Recorder) Set(name string, value float64, labels ...string) {
+	d, ok := r.descs[name]
 	if !ok {
 		d.desc = prometheus.NewDesc(name, "Not described: see Families.", nil, nil) // reported as a scrape error
 	}
@@ -102,22 +102,22 @@ func (a *Recorder) Set(name string, value float64, labels ...string) {
 	if err != nil {
 		m = prometheus.NewInvalidMetric(d.desc, err)
 	}
-	a.metrics = append(a.metrics, m)
+	r.metrics = append(r.metrics, m)
 }
 
 // SetBool is Set with 1 for true and 0 for false.
-func (a *Recorder) SetBool(name string, on bool, labels ...string) {
+func (r *Recorder) SetBool(name string, on bool, labels ...string) {
 	value := 0.0
 	if on {
 		value = 1
 	}
-	a.Set(name, value, labels...)
+	r.Set(name, value, labels...)
 }
 
 // SetEnum records a series per state: 1 for current and 0 for the others.
-func (a *Recorder) SetEnum(name, current string, states ...string) {
+func (r *Recorder) SetEnum(name, current string, states ...string) {
 	for _, s := range states {
-		a.SetBool(name, s == current, s)
+		r.SetBool(name, s == current, s)
 	}
 }
 
@@ -153,18 +153,18 @@ func newCollector(log *slog.Logger, components []Component) *collector {
 }
 
 // Describe implements prometheus.Collector.
-func (b *collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range b.descs {
+func (c *collector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range c.descs {
 		out <- d.desc
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (b *collector) Collect(out chan<- prometheus.Metric) {
+func (c *collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, p := range b.readers {
+	for _, p := range c.readers {
 		wg.Go(func() {
 			for _, m := range p.collect(ctx) {
 				out <- m

@@ -31,57 +31,57 @@ type readCall struct {
 
 // collect returns the component's metrics, waiting at most until ctx is done. A Read that hangs, for example on a dead disk, is
 // not called again until it returns, and its stale result is discarded.
-func (a *componentReader) collect(ctx context.Context) []prometheus.Metric {
-	a.mu.Lock()
-	call := a.inFlight
+func (r *componentReader) collect(ctx context.Context) []prometheus.Metric {
+	r.mu.Lock()
+	call := r.inFlight
 	if call == nil {
 		call = &readCall{done: make(chan struct{})}
-		a.inFlight = call
-		go a.read(call)
+		r.inFlight = call
+		go r.read(call)
 	}
-	a.mu.Unlock()
-	status := Recorder{descs: a.descs}
+	r.mu.Unlock()
+	status := Recorder{descs: r.descs}
 	select {
 	case <-ctx.Done():
-		a.logErrorChange(errReadTimeout)
-		status.SetBool(scrapeOK, false, a.component.Name)
+		r.logErrorChange(errReadTimeout)
+		status.SetBool(scrapeOK, false, r.component.Name)
 		return status.metrics
 	case <-call.done:
-		a.logErrorChange(call.err)
-		status.SetBool(scrapeOK, call.err == nil, a.component.Name)
+		r.logErrorChange(call.err)
+		status.SetBool(scrapeOK, call.err == nil, r.component.Name)
 		return append(status.metrics, call.metrics...)
 	}
 }
 
-func (a *componentReader) read(call *readCall) {
+func (r *componentReader) read(call *readCall) {
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
-	rec := Recorder{descs: a.descs}
-	call.err = a.component.Read(ctx, &rec)
+	rec := Recorder{descs: r.descs}
+	call.err = r.component.Read(ctx, &rec)
 	if call.metrics = rec.metrics; ctx.Err() != nil {
 		call.metrics, call.err = nil, errReadTimeout
 	}
-	a.mu.Lock()
-	a.inFlight = nil
-	a.mu.Unlock()
+	r.mu.Lock()
+	r.inFlight = nil
+	r.mu.Unlock()
 	close(call.done)
 }
 
 // logErrorChange logs when an error appears, changes or clears.
-func (a *componentReader) logErrorChange(err error) {
+func (r *componentReader) logErrorChange(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
 	}
-	a.mu.Lock()
-	old := a.lastErr
-	a.lastErr = text
-	a.mu.Unlock()
+	r.mu.Lock()
+	old := r.lastErr
+	r.lastErr = text
+	r.mu.Unlock()
 	switch {
 	case text == old:
 	case text == "":
-		a.log.Info("metrics are complete again", "part", a.component.Name)
+		r.log.Info("metrics are complete again", "part", r.component.Name)
 	default:
-		a.log.Warn("metrics are missing", "part", a.component.Name, "err", text)
+		r.log.Warn("metrics are missing", "part", r.component.Name, "err", text)
 	}
 }

@@ -39,21 +39,21 @@ func NewRenewals() *Renewals {
 }
 
 // Observe counts a renewal, and records its duration if it succeeded.
-func (h *Renewals) Observe(result string, elapsed time.Duration) {
-	h.results.WithLabelValues(result).Inc()
+func (r *Renewals) Observe(result string, elapsed time.Duration) {
+	r.results.WithLabelValues(result).Inc()
 	if result == RenewalOK {
-		h.duration.Observe(elapsed.Seconds())
+		r.duration.Observe(elapsed.Seconds())
 	}
 }
 
 // Describe implements prometheus.Collector.
-func (h *Renewals) Describe(out chan<- *prometheus.Desc) {
-	h.duration.Describe(out)
-	h.results.Describe(out)
+func (r *Renewals) Describe(out chan<- *prometheus.Desc) {
+	r.duration.Describe(out)
+	r.results.Describe(out)
 }
 
 // Collect implements prometheus.Collector.
-func (h *Renewals) Collect(out chan<- prometheus.Metric) {
-	h.duration.Collect(out)
-	h.results.Collect(out)
+func (r *Renewals) Collect(out chan<- prometheus.Metric) {
+	r.duration.Collect(out)
+	r.results.Collect(out)
 }

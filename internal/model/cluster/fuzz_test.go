@@ -295,7 +295,7 @@ func FuzzAnswers(f *testing.F) {
 
 type roundTripFunc func(*http.Request) *http.Response
 
-func (a roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return a(r), nil }
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r), nil }
 
 // FuzzStored fuzzes the values that an untrusted voter can write to etcd.
 func FuzzStored(f *testing.F) {

@@ -92,18 +92,18 @@ type sanSet struct {
 	ips []netip.Addr
 }
 
-func (n *sanSet) add(values ...string) {
+func (s *sanSet) add(values ...string) {
 	for _, v := range values {
 		if ip, err := netip.ParseAddr(v); err == nil {
-			n.ips = append(n.ips, ip.Unmap())
+			s.ips = append(s.ips, ip.Unmap())
 		} else if v != "" {
-			n.dns = append(n.dns, v)
+			s.dns = append(s.dns, v)
 		}
 	}
 }
 
-func (n sanSet) sorted() ([]string, []netip.Addr) {
-	dns, ips := slices.Clone(n.dns), slices.Clone(n.ips)
+func (s sanSet) sorted() ([]string, []netip.Addr) {
+	dns, ips := slices.Clone(s.dns), slices.Clone(s.ips)
 	slices.Sort(dns)
 	slices.SortFunc(ips, netip.Addr.Compare)
 	return slices.Compact(dns), slices.Compact(ips)

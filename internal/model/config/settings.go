@@ -295,18 +295,18 @@ func changeSetting(s *cluster.Settings, node string, c Change) error {
 }
 
 // applyChange returns the setting's values after c.
-func (x setting) applyChange(current []string, c Change) ([]string, error) {
-	if !x.list {
+func (s setting) applyChange(current []string, c Change) ([]string, error) {
+	if !s.list {
 		switch c.Op {
 		case ChangeUnset:
 			return nil, nil
 		case ChangeSet:
 			return []string{c.Value}, nil
 		}
-		return nil, fmt.Errorf("%s takes one value, not a list: write %s=VALUE", x.key, x.key)
+		return nil, fmt.Errorf("%s takes one value, not a list: write %s=VALUE", s.key, s.key)
 	}
 	var items []string
-	for v := range strings.SplitSeq(c.Value, x.separator) {
+	for v := range strings.SplitSeq(c.Value, s.separator) {
 		if v = strings.Join(strings.Fields(v), " "); v != "" {
 			items = append(items, v)
 		}
@@ -326,7 +326,7 @@ func (x setting) applyChange(current []string, c Change) ([]string, error) {
 	case ChangeRemove:
 		for _, v := range items {
 			if !slices.Contains(current, v) {
-				return nil, fmt.Errorf("%s does not contain %q: its value is %s", x.key, v, joinValues(x, current))
+				return nil, fmt.Errorf("%s does not contain %q: its value is %s", s.key, v, joinValues(s, current))
 			}
 		}
 		return slices.DeleteFunc(slices.Clone(current), func(v string) bool { return slices.Contains(items, v) }), nil

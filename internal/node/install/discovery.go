@@ -135,18 +135,18 @@ const probeTimeout = 15 * time.Second
 
 // Probe queries all other hosts in the file and returns this host's next action. For [ActionJoin], members holds the addresses to
 // join through.
-func (g Discovery) Probe(ctx context.Context) (action Action, reason string, members []string) {
+func (d Discovery) Probe(ctx context.Context) (action Action, reason string, members []string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	o := observation{cluster: g.File.Cluster, isBootstrapNode: g.File.BootstrapNode() == g.Self, joinInterrupted: g.JoinInterrupted}
-	for _, n := range g.File.Nodes {
-		if n != g.Self {
+	o := observation{cluster: d.File.Cluster, isBootstrapNode: d.File.BootstrapNode() == d.Self, joinInterrupted: d.JoinInterrupted}
+	for _, n := range d.File.Nodes {
+		if n != d.Self {
 			o.others = append(o.others, probeResult{node: n})
 		}
 	}
 	var wg sync.WaitGroup
 	for i := range o.others {
-		wg.Go(func() { o.others[i] = g.probeHost(ctx, o.others[i].node) })
+		wg.Go(func() { o.others[i] = d.probeHost(ctx, o.others[i].node) })
 	}
 	wg.Wait()
 	for _, h := range o.others {
@@ -156,12 +156,12 @@ func (g Discovery) Probe(ctx context.Context) (action Action, reason string, mem
 	}
 	action, reason = decideAction(o)
 	if action == ActionWait {
-		reason += g.describeUnreachable(o)
+		reason += d.describeUnreachable(o)
 	}
 	return action, reason, members
 }
 
-func (g Discovery) describeUnreachable(o observation) string {
+func (d Discovery) describeUnreachable(o observation) string {
 	var names []string
 	for _, h := range o.others {
 		if h.state == hostUnreachable {
@@ -179,14 +179,14 @@ func apiAddr(a netip.Addr) string {
 }
 
 // SecretFor returns the secret that this host shares with nodes of the given role.
-func (g Discovery) SecretFor(role cluster.NodeRole) *cluster.SharedSecret {
-	if g.Self.Role == cluster.RoleWitness || role == cluster.RoleWitness {
-		return g.WitnessSecret
+func (d Discovery) SecretFor(role cluster.NodeRole) *cluster.SharedSecret {
+	if d.Self.Role == cluster.RoleWitness || role == cluster.RoleWitness {
+		return d.WitnessSecret
 	}
-	return g.DataSecret
+	return d.DataSecret
 }
 
-func (g Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeResult {
+func (d Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeResult {
 	var connected atomic.Bool
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, network, addr)
@@ -196,7 +196,7 @@ func (g Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeRes
 		return conn, err
 	}
 	h := probeResult{node: n}
-	resp, err := g.SecretFor(n.Role).Probe(ctx, apiAddr(n.Address), cluster.JoinOptions{Dial: dial})
+	resp, err := d.SecretFor(n.Role).Probe(ctx, apiAddr(n.Address), cluster.JoinOptions{Dial: dial})
 	if err != nil {
 		if h.state, h.reason = hostUnreachable, err.Error(); connected.Load() {
 			h.state, h.reason =
@@ -209,7 +209,7 @@ func (g Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeRes
 	switch {
 	case verified != nil && verified.ClusterID != "":
 		h.state = hostMember
-	case verified != nil && verified.Node == n.Name && verified.Plan == g.File.Topology():
+	case verified != nil && verified.Node == n.Name && verified.Plan == d.File.Topology():
 		h.state = hostWaiting
 	case verified != nil:
 		h.state, h.reason = hostOtherPlan, fmt.Sprintf("%s has a different list of hosts: use the same file on all hosts", n.Name)
@@ -223,13 +223,13 @@ func (g Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeRes
 }
 
 // Announce answers other hosts' probes with "waiting" until the returned server is closed.
-func (g Discovery) Announce() (*cluster.WaitingServer, error) {
-	l, err := net.Listen("tcp", apiAddr(g.Self.Address))
+func (d Discovery) Announce() (*cluster.WaitingServer, error) {
+	l, err := net.Listen("tcp", apiAddr(d.Self.Address))
 	if err != nil {
 		return nil, fmt.Errorf("answer the other hosts: %w", err)
 	}
-	w := &cluster.WaitingServer{Node: g.Self.Name, Plan: g.File.Topology(), Version: api.Version}
-	for _, s := range []*cluster.SharedSecret{g.DataSecret, g.WitnessSecret} {
+	w := &cluster.WaitingServer{Node: d.Self.Name, Plan: d.File.Topology(), Version: api.Version}
+	for _, s := range []*cluster.SharedSecret{d.DataSecret, d.WitnessSecret} {
 		if s != nil {
 			w.Secrets = append(w.Secrets, *s)
 		}

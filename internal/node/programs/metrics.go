@@ -92,9 +92,9 @@ type cpuCounter struct {
 }
 
 // update applies a new sample. The counter of a process never decreases: that would look like a counter reset followed by a spike.
-func (s cpuCounter) update(pid int, u procstat.Usage) cpuCounter {
-	if s.pid == pid && s.started == u.Started {
-		u.CPU = max(u.CPU, s.cpu)
+func (c cpuCounter) update(pid int, u procstat.Usage) cpuCounter {
+	if c.pid == pid && c.started == u.Started {
+		u.CPU = max(u.CPU, c.cpu)
 	}
 	return cpuCounter{pid, u.Started, u.CPU}
 }

@@ -56,7 +56,7 @@ func (ps *Manager) trySettings(ctx context.Context, t SettingsTrial) SettingsTri
 // notReadyError means that the node cannot run a trial yet. The settings may still be valid.
 type notReadyError string
 
-func (u notReadyError) Error() string { return string(u) }
+func (e notReadyError) Error() string { return string(e) }
 
 func (ps *Manager) runTrial(ctx context.Context, t SettingsTrial, values map[string]string) (err error) {
 	w := ps.n.World()

@@ -101,8 +101,8 @@ func (b *Manager) disableDefaultBackups(ctx context.Context, v storedSettings, r
 }
 
 // isSet reports whether the cluster has ever stored backup settings.
-func (m *settingsCache) isSet() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return len(m.ciphertext) > 0
+func (c *settingsCache) isSet() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.ciphertext) > 0
 }

@@ -30,33 +30,33 @@ type fakeEngine struct {
 	started   chan struct{} // signalled when Backup blocks
 }
 
-func (s *fakeEngine) Info(context.Context) (pgbackrest.Info, error) {
+func (e *fakeEngine) Info(context.Context) (pgbackrest.Info, error) {
 	// Another repository has a backup too.
 	other := pgbackrest.Backup{Label: "other", Repo: 1, Full: true}
-	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}, {Number: 3, Problem: s.repoErr}},
-		Backups: append([]pgbackrest.Backup{other}, s.backups...)}, nil
+	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}, {Number: 3, Problem: e.repoErr}},
+		Backups: append([]pgbackrest.Backup{other}, e.backups...)}, nil
 }
 
-func (s *fakeEngine) Backup(_ context.Context, repo int, full bool, progress pgbackrest.Progress) error {
+func (e *fakeEngine) Backup(_ context.Context, repo int, full bool, progress pgbackrest.Progress) error {
 	progress(0.25)
-	if s.release != nil {
-		s.started <- struct{}{}
-		<-s.release
+	if e.release != nil {
+		e.started <- struct{}{}
+		<-e.release
 	}
-	if s.backupErr != nil {
-		return s.backupErr
+	if e.backupErr != nil {
+		return e.backupErr
 	}
-	b := pgbackrest.Backup{Label: fmt.Sprintf("%d%v", s.count, full), Repo: repo, Full: full, StoredSize: 100}
-	s.count++
-	s.backups = append(s.backups, b)
+	b := pgbackrest.Backup{Label: fmt.Sprintf("%d%v", e.count, full), Repo: repo, Full: full, StoredSize: 100}
+	e.count++
+	e.backups = append(e.backups, b)
 	return nil
 }
 
-func (s *fakeEngine) Remove(_ context.Context, _ int, label string) error {
-	if s.backups[0].Label != label {
+func (e *fakeEngine) Remove(_ context.Context, _ int, label string) error {
+	if e.backups[0].Label != label {
 		return errors.New("not the oldest")
 	}
-	s.backups = s.backups[1:]
+	e.backups = e.backups[1:]
 	return nil
 }
 

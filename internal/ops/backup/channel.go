@@ -160,10 +160,10 @@ func (b *Manager) startRemote(ctx context.Context, req pgbackrest.RemoteRequest)
 }
 
 // Close stops the process if it is still running.
-func (s *remoteProcess) Close() error {
-	_ = s.WriteCloser.Close() // it exits on EOF
-	timer := time.AfterFunc(remoteExitTimeout, s.cancel)
-	defer s.cancel()
+func (p *remoteProcess) Close() error {
+	_ = p.WriteCloser.Close() // it exits on EOF
+	timer := time.AfterFunc(remoteExitTimeout, p.cancel)
+	defer p.cancel()
 	defer timer.Stop()
-	return s.cmd.Wait()
+	return p.cmd.Wait()
 }

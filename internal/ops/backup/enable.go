@@ -82,8 +82,8 @@ func decideEnable(leader string, a archiveSettings, conf string) error {
 }
 
 // applyRequest returns the settings that result from req.
-func (v storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (next storedSettings, unchanged bool, err error) {
-	before := v
+func (s storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (next storedSettings, unchanged bool, err error) {
+	before := s
 	refuse := func(format string, args ...any) (storedSettings, bool, error) {
 		return next, false, cluster.Errorf(cluster.CodeBadRequest, format, args...)
 	}
@@ -143,10 +143,10 @@ type enablePreflight struct {
 }
 
 // isKeyChangeOnly reports whether next differs from v only in the access key.
-func (v storedSettings) isKeyChangeOnly(next storedSettings) bool {
-	keyChanged := next.Secrets.Key != v.Secrets.Key
-	next.Secrets.Key, next.KeyShown = v.Secrets.Key, v.KeyShown
-	return v.On && keyChanged && next == v
+func (s storedSettings) isKeyChangeOnly(next storedSettings) bool {
+	keyChanged := next.Secrets.Key != s.Secrets.Key
+	next.Secrets.Key, next.KeyShown = s.Secrets.Key, s.KeyShown
+	return s.On && keyChanged && next == s
 }
 
 // decideChangeAllowed refuses a change of the backup settings while a restore overwrites the database. The restore needs the
@@ -295,19 +295,19 @@ func (b *Manager) planEnable(ctx context.Context, n *node.Node, req api.BackupOn
 const localReposWarning = "these backups are lost if both data nodes are lost. For an off-site repository: pgha backup on STORE"
 
 // describeLocation returns the backups' location for messages.
-func (v storedSettings) describeLocation() string {
-	if !v.usesLocalRepos() {
-		return "in " + v.Settings.Store
+func (s storedSettings) describeLocation() string {
+	if !s.usesLocalRepos() {
+		return "in " + s.Settings.Store
 	}
-	return "on the disks of " + strings.Join(v.repoNodes(), " and ")
+	return "on the disks of " + strings.Join(s.repoNodes(), " and ")
 }
 
 // repoNodes returns the nodes with a node-local repository, or nil with an external repository.
-func (v storedSettings) repoNodes() []string {
-	if !v.usesLocalRepos() {
+func (s storedSettings) repoNodes() []string {
+	if !s.usesLocalRepos() {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(v.Disks[:]), func(name string) bool { return name == "" })
+	return slices.DeleteFunc(slices.Clone(s.Disks[:]), func(name string) bool { return name == "" })
 }
 
 // enable turns on WAL archiving and takes the first backup.

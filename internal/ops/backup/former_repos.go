@@ -25,18 +25,18 @@ type location struct {
 }
 
 // location returns the configured repository, also while backups are off.
-func (v storedSettings) location() location {
-	if v.Settings.Store == "" {
-		return location{Disks: v.Disks}
+func (s storedSettings) location() location {
+	if s.Settings.Store == "" {
+		return location{Disks: s.Disks}
 	}
-	return location{Settings: v.Settings, Secrets: v.Secrets}
+	return location{Settings: s.Settings, Secrets: s.Secrets}
 }
 
 // formerRepos lists the repositories that no longer receive WAL, newest first.
-func (v storedSettings) formerRepos() []location {
+func (s storedSettings) formerRepos() []location {
 	// Older versions do not record former repositories, but keep Disks after a change to another repository.
-	all := distinct(slices.Concat([]location{v.location()}, v.Former[:], []location{{Disks: v.Disks}}))
-	return slices.DeleteFunc(all, func(l location) bool { return v.On && l.Settings.Store == v.Settings.Store })
+	all := distinct(slices.Concat([]location{s.location()}, s.Former[:], []location{{Disks: s.Disks}}))
+	return slices.DeleteFunc(all, func(l location) bool { return s.On && l.Settings.Store == s.Settings.Store })
 }
 
 // decideFormer returns the former repositories to store when next replaces before.
@@ -115,7 +115,7 @@ func (b *Manager) removeForgottenConfigs(v storedSettings) error {
 
 // isLocalRepoRead reports whether a peer's request only reads the named node's local repository. Reads stay allowed when that
 // repository no longer receives WAL.
-func (v storedSettings) isLocalRepoRead(name string, req pgbackrest.RemoteRequest) bool {
-	return req.Type == pgbackrest.RemoteRepo && req.Repo == v.repoNumber(name) &&
+func (s storedSettings) isLocalRepoRead(name string, req pgbackrest.RemoteRequest) bool {
+	return req.Type == pgbackrest.RemoteRepo && req.Repo == s.repoNumber(name) &&
 		slices.Contains([]string{"archive-get", "info", "repo-get", "repo-ls", "restore", "verify"}, req.Verb)
 }

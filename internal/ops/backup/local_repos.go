@@ -220,12 +220,12 @@ func (b *Manager) repoNodeState(name string) repoNodeState {
 
 func (b *Manager) receivesWAL(name string) bool { return decideReceivesWAL(b.repoNodeState(name)) }
 
-func (v storedSettings) usesLocalRepos() bool {
-	return v.Settings.Store == "" && v.Disks != [localRepoCount]string{}
+func (s storedSettings) usesLocalRepos() bool {
+	return s.Settings.Store == "" && s.Disks != [localRepoCount]string{}
 }
 
 // repoNumber returns the number of a node's local repository, or 0 if it has none.
-func (v storedSettings) repoNumber(name string) int { return slices.Index(v.Disks[:], name) + 1 }
+func (s storedSettings) repoNumber(name string) int { return slices.Index(s.Disks[:], name) + 1 }
 
 // RunCopyPlacement maintains the two node-local repositories while this node owns the gate. It keeps running during a backup,
 // which can take days.
@@ -514,33 +514,33 @@ type nodeEngine struct {
 }
 
 // Backup implements [Engine].
-func (m nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pgbackrest.Progress) error {
-	v, _ := m.b.settings.get()
-	primary, err := m.b.remotePrimary(ctx)
+func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pgbackrest.Progress) error {
+	v, _ := e.b.settings.get()
+	primary, err := e.b.remotePrimary(ctx)
 	if err != nil {
 		return err
 	}
-	info, err := readRepoInfo(ctx, m, repo)
+	info, err := readRepoInfo(ctx, e, repo)
 	if err != nil {
 		return err
 	}
-	m.Source, m.KeepExpired = m.b.n.Config.Name, decideProtected(info.Backups) != nil
+	e.Source, e.KeepExpired = e.b.n.Config.Name, decideProtected(info.Backups) != nil
 	if primary != nil && primary.CopyFiles {
-		m.Source = primary.Host
+		e.Source = primary.Host
 	}
 	if primary == nil && !v.usesLocalRepos() {
-		return m.Runner.Backup(ctx, repo, full, progress)
+		return e.Runner.Backup(ctx, repo, full, progress)
 	}
 	// pgBackRest cannot back up to a repository on another host.
-	file := m.b.n.Paths.BackupConf() + ".make"
-	if _, err := m.b.writeConfig(file, v, func(c *pgbackrest.Config) {
+	file := e.b.n.Paths.BackupConf() + ".make"
+	if _, err := e.b.writeConfig(file, v, func(c *pgbackrest.Config) {
 		c.Repos = slices.DeleteFunc(c.Repos, func(r pgbackrest.Repo) bool { return r.Number != repo })
 		c.Primary = primary
 	}); err != nil {
 		return err
 	}
-	m.Config = file
-	return errors.Join(m.Runner.Backup(ctx, repo, full, progress), os.Remove(file))
+	e.Config = file
+	return errors.Join(e.Runner.Backup(ctx, repo, full, progress), os.Remove(file))
 }
 
 // remotePrimary returns the primary if it is another node, or nil.

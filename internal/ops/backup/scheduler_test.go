@@ -84,8 +84,8 @@ type fakeArchiveEngine struct {
 	wal pgbackrest.Archive
 }
 
-func (l fakeArchiveEngine) Archive(context.Context, int, string) (pgbackrest.Archive, error) {
-	return l.wal, nil
+func (e fakeArchiveEngine) Archive(context.Context, int, string) (pgbackrest.Archive, error) {
+	return e.wal, nil
 }
 
 // The PITR window starts after the last gap, even if a full backup has closed it.

@@ -55,8 +55,8 @@ type encryptedSettings struct {
 	Sealed []byte `json:"sealed"`
 }
 
-func (v storedSettings) encrypt(key cluster.SealingKey, clusterID string) (encryptedSettings, error) {
-	plain, err := json.Marshal(v)
+func (s storedSettings) encrypt(key cluster.SealingKey, clusterID string) (encryptedSettings, error) {
+	plain, err := json.Marshal(s)
 	if err != nil {
 		return encryptedSettings{}, fmt.Errorf("encode the backup settings: %w", err)
 	}
@@ -83,10 +83,10 @@ type settingsCache struct {
 	rev        int64 // of the etcd key
 }
 
-func (m *settingsCache) get() (storedSettings, int64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.value, m.rev
+func (c *settingsCache) get() (storedSettings, int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.value, c.rev
 }
 
 // Load reads the settings from disk. WAL must be archived from the start, even without a quorum.

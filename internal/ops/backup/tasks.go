@@ -91,10 +91,10 @@ type runningBackup struct {
 	progress float64
 }
 
-func (m *runningBackup) setProgress(done float64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.progress = done
+func (b *runningBackup) setProgress(done float64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.progress = done
 }
 
 // RegisterTasks registers this node's handlers for the backup tasks.

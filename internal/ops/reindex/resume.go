@@ -66,28 +66,28 @@ func loadResumeState(ctx context.Context, n *node.Node, d collation.Database) (*
 }
 
 // has reports whether an index is already rebuilt.
-func (m *resumeState) has(i collation.Index) bool { return slices.Contains(m.Indexes, i.OID) }
+func (s *resumeState) has(i collation.Index) bool { return slices.Contains(s.Indexes, i.OID) }
 
 // add records an index and reports whether a save is due.
-func (m *resumeState) add(i collation.Index) bool {
-	if !m.has(i) && !i.BlocksWrites { // a locking rebuild keeps the OID
-		m.Indexes = append(m.Indexes, i.OID)
+func (s *resumeState) add(i collation.Index) bool {
+	if !s.has(i) && !i.BlocksWrites { // a locking rebuild keeps the OID
+		s.Indexes = append(s.Indexes, i.OID)
 	}
-	return time.Since(m.savedAt) > minSaveInterval
+	return time.Since(s.savedAt) > minSaveInterval
 }
 
 // save is best effort: after a failure the next run only repeats work.
-func (m *resumeState) save(ctx context.Context, n *node.Node) {
-	m.savedAt = time.Now()
-	value, err := json.Marshal(m)
-	if err != nil || len(m.Indexes) == 0 {
+func (s *resumeState) save(ctx context.Context, n *node.Node) {
+	s.savedAt = time.Now()
+	value, err := json.Marshal(s)
+	if err != nil || len(s.Indexes) == 0 {
 		return
 	}
 	c, err := n.Etcd()
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
 		defer cancel()
-		_, err = c.Put(ctx, m.key, string(value))
+		_, err = c.Put(ctx, s.key, string(value))
 	}
 	if err != nil {
 		n.Log.Warn("cannot save the reindex progress", "err", err)

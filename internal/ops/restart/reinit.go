@@ -148,11 +148,11 @@ type progressThrottle struct {
 }
 
 // allow reports whether to print progress: after one interval for a gain of 2%, or after ten for any gain.
-func (c *progressThrottle) allow(now time.Time, done, total int64) bool {
-	if done <= c.done || now.Sub(c.at) < copyProgressInterval || done-c.done < total/50 && now.Sub(c.at) < 10*copyProgressInterval {
+func (p *progressThrottle) allow(now time.Time, done, total int64) bool {
+	if done <= p.done || now.Sub(p.at) < copyProgressInterval || done-p.done < total/50 && now.Sub(p.at) < 10*copyProgressInterval {
 		return false
 	}
-	c.at, c.done = now, done
+	p.at, p.done = now, done
 	return true
 }
 

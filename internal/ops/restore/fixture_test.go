@@ -29,32 +29,32 @@ type fixture struct {
 }
 
 // command returns a command that runs as the PostgreSQL user.
-func (s *fixture) command(ctx context.Context, path string, args ...string) *exec.Cmd {
+func (f *fixture) command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env, cmd.Dir, cmd.SysProcAttr = supervisor.PlainEnv, "/", &syscall.SysProcAttr{Credential: s.user}
+	cmd.Env, cmd.Dir, cmd.SysProcAttr = supervisor.PlainEnv, "/", &syscall.SysProcAttr{Credential: f.user}
 	return cmd
 }
 
-func (s *fixture) run(t *testing.T, program string, args ...string) {
+func (f *fixture) run(t *testing.T, program string, args ...string) {
 	t.Helper()
-	if out, err := s.command(context.Background(), filepath.Join(s.bin, program), args...).CombinedOutput(); err != nil {
+	if out, err := f.command(context.Background(), filepath.Join(f.bin, program), args...).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", program, err, out)
 	}
 }
 
-func (s *fixture) mkdir(t *testing.T, name string) string {
+func (f *fixture) mkdir(t *testing.T, name string) string {
 	t.Helper()
-	dir := filepath.Join(s.dir, name)
+	dir := filepath.Join(f.dir, name)
 	must(t, os.Mkdir(dir, 0o700))
-	must(t, os.Chown(dir, int(s.user.Uid), int(s.user.Gid)))
+	must(t, os.Chown(dir, int(f.user.Uid), int(f.user.Gid)))
 	return dir
 }
 
 // backUp takes a full backup and waits until the current time is restorable from it.
-func (s *fixture) backUp(t *testing.T) {
+func (f *fixture) backUp(t *testing.T) {
 	t.Helper()
-	must(t, s.engine.Backup(t.Context(), 1, true, nil))
-	info, err := s.engine.Info(t.Context())
+	must(t, f.engine.Backup(t.Context(), 1, true, nil))
+	info, err := f.engine.Info(t.Context())
 	must(t, err)
 	for time.Now().Before(restorableFrom(info.Backups[0])) {
 		time.Sleep(10 * time.Millisecond)
@@ -62,23 +62,23 @@ func (s *fixture) backUp(t *testing.T) {
 }
 
 // plan chooses the backups for a target.
-func (s *fixture) plan(t *testing.T, to target) recoveryPlan {
+func (f *fixture) plan(t *testing.T, to target) recoveryPlan {
 	t.Helper()
-	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), s.engine, to)
+	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), f.engine, to)
 	must(t, err)
 	return plan
 }
 
-func (s *fixture) freshHost() FreshHost {
-	p := s.workspace()
-	p.Dir = filepath.Join(s.dir, "postgres", "15")
-	return FreshHost{Workspace: p, Engine: s.engine, SegmentSize: pgbackrest.DefaultSegmentSize}
+func (f *fixture) freshHost() FreshHost {
+	p := f.workspace()
+	p.Dir = filepath.Join(f.dir, "postgres", "15")
+	return FreshHost{Workspace: p, Engine: f.engine, SegmentSize: pgbackrest.DefaultSegmentSize}
 }
 
-func (s *fixture) workspace() Workspace {
+func (f *fixture) workspace() Workspace {
 	return Workspace{
-		Dir: filepath.Join(s.dir, "live.beside"), RunDir: filepath.Join(s.dir, "run"), BinDir: s.bin,
-		UID: int(s.user.Uid), GID: int(s.user.Gid), Command: s.command,
+		Dir: filepath.Join(f.dir, "live.beside"), RunDir: filepath.Join(f.dir, "run"), BinDir: f.bin,
+		UID: int(f.user.Uid), GID: int(f.user.Gid), Command: f.command,
 	}
 }
 

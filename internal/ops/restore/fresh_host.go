@@ -198,7 +198,7 @@ func (h FreshHost) WaitArchiveIdle(ctx context.Context, src Source, report func(
 type ResumableError struct{ error }
 
 // Unwrap returns the cause.
-func (c ResumableError) Unwrap() error { return c.error }
+func (e ResumableError) Unwrap() error { return e.error }
 
 // Restore copies the database, replays its WAL and shuts it down cleanly, ready for a node to use. All WAL of the new timeline is
 // queued for archiving. It returns the time of the last commit, or zero if PostgreSQL does not log it. A retry copies only the

@@ -22,14 +22,14 @@ type flakyEngine struct {
 	failMidCopy bool
 }
 
-func (c *flakyEngine) Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error {
-	if c.last = o; c.failMidCopy {
-		return errors.Join(c.err, os.WriteFile(filepath.Join(o.Dir, "backup.manifest"), nil, 0o600))
+func (e *flakyEngine) Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error {
+	if e.last = o; e.failMidCopy {
+		return errors.Join(e.err, os.WriteFile(filepath.Join(o.Dir, "backup.manifest"), nil, 0o600))
 	}
-	if c.err != nil {
-		return c.err
+	if e.err != nil {
+		return e.err
 	}
-	return c.Engine.Restore(ctx, o, progress)
+	return e.Engine.Restore(ctx, o, progress)
 }
 
 // TestFreshHostRetryReusesCopy restores a database with a tablespace on a host that lacks its locale. Retries must reuse the copy

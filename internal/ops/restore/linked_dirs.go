@@ -64,24 +64,24 @@ func listLinkedDirs(data string) (dirs []linkedDir, err error) {
 	return dirs, nil
 }
 
-func (p linkedDir) isTablespace() bool { return strings.HasPrefix(p.link, tablespaceLinkDir) }
+func (d linkedDir) isTablespace() bool { return strings.HasPrefix(d.link, tablespaceLinkDir) }
 
 // baseDir returns the directory that holds all versions of a linked directory.
-func (p linkedDir) baseDir() string {
-	if strings.HasPrefix(strings.TrimPrefix(filepath.Base(p.path), hiddenPrefix), subdirPrefix) {
-		return filepath.Dir(p.path)
+func (d linkedDir) baseDir() string {
+	if strings.HasPrefix(strings.TrimPrefix(filepath.Base(d.path), hiddenPrefix), subdirPrefix) {
+		return filepath.Dir(d.path)
 	}
-	return p.path
+	return d.path
 }
 
 // pendingPath returns the directory to restore into, which is later renamed to finalPath.
-func (p linkedDir) pendingPath() string {
-	return filepath.Join(p.baseDir(), pendingPrefix+filepath.Base(p.link))
+func (d linkedDir) pendingPath() string {
+	return filepath.Join(d.baseDir(), pendingPrefix+filepath.Base(d.link))
 }
 
-func (p linkedDir) finalPath(id string) string {
+func (d linkedDir) finalPath(id string) string {
 	stamp, _, _ := strings.Cut(id, ".")
-	return filepath.Join(p.baseDir(), subdirPrefix+stamp+"-"+filepath.Base(p.link))
+	return filepath.Join(d.baseDir(), subdirPrefix+stamp+"-"+filepath.Base(d.link))
 }
 
 // linkedDirs returns the backup's linked directories, at their current locations if data has them. It fails if a tablespace's
@@ -128,15 +128,15 @@ func decidePathLengths(dirs []linkedDir) error {
 }
 
 // remap makes pgBackRest restore the linked directory into dir.
-func (p linkedDir) remap(opts *pgbackrest.RestoreOptions, dir string) {
-	if p.link == walDir {
+func (d linkedDir) remap(opts *pgbackrest.RestoreOptions, dir string) {
+	if d.link == walDir {
 		opts.WALDir = dir
 		return
 	}
 	if opts.TablespaceMap == nil {
 		opts.TablespaceMap = map[string]string{}
 	}
-	opts.TablespaceMap[filepath.Base(p.link)] = dir
+	opts.TablespaceMap[filepath.Base(d.link)] = dir
 }
 
 // finalizeLinkedDirs gives the restored data's linked directories their final names before the swap. It is idempotent.

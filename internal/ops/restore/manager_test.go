@@ -21,15 +21,15 @@ type listOnlyEngine struct {
 	timeout  *time.Duration // receives the last WAL listing's timeout; may be nil
 }
 
-func (s listOnlyEngine) Info(context.Context) (pgbackrest.Info, error) {
-	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}}, Backups: s.backups}, nil
+func (e listOnlyEngine) Info(context.Context) (pgbackrest.Info, error) {
+	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}}, Backups: e.backups}, nil
 }
 
-func (s listOnlyEngine) Archive(ctx context.Context, _ int, archive string) (pgbackrest.Archive, error) {
-	if deadline, ok := ctx.Deadline(); ok && s.timeout != nil {
-		*s.timeout = time.Until(deadline)
+func (e listOnlyEngine) Archive(ctx context.Context, _ int, archive string) (pgbackrest.Archive, error) {
+	if deadline, ok := ctx.Deadline(); ok && e.timeout != nil {
+		*e.timeout = time.Until(deadline)
 	}
-	return s.archives[archive], nil
+	return e.archives[archive], nil
 }
 
 // A rolled-back upgrade leaves two restorable archives of the same major version. A time between the first archive's last WAL and

@@ -95,36 +95,36 @@ func checkTablespacesInBackup(currentDirs, backupDirs []linkedDir) error {
 }
 
 // overwriteRecovery returns a recovery over existing data. pgBackRest copies only the files that differ.
-func (p Workspace) overwriteRecovery(plan recoveryPlan, hooks progressHooks) *recovery {
+func (w Workspace) overwriteRecovery(plan recoveryPlan, hooks progressHooks) *recovery {
 	layout := func(ctx context.Context, c candidate, opts *pgbackrest.RestoreOptions) error {
-		if err := p.killProcesses(ctx); err != nil {
+		if err := w.killProcesses(ctx); err != nil {
 			return err
 		}
-		currentDirs, err := listLinkedDirs(p.dataDir())
+		currentDirs, err := listLinkedDirs(w.dataDir())
 		if err != nil {
 			return err
 		}
-		for _, dir := range append(currentDirs, linkedDir{path: p.dataDir()}) {
-			if err := p.chownTree(dir.path); err != nil {
+		for _, dir := range append(currentDirs, linkedDir{path: w.dataDir()}) {
+			if err := w.chownTree(dir.path); err != nil {
 				return err
 			}
 		}
-		backupDirs, err := c.linkedDirs(ctx, plan.engine, p.dataDir())
+		backupDirs, err := c.linkedDirs(ctx, plan.engine, w.dataDir())
 		for _, dir := range backupDirs {
 			dir.remap(opts, dir.path)
 		}
 		opts.Delta = true
 		return err
 	}
-	return &recovery{Workspace: p, layout: layout, durable: true, hooks: hooks}
+	return &recovery{Workspace: w, layout: layout, durable: true, hooks: hooks}
 }
 
 // chownTree gives all files below dir to the PostgreSQL user. pgBackRest aborts at the first file of another owner, such as a
 // symlink created by root, when the data is already inconsistent.
-func (p Workspace) chownTree(dir string) error {
+func (w Workspace) chownTree(dir string) error {
 	open := fsx.OpenRoot
-	if dir != p.dataDir() { // the path comes from a link in the data directory
-		open = fsx.ChosenBy(p.UID).OpenRoot
+	if dir != w.dataDir() { // the path comes from a link in the data directory
+		open = fsx.ChosenBy(w.UID).OpenRoot
 	}
 	root, err := open(dir)
 	if err != nil {
@@ -139,10 +139,10 @@ func (p Workspace) chownTree(dir string) error {
 		if err != nil {
 			return err
 		}
-		if owner, ok := st.Sys().(*syscall.Stat_t); ok && int(owner.Uid) == p.UID && int(owner.Gid) == p.GID {
+		if owner, ok := st.Sys().(*syscall.Stat_t); ok && int(owner.Uid) == w.UID && int(owner.Gid) == w.GID {
 			return nil
 		}
-		return root.Lchown(name, p.UID, p.GID)
+		return root.Lchown(name, w.UID, w.GID)
 	})
 	if err != nil {
 		return fmt.Errorf("change the data's owner to the PostgreSQL user: %w", err)

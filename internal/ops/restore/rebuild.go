@@ -158,12 +158,12 @@ func (r *Manager) resumeFormer(ctx context.Context, op operation) (Result, error
 }
 
 // writeMarker records that operation id has completed the data.
-func (p Workspace) writeMarker(id string, out Result) error {
+func (w Workspace) writeMarker(id string, out Result) error {
 	data, err := json.Marshal(marker{id, out})
 	if err != nil {
 		return fmt.Errorf("encode the mark of restored data: %w", err)
 	}
-	return fsx.WriteFile(filepath.Join(p.dataDir(), markerFile), data, 0o600, p.UID, p.GID)
+	return fsx.WriteFile(filepath.Join(w.dataDir(), markerFile), data, 0o600, w.UID, w.GID)
 }
 
 // completeCopy finishes the copy of [PrepareTask] after the primary has stopped, or restores one if there is none.
@@ -246,8 +246,8 @@ func pushPendingWAL(ctx context.Context, e Engine, dataDir string) error {
 }
 
 // replacementRecovery returns a recovery whose result will replace the data directory live. Tablespaces and WAL stay on their disks.
-func (p Workspace) replacementRecovery(live string, plan recoveryPlan, hooks progressHooks) *recovery {
-	r := &recovery{Workspace: p, durable: true, besideLive: true, strict: true, hooks: hooks}
+func (w Workspace) replacementRecovery(live string, plan recoveryPlan, hooks progressHooks) *recovery {
+	r := &recovery{Workspace: w, durable: true, besideLive: true, strict: true, hooks: hooks}
 	r.layout = func(ctx context.Context, c candidate, opts *pgbackrest.RestoreOptions) error {
 		dirs, err := c.linkedDirs(ctx, plan.engine, live)
 		if err != nil {
@@ -264,34 +264,34 @@ func (p Workspace) replacementRecovery(live string, plan recoveryPlan, hooks pro
 
 // resume continues former data from where it stopped, on a new timeline, so that its WAL is not confused with the WAL archived
 // since. It changes no committed data and is idempotent.
-func (p Workspace) resume(ctx context.Context, restoreCommand string, hooks progressHooks) (out Result, err error) {
-	if info, err := patroni.InspectDataDir(p.dataDir()); err != nil || info.State != patroni.DataDirValid {
-		return out, errors.Join(err, cluster.Errorf(cluster.CodeConflict, "%s no longer contains a database", p.dataDir()))
+func (w Workspace) resume(ctx context.Context, restoreCommand string, hooks progressHooks) (out Result, err error) {
+	if info, err := patroni.InspectDataDir(w.dataDir()); err != nil || info.State != patroni.DataDirValid {
+		return out, errors.Join(err, cluster.Errorf(cluster.CodeConflict, "%s no longer contains a database", w.dataDir()))
 	}
-	if err := p.killProcesses(ctx); err != nil {
+	if err := w.killProcesses(ctx); err != nil {
 		return out, err
 	}
-	if err := p.holdUnlogged(); err != nil {
+	if err := w.holdUnlogged(); err != nil {
 		return out, err
 	}
-	if err := fsx.WriteFile(filepath.Join(p.dataDir(), "recovery.signal"), nil, 0o600, p.UID, p.GID); err != nil {
+	if err := fsx.WriteFile(filepath.Join(w.dataDir(), "recovery.signal"), nil, 0o600, w.UID, w.GID); err != nil {
 		return out, err
 	}
-	control, err := p.tools().ReadControl(ctx, p.dataDir())
+	control, err := w.tools().ReadControl(ctx, w.dataDir())
 	if err != nil {
 		return out, err
 	}
-	r := recovery{Workspace: p, durable: true, hooks: hooks}
+	r := recovery{Workspace: w, durable: true, hooks: hooks}
 	overrides := map[string]string{"restore_command": restoreCommand, "recovery_target_timeline": "current"}
 	return r.continueDurable(ctx, candidate{history: history{timeline: control.Timeline}}, overrides)
 }
 
 // killProcesses kills all processes in the workspace and keeps the data.
-func (p Workspace) killProcesses(ctx context.Context) error {
-	if err := pgtool.KillAllIn(ctx, p.dataDir()); err != nil {
+func (w Workspace) killProcesses(ctx context.Context) error {
+	if err := pgtool.KillAllIn(ctx, w.dataDir()); err != nil {
 		return err
 	}
-	if err := fsx.RemoveAll(p.RunDir); err != nil {
+	if err := fsx.RemoveAll(w.RunDir); err != nil {
 		return fmt.Errorf("remove the temporary instance's directory: %w", err)
 	}
 	return nil

@@ -19,18 +19,18 @@ import (
 )
 
 // startLive runs the live server on the current data directory, with that directory's settings, until stop is called.
-func (s *fixture) startLive(t *testing.T) (conn *pgx.Conn, stop func()) {
+func (f *fixture) startLive(t *testing.T) (conn *pgx.Conn, stop func()) {
 	t.Helper()
-	data := filepath.Join(s.dir, "live")
-	s.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(s.dir, "again.log"))
-	c, err := postgres.SuperuserConfig(filepath.Join(s.dir, "socket"), scratchPort)
+	data := filepath.Join(f.dir, "live")
+	f.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(f.dir, "again.log"))
+	c, err := postgres.SuperuserConfig(filepath.Join(f.dir, "socket"), scratchPort)
 	must(t, err)
 	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
 	conn, err = pgx.ConnectConfig(t.Context(), c)
 	must(t, err)
 	return conn, func() {
 		must(t, conn.Close(context.Background()))
-		s.run(t, "pg_ctl", "stop", "-D", data, "-s", "-w", "-m", "fast")
+		f.run(t, "pg_ctl", "stop", "-D", data, "-s", "-w", "-m", "fast")
 	}
 }
 

@@ -13,16 +13,16 @@ import (
 	"pgha/tests/safety"
 )
 
-func (s *fixture) now(t *testing.T) (to target) {
+func (f *fixture) now(t *testing.T) (to target) {
 	t.Helper()
-	must(t, s.live.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&to.at))
+	must(t, f.live.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&to.at))
 	return to
 }
 
 // checkRestore restores a target into a scratch server and checks the result of a query. It returns the warning.
-func (s *fixture) checkRestore(t *testing.T, to target, query, want string) string {
+func (f *fixture) checkRestore(t *testing.T, to target, query, want string) string {
 	t.Helper()
-	got, err := s.workspace().restoreScratch(t.Context(), s.plan(t, to), true, progressHooks{})
+	got, err := f.workspace().restoreScratch(t.Context(), f.plan(t, to), true, progressHooks{})
 	must(t, err)
 	defer func() { must(t, got.destroy(t.Context())) }()
 	rows, err := got.queryColumn(t.Context(), query)

@@ -78,17 +78,17 @@ type relay struct {
 	to string // the node; "" before the first use
 }
 
-func (l *relay) open(ctx context.Context, b api.Beside) (string, error) {
-	if err := l.n.RequireDataNode("has no access to the data"); err != nil {
+func (r *relay) open(ctx context.Context, b api.Beside) (string, error) {
+	if err := r.n.RequireDataNode("has no access to the data"); err != nil {
 		return "", err
 	}
-	if !slices.Contains(l.n.DataNodes(), b.Node) {
+	if !slices.Contains(r.n.DataNodes(), b.Node) {
 		return "", cluster.Errorf(cluster.CodeBadRequest, "%.70q is not a data node", b.Node)
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	dir := filepath.Join(l.n.Paths.Run, "relay")
-	if l.to == "" {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	dir := filepath.Join(r.n.Paths.Run, "relay")
+	if r.to == "" {
 		if err := cmp.Or(fsx.RemoveAll(dir), fsx.NewDir(dir, 0o700, fsx.KeepOwner, fsx.KeepOwner)); err != nil {
 			return "", err
 		}
@@ -96,29 +96,29 @@ func (l *relay) open(ctx context.Context, b api.Beside) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		context.AfterFunc(l.daemonCtx, func() { _ = listener.Close() })
-		go l.accept(listener)
+		context.AfterFunc(r.daemonCtx, func() { _ = listener.Close() })
+		go r.accept(listener)
 	}
-	l.to = b.Node
+	r.to = b.Node
 	return dir, nil
 }
 
-func (l *relay) accept(listener net.Listener) {
+func (r *relay) accept(listener net.Listener) {
 	for {
 		if client, err := listener.Accept(); err == nil {
-			go l.serve(client)
-		} else if !node.Sleep(l.daemonCtx, time.Second) {
+			go r.serve(client)
+		} else if !node.Sleep(r.daemonCtx, time.Second) {
 			return
 		}
 	}
 }
 
-func (l *relay) serve(client net.Conn) {
+func (r *relay) serve(client net.Conn) {
 	defer func() { _ = client.Close() }()
-	l.mu.Lock()
-	name := l.to
-	l.mu.Unlock()
-	if err := l.forward(client, name); err != nil {
+	r.mu.Lock()
+	name := r.to
+	r.mu.Unlock()
+	if err := r.forward(client, name); err != nil {
 		backend := pgproto3.NewBackend(client, client)
 		_, _ = backend.ReceiveStartupMessage() // psql reads an error only after it has sent this
 		backend.Send(&pgproto3.ErrorResponse{
@@ -129,18 +129,18 @@ func (l *relay) serve(client net.Conn) {
 	}
 }
 
-func (l *relay) forward(client net.Conn, name string) error {
-	m, err := l.n.Member(name)
+func (r *relay) forward(client net.Conn, name string) error {
+	m, err := r.n.Member(name)
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(l.daemonCtx, http.MethodPost, "https://"+m.APIAddr()+pathSession, nil)
+	req, err := http.NewRequestWithContext(r.daemonCtx, http.MethodPost, "https://"+m.APIAddr()+pathSession, nil)
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Connection", "Upgrade")
 	req.Header.Set("Upgrade", sessionProtocol)
-	resp, err := l.n.Peers.Client.Do(req)
+	resp, err := r.n.Peers.Client.Do(req)
 	if err != nil {
 		return err
 	}
@@ -151,6 +151,6 @@ func (l *relay) forward(client net.Conn, name string) error {
 		_ = json.NewDecoder(io.LimitReader(resp.Body, 4096)).Decode(refusal) // an older pgha sends only the status
 		return refusal
 	}
-	splice(l.daemonCtx, client, server)
+	splice(r.daemonCtx, client, server)
 	return nil
 }

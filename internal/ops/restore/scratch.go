@@ -63,23 +63,23 @@ type Workspace struct {
 }
 
 // SocketDir returns the socket directory, which only root and the PostgreSQL user can enter.
-func (p Workspace) SocketDir() string { return filepath.Join(p.RunDir, "socket") }
+func (w Workspace) SocketDir() string { return filepath.Join(w.RunDir, "socket") }
 
-func (p Workspace) dataDir() string {
-	if p.existingData != "" {
-		return p.existingData
+func (w Workspace) dataDir() string {
+	if w.existingData != "" {
+		return w.existingData
 	}
-	return filepath.Join(p.Dir, "data")
+	return filepath.Join(w.Dir, "data")
 }
-func (p Workspace) tablespacesDir() string { return filepath.Join(p.Dir, "spaces") }
-func (p Workspace) logPath() string        { return filepath.Join(p.RunDir, "server.log") }
+func (w Workspace) tablespacesDir() string { return filepath.Join(w.Dir, "spaces") }
+func (w Workspace) logPath() string        { return filepath.Join(w.RunDir, "server.log") }
 
 // Clear kills all processes in the workspace, including orphans of a crashed daemon, and deletes its directories.
-func (p Workspace) Clear(ctx context.Context) error {
-	if err := pgtool.KillAllIn(ctx, p.dataDir()); err != nil {
+func (w Workspace) Clear(ctx context.Context) error {
+	if err := pgtool.KillAllIn(ctx, w.dataDir()); err != nil {
 		return err
 	}
-	for _, dir := range append([]string{p.Dir, p.RunDir}, p.externalDirs...) {
+	for _, dir := range append([]string{w.Dir, w.RunDir}, w.externalDirs...) {
 		if err := fsx.RemoveAll(dir); err != nil {
 			return fmt.Errorf("remove the temporary instance: %w", err)
 		}
@@ -110,37 +110,37 @@ type progressHooks struct {
 }
 
 // restoreScratch restores the plan's target into a server that is thrown away after use. A failure leaves nothing behind.
-func (p Workspace) restoreScratch(ctx context.Context, plan recoveryPlan, readOnly bool, hooks progressHooks) (recovered, error) {
-	r := recovery{Workspace: p, readOnly: readOnly, background: true, besideLive: true, hooks: hooks}
+func (w Workspace) restoreScratch(ctx context.Context, plan recoveryPlan, readOnly bool, hooks progressHooks) (recovered, error) {
+	r := recovery{Workspace: w, readOnly: readOnly, background: true, besideLive: true, hooks: hooks}
 	r.layout = func(ctx context.Context, _ candidate, opts *pgbackrest.RestoreOptions) error {
-		opts.TablespaceDir = p.tablespacesDir()
-		return p.recreate(ctx, p.Dir, p.dataDir(), p.tablespacesDir())
+		opts.TablespaceDir = w.tablespacesDir()
+		return w.recreate(ctx, w.Dir, w.dataDir(), w.tablespacesDir())
 	}
 	out, err := r.recoverTo(ctx, plan)
 	if err != nil {
-		return out, errors.Join(err, p.Clear(context.WithoutCancel(ctx)))
+		return out, errors.Join(err, w.Clear(context.WithoutCancel(ctx)))
 	}
 	// pg_dump fails on a broken unlogged sequence. If the repair fails, the other restored data is still useful.
-	_, _ = postgres.NewSequenceRepair(postgres.ReaderConfig{SocketDir: p.SocketDir(), Port: scratchPort, User: "postgres"}).Run(ctx)
+	_, _ = postgres.NewSequenceRepair(postgres.ReaderConfig{SocketDir: w.SocketDir(), Port: scratchPort, User: "postgres"}).Run(ctx)
 	return out, nil
 }
 
 // recreate deletes an earlier attempt and creates empty directories.
-func (p Workspace) recreate(ctx context.Context, dirs ...string) error {
-	err := p.Clear(ctx)
+func (w Workspace) recreate(ctx context.Context, dirs ...string) error {
+	err := w.Clear(ctx)
 	for i := 0; err == nil && i < len(dirs); i++ {
-		err = p.mkdir(dirs[i])
+		err = w.mkdir(dirs[i])
 	}
 	return err
 }
 
 // mkdir creates a directory for PostgreSQL's user.
-func (p Workspace) mkdir(dir string) error {
+func (w Workspace) mkdir(dir string) error {
 	create := fsx.NewDir
-	if slices.Contains(p.externalDirs, dir) { // the path comes from a link in the data directory
-		create = fsx.ChosenBy(p.UID).NewDir
+	if slices.Contains(w.externalDirs, dir) { // the path comes from a link in the data directory
+		create = fsx.ChosenBy(w.UID).NewDir
 	}
-	if err := create(dir, 0o700, p.UID, p.GID); err != nil {
+	if err := create(dir, 0o700, w.UID, w.GID); err != nil {
 		return fmt.Errorf("create a directory for the temporary instance: %w", err)
 	}
 	return nil
@@ -148,59 +148,59 @@ func (p Workspace) mkdir(dir string) error {
 
 // serverSettings returns the settings of a recovering server, and creates its socket directory. The backup's own
 // configuration is ignored: it names other paths and claims all of the host's memory.
-func (p Workspace) serverSettings(ctx context.Context, durable, readOnly bool) (map[string]string, error) {
-	control, err := p.tools().ReadControl(ctx, p.dataDir())
+func (w Workspace) serverSettings(ctx context.Context, durable, readOnly bool) (map[string]string, error) {
+	control, err := w.tools().ReadControl(ctx, w.dataDir())
 	if err != nil {
 		return nil, err
 	}
-	preload, err := p.runTool(ctx, "postgres", "-D", p.dataDir(), "-C", "shared_preload_libraries")
+	preload, err := w.runTool(ctx, "postgres", "-D", w.dataDir(), "-C", "shared_preload_libraries")
 	if err != nil {
 		return nil, err
 	}
 	// The WAL may have records of a library that was added after the backup.
-	preload = stripJobLibraries(preload + "," + p.Settings["shared_preload_libraries"])
+	preload = stripJobLibraries(preload + "," + w.Settings["shared_preload_libraries"])
 	set := scratchSettings(control, preload, readOnly)
 	if durable {
 		set = durableSettings(control, preload)
 	}
-	raisePreparedLimit(set, p.Settings)
-	if err := fsx.MakeDir(p.RunDir, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
+	raisePreparedLimit(set, w.Settings)
+	if err := fsx.MakeDir(w.RunDir, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(fsx.RemoveAll(p.SocketDir()), p.mkdir(p.SocketDir())); err != nil {
+	if err := errors.Join(fsx.RemoveAll(w.SocketDir()), w.mkdir(w.SocketDir())); err != nil {
 		return nil, err
 	}
-	hba := filepath.Join(p.RunDir, "pg_hba.conf")
+	hba := filepath.Join(w.RunDir, "pg_hba.conf")
 	// Only root and the data's owner can enter the socket directory.
 	if err := fsx.WriteFile(hba, []byte("local all all trust\n"), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return nil, err
 	}
-	set["hba_file"], set["unix_socket_directories"] = hba, p.SocketDir()
+	set["hba_file"], set["unix_socket_directories"] = hba, w.SocketDir()
 	return set, nil
 }
 
-func (p Workspace) tools() pgtool.Tools { return pgtool.Tools{BinDir: p.BinDir, Command: p.Command} }
+func (w Workspace) tools() pgtool.Tools { return pgtool.Tools{BinDir: w.BinDir, Command: w.Command} }
 
 // runTool runs a PostgreSQL binary and returns its standard output.
-func (p Workspace) runTool(ctx context.Context, program string, args ...string) (string, error) {
-	out, err := p.tools().Run(ctx, program, args...)
+func (w Workspace) runTool(ctx context.Context, program string, args ...string) (string, error) {
+	out, err := w.tools().Run(ctx, program, args...)
 	return out.Stdout, err
 }
 
 // start starts the server. background lowers its priority, for restores without an outage. The server outlives ctx; stop it with
 // [scratchServer.destroy] or [scratchServer.shutDown].
-func (p Workspace) start(ctx context.Context, background bool, options []string) (*scratchServer, error) {
-	log, err := os.OpenFile(p.logPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+func (w Workspace) start(ctx context.Context, background bool, options []string) (*scratchServer, error) {
+	log, err := os.OpenFile(w.logPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("create the log of the temporary instance: %w", err)
 	}
 	defer func() { _ = log.Close() }() // the server has its own descriptor
 	serverCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	argv := append([]string{filepath.Join(p.BinDir, "postgres"), "-D", p.dataDir()}, options...)
+	argv := append([]string{filepath.Join(w.BinDir, "postgres"), "-D", w.dataDir()}, options...)
 	if background {
 		argv = append([]string{"/usr/bin/nice", "-n", "10", "/usr/bin/ionice", "-c", "3"}, argv...)
 	}
-	cmd := p.Command(serverCtx, argv[0], argv[1:]...)
+	cmd := w.Command(serverCtx, argv[0], argv[1:]...)
 	// A server would pass PGOPTIONS on to the connections of foreign tables.
 	cmd.Env = append(cmd.Environ(), "PGOPTIONS=")
 	cmd.Stdout, cmd.Stderr = log, log
@@ -213,7 +213,7 @@ func (p Workspace) start(ctx context.Context, background bool, options []string)
 	if background { // the OOM killer must prefer it to the live server
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("1000"), 0) // it may have exited
 	}
-	s := &scratchServer{Workspace: p, cancel: cancel, exited: make(chan struct{})}
+	s := &scratchServer{Workspace: w, cancel: cancel, exited: make(chan struct{})}
 	go func() {
 		defer close(s.exited)
 		_ = cmd.Wait() // the log has the reason
@@ -284,8 +284,8 @@ func (s *scratchServer) connect(ctx context.Context, database string) (*pgx.Conn
 const logTailBytes = 32 << 10
 
 // readLogTail returns the end of the server log, or "" if there is none.
-func (p Workspace) readLogTail() string {
-	f, err := fsx.Open(p.logPath())
+func (w Workspace) readLogTail() string {
+	f, err := fsx.Open(w.logPath())
 	if err != nil {
 		return ""
 	}

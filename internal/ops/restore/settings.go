@@ -127,7 +127,7 @@ type walFetchError struct {
 	reason, file string
 }
 
-func (s walFetchError) Unwrap() error { return s.error }
+func (e walFetchError) Unwrap() error { return e.error }
 
 var (
 	fatalRE       = regexp.MustCompile(`(?m)(?:FATAL|PANIC):  (.*)$`)

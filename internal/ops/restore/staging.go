@@ -90,13 +90,13 @@ func (s *scratchServer) isolateStaging(ctx context.Context) (notes []string, err
 
 // disableStagingJobs removes the job libraries from each level of a staging copy's configuration, so that resetting one
 // level does not enable them again. It appends an override, because included files can be outside the data directory.
-func (p Workspace) disableStagingJobs(ctx context.Context) error {
-	if !p.external.staging {
+func (w Workspace) disableStagingJobs(ctx context.Context) error {
+	if !w.external.staging {
 		return nil
 	}
 	const setting = "shared_preload_libraries"
 	for _, name := range []string{api.WhereInitdb, "postgresql.conf", patroni.AutoConf} {
-		path := filepath.Join(p.dataDir(), name)
+		path := filepath.Join(w.dataDir(), name)
 		conf, err := fsx.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -105,7 +105,7 @@ func (p Workspace) disableStagingJobs(ctx context.Context) error {
 			return fmt.Errorf("disable scheduled jobs: %w", err)
 		}
 		// With the real data directory, postgresql.auto.conf would hide the value in this file.
-		value, err := p.runTool(ctx, "postgres", "-C", setting, "-D", "/", "-c", "data_directory=/", "-c", "config_file="+path)
+		value, err := w.runTool(ctx, "postgres", "-C", setting, "-D", "/", "-c", "data_directory=/", "-c", "config_file="+path)
 		if err != nil {
 			return fmt.Errorf("disable scheduled jobs: %w", err)
 		}
@@ -113,7 +113,7 @@ func (p Workspace) disableStagingJobs(ctx context.Context) error {
 			continue
 		}
 		conf = fmt.Appendf(conf, "\n%s = '%s'\n", setting, strings.NewReplacer(`\`, `\\`, "'", "''").Replace(stripJobLibraries(value)))
-		if err := fsx.WriteFile(path, conf, 0o600, p.UID, p.GID); err != nil {
+		if err := fsx.WriteFile(path, conf, 0o600, w.UID, w.GID); err != nil {
 			return fmt.Errorf("disable scheduled jobs: %w", err)
 		}
 	}

@@ -14,15 +14,15 @@ const tablespaceLinkDir = "pg_tblspc"
 
 // lockTablespaces keeps a recovering server out of the live tablespaces. After replaying CREATE TABLESPACE, the server would
 // write old pages to the live location. If it cannot create the link, it exits without changes.
-func (p Workspace) lockTablespaces() error { return p.chmodLinkDir(0o500) }
+func (w Workspace) lockTablespaces() error { return w.chmodLinkDir(0o500) }
 
 // unlockTablespaces lets the restored database create tablespaces again.
-func (p Workspace) unlockTablespaces() error {
-	if err := p.chmodLinkDir(0o700); err != nil {
+func (w Workspace) unlockTablespaces() error {
+	if err := w.chmodLinkDir(0o700); err != nil {
 		return err
 	}
 	// Tablespaces dropped during the replay have left their links.
-	links, err := filepath.Glob(filepath.Join(p.dataDir(), tablespaceLinkDir, "*"))
+	links, err := filepath.Glob(filepath.Join(w.dataDir(), tablespaceLinkDir, "*"))
 	if err != nil {
 		return fmt.Errorf("list tablespaces: %w", err)
 	}
@@ -39,8 +39,8 @@ func (p Workspace) unlockTablespaces() error {
 
 // chmodLinkDir sets the mode of pg_tblspc through a descriptor, because the PostgreSQL user could have replaced the directory
 // with a symlink.
-func (p Workspace) chmodLinkDir(mode os.FileMode) error {
-	dir, err := fsx.OpenDir(filepath.Join(p.dataDir(), tablespaceLinkDir))
+func (w Workspace) chmodLinkDir(mode os.FileMode) error {
+	dir, err := fsx.OpenDir(filepath.Join(w.dataDir(), tablespaceLinkDir))
 	if err == nil {
 		defer func() { _ = dir.Close() }()
 		err = dir.Chmod(mode)

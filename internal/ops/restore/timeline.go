@@ -68,13 +68,13 @@ func historyFile(data string, timeline uint32) string {
 }
 
 // reserveTimelines writes placeholders so that a recovery along parent picks an ID above p.highestTimeline.
-func (p Workspace) reserveTimelines(parent uint32) error {
-	for t := parent + 1; t <= p.highestTimeline; t++ {
-		file := historyFile(p.dataDir(), t)
+func (w Workspace) reserveTimelines(parent uint32) error {
+	for t := parent + 1; t <= w.highestTimeline; t++ {
+		file := historyFile(w.dataDir(), t)
 		if _, err := os.Lstat(file); !errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err := fsx.WriteFile(file, []byte(timelinePlaceholder), 0o600, p.UID, p.GID); err != nil {
+		if err := fsx.WriteFile(file, []byte(timelinePlaceholder), 0o600, w.UID, w.GID); err != nil {
 			return fmt.Errorf("reserve timeline %d: %w", t, err)
 		}
 	}
@@ -82,8 +82,8 @@ func (p Workspace) reserveTimelines(parent uint32) error {
 }
 
 // releaseTimelines removes the placeholders of [Workspace.reserveTimelines].
-func (p Workspace) releaseTimelines() error {
-	files, err := filepath.Glob(filepath.Join(p.dataDir(), walDir, "*.history"))
+func (w Workspace) releaseTimelines() error {
+	files, err := filepath.Glob(filepath.Join(w.dataDir(), walDir, "*.history"))
 	for _, file := range files {
 		text, readErr := fsx.ReadFile(file)
 		if err = errors.Join(err, readErr); readErr == nil && string(text) == timelinePlaceholder {

@@ -37,15 +37,15 @@ func unloggedExportDir(aside string) string {
 
 // holdUnlogged links the files of unlogged relations before the recovery of data that was moved aside. That recovery
 // must replay no changes. After a crash the files are inconsistent, and only the links of an earlier attempt remain.
-func (p Workspace) holdUnlogged() error {
-	if info, err := patroni.InspectDataDir(p.dataDir()); err != nil || !info.CleanShutdown {
+func (w Workspace) holdUnlogged() error {
+	if info, err := patroni.InspectDataDir(w.dataDir()); err != nil || !info.CleanShutdown {
 		return err
 	}
 	// pg_prewarm would cache pages of the emptied relations.
-	if err := fsx.RemoveAll(filepath.Join(p.dataDir(), "autoprewarm.blocks")); err != nil {
+	if err := fsx.RemoveAll(filepath.Join(w.dataDir(), "autoprewarm.blocks")); err != nil {
 		return err
 	}
-	_, err := p.eachRelationFile("*", func(root *os.Root, dir, name string) error {
+	_, err := w.eachRelationFile("*", func(root *os.Root, dir, name string) error {
 		m := mainForkRE.FindStringSubmatch(name)
 		if m == nil {
 			return nil
@@ -63,8 +63,8 @@ func (p Workspace) holdUnlogged() error {
 }
 
 // eachRelationFile visits the matching files in the database directories of all tablespaces, and syncs those directories.
-func (p Workspace) eachRelationFile(pattern string, visit func(root *os.Root, dir, name string) error) (found bool, err error) {
-	info, err := patroni.InspectDataDir(p.dataDir())
+func (w Workspace) eachRelationFile(pattern string, visit func(root *os.Root, dir, name string) error) (found bool, err error) {
+	info, err := patroni.InspectDataDir(w.dataDir())
 	if err != nil {
 		return false, err
 	}
@@ -91,11 +91,11 @@ func (p Workspace) eachRelationFile(pattern string, visit func(root *os.Root, di
 		}
 		return nil
 	}
-	dirs, err := listLinkedDirs(p.dataDir())
-	err = errors.Join(err, walk(fsx.OpenRoot, p.dataDir(), "base"))
+	dirs, err := listLinkedDirs(w.dataDir())
+	err = errors.Join(err, walk(fsx.OpenRoot, w.dataDir(), "base"))
 	for _, linked := range dirs {
 		if linked.isTablespace() {
-			err = errors.Join(err, walk(fsx.ChosenBy(p.UID).OpenRoot, linked.path, fmt.Sprintf("PG_%d_*", info.Major)))
+			err = errors.Join(err, walk(fsx.ChosenBy(w.UID).OpenRoot, linked.path, fmt.Sprintf("PG_%d_*", info.Major)))
 		}
 	}
 	if err != nil {

@@ -203,13 +203,13 @@ type verifyingReader struct {
 	n int64
 }
 
-func (c *verifyingReader) Read(p []byte) (int, error) {
-	k, err := c.r.Read(p)
-	_, _ = c.h.Write(p[:k]) // never fails
-	if c.n += int64(k); c.n > maxBinarySize {
+func (r *verifyingReader) Read(p []byte) (int, error) {
+	k, err := r.r.Read(p)
+	_, _ = r.h.Write(p[:k]) // never fails
+	if r.n += int64(k); r.n > maxBinarySize {
 		return k, cluster.Errorf(cluster.CodeBadRequest, "the binary is larger than %s", config.FormatBytes(maxBinarySize))
 	}
-	if errors.Is(err, io.EOF) && hex.EncodeToString(c.h.Sum(nil)) != c.sum {
+	if errors.Is(err, io.EOF) && hex.EncodeToString(r.h.Sum(nil)) != r.sum {
 		return k, cluster.Errorf(cluster.CodeBadRequest, "the received file is not the expected binary: its checksum differs")
 	}
 	return k, err

@@ -74,8 +74,8 @@ var ErrBusy = errors.New("another session is already rebuilding the indexes")
 
 // Run rebuilds d's indexes in sequence and then checks its constraints. If conflicting rows prevent a rebuild, it records a
 // violation and continues.
-func (m Reindexer) Run(ctx context.Context, d Database) (violations []Violation, err error) {
-	conn, err := m.Dial.open(ctx)
+func (r Reindexer) Run(ctx context.Context, d Database) (violations []Violation, err error) {
+	conn, err := r.Dial.open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -91,18 +91,18 @@ func (m Reindexer) Run(ctx context.Context, d Database) (violations []Violation,
 		return nil, err
 	}
 	for _, i := range d.Indexes {
-		if m.Skip(i) {
-			m.OnDone(i)
+		if r.Skip(i) {
+			r.OnDone(i)
 			continue
 		}
-		found, err := m.rebuildIndex(ctx, conn, &i)
+		found, err := r.rebuildIndex(ctx, conn, &i)
 		if err != nil {
 			return violations, err
 		}
 		if found != nil {
 			violations = append(violations, *found)
 		} else if i.OID != 0 {
-			m.OnDone(i)
+			r.OnDone(i)
 		}
 	}
 	if err := dropLeftovers(ctx, conn); err != nil {
@@ -132,8 +132,8 @@ WHERE `+leftoverIndexSQL+` AND n.nspname <> 'pg_toast' AND NOT EXISTS (SELECT FR
 }
 
 // rebuildIndex rebuilds one index and sets i.OID to the new OID, or to 0 if the index no longer exists.
-func (m Reindexer) rebuildIndex(ctx context.Context, conn *pgx.Conn, i *Index) (*Violation, error) {
-	stop := m.watchProgress(ctx, conn.PgConn().PID(), *i)
+func (r Reindexer) rebuildIndex(ctx context.Context, conn *pgx.Conn, i *Index) (*Violation, error) {
+	stop := r.watchProgress(ctx, conn.PgConn().PID(), *i)
 	command := "REINDEX INDEX CONCURRENTLY "
 	if i.BlocksWrites {
 		command = "REINDEX INDEX "
@@ -160,8 +160,8 @@ func (m Reindexer) rebuildIndex(ctx context.Context, conn *pgx.Conn, i *Index) (
 }
 
 // watchProgress reports the progress of a rebuild until stop is called.
-func (m Reindexer) watchProgress(ctx context.Context, pid uint32, i Index) (stop func()) {
-	m.OnProgress(i, 0, "")
+func (r Reindexer) watchProgress(ctx context.Context, pid uint32, i Index) (stop func()) {
+	r.OnProgress(i, 0, "")
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -182,12 +182,12 @@ func (m Reindexer) watchProgress(ctx context.Context, pid uint32, i Index) (stop
 			}
 			var err error
 			if conn == nil { // most rebuilds finish before the first tick
-				if conn, err = m.Dial.open(ctx); err != nil {
+				if conn, err = r.Dial.open(ctx); err != nil {
 					return // the rebuild continues anyway
 				}
 			}
 			if fraction, blocker, err := queryProgress(ctx, conn, pid); err == nil {
-				m.OnProgress(i, fraction, blocker)
+				r.OnProgress(i, fraction, blocker)
 			}
 		}
 	}()

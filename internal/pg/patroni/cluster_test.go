@@ -71,9 +71,9 @@ func waitStreaming(t *testing.T, leader, standby *node) {
 	})
 }
 
-func (l *testEnv) view(t *testing.T) ClusterView {
+func (e *testEnv) view(t *testing.T) ClusterView {
 	t.Helper()
-	resp, err := l.etcd.Get(t.Context(), Prefix(testScope), clientv3.WithPrefix())
+	resp, err := e.etcd.Get(t.Context(), Prefix(testScope), clientv3.WithPrefix())
 	must(t, err)
 	var kvs []KV
 	for _, kv := range resp.Kvs {
@@ -84,11 +84,11 @@ func (l *testEnv) view(t *testing.T) ClusterView {
 	return v
 }
 
-func (l *testEnv) testView(t *testing.T, leader, standby *node) {
+func (e *testEnv) testView(t *testing.T, leader, standby *node) {
 	t.Helper()
 	var v ClusterView
 	waitFor(t, "both members' keys to be complete", func(context.Context) error {
-		v = l.view(t)
+		v = e.view(t)
 		a, _ := v.Member(leader.conf.Name)
 		b, _ := v.Member(standby.conf.Name)
 		if a.State != "running" || b.State != "running" || a.XLogLocation == 0 ||
@@ -103,7 +103,7 @@ func (l *testEnv) testView(t *testing.T, leader, standby *node) {
 	must(t, err)
 	if !v.Initialized || v.SystemID != info.SystemID || v.Leader != a.Name || v.LeaderLease != a.LeaseID || a.LeaseID == 0 || v.Paused ||
 		a.Role != RoleLeader || b.Role != RoleReplica || v.Status.Optime == 0 || v.ModRevisions[KeyLeader] == 0 ||
-		a.APIURL != "https://"+hostPort(leader.conf.Addr, leader.conf.Ports.Patroni)+"/patroni" || a.Version != l.version.String() {
+		a.APIURL != "https://"+hostPort(leader.conf.Addr, leader.conf.Ports.Patroni)+"/patroni" || a.Version != e.version.String() {
 		t.Errorf("the view is %+v", v)
 	}
 	if diff := cmp.Diff(SyncState{Leader: a.Name, Standbys: []string{b.Name}}, v.Sync); diff != "" {
@@ -138,10 +138,10 @@ func (n *node) slots(t *testing.T) map[string]bool {
 }
 
 // testSlotOutlivesMember stops the standby and deletes its key, as lease expiry would.
-func (l *testEnv) testSlotOutlivesMember(t *testing.T, leader, standby *node) {
+func (e *testEnv) testSlotOutlivesMember(t *testing.T, leader, standby *node) {
 	t.Helper()
 	standby.stop(t)
-	_, err := l.etcd.Delete(t.Context(), Prefix(testScope)+KeyMembers+standby.conf.Name)
+	_, err := e.etcd.Delete(t.Context(), Prefix(testScope)+KeyMembers+standby.conf.Name)
 	must(t, err)
 	// Twice, because the first iteration may have started before the deletion.
 	for range 2 {
@@ -154,13 +154,13 @@ func (l *testEnv) testSlotOutlivesMember(t *testing.T, leader, standby *node) {
 			return nil
 		})
 	}
-	if _, ok := l.view(t).Member(standby.conf.Name); ok {
+	if _, ok := e.view(t).Member(standby.conf.Name); ok {
 		t.Fatal("the member's key is back")
 	}
 	if diff := cmp.Diff(map[string]bool{SlotName(standby.conf.Name): false}, leader.slots(t)); diff != "" {
 		t.Errorf("slots on the leader (-want +got):\n%s", diff)
 	}
-	l.testSyncKeyRequiresWaitingCommits(t, leader, standby)
+	e.testSyncKeyRequiresWaitingCommits(t, leader, standby)
 }
 
 // loopCount returns the number of idle main loop iterations that Patroni has logged.
@@ -171,7 +171,7 @@ func (n *node) loopCount(t *testing.T) int {
 	return bytes.Count(data, []byte("INFO: no action."))
 }
 
-func (l *testEnv) testSwitchover(t *testing.T, leader, standby *node) {
+func (e *testEnv) testSwitchover(t *testing.T, leader, standby *node) {
 	t.Helper()
 	must(t, leader.client(t).Switchover(t.Context(), leader.conf.Name, standby.conf.Name))
 	standby.waitRole(t, RoleLeader)
@@ -183,19 +183,19 @@ func (l *testEnv) testSwitchover(t *testing.T, leader, standby *node) {
 			return fmt.Errorf("the new leader has %v", got)
 		}
 		// From 4.0 on, Patroni keeps the slots of all members on every node.
-		if got := leader.slots(t); len(got) > 0 && l.version.Major < 4 {
+		if got := leader.slots(t); len(got) > 0 && e.version.Major < 4 {
 			return fmt.Errorf("the new standby has %v", got)
 		}
 		return nil
 	})
-	if v := l.view(t); len(v.History) != 1 || v.History[0].Timeline != 1 || v.History[0].LSN == 0 {
+	if v := e.view(t); len(v.History) != 1 || v.History[0].Timeline != 1 || v.History[0].LSN == 0 {
 		t.Errorf("history after one switchover: %+v", v.History)
 	}
 
 	// Add and remove a third node.
 	conf := standby.conf
 	conf.Members = append(conf.Members, Member{Name: "n3", Addr: netip.MustParseAddr("127.0.0.3"), Postgres: 1, Patroni: 1})
-	patch := DynamicPatch(l.view(t).Config, conf)
+	patch := DynamicPatch(e.view(t).Config, conf)
 	must(t, standby.client(t).PatchConfig(t.Context(), patch))
 	waitFor(t, "the slot of n3", func(context.Context) error {
 		if got := standby.slots(t); len(got) != 2 {
@@ -204,8 +204,8 @@ func (l *testEnv) testSwitchover(t *testing.T, leader, standby *node) {
 		return nil
 	})
 	// pgha drops the slot itself: Patroni leaves unknown slots alone.
-	must(t, standby.client(t).PatchConfig(t.Context(), DynamicPatch(l.view(t).Config, standby.conf, "n3")))
-	if slots, _ := l.view(t).Config["slots"].(map[string]any); len(slots) != 2 || slots["n3"] != nil {
+	must(t, standby.client(t).PatchConfig(t.Context(), DynamicPatch(e.view(t).Config, standby.conf, "n3")))
+	if slots, _ := e.view(t).Config["slots"].(map[string]any); len(slots) != 2 || slots["n3"] != nil {
 		t.Errorf("the configuration still has the slots %v", slots)
 	}
 }

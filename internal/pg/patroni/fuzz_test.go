@@ -13,8 +13,8 @@ type fixedResponse struct {
 	body string
 }
 
-func (s fixedResponse) RoundTrip(r *http.Request) (*http.Response, error) {
-	return &http.Response{StatusCode: s.code, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(s.body)), Request: r}, nil
+func (f fixedResponse) RoundTrip(r *http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: f.code, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(f.body)), Request: r}, nil
 }
 
 // FuzzAnswers fuzzes the REST responses of a local or remote Patroni.

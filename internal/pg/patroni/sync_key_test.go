@@ -17,7 +17,7 @@ import (
 
 // testSyncKeyRequiresWaitingCommits restarts a standby while the leader's checkpointer cannot reload the settings, as during an
 // immediate checkpoint. Backends do not wait for the standby yet, so the sync key must not name it.
-func (l *testEnv) testSyncKeyRequiresWaitingCommits(t *testing.T, leader, standby *node) {
+func (e *testEnv) testSyncKeyRequiresWaitingCommits(t *testing.T, leader, standby *node) {
 	t.Helper()
 	conn := leader.connectSuperuser(t)
 	_, err := conn.Exec(t.Context(), "CREATE TABLE alone AS SELECT 1 AS i") // returns once no standby is synchronous
@@ -38,7 +38,7 @@ func (l *testEnv) testSyncKeyRequiresWaitingCommits(t *testing.T, leader, standb
 	standby.start(t)
 	standby.waitRole(t, RoleReplica)
 	waitFor(t, "the leader to look at its standby", func(context.Context) error {
-		if slices.Contains(l.view(t).Sync.Standbys, standby.conf.Name) {
+		if slices.Contains(e.view(t).Sync.Standbys, standby.conf.Name) {
 			t.Fatal("the sync key names a standby for which no commit waits")
 		}
 		log, err := os.ReadFile(leader.log)

@@ -67,14 +67,14 @@ func newTestEnv(t *testing.T) *testEnv {
 	return l
 }
 
-func (l *testEnv) startEtcd(t *testing.T) {
+func (e *testEnv) startEtcd(t *testing.T) {
 	t.Helper()
-	bundle := l.ca.WriteBundle(t, "etcd.pem", "etcd", 0, 0, "127.0.0.1")
-	l.etcdAddr = freeAddr(t, "127.0.0.1").String()
-	clientURL := url.URL{Scheme: "https", Host: l.etcdAddr}
+	bundle := e.ca.WriteBundle(t, "etcd.pem", "etcd", 0, 0, "127.0.0.1")
+	e.etcdAddr = freeAddr(t, "127.0.0.1").String()
+	clientURL := url.URL{Scheme: "https", Host: e.etcdAddr}
 	peerURL := url.URL{Scheme: "http", Host: freeAddr(t, "127.0.0.1").String()}
 	cfg := embed.NewConfig()
-	cfg.Dir = filepath.Join(l.dir, "etcd")
+	cfg.Dir = filepath.Join(e.dir, "etcd")
 	cfg.Name = "lab"
 	cfg.LogLevel = "error"
 	cfg.UnsafeNoFsync = true
@@ -82,7 +82,7 @@ func (l *testEnv) startEtcd(t *testing.T) {
 	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peerURL}, []url.URL{peerURL}
 	cfg.InitialCluster = cfg.Name + "=" + peerURL.String()
 	cfg.ClientTLSInfo.CertFile, cfg.ClientTLSInfo.KeyFile = bundle, bundle
-	cfg.ClientTLSInfo.TrustedCAFile = l.ca.File
+	cfg.ClientTLSInfo.TrustedCAFile = e.ca.File
 	cfg.ClientTLSInfo.ClientCertAuth = true
 	server, err := embed.StartEtcd(cfg)
 	must(t, err)
@@ -92,13 +92,13 @@ func (l *testEnv) startEtcd(t *testing.T) {
 	case <-time.After(2 * time.Minute):
 		t.Fatal("etcd is not ready after two minutes")
 	}
-	l.etcd, err = clientv3.New(clientv3.Config{Endpoints: []string{clientURL.String()}, TLS: l.ca.ClientTLS(t, l.unprivilegedBundle)})
+	e.etcd, err = clientv3.New(clientv3.Config{Endpoints: []string{clientURL.String()}, TLS: e.ca.ClientTLS(t, e.unprivilegedBundle)})
 	must(t, err)
-	t.Cleanup(func() { must(t, l.etcd.Close()) })
+	t.Cleanup(func() { must(t, e.etcd.Close()) })
 }
 
 // newMember reserves the ports of a node on addr.
-func (l *testEnv) newMember(t *testing.T, name, addr string) Member {
+func (e *testEnv) newMember(t *testing.T, name, addr string) Member {
 	return Member{
 		Name: name, Addr: netip.MustParseAddr(addr),
 		Postgres: freeAddr(t, addr).Port(), Patroni: freeAddr(t, addr).Port(),
@@ -115,24 +115,24 @@ type node struct {
 	log  string
 }
 
-func (l *testEnv) newNode(t *testing.T, m Member, members ...Member) *node {
+func (e *testEnv) newNode(t *testing.T, m Member, members ...Member) *node {
 	t.Helper()
-	dir := filepath.Join(l.dir, m.Name)
+	dir := filepath.Join(e.dir, m.Name)
 	for _, d := range []string{dir, dir + "/data", dir + "/run", dir + "/log", dir + "/log/postgres"} {
 		must(t, os.Mkdir(d, 0o750))
-		must(t, os.Chown(d, l.uid, l.gid))
+		must(t, os.Chown(d, e.uid, e.gid))
 	}
 	must(t, os.Chmod(dir, 0o755))
 	return &node{
-		env: l, yaml: filepath.Join(dir, "patroni.yml"), log: filepath.Join(dir, "patroni.log"),
+		env: e, yaml: filepath.Join(dir, "patroni.yml"), log: filepath.Join(dir, "patroni.log"),
 		conf: Config{
-			Version: l.version, Scope: testScope, Name: m.Name, Addr: m.Addr,
+			Version: e.version, Scope: testScope, Name: m.Name, Addr: m.Addr,
 			Ports:   Ports{Postgres: m.Postgres, Patroni: m.Patroni},
-			DataDir: dir + "/data/pg", BinDir: l.pgBin, PGMajor: l.pgMajor,
+			DataDir: dir + "/data/pg", BinDir: e.pgBin, PGMajor: e.pgMajor,
 			SocketDir: dir + "/run", LogDir: dir + "/log",
-			Bundle:         l.ca.WriteBundle(t, m.Name+"-patroni.pem", CNPatroni, l.uid, l.gid, m.Addr.String()),
-			PostgresBundle: l.ca.WriteBundle(t, m.Name+"-postgres.pem", m.Name, l.uid, l.gid, m.Addr.String()),
-			CAFile:         l.ca.File, EtcdAddr: l.etcdAddr,
+			Bundle:         e.ca.WriteBundle(t, m.Name+"-patroni.pem", CNPatroni, e.uid, e.gid, m.Addr.String()),
+			PostgresBundle: e.ca.WriteBundle(t, m.Name+"-postgres.pem", m.Name, e.uid, e.gid, m.Addr.String()),
+			CAFile:         e.ca.File, EtcdAddr: e.etcdAddr,
 			RESTUser: testUser, RESTPassword: testPassword, Members: members,
 			MemoryBytes: 256 * mib, CPUs: 2, DiskBytes: 4 * gib,
 		},

@@ -45,20 +45,20 @@ func newTestEnv(t *testing.T) *testEnv {
 }
 
 // write writes a file that PostgreSQL's user may read.
-func (s *testEnv) write(t *testing.T, name, text string) string {
+func (e *testEnv) write(t *testing.T, name, text string) string {
 	t.Helper()
-	path := filepath.Join(s.dir, name)
+	path := filepath.Join(e.dir, name)
 	must(t, os.WriteFile(path, []byte(text), 0o600))
-	must(t, os.Chown(path, int(s.user.Uid), int(s.user.Gid)))
+	must(t, os.Chown(path, int(e.user.Uid), int(e.user.Gid)))
 	return path
 }
 
 // runner writes a configuration and returns its Runner.
-func (s *testEnv) runner(t *testing.T, name string, c Config) Runner {
+func (e *testEnv) runner(t *testing.T, name string, c Config) Runner {
 	t.Helper()
 	text, err := c.Render()
 	must(t, err)
-	return Runner{Config: s.write(t, name, text), User: s.user}
+	return Runner{Config: e.write(t, name, text), User: e.user}
 }
 
 // server is a PostgreSQL that listens only on a Unix socket.
@@ -71,13 +71,13 @@ func (s server) dataDir() string   { return filepath.Join(s.dir, s.name) }
 func (s server) socketDir() string { return filepath.Join(s.dir, s.name+"-run") }
 
 // startArchivingServer starts a new server that archives with c, after filling in the server's paths.
-func (s *testEnv) startArchivingServer(t *testing.T, name string, c Config) (server, Runner) {
+func (e *testEnv) startArchivingServer(t *testing.T, name string, c Config) (server, Runner) {
 	t.Helper()
-	live := server{s, name}
+	live := server{e, name}
 	live.run(t, "initdb", "-D", live.dataDir(), "--no-sync", "-U", "postgres", "-A", "trust")
 	c.DataDir, c.SocketDir = live.dataDir(), live.socketDir()
-	r := s.runner(t, name+".conf", c)
-	s.write(t, name+"/postgresql.auto.conf",
+	r := e.runner(t, name+".conf", c)
+	e.write(t, name+"/postgresql.auto.conf",
 		"listen_addresses = ''\nport = 5442\nshared_buffers = 16MB\nfsync = off\narchive_mode = on\narchive_command = '"+PushCommand(r.Config)+"'\n")
 	live.start(t)
 	return live, r

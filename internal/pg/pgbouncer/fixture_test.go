@@ -105,7 +105,7 @@ func newFixture(t *testing.T, mode Mode) *fixture {
 }
 
 // await retries until try succeeds.
-func (b *fixture) await(t *testing.T, condition string, try func(context.Context) error) {
+func (f *fixture) await(t *testing.T, condition string, try func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
@@ -123,10 +123,10 @@ func (b *fixture) await(t *testing.T, condition string, try func(context.Context
 }
 
 // superuser connects directly to PostgreSQL.
-func (b *fixture) superuser(t *testing.T) (c *pgx.Conn) {
+func (f *fixture) superuser(t *testing.T) (c *pgx.Conn) {
 	t.Helper()
-	b.await(t, "PostgreSQL", func(ctx context.Context) (err error) {
-		c, err = pgx.Connect(ctx, fmt.Sprintf("host=%s port=%d user=postgres database=postgres", b.pgDir, testPort))
+	f.await(t, "PostgreSQL", func(ctx context.Context) (err error) {
+		c, err = pgx.Connect(ctx, fmt.Sprintf("host=%s port=%d user=postgres database=postgres", f.pgDir, testPort))
 		return err
 	})
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
@@ -134,12 +134,12 @@ func (b *fixture) superuser(t *testing.T) (c *pgx.Conn) {
 }
 
 // dial connects through PgBouncer, with settings such as "jit=off".
-func (b *fixture) dial(t *testing.T, user, password, database string, settings ...string) (*pgx.Conn, error) {
+func (f *fixture) dial(t *testing.T, user, password, database string, settings ...string) (*pgx.Conn, error) {
 	t.Helper()
 	c, err := pgx.ParseConfig(strings.Join(settings, " "))
 	must(t, err)
 	c.Host, c.Port, c.User, c.Password, c.Database, c.TLSConfig, c.Fallbacks =
-		"127.0.0.2", testPort, user, password, database, b.client, nil
+		"127.0.0.2", testPort, user, password, database, f.client, nil
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
 	conn, err := pgx.ConnectConfig(t.Context(), c)
 	if err == nil {

@@ -15,17 +15,17 @@ import (
 )
 
 // reload applies b.conf, with extra lines for the [pgbouncer] section.
-func (b *fixture) reload(t *testing.T, extra string) {
+func (f *fixture) reload(t *testing.T, extra string) {
 	t.Helper()
-	text, err := Render(b.conf)
+	text, err := Render(f.conf)
 	must(t, err)
-	must(t, os.WriteFile(filepath.Join(b.dir, "pgbouncer.ini"), append(text, extra...), 0o600))
-	must(t, b.console.Reload(t.Context()))
+	must(t, os.WriteFile(filepath.Join(f.dir, "pgbouncer.ini"), append(text, extra...), 0o600))
+	must(t, f.console.Reload(t.Context()))
 }
 
-func (b *fixture) dialApp(t *testing.T) *pgx.Conn {
+func (f *fixture) dialApp(t *testing.T) *pgx.Conn {
 	t.Helper()
-	c, err := b.dial(t, "app", "secret", "postgres")
+	c, err := f.dial(t, "app", "secret", "postgres")
 	must(t, err)
 	return c
 }
@@ -132,22 +132,22 @@ func TestRelayedCancel(t *testing.T) {
 }
 
 // cancelAtPeer sends a client's cancel request while PgBouncer is configured as n2, and returns the key that reaches the relay.
-func (b *fixture) cancelAtPeer(ctx context.Context, t *testing.T, c *pgx.Conn) (key CancelKey) {
+func (f *fixture) cancelAtPeer(ctx context.Context, t *testing.T, c *pgx.Conn) (key CancelKey) {
 	t.Helper()
-	path := filepath.Join(b.dir, fmt.Sprintf(".s.PGSQL.%d", testPort))
+	path := filepath.Join(f.dir, fmt.Sprintf(".s.PGSQL.%d", testPort))
 	l, err := net.Listen("unix", path)
 	must(t, err)
 	defer l.Close()
 	must(t, os.Chown(path, unprivilegedID, unprivilegedID))
 	keys := make(chan CancelKey, 1)
 	go ServeCancels(l, func(key CancelKey) { keys <- key })
-	b.reload(t, fmt.Sprintf("peer_id = %d\n", PeerID("n2")))
+	f.reload(t, fmt.Sprintf("peer_id = %d\n", PeerID("n2")))
 	must(t, c.PgConn().CancelRequest(ctx))
 	select {
 	case key = <-keys:
 	case <-ctx.Done():
 		t.Fatal("the request did not reach the relay")
 	}
-	b.reload(t, "")
+	f.reload(t, "")
 	return key
 }

@@ -72,9 +72,9 @@ func postgresFiles(p config.Paths) []File {
 	return out
 }
 
-func (v diagnosticQuery) run(ctx context.Context, conn *pgx.Conn) ([]byte, error) {
+func (q diagnosticQuery) run(ctx context.Context, conn *pgx.Conn) ([]byte, error) {
 	// The simple protocol returns every type in PostgreSQL's text format.
-	rows, err := conn.Query(ctx, v.sql, pgx.QueryExecModeSimpleProtocol)
+	rows, err := conn.Query(ctx, q.sql, pgx.QueryExecModeSimpleProtocol)
 	if err != nil {
 		return nil, fmt.Errorf("query PostgreSQL: %w", err)
 	}
@@ -92,7 +92,7 @@ func (v diagnosticQuery) run(ctx context.Context, conn *pgx.Conn) ([]byte, error
 	for rows.Next() {
 		for i, raw := range rows.RawValues() {
 			text := string(raw)
-			if rows.FieldDescriptions()[i].Name == v.redactColumn {
+			if rows.FieldDescriptions()[i].Name == q.redactColumn {
 				text = redactLiterals(text)
 			}
 			if text = strings.Join(strings.Fields(text), " "); text == "" {

@@ -72,9 +72,9 @@ const minRegularUID = 1000
 const backupComponent, pgBackRest = "pgBackRest", "pgbackrest"
 
 // packages returns the Debian package of each component of a data node.
-func (s *localNode) packages() map[string]string {
+func (n *localNode) packages() map[string]string {
 	names := map[string]string{api.PartPatroni: "patroni", api.PartHAProxy: "haproxy", backupComponent: pgBackRest}
-	if major, ok := strings.CutPrefix(s.cfg.Postgres.BinDir, "/usr/lib/postgresql/"); ok {
+	if major, ok := strings.CutPrefix(n.cfg.Postgres.BinDir, "/usr/lib/postgresql/"); ok {
 		major, _, _ = strings.Cut(major, "/")
 		names[api.PartPostgres] = "postgresql-" + major
 	}

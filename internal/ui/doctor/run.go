@@ -81,16 +81,16 @@ func RunLocal(ctx context.Context, p config.Paths, names ...string) (Report, err
 }
 
 // diagnoseDaemon finds out why the daemon does not answer.
-func (s *localNode) diagnoseDaemon(ctx context.Context, hangs bool) *DaemonFailure {
+func (n *localNode) diagnoseDaemon(ctx context.Context, hangs bool) *DaemonFailure {
 	d := &DaemonFailure{Hangs: hangs, Cause: "the daemon was not started, or has exited"}
-	if r := s.state.Removed; r != nil {
-		d.Removed = r.Text(s.state.ClusterName)
+	if r := n.state.Removed; r != nil {
+		d.Removed = r.Text(n.state.ClusterName)
 	}
-	if s.cfgErr != nil {
-		d.Config = s.cfgErr.Error()
+	if n.cfgErr != nil {
+		d.Config = n.cfgErr.Error()
 	}
 	var taken []string
-	for _, port := range s.cfg.Ports.Of("pgha") {
+	for _, port := range n.cfg.Ports.Of("pgha") {
 		if proc, pid, found, err := host.PortOwner(port); err == nil && found && !hangs {
 			taken = append(taken, fmt.Sprintf("port %d is taken by %s (pid %d)", port, proc, pid))
 		}
@@ -110,7 +110,7 @@ func (s *localNode) diagnoseDaemon(ctx context.Context, hangs bool) *DaemonFailu
 		}
 	}
 	if !stopped { // after a clean stop, the last error may be stale
-		d.LastError = s.paths.LogFiles().LastError(s.state.CreatedAt)
+		d.LastError = n.paths.LogFiles().LastError(n.state.CreatedAt)
 	}
 	return d
 }

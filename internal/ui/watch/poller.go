@@ -53,30 +53,30 @@ type poller struct {
 const historyInterval = 5 * time.Second
 
 // run polls until ctx is done. It starts with at most limit past events after since.
-func (f poller) run(ctx context.Context, since time.Time, limit int) {
+func (p poller) run(ctx context.Context, since time.Time, limit int) {
 	var wg sync.WaitGroup
-	wg.Go(func() { f.pollStatus(ctx) })
-	wg.Go(func() { f.followEvents(ctx, since, limit) })
-	if f.withHistory {
-		wg.Go(func() { f.pollHistory(ctx) })
+	wg.Go(func() { p.pollStatus(ctx) })
+	wg.Go(func() { p.followEvents(ctx, since, limit) })
+	if p.withHistory {
+		wg.Go(func() { p.pollHistory(ctx) })
 	}
 	wg.Wait()
 }
 
-func (f poller) pollStatus(ctx context.Context) {
+func (p poller) pollStatus(ctx context.Context) {
 	for {
 		next := time.After(statusInterval)
 		reqCtx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errors.New("no answer within "+requestTimeout.String()))
-		s, err := f.daemon.Status(reqCtx)
+		s, err := p.daemon.Status(reqCtx)
 		cancel()
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			reason, todo := f.explain(ctx, err)
-			f.send(statusErrMsg{at: time.Now(), reason: reason, todo: todo})
+			reason, todo := p.explain(ctx, err)
+			p.send(statusErrMsg{at: time.Now(), reason: reason, todo: todo})
 		default:
-			f.send(statusMsg{at: time.Now(), status: s})
+			p.send(statusMsg{at: time.Now(), status: s})
 		}
 		select {
 		case <-ctx.Done():
@@ -86,12 +86,12 @@ func (f poller) pollStatus(ctx context.Context) {
 	}
 }
 
-func (f poller) pollHistory(ctx context.Context) {
+func (p poller) pollHistory(ctx context.Context) {
 	for {
 		reqCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		// pollStatus already reports errors.
-		if s, err := f.daemon.History(reqCtx); err == nil {
-			f.send(historyMsg(s))
+		if s, err := p.daemon.History(reqCtx); err == nil {
+			p.send(historyMsg(s))
 		}
 		cancel()
 		select {
@@ -102,8 +102,8 @@ func (f poller) pollHistory(ctx context.Context) {
 	}
 }
 
-func (f poller) followEvents(ctx context.Context, since time.Time, limit int) {
-	_ = api.FollowEvents(ctx, f.daemon, since, limit, func(e api.Event) { f.send(eventMsg{e}) }, func(error) error {
+func (p poller) followEvents(ctx context.Context, since time.Time, limit int) {
+	_ = api.FollowEvents(ctx, p.daemon, since, limit, func(e api.Event) { p.send(eventMsg{e}) }, func(error) error {
 		return nil // pollStatus already reports an unreachable daemon
 	})
 }

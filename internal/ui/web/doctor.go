@@ -33,20 +33,20 @@ type doctorCache struct {
 	checkedAt time.Time
 }
 
-func (e *doctorCache) get(ctx context.Context) ([]Finding, time.Time, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if time.Since(e.checkedAt) < doctorCacheTTL {
-		return e.findings, e.checkedAt, nil
+func (c *doctorCache) get(ctx context.Context) ([]Finding, time.Time, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.checkedAt) < doctorCacheTTL {
+		return c.findings, c.checkedAt, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
-	findings, err := e.check(ctx)
+	findings, err := c.check(ctx)
 	if err != nil {
 		return nil, time.Time{}, err
 	}
-	e.findings, e.checkedAt = findings, time.Now()
-	return e.findings, e.checkedAt, nil
+	c.findings, c.checkedAt = findings, time.Now()
+	return c.findings, c.checkedAt, nil
 }
 
 type doctorPage struct {
