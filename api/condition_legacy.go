@@ -1,6 +1,7 @@
 package api
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -26,9 +27,14 @@ var legacyPhrases = []struct {
 	{"the CA ends on ", CodeCAExpiring},
 }
 
+// legacyBackupLine matches the sentences whose conditions are derived from Status.Backups instead.
+var legacyBackupLine = regexp.MustCompile("keep the recovery key away|a disk with backups was nearly full|WAL that cannot be stored|" +
+	"WAL is missing in the store|no backup was made for|restored for a check|the backups may be of no use")
+
 // parseLegacyLine prefers a known condition, made from the sender's structured fields, that renders as the line.
 func parseLegacyLine(line string, known Conditions) Condition {
-	if i := slices.IndexFunc(known, func(c Condition) bool { return c.String() == line }); i >= 0 {
+	reworded := strings.Replace(line, " of ", " for ", 1) // the scope of an unsafe setting
+	if i := slices.IndexFunc(known, func(c Condition) bool { return c.String() == line || c.String() == reworded }); i >= 0 {
 		return known[i]
 	}
 	for _, p := range legacyPhrases {
@@ -61,10 +67,14 @@ func (s Status) ActiveConditions() Conditions {
 		return s.Conditions
 	}
 	out := append(s.Backups.Conditions(s.At), s.Backups.KeyConditions()...)
+	hasBackupConditions := len(out) > 0
 	if s.Health != Healthy {
 		out = append(out, CodeUnclassified.New(s.Verdict, "").CriticalIf(s.Health == NoLeader))
 	}
 	for _, line := range s.ToDo {
+		if hasBackupConditions && legacyBackupLine.MatchString(line) {
+			continue
+		}
 		c := parseLegacyLine(line, out)
 		if s.Health == Healthy {
 			c.Severity = SeverityNote

@@ -73,3 +73,13 @@ func TestLegacyStatusIsClassified(t *testing.T) {
 		}
 	}
 }
+
+func TestLegacyUnsafeSettingIsClassified(t *testing.T) {
+	r := Report{Problems: []string{"synchronous_commit=off of role batch: harm: fix"}}
+	r.Postgres.Evidence = &Evidence{Dangers: []Danger{
+		{Name: "synchronous_commit", Value: "off", Whose: "role batch", Harm: "harm", Command: "fix"},
+	}}
+	if got := r.ActiveConditions(); len(got) != 1 || got[0].Code != CodeUnsafeSetting {
+		t.Errorf("%#v", got)
+	}
+}
