@@ -77,7 +77,8 @@ func TestStartRejectsCorruptData(t *testing.T) {
 		{"both heads of the database gone", func(t *testing.T, c Config) {
 			overwrite(t, c.dbPath(), 0, make([]byte, 8192))
 		}, ErrCorrupt, "database"},
-		{"not made here", func(t *testing.T, c Config) { must(t, os.Remove(c.identityPath())) }, ErrOtherCluster, "was not created by pgha"},
+		{"not made here", func(t *testing.T, c Config) { must(t, os.Remove(c.identityPath())) },
+			ErrOtherCluster, "was not created by pgha"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

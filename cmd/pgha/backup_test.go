@@ -90,11 +90,12 @@ func TestPrintBackups(t *testing.T) {
 		b    api.Backups
 		want []string
 	}{
-		{"never", api.Backups{}, []string{"Backups  none: pgha backup on keeps them"}},
+		{"never", api.Backups{}, []string{"Backups  none: pgha backup on enables them"}},
 		{"off", api.Backups{Store: "file:///mnt/store"}, []string{"pgha backup on", "are in file:///mnt/store"}},
 		{"a store that is away", api.Backups{On: true, Store: "file:///mnt/store", Since: now, Waiting: 3,
 			WaitingSince: now.Add(-time.Hour), Problem: "the store does not answer"},
-			[]string{"no full backup", "3 WAL files are waiting", "  -> WAL has not reached the store", "  -> the store does not answer\n"}},
+			[]string{"must first receive a newer full backup", "3 WAL files are waiting",
+				"  -> WAL has not reached the backup repository", "  -> the store does not answer\n"}},
 	} {
 		var out strings.Builder
 		printBackups(&out, &tc.b, now)

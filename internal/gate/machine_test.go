@@ -105,7 +105,8 @@ func TestGrantOath(t *testing.T) {
 		{"another owner, by a member that holds other data", 0, func(m *Machine, _ Instant) { m.Distrust("etcd differs") }, "n3", 4, d, ""},
 		{"for a minute", 0, nil, "n1", 4, time.Minute, ""},
 		{"for longer", 0, nil, "n1", 4, time.Minute + ms, "longer than any write lease"},
-		{"the owner has been silent for long, and here is a majority", stuckOwnerTimeout, nil, "n1", 4, d, "n1 has not renewed its write lease for 30s"},
+		{"the owner has been silent for long, and here is a majority", stuckOwnerTimeout, nil, "n1", 4, d,
+			"n1 has not renewed its write lease for 30s"},
 		{"not yet so long", stuckOwnerTimeout - 100*ms, nil, "n1", 4, d, ""},
 		{"silent for long, and no quorum here either", stuckOwnerTimeout, func(m *Machine, now Instant) {
 			m.HandleResult(Op{Kind: Read, At: now}, Result{}, errNoAnswer, now)

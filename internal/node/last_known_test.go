@@ -74,7 +74,8 @@ func TestQuorumLossAdvice(t *testing.T) {
 			[]string{"start n1 or w", "synchronous replica of n1", "pgha recover quorum", "n1 and w are lost for good"}, ""},
 		{"with somebody else", "n2", cluster.RoleData, []string{"n2", "w"}, []string{"start n1:"}, "recover quorum"},
 		{"a witness", "w", cluster.RoleWitness, []string{"w"}, []string{"start n1 or n2", "this witness has no data"}, "synchronous"},
-		{"all data nodes lost", "w", cluster.RoleWitness, []string{"w"}, []string{"pgha init --restore-file", "pgha help disaster-recovery"}, ""},
+		{"all data nodes lost", "w", cluster.RoleWitness, []string{"w"},
+			[]string{"pgha init --restore-file", "pgha help disaster-recovery"}, ""},
 		{"one data node lost", "w", cluster.RoleWitness, []string{"w", "n2"}, []string{"start n1:"}, "--restore-file"},
 		{"everybody is there", "n2", cluster.RoleData, []string{"n1", "n2", "w"}, nil, "start"},
 	} {

@@ -105,7 +105,8 @@ func TestAssess(t *testing.T) {
 		{"cut off from etcd's leader", func(o *observation) { o.quorum, o.partitioned, o.members[2].Reachable = false, true, false },
 			api.Unknown, false, "this node's etcd is cut off from the etcd leader", "fix the link between this node and w", false},
 		{"cut off from etcd's leader alone", func(o *observation) { o.quorum, o.partitioned = false, true },
-			api.Unknown, false, "this node's etcd is cut off from the etcd leader", "fix the link between this node and etcd's leader", false},
+			api.Unknown, false, "this node's etcd is cut off from the etcd leader",
+			"fix the link between this node and etcd's leader", false},
 		{"the replica is cut off from etcd's leader", func(o *observation) {
 			o.members[1].EtcdAway, o.members[1].Sync, o.members[2].EtcdLeader = api.EtcdDeaf, false, true
 		}, api.Degraded, false, "etcd on n2 hears no leader; the loss of n1 or w is not covered",
@@ -156,7 +157,8 @@ func TestAssess(t *testing.T) {
 			"then resume with pgha restore; if n1 is lost for good: pgha member remove n1 --allow-even, then pgha restore undo", false},
 		{"a restore whose host was removed", func(o *observation) {
 			o.leader, o.members, o.restoring = "", o.members[1:], &api.Restoring{Node: "n1", GoOn: "pgha restore"}
-		}, api.NoLeader, false, "in progress on n1", "n1 is no longer a member, and the other nodes have the data from before the restore: pgha restore undo", false},
+		}, api.NoLeader, false, "in progress on n1",
+			"n1 is no longer a member, and the other nodes have the data from before the restore: pgha restore undo", false},
 		{"two voters", func(o *observation) { o.members = o.members[:2] }, api.Degraded, false, "lose its quorum", "2 voters", true},
 		{"databases nobody has looked at", func(o *observation) { o.members[1].Unseen = 7 }, api.Degraded, true, "needs attention",
 			"wait: checking the extensions and locales of 7 databases on n2", true},
@@ -205,7 +207,8 @@ func TestDurabilityUnderFailures(t *testing.T) {
 		text   string
 	}{
 		{"all is well", nil, false, "every acknowledged commit is on n1 and n2"},
-		{"the replica is away, and Patroni has not taken notice", []func(*observation){lose(1)}, false, "on n1 and n2, which is unavailable"},
+		{"the replica is away, and Patroni has not taken notice", []func(*observation){lose(1)},
+			false, "on n1 and n2, which is unavailable"},
 		{"the replica is away", []func(*observation){lose(1), func(o *observation) { o.members[1].Sync = false }},
 			true, "commits are on n1 alone"},
 		{"the primary is away", []func(*observation){lose(0)}, false, "no primary now, and every acknowledged commit is on n2"},

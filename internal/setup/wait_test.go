@@ -18,7 +18,8 @@ func TestIsWritable(t *testing.T) {
 	}{
 		{"etcd starts", api.Status{SeenBy: "n1", Waiting: "etcd: starting this member"}, false, "etcd: starting this member"},
 		{"a primary without a gate yet", api.Status{SeenBy: "n1", Leader: "n1"}, false, "waiting for the write lease"},
-		{"the gate is closed", api.Status{SeenBy: "n1", Leader: "n1", Gate: &api.GateStatus{Owner: "n1"}}, false, "waiting for the write lease"},
+		{"the gate is closed", api.Status{SeenBy: "n1", Leader: "n1", Gate: &api.GateStatus{Owner: "n1"}},
+			false, "waiting for the write lease"},
 		{"the gate is open", api.Status{SeenBy: "n1", Leader: "n1", Gate: &api.GateStatus{Owner: "n1", Open: true}}, true, ""},
 	} {
 		if ok, missing := isWritable(c.s); ok != c.ok || !ok && missing != c.missing {

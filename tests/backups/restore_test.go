@@ -49,7 +49,8 @@ func TestRestoreToSideInstance(t *testing.T) {
 		r.CheckData(t, safety.WrongRestoredData, replica, "SELECT count(*) FROM orders", "1000", "--beside")
 		r.MustFail(t, replica, []string{"psql", "--beside", "-d", testbed.AppDatabase, "-c", "DELETE FROM orders"}, "read-only")
 		r.CheckData(t, safety.WrongRestoredData, primary, "SELECT count(*) FROM orders", "1000", "--beside")
-		r.MustFail(t, "n1", []string{"restore", "--to", "latest", "--beside"}, replica+" already has a restored copy as of", "pgha restore drop")
+		r.MustFail(t, "n1", []string{"restore", "--to", "latest", "--beside"},
+			replica+" already has a restored copy as of", "pgha restore drop")
 		clustertest.Decode(t, r.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &b) // already running
 
 		dump := filepath.Join(t.TempDir(), "orders.sql") // the lab's hosts share it

@@ -158,7 +158,7 @@ func (d *Manager) recordReverted(name, value string) {
 	reason, _ := patroni.ReservedReason(name)
 	if name == "synchronous_standby_names" {
 		reason = "it determines which replicas commits wait for and which may be promoted; " +
-			"pgha config set async=on disables synchronous replication"
+			"to disable synchronous replication, run pgha config set async=on"
 	}
 	t := api.TakenBack{Name: name, Value: value, Why: reason, At: time.Now()}
 	d.n.Event(api.EventConfig, d.n.Config.Name, api.ActorPgha, "%s", t)

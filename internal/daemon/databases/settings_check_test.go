@@ -66,19 +66,19 @@ func TestUnsafeSettings(t *testing.T) {
 		{name: "pgha's own, with its value", found: system("log_directory", "/a"), parameters: set("")},
 		{name: "nobody's", found: system("work_mem", "5MB")},
 		{name: "taken back anyway", found: system("ssl_cert_file", "/x")},
-		{name: "of a role", found: override("o'Neil", "", "off"), short: "synchronous_commit=off of role o'Neil", commits: true,
+		{name: "of a role", found: override("o'Neil", "", "off"), short: "synchronous_commit=off for role o'Neil", commits: true,
 			command: `pgha psql -c 'ALTER ROLE "o'\''Neil" RESET synchronous_commit'`},
-		{name: "of a database", found: override("", "A b", "local"), short: "synchronous_commit=local of database A b", commits: true,
+		{name: "of a database", found: override("", "A b", "local"), short: "synchronous_commit=local for database A b", commits: true,
 			command: `pgha psql -c 'ALTER DATABASE "A b" RESET synchronous_commit'`},
 		{name: "of a role in a database", found: override("a", "b", "0"),
-			short: "synchronous_commit=0 of role a in database b", commits: true,
+			short: "synchronous_commit=0 for role a in database b", commits: true,
 			command: `pgha psql -c 'ALTER ROLE "a" IN DATABASE "b" RESET synchronous_commit'`},
 		{name: "of all", found: override("", "", "off"), short: "synchronous_commit=off", commits: true,
 			command: "pgha psql -c 'ALTER ROLE ALL RESET synchronous_commit'"},
 		{name: "of a role, told by the primary", found: override("a", "", "off"), replica: true},
 		{name: "of a role that waits for nobody anyway", found: override("a", "", "local"), async: true},
 		{name: "of a subscription", found: subscription("off"),
-			short: "synchronous_commit=off of subscription o'Neil in database A b", commits: true,
+			short: "synchronous_commit=off for subscription o'Neil in database A b", commits: true,
 			command: `pgha psql -d 'A b' -c 'ALTER SUBSCRIPTION "o'\''Neil" SET (synchronous_commit = on)'`},
 		{name: "of a subscription that waits", found: subscription("on")},
 		{name: "of a subscription, told by the primary", found: subscription("off"), replica: true},
@@ -113,8 +113,8 @@ func TestManyOverridesAreSummarized(t *testing.T) {
 	if len(got) != maxListedOverrides+1 {
 		t.Fatalf("%d are told", len(got))
 	}
-	if first, last := got[0], got[maxListedOverrides]; first.Short() != "synchronous_commit=off of role tenant0" || !last.Commits ||
-		last.Short() != "synchronous_commit=… of 4991 more roles and databases" || last.Command != `pgha psql -c '\drds'` {
+	if first, last := got[0], got[maxListedOverrides]; first.Short() != "synchronous_commit=off for role tenant0" || !last.Commits ||
+		last.Short() != "synchronous_commit=… for 4991 more roles and databases" || last.Command != `pgha psql -c '\drds'` {
 		t.Errorf("told are %+v to %+v", first, last)
 	}
 }

@@ -61,12 +61,13 @@ func TestDecideChange(t *testing.T) {
 		{"off in the file of one of all", func(_, _ *fw, o *observation) { o.fileMode = config.FirewallOff },
 			api.FirewallNone, "pgha.yml", ""},
 		{"a deny that holds a member", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/2380 from 10.0.0.0/24"} },
-			"", "", "holds the member"},
+			"", "", "contains the member"},
 		{"a deny of etcd's port", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/2000-3000"} },
-			"", "", "members, who have to reach it"},
+			"", "", "must stay open between members"},
 		{"an etcd member speaks from another address", func(_, _ *fw, o *observation) { o.etcdPeers = parseAddrs("10.0.7.3") },
 			"", "", "connected from 10.0.7.3"},
-		{"nobody would reach sshd", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/22"} }, "", "", "nobody in by SSH"},
+		{"nobody would reach sshd", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/22"} },
+			"", "", "block all SSH access"},
 		{"the operator's own session, let in", func(_, next *fw, o *observation) {
 			next.Managers, o.session, o.sshPeers = parsePrefixes("10.9.0.0/16"), session("10.9.0.7"), nil
 		}, api.FirewallTry, "", ""},
@@ -149,7 +150,8 @@ func TestDecideConfirm(t *testing.T) {
 		{"and is to follow later", func(o *confirmObservation) { delete(o.remaining, "n2"); o.force = true }, ""},
 		{"a node is back", func(o *confirmObservation) { o.remaining["n2"] = 0 }, "n2 has already rolled back"},
 		{"a node is nearly back", func(o *confirmObservation) { o.remaining["n1"] = time.Second }, "or is about to"},
-		{"force helps a node back to nothing", func(o *confirmObservation) { o.remaining["n1"] = 0; o.force = true }, "n1 has already rolled back"},
+		{"force helps a node back to nothing", func(o *confirmObservation) { o.remaining["n1"] = 0; o.force = true },
+			"n1 has already rolled back"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			o := confirmObservation{trial: trial(), at: at, session: "10.9.0.7 50001 10.0.0.1 22", node: "n1", settingsUnchanged: true,

@@ -67,8 +67,8 @@ func TestStreamMemberLogs(t *testing.T) {
 
 	ignore := logs.Sink{Record: func(logs.Record) error { return nil }, Past: func() error { return nil }}
 	for wantErr, q := range map[string]logs.Query{
-		`no component "mysql"`: {Component: "mysql"},
-		"has written no log":   {Component: logs.Postgres, Lines: 1},
+		`no component "mysql"`:  {Component: "mysql"},
+		"has not written a log": {Component: logs.Postgres, Lines: 1},
 	} {
 		if err := m.Logs("n2")(t.Context(), q, ignore); err == nil || !strings.Contains(err.Error(), wantErr) {
 			t.Errorf("error %v does not say %q", err, wantErr)

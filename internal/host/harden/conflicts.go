@@ -9,7 +9,7 @@ func CheckConflicts(changes []Change) error {
 	changed := &ChangedError{}
 	for _, change := range changes {
 		if change.Conflict {
-			text := strings.TrimPrefix(change.Key, "path ") + " was changed since pgha harden last ran:"
+			text := strings.TrimPrefix(change.Key, "path ") + " was changed since the last hardening run:"
 			changed.Findings = append(changed.Findings, Finding{Key: change.Key, Rules: change.Rules, Text: text, Diff: change.Diff})
 		}
 	}

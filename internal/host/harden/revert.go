@@ -33,7 +33,7 @@ func (e *ChangedError) Error() string {
 	for _, f := range e.Findings {
 		out.WriteString(f.Text + "\n" + f.Diff)
 	}
-	fmt.Fprintf(&out, "%d modified since pgha harden last ran, so nothing was changed: --force overwrites them, "+
+	fmt.Fprintf(&out, "%d modified since the last hardening run, so nothing was changed: --force overwrites them, "+
 		"--rule selects other rules", len(e.Findings))
 	return out.String()
 }

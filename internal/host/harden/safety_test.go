@@ -21,7 +21,8 @@ func TestPermRejectsUnsafePaths(t *testing.T) {
 	}
 	before := snapshot(t, h)
 	for _, path := range []string{"/etc/link", "/home/ann/file"} {
-		if _, _, err := (Perm{Path: path, Max: 0o600}).Inspect(t.Context(), h); err == nil || !strings.Contains(err.Error(), "was not changed") {
+		if _, _, err := (Perm{Path: path, Max: 0o600}).Inspect(t.Context(), h); err == nil ||
+			!strings.Contains(err.Error(), "was not changed") {
 			t.Errorf("%s: found says %v", path, err)
 		}
 		if err := (Perm{Path: path, Max: 0o600}).apply(t.Context(), h); err == nil {

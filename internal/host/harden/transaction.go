@@ -47,7 +47,7 @@ func (tx *transaction) apply() (conflict string, err error) {
 				return "", err
 			}
 			if t.conflict {
-				return fmt.Sprintf("%s was changed since pgha harden last ran, and was skipped (--force changes it anyway):\n%s",
+				return fmt.Sprintf("%s was changed since the last hardening run, and was skipped (--force changes it anyway):\n%s",
 					path, t.externalDiff), nil
 			}
 			if err := tx.applyPath(t, item.service()); err != nil {

@@ -709,7 +709,8 @@ func TestJoinWithEtcdUnavailable(t *testing.T) {
 	}
 	s.srv.Store = NewStore(closed, s.id.ID)
 	_, err := join(t, tok, req)
-	if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "node1 cannot handle the request now: read member list and token") {
+	if !errors.Is(err, ErrUnavailable) ||
+		!strings.Contains(err.Error(), "node1 cannot handle the request now: read member list and token") {
 		t.Errorf("got %v", err)
 	}
 }

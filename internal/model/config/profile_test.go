@@ -37,7 +37,7 @@ func TestValidateTimers(t *testing.T) {
 		want   string
 	}{
 		{"as they are", func(*timers) {}, ""},
-		{"no room for beats", func(x *timers) { x.gate.Promise = 4 * x.gate.RenewInterval / 2 }, "three beats"},
+		{"no room for beats", func(x *timers) { x.gate.Promise = 4 * x.gate.RenewInterval / 2 }, "three renewals"},
 		{"ttl too short", func(x *timers) { x.ttl = 44 * time.Second }, "ttl of 44s"},
 		{"a promise as long as retry_timeout", func(x *timers) { x.gate.Promise = 20 * time.Second }, "retry_timeout of 20s"},
 		{"an election as long as the promise", func(x *timers) { x.election = x.gate.Promise }, "an etcd election"},

@@ -300,7 +300,7 @@ include '`+more+`'
 	}
 	notes := strings.Join(a.Notes([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}), "\n")
 	for _, want := range []string{
-		"fsync=off, full_page_writes=off (without it", "synchronous_commit=off", "port=5433",
+		"fsync=off, full_page_writes=off (any other value", "synchronous_commit=off", "port=5433",
 		"max_worker_processes=1", "synchronous_standby_names=ANY 1 (n2)",
 		`still accepted: 'Old App'; reset each password (pgha user passwd NAME)`,
 		`their passwords are removed: replicator`, "retain WAL: barman",

@@ -165,9 +165,9 @@ func TestSandboxConfigValidation(t *testing.T) {
 		"sandbox:\n  children: some\n":                         `pgha.yml:6: key "sandbox.children": "some" is neither on nor off`,
 		"sandbox:\n  child: off\n":                             `there is no such key`,
 		"sandbox:\n  writable: [/data/ts, '/data/my space']\n": "", "sandbox:\n  writable: []\n": "",
-		"sandbox:\n  writable: [/data, ts]\n":  `pgha.yml:6: key "sandbox.writable": "ts" is no absolute path of a directory`,
-		"sandbox:\n  writable: [/]\n":          `"/" is no absolute path of a directory`,
-		"sandbox:\n  writable: [\"/a\\nb\"]\n": `"/a\nb" is no absolute path of a directory`,
+		"sandbox:\n  writable: [/data, ts]\n":  `pgha.yml:6: key "sandbox.writable": "ts" is not a valid absolute directory path`,
+		"sandbox:\n  writable: [/]\n":          `"/" is not a valid absolute directory path`,
+		"sandbox:\n  writable: [\"/a\\nb\"]\n": `"/a\nb" is not a valid absolute directory path`,
 		"sandbox:\n  writable: /data\n":        `key "sandbox.writable": string was used where sequence is expected`,
 	} {
 		_, err := config.Parse("pgha.yml", []byte(head+text))

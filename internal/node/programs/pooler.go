@@ -28,7 +28,8 @@ import (
 	"pgha/supervisor"
 )
 
-// The pooler is optional. On each data node it sits between HAProxy's client frontend and the route to the primary. See docs/architecture.md.
+// The pooler is optional. On each data node it sits between HAProxy's client frontend and the route to the primary. See
+// docs/architecture.md.
 
 const (
 	poolerName = "pgbouncer"

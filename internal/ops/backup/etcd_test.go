@@ -169,7 +169,7 @@ func TestKeyChangeWithoutPrimary(t *testing.T) {
 		at, refusal string
 	}{
 		{restoring: &api.Restoring{What: "a restore"}},
-		{restoring: &api.Restoring{What: "a restore"}, at: "03:00", refusal: "a restore is under way"},
+		{restoring: &api.Restoring{What: "a restore"}, at: "03:00", refusal: "a restore is in progress"},
 		{}, {at: "03:00", refusal: "there is no primary"},
 	} {
 		w.Restoring = tc.restoring

@@ -40,7 +40,8 @@ func TestDecideRollback(t *testing.T) {
 		{"a new node has none", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {RetainedSize: 10 * gb},
 			"n3": {Size: 5 * gb, Free: 5 * gb}}, false, "n3 lacks free space"},
 		{"the primary is away", "n1", map[string]Facts{"n2": {RetainedSize: 10 * gb}}, false, ""},
-		{"the data was removed", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {}}, false, "n2 no longer has intact data of PostgreSQL 15"},
+		{"the data was removed", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {}}, false,
+			"n2 no longer has intact data of PostgreSQL 15"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			assertRefusal(t, decideRollback(upgradeState{From: 15, To: 17, Node: "n1", RollbackNode: "n2"}, c.last, c.facts, c.discard),

@@ -37,7 +37,8 @@ func TestDecideHost(t *testing.T) {
 			n1: healthy, n2: withSide(at), want: "n2", existing: true},
 		{name: "another one is there", to: at, leader: "n2", n1: healthy, n2: withSide(target{point: "p"}),
 			err: "n2 already has a restored copy as of point:p"},
-		{name: "what was the newest state", leader: "n1", n1: healthy, n2: withSide(target{}), err: "n2 already has a restored copy as of latest"},
+		{name: "what was the newest state", leader: "n1", n1: healthy, n2: withSide(target{}),
+			err: "n2 already has a restored copy as of latest"},
 	} {
 		name, existing, err := decideHost(hostSurvey{to: tc.to, leader: tc.leader, dataNodes: []string{"n1", "n2"},
 			statuses: map[string]node.Result[SideStatus]{"n1": tc.n1, "n2": tc.n2}})

@@ -66,7 +66,8 @@ func TestDecideSwitchover(t *testing.T) {
 			"lags too far behind (11 B, and 10 B are allowed)"},
 		{"asynchronous, lag unknown", func(o *Observation) { o.Async, o.Members[1].LagBytes = true, -1 },
 			"n2", "", "lags too far behind (unknown"},
-		{"nobody fit", func(o *Observation) { o.Members[1].Sync = false }, "", "", "no replica can take over from n1: n2: it is not in sync"},
+		{"nobody fit", func(o *Observation) { o.Members[1].Sync = false }, "", "",
+			"no replica can take over from n1: n2: it is not in sync"},
 		{"no replica at all", func(o *Observation) { o.Members = o.Members[:1] }, "", "", "there is no replica"},
 		{"the one in sync", func(o *Observation) {
 			m := addReplica(o)

@@ -19,7 +19,8 @@ func TestDecideBootstrapRepair(t *testing.T) {
 		reason string
 	}{
 		{"cut off during initdb", func(o *BootstrapObservation) {}, BootstrapRepair, "interrupted"},
-		{"cut off before initdb wrote anything", func(o *BootstrapObservation) { o.DataDir = DataDirEmpty }, BootstrapRepair, "interrupted"},
+		{"cut off before initdb wrote anything", func(o *BootstrapObservation) { o.DataDir = DataDirEmpty },
+			BootstrapRepair, "interrupted"},
 		{"cut off late in initdb", func(o *BootstrapObservation) { o.DataDir = DataDirValid }, BootstrapRepair, "interrupted"},
 		{"repair cut off after the key was deleted", func(o *BootstrapObservation) { o.Initialized = false },
 			BootstrapRepair, "interrupted"},

@@ -207,7 +207,7 @@ const (
 	reasonFiles    = "PostgreSQL's file locations are managed by pgha and Patroni"
 	reasonHBA      = "pg_hba.conf is managed by pgha: add rules with pgha config set hba+=..."
 	reasonFailover = "replication and failover rely on it, and Patroni sets it"
-	reasonLog      = "pgha logs relies on the location and format of PostgreSQL's log files"
+	reasonLog      = "pgha relies on the location and format of PostgreSQL's log files"
 	reasonLogMode  = "the log may contain sensitive data: to give a log agent access, see pgha help watch"
 	reasonProfile  = "the value follows the timeout profile of the whole cluster: pgha config set profile=..."
 	reasonSafety   = "any other value can lose or corrupt data after a crash"
@@ -256,7 +256,7 @@ func CheckParameter(name, value string) error {
 	}
 	if strings.EqualFold(name, "synchronous_commit") && !slices.Contains([]string{"on", "remote_apply"}, strings.ToLower(value)) {
 		return fmt.Errorf("synchronous_commit %q would acknowledge commits that a failover loses: use on or remote_apply; "+
-			"a role or session may override it, and pgha config set async=on applies to the whole cluster", value)
+			"a role or session may override it, or the whole cluster with pgha config set async=on", value)
 	}
 	return nil
 }

@@ -195,7 +195,7 @@ var systemChecks = []Check{
 		},
 	},
 	{
-		ID: "hardening", Group: "system", Subject: "drift from the rules that pgha harden applied", needs: []string{srcHarden},
+		ID: "hardening", Group: "system", Subject: "drift from the applied hardening rules", needs: []string{srcHarden},
 		Impact: "A setting that audits rely on was changed.",
 		Remedy: "pgha harden check shows the rules; pgha harden apply reapplies them.",
 		node: func(_ *Observation, f *Facts) verdict {
