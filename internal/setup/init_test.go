@@ -153,7 +153,7 @@ func TestLockExcludesOtherCommands(t *testing.T) {
 	cancel() // Lock fails instead of waiting
 	must(t, first.Lock(ctx))
 	must(t, first.Lock(ctx))
-	second.expect(second.Lock(ctx), "wait for the pgha init or join", "")
+	second.expect(second.Lock(ctx), "wait for another pgha init or join", "")
 	first.Unlock()
 	must(t, second.Lock(ctx))
 }

@@ -179,7 +179,7 @@ var clusterCases = []checkCase{
 	{"timelines", "behind", func(o *Observation, _, _ *Facts) { o.Status.Members[1].Timeline = 2 }, Critical,
 		"n2 is on timeline 2, the primary n1 on 3", "pgha reinit n2"},
 	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false },
-		Critical, "primary n1 is shut", "pgha help status"},
+		Critical, "primary n1 is closed", "pgha help status"},
 	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.ModeOwner) },
 		Critical, "not the primary", "systemctl stop pgha"},
 	{"gate", "not in the kernel", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.Error = "nothing is gated" },
@@ -239,7 +239,7 @@ var postgresCases = []checkCase{
 	}, Critical, "3 hours ago", ""},
 	{"recovery-key", "not seen", func(o *Observation, _, _ *Facts) {
 		o.Status.Backups = &api.Backups{On: true, Store: "file:///mnt", LastFull: &api.Backup{}}
-	}, Note, "nobody has seen the recovery key", "pgha backup key"},
+	}, Note, "the recovery key has not been saved", "pgha backup key"},
 	{"recovery-key", "seen", func(o *Observation, _, _ *Facts) {
 		o.Status.Backups = &api.Backups{On: true, Store: "file:///mnt", LastFull: &api.Backup{}, KeyShown: o.At}
 	}, OK, "", ""},
@@ -306,7 +306,7 @@ var networkCases = []checkCase{
 	}, OK, "", ""},
 	{checkNetwork, "host down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", false) }, OK, "", ""},
 	{"contact", "silent", func(_ *Observation, n1, _ *Facts) { setHeartbeatGap(n1, 800*time.Millisecond) }, Note,
-		"this host was silent for 0.8 s once in 30 days: the profile instant would have failed over", "keep the profile fast"},
+		"this host was unresponsive for 0.8 s once in 30 days: the profile instant would have failed over", "keep the profile fast"},
 	{"contact", "silent, with the profile instant", func(_ *Observation, n1, _ *Facts) {
 		setHeartbeatGap(n1, 800*time.Millisecond)
 		n1.Pgha.Settings.Profile = "instant"
@@ -351,9 +351,9 @@ var networkCases = []checkCase{
 
 var certificateCases = []checkCase{
 	{"certificates", "late", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(72 * time.Hour) },
-		Warning, "ends in 72h", "pgha cert renew n1"},
+		Warning, "expires in 72h", "pgha cert renew n1"},
 	{"certificates", "ended", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(-72 * time.Hour) },
-		Critical, "ended 3 days ago", "pgha cert renew n1"},
+		Critical, "expired 3 days ago", "pgha cert renew n1"},
 	{"certificate-names", "load balancer", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Settings.SANs = []string{"db.example.com"} },
 		Warning, "db.example.com", "pgha cert renew n1"},
 	{"certificate-names", "none", func(_ *Observation, n1, _ *Facts) { n1.Certs = nil }, Unknown, "cannot be read", ""},
