@@ -66,6 +66,12 @@ func TestIsMemberOrigin(t *testing.T) {
 	}
 }
 
+func TestSummaryStartsWithRecentFailover(t *testing.T) {
+	if first := buildSummary(healthy())[0]; first.Label != "Failover" || !strings.HasPrefix(first.Text, "Failed over from n2 to n1") {
+		t.Errorf("the summary starts with %+v", first)
+	}
+}
+
 func TestBuildSummary(t *testing.T) {
 	closed, unreachable, unknown := healthy(), healthy(), api.Status{Health: api.Unknown}
 	closed.Gate.Open, closed.Gate.Why = false, "no commit within the promise"
@@ -86,6 +92,9 @@ func TestBuildSummary(t *testing.T) {
 			"warn Backups: " + backedUp.Backups.Lines(backedUp.At)[0] + "; warn Restore check: " + backedUp.Backups.CheckText()},
 		"a node that starts": {unknown, "idle Primary: unknown to this node"},
 	} {
+		if tc.s.Gate != nil {
+			tc.s.Gate.Failovers = nil
+		}
 		var got []string
 		for _, f := range buildSummary(tc.s) {
 			got = append(got, f.Tone+" "+f.Label+": "+f.Text)
