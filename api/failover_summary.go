@@ -10,8 +10,8 @@ import (
 // recentFailover is how long the status mentions a failover in its first lines.
 const recentFailover = 24 * time.Hour
 
-// FailoverSummary describes the last failover of the past 24 hours, and whether it may have lost commits. It ignores planned
-// switchovers. It returns "" if there was none, and during an outage, to which a reader would wrongly apply it.
+// FailoverSummary describes the last failover of the past 24 hours, and whether it may have lost commits. Planned switchovers
+// do not count. It returns "" if there was none, and during an outage, to which a reader would wrongly apply it.
 func (s Status) FailoverSummary() string {
 	if s.Gate == nil || s.Leader == "" || len(s.Gate.Failovers) == 0 || s.Gate.Failovers[0].Epoch < s.Gate.Epoch {
 		return ""
@@ -23,6 +23,9 @@ func (s Status) FailoverSummary() string {
 		case text == "":
 			text = fmt.Sprintf("Failed over from %s to %s at %s, in %.1f s. %s",
 				f.From, f.To, TargetTime(f.At), f.Total().Seconds(), LossText(f))
+			if s.Leader != f.To {
+				text += " A later switchover made " + s.Leader + " the primary."
+			}
 		case f.Loss != gate.LossNone:
 			return fmt.Sprintf("%s Earlier failover at %s: %s", text, TargetTime(f.At), LossText(f))
 		}

@@ -26,6 +26,7 @@ func TestFailoverSummary(t *testing.T) {
 		{"older version", loss(""), "may have been lost: there is no record"},
 		{"earlier loss", func(s *Status) { s.Gate.Failovers = append(s.Gate.Failovers, gate.Failover{At: now}) }, none + " Earlier"},
 		{"switchover", func(s *Status) { s.Gate.Failovers[0].Planned = true }, ""},
+		{"switched back", func(s *Status) { s.Leader = "n1" }, none + " A later switchover made n1 the primary."},
 		{"long ago", func(s *Status) { s.At = now.Add(25 * time.Hour) }, ""},
 		{"no primary", func(s *Status) { s.Leader = "" }, ""},
 		{"newer one not recorded", func(s *Status) { s.Gate.Epoch++ }, ""},

@@ -112,7 +112,7 @@ func findLogin(databases []sqladmin.Database, users []sqladmin.User, database, n
 			return u, nil
 		}
 	}
-	return sqladmin.User{}, fmt.Errorf("%q is not an application user: choose one with --user (see pgha user list)", name)
+	return sqladmin.User{}, fmt.Errorf("the role %q is not an application user: choose one with --user (see pgha user list)", name)
 }
 
 // ifMissingFlag makes a create command idempotent, for automation.

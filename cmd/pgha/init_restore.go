@@ -20,7 +20,7 @@ func runInitRestore(c *cli.Context, s *setup.Setup) error {
 	}
 	for _, flag := range []string{"cluster", "clients", "probe", "async", "profile", "adopt"} {
 		if c.IsSet(flag) {
-			return fmt.Errorf("--%s cannot be used with --restore, which restores the original settings. "+
+			return fmt.Errorf("--%s cannot be used with --restore or --restore-file, which restore the original settings. "+
 				"Change them afterwards with pgha config set", flag)
 		}
 	}

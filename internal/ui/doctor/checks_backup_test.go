@@ -35,10 +35,10 @@ var backupCases = []checkCase{
 	}, Note, "no backups yet: n2: no room", "pgha backup on"},
 	{"backups", "pgha's", withBackups(func(*api.Backups, *Facts, *Facts) {}), OK, "", ""},
 	{"backups", "given up", withBackups(func(b *api.Backups, n1, _ *Facts) { b.Paused, n1.Postgres.Archive = true, "/bin/true" }),
-		Warning, "WAL is given up", "bring the store back"},
+		Warning, "WAL is discarded", "make the repository reachable"},
 	{"backups", "old", withBackups(func(b *api.Backups, _, _ *Facts) {
 		b.Last, b.Problem = &api.Backup{Ended: now.AddDate(0, 0, -3)}, "the last backup has failed: x"
-	}), Warning, "no backup was made for 3 days: the last backup has failed: x", "pgha backup now"},
+	}), Warning, "no backup has been taken for 3 days: the last backup has failed: x", "pgha backup now"},
 	{"archiving", "pgha's backups fail", withBackups(func(_ *api.Backups, n1, _ *Facts) {
 		n1.Postgres.ArchiveFailing, n1.Postgres.ArchiveSilent = true, 5*time.Minute
 	}),
