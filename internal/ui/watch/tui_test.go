@@ -46,7 +46,7 @@ func TestRunTUI(t *testing.T) {
 	daemon.events <- api.Event{At: noon, Node: "n1", Subject: "n2", Actor: "pgha", Text: "something has happened"}
 	out.waitFor(t, "something has happened")
 	press("s")
-	out.waitFor(t, "Hand the primary over from n1 to n2?")
+	out.waitFor(t, "Switch the primary over from n1 to n2?")
 	press("y")
 	out.waitFor(t, "switching over")
 	close(proceed)
