@@ -85,7 +85,8 @@ def require_free_space(data_dir: str) -> None:
         needed[device] = needed.get(device, 0) + size + size // 10
         free = shutil.disk_usage(location).free
         if free < needed[device]:
-            raise OSError('no room for a second copy: %s needs %d MB and has %d MB free' % (location.parent, needed[device] >> 20, free >> 20))
+            raise OSError('no room for a second copy: %s needs %d MB and has %d MB free'
+                          % (location.parent, needed[device] >> 20, free >> 20))
 
 
 def move_aside(server: Any, kind: str, reason: str) -> str:
