@@ -150,7 +150,7 @@ func TestClone(t *testing.T) {
 	r := sharedRig(t)
 	defer r.EnableBackups(t)()
 	key := r.RecoveryKeyFile(t, "n1")
-	r.MustFail(t, "witness", []string{"backup", "key"}, "a witness has no key for the backup repository: run it on n1 or n2")
+	r.MustFail(t, "witness", []string{"backup", "key"}, "a witness has no key to the repository: run it on n1 or n2")
 	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "copy"))
 	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		r.Query(t, "n1", "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false); CREATE TABLE copied AS SELECT generate_series(1, 100) AS id")
