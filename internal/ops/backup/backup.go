@@ -146,7 +146,7 @@ func (b *Manager) backUpToExternalRepo(ctx context.Context, n *node.Node, r *ops
 // backUpOnNode takes a backup on m and reports its progress.
 func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Member, kind backupKind) (out api.BackupResult, err error) {
 	name := m.Name
-	r.Report("%s: taking the backup (%s)", name, kind)
+	r.Report("%s: making the backup (%s)", name, kind)
 	r.IfAborted("the backup on %s is incomplete; earlier backups are intact, and the next one reuses the large files already copied", name)
 	start := time.Now()
 	backup, err := ops.WithProgress(r, name, func() (float64, string) {

@@ -517,7 +517,7 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			if err := awaitPrimary(ctx, n, run, op.Node); err != nil {
 				return out, err
 			}
-			run.Report("%s: accepting connections", op.Node)
+			run.Report("%s: clients are served", op.Node)
 			op.Phase = phaseFollow
 		case phaseFollow:
 			if out, err = r.finish(ctx, n, run, m, op); err != nil {
