@@ -82,14 +82,20 @@ func (cs Conditions) Lines() (lines []string) {
 	return slices.Compact(lines)
 }
 
-// Merged returns one condition per key, with the messages of all. The result is never nil.
+// Merged returns one condition per key, with the messages of all and the highest severity. The result is never nil.
 func (cs Conditions) Merged() Conditions {
 	out := Conditions{}
 	for _, c := range cs {
-		if i := slices.IndexFunc(out, func(o Condition) bool { return o.Key() == c.Key() }); i < 0 {
+		i := slices.IndexFunc(out, func(o Condition) bool { return o.Key() == c.Key() })
+		if i < 0 {
 			out = append(out, c)
-		} else if out[i].Message != c.Message {
+			continue
+		}
+		if out[i].Message != c.Message {
 			out[i].Message += "; " + c.Message
+		}
+		if c.Severity == SeverityCritical || out[i].Severity == SeverityNote {
+			out[i].Severity = c.Severity
 		}
 	}
 	return out

@@ -83,3 +83,14 @@ func TestLegacyUnsafeSettingIsClassified(t *testing.T) {
 		t.Errorf("%#v", got)
 	}
 }
+
+func TestMergedConditionHasTheHighestSeverity(t *testing.T) {
+	ascending := []Severity{SeverityNote, SeverityWarning, SeverityCritical}
+	for i, first := range ascending {
+		for j, second := range ascending {
+			if got := (Conditions{{Severity: first}, {Severity: second}}).Merged()[0].Severity; got != ascending[max(i, j)] {
+				t.Errorf("%s and %s: got %s", first, second, got)
+			}
+		}
+	}
+}
