@@ -27,6 +27,7 @@ func TestFailoverKind(t *testing.T) {
 		{"the old primary handed over", gate.Failover{Kind: gate.Claim, Promote: time.Second}, gatekeeper.Switchover},
 		{"it was taken from a silent one", gate.Failover{Kind: gate.Takeover, Detect: time.Second, Fence: time.Second},
 			gatekeeper.Failover},
+		{"an unplanned release", gate.Failover{Kind: gate.Claim, Loss: gate.LossNone}, gatekeeper.Failover},
 		{"its PostgreSQL had died", gate.Failover{Kind: gate.Takeover}, gatekeeper.Failover},
 		{"Patroni chose after the old one's session had ended",
 			gate.Failover{Kind: gate.Claim, Detect: time.Second, Fence: time.Second}, gatekeeper.Failover},

@@ -424,9 +424,9 @@ const (
 	Switchover = "switchover"
 )
 
-// FailoverKind returns Switchover if the old primary released its gate and Patroni chose the successor, and Failover otherwise.
+// FailoverKind returns the metric label for a change of primary: Switchover or Failover.
 func FailoverKind(f gate.Failover) string {
-	if f.Kind == gate.Claim && f.Detect == 0 && f.Fence == 0 {
+	if f.IsSwitchover() {
 		return Switchover
 	}
 	return Failover

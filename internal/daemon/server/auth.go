@@ -157,6 +157,7 @@ func (s *Server) checkPassword(ctx context.Context, addr netip.Addr, user, passw
 		return &Refusal{Code: cluster.CodeUnauthenticated,
 			Message: "there is no password yet: pgha admin-password on a data node makes one"}
 	}
+	// The cache precedes the rate limit, so that wrong attempts cannot lock the operator out. The password is random and too long to guess.
 	mac := s.auth.passwordMAC(c.Hash, password)
 	if user == cluster.AdminUser && s.auth.isVerified(mac) {
 		return nil
