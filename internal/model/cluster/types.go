@@ -215,6 +215,8 @@ type Settings struct {
 	Pooler string `json:"pooler,omitempty"`
 	// DirectPort leads to the primary without the pooler, on every data node; 0 for none.
 	DirectPort uint16 `json:"direct_port,omitempty"`
+	// HostEvents names the cloud whose maintenance notices the nodes poll: "azure", or empty for none.
+	HostEvents string `json:"host_events,omitempty"`
 	// MD5 allows logins by roles whose password is stored as MD5, for example in an adopted database.
 	MD5 bool `json:"md5,omitempty"`
 	// HBA are the operator's own lines of pg_hba.conf.

@@ -99,6 +99,7 @@ type document struct {
 	Drain      text                    `yaml:"drain"`
 	Pooler     text                    `yaml:"pooler"`
 	DirectPort text                    `yaml:"direct_port"`
+	HostEvents text                    `yaml:"host_events"`
 	HBA        []text                  `yaml:"hba"`
 	Slots      []text                  `yaml:"slots"`
 	FWMode     text                    `yaml:"firewall.mode"`

@@ -192,6 +192,21 @@ var settings = []setting{
 		},
 	},
 	{
+		key: "host_events", help: "azure: poll Azure's Scheduled Events, and move clients and the primary before a host is paused; or off",
+		get: func(s cluster.Settings) []string { return []string{cmp.Or(s.HostEvents, "off")} },
+		set: func(s *cluster.Settings, v []string) error {
+			switch value := strings.Join(v, " "); value {
+			case "", "off":
+				s.HostEvents = ""
+			case "azure":
+				s.HostEvents = value
+			default:
+				return fmt.Errorf("host_events must be off or azure, not %q", value)
+			}
+			return nil
+		},
+	},
+	{
 		key: "hba", help: "custom pg_hba.conf rules, placed before pgha's catch-all rules: hostssl DATABASE USER ADDRESS METHOD", list: true, separator: ";",
 		get: func(s cluster.Settings) []string { return s.HBA },
 		set: func(s *cluster.Settings, v []string) (err error) {
