@@ -118,6 +118,7 @@ const (
 	CodeCancelGuard          Code = "cancel_guard"
 	CodeSessionCleanup       Code = "session_cleanup"
 	CodeCPU                  Code = "cpu"
+	CodeHostEvent            Code = "host_event"
 	CodePrimaryDisk          Code = "primary_disk"
 	CodeDiskSwitchover       Code = "disk_switchover"
 	CodeDiskFull             Code = "disk_full"
