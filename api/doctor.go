@@ -26,6 +26,8 @@ type Vitals struct {
 	Report   Report           `json:"report"`
 	Patroni  []string         `json:"patroni"` // members listed in Patroni's keys
 	Etcd     EtcdStatus       `json:"etcd"`    // zero while etcd is not running
+
+	HostEvents HostEventSource `json:"host_events,omitzero"`
 }
 
 // EtcdStatus is a member's own view of etcd, which can lag behind the leader's.

@@ -133,6 +133,8 @@ type Report struct {
 	Silent []string `json:"silent_databases,omitempty"`
 	// Unlogged describes the unlogged tables, which a change of primary empties.
 	Unlogged postgres.UnloggedTables `json:"unlogged,omitzero"`
+	// HostEvent is the most urgent maintenance notice for the host, if any.
+	HostEvent *HostEvent `json:"host_event,omitempty"`
 }
 
 // PartEtcdData prefixes the problem of a node whose etcd data has diverged.

@@ -171,6 +171,8 @@ type MemberStatus struct {
 	Contact *Contact `json:"contact,omitempty"`
 	// ReplayStalledSeconds is how long a replica has replayed none of its waiting WAL. Problems has the cause.
 	ReplayStalledSeconds int `json:"replay_stalled_seconds,omitempty"`
+	// HostEvent is the most urgent maintenance notice for the host, if any.
+	HostEvent *HostEvent `json:"host_event,omitempty"`
 }
 
 // Voter reports whether the member is an etcd voter.

@@ -190,6 +190,9 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.Undo != nil {
 		printLine("Restored %s", s.Undo)
 	}
+	for _, line := range s.HostEventLines() {
+		printLine("Host     %s", line)
+	}
 	if s.Planned != nil {
 		printLine("Planned  %s (pgha switchover --cancel)", s.Planned)
 	}

@@ -79,6 +79,7 @@ var errNoDoctor = &cluster.Error{Code: cluster.CodeUnavailable, Message: "doctor
 func (n *Daemon) Vitals(ctx context.Context) api.Vitals {
 	w := n.World()
 	v := api.Vitals{Config: n.Config, Members: w.Members, Settings: w.Settings, JoinOpen: w.JoinOpen, Report: n.report(ctx)}
+	v.HostEvents = n.hostEvents.Source()
 	for _, m := range w.View.Members {
 		v.Patroni = append(v.Patroni, m.Name)
 	}

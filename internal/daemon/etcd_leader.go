@@ -273,6 +273,7 @@ func (d *leaderDuties) placeLeader(ctx context.Context, srv *embedded.Server, st
 		SinceLastMove: time.Since(d.lastMove), MinInterval: minLeaderMoveInterval, Damaged: damaged,
 	}
 	o.Reachable, o.Applied = d.memberProgress(st)
+	d.avoidEtcdLeader(&o, st, d.n.hostEvents.NextInterrupted())
 	target, reason := embedded.DecideLeaderPlacement(o)
 	if target == 0 || !d.isFollowing(ctx, st, target) {
 		return nil

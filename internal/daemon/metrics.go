@@ -55,6 +55,9 @@ func (n *Daemon) collectNodeMetrics(_ context.Context, a *metrics.Recorder) erro
 	a.Set("pgha_start_time_seconds", unixSeconds(n.started))
 	a.Set("pgha_node_info", 1, string(n.Config.Role))
 	a.Set("pgha_join_tokens_active", float64(n.World().Tokens))
+	if e := n.hostEvents.Current(); e != nil && !e.OtherVM {
+		a.Set("pgha_host_event_seconds", max(0, time.Until(e.NotBefore).Seconds()), e.Type)
+	}
 	for reason, count := range n.Server.RefusalCounts() {
 		a.Set("pgha_api_refused_total", float64(count), reason)
 	}

@@ -59,6 +59,7 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 	mismatch := n.hashMismatch != ""
 	n.mu.Unlock()
 	r.Trusted = n.secrets.TrustedCAs()
+	r.HostEvent = n.hostEvents.Current()
 	r.Conditions = slices.Concat(n.Conditions(), n.diskConditions(), n.firewall.Conditions())
 	if srv := n.etcd.Load(); srv != nil {
 		if st, err := srv.Status(ctx); err == nil {

@@ -14,6 +14,7 @@ import (
 // registerTasks registers the handlers of the tasks that data nodes send each other.
 func (n *Daemon) registerTasks() {
 	contact.RegisterTasks(n.Node)
+	n.hostEvents.RegisterTasks()
 	restart.ReloadTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.Reload(ctx)
 	})

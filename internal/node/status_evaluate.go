@@ -165,6 +165,7 @@ func memberStatus(
 	s.Reachable, s.Version, s.Waiting, s.Problems, s.Upgrade = true, r.Version, r.Waiting, r.Problems, r.Upgrade
 	s.Children, s.Certificates, s.EtcdDiffers, s.EtcdUnsure = r.Children, r.Certs, r.Etcd.Differs, r.Etcd.Unsure
 	s.EtcdAway = etcdOutageReason(r, etcd.HasLeader)
+	s.HostEvent = r.HostEvent
 	if m.Role == cluster.RoleData {
 		s.Postgres, s.State, s.StartFailure = r.Postgres.Role, r.Postgres.State, r.Postgres.Failure
 		s.Astray, s.SystemID, s.Replays = r.Postgres.Astray, r.Postgres.SystemID, r.Postgres.Replays(m.Name)

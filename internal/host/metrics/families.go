@@ -66,6 +66,8 @@ func nodeFamilies() []Family {
 		{Name: "pgha_disk_size_bytes", Type: Gauge, Labels: labelNames("disk"), Help: "Total size of the file system."},
 		{Name: "pgha_old_data", Type: Gauge, Labels: labelNames("path"), DataNodeOnly: true,
 			Help: "1 for each former data directory that was moved aside: delete it when you no longer need it."},
+		{Name: "pgha_host_event_seconds", Type: Gauge, Labels: labelNames("type"),
+			Help: "Time until the announced host event may start; absent without a notice."},
 		{Name: "pgha_join_tokens_active", Type: Gauge, Help: "Number of valid join tokens."},
 		{Name: "pgha_api_refused_total", Type: Counter, Labels: labelNames("reason"),
 			Help: "Requests to port 8432 that were refused: unauthenticated, forbidden or rate_limited."},

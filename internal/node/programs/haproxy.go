@@ -48,7 +48,8 @@ const longWaitGracePeriod = 20 * time.Second
 func backendServers(w node.World) (servers []haproxy.Server) {
 	for _, m := range w.Members {
 		if m.Role == cluster.RoleData {
-			servers = append(servers, haproxy.Server{Name: m.Name, Addr: m.Addr, Postgres: m.Ports.Postgres, Patroni: m.Ports.Patroni})
+			servers = append(servers, haproxy.Server{Name: m.Name, Addr: m.Addr, Postgres: m.Ports.Postgres, Patroni: m.Ports.Patroni,
+				Health: m.Ports.Health})
 		}
 	}
 	return servers
@@ -81,7 +82,7 @@ func (ps *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 		Bundle: ps.n.PKI.BundlePath(pki.RoleHAProxy), CAFile: ps.n.PKI.CAPath(), SocketPath: ps.n.Paths.ProxySocket(),
 		StatsUser: cluster.StatsPageUser, StatsPassword: w.Secrets.StatsPage, Profile: w.Settings.Profile,
 		Pooled: ps.pooler.ready, Servers: backendServers(w), IPv6: host.HasIPv6(),
-		MaxConn: ps.clientLimit(w), Direct: ps.directPort(ctx, w),
+		MaxConn: ps.clientLimit(w), Direct: ps.directPort(ctx, w), HostEvents: w.Settings.HostEvents != "",
 	}
 	if w.Settings.Pooler != "" {
 		c.Pooler, c.CancelSocket = poolerPort, ps.cancelSocket()

@@ -91,6 +91,9 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	if err := n.checkSlots(p); err != nil {
 		return p, config.BadRequest(err)
 	}
+	if err := n.checkHostEvents(p); err != nil {
+		return nil, config.BadRequest(err)
+	}
 	if err := n.checkDirectPort(ctx, p); err != nil {
 		return nil, err
 	}

@@ -55,6 +55,7 @@ type Server struct {
 	Addr     netip.Addr
 	Postgres uint16 // PostgreSQL's port
 	Patroni  uint16 // the port of Patroni's REST API
+	Health   uint16 // port of /lb; needed with Config.HostEvents
 }
 
 // Ports holds HAProxy's listen ports and the API port, on which it checks this node's pgha.
@@ -109,6 +110,8 @@ type Config struct {
 	// User is the user that HAProxy switches to when started as root. Leave it empty if HAProxy starts as its own user; none of
 	// the ports needs root.
 	User string
+	// HostEvents enables [Runtime.LeavePool].
+	HostEvents bool
 }
 
 // timers holds the timeouts and intervals of a profile, in HAProxy's notation.

@@ -10,6 +10,7 @@ import (
 
 // statusChecks show the decisions of status, so that doctor cannot report a degraded cluster as healthy.
 var statusChecks = []Check{
+	hostEventsCheck,
 	{
 		ID: "read-only", Group: "PostgreSQL", Subject: "read-only defaults", needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Writes fail in every session that does not override default_transaction_read_only.",

@@ -124,6 +124,9 @@ func (m model) renderSummary() []string {
 			out = append(out, wrapLabeled(m.palette.bold(), "Restore check:", s.Backups.CheckText(), m.width)...)
 		}
 	}
+	for _, line := range s.HostEventLines() {
+		out = append(out, wrapLabeled(m.palette.bold(), "Host:", line, m.width)...)
+	}
 	if s.Planned != nil {
 		out = append(out, wrapLabeled(m.palette.bold(), "Planned:", s.Planned.String()+" (pgha switchover --cancel)", m.width)...)
 	}

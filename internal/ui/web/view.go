@@ -173,6 +173,9 @@ func buildSummary(s api.Status) []summaryItem {
 			out = append(out, summaryItem{tone, "Restore check", s.Backups.CheckText()})
 		}
 	}
+	for _, line := range s.HostEventLines() {
+		out = append(out, summaryItem{"idle", "Host", line})
+	}
 	if s.Planned != nil {
 		out = append(out, summaryItem{"idle", "Planned", s.Planned.String()})
 	}

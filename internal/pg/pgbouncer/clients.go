@@ -1,0 +1,18 @@
+package pgbouncer
+
+import (
+	"context"
+	"strconv"
+)
+
+// IdleByPort maps the source port of each TCP client to whether the client neither has nor awaits a server connection.
+func (c Console) IdleByPort(ctx context.Context) (map[uint16]bool, error) {
+	rows, err := c.query(ctx, "SHOW CLIENTS")
+	idle := map[uint16]bool{}
+	for _, row := range rows {
+		if port, err := strconv.ParseUint(row["port"], 10, 16); err == nil && row["addr"] != "unix" {
+			idle[uint16(port)] = row["link"] == "" && (row["state"] == "active" || row["state"] == "idle")
+		}
+	}
+	return idle, err
+}
