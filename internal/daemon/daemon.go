@@ -21,6 +21,7 @@ import (
 	"pgha/internal/daemon/contact"
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/gatekeeper"
+	"pgha/internal/daemon/hostevents"
 	"pgha/internal/daemon/perimeter"
 	"pgha/internal/daemon/secrets"
 	"pgha/internal/daemon/server"
@@ -87,6 +88,7 @@ type Daemon struct {
 	backups       *backup.Manager
 	restores      *restore.Manager
 	majorUpgrades *major.Upgrader
+	hostEvents    *hostevents.Manager
 	runner        *ops.Runner
 	heartbeat     *contact.Manager // nil if the binary's path is unknown, as in tests
 
@@ -158,6 +160,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	n.backups = backup.New(n.Node, n.backupHost())
 	n.restores = restore.New(n.Node, n.restoreHost())
 	n.majorUpgrades = major.New(n.Node, n.majorHost())
+	n.hostEvents = hostevents.New(n.Node)
 	n.runner = ops.NewRunner(n.Node, n.recovery.SnapshotBefore, n.operations()...)
 	return n
 }
@@ -287,6 +290,8 @@ func (n *Daemon) components() []component {
 		{"lead", n.etcdLeaderLoop},
 		{"compare etcd's members", n.etcdHashCheckLoop},
 		{"watch peers", n.Peers.Run},
+		{"poll host events", n.hostEvents.Poll},
+		{"respond to host events", n.respondToHostEvents},
 		{"exchange generations", n.selfFence.RunExchange},
 		{"stay out of service", n.selfFence.StopIfFenced},
 		{"save snapshots", n.recovery.RunDailySnapshots},
