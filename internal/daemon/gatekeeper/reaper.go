@@ -105,7 +105,7 @@ func downNodes(members []cluster.Member, stats []haproxy.ServerStat, s gate.Stat
 	}
 	down := map[string]bool{}
 	for _, srv := range stats {
-		down[srv.Server] = down[srv.Server] || srv.Backend == haproxy.BackendReadOnly && !srv.Up
+		down[srv.Server] = down[srv.Server] || srv.Backend == haproxy.BackendReadOnly && !srv.Up && !srv.IsDraining()
 	}
 	var nodes []cluster.Member
 	for _, m := range members {

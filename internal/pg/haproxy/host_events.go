@@ -31,3 +31,6 @@ func (r Runtime) AvoidReplicas(ctx context.Context, avoid map[string]bool) error
 	}
 	return nil
 }
+
+// IsDraining reports whether the server passes its checks and keeps its sessions, but gets no new ones.
+func (s ServerStat) IsDraining() bool { return strings.HasPrefix(s.Status, "DRAIN") }
