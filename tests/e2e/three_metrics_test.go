@@ -113,7 +113,7 @@ func (s samples) checkComplete(witness bool, except ...string) error {
 			strings.Contains(strings.Join(except, " ")+" ", f.Name+" ") {
 			continue
 		}
-		found := f.Name == "pgha_conditions" // a healthy cluster has none
+		found := f.Name == "pgha_conditions" || f.Name == "pgha_host_event_seconds" // a healthy cluster has none
 		for name := range s {
 			rest, ok := strings.CutPrefix(name, f.Name)
 			found = found || ok && (rest == "" || rest[0] == '{' || f.Type == metrics.Histogram && rest == "_count")

@@ -39,7 +39,8 @@ func (m *Manager) RegisterTasks() {
 		}
 		defer func() { _ = c.Close(ctx) }()
 		return none, m.drain(ctx, func() (int, error) {
-			tag, err := c.Exec(ctx, closeSQL, req.Addr, req.Addr == m.n.Config.Address, before, []string{patroni.Superuser, patroni.RewindUser})
+			tag, err := c.Exec(ctx, closeSQL, req.Addr, req.Addr == m.n.Config.Address, before,
+				[]string{patroni.Superuser, patroni.RewindUser})
 			return int(tag.RowsAffected()), err
 		})
 	})

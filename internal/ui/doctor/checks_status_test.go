@@ -34,6 +34,10 @@ var statusCases = []checkCase{
 	{"read-only", "one database", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Postgres.Evidence = &api.Evidence{ReadOnlyDatabases: []string{"archive"}}
 	}, Note, "archive", "RESET"},
+	{"host-events", "off on Azure", func(_ *Observation, n1, _ *Facts) { n1.Pgha.HostEvents.OnAzure = true },
+		Note, "Azure VM", "pgha config set host_events=azure"},
+	{"host-events", "unreadable", func(_ *Observation, n1, _ *Facts) { n1.Pgha.HostEvents.Error = "429" },
+		Warning, "429", "pgha help host-events"},
 	{"commit-wait", "stuck", withCondition(api.CodeCommitWait, true), Critical, "cause", "remedy"},
 	{"replay", "stalled", withCondition(api.CodeReplayStalled, false), Warning, "cause", "remedy"},
 	{"problems", "shown by its own check", withCondition(api.CodeReplayStalled, false), OK, "", ""},
