@@ -35,6 +35,8 @@ func TestDownNodes(t *testing.T) {
 		{"the owner's Patroni is silent, its PostgreSQL serves", statsWithUp("n2", "n3"), ownedBy("n1"), nil},
 		{"the primary is lost and n2 has taken over; n3 goes on reading", statsWithUp("n3"), ownedBy("n2"), []string{"n1"}},
 		{"a replica is lost", statsWithUp("n2"), ownedBy("n1"), []string{"n3"}},
+		{"a replica is draining", []haproxy.ServerStat{{Backend: haproxy.BackendReadOnly, Server: "n2", Status: "DRAIN"}},
+			ownedBy("n1"), nil},
 		{"HAProxy has told nothing", nil, ownedBy("n1"), nil},
 		{"the gate has told nothing", statsWithUp("n2"), gate.Status{Quorum: true, Promise: time.Second}, nil},
 		{"this node's etcd is lost, and n2 may have taken over", statsWithUp("n3"),
