@@ -1,7 +1,6 @@
 package host
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -154,38 +153,4 @@ func lookupFiles(name string) ([]string, error) {
 		return nil, fmt.Errorf("look up groups of user %q: %w", name, err)
 	}
 	return append([]string{u.Uid, u.Gid}, ids...), nil
-}
-
-// OSRelease returns the distribution's ID ("debian"), version ("12") and display name.
-func OSRelease() (id, versionID, pretty string, err error) {
-	f, err := os.Open("/etc/os-release")
-	if errors.Is(err, fs.ErrNotExist) {
-		f, err = os.Open("/usr/lib/os-release")
-	}
-	if err != nil {
-		return "", "", "", fmt.Errorf("read os-release: %w", err)
-	}
-	defer func() { _ = f.Close() }()
-	v, err := parseOSRelease(f)
-	if err != nil {
-		return "", "", "", fmt.Errorf("read os-release: %w", err)
-	}
-	return v["ID"], v["VERSION_ID"], v["PRETTY_NAME"], nil
-}
-
-func parseOSRelease(r io.Reader) (map[string]string, error) {
-	values := map[string]string{}
-	scanner := bufio.NewScanner(r)
-	for scanner.Scan() {
-		line := strings.TrimSpace(scanner.Text())
-		key, value, ok := strings.Cut(line, "=")
-		if !ok || strings.HasPrefix(line, "#") {
-			continue
-		}
-		if len(value) >= 2 && (value[0] == '"' || value[0] == '\'') && value[len(value)-1] == value[0] {
-			value = value[1 : len(value)-1]
-		}
-		values[key] = value
-	}
-	return values, scanner.Err()
 }

@@ -3,12 +3,9 @@ package host
 import (
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 )
 
@@ -103,24 +100,5 @@ func TestDirEmpty(t *testing.T) {
 	}
 	if empty, err := DirEmpty(file); err == nil {
 		t.Errorf("a file: %v", empty)
-	}
-}
-
-func TestOSRelease(t *testing.T) {
-	out, err := exec.Command("sh", "-c", `. /etc/os-release; echo "$ID|$VERSION_ID|$PRETTY_NAME"`).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	id, version, pretty, err := OSRelease()
-	if got := id + "|" + version + "|" + pretty + "\n"; err != nil || got != string(out) {
-		t.Errorf("%q, %v, want %q", got, err, out)
-	}
-	values, err := parseOSRelease(strings.NewReader("# ID=no\n\nID=alpine\nVERSION_ID='3.20'\nPRETTY_NAME=\"A = B\"\nbroken\n"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := map[string]string{"ID": "alpine", "VERSION_ID": "3.20", "PRETTY_NAME": "A = B"}
-	if d := cmp.Diff(want, values); d != "" {
-		t.Error(d)
 	}
 }

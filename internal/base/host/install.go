@@ -66,9 +66,8 @@ type installer struct {
 func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, options ...string) (err error) {
 	apt, err := exec.LookPath("apt-get")
 	if err != nil {
-		_, _, pretty, _ := OSRelease()
 		return fmt.Errorf("cannot install packages on %q, which has no apt-get: install %s yourself, then run the command again",
-			pretty, joinNames(pkgs))
+			LocalSystem().Name, joinNames(pkgs))
 	}
 	if _, statErr := os.Stat(i.dropIn); errors.Is(statErr, fs.ErrNotExist) {
 		defer func() {

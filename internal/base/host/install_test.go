@@ -27,6 +27,7 @@ func TestNeedsLegacyZones(t *testing.T) {
 		want             bool
 	}{
 		{without, "debian", "13", true}, {with, "debian", "13", false},
+		{without, "ubuntu", "24.04", true}, {without, "ubuntu", "26.04", true}, {without, "ubuntu", "22.04", false},
 		{without, "debian", "12", false}, {without, "other", "13", false}, // these have no such package
 	} {
 		if got := needsLegacyZones(c.dir, c.id, c.version); got != c.want {

@@ -62,20 +62,20 @@ func MissingPackages(role string) []Package {
 	return missing
 }
 
-// LegacyZonesPackage has the legacy time zone names, such as US/Pacific, that Debian 13 removed from tzdata. Without it
-// PostgreSQL rejects settings and clients that use them.
+// LegacyZonesPackage has the legacy time zone names, such as US/Pacific, that Debian 13 and Ubuntu 24.04 removed from tzdata.
+// Without it PostgreSQL rejects settings and clients that use them.
 const LegacyZonesPackage = "tzdata-legacy"
 
 // NeedsLegacyZones reports whether the host lacks LegacyZonesPackage.
 func NeedsLegacyZones() bool {
-	id, version, _, err := OSRelease()
-	return err == nil && needsLegacyZones("/usr/share/zoneinfo", id, version)
+	s := LocalSystem()
+	return needsLegacyZones("/usr/share/zoneinfo", s.ID, s.Version)
 }
 
 func needsLegacyZones(dir, id, version string) bool {
-	release, _ := strconv.Atoi(version) // 0 for an unreleased version
+	release := MajorVersion(version) // 0 for an unreleased version
 	_, err := os.Stat(filepath.Join(dir, "US/Pacific"))
-	return id == "debian" && release >= 13 && errors.Is(err, fs.ErrNotExist)
+	return (id == Debian && release >= 13 || id == Ubuntu && release >= 24) && errors.Is(err, fs.ErrNotExist)
 }
 
 // hasEtcdClient reports whether Patroni's interpreter can import the etcd v3 client and idna. Debian's Patroni package accepts

@@ -16,38 +16,23 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// debianRelease is a Debian release and the PostgreSQL major version that it ships.
-type debianRelease struct {
-	version  int
-	name     string
-	postgres int
-}
-
-var debianReleases = []debianRelease{{12, "bookworm", 15}, {13, "trixie", 17}}
-
-// olderReleaseFor returns the release that ships a PostgreSQL major version, if it is older than the host's. id and version come
-// from /etc/os-release.
-func olderReleaseFor(major int, id, version string) (d debianRelease, older bool) {
-	current, err := strconv.Atoi(version)
-	i := slices.IndexFunc(debianReleases, func(d debianRelease) bool { return d.postgres == major })
-	if id != "debian" || err != nil || i < 0 || current <= debianReleases[i].version {
-		return debianRelease{}, false
+// olderReleaseFor returns the Debian release that ships a PostgreSQL major version, if it is older than the system s.
+func olderReleaseFor(major int, s System) (d System, older bool) {
+	i := slices.IndexFunc(systems, func(d System) bool { return d.ID == Debian && d.Postgres == major })
+	if s.ID != Debian || i < 0 || MajorVersion(s.Version) <= MajorVersion(systems[i].Version) {
+		return System{}, false
 	}
-	return debianReleases[i], true
+	return systems[i], true
 }
 
 // MissingReleaseSource names the older Debian release that ships this PostgreSQL major version if apt has no source for its
 // updates. Otherwise it returns "".
 func MissingReleaseSource(ctx context.Context, major int) string {
-	id, version, _, err := OSRelease()
-	if err != nil {
-		return ""
-	}
-	d, older := olderReleaseFor(major, id, version)
+	d, older := olderReleaseFor(major, LocalSystem())
 	if !older || !lacksSource(ctx, major) {
 		return ""
 	}
-	return fmt.Sprintf("Debian %d", d.version)
+	return d.shortName()
 }
 
 // lacksSource reports whether apt has working sources but none for this major version.
@@ -69,14 +54,14 @@ func RemoveSources() error { return removeSources("/etc/apt", nil) }
 // removeSources spares the sources of the versions in keep.
 func removeSources(apt string, keep []PG) error {
 	var errs []error
-	for _, d := range debianReleases {
-		if slices.ContainsFunc(keep, func(pg PG) bool { return pg.Major == d.postgres }) {
+	for _, d := range systems {
+		if slices.ContainsFunc(keep, func(pg PG) bool { return pg.Major == d.Postgres }) {
 			continue
 		}
-		sources, pins := sourceFiles(apt, d.postgres)
+		sources, pins := sourceFiles(apt, d.Postgres)
 		for _, path := range []string{sources, pins} {
 			if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				errs = append(errs, fmt.Errorf("remove the apt source for Debian %d: %w", d.version, err))
+				errs = append(errs, fmt.Errorf("remove the apt source for Debian %s: %w", d.Version, err))
 			}
 		}
 	}
@@ -86,17 +71,13 @@ func removeSources(apt string, keep []PG) error {
 // addOlderReleases adds apt sources for the unavailable PostgreSQL major versions in names, and reports whether it added any.
 // apt's lists must be current.
 func addOlderReleases(ctx context.Context, names []string, out io.Writer) (added bool, err error) {
-	id, version, _, err := OSRelease()
-	if err != nil {
-		return false, nil // apt reports missing packages
-	}
 	for _, name := range names {
 		m := packageMajorRE.FindStringSubmatch(name)
 		if m == nil {
 			continue
 		}
 		major, _ := strconv.Atoi(m[1])
-		d, older := olderReleaseFor(major, id, version)
+		d, older := olderReleaseFor(major, LocalSystem())
 		if !older || !lacksSource(ctx, major) {
 			continue
 		}
@@ -105,17 +86,17 @@ func addOlderReleases(ctx context.Context, names []string, out io.Writer) (added
 			return added, err
 		}
 		sources, pins := sourceFiles("/etc/apt", major)
-		fmt.Fprintf(out, "PostgreSQL %d comes from Debian %d: adding the apt source %s\n", major, d.version, sources)
+		fmt.Fprintf(out, "PostgreSQL %d comes from Debian %s: adding the apt source %s\n", major, d.Version, sources)
 		for path, text := range map[string]string{sources: renderSources(list, d), pins: renderPins(d)} {
 			if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-				return added, fmt.Errorf("add the apt source for Debian %d: %w", d.version, err)
+				return added, fmt.Errorf("add the apt source for Debian %s: %w", d.Version, err)
 			}
 			if err := fsx.WriteFile(path, []byte(text), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
-				return added, fmt.Errorf("add the apt source for Debian %d: %w", d.version, err)
+				return added, fmt.Errorf("add the apt source for Debian %s: %w", d.Version, err)
 			}
 		}
 		if _, err := indexTargets(ctx); err != nil { // invalid sources would break apt entirely
-			return added, errors.Join(fmt.Errorf("add the apt source for Debian %d: %w", d.version, err),
+			return added, errors.Join(fmt.Errorf("add the apt source for Debian %s: %w", d.Version, err),
 				os.Remove(sources), os.Remove(pins))
 		}
 		added = true
@@ -135,10 +116,10 @@ func indexTargets(ctx context.Context) (string, error) {
 }
 
 // renderSources returns a sources file for release d on the host's own mirrors. targets is the output of indexTargets.
-func renderSources(targets string, d debianRelease) string {
+func renderSources(targets string, d System) string {
 	const keys = "/usr/share/keyrings/debian-archive-keyring.gpg"
 	var out strings.Builder
-	fmt.Fprintf(&out, "# Written by pgha: PostgreSQL %d is of Debian %d, and gets its updates from there.\n", d.postgres, d.version)
+	fmt.Fprintf(&out, "# Written by pgha: PostgreSQL %d is of Debian %s, and gets its updates from there.\n", d.Postgres, d.Version)
 	seen := map[string]bool{}
 	write := func(mirror, suite, signed string) {
 		if seen[suite] {
@@ -155,26 +136,26 @@ func renderSources(targets string, d debianRelease) string {
 		if len(f) < 3 || f[2] != "main" {
 			continue
 		}
-		for _, current := range debianReleases {
-			if rest, ok := strings.CutPrefix(f[1], current.name); ok && (rest == "" || rest == "-updates" || rest == "-security") {
+		for _, current := range systems {
+			if rest, ok := strings.CutPrefix(f[1], current.Codename); ok && (rest == "" || rest == "-updates" || rest == "-security") {
 				signed := strings.Join(f[3:], " ")
 				if strings.HasPrefix(signed, "$(") { // unexpanded, so not set
 					signed = ""
 				} else if signed != "" && !strings.HasPrefix(signed, "/") { // inline keys
 					signed = keys
 				}
-				write(f[0], d.name+rest, signed)
+				write(f[0], d.Codename+rest, signed)
 			}
 		}
 	}
-	if !seen[d.name] { // the host uses "stable" or another kind of source
-		write("http://deb.debian.org/debian", d.name, keys)
-		write("http://deb.debian.org/debian-security", d.name+"-security", keys)
+	if !seen[d.Codename] { // the host uses "stable" or another kind of source
+		write("http://deb.debian.org/debian", d.Codename, keys)
+		write("http://deb.debian.org/debian-security", d.Codename+"-security", keys)
 	}
 	return out.String()
 }
 
 // renderPins returns apt preferences that limit release d to packages that the host's release lacks.
-func renderPins(d debianRelease) string {
-	return fmt.Sprintf("# Written by pgha: from Debian %d comes only what no other source has.\nPackage: *\nPin: release n=%s*\nPin-Priority: 100\n", d.version, d.name)
+func renderPins(d System) string {
+	return fmt.Sprintf("# Written by pgha: from Debian %s comes only what no other source has.\nPackage: *\nPin: release n=%s*\nPin-Priority: 100\n", d.Version, d.Codename)
 }

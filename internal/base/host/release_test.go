@@ -17,8 +17,8 @@ func TestOlderReleaseFor(t *testing.T) {
 		{17, "debian", "12", ""}, {16, "debian", "13", ""},
 		{15, "ubuntu", "24", ""}, {15, "debian", "", ""}, {0, "debian", "13", ""},
 	} {
-		if d, older := olderReleaseFor(c.major, c.id, c.version); d.name != c.want || older != (c.want != "") {
-			t.Errorf("PostgreSQL %d on %s %s is of %q, want %q", c.major, c.id, c.version, d.name, c.want)
+		if d, older := olderReleaseFor(c.major, System{ID: c.id, Version: c.version}); d.Codename != c.want || older != (c.want != "") {
+			t.Errorf("PostgreSQL %d on %s %s is of %q, want %q", c.major, c.id, c.version, d.Codename, c.want)
 		}
 	}
 }
@@ -30,7 +30,7 @@ http://mirror.example/debian/ trixie-updates main $(SIGNED_BY)
 http://mirror.example/debian/ trixie contrib
 http://security.example/ trixie-security main
 http://other.example/ trixie-pgdg main
-`, debianReleases[0])
+`, systems[0])
 	const want = `
 Types: deb
 URIs: http://mirror.example/debian/
@@ -51,7 +51,7 @@ Components: main
 	if !strings.HasSuffix(got, want) || strings.Count(got, "Types:") != 3 {
 		t.Errorf("the sources are:\n%s", got)
 	}
-	if got := renderSources("http://mirror.example/debian/ stable main\n", debianReleases[0]); !strings.Contains(got,
+	if got := renderSources("http://mirror.example/debian/ stable main\n", systems[0]); !strings.Contains(got,
 		"deb.debian.org/debian-security\nSuites: bookworm-security\n") {
 		t.Errorf("on a host that calls its release stable:\n%s", got)
 	}

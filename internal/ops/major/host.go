@@ -50,9 +50,7 @@ func (m *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err e
 	if b := m.n.World().Backups; b != nil && b.On {
 		f.PgBackRest = pgbackrest.InstalledRelease(ctx)
 	}
-	if _, _, f.Release, err = host.OSRelease(); err != nil {
-		return f, err
-	}
+	f.Release = host.LocalSystem().Name
 	data := filepath.Clean(m.n.Config.Postgres.DataDir)
 	if f.Free, _, err = host.DiskFree(filepath.Dir(data)); err != nil {
 		return f, err

@@ -60,15 +60,11 @@ func commandOutput(name string, args ...string) func(context.Context) ([]byte, e
 func describeHost(p config.Paths) []byte {
 	var b bytes.Buffer
 	section := func(name, text string) { fmt.Fprintf(&b, "== %s\n%s\n\n", name, strings.TrimSpace(text)) }
-	_, _, pretty, err := host.OSRelease()
-	if err != nil {
-		pretty = err.Error()
-	}
 	name, err := os.Hostname()
 	if err != nil {
 		name = err.Error()
 	}
-	section("system", fmt.Sprintf("%s, %s, %d CPUs", name, pretty, host.CPUs()))
+	section("system", fmt.Sprintf("%s, %s, %d CPUs", name, host.LocalSystem().Name, host.CPUs()))
 	for _, path := range []string{"/proc/version", "/proc/uptime", "/proc/loadavg", "/proc/pressure/cpu",
 		"/proc/pressure/io", "/proc/pressure/memory", "/proc/meminfo", "/proc/mounts"} {
 		data, err := os.ReadFile(path)
