@@ -41,7 +41,7 @@ func TestVendorRepository(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	targets, err := indexTargets(t.Context())
-	if got := renderSources(targets, debianReleases[0]); err != nil || !strings.Contains(got, "/Debian/\nSuites: bookworm\n") {
+	if got := renderSources(targets, systems[0]); err != nil || !strings.Contains(got, "/Debian/\nSuites: bookworm\n") {
 		t.Errorf("the sources lack Debian's mirror (%v):\n%s", err, got)
 	}
 	for limit, want := range map[int]string{0: "postgresql", 18: "postgresql-18", 19: "postgresql", 20: "postgresql"} {
