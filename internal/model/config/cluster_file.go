@@ -14,12 +14,15 @@ import (
 
 	"pgha/internal/base/textfile"
 	"pgha/internal/model/cluster"
+	"pgha/internal/pg/patroni"
 )
 
 // ClusterFile describes an entire cluster. The file is identical on all hosts.
 type ClusterFile struct {
 	Cluster string
-	Nodes   []PlannedNode
+	// Postgres is the major version of a new cluster; 0 selects the first node's default.
+	Postgres int
+	Nodes    []PlannedNode
 	// Settings holds only the settings that the file specifies.
 	Settings []Change
 }
@@ -33,8 +36,9 @@ type PlannedNode struct {
 
 // clusterDocument is the YAML of a ClusterFile.
 type clusterDocument struct {
-	Cluster text `yaml:"cluster"`
-	Nodes   []struct {
+	Cluster  text `yaml:"cluster"`
+	Postgres text `yaml:"postgres"`
+	Nodes    []struct {
 		Name    text `yaml:"name"`
 		Address text `yaml:"address"`
 		Role    text `yaml:"role"`
@@ -73,6 +77,12 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 	f := ClusterFile{Cluster: cmp.Or(string(d.Cluster), Default().Cluster), Settings: d.Settings.changes()}
 	if err := cluster.ValidateName("cluster name", f.Cluster); err != nil {
 		return f, err
+	}
+	if d.Postgres != "" {
+		var err error
+		if f.Postgres, err = patroni.ParsePostgresVersion(string(d.Postgres)); err != nil {
+			return f, fmt.Errorf("postgres: %w", err)
+		}
 	}
 	data := 0
 	for i, n := range d.Nodes {
