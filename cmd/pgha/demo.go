@@ -35,16 +35,19 @@ func runDemo(c *cli.Context) (err error) {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
-	missing := install.MissingPackages(host.RoleData, 0)
-	if _, err := os.Stat(pgbackrest.Program); err != nil {
-		missing = append(missing, host.Package{Name: "pgbackrest", Purpose: "creates backups"})
+	plan, err := install.PlanPackages(c.Context, 0, host.PGDG{})
+	if err != nil {
+		return err
 	}
-	if len(missing) > 0 {
+	if _, err := os.Stat(pgbackrest.Program); err != nil {
+		plan.Packages = append(plan.Packages, host.Package{Name: "pgbackrest", Purpose: "creates backups"})
+	}
+	if len(plan.Packages) > 0 {
 		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo installs %s with the distribution's package manager. Continue?",
-			setup.PackageNames(missing))); err != nil {
+			setup.PackageNames(plan.Packages))); err != nil {
 			return err
 		}
-		if err := host.InstallPackages(c.Context, missing, os.Stderr); err != nil {
+		if err := plan.Install(c.Context, os.Stderr); err != nil {
 			return err
 		}
 	}

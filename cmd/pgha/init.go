@@ -9,6 +9,7 @@ import (
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/setup"
 )
 
@@ -20,6 +21,8 @@ func initCommand() *cli.Command {
 			"pgha init --adopt /var/lib/postgresql/15/main   # keep an existing database",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "cluster", Value: "main", Usage: "`NAME` of the cluster"},
+			&cli.StringFlag{Name: "postgres", Usage: "PostgreSQL's major `VERSION`, such as 17, from the distribution or else from PGDG",
+				DefaultText: "the newest installed version, or the distribution's"},
 			&cli.StringSliceFlag{Name: "clients", Usage: "`NETWORK` that applications connect from, " +
 				"such as 10.0.0.0/16 (repeatable); default: this host's own network"},
 			&cli.StringSliceFlag{Name: "probe", Usage: "`IP` from which a load balancer probes (repeatable)",
@@ -51,6 +54,9 @@ func initCommand() *cli.Command {
 }
 
 func runInit(c *cli.Context, s *setup.Setup) error {
+	if c.IsSet("postgres") && (c.IsSet("adopt") || c.IsSet("restore") || c.IsSet("restore-file")) {
+		return errors.New("--postgres cannot be used with --adopt or a restore, which install the version of the existing data: omit it")
+	}
 	if c.IsSet("restore") || c.IsSet("restore-file") {
 		if c.IsSet("secret-file") || c.IsSet("witness-secret-file") {
 			return errors.New("a secret cannot be used with --restore: join the other hosts with the tokens that the restore prints")
@@ -63,7 +69,14 @@ func runInit(c *cli.Context, s *setup.Setup) error {
 	if c.IsSet("store") {
 		return errors.New("--store needs --restore-file: set a new cluster's backup repository with pgha backup on STORE")
 	}
-	return s.Init(c.Context, initOptions(c))
+	o := initOptions(c)
+	if c.IsSet("postgres") {
+		var err error
+		if o.Postgres, err = patroni.ParsePostgresVersion(c.String("postgres")); err != nil {
+			return fmt.Errorf("--postgres: %w", err)
+		}
+	}
+	return s.Init(c.Context, o)
 }
 
 func initOptions(c *cli.Context) setup.InitOptions {

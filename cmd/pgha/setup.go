@@ -9,8 +9,15 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 	"pgha/internal/setup"
+)
+
+var (
+	pgdgMirrorFlag = &cli.StringFlag{Name: "pgdg-mirror", Usage: "`URL` of PGDG's apt repository, for a PostgreSQL version that apt lacks",
+		DefaultText: host.DefaultPGDGMirror}
+	pgdgKeyFlag = &cli.StringFlag{Name: "pgdg-key", Usage: "`FILE` with the public key of that mirror", DefaultText: "PGDG's key"}
 )
 
 // nodeFlags returns the flags that init and join share.
@@ -24,7 +31,7 @@ func nodeFlags() []cli.Flag {
 		&cli.StringSliceFlag{Name: "port", Usage: "override a port with `NAME=N`; names: " + config.PortNames()},
 		&cli.StringFlag{Name: "memory", Usage: "tune PostgreSQL for this much RAM, such as `4GB`; default: all RAM"},
 		&cli.BoolFlag{Name: "no-service", Usage: "run in the foreground instead of as a systemd unit"},
-		yesFlag, jsonFlag,
+		pgdgMirrorFlag, pgdgKeyFlag, yesFlag, jsonFlag,
 	}
 }
 
@@ -69,6 +76,10 @@ func (p prompter) runSetup(run func(*cli.Context, *setup.Setup) error) error {
 	s := setup.New(p)
 	defer s.Unlock()
 	s.DryRun = isDryRun(p.c)
+	s.PGDG = host.PGDG{Mirror: p.c.String(pgdgMirrorFlag.Name), KeyFile: p.c.String(pgdgKeyFlag.Name)}
+	if err := s.PGDG.Validate(); err != nil {
+		return err
+	}
 	if p.c.Bool("no-service") {
 		// The terminal shows the progress, so the daemon logs only to its file.
 		s.Foreground = func(ctx context.Context) error { return runNode(ctx, s.Paths, io.Discard) }

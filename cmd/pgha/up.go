@@ -39,7 +39,7 @@ func upCommand() *cli.Command {
 			&cli.DurationFlag{Name: "wait", Usage: "how long to wait for the other hosts", Value: 10 * time.Minute},
 			&cli.StringFlag{Name: "memory", Usage: "tune PostgreSQL on this host for this much RAM, such as `4GB`; default: all RAM"},
 			&cli.BoolFlag{Name: "no-service", Usage: "run in the foreground instead of as a systemd unit"},
-			dryRunFlag, yesFlag, jsonFlag,
+			pgdgMirrorFlag, pgdgKeyFlag, dryRunFlag, yesFlag, jsonFlag,
 		},
 		Action: setupAction(runUp, printUp),
 	}

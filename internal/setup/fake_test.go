@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -59,8 +60,9 @@ func (h *fakeHost) fakeSystem() system {
 		checkDisk:       func(config.Paths, config.File) error { return h.fail["disk"] },
 		checkPorts:      func(config.File) error { return h.fail["ports"] },
 		checkNoUserData: func(context.Context, cluster.NodeRole, string) error { return h.fail["userdata"] },
-		missingPackages: func(cluster.NodeRole, int) []host.Package { return []host.Package{{Name: "patroni"}} },
-		installPackages: func(context.Context, []host.Package, io.Writer) error { return h.call("install") },
+		checkSystem:     func(context.Context, cluster.NodeRole) error { return h.fail["system"] },
+		kernelUnfit:     func() bool { return h.fail["kernel"] != nil },
+		installPackages: func(*install.PackagePlan, context.Context, io.Writer) error { return h.call("install") },
 		installBinary:   func(from string) (string, bool, error) { return from, false, h.fail["binary"] },
 		choosePostgres:  func(int) (host.PG, error) { return host.PG{Major: 15, BinDir: "/nonexistent/15/bin"}, nil },
 		checkPatroni:    func(context.Context, int) error { return h.fail["patroni"] },
@@ -71,6 +73,10 @@ func (h *fakeHost) fakeSystem() system {
 		unitState:   func(context.Context) (systemd.UnitState, error) { return h.unit, nil },
 		startUnit:   func(context.Context, config.Paths, string) error { return h.call("start") },
 		prepareInit: h.prepareInit,
+		planPackages: func(_ context.Context, major int, _ host.PGDG) (install.PackagePlan, error) {
+			return install.PackagePlan{Packages: []host.Package{{Name: "patroni"}}, Notes: []string{fmt.Sprint("PostgreSQL ", major)},
+				OfferError: h.fail["offer"]}, nil
+		},
 		checkJoin: func(context.Context, cluster.Token, joinRequestFunc, cluster.JoinOptions) error {
 			return h.call("check")
 		},

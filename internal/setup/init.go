@@ -25,6 +25,7 @@ type InitOptions struct {
 	Cluster, Profile string
 	Clients, Probes  []string
 	Async            bool
+	Postgres         int    // the major version; 0 selects the host's default
 	Adopt            string // an existing data directory
 	Backups          *bool  // nil selects the default
 	// Hosts that have the secret from one of these files may join within SecretTTL.
@@ -60,6 +61,9 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		return fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset",
 			config.SetupCommand(*interrupted))
 	}
+	if err := s.sys.checkSystem(ctx, cluster.RoleData); err != nil {
+		return err
+	}
 	cfg, settings, err := s.clusterConfig(o)
 	if err != nil {
 		return err
@@ -69,6 +73,11 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		if adopt, err = filepath.Abs(adopt); err != nil {
 			return fmt.Errorf("resolve %s: %w", o.Adopt, err)
 		}
+		info, err := install.PrecheckAdoptable(adopt)
+		if err != nil {
+			return err
+		}
+		o.Postgres = info.Major
 	}
 	if nets := settings.ClientNets; len(nets) == 1 && nets[0].IsSingleIP() && len(o.Clients) == 0 {
 		s.Progress("note: this host's network has a single address (%s), and no other client can connect: "+
@@ -78,7 +87,7 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 	if err != nil {
 		return err
 	}
-	if err := s.prepareHost(ctx, &cfg, dataSource{adopt: adopt, resume: interrupted != nil}); err != nil {
+	if err := s.prepareHost(ctx, &cfg, dataSource{adopt: adopt, major: o.Postgres, create: true, resume: interrupted != nil}); err != nil {
 		return err
 	}
 	if adoption == nil {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
@@ -116,7 +115,7 @@ func TestInitRollsBack(t *testing.T) {
 
 func TestInitRechecksUserDataAfterInstalling(t *testing.T) {
 	h := newFakeHost(t)
-	h.sys.installPackages = func(context.Context, []host.Package, io.Writer) error {
+	h.sys.installPackages = func(*install.PackagePlan, context.Context, io.Writer) error {
 		h.fail["userdata"] = errInjected
 		return nil
 	}

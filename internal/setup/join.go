@@ -59,6 +59,9 @@ func (s *Setup) JoinWithSecret(ctx context.Context, o JoinOptions, secretFile st
 	if done, err := s.repeatIfNode(ctx, o.Name, matches); done {
 		return err
 	}
+	if err := s.sys.checkSystem(ctx, o.Role); err != nil {
+		return err
+	}
 	if _, err := install.CheckFresh(s.Paths, false); err != nil { // before waiting for the cluster
 		return err
 	}
@@ -78,6 +81,9 @@ func (s *Setup) JoinWithSecret(ctx context.Context, o JoinOptions, secretFile st
 func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Token, report reportFunc) error {
 	interrupted, err := install.CheckFresh(s.Paths, false)
 	if err != nil {
+		return err
+	}
+	if err := s.sys.checkSystem(ctx, o.Role); err != nil {
 		return err
 	}
 	if now := time.Now(); now.After(tok.Expires) {

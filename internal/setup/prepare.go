@@ -12,13 +12,15 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
+	"pgha/internal/pg/patroni"
 	"pgha/systemd"
 )
 
 // dataSource describes the origin of a new node's database.
 type dataSource struct {
 	adopt  string // an existing data directory to adopt
-	major  int    // the cluster's PostgreSQL version; 0 for a new cluster
+	major  int    // the cluster's PostgreSQL version; 0 for the host's default
+	create bool   // the cluster is new
 	resume bool   // an interrupted attempt may have left files in the data directory
 }
 
@@ -31,8 +33,11 @@ func (s *Setup) prepareHost(ctx context.Context, cfg *config.File, src dataSourc
 	if err := s.sys.checkNoUserData(ctx, cfg.Role, src.adopt); err != nil {
 		return err
 	}
-	missing := s.sys.missingPackages(cfg.Role, src.major)
-	plan := describeInstall(ctx, cfg, missing, src.major)
+	packages, plan, err := s.planHost(ctx, cfg, src)
+	if err != nil {
+		return err
+	}
+	missing := packages.Packages
 	if s.DryRun {
 		return dryRun("Make this host a node", plan)
 	}
@@ -49,7 +54,7 @@ func (s *Setup) prepareHost(ctx context.Context, cfg *config.File, src dataSourc
 	}
 	if len(missing) > 0 {
 		s.Progress("installing %s (this can take a few minutes)", PackageNames(missing))
-		if err := s.sys.installPackages(ctx, missing, io.Discard); err != nil { // the error includes apt's last lines
+		if err := s.sys.installPackages(&packages, ctx, io.Discard); err != nil { // the error includes apt's last lines
 			return err
 		}
 	}
@@ -65,21 +70,38 @@ func (s *Setup) prepareHost(ctx context.Context, cfg *config.File, src dataSourc
 	return nil
 }
 
-// describeInstall lists the changes that prepareHost makes, one per line.
-func describeInstall(ctx context.Context, cfg *config.File, missing []host.Package, major int) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "This makes %s the %s node %q (address %s).\n", hostname(), cfg.Role, cfg.Name, cfg.Address)
-	if len(missing) > 0 {
-		fmt.Fprintf(&b, "Setup installs %s with the distribution's package manager.\n", PackageNames(missing))
-		if former := host.MissingReleaseSource(ctx, major); former != "" && cfg.Role == cluster.RoleData {
-			fmt.Fprintf(&b, "The cluster runs PostgreSQL %d from %s: setup adds that release to apt's sources, "+
-				"only for packages that no other source has.\n", major, former)
+// planHost plans the packages and lists the changes that prepareHost makes, one per line.
+func (s *Setup) planHost(ctx context.Context, cfg *config.File, src dataSource) (packages install.PackagePlan, text string, err error) {
+	lines := []string{fmt.Sprintf("This makes %s the %s node %q (address %s).", hostname(), cfg.Role, cfg.Name, cfg.Address)}
+	if cfg.Role == cluster.RoleData {
+		if packages, err = s.sys.planPackages(ctx, src.major, s.PGDG); err != nil {
+			return packages, "", err
+		}
+		if s.DryRun && packages.OfferError != nil { // a real run updates apt's lists before it decides
+			return packages, "", packages.OfferError
+		}
+		lines = append(lines, packages.Notes...)
+		if len(packages.Packages) > 0 {
+			lines = append(lines, fmt.Sprintf("Setup installs %s with the distribution's package manager.", PackageNames(packages.Packages)))
+		}
+		lines = append(lines, describeMemory(cfg),
+			"Setup stops and disables the distribution's own postgresql, patroni, haproxy and etcd services.")
+		if s.sys.kernelUnfit() {
+			lines = append(lines, "Warning: this kernel lacks CONFIG_INET_DIAG_DESTROY, which fencing needs to close a former primary's "+
+				"sessions: boot a kernel that has it.")
 		}
 	}
-	if cfg.Role == cluster.RoleData {
-		b.WriteString("Setup stops and disables the distribution's own postgresql, patroni, haproxy and etcd services.\n")
+	lines = append(lines, "The node adds nftables rules that, by default, limit access to pgha's ports and leave other ports unchanged.")
+	return packages, strings.Join(lines, "\n") + "\n", nil
+}
+
+func describeMemory(cfg *config.File) string {
+	memory := host.Memory()
+	if cfg.Postgres.Memory != "" {
+		memory, _ = config.ParseBytes(cfg.Postgres.Memory) // nodeConfig has checked it
 	}
-	return b.String()
+	return fmt.Sprintf("PostgreSQL is tuned for %s of memory (--memory); shared_buffers defaults to %s.",
+		config.FormatBytes(memory), config.FormatBytes(patroni.SharedBuffers(memory)))
 }
 
 // PackageNames returns the names of the packages, separated by commas.
@@ -157,7 +179,7 @@ func (s *Setup) checkHost(ctx context.Context, cfg *config.File, src dataSource)
 			return err
 		}
 		newMajor := 0 // only the version of a new cluster is checked against Patroni
-		if src.major == 0 || src.adopt != "" {
+		if src.major == 0 || src.create {
 			newMajor = pg.Major
 		}
 		if err := s.sys.checkPatroni(ctx, newMajor); err != nil {

@@ -57,6 +57,9 @@ func (s *Setup) Restore(ctx context.Context, o RestoreOptions) error {
 		return fmt.Errorf("%s was interrupted on this host, for another cluster: clean up with pgha reset first",
 			config.SetupCommand(*interrupted))
 	}
+	if err := s.sys.checkSystem(ctx, cluster.RoleData); err != nil {
+		return err
+	}
 	cfg, err := s.nodeConfig(o.NodeOptions, cluster.RoleData)
 	if err != nil {
 		return err

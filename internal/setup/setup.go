@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 )
 
@@ -32,7 +33,8 @@ type Prompter interface {
 type Setup struct {
 	Prompter
 	Paths  config.Paths
-	DryRun bool // return a DryRunError instead of changing the host
+	DryRun bool      // return a DryRunError instead of changing the host
+	PGDG   host.PGDG // the source of a PostgreSQL version that apt lacks
 	// Foreground runs the daemon in this process. If it is nil, the daemon runs as a systemd unit.
 	Foreground func(context.Context) error
 

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"pgha/internal/base/host"
+	"pgha/internal/gate/kernel"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
@@ -22,8 +23,10 @@ type system struct {
 	checkDisk       func(config.Paths, config.File) error
 	checkPorts      func(config.File) error
 	checkNoUserData func(ctx context.Context, role cluster.NodeRole, adopt string) error
-	missingPackages func(role cluster.NodeRole, major int) []host.Package
-	installPackages func(context.Context, []host.Package, io.Writer) error
+	checkSystem     func(context.Context, cluster.NodeRole) error
+	planPackages    func(ctx context.Context, major int, pgdg host.PGDG) (install.PackagePlan, error)
+	installPackages func(*install.PackagePlan, context.Context, io.Writer) error
+	kernelUnfit     func() bool
 	installBinary   func(from string) (to string, copied bool, err error)
 	choosePostgres  func(major int) (host.PG, error)
 	checkPatroni    func(ctx context.Context, major int) error
@@ -45,7 +48,8 @@ var localSystem = system{
 	checkRoot: host.CheckRoot, hasSystemd: systemd.Available,
 	hasAddress: host.HasAddress, networkOf: host.NetworkOf, checkAddress: install.CheckAddress,
 	checkDisk: install.CheckDisk, checkPorts: install.CheckPorts, checkNoUserData: install.CheckNoUserData,
-	missingPackages: install.MissingPackages, installPackages: host.InstallPackages, installBinary: install.EnsureBinary,
+	checkSystem: install.CheckSystem, planPackages: install.PlanPackages, installPackages: (*install.PackagePlan).Install,
+	kernelUnfit: kernel.LacksSocketDestroy, installBinary: install.EnsureBinary,
 	choosePostgres: install.ChoosePostgres, checkPatroni: install.CheckPatroni,
 	disableUnits: systemd.Quiesce, restoreUnits: systemd.Restore, unitState: systemd.State, startUnit: startUnit, resetSteps: resetSteps,
 	probeHosts: install.Discovery.Probe, prepareInit: install.PrepareInit, checkJoin: cluster.CheckJoin, join: cluster.Join,

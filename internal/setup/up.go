@@ -63,6 +63,9 @@ func (s *Setup) Up(ctx context.Context, o UpOptions) error {
 	if _, err := install.CheckFresh(u.Paths, err != nil || state.IsBootstrapNode); err != nil {
 		return err
 	}
+	if err := s.sys.checkSystem(ctx, u.hosts.Self.Role); err != nil {
+		return err
+	}
 	if err := u.readSecrets(); err != nil {
 		return err
 	}
@@ -144,7 +147,18 @@ func (u *upRun) createOrJoin(ctx context.Context) error {
 		if err := permanentError(next, reason); err != nil {
 			return err
 		}
-		return DryRunError{api.Plan{Title: title, Steps: []string{reason}}}
+		cfg, err := u.nodeConfig(u.nodeOptions(), u.hosts.Self.Role)
+		if err != nil {
+			return err
+		}
+		_, plan, err := u.planHost(ctx, &cfg, dataSource{major: u.hosts.File.Postgres})
+		if err != nil {
+			return err
+		}
+		if next != install.ActionBootstrap && cfg.Role == cluster.RoleData {
+			plan += "If the cluster runs another PostgreSQL version, setup installs that version instead."
+		}
+		return dryRun(title, reason+"\n"+plan)
 	}
 	responder, err := u.hosts.Announce()
 	if err != nil {
@@ -224,7 +238,7 @@ func (u *upRun) create(ctx context.Context) error {
 	}
 	o := InitOptions{
 		NodeOptions: u.nodeOptions(), Cluster: u.hosts.File.Cluster, Profile: DefaultProfile, Probes: []string{DefaultProbe},
-		settings: u.hosts.File.Settings,
+		settings: u.hosts.File.Settings, Postgres: u.hosts.File.Postgres,
 	}
 	return u.createCluster(ctx, o, secrets, u.finish)
 }

@@ -32,10 +32,16 @@ create_main_cluster = false
 //
 // It needs root and apt-get. An error includes the last lines of output. Canceling ctx sends SIGTERM to apt-get.
 func InstallPackages(ctx context.Context, pkgs []Package, out io.Writer) error {
+	return InstallChecked(ctx, pkgs, nil, out, nil)
+}
+
+// InstallChecked is like [InstallPackages], but adds pgdg to apt's sources if they lack the PostgreSQL server in pkgs. It calls check
+// when apt's lists are current, and installs nothing if check fails. Both may be nil.
+func InstallChecked(ctx context.Context, pkgs []Package, pgdg *PGDG, out io.Writer, check func() error) error {
 	if len(pkgs) == 0 {
 		return nil
 	}
-	i := installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}}
+	i := installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}, pgdg: pgdg, check: check}
 	if !IsRoot() {
 		return fmt.Errorf("install %s: not root: run the command with sudo", joinNames(pkgs))
 	}
@@ -61,6 +67,8 @@ func joinNames(pkgs []Package) string {
 type installer struct {
 	dropIn string
 	policy policyGuard
+	pgdg   *PGDG
+	check  func() error
 }
 
 func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, options ...string) (err error) {
@@ -100,16 +108,11 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 	if len(needed) == 0 { // all optional: fail fast if no mirror is reachable
 		timeoutOptions = []string{"-o", "Acquire::Retries=0", "-o", "Acquire::http::Timeout=5", "-o", "Acquire::https::Timeout=5"}
 	}
-	// A fresh host's package lists may be missing or stale. If the update fails, the existing lists may suffice.
-	updateErr := runApt(ctx, apt, out, "update", timeoutOptions...)
-	pkgs, needed = limitPostgres(ctx, pkgs), limitPostgres(ctx, needed)
-	added, err := addOlderReleases(ctx, strings.Fields(joinNames(pkgs)), out)
+	updateErr, err := i.updateLists(ctx, apt, pkgs, out, timeoutOptions)
 	if err != nil {
-		return err
+		return explainInstallError(pkgs, errors.Join(err, updateErr))
 	}
-	if added {
-		updateErr = runApt(ctx, apt, out, "update")
-	}
+	pkgs, needed = limitPostgres(ctx, pkgs), limitPostgres(ctx, needed)
 	installOptions := append([]string{"--yes", "--no-install-recommends", allowHeld, "-o", "Dpkg::Options::=--force-confdef",
 		"-o", "Dpkg::Options::=--force-confold"}, append(timeoutOptions, options...)...)
 	install := func(pkgs []Package) error {
@@ -129,14 +132,37 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 		}
 	}
 	if err != nil {
-		err = errors.Join(err, updateErr)
-		if noMirrorRE.MatchString(err.Error()) {
-			return fmt.Errorf("install %s: no mirror answers: this host needs outbound access (a NAT gateway or an apt proxy), "+
-				"a reachable mirror, or an image that includes these packages: %w", joinNames(pkgs), err)
-		}
-		return fmt.Errorf("install %s: %w", joinNames(pkgs), err)
+		return explainInstallError(pkgs, errors.Join(err, updateErr))
 	}
 	return nil
+}
+
+// updateLists updates apt's lists, which a fresh host may lack, adds the sources that pkgs need, and runs the check. If err is set,
+// the sources are as before. updateErr alone is no failure, because the existing lists may suffice.
+func (i installer) updateLists(ctx context.Context, apt string, pkgs []Package, out io.Writer, options []string) (updateErr, err error) {
+	// By default, apt-get only warns about an unreachable mirror.
+	options = append([]string{"-o", "APT::Update::Error-Mode=any"}, options...)
+	updateErr = runApt(ctx, apt, out, "update", options...)
+	var written fileChanges
+	err = addSources(ctx, strings.Fields(joinNames(pkgs)), i.pgdg, &written, out)
+	if err == nil && len(written) > 0 {
+		updateErr = runApt(ctx, apt, out, "update", options...)
+	}
+	if err == nil && i.check != nil {
+		err = i.check()
+	}
+	if err != nil {
+		err = errors.Join(fmt.Errorf("%w. Nothing was installed", err), written.undo())
+	}
+	return updateErr, err
+}
+
+func explainInstallError(pkgs []Package, err error) error {
+	if noMirrorRE.MatchString(err.Error()) {
+		return fmt.Errorf("install %s: %w\nA mirror does not answer: this host needs outbound access (a NAT gateway or an apt proxy), "+
+			"a reachable mirror, or an image that includes these packages", joinNames(pkgs), err)
+	}
+	return fmt.Errorf("install %s: %w", joinNames(pkgs), err)
 }
 
 // allowHeld lets apt-get change requested packages that are on hold. It also clears their hold.

@@ -12,12 +12,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"pgha/internal/base/fsx"
 )
 
-// olderReleaseFor returns the Debian release that ships a PostgreSQL major version, if it is older than the system s.
-func olderReleaseFor(major int, s System) (d System, older bool) {
+// OlderReleaseFor returns the Debian release that ships a PostgreSQL major version, if it is older than the system s.
+func OlderReleaseFor(major int, s System) (d System, older bool) {
 	i := slices.IndexFunc(systems, func(d System) bool { return d.ID == Debian && d.Postgres == major })
 	if s.ID != Debian || i < 0 || MajorVersion(s.Version) <= MajorVersion(systems[i].Version) {
 		return System{}, false
@@ -25,18 +23,8 @@ func olderReleaseFor(major int, s System) (d System, older bool) {
 	return systems[i], true
 }
 
-// MissingReleaseSource names the older Debian release that ships this PostgreSQL major version if apt has no source for its
-// updates. Otherwise it returns "".
-func MissingReleaseSource(ctx context.Context, major int) string {
-	d, older := olderReleaseFor(major, LocalSystem())
-	if !older || !lacksSource(ctx, major) {
-		return ""
-	}
-	return d.shortName()
-}
-
-// lacksSource reports whether apt has working sources but none for this major version.
-func lacksSource(ctx context.Context, major int) bool {
+// LacksSource reports whether apt has working sources but none for this major version.
+func LacksSource(ctx context.Context, major int) bool {
 	server := fmt.Sprintf("postgresql-%d", major)
 	known, err := Candidates(ctx, server, "postgresql-common")
 	return err == nil && known["postgresql-common"].InRepository && !known[server].InRepository
@@ -68,40 +56,38 @@ func removeSources(apt string, keep []PG) error {
 	return errors.Join(errs...)
 }
 
-// addOlderReleases adds apt sources for the unavailable PostgreSQL major versions in names, and reports whether it added any.
-// apt's lists must be current.
-func addOlderReleases(ctx context.Context, names []string, out io.Writer) (added bool, err error) {
+// addSources adds apt sources for the unavailable PostgreSQL major versions in names: PGDG if pgdg is set, or an older Debian
+// release. apt's lists must be current.
+func addSources(ctx context.Context, names []string, pgdg *PGDG, written *fileChanges, out io.Writer) error {
 	for _, name := range names {
 		m := packageMajorRE.FindStringSubmatch(name)
 		if m == nil {
 			continue
 		}
 		major, _ := strconv.Atoi(m[1])
-		d, older := olderReleaseFor(major, LocalSystem())
-		if !older || !lacksSource(ctx, major) {
+		d, older := OlderReleaseFor(major, LocalSystem())
+		if !older && pgdg == nil || !LacksSource(ctx, major) {
 			continue
+		}
+		if pgdg != nil {
+			return pgdg.addSource(ctx, written, out)
 		}
 		list, err := indexTargets(ctx)
 		if err != nil {
-			return added, err
+			return err
 		}
 		sources, pins := sourceFiles("/etc/apt", major)
 		fmt.Fprintf(out, "PostgreSQL %d comes from Debian %s: adding the apt source %s\n", major, d.Version, sources)
 		for path, text := range map[string]string{sources: renderSources(list, d), pins: renderPins(d)} {
-			if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-				return added, fmt.Errorf("add the apt source for Debian %s: %w", d.Version, err)
-			}
-			if err := fsx.WriteFile(path, []byte(text), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
-				return added, fmt.Errorf("add the apt source for Debian %s: %w", d.Version, err)
+			if err := written.write(path, []byte(text)); err != nil {
+				return fmt.Errorf("add the apt source for Debian %s: %w", d.Version, err)
 			}
 		}
 		if _, err := indexTargets(ctx); err != nil { // invalid sources would break apt entirely
-			return added, errors.Join(fmt.Errorf("add the apt source for Debian %s: %w", d.Version, err),
-				os.Remove(sources), os.Remove(pins))
+			return fmt.Errorf("add the apt source for Debian %s: %w", d.Version, err)
 		}
-		added = true
 	}
-	return added, nil
+	return nil
 }
 
 // indexTargets lists apt's sources from Debian itself, one per line: mirror, release, component and keys. Other vendors use the

@@ -73,13 +73,14 @@ func SupportedSystems() string {
 	var names []string
 	for _, s := range systems {
 		if s.IsSupported() {
-			names = append(names, s.shortName())
+			names = append(names, s.ShortName())
 		}
 	}
 	return strings.Join(names[:len(names)-1], ", ") + " or " + names[len(names)-1]
 }
 
-func (s System) shortName() string {
+// ShortName returns the distribution and its version, such as "Debian 12".
+func (s System) ShortName() string {
 	return strings.TrimSpace(cmp.Or(map[string]string{Debian: "Debian", Ubuntu: "Ubuntu"}[s.ID], s.ID, "Linux") + " " + s.Version)
 }
 
@@ -107,6 +108,6 @@ func ParseSystem(osRelease []byte) System {
 		}
 	}
 	s.ID, s.Version, s.Codename = v["ID"], v["VERSION_ID"], cmp.Or(s.Codename, v["UBUNTU_CODENAME"], v["VERSION_CODENAME"])
-	s.Name = cmp.Or(v["PRETTY_NAME"], s.shortName())
+	s.Name = cmp.Or(v["PRETTY_NAME"], s.ShortName())
 	return s
 }

@@ -36,12 +36,15 @@ func (c Config) maxConnections() int {
 	return clamp(int(c.memory()/(32*mib)), 60, 500)
 }
 
+// SharedBuffers returns the default of shared_buffers for this much memory, in bytes.
+func SharedBuffers(memory uint64) uint64 { return clamp(memory/4, 64*mib, 64*gib) }
+
 // localSizing returns the parameters that each node sets for its own size.
 func (c Config) localSizing() map[string]any {
 	mem, cpus := c.memory(), max(1, c.CPUs)
 	maxWAL := clamp(c.disk()/20, 128*mib, 16*gib)
 	out := map[string]any{
-		"shared_buffers":       formatMB(clamp(mem/4, 64*mib, 64*gib)),
+		"shared_buffers":       formatMB(SharedBuffers(mem)),
 		"effective_cache_size": formatMB(max(mem*7/10, 128*mib)),
 		// A quarter of memory if every connection sorts at once.
 		"work_mem":             formatMB(clamp(mem/4/uint64(c.maxConnections()), 4*mib, 64*mib)),

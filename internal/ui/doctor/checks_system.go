@@ -46,10 +46,14 @@ var systemChecks = []Check{
 	{
 		ID: "postgres-updates", Group: "system", Subject: "that PostgreSQL still gets updates",
 		needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "A new Debian release ships only a newer major version, so the cluster's version gets no bug or security fixes.",
-		Remedy: "pgha upgrade postgres adds the previous Debian release to apt's sources, " +
-			"only for packages that no other source has, and installs the updates.",
+		Impact: "A new OS release ships only a newer major version, so the cluster's version gets no bug or security fixes.",
+		Remedy: "On Debian, pgha upgrade postgres adds the previous release to apt's sources, " +
+			"only for packages that no other source has, and installs the updates. For other versions and on Ubuntu, add PGDG.",
 		node: func(_ *Observation, f *Facts) verdict {
+			if f.Programs.Former == "" && f.Programs.NoSource {
+				return warn(fmt.Sprintf("PostgreSQL %s gets no updates: none of apt's sources has it, so add the PostgreSQL project's (PGDG)",
+					f.Programs.Versions[api.PartPostgres]), "/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh").onNode()
+			}
 			if f.Programs.Former == "" {
 				return verdict{}
 			}
@@ -60,7 +64,7 @@ var systemChecks = []Check{
 	{
 		ID: "time-zones", Group: "system", Subject: "that legacy time zone names are installed",
 		needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "Debian 13 packages legacy names separately. Clients that use one, such as Java with Asia/Calcutta, are refused, " +
+		Impact: "Debian 13 and Ubuntu package legacy names separately. Clients that use one, such as Java with Asia/Calcutta, are refused, " +
 			"and PostgreSQL does not start with one in its settings.",
 		Remedy: "apt install " + host.LegacyZonesPackage + ". Nothing has to be restarted.",
 		node: func(_ *Observation, f *Facts) verdict {

@@ -114,7 +114,10 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 		if p.Unwanted, err = host.AutoInstalled(major); err != nil {
 			return nil, err
 		}
-		p.Former = host.MissingReleaseSource(ctx, major)
+		p.NoSource = major != 0 && host.LacksSource(ctx, major)
+		if release, older := host.OlderReleaseFor(major, host.LocalSystem()); older && p.NoSource {
+			p.Former = release.ShortName()
+		}
 	}
 	return func(f *Facts) { f.Programs = p }, nil
 }

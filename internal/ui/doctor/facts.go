@@ -154,6 +154,8 @@ type Programs struct {
 	Versions map[string]string `json:"versions,omitempty"`
 	// Former is the Debian release that PostgreSQL came from, if the host runs a later release without updates for it.
 	Former string `json:"former,omitempty"`
+	// NoSource is set if none of apt's sources has the package of the running PostgreSQL version.
+	NoSource bool `json:"no_source,omitempty"`
 	// NoOldZones is true if the legacy time zone names are missing.
 	NoOldZones bool `json:"no_old_zones,omitempty"`
 }
