@@ -127,7 +127,7 @@ func TestInitDryRun(t *testing.T) {
 	h.DryRun = true
 	err := h.Init(t.Context(), validInit())
 	h.expect(err, "dry run: Make this host a node", "")
-	if dry, _ := errors.AsType[DryRunError](err); len(dry.Plan.Steps) != 3 || !strings.Contains(dry.Plan.Steps[1], "installs patroni") {
+	if dry, _ := errors.AsType[DryRunError](err); !strings.Contains(strings.Join(dry.Plan.Steps, "\n"), "installs patroni") {
 		t.Errorf("plan: %q", dry.Plan.Steps)
 	}
 	if files, err := os.ReadDir(filepath.Dir(h.Paths.Lib)); len(files) > 0 || err != nil {

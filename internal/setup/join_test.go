@@ -39,7 +39,7 @@ func TestRepeatedJoinAcceptsExpiredToken(t *testing.T) {
 
 // A join is rolled back only if the cluster cannot have accepted the node's keys.
 func TestJoinFailure(t *testing.T) {
-	const attempt = "check confirm install disable join"
+	const attempt = "check confirm disable join"
 	refused := cluster.Errorf(cluster.CodeNameTaken, "name taken")
 	for name, tc := range map[string]struct {
 		step                    string

@@ -82,7 +82,7 @@ func (s *Setup) planHost(ctx context.Context, cfg *config.File, src dataSource) 
 		}
 		lines = append(lines, packages.Notes...)
 		if len(packages.Packages) > 0 {
-			lines = append(lines, fmt.Sprintf("Setup installs %s with the distribution's package manager.", PackageNames(packages.Packages)))
+			lines = append(lines, "Setup installs "+PackageNames(packages.Packages)+" with the distribution's package manager.")
 		}
 		lines = append(lines, describeMemory(cfg),
 			"Setup stops and disables the distribution's own postgresql, patroni, haproxy and etcd services.")

@@ -183,10 +183,8 @@ func (r *restoreRun) allowSSHClient(cfg config.File, session string) (note strin
 
 // checkRestorable refuses a restore that would fail later, or that would cause a split brain with the original cluster.
 func (r *restoreRun) checkRestorable(ctx context.Context, cfg config.File) error {
-	if installed, err := host.PostgresBinDirs(); err != nil || len(installed) > 0 {
-		if _, err := install.ChoosePostgres(r.target.Major); err != nil {
-			return err
-		}
+	if err := patroni.CheckPostgresVersion(r.target.Major); err != nil {
+		return err
 	}
 	if err := r.restorer.CheckStorage(ctx, r.target); err != nil {
 		return err

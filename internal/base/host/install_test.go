@@ -161,7 +161,8 @@ case "$*" in *"$TEST_FAIL"*) echo "E: cannot $TEST_FAIL" >&2; exit 100;; esac
 		t.Fatal(err)
 	}
 	const options = "-q -o DPkg::Lock::Timeout=300 -o DPkg::Use-Pty=0 "
-	want := options + "update\npolicy 101\n" + options + "install --yes --no-install-recommends --allow-change-held-packages " +
+	want := options + "update -o APT::Update::Error-Mode=any\npolicy 101\n" +
+		options + "install --yes --no-install-recommends --allow-change-held-packages " +
 		"-o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold -- postgresql haproxy\npolicy 101\nmark hold -- haproxy\n"
 	if d := cmp.Diff(want, read("calls")); d != "" {
 		t.Errorf("calls (-want +got):\n%s", d)

@@ -116,7 +116,8 @@ func decidePackages(f packageFacts, major int, pgdg host.PGDG) (PackagePlan, err
 	p.chooseSource(major, pgdg)
 	for _, name := range []string{patroniPackage, backupPackage} {
 		// With PGDG, upgrade even a version that fits: other nodes get PGDG's, and pgBackRest needs the same version on all.
-		if v := f.installed[name]; v != "" && f.server == 0 && !p.installs(name) && (p.pgdg != nil || checkVersion(name, v, p.Major) != nil) {
+		v := f.installed[name]
+		if v != "" && f.server == 0 && !p.installs(name) && (p.pgdg != nil || checkVersion(name, v, p.Major) != nil) {
 			p.Packages = append(p.Packages, host.Package{Name: name, Purpose: "must match PostgreSQL"})
 		}
 	}
@@ -183,7 +184,7 @@ func (p *PackagePlan) checkVersions(offered map[string]host.Candidate) error {
 	for _, name := range checkedPackages {
 		if p.installs(name) || name == backupPackage && p.facts.server == 0 && p.facts.installed[name] == "" {
 			if err := checkVersion(name, offered[name].Available, cmp.Or(defaultMajor(offered), p.Major)); err != nil {
-				return fmt.Errorf("apt's package %s on %s is too old: %w. Add an apt source with a newer one", name, p.facts.system.Name, err)
+				return fmt.Errorf("apt's sources on %s offer a version that is too old: %w", p.facts.system.Name, err)
 			}
 		}
 	}

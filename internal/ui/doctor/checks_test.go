@@ -431,6 +431,8 @@ var systemCases = []checkCase{
 	}, Warning, "pgBackRest are installed: n1 2.45; n2 2.55", "pgha upgrade postgres"},
 	{"postgres-updates", "another release", func(_ *Observation, n1, _ *Facts) { n1.Programs.Former = "Debian 12" }, Warning,
 		"PostgreSQL 15.15 gets no updates: it comes from Debian 12", "pgha upgrade postgres"},
+	{"postgres-updates", "no source", func(_ *Observation, n1, _ *Facts) { n1.Programs.NoSource = true }, Warning,
+		"PostgreSQL 15.15 gets no updates: none of apt's sources has it", "/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh"},
 	{"time-zones", "of Debian 13", func(_ *Observation, n1, _ *Facts) { n1.Programs.NoOldZones = true },
 		Warning, "US/Pacific", "apt install tzdata-legacy"},
 	{"versions", "on the way to another major version", func(o *Observation, n1, _ *Facts) {
