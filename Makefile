@@ -21,7 +21,7 @@ TEST_PACKAGES = \
 FULL_PACKAGES = $(TEST_PACKAGES) \
 	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml gcc libc6-dev \
 	nmap openssh-server openssh-client ansible-core chromium prometheus \
-	python3-psycopg2 libpostgresql-jdbc-java bsh nodejs
+	python3-psycopg2 libpostgresql-jdbc-java bsh nodejs gpg gpg-agent
 
 # Additional packages for booting a virtual machine.
 SCAN_PACKAGES = qemu-system-x86 seabios openssh-client
