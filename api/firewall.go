@@ -119,6 +119,8 @@ type OtherFirewall struct {
 	What   string   `json:"what"`
 	Blocks []uint16 `json:"blocks,omitempty"` // pgha ports that it blocks
 	Advice string   `json:"advice,omitempty"`
+	// BlocksHeartbeat is set if the firewall blocks UDP between the members.
+	BlocksHeartbeat bool `json:"blocks_heartbeat,omitempty"`
 }
 
 // FirewallTrialState is a change that is reverted unless confirmed in time. The What field lists the changed settings.

@@ -114,7 +114,7 @@ func firewallCommand() *cli.Command {
 			},
 			ruleCommand("allow", "add an allow rule on every node"),
 			ruleCommand("deny", "add a deny rule on every node"),
-			bootFirewallCommand(), guardFirewallCommand(),
+			ufwFirewallCommand(), bootFirewallCommand(), guardFirewallCommand(),
 		},
 	}
 }
@@ -340,6 +340,9 @@ func printFirewall(w io.Writer, s api.FirewallState, nft bool) error {
 		fmt.Fprintf(w, "  other firewall: %s: %s\n", o.Name, o.What)
 		if len(o.Blocks) > 0 {
 			fmt.Fprintf(w, "    blocks ports that pgha opens: %v\n", o.Blocks)
+		}
+		if o.BlocksHeartbeat {
+			fmt.Fprintln(w, "    blocks the heartbeats between the nodes (UDP on the API port)")
 		}
 		for line := range strings.Lines(o.Advice) {
 			fmt.Fprintln(w, "    "+strings.TrimRight(line, "\n"))

@@ -293,6 +293,7 @@ func (n *Daemon) components() []component {
 		{"watch own membership", n.selfFence.WatchMembership},
 		{"watch firewall", n.firewall.Watch},
 		{"look after the firewall", n.firewall.Run},
+		{"follow ufw", n.followUFW},
 		{"keep events", n.RunEventWriter},
 		{"check the new version", n.upgrades.RunTrial},
 		{"renew the unit", n.upgrades.MaintainUnit},

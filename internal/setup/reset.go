@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/internal/base/host"
+	"pgha/internal/host/ufw"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
@@ -156,6 +157,9 @@ func resetSteps(paths config.Paths, aside string, keepPostgresOff bool) []instal
 		steps = append([]install.Step{{Name: "stop and remove pgha's units", Run: func(ctx context.Context) error {
 			return errors.Join(systemd.Uninstall(ctx), systemd.UninstallFirewall(ctx))
 		}}}, steps...)
+		if ufw.Host.HasRule() {
+			steps = slices.Insert(steps, len(steps)-1, install.Step{Name: "remove pgha's rule from ufw", Run: ufw.Host.RemoveRule})
+		}
 		// The services need the ports that the earlier steps free, and the record that the last step moves aside.
 		steps = slices.Insert(steps, len(steps)-1, install.Step{
 			Name: "restore the distribution's services", Run: func(ctx context.Context) error {

@@ -3,9 +3,11 @@ package setup
 import (
 	"context"
 	"fmt"
+	"os"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/host/ufw"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
@@ -59,6 +61,12 @@ func startUnit(ctx context.Context, paths config.Paths, bin string) error {
 	}
 	if err := systemd.InstallFirewall(ctx, bin, paths.FirewallBoot()); err != nil {
 		return err
+	}
+	// A node that has run before has a saved policy. Its ufw may be maintained by hand, and no plan has announced a change.
+	if _, err := os.Stat(paths.FirewallBoot()); err != nil && cfg.Firewall.Mode != config.FirewallOff {
+		if err := ufw.Host.AddRule(ctx); err != nil {
+			return err
+		}
 	}
 	return systemd.Start(ctx)
 }

@@ -42,7 +42,7 @@ func TestBootedHost(t *testing.T) {
 		{"nftables service while pgha runs", h.ensureAdopted, h.testNftablesWithDaemon},
 		{"nftables service while pgha is down", h.ensureAdopted, h.testNftablesWithoutDaemon},
 		{"reboot in host mode", h.ensureHostMode, h.testRebootInHostMode},
-		{"ufw advice and reload", h.ensureUFW, h.testUFWAdvice},
+		{"ufw enabled later and reloaded", h.ensureUFW, h.testUFWReload},
 		{"reboot with ufw", h.ensureUFW, h.testRebootWithUFW},
 		{"reset with ufw", h.ensureUFW, h.testResetWithUFW},
 	})
@@ -312,7 +312,7 @@ func (h *singleHostSuite) testRebootInHostMode(t *testing.T) {
 	h.checkPortsBlocked(t, portOtherService, portPeers)
 }
 
-// ensureUFW provides a node behind Debian's ufw, with the rules that pgha advises.
+// ensureUFW provides a node behind Debian's ufw, which is installed and enabled after the node.
 func (h *singleHostSuite) ensureUFW(t *testing.T) {
 	t.Helper()
 	if h.hasUFW {
@@ -324,19 +324,12 @@ func (h *singleHostSuite) ensureUFW(t *testing.T) {
 	aptInstall(ctx, t, h.n1, "ufw")
 	mustRun(ctx, t, h.n1, "ufw", "allow", "22/tcp")
 	runLogged(ctx, t, h.n1, 0, "ufw", "--force", "enable")
-	h.checkPortsBlocked(t, portClients)
-	found := h.waitForOtherFirewalls(t, "ufw to be found", func(all []api.OtherFirewall) bool {
-		o, ok := findFirewall(all, "ufw")
-		return ok && slices.Contains(o.Blocks, 5432) && slices.Contains(o.Blocks, 2380)
-	})
-	o, _ := findFirewall(found, "ufw")
-	t.Logf("%s: %v\n%s", o.What, o.Blocks, o.Advice)
-	runLogged(ctx, t, h.n1, 0, "sh", "-ec", o.Advice)
+	h.waitPortOpen(t, portClients)
 	h.hasUFW = true
 }
 
-// testUFWAdvice checks that the advised rules admit clients, also after ufw is reloaded.
-func (h *singleHostSuite) testUFWAdvice(t *testing.T) {
+// testUFWReload checks that ufw admits clients, also after ufw is reloaded.
+func (h *singleHostSuite) testUFWReload(t *testing.T) {
 	ctx := timeoutContext(t, 8*time.Minute)
 	h.waitPortOpen(t, portClients)
 	h.checkPortsBlocked(t, portPeers, portOtherService)

@@ -60,7 +60,12 @@ func decideChange(o observation) (action api.FirewallAction, notes []string, err
 		return refuse("%s", api.OneLine(err.Error()))
 	}
 	if o.newPolicy.Mode == config.FirewallOff {
-		return api.FirewallApply, []string{"without a firewall, any host that reaches ports 5432 and 5433 can try passwords"}, nil
+		notes = []string{"without a firewall, any host that reaches ports 5432 and 5433 can try passwords"}
+		if o.oldPolicy.Mark {
+			notes = append(notes, "if ufw is enabled, it will block new connections from nodes and clients unless your own ufw rules allow them: "+
+				"after the change, pgha firewall show lists the missing rules")
+		}
+		return api.FirewallApply, notes, nil
 	}
 	for _, m := range o.members {
 		if ok, reason := allowsTCP(o.newPolicy, m.Addr, o.newPolicy.Ports.EtcdPeer); !ok {

@@ -10,12 +10,14 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/host/firewall"
+	"pgha/internal/host/ufw"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 )
@@ -43,6 +45,7 @@ type Firewall struct {
 	table  *firewall.Firewall // nil if the firewall is off
 
 	trialStartMu sync.Mutex
+	hasUFWRule   atomic.Bool
 
 	mu             sync.Mutex // also held over every write of the table
 	applied        *firewall.Policy
@@ -82,6 +85,7 @@ func (f *Firewall) openTable(ctx context.Context) error {
 			return fmt.Errorf("open nftables: %w", err)
 		}
 		f.table = table
+		f.hasUFWRule.Store(ufw.Host.HasRule())
 		f.refreshSSHPorts(ctx)
 		f.grantSSHGrace()
 		return nil

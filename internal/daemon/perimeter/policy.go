@@ -24,6 +24,7 @@ type policyInput struct {
 	settings       cluster.Firewall  // effective on this node
 	sshPorts       []uint16
 	graceAddrs     []netip.Addr
+	hasUFWRule     bool
 }
 
 // collectInput must be called with f.mu held.
@@ -35,7 +36,7 @@ func (f *Firewall) collectInput(w node.World) policyInput {
 	in := policyInput{
 		role: f.n.Config.Role, address: f.n.Config.Address, ports: f.n.Config.Ports, world: w,
 		initialCluster: f.n.State.InitialCluster, former: formerAddrs(w, f.former()),
-		settings: settings.ForNode(f.n.Config.Name, f.n.Config.Firewall.Mode), sshPorts: f.sshPorts,
+		settings: settings.ForNode(f.n.Config.Name, f.n.Config.Firewall.Mode), sshPorts: f.sshPorts, hasUFWRule: f.hasUFWRule.Load(),
 	}
 	if time.Now().Before(f.graceUntil) {
 		in.graceAddrs = f.graceAddrs
@@ -72,7 +73,7 @@ func buildPolicy(in policyInput) (firewall.Policy, error) {
 	p := firewall.Policy{
 		Mode: in.settings.Mode, Ports: firewallPorts(in.ports),
 		Clients: s.ClientNets, Probes: probeAddrs(s.ProbeAddrs), JoinOpen: in.world.JoinOpen, Former: in.former,
-		Log: in.settings.Log != "off",
+		Log: in.settings.Log != "off", Mark: in.hasUFWRule,
 	}
 	// A node that joined later may use the number for another purpose.
 	if in.role == cluster.RoleData && !in.ports.Has(s.DirectPort) && !slices.Contains(in.sshPorts, s.DirectPort) {

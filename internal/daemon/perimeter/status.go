@@ -31,7 +31,9 @@ func (f *Firewall) State(ctx context.Context) api.FirewallState {
 		s.Written[reason] = count
 	}
 	for _, o := range f.otherFirewalls {
-		s.Others = append(s.Others, api.OtherFirewall{Name: o.Name, What: o.Description, Blocks: o.BlockedPorts, Advice: o.Advice})
+		s.Others = append(s.Others, api.OtherFirewall{
+			Name: o.Name, What: o.Description, Blocks: o.BlockedPorts, BlocksHeartbeat: o.BlocksHeartbeat, Advice: o.Advice,
+		})
 	}
 	if t := f.trial; t != nil {
 		s.Trial = &api.FirewallTrialState{ID: t.ID, Actor: t.Actor, What: t.What,

@@ -10,24 +10,28 @@ import (
 // grant is a group of sources and the ports they must reach.
 type grant struct {
 	group string
+	proto string
 	from  []netip.Prefix
 	ports []uint16
 }
 
-// grants returns the policy's grants, restricted to the given ports.
-func (p Policy) grants(ports []uint16) []grant {
+// grants returns the policy's grants, restricted to the traffic that o blocks.
+func (p Policy) grants(o Other) []grant {
 	all := []grant{
-		{"members", hostPrefixes(p.Members), p.Ports.Numbers()},
-		{"clients", p.Clients, p.Ports.Client()},
-		{"probes", hostPrefixes(p.Probes), p.Ports.Probe()},
+		{"members", ProtoTCP, hostPrefixes(p.Members), p.Ports.Numbers()},
+		{"clients", ProtoTCP, p.Clients, p.Ports.Client()},
+		{"probes", ProtoTCP, hostPrefixes(p.Probes), p.Ports.Probe()},
 	}
 	var out []grant
 	for _, g := range all {
-		g.ports = slices.DeleteFunc(g.ports, func(port uint16) bool { return !slices.Contains(ports, port) })
+		g.ports = slices.DeleteFunc(g.ports, func(port uint16) bool { return !slices.Contains(o.BlockedPorts, port) })
 		slices.Sort(g.ports)
 		if len(g.from) > 0 && len(g.ports) > 0 {
 			out = append(out, g)
 		}
+	}
+	if o.BlocksHeartbeat {
+		out = append(out, grant{"heartbeat", ProtoUDP, hostPrefixes(p.Members), []uint16{p.Ports.API}})
 	}
 	return out
 }
@@ -45,7 +49,7 @@ func hostPrefixes(addrs []netip.Addr) []netip.Prefix {
 
 // advice returns instructions for coexisting with another firewall.
 func (d detector) advice(o Other) string {
-	grants := d.p.grants(o.BlockedPorts)
+	grants := d.p.grants(o)
 	var lines []string
 	each := func(line func(g grant, from netip.Prefix)) {
 		for _, g := range grants {
@@ -57,14 +61,21 @@ func (d detector) advice(o Other) string {
 	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
 	switch o.Name {
 	case nameUFW:
+		verb := "allow"
+		if d.p.Mode != ModeOff && len(grants) > 0 {
+			if !d.p.Mark {
+				return "pgha firewall ufw"
+			}
+			verb = "prepend allow" // one of the operator's rules denies the traffic
+		}
 		each(func(g grant, from netip.Prefix) {
-			add("ufw allow proto tcp from %s to any port %s comment 'pgha %s'", formatPrefix(from), joinPorts(g.ports, ","), g.group)
+			add("ufw %s proto %s from %s to any port %s comment 'pgha %s'", verb, g.proto, formatPrefix(from), joinPorts(g.ports, ","), g.group)
 		})
 	case nameFirewalld:
 		each(func(g grant, from netip.Prefix) {
 			for _, port := range g.ports {
-				add("firewall-cmd --permanent --add-rich-rule='rule family=%q source address=%q port port=%q protocol=\"tcp\" accept'",
-					map[bool]string{false: "ipv4", true: "ipv6"}[from.Addr().Is6()], formatPrefix(from), fmt.Sprint(port))
+				add("firewall-cmd --permanent --add-rich-rule='rule family=%q source address=%q port port=%q protocol=%q accept'",
+					map[bool]string{false: "ipv4", true: "ipv6"}[from.Addr().Is6()], formatPrefix(from), fmt.Sprint(port), g.proto)
 			}
 		})
 		if len(lines) > 0 {
@@ -73,7 +84,7 @@ func (d detector) advice(o Other) string {
 	case namePersistent:
 		each(func(g grant, from netip.Prefix) {
 			program := map[bool]string{false: "iptables", true: "ip6tables"}[from.Addr().Is6()]
-			add("%s -I INPUT -p tcp -s %s -m multiport --dports %s -j ACCEPT", program, formatPrefix(from), joinPorts(g.ports, ","))
+			add("%s -I INPUT -p %s -s %s -m multiport --dports %s -j ACCEPT", program, g.proto, formatPrefix(from), joinPorts(g.ports, ","))
 		})
 		if len(lines) > 0 {
 			add("netfilter-persistent save")
@@ -103,14 +114,14 @@ func (d detector) tableAdvice(o Other, grants []grant) []string {
 				from = append(from, r.String())
 			}
 			if len(from) > 0 {
-				lines = append(lines, fmt.Sprintf("nft insert rule %s %s%s{ %s } tcp dport { %s } accept",
+				lines = append(lines, fmt.Sprintf("nft insert rule %s %s%s{ %s } %s dport { %s } accept",
 					strings.TrimPrefix(o.Name, nameTable), o.chain+" ", familyOf(v6).text,
-					strings.Join(from, ", "), joinPorts(g.ports, ", ")))
+					strings.Join(from, ", "), g.proto, joinPorts(g.ports, ", ")))
 			}
 		}
 	}
 	if len(lines) > 0 {
-		lines = append(lines, "Also add these rules to the file that the table is loaded from.")
+		lines = append(lines, "# Also add these rules to the file that the table is loaded from.")
 	}
 	return lines
 }

@@ -229,6 +229,15 @@ func logPacket(prefix string) clause {
 	}}}
 }
 
+var admittedMarkBytes = binaryutil.NativeEndian.PutUint32(AdmittedMark)
+
+func markAdmitted() clause {
+	return clause{fmt.Sprintf("meta mark set %#x", AdmittedMark), []expr.Any{
+		&expr.Immediate{Register: 1, Data: admittedMarkBytes},
+		&expr.Meta{Key: expr.MetaKeyMARK, SourceRegister: true, Register: 1},
+	}}
+}
+
 func accept() clause { return clause{"accept", []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}} }
 
 func drop() clause { return clause{"drop", []expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}}} }

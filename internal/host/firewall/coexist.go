@@ -25,6 +25,8 @@ type Other struct {
 	// BlockedPorts lists, sorted, the policy's ports that this firewall is known to block for a member. Ports that may be open to
 	// all members are omitted. pgha's table cannot override the block, because packets must pass every firewall.
 	BlockedPorts []uint16
+	// BlocksHeartbeat is set if this firewall is known to block UDP from a member to the API port.
+	BlocksHeartbeat bool
 	// Advice holds the remedy, with one exact command per line.
 	Advice string
 
@@ -57,6 +59,7 @@ func identifyOthers(found foreignRuleset, p Policy, localAddr netip.Addr, root s
 		o.BlockedPorts = slices.Compact(o.BlockedPorts)
 		if i := slices.IndexFunc(others, func(a Other) bool { return a.Name == o.Name }); i >= 0 {
 			others[i].BlockedPorts = slices.Compact(slices.Sorted(slices.Values(append(others[i].BlockedPorts, o.BlockedPorts...))))
+			others[i].BlocksHeartbeat = others[i].BlocksHeartbeat || o.BlocksHeartbeat
 			return
 		}
 		others = append(others, o)
@@ -69,10 +72,10 @@ func identifyOthers(found foreignRuleset, p Policy, localAddr netip.Addr, root s
 		if !c.base {
 			continue
 		}
-		blocked := h.blockedPorts(c)
+		blocked, heartbeat := h.blockedPorts(c)
 		name := h.owner(c, found)
-		if len(blocked) > 0 || c.defaultDrop || name == nameUFW || name == nameFirewalld {
-			add(Other{Name: name, Description: h.describe(name, c), BlockedPorts: blocked, chain: c.name})
+		if len(blocked) > 0 || heartbeat || c.defaultDrop || name == nameUFW || name == nameFirewalld {
+			add(Other{Name: name, Description: h.describe(name, c), BlockedPorts: blocked, BlocksHeartbeat: heartbeat, chain: c.name})
 		}
 	}
 	if err := h.detectFromFiles(add); err != nil {
@@ -102,9 +105,9 @@ type detector struct {
 	persistent bool
 }
 
-// blockedPorts returns the ports that the chain blocks for a member that needs them, or for all sources. It ignores address
-// families that the cluster does not use.
-func (d detector) blockedPorts(c foreignChain) []uint16 {
+// blockedPorts returns the ports that the chain blocks for a member that needs them, or for all sources, and whether it blocks
+// heartbeats. It ignores address families that the cluster does not use.
+func (d detector) blockedPorts(c foreignChain) (ports []uint16, heartbeat bool) {
 	var from []netip.Addr
 	for _, v6 := range []bool{false, true} {
 		if v6 && c.table.family == nftables.TableFamilyIPv4 || !v6 && c.table.family == nftables.TableFamilyIPv6 {
@@ -120,13 +123,14 @@ func (d detector) blockedPorts(c foreignChain) []uint16 {
 		from = slices.DeleteFunc(from, func(a netip.Addr) bool { return a == localAddr })
 	}
 	if len(from) == 0 {
-		return nil
+		return nil, false
 	}
-	var out []uint16
+	marked := d.p.Mark && d.p.Mode != ModeOff
 	for _, n := range d.p.Ports.all() {
-		drops := func(a netip.Addr) bool { return c.blocks(packet{n.port, a}) }
+		drops := func(a netip.Addr) bool { return c.blocks(packet{port: n.port, from: a, marked: marked}) }
 		var blocked bool
 		switch n.port {
+		case d.p.Ports.EtcdClient: // listens on loopback only
 		case d.p.Ports.EtcdPeer, d.p.Ports.API: // used by every member
 			blocked = slices.ContainsFunc(from, drops)
 		case d.p.Ports.Postgres, d.p.Ports.Patroni: // not used by a witness
@@ -135,10 +139,12 @@ func (d detector) blockedPorts(c foreignChain) []uint16 {
 			blocked = drops(netip.Addr{})
 		}
 		if blocked {
-			out = append(out, n.port)
+			ports = append(ports, n.port)
 		}
 	}
-	return out
+	return ports, d.p.Ports.API != 0 && slices.ContainsFunc(from, func(a netip.Addr) bool {
+		return c.blocks(packet{port: d.p.Ports.API, from: a, udp: true, marked: marked})
+	})
 }
 
 // owner returns the name of the firewall that a base chain belongs to.
@@ -162,6 +168,9 @@ func (d detector) owner(c foreignChain, found foreignRuleset) string {
 func (d detector) describe(name string, c foreignChain) string {
 	switch name {
 	case nameUFW:
+		if d.p.Mark && d.p.Mode != ModeOff {
+			return "ufw is active: it accepts the packets that pgha admits to its ports, unless one of your ufw rules denies them"
+		}
 		return "ufw is active: packets have to pass its rules as well"
 	case nameFirewalld:
 		return "firewalld is active: packets have to pass its zones as well"

@@ -192,18 +192,13 @@ func TestDetectOthers(t *testing.T) {
 		"open table":  {"table inet filter { chain input { type filter hook input priority 0; } }", nil, nil},
 		"ufw and docker": {ufw, nil, map[string]string{
 			nameUFW: "ufw is active: packets have to pass its rules as well [2380 5432]\n" +
-				"ufw allow proto tcp from 10.0.0.11 to any port 2380,5432 comment 'pgha members'\n" +
-				"ufw allow proto tcp from 10.0.0.12 to any port 2380,5432 comment 'pgha members'\n" +
-				"ufw allow proto tcp from 10.1.0.0/16 to any port 5432 comment 'pgha clients'\n" +
-				"ufw allow proto tcp from 2001:db8::/32 to any port 5432 comment 'pgha clients'\n" +
-				"ufw allow proto tcp from 168.63.129.16 to any port 5432 comment 'pgha probes'",
+				"pgha firewall ufw",
 			nameDocker: "iptables -I DOCKER-USER ",
 		}},
 		"ufw, open to the first member": {strings.Replace(ufw, "tcp dport 22 accept", "ip saddr 10.0.0.11 accept", 1),
 			nil, map[string]string{
 				nameUFW: "[2380]\n" +
-					"ufw allow proto tcp from 10.0.0.11 to any port 2380 comment 'pgha members'\n" +
-					"ufw allow proto tcp from 10.0.0.12 to any port 2380 comment 'pgha members'",
+					"pgha firewall ufw",
 				nameDocker: "",
 			}},
 		"ufw at the next boot": {"",

@@ -132,10 +132,19 @@ func (t *foreignTable) readSets(conn *nftables.Conn, nftTable *nftables.Table, m
 	return nil
 }
 
-// packet is the first packet of a TCP connection from another host.
+// packet is the first packet of a TCP connection, or a heartbeat, from another host.
 type packet struct {
-	port uint16
-	from netip.Addr // zero means any source
+	port   uint16
+	from   netip.Addr // zero means any source
+	udp    bool
+	marked bool // has AdmittedMark
+}
+
+func (p packet) protocol() []byte {
+	if p.udp {
+		return []byte{unix.IPPROTO_UDP}
+	}
+	return []byte{unix.IPPROTO_TCP}
 }
 
 // outcome is the result of evaluating a chain for a packet.
@@ -238,7 +247,7 @@ func (t *foreignTable) evalRule(exprs []expr.Any, p packet) (certain bool, verdi
 			}
 			matches, known = t.evalLookup(value, e)
 		case *expr.Match:
-			matches, known = evalXTMatch(e, p.port)
+			matches, known = evalXTMatch(e, p)
 		case *expr.Verdict:
 			verdicts = append(verdicts, *e)
 		case *expr.Reject:
@@ -267,7 +276,9 @@ func (t *foreignTable) evalRule(exprs []expr.Any, p packet) (certain bool, verdi
 func (p packet) meta(key expr.MetaKey) []byte {
 	switch {
 	case key == expr.MetaKeyL4PROTO:
-		return []byte{unix.IPPROTO_TCP}
+		return p.protocol()
+	case key == expr.MetaKeyMARK && p.marked:
+		return admittedMarkBytes
 	case key == expr.MetaKeyNFPROTO && p.from.IsValid():
 		return []byte{familyOf(p.from.Is6()).number}
 	}
@@ -282,7 +293,7 @@ func (t *foreignTable) payload(e *expr.Payload, p packet) []byte {
 	case e.Base != expr.PayloadBaseNetworkHeader:
 	case e.Len == 1 && t.family == nftables.TableFamilyIPv4 && e.Offset == 9,
 		e.Len == 1 && t.family == nftables.TableFamilyIPv6 && e.Offset == 6:
-		return []byte{unix.IPPROTO_TCP}
+		return p.protocol()
 	case p.from.IsValid() && e.Offset == f.offset && e.Len <= f.length:
 		return p.from.AsSlice()[:e.Len] // the first bytes are enough for some networks
 	}
@@ -311,6 +322,8 @@ func evalCmp(metaKey expr.MetaKey, value []byte, e *expr.Cmp) (matches, known bo
 		c = 1 // index 1 is lo, and the packet is remote
 	case metaKey == expr.MetaKeyIIFNAME && bytes.Equal(bytes.TrimRight(e.Data, "\x00"), []byte("lo")):
 		c = 1
+	case metaKey == expr.MetaKeyMARK && bytes.Equal(e.Data, admittedMarkBytes):
+		c = 1 // only pgha sets this mark
 	default:
 		return false, false
 	}
@@ -400,15 +413,20 @@ func (s foreignSet) contains(key []byte) bool {
 }
 
 // evalXTMatch evaluates an iptables match extension.
-func evalXTMatch(e *expr.Match, port uint16) (matches, known bool) {
+func evalXTMatch(e *expr.Match, p packet) (matches, known bool) {
+	port := p.port
 	switch info := e.Info.(type) {
 	case *xt.Comment:
 		return true, true
 	case *xt.Udp:
-		return false, true
+		in := info.DstPorts[0] <= port && port <= info.DstPorts[1]
+		if !p.udp || in == (info.InvFlags&xt.UdpInvDestPorts != 0) {
+			return false, true
+		}
+		return true, info.SrcPorts == [2]uint16{0, 65535}
 	case *xt.Tcp:
 		in := info.DstPorts[0] <= port && port <= info.DstPorts[1]
-		if in == (info.InvFlags&xt.TcpInvDestPorts != 0) {
+		if p.udp || in == (info.InvFlags&xt.TcpInvDestPorts != 0) {
 			return false, true
 		}
 		return true, info.SrcPorts == [2]uint16{0, 65535} && info.FlagsMask == 0 && info.Option == 0

@@ -25,6 +25,8 @@ const (
 	LogPrefix = "pgha-drop "
 	// LogRate is the maximum number of dropped packets logged per second.
 	LogRate = 5
+	// AdmittedMark is the packet mark of [Policy.Mark], "pgha" in ASCII. Another program might set a single bit by coincidence.
+	AdmittedMark = 0x70676861
 )
 
 // Ports are the TCP ports that the policy guards. Zero means that this node does not use the port (a witness has no PostgreSQL),
@@ -113,6 +115,8 @@ type Policy struct {
 	// Log writes dropped packets to the kernel's log, with LogPrefix, at most
 	// LogRate of them a second.
 	Log bool
+	// Mark sets AdmittedMark on the packets that are admitted to Ports, so that pgha's rule in ufw accepts them.
+	Mark bool `json:",omitempty"`
 }
 
 // Validate reports everything that is wrong with the policy, joined into one

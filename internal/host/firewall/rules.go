@@ -71,6 +71,9 @@ func (c *compiler) pghaPortRules() []Rule {
 	var rules []Rule
 	api := namedPort{"api", c.p.Ports.API}
 	if !c.blockAll {
+		if c.p.Mark { // the chain drops every packet that it does not admit
+			rules = append(rules, rule(markAdmitted()))
+		}
 		rules = append(rules, c.allowHosts("members", c.p.Members)...)
 		for i, e := range c.p.Extra {
 			if c.coversPghaPort(e) {
@@ -211,7 +214,10 @@ func (c *compiler) heartbeatRules() []Rule {
 	to := portRange(ProtoUDP, PortRange{c.p.Ports.API, c.p.Ports.API})
 	var rules []Rule
 	if !c.blockAll {
-		rules = dualStackRules("members", []clause{to, accept()})
+		if c.p.Mark {
+			rules = append(rules, rule(to, markAdmitted()))
+		}
+		rules = append(rules, dualStackRules("members", []clause{to, accept()})...)
 	}
 	return append(rules, c.dropRule("drop_contact", to))
 }

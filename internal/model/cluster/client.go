@@ -141,8 +141,17 @@ func combineFailures(failed []failedAttempt) error {
 	head := "no member of the cluster admitted this node"
 	if worst.err.Code == CodeUnreachable {
 		head = "no member of the cluster can be reached"
+		if slices.ContainsFunc(failed, failedAttempt.timedOut) {
+			parts = append(parts, "a firewall may drop the connection: run pgha firewall show on a member, "+
+				"and check the network's rules and that the token is still valid")
+		}
 	}
 	return newError(worst.err.Code, "%s: %s", head, strings.Join(parts, "; ")).withCause(worst.err)
+}
+
+func (f failedAttempt) timedOut() bool {
+	var netErr net.Error
+	return errors.As(f.err, &netErr) && netErr.Timeout()
 }
 
 // tryAddr runs the join protocol with one member.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pgha/internal/base/host"
+	"pgha/internal/host/ufw"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/node/install"
@@ -54,6 +55,8 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 			return err
 		}
 		return systemd.InstallFirewall(ctx, args[0], p.FirewallBoot())
+	case task == hostUFW && len(args) == 0:
+		return ufw.Host.AddRule(ctx)
 	case task == hostUpgrade && len(args) > 0:
 		return host.UpgradePackages(ctx, args, out)
 	case task == hostInstall && len(args) > 0:

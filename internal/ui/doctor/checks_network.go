@@ -76,6 +76,8 @@ var networkChecks = []Check{
 					vs = append(vs,
 						critical(fmt.Sprintf("%s blocks pgha's ports: %s", o.Name, formatPorts(o.Blocks)),
 							cmp.Or(o.Advice, "open the ports in that firewall")).onNode())
+				} else if o.BlocksHeartbeat {
+					vs = append(vs, warn(o.Name+" blocks the heartbeats between the nodes (UDP on the API port)", o.Advice).onNode())
 				}
 			}
 			return combine(vs...)
