@@ -290,6 +290,8 @@ func (t *foreignTable) payload(e *expr.Payload, p packet) []byte {
 	switch {
 	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 2 && e.Len == 2:
 		return binary.BigEndian.AppendUint16(nil, p.port)
+	case e.Base == expr.PayloadBaseTransportHeader && e.Offset == 0 && e.Len == 4 && p.udp: // both ports, as in rules for DHCP
+		return bytes.Repeat(binary.BigEndian.AppendUint16(nil, p.port), 2)
 	case e.Base != expr.PayloadBaseNetworkHeader:
 	case e.Len == 1 && t.family == nftables.TableFamilyIPv4 && e.Offset == 9,
 		e.Len == 1 && t.family == nftables.TableFamilyIPv6 && e.Offset == 6:

@@ -22,7 +22,7 @@ func TestUFWFindings(t *testing.T) {
 		{"pgha's rule", ModePorts, markRule, true, nil, false, ""},
 		{"host mode", ModeHost, markRule, true, nil, false, ""},
 		{"no rule", ModePorts, "tcp dport 22 accept", false, []uint16{8432}, true, "pgha firewall ufw"},
-		{"TCP only", ModePorts, "tcp dport 8432 accept", false, nil, true, "pgha firewall ufw"},
+		{"TCP only", ModePorts, "udp sport 67 udp dport 68 accept; tcp dport 8432 accept", false, nil, true, "pgha firewall ufw"},
 		{"manual rules", ModePorts, "tcp dport 8432 accept; udp dport 8432 accept", false, nil, false, ""},
 		{"denied", ModePorts, "udp dport 8432 drop; " + markRule, true, nil, true, "ufw prepend " + udpAdvice},
 		{"off", ModeOff, markRule, true, []uint16{8432}, true,

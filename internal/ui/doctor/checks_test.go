@@ -333,6 +333,9 @@ var networkCases = []checkCase{
 	{"other-firewalls", "blocks", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", Blocks: []uint16{2380}, Advice: "ufw allow 2380"}}
 	}, Critical, "ufw blocks pgha's ports: 2380", "ufw allow 2380"},
+	{"other-firewalls", "blocks heartbeats", func(_ *Observation, n1, _ *Facts) {
+		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", BlocksHeartbeat: true, Advice: "pgha firewall ufw"}}
+	}, Warning, "ufw blocks the heartbeats", "pgha firewall ufw"},
 	{"clock-offset", "one of three", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Offset = -2 * time.Second },
 		Warning, "n2 is 2.0 s behind the others", "on n2: chronyc makestep"},
 	{"clock-offset", "this one", func(_ *Observation, n1, _ *Facts) {
