@@ -27,6 +27,7 @@ type ufwSuite struct{ clusterSuite }
 func TestQuickStartWithUFW(t *testing.T) {
 	s := &ufwSuite{}
 	runScenarios(t, s.bootLikeUbuntu, []scenario{
+		{"plan", nil, s.testPlan},
 		{"init and join", s.ensureCluster, s.waitNoFirewallFinding},
 		{"new client network and port", s.ensureCluster, s.testNewClients},
 		{"firewall off", s.ensureCluster, s.testFirewallOff},
@@ -96,6 +97,15 @@ func (s *ufwSuite) waitNoFirewallFinding(t *testing.T) {
 	}))
 }
 
+func (s *ufwSuite) testPlan(t *testing.T) {
+	ctx := timeoutContext(t, 3*time.Minute)
+	clustertest.Must(t, s.n1.Copy(bin, installPath))
+	if out := runLogged(ctx, t, s.n1, 0, "pgha", "init", "--dry-run"); !strings.Contains(out, "adds a rule to ufw") {
+		t.Error("the plan does not name the change to ufw")
+	}
+	mustRun(ctx, t, s.n1, "diff", "/usr/share/ufw/iptables/after.rules", "/etc/ufw/after.rules")
+}
+
 func (s *ufwSuite) testNewClients(t *testing.T) {
 	ctx := timeoutContext(t, 5*time.Minute)
 	s.checkDropped(t, newClientAddr, portClients)
@@ -118,7 +128,7 @@ func (s *ufwSuite) testFirewallOff(t *testing.T) {
 	if !strings.Contains(out, "ufw") {
 		t.Error("the change does not warn about ufw")
 	}
-	s.waitShell(t, s.n1, "pgha doctor | grep '^ *ufw allow' >/root/advice")
+	s.waitShell(t, s.n1, "pgha doctor | grep -o 'ufw allow.*' >/root/advice")
 	s.checkDropped(t, strangerAddr, portClients)
 	if out := runLogged(ctx, t, s.n1, 0, "sh", "-ex", "/root/advice"); !strings.Contains(out, "proto udp") {
 		t.Error("the commands do not allow heartbeats")
@@ -127,7 +137,7 @@ func (s *ufwSuite) testFirewallOff(t *testing.T) {
 	s.waitShell(t, s.n1, "pgha firewall show >/root/shown && ! grep blocks /root/shown")
 	waitHealthy(t, s.n1)
 	runLogged(ctx, t, s.n1, 0, "pgha", "firewall", "apply", "--yes", "--node", "n1", "--mode", "ports")
-	mustRun(ctx, t, s.n1, "sh", "-c", "sed 's/ufw allow/ufw delete allow/' /root/advice | sh -e")
+	mustRun(ctx, t, s.n1, "sh", "-c", "sed 's/ufw allow/ufw delete allow/g' /root/advice | sh -e")
 }
 
 // testUFWReset checks that the daemon restores the rule from the tightest sandbox.
@@ -146,7 +156,8 @@ func (s *ufwSuite) testHeartbeats(t *testing.T) {
 func (s *ufwSuite) testReset(t *testing.T) {
 	ctx := timeoutContext(t, 5*time.Minute)
 	countRules := func() int {
-		return strings.Count(mustRun(ctx, t, s.witness, "sh", "-c", "iptables -S && ip6tables -S"), fmt.Sprintf("%#x", firewall.AdmittedMark))
+		rules := mustRun(ctx, t, s.witness, "sh", "-c", "iptables -S && ip6tables -S")
+		return strings.Count(rules, fmt.Sprintf("%#x", firewall.AdmittedMark))
 	}
 	runLogged(ctx, t, s.witness, 0, "pgha", "firewall", "ufw")
 	if countRules() < 2 {

@@ -69,7 +69,8 @@ func (d detector) advice(o Other) string {
 			verb = "prepend allow" // one of the operator's rules denies the traffic
 		}
 		each(func(g grant, from netip.Prefix) {
-			add("ufw %s proto %s from %s to any port %s comment 'pgha %s'", verb, g.proto, formatPrefix(from), joinPorts(g.ports, ","), g.group)
+			add("ufw %s proto %s from %s to any port %s comment 'pgha %s'",
+				verb, g.proto, formatPrefix(from), joinPorts(g.ports, ","), g.group)
 		})
 	case nameFirewalld:
 		each(func(g grant, from netip.Prefix) {

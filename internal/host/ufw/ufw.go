@@ -65,7 +65,7 @@ func (c Config) Plan() string {
 	if !c.Installed() {
 		return ""
 	}
-	return fmt.Sprintf("Setup adds a rule to ufw (%s): pgha's own firewall decides which hosts reach pgha's ports.\n", c.path("after.rules"))
+	return fmt.Sprintf("Setup adds a rule to ufw (%s): pgha's own firewall decides which hosts reach pgha's ports.", c.path("after.rules"))
 }
 
 // HasRule reports whether a rules file contains pgha's rule.
@@ -97,7 +97,8 @@ func opensAny(text string, ports []uint16) bool {
 	for line := range strings.Lines(text) {
 		tuple, ok := strings.CutPrefix(line, "### tuple ### ")
 		fields := strings.Fields(tuple)
-		if !ok || len(fields) < 3 || slices.Contains(fields, "out") || !strings.HasPrefix(tuple, "allow") && !strings.HasPrefix(tuple, "limit") {
+		allows := strings.HasPrefix(tuple, "allow") || strings.HasPrefix(tuple, "limit")
+		if !ok || !allows || len(fields) < 3 || slices.Contains(fields, "out") {
 			continue
 		}
 		for portRange := range strings.SplitSeq(fields[2], ",") {

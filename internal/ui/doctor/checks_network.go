@@ -72,12 +72,13 @@ var networkChecks = []Check{
 		node: func(_ *Observation, f *Facts) verdict {
 			var vs []verdict
 			for _, o := range f.Firewall.Others {
+				commands := strings.ReplaceAll(o.Advice, "\n", "; ") // a finding's command is printed on one line
 				if len(o.Blocks) > 0 {
 					vs = append(vs,
 						critical(fmt.Sprintf("%s blocks pgha's ports: %s", o.Name, formatPorts(o.Blocks)),
-							cmp.Or(o.Advice, "open the ports in that firewall")).onNode())
+							cmp.Or(commands, "open the ports in that firewall")).onNode())
 				} else if o.BlocksHeartbeat {
-					vs = append(vs, warn(o.Name+" blocks the heartbeats between the nodes (UDP on the API port)", o.Advice).onNode())
+					vs = append(vs, warn(o.Name+" blocks the heartbeats between the nodes (UDP on the API port)", commands).onNode())
 				}
 			}
 			return combine(vs...)

@@ -331,8 +331,8 @@ var networkCases = []checkCase{
 		n1.Firewall.Trial = &api.FirewallTrialState{Actor: "root", Left: 40 * time.Second, What: []string{"mode host"}}
 	}, Warning, "rolled back in 40.0 s: mode host", "pgha firewall confirm"},
 	{"other-firewalls", "blocks", func(_ *Observation, n1, _ *Facts) {
-		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", Blocks: []uint16{2380}, Advice: "ufw allow 2380"}}
-	}, Critical, "ufw blocks pgha's ports: 2380", "ufw allow 2380"},
+		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", Blocks: []uint16{2380}, Advice: "ufw allow 2380\nufw allow 8432"}}
+	}, Critical, "ufw blocks pgha's ports: 2380", "ufw allow 2380; ufw allow 8432"},
 	{"other-firewalls", "blocks heartbeats", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", BlocksHeartbeat: true, Advice: "pgha firewall ufw"}}
 	}, Warning, "ufw blocks the heartbeats", "pgha firewall ufw"},

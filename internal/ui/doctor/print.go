@@ -50,14 +50,7 @@ func printFinding(b *strings.Builder, r Report, f Finding, showAll bool) {
 		if len(f.On) > 0 && (len(f.On) > 1 || f.On[0] != r.SeenBy) {
 			where = "on " + joinNames(f.On) + ": "
 		}
-		if strings.Contains(f.Command, "\n") { // one command per line, ready to paste
-			fmt.Fprintf(b, "  -> %srun these commands:\n", where)
-			for command := range strings.SplitSeq(f.Command, "\n") {
-				fmt.Fprintf(b, "       %s\n", api.Printable(command))
-			}
-		} else {
-			fmt.Fprintf(b, "  -> %s%s\n", where, api.Printable(f.Command))
-		}
+		fmt.Fprintf(b, "  -> %s%s\n", where, api.Printable(f.Command))
 	}
 	if showAll && len(f.NotMade) > 0 {
 		fmt.Fprintf(b, "     (skipped: %s)\n", strings.Join(f.NotMade, ", "))
