@@ -32,7 +32,7 @@ var layers = []layer{
 	{dirs: []string{"internal/model"}, shared: []string{"internal/model/pki", "internal/model/cluster"}},
 	{
 		dirs:   []string{"internal/gate", "internal/pg", "internal/host", "embedded", "supervisor", "systemd"},
-		shared: []string{"internal/gate", "supervisor/confine"},
+		shared: []string{"internal/gate", "supervisor/confine", "internal/host/firewall"},
 	},
 	{dirs: []string{"internal/base", "assets", "docs"}, shared: []string{"*"}},
 }
