@@ -71,6 +71,7 @@ func (h *fakeHost) fakeSystem() system {
 			return errors.Join(ctx.Err(), h.call("restore"))
 		},
 		unitState:   func(context.Context) (systemd.UnitState, error) { return h.unit, nil },
+		planUFW:     func() string { return "" },
 		startUnit:   func(context.Context, config.Paths, string) error { return h.call("start") },
 		prepareInit: h.prepareInit,
 		planPackages: func(_ context.Context, major int, _ host.PGDG) (install.PackagePlan, error) {

@@ -92,6 +92,9 @@ func (s *Setup) planHost(ctx context.Context, cfg *config.File, src dataSource) 
 		}
 	}
 	lines = append(lines, "The node adds nftables rules that, by default, limit access to pgha's ports and leave other ports unchanged.")
+	if line := s.sys.planUFW(); line != "" && s.Foreground == nil {
+		lines = append(lines, line)
+	}
 	return packages, strings.Join(lines, "\n") + "\n", nil
 }
 

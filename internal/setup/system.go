@@ -7,6 +7,7 @@ import (
 
 	"pgha/internal/base/host"
 	"pgha/internal/gate/kernel"
+	"pgha/internal/host/ufw"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
@@ -34,6 +35,7 @@ type system struct {
 	restoreUnits    func(ctx context.Context, record string, except ...string) error
 	unitState       func(context.Context) (systemd.UnitState, error)
 	startUnit       func(ctx context.Context, paths config.Paths, bin string) error
+	planUFW         func() string
 	resetSteps      func(paths config.Paths, aside string, keepPostgresOff bool) []install.Step
 	probeHosts      func(install.Discovery, context.Context) (next install.Action, reason string, members []string)
 	prepareInit     func(context.Context, config.Paths, config.File, cluster.Settings, []string, *install.Adoption,
@@ -53,4 +55,5 @@ var localSystem = system{
 	choosePostgres: install.ChoosePostgres, checkPatroni: install.CheckPatroni,
 	disableUnits: systemd.Quiesce, restoreUnits: systemd.Restore, unitState: systemd.State, startUnit: startUnit, resetSteps: resetSteps,
 	probeHosts: install.Discovery.Probe, prepareInit: install.PrepareInit, checkJoin: cluster.CheckJoin, join: cluster.Join,
+	planUFW: ufw.Host.Plan,
 }
