@@ -15,6 +15,7 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
 )
 
 const (
@@ -59,8 +60,8 @@ func UnitText(u Unit) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// Install writes and enables the unit without starting it, and calls KeepNeedrestartAway. It is idempotent and returns
-// ErrNoSystemd without systemd.
+// Install writes and enables the unit without starting it, and calls KeepNeedrestartAway. On an Ubuntu data node it also
+// excludes the cluster's packages from automatic updates. It is idempotent and returns ErrNoSystemd without systemd.
 func Install(ctx context.Context, u Unit) error {
 	text, err := UnitText(u)
 	if err != nil {
@@ -72,6 +73,11 @@ func Install(ctx context.Context, u Unit) error {
 		}
 		if err := KeepNeedrestartAway(); err != nil {
 			return err
+		}
+		if !u.Witness {
+			if err := host.WriteUpdateExclusions(); err != nil {
+				return err
+			}
 		}
 		return enableUnit(ctx, conn, UnitName)
 	})
@@ -92,11 +98,11 @@ func enableUnit(ctx context.Context, conn *dbus.Conn, unit string) error {
 	return nil
 }
 
-// Uninstall stops and disables the unit, and removes its file and the needrestart configuration. It is idempotent and returns
+// Uninstall stops and disables the unit, and removes its file and the other files of Install. It is idempotent and returns
 // ErrNoSystemd without systemd.
 func Uninstall(ctx context.Context) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
-		if err := LetNeedrestart(); err != nil {
+		if err := errors.Join(LetNeedrestart(), host.RemoveUpdateExclusions()); err != nil {
 			return err
 		}
 		return removeUnit(ctx, conn, UnitName, UnitPath)

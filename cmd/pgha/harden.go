@@ -33,7 +33,7 @@ func hardenCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "harden",
 		Usage: "harden this host's OS for an audit, or revert the hardening",
-		Description: "Applies to this host only, which can be any Debian 12 or 13 host, and needs root.\n" +
+		Description: "Applies to this host only, and needs root and " + host.SupportedSystems() + ".\n" +
 			"check and plan change nothing. apply saves the original state; revert restores it exactly.",
 		Subcommands: []*cli.Command{
 			{Name: "check", Usage: "check each rule; exit status 2 if any fails",
@@ -69,8 +69,8 @@ func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 		}
 	}
 	h := harden.Local()
-	if v := h.DebianVersion(); v != 12 && v != 13 {
-		return nil, o, errors.New("this host is neither Debian 12 nor Debian 13: pgha harden knows no rules for it")
+	if err := h.CheckSystem(o); err != nil {
+		return nil, o, err
 	}
 	p := newProgress()
 	h.Postgres = hardenpg.Open(c.Context, config.DefaultPaths(), func(ctx context.Context, req api.SettingsRequest) error {
@@ -107,11 +107,19 @@ func runHardenCheck(c *cli.Context) error {
 		for _, f := range drift {
 			fmt.Fprintf(c.App.Writer, "changed since apply: %s (%s)\n", f.Text, strings.Join(f.Rules, ", "))
 		}
+		printBenchmarkNote(c.App.Writer)
 	}
 	if err == nil && !report.IsCompliant() {
 		err = exitError{code: exitHardenViolations}
 	}
 	return err
+}
+
+// printBenchmarkNote keeps an auditor from looking up the rules in the wrong benchmark.
+func printBenchmarkNote(w io.Writer) {
+	if host.LocalSystem().ID == host.Ubuntu {
+		fmt.Fprintln(w, "The rules cite the CIS benchmarks for Debian; those for Ubuntu use other numbers.")
+	}
 }
 
 var hardenStatusLabels = map[harden.Status]string{harden.Noncompliant: "WRONG", harden.Conflict: "CHANGED", harden.Failed: "FAILED"}
@@ -285,6 +293,7 @@ func runHardenShow(c *cli.Context) error {
 		if r.Risk != "" {
 			fmt.Fprintf(c.App.Writer, "Notice: %s\n", r.Risk)
 		}
+		printBenchmarkNote(c.App.Writer)
 		if r.Reboot {
 			fmt.Fprintln(c.App.Writer, "Fully in force after the next boot.")
 		}

@@ -1,4 +1,4 @@
-// Package harden hardens a Debian host for a security audit, and can revert its changes.
+// Package harden hardens a Debian or Ubuntu host for a security audit, and can revert its changes.
 //
 // A Rule is one requirement; its items describe the desired state. Check and Plan are read-only. Apply enforces the rules in
 // order, and Revert restores the original state. Both run as root from the command line, on a node or any other host. The daemon

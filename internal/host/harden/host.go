@@ -9,9 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"pgha/internal/base/host"
 )
 
 // DefaultDir is the directory of the change record.
@@ -90,23 +93,20 @@ func (h *Host) resolveLinks(path string) (string, error) {
 	return "", fmt.Errorf("follow %s: too many symbolic links", path)
 }
 
-// DebianVersion returns Debian's major version, or 0 on another system.
-func (h *Host) DebianVersion() int {
-	data, err := h.ReadFile("/etc/os-release")
-	if err != nil {
-		return 0
+// System returns the host's distribution.
+func (h *Host) System() host.System {
+	data, _ := h.ReadFile("/etc/os-release") // without the file, the system is unlisted
+	return host.ParseSystem(data)
+}
+
+// CheckSystem returns an error unless the selected rules are known to fit the host's distribution.
+func (h *Host) CheckSystem(o Options) error {
+	s := h.System()
+	// doctor also recommends this rule on a witness that runs an older release.
+	if s.IsSupported() || len(s.SecurityOrigins) > 0 && slices.Equal(o.IDs, []string{securityUpdatesID}) {
+		return nil
 	}
-	values := map[string]string{}
-	for line := range strings.Lines(string(data)) {
-		if key, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
-			values[key] = strings.Trim(value, `"'`)
-		}
-	}
-	version, err := strconv.Atoi(values["VERSION_ID"])
-	if err != nil || values["ID"] != "debian" {
-		return 0
-	}
-	return version
+	return fmt.Errorf("pgha harden knows no rules for %s: it needs %s", s.ShortName(), host.SupportedSystems())
 }
 
 // IsContainer reports whether the host is a container, which does not control kernel-wide settings.

@@ -52,7 +52,8 @@ var dataDirLine = regexp.MustCompile(`(?m)^\s+data_dir:\s*["']?(/[^"'\s]+)`)
 // aideConf returns a configuration that excludes volatile files: data, WAL and cluster state.
 func aideConf(h *Host) string {
 	excludePrefix := "!"
-	if h.DebianVersion() >= 13 { // AIDE 0.19 descends into paths excluded with "!"
+	// Later releases have AIDE 0.19, which descends into paths excluded with "!".
+	if name := h.System().Codename; name != "bookworm" && name != "noble" {
 		excludePrefix = "-"
 	}
 	lines := []string{"# Written by pgha harden; pgha harden revert removes it."}

@@ -50,7 +50,7 @@ func fileRules() []Rule {
 			}),
 		fileScanRule("files-unowned", "Every file has an owner", "the next account with that ID would inherit the files",
 			[]string{"CIS Debian 12 1.1.0 7.1.12", "ANSSI R53"}, func(f scannedFile) bool { return f.unowned }),
-		fileScanRule("files-setuid", "No setuid or setgid binaries except Debian's own", "each is a possible privilege escalation",
+		fileScanRule("files-setuid", "No setuid or setgid binaries except the distribution's", "each is a possible privilege escalation",
 			[]string{"CIS Debian 12 1.1.0 7.1.13", "ANSSI R56"}, func(f scannedFile) bool {
 				return f.mode.IsRegular() && f.mode&(fs.ModeSetuid|fs.ModeSetgid) != 0 &&
 					!slices.Contains(knownSetuidPrograms, filepath.Base(f.path))
@@ -58,13 +58,14 @@ func fileRules() []Rule {
 	}
 }
 
-// knownSetuidPrograms are Debian's setuid and setgid programs.
+// knownSetuidPrograms are Debian's and Ubuntu's setuid and setgid programs.
 var knownSetuidPrograms = []string{
 	"at", "bsd-write", "chage", "chfn", "chsh", "crontab", "dbus-daemon-launch-helper", "dotlockfile", "exim4", "expiry",
 	"fusermount", "fusermount3", "gpasswd", "locate", "mlocate", "mount", "mount.nfs", "newgidmap", "newgrp", "newuidmap",
 	"ntfs-3g", "passwd", "pam_extrausers_chkpwd", "ping", "pkexec", "plocate", "polkit-agent-helper-1", "postdrop", "postqueue",
 	"pppd", "procmail", "screen", "ssh-agent", "ssh-keysign", "su", "sudo", "umount",
 	"unix_chkpwd", "utempter", "wall", "write", "write.ul",
+	"mount.cifs", "snap-confine", "su-rs", "sudo-rs", "sudo.ws",
 }
 
 type scannedFile struct {

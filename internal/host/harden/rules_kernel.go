@@ -43,6 +43,7 @@ func moduleRule(r Rule, names ...string) Rule {
 
 func moduleRules() []Rule {
 	return []Rule{
+		// udf and squashfs stay available: Azure provisions a VM from a UDF disk, and snaps are squashfs images.
 		moduleRule(Rule{ID: "modules-filesystems", Profile: Server, Title: "Rarely used file systems cannot be loaded",
 			Why:  "A crafted image of a rarely used file system is a way into the kernel.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.1.1.1-1.1.1.5", "CIS Debian 13 1.0.0 1.1.1.1-1.1.1.5"}},
@@ -76,6 +77,13 @@ func coreDumpRules() []Rule {
 			Risk: "a crash leaves no dump for debugging; services have their own limit in their unit",
 			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Block{Path: "/etc/security/limits.d/pgha.conf", Lines: []string{"* hard core 0", "root hard core 0"}}}, nil
+			}},
+		{ID: "core-apport", Profile: Server, Title: "Ubuntu's Apport collects no core dumps",
+			Why:        "Apport ignores the limit on core dumps, and enables dumps of setuid processes at every boot.",
+			Refs:       []string{"Lynis KRNL-5820"},
+			SkipReason: skipMissingOrUsed("apport", []string{"apport.service"}),
+			Items: func(context.Context, *Host) ([]Item, error) {
+				return []Item{Unit{Name: "apport.service", State: Masked}}, nil
 			}},
 		sysctlRule(Rule{ID: "core-suid", Profile: Server, Title: "Setuid processes write no core dumps",
 			Why:  "Such a dump contains privileged data.",

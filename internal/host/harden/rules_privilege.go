@@ -133,7 +133,9 @@ const sudoersFile = "/etc/sudoers.d/50-pgha"
 func sudoDefaultsItems(_ context.Context, h *Host) ([]Item, error) {
 	text := "# Written by pgha harden; pgha harden revert removes it.\nDefaults use_pty\n"
 	var items []Item
-	if h.sudoDefault("logfile") == "" {
+	// sudo-rs reads the same files, rejects logfile and always logs to the journal.
+	hasSudoRS := h.Exists("/usr/bin/sudo-rs") || h.Exists("/usr/lib/cargo/bin/sudo")
+	if h.sudoDefault("logfile") == "" && !hasSudoRS {
 		text += "Defaults logfile=\"/var/log/sudo.log\"\n"
 		items = append(items, File{Path: "/etc/logrotate.d/pgha-sudo", Content: sudoLogrotateConf})
 	}

@@ -19,6 +19,9 @@ import (
 // sysctlFile sorts last, so that its values win at boot.
 const sysctlFile = "/etc/sysctl.d/zz-pgha.conf"
 
+// ufwSysctlFile is loaded whenever ufw starts, and overrides sysctlFile.
+const ufwSysctlFile = "/etc/ufw/sysctl.conf"
+
 // kernelParam is a kernel parameter and its desired value.
 type kernelParam struct {
 	name, value string
@@ -45,6 +48,9 @@ func sysctlItems(h *Host, parameters ...kernelParam) ([]Item, error) {
 		files, err := filepath.Glob(h.Path("/etc/sysctl.d/*.conf"))
 		if err != nil {
 			return nil, fmt.Errorf("list sysctl.d: %w", err)
+		}
+		if !h.hasMatchingLine(ufwSysctlFile, regexp.MustCompile(match.String()+`\s*`+regexp.QuoteMeta(value)+`\s*$`)) {
+			files = append(files, h.Path(ufwSysctlFile))
 		}
 		for _, path := range append(files, h.Path("/etc/sysctl.conf")) {
 			path = "/" + strings.TrimPrefix(strings.TrimPrefix(path, h.Root), "/")
@@ -226,7 +232,7 @@ var routingSoftware = map[string]string{
 	"/usr/sbin/libvirtd": "libvirt", "/proc/sys/net/ipv4/conf/virbr0": "libvirt",
 	"/usr/bin/kubelet": "kubernetes", "/usr/local/bin/k3s": "k3s",
 	"/usr/bin/lxd": "lxd", "/usr/sbin/openvpn": "openvpn", "/etc/wireguard/wg0.conf": "wireguard",
-	"/proc/sys/net/ipv4/conf/wg0": "wireguard",
+	"/proc/sys/net/ipv4/conf/wg0": "wireguard", "/snap/bin/lxd": "lxd",
 }
 
 func skipIfRouting(h *Host) string {

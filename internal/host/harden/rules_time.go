@@ -3,7 +3,8 @@ package harden
 import (
 	"context"
 	"regexp"
-	"strings"
+
+	"pgha/internal/base/host"
 )
 
 func timeRules() []Rule {
@@ -62,8 +63,8 @@ func timeSyncItems(_ context.Context, h *Host) ([]Item, error) {
 
 var ntpLine = regexp.MustCompile(`(?m)^\s*NTP\s*=\s*\S`)
 
-// timeServerItems keeps the configured NTP servers. If there are none, it configures Debian's pool, which timesyncd already uses
-// by default.
+// timeServerItems keeps the configured NTP servers. If there are none, it configures the distribution's, which timesyncd already
+// uses by default.
 func timeServerItems(_ context.Context, h *Host) ([]Item, error) {
 	paths, err := h.glob("/etc/systemd/timesyncd.conf.d/*.conf")
 	if err != nil {
@@ -80,13 +81,13 @@ func timeServerItems(_ context.Context, h *Host) ([]Item, error) {
 				}}}, nil
 		}
 	}
-	var servers []string
-	for _, n := range []string{"0", "1", "2", "3"} {
-		servers = append(servers, n+".debian.pool.ntp.org")
+	servers := "0.debian.pool.ntp.org 1.debian.pool.ntp.org 2.debian.pool.ntp.org 3.debian.pool.ntp.org"
+	if h.System().ID == host.Ubuntu {
+		servers = "ntp.ubuntu.com"
 	}
 	return []Item{File{
 		Path:    timesyncdDropIn,
-		Content: "# Written by pgha harden; pgha harden revert removes it.\n[Time]\nNTP=" + strings.Join(servers, " ") + "\n",
+		Content: "# Written by pgha harden; pgha harden revert removes it.\n[Time]\nNTP=" + servers + "\n",
 		Service: &Service{Reload: [][]string{{"systemctl", "restart", timesyncd}}, Unit: timesyncd},
 	}}, nil
 }

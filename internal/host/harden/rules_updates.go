@@ -9,19 +9,27 @@ import (
 	"pgha/internal/base/host"
 )
 
+const securityUpdatesID = "updates-security"
+
 func updateRules() []Rule {
 	return []Rule{
 		{
-			ID: "updates-security", Title: "Security updates are installed automatically, except for the cluster's packages",
+			ID: securityUpdatesID, Title: "Security updates are installed automatically, except for the cluster's packages",
 			Profile: Server,
 			Why:     "known vulnerabilities are exploited within days; pgha upgrade updates the database one node at a time",
 			Refs:    []string{"ANSSI R61", "Lynis PKGS-7420"},
 			Risk: "services other than the cluster's may restart when their packages are updated; " +
 				"the host never reboots automatically",
-			Items: func(context.Context, *Host) ([]Item, error) {
+			SkipReason: func(h *Host) string {
+				if s := h.System(); len(s.SecurityOrigins) == 0 { // an empty list would stop all updates
+					return "the origin of security updates is unknown for " + s.ShortName()
+				}
+				return ""
+			},
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				return []Item{
 					Packages{Names: []string{"unattended-upgrades"}, ModifiedPaths: []string{"/etc/apt/apt.conf.d/20auto-upgrades"}},
-					File{Path: "/etc/apt/apt.conf.d/52pgha-unattended-upgrades", Content: unattendedUpgradesConf(),
+					File{Path: "/etc/apt/apt.conf.d/52pgha-unattended-upgrades", Content: unattendedUpgradesConf(h.System()),
 						Service: &Service{Check: [][]string{{"apt-config", "dump"}}}},
 				}, nil
 			},
@@ -46,27 +54,20 @@ func updateRules() []Rule {
 	}
 }
 
-func unattendedUpgradesConf() string {
-	var b strings.Builder
-	b.WriteString(`// Written by pgha harden; pgha harden revert removes it.
+func unattendedUpgradesConf(s host.System) string {
+	distribution, _, _ := strings.Cut(s.ShortName(), " ")
+	return fmt.Sprintf(`// Written by pgha harden; pgha harden revert removes it.
 APT::Periodic::Update-Package-Lists "1";
 APT::Periodic::Unattended-Upgrade "1";
-// Debian's security updates, and nothing else.
+// %s's security updates, and nothing else.
 #clear Unattended-Upgrade::Origins-Pattern;
 #clear Unattended-Upgrade::Allowed-Origins;
 Unattended-Upgrade::Origins-Pattern {
-  "origin=Debian,codename=${distro_codename}-security,label=Debian-Security";
+  "%s";
 };
 // What runs the cluster: pgha upgrade does these, a node at a time.
-Unattended-Upgrade::Package-Blacklist {
-`)
-	for _, p := range host.HeldPackages {
-		fmt.Fprintf(&b, "  \"^%s\";\n", p)
-	}
-	b.WriteString(`};
-Unattended-Upgrade::Automatic-Reboot "false";
-`)
-	return b.String()
+%sUnattended-Upgrade::Automatic-Reboot "false";
+`, distribution, strings.Join(s.SecurityOrigins, "\";\n  \""), host.UpdateExclusions())
 }
 
 // needrestartConf is also written by pgha init. The content must be identical, so that neither command undoes the other.
