@@ -12,15 +12,17 @@ VERSION ?= v$(shell cat VERSION)$(shell n=$$(git rev-list --count HEAD 2>/dev/nu
 export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
 
-# The PostgreSQL version of this Debian release, which is part of the names of extension packages.
-PG_MAJOR = $(if $(shell grep -sx VERSION_CODENAME=bookworm /etc/os-release),15,17)
+# The PostgreSQL version of this OS release, which is part of the names of extension packages. install-packages fills it in.
+PG_MAJOR = MAJOR
+# Ubuntu packages Chromium only as a snap, which cannot use the tests' directories, and lacks the keys for Debian's test hosts.
+SYSTEM_PACKAGES = $(if $(shell grep -sx ID=ubuntu /etc/os-release),debian-archive-keyring,chromium)
 # Debian packages for make test, and for all larger test targets.
 TEST_PACKAGES = \
 	postgresql patroni python3-etcd python3-dnspython python3-idna haproxy pgbouncer pgbackrest nftables \
 	util-linux mount iproute2 procps e2fsprogs openssl ca-certificates locales postgresql-$(PG_MAJOR)-cron
 FULL_PACKAGES = $(TEST_PACKAGES) \
 	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml gcc libc6-dev \
-	nmap openssh-server openssh-client ansible-core chromium prometheus \
+	nmap openssh-server openssh-client ansible-core $(SYSTEM_PACKAGES) prometheus \
 	python3-psycopg2 libpostgresql-jdbc-java bsh nodejs
 
 # Additional packages for booting a virtual machine.
@@ -29,8 +31,7 @@ SCAN_PACKAGES = qemu-system-x86 seabios openssh-client
 # Only steps that need root use sudo; compiling does not.
 SUDO := $(if $(filter 0,$(shell id -u)),,sudo)
 GO_BIN = $(shell $(GO) env GOROOT)/bin
-# sudo resets PATH, and some tests run go.
-ROOT_EXEC = $(if $(SUDO),-exec 'sudo -E env PATH=$(GO_BIN):/usr/sbin:/usr/bin:/sbin:/bin')
+ROOT_EXEC = $(if $(SUDO),-exec '"$(CURDIR)/tests/privileged.sh" "$(GO_BIN)"')
 
 # Results are not cached, because go cannot know which other programs a test runs. make check runs vet.
 GO_TEST = env PGHA_BIN=$(abspath $(BIN)) $(GO) test -count=1 -vet=off -timeout 60m $(ROOT_EXEC)
@@ -57,7 +58,7 @@ PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./te
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
-.PHONY: help install package release build demo unit test test-full scenario race debian13 major soak lifetime scan bench fuzz \
+.PHONY: help install package release build demo unit test test-full scenario race debian13 ubuntu major soak lifetime scan bench fuzz \
 	screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
@@ -123,7 +124,7 @@ bin/runner: go-version
 bin/install-packages: go-version
 	@$(GO) build -buildvcs=false -o $@ ./tests/packages
 
-# An old Go, such as Debian 12's, would only report a syntax error in go.mod.
+# An old Go, such as Debian 12's, would only report a syntax error in go.mod. Go 1.21 and later download the right version.
 go-version:
 	@$(GO) list -m >/dev/null || \
 		{ echo "pgha needs Go $$(sed -n 's/^go //p' go.mod) or newer: see https://go.dev/doc/install, or set GO=/path/to/go" >&2; exit 1; }
@@ -131,6 +132,12 @@ go-version:
 debian13: deps build ## test booted hosts on Debian 13, and two data nodes with different libc versions
 	PGHA_SUITE=trixie $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/systemd/...
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestCollationOfAnotherRelease ./tests/ordinary
+
+# noble is Ubuntu 24.04, resolute is 26.04.
+UBUNTU ?= noble
+
+ubuntu: deps build ## test booted hosts with Ubuntu's packages (UBUNTU); needs Ubuntu's mirror and keyring
+	PGHA_SUITE=$(UBUNTU) $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/systemd/...
 
 # Any two PostgreSQL versions in Debian; 18 comes from testing.
 FROM ?= 15

@@ -17,3 +17,27 @@ jobs:
     uses: ./.github/workflows/make.yml
     with:
       targets: ${{ matrix.targets }}
+
+  # Without a container and through sudo, so that the tests use Ubuntu's kernel, AppArmor and packages.
+  ubuntu:
+    strategy:
+      fail-fast: false
+      matrix:
+        targets: [test, ubuntu UBUNTU=noble, ubuntu UBUNTU=resolute]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the version number and the upgrade tests need the history
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: make ${{ matrix.targets }}
+      - uses: actions/upload-artifact@v5
+        if: always()
+        with:
+          name: ubuntu-${{ strategy.job-index }}
+          path: bin/*.log
+          if-no-files-found: ignore

@@ -11,6 +11,11 @@ import (
 	"testing"
 )
 
+// MirrorFunctions defines the shell functions origin_of, keyring_of and mirror_of for a script that is appended to it.
+//
+//go:embed mirror.sh
+var MirrorFunctions string
+
 //go:embed debian.sh
 var unpackScript string
 
@@ -45,7 +50,7 @@ func unpack(t *testing.T, dir string, args ...string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
-	cmd := exec.CommandContext(t.Context(), "/bin/sh", append([]string{"-c", unpackScript, "debian.sh"}, args...)...)
+	cmd := exec.CommandContext(t.Context(), "/bin/sh", append([]string{"-c", MirrorFunctions + unpackScript, "debian.sh"}, args...)...)
 	cmd.Dir = scratch
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)

@@ -1,15 +1,13 @@
 #!/bin/sh
 # debian.sh SUITE PACKAGE WITH_LIBRARIES
-# Unpacks a package of another Debian suite into ./root, from the mirror that this host's apt uses.
+# Unpacks a package of another Debian suite into ./root. Needs the functions of mirror.sh.
 # apt keeps its state in the working directory, so the host's packages and lists do not change.
 set -eu
-. /etc/os-release
-mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' |
-	awk -v c="$VERSION_CODENAME" '$2 == c && $3 == "main" { print $1; exit }')
-[ -n "$mirror" ] || { echo "the apt sources of this host have no Debian main: add it to /etc/apt/sources.list.d"; exit 1; }
+mirror=$(mirror_of "$1")
+keyring=$(keyring_of "$1")
 mkdir -p lists/partial cache/archives/partial
 : >status
-echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $1 main" >sources.list
+echo "deb [signed-by=$keyring] $mirror $1 main" >sources.list
 apt() {
 	apt-get -q -o Dir::Etc::sourcelist="$PWD/sources.list" -o Dir::Etc::sourceparts=/dev/null -o Dir::State::lists="$PWD/lists" \
 		-o Dir::State::status="$PWD/status" -o Dir::State::extended_states="$PWD/extended_states" -o Dir::Cache="$PWD/cache" \

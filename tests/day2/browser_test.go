@@ -36,8 +36,11 @@ type browser struct {
 func openBrowser(t *testing.T, r *testRig) *browser {
 	t.Helper()
 	path, err := exec.LookPath("chromium")
+	if err != nil || strings.HasPrefix(path, "/snap/") { // a snap has its own /tmp
+		path, err = exec.LookPath("google-chrome")
+	}
 	if err != nil {
-		t.Fatalf("%v: make deps installs it", err)
+		t.Fatalf("%v: make deps installs Chromium on Debian; on Ubuntu, install Google Chrome", err)
 	}
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
 		chromedp.ExecPath(path), chromedp.ProxyServer("http://"+r.startProxy(t)), chromedp.Flag("proxy-bypass-list", "<-loopback>"),

@@ -92,7 +92,7 @@ func ensureRootFS() (string, error) {
 	if err := errors.Join(os.MkdirAll(cache.Dir(), 0o755), os.RemoveAll(tmp)); err != nil {
 		return "", fmt.Errorf("make root file system cache: %w", err)
 	}
-	cmd := exec.Command("/bin/sh", "-c", rootScript, "root.sh", tmp, oldVersion, newVersion)
+	cmd := exec.Command("/bin/sh", "-c", cache.MirrorFunctions+rootScript, "root.sh", tmp, oldVersion, newVersion)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, out[max(0, len(out)-4096):])

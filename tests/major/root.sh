@@ -1,18 +1,17 @@
 #!/bin/sh
 # Usage: root.sh ROOT MAJOR...
 # Makes a root file system of Debian 13 in ROOT with these versions of PostgreSQL side by side,
-# from the releases of Debian that have them. Mirror and apt settings are the host's own.
+# from the releases of Debian that have them. Needs the functions of tests/cache/mirror.sh.
 set -eu
 umask 022
 root=$1
 shift
-. /etc/os-release
-mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' |
-	awk -v c="$VERSION_CODENAME" '$2 == c && $3 == "main" { print $1; exit }')
+mirror=$(mirror_of trixie)
+keyring=$(keyring_of trixie)
 eval "$(apt-config shell http_proxy Acquire::http::Proxy https_proxy Acquire::https::Proxy)"
 export http_proxy https_proxy
 
-debootstrap --variant=minbase --include=systemd,iproute2,ca-certificates,procps,python3,mount,locales,passwd,e2fsprogs trixie "$root" "$mirror"
+debootstrap --keyring="$keyring" --variant=minbase --include=systemd,iproute2,ca-certificates,procps,python3,mount,locales,passwd,e2fsprogs trixie "$root" "$mirror"
 printf 'deb %s %s main\n' "$mirror" trixie "$mirror" trixie-updates "$mirror" bookworm >"$root/etc/apt/sources.list"
 for major; do
 	[ "$major" -lt 18 ] || echo "deb $mirror forky main" >"$root/etc/apt/sources.list.d/forky.list"

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -32,6 +33,7 @@ func install(ctx context.Context, names []string) error {
 	}
 	var missing []host.Package
 	for _, name := range names {
+		name = strings.ReplaceAll(name, "MAJOR", strconv.Itoa(host.LocalSystem().Postgres))
 		if !present[name] {
 			missing = append(missing, host.Package{Name: name, Purpose: "the tests run it"})
 		}
@@ -46,7 +48,7 @@ func installedPackages(ctx context.Context) (map[string]bool, error) {
 	case errors.As(err, &exit):
 		return nil, fmt.Errorf("list installed packages: %w: %s", err, exit.Stderr)
 	case err != nil:
-		return nil, fmt.Errorf("list installed packages: %w: the tests need Debian", err)
+		return nil, fmt.Errorf("list installed packages: %w: the tests need Debian or Ubuntu", err)
 	}
 	present := map[string]bool{}
 	for line := range strings.Lines(string(out)) {

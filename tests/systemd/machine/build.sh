@@ -1,33 +1,32 @@
 #!/bin/sh
 # Usage: build.sh ROOT SUITE BASE DOWNLOAD
-# Makes a bootable Debian root file system in ROOT: the packages BASE (comma
+# Makes a bootable Debian or Ubuntu root file system in ROOT: the packages BASE (comma
 # separated) installed, the packages DOWNLOAD with all they need put into its
-# apt cache. Mirror and apt settings are the host's own.
+# apt cache. Needs the functions of tests/cache/mirror.sh.
 set -eu
 umask 022
 root=$1 suite=$2 base=$3 download=$4
-. /etc/os-release
+mirror=$(mirror_of "$suite")
+keyring=$(keyring_of "$suite")
 
-# apt reads every format of its sources itself; ask it instead of parsing them.
-sources=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' |
-	awk -v s="$suite" '$2 == s || $2 == s "-updates" || $2 == s "-security"' | sort -u)
-mirror=$(echo "$sources" | awk -v s="$suite" '$2 == s && $3 == "main" { print $1; exit }')
-if [ -z "$mirror" ]; then
-	# The suite differs from the host's; the host's mirror serves it too.
-	mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' |
-		awk -v c="$VERSION_CODENAME" '$2 == c && $3 == "main" { print $1; exit }')
-	sources="$mirror $suite main
-$mirror $suite-updates main"
-fi
-if [ -z "$mirror" ]; then
-	echo "the apt sources of this host have no Debian main: add it to /etc/apt/sources.list.d" >&2
-	exit 1
+if [ "$(origin_of "$suite")" = Ubuntu ]; then
+	# debootstrap may not know a newer release; all of Ubuntu's use the script gutsy.
+	components=main,universe script=gutsy
+	sources=$(printf '%s %s main universe\n' "$mirror" "$suite" "$mirror" "$suite-updates" "$mirror" "$suite-security")
+else
+	components=main script=$suite
+	# Debian's security updates have their own mirror, which is known only for the host's suite.
+	sources=$(
+		printf '%s %s main\n' "$mirror" "$suite" "$mirror" "$suite-updates"
+		apt-get indextargets --format '$(REPO_URI) $(RELEASE) main' 'Identifier: Packages' "Release: $suite-security" |
+			grep -v ^mirror | sort -u
+	)
 fi
 
 eval "$(apt-config shell http_proxy Acquire::http::Proxy https_proxy Acquire::https::Proxy)"
 export http_proxy https_proxy
 
-debootstrap --variant=minbase --include="$base" "$suite" "$root" "$mirror"
+debootstrap --variant=minbase --keyring="$keyring" --components="$components" --include="$base" "$suite" "$root" "$mirror" "$script"
 
 echo "$sources" | sed 's/^/deb /' >"$root/etc/apt/sources.list"
 # Copy only the host's mirror access settings, and only for the build. Other settings, such as in

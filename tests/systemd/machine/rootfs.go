@@ -21,19 +21,16 @@ import (
 	"pgha/tests/cache"
 )
 
-// SuiteEnv names the environment variable that chooses the Debian release that
+// SuiteEnv names the environment variable that chooses the Debian or Ubuntu release that
 // the machines run; Debian 12, if it is not set.
 const SuiteEnv = "PGHA_SUITE"
 
-// Suite is the code name of the Debian release that the machines run.
+// Suite is the code name of the release that the machines run.
 func Suite() string { return cmp.Or(os.Getenv(SuiteEnv), "bookworm") }
 
-// PostgresMajor returns the PostgreSQL major version of the Debian release.
+// PostgresMajor returns the PostgreSQL major version of that release.
 func PostgresMajor() string {
-	if Suite() == "bookworm" {
-		return "15"
-	}
-	return "17"
+	return map[string]string{"bookworm": "15", "trixie": "17", "noble": "16", "resolute": "18"}[Suite()]
 }
 
 // Packages can be installed with apt-get although machines cannot reach a mirror. Other Debian packages are unavailable.
@@ -95,7 +92,7 @@ func build(ctx context.Context, root, suite, install, download string, lockFile 
 	if err := os.RemoveAll(tmp); err != nil {
 		return fmt.Errorf("remove half-built root: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", buildScript, "build.sh",
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", cache.MirrorFunctions+buildScript, "build.sh",
 		tmp, suite, install, download)
 	// A private mount namespace cleans up debootstrap's mounts on exit.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS, Setpgid: true}
