@@ -32,7 +32,7 @@ var systemChecks = []Check{
 	{
 		ID: "kept-packages", Group: "system", Subject: "that apt keeps the packages that the node runs on",
 		needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "After a Debian upgrade, apt autoremove can remove the cluster's PostgreSQL, because no package depends on it.",
+		Impact: "After an OS upgrade, apt autoremove can remove the cluster's PostgreSQL, because no package depends on it.",
 		Remedy: "apt-mark manual PACKAGE protects a package; pgha does this at startup. apt purge '~o' still removes it: " +
 			"pgha help os-update.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -78,7 +78,7 @@ var systemChecks = []Check{
 		ID: "versions", Group: "system", Subject: "the same PostgreSQL, Patroni, HAProxy and pgBackRest on both data nodes",
 		needs:  []string{srcPrograms},
 		Impact: "After a failover, clients get a different version, with different bugs and query plans.",
-		Remedy: "pgha upgrade postgres updates one node at a time. If the hosts run different Debian releases, " +
+		Remedy: "pgha upgrade postgres updates one node at a time. If the hosts run different OS releases, " +
 			"upgrade the older one: pgha help os-update.",
 		cluster: decideVersions,
 	},
@@ -114,7 +114,7 @@ var systemChecks = []Check{
 		ID: "automatic-updates", Group: "system", Subject: "that unattended-upgrades neither updates the cluster's packages nor reboots",
 		needs:  []string{srcApt},
 		Impact: "unattended-upgrades runs on all hosts in the same night; two simultaneous reboots cause an outage.",
-		Remedy: "pgha harden apply --rule updates-security limits unattended-upgrades to Debian's security updates, " +
+		Remedy: "pgha harden apply --rule updates-security limits unattended-upgrades to security updates, " +
 			"without the cluster's packages or reboots. Or set in your own file: Unattended-Upgrade::Automatic-Reboot \"false\".",
 		node: func(_ *Observation, f *Facts) verdict { return decideApt(f.Apt) },
 	},
@@ -275,6 +275,8 @@ func decideApt(a Apt) verdict {
 	case len(a.Free) > 0:
 		return note("unattended-upgrades automatically updates the cluster's packages: "+joinNames(a.Free),
 			"pgha harden apply --rule updates-security").onNode()
+	case len(a.Pending) > 0:
+		return note("updates are available that unattended-upgrades leaves to pgha: "+joinNames(a.Pending), "pgha upgrade postgres")
 	}
 	return verdict{}
 }

@@ -453,6 +453,8 @@ var systemCases = []checkCase{
 		Warning, "reboots this host", "pgha harden apply --rule updates-security"},
 	{"automatic-updates", "packages", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Free: []string{"haproxy"}} },
 		Note, "haproxy", "pgha harden"},
+	{"automatic-updates", "pending", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Pending: []string{"haproxy"}} },
+		Note, "leaves to pgha: haproxy", "pgha upgrade postgres"},
 	{"automatic-updates", "off", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Reboots: true} }, OK, "", ""},
 	{"needrestart", "not told", func(_ *Observation, n1, _ *Facts) { n1.Unit.Needrestart = true },
 		Warning, "needrestart", "systemctl restart pgha"},

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -177,7 +178,18 @@ func readApt(ctx context.Context, s *localNode) (applyFunc, error) {
 		}
 	}
 	a := parseApt(out, names)
+	if a.Unattended && len(names) > 0 {
+		a.Pending = pendingUpdates(ctx, names)
+	}
 	return func(f *Facts) { f.Apt = a }, nil
+}
+
+// pendingUpdates returns the packages that have a newer version. A slow apt yields none, and does not fail the other checks.
+func pendingUpdates(ctx context.Context, names []string) []string {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	versions, _ := host.Candidates(ctx, names...)
+	return slices.DeleteFunc(sorted(names), func(name string) bool { return versions[name].Available == versions[name].Installed })
 }
 
 // parseApt parses the output of apt-config dump and lists the packages that unattended-upgrades may upgrade.

@@ -165,6 +165,7 @@ type Apt struct {
 	Unattended bool     `json:"unattended"` // enabled
 	Reboots    bool     `json:"reboots"`    // automatic reboots are enabled
 	Free       []string `json:"free,omitempty"`
+	Pending    []string `json:"pending,omitempty"` // the cluster's packages that have an update
 }
 
 // Files describes the state of a node's files.
