@@ -12,8 +12,9 @@ VERSION ?= v$(shell cat VERSION)$(shell n=$$(git rev-list --count HEAD 2>/dev/nu
 export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
 
-# The PostgreSQL version of this OS release, which is part of the names of extension packages. install-packages fills it in.
-PG_MAJOR = MAJOR
+# The PostgreSQL version of this OS release, which is part of the names of extension packages.
+CODENAME = $(shell sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+PG_MAJOR = $(or $(patsubst $(CODENAME):%,%,$(filter $(CODENAME):%,bookworm:15 trixie:17 noble:16 resolute:18)),17)
 # Ubuntu packages Chromium only as a snap, which cannot use the tests' directories, and lacks the keys for Debian's test hosts.
 SYSTEM_PACKAGES = $(if $(shell grep -sx ID=ubuntu /etc/os-release),debian-archive-keyring,chromium)
 # Debian packages for make test, and for all larger test targets.

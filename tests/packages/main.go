@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -33,7 +32,6 @@ func install(ctx context.Context, names []string) error {
 	}
 	var missing []host.Package
 	for _, name := range names {
-		name = strings.ReplaceAll(name, "MAJOR", strconv.Itoa(host.LocalSystem().Postgres))
 		if !present[name] {
 			missing = append(missing, host.Package{Name: name, Purpose: "the tests run it"})
 		}
