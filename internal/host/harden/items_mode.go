@@ -14,7 +14,7 @@ import (
 )
 
 // Perm is like Mode, but records and restores only mode and owner. It suits secrets and files that other programs keep changing,
-// such as logs. It works only in directories that root alone can write; use permProbe elsewhere.
+// such as logs. It works only in directories that root alone can write, and in /var/log; use permProbe elsewhere.
 type Perm struct {
 	Path  string
 	Max   fs.FileMode // permission bits that are allowed
@@ -87,12 +87,15 @@ func (p Perm) apply(_ context.Context, h *Host) error {
 // openPerm opens path to read or change its mode and owner. It refuses symlinks and directories where another user could
 // substitute a file for root to change.
 func (h *Host) openPerm(path string) (*os.File, *unix.Stat_t, error) {
+	open := func(flags int) (*os.File, error) { return os.OpenFile(h.Path(path), flags, 0) }
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
 		var st unix.Stat_t
 		if err := unix.Stat(h.Path(dir), &st); err != nil {
 			return nil, nil, fmt.Errorf("stat %s: %w", dir, err)
 		}
-		if st.Uid != 0 || st.Mode&0o022 != 0 {
+		if dir == "/var/log" && st.Uid == 0 && st.Mode&0o022 == 0o020 { // Ubuntu's rsyslog creates logs as the group syslog
+			open = func(flags int) (*os.File, error) { return openWithoutLinks(h.Path(dir), path[len(dir)+1:], flags) }
+		} else if st.Uid != 0 || st.Mode&0o022 != 0 {
 			return nil, nil, fmt.Errorf("%s was not changed: users other than root can write to %s", path, dir)
 		}
 		if dir == "/" {
@@ -100,7 +103,7 @@ func (h *Host) openPerm(path string) (*os.File, *unix.Stat_t, error) {
 		}
 	}
 	// O_NONBLOCK keeps a FIFO from blocking the open.
-	f, err := os.OpenFile(h.Path(path), os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	f, err := open(os.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK)
 	if errors.Is(err, unix.ELOOP) {
 		return nil, nil, fmt.Errorf("%s is a link and was not changed: set the mode of its target manually", path)
 	}
@@ -118,6 +121,30 @@ func (h *Host) openPerm(path string) (*os.File, *unix.Stat_t, error) {
 		return nil, nil, err
 	}
 	return f, &st, nil
+}
+
+// openWithoutLinks fails with ELOOP for a symlink anywhere below dir and for a hard link: either could lead to another directory.
+func openWithoutLinks(dir, path string, flags int) (*os.File, error) {
+	fd, err := unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	for name := range strings.SplitSeq(path, "/") {
+		parent := fd
+		fd, err = unix.Openat(parent, name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		_ = unix.Close(parent) // nothing was written
+		if err != nil {
+			return nil, err
+		}
+	}
+	var st unix.Stat_t
+	if err = unix.Fstat(fd, &st); err == nil && st.Mode&unix.S_IFMT == unix.S_IFREG && st.Nlink != 1 {
+		err = unix.ELOOP
+	}
+	if err != nil {
+		return nil, errors.Join(err, unix.Close(fd))
+	}
+	return os.NewFile(uintptr(fd), path), nil
 }
 
 // permOf returns the chmod(2) mode and the owner of path.

@@ -4,6 +4,7 @@ package harden
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"regexp"
@@ -212,6 +213,28 @@ func TestAuditRuleset(t *testing.T) {
 	for _, forbidden := range []string{"execve", "-e 2", "-f 2", "/var/lib/pgha/pki", "/etc/netplan", "-w /etc/group "} {
 		if strings.Contains(rules, forbidden) {
 			t.Errorf("%q is in:\n%s", forbidden, rules)
+		}
+	}
+}
+
+// On Ubuntu a group can write to /var/log. Links there must not lead root to other files.
+func TestGroupWritableLogDirectory(t *testing.T) {
+	h, _ := newTestHost(t)
+	for _, path := range []string{"/var/log/installer/status", "/etc/first", "/etc/second"} {
+		writeFile(t, h, path, "", 0o644)
+	}
+	if err := errors.Join(os.Chmod(h.Path("/var/log"), 0o775), os.Symlink("../../etc", h.Path("/var/log/soft")),
+		os.Link(h.Path("/etc/second"), h.Path("/var/log/hard"))); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]os.FileMode{"installer/status": 0o640, "soft/first": 0o644, "hard": 0o644} {
+		applyErr := Perm{Path: "/var/log/" + path, Max: 0o640}.apply(t.Context(), h)
+		info, err := os.Stat(h.Path("/var/log/" + path))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if info.Mode() != want {
+			t.Errorf("%s has mode %v, want %v (error: %v)", path, info.Mode(), want, applyErr)
 		}
 	}
 }

@@ -58,8 +58,8 @@ func sshdItems(ctx context.Context, h *Host, directives ...directive) ([]Item, e
 				return "sshd has " + d.name + " " + current, strings.EqualFold(current, value) ||
 					strings.EqualFold(current, sshdValueAliases[value]), err
 			}},
-			Block{Path: sshdDropIn, Lines: []string{line}, Mode: 0o600, Service: sshdService},
-			Block{Path: sshdConfig, Lines: []string{line}, Top: true, Mode: 0o600, Service: sshdService,
+			Block{Path: sshdDropIn, Lines: []string{line}, Mode: 0o600, Service: sshdService(h)},
+			Block{Path: sshdConfig, Lines: []string{line}, Top: true, Mode: 0o600, Service: sshdService(h),
 				Replaces: regexp.MustCompile(`(?i)^\s*` + d.name + `[\s=]`), Until: matchBlock})
 	}
 	return items, nil
@@ -257,8 +257,8 @@ func limitAccessRule() Rule {
 			// DenyUsers lists are cumulative, so the operator's lines stay.
 			line := "DenyUsers " + strings.Join(deny, " ")
 			return []Item{
-				Block{Path: sshdDropIn, Lines: []string{line}, Mode: 0o600, Service: sshdService},
-				Block{Path: sshdConfig, Lines: []string{line}, Top: true, Mode: 0o600, Service: sshdService},
+				Block{Path: sshdDropIn, Lines: []string{line}, Mode: 0o600, Service: sshdService(h)},
+				Block{Path: sshdConfig, Lines: []string{line}, Top: true, Mode: 0o600, Service: sshdService(h)},
 			}, nil
 		}}
 }

@@ -25,11 +25,17 @@ const (
 	sshdRuntimeDir = "/run/sshd"
 )
 
-// sshdService validates the configuration before reloading sshd. Sessions survive the reload.
-var sshdService = &Service{
-	Check:  [][]string{{"install", "-d", "-m", "0755", sshdRuntimeDir}, {sshdBinary, "-t"}},
-	Reload: [][]string{{"systemctl", "reload", "ssh.service"}},
-	Unit:   "ssh.service",
+// sshdService validates the configuration before sshd reads it. Sessions survive a reload and a restart.
+func sshdService(h *Host) *Service {
+	verb := "reload"
+	if h.Exists("/etc/systemd/system/sockets.target.wants/ssh.socket") {
+		verb = "restart" // on a reload, some versions try to bind the port that systemd holds, and exit
+	}
+	return &Service{
+		Check:  [][]string{{"install", "-d", "-m", "0755", sshdRuntimeDir}, {sshdBinary, "-t"}},
+		Reload: [][]string{{"systemctl", verb, "ssh.service"}},
+		Unit:   "ssh.service",
+	}
 }
 
 // SshdSettings returns sshd's effective settings by lower-case name, each with its values in order.
