@@ -27,7 +27,7 @@ type dataSource struct {
 // prepareHost asks for confirmation once, installs missing packages, stops competing services, and checks that the node's ports and
 // directories are free. It completes cfg.Postgres. If a later step fails, the caller must call restoreServices.
 func (s *Setup) prepareHost(ctx context.Context, cfg *config.File, src dataSource) error {
-	if err := s.sys.checkDisk(s.Paths, *cfg); err != nil {
+	if err := s.sys.checkDisk(s.Paths, config.File{Role: cfg.Role, Postgres: config.Postgres{DataDir: src.adopt}}); err != nil {
 		return err
 	}
 	if err := s.sys.checkNoUserData(ctx, cfg.Role, src.adopt); err != nil {

@@ -72,6 +72,9 @@ func (s *Setup) Up(ctx context.Context, o UpOptions) error {
 	if err := s.sys.checkNoUserData(ctx, u.hosts.Self.Role, ""); err != nil { // before other hosts count on this one
 		return err
 	}
+	if err := s.sys.checkDisk(s.Paths, config.File{Role: u.hosts.Self.Role}); err != nil {
+		return err
+	}
 	if err := s.CheckConfirm(); err != nil { // before waiting for the other hosts
 		return err
 	}

@@ -114,7 +114,13 @@ func PortConflicts(c config.File, owner string) (conflicts []string) {
 }
 
 // CheckDisk refuses a host whose disk is nearly full.
+// It also refuses Azure's temporary disk.
 func CheckDisk(p config.Paths, c config.File) error {
+	for _, dir := range p.DataPaths(c.Role, c.Postgres.DataDir) {
+		if host.OnTemporaryDisk(dir) {
+			return host.TemporaryDiskError(dir)
+		}
+	}
 	need, dirs := uint64(minFreeWitness), []string{p.Lib}
 	if c.Role == cluster.RoleData {
 		need = minFreeData

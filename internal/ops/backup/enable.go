@@ -481,7 +481,7 @@ func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out Conn
 		}
 	}
 	if req.Settings.Store == "" {
-		return out, b.checkLocalSpace(ctx)
+		return out, cmp.Or(checkNotTemporary(localRepoDir(b.n)), b.checkLocalSpace(ctx))
 	}
 	store, err := pgbackrest.ParseStore(req.Settings.Store)
 	if err != nil {
@@ -538,7 +538,7 @@ func (b *Manager) checkLocalSpace(ctx context.Context) error {
 
 const statTimeout = 10 * time.Second
 
-// checkDirExists returns an error if dir is missing or its file server is unreachable. stat can block forever on a network mount.
+// checkDirExists returns an error if dir is missing, unreachable or on a temporary disk. stat can block forever on a network mount.
 func checkDirExists(dir string) error {
 	found := make(chan bool, 1)
 	go func() {
@@ -548,7 +548,7 @@ func checkDirExists(dir string) error {
 	select {
 	case exists := <-found:
 		if exists {
-			return nil
+			return checkNotTemporary(dir)
 		}
 		return cluster.Errorf(cluster.CodeConflict, "there is no directory %s: create or mount it, and make the user postgres its owner", dir)
 	case <-time.After(statTimeout):

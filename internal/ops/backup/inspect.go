@@ -25,6 +25,7 @@ func (b *Manager) InspectRepository(ctx context.Context) api.StoreLook {
 		out.Problem = err.Error()
 		return out
 	}
+	out.TemporaryDir = b.temporaryRepoDir() // after the read, which detects a hung mount
 	size, err := b.host.DatabaseSize(ctx)
 	if err != nil && len(info.Backups) == 0 {
 		return out // the first backup's size cannot be estimated

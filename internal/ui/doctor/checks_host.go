@@ -59,6 +59,7 @@ var hostChecks = []Check{
 			return combine(vs...)
 		},
 	},
+	temporaryDiskCheck,
 	{
 		ID: "disk-files", Group: "host", Subject: "free inodes on the disks", needs: []string{srcDisks},
 		Impact: "Without free inodes no file can be created, even if there is free space.",

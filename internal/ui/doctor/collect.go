@@ -51,6 +51,7 @@ var sources = []source{
 	{srcSettings, true, 6 * time.Second, readSettings},
 	{srcWAL, false, 4 * time.Second, readDiskLatency},
 	{srcDisks, false, 2 * time.Second, readDisks},
+	{srcDevices, false, 2 * time.Second, readTemporaryDirs},
 	{srcMemory, false, 2 * time.Second, readMemory},
 	{srcKernel, false, 2 * time.Second, readKernel},
 	{srcClock, false, 2 * time.Second, readClock},

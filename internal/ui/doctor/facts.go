@@ -59,6 +59,8 @@ type Facts struct {
 	Store    api.StoreLook     `json:"store"`
 	Certs    []api.CertReport  `json:"certs"`
 	Trusted  []api.CAReport    `json:"trusted"` // the signing CA comes first
+
+	TemporaryDirs []string `json:"temporary_dirs,omitempty"` // data on Azure's temporary disk
 }
 
 // Settings describes how far a data node has applied the cluster's settings.
