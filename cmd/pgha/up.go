@@ -28,7 +28,8 @@ func upCommand() *cli.Command {
 		Usage: "create or join a cluster unattended, with the same file on every host",
 		Description: "The file lists the nodes and any non-default settings:\n\n   cluster: main\n   nodes:\n" +
 			"     - {name: n1, address: 10.0.0.11}\n     - {name: n2, address: 10.0.0.12}\n" +
-			"     - {name: w, address: 10.0.0.13, role: witness}\n   settings: {clients: [10.0.0.0/16]}\n\n" +
+			"     - {name: w, address: 10.0.0.13, role: witness}\n   settings: {clients: [10.0.0.0/16]}\n" +
+			"   backups: {repository: azure://ACCOUNT/CONTAINER, identity: true}   # optional\n\n" +
 			"Its directory must contain join.secret (data nodes) and witness.secret (all), from pgha token generate.\n" +
 			"Exit status: 0 this host matches the file; 2 the file or a secret is invalid; 3 a host belongs to another\n" +
 			"cluster; 4 timed out waiting for the other hosts, run the command again; 1 any other error.",
@@ -36,7 +37,7 @@ func upCommand() *cli.Command {
 			"pgha up --yes --wait 30m   # on each host, in any order",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "the cluster's `FILE`", Value: "/etc/pgha/cluster.yml"},
-			&cli.DurationFlag{Name: "wait", Usage: "how long to wait for the other hosts", Value: 10 * time.Minute},
+			&cli.DurationFlag{Name: "wait", Usage: "how long to wait for the other hosts, and for the backup repository", Value: 10 * time.Minute},
 			&cli.StringFlag{Name: "memory", Usage: "tune PostgreSQL on this host for this much RAM, such as `4GB`; default: all RAM"},
 			&cli.BoolFlag{Name: "no-service", Usage: "run in the foreground instead of as a systemd unit"},
 			pgdgMirrorFlag, pgdgKeyFlag, dryRunFlag, yesFlag, jsonFlag,
@@ -60,6 +61,11 @@ func runUp(c *cli.Context, s *setup.Setup) error {
 			return r, fmt.Errorf("decode result: %w", err)
 		}
 		return r, nil
+	}
+	o.EnableBackups = func(ctx context.Context, req api.BackupOnRequest) error {
+		const timeout = 7 * 24 * time.Hour // the default of pgha backup on
+		_, err := runOperation(ctx, api.OpBackupOn, req, timeout, func(step string) { s.Progress("%s", step) })
+		return err
 	}
 	err := s.Up(c.Context, o)
 	if status := upExitStatus(err); status > 1 {

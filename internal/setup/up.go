@@ -24,6 +24,8 @@ type UpOptions struct {
 	Wait   time.Duration // for the other hosts
 	// ApplySettings shows the plan, asks for confirmation, and runs the request.
 	ApplySettings func(context.Context, api.SettingsPlan, api.SettingsRequest) (api.SettingsResult, error)
+	// EnableBackups runs the request once.
+	EnableBackups func(context.Context, api.BackupOnRequest) error
 }
 
 // upRun is the state of one call of Up.
@@ -32,6 +34,7 @@ type upRun struct {
 	UpOptions
 	hosts   install.Discovery
 	started time.Time
+	created bool // this run creates the cluster
 }
 
 // Up makes this host the node that a cluster file describes. Depending on the other hosts, it creates the cluster or joins it.
@@ -158,6 +161,9 @@ func (u *upRun) createOrJoin(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if u.backupsDiffer(nil) {
+			plan += u.describeBackups() + "\n"
+		}
 		if next != install.ActionBootstrap && cfg.Role == cluster.RoleData {
 			plan += "If the cluster runs another PostgreSQL version, setup installs that version instead."
 		}
@@ -224,6 +230,7 @@ func (u *upRun) waitForHosts(ctx context.Context) (install.Action, []string, err
 
 // create makes this host the first node. Each secret admits as many nodes as the file lists for its role.
 func (u *upRun) create(ctx context.Context) error {
+	u.created = true
 	var secrets []joinSecret
 	for _, group := range []struct {
 		role   cluster.NodeRole
@@ -246,13 +253,16 @@ func (u *upRun) create(ctx context.Context) error {
 	return u.createCluster(ctx, o, secrets, u.finish)
 }
 
-// finish deletes the secret files, which are no longer needed, and reports the result.
-func (u *upRun) finish(_ context.Context, r Result) error {
+// finish deletes the secret files, which are no longer needed, applies the file's backups, and reports the result.
+func (u *upRun) finish(ctx context.Context, r Result) error {
 	dataFile, witnessFile := install.SecretFiles(u.Path)
 	for _, path := range []string{dataFile, witnessFile} {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			u.Progress("note: %s is no longer needed but could not be deleted: %v", path, err)
 		}
+	}
+	if err := u.applyBackups(ctx, &r); err != nil {
+		return err
 	}
 	return u.Ready(r)
 }
@@ -266,7 +276,10 @@ func (u *upRun) reconcile(ctx context.Context, state config.State) error {
 		}
 		plan := unchangedPlan(state)
 		plan.Steps = config.FormatDiffs(changes.Diff)
-		if len(changes.Diff) > 0 {
+		if status, err := api.NewLocal(u.Paths).Status(ctx); err == nil && u.backupsDiffer(status.Backups) {
+			plan.Steps = append(plan.Steps, u.describeBackups())
+		}
+		if len(plan.Steps) > 0 {
 			plan.Title = "Apply the settings in " + u.Path
 		}
 		return DryRunError{plan}

@@ -25,6 +25,7 @@ type ClusterFile struct {
 	Nodes    []PlannedNode
 	// Settings holds only the settings that the file specifies.
 	Settings []Change
+	Backups  PlannedBackups
 }
 
 // PlannedNode is a node listed in a [ClusterFile].
@@ -43,7 +44,8 @@ type clusterDocument struct {
 		Address text `yaml:"address"`
 		Role    text `yaml:"role"`
 	} `yaml:"nodes"`
-	Settings document `yaml:"settings"`
+	Settings document         `yaml:"settings"`
+	Backups  *backupsDocument `yaml:"backups"`
 }
 
 // ParseClusterFile parses and validates data, the contents of the file at path.
@@ -130,6 +132,9 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 		return f, errors.New("per-node settings are not allowed in this file: use pgha config set --node NAME")
 	}
 	_, err := Apply(cluster.Settings{}, "", f.Settings)
+	if err == nil {
+		f.Backups, err = d.Backups.toPlannedBackups()
+	}
 	return f, err
 }
 
