@@ -46,7 +46,7 @@ func (u *upRun) applyBackups(ctx context.Context, r *Result) error {
 		err = u.enableBackups(ctx, backupRetryInterval)
 	}
 	if err != nil {
-		return fmt.Errorf("this host is node %s of cluster %s, but the backups in %s were not set up (pgha up tries again): %w",
+		return fmt.Errorf("this host is node %s of cluster %s, but the backups in %s were not set up (run pgha up again): %w",
 			r.Node, r.Cluster, u.Path, err)
 	}
 	r.Changed = true

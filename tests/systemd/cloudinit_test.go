@@ -5,6 +5,7 @@ package systemd_test
 import (
 	"encoding/base64"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,7 +24,9 @@ import (
 func (cs *clusterSuite) testCloudInit(t *testing.T) {
 	ctx := timeoutContext(t, 15*time.Minute)
 	repository := cs.buildAptRepository(t)
-	values := map[string]string{"apt_url": "file:/srv/pgha/"}
+	values := map[string]string{"package.apt_url": "file:/srv/pgha/", `join(" ", disks)`: "", "cluster": fmt.Sprintf(
+		"nodes: [{name: n1, address: %s}, {name: n2, address: %s}, {name: witness, address: %s, role: witness}]\n"+
+			"settings: {clients: [10.124.0.0/16]}\n", cs.n1.Addr(), cs.n2.Addr(), cs.witness.Addr())}
 	for _, name := range []string{"join_secret", "witness_secret"} {
 		values[name] = strings.TrimSpace(runLocal(t, nil, bin, "token", "generate"))
 	}
@@ -31,7 +34,7 @@ func (cs *clusterSuite) testCloudInit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	values["base64encode(apt_key)"] = base64.StdEncoding.EncodeToString(key)
+	values["package.apt_key"] = string(key)
 	template, err := os.ReadFile(contribDir + "/cloud-init/pgha.yml")
 	if err != nil {
 		t.Fatal(err)
@@ -42,6 +45,12 @@ func (cs *clusterSuite) testCloudInit(t *testing.T) {
 		files, err := filepath.Glob(filepath.Join(repository, "*"))
 		if err != nil {
 			t.Fatal(err)
+		}
+		values := maps.Clone(values)
+		if m == cs.witness { // covers the other package source
+			name := "pgha_0.1.0_" + runtime.GOARCH + ".deb"
+			values["package.apt_url"], values["package.url"] = "", "file:///srv/pgha/"+name
+			values["package.sha256"] = strings.Fields(runLocal(t, nil, "sha256sum", filepath.Join(repository, name)))[0]
 		}
 		seed := t.TempDir()
 		for name, text := range map[string]string{
@@ -85,7 +94,7 @@ func (cs *clusterSuite) testCloudInit(t *testing.T) {
 			t.Errorf("cloud-init on %s:\n%s", m.Name(), out)
 		}
 		mustRun(ctx, t, m, "sh", "-c", "! ls /etc/pgha/*.secret")
-		mustRun(ctx, t, m, "pgha", "up", "--yes")                     // reads the same cluster file
+		mustRun(ctx, t, m, "pgha-first-boot")                         // is repeatable
 		mustRun(ctx, t, m, "touch", "/etc/cloud/cloud-init.disabled") // cloud-init is no longer needed
 	}
 	cs.checkPackageUpgrade(t, repository)
@@ -170,15 +179,21 @@ func runLocal(t *testing.T, env []string, name string, args ...string) string {
 	return string(out)
 }
 
-// renderUserData expands the subset of Terraform's template syntax that the user data uses.
+// renderUserData expands the subset of Terraform's template syntax that the user data uses. values is keyed by expression.
 func renderUserData(text string, isDataNode bool, values map[string]string) string {
-	replacement := "$1"
-	if !isDataNode {
-		replacement = ""
+	conditions := map[string]bool{`role == "data"`: isDataNode, "can(package.apt_url)": values["package.apt_url"] != "",
+		"can(package.url)": values["package.sha256"] != ""}
+	for condition, holds := range conditions {
+		replacement := ""
+		if holds {
+			replacement = "$1"
+		}
+		block := regexp.MustCompile(`(?s)%\{ if ` + regexp.QuoteMeta(condition) + ` ~\}\n(.*?)%\{ endif ~\}\n`)
+		text = block.ReplaceAllString(text, replacement)
 	}
-	text = regexp.MustCompile(`(?s)%\{ if role == "data" ~\}\n(.*?)%\{ endif ~\}\n`).ReplaceAllString(text, replacement)
 	for name, value := range values {
 		text = strings.ReplaceAll(text, "${"+name+"}", value)
+		text = strings.ReplaceAll(text, "${base64encode("+name+")}", base64.StdEncoding.EncodeToString([]byte(value)))
 	}
-	return strings.ReplaceAll(text, "10.0.0.", "10.124.0.") // insert the hosts' addresses, as the guide instructs
+	return text
 }
