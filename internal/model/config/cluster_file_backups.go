@@ -3,11 +3,13 @@ package config
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
-	"pgha/internal/base/azure"
 	"pgha/internal/pg/pgbackrest"
 )
+
+var clientIDPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
 // PlannedBackups is the backup repository of a [ClusterFile]. The zero value leaves the backups as they are.
 type PlannedBackups struct {
@@ -45,9 +47,8 @@ func (d *backupsDocument) toPlannedBackups() (PlannedBackups, error) {
 	case !b.Identity && store.Kind != pgbackrest.Directory:
 		return b, errors.New("backups.repository needs an access key, which this file cannot hold: " +
 			"add identity: true on Azure, or remove the section and run pgha backup on")
-	}
-	if err := azure.CheckClientID(b.ClientID); err != nil {
-		return b, fmt.Errorf("backups.client_id: %w", err)
+	case b.ClientID != "" && !clientIDPattern.MatchString(b.ClientID):
+		return b, errors.New("backups.client_id is not a UUID: copy the client ID of the managed identity")
 	}
 	return b, nil
 }
