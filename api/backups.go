@@ -21,6 +21,9 @@ type BackupOnRequest struct {
 	// KeyID and Key are the repository credentials. If Key is empty, the previous key is used.
 	KeyID string `json:"key_id,omitempty"`
 	Key   string `json:"key,omitempty"`
+	// Identity selects the VM's managed identity instead of a key, and ClientID one of several identities.
+	Identity bool   `json:"identity,omitempty"`
+	ClientID string `json:"client_id,omitempty"`
 	// At is the daily backup time ("02:00"), Full the days of full backups ("sun,wed") and Keep the retention in days. Empty
 	// fields keep their current values.
 	At   string `json:"at,omitempty"`
