@@ -58,7 +58,7 @@ PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/
 
 .DEFAULT_GOAL := help
 .PHONY: help install package release build demo unit test test-full scenario race debian13 major soak lifetime scan bench fuzz \
-	screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
+	azure screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -187,6 +187,9 @@ else
 	$(GO) build -buildvcs=false -o bin/bench ./tests/bench
 	@$(SUDO) env PGHA_BIN=$(abspath $(BIN)) ROWS="$(ROWS)" RUNS=$(RUNS) SYSTEMS="$(SYSTEMS)" PROFILE="$(PROFILE)" KEEP=$(KEEP) SIZE=$(SIZE) bin/bench
 endif
+
+azure: ## validate contrib/azure and plan it with a mocked provider; needs tofu or micromamba
+	tests/azure.sh
 
 FUZZTIME ?= 30s
 

@@ -9,6 +9,18 @@ permissions:
   contents: read
 
 jobs:
+  azure:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: opentofu/setup-opentofu@v1
+        with:
+          tofu_version: 1.11.5
+          tofu_wrapper: false
+      - run: make azure
   test:
     strategy:
       fail-fast: false
