@@ -146,7 +146,7 @@ func (s Store) Validate() error {
 		"the repository path %q is invalid", s.Path)}
 	switch s.Kind {
 	case Directory:
-		errs = append(errs, check(s.Path != "/", "name a directory of its own for backups, such as file:///mnt/backups"))
+		errs = append(errs, check(s.Path != "/", "name a directory of its own for backups, such as file:///srv/backups"))
 		return errors.Join(errs...)
 	case Azure:
 		errs = append(errs, check(accountRE.MatchString(s.Account),
