@@ -14,14 +14,18 @@ import (
 
 	"pgha/internal/base/textfile"
 	"pgha/internal/model/cluster"
+	"pgha/internal/pg/patroni"
 )
 
 // ClusterFile describes an entire cluster. The file is identical on all hosts.
 type ClusterFile struct {
 	Cluster string
-	Nodes   []PlannedNode
+	// Postgres is the major version of a new cluster; 0 selects the first node's default.
+	Postgres int
+	Nodes    []PlannedNode
 	// Settings holds only the settings that the file specifies.
 	Settings []Change
+	Backups  PlannedBackups
 }
 
 // PlannedNode is a node listed in a [ClusterFile].
@@ -33,13 +37,15 @@ type PlannedNode struct {
 
 // clusterDocument is the YAML of a ClusterFile.
 type clusterDocument struct {
-	Cluster text `yaml:"cluster"`
-	Nodes   []struct {
+	Cluster  text `yaml:"cluster"`
+	Postgres text `yaml:"postgres"`
+	Nodes    []struct {
 		Name    text `yaml:"name"`
 		Address text `yaml:"address"`
 		Role    text `yaml:"role"`
 	} `yaml:"nodes"`
-	Settings document `yaml:"settings"`
+	Settings document         `yaml:"settings"`
+	Backups  *backupsDocument `yaml:"backups"`
 }
 
 // ParseClusterFile parses and validates data, the contents of the file at path.
@@ -73,6 +79,12 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 	f := ClusterFile{Cluster: cmp.Or(string(d.Cluster), Default().Cluster), Settings: d.Settings.changes()}
 	if err := cluster.ValidateName("cluster name", f.Cluster); err != nil {
 		return f, err
+	}
+	if d.Postgres != "" {
+		var err error
+		if f.Postgres, err = patroni.ParsePostgresVersion(string(d.Postgres)); err != nil {
+			return f, fmt.Errorf("postgres: %w", err)
+		}
 	}
 	data := 0
 	for i, n := range d.Nodes {
@@ -120,6 +132,9 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 		return f, errors.New("per-node settings are not allowed in this file: use pgha config set --node NAME")
 	}
 	_, err := Apply(cluster.Settings{}, "", f.Settings)
+	if err == nil {
+		f.Backups, err = d.Backups.toPlannedBackups()
+	}
 	return f, err
 }
 

@@ -32,7 +32,7 @@ var systemChecks = []Check{
 	{
 		ID: "kept-packages", Group: "system", Subject: "that apt keeps the packages that the node runs on",
 		needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "After a Debian upgrade, apt autoremove can remove the cluster's PostgreSQL, because no package depends on it.",
+		Impact: "After an OS upgrade, apt autoremove can remove the cluster's PostgreSQL, because no package depends on it.",
 		Remedy: "apt-mark manual PACKAGE protects a package; pgha does this at startup. apt purge '~o' still removes it: " +
 			"pgha help os-update.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -46,10 +46,14 @@ var systemChecks = []Check{
 	{
 		ID: "postgres-updates", Group: "system", Subject: "that PostgreSQL still gets updates",
 		needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "A new Debian release ships only a newer major version, so the cluster's version gets no bug or security fixes.",
-		Remedy: "pgha upgrade postgres adds the previous Debian release to apt's sources, " +
-			"only for packages that no other source has, and installs the updates.",
+		Impact: "A new OS release ships only a newer major version, so the cluster's version gets no bug or security fixes.",
+		Remedy: "On Debian, pgha upgrade postgres adds the previous release to apt's sources, " +
+			"only for packages that no other source has, and installs the updates. For other versions and on Ubuntu, add PGDG.",
 		node: func(_ *Observation, f *Facts) verdict {
+			if f.Programs.Former == "" && f.Programs.NoSource {
+				return warn(fmt.Sprintf("PostgreSQL %s gets no updates: none of apt's sources has it, so add the PostgreSQL project's (PGDG)",
+					f.Programs.Versions[api.PartPostgres]), "/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh").onNode()
+			}
 			if f.Programs.Former == "" {
 				return verdict{}
 			}
@@ -60,7 +64,7 @@ var systemChecks = []Check{
 	{
 		ID: "time-zones", Group: "system", Subject: "that legacy time zone names are installed",
 		needs: []string{srcPrograms}, dataOnly: true,
-		Impact: "Debian 13 packages legacy names separately. Clients that use one, such as Java with Asia/Calcutta, are refused, " +
+		Impact: "Debian 13 and Ubuntu package legacy names separately. Clients that use one, such as Java with Asia/Calcutta, are refused, " +
 			"and PostgreSQL does not start with one in its settings.",
 		Remedy: "apt install " + host.LegacyZonesPackage + ". Nothing has to be restarted.",
 		node: func(_ *Observation, f *Facts) verdict {
@@ -74,7 +78,7 @@ var systemChecks = []Check{
 		ID: "versions", Group: "system", Subject: "the same PostgreSQL, Patroni, HAProxy and pgBackRest on both data nodes",
 		needs:  []string{srcPrograms},
 		Impact: "After a failover, clients get a different version, with different bugs and query plans.",
-		Remedy: "pgha upgrade postgres updates one node at a time. If the hosts run different Debian releases, " +
+		Remedy: "pgha upgrade postgres updates one node at a time. If the hosts run different OS releases, " +
 			"upgrade the older one: pgha help os-update.",
 		cluster: decideVersions,
 	},
@@ -110,7 +114,7 @@ var systemChecks = []Check{
 		ID: "automatic-updates", Group: "system", Subject: "that unattended-upgrades neither updates the cluster's packages nor reboots",
 		needs:  []string{srcApt},
 		Impact: "unattended-upgrades runs on all hosts in the same night; two simultaneous reboots cause an outage.",
-		Remedy: "pgha harden apply --rule updates-security limits unattended-upgrades to Debian's security updates, " +
+		Remedy: "pgha harden apply --rule updates-security limits unattended-upgrades to security updates, " +
 			"without the cluster's packages or reboots. Or set in your own file: Unattended-Upgrade::Automatic-Reboot \"false\".",
 		node: func(_ *Observation, f *Facts) verdict { return decideApt(f.Apt) },
 	},
@@ -271,6 +275,8 @@ func decideApt(a Apt) verdict {
 	case len(a.Free) > 0:
 		return note("unattended-upgrades automatically updates the cluster's packages: "+joinNames(a.Free),
 			"pgha harden apply --rule updates-security").onNode()
+	case len(a.Pending) > 0:
+		return note("updates are available that unattended-upgrades leaves to pgha: "+joinNames(a.Pending), "pgha upgrade postgres")
 	}
 	return verdict{}
 }

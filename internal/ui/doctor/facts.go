@@ -59,6 +59,8 @@ type Facts struct {
 	Store    api.StoreLook     `json:"store"`
 	Certs    []api.CertReport  `json:"certs"`
 	Trusted  []api.CAReport    `json:"trusted"` // the signing CA comes first
+
+	TemporaryDirs []string `json:"temporary_dirs,omitempty"` // data on Azure's temporary disk
 }
 
 // Settings describes how far a data node has applied the cluster's settings.
@@ -154,6 +156,8 @@ type Programs struct {
 	Versions map[string]string `json:"versions,omitempty"`
 	// Former is the Debian release that PostgreSQL came from, if the host runs a later release without updates for it.
 	Former string `json:"former,omitempty"`
+	// NoSource is set if none of apt's sources has the package of the running PostgreSQL version.
+	NoSource bool `json:"no_source,omitempty"`
 	// NoOldZones is true if the legacy time zone names are missing.
 	NoOldZones bool `json:"no_old_zones,omitempty"`
 }
@@ -163,6 +167,7 @@ type Apt struct {
 	Unattended bool     `json:"unattended"` // enabled
 	Reboots    bool     `json:"reboots"`    // automatic reboots are enabled
 	Free       []string `json:"free,omitempty"`
+	Pending    []string `json:"pending,omitempty"` // the cluster's packages that have an update
 }
 
 // Files describes the state of a node's files.
