@@ -159,6 +159,7 @@ const (
 	CodeBackups              Code = "backups"
 	CodeBackupInstall        Code = "backup_install"
 	CodeBackupSettings       Code = "backup_settings"
+	CodeBackupIdentity       Code = "backup_identity"
 	CodeBackupCopies         Code = "backup_copies"
 	CodeBackupState          Code = "backup_state"
 	CodeBackupHeartbeat      Code = "backup_heartbeat"
@@ -274,6 +275,7 @@ var labels = map[Code]string{
 	CodeCA:                  "CA",
 	CodeBackupInstall:       "installation of pgBackRest",
 	CodeBackupSettings:      "backups' settings",
+	CodeBackupIdentity:      "managed identity for backups",
 	CodeBackupCopies:        "copies on the nodes' disks",
 	CodeBackupState:         "cluster's state beside the backup",
 	CodeBackupHeartbeat:     "heartbeat for backups",
