@@ -54,6 +54,8 @@ func backupCommand() *cli.Command {
 					&cli.StringFlag{Name: "key-file", Usage: "read the repository's access key (S3: ID:SECRET) from `FILE`, " +
 						"- for standard input",
 						DefaultText: "prompt"},
+					&cli.BoolFlag{Name: "identity", Usage: "use the Azure VMs' managed identity instead of a key"},
+					&cli.StringFlag{Name: "client-id", Usage: "with --identity: the identity's client `ID`, if the VM has several"},
 					&cli.StringFlag{Name: "at", Usage: "take the daily backup after `TIME`, in the host's time zone",
 						DefaultText: "02:00"},
 					&cli.StringFlag{Name: "full", Usage: "take a full backup on these `DAYS`, such as sun,wed", DefaultText: "sun"},
@@ -100,7 +102,8 @@ func runBackupOn(c *cli.Context) error {
 	if c.NArg() > 1 {
 		return errors.New("backup on takes one STORE at most: file:///DIRECTORY, azure://ACCOUNT/CONTAINER or s3://BUCKET?region=REGION")
 	}
-	req := api.BackupOnRequest{At: c.String("at"), Full: c.String("full"), Keep: c.Int("keep")}
+	req := api.BackupOnRequest{At: c.String("at"), Full: c.String("full"), Keep: c.Int("keep"),
+		Identity: c.Bool("identity"), ClientID: c.String("client-id")}
 	repo := pgbackrest.Store{Kind: pgbackrest.Directory}
 	if c.Args().Present() {
 		var err error
@@ -109,7 +112,10 @@ func runBackupOn(c *cli.Context) error {
 		}
 		req.Store = repo.String()
 	}
-	if repo.Kind != pgbackrest.Directory {
+	if err := pgbackrest.CheckIdentity(repo.Kind, req.Identity, req.ClientID, c.IsSet("key-file")); err != nil {
+		return err
+	}
+	if repo.Kind != pgbackrest.Directory && !req.Identity {
 		text, err := readRepoKey(c.String("key-file"), repo.Kind)
 		if err != nil {
 			return err

@@ -1,8 +1,9 @@
 // Package objectstore is a fake object store that implements the parts of Azure Blob Storage and S3 that pgBackRest uses.
-// Credentials are checked only as described in [Store.AcceptOnlyKey].
+// Credentials are checked only as described in [Store.AcceptOnlyKey], and for a user delegation SAS.
 package objectstore
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -46,6 +47,7 @@ type Store struct {
 	objects       map[string][]byte
 
 	override override
+	roles    map[string]Role // by client ID
 }
 
 type override struct {
@@ -55,7 +57,7 @@ type override struct {
 
 // New creates an empty store. base is the path prefix of all objects, such as /ACCOUNT/CONTAINER/.
 func New(t *testing.T, protocol Protocol, base string) *Store {
-	return &Store{protocol: protocol, base: base, t: t, objects: map[string][]byte{}}
+	return &Store{protocol: protocol, base: base, t: t, objects: map[string][]byte{}, roles: map[string]Role{}}
 }
 
 // FailWith makes all requests fail with a protocol error code. "" restores normal operation.
@@ -133,7 +135,7 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	errorCode := o.errorCode
+	errorCode := cmp.Or(o.errorCode, o.identityError(r))
 	if o.acceptedKeyID != "" && !strings.Contains(r.Header.Get("Authorization"), "Credential="+o.acceptedKeyID+"/") {
 		errorCode = "InvalidAccessKeyId"
 	}
@@ -155,12 +157,14 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		w.WriteHeader(status)
 		_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", errorCode)
-	case !inside || r.Header.Get("Authorization") == "":
+	case isDelegationRequest(r):
+		o.issueDelegationKey(w, bearer(r), body)
+	case !inside || r.Header.Get("Authorization") == "" && !query.Has("sig"):
 		o.t.Errorf("%s %s: not in the bucket, or without a signature", r.Method, r.URL)
 		w.WriteHeader(http.StatusBadRequest)
 	case r.Method == http.MethodGet && (query.Has("list-type") || query.Get("comp") == "list"):
 		o.list(w, query.Get("prefix"), query.Get("delimiter"))
-	case r.Method == http.MethodPut && (r.URL.RawQuery == ""):
+	case r.Method == http.MethodPut && (r.URL.RawQuery == "" || query.Has("sig") && !query.Has("comp")):
 		o.objects[name] = body
 		w.WriteHeader(http.StatusCreated)
 	case r.Method == http.MethodPost && query.Has("delete"):

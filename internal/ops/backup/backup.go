@@ -30,6 +30,7 @@ type Manager struct {
 	host     Host
 	running  runningBackup
 	settings settingsCache
+	sas      sasCache
 
 	tablespaces tablespaceLog
 

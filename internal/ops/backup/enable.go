@@ -102,7 +102,12 @@ func (s storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (ne
 	}
 	next.Settings.At, next.Settings.Full = cmp.Or(req.At, before.Settings.At), cmp.Or(req.Full, before.Settings.Full)
 	next.Settings.KeepDays = cmp.Or(req.Keep, before.Settings.KeepDays)
+	if err := pgbackrest.CheckIdentity(store.Kind, req.Identity, req.ClientID, req.Key != ""); err != nil {
+		return refuse("%s", err)
+	}
 	switch {
+	case req.Identity:
+		next.Secrets.Key = pgbackrest.IdentityKey(req.ClientID)
 	case store.Kind == pgbackrest.Directory:
 		next.Secrets.Key = pgbackrest.Key{}
 	case req.Key != "" && store.Kind == pgbackrest.Azure:
@@ -113,7 +118,7 @@ func (s storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (ne
 	case req.Key != "":
 		next.Secrets.Key = pgbackrest.Key{ID: req.KeyID, Secret: req.Key}
 	case before.Settings.Store != next.Settings.Store:
-		return refuse("the repository needs an access key: pass it with --key-file")
+		return refuse("the repository needs an access key: pass it with --key-file, or use --identity on Azure")
 	}
 	if err := next.Secrets.Key.CheckForBackups(now); err != nil {
 		return refuse("%s", err)
@@ -172,6 +177,9 @@ func (b *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.Bac
 	}
 	out.before, out.rev = before, rev
 	if out.next, out.unchanged, err = before.applyRequest(req, time.Now()); err != nil {
+		return out, err
+	}
+	if err := checkIdentitySupport(ctx, n, before, out.next); err != nil {
 		return out, err
 	}
 	// A restore that stopped on a rejected key needs a new key.
@@ -276,6 +284,9 @@ func (b *Manager) planEnable(ctx context.Context, n *node.Node, req api.BackupOn
 			nil
 	}
 	p := api.Plan{Title: "Keep backups " + o.next.describeLocation()}
+	if o.next.Secrets.Key.IsIdentity() {
+		p.Steps = append(p.Steps, "Each data node obtains access with its VM's managed identity, through Azure's metadata service.")
+	}
 	if !o.unchanged && o.next.usesLocalRepos() {
 		p.Steps = append(p.Steps, fmt.Sprintf("If missing, pgBackRest is installed on %s.", strings.Join(nodes, " and ")),
 			"PostgreSQL starts archiving its WAL to these disks. It is not restarted.")
@@ -492,6 +503,13 @@ func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out Conn
 			return out, err
 		}
 	}
+	key := req.Secrets.Key
+	if key.IsIdentity() {
+		if err := b.renewSAS(ctx, sasScope{req.Settings.Store, key}); err != nil {
+			return out, cluster.Errorf(cluster.CodeConflict, "%s", err)
+		}
+		b.n.Wake() // the SAS in use may have been revoked
+	}
 	path := b.n.Paths.BackupConf() + ".try"
 	repo, err := b.writeConfig(path, storedSettings{Settings: req.Settings, Secrets: req.Secrets}, nil)
 	if err != nil {
@@ -500,11 +518,11 @@ func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	defer func() { err = errors.Join(err, os.Remove(path)) }()
 	r := b.runner(path)
 	if err := r.Ping(ctx, repo); err != nil {
-		return out, toRefusal(err) // the next steps would take minutes to fail
+		return out, toRefusal(key.ExplainRejection(err)) // the next steps would take minutes to fail
 	}
 	if req.Create {
 		if err := b.createStanza(ctx, r); err != nil {
-			return out, toRefusal(err)
+			return out, toRefusal(key.ExplainRejection(err))
 		}
 	}
 	out.Mark, err = r.Fingerprint(ctx, repo)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"pgha/internal/pg/pgbackrest"
 )
@@ -81,6 +82,9 @@ func (b *Manager) FormerRepositories() (out []FormerRepository) {
 		})
 		if v.usesLocalRepos() && len(disks) == 0 {
 			continue
+		}
+		if v.Secrets.Key.IsIdentity() && b.cachedSAS(v.sasScope()).isDue(time.Now()) {
+			_ = b.renewSAS(context.Background(), v.sasScope()) // logs a failure; the previous SAS may still be valid
 		}
 		file := b.formerConfigPath(l)
 		if _, err := b.writeConfig(file, v, func(c *pgbackrest.Config) {

@@ -116,7 +116,7 @@ func (b *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.No
 		err = probe.CheckBackup(ctx, req.Level == probeFullBackup, b.running.setProgress)
 	}
 	if err != nil {
-		return none, cluster.Errorf(cluster.CodeConflict, "%s", err)
+		return none, cluster.Errorf(cluster.CodeConflict, "%s", req.Secrets.Key.ExplainRejection(err))
 	}
 	if store.Kind == pgbackrest.Directory {
 		_ = fsx.RemoveAll(probe.Dir()) // only empty directories remain, and a share may deny root access

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ const installRetryDelay = time.Minute
 // Reconcile applies the cluster's backup settings to this host. The daemon calls it in every reconcile pass.
 func (b *Manager) Reconcile(ctx context.Context) error {
 	v, _ := b.settings.get()
+	b.n.ProblemContext(ctx, api.CodeBackupIdentity, b.reconcileSAS(ctx, v))
 	if !v.On {
 		b.n.ProblemContext(ctx, api.CodeBackupInstall, nil)
 		// The file contains the repository's access key.
@@ -70,8 +72,11 @@ func (b *Manager) makeDirs() error {
 		fsx.MakeDir(b.n.Paths.BackupRun(), 0o700, int(u.Uid), int(u.Gid)))
 }
 
-// buildConfig calls [BuildConfig] with the node-local repositories that currently receive WAL.
+// buildConfig calls [BuildConfig] with the node-local repositories that currently receive WAL, and with this node's SAS.
 func (b *Manager) buildConfig(v storedSettings) (pgbackrest.Config, int, error) {
+	if v.Secrets.Key.IsIdentity() {
+		v.Secrets.Key = pgbackrest.Key{Secret: cmp.Or(b.cachedSAS(v.sasScope()).SAS.Token, missingSAS)}
+	}
 	return BuildConfig(b.n, v.Settings, v.Secrets, localRepos(b.n, v.Disks, v.Settings.RetentionDays(), b.receivesWAL))
 }
 

@@ -119,7 +119,7 @@ func (k RecoveryKey) MovedTo(location string, hasKey bool) (RecoveryKey, error) 
 		k.Secrets.Key = pgbackrest.Key{}
 	case !hasKey && (to.Kind != from.Kind || to.Account != from.Account || to.Endpoint != from.Endpoint):
 		// A SAS token would be disclosed to the other server.
-		return k, fmt.Errorf("the recovery key has no access key for %s: add --key-file FILE", to)
+		return k, fmt.Errorf("the recovery key has no access key for %s: add --key-file FILE, or --identity on Azure", to)
 	}
 	k.Store = to.String()
 	return k, nil
@@ -151,6 +151,11 @@ func (k RecoveryKey) WriteRestoredSettings(
 func (k RecoveryKey) restoredSettings(v storedSettings, edited bool, now time.Time) storedSettings {
 	switch {
 	case edited: // the recovery key that the operator saved is outdated
+		for i, former := range v.Former {
+			if former.Secrets.Key.IsIdentity() && k.Secrets.Key.IsIdentity() && former.Secrets.Key == v.Secrets.Key {
+				v.Former[i].Secrets.Key = k.Secrets.Key // the lost VMs' identity is replaced everywhere
+			}
+		}
 		v.Settings.Store, v.Secrets.Key, v.KeyShown = k.Store, k.Secrets.Key, time.Time{}
 	case v.KeyShown.IsZero() && v.Settings.Store == k.Store && v.Secrets == k.Secrets: // the operator has just used the current key
 		v.KeyShown = now

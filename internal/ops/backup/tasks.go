@@ -108,6 +108,7 @@ func (b *Manager) RegisterTasks() {
 	})
 	BackupTask.Register(b.n, b.takeBackup)
 	ConnectTask.Register(b.n, b.connectRepo)
+	IdentitySupportTask.Register(b.n, func(context.Context, node.None) (node.None, error) { return node.None{}, nil })
 	ProbeTask.Register(b.n, b.probeRepo)
 	CheckArchivingTask.Register(b.n, b.checkArchiving)
 }

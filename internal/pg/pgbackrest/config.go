@@ -63,7 +63,7 @@ type Repo struct {
 
 // Key is an access key for object storage.
 type Key struct {
-	ID     string // S3 only
+	ID     string // S3 only, except in an [IdentityKey]
 	Secret string // S3 secret, Azure account key or SAS token
 }
 

@@ -74,7 +74,7 @@ var errorRules = []errorRule{
 	{0, re(`AuthorizationFailure|AuthorizationSourceIPMismatch`), "Azure denies access from this host: allow its address or subnet " +
 		"in the storage account's firewall and in the SAS, and check that public network access or a private endpoint is enabled"},
 	{0, re(`KeyBasedAuthenticationNotPermitted`),
-		"the storage account does not allow shared key access: allow it, or pass a user delegation SAS with --key-file"},
+		"the storage account does not allow shared key access: allow it, use --identity, or pass a user delegation SAS with --key-file"},
 	{0, re(`RequestTimeTooSkewed|Request date header too old`), "this host's clock differs too much from the repository's: " +
 		"correct the clock"},
 	{0, re(`Authorization\w+Mismatch|AuthenticationFailed|InvalidAccessKeyId|SignatureDoesNotMatch|` +

@@ -72,14 +72,17 @@ func (k Key) token() url.Values {
 	return token
 }
 
-// Expiry returns the key's expiry time, or zero if the key states none.
-func (k Key) Expiry() time.Time {
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", time.DateOnly} { // the formats that Azure accepts
-		if at, err := time.Parse(layout, k.token().Get("se")); err == nil {
-			return at.UTC()
+// Expiry returns the key's expiry time, or zero if the key states none. A user delegation SAS expires with its signing key (ske)
+// at the latest.
+func (k Key) Expiry() (earliest time.Time) {
+	for _, field := range []string{"se", "ske"} {
+		for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", time.DateOnly} { // the formats that Azure accepts
+			if at, err := time.Parse(layout, k.token().Get(field)); err == nil && (earliest.IsZero() || at.Before(earliest)) {
+				earliest = at.UTC()
+			}
 		}
 	}
-	return time.Time{}
+	return earliest
 }
 
 // CheckForBackups refuses a SAS that has expired or lacks a permission that backups need.
