@@ -29,7 +29,7 @@ func runInitRestore(c *cli.Context, s *setup.Setup) error {
 		return err
 	}
 	return s.Restore(c.Context, setup.RestoreOptions{
-		NodeOptions: nodeOptions(c), Key: key, StoreMoved: c.IsSet("store"), NewStoreKey: c.IsSet("key-file"),
+		NodeOptions: nodeOptions(c), Key: key, StoreMoved: c.IsSet("store"), NewStoreKey: c.IsSet("key-file") || c.Bool("identity"),
 		To: c.String("to"), Clone: c.IsSet("as"), CloneName: c.String("as"),
 	})
 }
@@ -53,21 +53,28 @@ func readRecoveryKey(c *cli.Context) (key backup.RecoveryKey, err error) {
 		return key, err
 	}
 	if c.IsSet("store") {
-		if key, err = key.MovedTo(c.String("store"), c.IsSet("key-file")); err != nil {
+		if key, err = key.MovedTo(c.String("store"), c.IsSet("key-file") || c.Bool("identity")); err != nil {
 			return key, fmt.Errorf("--store: %w", err)
 		}
 	}
 	return withRepoKey(c, key)
 }
 
-// withRepoKey replaces the access key in a recovery key with the contents of --key-file.
+// withRepoKey replaces the access key in a recovery key with the contents of --key-file, or with a managed identity.
 func withRepoKey(c *cli.Context, key backup.RecoveryKey) (backup.RecoveryKey, error) {
-	if !c.IsSet("key-file") {
+	if !c.IsSet("key-file") && !c.Bool("identity") && c.String("client-id") == "" {
 		return key, nil
 	}
 	repo, err := pgbackrest.ParseStore(key.Store)
 	if err != nil {
 		return key, err
+	}
+	if err := pgbackrest.CheckIdentity(repo.Kind, c.Bool("identity"), c.String("client-id"), c.IsSet("key-file")); err != nil {
+		return key, err
+	}
+	if c.Bool("identity") {
+		key.Secrets.Key = pgbackrest.IdentityKey(c.String("client-id"))
+		return key, nil
 	}
 	if repo.Kind == pgbackrest.Directory {
 		return key, fmt.Errorf("the backups are in %s, and a directory has no key: leave out --key-file", key.Store)

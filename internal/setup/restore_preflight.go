@@ -49,7 +49,11 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		}
 	}
 	r.Progress("reading the backup repository %s", r.Key.Store)
-	engine, repo, err := r.Key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), user)
+	key, err := r.Key.WithSAS(ctx, r.Paths.Etc)
+	if err != nil {
+		return err
+	}
+	engine, repo, err := key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), user)
 	if err != nil {
 		return err
 	}
@@ -59,6 +63,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 			err = status.Problem
 		}
 	}
+	err = r.Key.Secrets.Key.ExplainRejection(err)
 	var refusal *pgbackrest.Error
 	if errors.As(err, &refusal) && refusal.IsKeyRejected() {
 		return fmt.Errorf("%w. Give a valid access key with --key-file FILE", err)
