@@ -31,7 +31,7 @@ var temporaryDiskCheck = Check{
 func readTemporaryDirs(_ context.Context, s *localNode) (applyFunc, error) {
 	var found []string
 	for _, dir := range s.paths.DataPaths(s.state.Role, s.cfg.Postgres.DataDir) {
-		if !slices.ContainsFunc(found, func(parent string) bool { return strings.HasPrefix(dir, parent+"/") }) && host.OnTemporaryDisk(dir) {
+		if !slices.ContainsFunc(found, func(p string) bool { return strings.HasPrefix(dir, p+"/") }) && host.OnTemporaryDisk(dir) {
 			found = append(found, dir)
 		}
 	}
