@@ -3,13 +3,10 @@ package config
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"pgha/internal/pg/pgbackrest"
 )
-
-var clientIDPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
 // PlannedBackups is the backup repository of a [ClusterFile]. The zero value leaves the backups as they are.
 type PlannedBackups struct {
@@ -47,7 +44,7 @@ func (d *backupsDocument) toPlannedBackups() (PlannedBackups, error) {
 	case !b.Identity && store.Kind != pgbackrest.Directory:
 		return b, errors.New("backups.repository needs an access key, which this file cannot hold: " +
 			"add identity: true on Azure, or remove the section and run pgha backup on")
-	case b.ClientID != "" && !clientIDPattern.MatchString(b.ClientID):
+	case pgbackrest.CheckIdentity(store.Kind, b.Identity, b.ClientID, false) != nil: // its message names a flag
 		return b, errors.New("backups.client_id is not a UUID: copy the client ID of the managed identity")
 	}
 	return b, nil
