@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/tests/cache"
 	"pgha/tests/clustertest"
 )
 
@@ -47,7 +48,7 @@ func TestCollationOfAnotherRelease(t *testing.T) {
 func downloadNextGlibc(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	const script = `mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' | awk '$2 == "bookworm" && $3 == "main" { print $1; exit }')
+	script := cache.MirrorFunctions + `mirror=$(mirror_of trixie)
 mkdir -p lists/partial cache/archives/partial
 echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" >sources.list
 apt() {

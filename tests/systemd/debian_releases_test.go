@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/lab/testbed"
+	"pgha/tests/cache"
 	"pgha/tests/systemd/machine"
 )
 
@@ -165,7 +166,7 @@ apt install --yes --download-only postgresql-17 pgbackrest # which comes by itse
 // given the machine's installed packages.
 func preloadPackages(ctx context.Context, t *testing.T, m *machine.Machine, suite, fetch string) {
 	t.Helper()
-	const script = `mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' | awk '$2 == "bookworm" && $3 == "main" { print $1; exit }')
+	script := cache.MirrorFunctions + `mirror=$(mirror_of trixie)
 mkdir -p lists/partial cache/archives/partial
 cp "$MACHINE/dpkg/status" status # apt would follow the links in its path
 [ ! -e "$MACHINE/apt/extended_states" ] || cp "$MACHINE/apt/extended_states" extended_states
