@@ -78,8 +78,9 @@ class Server(postgresql.Postgresql):
     is_running = lambda self: Postmaster()
     controldata = lambda self: {'Database cluster state': self.states.pop(0)}
     pgcommand = latest_checkpoint_location = lambda self, *args: 7
-    config, _checkpoint_locations_from_controldata = {}, lambda self, data: (7,)  # for Patroni 4
-Server()._do_stop('fast', True, False, None, lambda at: print('handed over at', at), None, None)
+    config, _checkpoint_locations_from_controldata = {}, lambda self, data: (7,)  # for Patroni 3.2 to 4.0
+    latest_checkpoint_locations = lambda self, data: (7, 7)  # for Patroni 4.1
+Server()._do_stop('fast', True, False, None, lambda at, *_: print('handed over at', at), None, None)
 launcher.enable_tcp_nodelay()
 from patroni import api
 from patroni.dcs import etcd3
