@@ -118,6 +118,7 @@ const (
 	CodeCancelGuard          Code = "cancel_guard"
 	CodeSessionCleanup       Code = "session_cleanup"
 	CodeCPU                  Code = "cpu"
+	CodeHostEvent            Code = "host_event"
 	CodePrimaryDisk          Code = "primary_disk"
 	CodeDiskSwitchover       Code = "disk_switchover"
 	CodeDiskFull             Code = "disk_full"
@@ -159,6 +160,7 @@ const (
 	CodeBackups              Code = "backups"
 	CodeBackupInstall        Code = "backup_install"
 	CodeBackupSettings       Code = "backup_settings"
+	CodeBackupIdentity       Code = "backup_identity"
 	CodeBackupCopies         Code = "backup_copies"
 	CodeBackupState          Code = "backup_state"
 	CodeBackupHeartbeat      Code = "backup_heartbeat"
@@ -274,6 +276,7 @@ var labels = map[Code]string{
 	CodeCA:                  "CA",
 	CodeBackupInstall:       "installation of pgBackRest",
 	CodeBackupSettings:      "backups' settings",
+	CodeBackupIdentity:      "managed identity for backups",
 	CodeBackupCopies:        "copies on the nodes' disks",
 	CodeBackupState:         "cluster's state beside the backup",
 	CodeBackupHeartbeat:     "heartbeat for backups",

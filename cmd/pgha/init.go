@@ -9,6 +9,7 @@ import (
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/setup"
 )
 
@@ -20,6 +21,8 @@ func initCommand() *cli.Command {
 			"pgha init --adopt /var/lib/postgresql/15/main   # keep an existing database",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "cluster", Value: "main", Usage: "`NAME` of the cluster"},
+			&cli.StringFlag{Name: "postgres", Usage: "PostgreSQL's major `VERSION`, such as 17, from the distribution or else from PGDG",
+				DefaultText: "the newest installed version, or the distribution's"},
 			&cli.StringSliceFlag{Name: "clients", Usage: "`NETWORK` that applications connect from, " +
 				"such as 10.0.0.0/16 (repeatable); default: this host's own network"},
 			&cli.StringSliceFlag{Name: "probe", Usage: "`IP` from which a load balancer probes (repeatable)",
@@ -34,6 +37,8 @@ func initCommand() *cli.Command {
 			&cli.StringFlag{Name: "key-file", Usage: "with --restore: read the repository's current access key (S3: " +
 				"ID:SECRET) from `FILE`",
 				DefaultText: "from the recovery key"},
+			&cli.BoolFlag{Name: "identity", Usage: "with --restore-file: use this Azure VM's managed identity for the repository"},
+			&cli.StringFlag{Name: "client-id", Usage: "with --identity: the identity's client `ID`, if the VM has several"},
 			&cli.StringFlag{Name: "to", Usage: "with --restore: the `TIME` to restore to, such as \"2026-12-21 14:02:59+00\"",
 				DefaultText: "the newest state"},
 			&cli.StringFlag{Name: "as", Usage: "with --restore: create an independent copy named `NAME`; the original may keep running"},
@@ -51,6 +56,9 @@ func initCommand() *cli.Command {
 }
 
 func runInit(c *cli.Context, s *setup.Setup) error {
+	if c.IsSet("postgres") && (c.IsSet("adopt") || c.IsSet("restore") || c.IsSet("restore-file")) {
+		return errors.New("--postgres cannot be used with --adopt or a restore, which install the version of the existing data: omit it")
+	}
 	if c.IsSet("restore") || c.IsSet("restore-file") {
 		if c.IsSet("secret-file") || c.IsSet("witness-secret-file") {
 			return errors.New("a secret cannot be used with --restore: join the other hosts with the tokens that the restore prints")
@@ -60,10 +68,20 @@ func runInit(c *cli.Context, s *setup.Setup) error {
 	if c.IsSet("to") || c.IsSet("as") || c.IsSet("key-file") {
 		return errors.New("--to, --as and --key-file require --restore KEY: a new cluster has no backups")
 	}
+	if c.IsSet("identity") || c.IsSet("client-id") {
+		return errors.New("--identity and --client-id need --restore-file: for a new cluster, pass them to pgha backup on STORE")
+	}
 	if c.IsSet("store") {
 		return errors.New("--store needs --restore-file: set a new cluster's backup repository with pgha backup on STORE")
 	}
-	return s.Init(c.Context, initOptions(c))
+	o := initOptions(c)
+	if c.IsSet("postgres") {
+		var err error
+		if o.Postgres, err = patroni.ParsePostgresVersion(c.String("postgres")); err != nil {
+			return fmt.Errorf("--postgres: %w", err)
+		}
+	}
+	return s.Init(c.Context, o)
 }
 
 func initOptions(c *cli.Context) setup.InitOptions {

@@ -49,7 +49,11 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		}
 	}
 	r.Progress("reading the backup repository %s", r.Key.Store)
-	engine, repo, err := r.Key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), user)
+	key, err := r.Key.WithSAS(ctx, r.Paths.Etc)
+	if err != nil {
+		return err
+	}
+	engine, repo, err := key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), user)
 	if err != nil {
 		return err
 	}
@@ -59,6 +63,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 			err = status.Problem
 		}
 	}
+	err = r.Key.Secrets.Key.ExplainRejection(err)
 	var refusal *pgbackrest.Error
 	if errors.As(err, &refusal) && refusal.IsKeyRejected() {
 		return fmt.Errorf("%w. Give a valid access key with --key-file FILE", err)
@@ -183,10 +188,8 @@ func (r *restoreRun) allowSSHClient(cfg config.File, session string) (note strin
 
 // checkRestorable refuses a restore that would fail later, or that would cause a split brain with the original cluster.
 func (r *restoreRun) checkRestorable(ctx context.Context, cfg config.File) error {
-	if installed, err := host.PostgresBinDirs(); err != nil || len(installed) > 0 {
-		if _, err := install.ChoosePostgres(r.target.Major); err != nil {
-			return err
-		}
+	if err := patroni.CheckPostgresVersion(r.target.Major); err != nil {
+		return err
 	}
 	if err := r.restorer.CheckStorage(ctx, r.target); err != nil {
 		return err

@@ -46,7 +46,7 @@ func installedPackages(ctx context.Context) (map[string]bool, error) {
 	case errors.As(err, &exit):
 		return nil, fmt.Errorf("list installed packages: %w: %s", err, exit.Stderr)
 	case err != nil:
-		return nil, fmt.Errorf("list installed packages: %w: the tests need Debian", err)
+		return nil, fmt.Errorf("list installed packages: %w: the tests need Debian or Ubuntu", err)
 	}
 	present := map[string]bool{}
 	for line := range strings.Lines(string(out)) {

@@ -331,8 +331,11 @@ var networkCases = []checkCase{
 		n1.Firewall.Trial = &api.FirewallTrialState{Actor: "root", Left: 40 * time.Second, What: []string{"mode host"}}
 	}, Warning, "rolled back in 40.0 s: mode host", "pgha firewall confirm"},
 	{"other-firewalls", "blocks", func(_ *Observation, n1, _ *Facts) {
-		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", Blocks: []uint16{2380}, Advice: "ufw allow 2380"}}
-	}, Critical, "ufw blocks pgha's ports: 2380", "ufw allow 2380"},
+		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", Blocks: []uint16{2380}, Advice: "ufw allow 2380\nufw allow 8432"}}
+	}, Critical, "ufw blocks pgha's ports: 2380", "ufw allow 2380; ufw allow 8432"},
+	{"other-firewalls", "blocks heartbeats", func(_ *Observation, n1, _ *Facts) {
+		n1.Firewall.Others = []api.OtherFirewall{{Name: "ufw", BlocksHeartbeat: true, Advice: "pgha firewall ufw"}}
+	}, Warning, "ufw blocks the heartbeats", "pgha firewall ufw"},
 	{"clock-offset", "one of three", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Offset = -2 * time.Second },
 		Warning, "n2 is 2.0 s behind the others", "on n2: chronyc makestep"},
 	{"clock-offset", "this one", func(_ *Observation, n1, _ *Facts) {
@@ -373,6 +376,10 @@ var hostCases = []checkCase{
 		"load average 9 on 2 CPUs", "top"},
 	{checkLoad, "too high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load, n1.Unread[srcUnit] = 40, timeoutReason },
 		Critical, "overloaded", "top"},
+	{"temporary-disk", "a tablespace", func(_ *Observation, n1, _ *Facts) { n1.TemporaryDirs = []string{"/mnt/ts"} },
+		Critical, "/mnt/ts is on Azure's temporary disk", "pgha doctor explain temporary-disk"},
+	{"temporary-disk", "a repository", func(_ *Observation, n1, _ *Facts) { n1.Store.TemporaryDir = "/mnt/repo" },
+		Critical, "/mnt/repo is on Azure's temporary disk", "pgha doctor explain temporary-disk"},
 	{checkDisk, "low", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = 10 * gib },
 		Warning, "has 10.0 GB left of 100.0 GB", "du -axh"},
 	{checkDisk, "full", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = gib }, Critical, "1.0 GB left", "du -axh"},
@@ -431,6 +438,8 @@ var systemCases = []checkCase{
 	}, Warning, "pgBackRest are installed: n1 2.45; n2 2.55", "pgha upgrade postgres"},
 	{"postgres-updates", "another release", func(_ *Observation, n1, _ *Facts) { n1.Programs.Former = "Debian 12" }, Warning,
 		"PostgreSQL 15.15 gets no updates: it comes from Debian 12", "pgha upgrade postgres"},
+	{"postgres-updates", "no source", func(_ *Observation, n1, _ *Facts) { n1.Programs.NoSource = true }, Warning,
+		"PostgreSQL 15.15 gets no updates: none of apt's sources has it", "/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh"},
 	{"time-zones", "of Debian 13", func(_ *Observation, n1, _ *Facts) { n1.Programs.NoOldZones = true },
 		Warning, "US/Pacific", "apt install tzdata-legacy"},
 	{"versions", "on the way to another major version", func(o *Observation, n1, _ *Facts) {
@@ -453,6 +462,8 @@ var systemCases = []checkCase{
 		Warning, "reboots this host", "pgha harden apply --rule updates-security"},
 	{"automatic-updates", "packages", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Free: []string{"haproxy"}} },
 		Note, "haproxy", "pgha harden"},
+	{"automatic-updates", "pending", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Pending: []string{"haproxy"}} },
+		Note, "leaves to pgha: haproxy", "pgha upgrade postgres"},
 	{"automatic-updates", "off", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Reboots: true} }, OK, "", ""},
 	{"needrestart", "not told", func(_ *Observation, n1, _ *Facts) { n1.Unit.Needrestart = true },
 		Warning, "needrestart", "systemctl restart pgha"},

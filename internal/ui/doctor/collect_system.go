@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -114,7 +115,10 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 		if p.Unwanted, err = host.AutoInstalled(major); err != nil {
 			return nil, err
 		}
-		p.Former = host.MissingReleaseSource(ctx, major)
+		p.NoSource = major != 0 && host.LacksSource(ctx, major)
+		if release, older := host.OlderReleaseFor(major, host.LocalSystem()); older && p.NoSource {
+			p.Former = release.ShortName()
+		}
 	}
 	return func(f *Facts) { f.Programs = p }, nil
 }
@@ -174,7 +178,18 @@ func readApt(ctx context.Context, s *localNode) (applyFunc, error) {
 		}
 	}
 	a := parseApt(out, names)
+	if a.Unattended && len(names) > 0 {
+		a.Pending = pendingUpdates(ctx, names)
+	}
 	return func(f *Facts) { f.Apt = a }, nil
+}
+
+// pendingUpdates returns the packages that have a newer version. A slow apt yields none, and does not fail the other checks.
+func pendingUpdates(ctx context.Context, names []string) []string {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	versions, _ := host.Candidates(ctx, names...)
+	return slices.DeleteFunc(sorted(names), func(name string) bool { return versions[name].Available == versions[name].Installed })
 }
 
 // parseApt parses the output of apt-config dump and lists the packages that unattended-upgrades may upgrade.
