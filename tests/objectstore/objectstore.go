@@ -46,8 +46,9 @@ type Store struct {
 	acceptedKeyID string        // "" accepts any key
 	objects       map[string][]byte
 
-	override override
-	roles    map[string]Role // by client ID
+	override   override
+	listedTime string          // of all Azure blobs; "" means a time in the past
+	roles      map[string]Role // by client ID
 }
 
 type override struct {
@@ -79,6 +80,13 @@ func (o *Store) AcceptOnlyKey(id string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.acceptedKeyID = id
+}
+
+// SetModified sets the modification time that an Azure store lists for all blobs.
+func (o *Store) SetModified(at time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.listedTime = at.UTC().Format(http.TimeFormat)
 }
 
 // Hang makes the store accept requests but not respond until resume is called.
@@ -232,7 +240,7 @@ func (o *Store) list(w io.Writer, prefix, delimiter string) {
 			}
 		}{Name: name})
 		p := &out.Blobs.Blob[len(out.Blobs.Blob)-1].Properties
-		p.Modified, p.Size = "Mon, 21 Dec 2026 14:00:00 GMT", len(data)
+		p.Modified, p.Size = cmp.Or(o.listedTime, "Mon, 21 Dec 2026 14:00:00 GMT"), len(data)
 	}
 	slices.Sort(dirs)
 	for _, dir := range slices.Compact(dirs) {
