@@ -119,7 +119,7 @@ func newApp() *cli.App {
 			configCommand(), tokenCommand(), psqlCommand(), logsCommand(), reportCommand(),
 			certCommand(), runCommand(), resetCommand(), memberCommand(), leaveCommand(), demoCommand(),
 			versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),
-			switchoverCommand(), failoverCommand(), pauseCommand(), resumeCommand(),
+			switchoverCommand(), failoverCommand(), drillCommand(), pauseCommand(), resumeCommand(),
 			maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
 			restartCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
 			dbCommand(), userCommand(), hardenCommand(), firewallCommand(),
