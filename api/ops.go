@@ -16,6 +16,7 @@ const (
 	OpCollationReindex Op[CollationRequest, CollationResult]             = "collation-reindex"
 	OpConfig           Op[SettingsRequest, SettingsResult]               = "config"
 	OpDatabaseCreate   Op[DatabaseRequest, DatabaseRequest]              = "db-create"
+	OpDrill            Op[DrillRequest, DrillReport]                     = "drill"
 	OpFailover         Op[FailoverRequest, HandOverResult]               = "failover"
 	OpFirewall         Op[FirewallRequest, FirewallResult]               = "firewall"
 	OpFirewallCancel   Op[FirewallEnd, struct{}]                         = "firewall-cancel"

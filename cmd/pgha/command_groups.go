@@ -16,7 +16,7 @@ var commandGroups = []struct {
 	{"Installation and membership", []string{"init", "join", "up", "token", "member", "leave", "reset"}},
 	{"Maintenance", []string{"maintenance", "restart", "reload", "upgrade", "collation", "pause", "resume"}},
 	{"Monitoring", []string{"page", "admin-password", "monitoring", "scrape-token", "report"}},
-	{"Recovery", []string{"restore", "failover", "reinit", "recover", "snapshot"}},
+	{"Recovery", []string{"restore", "failover", "drill", "reinit", "recover", "snapshot"}},
 	{"Security", []string{"firewall", "cert", "rotate", "harden"}},
 	{"Tools", []string{"help", "demo", "run", "completion", "version"}},
 }

@@ -11,6 +11,7 @@ import (
 	"pgha/api"
 	"pgha/internal/ops"
 	"pgha/internal/ops/database"
+	"pgha/internal/ops/drill"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restart"
 	"pgha/internal/ops/switchover"
@@ -19,7 +20,7 @@ import (
 // operations returns all operations that an operator can request.
 func (n *Daemon) operations() []ops.Spec {
 	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(),
-		n.members.Operations(), n.settings.Operations(), n.secrets.Operations(),
+		n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), drill.Operations,
 		n.upgrades.Operations(), n.recovery.Operations(), n.backups.Operations(),
 		n.restores.Operations(), n.restores.TableOperations(), n.majorUpgrades.Operations())
 }

@@ -6,6 +6,7 @@ import (
 	"pgha/api"
 	"pgha/internal/daemon/contact"
 	"pgha/internal/node"
+	"pgha/internal/ops/drill"
 	"pgha/internal/ops/restart"
 	"pgha/internal/ops/settings"
 	"pgha/internal/ops/switchover"
@@ -14,6 +15,7 @@ import (
 // registerTasks registers the handlers of the tasks that data nodes send each other.
 func (n *Daemon) registerTasks() {
 	contact.RegisterTasks(n.Node)
+	drill.RegisterTasks(n.Node)
 	n.hostEvents.RegisterTasks()
 	restart.ReloadTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.Reload(ctx)
