@@ -54,7 +54,7 @@ func decideFailures(r api.DrillReport) []string {
 		fail("%d of %d acknowledged commits were lost.", *r.Lost, r.Acknowledged)
 	}
 	if r.NewPrimary == "" {
-		fail("No other node took over from %s in time.", r.OldPrimary)
+		fail("No other node took over from %s and acknowledged a commit in time.", r.OldPrimary)
 		return failures
 	}
 	switch {

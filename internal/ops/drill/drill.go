@@ -136,7 +136,13 @@ func (d *drill) replicaHasRows(ctx context.Context) (found bool) {
 // measure follows the cluster's recovery, and leaves the values that it cannot measure empty.
 func (d *drill) measure(ctx context.Context, r *api.DrillReport) {
 	var lastOld, firstNew time.Time
+	announced := false
 	promoted := await(ctx, d.req.Wait, func(ctx context.Context) bool {
+		// In strict mode the first commit needs the old primary, so the operator must not wait for that commit.
+		if leader := d.n.World().View.Leader; !announced && d.n.World().Settings.Strict && leader != "" && leader != d.old.Name {
+			announced = true
+			d.steps.Report("%s takes over in strict mode; waiting for %s to rejoin", leader, d.old.Name)
+		}
 		commits := d.writer.history()
 		i := slices.IndexFunc(commits, func(a answer) bool { return a.server != commits[0].server })
 		if i < 0 {
