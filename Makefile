@@ -60,7 +60,7 @@ PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/
 
 .DEFAULT_GOAL := help
 .PHONY: help install package release build demo unit test test-full scenario race debian13 ubuntu major soak lifetime scan bench fuzz \
-	azure screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
+	azure drill screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -133,6 +133,9 @@ go-version:
 debian13: deps build ## test booted hosts on Debian 13, and two data nodes with different libc versions
 	PGHA_SUITE=trixie $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/systemd/...
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestCollationOfAnotherRelease ./tests/ordinary
+
+drill: deps build ## compare the drill with an independent client, and run it with other settings; needs an idle machine
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestDrill(Accuracy|Variants)' ./tests/lifetime
 
 # noble is Ubuntu 24.04, resolute is 26.04.
 UBUNTU ?= noble

@@ -22,7 +22,7 @@ import (
 // Parts of the drill's progress lines.
 const (
 	drillMeasuring = "measuring."
-	drillPromoted  = "commits after"
+	drillPromoted  = "to rejoin"
 )
 
 type drillCluster struct {
@@ -50,7 +50,7 @@ func (r drillCluster) roles(t *testing.T) (primary, replica string) {
 	return primary, clustertest.OtherDataNode(primary)
 }
 
-// drill runs a drill to its end, and calls each action when its key appears in a progress line.
+// drill runs a drill to its end, and calls each action when its key first appears in a progress line.
 func (r drillCluster) drill(t *testing.T, host string, actions map[string]func(), args ...string) (report api.DrillReport) {
 	t.Helper()
 	args = append([]string{"drill", "--yes", "--json"}, args...)
@@ -64,6 +64,7 @@ func (r drillCluster) drill(t *testing.T, host string, actions map[string]func()
 		t.Log(lines.Text())
 		for key, action := range actions {
 			if strings.Contains(lines.Text(), key) {
+				delete(actions, key)
 				action()
 			}
 		}
