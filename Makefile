@@ -59,7 +59,7 @@ PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./te
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
-.PHONY: help install package release build demo unit test test-full scenario race debian13 ubuntu major soak lifetime scan bench fuzz \
+.PHONY: help install package release build demo unit test test-full scenario race debian13 ubuntu newest major soak lifetime scan bench fuzz \
 	azure screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
@@ -139,6 +139,9 @@ UBUNTU ?= noble
 
 ubuntu: deps build ## test booted hosts with Ubuntu's packages (UBUNTU); needs Ubuntu's mirror and keyring
 	PGHA_SUITE=$(UBUNTU) $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/systemd/...
+
+newest: deps build ## test the programs of Debian testing in the sandbox, on booted hosts
+	PGHA_SUITE=testing $(GO_TEST) -tags $(ALL_TAGS) -v -run TestManagedPrograms ./tests/systemd
 
 # Any two PostgreSQL versions in Debian; 18 comes from testing.
 FROM ?= 15
