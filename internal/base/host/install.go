@@ -165,13 +165,22 @@ func explainInstallError(pkgs []Package, err error) error {
 	return fmt.Errorf("install %s: %w", joinNames(pkgs), err)
 }
 
+// explainQueryError adds apt's own message to an error of [exec.Cmd.Output].
+func explainQueryError(err error) error {
+	var exit *exec.ExitError
+	if !errors.As(err, &exit) || len(exit.Stderr) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w:\n%s\nCorrect apt's configuration until apt-get update succeeds", err, lastLines(string(exit.Stderr), 5))
+}
+
 // allowHeld lets apt-get change requested packages that are on hold. It also clears their hold.
 const allowHeld = "--allow-change-held-packages"
 
 func listHolds(ctx context.Context) ([]string, error) {
 	list, err := exec.CommandContext(ctx, "apt-mark", "showhold").Output()
 	if err != nil {
-		return nil, fmt.Errorf("list held apt packages: %w", err)
+		return nil, fmt.Errorf("list held apt packages: %w", explainQueryError(err))
 	}
 	return strings.Fields(string(list)), nil
 }

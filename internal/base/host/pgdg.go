@@ -85,7 +85,7 @@ func (p PGDG) addSource(ctx context.Context, written *fileChanges, out io.Writer
 	list, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--no-release-info", "--format", "$(SOURCESENTRY)",
 		"Release: "+suite).Output()
 	if err != nil {
-		return fmt.Errorf("list apt sources: %w", err)
+		return fmt.Errorf("list apt sources: %w", explainQueryError(err))
 	}
 	if len(list) > 0 && !strings.Contains(string(list), PGDGSources) {
 		return nil

@@ -96,7 +96,7 @@ func indexTargets(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT) $(SIGNED_BY)",
 		"Identifier: Packages", "Origin: Debian").Output()
 	if err != nil {
-		return "", fmt.Errorf("list apt sources: %w", err)
+		return "", fmt.Errorf("list apt sources: %w", explainQueryError(err))
 	}
 	return string(out), nil
 }

@@ -28,7 +28,7 @@ func Candidates(ctx context.Context, names ...string) (map[string]Candidate, err
 	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("query apt for the versions of %s: %w", strings.Join(names, ", "), err)
+		return nil, fmt.Errorf("query apt for the versions of %s: %w", strings.Join(names, ", "), explainQueryError(err))
 	}
 	return parsePolicy(string(out)), nil
 }
