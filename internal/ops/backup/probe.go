@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
@@ -113,7 +114,7 @@ func (b *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.No
 	defer func() { err = errors.Join(err, os.Remove(file)) }()
 	if err = probe.CheckAccess(ctx); err == nil && req.Level > probeAccess {
 		defer b.running.setProgress(0)
-		err = probe.CheckBackup(ctx, req.Level == probeFullBackup, b.running.setProgress)
+		err = retryWhileLocked(ctx, func() error { return probe.CheckBackup(ctx, req.Level == probeFullBackup, b.running.setProgress) })
 	}
 	if err != nil {
 		return none, cluster.Errorf(cluster.CodeConflict, "%s", req.Secrets.Key.ExplainRejection(err))
@@ -122,4 +123,16 @@ func (b *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.No
 		_ = fsx.RemoveAll(probe.Dir()) // only empty directories remain, and a share may deny root access
 	}
 	return none, nil
+}
+
+// retryWhileLocked lets a short backup finish first, such as the automatic one right after the second data node has joined.
+func retryWhileLocked(ctx context.Context, backup func() error) error {
+	const timeout, interval = time.Minute, 3 * time.Second
+	for start := time.Now(); ; {
+		err := backup()
+		var e *pgbackrest.Error
+		if !errors.As(err, &e) || e.Code != pgbackrest.CodeLocked || time.Since(start) >= timeout || !node.Sleep(ctx, interval) {
+			return err
+		}
+	}
 }

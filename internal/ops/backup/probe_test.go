@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -40,4 +42,24 @@ func TestFirstPassphrase(t *testing.T) {
 	if first, repeated, other := derive(1), derive(1), derive(2); first != repeated || first == other {
 		t.Errorf("first attempt %s, second attempt %s, another cluster %s", first, repeated, other)
 	}
+}
+
+func TestRetryWhileLocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, tc := range []struct {
+			code, failures int
+			wantErr        bool
+		}{{pgbackrest.CodeLocked, 3, false}, {pgbackrest.CodeLocked, 1000, true}, {1, 1, true}} {
+			calls := 0
+			err := retryWhileLocked(t.Context(), func() error {
+				if calls++; calls > tc.failures {
+					return nil
+				}
+				return fmt.Errorf("cannot make a backup: %w", &pgbackrest.Error{Code: tc.code})
+			})
+			if (err != nil) != tc.wantErr {
+				t.Errorf("%+v: got %v after %d calls", tc, err, calls)
+			}
+		}
+	})
 }
