@@ -168,6 +168,9 @@ func (d detector) owner(c foreignChain, found foreignRuleset) string {
 func (d detector) describe(name string, c foreignChain) string {
 	switch name {
 	case nameUFW:
+		if defaults, _ := d.readFile("etc/default/ufw"); denyOutgoingPattern.MatchString(defaults) { // only a hint
+			return "ufw is active and denies outgoing traffic by default: each other node needs the rule ufw allow out to ADDRESS"
+		}
 		if d.p.Mark && d.p.Mode != ModeOff {
 			return "ufw is active: it accepts the packets that pgha admits to its ports, unless one of your ufw rules denies them"
 		}
@@ -182,6 +185,8 @@ func (d detector) describe(name string, c foreignChain) string {
 	}
 	return fmt.Sprintf("chain %s in table %s has rules that drop packets to pgha's ports", c.name, c.table)
 }
+
+var denyOutgoingPattern = regexp.MustCompile(`(?m)^DEFAULT_OUTPUT_POLICY="?(DROP|REJECT)`)
 
 var flushRulesetPattern = regexp.MustCompile(`(?m)^\s*flush\s+ruleset\s*(;|#|$)`)
 

@@ -143,7 +143,7 @@ func combineFailures(failed []failedAttempt) error {
 		head = "no member of the cluster can be reached"
 		if slices.ContainsFunc(failed, failedAttempt.timedOut) {
 			parts = append(parts, "a firewall may drop the connection: run pgha firewall show on a member, "+
-				"and check the network's rules and that the token is still valid")
+				"and check this host's outgoing rules, the network's rules and that the token is still valid")
 		}
 	}
 	return newError(worst.err.Code, "%s: %s", head, strings.Join(parts, "; ")).withCause(worst.err)
