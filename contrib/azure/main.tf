@@ -30,7 +30,7 @@ locals {
     clients  = { priority = 110, protocol = "Tcp", from = var.clients, ports = ["5432-5433"] }
     managers = { priority = 120, protocol = "Tcp", from = var.managers, ports = ["22", "8404-8405", "8432"] }
   }
-  custom_data = { for role in ["data", "witness"] : role => templatefile("${path.module}/../cloud-init/pgha.yml", {
+  custom_data = { for role in ["data", "witness"] : role => templatefile("${path.module}/../cloud-init/first-boot.yml", {
     role           = role
     join_secret    = random_password.join.result
     witness_secret = random_password.witness.result

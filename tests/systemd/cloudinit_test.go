@@ -35,10 +35,7 @@ func (cs *clusterSuite) testCloudInit(t *testing.T) {
 		t.Fatal(err)
 	}
 	values["package.apt_key"] = string(key)
-	template, err := os.ReadFile(contribDir + "/cloud-init/pgha.yml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	values["apt_url"], values["apt_key"] = values["package.apt_url"], string(key)
 	for _, m := range cs.machines() {
 		mustRun(ctx, t, m, "rm", "-f", installPath)
 		mustRun(ctx, t, m, "rm", "/etc/cloud/cloud-init.disabled")
@@ -46,7 +43,10 @@ func (cs *clusterSuite) testCloudInit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		values := maps.Clone(values)
+		values, template := maps.Clone(values), "first-boot.yml"
+		if m == cs.n2 {
+			template = "pgha.yml"
+		}
 		if m == cs.witness { // covers the other package source
 			name := "pgha_0.1.0_" + runtime.GOARCH + ".deb"
 			values["package.apt_url"], values["package.url"] = "", "file:///srv/pgha/"+name
@@ -54,7 +54,7 @@ func (cs *clusterSuite) testCloudInit(t *testing.T) {
 		}
 		seed := t.TempDir()
 		for name, text := range map[string]string{
-			"user-data": renderUserData(string(template), m != cs.witness, values),
+			"user-data": renderUserData(readTemplate(t, template), m != cs.witness, values),
 			"meta-data": "instance-id: " + m.Name() + "\nlocal-hostname: " + m.Name() + "\n",
 			// Stands in for the cloud provider's configuration.
 			"test.cfg": "datasource_list: [NoCloud]\nnetwork: {config: disabled}\nlocale: false\n",
@@ -94,9 +94,10 @@ func (cs *clusterSuite) testCloudInit(t *testing.T) {
 			t.Errorf("cloud-init on %s:\n%s", m.Name(), out)
 		}
 		mustRun(ctx, t, m, "sh", "-c", "! ls /etc/pgha/*.secret")
-		mustRun(ctx, t, m, "pgha-first-boot")                         // is repeatable
+		mustRun(ctx, t, m, "pgha", "up", "--yes")                     // reads the same cluster file
 		mustRun(ctx, t, m, "touch", "/etc/cloud/cloud-init.disabled") // cloud-init is no longer needed
 	}
+	mustRun(ctx, t, cs.n1, "pgha-first-boot") // is repeatable
 	cs.checkPackageUpgrade(t, repository)
 	cs.resetAllNodes(t)
 	for _, m := range cs.machines() {
@@ -177,6 +178,16 @@ func runLocal(t *testing.T, env []string, name string, args ...string) string {
 		t.Fatalf("%s %q: %v", name, args, err)
 	}
 	return string(out)
+}
+
+// readTemplate returns a cloud-init template with the test hosts' addresses in place of the examples.
+func readTemplate(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(contribDir + "/cloud-init/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.ReplaceAll(string(text), "10.0.0.", "10.124.0.")
 }
 
 // renderUserData expands the subset of Terraform's template syntax that the user data uses. values is keyed by expression.

@@ -56,7 +56,7 @@ func (h diskHost) attachDisk(link string) {
 }
 
 func (h diskHost) checkMountScript() {
-	template, err := os.ReadFile(contribDir + "/cloud-init/pgha.yml")
+	template, err := os.ReadFile(contribDir + "/cloud-init/first-boot.yml")
 	clustertest.Must(h.t, err)
 	var userData struct {
 		Files []struct{ Path, Content string } `yaml:"write_files"`
