@@ -60,7 +60,7 @@ PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/
 
 .DEFAULT_GOAL := help
 .PHONY: help install package release build demo unit test test-full scenario race debian13 ubuntu newest major soak lifetime scan bench fuzz \
-	azure screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
+	azure host-events screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -142,6 +142,9 @@ ubuntu: deps build ## test booted hosts with Ubuntu's packages (UBUNTU); needs U
 
 newest: deps build ## test the programs of Debian testing in the sandbox, on booted hosts
 	PGHA_SUITE=testing $(GO_TEST) -tags $(ALL_TAGS) -v -run TestManagedPrograms ./tests/systemd
+
+host-events: deps build ## pause hosts after a notice from a stand-in for Azure, and measure the clients' waits
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestHostPause ./tests/lifetime
 
 # Any two PostgreSQL versions in Debian; 18 comes from testing.
 FROM ?= 15

@@ -25,7 +25,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        targets: [test-full, race, major, debian13, newest, fuzz]
+        targets: [test-full, race, major, debian13, host-events, newest, fuzz]
     uses: ./.github/workflows/make.yml
     with:
       targets: ${{ matrix.targets }}

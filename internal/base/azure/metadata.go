@@ -83,6 +83,7 @@ type StatusError struct {
 	Body []byte
 }
 
+// Error names the status. It omits the body, which may quote the request.
 func (e *StatusError) Error() string {
 	return fmt.Sprintf("Azure's metadata service returned %d %s", e.Code, http.StatusText(e.Code))
 }
