@@ -25,7 +25,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        targets: [test-full, race, major, debian13, host-events, newest, fuzz]
+        targets: [test-full, race, major, debian13, host-events, newest, fuzz,
+          scenario NAME=TestPostgresFromPGDG, scenario NAME=TestUbuntuHarden, scenario NAME=TestUbuntuAutomaticUpdates]
     uses: ./.github/workflows/make.yml
     with:
       targets: ${{ matrix.targets }}
