@@ -79,7 +79,7 @@ func (c Container) requestDelegationKey(ctx context.Context, token string, now t
 	if err != nil {
 		return nil, fmt.Errorf("cannot reach %s (%w): check the network and the repository's address", c.ServiceURL, err)
 	}
-	defer resp.Body.Close()
+	defer func() { _ = resp.Body.Close() }()
 	switch code := resp.Header.Get("X-Ms-Error-Code"); {
 	case resp.StatusCode == http.StatusOK:
 		return io.ReadAll(io.LimitReader(resp.Body, maxResponseSize))
