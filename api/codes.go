@@ -153,6 +153,8 @@ const (
 	CodeSSH                  Code = "ssh"
 	CodeCA                   Code = "ca"
 	CodeCertificates         Code = "certificates"
+	CodeServerCert           Code = "server_certificate"
+	CodeServerCertReload     Code = "server_certificate_reload"
 	CodeRotation             Code = "rotation"
 	CodeCredentials          Code = "credentials"
 	CodeSharedSecrets        Code = "shared_secrets"

@@ -21,6 +21,7 @@ const (
 	OpFirewallCancel   Op[FirewallEnd, struct{}]                         = "firewall-cancel"
 	OpFirewallConfirm  Op[FirewallEnd, FirewallResult]                   = "firewall-confirm"
 	OpIssueClientCert  Op[ClientCertRequest, ClientCert]                 = "issue-client-certificate"
+	OpServerCert       Op[ServerCertRequest, []CertReport]               = "server-certificate"
 	OpLeave            Op[LeaveRequest, LeaveResult]                     = "leave"
 	OpMaintenance      Op[MaintenanceRequest, any]                       = "maintenance"
 	OpMemberRemove     Op[MemberRemoveRequest, MemberRemoveResult]       = "member-remove"
