@@ -56,6 +56,7 @@ func (n *Daemon) registerTasks() {
 	})
 	examineTask.Register(n.Node, n.examine)
 	n.firewall.RegisterTasks()
+	n.secrets.RegisterTasks()
 	n.programs.RegisterTasks(n.Node)
 	n.backups.RegisterTasks()
 	n.restores.Serve()
