@@ -325,7 +325,7 @@ groups:
           summary: "{{ $labels.cluster }}: certificate {{ $labels.certificate }} of {{ $labels.node }} expires in {{ $value | humanizeDuration }}"
           description: "Automatic renewal has not happened. Once the certificate expires, the other nodes and clients reject this node."
           data: "No."
-          action: "`pgha cert renew {{ $labels.node }}` shows why the renewal fails."
+          action: "`pgha cert renew {{ $labels.node }}` shows why the renewal fails. Renew the certificate `server` with `pgha cert install`."
           runbook: docs/runbooks/rotate.md#certificates
 
       # Certificates expire with their CA, so no other alert fires early enough.

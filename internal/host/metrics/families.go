@@ -60,7 +60,8 @@ func nodeFamilies() []Family {
 		{Name: "pgha_restart_pending", Type: Gauge, Help: "Running binaries that a package upgrade has replaced on disk: " +
 			"pgha upgrade postgres restarts them."},
 		{Name: "pgha_certificate_expiry_timestamp_seconds", Type: Gauge, Labels: labelNames("certificate"),
-			Help: "Expiry time of a certificate of this node. Renewal is automatic, except for ca: replace that with pgha rotate ca."},
+			Help: "Expiry time of a certificate of this node. Renewal is automatic, " +
+				"except for ca (pgha rotate ca) and server (pgha cert install)."},
 		{Name: "pgha_disk_free_bytes", Type: Gauge, Labels: labelNames("disk"),
 			Help: "Free space. data: PostgreSQL's data directory or its WAL, whichever has less; state: etcd and pgha's own files."},
 		{Name: "pgha_disk_size_bytes", Type: Gauge, Labels: labelNames("disk"), Help: "Total size of the file system."},
