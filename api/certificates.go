@@ -22,6 +22,8 @@ type CertReport struct {
 	Serial   string    `json:"serial"`
 	Issuer   string    `json:"issuer"` // fingerprint of the CA
 	Names    []string  `json:"names,omitempty"`
+	// Hosts are the names for connection strings. Only the server certificate has them; its Issuer is a name and its RenewAt is zero.
+	Hosts []string `json:"hosts,omitempty"`
 }
 
 // CAReport describes a CA certificate.

@@ -124,6 +124,9 @@ func ExpiringCertificates(node string, certs []CertReport, trusted []CAReport, n
 		if len(trusted) > 0 && !c.NotAfter.Before(trusted[0].NotAfter) {
 			remedy = "it expires with the CA: pgha rotate ca"
 		}
+		if c.Role == pki.RoleServer {
+			message, remedy = serverCertExpiry(left)
+		}
 		out = append(out, CodeCertificateExpiring.New(message, remedy).About(string(c.Role)).CriticalIf(left <= 0))
 	}
 	return out

@@ -18,7 +18,7 @@ import (
 
 func certCommand() *cli.Command {
 	return &cli.Command{
-		Name: "cert", Usage: "list and renew node certificates, issue client certificates, print the CA",
+		Name: "cert", Usage: "manage node, server and client certificates, print the CA",
 		Subcommands: []*cli.Command{
 			{Name: "list", Usage: "list the certificates of all nodes", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Certificates, printCerts)},
@@ -38,7 +38,7 @@ func certCommand() *cli.Command {
 				_, err = c.App.Writer.Write(pem)
 				return err
 			}},
-			certIssueCommand(),
+			certIssueCommand(), certInstallCommand(), certRemoveCommand(),
 		},
 	}
 }
@@ -51,8 +51,12 @@ func printCerts(w io.Writer, nodes []api.CertsReport) error {
 			fmt.Fprintf(t, "%s\tdoes not answer\t\t\t\t\t\n", n.Node)
 		}
 		for _, cert := range n.Certs {
+			renewal := "no"
+			if !cert.RenewAt.IsZero() {
+				renewal = cert.RenewAt.Local().Format(time.DateOnly)
+			}
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n", n.Node, cert.Role, cert.Issuer, cert.NotAfter.Local().Format(time.DateTime),
-				int(time.Until(cert.NotAfter).Hours()/24), cert.RenewAt.Local().Format(time.DateOnly), strings.Join(cert.Names, " "))
+				int(time.Until(cert.NotAfter).Hours()/24), renewal, strings.Join(cert.Names, " "))
 		}
 	}
 	if err := t.Flush(); err != nil {

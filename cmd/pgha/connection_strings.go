@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/url"
 	"strings"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/pg/sqladmin"
 )
 
@@ -21,6 +23,7 @@ type connStrings struct {
 	// NodePostgres names a single node, because that driver accepts only one address.
 	NodePostgres string `json:"node_postgres"`
 
+	ca      string // describes the CA that clients need
 	warning string // printed after the strings
 }
 
@@ -38,10 +41,22 @@ func connectTimeoutSeconds(profile string) int {
 // clientCAFile is the CA file name used in the connection strings.
 const clientCAFile = "pgha-ca.crt"
 
-func newConnStrings(user, database string, hosts []string, profile string) connStrings {
+// newConnStrings returns the strings for the data nodes at hosts. The names of a server certificate replace their addresses.
+func newConnStrings(user, database string, hosts []string, profile string, names ...string) connStrings {
 	database = cmp.Or(database, "DATABASE")
 	seconds := connectTimeoutSeconds(profile)
-	const tls = "sslmode=verify-full&sslrootcert=" + clientCAFile
+	tls := "sslmode=verify-full&sslrootcert=" + clientCAFile
+	javaTLS, ca, nodes := tls, "the cluster's CA in a file\n(pgha cert ca > "+clientCAFile+")", len(hosts)
+	if len(names) > 0 && nodes > 0 {
+		tls = "sslmode=verify-full&sslrootcert=/etc/ssl/certs/ca-certificates.crt" // sslrootcert=system needs libpq 16
+		javaTLS = "sslmode=verify-full&sslfactory=org.postgresql.ssl.DefaultJavaSSLFactory"
+		ca = "the server certificate's root CA\nin the system's or Java's trust store"
+		_, port, _ := net.SplitHostPort(hosts[0])
+		hosts = nil
+		for _, name := range names {
+			hosts = append(hosts, net.JoinHostPort(name, port))
+		}
+	}
 	libpq := func(hosts []string, extraParams string) string {
 		u := url.URL{Scheme: "postgresql", User: url.User(user), Host: strings.Join(hosts, ","),
 			Path: "/" + database, RawQuery: tls + extraParams}
@@ -49,15 +64,16 @@ func newConnStrings(user, database string, hosts []string, profile string) connS
 	}
 	timeout := fmt.Sprintf("&connect_timeout=%d", seconds)
 	c := connStrings{
+		ca:    ca,
 		URL:   libpq(hosts, timeout),
 		Libpq: libpq(hosts, timeout+"&keepalives_idle=5&keepalives_interval=2&keepalives_count=3"),
 		JDBC: fmt.Sprintf("jdbc:postgresql://%s/%s?user=%s&%s&connectTimeout=%d&sslResponseTimeout=%d&tcpKeepAlive=true",
-			strings.Join(hosts, ","), url.PathEscape(database), url.QueryEscape(user), tls, seconds, 1000*seconds),
+			strings.Join(hosts, ","), url.PathEscape(database), url.QueryEscape(user), javaTLS, seconds, 1000*seconds),
 	}
 	if len(hosts) > 0 {
 		c.NodePostgres = libpq(hosts[:1], "")
 	}
-	if len(hosts) == 1 {
+	if nodes == 1 {
 		c.warning = "\nWarning: the cluster has only one data node, so applications that use these strings cannot fail over.\n" +
 			"After the second data node has joined, get new strings: " +
 			fmt.Sprintf("pgha db url --user %s %s\n", sqladmin.QuoteShell(user), sqladmin.QuoteShell(database))
@@ -87,13 +103,23 @@ func fetchConnStrings(ctx context.Context, user, database string, readOnly bool)
 			}
 		}
 	}
-	return newConnStrings(user, database, hosts, profile), nil
+	return newConnStrings(user, database, hosts, profile, serverCertHosts(status)...), nil
+}
+
+func serverCertHosts(status api.Status) []string {
+	for _, m := range status.Members {
+		for _, cert := range m.Certificates {
+			if len(cert.Hosts) > 0 {
+				return cert.Hosts
+			}
+		}
+	}
+	return nil
 }
 
 func (c connStrings) print(w io.Writer) error {
 	_, err := fmt.Fprintf(w, `
-Clients connect over TLS and verify the server. They need the cluster's CA in a file
-(pgha cert ca > %s), and the password in PGPASSWORD or ~/.pgpass.
+Clients connect over TLS and verify the server. They need %s, and the password in PGPASSWORD or ~/.pgpass.
 
 psql, psycopg and others with libpq:
 
@@ -110,7 +136,7 @@ JDBC:
 node-postgres, which accepts only one address (use a load balancer for failover):
 
     %s
-%s`, clientCAFile, c.Libpq, c.URL, c.JDBC, c.NodePostgres, c.warning)
+%s`, c.ca, c.Libpq, c.URL, c.JDBC, c.NodePostgres, c.warning)
 	if err != nil {
 		return fmt.Errorf("print: %w", err)
 	}

@@ -17,6 +17,7 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/model/pki"
 )
 
 // psqlPrimaryTimeout bounds the wait for a primary, in case a promotion is in progress.
@@ -120,8 +121,9 @@ func findPsql() (string, error) {
 // command line or in the environment.
 func execPsqlOnMember(paths config.Paths, m api.MemberStatus, args []string) error {
 	cert := config.AdminBundlePath(paths)
+	mode, caFile := pki.Dir{Path: paths.PKI()}.PostgresVerification()
 	return execSuperuserPsql(args, "PGHOST="+m.Addr.String(), fmt.Sprintf("PGPORT=%d", m.PostgresPort),
-		"PGSSLMODE=verify-full", "PGSSLROOTCERT="+config.CAPath(paths), "PGSSLCERT="+cert, "PGSSLKEY="+cert, "PGCONNECT_TIMEOUT=10")
+		"PGSSLMODE="+mode, "PGSSLROOTCERT="+caFile, "PGSSLCERT="+cert, "PGSSLKEY="+cert, "PGCONNECT_TIMEOUT=10")
 }
 
 // execSuperuserPsql replaces this process with psql, logging in as the superuser.

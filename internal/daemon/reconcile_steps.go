@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"slices"
+	"time"
 
 	"pgha/api"
 	"pgha/internal/daemon/server"
@@ -34,6 +35,7 @@ func (n *Daemon) commonSteps(ctx context.Context, w node.World) []reconcileStep 
 func (n *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 	return []reconcileStep{
 		{part: api.CodeHBA, run: func() error { return hbaLockoutError(w) }},
+		{part: api.CodeServerCert, run: func() error { return n.secrets.WriteServerCert(w, time.Now()) }},
 		{part: api.CodePooler, appliesSettings: true, run: func() error { return n.programs.ReconcilePooler(ctx, w) }},
 		{part: api.CodePoolerQueue, run: func() error { return n.programs.CheckPoolerQueues(ctx) }},
 		{part: api.CodeBackups, run: func() error { return n.backups.Reconcile(ctx) }},  // before PostgreSQL gets its archive_command
@@ -45,6 +47,10 @@ func (n *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 		{
 			part: api.CodeRotation, requires: []api.Code{api.CodePatroniConfiguration, api.CodeHAProxyConfiguration},
 			run: func() error { return n.secrets.ConfirmRotation(ctx, w) },
+		},
+		{
+			part: api.CodeServerCertReload, requires: []api.Code{api.CodeServerCert, api.CodePatroniConfiguration},
+			run: func() error { return n.secrets.LoadServerCert(ctx, w) },
 		},
 		{part: api.CodeSharedSecrets, run: func() error { return n.members.PublishInitTokens(ctx, w) }},
 		{part: api.CodeGate, appliesSettings: true, run: func() error { return n.keeper.Reconcile(ctx, w) }},

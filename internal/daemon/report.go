@@ -76,6 +76,7 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 			r.Certs = append(r.Certs, api.NewCertReport(role, b))
 		}
 	}
+	r.Certs = append(r.Certs, n.secrets.ServerCertReports()...)
 	r.Conditions = append(r.Conditions, api.ExpiringCertificates(r.Name, r.Certs, r.Trusted, r.At)...)
 	if n.Config.Role == cluster.RoleData {
 		n.reportDataNode(ctx, &r)

@@ -55,5 +55,6 @@ func (n *Node) ConnectPostgres(ctx context.Context, m cluster.Member, database s
 	c.Host, c.Port = m.Addr.String(), m.Ports.Postgres
 	c.TLSConfig = admin.ClientConfig(nil)
 	c.TLSConfig.ServerName = c.Host
+	n.PKI.AcceptServerCert(c.TLSConfig)
 	return pgx.ConnectConfig(ctx, c)
 }

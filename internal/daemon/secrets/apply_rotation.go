@@ -35,10 +35,17 @@ type rotationProgress struct {
 	waitReason string
 }
 
-// ReadRotationState reads the CA state and the members' confirmations into w.
+// ReadRotationState reads the CA state and the members' confirmations into w. A data node also reads the server certificate.
 func (n *Manager) ReadRotationState(ctx context.Context, store *cluster.Reader, w *node.World) (err error) {
 	if w.CA, _, err = store.CAState(ctx, n.EncryptionKey); err != nil {
 		return err
+	}
+	if n.EncryptionKey != nil {
+		cert, err := store.ServerCert(ctx, *n.EncryptionKey)
+		if err != nil {
+			return err
+		}
+		n.server.stored.Store(&cert)
 	}
 	w.Applied, err = store.RotationProgressByNode(ctx)
 	return err

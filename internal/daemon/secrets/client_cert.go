@@ -106,6 +106,9 @@ func (n *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run,
 	if w.Settings.Pooler != "" {
 		o.Report("the pooler is on and accepts no client certificates: connect to direct_port, see pgha help pooler")
 	}
+	if n.ServerCertReports() != nil {
+		o.Report("a server certificate is installed: use the sslrootcert and hosts from pgha db url DATABASE instead of root.crt")
+	}
 	if w.CA != nil && w.CA.Phase == cluster.CATrust {
 		o.Report("the CA is being replaced, and this certificate ends with the old CA: issue another after pgha rotate ca --sign")
 	}

@@ -39,6 +39,7 @@ type Manager struct {
 	rotation      rotationProgress  // owned by the reconciler; waitReason is under mu
 
 	postgresTrust []byte // the reconciler's cache of PostgreSQL's ssl_ca_file
+	server        serverCertState
 
 	mu sync.Mutex
 }
@@ -54,6 +55,7 @@ func (n *Manager) Operations() []ops.Spec {
 		ops.Implement(api.OpRotateCA, needs|ops.Snapshot, n.planCA, n.rotateCA),
 		ops.Implement(api.OpRenewCerts, needs, n.planCerts, n.renewMemberCerts),
 		ops.Implement(api.OpIssueClientCert, ops.DataNode, n.planClientCert, n.issueClientCert),
+		ops.Implement(api.OpServerCert, needs, n.planServerCert, n.changeServerCert),
 	}
 }
 

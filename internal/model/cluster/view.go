@@ -24,7 +24,7 @@ type kvGetter interface {
 func (s *Store) View(ctx context.Context, extraKeys ...string) (*Reader, error) {
 	keys := append([]string{keyConfig, keyCA}, extraKeys...)
 	if s.sealingKey != nil {
-		keys = append(keys, keySecrets)
+		keys = append(keys, keySecrets, keyServerCert)
 	}
 	var ops []clientv3.Op
 	for _, dir := range []string{dirMembers, dirFormer, dirTokens, dirRotationProgress, dirCredentials} {

@@ -40,6 +40,10 @@ func (ps *Manager) PatroniConfig(w node.World) patroni.Config {
 	if _, err := os.Stat(ps.n.PKI.PostgresTrustPath()); err == nil { // PostgreSQL would not start with a missing file
 		c.PostgresCAFile = ps.n.PKI.PostgresTrustPath()
 	}
+	c.ServerSSLMode, c.ServerCAFile = ps.n.PKI.PostgresVerification()
+	if _, err := os.Stat(ps.n.PKI.BundlePath(pki.RoleServer)); err == nil {
+		c.PostgresBundle = ps.n.PKI.BundlePath(pki.RoleServer)
+	}
 	if ps.host.ArchiveCommand != nil {
 		c.Archive = ps.host.ArchiveCommand(w.Settings.Postgres)
 	}

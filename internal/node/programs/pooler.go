@@ -210,7 +210,8 @@ func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *sup
 	if err != nil {
 		return false, fmt.Errorf("read the pooler's certificate: %w", err)
 	}
-	trust, err := ps.n.PKI.TrustPEM()
+	mode, caFile := ps.n.PKI.PostgresVerification()
+	trust, err := os.ReadFile(caFile)
 	if err != nil {
 		return false, err
 	}
@@ -219,7 +220,11 @@ func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *sup
 		PoolSize: poolSize, Clients: min(maxPoolerClients, ps.clientLimit(w)),
 		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: ps.n.Paths.PoolerRun(),
 		HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
-		Peers: ps.poolerPeers(w), RelayDir: ps.cancelDir(),
+		Peers: ps.poolerPeers(w), RelayDir: ps.cancelDir(), ServerSSLMode: mode,
+	}
+	server, err := os.ReadFile(ps.n.PKI.BundlePath(pki.RoleServer))
+	if err == nil { // otherwise the copy is emptied
+		c.ClientBundle = file("server.pem")
 	}
 	text, err := pgbouncer.Render(c)
 	if err != nil {
@@ -230,7 +235,7 @@ func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *sup
 		path string
 		text []byte
 	}{
-		{c.Bundle, bundle}, {c.CAFile, trust}, {c.UsersFile, pgbouncer.Users()},
+		{c.Bundle, bundle}, {file("server.pem"), server}, {c.CAFile, trust}, {c.UsersFile, pgbouncer.Users()},
 		{c.HBAFile, pgbouncer.HBA(w.Settings.MD5, patroni.Superuser, patroni.ReplicationUser, patroni.RewindUser, patroni.MonitorUser)},
 		{ps.poolerINI(), text},
 	} {
@@ -269,6 +274,7 @@ func (ps *Manager) probePoolerLogin(ctx context.Context) error {
 	}
 	c.Host, c.Port, c.User, c.Database, c.Fallbacks = "127.0.0.1", poolerPort, pgbouncer.AuthUser, "postgres", nil
 	c.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: roots, ServerName: c.Host, MinVersion: tls.VersionTLS12}
+	ps.n.PKI.AcceptServerCert(c.TLSConfig)
 	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
 	conn, err := pgx.ConnectConfig(ctx, pgsession.Apply(c))

@@ -85,6 +85,8 @@ type Config struct {
 	CAFile         string
 	// PostgresCAFile also holds the CAs of database users; empty means CAFile.
 	PostgresCAFile string
+	// ServerSSLMode and ServerCAFile authenticate the PostgreSQL of other nodes; empty means verify-full and CAFile.
+	ServerSSLMode, ServerCAFile string
 
 	EtcdAddr     string // the local etcd, host:port
 	RESTUser     string

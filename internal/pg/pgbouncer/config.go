@@ -57,6 +57,9 @@ type Config struct {
 	// Bundle is a PEM file with key, certificate and CA, used towards both clients and PostgreSQL.
 	Bundle string
 	CAFile string
+	// ClientBundle, if set, replaces Bundle towards clients.
+	ClientBundle  string
+	ServerSSLMode string // default verify-full
 	// SocketDir holds the console socket and must be private to PgBouncer's user.
 	SocketDir string
 	// HBAFile and UsersFile hold the output of [HBA] and [Users].

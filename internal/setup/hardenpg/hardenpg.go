@@ -18,6 +18,7 @@ import (
 	"pgha/internal/host/harden"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/model/pki"
 )
 
 // queryTimeout limits a connection attempt together with its query.
@@ -94,6 +95,7 @@ func (p *clusterPostgres) queryNode(ctx context.Context, m api.MemberStatus, dat
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
+	pki.Dir{Path: p.paths.PKI()}.AcceptServerCert(c.TLSConfig)
 	if database != "" {
 		c.Database = database
 	}

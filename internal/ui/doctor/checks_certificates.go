@@ -17,7 +17,10 @@ var certificateChecks = []Check{
 		Remedy: "pgha cert renew NODE. Certificates are renewed automatically at two thirds of their lifetime; " +
 			"pgha logs shows why that failed.",
 		node: func(o *Observation, f *Facts) verdict {
-			return render(api.ExpiringCertificates(f.Node, f.Certs, f.Trusted, o.At)...)
+			// Only the daemon knows the server certificate.
+			isNodeCert := func(c api.CertReport) bool { return c.Role != pki.RoleServer }
+			certs := append(slices.DeleteFunc(slices.Clone(f.Pgha.Report.Certs), isNodeCert), f.Certs...)
+			return render(api.ExpiringCertificates(f.Node, certs, f.Trusted, o.At)...)
 		},
 	},
 	{

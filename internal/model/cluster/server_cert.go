@@ -1,0 +1,47 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+)
+
+const keyServerCert = "server-certificate"
+
+// ServerCert is the external CA's certificate that the data nodes present to clients. It is stored encrypted.
+type ServerCert struct {
+	Chain []byte   `json:"chain,omitempty"` // PEM; empty if the nodes present pgha's certificates
+	Key   []byte   `json:"key,omitempty"`
+	Hosts []string `json:"hosts,omitempty"` // for connection strings
+	// Other is the next or the previous chain, which the nodes also accept during a change.
+	Other    []byte `json:"other,omitempty"`
+	Revision int64  `json:"-"` // 0 if no certificate was ever installed
+}
+
+// ServerCert reads the server certificate.
+func (s *Reader) ServerCert(ctx context.Context, key SealingKey) (ServerCert, error) {
+	var encrypted []byte
+	rev, ok, err := s.get(ctx, s.key(keyServerCert), &encrypted)
+	if err != nil || !ok {
+		return ServerCert{}, err
+	}
+	c := ServerCert{Revision: rev}
+	data, err := Decrypt(key, s.id, keyServerCert, encrypted)
+	if err == nil {
+		err = json.Unmarshal(data, &c)
+	}
+	return c, err
+}
+
+// PutServerCert replaces the server certificate if the stored one is still at revision rev.
+func (s *Store) PutServerCert(ctx context.Context, key SealingKey, c ServerCert, rev int64) error {
+	data, err := json.Marshal(c)
+	if err != nil {
+		return fmt.Errorf("encode the server certificate: %w", err)
+	}
+	encrypted, err := Encrypt(key, s.id, keyServerCert, data)
+	if err != nil {
+		return err
+	}
+	return s.put(ctx, s.key(keyServerCert), encrypted, rev)
+}
