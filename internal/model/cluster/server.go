@@ -198,6 +198,13 @@ func (s *Server) tryJoin(
 	if err != nil {
 		return JoinResponse{}, false, err
 	}
+	cert, err := s.Store.ServerCert(ctx, key)
+	if err == nil {
+		err = cert.checkJoin(req, s.Version)
+	}
+	if err != nil {
+		return JoinResponse{}, false, err
+	}
 	self := req.member(hash, now)
 	if action == joinRetry {
 		for _, m := range v.members {

@@ -18,6 +18,15 @@ type ServerCert struct {
 	Revision int64  `json:"-"` // 0 if no certificate was ever installed
 }
 
+// checkJoin refuses a data node of another version, which may not know the certificate and could then not replicate.
+func (c ServerCert) checkJoin(req JoinRequest, version string) error {
+	if c.Chain == nil || req.Role != RoleData || req.Version == version {
+		return nil
+	}
+	return newError(CodeVersion, "the cluster has its own server certificate, which pgha %s on %s may not support: install pgha %s there",
+		req.Version, req.Name, version)
+}
+
 // ServerCert reads the server certificate.
 func (s *Reader) ServerCert(ctx context.Context, key SealingKey) (ServerCert, error) {
 	var encrypted []byte

@@ -14,6 +14,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -38,6 +39,7 @@ type upgradeNode struct {
 	version           string
 	leader, reachable bool
 	trial             bool // the target version is already on trial
+	serverCert        bool // the node has an external server certificate
 }
 
 // planUpgrade lists the nodes to upgrade, witnesses first and the primary last, so that a faulty version fails where it costs least.
@@ -68,6 +70,10 @@ func planUpgrade(nodes []upgradeNode, req api.UpgradeRequest) ([]upgradeNode, er
 				return refuse(cluster.CodeConflict, "%s is older than %s, which runs on %s: add --allow-older to downgrade",
 					req.Version, m.version, m.name)
 			}
+		}
+		if order, ok := node.CompareVersions(req.Version, m.version); m.serverCert && (!ok || order < 0) {
+			return refuse(cluster.CodeConflict, "%s may not support the installed server certificate, which would stop replication: "+
+				"run pgha cert remove first", req.Version)
 		}
 		plan = append(plan, m)
 	}
@@ -186,7 +192,8 @@ func upgradeNodes(s api.Status, reports map[string]api.Report, version string) [
 		r, ok := reports[m.Name]
 		u := r.Upgrade
 		out = append(out, upgradeNode{
-			name: m.Name, role: m.Role, version: r.Version, leader: m.Name == s.Leader, reachable: ok,
+			serverCert: slices.ContainsFunc(m.Certificates, func(c api.CertReport) bool { return c.Role == pki.RoleServer }),
+			name:       m.Name, role: m.Role, version: r.Version, leader: m.Name == s.Leader, reachable: ok,
 			trial: u != nil && u.Failed == "" && u.Version == version,
 		})
 	}
