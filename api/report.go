@@ -201,6 +201,8 @@ type PostgresReport struct {
 	// DiskFree and DiskTotal describe the WAL file system, in bytes; 0 if unknown.
 	DiskFree  uint64 `json:"disk_free,omitempty"`
 	DiskTotal uint64 `json:"disk_total,omitempty"`
+	// Usage is zero from a pgha version that does not collect it.
+	Usage Usage `json:"usage,omitzero"`
 	// Archive is the primary's archiving progress, if backups are on.
 	Archive *ArchiveReport `json:"archive,omitempty"`
 	// Failure is PostgreSQL's startup error, with a remedy.

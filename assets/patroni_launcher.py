@@ -728,6 +728,26 @@ class PostmasterOS(object):
         return getattr(os, name)
 
 
+def preload_query_statistics() -> None:
+    """Adds pg_stat_statements to initdb's configuration, so that only new clusters get it and any setting overrides it.
+
+    Replicas, backups and major upgrades copy that file. Utility statements would be stored with their passwords.
+    """
+    from patroni.postgresql.bootstrap import Bootstrap
+    original = Bootstrap._initdb
+
+    def initdb(self: Any, config: Any) -> bool:
+        if not original(self, config):
+            return False
+        with open(os.path.join(self._postgresql.data_dir, 'postgresql.conf'), 'a') as conf:
+            conf.write("shared_preload_libraries = 'pg_stat_statements'\npg_stat_statements.track_utility = off\n")
+            conf.flush()
+            os.fsync(conf.fileno())
+        return True
+
+    Bootstrap._initdb = initdb
+
+
 def patch_postmaster_environment() -> None:
     from patroni.postgresql import postmaster
     if 'PGHA_SOCKET' in os.environ:
@@ -876,6 +896,7 @@ def main():
     from patroni.version import __version__
     for patch, drawback in ((shorten_poll_intervals, 'loses more time than it has to'), (enable_tcp_nodelay, 'loses more time than it has to'),
                          (speed_up_postmaster_start, 'loses more time than it has to'), (skip_redundant_writes, 'writes more than it has to'),
+                         (preload_query_statistics, 'creates clusters without query statistics'),
                          (patch_postmaster_environment, 'starts PostgreSQL without its environment')):
         try:
             patch()

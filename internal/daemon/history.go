@@ -22,6 +22,7 @@ const (
 type measurement struct {
 	api.Sample
 	primaryLSN uint64 // set on a replica; 0 if unknown
+	usage      api.Usage
 }
 
 // history keeps the samples of the last hour, oldest first.
@@ -60,6 +61,7 @@ func (n *Daemon) sampleLoop(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
+		s.usage = n.sampleUsage(last)
 		n.history.add(s)
 		if !node.Sleep(ctx, sampleInterval) {
 			return nil

@@ -69,6 +69,8 @@ func settings(major int) []setting {
 		{"synchronous_commit", "on", pghaOnly},
 		{"jit", "off", pghaOnly},
 		{"temp_file_limit", "-1", pghaOnly | privileged},
+		// Keeps polling and password verifiers out of the query statistics. Without the library, the setting has no effect.
+		{"pg_stat_statements.track", "none", pghaOnly | privileged},
 	}...)
 }
 
@@ -94,6 +96,8 @@ func Script() string {
 
 // Apply configures one of pgha's own sessions. Values in c.RuntimeParams take precedence.
 func Apply(c *pgx.ConnConfig) *pgx.ConnConfig {
+	// The name protects the session from pgha top --terminate.
+	c.RuntimeParams["application_name"] = cmp.Or(c.RuntimeParams["application_name"], "pgha internal")
 	for _, s := range settings(0) {
 		// The role decides whether the server reports a superuser at startup.
 		if _, chosen := c.RuntimeParams[s.name]; !chosen && (s.is(timeout) || s.name == "role") {

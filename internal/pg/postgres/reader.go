@@ -48,7 +48,7 @@ SELECT slot_name::text, active, greatest(coalesce(pg_wal_lsn_diff(w.lsn, restart
 	walSizeSQL = `SELECT coalesce(sum(size), 0)::int8 FROM pg_ls_waldir()`
 
 	databaseSizesSQL = `
-SELECT datname::text, coalesce(pg_database_size(oid), 0) AS size FROM pg_database WHERE datallowconn ORDER BY size DESC, datname LIMIT $1`
+SELECT datname::text, coalesce(pg_database_size(oid), 0) AS size FROM pg_database WHERE datallowconn ORDER BY size DESC, datname`
 )
 
 // checkpointsSQL returns the query for the checkpoint counters, which moved to another view in PostgreSQL 17.
@@ -141,6 +141,17 @@ func (r *Reader) stats() (Stats, error) {
 	}
 }
 
+// Borrow runs f on the Reader's connection, and reports whether that connection is open. Stats waits meanwhile.
+func (r *Reader) Borrow(f func(*pgx.Conn)) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.conn == nil || r.conn.IsClosed() {
+		return false
+	}
+	f(r.conn)
+	return !r.conn.IsClosed()
+}
+
 func (r *Reader) dropConn() {
 	if r.conn != nil {
 		forceClose(r.conn)
@@ -211,12 +222,16 @@ func (r *Reader) Sizes(ctx context.Context, limit int, timeout time.Duration) (S
 	if err := conn.QueryRow(ctx, walSizeSQL).Scan(&s.WAL); err != nil {
 		return Sizes{}, fmt.Errorf("read the size of PostgreSQL's WAL: %w", err)
 	}
-	rows, err := conn.Query(ctx, databaseSizesSQL, limit)
+	rows, err := conn.Query(ctx, databaseSizesSQL)
 	if err == nil {
 		s.Databases, err = pgx.CollectRows(rows, pgx.RowToStructByPos[DatabaseSize])
 	}
 	if err != nil {
 		return Sizes{}, fmt.Errorf("read the sizes of databases: %w", err)
 	}
+	for _, d := range s.Databases {
+		s.Total += d.Bytes
+	}
+	s.Databases = s.Databases[:min(limit, len(s.Databases))]
 	return s, nil
 }

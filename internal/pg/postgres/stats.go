@@ -56,6 +56,7 @@ func (s Slot) Logical() bool { return s.Plugin != "" }
 type Sizes struct {
 	At        time.Time // taken before the query
 	WAL       uint64    // of the files in pg_wal, in bytes
+	Total     uint64    // of all databases, including those not listed
 	Databases []DatabaseSize
 }
 

@@ -17,42 +17,41 @@ import (
 
 type diagnosticQuery struct {
 	name, description, sql string
-	redactColumn           string // holds statements whose literals are redacted
 }
 
 // diagnosticQueries work on both primaries and replicas. None selects a password column, and settings that may hold a password
 // are shown by name only.
 var diagnosticQueries = []diagnosticQuery{
-	{"activity", "sessions, their waits and statements without literals", `
+	{"activity", "sessions and their waits, without query texts", `
 		SELECT pid, usename, datname, application_name, client_addr, backend_type, state, wait_event_type, wait_event,
 		  date_trunc('second', backend_start) AS started, now() - xact_start AS transaction_for, now() - state_change AS state_for,
-		  pg_blocking_pids(pid) AS blocked_by, left(query, 1000) AS query
-		FROM pg_stat_activity ORDER BY xact_start NULLS LAST LIMIT 2000`, "query"},
+		  pg_blocking_pids(pid) AS blocked_by, query_id
+		FROM pg_stat_activity ORDER BY xact_start NULLS LAST LIMIT 2000`},
 	{"replication", "connected replicas and their lag", `
 		SELECT pid, usename, application_name, client_addr, state, sync_state, sent_lsn, write_lsn, flush_lsn, replay_lsn, write_lag, flush_lag, replay_lag
-		FROM pg_stat_replication`, ""},
+		FROM pg_stat_replication`},
 	{"receiver", "the WAL receiver and its upstream server", `
 		SELECT pid, status, receive_start_lsn, written_lsn, flushed_lsn, received_tli, last_msg_receipt_time, latest_end_lsn, slot_name, sender_host, sender_port
-		FROM pg_stat_wal_receiver`, ""},
+		FROM pg_stat_wal_receiver`},
 	{"slots", "replication slots, and the WAL that they keep", `
 		SELECT slot_name, slot_type, database, temporary, active, active_pid, xmin, catalog_xmin, restart_lsn, wal_status, safe_wal_size
-		FROM pg_replication_slots`, ""},
+		FROM pg_replication_slots`},
 	{"settings", "settings that are not PostgreSQL's defaults", `
 		SELECT name, CASE WHEN name ~ '(command|conninfo|password|secret|key)' AND setting <> '' AND name <> 'password_encryption' THEN '(set; not shown)' ELSE setting END AS setting,
 		  unit, source, pending_restart
-		FROM ` + pgsession.Configured + ` WHERE source <> 'default' OR pending_restart ORDER BY name`, ""},
+		FROM ` + pgsession.Configured + ` WHERE source <> 'default' OR pending_restart ORDER BY name`},
 	{"databases", "databases: sizes, conflicts, transaction ID age", `
 		SELECT d.datname, pg_size_pretty(pg_database_size(d.oid)) AS size, age(d.datfrozenxid) AS xid_age, s.numbackends, s.xact_commit, s.xact_rollback,
 		  s.conflicts, s.deadlocks, s.temp_bytes, s.stats_reset
-		FROM pg_database d LEFT JOIN pg_stat_database s ON s.datid = d.oid ORDER BY d.datname`, ""},
+		FROM pg_database d LEFT JOIN pg_stat_database s ON s.datid = d.oid ORDER BY d.datname`},
 	{"position", "role, timeline and positions in the WAL", `
 		SELECT version(), pg_is_in_recovery() AS in_recovery, pg_postmaster_start_time() AS started, c.timeline_id, c.redo_lsn, c.checkpoint_time,
 		  CASE WHEN pg_is_in_recovery() THEN pg_last_wal_receive_lsn() ELSE pg_current_wal_lsn() END AS lsn,
 		  pg_last_wal_replay_lsn() AS replayed, pg_last_xact_replay_timestamp() AS last_replayed_commit
-		FROM pg_control_checkpoint() c`, ""},
+		FROM pg_control_checkpoint() c`},
 	{"locks", "lock waits", `
 		SELECT l.pid, l.locktype, l.mode, l.granted, l.relation::regclass AS relation, l.waitstart, pg_blocking_pids(l.pid) AS blocked_by
-		FROM pg_locks l WHERE NOT l.granted ORDER BY l.waitstart LIMIT 1000`, ""},
+		FROM pg_locks l WHERE NOT l.granted ORDER BY l.waitstart LIMIT 1000`},
 }
 
 func postgresFiles(p config.Paths) []File {
@@ -92,9 +91,6 @@ func (q diagnosticQuery) run(ctx context.Context, conn *pgx.Conn) ([]byte, error
 	for rows.Next() {
 		for i, raw := range rows.RawValues() {
 			text := string(raw)
-			if rows.FieldDescriptions()[i].Name == q.redactColumn {
-				text = redactLiterals(text)
-			}
 			if text = strings.Join(strings.Fields(text), " "); text == "" {
 				text = "-"
 			}

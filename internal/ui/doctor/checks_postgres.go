@@ -79,6 +79,7 @@ var postgresChecks = []Check{
 			return decideConnections(f.Postgres.Connections, f.Postgres.MaxConnections)
 		},
 	},
+	blockerCheck,
 	{
 		ID: "long-transactions", Group: "PostgreSQL", Subject: "long-running transactions",
 		needs: []string{srcPostgres}, dataOnly: true,

@@ -33,7 +33,7 @@ func readPostgres(ctx context.Context, s *localNode) (applyFunc, error) {
 	}{
 		{"its connections", queryConnections}, {"its oldest transactions", queryTransactions}, {"the age of its databases", queryXIDAge},
 		{"its replication slots", querySlots}, {"its replicas", queryStandbys}, {"its archiver", queryArchiver},
-		{"pg_hba.conf", queryHBA}, {"its roles", queryRoles},
+		{"pg_hba.conf", queryHBA}, {"its roles", queryRoles}, {"its lock waits", queryBlocker},
 	} {
 		if err := q.query(ctx, conn, &p); err != nil {
 			return nil, fmt.Errorf("query %s: %w", q.subject, err)
