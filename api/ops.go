@@ -40,6 +40,7 @@ const (
 	OpResume           Op[PauseRequest, map[string]bool]                 = "resume"
 	OpRotateCA         Op[RotateCARequest, RotateCAResult]               = "rotate-ca"
 	OpRotatePasswords  Op[struct{}, RotatePasswordsResult]               = "rotate-passwords"
+	OpSignalSession    Op[SignalRequest, SignalRequest]                  = "signal-session"
 	OpSnapshotRestore  Op[RecoverRequest, RecoverResult]                 = "snapshot-restore"
 	OpSwitchover       Op[SwitchoverRequest, any]                        = "switchover"
 	OpUpgrade          Op[UpgradeRequest, UpgradeResult]                 = "upgrade"

@@ -123,6 +123,8 @@ type MemberStatus struct {
 	Reachable    bool   `json:"reachable"` // its daemon just responded
 	Postgres     string `json:"postgres"`  // primary, replica or "" for none
 	State        string `json:"state"`     // Patroni's state: running, streaming, starting, stopped…
+	// Usage is zero for a witness and an unreachable node.
+	Usage Usage `json:"usage,omitzero"`
 	// StartFailure is PostgreSQL's startup error, with a remedy.
 	StartFailure string `json:"start_failure,omitempty"`
 	// NotStreaming is set on a replica that receives no WAL from a primary.

@@ -11,7 +11,7 @@ var commandGroups = []struct {
 	title    string
 	commands []string
 }{
-	{"Daily use", []string{"status", "watch", "doctor", "psql", "logs", "events", "backup", "switchover"}},
+	{"Daily use", []string{"status", "watch", "top", "doctor", "psql", "logs", "events", "backup", "switchover"}},
 	{"Databases and settings", []string{"db", "user", "config"}},
 	{"Installation and membership", []string{"init", "join", "up", "token", "member", "leave", "reset"}},
 	{"Maintenance", []string{"maintenance", "restart", "reload", "upgrade", "collation", "pause", "resume"}},

@@ -115,7 +115,7 @@ func newApp() *cli.App {
 			return flagUsageError(err, c.App.VisibleFlags(), "see pgha help")
 		},
 		Commands: []*cli.Command{
-			initCommand(), joinCommand(), upCommand(), statusCommand(), doctorCommand(), watchCommand(),
+			initCommand(), joinCommand(), upCommand(), statusCommand(), doctorCommand(), watchCommand(), topCommand(),
 			configCommand(), tokenCommand(), psqlCommand(), logsCommand(), reportCommand(),
 			certCommand(), runCommand(), resetCommand(), memberCommand(), leaveCommand(), demoCommand(),
 			versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),

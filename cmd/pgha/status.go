@@ -187,6 +187,9 @@ func printStatus(w io.Writer, s api.Status) {
 	for i, line := range s.Backups.Lines(time.Now()) {
 		printLine("%-8s %s", []string{"Backups", ""}[min(i, 1)], line)
 	}
+	if text := s.UsageText(); text != "" {
+		printLine("Usage    %s", text)
+	}
 	if s.Undo != nil {
 		printLine("Restored %s", s.Undo)
 	}

@@ -9,6 +9,7 @@ import (
 	"pgha/internal/node/programs"
 	"pgha/internal/ops/database"
 	"pgha/internal/ops/reindex"
+	"pgha/internal/ops/sessions"
 	"pgha/internal/ops/switchover"
 )
 
@@ -41,6 +42,7 @@ func (n *Daemon) endpoints() []node.Endpoint {
 			node.Operator.Allow("GET "+api.PathEtcd, n.etcdHandler),
 			node.Operator.Allow("GET "+api.PathMetrics, n.metricsHandler),
 			node.Operator.Allow("GET /v1/packages", n.packagesHandler),
+			sessions.Endpoint(n.Node),
 			node.Operator.Allow("GET /v1/databases", func(w http.ResponseWriter, r *http.Request) {
 				out, err := database.Databases(r.Context(), n.Node)
 				api.Reply(w, out, err)

@@ -7,6 +7,7 @@ import (
 	"pgha/internal/daemon/contact"
 	"pgha/internal/node"
 	"pgha/internal/ops/restart"
+	"pgha/internal/ops/sessions"
 	"pgha/internal/ops/settings"
 	"pgha/internal/ops/switchover"
 )
@@ -54,6 +55,7 @@ func (n *Daemon) registerTasks() {
 	settings.PreparePoolerTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.PreparePooler(ctx)
 	})
+	sessions.RegisterTasks(n.Node, n.borrowStatsConn)
 	examineTask.Register(n.Node, n.examine)
 	n.firewall.RegisterTasks()
 	n.programs.RegisterTasks(n.Node)

@@ -247,6 +247,9 @@ var postgresCases = []checkCase{
 		Warning, "170 of 197", "explain connections"},
 	{"connections", "all", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 196 }, Critical, "196 of 197", ""},
 	{"connections", "unknown", func(_ *Observation, n1, _ *Facts) { n1.Postgres.MaxConnections = 0 }, Unknown, "did not report", ""},
+	{"lock-waits", "long", func(_ *Observation, n1, _ *Facts) {
+		n1.Postgres.Blocker = Blocker{Session: "session 77", Waiters: 3, Wait: time.Minute}
+	}, Warning, "session 77 blocks other sessions: 3 waiting", "pgha top --node n1"},
 	{"long-transactions", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.Oldest = Transaction{Age: 5 * time.Hour, Who: "app in app, idle in transaction", PID: 77}
 	}, Warning, "5 hours: app in app", "pg_terminate_backend(77)"},

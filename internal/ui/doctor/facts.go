@@ -186,6 +186,7 @@ type Postgres struct {
 	Connections    int           `json:"connections"`
 	MaxConnections int           `json:"max_connections"` // for ordinary users
 	Oldest         Transaction   `json:"oldest,omitzero"`
+	Blocker        Blocker       `json:"blocker,omitzero"`
 	Prepared       Transaction   `json:"prepared,omitzero"`
 	XIDAge         int64         `json:"xid_age"` // of the oldest database
 	XIDDatabase    string        `json:"xid_database"`

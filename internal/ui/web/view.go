@@ -173,6 +173,9 @@ func buildSummary(s api.Status) []summaryItem {
 			out = append(out, summaryItem{tone, "Restore check", s.Backups.CheckText()})
 		}
 	}
+	if text := s.UsageText(); text != "" {
+		out = append(out, summaryItem{"idle", "Usage", text})
+	}
 	for _, line := range s.HostEventLines() {
 		out = append(out, summaryItem{"idle", "Host", line})
 	}
