@@ -28,6 +28,8 @@ type Vitals struct {
 	Etcd     EtcdStatus       `json:"etcd"`    // zero while etcd is not running
 
 	HostEvents HostEventSource `json:"host_events,omitzero"`
+	// Notify is nil on a witness and in older versions.
+	Notify *NotifyState `json:"notify,omitempty"`
 }
 
 // EtcdStatus is a member's own view of etcd, which can lag behind the leader's.

@@ -22,6 +22,7 @@ import (
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/gatekeeper"
 	"pgha/internal/daemon/hostevents"
+	"pgha/internal/daemon/notify"
 	"pgha/internal/daemon/perimeter"
 	"pgha/internal/daemon/secrets"
 	"pgha/internal/daemon/server"
@@ -89,6 +90,8 @@ type Daemon struct {
 	restores      *restore.Manager
 	majorUpgrades *major.Upgrader
 	hostEvents    *hostevents.Manager
+	notifier      *notify.Manager
+	healthCache   healthCache
 	runner        *ops.Runner
 	heartbeat     *contact.Manager // nil if the binary's path is unknown, as in tests
 
@@ -161,6 +164,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	n.restores = restore.New(n.Node, n.restoreHost())
 	n.majorUpgrades = major.New(n.Node, n.majorHost())
 	n.hostEvents = hostevents.New(n.Node)
+	n.notifier = notify.New(n.Node, n.recentStatus)
 	n.runner = ops.NewRunner(n.Node, n.recovery.SnapshotBefore, n.operations()...)
 	return n
 }
@@ -312,6 +316,7 @@ func (n *Daemon) components() []component {
 		all = append(all,
 			component{"keep CPU priority", n.maintainCPUPriority},
 			component{"route", n.keeper.RunRouter},
+			component{"send notifications", n.notifier.Run},
 			component{"end lost sessions", n.keeper.RunSessionReaper},
 			component{"release rows", n.databases.RunXminRelease},
 			component{"keep packages", n.programs.MarkPackagesManual},

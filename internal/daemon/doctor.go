@@ -80,6 +80,7 @@ func (n *Daemon) Vitals(ctx context.Context) api.Vitals {
 	w := n.World()
 	v := api.Vitals{Config: n.Config, Members: w.Members, Settings: w.Settings, JoinOpen: w.JoinOpen, Report: n.report(ctx)}
 	v.HostEvents = n.hostEvents.Source()
+	v.Notify = n.notifier.State()
 	for _, m := range w.View.Members {
 		v.Patroni = append(v.Patroni, m.Name)
 	}

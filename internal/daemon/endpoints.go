@@ -19,6 +19,7 @@ func (n *Daemon) endpoints() []node.Endpoint {
 		n.restores.RelayEndpoints(), n.backups.Endpoints(), []node.Endpoint{
 			node.Members.Allow("GET "+api.PathNode, n.nodeHandler),
 			node.Members.Allow("GET "+api.PathAlive, n.aliveHandler),
+			node.Anyone.Allow("GET "+api.PathHealthy, n.healthyHandler),
 			node.Readers.Allow("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
 			node.Scrapers.Allow("GET "+api.PathMetrics, n.metricsHandler),
 			node.Readers.Allow("GET "+api.PathHistory, n.historyHandler),
@@ -54,6 +55,7 @@ func (n *Daemon) endpoints() []node.Endpoint {
 				api.Reply(w, out, err)
 			}),
 			node.Operator.Allow("GET "+api.PathBackups, n.backupsHandler),
+			node.Operator.Allow("GET "+api.PathNotify, n.notifier.ServeList),
 			node.Operator.Allow("GET "+pathDoctor, n.doctorHandler),
 			node.Operator.Allow("GET "+api.PathExaminations, n.examinationsHandler),
 		})

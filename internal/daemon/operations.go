@@ -19,7 +19,7 @@ import (
 // operations returns all operations that an operator can request.
 func (n *Daemon) operations() []ops.Spec {
 	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(),
-		n.members.Operations(), n.settings.Operations(), n.secrets.Operations(),
+		n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), n.notifier.Operations(),
 		n.upgrades.Operations(), n.recovery.Operations(), n.backups.Operations(),
 		n.restores.Operations(), n.restores.TableOperations(), n.majorUpgrades.Operations())
 }

@@ -15,6 +15,7 @@ import (
 func (n *Daemon) registerTasks() {
 	contact.RegisterTasks(n.Node)
 	n.hostEvents.RegisterTasks()
+	n.notifier.RegisterTasks()
 	restart.ReloadTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.Reload(ctx)
 	})

@@ -61,6 +61,7 @@ type apiCase struct {
 var apiCases = []apiCase{
 	{"POST /v1/join", "", 400, 400, 400, 400},
 	{"GET /v1/hello", "", 200, 200, 200, 200},
+	{"GET /v1/healthy", "", 200, 200, 200, 200},
 	// The web page redirects to its login form.
 	{"GET /{$}", "/", 200, 200, 200, 200},
 	{"GET /page/", "/page/login", 200, 200, 200, 200},
@@ -168,6 +169,7 @@ func (s *endpointSuite) testAPI(t *testing.T) {
 					if status == 403 || status == refusedByTLS {
 						t.Errorf("%s %s of %s refuses %s: %d %s", method, path, host, identity, status, text)
 					}
+				case path == "/v1/healthy" && status == 503: // authorized, but the cluster is degraded
 				case status != want:
 					t.Errorf("%s %s of %s with %s: %d %s, want %d", method, path, host, identity, status, text, want)
 				case status >= 400 && status <= 403 && (json.Unmarshal([]byte(text), &e) != nil || e.Message == ""):

@@ -75,6 +75,9 @@ func (p Paths) SealingKey() string { return filepath.Join(p.PKI(), "sealing.key"
 // SealedCAKey returns the path of the encrypted CA key.
 func (p Paths) SealedCAKey() string { return filepath.Join(p.PKI(), "ca.key.sealed") }
 
+// Notifications returns the path of the encrypted notification targets, with the sent and queued messages.
+func (p Paths) Notifications() string { return filepath.Join(p.Lib, "notifications.json") }
+
 // Secrets returns the path of the encrypted copy of the cluster's passwords.
 func (p Paths) Secrets() string { return filepath.Join(p.Lib, "secrets.sealed") }
 

@@ -107,7 +107,7 @@ func accessRules(p config.Paths, role cluster.NodeRole, keys pki.Dir, owners Own
 		{path: p.Snapshots(), dir: true, mode: 0o700},
 		{path: p.Config(), mode: 0o644}, {path: keys.CAPath(), mode: 0o644},
 	}
-	for _, path := range []string{p.State(), p.Roster(), p.Events(), p.Trial(), p.Generation(), p.Known(), p.Marks()} {
+	for _, path := range []string{p.State(), p.Roster(), p.Events(), p.Trial(), p.Generation(), p.Known(), p.Marks(), p.Notifications()} {
 		out = append(out, accessRule{path: path, mode: 0o600})
 	}
 	for _, r := range role.Roles() {

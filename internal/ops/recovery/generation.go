@@ -404,7 +404,7 @@ func (n *Recovery) currentSecretOps(prefix string, b sourceState) []clientv3.Op 
 	}
 	var out []clientv3.Op
 	if b.keys != nil {
-		for _, key := range []string{"secrets", "ca-key", "ca", "backup"} {
+		for _, key := range []string{"secrets", "ca-key", "ca", "backup", "notify"} {
 			if value, ok := b.keys[prefix+key]; ok {
 				out = append(out, clientv3.OpPut(prefix+key, string(value)))
 			}

@@ -11,6 +11,7 @@ import (
 // statusChecks show the decisions of status, so that doctor cannot report a degraded cluster as healthy.
 var statusChecks = []Check{
 	hostEventsCheck,
+	notifyCheck,
 	{
 		ID: "read-only", Group: "PostgreSQL", Subject: "read-only defaults", needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Writes fail in every session that does not override default_transaction_read_only.",

@@ -38,6 +38,11 @@ var statusCases = []checkCase{
 		Note, "Azure VM", "pgha config set host_events=azure"},
 	{"host-events", "unreadable", func(_ *Observation, n1, _ *Facts) { n1.Pgha.HostEvents.Error = "429" },
 		Warning, "429", "pgha help host-events"},
+	{"notifications", "no target", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Notify = &api.NotifyState{} },
+		Note, "no notification target", "pgha help notifications"},
+	{"notifications", "failing", func(_ *Observation, n1, _ *Facts) {
+		n1.Pgha.Notify = &api.NotifyState{Targets: []api.NotifyDelivery{{Name: "teams", Error: "500"}}}
+	}, Warning, "teams failed: 500", "pgha notify test"},
 	{"commit-wait", "stuck", withCondition(api.CodeCommitWait, true), Critical, "cause", "remedy"},
 	{"replay", "stalled", withCondition(api.CodeReplayStalled, false), Warning, "cause", "remedy"},
 	{"problems", "shown by its own check", withCondition(api.CodeReplayStalled, false), OK, "", ""},

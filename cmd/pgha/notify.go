@@ -1,0 +1,144 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"pgha/api"
+	"pgha/internal/base/textfile"
+	"pgha/internal/daemon/notify"
+)
+
+func notifyCommand() *cli.Command {
+	return &cli.Command{
+		Name: "notify", Usage: "send failovers and problems to chat, e-mail or a webhook",
+		Subcommands: []*cli.Command{
+			{
+				Name: "add", ArgsUsage: "KIND", Usage: "test and add a target: teams, slack, ntfy, webhook, mail or ping",
+				UsageText: "pgha notify add teams --url-file -\n" +
+					"pgha notify add mail --smtp smtp.example.com:587 --from db@example.com --to ops@example.com",
+				Flags: []cli.Flag{
+					&cli.StringFlag{Name: "url-file", Usage: "read the target's URL from `FILE`, - for standard input"},
+					&cli.StringFlag{Name: "name", Usage: "the target's `NAME`", DefaultText: "its kind"},
+					&cli.StringFlag{Name: "proxy-file", Usage: "read the URL of an HTTP or SOCKS5 proxy from `FILE`"},
+					&cli.StringFlag{Name: "ca-file", Usage: "also trust the CA certificates in `FILE`"},
+					&cli.StringFlag{Name: "smtp", Usage: "mail: the server's `HOST:PORT`"},
+					&cli.StringFlag{Name: "tls", Usage: "mail: the `MODE` starttls, implicit or none",
+						DefaultText: "starttls; implicit on port 465"},
+					&cli.StringFlag{Name: "from", Usage: "mail: the sender's `ADDRESS`"},
+					&cli.StringSliceFlag{Name: "to", Usage: "mail: a recipient's `ADDRESS`; can be repeated"},
+					&cli.StringFlag{Name: "user", Usage: "mail: log in as `USER`"},
+					&cli.StringFlag{Name: "password-file", Usage: "mail: read the password from `FILE`, - for standard input"},
+					&cli.BoolFlag{Name: "no-test", Usage: "add the target without a test message"},
+					timeoutFlag, jsonFlag, dryRunFlag,
+				},
+				Action: addNotifyTarget,
+			},
+			{Name: "list", Usage: "list the targets and their deliveries", Flags: []cli.Flag{jsonFlag},
+				Action: queryAction((*api.Local).NotifyTargets, printDeliveries)},
+			{Name: "test", ArgsUsage: "[NAME]", Usage: "send a test message from every data node",
+				Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag}, Action: testNotifyTargets},
+			{Name: "remove", ArgsUsage: "NAME", Usage: "remove a target", Flags: operationFlags, Action: removeNotifyTarget},
+		},
+	}
+}
+
+// readTargetFile returns the text of the file that a flag names. Errors omit the name, which may be the secret itself.
+func readTargetFile(c *cli.Context, flag string) (string, error) {
+	if !c.IsSet(flag) {
+		return "", nil
+	}
+	text, err := textfile.Read(c.String(flag))
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return "", fmt.Errorf("cannot read the file of --%s (%w): give a file name, or - for standard input", flag, e.Err)
+	}
+	if text = strings.TrimRight(text, "\n"); err == nil && text == "" {
+		err = fmt.Errorf("the file of --%s is empty: write the value into it", flag)
+	}
+	return text, err
+}
+
+func addNotifyTarget(c *cli.Context) error {
+	if c.NArg() != 1 {
+		return errors.New("notify add needs one KIND, and reads the URL from --url-file: see pgha notify add --help")
+	}
+	url, urlErr := readTargetFile(c, "url-file")
+	proxy, proxyErr := readTargetFile(c, "proxy-file")
+	ca, caErr := readTargetFile(c, "ca-file")
+	password, passwordErr := readTargetFile(c, "password-file")
+	kind := c.Args().First()
+	t := api.NotifyTarget{Name: cmp.Or(c.String("name"), kind), Kind: kind,
+		URL: strings.TrimSpace(url), Proxy: strings.TrimSpace(proxy), CA: ca}
+	if slices.ContainsFunc([]string{"smtp", "tls", "from", "to", "user", "password-file"}, c.IsSet) {
+		t.Mail = &api.MailTarget{Server: c.String("smtp"), TLS: c.String("tls"), From: c.String("from"), To: c.StringSlice("to"),
+			User: c.String("user"), Password: password}
+	}
+	if err := cmp.Or(urlErr, proxyErr, caErr, passwordErr, notify.Validate(t)); err != nil {
+		return err
+	}
+	req := api.NotifyAddRequest{Target: t, NoTest: c.Bool("no-test")}
+	return performAndPrint(c, api.OpNotifyAdd, req, func(w io.Writer, added api.NotifyName) {
+		fmt.Fprintf(w, "The target %s was added. To test it from every data node: pgha notify test\n", added.Name)
+	})
+}
+
+func removeNotifyTarget(c *cli.Context) error {
+	name, err := nameArg(c)
+	if err != nil {
+		return err
+	}
+	req := api.NotifyName{Name: name}
+	if err := confirmPlan(c, api.OpNotifyRemove, req); err != nil {
+		return err
+	}
+	return performAndPrint(c, api.OpNotifyRemove, req, func(w io.Writer, removed api.NotifyName) {
+		fmt.Fprintf(w, "The target %s was removed.\n", removed.Name)
+	})
+}
+
+func testNotifyTargets(c *cli.Context) error {
+	if c.NArg() > 1 {
+		return errors.New("notify test takes at most one NAME: see pgha notify list")
+	}
+	results, raw, err := performAndDecode(c, newProgress(), api.OpNotifyTest, api.NotifyName{Name: c.Args().First()})
+	switch {
+	case err != nil:
+	case c.Bool("json"):
+		err = outputJSON(c, raw)
+	default:
+		err = printDeliveries(c.App.Writer, results)
+	}
+	if err == nil && slices.ContainsFunc(results, func(d api.NotifyDelivery) bool { return d.Error != "" }) {
+		return errors.New("not every test message was delivered")
+	}
+	return err
+}
+
+func printDeliveries(w io.Writer, list []api.NotifyDelivery) error {
+	if len(list) == 0 {
+		fmt.Fprintln(w, "No notification target is set: see pgha notify add --help")
+		return nil
+	}
+	t := newTable(w)
+	fmt.Fprintln(t, "TARGET\tKIND\tFROM\tLAST ATTEMPT")
+	for _, d := range list {
+		result := "none"
+		if d.Error != "" {
+			result = "FAILED: " + api.Printable(d.Error)
+		} else if !d.Delivered.IsZero() {
+			result = "delivered at " + api.TargetTime(d.Delivered)
+		}
+		if d.Queued > 0 {
+			result += fmt.Sprintf(" (%d queued)", d.Queued)
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", d.Name, d.Kind, d.Node, result)
+	}
+	return t.Flush()
+}

@@ -1,0 +1,243 @@
+package notify
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+)
+
+const (
+	outageDelay  = 30 * time.Second // longer than a failover
+	problemDelay = 2 * time.Minute
+	// clearDelay is how long a problem must be absent. A flapping condition counts as one lasting problem.
+	clearDelay = 20 * time.Second
+	// quietLimit is how long planned work can hold back a problem.
+	quietLimit = time.Hour
+	day        = 24 * time.Hour
+	week       = 7 * day
+	summaryAt  = 8 * time.Hour // after the start of Monday, UTC
+
+	// keyOutage replaces the keys of all outage conditions, because the cause of one outage often changes.
+	keyOutage  = "outage"
+	keySummary = "summary"
+)
+
+var outageCodes = []api.Code{
+	api.CodeEtcdElection, api.CodeQuorumLost, api.CodeNoPrimary, api.CodePrimaryUnreachable, api.CodeGateShut, api.CodeStrictWritesWait,
+}
+
+// redundancyCodes follow from the absence of any node.
+var redundancyCodes = []api.Code{api.CodeNodeLossUncovered, api.CodeCommitsAtRisk}
+
+// restartCodes are expected while a node is stopped, restarted, restored or upgraded.
+var restartCodes = []api.Code{
+	api.CodeMemberUnreachable, api.CodePostgresStopped, api.CodeReplicaNotStreaming, api.CodeReplicaNotInSync, api.CodeReplayBehind,
+	api.CodeEtcdLinkDown, api.CodeInspectionPending, api.CodeMixedVersions, api.CodeFailoverPaused, api.CodeMaintenance,
+	api.CodeVotersPending, api.CodeRestoreRunning, api.CodeMajorUpgrade,
+}
+
+// record is the last message about a problem, a failover or the summary.
+type record struct {
+	At   time.Time      `json:"at"`
+	Open *api.Condition `json:"open,omitempty"` // set until the problem's end is sent
+}
+
+// history holds records by key. Data nodes exchange it directly, because etcd takes no write without a quorum.
+type history map[string]record
+
+// merge keeps the later record of each key.
+func (h history) merge(other history) {
+	for key, r := range other {
+		if r.At.After(h[key].At) {
+			h[key] = r
+		}
+	}
+}
+
+func (h history) prune(now time.Time) {
+	maps.DeleteFunc(h, func(_ string, r record) bool { return r.Open == nil && now.Sub(r.At) > 2*week })
+}
+
+// put supersedes the key's record, even one from a node whose clock is ahead.
+func (h history) put(key string, now time.Time, open *api.Condition) {
+	if last := h[key].At; !now.After(last) {
+		now = last.Add(time.Millisecond)
+	}
+	h[key] = record{At: now, Open: open}
+}
+
+// observation is one node's view at the time status.At.
+type observation struct {
+	status             api.Status
+	enabled            time.Time // when the first target was added
+	clusterWork        bool      // an operation or a maintenance window is running
+	nodeWork           []string  // nodes in maintenance or with a host event
+	unsettled          []string  // nodes whose own conditions are unknown: unreachable, or just started
+	drillFrom, drillTo time.Time
+}
+
+func (o observation) serves() bool {
+	return o.status.Health == api.Healthy || o.status.Health == api.Degraded
+}
+
+// isPlanned reports whether planned work explains c.
+func (o observation) isPlanned(c api.Condition) bool {
+	if slices.Contains(redundancyCodes, c.Code) {
+		return o.clusterWork || len(o.nodeWork) > 0
+	}
+	return slices.Contains(restartCodes, c.Code) && (o.clusterWork || slices.Contains(o.nodeWork, c.Node))
+}
+
+// hides reports whether c could be missing from the status although it persists.
+func (o observation) hides(c api.Condition) bool {
+	if !o.serves() {
+		return true
+	}
+	if slices.Contains(restartCodes, c.Code) || slices.Contains(redundancyCodes, c.Code) {
+		return o.status.Conditions.On(c.Node).Has(api.CodeMemberUnreachable)
+	}
+	return !slices.Contains(outageCodes, c.Code) && slices.Contains(o.unsettled, c.Node)
+}
+
+func isOutage(c api.Condition) bool { return c.BlocksWrites || slices.Contains(outageCodes, c.Code) }
+
+// decideSender returns the primary if its daemon answers, and otherwise the first data node that does.
+func decideSender(s api.Status) (sender string) {
+	for _, m := range s.Members {
+		switch {
+		case !m.Reachable || m.Role != cluster.RoleData:
+		case m.Name == s.Leader:
+			return m.Name
+		case sender == "" || m.Name < sender:
+			sender = m.Name
+		}
+	}
+	return sender
+}
+
+// problem is a condition with the times at which this node saw it.
+type problem struct {
+	api.Condition
+	active               bool
+	first, last, planned time.Time
+}
+
+func (p problem) isDue(now time.Time) bool {
+	age := now.Sub(p.first)
+	if isOutage(p.Condition) {
+		return p.active && age >= outageDelay
+	}
+	return p.active && (age >= quietLimit || age >= problemDelay && now.Sub(p.planned) >= problemDelay)
+}
+
+// track returns the problems after o, by key. A problem stays until it has been visibly absent for clearDelay.
+func track(before map[string]problem, o observation) map[string]problem {
+	now, after := o.status.At, map[string]problem{}
+	for key, p := range before {
+		if p.active = false; o.hides(p.Condition) {
+			p.first, p.last = p.first.Add(now.Sub(p.last)), now // hidden time counts neither as present nor as absent
+		}
+		if now.Sub(p.last) < clearDelay {
+			after[key] = p
+		}
+	}
+	for _, c := range o.status.Conditions {
+		key := c.Key()
+		if slices.Contains(outageCodes, c.Code) {
+			key, c.Severity = keyOutage, api.SeverityCritical
+		}
+		p, known := after[key]
+		if c.Severity == api.SeverityNote || p.active {
+			continue
+		}
+		if p.first = before[key].first; !known {
+			p.first = now
+		}
+		if o.isPlanned(c) {
+			p.planned = now
+		}
+		c.Message, c.Remedy, c.Text = shorten(c.Message, maxLine), shorten(c.Remedy, maxLine), ""
+		p.Condition, p.active, p.last = c, true, now
+		after[key] = p
+	}
+	return after
+}
+
+// decision holds the messages that are due, and the history after they are queued.
+type decision struct {
+	messages []api.Notification
+	sent     history
+	ping     bool
+}
+
+// decideMessages is a pure function of the history, the tracked problems and the observation.
+func decideMessages(sent history, problems map[string]problem, o observation) decision {
+	s, d := o.status, decision{sent: history{}}
+	d.sent.merge(sent)
+	if decideSender(s) != s.SeenBy {
+		return d
+	}
+	d.addFailovers(o)
+	d.addProblems(problems, o)
+	due := s.At.Add(-summaryAt).Truncate(week).Add(summaryAt) // Go's zero time is a Monday
+	if o.serves() && o.enabled.Before(due) && d.sent[keySummary].At.Before(due) {
+		d.sent.put(keySummary, s.At, nil)
+		d.messages = append(d.messages, summaryMessage(s))
+	}
+	d.ping = o.serves() || o.clusterWork
+	for _, r := range d.sent {
+		d.ping = d.ping && r.Open == nil
+	}
+	return d
+}
+
+func (d *decision) addFailovers(o observation) {
+	s := o.status
+	if s.Gate == nil {
+		return
+	}
+	for _, f := range slices.Backward(s.Gate.Failovers) {
+		key, end := fmt.Sprintf("failover/%d/%d", f.Epoch, f.At.Unix()), f.At.Add(f.Total())
+		drill := end.After(o.drillFrom) && !f.At.After(o.drillTo)
+		_, known := d.sent[key]
+		if known || f.IsSwitchover() && !drill || end.Before(o.enabled) || s.At.Sub(end) > day || s.SeenBy != f.To && !o.serves() {
+			continue
+		}
+		d.sent.put(key, s.At, nil)
+		d.messages = append(d.messages, failoverMessage(s, f, drill))
+	}
+}
+
+func (d *decision) addProblems(problems map[string]problem, o observation) {
+	now, remind := o.status.At, false
+	for key, p := range problems {
+		remind = remind || p.isDue(now) && d.sent[key].Open != nil && now.Sub(d.sent[key].At) >= day
+	}
+	byKind := map[string]api.Conditions{}
+	for _, key := range slices.Sorted(maps.Keys(problems)) {
+		p, open, kind := problems[key], d.sent[key].Open, kindReminder
+		if open == nil || p.Severity == api.SeverityCritical && open.Severity != api.SeverityCritical {
+			kind = kindProblem
+		}
+		if p.isDue(now) && (kind == kindProblem || remind) {
+			byKind[kind] = append(byKind[kind], p.Condition)
+			d.sent.put(key, now, &p.Condition)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(d.sent)) {
+		_, tracked := problems[key]
+		if open := d.sent[key].Open; open != nil && !tracked && !o.hides(*open) {
+			byKind[kindResolved] = append(byKind[kindResolved], *open)
+			d.sent.put(key, now, nil)
+		}
+	}
+	for _, kind := range []string{kindResolved, kindProblem, kindReminder} {
+		if len(byKind[kind]) > 0 {
+			d.messages = append(d.messages, conditionsMessage(o.status, kind, byKind[kind]))
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package notify
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/gate"
+)
+
+const (
+	kindFailover = "failover"
+	kindProblem  = "problem"
+	kindResolved = "resolved"
+	kindReminder = "reminder"
+	kindSummary  = "summary"
+	kindTest     = "test"
+
+	// Limits in bytes. ntfy turns a body above 4096 bytes into an attachment.
+	maxTitle = 200
+	maxLine  = 700
+	maxText  = 3500
+
+	timeLayout = "2006-01-02 15:04:05 UTC"
+)
+
+func shorten(s string, limit int) string {
+	if len(s) <= limit {
+		return s
+	}
+	return strings.ToValidUTF8(s[:limit-3], "") + "..."
+}
+
+func newMessage(s api.Status, kind string, severity api.Severity, title string, lines ...string) api.Notification {
+	for i, line := range lines {
+		lines[i] = api.Printable(line)
+	}
+	return api.Notification{
+		ID: fmt.Sprintf("%s-%s-%d", s.SeenBy, kind, s.At.UnixNano()), Kind: kind, Cluster: s.Cluster, Node: s.SeenBy, At: s.At.UTC(),
+		Severity: severity, Title: shorten(api.Printable("["+s.Cluster+"] "+title), maxTitle),
+		Text: shorten(strings.Join(lines, "\n"), maxText) + "\nReported by " + s.SeenBy + " at " + s.At.UTC().Format(timeLayout) + ".",
+	}
+}
+
+func healthLine(s api.Status) string {
+	return "Status: " + strings.ToUpper(s.Health.String()) + api.Because(s.Verdict)
+}
+
+// failoverMessage omits the cluster's health: seconds after a failover, the old primary's last report still counts.
+func failoverMessage(s api.Status, f gate.Failover, drill bool) api.Notification {
+	title, severity := strings.ToUpper(api.FailoverNoun(f))+": "+f.To+" is the primary", api.SeverityWarning
+	if drill {
+		title, severity = "DRILL "+title, api.SeverityNote
+	}
+	if f.Loss != gate.LossNone {
+		severity = api.SeverityCritical
+	}
+	seconds := f.Total().Seconds()
+	m := newMessage(s, kindFailover, severity, title,
+		fmt.Sprintf("%s took over from %s. Writes stopped at %s for %.1f s.", f.To, f.From, f.At.UTC().Format(timeLayout), seconds),
+		api.LossText(f), "To see whether "+f.From+" is back, run on "+f.To+": pgha status")
+	m.ID = fmt.Sprintf("failover-%d-%d", f.Epoch, f.At.Unix())
+	m.Failover = &api.NotifiedFailover{From: f.From, To: f.To, Seconds: seconds, Lossless: f.Loss == gate.LossNone, Drill: drill}
+	return m
+}
+
+// rank orders conditions for the title: an outage, critical causes, other causes, and last their consequences.
+func rank(c api.Condition) int {
+	return slices.Index([]bool{
+		isOutage(c), c.Severity == api.SeverityCritical && c.Code != api.CodeCommitsAtRisk, !slices.Contains(redundancyCodes, c.Code), true,
+	}, true)
+}
+
+func conditionsMessage(s api.Status, kind string, conditions api.Conditions) api.Notification {
+	slices.SortStableFunc(conditions, func(a, b api.Condition) int { return rank(a) - rank(b) })
+	severity, title := api.SeverityWarning, ""
+	var lines []string
+	for _, c := range conditions {
+		line := c.Message
+		if !strings.Contains(line, c.Node) {
+			line = c.Node + ": " + line
+		}
+		if title == "" {
+			title = strings.ToUpper(kind) + ": " + line
+		}
+		if c.Severity == api.SeverityCritical {
+			severity = c.Severity
+		}
+		if kind == kindResolved {
+			line, severity = "Ended: "+line, api.SeverityNote
+		} else if c.Remedy != "" {
+			line += ". To do: " + c.Remedy
+		}
+		lines = append(lines, line)
+	}
+	if len(conditions) > 1 {
+		title += fmt.Sprintf(" (and %d more)", len(conditions)-1)
+	}
+	m := newMessage(s, kind, severity, title, append(lines, healthLine(s))...)
+	m.Conditions = conditions
+	return m
+}
+
+func summaryMessage(s api.Status) api.Notification {
+	backup, check := "none", "none"
+	b := s.Backups
+	if b == nil || !b.On {
+		backup = "backups are off"
+	} else if b.Last != nil {
+		backup = b.Last.Ended.UTC().Format(timeLayout)
+	}
+	if b != nil && b.Check != nil {
+		check = b.Check.Started.UTC().Format(timeLayout) + ": " + b.Check.Words()
+	}
+	lines := []string{healthLine(s), "Primary: " + s.Leader, "Last backup: " + backup, "Last restore check: " + check}
+	for _, line := range s.ToDo {
+		lines = append(lines, "To do: "+line)
+	}
+	return newMessage(s, kindSummary, api.SeverityNote, "Weekly summary: "+strings.ToUpper(s.Health.String()), lines...)
+}
