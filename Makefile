@@ -24,7 +24,7 @@ TEST_PACKAGES = \
 FULL_PACKAGES = $(TEST_PACKAGES) \
 	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml gcc libc6-dev \
 	nmap openssh-server openssh-client ansible-core $(SYSTEM_PACKAGES) prometheus \
-	python3-psycopg2 libpostgresql-jdbc-java bsh nodejs gpg gpg-agent
+	python3-psycopg2 python3-aiosmtpd libpostgresql-jdbc-java bsh nodejs gpg gpg-agent
 
 # Additional packages for booting a virtual machine.
 SCAN_PACKAGES = qemu-system-x86 seabios openssh-client
@@ -161,6 +161,7 @@ PROBES ?= 3
 lifetime: deps build ## check random sequences of failures, backups and restores against a model (SEED, SEEDS, STEPS)
 	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) PGHA_STEPS=$(STEPS) PGHA_PROBES=$(PROBES) \
 		$(GO_TEST) -tags full -timeout 48h -v -run TestLifetime ./tests/lifetime
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestNotifyTargetsAfterRecovery ./tests/lifetime
 
 soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROUNDS) and write docs/FAULTS.md
 	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./internal/gate

@@ -15,7 +15,7 @@ var commandGroups = []struct {
 	{"Databases and settings", []string{"db", "user", "config"}},
 	{"Installation and membership", []string{"init", "join", "up", "token", "member", "leave", "reset"}},
 	{"Maintenance", []string{"maintenance", "restart", "reload", "upgrade", "collation", "pause", "resume"}},
-	{"Monitoring", []string{"page", "admin-password", "monitoring", "scrape-token", "report"}},
+	{"Monitoring", []string{"notify", "page", "admin-password", "monitoring", "scrape-token", "report"}},
 	{"Recovery", []string{"restore", "failover", "reinit", "recover", "snapshot"}},
 	{"Security", []string{"firewall", "cert", "rotate", "harden"}},
 	{"Tools", []string{"help", "demo", "run", "completion", "version"}},

@@ -123,6 +123,7 @@ func newApp() *cli.App {
 			maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
 			restartCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
 			dbCommand(), userCommand(), hardenCommand(), firewallCommand(),
+			notifyCommand(),
 			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withRecoveryCommands(backupCommand()),
 			restoreCommand(), backupChannelCommand(), heartbeatCommand(),
 		},
