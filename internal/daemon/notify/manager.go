@@ -27,7 +27,7 @@ const (
 	exchangeRetry = time.Minute
 )
 
-// exchangeTask merges two nodes' histories. Its timeout is short, because a message about a failover waits for it.
+// exchangeTask merges two nodes' histories. Its timeout is short, because messages wait for it.
 var exchangeTask = node.Task[history, history]{Name: "notify-exchange", Timeout: time.Second}
 
 // Manager is the notification component of a data node.
@@ -90,7 +90,9 @@ func (m *Manager) runRound(ctx context.Context, o observation) {
 	hasReturned := slices.ContainsFunc(reachable, func(name string) bool { return !slices.Contains(m.reachable, name) })
 	m.reachable = reachable
 	isRetryDue := !m.exchangeAt.IsZero() && time.Now().After(m.exchangeAt)
-	if hasReturned || isRetryDue || len(decideMessages(m.mergeHistory(nil), m.problems, o).messages) > 0 {
+	// A failover to this node is sent without waiting for the lost primary to answer.
+	canWait := func(n api.Notification) bool { return n.Failover == nil || n.Failover.To != n.Node }
+	if hasReturned || isRetryDue || slices.ContainsFunc(decideMessages(m.mergeHistory(nil), m.problems, o).messages, canWait) {
 		m.exchange(ctx) // another node may have sent the messages already
 	}
 	m.mu.Lock()
