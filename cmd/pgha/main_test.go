@@ -206,7 +206,7 @@ func TestCompletion(t *testing.T) {
 	for args, want := range map[string][]string{
 		"": {"status", "watch", "doctor", "psql", "logs", "events", "backup", "switchover", "db", "user", "config",
 			"init", "join", "up", "token", "member", "leave", "reset", "maintenance", "restart", "reload", "upgrade", "collation",
-			"pause", "resume", "page", "admin-password", "monitoring", "scrape-token", "report", "restore", "failover", "reinit",
+			"pause", "resume", "notify", "page", "admin-password", "monitoring", "scrape-token", "report", "restore", "failover", "reinit",
 			"recover", "snapshot", "firewall", "cert", "rotate", "harden", "help", "h", "demo", "run", "completion", "version"},
 		"config":     {"show", "get", "set", "unset", "edit", "export", "apply", "diff", "history", "rollback", "help", "h"},
 		"token":      {"create", "generate", "list", "revoke", "help", "h"},
