@@ -6,6 +6,7 @@ import (
 	"pgha/api"
 	"pgha/internal/daemon/contact"
 	"pgha/internal/node"
+	"pgha/internal/ops/drill"
 	"pgha/internal/ops/restart"
 	"pgha/internal/ops/sessions"
 	"pgha/internal/ops/settings"
@@ -15,6 +16,7 @@ import (
 // registerTasks registers the handlers of the tasks that data nodes send each other.
 func (n *Daemon) registerTasks() {
 	contact.RegisterTasks(n.Node)
+	drill.RegisterTasks(n.Node)
 	n.hostEvents.RegisterTasks()
 	n.notifier.RegisterTasks()
 	restart.ReloadTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
