@@ -1,0 +1,186 @@
+// Package updates installs security updates in the maintenance window and reboots the hosts, one node at a time.
+//
+//   - The primary drives the run. Each step is stored in etcd before it begins, so the next primary continues the run.
+//   - A step begins only in a healthy cluster and holds the cluster lock. A primary never reboots.
+//   - A failed run blocks further runs until the operator acknowledges the failure.
+package updates
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops"
+	"pgha/internal/ops/restart"
+	"pgha/internal/ops/switchover"
+)
+
+// KeyRun is the etcd key of the latest run, relative to the cluster prefix.
+const KeyRun = "updates"
+
+// Host holds the parts of the daemon that a Manager uses.
+type Host struct {
+	Foreground    bool              // no service manager supervises the daemon
+	Binary        string            // path of the installed pgha
+	Programs      *programs.Manager // nil on a witness
+	BackupRunning func() bool
+}
+
+// Manager runs one node's part of rolling updates and reboots.
+type Manager struct {
+	n               *node.Node
+	host            Host
+	state           *ops.StoredState[api.UpdateRun]
+	rebootRequested atomic.Pointer[time.Time]
+}
+
+// New returns a Manager. It starts no background work.
+func New(n *node.Node, host Host) *Manager {
+	return &Manager{n: n, host: host, state: ops.NewStoredState[api.UpdateRun](n, KeyRun, "the rolling maintenance")}
+}
+
+// LoadState reads the latest run into w.
+func (m *Manager) LoadState(ctx context.Context, store *cluster.Reader, w *node.World) (err error) {
+	w.UpdateRun, err = m.state.Read(ctx, store)
+	return err
+}
+
+// Run starts and advances runs while this node is the primary, until ctx is done.
+func (m *Manager) Run(ctx context.Context, runner *ops.Runner) error {
+	for m.n.Pacer.WaitTick(ctx, node.ReconcileInterval) {
+		w := m.n.World()
+		if w.View.Leader != m.n.Config.Name || !w.UpdateRun.IsRunning() && !isDue(w.UpdateRun, w.Settings, time.Now()) {
+			continue
+		}
+		if err := m.advance(ctx, runner); err != nil && ctx.Err() == nil {
+			m.n.Log.Warn("cannot advance the rolling maintenance", "err", err)
+		}
+	}
+	return nil
+}
+
+func (m *Manager) observe(ctx context.Context) observation {
+	// The hosts answer first: the health must not date from before a reboot that a new boot ID proves.
+	hosts := stateTask.RunOnAll(ctx, m.n, node.None{})
+	o := observation{status: m.n.Status(ctx), settings: m.n.World().Settings, now: time.Now().UTC(), hosts: map[string]hostState{}}
+	for _, member := range o.status.Members {
+		if h, ok := hosts[member.Name]; ok && h.Err == nil {
+			o.hosts[member.Name] = h.Value
+		}
+	}
+	if o.fault() != "" {
+		return o
+	}
+	if err := m.checkIdle(ctx); err != nil {
+		o.operation = err.Error()
+	}
+	return o
+}
+
+// checkIdle fails if an operation holds the cluster lock, or if a switchover is not possible now.
+func (m *Manager) checkIdle(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*ops.QuorumTimeout)
+	defer cancel()
+	if err := ops.CheckUnlocked(ctx, m.n); err != nil {
+		return err
+	}
+	o, _, err := switchover.Observe(ctx, m.n)
+	if err == nil {
+		_, err = switchover.Decide(o, "")
+	}
+	return err
+}
+
+// advance takes the run's next step, if one is possible.
+func (m *Manager) advance(ctx context.Context, runner *ops.Runner) error {
+	run, rev, err := m.state.Fetch(ctx)
+	if err != nil {
+		return err
+	}
+	o := m.observe(ctx)
+	if o.status.Leader != m.n.Config.Name {
+		return nil
+	}
+	next, act := decideStep(run, o)
+	if act == actionWait {
+		return nil
+	}
+	if act == actionStore {
+		return m.store(ctx, next, rev)
+	}
+	spec := ops.Spec{Name: fmt.Sprintf("rolling maintenance: the %s step for %s", act, next.Nodes[0]), Needs: ops.Lock}
+	spec.Run = func(lockCtx context.Context, _ *node.Node, op *ops.Run, _ json.RawMessage) (any, error) {
+		if err := m.store(lockCtx, next, rev); err != nil { // fails if the run was canceled meanwhile
+			return nil, err
+		}
+		installed, err := m.perform(lockCtx, op, next, act)
+		return nil, cmp.Or(m.storeOutcome(ctx, next, act, installed, err), err)
+	}
+	// The runner logs a failure. If the lock is taken, the state stays the same and the next tick decides again.
+	runner.Do(ctx, spec, api.OperationRequest{ID: KeyRun, Actor: api.ActorPgha, Timeout: programs.PackagesTimeout}, func(api.OperationLine) {})
+	return nil
+}
+
+func (m *Manager) perform(ctx context.Context, op *ops.Run, r api.UpdateRun, act action) (installed []string, err error) {
+	member, err := m.n.Member(r.Nodes[0])
+	if err != nil {
+		return nil, err
+	}
+	switch act {
+	case actionInstall:
+		if installed, err = installTask.RunOn(ctx, m.n, member, node.None{}); len(installed) > 0 {
+			m.n.Event(api.EventUpgrade, member.Name, r.By, "security updates installed: %s", strings.Join(installed, ", "))
+		}
+	case actionSwitchover:
+		_, err = switchover.Execute(ctx, m.n, op, "", true)
+	case actionRestart:
+		err = restart.ApplyPending(ctx, m.n, op, member.Name)
+	case actionReboot:
+		_, err = rebootTask.RunOn(ctx, m.n, member, rebootRequest{BootID: r.BootID})
+	}
+	return installed, err
+}
+
+// storeOutcome records an action's result, also if the run was canceled during the action.
+func (m *Manager) storeOutcome(ctx context.Context, begun api.UpdateRun, act action, installed []string, failure error) error {
+	r, rev, err := m.state.FetchWithRetry(ctx)
+	if err != nil || !r.Started.Equal(begun.Started) {
+		return err
+	}
+	switch {
+	case failure != nil:
+		r = withReason(r, api.UpdateFailed, fmt.Sprintf("the %s on %s failed: %v", act, begun.Nodes[0], failure))
+	case act != actionInstall:
+		return nil
+	default:
+		r.Step = api.UpdateStepRestart
+	}
+	if len(installed) > 0 {
+		if r.Installed == nil {
+			r.Installed = map[string][]string{}
+		}
+		r.Installed[begun.Nodes[0]] = installed
+	}
+	return m.store(ctx, r, rev)
+}
+
+// store replaces the run if its key is still at rev, and records the new state as an event.
+func (m *Manager) store(ctx context.Context, r api.UpdateRun, rev int64) error {
+	r.Changed = time.Now().UTC()
+	if err := m.state.Put(ctx, r, rev, nil); err != nil {
+		return err
+	}
+	if !r.Acknowledged {
+		m.n.Event(api.EventOperation, "", r.By, "%s%s", r, api.Because(strings.Join(r.Reasons, "; ")))
+	}
+	m.n.Wake()
+	return nil
+}

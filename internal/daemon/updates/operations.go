@@ -1,0 +1,102 @@
+package updates
+
+import (
+	"context"
+	"errors"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Operations returns the operations that start and end a run. They take no lock, because a step of the run may hold it.
+func (m *Manager) Operations() []ops.Spec {
+	return []ops.Spec{
+		ops.Implement(api.OpReboot, ops.DataNode|ops.ReplicaOutage, m.planReboot, m.startReboot),
+		ops.Implement(api.OpUpdatesCancel, ops.DataNode, nil, m.cancel),
+		ops.Implement(api.OpUpdatesAck, ops.DataNode, nil, m.acknowledge),
+	}
+}
+
+// prepareReboot returns a rolling reboot and the revision that it replaces, or a refusal.
+func (m *Manager) prepareReboot(ctx context.Context, by string) (api.UpdateRun, int64, error) {
+	last, rev, err := m.state.Fetch(ctx)
+	switch {
+	case err != nil:
+		return last, 0, err
+	case last.IsRunning():
+		return last, 0, cluster.Errorf(cluster.CodeConflict, "%s: wait, or stop the run with pgha updates cancel", last)
+	case last.HasOpenFailure():
+		return last, 0, cluster.Errorf(cluster.CodeConflict, "%s: fix the cause that pgha status shows, then pgha updates acknowledge", last)
+	}
+	o := m.observe(ctx)
+	if reason := o.blocker(); reason != "" {
+		return last, 0, cluster.Errorf(cluster.CodeConflict, "no host was rebooted, because %s: see pgha help maintenance-window", reason)
+	}
+	r := newRun(o, by, last.Window)
+	r.RebootOnly = true
+	return r, rev, nil
+}
+
+func (m *Manager) planReboot(ctx context.Context, _ *node.Node, _ struct{}) (api.Plan, error) {
+	r, _, err := m.prepareReboot(ctx, "")
+	if err != nil {
+		return api.Plan{}, err
+	}
+	p := api.Plan{
+		Title:   "Reboot all hosts, one at a time",
+		Clients: "Sessions are disconnected at the switchover, and when the host that they connect through reboots.",
+		Warning: "While a host reboots, the loss of another node may stop all writes.",
+	}
+	last := len(r.Nodes) - 1
+	for _, name := range r.Nodes[:last] {
+		p.Steps = append(p.Steps, name+" reboots; the next host waits until the cluster is healthy.")
+	}
+	p.Steps = append(p.Steps, r.Nodes[last]+" switches the primary over, and reboots.")
+	return p, nil
+}
+
+func (m *Manager) startReboot(ctx context.Context, _ *node.Node, op *ops.Run, _ struct{}) (api.UpdateRun, error) {
+	r, rev, err := m.prepareReboot(ctx, op.Actor())
+	if err != nil {
+		return r, err
+	}
+	return r, m.store(ctx, r, rev)
+}
+
+func (m *Manager) cancel(ctx context.Context, _ *node.Node, op *ops.Run, _ struct{}) (api.UpdateRun, error) {
+	return m.modify(ctx, func(r *api.UpdateRun) error {
+		if !r.IsRunning() {
+			return cluster.Errorf(cluster.CodeConflict, "no rolling update or reboot is running: see pgha status")
+		}
+		*r = withReason(*r, api.UpdateCanceled, "canceled by "+op.Actor())
+		return nil
+	})
+}
+
+func (m *Manager) acknowledge(ctx context.Context, _ *node.Node, _ *ops.Run, _ struct{}) (api.UpdateRun, error) {
+	return m.modify(ctx, func(r *api.UpdateRun) error {
+		if r.State != api.UpdateFailed && r.State != api.UpdateIncomplete {
+			return cluster.Errorf(cluster.CodeConflict, "there is no failed or incomplete run to acknowledge: see pgha status")
+		}
+		r.Acknowledged = true
+		return nil
+	})
+}
+
+// modify applies change to the stored run, and repeats that if the primary stores a step meanwhile.
+func (m *Manager) modify(ctx context.Context, change func(*api.UpdateRun) error) (api.UpdateRun, error) {
+	for {
+		r, rev, err := m.state.FetchWithRetry(ctx)
+		if err != nil {
+			return r, err
+		}
+		if err := change(&r); err != nil {
+			return r, err
+		}
+		if err := m.store(ctx, r, rev); !errors.Is(err, cluster.ErrConflict) {
+			return r, err
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package updates
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/systemd"
+)
+
+var (
+	stateTask   = node.Task[node.None, hostState]{Name: "host-state", RunsOnWitness: true, Timeout: 5 * time.Second}
+	installTask = node.Task[node.None, []string]{Name: "install-security-updates", RunsOnWitness: true, Timeout: programs.PackagesTimeout}
+	rebootTask  = node.Task[rebootRequest, node.None]{Name: "reboot", RunsOnWitness: true, Timeout: time.Minute}
+)
+
+type hostState struct {
+	Systemd        bool   `json:"systemd"`
+	KnownOrigins   bool   `json:"known_origins"` // pgha knows the system's sources of security updates
+	BootID         string `json:"boot_id"`
+	RebootRequired bool   `json:"reboot_required"`
+	Rebooting      bool   `json:"rebooting"` // the node looks healthy until its shutdown begins
+	BackupRunning  bool   `json:"backup_running"`
+}
+
+// rebootRequest names the boot to end, so that a repeated request causes no second reboot.
+type rebootRequest struct {
+	BootID string `json:"boot_id"`
+}
+
+// RegisterTasks registers this node's handlers.
+func (m *Manager) RegisterTasks() {
+	stateTask.Register(m.n, func(context.Context, node.None) (hostState, error) { return m.readHostState() })
+	installTask.Register(m.n, m.installUpdates)
+	rebootTask.Register(m.n, m.rebootHost)
+}
+
+// requireSystemd refuses changes to a host that the node may share with others, as in pgha demo.
+func (m *Manager) requireSystemd() error {
+	if m.host.Foreground || !systemd.Available() {
+		return cluster.Errorf(cluster.CodeConflict, "pgha does not run as a systemd service: update and reboot this host yourself")
+	}
+	return nil
+}
+
+func (m *Manager) readHostState() (hostState, error) {
+	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		return hostState{}, fmt.Errorf("read the boot ID: %w", err)
+	}
+	requested := m.rebootRequested.Load()
+	return hostState{
+		Systemd: m.requireSystemd() == nil, KnownOrigins: len(host.LocalSystem().SecurityOrigins) > 0,
+		BootID: strings.TrimSpace(string(id)), RebootRequired: host.IsRebootRequired(),
+		Rebooting: requested != nil && time.Since(*requested) < waitLimit, BackupRunning: m.host.BackupRunning(),
+	}, nil
+}
+
+func (m *Manager) installUpdates(ctx context.Context, _ node.None) ([]string, error) {
+	if err := m.requireSystemd(); err != nil {
+		return nil, err
+	}
+	if m.host.Programs != nil {
+		defer m.host.Programs.ScanRestarts(ctx)
+	}
+	installed, err := programs.InstallSecurityUpdates(ctx, m.n.Paths, m.host.Binary)
+	if err != nil {
+		m.n.Log.Error("cannot install the security updates", "err", err)
+		return nil, cluster.Errorf(cluster.CodeConflict, "%s (details: pgha logs on %s)", summarizeAptError(err.Error()), m.n.Config.Name)
+	}
+	return installed, nil
+}
+
+// summarizeAptError returns the first error message in apt's output, or else the last line.
+func summarizeAptError(output string) (line string) {
+	for line = range strings.SplitSeq(output, "\n") {
+		if strings.HasPrefix(line, "dpkg: error") || strings.HasPrefix(line, "E: ") {
+			break
+		}
+	}
+	return strings.TrimRight(line, ": \r")
+}
+
+func (m *Manager) rebootHost(ctx context.Context, req rebootRequest) (none node.None, err error) {
+	if err := m.requireSystemd(); err != nil {
+		return none, err
+	}
+	if h, err := m.readHostState(); err != nil || h.BootID != req.BootID || h.Rebooting {
+		return none, err
+	}
+	now := time.Now()
+	m.rebootRequested.Store(&now)
+	// The delay lets the response reach the primary.
+	return none, systemd.RunOutside(ctx, "pgha-host-reboot.service", "pgha reboots this host",
+		filepath.Join(m.n.Paths.Run, "pgha-host-reboot.out"),
+		"/usr/bin/systemd-run", "--collect", "--on-active=2", "--timer-property=AccuracySec=100ms", "systemctl", "reboot")
+}

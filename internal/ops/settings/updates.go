@@ -1,0 +1,17 @@
+package settings
+
+// checkUpdateWindow refuses the window's settings if an older node would drop them, and warns if the window cannot do all its work.
+func (n *Manager) checkUpdateWindow(p *plan) error {
+	changed := p.next.UpdateWindow != "" && p.next.UpdateWindow != p.before.UpdateWindow
+	w := n.World()
+	if changed && (len(w.Members) < 3 || len(w.DataAddrs()) < 2) {
+		p.Warnings = append(p.Warnings, "the maintenance window starts only in a healthy cluster, which needs two data nodes and a third node")
+	}
+	if p.next.UpdateWindow != "" && p.next.Strict && (changed || !p.before.Strict) && len(w.DataAddrs()) <= 2 {
+		p.Warnings = append(p.Warnings, "in strict mode the maintenance window reboots no data node, and writes wait while the replica restarts")
+	}
+	if changed || p.next.NoUpdateReboot && !p.before.NoUpdateReboot {
+		return requireSameVersion("the maintenance window", w.Members)
+	}
+	return nil
+}

@@ -1,0 +1,58 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"pgha/internal/base/host"
+	"pgha/systemd"
+)
+
+var securityUpdatesCheck = Check{
+	ID: "security-updates", Group: "host", Subject: "pending security updates",
+	Impact: "The host runs software with known vulnerabilities. The check reads apt's lists as of the last apt update.",
+	Remedy: "Set a maintenance window, or update the hosts one after the other: pgha help os-update.",
+	node: func(_ *Observation, f *Facts) verdict {
+		const maxNames = 5
+		u := f.Updates
+		switch {
+		case u.Unknown:
+			return note("apt failed or was too slow to list the security updates", "apt list --upgradable").onNode()
+		case len(u.Pending) == 0:
+			return verdict{}
+		}
+		text := "security updates are pending: " + strings.Join(u.Pending[:min(maxNames, len(u.Pending))], ", ")
+		if more := len(u.Pending) - maxNames; more > 0 {
+			text += fmt.Sprintf(" and %d more", more)
+		}
+		if window := f.Pgha.Settings.UpdateWindow; window != "" {
+			return note(text, "wait for the maintenance window ("+window+")")
+		}
+		return note(text, "pgha help maintenance-window")
+	},
+	needs: []string{srcUpdates},
+}
+
+// Updates lists the packages that have a security update.
+type Updates struct {
+	Pending []string `json:"pending,omitempty"`
+	Unknown bool     `json:"unknown,omitempty"`
+}
+
+// readUpdates never fails, so that a slow apt does not change doctor's exit status.
+func readUpdates(ctx context.Context, _ *localNode) (applyFunc, error) {
+	var u Updates
+	if systemd.Available() && len(host.LocalSystem().SecurityOrigins) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+		defer cancel()
+		updates, err := host.SecurityUpdates(ctx)
+		u.Unknown = err != nil
+		for _, update := range updates {
+			name, _, _ := strings.Cut(update, "=")
+			u.Pending = append(u.Pending, name)
+		}
+	}
+	return func(f *Facts) { f.Updates = u }, nil
+}
