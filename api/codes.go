@@ -36,6 +36,9 @@ const (
 	CodeEvenVoters          Code = "even_voters"
 	CodeFailoverPaused      Code = "failover_paused"
 	CodeMaintenance         Code = "maintenance"
+	CodeRollingMaintenance  Code = "rolling_maintenance"
+	CodeUpdatesFailed       Code = "updates_failed"
+	CodeUpdatesIncomplete   Code = "updates_incomplete"
 	CodeInspectionPending   Code = "inspection_pending"
 	CodeDatabaseUninspected Code = "database_uninspected"
 	CodeMixedVersions       Code = "mixed_versions"
@@ -179,7 +182,7 @@ const (
 func (c Code) Severity() Severity {
 	switch c {
 	case CodeDatabaseUninspected, CodeUpgradePending, CodePackagesPending, CodeSettingsPending, CodeMajorUpgrade, CodeCARotating,
-		CodeRecoveryKeyUnsaved:
+		CodeRecoveryKeyUnsaved, CodeRollingMaintenance, CodeUpdatesIncomplete:
 		return SeverityNote
 	case CodeEtcdElection, CodeQuorumLost, CodeNoPrimary, CodePrimaryUnreachable, CodeGateShut, CodeStrictWritesWait,
 		CodeCommitsAtRisk, CodeCommitsMissing, CodeMemberUnreachable, CodeAddressLost, CodePostgresStopped, CodeReplicaDiverged,

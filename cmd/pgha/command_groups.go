@@ -14,7 +14,7 @@ var commandGroups = []struct {
 	{"Daily use", []string{"status", "watch", "doctor", "psql", "logs", "events", "backup", "switchover"}},
 	{"Databases and settings", []string{"db", "user", "config"}},
 	{"Installation and membership", []string{"init", "join", "up", "token", "member", "leave", "reset"}},
-	{"Maintenance", []string{"maintenance", "restart", "reload", "upgrade", "collation", "pause", "resume"}},
+	{"Maintenance", []string{"maintenance", "restart", "reload", "reboot", "updates", "upgrade", "collation", "pause", "resume"}},
 	{"Monitoring", []string{"page", "admin-password", "monitoring", "scrape-token", "report"}},
 	{"Recovery", []string{"restore", "failover", "reinit", "recover", "snapshot"}},
 	{"Security", []string{"firewall", "cert", "rotate", "harden"}},

@@ -121,7 +121,7 @@ func newApp() *cli.App {
 			versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),
 			switchoverCommand(), failoverCommand(), pauseCommand(), resumeCommand(),
 			maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
-			restartCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
+			restartCommand(), rebootCommand(), updatesCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
 			dbCommand(), userCommand(), hardenCommand(), firewallCommand(),
 			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withRecoveryCommands(backupCommand()),
 			restoreCommand(), backupChannelCommand(), heartbeatCommand(),

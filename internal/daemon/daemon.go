@@ -25,6 +25,7 @@ import (
 	"pgha/internal/daemon/perimeter"
 	"pgha/internal/daemon/secrets"
 	"pgha/internal/daemon/server"
+	"pgha/internal/daemon/updates"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/host/metrics"
@@ -85,6 +86,7 @@ type Daemon struct {
 	secrets       *secrets.Manager
 	settings      *settings.Manager
 	upgrades      *upgrade.Manager
+	updates       *updates.Manager
 	backups       *backup.Manager
 	restores      *restore.Manager
 	majorUpgrades *major.Upgrader
@@ -158,6 +160,9 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	n.settings = settings.New(n.Node, n.programs)
 	n.upgrades = upgrade.New(n.Node, n.image, n.upgradeHost())
 	n.backups = backup.New(n.Node, n.backupHost())
+	n.updates = updates.New(n.Node, updates.Host{
+		Foreground: opts.Foreground, Binary: n.image.Installed, Programs: n.programs, BackupRunning: n.backups.IsRunning,
+	})
 	n.restores = restore.New(n.Node, n.restoreHost())
 	n.majorUpgrades = major.New(n.Node, n.majorHost())
 	n.hostEvents = hostevents.New(n.Node)
@@ -315,6 +320,7 @@ func (n *Daemon) components() []component {
 			component{"end lost sessions", n.keeper.RunSessionReaper},
 			component{"release rows", n.databases.RunXminRelease},
 			component{"keep packages", n.programs.MarkPackagesManual},
+			component{"run rolling maintenance", func(ctx context.Context) error { return n.updates.Run(ctx, n.runner) }},
 			component{"watch the data directory", func(ctx context.Context) error {
 				u := n.owners.Postgres
 				return n.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})

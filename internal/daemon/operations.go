@@ -20,7 +20,7 @@ import (
 func (n *Daemon) operations() []ops.Spec {
 	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(),
 		n.members.Operations(), n.settings.Operations(), n.secrets.Operations(),
-		n.upgrades.Operations(), n.recovery.Operations(), n.backups.Operations(),
+		n.upgrades.Operations(), n.updates.Operations(), n.recovery.Operations(), n.backups.Operations(),
 		n.restores.Operations(), n.restores.TableOperations(), n.majorUpgrades.Operations())
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/daemon/updates"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
@@ -104,7 +105,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	err = func() error {
 		generation := store.Prefix() + selffence.KeyGeneration
 		store, err := store.View(ctx, switchover.KeySchedule, backup.KeySettings, backup.KeyStatus,
-			restore.KeyCheck, restore.KeyState, ops.KeyMajor, generation, n.GateKey())
+			restore.KeyCheck, restore.KeyState, ops.KeyMajor, updates.KeyRun, generation, n.GateKey())
 		if err != nil {
 			return err
 		}
@@ -142,7 +143,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
-			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState,
+			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.updates.LoadState,
 			n.majorUpgrades.LoadState, n.readSecrets, n.secrets.ReadRotationState,
 		} {
 			if err := read(ctx, store, &w); err != nil {

@@ -57,6 +57,7 @@ func (n *Daemon) registerTasks() {
 	examineTask.Register(n.Node, n.examine)
 	n.firewall.RegisterTasks()
 	n.programs.RegisterTasks(n.Node)
+	n.updates.RegisterTasks()
 	n.backups.RegisterTasks()
 	n.restores.Serve()
 	n.restores.ServeTables()

@@ -118,6 +118,8 @@ type World struct {
 	Major          *api.MajorUpgrade // nil unless a major upgrade is in progress
 	MajorChangedAt time.Time         // last switch to another major version, or zero
 
+	UpdateRun api.UpdateRun // the latest rolling update or reboot
+
 	Credentials map[cluster.CredentialKind]cluster.Credential // for users and monitoring systems
 	Forged      []cluster.CredentialKind                      // credentials not issued by a data node
 }
