@@ -91,6 +91,8 @@ type Status struct {
 	Major *MajorUpgrade `json:"major_upgrade,omitempty"`
 	// Planned is the scheduled switchover, if any.
 	Planned *PlannedSwitchover `json:"planned_switchover,omitempty"`
+	// Updates has the next maintenance window and the latest rolling update or reboot.
+	Updates Updates `json:"updates,omitzero"`
 
 	// Generation starts at 1 and increases each time the cluster is recovered from a single node.
 	Generation uint64 `json:"generation,omitempty"`

@@ -190,6 +190,9 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.Undo != nil {
 		printLine("Restored %s", s.Undo)
 	}
+	if text := s.Updates.String(); text != "" {
+		printLine("Updates  %s", text)
+	}
 	for _, line := range s.HostEventLines() {
 		printLine("Host     %s", line)
 	}

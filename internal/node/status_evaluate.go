@@ -65,6 +65,9 @@ func (n *Node) EvaluateStatus(ctx context.Context, w World, reports map[string]a
 	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At)
 	o.problems = slices.Concat(maintenanceConditions(w.Members, s.At), orphanMembers(w.Members, etcd.Members), s.Backups.Conditions(s.At),
 		caExpiry(self.Trusted, s.At, 0, caUrgentWindow), api.ClosedGate(o.leader, reports[o.leader].Gate))
+	s.Updates = api.NewUpdates(w.Settings.UpdateWindow, w.UpdateRun, s.At)
+	updateProblems, updateNotes := s.Updates.Conditions(s.At)
+	o.problems = append(o.problems, updateProblems...)
 	if !o.hasView {
 		o.problems = append(o.problems, self.ActiveConditions()...)
 	}
@@ -86,7 +89,7 @@ func (n *Node) EvaluateStatus(ctx context.Context, w World, reports map[string]a
 	if addrs, err := net.InterfaceAddrs(); err == nil {
 		first = lostAddress(n.Config.Name, n.Config.Address, addrs, len(reports) > 1)
 	}
-	notes := slices.Concat(pendingRestarts(o.members), uninspectedDatabases(o.members), w.Major.Conditions(),
+	notes := slices.Concat(updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members), w.Major.Conditions(),
 		caNotes(w, self.Trusted, s.At), s.Backups.KeyConditions())
 	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
 	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())

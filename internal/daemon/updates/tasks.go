@@ -44,7 +44,8 @@ func (m *Manager) RegisterTasks() {
 
 // requireSystemd refuses changes to a host that the node may share with others, as in pgha demo.
 func (m *Manager) requireSystemd() error {
-	if m.host.Foreground || !systemd.Available() {
+	cgroup, _ := os.ReadFile("/proc/self/cgroup") // a process that another service has started is not in the foreground either
+	if m.host.Foreground || !systemd.Available() || !strings.Contains(string(cgroup), "/"+systemd.UnitName) {
 		return cluster.Errorf(cluster.CodeConflict, "pgha does not run as a systemd service: update and reboot this host yourself")
 	}
 	return nil

@@ -217,6 +217,10 @@ type Settings struct {
 	DirectPort uint16 `json:"direct_port,omitempty"`
 	// HostEvents names the cloud whose maintenance notices the nodes poll: "azure", or empty for none.
 	HostEvents string `json:"host_events,omitempty"`
+	// UpdateWindow is the maintenance window in the form of [ParseWindow], or empty for none.
+	UpdateWindow string `json:"update_window,omitempty"`
+	// NoUpdateReboot keeps the window from rebooting hosts.
+	NoUpdateReboot bool `json:"no_update_reboot,omitempty"`
 	// MD5 allows logins by roles whose password is stored as MD5, for example in an adopted database.
 	MD5 bool `json:"md5,omitempty"`
 	// HBA are the operator's own lines of pg_hba.conf.

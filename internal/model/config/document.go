@@ -100,6 +100,8 @@ type document struct {
 	Pooler     text                    `yaml:"pooler"`
 	DirectPort text                    `yaml:"direct_port"`
 	HostEvents text                    `yaml:"host_events"`
+	Window     text                    `yaml:"updates.window"`
+	Reboot     text                    `yaml:"updates.reboot"`
 	HBA        []text                  `yaml:"hba"`
 	Slots      []text                  `yaml:"slots"`
 	FWMode     text                    `yaml:"firewall.mode"`

@@ -206,6 +206,8 @@ var settings = []setting{
 			return nil
 		},
 	},
+	updateWindowSetting,
+	updateRebootSetting,
 	{
 		key: "hba", help: "custom pg_hba.conf rules, placed before pgha's catch-all rules: hostssl DATABASE USER ADDRESS METHOD", list: true, separator: ";",
 		get: func(s cluster.Settings) []string { return s.HBA },

@@ -57,6 +57,8 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 		return systemd.InstallFirewall(ctx, args[0], p.FirewallBoot())
 	case task == hostUFW && len(args) == 0:
 		return ufw.Host.AddRule(ctx)
+	case task == hostSecurityUpdates && len(args) == 0:
+		return runSecurityUpdates(ctx, p, out)
 	case task == hostUpgrade && len(args) > 0:
 		return host.UpgradePackages(ctx, args, out)
 	case task == hostInstall && len(args) > 0:

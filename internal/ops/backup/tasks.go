@@ -4,6 +4,7 @@ import (
 	"context"
 	"os/exec"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -86,6 +87,7 @@ type Host struct {
 // runningBackup tracks the backup in progress on this node.
 type runningBackup struct {
 	exclusive sync.Mutex // held for the whole backup
+	active    atomic.Bool
 
 	mu       sync.Mutex
 	progress float64
@@ -96,6 +98,9 @@ func (b *runningBackup) setProgress(done float64) {
 	defer b.mu.Unlock()
 	b.progress = done
 }
+
+// IsRunning reports whether this node is taking a backup.
+func (b *Manager) IsRunning() bool { return b.running.active.Load() }
 
 // RegisterTasks registers this node's handlers for the backup tasks.
 func (b *Manager) RegisterTasks() {
@@ -171,6 +176,8 @@ func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 			b.n.Config.Name)
 	}
 	defer b.running.exclusive.Unlock()
+	b.running.active.Store(true)
+	defer b.running.active.Store(false)
 	b.running.setProgress(0)
 	defer b.running.setProgress(0)
 	before, err := readRepoInfo(ctx, engine, repo)

@@ -141,6 +141,11 @@ func upgradeNodePackages(ctx context.Context, n *node.Node, op *ops.Run, name st
 	return nil
 }
 
+// ApplyPending performs the pending restarts of one node for a caller that holds the cluster lock.
+func ApplyPending(ctx context.Context, n *node.Node, op *ops.Run, name string) error {
+	return restartPending(ctx, n, op, name, &api.RestartResult{Renewed: map[string][]string{}})
+}
+
 // restartPending performs the pending restarts of one node.
 func restartPending(ctx context.Context, n *node.Node, op *ops.Run, name string, r *api.RestartResult) error {
 	o, err := observeRestart(ctx, n)

@@ -94,6 +94,9 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	if err := n.checkHostEvents(p); err != nil {
 		return nil, config.BadRequest(err)
 	}
+	if err := n.checkUpdateWindow(p); err != nil {
+		return nil, config.BadRequest(err)
+	}
 	if err := n.checkDirectPort(ctx, p); err != nil {
 		return nil, err
 	}

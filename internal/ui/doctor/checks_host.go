@@ -209,10 +209,11 @@ var hostChecks = []Check{
 				"sysctl net.core.somaxconn=4096, and persist it in /etc/sysctl.d").onNode()
 		},
 	},
+	securityUpdatesCheck,
 	{
 		ID: "reboot", Group: "host", Subject: "updates that require a reboot", needs: []string{srcKernel},
 		Impact: "Until the reboot, the host runs the old kernel without the new fixes.",
-		Remedy: "Reboot the hosts one after the other, each when pgha status says HEALTHY: pgha help os-update.",
+		Remedy: "Reboot the hosts one after the other: pgha reboot --rolling.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Kernel.RebootRequired {
 				return verdict{}

@@ -423,6 +423,9 @@ var hostCases = []checkCase{
 		Warning, "1024 files each", "LimitNOFILE"},
 	{"open-files", "not known while pgha is down", func(_ *Observation, n1, _ *Facts) { n1.Kernel.DaemonFiles = 0 }, OK, "", ""},
 	{"backlog", "low", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Backlog = 128 }, Warning, "128 connections", "somaxconn=4096"},
+	{"security-updates", "pending", func(_ *Observation, n1, _ *Facts) { n1.Updates.Pending = []string{"a", "b", "c", "d", "e", "f"} },
+		Note, "d, e and 1 more", "pgha help maintenance-window"},
+	{"security-updates", "slow apt", func(_ *Observation, n1, _ *Facts) { n1.Updates.Unknown = true }, Note, "too slow", "apt list"},
 	{"reboot", "due", func(_ *Observation, n1, _ *Facts) { n1.Kernel.RebootRequired = true },
 		Note, "requires a reboot", "one host after the other"},
 }

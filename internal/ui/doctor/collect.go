@@ -59,6 +59,7 @@ var sources = []source{
 	{srcUnit, false, 4 * time.Second, readUnit},
 	{srcPrograms, true, 4 * time.Second, readPrograms},
 	{srcApt, false, 4 * time.Second, readApt},
+	{srcUpdates, false, 7 * time.Second, readUpdates},
 	{srcHarden, false, 4 * time.Second, readHarden},
 	{srcFiles, false, 4 * time.Second, readFiles},
 	{srcPostgres, true, 4 * time.Second, readPostgres},

@@ -24,6 +24,7 @@ const (
 	srcUnit       = "systemd"
 	srcPrograms   = "programs"
 	srcApt        = "apt"
+	srcUpdates    = "updates"
 	srcHarden     = "hardening"
 	srcFiles      = "files"
 	srcPostgres   = "PostgreSQL"
@@ -52,6 +53,7 @@ type Facts struct {
 	Unit     Unit              `json:"unit"`
 	Programs Programs          `json:"programs"`
 	Apt      Apt               `json:"apt"`
+	Updates  Updates           `json:"updates,omitzero"`
 	Drift    []string          `json:"drift"` // changes since pgha harden
 	Files    Files             `json:"files"`
 	Postgres Postgres          `json:"postgres"`

@@ -124,6 +124,9 @@ func (m model) renderSummary() []string {
 			out = append(out, wrapLabeled(m.palette.bold(), "Restore check:", s.Backups.CheckText(), m.width)...)
 		}
 	}
+	if text := s.Updates.String(); text != "" {
+		out = append(out, wrapLabeled(m.palette.bold(), "Updates:", text, m.width)...)
+	}
 	for _, line := range s.HostEventLines() {
 		out = append(out, wrapLabeled(m.palette.bold(), "Host:", line, m.width)...)
 	}

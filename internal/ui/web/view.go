@@ -173,6 +173,9 @@ func buildSummary(s api.Status) []summaryItem {
 			out = append(out, summaryItem{tone, "Restore check", s.Backups.CheckText()})
 		}
 	}
+	if text := s.Updates.String(); text != "" {
+		out = append(out, summaryItem{"idle", "Updates", text})
+	}
 	for _, line := range s.HostEventLines() {
 		out = append(out, summaryItem{"idle", "Host", line})
 	}
