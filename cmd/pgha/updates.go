@@ -30,16 +30,17 @@ func rebootCommand() *cli.Command {
 }
 
 func updatesCommand() *cli.Command {
+	flags := []cli.Flag{shortTimeoutFlag, jsonFlag, dryRunFlag}
 	return &cli.Command{
 		Name: "updates", Usage: "cancel a rolling update or reboot, or acknowledge its failure",
 		Description: "The setting updates.window schedules security updates: pgha help maintenance-window",
 		Subcommands: []*cli.Command{
 			{
-				Name: "cancel", Usage: "stop the run after its current step", Flags: []cli.Flag{shortTimeoutFlag, jsonFlag},
+				Name: "cancel", Usage: "stop the run after its current step", Flags: flags,
 				Action: updatesAction(api.OpUpdatesCancel, "The run is canceled. A step that has begun still finishes."),
 			},
 			{
-				Name: "acknowledge", Usage: "clear a failed run's warning and allow new runs", Flags: []cli.Flag{shortTimeoutFlag, jsonFlag},
+				Name: "acknowledge", Usage: "clear a failed run's warning and allow new runs", Flags: flags,
 				Action: updatesAction(api.OpUpdatesAck, "The result is acknowledged, and new runs may start."),
 			},
 		},

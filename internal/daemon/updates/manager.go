@@ -125,7 +125,8 @@ func (m *Manager) advance(ctx context.Context, runner *ops.Runner) error {
 		return nil, cmp.Or(m.storeOutcome(ctx, next, act, installed, err), err)
 	}
 	// The runner logs a failure. If the lock is taken, the state stays the same and the next tick decides again.
-	runner.Do(ctx, spec, api.OperationRequest{ID: KeyRun, Actor: api.ActorPgha, Timeout: programs.PackagesTimeout}, func(api.OperationLine) {})
+	req := api.OperationRequest{ID: KeyRun, Actor: api.ActorPgha, Timeout: programs.PackagesTimeout}
+	runner.Do(ctx, spec, req, func(api.OperationLine) {})
 	return nil
 }
 

@@ -14,8 +14,8 @@ import (
 func (m *Manager) Operations() []ops.Spec {
 	return []ops.Spec{
 		ops.Implement(api.OpReboot, ops.DataNode|ops.ReplicaOutage, m.planReboot, m.startReboot),
-		ops.Implement(api.OpUpdatesCancel, ops.DataNode, nil, m.cancel),
-		ops.Implement(api.OpUpdatesAck, ops.DataNode, nil, m.acknowledge),
+		m.implementChange(api.OpUpdatesCancel, "Cancel", "No further step begins.", cancelRun),
+		m.implementChange(api.OpUpdatesAck, "Acknowledge", "The condition ends, and new runs may start.", acknowledgeRun),
 	}
 }
 
@@ -65,38 +65,44 @@ func (m *Manager) startReboot(ctx context.Context, _ *node.Node, op *ops.Run, _ 
 	return r, m.store(ctx, r, rev)
 }
 
-func (m *Manager) cancel(ctx context.Context, _ *node.Node, op *ops.Run, _ struct{}) (api.UpdateRun, error) {
-	return m.modify(ctx, func(r *api.UpdateRun) error {
-		if !r.IsRunning() {
-			return cluster.Errorf(cluster.CodeConflict, "no rolling update or reboot is running: see pgha status")
-		}
-		*r = withReason(*r, api.UpdateCanceled, "canceled by "+op.Actor())
-		return nil
-	})
-}
-
-func (m *Manager) acknowledge(ctx context.Context, _ *node.Node, _ *ops.Run, _ struct{}) (api.UpdateRun, error) {
-	return m.modify(ctx, func(r *api.UpdateRun) error {
-		if r.State != api.UpdateFailed && r.State != api.UpdateIncomplete {
-			return cluster.Errorf(cluster.CodeConflict, "there is no failed or incomplete run to acknowledge: see pgha status")
-		}
-		r.Acknowledged = true
-		return nil
-	})
-}
-
-// modify applies change to the stored run, and repeats that if the primary stores a step meanwhile.
-func (m *Manager) modify(ctx context.Context, change func(*api.UpdateRun) error) (api.UpdateRun, error) {
-	for {
-		r, rev, err := m.state.FetchWithRetry(ctx)
-		if err != nil {
-			return r, err
-		}
-		if err := change(&r); err != nil {
-			return r, err
-		}
-		if err := m.store(ctx, r, rev); !errors.Is(err, cluster.ErrConflict) {
-			return r, err
-		}
+func cancelRun(r api.UpdateRun, by string) (api.UpdateRun, error) {
+	if !r.IsRunning() {
+		return r, cluster.Errorf(cluster.CodeConflict, "no rolling update or reboot is running: see pgha status")
 	}
+	return withReason(r, api.UpdateCanceled, "canceled by "+by), nil
+}
+
+func acknowledgeRun(r api.UpdateRun, _ string) (api.UpdateRun, error) {
+	if r.State != api.UpdateFailed && r.State != api.UpdateIncomplete {
+		return r, cluster.Errorf(cluster.CodeConflict, "there is no failed or incomplete run to acknowledge: see pgha status")
+	}
+	r.Acknowledged = true
+	return r, nil
+}
+
+// implementChange returns an operation that applies change to the stored run. verb and effect are for its plan.
+func (m *Manager) implementChange(
+	name api.Op[struct{}, api.UpdateRun], verb, effect string, change func(r api.UpdateRun, by string) (api.UpdateRun, error),
+) ops.Spec {
+	plan := func(ctx context.Context, _ *node.Node, _ struct{}) (api.Plan, error) {
+		r, _, err := m.state.Fetch(ctx)
+		if err == nil {
+			_, err = change(r, "")
+		}
+		return api.Plan{Title: verb + " the " + r.String(), Steps: []string{effect}}, err
+	}
+	return ops.Implement(name, ops.DataNode, plan, func(ctx context.Context, _ *node.Node, op *ops.Run, _ struct{}) (api.UpdateRun, error) {
+		for { // the primary may store a step meanwhile
+			r, rev, err := m.state.FetchWithRetry(ctx)
+			if err != nil {
+				return r, err
+			}
+			if r, err = change(r, op.Actor()); err != nil {
+				return r, err
+			}
+			if err := m.store(ctx, r, rev); !errors.Is(err, cluster.ErrConflict) {
+				return r, err
+			}
+		}
+	})
 }
