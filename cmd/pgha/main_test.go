@@ -205,7 +205,8 @@ func TestCompletion(t *testing.T) {
 	defer func(args []string) { os.Args = args }(os.Args)
 	for args, want := range map[string][]string{
 		"": {"status", "watch", "doctor", "psql", "logs", "events", "backup", "switchover", "db", "user", "config",
-			"init", "join", "up", "token", "member", "leave", "reset", "maintenance", "restart", "reload", "reboot", "updates", "upgrade", "collation",
+			"init", "join", "up", "token", "member", "leave", "reset", "maintenance", "restart", "reload",
+			"reboot", "updates", "upgrade", "collation",
 			"pause", "resume", "page", "admin-password", "monitoring", "scrape-token", "report", "restore", "failover", "reinit",
 			"recover", "snapshot", "firewall", "cert", "rotate", "harden", "help", "h", "demo", "run", "completion", "version"},
 		"config":     {"show", "get", "set", "unset", "edit", "export", "apply", "diff", "history", "rollback", "help", "h"},
