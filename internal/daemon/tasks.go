@@ -63,6 +63,7 @@ func (n *Daemon) registerTasks() {
 	n.firewall.RegisterTasks()
 	n.secrets.RegisterTasks()
 	n.programs.RegisterTasks(n.Node)
+	n.updates.RegisterTasks()
 	n.backups.RegisterTasks()
 	n.restores.Serve()
 	n.restores.ServeTables()
