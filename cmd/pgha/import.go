@@ -1,0 +1,143 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pgha/api"
+	"pgha/internal/base/textfile"
+	"pgha/internal/model/config"
+)
+
+func importCommand() *cli.Command {
+	timeout := &cli.DurationFlag{Name: timeoutFlag.Name, Usage: timeoutFlag.Usage, Value: 7 * 24 * time.Hour, DefaultText: "one week"}
+	flags := func(own ...cli.Flag) []cli.Flag { return append(own, timeout, yesFlag, jsonFlag, dryRunFlag) }
+	database := &cli.StringFlag{Name: "db", Usage: "the `NAME` of the database, if several imports are unfinished"}
+	return &cli.Command{
+		Name: "import", Usage: "copy a database from another PostgreSQL server into this cluster", Action: startImport,
+		UsageText: "pgha import --from-file source.url --check\npgha import --from-file source.url\npgha import finish",
+		Flags: flags(
+			&cli.StringFlag{Name: "from-file", Usage: "read the source's postgresql:// URL from `FILE`, - for standard input"},
+			&cli.StringFlag{Name: "db", Usage: "the `NAME` of the new database", DefaultText: "the source's name"},
+			&cli.BoolFlag{Name: "check", Usage: "list the obstacles and change nothing"},
+			&cli.BoolFlag{Name: "offline", Usage: "dump and restore in one step, while the application is stopped"},
+			&cli.StringSliceFlag{Name: "skip-extension", Usage: "leave out the extension `NAME`"},
+		),
+		Subcommands: []*cli.Command{
+			{
+				Name: "status", Usage: "show the progress of unfinished imports", Flags: []cli.Flag{jsonFlag},
+				Action: func(c *cli.Context) error { return performAndPrint(c, api.OpImportStatus, struct{}{}, printImports) },
+			},
+			{
+				Name: "finish", Usage: "copy the remaining data and open the database to clients", Action: endImport(api.OpImportFinish),
+				Flags: flags(database, &cli.BoolFlag{Name: "skip-counts", Usage: "do not compare row counts, for a shorter cutover"}),
+			},
+			{
+				Name: "abort", Usage: "delete the unfinished copy, and its slot on the source", Action: endImport(api.OpImportAbort),
+				Flags: flags(database, &cli.BoolFlag{Name: "force", Usage: "end the import even if the slot remains on the source"}),
+			},
+		},
+	}
+}
+
+// readSourceURL does not repeat path in its errors: the operator may have given the URL itself.
+func readSourceURL(path string) (url string, err error) {
+	file := os.Stdin
+	if path != "-" {
+		if file, err = os.Open(path); err != nil {
+			return "", fmt.Errorf("--from-file needs a file that contains the source's URL: %w", errors.Unwrap(err))
+		}
+		defer func() { _ = file.Close() }() // read-only
+	}
+	data, err := io.ReadAll(io.LimitReader(file, 64<<10)) // the daemon refuses far shorter URLs
+	if err != nil {
+		return "", fmt.Errorf("read the source's URL: %w", err)
+	}
+	if url, err = textfile.Decode(data); err != nil {
+		return "", fmt.Errorf("the file with the source's URL %w", err)
+	}
+	return url, nil
+}
+
+func startImport(c *cli.Context) error {
+	if c.NArg() > 0 || c.String("from-file") == "" {
+		return errors.New("import needs --from-file FILE with the source's URL, or one of status, finish and abort: see pgha help migration")
+	}
+	url, err := readSourceURL(c.String("from-file"))
+	if err != nil {
+		return err
+	}
+	req := api.ImportRequest{
+		Source: url, Database: c.String("db"), Offline: c.Bool("offline"), SkipExtensions: c.StringSlice("skip-extension"),
+	}
+	if c.Bool("check") && !isDryRun(c) {
+		return checkImport(c, req)
+	}
+	if err := confirmPlan(c, api.OpImport, req); err != nil {
+		return err
+	}
+	return performAndPrint(c, api.OpImport, req, nil)
+}
+
+func checkImport(c *cli.Context, req api.ImportRequest) error {
+	found, raw, err := performAndDecode(c, newProgress(), api.OpImportCheck, req)
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		err = outputJSON(c, raw)
+	} else {
+		printImportCheck(c.App.Writer, found)
+	}
+	if err == nil && len(found.Obstacles) > 0 {
+		return exitError{code: 1}
+	}
+	return err
+}
+
+func printImportCheck(out io.Writer, found api.ImportCheck) {
+	fmt.Fprintf(out, "%s: PostgreSQL %s, %s, %d tables\n", found.Source, found.Version, config.FormatBytes(found.Bytes), found.Tables)
+	for _, text := range found.Obstacles {
+		fmt.Fprintln(out, "STOP ", text)
+	}
+	for _, text := range found.Notes {
+		fmt.Fprintln(out, "note ", text)
+	}
+	if len(found.Obstacles) == 0 {
+		fmt.Fprintln(out, "The check found no obstacle.")
+	}
+}
+
+func endImport(op api.Op[api.ImportEndRequest, api.Import]) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		if parent := c.Lineage()[1]; parent.IsSet("db") || parent.Bool("check") {
+			return fmt.Errorf("put --db after %s, and use --dry-run instead of --check", c.Command.Name)
+		}
+		req := api.ImportEndRequest{Database: c.String("db"), SkipCounts: c.Bool("skip-counts"), Force: c.Bool("force")}
+		if err := confirmPlan(c, op, req); err != nil {
+			return err
+		}
+		return performAndPrint(c, op, req, nil)
+	}
+}
+
+func printImports(out io.Writer, all []api.Import) {
+	if len(all) == 0 {
+		fmt.Fprintln(out, "There is no unfinished import.")
+	}
+	for _, i := range all {
+		fmt.Fprintf(out, "%s from %s: %s, started %s\n", api.Printable(i.Database), i.Source, i.Phase, i.Started.Local().Format(time.DateTime))
+		if i.Tables > 0 {
+			fmt.Fprintf(out, "  %d of %d tables copied, %s behind; slot %s retains %s of WAL on the source\n",
+				i.TablesCopied, i.Tables, config.FormatBytes(i.LagBytes), i.Slot, config.FormatBytes(i.RetainedBytes))
+		}
+		if i.Problem != "" {
+			fmt.Fprintln(out, "  Problem:", i.Problem)
+		}
+	}
+}

@@ -1,0 +1,173 @@
+package dbimport
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
+)
+
+// providerPattern matches the roles and extensions of managed services.
+var providerPattern = regexp.MustCompile(
+	`^((rds|aws|aurora|apg|azure|google|pgms)_|cloudsql|alloydb|(rdsadmin|rdsrepladmin|rdstopmgr|azure|azuresu|pgaadauth|pg_qs)$)`)
+
+// maxReplicated keeps pg_dump's argument list, which names each replicated table, within the kernel's limit.
+const maxReplicated = 10000
+
+// inspection collects findings, and the first error.
+type inspection struct {
+	api.ImportCheck
+	err error
+}
+
+func (c *inspection) query(ctx context.Context, conn *pgx.Conn, sql string, args ...any) (names []string) {
+	if c.err == nil {
+		names, c.err = column[string](ctx, conn, sql, args...)
+	}
+	return names
+}
+
+func (c *inspection) stop(message string, names []string) {
+	if len(names) > 0 {
+		c.Obstacles = append(c.Obstacles, fmt.Sprintf(message, list(names)))
+	}
+}
+
+func (c *inspection) note(message string, names []string) {
+	if len(names) > 0 {
+		c.Notes = append(c.Notes, fmt.Sprintf(message, list(names)))
+	}
+}
+
+func checkVersions(from, to int) error {
+	if from > to {
+		return refuse("the source runs PostgreSQL %d, which is newer than this cluster's %d: upgrade the cluster first", from, to)
+	}
+	return nil
+}
+
+// check changes neither server. It adds the provider's extensions to j.Skipped.
+func (j *job) check(ctx context.Context) (api.ImportCheck, error) {
+	c := inspection{ImportCheck: api.ImportCheck{Source: j.Source.String(), Obstacles: []string{}, Notes: []string{}}}
+	if err := checkVersions(j.Source.major, majorOf(j.control)); err != nil {
+		return c.ImportCheck, err
+	}
+	all, err := j.relations(ctx)
+	if err != nil {
+		return c.ImportCheck, fmt.Errorf("list the source's tables: %w", err)
+	}
+	c.Tables = len(namesOf(all, relation.userTable))
+	c.err = j.src.QueryRow(ctx, `SELECT substring(current_setting('server_version'), '[\w.]+'), pg_database_size(current_database())`).
+		Scan(&c.Version, &c.Bytes)
+	j.checkCluster(ctx, &c)
+	j.checkContents(ctx, &c, all)
+	if !j.Offline {
+		j.checkReplication(ctx, &c, all)
+	}
+	return c.ImportCheck, c.err
+}
+
+func (j *job) checkCluster(ctx context.Context, c *inspection) {
+	c.stop("database %s already exists in this cluster: choose another name with --db",
+		c.query(ctx, j.control, "SELECT datname FROM pg_database WHERE datname = $1 AND oid <> $2", j.Database, j.OID))
+	if free, _, err := host.DiskFree(j.dataDir); err == nil && free < c.Bytes && j.OID == 0 {
+		c.stop("the primary has only %s of free disk space: enlarge the disk", []string{config.FormatBytes(free)})
+	}
+	locales := c.query(ctx, j.src, "SELECT DISTINCT unnest(ARRAY[datcollate, datctype]) FROM pg_database WHERE oid = "+thisDatabase)
+	c.stop("the primary lacks the locale %s: on both data nodes, run apt-get install locales-all, then pgha restart",
+		slices.DeleteFunc(locales, func(name string) bool {
+			return execute(ctx, j.control, "SELECT set_config('lc_time', "+literal(name)+", true)") == nil
+		}))
+	available := c.query(ctx, j.control, "SELECT name FROM pg_available_extensions")
+	used := c.query(ctx, j.src, "SELECT extname FROM pg_extension ORDER BY 1")
+	var missing, skipped []string
+	for _, name := range used {
+		switch absent := !slices.Contains(available, name); {
+		case slices.Contains(j.Skipped, name), absent && providerPattern.MatchString(name):
+			skipped = append(skipped, name)
+		case absent:
+			missing = append(missing, name)
+		case name == "pg_cron":
+			c.stop("pg_cron is not set up for database %s: preload it and set postgresql.cron.database_name, or add --skip-extension pg_cron",
+				c.query(ctx, j.control, "SELECT $1::text EXCEPT SELECT setting FROM pg_settings WHERE name = 'cron.database_name'", j.Database))
+			c.note("the jobs of %s keep the source's host, port and database name: review cron.job after the import", []string{name})
+		}
+	}
+	c.stop("the source has no extension %s: correct --skip-extension",
+		slices.DeleteFunc(slices.Clone(j.Skipped), func(name string) bool { return slices.Contains(used, name) }))
+	j.Skipped = skipped
+	c.stop("the primary lacks extensions (%s): install their packages on both data nodes, or add --skip-extension NAME", missing)
+	c.note("these extensions are left out: %s", skipped)
+	if c.err != nil {
+		return
+	}
+	var added []role
+	var existing, locked []string
+	added, existing, c.err = j.newRoles(ctx)
+	for _, r := range added {
+		if r.Login && r.Verifier == "" {
+			locked = append(locked, r.Name)
+		}
+	}
+	c.note("these roles arrive without a password (%s): set each with pgha user passwd NAME", locked)
+	c.note("these roles exist in this cluster, keep their attributes and receive the objects of their namesakes: %s", existing)
+}
+
+func (j *job) checkContents(ctx context.Context, c *inspection, all []relation) {
+	c.stop("the source's user cannot read %s: grant it the owners' roles",
+		namesOf(all, func(r relation) bool { return !r.Readable && r.Extension == "" }))
+	c.stop("row-level security hides rows of %s: give the source's user BYPASSRLS, or use the owner and NO FORCE ROW LEVEL SECURITY",
+		namesOf(all, func(r relation) bool { return r.Filtered && r.userTable() }))
+	c.stop("the source's user cannot read the large objects of %s: grant it these roles", c.query(ctx, j.src,
+		`SELECT DISTINCT lomowner::regrole::text FROM pg_largeobject_metadata WHERE NOT pg_has_role(lomowner, 'USAGE') AND NOT EXISTS (
+		SELECT FROM aclexplode(lomacl) WHERE privilege_type = 'SELECT' AND (grantee = 0 OR pg_has_role(grantee, 'USAGE')))`))
+	c.stop("the source is a standby (%s): use its primary", c.query(ctx, j.src, "SELECT $1::text WHERE pg_is_in_recovery()", c.Source))
+	c.note("the contents of these extension tables are left out: %s", namesOf(all, j.leftOut))
+	c.note("the import cannot proceed while these prepared transactions are open: %s",
+		c.query(ctx, j.src, "SELECT gid FROM pg_prepared_xacts"))
+	c.note("these objects are left out: %s", c.query(ctx, j.src, `SELECT 'event trigger ' || evtname FROM pg_event_trigger e
+		WHERE NOT EXISTS (SELECT FROM pg_depend WHERE classid = e.tableoid AND objid = e.oid AND deptype = 'e')
+		UNION ALL SELECT 'subscription ' || subname FROM pg_subscription WHERE subdbid = `+thisDatabase))
+	c.note("the user mappings of these foreign servers arrive without credentials: %s",
+		c.query(ctx, j.src, "SELECT DISTINCT srvname FROM pg_user_mappings WHERE umoptions IS NULL"))
+	c.note("these SECURITY DEFINER functions belong to postgres and will run as this cluster's superuser: %s", c.query(ctx, j.src,
+		`SELECT p.oid::regproc::text FROM pg_proc p JOIN pg_roles r ON r.oid = proowner
+		WHERE prosecdef AND rolname = 'postgres' AND NOT rolsuper`))
+	c.note("unlogged tables lose their rows at every failover and switchover: %s",
+		c.query(ctx, j.src, withRelations+"SELECT name FROM rel WHERE relkind = 'r' AND relpersistence = 'u'"))
+}
+
+func (j *job) checkReplication(ctx context.Context, c *inspection, all []relation) {
+	const orOffline = ", or add --offline"
+	c.stop("the source has wal_level=%s: set it to logical (on RDS, rds.logical_replication=1)"+orOffline,
+		c.query(ctx, j.src, "SELECT current_setting('wal_level') EXCEPT SELECT 'logical'"))
+	c.stop("the source's user %s cannot replicate: give it REPLICATION (on RDS, the role rds_replication)"+orOffline, c.query(ctx, j.src,
+		`SELECT rolname FROM pg_roles WHERE rolname = current_user
+		AND (rolsuper OR rolreplication OR pg_has_role(to_regrole('rds_replication'), 'MEMBER')) IS NOT TRUE`))
+	c.stop("the source's user %s cannot create a publication: grant it CREATE on the database"+orOffline,
+		c.query(ctx, j.src, "SELECT current_user WHERE NOT has_database_privilege(current_database(), 'CREATE')"))
+	c.stop("the source's user cannot publish %s: grant it the owners' roles"+orOffline,
+		namesOf(all, func(r relation) bool { return r.Replicable && r.Readable && !r.Owned }))
+	c.stop("the source needs three free replication slots and WAL senders: raise %s"+orOffline, c.query(ctx, j.src,
+		`SELECT name FROM (SELECT 'max_replication_slots', count(*) FROM pg_replication_slots WHERE slot_name <> $1
+		UNION ALL SELECT 'max_wal_senders', count(*) FROM pg_stat_replication) s(name, used)
+		WHERE current_setting(name)::int < used + 3`, j.Name))
+	c.stop("ALWAYS or REPLICA triggers on %s would fire again for copied rows: make them ordinary triggers"+orOffline,
+		c.query(ctx, j.src, "SELECT DISTINCT tgrelid::regclass::text FROM pg_trigger WHERE tgenabled IN ('A', 'R')"))
+	if len(namesOf(all, j.replicated)) > maxReplicated {
+		c.stop("an import replicates at most %s tables: add --offline", []string{fmt.Sprint(maxReplicated)})
+	}
+	c.note("tables that are unlogged or lack a usable replica identity are copied during the cutover: %s", c.query(ctx, j.src,
+		withRelations+`SELECT format('%s (%s)', name, pg_size_pretty(pg_table_size(oid))) FROM rel WHERE name = ANY ($1)
+		ORDER BY pg_table_size(oid) DESC`, namesOf(all, j.dumped)))
+	c.note("%s large objects are copied during the cutover",
+		c.query(ctx, j.src, "SELECT count(*)::text FROM pg_largeobject_metadata HAVING count(*) > 0"))
+	c.note("the slots of other imports retain WAL on the source (%s): drop forgotten ones with pg_drop_replication_slot", c.query(ctx, j.src,
+		"SELECT slot_name FROM pg_replication_slots WHERE starts_with(slot_name, $1) AND slot_name <> $2", namePrefix, j.Name))
+}

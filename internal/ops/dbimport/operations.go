@@ -1,0 +1,150 @@
+package dbimport
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Operations lists the import operations. They take no cluster lock, because an import may last for days.
+func Operations(command Command) []ops.Spec {
+	const changes = ops.DataNode | ops.Commit
+	return []ops.Spec{
+		implement(api.OpImportCheck, ops.DataNode, nil, (*job).planStart, (*job).checkRequest),
+		implement(api.OpImport, changes, command, (*job).planStart, (*job).start),
+		implement(api.OpImportStatus, ops.DataNode, nil, (*job).planStatus, (*job).status),
+		implement(api.OpImportFinish, changes, command, (*job).planFinish, (*job).finish),
+		implement(api.OpImportAbort, changes, nil, (*job).planAbort, (*job).abort),
+	}
+}
+
+type method[In, Out any] func(*job, context.Context, In) (Out, error)
+
+func implement[In, Out any](op api.Op[In, Out], needs ops.Needs, command Command, plan method[In, api.Plan], run method[In, Out]) ops.Spec {
+	return ops.Implement(op, needs,
+		func(ctx context.Context, n *node.Node, in In) (api.Plan, error) {
+			return plan.onPrimary(ctx, n, command, nil, in)
+		},
+		func(ctx context.Context, n *node.Node, r *ops.Run, in In) (Out, error) {
+			return run.onPrimary(ctx, n, command, r, in)
+		})
+}
+
+// onPrimary runs m with a new job. With a command, this node must be the primary: pg_restore logs in through the private socket.
+func (m method[In, Out]) onPrimary(ctx context.Context, n *node.Node, command Command, run *ops.Run, in In) (out Out, err error) {
+	primary, err := n.Primary(ctx)
+	if err != nil {
+		return out, err
+	}
+	s := server{
+		dial: func(ctx context.Context, database string) (*pgx.Conn, error) {
+			return n.ConnectPostgres(ctx, primary, database)
+		},
+		command: command, binDir: n.Config.Postgres.BinDir, dataDir: n.Config.Postgres.DataDir, quiet: 3 * time.Second,
+		conninfo: fmt.Sprintf("user=postgres port=%d", n.Config.Ports.Postgres) + keyword("host", n.Paths.PostgresSocket()),
+	}
+	if command != nil && primary.Name != n.Config.Name {
+		return out, refuse("this command loads data into the primary: run it on %s", primary.Name)
+	}
+	return m.on(ctx, s, run, in)
+}
+
+func (m method[In, Out]) on(ctx context.Context, s server, run *ops.Run, in In) (out Out, err error) {
+	j := &job{server: s, run: run}
+	if j.control, err = s.open(ctx, "postgres"); err != nil {
+		return out, err
+	}
+	defer j.close()
+	return m(j, ctx, in)
+}
+
+func (j *job) checkRequest(ctx context.Context, req api.ImportRequest) (api.ImportCheck, error) {
+	if _, err := j.accept(ctx, req); err != nil {
+		return api.ImportCheck{}, err
+	}
+	return j.check(ctx)
+}
+
+func (j *job) planStart(ctx context.Context, req api.ImportRequest) (api.Plan, error) {
+	next, found, err := j.admit(ctx, req)
+	p := api.Plan{Title: fmt.Sprintf("Import %s as database %s", j.Source, api.Printable(j.Database))}
+	if next == resume {
+		p.Steps = []string{"The import has already started. The command waits until it has caught up."}
+		return p, err
+	}
+	if next == restart {
+		p.Steps = []string{"The partial copy of the previous attempt is deleted from this cluster."}
+	}
+	p.Steps = append(p.Steps, fmt.Sprintf("The roles, the schema and %d tables (%s) are copied.", found.Tables, config.FormatBytes(found.Bytes)))
+	for _, text := range found.Notes {
+		p.Steps = append(p.Steps, "Note: "+text+".")
+	}
+	p.Clients = "The source must take no writes from now on."
+	if !j.Offline {
+		p.Clients = "The application keeps using the source, but must not change its schema."
+		p.Warning = "The source gets a publication and a replication slot, which retains WAL until the import is finished or aborted."
+	}
+	return p, err
+}
+
+func (*job) planStatus(context.Context, struct{}) (api.Plan, error) {
+	return api.Plan{Title: "Show the unfinished imports"}, nil
+}
+
+func (j *job) planFinish(ctx context.Context, req api.ImportEndRequest) (api.Plan, error) {
+	err := j.findFinishable(ctx, req.Database)
+	return api.Plan{
+		Title: "Finish the import of database " + api.Printable(j.Database),
+		Steps: []string{
+			"The remaining data is copied, and the database is opened to clients.",
+			fmt.Sprintf("The slot and the publication are removed from %s.", j.Source),
+		},
+		Clients: "Stop the application first. Later writes to the source are not copied.",
+	}, err
+}
+
+func (j *job) planAbort(ctx context.Context, req api.ImportEndRequest) (api.Plan, error) {
+	err := j.find(ctx, req.Database)
+	name, fate := api.Printable(j.Database), "is complete and is kept"
+	if decideDelete(j.Phase) {
+		fate = "is deleted from this cluster"
+	}
+	return api.Plan{Title: "Abort the import of database " + name, Steps: []string{
+		fmt.Sprintf("Database %s %s. The imported roles remain.", name, fate),
+		fmt.Sprintf("Any slot and publication of the import are removed from %s. Its data is not changed.", j.Source),
+	}}, err
+}
+
+// Monitor reports forgotten imports while this node is the primary. It checks more often while the condition is raised.
+func Monitor(ctx context.Context, n *node.Node, isPrimary func() bool) error {
+	const idle, raised = 5 * time.Minute, 10 * time.Second
+	for interval := idle; ; {
+		node.Sleep(ctx, interval)
+		if ctx.Err() != nil {
+			return nil
+		}
+		var names []string
+		var err error
+		if isPrimary() {
+			check, cancel := context.WithTimeout(ctx, time.Minute)
+			names, err = method[time.Time, []string]((*job).forgotten).onPrimary(check, n, nil, nil, time.Now())
+			cancel()
+		}
+		if err != nil {
+			continue // other conditions report a primary that does not answer
+		}
+		if interval = idle; len(names) > 0 {
+			interval = raised
+			err = fmt.Errorf("the import of %s has stopped or is over a day old, and its slot can fill the source's disk: see pgha import status",
+				list(names))
+		}
+		n.ProblemContext(ctx, api.CodeUnfinishedImport, err)
+	}
+}

@@ -1,0 +1,125 @@
+package dbimport
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/base/pgsession"
+	"pgha/internal/model/cluster"
+)
+
+const (
+	maxURL       = 4096
+	oldestSource = 12
+)
+
+// source is the database that is imported.
+type source struct {
+	Host     string `json:"host"`
+	Port     string `json:"port"`
+	Database string `json:"database"`
+	User     string `json:"user"`
+	Password string `json:"password"`
+	SSLMode  string `json:"sslmode"`
+	RootCert string `json:"sslrootcert"`
+	major    int    // known after connect
+}
+
+// parseSource reads a URL. Its errors repeat no part of it, because any part of a malformed URL may belong to the password.
+func parseSource(text string) (source, error) {
+	invalid := func(cause string) (source, error) {
+		return source{}, cluster.Errorf(cluster.CodeBadRequest,
+			"the source's URL %s: use postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with special characters percent-encoded", cause)
+	}
+	if len(text) > maxURL {
+		return invalid(fmt.Sprintf("is longer than %d bytes", maxURL))
+	}
+	text = strings.TrimSpace(text)
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "postgres" && u.Scheme != "postgresql" || strings.Count(text, "@") != 1 || u.Fragment != "" {
+		return invalid("is malformed")
+	}
+	query, err := url.ParseQuery(u.RawQuery)
+	s := source{
+		Host: u.Hostname(), Port: cmp.Or(u.Port(), "5432"), Database: strings.TrimPrefix(u.Path, "/"), User: u.User.Username(),
+		SSLMode: cmp.Or(query.Get("sslmode"), "require"), RootCert: query.Get("sslrootcert"),
+	}
+	s.Password, _ = u.User.Password()
+	query.Del("sslmode")
+	query.Del("sslrootcert")
+	switch all := s.secretConninfo(); {
+	case s.Host == "" || s.User == "" || s.Database == "" || strings.Contains(s.Host, ","):
+		return invalid("needs a user, one host and a database")
+	case err != nil || len(query) > 0:
+		return invalid("has a parameter other than sslmode and sslrootcert")
+	case !slices.Contains([]string{"disable", "prefer", "require", "verify-ca", "verify-full"}, s.SSLMode):
+		return invalid("has an sslmode other than disable, prefer, require, verify-ca and verify-full")
+	case strings.HasPrefix(s.SSLMode, "verify") && !strings.HasPrefix(s.RootCert, "/"):
+		return invalid("needs sslrootcert with an absolute path for this sslmode")
+	case !utf8.ValidString(all) || strings.ContainsRune(all, 0):
+		return invalid("is not UTF-8 text")
+	}
+	return s, nil
+}
+
+// String omits the credentials.
+func (s source) String() string {
+	return api.Printable(net.JoinHostPort(s.Host, s.Port) + "/" + s.Database)
+}
+
+func keyword(name, value string) string {
+	return " " + name + "='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value) + "'"
+}
+
+// conninfo returns a connection string without the password.
+func (s source) conninfo() string {
+	text := "connect_timeout=20" + keyword("host", s.Host) + keyword("port", s.Port) + keyword("dbname", s.Database) +
+		keyword("user", s.User) + keyword("sslmode", s.SSLMode) + keyword("sslrootcert", s.RootCert)
+	if s.major == 0 {
+		return text
+	}
+	// With row_security off, a policy causes an error instead of hiding rows.
+	options := pgsession.Options(s.major) + " -c row_security=off -c search_path=pg_catalog -c timezone=UTC -c jit=off"
+	if s.major < 14 {
+		options = strings.Replace(options, "-c idle_session_timeout=0", "", 1)
+	}
+	return text + keyword("options", options)
+}
+
+func (s source) secretConninfo() string { return s.conninfo() + keyword("password", s.Password) }
+
+// connect needs two connections at first, because the session's settings depend on the server's version.
+func (s *source) connect(ctx context.Context) (*pgx.Conn, error) {
+	c, err := pgx.ParseConfig(s.conninfo() + " client_encoding=UTF8 application_name=pgha_import")
+	if err != nil {
+		return nil, refuse("the URL of the source %s is not usable: %v", s, err)
+	}
+	c.Password = s.Password
+	conn, err := pgx.ConnectConfig(ctx, c)
+	if err != nil {
+		return nil, fmt.Errorf("cannot connect to the source %s (%w): check the URL, its sslmode and the source's access rules", s, err)
+	}
+	if s.major != 0 {
+		return conn, nil
+	}
+	s.major = majorOf(conn)
+	disconnect(conn)
+	if s.major < oldestSource {
+		return nil, refuse("the source runs PostgreSQL %d, but an import needs %d or later: use pg_dump", s.major, oldestSource)
+	}
+	return s.connect(ctx)
+}
+
+func majorOf(conn *pgx.Conn) (major int) {
+	_, _ = fmt.Sscanf(conn.PgConn().ParameterStatus("server_version"), "%d", &major) // 0 is refused as too old
+	return major
+}
