@@ -134,6 +134,7 @@ const (
 	CodeReplicationClients   Code = "replication_clients"
 	CodeLogicalSlots         Code = "logical_slots"
 	CodeClientSlots          Code = "client_slots"
+	CodeUnfinishedImport     Code = "unfinished_import"
 	CodeUnloggedSequences    Code = "unlogged_sequences"
 	CodePatroniConfiguration Code = "patroni_configuration"
 	CodePatroniHeld          Code = "patroni_held"

@@ -12,7 +12,7 @@ var commandGroups = []struct {
 	commands []string
 }{
 	{"Daily use", []string{"status", "watch", "doctor", "psql", "logs", "events", "backup", "switchover"}},
-	{"Databases and settings", []string{"db", "user", "config"}},
+	{"Databases and settings", []string{"db", "user", "import", "config"}},
 	{"Installation and membership", []string{"init", "join", "up", "token", "member", "leave", "reset"}},
 	{"Maintenance", []string{"maintenance", "restart", "reload", "upgrade", "collation", "pause", "resume"}},
 	{"Monitoring", []string{"page", "admin-password", "monitoring", "scrape-token", "report"}},

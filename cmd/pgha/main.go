@@ -122,7 +122,7 @@ func newApp() *cli.App {
 			switchoverCommand(), failoverCommand(), pauseCommand(), resumeCommand(),
 			maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
 			restartCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
-			dbCommand(), userCommand(), hardenCommand(), firewallCommand(),
+			dbCommand(), userCommand(), importCommand(), hardenCommand(), firewallCommand(),
 			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withRecoveryCommands(backupCommand()),
 			restoreCommand(), backupChannelCommand(), heartbeatCommand(),
 		},

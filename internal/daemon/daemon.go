@@ -37,6 +37,7 @@ import (
 	"pgha/internal/node/selffence"
 	"pgha/internal/ops"
 	"pgha/internal/ops/backup"
+	"pgha/internal/ops/dbimport"
 	"pgha/internal/ops/major"
 	"pgha/internal/ops/member"
 	"pgha/internal/ops/recovery"
@@ -322,6 +323,9 @@ func (n *Daemon) components() []component {
 			component{"check roles", n.databases.MaintainRoles},
 			component{"check what databases need", n.databases.MonitorDependencies},
 			component{"repair unlogged sequences", n.databases.RepairSequences},
+			component{"check imports", func(ctx context.Context) error {
+				return dbimport.Monitor(ctx, n.Node, func() bool { return n.keeper.Status().Self })
+			}},
 			component{"limit PostgreSQL's log", n.databases.LimitLog},
 			component{"manage temporary instances", n.restores.Run},
 			component{"report replication gaps after a restore", n.restores.ReportGaps},

@@ -11,6 +11,7 @@ import (
 	"pgha/api"
 	"pgha/internal/ops"
 	"pgha/internal/ops/database"
+	"pgha/internal/ops/dbimport"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restart"
 	"pgha/internal/ops/switchover"
@@ -20,6 +21,7 @@ import (
 func (n *Daemon) operations() []ops.Spec {
 	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(),
 		n.members.Operations(), n.settings.Operations(), n.secrets.Operations(),
+		dbimport.Operations(n.programs.DatabaseCommand),
 		n.upgrades.Operations(), n.recovery.Operations(), n.backups.Operations(),
 		n.restores.Operations(), n.restores.TableOperations(), n.majorUpgrades.Operations())
 }

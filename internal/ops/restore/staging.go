@@ -20,7 +20,7 @@ const (
 	// even without a name, the slots of tables that are being synchronized.
 	detachSubscriptionsSQL = `UPDATE pg_subscription s SET subenabled = false, subslotname = NULL,
 	subconninfo = CASE WHEN ` + subscriptionStarted + ` THEN 'host=/nonexistent' ELSE subconninfo END;
-DROP TABLE IF EXISTS pgha.lost_slots, pgha.stale_subscriptions`
+DROP TABLE IF EXISTS pgha.lost_slots, pgha.stale_subscriptions, pgha.imports`
 
 	// The validator identifies a wrapper under any name.
 	libpqServer = `srvfdw IN (SELECT w.oid FROM pg_foreign_data_wrapper w JOIN pg_proc p ON p.oid = fdwvalidator
