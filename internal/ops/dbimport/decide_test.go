@@ -1,0 +1,65 @@
+package dbimport
+
+import (
+	"math/rand/v2"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+)
+
+func TestDecisions(t *testing.T) {
+	from := source{Host: "old", Database: "shop"}
+	for _, c := range []struct {
+		stored           record
+		next             action
+		refused, deletes bool
+	}{
+		{record{}, begin, false, false},
+		{record{Phase: api.ImportPreparing, Source: from}, restart, false, true},
+		{record{Phase: api.ImportAborting, Source: from}, restart, false, true},
+		{record{Phase: api.ImportReplicating, Source: from}, resume, false, true},
+		{record{Phase: api.ImportComplete, Source: from}, 0, true, false},
+		{record{Phase: api.ImportPreparing, Source: from, Offline: true}, 0, true, true},
+		{record{Phase: api.ImportPreparing, Source: source{Host: "other", Database: "shop"}}, 0, true, true},
+	} {
+		next, err := decideStart(c.stored, from, false)
+		if deletes := decideDelete(c.stored.Phase); next != c.next || (err != nil) != c.refused || deletes != c.deletes {
+			t.Errorf("%+v: got action %d, error %v, deletion %t", c, next, err, deletes)
+		}
+	}
+	if checkVersions(16, 15) == nil || checkVersions(15, 15) != nil || checkVersions(13, 15) != nil {
+		t.Error("only a newer source must be refused")
+	}
+}
+
+func TestInvalidURL(t *testing.T) {
+	const base = "postgres://u:secret@h"
+	for _, text := range []string{"", "password=secret", base, base + ",i/d", base + "/d?passfile=secret", base + "/d?sslmode=secret",
+		base + "/d?sslmode=verify-full", base + "/%00", base + "/%ff", base + "/d\nsecret", base + "/" + strings.Repeat("d", maxURL)} {
+		if _, err := parseSource(text); err == nil || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%.50q: got %v", text, err)
+		}
+	}
+}
+
+func TestPasswordsStayIntactAndHidden(t *testing.T) {
+	random, alphabet := rand.New(rand.NewPCG(1, 2)), []rune(`@/:?#%'\ =&1ä`)
+	for range 500 {
+		password := "secret"
+		for range 3 {
+			password = string(alphabet[random.IntN(len(alphabet))]) + password + string(alphabet[random.IntN(len(alphabet))])
+		}
+		s, err := parseSource("postgres://" + url.UserPassword("u", password).String() + "@h/d?sslmode=disable\r\n")
+		if c, parseErr := pgx.ParseConfig(s.secretConninfo()); err != nil || parseErr != nil || c.Password != password {
+			t.Fatalf("%q did not survive: %v, %v", password, err, parseErr)
+		}
+		s, err = parseSource("postgres://u:" + password + "@h/d")
+		if strings.Contains(s.conninfo(), "secret") || err != nil && strings.Contains(err.Error(), "secret") {
+			t.Fatalf("%q without encoding is visible: %s, %v", password, s.conninfo(), err)
+		}
+	}
+}

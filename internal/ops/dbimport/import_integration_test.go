@@ -1,0 +1,207 @@
+//go:build integration || full
+
+package dbimport
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/ops"
+	"pgha/tests/freeport"
+	"pgha/tests/pgserver"
+	"pgha/tests/wait"
+)
+
+const (
+	sourceRoles = `CREATE ROLE rds_superuser LOGIN; CREATE ROLE app LOGIN; CREATE ROLE reader; CREATE ROLE report LOGIN IN ROLE reader;
+CREATE ROLE admin LOGIN REPLICATION BYPASSRLS CREATEROLE PASSWORD 'hunter''2' IN ROLE app, rds_superuser, pg_monitor;
+CREATE ROLE weak LOGIN PASSWORD 'hunter''2'; ALTER ROLE report SET work_mem = '7MB'`
+	sourceObjects = `CREATE EXTENSION pg_buffercache; GRANT SELECT ON pg_buffercache TO rds_superuser;
+GRANT EXECUTE ON FUNCTION pg_buffercache_pages TO rds_superuser; SET ROLE app;
+REVOKE TEMP ON DATABASE shop FROM PUBLIC; ALTER DATABASE shop SET search_path = "$user", "a,""b", public;
+CREATE TABLE "größe*" (id serial PRIMARY KEY, name text); CREATE TABLE child () INHERITS ("größe*");
+CREATE TABLE log (id int REFERENCES "größe*"); CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE);
+CREATE TABLE docs (body json); ALTER TABLE docs REPLICA IDENTITY FULL; CREATE TABLE plain (id int PRIMARY KEY);
+CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.log VALUES (1); RETURN NEW; END';
+CREATE TRIGGER audit AFTER INSERT ON docs FOR EACH ROW EXECUTE FUNCTION audit();
+INSERT INTO "größe*" (name) VALUES ('é'); INSERT INTO child (name) VALUES ('ü'); INSERT INTO docs VALUES ('{}');
+INSERT INTO plain VALUES (1); INSERT INTO deferred VALUES (1); GRANT SELECT ON log TO reader, rds_superuser;
+CREATE VIEW link AS SELECT 1 AS id; CREATE MATERIALIZED VIEW early AS TABLE link; CREATE MATERIALIZED VIEW late AS TABLE deferred;
+CREATE OR REPLACE VIEW link AS TABLE late;
+ALTER TABLE "größe*" ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY hide ON "größe*" USING (false);
+SELECT lo_from_bytea(7, 'contract'); GRANT SELECT ON LARGE OBJECT 7 TO reader`
+	sourceTraces = "SELECT (SELECT count(*) FROM pg_replication_slots) + (SELECT count(*) FROM pg_publication)"
+	copies       = "SELECT count(*) FROM pg_database WHERE oid >= 16384"
+)
+
+type pair struct {
+	from, to *pgserver.Server
+	req      api.ImportRequest
+}
+
+// call runs a command. Each hook sees every step before it begins.
+func call[In, Out any](ctx context.Context, p pair, m method[In, Out], in In, hooks ...func(string)) (Out, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	s := server{dial: p.to.Connect, command: p.to.Command, binDir: p.to.BinDir, dataDir: p.to.Dir}
+	return m.on(ctx, s, ops.NewRun("import", "test", slog.New(slog.DiscardHandler), func(l api.OperationLine) {
+		for _, hook := range hooks {
+			hook(l.Step)
+		}
+	}), in)
+}
+
+func at(prefix string, do func()) func(string) {
+	return func(step string) {
+		if strings.HasPrefix(step, prefix) {
+			do()
+			do = func() {}
+		}
+	}
+}
+
+// expect requires success, or an error that contains all wants.
+func expect(t *testing.T, err error, wants ...string) {
+	t.Helper()
+	if (err != nil) != (len(wants) > 0) {
+		t.Fatalf("got error %v, want %q", err, wants)
+	}
+	for _, want := range wants {
+		if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter") {
+			t.Fatalf("got error %v, want %q and no password", err, want)
+		}
+	}
+}
+
+func equal(t *testing.T, got, want string) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("got:\n%s\nwant:\n%s", got, want)
+	}
+}
+
+func (p pair) start(ctx context.Context, hooks ...func(string)) error {
+	_, err := call(ctx, p, (*job).start, p.req, hooks...)
+	return err
+}
+
+func (p pair) finish(ctx context.Context, hooks ...func(string)) error {
+	_, err := call(ctx, p, (*job).finish, api.ImportEndRequest{}, hooks...)
+	return err
+}
+
+func (p pair) abort(ctx context.Context, force bool) error {
+	_, err := call(ctx, p, (*job).abort, api.ImportEndRequest{Force: force})
+	return err
+}
+
+func (p pair) compareAndDrop(t *testing.T) {
+	t.Helper()
+	state := func(s *pgserver.Server) string {
+		return regexp.MustCompile(`restrict \w+`).ReplaceAllString(s.Run(t, "pg_dump", "--create", "shop"), "") +
+			s.SQL(t, "shop", "TABLE early", "SELECT rolconfig, pg_has_role(oid, 'reader', 'USAGE') FROM pg_roles WHERE rolname = 'report'")
+	}
+	equal(t, state(p.to), state(p.from))
+	p.to.SQL(t, "postgres", "DROP DATABASE shop WITH (FORCE)")
+}
+
+func TestImport(t *testing.T) {
+	port := freeport.Next(t)
+	p := pair{from: pgserver.New(t), to: pgserver.Start(t, "log_statement=all", "wal_retrieve_retry_interval=100ms")}
+	p.req.Source = fmt.Sprintf("postgres://admin:hunter%%272@127.0.0.1:%d/shop?sslmode=disable", port)
+	p.from.Env = []string{fmt.Sprint("PGPORT=", port)}
+	p.from.WriteConfig(t, "pg_hba.conf", "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n")
+	p.from.Start(t, "listen_addresses=127.0.0.1", "wal_level=logical")
+	p.from.SQL(t, "postgres", sourceRoles, "CREATE DATABASE shop OWNER app TEMPLATE template0 ENCODING LATIN1")
+	p.from.SQL(t, "shop", sourceObjects)
+	wait.Until(t, "the statistics of the large object, which count as a write", func() bool {
+		return p.from.SQL(t, "shop", "SELECT pg_stat_get_tuples_inserted('pg_largeobject'::regclass)") == "1"
+	})
+	for _, c := range []struct {
+		name string
+		run  func(*testing.T)
+	}{{"refusals", p.refusals}, {"offline", p.offline}, {"online", p.online}, {"abort", p.aborts}, {"lost source", p.lostSource}} {
+		if !t.Run(c.name, c.run) {
+			return
+		}
+		equal(t, p.from.SQL(t, "shop", sourceTraces)+p.to.SQL(t, "postgres", copies), "00")
+		expect(t, p.abort(t.Context(), false), "no such unfinished import")
+	}
+	log, err := os.ReadFile(filepath.Join(p.to.Dir, "log"))
+	expect(t, err)
+	equal(t, string(regexp.MustCompile(".*hunter.*").Find(log)), "")
+}
+
+func (p pair) refusals(t *testing.T) {
+	p.req.Source = strings.Replace(p.req.Source, "admin", "weak", 1)
+	p.to.SQL(t, "postgres", "CREATE DATABASE shop")
+	expect(t, p.start(t.Context()), "already exists", "cannot read public.", "row-level security", "large objects", "REPLICATION", "CREATE")
+	p.req.Source = strings.Replace(p.req.Source, "%27", "", 1)
+	expect(t, p.start(t.Context()), "28P01")
+	equal(t, p.to.SQL(t, "postgres", "DROP DATABASE shop", "SELECT to_regrole('app'), to_regnamespace('pgha')"), "|")
+}
+
+func (p pair) offline(t *testing.T) {
+	p.req.Offline = true
+	expect(t, p.start(t.Context(), at("creating the indexes", func() { p.from.SQL(t, "shop", "UPDATE plain SET id = 2") })),
+		"takes writes (public.plain)")
+	expect(t, p.finish(t.Context()), "stopped while preparing")
+	expect(t, p.start(t.Context()))
+	equal(t, p.to.SQL(t, "postgres", `SELECT rolcanlogin, rolcreaterole OR rolreplication OR pg_has_role(oid, 'pg_monitor', 'MEMBER')
+		FROM pg_roles WHERE rolname IN ('admin', 'rds_superuser') ORDER BY rolname`), "t|f\nf|f")
+	p.compareAndDrop(t)
+}
+
+func (p pair) online(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	expect(t, p.start(ctx, at("copying the tables", interrupt)), "canceled")
+	expect(t, p.start(t.Context()))
+	equal(t, p.to.SQL(t, "postgres", "SELECT datconnlimit FROM pg_database WHERE datname = 'shop'"), "0")
+	p.from.SQL(t, "shop", `UPDATE "größe*" SET name = 'ß'; UPDATE log SET id = 1; UPDATE deferred SET id = 1; UPDATE docs SET body = '[]';
+		INSERT INTO "größe*" DEFAULT VALUES; CREATE TABLE later AS SELECT 1 AS id; UPDATE later SET id = 2; ALTER TABLE log ADD extra int`)
+	expect(t, p.finish(t.Context()), "schema changed", "(public.later, public.log)")
+	p.from.SQL(t, "shop", "DROP TABLE later; ALTER TABLE log DROP extra; REFRESH MATERIALIZED VIEW late", "VACUUM FULL plain")
+	for _, sql := range []string{"UPDATE plain SET id = 3", "UPDATE log SET id = 1"} {
+		expect(t, p.finish(t.Context(), at("comparing", func() { p.from.SQL(t, "shop", sql) })), "takes writes")
+	}
+	expect(t, p.finish(t.Context()))
+	p.compareAndDrop(t)
+}
+
+func (p pair) aborts(t *testing.T) {
+	p.req.Database, p.req.SkipExtensions = "other", []string{"pg_buffercache"}
+	ctx, interrupt := context.WithCancel(t.Context())
+	expect(t, p.start(ctx, at("copying the tables", interrupt)), "canceled")
+	expect(t, p.abort(t.Context(), false))
+	expect(t, p.start(t.Context()))
+	equal(t, p.to.SQL(t, "other", "DELETE FROM plain", "SELECT extname FROM pg_extension"), "plpgsql")
+	expect(t, p.finish(t.Context()), "public.plain (1 on the source, 0 here)")
+	names, err := call(t.Context(), p, (*job).forgotten, time.Now().Add(overdue))
+	expect(t, err)
+	equal(t, list(names), "other")
+	expect(t, p.abort(t.Context(), false))
+}
+
+// lostSource checks that an abort keeps a complete database.
+func (p pair) lostSource(t *testing.T) {
+	expect(t, p.start(t.Context()))
+	expect(t, p.finish(t.Context(), at("comparing", func() { p.from.SQL(t, "shop", "ALTER ROLE admin NOLOGIN") })), "remove the slot")
+	expect(t, p.abort(t.Context(), false), "--force")
+	expect(t, p.abort(t.Context(), true))
+	wait.Until(t, "an inactive slot", func() bool { return p.from.SQL(t, "shop", "SELECT active FROM pg_replication_slots") == "f" })
+	slot := p.from.SQL(t, "shop", "ALTER ROLE admin LOGIN", "SELECT slot_name FROM pg_replication_slots")
+	found, err := call(t.Context(), p, (*job).checkRequest, p.req)
+	if err != nil || !strings.Contains(strings.Join(found.Notes, " "), slot) {
+		t.Errorf("the check does not report the slot: %+v, %v", found, err)
+	}
+	p.from.SQL(t, "shop", "SELECT pg_drop_replication_slot('"+slot+"')", "DROP PUBLICATION "+slot)
+	p.compareAndDrop(t)
+}
