@@ -122,7 +122,7 @@ func newApp() *cli.App {
 			switchoverCommand(), failoverCommand(), drillCommand(), pauseCommand(), resumeCommand(),
 			maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
 			restartCommand(), rebootCommand(), updatesCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
-			dbCommand(), userCommand(), hardenCommand(), firewallCommand(),
+			dbCommand(), userCommand(), importCommand(), hardenCommand(), firewallCommand(),
 			notifyCommand(),
 			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withRecoveryCommands(backupCommand()),
 			restoreCommand(), backupChannelCommand(), heartbeatCommand(),
