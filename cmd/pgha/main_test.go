@@ -206,8 +206,8 @@ func TestCompletion(t *testing.T) {
 	for args, want := range map[string][]string{
 		"": {"status", "watch", "top", "doctor", "psql", "logs", "events", "backup", "switchover", "db", "user", "config",
 			"init", "join", "up", "token", "member", "leave", "reset", "maintenance", "restart", "reload",
-			"reboot", "updates", "upgrade", "collation",
-			"pause", "resume", "notify", "page", "admin-password", "monitoring", "scrape-token", "report", "restore", "failover", "drill", "reinit",
+			"reboot", "updates", "upgrade", "collation", "pause", "resume",
+			"notify", "page", "admin-password", "monitoring", "scrape-token", "report", "restore", "failover", "drill", "reinit",
 			"recover", "snapshot", "firewall", "cert", "rotate", "harden", "help", "h", "demo", "run", "completion", "version"},
 		"config":     {"show", "get", "set", "unset", "edit", "export", "apply", "diff", "history", "rollback", "help", "h"},
 		"token":      {"create", "generate", "list", "revoke", "help", "h"},

@@ -11,7 +11,8 @@ import (
 	"pgha/api"
 	"pgha/internal/ops"
 	"pgha/internal/ops/database"
-	"pgha/internal/ops/drill"	"pgha/internal/ops/dbimport"
+	"pgha/internal/ops/dbimport"
+	"pgha/internal/ops/drill"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restart"
 	"pgha/internal/ops/sessions"
@@ -21,8 +22,8 @@ import (
 // operations returns all operations that an operator can request.
 func (n *Daemon) operations() []ops.Spec {
 	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(),
-		n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), sessions.Operations, n.notifier.Operations(), drill.Operations,
-		dbimport.Operations(n.programs.DatabaseCommand),
+		n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), sessions.Operations, n.notifier.Operations(),
+		drill.Operations, dbimport.Operations(n.programs.DatabaseCommand),
 		n.upgrades.Operations(), n.updates.Operations(), n.recovery.Operations(), n.backups.Operations(),
 		n.restores.Operations(), n.restores.TableOperations(), n.majorUpgrades.Operations())
 }

@@ -12,7 +12,8 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
-	"pgha/internal/daemon/notify"	"pgha/internal/daemon/updates"
+	"pgha/internal/daemon/notify"
+	"pgha/internal/daemon/updates"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"

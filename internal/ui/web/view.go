@@ -174,7 +174,9 @@ func buildSummary(s api.Status) []summaryItem {
 		}
 	}
 	if text := s.UsageText(); text != "" {
-		out = append(out, summaryItem{"idle", "Usage",	if text := s.Updates.String(); text != "" {
+		out = append(out, summaryItem{"idle", "Usage", text})
+	}
+	if text := s.Updates.String(); text != "" {
 		out = append(out, summaryItem{"idle", "Updates", text})
 	}
 	for _, line := range s.HostEventLines() {
