@@ -24,7 +24,7 @@ TEST_PACKAGES = \
 FULL_PACKAGES = $(TEST_PACKAGES) \
 	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml gcc libc6-dev \
 	nmap openssh-server openssh-client ansible-core $(SYSTEM_PACKAGES) prometheus \
-	python3-psycopg2 libpostgresql-jdbc-java bsh nodejs gpg gpg-agent
+	python3-psycopg2 python3-aiosmtpd libpostgresql-jdbc-java bsh nodejs gpg gpg-agent
 
 # Additional packages for booting a virtual machine.
 SCAN_PACKAGES = qemu-system-x86 seabios openssh-client
@@ -59,8 +59,8 @@ PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./te
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
-.PHONY: help install package release build demo unit test test-full scenario race debian13 ubuntu major soak lifetime scan bench fuzz \
-	azure drill screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
+.PHONY: help install package release build demo unit test test-full scenario race debian13 ubuntu newest major soak lifetime scan bench fuzz \
+	azure host-events drill screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -143,6 +143,12 @@ UBUNTU ?= noble
 ubuntu: deps build ## test booted hosts with Ubuntu's packages (UBUNTU); needs Ubuntu's mirror and keyring
 	PGHA_SUITE=$(UBUNTU) $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/systemd/...
 
+newest: deps build ## test the programs of Debian testing in the sandbox, on booted hosts
+	PGHA_SUITE=testing $(GO_TEST) -tags $(ALL_TAGS) -v -run TestManagedPrograms ./tests/systemd
+
+host-events: deps build ## pause hosts after a notice from a stand-in for Azure, and measure the clients' waits
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestHostPause ./tests/lifetime
+
 # Any two PostgreSQL versions in Debian; 18 comes from testing.
 FROM ?= 15
 TO ?= 17
@@ -164,6 +170,7 @@ PROBES ?= 3
 lifetime: deps build ## check random sequences of failures, backups and restores against a model (SEED, SEEDS, STEPS)
 	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) PGHA_STEPS=$(STEPS) PGHA_PROBES=$(PROBES) \
 		$(GO_TEST) -tags full -timeout 48h -v -run TestLifetime ./tests/lifetime
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestNotifyTargetsAfterRecovery ./tests/lifetime
 
 soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROUNDS) and write docs/FAULTS.md
 	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./internal/gate

@@ -36,6 +36,9 @@ const (
 	CodeEvenVoters          Code = "even_voters"
 	CodeFailoverPaused      Code = "failover_paused"
 	CodeMaintenance         Code = "maintenance"
+	CodeRollingMaintenance  Code = "rolling_maintenance"
+	CodeUpdatesFailed       Code = "updates_failed"
+	CodeUpdatesIncomplete   Code = "updates_incomplete"
 	CodeInspectionPending   Code = "inspection_pending"
 	CodeDatabaseUninspected Code = "database_uninspected"
 	CodeMixedVersions       Code = "mixed_versions"
@@ -134,6 +137,7 @@ const (
 	CodeReplicationClients   Code = "replication_clients"
 	CodeLogicalSlots         Code = "logical_slots"
 	CodeClientSlots          Code = "client_slots"
+	CodeUnfinishedImport     Code = "unfinished_import"
 	CodeUnloggedSequences    Code = "unlogged_sequences"
 	CodePatroniConfiguration Code = "patroni_configuration"
 	CodePatroniHeld          Code = "patroni_held"
@@ -153,6 +157,8 @@ const (
 	CodeSSH                  Code = "ssh"
 	CodeCA                   Code = "ca"
 	CodeCertificates         Code = "certificates"
+	CodeServerCert           Code = "server_certificate"
+	CodeServerCertReload     Code = "server_certificate_reload"
 	CodeRotation             Code = "rotation"
 	CodeCredentials          Code = "credentials"
 	CodeSharedSecrets        Code = "shared_secrets"
@@ -179,7 +185,7 @@ const (
 func (c Code) Severity() Severity {
 	switch c {
 	case CodeDatabaseUninspected, CodeUpgradePending, CodePackagesPending, CodeSettingsPending, CodeMajorUpgrade, CodeCARotating,
-		CodeRecoveryKeyUnsaved:
+		CodeRecoveryKeyUnsaved, CodeRollingMaintenance, CodeUpdatesIncomplete:
 		return SeverityNote
 	case CodeEtcdElection, CodeQuorumLost, CodeNoPrimary, CodePrimaryUnreachable, CodeGateShut, CodeStrictWritesWait,
 		CodeCommitsAtRisk, CodeCommitsMissing, CodeMemberUnreachable, CodeAddressLost, CodePostgresStopped, CodeReplicaDiverged,

@@ -91,6 +91,8 @@ type Status struct {
 	Major *MajorUpgrade `json:"major_upgrade,omitempty"`
 	// Planned is the scheduled switchover, if any.
 	Planned *PlannedSwitchover `json:"planned_switchover,omitempty"`
+	// Updates has the next maintenance window and the latest rolling update or reboot.
+	Updates Updates `json:"updates,omitzero"`
 
 	// Generation starts at 1 and increases each time the cluster is recovered from a single node.
 	Generation uint64 `json:"generation,omitempty"`
@@ -123,6 +125,8 @@ type MemberStatus struct {
 	Reachable    bool   `json:"reachable"` // its daemon just responded
 	Postgres     string `json:"postgres"`  // primary, replica or "" for none
 	State        string `json:"state"`     // Patroni's state: running, streaming, starting, stopped…
+	// Usage is zero for a witness and an unreachable node.
+	Usage Usage `json:"usage,omitzero"`
 	// StartFailure is PostgreSQL's startup error, with a remedy.
 	StartFailure string `json:"start_failure,omitempty"`
 	// NotStreaming is set on a replica that receives no WAL from a primary.

@@ -11,11 +11,11 @@ var commandGroups = []struct {
 	title    string
 	commands []string
 }{
-	{"Daily use", []string{"status", "watch", "doctor", "psql", "logs", "events", "backup", "switchover"}},
-	{"Databases and settings", []string{"db", "user", "config"}},
+	{"Daily use", []string{"status", "watch", "top", "doctor", "psql", "logs", "events", "backup", "switchover"}},
+	{"Databases and settings", []string{"db", "user", "import", "config"}},
 	{"Installation and membership", []string{"init", "join", "up", "token", "member", "leave", "reset"}},
-	{"Maintenance", []string{"maintenance", "restart", "reload", "upgrade", "collation", "pause", "resume"}},
-	{"Monitoring", []string{"page", "admin-password", "monitoring", "scrape-token", "report"}},
+	{"Maintenance", []string{"maintenance", "restart", "reload", "reboot", "updates", "upgrade", "collation", "pause", "resume"}},
+	{"Monitoring", []string{"notify", "page", "admin-password", "monitoring", "scrape-token", "report"}},
 	{"Recovery", []string{"restore", "failover", "drill", "reinit", "recover", "snapshot"}},
 	{"Security", []string{"firewall", "cert", "rotate", "harden"}},
 	{"Tools", []string{"help", "demo", "run", "completion", "version"}},

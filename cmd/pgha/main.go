@@ -115,14 +115,15 @@ func newApp() *cli.App {
 			return flagUsageError(err, c.App.VisibleFlags(), "see pgha help")
 		},
 		Commands: []*cli.Command{
-			initCommand(), joinCommand(), upCommand(), statusCommand(), doctorCommand(), watchCommand(),
+			initCommand(), joinCommand(), upCommand(), statusCommand(), doctorCommand(), watchCommand(), topCommand(),
 			configCommand(), tokenCommand(), psqlCommand(), logsCommand(), reportCommand(),
 			certCommand(), runCommand(), resetCommand(), memberCommand(), leaveCommand(), demoCommand(),
 			versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),
 			switchoverCommand(), failoverCommand(), drillCommand(), pauseCommand(), resumeCommand(),
 			maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
-			restartCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
-			dbCommand(), userCommand(), hardenCommand(), firewallCommand(),
+			restartCommand(), rebootCommand(), updatesCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
+			dbCommand(), userCommand(), importCommand(), hardenCommand(), firewallCommand(),
+			notifyCommand(),
 			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withRecoveryCommands(backupCommand()),
 			restoreCommand(), backupChannelCommand(), heartbeatCommand(),
 		},

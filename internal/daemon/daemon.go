@@ -22,9 +22,11 @@ import (
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/gatekeeper"
 	"pgha/internal/daemon/hostevents"
+	"pgha/internal/daemon/notify"
 	"pgha/internal/daemon/perimeter"
 	"pgha/internal/daemon/secrets"
 	"pgha/internal/daemon/server"
+	"pgha/internal/daemon/updates"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/host/metrics"
@@ -37,6 +39,7 @@ import (
 	"pgha/internal/node/selffence"
 	"pgha/internal/ops"
 	"pgha/internal/ops/backup"
+	"pgha/internal/ops/dbimport"
 	"pgha/internal/ops/major"
 	"pgha/internal/ops/member"
 	"pgha/internal/ops/recovery"
@@ -85,10 +88,13 @@ type Daemon struct {
 	secrets       *secrets.Manager
 	settings      *settings.Manager
 	upgrades      *upgrade.Manager
+	updates       *updates.Manager
 	backups       *backup.Manager
 	restores      *restore.Manager
 	majorUpgrades *major.Upgrader
 	hostEvents    *hostevents.Manager
+	notifier      *notify.Manager
+	healthCache   healthCache
 	runner        *ops.Runner
 	heartbeat     *contact.Manager // nil if the binary's path is unknown, as in tests
 
@@ -158,9 +164,13 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	n.settings = settings.New(n.Node, n.programs)
 	n.upgrades = upgrade.New(n.Node, n.image, n.upgradeHost())
 	n.backups = backup.New(n.Node, n.backupHost())
+	n.updates = updates.New(n.Node, updates.Host{
+		Foreground: opts.Foreground, Binary: n.image.Installed, Programs: n.programs, BackupRunning: n.backups.IsRunning,
+	})
 	n.restores = restore.New(n.Node, n.restoreHost())
 	n.majorUpgrades = major.New(n.Node, n.majorHost())
 	n.hostEvents = hostevents.New(n.Node)
+	n.notifier = notify.New(n.Node, n.recentStatus)
 	n.runner = ops.NewRunner(n.Node, n.recovery.SnapshotBefore, n.operations()...)
 	return n
 }
@@ -312,9 +322,11 @@ func (n *Daemon) components() []component {
 		all = append(all,
 			component{"keep CPU priority", n.maintainCPUPriority},
 			component{"route", n.keeper.RunRouter},
+			component{"send notifications", n.notifier.Run},
 			component{"end lost sessions", n.keeper.RunSessionReaper},
 			component{"release rows", n.databases.RunXminRelease},
 			component{"keep packages", n.programs.MarkPackagesManual},
+			component{"run rolling maintenance", func(ctx context.Context) error { return n.updates.Run(ctx, n.runner) }},
 			component{"watch the data directory", func(ctx context.Context) error {
 				u := n.owners.Postgres
 				return n.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})
@@ -322,6 +334,9 @@ func (n *Daemon) components() []component {
 			component{"check roles", n.databases.MaintainRoles},
 			component{"check what databases need", n.databases.MonitorDependencies},
 			component{"repair unlogged sequences", n.databases.RepairSequences},
+			component{"check imports", func(ctx context.Context) error {
+				return dbimport.Monitor(ctx, n.Node, func() bool { return n.keeper.Status().Self })
+			}},
 			component{"limit PostgreSQL's log", n.databases.LimitLog},
 			component{"manage temporary instances", n.restores.Run},
 			component{"report replication gaps after a restore", n.restores.ReportGaps},

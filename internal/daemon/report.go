@@ -76,6 +76,7 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 			r.Certs = append(r.Certs, api.NewCertReport(role, b))
 		}
 	}
+	r.Certs = append(r.Certs, n.secrets.ServerCertReports()...)
 	r.Conditions = append(r.Conditions, api.ExpiringCertificates(r.Name, r.Certs, r.Trusted, r.At)...)
 	if n.Config.Role == cluster.RoleData {
 		n.reportDataNode(ctx, &r)
@@ -124,6 +125,7 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 		r.Postgres = withProbe(r.Postgres, n.watcher.Latest())
 		r.Gate, r.Contact = n.keeper.Report(ctx), n.heartbeat.Report()
 		r.Postgres.Archive = n.backups.ArchiveReport(r.Postgres.Role == api.Primary)
+		r.Postgres.Usage = n.history.lastUsage()
 		var faults api.Conditions
 		r.Postgres.Evidence, faults = n.databases.Evidence()
 		r.Conditions = append(r.Conditions, faults...)

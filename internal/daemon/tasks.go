@@ -8,6 +8,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops/drill"
 	"pgha/internal/ops/restart"
+	"pgha/internal/ops/sessions"
 	"pgha/internal/ops/settings"
 	"pgha/internal/ops/switchover"
 )
@@ -17,6 +18,7 @@ func (n *Daemon) registerTasks() {
 	contact.RegisterTasks(n.Node)
 	drill.RegisterTasks(n.Node)
 	n.hostEvents.RegisterTasks()
+	n.notifier.RegisterTasks()
 	restart.ReloadTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.Reload(ctx)
 	})
@@ -56,9 +58,12 @@ func (n *Daemon) registerTasks() {
 	settings.PreparePoolerTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.PreparePooler(ctx)
 	})
+	sessions.RegisterTasks(n.Node, n.borrowStatsConn)
 	examineTask.Register(n.Node, n.examine)
 	n.firewall.RegisterTasks()
+	n.secrets.RegisterTasks()
 	n.programs.RegisterTasks(n.Node)
+	n.updates.RegisterTasks()
 	n.backups.RegisterTasks()
 	n.restores.Serve()
 	n.restores.ServeTables()

@@ -94,6 +94,8 @@ type World struct {
 	Settings cluster.Settings
 	// SettingsRev is etcd's revision of Settings; 0 before they were read from etcd.
 	SettingsRev int64
+	// NotifyRev is etcd's revision of the notification targets; 0 on a witness.
+	NotifyRev int64
 
 	Former     []cluster.FormerMember
 	JoinOpen   bool // unexpired join tokens exist
@@ -117,6 +119,8 @@ type World struct {
 
 	Major          *api.MajorUpgrade // nil unless a major upgrade is in progress
 	MajorChangedAt time.Time         // last switch to another major version, or zero
+
+	UpdateRun api.UpdateRun // the latest rolling update or reboot
 
 	Credentials map[cluster.CredentialKind]cluster.Credential // for users and monitoring systems
 	Forged      []cluster.CredentialKind                      // credentials not issued by a data node
