@@ -43,7 +43,7 @@ func Lines(t api.Top) []string {
 		if s.PID == 0 {
 			pid, s.Query = "-", strconv.Quote(s.Prepared)
 		}
-		fmt.Fprintf(w, "%s%s\t%s@%s\t%s\t%s\t%s\t%s\n", strings.Repeat("  ", min(s.Depth, 8)), pid, s.User, s.Database,
+		fmt.Fprintf(w, "%s%s\t%s\t%s\t%s\t%s\t%s\n", strings.Repeat("  ", min(s.Depth, 8)), pid, strings.Trim(s.User+"@"+s.Database, "@"),
 			ansi.Truncate(cmp.Or(s.Application, "-"), 20, "…"), stateText(s), api.Age(time.Duration(s.Seconds)*time.Second), s.Query)
 	}
 	_ = w.Flush() // a strings.Builder cannot fail
