@@ -2,12 +2,12 @@ package daemon
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"sync"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/model/cluster"
 )
 
 // healthCacheTTL bounds the work that anonymous probes can cause.
@@ -43,11 +43,9 @@ func (n *Daemon) isHealthy(ctx context.Context) bool {
 
 // healthyHandler serves anonymous monitors, so it reveals only whether the cluster is healthy.
 func (n *Daemon) healthyHandler(w http.ResponseWriter, r *http.Request) {
-	code, text := http.StatusServiceUnavailable, "down"
-	if n.isHealthy(r.Context()) {
-		code, text = http.StatusOK, "up"
+	if !n.isHealthy(r.Context()) {
+		api.Reply(w, nil, cluster.Errorf(cluster.CodeUnavailable, "the cluster is not healthy: see pgha status"))
+		return
 	}
-	w.Header().Set("Content-Type", "text/plain")
-	w.WriteHeader(code)
-	_, _ = io.WriteString(w, text) // the monitor may be gone
+	api.Reply(w, map[string]bool{"healthy": true}, nil)
 }
