@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,6 +41,7 @@ type Manager struct {
 	host            Host
 	state           *ops.StoredState[api.UpdateRun]
 	rebootRequested atomic.Pointer[time.Time]
+	bootIDMu        sync.Mutex
 }
 
 // New returns a Manager. It starts no background work.

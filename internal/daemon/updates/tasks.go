@@ -2,12 +2,16 @@ package updates
 
 import (
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
+	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -51,15 +55,29 @@ func (m *Manager) requireSystemd() error {
 	return nil
 }
 
+// readBootID returns a random ID that lasts until a reboot empties /run. In a container, the witness's sandbox shows the kernel's
+// own boot ID, which the container's reboot does not change.
+func (m *Manager) readBootID() (string, error) {
+	m.bootIDMu.Lock()
+	defer m.bootIDMu.Unlock()
+	path := filepath.Join(m.n.Paths.Run, "boot-id")
+	id, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		id = []byte(rand.Text())
+		err = fsx.WriteFile(path, id, 0o600, fsx.KeepOwner, fsx.KeepOwner)
+	}
+	return string(id), err
+}
+
 func (m *Manager) readHostState() (hostState, error) {
-	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	id, err := m.readBootID()
 	if err != nil {
 		return hostState{}, fmt.Errorf("read the boot ID: %w", err)
 	}
 	requested := m.rebootRequested.Load()
 	return hostState{
 		Systemd: m.requireSystemd() == nil, KnownOrigins: len(host.LocalSystem().SecurityOrigins) > 0,
-		BootID: strings.TrimSpace(string(id)), RebootRequired: host.IsRebootRequired(),
+		BootID: id, RebootRequired: host.IsRebootRequired(),
 		Rebooting: requested != nil && time.Since(*requested) < waitLimit, BackupRunning: m.host.BackupRunning(),
 	}, nil
 }
