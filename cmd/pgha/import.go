@@ -131,7 +131,8 @@ func printImports(out io.Writer, all []api.Import) {
 		fmt.Fprintln(out, "There is no unfinished import.")
 	}
 	for _, i := range all {
-		fmt.Fprintf(out, "%s from %s: %s, started %s\n", api.Printable(i.Database), i.Source, i.Phase, i.Started.Local().Format(time.DateTime))
+		fmt.Fprintf(out, "%s from %s: %s, started %s\n",
+			api.Printable(i.Database), i.Source, i.Phase, i.Started.Local().Format(time.DateTime))
 		if i.Tables > 0 {
 			fmt.Fprintf(out, "  %d of %d tables copied, %s behind; slot %s retains %s of WAL on the source\n",
 				i.TablesCopied, i.Tables, config.FormatBytes(i.LagBytes), i.Slot, config.FormatBytes(i.RetainedBytes))

@@ -34,7 +34,7 @@ func (j *job) finish(ctx context.Context, req api.ImportEndRequest) (api.Import,
 
 // cutOver runs the steps that copy data and completes the import, provided that the source does not change meanwhile.
 func (j *job) cutOver(ctx context.Context, skipCounts bool, steps ...step) error {
-	j.run.Report("checking that the source takes no writes")
+	j.run.Report("checking that writes to the source have stopped")
 	before, err := j.writeMarks(ctx)
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func refuseWrites(evidence []string) error {
 	if len(evidence) == 0 {
 		return nil
 	}
-	return refuse("the source still takes writes (%s): stop the application and its jobs, then repeat the command", list(evidence))
+	return refuse("the source is still being written to (%s): stop the application and its jobs, then repeat the command", list(evidence))
 }
 
 const (

@@ -152,7 +152,7 @@ func (p pair) refusals(t *testing.T) {
 func (p pair) offline(t *testing.T) {
 	p.req.Offline = true
 	expect(t, p.start(t.Context(), at("creating the indexes", func() { p.from.SQL(t, "shop", "UPDATE plain SET id = 2") })),
-		"takes writes (public.plain)")
+		"being written to (public.plain)")
 	expect(t, p.finish(t.Context()), "stopped while preparing")
 	expect(t, p.start(t.Context()))
 	equal(t, p.to.SQL(t, "postgres", `SELECT rolcanlogin, rolcreaterole OR rolreplication OR pg_has_role(oid, 'pg_monitor', 'MEMBER')
@@ -170,7 +170,7 @@ func (p pair) online(t *testing.T) {
 	expect(t, p.finish(t.Context()), "schema changed", "(public.later, public.log)")
 	p.from.SQL(t, "shop", "DROP TABLE later; ALTER TABLE log DROP extra; REFRESH MATERIALIZED VIEW late", "VACUUM FULL plain")
 	for _, sql := range []string{"UPDATE plain SET id = 3", "UPDATE log SET id = 1"} {
-		expect(t, p.finish(t.Context(), at("comparing", func() { p.from.SQL(t, "shop", sql) })), "takes writes")
+		expect(t, p.finish(t.Context(), at("comparing", func() { p.from.SQL(t, "shop", sql) })), "being written to")
 	}
 	expect(t, p.finish(t.Context()))
 	p.compareAndDrop(t)
@@ -179,7 +179,12 @@ func (p pair) online(t *testing.T) {
 func (p pair) aborts(t *testing.T) {
 	p.req.Database, p.req.SkipExtensions = "other", []string{"pg_buffercache"}
 	ctx, interrupt := context.WithCancel(t.Context())
-	expect(t, p.start(ctx, at("copying the tables", interrupt)), "canceled")
+	breakCopy := at("creating the replication slot", func() { p.to.SQL(t, "other", "ALTER TABLE plain ADD CHECK (id < 0)") })
+	expect(t, p.start(ctx, breakCopy, func(step string) {
+		if strings.Contains(step, "of 2 tables copied") {
+			interrupt()
+		}
+	}), "canceled")
 	expect(t, p.abort(t.Context(), false))
 	expect(t, p.start(t.Context()))
 	equal(t, p.to.SQL(t, "other", "DELETE FROM plain", "SELECT extname FROM pg_extension"), "plpgsql")

@@ -82,11 +82,12 @@ func (j *job) planStart(ctx context.Context, req api.ImportRequest) (api.Plan, e
 	if next == restart {
 		p.Steps = []string{"The partial copy of the previous attempt is deleted from this cluster."}
 	}
-	p.Steps = append(p.Steps, fmt.Sprintf("The roles, the schema and %d tables (%s) are copied.", found.Tables, config.FormatBytes(found.Bytes)))
+	p.Steps = append(p.Steps,
+		fmt.Sprintf("The roles, the schema and %d tables (%s) are copied.", found.Tables, config.FormatBytes(found.Bytes)))
 	for _, text := range found.Notes {
 		p.Steps = append(p.Steps, "Note: "+text+".")
 	}
-	p.Clients = "The source must take no writes from now on."
+	p.Clients = "Stop the application first."
 	if !j.Offline {
 		p.Clients = "The application keeps using the source, but must not change its schema."
 		p.Warning = "The source gets a publication and a replication slot, which retains WAL until the import is finished or aborted."

@@ -75,15 +75,10 @@ func (j *job) catchUp(ctx context.Context) error {
 		if err := j.checkSchema(ctx); err != nil {
 			return err
 		}
-		var size string
-		var errorsNow int
-		var running bool
-		if err := j.dst.QueryRow(ctx, `SELECT pg_size_pretty(pg_database_size(current_database())), apply_error_count + sync_error_count,
-			(`+workerSQL+`) FROM pg_stat_subscription_stats WHERE subname = $1`, j.Name).Scan(&size, &errorsNow, &running); err != nil {
+		running, errorsNow, err := j.reportProgress(ctx, i)
+		if err != nil {
 			return err
 		}
-		j.run.Report("%d of %d tables copied (%s), %s behind, %d replication errors",
-			i.TablesCopied, i.Tables, size, config.FormatBytes(i.LagBytes), errorsNow)
 		if failing++; running && errorsNow == errorsBefore {
 			failing = 0
 		} else if failing == failingIntervals {
@@ -91,6 +86,24 @@ func (j *job) catchUp(ctx context.Context) error {
 		}
 		reported, errorsBefore = time.Now(), errorsNow
 	}
+}
+
+func (j *job) reportProgress(ctx context.Context, i api.Import) (running bool, failures int, err error) {
+	count := "apply_error_count + sync_error_count FROM pg_stat_subscription_stats WHERE subname = $1"
+	if majorOf(j.dst) < 15 {
+		count = "0" // the server does not count errors
+	}
+	var size, warning string
+	err = j.dst.QueryRow(ctx, workerSQL+", pg_size_pretty(pg_database_size(current_database())), "+count, j.Name).
+		Scan(&running, &size, &failures)
+	if err != nil {
+		return false, 0, err
+	}
+	if failures > 0 {
+		warning = fmt.Sprintf("; %d replication errors so far: see pgha logs postgres", failures)
+	}
+	j.run.Report("%d of %d tables copied (%s), %s behind%s", i.TablesCopied, i.Tables, size, config.FormatBytes(i.LagBytes), warning)
+	return running, failures, nil
 }
 
 // checkActive returns an error if neither a command nor the subscription advances the import. It does not contact the source.
