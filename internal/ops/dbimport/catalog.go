@@ -113,5 +113,31 @@ func (j *job) checkSchema(ctx context.Context) error {
 		return refuse("the source's schema changed during the import (%s): undo the change, or run pgha import abort and start again",
 			list(changed))
 	}
-	return nil
+	return j.checkRewrites(ctx)
+}
+
+// storage reveals ALTER COLUMN TYPE, which can keep the definition and change values without replicating them.
+// That statement changes both fields. TRUNCATE changes only File, as does VACUUM FULL unless a column was added with a default.
+type storage struct {
+	File    int64 `json:"file"`
+	Columns int64 `json:"columns"`
+}
+
+const storageSQL = withRelations + `SELECT coalesce(json_object_agg(name, json_build_object('file', relfilenode::bigint, 'columns',
+	(SELECT sum(xmin::text::bigint) FROM pg_attribute WHERE attrelid = rel.oid AND NOT attisdropped))), '{}')
+FROM rel WHERE relkind = 'r' AND extname IS NULL`
+
+func (j *job) checkRewrites(ctx context.Context) error {
+	now, err := value[map[string]storage](ctx, j.src, storageSQL)
+	if err != nil {
+		return fmt.Errorf("read the source's schema: %w", err)
+	}
+	all, err := j.relations(ctx)
+	rewritten := namesOf(all, func(r relation) bool {
+		return j.replicated(r) && now[r.Name].File != j.Storage[r.Name].File && now[r.Name].Columns != j.Storage[r.Name].Columns
+	})
+	if len(rewritten) > 0 {
+		return refuse("the source has rewritten %s, so the copy may have outdated values: run pgha import abort and start again", list(rewritten))
+	}
+	return err
 }

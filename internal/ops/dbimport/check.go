@@ -143,6 +143,21 @@ func (j *job) checkContents(ctx context.Context, c *inspection, all []relation) 
 		c.query(ctx, j.src, withRelations+"SELECT name FROM rel WHERE relkind = 'r' AND relpersistence = 'u'"))
 }
 
+// violatedChecks reads the tables with a NOT VALID check constraint, which the cluster enforces for every copied row.
+func (j *job) violatedChecks(ctx context.Context, c *inspection, all []relation) (names []string) {
+	for _, sql := range c.query(ctx, j.src, `SELECT format('SELECT %L FROM ONLY %s WHERE NOT (%s) LIMIT 1',
+		format('%I on %s', conname, conrelid::regclass), conrelid::regclass, pg_get_expr(conbin, conrelid))
+		FROM pg_constraint c WHERE contype = 'c' AND NOT convalidated AND to_jsonb(c)->>'conenforced' IS DISTINCT FROM 'false'
+		AND conrelid::regclass::text = ANY ($1) AND NOT EXISTS (`+userCodeSQL+`)`,
+		namesOf(all, func(r relation) bool { return r.userTable() && r.Readable && !r.Filtered })) {
+		names = append(names, c.query(ctx, j.src, sql)...)
+	}
+	return names
+}
+
+// userCodeSQL finds the user-defined functions, operators and types of constraint c. They must not run as the source's user.
+const userCodeSQL = `SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND refclassid <> 'pg_class'::regclass`
+
 func (j *job) checkReplication(ctx context.Context, c *inspection, all []relation) {
 	const orOffline = ", or add --offline"
 	c.stop("the source has wal_level=%s: set it to logical (on RDS, rds.logical_replication=1)"+orOffline,
@@ -160,6 +175,10 @@ func (j *job) checkReplication(ctx context.Context, c *inspection, all []relatio
 		WHERE current_setting(name)::int < used + 3`, j.Name))
 	c.stop("ALWAYS or REPLICA triggers on %s would fire again for copied rows: make them ordinary triggers"+orOffline,
 		c.query(ctx, j.src, "SELECT DISTINCT tgrelid::regclass::text FROM pg_trigger WHERE tgenabled IN ('A', 'R')"))
+	c.stop("replication cannot copy rows that violate a NOT VALID constraint (%s): correct the rows, drop the constraint"+orOffline,
+		j.violatedChecks(ctx, c, all))
+	c.note("the source has synchronous_standby_names=%s, so its commits can wait for the import instead of a standby: name the standbys",
+		c.query(ctx, j.src, "SELECT s FROM current_setting('synchronous_standby_names') s WHERE s LIKE '%*%'"))
 	if len(namesOf(all, j.replicated)) > maxReplicated {
 		c.stop("an import replicates at most %s tables: add --offline", []string{fmt.Sprint(maxReplicated)})
 	}

@@ -9,14 +9,21 @@ import (
 	"pgha/internal/node"
 )
 
-// decideDelete reports whether an abort deletes the database. Clients may have written to a complete one.
-func decideDelete(phase api.ImportPhase) bool {
-	return phase == api.ImportPreparing || phase == api.ImportReplicating || phase == api.ImportAborting
+// decideDelete reports whether an abort deletes the database. Clients may have written to one that is complete or opened.
+func decideDelete(phase api.ImportPhase, opened bool) bool {
+	return !opened && (phase == api.ImportPreparing || phase == api.ImportReplicating || phase == api.ImportAborting)
+}
+
+const keptIncomplete = "is kept, because it was opened by hand. It is incomplete: see pgha help migration"
+
+func (j *job) refuseOpened() error {
+	return refuse("database %q was opened by hand, and this command could delete its clients' data: "+
+		"keep it with pgha import abort or, if no client has written to it, set its CONNECTION LIMIT to 0 again", j.Database)
 }
 
 func (j *job) abort(ctx context.Context, req api.ImportEndRequest) (api.Import, error) {
 	err := j.find(ctx, req.Database)
-	if err == nil && decideDelete(j.Phase) {
+	if err == nil && j.Phase != api.ImportComplete {
 		err = j.enter(api.ImportAborting)(ctx)
 	}
 	if err == nil {
@@ -29,8 +36,10 @@ func (j *job) abort(ctx context.Context, req api.ImportEndRequest) (api.Import, 
 func (j *job) cleanUp(ctx context.Context, force bool) error {
 	j.warnUnfinished()
 	last, outcome := j.admitClients, "is imported and open to clients: see pgha db url NAME"
-	if decideDelete(j.Phase) {
+	if decideDelete(j.Phase, j.opened) {
 		last, outcome = j.dropDatabase, "is deleted from this cluster; the imported roles remain"
+	} else if j.opened {
+		last, outcome = func(context.Context) error { return nil }, keptIncomplete
 	}
 	if err := inOrder(ctx, j.dropSubscription, last); err != nil {
 		return err

@@ -27,7 +27,10 @@ func TestDecisions(t *testing.T) {
 		{record{Phase: api.ImportPreparing, Source: source{Host: "other", Database: "shop"}}, 0, true, true},
 	} {
 		next, err := decideStart(c.stored, from, false)
-		if deletes := decideDelete(c.stored.Phase); next != c.next || (err != nil) != c.refused || deletes != c.deletes {
+		if decideDelete(c.stored.Phase, true) {
+			t.Errorf("%+v: an abort deletes an opened database", c)
+		}
+		if deletes := decideDelete(c.stored.Phase, false); next != c.next || (err != nil) != c.refused || deletes != c.deletes {
 			t.Errorf("%+v: got action %d, error %v, deletion %t", c, next, err, deletes)
 		}
 	}

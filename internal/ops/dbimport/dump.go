@@ -117,6 +117,18 @@ FROM pg_extension, unnest(extconfig, extcondition) c(id, condition) WHERE id::re
 UNION ALL SELECT 'SELECT lo_unlink(oid) FROM pg_largeobject_metadata LIMIT 1000'
 FROM generate_series(1, (SELECT count(*) FROM pg_largeobject_metadata), 1000)`
 
+// executeUnpublished suspends the imported publications for each statement: they forbid DELETE on tables without a replica identity.
+func (j *job) executeUnpublished(ctx context.Context, script []string) error {
+	var suspend, reinstate string
+	err := j.dst.QueryRow(ctx, `SELECT concat(string_agg(format(f, pubname, ''), '')), concat(string_agg(format(f, pubname, concat('delete',
+		CASE WHEN pubinsert THEN ',insert' END, CASE WHEN pubupdate THEN ',update' END, CASE WHEN pubtruncate THEN ',truncate' END)), ''))
+		FROM pg_publication, concat('ALTER PUBLICATION %I SET (publish = %L);') f WHERE pubdelete`).Scan(&suspend, &reinstate)
+	for i := 0; err == nil && i < len(script); i++ {
+		err = execute(ctx, j.dst, suspend+script[i]+";"+reinstate) // one transaction
+	}
+	return err
+}
+
 // copyRemainder copies all data that is not replicated, replacing that of an earlier attempt.
 func (j *job) copyRemainder(ctx context.Context) error {
 	all, err := j.relations(ctx)
@@ -141,7 +153,7 @@ func (j *job) copyRemainder(ctx context.Context) error {
 			script = append(script, "DELETE FROM ONLY "+r.Name)
 		}
 	}
-	if err := execute(ctx, j.dst, script...); err != nil {
+	if err := j.executeUnpublished(ctx, script); err != nil {
 		return err
 	}
 	in, out, err := os.Pipe()

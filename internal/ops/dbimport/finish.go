@@ -13,6 +13,9 @@ import (
 
 func (j *job) findFinishable(ctx context.Context, database string) error {
 	err := j.find(ctx, database)
+	if err == nil && j.opened {
+		return j.refuseOpened()
+	}
 	if err == nil && j.Phase != api.ImportReplicating && j.Phase != api.ImportComplete {
 		return refuse("the import of %q stopped while %s: repeat that command, or run pgha import abort", j.Database, j.Phase)
 	}

@@ -117,6 +117,8 @@ func (j *job) copySettings(ctx context.Context, tx pgx.Tx, scope, where string, 
 		sql := "ALTER ROLE " + s.Role + scope + " SET " + ident(s.Name) + " = " + settingValue(s.Name, s.Value)
 		if strings.Contains(s.Name, "tablespace") || strings.HasSuffix(s.Name, "_libraries") {
 			j.note("the setting %s for %s is left out: it depends on the source's host", s.Name, s.Role)
+		} else if s.Name == "default_transaction_read_only" && s.Role == "ALL" {
+			j.note("left out, because it usually serves to stop writes to the source: %s", sql)
 		} else if err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return execute(ctx, tx.Conn(), sql) }); err != nil {
 			j.note("the setting %s for %s is left out: %v", s.Name, s.Role, err)
 		}

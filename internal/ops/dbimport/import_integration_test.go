@@ -128,7 +128,10 @@ func TestImport(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		run  func(*testing.T)
-	}{{"refusals", p.refusals}, {"offline", p.offline}, {"online", p.online}, {"abort", p.aborts}, {"lost source", p.lostSource}} {
+	}{
+		{"refusals", p.refusals}, {"offline", p.offline}, {"online", p.online}, {"abort", p.aborts}, {"lost source", p.lostSource},
+		{"unusual source", p.unusualSource}, {"rewritten and opened", p.rewrittenAndOpened},
+	} {
 		if !t.Run(c.name, c.run) {
 			return
 		}
@@ -193,6 +196,29 @@ func (p pair) aborts(t *testing.T) {
 	expect(t, err)
 	equal(t, list(names), "other")
 	expect(t, p.abort(t.Context(), false))
+}
+
+func (p pair) unusualSource(t *testing.T) {
+	p.from.SQL(t, "shop", "CREATE PUBLICATION feed FOR ALL TABLES", "ALTER TABLE plain ADD CONSTRAINT big CHECK (id > 9) NOT VALID")
+	expect(t, p.start(t.Context()), "NOT VALID constraint (big on public.plain)")
+	p.from.SQL(t, "shop", "UPDATE plain SET id = 10")
+	expect(t, p.start(t.Context()))
+	p.from.SQL(t, "postgres", "ALTER DATABASE shop SET default_transaction_read_only = on")
+	expect(t, p.finish(t.Context()))
+	p.from.SQL(t, "postgres", "ALTER DATABASE shop RESET default_transaction_read_only")
+	p.compareAndDrop(t)
+	p.from.SQL(t, "shop", "DROP PUBLICATION feed", "ALTER TABLE plain DROP CONSTRAINT big")
+}
+
+func (p pair) rewrittenAndOpened(t *testing.T) {
+	expect(t, p.start(t.Context()))
+	p.from.SQL(t, "shop", "ALTER TABLE plain ALTER id TYPE int USING id * 100")
+	expect(t, p.finish(t.Context()), "has rewritten public.plain,")
+	p.to.SQL(t, "shop", "ALTER DATABASE shop CONNECTION LIMIT -1", "INSERT INTO deferred VALUES (42)")
+	expect(t, p.finish(t.Context()), "opened by hand")
+	expect(t, p.abort(t.Context(), false))
+	equal(t, p.to.SQL(t, "shop", "SELECT id, datconnlimit FROM deferred, pg_database WHERE datname = 'shop'"), "42|-1")
+	p.to.SQL(t, "postgres", "DROP DATABASE shop WITH (FORCE)")
 }
 
 // lostSource checks that an abort keeps a complete database.

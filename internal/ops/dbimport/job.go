@@ -22,17 +22,18 @@ import (
 
 // record is the stored state of an import.
 type record struct {
-	Database  string            `json:"database"`
-	OID       uint32            `json:"oid"`  // of the new database: no other database is ever deleted
-	Name      string            `json:"name"` // of the publication, the slot and the subscription
-	Source    source            `json:"source"`
-	Offline   bool              `json:"offline"`
-	Phase     api.ImportPhase   `json:"phase"`
-	Started   time.Time         `json:"started"`
-	Skipped   []string          `json:"skipped"`    // extensions
-	Schema    map[string]string `json:"schema"`     // a hash of each definition on the source
-	SyncSlots string            `json:"sync_slots"` // a LIKE pattern for the slots of the initial copy
-	ConnLimit int               `json:"connection_limit"`
+	Database  string             `json:"database"`
+	OID       uint32             `json:"oid"`  // of the new database: no other database is ever deleted
+	Name      string             `json:"name"` // of the publication, the slot and the subscription
+	Source    source             `json:"source"`
+	Offline   bool               `json:"offline"`
+	Phase     api.ImportPhase    `json:"phase"`
+	Started   time.Time          `json:"started"`
+	Skipped   []string           `json:"skipped"`    // extensions
+	Schema    map[string]string  `json:"schema"`     // a hash of each definition on the source
+	Storage   map[string]storage `json:"storage"`    // of each table on the source
+	SyncSlots string             `json:"sync_slots"` // a LIKE pattern for the slots of the initial copy
+	ConnLimit int                `json:"connection_limit"`
 }
 
 // Command returns a command that runs as PostgreSQL's user.
@@ -51,7 +52,8 @@ type server struct {
 type job struct {
 	server
 	record
-	run *ops.Run
+	run    *ops.Run
+	opened bool // the incomplete database admits clients
 	// control is never reopened, so a job cannot record progress that a failover has lost.
 	control, src, dst *pgx.Conn
 }
@@ -114,6 +116,10 @@ func (j *job) load(ctx context.Context, database string) error {
 		if r.Database == database {
 			j.record = r
 		}
+	}
+	if err == nil && j.Phase != api.ImportComplete {
+		// An interrupted DROP DATABASE leaves the limit -2.
+		j.opened, err = value[bool](ctx, j.control, "SELECT count(*) > 0 FROM pg_database WHERE oid = $1 AND datconnlimit NOT IN (0, -2)", j.OID)
 	}
 	return err
 }

@@ -114,8 +114,10 @@ func (j *job) planFinish(ctx context.Context, req api.ImportEndRequest) (api.Pla
 func (j *job) planAbort(ctx context.Context, req api.ImportEndRequest) (api.Plan, error) {
 	err := j.find(ctx, req.Database)
 	name, fate := api.Printable(j.Database), "is complete and is kept"
-	if decideDelete(j.Phase) {
+	if decideDelete(j.Phase, j.opened) {
 		fate = "is deleted from this cluster"
+	} else if j.opened {
+		fate = keptIncomplete
 	}
 	return api.Plan{Title: "Abort the import of database " + name, Steps: []string{
 		fmt.Sprintf("Database %s %s. The imported roles remain.", name, fate),

@@ -55,6 +55,9 @@ func (j *job) accept(ctx context.Context, req api.ImportRequest) (action, error)
 	if err != nil {
 		return 0, err
 	}
+	if next == restart && j.opened {
+		return 0, j.refuseOpened()
+	}
 	j.Source, j.Offline = from, req.Offline
 	if next != resume {
 		j.Skipped = req.SkipExtensions
@@ -116,7 +119,9 @@ func (j *job) warnUnfinished() {
 
 func (j *job) readSchema(ctx context.Context) (err error) {
 	j.run.Report("reading the schema of %s", j.Source)
-	j.Schema, err = value[map[string]string](ctx, j.src, schemaSQL)
+	if j.Schema, err = value[map[string]string](ctx, j.src, schemaSQL); err == nil {
+		j.Storage, err = value[map[string]storage](ctx, j.src, storageSQL)
+	}
 	return err
 }
 
