@@ -133,7 +133,7 @@ func printImports(out io.Writer, all []api.Import) {
 	for _, i := range all {
 		fmt.Fprintf(out, "%s from %s: %s, started %s\n",
 			api.Printable(i.Database), i.Source, i.Phase, i.Started.Local().Format(time.DateTime))
-		if i.Tables > 0 {
+		if i.Tables > 0 || i.RetainedBytes > 0 {
 			fmt.Fprintf(out, "  %d of %d tables copied, %s behind; slot %s retains %s of WAL on the source\n",
 				i.TablesCopied, i.Tables, config.FormatBytes(i.LagBytes), i.Slot, config.FormatBytes(i.RetainedBytes))
 		}

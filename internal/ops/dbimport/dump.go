@@ -74,7 +74,8 @@ func (j *job) dumpSchema(ctx context.Context, d *schemaDump) error {
 	if err != nil {
 		return err
 	}
-	if err := j.dump(ctx, &d.archive, "--schema-only"); err != nil {
+	// The source may be a pgha cluster, and this cluster creates its own schema for the pooler at any moment.
+	if err := j.dump(ctx, &d.archive, "--schema-only", "--exclude-schema=pgha_pooler"); err != nil {
 		return err
 	}
 	var contents strings.Builder

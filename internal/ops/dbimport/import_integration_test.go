@@ -188,6 +188,10 @@ func (p pair) aborts(t *testing.T) {
 			interrupt()
 		}
 	}), "canceled")
+	wait.Until(t, "the status of a failing copy", func() bool {
+		all, err := call(t.Context(), p, (*job).status, struct{}{})
+		return err == nil && strings.Contains(all[0].Problem, "still lacks public.plain")
+	})
 	expect(t, p.abort(t.Context(), false))
 	expect(t, p.start(t.Context()))
 	equal(t, p.to.SQL(t, "other", "DELETE FROM plain", "SELECT extname FROM pg_extension"), "plpgsql")
@@ -201,13 +205,13 @@ func (p pair) aborts(t *testing.T) {
 func (p pair) unusualSource(t *testing.T) {
 	p.from.SQL(t, "shop", "CREATE PUBLICATION feed FOR ALL TABLES", "ALTER TABLE plain ADD CONSTRAINT big CHECK (id > 9) NOT VALID")
 	expect(t, p.start(t.Context()), "NOT VALID constraint (big on public.plain)")
-	p.from.SQL(t, "shop", "UPDATE plain SET id = 10")
-	expect(t, p.start(t.Context()))
+	p.from.SQL(t, "shop", "UPDATE plain SET id = 10", "CREATE SCHEMA pgha_pooler")
+	expect(t, p.start(t.Context(), at("creating the tables", func() { p.to.SQL(t, "shop", "CREATE SCHEMA pgha_pooler") })))
 	p.from.SQL(t, "postgres", "ALTER DATABASE shop SET default_transaction_read_only = on")
 	expect(t, p.finish(t.Context()))
 	p.from.SQL(t, "postgres", "ALTER DATABASE shop RESET default_transaction_read_only")
 	p.compareAndDrop(t)
-	p.from.SQL(t, "shop", "DROP PUBLICATION feed", "ALTER TABLE plain DROP CONSTRAINT big")
+	p.from.SQL(t, "shop", "DROP PUBLICATION feed", "DROP SCHEMA pgha_pooler", "ALTER TABLE plain DROP CONSTRAINT big")
 }
 
 func (p pair) rewrittenAndOpened(t *testing.T) {

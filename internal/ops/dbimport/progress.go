@@ -122,6 +122,19 @@ func (j *job) checkActive(ctx context.Context) error {
 	return nil
 }
 
+// checkCopy reports errors of the initial copy until it is complete. The main worker keeps running despite them.
+func (j *job) checkCopy(ctx context.Context) error {
+	if majorOf(j.dst) < 15 {
+		return nil // the server does not count errors
+	}
+	pending, err := column[string](ctx, j.dst, `SELECT srrelid::regclass::text FROM pg_subscription_rel JOIN pg_stat_subscription_stats
+		ON subid = srsubid WHERE subname = $1 AND sync_error_count > 0 AND srsubstate NOT IN ('s', 'r') ORDER BY 1`, j.Name)
+	if len(pending) > 0 {
+		return fmt.Errorf("the copy has had errors and still lacks %s: see pgha logs postgres", list(pending))
+	}
+	return err
+}
+
 func (j *job) status(ctx context.Context, _ struct{}) ([]api.Import, error) {
 	all, err := j.records(ctx)
 	out := []api.Import{}
@@ -132,7 +145,7 @@ func (j *job) status(ctx context.Context, _ struct{}) ([]api.Import, error) {
 			steps = []step{j.openSource, j.openTarget, func(ctx context.Context) (err error) {
 				i, err = j.progress(ctx)
 				return err
-			}, j.checkSchema}
+			}, j.checkSchema, j.checkCopy}
 		}
 		if err := inOrder(ctx, append(steps, j.checkActive)...); err != nil {
 			i.Problem = api.Printable(err.Error())

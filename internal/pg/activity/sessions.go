@@ -60,7 +60,8 @@ const (
 WITH a AS (SELECT *, CASE WHEN backend_type = 'parallel worker' THEN leader_pid ELSE pid END AS leader FROM pg_stat_activity),
 waits AS (SELECT leader, min(waitstart) AS since, row_number() OVER (ORDER BY min(waitstart)) AS rank
             FROM pg_locks JOIN a USING (pid) WHERE NOT granted AND EXISTS (SELECT FROM a WHERE wait_event_type = 'Lock') GROUP BY 1)
-SELECT pid, '', backend_start, backend_type, coalesce(usename, '')::text, coalesce(datname, '')::text, application_name,
+SELECT pid, '', backend_start, backend_type, coalesce(usename, '')::text, coalesce(datname, '')::text,
+       CASE WHEN application_name = '' AND backend_type LIKE 'logical%worker' THEN 'subscription' ELSE application_name END,
        coalesce(state, backend_type), concat_ws(':', wait_event_type, wait_event),
        greatest(extract(epoch FROM now() - coalesce(xact_start, state_change, backend_start)), 0)::float8,
        greatest(extract(epoch FROM now() - since), 0)::float8, workers,
