@@ -57,6 +57,7 @@ func TestQuickStart(t *testing.T) {
 		{"daemon restarted or killed or frozen", cs.ensureSettled, cs.testDaemonRestarts},
 		{"stop and start", cs.ensureSettled, cs.testStopAndStart},
 		{"reboots", cs.ensureSettled, cs.testRollingReboot},
+		{"maintenance window", cs.ensureSettled, cs.testMaintenanceWindow},
 		{"power cut of the primary", cs.ensureSettled, cs.testPrimaryPowerCut},
 		{"power cut of all", cs.ensureSettled, cs.testClusterPowerCut},
 		{"process confinement", cs.ensureSettled, cs.testConfinement},
