@@ -204,7 +204,7 @@ func TestHelp(t *testing.T) {
 func TestCompletion(t *testing.T) {
 	defer func(args []string) { os.Args = args }(os.Args)
 	for args, want := range map[string][]string{
-		"": {"status", "watch", "doctor", "psql", "logs", "events", "backup", "switchover", "db", "user", "config",
+		"": {"status", "watch", "doctor", "psql", "logs", "events", "backup", "switchover", "db", "user", "import", "config",
 			"init", "join", "up", "token", "member", "leave", "reset", "maintenance", "restart", "reload", "upgrade", "collation",
 			"pause", "resume", "page", "admin-password", "monitoring", "scrape-token", "report", "restore", "failover", "reinit",
 			"recover", "snapshot", "firewall", "cert", "rotate", "harden", "help", "h", "demo", "run", "completion", "version"},
