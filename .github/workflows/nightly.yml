@@ -26,7 +26,8 @@ jobs:
       fail-fast: false
       matrix:
         targets: [test-full, race, major, debian13, host-events, drill, newest, fuzz,
-          scenario NAME=TestPostgresFromPGDG, scenario NAME=TestUbuntuHarden, scenario NAME=TestUbuntuAutomaticUpdates]
+          scenario NAME=TestPostgresFromPGDG, scenario NAME=TestUbuntuHarden, scenario NAME=TestUbuntuAutomaticUpdates,
+          scenario NAME=TestRollingMaintenance]
     uses: ./.github/workflows/make.yml
     with:
       targets: ${{ matrix.targets }}

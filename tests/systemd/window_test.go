@@ -123,4 +123,6 @@ func (cs *clusterSuite) testMaintenanceWindow(t *testing.T) {
 
 	mustRun(ctx, t, cs.n1, "pgha", "config", "set", "--yes", "updates.window=off")
 	cs.runOnAll(t, "sh", "-c", "dpkg --purge from-security from-updates && rm -r /opt/window /etc/apt/apt.conf.d/99window")
+	mustRun(ctx, t, cs.n1, "pgha", "switchover", "--yes") // back to the first primary
+	waitHealthy(t, cs.machines()...)
 }
