@@ -57,6 +57,7 @@ func sessionConfig(n *node.Node, addr netip.AddrPort, serverName string) (*pgx.C
 	}
 	c.Host, c.Port, c.Fallbacks, c.TLSConfig = addr.Addr().String(), addr.Port(), nil, admin.ClientConfig(nil)
 	c.TLSConfig.ServerName = serverName
+	n.PKI.AcceptServerCert(c.TLSConfig)
 	return pgsession.Apply(c), nil
 }
 
