@@ -48,7 +48,7 @@ func (q *queue) finish(id string, result outcome, now time.Time) {
 	isHead := len(q.Messages) > 0 && q.Messages[0].Message.ID == id
 	q.busy, q.Error, q.delay = false, result.failure, min(max(2*q.delay, firstRetry), maxRetryDelay)
 	switch {
-	case result.failure == "":
+	case result.failure == "", result.failure == partlyDelivered:
 		q.Delivered, q.delay = now.UTC(), 0
 		if isHead {
 			q.Messages = q.Messages[1:]

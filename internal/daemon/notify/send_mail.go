@@ -13,7 +13,11 @@ import (
 	"pgha/api"
 )
 
-const implicitTLSPort = 465
+const (
+	implicitTLSPort = 465
+	// partlyDelivered is the only failure that is not retried: the other recipients would get the message again.
+	partlyDelivered = "the SMTP server refused some of the recipients: check each address of --to"
+)
 
 // newMailClient returns a client whose connection closes when ctx ends. The library leaves it open after a failed login.
 func newMailClient(ctx context.Context, t api.MailTarget, config *tls.Config) (*mail.Client, error) {
@@ -60,10 +64,17 @@ func sendMail(ctx context.Context, t api.MailTarget, config *tls.Config, m api.N
 		return outcome{failure: describe(errors.Join(ctx.Err(), err),
 			"the SMTP server does not offer the required encryption or login: check the port, --tls and --user")}
 	}
-	err = client.Send(msg)
-	_ = client.Close() // the server has accepted or refused the message by now
-	if err == nil {
+	defer func() { _ = client.Close() }() // the server has accepted or refused the message by then
+	if err = client.Send(msg); err == nil {
 		return outcome{}
+	}
+	// The library sends to no recipient if the server refuses one, such as a deleted mailbox.
+	if reply, ok := errors.AsType[*mail.SendError](err); ok && reply.Reason == mail.ErrSMTPRcptTo && len(t.To) > 1 {
+		if accepted := sendToEach(client, msg, t.To); accepted == len(t.To) {
+			return outcome{}
+		} else if accepted > 0 {
+			return outcome{failure: partlyDelivered}
+		}
 	}
 	if reply, ok := errors.AsType[*mail.SendError](err); ok && reply.ErrorCode() != 0 {
 		return outcome{
@@ -71,4 +82,13 @@ func sendMail(ctx context.Context, t api.MailTarget, config *tls.Config, m api.N
 		}
 	}
 	return outcome{describe(errors.Join(ctx.Err(), err), "the SMTP server did not confirm the e-mail: check its log"), true}
+}
+
+func sendToEach(client *mail.Client, msg *mail.Msg, recipients []string) (accepted int) {
+	for _, to := range recipients {
+		if msg.To(to) == nil && client.Send(msg) == nil {
+			accepted++
+		}
+	}
+	return accepted
 }

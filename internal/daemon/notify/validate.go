@@ -50,7 +50,8 @@ func Validate(t api.NotifyTarget) error {
 	case t.URL == "":
 		return errors.New("the target needs a URL: give it with --url-file FILE, or --url-file - for standard input")
 	case !isURL(t.URL, "http", "https"):
-		return fmt.Errorf("the target's URL is not valid: give one line such as https://HOST/PATH, of at most %d bytes", maxURL)
+		return fmt.Errorf("the target's URL is not valid: give one line such as https://HOST/PATH, of at most %d bytes, "+
+			"without quotes, and percent-encode the special characters of a password", maxURL)
 	case t.Proxy != "" && !isURL(t.Proxy, "http", "https", "socks5"):
 		return errors.New("the proxy's URL is not valid: give one line such as http://HOST:3128")
 	}
