@@ -113,7 +113,8 @@ func (p pair) compareAndDrop(t *testing.T) {
 	p.to.SQL(t, "postgres", "DROP DATABASE shop WITH (FORCE)")
 }
 
-func TestImport(t *testing.T) {
+func startPair(t *testing.T) pair {
+	t.Helper()
 	port := freeport.Next(t)
 	p := pair{from: pgserver.New(t), to: pgserver.Start(t, "log_statement=all", "wal_retrieve_retry_interval=100ms")}
 	p.req.Source = fmt.Sprintf("postgres://admin:hunter%%272@127.0.0.1:%d/shop?sslmode=disable", port)
@@ -122,6 +123,11 @@ func TestImport(t *testing.T) {
 	p.from.Start(t, "listen_addresses=127.0.0.1", "wal_level=logical")
 	p.from.SQL(t, "postgres", sourceRoles, "CREATE DATABASE shop OWNER app TEMPLATE template0 ENCODING LATIN1")
 	p.from.SQL(t, "shop", sourceObjects)
+	return p
+}
+
+func TestImport(t *testing.T) {
+	p := startPair(t)
 	wait.Until(t, "the statistics of the large object, which count as a write", func() bool {
 		return p.from.SQL(t, "shop", "SELECT pg_stat_get_tuples_inserted('pg_largeobject'::regclass)") == "1"
 	})

@@ -81,7 +81,7 @@ func keyword(name, value string) string {
 }
 
 // conninfo returns a connection string without the password.
-func (s source) conninfo() string {
+func (s source) conninfo(settings ...string) string {
 	text := "connect_timeout=20" + keyword("host", s.Host) + keyword("port", s.Port) + keyword("dbname", s.Database) +
 		keyword("user", s.User) + keyword("sslmode", s.SSLMode) + keyword("sslrootcert", s.RootCert)
 	if s.major == 0 {
@@ -92,10 +92,17 @@ func (s source) conninfo() string {
 	if s.major < 14 {
 		options = strings.Replace(options, "-c idle_session_timeout=0", "", 1)
 	}
-	return text + keyword("options", options)
+	return text + keyword("options", strings.Join(append([]string{options}, settings...), " -c "))
 }
 
-func (s source) secretConninfo() string { return s.conninfo() + keyword("password", s.Password) }
+// secretConninfo returns the subscription's connection string, with the password.
+//
+// While a walsender skips a large transaction, it answers only after half of wal_sender_timeout. The cluster's wal_receiver_timeout is
+// shorter, so replication would restart at that transaction forever. With 0, the walsender answers at once, and TCP detects a lost host.
+func (s source) secretConninfo() string {
+	return s.conninfo("wal_sender_timeout=0", "tcp_keepalives_idle=20", "tcp_keepalives_interval=10", "tcp_user_timeout=60000") +
+		keyword("password", s.Password)
+}
 
 // connect needs two connections at first, because the session's settings depend on the server's version.
 func (s *source) connect(ctx context.Context) (*pgx.Conn, error) {
