@@ -45,6 +45,11 @@ func testServerCertificate(t *testing.T, c *clustertest.Cluster) {
 	awaitVerifyFull(t, c, root, "n1", "n2")
 	clustertest.Must(t, session.Ping(clustertest.Within(t, clustertest.Timeout)))
 
+	t.Log("run a drill")
+	c.AwaitHealthy(t)
+	c.MustRun(t, replica, "drill", "--yes")
+	primary, replica = replica, primary
+
 	t.Log("fail over, and renew while the former primary is down")
 	c.AwaitHealthy(t)
 	clustertest.Must(t, c.PowerOff(primary))
