@@ -95,6 +95,7 @@ func (cs *clusterSuite) checkRollingRun(t *testing.T, wantReboots bool, start fu
 func (cs *clusterSuite) testMaintenanceWindow(t *testing.T) {
 	ctx := timeoutContext(t, 20*time.Minute)
 	cs.installTestPackages(t)
+	mustRun(ctx, t, cs.n1, "apt-mark", "auto", "from-security")
 	cs.offerUpdates(t, "2", "exit 1")
 	clustertest.Must(t, testbed.Until(timeoutContext(t, 4*time.Minute), "doctor to report the update", func() error {
 		if out, _ := cs.n1.Run(ctx, "pgha", "doctor", "--node", "witness"); !strings.Contains(out, "updates are pending: from-security") {
@@ -120,6 +121,9 @@ func (cs *clusterSuite) testMaintenanceWindow(t *testing.T) {
 	cs.checkRollingRun(t, true, func() { cs.openWindow(t, 2*time.Hour) })
 	cs.checkPackageVersions(t, "from-security", "3", "3", "3")
 	cs.checkPackageVersions(t, "from-updates", "1", "1", "1")
+	if got := cs.runOnAll(t, "apt-mark", "showauto", "from-security"); !slices.Equal(got, []string{"from-security", "", ""}) {
+		t.Errorf("the automatically installed packages are %q, want the mark only on n1", got)
+	}
 
 	mustRun(ctx, t, cs.n1, "pgha", "config", "set", "--yes", "updates.window=off")
 	cs.runOnAll(t, "sh", "-c", "dpkg --purge from-security from-updates && rm -r /opt/window /etc/apt/apt.conf.d/99window")

@@ -128,7 +128,8 @@ func InstallSecurityUpdates(ctx context.Context, out io.Writer) ([]string, error
 	}
 	// apt also runs without updates. A package that is still half configured then fails here again, and not on the next host.
 	i := installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}}
-	return updates, i.install(ctx, pkgs, out, "--only-upgrade", "--no-remove", "--no-allow-change-held-packages")
+	// --mark-auto keeps each package's mark. Otherwise updated libraries can become manual, and autoremove would never remove them.
+	return updates, i.install(ctx, pkgs, out, "--only-upgrade", "--mark-auto", "--no-remove", "--no-allow-change-held-packages")
 }
 
 // IsRebootRequired reports whether an installed update requires a reboot.
