@@ -47,7 +47,9 @@ func (c fixtureClient) query(t *testing.T, sql string) string {
 
 // startSource starts a server with the fixture, and an administrator like that of a managed service.
 func startSource(t *testing.T, h *lab.Host) fixtureClient {
-	const dir = "/var/lib/postgresql/source"
+	const dir = "/run/source" // each host has its own /run, but shares /var/lib/postgresql with the machine
+	_, err := h.Run(t.Context(), "/usr/bin/install", "-d", "-o", "postgres", dir)
+	clustertest.Must(t, err)
 	installed, err := host.PostgresBinDirs()
 	clustertest.Must(t, err)
 	run := func(program string, args ...string) {
