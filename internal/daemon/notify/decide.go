@@ -200,9 +200,11 @@ func (d *decision) addFailovers(o observation) {
 	if s.Gate == nil {
 		return
 	}
+	drilled := false // a drill causes one failover, so a second one is real
 	for _, f := range slices.Backward(s.Gate.Failovers) {
 		key, end := fmt.Sprintf("failover/%d/%d", f.Epoch, f.At.Unix()), f.At.Add(f.Total())
-		drill := end.After(o.drillFrom) && !f.At.After(o.drillTo)
+		drill := !drilled && end.After(o.drillFrom) && !f.At.After(o.drillTo)
+		drilled = drilled || drill
 		_, known := d.sent[key]
 		if known || f.IsSwitchover() && !drill || end.Before(o.enabled) || s.At.Sub(end) > day || s.SeenBy != f.To && !o.serves() {
 			continue

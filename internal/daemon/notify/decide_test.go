@@ -78,6 +78,9 @@ func TestDecideMessages(t *testing.T) {
 		f := gate.Failover{At: tuesday.Add(at), From: "n2", To: "n1", Planned: planned, Loss: gate.LossNone}
 		return during(at, week, func(w *world) { w.status.Gate = &api.GateStatus{Failovers: []gate.Failover{f}} })
 	}
+	second := during(90*s, week, func(w *world) {
+		w.status.Gate.Failovers = append([]gate.Failover{{At: tuesday.Add(90 * s), From: "n2", To: "n1"}}, w.status.Gate.Failovers...)
+	})
 	sentByPeer := during(m, m+s, func(w *world) {
 		w.sent.merge(history{"disk_low/n2/": {At: tuesday.Add(day), Open: new(api.CodeDiskLow.New("", "").On("n2"))}})
 	})
@@ -109,6 +112,7 @@ func TestDecideMessages(t *testing.T) {
 		"old failover":      {[]change{failover(-m, false)}, ""},
 		"switchover":        {[]change{failover(m, true)}, ""},
 		"drill":             {[]change{drill, failover(m, false)}, "DRILL@1m0s"},
+		"second in a drill": {[]change{drill, failover(m, false), second}, "DRILL@1m0s FAILOVER@1m30s"},
 		"after a drill":     {[]change{drill, failover(3*m, false)}, "FAILOVER@3m0s"},
 	} {
 		if got, _ := simulate(2*time.Hour, c.changes...); got != c.want {

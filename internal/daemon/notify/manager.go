@@ -139,21 +139,20 @@ func (m *Manager) requestSave() {
 
 // observe adds the planned work to a status.
 func (m *Manager) observe(ctx context.Context, s api.Status, enabled time.Time) observation {
-	const rollingMaintenance api.Code = "rolling_maintenance"
 	lock := m.readLock(ctx)
-	if lock.Kind == "drill" {
+	if lock.Kind == string(api.OpDrill) {
 		m.drillFrom, m.drillTo = lock.Since, s.At.Add(node.ReportInterval.Active())
 	}
 	o := observation{
 		status: s, enabled: enabled, drillFrom: m.drillFrom, drillTo: m.drillTo,
-		clusterWork: mayStopNodes(lock.Kind) || s.Conditions.Has(rollingMaintenance),
+		clusterWork: mayStopNodes(lock.Kind) || s.Conditions.Has(api.CodeRollingMaintenance),
 	}
 	for _, member := range s.Members {
 		last := m.n.Peers.LastReport(member.Name)
 		if s.At.Sub(last.At) > rebootTime {
 			last = api.Report{}
 		}
-		o.clusterWork = o.clusterWork || last.Conditions.Has(rollingMaintenance)
+		o.clusterWork = o.clusterWork || last.Conditions.Has(api.CodeRollingMaintenance)
 		if member.Maintenance != nil || member.HostEvent != nil || last.HostEvent != nil {
 			o.nodeWork = append(o.nodeWork, member.Name)
 		}
