@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"pgha/api"
 	"pgha/internal/base/azure"
@@ -21,7 +22,12 @@ const (
 	maxEvents  = 1000
 )
 
-var identifier = regexp.MustCompile(`^[\pL\pN_.-]{1,128}$`)
+// A counted repetition of these Unicode classes would cost 5 MB in every pgha process.
+var identifier = regexp.MustCompile(`^[\pL\pN_.-]+$`)
+
+func isIdentifier(s string) bool {
+	return utf8.RuneCountInString(s) <= 128 && identifier.MatchString(s)
+}
 
 // azureSource reads and approves Azure's Scheduled Events.
 type azureSource struct {
@@ -36,7 +42,7 @@ func (s *azureSource) fetch(ctx context.Context) ([]api.HostEvent, error) {
 			return nil, err
 		}
 		name := strings.TrimSpace(string(data))
-		if !identifier.MatchString(name) {
+		if !isIdentifier(name) {
 			return nil, errors.New("the metadata service returned no valid VM name")
 		}
 		s.vm = name
@@ -69,7 +75,7 @@ func parseEvents(data []byte, vm string, now time.Time) (events []api.HostEvent,
 		return nil, fmt.Errorf("the response is not a JSON list of at most %d events", maxEvents)
 	}
 	for _, raw := range doc.Events {
-		if !identifier.MatchString(raw.EventID) || !identifier.MatchString(raw.EventType) || len(raw.Resources) == 0 {
+		if !isIdentifier(raw.EventID) || !isIdentifier(raw.EventType) || len(raw.Resources) == 0 {
 			return nil, errors.New("an event has no valid EventId, EventType or Resources")
 		}
 		e := api.HostEvent{
