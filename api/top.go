@@ -2,7 +2,9 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"pgha/internal/pg/activity"
@@ -46,4 +48,15 @@ func (l *Local) Top(ctx context.Context, req TopRequest) (Top, error) {
 	var t Top
 	err := l.Call(ctx, http.MethodPost, PathTop, req, &t)
 	return t, err
+}
+
+// Plan describes the request's effect on the session s. It contains no query text.
+func (r SignalRequest) Plan(s activity.Session) (Plan, error) {
+	title := fmt.Sprintf("Cancel the query of %s on %s", s, r.Node)
+	if r.Terminate {
+		title = fmt.Sprintf("Terminate %s on %s", s, r.Node)
+	} else if strings.HasPrefix(s.State, "idle") {
+		return Plan{}, fmt.Errorf("%s runs no query, so cancelling has no effect: pgha top --node %s --terminate %d", s, r.Node, s.PID)
+	}
+	return Plan{Title: title, Steps: []string{"The client gets an error, and its uncommitted changes are lost."}}, nil
 }

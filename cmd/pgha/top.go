@@ -79,18 +79,16 @@ func signalSession(c *cli.Context, pidText string, terminate bool) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", t.Node, err)
 	}
-	title := fmt.Sprintf("Cancel the query of %s on %s", s, t.Node)
-	if terminate {
-		title = fmt.Sprintf("Terminate %s on %s", s, t.Node)
-	} else if strings.HasPrefix(s.State, "idle") {
-		return fmt.Errorf("%s runs no query, so cancelling has no effect: pgha top --node %s --terminate %d", s, t.Node, pid)
+	req := api.SignalRequest{Node: t.Node, PID: pid, Started: s.Started, Terminate: terminate}
+	plan, err := req.Plan(s)
+	if err != nil {
+		return err
 	}
-	plan := api.Plan{Title: title, Steps: []string{"The client gets an error, and its uncommitted changes are lost."}}
 	if isDryRun(c) {
 		return printDryRun(c, plan)
 	}
 	if err := confirm(canSkipPrompt(c), fmt.Sprintf("%sLast query: %s\nContinue?", plan, api.Printable(s.Query))); err != nil {
 		return err
 	}
-	return performAndPrint(c, api.OpSignalSession, api.SignalRequest{Node: t.Node, PID: pid, Started: s.Started, Terminate: terminate}, nil)
+	return performAndPrint(c, api.OpSignalSession, req, nil)
 }

@@ -31,7 +31,7 @@ var (
 )
 
 // Operations lists the operation that cancels a query or terminates a session.
-var Operations = []ops.Spec{ops.Implement(api.OpSignalSession, ops.DataNode, nil, signalSession)}
+var Operations = []ops.Spec{ops.Implement(api.OpSignalSession, ops.DataNode, planSignal, signalSession)}
 
 // Endpoint returns the endpoint that lists sessions and queries.
 func Endpoint(n *node.Node) node.Endpoint {
@@ -44,6 +44,19 @@ func Endpoint(n *node.Node) node.Endpoint {
 		out, err := runOn(r.Context(), n, in.Node, topTask, in)
 		api.Reply(w, out, err)
 	})
+}
+
+func planSignal(ctx context.Context, n *node.Node, in api.SignalRequest) (api.Plan, error) {
+	t, err := runOn(ctx, n, in.Node, topTask, api.TopRequest{PID: in.PID, All: true})
+	if err != nil {
+		return api.Plan{}, err
+	}
+	s, err := activity.Find(t.Sessions, in.PID, in.Started)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	in.Node = t.Node
+	return in.Plan(s)
 }
 
 func signalSession(ctx context.Context, n *node.Node, r *ops.Run, in api.SignalRequest) (api.SignalRequest, error) {
