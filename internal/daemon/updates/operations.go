@@ -93,7 +93,7 @@ func (m *Manager) implementChange(
 	}
 	return ops.Implement(name, ops.DataNode, plan, func(ctx context.Context, _ *node.Node, op *ops.Run, _ struct{}) (api.UpdateRun, error) {
 		for { // the primary may store a step meanwhile
-			r, rev, err := m.state.FetchWithRetry(ctx)
+			r, rev, err := m.state.Fetch(ctx)
 			if err != nil {
 				return r, err
 			}
