@@ -16,6 +16,7 @@ import (
 	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/wait"
 )
 
 // TestRestoreWholeCluster runs point-in-time recovery of the cluster under write load, with a table in a tablespace:
@@ -83,7 +84,11 @@ func TestRestoreWholeCluster(t *testing.T) {
 	primary = r.AwaitHealthy(t).Leader
 	interrupted := r.Host(primary).Command(timeoutCtx(t, waitTimeout), bin, restoreArgs...)
 	clustertest.Must(t, interrupted.Start())
-	r.AwaitStatus(t, "witness", "the restore", func(s api.Status) bool { return s.Restoring != nil && !s.Restoring.Serves })
+	// The outage is short, and AwaitStatus backs off far enough to miss it.
+	wait.Until(t, "the outage of the restore", func() bool {
+		s, err := r.Status(t.Context(), primary)
+		return err == nil && s.Restoring != nil && !s.Restoring.Serves
+	})
 	stoppedAt := time.Now()
 	clustertest.Must(t, r.PowerOff(primary))
 	clustertest.Must(t, r.Kill(clustertest.OtherDataNode(primary)))
