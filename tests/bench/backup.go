@@ -41,9 +41,8 @@ var backupCases = []struct {
 		return 0, 0, sleep(ctx, baselineDuration)
 	}},
 	{"full", "`pgha backup now --full`", func(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
-		var result api.BackupResult
-		err := c.system.(*pghaSystem).runJSON(ctx, primary, &result, "backup", "now", "--full", "--json")
-		return 0, result.Backup.Stored, err
+		size, err := c.backUp(ctx, primary, "--full")
+		return 0, size, err
 	}},
 	{"basebackup", "`pg_basebackup`", baseBackup},
 	{"restore", "restore from `pgha backup`, until the database is available",
@@ -106,6 +105,28 @@ func (s *pghaSystem) runJSON(ctx context.Context, host string, v any, args ...st
 func (c *cluster) baseBackupDir() string { return filepath.Join(c.repoDir(), "basebackup") }
 func (c *cluster) repoDir() string       { return filepath.Join(c.dir, "store") }
 
+// ensureBackups turns on backups to a directory that all hosts share, unless they are on.
+func (c *cluster) ensureBackups(ctx context.Context, primary string) error {
+	uid, gid, _, err := host.LookupUser("postgres")
+	if err != nil {
+		return err
+	}
+	if err = os.Mkdir(c.repoDir(), 0o700); errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	if err := errors.Join(err, os.Chown(c.repoDir(), int(uid), int(gid))); err != nil {
+		return fmt.Errorf("create the repository: %w", err)
+	}
+	return c.enableBackups(ctx, primary, c.repoDir())
+}
+
+// backUp takes a backup with pgha and returns its size in the repository.
+func (c *cluster) backUp(ctx context.Context, primary string, flags ...string) (int64, error) {
+	var result api.BackupResult
+	err := c.system.(*pghaSystem).runJSON(ctx, primary, &result, append([]string{"backup", "now", "--json"}, flags...)...)
+	return result.Backup.Stored, err
+}
+
 func baseBackup(ctx context.Context, c *cluster, primary string) (time.Duration, int64, error) {
 	servers, err := host.PostgresBinDirs()
 	if err != nil || len(servers) == 0 {
@@ -149,7 +170,7 @@ func (h *harness) measureBackups(ctx context.Context, gb int) (all []ScaleRun, e
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, h.drop("pgha"), c.deleteData(), os.RemoveAll(c.repoDir())) }()
+	defer func() { err = errors.Join(err, h.drop("pgha")) }()
 	primary, err := c.awaitHealthy(ctx)
 	if err == nil {
 		err = c.createTables(ctx, primary)
@@ -161,17 +182,10 @@ func (h *harness) measureBackups(ctx context.Context, gb int) (all []ScaleRun, e
 	if err == nil {
 		err = c.fill(ctx, primary, gb, mixedContent)
 	}
+	if err == nil {
+		err = c.ensureBackups(ctx, primary)
+	}
 	if err != nil {
-		return nil, err
-	}
-	uid, gid, _, err := host.LookupUser("postgres")
-	if err != nil {
-		return nil, err
-	}
-	if err := errors.Join(os.Mkdir(c.repoDir(), 0o700), os.Chown(c.repoDir(), int(uid), int(gid))); err != nil {
-		return nil, fmt.Errorf("make a store: %w", err)
-	}
-	if _, err := c.system.(*pghaSystem).Pgha(ctx, primary, "backup", "on", "--yes", "file://"+c.repoDir()); err != nil {
 		return nil, err
 	}
 	for _, bc := range backupCases {

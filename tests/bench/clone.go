@@ -68,7 +68,7 @@ func (h *harness) measureClone(ctx context.Context, gb int) (g ScaleRun, err err
 	if err != nil {
 		return g, err
 	}
-	defer func() { err = errors.Join(err, h.drop("pgha"), c.deleteData()) }()
+	defer func() { err = errors.Join(err, h.drop("pgha")) }()
 	if err := c.createTables(ctx, primary); err != nil {
 		return g, err
 	}
@@ -154,6 +154,7 @@ func (c *cluster) fillPart(ctx context.Context, host string, part, mb int, conte
 	defer func() { _ = conn.Close(ctx) }()
 	table := fmt.Sprintf("large_%d", part)
 	for _, q := range []string{
+		"DROP TABLE IF EXISTS " + table,
 		"CREATE TABLE " + table + " (content text)",
 		"ALTER TABLE " + table + " ALTER content SET STORAGE EXTERNAL",
 		fmt.Sprintf("INSERT INTO %s SELECT %s FROM generate_series(1, %d) i", table, content, mb),
@@ -165,9 +166,9 @@ func (c *cluster) fillPart(ctx context.Context, host string, part, mb int, conte
 	return nil
 }
 
-// deleteData frees the disk space of a large database.
+// deleteData frees the disk space of the databases and backups. The logs remain.
 func (c *cluster) deleteData() error {
-	var errs []error
+	errs := []error{os.RemoveAll(c.repoDir())}
 	for _, h := range c.hosts().Hosts() {
 		errs = append(errs, os.RemoveAll(filepath.Join(h.Dir(), "lib")))
 	}

@@ -88,7 +88,6 @@ var costRows = []struct {
 
 func (r results) costTable() string {
 	var b strings.Builder
-	b.WriteString("| performance and resource use | pgha | packages |\n|---|--:|--:|\n")
 	for _, f := range costRows {
 		ours, stock := r.cost("pgha", f.metric, f.of), r.cost("stock", f.metric, f.of)
 		if len(ours)+len(stock) == 0 {
@@ -96,7 +95,7 @@ func (r results) costTable() string {
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", f.title, ours.summary(f.unit, formatShort), stock.summary(f.unit, formatShort))
 	}
-	return b.String()
+	return table("| performance and resource use | pgha | packages |\n|---|--:|--:|", b.String())
 }
 
 const mega = 1e6
@@ -158,7 +157,7 @@ func (c *cluster) usage(primary string) (usage, error) {
 			}
 			u.etcd += n
 		}
-		sent, err := networkSentMB(h)
+		sent, err := networkMB(h, bytesSent)
 		if err != nil {
 			return u, err
 		}
@@ -181,17 +180,21 @@ func diskWrittenMB(pid int) (float64, error) {
 	return n / mega, nil
 }
 
-func networkSentMB(h *lab.Host) (float64, error) {
+// Columns of /proc/net/dev.
+const bytesReceived, bytesSent = 0, 8
+
+// networkMB returns a host's traffic since its last power-on.
+func networkMB(h *lab.Host, column int) (float64, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", h.PID()))
 	if err != nil {
 		return 0, fmt.Errorf("read traffic of %s: %w", h.Name(), err)
 	}
 	_, rest, _ := strings.Cut(string(data), "eth0:")
 	fields := strings.Fields(rest)
-	if len(fields) < 9 {
+	if len(fields) <= column {
 		return 0, fmt.Errorf("read traffic of %s: no eth0 in %q", h.Name(), data)
 	}
-	n, err := strconv.ParseFloat(fields[8], 64) // follows the eight receive counters
+	n, err := strconv.ParseFloat(fields[column], 64)
 	if err != nil {
 		return 0, fmt.Errorf("read traffic of %s: %w", h.Name(), err)
 	}

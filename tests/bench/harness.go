@@ -38,7 +38,7 @@ func (h *harness) drop(name string) error {
 		return nil
 	}
 	delete(h.clusters, name)
-	return c.close()
+	return errors.Join(c.close(), c.deleteData())
 }
 
 // measureCosts measures a new cluster, first idle and then under load.

@@ -54,6 +54,7 @@ type options struct {
 
 	systems  []string
 	stresses []stress
+	busy     []busyRow
 }
 
 // costRow selects all cost measurements in ROWS.
@@ -74,6 +75,10 @@ func readOptions(ctx context.Context) (options, error) {
 			}
 			if chosen := stressesNamed(name); len(chosen) > 0 {
 				o.stresses = append(o.stresses, chosen...)
+				continue
+			}
+			if chosen := busyRowsNamed(name); len(chosen) > 0 {
+				o.busy = append(o.busy, chosen...)
 				continue
 			}
 			if steps := stepNames(name); len(steps) > 0 {
@@ -105,7 +110,7 @@ func readOptions(ctx context.Context) (options, error) {
 	if o.sizeGB, err = cloneSize(); err != nil {
 		return o, err
 	}
-	packages := []string{"patroni", "haproxy"}
+	packages := []string{"patroni", "haproxy", "pgbackrest"}
 	if slices.Contains(o.systems, "stock") {
 		packages = append(packages, "etcd-server")
 	}
@@ -137,7 +142,10 @@ func describeEnvironment(ctx context.Context, bin string, packages []string) (st
 var errNoPostgres = errors.New("no PostgreSQL is installed")
 
 func rowNames() []string {
-	names := append([]string{costRow, stressRow, scaleRow}, stepNames(scaleRow)...)
+	names := append([]string{costRow, stressRow, scaleRow, busyProfile}, stepNames(scaleRow)...)
+	for _, r := range busyRows {
+		names = append(names, r.name)
+	}
 	for _, r := range scenarios {
 		names = append(names, r.name)
 	}
@@ -235,22 +243,27 @@ func (p *progress) pendingTasks(o options, round int) []task {
 			continue
 		}
 		tasks = append(tasks, task{name, costRow, func(ctx context.Context, h *harness) (string, error) {
-			start := time.Now().UTC()
 			costs, err := h.measureCosts(ctx, name)
-			for i := range costs {
-				costs[i].System, costs[i].Date, costs[i].On = name, start, o.environment
-			}
 			if err != nil {
 				return "", err
 			}
-			return fmt.Sprintf("%d figures", len(costs)), p.addCosts(costs)
+			return fmt.Sprintf("%d figures", len(costs)), p.addCosts(o.label(name, costs))
 		}})
 	}
 	if round == o.runs-1 { // last, since other tasks need default-size clusters
+		tasks = append(tasks, p.pendingBusyTasks(o)...)
 		tasks = append(tasks, p.pendingStressTasks(o)...)
 		tasks = append(tasks, p.pendingScaleTasks(o)...)
 	}
 	return tasks
+}
+
+// label records the system, time and environment in measurements.
+func (o options) label(system string, costs []Cost) []Cost {
+	for i := range costs {
+		costs[i].System, costs[i].Date, costs[i].On = system, time.Now().UTC(), o.environment
+	}
+	return costs
 }
 
 func logf(format string, args ...any) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pgha/internal/lab/testbed"
@@ -34,16 +35,17 @@ const (
 type workload struct {
 	history *faults.History
 	clients []*faults.Client
+	ids     *atomic.Int64
 	nodes   []string // the nodes through which clients connect
 }
 
-func (c *cluster) startWorkload(ctx context.Context) (*workload, error) {
-	w := &workload{history: faults.NewHistory(), nodes: c.dataNodes()}
-	n := cmp.Or(c.demand.clients, defaultClients)
-	add := func(name string, t faults.Target) {
-		w.clients = append(w.clients, faults.StartClient(name, t, w.history, &c.ids, uint64(len(w.clients))))
-	}
-	// Start the probers first, so that their sessions are as old as a pool's when the fault occurs.
+func (w *workload) add(name string, t faults.Target) {
+	w.clients = append(w.clients, faults.StartClient(name, t, w.history, w.ids, uint64(len(w.clients))))
+}
+
+// startProbers starts a workload with only the probers, so that their sessions are as old as a pool's when the fault occurs.
+func (c *cluster) startProbers() (*workload, error) {
+	w := &workload{history: faults.NewHistory(), nodes: c.dataNodes(), ids: &c.ids}
 	for _, h := range w.nodes {
 		prober, err := c.target(h, postgresPort, c.hosts().Host(h).Dial)
 		if err != nil {
@@ -51,8 +53,17 @@ func (c *cluster) startWorkload(ctx context.Context) (*workload, error) {
 			return nil, err
 		}
 		prober.Delay = probeInterval
-		add(h+" prober", prober)
+		w.add(h+" prober", prober)
 	}
+	return w, nil
+}
+
+func (c *cluster) startWorkload(ctx context.Context) (*workload, error) {
+	w, err := c.startProbers()
+	if err != nil {
+		return nil, err
+	}
+	n := cmp.Or(c.demand.clients, defaultClients)
 	for i := range n {
 		h := w.nodes[i%len(w.nodes)]
 		client, err := c.target(h, readWritePort, c.hosts().Dial)
@@ -68,9 +79,9 @@ func (c *cluster) startWorkload(ctx context.Context) (*workload, error) {
 		}
 		client.ReconnectInterval, client.Timeout, client.Config.ConnectTimeout = clientInterval, clientTimeout, clientTimeout
 		if c.demand.keepSessions {
-			client.ReconnectInterval, client.Delay = 0, clientInterval
+			client.ReconnectInterval, client.Delay, client.Pooled = 0, clientInterval, true
 		}
-		add(fmt.Sprintf("%s visitor %d", h, i/len(w.nodes)+1), client)
+		w.add(fmt.Sprintf("%s visitor %d", h, i/len(w.nodes)+1), client)
 	}
 	return w, nil
 }
@@ -114,13 +125,18 @@ func (w *workload) measureRate(ctx context.Context) (writes, busy float64, err e
 		return 0, 0, err
 	}
 	after, err := readCPUTicks()
-	n := 0
-	for _, op := range w.history.Ops() {
-		if op.Routed && op.Outcome == faults.Acknowledged && op.Return >= from {
-			n++
+	return float64(len(w.acknowledgements(from))) / (w.history.Now() - from).Seconds(), after.busySince(before), err
+}
+
+// acknowledgements returns the sorted times of the routed writes since a time.
+func (w *workload) acknowledgements(since time.Duration) (times []time.Duration) {
+	for _, op := range w.history.OpsSince(since) {
+		if op.Routed && op.Outcome == faults.Acknowledged {
+			times = append(times, op.Return)
 		}
 	}
-	return float64(n) / (w.history.Now() - from).Seconds(), after.busySince(before), err
+	slices.Sort(times)
+	return times
 }
 
 func isRoutedVia(op faults.Op, host string) bool {
@@ -132,7 +148,7 @@ func (w *workload) awaitServed(ctx context.Context, anyNode bool) error {
 	since := w.history.Now()
 	return testbed.Until(ctx, "clients to be served", func() error {
 		got, last := map[string]bool{}, ""
-		for _, op := range w.history.Ops() {
+		for _, op := range w.history.OpsSince(since) {
 			switch {
 			case !op.Routed || op.Invoke < since:
 			case op.Outcome == faults.Acknowledged:
@@ -179,7 +195,7 @@ func (c *cluster) measure(parent context.Context, f scenario) (Run, error) {
 		}
 	}
 	if f.setup != nil {
-		if err := f.setup(ctx, c); err != nil {
+		if err := f.setup(ctx, c, primary); err != nil {
 			return Run{}, err
 		}
 	}
@@ -271,6 +287,10 @@ func (r *Run) evaluate(f scenario, primary string, ops []faults.Op, have map[int
 		}
 		// A real client of an unreachable host would switch to the other host.
 		if f.primaryUnreachable && isRoutedVia(op, primary) {
+			continue
+		}
+		if op.SessionClosed {
+			r.ClosedSessions++
 			continue
 		}
 		r.Errors++

@@ -106,12 +106,11 @@ func (r results) render() string {
 	for _, o := range mergeEnvironments(envs) {
 		fmt.Fprintf(&b, "\nMeasured in %s.\n", o)
 	}
+	b.WriteString(r.busySection())
 	if len(r.Runs) > 0 {
 		fmt.Fprintf(&b, "\n%s%s\n![Downtime in each run](benchmarks/outages.svg)\n%s", r.outageTable(), r.outageNotes(), r.phaseTable())
 	}
-	if len(r.Costs) > 0 {
-		fmt.Fprintf(&b, "\n%s", r.costTable())
-	}
+	b.WriteString(r.costTable())
 	if len(r.Stresses) > 0 {
 		fmt.Fprintf(&b, "\n%s", r.stressTable())
 	}
@@ -222,10 +221,15 @@ func (r results) phaseTable() string {
 			fmt.Fprintf(&rows, "| %s |%s\n", f.title, phaseCells(runs))
 		}
 	}
-	if rows.Len() == 0 {
+	return table("| failover phases of pgha | detect | fence | admit | promote | route |\n|---|--:|--:|--:|--:|--:|", rows.String())
+}
+
+// table puts a header above rows. It returns "" if there are no rows.
+func table(header, rows string) string {
+	if rows == "" {
 		return ""
 	}
-	return "\n| failover phases of pgha | detect | fence | admit | promote | route |\n|---|--:|--:|--:|--:|--:|\n" + rows.String()
+	return "\n" + header + "\n" + rows
 }
 
 // outageNotes lists missed goals and clusters that did not recover.

@@ -28,6 +28,8 @@ type pghaSystem struct {
 
 	options  lab.HostOptions
 	initArgs []string
+
+	lastSwitchover api.HandOverResult
 }
 
 func newPgha(ctx context.Context, dir, bin string, hostNames []string) (*pghaSystem, error) {
@@ -120,8 +122,7 @@ func (s *pghaSystem) checkHealth(ctx context.Context) (primary string, err error
 
 // switchover lets pgha choose the replica that has all commits.
 func (s *pghaSystem) switchover(ctx context.Context, from string) error {
-	_, err := s.Pgha(ctx, from, "switchover")
-	return err
+	return s.runJSON(ctx, from, &s.lastSwitchover, "switchover", "--json")
 }
 
 func (s *pghaSystem) setSynchronous(ctx context.Context, primary string, synchronous bool) error {
@@ -152,6 +153,23 @@ func (s *pghaSystem) setInstantProfile(ctx context.Context, primary string, inst
 
 func (s *pghaSystem) setConfig(ctx context.Context, host string, args ...string) error {
 	_, err := s.Pgha(ctx, host, append([]string{"config", "set", "--yes"}, args...)...)
+	return err
+}
+
+func (s *pghaSystem) psql(ctx context.Context, host string, statements ...string) (string, error) {
+	return runPsql(ctx, s.Host(host), "/run/pgha/postgres", statements)
+}
+
+func (s *pghaSystem) setParameters(ctx context.Context, primary string, parameters map[string]string) error {
+	args := []string{"--restart"}
+	for name, value := range parameters {
+		args = append(args, "postgresql."+name+"="+value)
+	}
+	return s.setConfig(ctx, primary, args...)
+}
+
+func (s *pghaSystem) enableBackups(ctx context.Context, primary, dir string) error {
+	_, err := s.Pgha(ctx, primary, "backup", "on", "--yes", "file://"+dir)
 	return err
 }
 

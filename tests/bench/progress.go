@@ -34,6 +34,9 @@ func loadProgress(o options) (*progress, error) {
 	for _, s := range o.stresses {
 		program = append(program, s.name...)
 	}
+	for _, r := range o.busy {
+		program = append(program, r.name...)
+	}
 	program = fmt.Append(program, o.costs, o.runs, o.scaleSteps, o.sizeGB, o.systems, os.Getenv("PROFILE"))
 	p := &progress{dir: filepath.Join(cacheDir, fmt.Sprintf("bench-%.6x", sha256.Sum256(program)))}
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {

@@ -17,6 +17,8 @@ type Run struct {
 	Moved      bool           `json:"moved"`
 	SplitBrain Millis         `json:"two_primaries_ms"` // for how long two servers acknowledged writes
 	Phases     *Phases        `json:"phases,omitempty"`
+	// ClosedSessions counts the pooled sessions that the fault closed. Errors does not include them.
+	ClosedSessions int `json:"closed_sessions,omitempty"`
 	// Rate and Busy are the acknowledged writes per second and the CPU utilization before the fault. Only scaling steps set them.
 	Rate float64 `json:"rate,omitempty"`
 	Busy float64 `json:"busy,omitempty"`

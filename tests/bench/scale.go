@@ -275,5 +275,5 @@ func (h *harness) measureStep(ctx context.Context, s scaleStep, fault scenario) 
 const maxConnections = 1500
 
 func (c *cluster) raiseMaxConnections(ctx context.Context) error {
-	return c.system.(*pghaSystem).setConfig(ctx, c.dataNodes()[0], "--restart", "postgresql.max_connections="+strconv.Itoa(maxConnections))
+	return c.setParameters(ctx, c.dataNodes()[0], map[string]string{"max_connections": strconv.Itoa(maxConnections)})
 }

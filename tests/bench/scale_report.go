@@ -17,8 +17,7 @@ func (r results) scaleSection() string {
 		for _, f := range scaleScenarios() {
 			runs := r.scaleRunsFor(s.name, f.name)
 			all = append(all, runs...)
-			fmt.Fprintf(&cells, " %s | %s |",
-				gaps(runs).summary(" s", formatSeconds), sampleOf(runs, func(r Run) int { return r.Errors }).summary("", formatInt))
+			fmt.Fprintf(&cells, " %s | %s |", gaps(runs).summary(" s", formatSeconds), formatErrors(runs))
 			if slices.ContainsFunc(runs, func(r Run) bool { return r.Broken != "" }) {
 				fmt.Fprintf(&notes, "\n%s, %s: no automatic recovery within %s; no further runs.\n", s.title, f.title, stepTimeout)
 			}
@@ -42,6 +41,14 @@ func (r results) scaleSection() string {
 	return "| configuration | writes/s attempted | writes/s acknowledged | CPU, idle | CPU, with clients | runs " +
 		"| switchover downtime | errors | power-off downtime | errors |\n" +
 		"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n" + table.String() + notes.String() + r.cloneSection() + r.backupTable()
+}
+
+func formatErrors(runs []Run) string {
+	text := sampleOf(runs, func(r Run) int { return r.Errors }).summary("", formatInt)
+	if closed := sampleOf(runs, func(r Run) int { return r.ClosedSessions }); closed.max() > 0 {
+		text += "; sessions closed: " + formatInt(closed.median())
+	}
+	return text
 }
 
 func formatCPUBusy(runs []Run) string {

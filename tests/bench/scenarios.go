@@ -34,7 +34,7 @@ type scenario struct {
 	instant  bool
 	pghaOnly bool
 	// setup prepares the cluster for the fault.
-	setup func(ctx context.Context, c *cluster) error
+	setup func(ctx context.Context, c *cluster, primary string) error
 	// minDuration is the minimum length of the fault, which then lasts until clients can write again.
 	minDuration time.Duration
 	// inject causes the fault, usually on the primary.
@@ -117,7 +117,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "etcd-leader-killed", title: "etcd leader killed", goal: noticeableGap, minDuration: 5 * time.Second,
-		setup: func(ctx context.Context, c *cluster) error { return c.moveEtcdLeader(ctx, witness) },
+		setup: func(ctx context.Context, c *cluster, _ string) error { return c.moveEtcdLeader(ctx, witness) },
 		inject: func(ctx context.Context, c *cluster, _ string) (func() error, error) {
 			return nil, c.killEtcd(ctx, witness)
 		},

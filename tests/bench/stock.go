@@ -251,7 +251,7 @@ func (s *stockSystem) checkHealth(ctx context.Context) (string, error) {
 			switch {
 			case m.Role == "leader" && (leader.Name == "" || leader.Name == m.Name):
 				leader = m
-			case m.Role == s.standby && m.Lag == 0.0:
+			case m.Role == s.standby && (m.Lag == 0.0 || m.Role == syncStandby): // under load, the lag is never 0
 				standby = m
 			default:
 				return "", fmt.Errorf("%s has no place in a whole cluster: %+v", m.Name, m)

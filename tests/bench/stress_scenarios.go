@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -25,6 +26,10 @@ var stresses = slices.Concat(
 		{scenario: scenario{name: "loss-40", title: "40 % packet loss for 15 s", inject: dropPackets(40)}},
 		{scenario: scenario{name: "out-of-memory", title: "a query triggers the OOM killer on the primary's host",
 			minDuration: 5 * time.Second, inject: exhaustMemory}},
+		{scenario: scenario{name: "queries", title: "32 sessions saturate the CPUs with queries for 15 s", inject: saturateWithQueries}},
+		{scenario: scenario{name: "bulk-load", title: "two sessions load 1 GB, with WAL archiving", setup: setUpBackups, inject: bulkLoad}},
+		{scenario: scenario{name: "full-backup", title: "a full backup and `pg_basebackup` read 1 GB at once",
+			setup: setUpBackupData, inject: saturateWithBackups}},
 	},
 )
 
@@ -101,6 +106,41 @@ func exhaustMemory(ctx context.Context, c *cluster, primary string) (func() erro
 		return undo, errors.Join(errors.New("the kernel has not killed the query"), err)
 	}
 	return undo, nil
+}
+
+func saturateWithQueries(ctx context.Context, c *cluster, primary string) (func() error, error) {
+	const script, query = "/run/query.sql", "SELECT count(DISTINCT md5(i::text)) FROM generate_series(1, 100000) i"
+	if err := os.WriteFile(c.hosts().Host(witness).Path(script), []byte(query), 0o644); err != nil {
+		return nil, fmt.Errorf("write pgbench's script: %w", err)
+	}
+	return nil, c.pgbench(ctx, primary, postgresPort, "--no-vacuum", "--client", "32", "--time", "15", "--file", script)
+}
+
+func setUpBackups(ctx context.Context, c *cluster, primary string) error {
+	return c.ensureBackups(ctx, primary)
+}
+
+func bulkLoad(ctx context.Context, c *cluster, primary string) (func() error, error) {
+	return nil, c.fill(ctx, primary, 1, repetitiveContent)
+}
+
+// setUpBackupData enables backups, and loads data unless an earlier row did.
+func setUpBackupData(ctx context.Context, c *cluster, primary string) error {
+	loaded, err := c.psql(ctx, primary, "SELECT pg_database_size(current_database()) > 1e9")
+	if err == nil && loaded != "t" {
+		_, err = bulkLoad(ctx, c, primary)
+	}
+	return errors.Join(err, c.ensureBackups(ctx, primary))
+}
+
+func saturateWithBackups(ctx context.Context, c *cluster, primary string) (func() error, error) {
+	copied := make(chan error)
+	go func() {
+		_, _, err := baseBackup(ctx, c, primary)
+		copied <- err
+	}()
+	_, err := c.backUp(ctx, primary, "--full")
+	return nil, errors.Join(err, <-copied, os.RemoveAll(c.baseBackupDir()))
 }
 
 // stressesNamed returns the named stress, or all for stressRow.

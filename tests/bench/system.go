@@ -46,6 +46,12 @@ type system interface {
 	switchover(ctx context.Context, from string) error
 	// setSynchronous switches synchronous replication, which is initially on.
 	setSynchronous(ctx context.Context, primary string, synchronous bool) error
+	// psql runs statements in the application's database as the superuser on a host, and returns their output.
+	psql(ctx context.Context, host string, statements ...string) (string, error)
+	// setParameters changes PostgreSQL's parameters on all nodes and restarts the servers.
+	setParameters(ctx context.Context, primary string, parameters map[string]string) error
+	// enableBackups starts WAL archiving to a directory and takes the first backup.
+	enableBackups(ctx context.Context, primary, dir string) error
 	// boot starts the services of a host after power-on, as systemd would.
 	boot(ctx context.Context, host string) error
 	// killEtcd kills the process that runs a host's etcd member. It is restarted as systemd would.
@@ -66,6 +72,16 @@ func addHost(ctx context.Context, l *lab.Lab, name string, options lab.HostOptio
 	return err
 }
 
+// runPsql implements system.psql for a socket directory.
+func runPsql(ctx context.Context, h *lab.Host, socketDir string, statements []string) (string, error) {
+	args := []string{"-XAtq", "-v", "ON_ERROR_STOP=1", "-h", socketDir, "-p", strconv.Itoa(postgresPort), "-d", testbed.AppDatabase}
+	for _, s := range statements {
+		args = append(args, "-c", s)
+	}
+	out, err := h.RunAs(ctx, "postgres", "psql", args...)
+	return strings.TrimSpace(out), err
+}
+
 // cluster is a running system and its benchmark state.
 type cluster struct {
 	system
@@ -76,6 +92,8 @@ type cluster struct {
 	instant bool
 	pooled  bool
 	demand  demand
+	// filled means that the cluster has the database of the busy profile.
+	filled bool
 	// runTimeout defaults to waitTimeout.
 	runTimeout  time.Duration
 	lastRestore time.Time
@@ -118,6 +136,17 @@ func (c *cluster) session(ctx context.Context, host string) (*pgx.Conn, error) {
 		return nil, err
 	}
 	return pgx.ConnectConfig(ctx, t.Config)
+}
+
+// awaitTrue waits until a query returns true on a host.
+func (c *cluster) awaitTrue(ctx context.Context, host, query string) error {
+	return testbed.Until(ctx, query, func() error {
+		out, err := c.psql(ctx, host, query)
+		if err == nil && out != "t" {
+			err = fmt.Errorf("the result is %q", out)
+		}
+		return err
+	})
 }
 
 func (c *cluster) createTables(ctx context.Context, primary string) error {

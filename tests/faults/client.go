@@ -37,6 +37,10 @@ type Target struct {
 	ReconnectInterval time.Duration
 	// Timeout applies separately to connecting and to each statement. Delay separates operations. Zero selects the default.
 	Timeout, Delay time.Duration
+	// Pooled makes the client retry like a connection pool: at once after its session was closed, and without Delay after other errors.
+	Pooled bool
+	// With is a WITH clause that adds work to each append. $1 is the row's ID.
+	With string
 }
 
 // Client runs single-statement operations sequentially and records them.
@@ -91,12 +95,19 @@ func (c *Client) run(ctx context.Context) {
 			c.chooseRegisterOp(&op)
 		}
 		op.Invoke = c.history.Now()
+		hadSession := c.conn != nil
 		err := c.execute(&op)
 		op.Return = c.history.Now()
 		op.Outcome = classifyOutcome(err)
 		delay := c.target.Delay
 		if err != nil {
 			op.Err, delay = err.Error(), max(delay, clientErrorDelay)
+		}
+		if err != nil && c.target.Pooled {
+			op.SessionClosed, delay = hadSession && c.conn == nil, clientErrorDelay
+			if op.SessionClosed {
+				delay = 0
+			}
 		}
 		c.history.add(op)
 		if interval := c.target.ReconnectInterval; interval > 0 {
@@ -176,7 +187,7 @@ func (c *Client) query(ctx context.Context, op *Op) error {
 	var err error
 	switch op.Kind {
 	case Append:
-		err = c.conn.QueryRow(ctx, appendSQL, op.ID).Scan(&addr, &op.Timeline)
+		err = c.conn.QueryRow(ctx, c.target.With+appendSQL, op.ID).Scan(&addr, &op.Timeline)
 	case Write:
 		err = c.conn.QueryRow(ctx, writeSQL, op.Key, op.Value).Scan(&addr, &op.Timeline)
 	case CAS:

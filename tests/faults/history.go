@@ -43,6 +43,7 @@ type Op struct {
 	Server         string // server that ran the statement
 	Timeline       int    // 0 for a Read and for a CAS that did not swap
 	Err            string
+	SessionClosed  bool `json:",omitempty"` // the error closed a pooled client's session
 }
 
 // History collects operations. It is safe for concurrent use.
@@ -73,4 +74,15 @@ func (h *History) Ops() []Op {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.ops)
+}
+
+// OpsSince returns the operations that finished after a time. Its cost does not grow with the earlier history.
+func (h *History) OpsSince(t time.Duration) []Op {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	i := len(h.ops)
+	for i > 0 && h.ops[i-1].Return >= t {
+		i--
+	}
+	return slices.Clone(h.ops[i:])
 }

@@ -48,6 +48,8 @@ postgresql:
       password: rewind_password
   parameters:
     unix_socket_directories: /run/postgresql
+    archive_mode: 'on'
+    archive_command: /bin/true # until backups are enabled
     ssl: 'on'
     ssl_cert_file: /etc/pgha/server.pem
     ssl_key_file: /etc/pgha/server.pem

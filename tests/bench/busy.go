@@ -1,0 +1,158 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// busyProfile selects all busyRows in ROWS.
+const busyProfile = "busy"
+
+// busyScale is pgbench's scale factor for a database of 2.2 GB.
+const busyScale, busyAccounts = 140, busyScale * 100_000
+
+// busyParameters apply to both systems. They are pgha's defaults for 2 GB of memory and a disk of 80 GB.
+var busyParameters = map[string]string{"shared_buffers": "512MB", "max_wal_size": "4GB", "min_wal_size": "1GB", "wal_keep_size": "1GB"}
+
+// figures are the results of one run of a busyRow. Each is stored as a Cost, with the key as its metric.
+type figures map[string]float64
+
+// busyRow is a measurement of the busy profile.
+type busyRow struct {
+	name, title string
+	idle        bool // a reference for a ratio, measured before the database is filled
+	bothSystems bool
+	measure     func(c *cluster, ctx context.Context, primary string) (figures, error)
+}
+
+// Names of busyRows.
+const (
+	idleSwitchover, idlePowerOff = "idle-switchover", "idle-power-off"
+	busySwitchover, busyPowerOff = "busy-switchover", "busy-power-off"
+	busyBacklog, busyCache       = "busy-backlog", "busy-cache"
+	busyBackup, busyIncremental  = "busy-backup", "busy-incremental"
+	busyArchive                  = "busy-archive"
+)
+
+var busyRows = []busyRow{
+	{name: idleSwitchover, title: "switchover, idle", idle: true, measure: (*cluster).measurePooledSwitchover},
+	{name: idlePowerOff, title: "power-off, idle", idle: true, measure: (*cluster).measurePooledPowerOff},
+	{name: busySwitchover, title: "switchover, busy", bothSystems: true, measure: (*cluster).measurePooledSwitchover},
+	{name: busyBacklog, title: "switchover, busy, with a replay backlog", measure: (*cluster).measureBacklogSwitchover},
+	{name: busyPowerOff, title: "power-off, busy", bothSystems: true, measure: (*cluster).measurePooledPowerOff},
+	{name: busyBackup, measure: (*cluster).measureFullBackup},
+	{name: busyArchive, measure: (*cluster).measureArchiving},
+	{name: busyIncremental, measure: (*cluster).measureIncrementalBackups},
+	{name: busyCache, measure: (*cluster).measureCacheWarming},
+}
+
+func busyRowsNamed(name string) []busyRow {
+	return slices.DeleteFunc(slices.Clone(busyRows), func(r busyRow) bool { return name != busyProfile && r.name != name })
+}
+
+// figureDatabaseMB is recorded by every run.
+const figureDatabaseMB = "database_mb"
+
+// pendingBusyTasks returns the remaining runs, row by row, alternating between systems.
+func (p *progress) pendingBusyTasks(o options) (tasks []task) {
+	for _, row := range o.busy {
+		for round := range o.runs {
+			for _, name := range o.systems {
+				if name != "pgha" && !row.bothSystems || len(p.cost(name, figureDatabaseMB, row.name)) > round {
+					continue
+				}
+				tasks = append(tasks, task{name, row.name, func(ctx context.Context, h *harness) (string, error) {
+					f, err := h.measureBusy(ctx, name, row)
+					if err != nil {
+						return "", errors.Join(err, h.drop(name))
+					}
+					var costs []Cost
+					var summary []string
+					for _, metric := range slices.Sorted(maps.Keys(f)) {
+						costs = append(costs, Cost{Metric: metric, Subject: row.name, Value: f[metric]})
+						summary = append(summary, metric+" "+formatShort(f[metric]))
+					}
+					return strings.Join(summary, ", "), p.addCosts(o.label(name, costs))
+				}})
+			}
+		}
+	}
+	return tasks
+}
+
+// busyTimeout covers filling the database and one run.
+const busyTimeout = 15 * time.Minute
+
+func (h *harness) measureBusy(ctx context.Context, name string, row busyRow) (figures, error) {
+	ctx, cancel := context.WithTimeout(ctx, busyTimeout)
+	defer cancel()
+	if c := h.clusters[name]; c != nil && (c.async || c.instant || c.filled && row.idle) {
+		if err := h.drop(name); err != nil {
+			return nil, err
+		}
+	}
+	c, err := h.cluster(ctx, name)
+	if err == nil && !row.idle && !c.filled {
+		err = c.fillBusyDatabase(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	primary, err := c.awaitHealthy(ctx)
+	if err != nil {
+		return nil, err
+	}
+	size, err := c.queryNumber(ctx, primary, "SELECT pg_database_size(current_database())")
+	if err != nil {
+		return nil, err
+	}
+	syscall.Sync() // the clusters share a disk: keep the previous run's writeback out of this one
+	f, err := row.measure(c, ctx, primary)
+	if err != nil {
+		return nil, err
+	}
+	f[figureDatabaseMB] = size / mega
+	return f, nil
+}
+
+// fillBusyDatabase creates pgbench's tables, which also fills pg_wal, and enables backups.
+func (c *cluster) fillBusyDatabase(ctx context.Context) error {
+	start := time.Now()
+	for _, step := range []func(primary string) error{
+		func(primary string) error { return c.setParameters(ctx, primary, busyParameters) },
+		func(primary string) error {
+			return c.pgbench(ctx, primary, postgresPort, "--initialize", "--quiet", "--scale", strconv.Itoa(busyScale))
+		},
+		func(primary string) error {
+			_, err := c.psql(ctx, primary, "CREATE EXTENSION pg_prewarm", "CREATE TABLE report ()", "GRANT SELECT ON report TO PUBLIC")
+			return err
+		},
+		func(primary string) error { return c.ensureBackups(ctx, primary) },
+	} {
+		primary, err := c.awaitHealthy(ctx)
+		if err == nil {
+			err = step(primary)
+		}
+		if err != nil {
+			return fmt.Errorf("fill the database: %w", err)
+		}
+	}
+	c.filled = true
+	logf("%-5s is filled after %s", c.name, time.Since(start).Round(time.Second))
+	return nil
+}
+
+func (c *cluster) queryNumber(ctx context.Context, host, query string) (float64, error) {
+	out, err := c.psql(ctx, host, query)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseFloat(out, 64)
+}

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/pagecache"
+)
+
+// Figures of the page cache: the primary's cached data, and the part that the replica has cached too.
+const figureCachedMB, figureSharedMB, figureSharedAtStartMB = "cached_mb", "shared_mb", "shared_at_start_mb"
+
+// warmingTime is the time that pgha gets to warm an empty cache.
+const warmingTime = 90 * time.Second
+
+// measureCacheWarming empties both nodes' page caches, keeps reading a third of the accounts on the primary, and cuts its power. No
+// client writes, because replay would warm the replica too.
+func (c *cluster) measureCacheWarming(ctx context.Context, primary string) (figures, error) {
+	replica := otherDataNode(primary)
+	for _, h := range dataHosts {
+		err := c.forEachDataFile(ctx, h, func(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
+		if err != nil {
+			return nil, err
+		}
+	}
+	cold, err := c.cachedPages(ctx, replica)
+	for start := time.Now(); err == nil && time.Since(start) < warmingTime; {
+		_, err = c.psql(ctx, primary, "SET enable_seqscan = off",
+			fmt.Sprint("SELECT sum(abalance) FROM pgbench_accounts WHERE aid < ", busyAccounts/3), "SELECT pg_sleep(5)")
+	}
+	if err != nil {
+		return nil, err
+	}
+	hot, err := c.cachedPages(ctx, primary)
+	if err != nil {
+		return nil, err
+	}
+	powerOn, err := c.powerCycle(ctx, primary)
+	if err := errors.Join(err, c.awaitTrue(ctx, replica, "SELECT NOT pg_is_in_recovery()")); err != nil {
+		return nil, err
+	}
+	warm, err := c.cachedPages(ctx, replica)
+	f := figures{figureCachedMB: hot.sharedMB(hot), figureSharedMB: hot.sharedMB(warm), figureSharedAtStartMB: hot.sharedMB(cold)}
+	return f, errors.Join(err, powerOn())
+}
+
+// residency holds the result of mincore by file name.
+type residency map[string][]byte
+
+// sharedMB returns the size of the pages that are cached in both.
+func (r residency) sharedMB(other residency) float64 {
+	n := 0
+	for name, pages := range r {
+		for i := range min(len(pages), len(other[name])) {
+			n += int(pages[i] & other[name][i] & 1)
+		}
+	}
+	return float64(n*os.Getpagesize()) / mega
+}
+
+func (c *cluster) cachedPages(ctx context.Context, host string) (residency, error) {
+	r := residency{}
+	return r, c.forEachDataFile(ctx, host, func(f *os.File) (err error) {
+		r[filepath.Base(f.Name())], err = pagecache.Resident(f)
+		return err
+	})
+}
+
+// forEachDataFile opens each relation file of the application's database on a host.
+func (c *cluster) forEachDataFile(ctx context.Context, host string, do func(*os.File) error) error {
+	dir, err := c.psql(ctx, host,
+		"SELECT current_setting('data_directory') || '/base/' || oid FROM pg_database WHERE datname = current_database()")
+	if err != nil {
+		return err
+	}
+	names, err := filepath.Glob(c.hosts().Host(host).Path(dir) + "/[0-9]*")
+	for _, name := range names {
+		f, err := os.Open(name)
+		if errors.Is(err, os.ErrNotExist) { // a checkpoint deletes the files of dropped tables
+			continue
+		}
+		if err == nil {
+			err = errors.Join(do(f), f.Close())
+		}
+		if err != nil {
+			return fmt.Errorf("inspect the page cache: %w", err)
+		}
+	}
+	return err
+}
