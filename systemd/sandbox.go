@@ -64,6 +64,7 @@ func (u Unit) templateData() (unitTemplateData, error) {
 		// protect them from the OOM killer. The system calls are needed to sandbox and inspect them.
 		v.Capabilities += " CAP_SETUID CAP_SETGID CAP_SETPCAP CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE CAP_KILL CAP_SYS_RESOURCE"
 		v.SystemCalls += " seccomp landlock_create_ruleset landlock_add_rule landlock_restrict_self setfsuid setfsgid"
+		v.SystemCalls += " mincore" // to compare the page caches of the primary and a replica
 		dirs = append(dirs, dataNodeWritableDirs...)
 	}
 	if u.LowPorts {

@@ -37,6 +37,7 @@ import (
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
 	"pgha/internal/node/selffence"
+	"pgha/internal/node/warm"
 	"pgha/internal/ops"
 	"pgha/internal/ops/backup"
 	"pgha/internal/ops/dbimport"
@@ -102,6 +103,7 @@ type Daemon struct {
 	keeper    *gatekeeper.Keeper // nil until Run
 	watcher   *postgres.Watcher
 	databases *databases.Manager
+	warmer    *warm.Warmer
 	programs  *programs.Manager
 	holds     programs.Holds // on the managed processes
 
@@ -145,6 +147,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	n.Server = server.New(n.Node, opts.Log, opts.Bundle)
 	if cfg.Role == cluster.RoleData {
 		n.programs = programs.New(n.Node)
+		n.warmer = warm.New(n.Node, func() bool { return n.watcher.Latest().Streaming })
 	}
 	n.selfFence = selffence.New(n.Node, n.selfFenceHost())
 	n.recovery = recovery.New(n.Node, recovery.Host{
@@ -325,6 +328,7 @@ func (n *Daemon) components() []component {
 			component{"send notifications", n.notifier.Run},
 			component{"end lost sessions", n.keeper.RunSessionReaper},
 			component{"release rows", n.databases.RunXminRelease},
+			component{"warm the page cache", n.warmer.Run},
 			component{"keep packages", n.programs.MarkPackagesManual},
 			component{"run rolling maintenance", func(ctx context.Context) error { return n.updates.Run(ctx, n.runner) }},
 			component{"watch the data directory", func(ctx context.Context) error {

@@ -7,6 +7,7 @@ import (
 	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
+	"pgha/internal/node/warm"
 	"pgha/internal/ops/database"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/sessions"
@@ -31,6 +32,7 @@ func (n *Daemon) endpoints() []node.Endpoint {
 			programs.SettingsStateTask.Endpoint(n.Node, node.DataMembers),
 			programs.TrySettingsTask.Endpoint(n.Node, node.DataMembers),
 			n.TaskEndpoint(),
+			warm.Endpoint(n.Node),
 
 			node.Operator.Allow("GET /v1/status",
 				func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),

@@ -55,6 +55,9 @@ func (n *Daemon) collectNodeMetrics(_ context.Context, a *metrics.Recorder) erro
 	a.Set("pgha_start_time_seconds", unixSeconds(n.started))
 	a.Set("pgha_node_info", 1, string(n.Config.Role))
 	a.Set("pgha_join_tokens_active", float64(n.World().Tokens))
+	if n.warmer != nil {
+		a.Set("pgha_cache_warm_ratio", n.warmer.Ratio())
+	}
 	if e := n.hostEvents.Current(); e != nil && !e.OtherVM {
 		a.Set("pgha_host_event_seconds", max(0, time.Until(e.NotBefore).Seconds()), e.Type)
 	}

@@ -154,6 +154,7 @@ func postgresFamilies() []Family {
 		{Name: "pgha_postgres_lag_seconds", Type: Gauge,
 			Help: "Age of the data visible on this replica; 0 while there is no WAL to replay."},
 		{Name: "pgha_postgres_replay_stalled_seconds", Type: Gauge, Help: "Duration of a stall of WAL replay; otherwise 0."},
+		{Name: "pgha_cache_warm_ratio", Type: Gauge, Help: "Share of the primary's cached pages that this replica had cached; otherwise 0."},
 		{Name: "pgha_postgres_writes_blocked", Type: Gauge, Help: "1 while this primary runs but clients cannot commit."},
 		{Name: "pgha_postgres_clients_refused", Type: Gauge, Labels: labelNames("rule"),
 			Help: "1 while this custom pg_hba.conf rule refuses all clients; otherwise 0, with an empty label."},

@@ -217,6 +217,8 @@ type Settings struct {
 	DirectPort uint16 `json:"direct_port,omitempty"`
 	// HostEvents names the cloud whose maintenance notices the nodes poll: "azure", or empty for none.
 	HostEvents string `json:"host_events,omitempty"`
+	// NoCacheWarming keeps replicas from reading the pages that the primary has cached.
+	NoCacheWarming bool `json:"no_cache_warming,omitempty"`
 	// UpdateWindow is the maintenance window in the form of [ParseWindow], or empty for none.
 	UpdateWindow string `json:"update_window,omitempty"`
 	// NoUpdateReboot keeps the window from rebooting hosts.

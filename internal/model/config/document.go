@@ -100,6 +100,7 @@ type document struct {
 	Pooler     text                    `yaml:"pooler"`
 	DirectPort text                    `yaml:"direct_port"`
 	HostEvents text                    `yaml:"host_events"`
+	WarmCache  text                    `yaml:"warm_cache"`
 	Window     text                    `yaml:"updates.window"`
 	Reboot     text                    `yaml:"updates.reboot"`
 	HBA        []text                  `yaml:"hba"`

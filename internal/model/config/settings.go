@@ -206,6 +206,7 @@ var settings = []setting{
 			return nil
 		},
 	},
+	warmCacheSetting,
 	updateWindowSetting,
 	updateRebootSetting,
 	{

@@ -94,6 +94,11 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	if err := n.checkHostEvents(p); err != nil {
 		return nil, config.BadRequest(err)
 	}
+	if p.next.NoCacheWarming && !before.NoCacheWarming { // an older node would drop the setting
+		if err := requireSameVersion("warm_cache=off", n.World().Members); err != nil {
+			return nil, config.BadRequest(err)
+		}
+	}
 	if err := n.checkUpdateWindow(p); err != nil {
 		return nil, config.BadRequest(err)
 	}
