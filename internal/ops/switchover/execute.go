@@ -14,6 +14,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
+	"pgha/internal/node/warm"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 )
@@ -249,6 +250,7 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 		result: api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}}
 	m, _ := o.Member(to)
 	steps.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.LagBytes))
+	warm.BeforeSwitchover(ctx, n, to)
 	old, err := n.Member(o.Leader)
 	if err != nil {
 		return h.result, err
