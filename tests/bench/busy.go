@@ -156,3 +156,15 @@ func (c *cluster) queryNumber(ctx context.Context, host, query string) (float64,
 	}
 	return strconv.ParseFloat(out, 64)
 }
+
+// writeToBothDisks runs a statement and waits until the data files of both nodes contain its changes.
+func (c *cluster) writeToBothDisks(ctx context.Context, primary, statement string) error {
+	lsn, err := c.psql(ctx, primary, statement, "CHECKPOINT", "SELECT pg_current_wal_flush_lsn()")
+	if err == nil {
+		err = c.awaitTrue(ctx, otherDataNode(primary), "SELECT pg_last_wal_replay_lsn() >= '"+lsn+"'")
+	}
+	if err == nil {
+		_, err = c.psql(ctx, otherDataNode(primary), "CHECKPOINT")
+	}
+	return err
+}

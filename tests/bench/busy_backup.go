@@ -42,18 +42,7 @@ func (c *cluster) measureIncrementalBackups(ctx context.Context, primary string)
 		{figureNewestMB, fmt.Sprint(update, "aid > ", busyAccounts/100*99), nil},
 		{figureSpreadMB, update + "aid % 100 = 0", nil},
 	} {
-		if _, err := c.psql(ctx, primary, step.statement); err != nil {
-			return nil, err
-		}
-		// The backup reads the replica's files, which contain the changes only after a restartpoint.
-		lsn, err := c.psql(ctx, primary, "CHECKPOINT", "SELECT pg_current_wal_flush_lsn()")
-		if err == nil {
-			err = c.awaitTrue(ctx, otherDataNode(primary), "SELECT pg_last_wal_replay_lsn() >= '"+lsn+"'")
-		}
-		if err == nil {
-			_, err = c.psql(ctx, otherDataNode(primary), "CHECKPOINT")
-		}
-		if err != nil {
+		if err := c.writeToBothDisks(ctx, primary, step.statement); err != nil {
 			return nil, err
 		}
 		size, err := c.backUp(ctx, primary, step.flags...)

@@ -17,12 +17,16 @@ import (
 const figureCachedMB, figureSharedMB, figureSharedAtStartMB = "cached_mb", "shared_mb", "shared_at_start_mb"
 
 // warmingTime is the time that pgha gets to warm an empty cache.
-const warmingTime = 90 * time.Second
+const warmingTime = 2 * time.Minute
 
 // measureCacheWarming empties both nodes' page caches, keeps reading a third of the accounts on the primary, and cuts its power. No
 // client writes, because replay would warm the replica too.
 func (c *cluster) measureCacheWarming(ctx context.Context, primary string) (figures, error) {
 	replica := otherDataNode(primary)
+	// Otherwise reading sets hint bits, which writes WAL.
+	if err := c.writeToBothDisks(ctx, primary, "VACUUM pgbench_accounts"); err != nil {
+		return nil, err
+	}
 	for _, h := range dataHosts {
 		err := c.forEachDataFile(ctx, h, func(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
 		if err != nil {

@@ -79,7 +79,7 @@ func (r *pooledRun) switchover(ctx context.Context, c *cluster, primary string) 
 		return err
 	}
 	if s, ok := c.system.(*pghaSystem); ok {
-		r.figures[figureReported] = s.lastSwitchover.Paused.Seconds()
+		r.figures[figureReported] = s.reportedPause.Seconds()
 	}
 	return nil
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"time"
 
@@ -29,7 +31,7 @@ type pghaSystem struct {
 	options  lab.HostOptions
 	initArgs []string
 
-	lastSwitchover api.HandOverResult
+	reportedPause time.Duration // by the last switchover
 }
 
 func newPgha(ctx context.Context, dir, bin string, hostNames []string) (*pghaSystem, error) {
@@ -122,8 +124,16 @@ func (s *pghaSystem) checkHealth(ctx context.Context) (primary string, err error
 
 // switchover lets pgha choose the replica that has all commits.
 func (s *pghaSystem) switchover(ctx context.Context, from string) error {
-	return s.runJSON(ctx, from, &s.lastSwitchover, "switchover", "--json")
+	out, err := s.Host(from).Command(ctx, s.bin, "switchover").CombinedOutput()
+	m := pauseReport.FindSubmatch(out)
+	if err != nil || m == nil {
+		return errors.Join(fmt.Errorf("pgha switchover printed: %s", out), err)
+	}
+	s.reportedPause, err = time.ParseDuration(string(m[1]))
+	return err
 }
+
+var pauseReport = regexp.MustCompile(`paused for about ([0-9.ms]+)`)
 
 func (s *pghaSystem) setSynchronous(ctx context.Context, primary string, synchronous bool) error {
 	async := "async=on"
