@@ -167,3 +167,22 @@ func (p *remoteProcess) Close() error {
 	defer timer.Stop()
 	return p.cmd.Wait()
 }
+
+// connectScript returns the script that pgBackRest runs in place of SSH.
+//
+// When pgBackRest has finished, it sleeps for 100 ms unless that script has already exited. This would halve the rate of WAL
+// archiving, so the script leaves the channel to a background process, which exits when pgBackRest closes the pipes. pgBackRest
+// reads the script's exit status only after the channel has failed.
+func (b *Manager) connectScript() string {
+	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
+	return fmt.Sprintf(`#!/bin/sh
+# Written by pgha: changes are lost.
+set -- %s backup-channel %s "$@"
+case "$*" in *" archive-push:remote")
+	exec 3<&0
+	"$@" <&3 3<&- &
+	exit 1
+esac
+exec "$@"
+`, quote(b.host.Executable), quote(b.n.Paths.BackupSocket()))
+}

@@ -23,7 +23,7 @@ func BuildConfig(n *node.Node, s Settings, secrets Secrets, disks []pgbackrest.R
 	c := pgbackrest.Config{
 		Repos:   disks,
 		DataDir: n.Config.Postgres.DataDir, SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres,
-		LockDir: n.Paths.BackupRun(), Processes: max(1, host.CPUs()/2), // leave half to PostgreSQL
+		LockDir: n.Paths.BackupRun(), Processes: copyProcesses(host.CPUs(), pgbackrest.Directory),
 		SSHCommand: n.Paths.BackupConnect(),
 	}
 	if s.Store == "" {
@@ -44,5 +44,6 @@ func BuildConfig(n *node.Node, s Settings, secrets Secrets, disks []pgbackrest.R
 	c.Repos = []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: n.State.ClusterID,
 		Passphrase: secrets.Passphrase, Key: secrets.Key, RetentionDays: s.RetentionDays()}}
 	c.Repos[0].CIFS = store.NeedsCIFS()
+	c.Processes = copyProcesses(host.CPUs(), store.Kind)
 	return c, externalRepo, nil
 }

@@ -525,6 +525,11 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 		return err
 	}
 	e.Source, e.KeepExpired = e.b.n.Config.Name, decideProtected(info.Backups) != nil
+	size, err := e.b.host.DatabaseSize(ctx)
+	if err != nil {
+		return err
+	}
+	e.Blocks, e.ArchiveTimeout = e.b.canUseBlocks(ctx), archiveTimeout(size)
 	if primary != nil && primary.CopyFiles {
 		e.Source = primary.Host
 	}
@@ -605,11 +610,4 @@ func (b *Manager) backUpToLocalRepos(
 		return out, cluster.Errorf(cluster.CodeUnavailable, "no node with a local backup repository is reachable: see pgha status")
 	}
 	return out, errors.Join(errs...)
-}
-
-// connectScript returns the script that pgBackRest runs in place of SSH.
-func (b *Manager) connectScript() string {
-	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
-	return "#!/bin/sh\n# Written by pgha: changes are lost.\nexec " + quote(b.host.Executable) +
-		" backup-channel " + quote(b.n.Paths.BackupSocket()) + " \"$@\"\n"
 }

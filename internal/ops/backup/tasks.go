@@ -112,6 +112,9 @@ func (b *Manager) RegisterTasks() {
 		return Progress{Done: b.running.progress, Since: v.Since}, nil
 	})
 	BackupTask.Register(b.n, b.takeBackup)
+	releaseTask.Register(b.n, func(ctx context.Context, _ node.None) (installedRelease, error) {
+		return installedRelease{pgbackrest.InstalledRelease(ctx)}, nil
+	})
 	ConnectTask.Register(b.n, b.connectRepo)
 	IdentitySupportTask.Register(b.n, func(context.Context, node.None) (node.None, error) { return node.None{}, nil })
 	ProbeTask.Register(b.n, b.probeRepo)

@@ -135,6 +135,7 @@ func (c Config) Render() (string, error) {
 	set("process-max", max(1, c.Processes))
 	set("start-fast", "y")
 	set("compress-type", "zst")
+	set("compress-level", 1) // the default, 3, takes two to four times the CPU time and saves about 5 %
 	// Relevant messages go to the caller's log.
 	set("log-level-file", "off")
 	if c.Primary != nil && !c.Primary.CopyFiles {

@@ -186,6 +186,7 @@ lock-path=/run/lock
 process-max=2
 start-fast=y
 compress-type=zst
+compress-level=1
 log-level-file=off
 
 [global:archive-push]

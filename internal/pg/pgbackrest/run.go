@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"pgha/internal/base/host"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/priority"
@@ -33,6 +34,10 @@ const (
 	// maxOutputBytes limits buffered output. WAL listings can be longer; see [Runner.listArchive].
 	maxOutputBytes = 256 << 20
 	maxLogBytes    = 64 << 10
+
+	// NetworkProcesses is the least number of copy processes for a repository on the network, where each mostly waits.
+	NetworkProcesses    = 4
+	maxRestoreProcesses = 64
 )
 
 // Runner runs pgBackRest with a configuration.
@@ -49,6 +54,10 @@ type Runner struct {
 	Source string
 	// KeepExpired suspends retention in [Runner.Backup].
 	KeepExpired bool
+	// Blocks makes [Runner.Backup] store only the changed parts of files; see [SupportsBlocks].
+	Blocks bool
+	// ArchiveTimeout is how long [Runner.Backup] waits for its WAL to be archived or replayed; 0 means one minute.
+	ArchiveTimeout time.Duration
 
 	// lowPriority lowers the CPU and I/O priority.
 	lowPriority bool
@@ -102,6 +111,12 @@ func (r Runner) Backup(ctx context.Context, repo int, full bool, progress Progre
 	if r.KeepExpired {
 		args = append(args, "--no-expire-auto")
 	}
+	if r.Blocks {
+		args = append(args, fmt.Sprintf("--repo%d-block", repo))
+	}
+	if r.ArchiveTimeout > 0 {
+		args = append(args, fmt.Sprintf("--archive-timeout=%.0f", r.ArchiveTimeout.Seconds()))
+	}
 	return r.runLogged(ctx, 0, progress, "backup", args...)
 }
 
@@ -147,6 +162,9 @@ func (o RestoreOptions) args() []string {
 	}
 	if o.Delta {
 		args = append(args, "--delta")
+	}
+	if !o.LowPriority { // a user is waiting
+		args = append(args, fmt.Sprintf("--process-max=%d", min(max(host.CPUs(), NetworkProcesses), maxRestoreProcesses)))
 	}
 	if !o.KeepArchiveMode {
 		args = append(args, "--archive-mode=off")

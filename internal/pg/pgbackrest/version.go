@@ -22,13 +22,20 @@ func InstalledRelease(ctx context.Context) string {
 
 // SupportsPostgres returns an error if a release of pgBackRest is known to be too old for a major version of PostgreSQL.
 func SupportsPostgres(release string, major int) error {
-	numbers := func(version string) []int {
-		n := make([]int, 3)
-		_, _ = fmt.Sscanf(version, "%d.%d.%d", &n[0], &n[1], &n[2]) // missing parts stay 0
-		return n
-	}
-	if have := numbers(release); have[0] > 0 && slices.Compare(have, numbers(firstRelease[major])) < 0 {
+	if have := parseRelease(release); have[0] > 0 && slices.Compare(have, parseRelease(firstRelease[major])) < 0 {
 		return fmt.Errorf("pgBackRest %s does not support PostgreSQL %d, which needs %s or newer", release, major, firstRelease[major])
 	}
 	return nil
+}
+
+// SupportsBlocks reports whether a release restores block incremental backups reliably. They exist since 2.46, but 2.48, 2.50
+// and 2.55 fixed errors in their restore. The last one affected every repository but the first.
+func SupportsBlocks(release string) bool {
+	return slices.Compare(parseRelease(release), parseRelease("2.55")) >= 0
+}
+
+func parseRelease(release string) []int {
+	n := make([]int, 3)
+	_, _ = fmt.Sscanf(release, "%d.%d.%d", &n[0], &n[1], &n[2]) // missing parts stay 0
+	return n
 }

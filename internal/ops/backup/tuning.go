@@ -1,0 +1,47 @@
+package backup
+
+import (
+	"context"
+	"time"
+
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// releaseTask returns a data node's version of pgBackRest.
+var releaseTask = node.Task[node.None, installedRelease]{Name: "backup-release", Timeout: 5 * time.Second}
+
+type installedRelease struct {
+	Release string `json:"release"`
+}
+
+// canUseBlocks reports whether this node's next backup may be block incremental.
+func (b *Manager) canUseBlocks(ctx context.Context) bool {
+	return pgbackrest.SupportsBlocks(pgbackrest.InstalledRelease(ctx)) && decideBlocks(releaseTask.RunOnAll(ctx, b.n, node.None{}))
+}
+
+// decideBlocks reports whether every data node is known to restore block incremental backups. The answer may change between a
+// full backup and its incremental backups: pgBackRest records the format of each file.
+func decideBlocks(nodes map[string]node.Result[installedRelease]) bool {
+	for _, answer := range nodes {
+		if answer.Err != nil || !pgbackrest.SupportsBlocks(answer.Value.Release) {
+			return false
+		}
+	}
+	return len(nodes) > 0
+}
+
+// copyProcesses returns the number of processes for backups and other copies at low priority. Half of the cores are left to
+// PostgreSQL, but a second process compresses while the first waits for the disk.
+func copyProcesses(cpus int, kind pgbackrest.Kind) int {
+	if kind == pgbackrest.Directory {
+		return max(cpus/2, min(cpus, 2))
+	}
+	return max(cpus/2, pgbackrest.NetworkProcesses)
+}
+
+// archiveTimeout returns how long a backup waits for a backlog of WAL: one minute, and another for each GB of the database.
+// A small backup is cheap to repeat, so it reports broken archiving early. The limit is below pgBackRest's protocol-timeout.
+func archiveTimeout(databaseBytes int64) time.Duration {
+	return time.Duration(min(1+databaseBytes>>30, 20)) * time.Minute
+}
