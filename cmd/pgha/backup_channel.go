@@ -5,10 +5,14 @@ import (
 	"os"
 
 	"github.com/urfave/cli/v2"
+	"golang.org/x/sys/unix"
 
 	"pgha/api"
 	"pgha/internal/pg/pgbackrest"
 )
+
+// pgBackRestBufferBytes is the default of pgBackRest's buffer-size.
+const pgBackRestBufferBytes = 1 << 20
 
 // backupChannelCommand returns the hidden command that pgBackRest runs instead of SSH, as the PostgreSQL user.
 func backupChannelCommand() *cli.Command {
@@ -22,6 +26,10 @@ func backupChannelCommand() *cli.Command {
 			req, err := pgbackrest.ParseRemoteRequest(c.Args().Tail())
 			if err != nil {
 				return err
+			}
+			if req.Verb == "archive-push" {
+				// With room for a whole buffer, pgBackRest compresses the next one during the transfer. A failure only costs time.
+				_, _ = unix.FcntlInt(os.Stdin.Fd(), unix.F_SETPIPE_SZ, pgBackRestBufferBytes)
 			}
 			return api.PassBackup(c.Context, c.Args().First(), req, os.Stdin, os.Stdout)
 		},

@@ -184,6 +184,11 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	must(t, b.FormerRepositories()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
 	_, err = other.startRemote(t.Context(), pgbackrest.RemoteRequest{Verb: "archive-push", Type: pgbackrest.RemoteRepo, Repo: 2, ID: "1-a"})
 	checkError(t, "archiving to a former repository", err, "backups are off")
+	segment := filepath.Join(restored, missed.String())
+	must(t, os.Rename(filepath.Join(restored, "segment"), segment))
+	if err := b.runner(b.n.Paths.BackupConf()).Push(t.Context(), segment); err == nil {
+		t.Error("a WAL file counts as archived although the other node refused the connection")
+	}
 }
 
 // connect lets one node's pgBackRest reach another node.

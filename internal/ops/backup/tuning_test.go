@@ -1,0 +1,70 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
+)
+
+func TestDecideBlocks(t *testing.T) {
+	type answer = node.Result[installedRelease]
+	current := answer{Value: installedRelease{"2.55.1"}}
+	for release, want := range map[string]bool{"": false, "2.45": false, "2.54.2": false, "2.55.0": true, "2.100.0": true, "3.0": true} {
+		if got := decideBlocks(map[string]answer{"n1": current, "n2": {Value: installedRelease{release}}}); got != want {
+			t.Errorf("with pgBackRest %q on the other node: %v", release, got)
+		}
+	}
+	if decideBlocks(nil) || decideBlocks(map[string]answer{"n1": current, "n2": {Err: errors.New("unknown task")}}) {
+		t.Error("blocks are used although a node's version is unknown")
+	}
+}
+
+func TestCopyProcesses(t *testing.T) {
+	for cpus, want := range map[int][2]int{1: {1, 4}, 2: {2, 4}, 6: {3, 4}, 16: {8, 8}} {
+		if got := [2]int{copyProcesses(cpus, pgbackrest.Directory), copyProcesses(cpus, pgbackrest.S3)}; got != want {
+			t.Errorf("%d cores: got %v, want %v", cpus, got, want)
+		}
+	}
+}
+
+func TestArchiveTimeout(t *testing.T) {
+	for size, want := range map[int64]time.Duration{30 << 20: time.Minute, 5 << 30: 6 * time.Minute, 1 << 50: 20 * time.Minute} {
+		if got := archiveTimeout(size); got != want {
+			t.Errorf("%d bytes: got %s, want %s", size, got, want)
+		}
+	}
+}
+
+// For archive-push, the script exits while the channel is still connected to pgBackRest's pipes.
+func TestConnectScriptExitsBeforeChannel(t *testing.T) {
+	dir := t.TempDir()
+	// The shell stands in for pgha, and so runs the file that is named like the command.
+	must(t, os.WriteFile(filepath.Join(dir, "backup-channel"), []byte(`read line; echo "$line $3"`), 0o600))
+	b := &Manager{n: &node.Node{}, host: Host{Executable: "/bin/sh"}}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", b.connectScript(), "connect", "postgres@n2", "pgbackrest archive-push:remote")
+	stdin, request, err := os.Pipe()
+	must(t, err)
+	response, stdout, err := os.Pipe()
+	must(t, err)
+	cmd.Dir, cmd.Stdin, cmd.Stdout = dir, stdin, stdout
+	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 1 {
+		t.Errorf("the script ended with %v", err)
+	}
+	_, err = request.WriteString("WAL\n")
+	must(t, errors.Join(err, request.Close(), stdin.Close(), stdout.Close()))
+	got, err := io.ReadAll(response)
+	must(t, errors.Join(err, response.Close()))
+	if string(got) != "WAL pgbackrest archive-push:remote\n" {
+		t.Errorf("the channel answered %q", got)
+	}
+}
