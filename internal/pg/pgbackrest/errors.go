@@ -37,6 +37,7 @@ const (
 	CodeLocked    = 50 // another pgBackRest holds the lock
 	CodeStopped   = 63 // terminated
 
+	codeFormat       = 29
 	codeCrypto       = 95
 	codeNotInstalled = 127 // shell convention
 )

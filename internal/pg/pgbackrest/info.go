@@ -43,6 +43,8 @@ type Backup struct {
 	StoredSize int64 // bytes added to the repository
 	// Damaged is true if the database had page checksum errors.
 	Damaged bool
+	// Blocks is true for a block incremental backup; see [SupportsBlocks].
+	Blocks bool
 }
 
 // infoJSON is the subset of the info output that is used.
@@ -64,7 +66,10 @@ type infoJSON struct {
 		Error bool
 		Info  struct {
 			Size       int64
-			Repository struct{ Delta int64 }
+			Repository struct {
+				Delta   int64
+				SizeMap int64 `json:"size-map"`
+			}
 		}
 		Label     string
 		LSN       struct{ Stop string }
@@ -115,7 +120,7 @@ func ParseInfo(data []byte) (Info, error) {
 		backup := Backup{
 			Label: b.Label, Repo: b.Database.Repo, Full: b.Type == "full", DependsOn: b.Reference,
 			Start: time.Unix(b.Timestamp.Start, 0).UTC(), Stop: time.Unix(b.Timestamp.Stop, 0).UTC(),
-			Size: b.Info.Size, StoredSize: b.Info.Repository.Delta, Damaged: b.Error,
+			Size: b.Info.Size, StoredSize: b.Info.Repository.Delta, Damaged: b.Error, Blocks: b.Info.Repository.SizeMap > 0,
 		}
 		if b.LSN.Stop != "" {
 			var err error

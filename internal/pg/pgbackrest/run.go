@@ -178,8 +178,14 @@ func (r Runner) Restore(ctx context.Context, o RestoreOptions, progress Progress
 	r.lowPriority = o.LowPriority
 	// pgBackRest waits eight times this timeout for storage that accepts connections but never responds.
 	get := RestoreCommand(r.Config, o.Dir) + " --io-timeout=5"
-	return r.runLogged(ctx, 0, progress, "restore",
+	err := r.runLogged(ctx, 0, progress, "restore",
 		append(o.args(), "--recovery-option=restore_command="+retryingRestoreCommand(get+" "+repoFlag(o.Repo), get, restoreRetryDelays))...)
+	var e *Error
+	if errors.As(err, &e) && (e.Code == codeFormat || e.Code == codeCrypto) {
+		info, _ := r.Info(ctx) // without the list, the first message stands
+		e.Message = cmp.Or(explainOldRelease(InstalledRelease(ctx), info.Backups, o), e.Message)
+	}
+	return err
 }
 
 // Remove deletes a full backup early, with its dependents and the WAL that only they needed. It refuses to delete the last full backup.

@@ -34,6 +34,16 @@ func SupportsBlocks(release string) bool {
 	return slices.Compare(parseRelease(release), parseRelease("2.55")) >= 0
 }
 
+// explainOldRelease returns a message if release is too old for the backup that o names, or "". pgBackRest itself reports damage.
+func explainOldRelease(release string, backups []Backup, o RestoreOptions) string {
+	if SupportsBlocks(release) ||
+		!slices.ContainsFunc(backups, func(b Backup) bool { return b.Blocks && b.Repo == o.Repo && b.Label == o.Backup }) {
+		return ""
+	}
+	return fmt.Sprintf("the backup %s is block incremental, and pgBackRest %s failed to read it: install pgBackRest 2.55 or later",
+		o.Backup, release)
+}
+
 func parseRelease(release string) []int {
 	n := make([]int, 3)
 	_, _ = fmt.Sscanf(release, "%d.%d.%d", &n[0], &n[1], &n[2]) // missing parts stay 0

@@ -11,3 +11,16 @@ func TestSupportsPostgres(t *testing.T) {
 		}
 	}
 }
+
+func TestExplainOldRelease(t *testing.T) {
+	info, err := ParseInfo([]byte(`[{"name":"main","backup":[
+		{"label":"files","archive":{"start":"000000010000000000000002","stop":"000000010000000000000002"}},
+		{"label":"blocks","archive":{"start":"000000010000000000000004","stop":"000000010000000000000004"},
+		 "info":{"repository":{"size-map":24400}}}]}]`))
+	must(t, err)
+	for in, want := range map[[2]string]bool{{"2.45", "blocks"}: true, {"2.45", "files"}: false, {"2.55.1", "blocks"}: false} {
+		if got := explainOldRelease(in[0], info.Backups, RestoreOptions{Backup: in[1]}); (got != "") != want {
+			t.Errorf("%v: %q", in, got)
+		}
+	}
+}
