@@ -88,12 +88,20 @@ func (m MemberStatus) EtcdText() string {
 	return m.Etcd + Paren(m.EtcdAway)
 }
 
-// LagText formats the member's replication lag, or "-" if not applicable.
+// LagText formats the member's replay lag, or "-" if not applicable.
 func (m MemberStatus) LagText() string {
 	if m.Role == cluster.RoleWitness || m.Postgres == Primary {
 		return "-"
 	}
-	return LagText(m.LagBytes)
+	return LagText(m.ReplayLag())
+}
+
+// ReplayLag returns the bytes of the primary's WAL that the member has not replayed, or -1 if unknown.
+func (m MemberStatus) ReplayLag() int64 {
+	if m.LagBytes < 0 {
+		return -1
+	}
+	return m.LagBytes + m.UnreplayedBytes
 }
 
 // TimelineText formats the member's timeline, or "-" if it has none.

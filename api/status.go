@@ -144,7 +144,7 @@ type MemberStatus struct {
 	SystemID    string    `json:"system_id,omitempty"`
 	Timeline    int       `json:"timeline,omitempty"`
 	LSN         uint64    `json:"lsn,omitempty"`
-	LagBytes    int64     `json:"lag_bytes"`         // behind the primary; -1 unknown
+	LagBytes    int64     `json:"lag_bytes"`         // WAL not yet received; -1 unknown
 	Sync        bool      `json:"sync"`              // named as synchronous standby
 	Replays     string    `json:"replays,omitempty"` // why a promotion would be slow; see PostgresReport.Replays
 	NoFailover  bool      `json:"nofailover,omitempty"`
@@ -173,6 +173,8 @@ type MemberStatus struct {
 	Maintenance *cluster.Maintenance `json:"maintenance,omitempty"`
 	// Contact holds a data node's heartbeat gaps.
 	Contact *Contact `json:"contact,omitempty"`
+	// UnreplayedBytes is the WAL that a replica has received and not replayed. See [MemberStatus.ReplayLag].
+	UnreplayedBytes int64 `json:"unreplayed_bytes,omitempty"`
 	// ReplayStalledSeconds is how long a replica has replayed none of its waiting WAL. Problems has the cause.
 	ReplayStalledSeconds int `json:"replay_stalled_seconds,omitempty"`
 	// HostEvent is the most urgent maintenance notice for the host, if any.

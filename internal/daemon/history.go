@@ -80,10 +80,10 @@ func (n *Daemon) takeSample(ctx context.Context, last postgres.Stats) (measureme
 	p := n.watcher.Latest()
 	switch p.Kind {
 	case postgres.Primary:
-		s.Role, s.LagBytes = api.Primary, maxReplicaLag(p.Replicas)
+		s.Role, s.LagBytes = api.Primary, maxReplicaLag(p.Replicas, n.Peers.RecentReports())
 	case postgres.Recovery:
 		reports := n.Peers.RecentReports()
-		s.Role, s.LagBytes, s.primaryLSN = api.Replica, receiveLag(p.ReceivedLSN, reports), primaryLSN(reports)
+		s.Role, s.LagBytes, s.primaryLSN = api.Replica, receiveLag(p.ReplayedLSN, reports), primaryLSN(reports)
 	default:
 		return s, postgres.Stats{} // PostgreSQL would not answer
 	}
@@ -112,12 +112,12 @@ func commitRate(from, to postgres.Stats) float64 {
 	return float64(to.Commits-from.Commits) / elapsed
 }
 
-// maxReplicaLag returns the lag of the slowest replica, or -1 if there is none.
-func maxReplicaLag(replicas []postgres.Replica) int64 {
+// maxReplicaLag returns the replay lag of the slowest replica, or -1 if there is none.
+func maxReplicaLag(replicas []postgres.Replica, reports map[string]api.Report) int64 {
 	lag := int64(-1)
 	for _, r := range replicas {
 		if r.State == "streaming" || r.State == "catchup" {
-			lag = max(lag, r.LagBytes)
+			lag = max(lag, r.LagBytes+int64(reports[r.Name].Postgres.Unreplayed))
 		}
 	}
 	return lag

@@ -53,9 +53,10 @@ func TestSampleLag(t *testing.T) {
 	}{
 		{"no replica", nil, -1},
 		{"a backup is none", []postgres.Replica{{State: "backup", LagBytes: 7}}, -1},
+		{"with a replay backlog", []postgres.Replica{{Name: "n3", State: "streaming", LagBytes: 3}}, 23},
 		{"the slowest", []postgres.Replica{{State: "streaming", LagBytes: 3}, {State: "catchup", LagBytes: 9}}, 9},
 	} {
-		if got := maxReplicaLag(c.replicas); got != c.want {
+		if got := maxReplicaLag(c.replicas, map[string]api.Report{"n3": {Postgres: api.PostgresReport{Unreplayed: 20}}}); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}

@@ -52,6 +52,13 @@ func (n *Daemon) registerTasks() {
 	switchover.HoldTask.Register(n.Node, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
 		return n.keeper.PrepareStop(ctx, req)
 	})
+	switchover.HoldNoticeTask.Register(n.Node, func(_ context.Context, notice switchover.HoldNotice) (node.None, error) {
+		n.keeper.RecordHold(notice)
+		return node.None{}, nil
+	})
+	switchover.CatchUpTask.Register(n.Node, func(ctx context.Context, req switchover.CatchUpRequest) (switchover.CatchUpResult, error) {
+		return n.keeper.CatchUp(ctx, req)
+	})
 	switchover.ReleaseTask.Register(n.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) {
 		return n.keeper.ReleaseHold(ctx)
 	})

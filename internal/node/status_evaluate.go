@@ -187,6 +187,7 @@ func memberStatus(
 			s.Timeline, s.LSN = r.Postgres.Timeline, r.Postgres.LSN
 		}
 		s.LagBytes = replicationLag(m.Name, s.LSN, leader, v, reports)
+		s.UnreplayedBytes = int64(r.Postgres.Unreplayed)
 	}
 	for _, c := range r.Certs {
 		if s.CertExpires.IsZero() || c.NotAfter.Before(s.CertExpires) {

@@ -40,6 +40,7 @@ const (
 type plannedStop struct {
 	drainTimeout time.Duration
 	startedAt    time.Time
+	heldAt       time.Time                             // valid once result is set
 	result       atomic.Pointer[switchover.HoldResult] // set once Patroni's hook has run
 }
 
@@ -50,6 +51,8 @@ type drainSession struct {
 	connecting bool // not yet logged in
 	busy       bool // in a transaction
 	fresh      bool // has sent no query yet
+	chained    bool // has begun another transaction since new connections are held
+	txStart    time.Time
 	txAge      time.Duration
 	age        time.Duration // of the session
 	idle       time.Duration // since its last transaction
@@ -70,6 +73,9 @@ func decideDrain(o drainObservation) (terminate []int, wait, overdue int) {
 		switch {
 		case s.busy && (min(s.txAge, o.elapsed) >= o.drainTimeout || o.heldFor >= maxHold):
 			overdue++
+		case s.chained && !s.local && s.age >= maxOneShotAge: // may never be seen idle
+			terminate = append(terminate, s.pid)
+			wait++
 		case s.busy && (o.held || s.txAge >= longTransaction):
 			wait++
 		case !o.held, s.busy, s.local:
@@ -92,7 +98,8 @@ func decideDrain(o drainObservation) (terminate []int, wait, overdue int) {
 // PostgreSQL 18 and later, and unlisted in older versions.
 const drainQuery = `SELECT pid, backend_type = 'client backend', COALESCE(host(client_addr), ''), COALESCE(client_port, 0), COALESCE(state, ''),
 	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(xact_start, backend_start))::float8, EXTRACT(EPOCH FROM clock_timestamp() - backend_start)::float8,
-	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(state_change, backend_start))::float8, COALESCE(query, '') = ''
+	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(state_change, backend_start))::float8, COALESCE(query, '') = '',
+	COALESCE(xact_start, backend_start)
 	FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND client_port IS NOT NULL`
 
 // listSessions lists the client sessions of the local PostgreSQL.
@@ -115,7 +122,7 @@ func (g *Keeper) listSessions(ctx context.Context, c *pgx.Conn) ([]drainSession,
 		var host, state string
 		var port int
 		var transaction, age, idle float64
-		if err := rows.Scan(&s.pid, &client, &host, &port, &state, &transaction, &age, &idle, &s.fresh); err != nil {
+		if err := rows.Scan(&s.pid, &client, &host, &port, &state, &transaction, &age, &idle, &s.fresh, &s.txStart); err != nil {
 			return nil, fmt.Errorf("list sessions: %w", err)
 		}
 		s.setState(state)
@@ -178,6 +185,8 @@ func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	if err := g.Kernel.HoldConnections(ctx, maxHold+switchover.HoldTimeout); err != nil {
 		return err
 	}
+	p.heldAt = time.Now()
+	g.announceHold(ctx, g.Gate.Status().Epoch)
 	g.host.Programs.DrainPoolers(ctx)
 	r, err := g.drain(ctx, c, p, true)
 	if err != nil {
@@ -195,25 +204,23 @@ func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bo
 	defer cancel()
 	o := drainObservation{drainTimeout: p.drainTimeout, held: held}
 	start, emptyPolls := time.Now(), 0
-	terminated := map[int]bool{}
+	terminated, firstTx := map[int]bool{}, map[int]time.Time{}
 	for {
 		if o.sessions, err = g.listSessions(ctx, c); err != nil {
 			return r, err
 		}
 		o.elapsed = time.Since(p.startedAt)
+		var chained []int
 		if held {
-			o.heldFor = time.Since(start)
+			o.heldFor, chained = time.Since(start), markChained(o.sessions, firstTx)
 		}
 		terminate, wait, overdue := decideDrain(o)
-		if len(terminate) > 0 {
-			// Clients get 57P01 (admin_shutdown), on which pools reconnect. Sessions that have begun a transaction meanwhile are spared.
-			if _, err := c.Exec(ctx,
-				"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = ANY($1) AND state = 'idle'", terminate); err != nil {
-				return r, fmt.Errorf("terminate idle sessions: %w", err)
-			}
-			for _, pid := range terminate {
-				terminated[pid] = true
-			}
+		nextPoll := time.Now().Add(drainPollInterval)
+		for _, pid := range terminate {
+			terminated[pid] = true
+		}
+		if err := terminateDrained(ctx, c, terminate, chained, nextPoll); err != nil {
+			return r, err
 		}
 		if wait > 0 {
 			emptyPolls = 0
@@ -221,10 +228,45 @@ func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bo
 			r.Ended, r.Open, r.Held = len(terminated), overdue, o.heldFor
 			return r, nil
 		}
-		if !node.Sleep(ctx, drainPollInterval) {
+		if !node.Sleep(ctx, time.Until(nextPoll)) {
 			return r, fmt.Errorf("wait for open transactions: %w", context.Cause(ctx))
 		}
 	}
+}
+
+// markChained marks and returns the sessions whose transaction is not the first that firstTx has recorded for them.
+func markChained(sessions []drainSession, firstTx map[int]time.Time) (pids []int) {
+	for i, s := range sessions {
+		switch first, seen := firstTx[s.pid]; {
+		case !s.busy, s.fresh: // the login has a transaction of its own
+		case !seen:
+			firstTx[s.pid] = s.txStart
+		case !first.Equal(s.txStart):
+			sessions[i].chained, pids = true, append(pids, s.pid)
+		}
+	}
+	return pids
+}
+
+// terminateDrainedSQL spares a session that has begun a transaction meanwhile. It spares a chained session only while that may be
+// committing, because its client would not learn the outcome.
+const terminateDrainedSQL = `SELECT pid FROM pg_stat_activity WHERE CASE WHEN pid <> ALL($1) THEN false
+	WHEN state = 'idle' OR pid = ANY($2) AND (state LIKE 'idle in%' OR backend_xid IS NULL OR wait_event_type = 'Lock')
+	THEN NOT pg_terminate_backend(pid) ELSE true END`
+
+// terminateDrained retries spared sessions until the deadline, because a busy client is idle only for one round trip. Clients
+// get 57P01 (admin_shutdown), on which pools reconnect.
+func terminateDrained(ctx context.Context, c *pgx.Conn, pids, chained []int, deadline time.Time) (err error) {
+	for len(pids) > 0 {
+		rows, _ := c.Query(ctx, terminateDrainedSQL, pids, chained) // CollectRows returns the error
+		if pids, err = pgx.CollectRows(rows, pgx.RowTo[int]); err != nil {
+			return fmt.Errorf("terminate idle sessions: %w", err)
+		}
+		if time.Now().After(deadline) {
+			break
+		}
+	}
+	return nil
 }
 
 // releaseAfterSwitchover releases the hold as soon as another node is the primary, because new connections are then meant for a replica.
@@ -248,10 +290,12 @@ func (g *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error)
 	if p := g.planned.Swap(nil); p != nil {
 		if held := p.result.Load(); held != nil {
 			r = *held
+			r.Age = time.Since(p.heldAt)
 		}
 	}
 	err := g.releaseConnections(ctx)
 	if g.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
+		g.announceHold(ctx, 0)
 		go g.host.Programs.ResumePoolers(context.WithoutCancel(ctx))
 	}
 	return r, err

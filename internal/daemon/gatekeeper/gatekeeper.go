@@ -45,6 +45,9 @@ type Keeper struct {
 	router  router
 	planned atomic.Pointer[plannedStop]
 
+	announced  atomic.Pointer[announcedHold]
+	caughtUpAt atomic.Pointer[time.Time] // when CatchUp last returned
+
 	unblocking atomic.Bool // unblockPromotion runs
 	stalled    atomic.Bool // commits wait for a standby that makes no progress
 
@@ -195,6 +198,7 @@ func (g *Keeper) run(ctx context.Context) {
 	wg.Go(func() { g.reactor.run(ctx) })
 	wg.Go(func() { g.guardCancels(ctx) })
 	wg.Go(func() { g.watchOverload(ctx) })
+	wg.Go(func() { g.limitBacklog(ctx) })
 	wg.Go(func() { g.pollSizes(ctx) })
 	wg.Go(func() { g.n.RunWithRestart(ctx, api.CodePromotionHook, g.serveHook) })
 	wg.Wait()
@@ -323,6 +327,7 @@ func (g *Keeper) onFailover(f gate.Failover) {
 	if g.n.State.Restored && !node.HasMember(g.n.World().Members, f.From) {
 		return // the first start after a total loss takes over the lost primary's record, which is not a failover
 	}
+	f = includeHold(f, g.announced.Load())
 	f.Loss = lossWithSettings(f.Loss, g.n.Peers.LastReport(f.From).Postgres.Evidence)
 	g.mu.Lock()
 	g.unsavedFailovers = append(g.unsavedFailovers, f)

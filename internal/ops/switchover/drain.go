@@ -23,6 +23,13 @@ type HoldResult struct {
 	Ended int           `json:"ended"` // sessions terminated between transactions
 	Open  int           `json:"open"`  // transactions that the shutdown aborts
 	Held  time.Duration `json:"held"`  // time until all had ended, in nanoseconds
+	// Age is the time since new connections were first held. Older versions omit it.
+	Age time.Duration `json:"age,omitempty"`
+}
+
+// HoldNotice announces that the primary has begun to hold new connections.
+type HoldNotice struct {
+	Epoch uint64 `json:"epoch"` // of the primary's write lease; 0 withdraws the notice
 }
 
 // String returns a one-line summary.
@@ -40,6 +47,8 @@ var (
 	// HoldTask makes the primary's node hold new connections and drain its sessions as soon as Patroni is about to stop
 	// PostgreSQL. During an upgrade, no replica can take over until it has finished.
 	HoldTask = node.Task[HoldRequest, node.None]{Name: "hold", Urgent: true}
+	// HoldNoticeTask tells a possible successor when the outage began.
+	HoldNoticeTask = node.Task[HoldNotice, node.None]{Name: "hold-notice", Timeout: time.Second}
 	// ReleaseTask undoes HoldTask and returns the drain result.
 	ReleaseTask = node.Task[node.None, HoldResult]{Name: "let-go"}
 )
@@ -61,21 +70,25 @@ func timeBudget(ctx context.Context, limit time.Duration) time.Duration {
 }
 
 // HoldConnections makes the primary's node hold new connections and drain sessions just before the shutdown that the caller
-// requests next. Call release once PostgreSQL has stopped or the shutdown is abandoned.
-func HoldConnections(ctx context.Context, n *node.Node, steps ops.Steps, m cluster.Member) (release func()) {
+// requests next. Call release once PostgreSQL has stopped or the shutdown is abandoned. It returns when the hold began, if known.
+func HoldConnections(ctx context.Context, n *node.Node, steps ops.Steps, m cluster.Member) (release func() time.Time) {
 	drain := timeBudget(ctx, n.World().Settings.DrainFor(config.DefaultDrain)).Round(time.Second)
 	steps.Report("open transactions on %s have %s to finish; then new connections wait", m.Name, drain)
 	if _, err := HoldTask.RunOn(ctx, n, m, HoldRequest{Drain: drain}); err != nil && ctx.Err() == nil {
 		steps.Report("continuing without draining sessions: %v", err)
 	}
-	return func() {
+	return func() (heldAt time.Time) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		r, err := ReleaseTask.RunOn(ctx, n, m, node.None{})
+		if r.Age > 0 {
+			heldAt = time.Now().Add(-r.Age)
+		}
 		if err != nil {
 			n.Log.Warn("new connections may be held until the kernel's timeout expires", "node", m.Name, "for", HoldTimeout, "err", err)
 		} else if r != (HoldResult{}) {
 			steps.Report("%s", r)
 		}
+		return heldAt
 	}
 }

@@ -103,7 +103,7 @@ func Decide(o Observation, target string) (string, error) {
 		return "", cluster.Errorf(cluster.CodeConflict, "no replica can take over from %s: %s", o.Leader, strings.Join(reasons, "; "))
 	}
 	best := slices.MinFunc(eligible, func(a, b Member) int {
-		return cmp.Or(-compareBool(a.Sync, b.Sync), cmp.Compare(a.LagBytes, b.LagBytes), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(-compareBool(a.Sync, b.Sync), cmp.Compare(a.ReplayLag(), b.ReplayLag()), cmp.Compare(a.Name, b.Name))
 	})
 	return best.Name, nil
 }
@@ -248,20 +248,20 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 	h := &tracker{n: n, steps: steps, async: o.Async, responses: make(chan error, 1),
 		result: api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}}
 	m, _ := o.Member(to)
-	steps.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.LagBytes))
+	steps.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.ReplayLag()))
 	old, err := n.Member(o.Leader)
 	if err != nil {
 		return h.result, err
 	}
-	steps.Report("checkpoint on %s, so that it stops quickly", o.Leader)
-	checkpointCtx, cancel := context.WithTimeout(ctx, timeBudget(ctx, CheckpointTimeout))
-	_, err = CheckpointTask.RunOn(checkpointCtx, n, old, node.None{})
-	cancel()
+	successor, err := n.Member(to)
 	if err != nil {
-		if ctx.Err() != nil {
-			return h.result, err
-		}
-		steps.Report("continuing without a checkpoint: %v", err)
+		return h.result, err
+	}
+	if m.UnreplayedBytes > NegligibleBacklog {
+		steps.Report("waiting until %s has replayed its WAL; sessions that block replay are terminated", to)
+	}
+	if err := newPreparation(n, steps, old, successor).run(ctx); err != nil || ctx.Err() != nil {
+		return h.result, cmp.Or(err, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx)))
 	}
 	release := HoldConnections(ctx, n, steps, old)
 	if ctx.Err() != nil {
@@ -275,9 +275,13 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 	h.sendRequest = func() { h.responses <- n.Patroni(old).Switchover(requestCtx, o.Leader, to) }
 	go h.sendRequest()
 	err = h.waitGateOpen(ctx, to)
-	release()
+	openedAt := time.Now()
+	heldAt := release()
 	if err != nil {
 		return h.result, err
+	}
+	if !heldAt.IsZero() {
+		h.result.Paused = max(h.result.Paused, openedAt.Sub(heldAt).Round(10*time.Millisecond))
 	}
 	h.result.To = to
 	if err := h.waitWritable(ctx); err != nil {

@@ -38,7 +38,7 @@ func promptSwitchover(s api.Status, selected string) (q *prompt, notice string) 
 	}
 	target := slices.MinFunc(eligible, func(a, b api.MemberStatus) int {
 		return cmp.Or(-cmp.Compare(candidateRank(a, selected), candidateRank(b, selected)),
-			cmp.Compare(a.LagBytes, b.LagBytes), cmp.Compare(a.Name, b.Name))
+			cmp.Compare(a.ReplayLag(), b.ReplayLag()), cmp.Compare(a.Name, b.Name))
 	}).Name
 	return &prompt{
 		kind: string(api.OpSwitchover), command: "switchover " + target, request: api.SwitchoverRequest{Target: target}, leader: s.Leader,

@@ -36,7 +36,7 @@ func (t timeSeries) add(at time.Time, s api.Status) timeSeries {
 		case m.Name == s.Leader && m.LSN > 0:
 			p.position, p.timeline = m.LSN, uint64(m.Timeline)
 		case m.Postgres == "replica" && m.LagBytes >= 0:
-			p.lag = max(float64(m.LagBytes), zeroIfNaN(p.lag))
+			p.lag = max(float64(m.ReplayLag()), zeroIfNaN(p.lag))
 		}
 	}
 	if s.Gate != nil && s.Gate.Open && s.Gate.Beat > 0 {

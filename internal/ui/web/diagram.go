@@ -328,7 +328,7 @@ func formatLag(m api.MemberStatus) string {
 	if m.LagBytes < 0 {
 		return "unknown"
 	}
-	return config.FormatBytes(uint64(m.LagBytes))
+	return config.FormatBytes(uint64(m.ReplayLag()))
 }
 
 func altText(s api.Status) string {

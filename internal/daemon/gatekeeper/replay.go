@@ -1,0 +1,134 @@
+package gatekeeper
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/node"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/postgres"
+)
+
+// A promotion replays all received WAL while no client can write. This file keeps that backlog small.
+
+const (
+	// maxReaderBacklog is how much WAL readers may hold back on a failover candidate: a few seconds of replay.
+	maxReaderBacklog = 256 << 20
+	// backlogCheckInterval applies while there is a backlog.
+	backlogCheckInterval = 100 * time.Millisecond
+)
+
+// backlogObservation is the input of decideUnblock.
+type backlogObservation struct {
+	backlog         uint64
+	candidate       bool // a failover could promote this replica
+	successor       bool // a switchover to this replica is in progress
+	primarySilent   bool // the primary neither renews its write lease nor sends WAL
+	delayConfigured bool
+}
+
+// decideUnblock returns the reason to terminate the sessions that block replay, or "".
+func decideUnblock(o backlogObservation) string {
+	switch {
+	case o.backlog <= switchover.NegligibleBacklog:
+	case o.successor:
+		return reasonSuccessor
+	case !o.candidate, o.delayConfigured:
+	case o.primarySilent:
+		return "the primary does not answer, and this replica may have to take over"
+	case o.backlog > maxReaderBacklog:
+		return "the backlog would delay a failover; set postgresql.max_standby_streaming_delay to give queries priority"
+	}
+	return ""
+}
+
+const reasonSuccessor = "a switchover to this replica is in progress"
+
+// limitBacklog carries out decideUnblock until ctx ends.
+func (g *Keeper) limitBacklog(ctx context.Context) {
+	var received uint64
+	for interval := time.Second; node.WaitTick(ctx, interval); {
+		p := g.host.Watcher.Latest()
+		if interval = time.Second; p.Kind != postgres.Recovery || p.ReceivedLSN-p.ReplayedLSN <= switchover.NegligibleBacklog {
+			continue
+		}
+		interval = backlogCheckInterval
+		if decideUnblock(g.observeBacklog(postgres.Replay{Received: p.ReceivedLSN, Replayed: p.ReplayedLSN}, received)) != "" {
+			if err := g.withPostgres(ctx, func(c *pgx.Conn) error { return g.unblockReplay(ctx, c, received) }); err != nil {
+				g.n.Log.Debug("cannot check whether sessions block WAL replay", "err", err)
+			}
+			interval = time.Second // limits the rate of new sessions
+		}
+		received = p.ReceivedLSN
+	}
+}
+
+func (g *Keeper) observeBacklog(r postgres.Replay, receivedBefore uint64) backlogObservation {
+	s, view, prepared := g.Status(), g.n.World().View, g.caughtUpAt.Load()
+	self, _ := view.Member(g.n.Config.Name)
+	return backlogObservation{
+		backlog: r.Backlog(), delayConfigured: r.DelayConfigured,
+		candidate:     self.Tags["nofailover"] != true && (!view.Synchronous() || slices.Contains(view.Sync.Standbys, self.Name)),
+		successor:     prepared != nil && time.Since(*prepared) < switchover.HoldTimeout,
+		primarySilent: s.Quorum && s.Silent > s.Promise/2 && r.Received == receivedBefore,
+	}
+}
+
+// unblockReplay terminates sessions for as long as decideUnblock has a reason.
+func (g *Keeper) unblockReplay(ctx context.Context, c *pgx.Conn, receivedBefore uint64) error {
+	for {
+		r, err := postgres.ReadReplay(ctx, c)
+		reason := decideUnblock(g.observeBacklog(r, receivedBefore))
+		if err != nil || reason == "" || r.Paused {
+			return err
+		}
+		if err := g.terminateBlocker(ctx, c, r, reason); err != nil || !node.Sleep(ctx, backlogCheckInterval) {
+			return err
+		}
+	}
+}
+
+func (g *Keeper) terminateBlocker(ctx context.Context, c *pgx.Conn, r postgres.Replay, reason string) error {
+	if !r.Blocked {
+		return nil
+	}
+	s, err := postgres.TerminateReplayBlocker(ctx, c)
+	if s.PID != 0 {
+		g.n.Log.Warn("terminated a session that blocked WAL replay", "why", reason, "backlog_bytes", r.Backlog(),
+			"pid", s.PID, "user", s.User, "database", s.Database, "application", s.Application)
+	}
+	return err
+}
+
+// isCaughtUp reports whether replay has passed goal and keeps pace. Replay stops short of a goal inside an incomplete record.
+func isCaughtUp(previous, r postgres.Replay, goal uint64) bool {
+	return !r.Blocked && r.Backlog() <= switchover.NegligibleBacklog && (r.Replayed >= goal || r.Replayed == previous.Replayed)
+}
+
+// CatchUp implements [switchover.CatchUpTask].
+func (g *Keeper) CatchUp(ctx context.Context, req switchover.CatchUpRequest) (out switchover.CatchUpResult, err error) {
+	start := time.Now()
+	err = g.withPostgres(ctx, func(c *pgx.Conn) error {
+		var previous postgres.Replay
+		for goal := uint64(0); ; {
+			r, err := postgres.ReadReplay(ctx, c)
+			if goal == 0 {
+				goal = r.Received
+			}
+			out = switchover.CatchUpResult{Backlog: r.Backlog(), Paused: r.Paused}
+			if err != nil || r.Paused || isCaughtUp(previous, r, goal) || time.Since(start) >= req.Wait {
+				return err
+			}
+			if err := g.terminateBlocker(ctx, c, r, reasonSuccessor); err != nil || !node.Sleep(ctx, drainPollInterval) {
+				return err
+			}
+			previous = r
+		}
+	})
+	now := time.Now()
+	g.caughtUpAt.Store(&now)
+	return out, err
+}

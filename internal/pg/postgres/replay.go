@@ -1,0 +1,59 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Replay is the state of WAL replay on a standby.
+type Replay struct {
+	Received, Replayed uint64
+	Paused             bool
+	Blocked            bool // replay waits for a session
+	DelayConfigured    bool // the operator has set max_standby_streaming_delay
+}
+
+// Backlog returns the bytes of WAL that a promotion would have to replay.
+func (r Replay) Backlog() uint64 { return r.Received - r.Replayed }
+
+const (
+	blockedStartupSQL = `SELECT pid, wait_event_type, wait_event FROM pg_stat_activity
+ WHERE backend_type = 'startup' AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%')`
+
+	replaySQL = `
+SELECT (greatest(pg_last_wal_receive_lsn(), replayed) - '0/0')::int8, (replayed - '0/0')::int8, pg_is_wal_replay_paused(),
+       EXISTS (` + blockedStartupSQL + `), (SELECT source <> 'default' FROM pg_settings WHERE name = 'max_standby_streaming_delay')
+  FROM pg_last_wal_replay_lsn() replayed`
+
+	// PostgreSQL reveals only the holders of a lock. For other conflicts, the oldest snapshot is the best evidence.
+	terminateBlockersSQL = `
+WITH startup AS (` + blockedStartupSQL + `),
+blockers AS MATERIALIZED (
+  SELECT a.* FROM pg_stat_activity a, startup s
+   WHERE a.backend_type = 'client backend' AND a.pid <> pg_backend_pid()
+     AND CASE WHEN s.wait_event_type = 'Lock'
+         THEN a.pid IN (SELECT held.pid FROM pg_locks wanted JOIN pg_locks held USING (database, relation)
+                         WHERE wanted.pid = s.pid AND NOT wanted.granted AND held.granted)
+         ELSE a.backend_xmin IS NOT NULL AND (a.client_addr IS NOT NULL OR a.application_name !~ '^(Patroni|pgha$|pgha internal$)') END
+   ORDER BY age(a.backend_xmin) DESC NULLS LAST, a.xact_start LIMIT 1)
+SELECT pid, coalesce(usename, '')::text, coalesce(datname, '')::text, application_name FROM blockers WHERE pg_terminate_backend(pid)`
+)
+
+// ReadReplay needs a superuser's session. It fails on a primary.
+func ReadReplay(ctx context.Context, conn *pgx.Conn) (r Replay, err error) {
+	if err := conn.QueryRow(ctx, replaySQL).Scan(&r.Received, &r.Replayed, &r.Paused, &r.Blocked, &r.DelayConfigured); err != nil {
+		return Replay{}, fmt.Errorf("read the state of WAL replay: %w", err)
+	}
+	return r, nil
+}
+
+// TerminateReplayBlocker terminates one session that replay waits for and returns it. Its PID is 0 if there was none.
+func TerminateReplayBlocker(ctx context.Context, conn *pgx.Conn) (s Session, err error) {
+	rows, _ := conn.Query(ctx, terminateBlockersSQL) // ForEachRow returns the error
+	if _, err := pgx.ForEachRow(rows, []any{&s.PID, &s.User, &s.Database, &s.Application}, func() error { return nil }); err != nil {
+		return Session{}, fmt.Errorf("terminate the session that blocks WAL replay: %w", err)
+	}
+	return s, nil
+}
