@@ -57,3 +57,21 @@ func TestDecideDrain(t *testing.T) {
 		})
 	}
 }
+
+func TestDrainTerminatesSessionsThatAreNeverIdle(t *testing.T) {
+	firstTx := map[int]time.Time{}
+	for poll, want := range [][]int{nil, {1}} {
+		start := time.Unix(int64(poll), 0)
+		o := drainObservation{held: true, drainTimeout: time.Minute, sessions: []drainSession{
+			{pid: 1, busy: true, age: time.Hour, txStart: start},
+			{pid: 2, busy: true, age: time.Hour}, // stays in its transaction
+			{pid: 3, busy: true, age: time.Hour, txStart: start, local: true},
+			{pid: 4, busy: true, age: time.Hour, txStart: start, fresh: poll == 0},
+			{pid: 5, busy: true, txStart: start},
+		}}
+		markChained(o.sessions, firstTx)
+		if got, _, _ := decideDrain(o); !slices.Equal(got, want) {
+			t.Errorf("poll %d: terminates %v, want %v", poll, got, want)
+		}
+	}
+}
