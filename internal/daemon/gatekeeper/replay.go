@@ -85,7 +85,11 @@ func (g *Keeper) unblockReplay(ctx context.Context, c *pgx.Conn, receivedBefore 
 		if err != nil || reason == "" || r.Paused {
 			return err
 		}
-		if err := g.terminateBlocker(ctx, c, r, reason); err != nil || !node.Sleep(ctx, backlogCheckInterval) {
+		interval := backlogCheckInterval
+		if r.Blocked { // more sessions may hold the same lock
+			interval = drainPollInterval
+		}
+		if err := g.terminateBlocker(ctx, c, r, reason); err != nil || !node.Sleep(ctx, interval) {
 			return err
 		}
 	}
