@@ -9,6 +9,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Optional
 
+import pgha_crash
+from pgha_reuse import links_directory, rewind_with_reuse
 from pgha_timeline import rule
 from pgha_transfer import report
 
@@ -67,6 +69,15 @@ def sync_directory(path: str) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def restore_marker(marker: Path, started: int) -> None:
+    """pg_rewind deletes the marker, like every file that the primary lacks, before it fetches the last data."""
+    if not marker.exists():
+        with marker.open('w') as file:
+            os.utime(marker, ns=(started, started))
+            os.fsync(file.fileno())
+        sync_directory(str(marker.parent))
 
 
 def tablespaces(data_dir: str) -> list[Path]:
@@ -137,9 +148,15 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
     marker = Path(server.data_dir, MARKER)
     marker.touch()
     sync_directory(server.data_dir)
-    succeeded = pg_rewind(rewind, source)
+    started = marker.stat().st_mtime_ns
+    if 0 < fork <= (lsn or 0) and not restored:
+        succeeded = rewind_with_reuse(rewind, pg_rewind, source, timeline, fork, lambda: restore_marker(marker, started))
+        sync_directory(server.wal_dir)
+    else:
+        succeeded = pg_rewind(rewind, source)
     if succeeded or not half_rewound(server.data_dir):
         marker.unlink(missing_ok=True)
+        sync_directory(server.data_dir)
     if succeeded or restored:  # the operator has asked to replace this data, and the restore keeps the primary's
         return bool(succeeded)
     if not server.cancellable.is_cancelled and rewind.check_leader_is_not_in_recovery(source):
@@ -198,6 +215,7 @@ def install() -> None:
     def init_and_link(self: Any, patroni: Any) -> None:
         init(self, patroni)
         self._rewind.ha, self.failed_copy = self, ('', '')
+        shutil.rmtree(links_directory(self.state_handler), ignore_errors=True)  # left by an interrupted rewind
 
     def execute_or_keep(self: Any, leader: Any) -> Any:
         with contextlib.suppress(NotRewound):
@@ -238,5 +256,6 @@ def install() -> None:
     ha.__init__, ha.recover, ha.clone = init_and_link, recover_unless_half_rewound, clone_and_clean_up
     rewind.execute, rewind.pg_rewind = execute_or_keep, lambda self, source: guarded_rewind(self.ha, pg_rewind, source)
     server.start = start_unless_half_rewound
+    pgha_crash.install()
     remember_history(rewind)
     copy_if_slots_are_full(rewind)

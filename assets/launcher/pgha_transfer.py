@@ -2,6 +2,7 @@
 import contextlib
 import logging
 import os
+import subprocess
 import threading
 import time
 from importlib import import_module
@@ -102,6 +103,11 @@ def first_error(stderr: str) -> str:
     return next((line for line in lines if 'error:' in line or 'fatal:' in line), lines[-1] if lines else '')
 
 
+def sync_file_systems(data_dir: str) -> int:
+    """Replaces pg_rewind's fsync of every file, which takes minutes with many tables. Returns an exit status."""
+    return subprocess.call(['/bin/sync', '--file-system', data_dir, Path(data_dir, 'pg_wal'), *Path(data_dir).glob('pg_tblspc/*')])
+
+
 def remove_unfinished_copy(server: Any, killed: bool) -> None:
     """Patroni would neither start nor replace it. pg_basebackup writes backup_label first and pg_control last."""
     label = Path(server.data_dir, 'backup_label')
@@ -127,10 +133,12 @@ def install() -> None:
         watcher = threading.Thread(target=watch, args=(self, data_dir, done, stalled), daemon=True)
         watcher.start()
         try:
-            status = call(self, command, *args, **kwargs)
+            status = call(self, command + ['--no-sync'] * (program == 'pg_rewind'), *args, **kwargs)
         finally:
             done.set()
             watcher.join()
+        if program == 'pg_rewind' and status == 0:
+            status = sync_file_systems(data_dir)
         stderr = output.get('stderr', b'').decode('utf-8', 'replace')
         killed = status is not None and status < 0  # the last line is then only progress
         self.last_error = ('' if killed else first_error(stderr)) or '%s ended with status %s' % (program, status)

@@ -32,6 +32,7 @@ def case(name: str, sync: bool = True, keep_below: int = 0, system: str = '7', o
     os.utime(top / 'data/base/1/pg_filenode.map', (1, 1))
     server = Mock(data_dir=str(top / 'data'), major_version=150000, remove_data_directory=lambda: shutil.rmtree(top / 'data'))
     server.name, server.cancellable.is_cancelled = 'n1', outcome == 'interrupted'
+    server.wal_dir = server.data_dir
     rewind = Rewind(server)
     node = rewind.ha = Mock(state_handler=server, _rewind=rewind, is_synchronous_mode=lambda: sync)
     node.cluster.initialize, node.cluster.config.data = '7', {'pgha_timelines': {'system': system, 'keep_below': keep_below}}

@@ -1,0 +1,84 @@
+"""Relays one PostgreSQL session from a private Unix socket to a server, and lets the caller edit the client's messages."""
+import contextlib
+import logging
+import select
+import socket
+import ssl
+import struct
+import tempfile
+import threading
+from typing import Any, Callable, Iterator
+
+logger = logging.getLogger(__name__)
+
+SSL_REQUEST = struct.pack('!II', 8, 80877103)
+# Takes the type and the body of a message, and returns the body to send.
+Editor = Callable[[bytes, bytes], bytes]
+
+
+def connect(source: dict[str, Any]) -> socket.socket:
+    """Opens a TLS connection with the certificate checks of libpq and the timeouts of pgha_transfer.KEEPALIVES."""
+    if source.get('sslcrl') or source.get('sslcrldir'):
+        raise ValueError('the relay does not check revocation lists')
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version, context.check_hostname = ssl.TLSVersion.TLSv1_2, source['sslmode'] != 'verify-ca'
+    context.load_verify_locations(source['sslrootcert'])
+    context.load_cert_chain(source['sslcert'], source['sslkey'])
+    with socket.create_connection((source['host'], int(source['port'])), 30) as plain:
+        plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option, value in ((socket.TCP_NODELAY, 1), (socket.TCP_KEEPIDLE, 10), (socket.TCP_KEEPINTVL, 5), (socket.TCP_KEEPCNT, 4),
+                              (socket.TCP_USER_TIMEOUT, 30000)):
+            plain.setsockopt(socket.IPPROTO_TCP, option, value)
+        plain.sendall(SSL_REQUEST)
+        if plain.recv(1) != b'S':
+            raise ConnectionError('the server refuses TLS')
+        secure = context.wrap_socket(plain, server_hostname=source['host'])
+    secure.settimeout(None)
+    return secure
+
+
+def receive(client: socket.socket, size: int) -> bytes:
+    data = b''
+    while len(data) < size:
+        part = client.recv(size - len(data))
+        if not part:
+            raise EOFError
+        data += part
+    return data
+
+
+def forward(listener: socket.socket, server: socket.socket, edit: Editor) -> None:
+    """Uses one thread for both directions, so the client must read each result before it sends the next query."""
+    def forward_message(kind: bytes) -> None:
+        body = edit(kind, receive(client, int.from_bytes(receive(client, 4), 'big') - 4))
+        server.sendall(kind + struct.pack('!I', len(body) + 4) + body)
+
+    try:
+        with contextlib.suppress(EOFError), listener, listener.accept()[0] as client:
+            forward_message(b'')  # the startup message has no type
+            while True:
+                if client in select.select([client, server], [], [])[0]:
+                    forward_message(receive(client, 1))
+                elif data := server.recv(1 << 16):  # more than a TLS record, so no decrypted data stays hidden from select
+                    client.sendall(data)
+                else:
+                    return
+    except Exception as e:
+        logger.warning('pgha: the relay to the primary failed: %r', e)
+
+
+@contextlib.contextmanager
+def relay(source: dict[str, Any], edit: Editor) -> Iterator[dict[str, Any]]:
+    """Yields the connection parameters that replace source. Only this user can enter the socket's directory."""
+    with tempfile.TemporaryDirectory() as directory, socket.socket(socket.AF_UNIX) as listener, connect(source) as server:
+        listener.bind('%s/.s.PGSQL.%s' % (directory, source['port']))
+        listener.listen()
+        thread = threading.Thread(target=forward, args=(listener, server, edit), daemon=True)
+        thread.start()
+        try:
+            yield dict({key: source[key] for key in ('port', 'user', 'dbname', 'target_session_attrs') if key in source}, host=directory)
+        finally:
+            for end in (listener, server):
+                with contextlib.suppress(OSError):
+                    socket.socket.shutdown(end, socket.SHUT_RDWR)  # SSLSocket.shutdown would let the thread continue without TLS
+            thread.join()

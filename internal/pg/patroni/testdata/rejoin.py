@@ -1,0 +1,123 @@
+"""Crashes a real primary after a failover and rewinds it with Patroni's code. Arguments: directory, PostgreSQL's programs, case."""
+import logging
+import os
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from unittest.mock import Mock
+
+import pgha_reuse
+import pgha_rewind
+import pgha_transfer
+from patroni.postgresql.cancellable import CancellableSubprocess
+from patroni.postgresql.misc import parse_history
+from patroni.postgresql.rewind import Rewind
+
+top, programs, case = sys.argv[1:]
+os.chdir(top)
+os.environ['PATH'] = programs + ':' + os.environ['PATH']
+logging.basicConfig(level=logging.INFO)
+pgha_transfer.install()
+pgha_rewind.install()
+with socket.create_server(('127.0.0.1', 0)) as probe:
+    PORTS = {'data': 5432, 'new': probe.getsockname()[1]}
+
+
+def run(command: str, *args: str) -> str:
+    return subprocess.check_output(command.split() + list(args), text=True).strip()
+
+
+def sql(node: str, *commands: str) -> str:
+    return run('psql -XAtq -v ON_ERROR_STOP=1 -p %d' % PORTS[node], *('--command=' + command for command in commands))
+
+
+def start(node: str) -> None:
+    run('pg_ctl start -t 120 -l log -D %s -o' % node, '-p %d -h "%s"' % (PORTS[node], '127.0.0.1' * (node == 'new')))
+
+
+def await_replay(primary: str, replica: str) -> None:
+    sql(replica, 'SET statement_timeout = 120000', "DO $$BEGIN WHILE pg_last_wal_replay_lsn() < '%s' LOOP PERFORM pg_sleep(0.02); "
+        'END LOOP; END$$' % sql(primary, 'SELECT pg_current_wal_flush_lsn()'))
+
+
+def diverge() -> None:
+    run('openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1 -keyout key -out cert')
+    os.mkdir('archive')
+    Path('data/postgresql.conf').write_text(
+        f"unix_socket_directories='{top}'\nssl=on\nssl_cert_file='{top}/cert'\nssl_key_file='{top}/key'\nfsync=off\nautovacuum=off\n"
+        f"wal_keep_size=64\nmax_wal_size=1GB\nmin_wal_size=64\narchive_mode=on\narchive_command='cp -t {top}/archive %p'\n")
+    start('data')
+    sql('data', 'CREATE EXTENSION amcheck', 'CREATE TABLE t (id int PRIMARY KEY, n int, filler char(200)) WITH (fillfactor = 80)')
+    run('pg_basebackup -R -N -c fast -D new')
+    start('new')
+    sql('data', "INSERT INTO t SELECT i, 0, '' FROM generate_series(1, 40000) i", 'CHECKPOINT')
+    os.rename('archive', 'unreachable')
+    sql('data', 'SET enable_seqscan = off', 'UPDATE t SET n = 1 WHERE id = ANY (ARRAY(SELECT generate_series(1, 36000, 10)))')
+    await_replay('data', 'new')
+    run('pg_ctl promote -t 120 -D new')
+    sql('data', 'UPDATE t SET n = -1 WHERE id IN (SELECT generate_series(1, 40000, 997))', 'CREATE TABLE lost AS SELECT 1')
+    run('pg_ctl stop -t 120 -m immediate -D data')
+    sql('new', 'UPDATE t SET n = 2 WHERE id IN (5, 20000, 39000)', 'CHECKPOINT')
+    os.mkdir('archive')
+    for number in range(200, 210):  # like recycled segments
+        Path('new/pg_wal/00000002%016X' % number).write_bytes(bytes(1 << 20))
+
+
+def rewind_old_primary() -> None:
+    server = Mock(data_dir=top + '/data', wal_dir=top + '/data/pg_wal', pgcommand=lambda name: programs + '/' + name,
+                  major_version=int(Path('data/PG_VERSION').read_text()) * 10000, cancellable=CancellableSubprocess())
+    server.controldata = lambda: dict(map(str.strip, line.split(':', 1)) for line in run('pg_controldata data').splitlines())
+    server.get_guc_value = lambda name: run('postgres -D data -C', name)
+    server.config.write_pgpass = lambda source: dict(os.environ)
+    server.config.format_dsn = lambda source, *_: ' '.join('%s=%s' % item for item in source.items() if item[1])
+    rewind = Rewind(server)
+    rewind.ha = Mock(state_handler=server, _rewind=rewind)
+    rewind.ha.cluster.config.data = {}
+    rewind.primary_history = list(parse_history(Path('new/pg_wal/00000002.history').read_text()))
+    waiting = {path.stem for path in Path('data/pg_wal/archive_status').glob('?' * 24 + '.ready')}
+    archived = list(Path('data/pg_wal/archive_status').glob('*.done'))
+    assert rewind.ensure_clean_shutdown()
+    assert waiting and waiting <= set(os.listdir('archive')) and all(path.exists() for path in archived)
+    if case == 'no-links':
+        pgha_reuse.links_directory(server).touch()
+    if case == 'interrupted':
+        pgha_reuse.shorten_reads = Mock(side_effect=ConnectionError)
+        rewind.check_leader_is_not_in_recovery = lambda source: False
+    before = bytes_written()
+    assert rewind.pg_rewind({'host': '127.0.0.1', 'port': PORTS['new'], 'user': 'postgres', 'dbname': 'postgres',
+                             'sslmode': 'verify-full', 'sslrootcert': 'cert', 'sslcert': 'cert', 'sslkey': 'key'})
+    fetched, size = bytes_written() - before, int(sql('new', "SELECT pg_database_size('postgres')"))
+    print('fetched less than half:', fetched < size / 2, fetched, size)
+
+
+def bytes_written() -> int:
+    """Includes the writes of finished child processes."""
+    return int(Path('/proc/self/io').read_text().split()[3])
+
+
+def verify() -> None:
+    Path('data/standby.signal').touch()
+    Path('data/postgresql.auto.conf').write_text("primary_conninfo='port=%d'" % PORTS['new'])
+    sql('new', 'UPDATE t SET n = 3 WHERE id = 7')
+    start('data')
+    await_replay('new', 'data')
+    run('pg_ctl promote -t 120 -D data')
+    contents = "SELECT sum(hashtext(t::text || ctid)), to_regclass('lost') FROM t"
+    assert sql('data', contents) == sql('new', contents)
+    run('pg_amcheck --heapallindexed --parent-check postgres')
+    run('pg_ctl stop -t 120 -D data')
+    run('pg_checksums data')
+
+
+try:
+    diverge()
+    rewind_old_primary()
+    assert not pgha_rewind.half_rewound('data') and not Path('data-rewind-links').is_dir()
+    verify()
+except pgha_rewind.NotRewound:
+    print('damage is detected:', pgha_rewind.half_rewound('data'))
+finally:
+    for pid_file in Path().glob('*/postmaster.pid'):
+        run('pg_ctl stop -t 120 -m immediate -D', str(pid_file.parent))
+    print(Path('log').read_text()[-3000:])
