@@ -78,6 +78,7 @@ def relay(source: dict[str, Any], edit: Editor) -> Iterator[dict[str, Any]]:
         try:
             yield dict({key: source[key] for key in ('port', 'user', 'dbname', 'target_session_attrs') if key in source}, host=directory)
         finally:
+            thread.join(1)  # the client's last message may still be unsent
             for end in (listener, server):
                 with contextlib.suppress(OSError):
                     socket.socket.shutdown(end, socket.SHUT_RDWR)  # SSLSocket.shutdown would let the thread continue without TLS
