@@ -12,6 +12,7 @@ from typing import Any, Callable, Iterator
 logger = logging.getLogger(__name__)
 
 SSL_REQUEST = struct.pack('!II', 8, 80877103)
+TCP_USER_TIMEOUT = getattr(socket, 'TCP_USER_TIMEOUT')  # unknown to the mypy of Debian 12
 # Takes the type and the body of a message, and returns the body to send.
 Editor = Callable[[bytes, bytes], bytes]
 
@@ -27,7 +28,7 @@ def connect(source: dict[str, Any]) -> socket.socket:
     with socket.create_connection((source['host'], int(source['port'])), 30) as plain:
         plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, value in ((socket.TCP_NODELAY, 1), (socket.TCP_KEEPIDLE, 10), (socket.TCP_KEEPINTVL, 5), (socket.TCP_KEEPCNT, 4),
-                              (socket.TCP_USER_TIMEOUT, 30000)):
+                              (TCP_USER_TIMEOUT, 30000)):
             plain.setsockopt(socket.IPPROTO_TCP, option, value)
         plain.sendall(SSL_REQUEST)
         if plain.recv(1) != b'S':
