@@ -206,15 +206,15 @@ func (r *testRig) settingsHistory(t *testing.T) []cluster.SettingsChange {
 
 // testConfigRestart checks that a parameter stays pending until a restart, and that config set --restart performs one.
 func (r *testRig) testConfigRestart(t *testing.T, _ *testbed.Writer) {
-	got := r.setConfig(t, "set", "--json", "postgresql.max_locks_per_transaction=96")
+	got := r.setConfig(t, "set", "--json", "postgresql.max_locks_per_transaction=320")
 	if !slices.Equal(got.Restart, []string{"max_locks_per_transaction"}) || !slices.Equal(got.Pending, []string{"n1", "n2"}) {
 		t.Errorf("%+v", got)
 	}
 	if rows := r.configRows(t, "postgresql.max_locks_per_transaction"); len(rows) != 1 ||
-		rows[0].Value != "96" || !slices.Equal(rows[0].Restart, []string{"n1", "n2"}) {
+		rows[0].Value != "320" || !slices.Equal(rows[0].Restart, []string{"n1", "n2"}) {
 		t.Errorf("before the restart: %+v", rows)
 	}
-	r.checkParameter(t, "max_locks_per_transaction", onBothNodes("64"))
+	r.checkParameter(t, "max_locks_per_transaction", onBothNodes("256"))
 	var out struct {
 		Result  api.SettingsResult `json:"result"`
 		Restart json.RawMessage    `json:"restart"`
@@ -225,7 +225,7 @@ func (r *testRig) testConfigRestart(t *testing.T, _ *testbed.Writer) {
 		t.Errorf("config set --restart --json says %+v", out)
 	}
 	r.checkParameter(t, "max_connections", onBothNodes("111"))
-	r.checkParameter(t, "max_locks_per_transaction", onBothNodes("96"))
+	r.checkParameter(t, "max_locks_per_transaction", onBothNodes("320"))
 	if rows := r.configRows(t, "postgresql.max_connections"); len(rows) != 1 || rows[0].Where != "cluster" || len(rows[0].Restart) > 0 {
 		t.Errorf("after the restart: %+v", rows)
 	}

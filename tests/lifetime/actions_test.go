@@ -42,7 +42,7 @@ func (r *run) runAction(t *testing.T, s step) {
 		if s.variant {
 			name = "max_locks_per_transaction"
 		}
-		r.setParameter(t, s.host, name, 128+len(r.stepStarts), "--restart")
+		r.setParameter(t, s.host, name, 320+len(r.stepStarts), "--restart")
 	case replaceNode:
 		lost := clustertest.OtherDataNode(s.host)
 		r.loseNode(t, lost)

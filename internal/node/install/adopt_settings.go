@@ -78,7 +78,7 @@ func classifySettings(list []fileSetting) adoptedSettings {
 	out := adoptedSettings{Retained: map[string]string{}, ClusterWide: map[string]string{}}
 	for _, name := range slices.Sorted(maps.Keys(last)) {
 		s := last[name]
-		if locationSettings[name] || generated[name] {
+		if locationSettings[name] || generated[name] || generated != nil && patroni.IsTuningDefault(name, s.Value) {
 			continue
 		}
 		if stock, ok := stockSettings[name]; ok && s.Value == stock {

@@ -37,6 +37,7 @@ func (ps *Manager) PatroniConfig(w node.World) patroni.Config {
 		HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots,
 	}
 	_, c.DataDiskBytes, _ = host.DiskFree(c.DataDir)
+	c.Tuning = tuningDefaults(c, w.View.Config)
 	if _, err := os.Stat(ps.n.PKI.PostgresTrustPath()); err == nil { // PostgreSQL would not start with a missing file
 		c.PostgresCAFile = ps.n.PKI.PostgresTrustPath()
 	}

@@ -106,6 +106,8 @@ type Config struct {
 	DiskBytes   uint64 // size of the file system that WAL is on
 	// DataDiskBytes is the size of the data directory's file system; 0 means DiskBytes.
 	DataDiskBytes uint64
+	// Tuning holds the performance defaults for this node; see [TuningFacts.Defaults].
+	Tuning map[string]string
 
 	Postgres     map[string]string // the operator's parameters for all nodes
 	NodePostgres map[string]string // the operator's parameters for this node

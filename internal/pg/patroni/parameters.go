@@ -56,6 +56,9 @@ func NeedsCronWorkers(settings map[string]string) bool {
 func (c Config) Parameters() []Parameter {
 	base, sized := c.defaultParameters(), c.localSizing()
 	maps.Copy(base, safetyParameters())
+	for name, value := range c.Tuning {
+		base[name] = value
+	}
 	origin := map[string]Origin{}
 	for name := range base {
 		origin[name] = OriginDefault
@@ -155,7 +158,7 @@ func IsAdjustable(name string) bool {
 	_, safety := safetyParameters()[name]
 	_, sized := c.localSizing()[name]
 	_, shared := sharedMinimum[name]
-	return hasDefault || safety || sized || shared
+	return hasDefault || safety || sized || shared || tuning[name] != ""
 }
 
 // CheckShared validates the value of a shared parameter, which Patroni parses more strictly than PostgreSQL. base is the value in

@@ -219,7 +219,7 @@ func TestSharedParameters(t *testing.T) {
 		{"set again", nil, map[string]string{"max_connections": "310", "max_locks_per_transaction": "128"},
 			map[string]string{"max_connections": "310"}, []string{"log_duration"}},
 		{"unset", nil, map[string]string{"max_connections": "310"},
-			map[string]string{"max_connections": "310", "max_locks_per_transaction": ""}, []string{"log_duration"}},
+			map[string]string{"max_connections": "310", "max_locks_per_transaction": "256"}, []string{"log_duration"}},
 		{"all unset", nil, nil, map[string]string{"max_connections": sized}, []string{"log_duration"}},
 	} {
 		for k, v := range step.external {

@@ -68,6 +68,9 @@ func (c Config) localSizing() map[string]any {
 // sharedSizing returns the parameters that must not be lower on a standby than on its primary. They are set once, at bootstrap.
 func (c Config) sharedSizing() map[string]any {
 	return map[string]any{
+		// pg_dump locks every table. This allows 20,000 tables with the lowest max_connections.
+		"max_locks_per_transaction": "256",
+
 		"max_connections":       itoa(c.maxConnections()),
 		"max_worker_processes":  itoa(max(8, c.CPUs)),
 		"max_wal_senders":       "10",

@@ -52,6 +52,7 @@ bootstrap:
       parameters:
         hot_standby: "on"
         max_connections: "500"
+        max_locks_per_transaction: "256"
         max_replication_slots: "10"
         max_wal_senders: "10"
         max_worker_processes: "8"
