@@ -1,0 +1,61 @@
+package databases
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+)
+
+const (
+	// statisticsDelay leaves a new primary's disk to the clients, and statisticsDelayAlone to the node that rejoins.
+	statisticsDelay      = 2 * time.Minute
+	statisticsDelayAlone = 30 * time.Minute
+	statisticsAttempts   = 5
+)
+
+// statisticsSchedule times the refresh of one postmaster, which is promoted at most once.
+type statisticsSchedule struct {
+	started  uint64
+	since    time.Duration // start of the current delay, in the time of [postgres.Probe]
+	attempts int
+	done     bool
+}
+
+// due records a probe and reports whether an attempt should start. The delay doubles with each attempt.
+func (s *statisticsSchedule) due(p postgres.Probe) bool {
+	if p.Kind != postgres.Primary {
+		return false
+	}
+	if p.Started != s.started {
+		*s = statisticsSchedule{started: p.Started, since: p.At}
+	}
+	delay := statisticsDelayAlone
+	streams := func(r postgres.Replica) bool { return r.User == patroni.ReplicationUser && r.State == "streaming" }
+	if slices.ContainsFunc(p.Replicas, streams) {
+		delay = statisticsDelay
+	}
+	return !s.done && s.attempts < statisticsAttempts && p.At-s.since >= delay<<s.attempts
+}
+
+// RefreshStatistics rebuilds the row counts that autovacuum needs, each time this node becomes the primary.
+func (d *Manager) RefreshStatistics(ctx context.Context) error {
+	server := postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser}
+	var s statisticsSchedule
+	d.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+		if !s.due(p) || !d.host.OwnsGate() || d.n.World().Major != nil { // a major upgrade analyzes all tables itself
+			return
+		}
+		analyzed, err := postgres.AnalyzeAfterPromotion(ctx, server)
+		s.since, s.attempts, s.done = d.host.Watcher.Latest().At, s.attempts+1, err == nil
+		if analyzed > 0 {
+			d.n.Log.Info("analyzed tables after the promotion", "count", analyzed)
+		}
+		if err != nil && ctx.Err() == nil {
+			d.n.Log.Info("some tables were not analyzed after the promotion", "attempts_left", statisticsAttempts-s.attempts, "err", err)
+		}
+	})
+	return nil
+}
