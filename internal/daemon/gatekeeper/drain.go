@@ -13,6 +13,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/postgres"
 )
 
 // Just before a planned stop of PostgreSQL, the primary holds new connections in its kernel, which covers every HAProxy, and
@@ -93,7 +94,8 @@ func decideDrain(o drainObservation) (terminate []int, wait, overdue int) {
 const drainQuery = `SELECT pid, backend_type = 'client backend', COALESCE(host(client_addr), ''), COALESCE(client_port, 0), COALESCE(state, ''),
 	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(xact_start, backend_start))::float8, EXTRACT(EPOCH FROM clock_timestamp() - backend_start)::float8,
 	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(state_change, backend_start))::float8, COALESCE(query, '') = ''
-	FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND client_port IS NOT NULL`
+	FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND client_port IS NOT NULL
+	AND (client_addr IS NOT NULL OR application_name <> '` + postgres.AnalyzeSession + `')`
 
 // listSessions lists the client sessions of the local PostgreSQL.
 func (g *Keeper) listSessions(ctx context.Context, c *pgx.Conn) ([]drainSession, error) {
