@@ -334,6 +334,7 @@ func (n *Daemon) components() []component {
 			component{"check roles", n.databases.MaintainRoles},
 			component{"check what databases need", n.databases.MonitorDependencies},
 			component{"repair unlogged sequences", n.databases.RepairSequences},
+			component{"refresh table statistics", n.databases.RefreshStatistics},
 			component{"check imports", func(ctx context.Context) error {
 				return dbimport.Monitor(ctx, n.Node, func() bool { return n.keeper.Status().Self })
 			}},
