@@ -27,8 +27,8 @@ const (
 	poolSize = 16
 	// busyDelay and idleDelay separate the transactions of one session.
 	busyDelay, idleDelay = 20 * time.Millisecond, 500 * time.Millisecond
-	// busyWarmUp is the time under load between a checkpoint and the fault.
-	busyWarmUp = 20 * time.Second
+	// The time under load between a checkpoint and the fault. The work of a rejoin grows with it.
+	switchoverWarmUp, powerOffWarmUp = 20 * time.Second, time.Minute
 )
 
 // tpcbSQL adds the writes of pgbench's default transaction to a client's insert. pgbench itself cannot reconnect.
@@ -46,12 +46,12 @@ type pooledRun struct {
 }
 
 func (c *cluster) measurePooledSwitchover(ctx context.Context, primary string) (figures, error) {
-	return c.measurePooled(ctx, primary, func(r *pooledRun) error { return r.switchover(ctx, c, primary) })
+	return c.measurePooled(ctx, primary, switchoverWarmUp, func(r *pooledRun) error { return r.switchover(ctx, c, primary) })
 }
 
 // measureBacklogSwitchover first stalls replay behind a reader's lock, as a report or pg_dump does.
 func (c *cluster) measureBacklogSwitchover(ctx context.Context, primary string) (figures, error) {
-	return c.measurePooled(ctx, primary, func(r *pooledRun) error {
+	return c.measurePooled(ctx, primary, switchoverWarmUp, func(r *pooledRun) error {
 		replica := otherDataNode(primary)
 		reader, err := c.session(ctx, replica)
 		if err != nil {
@@ -86,7 +86,7 @@ func (r *pooledRun) switchover(ctx context.Context, c *cluster, primary string) 
 
 // measurePooledPowerOff boots the host again as soon as clients can write.
 func (c *cluster) measurePooledPowerOff(ctx context.Context, primary string) (figures, error) {
-	return c.measurePooled(ctx, primary, func(r *pooledRun) error {
+	return c.measurePooled(ctx, primary, powerOffWarmUp, func(r *pooledRun) error {
 		r.injected = r.history.Now()
 		powerOn, err := c.powerCycle(ctx, primary)
 		if err == nil {
@@ -114,9 +114,10 @@ func (c *cluster) awaitRedundant(ctx context.Context, primary string) error {
 }
 
 // measurePooled runs the pool, calls inject, which must move the primary, and waits for redundancy and the former throughput.
-func (c *cluster) measurePooled(ctx context.Context, primary string, inject func(*pooledRun) error) (_ figures, err error) {
+func (c *cluster) measurePooled(ctx context.Context, primary string, warmUp time.Duration, inject func(*pooledRun) error) (figures, error) {
 	successor, first := otherDataNode(primary), c.ids.Add(1)
 	r := &pooledRun{figures: figures{}}
+	var err error
 	if r.figures[figureWALDirMB], err = c.queryNumber(ctx, successor, "SELECT sum(size) / 1e6 FROM pg_ls_waldir()"); err != nil {
 		return nil, err
 	}
@@ -126,7 +127,7 @@ func (c *cluster) measurePooled(ctx context.Context, primary string, inject func
 	defer r.stop()
 	if c.filled {
 		defer c.startReader(ctx, successor)()
-		if err := sleep(ctx, busyWarmUp-clientInterval); err != nil {
+		if err := sleep(ctx, warmUp-clientInterval); err != nil {
 			return nil, err
 		}
 	}

@@ -89,13 +89,17 @@ func (r results) render() string {
 		return "\nNothing has been measured yet.\n"
 	}
 	var b strings.Builder
-	var envs []string
-	addEnv := func(date time.Time, env string) { envs = append(envs, date.Format("2006-01")+" with "+env) }
+	var envs, busyEnvs []string
+	addEnv := func(date time.Time, env string) { envs = append(envs, datedEnvironment(date, env)) }
 	for _, item := range r.Runs {
 		addEnv(item.Date, item.On)
 	}
 	for _, item := range r.Costs {
-		addEnv(item.Date, item.On)
+		if len(busyRowsNamed(item.Subject)) > 0 {
+			busyEnvs = append(busyEnvs, datedEnvironment(item.Date, item.On))
+		} else {
+			addEnv(item.Date, item.On)
+		}
 	}
 	for _, item := range r.Stresses {
 		addEnv(item.Date, item.On)
@@ -103,10 +107,7 @@ func (r results) render() string {
 	for _, item := range r.ScaleRuns {
 		addEnv(item.Date, item.On)
 	}
-	for _, o := range mergeEnvironments(envs) {
-		fmt.Fprintf(&b, "\nMeasured in %s.\n", o)
-	}
-	b.WriteString(r.busySection())
+	b.WriteString(formatEnvironments(busyEnvs) + r.busySection() + formatEnvironments(envs))
 	if len(r.Runs) > 0 {
 		fmt.Fprintf(&b, "\n%s%s\n![Downtime in each run](benchmarks/outages.svg)\n%s", r.outageTable(), r.outageNotes(), r.phaseTable())
 	}
@@ -116,6 +117,18 @@ func (r results) render() string {
 	}
 	if len(r.ScaleRuns) > 0 {
 		fmt.Fprintf(&b, "\n%s", r.scaleSection())
+	}
+	return b.String()
+}
+
+func datedEnvironment(date time.Time, env string) string {
+	return date.Format("2006-01") + " with " + env
+}
+
+func formatEnvironments(envs []string) string {
+	var b strings.Builder
+	for _, env := range mergeEnvironments(envs) {
+		fmt.Fprintf(&b, "\nMeasured in %s.\n", env)
 	}
 	return b.String()
 }
