@@ -478,6 +478,14 @@ func (g *Gate) Kick() {
 	}
 }
 
+// RequestRead makes the owner read etcd now. Otherwise it learns of changes only with its next renewal.
+func (g *Gate) RequestRead() {
+	g.mu.Lock()
+	g.m.readRequested = true
+	g.mu.Unlock()
+	g.Kick()
+}
+
 type watchEvent struct {
 	record Record
 	rev    int64

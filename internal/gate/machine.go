@@ -54,10 +54,11 @@ type Machine struct {
 	hasView bool
 	seenAt  Instant // when the record was first seen at its present revision
 
-	quorumSince Instant
-	quorum      bool
-	lastRead    Instant // send time of the last successful transaction
-	lastUpdate  Instant // lastRead, or a later renewal from the watch
+	quorumSince   Instant
+	quorum        bool
+	lastRead      Instant // send time of the last successful transaction
+	lastUpdate    Instant // lastRead, or a later renewal from the watch
+	readRequested bool    // see [Gate.RequestRead]
 
 	local            LocalState
 	processChangedAt Instant
@@ -263,6 +264,8 @@ func (m *Machine) NextOp(now Instant) (Op, string) {
 		op.At = now
 		m.heartbeat.advertised = m.heartbeat.advertised || op.Put.HeartbeatMS > 0
 		switch op.Kind {
+		case Read:
+			m.readRequested = false
 		case Renew:
 			m.renewSentAt = now
 			if p := op.Put.Promise(); m.minPendingPromise == 0 || p < m.minPendingPromise {
@@ -322,7 +325,7 @@ func (m *Machine) nextOp(now Instant) (Op, string) {
 		case Release:
 			return m.buildWrite(Release, now, Closed), reason
 		}
-		if reason != "" || now.Sub(m.lastUpdate) >= m.timers.RenewInterval {
+		if reason != "" || m.readRequested || now.Sub(m.lastUpdate) >= m.timers.RenewInterval {
 			return read, reason
 		}
 		return Op{}, ""

@@ -181,6 +181,16 @@ func TestRenewalRetriesAfterConflict(t *testing.T) {
 }
 
 // The gate polls etcd frequently only outside the steady state.
+func TestOwnerReadsOnceOnRequest(t *testing.T) {
+	m, _, now := newOwnerMachine(Open, Primary)
+	m.renewSentAt, m.readRequested = now, true
+	for _, want := range []Kind{Read, None} {
+		if op, reason := m.NextOp(now); op.Kind != want {
+			t.Errorf("got %q (%s), want %q", op.Kind, reason, want)
+		}
+	}
+}
+
 func TestNextDue(t *testing.T) {
 	const poll, renew = 100 * ms, 500 * ms
 	loseQuorum := func(m *Machine, now Instant) {

@@ -208,7 +208,7 @@ func (p *progress) measure(ctx context.Context, o options) (err error) {
 				summary = "failed: " + err.Error()
 				failed = append(failed, fmt.Errorf("%s: %s: %w", t.system, t.row, err))
 			}
-			logf("%-5s %-18s run %d: %s (took %s)", t.system, t.row, i+1, summary, time.Since(start).Round(time.Second))
+			logf("%-5s %-18s %s (took %s)", t.system, t.row, summary, time.Since(start).Round(time.Second))
 		}
 	}
 	return errors.Join(failed...)

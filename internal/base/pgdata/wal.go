@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"pgha/internal/base/fsx"
@@ -58,6 +60,17 @@ func NewestTimeline(dir string) (newest int) {
 		newest = max(newest, timeline)
 	}
 	return newest
+}
+
+// OpenNewestSegments opens up to limit WAL segments with the highest names, which are the recycled ones. It skips unreadable files.
+func OpenNewestSegments(dir string, limit int) (files []*os.File) {
+	paths := slices.Sorted(maps.Keys(segments(dir)))
+	for _, path := range paths[max(0, len(paths)-limit):] {
+		if f, err := fsx.Open(path); err == nil {
+			files = append(files, f)
+		}
+	}
+	return files
 }
 
 // segments returns the timeline of each WAL segment, by path.

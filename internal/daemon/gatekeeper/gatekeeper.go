@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -162,6 +163,11 @@ func (g *Keeper) ExtendLeaseForRestart() error {
 	return g.Gate.Extend(ctx, restartLeaseTTL)
 }
 
+func (g *Keeper) namesOtherLeader(e *clientv3.Event) bool {
+	return e.Type == clientv3.EventTypePut && string(e.Kv.Key) == patroni.Prefix(g.n.Config.Cluster)+patroni.KeyLeader &&
+		string(e.Kv.Value) != g.n.Config.Name
+}
+
 // WatchEtcd passes each new record to the gate, and wakes it when Patroni's keys change. Without it, the gate's polling would see
 // the same changes slightly later.
 func (g *Keeper) WatchEtcd(ctx context.Context, c *clientv3.Client) {
@@ -174,7 +180,12 @@ func (g *Keeper) WatchEtcd(ctx context.Context, c *clientv3.Client) {
 				watchCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 				for r := range c.Watch(watchCtx, prefix, clientv3.WithPrefix()) {
 					switch {
-					case r.Err() != nil || g.Gate.Status().Self:
+					case r.Err() != nil:
+					case g.Gate.Status().Self:
+						// The successor waits for the write lease, while PostgreSQL here may still be archiving its last WAL.
+						if slices.ContainsFunc(r.Events, g.namesOtherLeader) {
+							g.Gate.RequestRead()
+						}
 					case len(r.Events) == 1 && string(r.Events[0].Kv.Key) == g.n.GateKey():
 						g.Gate.HandleWatchEvent(r.Events[0].Kv.Value, r.Events[0].Kv.ModRevision)
 					default:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/pgdata"
 	"pgha/internal/node"
 	"pgha/internal/pg/postgres"
 )
@@ -52,6 +53,7 @@ func (g *Keeper) unblockPromotion(ctx context.Context) {
 		return
 	}
 	defer g.unblocking.Store(false)
+	go g.delayFreeingWAL(ctx)
 	for start, warned := time.Now(), false; ; {
 		// With track_activities off, a session shows no transaction.
 		everySession := time.Since(start) > terminateTimeout
@@ -66,6 +68,17 @@ func (g *Keeper) unblockPromotion(ctx context.Context) {
 		if kind := g.host.Watcher.Latest().Kind; kind == postgres.Primary || kind == postgres.Gone {
 			return
 		}
+	}
+}
+
+// delayFreeingWAL keeps WAL segments open during a promotion. PostgreSQL deletes its recycled segments before it accepts writes, and
+// the kernel frees the cache and the blocks of an open file only when the file is closed.
+func (g *Keeper) delayFreeingWAL(ctx context.Context) {
+	const maxSegments, delay = 1024, 3 * time.Second // 16 GB is the largest default of max_wal_size
+	files := pgdata.OpenNewestSegments(g.n.Config.Postgres.DataDir, maxSegments)
+	node.Sleep(ctx, delay)
+	for _, f := range files {
+		_ = f.Close() // opened for reading
 	}
 }
 
