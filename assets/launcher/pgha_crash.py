@@ -4,8 +4,6 @@ import threading
 from importlib import import_module
 from typing import Any
 
-from pgha_reuse import parse_lsn
-
 # The largest wal_keep_size that all platforms accept.
 KEEP_ALL_WAL = '2097151MB'
 
@@ -17,7 +15,6 @@ def install() -> None:
 
     def recover_while_archiving(self: Any) -> Any:
         server = self._postgresql
-        self.checkpoint_before_crash = parse_lsn(server.controldata().get('Latest checkpoint location', '0/0'))
         archiver, recovery = copy.copy(self), copy.copy(self)
         archiver._postgresql = copy.copy(server)
         archiver._postgresql.cancellable = runner()  # a runner has one process at a time

@@ -150,7 +150,7 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
     sync_directory(server.data_dir)
     started = marker.stat().st_mtime_ns
     if 0 < fork <= (lsn or 0) and not restored:
-        succeeded = rewind_with_reuse(rewind, pg_rewind, source, timeline, fork, lambda: restore_marker(marker, started))
+        succeeded = rewind_with_reuse(rewind, pg_rewind, source, timeline, lambda: restore_marker(marker, started))
         sync_directory(server.wal_dir)
     else:
         succeeded = pg_rewind(rewind, source)

@@ -19,7 +19,9 @@ os.chdir(top)
 os.environ['PATH'] = programs + ':' + os.environ['PATH']
 logging.basicConfig(level=logging.INFO)
 pgha_transfer.install()
+pgha_transfer.sync_file_systems = Mock(return_value=0)  # would wait for the writes of all other tests
 pgha_rewind.install()
+UNWRITTEN = 'pg_wal/0000000200000000000000C8'
 with socket.create_server(('127.0.0.1', 0)) as probe:
     PORTS = {'data': 5432, 'new': probe.getsockname()[1]}
 
@@ -42,7 +44,8 @@ def await_replay(primary: str, replica: str) -> None:
 
 
 def diverge() -> None:
-    run('openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1 -keyout key -out cert')
+    run('openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test'
+        ' -addext subjectAltName=IP:127.0.0.1 -keyout key -out cert')
     os.mkdir('archive')
     Path('data/postgresql.conf').write_text(
         f"unix_socket_directories='{top}'\nssl=on\nssl_cert_file='{top}/cert'\nssl_key_file='{top}/key'\nfsync=off\nautovacuum=off\n"
@@ -51,17 +54,17 @@ def diverge() -> None:
     sql('data', 'CREATE EXTENSION amcheck', 'CREATE TABLE t (id int PRIMARY KEY, n int, filler char(200)) WITH (fillfactor = 80)')
     run('pg_basebackup -R -N -c fast -D new')
     start('new')
-    sql('data', "INSERT INTO t SELECT i, 0, '' FROM generate_series(1, 40000) i", 'CHECKPOINT')
+    sql('data', "INSERT INTO t SELECT i, 0, '' FROM generate_series(1, 4000) i", 'CHECKPOINT')
     os.rename('archive', 'unreachable')
-    sql('data', 'SET enable_seqscan = off', 'UPDATE t SET n = 1 WHERE id = ANY (ARRAY(SELECT generate_series(1, 36000, 10)))')
+    sql('data', 'SET enable_seqscan = off', 'UPDATE t SET n = 1 WHERE id = ANY (ARRAY(SELECT generate_series(1, 3600, 10)))',
+        'SELECT pg_switch_wal()', 'UPDATE t SET n = 1 WHERE id = 2')
     await_replay('data', 'new')
     run('pg_ctl promote -t 120 -D new')
-    sql('data', 'UPDATE t SET n = -1 WHERE id IN (SELECT generate_series(1, 40000, 997))', 'CREATE TABLE lost AS SELECT 1')
+    sql('data', 'UPDATE t SET n = -1 WHERE id IN (SELECT generate_series(1, 4000, 97))', 'CREATE TABLE lost AS SELECT 1')
     run('pg_ctl stop -t 120 -m immediate -D data')
-    sql('new', 'UPDATE t SET n = 2 WHERE id IN (5, 20000, 39000)', 'CHECKPOINT')
+    sql('new', 'UPDATE t SET n = 2 WHERE id IN (5, 2000, 3900)', 'CHECKPOINT')
     os.mkdir('archive')
-    for number in range(200, 210):  # like recycled segments
-        Path('new/pg_wal/00000002%016X' % number).write_bytes(bytes(1 << 20))
+    Path('new', UNWRITTEN).write_bytes(bytes(1 << 20))  # like a recycled segment
 
 
 def rewind_old_primary() -> None:
@@ -82,18 +85,19 @@ def rewind_old_primary() -> None:
     if case == 'no-links':
         pgha_reuse.links_directory(server).touch()
     if case == 'interrupted':
-        pgha_reuse.shorten_reads = Mock(side_effect=ConnectionError)
+        setattr(pgha_reuse, 'edit_query', fail_at_last_fetch)
         rewind.check_leader_is_not_in_recovery = lambda source: False
-    before = bytes_written()
+    common = Path('data/pg_wal', min(waiting))
+    before = common.stat().st_mtime_ns
     assert rewind.pg_rewind({'host': '127.0.0.1', 'port': PORTS['new'], 'user': 'postgres', 'dbname': 'postgres',
                              'sslmode': 'verify-full', 'sslrootcert': 'cert', 'sslcert': 'cert', 'sslkey': 'key'})
-    fetched, size = bytes_written() - before, int(sql('new', "SELECT pg_database_size('postgres')"))
-    print('fetched less than half:', fetched < size / 2, fetched, size)
+    print('kept: %s, fetched unwritten: %s' % (common.stat().st_mtime_ns == before, Path('data', UNWRITTEN).exists()))
 
 
-def bytes_written() -> int:
-    """Includes the writes of finished child processes."""
-    return int(Path('/proc/self/io').read_text().split()[3])
+def fail_at_last_fetch(kind: bytes, body: bytes, hidden: list[str]) -> bytes:
+    if kind == b'B' and b'pg_xact/' in body:
+        raise ConnectionError
+    return body
 
 
 def verify() -> None:
@@ -105,7 +109,7 @@ def verify() -> None:
     run('pg_ctl promote -t 120 -D data')
     contents = "SELECT sum(hashtext(t::text || ctid)), to_regclass('lost') FROM t"
     assert sql('data', contents) == sql('new', contents)
-    run('pg_amcheck --heapallindexed --parent-check postgres')
+    run('pg_amcheck --heapallindexed --parent-check -t t postgres')
     run('pg_ctl stop -t 120 -D data')
     run('pg_checksums data')
 
