@@ -10,7 +10,7 @@ import re
 import shutil
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Callable, Iterator
+from typing import Any, Iterator
 
 from pgha_relay import relay
 
@@ -27,6 +27,14 @@ def segment_start(name: str, size: int) -> int:
 def is_common(name: str, size: int, history: list[Any], timeline: int) -> bool:
     """Whether a segment of a node on this timeline lies entirely in the primary's history."""
     return any(int(name[:8], 16) == line[0] <= timeline and segment_start(name, size) + size <= line[1] for line in history)
+
+
+def require_same_ancestors(wal_dir: str, history: list[Any], timeline: int) -> None:
+    """Two promotions can choose the same timeline number. Their segments then have equal names and different contents."""
+    text = Path(wal_dir, '%08X.history' % timeline).read_text(errors='replace') if timeline > 1 else ''
+    local = import_module('patroni.postgresql.misc').parse_history(text)
+    if [tuple(line[:2]) for line in local] != [tuple(line[:2]) for line in history if line[0] < timeline]:
+        raise ValueError('timeline %d has another origin on the primary' % timeline)
 
 
 def parse_lsn(text: str) -> int:
@@ -79,19 +87,15 @@ def edit_query(kind: bytes, body: bytes, hidden: list[str]) -> bytes:
     return body
 
 
-def rewind_with_reuse(rewind: Any, pg_rewind: Any, source: Any, timeline: int, on_query: Callable[[], None]) -> bool:
+def rewind_with_reuse(rewind: Any, pg_rewind: Any, source: Any, timeline: int) -> bool:
     """Runs pg_rewind through the relay, or directly if the preparation fails. The local WAL must reach the fork."""
     server = rewind._postgresql
-
-    def edit(kind: bytes, body: bytes) -> bytes:
-        on_query()
-        return edit_query(kind, body, kept + unwritten)
-
     with contextlib.ExitStack() as stack:
         try:
+            require_same_ancestors(server.wal_dir, rewind.primary_history, timeline)
             kept, unwritten = choose_segments(rewind, source, timeline, int(server.controldata()['Bytes per WAL segment']))
             stack.enter_context(preserved(server, kept))
-            local = stack.enter_context(relay(source, edit))
+            local = stack.enter_context(relay(source, lambda kind, body: edit_query(kind, body, kept + unwritten)))
         except Exception as e:
             logger.warning('pgha: pg_rewind fetches all WAL of the primary: %r', e)
             stack.close()

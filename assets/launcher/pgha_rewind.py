@@ -71,13 +71,15 @@ def sync_directory(path: str) -> None:
         os.close(descriptor)
 
 
-def restore_marker(marker: Path, started: int) -> None:
-    """pg_rewind deletes the marker, like every file that the primary lacks, before it fetches the last data."""
-    if not marker.exists():
-        with marker.open('w') as file:
-            os.utime(marker, ns=(started, started))
-            os.fsync(file.fileno())
-        sync_directory(str(marker.parent))
+def create_marker(marker: Path) -> None:
+    """Creates a named pipe, which pg_rewind ignores. It would delete a regular file before it fetches the last data."""
+    marker.unlink(missing_ok=True)
+    try:
+        os.mkfifo(marker, 0o600)
+    except OSError as e:
+        logger.warning('pgha: an interruption at the end of the rewind cannot be detected: %r', e)
+        marker.touch()
+    sync_directory(str(marker.parent))
 
 
 def tablespaces(data_dir: str) -> list[Path]:
@@ -146,11 +148,9 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
         move_aside(server, 'aside', 'this node may have the only copy of commits that an asynchronous or forced failover lost')
         raise NotRewound
     marker = Path(server.data_dir, MARKER)
-    marker.touch()
-    sync_directory(server.data_dir)
-    started = marker.stat().st_mtime_ns
+    create_marker(marker)
     if 0 < fork <= (lsn or 0) and not restored:
-        succeeded = rewind_with_reuse(rewind, pg_rewind, source, timeline, lambda: restore_marker(marker, started))
+        succeeded = rewind_with_reuse(rewind, pg_rewind, source, timeline)
         sync_directory(server.wal_dir)
     else:
         succeeded = pg_rewind(rewind, source)

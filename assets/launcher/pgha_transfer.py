@@ -2,6 +2,7 @@
 import contextlib
 import logging
 import os
+import re
 import subprocess
 import threading
 import time
@@ -103,6 +104,10 @@ def first_error(stderr: str) -> str:
     return next((line for line in lines if 'error:' in line or 'fatal:' in line), lines[-1] if lines else '')
 
 
+def syncfs_reports_errors(kernel: str) -> bool:
+    return [int(number) for number in re.findall(r'\d+', kernel)[:2]] >= [5, 8]
+
+
 def sync_file_systems(data_dir: str) -> int:
     """Replaces pg_rewind's fsync of every file, which takes minutes with many tables. Returns an exit status."""
     return subprocess.call(['/bin/sync', '--file-system', data_dir, Path(data_dir, 'pg_wal'), *Path(data_dir).glob('pg_tblspc/*')])
@@ -128,16 +133,17 @@ def install() -> None:
         kill_transfers(data_dir)
         command = [word + KEEPALIVES if before == '--source-server' or word.startswith('--dbname=') else word
                    for before, word in zip([''] + command, command)]
+        use_syncfs = program == 'pg_rewind' and syncfs_reports_errors(os.uname().release)
         output = kwargs.setdefault('communicate', {})
         done, stalled = threading.Event(), threading.Event()
         watcher = threading.Thread(target=watch, args=(self, data_dir, done, stalled), daemon=True)
         watcher.start()
         try:
-            status = call(self, command + ['--no-sync'] * (program == 'pg_rewind'), *args, **kwargs)
+            status = call(self, command + ['--no-sync'] * use_syncfs, *args, **kwargs)
         finally:
             done.set()
             watcher.join()
-        if program == 'pg_rewind' and status == 0:
+        if use_syncfs and status == 0:
             status = sync_file_systems(data_dir)
         stderr = output.get('stderr', b'').decode('utf-8', 'replace')
         killed = status is not None and status < 0  # the last line is then only progress

@@ -5,7 +5,7 @@ import socket
 import subprocess
 import sys
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pgha_reuse
 import pgha_rewind
@@ -19,7 +19,6 @@ os.chdir(top)
 os.environ['PATH'] = programs + ':' + os.environ['PATH']
 logging.basicConfig(level=logging.INFO)
 pgha_transfer.install()
-pgha_transfer.sync_file_systems = Mock(return_value=0)  # would wait for the writes of all other tests
 pgha_rewind.install()
 UNWRITTEN = 'pg_wal/0000000200000000000000C8'
 with socket.create_server(('127.0.0.1', 0)) as probe:
@@ -89,9 +88,16 @@ def rewind_old_primary() -> None:
         rewind.check_leader_is_not_in_recovery = lambda source: False
     common = Path('data/pg_wal', min(waiting))
     before = common.stat().st_mtime_ns
-    assert rewind.pg_rewind({'host': '127.0.0.1', 'port': PORTS['new'], 'user': 'postgres', 'dbname': 'postgres',
-                             'sslmode': 'verify-full', 'sslrootcert': 'cert', 'sslcert': 'cert', 'sslkey': 'key'})
+    with patch('pgha_transfer.syncfs_reports_errors', return_value=True), patch('pgha_transfer.sync_file_systems', check_marker):
+        assert rewind.pg_rewind({'host': '127.0.0.1', 'port': PORTS['new'], 'user': 'postgres', 'dbname': 'postgres',
+                                 'sslmode': 'verify-full', 'sslrootcert': 'cert', 'sslcert': 'cert', 'sslkey': 'key'})
     print('kept: %s, fetched unwritten: %s' % (common.stat().st_mtime_ns == before, Path('data', UNWRITTEN).exists()))
+
+
+def check_marker(data_dir: str) -> int:
+    """Replaces syncfs, which would wait for the writes of all other tests. A power cut at this moment must be detected."""
+    assert pgha_rewind.half_rewound(data_dir)
+    return 0
 
 
 def fail_at_last_fetch(kind: bytes, body: bytes, hidden: list[str]) -> bytes:
