@@ -87,8 +87,9 @@ haproxy -v | sed -n 1p; pgbackrest version; pgha psql -XAtc 'SHOW server_version
 func (cs *clusterSuite) testFailoverAndRewind(t *testing.T) {
 	primary, _ := cs.primaryAndReplica(t)
 	cs.testPrimaryPowerCut(t)
-	if log := mustRun(t.Context(), t, primary, "cat", "/var/log/pgha/patroni.log"); !strings.Contains(log, "pg_rewind exit code=0") {
-		t.Errorf("%s was not rewound:\n%s", primary.Name(), log)
+	log := mustRun(t.Context(), t, primary, "cat", "/var/log/pgha/patroni.log")
+	if !strings.Contains(log, "pg_rewind exit code=0") || !strings.Contains(log, "unwritten WAL segments") {
+		t.Errorf("%s was not rewound through the relay:\n%s", primary.Name(), log)
 	}
 }
 
