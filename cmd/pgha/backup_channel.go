@@ -31,7 +31,25 @@ func backupChannelCommand() *cli.Command {
 				// With room for a whole buffer, pgBackRest compresses the next one during the transfer. A failure only costs time.
 				_, _ = unix.FcntlInt(os.Stdin.Fd(), unix.F_SETPIPE_SZ, pgBackRestBufferBytes)
 			}
-			return api.PassBackup(c.Context, c.Args().First(), req, os.Stdin, os.Stdout)
+			return runWhileRead(os.Stdout, func() error { return api.PassBackup(c.Context, c.Args().First(), req, os.Stdin, os.Stdout) })
 		},
 	}
+}
+
+// runWhileRead returns when relay returns or the pipe has lost its reader. A relay that is blocked in a write to a frozen node
+// does not notice that pgBackRest has exited.
+func runWhileRead(pipe *os.File, relay func() error) error {
+	done := make(chan error, 2)
+	fds := []unix.PollFd{{Fd: int32(pipe.Fd())}} // without events, poll waits for an error on the pipe
+	go func() { done <- relay() }()
+	go func() {
+		_, err := unix.Poll(fds, -1)
+		for errors.Is(err, unix.EINTR) {
+			_, err = unix.Poll(fds, -1)
+		}
+		if err == nil {
+			done <- nil
+		}
+	}()
+	return <-done
 }
