@@ -545,7 +545,13 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 		return err
 	}
 	e.Config = file
-	return errors.Join(e.Runner.Backup(ctx, repo, full, progress), os.Remove(file))
+	backUp := func(progress pgbackrest.Progress) error {
+		return errors.Join(e.Runner.Backup(ctx, repo, full, progress), os.Remove(file))
+	}
+	if primary == nil || primary.CopyFiles {
+		return backUp(progress)
+	}
+	return withRestartpoints(ctx, e.b.requestRestartpoint, progress, backUp)
 }
 
 // remotePrimary returns the primary if it is another node, or nil.
