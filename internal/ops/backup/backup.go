@@ -161,6 +161,10 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 	if err != nil {
 		return out, err
 	}
+	if backup.Full && kind == kindIncremental {
+		kind = kindFull
+		r.Report("%s: took a full backup, because no earlier backup could serve as the base", name)
+	}
 	size, elapsed := config.FormatBytes(uint64(backup.Stored)), time.Since(start).Round(time.Second)
 	if backup.Damaged {
 		r.Report("%s: WARNING: %s (%s in %s)", name, backup.DamageText(), size, elapsed)

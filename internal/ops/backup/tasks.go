@@ -183,26 +183,8 @@ func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	defer b.running.active.Store(false)
 	b.running.setProgress(0)
 	defer b.running.setProgress(0)
-	before, err := readRepoInfo(ctx, engine, repo)
-	if err != nil {
+	if err := b.backUpIfSpace(ctx, engine, repo, req.Full); err != nil {
 		return api.Backup{}, err
-	}
-	size, err := b.host.DatabaseSize(ctx)
-	if err != nil {
-		return api.Backup{}, err
-	}
-	remove, err := decideFreeSpace(b.host.FreeSpace(), size, before.Backups, req.Full)
-	if err != nil {
-		return api.Backup{}, err
-	}
-	if remove != "" {
-		b.n.Log.Warn("not enough free space for another backup: deleting the oldest", "backup", remove)
-		if err := engine.Remove(ctx, repo, remove); err != nil {
-			return api.Backup{}, err
-		}
-	}
-	if err := engine.Backup(ctx, repo, req.Full, b.running.setProgress); err != nil {
-		return api.Backup{}, explainRepoFull(err, b.host.FreeSpace(), segmentSize(b.n.Config.Postgres.DataDir))
 	}
 	after, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
@@ -219,4 +201,35 @@ func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	last := after.Backups[len(after.Backups)-1]
 	b.n.ProblemContext(ctx, api.CodeBackupState, b.storeBundle(ctx, engine, repo))
 	return b.describe(ctx, engine, last), nil
+}
+
+// backUpIfSpace runs the engine's backup. It first deletes the oldest backup if the new one needs that space.
+func (b *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, full bool) error {
+	before, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		return err
+	}
+	size, err := b.host.DatabaseSize(ctx)
+	if err != nil {
+		return err
+	}
+	remove, err := decideFreeSpace(b.host.FreeSpace(), size, before.Backups, full)
+	if err != nil {
+		return err
+	}
+	if remove != "" {
+		b.n.Log.Warn("not enough free space for another backup: deleting the oldest", "backup", remove)
+		if err := engine.Remove(ctx, repo, remove); err != nil {
+			return err
+		}
+	}
+	err = engine.Backup(ctx, repo, full, b.running.setProgress)
+	if !full && needsFullBackup(err, before.Backups) {
+		b.n.Log.Warn("the incremental backup cannot read a block map of an earlier backup: taking a full backup", "err", err)
+		return b.backUpIfSpace(ctx, engine, repo, true)
+	}
+	if err != nil {
+		return explainRepoFull(err, b.host.FreeSpace(), segmentSize(b.n.Config.Postgres.DataDir))
+	}
+	return nil
 }

@@ -2,6 +2,8 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"pgha/internal/node"
@@ -44,4 +46,11 @@ func copyProcesses(cpus int, kind pgbackrest.Kind) int {
 // A small backup is cheap to repeat, so it reports broken archiving early. The limit is below pgBackRest's protocol-timeout.
 func archiveTimeout(databaseBytes int64) time.Duration {
 	return time.Duration(min(1+databaseBytes>>30, 20)) * time.Minute
+}
+
+// needsFullBackup reports whether an incremental backup failed at a block map of an earlier backup, as all later ones would.
+func needsFullBackup(err error, earlier []pgbackrest.Backup) bool {
+	var e *pgbackrest.Error
+	return errors.As(err, &e) && e.IsBlockMapUnreadable() &&
+		slices.ContainsFunc(earlier, func(b pgbackrest.Backup) bool { return b.Blocks })
 }

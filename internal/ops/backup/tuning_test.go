@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -66,5 +67,41 @@ func TestConnectScriptExitsBeforeChannel(t *testing.T) {
 	must(t, errors.Join(err, response.Close()))
 	if string(got) != "WAL pgbackrest archive-push:remote\n" {
 		t.Errorf("the channel answered %q", got)
+	}
+}
+
+// fullOnlyEngine fails every incremental backup.
+type fullOnlyEngine struct {
+	*fakeEngine
+	err error
+}
+
+func (e fullOnlyEngine) Backup(ctx context.Context, repo int, full bool, progress pgbackrest.Progress) error {
+	if !full {
+		return e.err
+	}
+	return e.fakeEngine.Backup(ctx, repo, full, progress)
+}
+
+func TestFullBackupAfterUnreadableBlockMap(t *testing.T) {
+	const emptyMap = "ERROR: [042]: raised from local-1 protocol: unexpected eof\n  [FileReadError] on 2 retries"
+	for _, tc := range []struct {
+		output       string
+		free         int64
+		blocks, want bool
+	}{
+		{emptyMap, -1, true, true},
+		{emptyMap, -1, false, false},
+		{emptyMap, 50, true, false},
+		{"ERROR: [055]: raised from local-2 protocol: unable to open missing file '/srv/1.pgbi' for read", -1, true, true},
+		{"ERROR: [042]: raised from local-1 protocol: unexpected eof while reading line", -1, true, false},
+		{"ERROR: [055]: unable to load info file", -1, true, false},
+	} {
+		s := &fakeEngine{backups: []pgbackrest.Backup{{Repo: 3, Full: true, StoredSize: 100}, {Repo: 3, StoredSize: 1, Blocks: tc.blocks}}}
+		_, b := newNode(t, cluster.RoleData, s, tc.free)
+		b.host.Engine = func() (Engine, int) { return fullOnlyEngine{s, &pgbackrest.Error{Output: tc.output}}, 3 }
+		if got, err := b.takeBackup(t.Context(), Request{}); got.Full != tc.want || (err == nil) != tc.want {
+			t.Errorf("%+v: got %+v, %v", tc, got, err)
+		}
 	}
 }

@@ -22,6 +22,12 @@ func (e *Error) Error() string { return e.Message }
 // IsKeyRejected reports whether a different access key might succeed.
 func (e *Error) IsKeyRejected() bool { return e.Message == msgKeyRejected }
 
+// IsBlockMapUnreadable reports whether a backup's copy process found a file of the repository short, damaged or missing. These
+// processes read only block maps there. pgBackRest 2.55 itself writes a short map if VACUUM empties a file during a backup.
+func (e *Error) IsBlockMapUnreadable() bool { return blockMapRE.MatchString(e.Output) }
+
+var blockMapRE = regexp.MustCompile(`(?m)ERROR: \[(029|055|095)\]: raised from local-|raised from local-\d+ protocol: unexpected eof$`)
+
 const msgKeyRejected = "the repository refuses the key: the key is wrong, has expired, or lacks write permission"
 
 const (
@@ -93,6 +99,7 @@ var errorRules = []errorRule{
 		"/media or /var/backups or listed in sandbox.writable in /etc/pgha/pgha.yml"},
 	{0, re(`unable to get address for|timeout connecting to|timeout after \d+ms waiting for|unable to connect to|HostConnectError|ServiceError`),
 		"the repository does not answer: check the network and the repository's address"},
+	{0, re(`timeout before standby`), "the replica did not replay the WAL up to the backup's start in time: see its lag in pgha status"},
 	{0, re(`backup set .* is not valid`), "there is no such backup: see pgha backup list"},
 	{0, re(`cannot be expired until another full backup`), "the only full backup cannot be deleted: take another one first"},
 	{0, re(`archive\.info.*for read|backup\.info.*for read`),
