@@ -2,7 +2,10 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"os"
+	"time"
 
 	"github.com/urfave/cli/v2"
 	"golang.org/x/sys/unix"
@@ -13,6 +16,9 @@ import (
 
 // pgBackRestBufferBytes is the default of pgBackRest's buffer-size.
 const pgBackRestBufferBytes = 1 << 20
+
+// pushStallTimeout equals the protocol-timeout of archive-push, which does not end a blocked write.
+const pushStallTimeout = 15 * time.Second
 
 // backupChannelCommand returns the hidden command that pgBackRest runs instead of SSH, as the PostgreSQL user.
 func backupChannelCommand() *cli.Command {
@@ -27,29 +33,39 @@ func backupChannelCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
+			relay := func(in io.Reader) error { return api.PassBackup(c.Context, c.Args().First(), req, in, os.Stdout) }
 			if req.Verb == "archive-push" {
 				// With room for a whole buffer, pgBackRest compresses the next one during the transfer. A failure only costs time.
 				_, _ = unix.FcntlInt(os.Stdin.Fd(), unix.F_SETPIPE_SZ, pgBackRestBufferBytes)
+				return relayUntilStalled(os.Stdin, relay)
 			}
-			return runWhileRead(os.Stdout, func() error { return api.PassBackup(c.Context, c.Args().First(), req, os.Stdin, os.Stdout) })
+			return relay(os.Stdin)
 		},
 	}
 }
 
-// runWhileRead returns when relay returns or the pipe has lost its reader. A relay that is blocked in a write to a frozen node
-// does not notice that pgBackRest has exited.
-func runWhileRead(pipe *os.File, relay func() error) error {
-	done := make(chan error, 2)
-	fds := []unix.PollFd{{Fd: int32(pipe.Fd())}} // without events, poll waits for an error on the pipe
-	go func() { done <- relay() }()
-	go func() {
-		_, err := unix.Poll(fds, -1)
-		for errors.Is(err, unix.EINTR) {
-			_, err = unix.Poll(fds, -1)
-		}
-		if err == nil {
-			done <- nil
-		}
-	}()
-	return <-done
+// relayUntilStalled runs relay, and gives up if relay stops reading. Otherwise a node that freezes during a transfer would block
+// WAL archiving for minutes, and the channel would outlive a killed pgBackRest.
+func relayUntilStalled(in io.Reader, relay func(io.Reader) error) error {
+	done, stalled := make(chan error, 1), time.NewTimer(pushStallTimeout)
+	go func() { done <- relay(stallReader{in, stalled}) }()
+	select {
+	case err := <-done:
+		return err
+	case <-stalled.C:
+		return fmt.Errorf("the other data node accepted no WAL for %s: see pgha status", pushStallTimeout)
+	}
+}
+
+// stallReader runs a timer between reads.
+type stallReader struct {
+	in    io.Reader
+	timer *time.Timer
+}
+
+// Read implements io.Reader.
+func (r stallReader) Read(p []byte) (int, error) {
+	r.timer.Stop()
+	defer r.timer.Reset(pushStallTimeout)
+	return r.in.Read(p)
 }

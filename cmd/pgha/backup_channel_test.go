@@ -1,26 +1,28 @@
 package main
 
 import (
-	"errors"
-	"os"
+	"io"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
-func TestBlockedChannelEndsWithItsReader(t *testing.T) {
-	reader, writer, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := runWhileRead(writer, func() error { return os.ErrPermission }); !errors.Is(err, os.ErrPermission) {
-		t.Errorf("a refused channel returned %v", err)
-	}
-	ctx := t.Context()
-	err = runWhileRead(writer, func() error {
-		err := reader.Close()
-		<-ctx.Done()
-		return err
+func TestBackupChannelEndsOnlyWhenStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reader, writer := io.Pipe()
+		relay := func(in io.Reader) error {
+			_, err := io.Copy(writer, in)
+			return err
+		}
+		if err := relayUntilStalled(strings.NewReader("WAL"), relay); err == nil || !strings.Contains(err.Error(), "accepted no WAL") {
+			t.Errorf("with a frozen node: %v", err)
+		}
+		_ = reader.Close()
+		idle, source := io.Pipe()
+		time.AfterFunc(time.Hour, func() { _ = source.Close() })
+		if err := relayUntilStalled(idle, relay); err != nil {
+			t.Errorf("with an idle pgBackRest: %v", err)
+		}
 	})
-	if err := errors.Join(err, writer.Close()); err != nil {
-		t.Error(err)
-	}
 }
