@@ -249,9 +249,12 @@ func markChained(sessions []drainSession, firstTx map[int]time.Time) (pids []int
 }
 
 // terminateDrainedSQL spares a session that has begun a transaction meanwhile. It spares a chained session only while that may be
-// committing, because its client would not learn the outcome.
-const terminateDrainedSQL = `SELECT pid FROM pg_stat_activity WHERE CASE WHEN pid <> ALL($1) THEN false
-	WHEN state = 'idle' OR pid = ANY($2) AND (state LIKE 'idle in%' OR backend_xid IS NULL OR wait_event_type = 'Lock')
+// committing, because its client would not learn the outcome. pg_stat_activity is read once, and sessions advance while others are
+// signalled, so the subquery reads the current wait event. A statement that has just begun may be a write without an ID yet.
+const terminateDrainedSQL = `SELECT pid FROM pg_stat_activity a WHERE CASE WHEN pid <> ALL($1) THEN false
+	WHEN (state = 'idle' OR pid = ANY($2)) AND (SELECT wait_event = 'ClientRead' OR wait_event_type = 'Lock'
+		OR state = 'active' AND backend_xid IS NULL AND query_start < now() - interval '20 ms' AND COALESCE(wait_event, '') !~* '^(SyncRep|WAL)'
+		FROM pg_stat_get_activity(a.pid))
 	THEN NOT pg_terminate_backend(pid) ELSE true END`
 
 // terminateDrained retries spared sessions until the deadline, because a busy client is idle only for one round trip. Clients
