@@ -19,6 +19,8 @@ const (
 	maxReaderBacklog = 256 << 20
 	// backlogCheckInterval applies while there is a backlog.
 	backlogCheckInterval = 100 * time.Millisecond
+	// conflictPatience exceeds the second for which replay may sleep before it notices that a snapshot is gone.
+	conflictPatience = 1200 * time.Millisecond
 )
 
 // backlogObservation is the input of decideUnblock.
@@ -40,12 +42,33 @@ func decideUnblock(o backlogObservation) string {
 	case o.primarySilent:
 		return "the primary does not answer, and this replica may have to take over"
 	case o.backlog > maxReaderBacklog:
-		return "the backlog would delay a failover; set postgresql.max_standby_streaming_delay to give queries priority"
+		return reasonBacklog
 	}
 	return ""
 }
 
-const reasonSuccessor = "a switchover to this replica is in progress"
+const (
+	reasonSuccessor = "a switchover to this replica is in progress"
+	reasonBacklog   = "the backlog would delay a failover; set postgresql.max_standby_streaming_delay to give queries priority"
+)
+
+// conflictTimer keeps a brief or already resolved conflict from terminating unrelated sessions.
+type conflictTimer struct {
+	position uint64
+	since    time.Time
+}
+
+// isDue reports whether to terminate the next session. Before a promotion, which disconnects the readers anyway, it never waits.
+func (t *conflictTimer) isDue(r postgres.Replay, reason string, now time.Time) bool {
+	if r.Replayed != t.position {
+		t.position, t.since = r.Replayed, now
+	}
+	if reason == reasonBacklog && !r.BlockedByLock && now.Sub(t.since) < conflictPatience {
+		return false
+	}
+	t.since = now
+	return true
+}
 
 // limitBacklog carries out decideUnblock until ctx ends.
 func (g *Keeper) limitBacklog(ctx context.Context) {
@@ -79,6 +102,7 @@ func (g *Keeper) observeBacklog(r postgres.Replay, receivedBefore uint64) backlo
 
 // unblockReplay terminates sessions for as long as decideUnblock has a reason.
 func (g *Keeper) unblockReplay(ctx context.Context, c *pgx.Conn, receivedBefore uint64) error {
+	var timer conflictTimer
 	for {
 		r, err := postgres.ReadReplay(ctx, c)
 		reason := decideUnblock(g.observeBacklog(r, receivedBefore))
@@ -86,7 +110,7 @@ func (g *Keeper) unblockReplay(ctx context.Context, c *pgx.Conn, receivedBefore 
 			return err
 		}
 		interval := backlogCheckInterval
-		if r.Blocked { // more sessions may hold the same lock
+		if r.Blocked = r.Blocked && timer.isDue(r, reason, time.Now()); r.Blocked { // more sessions may hold the same lock
 			interval = drainPollInterval
 		}
 		if err := g.terminateBlocker(ctx, c, r, reason); err != nil || !node.Sleep(ctx, interval) {

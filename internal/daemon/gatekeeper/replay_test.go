@@ -2,6 +2,7 @@ package gatekeeper
 
 import (
 	"testing"
+	"time"
 
 	"pgha/internal/pg/postgres"
 )
@@ -33,6 +34,29 @@ func TestIsCaughtUp(t *testing.T) {
 	} {
 		if got := isCaughtUp(postgres.Replay{Replayed: 100}, r, 200); got != want {
 			t.Errorf("%+v: %v, want %v", r, got, want)
+		}
+	}
+}
+
+func TestConflictTimer(t *testing.T) {
+	var timer conflictTimer
+	for _, step := range []struct {
+		name   string
+		ms     int64
+		replay postgres.Replay
+		reason string
+		want   bool
+	}{
+		{"new conflict", 0, postgres.Replay{Replayed: 1}, reasonBacklog, false},
+		{"lasting conflict", 2000, postgres.Replay{Replayed: 1}, reasonBacklog, true},
+		{"replay may still sleep", 3000, postgres.Replay{Replayed: 1}, reasonBacklog, false},
+		{"second blocker", 4000, postgres.Replay{Replayed: 1}, reasonBacklog, true},
+		{"replay has advanced", 6000, postgres.Replay{Replayed: 2}, reasonBacklog, false},
+		{"lock", 6001, postgres.Replay{Replayed: 3, BlockedByLock: true}, reasonBacklog, true},
+		{"switchover", 6002, postgres.Replay{Replayed: 4}, reasonSuccessor, true},
+	} {
+		if got := timer.isDue(step.replay, step.reason, time.UnixMilli(step.ms)); got != step.want {
+			t.Errorf("%s: due = %t, want %t", step.name, got, step.want)
 		}
 	}
 }

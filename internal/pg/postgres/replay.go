@@ -12,6 +12,7 @@ type Replay struct {
 	Received, Replayed uint64
 	Paused             bool
 	Blocked            bool // replay waits for a session
+	BlockedByLock      bool // in other conflicts, PostgreSQL does not reveal the session
 	DelayConfigured    bool // the operator has set max_standby_streaming_delay
 }
 
@@ -24,10 +25,12 @@ const (
 
 	replaySQL = `
 SELECT (greatest(pg_last_wal_receive_lsn(), replayed) - '0/0')::int8, (replayed - '0/0')::int8, pg_is_wal_replay_paused(),
-       EXISTS (` + blockedStartupSQL + `), (SELECT source <> 'default' FROM pg_settings WHERE name = 'max_standby_streaming_delay')
+       EXISTS (` + blockedStartupSQL + `), EXISTS (` + blockedStartupSQL + ` AND wait_event_type = 'Lock'),
+       (SELECT source <> 'default' FROM pg_settings WHERE name = 'max_standby_streaming_delay')
   FROM pg_last_wal_replay_lsn() replayed`
 
 	// PostgreSQL reveals only the holders of a lock. For other conflicts, the oldest snapshot is the best evidence.
+	// A session that pins a buffer also locks its relation.
 	terminateBlockersSQL = `
 WITH startup AS (` + blockedStartupSQL + `),
 blockers AS MATERIALIZED (
@@ -36,6 +39,7 @@ blockers AS MATERIALIZED (
      AND CASE WHEN s.wait_event_type = 'Lock'
          THEN a.pid IN (SELECT held.pid FROM pg_locks wanted JOIN pg_locks held USING (database, relation)
                          WHERE wanted.pid = s.pid AND NOT wanted.granted AND held.granted)
+         WHEN s.wait_event_type = 'BufferPin' AND a.pid NOT IN (SELECT pid FROM pg_locks WHERE relation > 0 AND pid > 0) THEN false
          ELSE a.backend_xmin IS NOT NULL AND (a.client_addr IS NOT NULL OR a.application_name !~ '^(Patroni|pgha$|pgha internal$)') END
    ORDER BY age(a.backend_xmin) DESC NULLS LAST, a.xact_start LIMIT 1)
 SELECT pid, coalesce(usename, '')::text, coalesce(datname, '')::text, application_name FROM blockers WHERE pg_terminate_backend(pid)`
@@ -43,7 +47,8 @@ SELECT pid, coalesce(usename, '')::text, coalesce(datname, '')::text, applicatio
 
 // ReadReplay needs a superuser's session. It fails on a primary.
 func ReadReplay(ctx context.Context, conn *pgx.Conn) (r Replay, err error) {
-	if err := conn.QueryRow(ctx, replaySQL).Scan(&r.Received, &r.Replayed, &r.Paused, &r.Blocked, &r.DelayConfigured); err != nil {
+	row := conn.QueryRow(ctx, replaySQL)
+	if err := row.Scan(&r.Received, &r.Replayed, &r.Paused, &r.Blocked, &r.BlockedByLock, &r.DelayConfigured); err != nil {
 		return Replay{}, fmt.Errorf("read the state of WAL replay: %w", err)
 	}
 	return r, nil
