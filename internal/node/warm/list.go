@@ -41,6 +41,8 @@ func (b bitmap) has(page int) bool { return page/8 < len(b) && b[page/8]&(1<<(pa
 type batchRequest struct {
 	After  string `json:"after"`  // Next of the previous batch
 	Urgent bool   `json:"urgent"` // a switchover is waiting
+	// Buffers selects the pages in shared_buffers. Otherwise the batch has the other pages in the page cache.
+	Buffers bool `json:"buffers"`
 }
 
 type cachedFile struct {
@@ -56,20 +58,22 @@ type batch struct {
 }
 
 // listCached returns the cached pages of up to maxFiles relation files that follow req.After.
-func listCached(ctx context.Context, dataDir string, req batchRequest, maxFiles int) (b batch, err error) {
+func listCached(ctx context.Context, dataDir string, buffers map[string]bitmap, req batchRequest, maxFiles int) (b batch, err error) {
 	t, release := newThrottle(req.Urgent)
 	defer release()
 	files, bytes := 0, int64(0)
 	err = walkRelations(dataDir, "", req.After, func(path string) error {
-		err := inspect(filepath.Join(dataDir, path), func(_ *os.File, pages int, cached bitmap) error {
-			bytes += int64(pages) * pageSize
-			if len(cached) > 0 {
-				b.Files = append(b.Files, cachedFile{path, cached})
+		listed, pages := buffers[path], 8*len(buffers[path])
+		if !req.Buffers {
+			var err error
+			if listed, pages, err = cachedExcept(filepath.Join(dataDir, path), listed); err != nil {
+				return err
 			}
-			return nil
-		})
-		if err != nil {
-			return err
+		} else if pages == 0 {
+			return t.yield(ctx)
+		}
+		if bytes += int64(pages) * pageSize; len(listed) > 0 {
+			b.Files = append(b.Files, cachedFile{path, listed})
 		}
 		if files++; files >= maxFiles || bytes >= maxBatchBytes {
 			b.Next = path
@@ -82,6 +86,18 @@ func listCached(ctx context.Context, dataDir string, req batchRequest, maxFiles 
 	}
 	b.CPU = t.cpu()
 	return b, err
+}
+
+// cachedExcept returns a file's cached pages that are not in buffered, and its length in pages.
+func cachedExcept(path string, buffered bitmap) (others bitmap, length int, err error) {
+	err = inspect(path, func(_ *os.File, pages int, cached bitmap) error {
+		for i := range min(len(cached), len(buffered)) {
+			cached[i] &^= buffered[i]
+		}
+		others, length = cached, pages
+		return nil
+	})
+	return others, length, err
 }
 
 // walkRelations visits, in lexical order, the relation files whose paths start with prefix and sort after the given path.

@@ -22,6 +22,7 @@ type loader struct {
 	active  func() bool // false ends the round
 	// capacity is the number of pages that fit into memory. Each round keeps the same first pages, which later reads would evict.
 	capacity int
+	budget   readBudget
 
 	wanted, found int // the primary's cached pages that exist here, and those of them that were cached already
 	buffer        [readPages * pageSize]byte
@@ -39,7 +40,7 @@ func (l *loader) load(ctx context.Context, files []cachedFile) (time.Duration, e
 		err := inspect(filepath.Join(l.dataDir, file.Path), func(f *os.File, pages int, cached bitmap) error {
 			for start := 0; start < min(pages, 8*len(file.Pages)); start += readPages {
 				missing := l.selectMissing(file.Pages, cached, start, min(start+readPages, pages))
-				if len(missing) == 0 {
+				if len(missing) == 0 || !l.budget.take(missing[len(missing)-1]-missing[0]+1, l.capacity) {
 					continue
 				}
 				if !l.active() {

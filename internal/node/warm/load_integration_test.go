@@ -21,7 +21,7 @@ func TestLoadCachesOnlyTheListedPages(t *testing.T) {
 		l := &loader{dataDir: dir, capacity: 1000, active: func() bool { return true }}
 		_, err := l.load(t.Context(), []cachedFile{{"base/1/2", want}})
 		must(t, err)
-		b, err := listCached(t.Context(), dir, batchRequest{}, maxBatchFiles)
+		b, err := listCached(t.Context(), dir, nil, batchRequest{}, maxBatchFiles)
 		must(t, err)
 		return l.found == 0 && len(b.Files) == 1 && slices.Equal(b.Files[0].Pages, want)
 	})

@@ -1,5 +1,5 @@
 // Package warm keeps the primary's cached relation pages in a replica's page cache, so that the replica is fast once promoted.
-// Physical replication gives all nodes the same file names. Only names and page numbers cross the network, and nothing is written.
+// Physical replication gives all nodes the same file names. Only names and page numbers cross the network.
 package warm
 
 import (
@@ -48,6 +48,7 @@ func BeforeSwitchover(ctx context.Context, n *node.Node, replica string) {
 
 // Endpoint lists this node's cached pages. It is not a task, because each task makes an idle node poll faster.
 func Endpoint(n *node.Node) node.Endpoint {
+	var buffers bufferList
 	return node.DataMembers.Allow("POST "+pathCachedPages, func(w http.ResponseWriter, r *http.Request) {
 		var req batchRequest
 		err := api.Read(w, r, &req)
@@ -59,7 +60,12 @@ func Endpoint(n *node.Node) node.Endpoint {
 			return
 		}
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the batch may outlast the server's read timeout
-		b, err := listCached(r.Context(), n.Config.Postgres.DataDir, req, maxBatchFiles)
+		if req.Buffers && req.After == "" && !req.Urgent {
+			if err := buffers.refresh(r.Context(), time.Now(), n.ConnectLocalPostgres); err != nil {
+				n.Log.Info("cannot list the pages in shared_buffers", "err", err)
+			}
+		}
+		b, err := listCached(r.Context(), n.Config.Postgres.DataDir, buffers.files(), req, maxBatchFiles)
 		api.Reply(w, b, withRemedy(n, err))
 	})
 }
@@ -77,6 +83,7 @@ type Warmer struct {
 	n         *node.Node
 	streaming func() bool
 	permille  atomic.Int64
+	budget    readBudget // of the rounds that Run starts
 }
 
 // New returns a Warmer and registers its task. streaming reports whether PostgreSQL is a streaming replica.
@@ -125,7 +132,13 @@ func (w *Warmer) runRound(ctx context.Context, urgent bool) error {
 	}
 	capacity := pagecache.Capacity(os.DirFS("/")) / pageSize * 95 / 100 // the rest is for the WAL and programs
 	l := &loader{dataDir: w.n.Config.Postgres.DataDir, urgent: urgent, active: active, capacity: int(capacity)}
-	for req := (batchRequest{Urgent: urgent}); active(); {
+	if !urgent {
+		l.budget = w.budget
+		l.budget.refill(time.Now())
+		defer func() { w.budget = l.budget }()
+	}
+	// The pages in shared_buffers come first, because memory or the budget may not suffice for all pages.
+	for req := (batchRequest{Urgent: urgent, Buffers: true}); active(); {
 		var b batch
 		callCtx, cancel := context.WithTimeout(ctx, batchTimeout)
 		err := w.n.Peers.Call(callCtx, http.MethodPost, primary.APIAddr(), pathCachedPages, req, &b)
@@ -137,7 +150,8 @@ func (w *Warmer) runRound(ctx context.Context, urgent bool) error {
 		if err != nil {
 			return err
 		}
-		done := b.Next <= req.After
+		last := b.Next <= req.After
+		done := last && !req.Buffers
 		if done {
 			w.permille.Store(1000 - 1000*int64(l.wanted-l.found)/int64(max(1, l.wanted)))
 		}
@@ -148,7 +162,7 @@ func (w *Warmer) runRound(ctx context.Context, urgent bool) error {
 		if done {
 			return nil
 		}
-		req.After = b.Next
+		req.After, req.Buffers = b.Next, req.Buffers && !last
 	}
 	return context.Canceled
 }

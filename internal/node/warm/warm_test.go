@@ -43,7 +43,7 @@ func TestBatchesListEachRelationOnce(t *testing.T) {
 			}
 			var got []string
 			for after := ""; ; {
-				b, err := listCached(t.Context(), dir, batchRequest{After: after}, size)
+				b, err := listCached(t.Context(), dir, nil, batchRequest{After: after}, size)
 				if err != nil || len(b.Files) > size {
 					t.Fatalf("batch of %d: %v, %v", size, b, err)
 				}
