@@ -19,10 +19,11 @@ func TestSharedBuffersAreListedOnlyAfterReads(t *testing.T) {
 	sql("CREATE TABLESPACE other LOCATION ''", "CREATE TABLE a AS SELECT 1", "CREATE TABLE b TABLESPACE other AS SELECT 1", "VACUUM a",
 		"CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no DDL'; END$$",
 		"CREATE EVENT TRIGGER refuse ON ddl_command_start EXECUTE FUNCTION refuse()")
+	connect := func(ctx context.Context) (*pgx.Conn, error) { return s.Connect(ctx, "postgres") }
 	l, start := &bufferList{reads: -minNewPages}, time.Now()
 	refresh := func(after time.Duration) (listed bool) {
 		l.latest.Store(map[string]bitmap{})
-		must(t, l.refresh(t.Context(), start.Add(after), func(ctx context.Context) (*pgx.Conn, error) { return s.Connect(ctx, "postgres") }))
+		must(t, l.refresh(t.Context(), start.Add(after), connect))
 		return len(l.files()) > 0
 	}
 	refresh(0)
