@@ -137,6 +137,7 @@ func (w *Warmer) runRound(ctx context.Context, urgent bool) error {
 		l.budget.refill(time.Now())
 		defer func() { w.budget = l.budget }()
 	}
+	var rest time.Duration
 	// The pages in shared_buffers come first, because memory or the budget may not suffice for all pages.
 	for req := (batchRequest{Urgent: urgent, Buffers: true}); active(); {
 		var b batch
@@ -155,9 +156,11 @@ func (w *Warmer) runRound(ctx context.Context, urgent bool) error {
 		if done {
 			w.permille.Store(1000 - 1000*int64(l.wanted-l.found)/int64(max(1, l.wanted)))
 		}
-		if !urgent {
-			replicas := time.Duration(len(w.n.DataNodes()) - 1) // each of them asks the primary
-			node.Sleep(ctx, min(maxRest, restFactor*max(cpu, replicas*b.CPU)))
+		replicas := time.Duration(len(w.n.DataNodes()) - 1) // each of them asks the primary
+		rest += restFactor * max(cpu, replicas*b.CPU)
+		if !urgent && (done || !last) { // a database that fits into one batch rests only after its reads
+			node.Sleep(ctx, min(maxRest, rest))
+			rest = 0
 		}
 		if done {
 			return nil
