@@ -142,6 +142,9 @@ func (r *router) apply(ctx context.Context, want route) error {
 	if err := r.g.host.Programs.Runtime.RouteWrites(ctx, want.owner, want.open, r.nonOwners(want.owner)); err != nil {
 		return err
 	}
+	if want.open && r.isOwnerServing() {
+		_ = r.g.host.Programs.Runtime.RemoveReplica(ctx, want.owner) // the health checks are the fallback
+	}
 	if want.owner != r.applied.owner || want.epoch != r.applied.epoch {
 		// Spare clients that are still connecting to the old owner: they move to the new owner when the attempt times out.
 		r.disconnectAt = time.Now().Add(haproxy.AttemptTimeout(r.g.n.World().Settings.Profile) * 3 / 2)

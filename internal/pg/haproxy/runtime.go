@@ -104,6 +104,19 @@ func (r Runtime) RouteWrites(ctx context.Context, owner string, open bool, other
 	return nil
 }
 
+// RemoveReplica marks a promoted replica as down for read-only sessions. Until its health checks fail, HAProxy would send new
+// sessions there, and then close them.
+func (r Runtime) RemoveReplica(ctx context.Context, name string) error {
+	server, err := serverRef(BackendReadOnly, name)
+	if err == nil {
+		err = r.exec(ctx, "set server "+server+" health down")
+	}
+	if err != nil {
+		return fmt.Errorf("route read-only sessions away from the primary: %w", err)
+	}
+	return nil
+}
+
 // ShutdownSessions closes all sessions to a server.
 func (r Runtime) ShutdownSessions(ctx context.Context, backend, server string) error {
 	t, err := serverRef(backend, server)
