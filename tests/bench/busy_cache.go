@@ -16,8 +16,8 @@ import (
 // Figures of the page cache: the primary's cached data, and the part that the replica has cached too.
 const figureCachedMB, figureSharedMB, figureSharedAtStartMB = "cached_mb", "shared_mb", "shared_at_start_mb"
 
-// warmingTime is the time that pgha gets to warm an empty cache.
-const warmingTime = 2 * time.Minute
+// figureWarming is the time that pgha needs to warm an empty cache, up to maxWarmingTime.
+const figureWarming, maxWarmingTime = "warming_seconds", 3 * time.Minute
 
 // measureCacheWarming empties both nodes' page caches, keeps reading a third of the accounts on the primary, and cuts its power. No
 // client writes, because replay would warm the replica too.
@@ -34,24 +34,38 @@ func (c *cluster) measureCacheWarming(ctx context.Context, primary string) (figu
 		}
 	}
 	cold, err := c.cachedPages(ctx, replica)
-	for start := time.Now(); err == nil && time.Since(start) < warmingTime; {
-		_, err = c.psql(ctx, primary, "SET enable_seqscan = off",
-			fmt.Sprint("SELECT sum(abalance) FROM pgbench_accounts WHERE aid < ", busyAccounts/3), "SELECT pg_sleep(5)")
-	}
 	if err != nil {
 		return nil, err
 	}
-	hot, err := c.cachedPages(ctx, primary)
+	start := time.Now()
+	hot, err := c.readUntilWarm(ctx, primary)
 	if err != nil {
 		return nil, err
 	}
+	took := time.Since(start)
 	powerOn, err := c.powerCycle(ctx, primary)
 	if err := errors.Join(err, c.awaitTrue(ctx, replica, "SELECT NOT pg_is_in_recovery()")); err != nil {
 		return nil, err
 	}
 	warm, err := c.cachedPages(ctx, replica)
 	f := figures{figureCachedMB: hot.sharedMB(hot), figureSharedMB: hot.sharedMB(warm), figureSharedAtStartMB: hot.sharedMB(cold)}
+	f[figureWarming] = took.Seconds()
 	return f, errors.Join(err, powerOn())
+}
+
+// readUntilWarm returns the primary's cached pages once the replica has nearly all of them, or after maxWarmingTime. A fixed wait
+// would measure the test machine, whose kernel may reclaim pages that have been unused for a minute.
+func (c *cluster) readUntilWarm(ctx context.Context, primary string) (residency, error) {
+	for start := time.Now(); ; {
+		_, err := c.psql(ctx, primary, "SET enable_seqscan = off",
+			fmt.Sprint("SELECT sum(abalance) FROM pgbench_accounts WHERE aid < ", busyAccounts/3), "SELECT pg_sleep(2)")
+		hot, hotErr := c.cachedPages(ctx, primary)
+		warm, warmErr := c.cachedPages(ctx, otherDataNode(primary))
+		err = errors.Join(err, hotErr, warmErr)
+		if err != nil || hot.sharedMB(warm) >= 0.98*hot.sharedMB(hot) || time.Since(start) > maxWarmingTime {
+			return hot, err
+		}
+	}
 }
 
 // residency holds the result of mincore by file name.
