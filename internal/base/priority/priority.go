@@ -34,8 +34,8 @@ func Maintain(ctx context.Context) error {
 	// The kernel resets the priority of new threads as it does for children. Go reuses idle threads, so a reserve
 	// spares the process most starts at normal priority.
 	startThreads(spareThreads)
-	threads := threadCount()
-	if err := raiseThreads(); err != nil {
+	raised, err := raiseThreads()
+	if err != nil {
 		return err
 	}
 	sessionErr := RaiseSession()
@@ -47,9 +47,9 @@ func Maintain(ctx context.Context) error {
 			return sessionErr
 		case <-tick.C:
 		}
-		if now := threadCount(); now != threads {
-			threads = now
-			if err := raiseThreads(); err != nil {
+		// Go counts a thread before the kernel lists it, so a pass can miss one.
+		if threadCount() != raised {
+			if raised, err = raiseThreads(); err != nil {
 				return err
 			}
 		}
@@ -76,19 +76,20 @@ func startThreads(n int) {
 	done.Wait()
 }
 
-func raiseThreads() error {
+// raiseThreads returns the number of threads that it found.
+func raiseThreads() (int, error) {
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
-		return fmt.Errorf("list threads: %w", err)
+		return 0, fmt.Errorf("list threads: %w", err)
 	}
 	for _, task := range tasks {
 		tid, _ := strconv.Atoi(task.Name()) // 0 would be the calling thread
 		attr := unix.SchedAttr{Policy: unix.SCHED_NORMAL, Flags: unix.SCHED_FLAG_RESET_ON_FORK, Nice: Nice}
 		if err := unix.SchedSetAttr(tid, &attr, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-			return fmt.Errorf("set nice %d: %w", Nice, err)
+			return 0, fmt.Errorf("set nice %d: %w", Nice, err)
 		}
 	}
-	return nil
+	return len(tasks), nil
 }
 
 // RaiseSession raises the priority of this process's autogroup. With kernel.sched_autogroup_enabled the CPU is divided
