@@ -33,6 +33,10 @@ func (c *cluster) measureFullBackup(ctx context.Context, primary string) (figure
 // measureIncrementalBackups updates 1 % of the rows twice: the newest ones, as most applications do, and every hundredth.
 func (c *cluster) measureIncrementalBackups(ctx context.Context, primary string) (figures, error) {
 	const update = "UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE "
+	// Earlier runs leave free space all over the table, and the new versions of the newest rows would go there.
+	if _, err := c.psql(ctx, primary, "VACUUM FULL pgbench_accounts"); err != nil {
+		return nil, err
+	}
 	f := figures{}
 	for _, step := range []struct {
 		figure, statement string
