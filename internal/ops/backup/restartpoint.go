@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -23,13 +24,8 @@ func withRestartpoints(
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	wg.Go(func() {
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(restartpointInterval):
-				_ = request(ctx) // pgBackRest reports a replica that does not answer
-			}
+		for node.Sleep(ctx, restartpointInterval) {
+			_ = request(ctx) // pgBackRest reports a replica that does not answer
 		}
 	})
 	return backUp(func(done float64) {
