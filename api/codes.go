@@ -28,6 +28,8 @@ const (
 	CodeReplicaDiverged     Code = "replica_diverged"
 	CodeReplicaNotStreaming Code = "replica_not_streaming"
 	CodeReplicaNotInSync    Code = "replica_not_in_sync"
+	CodeSiteLagging         Code = "site_lagging"
+	CodeSiteMoveUnfinished  Code = "site_move_unfinished"
 	CodeEtcdLinkDown        Code = "etcd_link_down"
 	CodeEtcdOrphanMember    Code = "etcd_orphan_member"
 	CodeSingleDataNode      Code = "single_data_node"

@@ -61,6 +61,8 @@ func (m MemberStatus) Unfit(subject string) string {
 	switch {
 	case m.Maintenance != nil:
 		return subject + " is in maintenance"
+	case m.Remote:
+		return subject + " is in the remote site " + m.Site
 	case !m.Reachable:
 		return subject + " does not answer"
 	case m.Postgres != Replica:

@@ -96,6 +96,9 @@ const PathNode = "/v1/node"
 
 // Report is a node's view of itself. Peers poll it, and [Status] is built from the reports of all members.
 type Report struct {
+	// RecoveryPoint is set on a remote replica: it has every commit that the primary acknowledged before this time.
+	RecoveryPoint time.Time `json:"recovery_point,omitzero"`
+
 	Name    string           `json:"name"`
 	Role    cluster.NodeRole `json:"role"`
 	Version string           `json:"version"`

@@ -96,6 +96,8 @@ type Status struct {
 
 	// Generation starts at 1 and increases each time the cluster is recovered from a single node.
 	Generation uint64 `json:"generation,omitempty"`
+	// ActiveSite is set in a cluster with several sites.
+	ActiveSite string `json:"active_site,omitempty"`
 	// JoinTokens counts the valid join tokens and shared secrets.
 	JoinTokens int `json:"join_tokens,omitempty"`
 	// OnlyReadOnly is set if the cluster would be healthy without its read-only default.
@@ -118,6 +120,11 @@ type MemberStatus struct {
 	Name string           `json:"name"`
 	Role cluster.NodeRole `json:"role"`
 	Addr netip.Addr       `json:"address"`
+	// Site is set in a cluster with several sites. Remote means that the site keeps the member from becoming the primary.
+	Site   string `json:"site,omitempty"`
+	Remote bool   `json:"remote,omitempty"`
+	// RecoveryPoint is set for a remote replica; see [Report].
+	RecoveryPoint time.Time `json:"recovery_point,omitzero"`
 	// API is the host:port of the member's API and web page.
 	API string `json:"api,omitempty"`
 	// PostgresPort is where the member's PostgreSQL listens, behind HAProxy.

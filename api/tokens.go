@@ -51,6 +51,8 @@ type TokenRequest struct {
 	Uses int              `json:"uses,omitempty"`
 	// Replaces is the member whose place the new node takes, "" for none.
 	Replaces string `json:"replaces,omitempty"`
+	// Site is the site of the new node, "" for the active site.
+	Site string `json:"site,omitempty"`
 }
 
 // TokenAnswer carries a new token. It is shown once.

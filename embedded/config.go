@@ -28,7 +28,7 @@ const (
 	defaultWitnessSegment = 4 << 20
 	defaultHeartbeat      = 100 * time.Millisecond
 	defaultElection       = time.Second
-	maxLearners           = 2
+	maxLearners           = 8
 	compactionWindow      = "5m"
 	tlsMinVersion         = "TLS1.3"
 	snapshotEntries       = 100

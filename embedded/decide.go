@@ -31,6 +31,7 @@ type MembershipObservation struct {
 	Expected      map[string]bool
 	NotStartedFor map[uint64]time.Duration // how long a member has been in etcd without starting
 	Witnesses     map[string]bool          // peer URLs of the witnesses on pgha's member list
+	Remote        map[string]bool          // peer URLs of the members outside the active site, which never vote
 	EvenFor       time.Duration            // how long the number of voters has been even
 }
 
@@ -62,6 +63,7 @@ func DecideMembership(o MembershipObservation) (MembershipAction, string) {
 		case !m.Learner:
 		case len(o.Expected) > 0 && !o.Expected[m.Name] && !o.Expected[m.PeerURL]:
 			unexpected = append(unexpected, m)
+		case o.Remote[m.PeerURL]:
 		case o.notReadyReason(m) == "":
 			ready = append(ready, m)
 		default:

@@ -20,7 +20,7 @@ const (
 )
 
 // AddLearner adds a learner with the given peer URL and returns it and all members. It is idempotent: an existing learner or
-// voter is returned unchanged. While etcd refuses because members are unreachable or newly connected, or two learners are
+// voter is returned unchanged. While etcd refuses because members are unreachable or newly connected, or too many learners are
 // waiting, it retries until ctx is done; the error then names that cause.
 func (s *Server) AddLearner(ctx context.Context, peerURL string) (Member, []Member, error) {
 	if _, err := parseURL(peerURL); err != nil {

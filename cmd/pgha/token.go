@@ -23,6 +23,8 @@ func tokenCommand() *cli.Command {
 				Flags: []cli.Flag{
 					&cli.BoolFlag{Name: "witness", Usage: "for a witness instead of a data node"},
 					&cli.StringFlag{Name: "name", Usage: "only a node of this `NAME` may use it"},
+					&cli.StringFlag{Name: "site", Usage: "for a node in the site of this `NAME` (pgha help second-site)",
+						DefaultText: "the active site"},
 					&cli.DurationFlag{Name: "ttl", Usage: "how long the token is valid, such as 30m or 24h",
 						Value: cluster.DefaultTokenTTL},
 					&cli.IntFlag{Name: "uses", Usage: "how many nodes may use it", Value: 1},
@@ -45,6 +47,11 @@ func createToken(c *cli.Context) error {
 		return errors.New("--ttl and --uses must be positive: the defaults are one day and one node")
 	}
 	req := api.TokenRequest{Role: cluster.RoleData, Name: c.String("name"), TTL: c.Duration("ttl"), Uses: c.Int("uses")}
+	if req.Site = c.String("site"); c.IsSet("site") {
+		if err := cluster.ValidateName("site name", req.Site); err != nil {
+			return err
+		}
+	}
 	join := "pgha join "
 	if c.Bool("witness") {
 		req.Role, join = cluster.RoleWitness, "pgha join --witness "
@@ -72,6 +79,9 @@ func printTokens(w io.Writer, tokens []cluster.TokenInfo) error {
 		allowed := cmp.Or(token.Name, "any")
 		if token.Shared {
 			allowed = "shared secret"
+		}
+		if token.Site != "" {
+			allowed += " in site " + token.Site
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", token.ID, token.Role, allowed, token.State, token.UsesLeft,
 			token.Expires.Local().Format(time.DateTime), token.CreatedBy, strings.Join(token.UsedBy, ","))

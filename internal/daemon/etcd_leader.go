@@ -122,12 +122,13 @@ func (d *leaderDuties) reconcileMembership(ctx context.Context, srv *embedded.Se
 		}
 	}
 	o := embedded.MembershipObservation{
-		Members: st.Members, Committed: st.Committed,
+		Members: st.Members, Committed: st.Committed, Remote: map[string]bool{},
 		Expected: map[string]bool{}, NotStartedFor: map[uint64]time.Duration{}, Witnesses: map[string]bool{},
 	}
-	for _, m := range d.n.World().Members {
-		o.Expected[m.PeerURL()] = true
-		if m.Role == cluster.RoleWitness {
+	w := d.n.World()
+	for _, m := range w.Members {
+		o.Expected[m.PeerURL()], o.Remote[m.PeerURL()] = true, w.Settings.IsRemote(m)
+		if m.Role == cluster.RoleWitness && !w.Settings.IsRemote(m) {
 			o.Witnesses[m.PeerURL()] = true
 		}
 	}

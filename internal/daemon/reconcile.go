@@ -106,7 +106,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	err = func() error {
 		generation := store.Prefix() + selffence.KeyGeneration
 		store, err := store.View(ctx, switchover.KeySchedule, backup.KeySettings, backup.KeyStatus, notify.Key,
-			restore.KeyCheck, restore.KeyState, ops.KeyMajor, updates.KeyRun, generation, n.GateKey())
+			restore.KeyCheck, restore.KeyState, ops.KeyMajor, updates.KeyRun, node.KeySiteMove, generation, n.GateKey())
 		if err != nil {
 			return err
 		}
@@ -120,7 +120,11 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 		if w.Record, err = store.Bytes(ctx, n.GateKey()); err != nil {
 			return err
 		}
-		w.Revision = revision
+		movingTo, err := store.Bytes(ctx, store.Prefix()+node.KeySiteMove)
+		if err != nil {
+			return err
+		}
+		w.Revision, w.MovingTo = revision, string(movingTo)
 		if w.Former, err = store.FormerMembers(ctx); err != nil {
 			return err
 		}

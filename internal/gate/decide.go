@@ -19,6 +19,7 @@ type observation struct {
 	revoked        bool          // all listed peers have revoked the heartbeat lease
 	distrustReason string        // see Machine.Distrust
 	deferReason    string        // see Machine.DeferOwnership
+	remote         bool          // see Machine.SetRemote
 	cooldown       time.Duration // time left after a failed promotion on this node
 
 	local    LocalState

@@ -89,6 +89,10 @@ type Machine struct {
 	fenceReason    string // see Fence
 	distrustReason string // see Distrust
 	deferReason    string // see DeferOwnership
+
+	remote     bool          // see SetRemote
+	superseded bool          // see SetSuperseded
+	sealFor    time.Duration // see Seal
 }
 
 // NewMachine returns the state machine of the node self. openUntil is the deadline that an earlier daemon left in the kernel,
@@ -136,7 +140,7 @@ func (m *Machine) observe(now Instant) observation {
 		self: m.self, now: now, view: m.view, timers: m.timers, local: m.local, localAge: now.Sub(m.local.At),
 		recordAge: since(m.seenAt), sinceRenewal: since(m.renewSentAt), kernelClosed: m.kernelClosed,
 		oath: max(m.oathUntil.Sub(now), 0), admitted: m.admittedAt != (Instant{}) && m.disabled.enabled(guardPendingPromotion),
-		distrustReason: m.distrustReason, deferReason: m.deferReason,
+		distrustReason: m.distrustReason, deferReason: m.deferReason, remote: m.remote,
 		revoked: m.heartbeat.status.RevokedRev != 0 && m.heartbeat.status.RevokedRev == m.view.RecordRev,
 	}
 	if !m.disabled.enabled(guardOath) {
@@ -172,6 +176,9 @@ func (m *Machine) Desired(now Instant) DesiredState {
 func (m *Machine) desired(now Instant) DesiredState {
 	if m.fenceReason != "" {
 		return DesiredState{Mode: ModeClosed, Reject: true, Reason: m.fenceReason}
+	}
+	if m.superseded && (m.local.Process != Recovery || m.isOwner()) {
+		return DesiredState{Mode: ModeClosed, Reject: true, Reason: reasonSuperseded}
 	}
 	if !m.hasView {
 		return DesiredState{Mode: ModeUnchanged, Reason: "etcd has not been read yet"}
@@ -235,6 +242,8 @@ func (m *Machine) Admit(now Instant) (bool, string) {
 	switch {
 	case m.fenceReason != "":
 		return false, m.fenceReason
+	case m.superseded:
+		return false, reasonSuperseded
 	case !m.hasView:
 		return false, "etcd has not been read yet"
 	case !m.isOwner():
@@ -313,16 +322,19 @@ func (m *Machine) nextOp(now Instant) (Op, string) {
 	if m.fenceReason != "" {
 		return read, m.fenceReason
 	}
+	if m.superseded {
+		return read, reasonSuperseded
+	}
 	if !m.hasView || (!m.quorum && !m.isOwner()) {
 		return read, "etcd does not answer"
 	}
 	o := m.observe(now)
 	if m.isOwner() {
 		kind, reason := decideOwner(o)
-		switch kind {
-		case Renew:
+		switch {
+		case kind == Renew:
 			return m.buildWrite(Renew, now, m.renewalState()), reason
-		case Release:
+		case kind == Release && m.sealFor == 0:
 			return m.buildWrite(Release, now, Closed), reason
 		}
 		if reason != "" || m.readRequested || now.Sub(m.lastUpdate) >= m.timers.RenewInterval {
@@ -377,12 +389,15 @@ func (m *Machine) buildWrite(kind Kind, now Instant, state State) Op {
 	promise := m.timers.Promise
 	switch kind {
 	case Renew:
-		promise = max(promise, m.extension)
+		promise = max(promise, m.extension, m.sealFor)
 		// The kernel gets the base duration, not the promise that covers it. Otherwise each would extend the other forever.
 		op.openFor = promise
 		// The kernel may still hold an earlier, longer promise, and the next update may not reach it.
 		if m.disabled.enabled(guardOutstanding) {
 			promise = max(promise, m.outstanding.Sub(now))
+		}
+		if m.sealFor > 0 {
+			promise = SealedPromise
 		}
 	case Takeover, Claim, Create:
 		op.Put.Epoch++
@@ -434,7 +449,7 @@ func (m *Machine) HandleResult(op Op, r Result, err error, now Instant) {
 	} else if leader != m.self && m.view.Leader == m.self && !m.wasPrimary {
 		m.ownedAt = now // Patroni has regained the key and gets another attempt
 	}
-	if r.Committed && op.Kind != Read && op.Kind != Release {
+	if r.Committed && op.Kind != Read && op.Kind != Release && !m.superseded {
 		from := op.At
 		if !m.disabled.enabled(guardSendTime) {
 			from = now

@@ -58,10 +58,12 @@ type WALCheck struct {
 	Behind bool
 }
 
-// checkWAL decides whether this node has all the WAL that a promotion requires.
+// checkWAL decides whether this node has all the WAL that a promotion requires. A remote replica counts as behind.
 func checkWAL(o observation, g guards) WALCheck {
 	mark := o.view.Watermark()
 	switch {
+	case isBarredBySite(o):
+		return WALCheck{"this node is not in the active site", true}
 	case mark.LSN == 0 || !g.enabled(guardWatermark):
 	case o.local.Process == Primary: // there is nothing to promote
 	case !o.view.Synchronous && o.view.Record.LastOpened != o.self: // maximum_lag_on_failover limits the loss

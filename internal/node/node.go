@@ -120,6 +120,8 @@ type World struct {
 	Major          *api.MajorUpgrade // nil unless a major upgrade is in progress
 	MajorChangedAt time.Time         // last switch to another major version, or zero
 
+	MovingTo string // the node that a planned site move is making the primary, or ""
+
 	UpdateRun api.UpdateRun // the latest rolling update or reboot
 
 	Credentials map[cluster.CredentialKind]cluster.Credential // for users and monitoring systems

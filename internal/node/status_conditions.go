@@ -52,7 +52,7 @@ func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
 	advise := func(code api.Code, state, remedy string) api.Conditions {
 		return append(out, code.New(m.Name+" "+state, remedy).On(m.Name).ShownAs(remedy))
 	}
-	needsSyncReplica := !o.async && !hasSyncReplica(o.members)
+	needsSyncReplica := !o.async && !m.Remote && !hasSyncReplica(o.members)
 	switch {
 	case m.Astray != "":
 		message := m.Name + " cannot follow the primary any more" + api.Paren(m.Astray)
@@ -75,6 +75,9 @@ func topologyConditions(members []api.MemberStatus) api.Conditions {
 	const addWitness = "pgha token create --witness"
 	data, learners := 0, 0
 	for _, m := range members {
+		if m.Remote {
+			continue
+		}
 		if m.Role != cluster.RoleWitness {
 			data++
 		}

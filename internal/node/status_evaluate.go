@@ -56,6 +56,7 @@ func (n *Node) EvaluateStatus(ctx context.Context, w World, reports map[string]a
 		}
 	}
 	o.applyEvidence(reports)
+	s.ActiveSite = o.applySites(w, reports)
 	if o.leader == "" && o.unreachableLeader == "" {
 		o.promoting = w.View.Leader
 	}

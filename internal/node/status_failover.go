@@ -121,7 +121,7 @@ func candidateDeficiencies(o observation) string {
 func failoverCandidates(o observation) (out []api.MemberStatus) {
 	primary := cmp.Or(o.leader, o.unreachableLeader, o.lastPrimary)
 	for _, m := range o.members {
-		if m.Role == cluster.RoleData && m.Name != primary {
+		if m.Role == cluster.RoleData && m.Name != primary && !m.Remote {
 			out = append(out, m)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/pg/patroni"
 )
 
 // versionRE matches a release such as v1.2.3 or v1.2.3-rc1, with the optional commit count of git describe.
@@ -124,9 +123,13 @@ func installedVersionsToDo(members []api.MemberStatus) api.Conditions {
 	return out
 }
 
-// MaintenanceTags returns the Patroni tags for m. Commits do not wait for a node in maintenance, so stopping it stalls no client.
-// A node that remains primary is not tagged, or no node would be promoted after its restart.
-func MaintenanceTags(m cluster.Member) patroni.Tags {
-	excluded := m.Maintenance != nil && !m.Maintenance.Primary
-	return patroni.Tags{NoFailover: excluded, NoSync: excluded}
+// RequireOneVersion returns an error unless all members run this node's version of pgha.
+func RequireOneVersion(members []cluster.Member) error {
+	for _, m := range members {
+		if m.Version != api.Version {
+			return cluster.Errorf(cluster.CodeConflict, "%s runs pgha %s, and this node runs %s: run pgha upgrade first",
+				m.Name, m.Version, api.Version)
+		}
+	}
+	return nil
 }

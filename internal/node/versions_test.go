@@ -104,7 +104,7 @@ func TestMaintenanceTags(t *testing.T) {
 		m        *cluster.Maintenance
 		excluded bool
 	}{{nil, false}, {&cluster.Maintenance{}, true}, {&cluster.Maintenance{Primary: true}, false}} {
-		if got := MaintenanceTags(cluster.Member{Maintenance: c.m}); got.NoFailover != c.excluded || got.NoSync != c.excluded {
+		if got := (World{}).Tags(cluster.Member{Maintenance: c.m}); got.NoFailover != c.excluded || got.NoSync != c.excluded {
 			t.Errorf("%+v: %+v", c.m, got)
 		}
 	}

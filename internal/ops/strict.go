@@ -20,7 +20,7 @@ func refuseIfWritesWait(needs Needs, w node.World) error {
 const strictWarning = "strict mode is on, so all writes wait while no replica is in sync; " + node.DisableStrictHint
 
 func mayStopWrites(needs Needs, w node.World) bool {
-	return needs&ReplicaOutage != 0 && w.Settings.Strict && len(w.DataAddrs()) <= 2
+	return needs&ReplicaOutage != 0 && w.Settings.Strict && len(w.DataNodesIn(w.Settings.ActiveSite())) <= 2
 }
 
 // addStrictWarning adds the write outage of strict mode to the plan of an operation that may stop the only replica.

@@ -111,6 +111,7 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	}
 	g.Gate = gate.New(c)
 	g.Gate.Distrust(host.DistrustReason)
+	g.Gate.SetRemote(n.World().IsRemote(n.Config.Name))
 	if !host.EtcdVerified() {
 		g.Gate.DeferOwnership(reasonEtcdUnverified)
 	}
@@ -419,6 +420,7 @@ func (g *Keeper) Report(ctx context.Context) *api.GateReport {
 // Reconcile applies the cluster settings to the gate and stores pending failover records.
 func (g *Keeper) Reconcile(ctx context.Context, w node.World) error {
 	g.Gate.SetTimers(gate.TimersFor(w.Settings.Profile))
+	g.Gate.SetRemote(w.IsRemote(g.n.Config.Name) && w.MovingTo != g.n.Config.Name)
 	g.mu.Lock()
 	unsaved := g.unsavedFailovers
 	g.unsavedFailovers = nil

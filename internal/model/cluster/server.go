@@ -206,6 +206,7 @@ func (s *Server) tryJoin(
 		return JoinResponse{}, false, err
 	}
 	self := req.member(hash, now)
+	self.Site = v.token.Site
 	if action == joinRetry {
 		for _, m := range v.members {
 			if m.Name == self.Name {

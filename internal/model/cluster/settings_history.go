@@ -31,7 +31,7 @@ func (s *Store) historyKey(id int64) string { return s.key(fmt.Sprintf("%s%012d"
 // settings have changed since rev.
 func (s *Store) ChangeSettings(ctx context.Context, before, set Settings, rev int64, c SettingsChange) (SettingsChange, int64, error) {
 	c.ID, c.At, c.Before = before.Change+1, normalizeTime(time.Now()), before
-	set.Change = c.ID
+	set.Change, set.Site = c.ID, before.Site // a rollback of settings must not change the active site
 	if err := set.Validate(); err != nil {
 		return c, 0, fmt.Errorf("change settings: %w", err)
 	}
@@ -86,6 +86,15 @@ func (s *Store) amendSettings(ctx context.Context, change func(*Settings) bool) 
 			return err
 		}
 	}
+}
+
+// SetActiveSite records the site of a new generation.
+func (s *Store) SetActiveSite(ctx context.Context, site string) error {
+	return s.amendSettings(ctx, func(set *Settings) bool {
+		changed := set.Site != site
+		set.Site = site
+		return changed
+	})
 }
 
 // RetainSANs copies the load balancer names of removed members into the settings, because clients still expect these names in the

@@ -57,7 +57,8 @@ func (m Member) signedFields() any {
 	return struct {
 		Name string
 		Role NodeRole
-	}{m.Name, m.Role}
+		Site string `json:",omitempty"`
+	}{m.Name, m.Role, m.Site}
 }
 
 // signedFields returns the fields that a token's HMAC covers: all that do not change with use.

@@ -35,6 +35,8 @@ type TokenSpec struct {
 	Uses int           // 0 means 1
 	// Replaces names a permanently lost member, which is removed when a node joins with the token to take its place.
 	Replaces string
+	// Site is the site of the new node, "" for DefaultSite.
+	Site string
 }
 
 func (s *TokenSpec) normalize() error {
@@ -45,6 +47,12 @@ func (s *TokenSpec) normalize() error {
 		if err := ValidateNodeName(s.Name); err != nil {
 			return err
 		}
+	}
+	if s.Site == DefaultSite {
+		s.Site = ""
+	}
+	if err := ValidateName("site name", s.Site); err != nil && s.Site != "" {
+		return err
 	}
 	if s.TTL == 0 {
 		s.TTL = DefaultTokenTTL
@@ -85,6 +93,7 @@ type TokenInfo struct {
 	Role         NodeRole   `json:"role"`
 	Name         string     `json:"name,omitempty"`
 	Replaces     string     `json:"replaces,omitempty"`
+	Site         string     `json:"site,omitempty"`
 	State        TokenState `json:"state"`
 	CreatedAt    time.Time  `json:"created_at"`
 	CreatedBy    string     `json:"created_by"`
@@ -108,6 +117,7 @@ type tokenRecord struct {
 	Role      NodeRole   `json:"role"`
 	Name      string     `json:"name,omitempty"`
 	Replaces  string     `json:"replaces,omitempty"`
+	Site      string     `json:"site,omitempty"`
 	CreatedAt time.Time  `json:"created_at"`
 	CreatedBy string     `json:"created_by"`
 	Expires   time.Time  `json:"expires"`
@@ -158,7 +168,7 @@ func (r tokenRecord) isPurgeable(now time.Time) bool {
 func (r tokenRecord) info(now time.Time) TokenInfo {
 	i := TokenInfo{
 		ID: r.ID, Role: r.Role, Name: r.Name, Replaces: r.Replaces, State: r.state(now), CreatedAt: r.CreatedAt, CreatedBy: r.CreatedBy,
-		Expires: r.Expires, UsesLeft: max(0, r.Uses-len(r.UsedBy)), WrongSecrets: r.Wrong, Shared: len(r.Sealed) > 0,
+		Expires: r.Expires, UsesLeft: max(0, r.Uses-len(r.UsedBy)), WrongSecrets: r.Wrong, Shared: len(r.Sealed) > 0, Site: r.Site,
 	}
 	for _, u := range r.UsedBy {
 		i.UsedBy = append(i.UsedBy, u.Name)
@@ -194,7 +204,7 @@ func (s *Store) CreateToken(
 	}
 	hash := sha256.Sum256([]byte(t.Secret))
 	rec := tokenRecord{
-		ID: t.ID, Hash: hash[:], Role: spec.Role, Name: spec.Name, Replaces: spec.Replaces,
+		ID: t.ID, Hash: hash[:], Role: spec.Role, Name: spec.Name, Replaces: spec.Replaces, Site: spec.Site,
 		CreatedAt: normalizeTime(now), CreatedBy: createdBy,
 		Expires: t.Expires, Uses: spec.Uses,
 	}

@@ -145,6 +145,8 @@ type Member struct {
 	CSRHash  string      `json:"csr_hash,omitempty"`
 	State    MemberState `json:"state"`
 	Version  string      `json:"version"` // of pgha
+	// Site is "" for [DefaultSite]. It never changes.
+	Site string `json:"site,omitempty"`
 	// Maintenance is set while the node is not to be promoted.
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 
@@ -235,6 +237,8 @@ type Settings struct {
 	Firewall Firewall `json:"firewall,omitzero"`
 	// Nodes holds per-node overrides, by node name.
 	Nodes map[string]NodeSettings `json:"nodes,omitempty"`
+	// Site is the active site, "" for [DefaultSite]. Only a new generation changes it.
+	Site string `json:"site,omitempty"`
 	// Change is the ID of the change that produced these settings, or 0 if there was none since init.
 	Change int64 `json:"change,omitempty"`
 }

@@ -137,7 +137,7 @@ func ParseDocument(current cluster.Settings, doc string) (cluster.Settings, erro
 		return current, BadRequest(errors.New("the settings contain more than one YAML document, and only the first would apply: " +
 			"remove the line ---"))
 	}
-	s := cluster.Settings{Change: current.Change}
+	s := cluster.Settings{Change: current.Change, Site: current.Site}
 	for _, x := range settings {
 		if err := x.set(&s, documentValues(d, x.key)); err != nil {
 			return current, BadRequest(err)

@@ -56,7 +56,7 @@ func (ps *Manager) PatroniConfig(w node.World) patroni.Config {
 	}
 	for _, m := range w.Members {
 		if m.Name == ps.n.Config.Name {
-			c.Tags = node.MaintenanceTags(m)
+			c.Tags = w.Tags(m)
 		}
 		if m.Role == cluster.RoleData {
 			c.Members = append(c.Members, patroni.Member{Name: m.Name, Addr: m.Addr, Postgres: m.Ports.Postgres, Patroni: m.Ports.Patroni})

@@ -9,6 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 )
 
@@ -90,7 +91,27 @@ func (ms *Manager) checkJoin(ctx context.Context, m cluster.Member, replaces str
 			}
 		}
 	}
+	if err := decideAddLearner(ms.n.World().Members, m, len(st.Members)-voters); err != nil {
+		return err
+	}
 	return decideAddMember(ms.n.Config.Name, voters, unreachable)
+}
+
+// formerLearnerLimit is the limit of versions without sites. Each etcd member applies its own limit to a membership change, so
+// members with different limits would disagree on the result.
+const formerLearnerLimit = 2
+
+// decideAddLearner returns an error if the cluster's size or versions do not allow m. learners counts etcd's present learners.
+func decideAddLearner(members []cluster.Member, m cluster.Member, learners int) error {
+	hasSites := m.Site != "" || cluster.HasSites(members)
+	if hasSites && len(members) >= cluster.MaxMembersWithSites {
+		return cluster.Errorf(cluster.CodeConflict, "a cluster with several sites can have at most %d members: "+
+			"remove one first (pgha member list)", cluster.MaxMembersWithSites)
+	}
+	if m.Site != "" || learners >= formerLearnerLimit {
+		return node.RequireOneVersion(members)
+	}
+	return nil
 }
 
 // decideAddMember returns an error if etcd would reject a new member. Unless it has a single voter, etcd requires a quorum with

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
+	"pgha/internal/node"
 )
 
 func (ms *Manager) createToken(ctx context.Context, req api.TokenRequest) (api.TokenAnswer, error) {
@@ -56,6 +58,12 @@ func (ms *Manager) newToken(ctx context.Context, req api.TokenRequest, actor str
 		return api.TokenAnswer{}, errors.New("create token: no data node is a full member yet: wait a moment and repeat")
 	}
 	spec := cluster.TokenSpec{Role: req.Role, Name: req.Name, TTL: req.TTL, Uses: req.Uses, Replaces: req.Replaces}
+	w := ms.n.World()
+	if spec.Site = cmp.Or(req.Site, w.SiteOf(req.Replaces), w.Settings.ActiveSite()); spec.Site != cluster.DefaultSite {
+		if err := node.RequireOneVersion(members); err != nil {
+			return api.TokenAnswer{}, err
+		}
+	}
 	t, text, err := store.CreateToken(ctx, spec, pin, addrs, actor, time.Now())
 	if err != nil {
 		return api.TokenAnswer{}, err

@@ -167,9 +167,9 @@ func storeMaintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.Mai
 }
 
 // checkPatroniTags reports whether a node's Patroni publishes the expected tags, and whether it is running.
-func checkPatroniTags(v patroni.ClusterView, m cluster.Member) (applied, running bool) {
+func checkPatroniTags(w node.World, v patroni.ClusterView, m cluster.Member) (applied, running bool) {
 	k, ok := v.Member(m.Name)
-	want := node.MaintenanceTags(m)
+	want := w.Tags(m)
 	return ok && (k.Tags["nofailover"] == true) == want.NoFailover && (k.Tags["nosync"] == true) == want.NoSync, ok
 }
 
@@ -179,7 +179,7 @@ func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name strin
 	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" has applied the change",
 		func(ctx context.Context) (string, bool, error) {
 			m, l, err := readMember(ctx, n, name)
-			applied, running := checkPatroniTags(l.View, m)
+			applied, running := checkPatroniTags(n.World(), l.View, m)
 			switch {
 			case err != nil: // an etcd election may be in progress
 				return "", false, nil
@@ -210,7 +210,7 @@ func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) e
 	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" is back in service",
 		func(ctx context.Context) (string, bool, error) {
 			m, l, err := readMember(ctx, n, name)
-			applied, running := checkPatroniTags(l.View, m)
+			applied, running := checkPatroniTags(n.World(), l.View, m)
 			_, primaryReachable := n.Peers.RecentReports()[l.View.Leader]
 			suffix := inServiceText(name, l.View, primaryReachable || l.View.Leader == n.Config.Name)
 			switch {
@@ -235,8 +235,8 @@ func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) e
 
 // inServiceText describes a node that has left maintenance, or returns "" until it is in sync.
 func inServiceText(name string, v patroni.ClusterView, primaryReachable bool) string {
-	switch {
-	case v.Leader == "" || v.Leader == name || !v.Synchronous() || slices.Contains(v.Sync.Standbys, name):
+	switch m, _ := v.Member(name); {
+	case v.Leader == "" || v.Leader == name || !v.Synchronous() || len(v.Sync.Standbys) > 0 || m.Tags["nosync"] == true:
 		return " and back in service"
 	case !primaryReachable:
 		return ", and the primary " + v.Leader + " does not answer: pgha status"

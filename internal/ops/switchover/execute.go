@@ -124,6 +124,8 @@ func promotionBlocker(m api.MemberStatus) string {
 	switch reason := m.Unfit("it"); {
 	case reason != "" && m.Maintenance != nil:
 		return reason + " (pgha maintenance leave " + m.Name + ")"
+	case m.Remote:
+		return reason + " (to make that site active, run on " + m.Name + ": pgha site move)"
 	case reason != "" && (m.EtcdDiffers || m.EtcdUnsure):
 		return reason + ": pgha status"
 	default:
