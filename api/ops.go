@@ -52,6 +52,7 @@ const (
 	OpRotateCA         Op[RotateCARequest, RotateCAResult]               = "rotate-ca"
 	OpRotatePasswords  Op[struct{}, RotatePasswordsResult]               = "rotate-passwords"
 	OpSignalSession    Op[SignalRequest, SignalRequest]                  = "signal-session"
+	OpSiteMove         Op[SiteMoveRequest, SiteMoveResult]               = "site-move"
 	OpSnapshotRestore  Op[RecoverRequest, RecoverResult]                 = "snapshot-restore"
 	OpSwitchover       Op[SwitchoverRequest, any]                        = "switchover"
 	OpUpdatesAck       Op[struct{}, UpdateRun]                           = "updates-acknowledge"

@@ -16,7 +16,7 @@ var commandGroups = []struct {
 	{"Installation and membership", []string{"init", "join", "up", "token", "member", "leave", "reset"}},
 	{"Maintenance", []string{"maintenance", "restart", "reload", "reboot", "updates", "upgrade", "collation", "pause", "resume"}},
 	{"Monitoring", []string{"notify", "page", "admin-password", "monitoring", "scrape-token", "report"}},
-	{"Recovery", []string{"restore", "failover", "drill", "reinit", "recover", "snapshot"}},
+	{"Recovery", []string{"restore", "failover", "drill", "reinit", "recover", "site", "snapshot"}},
 	{"Security", []string{"firewall", "cert", "rotate", "harden"}},
 	{"Tools", []string{"help", "demo", "run", "completion", "version"}},
 }

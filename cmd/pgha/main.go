@@ -120,7 +120,7 @@ func newApp() *cli.App {
 			certCommand(), runCommand(), resetCommand(), memberCommand(), leaveCommand(), demoCommand(),
 			versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),
 			switchoverCommand(), failoverCommand(), drillCommand(), pauseCommand(), resumeCommand(),
-			maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
+			maintenanceCommand(), upgradeCommand(), recoverCommand(), siteCommand(), snapshotCommand(),
 			restartCommand(), rebootCommand(), updatesCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
 			dbCommand(), userCommand(), importCommand(), hardenCommand(), firewallCommand(),
 			notifyCommand(),

@@ -208,7 +208,7 @@ func TestCompletion(t *testing.T) {
 			"init", "join", "up", "token", "member", "leave", "reset", "maintenance", "restart", "reload",
 			"reboot", "updates", "upgrade", "collation", "pause", "resume",
 			"notify", "page", "admin-password", "monitoring", "scrape-token", "report", "restore", "failover", "drill", "reinit",
-			"recover", "snapshot", "firewall", "cert", "rotate", "harden", "help", "h", "demo", "run", "completion", "version"},
+			"recover", "site", "snapshot", "firewall", "cert", "rotate", "harden", "help", "h", "demo", "run", "completion", "version"},
 		"config":     {"show", "get", "set", "unset", "edit", "export", "apply", "diff", "history", "rollback", "help", "h"},
 		"token":      {"create", "generate", "list", "revoke", "help", "h"},
 		"member":     {"list", "remove", "replace", "help", "h"},

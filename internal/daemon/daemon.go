@@ -154,6 +154,12 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 		SelfFence: n.selfFence, Etcd: n.etcd.Load, EtcdConfig: func() embedded.Config { return n.etcdConfig(nil) },
 		WithoutEtcd: n.withEtcdStopped,
 		Gate:        func() gate.Status { return n.keeper.Status() }, WALPosition: n.walPosition,
+		SealLease:      func(ctx context.Context, d time.Duration) (func(), error) { return n.keeper.Gate.Seal(ctx, d) },
+		RestartPatroni: func(reason string) { n.keeper.RestartPatroni(reason) },
+		MissingSlots: func(ctx context.Context) ([]string, error) {
+			stats, err := n.keeper.Stats.Stats(ctx)
+			return databases.MissingSlots(n.World().View.Config, stats.Slots), err
+		},
 		StartFailure: func() string { return n.databases.NotRunningReason(api.PostgresReport{}) },
 		ResolveUpgradeState: func(stored []byte, id string, chosen bool) ([]byte, error) {
 			return n.majorUpgrades.Resume(stored, id, chosen)
@@ -396,6 +402,7 @@ func (n *Daemon) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		n.keeper.Gate.SetSuperseded(n.selfFence.Following() != nil)
 		defer n.keeper.Start(ctx)()
 		defer n.databases.Start(ctx)()
 	}

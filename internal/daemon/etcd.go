@@ -43,6 +43,10 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 			<-ctx.Done()
 			return nil
 		}
+		if g := n.selfFence.Following(); g != nil {
+			n.followGeneration(ctx, *g)
+			continue
+		}
 		trust, err := n.PKI.TrustPEM()
 		if err != nil {
 			return err
@@ -89,7 +93,7 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 			job.done <- job.run(ctx)
 			continue
 		}
-		if !n.selfFence.CanServe() {
+		if !n.selfFence.CanServe() || n.selfFence.Following() != nil {
 			continue // stopped deliberately
 		}
 		n.SetEtcdState(err.Error())
@@ -140,6 +144,10 @@ func (n *Daemon) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal 
 			return errEtcdJob{job}
 		case <-n.selfFence.FencedNotify():
 			return errors.New("this node is out of service")
+		case <-n.selfFence.FollowingNotify():
+			if n.selfFence.Following() != nil {
+				return errors.New("the cluster has a new generation")
+			}
 		case <-srv.Done():
 			if err := srv.Err(); err != nil {
 				return err
@@ -221,6 +229,9 @@ func (n *Daemon) etcdConfig(fatal chan<- error) embedded.Config {
 		for _, m := range n.World().Members {
 			c.InitialCluster[m.Name] = m.PeerURL()
 		}
+	}
+	if peer := n.selfFence.JoinPeer(); peer != "" {
+		c.InitialCluster = map[string]string{n.Config.Name: c.PeerURL, "new-generation": peer}
 	}
 	if n.Config.Role == cluster.RoleData {
 		c.ClientURL = "https://" + n.etcdClientAddr()

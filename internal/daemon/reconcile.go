@@ -143,6 +143,9 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			}
 		}
 		w.JoinOpen = w.Tokens > 0
+		if g := n.selfFence.Generation(); g.Number != 0 { // a witness could change the site in the settings
+			settings.Site = g.Site
+		}
 		w.Members, w.Settings, w.SettingsRev = members, settings, rev
 		if w.Planned, err = switchover.ReadSchedule(ctx, store); err != nil {
 			return err

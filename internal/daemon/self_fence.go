@@ -1,6 +1,9 @@
 package daemon
 
 import (
+	"context"
+	"time"
+
 	"pgha/internal/node/selffence"
 )
 
@@ -11,6 +14,11 @@ func (n *Daemon) selfFenceHost() selffence.Host {
 		FenceGate: func(reason string) {
 			if n.keeper != nil {
 				n.keeper.Gate.Fence(reason)
+			}
+		},
+		SupersedeGate: func(superseded bool) {
+			if n.keeper != nil {
+				n.keeper.Gate.SetSuperseded(superseded)
 			}
 		},
 		StopEtcd: func() {
@@ -28,4 +36,13 @@ func (n *Daemon) walPosition() uint64 {
 	}
 	p := n.watcher.Latest()
 	return max(p.ReceivedLSN, p.WriteLSN)
+}
+
+// followGeneration makes one attempt to join g, while the local etcd member is stopped.
+func (n *Daemon) followGeneration(ctx context.Context, g selffence.Generation) {
+	n.SetEtcdState("joining a new generation")
+	if err := n.recovery.Follow(ctx, g); err != nil {
+		n.SetEtcdState(err.Error())
+		n.waitBeforeEtcdRetry(ctx, time.Second)
+	}
 }

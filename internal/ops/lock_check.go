@@ -2,8 +2,12 @@ package ops
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
 
@@ -19,6 +23,35 @@ func CheckUnlocked(ctx context.Context, n *node.Node) error {
 	}
 	if len(lock.Kvs) > 0 {
 		return errLockHeld(lock.Kvs[0].Value)
+	}
+	return nil
+}
+
+// WithLock runs f under the cluster lock, for an operation that needs the lock only in some cases.
+func WithLock(ctx context.Context, n *node.Node, run *Run, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	unlock, err := acquireLock(ctx, n, cancel, run)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return f(ctx)
+}
+
+// PutWhileLocked writes a key below pgha's prefix that etcd deletes together with the cluster lock. The caller holds the lock.
+func PutWhileLocked(ctx context.Context, n *node.Node, key, value string) error {
+	c, err := n.Etcd()
+	if err != nil {
+		return err
+	}
+	lock, err := c.Get(ctx, LockKey(n))
+	if err != nil || len(lock.Kvs) == 0 {
+		return errors.Join(errors.New("the operation lost the cluster lock"), err)
+	}
+	key = cluster.NewStore(c, n.State.ClusterID).Prefix() + key
+	if _, err := c.Put(ctx, key, value, clientv3.WithLease(clientv3.LeaseID(lock.Kvs[0].Lease))); err != nil {
+		return fmt.Errorf("write %s: %w", key, err)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func TestSlotPatch(t *testing.T) {
 	config := map[string]any{"slots": map[string]any{"cdc": entry("pgoutput", "client"),
 		"n2": map[string]any{"type": "physical"}, "odd": nil}}
 	for want, have := range map[string][]postgres.Slot{"cdc": {lost}, "": {cdc}} {
-		if got := strings.Join(missingSlots(config, have), " "); got != want {
+		if got := strings.Join(MissingSlots(config, have), " "); got != want {
 			t.Errorf("with %v it lacks %q, want %q", have, got, want)
 		}
 	}

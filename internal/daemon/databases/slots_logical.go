@@ -46,8 +46,8 @@ func shouldSurviveFailover(s postgres.Slot) bool {
 	return s.Logical() && !s.Temporary && !s.Lost && !tableSyncSlotPattern.MatchString(s.Name)
 }
 
-// missingSlots returns the logical slots in Patroni's configuration that have no valid copy among a replica's slots.
-func missingSlots(config map[string]any, have []postgres.Slot) []string {
+// MissingSlots returns the logical slots in Patroni's configuration that have no valid copy among a replica's slots.
+func MissingSlots(config map[string]any, have []postgres.Slot) []string {
 	declared, _ := config["slots"].(map[string]any)
 	var missing []string
 	for name, v := range declared {

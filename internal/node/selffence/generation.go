@@ -5,26 +5,21 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/sync/errgroup"
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 )
 
-// A cluster starts a new generation whenever it is recovered from one surviving node or from a snapshot. Nodes of an older
-// generation can still have a quorum among themselves. They must stop serving once they learn that they were replaced
+// A cluster starts a new generation whenever it is recovered from one node or a snapshot, or moved to another site. Nodes of an
+// older generation can still have a quorum among themselves. They must stop serving once they learn that they were replaced
 // (docs/architecture.md).
 
 const (
@@ -44,6 +39,12 @@ type Generation struct {
 	By     string    `json:"by,omitempty"` // the node that started the generation
 	// Former lists the members of earlier generations, which must be notified.
 	Former []cluster.Member `json:"former,omitempty"`
+	// Site is the active site, "" for the default site. Proof shows that a data node chose it.
+	Site  string `json:"site,omitempty"`
+	Proof []byte `json:"proof,omitempty"`
+	// Kept names the members that follow this generation. Ancestors are the IDs of the generations from which it descends.
+	Kept      []string `json:"kept,omitempty"`
+	Ancestors []string `json:"ancestors,omitempty"`
 }
 
 // supersedes reports whether g replaces old. Of two independently started generations the later wins; any order would do if all
@@ -79,9 +80,18 @@ type Fence struct {
 // generationFile is the persisted generation and fence.
 type generationFile struct {
 	// Own includes Former, because a recovery has no quorum to read it from.
-	Own   Generation `json:"own"`
-	Fence *Fence     `json:"barred,omitempty"`
+	Own       Generation  `json:"own"`
+	Fence     *Fence      `json:"barred,omitempty"`
+	Following *Generation `json:"following,omitempty"` // see [Monitor.Following]
+	JoinPeer  string      `json:"join_peer,omitempty"` // see [Monitor.JoinPeer]
 }
+
+// file returns the state to persist. n.mu must be held.
+func (n *Monitor) file() generationFile {
+	return generationFile{Own: n.generation, Fence: n.fence, Following: n.following, JoinPeer: n.joinPeer}
+}
+
+func (n *Monitor) save(f generationFile) error { return fsx.WriteJSON(n.Paths.Generation(), f, 0o600) }
 
 // Generation returns this node's generation.
 func (n *Monitor) Generation() Generation {
@@ -91,17 +101,28 @@ func (n *Monitor) Generation() Generation {
 }
 
 // SetGeneration durably sets this node's generation. If this node started g, its fence is lifted from the next daemon start.
-func (n *Monitor) SetGeneration(g Generation) error {
+func (n *Monitor) SetGeneration(g Generation) error { return n.JoinGeneration(g, "") }
+
+// JoinGeneration is SetGeneration for a follower, whose etcd member will start empty and contact peerURL.
+func (n *Monitor) JoinGeneration(g Generation, peerURL string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	fence := n.fence
+	f := n.file()
+	f.Own, f.JoinPeer = g, peerURL
 	if g.By == n.Config.Name && g.Number > n.generation.Number {
-		fence = nil
+		f.Fence = nil
 	}
-	if err := fsx.WriteJSON(n.Paths.Generation(), generationFile{Own: g, Fence: fence}, 0o600); err != nil {
+	if f.Following != nil && !f.Following.supersedes(g) {
+		f.Following = nil
+	}
+	if err := n.save(f); err != nil {
 		return fmt.Errorf("note generation: %w", err)
 	}
-	n.generation = g
+	if n.following != f.Following {
+		n.host.SupersedeGate(false)
+	}
+	n.generation, n.following, n.joinPeer = g, f.Following, peerURL
+	signal(n.announceCh)
 	return nil
 }
 
@@ -117,7 +138,7 @@ func (n *Monitor) fenceNode(f Fence) {
 	// Close the gate before the write, which may fail.
 	n.host.FenceGate(f.Text)
 	close(n.fencedCh)
-	err := fsx.WriteJSON(n.Paths.Generation(), generationFile{Own: n.generation, Fence: &f}, 0o600)
+	err := n.save(n.file())
 	n.mu.Unlock()
 	if f.Kind == KindReplaced { // allow a reset, as for any removed node
 		err = errors.Join(err,
@@ -183,184 +204,6 @@ func rollbackFence(name, peer string, seen, local mark) Fence {
 	}
 }
 
-// exchangeMessage is both the request and the response in an exchange of generations and marks.
-type exchangeMessage struct {
-	Generation Generation `json:"generation"`
-	Mark       mark       `json:"mark"`          // the sender's mark
-	Seen       mark       `json:"seen"`          // the newest mark received from the recipient
-	Ack        string     `json:"ack,omitempty"` // confirms the sender's run that the recipient last saw
-}
-
-func (n *Monitor) messageFor(name string) exchangeMessage {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	g := n.generation
-	g.Former = nil
-	return exchangeMessage{Generation: g, Mark: n.marks.latest(), Seen: n.marks.lastSeen(name), Ack: n.acks[name]}
-}
-
-// processMessage handles a message from the authenticated node name, and fences this node if necessary.
-func (n *Monitor) processMessage(name string, m exchangeMessage) {
-	n.mu.Lock()
-	own, local := n.generation, n.marks.latest()
-	rolledBack := n.marks.isMissing(m.Seen)
-	if !rolledBack {
-		n.acks[name] = m.Seen.Run
-	}
-	n.marks.recordPeer(name, m.Mark, m.Ack)
-	n.mu.Unlock()
-	switch {
-	case m.Generation.supersedes(own):
-		n.fenceNode(replacedFence(n.State.ClusterName, own, m.Generation))
-	case own.supersedes(m.Generation):
-		// The peer learns this from the exchange, or its message is stale.
-	case rolledBack:
-		n.fenceNode(rollbackFence(n.Config.Name, name, m.Seen, local))
-	}
-}
-
-// ObserveGeneration handles a generation that was verified outside an exchange, and fences this node if g supersedes its own. It
-// reports whether g itself is superseded.
-func (n *Monitor) ObserveGeneration(g Generation) (stale bool) {
-	own := n.Generation()
-	if g.supersedes(own) {
-		n.fenceNode(replacedFence(n.State.ClusterName, own, g))
-	}
-	return own.supersedes(g)
-}
-
-// handleExchange also serves former members, which must learn that they were replaced.
-func (n *Monitor) handleExchange(w http.ResponseWriter, r *http.Request) {
-	var in exchangeMessage
-	id, err := n.Caller(r)
-	if err == nil {
-		err = api.Read(w, r, &in)
-	}
-	if err != nil {
-		api.Reply(w, nil, err)
-		return
-	}
-	out := n.messageFor(id.Node) // before the caller's mark is recorded
-	if !node.HasMember(n.World().Members, id.Node) || n.CheckNotReplaced(r, id.Node) != nil {
-		// A former member gets only the generation. Its message must not fence this node, and it must not see its successor's marks.
-		api.Reply(w, exchangeMessage{Generation: out.Generation}, nil)
-		return
-	}
-	n.processMessage(id.Node, in)
-	api.Reply(w, out, nil)
-}
-
-// exchangeWith exchanges messages with m and reports whether m responded.
-func (n *Monitor) exchangeWith(ctx context.Context, m cluster.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, node.PeerTimeout)
-	defer cancel()
-	var out exchangeMessage
-	err := n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathExchange, n.messageFor(m.Name), &out)
-	if err == nil {
-		n.processMessage(m.Name, out)
-		return true
-	}
-	return isPeerResponse(err) // an older pgha lacks this endpoint
-}
-
-// isPeerResponse reports whether err is a response from a running pgha.
-func isPeerResponse(err error) bool {
-	var refusal *cluster.Error
-	return errors.As(err, &refusal) || errors.Is(err, api.ErrAnswered)
-}
-
-// exchangeWithAll contacts peers concurrently and reports whether any responded.
-func (n *Monitor) exchangeWithAll(ctx context.Context, peers []cluster.Member) bool {
-	var group errgroup.Group
-	got := make([]bool, len(peers))
-	for i, m := range peers {
-		group.Go(func() error {
-			got[i] = n.exchangeWith(ctx, m)
-			return nil
-		})
-	}
-	_ = group.Wait() // always nil
-	return slices.Contains(got, true)
-}
-
-// formerMembers returns the members of earlier generations that have not rejoined.
-func (n *Monitor) formerMembers() []cluster.Member {
-	members := n.World().Members
-	return slices.DeleteFunc(slices.Clone(n.Generation().Former), func(f cluster.Member) bool {
-		return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == f.Name || m.Addr == f.Addr })
-	})
-}
-
-// FormerAddrs returns the addresses of former members, which need API access to learn that they were replaced.
-func (n *Monitor) FormerAddrs() []netip.Addr {
-	var out []netip.Addr
-	for _, m := range n.formerMembers() {
-		out = append(out, m.Addr)
-	}
-	return out
-}
-
-// CanStartEtcd contacts the other members before this node participates, and returns false if the node is fenced. If no peer
-// responds, startup proceeds: an isolated node can do no harm and finds out later.
-func (n *Monitor) CanStartEtcd(ctx context.Context) bool {
-	for range 2 {
-		others := n.OtherMembers()
-		if len(others) == 0 || ctx.Err() != nil || n.exchangeWithAll(ctx, others) {
-			break
-		}
-	}
-	if n.Fenced() != nil {
-		return false
-	}
-	n.Problem(api.CodeStartMark, n.advanceMark())
-	return true
-}
-
-// advanceMark writes the first mark of this run, or increments it. It does nothing on a host without the node's address. That
-// host may be a clone, and its marks would make the real node appear rolled back.
-func (n *Monitor) advanceMark() error {
-	if local, err := host.HasAddress(n.Config.Address); err == nil && !local {
-		return nil
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.runStarted {
-		return n.marks.increment(n.Paths.Marks())
-	}
-	err := n.marks.beginRun(n.Paths.Marks())
-	n.runStarted = err == nil
-	return err
-}
-
-// RunExchange periodically exchanges generations and marks with peers until ctx is done or this node is fenced.
-func (n *Monitor) RunExchange(ctx context.Context) error {
-	t := time.NewTicker(node.MarkExchangeInterval.Active())
-	defer t.Stop()
-	var last, lastFormer time.Time
-	var markedPosition uint64 // WAL position at the last mark
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-n.fencedCh:
-			<-ctx.Done()
-			return nil
-		case <-t.C:
-		}
-		var peers []cluster.Member
-		if position := n.host.Position(); position != markedPosition || n.Pacer.IsDue(node.MarkExchangeInterval, last) {
-			last, markedPosition = time.Now(), position
-			n.ProblemContext(ctx, api.CodeStartMark, n.advanceMark())
-			peers = n.OtherMembers()
-		}
-		if time.Since(lastFormer) >= formerMemberInterval {
-			lastFormer = time.Now()
-			peers = append(peers, n.formerMembers()...)
-		}
-		n.exchangeWithAll(ctx, peers)
-	}
-}
-
 // GenerationFromKeys returns the generation stored in a cluster's etcd keys, or the zero value.
 func GenerationFromKeys(keys map[string][]byte, clusterID string) (g Generation, err error) {
 	return decodeGeneration(keys[cluster.Root+clusterID+"/"+KeyGeneration])
@@ -407,7 +250,10 @@ func (n *Monitor) Reconcile(w node.World) error {
 		g.Number = 1
 	}
 	own := n.Generation()
-	if own.Number == 0 || g.supersedes(own) || (g.ID == own.ID && !fsx.SameJSON(g.Former, own.Former)) {
+	if own.Number == 0 || g.supersedes(own) || g.ID == own.ID && (!fsx.SameJSON(g.Former, own.Former) || n.JoinPeer() != "") {
+		if g.Site != own.Site && !n.isSigned(g) {
+			return errors.New("etcd names another active site, which no data node has chosen: check the witness (SECURITY.md)")
+		}
 		if err := n.SetGeneration(g); err != nil {
 			return err
 		}

@@ -22,6 +22,8 @@ type Host struct {
 	// FenceGate closes the gate permanently. StopEtcd stops the local etcd member.
 	FenceGate func(reason string)
 	StopEtcd  func()
+	// SupersedeGate closes the gate to writers while this node follows a new generation.
+	SupersedeGate func(superseded bool)
 	// Position returns the local WAL position, or 0 if unknown.
 	Position func() uint64
 }
@@ -41,11 +43,18 @@ type Monitor struct {
 	runStarted bool              // this run's first mark is written
 	acks       map[string]string // by peer: the local run that it reported and this disk has
 	fencedCh   chan struct{}     // closed when fenced
+
+	following   *Generation
+	joinPeer    string
+	informed    map[string]string // by peer: the ID of the newest generation that it knows
+	followingCh chan struct{}
+	announceCh  chan struct{} // signals a generation that peers should learn of at once
 }
 
 // New returns a Monitor for n. Call Load before using it.
 func New(n *node.Node, host Host) *Monitor {
-	return &Monitor{Node: n, host: host, acks: map[string]string{}, fencedCh: make(chan struct{})}
+	return &Monitor{Node: n, host: host, acks: map[string]string{}, fencedCh: make(chan struct{}),
+		informed: map[string]string{}, followingCh: make(chan struct{}, 1), announceCh: make(chan struct{}, 1)}
 }
 
 // Load reads the persisted removal, generation, fence and marks.
@@ -55,7 +64,7 @@ func (n *Monitor) Load() error {
 	if err := fsx.ReadJSON(n.Paths.Generation(), &f); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read generation: %w", err)
 	}
-	n.generation, n.fence = f.Own, f.Fence
+	n.generation, n.fence, n.following, n.joinPeer = f.Own, f.Fence, f.Following, f.JoinPeer
 	if n.fence != nil {
 		close(n.fencedCh)
 	}

@@ -2,8 +2,6 @@ package recovery
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,7 +16,6 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node/install"
-	"pgha/internal/node/selffence"
 	"pgha/internal/ops"
 )
 
@@ -110,13 +107,11 @@ func (n *Recovery) BootstrapFromBundle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	raw := make([]byte, 8)
-	if _, err := rand.Read(raw); err != nil {
-		return fmt.Errorf("create generation: %w", err)
+	g, err := n.host.SelfFence.NewGeneration(max(info.Generation, 1)+1, "", nil)
+	if err != nil {
+		return err
 	}
 	self := install.SelfMember(n.Config, n.State)
-	g := selffence.Generation{Number: max(info.Generation, 1) + 1, ID: hex.EncodeToString(raw),
-		At: time.Now().UTC().Truncate(time.Second), By: n.Config.Name}
 	run := ops.NewRun("restore", api.ActorPgha, n.Log, func(api.OperationLine) {})
 	oldDir := n.Paths.Etcd() + ".empty"
 	if err := n.replaceEtcd(ctx, run, n.Paths.Restored(), g, sourceState{snapshot: keys, newMember: &self}, oldDir); err != nil {

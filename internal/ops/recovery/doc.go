@@ -1,9 +1,9 @@
 // Package recovery takes snapshots of the cluster's state and starts a new generation on one data node: from that node's etcd
-// after the other members were lost, or from a snapshot (docs/architecture.md).
+// after the other members were lost, from a snapshot, or to move the cluster to that node's site (docs/architecture.md).
 //
 // Invariants:
 //
-//   - Only the operator declares a member lost; silence never does. A reachable member blocks a recovery.
+//   - Only the operator declares a member lost; silence never does. A reachable member that would be lost blocks a recovery.
 //   - Nothing changes until the new etcd is complete and in place. The old data directory is retained.
 //   - No harmful stale state is restored: no leader, write lease, or replaced password or CA.
 //   - Manual snapshots are never pruned.

@@ -70,7 +70,7 @@ func decideRecover(o recoverObservation) string {
 		return fmt.Sprintf("%s: use the remaining members, or power them off before recovering without them",
 			strings.Join(o.reachable, "; "))
 	case r == nil && o.etcdProblem != "":
-		return fmt.Sprintf("this node's etcd cannot be read (%s): restore a snapshot (pgha snapshot list, pgha snapshot restore FILE)", o.etcdProblem)
+		return unreadableEtcdText(o.etcdProblem)
 	case o.databaseProblem != "":
 		return o.databaseProblem
 	case r != nil && o.newer != nil && !o.req.Older:
@@ -102,6 +102,10 @@ type sourceState struct {
 	memberIDs map[string]uint64 // etcd members, by peer URL
 	// newMember is this node if it was never a member of the cluster, otherwise nil.
 	newMember *cluster.Member
+	// kept are the other members that follow the new generation. All the rest are lost.
+	kept []cluster.Member
+	// serving means that this node is the primary and keeps its write lease.
+	serving bool
 }
 
 // planRecovery runs all preflight checks and changes nothing.
@@ -117,24 +121,17 @@ func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	if r := n.host.SelfFence.Removal(); r != nil {
 		o.outOfService = r.Text(n.State.ClusterName) + ": " + config.RemovalRemedy
 	}
-	b := sourceState{members: n.World().Members, lastKnown: n.LastKnown(), memberIDs: map[string]uint64{}}
 	if o.outOfService == "" {
 		n.awaitEtcd(ctx)
 	}
 	o.quorum = n.hasQuorum(ctx) && !n.hasAddressChanged()
-	keys, revision, err := n.currentKeys(ctx)
+	b, err := n.readLocalState(ctx)
 	if err != nil {
 		o.etcdProblem = err.Error()
-	} else {
-		b.keys = keys
-		b.lastKnown = n.updateLastKnown(keys, revision, b.lastKnown)
 	}
-	if srv := n.host.Etcd(); srv != nil {
-		if st, err := srv.Status(ctx); err == nil {
-			for _, m := range st.Members {
-				b.memberIDs[m.PeerURL] = m.ID
-			}
-		}
+	if w := n.World(); req.File == "" && !w.IsRemote(n.Config.Name) && !n.hasAddressChanged() && o.outOfService == "" {
+		// Remote members have no vote and cannot be promoted, so they are no obstacle.
+		b.kept = slices.DeleteFunc(n.OtherMembers(), func(m cluster.Member) bool { return !w.Settings.IsRemote(m) })
 	}
 	if req.File != "" {
 		if err := n.planRestore(req.File, &o, &b); err != nil {
@@ -159,6 +156,7 @@ func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 			others = append(others, m)
 		}
 	}
+	others = b.withoutKept(others)
 	o.reachable, p.Warnings = probeMembers(ctx, slices.DeleteFunc(slices.Clone(others), func(m cluster.Member) bool {
 		return m.Addr == n.Config.Address // this node has taken over that member's address
 	}))
@@ -168,6 +166,31 @@ func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	p.Generation, p.Complete, p.Holds = n.nextGeneration(o.snapshot), o.commits.Complete, o.commits.Text
 	p.Refusal = decideRecover(o)
 	return p, b, nil
+}
+
+// readLocalState reads this node's etcd. After an error, the result has everything but the keys.
+func (n *Recovery) readLocalState(ctx context.Context) (sourceState, error) {
+	b := sourceState{members: n.World().Members, lastKnown: n.LastKnown(), memberIDs: map[string]uint64{}}
+	if srv := n.host.Etcd(); srv != nil {
+		if st, err := srv.Status(ctx); err == nil {
+			for _, m := range st.Members {
+				b.memberIDs[m.PeerURL] = m.ID
+			}
+		}
+	}
+	keys, revision, err := n.currentKeys(ctx)
+	if err == nil {
+		b.keys, b.lastKnown = keys, n.updateLastKnown(keys, revision, b.lastKnown)
+	}
+	return b, err
+}
+
+func (b sourceState) withoutKept(members []cluster.Member) []cluster.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool { return node.HasMember(b.kept, m.Name) })
+}
+
+func unreadableEtcdText(cause string) string {
+	return fmt.Sprintf("this node's etcd cannot be read (%s): restore a snapshot (pgha snapshot list, pgha snapshot restore FILE)", cause)
 }
 
 // planRestore adds the snapshot's contents to o and b.
@@ -215,7 +238,7 @@ func newerSnapshot(info api.SnapshotInfo, all []api.SnapshotInfo) *api.SnapshotI
 }
 
 func (n *Recovery) nextGeneration(s *api.SnapshotInfo) uint64 {
-	last := max(n.host.SelfFence.Generation().Number, 1)
+	last := max(n.host.SelfFence.Newest().Number, 1)
 	if s != nil {
 		last = max(last, s.Generation)
 	}

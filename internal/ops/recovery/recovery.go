@@ -2,6 +2,8 @@ package recovery
 
 import (
 	"context"
+	"sync"
+	"time"
 
 	"pgha/api"
 	"pgha/embedded"
@@ -23,6 +25,12 @@ type Host struct {
 	WithoutEtcd func(ctx context.Context, f func(context.Context) error) error
 	// Gate returns the gate's status, or the zero value before the gate exists.
 	Gate func() gate.Status
+	// SealLease is [gate.Gate.Seal].
+	SealLease func(ctx context.Context, d time.Duration) (unseal func(), err error)
+	// RestartPatroni leaves PostgreSQL running.
+	RestartPatroni func(reason string)
+	// MissingSlots returns the primary's logical slots of which this node has no copy.
+	MissingSlots func(context.Context) ([]string, error)
 	// WALPosition returns this node's LSN, or 0 if unknown.
 	WALPosition func() uint64
 	// StartFailure, if set, returns the reason why the last start of PostgreSQL failed, or "".
@@ -36,25 +44,31 @@ type Host struct {
 // Recovery takes snapshots of the cluster's state and recovers the cluster on this node.
 type Recovery struct {
 	*node.Node
-	host Host
+	host      Host
+	busy      sync.Mutex // held by a recovery or a site move
+	followers followerQueue
 }
 
+var errBusy = cluster.Errorf(cluster.CodeConflict, "a recovery or a site move is already running on this node: wait until it finishes")
+
 // New returns the Recovery of a node.
-func New(n *node.Node, host Host) *Recovery { return &Recovery{n, host} }
+func New(n *node.Node, host Host) *Recovery { return &Recovery{Node: n, host: host} }
 
 // Operations returns the recovery operations. They take no lock, because there may be no quorum to grant it.
 func (n *Recovery) Operations() []ops.Spec {
 	return []ops.Spec{
 		ops.Implement(api.OpRecoverQuorum, 0, n.planOperation, n.recoverQuorum),
 		ops.Implement(api.OpSnapshotRestore, 0, n.planOperation, n.restoreSnapshot),
+		ops.Implement(api.OpSiteMove, ops.DataNode, n.planMove, n.moveSite),
 	}
 }
 
-// Endpoints returns the HTTP endpoints for the CLI.
+// Endpoints returns the HTTP endpoints for the CLI and for followers.
 func (n *Recovery) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
 		node.Operator.Allow("POST /v1/recovery", n.planHandler),
 		node.Operator.Allow("POST /v1/snapshots", n.snapshotHandler),
+		node.Members.Allow("POST "+pathFollow, n.followHandler),
 	}
 }
 

@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -37,8 +38,8 @@ func timelineDistance(self string, lost []cluster.Member) int {
 	return distance
 }
 
-// skipTimelines keeps the new generation off the timelines that the lost members may still take.
-func (n *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost []cluster.Member) error {
+// skipTimelines keeps the new generation off the timelines that the other members may still take.
+func (n *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost, kept []cluster.Member) error {
 	prefix := patroni.Prefix(n.Config.Cluster)
 	read, err := c.Get(ctx, prefix, clientv3.WithPrefix())
 	if err != nil {
@@ -52,8 +53,12 @@ func (n *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost [
 	if view.Config == nil {
 		return nil
 	}
-	// Lost members are never rewound: they stop, and keep their data.
-	config, err := view.SkipTimelines(pgdata.NewestTimeline(n.Config.Postgres.DataDir), timelineDistance(n.Config.Name, lost), false)
+	// Lost members are never rewound: they stop, and keep their data. Kept members return, perhaps with commits that this node lacks.
+	distance := timelineDistance(n.Config.Name, slices.Concat(lost, kept))
+	if len(kept) > 0 {
+		delete(view.Config, "pause") // a paused Patroni would not promote this node
+	}
+	config, err := view.SkipTimelines(pgdata.NewestTimeline(n.Config.Postgres.DataDir), distance, len(kept) > 0)
 	if err != nil {
 		return err
 	}

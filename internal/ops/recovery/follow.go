@@ -1,0 +1,133 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/embedded"
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/node/selffence"
+)
+
+const (
+	pathFollow    = "/v1/generation/follow"
+	followTimeout = 10 * time.Second
+	// learnerStartTimeout is how long the next follower waits for the previous one.
+	learnerStartTimeout = 15 * time.Second
+)
+
+// followRequest asks for a place in the etcd cluster of a generation. The caller has stopped its old etcd member.
+type followRequest struct {
+	Generation string `json:"generation"` // its ID
+}
+
+// followerQueue admits one follower at a time. A starting etcd member asks its peers for the membership, so members that start
+// together wait for each other.
+type followerQueue struct {
+	mu      sync.Mutex
+	peerURL string // of the last follower
+	addedAt time.Time
+}
+
+// Follow makes this node a learner in generation g. The local etcd member must be stopped, and starts empty afterwards. The old
+// data stays in place until g has accepted this node, because a recovery may yet need it.
+func (n *Recovery) Follow(ctx context.Context, g selffence.Generation) error {
+	peer, err := n.requestSeat(ctx, g)
+	if err != nil {
+		return fmt.Errorf("this node accepts no writes and is waiting to join generation %d, which %s started at %s: %w",
+			g.Number, g.By, g.At.Local().Format(time.DateTime), err)
+	}
+	if _, err := os.Lstat(n.Paths.Etcd()); !errors.Is(err, fs.ErrNotExist) {
+		err := errors.Join(os.RemoveAll(n.replacedEtcdDir()), os.Rename(n.Paths.Etcd(), n.replacedEtcdDir()), fsx.SyncDir(n.Paths.Lib))
+		if err != nil {
+			return fmt.Errorf("move the old etcd data aside: %w", err)
+		}
+	}
+	n.removeFailureRecord()
+	if err := n.host.SelfFence.JoinGeneration(g, peer.PeerURL()); err != nil {
+		return err
+	}
+	n.Event(api.EventRecovery, n.Config.Name, api.ActorPgha, "%s follows generation %d, which %s started", n.Config.Name, g.Number, g.By)
+	return nil
+}
+
+// replacedEtcdDir holds the etcd data from before the last site move. Each move replaces it, because moves are routine.
+func (n *Recovery) replacedEtcdDir() string { return n.Paths.Etcd() + "-replaced" }
+
+// requestSeat returns the data node that has added this node to g's etcd cluster.
+func (n *Recovery) requestSeat(ctx context.Context, g selffence.Generation) (cluster.Member, error) {
+	candidates := slices.DeleteFunc(n.OtherMembers(), func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.Site != g.Site })
+	if i := slices.IndexFunc(candidates, func(m cluster.Member) bool { return m.Name == g.By }); i > 0 {
+		candidates[0], candidates[i] = candidates[i], candidates[0]
+	}
+	err := errors.New("no data node of the active site is known here: run pgha reset, and join again")
+	for _, m := range candidates {
+		callCtx, cancel := context.WithTimeout(ctx, followTimeout)
+		err = n.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), pathFollow, followRequest{g.ID}, nil)
+		cancel()
+		if err == nil {
+			return m, nil
+		}
+		if err = fmt.Errorf("%s: %w", m.Name, err); errors.Is(err, cluster.ErrConflict) { // asking another node would bypass the queue
+			break
+		}
+	}
+	return cluster.Member{}, err
+}
+
+func (n *Recovery) followHandler(w http.ResponseWriter, r *http.Request) {
+	var req followRequest
+	id, err := n.Caller(r)
+	if err == nil {
+		err = api.Read(w, r, &req)
+	}
+	if err == nil {
+		err = n.addFollower(r.Context(), id.Node, req)
+	}
+	api.Reply(w, node.None{}, err)
+}
+
+func (n *Recovery) addFollower(ctx context.Context, name string, req followRequest) error {
+	g, srv := n.host.SelfFence.Generation(), n.host.Etcd()
+	if g.ID != req.Generation || !slices.Contains(g.Kept, name) || srv == nil {
+		return cluster.Errorf(cluster.CodeNoMember, "this node is not in a generation that %s may follow", name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, followTimeout)
+	defer cancel()
+	m, err := n.Member(name)
+	if err != nil {
+		return err
+	}
+	// The follower may still run a primary, whose Patroni would take a vacant leader key.
+	if l, err := n.Leadership(ctx); err != nil || l.Serving() == "" {
+		return cluster.Errorf(cluster.CodeConflict, "the new generation has no primary yet")
+	}
+	q := &n.followers
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	st, err := srv.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if q.peerURL != m.PeerURL() && time.Since(q.addedAt) < learnerStartTimeout &&
+		slices.ContainsFunc(st.Members, func(e embedded.Member) bool { return e.PeerURL == q.peerURL && !e.Started }) {
+		return cluster.Errorf(cluster.CodeConflict, "another member is joining")
+	}
+	if _, _, err := srv.AddLearner(ctx, m.PeerURL()); err != nil {
+		return err
+	}
+	if q.peerURL != m.PeerURL() || time.Since(q.addedAt) > 2*learnerStartTimeout { // a follower that keeps failing must not block the others
+		q.peerURL, q.addedAt = m.PeerURL(), time.Now()
+	}
+	return nil
+}

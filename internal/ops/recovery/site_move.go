@@ -1,0 +1,173 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
+)
+
+const (
+	// maxMoveLag is the lag below which the target may become the synchronous standby. Commits wait until it has caught up.
+	maxMoveLag = 16 << 20
+	// moveStepTimeout limits each wait of a site move.
+	moveStepTimeout = 2 * time.Minute
+	movePoll        = 250 * time.Millisecond
+	// sealedLease keeps the primary's gate open while its etcd is replaced.
+	sealedLease = 15 * time.Second
+)
+
+// moveSite makes this node the primary and its site active.
+func (n *Recovery) moveSite(ctx context.Context, _ *node.Node, run *ops.Run, req api.SiteMoveRequest) (r api.SiteMoveResult, err error) {
+	if !n.busy.TryLock() {
+		return r, errBusy
+	}
+	defer n.busy.Unlock()
+	run.Report("checking the other members")
+	o, err := n.checkMove(ctx, req)
+	if err != nil {
+		return r, err
+	}
+	r = api.SiteMoveResult{From: o.from, To: o.self.SiteName(), Leader: o.self.Name, Forced: !o.isPlanned()}
+	if r.Forced {
+		r.LostAfter, err = o.reports[o.self.Name].RecoveryPoint, n.forceMove(ctx, run, o)
+	} else {
+		err = ops.WithLock(ctx, n.Node, run, func(ctx context.Context) (err error) {
+			if r.Paused, err = n.movePrimary(ctx, run); err != nil {
+				return err
+			}
+			return n.moveVotes(ctx, run, o)
+		})
+	}
+	if err != nil {
+		return r, err
+	}
+	r.Generation = n.host.SelfFence.Generation().Number
+	run.Report("site %s is active: direct clients to %s", r.To, netip.AddrPortFrom(o.self.Addr, o.self.Ports.ReadWrite))
+	return r, nil
+}
+
+// forceMove starts a generation without the primary's site.
+func (n *Recovery) forceMove(ctx context.Context, run *ops.Run, o moveObservation) error {
+	loss := o.lossText(time.Now())
+	run.Report("%s", loss)
+	b, err := n.readLocalState(ctx)
+	if err != nil {
+		return cluster.Errorf(cluster.CodeConflict, "%s", unreadableEtcdText(err.Error()))
+	}
+	b.kept = n.OtherMembers()
+	ctx = context.WithoutCancel(ctx)
+	if _, err := n.beginGeneration(ctx, run, n.nextGeneration(nil), "", b); err != nil {
+		return err
+	}
+	n.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s was made active by force. %s", o.self.SiteName(), loss)
+	return n.awaitPrimary(ctx, run)
+}
+
+// movePrimary switches over to this node, unless an interrupted move has done so, and returns how long writes were paused.
+func (n *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration, error) {
+	self := n.Config.Name
+	err := awaitMoveStep(ctx, run, func(ctx context.Context) string {
+		s := n.Status(ctx)
+		i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == self })
+		if i < 0 || s.Members[i].NotStreaming || s.Members[i].LagBytes < 0 || s.Members[i].LagBytes > maxMoveLag {
+			return "until " + self + " streams and lags by less than " + api.LagText(maxMoveLag)
+		}
+		return ""
+	})
+	if err != nil {
+		return 0, err
+	}
+	if err := ops.PutWhileLocked(ctx, n.Node, node.KeySiteMove, self); err != nil || n.host.Gate().Self {
+		return 0, err
+	}
+	wake := switchover.NewPatroniWaker(n.Node)
+	err = awaitMoveStep(ctx, run, func(ctx context.Context) string {
+		o, _, err := switchover.Observe(ctx, n.Node)
+		if err == nil {
+			_, err = switchover.Decide(o, self)
+		}
+		if m, _ := o.Member(self); err != nil {
+			wake(ctx, o.Leader)
+			return "until " + self + " is in sync" + api.Paren(m.Replays)
+		}
+		if missing, err := n.host.MissingSlots(ctx); err != nil || len(missing) > 0 {
+			return "until " + self + " has a copy of each logical slot" + api.Paren(strings.Join(missing, ", "))
+		}
+		return ""
+	})
+	if err != nil {
+		return 0, err
+	}
+	result, err := switchover.Execute(ctx, n.Node, run, self, true)
+	if err != nil && run.AbortState() != "" {
+		run.IfAborted("%s. To finish the move, repeat pgha site move on %s", run.AbortState(), self)
+	}
+	return result.Paused, err
+}
+
+// moveVotes starts a generation on the running primary, which keeps serving.
+func (n *Recovery) moveVotes(ctx context.Context, run *ops.Run, o moveObservation) error {
+	site := o.self.SiteName()
+	run.IfAborted("%s is the primary, but still depends on etcd in site %s: repeat pgha site move", o.self.Name, o.from)
+	if err := n.beginSealedGeneration(ctx, run); err != nil {
+		return err
+	}
+	n.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s is active after a planned move from site %s", site, o.from)
+	run.IfAborted("site %s is active, and the other members follow automatically: see pgha status", site)
+	return awaitMoveStep(ctx, run, func(ctx context.Context) string {
+		s := n.Status(ctx)
+		var pending []string
+		for _, m := range s.Members {
+			if m.Etcd == api.EtcdNone || m.EtcdAway != "" || m.Waiting != "" {
+				pending = append(pending, m.Name)
+			}
+		}
+		switch {
+		case len(pending) > 0:
+			return "for " + strings.Join(pending, ", ") + " to follow"
+		case s.Conditions.Has(api.CodeVotersPending):
+			return "for the members of site " + site + " to become voters"
+		}
+		return ""
+	})
+}
+
+// beginSealedGeneration replaces the primary's etcd. The old etcd cluster keeps its quorum for a while, so the sealed lease record
+// must keep it from choosing another primary.
+func (n *Recovery) beginSealedGeneration(ctx context.Context, run *ops.Run) error {
+	sealCtx, cancel := context.WithTimeout(ctx, sealedLease)
+	defer cancel()
+	unseal, err := n.host.SealLease(sealCtx, sealedLease)
+	if err != nil {
+		return err
+	}
+	defer unseal() // whether or not etcd was replaced, the member that starts next is the one to stay with
+	b, err := n.readLocalState(ctx)
+	if err != nil {
+		return err
+	}
+	b.kept, b.serving = n.OtherMembers(), true
+	_, err = n.beginGeneration(ctx, run, n.nextGeneration(nil), "", b)
+	return err
+}
+
+// awaitMoveStep polls until pending returns "". Any other result continues the word "waiting".
+func awaitMoveStep(ctx context.Context, run *ops.Run, pending func(context.Context) string) error {
+	start := time.Now()
+	return ops.PollUntil(ctx, run, movePoll, "move the site", func(ctx context.Context) (string, bool, error) {
+		text := pending(ctx)
+		if text != "" && time.Since(start) > moveStepTimeout {
+			return "", false, fmt.Errorf("gave up after %s of waiting %s: see pgha status", moveStepTimeout, text)
+		}
+		return text, text == "", nil
+	})
+}

@@ -1,0 +1,198 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+)
+
+// moveObservation is the input of decideMove.
+type moveObservation struct {
+	self cluster.Member
+	// from is the site that gives up the primary: the active site, or the target of an unfinished move.
+	from         string
+	world        node.World
+	reports      map[string]api.Report // of the members that answer, including this node
+	outOfService string                // the reason, or ""
+	quorum       bool
+	primary      string   // serves writes according to a quorum read, or ""
+	alive        []string // the data nodes of from whose ports answer, with the port
+	lacks        uint64   // the amount of WAL that this node is known to lack
+	allowLoss    bool
+}
+
+// isPlanned reports whether the primary can take part in the move.
+func (o moveObservation) isPlanned() bool {
+	_, answers := o.reports[o.primary]
+	return answers
+}
+
+// decideMove returns the reason to refuse a site move to this node, or "".
+func decideMove(o moveObservation) string {
+	w, local := o.world, o.reports[o.self.Name].Postgres
+	switch {
+	case o.outOfService != "":
+		return o.outOfService
+	case !cluster.HasSites(w.Members):
+		return "the cluster has only one site: add a node in another with pgha token create --site NAME"
+	case o.from == o.self.SiteName():
+		return fmt.Sprintf("site %s is active already (pgha status): to move to another site, run the command on a data node there", o.from)
+	case w.Restoring != nil && (o.isPlanned() || !w.Restoring.Serves):
+		return w.Restoring.What + " is in progress: finish it first (pgha status)"
+	case w.Major != nil && (o.isPlanned() || !w.Major.Serves):
+		return "a major upgrade is in progress, or can still be rolled back: finish it first (pgha status)"
+	case local.Role != api.Replica && local.Role != api.Primary:
+		return "PostgreSQL on this node is not a running replica" + api.Paren(local.State) + ": see pgha logs postgres"
+	case o.isPlanned():
+		return decidePlannedMove(o)
+	}
+	return decideForcedMove(o)
+}
+
+func decidePlannedMove(o moveObservation) string {
+	w, local := o.world, o.reports[o.self.Name]
+	for _, m := range w.Members {
+		if _, answers := o.reports[m.Name]; !answers {
+			return fmt.Sprintf("%s does not answer, and a planned move needs all members: start it, or run pgha member remove %s", m.Name, m.Name)
+		}
+	}
+	if err := node.RequireOneVersion(w.Members); err != nil {
+		return err.Error()
+	}
+	for _, l := range local.Lacks {
+		if l.Fails != "" {
+			return o.self.Name + " " + l.Fails + ": pgha doctor names the package to install"
+		}
+	}
+	switch {
+	case local.Postgres.Astray != "":
+		return "this node cannot follow the primary" + api.Paren(local.Postgres.Astray) + ": pgha reinit " + o.self.Name
+	case o.self.Maintenance != nil:
+		return "this node is in maintenance: pgha maintenance leave " + o.self.Name
+	case w.View.Paused:
+		return "automatic failover is paused, so no replica can be promoted: pgha resume"
+	case w.Settings.Strict && len(w.DataNodesIn(o.self.SiteName())) < 2:
+		return fmt.Sprintf("in strict mode all writes would wait, because site %s has only one data node: add another, or %s",
+			o.self.SiteName(), node.DisableStrictHint)
+	}
+	return ""
+}
+
+// decideForcedMove never infers from silence that a site is lost; the operator declares that.
+func decideForcedMove(o moveObservation) string {
+	if len(o.alive) > 0 {
+		return fmt.Sprintf("site %s has no usable primary, but %s: repair that site (pgha status there), or stop its data nodes and repeat",
+			o.from, strings.Join(o.alive, "; "))
+	}
+	local := o.reports[o.self.Name].Postgres
+	hasQuorum := o.quorum
+	for _, m := range o.world.Members {
+		r := o.reports[m.Name]
+		hasQuorum = hasQuorum || r.Etcd.HasLeader && !r.Etcd.Learner
+		if p := r.Postgres; m.Site == o.self.Site && p.Role != "" && p.SystemID == local.SystemID && p.LSN > local.LSN {
+			return fmt.Sprintf("%s has %s more WAL than this node: run the command there", m.Name, config.FormatBytes(p.LSN-local.LSN))
+		}
+	}
+	switch {
+	case hasQuorum && o.from == o.world.Settings.ActiveSite():
+		return fmt.Sprintf("site %s still has an etcd quorum, so its primary may be running: repair the link to it, "+
+			"or stop its nodes and repeat", o.from)
+	case !o.allowLoss:
+		return fmt.Sprintf("site %s does not answer. %s %s To continue and accept the loss: --allow-data-loss",
+			o.from, o.lossText(time.Now()), o.twoWritersText())
+	}
+	return ""
+}
+
+// lossText states which commits a forced move may lose.
+func (o moveObservation) lossText(now time.Time) string {
+	text := fmt.Sprintf("The recovery point of %s is unknown, so commits of any age may be lost", o.self.Name)
+	if at := o.reports[o.self.Name].RecoveryPoint; !at.IsZero() {
+		text = fmt.Sprintf("%s has every commit acknowledged before %s (%s ago). Commits from then until site %s stopped may be lost",
+			o.self.Name, at.Local().Format("2006-01-02 15:04:05 MST"), api.Age(now.Sub(at)), o.from)
+	}
+	if o.lacks > 0 {
+		text += ", at least " + config.FormatBytes(o.lacks) + " of WAL"
+	}
+	return text + "."
+}
+
+func (o moveObservation) twoWritersText() string {
+	return fmt.Sprintf("If only the link has failed, site %s keeps accepting writes until it learns of the move: stop its applications first.",
+		o.from)
+}
+
+// checkMove observes the cluster and returns any refusal as an error. It changes nothing.
+func (n *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (o moveObservation, err error) {
+	w := n.World()
+	o = moveObservation{world: w, from: w.Settings.ActiveSite(), allowLoss: req.AllowDataLoss}
+	if o.self, err = n.Member(n.Config.Name); err != nil {
+		return o, err
+	}
+	if site := w.SiteOf(n.host.Gate().Owner); !w.Settings.IsRemote(o.self) && site != "" {
+		o.from = site
+	}
+	if g := n.host.SelfFence.Following(); g != nil {
+		o.from = cluster.Member{Site: g.Site}.SiteName()
+	}
+	if s := n.host.SelfFence.OutOfService(); s != nil {
+		o.outOfService = s.Verdict + ": " + strings.Join(s.ToDo, "; ")
+	}
+	if o.from != o.self.SiteName() {
+		var wg sync.WaitGroup // each waits for a timeout if the other site is down
+		wg.Go(func() { o.reports = n.Peers.FetchReports(ctx, w.Members) })
+		wg.Go(func() { o.alive, _ = probeMembers(ctx, w.DataNodesIn(o.from)) })
+		l, err := n.StableLeadership(ctx)
+		wg.Wait()
+		o.quorum, o.primary, o.reports[o.self.Name] = err == nil, l.Serving(), n.Report(ctx)
+		known := n.LastKnown()
+		known.Position = max(known.Position, n.host.WALPosition())
+		o.lacks = node.EvaluateCoverage(o.self.Name, known).Lacks
+	}
+	if refusal := decideMove(o); refusal != "" {
+		return o, cluster.Errorf(cluster.CodeConflict, "%s", refusal)
+	}
+	return o, nil
+}
+
+func (n *Recovery) planMove(ctx context.Context, _ *node.Node, req api.SiteMoveRequest) (api.Plan, error) {
+	o, err := n.checkMove(ctx, req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	self, site := o.self.Name, o.self.SiteName()
+	p := api.Plan{Title: fmt.Sprintf("Move the primary from site %s to %s in site %s", o.from, self, site)}
+	var warnings []string
+	switch {
+	case !o.isPlanned():
+		p.Title += ", by force"
+		p.Steps = []string{o.lossText(time.Now()), self + " is promoted.",
+			fmt.Sprintf("A node of site %s that returns with lost commits keeps its data aside and copies the database again.", o.from)}
+		if missing, err := n.host.MissingSlots(ctx); err == nil && len(missing) > 0 {
+			p.Steps = append(p.Steps, "These logical slots are lost: "+strings.Join(missing, ", ")+".")
+		}
+		warnings = append(warnings, o.twoWritersText())
+	case o.primary != self:
+		p.Steps = []string{self + " catches up and becomes the synchronous replica; for some seconds each commit crosses the link.",
+			fmt.Sprintf("%s switches over to %s. No commit is lost.", o.primary, self)}
+		p.Clients = "Sessions are closed, and new connections wait for a few seconds."
+	}
+	p.Steps = append(p.Steps, fmt.Sprintf("etcd's votes move to site %s. Data nodes of other sites follow as asynchronous replicas.", site))
+	inSite := slices.DeleteFunc(slices.Clone(o.world.Members), func(m cluster.Member) bool { return m.Site != o.self.Site })
+	switch alone := len(o.world.DataNodesIn(site)) < 2; {
+	case alone && o.world.Settings.Strict:
+		warnings = append(warnings, "Writes will wait for a second data node in this site; "+node.DisableStrictHint+".")
+	case alone || len(inSite) < 3:
+		warnings = append(warnings, fmt.Sprintf("Site %s has no automatic failover until it has two data nodes and a witness.", site))
+	}
+	p.Warning = strings.Join(warnings, " ")
+	return p, nil
+}
