@@ -42,7 +42,7 @@ ALL_TAGS = full,extended
 LANES ?= 3
 # The suites with real clusters, longest first so that the lanes end together.
 CORE_SUITES = $(addprefix pgha/tests/,upgrade faults core)
-FULL_SUITES = $(addprefix pgha/tests/,systemd day2 e2e ordinary backups faults lifetime security upgrade major)
+FULL_SUITES = $(addprefix pgha/tests/,systemd day2 e2e ordinary backups faults lifetime security sites upgrade major)
 # All other packages with tests.
 PACKAGES = $(filter-out $(CORE_SUITES) $(FULL_SUITES),\
 	$(shell $(GO) list -tags full -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))

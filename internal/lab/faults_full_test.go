@@ -4,7 +4,9 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -89,5 +91,30 @@ func TestVolumes(t *testing.T) {
 	}
 	if _, err := l.AddHost(ctx, "bb", HostOptions{Volumes: []Volume{{Path: "/var/lib/../tmp", Bytes: 1 << 20}}}); err == nil {
 		t.Error("mounted a volume outside of the host's disk")
+	}
+}
+
+func TestRemoteSite(t *testing.T) {
+	l := newLab(t, "aa", "bb", "cc")
+	must(t, l.Cut("aa", "bb"))
+	must(t, l.SetRemote(time.Millisecond, "bb", "cc"))
+	must(t, l.Host("cc").PowerOff())
+	must(t, l.Host("cc").PowerOn(testCtx(t)))
+	for _, h := range l.Hosts() {
+		startEcho(t, h)
+	}
+	must(t, l.Cut(Clients, "cc"))
+	checkReachability(t, l, "cut", Clients+">cc", "aa>bb", "bb>aa")
+	must(t, l.Heal("aa", "bb"))
+	must(t, l.Heal(Clients, "cc"))
+	must(t, l.Isolate("bb"))
+	checkReachability(t, l, "isolated", Clients+">bb", "aa>bb", "bb>aa", "bb>cc", "cc>bb")
+
+	const rtt = 300 * time.Millisecond
+	must(t, l.SetRemote(rtt))
+	start := time.Now()
+	_, err := l.Host("aa").Dial(testCtx(t), "tcp", "cc:1")
+	if took := time.Since(start); !errors.Is(err, syscall.ECONNREFUSED) || took < rtt {
+		t.Errorf("a closed port of the remote site gives %v after %s", err, took)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -28,6 +29,7 @@ type Host struct {
 	dir   string
 	// volumes lists the mount points of the host's volumes. It is set before boot.
 	volumes []string
+	remote  atomic.Bool
 
 	power  sync.Mutex // serializes PowerOn, PowerOff, Freeze and Thaw
 	frozen []int      // PIDs that Freeze has stopped; guarded by power

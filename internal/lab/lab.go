@@ -74,6 +74,8 @@ type Lab struct {
 	switchNS   string // link target of /proc/PID/ns/net in the switch
 	switchPath string // a path to that namespace for any process of the machine
 
+	link siteLink
+
 	mu       sync.Mutex
 	hosts    []*Host
 	cuts     map[pair]bool
@@ -218,7 +220,7 @@ func (l *Lab) Close() error {
 		return nil
 	}
 	l.closed = true
-	hosts := slices.Clone(l.hosts)
+	hosts, taps := slices.Clone(l.hosts), l.link.taps
 	l.mu.Unlock()
 
 	var errs []error
@@ -226,6 +228,9 @@ func (l *Lab) Close() error {
 		errs = append(errs, h.PowerOff())
 	}
 	errs = append(errs, l.killClients())
+	for _, tap := range taps {
+		errs = append(errs, tap.Close())
+	}
 	close(l.done)
 	errs = append(errs, l.claim.release())
 	if err := errors.Join(errs...); err != nil {

@@ -127,7 +127,11 @@ func (h *Host) plugIn(pid int) error {
 	if err := h.unplug(); err != nil { // left over if init died unexpectedly
 		return err
 	}
-	br, err := netlink.LinkByName(bridge)
+	master := bridge
+	if h.Remote() {
+		master = remoteBridge
+	}
+	br, err := netlink.LinkByName(master)
 	if err != nil {
 		return fmt.Errorf("find bridge: %w", err)
 	}
@@ -283,6 +287,10 @@ func (l *Lab) applyCuts() error {
 		exprs := slices.Concat(matchName(expr.MetaKeyIIFNAME, d.iif), matchName(expr.MetaKeyOIFNAME, d.oif),
 			[]expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}})
 		conn.AddRule(&nftables.Rule{Table: table, Chain: chains[d.hook], Exprs: exprs})
+		if l.link.taps != nil {
+			hook, exprs := l.dropBetweenSites(d)
+			conn.AddRule(&nftables.Rule{Table: table, Chain: chains[hook], Exprs: exprs})
+		}
 	}
 	for port := range l.ports {
 		for _, exprs := range dropPort(port) {
