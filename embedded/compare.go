@@ -24,6 +24,8 @@ const (
 	compareRetryDelay = 500 * time.Millisecond
 	// hashTimeout is how long a member may take to respond before it counts as unreachable.
 	hashTimeout = time.Second
+	// learnerHashTimeout applies on a learner, which may be in another site than the voters.
+	learnerHashTimeout = 3 * time.Second
 )
 
 // Likeness is the outcome of a hash comparison for the local member.
@@ -151,13 +153,17 @@ func (s *Server) hashesAt(ctx context.Context, rev int64, deadline time.Time) (r
 	v.hashes = map[uint64]uint32{self: local.Hash}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
+	timeout := hashTimeout
+	if slices.ContainsFunc(s.members(), func(m Member) bool { return m.ID == self && m.Learner }) {
+		timeout = learnerHashTimeout
+	}
 	laggingRev := int64(0) // highest revision among lagging members
 	for _, m := range s.members() {
 		if m.ID == self {
 			continue
 		}
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, hashTimeout)
+			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			r, err := etcdserver.HashByRev(ctx, id, s.peerClient, m.PeerURL, rev)
 			for errors.Is(err, rpctypes.ErrFutureRev) && time.Now().Before(deadline) {

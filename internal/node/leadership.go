@@ -179,7 +179,13 @@ const StatePatroniUnreachable = "patroni does not answer"
 
 // PostgresReport returns PostgreSQL's state according to the Patroni at addr.
 func (n *Node) PostgresReport(ctx context.Context, addr netip.Addr, port uint16) api.PostgresReport {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	timeout := time.Second
+	for _, m := range n.World().Members {
+		if m.Addr == addr && n.InOtherSite(m.Name) { // even if unreachable: Patroni may outlive its daemon
+			timeout += SiteDelay
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	st, err := n.PatroniAt(n.World(), addr, port).Status(ctx)
 	if err != nil {

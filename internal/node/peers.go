@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -65,10 +66,19 @@ func (n *Node) VerifyPeer(id pki.Identity) error { return api.IsPeer(n.State.Clu
 // member can serve them all with one report.
 func (p *Peers) Run(ctx context.Context) error {
 	defer p.Client.CloseIdleConnections()
+	var wg sync.WaitGroup
+	wg.Go(func() { p.poll(ctx, true) }) // separately, so that a slow link does not delay the reports of this site
+	p.poll(ctx, false)
+	wg.Wait()
+	return nil
+}
+
+func (p *Peers) poll(ctx context.Context, otherSites bool) {
+	skip := func(m cluster.Member) bool { return p.n.InOtherSite(m.Name) != otherSites }
 	for {
-		p.fetchAll(ctx, p.fetchIncremental, p.n.World().Members)
+		p.fetchAll(ctx, p.fetchIncremental, slices.DeleteFunc(slices.Clone(p.n.World().Members), skip))
 		if !p.n.Pacer.WaitTick(ctx, ReportInterval) {
-			return nil
+			return
 		}
 	}
 }
@@ -92,12 +102,20 @@ func (p *Peers) FetchReports(ctx context.Context, members []cluster.Member) map[
 }
 
 func (p *Peers) fetchFull(ctx context.Context, m cluster.Member) (r api.Report, err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.n.TimeoutFor(m.Name, PeerTimeout))
+	defer cancel()
 	err = p.Call(ctx, http.MethodGet, m.APIAddr(), api.PathNode, nil, &r)
 	return r, err
 }
 
 // fetchIncremental is a cheaper fetchFull that builds on the previous response.
 func (p *Peers) fetchIncremental(ctx context.Context, m cluster.Member) (api.Report, error) {
+	timeout := PeerTimeout
+	if p.n.InOtherSite(m.Name) { // even if unreachable: this poll detects the member's return
+		timeout += SiteDelay
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	p.mu.Lock()
 	base := p.deltaBase[m.Name]
 	p.mu.Unlock()
@@ -123,8 +141,6 @@ func (p *Peers) fetchAll(
 			continue
 		}
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, PeerTimeout)
-			defer cancel()
 			sent := time.Now()
 			r, err := fetch(ctx, m)
 			if err != nil {

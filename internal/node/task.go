@@ -62,7 +62,7 @@ func (t Task[In, Out]) Register(n *Node, run func(context.Context, In) (Out, err
 func (t Task[In, Out]) RunOn(ctx context.Context, n *Node, m cluster.Member, in In) (out Out, err error) {
 	if t.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, t.Timeout)
+		ctx, cancel = context.WithTimeout(ctx, n.TimeoutFor(m.Name, t.Timeout))
 		defer cancel()
 	}
 	if m.Name == n.Config.Name {

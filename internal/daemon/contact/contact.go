@@ -210,7 +210,10 @@ func (c *Manager) Stop(ctx context.Context) error {
 }
 
 // Configure forwards the gate's configuration to the heartbeat process.
-func (c *Manager) Configure(o gate.HeartbeatConfig) { c.client.Configure(o) }
+func (c *Manager) Configure(o gate.HeartbeatConfig) {
+	o.Revoke = o.Revoke && !c.n.InOtherSite(o.Owner) // such an owner sends no heartbeats here
+	c.client.Configure(o)
+}
 
 // needsSetup is a placeholder problem that causes the full setup to be sent.
 const needsSetup = "the heart has just been met"
@@ -265,12 +268,17 @@ func (c *Manager) buildSetup() (heartbeat.Membership, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range c.n.World().Members {
-		if m.Name != c.n.Config.Name {
+		if c.isPeer(m) {
 			s.Members = append(s.Members,
 				heartbeat.Member{Name: m.Name, Addr: netip.AddrPortFrom(m.Addr, m.Ports.API), Key: c.keys[m.Name]})
 		}
 	}
 	return s, nil
+}
+
+// isPeer excludes other sites: every listed peer must answer before an early failover, so a slow or cut link would delay it.
+func (c *Manager) isPeer(m cluster.Member) bool {
+	return m.Name != c.n.Config.Name && !c.n.InOtherSite(m.Name)
 }
 
 // fetchKeysLoop keeps the peers' keys current until ctx ends. A witness needs none.
@@ -292,7 +300,7 @@ func (c *Manager) fetchKeys(ctx context.Context) {
 	var targets []cluster.Member
 	c.mu.Lock()
 	for _, m := range c.n.World().Members {
-		if m.Name != c.n.Config.Name && (c.keys[m.Name] == nil || slices.Contains(c.lastReport.StaleKeys, m.Name)) {
+		if c.isPeer(m) && (c.keys[m.Name] == nil || slices.Contains(c.lastReport.StaleKeys, m.Name)) {
 			targets = append(targets, m)
 		}
 	}

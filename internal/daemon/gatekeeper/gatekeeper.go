@@ -97,7 +97,7 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	g.adapter.replica.Store(host.WasReplica)
 	g.router.init(g)
 	c := gate.Config{
-		Self: n.Config.Name, Timers: gate.TimersFor(n.World().Settings.Profile),
+		Self: n.Config.Name, Timers: gateTimers(n, n.World().Settings.Profile),
 		Store: n.GateStore(), Kernel: g.adapter, Peers: gatePeers{n}, Remediator: g,
 		OnChange: g.onGateChange, OnFailover: g.onFailover, OnRenewal: g.onRenewal, Log: host.Log,
 		PersistAdmission: g.persistAdmission, Admitted: g.hasPendingAdmission(), ConfigureHeartbeat: host.ConfigureHeartbeat,
@@ -418,7 +418,7 @@ func (g *Keeper) Report(ctx context.Context) *api.GateReport {
 
 // Reconcile applies the cluster settings to the gate and stores pending failover records.
 func (g *Keeper) Reconcile(ctx context.Context, w node.World) error {
-	g.Gate.SetTimers(gate.TimersFor(w.Settings.Profile))
+	g.Gate.SetTimers(gateTimers(g.n, w.Settings.Profile))
 	g.mu.Lock()
 	unsaved := g.unsavedFailovers
 	g.unsavedFailovers = nil

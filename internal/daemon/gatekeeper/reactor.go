@@ -167,7 +167,7 @@ func (r *reactor) ping(ctx context.Context, name string) bool {
 		if m.Name != name {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+		ctx, cancel := context.WithTimeout(ctx, r.g.n.TimeoutFor(name, pingTimeout))
 		defer cancel()
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+m.APIAddr()+api.PathAlive, nil)
 		if err != nil {
@@ -246,7 +246,7 @@ func (r *reactor) patroniLeaseAge(ctx context.Context) (age, loop time.Duration)
 	if !ok || m.LeaseID == 0 || seconds <= 0 || err != nil {
 		return 0, 0
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaseCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, etcdTimeout(r.g.n, leaseCheckTimeout))
 	defer cancel()
 	l, err := c.TimeToLive(ctx, clientv3.LeaseID(m.LeaseID))
 	if err != nil || l.TTL < 0 || l.TTL > l.GrantedTTL {

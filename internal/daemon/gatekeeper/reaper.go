@@ -105,7 +105,11 @@ func downNodes(members []cluster.Member, stats []haproxy.ServerStat, s gate.Stat
 	}
 	down := map[string]bool{}
 	for _, srv := range stats {
-		down[srv.Server] = down[srv.Server] || srv.Backend == haproxy.BackendReadOnly && !srv.Up && !srv.IsDraining()
+		if srv.Backend == haproxy.BackendReadOnly {
+			down[srv.Server] = !srv.Up && !srv.IsDraining()
+		} else if _, known := down[srv.Server]; !known && srv.Backend == haproxy.BackendPrimary {
+			down[srv.Server] = true // the read-only backend omits the nodes of other sites
+		}
 	}
 	var nodes []cluster.Member
 	for _, m := range members {

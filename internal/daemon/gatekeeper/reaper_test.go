@@ -34,6 +34,9 @@ func TestDownNodes(t *testing.T) {
 	}{
 		{"the owner's Patroni is silent, its PostgreSQL serves", statsWithUp("n2", "n3"), ownedBy("n1"), nil},
 		{"the primary is lost and n2 has taken over; n3 goes on reading", statsWithUp("n3"), ownedBy("n2"), []string{"n1"}},
+		{"a former primary in another site", []haproxy.ServerStat{{Backend: haproxy.BackendPrimary, Server: "n1"},
+			{Backend: haproxy.BackendPrimary, Server: "n3"}, {Backend: haproxy.BackendReadOnly, Server: "n3", Up: true}},
+			ownedBy("n2"), []string{"n1"}},
 		{"a replica is lost", statsWithUp("n2"), ownedBy("n1"), []string{"n3"}},
 		{"a replica is draining", []haproxy.ServerStat{{Backend: haproxy.BackendReadOnly, Server: "n2", Status: "DRAIN"}},
 			ownedBy("n1"), nil},

@@ -147,7 +147,7 @@ func (r *router) apply(ctx context.Context, want route) error {
 	}
 	if want.owner != r.applied.owner || want.epoch != r.applied.epoch {
 		// Spare clients that are still connecting to the old owner: they move to the new owner when the attempt times out.
-		r.disconnectAt = time.Now().Add(haproxy.AttemptTimeout(r.g.n.World().Settings.Profile) * 3 / 2)
+		r.disconnectAt = time.Now().Add(r.g.host.Programs.AttemptTimeout() * 3 / 2)
 	}
 	r.applied = want
 	level := slog.LevelDebug

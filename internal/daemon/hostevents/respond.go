@@ -162,7 +162,7 @@ func (r *responder) route(ctx context.Context, o observation, leavePool bool) er
 		return nil
 	}
 	avoid := map[string]bool{}
-	for _, name := range r.n.DataNodes() {
+	for _, name := range slices.DeleteFunc(r.n.DataNodes(), r.n.InOtherSite) {
 		avoid[name] = slices.ContainsFunc(o.peers, func(p member) bool { return p.name == name && p.event != nil && p.event.OutOfPool })
 	}
 	avoid[o.self.name] = leavePool

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -45,14 +46,35 @@ func (ps *Manager) haproxySpec() supervisor.Spec {
 const longWaitGracePeriod = 20 * time.Second
 
 // backendServers returns the data nodes as HAProxy servers.
-func backendServers(w node.World) (servers []haproxy.Server) {
+func (ps *Manager) backendServers(w node.World) (servers []haproxy.Server) {
 	for _, m := range w.Members {
 		if m.Role == cluster.RoleData {
 			servers = append(servers, haproxy.Server{Name: m.Name, Addr: m.Addr, Postgres: m.Ports.Postgres, Patroni: m.Ports.Patroni,
-				Health: m.Ports.Health})
+				Health: m.Ports.Health, OtherSite: w.InDifferentSites(ps.n.Config.Name, m.Name)})
 		}
 	}
 	return servers
+}
+
+// primaryDistance tracks whether the primary is, or is about to be, in another site.
+type primaryDistance struct {
+	distant atomic.Bool
+	until   time.Time // reconciler only
+}
+
+// observe stays true for a while after the primary has moved here, because a reload would strand the sessions that wait for it.
+func (d *primaryDistance) observe(w node.World, self string, now time.Time) bool {
+	if w.IsRemote(self) || w.InDifferentSites(self, w.MovingTo) || w.InDifferentSites(self, w.View.Leader) ||
+		d.distant.Load() && w.View.Leader == "" {
+		d.until = now.Add(longWaitGracePeriod)
+	}
+	d.distant.Store(d.until.After(now))
+	return d.distant.Load()
+}
+
+// AttemptTimeout returns the duration of one attempt of HAProxy to connect to the primary.
+func (ps *Manager) AttemptTimeout() time.Duration {
+	return haproxy.Config{Profile: ps.n.World().Settings.Profile, DistantPrimary: ps.distance.distant.Load()}.AttemptTimeout()
 }
 
 const minClientLimit = 2000
@@ -81,7 +103,7 @@ func (ps *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 			Stats: ps.n.Config.Ports.Stats, Health: ps.n.Config.Ports.Health, API: ps.n.Config.Ports.API},
 		Bundle: ps.n.PKI.BundlePath(pki.RoleHAProxy), CAFile: ps.n.PKI.CAPath(), SocketPath: ps.n.Paths.ProxySocket(),
 		StatsUser: cluster.StatsPageUser, StatsPassword: w.Secrets.StatsPage, Profile: w.Settings.Profile,
-		Pooled: ps.pooler.ready, Servers: backendServers(w), IPv6: host.HasIPv6(),
+		Pooled: ps.pooler.ready, Servers: ps.backendServers(w), IPv6: host.HasIPv6(),
 		MaxConn: ps.clientLimit(w), Direct: ps.directPort(ctx, w), HostEvents: w.Settings.HostEvents != "",
 	}
 	if w.Settings.Pooler != "" {
@@ -92,6 +114,7 @@ func (ps *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 	}
 	// A reload strands waiting sessions in a worker that no longer checks for a primary.
 	c.Patient = ps.longWaitUntil.After(time.Now())
+	c.DistantPrimary = ps.distance.observe(w, ps.n.Config.Name, time.Now())
 	text, err := haproxy.Render(c)
 	if err != nil {
 		return err
@@ -124,7 +147,7 @@ func (ps *Manager) ReloadHAProxy(ctx context.Context) error {
 	defer ps.packages.reloadMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	if err := ps.Runtime.SaveState(ctx, ps.n.Paths.ProxySocket()+".state", backendServers(ps.n.World())); err != nil {
+	if err := ps.Runtime.SaveState(ctx, ps.n.Paths.ProxySocket()+".state", ps.backendServers(ps.n.World())); err != nil {
 		return err
 	}
 	return haproxy.Master{Socket: ps.haproxyMasterSocket()}.Reload(ctx)

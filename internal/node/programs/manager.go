@@ -74,6 +74,7 @@ type Manager struct {
 
 	longWaitUntil time.Time // reconciler only: end of the extended wait for new sessions
 	haproxyStale  bool      // reconciler only: HAProxy needs a reload
+	distance      primaryDistance
 	packages      packageState
 	pooler        poolerState
 	cpuCounters   map[string]cpuCounter // by process; CollectProcessMetrics only

@@ -56,6 +56,8 @@ type Server struct {
 	Postgres uint16 // PostgreSQL's port
 	Patroni  uint16 // the port of Patroni's REST API
 	Health   uint16 // port of /lb; needed with Config.HostEvents
+	// OtherSite is set outside the local node's site. Such a server gets sessions only while it is the primary.
+	OtherSite bool
 }
 
 // Ports holds HAProxy's listen ports and the API port, on which it checks this node's pgha.
@@ -104,6 +106,8 @@ type Config struct {
 
 	// Patient makes new sessions wait as long as a planned stop may take.
 	Patient bool
+	// DistantPrimary gives connection attempts the time to reach another site.
+	DistantPrimary bool
 
 	MaxConn int    // client limit for read-write and for read-only; default 2000
 	Profile string // ProfileFast when empty
@@ -135,6 +139,10 @@ const plannedStopTimeout = 15 * time.Minute
 
 func (c Config) timers() timers {
 	t := c.profileTimers()
+	wide := Config{Profile: ProfileWide}.profileTimers()
+	if c.DistantPrimary {
+		t.Attempt, t.Attempts = wide.Attempt, wide.Attempts
+	}
 	if c.Patient {
 		t.Attempts = int(plannedStopTimeout / t.Attempt)
 	}
@@ -160,7 +168,7 @@ func (t timers) graceSeconds() int {
 }
 
 // AttemptTimeout returns how long a new session waits for the primary to respond before it is retried on the then current primary.
-func AttemptTimeout(profile string) time.Duration { return Config{Profile: profile}.timers().Attempt }
+func (c Config) AttemptTimeout() time.Duration { return c.timers().Attempt }
 
 var (
 	namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
@@ -264,12 +272,15 @@ func Render(c Config) ([]byte, error) {
 		Rise        int           // consecutive successful checks until a server is up
 		DownInter   time.Duration // check interval while a server is down
 		CutWhenDown bool
+		Servers     []Server
 	}
+	local := slices.DeleteFunc(slices.Clone(c.Servers), func(s Server) bool { return s.OtherSite })
 	data := struct {
 		Config
 		T         timers
 		StatsHash string
 		Backends  []backend
+		HasSites  bool
 		Waiting   string
 		Live      string
 		Hope      string
@@ -280,7 +291,7 @@ func Render(c Config) ([]byte, error) {
 		On        func(port uint16) string
 	}{
 		Config: c, On: c.bind, T: t, StatsHash: statsPasswordHash(c.StatsUser, c.StatsPassword), Waiting: placeholderServer,
-		Live: backendLive, Hope: backendGrace, Patience: t.graceSeconds(),
+		Live: backendLive, Hope: backendGrace, Patience: t.graceSeconds(), HasSites: len(local) < len(c.Servers),
 		Files: 2*3*c.MaxConn + reservedFDs, Loopback: loopback, Here: loopback,
 		Backends: []backend{
 			// No CutWhenDown: a restarting or hung Patroni fails its checks while PostgreSQL keeps serving. Only
@@ -291,8 +302,8 @@ func Render(c Config) ([]byte, error) {
 			// checks have passed.
 			//
 			// Role: the new primary's Patroni returns 200 as soon as it holds the leader key, while its PostgreSQL is still read-only.
-			{Name: BackendPrimary, Check: "/primary", Role: "primary|master|promoted", Rise: 3, DownInter: t.LostInter},
-			{Name: BackendReadOnly, Check: "/replica", Rise: 1, DownInter: t.Inter, CutWhenDown: true},
+			{Name: BackendPrimary, Check: "/primary", Role: "primary|master|promoted", Rise: 3, DownInter: t.LostInter, Servers: c.Servers},
+			{Name: BackendReadOnly, Check: "/replica", Rise: 1, DownInter: t.Inter, CutWhenDown: true, Servers: local},
 		},
 	}
 	if c.Bind.IsValid() {

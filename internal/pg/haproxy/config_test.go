@@ -97,3 +97,29 @@ func TestSHA512Crypt(t *testing.T) {
 		t.Errorf("hashes %s and %s", a, b)
 	}
 }
+
+func TestRenderWithSites(t *testing.T) {
+	c := sampleConfig()
+	c.Servers[0].OtherSite, c.HostEvents = true, true
+	for _, tc := range []struct {
+		distant       bool
+		backend, text string
+		want          bool
+	}{
+		{false, BackendPrimary, "server db-2", true},
+		{false, BackendPrimary, "timeout connect 2s", true},
+		{false, BackendReadOnly, "server db-1", true},
+		{false, BackendReadOnly, "server db-2", false},
+		{false, "be_lb_peers", "server db-2", false},
+		{false, BackendReadWrite, "timeout connect 100ms", true},
+		{true, BackendReadWrite, "timeout connect 1000ms", true},
+	} {
+		c.DistantPrimary = tc.distant
+		text, err := Render(c)
+		must(t, err)
+		_, section, _ := strings.Cut(string(text), "\nbackend "+tc.backend+"\n")
+		if section, _, _ = strings.Cut(section, "\n\n"); strings.Contains(section, tc.text) != tc.want {
+			t.Errorf("%+v:\n%s", tc, section)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/node"
 )
 
 const (
@@ -184,13 +185,18 @@ func decideHeartbeat(_ *Observation, f *Facts) verdict {
 	return note(text+": "+api.WouldFailOver, "keep the profile "+profile)
 }
 
-func decideLatency(_ *Observation, f *Facts) verdict {
+func decideLatency(o *Observation, f *Facts) verdict {
 	limit := gate.TimersFor(f.Pgha.Settings.Profile).TxnTimeout / 4
 	var vs []verdict
 	for _, r := range f.Reached {
-		if r.Trip > limit {
+		switch otherSite := (node.World{Members: o.Members}).InDifferentSites(f.Node, r.Member); {
+		case otherSite && r.Trip.Truncate(10*time.Millisecond) > node.MaxSiteRoundTrip: // Trip includes the time to answer
+			vs = append(vs, warn(fmt.Sprintf("the round trip to %s takes %s, and the limit between sites is %s",
+				r.Member, formatDuration(r.Trip), node.MaxSiteRoundTrip), "check the link between the sites, or choose a closer site"))
+		case !otherSite && r.Trip > limit:
 			vs = append(vs, warn(fmt.Sprintf("the round trip to %s takes %s, too long for profile %s",
-				r.Member, formatDuration(r.Trip), cmp.Or(f.Pgha.Settings.Profile, "fast")), "pgha config set profile=steady, or wide"))
+				r.Member, formatDuration(r.Trip), cmp.Or(f.Pgha.Settings.Profile, "fast")),
+				"pgha config set profile=steady, or wide; or remove a distant replica and join it again with pgha token create --site NAME"))
 		}
 	}
 	return combine(vs...)

@@ -1,0 +1,45 @@
+//go:build full && extended
+
+package sites
+
+import (
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/node"
+	"pgha/tests/clustertest"
+)
+
+func TestRemoteReplicaNearby(t *testing.T)  { testRemoteReplica(t, 80*time.Millisecond) }
+func TestRemoteReplicaAtLimit(t *testing.T) { testRemoteReplica(t, node.MaxSiteRoundTrip) }
+
+func TestSlowLink(t *testing.T) {
+	c := newClusterWithReplica(t, node.MaxSiteRoundTrip)
+	c.Step(t, "failover while the link is cut", func(t *testing.T, w *testbed.Writer) {
+		primary := c.AwaitHealthy(t).Leader
+		cutLink(t, c)
+		clustertest.Must(t, c.PowerOff(primary))
+		c.AwaitCommit(t, w)
+		awaitRoute(t, c, "r1", 5433, "r1")
+		healLink(t, c)
+		clustertest.Must(t, c.PowerOn(clustertest.Within(t, clustertest.Timeout), primary))
+		writeThrough(t, c, "r1")
+	})
+	c.Step(t, "agreement without a quorum", func(t *testing.T, w *testbed.Writer) {
+		const etcdPeerPort = 2380
+		primary := c.AwaitHealthy(t).Leader
+		clustertest.Must(t, c.Lab.CutPort(etcdPeerPort))
+		c.AwaitCondition(t, primary, api.CodePatroniHeld)
+		writeThrough(t, c, "r1")
+		c.AwaitCommit(t, w)
+		clustertest.Must(t, c.Lab.HealPort(etcdPeerPort))
+	})
+	c.Step(t, "pooler", func(t *testing.T, _ *testbed.Writer) {
+		c.MustRun(t, "n1", "config", "set", "pooler=transaction")
+		writeThrough(t, c, "r1")
+		c.MustRun(t, "r1", "switchover")
+		writeThrough(t, c, "r1")
+	})
+}
