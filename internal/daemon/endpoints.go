@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"pgha/api"
+	"pgha/internal/daemon/databases"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/node/warm"
@@ -33,6 +34,7 @@ func (n *Daemon) endpoints() []node.Endpoint {
 			programs.TrySettingsTask.Endpoint(n.Node, node.DataMembers),
 			n.TaskEndpoint(),
 			warm.Endpoint(n.Node),
+			node.DataMembers.Allow("GET "+databases.PathFlushPosition, n.databases.ServeFlushPosition),
 
 			node.Operator.Allow("GET /v1/status",
 				func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),

@@ -3,6 +3,7 @@ package databases
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pgha/api"
@@ -20,8 +21,9 @@ type Manager struct {
 	n    *node.Node
 	host Host
 
-	evidence     evidence
-	startFailure startFailureCache
+	evidence      evidence
+	startFailure  startFailureCache
+	recoveryPoint atomic.Pointer[flushSample]
 
 	mu   sync.Mutex
 	deps dependencyState
@@ -47,15 +49,17 @@ func (d *Manager) Start(ctx context.Context) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() { d.monitorSettings(ctx) })
 	wg.Go(func() { d.watchImpostors(ctx) })
+	wg.Go(func() { d.trackRecoveryPoint(ctx) })
 	return func() {
 		cancel()
 		wg.Wait()
 	}
 }
 
-// ReportDependencies adds to r the dependencies that this host is missing, the packages that provide the others, and the unlogged
-// relations.
+// ReportDependencies adds to r the dependencies that this host is missing, the packages that provide the others, the unlogged
+// relations and the recovery point.
 func (d *Manager) ReportDependencies(r *api.Report) {
+	r.RecoveryPoint = d.RecoveryPoint()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	r.Lacks, r.Packages, r.Unlogged = d.deps.missing, d.deps.packages, d.deps.unlogged

@@ -1,0 +1,149 @@
+package databases
+
+import (
+	"context"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+)
+
+// A remote replica reads its own clock and then asks the primary for its flush position. Once the replica has flushed that
+// position, it has every commit that was acknowledged before that time. Commits with synchronous_commit=off count from their flush.
+
+const (
+	// PathFlushPosition is not a task, because each task makes an idle node poll faster.
+	PathFlushPosition = "/v1/flush-position"
+
+	flushSampleInterval       = 500 * time.Millisecond
+	recoveryPointSaveInterval = 10 * time.Second
+	maxFlushSamples           = 4096
+)
+
+// flushSample is a flush position that the primary reported after At.
+type flushSample struct {
+	At       time.Time `json:"at,omitzero"` // by the replica's clock
+	SystemID string    `json:"system_id"`
+	Timeline int       `json:"timeline"`
+	LSN      uint64    `json:"lsn"`
+}
+
+// ServeFlushPosition answers only on the serving primary: a replaced primary does not know its successor's commits.
+func (d *Manager) ServeFlushPosition(w http.ResponseWriter, r *http.Request) {
+	if d != nil { // nil on a witness
+		l, err := d.n.Leadership(r.Context())
+		if p := d.host.Watcher.ProbeNow(r.Context()); err == nil && l.Serving() == d.n.Config.Name && p.FlushLSN != 0 {
+			api.Reply(w, flushSample{SystemID: patroni.SystemID(d.n.Config.Postgres.DataDir), Timeline: p.Timeline, LSN: p.FlushLSN}, nil)
+			return
+		}
+	}
+	api.Reply(w, nil, cluster.Errorf(cluster.CodeUnavailable, "this node is not the primary"))
+}
+
+// decideRecoveryPoint returns the index of the newest sample that the replica has flushed, or -1. Positions are comparable only
+// within a timeline. A probe does not read timeline and position atomically, so the previous probe must confirm the timeline.
+func decideRecoveryPoint(samples []flushSample, systemID string, previous, p postgres.Probe) int {
+	if !previous.Streaming || !p.Streaming || previous.Timeline != p.Timeline {
+		return -1
+	}
+	for i, s := range slices.Backward(samples) {
+		if s.SystemID == systemID && s.Timeline == p.Timeline && s.LSN <= p.ReceivedLSN {
+			return i
+		}
+	}
+	return -1
+}
+
+// appendSample drops every second sample of a full list, which only makes the recovery point advance in larger steps.
+func appendSample(samples []flushSample, s flushSample) []flushSample {
+	if len(samples) == maxFlushSamples {
+		for i := range maxFlushSamples / 2 {
+			samples[i] = samples[2*i]
+		}
+		samples = samples[:maxFlushSamples/2]
+	}
+	return append(samples, s)
+}
+
+// trackRecoveryPoint maintains the recovery point while this node is remote or follows a primary in another site.
+func (d *Manager) trackRecoveryPoint(ctx context.Context) {
+	for !cluster.HasSites(d.n.World().Members) {
+		if !d.n.Pacer.WaitTick(ctx, node.ReconcileInterval) {
+			return
+		}
+	}
+	path := filepath.Join(d.n.Paths.Lib, "recovery-point.json")
+	var saved flushSample
+	if fsx.ReadJSON(path, &saved) != nil {
+		saved = flushSample{}
+	}
+	point, savedAt := saved, time.Time{}
+	save := func() {
+		if point == saved {
+			return
+		}
+		if err := fsx.UpdateJSON(path, point, 0o600); err != nil {
+			d.n.Log.Warn("cannot save the recovery point", "err", err)
+		}
+		saved, savedAt = point, time.Now()
+	}
+	defer save()
+	var samples []flushSample
+	for running := true; running; running = node.WaitTick(ctx, flushSampleInterval) {
+		d.setRecoveryPoint(point)
+		w, self, previous := d.n.World(), d.n.Config.Name, d.host.Watcher.Latest()
+		primary, err := d.n.Member(w.View.Leader)
+		switch {
+		case err != nil: // without a primary, the earlier samples can still be reached
+		case previous.Kind == postgres.Primary, !w.IsRemote(self) && primary.SiteName() == w.SiteOf(self):
+			point, samples = flushSample{}, nil
+		default:
+			if s, err := d.sampleFlushPosition(ctx, primary); err == nil {
+				samples = appendSample(samples, s)
+			}
+		}
+		if len(samples) > 0 {
+			systemID := patroni.SystemID(d.n.Config.Postgres.DataDir)
+			if i := decideRecoveryPoint(samples, systemID, previous, d.host.Watcher.ProbeNow(ctx)); i >= 0 {
+				point, samples = samples[i], samples[i+1:]
+				d.setRecoveryPoint(point)
+			}
+		}
+		if time.Since(savedAt) >= recoveryPointSaveInterval {
+			save()
+		}
+	}
+}
+
+func (d *Manager) sampleFlushPosition(ctx context.Context, primary cluster.Member) (s flushSample, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	asked := time.Now()
+	err = d.n.Peers.Call(ctx, http.MethodGet, primary.APIAddr(), PathFlushPosition, nil, &s)
+	s.At = asked
+	return s, err
+}
+
+func (d *Manager) setRecoveryPoint(s flushSample) { d.recoveryPoint.Store(&s) }
+
+// RecoveryPoint returns the value for [api.Report], or zero if there is none.
+func (d *Manager) RecoveryPoint() time.Time {
+	if s := d.recoveryPoint.Load(); s != nil && !s.At.IsZero() && s.isIn(d.n.Config.Postgres.DataDir, d.host.Watcher.Latest()) {
+		return s.At
+	}
+	return time.Time{}
+}
+
+// isIn reports whether a data directory still has the sampled position. The directory may have been replaced since.
+func (s flushSample) isIn(dir string, p postgres.Probe) bool {
+	return patroni.SystemID(dir) == s.SystemID &&
+		(p.Timeline >= s.Timeline && p.ReceivedLSN >= s.LSN || pgdata.WALReaches(dir, s.Timeline, s.LSN))
+}
