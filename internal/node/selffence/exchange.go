@@ -87,7 +87,7 @@ func (n *Monitor) handleExchange(w http.ResponseWriter, r *http.Request) {
 
 // exchangeWith exchanges messages with m and reports whether m responded.
 func (n *Monitor) exchangeWith(ctx context.Context, m cluster.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, node.PeerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, n.TimeoutFor(m.Name, node.PeerTimeout))
 	defer cancel()
 	var out exchangeMessage
 	err := n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathExchange, n.messageFor(m.Name), &out)
