@@ -33,7 +33,7 @@ func attachMonitor(t *testing.T, s **Monitor, n *node.Node) *Monitor {
 	t.Helper()
 	*s = New(n, Host{
 		Holds:     &programs.Holds{},
-		FenceGate: func(string) {}, StopEtcd: func() {}, Position: func() uint64 { return 0 },
+		FenceGate: func(string) {}, SupersedeGate: func(bool) {}, StopEtcd: func() {}, Position: func() uint64 { return 0 },
 	})
 	if err := (*s).Load(); err != nil {
 		t.Fatal(err)
