@@ -41,7 +41,8 @@ func (w World) Tags(m cluster.Member) patroni.Tags {
 	if m.Maintenance != nil && !m.Maintenance.Primary {
 		return patroni.Tags{NoFailover: true, NoSync: true}
 	}
-	// In synchronous mode the sync key already prevents a promotion, and nofailover would drop the node's logical slots.
+	// In synchronous mode the sync key prevents a promotion. The tag would also prevent the failover to the target of an
+	// interrupted move, which may be the only node with all commits.
 	tags := patroni.Tags{NoSync: w.Settings.IsRemote(m), NoFailover: w.Settings.Async && w.IsPassive(m.Name)}
 	switch w.MovingTo {
 	case "":

@@ -15,6 +15,9 @@ import (
 	"pgha/tests/safety"
 )
 
+// changesFile is the output of the logical reader, on its host.
+const changesFile = "/var/log/pgha/changes"
+
 func TestSiteMove(t *testing.T) { testSiteMove(t, 80*time.Millisecond) }
 
 func testSiteMove(t *testing.T, rtt time.Duration) {
@@ -27,7 +30,11 @@ func testSiteMove(t *testing.T, rtt time.Duration) {
 		c.Fixture = clustertest.LoadFixture(t, c.Bed, bin)
 		c.Fixture.CommitPrepared(t)
 		joinSite(t, c, "r1", "west", rtt)
-		c.AwaitHealthy(t)
+		clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), "reader"))
+		onHost(t, c, "reader", fmt.Sprintf(`setsid pg_recvlogical -d "host=%s,%s dbname=app user=app password=%s connect_timeout=10 `+
+			`tcp_user_timeout=10000" --slot changes --start -s 1 -F 1 -f %s </dev/null >/dev/null 2>&1 &`,
+			c.Addr("n1"), c.Addr("r1"), testbed.AppPassword, changesFile))
+		awaitSlotCopies(t, c)
 	})
 	c.Scenario(t, "refusals", func(t *testing.T) {
 		move := []string{"site", "move", "--yes"}
@@ -40,6 +47,15 @@ func testSiteMove(t *testing.T, rtt time.Duration) {
 	})
 	c.Scenario(t, "there_and_back", func(t *testing.T) { thereAndBack(t, c) })
 	c.Scenario(t, "first_site_lost", func(t *testing.T) { loseFirstSite(t, c) })
+}
+
+// awaitSlotCopies advances the logical slot until it starts in WAL that newly copied nodes have.
+func awaitSlotCopies(t *testing.T, c *clustertest.Cluster) {
+	t.Helper()
+	c.AwaitStatus(t, "n1", "usable copies of the logical slot", func(s api.Status) bool {
+		c.Query(t, "n1", "CHECKPOINT")
+		return !s.Conditions.Has(api.CodeLogicalSlots)
+	})
 }
 
 // moveTo runs pgha site move on a host.
@@ -76,9 +92,6 @@ func thereAndBack(t *testing.T, c *clustertest.Cluster) {
 	for _, h := range []string{"n1", "n2", "r1"} {
 		onHost(t, c, h, mark+"echo "+h+" >mark; chown postgres: mark")
 	}
-	const changes = "/var/log/pgha/changes"
-	pid := onHost(t, c, "witness", fmt.Sprintf(`setsid pg_recvlogical -d "host=%s,%s dbname=app user=app password=%s" `+
-		`--slot changes --start -s 1 -F 1 -f %s </dev/null >/dev/null 2>&1 & echo $!`, c.Addr("n1"), c.Addr("r1"), testbed.AppPassword, changes))
 	first := len(c.Writes)
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		for _, host := range []string{"r1", "n1"} {
@@ -93,7 +106,7 @@ func thereAndBack(t *testing.T, c *clustertest.Cluster) {
 		}
 	})
 	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "the logical reader to receive all commits", func() error {
-		got := onHost(t, c, "witness", "cat "+changes)
+		got := onHost(t, c, "reader", "cat "+changesFile)
 		for _, id := range testbed.Acked(c.Writes[first:]) {
 			if !strings.Contains(got, fmt.Sprintf("id[bigint]:%d", id)) {
 				return fmt.Errorf("row %d is missing", id)
@@ -102,7 +115,6 @@ func thereAndBack(t *testing.T, c *clustertest.Cluster) {
 		return nil
 	})
 	clustertest.Must(t, err)
-	onHost(t, c, "witness", "kill "+pid)
 	for _, h := range []string{"n1", "n2", "r1"} {
 		if got := strings.TrimSpace(onHost(t, c, h, mark+"cat mark")); got != h {
 			t.Errorf("%s was copied or rewound from %s", h, got)
@@ -181,6 +193,7 @@ func loseFirstSite(t *testing.T, c *clustertest.Cluster) {
 		safety.SplitBrain.Errorf(t, "the first site acknowledged %d commits after its boot", len(now)-len(lost))
 	}
 	requireKeptAside(t, c, primary, lost)
+	awaitSlotCopies(t, c)
 	moveTo(t, c, "n2")
 	c.AwaitHealthy(t)
 	c.Fixture.Check(t, safety.LostCommits, "n1")

@@ -27,10 +27,8 @@ func (d *Manager) syncLogicalSlots(ctx context.Context, previous, current []post
 	}
 	if !primary {
 		missing := MissingSlots(w.View.Config, current)
-		// A restored primary starts as a standby. Its slots are lost, and no copy will arrive. With async=on, a remote replica
-		// gets its copies only during a planned site move.
-		if w.Restoring != nil || w.View.Leader == d.n.Config.Name || len(d.n.DataNodes()) == 1 ||
-			w.Settings.Async && w.IsPassive(d.n.Config.Name) {
+		// A restored primary starts as a standby. Its slots are lost, and no copy will arrive.
+		if w.Restoring != nil || w.View.Leader == d.n.Config.Name || len(d.n.DataNodes()) == 1 {
 			missing = nil
 		}
 		d.n.ProblemContext(ctx, api.CodeLogicalSlots, missingSlotsError(d.n.Config.Name, missing))

@@ -100,7 +100,8 @@ func (n *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration
 			return "until " + self + " is in sync" + api.Paren(m.Replays)
 		}
 		if missing, err := n.host.MissingSlots(ctx); err != nil || len(missing) > 0 {
-			return "until " + self + " has a copy of each logical slot" + api.Paren(strings.Join(missing, ", "))
+			return "until " + self + " has a copy of each logical slot" + api.Paren(strings.Join(missing, ", ")) +
+				"; start its consumer, or drop an unused slot"
 		}
 		return ""
 	})
