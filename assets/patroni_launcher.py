@@ -708,6 +708,29 @@ def override_application_defaults() -> None:
     psycopg.connect, CancellableSubprocess.call, ConfigHandler.reload_config = connect_with_options, call_with_options, reload_overridden
 
 
+def allow_distant_primary() -> None:
+    """Gives a node tagged nosync, as all nodes outside the active site are, more time to log in to the primary.
+
+    A login takes about seven round trips, and Patroni allows 3 s before a rewind or a copy of logical slots. Other nodes keep that
+    limit, because waiting for a failed primary would delay their promotion.
+    """
+    from patroni import psycopg
+    from patroni.ha import Ha
+    connect, init, daemons = psycopg.connect, Ha.__init__, []
+
+    def remember_daemon(self, patroni):
+        daemons.append(patroni)
+        init(self, patroni)
+
+    def connect_patiently(*args, **kwargs):
+        over_tcp = not (kwargs.get('host') or '/').startswith('/')
+        if over_tcp and kwargs.get('connect_timeout') == 3 and any(getattr(d, 'nosync', False) for d in daemons):
+            kwargs['connect_timeout'] = 7
+        return connect(*args, **kwargs)
+
+    psycopg.connect, Ha.__init__ = connect_patiently, remember_daemon
+
+
 class PostmasterOS(object):
     """A proxy for the os module with the environment in which Debian starts PostgreSQL.
 
@@ -896,6 +919,7 @@ def main():
     from patroni.version import __version__
     for patch, drawback in ((shorten_poll_intervals, 'loses more time than it has to'), (enable_tcp_nodelay, 'loses more time than it has to'),
                          (speed_up_postmaster_start, 'loses more time than it has to'), (skip_redundant_writes, 'writes more than it has to'),
+                         (allow_distant_primary, 'may time out on a primary in another site'),
                          (preload_query_statistics, 'creates clusters without query statistics'),
                          (patch_postmaster_environment, 'starts PostgreSQL without its environment')):
         try:

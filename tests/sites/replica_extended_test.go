@@ -36,6 +36,11 @@ func TestSlowLink(t *testing.T) {
 		c.AwaitCommit(t, w)
 		clustertest.Must(t, c.Lab.HealPort(etcdPeerPort))
 	})
+	c.Scenario(t, "logical slot", func(t *testing.T) {
+		c.Fixture.CommitPrepared(t)
+		c.Query(t, "n1", "SELECT pg_create_logical_replication_slot('distant', 'pgoutput')")
+		awaitTrue(t, c, "r1", 5433, "SELECT pg_is_in_recovery() FROM pg_replication_slots WHERE slot_name = 'distant'")
+	})
 	c.Step(t, "pooler", func(t *testing.T, _ *testbed.Writer) {
 		c.MustRun(t, "n1", "config", "set", "pooler=transaction")
 		writeThrough(t, c, "r1")

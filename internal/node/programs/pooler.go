@@ -48,6 +48,8 @@ const (
 	// poolerQueueWarnDelay is how long clients may wait for a connection before that is reported.
 	poolerQueueWarnDelay = 15 * time.Second
 	poolerProbeTimeout   = 2 * time.Second
+	// loginRoundTrips covers TCP, TLS, authentication and one query.
+	loginRoundTrips = 8
 )
 
 type poolerState struct {
@@ -275,7 +277,11 @@ func (ps *Manager) probePoolerLogin(ctx context.Context) error {
 	c.Host, c.Port, c.User, c.Database, c.Fallbacks = "127.0.0.1", poolerPort, pgbouncer.AuthUser, "postgres", nil
 	c.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: roots, ServerName: c.Host, MinVersion: tls.VersionTLS12}
 	ps.n.PKI.AcceptServerCert(c.TLSConfig)
-	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
+	timeout := poolerProbeTimeout
+	if w := ps.n.World(); ps.n.InOtherSite(w.View.Leader) && w.ViewFresh { // a cut link must not hold up the reconciler
+		timeout += loginRoundTrips * node.MaxSiteRoundTrip
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := pgx.ConnectConfig(ctx, pgsession.Apply(c))
 	if err != nil {
