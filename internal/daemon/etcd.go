@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -270,7 +271,7 @@ func (n *Daemon) describeQuorumWait() string {
 		return "starting this member"
 	}
 	s := "a quorum of its voters must be up ("
-	for i, m := range w.Members {
+	for i, m := range slices.DeleteFunc(slices.Clone(w.Members), w.Settings.IsRemote) {
 		if i > 0 {
 			s += ", "
 		}

@@ -202,6 +202,15 @@ type patroniObservation struct {
 	loopWait   time.Duration
 	quorumFor  time.Duration // how long etcd has answered this node continuously
 	hung       bool          // PostgreSQL hangs
+	remote     bool          // outside the active site
+}
+
+// maxLeaseAge is longer on a remote node, where one loop may log in to the primary several times.
+func (o patroniObservation) maxLeaseAge() time.Duration {
+	if o.remote {
+		return 2 * maxMissedLoops * o.loopWait
+	}
+	return maxMissedLoops * o.loopWait
 }
 
 // timeUntilOverdue returns the time before Patroni's lease renewal can be overdue, or 0 if unknown. The lease need not be queried
@@ -210,13 +219,13 @@ func (o patroniObservation) timeUntilOverdue() time.Duration {
 	if o.leaseAge == 0 || o.loopWait == 0 {
 		return 0
 	}
-	return maxMissedLoops*o.loopWait - o.leaseAge
+	return o.maxLeaseAge() - o.leaseAge
 }
 
 // decidePatroni decides whether to kill and restart Patroni, which does not affect PostgreSQL. A stopped process justifies that,
 // as do loops missed while etcd was available; a slow API does not.
 func decidePatroni(o patroniObservation) (bool, string) {
-	maxAge := maxMissedLoops * o.loopWait
+	maxAge := o.maxLeaseAge()
 	switch {
 	case !o.running:
 		return false, "Patroni is not running"

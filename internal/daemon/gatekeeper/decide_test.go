@@ -157,6 +157,7 @@ func TestDecidePatroni(t *testing.T) {
 		restart bool
 	}{
 		{"misses its rounds", stalled(func(*patroniObservation) {}), true},
+		{"a long loop in a remote site", stalled(func(o *patroniObservation) { o.remote = true }), false},
 		{"not running", stalled(func(o *patroniObservation) { o.running, o.stoppedFor = false, time.Hour }), false},
 		{"a late round", stalled(func(o *patroniObservation) { o.leaseAge = 15 * time.Second }), false},
 		{"no session known", stalled(func(o *patroniObservation) { o.leaseAge = 0 }), false},

@@ -227,6 +227,7 @@ func (r *reactor) newPatroniCheck(ctx context.Context) func() {
 		if now-leaseCheckedAt >= max(leaseCheckInterval, o.timeUntilOverdue()) {
 			leaseCheckedAt = now
 			o.leaseAge, o.loopWait = r.patroniLeaseAge(ctx)
+			o.remote = r.g.n.World().IsRemote(r.g.n.Config.Name)
 		}
 		if restart, reason := decidePatroni(o); restart && ctx.Err() == nil {
 			r.g.n.Log.Warn("restarting Patroni; PostgreSQL keeps running", "pid", pid, "why", reason)
