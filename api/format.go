@@ -21,7 +21,7 @@ func (p Promise) DataText() string {
 	return p.Text
 }
 
-// RoleText returns "primary", "replica (sync)", "replica", "witness" or "-".
+// RoleText returns "primary", "replica (sync)", "replica (remote)", "replica", "witness" or "-".
 func (m MemberStatus) RoleText() string {
 	switch {
 	case m.Role == cluster.RoleWitness:
@@ -30,6 +30,8 @@ func (m MemberStatus) RoleText() string {
 		return "primary"
 	case m.Sync:
 		return "replica (sync)"
+	case m.Postgres == Replica && m.Remote:
+		return "replica (remote)"
 	case m.Postgres == Replica:
 		return "replica"
 	}

@@ -53,6 +53,8 @@ func (s GateStatus) GateText() string {
 		fmt.Fprintf(&b, "active, write lease held by %s (last renewal took %s)", s.Owner, s.Beat.Round(time.Millisecond))
 		// The failover steps after the gate closes take 200 ms.
 		switch failoverTime := s.Promise + gate.Margin(s.Promise) + 200*time.Millisecond; {
+		case s.Promise >= gate.SealedPromise:
+			b.WriteString("; failover is off during the site move")
 		case s.Contact > 0:
 			b.WriteString("; heartbeats are active: a failover takes about 1 s")
 		case s.Alone != "":

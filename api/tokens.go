@@ -22,6 +22,8 @@ type MemberInfo struct {
 	EtcdLeader bool      `json:"etcd_leader,omitempty"`
 	EtcdID     string    `json:"etcd_id,omitempty"` // hexadecimal
 	Since      time.Time `json:"since"`
+	// Site is set in a cluster with several sites.
+	Site string `json:"site,omitempty"`
 }
 
 // Ghost is an orphaned cluster entry that belongs to no node.

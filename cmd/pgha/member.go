@@ -67,14 +67,18 @@ func listMembers(c *cli.Context) error {
 
 func printMembers(w io.Writer, l api.MemberList) {
 	t := newTable(w)
-	fmt.Fprintln(t, "NAME\tROLE\tADDRESS\tVERSION\tSTATE\tETCD\tSINCE")
+	header, tab := "NAME\tROLE\tADDRESS\tVERSION\tSTATE\tETCD\tSINCE", ""
+	if len(l.Members) > 0 && l.Members[0].Site != "" {
+		header, tab = header+"\tSITE", "\t"
+	}
+	fmt.Fprintln(t, header)
 	for _, m := range l.Members {
 		etcd := m.Etcd
 		if m.EtcdLeader {
 			etcd += " (leader)"
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, cmp.Or(m.Postgres, string(m.Role)), m.Address,
-			cmp.Or(m.Version, "-"), m.State, etcd, m.Since.Local().Format(time.DateTime))
+			cmp.Or(m.Version, "-"), m.State, etcd, m.Since.Local().Format(time.DateTime)+tab+m.Site)
 	}
 	_ = t.Flush() // a write error cannot be reported here
 	for _, g := range l.Ghosts {

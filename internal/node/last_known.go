@@ -199,7 +199,9 @@ func (n *Node) localQuorumAdvice(members []cluster.Member, reports map[string]ap
 	for name := range reports {
 		reachable = append(reachable, name)
 	}
-	return quorumLossAdvice(n.Config.Name, n.Config.Role, members, reachable, n.LastKnown())
+	w := n.World()
+	w.Members = members
+	return siteQuorumAdvice(n.Config.Name, n.Config.Role, w, reachable, n.LastKnown())
 }
 
 // ReportQuorumWait records a problem that names the members etcd needs for a quorum.

@@ -32,6 +32,7 @@ type observation struct {
 	major     *api.MajorUpgrade        // nil unless a major upgrade is in progress
 	evidence  map[string]*api.Evidence // observed commit behavior by node
 	unlogged  postgres.UnloggedTables  // the primary's unlogged tables
+	sites     siteObservation
 }
 
 type verdict struct {
@@ -64,7 +65,12 @@ func assess(o observation) verdict {
 		o.hasView, o.quorum = true, false
 	}
 	o.quorum = o.quorum || o.electing && reachable > voters/2
-	switch {
+	switch todo := siteLossToDo(o); {
+	case todo != nil:
+		v.health, v.outage, v.todo = api.NoLeader, api.CodeQuorumLost, todo
+		v.text = "site " + o.sites.active + " does not answer: clients cannot write through this node"
+		v.durability = api.Promise{Mode: v.durability.Mode, Text: "the latest commits may be only in site " + o.sites.active}
+		return v
 	case !o.hasView, o.partitioned:
 		v.health, v.outage = api.Unknown, api.CodeStateUnknown
 		v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known, because this node cannot read the cluster's state"}
@@ -189,7 +195,7 @@ func RemoveCommand(members []api.MemberStatus, name string) string {
 		switch {
 		case m.Name == name:
 			voter = m.Voter()
-		case m.Etcd == api.EtcdLearner && m.Reachable:
+		case m.Etcd == api.EtcdLearner && m.Reachable && !m.Remote:
 			learners++
 		}
 	}
@@ -221,6 +227,8 @@ func (o observation) isIntactLastPrimary(m api.MemberStatus) bool {
 func failoverToDo(o observation, wait string) []string {
 	reason, last := failoverBlocker(o), cmp.Or(o.lastPrimary, o.unreachableLeader)
 	switch {
+	case o.sites.sealedBy != "":
+		return []string{SealedAdvice(o.sites.sealedBy)}
 	case o.paused:
 		return append(stoppedServers(o).Lines(), "automatic failover is paused, so no replica is promoted: pgha resume")
 	case reason == "", last == "": // there never was a primary, or it is unknown

@@ -21,7 +21,7 @@ func clusterConditions(o observation) (out api.Conditions) {
 	for _, m := range o.members {
 		out = append(out, memberConditions(o, m)...)
 	}
-	out = slices.Concat(out, o.reported, topologyConditions(o.members), mixedVersionsToDo(o.members))
+	out = slices.Concat(out, o.reported, siteConditions(o), topologyConditions(o.members), mixedVersionsToDo(o.members))
 	if o.paused {
 		c := api.CodeFailoverPaused.New("automatic failover is paused", "pgha resume")
 		out = append(out, c.ShownAs(c.String()+" when you are done"))
@@ -88,6 +88,10 @@ func topologyConditions(members []api.MemberStatus) api.Conditions {
 	switch voters, _ := api.CountVoters(members); {
 	case data == 1:
 		c := api.CodeSingleDataNode.New("there is only one data node: if it is lost, the data is lost", "pgha token create")
+		if slices.ContainsFunc(members, isRemoteReplica) {
+			c.Message = "the active site has only one data node: if it is lost, only an asynchronous remote copy remains"
+			return api.Conditions{c.ShownAs("add a second data node to the active site: " + c.Remedy)}
+		}
 		return api.Conditions{c.ShownAs("add a second data node: " + c.Remedy)}
 	case voters == 1 && learners < 2:
 		c := api.CodeNoWitness.New("there is no witness: automatic failover is off", addWitness)

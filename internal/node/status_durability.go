@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"pgha/api"
@@ -111,12 +112,16 @@ func replicationDurability(o observation) api.Promise {
 				sync = append(sync, m.Name)
 			}
 		}
-		if running && !m.NotStreaming {
+		if running && !m.NotStreaming && !m.Remote {
 			replicas++
 			lag = max(lag, m.LagBytes)
 		}
 	}
+	hasRemoteCopy := slices.ContainsFunc(o.members, isRemoteReplica)
 	switch {
+	case o.async && o.leader != "" && replicas == 0 && hasRemoteCopy:
+		return api.Promise{Mode: "async", AtRisk: true,
+			Text: "asynchronous, and no replica streams in the active site: the loss of the primary would lose the latest commits"}
 	case o.async:
 		return asyncDurability(o, lag, replicas)
 	case len(sync) == 0 && len(behind) > 0:
@@ -131,6 +136,9 @@ func replicationDurability(o observation) api.Promise {
 		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous: every acknowledged commit is on %s and %s, "+
 			"which is unavailable",
 			o.leader, strings.Join(listed, ", "))}
+	case hasRemoteCopy:
+		return api.Promise{Mode: "sync", AtRisk: true,
+			Text: "synchronous, but no replica is in sync now: commits are on " + o.leader + " alone until they reach the remote site"}
 	}
 	return api.Promise{Mode: "sync", AtRisk: true,
 		Text: "synchronous, but no replica is in sync now: commits are on " + o.leader + " alone"}

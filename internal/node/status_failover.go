@@ -23,6 +23,9 @@ func singlePointsOfFailure(o observation, voters int) (gaps api.Conditions) {
 		names[reason] = append(names[reason], name)
 	}
 	for _, lost := range o.members {
+		if lost.Remote {
+			continue
+		}
 		remaining := 0
 		for _, m := range o.members {
 			if m.Name != lost.Name && m.Votes() {
@@ -61,7 +64,7 @@ func singlePointsOfFailure(o observation, voters int) (gaps api.Conditions) {
 func clientAccessBlocker(o observation, lost api.MemberStatus) string {
 	var down []string
 	for _, m := range o.members {
-		if m.Role != cluster.RoleData || m.Name == lost.Name || !m.Reachable {
+		if m.Role != cluster.RoleData || m.Name == lost.Name || !m.Reachable || m.Remote {
 			continue
 		}
 		i := slices.IndexFunc(m.Children, func(c api.ChildReport) bool { return c.Name == api.PartHAProxy })
@@ -94,6 +97,9 @@ func failoverBlocker(o observation) string {
 			return ""
 		}
 		reasons = append(reasons, reason)
+	}
+	if len(reasons) == 0 && slices.ContainsFunc(o.members, isRemoteReplica) {
+		return "there is no replica in the active site"
 	}
 	if len(reasons) == 0 {
 		return "there is no replica"

@@ -37,7 +37,7 @@ func (o observation) strictBlocksWrites() bool {
 func explainStrict(o observation, v verdict) verdict {
 	dataNodes := 0
 	for _, m := range o.members {
-		if m.Role == cluster.RoleData {
+		if m.Role == cluster.RoleData && !m.Remote {
 			dataNodes++
 		}
 	}

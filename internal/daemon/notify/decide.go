@@ -37,7 +37,7 @@ var redundancyCodes = []api.Code{api.CodeNodeLossUncovered, api.CodeCommitsAtRis
 var restartCodes = []api.Code{
 	api.CodeMemberUnreachable, api.CodePostgresStopped, api.CodeReplicaNotStreaming, api.CodeReplicaNotInSync, api.CodeReplayBehind,
 	api.CodeEtcdLinkDown, api.CodeInspectionPending, api.CodeMixedVersions, api.CodeFailoverPaused, api.CodeMaintenance,
-	api.CodeVotersPending, api.CodeRestoreRunning, api.CodeMajorUpgrade,
+	api.CodeVotersPending, api.CodeRestoreRunning, api.CodeMajorUpgrade, api.CodeSiteLagging,
 }
 
 // record is the last message about a problem, a failover or the summary.
@@ -105,15 +105,16 @@ func (o observation) hides(c api.Condition) bool {
 
 func isOutage(c api.Condition) bool { return c.BlocksWrites || slices.Contains(outageCodes, c.Code) }
 
-// decideSender returns the primary if its daemon answers, and otherwise the first data node that does.
+// decideSender returns the primary if its daemon answers, and otherwise the first data node that does. Remote nodes come last.
 func decideSender(s api.Status) (sender string) {
+	remote := false
 	for _, m := range s.Members {
 		switch {
 		case !m.Reachable || m.Role != cluster.RoleData:
 		case m.Name == s.Leader:
 			return m.Name
-		case sender == "" || m.Name < sender:
-			sender = m.Name
+		case sender == "" || remote && !m.Remote || remote == m.Remote && m.Name < sender:
+			sender, remote = m.Name, m.Remote
 		}
 	}
 	return sender
@@ -179,6 +180,16 @@ func decideMessages(sent history, problems map[string]problem, o observation) de
 	s, d := o.status, decision{sent: history{}}
 	d.sent.merge(sent)
 	if decideSender(s) != s.SeenBy {
+		return d
+	}
+	if slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == s.SeenBy && m.Remote }) {
+		// If only the link is cut, the active site still sends all other messages.
+		problems = maps.Clone(problems)
+		for key, p := range problems {
+			p.active = p.active && key == keyOutage
+			problems[key] = p
+		}
+		d.addProblems(problems, o)
 		return d
 	}
 	d.addFailovers(o)

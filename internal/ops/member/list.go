@@ -56,6 +56,9 @@ func (ms *Manager) list(ctx context.Context) (api.MemberList, error) {
 func memberInfo(m cluster.Member, s api.Status, st api.EtcdStatus, now time.Time) api.MemberInfo {
 	i := api.MemberInfo{Name: m.Name, Role: m.Role, Address: m.Addr.String(), API: m.APIAddr(),
 		Version: m.Version, State: string(m.State), Etcd: api.EtcdNone, Since: m.JoinedAt}
+	if s.ActiveSite != "" {
+		i.Site = m.SiteName()
+	}
 	e, ok := findEtcdMember(m, st.Members)
 	if ok {
 		i.Etcd, i.EtcdLeader, i.EtcdID = api.EtcdVoter, e.ID == st.LeaderID, fmt.Sprintf("%x", e.ID)

@@ -238,6 +238,9 @@ func waitFenced(ctx context.Context, n *node.Node, steps ops.Steps) (l node.Lead
 		if isServing(ctx, n, l.Record.Owner) {
 			return l, l.Record.Owner, nil
 		}
+		if l.Record.IsSealed() {
+			return l, "", cluster.Errorf(cluster.CodeConflict, "%s", node.SealedAdvice(l.Record.Owner))
+		}
 		fenceDelay := l.Record.Promise() + gate.Margin(l.Record.Promise())
 		if time.Since(start) >= fenceDelay {
 			return l, "", nil

@@ -257,6 +257,8 @@ func decideQuorum(o *Observation) verdict {
 	switch {
 	case voters == 0:
 		return verdict{severity: Unknown, message: "etcd's voters are not known here", command: "pgha status"}
+	case spare < 0 && o.Status.ActiveSite != "" && o.Status.Conditions.Has(api.CodeQuorumLost): // the remedy depends on the site
+		return critical(o.Status.Verdict, strings.Join(o.Status.ToDo, "; "))
 	case spare < 0:
 		return critical(fmt.Sprintf("%d of %d voters answer: there is no quorum, and clients cannot write", up, voters),
 			"start the voters that are down; all data nodes destroyed: pgha help disaster-recovery; others lost for good: pgha recover quorum")
@@ -374,6 +376,9 @@ func decideProxy(o *Observation, f *Facts) verdict {
 
 func decideSync(o *Observation) verdict {
 	if p := o.Status.Promise; p.Mode == "async" || p.Holds || o.Status.Leader == "" || len(o.dataNodes()) < 2 {
+		return verdict{}
+	}
+	if o.Status.Conditions.Has(api.CodeSingleDataNode) { // remote replicas never become synchronous
 		return verdict{}
 	}
 	v := critical(o.Status.Promise.Text, "wait until the replica has caught up, or see why it does not: pgha status")

@@ -127,6 +127,9 @@ func (m model) renderSummary() []string {
 	if text := s.Updates.String(); text != "" {
 		out = append(out, wrapLabeled(m.palette.bold(), "Updates:", text, m.width)...)
 	}
+	if text := s.SitesText(); text != "" {
+		out = append(out, wrapLabeled(m.palette.bold(), "Sites:", text, m.width)...)
+	}
 	for _, line := range s.HostEventLines() {
 		out = append(out, wrapLabeled(m.palette.bold(), "Host:", line, m.width)...)
 	}

@@ -27,7 +27,7 @@ type actionPlan struct {
 
 // planAction describes an action on the current cluster. It is pure; ok is false for an unknown action.
 func planAction(action string, s api.Status) (p actionPlan, ok bool) {
-	var replicas []string
+	var replicas, targets []string
 	inMaintenance := ""
 	for _, m := range s.Members {
 		if m.Maintenance != nil {
@@ -38,17 +38,20 @@ func planAction(action string, s api.Status) (p actionPlan, ok bool) {
 		}
 		if m.Name != s.Leader {
 			replicas = append(replicas, m.Name)
+			if !m.Remote {
+				targets = append(targets, m.Name)
+			}
 		}
 	}
 	p = actionPlan{Action: action, Seen: s.Leader}
 	switch action {
 	case "switchover":
 		p.Plan = api.SwitchoverPlan(s.Leader, "The new primary")
-		p.Title, p.Button, p.Nodes, p.Ask, p.Command = "Switch over", "Switch over", replicas, "New primary", "pgha switchover"
+		p.Title, p.Button, p.Nodes, p.Ask, p.Command = "Switch over", "Switch over", targets, "New primary", "pgha switchover"
 		if s.Leader == "" {
 			p.Refused = "There is no primary to switch over from. A replica is promoted automatically; if that fails, " +
 				"see pgha failover."
-		} else if len(replicas) == 0 {
+		} else if len(targets) == 0 {
 			p.Refused = "There is no replica to switch over to."
 		}
 	case "maintenance-enter":

@@ -216,6 +216,8 @@ func postgresRow(m api.MemberStatus) row {
 		r.Value, r.Tone = "unknown", "idle"
 	case m.Postgres == "replica" && m.Sync:
 		r.Value = "replica, in sync"
+	case m.Postgres == "replica" && m.Remote:
+		r.Value = "replica, remote"
 	case m.Postgres == "replica":
 		r.Value, r.Tone = "replica", "warn"
 	case m.State != "":
@@ -300,7 +302,7 @@ func replicationLine(m api.MemberStatus, c, l card, wide bool) line {
 	switch {
 	case !m.Reachable || m.Postgres != "replica":
 		out.Tone, out.Label = "cut", "no replication"
-	case !m.Sync:
+	case !m.Sync && !m.Remote:
 		out.Tone = "wal late"
 	}
 	if !wide {
