@@ -88,7 +88,7 @@ func decideTakeover(o observation, g guards) (bool, string) {
 		return false, "the leader key names " + v.Leader + ": Patroni decides"
 	}
 	if ok, left := isLeaseExpired(o, g); !ok {
-		return false, fmt.Sprintf("the write lease of %s may still be valid for %s", owner, left.Round(time.Millisecond))
+		return false, v.Record.validityText(left)
 	}
 	switch {
 	case o.oath > 0:
@@ -173,7 +173,7 @@ func decideClaim(o observation, g guards) (bool, string) {
 		return false, refusal
 	}
 	if ok, left := isLeaseExpired(o, g); !ok {
-		return false, fmt.Sprintf("the write lease of %s may still be valid for %s", v.Record.Owner, left.Round(time.Millisecond))
+		return false, v.Record.validityText(left)
 	}
 	return true, "this node holds the leader key, and the write lease of " + v.Record.Owner + " has expired"
 }

@@ -30,6 +30,9 @@ const (
 	guardCommitFirst                         // the kernel requires heartbeats until a record without peers is committed
 	guardListedPeers                         // only listed peers hold the gate open
 	guardWatermark                           // a node whose WAL ends before the acknowledged position is not promoted
+	guardRemote                              // a remote replica is not promoted
+	guardSeal                                // the promise that stays in a replaced etcd never expires
+	guardKeepSeal                            // a sealed record is not released
 	lastGuard
 )
 

@@ -334,7 +334,7 @@ func (m *Machine) nextOp(now Instant) (Op, string) {
 		switch {
 		case kind == Renew:
 			return m.buildWrite(Renew, now, m.renewalState()), reason
-		case kind == Release && m.sealFor == 0:
+		case kind == Release && (m.sealFor == 0 || !m.disabled.enabled(guardKeepSeal)):
 			return m.buildWrite(Release, now, Closed), reason
 		}
 		if reason != "" || m.readRequested || now.Sub(m.lastUpdate) >= m.timers.RenewInterval {
@@ -396,7 +396,7 @@ func (m *Machine) buildWrite(kind Kind, now Instant, state State) Op {
 		if m.disabled.enabled(guardOutstanding) {
 			promise = max(promise, m.outstanding.Sub(now))
 		}
-		if m.sealFor > 0 {
+		if m.sealFor > 0 && m.disabled.enabled(guardSeal) {
 			promise = SealedPromise
 		}
 	case Takeover, Claim, Create:

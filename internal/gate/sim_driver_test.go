@@ -39,6 +39,7 @@ func (d *driver) boot() {
 	}
 	d.m = NewMachine(h.name, h.timers(), h.openUntil())
 	d.m.disabled = h.w.disabled
+	d.m.SetRemote(h.isRemote())
 	if h.pg.alive && h.admittedIncarnation == h.pg.incarnation {
 		d.m.RestoreAdmission(h.clock())
 	}
@@ -232,7 +233,7 @@ func (d *driver) send(op Op) {
 	}
 	w.after(delay, func() {
 		d.exec(inc, func() {
-			w.etcd.send(d.h, op, func(r Result, err error) {
+			d.h.store.send(d.h, op, func(r Result, err error) {
 				d.exec(inc, func() {
 					if w.now > sent+delay+limit && w.chance(500_000) {
 						finish(Result{}, errNoAnswer)

@@ -31,6 +31,8 @@ type etcd struct {
 	optime      uint64
 	target      string
 
+	remote, learner [4]bool // by host index
+
 	nextLease int64
 	leases    map[int64]time.Duration // expiry times
 
@@ -45,7 +47,7 @@ const maxApplyDelay = 28 * time.Second
 // sessionTTL is the TTL of Patroni's etcd lease.
 const sessionTTL = 10 * time.Second
 
-func (e *etcd) participates(h *host) bool { return h.up && h.net && h.pgha.running() }
+func (e *etcd) participates(h *host) bool { return h.store == e && h.up && h.net && h.pgha.running() }
 
 // reachable reports whether transactions from h currently succeed.
 func (e *etcd) reachable(h *host) bool {
@@ -71,13 +73,16 @@ func (e *etcd) checkLeader() {
 }
 
 func (e *etcd) hasQuorum() bool {
-	n := 0
+	n, voters := 0, 0
 	for _, h := range e.w.hosts {
-		if e.participates(h) {
+		if e.learner[h.id] {
+			continue
+		}
+		if voters++; e.participates(h) {
 			n++
 		}
 	}
-	return n > len(e.w.hosts)/2
+	return n > voters/2
 }
 
 func (e *etcd) vote() {
@@ -87,7 +92,7 @@ func (e *etcd) vote() {
 	}
 	e.electing = false
 	for e.raftLeader < 0 {
-		if h := e.w.hosts[e.w.rng.IntN(len(e.w.hosts))]; e.participates(h) {
+		if h := e.w.hosts[e.w.rng.IntN(len(e.w.hosts))]; e.participates(h) && !e.learner[h.id] {
 			e.raftLeader = h.id
 		}
 	}
@@ -177,7 +182,7 @@ func (e *etcd) view(h *host) View {
 		if e.rec != nil && o.name == e.rec.Owner {
 			v.Timeline = e.members[o.id].timeline
 		} else if e.members[o.id].lease != 0 && o.pg.state == Recovery && (!e.synchronous || slices.Contains(e.sync.Standbys, o.name)) {
-			v.HasSuccessor = true
+			v.HasSuccessor = v.HasSuccessor || !e.remote[o.id]
 		}
 	}
 	return v
@@ -281,6 +286,7 @@ func (e *etcd) checkWrite(h *host, op Op) {
 	if e.rec == nil || e.rec.Owner == op.Put.Owner {
 		return
 	}
+	e.checkSite(h)
 	for _, o := range w.data {
 		if o != h && o.kern.mode == ModeOwner && o.isGateOpen() {
 			w.fail("I1", "%s becomes the owner while clients still pass to %s", h.name, o.name)

@@ -84,7 +84,7 @@ const horizon = 16 * time.Second
 
 // planFaults draws the random faults of a schedule.
 func (w *world) planFaults() {
-	if w.seed%20 == 13 { // chosen without the random generator, so that the other seeds keep their schedules
+	if w.seed%20 == 13 && w.seed < firstSiteSeed { // chosen without the random generator, so that the other seeds keep their schedules
 		w.planDiskRollback()
 		return
 	}
@@ -203,7 +203,7 @@ func (w *world) inject(f *fault, current *host) {
 }
 
 func (w *world) applyFault(f *fault, h *host) {
-	e := &w.etcd
+	e := w.etcd
 	switch f.kind {
 	case stopPgha:
 		h.pgha.pause(f.duration)
@@ -305,8 +305,8 @@ func (w *world) applyDataNodeFault(f *fault, h *host) {
 
 // switchover simulates an operator's switchover through Patroni.
 func (w *world) switchover(h *host) {
-	e := &w.etcd
-	if e.leader == "" || e.leader == h.name || e.paused {
+	e := w.etcd
+	if e.leader == "" || e.leader == h.name || e.paused || h.isRemote() || h.store != e {
 		return
 	}
 	for _, o := range w.data {
@@ -333,7 +333,7 @@ func (w *world) switchover(h *host) {
 }
 
 func (w *world) unpause() {
-	if e := &w.etcd; e.paused {
+	if e := w.etcd; e.paused {
 		e.rev++
 		e.paused, e.configRev = false, e.rev
 	}
@@ -359,7 +359,7 @@ func (h *host) partition(direct bool, d time.Duration) {
 			w.cutLinks[h.id][i] = true
 		}
 	}
-	w.etcd.checkLeader()
+	h.store.checkLeader()
 	w.after(d, func() {
 		h.net = true
 		if direct {
@@ -384,7 +384,7 @@ func (h *host) powerOff(d time.Duration) {
 	h.pg.pending, h.pg.state = nil, Gone
 	h.kern, h.heartbeatFence = fence{}, fence{}
 	w.checkInvariants()
-	w.etcd.checkLeader()
+	h.store.checkLeader()
 	h.lastFault = max(h.lastFault, w.now+d+2*time.Second)
 	w.after(d+w.between(time.Second, 5*time.Second), func() {
 		h.up = true

@@ -36,3 +36,6 @@ func TestSimulation(t *testing.T) {
 	}
 	simulate(t, uint64(envInt(t, "PGHA_FIRST", 1)), envInt(t, "PGHA_SCHEDULES", simSchedules))
 }
+
+// TestSiteSimulation runs schedules with a remote replica or a site move. TestSimulation replays their seeds.
+func TestSiteSimulation(t *testing.T) { simulateSites(t, envInt(t, "PGHA_SCHEDULES", simSchedules/10)) }

@@ -104,7 +104,7 @@ func (w *world) checkCommits(h *host, action string) {
 
 // checkTakeoverJustified asserts that a healthy owner is not replaced.
 func (w *world) checkTakeoverJustified(candidate *host) {
-	e := &w.etcd
+	e := w.etcd
 	var old *host
 	for _, h := range w.data {
 		if h.name == e.rec.Owner {

@@ -22,6 +22,7 @@ var mutations = map[guards]struct {
 	guardRevoked: {"closed", 511}, guardBoot: {"boot", 17279}, guardGrantExpiry: {"over", 38}, guardAllPeers: {"all", 48},
 	guardRequestTime: {"counts from the question", 1746}, guardKernelFirst: {"kernel first", 206}, guardCommitFirst: {"tied", 87},
 	guardListedPeers: {"named", 4374}, guardWatermark: {"watermark", 13},
+	guardRemote: {"remote", firstSiteSeed}, guardSeal: {"seal", firstSiteSeed}, guardKeepSeal: {"keep seal", firstSiteSeed},
 }
 
 // TestMutations disables one rule at a time and expects a violation. PGHA_BUDGET limits the schedules per rule; PGHA_ONLY selects
@@ -39,7 +40,7 @@ func TestMutations(t *testing.T) {
 		}
 		c, bad := explore(rule.seed, 1, g)
 		if bad == nil {
-			c, bad = explore(1, budget, g)
+			c, bad = explore(max(1, rule.seed&firstSiteSeed), budget, g)
 		}
 		switch {
 		case bad == nil:

@@ -56,7 +56,7 @@ type snapshot struct {
 }
 
 func (p *patroni) cycle() {
-	e := &p.h.w.etcd
+	e := p.h.store
 	if !e.reachable(p.h) {
 		if p.h.w.now-p.lastEtcdReply > p.retryTimeout && p.h.pg.state == Primary && !e.paused {
 			p.demote(false)
@@ -75,7 +75,7 @@ func (p *patroni) cycle() {
 
 // keepAlive renews the lease and the member key.
 func (p *patroni) keepAlive() {
-	e := &p.h.w.etcd
+	e := p.h.store
 	e.expire()
 	if _, ok := e.leases[p.lease]; !ok || p.lease == 0 {
 		p.lease = e.grant()
@@ -89,7 +89,7 @@ func (p *patroni) keepAlive() {
 }
 
 func (p *patroni) act(s snapshot) {
-	w, e, pg := p.h.w, &p.h.w.etcd, &p.h.pg
+	w, e, pg := p.h.w, p.h.store, &p.h.pg
 	p.keepAlive()
 	switch {
 	case s.leader == p.h.name:
@@ -118,7 +118,7 @@ func (p *patroni) act(s snapshot) {
 
 // acquire takes an absent leader key.
 func (p *patroni) acquire(s snapshot) {
-	e := &p.h.w.etcd
+	e := p.h.store
 	if e.expire(); !e.reachable(p.h) || e.leader != "" {
 		return
 	}
@@ -146,7 +146,7 @@ func (p *patroni) follow() {
 
 // lead runs the cycle of a Patroni that holds the leader key.
 func (p *patroni) lead(s snapshot) {
-	e, pg := &p.h.w.etcd, &p.h.pg
+	e, pg := p.h.store, &p.h.pg
 	if p.busy || (pg.alive && !pg.running()) {
 		return
 	}
@@ -190,7 +190,7 @@ func (p *patroni) lead(s snapshot) {
 
 // prePromote simulates the pre_promote hook, which asks the daemon for admission.
 func (p *patroni) prePromote(until time.Duration) {
-	w, d, e := p.h.w, &p.h.pgha, &p.h.w.etcd
+	w, d, e := p.h.w, &p.h.pgha, p.h.store
 	switch {
 	case !w.disabled.enabled(guardAdmission):
 		p.step(atPromote, p.promote)
@@ -247,7 +247,7 @@ func (p *patroni) prePromote(until time.Duration) {
 }
 
 func (p *patroni) promote() {
-	w, e := p.h.w, &p.h.w.etcd
+	w, e := p.h.w, p.h.store
 	if !w.disabled.enabled(guardAdmission) && (e.rec == nil || e.rec.Owner != p.h.name) {
 		w.fail("I4", "%s promotes while the record does not name it", p.h.name)
 	}
@@ -298,7 +298,7 @@ func (p *patroni) startAsReplica() {
 		return
 	}
 	took := w.between(200*time.Millisecond, 1500*time.Millisecond)
-	if o := p.divergedFrom(); o != nil && w.etcd.leader == o.h.name {
+	if o := p.divergedFrom(); o != nil && p.h.store.leader == o.h.name {
 		w.logf(p.h, "rewound to %s", o.h.name)
 		pg.branch, pg.lsn = o.branch, o.lsn
 		took += w.between(0, 2*time.Second)
@@ -308,12 +308,12 @@ func (p *patroni) startAsReplica() {
 
 // isHealthiest is Patroni's own check before it takes an absent leader key.
 func (p *patroni) isHealthiest(s snapshot) bool {
-	w, e := p.h.w, &p.h.w.etcd
+	w, e := p.h.w, p.h.store
 	if w.now < p.backoffUntil || (s.target != "" && s.target != p.h.name) || (e.synchronous && !s.sync.allowsPromotion(p.h.name)) {
 		return false
 	}
 	for _, o := range w.data {
-		if o == p.h || !w.linked(p.h, o) || !o.pat.running() {
+		if o == p.h || !w.linked(p.h, o) || !o.pat.running() || !e.synchronous && e.remote[o.id] && o.pg.state != Primary { // nofailover
 			continue
 		}
 		if o.pg.state == Primary || (o.pg.state == Recovery && (!e.synchronous || s.sync.allowsPromotion(o.name)) &&
@@ -326,7 +326,7 @@ func (p *patroni) isHealthiest(s snapshot) bool {
 
 // updateSyncKey maintains the sync key on the primary.
 func (p *patroni) updateSyncKey(s snapshot) {
-	w, e, pg := p.h.w, &p.h.w.etcd, &p.h.pg
+	w, e, pg := p.h.w, p.h.store, &p.h.pg
 	if !e.synchronous {
 		return
 	}
@@ -346,7 +346,7 @@ func (p *patroni) updateSyncKey(s snapshot) {
 	}
 	var eligible []string
 	for _, o := range w.data {
-		if o.pg.source() == pg {
+		if o.pg.source() == pg && !e.remote[o.id] {
 			eligible = append(eligible, o.name)
 		}
 	}

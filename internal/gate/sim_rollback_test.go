@@ -12,7 +12,7 @@ func (w *world) planDiskRollback() {
 	f := &fault{point: -1}
 	w.faults = append(w.faults, f)
 	w.at(w.between(10*time.Second, horizon), func() {
-		e := &w.etcd
+		e := w.etcd
 		// The cluster can survive the rollback only if two nodes have the commits.
 		if f.done || e.rec == nil || e.rec.Acked.LSN < 2 || len(e.sync.Standbys) == 0 {
 			return

@@ -27,15 +27,15 @@ func newWorld(seed uint64, disabled guards, tracing bool) *world {
 		}
 	}
 	names := []string{"a", "b", "w"}
-	if w.chance(120_000) {
+	if w.chance(120_000) || seed >= firstSiteSeed {
 		names = []string{"a", "b", "c", "w"}
 	}
 	first := &branch{timeline: 1}
 	w.branches = []*branch{first}
-	e := &w.etcd
-	*e = etcd{w: w, leases: map[int64]time.Duration{}, synchronous: w.chance(700_000), rev: 1, configRev: 1}
+	e := &etcd{w: w, leases: map[int64]time.Duration{}, synchronous: w.chance(700_000), rev: 1, configRev: 1}
+	w.etcd = e
 	for i, name := range names {
-		h := &host{w: w, id: i, name: name, data: name != "w", up: true, net: true,
+		h := &host{w: w, id: i, name: name, data: name != "w", up: true, net: true, store: e,
 			rate: 0.98 + 0.04*w.rng.Float64(), mono: w.between(time.Hour, 100*time.Hour), wall: w.rng.Int64N(1e15)}
 		h.slew = 1
 		switch w.rng.IntN(4) {
@@ -73,6 +73,9 @@ func newWorld(seed uint64, disabled guards, tracing bool) *world {
 		e.rev++
 		e.rec, e.recordRev = &Record{Owner: "a", Epoch: 1, Seq: 1, PromiseMS: w.timers.Promise.Milliseconds(), State: Promoting}, e.rev
 	}
+	if seed >= firstSiteSeed {
+		w.planSites()
+	}
 	for _, h := range w.hosts {
 		h.pgha.boot()
 		h.heartbeat.boot()
@@ -96,7 +99,7 @@ func (w *world) runSchedule() *world {
 	end := w.healedAt + recoveryTimeout
 	for good := 0; w.violation == "" && good < 3; {
 		w.run(w.now + time.Second)
-		if w.isHealthy() {
+		if w.isHealthy() && !w.isMoving() {
 			good++
 			continue
 		}

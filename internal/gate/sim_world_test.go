@@ -68,7 +68,7 @@ func (q *eventQueue) pop() event {
 // counts holds the statistics of one or more schedules.
 type counts struct {
 	schedules, events, takeovers, claims, creates, releases, oaths, restarts int
-	admissions, promotions, acks, blockedAcks, faults, watched               int
+	admissions, promotions, acks, blockedAcks, faults, watched, siteMoves    int
 	earlyTakeovers                                                           int // before the promise expired
 }
 
@@ -87,6 +87,7 @@ func (c *counts) add(o counts) {
 	c.blockedAcks += o.blockedAcks
 	c.faults += o.faults
 	c.earlyTakeovers += o.earlyTakeovers
+	c.siteMoves += o.siteMoves
 	c.watched += o.watched
 }
 
@@ -104,7 +105,7 @@ type world struct {
 	hosts         []*host
 	data          []*host
 	cutLinks      [4][4]bool
-	etcd          etcd
+	etcd          *etcd // of the newest generation
 	faults        []*fault
 	failpointHits [numFailpoints]int
 	healedAt      time.Duration // when all faults were over
@@ -182,6 +183,8 @@ type host struct {
 	id   int
 	name string
 	data bool
+
+	store *etcd // the etcd that the host is a member of
 
 	rate float64
 	slew float64       // rate of the kernel's timers relative to the processes' clock

@@ -18,6 +18,14 @@ const reasonSuperseded = "the cluster has a new generation, which this node has 
 // IsSealed reports whether the owner has announced that it continues in another etcd cluster.
 func (r Record) IsSealed() bool { return r.Promise() >= SealedPromise && r.HeartbeatMS == 0 }
 
+// validityText explains the wait for a write lease that expires after left.
+func (r Record) validityText(left time.Duration) string {
+	if r.IsSealed() {
+		return r.Owner + " has sealed its write lease for a site move"
+	}
+	return "the write lease of " + r.Owner + " may still be valid for " + left.Round(time.Millisecond).String()
+}
+
 // isBarredBySite reports whether this node must leave promotions to the active site. A remote node enters the sync key only in
 // a planned site move. If the primary fails then, no other node has all commits.
 func isBarredBySite(o observation) bool {
@@ -34,7 +42,7 @@ func (m *Machine) Seal(d time.Duration) { m.sealFor, m.extension, m.heartbeat.ex
 
 // IsSealed reports whether a sealed record has been committed since Seal. No transaction that was sent earlier can replace it.
 func (m *Machine) IsSealed() bool {
-	return m.sealFor > 0 && m.extension == 0 && m.isOwner() && m.view.Record.IsSealed()
+	return m.sealFor > 0 && m.extension == 0 && m.isOwner() && (m.view.Record.IsSealed() || !m.disabled.enabled(guardSeal))
 }
 
 // SetSuperseded records whether the local etcd member belongs to a replaced generation. Meanwhile the node neither serves as the

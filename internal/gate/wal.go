@@ -62,7 +62,7 @@ type WALCheck struct {
 func checkWAL(o observation, g guards) WALCheck {
 	mark := o.view.Watermark()
 	switch {
-	case isBarredBySite(o):
+	case isBarredBySite(o) && g.enabled(guardRemote):
 		return WALCheck{"this node is not in the active site", true}
 	case mark.LSN == 0 || !g.enabled(guardWatermark):
 	case o.local.Process == Primary: // there is nothing to promote
