@@ -72,6 +72,8 @@ func (m *Machine) heartbeatConfig(now Instant) (HeartbeatConfig, bool) {
 	r := m.view.Record
 	switch {
 	case r == nil:
+	case r.IsSealed(): // an earlier heartbeat process may have revoked a higher revision, of the next generation
+		cfg.Owner, cfg.ReadAt = r.Owner, Instant{}
 	case m.isOwner():
 		cfg.Owner, cfg.Until = r.Owner, m.leaseExpiry
 		if m.heartbeat.ttl > 0 {

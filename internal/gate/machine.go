@@ -509,8 +509,9 @@ func (m *Machine) ExtendReplica(d time.Duration) {
 	}
 }
 
-// CancelExtend undoes [Machine.Extend] if the daemon does not restart after all.
-func (m *Machine) CancelExtend() { m.extension, m.heartbeat.exiting = 0, false }
+// CancelExtend undoes [Machine.Extend] if the daemon does not restart after all. A seal stays in force: peers could revoke a
+// sealed record that listed them.
+func (m *Machine) CancelExtend() { m.Seal(m.sealFor) }
 
 // IsExtending reports whether the extended promise has yet to be committed.
 func (m *Machine) IsExtending() bool { return m.extension > 0 }

@@ -40,7 +40,7 @@ func (p *heartbeatProc) connect() {
 	if p.m.ready || !p.alive || !h.pgha.alive {
 		return
 	}
-	if e, read := h.store, h.clock(); e.reachable(h) {
+	if e, read := h.store, h.clock(); e.reachable(h) && (e.rec == nil || !e.rec.IsSealed()) {
 		o := HeartbeatConfig{At: read, ReadAt: read, Rev: e.recordRev}
 		p.after(h.w.between(time.Millisecond, 10*time.Millisecond), func() { p.m.Configure(o) })
 	}
