@@ -172,7 +172,7 @@ func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 			o.voter, o.unreachable, o.data = m.Voter(), !m.Reachable || m.Voter() && !m.Votes(), m.Role == cluster.RoleData
 			o.lostInRestore = restoring && !m.Reachable
 			continue
-		case m.Etcd == api.EtcdLearner && m.Reachable:
+		case m.Etcd == api.EtcdLearner && m.Reachable && !m.Remote:
 			o.learners++
 		}
 		if m.Role == cluster.RoleData && m.Reachable && (m.Postgres != "" || restoring) {
