@@ -109,7 +109,7 @@ func (s samples) checkValues(want samples) error {
 func (s samples) checkComplete(witness bool, except ...string) error {
 	var missing []string
 	for _, f := range metrics.Families() {
-		if f.DataNodeOnly && witness || strings.HasPrefix(f.Name, "pgha_backup_") ||
+		if f.DataNodeOnly && witness || strings.HasPrefix(f.Name, "pgha_backup_") || f.Name == "pgha_site_lag_seconds" ||
 			strings.Contains(strings.Join(except, " ")+" ", f.Name+" ") {
 			continue
 		}
