@@ -22,7 +22,7 @@ var mutations = map[guards]struct {
 	guardRevoked: {"closed", 511}, guardBoot: {"boot", 17279}, guardGrantExpiry: {"over", 38}, guardAllPeers: {"all", 48},
 	guardRequestTime: {"counts from the question", 1746}, guardKernelFirst: {"kernel first", 206}, guardCommitFirst: {"tied", 87},
 	guardListedPeers: {"named", 4374}, guardWatermark: {"watermark", 13},
-	guardRemote: {"remote", firstSiteSeed}, guardSeal: {"seal", firstSiteSeed}, guardKeepSeal: {"keep seal", firstSiteSeed},
+	guardRemote: {"remote", firstSiteSeed + 24}, guardSeal: {"seal", firstSiteSeed + 1}, guardKeepSeal: {"keep seal", firstSiteSeed + 7},
 }
 
 // TestMutations disables one rule at a time and expects a violation. PGHA_BUDGET limits the schedules per rule; PGHA_ONLY selects
