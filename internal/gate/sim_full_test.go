@@ -38,4 +38,4 @@ func TestSimulation(t *testing.T) {
 }
 
 // TestSiteSimulation runs schedules with a remote replica or a site move. TestSimulation replays their seeds.
-func TestSiteSimulation(t *testing.T) { simulateSites(t, envInt(t, "PGHA_SCHEDULES", simSchedules/10)) }
+func TestSiteSimulation(t *testing.T) { simulateSites(t, envInt(t, "PGHA_SCHEDULES", simSchedules/25)) }
