@@ -334,7 +334,7 @@ func (m *Machine) nextOp(now Instant) (Op, string) {
 		switch {
 		case kind == Renew:
 			return m.buildWrite(Renew, now, m.renewalState()), reason
-		case kind == Release && m.sealFor == 0:
+		case kind == Release && (m.sealFor == 0 || !m.disabled.enabled(guardKeepSeal)):
 			return m.buildWrite(Release, now, Closed), reason
 		}
 		if reason != "" || m.readRequested || now.Sub(m.lastUpdate) >= m.timers.RenewInterval {
@@ -396,7 +396,7 @@ func (m *Machine) buildWrite(kind Kind, now Instant, state State) Op {
 		if m.disabled.enabled(guardOutstanding) {
 			promise = max(promise, m.outstanding.Sub(now))
 		}
-		if m.sealFor > 0 {
+		if m.sealFor > 0 && m.disabled.enabled(guardSeal) {
 			promise = SealedPromise
 		}
 	case Takeover, Claim, Create:
@@ -509,8 +509,9 @@ func (m *Machine) ExtendReplica(d time.Duration) {
 	}
 }
 
-// CancelExtend undoes [Machine.Extend] if the daemon does not restart after all.
-func (m *Machine) CancelExtend() { m.extension, m.heartbeat.exiting = 0, false }
+// CancelExtend undoes [Machine.Extend] if the daemon does not restart after all. A seal stays in force: peers could revoke a
+// sealed record that listed them.
+func (m *Machine) CancelExtend() { m.Seal(m.sealFor) }
 
 // IsExtending reports whether the extended promise has yet to be committed.
 func (m *Machine) IsExtending() bool { return m.extension > 0 }
