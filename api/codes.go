@@ -143,6 +143,7 @@ const (
 	CodePatroniHeld          Code = "patroni_held"
 	CodeHAProxyConfiguration Code = "haproxy_configuration"
 	CodeHAProxyRouting       Code = "haproxy_routing"
+	CodeFloatingAddress      Code = "floating_address"
 	CodeDirectPort           Code = "direct_port"
 	CodePooler               Code = "pooler"
 	CodePoolerInstall        Code = "pooler_install"

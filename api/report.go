@@ -116,6 +116,8 @@ type Report struct {
 	Trusted     []CAReport     `json:"trusted_cas,omitempty"` // signing CA first
 	// Conditions are the source of Problems. Older versions send none: read them with [Report.ActiveConditions].
 	Conditions Conditions `json:"conditions,omitempty"`
+	// Floating is zero unless a floating address fits this data node.
+	Floating FloatingReport `json:"floating,omitzero"`
 	// TakenPorts lists ports held by other processes, which keep a component from starting.
 	TakenPorts []string `json:"taken_ports,omitempty"`
 	// Unconfirmed describes the node's outstanding rotation work, if any.

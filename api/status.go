@@ -81,6 +81,8 @@ type Status struct {
 	// Conditions have unique keys. During an outage, ToDo shows only some of them.
 	// Older versions send none: read them with [Status.ActiveConditions].
 	Conditions Conditions `json:"conditions,omitzero"`
+	// Floating has an entry for each address of the setting floating.
+	Floating []Floating `json:"floating,omitempty"`
 	// Backups is nil if the cluster never had backups.
 	Backups *Backups `json:"backups,omitempty"`
 	// Restoring is set during an in-place restore.

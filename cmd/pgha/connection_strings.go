@@ -103,7 +103,23 @@ func fetchConnStrings(ctx context.Context, user, database string, readOnly bool)
 			}
 		}
 	}
+	for _, f := range status.Floating {
+		if f.Holder != "" {
+			return floatingConnStrings(user, database, f, readOnly, serverCertHosts(status)), nil
+		}
+	}
 	return newConnStrings(user, database, hosts, profile, serverCertHosts(status)...), nil
+}
+
+// floatingConnStrings returns the strings for a floating address. They have the longest timeout, because there is no other host to try.
+func floatingConnStrings(user, database string, f api.Floating, readOnly bool, names []string) connStrings {
+	host := f.ReadWrite
+	if readOnly {
+		host = f.ReadOnly
+	}
+	c := newConnStrings(user, database, []string{host}, "wide", names...)
+	c.warning = "" // the strings stay valid when a node joins
+	return c
 }
 
 func serverCertHosts(status api.Status) []string {
@@ -133,7 +149,7 @@ JDBC:
 
     %s
 
-node-postgres, which accepts only one address (use a load balancer for failover):
+node-postgres, which accepts only one address (failover needs a floating IP or a load balancer):
 
     %s
 %s`, c.ca, c.Libpq, c.URL, c.JDBC, c.NodePostgres, c.warning)

@@ -27,6 +27,7 @@ func initCommand() *cli.Command {
 				"such as 10.0.0.0/16 (repeatable); default: this host's own network"},
 			&cli.StringSliceFlag{Name: "probe", Usage: "`IP` from which a load balancer probes (repeatable)",
 				Value: cli.NewStringSlice(setup.DefaultProbe)},
+			&cli.StringFlag{Name: "floating", Usage: "a free `IP` in the data nodes' network that follows the primary"},
 			&cli.BoolFlag{Name: "async", Usage: "use asynchronous replication: faster, but a failover may lose the last commits"},
 			&cli.StringFlag{Name: "profile", Value: setup.DefaultProfile,
 				Usage: "timers: fast, instant (hosts that never pause), steady (slow disks) or wide (distant sites)"},
@@ -87,7 +88,7 @@ func runInit(c *cli.Context, s *setup.Setup) error {
 func initOptions(c *cli.Context) setup.InitOptions {
 	o := setup.InitOptions{
 		NodeOptions: nodeOptions(c), Cluster: c.String("cluster"), Profile: c.String("profile"), Async: c.Bool("async"),
-		Clients: c.StringSlice("clients"), Probes: c.StringSlice("probe"), Adopt: c.String("adopt"),
+		Clients: c.StringSlice("clients"), Probes: c.StringSlice("probe"), Adopt: c.String("adopt"), Floating: c.String("floating"),
 		SecretFile: c.String("secret-file"), WitnessSecretFile: c.String("witness-secret-file"), SecretTTL: c.Duration("secret-ttl"),
 	}
 	if c.Bool("no-backups") || c.IsSet("backups") {

@@ -18,7 +18,7 @@ func runInitRestore(c *cli.Context, s *setup.Setup) error {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
-	for _, flag := range []string{"cluster", "clients", "probe", "async", "profile", "adopt"} {
+	for _, flag := range []string{"cluster", "clients", "probe", "async", "profile", "adopt", "floating"} {
 		if c.IsSet(flag) {
 			return fmt.Errorf("--%s cannot be used with --restore or --restore-file, which restore the original settings. "+
 				"Change them afterwards with pgha config set", flag)

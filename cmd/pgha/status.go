@@ -215,6 +215,9 @@ func printStatus(w io.Writer, s api.Status) {
 	// w is a buffer or a terminal, so there is nowhere to report a write error.
 	_ = t.Flush()
 	fmt.Fprintf(w, "\nRead-write  %s\nRead-only   %s\n", formatEndpoints(s.ReadWrite, s.Members), formatEndpoints(s.ReadOnly, s.Members))
+	for _, f := range s.Floating {
+		fmt.Fprintf(w, "Floating    %s\n", f)
+	}
 	if len(s.Direct) > 0 {
 		fmt.Fprintf(w, "Direct      %s\n", formatEndpoints(s.Direct, s.Members))
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -20,6 +21,7 @@ import (
 	"pgha/internal/base/pgdata"
 	"pgha/internal/daemon/contact"
 	"pgha/internal/daemon/databases"
+	"pgha/internal/daemon/floating"
 	"pgha/internal/daemon/gatekeeper"
 	"pgha/internal/daemon/hostevents"
 	"pgha/internal/daemon/notify"
@@ -104,6 +106,7 @@ type Daemon struct {
 	watcher   *postgres.Watcher
 	databases *databases.Manager
 	warmer    *warm.Warmer
+	floating  *floating.Manager
 	programs  *programs.Manager
 	holds     programs.Holds // on the managed processes
 
@@ -147,6 +150,11 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	n.Server = server.New(n.Node, opts.Log, opts.Bundle)
 	if cfg.Role == cluster.RoleData {
 		n.programs = programs.New(n.Node)
+		n.floating = floating.New(n.Node, floating.Host{
+			Gate: func() gate.Status { return n.keeper.Status() }, ResetSessions: func(a netip.Addr) { n.keeper.ResetSessions(a) },
+			OutOfService: func() bool { return n.selfFence.OutOfService() != nil }, Stopped: n.holds.StartsBlocked,
+			OpenSocket: n.programs.OpenPacketSocket,
+		})
 		n.warmer = warm.New(n.Node, func() bool { return n.watcher.Latest().Streaming })
 	}
 	n.selfFence = selffence.New(n.Node, n.selfFenceHost())
@@ -396,7 +404,9 @@ func (n *Daemon) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		n.keeper.SetFloating(n.floating)
 		defer n.keeper.Start(ctx)()
+		defer n.floating.Start(ctx)()
 		defer n.databases.Start(ctx)()
 	}
 

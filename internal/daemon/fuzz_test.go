@@ -36,7 +36,7 @@ import (
 var unsafeToFuzz = []string{restart.RestartProcessesTask.Name, restart.PackagesTask.Name, restart.UpgradePackagesTask.Name,
 	backup.ConnectTask.Name, backup.CheckArchivingTask.Name, backup.ProbeTask.Name,
 	"run-anew", "upgrade", "upgrade-postgres", "leave", "recover-quorum", "snapshot-restore",
-	"install-security-updates", "reboot", "drill-fault", "drill-stop"}
+	"install-security-updates", "reboot", "drill-fault", "drill-stop", "check-floating", "dial-floating"}
 
 // callerTLSStates returns the TLS states of an anonymous caller, a data node, the witness, a former member and a non-node role.
 func callerTLSStates(f *testing.F, n *Daemon) []*tls.ConnectionState {

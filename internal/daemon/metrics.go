@@ -164,6 +164,7 @@ func (n *Daemon) collectEtcdMetrics(ctx context.Context, a *metrics.Recorder) er
 
 func (n *Daemon) collectFailoverMetrics(ctx context.Context, a *metrics.Recorder) error {
 	if n.keeper != nil {
+		a.SetBool("pgha_floating_held", n.floating.Report().Held)
 		for kind, count := range n.keeper.FailoverCounts() {
 			a.Set("pgha_failovers_total", float64(count), kind)
 		}

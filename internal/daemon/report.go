@@ -124,6 +124,7 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 	if n.keeper != nil { // nil until Run
 		r.Postgres = withProbe(r.Postgres, n.watcher.Latest())
 		r.Gate, r.Contact = n.keeper.Report(ctx), n.heartbeat.Report()
+		r.Floating = n.floating.Report()
 		r.Postgres.Archive = n.backups.ArchiveReport(r.Postgres.Role == api.Primary)
 		r.Postgres.Usage = n.history.lastUsage()
 		var faults api.Conditions

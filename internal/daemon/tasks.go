@@ -17,6 +17,7 @@ import (
 func (n *Daemon) registerTasks() {
 	contact.RegisterTasks(n.Node)
 	drill.RegisterTasks(n.Node)
+	settings.RegisterFloatingTasks(n.Node)
 	n.hostEvents.RegisterTasks()
 	n.notifier.RegisterTasks()
 	restart.ReloadTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {

@@ -77,6 +77,7 @@ func (n *Node) EvaluateStatus(ctx context.Context, w World, reports map[string]a
 	s.Members, s.Leader = o.members, o.leader
 	s.Health, s.Promise, s.Survives, s.Verdict = v.health, v.durability, v.survives, v.text
 	s.Generation = n.host.Generation()
+	s.Floating = floatingStatus(w, reports)
 	s.Problems, s.Paused = self.Problems, w.View.Paused
 	s.Restoring, s.Undo, s.Major, s.JoinTokens = w.Restoring, w.Undo, w.Major, w.Tokens
 	if w.Planned != nil {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"pgha/internal/host/floatip"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
@@ -25,6 +26,7 @@ type InitOptions struct {
 	Cluster, Profile string
 	Clients, Probes  []string
 	Async            bool
+	Floating         string
 	Postgres         int    // the major version; 0 selects the host's default
 	Adopt            string // an existing data directory
 	Backups          *bool  // nil selects the default
@@ -66,6 +68,9 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 	}
 	cfg, settings, err := s.clusterConfig(o)
 	if err != nil {
+		return err
+	}
+	if err := s.checkFloating(ctx, cfg, settings.Floating); err != nil {
 		return err
 	}
 	adopt := o.Adopt
@@ -157,11 +162,23 @@ func (s *Setup) clusterConfig(o InitOptions) (config.File, cluster.Settings, err
 	if err := settings.Validate(); err != nil {
 		return cfg, settings, err
 	}
+	if o.Floating != "" {
+		o.settings = append(o.settings, config.Change{Key: "floating", Value: o.Floating})
+	}
 	changed, err := config.Apply(settings, "", o.settings)
 	if err == nil {
 		err = config.CheckLockoutRisk(settings, changed, []string{cfg.Name})
 	}
 	return cfg, changed, err
+}
+
+// checkFloating refuses floating addresses unless the first node can hold one of them.
+func (s *Setup) checkFloating(ctx context.Context, cfg config.File, floating []netip.Addr) error {
+	b, err := floatip.Check(ctx, floating, nil, cfg.Address, s.Paths.FloatingHook())
+	if err == nil && len(floating) > 0 && !b.Addr.IsValid() {
+		return fmt.Errorf("this host is not in the network of the floating address %s: see pgha help floating-ip", floating[0])
+	}
+	return err
 }
 
 // inspectIfStopped calls inspectAdopted before the operator is asked and any service is stopped. It returns nil if the inspection

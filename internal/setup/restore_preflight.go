@@ -210,6 +210,10 @@ func (r *restoreRun) checkRestorable(ctx context.Context, cfg config.File) error
 			"run pgha config set clients+=NETWORK",
 			joinPrefixes(r.saved.Settings.ClientNets), cfg.Address)
 	}
+	if err := r.checkFloating(ctx, cfg, r.saved.Settings.Floating); err != nil {
+		r.Progress("note: the floating address is not restored: %v", err)
+		r.saved.Settings.Floating = nil
+	}
 	return r.restorer.WaitArchiveIdle(ctx, r.target, r.Progress)
 }
 

@@ -181,6 +181,7 @@ func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	if p == nil || p.result.Load() != nil || time.Since(p.startedAt) > p.drainTimeout+plannedStopTimeout || !g.Gate.Status().Self {
 		return nil
 	}
+	g.holdFloating(ctx)
 	// PgBouncer needs up to a third of a second, so empty it once while clients still run. The second call has almost nothing
 	// left to close.
 	g.host.Programs.DrainPoolers(ctx)
@@ -299,6 +300,7 @@ func (g *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error)
 		}
 	}
 	err := g.releaseConnections(ctx)
+	go g.releaseFloating()
 	if g.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
 		g.announceHold(ctx, 0)
 		go g.host.Programs.ResumePoolers(context.WithoutCancel(ctx))

@@ -26,6 +26,7 @@ type Session struct {
 	RTO          time.Duration // doubles with each retry
 	NextRetry    time.Duration
 	SinceLastAck time.Duration
+	Unanswered   bool // this host has sent no data yet
 }
 
 // IsPeerDead reports whether the peer has ignored repeated retries for limit, so its host is down or partitioned. A live peer
@@ -56,7 +57,7 @@ const (
 
 	// Offsets and values in struct inet_diag_msg and struct tcp_info.
 	diagTimer, diagRetrans, diagExpires, diagUID, diagMsgLen = 2, 3, 52, 64, 72
-	infoRTO, infoLastAckRecv                                 = 8, 56
+	infoRTO, infoLastAckRecv, infoDataSegsOut                = 8, 56, 156
 
 	timerRetransmit, timerProbe = 1, 4
 )
@@ -160,6 +161,7 @@ func decodeSession(data []byte) (s Session, err error) {
 		if info := ad.Bytes(); ad.Type() == diagInfo && len(info) >= infoLastAckRecv+4 {
 			s.SinceLastAck = time.Duration(binary.NativeEndian.Uint32(info[infoLastAckRecv:])) * time.Millisecond
 			s.RTO = time.Duration(binary.NativeEndian.Uint32(info[infoRTO:])) * time.Microsecond
+			s.Unanswered = len(info) >= infoDataSegsOut+4 && binary.NativeEndian.Uint32(info[infoDataSegsOut:]) == 0
 		}
 	}
 	if err := ad.Err(); err != nil {

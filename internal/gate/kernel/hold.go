@@ -24,20 +24,45 @@ const (
 // holdTable is separate from the gate's table, which is replaced on any deviation.
 var holdTable = &nftables.Table{Name: "pgha_hold", Family: nftables.TableFamilyINet}
 
+// addressHoldTable has the hold of the floating address, which begins earlier and ends later.
+var addressHoldTable = &nftables.Table{Name: "pgha_hold_floating", Family: nftables.TableFamilyINet}
+
 // HoldConnections drops new connection attempts for d, so that clients retry and reach the next primary. Existing sessions
 // continue. The hold expires even if this process dies; another call restarts the timer.
 func (k *Kernel) HoldConnections(ctx context.Context, d time.Duration) error {
+	return k.hold(ctx, holdTable, nil, []PortFilter{{Local: k.port}}, d)
+}
+
+// HoldAddress is like HoldConnections for the given local ports of one address.
+func (k *Kernel) HoldAddress(ctx context.Context, a netip.Addr, ports []PortFilter, d time.Duration) error {
+	family, destOffset := byte(unix.NFPROTO_IPV4), uint32(16)
+	if a.Is6() {
+		family, destOffset = unix.NFPROTO_IPV6, 24
+	}
+	return k.hold(ctx, addressHoldTable, []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{family}},
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: destOffset, Len: uint32(a.BitLen() / 8)},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: a.AsSlice()},
+	}, ports, d)
+}
+
+func (k *Kernel) hold(ctx context.Context, t *nftables.Table, match []expr.Any, ports []PortFilter, d time.Duration) error {
+	var elements []nftables.SetElement
+	for _, p := range ports {
+		elements = append(elements, portElement(p.Local, max(d.Truncate(time.Millisecond), MinRemaining))...)
+	}
 	err := k.transaction(ctx, func(l *nftConn) error {
-		l.deleteHold()
-		l.nft.AddTable(holdTable)
-		held := &nftables.Set{Table: holdTable, Name: setHeld, KeyType: nftables.TypeInetService, HasTimeout: true}
-		if err := l.nft.AddSet(held, portElement(k.port, max(d.Truncate(time.Millisecond), MinRemaining))); err != nil {
+		l.deleteHold(t)
+		l.nft.AddTable(t)
+		held := &nftables.Set{Table: t, Name: setHeld, KeyType: nftables.TypeInetService, HasTimeout: true}
+		if err := l.nft.AddSet(held, elements); err != nil {
 			return err
 		}
 		policy, priority := nftables.ChainPolicyAccept, chainPriority-1
-		c := l.nft.AddChain(&nftables.Chain{Table: holdTable, Name: chainInput, Type: nftables.ChainTypeFilter,
+		c := l.nft.AddChain(&nftables.Chain{Table: t, Name: chainInput, Type: nftables.ChainTypeFilter,
 			Hooknum: nftables.ChainHookInput, Priority: &priority, Policy: &policy})
-		l.nft.AddRule(&nftables.Rule{Table: holdTable, Chain: c, Exprs: rule(inSet(offsetDest, setHeld),
+		l.nft.AddRule(&nftables.Rule{Table: t, Chain: c, Exprs: rule(append(match, inSet(offsetDest, setHeld)...),
 			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offsetFlags, Len: 1},
 			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{tcpSYN | tcpACK}, Xor: []byte{0}},
 			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{tcpSYN}},
@@ -51,9 +76,14 @@ func (k *Kernel) HoldConnections(ctx context.Context, d time.Duration) error {
 }
 
 // ReleaseConnections ends the hold of HoldConnections, if any.
-func (k *Kernel) ReleaseConnections(ctx context.Context) error {
+func (k *Kernel) ReleaseConnections(ctx context.Context) error { return k.release(ctx, holdTable) }
+
+// ReleaseAddress ends the hold of HoldAddress, if any.
+func (k *Kernel) ReleaseAddress(ctx context.Context) error { return k.release(ctx, addressHoldTable) }
+
+func (k *Kernel) release(ctx context.Context, t *nftables.Table) error {
 	err := k.transaction(ctx, func(l *nftConn) error {
-		l.deleteHold()
+		l.deleteHold(t)
 		return l.nft.Flush()
 	})
 	if err != nil {
@@ -62,9 +92,18 @@ func (k *Kernel) ReleaseConnections(ctx context.Context) error {
 	return nil
 }
 
-func (n *nftConn) deleteHold() {
-	n.nft.AddTable(holdTable)
-	n.nft.DelTable(holdTable)
+func (n *nftConn) deleteHold(t *nftables.Table) {
+	n.nft.AddTable(t)
+	n.nft.DelTable(t)
+}
+
+// HasUnanswered reports whether a session on the local address and ports has not been sent any data yet.
+func (k *Kernel) HasUnanswered(ctx context.Context, local netip.Addr, ports []PortFilter) (found bool, err error) {
+	err = k.forEachMatching(ctx, ports, func(_ *netlink.Conn, s Session, _ byte, _ []byte) error {
+		found = found || s.Local.Addr() == local && s.Unanswered
+		return nil
+	})
+	return found, err
 }
 
 // clientStates are the TCP states ESTABLISHED, SYN_RECV and NEW_SYN_RECV.

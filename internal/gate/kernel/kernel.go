@@ -243,7 +243,8 @@ func (k *Kernel) Remove(ctx context.Context) error {
 	err := k.transaction(ctx, func(l *nftConn) error {
 		l.deleteTable()
 		l.deleteHeartbeatTable()
-		l.deleteHold()
+		l.deleteHold(holdTable)
+		l.deleteHold(addressHoldTable)
 		l.deleteWithhold()
 		return l.nft.Flush()
 	})

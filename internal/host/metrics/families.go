@@ -112,6 +112,7 @@ func gateFamilies() []Family {
 		{Name: "pgha_gate_open", Type: Gauge, Help: "1 if this node's fencing gate admits clients to PostgreSQL, " +
 			"including readers on a replica."},
 		{Name: "pgha_gate_owner", Type: Gauge, Help: "1 if this node holds the write lease."},
+		{Name: "pgha_floating_held", Type: Gauge, Help: "1 if this node holds the floating IP address."},
 		{Name: "pgha_gate_remaining_seconds", Type: Gauge, Help: "Time until the kernel fences this node, unless the lease is renewed."},
 		{Name: "pgha_gate_promise_seconds", Type: Gauge, Help: "Duration of the write lease."},
 		{Name: renewalDuration, Type: Histogram, Help: "Latency of write lease renewals, each of which is an etcd commit. " +

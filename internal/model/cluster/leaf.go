@@ -44,6 +44,9 @@ func LeafSpecs(id Identity, self Member, members []Member, s Settings) map[pki.R
 	all := sanSet{}
 	all.add(self.SANs...)
 	all.add(s.SANs...)
+	for _, a := range s.Floating {
+		all.add(a.String())
+	}
 	for _, m := range members {
 		all.add(m.Name, m.Addr.String())
 		all.add(m.SANs...)

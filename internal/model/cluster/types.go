@@ -215,6 +215,8 @@ type Settings struct {
 	Pooler string `json:"pooler,omitempty"`
 	// DirectPort leads to the primary without the pooler, on every data node; 0 for none.
 	DirectPort uint16 `json:"direct_port,omitempty"`
+	// Floating has the addresses that follow the primary: at most one for each site.
+	Floating []netip.Addr `json:"floating,omitempty"`
 	// HostEvents names the cloud whose maintenance notices the nodes poll: "azure", or empty for none.
 	HostEvents string `json:"host_events,omitempty"`
 	// NoCacheWarming keeps replicas from reading the pages that the primary has cached.

@@ -96,6 +96,7 @@ type document struct {
 	Clients    []text                  `yaml:"clients"`
 	Probes     []text                  `yaml:"probes"`
 	SAN        []text                  `yaml:"san"`
+	Floating   []text                  `yaml:"floating"`
 	Drain      text                    `yaml:"drain"`
 	Pooler     text                    `yaml:"pooler"`
 	DirectPort text                    `yaml:"direct_port"`

@@ -185,3 +185,7 @@ func MakeDirs(p Paths) error {
 	}
 	return nil
 }
+
+// FloatingHook is the operator's program that moves a provider's floating address. It is not a setting, because any etcd member
+// could then choose a program that runs as root.
+func (p Paths) FloatingHook() string { return filepath.Join(p.Etc, "floating-hook") }

@@ -154,6 +154,14 @@ var settings = []setting{
 		},
 	},
 	{
+		key: "floating", help: "a free IP address in the data nodes' network that follows the primary; one per site", list: true, separator: ",",
+		get: func(s cluster.Settings) []string { return Strings(s.Floating) },
+		set: func(s *cluster.Settings, v []string) (err error) {
+			s.Floating, err = parseAll(v, cluster.ParseFloating)
+			return err
+		},
+	},
+	{
 		key: "drain", help: "how long an open transaction may continue before a planned switchover terminates it: 0s to 1m",
 		get: func(s cluster.Settings) []string { return []string{s.DrainFor(DefaultDrain).String()} },
 		set: func(s *cluster.Settings, v []string) error {

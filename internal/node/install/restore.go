@@ -91,6 +91,7 @@ func BeginClone(p config.Paths, cfg config.File, bundle RecoveryBundle, sans []s
 	}
 	settings := bundle.Settings
 	settings.SANs, settings.Slots, settings.Nodes, settings.Change = nil, nil, nil, 0
+	settings.Floating = nil
 	settings.Postgres = maps.Clone(settings.Postgres)
 	maps.DeleteFunc(settings.Postgres, func(name, _ string) bool { return strings.HasPrefix(name, "archive_") })
 	settings.Postgres = withArchivingEnabled(settings.Postgres, nil)

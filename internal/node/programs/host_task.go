@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pgha/internal/base/host"
+	"pgha/internal/host/floatip"
 	"pgha/internal/host/ufw"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -35,6 +36,8 @@ const (
 	hostInstallPgBackRest = "backups"
 	// hostMarkManual protects the named packages from apt autoremove.
 	hostMarkManual = "wanted"
+	// hostPacketSocket passes the daemon a socket for announcing the floating address.
+	hostPacketSocket = "packet-socket"
 )
 
 const hostUnitTimeout = time.Minute
@@ -55,6 +58,8 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 			return err
 		}
 		return systemd.InstallFirewall(ctx, args[0], p.FirewallBoot())
+	case task == hostPacketSocket && len(args) == 0:
+		return floatip.SendSocket(packetSocketPath(p))
 	case task == hostUFW && len(args) == 0:
 		return ufw.Host.AddRule(ctx)
 	case task == hostSecurityUpdates && len(args) == 0:
@@ -77,6 +82,15 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 		return EnsurePgBackRest(ctx, p, out)
 	}
 	return fmt.Errorf("there is no task %q with %d arguments", task, len(args))
+}
+
+func packetSocketPath(p config.Paths) string { return filepath.Join(p.Run, "floating.sock") }
+
+// OpenPacketSocket returns a socket for announcing the floating address.
+func (ps *Manager) OpenPacketSocket(ctx context.Context) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)
+	defer cancel()
+	return floatip.OpenSocket(packetSocketPath(ps.n.Paths), func() error { return ps.runOnHost(ctx, hostPacketSocket) })
 }
 
 // runOnHost runs a host task outside the sandbox, or in this process if there is no sandbox.

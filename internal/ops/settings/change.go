@@ -51,6 +51,9 @@ func (n *Manager) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.Se
 	if rejection != "" {
 		return api.SettingsResult{}, n.rollBack(ctx, o, p, change, rev, rejection)
 	}
+	if err := n.tryFloating(ctx, o, p); err != nil {
+		return api.SettingsResult{}, n.rollBack(ctx, o, p, change, rev, err.Error())
+	}
 	o.IfAborted("")
 	return result, nil
 }
@@ -272,7 +275,7 @@ func (n *Manager) hbaRejection(ctx context.Context, p *plan) string {
 	return ""
 }
 
-// rollBack undoes a stored change that PostgreSQL rejected, unless the settings have changed again.
+// rollBack undoes a stored change that did not work, unless the settings have changed again.
 func (n *Manager) rollBack(ctx context.Context, o *ops.Run, p *plan, c cluster.SettingsChange, rev int64, reason string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,7 @@ type plan struct {
 	wanted       map[string]map[string]string // by node: parameters as pg_settings will show them
 	contexts     map[string]string            // by parameter in lower case
 	wasServing   map[string]bool              // by node: PostgreSQL responded before the change
+	floating     map[string]netip.Addr        // by node; nil unless a floating address is added
 }
 
 // planConfig computes the changes of a request and validates them on the affected nodes.
@@ -100,6 +102,9 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 		}
 	}
 	if err := n.checkUpdateWindow(p); err != nil {
+		return nil, config.BadRequest(err)
+	}
+	if err := n.checkFloating(ctx, p); err != nil {
 		return nil, config.BadRequest(err)
 	}
 	if err := n.checkDirectPort(ctx, p); err != nil {

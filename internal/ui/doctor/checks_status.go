@@ -39,11 +39,17 @@ var statusChecks = []Check{
 		node: fromReport(api.CodeReplayStalled),
 	},
 	{
+		ID: "floating-ip", Group: "PostgreSQL", Subject: "the floating IP address", needs: []string{srcPgha}, dataOnly: true,
+		Impact: "Clients of the floating address cannot connect, now or after a failover.",
+		Remedy: "Keep a site's data nodes in the address's network, remove the address from other hosts, and repair a failing hook.",
+		node:   fromReport(api.CodeFloatingAddress),
+	},
+	{
 		ID: "status", Group: "PostgreSQL", Subject: "that pgha status says HEALTHY",
 		causes: []string{
 			checkMembers, checkSize, checkPostgres, checkProcesses, checkPorts,
 			"quorum", "sync", "paused", "version", "problems", "data-settings",
-			"read-only", "commit-wait", "replay", "wraparound", "connections", "maintenance", "etcd-data", "certificates",
+			"read-only", "commit-wait", "replay", "wraparound", "connections", "maintenance", "etcd-data", "certificates", "floating-ip",
 		},
 		Impact: "A degraded cluster needs attention, and may not survive the next fault.",
 		Remedy: "Follow the lines marked -> in pgha status.",
@@ -81,7 +87,7 @@ func fromReport(code api.Code) func(*Observation, *Facts) verdict {
 var codesWithOwnCheck = []api.Code{
 	api.CodeReadOnly, api.CodeCommitWait, api.CodeReplayStalled, api.CodeWraparound, api.CodeConnectionsExhausted, api.CodeInodesLow,
 	api.CodeChecksumFailures, api.CodeSlotLost, api.CodeUnsafeSetting, api.CodeSettingReverted, api.CodeDependencyMissing,
-	api.CodeEtcdData, api.CodePortTaken, api.CodeCertificateExpiring,
+	api.CodeEtcdData, api.CodePortTaken, api.CodeCertificateExpiring, api.CodeFloatingAddress,
 }
 
 // decideProblems shows every condition of a node that has no check of its own.

@@ -23,6 +23,7 @@ type overviewPage struct {
 	ToDo            []advice
 	Pictures        []diagram
 	ReadWrite       []endpoint
+	Floating        []api.Floating
 	ReadOnly        []endpoint
 	Charts          []chart
 	Failovers       []failoverView
@@ -86,7 +87,8 @@ func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now t
 		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Health: healthClass(s.Health),
 		Headline: headline(s.Health), Verdict: formatSentence(s.Verdict),
 		Facts: buildSummary(s), ReadWrite: buildEndpoints(s, s.ReadWrite), ReadOnly: buildEndpoints(s, s.ReadOnly), Events: events,
-		Buttons: actionButtons(s), Charts: buildCharts(samples),
+		Floating: s.Floating,
+		Buttons:  actionButtons(s), Charts: buildCharts(samples),
 	}
 	for _, t := range s.ToDo {
 		a := advice{Text: splitCommands(t, names)}

@@ -1,0 +1,174 @@
+// Package floating keeps the floating IP address on the node that holds the write lease. Fencing does not depend on the address:
+// on any node it leads through HAProxy to the one open gate. No step of this package delays a lease renewal.
+package floating
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/tick"
+	"pgha/internal/gate"
+	"pgha/internal/host/floatip"
+	"pgha/internal/node"
+)
+
+const (
+	renewInterval = 500 * time.Millisecond
+	// Announcements repeat at each renewal during announceBurst, in case one is lost. Later ones correct a wrong cache.
+	announceBurst, announceInterval = time.Second, 2 * time.Second
+)
+
+// Host holds the Manager's dependencies on the local node.
+type Host struct {
+	Gate          func() gate.Status
+	OutOfService  func() bool // the node is removed or self-fenced
+	Stopped       func() bool // the daemon exits, and no next daemon takes over
+	OpenSocket    func(context.Context) (int, error)
+	ResetSessions func(local netip.Addr)
+}
+
+// Manager manages a data node's floating address.
+type Manager struct {
+	n    *node.Node
+	host Host
+	wake chan struct{}
+
+	mu                     sync.Mutex
+	binding                floatip.Binding
+	socket                 int       // for announcements; 0 if closed
+	removed                bool      // false at first, because an earlier daemon may have left the address
+	heldSince, announcedAt time.Time // zero unless the address is being renewed
+	published              bool      // the last announcement or hook call succeeded
+	stopHook               func()    // nil unless the hook's loop runs
+}
+
+// New returns a Manager that does nothing until Start.
+func New(n *node.Node, host Host) *Manager {
+	return &Manager{n: n, host: host, wake: make(chan struct{}, 1)}
+}
+
+// decideFloating returns the address's new lifetime, or whether to remove the address. With neither, the current lifetime continues,
+// which carries the address through a daemon restart or a short loss of the quorum.
+func decideFloating(self string, s gate.Status, outOfService bool) (lifetime time.Duration, remove bool) {
+	switch {
+	case outOfService, s.Owner != "" && s.Owner != self:
+		return 0, true
+	case s.Self && s.Held > 0 && s.State != gate.Closed:
+		return (s.Held + time.Second - 1).Truncate(time.Second) + time.Second, false
+	}
+	return 0, false
+}
+
+// Start runs the Manager until stop is called. stop renews the address once more, with a lease that was extended for a restart.
+func (m *Manager) Start(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
+	wg.Go(func() { m.followSetting(ctx) })
+	wg.Go(func() { m.monitor(ctx) })
+	wg.Go(func() {
+		for ctx.Err() == nil {
+			var renew <-chan time.Time
+			if m.Sync().IsValid() {
+				renew = time.After(tick.Until(renewInterval))
+			}
+			select {
+			case <-ctx.Done():
+			case <-m.wake:
+			case <-renew:
+			}
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.apply(m.host.Stopped())
+		m.stopPublishing()
+	}
+}
+
+// Wake requests a Sync without blocking.
+func (m *Manager) Wake() {
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Sync applies the gate's status to the interface. It returns this node's floating address, held or not, if there is one.
+func (m *Manager) Sync() netip.Addr {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.apply(false)
+	return m.binding.Addr
+}
+
+// apply carries out decideFloating. The caller holds m.mu.
+func (m *Manager) apply(giveUp bool) {
+	if !m.binding.Addr.IsValid() {
+		return
+	}
+	lifetime, remove := decideFloating(m.n.Config.Name, m.host.Gate(), giveUp || m.host.OutOfService())
+	var err error
+	if lifetime == 0 {
+		m.stopPublishing()
+	} else if err = m.binding.Renew(lifetime); err == nil {
+		m.removed, err = false, m.publish(time.Now())
+	}
+	if remove && !m.removed {
+		m.host.ResetSessions(m.binding.Addr) // afterwards no reset could reach a client that waits for a reply
+		err = m.binding.Remove()
+		m.removed = err == nil
+	}
+	m.problem("floating address", err)
+}
+
+// publish directs the network to this node, with announcements or the hook.
+func (m *Manager) publish(now time.Time) (err error) {
+	if m.heldSince.IsZero() {
+		m.heldSince = now
+		m.n.Log.Info("this node holds the floating address", "address", m.binding.Addr)
+		if m.binding.Hook {
+			ctx, cancel := context.WithCancel(context.Background())
+			m.stopHook = cancel
+			go m.repeatHook(ctx, m.binding.Addr)
+		}
+	}
+	due := !m.published || now.Sub(m.heldSince) <= announceBurst || now.Sub(m.announcedAt) > announceInterval-renewInterval/2
+	if due && m.socket != 0 {
+		err = m.binding.Announce(m.socket)
+		m.announcedAt, m.published = now, err == nil
+	}
+	return err
+}
+
+func (m *Manager) stopPublishing() {
+	if m.stopHook != nil {
+		m.stopHook()
+		m.problem(subjectHook, nil)
+	}
+	m.heldSince, m.announcedAt, m.published, m.stopHook = time.Time{}, time.Time{}, false, nil
+}
+
+func (m *Manager) problem(subject string, err error) {
+	m.n.RecordCondition(api.Condition{Code: api.CodeFloatingAddress, Subject: subject}, err)
+}
+
+func (m *Manager) current() (b floatip.Binding, held bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.binding, m.published
+}
+
+// Report describes this node's floating address, or returns the zero value if there is none.
+func (m *Manager) Report() api.FloatingReport {
+	b, held := m.current()
+	if !b.Addr.IsValid() {
+		return api.FloatingReport{}
+	}
+	return api.FloatingReport{Address: b.Addr, Network: b.Network, MAC: b.MAC().String(), Hook: b.Hook, Held: held}
+}

@@ -1,0 +1,62 @@
+package floating
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"pgha/internal/base/host"
+	"pgha/internal/base/tick"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+)
+
+const (
+	subjectNetwork  = "floating address network"
+	monitorInterval = 15 * time.Second
+)
+
+// monitor reports a fault that two consecutive checks have found. A single check may coincide with a move of the address.
+func (m *Manager) monitor(ctx context.Context) {
+	for failed := false; node.Sleep(ctx, tick.Until(monitorInterval)); {
+		err := m.checkNetwork(ctx)
+		if ctx.Err() == nil && (err == nil || failed) {
+			m.problem(subjectNetwork, err)
+		}
+		failed = err != nil
+	}
+}
+
+// checkNetwork checks that the addresses fit the data nodes and, on a replica, that the primary answers for the address.
+func (m *Manager) checkNetwork(ctx context.Context) error {
+	w, s := m.n.World(), m.host.Gate()
+	if len(w.Settings.Floating) == 0 {
+		return nil
+	}
+	b, _ := m.current()
+	if s.Self { // one node is enough to report a fault of the whole cluster
+		chosen := map[string]netip.Addr{m.n.Config.Name: b.Addr}
+		for _, peer := range m.n.OtherMembers() {
+			if r := m.n.Peers.LastReport(peer.Name); r.Name != "" {
+				chosen[peer.Name] = r.Floating.Address
+			}
+		}
+		return cluster.CheckFloating(w.Settings.Floating, w.Members, chosen)
+	}
+	holder := m.n.Peers.LastReport(s.Owner).Floating
+	if b.Hook || !s.Quorum || !holder.Held || holder.Address != b.Addr {
+		return nil
+	}
+	if found, _ := host.HasAddress(b.Addr); found { // rebind reports a failed listing
+		return fmt.Errorf("%s belongs on %s, but is also configured on this host: remove it with ip address del", b.Addr, s.Owner)
+	}
+	switch mac, err := b.Resolve(ctx); {
+	case err != nil || mac == holder.MAC:
+		return err
+	case mac == "":
+		return fmt.Errorf("%s holds %s, but does not answer there: allow the address in the network's IP filter", s.Owner, b.Addr)
+	default:
+		return fmt.Errorf("%s belongs on %s, but %s also claims it: remove the address from that host", b.Addr, s.Owner, mac)
+	}
+}

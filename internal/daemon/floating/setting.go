@@ -1,0 +1,68 @@
+package floating
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/tick"
+	"pgha/internal/host/floatip"
+	"pgha/internal/model/pki"
+	"pgha/internal/node"
+)
+
+// followSetting keeps the binding in line with the setting, the interfaces and the hook. It is not a reconcile step, because a
+// restarted daemon must renew the address from its cached settings before etcd is available.
+func (m *Manager) followSetting(ctx context.Context) {
+	for failed := false; ; {
+		err := m.rebind(ctx)
+		if ctx.Err() == nil && (err == nil || failed) { // a previous daemon's host task may still be running
+			m.problem("floating address setup", err)
+		}
+		if failed = err != nil; !node.Sleep(ctx, tick.Until(2*time.Second)) {
+			return
+		}
+	}
+}
+
+func (m *Manager) rebind(ctx context.Context) error {
+	b, err := floatip.Find(m.n.World().Settings.Floating, m.n.Config.Address, m.n.Paths.FloatingHook())
+	if err != nil {
+		return err
+	}
+	if old, _ := m.current(); b != old {
+		// Clients with verify-full would reject the server until its certificate is renewed.
+		if cert, err := m.n.PKI.Bundle(pki.RolePostgres); b.Addr.IsValid() && (err != nil || cert.Leaf.VerifyHostname(b.Addr.String()) != nil) {
+			return err
+		}
+		m.setBinding(b)
+	}
+	if !b.Addr.IsValid() || b.Hook || m.socket != 0 { // only this goroutine writes m.socket
+		return nil
+	}
+	socket, err := m.host.OpenSocket(ctx) // also on a replica, so that a failover does not wait for systemd
+	if err != nil {
+		return fmt.Errorf("open the socket for announcements: %w", err)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.socket = socket
+	return nil
+}
+
+func (m *Manager) setBinding(b floatip.Binding) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if b.Addr != m.binding.Addr || b.Link != m.binding.Link {
+		m.apply(true)
+	}
+	m.stopPublishing()
+	if m.socket != 0 {
+		_ = unix.Close(m.socket) // nothing is buffered
+	}
+	m.binding, m.socket, m.removed = b, 0, false
+	m.problem(subjectNetwork, nil)
+	m.Wake()
+}

@@ -1,0 +1,76 @@
+package gatekeeper
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"pgha/internal/gate"
+	"pgha/internal/gate/kernel"
+	"pgha/internal/node"
+	"pgha/internal/ops/switchover"
+)
+
+// handshakeDelay lets TCP handshakes in flight complete.
+const handshakeDelay = 50 * time.Millisecond
+
+// Floating moves the floating address according to the gate's status.
+type Floating interface {
+	// Sync applies the status and returns this node's floating address, if any. Wake requests a Sync without blocking.
+	Sync() netip.Addr
+	Wake()
+}
+
+// SetFloating connects the floating address to the gate. Call it before Start.
+func (g *Keeper) SetFloating(f Floating) { g.router.floating = f }
+
+func (g *Keeper) syncFloating() netip.Addr {
+	if g.router.floating == nil {
+		return netip.Addr{}
+	}
+	return g.router.floating.Sync()
+}
+
+// holdFloating holds new connections to the floating address, and waits until the accepted ones have reached the server. A
+// connection that waited in this node's HAProxy would break when the address moves, but a repeated SYN reaches the next primary.
+func (g *Keeper) holdFloating(ctx context.Context) {
+	a := g.syncFloating()
+	if !a.IsValid() {
+		return
+	}
+	ports := g.clientPorts()
+	err := g.Kernel.HoldAddress(ctx, a, ports, maxOneShotAge+maxHold+switchover.HoldTimeout)
+	for start, waiting := time.Now(), true; err == nil && waiting && time.Since(start) < maxOneShotAge && node.Sleep(ctx, handshakeDelay); {
+		waiting, err = g.Kernel.HasUnanswered(ctx, a, ports)
+	}
+	if err != nil {
+		g.n.Log.Warn("new connections to the floating address may fail", "err", err)
+	}
+}
+
+// releaseFloating ends the hold once the address has left this node, or this node has kept the write lease.
+func (g *Keeper) releaseFloating() {
+	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
+	defer cancel()
+	for g.Gate.Status().State == gate.Closed && node.Sleep(ctx, drainPollInterval) {
+	}
+	if g.syncFloating().IsValid() {
+		_ = g.Kernel.ReleaseAddress(ctx) // the hold also expires
+	}
+}
+
+// ResetSessions resets the client sessions on a local address.
+func (g *Keeper) ResetSessions(local netip.Addr) {
+	_, err := g.Kernel.KillMatching(context.Background(), g.clientPorts(), func(s kernel.Session) bool { return s.Local.Addr() == local })
+	if err != nil {
+		g.n.Log.Warn("sessions through the floating address may hang", "err", err)
+	}
+}
+
+func (g *Keeper) clientPorts() []kernel.PortFilter {
+	ports := []kernel.PortFilter{{Local: g.n.Config.Ports.ReadWrite}, {Local: g.n.Config.Ports.ReadOnly}}
+	if port := g.n.World().Settings.DirectPort; port != 0 {
+		ports = append(ports, kernel.PortFilter{Local: port})
+	}
+	return ports
+}

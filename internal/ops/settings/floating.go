@@ -1,0 +1,117 @@
+package settings
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/host/floatip"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// floatingTimeout is how long the primary may take to hold a new address. It covers one call of the hook.
+const floatingTimeout = 40 * time.Second
+
+type floatingCheck struct {
+	Next    []netip.Addr `json:"next"`
+	Current []netip.Addr `json:"current"`
+}
+
+type floatingDial struct {
+	To netip.AddrPort `json:"to"`
+}
+
+var (
+	checkFloatingTask = node.Task[floatingCheck, api.FloatingReport]{Name: "check-floating", Timeout: 10 * time.Second}
+	dialFloatingTask  = node.Task[floatingDial, node.None]{Name: "dial-floating", Timeout: 20 * time.Second}
+)
+
+// RegisterFloatingTasks registers the checks of a new floating address.
+func RegisterFloatingTasks(n *node.Node) {
+	checkFloatingTask.Register(n, func(ctx context.Context, in floatingCheck) (api.FloatingReport, error) {
+		b, err := floatip.Check(ctx, in.Next, in.Current, n.Config.Address, n.Paths.FloatingHook())
+		return api.FloatingReport{Address: b.Addr}, err
+	})
+	dialFloatingTask.Register(n, func(ctx context.Context, in floatingDial) (none node.None, err error) {
+		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", in.To.String())
+		if err != nil {
+			return none, err
+		}
+		return none, conn.Close()
+	})
+}
+
+// checkFloating refuses new floating addresses that cannot work, and records the address of each data node.
+func (n *Manager) checkFloating(ctx context.Context, p *plan) error {
+	added := slices.DeleteFunc(slices.Clone(p.next.Floating), func(a netip.Addr) bool { return slices.Contains(p.before.Floating, a) })
+	if len(p.next.Floating)-len(added) < len(p.before.Floating) {
+		p.Warnings = append(p.Warnings, "sessions through the removed floating address are disconnected")
+	}
+	if p.next.Pooler != "" && (len(added) > 0 || len(p.next.Floating) > 0 && p.before.Pooler == "") {
+		p.Warnings = append(p.Warnings, "a switchover disconnects sessions through the floating address, even with the pooler")
+	}
+	if len(added) == 0 {
+		return nil
+	}
+	members := n.World().Members
+	if i := slices.IndexFunc(members, func(m cluster.Member) bool { return slices.Contains(added, m.Addr) }); i >= 0 {
+		return fmt.Errorf("%s is the address of %s: choose a free address", members[i].Addr, members[i].Name)
+	}
+	if err := requireSameVersion("a floating address", members); err != nil {
+		return err
+	}
+	results := checkFloatingTask.RunOnAll(ctx, n.Node, floatingCheck{p.next.Floating, p.before.Floating})
+	p.floating = map[string]netip.Addr{}
+	for _, name := range n.DataNodes() {
+		if err := results[name].Err; err != nil {
+			return fmt.Errorf("check the floating address on %s: %w", name, err)
+		}
+		p.floating[name] = results[name].Value.Address
+	}
+	for _, cert := range n.Report(ctx).Certs {
+		if len(cert.Hosts) > 0 {
+			p.Warnings = append(p.Warnings, "pgha cannot add the floating address to the installed server certificate: "+
+				"clients must connect to "+strings.Join(cert.Hosts, " or ")+", so point DNS at the address")
+		}
+	}
+	return cluster.CheckFloating(p.next.Floating, members, p.floating)
+}
+
+// tryFloating waits until the primary holds its new address, and connects to the address from the other data nodes of its network.
+// Only a connection reveals a network that filters unknown addresses.
+func (n *Manager) tryFloating(ctx context.Context, o *ops.Run, p *plan) error {
+	var r api.Report
+	var primary cluster.Member
+	for start := time.Now(); !r.Floating.Held || r.Floating.Address != p.floating[primary.Name]; {
+		w := n.World()
+		a, i := p.floating[w.View.Leader], slices.IndexFunc(w.Members, func(m cluster.Member) bool { return m.Name == w.View.Leader })
+		if i < 0 || !a.IsValid() || slices.Contains(p.before.Floating, a) {
+			return nil
+		}
+		if primary = w.Members[i]; time.Since(start) > floatingTimeout || !node.Sleep(ctx, 300*time.Millisecond) {
+			faults := r.Conditions.With(api.CodeFloatingAddress).Lines()
+			return errors.New(strings.Join(append([]string{fmt.Sprintf("%s did not take %s", primary.Name, a)}, faults...), ": "))
+		}
+		r, _ = n.FetchReport(ctx, primary) // retried
+	}
+	o.Report("%s holds %s", primary.Name, r.Floating.Address)
+	for _, m := range n.World().Members {
+		if r.Floating.Hook || m.Name == primary.Name || p.floating[m.Name] != r.Floating.Address {
+			continue
+		}
+		if _, err := dialFloatingTask.RunOn(ctx, n.Node, m, floatingDial{netip.AddrPortFrom(r.Floating.Address, primary.Ports.Health)}); err != nil {
+			return fmt.Errorf("%s cannot reach the floating address (%w): allow it in the network's IP filter or port security, "+
+				"or use a load balancer", m.Name, err)
+		}
+		o.Report("%s reaches the address; pgha db url prints the new connection strings", m.Name)
+	}
+	return nil
+}

@@ -1,0 +1,81 @@
+//go:build full && extended
+
+package e2e
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+
+	"pgha/api"
+	"pgha/internal/lab"
+	"pgha/internal/ui/doctor"
+	"pgha/tests/clustertest"
+)
+
+func TestFloatingFixture(t *testing.T) {
+	f := floatingSuite{clustertest.NewEmpty(t, bin), "10.123.0.100"}
+	f.Setup(t, func(t *testing.T) { f.CreateWithFixture(t) })
+	f.Setup(t, f.enable)
+	f.Scenario(t, "switchovers", func(t *testing.T) { f.testSwitchovers(t, 10) })
+	f.Scenario(t, "power cut", f.testPowerCut)
+}
+
+func TestFloatingIPv6(t *testing.T) {
+	f := floatingSuite{clustertest.NewEmpty(t, bin, lab.IPv6), "fd00:123::100"}
+	f.Setup(t, func(t *testing.T) { f.Create(t, "--floating", f.addr) })
+	f.Scenario(t, "switchovers", func(t *testing.T) { f.testSwitchovers(t, 3) })
+	f.Scenario(t, "restart", f.testRestart)
+	f.Scenario(t, "power cut", f.testPowerCut)
+	f.Scenario(t, "partition", func(t *testing.T) {
+		f.testFailover(t, f.Lab.Isolate, func(host string) error {
+			f.awaitAddress(t, host, false)
+			return f.Lab.Rejoin(host)
+		})
+	})
+	f.Scenario(t, "hung daemon", func(t *testing.T) {
+		f.testFailover(t, func(host string) error { return f.Signal(host, syscall.SIGSTOP) }, func(host string) error {
+			f.awaitAddress(t, host, false)
+			return f.Signal(host, syscall.SIGCONT)
+		})
+	})
+}
+
+func TestFloatingNetwork(t *testing.T) {
+	f := floatingSuite{clustertest.New(t, bin, clustertest.TolerantProfile), "10.123.0.100"}
+	f.Scenario(t, "filtered", func(t *testing.T) {
+		f.shell(t, "n1", "nft 'table ip site { chain in { type filter hook prerouting priority 0; ip daddr "+f.addr+" drop; }; }'")
+		f.mustRefuse(t, f.addr, "n2 cannot reach")
+		f.shell(t, "n1", "nft delete table ip site")
+		f.awaitAddress(t, "n1", false)
+	})
+	f.Setup(t, f.enable)
+	f.Scenario(t, "on both nodes", func(t *testing.T) {
+		replica := clustertest.OtherDataNode(f.awaitHolder(t))
+		f.shell(t, replica, "ip address add "+f.addr+"/32 dev eth0")
+		w := f.startWriter(t, f.addr, true)
+		f.AwaitCondition(t, "n1", api.CodeFloatingAddress, replica)
+		f.AwaitFinding(t, replica, "floating-ip", doctor.Warning, "also configured")
+		f.shell(t, replica, "ip address del "+f.addr+"/32 dev eth0")
+		f.finish(t, w)
+	})
+	f.Scenario(t, "join from another network", func(t *testing.T) {
+		clustertest.Must(t, f.AddHosts(t.Context(), "n3"))
+		f.shell(t, "n3", "ip address add 10.9.0.3/24 dev eth0")
+		f.MustFail(t, "n3", []string{"join", "--no-service", "--address", "10.9.0.3", f.JoinToken(t, "n1")}, "network of the floating address")
+	})
+	f.Scenario(t, "hook", func(t *testing.T) {
+		public := floatingSuite{f.Cluster, "192.0.2.7"}
+		for _, host := range []string{"n1", "n2"} { // the first call fails
+			f.shell(t, host, `cd /etc/pgha; printf '#!/bin/sh\necho "$@" >>/run/calls; [ $(wc -l </run/calls) -gt 1 ]\n' >floating-hook
+				chmod 700 floating-hook`)
+		}
+		public.enable(t)
+		f.awaitAddress(t, public.awaitHolder(t), false)
+		f.MustRun(t, "n1", "switchover", "--yes")
+		holder := public.awaitHolder(t)
+		if calls := f.shell(t, holder, "cat /run/calls"); strings.Count(calls, public.addr+" "+holder) < 2 {
+			t.Errorf("calls of the hook on %s: %q", holder, calls)
+		}
+	})
+}

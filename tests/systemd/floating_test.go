@@ -1,0 +1,48 @@
+//go:build full && extended
+
+package systemd_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
+	"pgha/tests/systemd/machine"
+)
+
+func TestFloatingInSandbox(t *testing.T) {
+	const addr = "10.124.0.100"
+	network := machine.NewNet(t)
+	cs := &clusterSuite{n1: network.Boot(t, "n1")}
+	m, ctx := cs.n1, timeoutContext(t, 15*time.Minute)
+	clustertest.Must(t, m.Copy(bin, installPath))
+	runLogged(ctx, t, m, 0, "pgha", "init", "--yes", "--profile=steady", "--floating", addr)
+	cs.ensureApp(t)
+	isHeld := func(s api.Status) bool { return len(s.Floating) == 1 && s.Floating[0].Holder == "n1" }
+	waitStatus(t, m, "the address is announced", isHeld)
+	w := testbed.NewSingleAddressWriter(ctx, network, certPool(t, m), 0, addr, false)
+	defer w.Stop()
+	run := func(command string) {
+		mustRun(ctx, t, m, "sh", "-ec", command)
+		waitStatus(t, m, "the address is announced after "+command, isHeld)
+		_, err := w.WaitAck(ctx)
+		clustertest.Must(t, err)
+	}
+	run("systemd-run sh -c 'ip monitor address >/run/addresses'")
+	run("systemctl restart pgha")
+	run("pgha upgrade --restart")
+	if log := mustRun(ctx, t, m, "cat", "/run/addresses"); strings.Contains(log, "Deleted") || !strings.Contains(log, addr) {
+		t.Errorf("address changes during the restarts:\n%s", log)
+	}
+	run("systemctl restart systemd-networkd")
+	if failed := testbed.Failed(w.Stop()); len(failed) > 0 {
+		t.Errorf("the session was interrupted: %v", failed[0].Err)
+	}
+	runLogged(ctx, t, m, 0, "systemctl", "stop", "pgha")
+	if out := mustRun(ctx, t, m, "ip", "address"); strings.Contains(out, addr) {
+		t.Errorf("a stopped node has the address:\n%s", out)
+	}
+}
