@@ -153,7 +153,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 		n.floating = floating.New(n.Node, floating.Host{
 			Gate: func() gate.Status { return n.keeper.Status() }, ResetSessions: func(a netip.Addr) { n.keeper.ResetSessions(a) },
 			OutOfService: func() bool { return n.selfFence.OutOfService() != nil }, Stopped: n.holds.StartsBlocked,
-			OpenSocket: n.programs.OpenPacketSocket,
+			OpenSocket: n.programs.OpenPacketSocket, GateChanged: func() <-chan struct{} { return n.keeper.Gate.Changed() },
 		})
 		n.warmer = warm.New(n.Node, func() bool { return n.watcher.Latest().Streaming })
 	}
@@ -404,7 +404,6 @@ func (n *Daemon) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		n.keeper.SetFloating(n.floating)
 		defer n.keeper.Start(ctx)()
 		defer n.floating.Start(ctx)()
 		defer n.databases.Start(ctx)()

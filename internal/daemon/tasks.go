@@ -51,7 +51,7 @@ func (n *Daemon) registerTasks() {
 		return none, n.databases.Checkpoint(ctx)
 	})
 	switchover.HoldTask.Register(n.Node, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
-		return n.keeper.PrepareStop(ctx, req)
+		return n.keeper.PrepareStop(ctx, req, n.floating.Sync)
 	})
 	switchover.HoldNoticeTask.Register(n.Node, func(_ context.Context, notice switchover.HoldNotice) (node.None, error) {
 		n.keeper.RecordHold(notice)

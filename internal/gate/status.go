@@ -78,6 +78,13 @@ func (g *Gate) status(now Instant) Status {
 	return s
 }
 
+// Changed returns a channel that is closed at the next change of the owner, the record's state or the gate's mode.
+func (g *Gate) Changed() <-chan struct{} {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.change
+}
+
 // publish notifies waiters and OnChange of a change. g.mu must be held.
 func (g *Gate) publish(now Instant) {
 	close(g.change)

@@ -24,6 +24,7 @@ const (
 // Host holds the Manager's dependencies on the local node.
 type Host struct {
 	Gate          func() gate.Status
+	GateChanged   func() <-chan struct{}
 	OutOfService  func() bool // the node is removed or self-fenced
 	Stopped       func() bool // the daemon exits, and no next daemon takes over
 	OpenSocket    func(context.Context) (int, error)
@@ -70,6 +71,7 @@ func (m *Manager) Start(ctx context.Context) (stop func()) {
 	wg.Go(func() { m.monitor(ctx) })
 	wg.Go(func() {
 		for ctx.Err() == nil {
+			changed := m.host.GateChanged()
 			var renew <-chan time.Time
 			if m.Sync().IsValid() {
 				renew = time.After(tick.Until(renewInterval))
@@ -77,6 +79,7 @@ func (m *Manager) Start(ctx context.Context) (stop func()) {
 			select {
 			case <-ctx.Done():
 			case <-m.wake:
+			case <-changed:
 			case <-renew:
 			}
 		}
@@ -88,14 +91,6 @@ func (m *Manager) Start(ctx context.Context) (stop func()) {
 		defer m.mu.Unlock()
 		m.apply(m.host.Stopped())
 		m.stopPublishing()
-	}
-}
-
-// Wake requests a Sync without blocking.
-func (m *Manager) Wake() {
-	select {
-	case m.wake <- struct{}{}:
-	default:
 	}
 }
 

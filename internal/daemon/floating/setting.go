@@ -64,5 +64,8 @@ func (m *Manager) setBinding(b floatip.Binding) {
 	}
 	m.binding, m.socket, m.removed = b, 0, false
 	m.problem(subjectNetwork, nil)
-	m.Wake()
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
 }

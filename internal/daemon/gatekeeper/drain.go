@@ -41,6 +41,7 @@ const (
 type plannedStop struct {
 	drainTimeout time.Duration
 	startedAt    time.Time
+	syncFloating func() netip.Addr
 	heldAt       time.Time                             // valid once result is set
 	result       atomic.Pointer[switchover.HoldResult] // set once Patroni's hook has run
 }
@@ -158,12 +159,12 @@ func (s *drainSession) setState(state string) {
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
 // PrepareStop waits for long transactions without blocking clients, and arranges for new connections to be held when Patroni is
-// about to stop PostgreSQL.
-func (g *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest) (none node.None, err error) {
+// about to stop PostgreSQL. syncFloating applies the gate's status to the floating address and returns the address, if any.
+func (g *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest, syncFloating func() netip.Addr) (none node.None, err error) {
 	if !g.Gate.Status().Self {
 		return none, cluster.Errorf(cluster.CodeConflict, "%s is not the primary", g.n.Config.Name)
 	}
-	p := &plannedStop{drainTimeout: req.Drain, startedAt: time.Now()}
+	p := &plannedStop{drainTimeout: req.Drain, startedAt: time.Now(), syncFloating: syncFloating}
 	err = g.withPostgres(ctx, func(c *pgx.Conn) error {
 		_, err := g.drain(ctx, c, p, false)
 		return err
@@ -181,7 +182,7 @@ func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	if p == nil || p.result.Load() != nil || time.Since(p.startedAt) > p.drainTimeout+plannedStopTimeout || !g.Gate.Status().Self {
 		return nil
 	}
-	g.holdFloating(ctx)
+	g.holdFloating(ctx, p)
 	// PgBouncer needs up to a third of a second, so empty it once while clients still run. The second call has almost nothing
 	// left to close.
 	g.host.Programs.DrainPoolers(ctx)
@@ -294,13 +295,13 @@ func (g *Keeper) releaseConnections(ctx context.Context) error {
 func (g *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error) {
 	var r switchover.HoldResult
 	if p := g.planned.Swap(nil); p != nil {
+		go g.releaseFloating(p)
 		if held := p.result.Load(); held != nil {
 			r = *held
 			r.Age = time.Since(p.heldAt)
 		}
 	}
 	err := g.releaseConnections(ctx)
-	go g.releaseFloating()
 	if g.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
 		g.announceHold(ctx, 0)
 		go g.host.Programs.ResumePoolers(context.WithoutCancel(ctx))

@@ -14,27 +14,10 @@ import (
 // handshakeDelay lets TCP handshakes in flight complete.
 const handshakeDelay = 50 * time.Millisecond
 
-// Floating moves the floating address according to the gate's status.
-type Floating interface {
-	// Sync applies the status and returns this node's floating address, if any. Wake requests a Sync without blocking.
-	Sync() netip.Addr
-	Wake()
-}
-
-// SetFloating connects the floating address to the gate. Call it before Start.
-func (g *Keeper) SetFloating(f Floating) { g.router.floating = f }
-
-func (g *Keeper) syncFloating() netip.Addr {
-	if g.router.floating == nil {
-		return netip.Addr{}
-	}
-	return g.router.floating.Sync()
-}
-
 // holdFloating holds new connections to the floating address, and waits until the accepted ones have reached the server. A
 // connection that waited in this node's HAProxy would break when the address moves, but a repeated SYN reaches the next primary.
-func (g *Keeper) holdFloating(ctx context.Context) {
-	a := g.syncFloating()
+func (g *Keeper) holdFloating(ctx context.Context, p *plannedStop) {
+	a := p.syncFloating()
 	if !a.IsValid() {
 		return
 	}
@@ -49,12 +32,12 @@ func (g *Keeper) holdFloating(ctx context.Context) {
 }
 
 // releaseFloating ends the hold once the address has left this node, or this node has kept the write lease.
-func (g *Keeper) releaseFloating() {
+func (g *Keeper) releaseFloating(p *plannedStop) {
 	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
 	defer cancel()
 	for g.Gate.Status().State == gate.Closed && node.Sleep(ctx, drainPollInterval) {
 	}
-	if g.syncFloating().IsValid() {
+	if p.syncFloating().IsValid() {
 		_ = g.Kernel.ReleaseAddress(ctx) // the hold also expires
 	}
 }

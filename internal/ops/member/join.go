@@ -71,6 +71,9 @@ func (ms *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
 
 // checkJoin returns an error if a new member cannot join. It runs before any change.
 func (ms *Manager) checkJoin(ctx context.Context, m cluster.Member, replaces string) error {
+	if err := ms.checkFloating(ctx, m); err != nil {
+		return err
+	}
 	if err := ms.checkSlotName(ctx, m); err != nil || replaces != "" { // the replaced member is removed first
 		return err
 	}

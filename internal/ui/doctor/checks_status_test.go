@@ -44,6 +44,7 @@ var statusCases = []checkCase{
 		n1.Pgha.Notify = &api.NotifyState{Targets: []api.NotifyDelivery{{Name: "teams", Error: "500"}}}
 	}, Warning, "teams failed: 500", "pgha notify test"},
 	{"commit-wait", "stuck", withCondition(api.CodeCommitWait, true), Critical, "cause", "remedy"},
+	{"floating-ip", "fault", withCondition(api.CodeFloatingAddress, false), Warning, "cause", "remedy"},
 	{"replay", "stalled", withCondition(api.CodeReplayStalled, false), Warning, "cause", "remedy"},
 	{"problems", "shown by its own check", withCondition(api.CodeReplayStalled, false), OK, "", ""},
 	{"status", "degraded", func(o *Observation, _, _ *Facts) {
