@@ -12,7 +12,8 @@ func floatingStatus(w World, reports map[string]api.Report) (out []api.Floating)
 		for _, m := range w.Members {
 			if r := reports[m.Name].Floating; r.Held && r.Address == a {
 				f.Holder = m.Name
-				f.ReadWrite, f.ReadOnly = netip.AddrPortFrom(a, m.Ports.ReadWrite).String(), netip.AddrPortFrom(a, m.Ports.ReadOnly).String()
+				f.ReadWrite = netip.AddrPortFrom(a, m.Ports.ReadWrite).String()
+				f.ReadOnly = netip.AddrPortFrom(a, m.Ports.ReadOnly).String()
 			}
 		}
 		out = append(out, f)

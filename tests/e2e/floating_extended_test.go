@@ -19,6 +19,9 @@ func TestFloatingFixture(t *testing.T) {
 	f.Setup(t, f.enable)
 	f.Scenario(t, "switchovers", func(t *testing.T) { f.testSwitchovers(t, 10) })
 	f.Scenario(t, "power cut", f.testPowerCut)
+	f.Scenario(t, "frozen host", func(t *testing.T) {
+		f.testFailover(t, func(host string) error { return f.Host(host).Freeze() }, func(host string) error { return f.Host(host).Thaw() })
+	})
 }
 
 func TestFloatingIPv6(t *testing.T) {
@@ -39,6 +42,25 @@ func TestFloatingIPv6(t *testing.T) {
 			return f.Signal(host, syscall.SIGCONT)
 		})
 	})
+}
+
+func TestFloatingRestore(t *testing.T) {
+	f := floatingSuite{clustertest.NewEmpty(t, bin), "10.9.0.100"}
+	clustertest.Must(t, f.AddHosts(t.Context(), "n1", "elsewhere"))
+	f.shell(t, "n1", "ip address add 10.9.0.1/24 dev eth0")
+	_, err := f.Init(timeoutCtx(t, clustertest.Timeout), "n1", clustertest.TolerantProfile, "--address", f.Addr("n1"), "--floating", f.addr)
+	clustertest.Must(t, err)
+	f.awaitAddress(t, "n1", true)
+	f.MustRun(t, "n1", "backup", "on", "--yes", clustertest.RepositoryDir(t))
+	f.AwaitRestorable(t, "n1")
+	key := f.RecoveryKeyFile(t, "n1")
+	f.MustRun(t, "n1", "reset", "--yes", "--force")
+	if out := f.shell(t, "n1", "ip -o address"); strings.Contains(out, f.addr) {
+		t.Errorf("the address remains after a reset:\n%s", out)
+	}
+	_, err = f.Init(timeoutCtx(t, clustertest.Timeout), "elsewhere", "--yes", "--restore-file", key)
+	clustertest.Must(t, err)
+	f.AwaitStatus(t, "elsewhere", "no floating address", func(s api.Status) bool { return s.Leader != "" && len(s.Floating) == 0 })
 }
 
 func TestFloatingNetwork(t *testing.T) {

@@ -34,7 +34,8 @@ func (m *Manager) rebind(ctx context.Context) error {
 	}
 	if old, _ := m.current(); b != old {
 		// Clients with verify-full would reject the server until its certificate is renewed.
-		if cert, err := m.n.PKI.Bundle(pki.RolePostgres); b.Addr.IsValid() && (err != nil || cert.Leaf.VerifyHostname(b.Addr.String()) != nil) {
+		cert, err := m.n.PKI.Bundle(pki.RolePostgres)
+		if b.Addr.IsValid() && (err != nil || cert.Leaf.VerifyHostname(b.Addr.String()) != nil) {
 			return err
 		}
 		m.setBinding(b)

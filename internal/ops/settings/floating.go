@@ -103,11 +103,12 @@ func (n *Manager) tryFloating(ctx context.Context, o *ops.Run, p *plan) error {
 		r, _ = n.FetchReport(ctx, primary) // retried
 	}
 	o.Report("%s holds %s", primary.Name, r.Floating.Address)
+	health := netip.AddrPortFrom(r.Floating.Address, primary.Ports.Health)
 	for _, m := range n.World().Members {
 		if r.Floating.Hook || m.Name == primary.Name || p.floating[m.Name] != r.Floating.Address {
 			continue
 		}
-		if _, err := dialFloatingTask.RunOn(ctx, n.Node, m, floatingDial{netip.AddrPortFrom(r.Floating.Address, primary.Ports.Health)}); err != nil {
+		if _, err := dialFloatingTask.RunOn(ctx, n.Node, m, floatingDial{health}); err != nil {
 			return fmt.Errorf("%s cannot reach the floating address (%w): allow it in the network's IP filter or port security, "+
 				"or use a load balancer", m.Name, err)
 		}
