@@ -51,8 +51,7 @@ func TestFloatingRestore(t *testing.T) {
 	_, err := f.Init(timeoutCtx(t, clustertest.Timeout), "n1", clustertest.TolerantProfile, "--address", f.Addr("n1"), "--floating", f.addr)
 	clustertest.Must(t, err)
 	f.awaitAddress(t, "n1", true)
-	f.MustRun(t, "n1", "backup", "on", "--yes", clustertest.RepositoryDir(t))
-	f.AwaitRestorable(t, "n1")
+	f.EnableBackups(t)
 	key := f.RecoveryKeyFile(t, "n1")
 	f.MustRun(t, "n1", "reset", "--yes", "--force")
 	if out := f.shell(t, "n1", "ip -o address"); strings.Contains(out, f.addr) {

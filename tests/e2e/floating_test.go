@@ -38,7 +38,8 @@ func TestFloating(t *testing.T) {
 
 func (f floatingSuite) enable(t *testing.T) {
 	start := time.Now()
-	t.Log(f.MustRun(t, "n2", "config", "set", "--yes", "floating="+f.addr), time.Since(start))
+	f.MustRun(t, "n2", "config", "set", "--yes", "floating="+f.addr)
+	t.Logf("set after %s", time.Since(start).Round(time.Millisecond))
 	if out := f.MustRun(t, "n1", "db", "url", "--user", "app", "app"); !strings.Contains(out, f.addr) {
 		t.Errorf("the connection strings lack %s:\n%s", f.addr, out)
 	}

@@ -3,6 +3,7 @@ package floating
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -28,11 +29,16 @@ func (m *Manager) followSetting(ctx context.Context) {
 }
 
 func (m *Manager) rebind(ctx context.Context) error {
-	b, err := floatip.Find(m.n.World().Settings.Floating, m.n.Config.Address, m.n.Paths.FloatingHook())
+	floating := m.n.World().Settings.Floating
+	b, err := floatip.Find(floating, m.n.Config.Address, m.n.Paths.FloatingHook())
 	if err != nil {
 		return err
 	}
-	if old, _ := m.current(); b != old {
+	old, _ := m.current()
+	if !b.Addr.IsValid() && old.Network.IsValid() && slices.Contains(floating, old.Addr) {
+		b = old // the network manager may be replacing the node's own address, which must not reset the sessions
+	}
+	if b != old {
 		// Clients with verify-full would reject the server until its certificate is renewed.
 		cert, err := m.n.PKI.Bundle(pki.RolePostgres)
 		if b.Addr.IsValid() && (err != nil || cert.Leaf.VerifyHostname(b.Addr.String()) != nil) {
