@@ -104,7 +104,7 @@ func (ps *Manager) detectPeering(ctx context.Context) {
 
 func (ps *Manager) poolerPeers(w node.World) (names []string) {
 	if ps.pooler.peerID.Load() != 0 {
-		for _, s := range backendServers(w) {
+		for _, s := range ps.backendServers(w) {
 			names = append(names, s.Name)
 		}
 	}
