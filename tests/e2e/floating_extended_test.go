@@ -37,9 +37,13 @@ func TestFloatingIPv6(t *testing.T) {
 		})
 	})
 	f.Scenario(t, "hung daemon", func(t *testing.T) {
-		f.testFailover(t, func(host string) error { return f.Signal(host, syscall.SIGSTOP) }, func(host string) error {
+		signal := func(host string, sig syscall.Signal) error {
+			_, err := f.Host(host).SignalAll(func(p lab.Proc) bool { return len(p.Cmdline) > 0 && p.Cmdline[0] == bin }, sig)
+			return err
+		}
+		f.testFailover(t, func(host string) error { return signal(host, syscall.SIGSTOP) }, func(host string) error {
 			f.awaitAddress(t, host, false)
-			return f.Signal(host, syscall.SIGCONT)
+			return signal(host, syscall.SIGCONT)
 		})
 	})
 }

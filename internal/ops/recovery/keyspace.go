@@ -76,7 +76,7 @@ func (n *Recovery) rewriteKeyspace(
 		if err := store.PutMember(ctx, *b.newMember); err != nil {
 			return err
 		}
-		if err := n.applyInitFirewall(ctx, store, run); err != nil {
+		if err := n.applyInitSettings(ctx, store, run); err != nil {
 			return err
 		}
 	}
@@ -132,13 +132,14 @@ func (n *Recovery) staleKeyOps(prefix string, b sourceState, lost []cluster.Memb
 		clientv3.OpDelete(prefix+"tokens/", clientv3.WithPrefix()), clientv3.OpDelete(ops.LockKey(n.Node)))
 }
 
-// applyInitFirewall stores the firewall settings from init, which admit the operator's address.
-func (n *Recovery) applyInitFirewall(ctx context.Context, store *cluster.Store, run *ops.Run) error {
+// applyInitSettings stores the firewall settings from init, which admit the operator's address, and the floating address.
+func (n *Recovery) applyInitSettings(ctx context.Context, store *cluster.Store, run *ops.Run) error {
 	before, rev, err := store.Settings(ctx)
 	if err != nil || n.State.Settings == nil {
 		return err
 	}
 	next := config.FirewallsOf(*n.State.Settings).ApplyTo(before)
+	next.Floating = n.State.Settings.Floating // empty if this host cannot hold the address
 	changes := config.FormatDiffs(config.Compare(before, next))
 	if len(changes) == 0 {
 		return nil
