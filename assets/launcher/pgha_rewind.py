@@ -20,6 +20,8 @@ logger = logging.getLogger(__name__)
 MARKER = 'pgha_rewind_started'
 # In strict mode, a node waits this long for a free connection slot on the primary before it gives up the rewind.
 SLOT_WAIT_SECONDS = 30
+# A replica that can follow a new timeline normally does so within this time.
+RECHECK_SECONDS = 15
 # The size of a checkpoint record. pg_waldump fails if its end position is the start of the first record on a page.
 CHECKPOINT_BYTES = 120
 
@@ -179,6 +181,28 @@ def remember_history(rewind: Any) -> None:
     rewind._check_timeline_and_lsn, rewind._log_primary_history = forget_and_check, keep_and_log
 
 
+def recheck_while_behind(rewind: Any) -> None:
+    """Repeats the check for divergence while a running replica stays on an older timeline than the primary.
+
+    Patroni checks once. For a stopped replica it reads the control file, although the WAL may continue past the fork.
+    """
+    needed = rewind.rewind_or_reinitialize_needed_and_possible
+
+    def needed_after_recheck(self: Any, leader: Any) -> Any:
+        server, now = self._postgresql, time.monotonic()
+        primary = leader and leader.data.get('timeline')
+        behind = primary and server.state == 'running' and server.role == 'replica' and server.is_running() and (
+            server.received_timeline() or server.get_replica_timeline() or primary) < primary
+        if not behind or not hasattr(self, 'recheck_at'):
+            self.recheck_at = now + RECHECK_SECONDS
+        elif now >= self.recheck_at:
+            self.recheck_at = now + RECHECK_SECONDS
+            self.trigger_check_diverged_lsn()
+        return needed(self, leader)
+
+    rewind.rewind_or_reinitialize_needed_and_possible = needed_after_recheck
+
+
 def copy_if_slots_are_full(rewind: Any) -> None:
     """Ends a deadlock of strict mode: commits wait for this node, and occupy the connection slots that pg_rewind needs.
 
@@ -258,4 +282,5 @@ def install() -> None:
     server.start = start_unless_half_rewound
     pgha_crash.install()
     remember_history(rewind)
+    recheck_while_behind(rewind)
     copy_if_slots_are_full(rewind)

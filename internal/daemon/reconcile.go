@@ -106,7 +106,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	err = func() error {
 		generation := store.Prefix() + selffence.KeyGeneration
 		store, err := store.View(ctx, switchover.KeySchedule, backup.KeySettings, backup.KeyStatus, notify.Key,
-			restore.KeyCheck, restore.KeyState, ops.KeyMajor, updates.KeyRun, node.KeySiteMove, generation, n.GateKey())
+			restore.KeyCheck, restore.KeyState, ops.KeyMajor, updates.KeyRun, node.KeyMovingTo, generation, n.GateKey())
 		if err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 		if w.Record, err = store.Bytes(ctx, n.GateKey()); err != nil {
 			return err
 		}
-		movingTo, err := store.Bytes(ctx, store.Prefix()+node.KeySiteMove)
+		movingTo, err := store.Bytes(ctx, store.Prefix()+node.KeyMovingTo)
 		if err != nil {
 			return err
 		}

@@ -120,7 +120,7 @@ type World struct {
 	Major          *api.MajorUpgrade // nil unless a major upgrade is in progress
 	MajorChangedAt time.Time         // last switch to another major version, or zero
 
-	MovingTo string // the node that a planned site move is making the primary, or ""
+	MovingTo string // the replica that a site move or switchover is making the synchronous standby and then the primary, or ""
 
 	UpdateRun api.UpdateRun // the latest rolling update or reboot
 

@@ -7,8 +7,8 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// KeySiteMove is the etcd key of [World.MovingTo], relative to pgha's prefix. It has a lease, so it ends with the operation.
-const KeySiteMove = "site-move"
+// KeyMovingTo is the etcd key of [World.MovingTo], relative to pgha's prefix. It has a lease, so it ends with the operation.
+const KeyMovingTo = "moving-to"
 
 // SiteOf returns the site of the named member, or "" if there is no such member.
 func (w World) SiteOf(name string) string {

@@ -5,6 +5,90 @@ package sites
 import (
 	"testing"
 	"time"
+
+	"pgha/api"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
+	"pgha/tests/safety"
 )
 
 func TestSiteMoveAt300ms(t *testing.T) { testSiteMove(t, 300*time.Millisecond) }
+
+// TestTwoFullSites has two data nodes and a witness in each site.
+func TestTwoFullSites(t *testing.T) {
+	const rtt = 80 * time.Millisecond
+	c := newCluster(t, "--profile=steady")
+	c.Setup(t, func(t *testing.T) {
+		joinSite(t, c, "r1", "west", rtt)
+		joinSite(t, c, "r2", "west", rtt)
+		joinSite(t, c, "rw", "west", rtt, "--witness")
+	})
+	c.Step(t, "failover_in_second_site", func(t *testing.T, w *testbed.Writer) {
+		moveTo(t, c, "r2")
+		c.AwaitHealthy(t)
+		failOver(t, c, "r2", "r1")
+		awaitSettled(t, c, "r1")
+		moveTo(t, c, "n1")
+	})
+	c.Scenario(t, "only_the_link_fails", func(t *testing.T) {
+		old := c.AwaitHealthy(t).Leader
+		next := clustertest.OtherDataNode(old)
+		cutLink(t, c)
+		failOver(t, c, old, next)
+		w := startWriter(t, c, next)
+		moveTo(t, c, "r1", "--allow-data-loss")
+		c.AwaitCommit(t, w) // both sites accept writes now
+		const timeline = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
+		if a, b := c.Query(t, next, timeline), c.Query(t, "r1", timeline); a >= b {
+			t.Errorf("the first site is on timeline %s, and the second on %s", a, b)
+		}
+		healLink(t, c)
+		healed := time.Now()
+		awaitSettled(t, c, "r1")
+		c.AwaitHealthy(t)
+		c.AwaitCommit(t, w)
+		writes := w.Stop()
+		lost := lostRows(t, c, "r1", writes)
+		for _, write := range writes {
+			if write.ID == lost[len(lost)-1] {
+				t.Logf("the first site acknowledged its last commit %s after the link returned", write.At.Sub(healed))
+			}
+		}
+		requireKeptAside(t, c, next, lost)
+		c.Fixture.Check(t, safety.LostCommits, "r1")
+	})
+}
+
+func failOver(t *testing.T, c *clustertest.Cluster, from, to string) {
+	t.Helper()
+	clustertest.Must(t, c.PowerOff(from))
+	c.AwaitStatus(t, to, "a failover to "+to, func(s api.Status) bool { return s.Leader == to })
+	clustertest.Must(t, c.PowerOn(clustertest.Within(t, clustertest.Timeout), from))
+}
+
+// TestPartOfFirstSiteSurvives loses the quorum of the first site in both possible ways.
+func TestPartOfFirstSiteSurvives(t *testing.T) {
+	c := newCluster(t)
+	joinSite(t, c, "r1", "west", 80*time.Millisecond)
+	c.AwaitHealthy(t)
+	for _, h := range []string{"n2", "n1"} {
+		clustertest.Must(t, c.PowerOff(h))
+	}
+	c.AwaitCondition(t, "witness", api.CodeQuorumLost)
+	moveTo(t, c, "r1", "--allow-data-loss")
+	for _, h := range []string{"n1", "n2"} {
+		clustertest.Must(t, c.PowerOn(clustertest.Within(t, clustertest.Timeout), h))
+	}
+	awaitSettled(t, c, "r1")
+	moveTo(t, c, "n1")
+	c.AwaitHealthy(t)
+
+	for _, h := range []string{"witness", "n1"} {
+		clustertest.Must(t, c.PowerOff(h))
+	}
+	c.AwaitCondition(t, "n2", api.CodeQuorumLost)
+	c.MustFail(t, "r1", []string{"site", "move", "--yes", "--allow-data-loss"}, "n2 answers")
+	c.MustRun(t, "n2", "recover", "quorum", "--yes")
+	awaitSettled(t, c, "n2")
+	c.Fixture.Check(t, safety.LostCommits, "r1", "--node", "r1")
+}

@@ -72,9 +72,13 @@ func moveTo(t *testing.T, c *clustertest.Cluster, host string, flags ...string) 
 func awaitSettled(t *testing.T, c *clustertest.Cluster, primary string) {
 	t.Helper()
 	c.AwaitStatus(t, primary, "all members to follow "+primary, func(s api.Status) bool {
+		timeline := 0
+		for _, m := range s.Members {
+			timeline = max(timeline, m.Timeline)
+		}
 		return s.Leader == primary && !slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool {
 			return !m.Reachable || m.EtcdAway != "" || m.Site != s.ActiveSite && m.Etcd != api.EtcdLearner ||
-				m.Role == "data" && m.Name != primary && (m.Postgres != api.Replica || m.NotStreaming)
+				m.Role == "data" && m.Name != primary && (m.Postgres != api.Replica || m.NotStreaming || m.Timeline != timeline)
 		})
 	})
 }

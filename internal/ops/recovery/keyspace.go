@@ -113,7 +113,7 @@ func (n *Recovery) rewriteKeyspace(
 // staleKeyOps returns the writes that remove the state of the old generation.
 func (n *Recovery) staleKeyOps(prefix string, b sourceState, lost []cluster.Member) []clientv3.Op {
 	p := patroni.Prefix(n.Config.Cluster)
-	out := []clientv3.Op{clientv3.OpDelete(prefix + node.KeySiteMove)}
+	out := []clientv3.Op{clientv3.OpDelete(prefix + node.KeyMovingTo)}
 	for _, m := range lost {
 		out = append(out, clientv3.OpDelete(prefix+"members/"+m.Name))
 	}

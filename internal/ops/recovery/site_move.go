@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// maxMoveLag is the lag below which the target may become the synchronous standby. Commits wait until it has caught up.
-	maxMoveLag = 16 << 20
 	// moveStepTimeout limits each wait of a site move.
 	moveStepTimeout = 2 * time.Minute
 	movePoll        = 250 * time.Millisecond
@@ -78,26 +76,8 @@ func (n *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration
 	err := awaitMoveStep(ctx, run, func(ctx context.Context) string {
 		s := n.Status(ctx)
 		i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == self })
-		if i < 0 || s.Members[i].NotStreaming || s.Members[i].LagBytes < 0 || s.Members[i].LagBytes > maxMoveLag {
-			return "until " + self + " streams and lags by less than " + api.LagText(maxMoveLag)
-		}
-		return ""
-	})
-	if err != nil {
-		return 0, err
-	}
-	if err := ops.PutWhileLocked(ctx, n.Node, node.KeySiteMove, self); err != nil || n.host.Gate().Self {
-		return 0, err
-	}
-	wake := switchover.NewPatroniWaker(n.Node)
-	err = awaitMoveStep(ctx, run, func(ctx context.Context) string {
-		o, _, err := switchover.Observe(ctx, n.Node)
-		if err == nil {
-			_, err = switchover.Decide(o, self)
-		}
-		if m, _ := o.Member(self); err != nil {
-			wake(ctx, o.Leader)
-			return "until " + self + " is in sync" + api.Paren(m.Replays)
+		if i < 0 || s.Members[i].NotStreaming || s.Members[i].LagBytes < 0 || s.Members[i].LagBytes > switchover.MaxAppointLag {
+			return "until " + self + " streams and lags by less than " + api.LagText(switchover.MaxAppointLag)
 		}
 		if missing, err := n.host.MissingSlots(ctx); err != nil || len(missing) > 0 {
 			return "until " + self + " has a copy of each logical slot" + api.Paren(strings.Join(missing, ", ")) +
@@ -106,6 +86,9 @@ func (n *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration
 		return ""
 	})
 	if err != nil {
+		return 0, err
+	}
+	if err := switchover.Appoint(ctx, n.Node, run, self); err != nil || n.host.Gate().Self {
 		return 0, err
 	}
 	result, err := switchover.Execute(ctx, n.Node, run, self, true)

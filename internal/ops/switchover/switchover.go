@@ -31,6 +31,13 @@ func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.Switchove
 	case !req.At.IsZero():
 		return scheduleSwitchover(ctx, n, o, req)
 	}
+	if req.Target != "" && len(n.DataNodes()) > 2 {
+		if seen, _, err := Observe(ctx, n); err == nil && seen.needsAppointment(req.Target) {
+			if err := Appoint(ctx, n, o, req.Target); err != nil {
+				return nil, err
+			}
+		}
+	}
 	return Execute(ctx, n, o, req.Target, true)
 }
 
