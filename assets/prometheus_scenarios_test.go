@@ -285,6 +285,9 @@ var scenarios = []scenario{
 	{name: "an idle primary", changes: `
 		pgha_postgres_lag_seconds{node="n2"} +60/min`,
 		wantAlerts: map[string][]string{"20m": nil}},
+	{name: "a remote replica lags", changes: `
+		pgha_site_lag_seconds{node="n1",member="r1"} 300`,
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaSiteLags member=r1"}}},
 	{name: "the replica lags", changes: `
 		pgha_postgres_lag_seconds{node="n2"} 300
 		pgha_postgres_lag_bytes{node="n2"} 1e9`,

@@ -565,6 +565,17 @@ groups:
             Otherwise its disk or the network is too slow.
           runbook: docs/monitoring.md#the-dashboard
 
+      - alert: PghaSiteLags
+        expr: min by (cluster, member) (pgha_site_lag_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the remote replica {{ $labels.member }} is {{ $value | humanizeDuration }} behind"
+          description: "The replica is down, or the link between the sites is cut or too slow."
+          data: "Yes, if the active site is lost: the commits of that period."
+          action: "Check the link, and run `pgha doctor` on {{ $labels.member }}."
+          runbook: docs/status.md#sites
+
       - alert: PghaReplicaNotStreaming
         expr: |
           pgha_postgres_role{role="replica"} == 1

@@ -171,6 +171,9 @@ func printStatus(w io.Writer, s api.Status) {
 	}
 	fmt.Fprintln(w)
 	printLine("Cluster  %s (%s)%s, seen by %s", s.Cluster, s.ClusterID, generation, s.SeenBy)
+	if text := s.SitesText(); text != "" {
+		printLine("Sites    %s", text)
+	}
 	if s.Gate != nil {
 		printLine("Fencing  %s", s.Gate.GateText())
 		if len(s.Gate.Failovers) > 0 {

@@ -117,6 +117,9 @@ func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Recorder)
 		if m.Role == cluster.RoleData {
 			a.SetBool("pgha_cluster_leader", m.Name == s.Leader, m.Name)
 		}
+		if !m.RecoveryPoint.IsZero() {
+			a.Set("pgha_site_lag_seconds", max(0, s.At.Sub(m.RecoveryPoint).Seconds()), m.Name)
+		}
 		a.SetBool("pgha_member_up", m.Reachable, m.Name)
 		a.SetBool("pgha_member_maintenance", m.Maintenance != nil, m.Name)
 		if m.Reachable {

@@ -56,7 +56,7 @@ func (n *Node) EvaluateStatus(ctx context.Context, w World, reports map[string]a
 		}
 	}
 	o.applyEvidence(reports)
-	s.ActiveSite = o.applySites(w, reports)
+	s.ActiveSite = o.applySites(w, n.Peers.withLastReports(reports))
 	if o.leader == "" && o.unreachableLeader == "" {
 		o.promoting = w.View.Leader
 	}

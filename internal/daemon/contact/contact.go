@@ -188,6 +188,9 @@ func (c *Manager) sendGateRevision(ctx context.Context) {
 	}
 	o := gate.HeartbeatConfig{At: readAt, ReadAt: readAt}
 	if len(got.Kvs) > 0 {
+		if r, err := gate.ParseRecord(got.Kvs[0].Value); err == nil && r.IsSealed() {
+			return // an earlier process may have revoked a higher revision, of the next generation
+		}
 		o.Rev = got.Kvs[0].ModRevision
 	}
 	c.client.Configure(o)

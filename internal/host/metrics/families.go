@@ -89,6 +89,8 @@ func clusterFamilies() []Family {
 			Help: "Settings that allow acknowledged commits to be lost, for all or for some roles and databases."},
 		{Name: "pgha_cluster_leader", Type: Gauge, Labels: labelNames("member"), Help: "1 for the primary, as this node sees it."},
 		{Name: "pgha_member_up", Type: Gauge, Labels: labelNames("member"), Help: "1 if this node can reach the member's pgha daemon."},
+		{Name: "pgha_site_lag_seconds", Type: Gauge, Labels: labelNames("member"),
+			Help: "Age of a remote replica's recovery point, as last reported to this node."},
 		{Name: "pgha_member_clock_offset_seconds", Type: Gauge, Labels: labelNames("member"),
 			Help: "Lower bound of the offset of the member's clock; positive if it is ahead of this node's."},
 		{Name: "pgha_member_maintenance", Type: Gauge, Labels: labelNames("member"), Help: "1 while the member is in maintenance."},

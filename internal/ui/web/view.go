@@ -178,6 +178,9 @@ func buildSummary(s api.Status) []summaryItem {
 	if text := s.UsageText(); text != "" {
 		out = append(out, summaryItem{"idle", "Usage", text})
 	}
+	if text := s.SitesText(); text != "" {
+		out = append(out, summaryItem{"idle", "Sites", text})
+	}
 	if text := s.Updates.String(); text != "" {
 		out = append(out, summaryItem{"idle", "Updates", text})
 	}
