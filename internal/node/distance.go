@@ -1,18 +1,17 @@
 package node
 
-import "time"
+import (
+	"time"
 
-const (
-	// MaxSiteRoundTrip is the longest supported round-trip time between two sites.
-	MaxSiteRoundTrip = 400 * time.Millisecond
-	// SiteDelay is how much longer a request to another site may take: one round trip each for TCP, TLS and the request.
-	SiteDelay = 3 * MaxSiteRoundTrip
+	"pgha/internal/model/cluster"
 )
+
+// SiteDelay is how much longer a request to another site may take: one round trip each for TCP, TLS and the request.
+const SiteDelay = 3 * cluster.MaxSiteRoundTrip
 
 // InDifferentSites reports whether a and b are members, and of different sites.
 func (w World) InDifferentSites(a, b string) bool {
-	siteA, siteB := w.SiteOf(a), w.SiteOf(b)
-	return siteA != "" && siteB != "" && siteA != siteB
+	return cluster.InDifferentSites(w.Members, a, b)
 }
 
 // InOtherSite reports whether a member is outside this node's site, whichever site is active.

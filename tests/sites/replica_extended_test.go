@@ -8,15 +8,15 @@ import (
 
 	"pgha/api"
 	"pgha/internal/lab/testbed"
-	"pgha/internal/node"
+	"pgha/internal/model/cluster"
 	"pgha/tests/clustertest"
 )
 
 func TestRemoteReplicaNearby(t *testing.T)  { testRemoteReplica(t, 80*time.Millisecond) }
-func TestRemoteReplicaAtLimit(t *testing.T) { testRemoteReplica(t, node.MaxSiteRoundTrip) }
+func TestRemoteReplicaAtLimit(t *testing.T) { testRemoteReplica(t, cluster.MaxSiteRoundTrip) }
 
 func TestSlowLink(t *testing.T) {
-	c := newClusterWithReplica(t, node.MaxSiteRoundTrip)
+	c := newClusterWithReplica(t, cluster.MaxSiteRoundTrip)
 	c.Step(t, "failover while the link is cut", func(t *testing.T, w *testbed.Writer) {
 		primary := c.AwaitHealthy(t).Leader
 		cutLink(t, c)

@@ -279,7 +279,7 @@ func (ps *Manager) probePoolerLogin(ctx context.Context) error {
 	ps.n.PKI.AcceptServerCert(c.TLSConfig)
 	timeout := poolerProbeTimeout
 	if w := ps.n.World(); ps.n.InOtherSite(w.View.Leader) && w.ViewFresh { // a cut link must not hold up the reconciler
-		timeout += loginRoundTrips * node.MaxSiteRoundTrip
+		timeout += loginRoundTrips * cluster.MaxSiteRoundTrip
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -12,7 +12,6 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/node"
 )
 
 const (
@@ -189,10 +188,10 @@ func decideLatency(o *Observation, f *Facts) verdict {
 	limit := gate.TimersFor(f.Pgha.Settings.Profile).TxnTimeout / 4
 	var vs []verdict
 	for _, r := range f.Reached {
-		switch otherSite := (node.World{Members: o.Members}).InDifferentSites(f.Node, r.Member); {
-		case otherSite && r.Trip.Truncate(10*time.Millisecond) > node.MaxSiteRoundTrip: // Trip includes the time to answer
+		switch otherSite := cluster.InDifferentSites(o.Members, f.Node, r.Member); {
+		case otherSite && r.Trip.Truncate(10*time.Millisecond) > cluster.MaxSiteRoundTrip: // Trip includes the time to answer
 			vs = append(vs, warn(fmt.Sprintf("the round trip to %s takes %s, and the limit between sites is %s",
-				r.Member, formatDuration(r.Trip), node.MaxSiteRoundTrip), "check the link between the sites, or choose a closer site"))
+				r.Member, formatDuration(r.Trip), cluster.MaxSiteRoundTrip), "check the link between the sites, or choose a closer site"))
 		case !otherSite && r.Trip > limit:
 			vs = append(vs, warn(fmt.Sprintf("the round trip to %s takes %s, too long for profile %s",
 				r.Member, formatDuration(r.Trip), cmp.Or(f.Pgha.Settings.Profile, "fast")),
