@@ -56,12 +56,12 @@ func TestFloatingRestore(t *testing.T) {
 	clustertest.Must(t, err)
 	f.awaitAddress(t, "n1", true)
 	f.EnableBackups(t)
-	key := f.RecoveryKeyFile(t, "n1")
+	key := strings.TrimSpace(f.MustRun(t, "n1", "backup", "key"))
 	f.MustRun(t, "n1", "reset", "--yes", "--force")
 	if out := f.shell(t, "n1", "ip -o address"); strings.Contains(out, f.addr) {
 		t.Errorf("the address remains after a reset:\n%s", out)
 	}
-	_, err = f.Init(timeoutCtx(t, clustertest.Timeout), "elsewhere", "--yes", "--restore-file", key)
+	_, err = f.Restore(timeoutCtx(t, clustertest.Timeout), "elsewhere", key)
 	clustertest.Must(t, err)
 	f.AwaitStatus(t, "elsewhere", "no floating address", func(s api.Status) bool { return s.Leader != "" && len(s.Floating) == 0 })
 }
@@ -87,7 +87,8 @@ func TestFloatingNetwork(t *testing.T) {
 	f.Scenario(t, "join from another network", func(t *testing.T) {
 		clustertest.Must(t, f.AddHosts(t.Context(), "n3"))
 		f.shell(t, "n3", "ip address add 10.9.0.3/24 dev eth0")
-		f.MustFail(t, "n3", []string{"join", "--no-service", "--address", "10.9.0.3", f.JoinToken(t, "n1")}, "network of the floating address")
+		token := f.JoinToken(t, "n1", "token", "create", "--json")
+		f.MustFail(t, "n3", []string{"join", "--no-service", "--address", "10.9.0.3", token}, "network of the floating address")
 	})
 	f.Scenario(t, "hook", func(t *testing.T) {
 		public := floatingSuite{f.Cluster, "192.0.2.7"}
