@@ -56,7 +56,7 @@ func TestFloatingRestore(t *testing.T) {
 	clustertest.Must(t, err)
 	f.awaitAddress(t, "n1", true)
 	f.EnableBackups(t)
-	key := strings.TrimSpace(f.MustRun(t, "n1", "backup", "key"))
+	key := f.RecoveryKeyFile(t, "n1")
 	f.MustRun(t, "n1", "reset", "--yes", "--force")
 	if out := f.shell(t, "n1", "ip -o address"); strings.Contains(out, f.addr) {
 		t.Errorf("the address remains after a reset:\n%s", out)
