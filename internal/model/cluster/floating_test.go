@@ -8,7 +8,8 @@ import (
 func TestCheckFloating(t *testing.T) {
 	a, b := netip.MustParseAddr("10.0.0.100"), netip.MustParseAddr("10.1.0.100")
 	members := []Member{
-		{Name: "n1", Role: RoleData}, {Name: "n2", Role: RoleData}, {Name: "w", Role: RoleWitness}, {Name: "n3", Role: RoleData, Site: "west"},
+		{Name: "n1", Role: RoleData}, {Name: "n2", Role: RoleData}, {Name: "w", Role: RoleWitness},
+		{Name: "n3", Role: RoleData, Site: "west"},
 	}
 	type chosen = map[string]netip.Addr
 	for name, c := range map[string]struct {
