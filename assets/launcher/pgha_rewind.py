@@ -22,6 +22,8 @@ MARKER = 'pgha_rewind_started'
 SLOT_WAIT_SECONDS = 30
 # A replica that can follow a new timeline normally does so within this time.
 RECHECK_SECONDS = 15
+# Writes are paused while the shutdown checkpoint is on its way. After this time a rewind is the lesser harm.
+DELIVERY_SECONDS = 5
 # The size of a checkpoint record. pg_waldump fails if its end position is the start of the first record on a page.
 CHECKPOINT_BYTES = 120
 
@@ -203,6 +205,37 @@ def recheck_while_behind(rewind: Any) -> None:
     rewind.rewind_or_reinitialize_needed_and_possible = needed_after_recheck
 
 
+def sends_wal_to(server: Any, host: str) -> bool:
+    """Whether a WAL sender serves the host. At a shutdown it exits once the standby has flushed all WAL."""
+    errors, postmaster = import_module('psutil').Error, server.is_running()
+    with contextlib.suppress(errors):
+        for child in postmaster.children() if postmaster else []:
+            with contextlib.suppress(errors):
+                title = ' '.join(child.cmdline())
+                if ' walsender ' in title and ' %s(' % host in title:
+                    return True
+    return False
+
+
+def deliver_shutdown_checkpoint(ha: Any) -> None:
+    """Spares the old primary a rewind after a switchover to another site, during which it is tagged nosync.
+
+    A shutdown switches the WAL segment. Patroni releases the leader key once the standby has the switch record, but up to 16 MB
+    of padding and the shutdown checkpoint must still cross the link.
+    """
+    release = ha.release_leader_key_voluntarily
+
+    def deliver_and_release(self: Any, last_lsn: Optional[int] = None) -> Any:
+        request = last_lsn and self.patroni.nosync and self.cluster and self.cluster.failover
+        target = request and request.candidate and self.cluster.get_member(request.candidate, False)
+        deadline = time.monotonic() + DELIVERY_SECONDS
+        while target and time.monotonic() < deadline and sends_wal_to(self.state_handler, target.conn_kwargs().get('host')):
+            time.sleep(0.05)
+        return release(self, last_lsn)
+
+    ha.release_leader_key_voluntarily = deliver_and_release
+
+
 def copy_if_slots_are_full(rewind: Any) -> None:
     """Ends a deadlock of strict mode: commits wait for this node, and occupy the connection slots that pg_rewind needs.
 
@@ -283,4 +316,5 @@ def install() -> None:
     pgha_crash.install()
     remember_history(rewind)
     recheck_while_behind(rewind)
+    deliver_shutdown_checkpoint(ha)
     copy_if_slots_are_full(rewind)

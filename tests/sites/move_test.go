@@ -97,7 +97,11 @@ func thereAndBack(t *testing.T, c *clustertest.Cluster) {
 		onHost(t, c, h, mark+"echo "+h+" >mark; chown postgres: mark")
 	}
 	first := len(c.Writes)
-	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
+	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
+		w, err := c.StartSessionWriter(t.Context(), c.NextID(), "n2") // patient enough for a login across the link
+		clustertest.Must(t, err)
+		defer func() { c.Writes = append(c.Writes, w.Stop()...) }()
+		c.AwaitCommit(t, w)
 		for _, host := range []string{"r1", "n1"} {
 			before := len(w.Writes()) - 1
 			if r := moveTo(t, c, host); r.Forced {
