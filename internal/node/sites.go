@@ -31,7 +31,8 @@ func (w World) IsPassive(name string) bool {
 
 // DataNodesIn returns the data nodes of a site.
 func (w World) DataNodesIn(site string) []cluster.Member {
-	return slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.SiteName() != site })
+	return slices.DeleteFunc(slices.Clone(w.Members),
+		func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.SiteName() != site })
 }
 
 // Tags returns the Patroni tags for m.

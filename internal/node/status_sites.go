@@ -84,12 +84,12 @@ func siteLossToDo(o observation) (todo []string) {
 	if todo == nil {
 		return nil
 	}
-	return append([]string{"check site " + o.sites.active + ": if only the link is cut, its primary still takes writes"}, todo...)
+	return append([]string{"check site " + o.sites.active + ": if only the link is cut, its primary still accepts writes"}, todo...)
 }
 
 // SealedAdvice explains why no failover replaces the owner of a sealed gate record.
 func SealedAdvice(owner string) string {
-	return fmt.Sprintf("a site move to %[1]s has begun, and %[1]s may take writes, so no replica is promoted: bring back %[1]s or "+
+	return fmt.Sprintf("a site move to %[1]s has begun, and %[1]s may accept writes, so no replica is promoted: bring back %[1]s or "+
 		"the link; only if %[1]s is lost for good, run on a data node here: pgha site move --allow-data-loss", owner)
 }
 

@@ -14,7 +14,8 @@ func TestMemberProofCoversSite(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, site := range []string{"", "west", "east"} {
-			if ok := key.verify("id", macKindMember, Member{Name: "n", Role: RoleData, Site: site}.signedFields(), proof); ok != (site == signedSite) {
+			if ok := key.verify("id", macKindMember, Member{Name: "n", Role: RoleData, Site: site}.signedFields(),
+				proof); ok != (site == signedSite) {
 				t.Errorf("proof of %s for site %q: %t", fields, site, ok)
 			}
 		}

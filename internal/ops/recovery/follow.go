@@ -126,7 +126,7 @@ func (n *Recovery) addFollower(ctx context.Context, name string, req followReque
 	if _, _, err := srv.AddLearner(ctx, m.PeerURL()); err != nil {
 		return err
 	}
-	if q.peerURL != m.PeerURL() || time.Since(q.addedAt) > 2*learnerStartTimeout { // a follower that keeps failing must not block the others
+	if q.peerURL != m.PeerURL() || time.Since(q.addedAt) > 2*learnerStartTimeout { // a failing follower must not block the others
 		q.peerURL, q.addedAt = m.PeerURL(), time.Now()
 	}
 	return nil

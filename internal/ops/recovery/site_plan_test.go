@@ -58,7 +58,8 @@ func TestDecideMove(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			obs := o{from: "main", reports: map[string]api.Report{}, allowLoss: c.lost}
-			for _, m := range []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "witness"}, {Name: "r1", Site: "west"}, {Name: "r2", Site: "west"}} {
+			for _, m := range []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "witness"},
+				{Name: "r1", Site: "west"}, {Name: "r2", Site: "west"}} {
 				m.Role, m.Version = cluster.RoleData, api.Version
 				if obs.world.Members = append(obs.world.Members, m); m.Site != "" || !c.lost {
 					obs.reports[m.Name] = api.Report{Postgres: api.PostgresReport{Role: api.Replica, LSN: 100}}

@@ -320,7 +320,9 @@ var networkCases = []checkCase{
 	}, Warning, "address already in use", "pgha logs"},
 	{"latency", "far", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Trip = 150 * time.Millisecond },
 		Warning, "round trip to n2 takes 150ms", "profile=steady"},
-	{"latency", "another site", func(o *Observation, n1, _ *Facts) { o.Members[1].Site, n1.Reached[0].Trip = "west", 402*time.Millisecond },
+	{"latency", "another site", func(o *Observation, n1, _ *Facts) {
+		o.Members[1].Site, n1.Reached[0].Trip = "west", 402*time.Millisecond
+	},
 		OK, "", ""},
 	{"latency", "a site too far", func(o *Observation, n1, _ *Facts) { o.Members[1].Site, n1.Reached[0].Trip = "west", time.Second },
 		Warning, "limit between sites is 400ms", "closer site"},
