@@ -34,6 +34,11 @@ func (w World) DataNodesIn(site string) []cluster.Member {
 	return slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.SiteName() != site })
 }
 
+// ActiveDataNodes returns the data nodes that are not passive.
+func (w World) ActiveDataNodes() []cluster.Member {
+	return slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData || w.IsPassive(m.Name) })
+}
+
 // Tags returns the Patroni tags for m.
 func (w World) Tags(m cluster.Member) patroni.Tags {
 	// Commits do not wait for a node in maintenance, so stopping it stalls no client. A node that remains primary is not tagged,

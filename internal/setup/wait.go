@@ -111,7 +111,7 @@ func hasJoined(s api.Status, role cluster.NodeRole) (bool, string) {
 		return done, missing
 	}
 	if role != cluster.RoleWitness {
-		done = m.Postgres == "replica" && m.LagBytes == 0
+		done = m.Postgres == "replica" && (m.LagBytes == 0 || m.Remote && !m.RecoveryPoint.IsZero()) // WAL is always in transit
 		missing = fmt.Sprintf("waiting for the copy of the data (PostgreSQL: %s)", cmp.Or(m.StartFailure, m.State, "starting"))
 	}
 	return done, cmp.Or(strings.Join(s.Problems, "; "), missing)
@@ -119,13 +119,17 @@ func hasJoined(s api.Status, role cluster.NodeRole) (bool, string) {
 
 // missingMember reports whether the cluster needs another node before it can survive the loss of one.
 func missingMember(s api.Status) bool {
-	data := 0
+	members, data := 0, 0
 	for _, m := range s.Members {
+		if m.Remote {
+			continue
+		}
+		members++
 		if m.Role == cluster.RoleData {
 			data++
 		}
 	}
-	return len(s.Members) < 3 || data < 2
+	return members < 3 || data < 2
 }
 
 // localMember returns the status of the local node, or the zero value if it is not listed yet.

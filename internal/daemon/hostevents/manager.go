@@ -103,6 +103,9 @@ func (m *Manager) peers() (peers []member) {
 		return nil
 	}
 	for _, other := range m.n.OtherMembers() {
+		if m.n.InOtherSite(other.Name) { // shares neither the load balancer nor the quorum
+			continue
+		}
 		p := member{name: other.Name, witness: other.Role == cluster.RoleWitness}
 		if r := m.n.Peers.LastReport(other.Name); time.Since(r.At) < staleAfter {
 			p.event = r.HostEvent

@@ -164,7 +164,8 @@ func decideStart(last api.UpdateRun, o observation) (api.UpdateRun, action) {
 func decideRestart(r api.UpdateRun, o observation) (api.UpdateRun, action) {
 	name := r.Nodes[0]
 	h, m := o.hosts[name], o.status.Members[slices.IndexFunc(o.status.Members, func(m api.MemberStatus) bool { return m.Name == name })]
-	stopsWrites := o.settings.Strict && m.Role == cluster.RoleData && len(o.names(cluster.RoleData)) <= 2
+	neverSync := func(m api.MemberStatus) bool { return m.Role != cluster.RoleData || m.Remote }
+	stopsWrites := o.settings.Strict && !neverSync(m) && len(slices.DeleteFunc(slices.Clone(o.status.Members), neverSync)) <= 2
 	reboot := r.RebootOnly || h.RebootRequired && !o.settings.NoUpdateReboot && !stopsWrites
 	// The restart operation also applies pending settings.
 	stopsPostgres := slices.ContainsFunc(m.RestartPending,

@@ -35,8 +35,8 @@ func (b *Manager) autoEnable(ctx context.Context, runner *ops.Runner, attempts *
 		return
 	}
 	s := autoEnableState{pending: b.isAutoEnablePending(), synced: w.Settings.Async || len(w.View.Sync.Standbys) > 0, attempts: *attempts}
-	for _, m := range w.Members {
-		if m.Role == cluster.RoleData && m.State != cluster.StateJoining {
+	for _, m := range w.ActiveDataNodes() {
+		if m.State != cluster.StateJoining {
 			s.joined++
 		}
 	}

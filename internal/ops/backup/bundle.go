@@ -183,20 +183,25 @@ func (b *Manager) checkBundles(ctx context.Context, engine Engine, repo int, bac
 	if !ok || repo != externalRepo || b.host.ObserveGeneration == nil || b.host.Generation().Number == 0 || len(backups) == 0 {
 		return nil
 	}
+	if outdated, err := b.observeBundles(ctx, store, backups); err != nil || !outdated {
+		return err
+	}
+	return b.storeBundle(ctx, engine, repo)
+}
+
+// observeBundles reports the bundles' generations to this node, and returns whether the repository needs a new bundle.
+func (b *Manager) observeBundles(ctx context.Context, store attacher, backups []pgbackrest.Backup) (outdated bool, err error) {
 	key, err := b.bundleKey()
 	if err != nil {
-		return err
+		return false, err
 	}
-	all, damaged, err := RecoveryKey{ClusterID: b.n.State.ClusterID, State: key}.Bundles(ctx, store, repo, backups)
+	all, damaged, err := RecoveryKey{ClusterID: b.n.State.ClusterID, State: key}.Bundles(ctx, store, externalRepo, backups)
 	if err != nil && !errors.Is(err, errNoBundle) {
-		return err
+		return false, err
 	}
-	outdated := true
+	outdated = true
 	for _, bundle := range all {
 		outdated = b.host.ObserveGeneration(bundle.Generation) && outdated
 	}
-	if outdated || len(damaged) > 0 {
-		return b.storeBundle(ctx, engine, repo)
-	}
-	return nil
+	return outdated || len(damaged) > 0, nil
 }

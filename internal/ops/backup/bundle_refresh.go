@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"sync"
 	"time"
 
 	"pgha/api"
@@ -22,8 +23,11 @@ const (
 )
 
 // RunBundleRefresh stores the recovery bundle when this node becomes the primary, and after every change of the cluster's
-// settings, members, CA or passwords.
+// settings, members, CA or passwords. It also watches for the bundle of another site.
 func (b *Manager) RunBundleRefresh(ctx context.Context, isPrimary func() bool) error {
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	watch.Go(func() { b.watchGenerations(ctx, isPrimary) })
 	var r bundleRefresher
 	for node.WaitTick(ctx, bundleCheckInterval) {
 		v, _ := b.settings.get()

@@ -118,6 +118,8 @@ func (b *Manager) startRemote(ctx context.Context, req pgbackrest.RemoteRequest)
 	v, _ := b.settings.get()
 	if v.isLocalRepoRead(b.n.Config.Name, req) {
 		v = storedSettings{Disks: v.Disks}
+	} else if former := (storedSettings{Disks: v.RemoteDisks}); former.isLocalRepoRead(b.n.Config.Name, req) {
+		v = former
 	} else if !v.On {
 		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
 	}

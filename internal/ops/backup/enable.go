@@ -189,8 +189,8 @@ func (b *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.Bac
 		return out, refusal
 	}
 	if out.next.Settings.Store == "" {
-		if disks := decideRepoNodes(out.next.Disks, n.DataNodes()); disks != out.next.Disks {
-			out.next.Disks, out.unchanged = disks, false
+		if placed := decidePlacement(out.next, n.World(), time.Now()); placed != out.next {
+			out.next, out.unchanged = placed, false
 		}
 	}
 	h, _, err := switchover.Observe(ctx, n)

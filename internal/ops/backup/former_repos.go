@@ -23,6 +23,7 @@ type location struct {
 	Settings Settings               `json:"settings,omitzero"`
 	Secrets  Secrets                `json:"secrets,omitzero"`
 	Disks    [localRepoCount]string `json:"disks,omitzero"`
+	remote   bool                   // Disks is [storedSettings.RemoteDisks]
 }
 
 // location returns the configured repository, also while backups are off.
@@ -37,7 +38,11 @@ func (s storedSettings) location() location {
 func (s storedSettings) formerRepos() []location {
 	// Older versions do not record former repositories, but keep Disks after a change to another repository.
 	all := distinct(slices.Concat([]location{s.location()}, s.Former[:], []location{{Disks: s.Disks}}))
-	return slices.DeleteFunc(all, func(l location) bool { return s.On && l.Settings.Store == s.Settings.Store })
+	all = slices.DeleteFunc(all, func(l location) bool { return s.On && l.Settings.Store == s.Settings.Store })
+	if s.RemoteDisks != [localRepoCount]string{} {
+		all = append(all, location{Disks: s.RemoteDisks, remote: true})
+	}
+	return all
 }
 
 // decideFormer returns the former repositories to store when next replaces before.
@@ -102,6 +107,9 @@ func (b *Manager) FormerRepositories() (out []FormerRepository) {
 
 // formerConfigPath depends only on the repository, because a running recovery has the path in its restore_command.
 func (b *Manager) formerConfigPath(l location) string {
+	if l.remote {
+		return b.n.Paths.BackupConf() + formerSuffix + "site"
+	}
 	return fmt.Sprintf("%s%s%.6x", b.n.Paths.BackupConf(), formerSuffix, sha256.Sum256([]byte(l.Settings.Store)))
 }
 

@@ -40,7 +40,7 @@ const (
 
 func localRepoDir(n *node.Node) string { return filepath.Join(n.Paths.Backup(), "repo") }
 
-// decideRepoNodes chooses the nodes that have a repository. It replaces only nodes that have left the cluster.
+// decideRepoNodes chooses the nodes that have a repository. It replaces only nodes that are not among dataNodes.
 func decideRepoNodes(current [localRepoCount]string, dataNodes []string) [localRepoCount]string {
 	candidates := slices.DeleteFunc(slices.Clone(dataNodes), func(name string) bool { return slices.Contains(current[:], name) })
 	slices.Sort(candidates)
@@ -242,14 +242,22 @@ func (b *Manager) RunCopyPlacement(ctx context.Context, ownsGate func() bool) er
 
 // reconcileLocalRepos is one pass of [Manager.RunCopyPlacement]. A new or returning node gets a repository and the WAL that it lacks.
 func (b *Manager) reconcileLocalRepos(ctx context.Context, v storedSettings, rev int64) error {
-	if next := decideRepoNodes(v.Disks, b.n.DataNodes()); next != v.Disks {
-		for i, name := range next {
+	if next := decidePlacement(v, b.n.World(), time.Now()); next != v {
+		for i, name := range next.Disks {
 			if name != v.Disks[i] {
 				b.readiness.markUnready(name, time.Time{})
 			}
 		}
-		v.Disks = next
-		return b.putSettings(ctx, v, rev)
+		if next.RemoteDisks == v.RemoteDisks {
+			return b.putSettings(ctx, next, rev)
+		}
+		next.MovedAt = next.Since
+		if err := b.putSettings(ctx, next, rev); err != nil {
+			return err
+		}
+		b.n.Event(api.EventConfig, "", api.ActorPgha, "backups are now %s; earlier backups stay %s until you delete %s there",
+			next.describeLocation(), v.describeLocation(), localRepoDir(b.n))
+		return nil
 	}
 	backlog, err := ArchiveBacklog(b.n.Config.Postgres.DataDir)
 	if slices.ContainsFunc(v.repoNodes(), func(name string) bool { return b.repoNodeState(name).silentFor >= 2*pollInterval }) {
@@ -583,12 +591,15 @@ func (b *Manager) backUpToLocalRepos(
 	ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, req api.BackupRequest,
 ) (out api.BackupResult, err error) {
 	var errs []error
-	states := StateTask.RunOnAll(ctx, n, node.None{})
+	states := StateTask.RunOnMembers(ctx, n, n.World().ActiveDataNodes(), node.None{})
 	for _, name := range v.repoNodes() {
 		if req.Node != "" && req.Node != name {
 			continue
 		}
-		s := states[name]
+		s, active := states[name]
+		if !active { // its repository is about to move
+			continue
+		}
 		if errors.As(s.Err, new(*cluster.Error)) || s.Err != nil && req.Node != "" {
 			errs = append(errs, fmt.Errorf("%s: %w", name, s.Err))
 			continue

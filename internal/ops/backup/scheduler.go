@@ -60,8 +60,9 @@ func (b *Manager) RunScheduler(ctx context.Context, runner *ops.Runner, ownsGate
 		}
 		nodes := []string{""}
 		if v.usesLocalRepos() {
-			nodes = v.repoNodes()
+			nodes = slices.DeleteFunc(v.repoNodes(), b.n.World().IsRemote)
 		}
+		maps.DeleteFunc(all, func(name string, _ *repoState) bool { return !slices.Contains(nodes, name) })
 		for _, name := range nodes {
 			if name != "" && (!b.receivesWAL(name) || name == b.n.Config.Name && !b.hasLocalRepo()) {
 				delete(all, name)
@@ -113,11 +114,14 @@ func (b *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 	h.needsFull = h.needsFull || w.RestoredAt.After(h.lastFull) || b.restoredAt().After(h.lastFull)
 	// this version cannot read older backups
 	h.needsFull = h.needsFull || w.MajorChangedAt.After(h.lastFull)
+	// the other site may have left a WAL gap, or a backup with commits that this site lacks
+	h.needsFull = h.needsFull || b.siteMovedAt().After(h.lastFull)
 	if !h.lastAttempt.After(h.lastBackup) {
 		rs.consecutiveFailures = 0 // a backup has succeeded since
 	}
 	kind := decideDue(s, h, time.Now())
-	if kind == kindNone || h.lastFull.IsZero() && time.Since(v.Since) < firstBackupDelay || !b.running.exclusive.TryLock() {
+	justEnabled := h.lastFull.IsZero() && time.Since(v.Since) < firstBackupDelay && !v.Since.Equal(v.MovedAt)
+	if kind == kindNone || justEnabled || !b.running.exclusive.TryLock() {
 		return
 	}
 	b.running.exclusive.Unlock()

@@ -38,6 +38,10 @@ type storedSettings struct {
 	Secrets Secrets `json:"secrets"`
 	// Disks are the nodes with a node-local repository, in the order of the repository numbers, starting at 1.
 	Disks [localRepoCount]string `json:"disks,omitzero"`
+	// RemoteDisks is the value of Disks before the last site move.
+	RemoteDisks [localRepoCount]string `json:"remote_disks,omitzero"`
+	// MovedAt equals Since if a site move, and not pgha backup on, began the archiving.
+	MovedAt time.Time `json:"moved_at,omitzero"`
 	// Since is the start of uninterrupted archiving to this repository. Older backups cannot be restored to a later time.
 	Since time.Time `json:"since"`
 	// Default is true if backups were enabled automatically; see [Manager.conflictsWithArchiver].

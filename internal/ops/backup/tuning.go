@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -19,7 +20,13 @@ type installedRelease struct {
 
 // canUseBlocks reports whether this node's next backup may be block incremental.
 func (b *Manager) canUseBlocks(ctx context.Context) bool {
-	return pgbackrest.SupportsBlocks(pgbackrest.InstalledRelease(ctx)) && decideBlocks(releaseTask.RunOnAll(ctx, b.n, node.None{}))
+	if !pgbackrest.SupportsBlocks(pgbackrest.InstalledRelease(ctx)) {
+		return false
+	}
+	nodes := releaseTask.RunOnAll(ctx, b.n, node.None{})
+	// An outage of the link to another site must not enlarge the backups.
+	maps.DeleteFunc(nodes, func(name string, r node.Result[installedRelease]) bool { return r.Err != nil && b.n.InOtherSite(name) })
+	return decideBlocks(nodes)
 }
 
 // decideBlocks reports whether every data node is known to restore block incremental backups. The answer may change between a

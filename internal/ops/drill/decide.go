@@ -27,7 +27,7 @@ func validate(req api.DrillRequest) error {
 func decideStart(s api.Status) error {
 	var replicas []string
 	for _, m := range s.Members {
-		if m.Postgres == api.Replica {
+		if m.Postgres == api.Replica && !m.Remote {
 			replicas = append(replicas, m.Name)
 		}
 	}
@@ -36,6 +36,8 @@ func decideStart(s api.Status) error {
 		return cluster.Errorf(cluster.CodeConflict, "automatic failover is paused: run pgha resume, then repeat the drill")
 	case s.Health != api.Healthy || !s.Survives:
 		return cluster.Errorf(cluster.CodeConflict, "a drill needs a healthy cluster, and the status is %q: see pgha status", s.Health)
+	case slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == s.SeenBy && m.Remote }):
+		return cluster.Errorf(cluster.CodeConflict, "%s is outside the active site: run the drill on %s", s.SeenBy, api.OrList(replicas))
 	case !slices.Contains(replicas, s.SeenBy):
 		return cluster.Errorf(cluster.CodeConflict, "%s is not a replica, and only a replica can measure the primary's failure: run the drill on %s",
 			s.SeenBy, strings.Join(replicas, " or "))

@@ -33,6 +33,7 @@ type preflight struct {
 	leader       string
 	rollbackNode string
 	size         uint64
+	remote       []string // data nodes outside the active site
 	losses       []string // objects that are not migrated, with remedies
 }
 
@@ -61,6 +62,7 @@ func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 			obs.unreachable[name] = a.Err
 		}
 	}
+	o.remote = slices.DeleteFunc(m.n.DataNodes(), func(name string) bool { return !m.n.World().IsRemote(name) })
 	o.leader, o.size = obs.Leader, obs.facts[obs.Leader].Size
 	if o.from, o.rollbackNode, err = decideReady(obs, req.To); err != nil {
 		return o, err
@@ -82,6 +84,10 @@ func (m *Upgrader) checkRollback(ctx context.Context, state upgradeState, discar
 	if _, err := m.n.Member(state.RollbackNode); err != nil {
 		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s, which had the data of PostgreSQL %d, is no longer a member",
 			state.RollbackNode, state.From)
+	}
+	if m.n.World().IsRemote(state.RollbackNode) {
+		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s, which has the data of PostgreSQL %d, is outside the active site: "+
+			"end the upgrade with pgha upgrade postgres --finish", state.RollbackNode, state.From)
 	}
 	l, err := m.n.Leadership(ctx)
 	if err != nil {
@@ -156,6 +162,9 @@ func (o preflight) describe(req api.MajorRequest) api.Plan {
 	p.Steps = append(p.Steps, o.losses...)
 	p.Clients = "Sessions are closed. New connections wait for seconds, regardless of the database's size."
 	p.Warning = fmt.Sprintf("until %s is rebuilt, new commits are only on %s", o.rollbackNode, o.leader)
+	if len(o.remote) > 0 {
+		p.Warning += "; no other site can take over until the whole database is copied again to " + api.OrList(o.remote)
+	}
 	return p
 }
 

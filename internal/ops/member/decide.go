@@ -22,6 +22,7 @@ type leaveObservation struct {
 	noSuccessorReason string
 	data              bool // it is a data node
 	copies            int  // other data nodes with PostgreSQL running, or stopped for a restore on this node
+	lastInSite        bool // all other data nodes are remote
 	noPrimary         bool
 	allowEven         bool // the operator accepts an even number of voters
 	// lostInRestore is set if the node is unreachable while it hosts a cluster restore. The other data nodes are kept stopped and
@@ -33,6 +34,9 @@ type leaveObservation struct {
 func decideLeave(o leaveObservation) (bool, string) {
 	if o.members <= 1 {
 		return true, "this is the last node: removing it deletes the cluster"
+	}
+	if o.data && o.lastInSite {
+		return false, "it is the last data node of the active site: first run pgha site move on a data node of another site"
 	}
 	if reason := quorumBlocker(o); reason != "" {
 		return false, reason
@@ -165,6 +169,9 @@ func decideReplace(o replaceObservation) error {
 func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 	o := leaveObservation{members: len(s.Members), leader: s.Leader == name, noPrimary: s.Leader == ""}
 	o.voters, o.reachableVoters = api.CountVoters(s.Members)
+	active := w.DataNodesIn(w.Settings.ActiveSite())
+	o.lastInSite = len(active) == 1 && active[0].Name == name &&
+		slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Remote && m.Role == cluster.RoleData })
 	restoring := w.Restoring != nil && !w.Restoring.Serves && w.Restoring.Node == name
 	for _, m := range s.Members {
 		switch {
@@ -175,7 +182,7 @@ func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 		case m.Etcd == api.EtcdLearner && m.Reachable && !m.Remote:
 			o.learners++
 		}
-		if m.Role == cluster.RoleData && m.Reachable && (m.Postgres != "" || restoring) {
+		if m.Role == cluster.RoleData && !m.Remote && m.Reachable && (m.Postgres != "" || restoring) {
 			o.copies++
 		}
 	}

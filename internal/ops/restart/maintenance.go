@@ -54,7 +54,7 @@ func decideMaintenance(o maintenanceObservation) (maintenanceAction, error) {
 		return maintenanceNone, nil
 	}
 	for _, other := range o.members {
-		if other.Maintenance != nil && other.Name != o.node {
+		if other.Maintenance != nil && other.Name != o.node && !other.Remote && !m.Remote {
 			return maintenanceNone, cluster.Errorf(cluster.CodeConflict,
 				"%s is in maintenance already, and the cluster cannot do without two nodes: pgha maintenance leave %s first", other.Name, other.Name)
 		}

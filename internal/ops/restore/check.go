@@ -185,11 +185,12 @@ func decideFresh(started, newest time.Time) error {
 
 // chooseChecker chooses a node with enough free space for a restore check, preferring replicas.
 func chooseChecker(ctx context.Context, n *node.Node) (c hostSurvey, name string, err error) {
-	c = hostSurvey{dataNodes: n.DataNodes()}
+	active := n.World().ActiveDataNodes()
+	c = hostSurvey{dataNodes: node.MemberNames(active)}
 	if o, _, err := switchover.Observe(ctx, n); err == nil {
 		c.leader = o.Leader
 	}
-	c.statuses = InspectSideTask.RunOnAll(ctx, n, InspectRequest{To: &Target{}})
+	c.statuses = InspectSideTask.RunOnMembers(ctx, n, active, InspectRequest{To: &Target{}})
 	name, err = decideChecker(c)
 	return c, name, err
 }

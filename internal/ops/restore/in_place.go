@@ -242,8 +242,12 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		nodeReq = PreflightRequest{Aside: last.Aside, AsideTimeline: last.StoppedTimeline}
 	}
 	m, err := n.Member(o.next.Node)
-	// else the node was removed or its data overwritten
-	if o.nodeResult.AsideUnusable = o.undo && (err != nil || o.lastApplied().Discard); !o.nodeResult.AsideUnusable {
+	remote := n.World().IsPassive(o.next.Node)
+	if remote {
+		o.next.Node = o.gateOwner
+	}
+	// else the node was removed, cannot become the primary, or its data was overwritten
+	if o.nodeResult.AsideUnusable = o.undo && (err != nil || remote || o.lastApplied().Discard); !o.nodeResult.AsideUnusable {
 		if err != nil {
 			return o, err
 		}

@@ -31,7 +31,7 @@ func (r *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan
 		plan, err = r.planWithPendingWAL(ctx, s, e, t)
 		// For a restore point the plan keeps newer backups as a last resort.
 		if err == nil && (s.pointTime.IsZero() || !s.pointTime.Before(plan.first().Stop)) {
-			return plan, nil
+			return r.preferNewerBase(ctx, s, plan), nil
 		}
 	}
 	s.closed = true
@@ -48,6 +48,23 @@ func (r *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan
 		return plan, cluster.Errorf(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", engineErr, t, err)
 	}
 	return plan, cmp.Or(err, engineErr)
+}
+
+// preferNewerBase returns the plan with the newest base backup. After a move to another site and back, the nodes' repositories
+// have older backups but no WAL of the time in between.
+func (r *Manager) preferNewerBase(ctx context.Context, s selector, plan recoveryPlan) recoveryPlan {
+	w, at := r.n.World(), cmp.Or(plan.to.at, s.pointTime)
+	if at.IsZero() || !cluster.HasSites(w.Members) || w.Backups == nil || at.After(w.Backups.Since) {
+		return plan
+	}
+	s.closed = true
+	for _, e := range r.formerEngines() {
+		if other, err := s.plan(ctx, e, plan.to); err == nil && other.first().Stop.After(plan.first().Stop) && at.After(other.first().Stop) {
+			other.highestTimeline = max(other.highestTimeline, plan.highestTimeline)
+			plan = other
+		}
+	}
+	return plan
 }
 
 func (r *Manager) formerEngines() []Engine {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"pgha/api"
@@ -239,6 +240,9 @@ func chooseSideHost(ctx context.Context, n *node.Node, req api.BesideRequest) (h
 		c.leader = o.Leader // a side instance needs no leader
 	}
 	c.statuses = InspectSideTask.RunOnAll(ctx, n, InspectRequest{new(t.wire())})
+	c.dataNodes = slices.DeleteFunc(c.dataNodes, func(name string) bool { // an instance may predate a site move
+		return n.World().IsPassive(name) && c.statuses[name].Value.Beside == nil
+	})
 	name, existing, err := decideHost(c)
 	return c, name, existing, err
 }

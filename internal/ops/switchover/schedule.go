@@ -53,6 +53,8 @@ func decideSchedule(o scheduleObservation) error {
 		return cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", o.target)
 	case o.members[i].Maintenance != nil:
 		return cluster.Errorf(cluster.CodeConflict, "%s is in maintenance (pgha maintenance leave %s)", o.target, o.target)
+	case o.members[i].Remote:
+		return cluster.Errorf(cluster.CodeConflict, "%s is outside the active site: to make its site active, run pgha site move there", o.target)
 	case o.target == o.leader:
 		return cluster.Errorf(cluster.CodeConflict, "%s is the primary already", o.target)
 	}

@@ -118,7 +118,9 @@ func notReadyReason(s api.Status) string {
 		case m.LagBytes < 0:
 			return "it is not known how far " + m.Name + " is behind the primary"
 		}
-		replicas++
+		if !m.Remote {
+			replicas++
+		}
 	}
 	if replicas > 0 && !s.Promise.Holds && len(s.Promise.Weakened) == 0 {
 		return s.Promise.Text

@@ -1,0 +1,49 @@
+package backup
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"pgha/internal/node"
+)
+
+// decidePlacement returns s with the node-local repositories on data nodes of the active site. After a site move, these lack the
+// WAL of the other site's period, so the restorable period begins again. The other site's repositories stay readable.
+func decidePlacement(s storedSettings, w node.World, now time.Time) storedSettings {
+	next := decideRepoNodes(s.Disks, node.MemberNames(w.DataNodesIn(w.Settings.ActiveSite())))
+	if next != s.Disks && slices.ContainsFunc(s.Disks[:], w.IsRemote) {
+		s.RemoteDisks, s.Since = s.Disks, now.UTC().Truncate(time.Second)
+	}
+	s.Disks = next
+	return s
+}
+
+// siteMovedAt returns when the present generation began, if members of another site followed it, or else zero.
+func (b *Manager) siteMovedAt() time.Time {
+	if b.host.Generation == nil || len(b.host.Generation().Kept) == 0 {
+		return time.Time{}
+	}
+	return b.host.Generation().At.Truncate(time.Second)
+}
+
+// watchGenerations searches the external repository for a newer generation while a remote data node is unreachable. With the
+// link down, the primary has no other way to learn of a forced site move.
+func (b *Manager) watchGenerations(ctx context.Context, isPrimary func() bool) {
+	isCutOff := func(name string) bool {
+		return b.n.InOtherSite(name) && b.repoNodeState(name).silentFor >= 2*pollInterval
+	}
+	var known []string
+	for node.WaitTick(ctx, pollInterval) {
+		if v, _ := b.settings.get(); !v.On || v.Settings.Store == "" || !isPrimary() || !slices.ContainsFunc(b.n.DataNodes(), isCutOff) {
+			continue
+		}
+		// Each generation has its own file names. The scheduler reports an unreadable repository.
+		store := b.runner(b.n.Paths.BackupConf())
+		if files, err := store.Attachments(ctx, externalRepo); err == nil && !slices.Equal(files, known) {
+			if _, err := b.observeBundles(ctx, store, nil); err == nil {
+				known = files
+			}
+		}
+	}
+}
