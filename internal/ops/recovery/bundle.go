@@ -113,7 +113,7 @@ func (n *Recovery) BootstrapFromBundle(ctx context.Context) error {
 	}
 	self := install.SelfMember(n.Config, n.State)
 	run := ops.NewRun("restore", api.ActorPgha, n.Log, func(api.OperationLine) {})
-	oldDir := n.Paths.Etcd() + ".empty"
+	oldDir := n.spareEtcdDir(".empty")
 	if err := n.replaceEtcd(ctx, run, n.Paths.Restored(), g, sourceState{snapshot: keys, newMember: &self}, oldDir); err != nil {
 		return err
 	}

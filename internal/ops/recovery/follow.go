@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/http"
-	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"pgha/api"
 	"pgha/embedded"
-	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
@@ -47,11 +44,8 @@ func (n *Recovery) Follow(ctx context.Context, g selffence.Generation) error {
 		return fmt.Errorf("this node accepts no writes and is waiting to join generation %d, which %s started at %s: %w",
 			g.Number, g.By, g.At.Local().Format(time.DateTime), err)
 	}
-	if _, err := os.Lstat(n.Paths.Etcd()); !errors.Is(err, fs.ErrNotExist) {
-		err := errors.Join(os.RemoveAll(n.replacedEtcdDir()), os.Rename(n.Paths.Etcd(), n.replacedEtcdDir()), fsx.SyncDir(n.Paths.Lib))
-		if err != nil {
-			return fmt.Errorf("move the old etcd data aside: %w", err)
-		}
+	if err := n.setEtcdAside(); err != nil {
+		return fmt.Errorf("move the old etcd data aside: %w", err)
 	}
 	n.removeFailureRecord()
 	if err := n.host.SelfFence.JoinGeneration(g, peer.PeerURL()); err != nil {
@@ -60,9 +54,6 @@ func (n *Recovery) Follow(ctx context.Context, g selffence.Generation) error {
 	n.Event(api.EventRecovery, n.Config.Name, api.ActorPgha, "%s follows generation %d, which %s started", n.Config.Name, g.Number, g.By)
 	return nil
 }
-
-// replacedEtcdDir holds the etcd data from before the last site move. Each move replaces it, because moves are routine.
-func (n *Recovery) replacedEtcdDir() string { return n.Paths.Etcd() + "-replaced" }
 
 // requestSeat returns the data node that has added this node to g's etcd cluster.
 func (n *Recovery) requestSeat(ctx context.Context, g selffence.Generation) (cluster.Member, error) {
