@@ -241,7 +241,7 @@ func (r *trial) holdInCrashRecovery(host string) func() {
 
 func TestFaultsAreCompleteAndUnique(t *testing.T) {
 	seen := map[string]bool{}
-	for _, f := range faults {
+	for _, f := range slices.Concat(faults, siteFaults) {
 		if seen[f.name] || f.name == "" || f.description == "" || f.maxGap == 0 ||
 			f.expect == "" || (f.inject == nil) == (f.script == nil) {
 			t.Errorf("fault %q is not whole, or not the only one of its name", f.name)

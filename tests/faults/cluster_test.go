@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -32,6 +33,8 @@ const (
 	// waitTimeout bounds waits that take seconds on an idle machine.
 	waitTimeout  = 4 * time.Minute
 	numRegisters = 3
+	// remoteHost is the data node of the second site, which only the site faults add.
+	remoteHost = "r1"
 
 	postgresPort, readWritePort, etcdPort, etcdPeerPort = 5442, 5432, 2379, 2380
 
@@ -125,13 +128,28 @@ func (c *cluster) close(t *testing.T) {
 	}
 }
 
+func (c *cluster) addHost(ctx context.Context, name string) error {
+	volumes := []lab.Volume{{Path: etcdVolume, Bytes: 512 << 20}}
+	if name != "witness" {
+		volumes = append(volumes, lab.Volume{Path: postgresVolume, Bytes: 2 << 30})
+	}
+	_, err := c.Lab.AddHost(ctx, name, lab.HostOptions{Volumes: volumes})
+	return err
+}
+
+func (c *cluster) hasRemoteNode() bool { return c.Host(remoteHost) != nil }
+
+// allDataHosts returns the data nodes of all sites.
+func (c *cluster) allDataHosts() []string {
+	if c.hasRemoteNode() {
+		return append(slices.Clone(dataHosts), remoteHost)
+	}
+	return dataHosts
+}
+
 func (c *cluster) bootstrap(ctx context.Context, initArgs ...string) (err error) {
 	for _, name := range hosts {
-		volumes := []lab.Volume{{Path: etcdVolume, Bytes: 512 << 20}}
-		if name != "witness" {
-			volumes = append(volumes, lab.Volume{Path: postgresVolume, Bytes: 2 << 30})
-		}
-		if _, err := c.Lab.AddHost(ctx, name, lab.HostOptions{Volumes: volumes}); err != nil {
+		if err := c.addHost(ctx, name); err != nil {
 			return err
 		}
 	}
@@ -198,7 +216,13 @@ func (c *cluster) newTarget(host string, port uint16, dial func(context.Context,
 	}
 	cfg.DialFunc = dial
 	t := Target{Config: cfg, ServerNames: map[string]string{}, ViaHAProxy: port == readWritePort}
-	for _, h := range dataHosts {
+	if host == remoteHost { // each round trip of a handshake may cross the link twice
+		t.Timeout = 3 * defaultClientTimeout
+	}
+	if c.hasRemoteNode() { // leaves CPU time for the fourth host and the link
+		t.Delay = 4 * defaultClientDelay
+	}
+	for _, h := range c.allDataHosts() {
 		t.ServerNames[c.Addr(h)] = h
 	}
 	for k := range numRegisters {

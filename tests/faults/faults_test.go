@@ -85,8 +85,8 @@ func TestFaults(t *testing.T) {
 			c.close(t)
 		}
 	}()
-	for round := range rounds {
-		for _, f := range faults {
+	runRound := func(round int, list []fault, withSites bool) {
+		for _, f := range list {
 			s := rng.Uint64()
 			if !soak && !f.quick && !selected {
 				continue
@@ -102,6 +102,9 @@ func TestFaults(t *testing.T) {
 						clustertest.ShowLogs(t, c.dir)
 					}
 				}()
+				if withSites {
+					c.addRemoteNode(t)
+				}
 				res = f.run(c, t, s)
 			})
 			if !ok { // the cluster may be broken
@@ -110,7 +113,9 @@ func TestFaults(t *testing.T) {
 			}
 		}
 	}
-	// This runs last because it leaves the cluster asynchronous.
+	for round := range rounds {
+		runRound(round, faults, false)
+	}
 	t.Run("asynchronous", func(t *testing.T) {
 		if c == nil {
 			c = newRealisticCluster(t)
@@ -119,9 +124,14 @@ func TestFaults(t *testing.T) {
 			if t.Failed() {
 				clustertest.ShowLogs(t, c.dir)
 			}
+			c.close(t) // the cluster is asynchronous now
+			c = nil
 		}()
 		c.testAsyncFailover(t)
 	})
+	for round := range rounds {
+		runRound(round, siteFaults, true)
+	}
 	if soak {
 		if err := report.write(); err != nil {
 			t.Error(err)

@@ -57,6 +57,9 @@ The cluster has two data nodes and a witness on one machine, with synchronous re
 and directly. A run fails if an acknowledged write is lost, two primaries acknowledge writes (split-brain), reads and writes of the test's
 registers are not linearizable, or the old primary's port is still open when the new primary acknowledges its first write.
 
+The faults named "site-" add a remote node in a [second site](second-site.md), with a round trip of 80 ms. An interrupted move is repeated,
+and each run includes the move back. A forced move may lose the writes after the time that it announces, so its registers are not checked.
+
 Downtime is the longest interval without an acknowledged write, until the cluster is healthy again. **A figure without a range comes from
 a single run.** Other figures are medians. See the [benchmarks](BENCHMARKS.md) for repeated measurements, and
 [failure scenarios](failures.md) for the effect on clients.

@@ -40,6 +40,13 @@ type trial struct {
 	firstID          int64 // lowest row ID of the trial
 	injectedAt       time.Duration
 	clientsStoppedAt time.Duration
+	announcedLoss    *announcedLoss // nil without a forced site move
+}
+
+// announcedLoss permits the loss of the rows that server acknowledged after a time.
+type announcedLoss struct {
+	server string
+	after  time.Time
 }
 
 func (c *cluster) startTrial(t *testing.T, seed uint64) *trial {
@@ -55,10 +62,10 @@ func (c *cluster) startTrial(t *testing.T, seed uint64) *trial {
 	if _, err := c.execSQL(timeoutContext(t, time.Minute), s.Leader, Schema(numRegisters)...); err != nil {
 		t.Fatal(err)
 	}
-	for _, h := range dataHosts {
+	for _, h := range c.allDataHosts() {
 		r.startCapture(h)
 	}
-	for _, h := range dataHosts {
+	for _, h := range c.allDataHosts() {
 		for i := range 2 {
 			r.startClient(fmt.Sprintf("client %d of %s", i+1, h), r.mustTarget(h, readWritePort, c.Lab.Dial))
 		}
@@ -177,7 +184,7 @@ func (r *trial) powerOff(host string) {
 func (r *trial) powerOn(host string) {
 	r.Helper()
 	r.must(r.Host(host).PowerOn(r.Context()))
-	if slices.Contains(dataHosts, host) {
+	if slices.Contains(r.allDataHosts(), host) {
 		r.startCapture(host)
 	}
 	r.must(r.Bed.Run(r.Context(), host))
@@ -258,12 +265,30 @@ func (r *trial) checkSynchronous(rec recordings) {
 	}
 }
 
-// finishSynchronous finishes a trial of a synchronous cluster, which must lose no acknowledged row.
+// checkAnnouncedLoss verifies that a forced site move lost no more than it announced.
+func (r *trial) checkAnnouncedLoss(rec recordings) {
+	r.Helper()
+	lost := LostRows(rec.ops, rec.presentRows)
+	r.Logf("the forced move lost %d rows", len(lost))
+	if err := CheckLostTail(rec.ops, lost, r.history.At(r.announcedLoss.after)); err != nil {
+		safety.LostCommits.Errorf(r.T, "%v", err)
+	}
+	others := slices.DeleteFunc(slices.Clone(rec.ops), func(op Op) bool { return op.Server == r.announcedLoss.server })
+	if lost := LostRows(others, rec.presentRows); len(lost) > 0 {
+		safety.LostCommits.Errorf(r.T, "%d rows of the surviving site are lost: %v", len(lost), describeRows(others, lost))
+	}
+}
+
+// finishSynchronous finishes a trial of a synchronous cluster, which may lose acknowledged rows only in a forced site move.
 func (r *trial) finishSynchronous(expect expectation, maxGap time.Duration) trialResult {
 	r.Helper()
 	rec := r.finish()
 	ops, terms, sent := rec.ops, rec.terms, rec.sent
-	r.checkSynchronous(rec)
+	if r.announcedLoss != nil {
+		r.checkAnnouncedLoss(rec)
+	} else {
+		r.checkSynchronous(rec)
+	}
 	res := trialResult{failedOver: slices.ContainsFunc(terms, func(term PrimaryTerm) bool { return term.Server != terms[0].Server })}
 	if expect == expectFailover && len(terms) > 0 && rec.primary == terms[0].Server {
 		r.Errorf("%s has taken the primary's role back; reigns: %v", rec.primary, describeTerms(terms))
