@@ -81,6 +81,7 @@ func (r *run) execute(t *testing.T, p plan, probes int) {
 		r.stepStarts = append(r.stepStarts, time.Now())
 		r.startWrites(t)
 		r.changeFixture(t, 20)
+		r.runSiteAction(t, s, probes)
 		if s.idle {
 			r.stopWrites()
 		}

@@ -18,12 +18,12 @@ type write struct {
 	acknowledged bool
 }
 
-// branch is the database from one restore of the cluster to the next. A failover keeps all commits, and starts no branch.
+// branch is the database from one restore or forced site move to the next. A failover keeps all commits, and starts no branch.
 type branch struct {
 	start time.Time
 	base  rows // the restored rows
-	// archivedUntil is set after a total loss: later commits of the branch may be lost.
-	archivedUntil time.Time
+	// keptUntil is set after a total loss or a forced site move: later commits of the branch may be lost.
+	keptUntil time.Time
 }
 
 // model knows the rows that clients saw at each time. It uses the clients' clock, and neither LSNs nor timelines.
@@ -74,9 +74,9 @@ func (m *model) branchAt(t time.Time) int {
 	return b
 }
 
-// recordTotalLoss records a total loss, before which the repository had all commits up to archived.
-func (m *model) recordTotalLoss(archived time.Time) {
-	m.branches[m.currentBranch()].archivedUntil = archived
+// recordLoss records a total loss or a forced site move, which keeps all commits up to a time.
+func (m *model) recordLoss(keptUntil time.Time) {
+	m.branches[m.currentBranch()].keptUntil = keptUntil
 }
 
 // fork records a restore of the cluster whose server started at start and now has the rows got.
@@ -118,8 +118,8 @@ func (m *model) check(got rows, want []state) error {
 
 func (m *model) compare(got rows, s state) (missing, extra rows) {
 	b := m.branches[s.branch]
-	if !b.archivedUntil.IsZero() && b.archivedUntil.Before(s.from) {
-		s.from = b.archivedUntil
+	if !b.keptUntil.IsZero() && b.keptUntil.Before(s.from) {
+		s.from = b.keptUntil
 	}
 	missing, extra = rows{}, maps.Clone(got)
 	expect := func(id int64, required bool) {

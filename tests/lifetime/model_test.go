@@ -26,7 +26,7 @@ func TestModelPredictsRestoredRows(t *testing.T) {
 		t.Errorf("restored rows: got %v, want only 10", base)
 	}
 	m.fork(second(70), rowSet(10, 20, 30)) // undo
-	m.recordTotalLoss(second(85))
+	m.recordLoss(second(85))
 	m.fork(second(110), rowSet(10, 20, 30, 80, 90))
 
 	for _, c := range []struct {

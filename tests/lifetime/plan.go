@@ -26,6 +26,10 @@ const (
 	stagingCopy         action = "staging copy"
 	replaceNode         action = "node replacement"
 	totalLoss           action = "total loss"
+
+	addRemoteNode action = "join of a remote node"
+	plannedMove   action = "planned site move and back"
+	forcedMove    action = "forced site move and back"
 )
 
 type targetKind string
@@ -77,6 +81,7 @@ var kinds = []struct {
 // step holds all random choices of one step, so that a seed gives the same commands on a machine of any speed.
 type step struct {
 	kind
+	siteAction      action  // precedes the action, or is ""
 	host            string  // the data node on which commands run
 	idle            bool    // no client writes during the action
 	variant         bool    // selects between two forms of the action, such as a full and an incremental backup
@@ -87,6 +92,9 @@ type step struct {
 
 func (s step) String() string {
 	text := string(s.action)
+	if s.siteAction != "" {
+		text = string(s.siteAction) + ", then " + text
+	}
 	switch s.to {
 	case toLatest:
 		text += " to latest"
@@ -130,7 +138,24 @@ func newPlan(seed uint64, n int) plan {
 		steps = append(steps, s)
 	}
 	needsKey := slices.ContainsFunc(steps, func(s step) bool { return s.action == stagingCopy || s.action == totalLoss })
-	return plan{steps: steps, localBackups: !needsKey && random.IntN(3) == 0}
+	p := plan{steps: steps, localBackups: !needsKey && random.IntN(3) == 0}
+	// Backups on the data nodes are lost with their site, and a total loss leaves no second site.
+	if seed%2 == 1 && !p.localBackups && !slices.ContainsFunc(steps, func(s step) bool { return s.action == totalLoss }) {
+		addSiteActions(random, steps)
+	}
+	return p
+}
+
+func addSiteActions(random *rand.Rand, steps []step) {
+	steps[0].siteAction = addRemoteNode
+	for i := 1; i < len(steps); i++ {
+		switch n := random.IntN(6); {
+		case n == 0 && !canUndo(steps[:i]): // the model expects an undo to return to the previous branch
+			steps[i].siteAction = forcedMove
+		case n <= 1:
+			steps[i].siteAction = plannedMove
+		}
+	}
 }
 
 func randomKind(random *rand.Rand, withUndo bool) kind {

@@ -28,13 +28,16 @@ func TestTwentyShortPlansCoverEveryKind(t *testing.T) {
 		t.Logf("seed %d, own disks %t: %q", seed, p.localBackups, p.steps[1:])
 		repositories[p.localBackups] = true
 		for _, s := range p.steps {
-			seen[s.kind] = true
+			seen[s.kind], seen[kind{action: s.siteAction}] = true, true
 		}
 	}
 	for _, k := range kinds {
 		if !seen[k.kind] {
 			t.Errorf("no plan contains %v", k.kind)
 		}
+	}
+	if !seen[kind{action: plannedMove}] || !seen[kind{action: forcedMove}] {
+		t.Error("the plans lack a planned or a forced site move")
 	}
 	if len(repositories) != 2 {
 		t.Error("all plans use the same kind of repository")

@@ -173,7 +173,7 @@ func (r *run) recoverFromTotalLoss(t *testing.T, s step) {
 	goal, archived := r.archivedTarget(t, s)
 	r.stopWrites()
 	r.powerOff(t, allHosts...)
-	r.model.recordTotalLoss(archived)
+	r.model.recordLoss(archived)
 	r.reinstall(t, allHosts...)
 	start := time.Now()
 	tokens := r.initFromKey(t, s.host, "--to", goal.to)
