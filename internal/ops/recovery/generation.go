@@ -102,10 +102,10 @@ func (n *Recovery) beginGeneration(
 		return r, err
 	}
 	g.Former = mergeFormer(n.Config.Name, old.Former, stored.Former) // lostMembers adds the members from the source keyspace
-	r.Generation, r.OldEtcd = number, fmt.Sprintf("%s-generation%d-%s", n.Paths.Etcd(), max(old.Number, 1), g.At.Format("20060102T150405"))
+	r.Generation, r.OldEtcd = number, n.spareEtcdDir(fmt.Sprintf("-generation%d-%s", max(old.Number, 1), g.At.Format("20060102T150405")))
 	if b.serving {
 		r.OldEtcd = n.replacedEtcdDir()
-		if err := errors.Join(os.RemoveAll(r.OldEtcd), os.RemoveAll(n.Paths.Etcd()+".new")); err != nil {
+		if err := errors.Join(os.RemoveAll(r.OldEtcd), os.RemoveAll(n.spareEtcdDir(".new"))); err != nil {
 			return r, fmt.Errorf("delete the etcd data of an earlier move: %w", err)
 		}
 	} else {
@@ -175,7 +175,7 @@ func (n *Recovery) replaceEtcd(
 ) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, etcdStartTimeout)
 	defer cancel()
-	newDir, db := n.Paths.Etcd()+".new", filepath.Join(n.Paths.Lib, "recover.db")
+	newDir, db := n.spareEtcdDir(".new"), filepath.Join(n.Paths.Lib, "recover.db")
 	cfg := n.host.EtcdConfig()
 	old := cfg
 	cfg.DataDir = newDir
@@ -209,7 +209,7 @@ func (n *Recovery) replaceEtcd(
 	}
 	run.IfAborted("generation %d may have begun on this node: restart pgha here and see what pgha status says before anything is repeated. The old etcd is kept as %s or %s",
 		g.Number, oldDir, newDir)
-	if err := embedded.Exchange(newDir, n.Paths.Etcd(), oldDir); err != nil {
+	if err := exchangeEtcdDir(newDir, n.Paths.Etcd(), oldDir); err != nil {
 		return err
 	}
 	n.removeFailureRecord()
