@@ -89,8 +89,8 @@ func decidePlannedMove(o moveObservation) string {
 // decideForcedMove never infers from silence that a site is lost; the operator declares that.
 func decideForcedMove(o moveObservation) string {
 	if len(o.alive) > 0 {
-		return fmt.Sprintf("site %s has no usable primary, but %s: repair that site (pgha status there), or stop its data nodes and repeat",
-			o.from, strings.Join(o.alive, "; "))
+		return fmt.Sprintf("site %s has no usable primary, but %s: wait if a promotion is in progress (pgha status there); "+
+			"otherwise repair that site, or stop its data nodes. Then repeat", o.from, strings.Join(o.alive, "; "))
 	}
 	local := o.reports[o.self.Name].Postgres
 	hasQuorum := o.quorum
