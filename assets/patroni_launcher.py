@@ -839,35 +839,6 @@ def with_before_stop(original):
     return stop
 
 
-def with_checkpoint_wait(original: Callable, seconds: float = 10) -> Callable:
-    """Keeps the leader key in a switchover until a candidate has the shutdown checkpoint; otherwise the old primary needs a
-    rewind. Patroni 3.0 waits only for the preceding WAL switch record, but the segment's padding takes seconds on a slow link."""
-    def is_failover_possible(self, *args, cluster_lsn=None, **kwargs):
-        from patroni.postgresql.misc import parse_lsn
-
-        def has_candidate_at(lsn):
-            return original(self, *args, cluster_lsn=lsn, **kwargs)
-
-        checkpoint = cluster_lsn and parse_lsn(self.state_handler.controldata().get('Latest checkpoint location', '0/0'))
-        if not checkpoint or checkpoint <= cluster_lsn:
-            return has_candidate_at(cluster_lsn)
-        deadline = time.monotonic() + seconds
-        while not has_candidate_at(checkpoint):
-            possible = has_candidate_at(cluster_lsn)
-            if not possible or time.monotonic() >= deadline:
-                return possible
-            time.sleep(0.05)
-        return True
-
-    return is_failover_possible
-
-
-def await_shutdown_checkpoint() -> None:
-    from patroni.ha import Ha
-    if 'cluster_lsn' in inspect.signature(Ha.is_failover_possible).parameters:
-        Ha.is_failover_possible = with_checkpoint_wait(Ha.is_failover_possible)
-
-
 class ShortSleepTime(object):
     """A proxy for the time module that shortens the wait for another node. Patroni checks again in its next cycle."""
 
@@ -949,7 +920,6 @@ def main():
     for patch, drawback in ((shorten_poll_intervals, 'loses more time than it has to'), (enable_tcp_nodelay, 'loses more time than it has to'),
                          (speed_up_postmaster_start, 'loses more time than it has to'), (skip_redundant_writes, 'writes more than it has to'),
                          (allow_distant_primary, 'may time out on a primary in another site'),
-                         (await_shutdown_checkpoint, 'may rewind the old primary after a switchover'),
                          (preload_query_statistics, 'creates clusters without query statistics'),
                          (patch_postmaster_environment, 'starts PostgreSQL without its environment')):
         try:
