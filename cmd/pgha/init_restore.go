@@ -41,6 +41,9 @@ func readRecoveryKey(c *cli.Context) (key backup.RecoveryKey, err error) {
 	case file != "" && text != "":
 		return key, errors.New("give the key with --restore or with --restore-file, not with both")
 	case file != "":
+		if _, err := backup.ParseRecoveryKey(file); err == nil { // the error for a missing file would print the key
+			return key, errors.New("--restore-file takes the name of a file, not the recovery key: save the key in a file")
+		}
 		if text, err = textfile.Read(file); err != nil {
 			return key, fmt.Errorf("read the recovery key: %w", err)
 		}

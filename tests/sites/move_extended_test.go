@@ -74,6 +74,9 @@ func TestPartOfFirstSiteSurvives(t *testing.T) {
 	for _, h := range []string{"n2", "n1"} {
 		clustertest.Must(t, c.PowerOff(h))
 	}
+	clustertest.Must(t, c.PowerOff("r1")) // after this boot, its PostgreSQL waits for etcd
+	clustertest.Must(t, c.PowerOn(clustertest.Within(t, clustertest.Timeout), "r1"))
+	c.AwaitCondition(t, "r1", api.CodeQuorumLost)
 	c.AwaitCondition(t, "witness", api.CodeQuorumLost)
 	moveTo(t, c, "r1", "--allow-data-loss")
 	for _, h := range []string{"n1", "n2"} {

@@ -18,15 +18,16 @@ import (
 type moveObservation struct {
 	self cluster.Member
 	// from is the site that gives up the primary: the active site, or the target of an unfinished move.
-	from         string
-	world        node.World
-	reports      map[string]api.Report // of the members that answer, including this node
-	outOfService string                // the reason, or ""
-	quorum       bool
-	primary      string   // serves writes according to a quorum read, or ""
-	alive        []string // the data nodes of from whose ports answer, with the port
-	lacks        uint64   // the amount of WAL that this node is known to lack
-	allowLoss    bool
+	from            string
+	world           node.World
+	reports         map[string]api.Report // of the members that answer, including this node
+	outOfService    string                // the reason, or ""
+	databaseProblem string                // why the local PostgreSQL cannot start, or ""
+	quorum          bool
+	primary         string   // serves writes according to a quorum read, or ""
+	alive           []string // the data nodes of from whose ports answer, with the port
+	lacks           uint64   // the amount of WAL that this node is known to lack
+	allowLoss       bool
 }
 
 // isPlanned reports whether the primary can take part in the move.
@@ -49,7 +50,9 @@ func decideMove(o moveObservation) string {
 		return w.Restoring.What + " is in progress: finish it first (pgha status)"
 	case w.Major != nil && (o.isPlanned() || !w.Major.Serves):
 		return "a major upgrade is in progress, or can still be rolled back: finish it first (pgha status)"
-	case local.Role != api.Replica && local.Role != api.Primary:
+	case local.Role == "" && o.databaseProblem != "":
+		return o.databaseProblem
+	case local.Role == "" && o.isPlanned(): // after a boot, PostgreSQL waits for etcd, which only a forced move brings back
 		return "PostgreSQL on this node is not a running replica" + api.Paren(local.State) + ": see pgha logs postgres"
 	case o.isPlanned():
 		return decidePlannedMove(o)
@@ -97,7 +100,11 @@ func decideForcedMove(o moveObservation) string {
 	for _, m := range o.world.Members {
 		r := o.reports[m.Name]
 		hasQuorum = hasQuorum || r.Etcd.HasLeader && !r.Etcd.Learner
-		if p := r.Postgres; m.Site == o.self.Site && p.Role != "" && p.SystemID == local.SystemID && p.LSN > local.LSN {
+		switch p := r.Postgres; {
+		case m.Site != o.self.Site || p.Role == "" || p.Astray != "":
+		case local.Role == "":
+			return "PostgreSQL is running on " + m.Name + ", but not on this node: run the command there"
+		case p.SystemID == local.SystemID && p.LSN > local.LSN:
 			return fmt.Sprintf("%s has %s more WAL than this node: run the command there", m.Name, config.FormatBytes(p.LSN-local.LSN))
 		}
 	}
@@ -153,6 +160,7 @@ func (n *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (o mo
 		l, err := n.StableLeadership(ctx)
 		wg.Wait()
 		o.quorum, o.primary, o.reports[o.self.Name] = err == nil, l.Serving(), n.Report(ctx)
+		o.databaseProblem = n.databaseProblem()
 		known := n.LastKnown()
 		known.Position = max(known.Position, n.host.WALPosition())
 		o.lacks = node.EvaluateCoverage(o.self.Name, known).Lacks

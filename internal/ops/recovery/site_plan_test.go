@@ -45,7 +45,10 @@ func TestDecideMove(t *testing.T) {
 			report(o, "r1", func(r *api.Report) { r.RecoveryPoint = time.Date(2027, 3, 4, 14, 2, 11, 9e8, time.Local) })
 		}, "before 2027-03-04 14:02:11"},
 		{"forced during pg_upgrade", true, func(o *o) { o.world.Major = &api.MajorUpgrade{} }, "major upgrade"},
-		{"no PostgreSQL", true, func(o *o) { o.reports["r1"] = api.Report{} }, "not a running replica"},
+		{"no PostgreSQL", false, func(o *o) { o.reports["r1"] = api.Report{} }, "not a running replica"},
+		{"booted without etcd", true, func(o *o) { clear(o.reports) }, ""},
+		{"booted beside a running replica", true, func(o *o) { o.reports["r1"] = api.Report{} }, "running on r2"},
+		{"unusable data", true, func(o *o) { o.reports, o.databaseProblem = nil, "cannot start" }, "cannot start"},
 		{"surviving data node", true, func(o *o) { o.alive = []string{"n2 answers"} }, "n2 answers"},
 		{"surviving witness", true, func(o *o) { o.reports["witness"] = api.Report{} }, ""},
 		{"witness with a quorum", true, func(o *o) { o.reports["witness"] = api.Report{Etcd: api.EtcdReport{HasLeader: true}} }, "quorum"},
