@@ -52,10 +52,14 @@ func testSiteMove(t *testing.T, rtt time.Duration) {
 // awaitSlotCopies advances the logical slot until it starts in WAL that newly copied nodes have.
 func awaitSlotCopies(t *testing.T, c *clustertest.Cluster) {
 	t.Helper()
-	c.AwaitStatus(t, "n1", "usable copies of the logical slot", func(s api.Status) bool {
-		c.Query(t, "n1", "CHECKPOINT")
-		return !s.Conditions.Has(api.CodeLogicalSlots)
-	})
+	advanced := "SELECT restart_lsn >= '" + c.Query(t, "n1", "SELECT pg_current_wal_lsn()") + "' FROM pg_replication_slots WHERE plugin <> ''"
+	for _, host := range []string{"n1", "n2", "r1"} {
+		c.AwaitStatus(t, host, "a usable copy of the logical slot", func(api.Status) bool {
+			c.Query(t, "n1", "SELECT pg_current_xact_id(); CHECKPOINT")
+			out, err := c.Pgha(clustertest.Within(t, clustertest.Timeout), host, "psql", "--node", host, "-XAtc", advanced)
+			return err == nil && strings.TrimSpace(out) == "t" // a copy restarts the replica
+		})
+	}
 }
 
 // moveTo runs pgha site move on a host.

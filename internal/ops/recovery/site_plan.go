@@ -36,6 +36,14 @@ func (o moveObservation) isPlanned() bool {
 	return answers
 }
 
+// busyTimeout is how long a member may take to answer, or a replica to restart for a copy of a logical slot.
+const busyTimeout = 15 * time.Second
+
+// mayBeBusy reports whether the other site is up, but the observation is incomplete.
+func (o moveObservation) mayBeBusy() bool {
+	return len(o.alive) > 0 && (!o.isPlanned() || len(o.reports) < len(o.world.Members) || o.reports[o.self.Name].Postgres.Role == "")
+}
+
 // decideMove returns the reason to refuse a site move to this node, or "".
 func decideMove(o moveObservation) string {
 	w, local := o.world, o.reports[o.self.Name].Postgres
@@ -138,7 +146,23 @@ func (o moveObservation) twoWritersText() string {
 }
 
 // checkMove observes the cluster and returns any refusal as an error. It changes nothing.
-func (n *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (o moveObservation, err error) {
+func (n *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (moveObservation, error) {
+	for start := time.Now(); ; {
+		o, err := n.observeMove(ctx, req)
+		if err != nil {
+			return o, err
+		}
+		refusal := decideMove(o)
+		if refusal == "" {
+			return o, nil
+		}
+		if !o.mayBeBusy() || time.Since(start) > busyTimeout || !node.Sleep(ctx, time.Second) {
+			return o, cluster.Errorf(cluster.CodeConflict, "%s", refusal)
+		}
+	}
+}
+
+func (n *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o moveObservation, err error) {
 	w := n.World()
 	o = moveObservation{world: w, from: w.Settings.ActiveSite(), allowLoss: req.AllowDataLoss}
 	if o.self, err = n.Member(n.Config.Name); err != nil {
@@ -164,9 +188,6 @@ func (n *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (o mo
 		known := n.LastKnown()
 		known.Position = max(known.Position, n.host.WALPosition())
 		o.lacks = node.EvaluateCoverage(o.self.Name, known).Lacks
-	}
-	if refusal := decideMove(o); refusal != "" {
-		return o, cluster.Errorf(cluster.CodeConflict, "%s", refusal)
 	}
 	return o, nil
 }
