@@ -74,6 +74,21 @@ func TestDestroyedSite(t *testing.T) {
 	awaitFullBackup(t, c, "r1", start, "r1", "r2")
 }
 
+// TestRestoreFromFormerSite restores in place from the disks of the site that the cluster has left.
+func TestRestoreFromFormerSite(t *testing.T) {
+	c := newPlainCluster(t)
+	c.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime())
+	awaitFullBackup(t, c, "n1", time.Time{}, "n1", "n2")
+	inMain := markPeriod(t, c, "n1", "main")
+	moveTo(t, c, "r1")
+	awaitFullBackup(t, c, "r1", time.Time{}, "r1")
+	c.MustRun(t, "r1", "restore", "--yes", "--to", inMain)
+	awaitSettled(t, c, "r1")
+	for _, host := range []string{"r1", "n1", "n2"} {
+		c.CheckData(t, safety.WrongRestoredData, host, "SELECT name FROM period", "main", "--node", host)
+	}
+}
+
 func TestOperationsWithRemoteNode(t *testing.T) {
 	c := newPlainCluster(t)
 	c.Step(t, "refusals", func(t *testing.T, _ *testbed.Writer) {

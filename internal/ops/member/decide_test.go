@@ -21,6 +21,7 @@ func TestDecideLeave(t *testing.T) {
 			true, "removing it deletes the cluster"},
 		{"the only voter of two", leaveObservation{members: 2, voters: 1, reachableVoters: 1, voter: true, leader: true, successor: "yes"},
 			false, "only etcd voter"},
+		{"the active site's last data node", leaveObservation{members: 2, data: true, lastInSite: true}, false, "pgha site move"},
 		{"the learner of two", leaveObservation{members: 2, voters: 1, reachableVoters: 1}, true, ""},
 		{"a learner whose voter is away", leaveObservation{members: 3, voters: 2, reachableVoters: 0}, true, ""},
 		{"a voter of three", leaveObservation{members: 3, voters: 3, reachableVoters: 3, voter: true}, false,

@@ -319,7 +319,7 @@ func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, lis
 	statuses := InspectSideTask.RunOnAll(ctx, n, InspectRequest{})
 	for _, name := range n.DataNodes() {
 		a := statuses[name]
-		if a.Err != nil {
+		if a.Err != nil && !n.World().IsPassive(name) { // no instance is started on a remote node
 			listErr = errors.Join(listErr, fmt.Errorf("cannot list the restored copies on %s: %w", name, a.Err))
 		}
 		if a.Value.Busy != "" {
