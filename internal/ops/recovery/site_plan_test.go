@@ -45,7 +45,10 @@ func TestDecideMove(t *testing.T) {
 			report(o, "r1", func(r *api.Report) { r.RecoveryPoint = time.Date(2027, 3, 4, 14, 2, 11, 9e8, time.Local) })
 		}, "before 2027-03-04 14:02:11"},
 		{"forced during pg_upgrade", true, func(o *o) { o.world.Major = &api.MajorUpgrade{} }, "major upgrade"},
-		{"no PostgreSQL", true, func(o *o) { o.reports["r1"] = api.Report{} }, "not a running replica"},
+		{"no PostgreSQL", false, func(o *o) { o.reports["r1"] = api.Report{} }, "not a running replica"},
+		{"booted without etcd", true, func(o *o) { clear(o.reports) }, ""},
+		{"booted beside a running replica", true, func(o *o) { o.reports["r1"] = api.Report{} }, "running on r2"},
+		{"unusable data", true, func(o *o) { o.reports, o.databaseProblem = nil, "cannot start" }, "cannot start"},
 		{"surviving data node", true, func(o *o) { o.alive = []string{"n2 answers"} }, "n2 answers"},
 		{"surviving witness", true, func(o *o) { o.reports["witness"] = api.Report{} }, ""},
 		{"witness with a quorum", true, func(o *o) { o.reports["witness"] = api.Report{Etcd: api.EtcdReport{HasLeader: true}} }, "quorum"},
@@ -58,7 +61,8 @@ func TestDecideMove(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			obs := o{from: "main", reports: map[string]api.Report{}, allowLoss: c.lost}
-			for _, m := range []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "witness"}, {Name: "r1", Site: "west"}, {Name: "r2", Site: "west"}} {
+			for _, m := range []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "witness"},
+				{Name: "r1", Site: "west"}, {Name: "r2", Site: "west"}} {
 				m.Role, m.Version = cluster.RoleData, api.Version
 				if obs.world.Members = append(obs.world.Members, m); m.Site != "" || !c.lost {
 					obs.reports[m.Name] = api.Report{Postgres: api.PostgresReport{Role: api.Replica, LSN: 100}}
