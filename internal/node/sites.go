@@ -37,7 +37,8 @@ func (w World) DataNodesIn(site string) []cluster.Member {
 
 // ActiveDataNodes returns the data nodes that are not passive.
 func (w World) ActiveDataNodes() []cluster.Member {
-	return slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData || w.IsPassive(m.Name) })
+	return slices.DeleteFunc(slices.Clone(w.Members),
+		func(m cluster.Member) bool { return m.Role != cluster.RoleData || w.IsPassive(m.Name) })
 }
 
 // Tags returns the Patroni tags for m.

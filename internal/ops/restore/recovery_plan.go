@@ -59,7 +59,8 @@ func (r *Manager) preferNewerBase(ctx context.Context, s selector, plan recovery
 	}
 	s.closed = true
 	for _, e := range r.formerEngines() {
-		if other, err := s.plan(ctx, e, plan.to); err == nil && other.first().Stop.After(plan.first().Stop) && at.After(other.first().Stop) {
+		other, err := s.plan(ctx, e, plan.to)
+		if err == nil && other.first().Stop.After(plan.first().Stop) && at.After(other.first().Stop) {
 			other.highestTimeline = max(other.highestTimeline, plan.highestTimeline)
 			plan = other
 		}
