@@ -45,9 +45,8 @@ func TestSharedRepository(t *testing.T) {
 
 	clustertest.Must(t, c.PowerOff("r1"))
 	clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), "m1"))
-	clustertest.Must(t, c.Start(clustertest.Within(t, clustertest.Timeout), "m1", "init", "--no-service", "--yes",
-		"--memory", testbed.Memory, "--name", "m1", "--address", c.Addr("m1"), "--restore-file", key))
-	c.AwaitStatus(t, "m1", "the restored cluster", func(s api.Status) bool { return s.Leader == "m1" && s.Gate != nil && s.Gate.Open })
+	_, err := c.Restore(clustertest.Within(t, clustertest.Timeout), "m1", key)
+	clustertest.Must(t, err)
 	c.CheckData(t, safety.WrongRestoredData, "m1", "SELECT name FROM period", "after west")
 	c.Query(t, "m1", "DELETE FROM period")
 }
