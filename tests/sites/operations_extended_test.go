@@ -45,7 +45,7 @@ func TestSharedRepository(t *testing.T) {
 
 	clustertest.Must(t, c.PowerOff("r1"))
 	clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), "m1"))
-	_, err := c.Init(clustertest.Within(t, clustertest.Timeout), "m1", "--yes", "--restore-file", key)
+	_, err := c.Restore(clustertest.Within(t, clustertest.Timeout), "m1", key)
 	clustertest.Must(t, err)
 	c.CheckData(t, safety.WrongRestoredData, "m1", "SELECT name FROM period", "after west")
 	c.Query(t, "m1", "DELETE FROM period")
@@ -72,6 +72,21 @@ func TestDestroyedSite(t *testing.T) {
 	clustertest.Must(t, c.Lab.SetRemote(0, "r2"))
 	c.MustJoin(t, "r2", c.JoinToken(t, "r1", "token", "create", "--json"))
 	awaitFullBackup(t, c, "r1", start, "r1", "r2")
+}
+
+// TestRestoreFromFormerSite restores in place from the disks of the site that the cluster has left.
+func TestRestoreFromFormerSite(t *testing.T) {
+	c := newPlainCluster(t)
+	c.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime())
+	awaitFullBackup(t, c, "n1", time.Time{}, "n1", "n2")
+	inMain := markPeriod(t, c, "n1", "main")
+	moveTo(t, c, "r1")
+	awaitFullBackup(t, c, "r1", time.Time{}, "r1")
+	c.MustRun(t, "r1", "restore", "--yes", "--to", inMain)
+	awaitSettled(t, c, "r1")
+	for _, host := range []string{"r1", "n1", "n2"} {
+		c.CheckData(t, safety.WrongRestoredData, host, "SELECT name FROM period", "main", "--node", host)
+	}
 }
 
 func TestOperationsWithRemoteNode(t *testing.T) {
