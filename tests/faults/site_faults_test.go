@@ -44,11 +44,11 @@ var siteFaults = []fault{
 			}
 		},
 	},
-	moveFault("site-move", "a planned move to the remote node", func(*trial) {}),
+	moveFault("site-move", "a planned move to the remote node", func(r *trial) { r.moveOnce(remoteHost) }),
 	killedMove("sync", "it waits to be in sync", "until r1 is in sync"),
 	killedMove("switchover", "the old primary has stopped", "has stopped and is fenced"),
 	killedMove("promoted", "it is the primary without a vote", promotedLine),
-	killedMove("etcd", "it replaces its etcd", "stopping this node's etcd").asQuick(),
+	killedMove("etcd", "it replaces its etcd", "stopping this node's etcd"),
 	killedMove("following", "the other members start to follow", "has begun"),
 	moveFault("site-follower-killed", "SIGKILL to the old primary's pgha when it learns of the new generation in a planned move",
 		func(r *trial) {
@@ -62,24 +62,19 @@ var siteFaults = []fault{
 	}),
 	{
 		name: "site-lost-in-move", description: "the remote node loses power right after its promotion; a forced move leads back",
-		expect: expectEither, maxGap: maxMoveGap, script: loseSiteInMove,
+		expect: expectEither, maxGap: maxMoveGap, script: loseSiteInMove, quick: true,
 	},
-}
-
-func (f fault) asQuick() fault {
-	f.quick = true
-	return f
 }
 
 // moveFault returns a fault that runs attempt, completes the move to the remote node, and moves back.
 func moveFault(name, description string, attempt func(*trial)) fault {
 	return fault{name: name, description: description, expect: expectEither, maxGap: maxMoveGap, script: func(r *trial) {
 		attempt(r)
-		for _, host := range []string{remoteHost, r.primary} {
-			r.repeatMove([]string{host})
-			r.waitForFollowers(host)
-			r.waitForAllClients(r.history.Now())
-		}
+		r.repeatMove([]string{remoteHost})
+		r.waitForFollowers(remoteHost)
+		r.waitForAllClients(r.history.Now())
+		r.moveOnce(r.primary)
+		r.waitForFollowers(r.primary)
 	}}
 }
 
@@ -126,6 +121,12 @@ func (r *trial) cutSiteLink() func() {
 func (r *trial) restartDaemon(host string) {
 	r.must(r.Kill(host))
 	r.must(r.Bed.Run(r.Context(), host))
+}
+
+// moveOnce runs a planned move that must succeed.
+func (r *trial) moveOnce(host string) {
+	_, err := r.Pgha(timeoutContext(r.T, waitTimeout), host, "site", "move", "--yes")
+	r.must(err)
 }
 
 // interruptMove runs a planned move to the remote node, and calls interrupt when the command prints line.
