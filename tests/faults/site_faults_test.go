@@ -123,10 +123,15 @@ func (r *trial) restartDaemon(host string) {
 	r.must(r.Bed.Run(r.Context(), host))
 }
 
-// moveOnce runs a planned move that must succeed.
+// moveOnce runs a planned move that must succeed as soon as the cluster lock is free.
 func (r *trial) moveOnce(host string) {
-	_, err := r.Pgha(timeoutContext(r.T, waitTimeout), host, "site", "move", "--yes")
-	r.must(err)
+	r.waitFor("the lock of a killed daemon to expire", func() error {
+		_, err := r.Pgha(timeoutContext(r.T, waitTimeout), host, "site", "move", "--yes")
+		if err != nil && !strings.Contains(err.Error(), "another operation is under way") {
+			r.Fatal(err)
+		}
+		return err
+	})
 }
 
 // interruptMove runs a planned move to the remote node, and calls interrupt when the command prints line.
