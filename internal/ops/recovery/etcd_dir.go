@@ -42,7 +42,8 @@ func exchangeEtcdDir(fresh, dir, aside string) error {
 		return fmt.Errorf("replace etcd data: %w", err)
 	}
 	for _, e := range entries {
-		if err := embedded.Exchange(filepath.Join(fresh, e.Name()), filepath.Join(dir, e.Name()), filepath.Join(aside, e.Name())); err != nil {
+		name := e.Name()
+		if err := embedded.Exchange(filepath.Join(fresh, name), filepath.Join(dir, name), filepath.Join(aside, name)); err != nil {
 			return err
 		}
 	}
