@@ -37,7 +37,10 @@ func TestFloatingInSandbox(t *testing.T) {
 	if log := mustRun(ctx, t, m, "cat", "/run/addresses"); strings.Contains(log, "Deleted") || !strings.Contains(log, addr) {
 		t.Errorf("address changes during the restarts:\n%s", log)
 	}
-	run("systemctl restart systemd-networkd")
+	// systemd-networkd removes foreign addresses, but only from the interfaces that it manages.
+	run(`printf '[Match]\nName=eth0\n[Network]\nAddress=` + m.Addr() + `/24\n' >/etc/systemd/network/eth0.network
+		systemctl restart systemd-networkd
+		timeout 120 sh -c 'until grep -q "Deleted.*` + addr + `" /run/addresses; do networkctl reconfigure eth0; sleep 1; done'`)
 	if failed := testbed.Failed(w.Stop()); len(failed) > 0 {
 		t.Errorf("the session was interrupted: %v", failed[0].Err)
 	}
