@@ -179,6 +179,7 @@ func loseFirstSite(t *testing.T, c *clustertest.Cluster) {
 	}
 	healLink(t, c)
 	c.MustFail(t, "r1", []string{"site", "move", "--yes"}, "r1 has every commit acknowledged before", "--allow-data-loss")
+	c.MustFail(t, "r1", []string{"member", "list"}, "pgha status")
 	r := moveTo(t, c, "r1", "--allow-data-loss")
 	if !r.Forced || r.LostAfter.Before(started) {
 		t.Fatalf("got %+v, want a forced move with a recovery point after %s", r, started)

@@ -34,7 +34,7 @@ func (ms *Manager) list(ctx context.Context) (api.MemberList, error) {
 	defer cancel()
 	nodes, _, err := store.Members(readCtx)
 	if err != nil {
-		return api.MemberList{}, err
+		return api.MemberList{}, fmt.Errorf("%w; this command needs an etcd quorum, but pgha status lists the members without one", err)
 	}
 	former, err := store.FormerMembers(readCtx)
 	if err != nil {

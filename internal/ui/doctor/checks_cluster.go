@@ -223,6 +223,9 @@ func decideMembers(o *Observation) verdict {
 				critical("pgha on "+m.Name+" does not answer, but its host is up", "on "+m.Name+": systemctl start pgha, then pgha doctor"))
 		case !tried:
 			vs = append(vs, critical(m.Name+" does not answer", "check that the host is up, and run there: systemctl start pgha"))
+		case o.Status.Conditions.Has(api.CodeQuorumLost): // pgha member replace needs a quorum
+			vs = append(vs, critical(m.Name+" is unreachable: its host or network is down",
+				"start the hosts or fix their network; if they are lost for good, pgha status shows how to continue"))
 		default:
 			vs = append(vs, critical(m.Name+" is unreachable: its host or network is down",
 				"start the host "+m.Name+" or fix its network; if it is lost for good: pgha member replace "+m.Name))

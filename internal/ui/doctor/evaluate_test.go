@@ -111,6 +111,16 @@ func TestRootCauseHidesConsequences(t *testing.T) {
 	}
 }
 
+func TestUnreachableMembersWithoutQuorum(t *testing.T) {
+	o := healthyCluster()
+	o.makeUnreachable("w", false)
+	o.makeUnreachable("n2", false)
+	o.Status.Conditions = append(o.Status.Conditions, api.CodeQuorumLost.New("no quorum", ""))
+	if got := decideMembers(o).command; !strings.Contains(got, "pgha status") || strings.Contains(got, "member replace") {
+		t.Errorf("the remedy is %q", got)
+	}
+}
+
 func TestExitCode(t *testing.T) {
 	for s, want := range map[Severity]int{OK: 0, Note: 0, Warning: 1, Critical: 2, Unknown: 3} {
 		if got := s.ExitCode(); got != want {
