@@ -44,6 +44,9 @@ func (o *observation) applySites(w World, reports map[string]api.Report) string 
 		m := &o.members[i]
 		m.Site, m.Remote = w.SiteOf(m.Name), w.IsPassive(m.Name)
 		m.LacksCommits = m.LacksCommits && !m.Remote
+		if m.Remote && o.leader == "" { // the primary's last known position is stale if the link is cut
+			m.LagBytes = -1
+		}
 		if r := reports[m.Name]; m.Remote && !r.RecoveryPoint.IsZero() {
 			m.RecoveryPoint = r.RecoveryPoint.Add(-r.ClockOffset) // by this node's clock, like Status.At
 		}

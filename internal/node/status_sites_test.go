@@ -85,3 +85,12 @@ func TestTagsWithSites(t *testing.T) {
 		}
 	}
 }
+
+func TestRemoteLagIsUnknownWithoutPrimary(t *testing.T) {
+	for leader, want := range map[string]int64{"n1": 0, "": -1} {
+		o := observation{leader: leader, members: []api.MemberStatus{{Name: "r1"}}}
+		if o.applySites(twoSites(), nil); o.members[0].LagBytes != want {
+			t.Errorf("primary %q: lag %d, want %d", leader, o.members[0].LagBytes, want)
+		}
+	}
+}
