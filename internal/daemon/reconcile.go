@@ -161,15 +161,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 		if w.Credentials, w.Forged, err = store.Credentials(ctx); err != nil {
 			return err
 		}
-		got, err := srv.Client().Get(ctx, patroni.Prefix(n.Config.Cluster), clientv3.WithPrefix(), clientv3.WithSerializable())
-		if err != nil {
-			return fmt.Errorf("read Patroni's keys: %w", err)
-		}
-		kvs := make([]patroni.KV, 0, len(got.Kvs))
-		for _, kv := range got.Kvs {
-			kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
-		}
-		if w.View, err = patroni.ParseView(n.Config.Cluster, kvs); err != nil {
+		if w.View, err = n.readPatroniView(ctx, srv.Client()); err != nil {
 			return err
 		}
 		w.ViewFresh, w.ViewReadAt = true, time.Now()
@@ -180,6 +172,19 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	}
 	n.SetWorld(w)
 	return w, err
+}
+
+// readPatroniView reads Patroni's keys from the local member.
+func (n *Daemon) readPatroniView(ctx context.Context, c *clientv3.Client) (patroni.ClusterView, error) {
+	got, err := c.Get(ctx, patroni.Prefix(n.Config.Cluster), clientv3.WithPrefix(), clientv3.WithSerializable())
+	if err != nil {
+		return patroni.ClusterView{}, fmt.Errorf("read Patroni's keys: %w", err)
+	}
+	kvs := make([]patroni.KV, 0, len(got.Kvs))
+	for _, kv := range got.Kvs {
+		kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
+	}
+	return patroni.ParseView(n.Config.Cluster, kvs)
 }
 
 // unverifiedMembersError names the members that are listed as data nodes without a data node's signature.

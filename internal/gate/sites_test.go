@@ -46,7 +46,8 @@ func TestOwnerDuringSiteMove(t *testing.T) {
 		c.change(m)
 		op, _ := m.NextOp(o.now)
 
-		if op.Kind != c.next || op.Put.IsSealed() != c.sealed || m.IsSealed() || c.sealed && (op.openFor != time.Minute || !m.heartbeat.exiting) {
+		if op.Kind != c.next || op.Put.IsSealed() != c.sealed || m.IsSealed() ||
+			c.sealed && (op.openFor != time.Minute || !m.heartbeat.exiting) {
 			t.Errorf("%s: %+v", name, op)
 		}
 	}

@@ -72,17 +72,7 @@ func assess(o observation) verdict {
 		v.durability = api.Promise{Mode: v.durability.Mode, Text: "the latest commits may be only in site " + o.sites.active}
 		return v
 	case !o.hasView, o.partitioned:
-		v.health, v.outage = api.Unknown, api.CodeStateUnknown
-		v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known, because this node cannot read the cluster's state"}
-		v.text = "this node cannot read the cluster's state"
-		v.todo = append(o.problems.Lines(), "wait for this node to start, or ask another one: pgha status")
-		if o.partitioned {
-			v.outage, v.text = api.CodeEtcdPartitioned, "this node's etcd is cut off from the etcd leader, "+
-				"so the cluster's state is unknown here"
-			to := cmp.Or(strings.Join(unreachableNames(o.members, api.MemberStatus.Voter), " and "), "etcd's leader")
-			v.todo = []string{"if this persists, fix the link between this node and " + to, "ask another node meanwhile: pgha status"}
-		}
-		return v
+		return unknownVerdict(o, v)
 	case !o.quorum && reachable > voters/2:
 		v.health, v.outage = api.NoLeader, api.CodeEtcdElection
 		v.text = "etcd is electing a leader: clients cannot write until it has one"
@@ -265,4 +255,19 @@ func unreachableNames(ms []api.MemberStatus, match func(api.MemberStatus) bool) 
 		}
 	}
 	return out
+}
+
+// unknownVerdict completes v for a node that cannot read the cluster's state.
+func unknownVerdict(o observation, v verdict) verdict {
+	v.health, v.outage = api.Unknown, api.CodeStateUnknown
+	v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known, because this node cannot read the cluster's state"}
+	v.text = "this node cannot read the cluster's state"
+	v.todo = append(o.problems.Lines(), "wait for this node to start, or ask another one: pgha status")
+	if o.partitioned {
+		v.outage, v.text = api.CodeEtcdPartitioned, "this node's etcd is cut off from the etcd leader, "+
+			"so the cluster's state is unknown here"
+		to := cmp.Or(strings.Join(unreachableNames(o.members, api.MemberStatus.Voter), " and "), "etcd's leader")
+		v.todo = []string{"if this persists, fix the link between this node and " + to, "ask another node meanwhile: pgha status"}
+	}
+	return v
 }

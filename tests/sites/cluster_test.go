@@ -34,7 +34,7 @@ func joinSite(t *testing.T, c *clustertest.Cluster, host, site string, rtt time.
 	t.Helper()
 	clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), host))
 	clustertest.Must(t, c.Lab.SetRemote(rtt, host))
-	c.MustJoin(t, host, c.JoinToken(t, "n1", append([]string{"token", "create", "--json", "--site", site}, tokenArgs...)...))
+	c.MustJoin(t, host, c.JoinToken(t, "n1", append([]string{"token", "create", "--json", "--site", site}, tokenArgs...)...), tokenArgs...)
 }
 
 // cutLink drops all traffic between the hosts of the two sites. Clients still reach both sites.

@@ -118,7 +118,8 @@ func (n *Recovery) moveVotes(ctx context.Context, run *ops.Run, o moveObservatio
 		s := n.Status(ctx)
 		var pending []string
 		for _, m := range s.Members {
-			if m.Etcd == api.EtcdNone || m.EtcdAway != "" || m.Waiting != "" {
+			staleTag := m.NoFailover && !m.Remote && m.Maintenance == nil // remote nodes are tagged in asynchronous mode
+			if m.Etcd == api.EtcdNone || m.EtcdAway != "" || m.Waiting != "" || staleTag {
 				pending = append(pending, m.Name)
 			}
 		}
