@@ -94,6 +94,7 @@ var apiCases = []apiCase{
 	{"GET /v1/flush-position", "", 403, 403, 403, skipped},
 	{"POST /v1/beside/session", "", 403, 403, 403, 400},
 	{"POST /v1/backup-channel", "", 403, 403, 403, 400},
+	{"POST /v1/generation/follow", "", 403, 403, 400, 400},
 	{"GET /v1/firewall", "", 403, 403, 200, 200},
 	{"POST /v1/firewall/check", "", 403, 403, 403, 400},
 	{"POST /v1/firewall/try", "", 403, 403, 403, 400},
