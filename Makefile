@@ -42,7 +42,7 @@ ALL_TAGS = full,extended
 LANES ?= 3
 # The suites with real clusters, longest first so that the lanes end together.
 CORE_SUITES = $(addprefix pgha/tests/,upgrade faults core)
-FULL_SUITES = $(addprefix pgha/tests/,systemd day2 e2e ordinary backups faults lifetime security sites upgrade major)
+FULL_SUITES = $(addprefix pgha/tests/,systemd day2 e2e sites ordinary backups faults lifetime security upgrade major)
 # All other packages with tests.
 PACKAGES = $(filter-out $(CORE_SUITES) $(FULL_SUITES),\
 	$(shell $(GO) list -tags full -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
@@ -60,7 +60,7 @@ PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/
 
 .DEFAULT_GOAL := help
 .PHONY: help install package release build demo unit test test-full scenario race debian13 ubuntu newest major soak lifetime scan bench fuzz \
-	azure host-events drill screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
+	azure host-events sites drill screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -136,6 +136,10 @@ debian13: deps build ## test booted hosts on Debian 13, and two data nodes with 
 
 drill: deps build ## compare the drill with an independent client, and run it with other settings; needs an idle machine
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestDrill(Accuracy|Variants)' ./tests/lifetime
+
+sites: deps build ## run all tests and faults of a second site
+	$(GO_TEST) -tags $(ALL_TAGS) -timeout 3h -v ./tests/sites
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run 'TestFaults/site-' ./tests/faults
 
 # noble is Ubuntu 24.04, resolute is 26.04.
 UBUNTU ?= noble

@@ -62,7 +62,7 @@ var siteFaults = []fault{
 	}),
 	{
 		name: "site-lost-in-move", description: "the remote node loses power right after its promotion; a forced move leads back",
-		expect: expectEither, maxGap: maxMoveGap, script: loseSiteInMove, quick: true,
+		expect: expectEither, maxGap: maxMoveGap, script: loseSiteInMove,
 	},
 }
 
