@@ -115,20 +115,20 @@ func TestGrowFromOneToThreeUnderWrites(t *testing.T) {
 	}
 }
 
-func TestThirdLearnerIsRejectedWithCause(t *testing.T) {
+func TestNinthLearnerIsRejectedWithCause(t *testing.T) {
 	c := newCluster(t)
 	cfg := c.config(1, true)
 	cfg.Bootstrap = true
 	s := start(t, cfg)
 	awaitReady(t, s)
-	for i := 2; i <= 3; i++ {
+	for i := 2; i <= 9; i++ {
 		if _, _, err := s.AddLearner(testCtx(t), c.config(i, true).PeerURL); err != nil {
 			t.Fatal(err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	_, _, err := s.AddLearner(ctx, c.config(4, true).PeerURL)
+	_, _, err := s.AddLearner(ctx, c.config(10, true).PeerURL)
 	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "too many learner") {
 		t.Errorf("got %v, want the deadline and its cause", err)
 	}
