@@ -66,3 +66,17 @@ func TestReplicaUnderSealedRecord(t *testing.T) {
 		t.Error("a new heartbeat process grants a lease for a revision of the next generation")
 	}
 }
+
+func TestOutageStartsBeforeRecovery(t *testing.T) {
+	var start Instant
+	for owner, want := range map[string]time.Duration{"n1": time.Hour + time.Second, "n2": time.Second} {
+		trace, m := failoverTracer{self: "r1"}, &Machine{seenAt: start, view: View{Record: &Record{Owner: "n1", Epoch: 1, State: Open}}}
+		trace.recordResponse(response{}, m, m.seenAt)
+		m.seenAt, m.view.Record = start.Add(time.Hour), &Record{Owner: owner, Epoch: 2, State: Promoting}
+		trace.recordResponse(response{}, m, m.seenAt)
+		trace.recordSend(Op{Kind: Claim, At: m.seenAt.Add(time.Second), Put: Record{Owner: "r1", Epoch: 3}}, m)
+		if got := trace.f.Total(); got != want {
+			t.Errorf("takeover from %s: got %s, want %s", owner, got, want)
+		}
+	}
+}

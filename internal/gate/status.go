@@ -120,6 +120,9 @@ type failoverTracer struct {
 	self       string
 	onComplete func(Failover)
 	facts      epochFacts
+	// The last owner whose gate was seen open. A recovery rewrites the record, which is no sign of life of that owner.
+	openOwner string
+	openAt    Instant
 
 	f                                          Failover
 	requested, acquired                        bool // ownership
@@ -137,6 +140,9 @@ func (t *failoverTracer) recordSend(op Op, m *Machine) {
 	t.f.Loss = decideLoss(t.facts, m.view, m.local.WAL)
 	t.f.Planned = t.facts.planned && stateOf(m.view) == Closed && t.f.Loss != LossForced
 	t.lastSeenAt, t.sentAt = m.seenAt, op.At
+	if stateOf(m.view) == Promoting && t.f.From == t.openOwner {
+		t.lastSeenAt = t.openAt
+	}
 	t.f.At = time.Unix(0, t.lastSeenAt.Wall)
 	if stateOf(m.view) != Closed {
 		t.f.Detect = min(m.timers.RenewInterval, op.At.Sub(t.lastSeenAt))
@@ -150,6 +156,9 @@ func (t *failoverTracer) recordSend(op Op, m *Machine) {
 
 func (t *failoverTracer) recordResponse(resp response, m *Machine, now Instant) {
 	t.facts = t.facts.update(t.self, m.view)
+	if stateOf(m.view) == Open {
+		t.openOwner, t.openAt = ownerOf(m.view), m.seenAt
+	}
 	switch {
 	case t.requested && m.isOwner() && m.view.Record.Epoch == t.f.Epoch:
 		// Rely on the record, because the response may be lost, for example when etcd loses its leader.
