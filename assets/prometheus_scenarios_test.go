@@ -135,6 +135,9 @@ var scenarios = []scenario{
 		pgha_postgres_role{node="n2",role="replica"} gone
 		pgha_member_maintenance{node=each,member="witness"} 1`,
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
+	{name: "only a remote replica follows", changes: `
+		pgha_site_lag_seconds{node="n1",member="n2"} 1`,
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
 	{name: "the replica was removed", changes: `
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone
 		pgha_postgres_role{node="n2",role="replica"} gone

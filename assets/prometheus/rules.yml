@@ -92,15 +92,18 @@ groups:
         expr: |
           pgha_gate_open * pgha_gate_owner == 1
           and on (cluster, node) pgha_postgres_scrape_ok == 1
-          unless on (cluster, node) pgha_postgres_standby_lag_bytes
+          unless on (cluster, node) (
+            label_replace(pgha_postgres_standby_lag_bytes, "member", "$1", "standby", "(.*)")
+            unless on (cluster, member) pgha_site_lag_seconds
+          )
           unless on (cluster) (
             (pgha_cluster_leader == 0 and on (cluster, member) pgha_member_maintenance == 1)
-            unless on (cluster) (pgha_cluster_leader == 0 unless on (cluster, member) pgha_member_maintenance == 1)
+            unless on (cluster) (pgha_cluster_leader == 0 unless on (cluster, member) (pgha_member_maintenance == 1 or pgha_site_lag_seconds))
           )
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }}: no replica follows the primary {{ $labels.node }}"
+          summary: "{{ $labels.cluster }}: no replica can take over from the primary {{ $labels.node }}"
           description: "Clients are served, but failover is impossible if {{ $labels.node }} is lost."
           data: "Yes: all commits since the replica disconnected are on {{ $labels.node }} alone."
           action: >-

@@ -8,6 +8,7 @@ import (
 
 	"pgha/internal/base/host"
 	"pgha/internal/base/tick"
+	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -45,7 +46,8 @@ func (m *Manager) checkNetwork(ctx context.Context) error {
 		return cluster.CheckFloating(w.Settings.Floating, w.Members, chosen)
 	}
 	holder := m.n.Peers.LastReport(s.Owner).Floating
-	if b.Hook || !s.Quorum || !holder.Held || holder.Address != b.Addr {
+	ownerLost := !s.Quorum || s.State != gate.Open || s.Silent > monitorInterval // its last report is stale
+	if b.Hook || ownerLost || !holder.Held || holder.Address != b.Addr {
 		return nil
 	}
 	if found, _ := host.HasAddress(b.Addr); found { // rebind reports a failed listing

@@ -81,6 +81,9 @@ func conditionsMessage(s api.Status, kind string, conditions api.Conditions) api
 		if !strings.Contains(line, c.Node) {
 			line = c.Node + ": " + line
 		}
+		if kind == kindResolved && slices.Contains(outageCodes, c.Code) { // the cause, such as a lost site, may persist
+			line = "the outage; " + s.Leader + " accepts writes"
+		}
 		if title == "" {
 			title = strings.ToUpper(kind) + ": " + line
 		}

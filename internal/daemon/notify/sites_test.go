@@ -16,3 +16,11 @@ func TestRemoteNodeReportsOnlyALostSite(t *testing.T) {
 		}
 	}
 }
+
+func TestResolvedOutageDoesNotRepeatItsCause(t *testing.T) {
+	m := conditionsMessage(api.Status{Cluster: "c", Leader: "r1"}, kindResolved,
+		api.Conditions{api.CodeQuorumLost.New("site main does not answer", "")})
+	if want := "[c] RESOLVED: the outage; r1 accepts writes"; m.Title != want {
+		t.Errorf("got %q, want %q", m.Title, want)
+	}
+}
