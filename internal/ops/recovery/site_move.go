@@ -19,8 +19,6 @@ const (
 	// moveStepTimeout limits each wait of a site move.
 	moveStepTimeout = 2 * time.Minute
 	movePoll        = 250 * time.Millisecond
-	// maxAppointments allows for a new synchronous standby that drops out again just before the switchover.
-	maxAppointments = 3
 	// sealedLease keeps the primary's gate open while its etcd is replaced.
 	sealedLease = 15 * time.Second
 )
@@ -90,15 +88,7 @@ func (n *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration
 	if err != nil {
 		return 0, err
 	}
-	var result api.HandOverResult
-	for range maxAppointments {
-		if err := switchover.Appoint(ctx, n.Node, run, self); err != nil || n.host.Gate().Self {
-			return 0, err
-		}
-		if result, err = switchover.Execute(ctx, n.Node, run, self, true); result.From != "" { // the switchover has started
-			break
-		}
-	}
+	result, err := switchover.AppointAndExecute(ctx, n.Node, run, self)
 	if err != nil && run.AbortState() != "" {
 		run.IfAborted("%s. To finish the move, repeat pgha site move on %s", run.AbortState(), self)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -14,6 +15,8 @@ const (
 	// MaxAppointLag is the lag below which a replica may be made the synchronous standby. Commits wait until it has caught up.
 	MaxAppointLag  = 16 << 20
 	appointTimeout = time.Minute
+	// maxAppointments allows for a new synchronous standby that drops out again, for example to copy a logical slot.
+	maxAppointments = 3
 )
 
 // needsAppointment reports whether target could take over, except that another replica is the synchronous standby. Patroni keeps
@@ -28,17 +31,30 @@ func (o Observation) needsAppointment(target string) bool {
 	return err == nil
 }
 
-// Appoint makes target the only candidate for the synchronous standby while the caller holds the cluster lock, and waits until
-// target can take over.
-func Appoint(ctx context.Context, n *node.Node, steps ops.Steps, target string) error {
+// AppointAndExecute makes target the only candidate for the synchronous standby while the caller holds the cluster lock, and
+// switches over to target. The result is zero if target is the primary already.
+func AppointAndExecute(ctx context.Context, n *node.Node, steps ops.Steps, target string) (r api.HandOverResult, err error) {
 	if err := ops.PutWhileLocked(ctx, n, node.KeyMovingTo, target); err != nil {
-		return err
+		return r, err
 	}
+	for range maxAppointments {
+		if leader, err := awaitEligible(ctx, n, steps, target); err != nil || leader == target {
+			return r, err
+		}
+		if r, err = Execute(ctx, n, steps, target, true); r.From != "" { // the switchover has started
+			break
+		}
+	}
+	return r, err
+}
+
+// awaitEligible waits until target can take over or is the primary, and returns the primary.
+func awaitEligible(ctx context.Context, n *node.Node, steps ops.Steps, target string) (leader string, err error) {
 	start, wake := time.Now(), NewPatroniWaker(n)
-	return ops.PollUntil(ctx, steps, 4*pollInterval, "wait until "+target+" is in sync", func(ctx context.Context) (string, bool, error) {
+	err = ops.PollUntil(ctx, steps, 4*pollInterval, "wait until "+target+" is in sync", func(ctx context.Context) (string, bool, error) {
 		o, _, err := observe(ctx, n)
 		_, refusal := Decide(o, target)
-		if err == nil && (refusal == nil || o.Leader == target) {
+		if leader = o.Leader; err == nil && (refusal == nil || leader == target) {
 			return "", true, nil
 		}
 		if time.Since(start) > appointTimeout {
@@ -47,4 +63,5 @@ func Appoint(ctx context.Context, n *node.Node, steps ops.Steps, target string) 
 		wake(ctx, o.Leader)
 		return "until " + target + " is in sync", false, nil
 	})
+	return leader, err
 }

@@ -33,9 +33,7 @@ func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.Switchove
 	}
 	if req.Target != "" && len(n.DataNodes()) > 2 {
 		if seen, _, err := Observe(ctx, n); err == nil && seen.needsAppointment(req.Target) {
-			if err := Appoint(ctx, n, o, req.Target); err != nil {
-				return nil, err
-			}
+			return AppointAndExecute(ctx, n, o, req.Target)
 		}
 	}
 	return Execute(ctx, n, o, req.Target, true)

@@ -1,0 +1,27 @@
+package switchover
+
+import "testing"
+
+func TestNeedsAppointment(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(o *Observation, target *Member)
+		want   bool
+	}{
+		"another replica is in sync": {func(*Observation, *Member) {}, true},
+		"no replica is in sync":      {func(o *Observation, _ *Member) { o.Members[1].Sync = false }, false},
+		"asynchronous mode":          {func(o *Observation, _ *Member) { o.Async = true }, false},
+		"paused":                     {func(o *Observation, _ *Member) { o.Paused = true }, false},
+		"in sync already":            {func(_ *Observation, m *Member) { m.Sync = true }, false},
+		"remote":                     {func(_ *Observation, m *Member) { m.Remote = true }, false},
+		"not streaming":              {func(_ *Observation, m *Member) { m.Streaming = false }, false},
+		"lagging":                    {func(_ *Observation, m *Member) { m.LagBytes = MaxAppointLag + 1 }, false},
+	} {
+		o := Observation{Leader: "n1", Members: append(healthyMembers(), healthyMembers()[1])}
+		target := &o.Members[3]
+		target.Name, target.Sync = "n3", false
+		c.change(&o, target)
+		if got := o.needsAppointment("n3"); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
