@@ -180,11 +180,7 @@ func (n *Daemon) readPatroniView(ctx context.Context, c *clientv3.Client) (patro
 	if err != nil {
 		return patroni.ClusterView{}, fmt.Errorf("read Patroni's keys: %w", err)
 	}
-	kvs := make([]patroni.KV, 0, len(got.Kvs))
-	for _, kv := range got.Kvs {
-		kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
-	}
-	return patroni.ParseView(n.Config.Cluster, kvs)
+	return n.ParsePatroniView(got.Kvs)
 }
 
 // unverifiedMembersError names the members that are listed as data nodes without a data node's signature.

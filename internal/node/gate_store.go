@@ -80,16 +80,14 @@ func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View,
 		}
 		v.Record, v.RecordRev = &r, gateKVs[0].ModRevision
 	}
-	kvs := make([]patroni.KV, 0, len(patroniKVs))
 	statusKey := patroni.Prefix(s.n.Config.Cluster) + patroni.KeyStatus
 	for _, kv := range patroniKVs {
 		if string(kv.Key) == statusKey {
 			v.History = kv.CreateRevision
 		}
-		kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
 	}
 	// Unparsable Patroni keys prevent a takeover but do not affect the current owner.
-	c, err := patroni.ParseView(s.n.Config.Cluster, kvs)
+	c, err := s.n.ParsePatroniView(patroniKVs)
 	v.NoFailover = err != nil || c.Config == nil
 	v.Sync.Rev, v.ConfigRev = c.ModRevisions[patroni.KeySync], c.ModRevisions[patroni.KeyConfig]
 	v.Leader, v.Paused, v.Optime = c.Leader, c.Paused, c.Status.Optime

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
@@ -52,12 +53,17 @@ func (n *Node) Leadership(ctx context.Context) (Leadership, error) {
 		}
 		l.Rev = kv.ModRevision
 	}
-	var kvs []patroni.KV
-	for _, kv := range r.Responses[1].GetResponseRange().Kvs {
+	l.View, err = n.ParsePatroniView(r.Responses[1].GetResponseRange().Kvs)
+	return l, err
+}
+
+// ParsePatroniView parses Patroni's keys as etcd returns them.
+func (n *Node) ParsePatroniView(keys []*mvccpb.KeyValue) (patroni.ClusterView, error) {
+	kvs := make([]patroni.KV, 0, len(keys))
+	for _, kv := range keys {
 		kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
 	}
-	l.View, err = patroni.ParseView(n.Config.Cluster, kvs)
-	return l, err
+	return patroni.ParseView(n.Config.Cluster, kvs)
 }
 
 // gateOpenTimeout bounds the wait for the holder of Patroni's leader key to open its gate.

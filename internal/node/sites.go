@@ -35,8 +35,8 @@ func (w World) DataNodesIn(site string) []cluster.Member {
 		func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.SiteName() != site })
 }
 
-// ActiveDataNodes returns the data nodes that are not passive.
-func (w World) ActiveDataNodes() []cluster.Member {
+// PromotableNodes returns the data nodes of the active site, and the target of a site move.
+func (w World) PromotableNodes() []cluster.Member {
 	return slices.DeleteFunc(slices.Clone(w.Members),
 		func(m cluster.Member) bool { return m.Role != cluster.RoleData || w.IsPassive(m.Name) })
 }

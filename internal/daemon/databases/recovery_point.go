@@ -3,7 +3,6 @@ package databases
 import (
 	"context"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -80,7 +79,7 @@ func (d *Manager) trackRecoveryPoint(ctx context.Context) {
 			return
 		}
 	}
-	path := filepath.Join(d.n.Paths.Lib, "recovery-point.json")
+	path := d.n.Paths.RecoveryPoint()
 	var saved flushSample
 	if fsx.ReadJSON(path, &saved) != nil {
 		saved = flushSample{}
@@ -117,7 +116,7 @@ func (d *Manager) trackRecoveryPoint(ctx context.Context) {
 				d.setRecoveryPoint(point)
 			}
 		}
-		if time.Since(savedAt) >= recoveryPointSaveInterval {
+		if saved.At.IsZero() || time.Since(savedAt) >= recoveryPointSaveInterval {
 			save()
 		}
 	}

@@ -189,3 +189,6 @@ func MakeDirs(p Paths) error {
 // FloatingHook is the operator's program that moves a provider's floating address. It is not a setting, because any etcd member
 // could then choose a program that runs as root.
 func (p Paths) FloatingHook() string { return filepath.Join(p.Etc, "floating-hook") }
+
+// RecoveryPoint is the file in which a remote replica saves its recovery point.
+func (p Paths) RecoveryPoint() string { return filepath.Join(p.Lib, "recovery-point.json") }

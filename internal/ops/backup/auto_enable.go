@@ -35,7 +35,7 @@ func (b *Manager) autoEnable(ctx context.Context, runner *ops.Runner, attempts *
 		return
 	}
 	s := autoEnableState{pending: b.isAutoEnablePending(), synced: w.Settings.Async || len(w.View.Sync.Standbys) > 0, attempts: *attempts}
-	for _, m := range w.ActiveDataNodes() {
+	for _, m := range w.PromotableNodes() {
 		if m.State != cluster.StateJoining {
 			s.joined++
 		}

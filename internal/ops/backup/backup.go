@@ -71,7 +71,7 @@ func (b *Manager) observe(ctx context.Context, n *node.Node) (observation, error
 		return o, err
 	}
 	o.restoring = n.World().Restoring
-	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().ActiveDataNodes(), node.None{}) {
+	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().PromotableNodes(), node.None{}) {
 		if a.Err == nil {
 			o.nodes[name] = a.Value
 		}
@@ -205,7 +205,7 @@ func (b *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
 func (b *Manager) ListByNode(ctx context.Context, n *node.Node) (map[string][]api.Backup, error) {
 	out := map[string][]api.Backup{}
 	var lastErr error
-	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().ActiveDataNodes(), node.None{}) {
+	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().PromotableNodes(), node.None{}) {
 		switch {
 		case a.Err != nil:
 			lastErr = fmt.Errorf("ask %s for its backups: %w", name, a.Err)

@@ -591,7 +591,7 @@ func (b *Manager) backUpToLocalRepos(
 	ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, req api.BackupRequest,
 ) (out api.BackupResult, err error) {
 	var errs []error
-	states := StateTask.RunOnMembers(ctx, n, n.World().ActiveDataNodes(), node.None{})
+	states := StateTask.RunOnMembers(ctx, n, n.World().PromotableNodes(), node.None{})
 	for _, name := range v.repoNodes() {
 		if req.Node != "" && req.Node != name {
 			continue

@@ -45,11 +45,7 @@ func (n *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost, 
 	if err != nil {
 		return fmt.Errorf("read Patroni's keys: %w", err)
 	}
-	var kvs []patroni.KV
-	for _, kv := range read.Kvs {
-		kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value})
-	}
-	view, _ := patroni.ParseView(n.Config.Cluster, kvs) // a damaged key counts as absent
+	view, _ := n.ParsePatroniView(read.Kvs) // a damaged key counts as absent
 	if view.Config == nil {
 		return nil
 	}

@@ -185,7 +185,7 @@ func decideFresh(started, newest time.Time) error {
 
 // chooseChecker chooses a node with enough free space for a restore check, preferring replicas.
 func chooseChecker(ctx context.Context, n *node.Node) (c hostSurvey, name string, err error) {
-	active := n.World().ActiveDataNodes()
+	active := n.World().PromotableNodes()
 	c = hostSurvey{dataNodes: node.MemberNames(active)}
 	if o, _, err := switchover.Observe(ctx, n); err == nil {
 		c.leader = o.Leader
