@@ -18,9 +18,7 @@ const remoteHost = "r1"
 func (r *run) runSiteAction(t *testing.T, s step, probes int) {
 	switch s.siteAction {
 	case addRemoteNode:
-		clustertest.Must(t, r.AddHosts(clustertest.Within(t, clustertest.Timeout), remoteHost))
-		clustertest.Must(t, r.Lab.SetRemote(80*time.Millisecond, remoteHost))
-		r.MustJoin(t, remoteHost, r.JoinToken(t, s.host, "token", "create", "--json", "--site", "west"))
+		joinRemoteNode(t, r.Cluster, s.host)
 		return
 	case plannedMove:
 		r.pgha(t, remoteHost, "site", "move", "--yes")
@@ -36,6 +34,12 @@ func (r *run) runSiteAction(t *testing.T, s step, probes int) {
 	r.checkRange(t, step{host: remoteHost, fraction: s.fraction}, probes)
 	r.startWrites(t)
 	r.pgha(t, s.host, "site", "move", "--yes")
+}
+
+func joinRemoteNode(t *testing.T, c *clustertest.Cluster, issuer string) {
+	clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), remoteHost))
+	clustertest.Must(t, c.Lab.SetRemote(80*time.Millisecond, remoteHost))
+	c.MustJoin(t, remoteHost, c.JoinToken(t, issuer, "token", "create", "--json", "--site", "west"))
 }
 
 // awaitRecoveryPoint waits until a remote node has all commits from before this call.

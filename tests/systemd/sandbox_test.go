@@ -304,13 +304,7 @@ func (cs *clusterSuite) testChildrenSurviveDaemon(t *testing.T) {
 
 func (cs *clusterSuite) testBinaryUpgrade(t *testing.T) {
 	ctx := timeoutContext(t, 8*time.Minute)
-	next := filepath.Join(t.TempDir(), "pgha")
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-tags", "urfave_cli_no_docs", "-buildvcs=false",
-		"-ldflags", "-s -w -X pgha/api.Version=v99.0.0", "-o", next, "pgha/cmd/pgha")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build: %v: %s", err, out)
-	}
+	next := buildNextVersion(ctx, t)
 	if err := cs.n1.Copy(next, installPath+".dpkg-new"); err != nil {
 		t.Fatal(err)
 	}
@@ -412,4 +406,17 @@ func (cs *clusterSuite) testSymlinkedDirectories(t *testing.T) {
 	if out, err := runInSandbox(ctx, t, cs.witness, "touch /big/pgha-probe"); err == nil {
 		t.Errorf("/big of the witness can be written to from the sandbox %s", out)
 	}
+}
+
+// buildNextVersion builds pgha as v99.0.0 and returns the path.
+func buildNextVersion(ctx context.Context, t *testing.T) string {
+	t.Helper()
+	next := filepath.Join(t.TempDir(), "pgha")
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-tags", "urfave_cli_no_docs", "-buildvcs=false",
+		"-ldflags", "-s -w -X pgha/api.Version=v99.0.0", "-o", next, "pgha/cmd/pgha")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("build: %v: %s", err, out)
+	}
+	return next
 }

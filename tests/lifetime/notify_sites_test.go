@@ -1,0 +1,34 @@
+//go:build full && extended
+
+package lifetime
+
+import (
+	"testing"
+	"time"
+
+	"pgha/tests/clustertest"
+)
+
+// TestNotificationsWithSites cuts the link, and then loses the first site. Both sites reach the target.
+func TestNotificationsWithSites(t *testing.T) {
+	r := newNotifyCluster(t)
+	joinRemoteNode(t, r.Cluster, "n1")
+	r.MustRun(t, "n1", r.addArgs(t, "webhook", "webhook")...)
+	r.MustRun(t, "n1", "notify", "test")
+	for _, host := range allHosts {
+		clustertest.Must(t, r.Lab.Cut(host, remoteHost))
+	}
+	cut := time.Now()
+	r.awaitMessage(t, "webhook", "PROBLEM", "site main does not answer", "Reported by r1")
+	r.awaitMessage(t, "webhook", "PROBLEM", "r1 does not answer", "Reported by n1")
+
+	for _, host := range allHosts {
+		clustertest.Must(t, r.PowerOff(host))
+	}
+	silent := time.Since(cut)
+	r.MustRun(t, remoteHost, "site", "move", "--yes", "--allow-data-loss")
+	if f := r.awaitMessage(t, "webhook", "FAILOVER: r1").Failover; f.Lossless || f.Seconds < silent.Seconds() {
+		t.Errorf("the first site was silent for %s before the move: %+v", silent, f)
+	}
+	r.awaitMessage(t, "webhook", "RESOLVED", "r1 accepts writes")
+}
