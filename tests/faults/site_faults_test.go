@@ -46,7 +46,7 @@ var siteFaults = []fault{
 	},
 	moveFault("site-move", "a planned move to the remote node", func(r *trial) { r.moveOnce(remoteHost) }),
 	killedMove("sync", "it waits to be in sync", "until r1 is in sync"),
-	killedMove("switchover", "the old primary has stopped", "has stopped and is fenced"),
+	killedMove("switchover", "it is being promoted", "holds the write lease"),
 	killedMove("promoted", "it is the primary without a vote", promotedLine),
 	killedMove("etcd", "it replaces its etcd", "stopping this node's etcd"),
 	killedMove("following", "the other members start to follow", "has begun"),

@@ -1,0 +1,43 @@
+//go:build integration || full
+
+package patroni
+
+import "testing"
+
+// virtualClock lets the launcher's patches wait without delay.
+const virtualClock = `
+from unittest.mock import Mock
+import pgha_rewind
+
+waits = []
+pgha_rewind.time = Mock(monotonic=lambda: sum(waits), sleep=waits.append)
+`
+
+func TestLauncherDeliversShutdownCheckpoint(t *testing.T) {
+	runLauncherScript(t, virtualClock+`
+ha = Mock(release_leader_key_voluntarily=lambda node, lsn: round(sum(waits)))
+pgha_rewind.deliver_shutdown_checkpoint(ha)
+for name, nosync, peer, seconds in [('remote', True, '10.0.0.1', 2), ('stalled', True, '10.0.0.1', 60),
+                                    ('local', False, '10.0.0.1', 2), ('other replica', True, '10.0.0.11', 2)]:
+    waits.clear()
+    node, sender = Mock(), Mock(cmdline=lambda: ['postgres: main: walsender replicator %s(4711) streaming' % peer])
+    node.patroni.nosync = nosync
+    node.cluster.get_member().conn_kwargs = lambda: {'host': '10.0.0.1'}
+    node.state_handler.is_running().children = lambda: [sender] * (sum(waits) < seconds)
+    print(name + ':', ha.release_leader_key_voluntarily(node, 1))
+`, "\nremote: 2\n", "\nstalled: 5\n", "\nlocal: 0\n", "\nother replica: 0\n")
+}
+
+func TestLauncherRechecksReplicaOnOldTimeline(t *testing.T) {
+	runLauncherScript(t, virtualClock+`
+patched = Mock()
+pgha_rewind.recheck_while_behind(patched)
+for name, timeline in [('behind', 2), ('following', 3)]:
+    server = Mock(state='running', role='replica', received_timeline=lambda: timeline)
+    rewind = Mock(['trigger_check_diverged_lsn'], _postgresql=server)
+    for _ in range(40):
+        patched.rewind_or_reinitialize_needed_and_possible(rewind, Mock(data={'timeline': 3}))
+        waits.append(1)
+    print(name + ':', rewind.trigger_check_diverged_lsn.call_count)
+`, "\nbehind: 2\n", "\nfollowing: 0\n")
+}
