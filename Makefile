@@ -46,10 +46,10 @@ FULL_SUITES = $(addprefix pgha/tests/,systemd day2 e2e sites ordinary backups fa
 # All other packages with tests.
 PACKAGES = $(filter-out $(CORE_SUITES) $(FULL_SUITES),\
 	$(shell $(GO) list -tags full -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
-# These have little concurrent code of their own, or spend their time inside etcd. Only make race checks them for data races.
-NO_RACE = $(addprefix pgha/,api assets assets/grafana cmd/pgha embedded systemd tests/bench tests/cluster tests/deps tests/scan) \
-	$(addprefix pgha/internal/,host/harden lab/testbed model/config node/install pg/haproxy pg/pgbackrest pg/pgbouncer pg/sqladmin \
-	ui/bundle ui/doctor ui/watch ui/web)
+# These have little concurrent code of their own, or spend their time in etcd or bcrypt. Only make race checks them for data races.
+NO_RACE = $(addprefix pgha/,api assets assets/grafana cmd/pgha docs embedded systemd tests/bench tests/cluster tests/deps tests/scan) \
+	$(addprefix pgha/internal/,host/harden lab/testbed model/cluster model/config node/install pg/haproxy pg/pgbackrest pg/pgbouncer \
+	pg/sqladmin ui/bundle ui/doctor ui/watch ui/web)
 # Build tags add tests to the lower tiers. This pattern for -run selects the tests that the tag full adds.
 FULL_TESTS = $(shell grep -rl --include='*_test.go' '^//go:build full' . | xargs grep -ohP '^func \K(Test|Fuzz)\w+' | paste -sd '|')
 
@@ -103,10 +103,11 @@ test: test-deps build bin/runner ## run the unit, integration and core cluster t
 
 # Clusters mostly wait, so the race detector runs beside them. It would see only the clients of a cluster.
 # gate is in both jobs because its long simulation is not built with the race detector.
-test-full: deps build bin/runner ## run the slow and timing-dependent tests, a major upgrade and the race detector
-	@bin/runner -retry \
-		bin/test-full.log $(GO_TEST) -tags full -p $(LANES) -run '^($(FULL_TESTS))$$' -- $(FULL_SUITES) pgha/internal/gate $(NO_RACE) + \
-		bin/test-race.log nice -n 5 env CGO_ENABLED=1 $(GO_TEST) -tags full -race -p 2 -- $(filter-out $(NO_RACE),$(PACKAGES))
+RACE_JOB = bin/test-race.log nice -n 5 env CGO_ENABLED=1 $(GO_TEST) -tags full -race -p 2 -- $(filter-out $(NO_RACE),$(PACKAGES))
+
+test-full: deps build bin/runner ## run the slow and timing-dependent tests, a major upgrade and the race detector (ONLY, EXCEPT)
+	@bin/runner -retry bin/test-full$(if $(ONLY),-only).log $(GO_TEST) -tags full -p $(LANES) -run '^($(FULL_TESTS))$$' -- \
+		$(or $(ONLY:%=pgha/tests/%),$(filter-out $(EXCEPT:%=pgha/tests/%),$(FULL_SUITES)) pgha/internal/gate $(NO_RACE) + $(RACE_JOB))
 
 SCENARIO_FILES = $(shell grep -rl --include='*_test.go' --exclude-dir=testdata '^func $(firstword $(subst /, ,$(NAME)))\b' .)
 
@@ -140,6 +141,7 @@ drill: deps build ## compare the drill with an independent client, and run it wi
 sites: deps build ## run all tests and faults of a second site
 	$(GO_TEST) -tags $(ALL_TAGS) -timeout 3h -v ./tests/sites
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run 'TestFaults/site-' ./tests/faults
+	$(GO_TEST) -tags $(ALL_TAGS) -p 1 -v -run 'WithSites|SiteMove|WithRemoteNode' ./tests/lifetime ./tests/systemd ./tests/major
 
 # noble is Ubuntu 24.04, resolute is 26.04.
 UBUNTU ?= noble
