@@ -149,7 +149,8 @@ func describeUnreachable(names []string) []string {
 	case 1:
 		return []string{names[0] + " does not answer"}
 	}
-	return []string{strings.Join(names, " and ") + " do not answer"}
+	last := len(names) - 1
+	return []string{strings.Join(names[:last], ", ") + " and " + names[last] + " do not answer"}
 }
 
 // describeEtcdOutages lists the members whose etcd is unavailable although their pgha responds.

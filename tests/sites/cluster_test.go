@@ -15,6 +15,8 @@ import (
 // bin is the binary under test: PGHA_BIN, or one built by TestMain.
 var bin string
 
+var firstSite = []string{"n1", "n2", "witness"}
+
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
 	os.Exit(clustertest.Main(m, &bin))

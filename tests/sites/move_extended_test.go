@@ -95,3 +95,25 @@ func TestPartOfFirstSiteSurvives(t *testing.T) {
 	awaitSettled(t, c, "n2")
 	c.Fixture.Check(t, safety.LostCommits, "r1", "--node", "r1")
 }
+
+// TestMissedTimeline loses the first site after a change of primary that reached the etcd of r1, but not its PostgreSQL.
+func TestMissedTimeline(t *testing.T) {
+	c := newPlainCluster(t)
+	c.AwaitHealthy(t)
+	onHost(t, c, "r1", "nft 'table inet wal { chain out { type filter hook output priority 0; oif != lo tcp dport 5442 drop; }; }'")
+	c.MustRun(t, "n1", "switchover", "--yes")
+	w := startWriter(t, c, "n2")
+	c.AwaitCommit(t, w)
+	c.AwaitStatus(t, "r1", "the new primary", func(s api.Status) bool { return s.Leader == "n2" })
+	for _, h := range firstSite {
+		clustertest.Must(t, c.PowerOff(h))
+	}
+	lost := testbed.Acked(w.Stop())
+	onHost(t, c, "r1", "nft delete table inet wal")
+	moveTo(t, c, "r1", "--allow-data-loss")
+	for _, h := range firstSite {
+		clustertest.Must(t, c.PowerOn(clustertest.Within(t, clustertest.Timeout), h))
+	}
+	awaitSettled(t, c, "r1")
+	requireKeptAside(t, c, "n2", lost)
+}

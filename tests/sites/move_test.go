@@ -162,7 +162,6 @@ func lostRows(t *testing.T, c *clustertest.Cluster, host string, writes []testbe
 
 // loseFirstSite cuts the link shortly before the power, so that the remote replica lacks commits.
 func loseFirstSite(t *testing.T, c *clustertest.Cluster) {
-	firstSite := []string{"n1", "n2", "witness"}
 	primary := c.AwaitHealthy(t).Leader
 	w := startWriter(t, c, "n1", "n2")
 	c.AwaitCommit(t, w)

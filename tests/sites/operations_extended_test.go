@@ -38,7 +38,7 @@ func TestSharedRepository(t *testing.T) {
 			safety.SplitBrain.Fatalf(t, "the first site acknowledged a commit %s after it had stopped", write.At.Sub(stopped))
 		}
 	}
-	for _, host := range []string{"n1", "n2", "witness"} {
+	for _, host := range firstSite {
 		clustertest.Must(t, c.PowerOff(host))
 	}
 	requirePeriod(t, c, "r1", inMain, "main")
@@ -57,7 +57,6 @@ func TestDestroyedSite(t *testing.T) {
 	c.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime())
 	cutLink(t, c)
 	c.MustRun(t, "n1", "backup", "now")
-	firstSite := []string{"n1", "n2", "witness"}
 	for _, host := range firstSite {
 		clustertest.Must(t, c.PowerOff(host))
 	}

@@ -58,7 +58,9 @@ func (n *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost, 
 	if err != nil {
 		return err
 	}
-	if _, err := c.Put(ctx, prefix+patroni.KeyConfig, config); err != nil {
+	// Patroni promotes no node that has missed the last timeline of the history. The new primary writes its own history.
+	_, err = c.Txn(ctx).Then(clientv3.OpPut(prefix+patroni.KeyConfig, config), clientv3.OpDelete(prefix+patroni.KeyHistory)).Commit()
+	if err != nil {
 		return fmt.Errorf("write the next timeline: %w", err)
 	}
 	return nil
