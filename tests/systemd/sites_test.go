@@ -52,6 +52,8 @@ func waitRecoveryPoint(t *testing.T, remote *machine.Machine) {
 	t.Helper()
 	now := time.Now()
 	waitStatus(t, remote, "a current recovery point", func(s api.Status) bool {
-		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == remote.Name() && m.RecoveryPoint.After(now) })
+		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool {
+			return m.Name == remote.Name() && m.RecoveryPoint.After(now)
+		})
 	})
 }
