@@ -163,7 +163,8 @@ func TestReplaceEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := patroni.Prefix(n.Config.Cluster)
-	preserved := map[string]string{p + "config": `{"ttl":60}`, p + "initialize": "7000000000000000001", p + "history": "[]"}
+	preserved := map[string]string{p + "config": `{"ttl":60}`, p + "initialize": "7000000000000000001"}
+	preserved[p+"history"] = `[[1,100,"promotion"]]`
 	stale := []string{p + "leader", p + "members/n1", p + "members/n2", p + "failover", p + "sync", p + "status", p + "optime/leader",
 		store.Prefix() + "tokens/00", ops.LockKey(n.Node)}
 	put := func(key, value string) {
@@ -243,7 +244,9 @@ func TestReplaceEtcd(t *testing.T) {
 		}
 	}
 	// The configuration gains the rule that keeps the new generation off the lost members' timelines.
-	preserved[p+"config"] = `{"pgha_timelines":{"system":"7000000000000000001","next":101,"keep_below":0},"ttl":60}`
+	preserved[p+"config"] = `{"pgha_timelines":{"system":"7000000000000000001","next":102,"keep_below":0},"ttl":60}`
+	// That rule replaces the history, which would forbid the promotion of a node on timeline 1.
+	preserved[p+"history"] = ""
 	for key, want := range preserved {
 		if v := get(key); v != want {
 			safety.WrongRestoredData.Errorf(t, "%s is %q", key, v)
