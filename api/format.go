@@ -159,13 +159,18 @@ func LagText(n int64) string {
 }
 
 // OrList joins names as "a, b or c".
-func OrList(names []string) string {
+func OrList(names []string) string { return joinList(names, " or ") }
+
+// AndList joins names as "a, b and c".
+func AndList(names []string) string { return joinList(names, " and ") }
+
+func joinList(names []string, lastSeparator string) string {
 	out := ""
 	for i, name := range names {
 		switch {
 		case i == 0:
 		case i == len(names)-1:
-			out += " or "
+			out += lastSeparator
 		default:
 			out += ", "
 		}

@@ -149,8 +149,7 @@ func describeUnreachable(names []string) []string {
 	case 1:
 		return []string{names[0] + " does not answer"}
 	}
-	last := len(names) - 1
-	return []string{strings.Join(names[:last], ", ") + " and " + names[last] + " do not answer"}
+	return []string{api.AndList(names) + " do not answer"}
 }
 
 // describeEtcdOutages lists the members whose etcd is unavailable although their pgha responds.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"pgha/api"
 	"pgha/internal/lab/testbed"
@@ -72,4 +73,14 @@ func (r *Cluster) AwaitRemoved(t *testing.T, host string, wants ...string) {
 	}
 	r.AwaitStatus(t, host, "the daemon to answer", func(s api.Status) bool { return s.SeenBy != "" })
 	check("after a restart")
+}
+
+// JoinSite adds a host behind the link, whose round-trip time becomes rtt, and joins the host to a site.
+// issuer creates the token. Pass --witness in tokenArgs for a witness.
+func (r *Cluster) JoinSite(t *testing.T, issuer, host, site string, rtt time.Duration, tokenArgs ...string) {
+	t.Helper()
+	Must(t, r.AddHosts(Within(t, Timeout), host))
+	Must(t, r.Lab.SetRemote(rtt, host))
+	token := r.JoinToken(t, issuer, append([]string{"token", "create", "--json", "--site", site}, tokenArgs...)...)
+	r.MustJoin(t, host, token, tokenArgs...)
 }

@@ -12,7 +12,7 @@ import (
 // TestNotificationsWithSites cuts the link, and then loses the first site. Both sites reach the target.
 func TestNotificationsWithSites(t *testing.T) {
 	r := newNotifyCluster(t)
-	joinRemoteNode(t, r.Cluster, "n1")
+	r.JoinSite(t, "n1", remoteHost, "west", 80*time.Millisecond)
 	r.MustRun(t, "n1", r.addArgs(t, "webhook", "webhook")...)
 	r.MustRun(t, "n1", "notify", "test")
 	for _, host := range allHosts {

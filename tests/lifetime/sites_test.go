@@ -18,7 +18,7 @@ const remoteHost = "r1"
 func (r *run) runSiteAction(t *testing.T, s step, probes int) {
 	switch s.siteAction {
 	case addRemoteNode:
-		joinRemoteNode(t, r.Cluster, s.host)
+		r.JoinSite(t, s.host, remoteHost, "west", 80*time.Millisecond)
 		return
 	case plannedMove:
 		r.pgha(t, remoteHost, "site", "move", "--yes")
@@ -34,12 +34,6 @@ func (r *run) runSiteAction(t *testing.T, s step, probes int) {
 	r.checkRange(t, step{host: remoteHost, fraction: s.fraction}, probes)
 	r.startWrites(t)
 	r.pgha(t, s.host, "site", "move", "--yes")
-}
-
-func joinRemoteNode(t *testing.T, c *clustertest.Cluster, issuer string) {
-	clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), remoteHost))
-	clustertest.Must(t, c.Lab.SetRemote(80*time.Millisecond, remoteHost))
-	c.MustJoin(t, remoteHost, c.JoinToken(t, issuer, "token", "create", "--json", "--site", "west"))
 }
 
 // awaitRecoveryPoint waits until a remote node has all commits from before this call.

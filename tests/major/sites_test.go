@@ -14,9 +14,7 @@ import (
 // TestUpgradeWithRemoteNode upgrades a cluster with a second site, and then moves there and back.
 func TestUpgradeWithRemoteNode(t *testing.T) {
 	c := newOldVersionCluster(t)
-	clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), "r1"))
-	clustertest.Must(t, c.Lab.SetRemote(20*time.Millisecond, "r1"))
-	c.MustJoin(t, "r1", c.JoinToken(t, "n1", "token", "create", "--json", "--site", "west"))
+	c.JoinSite(t, "n1", "r1", "west", 20*time.Millisecond)
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
 		plan := strings.Join(strings.Fields(c.MustRun(t, "n1", "upgrade", "postgres", "--dry-run", "--to", newVersion)), " ")
 		if !strings.Contains(plan, "n2 keeps its old data") || !strings.Contains(plan, "copied again to r1") {

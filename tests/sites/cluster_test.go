@@ -6,7 +6,6 @@ package sites
 import (
 	"os"
 	"testing"
-	"time"
 
 	"pgha/internal/lab"
 	"pgha/tests/clustertest"
@@ -28,15 +27,6 @@ func newCluster(t *testing.T, initArgs ...string) *clustertest.Cluster {
 	c := clustertest.NewEmpty(t, bin)
 	c.Setup(t, func(t *testing.T) { c.CreateWithFixture(t, initArgs...) })
 	return c
-}
-
-// joinSite adds a host behind the link, whose round-trip time becomes rtt, and joins the host to a site.
-// Pass --witness in tokenArgs for a witness.
-func joinSite(t *testing.T, c *clustertest.Cluster, host, site string, rtt time.Duration, tokenArgs ...string) {
-	t.Helper()
-	clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), host))
-	clustertest.Must(t, c.Lab.SetRemote(rtt, host))
-	c.MustJoin(t, host, c.JoinToken(t, "n1", append([]string{"token", "create", "--json", "--site", site}, tokenArgs...)...), tokenArgs...)
 }
 
 // cutLink drops all traffic between the hosts of the two sites. Clients still reach both sites.

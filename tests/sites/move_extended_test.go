@@ -19,9 +19,9 @@ func TestTwoFullSites(t *testing.T) {
 	const rtt = 80 * time.Millisecond
 	c := newCluster(t, "--profile=steady")
 	c.Setup(t, func(t *testing.T) {
-		joinSite(t, c, "r1", "west", rtt)
-		joinSite(t, c, "r2", "west", rtt)
-		joinSite(t, c, "rw", "west", rtt, "--witness")
+		c.JoinSite(t, "n1", "r1", "west", rtt)
+		c.JoinSite(t, "n1", "r2", "west", rtt)
+		c.JoinSite(t, "n1", "rw", "west", rtt, "--witness")
 	})
 	c.Step(t, "failover_in_second_site", func(t *testing.T, w *testbed.Writer) {
 		moveTo(t, c, "r2")
@@ -69,7 +69,7 @@ func failOver(t *testing.T, c *clustertest.Cluster, from, to string) {
 // TestPartOfFirstSiteSurvives loses the quorum of the first site in both possible ways.
 func TestPartOfFirstSiteSurvives(t *testing.T) {
 	c := newCluster(t)
-	joinSite(t, c, "r1", "west", 80*time.Millisecond)
+	c.JoinSite(t, "n1", "r1", "west", 80*time.Millisecond)
 	c.AwaitHealthy(t)
 	for _, h := range []string{"n2", "n1"} {
 		clustertest.Must(t, c.PowerOff(h))

@@ -29,7 +29,7 @@ func testSiteMove(t *testing.T, rtt time.Duration) {
 		c.Query(t, "n1", "SELECT pg_create_logical_replication_slot('changes', 'test_decoding')")
 		c.Fixture = clustertest.LoadFixture(t, c.Bed, bin)
 		c.Fixture.CommitPrepared(t)
-		joinSite(t, c, "r1", "west", rtt)
+		c.JoinSite(t, "n1", "r1", "west", rtt)
 		clustertest.Must(t, c.AddHosts(clustertest.Within(t, clustertest.Timeout), "reader"))
 		onHost(t, c, "reader", fmt.Sprintf(`setsid pg_recvlogical -d "host=%s,%s dbname=app user=app password=%s connect_timeout=10 `+
 			`tcp_user_timeout=10000" --slot changes --start -s 1 -F 1 -f %s </dev/null >/dev/null 2>&1 &`,

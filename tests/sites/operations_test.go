@@ -41,7 +41,7 @@ func newPlainCluster(t *testing.T) *clustertest.Cluster {
 	c := clustertest.New(t, bin)
 	c.Setup(t, func(t *testing.T) {
 		c.Query(t, "n1", "CREATE TABLE period AS SELECT '' AS name")
-		joinSite(t, c, "r1", "west", 20*time.Millisecond)
+		c.JoinSite(t, "n1", "r1", "west", 20*time.Millisecond)
 	})
 	return c
 }

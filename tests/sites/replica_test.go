@@ -58,7 +58,7 @@ func testRemoteReplica(t *testing.T, rtt time.Duration, initArgs ...string) {
 func newClusterWithReplica(t *testing.T, rtt time.Duration, initArgs ...string) *clustertest.Cluster {
 	t.Helper()
 	c := newCluster(t, initArgs...)
-	c.Setup(t, func(t *testing.T) { joinSite(t, c, "r1", "west", rtt) })
+	c.Setup(t, func(t *testing.T) { c.JoinSite(t, "n1", "r1", "west", rtt) })
 	return c
 }
 

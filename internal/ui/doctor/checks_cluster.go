@@ -372,7 +372,7 @@ func decideProxy(o *Observation, f *Facts) verdict {
 				"pgha logs haproxy").onNode())
 	default:
 		vs = append(vs,
-			critical(fmt.Sprintf("HAProxy routes writes to %s, but the primary is %s", joinNames(up), leader), "pgha reload "+f.Node))
+			critical(fmt.Sprintf("HAProxy routes writes to %s, but the primary is %s", api.AndList(up), leader), "pgha reload "+f.Node))
 	}
 	return combine(vs...)
 }
@@ -431,7 +431,7 @@ func formatNodesByValue(nodesByValue map[string][]string) string {
 	var parts []string
 	for v, names := range nodesByValue {
 		slices.Sort(names)
-		parts = append(parts, joinNames(names)+" "+v)
+		parts = append(parts, api.AndList(names)+" "+v)
 	}
 	slices.Sort(parts)
 	return strings.Join(parts, "; ")

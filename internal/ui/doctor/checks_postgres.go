@@ -340,7 +340,7 @@ func decideHBA(o *Observation, f *Facts) verdict {
 	}
 	for _, reason := range slices.Sorted(maps.Keys(rejectedNodes)) {
 		vs = append(vs, critical(fmt.Sprintf("pg_hba.conf refuses all clients that come through %s: %s",
-			joinNames(rejectedNodes[reason]), reason), remedy))
+			api.AndList(rejectedNodes[reason]), reason), remedy))
 	}
 	if !f.Settings.HBALoaded && len(vs) == 0 {
 		vs = append(vs, warn("pg_hba.conf does not match the settings: it was changed by hand, or is not loaded", "pgha reload "+f.Node))

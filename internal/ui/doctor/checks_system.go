@@ -25,7 +25,7 @@ var systemChecks = []Check{
 			if len(f.Programs.Missing) == 0 {
 				return verdict{}
 			}
-			return critical("packages are missing: "+joinNames(f.Programs.Missing),
+			return critical("packages are missing: "+api.AndList(f.Programs.Missing),
 				"apt install "+strings.Join(f.Programs.Missing, " ")).onNode()
 		},
 	},
@@ -39,7 +39,7 @@ var systemChecks = []Check{
 			if len(f.Programs.Unwanted) == 0 {
 				return verdict{}
 			}
-			return warn("apt autoremove may remove "+joinNames(f.Programs.Unwanted),
+			return warn("apt autoremove may remove "+api.AndList(f.Programs.Unwanted),
 				"apt-mark manual "+strings.Join(f.Programs.Unwanted, " ")).onNode()
 		},
 	},
@@ -95,7 +95,7 @@ var systemChecks = []Check{
 			if len(parts) == 0 {
 				return verdict{}
 			}
-			return warn("new versions are installed, but the old ones are still running: "+joinNames(parts), "pgha upgrade postgres")
+			return warn("new versions are installed, but the old ones are still running: "+api.AndList(parts), "pgha upgrade postgres")
 		},
 	},
 	{
@@ -159,7 +159,7 @@ var systemChecks = []Check{
 			case f.Unit.State.NeedReload:
 				return warn("the unit was changed on disk, and systemd has not read it", "systemctl daemon-reload").onNode()
 			case len(f.Unit.State.DropIns) > 0:
-				return note("the unit is changed by "+joinNames(f.Unit.State.DropIns), "systemctl cat pgha").onNode()
+				return note("the unit is changed by "+api.AndList(f.Unit.State.DropIns), "systemctl cat pgha").onNode()
 			}
 			return verdict{}
 		},
@@ -173,7 +173,7 @@ var systemChecks = []Check{
 			if len(f.Unit.Competing) == 0 {
 				return verdict{}
 			}
-			return warn("the distribution's services are running or enabled: "+joinNames(f.Unit.Competing),
+			return warn("the distribution's services are running or enabled: "+api.AndList(f.Unit.Competing),
 				"systemctl disable --now "+strings.Join(f.Unit.Competing, " ")).onNode()
 		},
 	},
@@ -273,10 +273,10 @@ func decideApt(a Apt) verdict {
 		return warn("unattended-upgrades reboots this host automatically, possibly together with the others",
 			"pgha harden apply --rule updates-security").onNode()
 	case len(a.Free) > 0:
-		return note("unattended-upgrades automatically updates the cluster's packages: "+joinNames(a.Free),
+		return note("unattended-upgrades automatically updates the cluster's packages: "+api.AndList(a.Free),
 			"pgha harden apply --rule updates-security").onNode()
 	case len(a.Pending) > 0:
-		return note("updates are available that unattended-upgrades leaves to pgha: "+joinNames(a.Pending), "pgha upgrade postgres")
+		return note("updates are available that unattended-upgrades leaves to pgha: "+api.AndList(a.Pending), "pgha upgrade postgres")
 	}
 	return verdict{}
 }
@@ -335,7 +335,7 @@ func decideConfinement(_ *Observation, f *Facts) verdict {
 	classify(api.PartPostgres, f.Pgha.Report.Postgres.Confinement)
 	switch {
 	case len(unconfined) > 0:
-		return warn(joinNames(unconfined)+" run without confinement", "pgha restart --rolling")
+		return warn(api.AndList(unconfined)+" run without confinement", "pgha restart --rolling")
 	case len(missing) > 0:
 		return note("only partly confined: "+joinTruncated(missing), "pgha help sandbox")
 	}

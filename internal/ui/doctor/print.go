@@ -48,7 +48,7 @@ func printFinding(b *strings.Builder, r Report, f Finding, showAll bool) {
 	if f.Command != "" {
 		where := ""
 		if len(f.On) > 0 && (len(f.On) > 1 || f.On[0] != r.SeenBy) {
-			where = "on " + joinNames(f.On) + ": "
+			where = "on " + api.AndList(f.On) + ": "
 		}
 		fmt.Fprintf(b, "  -> %s%s\n", where, api.Printable(f.Command))
 	}
@@ -64,7 +64,7 @@ func nodePrefix(f Finding) string {
 	if len(f.Nodes) == 0 {
 		return ""
 	}
-	return joinNames(f.Nodes) + ": "
+	return api.AndList(f.Nodes) + ": "
 }
 
 func summaryText(r Report) string {
@@ -83,7 +83,7 @@ func summaryText(r Report) string {
 	if len(parts) == 0 {
 		return "Nothing is wrong."
 	}
-	return joinNames(parts) + "."
+	return api.AndList(parts) + "."
 }
 
 // Explain writes a check's subject, impact and remedy.

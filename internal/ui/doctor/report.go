@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -157,13 +156,4 @@ func formatCount(n int, singular, plural string) string {
 func (f Finding) overlaps(g Finding) bool {
 	return len(f.Nodes) == 0 || len(g.Nodes) == 0 ||
 		slices.ContainsFunc(f.Nodes, func(n string) bool { return slices.Contains(g.Nodes, n) })
-}
-
-// joinNames formats names as "a, b and c".
-func joinNames(names []string) string {
-	if len(names) < 2 {
-		return strings.Join(names, "")
-	}
-	last := len(names) - 1
-	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
