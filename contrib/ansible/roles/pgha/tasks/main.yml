@@ -84,10 +84,10 @@
   changed_when: ((pgha_config.stdout | default('{}', true) | from_json).result | default({})).change | default(0) > 0
 
 - name: Wait until the cluster can survive the loss of any one node
-  ansible.builtin.command: pgha status
+  ansible.builtin.command: pgha status --json
   when: inventory_hostname == pgha_voice and groups.pgha | length > 2 and not ansible_check_mode
   register: pgha_status
-  until: "'survivable now' in pgha_status.stdout"
+  until: (pgha_status.stdout | default('{}', true) | from_json).survives_loss_of_any_node | default(false)
   retries: 60
   delay: 2
   changed_when: false
