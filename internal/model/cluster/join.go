@@ -293,6 +293,9 @@ func CompatibleVersions(a, b string) bool {
 }
 
 func parseVersion(v string) (major, minor uint64, ok bool) {
+	if strings.HasPrefix(v, "v0.2.0-1855-") { // the binaries of release 0.3.0 call themselves 0.2.0
+		return 0, 3, true
+	}
 	parts := strings.SplitN(strings.TrimPrefix(v, "v"), ".", 3)
 	if len(parts) < 2 {
 		return 0, 0, false

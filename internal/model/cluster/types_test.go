@@ -103,6 +103,7 @@ func TestCompatibleVersions(t *testing.T) {
 	}{
 		{"1.2.0", "1.2.9", true}, {"v1.2.0", "1.3.0-rc1", true}, {"1.3.0", "1.2.0", true}, {"1.2.0", "1.4.0", false},
 		{"1.9.0", "2.0.0", false}, {"dev", "1.2.0", true}, {"", "", true}, {"1.2", "1.4", false},
+		{"v0.4.0-1900-g1234567", "v0.2.0-1855-g6448e0e6", true}, {"v0.4.0-1900-g1234567", "v0.2.0-1108-g5a35754", false},
 	} {
 		if got := CompatibleVersions(c.a, c.b); got != c.want {
 			t.Errorf("CompatibleVersions(%q, %q) = %v", c.a, c.b, got)
