@@ -5,6 +5,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // cpuTicks is the machine's CPU time since boot.
@@ -37,4 +38,11 @@ func (t cpuTicks) idleSince(before cpuTicks) string {
 		return "idle time unknown"
 	}
 	return fmt.Sprintf("processors idle for %d %% of it", 100*(t.idle-before.idle)/(t.total-before.total))
+}
+
+// parseCPUTime reads the line that tests/cputime.sh prints after a test binary has ended.
+func parseCPUTime(line string) (used time.Duration, ok bool) {
+	value, found := strings.CutPrefix(line, "CPU time of the package: ")
+	used, err := time.ParseDuration(strings.TrimSpace(value))
+	return used, found && err == nil
 }

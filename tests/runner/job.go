@@ -11,6 +11,7 @@ import (
 
 // job is one go test command. The packages are separate because a retry replaces them.
 type job struct {
+	retry    bool
 	log      string
 	command  []string
 	packages []string
@@ -20,12 +21,16 @@ type job struct {
 func parseJobs(args []string) ([]job, error) {
 	var jobs []job
 	for rest := append(slices.Clone(args), "+"); len(rest) > 0; {
+		retry := rest[0] == "-retry"
+		if retry {
+			rest = rest[1:]
+		}
 		end := slices.Index(rest, "+")
 		dashes := slices.Index(rest[:end], "--")
 		if dashes < 2 || dashes == end-1 {
-			return nil, errors.New("usage: runner [-retry] LOG COMMAND... -- PACKAGE... [+ LOG COMMAND... -- PACKAGE...]")
+			return nil, errors.New("usage: runner [-retry] LOG COMMAND... -- PACKAGE... [+ [-retry] LOG COMMAND... -- PACKAGE...]")
 		}
-		jobs = append(jobs, job{log: rest[0], command: rest[1:dashes], packages: rest[dashes+1 : end]})
+		jobs = append(jobs, job{retry: retry, log: rest[0], command: rest[1:dashes], packages: rest[dashes+1 : end]})
 		rest = rest[end+1:]
 	}
 	return jobs, nil

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -13,11 +12,9 @@ import (
 )
 
 func main() {
-	retry := flag.Bool("retry", false, "run each failed top-level test once more, alone")
-	flag.Parse()
 	// Ctrl-C reaches the tests too. The runner waits for their end and starts no retry.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, os.Stdout, flag.Args(), *retry)
+	err := run(ctx, os.Stdout, os.Args[1:])
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "runner:", err)
@@ -26,7 +23,7 @@ func main() {
 }
 
 // run executes the jobs in args and prints the summary. It returns an error unless the tests pass.
-func run(ctx context.Context, out io.Writer, args []string, retry bool) error {
+func run(ctx context.Context, out io.Writer, args []string) error {
 	jobs, err := parseJobs(args)
 	if err != nil {
 		return err
@@ -40,7 +37,7 @@ func run(ctx context.Context, out io.Writer, args []string, retry bool) error {
 	running.Wait()
 	idle := readCPUTicks().idleSince(before)
 	for i, j := range jobs {
-		if retry && errs[i] == nil {
+		if j.retry && errs[i] == nil {
 			errs[i] = j.retryFailures(ctx, reports[i])
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"pgha/internal/lab/testbed"
 )
 
 // maxTailLines limits the output of a package that failed outside a test, such as by a timeout.
@@ -56,11 +58,13 @@ type report struct {
 	tests         []timing
 	parents       map[name]bool
 	packages      []timing
+	cpuTime       map[string]time.Duration // by package, if measured
+	etcdCrashes   []name                   // one entry for each crash
 }
 
 func newReport(out, log io.Writer) *report {
 	return &report{
-		out: out, log: log, parents: map[name]bool{},
+		out: out, log: log, parents: map[name]bool{}, cpuTime: map[string]time.Duration{},
 		packageOutput: map[name]*strings.Builder{}, output: map[name]*strings.Builder{}, ownOutput: map[name]*strings.Builder{},
 	}
 }
@@ -104,6 +108,12 @@ func (r *report) handleEvent(e event) {
 		appendOutput(r.output, n.topLevel(), e.Output)
 		appendOutput(r.ownOutput, n, e.Output)
 		appendOutput(r.packageOutput, name{pkg: n.pkg}, e.Output)
+		if used, ok := parseCPUTime(e.Output); ok {
+			r.cpuTime[n.pkg] = used
+		}
+		if strings.Contains(e.Output, testbed.EtcdCrashNotice) {
+			r.etcdCrashes = append(r.etcdCrashes, n)
+		}
 	case "pass", "fail", "skip":
 		took := time.Duration(e.Elapsed * float64(time.Second))
 		if e.Test == "" {

@@ -3,11 +3,14 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"pgha/internal/lab/testbed"
 )
 
 const events = `{"Action":"start","Package":"p"}
 {"Action":"run","Package":"p","Test":"TestGood"}
 {"Action":"output","Package":"p","Test":"TestGood","Output":"    a_test.go:1: fine\n"}
+{"Action":"output","Package":"p","Test":"TestGood","Output":"` + testbed.EtcdCrashNotice + ` n2\n"}
 {"Action":"pass","Package":"p","Test":"TestGood","Elapsed":1.5}
 {"Action":"output","Package":"p","Test":"TestBad/part","Output":"    a_test.go:2: the cause\n"}
 {"Action":"output","Package":"p","Test":"TestBad/part","Output":"        line 2\n"}
@@ -16,6 +19,7 @@ const events = `{"Action":"start","Package":"p"}
 {"Action":"output","Package":"p","Test":"TestBad/part","Output":"        line 5\n"}
 {"Action":"fail","Package":"p","Test":"TestBad/part","Elapsed":3}
 {"Action":"fail","Package":"p","Test":"TestBad","Elapsed":4}
+{"Action":"output","Package":"p","Output":"CPU time of the package: 2500000us\n"}
 {"Action":"fail","Package":"p","Elapsed":6}
 {"Action":"output","Package":"q","Test":"TestHangs","Output":"panic: test timed out\n"}
 {"Action":"fail","Package":"q","Elapsed":60}
@@ -38,12 +42,12 @@ func TestReport(t *testing.T) {
 		t.Fatalf("no summary: %s", out.String())
 	}
 	for _, want := range []string{"pass  p TestGood 1.5 s", "the cause", "FAIL  p  6.0 s",
-		"panic: test timed out", "undefined: x", "not an event", "60.0 s  q"} {
+		"panic: test timed out", "undefined: x", "not an event", "2.5 s     6.0 s  p\n  unknown    60.0 s  q"} {
 		if !strings.Contains(live, want) {
 			t.Errorf("%q is not in %s", want, live)
 		}
 	}
-	for _, want := range []string{"3.0 s  p TestBad/part",
+	for _, want := range []string{"3.0 s  p TestBad/part", "etcd crash: 1\n  p TestGood\n",
 		"p TestBad/part\n    a_test.go:2: the cause", "line 4", "q \npanic: test timed out"} {
 		if !strings.Contains(end, want) {
 			t.Errorf("%q is not in the summary %s", want, end)

@@ -49,6 +49,7 @@ func (j job) retryFailures(ctx context.Context, r *report) error {
 		if err != nil {
 			return fmt.Errorf("retry %s: %w", f.test, err)
 		}
+		r.etcdCrashes = append(r.etcdCrashes, second.etcdCrashes...)
 		f.flaky = len(second.failures) == 0 && second.passed == 1
 		f.remark = "failed twice, see " + retry.log
 		if f.flaky {

@@ -53,7 +53,10 @@ func TestRetry(t *testing.T) {
 			var out strings.Builder
 			args := []string{filepath.Join(t.TempDir(), "log"),
 				"go", "test", "-count=1", "-vet=off", "-run", c.pattern, "--", "./testdata/sample"}
-			if err := run(t.Context(), &out, args, c.retry); (err == nil) != c.passes {
+			if c.retry {
+				args = slices.Insert(args, 0, "-retry")
+			}
+			if err := run(t.Context(), &out, args); (err == nil) != c.passes {
 				t.Errorf("error %v, want success: %t\n%s", err, c.passes, &out)
 			}
 			if runs, err := os.ReadDir(dir); err != nil || len(runs) != c.runs {
@@ -81,14 +84,19 @@ func TestParseJobs(t *testing.T) {
 		var want []job
 		var args []string
 		for _, log := range words() {
-			j := job{log, words(), words()}
-			want, args = append(want, j), slices.Concat(args, []string{"+", log}, j.command, []string{"--"}, j.packages)
+			j := job{rng.IntN(2) == 0, log, words(), words()}
+			want = append(want, j)
+			args = append(args, "+")
+			if j.retry {
+				args = append(args, "-retry")
+			}
+			args = slices.Concat(args, []string{log}, j.command, []string{"--"}, j.packages)
 		}
 		if got, err := parseJobs(args[1:]); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("%q: %v, %v", args[1:], got, err)
 		}
 	}
-	for _, line := range []string{"", "log go test", "log -- p", "log go test --", "log go test -- p +"} {
+	for _, line := range []string{"", "-retry", "log go test", "log -- p", "log go test --", "log go test -- p +"} {
 		if jobs, err := parseJobs(strings.Fields(line)); err == nil {
 			t.Errorf("%q is accepted as %v", line, jobs)
 		}

@@ -17,9 +17,11 @@ const (
 	maxMessages, messageHeadLines, messageTailLines = 12, 4, 10
 )
 
-// printSummary prints times, skips, flaky tests and failures, and returns the number of failures.
+// printSummary prints times, etcd crashes, skips, flaky tests and failures, and returns the number of failures.
 func printSummary(out io.Writer, reports []*report, idle string) (failed int) {
-	printTimes(out, reports, idle)
+	printPackageTimes(out, reports, idle)
+	printSlowestTests(out, reports)
+	printEtcdCrashes(out, reports)
 	passed, skipped := 0, 0
 	for _, r := range reports {
 		passed, skipped = passed+r.passed, skipped+len(r.skipped)
@@ -40,24 +42,58 @@ func printSummary(out io.Writer, reports []*report, idle string) (failed int) {
 	return failed
 }
 
-func printTimes(out io.Writer, reports []*report, idle string) {
-	var packages, leaves []timing
-	for _, r := range reports {
-		packages = append(packages, r.packages...)
-		leaves = append(leaves, slices.DeleteFunc(slices.Clone(r.tests), func(t timing) bool { return r.parents[t.name] })...)
+// printPackageTimes sorts by CPU time, because the processors limit a run: a package that waits leaves them to the others.
+func printPackageTimes(out io.Writer, reports []*report, idle string) {
+	type row struct {
+		timing
+		cpu time.Duration
 	}
-	byTime := func(a, b timing) int { return cmp.Compare(b.took, a.took) }
-	slices.SortStableFunc(packages, byTime)
-	fmt.Fprintf(out, "\nTime of each package (%s):\n", idle)
-	for _, p := range packages {
-		if p.took >= time.Second {
-			fmt.Fprintf(out, "%9s  %s\n", formatSeconds(p.took), p.pkg)
+	var rows []row
+	var total time.Duration
+	for _, r := range reports {
+		for _, p := range r.packages {
+			rows = append(rows, row{p, r.cpuTime[p.pkg]})
+			total += r.cpuTime[p.pkg]
 		}
 	}
-	slices.SortStableFunc(leaves, byTime)
+	slices.SortStableFunc(rows, func(a, b row) int { return cmp.Or(cmp.Compare(b.cpu, a.cpu), cmp.Compare(b.took, a.took)) })
+	fmt.Fprintf(out, "\nCPU time and elapsed time of each package (%s):\n", idle)
+	for _, p := range rows {
+		if max(p.cpu, p.took) >= time.Second {
+			fmt.Fprintf(out, "%9s %9s  %s\n", formatCPUTime(p.cpu), formatSeconds(p.took), p.pkg)
+		}
+	}
+	fmt.Fprintf(out, "%9s %9s  all packages, without compiling and linking\n", formatCPUTime(total), "")
+}
+
+func formatCPUTime(d time.Duration) string {
+	if d == 0 {
+		return "unknown"
+	}
+	return formatSeconds(d)
+}
+
+func printSlowestTests(out io.Writer, reports []*report) {
+	var leaves []timing
+	for _, r := range reports {
+		leaves = append(leaves, slices.DeleteFunc(slices.Clone(r.tests), func(t timing) bool { return r.parents[t.name] })...)
+	}
+	slices.SortStableFunc(leaves, func(a, b timing) int { return cmp.Compare(b.took, a.took) })
 	fmt.Fprintln(out, "Slowest tests:")
 	for _, t := range leaves[:min(maxSlowTests, len(leaves))] {
 		fmt.Fprintf(out, "%9s  %s %s\n", formatSeconds(t.took), t.pkg, t.test)
+	}
+}
+
+// printEtcdCrashes lists the tests in which the test bed restarted a daemon. Such a test may pass, so no other line shows the crash.
+func printEtcdCrashes(out io.Writer, reports []*report) {
+	var crashes []name
+	for _, r := range reports {
+		crashes = append(crashes, r.etcdCrashes...)
+	}
+	fmt.Fprintf(out, "Daemons restarted after the known etcd crash: %d\n", len(crashes))
+	for _, n := range crashes {
+		fmt.Fprintf(out, "  %s %s\n", n.pkg, n.test)
 	}
 }
 

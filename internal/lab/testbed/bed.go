@@ -34,8 +34,9 @@ type Bed struct {
 	// Settings are arguments for pgha config set. Init applies them before other nodes join, so only one server restarts.
 	Settings []string
 
-	bin string
-	dir string
+	bin     string
+	dir     string
+	notices io.Writer
 
 	mu      sync.Mutex
 	daemons map[string]*daemon
@@ -61,7 +62,7 @@ func New(ctx context.Context, dir, bin string, opts ...func(*lab.Options)) (*Bed
 	if err != nil {
 		return nil, err
 	}
-	return &Bed{Lab: l, bin: bin, dir: dir, daemons: map[string]*daemon{}}, nil
+	return &Bed{Lab: l, bin: bin, dir: dir, notices: os.Stderr, daemons: map[string]*daemon{}}, nil
 }
 
 // Close closes the lab and kills all its processes.
@@ -120,6 +121,7 @@ func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 		d.hitEtcdRace = int(stderrOffset) < len(all) && strings.Contains(all[stderrOffset:], etcdRaceMessage)
 		close(d.done)
 		if d.hitEtcdRace {
+			fmt.Fprintln(b.notices, EtcdCrashNotice, host)
 			_ = b.Run(ctx, host) // a failure surfaces as an unreachable daemon
 		}
 	}()
@@ -129,6 +131,10 @@ func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 // etcdRaceMessage identifies a crash caused by an etcd 3.7 bug, after which systemd would restart pgha. Just after a member with
 // a short log starts, raft looks up an entry that etcd (compactRaftLog) has dropped as applied.
 const etcdRaceMessage = "error scanning unapplied entries"
+
+// EtcdCrashNotice, followed by the host's name, is printed on standard error for each restart after that crash. tests/runner counts
+// these lines.
+const EtcdCrashNotice = "etcd crashed while it started (" + etcdRaceMessage + "); restarting pgha, as systemd would, on"
 
 // Output returns the standard output of the host's most recent daemon.
 func (b *Bed) Output(host string) ([]byte, error) {
