@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -44,12 +45,30 @@ func (r *Cluster) createLab(t *testing.T) {
 	r.Bed, r.dir, r.Writes = bed, dir, nil
 }
 
-// destroy stops all hosts and deletes their disks.
+// destroy stops all hosts and deletes their disks. It also fails if a daemon has reported a data race.
 func (r *Cluster) destroy() error {
-	if err := errors.Join(r.Close(), os.RemoveAll(r.dir)); err != nil {
+	if err := errors.Join(r.Close(), findDataRaces(r.dir), os.RemoveAll(r.dir)); err != nil {
 		return fmt.Errorf("destroy the lab: %w", err)
 	}
 	return nil
+}
+
+// raceReport matches a report of the race detector.
+var raceReport = regexp.MustCompile(`(?s)WARNING: DATA RACE\n.*?(\n={18}|\z)`)
+
+// findDataRaces returns the reports in the standard error of a testbed's daemons. A daemon that is built with -race keeps running
+// after a report, so no scenario would notice it.
+func findDataRaces(dir string) error {
+	paths, err := filepath.Glob(filepath.Join(dir, "*.err"))
+	errs := []error{err}
+	for _, path := range paths {
+		stderr, err := os.ReadFile(path)
+		errs = append(errs, err)
+		for _, report := range raceReport.FindAll(stderr, -1) {
+			errs = append(errs, fmt.Errorf("%s: %s", filepath.Base(path), report))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 func (r *Cluster) showLogsIfFailed(t *testing.T) {

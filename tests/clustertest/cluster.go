@@ -3,6 +3,7 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os/exec"
 	"slices"
 	"strings"
@@ -163,14 +164,27 @@ func (r *Cluster) MustFail(t *testing.T, host string, args []string, wants ...st
 	}
 }
 
-// ExitCode runs a pgha command and returns its exit status.
+// ExitCode runs a pgha command and returns its exit status. It fails the test if the command did not start or was killed.
 func (r *Cluster) ExitCode(t *testing.T, host string, args ...string) int {
 	t.Helper()
-	var exit interface{ ExitCode() int }
-	if err := r.Host(host).Command(Within(t, Timeout), r.bin, args...).Run(); errors.As(err, &exit) {
-		return exit.ExitCode()
+	code, err := exitCode(r.Host(host).Command(Within(t, Timeout), r.bin, args...))
+	if err != nil {
+		t.Fatalf("pgha %s on %s: %v", strings.Join(args, " "), host, err)
 	}
-	return 0
+	return code
+}
+
+// cannotExecute is the lowest status with which a host's shell reports that the program did not start or was killed.
+const cannotExecute = 126
+
+// exitCode runs cmd and returns an error unless the program itself chose the exit status.
+func exitCode(cmd *exec.Cmd) (int, error) {
+	out, err := cmd.CombinedOutput()
+	code := cmd.ProcessState.ExitCode() // -1 without a process, or after a signal
+	if code < 0 || code >= cannotExecute {
+		return 0, fmt.Errorf("the command did not run to its end: %w: %s", err, out)
+	}
+	return code, nil
 }
 
 // AwaitStatus polls host until ok accepts the status.
