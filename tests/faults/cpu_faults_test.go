@@ -20,7 +20,7 @@ const (
 	busyDuration = 75 * time.Second
 )
 
-// These faults starve other tests, so only the soak and make scenario run them. They need two CPUs.
+// These faults starve other tests, so none is quick. They need two CPUs.
 var cpuFaults = []fault{
 	{
 		name: "cpu-saturated", description: "200 CPU-bound queries on the primary's one core, with the machine's autogroup setting",

@@ -12,6 +12,7 @@ import (
 // TestFailover checks the clients' history across the two main failures. Unlike TestFaults it sets
 // no limit on the outage and accepts additional failovers, so a slow machine cannot fail it.
 func TestFailover(t *testing.T) {
+	c := newRealisticCluster(t, clustertest.TolerantProfile).closeOnCleanup(t)
 	for _, f := range []struct {
 		name   string
 		inject func(*trial) (heal func())
@@ -26,8 +27,7 @@ func TestFailover(t *testing.T) {
 			return func() { healWitness(); healReplica() }
 		}},
 	} {
-		t.Run(f.name, func(t *testing.T) {
-			c := newRealisticCluster(t, clustertest.TolerantProfile).closeOnCleanup(t)
+		passed := t.Run(f.name, func(t *testing.T) {
 			r := c.startTrial(t, 1)
 			heal := f.inject(r)
 			r.waitForWriteOn(r.replica)
@@ -37,5 +37,8 @@ func TestFailover(t *testing.T) {
 			c.fixture.Check(t, safety.LostCommits, "n1", "--node", otherDataHost(rec.primary))
 			t.Logf("%d operations; %s", len(rec.ops), describeTerms(rec.terms))
 		})
+		if !passed {
+			t.Fatal("the cluster may be broken, so the remaining faults are not injected")
+		}
 	}
 }

@@ -55,7 +55,7 @@ func (f fault) run(c *cluster, t *testing.T, seed uint64) trialResult {
 }
 
 // TestFaults injects each quick fault once. With PGHA_SOAK=N it injects every fault N times and writes the report. -run can
-// select any fault by name. Trials share a cluster until a trial fails.
+// select any fault by name.
 func TestFaults(t *testing.T) {
 	rounds, soak := 1, false
 	if n := os.Getenv("PGHA_SOAK"); n != "" {
@@ -69,72 +69,92 @@ func TestFaults(t *testing.T) {
 	if soak {
 		seed = uint64(time.Now().UnixNano())
 	}
-	if s := os.Getenv("PGHA_SEED"); s != "" {
+	s := newSeries(t, seed)
+	selected := strings.Contains(flag.Lookup("test.run").Value.String(), "/")
+	s.onlyQuick = !soak && !selected
+	for round := range rounds {
+		s.runRound(t, round, faults)
+	}
+	s.ensureCluster(t)
+	t.Run("asynchronous", func(t *testing.T) {
+		defer func() {
+			if t.Failed() {
+				clustertest.ShowLogs(t, s.cluster.dir)
+			}
+		}()
+		s.cluster.testAsyncFailover(t)
+	})
+	s.closeCluster(t) // the cluster is asynchronous now
+	s.withSites = true
+	for round := range rounds {
+		s.runRound(t, round, siteFaults)
+	}
+	if soak {
+		if err := s.report.write(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// series runs trials that share a cluster until a trial fails.
+type series struct {
+	onlyQuick bool
+	withSites bool // the cluster has a remote node
+	rng       *rand.Rand
+	report    report
+	cluster   *cluster
+}
+
+// newSeries returns a series whose cluster is destroyed when the test ends. PGHA_SEED overrides seed.
+func newSeries(t *testing.T, seed uint64) *series {
+	if text := os.Getenv("PGHA_SEED"); text != "" {
 		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
+		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
 			t.Fatalf("PGHA_SEED must be a number: %v", err)
 		}
 	}
 	t.Logf("seed %d; to repeat: PGHA_SEED=%d", seed, seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
-	report := report{}
-	selected := strings.Contains(flag.Lookup("test.run").Value.String(), "/")
-	var c *cluster
-	defer func() {
-		if c != nil {
-			c.close(t)
+	s := &series{rng: rand.New(rand.NewPCG(seed, 0)), report: report{}}
+	t.Cleanup(func() { s.closeCluster(t) })
+	return s
+}
+
+func (s *series) ensureCluster(t *testing.T) {
+	if s.cluster == nil {
+		s.cluster = newRealisticCluster(t)
+	}
+}
+
+func (s *series) closeCluster(t *testing.T) {
+	if s.cluster != nil {
+		s.cluster.close(t)
+		s.cluster = nil
+	}
+}
+
+// runRound runs one trial of each fault.
+func (s *series) runRound(t *testing.T, round int, list []fault) {
+	for _, f := range list {
+		seed := s.rng.Uint64()
+		if s.onlyQuick && !f.quick {
+			continue
 		}
-	}()
-	runRound := func(round int, list []fault, withSites bool) {
-		for _, f := range list {
-			s := rng.Uint64()
-			if !soak && !f.quick && !selected {
-				continue
-			}
-			if c == nil {
-				c = newRealisticCluster(t)
-			}
-			ok := t.Run(fmt.Sprintf("%s/%d", f.name, round+1), func(t *testing.T) {
-				var res trialResult
-				defer func() {
-					report.add(f, res, t.Failed())
-					if t.Failed() && os.Getenv("PGHA_FAULTS_KEEP") == "" {
-						clustertest.ShowLogs(t, c.dir)
-					}
-				}()
-				if withSites {
-					c.addRemoteNode(t)
+		s.ensureCluster(t)
+		passed := t.Run(fmt.Sprintf("%s/%d", f.name, round+1), func(t *testing.T) {
+			var res trialResult
+			defer func() {
+				s.report.add(f, res, t.Failed())
+				if t.Failed() && os.Getenv("PGHA_FAULTS_KEEP") == "" {
+					clustertest.ShowLogs(t, s.cluster.dir)
 				}
-				res = f.run(c, t, s)
-			})
-			if !ok { // the cluster may be broken
-				c.close(t)
-				c = nil
+			}()
+			if s.withSites {
+				s.cluster.addRemoteNode(t)
 			}
-		}
-	}
-	for round := range rounds {
-		runRound(round, faults, false)
-	}
-	t.Run("asynchronous", func(t *testing.T) {
-		if c == nil {
-			c = newRealisticCluster(t)
-		}
-		defer func() {
-			if t.Failed() {
-				clustertest.ShowLogs(t, c.dir)
-			}
-			c.close(t) // the cluster is asynchronous now
-			c = nil
-		}()
-		c.testAsyncFailover(t)
-	})
-	for round := range rounds {
-		runRound(round, siteFaults, true)
-	}
-	if soak {
-		if err := report.write(); err != nil {
-			t.Error(err)
+			res = f.run(s.cluster, t, seed)
+		})
+		if !passed { // the cluster may be broken
+			s.closeCluster(t)
 		}
 	}
 }
