@@ -20,9 +20,9 @@ SYSTEM_PACKAGES = $(if $(shell grep -sx ID=ubuntu /etc/os-release),debian-archiv
 # Debian packages for make test, and for all larger test targets.
 TEST_PACKAGES = \
 	postgresql patroni python3-etcd python3-dnspython python3-idna haproxy pgbouncer pgbackrest nftables \
-	util-linux mount iproute2 procps e2fsprogs openssl ca-certificates locales postgresql-$(PG_MAJOR)-cron
+	util-linux mount iproute2 procps e2fsprogs openssl ca-certificates locales postgresql-$(PG_MAJOR)-cron gcc libc6-dev
 FULL_PACKAGES = $(TEST_PACKAGES) \
-	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml gcc libc6-dev \
+	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml \
 	nmap openssh-server openssh-client ansible-core $(SYSTEM_PACKAGES) prometheus \
 	python3-psycopg2 python3-aiosmtpd libpostgresql-jdbc-java bsh nodejs gpg gpg-agent
 
@@ -32,26 +32,38 @@ SCAN_PACKAGES = qemu-system-x86 seabios openssh-client
 # Only steps that need root use sudo; compiling does not.
 SUDO := $(if $(filter 0,$(shell id -u)),,sudo)
 GO_BIN = $(shell $(GO) env GOROOT)/bin
-ROOT_EXEC = $(if $(SUDO),-exec '"$(CURDIR)/tests/privileged.sh" "$(GO_BIN)"')
+ROOT_EXEC = -exec '$(if $(SUDO),"$(CURDIR)/tests/privileged.sh" "$(GO_BIN)" )"$(CURDIR)/tests/cputime.sh"'
 
-# Results are not cached, because go cannot know which other programs a test runs. make check runs vet.
+# Results are not cached, because go cannot know which other programs a test runs. make lint runs vet.
 GO_TEST = env PGHA_BIN=$(abspath $(BIN)) $(GO) test -count=1 -vet=off -timeout 60m $(ROOT_EXEC)
 ALL_TAGS = full,extended
+
+# Build tags add tests to the lower tiers. So that each test runs once, test-full and test-extended select by name and by package the
+# tests of the files that their tag adds. TestEveryTestRunsOnce checks the result.
+files_matching = $(shell grep -rlP --include='*_test.go' --exclude-dir=testdata '$(1)' .)
+tests_in = $(filter-out TestMain,$(shell grep -ohP '^func \K(Test|Fuzz|Example)\w*' $(1) </dev/null))
+packages_of = $(sort $(patsubst ./%/,pgha/%,$(dir $(shell grep -lP '^func (Test(?!Main\b)|Fuzz|Example)' $(1) </dev/null))))
+pattern_for = '^($(shell echo $(1) | tr ' ' '|'))$$'
+FULL_FILES = $(call files_matching,^//go:build full(?! && extended))
+EXTENDED_FILES = $(call files_matching,^//go:build full && extended)
 
 # The number of clusters that run at once.
 LANES ?= 3
 # The suites with real clusters, longest first so that the lanes end together.
-CORE_SUITES = $(addprefix pgha/tests/,upgrade faults core)
-FULL_SUITES = $(addprefix pgha/tests/,systemd day2 e2e sites ordinary backups faults lifetime security upgrade major)
-# All other packages with tests.
-PACKAGES = $(filter-out $(CORE_SUITES) $(FULL_SUITES),\
-	$(shell $(GO) list -tags full -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
+SUITES_BY_LENGTH = $(addprefix pgha/tests/,systemd day2 e2e sites ordinary backups upgrade faults lifetime security major core)
+longest_first = $(filter $(1),$(SUITES_BY_LENGTH)) $(filter-out $(SUITES_BY_LENGTH),$(1))
+# ONLY and EXCEPT name directories below tests.
+unknown_suites = $(filter-out $(1:pgha/tests/%=%),$(ONLY) $(EXCEPT))
+chosen = $(if $(unknown_suites),$(error This target has no suite "$(unknown_suites)". Its suites are: \
+	$(notdir $(filter pgha/tests/%,$(1)))),$(filter-out $(EXCEPT:%=pgha/tests/%),$(filter $(or $(ONLY:%=pgha/tests/%),%),$(1))))
+packages_with_tests = $(shell $(GO) list -tags $(1) -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
 # These have little concurrent code of their own, or spend their time in etcd or bcrypt. Only make race checks them for data races.
-NO_RACE = $(addprefix pgha/,api assets assets/grafana cmd/pgha docs embedded systemd tests/bench tests/cluster tests/deps tests/scan) \
+NO_RACE = $(addprefix pgha/,api assets assets/grafana cmd/pgha docs embedded systemd) \
+	$(addprefix pgha/tests/,bench cluster clustertest deps scan) \
 	$(addprefix pgha/internal/,host/harden lab/testbed model/cluster model/config node/install pg/haproxy pg/pgbackrest pg/pgbouncer \
 	pg/sqladmin ui/bundle ui/doctor ui/watch ui/web)
-# Build tags add tests to the lower tiers. This pattern for -run selects the tests that the tag full adds.
-FULL_TESTS = $(shell grep -rl --include='*_test.go' '^//go:build full' . | xargs grep -ohP '^func \K(Test|Fuzz)\w+' | paste -sd '|')
+# The race detector would see only the clients of a cluster. make test-extended builds a daemon with it.
+WITHOUT_RACE = $(SUITES_BY_LENGTH) $(NO_RACE)
 
 # The three files that are older than the Python checks are exempt.
 PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./tests/ordinary/testdata/psycopg.py,\
@@ -59,14 +71,16 @@ PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./te
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
-.PHONY: help install package release build demo unit test test-full scenario race debian13 ubuntu newest major soak lifetime scan bench fuzz \
-	azure host-events sites drill screenshot go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
+.PHONY: help install package release build demo unit test test-full test-extended scenario race debian13 ubuntu newest major soak lifetime scan bench fuzz \
+	azure host-events sites drill screenshot go-version test-deps deps check fmt-check compile-tests lint lint-python lint-workflows clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
+BUILD_FLAGS = -tags urfave_cli_no_docs -buildvcs=false -ldflags '-s -w -X pgha/api.Version=$(VERSION)'
+
 build: go-version ## build bin/pgha, one static binary
-	$(GO) build -tags urfave_cli_no_docs -buildvcs=false -ldflags '-s -w -X pgha/api.Version=$(VERSION)' -o $(BIN) ./cmd/pgha
+	$(GO) build $(BUILD_FLAGS) -o $(BIN) ./cmd/pgha
 	@LC_ALL=C ldd $(BIN) 2>&1 | grep -Eq 'not a dynamic|statically' || { echo "$(BIN) is not static" >&2; exit 1; }
 
 install: build ## install bin/pgha as /usr/local/bin/pgha
@@ -98,16 +112,49 @@ screenshot: deps build ## save the web page after a real failover as docs/images
 unit: go-version ## run go test ./... without privileges; root runs it as the user nobody
 	tests/unprivileged.sh $(GO) test ./...
 
-test: test-deps build bin/runner ## run the unit, integration and core cluster tests
-	@bin/runner bin/test.log $(GO_TEST) -tags integration -p 4 -- $(CORE_SUITES) ./...
+# race_job is the runner's job for the packages $(3) with the flags $(2). Clusters often wait, so it runs beside them.
+race_job = $(if $(3),+ -retry bin/$(1)-race.log nice -n 5 env CGO_ENABLED=1 $(GO_TEST) -race -p 2 $(2) -- $(3))
 
-# Clusters mostly wait, so the race detector runs beside them. It would see only the clients of a cluster.
-# gate is in both jobs because its long simulation is not built with the race detector.
-RACE_JOB = bin/test-race.log nice -n 5 env CGO_ENABLED=1 $(GO_TEST) -tags full -race -p 2 -- $(filter-out $(NO_RACE),$(PACKAGES))
+TEST_TARGETS = $(call packages_with_tests,integration)
 
-test-full: deps build bin/runner ## run the slow and timing-dependent tests, a major upgrade and the race detector (ONLY, EXCEPT)
-	@bin/runner -retry bin/test-full$(if $(ONLY),-only).log $(GO_TEST) -tags full -p $(LANES) -run '^($(FULL_TESTS))$$' -- \
-		$(or $(ONLY:%=pgha/tests/%),$(filter-out $(EXCEPT:%=pgha/tests/%),$(FULL_SUITES)) pgha/internal/gate $(NO_RACE) + $(RACE_JOB))
+test: test-deps build bin/runner ## run the unit, integration and core cluster tests, and the race detector
+	@bin/runner bin/test.log $(GO_TEST) -p 3 -tags integration -- $(call longest_first,$(filter $(WITHOUT_RACE),$(TEST_TARGETS))) \
+		$(call race_job,test,-tags integration,$(filter-out $(WITHOUT_RACE),$(TEST_TARGETS)))
+
+FULL_FLAGS = -tags full -run $(call pattern_for,$(call tests_in,$(FULL_FILES)))
+FULL_TARGETS = $(call chosen,$(call packages_of,$(FULL_FILES)))
+# The long simulation of the gate is too slow for the race detector.
+FULL_WITHOUT_RACE = $(WITHOUT_RACE) pgha/internal/gate
+
+test-full: deps build bin/runner ## run the slow and timing-dependent tests, booted hosts and a major upgrade (ONLY, EXCEPT)
+	@bin/runner -retry bin/test-full.log $(GO_TEST) -p $(LANES) $(FULL_FLAGS) -- \
+		$(call longest_first,$(filter $(FULL_WITHOUT_RACE),$(FULL_TARGETS))) \
+		$(call race_job,test-full,$(FULL_FLAGS),$(filter-out $(FULL_WITHOUT_RACE),$(FULL_TARGETS)))
+
+EXTENDED_PARTS = extended-scenarios extended-alone extended-race-daemon unit
+.PHONY: $(EXTENDED_PARTS)
+
+# The parts must not overlap, and a failure must not hide the results of the later parts.
+test-extended: ## run the extended tests, every fault, a suite on a daemon with the race detector, and make unit
+	@$(MAKE) --no-print-directory --keep-going --jobs=1 $(EXTENDED_PARTS)
+
+# These tests measure short waits or starve other tests.
+ALONE = TestDrillAccuracy TestHostPauseWait TestEveryCPUFault
+ALONE_FILES = $(call files_matching,^func ($(shell echo $(ALONE) | tr ' ' '|'))\b)
+
+extended-scenarios: deps build bin/runner
+	@bin/runner -retry bin/$@.log $(GO_TEST) -timeout 4h -p $(LANES) -tags $(ALL_TAGS) \
+		-run $(call pattern_for,$(filter-out $(ALONE),$(call tests_in,$(EXTENDED_FILES)))) -- \
+		$(call longest_first,$(call chosen,$(call packages_of,$(EXTENDED_FILES))))
+
+extended-alone: deps build bin/runner
+	@bin/runner -retry bin/$@.log $(GO_TEST) -p 1 -tags $(ALL_TAGS) -run $(call pattern_for,$(ALONE)) -- $(call packages_of,$(ALONE_FILES))
+
+# The suite day2 runs the most operations. A cluster's test fails if one of its daemons has reported a data race.
+extended-race-daemon: BIN = bin/pgha-race
+extended-race-daemon: deps bin/runner
+	CGO_ENABLED=1 $(GO) build -race $(BUILD_FLAGS) -o $(BIN) ./cmd/pgha
+	@bin/runner -retry bin/$@.log $(GO_TEST) -tags full -- pgha/tests/day2
 
 SCENARIO_FILES = $(shell grep -rl --include='*_test.go' --exclude-dir=testdata '^func $(firstword $(subst /, ,$(NAME)))\b' .)
 
@@ -117,7 +164,8 @@ scenario: ## run one test or scenario of any tier: NAME=TestThree/witness_lost
 	@bin/runner bin/scenario.log $(GO_TEST) -tags $(ALL_TAGS) -run '^$(subst /,$$/^,$(subst ',.,$(NAME)))$$' -- $(sort $(dir $(SCENARIO_FILES)))
 
 race: deps bin/runner ## test all packages with the race detector
-	@bin/runner bin/race.log env CGO_ENABLED=1 $(GO_TEST) -tags full -race -p 4 -- $(PACKAGES)
+	@bin/runner bin/race.log env CGO_ENABLED=1 $(GO_TEST) -tags full -race -p 4 -- \
+		$(filter-out $(SUITES_BY_LENGTH),$(call packages_with_tests,full))
 
 # Always built: go knows which sources have changed.
 bin/runner: go-version
@@ -233,20 +281,17 @@ test-deps deps:
 	@$(MAKE) --no-print-directory bin/install-packages
 	@$(SUDO) bin/install-packages $(DEBIAN_PACKAGES)
 
-check: go-version fmt-check vet lint lint-python lint-workflows ## check the format, vet and lint, for all test tiers
+check: go-version fmt-check compile-tests lint lint-python lint-workflows ## check the format, compile and lint all test tiers
 
 fmt-check:
 	@out=$$(find . -name '*.go' -not -path './.*' -exec $(GO_BIN)/gofmt -l {} +); \
 	if [ -n "$$out" ]; then echo "not formatted by gofmt:" >&2; echo "$$out" >&2; exit 1; fi
 
-# Each tier must compile without the files of the higher ones.
-vet: ## run go vet on each test tier
-	$(GO) vet ./...
-	$(GO) vet -tags integration ./...
-	$(GO) vet -tags full ./...
-	$(GO) vet -tags $(ALL_TAGS) ./...
+# Each tier must compile without the files of the higher ones. make lint runs vet's analyzers, once, on the files of all tiers.
+compile-tests: ## compile the tests of each tier
+	@set -e; for tags in '' integration full $(ALL_TAGS); do $(GO) list -export -test -tags "$$tags" ./... >/dev/null; done
 
-lint: ## run the Go linters; the first run builds them
+lint: ## run vet's analyzers and the other Go linters; the first run builds them
 	$(GO) tool -modfile=.ci/tools/go.mod golangci-lint run
 
 lint-python: bin/install-packages ## run flake8 on Python files, and mypy on those that are not tests

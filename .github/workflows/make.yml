@@ -14,7 +14,7 @@ permissions:
 jobs:
   make:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 300
     container:
       image: golang:1.26-bookworm
       # The test hosts need namespaces, loop devices, cgroups, and overlay mounts outside the container's own overlay.

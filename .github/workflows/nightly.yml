@@ -25,9 +25,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        targets: [test-full, race, major, debian13, host-events, drill, sites, newest, fuzz,
-          scenario NAME=TestPostgresFromPGDG, scenario NAME=TestUbuntuHarden, scenario NAME=TestUbuntuAutomaticUpdates,
-          scenario NAME=TestRollingMaintenance]
+        targets: [test-extended, race, debian13, newest, fuzz]
     uses: ./.github/workflows/make.yml
     with:
       targets: ${{ matrix.targets }}

@@ -12,4 +12,4 @@ jobs:
   test:
     uses: ./.github/workflows/make.yml
     with:
-      targets: check unit test
+      targets: check test test-full # as .ci/run

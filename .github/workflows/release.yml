@@ -12,7 +12,7 @@ jobs:
   test:
     uses: ./.github/workflows/make.yml
     with:
-      targets: check unit test test-full
+      targets: check test test-full test-extended
   release:
     needs: test
     uses: ./.github/workflows/make.yml

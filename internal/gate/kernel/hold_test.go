@@ -51,7 +51,7 @@ func TestHoldDelaysOnlyNewConnections(t *testing.T) {
 	}
 }
 
-func TestClients(t *testing.T) {
+func TestClientsListsOpenConnections(t *testing.T) {
 	h := newHost(t)
 	h.open(Owner, longTTL)
 	want := map[netip.AddrPort]bool{}

@@ -1,0 +1,164 @@
+//go:build integration || full
+
+package deps
+
+import (
+	"go/ast"
+	"go/build/constraint"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// testFunction is a top-level test in the module.
+type testFunction struct {
+	pkg, name  string
+	constraint constraint.Expr // nil if the file has none
+}
+
+// selection is one go test command of a make target.
+type selection struct {
+	tags     []string
+	run      *regexp.Regexp
+	packages []string
+}
+
+func (s selection) selects(f testFunction) bool {
+	built := f.constraint == nil || f.constraint.Eval(func(tag string) bool { return slices.Contains(s.tags, tag) })
+	return built && slices.Contains(s.packages, f.pkg) && s.run.MatchString(f.name)
+}
+
+// TestEveryTestRunsOnce compares the tests in the source with the commands that make prints. A test that no target selects would
+// pass unnoticed, and one that runs twice wastes the time of CI.
+func TestEveryTestRunsOnce(t *testing.T) {
+	selections := dryRun(t, "test", "test-full", "extended-scenarios", "extended-alone")
+	for _, f := range testFunctions(t) {
+		switch n := countSelections(selections, f); {
+		case n == 0:
+			t.Errorf("no make target selects %s in %s: give its file the build constraint of a tier in CONTRIBUTING.md", f.name, f.pkg)
+		case n > 1:
+			t.Errorf("%s in %s runs %d times: rename it if a test of a higher tier has the same name", f.name, f.pkg, n)
+		}
+	}
+}
+
+// TestCISelectsEssentialTests keeps the tests that CI must always run from moving to make test-extended.
+func TestCISelectsEssentialTests(t *testing.T) {
+	script, err := os.ReadFile(root + "/.ci/run")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var targets []string
+	for _, match := range regexp.MustCompile(`(?m)^time make (test\S*)$`).FindAllSubmatch(script, -1) {
+		targets = append(targets, string(match[1]))
+	}
+	inCI, inExtended := dryRun(t, targets...), dryRun(t, "test-extended")
+	essential := []string{"TestReleased", "TestMajorUpgrade", "TestQuickStart"}
+	for _, f := range testFunctions(t) {
+		switch {
+		case countSelections(inCI, f) > 0:
+			essential = slices.DeleteFunc(essential, func(name string) bool { return name == f.name })
+		case countSelections(inExtended, f) == 0:
+			t.Errorf("neither .ci/run nor make test-extended selects %s in %s", f.name, f.pkg)
+		}
+	}
+	if len(essential) > 0 {
+		t.Errorf(".ci/run does not run %v", essential)
+	}
+	detectsRaces := func(s selection) bool {
+		return slices.Contains(s.tags, "race") && slices.Contains(s.packages, module+"internal/daemon")
+	}
+	if !slices.ContainsFunc(inCI, detectsRaces) {
+		t.Error(".ci/run does not test the daemon's package with the race detector")
+	}
+}
+
+func countSelections(selections []selection, f testFunction) (n int) {
+	for _, s := range selections {
+		if s.selects(f) {
+			n++
+		}
+	}
+	return n
+}
+
+var testName = regexp.MustCompile(`^(Test|Fuzz|Example)`)
+
+// testFunctions returns the tests of all files, whatever their build constraints.
+func testFunctions(t *testing.T) (all []testFunction) {
+	t.Helper()
+	for _, f := range moduleFiles(t) {
+		if !strings.HasSuffix(f.path, "_test.go") {
+			continue
+		}
+		for _, decl := range f.ast.Decls {
+			fn, ok := decl.(*ast.FuncDecl)
+			if ok && fn.Recv == nil && fn.Name.Name != "TestMain" && testName.MatchString(fn.Name.Name) {
+				all = append(all, testFunction{module + f.dir(), fn.Name.Name, buildConstraint(t, f)})
+			}
+		}
+	}
+	return all
+}
+
+func buildConstraint(t *testing.T, f sourceFile) constraint.Expr {
+	t.Helper()
+	for _, group := range f.ast.Comments {
+		for _, line := range group.List {
+			if !constraint.IsGoBuild(line.Text) {
+				continue
+			}
+			expr, err := constraint.Parse(line.Text)
+			if err != nil {
+				t.Fatalf("%s: %v", f.path, err)
+			}
+			return expr
+		}
+	}
+	return nil
+}
+
+// dryRun returns the jobs that make would pass to tests/runner for the targets.
+func dryRun(t *testing.T, targets ...string) (all []selection) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "make", append([]string{"--dry-run", "ONLY=", "EXCEPT="}, targets...)...)
+	cmd.Dir = root
+	cmd.Env = append(os.Environ(), "MAKEFLAGS=") // the options of the make that runs this test
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v: %s", cmd, err, &stderr)
+	}
+	for line := range strings.Lines(strings.ReplaceAll(string(out), "\\\n\t", " ")) {
+		if jobs, ok := strings.CutPrefix(line, "bin/runner "); ok {
+			for job := range strings.SplitSeq(jobs, " + ") {
+				all = append(all, parseSelection(t, job))
+			}
+		}
+	}
+	return all
+}
+
+func parseSelection(t *testing.T, job string) selection {
+	t.Helper()
+	command, packages, _ := strings.Cut(job, " -- ")
+	s := selection{run: regexp.MustCompile(""), packages: strings.Fields(packages)}
+	words := strings.Fields(command)
+	for i, word := range words {
+		switch word {
+		case "-race":
+			s.tags = append(s.tags, "race")
+		case "-tags":
+			s.tags = append(s.tags, strings.Split(words[i+1], ",")...)
+		case "-run":
+			s.run = regexp.MustCompile(strings.Trim(words[i+1], "'"))
+		case "-skip", "-short":
+			t.Fatalf("this test cannot tell which tests %s omits: %s", word, job)
+		}
+	}
+	return s
+}
