@@ -12,6 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/config"
 	"pgha/tests/clustertest"
 )
 
@@ -87,4 +89,19 @@ func (u *upgradeSuite) waitForVersions(t *testing.T, host string, want map[strin
 
 func allNodesAt(version string) map[string]string {
 	return map[string]string{"n1": version, "n2": version, "witness": version}
+}
+
+func (u *upgradeSuite) fetchReport(t *testing.T, host string) api.Report {
+	t.Helper()
+	// The daemon's socket, as seen from outside of the host.
+	local := api.NewLocal(config.Paths{Run: u.Host(host).Path("/run/pgha")})
+	var r api.Report
+	err := testbed.Until(timeoutContext(t, waitTimeout), "an answer of "+host, func() (err error) {
+		r, err = local.Report(timeoutContext(t, waitTimeout))
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
 }

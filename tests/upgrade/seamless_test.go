@@ -1,58 +1,130 @@
-//go:build full
+//go:build integration || full
 
 package upgrade
 
 import (
-	"fmt"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"pgha/api"
 	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 )
 
-// firstRelease stored format 1 and had no backups.
-var firstRelease = release{"34696d4", "34696d4", "pgha/node.Version"}
-
-func TestSeamlessUpgradeFromFirstRelease(t *testing.T) {
-	// Only the first release accepts a rule that matches no client. The stored rule must survive the upgrade.
-	upgradeSeamlessly(t, firstRelease, "hba+=hostssl shop clerk 192.0.2.7/32 scram-sha-256")
+// feature is a part of the cluster's state that not every release can create. Each field is optional.
+type feature struct {
+	commands        []string // an upgrade must not change their output
+	afterUpgrade    func(t *testing.T)
+	afterSwitchover func(t *testing.T, primary string)
 }
 
-func TestSeamlessUpgradeFromReleased(t *testing.T) { upgradeSeamlessly(t, latestRelease) }
-
-// upgradeSeamlessly extends TestReleased with timing-dependent assertions: no client sees an error, and status, members and
-// events are unchanged.
-func upgradeSeamlessly(t *testing.T, from release, settings ...string) {
-	u := newUpgradeSuite(t)
-	u.buildRelease(t, from)
-	u.createCluster(t, from.version)
-	u.MustRun(t, "n1", append([]string{"config", "set", "--yes", "profile=steady"}, settings...)...)
-	password, token := u.populateState(t)
-	commands := append([]string{"member list", "status", "events -n 0"}, storedStateCommands...)
-	u.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		reconnectingWriter, err := u.StartConnPerWriteWriter(t.Context(), u.NextID(), "n2")
-		clustertest.Must(t, err)
-		t.Cleanup(func() { reconnectingWriter.Stop() })
+// upgradeSeamlessly upgrades a released cluster to the binary under test, and then uses its state. No client may see an error, and
+// the commands must print the same state as before, including the maintenance of the witness.
+func (u *upgradeSuite) upgradeSeamlessly(t *testing.T, stored credentials, features ...feature) {
+	commands := slices.Clone(stateCommands)
+	for _, f := range features {
+		commands = append(commands, f.commands...)
+	}
+	u.UnderWrites(t, func(t *testing.T, sessionWriter *testbed.Writer) {
+		reconnectingWriter := u.startReconnectingWriter(t)
 		u.MustRun(t, "n1", "maintenance", "enter", "--reason", "new disks", "witness")
-		var before map[string]any
-		clustertest.Must(t, testbed.Until(timeoutContext(t, waitTimeout), "status to report only the maintenance", func() error {
-			before = u.captureState(t, commands)
-			if before["status.health"] != api.Degraded.String() || before["status.survives_loss_of_any_node"] != true {
-				return fmt.Errorf("status is %v: %v", before["status.health"], before["status.verdict"])
-			}
-			for path, v := range before { // each command queries the nodes, and a node may answer late
-				if v == "unreachable" {
-					return fmt.Errorf("%s is %v", path, v)
-				}
-			}
-			return nil
-		}))
-		u.upgradeAndCompareState(t, before, commands)
-		u.RequireNoClientErrors(t, w)
+		before := u.awaitSettledState(t, commands)
+		u.upgradeAllNodes(t)
+		u.awaitStatePreserved(t, before, commands)
+		u.RequireNoClientErrors(t, sessionWriter)
 		u.MustRun(t, "n1", "maintenance", "leave", "witness")
-		u.checkStoredStateWorks(t, password, token)
+		u.checkLogin(t, "clerk", stored.password, "shop")
+		u.joinWithToken(t, stored.witnessToken)
+		u.AwaitHealthy(t)
 		u.RequireNoClientErrors(t, reconnectingWriter)
-		u.Writes = append(u.Writes, reconnectingWriter.Stop()...)
+		u.Writes = append(u.Writes, reconnectingWriter.Stop()...) // its logins cost much CPU time
+
+		for _, f := range features {
+			if f.afterUpgrade != nil {
+				f.afterUpgrade(t)
+			}
+		}
+		u.checkSwitchovers(t, features)
+		u.checkStoredSettings(t)
 	})
+}
+
+// startReconnectingWriter starts a client that connects to n2 for each transaction.
+func (u *upgradeSuite) startReconnectingWriter(t *testing.T) *testbed.Writer {
+	t.Helper()
+	w, err := u.StartConnPerWriteWriter(t.Context(), u.NextID(), "n2")
+	clustertest.Must(t, err)
+	t.Cleanup(func() { w.Stop() })
+	u.AwaitCommit(t, w)
+	return w
+}
+
+// upgradeAllNodes upgrades the cluster to the binary under test.
+func (u *upgradeSuite) upgradeAllNodes(t *testing.T) {
+	t.Helper()
+	out, err := u.Host("n1").Run(timeoutContext(t, waitTimeout), bin, "version", "--json")
+	clustertest.Must(t, err)
+	var next struct{ Version string }
+	clustertest.Decode(t, out, &next)
+	want := map[string]string{}
+	for node, version := range nodeVersions(u.AwaitStatus(t, "n1", "an answer", func(api.Status) bool { return true })) {
+		if version == next.Version {
+			t.Fatalf("%s already runs %s, so nothing would be upgraded: build the binary under test with another VERSION", node, version)
+		}
+		want[node] = next.Version
+	}
+	ctx := timeoutContext(t, 2*waitTimeout)
+	clustertest.Must(t, testbed.Until(ctx, "the upgrade", func() error {
+		// A bare commit hash or a development build has no order.
+		_, err := u.Host("n1").Run(ctx, bin, "upgrade", "--yes", "--allow-older")
+		switch {
+		case err == nil:
+			return nil
+		case strings.Contains(err.Error(), "does not answer: bring it back first"): // on a busy machine, a node may answer late
+			t.Logf("repeating the refused command: %v", err)
+			return err
+		}
+		return testbed.Permanent(err)
+	}))
+	u.waitForVersions(t, "n1", want)
+}
+
+// drainLoginLimit is how long a switchover waits for a client that is logging in, with every profile.
+const drainLoginLimit = time.Second
+
+// checkSwitchovers switches over and back. A client that connects for each transaction must see no error.
+//
+// A busy machine can delay a login beyond drainLoginLimit, or the shutdown beyond the time for which new connections are held. In both
+// cases the first failed attempt is a slow one. Only then are the switchovers repeated, once, and that round must be free of errors.
+func (u *upgradeSuite) checkSwitchovers(t *testing.T, features []feature) {
+	t.Helper()
+	w := u.startReconnectingWriter(t)
+	u.switchOverAndBack(t, features)
+	u.AwaitCommit(t, w)
+	if failed := testbed.Failed(w.Writes()); len(failed) > 0 && failed[0].At.Sub(failed[0].Sent) >= drainLoginLimit {
+		t.Logf("repeating the switchovers, because a write failed after %s: %v", failed[0].At.Sub(failed[0].Sent), failed[0].Err)
+		u.Writes = append(u.Writes, w.Stop()...)
+		w = u.startReconnectingWriter(t)
+		u.switchOverAndBack(t, features)
+	}
+	u.RequireNoClientErrors(t, w)
+	u.Writes = append(u.Writes, w.Stop()...)
+}
+
+func (u *upgradeSuite) switchOverAndBack(t *testing.T, features []feature) {
+	t.Helper()
+	leader := u.AwaitHealthy(t).Leader
+	for _, to := range []string{clustertest.OtherDataNode(leader), leader} {
+		u.MustRun(t, "n1", "switchover", to)
+		if current := u.AwaitHealthy(t).Leader; current != to {
+			t.Fatalf("the primary is %s, want %s", current, to)
+		}
+		for _, f := range features {
+			if f.afterSwitchover != nil {
+				f.afterSwitchover(t, to)
+			}
+		}
+	}
 }

@@ -19,7 +19,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/lab/testbed"
-	"pgha/internal/model/config"
 	"pgha/tests/clustertest"
 )
 
@@ -126,21 +125,6 @@ func (u *upgradeSuite) collectPIDs(t *testing.T) map[string]hostPIDs {
 		out[h] = p
 	}
 	return out
-}
-
-func (u *upgradeSuite) fetchReport(t *testing.T, host string) api.Report {
-	t.Helper()
-	// The daemon's socket, as seen from outside of the host.
-	local := api.NewLocal(config.Paths{Run: u.Host(host).Path("/run/pgha")})
-	var r api.Report
-	err := testbed.Until(timeoutContext(t, waitTimeout), "an answer of "+host, func() (err error) {
-		r, err = local.Report(timeoutContext(t, waitTimeout))
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r
 }
 
 // checkProcessesUnchanged verifies that all processes and sessions survived, except restartedDaemons.

@@ -1,0 +1,31 @@
+//go:build full && extended
+
+package upgrade
+
+import (
+	"testing"
+
+	"pgha/tests/clustertest"
+)
+
+var (
+	// firstRelease stored format 1 and had no backups.
+	firstRelease = release{"34696d4", "34696d4", "pgha/node.Version"}
+	// secondRelease had backups, but no sites, floating address or notifications.
+	secondRelease = release{"5a35754", "v0.2.0-1108-g5a35754", "pgha/api.Version"}
+)
+
+func TestSeamlessUpgradeFromFirstRelease(t *testing.T) {
+	u := newReleasedCluster(t, firstRelease)
+	// Only the first release accepts a rule that matches no client. The stored rule must survive the upgrade.
+	u.MustRun(t, "n1", "config", "set", "--yes", "profile=steady", "hba+=hostssl shop clerk 192.0.2.7/32 scram-sha-256")
+	stored := u.populateState(t)
+	u.upgradeSeamlessly(t, stored)
+}
+
+func TestSeamlessUpgradeFromSecondRelease(t *testing.T) {
+	u := newReleasedCluster(t, secondRelease, clustertest.TolerantProfile)
+	stored := u.populateState(t)
+	backups := u.addBackups(t)
+	u.upgradeSeamlessly(t, stored, backups)
+}
