@@ -45,7 +45,7 @@ func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 }
 
 // Read decodes a JSON request. Unknown fields are rejected from the CLI, so that no option is ignored, but accepted from peers,
-// which may run a newer version.
+// which may run a newer version. Tasks do not share this tolerance: a peer decodes their arguments strictly.
 func Read(w http.ResponseWriter, r *http.Request, v any) error {
 	return decodeRequest(w, r, v, r.TLS == nil)
 }

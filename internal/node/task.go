@@ -17,6 +17,9 @@ import (
 
 // Task is an idempotent call that runs on a peer or on this node. The caller monitors the target meanwhile: a host that loses
 // power closes no connections, and the operation would keep holding the cluster lock.
+//
+// A peer rejects unknown tasks, and unknown fields at any depth of In. A new field therefore needs omitzero, and the sender may set it
+// only after a version check such as [RequireOneVersion]. Out may gain fields: the caller ignores those that it does not know.
 type Task[In, Out any] struct {
 	Name string
 	// Method and Path override the API route, for compatibility with version 34696d4. The defaults are POST and [PathTask]

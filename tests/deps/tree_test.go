@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -35,39 +34,37 @@ func (s sourceFile) isTest() bool {
 var fset = token.NewFileSet()
 
 // parseModule parses the module once for all tests.
-var parseModule = sync.OnceValues(func() ([]sourceFile, error) {
+var parseModule = sync.OnceValues(func() ([]sourceFile, error) { return parseTree(os.DirFS(root)) })
+
+// parseTree parses every Go file of one version of the module.
+func parseTree(tree fs.FS) ([]sourceFile, error) {
 	var all []sourceFile
-	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		rel, err := filepath.Rel(root, name)
+	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		if d.IsDir() {
-			if rel != "." && strings.HasPrefix(rel, ".") || rel == "bin" || d.Name() == "testdata" {
+			if name != "." && strings.HasPrefix(name, ".") || name == "bin" || d.Name() == "testdata" {
 				return fs.SkipDir
 			}
 			return nil
 		}
-		if !strings.HasSuffix(rel, ".go") {
+		if !strings.HasSuffix(name, ".go") {
 			return nil
 		}
-		text, err := os.ReadFile(name)
+		text, err := fs.ReadFile(tree, name)
 		if err != nil {
 			return err
 		}
-		rel = filepath.ToSlash(rel)
-		file, err := parser.ParseFile(fset, rel, text, parser.ParseComments|parser.SkipObjectResolution)
+		file, err := parser.ParseFile(fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			return fmt.Errorf("parse: %w", err)
 		}
-		all = append(all, sourceFile{path: rel, lines: strings.Count(string(text), "\n"), ast: file})
+		all = append(all, sourceFile{path: name, lines: strings.Count(string(text), "\n"), ast: file})
 		return nil
 	})
 	return all, err
-})
+}
 
 // moduleFiles returns every Go file of the module.
 func moduleFiles(t *testing.T) []sourceFile {
