@@ -338,7 +338,9 @@ func (p *program) requests(t *testing.T) map[string]request {
 		if handler == nil {
 			continue
 		}
-		all[name] = all[name] // a route without a body counts too
+		if _, ok := all[name]; !ok {
+			all[name] = request{} // a route without a body counts too
+		}
 		for m := range ast.Preorder(handler) {
 			if in, strict := p.decoded(m, strings.HasPrefix(name, "local")); in != nil {
 				add(name, describeRequest(in, strict))
