@@ -36,3 +36,10 @@ func TestLauncherStarts(t *testing.T) {
 		})
 	}
 }
+
+// TestLauncherVerifiesPatchesOnDebian13 covers a Patroni without the old faults, also on a host that has Debian 12's.
+func TestLauncherVerifiesPatchesOnDebian13(t *testing.T) {
+	t.Setenv("PYTHONPATH", filepath.Join(cache.DebianPackage(t, "trixie", "patroni", false), "usr/lib/python3/dist-packages"))
+	t.Setenv("PYTHONDONTWRITEBYTECODE", "1")
+	checkPatches(t, Version{Major: 4})
+}

@@ -48,6 +48,39 @@ with open(sys.argv[1] + '/own.conf', 'w') as f:
 print('of others:', launcher.written_standby_names(sys.argv[1] + '/own.conf'), launcher.written_standby_names('/nowhere'))
 `
 
+// startedPatroniScript runs the launcher up to the start of Patroni, and then tries the methods that only old versions need patched.
+// The result must be the same whether the launcher or Patroni provides them.
+const startedPatroniScript = `
+import inspect, subprocess
+from unittest import mock
+import patroni.__main__
+from patroni.dcs import etcd3
+from patroni.postgresql import Postgresql, config
+def methods():
+    return etcd3.Etcd3._update_leader, Postgresql.stop, config.ConfigHandler.get_server_parameters
+originals = methods()
+patroni.__main__.main = lambda: print('started')
+launcher.main()
+print('replaced:', *(now is not original for now, original in zip(methods(), originals)))
+for owner in ('n1', 'n2'):
+    client = launcher.StubClient(etcd3.base64_encode(owner))
+    def txn(compare, success, failure=None, retry=None):
+        return {'succeeded': True} if launcher.StubClient.txn(client, compare, success) else {}
+    client.txn = txn
+    dcs = mock.Mock(_name='n1', _lease='new lease', cluster=None, leader_path='/leader', _client=client)
+    dcs._retry.copy().stoptime = float('inf')
+    dcs._run_and_handle_exceptions = lambda method, *args, **kwargs: method(*args)
+    takes_leader = 'leader' in inspect.signature(inspect.getclosurevars(etcd3.Etcd3._update_leader).nonlocals['func']).parameters
+    renewed = etcd3.Etcd3._update_leader(dcs, *[mock.Mock(session='old lease')] * takes_leader)
+    print('key of', owner, 'renewed:', bool(renewed), 'written:', bool(client.written))
+class Server(Postgresql):
+    config, cancellable = {'before_stop': '/bin/sh -c "echo asked; exit 1"'}, subprocess
+    __init__ = pgcommand = set_state = lambda self, *args: None
+    is_running = lambda self: mock.Mock(signal_stop=lambda *args: print('signaled') or True)
+print('stops:', flush=True)
+Server().stop('fast', block_callbacks=True, checkpoint=False, before_shutdown=lambda: print('prepared'))
+`
+
 // patchedVersionsScript prints which patches apply to which versions.
 const patchedVersionsScript = `
 for text in ('3.0.2', '3.0.3', '3.1.1', '3.1.2', '4.0.0'):
@@ -121,12 +154,20 @@ func TestLauncherVerifiesPatches(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v.Compare(Version{3, 0, 3}) >= 0 {
-		t.Logf("Patroni %s keeps its leader key by itself", v)
-		return
+	checkPatches(t, v)
+}
+
+// checkPatches expects that Python finds Patroni v.
+func checkPatches(t *testing.T, v Version) {
+	t.Helper()
+	replaced := "False False False"
+	if v == debian12Version { // the only supported version with the faults
+		replaced = "True True True"
+		runLauncherScript(t, verifyPatchesScript, "\nas it came: refused with 70", "\nreplaced: safe", "\nstops:\nasked\nprepared\n",
+			"\nstandbys, as it came: refused with 70", "\nstandbys, replaced: safe", "\nof others: None None")
 	}
-	runLauncherScript(t, verifyPatchesScript, "\nas it came: refused with 70", "\nreplaced: safe", "\nstops:\nasked\nprepared\n",
-		"\nstandbys, as it came: refused with 70", "\nstandbys, replaced: safe", "\nof others: None None")
+	runLauncherScript(t, startedPatroniScript, "\nstarted\nreplaced: "+replaced+"\n", "\nkey of n1 renewed: True written: True\n",
+		"\nkey of n2 renewed: False written: False\n", "\nstops:\nasked\nprepared\nsignaled\n")
 }
 
 func TestLauncherSelectsPatchesByVersion(t *testing.T) {
