@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -68,20 +69,45 @@ func TestWritesWhileLeaderMoves(t *testing.T) {
 			record("in process: " + err.Error())
 		}
 	})
-	for i := range 24 {
-		if err := all[0].MoveLeader(testCtx(t), status(t, all[i%3].Server).MemberID); err != nil {
-			t.Log(err)
-		}
+	stopWriters := sync.OnceFunc(func() {
+		close(done)
+		wg.Wait()
+	})
+	defer stopWriters() // a failed wait must not leave them running
+	written := func() int {
+		mu.Lock()
+		defer mu.Unlock()
+		return got["ok"]
 	}
-	close(done)
-	wg.Wait()
+	for range 24 {
+		before := written()
+		eventually(t, "a write before the next transfer", func() bool { return written() > before })
+		moveLeaderToNext(t, all)
+	}
+	stopWriters()
 	t.Logf("%v", got)
 	for outcome, n := range got {
 		if outcome != "ok" && outcome != "again" {
 			t.Errorf("%d times %s", n, outcome)
 		}
 	}
-	if got["ok"] == 0 {
-		t.Error("nothing was written")
-	}
+}
+
+// moveLeaderToNext returns once a transfer has made the leader's neighbour the leader. On a busy machine a transfer may time out or
+// lose to an election, so each attempt starts from the current leader.
+func moveLeaderToNext(t *testing.T, all []*member) {
+	t.Helper()
+	eventually(t, "a transfer of the leadership", func() bool {
+		before := status(t, all[0].Server)
+		leader := slices.IndexFunc(all, func(m *member) bool { return status(t, m.Server).MemberID == before.LeaderID })
+		if leader < 0 {
+			return false
+		}
+		next := all[(leader+1)%len(all)]
+		if err := all[0].MoveLeader(testCtx(t), status(t, next.Server).MemberID); err != nil {
+			t.Logf("trying again: %v", err)
+			return false
+		}
+		return status(t, all[0].Server).LeaderID == status(t, next.Server).MemberID
+	})
 }
