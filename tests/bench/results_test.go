@@ -33,7 +33,7 @@ func TestPageMatchesResults(t *testing.T) {
 		t.Errorf("%s is not what the results say (-want +got):\n%s", pageFile, d)
 	}
 	if len(r.Runs) == 0 {
-		return
+		t.Fatal("the results have no runs, so the plot cannot be checked")
 	}
 	svg, err := r.plot()
 	if err != nil {
