@@ -139,11 +139,6 @@ func exitsProcess(callee string) bool {
 
 var skipCall = regexp.MustCompile(`^(t|tb|b|m)\.Skip`)
 
-// maySkip lists the files whose tests have a prerequisite that cannot be installed.
-var maySkip = map[string]string{
-	"tests/upgrade/released_test.go": "a shallow clone has no released commit",
-}
-
 // TestTestsWaitForConditions rejects time.Sleep in tests, except in polling loops.
 func TestTestsWaitForConditions(t *testing.T) {
 	for _, f := range moduleFiles(t) {
@@ -154,7 +149,7 @@ func TestTestsWaitForConditions(t *testing.T) {
 			t.Errorf("%s: time.Sleep outside of a loop: wait for a condition, with a deadline", position(call))
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
-			if call, ok := n.(*ast.CallExpr); ok && skipCall.MatchString(callee(call)) && maySkip[f.path] == "" {
+			if call, ok := n.(*ast.CallExpr); ok && skipCall.MatchString(callee(call)) {
 				t.Errorf("%s: %s: what a test needs is installed for it", position(call), callee(call))
 			}
 			return true

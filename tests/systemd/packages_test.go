@@ -51,7 +51,8 @@ func checkPackageReinstall(ctx context.Context, t *testing.T, m *machine.Machine
 		{"deb-systemd-invoke", "restart", "postgresql.service", "haproxy.service", "patroni.service"},
 		{"systemctl", "try-restart", "postgresql.service", "haproxy.service", "patroni.service"},
 	} {
-		out, err := m.Run(ctx, args...) // the command may fail
+		mustRun(ctx, t, m, "sh", "-c", `command -v "$0"`, args[0])
+		out, err := m.Run(ctx, args...) // the command may refuse a masked unit
 		t.Logf("%s: %v %s", strings.Join(args, " "), err, out)
 	}
 	if d := cmp.Diff(before, managedPIDs(ctx, t, m)); d != "" {

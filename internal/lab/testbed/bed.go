@@ -132,8 +132,7 @@ func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 // a short log starts, raft looks up an entry that etcd (compactRaftLog) has dropped as applied.
 const etcdRaceMessage = "error scanning unapplied entries"
 
-// EtcdCrashNotice, followed by the host's name, is printed on standard error for each restart after that crash. tests/runner counts
-// these lines.
+// EtcdCrashNotice is printed on standard error, with the host's name, for each restart after that crash. tests/runner counts it.
 const EtcdCrashNotice = "etcd crashed while it started (" + etcdRaceMessage + "); restarting pgha, as systemd would, on"
 
 // Output returns the standard output of the host's most recent daemon.
