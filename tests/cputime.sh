@@ -9,7 +9,14 @@ group=$mount$(sed -n 's/^0:://p' /proc/self/cgroup)/pgha-package-$$
 if [ -z "$mount" ] || ! mkdir "$group" 2>/dev/null; then
 	exec "$@"
 fi
-trap 'find "$group" -depth -type d -exec rmdir {} + 2>/dev/null' EXIT
+# After an interruption, the hosts take a moment to exit.
+remove_group() {
+	for _ in 1 2 3 4 5; do
+		find "$group" -depth -type d -exec rmdir {} + 2>/dev/null && return
+		sleep 1
+	done
+}
+trap remove_group EXIT
 trap 'exit 130' INT TERM
 sh -c 'echo $$ >"$0/cgroup.procs"; exec "$@"' "$group" "$@"
 status=$?
