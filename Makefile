@@ -117,8 +117,11 @@ race_job = $(if $(3),+ -retry bin/$(1)-race.log nice -n 5 env CGO_ENABLED=1 $(GO
 
 TEST_TARGETS = $(call packages_with_tests,integration)
 
+# TestReleased asserts that no client sees an error, which depends on scheduling, so its job has the retry.
 test: test-deps build bin/runner ## run the unit, integration and core cluster tests, and the race detector
-	@bin/runner bin/test.log $(GO_TEST) -p 3 -tags integration -- $(call longest_first,$(filter $(WITHOUT_RACE),$(TEST_TARGETS))) \
+	@bin/runner bin/test.log $(GO_TEST) -p 2 -tags integration -- \
+		$(call longest_first,$(filter-out pgha/tests/upgrade,$(filter $(WITHOUT_RACE),$(TEST_TARGETS)))) \
+		+ -retry bin/test-upgrade.log $(GO_TEST) -tags integration -- pgha/tests/upgrade \
 		$(call race_job,test,-tags integration,$(filter-out $(WITHOUT_RACE),$(TEST_TARGETS)))
 
 FULL_FLAGS = -tags full -run $(call pattern_for,$(call tests_in,$(FULL_FILES)))

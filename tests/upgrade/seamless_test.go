@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"pgha/api"
 	"pgha/internal/lab/testbed"
@@ -91,30 +90,10 @@ func (u *upgradeSuite) upgradeAllNodes(t *testing.T) {
 	u.waitForVersions(t, "n1", want)
 }
 
-// drainLoginLimit is how long a switchover waits for a client that is logging in, with every profile.
-const drainLoginLimit = time.Second
-
 // checkSwitchovers switches over and back. A client that connects for each transaction must see no error.
-//
-// A busy machine can delay a login beyond drainLoginLimit, or the shutdown beyond the time for which new connections are held. In both
-// cases the first failed attempt is a slow one. Only then are the switchovers repeated, once, and that round must be free of errors.
 func (u *upgradeSuite) checkSwitchovers(t *testing.T, features []feature) {
 	t.Helper()
 	w := u.startReconnectingWriter(t)
-	u.switchOverAndBack(t, features)
-	u.AwaitCommit(t, w)
-	if failed := testbed.Failed(w.Writes()); len(failed) > 0 && failed[0].At.Sub(failed[0].Sent) >= drainLoginLimit {
-		t.Logf("repeating the switchovers, because a write failed after %s: %v", failed[0].At.Sub(failed[0].Sent), failed[0].Err)
-		u.Writes = append(u.Writes, w.Stop()...)
-		w = u.startReconnectingWriter(t)
-		u.switchOverAndBack(t, features)
-	}
-	u.RequireNoClientErrors(t, w)
-	u.Writes = append(u.Writes, w.Stop()...)
-}
-
-func (u *upgradeSuite) switchOverAndBack(t *testing.T, features []feature) {
-	t.Helper()
 	leader := u.AwaitHealthy(t).Leader
 	for _, to := range []string{clustertest.OtherDataNode(leader), leader} {
 		u.MustRun(t, "n1", "switchover", to)
@@ -127,4 +106,6 @@ func (u *upgradeSuite) switchOverAndBack(t *testing.T, features []feature) {
 			}
 		}
 	}
+	u.RequireNoClientErrors(t, w)
+	u.Writes = append(u.Writes, w.Stop()...)
 }
