@@ -39,13 +39,6 @@ func (k CancelKey) MayBelongToPostgres() bool { return binary.BigEndian.Uint32(k
 // Two nodes with the same ID behave as without peering.
 func PeerID(node string) uint16 { return uint16(crc32.ChecksumIEEE([]byte(node))%maxPeerID) + 1 }
 
-// HasPeering reports whether a version such as 1.24.1 forwards cancel requests to peers, with the key layout of 1.21.
-func HasPeering(version string) bool {
-	var major, minor int
-	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
-	return err == nil && (major > 1 || major == 1 && minor >= 21)
-}
-
 // SendCancel sends a CancelRequest to a TCP address. It waits until the server has handled the request and closed the connection.
 func SendCancel(ctx context.Context, address string, key CancelKey) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)

@@ -24,11 +24,3 @@ func TestReadCancel(t *testing.T) {
 		}
 	}
 }
-
-func TestHasPeering(t *testing.T) {
-	for version, want := range map[string]bool{"": false, "1.9": false, "1.18.0": false, "1.24.1\nlibevent 2.1": true, "2.0": true} {
-		if got := HasPeering(version); got != want {
-			t.Errorf("%q: %t, want %t", version, got, want)
-		}
-	}
-}
