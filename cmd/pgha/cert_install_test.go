@@ -36,12 +36,3 @@ func TestReadPEMFiles(t *testing.T) {
 		}
 	}
 }
-
-func TestConnStringsWithServerCert(t *testing.T) {
-	var out strings.Builder
-	err := newConnStrings("app", "shop", []string{"10.0.0.1:5433", "10.0.0.2:5433"}, "", externalca.Name).print(&out)
-	text := out.String()
-	if err != nil || strings.Count(text, externalca.Name+":5433/") != 4 || strings.Contains(text, "pgha") {
-		t.Errorf("%v: %s", err, text)
-	}
-}

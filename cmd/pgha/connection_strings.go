@@ -3,157 +3,230 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
-	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+	"pgha/internal/pg/drivers"
+	"pgha/internal/pg/pgbouncer"
 	"pgha/internal/pg/sqladmin"
 )
 
-// connStrings holds a connection string for each driver, with timeouts that outlast a failover.
-type connStrings struct {
-	URL string `json:"url"` // for psycopg, pgx and other libpq-compatible drivers
-	// Libpq adds TCP keepalives, which detect the loss of the connected host.
-	Libpq string `json:"libpq"`
-	JDBC  string `json:"jdbc"`
-	// NodePostgres names a single node, because that driver accepts only one address.
-	NodePostgres string `json:"node_postgres"`
-
-	ca      string // describes the CA that clients need
-	warning string // printed after the strings
+// login names the user and database for which a configuration is printed.
+type login struct {
+	user, database string
+	readOnly       bool
+	host           string // a load balancer, which pgha does not know; optional
 }
 
-// connectTimeoutSeconds returns the per-host connection timeout for a profile. A failover completes within that time.
-func connectTimeoutSeconds(profile string) int {
-	switch profile {
-	case "steady":
-		return 15
-	case "wide":
-		return 30
-	}
-	return 5
+// clusterFacts is the state on which a client's configuration depends.
+type clusterFacts struct {
+	status          api.Status
+	profile, pooler string
+	poolerVersions  []string // of all data nodes; empty if unknown
 }
 
-// clientCAFile is the CA file name used in the connection strings.
-const clientCAFile = "pgha-ca.crt"
-
-// newConnStrings returns the strings for the data nodes at hosts. The names of a server certificate replace their addresses.
-func newConnStrings(user, database string, hosts []string, profile string, names ...string) connStrings {
-	database = cmp.Or(database, "DATABASE")
-	seconds := connectTimeoutSeconds(profile)
-	tls := "sslmode=verify-full&sslrootcert=" + clientCAFile
-	javaTLS, ca, nodes := tls, "the cluster's CA in a file\n(pgha cert ca > "+clientCAFile+")", len(hosts)
-	if len(names) > 0 && nodes > 0 {
-		tls = "sslmode=verify-full&sslrootcert=/etc/ssl/certs/ca-certificates.crt" // sslrootcert=system needs libpq 16
-		javaTLS = "sslmode=verify-full&sslfactory=org.postgresql.ssl.DefaultJavaSSLFactory"
-		ca = "the server certificate's root CA\nin the system's or Java's trust store"
-		_, port, _ := net.SplitHostPort(hosts[0])
-		hosts = nil
-		for _, name := range names {
-			hosts = append(hosts, net.JoinHostPort(name, port))
-		}
-	}
-	libpq := func(hosts []string, extraParams string) string {
-		u := url.URL{Scheme: "postgresql", User: url.User(user), Host: strings.Join(hosts, ","),
-			Path: "/" + database, RawQuery: tls + extraParams}
-		return u.String()
-	}
-	timeout := fmt.Sprintf("&connect_timeout=%d", seconds)
-	c := connStrings{
-		ca:    ca,
-		URL:   libpq(hosts, timeout),
-		Libpq: libpq(hosts, timeout+"&keepalives_idle=5&keepalives_interval=2&keepalives_count=3"),
-		JDBC: fmt.Sprintf("jdbc:postgresql://%s/%s?user=%s&%s&connectTimeout=%d&sslResponseTimeout=%d&tcpKeepAlive=true",
-			strings.Join(hosts, ","), url.PathEscape(database), url.QueryEscape(user), javaTLS, seconds, 1000*seconds),
-	}
-	if len(hosts) > 0 {
-		c.NodePostgres = libpq(hosts[:1], "")
-	}
-	if nodes == 1 {
-		c.warning = "\nWarning: the cluster has only one data node, so applications that use these strings cannot fail over.\n" +
-			"After the second data node has joined, get new strings: " +
-			fmt.Sprintf("pgha db url --user %s %s\n", sqladmin.QuoteShell(user), sqladmin.QuoteShell(database))
-	}
-	return c
-}
-
-// fetchConnStrings builds connection strings from the addresses that the local daemon reports.
-func fetchConnStrings(ctx context.Context, user, database string, readOnly bool) (connStrings, error) {
+// fetchTarget asks the local daemon how a login reaches the cluster. After an error, the target has no address.
+func fetchTarget(ctx context.Context, l login) (drivers.Target, error) {
 	// The caller must still print its result if the status is unavailable.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
 	defer cancel()
-	local := localClient()
-	status, err := local.Status(ctx)
+	facts, err := fetchClusterFacts(ctx)
 	if err != nil {
-		return newConnStrings(user, database, nil, ""), fmt.Errorf("the connection addresses cannot be determined: %w", err)
+		return l.unknownTarget(), fmt.Errorf("the connection addresses cannot be determined: %w", err)
 	}
-	hosts := status.ReadWrite
-	if readOnly {
-		hosts = status.ReadOnly
+	return l.target(facts)
+}
+
+func fetchClusterFacts(ctx context.Context) (facts clusterFacts, err error) {
+	local := localClient()
+	if facts.status, err = local.Status(ctx); err != nil {
+		return facts, err
 	}
-	profile := ""
-	if view, err := local.Settings(ctx); err == nil { // on error, assume the default profile
-		for _, v := range view.Values {
-			if v.Key == "profile" {
-				profile = v.Value
+	// Without the settings, the configuration could be one that the pooler breaks.
+	view, err := local.Settings(ctx)
+	if err != nil {
+		return facts, err
+	}
+	for _, v := range view.Values {
+		switch v.Key {
+		case "profile":
+			facts.profile = v.Value
+		case "pooler":
+			facts.pooler = v.Value
+		}
+	}
+	isDown := func(m api.MemberStatus) bool { return m.Role == cluster.RoleData && !m.Reachable }
+	if facts.pooler != string(pgbouncer.Transaction) || slices.ContainsFunc(facts.status.Members, isDown) {
+		return facts, nil
+	}
+	packages, _ := local.Packages(ctx) // the settings for an old PgBouncer work with every version
+	for _, n := range packages.Nodes {
+		version := ""
+		for _, p := range n.Packages {
+			if p.Part == api.PartPooler {
+				version = p.Running
 			}
 		}
+		facts.poolerVersions = append(facts.poolerVersions, version)
 	}
-	for _, f := range status.Floating {
-		if f.Holder != "" {
-			return floatingConnStrings(user, database, f, readOnly, serverCertHosts(status)), nil
+	return facts, nil
+}
+
+func (l login) unknownTarget() drivers.Target {
+	return drivers.Target{User: l.user, Database: cmp.Or(l.database, "DATABASE")}
+}
+
+// target chooses the route: the given host, the floating address, or the data nodes. The names of a server certificate replace addresses.
+func (l login) target(facts clusterFacts) (drivers.Target, error) {
+	t := l.unknownTarget()
+	t.Profile = facts.profile
+	t.Pooled = facts.pooler == string(pgbouncer.Transaction) && !l.readOnly
+	t.PoolerPrepares = trueForAll(facts.poolerVersions, pgbouncer.TracksPreparedStatements)
+	t.PoolerKeepsIntervalStyle = trueForAll(facts.poolerVersions, pgbouncer.TracksIntervalStyle)
+	t.Addresses = nodeAddresses(facts.status, l.readOnly)
+	if len(t.Addresses) == 0 {
+		return t, nil
+	}
+	var hosts []string
+	if floating := floatingAddress(facts.status); floating != "" {
+		t.Route, hosts = drivers.Floating, []string{floating}
+	}
+	cert := clientFacingCert(facts.status)
+	if len(cert.Hosts) > 0 {
+		t.OwnCertificate, hosts = true, cert.Hosts
+		if t.Route == drivers.HostList && len(hosts) == 1 && len(t.Addresses) > 1 { // the name stands for all nodes
+			t.Route = drivers.LoadBalancer
 		}
 	}
-	return newConnStrings(user, database, hosts, profile, serverCertHosts(status)...), nil
-}
-
-// floatingConnStrings returns the strings for a floating address. They have the longest timeout, because there is no other host to try.
-func floatingConnStrings(user, database string, f api.Floating, readOnly bool, names []string) connStrings {
-	host := f.ReadWrite
-	if readOnly {
-		host = f.ReadOnly
+	if l.host != "" && !slices.Equal(hosts, []string{l.host}) {
+		if err := checkCertCovers(cert, l.host); err != nil {
+			return l.unknownTarget(), err
+		}
+		t.Route, hosts = drivers.LoadBalancer, []string{l.host}
 	}
-	c := newConnStrings(user, database, []string{host}, "wide", names...)
-	c.warning = "" // the strings stay valid when a node joins
-	return c
+	if len(hosts) > 0 {
+		port := t.Addresses[0].Port
+		t.Addresses = nil
+		for _, host := range hosts {
+			t.Addresses = append(t.Addresses, drivers.Address{Host: host, Port: port})
+		}
+	}
+	return t, nil
 }
 
-func serverCertHosts(status api.Status) []string {
+func trueForAll(versions []string, has func(string) bool) bool {
+	return len(versions) > 0 && !slices.ContainsFunc(versions, func(v string) bool { return !has(v) })
+}
+
+// nodeAddresses returns the client addresses of the data nodes: those in the primary's site, then remote ones, then those that are down.
+func nodeAddresses(status api.Status, readOnly bool) (addresses []drivers.Address) {
+	all := status.ReadWrite
+	if readOnly {
+		all = status.ReadOnly
+	}
+	for _, hostPort := range all {
+		host, port, _ := net.SplitHostPort(hostPort) // the daemon has joined them
+		addresses = append(addresses, drivers.Address{Host: host, Port: port})
+	}
+	rank := map[string]int{}
+	for _, m := range status.Members {
+		switch {
+		case !m.Reachable:
+			rank[m.Addr.String()] = 2
+		case m.Remote:
+			rank[m.Addr.String()] = 1
+		}
+	}
+	slices.SortStableFunc(addresses, func(a, b drivers.Address) int { return cmp.Compare(rank[a.Host], rank[b.Host]) })
+	return addresses
+}
+
+// floatingAddress returns the address of the primary's site, or "". A single address counts even while it moves.
+func floatingAddress(status api.Status) string {
+	for _, f := range status.Floating {
+		if f.Holder != "" || len(status.Floating) == 1 {
+			return f.Address.String()
+		}
+	}
+	return ""
+}
+
+// clientFacingCert returns the installed server certificate, or else PostgreSQL's.
+func clientFacingCert(status api.Status) (found api.CertReport) {
 	for _, m := range status.Members {
 		for _, cert := range m.Certificates {
 			if len(cert.Hosts) > 0 {
-				return cert.Hosts
+				return cert
+			}
+			if cert.Role == pki.RolePostgres {
+				found = cert
 			}
 		}
+	}
+	return found
+}
+
+// checkCertCovers returns an error unless a client that verifies the server accepts the certificate for host.
+func checkCertCovers(cert api.CertReport, host string) error {
+	names := x509.Certificate{DNSNames: cert.Names}
+	for _, name := range cert.Names {
+		if ip := net.ParseIP(name); ip != nil {
+			names.IPAddresses = append(names.IPAddresses, ip)
+		}
+	}
+	switch {
+	case strings.ContainsAny(host, "*[]"): // VerifyHostname accepts these
+		return fmt.Errorf("--host takes one host name or IP address, not %q", host)
+	case names.VerifyHostname(host) == nil:
+		return nil
+	case len(cert.Hosts) > 0:
+		return fmt.Errorf("the server certificate does not cover %q: use one of its names (%s)", host, strings.Join(cert.Names, ", "))
+	}
+	return fmt.Errorf("the cluster's certificate does not cover %q: give the name without a port, and add it first with "+
+		"pgha config set san+=%s", host, sqladmin.QuoteShell(host))
+}
+
+// printOverview prints libpq's configuration, and how to get those of other clients.
+func printOverview(w io.Writer, t drivers.Target) error {
+	libpq, err := drivers.Find("libpq")
+	if err != nil {
+		return err
+	}
+	if err := printClient(w, libpq, t); err != nil {
+		return err
+	}
+	fmt.Fprintf(w, "\nOther clients need other settings: pgha db url --client NAME --user %s %s\nNAME is one of: %s\n",
+		sqladmin.QuoteShell(t.User), sqladmin.QuoteShell(t.Database), strings.Join(drivers.Names()[1:], ", "))
+	if t.Route == drivers.HostList {
+		fmt.Fprintln(w, "\nWith one address that follows the primary, applications recover sooner: pgha help floating-ip, pgha help load-balancer")
 	}
 	return nil
 }
 
-func (c connStrings) print(w io.Writer) error {
-	_, err := fmt.Fprintf(w, `
-Clients connect over TLS and verify the server. They need %s, and the password in PGPASSWORD or ~/.pgpass.
-
-psql, psycopg and others with libpq:
-
-    %s
-
-pgx (Go):
-
-    %s
-
-JDBC:
-
-    %s
-
-node-postgres, which accepts only one address (failover needs a floating IP or a load balancer):
-
-    %s
-%s`, c.ca, c.Libpq, c.URL, c.JDBC, c.NodePostgres, c.warning)
+// printClient prints a client's configuration and its notes.
+func printClient(w io.Writer, client drivers.Client, t drivers.Target) error {
+	out, err := client.Configure(t)
 	if err != nil {
+		return err
+	}
+	text := out.Text
+	if !strings.Contains(text, "\n") { // indentation would break code
+		text = "    " + text
+	}
+	fmt.Fprintf(w, "\nFor %s:\n\n%s\n", client.Title, text)
+	if t.Route == drivers.HostList && len(t.Addresses) == 1 && !out.NeedsOneAddress {
+		fmt.Fprintln(w, "\nWarning: the cluster has only one data node, so an application with this configuration cannot fail over. "+
+			"Print it again after the second data node has joined.")
+	}
+	if _, err := fmt.Fprintf(w, "\n%s\n", strings.Join(out.Notes, "\n\n")); err != nil {
 		return fmt.Errorf("print: %w", err)
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/config"
+	"pgha/internal/pg/drivers"
 	"pgha/internal/pg/sqladmin"
 )
 
@@ -51,17 +52,22 @@ func dbCommand() *cli.Command {
 					case req.Owner == "":
 						return nil
 					}
-					conns, err := fetchConnStrings(c.Context, req.Owner, req.Name, false)
+					target, err := fetchTarget(c.Context, login{user: req.Owner, database: req.Name})
 					if err != nil { // the database was created regardless
 						fmt.Fprintln(os.Stderr, "pgha:", err)
 						return nil
 					}
-					return conns.print(c.App.Writer)
+					return printOverview(c.App.Writer, target)
 				},
 			},
 			{
-				Name: "url", ArgsUsage: "NAME", Usage: "print the connection strings for a database", Action: showConnStrings,
+				Name: "url", ArgsUsage: "NAME", Usage: "print the connection settings for a database", Action: showConnStrings,
+				UsageText: "pgha db url shop\n" +
+					"pgha db url --client django shop",
 				Flags: []cli.Flag{
+					&cli.StringFlag{Name: "client", Usage: "print a configuration for `CLIENT`: " + strings.Join(drivers.Names(), ", ")},
+					&cli.StringFlag{Name: "host", Usage: "connect through the load balancer `HOST`",
+						DefaultText: "the floating address, or the data nodes"},
 					&cli.StringFlag{Name: "user", Usage: "connect as `USER`; a read-only user gets the read-only port",
 						DefaultText: "the database's owner"},
 					jsonFlag,
@@ -78,6 +84,10 @@ func showConnStrings(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	client, err := drivers.Find(cmp.Or(c.String("client"), "libpq"))
+	if err != nil {
+		return err
+	}
 	databases, err := localClient().Databases(c.Context)
 	if err != nil {
 		return err
@@ -90,14 +100,24 @@ func showConnStrings(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	conns, err := fetchConnStrings(c.Context, user.Name, name, user.ReadOnly)
-	if err != nil {
+	target, err := fetchTarget(c.Context, login{user: user.Name, database: name, readOnly: user.ReadOnly, host: c.String("host")})
+	switch {
+	case err != nil:
 		return err
+	case c.Bool("json"):
+		urls, urlsErr := target.URLs()
+		configuration, configureErr := client.Configure(target)
+		if err := errors.Join(urlsErr, configureErr); err != nil {
+			return err
+		}
+		return outputJSON(c, struct {
+			drivers.URLs
+			Client drivers.Configuration `json:"client"`
+		}{urls, configuration})
+	case c.IsSet("client"):
+		return printClient(c.App.Writer, client, target)
 	}
-	if c.Bool("json") {
-		return outputJSON(c, conns)
-	}
-	return conns.print(c.App.Writer)
+	return printOverview(c.App.Writer, target)
 }
 
 // findLogin returns the named application user, by default the owner of database.

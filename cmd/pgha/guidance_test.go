@@ -9,16 +9,6 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-func TestSingleHostWarning(t *testing.T) {
-	for _, hosts := range [][]string{{"n1:5432"}, {"n1:5432", "n2:5432"}} {
-		var out strings.Builder
-		err := newConnStrings("app", "shop", hosts, "").print(&out)
-		if err != nil || strings.Contains(out.String(), "cannot fail over") != (len(hosts) == 1) {
-			t.Errorf("%v: %v, prints %s", hosts, err, &out)
-		}
-	}
-}
-
 func TestFindLogin(t *testing.T) {
 	databases := []sqladmin.Database{{Name: "shop", Owner: "app"}, {Name: "postgres", Owner: "postgres"}}
 	users := []sqladmin.User{{Name: "app"}, {Name: "reports"}, {Name: "postgres", Own: true}}

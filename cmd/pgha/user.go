@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/textfile"
+	"pgha/internal/pg/drivers"
 	"pgha/internal/pg/sqladmin"
 )
 
@@ -136,17 +137,18 @@ func changePassword(c *cli.Context) error {
 
 // printLogin prints the password if it was generated, and the connection strings. Text output omits them without a database.
 func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
-	conns, err := fetchConnStrings(c.Context, u.Name, u.Database, u.ReadOnly)
+	target, err := fetchTarget(c.Context, login{user: u.Name, database: u.Database, readOnly: u.ReadOnly})
 	if c.Bool("json") {
+		urls, urlsErr := target.URLs()
 		out := struct {
 			User     string `json:"user"`
 			Password string `json:"password,omitempty"`
-			connStrings
-		}{User: u.Name, connStrings: conns}
+			drivers.URLs
+		}{User: u.Name, URLs: urls}
 		if s.generated {
 			out.Password = s.password
 		}
-		return errors.Join(outputJSON(c, out), err)
+		return errors.Join(outputJSON(c, out), err, urlsErr)
 	}
 	if s.generated {
 		fmt.Fprintf(c.App.Writer, "\nThe password of %s, shown this once:\n\n    %s\n", u.Name, s.password)
@@ -159,7 +161,7 @@ func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 	if err != nil {
 		return fmt.Errorf("user %s is ready, but %w", u.Name, err)
 	}
-	return conns.print(c.App.Writer)
+	return printOverview(c.App.Writer, target)
 }
 
 func dropUser(c *cli.Context) error {
