@@ -55,7 +55,7 @@ longest_first = $(filter $(1),$(SUITES_BY_LENGTH)) $(filter-out $(SUITES_BY_LENG
 # ONLY and EXCEPT name directories below tests.
 unknown_suites = $(filter-out $(1:pgha/tests/%=%),$(ONLY) $(EXCEPT))
 chosen = $(if $(unknown_suites),$(error This target has no suite "$(unknown_suites)". Its suites are: \
-	$(notdir $(filter pgha/tests/%,$(1)))),$(filter-out $(EXCEPT:%=pgha/tests/%),$(filter $(or $(ONLY:%=pgha/tests/%),%),$(1))))
+	$(patsubst pgha/tests/%,%,$(filter pgha/tests/%,$(1)))),$(filter-out $(EXCEPT:%=pgha/tests/%),$(filter $(or $(ONLY:%=pgha/tests/%),%),$(1))))
 packages_with_tests = $(shell $(GO) list -tags $(1) -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
 # These have little concurrent code of their own, or spend their time in etcd or bcrypt. Only make race checks them for data races.
 NO_RACE = $(addprefix pgha/,api assets assets/grafana cmd/pgha docs embedded systemd) \

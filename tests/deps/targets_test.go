@@ -4,9 +4,10 @@ package deps
 
 import (
 	"go/ast"
-	"go/build/constraint"
+	"go/build"
 	"os"
 	"os/exec"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,9 +16,11 @@ import (
 
 // testFunction is a top-level test in the module.
 type testFunction struct {
-	pkg, name  string
-	constraint constraint.Expr // nil if the file has none
+	file sourceFile
+	name string
 }
+
+func (f testFunction) pkg() string { return module + f.file.dir() }
 
 // selection is one go test command of a make target.
 type selection struct {
@@ -27,8 +30,13 @@ type selection struct {
 }
 
 func (s selection) selects(f testFunction) bool {
-	built := f.constraint == nil || f.constraint.Eval(func(tag string) bool { return slices.Contains(s.tags, tag) })
-	return built && slices.Contains(s.packages, f.pkg) && s.run.MatchString(f.name)
+	if !slices.Contains(s.packages, f.pkg()) || !s.run.MatchString(f.name) {
+		return false
+	}
+	context := build.Default
+	context.BuildTags = s.tags
+	built, err := context.MatchFile(path.Join(root, f.file.dir()), path.Base(f.file.path)) // also applies suffixes such as _darwin
+	return built && err == nil
 }
 
 // TestEveryTestRunsOnce compares the tests in the source with the commands that make prints. A test that no target selects would
@@ -38,9 +46,9 @@ func TestEveryTestRunsOnce(t *testing.T) {
 	for _, f := range testFunctions(t) {
 		switch n := countSelections(selections, f); {
 		case n == 0:
-			t.Errorf("no make target selects %s in %s: give its file the build constraint of a tier in CONTRIBUTING.md", f.name, f.pkg)
+			t.Errorf("no make target selects %s in %s: give its file a build constraint exactly as in CONTRIBUTING.md", f.name, f.pkg())
 		case n > 1:
-			t.Errorf("%s in %s runs %d times: rename it if a test of a higher tier has the same name", f.name, f.pkg, n)
+			t.Errorf("%s in %s runs %d times: rename it if a test of a higher tier has the same name", f.name, f.pkg(), n)
 		}
 	}
 }
@@ -62,7 +70,7 @@ func TestCISelectsEssentialTests(t *testing.T) {
 		case countSelections(inCI, f) > 0:
 			essential = slices.DeleteFunc(essential, func(name string) bool { return name == f.name })
 		case countSelections(inExtended, f) == 0:
-			t.Errorf("neither .ci/run nor make test-extended selects %s in %s", f.name, f.pkg)
+			t.Errorf("neither .ci/run nor make test-extended selects %s in %s", f.name, f.pkg())
 		}
 	}
 	if len(essential) > 0 {
@@ -97,28 +105,11 @@ func testFunctions(t *testing.T) (all []testFunction) {
 		for _, decl := range f.ast.Decls {
 			fn, ok := decl.(*ast.FuncDecl)
 			if ok && fn.Recv == nil && fn.Name.Name != "TestMain" && testName.MatchString(fn.Name.Name) {
-				all = append(all, testFunction{module + f.dir(), fn.Name.Name, buildConstraint(t, f)})
+				all = append(all, testFunction{f, fn.Name.Name})
 			}
 		}
 	}
 	return all
-}
-
-func buildConstraint(t *testing.T, f sourceFile) constraint.Expr {
-	t.Helper()
-	for _, group := range f.ast.Comments {
-		for _, line := range group.List {
-			if !constraint.IsGoBuild(line.Text) {
-				continue
-			}
-			expr, err := constraint.Parse(line.Text)
-			if err != nil {
-				t.Fatalf("%s: %v", f.path, err)
-			}
-			return expr
-		}
-	}
-	return nil
 }
 
 // dryRun returns the jobs that make would pass to tests/runner for the targets.

@@ -59,6 +59,8 @@ func (j job) run(out io.Writer) (r *report, err error) {
 	case cmd.ProcessState.ExitCode() == 1 && len(r.failures) > 0:
 	case err != nil:
 		return r, fmt.Errorf("go test: %w", err)
+	case r.unended > 0: // go test then credits the package's result to the running test
+		return r, errors.New("a test binary exited during a test")
 	case !r.matched:
 		return r, errors.New("no test has this name")
 	}

@@ -17,6 +17,8 @@ import (
 // maxTailLines limits the output of a package that failed outside a test, such as by a timeout.
 const maxTailLines = 60
 
+const raceMarker = "WARNING: DATA RACE"
+
 // event is a line of go test -json: see go doc test2json.
 type event struct {
 	Action, Package, Test, Output string
@@ -55,6 +57,7 @@ type report struct {
 	skipped       []name
 	passed        int  // top-level tests
 	matched       bool // at least one test matched -run
+	unended       int  // packages that have started and have no result
 	tests         []timing
 	parents       map[name]bool
 	packages      []timing
@@ -101,6 +104,8 @@ func appendOutput(to map[name]*strings.Builder, n name, text string) {
 func (r *report) handleEvent(e event) {
 	n := name{e.Package, e.Test}
 	switch e.Action {
+	case "start":
+		r.unended++
 	case "build-output":
 		fmt.Fprint(r.out, e.Output)
 	case "output":
@@ -117,6 +122,7 @@ func (r *report) handleEvent(e event) {
 	case "pass", "fail", "skip":
 		took := time.Duration(e.Elapsed * float64(time.Second))
 		if e.Test == "" {
+			r.unended--
 			r.endPackage(n, e.Action, took)
 			return
 		}
@@ -160,6 +166,10 @@ func (r *report) endPackage(n name, action string, took time.Duration) {
 	}
 	r.matched = true
 	r.packages = append(r.packages, timing{n, took})
+	if reason := falsePassReason(r.packageOutput[n]); action == "pass" && reason != "" {
+		appendOutput(r.ownOutput, n, reason+"\n")
+		action = "fail"
+	}
 	if action == "pass" {
 		fmt.Fprintf(r.out, "ok  %s  %s\n", n.pkg, formatSeconds(took))
 		return
@@ -174,6 +184,17 @@ func (r *report) endPackage(n name, action string, took time.Duration) {
 		}
 	}
 	fmt.Fprintf(r.out, "FAIL  %s  %s\n", n.pkg, formatSeconds(took))
+}
+
+// falsePassReason returns why a package has failed although go test accepts it, or "".
+func falsePassReason(output *strings.Builder) string {
+	switch {
+	case output == nil || !strings.Contains(output.String(), "=== RUN"):
+		return "the test binary started no test: check TestMain and GOFLAGS"
+	case strings.Contains(output.String(), raceMarker):
+		return "a child process reported a data race: see the log"
+	}
+	return ""
 }
 
 // unfinished returns a package's tests that have output but no result, followed by the package itself.

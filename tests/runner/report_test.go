@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 
@@ -81,5 +82,19 @@ func TestCPUIdleShare(t *testing.T) {
 	}
 	if now := readCPUTicks(); now.total == 0 || now.idle > now.total {
 		t.Errorf("read %+v", now)
+	}
+}
+
+func TestPackageWithoutTestRunFails(t *testing.T) {
+	const events = `{"Action":"output","Package":"p","Output":"ok  p\n"}
+{"Action":"pass","Package":"p"}
+`
+	var out strings.Builder
+	r := newReport(&out, io.Discard)
+	if err := r.readEvents(strings.NewReader(events)); err != nil {
+		t.Fatal(err)
+	}
+	if failed := printSummary(&out, []*report{r}, "idle"); failed != 1 || !strings.Contains(out.String(), "started no test") {
+		t.Errorf("%d failures: %s", failed, &out)
 	}
 }

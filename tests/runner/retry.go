@@ -19,7 +19,7 @@ func noRetryReason(testOutput, packageOutput string) string {
 	switch {
 	case strings.Contains(packageOutput, safety.Marker):
 		return "safety violation"
-	case strings.Contains(packageOutput, "WARNING: DATA RACE"):
+	case strings.Contains(packageOutput, raceMarker):
 		return "data race"
 	case stackTrace.MatchString(testOutput):
 		return "panic"

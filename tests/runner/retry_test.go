@@ -44,6 +44,8 @@ func TestRetry(t *testing.T) {
 		{"LosesCommitsOnce", true, false, 1, []string{"not retried: safety violation"}},
 		{"PanicsOnce", true, false, 1, []string{"not retried: panic"}},
 		{"FailsOnce|Exits", true, false, 2, []string{"not retried: the test binary ended early"}},
+		{"EndsWithStatusZero", true, false, 0, nil},
+		{"ChildHasRace", true, false, 0, []string{"FAILED", "reported a data race"}},
 		{"Skips", false, true, 0, []string{"SKIPPED", "the reason"}},
 		{"FailsOnce/mistyped", false, false, 0, nil},
 	} {

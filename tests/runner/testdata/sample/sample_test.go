@@ -2,7 +2,9 @@
 package sample
 
 import (
+	"fmt"
 	"os"
+	"syscall"
 	"testing"
 
 	"pgha/tests/safety"
@@ -54,3 +56,7 @@ func TestExits(t *testing.T) {
 }
 
 func TestSkips(t *testing.T) { t.Skip("the reason") }
+
+func TestEndsWithStatusZero(t *testing.T) { syscall.Exit(0) }
+
+func TestChildHasRace(t *testing.T) { fmt.Fprintln(os.Stderr, "WARNING: DATA RACE") }
