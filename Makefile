@@ -50,7 +50,7 @@ EXTENDED_FILES = $(call files_matching,^//go:build full && extended)
 # The number of clusters that run at once.
 LANES ?= 3
 # The suites with real clusters, longest first so that the lanes end together.
-SUITES_BY_LENGTH = $(addprefix pgha/tests/,systemd day2 e2e sites ordinary backups upgrade faults lifetime security major core)
+SUITES_BY_LENGTH = $(addprefix pgha/tests/,day2 systemd faults e2e lifetime ordinary backups major sites security upgrade core)
 longest_first = $(filter $(1),$(SUITES_BY_LENGTH)) $(filter-out $(SUITES_BY_LENGTH),$(1))
 # ONLY and EXCEPT name directories below tests.
 unknown_suites = $(filter-out $(1:pgha/tests/%=%),$(ONLY) $(EXCEPT))
@@ -112,27 +112,35 @@ screenshot: deps build ## save the web page after a real failover as docs/images
 unit: go-version ## run go test ./... without privileges; root runs it as the user nobody
 	tests/unprivileged.sh $(GO) test ./...
 
-# race_job is the runner's job for the packages $(3) with the flags $(2). Clusters often wait, so it runs beside them.
-race_job = $(if $(3),+ -retry bin/$(1)-race.log nice -n 5 env CGO_ENABLED=1 $(GO_TEST) -race -p 2 $(2) -- $(3))
+# job is one job of the runner: its options and log, its command, and its packages. It is empty without packages.
+job = $(if $(strip $(3)),+ $(1) $(2) -- $(3))
+# run_jobs drops the first separator.
+run_jobs = bin/runner $(wordlist 2,$(words $(1)),$(1))
+# Clusters often wait, so the race detector runs beside them.
+RACE_TEST = nice -n 5 env CGO_ENABLED=1 $(GO_TEST) -race
 
 TEST_TARGETS = $(call packages_with_tests,integration)
-
 # TestReleased asserts that no client sees an error, which depends on scheduling, so its job has the retry.
+TEST_JOBS = \
+	$(call job,bin/test.log,$(GO_TEST) -p 2 -tags integration,\
+		$(call longest_first,$(filter-out pgha/tests/upgrade,$(filter $(WITHOUT_RACE),$(TEST_TARGETS))))) \
+	$(call job,-retry bin/test-upgrade.log,$(GO_TEST) -tags integration,pgha/tests/upgrade) \
+	$(call job,-retry bin/test-race.log,$(RACE_TEST) -p 2 -tags integration,$(filter-out $(WITHOUT_RACE),$(TEST_TARGETS)))
+
 test: test-deps build bin/runner ## run the unit, integration and core cluster tests, and the race detector
-	@bin/runner bin/test.log $(GO_TEST) -p 2 -tags integration -- \
-		$(call longest_first,$(filter-out pgha/tests/upgrade,$(filter $(WITHOUT_RACE),$(TEST_TARGETS)))) \
-		+ -retry bin/test-upgrade.log $(GO_TEST) -tags integration -- pgha/tests/upgrade \
-		$(call race_job,test,-tags integration,$(filter-out $(WITHOUT_RACE),$(TEST_TARGETS)))
+	@$(call run_jobs,$(TEST_JOBS))
 
 FULL_FLAGS = -tags full -run $(call pattern_for,$(call tests_in,$(FULL_FILES)))
 FULL_TARGETS = $(call chosen,$(call packages_of,$(FULL_FILES)))
 # The long simulation of the gate is too slow for the race detector.
-FULL_WITHOUT_RACE = $(WITHOUT_RACE) pgha/internal/gate
+FULL_NO_RACE = $(NO_RACE) pgha/internal/gate
+FULL_JOBS = \
+	$(call job,-retry bin/test-full.log,$(GO_TEST) -p $(LANES) $(FULL_FLAGS),$(filter $(FULL_TARGETS),$(SUITES_BY_LENGTH))) \
+	$(call job,-retry bin/test-full-packages.log,$(GO_TEST) -p 1 $(FULL_FLAGS),$(filter $(FULL_NO_RACE),$(FULL_TARGETS))) \
+	$(call job,-retry bin/test-full-race.log,$(RACE_TEST) -p 1 $(FULL_FLAGS),$(filter-out $(SUITES_BY_LENGTH) $(FULL_NO_RACE),$(FULL_TARGETS)))
 
 test-full: deps build bin/runner ## run the slow and timing-dependent tests, booted hosts and a major upgrade (ONLY, EXCEPT)
-	@bin/runner -retry bin/test-full.log $(GO_TEST) -p $(LANES) $(FULL_FLAGS) -- \
-		$(call longest_first,$(filter $(FULL_WITHOUT_RACE),$(FULL_TARGETS))) \
-		$(call race_job,test-full,$(FULL_FLAGS),$(filter-out $(FULL_WITHOUT_RACE),$(FULL_TARGETS)))
+	@$(call run_jobs,$(FULL_JOBS))
 
 EXTENDED_PARTS = extended-scenarios extended-alone extended-race-daemon unit
 .PHONY: $(EXTENDED_PARTS)
@@ -294,6 +302,9 @@ fmt-check:
 compile-tests: ## compile the tests of each tier
 	@set -e; for tags in '' integration full $(ALL_TAGS); do $(GO) list -export -test -tags "$$tags" ./... >/dev/null; done
 
+# Less garbage collection saves CPU time, both in building the linter and in running it.
+lint: export GOGC = 400
+lint: export GOMEMLIMIT = 4GiB
 lint: ## run vet's analyzers and the other Go linters; the first run builds them
 	$(GO) tool -modfile=.ci/tools/go.mod golangci-lint run
 

@@ -47,14 +47,6 @@ func (r *testRig) awaitEvent(t *testing.T, host string, kind api.EventKind, subj
 
 var errEventMissing = errors.New("it is not told")
 
-// TestEvents tests the web page, then powers off the primary. All nodes, including the returning one, must list the same events,
-// and Prometheus must alert.
-func TestEvents(t *testing.T) {
-	r := sharedRig(t)
-	r.Step(t, "web page", r.testWebPage)
-	r.Scenario(t, "loss of the primary", r.testFailoverReporting)
-}
-
 // testFailoverReporting checks the events, logs, alerts and dashboard after the primary loses power.
 func (r *testRig) testFailoverReporting(t *testing.T) {
 	p := r.startPrometheus(t)

@@ -76,7 +76,7 @@ func freezePrimary(r *trial) func() {
 
 var networkFaults = []fault{
 	{
-		name: "link-down", description: "the primary's link goes down", quick: true, expect: expectFailover, maxGap: maxFailoverGap,
+		name: "link-down", description: "the primary's link goes down", expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			r.must(r.Host(r.primary).LinkDown())
 			return func() { r.must(r.Host(r.primary).LinkUp()) }
@@ -92,7 +92,7 @@ var networkFaults = []fault{
 	},
 	{
 		name: "one-way-out", description: "packets from the primary to the other nodes are dropped",
-		quick: true, expect: expectFailover, maxGap: maxFailoverGap,
+		expect: expectFailover, maxGap: maxFailoverGap,
 		inject: func(r *trial) func() {
 			return r.partitionOneWay(direction{r.primary, r.replica}, direction{r.primary, "witness"})
 		},

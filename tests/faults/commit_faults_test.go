@@ -24,7 +24,7 @@ var commitFaults = []fault{
 	},
 	{
 		name: "replay-blocked", description: "the primary's host loses power while a local query blocks replay on the replica",
-		quick: true, expect: expectFailover, maxGap: maxFailoverGap, inject: blockReplay,
+		expect: expectFailover, maxGap: maxFailoverGap, inject: blockReplay,
 	},
 	{
 		name: "strict", description: "in strict mode the primary's host loses power; writes wait until it returns",

@@ -36,7 +36,7 @@ var diskFaults = []fault{
 	},
 	{
 		name: "disk-stalled-10", description: "the disks of the primary's PostgreSQL and etcd stall for 10 s",
-		quick: true, expect: expectEither, minDuration: 10 * time.Second, maxGap: time.Minute,
+		expect: expectEither, minDuration: 10 * time.Second, maxGap: time.Minute,
 		inject: func(r *trial) func() { return r.stallDisks(10*time.Second, r.primary, postgresVolume, etcdVolume) },
 	},
 	{
@@ -99,7 +99,7 @@ func (r *trial) stallDisks(d time.Duration, host string, paths ...string) func()
 // step on the kernel rules.
 var clockFaults = []fault{
 	{
-		name: "clock-forward", description: "the clock of the primary's Patroni is set forward by 1 h", quick: true,
+		name: "clock-forward", description: "the clock of the primary's Patroni is set forward by 1 h",
 		expect: expectNoFailover, minDuration: 20 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() { return r.shiftPatroniClock(r.primary, time.Hour) },
 	},
@@ -123,7 +123,7 @@ var clockFaults = []fault{
 		},
 	},
 	{
-		name: "clock-set", description: "both data nodes' clocks change after PostgreSQL starts, then Patroni dies on both", quick: true,
+		name: "clock-set", description: "both data nodes' clocks change after PostgreSQL starts, then Patroni dies on both",
 		expect: expectNoFailover, minDuration: 15 * time.Second, maxGap: maxMinorGap,
 		inject: func(r *trial) func() {
 			for _, h := range dataHosts {

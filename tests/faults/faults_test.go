@@ -19,7 +19,7 @@ import (
 type fault struct {
 	name        string
 	description string // for the report
-	quick       bool   // not covered by tests/e2e, so it also runs outside the soak
+	quick       bool   // also runs in make test-full
 	expect      expectation
 	minDuration time.Duration
 	maxGap      time.Duration // longest allowed time without an acknowledged write

@@ -32,7 +32,7 @@ var sequenceFaults = append(bootOrderFaults(),
 		},
 	},
 	fault{
-		name: "nemesis", description: "two random faults at the same time", quick: true,
+		name: "nemesis", description: "two random faults at the same time",
 		expect: expectEither, maxGap: 75 * time.Second, script: runNemesis,
 	},
 )

@@ -45,18 +45,6 @@ func newAzureCluster(t *testing.T, profile string) *azureCluster {
 	return r
 }
 
-func TestHostEvents(t *testing.T) {
-	r := newAzureCluster(t, "steady")
-	r.Scenario(t, "primary_paused", func(t *testing.T) { r.pauseAfterNotice(t, r.AwaitHealthy(t).Leader) })
-	r.Scenario(t, "both_nodes", r.noticesOnBothNodes)
-	r.Scenario(t, "witness_restart", func(t *testing.T) {
-		r.metadata["witness"].announce("witness", "User", 10*time.Minute)
-		r.awaitApproval(t, "witness", "User-witness")
-		r.awaitEvent(t, "witness", "another node is the etcd leader")
-		r.endEvents(t)
-	})
-}
-
 // pauseAfterNotice returns the longest time without a commit of any client, from the notice until the pause has ended.
 func (r *azureCluster) pauseAfterNotice(t *testing.T, host string) (longest time.Duration) {
 	b := startBalancer(t, r.Cluster)

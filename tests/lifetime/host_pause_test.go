@@ -10,6 +10,18 @@ import (
 	"pgha/tests/clustertest"
 )
 
+func TestHostEvents(t *testing.T) {
+	r := newAzureCluster(t, "steady")
+	r.Scenario(t, "primary_paused", func(t *testing.T) { r.pauseAfterNotice(t, r.AwaitHealthy(t).Leader) })
+	r.Scenario(t, "both_nodes", r.noticesOnBothNodes)
+	r.Scenario(t, "witness_restart", func(t *testing.T) {
+		r.metadata["witness"].announce("witness", "User", 10*time.Minute)
+		r.awaitApproval(t, "witness", "User-witness")
+		r.awaitEvent(t, "witness", "another node is the etcd leader")
+		r.endEvents(t)
+	})
+}
+
 // TestHostPauseWait needs an idle machine.
 func TestHostPauseWait(t *testing.T) {
 	r := newAzureCluster(t, "fast")

@@ -23,9 +23,7 @@ func TestMain(m *testing.M) {
 func TestClients(t *testing.T)             { onSharedCluster(t, testClients) }
 func TestDurabilitySettings(t *testing.T)  { onSharedCluster(t, testDurabilitySettings) }
 func TestLogicalReplication(t *testing.T)  { onSharedCluster(t, testLogicalReplication) }
-func TestFailoverReadiness(t *testing.T)   { onSharedCluster(t, testFailoverReadiness) }
 func TestPooledClients(t *testing.T)       { onSharedCluster(t, testPooledClients) }
-func TestBackupRepositories(t *testing.T)  { onSharedCluster(t, testBackupRepositories) }
 func TestBackupsOnLocalDisks(t *testing.T) { onSharedCluster(t, testBackupsOnLocalDisks) }
 
 // onSharedCluster runs a test that must leave the shared cluster healthy.

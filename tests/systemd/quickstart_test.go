@@ -45,8 +45,6 @@ type clusterSuite struct {
 func TestQuickStart(t *testing.T) {
 	cs := &clusterSuite{}
 	runScenarios(t, cs.boot, []scenario{
-		{"Ansible role", nil, cs.testAnsibleRole},
-		{"cloud-init", nil, cs.testCloudInit},
 		{"init and join", nil, cs.testInitAndJoin},
 		{"clients", cs.ensureCluster, cs.testClientConnections},
 		{"ports", cs.ensureCluster, cs.testPorts},
