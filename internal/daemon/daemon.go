@@ -341,6 +341,7 @@ func (n *Daemon) components() []component {
 			component{"route", n.keeper.RunRouter},
 			component{"send notifications", n.notifier.Run},
 			component{"end lost sessions", n.keeper.RunSessionReaper},
+			component{"return readers to a replica", n.keeper.RunReaderReturn},
 			component{"release rows", n.databases.RunXminRelease},
 			component{"warm the page cache", n.warmer.Run},
 			component{"keep packages", n.programs.MarkPackagesManual},

@@ -28,6 +28,7 @@ func TestSwitchover(t *testing.T) {
 	r.Step(t, "pgha watch", r.testWatch)
 	r.Step(t, "hold and release", r.testConnectionHolding)
 	r.Step(t, "pooler", r.testPooler)
+	r.Scenario(t, "readers return to the replica", r.testReadersReturn)
 	r.Step(t, "planned switchover", r.testPlannedSwitchover)
 	r.Step(t, "pause and resume", r.testPause)
 	r.Step(t, "maintenance of the primary", r.testMaintenance)

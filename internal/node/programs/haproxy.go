@@ -22,6 +22,11 @@ func (ps *Manager) haproxyMasterSocket() string {
 	return filepath.Join(ps.n.Paths.HAProxyRun(), "master.sock")
 }
 
+// HAProxyMaster returns a client for HAProxy's master process.
+func (ps *Manager) HAProxyMaster() haproxy.Master {
+	return haproxy.Master{Socket: ps.haproxyMasterSocket()}
+}
+
 func (ps *Manager) haproxySpec() supervisor.Spec {
 	return supervisor.Spec{
 		Name: "haproxy", Path: haproxyBin,
@@ -150,5 +155,5 @@ func (ps *Manager) ReloadHAProxy(ctx context.Context) error {
 	if err := ps.Runtime.SaveState(ctx, ps.n.Paths.ProxySocket()+".state", ps.backendServers(ps.n.World())); err != nil {
 		return err
 	}
-	return haproxy.Master{Socket: ps.haproxyMasterSocket()}.Reload(ctx)
+	return ps.HAProxyMaster().Reload(ctx)
 }
