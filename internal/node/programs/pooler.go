@@ -60,6 +60,7 @@ type poolerState struct {
 	stale     bool // needs a reload
 	ready     bool // clients are routed through the pooler
 	enabledAt time.Time
+	version   string
 	relay     net.Listener // for cancel requests
 
 	peerID     atomic.Uint32 // 0 without peering
@@ -114,7 +115,7 @@ func (ps *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
 		return err
 	}
 	ps.n.ProblemContext(ctx, api.CodePoolerInstall, nil) // it may have been installed manually
-	ps.detectPeering(ctx)
+	ps.detectPoolerFeatures(ctx)
 	changed, err := ps.writePoolerFiles(ctx, w, user)
 	if err != nil {
 		return err
@@ -218,7 +219,7 @@ func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *sup
 		return false, err
 	}
 	c := pgbouncer.Config{
-		Self: ps.n.Config.Name, Mode: pgbouncer.Mode(w.Settings.Pooler), Port: poolerPort,
+		Self: ps.n.Config.Name, Mode: pgbouncer.Mode(w.Settings.Pooler), Port: poolerPort, Version: ps.pooler.version,
 		PoolSize: poolSize, Clients: min(maxPoolerClients, ps.clientLimit(w)),
 		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: ps.n.Paths.PoolerRun(),
 		HBAFile: file("hba.conf"), UsersFile: file("users.txt"),

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"pgha/api"
@@ -91,17 +89,6 @@ func (ps *Manager) cancelLocal(ctx context.Context, req cancelRequest) (none nod
 	return none, err
 }
 
-// detectPeering sets this node's peer ID if PgBouncer has peering. Older versions refuse a configuration with peers.
-func (ps *Manager) detectPeering(ctx context.Context) {
-	if version, err := ps.poolerVersion(ctx); err == nil {
-		var id uint16
-		if pgbouncer.HasPeering(version) {
-			id = pgbouncer.PeerID(ps.n.Config.Name)
-		}
-		ps.pooler.peerID.Store(uint32(id))
-	}
-}
-
 func (ps *Manager) poolerPeers(w node.World) (names []string) {
 	if ps.pooler.peerID.Load() != 0 {
 		for _, s := range ps.backendServers(w) {
@@ -109,15 +96,4 @@ func (ps *Manager) poolerPeers(w node.World) (names []string) {
 		}
 	}
 	return names
-}
-
-// poolerVersion prefers the running PgBouncer to the installed one, which can be newer.
-func (ps *Manager) poolerVersion(ctx context.Context) (string, error) {
-	probeCtx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
-	defer cancel()
-	if version, err := ps.poolerConsole().Version(probeCtx); err == nil {
-		return version, nil
-	}
-	out, err := exec.CommandContext(ctx, poolerBin, "--version").Output()
-	return strings.TrimPrefix(string(out), "PgBouncer "), err
 }

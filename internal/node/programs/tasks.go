@@ -50,5 +50,6 @@ func (ps *Manager) RegisterTasks(n *node.Node) {
 	drainPoolerTask.Register(n, ps.drainLocalPooler)
 	resumePoolerTask.Register(n, ps.resumeLocalPooler)
 	cancelTask.Register(n, ps.cancelLocal)
+	PoolerVersionTask.Register(n, ps.reportPoolerVersion)
 	CheckDirectPortTask.Register(n, ps.checkDirectPort)
 }

@@ -34,7 +34,7 @@ const (
 
 // resetQuery does the work of DISCARD ALL, but keeps the cached plans of functions and foreign keys.
 // PgBouncer reuses a connection even if the reset fails, so the client's timeouts must not apply to it;
-// nor may its SELECT wait for a deferrable snapshot. PgBouncer 1.24 notices DEALLOCATE ALL and prepares statements again.
+// nor may its SELECT wait for a deferrable snapshot. PgBouncer 1.22 notices DEALLOCATE ALL and prepares statements again.
 //
 // A session that listens is ended; UNLISTEN is not enough. PgBouncer mistakes a notification that arrives during the reset
 // for the end of the reset, and would then give each client the result of the previous client's query.
@@ -46,7 +46,9 @@ const resetQuery = "SET statement_timeout = 0; SET lock_timeout = 0; SET TRANSAC
 // Config is the input of [Render].
 type Config struct {
 	Self string // the node's name
-	Mode Mode
+	// Version is that of the PgBouncer that reads the file, which refuses settings that it does not know.
+	Version string
+	Mode    Mode
 	// Port is both the listen port on 127.0.0.2 and the port to the primary on 127.0.0.1.
 	Port uint16
 	// PoolSize is the number of server connections per user and database. It is ignored with [Session], where each client needs a
@@ -129,7 +131,9 @@ func Render(c Config) ([]byte, error) {
 		Lifetime                                         int
 		PeerID                                           uint16
 		PeerIDs                                          []uint16
-	}{c, AuthUser, authQuery, consoleUser, ciphers, resetQuery, serverLifetime, PeerID(c.Self), slices.Compact(peers)})
+		TracksPrepared                                   bool
+	}{c, AuthUser, authQuery, consoleUser, ciphers, resetQuery, serverLifetime, PeerID(c.Self), slices.Compact(peers),
+		TracksPreparedStatements(c.Version)})
 	if err != nil {
 		return nil, fmt.Errorf("render PgBouncer's configuration: %w", err)
 	}

@@ -28,6 +28,8 @@ const (
 	// testCN is the common name of PgBouncer's certificate.
 	testCN      = "pgha-pooler"
 	testTimeout = time.Minute
+
+	installedProgram = "/usr/sbin/pgbouncer"
 )
 
 // fixture is a real PostgreSQL on 127.0.0.1 behind a real PgBouncer on 127.0.0.2.
@@ -54,15 +56,27 @@ func startProcess(t *testing.T, uid, gid int, signal syscall.Signal, path string
 	return cmd
 }
 
-func newFixture(t *testing.T, mode Mode) *fixture {
+// newSharedDir replaces t.TempDir: other users need access, and socket paths must be short.
+func newSharedDir(t *testing.T) string {
 	t.Helper()
-	uid, gid, _, err := host.LookupUser("postgres")
-	must(t, err)
-	// Not t.TempDir: both users need access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pghapool")
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
 	must(t, os.Chmod(dir, 0o711))
+	return dir
+}
+
+func newFixture(t *testing.T, mode Mode) *fixture {
+	t.Helper()
+	return newFixtureOf(t, mode, installedProgram)
+}
+
+// newFixtureOf starts PgBouncer with the given command.
+func newFixtureOf(t *testing.T, mode Mode, program string, args ...string) *fixture {
+	t.Helper()
+	uid, gid, _, err := host.LookupUser("postgres")
+	must(t, err)
+	dir := newSharedDir(t)
 	ca := testpki.NewDir(t, dir)
 	pg := pgserver.New(t)
 	b := &fixture{dir: dir, pgDir: pg.Dir, client: ca.ClientTLS(t, "")}
@@ -91,7 +105,7 @@ func newFixture(t *testing.T, mode Mode) *fixture {
 	write(ini, text, unprivilegedID)
 	write(b.conf.HBAFile, HBA(false, "postgres"), unprivilegedID)
 	write(b.conf.UsersFile, Users(), unprivilegedID)
-	b.pooler = startProcess(t, unprivilegedID, unprivilegedID, syscall.SIGKILL, "/usr/sbin/pgbouncer", ini)
+	b.pooler = startProcess(t, unprivilegedID, unprivilegedID, syscall.SIGKILL, program, append(args, ini)...)
 	b.console = Console{SocketDir: b.conf.SocketDir, Port: testPort}
 
 	c := b.superuser(t)

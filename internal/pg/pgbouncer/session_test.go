@@ -69,17 +69,6 @@ func TestSessionStateIsNotInherited(t *testing.T) {
 	if backendPID(t, second) == pid {
 		t.Error("a session that listened was reused")
 	}
-
-	version, err := b.console.Version(t.Context())
-	must(t, err)
-	if version >= "1.24" { // protocol-level prepared statements outlive the reset
-		_, err := first.Prepare(t.Context(), "kept", "SELECT $1::int")
-		must(t, err)
-		for i := range 3 {
-			must(t, first.QueryRow(t.Context(), "kept", i).Scan(new(int)))
-			backendPID(t, second)
-		}
-	}
 }
 
 func TestDumpIsReported(t *testing.T) {

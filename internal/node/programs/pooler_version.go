@@ -1,0 +1,64 @@
+package programs
+
+import (
+	"context"
+	"os/exec"
+	"regexp"
+	"time"
+
+	"pgha/internal/base/host"
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbouncer"
+)
+
+// PoolerVersionTask returns a data node's [ExpectedPoolerVersion], or the version that runs there.
+var PoolerVersionTask = node.Task[node.None, string]{Name: "pooler-version", Timeout: 10 * time.Second}
+
+// upstreamVersionPattern finds 1.24.1 in the output of pgbouncer --version, and in a package's version.
+var upstreamVersionPattern = regexp.MustCompile(`\d+(\.\d+)+`)
+
+// ExpectedPoolerVersion returns the version of the PgBouncer that is installed, or else that apt would install. It is "" if unknown.
+func ExpectedPoolerVersion(ctx context.Context) string {
+	if version, err := installedPoolerVersion(ctx); err == nil {
+		return version
+	}
+	candidates, _ := host.Candidates(ctx, "pgbouncer") // empty without apt
+	return upstreamVersionPattern.FindString(candidates["pgbouncer"].Available)
+}
+
+func installedPoolerVersion(ctx context.Context) (string, error) {
+	out, err := exec.CommandContext(ctx, poolerBin, "--version").Output()
+	return upstreamVersionPattern.FindString(string(out)), err
+}
+
+// poolerVersion prefers the running PgBouncer to the installed one, which can be newer.
+func (ps *Manager) poolerVersion(ctx context.Context) (string, error) {
+	probeCtx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
+	defer cancel()
+	if version, err := ps.poolerConsole().Version(probeCtx); err == nil {
+		return version, nil
+	}
+	return installedPoolerVersion(ctx)
+}
+
+// reportPoolerVersion serves PoolerVersionTask.
+func (ps *Manager) reportPoolerVersion(ctx context.Context, _ node.None) (string, error) {
+	if version, err := ps.poolerVersion(ctx); err == nil {
+		return version, nil
+	}
+	return ExpectedPoolerVersion(ctx), nil
+}
+
+// detectPoolerFeatures records what this node's PgBouncer can do. An older version refuses a configuration with newer settings.
+func (ps *Manager) detectPoolerFeatures(ctx context.Context) {
+	version, err := ps.poolerVersion(ctx)
+	if err != nil {
+		return
+	}
+	var id uint16
+	if pgbouncer.HasPeering(version) {
+		id = pgbouncer.PeerID(ps.n.Config.Name)
+	}
+	ps.pooler.peerID.Store(uint32(id))
+	ps.pooler.version = version
+}
