@@ -172,7 +172,10 @@ func confirmAndChangeConfig(c *cli.Context, req api.SettingsRequest) error {
 	if err != nil {
 		return err
 	}
-	if len(impactWarnings(p, c.Bool("restart"))) == 0 {
+	// A script that turns the pooler on needs no --yes. The operation prints the notes before it stores the change.
+	askAboutPooler := isTerminal(os.Stdin) &&
+		slices.ContainsFunc(p.Diff, func(d config.Diff) bool { return d.Key == "pooler" && d.New == "transaction" })
+	if len(impactWarnings(p, c.Bool("restart"))) == 0 && !askAboutPooler {
 		return changeConfig(c, req)
 	}
 	printPlanWithImpact(os.Stderr, p, c.Bool("restart"))

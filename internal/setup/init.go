@@ -12,6 +12,9 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops/settings"
+	"pgha/internal/pg/pgbouncer"
 )
 
 // Defaults for a new cluster.
@@ -88,6 +91,7 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		s.Progress("note: this host's network has a single address (%s), and no other client can connect: "+
 			"pgha config set clients+=NETWORK", nets[0])
 	}
+	s.notePooler(ctx, settings.Pooler)
 	adoption, err := s.inspectIfStopped(ctx, settings.ClientNets, adopt)
 	if err != nil {
 		return err
@@ -116,6 +120,16 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		return errors.Join(err, install.RemovePrepared(s.Paths), s.restoreServices(ctx))
 	}
 	return s.startNode(ctx, s.waitWritable, report)
+}
+
+// notePooler reports what applications must change if the new cluster starts with transaction pooling.
+func (s *Setup) notePooler(ctx context.Context, mode string) {
+	if mode != string(pgbouncer.Transaction) {
+		return
+	}
+	for _, note := range settings.TransactionPoolingNotes(programs.ExpectedPoolerVersion(ctx)) {
+		s.Progress("note: %s", note)
+	}
 }
 
 // wantsBackups reports whether the new cluster starts backups automatically. By default it does not for an adopted database, which

@@ -275,7 +275,7 @@ func (u *upRun) reconcile(ctx context.Context, state config.State) error {
 			return err
 		}
 		plan := unchangedPlan(state)
-		plan.Steps = config.FormatDiffs(changes.Diff)
+		plan.Steps = changes.Plan().Steps
 		if status, err := api.NewLocal(u.Paths).Status(ctx); err == nil && u.backupsDiffer(status.Backups) {
 			plan.Steps = append(plan.Steps, u.describeBackups())
 		}

@@ -26,6 +26,10 @@ var poolerAddrs = []string{"127.0.0.1:5443", "127.0.0.2:5443"}
 // pooler must leave none of it running.
 func (r *testRig) testPooler(t *testing.T, _ *testbed.Writer) {
 	r.MustFail(t, "n1", []string{"config", "set", "pooler=on"}, "off, transaction or session")
+	plan := r.MustRun(t, "n1", "config", "set", "--dry-run", "pooler=transaction")
+	if !strings.Contains(plan, "prepared statements") || strings.Contains(plan, "is unknown") {
+		t.Errorf("the plan lacks the notes for the nodes' PgBouncer:\n%s", plan)
+	}
 	l := r.occupyPort(t, "n2", poolerAddrs[1])
 	r.MustFail(t, "n1", []string{"config", "set", "pooler=transaction"}, "port 5443 of 127.0.0.2 on n2", "taken")
 	if err := l.Close(); err != nil {

@@ -86,6 +86,9 @@ func (n *Manager) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsReq
 		if err != nil || len(p.Diff) == 0 {
 			return p, cluster.SettingsChange{}, 0, err
 		}
+		for _, w := range p.Warnings {
+			o.Report("note: %s", w)
+		}
 		if err := n.preparePoolers(ctx, o, p); err != nil {
 			return nil, cluster.SettingsChange{}, 0, err
 		}
@@ -106,9 +109,6 @@ func (n *Manager) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsReq
 		}
 		for _, line := range lines {
 			o.Report("%s", line)
-		}
-		for _, w := range p.Warnings {
-			o.Report("note: %s", w)
 		}
 		n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(lines, "; "))
 		n.Wake()
@@ -316,10 +316,6 @@ func (n *Manager) configHistoryHandler(w http.ResponseWriter, r *http.Request) {
 
 // poolerWarnings warns about clients that the pooler would lock out or break.
 func poolerWarnings(before, next cluster.Settings) (warnings []string) {
-	if next.Pooler == "transaction" && before.Pooler != next.Pooler {
-		warnings = append(warnings, "the pooler resets each session after every transaction: pg_dump can write an incomplete dump, "+
-			"and migration tools lose their locks. Connect them to the direct port (pgha config set direct_port=5434); see pgha help pooler")
-	}
 	for _, rule := range next.HBA {
 		needsCertificate := strings.HasSuffix(rule, " cert") || strings.Contains(rule, " clientcert=")
 		if needsCertificate && next.Pooler != "" && (before.Pooler == "" || !slices.Contains(before.HBA, rule)) {

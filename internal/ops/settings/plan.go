@@ -87,6 +87,7 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 		return p, nil
 	}
 	p.Warnings = append(p.Warnings, poolerWarnings(before, p.next)...)
+	n.warnOfTransactionPooling(ctx, p)
 	if err := checkArchiveChanges(p.changedParameters(), archives); err != nil {
 		return nil, config.BadRequest(err)
 	}
