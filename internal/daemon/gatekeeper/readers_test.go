@@ -43,7 +43,9 @@ func TestDecideReaders(t *testing.T) {
 		want   bool
 	}{
 		{"a quiet reader", func(*readerObservation, *primarySession) {}, true},
-		{"a quiet reader, much later", func(o *readerObservation, s *primarySession) { o.replicaUpFor, s.StateAge = time.Hour, time.Hour }, true},
+		{"a quiet reader, much later", func(o *readerObservation, s *primarySession) {
+			o.replicaUpFor, s.StateAge = time.Hour, time.Hour
+		}, true},
 		{"a session of another port", func(_ *readerObservation, s *primarySession) { s.Port++ }, false},
 		{"a session through another node", func(_ *readerObservation, s *primarySession) { s.Client = s.Client.Next() }, false},
 		{"the same source towards another server", func(o *readerObservation, _ *primarySession) { o.primary = "n2" }, false},
@@ -57,7 +59,9 @@ func TestDecideReaders(t *testing.T) {
 	} {
 		o := readerObservation{
 			primary: "n1", readers: []haproxy.FallbackReader{{}, {Server: "n1", Source: source}}, replicaUpFor: replicaSettleTime,
-			sessions: []primarySession{{PID: 7, Client: source.Addr(), Port: source.Port(), Idle: true, StateAge: time.Second, Age: time.Hour}},
+			sessions: []primarySession{
+				{Client: source.Addr(), Port: source.Port(), Idle: true, StateAge: time.Second, Age: time.Hour},
+			},
 		}
 		c.change(&o, &o.sessions[0])
 		if pids := decideReaders(o); len(pids) == 1 != c.want {
