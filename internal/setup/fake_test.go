@@ -32,6 +32,7 @@ type fakeHost struct {
 	*Setup
 	t      *testing.T
 	calls  []string
+	output string           // of Progress
 	fail   map[string]error // by the name in calls
 	unit   systemd.UnitState
 	result Result
@@ -117,10 +118,13 @@ func (h *fakeHost) call(name string) error {
 	return h.fail[name]
 }
 
-func (h *fakeHost) Progress(string, ...any) {}
-func (h *fakeHost) Warn(error)              { _ = h.call("warn") }
-func (h *fakeHost) CheckConfirm() error     { return h.fail["terminal"] }
-func (h *fakeHost) Confirm(string) error    { return h.call("confirm") }
+func (h *fakeHost) Progress(format string, args ...any) {
+	h.output += fmt.Sprintf(format+"\n", args...)
+}
+
+func (h *fakeHost) Warn(error)           { _ = h.call("warn") }
+func (h *fakeHost) CheckConfirm() error  { return h.fail["terminal"] }
+func (h *fakeHost) Confirm(string) error { return h.call("confirm") }
 
 func (h *fakeHost) Ready(r Result) error {
 	h.result = r

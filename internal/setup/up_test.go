@@ -86,6 +86,17 @@ func TestUpRefusesBeforeWaiting(t *testing.T) {
 	}
 }
 
+func TestUpNamesPoolerRestrictions(t *testing.T) {
+	h := newFakeHost(t)
+	u := upRun{Setup: h.Setup, UpOptions: h.prepareUp(install.ActionBootstrap)}
+	h.writeFile("cluster.yml", strings.Replace(clusterFile, "settings: {", "settings: {pooler: transaction, ", 1))
+	must(t, errors.Join(u.readClusterFile(), u.readSecrets()))
+	h.fail["prepare"] = errInjected // the notes come before the cluster exists
+	if err := u.create(t.Context()); !errors.Is(err, errInjected) || !strings.Contains(h.output, "prepared statements") {
+		t.Errorf("%v, after the output:\n%s", err, h.output)
+	}
+}
+
 func TestUpCreatesCluster(t *testing.T) {
 	h := newFakeHost(t)
 	h.serveDaemon()

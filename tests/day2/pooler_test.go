@@ -36,7 +36,10 @@ func (r *testRig) testPooler(t *testing.T, _ *testbed.Writer) {
 		t.Fatal(err)
 	}
 	r.checkPoolerOff(t)
-	r.setConfig(t, "set", "--json", "pooler=transaction")
+	term := r.Terminal(t, "n1", "config", "set", "pooler=transaction")
+	term.AwaitText(t, "Django", "Make these changes?")
+	term.Type(t, "y\n")
+	term.AwaitExit(t)
 
 	var writers []*testbed.Writer
 	var idle []*pgx.Conn
