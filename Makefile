@@ -24,7 +24,11 @@ TEST_PACKAGES = \
 FULL_PACKAGES = $(TEST_PACKAGES) \
 	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml \
 	nmap openssh-server openssh-client ansible-core $(SYSTEM_PACKAGES) prometheus \
-	python3-psycopg2 python3-aiosmtpd libpostgresql-jdbc-java bsh nodejs gpg gpg-agent
+	python3-aiosmtpd bsh gpg gpg-agent $(CLIENT_PACKAGES)
+# The drivers and compilers of tests/clients.
+CLIENT_PACKAGES = \
+	libpq-dev python3-psycopg2 python3-psycopg python3-asyncpg python3-sqlalchemy python3-django ruby ruby-activerecord ruby-pg \
+	default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java nodejs
 
 # Additional packages for booting a virtual machine.
 SCAN_PACKAGES = qemu-system-x86 seabios openssh-client
@@ -59,7 +63,7 @@ chosen = $(if $(unknown_suites),$(error This target has no suite "$(unknown_suit
 packages_with_tests = $(shell $(GO) list -tags $(1) -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
 # These have little concurrent code of their own, or spend their time in etcd or bcrypt. Only make race checks them for data races.
 NO_RACE = $(addprefix pgha/,api assets assets/grafana cmd/pgha docs embedded systemd) \
-	$(addprefix pgha/tests/,bench cluster clustertest deps scan) \
+	$(addprefix pgha/tests/,bench clients cluster clustertest deps scan) \
 	$(addprefix pgha/internal/,host/harden lab/testbed model/cluster model/config node/install pg/haproxy pg/pgbackrest pg/pgbouncer \
 	pg/sqladmin ui/bundle ui/doctor ui/watch ui/web)
 # The race detector would see only the clients of a cluster. make test-extended builds a daemon with it.
@@ -260,7 +264,8 @@ ifeq ($(ROWS),major)
 else
 	@$(SUDO) bin/install-packages $(BENCH_PACKAGES)
 	$(GO) build -buildvcs=false -o bin/bench ./tests/bench
-	@$(SUDO) env PGHA_BIN=$(abspath $(BIN)) ROWS="$(ROWS)" RUNS=$(RUNS) SYSTEMS="$(SYSTEMS)" PROFILE="$(PROFILE)" KEEP=$(KEEP) SIZE=$(SIZE) bin/bench
+	@$(if $(SUDO),tests/privileged.sh "$(GO_BIN)",env PATH="$(GO_BIN):$$PATH") env PGHA_BIN=$(abspath $(BIN)) \
+		ROWS="$(ROWS)" RUNS=$(RUNS) SYSTEMS="$(SYSTEMS)" PROFILE="$(PROFILE)" KEEP=$(KEEP) SIZE=$(SIZE) bin/bench
 endif
 
 azure: ## validate contrib/azure and plan it with a mocked provider; needs tofu or micromamba

@@ -2,7 +2,7 @@
 // configured as their documentation describes. Each cluster has its own lab with identical hosts and clients, and they take turns
 // for each fault. Each run becomes a JSON line in results, from which docs/BENCHMARKS.md is generated. ROWS=stress covers only
 // pgha: it slows down disks, CPU or network and counts each profile's false alarms. ROWS=busy repeats the main faults with a
-// large database under load.
+// large database under load. ROWS=clients measures the applications of tests/clients.
 //
 // Invariants:
 //

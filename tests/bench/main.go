@@ -20,12 +20,13 @@ import (
 
 // Output paths, relative to the module root.
 const (
-	resultsDir = "tests/bench/results"
-	runsFile   = "outages.jsonl"
-	costsFile  = "costs.jsonl"
-	stressFile = "stress.jsonl"
-	pageFile   = "docs/BENCHMARKS.md"
-	plotFile   = "docs/benchmarks/outages.svg"
+	resultsDir  = "tests/bench/results"
+	runsFile    = "outages.jsonl"
+	costsFile   = "costs.jsonl"
+	stressFile  = "stress.jsonl"
+	clientsFile = "clients.jsonl"
+	pageFile    = "docs/BENCHMARKS.md"
+	plotFile    = "docs/benchmarks/outages.svg"
 )
 
 // defaultRuns applies unless RUNS is set. Results of fewer than minRuns are not saved.
@@ -55,6 +56,7 @@ type options struct {
 	systems  []string
 	stresses []stress
 	busy     []busyRow
+	clients  []clientRow
 }
 
 // costRow selects all cost measurements in ROWS.
@@ -79,6 +81,10 @@ func readOptions(ctx context.Context) (options, error) {
 			}
 			if chosen := busyRowsNamed(name); len(chosen) > 0 {
 				o.busy = append(o.busy, chosen...)
+				continue
+			}
+			if chosen := clientRowsNamed(name); len(chosen) > 0 {
+				o.clients = append(o.clients, chosen...)
 				continue
 			}
 			if steps := stepNames(name); len(steps) > 0 {
@@ -142,8 +148,11 @@ func describeEnvironment(ctx context.Context, bin string, packages []string) (st
 var errNoPostgres = errors.New("no PostgreSQL is installed")
 
 func rowNames() []string {
-	names := append([]string{costRow, stressRow, scaleRow, busyProfile}, stepNames(scaleRow)...)
+	names := append([]string{costRow, stressRow, scaleRow, busyProfile, clientsRow}, stepNames(scaleRow)...)
 	for _, r := range busyRows {
+		names = append(names, r.name)
+	}
+	for _, r := range clientRows {
 		names = append(names, r.name)
 	}
 	for _, r := range scenarios {
@@ -250,6 +259,7 @@ func (p *progress) pendingTasks(o options, round int) []task {
 			return fmt.Sprintf("%d figures", len(costs)), p.addCosts(o.label(name, costs))
 		}})
 	}
+	tasks = append(tasks, p.pendingClientTasks(o, round)...)
 	if round == o.runs-1 { // last, since other tasks need default-size clusters
 		tasks = append(tasks, p.pendingBusyTasks(o)...)
 		tasks = append(tasks, p.pendingStressTasks(o)...)

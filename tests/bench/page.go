@@ -40,8 +40,9 @@ type results struct {
 	Runs  []Run
 	Costs []Cost
 
-	Stresses  []Stress
-	ScaleRuns []ScaleRun
+	Stresses   []Stress
+	ScaleRuns  []ScaleRun
+	ClientRuns []ClientRun
 }
 
 func loadResults(dir string) (r results, err error) {
@@ -52,6 +53,9 @@ func loadResults(dir string) (r results, err error) {
 		return r, err
 	}
 	if r.Stresses, err = readLines[Stress](filepath.Join(dir, stressFile)); err != nil {
+		return r, err
+	}
+	if r.ClientRuns, err = readLines[ClientRun](filepath.Join(dir, clientsFile)); err != nil {
 		return r, err
 	}
 	r.ScaleRuns, err = readLines[ScaleRun](filepath.Join(dir, scaleFile))
@@ -85,7 +89,7 @@ func (r results) fillPage(page []byte) ([]byte, error) {
 
 // render formats the results as Markdown.
 func (r results) render() string {
-	if len(r.Runs)+len(r.Costs)+len(r.Stresses)+len(r.ScaleRuns) == 0 {
+	if len(r.Runs)+len(r.Costs)+len(r.Stresses)+len(r.ScaleRuns)+len(r.ClientRuns) == 0 {
 		return "\nNothing has been measured yet.\n"
 	}
 	var b strings.Builder
@@ -118,6 +122,7 @@ func (r results) render() string {
 	if len(r.ScaleRuns) > 0 {
 		fmt.Fprintf(&b, "\n%s", r.scaleSection())
 	}
+	b.WriteString(r.clientSection())
 	return b.String()
 }
 
@@ -289,11 +294,12 @@ func (r results) write() (err error) {
 		return fmt.Errorf("read page: %w", err)
 	}
 	parts := map[string]func() ([]byte, error){
-		filepath.Join(resultsDir, runsFile):   func() ([]byte, error) { return encodeLines(r.Runs) },
-		filepath.Join(resultsDir, costsFile):  func() ([]byte, error) { return encodeLines(r.Costs) },
-		filepath.Join(resultsDir, stressFile): func() ([]byte, error) { return encodeLines(r.Stresses) },
-		filepath.Join(resultsDir, scaleFile):  func() ([]byte, error) { return encodeLines(r.ScaleRuns) },
-		pageFile:                              func() ([]byte, error) { return r.fillPage(page) },
+		filepath.Join(resultsDir, runsFile):    func() ([]byte, error) { return encodeLines(r.Runs) },
+		filepath.Join(resultsDir, costsFile):   func() ([]byte, error) { return encodeLines(r.Costs) },
+		filepath.Join(resultsDir, stressFile):  func() ([]byte, error) { return encodeLines(r.Stresses) },
+		filepath.Join(resultsDir, scaleFile):   func() ([]byte, error) { return encodeLines(r.ScaleRuns) },
+		filepath.Join(resultsDir, clientsFile): func() ([]byte, error) { return encodeLines(r.ClientRuns) },
+		pageFile:                               func() ([]byte, error) { return r.fillPage(page) },
 	}
 	if len(r.Runs) > 0 { // only outage runs are plotted
 		parts[plotFile] = r.plot

@@ -37,13 +37,17 @@ func loadProgress(o options) (*progress, error) {
 	for _, r := range o.busy {
 		program = append(program, r.name...)
 	}
+	for _, r := range o.clients {
+		program = append(program, r.name...)
+	}
 	program = fmt.Append(program, o.costs, o.runs, o.scaleSteps, o.sizeGB, o.systems, os.Getenv("PROFILE"))
 	p := &progress{dir: filepath.Join(cacheDir, fmt.Sprintf("bench-%.6x", sha256.Sum256(program)))}
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory of progress: %w", err)
 	}
-	if p.results, err = loadResults(p.dir); err == nil && len(p.Runs)+len(p.Costs)+len(p.Stresses)+len(p.ScaleRuns) > 0 {
-		logf("go on with the %d runs in %s", len(p.Runs)+len(p.Stresses)+len(p.ScaleRuns), p.dir)
+	p.results, err = loadResults(p.dir)
+	if runs := len(p.Runs) + len(p.Stresses) + len(p.ScaleRuns) + len(p.ClientRuns); err == nil && runs+len(p.Costs) > 0 {
+		logf("go on with the %d runs in %s", runs, p.dir)
 	}
 	return p, err
 }
@@ -98,6 +102,8 @@ func (p *progress) write() error {
 		return slices.ContainsFunc(p.ScaleRuns, func(g ScaleRun) bool { return g.Step == old.Step })
 	})
 	all.ScaleRuns = append(all.ScaleRuns, p.ScaleRuns...)
+	all.ClientRuns = slices.DeleteFunc(all.ClientRuns, func(r ClientRun) bool { return len(p.clientRunsFor(r.Row)) > 0 })
+	all.ClientRuns = append(all.ClientRuns, p.ClientRuns...)
 	if err := all.write(); err != nil {
 		return err
 	}

@@ -4,34 +4,34 @@ package ordinary
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/tests/clients"
 	"pgha/tests/clustertest"
 )
 
-// testDrivers connects with each driver, using exactly the connection string that pgha prints for it.
+// testDrivers connects with each driver, using exactly the connection string that every JSON result with a login has for it.
 func testDrivers(t *testing.T, c *clustertest.Cluster) {
 	var user struct{ Password string }
 	clustertest.Decode(t, c.MustRun(t, "n1", "user", "create", "--json", "driver"), &user)
 	defer c.MustRun(t, "n1", "psql", "-c", "DROP DATABASE driver", "-c", "DROP ROLE driver")
-	printed := regexp.MustCompile(`(?m)^    (\S+)$`).FindAllStringSubmatch(c.MustRun(t,
-		"n1", "db", "create", "--owner", "driver", "driver"), -1)
-	if len(printed) != 4 {
-		t.Fatalf("%d ways to connect are printed: %q", len(printed), printed)
+	var printed struct {
+		URL, Libpq, JDBC string
+		NodePostgres     string `json:"node_postgres"`
 	}
-	libpq, pgxURL, jdbc, nodePostgres := printed[0][1], printed[1][1], printed[2][1], printed[3][1]
+	clustertest.Decode(t, c.MustRun(t, "n1", "db", "create", "--json", "--owner", "driver", "driver"), &printed)
+	libpq, pgxURL, jdbc, nodePostgres := printed.Libpq, printed.URL, printed.JDBC, printed.NodePostgres
 
 	data, err := filepath.Abs("testdata")
 	if err != nil {
 		t.Fatal(err)
 	}
-	modules := nodePostgresModules(t)
+	modules, err := clients.UnpackNodePostgres(clustertest.Within(t, clustertest.Timeout), t.TempDir())
+	clustertest.Must(t, err)
 	t.Chdir(t.TempDir())
 	if err := os.WriteFile("pgha-ca.crt", []byte(c.MustRun(t, "n1", "cert", "ca")), 0o600); err != nil {
 		t.Fatal(err)
@@ -65,22 +65,4 @@ func testDrivers(t *testing.T, c *clustertest.Cluster) {
 	if err := conn.QueryRow(t.Context(), sql).Scan(&got); err != nil || got != want {
 		t.Errorf("pgx: %q, %v", got, err)
 	}
-}
-
-// nodePostgresModules unpacks Debian's node-postgres. Its package cannot be installed
-// beside a Node.js that is not Debian's.
-func nodePostgresModules(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	for _, args := range [][]string{
-		{"apt-get", "download", "-o", "APT::Sandbox::User=root", "-o", "Acquire::Retries=5", "node-pg", "node-split2"},
-		{"sh", "-c", "for package in *.deb; do dpkg -x $package . || exit; done"},
-	} {
-		cmd := exec.CommandContext(clustertest.Within(t, clustertest.Timeout), args[0], args[1:]...)
-		cmd.Dir = dir
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", args[0], err, out)
-		}
-	}
-	return dir + "/usr/share/nodejs"
 }

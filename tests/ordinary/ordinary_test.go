@@ -25,6 +25,7 @@ func TestDurabilitySettings(t *testing.T)  { onSharedCluster(t, testDurabilitySe
 func TestLogicalReplication(t *testing.T)  { onSharedCluster(t, testLogicalReplication) }
 func TestFailoverReadiness(t *testing.T)   { onSharedCluster(t, testFailoverReadiness) }
 func TestPooledClients(t *testing.T)       { onSharedCluster(t, testPooledClients) }
+func TestApplicationsRecover(t *testing.T) { onSharedCluster(t, testApplicationsRecover) }
 func TestBackupRepositories(t *testing.T)  { onSharedCluster(t, testBackupRepositories) }
 func TestBackupsOnLocalDisks(t *testing.T) { onSharedCluster(t, testBackupsOnLocalDisks) }
 

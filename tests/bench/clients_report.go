@@ -1,0 +1,130 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/tests/clients"
+)
+
+// clientGoal is the longest time without a write that the printed settings should allow, in the profile fast.
+const clientGoal = 12 * time.Second
+
+const clientMethod = `
+Ten drivers and frameworks run side by side, each with the unedited output of ` + "`pgha db url --client`" + ` and no timeout of its own.
+Each writes four times a second and retries after an error. The figures are an application's longest time without an acknowledged write.
+All are connected through the first host of the list, or through the floating address, when that host loses power and answers nothing.
+A new process first connects at the moment of the primary's failure. The load balancer translates addresses and keeps connections to a
+failed node. It probes as [documented for Azure](load-balancer.md#azure-load-balancer-standard), and until then sends half of the new
+connections there. The packages get the same psycopg2 settings as pgha's list of hosts.
+`
+
+// clientSection renders the measurements of ROWS=clients with their method.
+func (r results) clientSection() string {
+	if len(r.ClientRuns) == 0 {
+		return ""
+	}
+	var envs []string
+	for _, run := range r.ClientRuns {
+		envs = append(envs, datedEnvironment(run.Date, run.On))
+	}
+	return "\n## Applications\n" + clientMethod + formatEnvironments(envs) + r.comparedClientTable() + r.clientTable() + r.clientDamage()
+}
+
+// clientGaps returns a process's gaps in all runs of a row, and whether it has recovered in each.
+func (r results) clientGaps(row, key string) (gaps sample, recovered bool) {
+	var values []Millis
+	recovered = true
+	for _, run := range r.clientRunsFor(row) {
+		if gap, ok := run.Gaps[key]; ok {
+			values = append(values, gap)
+		}
+		recovered = recovered && !slices.Contains(run.Unrecovered, key)
+	}
+	return newSample(values), recovered
+}
+
+func formatTenths(ms float64) string { return fmt.Sprintf("%.1f", ms/1000) }
+
+func (r results) comparedClientTable() string {
+	var b strings.Builder
+	for _, line := range []struct {
+		title, system, row string
+		route              clients.Route
+	}{
+		{"floating address", "pgha", clientsDirect, clients.Floating},
+		{"load balancer", "pgha", clientsDirect, clients.LoadBalancer},
+		{"list of hosts", "pgha", clientsDirect, clients.HostList},
+		{"list of hosts", "stock", clientsStock, clients.HostList},
+	} {
+		gaps, recovered := r.clientGaps(line.row, clientKey(comparedClient, line.route, eventPrimary))
+		if len(gaps) == 0 {
+			continue
+		}
+		downtime := gaps.summary(" s", formatTenths)
+		if !recovered {
+			downtime = "**no recovery**"
+		}
+		fmt.Fprintf(&b, "| %s | %s | %d | %s |\n", line.title, systemTitles[line.system], len(gaps), downtime)
+	}
+	return table("| "+comparedClient+", power-off of the primary's host | system | runs | downtime |\n|---|---|--:|--:|", b.String())
+}
+
+func (r results) clientTable() string {
+	var b strings.Builder
+	for _, client := range clients.Names() {
+		for _, row := range clientRows {
+			if row.system != "pgha" || len(r.clientRunsFor(row.name)) == 0 {
+				continue
+			}
+			fmt.Fprintf(&b, "| %s | %s |", client, row.pooler)
+			for _, event := range []string{eventSwitchover, eventPrimary, eventReplica, eventNewProcess} {
+				fmt.Fprintf(&b, " %s |", r.clientCell(row.name, client, event))
+			}
+			b.WriteString("\n")
+		}
+	}
+	if b.Len() == 0 {
+		return ""
+	}
+	legend := fmt.Sprintf("\nEach cell has the **worst** run in seconds, for list of hosts / floating address / load balancer. Bold figures miss the goal of %.0f s.\n"+
+		"A dash marks a driver that needs one address.\n", clientGoal.Seconds())
+	const header = "| client | pooler | switchover | primary's host fails | replica's host fails | new process |\n|---|---|--:|--:|--:|--:|"
+	return legend + table(header, b.String())
+}
+
+func (r results) clientCell(row, client, event string) string {
+	var figures []string
+	for _, route := range clients.Routes {
+		gaps, recovered := r.clientGaps(row, clientKey(client, route, event))
+		figure := formatTenths(gaps.max())
+		switch {
+		case len(gaps) == 0:
+			figure = "–"
+		case !recovered:
+			figure = "**no recovery**"
+		case gaps.max() > float64(clientGoal.Milliseconds()):
+			figure = "**" + figure + "**"
+		}
+		figures = append(figures, figure)
+	}
+	return strings.Join(figures, " / ")
+}
+
+// clientDamage reports the checks of the data.
+func (r results) clientDamage() string {
+	lost := 0
+	var wrong []string
+	for _, run := range r.ClientRuns {
+		lost += run.Lost
+		wrong = append(wrong, run.WrongCopies...)
+	}
+	if lost == 0 && len(wrong) == 0 {
+		return "\nNo acknowledged write was lost, and each process copied an interval, a date and a timestamp with time zone unchanged.\n"
+	}
+	wrong = slices.Compact(slices.Sorted(slices.Values(wrong)))
+	return fmt.Sprintf("\n**%d acknowledged writes were lost, and %d applications changed a value that they copied.** %s\n",
+		lost, len(wrong), strings.Join(wrong, ", "))
+}

@@ -1,0 +1,4 @@
+from configuration import connect
+from dbapi import Application
+
+Application(connect).run()
