@@ -1,5 +1,7 @@
 package drivers
 
+import "time"
+
 // Client is a driver or framework. clients.tmpl has a template with its name.
 type Client struct {
 	Name  string // the value of --client
@@ -12,21 +14,23 @@ type Client struct {
 	Unprepared, Pooled string
 	// SetsIntervalStyle is set if the client changes IntervalStyle once per connection and misreads every other style.
 	SetsIntervalStyle bool
-	Password          string // where the password goes, if not into PGPASSWORD
-	Untested          bool
+	// ListNote is a condition under which the client can use a list of hosts.
+	ListNote string
+	Password string // where the password goes, if not into PGPASSWORD
+	Untested bool
 }
 
 // limit is the option that bounds the wait for a silent host.
 type limit struct {
 	option string
-	// endsStatements is set if the option cannot tell a silent host from a long statement.
-	endsStatements bool
+	// longestStatement is set if the option cannot tell a silent host from a long statement.
+	longestStatement func(Timers) time.Duration
 }
 
 var (
 	libpqUserTimeout  = limit{option: "tcp_user_timeout"}
 	socketUserTimeout = limit{option: "TCP_USER_TIMEOUT"}
-	socketTimeout     = limit{option: "socketTimeout", endsStatements: true}
+	socketTimeout     = limit{option: "socketTimeout", longestStatement: Timers.JavaReply}
 )
 
 // Clients lists the supported clients.
@@ -39,7 +43,10 @@ var Clients = []Client{
 		Unprepared: "statement_cache_size=0",
 	},
 	{Name: "sqlalchemy", Title: "SQLAlchemy with psycopg2", Form: "Python code", Limit: libpqUserTimeout},
-	{Name: "django", Title: "Django", Form: "a part of settings.py", Limit: libpqUserTimeout, Pooled: "DISABLE_SERVER_SIDE_CURSORS"},
+	{
+		Name: "django", Title: "Django", Form: "a part of settings.py", Limit: libpqUserTimeout, Pooled: "DISABLE_SERVER_SIDE_CURSORS",
+		ListNote: "psycopg2, or psycopg 3.1.13 or newer",
+	},
 	{
 		Name: "rails", Title: "Rails", Form: "a part of database.yml", Limit: libpqUserTimeout,
 		Unprepared: "prepared_statements: false", Pooled: "advisory_locks: false", SetsIntervalStyle: true,
@@ -51,15 +58,15 @@ var Clients = []Client{
 	},
 	{
 		Name: "node-postgres", Title: "node-postgres", Form: "JavaScript code", OneAddress: true,
-		Limit: limit{option: "query_timeout", endsStatements: true},
+		Limit: limit{option: "setTimeout", longestStatement: Timers.Reply},
 	},
 	{Name: "pgx", Title: "pgx (Go)", Form: "Go code", Limit: socketUserTimeout, Unprepared: "default_query_exec_mode=exec"},
 	{
 		Name: "npgsql", Title: "Npgsql (.NET)", Form: "a connection string", Untested: true,
-		Limit: limit{option: "Command Timeout", endsStatements: true}, Pooled: "No Reset On Close=true",
+		Limit: limit{option: "Command Timeout", longestStatement: Timers.Reply}, Pooled: "No Reset On Close=true",
 	},
 	{
 		Name: "prisma", Title: "Prisma 6 or older", OneAddress: true, Untested: true, Password: "the URL, in place of PASSWORD",
-		Limit: limit{option: "socket_timeout", endsStatements: true}, Pooled: "pgbouncer=true",
+		Limit: limit{option: "socket_timeout", longestStatement: Timers.Reply}, Pooled: "pgbouncer=true",
 	},
 }

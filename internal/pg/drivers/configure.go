@@ -73,11 +73,14 @@ func (c Client) notes(v view, out Configuration, bulkURL string) (notes []string
 		add("Warning: %s cannot use a list of hosts, so the application is down whenever %s is. It needs one address that follows the "+
 			"primary: set a floating address (pgha help floating-ip), or name a load balancer with --host.", c.Title, v.Hosts())
 	}
+	if c.ListNote != "" && len(v.Addresses) > 1 {
+		add("To get past a failed host in the list, %s needs %s.", c.Title, c.ListNote)
+	}
 	switch {
 	case v.Silence == 0:
-	case c.Limit.endsStatements:
+	case c.Limit.longestStatement != nil:
 		add("%s ends the wait for a failed host, but also fails every statement that takes longer than %.0f s. Remove it for migrations "+
-			"and reports. With a floating address it is unnecessary.", c.Limit.option, v.Reply().Seconds())
+			"and reports. With a floating address it is unnecessary.", c.Limit.option, c.Limit.longestStatement(v.Timers).Seconds())
 	default:
 		add("%s ends the wait for a failed host, on Linux clients. It also aborts a COPY FROM that is blocked for %.0f s, such as by "+
 			"a lock. For bulk loads, use:\n\n    %s", c.Limit.option, v.Silence.Seconds(), bulkURL)

@@ -41,6 +41,30 @@ func TestTimersFollowProfile(t *testing.T) {
 	}
 }
 
+// A trial with each of these drivers missed 12 s without the setting: see tests/clients.
+func TestSettingsThatRecoveryNeeds(t *testing.T) {
+	balanced := twoNodes()
+	balanced.Route, balanced.Addresses = LoadBalancer, []Address{{"db.example.com", "5432"}}
+	for _, c := range []struct {
+		client string
+		target Target
+		want   string
+	}{
+		{"libpq", balanced, "connect_timeout=3&"},
+		{"rails", balanced, "connect_timeout: 3\n"},
+		{"rails", twoNodes(), "connect_timeout: 10\n"},
+		{"psycopg3", twoNodes(), `in [("10.0.0.11", 5432), ("10.0.0.12", 5432)]:`},
+		{"hikari", twoNodes(), "socketTimeout=4\n"},
+	} {
+		if got := configure(t, c.client, c.target).Text; !strings.Contains(got, c.want) {
+			t.Errorf("%s lacks %q:\n%s", c.client, c.want, got)
+		}
+	}
+	if notes := strings.Join(configure(t, "jdbc", twoNodes()).Notes, " "); !strings.Contains(notes, "longer than 4 s") {
+		t.Errorf("the notes for JDBC do not give the cost of socketTimeout: %s", notes)
+	}
+}
+
 // TestTemplatesAgreeWithTable also shows that the manual's table describes the output.
 func TestTemplatesAgreeWithTable(t *testing.T) {
 	floating, oldPooler, newPooler := twoNodes(), twoNodes(), twoNodes()

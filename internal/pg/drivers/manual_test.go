@@ -31,7 +31,10 @@ func manualTable(t *testing.T) string {
 		if c.OneAddress {
 			list = "**no**"
 		}
-		if c.Limit.endsStatements {
+		if c.ListNote != "" {
+			list = "with " + c.ListNote
+		}
+		if c.Limit.longestStatement != nil {
 			limit += ", which also ends long statements"
 		}
 		var pooled []string

@@ -57,9 +57,18 @@ func (v view) CA() string {
 // NoPreparedStatements reports whether the driver must not prepare named statements.
 func (v view) NoPreparedStatements() bool { return v.Pooled && !v.PoolerPrepares }
 
-// ConnectAll is the timeout of a driver that times the whole list. Silence ends its attempt on each silent host.
-func (v view) ConnectAll() time.Duration {
-	return v.Connect + v.Silence*time.Duration(max(len(v.Addresses)-1, 1))
+// Login is the timeout for connecting to one address. It is shorter behind a load balancer, which sends some attempts to a failed node
+// until a probe has timed out: only a new attempt can reach the other node.
+func (v view) Login() time.Duration {
+	if v.Route == LoadBalancer {
+		return v.Connect * 3 / 5
+	}
+	return v.Connect
+}
+
+// LoginAll is the timeout of a driver that times the whole list. Silence ends its attempt on each silent host.
+func (v view) LoginAll() time.Duration {
+	return v.Login() + v.Silence*time.Duration(max(len(v.Addresses)-1, 0))
 }
 
 func (v view) Hosts() string { return v.join(func(a Address) string { return a.Host }) }

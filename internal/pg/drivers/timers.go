@@ -47,6 +47,9 @@ func (t Timers) Handshake() time.Duration { return t.Connect * 2 / 5 }
 // Handshake saves.
 func (t Timers) Reply() time.Duration { return t.Silence * 8 / 5 }
 
+// JavaReply is Reply for JDBC. Java waits that long twice: for the reply, and again when it closes the TLS connection.
+func (t Timers) JavaReply() time.Duration { return t.Reply() / 2 }
+
 // Dialer returns a dialer with the socket options of the configuration for pgx.
 func (t Timers) Dialer() *net.Dialer {
 	setSilence := func(_, _ string, socket syscall.RawConn) error {
