@@ -214,7 +214,8 @@ func (c *cluster) measureStockClient(ctx context.Context, s *stockSystem, run *C
 	}
 	target := drivers.Target{User: clients.User(comparedClient), Database: testbed.AppDatabase, Profile: "fast"}
 	for _, host := range []string{primary, otherDataNode(primary)} {
-		target.Addresses = append(target.Addresses, drivers.Address{Host: s.lab.Host(host).Addr().String(), Port: fmt.Sprint(readWritePort)})
+		address := drivers.Address{Host: s.lab.Host(host).Addr().String(), Port: fmt.Sprint(readWritePort)}
+		target.Addresses = append(target.Addresses, address)
 	}
 	client, err := drivers.Find(comparedClient)
 	if err != nil {

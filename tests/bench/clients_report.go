@@ -17,8 +17,8 @@ Ten drivers and frameworks run side by side, each with the unedited output of ` 
 Each writes four times a second and retries after an error. The figures are an application's longest time without an acknowledged write.
 All are connected through the first host of the list, or through the floating address, when that host loses power and answers nothing.
 A new process first connects at the moment of the primary's failure. The load balancer translates addresses and keeps connections to a
-failed node. It probes as [documented for Azure](load-balancer.md#azure-load-balancer-standard), and until then sends half of the new
-connections there. The packages get the same psycopg2 settings as pgha's list of hosts.
+failed node. It also sends half of the new connections there, until its [probes](load-balancer.md#azure-load-balancer-standard) have
+timed out. The packages get the same psycopg2 settings as pgha's list of hosts.
 `
 
 // clientSection renders the measurements of ROWS=clients with their method.

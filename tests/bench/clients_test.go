@@ -20,7 +20,7 @@ func TestClientSection(t *testing.T) {
 	r := results{ClientRuns: []ClientRun{
 		newRun(clientsDirect, recovered("psycopg2", clients.HostList, 10), recovered("psycopg2", clients.Floating, 3)),
 		newRun(clientsDirect, recovered("psycopg2", clients.HostList, 13), recovered("psycopg2", clients.Floating, 2)),
-		newRun(clientsPooled, clients.Result{Client: "rails", Route: clients.LoadBalancer, NewProcess: true, Lost: 2, WrongCopy: "(2,1,,,)"}),
+		newRun(clientsPooled, clients.Result{Client: "rails", Route: clients.LoadBalancer, NewProcess: true, Lost: 2, WrongCopy: "no row"}),
 		newRun(clientsStock, recovered("psycopg2", clients.HostList, 40)),
 	}}
 	got := r.clientSection()

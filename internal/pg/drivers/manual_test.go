@@ -47,7 +47,8 @@ func manualTable(t *testing.T) string {
 		if c.SetsIntervalStyle {
 			pooled = append(pooled, "`IntervalStyle` for the user")
 		}
-		table += fmt.Sprintf("| %s | `%s` | %s | %s | %s | %s |\n", title, c.Name, form, list, limit, cmp.Or(strings.Join(pooled, "; "), "-"))
+		forPooler := cmp.Or(strings.Join(pooled, "; "), "-")
+		table += fmt.Sprintf("| %s | `%s` | %s | %s | %s | %s |\n", title, c.Name, form, list, limit, forPooler)
 	}
 	return table
 }
