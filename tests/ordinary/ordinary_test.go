@@ -24,6 +24,7 @@ func TestClients(t *testing.T)             { onSharedCluster(t, testClients) }
 func TestDurabilitySettings(t *testing.T)  { onSharedCluster(t, testDurabilitySettings) }
 func TestLogicalReplication(t *testing.T)  { onSharedCluster(t, testLogicalReplication) }
 func TestPooledClients(t *testing.T)       { onSharedCluster(t, testPooledClients) }
+func TestApplicationsRecover(t *testing.T) { onSharedCluster(t, testApplicationsRecover) }
 func TestBackupsOnLocalDisks(t *testing.T) { onSharedCluster(t, testBackupsOnLocalDisks) }
 
 // onSharedCluster runs a test that must leave the shared cluster healthy.

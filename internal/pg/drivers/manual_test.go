@@ -31,7 +31,10 @@ func manualTable(t *testing.T) string {
 		if c.OneAddress {
 			list = "**no**"
 		}
-		if c.Limit.endsStatements {
+		if c.ListNote != "" {
+			list = "with " + c.ListNote
+		}
+		if c.Limit.longestStatement != nil {
 			limit += ", which also ends long statements"
 		}
 		var pooled []string
@@ -44,7 +47,8 @@ func manualTable(t *testing.T) string {
 		if c.SetsIntervalStyle {
 			pooled = append(pooled, "`IntervalStyle` for the user")
 		}
-		table += fmt.Sprintf("| %s | `%s` | %s | %s | %s | %s |\n", title, c.Name, form, list, limit, cmp.Or(strings.Join(pooled, "; "), "-"))
+		forPooler := cmp.Or(strings.Join(pooled, "; "), "-")
+		table += fmt.Sprintf("| %s | `%s` | %s | %s | %s | %s |\n", title, c.Name, form, list, limit, forPooler)
 	}
 	return table
 }
