@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
@@ -119,6 +120,10 @@ Each token works once, until %s. The CA for clients (sslrootcert) is %s.
 		fmt.Fprintln(c.App.Writer, "After the second VM has joined, create a user and a database: pgha user create app, "+
 			"pgha db create --owner app app")
 	}
+	if !hasOneAddress(r.Status, state, c.IsSet("san")) {
+		fmt.Fprintln(c.App.Writer, "Give applications one address, with which every driver follows a failover: pgha config set floating=IP\n"+
+			"In a cloud, use a load balancer instead: pgha help load-balancer")
+	}
 	switch {
 	case state.Restored && state.Adopted == "":
 		fmt.Fprintln(c.App.Writer, "A full backup to the same repository starts automatically: pgha backup")
@@ -127,4 +132,10 @@ Each token works once, until %s. The CA for clients (sslrootcert) is %s.
 	}
 	fmt.Fprintln(c.App.Writer, "Instead of sudo -u postgres psql, systemctl status postgresql and patronictl list, use: pgha psql, pgha status")
 	return nil
+}
+
+// hasOneAddress reports whether a new or restored cluster has a floating address or the name of a load balancer. state.SANs cannot
+// replace sanFlag, because it also has the host's own name.
+func hasOneAddress(s api.Status, state config.State, sanFlag bool) bool {
+	return sanFlag || len(s.Floating) > 0 || state.Settings != nil && len(state.Settings.SANs) > 0
 }
