@@ -94,16 +94,7 @@ func (d *demo) run(ctx context.Context) error {
 	if err := d.createCluster(ctx); err != nil {
 		return err
 	}
-	d.progress.printf("an application writes through port 5432 of n1 and, when that fails, of n2 (TLS, verify-full)")
-	w, err := d.bed.StartWriter(ctx, 1, "n1", "n2")
-	if err != nil {
-		return err
-	}
-	defer w.Stop()
 	if err := d.checkProxies(ctx); err != nil {
-		return err
-	}
-	if _, err := w.WaitAck(ctx); err != nil {
 		return err
 	}
 	s, err := d.bed.WaitHealthy(ctx, "witness")
@@ -115,8 +106,16 @@ func (d *demo) run(ctx context.Context) error {
 	if oldPrimary == "n1" {
 		survivor = "n2"
 	}
+	d.progress.printf("two applications connect to %s, with the timers that pgha db url prints (TLS, verify-full)", oldPrimary)
+	clients, err := d.startClients(ctx, oldPrimary, survivor)
+	if err != nil {
+		return err
+	}
+	defer clients.stop()
+	if err := d.awaitCommits(ctx, clients, "an application writes through %s"); err != nil {
+		return err
+	}
 	d.progress.printf("cutting the power of %s, the primary", oldPrimary)
-	poweredOffAt := time.Now()
 	if err := d.bed.PowerOff(oldPrimary); err != nil {
 		return err
 	}
@@ -124,14 +123,12 @@ func (d *demo) run(ctx context.Context) error {
 		func(s api.Status) bool { return s.Leader == survivor }); err != nil {
 		return err
 	}
-	if _, err := w.WaitAck(ctx); err != nil {
+	d.progress.printf("failover complete: %s is the primary", survivor)
+	showDemoStatus(d.out, s)
+	// The host stays off meanwhile, because its return would reset the old sessions and so shorten the wait.
+	if err := d.awaitCommits(ctx, clients, "the application writes again through %s"); err != nil {
 		return err
 	}
-	d.progress.printf("failover complete: %s is the primary, and the application is writing again", survivor)
-	showDemoStatus(d.out, s)
-	outage, outageStart, _ := testbed.LongestOutage(w.Writes())
-	d.progress.printf("the application could not write for %.1f s (starting %.1f s after the power cut)",
-		outage.Seconds(), max(0, outageStart.Sub(poweredOffAt).Seconds()))
 
 	d.progress.printf("powering %s on again", oldPrimary)
 	if err := d.bed.PowerOn(ctx, oldPrimary); err != nil {
@@ -140,7 +137,7 @@ func (d *demo) run(ctx context.Context) error {
 	if s, err = d.bed.WaitHealthy(ctx, oldPrimary); err != nil {
 		return err
 	}
-	writes := w.Stop()
+	writes := clients.stop()
 	lost, err := d.bed.LostCommits(ctx, survivor, writes)
 	if err != nil {
 		return err
@@ -150,8 +147,9 @@ func (d *demo) run(ctx context.Context) error {
 	if len(lost) > 0 {
 		return fmt.Errorf("%d acknowledged commits were lost, starting with row %d: this is a bug", len(lost), lost[0])
 	}
-	fmt.Fprintf(d.out, "\nThe primary's host lost power. Outage for the application: %.1f s. Acknowledged commits: %d, lost: 0.\n",
-		outage.Seconds(), len(testbed.Acked(writes)))
+	fmt.Fprintln(d.out, "\nThe primary's host lost power. Outage for an application that was connected to it:")
+	clients.printOutages(d.out)
+	fmt.Fprintf(d.out, "Acknowledged commits: %d, lost: 0.\n", len(testbed.Acked(writes)))
 	return nil
 }
 
@@ -161,8 +159,9 @@ func (d *demo) createCluster(ctx context.Context) error {
 	if err := d.bed.AddHosts(ctx, "n1", "n2", "witness"); err != nil {
 		return err
 	}
-	d.progress.printf("n1$ pgha init")
-	r, err := d.bed.Init(ctx, "n1", "--backups") // the default, except with the lab's --no-service
+	floating := d.bed.Lab.SpareAddr().String()
+	d.progress.printf("n1$ pgha init --floating %s", floating)
+	r, err := d.bed.Init(ctx, "n1", "--floating", floating, "--backups") // backups are the default, except with the lab's --no-service
 	if err != nil {
 		return err
 	}

@@ -216,5 +216,5 @@ func (h *Host) Dial(ctx context.Context, network, addr string) (net.Conn, error)
 		var d net.Dialer
 		return d.DialContext(ctx, network, h.Path(addr))
 	}
-	return h.lab.dialIn(ctx, fmt.Sprintf("/proc/%d/ns/net", p.Pid), network, addr)
+	return h.lab.dialIn(ctx, &net.Dialer{}, fmt.Sprintf("/proc/%d/ns/net", p.Pid), network, addr)
 }

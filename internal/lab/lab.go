@@ -353,7 +353,12 @@ func (l *Lab) Hosts() []*Host {
 // Dial connects from the switch, like an application host, and can serve as pgx's DialFunc. addr is ADDRESS:PORT or HOST:PORT
 // with the name of a lab host; network is TCP or UDP.
 func (l *Lab) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	return l.dialIn(ctx, l.switchPath, network, addr)
+	return l.DialWith(ctx, &net.Dialer{}, network, addr)
+}
+
+// DialWith is like Dial, with the timeout and the socket options of d.
+func (l *Lab) DialWith(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error) {
+	return l.dialIn(ctx, d, l.switchPath, network, addr)
 }
 
 // Command returns a command that runs with the machine's files and this

@@ -25,6 +25,7 @@ const (
 	bridge   = "br0"
 	// clientHost and firstHost are last bytes of addresses and of MACs.
 	clientHost, firstHost = 1, 11
+	spareHost             = 100
 )
 
 var subnet, subnet6 = netip.MustParsePrefix("10.123.0.0/24"), netip.MustParsePrefix("fd00:123::/64")
@@ -37,6 +38,9 @@ func ClientAddr() netip.Addr { return addrOf(subnet, clientHost) }
 
 // Subnet is the network of this lab.
 func (l *Lab) Subnet() netip.Prefix { return l.subnet }
+
+// SpareAddr returns an address of the lab's network that no host gets.
+func (l *Lab) SpareAddr() netip.Addr { return addrOf(l.subnet, spareHost) }
 
 func addrOf(prefix netip.Prefix, n int) netip.Addr {
 	b := prefix.Addr().AsSlice()
@@ -319,7 +323,7 @@ func matchName(key expr.MetaKey, name string) []expr.Any {
 }
 
 // dialIn dials from the network namespace at nsPath.
-func (l *Lab) dialIn(ctx context.Context, nsPath, network, addr string) (net.Conn, error) {
+func (l *Lab) dialIn(ctx context.Context, d *net.Dialer, nsPath, network, addr string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
@@ -338,7 +342,7 @@ func (l *Lab) dialIn(ctx context.Context, nsPath, network, addr string) (net.Con
 	done := make(chan result, 1)
 	go func() {
 		runtime.LockOSThread()
-		conn, restored, err := dialThread(ctx, nsPath, network, net.JoinHostPort(host, port))
+		conn, restored, err := dialThread(ctx, d, nsPath, network, net.JoinHostPort(host, port))
 		if restored {
 			runtime.UnlockOSThread()
 		} // else the thread ends with the goroutine
@@ -349,7 +353,7 @@ func (l *Lab) dialIn(ctx context.Context, nsPath, network, addr string) (net.Con
 }
 
 // dialThread switches the current thread to nsPath and dials. restored reports whether the thread is back in its original namespace.
-func dialThread(ctx context.Context, nsPath, network, addr string) (_ net.Conn, restored bool, err error) {
+func dialThread(ctx context.Context, d *net.Dialer, nsPath, network, addr string) (_ net.Conn, restored bool, err error) {
 	own, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return nil, true, fmt.Errorf("open own namespace: %w", err)
@@ -363,7 +367,6 @@ func dialThread(ctx context.Context, nsPath, network, addr string) (_ net.Conn, 
 	if err := unix.Setns(int(target.Fd()), unix.CLONE_NEWNET); err != nil {
 		return nil, true, fmt.Errorf("enter namespace to dial from: %w", err)
 	}
-	var d net.Dialer
 	conn, err := d.DialContext(ctx, network, addr)
 	if unix.Setns(int(own.Fd()), unix.CLONE_NEWNET) == nil {
 		restored = true

@@ -85,6 +85,8 @@ func AppConfig(l Dialer, pool *x509.CertPool, addr string, port uint16) (*pgx.Co
 	return c, nil
 }
 
+const insertSQL = "INSERT INTO t (id) VALUES ($1)"
+
 // Write is one attempt of a Writer.
 type Write struct {
 	ID       int64
@@ -264,7 +266,7 @@ func (w *Writer) write(ctx context.Context, conn **pgx.Conn, addr string, id int
 			return err
 		}
 	}
-	_, err := (*conn).Exec(ctx, "INSERT INTO t (id) VALUES ($1)", id)
+	_, err := (*conn).Exec(ctx, insertSQL, id)
 	if err != nil || w.connPerWrite {
 		closeConn(*conn)
 		*conn = nil
