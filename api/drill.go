@@ -2,6 +2,8 @@ package api
 
 import (
 	"fmt"
+	"net/netip"
+	"strings"
 	"time"
 )
 
@@ -11,6 +13,12 @@ const (
 	DrillCrash      = "crash"
 	DrillIsolate    = "isolate"
 	DrillWatch      = "watch"
+)
+
+// Routes by which a drill's application reaches the primary.
+const (
+	RouteFloating = "floating_address"
+	RouteHosts    = "host_list"
 )
 
 // DrillRequest asks for a measured change of primary.
@@ -38,7 +46,9 @@ type DrillReport struct {
 	OldPrimary  string    `json:"old_primary"`
 	NewPrimary  string    `json:"new_primary"` // "" if no other node took over
 
-	// Downtime is the longest time without an acknowledged commit.
+	// Application is nil if that client could not connect before the fault, and in a report of version 0.3.0.
+	Application *DrillApplication `json:"application"`
+	// Downtime is the cluster's recovery time: the longest time without an acknowledged commit through a surviving node.
 	Downtime      time.Duration `json:"downtime"`
 	DowntimeStart time.Time     `json:"downtime_start"`
 	Acknowledged  int           `json:"acknowledged_commits"`
@@ -50,6 +60,35 @@ type DrillReport struct {
 	RedundantAfter *time.Duration `json:"redundant_after"`
 	RestoreCheck   *RestoreCheck  `json:"restore_check"`
 	NotProven      []string       `json:"not_proven"`
+}
+
+// DrillApplication holds the measurement of a client that has the printed timers and starts on the old primary's host.
+type DrillApplication struct {
+	Route     string           `json:"route"`
+	Addresses []netip.AddrPort `json:"addresses"` // in the order in which the client tries them
+	Pooler    bool             `json:"pooler"`
+	// Resumed is false if the client never committed on a new primary. Downtime is then a lower bound.
+	Resumed bool `json:"resumed"`
+	// Downtime is the client's longest time without an acknowledged commit.
+	Downtime      time.Duration `json:"downtime"`
+	DowntimeStart time.Time     `json:"downtime_start"`
+}
+
+// DescribeRoute returns the route and its addresses in words.
+func (a DrillApplication) DescribeRoute() string {
+	var addrs []string
+	for _, addr := range a.Addresses {
+		addrs = append(addrs, addr.String())
+	}
+	text := "the list of hosts "
+	if a.Route == RouteFloating {
+		text = "the floating address "
+	}
+	text += strings.Join(addrs, ",")
+	if a.Pooler {
+		text += " and the pooler"
+	}
+	return text
 }
 
 // Verdict returns PASSED or FAILED.
@@ -66,6 +105,15 @@ func (r DrillReport) Rows() [][2]string {
 	primary, loss, fencing, redundancy, restore := "none", unknown, unknown, unknown, "none yet (pgha backup check)"
 	if r.NewPrimary != "" {
 		primary, redundancy = r.NewPrimary, "not back when the drill ended"
+	}
+	recovery := fmt.Sprintf("%.2f s through a surviving node, from %s", r.Downtime.Seconds(), r.DowntimeStart.UTC().Format(layout))
+	route, downtime := "none", unknown
+	if a := r.Application; a != nil {
+		route = a.DescribeRoute() + ", starting on " + r.OldPrimary
+		downtime = fmt.Sprintf("%.2f s for the application, from %s", a.Downtime.Seconds(), a.DowntimeStart.UTC().Format(layout))
+		if !a.Resumed {
+			downtime = "at least " + downtime
+		}
 	}
 	if r.Lost != nil {
 		loss = fmt.Sprintf("%d of %d acknowledged commits lost", *r.Lost, r.Acknowledged)
@@ -91,7 +139,9 @@ func (r DrillReport) Rows() [][2]string {
 		{"Started", r.Started.UTC().Format(layout) + " by " + r.Actor},
 		{"Fault", fault + " the primary " + r.OldPrimary},
 		{"New primary", primary},
-		{"Downtime (RTO)", fmt.Sprintf("%.2f s, from %s", r.Downtime.Seconds(), r.DowntimeStart.UTC().Format(layout))},
+		{"Route", route},
+		{"Downtime (RTO)", downtime},
+		{"Cluster recovery", recovery},
 		{"Data loss (RPO)", loss},
 		{"Fencing", fencing},
 		{"Redundancy", redundancy},

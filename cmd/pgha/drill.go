@@ -82,7 +82,7 @@ func runDrill(c *cli.Context) error {
 func printDrill(w io.Writer, r api.DrillReport) {
 	fmt.Fprintln(w)
 	for _, row := range r.Rows() {
-		fmt.Fprintf(w, "%-16s %s\n", row[0], api.Printable(row[1]))
+		fmt.Fprintf(w, "%-17s %s\n", row[0], api.Printable(row[1]))
 	}
 	list := func(title string, lines []string) {
 		fmt.Fprintf(w, "\n%s\n", title)

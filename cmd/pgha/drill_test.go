@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -25,6 +26,28 @@ func TestDrillPage(t *testing.T) {
 	for text, want := range map[string]bool{">FAILED<": true, "&lt;script&gt;": true, "not measured": true, "<script": false, "//": false} {
 		if strings.Contains(string(page), text) != want {
 			t.Errorf("the page contains %q: %t", text, !want)
+		}
+	}
+}
+
+func TestDrillTextNamesRoute(t *testing.T) {
+	const application = `, "application": {"route": "floating_address", "addresses": ["10.0.0.100:5432"], "downtime": 3500000000`
+	for _, c := range []struct{ fields, route, downtime string }{
+		{"", "none", "not measured"}, // as from version 0.3.0
+		{application + `, "resumed": true}`, "the floating address 10.0.0.100:5432, starting on n1", "3.50 s"},
+		{application + `, "pooler": true}`, "the floating address 10.0.0.100:5432 and the pooler", "at least 3.50 s"},
+	} {
+		var r api.DrillReport
+		if err := json.Unmarshal([]byte(`{"old_primary": "n1", "downtime": 2500000000`+c.fields+"}"), &r); err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		printDrill(&out, r)
+		text := strings.Join(strings.Fields(out.String()), " ")
+		for _, want := range []string{"Route " + c.route, "Downtime (RTO) " + c.downtime, "Cluster recovery 2.50 s"} {
+			if !strings.Contains(text, want) {
+				t.Errorf("the report lacks %q:\n%s", want, &out)
+			}
 		}
 	}
 }

@@ -32,6 +32,9 @@ func TestDrillVariants(t *testing.T) {
 			r.MustRun(t, "n1", "config", "set", "--yes", change[1])
 		})
 	}
+	for _, fault := range []string{api.DrillIsolate, api.DrillWatch} {
+		r.Scenario(t, "floating_"+fault, func(t *testing.T) { r.testFloating(t, fault) })
+	}
 	r.Scenario(t, "strict_power_cut", func(t *testing.T) {
 		r.MustRun(t, "n1", "config", "set", "--yes", "strict=on")
 		r.testFault(t, api.DrillWatch)

@@ -36,6 +36,7 @@ func TestDrill(t *testing.T) {
 	r := drillCluster{clustertest.New(t, bin, "--profile=steady"), 5 * time.Second}
 	r.Scenario(t, "refusals", r.testRefusals)
 	r.runFaults(t)
+	r.Scenario(t, "floating_and_pooler", func(t *testing.T) { r.testFloating(t, api.DrillSwitchover) })
 	r.Scenario(t, "async_lag_fails", r.testAsyncLag)
 }
 
@@ -83,8 +84,9 @@ func (r drillCluster) drill(t *testing.T, host string, actions map[string]func()
 
 func (r drillCluster) requireNoSchema(t *testing.T, host string) {
 	t.Helper()
-	if out := r.MustRun(t, host, "psql", "-XAtc", "SELECT to_regnamespace('pgha_drill')"); strings.TrimSpace(out) != "" {
-		t.Errorf("a schema is left: %s", out)
+	const query = "SELECT concat(to_regnamespace('pgha_drill'), to_regrole('pgha_drill'))"
+	if out := r.MustRun(t, host, "psql", "-XAtc", query); strings.TrimSpace(out) != "" {
+		t.Errorf("a schema or a role is left: %s", out)
 	}
 }
 
@@ -109,7 +111,7 @@ func (r drillCluster) testRefusals(t *testing.T) {
 	}
 }
 
-func (r drillCluster) testFault(t *testing.T, fault string) {
+func (r drillCluster) testFault(t *testing.T, fault string) api.DrillReport {
 	primary, replica := r.roles(t)
 	w, err := r.StartSessionWriter(t.Context(), r.NextID(), replica)
 	clustertest.Must(t, err)
@@ -131,6 +133,12 @@ func (r drillCluster) testFault(t *testing.T, fault string) {
 	if !report.Passed || report.NewPrimary != replica || (report.FencingMargin == nil) != (fault == api.DrillWatch) {
 		t.Errorf("the report is %+v", report)
 	}
+	if report.Application == nil || !report.Application.Resumed {
+		t.Fatalf("the application's measurement is %+v", report.Application)
+	}
+	if a := report.Application; a.Route == api.RouteHosts && a.Addresses[0].Addr() != r.Host(primary).Addr() {
+		t.Errorf("the application did not start on %s: %+v", primary, a)
+	}
 	r.AwaitCommit(t, w)
 	r.Writes = w.Stop()
 	r.RequireNoLostCommits(t)
@@ -139,6 +147,18 @@ func (r drillCluster) testFault(t *testing.T, fault string) {
 	if (outage - report.Downtime).Abs() > r.tolerance {
 		t.Errorf("the downtimes differ by more than %s", r.tolerance)
 	}
+	return report
+}
+
+func (r drillCluster) testFloating(t *testing.T, fault string) {
+	floating := r.Lab.SpareAddr()
+	r.AwaitHealthy(t)
+	r.MustRun(t, "n1", "config", "set", "--yes", "floating="+floating.String(), "pooler=transaction")
+	a := r.testFault(t, fault).Application
+	if a.Route != api.RouteFloating || len(a.Addresses) != 1 || a.Addresses[0].Addr() != floating || !a.Pooler {
+		t.Errorf("the application used %s", a.DescribeRoute())
+	}
+	r.MustRun(t, "n1", "config", "set", "--yes", "floating=", "pooler=off")
 }
 
 func (r drillCluster) testAsyncLag(t *testing.T) {

@@ -23,5 +23,8 @@ func TestDrillInSandbox(t *testing.T) {
 		if html := mustRun(ctx, t, replica, "cat", page); !strings.Contains(out, "PASSED") || !strings.Contains(html, ">PASSED<") {
 			t.Errorf("the report of %s:\n%s\n%s", fault, out, html)
 		}
+		if !strings.Contains(out, "s for the application") {
+			t.Errorf("the report of %s lacks the application's downtime:\n%s", fault, out)
+		}
 	}
 }

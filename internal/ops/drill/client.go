@@ -18,7 +18,7 @@ import (
 
 const (
 	// Without CASCADE, no object of a user is deleted.
-	dropSQL = "DROP TABLE IF EXISTS pgha_drill.commits; DROP SCHEMA IF EXISTS pgha_drill"
+	dropSQL = "DROP TABLE IF EXISTS pgha_drill.commits; DROP SCHEMA IF EXISTS pgha_drill; DROP ROLE IF EXISTS " + poolerRole
 	// A sequence would repeat the IDs of lost rows on the new primary.
 	createSQL = "CREATE SCHEMA pgha_drill; CREATE TABLE pgha_drill.commits (id bigint NOT NULL DEFAULT (random() * 4e15))"
 	writeSQL  = "INSERT INTO pgha_drill.commits DEFAULT VALUES RETURNING id, host(inet_server_addr())"
@@ -61,6 +61,18 @@ func sessionConfig(n *node.Node, addr netip.AddrPort, serverName string) (*pgx.C
 	return pgsession.Apply(c), nil
 }
 
+// start runs a writer until ctx is done, and waits for its first commits. A writer that cannot commit is stopped.
+func (c *client) start(ctx context.Context, config *pgx.ConnConfig, timeout time.Duration) error {
+	running, cancel := context.WithCancel(ctx)
+	go c.run(running, config, writeSQL, timeout)
+	if err := c.awaitAnswers(ctx); err != nil {
+		cancel()
+		return err
+	}
+	context.AfterFunc(ctx, cancel) // the writer outlives this call
+	return nil
+}
+
 // run returns when ctx is done or the query returns no row. timeout bounds each attempt.
 func (c *client) run(ctx context.Context, config *pgx.ConnConfig, sql string, timeout time.Duration) {
 	for {
@@ -79,6 +91,10 @@ func (c *client) runSession(ctx context.Context, config *pgx.ConnConfig, sql str
 	defer cancel()
 	watchdog := time.AfterFunc(timeout, cancel)
 	defer watchdog.Stop()
+	if len(c.history()) == 0 { // a slow login must not move the first session to another host
+		config = config.Copy()
+		config.Fallbacks = nil
+	}
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return err
@@ -128,6 +144,11 @@ func await(ctx context.Context, limit time.Duration, done func(context.Context) 
 		}
 	}
 	return true
+}
+
+// firstOnNewServer returns the index of the first answer from another server than the initial one, or -1.
+func firstOnNewServer(answers []answer) int {
+	return slices.IndexFunc(answers, func(a answer) bool { return a.server != answers[0].server })
 }
 
 func rowIDs(answers []answer) (ids []int64) {

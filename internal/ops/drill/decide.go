@@ -65,6 +65,9 @@ func decideFailures(r api.DrillReport) []string {
 	case r.FencingMargin != nil && *r.FencingMargin <= 0:
 		fail("%s still answered as a primary after the first commit on %s.", r.OldPrimary, r.NewPrimary)
 	}
+	if a := r.Application; a != nil && !a.Resumed {
+		fail("The application did not write again through %s in time.", a.DescribeRoute())
+	}
 	if r.RedundantAfter == nil {
 		fail("Redundancy did not return in time.")
 	}
@@ -72,7 +75,7 @@ func decideFailures(r api.DrillReport) []string {
 }
 
 // notProven lists the limits of a drill's evidence.
-func notProven(r api.DrillReport, pooled bool) []string {
+func notProven(r api.DrillReport) []string {
 	var limits []string
 	if r.Fault != api.DrillWatch {
 		limits = append(limits, "That the cluster survives a real power cut.")
@@ -86,10 +89,15 @@ func notProven(r api.DrillReport, pooled bool) []string {
 	if r.Replication == "async" {
 		limits = append(limits, "That applications lost no commit: replication is asynchronous, and only the drill's commits were counted.")
 	}
-	if pooled {
-		limits = append(limits, "That the pooler reconnects: the drill's sessions bypass it.")
+	switch {
+	case r.Application == nil:
+		limits = append(limits, "That a client of the failed host recovers: the drill's application could not connect.")
+	case r.Application.Route == api.RouteFloating:
+		limits = append(limits, "That other hosts follow the floating address: the drill's application runs on a data node.")
+	default:
+		limits = append(limits, "That a load balancer follows the primary: the drill's application connects to the nodes.")
 	}
-	return append(limits, "That applications reconnect, and the load balancer follows the primary.",
+	return append(limits, "That your applications have the printed settings, and reconnect.",
 		"That the times are the same under another load.",
 		"That a backup can be restored now: the restore check is not part of the drill.")
 }

@@ -24,10 +24,13 @@ func TestDecideFailures(t *testing.T) {
 		"two primaries, watched": {func(r *report) { *r.FencingMargin, r.Fault = 0, api.DrillWatch }, "still answered"},
 		"fencing unknown":        {func(r *report) { r.FencingMargin = nil }, "not measured"},
 		"power cut":              {func(r *report) { r.FencingMargin, r.Fault = nil, api.DrillWatch }, ""},
+		"application hangs":      {func(r *report) { r.Application.Resumed = false }, "did not write again"},
+		"application unknown":    {func(r *report) { r.Application = nil }, ""},
 		"no redundancy":          {func(r *report) { r.RedundantAfter = nil }, "Redundancy"},
 	} {
 		r := report{Fault: api.DrillIsolate, OldPrimary: "n1", NewPrimary: "n2", Acknowledged: 100,
-			Lost: new(0), FencingMargin: new(time.Second), RedundantAfter: new(time.Minute)}
+			Lost: new(0), FencingMargin: new(time.Second), RedundantAfter: new(time.Minute),
+			Application: &api.DrillApplication{Resumed: true}}
 		c.change(&r)
 		if got := strings.Join(decideFailures(r), " "); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

@@ -1,6 +1,7 @@
 // Package drill measures a change of primary on the real cluster.
 //
-// The operation runs on a replica and writes through that node's HAProxy, while a probe on the primary's host measures fencing.
+// The operation runs on a replica. One client writes through the primary's host as an application does, and another through the
+// replica's HAProxy, which shows the cluster's own recovery. A probe on the primary's host measures fencing.
 // No fault needs a process to end it. The drill never helps the cluster to recover.
 package drill
 
@@ -25,11 +26,12 @@ import (
 var Operations = []ops.Spec{ops.Implement(api.OpDrill, ops.Lock|ops.ReplicaOutage, plan, run)}
 
 type drill struct {
-	n      *node.Node
-	steps  *ops.Run
-	req    api.DrillRequest
-	old    cluster.Member
-	writer client
+	n     *node.Node
+	steps *ops.Run
+	req   api.DrillRequest
+	old   cluster.Member
+	// writer uses this node's HAProxy, and application the route of the cluster's clients.
+	writer, application client
 	// probeStart is the latest time, on this host's clock, at which the probe can have started.
 	probeStart time.Time
 }
@@ -56,8 +58,9 @@ func run(ctx context.Context, n *node.Node, steps *ops.Run, req api.DrillRequest
 		return r, fmt.Errorf("create the schema pgha_drill in the database postgres: %w", err)
 	}
 	defer d.cleanUp(context.WithoutCancel(ctx))
-	ctx, stopWriter := context.WithCancel(ctx)
-	defer stopWriter()
+	ctx, stopClients := context.WithCancel(ctx)
+	defer stopClients()
+	r.Application = d.startApplication(ctx, s) // first, so that a replica with the writer's rows has the application's role too
 	if err := d.startClients(ctx); err != nil {
 		return r, err
 	}
@@ -68,10 +71,18 @@ func run(ctx context.Context, n *node.Node, steps *ops.Run, req api.DrillRequest
 	if ctx.Err() != nil {
 		return r, fmt.Errorf("measure the failover: %w", ctx.Err())
 	}
-	r.Failures, r.NotProven = decideFailures(r), notProven(r, settings.Pooler != "")
+	r.Failures, r.NotProven = decideFailures(r), notProven(r)
 	r.Passed = len(r.Failures) == 0
-	n.Event(api.EventOperation, "", steps.Actor(), "drill (%s) %s, with %.2f s of downtime", r.Fault, r.Verdict(), r.Downtime.Seconds())
+	n.Event(api.EventOperation, "", steps.Actor(), "drill (%s) %s, with %s", r.Fault, r.Verdict(), describeDowntime(r))
 	return r, nil
+}
+
+func describeDowntime(r api.DrillReport) string {
+	text := fmt.Sprintf("%.2f s of downtime through a surviving node", r.Downtime.Seconds())
+	if a := r.Application; a != nil && a.Resumed {
+		text += fmt.Sprintf(", and %.2f s through %s", a.Downtime.Seconds(), a.DescribeRoute())
+	}
+	return text
 }
 
 func (d *drill) startClients(ctx context.Context) error {
@@ -144,7 +155,7 @@ func (d *drill) measure(ctx context.Context, r *api.DrillReport) {
 			d.steps.Report("%s takes over in strict mode; waiting for %s to rejoin", leader, d.old.Name)
 		}
 		commits := d.writer.history()
-		i := slices.IndexFunc(commits, func(a answer) bool { return a.server != commits[0].server })
+		i := firstOnNewServer(commits)
 		if i < 0 {
 			return false
 		}
@@ -156,14 +167,15 @@ func (d *drill) measure(ctx context.Context, r *api.DrillReport) {
 		return true
 	})
 	if promoted {
-		d.steps.Report("%s commits after %.2f s; waiting up to %s for %s to rejoin",
-			r.NewPrimary, firstNew.Sub(lastOld).Seconds(), d.req.Wait, d.old.Name)
-		if await(ctx, d.req.Wait, func(ctx context.Context) bool { return isRedundant(d.n.Status(ctx), d.old.Name) }) {
-			r.RedundantAfter = new(time.Since(lastOld))
-		}
+		d.steps.Report("%s commits after %.2f s", r.NewPrimary, firstNew.Sub(lastOld).Seconds())
+		d.awaitRecovery(ctx, r, lastOld)
 	}
-	commits := d.writer.history()
+	commits, applicationCommits := d.writer.history(), d.application.history()
 	r.Downtime, r.DowntimeStart = longestGap(commits, time.Now())
+	if a := r.Application; a != nil {
+		a.Resumed = firstOnNewServer(applicationCommits) >= 0
+		a.Downtime, a.DowntimeStart = longestGap(applicationCommits, time.Now())
+	}
 	var p probeResult
 	await(ctx, 2*probeTimeout, func(ctx context.Context) bool {
 		var err error
@@ -173,10 +185,29 @@ func (d *drill) measure(ctx context.Context, r *api.DrillReport) {
 	if promoted && p.LastAnswered > 0 {
 		r.FencingMargin = new(firstNew.Sub(d.probeStart.Add(p.LastAnswered)))
 	}
-	ids := append(rowIDs(commits), p.Commits...)
+	ids := slices.Concat(rowIDs(commits), rowIDs(applicationCommits), p.Commits)
 	r.Acknowledged = len(ids)
 	await(ctx, stepTimeout, func(ctx context.Context) bool {
 		return onPrimary(ctx, d.n, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, lostSQL, ids).Scan(&r.Lost) }) == nil
+	})
+}
+
+// awaitRecovery waits for the application and for redundancy. It asks for the old primary only after the application has resumed,
+// because a host that returns resets the old sessions and so shortens their wait.
+func (d *drill) awaitRecovery(ctx context.Context, r *api.DrillReport, outageStart time.Time) {
+	if r.Application != nil {
+		d.steps.Report("waiting up to %s for the application", d.req.Wait)
+	}
+	resumed := false
+	await(ctx, d.req.Wait, func(ctx context.Context) bool {
+		if !resumed && (r.Application == nil || firstOnNewServer(d.application.history()) >= 0) {
+			resumed = true
+			d.steps.Report("waiting for %s to rejoin", d.old.Name)
+		}
+		if r.RedundantAfter == nil && isRedundant(d.n.Status(ctx), d.old.Name) {
+			r.RedundantAfter = new(time.Since(outageStart))
+		}
+		return resumed && r.RedundantAfter != nil
 	})
 }
 

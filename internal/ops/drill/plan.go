@@ -78,6 +78,9 @@ func plan(ctx context.Context, n *node.Node, req api.DrillRequest) (api.Plan, er
 		Clients: "Writes stop until the promotion, sessions are closed, and open transactions are rolled back.",
 		Warning: "The rows of unlogged tables are lost. Until " + s.Leader + " has rejoined, a second failure may not be survivable.",
 	}
+	if n.World().Settings.Pooler != "" {
+		p.Steps[0] += " It logs in through the pooler as the temporary role " + poolerRole + "."
+	}
 	if canLoseCommits(req, s) {
 		p.Warning = asyncWarning + " " + p.Warning
 	}
