@@ -80,6 +80,11 @@ func (d *drill) applicationConfig(ctx context.Context, a *api.DrillApplication, 
 	if c.Password, err = d.createPoolerRole(ctx); err != nil {
 		return nil, fmt.Errorf("create the role %s: %w", poolerRole, err)
 	}
+	// The pooler asks for a certificate, and ends the handshake if it gets one.
+	c.TLSConfig.GetClientCertificate = nil
+	for _, next := range c.Fallbacks {
+		next.TLSConfig.GetClientCertificate = nil
+	}
 	// The pooler refuses settings at login, and may give each statement another session.
 	c.RuntimeParams = map[string]string{"application_name": c.RuntimeParams["application_name"]}
 	c.AfterConnect = nil
