@@ -79,6 +79,8 @@ func TestPartOfFirstSiteSurvives(t *testing.T) {
 	c.AwaitCondition(t, "r1", api.CodeQuorumLost)
 	c.AwaitCondition(t, "witness", api.CodeQuorumLost)
 	moveTo(t, c, "r1", "--allow-data-loss")
+	c.MustRun(t, "r1", "config", "set", "--yes", "floating=10.123.0.100") // the first site need not answer
+	c.MustRun(t, "r1", "config", "set", "--yes", "floating=")
 	for _, h := range []string{"n1", "n2"} {
 		clustertest.Must(t, c.PowerOn(clustertest.Within(t, clustertest.Timeout), h))
 	}

@@ -69,12 +69,9 @@ func (n *Manager) checkFloating(ctx context.Context, p *plan) error {
 		return err
 	}
 	results := checkFloatingTask.RunOnAll(ctx, n.Node, floatingCheck{p.next.Floating, p.before.Floating})
-	p.floating = map[string]netip.Addr{}
-	for _, name := range n.DataNodes() {
-		if err := results[name].Err; err != nil {
-			return fmt.Errorf("check the floating address on %s: %w", name, err)
-		}
-		p.floating[name] = results[name].Value.Address
+	var err error
+	if p.floating, err = decideFloatingChecks(n.Config.Name, added, members, results); err != nil {
+		return err
 	}
 	for _, cert := range n.Report(ctx).Certs {
 		if len(cert.Hosts) > 0 {
@@ -83,6 +80,46 @@ func (n *Manager) checkFloating(ctx context.Context, p *plan) error {
 		}
 	}
 	return cluster.CheckFloating(p.next.Floating, members, p.floating)
+}
+
+// decideFloatingChecks returns the address that each answering data node would hold. A node need not answer if all added addresses
+// belong to other sites.
+func decideFloatingChecks(
+	self string, added []netip.Addr, members []cluster.Member, results map[string]node.Result[api.FloatingReport],
+) (map[string]netip.Addr, error) {
+	failure := func(m cluster.Member) error {
+		return fmt.Errorf("check the floating address on %s: %w", m.Name, results[m.Name].Err)
+	}
+	chosen := map[string]netip.Addr{}
+	sitesOf := map[netip.Addr][]string{}
+	var silent []cluster.Member
+	for _, m := range members {
+		switch r, asked := results[m.Name]; {
+		case !asked:
+		case r.Err == nil:
+			chosen[m.Name] = r.Value.Address
+			sitesOf[r.Value.Address] = append(sitesOf[r.Value.Address], m.SiteName())
+		case m.Name == self || isRefusal(r.Err):
+			return nil, failure(m)
+		default:
+			silent = append(silent, m)
+		}
+	}
+	for _, m := range silent {
+		for _, a := range added {
+			if len(sitesOf[a]) == 0 || slices.Contains(sitesOf[a], m.SiteName()) {
+				return nil, failure(m)
+			}
+		}
+	}
+	return chosen, nil
+}
+
+// isRefusal reports whether a peer has run a task and answered with an error. A site that has missed a forced move may not know the
+// caller.
+func isRefusal(err error) bool {
+	var answer *cluster.Error
+	return errors.As(err, &answer) && answer.Code != cluster.CodeNoMember
 }
 
 // tryFloating waits until the primary holds its new address, and connects to the address from the other data nodes of its network.
