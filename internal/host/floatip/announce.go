@@ -39,11 +39,6 @@ func neighborAdvertisement(a netip.Addr, mac net.HardwareAddr) []byte {
 	const advertisement, override, targetMACOption, length, hopLimit = 136, 0x20, 2, 32, 255
 	addrs := slices.Concat(a.AsSlice(), netip.IPv6LinkLocalAllNodes().AsSlice())
 	icmp := slices.Concat([]byte{advertisement, 0, 0, 0, override, 0, 0, 0}, a.AsSlice(), []byte{targetMACOption, 1}, mac)
-	sum := length + unix.IPPROTO_ICMPV6
-	for word := range slices.Chunk(slices.Concat(addrs, icmp), 2) {
-		sum += int(binary.BigEndian.Uint16(word))
-		sum = sum&0xffff + sum>>16
-	}
-	binary.BigEndian.PutUint16(icmp[2:], ^uint16(sum))
+	binary.BigEndian.PutUint16(icmp[2:], checksum(unix.IPPROTO_ICMPV6, addrs, icmp))
 	return slices.Concat([]byte{6 << 4, 0, 0, 0, 0, length, unix.IPPROTO_ICMPV6, hopLimit}, addrs, icmp)
 }

@@ -1,5 +1,5 @@
-// Package floatip adds a floating IP address to a network interface, announces the address, and checks whether a host can use it.
-// The address always has a finite lifetime, and the kernel never selects it as a source address.
+// Package floatip adds a floating IP address to a network interface, announces the address, resets its old connections, and checks
+// whether a host can use it. The address always has a finite lifetime, and the kernel never selects it as a source address.
 package floatip
 
 import (
@@ -85,6 +85,25 @@ func (b Binding) Remove() error {
 		return fmt.Errorf("remove %s: %w", b.Addr, err)
 	}
 	return nil
+}
+
+// Link is the state of a network interface.
+type Link struct {
+	Name string // "" if the interface no longer exists
+	Up   bool   // it is enabled and has a carrier
+}
+
+// ReadLink returns the state of the interface.
+func (b Binding) ReadLink() (Link, error) {
+	link, err := netlink.LinkByIndex(b.Link)
+	if errors.As(err, &netlink.LinkNotFoundError{}) {
+		return Link{}, nil
+	}
+	if err != nil {
+		return Link{}, fmt.Errorf("read the interface of %s: %w", b.Addr, err)
+	}
+	const up = unix.IFF_RUNNING | unix.IFF_LOWER_UP // the kernel updates the first flag up to a second late
+	return Link{Name: link.Attrs().Name, Up: link.Attrs().RawFlags&up == up}, nil
 }
 
 // MAC returns the interface's Ethernet address, or nil if there is none.

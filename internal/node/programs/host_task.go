@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,6 +39,8 @@ const (
 	hostMarkManual = "wanted"
 	// hostPacketSocket passes the daemon a socket for announcing the floating address.
 	hostPacketSocket = "packet-socket"
+	// hostRawSocket passes the daemon a socket for resetting old connections to the floating address. Its argument is the node's address.
+	hostRawSocket = "raw-socket"
 )
 
 const hostUnitTimeout = time.Minute
@@ -60,6 +63,12 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 		return systemd.InstallFirewall(ctx, args[0], p.FirewallBoot())
 	case task == hostPacketSocket && len(args) == 0:
 		return floatip.SendSocket(packetSocketPath(p))
+	case task == hostRawSocket && len(args) == 1:
+		own, err := netip.ParseAddr(args[0])
+		if err != nil {
+			return err
+		}
+		return floatip.SendRawSocket(rawSocketPath(p), own.Is6())
 	case task == hostUFW && len(args) == 0:
 		return ufw.Host.AddRule(ctx)
 	case task == hostSecurityUpdates && len(args) == 0:
@@ -91,6 +100,16 @@ func (ps *Manager) OpenPacketSocket(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)
 	defer cancel()
 	return floatip.OpenSocket(packetSocketPath(ps.n.Paths), func() error { return ps.runOnHost(ctx, hostPacketSocket) })
+}
+
+func rawSocketPath(p config.Paths) string { return filepath.Join(p.Run, "floating-raw.sock") }
+
+// OpenRawSocket returns a socket for resetting old connections to the floating address.
+func (ps *Manager) OpenRawSocket(ctx context.Context) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)
+	defer cancel()
+	own := ps.n.Config.Address.String()
+	return floatip.OpenSocket(rawSocketPath(ps.n.Paths), func() error { return ps.runOnHost(ctx, hostRawSocket, own) })
 }
 
 // runOnHost runs a host task outside the sandbox, or in this process if there is no sandbox.
