@@ -31,6 +31,7 @@ import (
 	"pgha/internal/daemon/updates"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
+	"pgha/internal/host/floatip"
 	"pgha/internal/host/metrics"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -50,6 +51,7 @@ import (
 	"pgha/internal/ops/settings"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/ops/upgrade"
+	"pgha/internal/pg/haproxy"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/systemd"
@@ -154,6 +156,11 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 			Gate: func() gate.Status { return n.keeper.Status() }, ResetSessions: func(a netip.Addr) { n.keeper.ResetSessions(a) },
 			OutOfService: func() bool { return n.selfFence.OutOfService() != nil }, Stopped: n.holds.StartsBlocked,
 			OpenSocket: n.programs.OpenPacketSocket, GateChanged: func() <-chan struct{} { return n.keeper.Gate.Changed() },
+			OnTrial: n.image.OnTrial, OpenRawSocket: n.programs.OpenRawSocket,
+			CountClients: func(ctx context.Context) (haproxy.ClientCounts, error) { return n.programs.Runtime.CountClients(ctx) },
+			ListConnections: func(ctx context.Context, a netip.Addr) ([]floatip.Connection, error) {
+				return n.keeper.ListConnections(ctx, a)
+			},
 		})
 		n.warmer = warm.New(n.Node, func() bool { return n.watcher.Latest().Streaming })
 	}
@@ -341,6 +348,7 @@ func (n *Daemon) components() []component {
 			component{"route", n.keeper.RunRouter},
 			component{"send notifications", n.notifier.Run},
 			component{"end lost sessions", n.keeper.RunSessionReaper},
+			component{"move the floating address", func(ctx context.Context) error { return n.floating.RunMover(ctx, n.runner) }},
 			component{"release rows", n.databases.RunXminRelease},
 			component{"warm the page cache", n.warmer.Run},
 			component{"keep packages", n.programs.MarkPackagesManual},

@@ -34,6 +34,7 @@ func (n *Daemon) endpoints() []node.Endpoint {
 			programs.TrySettingsTask.Endpoint(n.Node, node.DataMembers),
 			n.TaskEndpoint(),
 			warm.Endpoint(n.Node),
+			n.floating.Endpoint(),
 			node.DataMembers.Allow("GET "+databases.PathFlushPosition, n.databases.ServeFlushPosition),
 
 			node.Operator.Allow("GET /v1/status",

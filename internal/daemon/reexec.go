@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/daemon/floating"
 	"pgha/internal/ops/upgrade"
 	"pgha/internal/pg/postgres"
 	"pgha/systemd"
@@ -33,7 +34,7 @@ func (n *Daemon) upgradeHost() upgrade.Host {
 			return n.lastReconcile
 		},
 		HostProblems: func() []string {
-			keys := []string{"other firewall", "source address"}
+			keys := append([]string{"other firewall", "source address"}, floating.HostProblems...)
 			if n.databases != nil {
 				keys = append(keys, n.databases.DependencyProblemKeys()...)
 			}

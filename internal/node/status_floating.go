@@ -2,6 +2,7 @@ package node
 
 import (
 	"net/netip"
+	"slices"
 
 	"pgha/api"
 )
@@ -15,6 +16,15 @@ func floatingStatus(w World, reports map[string]api.Report) (out []api.Floating)
 				f.ReadWrite = netip.AddrPortFrom(a, m.Ports.ReadWrite).String()
 				f.ReadOnly = netip.AddrPortFrom(a, m.Ports.ReadOnly).String()
 			}
+		}
+		var lists []int
+		for _, m := range w.DataNodesIn(w.SiteOf(f.Holder)) {
+			if r, answers := reports[m.Name]; answers && m.Name != f.Holder {
+				lists = append(lists, r.Floating.Connections)
+			}
+		}
+		if len(lists) > 0 {
+			f.Connections = slices.Min(lists)
 		}
 		out = append(out, f)
 	}

@@ -37,7 +37,9 @@ type guard struct {
 // guards has an entry for each addition that the released version rejects. The test prints the key. For example:
 //
 //	"task hold .reason": {"switchover.planSwitchover", "RequireOneVersion"},
-var guards = map[string]guard{}
+var guards = map[string]guard{
+	"route PUT /v1/floating/connections": {"floating.share", "Resets"},
+}
 
 func TestReleaseAcceptsRequests(t *testing.T) {
 	if *releaseCommit != "" {

@@ -27,6 +27,7 @@ func TestFloatingFixture(t *testing.T) {
 func TestFloatingIPv6(t *testing.T) {
 	f := floatingSuite{clustertest.NewEmpty(t, bin, lab.IPv6), "fd00:123::100"}
 	f.Setup(t, func(t *testing.T) { f.Create(t, "--floating", f.addr) })
+	f.Setup(t, f.enable)
 	f.Scenario(t, "switchovers", func(t *testing.T) { f.testSwitchovers(t, 3) })
 	f.Scenario(t, "restart", f.testRestart)
 	f.Scenario(t, "power cut", f.testPowerCut)
@@ -45,6 +46,36 @@ func TestFloatingIPv6(t *testing.T) {
 			f.awaitAddress(t, host, false)
 			return signal(host, syscall.SIGCONT)
 		})
+	})
+}
+
+// TestFloatingManySessions logs how long after the move of the address the last of 1,000 waiting sessions gets its error. The hosts'
+// firewalls track connections.
+func TestFloatingManySessions(t *testing.T) {
+	t.Run("IPv4", func(t *testing.T) { floatingSuite{clustertest.NewEmpty(t, bin), "10.123.0.100"}.testManySessions(t) })
+	t.Run("IPv6", func(t *testing.T) {
+		floatingSuite{clustertest.NewEmpty(t, bin, lab.IPv6), "fd00:123::100"}.testManySessions(t)
+	})
+}
+
+func (f floatingSuite) testManySessions(t *testing.T) {
+	const sessions = 1000
+	f.Setup(t, func(t *testing.T) {
+		f.Create(t, "--profile=steady")
+		f.MustRun(t, "n1", "config", "set", "--yes", "--restart", "postgresql.max_connections=1100")
+		f.MustRun(t, "n1", "config", "set", "--yes", "firewall.mode=host")
+		f.enable(t)
+	})
+	f.Scenario(t, "switchover", func(t *testing.T) {
+		waiting := f.openWaiting(t, sessions, clustertest.OtherDataNode(f.awaitHolder(t)))
+		f.MustRun(t, "n1", "switchover", "--yes")
+		waiting.awaitErrors(t)
+	})
+	f.Scenario(t, "power cut", func(t *testing.T) {
+		old := f.awaitHolder(t)
+		waiting := f.openWaiting(t, sessions, clustertest.OtherDataNode(old))
+		clustertest.Must(t, f.PowerOff(old))
+		waiting.requireReset(t)
 	})
 }
 
@@ -84,6 +115,30 @@ func TestFloatingNetwork(t *testing.T) {
 		f.shell(t, replica, "ip address del "+f.addr+"/32 dev eth0")
 		f.finish(t, w)
 	})
+	f.Scenario(t, "reboot without a failover", func(t *testing.T) {
+		holder := f.awaitHolder(t)
+		waiting := f.openWaiting(t, len(clientPorts), clustertest.OtherDataNode(holder))
+		f.MustRun(t, "n1", "maintenance", "enter", "--yes", clustertest.OtherDataNode(holder))
+		clustertest.Must(t, f.PowerOff(holder))
+		clustertest.Must(t, f.PowerOn(timeoutCtx(t, clustertest.Timeout), holder))
+		waiting.awaitErrors(t)
+		f.AwaitStatus(t, holder, "the old primary", func(s api.Status) bool { return s.Leader == holder })
+		f.MustRun(t, "n1", "maintenance", "leave", clustertest.OtherDataNode(holder))
+	})
+	f.Scenario(t, "both links down", func(t *testing.T) {
+		second := f.useClientNetwork(t)
+		old := second.awaitHolder(t)
+		next := clustertest.OtherDataNode(old)
+		f.setCarrier(t, next, "down")
+		f.awaitLinkFault(t, next, "could not serve")
+		f.setCarrier(t, old, "down")
+		f.awaitLinkFault(t, old, "is down too")
+		f.setCarrier(t, next, "up")
+		f.awaitLinkFault(t, old, "has been up for less than")
+		second.awaitAddress(t, next, true)
+		f.setCarrier(t, old, "up")
+		f.leaveClientNetwork(t)
+	})
 	f.Scenario(t, "join from another network", func(t *testing.T) {
 		clustertest.Must(t, f.AddHosts(t.Context(), "n3"))
 		f.shell(t, "n3", "ip address add 10.9.0.3/24 dev eth0")
@@ -103,5 +158,12 @@ func TestFloatingNetwork(t *testing.T) {
 		if calls := f.shell(t, holder, "cat /run/calls"); strings.Count(calls, public.addr+" "+holder) < 2 {
 			t.Errorf("calls of the hook on %s: %q", holder, calls)
 		}
+		next := clustertest.OtherDataNode(holder)
+		f.clientShell(t, "ip route add "+public.addr+" via "+f.Addr(holder))
+		waiting := public.openWaiting(t, len(clientPorts), next)
+		clustertest.Must(t, f.PowerOff(holder))
+		public.awaitAddress(t, next, true)
+		f.clientShell(t, "ip route replace "+public.addr+" via "+f.Addr(next)) // the provider's part
+		waiting.requireReset(t)
 	})
 }

@@ -29,6 +29,7 @@ func TestFloating(t *testing.T) {
 	f.Scenario(t, "switchovers", func(t *testing.T) { f.testSwitchovers(t, 2) })
 	f.Scenario(t, "restart", f.testRestart)
 	f.Scenario(t, "power cut", f.testPowerCut)
+	f.Scenario(t, "lost carrier", f.testLostCarrier)
 	f.Scenario(t, "removal", func(t *testing.T) {
 		holder := f.awaitHolder(t)
 		f.MustRun(t, "n1", "config", "set", "--yes", "floating=")
@@ -38,7 +39,7 @@ func TestFloating(t *testing.T) {
 
 func (f floatingSuite) enable(t *testing.T) {
 	start := time.Now()
-	f.MustRun(t, "n2", "config", "set", "--yes", "floating="+f.addr)
+	f.MustRun(t, "n2", "config", "set", "--yes", "floating="+f.addr, "direct_port=5434")
 	t.Logf("set after %s", time.Since(start).Round(time.Millisecond))
 	if out := f.MustRun(t, "n1", "db", "url", "--user", "app", "app"); !strings.Contains(out, f.addr) {
 		t.Errorf("the connection strings lack %s:\n%s", f.addr, out)
@@ -159,21 +160,26 @@ func (f floatingSuite) requireAnnounced(t *testing.T, holder string) {
 func (f floatingSuite) testRestart(t *testing.T) {
 	holder := f.awaitHolder(t)
 	w := f.startWriter(t, f.addr, false)
+	f.awaitListed(t, 1)
 	f.MustRun(t, holder, "upgrade", "--restart")
 	f.awaitHolder(t)
+	f.awaitListed(t, 1)
 	f.shell(t, holder, fmt.Sprintf("ip address del %s/%d dev eth0", f.addr, netip.MustParseAddr(f.addr).BitLen()))
 	f.awaitAddress(t, holder, true)
 	f.RequireNoClientErrors(t, w)
 	f.finish(t, w)
 }
 
-// testFailover writes through the address and, for comparison, through the surviving node while the primary's host fails.
+// testFailover writes through the address and, for comparison, through the surviving node while the primary's host fails. Other
+// sessions only wait.
 func (f floatingSuite) testFailover(t *testing.T, fail, repair func(host string) error) {
 	old := f.awaitHolder(t)
 	next := clustertest.OtherDataNode(old)
+	waiting := f.openWaiting(t, len(clientPorts), next)
 	writers := []*testbed.Writer{f.startWriter(t, f.addr, false), f.startWriter(t, f.addr, true), f.startWriter(t, f.Addr(next), false)}
 	clustertest.Must(t, fail(old))
 	f.awaitAddress(t, next, true)
+	waiting.requireReset(t)
 	for _, w := range writers {
 		f.AwaitCommit(t, w)
 	}

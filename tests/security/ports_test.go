@@ -92,6 +92,7 @@ var apiCases = []apiCase{
 	{"POST /v1/tasks/{task}", "/v1/tasks/restart", 403, 403, 403, 400},
 	{"POST /v1/cached-pages", "/v1/cached-pages", 403, 403, 403, 400},
 	{"GET /v1/flush-position", "", 403, 403, 403, skipped},
+	{"PUT /v1/floating/connections", "", 403, 403, 403, 400},
 	{"POST /v1/beside/session", "", 403, 403, 403, 400},
 	{"POST /v1/backup-channel", "", 403, 403, 403, 400},
 	{"POST /v1/generation/follow", "", 403, 403, 400, 400},

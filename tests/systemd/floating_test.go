@@ -23,6 +23,7 @@ func TestFloatingInSandbox(t *testing.T) {
 	cs.ensureApp(t)
 	isHeld := func(s api.Status) bool { return len(s.Floating) == 1 && s.Floating[0].Holder == "n1" }
 	waitStatus(t, m, "the address is announced", isHeld)
+	mustRun(ctx, t, m, "timeout", "60", "sh", "-c", "until ss --raw --all --processes | grep -q pgha; do sleep 1; done") // for tickle ACKs
 	w := testbed.NewSingleAddressWriter(ctx, network, certPool(t, m), 0, addr, false)
 	defer w.Stop()
 	run := func(command string) {

@@ -1,11 +1,15 @@
 // Package floating keeps the floating IP address on the node that holds the write lease. Fencing does not depend on the address:
 // on any node it leads through HAProxy to the one open gate. No step of this package delays a lease renewal.
+//
+// The holder sends the list of its connections to the nodes that could take over, and the next holder resets them. A primary whose
+// interface for the address loses its carrier switches over.
 package floating
 
 import (
 	"context"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pgha/api"
@@ -13,6 +17,7 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/host/floatip"
 	"pgha/internal/node"
+	"pgha/internal/pg/haproxy"
 )
 
 const (
@@ -29,26 +34,38 @@ type Host struct {
 	Stopped       func() bool // the daemon exits, and no next daemon takes over
 	OpenSocket    func(context.Context) (int, error)
 	ResetSessions func(local netip.Addr)
+
+	OnTrial         func() bool // this version runs on trial during an upgrade
+	OpenRawSocket   func(context.Context) (int, error)
+	CountClients    func(context.Context) (haproxy.ClientCounts, error)
+	ListConnections func(ctx context.Context, local netip.Addr) ([]floatip.Connection, error)
 }
 
 // Manager manages a data node's floating address.
 type Manager struct {
-	n    *node.Node
-	host Host
-	wake chan struct{}
+	n        *node.Node
+	host     Host
+	wake     chan struct{}
+	linkLost chan struct{}
+
+	rawSocket atomic.Int64               // for tickle ACKs; 0 until it is open
+	received  atomic.Pointer[sharedList] // the last list of a holder
 
 	mu                     sync.Mutex
 	binding                floatip.Binding
-	socket                 int       // for announcements; 0 if closed
-	removed                bool      // false at first, because an earlier daemon may have left the address
-	heldSince, announcedAt time.Time // zero unless the address is being renewed
-	published              bool      // the last announcement or hook call succeeded
-	stopHook               func()    // nil unless the hook's loop runs
+	socket                 int           // for announcements; 0 if closed
+	removed                bool          // false at first, because an earlier daemon may have left the address
+	heldSince, announcedAt time.Time     // zero unless the address is being renewed
+	published              bool          // the last announcement or hook call succeeded
+	onPublished            chan struct{} // signals each such success
+	stopHolding            func()        // ends the goroutines of a holder; nil unless they run
+	link                   linkHistory
+	moveBlocker            string // why the primary stays here although the link is down
 }
 
 // New returns a Manager that does nothing until Start.
 func New(n *node.Node, host Host) *Manager {
-	return &Manager{n: n, host: host, wake: make(chan struct{}, 1)}
+	return &Manager{n: n, host: host, wake: make(chan struct{}, 1), linkLost: make(chan struct{}, 1)}
 }
 
 // decideFloating returns the address's new lifetime, or whether to remove the address. With neither, the current lifetime continues,
@@ -127,26 +144,45 @@ func (m *Manager) publish(now time.Time) (err error) {
 	if m.heldSince.IsZero() {
 		m.heldSince = now
 		m.n.Log.Info("this node holds the floating address", "address", m.binding.Addr)
+		ctx, cancel := context.WithCancel(context.Background())
+		m.stopHolding = cancel
+		m.onPublished = make(chan struct{}, 1)
+		go m.takeConnections(ctx, m.binding, m.onPublished)
 		if m.binding.Hook {
-			ctx, cancel := context.WithCancel(context.Background())
-			m.stopHook = cancel
 			go m.repeatHook(ctx, m.binding.Addr)
 		}
 	}
 	due := !m.published || now.Sub(m.heldSince) <= announceBurst || now.Sub(m.announcedAt) > announceInterval-renewInterval/2
 	if due && m.socket != 0 {
 		err = m.binding.Announce(m.socket)
-		m.announcedAt, m.published = now, err == nil
+		m.announcedAt = now
+		m.setPublished(err == nil)
 	}
 	return err
 }
 
+// setPublished records the result of an announcement or a hook call. The caller holds m.mu.
+func (m *Manager) setPublished(published bool) {
+	m.published = published
+	if published {
+		signal(m.onPublished)
+	}
+}
+
+// signal wakes the reader of a buffered channel without blocking.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
 func (m *Manager) stopPublishing() {
-	if m.stopHook != nil {
-		m.stopHook()
+	if m.stopHolding != nil {
+		m.stopHolding()
 		m.problem(subjectHook, nil)
 	}
-	m.heldSince, m.announcedAt, m.published, m.stopHook = time.Time{}, time.Time{}, false, nil
+	m.heldSince, m.announcedAt, m.published, m.stopHolding = time.Time{}, time.Time{}, false, nil
 }
 
 func (m *Manager) problem(subject string, err error) {
@@ -165,5 +201,10 @@ func (m *Manager) Report() api.FloatingReport {
 	if !b.Addr.IsValid() {
 		return api.FloatingReport{}
 	}
-	return api.FloatingReport{Address: b.Addr, Network: b.Network, MAC: b.MAC().String(), Hook: b.Hook, Held: held}
+	r := api.FloatingReport{Address: b.Addr, Network: b.Network, MAC: b.MAC().String(), Hook: b.Hook, Held: held,
+		Link: m.linkState(), Resets: m.rawSocket.Load() != 0}
+	if list := m.received.Load(); list != nil && list.Address == b.Addr {
+		r.Connections = len(list.Connections)
+	}
+	return r
 }

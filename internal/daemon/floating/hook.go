@@ -25,7 +25,7 @@ func (m *Manager) repeatHook(ctx context.Context, a netip.Addr) {
 		err := runHook(ctx, hookTimeout, m.n.Paths.FloatingHook(), a.String(), m.n.Config.Name)
 		m.mu.Lock()
 		if ctx.Err() == nil {
-			m.published = m.published || err == nil
+			m.setPublished(m.published || err == nil)
 			m.problem(subjectHook, err)
 		}
 		m.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/base/tick"
 	"pgha/internal/gate"
@@ -47,7 +48,8 @@ func (m *Manager) checkNetwork(ctx context.Context) error {
 	}
 	holder := m.n.Peers.LastReport(s.Owner).Floating
 	ownerLost := !s.Quorum || s.State != gate.Open || s.Silent > monitorInterval // its last report is stale
-	if b.Hook || ownerLost || !holder.Held || holder.Address != b.Addr {
+	linkDown := holder.Link == api.LinkDown || m.linkState() == api.LinkDown     // checkLink reports the cause
+	if b.Hook || ownerLost || linkDown || !holder.Held || holder.Address != b.Addr {
 		return nil
 	}
 	if found, _ := host.HasAddress(b.Addr); found { // rebind reports a failed listing

@@ -17,12 +17,18 @@ import (
 // followSetting keeps the binding in line with the setting, the interfaces and the hook. It is not a reconcile step, because a
 // restarted daemon must renew the address from its cached settings before etcd is available.
 func (m *Manager) followSetting(ctx context.Context) {
-	for failed := false; ; {
-		err := m.rebind(ctx)
-		if ctx.Err() == nil && (err == nil || failed) { // a previous daemon's host task may still be running
-			m.problem("floating address setup", err)
+	failed := map[string]bool{}
+	report := func(subject string, err error) {
+		if ctx.Err() == nil && (err == nil || failed[subject]) { // a previous daemon's host task may still be running
+			m.problem(subject, err)
 		}
-		if failed = err != nil; !node.Sleep(ctx, tick.Until(2*time.Second)) {
+		failed[subject] = err != nil
+	}
+	for {
+		report("floating address setup", m.rebind(ctx))
+		m.checkLink()
+		report(subjectResets, m.openRawSocket(ctx))
+		if !node.Sleep(ctx, tick.Until(2*time.Second)) {
 			return
 		}
 	}
@@ -71,8 +77,5 @@ func (m *Manager) setBinding(b floatip.Binding) {
 	}
 	m.binding, m.socket, m.removed = b, 0, false
 	m.problem(subjectNetwork, nil)
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	signal(m.wake)
 }

@@ -7,6 +7,7 @@ import (
 
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
+	"pgha/internal/host/floatip"
 	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
 )
@@ -48,6 +49,18 @@ func (g *Keeper) ResetSessions(local netip.Addr) {
 	if err != nil {
 		g.n.Log.Warn("sessions through the floating address may hang", "err", err)
 	}
+}
+
+// ListConnections returns the connections from other hosts to the client ports of a local address.
+func (g *Keeper) ListConnections(ctx context.Context, local netip.Addr) ([]floatip.Connection, error) {
+	sessions, err := g.Kernel.ListSessions(ctx, g.clientPorts())
+	var connections []floatip.Connection
+	for _, s := range sessions {
+		if s.Local.Addr() == local && s.Remote.Addr() != local {
+			connections = append(connections, floatip.Connection{Client: s.Remote, Port: s.Local.Port()})
+		}
+	}
+	return connections, err
 }
 
 func (g *Keeper) clientPorts() []kernel.PortFilter {

@@ -89,6 +89,18 @@ func (k *Kernel) CountSessions(ctx context.Context, ports PortFilter) (n int, er
 	return n, nil
 }
 
+// ListSessions returns the sessions of any process that match ports.
+func (k *Kernel) ListSessions(ctx context.Context, ports []PortFilter) (sessions []Session, err error) {
+	err = k.forEachMatching(ctx, ports, func(_ *netlink.Conn, s Session, _ byte, _ []byte) error {
+		sessions = append(sessions, s)
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list sessions: %w", nftwatch.Explain(err))
+	}
+	return sessions, nil
+}
+
 // forEachMatching calls f with each session that matches ports and its struct inet_diag_sockid, until f fails.
 func (k *Kernel) forEachMatching(
 	ctx context.Context, ports []PortFilter, f func(conn *netlink.Conn, s Session, family byte, id []byte) error,

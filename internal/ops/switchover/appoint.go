@@ -19,9 +19,9 @@ const (
 	maxAppointments = 3
 )
 
-// needsAppointment reports whether target could take over, except that another replica is the synchronous standby. Patroni keeps
+// NeedsAppointment reports whether target could take over, except that another replica is the synchronous standby. Patroni keeps
 // one such standby, and would never change it by itself.
-func (o Observation) needsAppointment(target string) bool {
+func (o Observation) NeedsAppointment(target string) bool {
 	m, known := o.Member(target)
 	if !known || o.Async || m.Sync || !slices.ContainsFunc(o.Members, func(m Member) bool { return m.Sync }) {
 		return false

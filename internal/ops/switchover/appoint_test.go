@@ -20,7 +20,7 @@ func TestNeedsAppointment(t *testing.T) {
 		target := &o.Members[3]
 		target.Name, target.Sync = "n3", false
 		c.change(&o, target)
-		if got := o.needsAppointment("n3"); got != c.want {
+		if got := o.NeedsAppointment("n3"); got != c.want {
 			t.Errorf("%s: got %t", name, got)
 		}
 	}

@@ -32,7 +32,7 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 		return p, nil
 	}
 	o, _, to, err := chooseTarget(ctx, n, req.Target)
-	if o.needsAppointment(req.Target) {
+	if o.NeedsAppointment(req.Target) {
 		p := api.SwitchoverPlan(o.Leader, req.Target)
 		p.Steps = append([]string{req.Target + " becomes the synchronous replica."}, p.Steps...)
 		return p, nil

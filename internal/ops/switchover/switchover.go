@@ -32,7 +32,7 @@ func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.Switchove
 		return scheduleSwitchover(ctx, n, o, req)
 	}
 	if req.Target != "" && len(n.DataNodes()) > 2 {
-		if seen, _, err := Observe(ctx, n); err == nil && seen.needsAppointment(req.Target) {
+		if seen, _, err := Observe(ctx, n); err == nil && seen.NeedsAppointment(req.Target) {
 			return AppointAndExecute(ctx, n, o, req.Target)
 		}
 	}

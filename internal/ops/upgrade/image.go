@@ -187,6 +187,9 @@ func (im *Image) activeTrial() *trial {
 	return im.trial
 }
 
+// OnTrial reports whether this version runs on trial, and so is not installed yet.
+func (im *Image) OnTrial() bool { return im.activeTrial() != nil }
+
 // confirm marks the trial as successful.
 func (im *Image) confirm() {
 	im.mu.Lock()

@@ -41,7 +41,7 @@ var statusChecks = []Check{
 	{
 		ID: "floating-ip", Group: "PostgreSQL", Subject: "the floating IP address", needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Clients of the floating address cannot connect, now or after a failover.",
-		Remedy: "Keep a site's data nodes in the address's network, remove the address from other hosts, and repair a failing hook.",
+		Remedy: "Keep a site's data nodes in the address's network, remove the address from other hosts, and repair a failing link or hook.",
 		node:   fromReport(api.CodeFloatingAddress),
 	},
 	{

@@ -1,0 +1,186 @@
+//go:build full
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/vishvananda/netlink"
+
+	"pgha/api"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
+)
+
+// clientPorts are the read-write, the read-only and the direct port.
+var clientPorts = []uint16{5432, 5433, 5434}
+
+// waitingSessions send nothing, not even keepalives, so only a packet from another host can end their wait.
+type waitingSessions struct {
+	count int
+	ended chan sessionEnd
+	moved <-chan time.Time
+}
+
+type sessionEnd struct {
+	err error
+	at  time.Time
+}
+
+// awaitListed waits until a failover would reset exactly count connections.
+func (f floatingSuite) awaitListed(t *testing.T, count int) {
+	t.Helper()
+	f.AwaitStatus(t, "witness", fmt.Sprint("a list of ", count, " connections"), func(s api.Status) bool {
+		return len(s.Floating) == 1 && s.Floating[0].Connections == count
+	})
+}
+
+// openWaiting opens sessions through the address on all client ports, and waits until the next holder knows them.
+func (f floatingSuite) openWaiting(t *testing.T, count int, next string) waitingSessions {
+	t.Helper()
+	f.awaitListed(t, 0)
+	pool, err := f.CA("n1")
+	clustertest.Must(t, err)
+	w := waitingSessions{count: count, ended: make(chan sessionEnd, count)}
+	for i := range count {
+		config, err := testbed.AppConfig(f.Lab, pool, f.addr, clientPorts[i%len(clientPorts)])
+		clustertest.Must(t, err)
+		config.DialFunc = f.dialWithoutKeepalives
+		conn, err := pgx.ConnectConfig(timeoutCtx(t, time.Minute), config)
+		clustertest.Must(t, err)
+		go func() {
+			defer conn.Close(context.Background())
+			_, err := conn.WaitForNotification(t.Context())
+			w.ended <- sessionEnd{err, time.Now()}
+		}()
+	}
+	f.awaitListed(t, count)
+	w.moved = f.watchArrival(t, next)
+	return w
+}
+
+func (f floatingSuite) dialWithoutKeepalives(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := f.Lab.Dial(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return conn, conn.(*net.TCPConn).SetKeepAlive(false)
+}
+
+// watchArrival delivers the time at which the host's kernel gets the address.
+func (f floatingSuite) watchArrival(t *testing.T, host string) <-chan time.Time {
+	t.Helper()
+	updates, arrived := make(chan netlink.AddrUpdate), make(chan time.Time, 1)
+	clustertest.Must(t, f.Host(host).InNetwork(func() error { return netlink.AddrSubscribe(updates, t.Context().Done()) }))
+	go func() {
+		seen := false
+		for u := range updates {
+			if !seen && u.NewAddr && u.LinkAddress.IP.String() == f.addr {
+				arrived <- time.Now()
+				seen = true
+			}
+		}
+	}()
+	return arrived
+}
+
+// awaitErrors waits until all sessions have ended, and returns their errors. It logs when the last one ended, if the address has moved.
+func (w waitingSessions) awaitErrors(t *testing.T) (errs []error) {
+	t.Helper()
+	ctx := timeoutCtx(t, 2*time.Minute)
+	var last time.Time
+	for len(errs) < w.count {
+		select {
+		case end := <-w.ended:
+			errs = append(errs, end.err)
+			if end.at.After(last) {
+				last = end.at
+			}
+		case <-ctx.Done():
+			t.Fatalf("%d of %d sessions still wait", w.count-len(errs), w.count)
+		}
+	}
+	select {
+	case moved := <-w.moved:
+		t.Logf("the last of %d waiting sessions ended %s after the address had moved", w.count, last.Sub(moved).Round(time.Millisecond))
+	default:
+	}
+	return errs
+}
+
+// requireReset waits until every session has been reset.
+func (w waitingSessions) requireReset(t *testing.T) {
+	t.Helper()
+	for _, err := range w.awaitErrors(t) {
+		if !errors.Is(err, syscall.ECONNRESET) {
+			t.Fatalf("a session ended without a reset: %v", err)
+		}
+	}
+}
+
+func (f floatingSuite) clientShell(t *testing.T, script string) {
+	t.Helper()
+	if out, err := f.Lab.Command(timeoutCtx(t, time.Minute), "sh", "-ec", script).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", script, err, out)
+	}
+}
+
+// useClientNetwork gives the data nodes a second interface, and moves the floating address to its network.
+func (f floatingSuite) useClientNetwork(t *testing.T) floatingSuite {
+	t.Helper()
+	f.clientShell(t, "ip link add clients type bridge; ip address add 10.124.0.1/24 dev clients; ip link set clients up")
+	for i, host := range []string{"n1", "n2"} {
+		f.clientShell(t, fmt.Sprintf("ip link add c-%s type veth peer name eth1 netns %d; ip link set c-%[1]s master clients up",
+			host, f.Host(host).PID()))
+		f.shell(t, host, fmt.Sprintf("ip address add 10.124.0.%d/24 dev eth1; ip link set eth1 up", 11+i))
+	}
+	second := floatingSuite{f.Cluster, "10.124.0.100"}
+	f.MustRun(t, "n1", "config", "set", "--yes", "clients+=10.124.0.0/24", "floating="+second.addr)
+	return second
+}
+
+// leaveClientNetwork undoes useClientNetwork.
+func (f floatingSuite) leaveClientNetwork(t *testing.T) {
+	t.Helper()
+	f.MustRun(t, "n1", "config", "set", "--yes", "floating="+f.addr)
+	f.awaitHolder(t)
+	f.clientShell(t, "ip link del c-n1; ip link del c-n2; ip link del clients")
+}
+
+// setCarrier sets the switch's end of a host's link to the client network "up" or "down".
+func (f floatingSuite) setCarrier(t *testing.T, host, state string) {
+	t.Helper()
+	f.clientShell(t, "ip link set c-"+host+" "+state)
+}
+
+func (f floatingSuite) awaitLinkFault(t *testing.T, host, want string) {
+	t.Helper()
+	f.AwaitStatus(t, "witness", "a fault of the link: "+want, func(s api.Status) bool {
+		lines := strings.Join(s.Conditions.On(host).With(api.CodeFloatingAddress).Lines(), "\n")
+		return strings.Contains(lines, "eth1 has no carrier") && strings.Contains(lines, want)
+	})
+}
+
+func (f floatingSuite) testLostCarrier(t *testing.T) {
+	second := f.useClientNetwork(t)
+	old := second.awaitHolder(t)
+	waiting := second.openWaiting(t, len(clientPorts), clustertest.OtherDataNode(old))
+	w := second.startWriter(t, second.addr, false)
+	start := time.Now()
+	f.setCarrier(t, old, "down")
+	waiting.requireReset(t)
+	f.AwaitCommit(t, w)
+	t.Logf("a commit %s after the loss of the carrier", time.Since(start).Round(time.Millisecond))
+	f.awaitLinkFault(t, old, "could not serve")
+	f.setCarrier(t, old, "up")
+	second.finish(t, w)
+	f.leaveClientNetwork(t)
+}
