@@ -179,7 +179,7 @@ func (f floatingSuite) testFailover(t *testing.T, fail, repair func(host string)
 	writers := []*testbed.Writer{f.startWriter(t, f.addr, false), f.startWriter(t, f.addr, true), f.startWriter(t, f.Addr(next), false)}
 	clustertest.Must(t, fail(old))
 	f.awaitAddress(t, next, true)
-	waiting.requireReset(t)
+	waiting.awaitErrors(t)
 	for _, w := range writers {
 		f.AwaitCommit(t, w)
 	}

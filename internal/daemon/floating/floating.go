@@ -60,7 +60,8 @@ type Manager struct {
 	onPublished            chan struct{} // signals each such success
 	stopHolding            func()        // ends the goroutines of a holder; nil unless they run
 	link                   linkHistory
-	moveBlocker            string // why the primary stays here although the link is down
+	movedAt                time.Time // the last switchover because of the link
+	moveBlocker            string    // why the primary stays here although the link is down
 }
 
 // New returns a Manager that does nothing until Start.

@@ -20,7 +20,10 @@ const (
 	// linkDownDelay lets a link renegotiate, or a bond change its port, without a switchover.
 	linkDownDelay = 3 * time.Second
 	// moveRetryDelay separates failed switchovers, each of which may close sessions.
-	moveRetryDelay     = 30 * time.Second
+	moveRetryDelay = 30 * time.Second
+	// moveInterval separates two switchovers during one outage of the link. Another cause, such as a full disk, may keep returning
+	// the primary to this node.
+	moveInterval       = 5 * time.Minute
 	moveObserveTimeout = 15 * time.Second
 	// moveTimeout is short, because clients of the address are waiting. The checkpoint gets half of it.
 	moveTimeout = time.Minute
@@ -29,9 +32,10 @@ const (
 // moveObservation is the input of decideMove.
 type moveObservation struct {
 	switchover.Observation
-	self    string
-	downFor time.Duration            // of this node's link; 0 if it is up
-	links   map[string]api.LinkState // of the other nodes
+	self      string
+	downFor   time.Duration            // of this node's link; 0 if it is up
+	sinceMove time.Duration            // since this node last switched over because of its link
+	links     map[string]api.LinkState // of the other nodes
 }
 
 // decideMove returns the node to switch over to because the primary's link is down, or why there is none. With neither, no
@@ -39,6 +43,9 @@ type moveObservation struct {
 func decideMove(o moveObservation) (target string, blocker error) {
 	if o.Leader != o.self || o.downFor < linkDownDelay {
 		return "", nil
+	}
+	if o.sinceMove < min(o.downFor, moveInterval) {
+		return "", errors.New("the primary has just returned to this node (to move it again now, run pgha switchover)")
 	}
 	var linked, reasons []string
 	for _, m := range o.Members {
@@ -111,13 +118,14 @@ func (m *Manager) chooseTarget(ctx context.Context) (target string, appoint bool
 	}
 	m.mu.Lock()
 	o.downFor = m.link.downFor(time.Now())
+	o.sinceMove = time.Since(m.movedAt)
 	m.mu.Unlock()
 	target, err = decideMove(o)
 	return target, o.NeedsAppointment(target), err
 }
 
 // switchOver decides again, because another operation may have moved the primary before this one got the lock.
-func (m *Manager) switchOver(ctx context.Context, n *node.Node, run *ops.Run, _ api.SwitchoverRequest) (any, error) {
+func (m *Manager) switchOver(ctx context.Context, n *node.Node, run *ops.Run, _ api.SwitchoverRequest) (result any, err error) {
 	target, appoint, err := m.chooseTarget(ctx)
 	if target == "" {
 		return nil, err
@@ -125,9 +133,16 @@ func (m *Manager) switchOver(ctx context.Context, n *node.Node, run *ops.Run, _ 
 	n.Event(api.EventRole, n.Config.Name, api.ActorPgha,
 		"the interface of the floating address has no carrier: switching over to %s", target)
 	if appoint {
-		return switchover.AppointAndExecute(ctx, n, run, target)
+		result, err = switchover.AppointAndExecute(ctx, n, run, target)
+	} else {
+		result, err = switchover.Execute(ctx, n, run, target, false)
 	}
-	return switchover.Execute(ctx, n, run, target, false)
+	if err == nil {
+		m.mu.Lock()
+		m.movedAt = time.Now()
+		m.mu.Unlock()
+	}
+	return result, err
 }
 
 func (m *Manager) setMoveBlocker(err error) {

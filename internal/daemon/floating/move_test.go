@@ -24,25 +24,27 @@ func TestDecideMove(t *testing.T) {
 		change          func(*moveObservation)
 		target, blocker string
 	}{
-		"a replica with a link": {change: func(*moveObservation) {}, target: "n2"},
-		"the link is back":      {change: func(o *moveObservation) { o.downFor = 0 }},
-		"a short interruption":  {change: func(o *moveObservation) { o.downFor = linkDownDelay - 1 }},
-		"another primary":       {change: func(o *moveObservation) { o.Leader = "n2" }},
-		"no primary":            {change: func(o *moveObservation) { o.Leader = "" }},
-		"both links down":       {change: func(o *moveObservation) { o.links["n2"] = api.LinkDown }, blocker: "down too"},
-		"an unreliable link":    {change: func(o *moveObservation) { o.links["n2"] = api.LinkRecovering }, blocker: "less than 30s"},
-		"an older replica":      {change: func(o *moveObservation) { o.links["n2"] = "" }, blocker: "run pgha switchover"},
-		"the replica is down":   {change: func(o *moveObservation) { o.Members[2].Reachable = false }, blocker: "does not answer"},
-		"not in sync":           {change: func(o *moveObservation) { o.Members[2].Sync = false }, blocker: "not in sync"},
-		"paused":                {change: func(o *moveObservation) { o.Paused = true }, blocker: "paused"},
-		"only a remote replica": {change: func(o *moveObservation) { o.Members[2].Remote = true }, blocker: "no replica"},
-		"three nodes":           {change: addThird, target: "n2"},
+		"a replica with a link":    {change: func(*moveObservation) {}, target: "n2"},
+		"the link is back":         {change: func(o *moveObservation) { o.downFor = 0 }},
+		"a short interruption":     {change: func(o *moveObservation) { o.downFor = linkDownDelay - 1 }},
+		"another primary":          {change: func(o *moveObservation) { o.Leader = "n2" }},
+		"no primary":               {change: func(o *moveObservation) { o.Leader = "" }},
+		"both links down":          {change: func(o *moveObservation) { o.links["n2"] = api.LinkDown }, blocker: "down too"},
+		"an unreliable link":       {change: func(o *moveObservation) { o.links["n2"] = api.LinkRecovering }, blocker: "less than 30s"},
+		"an older replica":         {change: func(o *moveObservation) { o.links["n2"] = "" }, blocker: "run pgha switchover"},
+		"the replica is down":      {change: func(o *moveObservation) { o.Members[2].Reachable = false }, blocker: "does not answer"},
+		"not in sync":              {change: func(o *moveObservation) { o.Members[2].Sync = false }, blocker: "not in sync"},
+		"paused":                   {change: func(o *moveObservation) { o.Paused = true }, blocker: "paused"},
+		"only a remote replica":    {change: func(o *moveObservation) { o.Members[2].Remote = true }, blocker: "no replica"},
+		"the primary has returned": {change: func(o *moveObservation) { o.downFor = 2 * o.sinceMove }, blocker: "just returned"},
+		"it returned long ago":     {change: func(o *moveObservation) { o.downFor, o.sinceMove = time.Hour, moveInterval }, target: "n2"},
+		"three nodes":              {change: addThird, target: "n2"},
 		"only the asynchronous replica has a link": {target: "n3", change: func(o *moveObservation) {
 			addThird(o)
 			o.links["n2"] = api.LinkDown
 		}},
 	} {
-		o := moveObservation{self: "n1", downFor: linkDownDelay, links: map[string]api.LinkState{"n2": api.LinkUp}}
+		o := moveObservation{self: "n1", downFor: linkDownDelay, sinceMove: time.Minute, links: map[string]api.LinkState{"n2": api.LinkUp}}
 		o.Leader = "n1"
 		o.Members = []switchover.Member{
 			{MemberStatus: api.MemberStatus{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary}},
