@@ -38,7 +38,8 @@ type guard struct {
 //
 //	"task hold .reason": {"switchover.planSwitchover", "RequireOneVersion"},
 var guards = map[string]guard{
-	"task pooler-version": {"settings.warnOfTransactionPooling", "TransactionPoolingNotes"}, // a refusal counts as an unknown version
+	"task pooler-version":                {"settings.warnOfTransactionPooling", "TransactionPoolingNotes"}, // a refusal counts as an unknown version
+	"route PUT /v1/floating/connections": {"floating.share", "Resets"},
 }
 
 func TestReleaseAcceptsRequests(t *testing.T) {
