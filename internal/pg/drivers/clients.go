@@ -10,7 +10,8 @@ type Client struct {
 	// OneAddress is set if the driver cannot pass a silent host in a list.
 	OneAddress bool
 	Limit      limit
-	// Unprepared is the setting that turns prepared statements off, and Pooled any other that the pooler needs.
+	// Unprepared turns prepared statements off for a PgBouncer that does not track them. Pooled is the main setting that every version
+	// needs: Rails and psycopg 3 evict statements with DEALLOCATE, which no version supports.
 	Unprepared, Pooled string
 	// SetsIntervalStyle is set if the client changes IntervalStyle once per connection and misreads every other style.
 	SetsIntervalStyle bool
@@ -37,7 +38,7 @@ var (
 var Clients = []Client{
 	{Name: "libpq", Title: "psql, and others with libpq 13 or newer", Limit: libpqUserTimeout},
 	{Name: "psycopg2", Title: "psycopg2", Form: "the same URL", Limit: libpqUserTimeout},
-	{Name: "psycopg3", Title: "psycopg 3", Form: "Python code", Limit: libpqUserTimeout, Unprepared: "prepare_threshold=None"},
+	{Name: "psycopg3", Title: "psycopg 3", Form: "Python code", Limit: libpqUserTimeout, Pooled: "prepare_threshold=None"},
 	{
 		Name: "asyncpg", Title: "asyncpg", Form: "Python code", OneAddress: true, Limit: socketUserTimeout,
 		Unprepared: "statement_cache_size=0",
@@ -49,7 +50,7 @@ var Clients = []Client{
 	},
 	{
 		Name: "rails", Title: "Rails", Form: "a part of database.yml", Limit: libpqUserTimeout,
-		Unprepared: "prepared_statements: false", Pooled: "advisory_locks: false", SetsIntervalStyle: true,
+		Pooled: "prepared_statements: false", SetsIntervalStyle: true,
 	},
 	{Name: "jdbc", Title: "JDBC", Limit: socketTimeout, Unprepared: "prepareThreshold=0", Password: "the property password"},
 	{

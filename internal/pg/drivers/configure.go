@@ -104,7 +104,8 @@ type URLs struct {
 	// URL has only the parameters that both libpq and pgx know, so it bounds no wait on an open connection.
 	URL   string `json:"url"`
 	Libpq string `json:"libpq"`
-	JDBC  string `json:"jdbc"`
+	// JDBC lacks socketTimeout: a script that deploys this string would never see the note that the option ends long statements.
+	JDBC string `json:"jdbc"`
 	// NodePostgres names a single node, because that driver accepts only one address.
 	NodePostgres string `json:"node_postgres"`
 }
@@ -117,7 +118,7 @@ func (t Target) URLs() (URLs, error) {
 		errs = append(errs, err)
 		return text
 	}
-	urls := URLs{URL: format("portable-url", t), Libpq: format("libpq", t), JDBC: format("jdbc", t)}
+	urls := URLs{URL: format("portable-url", t), Libpq: format("libpq", t), JDBC: format("jdbc-unlimited", t)}
 	if len(t.Addresses) > 0 {
 		urls.NodePostgres = format("base-url", t.firstAddress())
 	}
