@@ -63,7 +63,11 @@ func (f floatingSuite) testManySessions(t *testing.T) {
 	f.Setup(t, func(t *testing.T) {
 		f.Create(t, "--profile=steady")
 		f.MustRun(t, "n1", "config", "set", "--yes", "--restart", "postgresql.max_connections=1100")
-		f.MustRun(t, "n1", "config", "set", "--yes", "firewall.mode=host")
+		for _, host := range []string{"n1", "n2", "witness"} {
+			f.shell(t, host, "mkdir -p /run/sshd") // the mode host asks sshd for its ports, which needs the directory
+		}
+		f.MustRun(t, "n1", "firewall", "apply", "--yes", "--mode", "host")
+		f.MustRun(t, "n1", "firewall", "confirm", "--yes", "--force")
 		f.enable(t)
 	})
 	f.Scenario(t, "switchover", func(t *testing.T) {

@@ -176,7 +176,9 @@ func (f floatingSuite) testFailover(t *testing.T, fail, repair func(host string)
 	old := f.awaitHolder(t)
 	next := clustertest.OtherDataNode(old)
 	waiting := f.openWaiting(t, len(clientPorts), next)
-	writers := []*testbed.Writer{f.startWriter(t, f.addr, false), f.startWriter(t, f.addr, true), f.startWriter(t, f.Addr(next), false)}
+	session := f.startWriter(t, f.addr, false)
+	f.awaitListed(t, waiting.count+1)
+	writers := []*testbed.Writer{session, f.startWriter(t, f.addr, true), f.startWriter(t, f.Addr(next), false)}
 	clustertest.Must(t, fail(old))
 	f.awaitAddress(t, next, true)
 	waiting.awaitErrors(t)
