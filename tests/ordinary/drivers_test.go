@@ -5,6 +5,7 @@ package ordinary
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// testDrivers connects with each driver, using exactly the connection string that every JSON result with a login has for it.
+// testDrivers connects with each driver, using exactly the connection string that pgha db url --json has for it.
 func testDrivers(t *testing.T, c *clustertest.Cluster) {
 	var user struct{ Password string }
 	clustertest.Decode(t, c.MustRun(t, "n1", "user", "create", "--json", "driver"), &user)
@@ -23,8 +24,12 @@ func testDrivers(t *testing.T, c *clustertest.Cluster) {
 		URL, Libpq, JDBC string
 		NodePostgres     string `json:"node_postgres"`
 	}
-	clustertest.Decode(t, c.MustRun(t, "n1", "db", "create", "--json", "--owner", "driver", "driver"), &printed)
+	c.MustRun(t, "n1", "db", "create", "--owner", "driver", "driver")
+	clustertest.Decode(t, c.MustRun(t, "n1", "db", "url", "--json", "driver"), &printed)
 	libpq, pgxURL, jdbc, nodePostgres := printed.Libpq, printed.URL, printed.JDBC, printed.NodePostgres
+	if slices.Contains([]string{libpq, pgxURL, jdbc, nodePostgres}, "") { // a driver would connect to its default server
+		t.Fatalf("a connection string is missing: %+v", printed)
+	}
 
 	data, err := filepath.Abs("testdata")
 	if err != nil {
