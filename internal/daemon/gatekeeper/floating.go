@@ -49,6 +49,13 @@ func (g *Keeper) ResetSessions(local netip.Addr) {
 	if err != nil {
 		g.n.Log.Warn("sessions through the floating address may hang", "err", err)
 	}
+	// If the address returns within a minute, a socket in TIME_WAIT would keep a later connection from the same client port from being
+	// reset. There may be many, and the address must not wait for them.
+	go func() {
+		if _, err := g.Kernel.DropTimeWait(context.Background(), local, g.clientPorts()); err != nil {
+			g.n.Log.Warn("closed sessions of the floating address stay in TIME_WAIT", "err", err)
+		}
+	}()
 }
 
 // ListConnections returns the connections from other hosts to the client ports of a local address.

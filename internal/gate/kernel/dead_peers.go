@@ -101,10 +101,27 @@ func (k *Kernel) ListSessions(ctx context.Context, ports []PortFilter) (sessions
 	return sessions, nil
 }
 
-// forEachMatching calls f with each session that matches ports and its struct inet_diag_sockid, until f fails.
-func (k *Kernel) forEachMatching(
-	ctx context.Context, ports []PortFilter, f func(conn *netlink.Conn, s Session, family byte, id []byte) error,
-) (err error) {
+// DropTimeWait destroys the sockets of a local address that are in TIME_WAIT and match ports. It fails on kernels that cannot.
+func (k *Kernel) DropTimeWait(ctx context.Context, local netip.Addr, ports []PortFilter) (dropped int, err error) {
+	const timeWait = 1 << 6
+	err = k.forEachInState(ctx, timeWait, ports, func(conn *netlink.Conn, s Session, family byte, id []byte) error {
+		if s.Local.Addr() != local {
+			return nil
+		}
+		return destroySocket(conn, family, timeWait, id, &dropped)
+	})
+	return dropped, err
+}
+
+// sessionVisitor gets a session and its struct inet_diag_sockid.
+type sessionVisitor func(conn *netlink.Conn, s Session, family byte, id []byte) error
+
+// forEachMatching calls f with each session that matches ports, until f fails.
+func (k *Kernel) forEachMatching(ctx context.Context, ports []PortFilter, f sessionVisitor) error {
+	return k.forEachInState(ctx, establishedStates, ports, f)
+}
+
+func (k *Kernel) forEachInState(ctx context.Context, states uint32, ports []PortFilter, f sessionVisitor) (err error) {
 	conn, err := netlink.Dial(unix.NETLINK_SOCK_DIAG, &netlink.Config{NetNS: k.netns})
 	if err != nil {
 		return err
@@ -119,7 +136,7 @@ func (k *Kernel) forEachMatching(
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		list := diagRequest(sockDiagByFamily, netlink.Request|netlink.Dump, family, establishedStates, id[:])
+		list := diagRequest(sockDiagByFamily, netlink.Request|netlink.Dump, family, states, id[:])
 		list.Data[2] = 1 << (diagInfo - 1)
 		found, err := conn.Execute(list)
 		if err != nil {
