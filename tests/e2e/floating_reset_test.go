@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -56,9 +57,12 @@ func (f floatingSuite) openWaiting(t *testing.T, count int, next string) waiting
 		config.DialFunc = f.dialWithoutKeepalives
 		conn, err := pgx.ConnectConfig(timeoutCtx(t, time.Minute), config)
 		clustertest.Must(t, err)
+		// After an error, pgx would send a cancel request. A thousand of these delay the other sessions' reads.
+		raw, err := conn.PgConn().Hijack()
+		clustertest.Must(t, err)
+		t.Cleanup(func() { _ = raw.Conn.Close() })
 		go func() {
-			defer conn.Close(context.Background())
-			_, err := conn.WaitForNotification(t.Context())
+			_, err := raw.Conn.Read(make([]byte, 1))
 			w.ended <- sessionEnd{err, time.Now()}
 		}()
 	}
@@ -96,21 +100,22 @@ func (f floatingSuite) watchArrival(t *testing.T, host string) <-chan time.Time 
 func (w waitingSessions) awaitErrors(t *testing.T) (errs []error) {
 	t.Helper()
 	ctx := timeoutCtx(t, 2*time.Minute)
-	var last time.Time
+	var ends []time.Time
 	for len(errs) < w.count {
 		select {
 		case end := <-w.ended:
 			errs = append(errs, end.err)
-			if end.at.After(last) {
-				last = end.at
-			}
+			ends = append(ends, end.at)
 		case <-ctx.Done():
 			t.Fatalf("%d of %d sessions still wait", w.count-len(errs), w.count)
 		}
 	}
 	select {
 	case moved := <-w.moved:
-		t.Logf("the last of %d waiting sessions ended %s after the address had moved", w.count, last.Sub(moved).Round(time.Millisecond))
+		slices.SortFunc(ends, time.Time.Compare)
+		after := func(i int) time.Duration { return ends[i].Sub(moved).Round(time.Millisecond) }
+		t.Logf("%d waiting sessions ended after the address had moved: first %s, median %s, last %s",
+			w.count, after(0), after(w.count/2), after(w.count-1))
 	default:
 	}
 	return errs

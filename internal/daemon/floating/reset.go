@@ -20,8 +20,18 @@ var ticklePauses = []time.Duration{
 	8 * time.Second, 16 * time.Second,
 }
 
-// reportedRound is the round whose failure becomes an event. The first rounds may precede the activation of an IPv6 address.
+// reportedRound is the round whose failure becomes an event. The first rounds may meet a link or a neighbour that is not ready.
 const reportedRound = 3
+
+// awaitReception waits briefly until the host receives the clients' answers, so that the first round is not wasted.
+func awaitReception(ctx context.Context, b floatip.Binding) {
+	const interval, longestWait = 2 * time.Millisecond, 300 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, longestWait)
+	defer cancel()
+	for ctx.Err() == nil && !b.Receives() {
+		node.Sleep(ctx, interval)
+	}
+}
 
 // openRawSocket opens the socket for tickle ACKs once. It stays open, because the address always has the IP version of the node's own.
 func (m *Manager) openRawSocket(ctx context.Context) error {
@@ -47,6 +57,7 @@ func (m *Manager) takeConnections(ctx context.Context, b floatip.Binding, publis
 	case <-published:
 	}
 	if list := m.received.Swap(nil); list != nil && list.Address == b.Addr {
+		awaitReception(ctx, b)
 		m.startResets(ctx, b.Addr, list.Connections)
 	}
 	m.shareConnections(ctx, b)

@@ -79,6 +79,12 @@ func (b Binding) Renew(lifetime time.Duration) error {
 	return nil
 }
 
+// Receives reports whether the kernel delivers packets for the address to this host. For IPv6, that begins shortly after Renew.
+func (b Binding) Receives() bool {
+	routes, err := netlink.RouteGet(b.Addr.AsSlice())
+	return err == nil && len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL
+}
+
 // Remove removes the address if the interface has it.
 func (b Binding) Remove() error {
 	if err := netlink.AddrDel(b.hostAddr()); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.ENODEV) {
