@@ -350,6 +350,7 @@ func (n *Daemon) components() []component {
 			component{"end lost sessions", n.keeper.RunSessionReaper},
 			component{"return readers to a replica", n.keeper.RunReaderReturn},
 			component{"move the floating address", func(ctx context.Context) error { return n.floating.RunMover(ctx, n.runner) }},
+			component{"give pooled clients new defaults", n.programs.FollowRoleDefaults},
 			component{"release rows", n.databases.RunXminRelease},
 			component{"warm the page cache", n.warmer.Run},
 			component{"keep packages", n.programs.MarkPackagesManual},

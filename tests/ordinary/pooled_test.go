@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 )
 
@@ -27,6 +28,7 @@ func testPooledClients(t *testing.T, c *clustertest.Cluster) {
 			"CREATE TABLE wide AS SELECT repeat(md5(i::text), 8) AS pad FROM generate_series(1, 200000) i; GRANT SELECT ON wide TO app")
 	})
 
+	c.Scenario(t, "new defaults of a role", func(t *testing.T) { testPooledRoleDefaults(t, c) })
 	c.Scenario(t, "switchover", func(t *testing.T) {
 		stalled := startStalledClients(t, c, "n1", 30)
 		w, err := c.StartSessionWriter(t.Context(), c.NextID(), "n2")
@@ -178,5 +180,28 @@ func (c *stalledClients) awaitAll(t *testing.T, applyRemedy func()) {
 		if errors.Is(e.err, context.DeadlineExceeded) || errors.As(e.err, &timeout) && timeout.Timeout() {
 			t.Errorf("%s hangs", e.name)
 		}
+	}
+}
+
+// testPooledRoleDefaults changes two defaults while a client keeps the pool's connection open. PgBouncer tracks only TimeZone.
+func testPooledRoleDefaults(t *testing.T, c *clustertest.Cluster) {
+	for _, change := range []struct{ name, value string }{{"lock_timeout", "7h"}, {"TimeZone", "Pacific/Auckland"}} {
+		ctx, cancel := context.WithTimeout(t.Context(), clustertest.Timeout)
+		defer cancel()
+		busy := c.Session(t, "n2", 5432)
+		c.MustRun(t, "n1", "psql", "-c", fmt.Sprintf("ALTER ROLE app SET %s = '%s'", change.name, change.value))
+		clustertest.Must(t, testbed.Until(ctx, "the new "+change.name, func() error {
+			if _, err := busy.Exec(ctx, "SELECT"); err != nil {
+				return testbed.Permanent(err)
+			}
+			fresh := c.Session(t, "n2", 5432)
+			defer fresh.Close(ctx)
+			rows, err := fresh.PgConn().Exec(ctx, "SHOW "+change.name).ReadAll()
+			if err == nil && string(rows[0].Rows[0][0]) != change.value {
+				return fmt.Errorf("it is still %s", rows[0].Rows[0][0])
+			}
+			return err
+		}))
+		c.MustRun(t, "n1", "psql", "-c", "ALTER ROLE app RESET "+change.name)
 	}
 }

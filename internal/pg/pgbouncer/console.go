@@ -2,7 +2,6 @@ package pgbouncer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -29,6 +28,7 @@ type Pools struct {
 	Waiting int // clients waiting for a server connection
 	Servers int // connections to PostgreSQL
 	idle    int // unused server connections
+	opening int // server connections that are logging in
 	Queues  []Queue
 }
 
@@ -90,7 +90,7 @@ func sumPools(rows []map[string]string) (Pools, error) {
 		}
 		for column, dst := range map[string][]*int{
 			"cl_active": {&p.Clients}, "cl_waiting": {&p.Clients, &p.Waiting},
-			"sv_active": {&p.Servers}, "sv_login": {&p.Servers},
+			"sv_active": {&p.Servers}, "sv_login": {&p.Servers, &p.opening},
 			"sv_idle": {&p.Servers, &p.idle}, "sv_used": {&p.Servers, &p.idle}, "sv_tested": {&p.Servers, &p.idle},
 		} {
 			n, err := strconv.Atoi(row[column])
@@ -158,23 +158,34 @@ func (c Console) Drain(ctx context.Context) error {
 	if _, err := c.query(ctx, "SET server_lifetime = 0"); err != nil {
 		return err
 	}
+	return c.awaitNone(ctx, "idle connections", func(p Pools) int { return p.idle })
+}
+
+// awaitNone waits until count returns 0.
+func (c Console) awaitNone(ctx context.Context, what string, count func(Pools) int) error {
 	t := time.NewTicker(drainPollInterval)
 	defer t.Stop()
 	for {
 		p, err := c.Pools(ctx)
-		if err != nil {
+		if err != nil || count(p) == 0 {
 			return err
-		}
-		if p.idle == 0 {
-			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait until PgBouncer has closed its connections: %w",
-				errors.Join(context.Cause(ctx), fmt.Errorf("%d connections are still open", p.idle)))
+			return fmt.Errorf("PgBouncer still has %d %s: %w", count(p), what, context.Cause(ctx))
 		case <-t.C:
 		}
 	}
+}
+
+// Reconnect makes PgBouncer replace each server connection once it is free, and forget the parameters of each pool's first login.
+// It first waits for a moment without a pending connection attempt; see [Console.Drain].
+func (c Console) Reconnect(ctx context.Context) error {
+	if err := c.awaitNone(ctx, "pending logins", func(p Pools) int { return p.opening }); err != nil {
+		return err
+	}
+	_, err := c.query(ctx, "RECONNECT")
+	return err
 }
 
 // Undrain lets PgBouncer reuse server connections again after Drain.
