@@ -25,7 +25,7 @@ resource "azurerm_lb_probe" "this" {
   port                = 8405
   request_path        = each.value.path
   interval_in_seconds = 5
-  probe_threshold     = 2
+  probe_threshold     = 1
 }
 
 resource "azurerm_lb_rule" "this" {

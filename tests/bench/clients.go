@@ -39,7 +39,7 @@ const comparedClient = "psycopg2"
 
 const (
 	// observeSilence outlasts the load balancer's detection of a failed node, until which a new connection may still go there.
-	observeSilence    = 17 * time.Second
+	observeSilence    = 13 * time.Second
 	observeSwitchover = 2 * time.Second
 	// clientPatience outlasts a failover of the stock system.
 	clientPatience = time.Minute

@@ -17,9 +17,8 @@ import (
 
 // The probe settings of docs/load-balancer.md and contrib/azure. As in Azure, a probe times out when the next one is due.
 const (
-	probeInterval  = 5 * time.Second
-	probeThreshold = 2
-	probePort      = "8405"
+	probeInterval = 5 * time.Second
+	probePort     = "8405"
 )
 
 // balancer is a pass-through load balancer like Azure's. It translates the destination of each new connection to a random node in its
@@ -52,18 +51,14 @@ func startBalancer(ctx context.Context, l *lab.Lab, log *slog.Logger) (*balancer
 	return b, nil
 }
 
-// watch probes a node until ctx is done. One answer decides at once; only probes without an answer count toward the threshold.
+// watch probes a node until ctx is done. With a threshold of 1, each probe decides.
 func (b *balancer) watch(ctx context.Context, node string) {
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
-	for missed := 0; ctx.Err() == nil; {
+	for ctx.Err() == nil {
 		status, err := b.probe(ctx, node)
-		missed++
-		if err == nil {
-			missed = 0
-		}
-		if ctx.Err() == nil && (err == nil || missed >= probeThreshold) {
-			b.setInPool(context.WithoutCancel(ctx), node, status == http.StatusOK)
+		if ctx.Err() == nil {
+			b.setInPool(context.WithoutCancel(ctx), node, err == nil && status == http.StatusOK)
 		}
 		select {
 		case <-ctx.Done():

@@ -50,8 +50,8 @@ func TestSettingsThatRecoveryNeeds(t *testing.T) {
 		target Target
 		want   string
 	}{
-		{"libpq", balanced, "connect_timeout=3&"},
-		{"rails", balanced, "connect_timeout: 3\n"},
+		{"libpq", balanced, "connect_timeout=2&"},
+		{"rails", balanced, "connect_timeout: 2\n"},
 		{"rails", twoNodes(), "connect_timeout: 10\n"},
 		{"psycopg3", twoNodes(), `in [("10.0.0.11", 5432), ("10.0.0.12", 5432)]:`},
 		{"hikari", twoNodes(), "socketTimeout=4\n"},

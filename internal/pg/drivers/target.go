@@ -61,7 +61,7 @@ func (v view) NoPreparedStatements() bool { return v.Pooled && !v.PoolerPrepares
 // until a probe has timed out: only a new attempt can reach the other node.
 func (v view) Login() time.Duration {
 	if v.Route == LoadBalancer {
-		return v.Connect * 3 / 5
+		return v.Handshake()
 	}
 	return v.Connect
 }
