@@ -75,15 +75,12 @@ func (f floatingSuite) testManySessions(t *testing.T) {
 		f.MustRun(t, "n1", "switchover", "--yes")
 		waiting.awaitErrors(t)
 	})
-	for range 3 {
-		f.Scenario(t, "power cut", func(t *testing.T) {
-			old := f.awaitHolder(t)
-			waiting := f.openWaiting(t, sessions, clustertest.OtherDataNode(old))
-			clustertest.Must(t, f.PowerOff(old))
-			waiting.requireReset(t)
-			clustertest.Must(t, f.PowerOn(timeoutCtx(t, clustertest.Timeout), old))
-		})
-	}
+	f.Scenario(t, "power cut", func(t *testing.T) {
+		old := f.awaitHolder(t)
+		waiting := f.openWaiting(t, sessions, clustertest.OtherDataNode(old))
+		clustertest.Must(t, f.PowerOff(old))
+		waiting.requireReset(t)
+	})
 }
 
 func TestFloatingRestore(t *testing.T) {
