@@ -98,6 +98,8 @@ const PathNode = "/v1/node"
 type Report struct {
 	// RecoveryPoint is set on a remote replica: it has every commit that the primary acknowledged before this time.
 	RecoveryPoint time.Time `json:"recovery_point,omitzero"`
+	// Generation is the generation that the node has joined. Version 0.3.0 does not send it.
+	Generation cluster.GenerationRef `json:"generation,omitzero"`
 
 	Name    string           `json:"name"`
 	Role    cluster.NodeRole `json:"role"`

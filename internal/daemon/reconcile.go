@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -98,8 +99,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	store, err := n.Store()
 	srv := n.etcd.Load()
 	if err != nil || srv == nil {
-		n.SetWorld(w)
-		return w, nil
+		return n.observeWithoutEtcd(w)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -167,7 +167,20 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 		w.ViewFresh, w.ViewReadAt = true, time.Now()
 		return nil
 	}()
-	if err == nil {
+	if err != nil {
+		w, saveErr := n.observeWithoutEtcd(w)
+		return w, errors.Join(err, saveErr)
+	}
+	err = n.SaveMemberCache(w)
+	n.SetWorld(w)
+	return w, err
+}
+
+// observeWithoutEtcd publishes the last World, with a peer's member list if that is newer.
+func (n *Daemon) observeWithoutEtcd(w node.World) (node.World, error) {
+	var err error
+	if members := n.selfFence.ReportedMembers(); members != nil {
+		w.Members = members
 		err = n.SaveMemberCache(w)
 	}
 	n.SetWorld(w)

@@ -58,6 +58,7 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 	r.Unconfirmed = n.secrets.WaitReason()
 	mismatch := n.hashMismatch != ""
 	n.mu.Unlock()
+	r.Generation = n.Generations().Joined
 	r.Trusted = n.secrets.TrustedCAs()
 	r.HostEvent = n.hostEvents.Current()
 	r.Conditions = slices.Concat(n.Conditions(), n.diskConditions(), n.firewall.Conditions())

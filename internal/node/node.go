@@ -42,6 +42,8 @@ type Node struct {
 	events  eventQueue
 	known   knownStateCache
 
+	generations atomic.Pointer[Generations]
+
 	tasks map[string]taskHandler // by name; complete before the API is served
 
 	stateMu sync.Mutex // serializes updates of the state file

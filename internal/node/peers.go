@@ -39,7 +39,7 @@ type Peers struct {
 }
 
 func (p *Peers) initClient() {
-	p.Client = &http.Client{Transport: retryTransport{&http.Transport{
+	p.Client = &http.Client{Transport: retryTransport{p.n, &http.Transport{
 		// Certificate and CAs are read at each connection, so new ones are used at
 		// once.
 		DialTLSContext:      p.n.Certs.DialTLS(PeerTimeout, p.n.VerifyPeer),
@@ -49,13 +49,17 @@ func (p *Peers) initClient() {
 }
 
 // retryTransport resends a request if a reused connection closes without a response. Members close connections that are idle for
-// a few seconds, which can race with a request.
-type retryTransport struct{ *http.Transport }
+// a few seconds, which can race with a request. Each request also names this node's generation.
+type retryTransport struct {
+	n *Node
+	*http.Transport
+}
 
 // RoundTrip implements [http.RoundTripper].
 func (t retryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header["Idempotency-Key"] = nil // enables retries; not sent
+	t.n.addGenerationHeader(r)
 	return t.Transport.RoundTrip(r)
 }
 
@@ -152,7 +156,7 @@ func (p *Peers) fetchAll(
 			now := time.Now()
 			r.ClockOffset, r.At = clockOffset(sent, r.At, now), now
 			mu.Lock()
-			out[m.Name] = r
+			out[m.Name] = p.n.withoutReplacedLeadership(r)
 			mu.Unlock()
 		})
 	}

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"net/netip"
 	"slices"
 
+	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
 )
@@ -59,4 +61,34 @@ func (w World) Tags(m cluster.Member) patroni.Tags {
 		tags.NoSync = m.Name != w.MovingTo
 	}
 	return tags
+}
+
+// privateRanges are the address ranges that are not routed on the internet.
+var privateRanges = []netip.Prefix{
+	netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("172.16.0.0/12"), netip.MustParsePrefix("192.168.0.0/16"),
+	netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("fc00::/7"),
+}
+
+// SilentSiteNetworks returns the networks in which an unknown node may announce a forced move to the member self: those around
+// each data node of another site that has no report.
+func (w World) SilentSiteNetworks(self string, reports map[string]api.Report) (networks []netip.Prefix) {
+	for _, m := range w.Members {
+		if _, answers := reports[m.Name]; !answers && m.Role == cluster.RoleData && w.InDifferentSites(self, m.Name) {
+			networks = append(networks, networkAround(m.Addr))
+		}
+	}
+	slices.SortFunc(networks, netip.Prefix.Compare)
+	return slices.Compact(networks)
+}
+
+// networkAround returns the private range of an address, or the smallest network that is routed on the internet.
+func networkAround(a netip.Addr) netip.Prefix {
+	a = a.Unmap()
+	if i := slices.IndexFunc(privateRanges, func(p netip.Prefix) bool { return p.Contains(a) }); i >= 0 {
+		return privateRanges[i]
+	}
+	if a.Is4() {
+		return netip.PrefixFrom(a, 24).Masked()
+	}
+	return netip.PrefixFrom(a, 48).Masked()
 }

@@ -21,7 +21,8 @@ type policyInput struct {
 	world          node.World
 	initialCluster map[string]string // peer URLs received when this node joined
 	former         []netip.Addr      // of former members
-	settings       cluster.Firewall  // effective on this node
+	silentSites    []netip.Prefix
+	settings       cluster.Firewall // effective on this node
 	sshPorts       []uint16
 	graceAddrs     []netip.Addr
 	hasUFWRule     bool
@@ -38,6 +39,7 @@ func (f *Firewall) collectInput(w node.World) policyInput {
 		initialCluster: f.n.State.InitialCluster, former: formerAddrs(w, f.former()),
 		settings: settings.ForNode(f.n.Config.Name, f.n.Config.Firewall.Mode), sshPorts: f.sshPorts, hasUFWRule: f.hasUFWRule.Load(),
 	}
+	in.silentSites = w.SilentSiteNetworks(f.n.Config.Name, f.n.Peers.RecentReports())
 	if time.Now().Before(f.graceUntil) {
 		in.graceAddrs = f.graceAddrs
 	}
@@ -73,7 +75,7 @@ func buildPolicy(in policyInput) (firewall.Policy, error) {
 	p := firewall.Policy{
 		Mode: in.settings.Mode, Ports: firewallPorts(in.ports),
 		Clients: s.ClientNets, Probes: probeAddrs(s.ProbeAddrs), JoinOpen: in.world.JoinOpen, Former: in.former,
-		Log: in.settings.Log != "off", Mark: in.hasUFWRule,
+		Log: in.settings.Log != "off", Mark: in.hasUFWRule, SilentSites: in.silentSites,
 	}
 	// A node that joined later may use the number for another purpose.
 	if in.role == cluster.RoleData && !in.ports.Has(s.DirectPort) && !slices.Contains(in.sshPorts, s.DirectPort) {

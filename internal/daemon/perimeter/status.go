@@ -131,6 +131,7 @@ func describeRules(p firewall.Policy) []string {
 	add(p.Ports.Client(), strings.Join(config.Strings(p.Clients), ", "), "clients")
 	add(p.Ports.Probe(), strings.Join(config.Strings(p.Probes), ", "), "load balancer's probes")
 	add([]uint16{p.Ports.API}, strings.Join(config.Strings(p.Former), ", "), "former members")
+	add([]uint16{p.Ports.API}, strings.Join(config.Strings(p.SilentSites), ", "), "new nodes of a site that does not answer")
 	if p.JoinOpen {
 		add([]uint16{p.Ports.API}, "everybody, at a limited rate", "joining, while a token is valid")
 	}

@@ -35,6 +35,10 @@ func (s *Server) withAccessControl(e node.Endpoint) http.Handler {
 			api.Reply(w, nil, err)
 			return
 		}
+		if err := s.n.CheckCallerGeneration(r); err != nil && e.Access != node.Nodes { // those endpoints tell the caller
+			api.Reply(w, nil, err)
+			return
+		}
 		e.Handler(w, r)
 	})
 }

@@ -98,6 +98,9 @@ type Policy struct {
 	Probes []netip.Addr
 	// Former holds the addresses of former members. They may reach API to learn of their removal.
 	Former []netip.Addr
+	// SilentSites holds the networks around the silent members of other sites. They may reach API, because a site that has taken over
+	// may have new nodes, which must announce that.
+	SilentSites []netip.Prefix `json:",omitempty"`
 	// JoinOpen opens API to all sources so that a new host can join. New connections are rate-limited per source and in total.
 	JoinOpen bool
 
@@ -155,6 +158,9 @@ func (p Policy) Validate() error {
 	}
 	for _, a := range p.Former {
 		errs = append(errs, checkAddr("former member", a))
+	}
+	for _, network := range p.SilentSites {
+		errs = append(errs, checkPrefix("network of a site", network))
 	}
 	for _, c := range p.Clients {
 		errs = append(errs, checkPrefix("client network", c))

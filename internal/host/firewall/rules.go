@@ -94,7 +94,7 @@ func (c *compiler) pghaPortRules() []Rule {
 	return rules
 }
 
-// nonMemberRules admits clients, probes and former members to their ports.
+// nonMemberRules admits clients, probes, former members and silent sites to their ports.
 func (c *compiler) nonMemberRules() []Rule {
 	p := c.p.Ports
 	c.addSet(portSet("client_ports", p.Client()))
@@ -103,6 +103,9 @@ func (c *compiler) nonMemberRules() []Rule {
 	rules = append(rules, c.allowHosts("probes", c.p.Probes, portLookup("probe_ports"))...)
 	if len(c.p.Former) > 0 && p.API != 0 {
 		rules = append(rules, c.allowHosts("former", c.p.Former, port(p.API))...)
+	}
+	if len(c.p.SilentSites) > 0 && p.API != 0 {
+		rules = append(rules, c.allowNetworks("sites", c.p.SilentSites, port(p.API))...)
 	}
 	return rules
 }

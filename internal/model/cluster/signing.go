@@ -85,9 +85,11 @@ func (s *Store) signMember(m Member) (Member, error) {
 	return m, err
 }
 
-// verifyMember returns m, downgraded to a witness if it claims the data role without a valid HMAC. Without a key, nothing is checked.
-func (s *Reader) verifyMember(m Member) Member {
-	if s.sealingKey == nil || m.Role != RoleData || s.sealingKey.verify(s.id, macKindMember, m.signedFields(), m.Proof) {
+func (s *Reader) verifyMember(m Member) Member { return VerifyMember(s.sealingKey, s.id, m) }
+
+// VerifyMember returns m, downgraded to a witness if it claims the data role without a valid HMAC. Without a key, nothing is checked.
+func VerifyMember(key *SealingKey, clusterID string, m Member) Member {
+	if key == nil || m.Role != RoleData || key.verify(clusterID, macKindMember, m.signedFields(), m.Proof) {
 		return m
 	}
 	m.Role, m.Unproven = RoleWitness, true

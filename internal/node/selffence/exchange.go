@@ -6,13 +6,13 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
 	"pgha/internal/node"
 )
 
@@ -22,13 +22,18 @@ type exchangeMessage struct {
 	Mark       mark       `json:"mark"`          // the sender's mark
 	Seen       mark       `json:"seen"`          // the newest mark received from the recipient
 	Ack        string     `json:"ack,omitempty"` // confirms the sender's run that the recipient last saw
+	Roster     *roster    `json:"roster,omitempty"`
 }
 
 func (n *Monitor) messageFor(name string) exchangeMessage {
-	g := n.generationFor(name)
+	m := exchangeMessage{Generation: n.generationFor(name)}
+	if r := n.currentRoster(); r != nil && node.HasMember(r.Members, name) {
+		m.Roster = r
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return exchangeMessage{Generation: g, Mark: n.marks.latest(), Seen: n.marks.lastSeen(name), Ack: n.acks[name]}
+	m.Mark, m.Seen, m.Ack = n.marks.latest(), n.marks.lastSeen(name), n.acks[name]
+	return m
 }
 
 // processMessage handles a message from the authenticated node name, and fences this node if necessary.
@@ -43,14 +48,41 @@ func (n *Monitor) processMessage(name string, m exchangeMessage) {
 	}
 	n.marks.recordPeer(name, m.Mark, m.Ack)
 	n.mu.Unlock()
-	switch {
-	case m.Generation.supersedes(own):
+	switch standing := cluster.DecideStanding(own.Ref(), m.Generation.Ref(), true); {
+	case !standing.IsBelieved():
+		return // the peer learns this from the exchange, or its message is stale
+	case standing == cluster.StandingLater:
 		n.supersede(m.Generation)
-	case own.supersedes(m.Generation):
-		// The peer learns this from the exchange, or its message is stale.
 	case rolledBack:
 		n.fenceNode(rollbackFence(n.Config.Name, name, m.Seen, local))
 	}
+	n.adoptRoster(m.Roster)
+}
+
+// sender describes the caller of an exchange.
+type sender struct {
+	name       string
+	isDataNode bool // by its certificate
+	isReplaced bool // another host has joined under its name
+}
+
+// answer handles the message of a member, of a former member, or of a node that has joined a later generation.
+func (n *Monitor) answer(from sender, in exchangeMessage) exchangeMessage {
+	out := n.messageFor(from.name) // before the caller's mark is recorded
+	if node.HasMember(n.World().Members, from.name) && !from.isReplaced {
+		n.processMessage(from.name, in)
+		return out
+	}
+	// A witness cannot check the signature, but any data node could have made it.
+	proven := n.isSigned(in.Generation) && (n.EncryptionKey != nil || from.isDataNode)
+	if cluster.DecideStanding(n.Newest().Ref(), in.Generation.Ref(), proven) == cluster.StandingLater {
+		n.supersede(in.Generation)
+		n.adoptRoster(in.Roster)
+	}
+	if from.isReplaced && n.hasJoinedNewest() {
+		out.Generation = out.Generation.without(from.name)
+	}
+	return exchangeMessage{Generation: out.Generation} // a former member must not see its successor's marks
 }
 
 // ObserveGeneration handles a generation that was verified outside an exchange, and fences this node if g supersedes its own. It
@@ -74,28 +106,24 @@ func (n *Monitor) handleExchange(w http.ResponseWriter, r *http.Request) {
 		api.Reply(w, nil, err)
 		return
 	}
-	out := n.messageFor(id.Node) // before the caller's mark is recorded
-	if !node.HasMember(n.World().Members, id.Node) || n.CheckNotReplaced(r, id.Node) != nil {
-		// A former member gets only the generation. Its message must not fence this node, and it must not see its successor's marks.
-		out.Generation.Kept = nil
-		api.Reply(w, exchangeMessage{Generation: out.Generation}, nil)
-		return
-	}
-	n.processMessage(id.Node, in)
-	api.Reply(w, out, nil)
+	from := sender{name: id.Node, isDataNode: id.Role == pki.RoleNode, isReplaced: n.CheckNotReplaced(r, id.Node) != nil}
+	api.Reply(w, n.answer(from, in), nil)
 }
 
-// exchangeWith exchanges messages with m and reports whether m responded.
-func (n *Monitor) exchangeWith(ctx context.Context, m cluster.Member) bool {
+// exchangeWith exchanges messages with m. It returns the newest generation that m knew, and whether m responded.
+func (n *Monitor) exchangeWith(ctx context.Context, m cluster.Member) (Generation, bool) {
 	ctx, cancel := context.WithTimeout(ctx, n.TimeoutFor(m.Name, node.PeerTimeout))
 	defer cancel()
+	in := n.messageFor(m.Name)
 	var out exchangeMessage
-	err := n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathExchange, n.messageFor(m.Name), &out)
-	if err == nil {
-		n.processMessage(m.Name, out)
-		return true
+	if err := n.call(ctx, m, pathExchange, in, &out); err != nil {
+		return Generation{}, isPeerResponse(err) // an older pgha lacks this endpoint
 	}
-	return isPeerResponse(err) // an older pgha lacks this endpoint
+	if in.Generation.ID == n.Newest().ID {
+		n.forgetLeftBehind(m)
+	}
+	n.processMessage(m.Name, out)
+	return out.Generation, true
 }
 
 // isPeerResponse reports whether err is a response from a running pgha.
@@ -104,18 +132,20 @@ func isPeerResponse(err error) bool {
 	return errors.As(err, &refusal) || errors.Is(err, api.ErrAnswered)
 }
 
-// exchangeWithAll contacts peers concurrently and reports whether any responded.
-func (n *Monitor) exchangeWithAll(ctx context.Context, peers []cluster.Member) bool {
-	var group errgroup.Group
-	got := make([]bool, len(peers))
+// exchangeWithAll contacts peers concurrently and returns those that did not respond.
+func (n *Monitor) exchangeWithAll(ctx context.Context, peers []cluster.Member) (silent []cluster.Member) {
+	var wg sync.WaitGroup
+	responded := make([]bool, len(peers))
 	for i, m := range peers {
-		group.Go(func() error {
-			got[i] = n.exchangeWith(ctx, m)
-			return nil
-		})
+		wg.Go(func() { _, responded[i] = n.exchangeWith(ctx, m) })
 	}
-	_ = group.Wait() // always nil
-	return slices.Contains(got, true)
+	wg.Wait()
+	for i, m := range peers {
+		if !responded[i] {
+			silent = append(silent, m)
+		}
+	}
+	return silent
 }
 
 // formerMembers returns the members of earlier generations that have not rejoined.
@@ -138,17 +168,32 @@ func (n *Monitor) FormerAddrs() []netip.Addr {
 // CanStartEtcd contacts the other members before this node participates, and returns false if the node is fenced. If no peer
 // responds, startup proceeds: an isolated node can do no harm and finds out later.
 func (n *Monitor) CanStartEtcd(ctx context.Context) bool {
-	for range 2 {
-		others := n.OtherMembers()
-		if len(others) == 0 || ctx.Err() != nil || n.exchangeWithAll(ctx, others) {
-			break
-		}
+	others := n.OtherMembers()
+	silent := n.exchangeWithAll(ctx, others)
+	if len(silent) == len(others) && ctx.Err() == nil {
+		silent = n.exchangeWithAll(ctx, others)
 	}
+	n.awaitAnnouncement(ctx, silent)
 	if n.Fenced() != nil {
 		return false
 	}
 	n.Problem(api.CodeStartMark, n.advanceMark())
 	return true
+}
+
+// awaitAnnouncement delays a possible primary while a data node of another site is silent. That site may have taken over, and go on
+// with nodes that this node cannot ask because it does not know them. They call within one round of their exchanges.
+func (n *Monitor) awaitAnnouncement(ctx context.Context, silent []cluster.Member) {
+	w := n.World()
+	isRemoteDataNode := func(m cluster.Member) bool { return m.Role == cluster.RoleData && w.Settings.IsRemote(m) }
+	if n.Config.Role != cluster.RoleData || w.IsRemote(n.Config.Name) || !slices.ContainsFunc(silent, isRemoteDataNode) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, node.MarkExchangeInterval.Active()+node.PeerTimeout+node.SiteDelay)
+	defer cancel()
+	// A running PostgreSQL shows that only the daemon has restarted. Its write lease must not lapse.
+	for n.hasJoinedNewest() && n.host.Position() == 0 && node.Sleep(ctx, 100*time.Millisecond) {
+	}
 }
 
 // advanceMark writes the first mark of this run, or increments it. It does nothing on a host without the node's address. That
@@ -167,7 +212,7 @@ func (n *Monitor) advanceMark() error {
 	return err
 }
 
-// RunExchange periodically exchanges generations and marks with peers until ctx is done or this node is fenced.
+// RunExchange periodically exchanges generations and marks with peers until ctx is done. A fenced node only passes on the news.
 func (n *Monitor) RunExchange(ctx context.Context) error {
 	t := time.NewTicker(node.MarkExchangeInterval.Active())
 	defer t.Stop()
@@ -177,19 +222,20 @@ func (n *Monitor) RunExchange(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.fencedCh:
-			<-ctx.Done()
-			return nil
 		case <-n.announceCh:
 			n.exchangeWithAll(ctx, n.uninformedMembers())
 			continue
 		case <-t.C:
 		}
 		peers := n.uninformedMembers()
+		if n.Fenced() != nil {
+			n.exchangeWithAll(ctx, peers)
+			continue
+		}
 		if position := n.host.Position(); position != markedPosition || n.Pacer.IsDue(node.MarkExchangeInterval, last) {
 			last, markedPosition = time.Now(), position
 			n.ProblemContext(ctx, api.CodeStartMark, n.advanceMark())
-			peers = n.OtherMembers()
+			peers = append(n.OtherMembers(), n.leftBehindMembers()...)
 		}
 		if time.Since(lastFormer) >= formerMemberInterval {
 			lastFormer = time.Now()

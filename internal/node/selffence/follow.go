@@ -9,7 +9,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 )
 
 // A generation may keep other members. They follow it instead of stopping for good: each closes its gate, stops its etcd
@@ -61,11 +60,23 @@ func (n *Monitor) FollowingNotify() <-chan struct{} { return n.followingCh }
 
 // Newest returns the newest generation known to this node.
 func (n *Monitor) Newest() Generation {
-	if g := n.Following(); g != nil {
-		return *g
-	}
-	return n.Generation()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.newest()
 }
+
+// newest is Newest for a caller that holds n.mu.
+func (n *Monitor) newest() Generation {
+	newest := n.generation
+	for _, g := range []*Generation{n.following, n.successor} {
+		if g != nil && g.supersedes(newest) {
+			newest = *g
+		}
+	}
+	return newest
+}
+
+func (n *Monitor) hasJoinedNewest() bool { return !n.Newest().supersedes(n.Generation()) }
 
 // JoinPeer returns the etcd peer URL through which this node is joining its generation, or "" once it has joined. Other members
 // may still answer for the old etcd cluster.
@@ -77,21 +88,50 @@ func (n *Monitor) JoinPeer() string {
 
 // supersede follows g, or fences this node if g has not kept it.
 func (n *Monitor) supersede(g Generation) {
-	if own := n.Generation(); g.supersedes(own) && (!decideFollow(n.Config.Name, own, g) || !n.isSigned(g)) {
-		n.fenceNode(replacedFence(n.State.ClusterName, own, g))
-		return
+	own, others := n.Generation(), n.OtherMembers()
+	follows := decideFollow(n.Config.Name, own, g) && n.isSigned(g)
+	if !follows && g.supersedes(own) {
+		n.fenceNode(n.replacedFence(own, g))
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !g.supersedes(n.generation) || n.following != nil && !g.supersedes(*n.following) {
+	if !g.supersedes(n.newest()) {
 		return // a concurrent exchange was faster
 	}
-	n.host.SupersedeGate(true) // before the write, which may fail
-	n.following = &g
+	switch {
+	case follows:
+		n.host.SupersedeGate(true) // before the write, which may fail
+		n.following = &g
+		n.Log.Warn("following a new generation", "generation", g.Number, "started_by", g.By)
+		signal(n.followingCh)
+	case len(g.Kept) == 0 && cluster.HasSites(others):
+		return // version 0.3.0 hides Kept from a former member; passed on like that, g would fence the kept members
+	default:
+		n.successor = &g
+	}
+	// Members that joined after the two generations parted are unknown to g. They may have a quorum, and only their peers can tell them.
+	for _, m := range others {
+		if m.Name != g.By && !slices.Contains(g.Kept, m.Name) && !slices.ContainsFunc(n.leftBehind, sameHostAs(m)) {
+			n.leftBehind = append(n.leftBehind, m)
+		}
+	}
+	n.publish()
 	n.Problem(api.CodeFencedFile, n.save(n.file()))
-	n.Log.Warn("following a new generation", "generation", g.Number, "started_by", g.By)
-	signal(n.followingCh)
 	signal(n.announceCh) // the old primary may not be able to reach the new site itself
+}
+
+func sameHostAs(m cluster.Member) func(cluster.Member) bool {
+	return func(other cluster.Member) bool { return other.Name == m.Name && other.Addr == m.Addr }
+}
+
+// forgetLeftBehind records that m has heard of the newest generation from this node.
+func (n *Monitor) forgetLeftBehind(m cluster.Member) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if slices.ContainsFunc(n.leftBehind, sameHostAs(m)) {
+		n.leftBehind = slices.DeleteFunc(slices.Clone(n.leftBehind), sameHostAs(m))
+		n.Problem(api.CodeFencedFile, n.save(n.file()))
+	}
 }
 
 func signal(c chan<- struct{}) {
@@ -101,19 +141,32 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// uninformedMembers returns the kept members that may not know the newest generation. They may be running a second primary.
+// uninformedMembers returns the members that may not know the newest generation. They may be running a second primary.
 func (n *Monitor) uninformedMembers() []cluster.Member {
-	g, others := n.Newest(), n.OtherMembers()
+	g, others, leftBehind := n.Newest(), n.OtherMembers(), n.leftBehindMembers()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.DeleteFunc(others, func(m cluster.Member) bool { return !slices.Contains(g.Kept, m.Name) || n.informed[m.Name] == g.ID })
+	kept := slices.DeleteFunc(others, func(m cluster.Member) bool { return !slices.Contains(g.Kept, m.Name) || n.informed[m.Name] == g.ID })
+	return append(kept, leftBehind...)
+}
+
+func (n *Monitor) leftBehindMembers() []cluster.Member {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.leftBehind)
 }
 
 // generationFor returns the newest generation as the named node should see it. A node that was removed later must not follow.
 func (n *Monitor) generationFor(name string) Generation {
 	g := n.Newest()
-	if g.Former = nil; !node.HasMember(n.World().Members, name) {
-		g.Kept = nil
+	g.Former = nil
+	if n.isRemovedFromNewest(name) {
+		return g.without(name)
 	}
+	return g
+}
+
+func (g Generation) without(name string) Generation {
+	g.Kept = slices.DeleteFunc(slices.Clone(g.Kept), func(kept string) bool { return kept == name })
 	return g
 }

@@ -47,20 +47,14 @@ type Generation struct {
 	Ancestors []string `json:"ancestors,omitempty"`
 }
 
-// supersedes reports whether g replaces old. Of two independently started generations the later wins; any order would do if all
-// nodes agree on it.
+// Ref returns the fields that identify g.
+func (g Generation) Ref() cluster.GenerationRef {
+	return cluster.GenerationRef{Number: g.Number, ID: g.ID, At: g.At}
+}
+
+// supersedes reports whether g, which is not in doubt, replaces old.
 func (g Generation) supersedes(old Generation) bool {
-	switch {
-	case old.Number == 0 || g.Number == 0:
-		return false // an unknown generation cannot be compared
-	case g.Number != old.Number:
-		return g.Number > old.Number
-	case g.ID == old.ID:
-		return false
-	case !g.At.Equal(old.At):
-		return g.At.After(old.At)
-	}
-	return g.ID > old.ID
+	return cluster.DecideStanding(old.Ref(), g.Ref(), true) == cluster.StandingLater
 }
 
 // Values of Fence.Kind.
@@ -84,11 +78,21 @@ type generationFile struct {
 	Fence     *Fence      `json:"barred,omitempty"`
 	Following *Generation `json:"following,omitempty"` // see [Monitor.Following]
 	JoinPeer  string      `json:"join_peer,omitempty"` // see [Monitor.JoinPeer]
+	// Successor is the generation that has fenced this node. LeftBehind lists the members that it or Following does not keep, and
+	// that have not heard of it from this node yet.
+	Successor  *Generation      `json:"successor,omitempty"`
+	LeftBehind []cluster.Member `json:"left_behind,omitempty"`
 }
 
 // file returns the state to persist. n.mu must be held.
 func (n *Monitor) file() generationFile {
-	return generationFile{Own: n.generation, Fence: n.fence, Following: n.following, JoinPeer: n.joinPeer}
+	return generationFile{Own: n.generation, Fence: n.fence, Following: n.following, JoinPeer: n.joinPeer,
+		Successor: n.successor, LeftBehind: n.leftBehind}
+}
+
+// publish passes the generations to the rest of the node. n.mu must be held.
+func (n *Monitor) publish() {
+	n.SetGenerations(node.Generations{Joined: n.generation.Ref(), Newest: n.newest().Ref()})
 }
 
 func (n *Monitor) save(f generationFile) error { return fsx.WriteJSON(n.Paths.Generation(), f, 0o600) }
@@ -110,7 +114,7 @@ func (n *Monitor) JoinGeneration(g Generation, peerURL string) error {
 	f := n.file()
 	f.Own, f.JoinPeer = g, peerURL
 	if g.By == n.Config.Name && g.Number > n.generation.Number {
-		f.Fence = nil
+		f.Fence, f.Successor = nil, nil
 	}
 	if f.Following != nil && !f.Following.supersedes(g) {
 		f.Following = nil
@@ -122,6 +126,7 @@ func (n *Monitor) JoinGeneration(g Generation, peerURL string) error {
 		n.host.SupersedeGate(false)
 	}
 	n.generation, n.following, n.joinPeer = g, f.Following, peerURL
+	n.publish()
 	signal(n.announceCh)
 	return nil
 }
@@ -180,11 +185,19 @@ func (n *Monitor) outOfServiceStatus(code api.Code, message string, remedies ...
 	}
 }
 
-func replacedFence(clusterName string, own, newer Generation) Fence {
+// lossNote continues the reason for which a data node of a replaced generation stops.
+func (n *Monitor) lossNote(own Generation) string {
+	if n.Config.Role != cluster.RoleData {
+		return ""
+	}
+	return fmt.Sprintf("; the last commits of generation %d may exist only on this node, and are then lost to the cluster", own.Number)
+}
+
+func (n *Monitor) replacedFence(own, newer Generation) Fence {
 	return Fence{
 		Kind: KindReplaced,
-		Text: fmt.Sprintf("this node belongs to generation %d of cluster %s, which %s has replaced by generation %d at %s",
-			own.Number, clusterName, newer.By, newer.Number, newer.At.UTC().Format("2006-01-02 15:04:05Z")),
+		Text: fmt.Sprintf("this node belongs to generation %d of cluster %s, which %s has replaced by generation %d at %s%s",
+			own.Number, n.State.ClusterName, newer.By, newer.Number, newer.At.UTC().Format("2006-01-02 15:04:05Z"), n.lossNote(own)),
 		ToDo: []string{"pgha reset here (its data is moved aside, not deleted), then join again with a token of " +
 			newer.By + " (pgha token create)"},
 	}
@@ -257,6 +270,9 @@ func (n *Monitor) Reconcile(w node.World) error {
 		if err := n.SetGeneration(g); err != nil {
 			return err
 		}
+	}
+	if read := (&roster{Generation: g.Ref(), Revision: w.Revision, Members: w.Members}); read.isOf(n.Newest()) {
+		n.roster.Store(read)
 	}
 	return n.RecordKnownState(w, w.Record, w.Revision, n.host.Position())
 }

@@ -25,6 +25,8 @@ const (
 	// recheckDuration is how long checks continue after a peer's rejection. After a removal reported by etcd they continue forever.
 	recheckDuration = 10 * time.Second
 	forever         = 365 * 24 * time.Hour
+	// whyUnlisted is the reason for a removal of which there is no record.
+	whyUnlisted = "it is not on the member list"
 	// stopTimeout bounds the shutdown of PostgreSQL on a removed or fenced node.
 	stopTimeout = 3 * time.Minute
 )
@@ -53,7 +55,7 @@ func decideRemoved(members []cluster.Member, former []cluster.FormerMember, name
 		f, ok = cluster.FindFormerMember(former, name, 0)
 	}
 	if !ok { // the removal record was pruned
-		f = cluster.FormerMember{Name: name, MemberID: id, Why: "it is not on the member list"}
+		f = cluster.FormerMember{Name: name, MemberID: id, Why: whyUnlisted}
 	}
 	return f, true
 }
@@ -68,6 +70,10 @@ func (n *Monitor) handleMembership(w http.ResponseWriter, r *http.Request) {
 	var resp membershipResponse
 	if err == nil {
 		resp.Removed, err = n.LookupRemoval(r.Context(), id.Node, req.MemberID)
+	}
+	// A caller that names no generation believes any answer, although it may have joined a later generation.
+	if resp.Removed != nil && resp.Removed.Why == whyUnlisted && node.CallerGeneration(r).Number == 0 && cluster.HasSites(n.World().Members) {
+		err = cluster.Errorf(cluster.CodeUnavailable, "this node has no record of %s", id.Node)
 	}
 	api.Reply(w, resp, err)
 }
@@ -88,6 +94,9 @@ func (n *Monitor) LookupRemoval(ctx context.Context, name string, id uint64) (*c
 	former, err := store.FormerMembers(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if !n.hasJoinedNewest() { // the lists are from a replaced etcd
+		return nil, n.NotReadyError()
 	}
 	if f, removed := decideRemoved(members, former, name, id); removed {
 		return &f, nil
@@ -132,24 +141,39 @@ func (n *Monitor) WatchMembership(ctx context.Context) error {
 		if time.Since(leaderSeenAt) < leaderlessTimeout && time.Now().UnixNano() > n.recheckUntil.Load() {
 			continue
 		}
-		if f := n.queryMembership(ctx, id); f != nil {
-			n.MarkRemoved(config.Removal{At: f.RemovedAt, By: f.By, Why: f.Why})
+		if n.checkMembership(ctx, id) {
 			return nil
 		}
 	}
 }
 
-// queryMembership asks the peers in turn. It returns nil if this node is a member or no peer could answer.
+// checkMembership takes this node out of service if a peer reports its removal, and returns whether it did.
+func (n *Monitor) checkMembership(ctx context.Context, id uint64) bool {
+	f := n.queryMembership(ctx, id)
+	if f == nil {
+		return false
+	}
+	if !n.hasJoinedNewest() {
+		f.Why += n.lossNote(n.Generation())
+	}
+	n.MarkRemoved(config.Removal{At: f.RemovedAt, By: f.By, Why: f.Why})
+	return true
+}
+
+// queryMembership asks the peers in turn, except those of an earlier generation. It returns nil if this node is a member or no peer
+// could answer.
 func (n *Monitor) queryMembership(ctx context.Context, id uint64) *cluster.FormerMember {
-	for _, m := range n.World().Members {
-		if m.Name == n.Config.Name {
+	for _, m := range n.OtherMembers() {
+		g, responded := n.exchangeWith(ctx, m)
+		isBelieved := func() bool { return cluster.DecideStanding(n.Newest().Ref(), g.Ref(), true).IsBelieved() }
+		if !responded || !isBelieved() {
 			continue
 		}
 		var resp membershipResponse
 		callCtx, cancel := context.WithTimeout(ctx, 2*node.PeerTimeout)
-		err := n.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), pathMembership, membershipRequest{MemberID: id}, &resp)
+		err := n.call(callCtx, m, pathMembership, membershipRequest{MemberID: id}, &resp)
 		cancel()
-		if err == nil {
+		if err == nil && isBelieved() { // this node may have started a generation meanwhile
 			return resp.Removed
 		}
 	}

@@ -1,14 +1,17 @@
 package selffence
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"sync"
 	"sync/atomic"
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
@@ -32,6 +35,8 @@ type Host struct {
 type Monitor struct {
 	*node.Node
 	host Host
+	// call sends a request to a peer. The simulation replaces it.
+	call func(ctx context.Context, peer cluster.Member, path string, in, out any) error
 
 	removal      atomic.Pointer[config.Removal] // set once this node is removed
 	recheckUntil atomic.Int64                   // end of membership checks, in Unix nanoseconds
@@ -44,7 +49,11 @@ type Monitor struct {
 	acks       map[string]string // by peer: the local run that it reported and this disk has
 	fencedCh   chan struct{}     // closed when fenced
 
+	roster atomic.Pointer[roster]
+
 	following   *Generation
+	successor   *Generation
+	leftBehind  []cluster.Member
 	joinPeer    string
 	informed    map[string]string // by peer: the ID of the newest generation that it knows
 	followingCh chan struct{}
@@ -53,7 +62,10 @@ type Monitor struct {
 
 // New returns a Monitor for n. Call Load before using it.
 func New(n *node.Node, host Host) *Monitor {
-	return &Monitor{Node: n, host: host, acks: map[string]string{}, fencedCh: make(chan struct{}),
+	call := func(ctx context.Context, peer cluster.Member, path string, in, out any) error {
+		return n.Peers.Call(ctx, http.MethodPost, peer.APIAddr(), path, in, out)
+	}
+	return &Monitor{Node: n, host: host, call: call, acks: map[string]string{}, fencedCh: make(chan struct{}),
 		informed: map[string]string{}, followingCh: make(chan struct{}, 1), announceCh: make(chan struct{}, 1)}
 }
 
@@ -65,6 +77,8 @@ func (n *Monitor) Load() error {
 		return fmt.Errorf("read generation: %w", err)
 	}
 	n.generation, n.fence, n.following, n.joinPeer = f.Own, f.Fence, f.Following, f.JoinPeer
+	n.successor, n.leftBehind = f.Successor, f.LeftBehind
+	n.publish()
 	if n.fence != nil {
 		close(n.fencedCh)
 	}
