@@ -47,6 +47,8 @@ func (c Candidate) String() string {
 type FailoverPlan struct {
 	Promotes   Candidate   `json:"promotes"`
 	Candidates []Candidate `json:"candidates"` // the best first
+	// Alternative names a node that has commits which Promotes lacks, and the way to promote it.
+	Alternative string `json:"alternative,omitempty"`
 }
 
 // PlanFailover previews a failover. It returns an error if the daemon would refuse it.

@@ -144,6 +144,8 @@ type MemberStatus struct {
 	Astray string `json:"astray,omitempty"`
 	// LacksCommits is set if there is no primary and the member's WAL ends before the last acknowledged commits.
 	LacksCommits bool `json:"lacks_commits,omitempty"`
+	// WALGrows is set if there is no primary and the member still receives or replays WAL.
+	WALGrows bool `json:"wal_grows,omitempty"`
 	// Fails lists the database functionality that would fail if the member were the primary.
 	Fails []string `json:"fails,omitempty"`
 	// Unseen and Silent cover the databases whose dependencies are unknown; see [Report].

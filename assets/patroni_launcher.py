@@ -909,9 +909,10 @@ def protect_diverged_data() -> None:
     if 'PGHA_LAUNCHER' not in os.environ and not importlib.util.find_spec('pgha_rewind'):
         return
     import pgha_rewind
+    import pgha_strict
     import pgha_timeline
     import pgha_transfer
-    for module in (pgha_transfer, pgha_timeline, pgha_rewind):
+    for module in (pgha_transfer, pgha_timeline, pgha_rewind, pgha_strict):
         module.install()
 
 

@@ -68,13 +68,13 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	if v.Record == nil {
 		return false, "no node holds the write lease yet"
 	}
-	owner := v.Record.Owner
+	owner, returns, soleCopy := v.Record.Owner, isReturnOfLastPrimary(o, g), hasSoleStrictCopy(o, g)
 	switch {
 	case o.distrustReason != "":
 		return false, o.distrustReason
 	case o.deferReason != "":
 		return false, o.deferReason
-	case owner == o.self:
+	case owner == o.self && !returns:
 		return false, "this node holds the write lease"
 	case v.Paused:
 		return false, "Patroni is paused"
@@ -82,7 +82,7 @@ func decideTakeover(o observation, g guards) (bool, string) {
 		return false, "this node is tagged nofailover"
 	case o.local.Stopping:
 		return false, "this node is being stopped"
-	case v.SwitchoverTarget != "" && v.SwitchoverTarget != o.self:
+	case v.SwitchoverTarget != "" && v.SwitchoverTarget != o.self && !(returns && v.SwitchoverTarget == v.Sync.Leader):
 		return false, "a switchover to " + v.SwitchoverTarget + " is in progress"
 	case v.Leader != "" && v.Leader != owner:
 		return false, "the leader key names " + v.Leader + ": Patroni decides"
@@ -108,16 +108,46 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	case v.SystemID != "" && o.local.SystemID != "" && v.SystemID != o.local.SystemID:
 		// Timelines are not comparable: data from before a major upgrade may be on a higher timeline.
 		return false, fmt.Sprintf("the local data has the system identifier %s, but the cluster has %s", o.local.SystemID, v.SystemID)
+	case returns, soleCopy: // the watermark replaces the owner's timeline, which is lost with its member key
 	case v.Timeline == 0 && o.local.Timeline != 0 && v.Synchronous && v.Record.State == Closed:
 		// A stopped PostgreSQL reports no timeline. A node in the sync key has acknowledged its commits and so is on its timeline.
 	case v.Timeline == 0 || v.Timeline != o.local.Timeline:
 		return false, fmt.Sprintf("the local PostgreSQL is on timeline %d, but %s is on %d", o.local.Timeline, owner, v.Timeline)
 	}
 	ok, reason := hasRequiredCommits(o)
+	switch {
+	case returns:
+		ok, reason = true, "the last primary, whose successor has never served"
+	case soleCopy:
+		ok, reason = true, "the only replica that could confirm commits in strict mode"
+	}
 	if refusal := checkWAL(o, g).Refusal; ok && refusal != "" {
 		return false, refusal
 	}
 	return ok, reason
+}
+
+// isReturnOfLastPrimary reports whether this node served last, and its successor was lost before it opened its gate. Patroni would
+// wait for that successor, which has made itself the only node in the sync key.
+func isReturnOfLastPrimary(o observation, g guards) bool {
+	v := o.view
+	servedLast := v.Commits().Last == o.self || !g.enabled(guardNeverOpened)
+	switch {
+	case !servedLast || v.Watermark().LSN == 0: // a restore, a recovery or a forced promotion has chosen other data
+		return false
+	case v.Record.Owner != o.self:
+		return true
+	}
+	// The successor was lost between its write of the sync key and its claim.
+	return v.Record.State == Closed && v.Leader == "" && v.Synchronous && v.Sync.Leader != "" && v.Sync.Leader != o.self
+}
+
+// hasSoleStrictCopy reports whether the owner has acknowledged only commits that this node confirmed, although the sync key no longer
+// lists this node.
+func hasSoleStrictCopy(o observation, g guards) bool {
+	c := o.view.Commits()
+	isSole := c.DecideLoss(o.self, nil) == LossNone || !g.enabled(guardSoleCopy)
+	return slices.Contains(c.AnyOf, o.self) && isSole && c.Last == o.view.Record.Owner && o.view.Watermark().LSN != 0
 }
 
 // hasRequiredCommits reports whether this replica is current enough for the replication mode.

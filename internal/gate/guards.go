@@ -33,6 +33,9 @@ const (
 	guardRemote                              // a remote replica is not promoted
 	guardSeal                                // the promise that stays in a replaced etcd never expires
 	guardKeepSeal                            // a sealed record is not released
+	guardSoleCopy                            // in strict mode a replica takes over only if no other could confirm commits
+	guardNeverOpened                         // the last primary returns only if the gate of its successor has not opened
+	guardStrictConfig                        // the proof of strict mode holds only for one configuration; patroni.ParseView checks that
 	lastGuard
 )
 

@@ -1,13 +1,12 @@
 package gate
 
-import "slices"
-
 // Loss says whether a change of owner may have lost acknowledged commits. It is empty in the records of older versions.
 type Loss string
 
 // The values of [Loss].
 const (
-	LossNone            Loss = "none"             // a synchronous replica had all WAL up to the watermark
+	LossNone            Loss = "none"             // the node had every commit, and all WAL up to the watermark
+	LossMissing         Loss = "missing"          // the node's WAL ends before the watermark; never recorded, as such a node is not promoted
 	LossAsync           Loss = "async"            // replication was asynchronous
 	LossForced          Loss = "forced"           // an operator removed the watermark
 	LossUnverified      Loss = "unverified"       // the sync key or the watermark gave no proof
@@ -19,9 +18,9 @@ const (
 // They are used for reports only.
 type epochFacts struct {
 	epoch   uint64
-	inSync  bool // the owner's last sync key listed this node
-	planned bool // a switchover to this node was requested
-	marked  bool // the record has had a watermark
+	commits Commits // by the last sync key that this node has not written
+	planned bool    // a switchover to this node was requested
+	marked  bool    // the record has had a watermark
 }
 
 func (e epochFacts) update(self string, v View) epochFacts {
@@ -34,8 +33,9 @@ func (e epochFacts) update(self string, v View) epochFacts {
 	}
 	// A node that Patroni is about to promote overwrites the sync key.
 	if v.Leader != self || v.Sync.Leader != self && v.Sync.Leader != "" {
-		e.inSync = v.Sync.Leader == r.Owner && v.Sync.Quorum == 0 && slices.Contains(v.Sync.Standbys, self)
+		e.commits = v.Commits()
 	}
+	e.commits.Async, e.commits.Last = !v.Synchronous, v.Commits().Last
 	if v.SwitchoverTarget != "" || v.Leader == r.Owner && r.State == Open {
 		e.planned = v.SwitchoverTarget == self
 	}
@@ -43,15 +43,23 @@ func (e epochFacts) update(self string, v View) epochFacts {
 	return e
 }
 
-// decideLoss classifies the promotion of a node whose WAL ends at wal.
-func decideLoss(e epochFacts, v View, wal Position) Loss {
-	switch mark := v.Watermark(); {
-	case e.marked && v.Record.Acked.LSN == 0:
+// decideLoss classifies the promotion of self, whose WAL ends at wal.
+func decideLoss(self string, e epochFacts, v View, wal Position) Loss {
+	if e.marked && v.Record.Acked.LSN == 0 {
 		return LossForced
-	case !v.Synchronous:
+	}
+	mark := v.Watermark()
+	own := Copy{WAL: wal, Behind: mark.LSN == 0 || !wal.Reaches(mark)}
+	copies := map[string]Copy{self: own}
+	// Without force, pgha failover promotes one of these only after it has compared it with the others.
+	for _, name := range e.commits.AnyOf {
+		copies[name] = own
+	}
+	switch loss := e.commits.DecideLoss(self, copies); {
+	case loss != LossMissing:
+		return loss
+	case e.commits.Async:
 		return LossAsync
-	case e.inSync && mark.LSN != 0 && wal.Reaches(mark):
-		return LossNone
 	}
 	return LossUnverified
 }

@@ -23,6 +23,8 @@ func TestDecideLoss(t *testing.T) {
 		{"no watermark", func(v *View) { v.Record.Acked = Watermark{} }, keep, 100, LossUnverified, false},
 		{"forced", keep, func(v *View) { v.Leader, v.Record.Acked = "b", Watermark{} }, 100, LossForced, false},
 		{"asynchronous", keep, func(v *View) { v.Synchronous = false }, 100, LossAsync, false},
+		{"strict mode", func(v *View) { v.Sync.Standbys, v.Sync.Strict = nil, []string{"b", "c"} }, promoted, 100, LossNone, false},
+		{"return to the last primary", func(v *View) { v.Record.LastOpened, v.Sync.Standbys = "b", nil }, promoted, 100, LossNone, false},
 		{"switchover", requested, promoted, 100, LossNone, true},
 		{"cancelled switchover", requested, func(v *View) { v.SwitchoverTarget = "" }, 100, LossNone, false},
 	} {
@@ -32,7 +34,7 @@ func TestDecideLoss(t *testing.T) {
 		e := epochFacts{}.update("b", v)
 		tc.then(&v)
 		e = e.update("b", v)
-		if got := decideLoss(e, v, Position{1, tc.lsn}); got != tc.want || e.planned != tc.planned {
+		if got := decideLoss("b", e, v, Position{1, tc.lsn}); got != tc.want || e.planned != tc.planned {
 			t.Errorf("%s: loss %s, planned %t", tc.name, got, e.planned)
 		}
 	}

@@ -62,6 +62,7 @@ type Machine struct {
 
 	local            LocalState
 	processChangedAt Instant
+	walChangedAt     Instant
 
 	// Owner state.
 	leaseExpiry  Instant
@@ -108,6 +109,9 @@ func (m *Machine) SetTimers(t Timers) { m.timers = t }
 func (m *Machine) SetLocal(l LocalState) {
 	if l.Process != m.local.Process {
 		m.processChangedAt = l.At
+	}
+	if l.WAL != m.local.WAL {
+		m.walChangedAt = l.At
 	}
 	if m.isOwner() {
 		switch {
@@ -337,6 +341,9 @@ func (m *Machine) nextOp(now Instant) (Op, string) {
 		case kind == Release && (m.sealFor == 0 || !m.disabled.enabled(guardKeepSeal)):
 			return m.buildWrite(Release, now, Closed), reason
 		}
+		if ok, why := decideTakeover(o, m.disabled); ok {
+			return m.buildWrite(Takeover, now, Promoting), why
+		}
 		if reason != "" || m.readRequested || now.Sub(m.lastUpdate) >= m.timers.RenewInterval {
 			return read, reason
 		}
@@ -400,8 +407,13 @@ func (m *Machine) buildWrite(kind Kind, now Instant, state State) Op {
 			promise = SealedPromise
 		}
 	case Takeover, Claim, Create:
-		op.Put.Epoch++
+		if !m.isOwner() {
+			op.Put.Epoch++
+		}
 		if kind == Takeover {
+			if old.LastOpened == m.self {
+				op.SkipTimelines = max(m.local.WAL.Timeline, old.Acked.Timeline)
+			}
 			op.TakeLeader = v.Lease
 			op.Config = &v.ConfigRev
 			if m.disabled.enabled(guardLease) {

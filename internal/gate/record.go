@@ -81,8 +81,10 @@ func ParseRecord(data []byte) (Record, error) {
 type Sync struct {
 	Leader   string
 	Standbys []string
-	Quorum   int   // above 0, no single standby is sure to have every commit
-	Rev      int64 // its revision in etcd; 0 = absent
+	Quorum   int // above 0, no single standby is sure to have every commit
+	// Strict is [Commits.AnyOf], if Patroni has recorded it under the present configuration.
+	Strict []string
+	Rev    int64 // its revision in etcd; 0 = absent
 }
 
 // View is the state of etcd as read by one linearizable transaction.
@@ -149,6 +151,9 @@ type Op struct {
 	// TakeLeader, if not 0, is the etcd lease with which the same transaction sets the leader key to this node. The key is
 	// overwritten, never deleted, because a live old primary would reacquire it.
 	TakeLeader int64
+	// SkipTimelines, if not 0, is this node's timeline. The transaction then ends any switchover, and keeps the promotion off the next
+	// timelines: the replaced owner may have taken one without recording it.
+	SkipTimelines int
 }
 
 // Result is the response to an Op.

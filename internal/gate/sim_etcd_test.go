@@ -21,15 +21,18 @@ type etcd struct {
 	rec       *Record
 	recordRev int64
 
-	leader      string // Patroni's leader key
-	leaderLease int64
-	members     [3]member
-	sync        Sync
-	synchronous bool
-	paused      bool
-	configRev   int64
-	optime      uint64
-	target      string
+	leader       string // Patroni's leader key
+	leaderLease  int64
+	members      [3]member
+	sync         Sync
+	synchronous  bool
+	paused       bool
+	configRev    int64
+	optime       uint64
+	target       string
+	strict       bool
+	proof        strictProof // in the sync key
+	nextTimeline int         // the lowest that a promotion may take
 
 	remote, learner [4]bool // by host index
 
@@ -168,13 +171,14 @@ func (e *etcd) notifyRecord(h *host) {
 
 func (e *etcd) setSync(leader string, standbys []string) {
 	e.rev++
-	e.sync = Sync{Leader: leader, Standbys: standbys, Rev: e.rev}
+	e.sync, e.proof = Sync{Leader: leader, Standbys: standbys, Rev: e.rev}, strictProof{}
 	e.w.logf(nil, "sync key: %s %v", leader, standbys)
 }
 
 func (e *etcd) view(h *host) View {
 	v := View{Record: e.rec, RecordRev: e.recordRev, Leader: e.leader, Sync: e.sync, Synchronous: e.synchronous,
 		Paused: e.paused, ConfigRev: e.configRev, MaxLag: 3, Optime: e.optime, SwitchoverTarget: e.target, History: 1}
+	v.Sync.Strict = e.validProof()
 	if h.data {
 		v.Lease = e.members[h.id].lease
 	}
@@ -257,6 +261,9 @@ func (e *etcd) apply(h *host, op Op) (Result, error) {
 		for _, other := range e.w.data {
 			e.notifyRecord(other)
 		}
+		if op.SkipTimelines != 0 {
+			e.nextTimeline, e.configRev, e.target = max(e.nextTimeline, op.SkipTimelines)+10, e.rev, ""
+		}
 		if op.TakeLeader != 0 {
 			e.setLeader(h.name, op.TakeLeader)
 		}
@@ -283,7 +290,8 @@ func (e *etcd) checkWrite(h *host, op Op) {
 			w.fail("I1", "%s says that its gate is shut, and it is open", h.name)
 		}
 	}
-	if e.rec == nil || e.rec.Owner == op.Put.Owner {
+	e.countLosslessTakeover(h, op)
+	if e.rec == nil || e.rec.Owner == op.Put.Owner && op.Kind != Takeover {
 		return
 	}
 	e.checkSite(h)

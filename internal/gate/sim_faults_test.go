@@ -84,12 +84,15 @@ const horizon = 16 * time.Second
 
 // planFaults draws the random faults of a schedule.
 func (w *world) planFaults() {
-	if w.seed%20 == 13 && w.seed < firstSiteSeed { // chosen without the random generator, so that the other seeds keep their schedules
+	if w.seed%20 == 13 && w.seed < firstLosslessSeed { // chosen without the random generator, so that the other seeds keep their schedules
 		w.planDiskRollback()
 		return
 	}
 	n := w.rng.IntN(7)
-	if w.chance(400_000) {
+	if isLosslessSeed(w.seed) {
+		w.planLosslessScenario()
+		n = w.rng.IntN(3)
+	} else if w.chance(400_000) {
 		w.planScenario()
 		n = w.rng.IntN(3)
 	}

@@ -39,3 +39,8 @@ func TestSimulation(t *testing.T) {
 
 // TestSiteSimulation runs schedules with a remote replica or a site move. TestSimulation replays their seeds.
 func TestSiteSimulation(t *testing.T) { simulateSites(t, envInt(t, "PGHA_SCHEDULES", simSchedules/25)) }
+
+// TestLosslessSimulation runs schedules in which a node outside the sync key takes over. TestSimulation replays their seeds.
+func TestLosslessSimulation(t *testing.T) {
+	simulateLossless(t, envInt(t, "PGHA_SCHEDULES", simSchedules/25))
+}

@@ -17,6 +17,7 @@ type patroni struct {
 	lastRefusal       string
 	retryTimeout      time.Duration
 	restartsAsPrimary bool // after a crash, without pre_promote
+	strict            bool // in the configuration that it has loaded
 }
 
 const patroniLoopInterval = time.Second
@@ -52,7 +53,8 @@ func (p *patroni) wake() {
 type snapshot struct {
 	leader, target string
 	sync           Sync
-	paused         bool
+	paused, strict bool
+	configRev      int64
 }
 
 func (p *patroni) cycle() {
@@ -64,11 +66,12 @@ func (p *patroni) cycle() {
 		return
 	}
 	e.expire()
-	s := snapshot{e.leader, e.target, e.sync, e.paused}
+	s := snapshot{e.leader, e.target, e.sync, e.paused, e.strict, e.configRev}
 	p.step(atPatroni, func() {
 		if e.reachable(p.h) {
 			p.lastEtcdReply = p.h.w.now
 			p.act(s)
+			p.loadConfig(s)
 		}
 	})
 }
@@ -178,7 +181,7 @@ func (p *patroni) lead(s snapshot) {
 			}
 			e.setSync(p.h.name, nil)
 		}
-		pg.sync = nil
+		pg.sync = p.withoutStandby()
 		p.busy = true
 		w, begin := p.h.w, time.Duration(0)
 		if w.chance(50_000) { // a host that is overloaded starts the script late
@@ -331,17 +334,21 @@ func (p *patroni) updateSyncKey(s snapshot) {
 		return
 	}
 	// Compare against the revision that this cycle read.
+	proof := p.nextProof(s)
 	cas := func(standbys []string, then func()) {
 		p.step(atSync, func() {
 			if e.expire(); !e.reachable(p.h) || e.sync.Rev != s.sync.Rev {
 				return
 			}
 			e.setSync(p.h.name, standbys)
+			if len(standbys) == 0 {
+				e.proof = proof
+			}
 			p.step(atSync, then)
 		})
 	}
 	clear := func() {
-		pg.sync = nil
+		pg.sync = p.withoutStandby()
 		pg.ackReplicated()
 	}
 	var eligible []string
@@ -356,11 +363,13 @@ func (p *patroni) updateSyncKey(s snapshot) {
 	case len(listed) > 0 && !slices.Contains(eligible, listed[0]):
 		cas(nil, clear)
 	case len(listed) > 0:
-	case len(pg.sync) > 0 && !slices.Contains(eligible, pg.sync[0]):
+	case len(pg.sync) == 0 || pg.sync[0] == absentStandby:
+		if len(eligible) > 0 {
+			pg.sync, pg.syncAt = eligible[:1:1], pg.lsn
+		}
+	case !slices.Contains(eligible, pg.sync[0]):
 		clear()
-	case len(pg.sync) == 0 && len(eligible) > 0:
-		pg.sync, pg.syncAt = eligible[:1:1], pg.lsn
-	case len(pg.sync) > 0:
+	default:
 		for _, o := range w.data {
 			if o.name == pg.sync[0] && o.pg.hasWAL(pg.branch, pg.syncAt) {
 				cas(pg.sync, func() {})

@@ -86,7 +86,7 @@ func (p *postgres) promote() {
 		return
 	}
 	w.counts.promotions++
-	b := &branch{timeline: p.branch.timeline + 1, parent: p.branch, start: p.lsn}
+	b := &branch{timeline: max(p.branch.timeline+1, p.h.store.nextTimeline), parent: p.branch, start: p.lsn}
 	w.branches = append(w.branches, b)
 	p.branch, p.primary = b, true
 	w.checkCommits(p.h, "is promoted")

@@ -27,7 +27,7 @@ func newWorld(seed uint64, disabled guards, tracing bool) *world {
 		}
 	}
 	names := []string{"a", "b", "w"}
-	if w.chance(120_000) || seed >= firstSiteSeed {
+	if w.chance(120_000) || seed >= firstSiteSeed || isLosslessSeed(seed) && seed%4 == 0 {
 		names = []string{"a", "b", "c", "w"}
 	}
 	first := &branch{timeline: 1}

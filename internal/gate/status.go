@@ -13,6 +13,9 @@ type Status struct {
 	// WAL ends earlier; while a primary serves, that is ordinary replication lag.
 	Acked  Position `json:"acked,omitzero"`
 	Behind bool     `json:"behind,omitempty"`
+	// WAL is the end of this node's WAL, as far as PostgreSQL has read it. WALGrows is set if it has changed recently.
+	WAL      Position `json:"wal,omitzero"`
+	WALGrows bool     `json:"wal_grows,omitempty"`
 	// Promise is the owner's current write lease duration.
 	Promise time.Duration `json:"promise"`
 	// Leader is Patroni's leader key in the same view.
@@ -47,6 +50,10 @@ type Status struct {
 	Error string `json:"error,omitempty"`
 }
 
+// walSettleTime is how long a replica's position must stand still to count as the end of its WAL. After a start, PostgreSQL reports
+// only what it has replayed.
+const walSettleTime = 2 * time.Second
+
 // Status returns the current status.
 func (g *Gate) Status() Status {
 	g.mu.Lock()
@@ -62,6 +69,7 @@ func (g *Gate) status(now Instant) Status {
 	}
 	s.Agreed, s.KeptOff = g.m.HasOaths(now), g.m.oathUntil.Mono > now.Mono
 	s.Acked, s.Behind = v.Watermark(), g.m.CheckWAL(now).Behind
+	s.WAL, s.WALGrows = g.m.local.WAL, g.m.local.At.Sub(g.m.walChangedAt) < walSettleTime
 	if !s.Quorum {
 		s.Lost = max(now.Sub(g.m.lastUpdate), 0)
 	}
@@ -104,6 +112,8 @@ type Failover struct {
 	// Planned is set for a requested switchover. Read it with [Failover.IsSwitchover].
 	Planned bool `json:"planned,omitempty"`
 	Loss    Loss `json:"loss,omitempty"`
+	// Returned is set if From never served, so that To was the last primary.
+	Returned bool `json:"returned,omitempty"`
 	// The durations of the consecutive phases.
 	Detect  time.Duration `json:"detect"`  // until a renewal was overdue
 	Fence   time.Duration `json:"fence"`   // until the old owner's gate was certainly closed
@@ -131,13 +141,14 @@ type failoverTracer struct {
 
 // recordSend records a transaction that would make this node the owner.
 func (t *failoverTracer) recordSend(op Op, m *Machine) {
-	if op.Kind != Takeover && op.Kind != Claim {
+	if op.Kind != Takeover && op.Kind != Claim || m.isOwner() {
 		return
 	}
 	t.requested = true
 	t.f = Failover{From: ownerOf(m.view), To: t.self, Epoch: op.Put.Epoch, Kind: op.Kind}
 	t.facts = t.facts.update(t.self, m.view)
-	t.f.Loss = decideLoss(t.facts, m.view, m.local.WAL)
+	t.f.Loss = decideLoss(t.self, t.facts, m.view, m.local.WAL)
+	t.f.Returned = t.facts.commits.Last == t.self
 	t.f.Planned = t.facts.planned && stateOf(m.view) == Closed && t.f.Loss != LossForced
 	t.lastSeenAt, t.sentAt = m.seenAt, op.At
 	if stateOf(m.view) == Promoting && t.f.From == t.openOwner {

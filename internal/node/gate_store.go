@@ -59,6 +59,14 @@ func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
 		if op.TakeLeader != 0 {
 			puts = append(puts, clientv3.OpPut(leader, s.n.Config.Name, clientv3.WithLease(clientv3.LeaseID(op.TakeLeader))))
 		}
+		if op.SkipTimelines != 0 {
+			config, err := s.configWithSkippedTimelines(ctx, op.SkipTimelines)
+			if err != nil {
+				return gate.Result{}, err
+			}
+			// First, because Patroni must not see the leader key without it. The transaction compares the configuration's revision.
+			puts = slices.Insert(puts, 0, clientv3.OpPut(prefix+patroni.KeyConfig, config), clientv3.OpDelete(prefix+patroni.KeyFailover))
+		}
 		write = append(write, clientv3.OpTxn(cmps, puts, nil))
 	}
 	resp, err := c.Txn(ctx).Then(append(write, reads...)...).Commit()
@@ -69,6 +77,19 @@ func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
 	r := gate.Result{Committed: op.Kind == gate.Read || resp.Responses[0].GetResponseTxn().GetSucceeded()}
 	r.View, err = s.parseView(got[0].GetResponseRange().Kvs, got[1].GetResponseRange().Kvs)
 	return r, err
+}
+
+func (s gateStore) configWithSkippedTimelines(ctx context.Context, timeline int) (string, error) {
+	l, err := s.n.Leadership(ctx)
+	if err != nil {
+		return "", err
+	}
+	return l.View.SkipTimelines(timeline, patroni.UnrecordedPromotions, false)
+}
+
+// gateSync converts the sync key. It leaves out the revision.
+func gateSync(s patroni.SyncState) gate.Sync {
+	return gate.Sync{Leader: s.Leader, Standbys: s.Standbys, Quorum: s.Quorum, Strict: s.Strict}
 }
 
 func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View, error) {
@@ -89,9 +110,9 @@ func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View,
 	// Unparsable Patroni keys prevent a takeover but do not affect the current owner.
 	c, err := s.n.ParsePatroniView(patroniKVs)
 	v.NoFailover = err != nil || c.Config == nil
+	v.Sync = gateSync(c.Sync)
 	v.Sync.Rev, v.ConfigRev = c.ModRevisions[patroni.KeySync], c.ModRevisions[patroni.KeyConfig]
 	v.Leader, v.Paused, v.Optime = c.Leader, c.Paused, c.Status.Optime
-	v.Sync.Leader, v.Sync.Standbys, v.Sync.Quorum = c.Sync.Leader, c.Sync.Standbys, c.Sync.Quorum
 	v.Synchronous, v.MaxLag, v.SystemID = c.Synchronous(), c.MaxLag(), c.SystemID
 	owner := ""
 	if v.Record != nil {

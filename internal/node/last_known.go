@@ -32,6 +32,11 @@ type KnownState struct {
 	Position uint64            `json:"position"`
 }
 
+// Commits returns where the acknowledged commits were at that time.
+func (k KnownState) Commits() gate.Commits {
+	return gate.View{Record: k.Record, Sync: gateSync(k.Sync), Synchronous: !k.Async}.Commits()
+}
+
 type knownStateCache struct {
 	mu     sync.Mutex
 	latest KnownState
@@ -113,23 +118,18 @@ func EvaluateCoverage(self string, k KnownState) CommitCoverage {
 	if k.At.IsZero() {
 		at = "an unknown time"
 	}
-	r := k.Record
-	switch {
-	case r == nil:
+	if k.Record == nil {
 		return CommitCoverage{Text: "this node does not know which node was the primary, so it may lack acknowledged commits"}
-	case r.LastOpened == self, r.Owner == self:
-		return CommitCoverage{Complete: true,
-			Text: fmt.Sprintf("this node was the primary at %s, when it last had a quorum: "+
-				"it has every commit that was acknowledged until then", at)}
 	}
-	primary := r.LastOpened
-	if primary == "" {
-		primary = r.Owner
-	}
-	if !k.Async && k.Sync.Leader == primary && slices.Contains(k.Sync.Standbys, self) && k.Sync.Quorum == 0 {
-		return CommitCoverage{Complete: true,
-			Text: fmt.Sprintf("this node was the synchronous replica of %s at %s, when it last had a quorum: "+
-				"it has every commit that was acknowledged until then", primary, at)}
+	commits := k.Commits()
+	primary := commits.Last
+	if k.Record.Owner == self || commits.DecideLoss(self, nil) == gate.LossNone {
+		role := "the synchronous replica of " + primary
+		if k.Record.Owner == self || primary == self {
+			role = "the primary"
+		}
+		return CommitCoverage{Complete: true, Text: fmt.Sprintf("this node was %s at %s, when it last had a quorum: "+
+			"it has every commit that was acknowledged until then", role, at)}
 	}
 	coverage := CommitCoverage{}
 	reason := "was not a synchronous replica"

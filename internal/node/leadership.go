@@ -34,6 +34,11 @@ func (l Leadership) Serving() string {
 	return ""
 }
 
+// Commits returns where the acknowledged commits are.
+func (l Leadership) Commits() gate.Commits {
+	return gate.NewCommits(l.Record, gateSync(l.View.Sync), !l.View.Synchronous())
+}
+
 // Leadership returns the current leadership from a quorum read.
 func (n *Node) Leadership(ctx context.Context) (Leadership, error) {
 	var l Leadership

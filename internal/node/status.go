@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/gate"
 	"pgha/internal/pg/postgres"
 )
 
@@ -17,9 +18,11 @@ type observation struct {
 	partitioned       bool // leaderless for longer, while another voter has a leader
 	hasView           bool // Patroni's keys could be read
 	leader            string
-	unreachableLeader string // holds the leader key; neither its pgha nor its Patroni responds
-	promoting         string // holds the leader key and responds, but is not primary yet
-	lastPrimary       string // last to serve writes; "" if unknown
+	unreachableLeader string   // holds the leader key; neither its pgha nor its Patroni responds
+	promoting         string   // holds the leader key and responds, but is not primary yet
+	lastPrimary       string   // last to serve writes; "" if unknown
+	syncLeader        string   // named in Patroni's sync key
+	strictCopies      []string // see gate.Commits.AnyOf
 	async             bool
 	strict            bool
 	paused            bool
@@ -83,6 +86,10 @@ func assess(o observation) verdict {
 		v.health, v.outage, v.quorumLost = api.NoLeader, api.CodeQuorumLost, len(down) > 0
 		v.text = fmt.Sprintf("%s: %d of %d voters are not a quorum, so clients cannot write",
 			strings.Join(append(describeUnreachable(down), describeEtcdOutages(o.members)...), " and "), reachable, voters)
+		if len(down) > voters/2 {
+			v.durability = api.Promise{Mode: v.durability.Mode,
+				Text: "unknown: this node has no quorum, and " + api.AndList(down) + " may have gone on without it"}
+		}
 		if v.quorumLost {
 			v.todo = []string{"start the voters that are down: " + strings.Join(down, ", ")}
 		}
@@ -208,14 +215,12 @@ func unreachableLeaderToDo(o observation) []string {
 		fmt.Sprintf("bring back %s; if another node's pgha status still shows it, fix the link between it and this node", o.unreachableLeader))
 }
 
-// isIntactLastPrimary reports whether there is no primary and m, the last to serve, is eligible and has all commits.
-func (o observation) isIntactLastPrimary(m api.MemberStatus) bool {
-	return o.leader == "" && m.Name == o.lastPrimary && m.Unfit(m.Name) == "" && !m.LacksCommits
-}
-
 // failoverToDo returns the steps that lead to a new primary. It returns wait if failover is automatic.
 func failoverToDo(o observation, wait string) []string {
 	reason, last := failoverBlocker(o), cmp.Or(o.lastPrimary, o.unreachableLeader)
+	loss := o.lossAnalysis()
+	best, _ := loss.Best()
+	alternative := loss.alternativeToFailover()
 	switch {
 	case o.sites.sealedBy != "":
 		return []string{SealedAdvice(o.sites.sealedBy)}
@@ -223,15 +228,15 @@ func failoverToDo(o observation, wait string) []string {
 		return append(stoppedServers(o).Lines(), "automatic failover is paused, so no replica is promoted: pgha resume")
 	case reason == "", last == "": // there never was a primary, or it is unknown
 		return []string{wait}
-	case slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == last && m.LacksCommits }):
-		return append(stoppedServers(o).Lines(), fmt.Sprintf("%s, and %s; bring back a node or data disk that has these commits; "+
-			"if they are lost for good: pgha failover --allow-data-loss", lacksCommitsText(last), reason))
-	case slices.ContainsFunc(o.members, o.isIntactLastPrimary):
-		// The successor was lost before it served, and Patroni may still expect it to lead.
-		return []string{fmt.Sprintf("%s has every acknowledged commit; if it is not promoted within seconds: pgha failover", last)}
+	case best.Unfit("") == "" && loss.Loss(best.Name) == gate.LossNone:
+		return []string{fmt.Sprintf("%s has every acknowledged commit; if it is not promoted within seconds: pgha failover", best.Name)}
+	case loss.Loss(last) == gate.LossMissing:
+		remedy := cmp.Or(alternative, "bring back a node or data disk that has these commits; "+
+			"if they are lost for good: pgha failover --allow-data-loss")
+		return append(stoppedServers(o).Lines(), fmt.Sprintf("%s, and %s; %s", lacksCommitsText(last), reason, remedy))
 	}
 	return append(append(stoppedServers(o), o.problems.With(api.CodeMaintenance)...).Lines(),
-		fmt.Sprintf("no replica can take over: %s; bring back %s; if it is lost for good: pgha failover", reason, last))
+		fmt.Sprintf("no replica can take over: %s; bring back %s; if it is lost for good: %s", reason, last, cmp.Or(alternative, "pgha failover")))
 }
 
 func etcdLeader(ms []api.MemberStatus) string {

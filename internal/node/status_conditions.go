@@ -21,7 +21,7 @@ func clusterConditions(o observation) (out api.Conditions) {
 	for _, m := range o.members {
 		out = append(out, memberConditions(o, m)...)
 	}
-	out = slices.Concat(out, o.reported, siteConditions(o), topologyConditions(o.members), mixedVersionsToDo(o.members))
+	out = slices.Concat(out, o.reported, siteConditions(o), topologyConditions(o), mixedVersionsToDo(o.members))
 	if o.paused {
 		c := api.CodeFailoverPaused.New("automatic failover is paused", "pgha resume")
 		out = append(out, c.ShownAs(c.String()+" when you are done"))
@@ -71,7 +71,11 @@ func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
 }
 
 // topologyConditions checks that there are enough data nodes and voters for automatic failover.
-func topologyConditions(members []api.MemberStatus) api.Conditions {
+func topologyConditions(o observation) api.Conditions {
+	members := o.members
+	if slices.ContainsFunc(members, func(m api.MemberStatus) bool { return m.Name == o.leader && m.Site != o.sites.active }) {
+		return nil // the votes follow when the site move has finished
+	}
 	const addWitness = "pgha token create --witness"
 	data, learners := 0, 0
 	for _, m := range members {
@@ -140,7 +144,7 @@ func verdictConditions(o observation, v verdict) (out api.Conditions) {
 	}
 	out = append(out, v.conditions...)
 	for _, m := range o.members {
-		if m.LacksCommits {
+		if m.LacksCommits && !m.Remote {
 			out = append(out, api.CodeCommitsMissing.New(lacksCommitsText(m.Name), "pgha help when-no-replica-is-promoted").On(m.Name))
 		}
 	}

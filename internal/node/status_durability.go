@@ -99,6 +99,12 @@ func replicationDurability(o observation) api.Promise {
 	var sync, listed []string // running sync replicas; all in the sync key, which commits never outrun
 	var behind []string       // should have every commit, but do not
 	lag, replicas := int64(0), 0
+	complete := map[string]bool{}
+	if o.leader == "" {
+		for _, m := range o.lossAnalysis().Complete() {
+			complete[m.Name] = true
+		}
+	}
 	for _, m := range o.members {
 		if m.LacksCommits && (m.Sync || m.Name == o.lastPrimary) {
 			behind = append(behind, m.Name)
@@ -106,7 +112,7 @@ func replicationDurability(o observation) api.Promise {
 		running := m.Reachable && m.Postgres == api.Replica
 		// Patroni rewrites the sync key before it promotes, so the new leader is no longer listed there.
 		promoted := running && m.Name == o.promoting && m.Name != o.lastPrimary
-		if (m.Sync || promoted) && m.Name != o.leader && !m.LacksCommits || o.isIntactLastPrimary(m) {
+		if (m.Sync || promoted) && m.Name != o.leader && !m.LacksCommits || complete[m.Name] {
 			listed = append(listed, m.Name)
 			if running {
 				sync = append(sync, m.Name)
@@ -127,6 +133,9 @@ func replicationDurability(o observation) api.Promise {
 	case len(sync) == 0 && len(behind) > 0:
 		text := "synchronous; there is no primary now, and acknowledged commits are missing on " + strings.Join(behind, ", ")
 		return api.Promise{Mode: "sync", AtRisk: true, Text: text}
+	case o.leader == "" && len(listed) == 0 && len(o.lossAnalysis().AnyOf) > 0:
+		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous and strict; there is no primary now, "+
+			"and every acknowledged commit is on %s and on %s", o.lastPrimary, strings.Join(o.strictCopies, " or "))}
 	case o.leader == "":
 		return durabilityWithoutPrimary(cmp.Or(o.lastPrimary, o.unreachableLeader, "the last primary"), sync, listed)
 	case len(sync) > 0:

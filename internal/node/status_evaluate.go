@@ -72,7 +72,7 @@ func (n *Node) EvaluateStatus(ctx context.Context, w World, reports map[string]a
 	if !o.hasView {
 		o.problems = append(o.problems, self.ActiveConditions()...)
 	}
-	o.strict = w.Settings.Strict
+	o.strict, o.syncLeader, o.strictCopies = w.Settings.Strict, w.View.Sync.Leader, w.View.Sync.Strict
 	v := explainWrites(o, explainStrict(o, assess(o)))
 	s.OnlyReadOnly = onlyReadOnly(o, v)
 	s.Members, s.Leader = o.members, o.leader
@@ -187,6 +187,10 @@ func memberStatus(
 		s.Confinement, s.Contact = confinementLevels(r), r.Contact
 		if r.Postgres.Timeline != 0 {
 			s.Timeline, s.LSN = r.Postgres.Timeline, r.Postgres.LSN
+		}
+		if r.Gate != nil && r.Gate.WAL.LSN != 0 && leader == "" { // Patroni knows less about a replica that does not stream
+			s.Timeline, s.LSN = r.Gate.WAL.Timeline, r.Gate.WAL.LSN
+			s.WALGrows = r.Gate.WALGrows
 		}
 		s.LagBytes = replicationLag(m.Name, s.LSN, leader, v, reports)
 		s.UnreplayedBytes = int64(r.Postgres.Unreplayed)

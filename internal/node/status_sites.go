@@ -43,7 +43,9 @@ func (o *observation) applySites(w World, reports map[string]api.Report) string 
 	for i := range o.members {
 		m := &o.members[i]
 		m.Site, m.Remote = w.SiteOf(m.Name), w.IsPassive(m.Name)
-		m.LacksCommits = m.LacksCommits && !m.Remote
+		if g := reports[m.Name].Gate; m.Remote { // its gate calls it behind because of its site alone
+			m.LacksCommits = m.LacksCommits && g != nil && g.WAL.LSN != 0 && !g.WAL.Reaches(g.Acked)
+		}
 		if m.Remote && o.leader == "" { // the primary's last known position is stale if the link is cut
 			m.LagBytes = -1
 		}

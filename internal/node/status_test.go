@@ -42,7 +42,7 @@ func TestAssess(t *testing.T) {
 			o.hasView = false
 			o.members = o.members[:2]
 			o.members[0].Reachable, o.members[1].Etcd = false, api.EtcdLearner
-		}, api.NoLeader, false, "n1 does not answer: 0 of 1 voters", "are down: n1", true},
+		}, api.NoLeader, false, "n1 does not answer: 0 of 1 voters", "are down: n1", false},
 		{"no primary", func(o *observation) { o.leader = ""; o.members[0].Postgres = "" },
 			api.NoLeader, false, "no primary", "logs patroni", false},
 		{"no primary, and its host is gone", func(o *observation) { o.leader = ""; o.members[0].Reachable = false },

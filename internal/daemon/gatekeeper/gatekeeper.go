@@ -340,7 +340,9 @@ func (g *Keeper) onFailover(f gate.Failover) {
 		return // the first start after a total loss takes over the lost primary's record, which is not a failover
 	}
 	f = includeHold(f, g.announced.Load())
-	f.Loss = lossWithSettings(f.Loss, g.n.Peers.LastReport(f.From).Postgres.Evidence)
+	if !f.Returned { // otherwise the old owner has acknowledged nothing, whatever its settings
+		f.Loss = lossWithSettings(f.Loss, g.n.Peers.LastReport(f.From).Postgres.Evidence)
+	}
 	g.mu.Lock()
 	g.unsavedFailovers = append(g.unsavedFailovers, f)
 	g.failoverCounts[FailoverKind(f)]++

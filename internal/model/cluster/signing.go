@@ -71,17 +71,19 @@ func (r tokenRecord) signedFields() any {
 // recreates the other members. The entry is trusted only if it is written with the sealing key.
 func (m *Member) Confirm(role NodeRole) { m.Role, m.Unproven = role, false }
 
-// signMember returns m with its HMAC. Without a key, m keeps its existing HMAC.
-func (s *Store) signMember(m Member) (Member, error) {
+func (s *Store) signMember(m Member) (Member, error) { return SignMember(s.sealingKey, s.id, m) }
+
+// SignMember returns m with its HMAC. Without a key, m keeps its existing HMAC.
+func SignMember(key *SealingKey, clusterID string, m Member) (Member, error) {
 	if m.Role != RoleData {
 		m.Proof = nil
 		return m, nil
 	}
-	if s.sealingKey == nil {
+	if key == nil {
 		return m, nil
 	}
 	var err error
-	m.Proof, err = s.sealingKey.sign(s.id, macKindMember, m.signedFields())
+	m.Proof, err = key.sign(clusterID, macKindMember, m.signedFields())
 	return m, err
 }
 

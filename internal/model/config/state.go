@@ -151,6 +151,8 @@ type ClusterCache struct {
 	Members     []cluster.Member                              `json:"members"`
 	Settings    cluster.Settings                              `json:"settings"`
 	Credentials map[cluster.CredentialKind]cluster.Credential `json:"credentials,omitempty"`
+	// Former members may call before there is a quorum: one of them may have started a later generation.
+	Former []cluster.FormerMember `json:"former,omitempty"`
 }
 
 // Identity returns the identity of the node's cluster.

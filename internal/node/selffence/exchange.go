@@ -54,7 +54,7 @@ func (n *Monitor) processMessage(name string, m exchangeMessage) {
 	case standing == cluster.StandingLater:
 		n.supersede(m.Generation)
 	case rolledBack:
-		n.fenceNode(rollbackFence(n.Config.Name, name, m.Seen, local))
+		n.fenceNode(n.rollbackFence(name, m.Seen, local))
 	}
 	n.adoptRoster(m.Roster)
 }
@@ -77,6 +77,8 @@ func (n *Monitor) answer(from sender, in exchangeMessage) exchangeMessage {
 	proven := n.isSigned(in.Generation) && (n.EncryptionKey != nil || from.isDataNode)
 	if cluster.DecideStanding(n.Newest().Ref(), in.Generation.Ref(), proven) == cluster.StandingLater {
 		n.supersede(in.Generation)
+	}
+	if from.isDataNode && !n.hasJoinedNewest() { // the own list may lack every node that can admit a follower
 		n.adoptRoster(in.Roster)
 	}
 	if from.isReplaced && n.hasJoinedNewest() {
@@ -227,20 +229,31 @@ func (n *Monitor) RunExchange(ctx context.Context) error {
 			continue
 		case <-t.C:
 		}
-		peers := n.uninformedMembers()
-		if n.Fenced() != nil {
-			n.exchangeWithAll(ctx, peers)
-			continue
-		}
-		if position := n.host.Position(); position != markedPosition || n.Pacer.IsDue(node.MarkExchangeInterval, last) {
+		position := n.host.Position()
+		marksDue := n.Fenced() == nil && (position != markedPosition || n.Pacer.IsDue(node.MarkExchangeInterval, last))
+		if marksDue {
 			last, markedPosition = time.Now(), position
 			n.ProblemContext(ctx, api.CodeStartMark, n.advanceMark())
-			peers = append(n.OtherMembers(), n.leftBehindMembers()...)
 		}
-		if time.Since(lastFormer) >= formerMemberInterval {
+		formerDue := time.Since(lastFormer) >= formerMemberInterval
+		if formerDue {
 			lastFormer = time.Now()
-			peers = append(peers, n.formerMembers()...)
 		}
-		n.exchangeWithAll(ctx, peers)
+		n.exchangeWithAll(ctx, n.exchangePeers(marksDue, formerDue))
 	}
+}
+
+// exchangePeers returns the nodes to call in one round.
+func (n *Monitor) exchangePeers(marksDue, formerDue bool) []cluster.Member {
+	peers := n.uninformedMembers()
+	if n.Fenced() != nil {
+		return peers
+	}
+	if marksDue {
+		peers = append(n.OtherMembers(), n.leftBehindMembers()...)
+	}
+	if formerDue {
+		peers = append(peers, n.formerMembers()...)
+	}
+	return peers
 }

@@ -203,15 +203,19 @@ func (n *Monitor) replacedFence(own, newer Generation) Fence {
 	}
 }
 
-func rollbackFence(name, peer string, seen, local mark) Fence {
+func (n *Monitor) rollbackFence(peer string, seen, local mark) Fence {
+	loss := ""
+	if n.Config.Role == cluster.RoleData {
+		loss = "; commits that it acknowledged without a replica may exist only on this node"
+	}
 	return Fence{
 		Kind: KindDiskRolledBack,
 		Text: fmt.Sprintf("this node's disk is older than what %s has seen of it (start %d mark %d there, start %d mark %d here): "+
-			"it was restored from a snapshot or a copy, and must not vote or serve clients",
-			peer, seen.Start, seen.Beat, local.Start, local.Beat),
+			"it was restored from a snapshot or a copy, and must not vote or serve clients%s",
+			peer, seen.Start, seen.Beat, local.Start, local.Beat, loss),
 		ToDo: []string{
-			fmt.Sprintf("if the others have a quorum: pgha reset --force here, pgha member replace %s on another node, "+
-				"then pgha join here with the token that it prints; the data is copied again", name),
+			fmt.Sprintf("if the others have a primary: pgha reset --force here, pgha member replace %s on another node, "+
+				"then pgha join here with the token that it prints; the data is copied again", n.Config.Name),
 			"if no other node can continue: pgha recover quorum on the data node that was never rolled back, or rolled back the least",
 		},
 	}

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -28,6 +30,17 @@ type moveObservation struct {
 	alive           []string // the data nodes of from whose ports answer, with the port
 	lacks           uint64   // the amount of WAL that this node is known to lack
 	allowLoss       bool
+	commits         gate.Commits // when this node last had a quorum
+	hasNewestData   bool         // the nodes of from answer, but lack commits that this node has
+}
+
+// wasLastPrimary reports whether this node served when it lost the other site, as after an interrupted planned move.
+func (o moveObservation) wasLastPrimary() bool { return o.commits.Last == o.self.Name }
+
+// isLossless reports whether this node served last, and no node of another site could take over from it.
+func (o moveObservation) isLossless() bool {
+	inOtherSite := func(name string) bool { return o.world.SiteOf(name) != o.self.SiteName() }
+	return o.wasLastPrimary() && !o.commits.Async && !slices.ContainsFunc(slices.Concat(o.commits.Standbys, o.commits.AnyOf), inOtherSite)
 }
 
 // isPlanned reports whether the primary can take part in the move.
@@ -58,10 +71,11 @@ func decideMove(o moveObservation) string {
 		return w.Restoring.What + " is in progress: finish it first (pgha status)"
 	case w.Major != nil && (o.isPlanned() || !w.Major.Serves):
 		return "a major upgrade is in progress, or can still be rolled back: finish it first (pgha status)"
+	case local.Role == "" && o.isPlanned(): // after a boot, PostgreSQL waits for etcd, which only a forced move brings back
+		return "PostgreSQL on this node is not a running replica" + api.Paren(cmp.Or(local.Failure, local.State)) +
+			": a rewind or a new copy ends without help; repeat when pgha status shows this node as a replica"
 	case local.Role == "" && o.databaseProblem != "":
 		return o.databaseProblem
-	case local.Role == "" && o.isPlanned(): // after a boot, PostgreSQL waits for etcd, which only a forced move brings back
-		return "PostgreSQL on this node is not a running replica" + api.Paren(local.State) + ": see pgha logs postgres"
 	case o.isPlanned():
 		return decidePlannedMove(o)
 	}
@@ -99,6 +113,10 @@ func decidePlannedMove(o moveObservation) string {
 
 // decideForcedMove never infers from silence that a site is lost; the operator declares that.
 func decideForcedMove(o moveObservation) string {
+	if len(o.alive) > 0 && o.hasNewestData {
+		return fmt.Sprintf("site %s has no primary and lacks commits that this node has, but %s: "+
+			"run systemctl stop pgha on its data nodes, then repeat", o.from, strings.Join(o.alive, "; "))
+	}
 	if len(o.alive) > 0 {
 		return fmt.Sprintf("site %s has no usable primary, but %s: wait if a promotion is in progress (pgha status there); "+
 			"otherwise repair that site, or stop its data nodes. Then repeat", o.from, strings.Join(o.alive, "; "))
@@ -116,19 +134,40 @@ func decideForcedMove(o moveObservation) string {
 			return fmt.Sprintf("%s has %s more WAL than this node: run the command there", m.Name, config.FormatBytes(p.LSN-local.LSN))
 		}
 	}
-	switch {
+	switch oldMember := findMemberWithoutGenerationRule(o.world.Members); {
 	case hasQuorum && o.from == o.world.Settings.ActiveSite():
 		return fmt.Sprintf("site %s still has an etcd quorum, so its primary may be running: repair the link to it, "+
 			"or stop its nodes and repeat", o.from)
-	case !o.allowLoss:
+	case oldMember != nil:
+		return fmt.Sprintf("%s runs pgha %s, which may not give way to a forced move. If site %s is lost for good, power off "+
+			"all other members and run here: pgha recover quorum --allow-data-loss", oldMember.Name, oldMember.Version, o.from)
+	case !o.allowLoss && !o.isLossless():
 		return fmt.Sprintf("site %s does not answer. %s %s To continue and accept the loss: --allow-data-loss",
 			o.from, o.lossText(time.Now()), o.twoWritersText())
 	}
 	return ""
 }
 
+// findMemberWithoutGenerationRule returns a member whose version ignores nodes that it does not know, and believes the removals
+// of a replaced generation. It returns nil if there is none.
+func findMemberWithoutGenerationRule(members []cluster.Member) *cluster.Member {
+	for _, m := range members {
+		if order, ok := node.CompareVersions(m.Version, "v0.4.0"); ok && order < 0 && m.Version != api.Version {
+			return &m
+		}
+	}
+	return nil
+}
+
 // lossText states which commits a forced move may lose.
 func (o moveObservation) lossText(now time.Time) string {
+	switch {
+	case o.isLossless():
+		return fmt.Sprintf("%s was the last primary and has every acknowledged commit. No node of site %s could take over.", o.self.Name, o.from)
+	case o.wasLastPrimary():
+		return fmt.Sprintf("%s was the primary and has every commit until it lost its quorum. If a node of site %s has taken over since, "+
+			"the commits of that node are lost.", o.self.Name, o.from)
+	}
 	text := fmt.Sprintf("The recovery point of %s is unknown, so commits of any age may be lost", o.self.Name)
 	if at := o.reports[o.self.Name].RecoveryPoint; !at.IsZero() {
 		text = fmt.Sprintf("%s has every commit acknowledged before %s (%s ago). Commits from then until site %s stopped may be lost",
@@ -141,6 +180,9 @@ func (o moveObservation) lossText(now time.Time) string {
 }
 
 func (o moveObservation) twoWritersText() string {
+	if o.isLossless() {
+		return fmt.Sprintf("Do not continue if an operator has promoted a node in site %s since.", o.from)
+	}
 	return fmt.Sprintf("If only the link has failed, site %s keeps accepting writes until it learns of the move: stop its applications first.",
 		o.from)
 }
@@ -185,9 +227,14 @@ func (n *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o 
 		wg.Wait()
 		o.quorum, o.primary, o.reports[o.self.Name] = err == nil, l.Serving(), n.Report(ctx)
 		o.databaseProblem = n.databaseProblem()
-		known := n.LastKnown()
+		state, _ := n.readLocalState(ctx) // without etcd's keys, the saved state is the last known
+		known := state.lastKnown
 		known.Position = max(known.Position, n.host.WALPosition())
-		o.lacks = node.EvaluateCoverage(o.self.Name, known).Lacks
+		o.lacks, o.commits = node.EvaluateCoverage(o.self.Name, known).Lacks, known.Commits()
+		if o.quorum && o.primary == "" {
+			best, _ := node.AnalyzeLoss(l.Commits(), n.EvaluateStatus(ctx, w, o.reports).Members).Best()
+			o.hasNewestData = best.Name == o.self.Name
+		}
 	}
 	return o, nil
 }

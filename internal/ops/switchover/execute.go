@@ -387,15 +387,25 @@ func (h *tracker) waitWritable(ctx context.Context) error {
 			if err != nil || !AcceptsWrites(r) {
 				return "", false, nil
 			}
-			if h.n.World().Settings.Strict {
-				h.steps.Report("%s is the primary after about %s; in strict mode its commits wait until a replica is in sync",
-					h.result.To, h.result.Paused)
-			} else {
-				h.steps.Report("%s accepts writes; writes were paused for about %s", h.result.To, h.result.Paused)
-			}
+			h.steps.Report("%s", h.writableText())
 			h.steps.IfAborted("%s is the primary; %s rejoins as a replica automatically", h.result.To, h.result.From)
 			return "", true, nil
 		})
+}
+
+// writableText announces the new primary. After a failover, the length of the pause is unknown here.
+func (h *tracker) writableText() string {
+	to, paused := h.result.To, h.result.Paused
+	const strict = "; in strict mode its commits wait until a replica is in sync"
+	switch isStrict := h.n.World().Settings.Strict; {
+	case isStrict && paused == 0:
+		return to + " is the primary" + strict
+	case isStrict:
+		return fmt.Sprintf("%s is the primary after about %s%s", to, paused, strict)
+	case paused == 0:
+		return to + " accepts writes"
+	}
+	return fmt.Sprintf("%s accepts writes; writes were paused for about %s", to, paused)
 }
 
 // waitFollowing waits until the old primary replicates from the new primary.

@@ -18,20 +18,14 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// forcedTimelineDistance leaves room for promotions that a lost node made but could not record in etcd.
-const forcedTimelineDistance = 10
-
 // failoverObservation is the input to decideFailover.
 type failoverObservation struct {
-	serving      string // the serving primary, or ""
-	paused       bool
-	async        bool
-	lastPrimary  string   // the last node that had every acknowledged commit
-	syncLeader   string   // the leader named in Patroni's sync key
-	syncStandbys []string // each has every acknowledged commit; nil if not guaranteed
-	optime       uint64   // the last primary's last reported LSN
-	systemID     string   // database system identifier; "" if unknown
-	members      []api.MemberStatus
+	serving  string // the serving primary, or ""
+	paused   bool
+	commits  gate.Commits
+	optime   uint64 // the last primary's last reported LSN
+	systemID string // database system identifier; "" if unknown
+	members  []api.MemberStatus
 }
 
 // candidates evaluates the data nodes and returns the best first.
@@ -40,14 +34,14 @@ func (o failoverObservation) candidates() []api.Candidate {
 	for _, m := range o.members {
 		head = max(head, m.LSN)
 	}
-	last := cmp.Or(o.lastPrimary, "the last primary")
+	last, analysis := cmp.Or(o.commits.Last, "the last primary"), node.AnalyzeLoss(o.commits, o.members)
 	var out []api.Candidate
 	for _, m := range o.members {
 		if m.Role != cluster.RoleData {
 			continue
 		}
 		c := api.Candidate{Name: m.Name, State: m.State, Timeline: m.Timeline, LSN: m.LSN,
-			LagBytes: -1, Sync: slices.Contains(o.syncStandbys, m.Name)}
+			LagBytes: -1, Sync: slices.Contains(o.commits.Standbys, m.Name)}
 		if m.LSN > 0 && m.Reachable {
 			c.LagBytes = int64(head - m.LSN)
 		}
@@ -55,13 +49,13 @@ func (o failoverObservation) candidates() []api.Candidate {
 			// Its timeline may be higher but is not comparable.
 			c.Unfit = fmt.Sprintf("its system identifier (%s) differs from the cluster's (%s); its data may predate a major upgrade", m.SystemID, o.systemID)
 		}
-		switch {
-		case c.Unfit != "":
-		case m.LacksCommits && (c.Sync || m.Name == o.lastPrimary):
+		switch loss := analysis.Loss(m.Name); {
+		case c.Unfit != "", loss == gate.LossNone:
+		case loss == gate.LossMissing:
 			c.Loss = "loses acknowledged commits, which are missing from its WAL"
-		case m.Name == o.lastPrimary:
-		case c.Sync && o.syncLeader == o.lastPrimary && !o.async:
-		case o.async:
+		case len(o.commits.AnyOf) > 0:
+			c.Loss = "may lose commits that only " + strings.Join(o.commits.AnyOf, " or ") + " confirmed"
+		case loss == gate.LossAsync:
 			c.Loss = fmt.Sprintf("may lose what %s acknowledged and had not sent: a known lag of %s, "+
 				"plus all commits since its last report",
 				last, api.LagText(c.LagBytes))
@@ -114,6 +108,7 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict, "there is no data node")
 	}
 	c := all[i]
+	alternative := node.AnalyzeLoss(o.commits, o.members).Alternative(c.Name)
 	switch {
 	case c.Unfit != "" && req.Target != "":
 		return c, cluster.Errorf(cluster.CodeConflict, "%s cannot be promoted: %s", c.Name, c.Unfit)
@@ -123,8 +118,10 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 			reasons = append(reasons, c.Name+": "+c.Unfit)
 		}
 		return c, cluster.Errorf(cluster.CodeConflict, "no node can be promoted: %s", strings.Join(reasons, "; "))
+	case c.Loss != "" && !req.AllowDataLoss && alternative != "":
+		return c, cluster.Errorf(cluster.CodeConflict, "promoting %s %s; %s", c.Name, c.Loss, alternative)
 	case c.Loss != "" && !req.AllowDataLoss:
-		source := cmp.Or(o.lastPrimary, "the last primary")
+		source := cmp.Or(o.commits.Last, "the last primary")
 		if source == c.Name {
 			source = "a node with these commits"
 		}
@@ -138,12 +135,7 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 // node may have commits that all others lack.
 func observeFailover(ctx context.Context, n *node.Node, l node.Leadership, serving string) failoverObservation {
 	o := failoverObservation{
-		serving: serving, paused: l.View.Paused, async: !l.View.Synchronous(),
-		lastPrimary: cmp.Or(l.Record.LastOpened, l.Record.Owner), syncLeader: l.View.Sync.Leader,
-		optime: l.View.Status.Optime, systemID: l.View.SystemID,
-	}
-	if l.View.Sync.Quorum == 0 {
-		o.syncStandbys = l.View.Sync.Standbys
+		serving: serving, paused: l.View.Paused, commits: l.Commits(), optime: l.View.Status.Optime, systemID: l.View.SystemID,
 	}
 	for start := time.Now(); ; {
 		o.members = n.Status(ctx).Members
@@ -181,7 +173,7 @@ func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (a
 	}
 	o := observeFailover(ctx, n, l, serving)
 	c, err := decideFailover(o, req)
-	return api.FailoverPlan{Promotes: c, Candidates: o.candidates()}, err
+	return api.FailoverPlan{Promotes: c, Candidates: o.candidates(), Alternative: node.AnalyzeLoss(o.commits, o.members).Alternative(c.Name)}, err
 }
 
 func neverHadPrimaryError() error {
@@ -315,7 +307,7 @@ func assignLeaderKey(ctx context.Context, n *node.Node, l node.Leadership, candi
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	// With allowLoss the sync key is not compared, so even a candidate without a known loss may lack commits.
-	config, err := l.View.SkipTimelines(max(candidate.Timeline, l.Record.Acked.Timeline), forcedTimelineDistance, allowLoss)
+	config, err := l.View.SkipTimelines(max(candidate.Timeline, l.Record.Acked.Timeline), patroni.UnrecordedPromotions, allowLoss)
 	if err != nil {
 		return err
 	}

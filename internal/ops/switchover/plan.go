@@ -53,7 +53,7 @@ func planPromotion(ctx context.Context, n *node.Node, req api.FailoverRequest) (
 		p.Steps = append(p.Steps, c.String())
 	}
 	if f.Promotes.Loss != "" {
-		p.Warning = "Acknowledged commits may be lost for good."
+		p.Warning = strings.TrimSpace("Acknowledged commits may be lost for good. " + f.Alternative)
 	}
 	return p, nil
 }

@@ -185,32 +185,49 @@ func TestDecideFailover(t *testing.T) {
 			api.FailoverRequest{AllowDataLoss: true}, "", "in maintenance"},
 		{"tagged", func(o *failoverObservation) { o.members[1].NoFailover = true },
 			api.FailoverRequest{AllowDataLoss: true}, "", "nofailover"},
-		{"not in sync", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{}, "",
+		{"not in sync", func(o *failoverObservation) { o.commits.Standbys = nil }, api.FailoverRequest{}, "",
 			"may lose what n1 acknowledged alone: a known lag of 100 B"},
-		{"not in sync, allowed", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
-		{"in another's sync key", func(o *failoverObservation) { o.syncLeader = "n3" }, api.FailoverRequest{}, "", "--allow-data-loss"},
-		{"asynchronous", func(o *failoverObservation) { o.async = true }, api.FailoverRequest{}, "", "had not sent: a known lag of 100 B"},
-		{"it was the last primary itself", func(o *failoverObservation) { o.lastPrimary, o.syncStandbys = "n2", nil },
+		{"not in sync, allowed", func(o *failoverObservation) { o.commits.Standbys = nil }, api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
+		{"in another's sync key", func(o *failoverObservation) {
+			o.commits = gate.NewCommits(gate.Record{Owner: "n1"}, gate.Sync{Leader: "n3", Standbys: []string{"n2"}}, false)
+		}, api.FailoverRequest{}, "", "--allow-data-loss"},
+		{"strict mode", func(o *failoverObservation) { o.commits = gate.Commits{Last: "n1", AnyOf: []string{"n2"}} },
+			api.FailoverRequest{}, "n2", ""},
+		{"strict mode, and a third node is silent", func(o *failoverObservation) {
+			o.commits = gate.Commits{Last: "n1", AnyOf: []string{"n2", "n3"}}
+		}, api.FailoverRequest{}, "", "only n2 or n3 confirmed"},
+		{"another node has the commits", func(o *failoverObservation) {
+			o.commits.Standbys = []string{"n3"}
+			o.members = append(o.members, api.MemberStatus{Name: "n3", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica})
+		}, api.FailoverRequest{Target: "n2"}, "", "n3 has every acknowledged commit: pgha failover n3"},
+		{"a remote node has them", func(o *failoverObservation) {
+			o.members[1].LacksCommits = true
+			o.members = append(o.members,
+				api.MemberStatus{Name: "r1", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Remote: true, Site: "west"})
+		}, api.FailoverRequest{}, "", "r1 in site west has commits that n2 lacks: run systemctl stop pgha on n2, then on r1: pgha site move"},
+		{"asynchronous", func(o *failoverObservation) { o.commits = gate.Commits{Last: "n1", Async: true} },
+			api.FailoverRequest{}, "", "had not sent: a known lag of 100 B"},
+		{"it was the last primary itself", func(o *failoverObservation) { o.commits.Last, o.commits.Standbys = "n2", nil },
 			api.FailoverRequest{}, "n2", ""},
 		{"in sync, on an older disk", func(o *failoverObservation) { o.members[1].LacksCommits = true },
 			api.FailoverRequest{}, "", "loses acknowledged commits"},
 		{"the last primary, on an older disk", func(o *failoverObservation) {
-			o.lastPrimary, o.syncStandbys, o.members[1].LacksCommits = "n2", nil, true
+			o.commits.Last, o.commits.Standbys, o.members[1].LacksCommits = "n2", nil, true
 		}, api.FailoverRequest{}, "", "bring a node with these commits back"},
 		{"the one with most", func(o *failoverObservation) {
-			o.syncStandbys, o.members[0].Reachable, o.members[0].Postgres, o.members[0].LSN = nil, true, api.Replica, 950
+			o.commits.Standbys, o.members[0].Reachable, o.members[0].Postgres, o.members[0].LSN = nil, true, api.Replica, 950
 		}, api.FailoverRequest{AllowDataLoss: true}, "n1", ""},
 		{"one with the data from before a major upgrade", func(o *failoverObservation) {
 			o.systemID, o.members[1].SystemID, o.members[1].Timeline = "7", "8", 9
 		}, api.FailoverRequest{AllowDataLoss: true}, "", "system identifier (8) differs"},
 		{"the one that loses nothing, though behind", func(o *failoverObservation) {
-			o.lastPrimary, o.syncLeader = "n3", "n3"
+			o.commits.Last = "n3"
 			o.members[0].Reachable, o.members[0].Postgres, o.members[0].LSN = true, api.Replica, 950
 		}, api.FailoverRequest{}, "n2", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := failoverObservation{lastPrimary: "n1", syncLeader: "n1",
-				syncStandbys: []string{"n2"}, optime: 1000, members: []api.MemberStatus{
+			o := failoverObservation{commits: gate.Commits{Last: "n1", Standbys: []string{"n2"}},
+				optime: 1000, members: []api.MemberStatus{
 					{Name: "n1", Role: cluster.RoleData},
 					{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, LSN: 900},
 					{Name: "w", Role: cluster.RoleWitness, Reachable: true},

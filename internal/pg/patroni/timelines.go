@@ -9,6 +9,9 @@ import (
 // TimelineRulesKey is the place of [TimelineRules] in the dynamic configuration. Patroni itself ignores it.
 const TimelineRulesKey = "pgha_timelines"
 
+// UnrecordedPromotions is the number of promotions that a lost node may have made without recording them in etcd.
+const UnrecordedPromotions = 10
+
 // TimelineRules tell the launcher about promotions that other nodes may not have followed.
 type TimelineRules struct {
 	// System is the system identifier to which the rules apply: a major upgrade starts at timeline 1 again.

@@ -86,6 +86,9 @@ type SyncState struct {
 	Leader   string
 	Standbys []string
 	Quorum   int // 4.x: how many of Standbys must confirm; 0 when all named must
+	// Strict is set if the primary has lost its standbys in strict mode. Each commit that it acknowledged is on one of these nodes.
+	// See assets/launcher/pgha_strict.py.
+	Strict []string `json:",omitempty"`
 }
 
 // placeholderStandby is a standby name that no member can have.
@@ -170,11 +173,15 @@ func ParseView(scope string, kvs []KV) (ClusterView, error) {
 	v := ClusterView{ModRevisions: map[string]int64{}}
 	var errs []error
 	for _, kv := range kvs {
+		if key, ok := strings.CutPrefix(kv.Key, Prefix(scope)); ok {
+			v.ModRevisions[key] = kv.ModRevision
+		}
+	}
+	for _, kv := range kvs { // the sync key depends on the revision of another key
 		key, ok := strings.CutPrefix(kv.Key, Prefix(scope))
 		if !ok {
 			continue
 		}
-		v.ModRevisions[key] = kv.ModRevision
 		if err := v.parseKey(key, kv); err != nil {
 			errs = append(errs, fmt.Errorf("read key %s: %w", kv.Key, err))
 		}
@@ -200,7 +207,7 @@ func (v *ClusterView) parseKey(key string, kv KV) (err error) {
 		}
 		v.Paused = truthy(v.Config["pause"])
 	case KeySync:
-		v.Sync, err = parseSync(kv.Value)
+		v.Sync, err = parseSync(kv.Value, v.ModRevisions[KeyConfig])
 	case KeyStatus:
 		v.Status, err = parseStatus(kv.Value)
 	case KeyFailover:
@@ -248,16 +255,24 @@ func parseMember(data []byte) (MemberKey, error) {
 	}, err
 }
 
-func parseSync(data []byte) (SyncState, error) {
+// parseSync reads the sync key. configRev is the revision of the dynamic configuration.
+func parseSync(data []byte, configRev int64) (SyncState, error) {
 	var raw struct {
 		Leader  string `json:"leader"`
 		Standby string `json:"sync_standby"`
 		Quorum  int    `json:"quorum"`
+		Strict  struct {
+			Config int64    `json:"config"`
+			Nodes  []string `json:"nodes"`
+		} `json:"pgha_strict"`
 	}
 	if err := json.Unmarshal(data, &raw); err != nil {
 		return SyncState{}, err
 	}
 	s := SyncState{Leader: raw.Leader, Quorum: raw.Quorum}
+	if raw.Strict.Config == configRev && configRev != 0 { // a later configuration may have turned strict mode off
+		s.Strict = raw.Strict.Nodes
+	}
 	for name := range strings.SplitSeq(raw.Standby, ",") {
 		if name = strings.TrimSpace(name); name != "" && name != placeholderStandby {
 			s.Standbys = append(s.Standbys, name)

@@ -150,7 +150,7 @@ func TestScheduledFailoverRequest(t *testing.T) {
 func TestLeaderOnlySync(t *testing.T) {
 	data, err := LeaderOnlySync("n1")
 	must(t, err)
-	got, err := parseSync(data)
+	got, err := parseSync(data, 0)
 	must(t, err)
 	if diff := cmp.Diff(SyncState{Leader: "n1"}, got); diff != "" {
 		t.Errorf("%s: -want +got:\n%s", data, diff)

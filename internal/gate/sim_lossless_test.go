@@ -1,0 +1,116 @@
+package gate
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// These schedules lose a primary for good in the two states in which Patroni would promote no node, although one has every commit.
+// They have their own seeds, so that the other seeds keep their schedules.
+const firstLosslessSeed = 1 << 29
+
+// absentStandby is the value of synchronous_standby_names with which strict mode makes commits wait.
+const absentStandby = "absent"
+
+// strictProof is the field that the launcher adds to the sync key.
+type strictProof struct {
+	configRev int64
+	nodes     []string
+}
+
+func isLosslessSeed(seed uint64) bool { return seed >= firstLosslessSeed && seed < firstSiteSeed }
+
+func (w *world) planLosslessScenario() {
+	add := func(f fault) { w.faults = append(w.faults, &f) }
+	begin, outage := w.between(6*time.Second, 10*time.Second), w.between(12*time.Second, 30*time.Second)
+	w.etcd.synchronous = true
+	if w.seed%3 == 0 { // the target of a switchover is lost during its promotion
+		add(fault{kind: switchover, host: -2, point: -1, at: begin})
+		point := []failpoint{atSendClaim, atAdmit, atPromote}[w.rng.IntN(3)]
+		kind := []faultKind{powerOff, cutHost, stopAll, stopPgha}[w.rng.IntN(4)]
+		add(fault{kind: kind, host: -3, point: point, nth: 1, duration: outage})
+		return
+	}
+	w.setStrict(true)
+	for range 1 + w.rng.IntN(4) {
+		add(fault{kind: cutDirect, host: -1, point: -1, at: begin + w.between(0, time.Second), duration: w.between(time.Second, 8*time.Second)})
+	}
+	lostAt := begin + w.between(time.Second, 6*time.Second)
+	add(fault{kind: []faultKind{powerOff, cutHost, stopAll}[w.rng.IntN(3)], host: -1, point: -1, at: lostAt, duration: outage})
+	for strict := false; w.chance(400_000); strict = !strict {
+		lostAt -= w.between(0, 2*time.Second)
+		w.at(lostAt, func() { w.setStrict(strict) })
+	}
+}
+
+func (w *world) setStrict(strict bool) {
+	e := w.etcd
+	w.logf(nil, "strict mode: %t", strict)
+	e.rev++
+	e.strict, e.configRev = strict, e.rev
+}
+
+// validProof returns the nodes of the proof in the sync key, as patroni.ParseView does.
+func (e *etcd) validProof() []string {
+	if e.proof.configRev != e.configRev && e.w.disabled.enabled(guardStrictConfig) {
+		return nil
+	}
+	return e.proof.nodes
+}
+
+// nextProof is next_proof of pgha_strict.py. All other data nodes are members that Patroni may pick.
+func (p *patroni) nextProof(s snapshot) strictProof {
+	if !s.strict || !p.strict || s.sync.Leader != p.h.name || len(s.sync.Standbys) == 0 {
+		return strictProof{}
+	}
+	proof := strictProof{configRev: s.configRev}
+	for _, o := range p.h.w.data {
+		if o != p.h {
+			proof.nodes = append(proof.nodes, o.name)
+		}
+	}
+	return proof
+}
+
+// withoutStandby returns synchronous_standby_names for a primary that has none.
+func (p *patroni) withoutStandby() []string {
+	if p.strict {
+		return []string{absentStandby}
+	}
+	return nil
+}
+
+// loadConfig applies the configuration that a cycle has read. Patroni does so only after that cycle.
+func (p *patroni) loadConfig(s snapshot) {
+	pg := &p.h.pg
+	p.strict = s.strict
+	if len(pg.sync) == 0 || pg.sync[0] == absentStandby {
+		pg.sync = p.withoutStandby()
+	}
+}
+
+// countLosslessTakeover counts a takeover by a node that the sync key does not list.
+func (e *etcd) countLosslessTakeover(h *host, op Op) {
+	switch {
+	case op.Kind != Takeover || !e.synchronous || slices.Contains(e.sync.Standbys, h.name):
+	case op.SkipTimelines != 0:
+		e.w.counts.returns++
+	default:
+		e.w.counts.strictTakeovers++
+	}
+}
+
+func TestShortLosslessSimulation(t *testing.T) { simulateLossless(t, 300) }
+
+func simulateLossless(t *testing.T, n int) {
+	t.Helper()
+	c, bad := explore(firstLosslessSeed, n, 0)
+	if bad != nil {
+		reportViolation(t, *bad, newWorld(bad.seed, 0, true).runSchedule().trace(120))
+	}
+	t.Logf("%d schedules: %d returns of the last primary, %d takeovers in strict mode", c.schedules, c.returns, c.strictTakeovers)
+	if c.returns < n/20 || c.strictTakeovers < n/20 {
+		t.Error("too few takeovers by nodes outside the sync key")
+	}
+}

@@ -1,0 +1,192 @@
+package selffence
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"pgha/internal/model/cluster"
+)
+
+// The invariants.
+const (
+	laterStops     = "a node of the newest generation is stopped"
+	laterIsDown    = "the newest generation does not serve"
+	earlierServes  = "an earlier generation accepts writes"
+	lossIsHidden   = "the only copy of a commit is stopped without a word"
+	formerStaysOut = "a kept member has not rejoined"
+)
+
+func (w *simWorld) fail(invariant string, h *simHost) {
+	w.violations = append(w.violations, fmt.Sprintf("%s: %s at %s", invariant, h.member.Name, h.member.Addr))
+}
+
+// runSchedule creates a cluster with a remote replica, runs random steps, and then restores the link and the hosts.
+func runSchedule(t *testing.T, seed uint64, released bool, counts map[string]int) *simWorld {
+	dir, err := os.MkdirTemp("/dev/shm", "pgha-simulation-") // every mark is synced to disk
+	if err != nil {
+		dir = t.TempDir()
+	}
+	defer os.RemoveAll(dir)
+	w := &simWorld{t: t, random: rand.New(rand.NewPCG(seed, 1)), dir: dir, released: released, counts: counts}
+	first := &store{generation: Generation{Number: 1}, voters: map[netip.Addr]bool{netip.MustParseAddr("10.0.0.1"): true}, commits: map[int]bool{}}
+	w.stores, first.primary = []*store{first}, &simHost{}
+	w.join(first, "n1", cluster.RoleData, "")
+	w.join(first, "n2", cluster.RoleData, "")
+	w.join(first, "witness", cluster.RoleWitness, "")
+	w.join(first, "r1", cluster.RoleData, "west")
+	for range 10 + w.random.IntN(70) {
+		w.runRandomStep()
+		w.checkStoppedHosts()
+	}
+	w.heal()
+	w.checkOutcome()
+	return w
+}
+
+// heal restores the link and boots the hosts in a random order. The host that started the newest generation may stay off.
+func (w *simWorld) heal() {
+	w.linkIsCut = false
+	var lost *simHost
+	if newest := w.newestStore(); len(newest.voters) >= 3 && w.random.IntN(2) == 0 {
+		lost = w.hosts[slices.IndexFunc(w.hosts, func(h *simHost) bool { return h.member.Name == newest.generation.By || newest.generation.By == "" })]
+	}
+	w.record("heal", "")
+	for _, i := range w.random.Perm(len(w.hosts)) {
+		if h := w.hosts[i]; (h.Monitor == nil) != (h == lost) {
+			w.togglePower(h)
+		}
+		w.tick(pick(w, w.hosts))
+		w.checkStoppedHosts()
+	}
+	for range 6 {
+		w.tickAll(nil)
+		w.checkStoppedHosts()
+	}
+}
+
+// newestStore orders the generations by its own rule.
+func (w *simWorld) newestStore() *store {
+	newest := w.stores[0]
+	for _, s := range w.stores {
+		if s.generation.Number >= newest.generation.Number {
+			newest = s
+		}
+	}
+	return newest
+}
+
+// checkStoppedHosts checks the message of each host that has just gone out of service.
+func (w *simWorld) checkStoppedHosts() {
+	for _, h := range w.hosts {
+		if h.Monitor == nil || h.CanServe() || h.hasStopped {
+			continue
+		}
+		h.hasStopped = true
+		status := h.OutOfService()
+		w.record("stop", "of %s: %s", h.member.Name, status.Verdict)
+		for commit := range h.commits {
+			hasCopy := func(other *simHost) bool {
+				return other != h && (other.commits[commit] || other.aside[commit] || other.wasRolledBack)
+			}
+			if !slices.ContainsFunc(w.hosts, hasCopy) && !strings.Contains(status.Verdict, "may exist only on this node") {
+				w.fail(lossIsHidden, h)
+			}
+		}
+	}
+}
+
+func (w *simWorld) checkOutcome() {
+	s := w.newestStore()
+	var intact []*simHost // the running members of s that have joined it
+	votes := 0
+	for _, m := range s.members {
+		if h := w.hostAt(m.Addr); h.Monitor != nil && h.store == s && !h.wasRolledBack {
+			intact = append(intact, h)
+			if s.voters[m.Addr] {
+				votes++
+			}
+		}
+	}
+	for _, h := range intact {
+		if !h.CanServe() {
+			w.fail(laterStops, h)
+		}
+	}
+	if votes <= len(s.voters)/2 || !slices.Contains(intact, s.primary) { // an operator must recover the quorum or the primary
+		w.counts["needs a recovery"]++
+		return
+	}
+	if w.findPrimary(s) == nil {
+		w.fail(laterIsDown, s.primary)
+	}
+	for _, m := range s.members {
+		h := w.hostAt(m.Addr)
+		wasRemoved := slices.ContainsFunc(h.store.former, func(f cluster.FormerMember) bool { return f.Addr == m.Addr })
+		mustJoin := h.store == s || slices.Contains(s.generation.Ancestors, h.store.generation.ID) && !w.hasIndependentGeneration()
+		if h.Monitor != nil && !h.wasRolledBack && !wasRemoved && mustJoin && (h.store != s || !w.hasQuorum(h)) {
+			w.fail(formerStaysOut, h)
+		}
+	}
+	for _, earlier := range w.stores {
+		// The rule assumes that the two generations have a running member in common.
+		isShared := func(m cluster.Member) bool {
+			return w.hostAt(m.Addr).Monitor != nil && !w.hostAt(m.Addr).wasRolledBack && slices.ContainsFunc(s.members, sameHostAs(m))
+		}
+		if primary := w.findPrimary(earlier); earlier != s && primary != nil && slices.ContainsFunc(earlier.members, isShared) {
+			w.fail(earlierServes, primary)
+		}
+	}
+}
+
+// hasIndependentGeneration reports whether a generation is no ancestor of the newest. The members that it has stopped need a reset.
+func (w *simWorld) hasIndependentGeneration() bool {
+	newest := w.newestStore()
+	return slices.ContainsFunc(w.stores, func(s *store) bool {
+		return s != newest && !slices.Contains(newest.generation.Ancestors, s.generation.ID)
+	})
+}
+
+// TestGenerationSimulation runs PGHA_SCHEDULES seeds from PGHA_FIRST on.
+func TestGenerationSimulation(t *testing.T) {
+	first, schedules, counts := simSetting("PGHA_FIRST", 1), simSetting("PGHA_SCHEDULES", 150), map[string]int{}
+	for seed := first; seed < first+schedules; seed++ {
+		if w := runSchedule(t, seed, false, counts); len(w.violations) > 0 {
+			t.Fatalf("PGHA_FIRST=%d: %q\n%s", seed, w.violations, strings.Join(w.steps, "\n"))
+		}
+	}
+	t.Log(counts)
+	for _, kind := range []string{"planned move", "forced move", "follow", "join", "removal", "switchover", "rollback", "stop"} {
+		if counts[kind] < int(schedules)/10 {
+			t.Errorf("only %d steps of the kind %q in %d schedules", counts[kind], kind, schedules)
+		}
+	}
+}
+
+// With the logic of version 0.3.0, the first site stops the new primary and serves its own data.
+func TestSimulationFindsFaultsOfRelease(t *testing.T) {
+	missing := []string{laterStops, earlierServes, formerStaysOut}
+	for seed := uint64(1); len(missing) > 0 && seed <= 1000; seed++ {
+		for _, violation := range runSchedule(t, seed, true, map[string]int{}).violations {
+			if i := slices.IndexFunc(missing, func(invariant string) bool { return strings.HasPrefix(violation, invariant) }); i >= 0 {
+				t.Logf("seed %d: %s", seed, violation)
+				missing = slices.Delete(missing, i, i+1)
+			}
+		}
+	}
+	if len(missing) > 0 {
+		t.Errorf("no schedule shows that %q", missing)
+	}
+}
+
+func simSetting(variable string, fallback uint64) uint64 {
+	if n, err := strconv.ParseUint(os.Getenv(variable), 10, 64); err == nil {
+		return n
+	}
+	return fallback
+}
