@@ -1,6 +1,7 @@
 package node
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -37,6 +38,11 @@ func TestAssessWithSites(t *testing.T) {
 			"second data node to the active site"},
 		"site lost":       {func(o *observation) { down(o, 0, 1, 2); o.leader = "" }, api.NoLeader, "site main does not answer"},
 		"witness is left": {func(o *observation) { down(o, 0, 1); o.leader = "" }, api.NoLeader, "run on r1: pgha site move"},
+		"both disks rolled back": {func(o *observation) {
+			o.leader, o.members[0].Postgres, o.members[0].LacksCommits, o.members[1].LacksCommits = "", api.Replica, true, true
+		}, api.NoLeader, "r1 in site west has commits that n1 lacks: run systemctl stop pgha on n1 and n2, then on r1: pgha site move"},
+		"remote node is ahead": {func(o *observation) { down(o, 0); o.leader, o.members[1].Sync, o.members[3].LSN = "", false, 1 },
+			api.NoLeader, "if it is lost for good: r1 in site west has commits that n2 lacks"},
 		"sealed": {func(o *observation) { down(o, 3); o.leader, o.sites.sealedBy = "", "r1" }, api.NoLeader,
 			"pgha site move --allow-data-loss"},
 	} {
@@ -91,6 +97,21 @@ func TestRemoteLagIsUnknownWithoutPrimary(t *testing.T) {
 		o := observation{leader: leader, members: []api.MemberStatus{{Name: "r1"}}}
 		if o.applySites(twoSites(), nil); o.members[0].LagBytes != want {
 			t.Errorf("primary %q: lag %d, want %d", leader, o.members[0].LagBytes, want)
+		}
+	}
+}
+
+func TestSilentSiteNetworks(t *testing.T) {
+	for addr, want := range map[string]string{
+		"10.1.2.3": "10.0.0.0/8", "192.0.2.7": "192.0.2.0/24", "fd00:1::7": "fc00::/7", "2001:db8:1:2::7": "2001:db8:1::/48",
+	} {
+		w := twoSites()
+		w.Members[3].Addr = netip.MustParseAddr(addr)
+		if got := w.SilentSiteNetworks("n1", nil); len(got) != 1 || got[0].String() != want {
+			t.Errorf("%s is silent: %v, want %s", addr, got, want)
+		}
+		if got := w.SilentSiteNetworks("n1", map[string]api.Report{"r1": {}}); len(got) != 0 {
+			t.Errorf("%s answers: %v", addr, got)
 		}
 	}
 }

@@ -68,6 +68,9 @@ func TestAssess(t *testing.T) {
 			o.members[0].Postgres = api.Replica
 		}, api.NoLeader, false, "n2 does not answer",
 			"n1 has every acknowledged commit; if it is not promoted within seconds: pgha failover", false},
+		{"strict mode, and the replica had left the sync key", func(o *observation) {
+			o.leader, o.strictCopies, o.members[0].Reachable, o.members[1].Sync = "", []string{"n2"}, false, false
+		}, api.NoLeader, false, "no primary", "n2 has every acknowledged commit; if it is not promoted", false},
 		{"the replica's disk was rolled back", func(o *observation) {
 			o.leader, o.members[0].Reachable, o.members[1].LacksCommits = "", false, true
 		}, api.NoLeader, false, "no primary", "no replica can take over: n2 lacks acknowledged commits", false},

@@ -20,7 +20,7 @@ const (
 	maxMinorGap = 10 * time.Second
 )
 
-var faults = slices.Concat(hostFaults, networkFaults, processFaults, etcdFaults, clockFaults, diskFaults, rollbackFaults,
+var faults = slices.Concat(hostFaults, networkFaults, processFaults, etcdFaults, clockFaults, diskFaults, rollbackFaults, losslessFaults,
 	commitFaults, cpuFaults, sequenceFaults)
 
 var hostFaults = []fault{

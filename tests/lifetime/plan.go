@@ -30,6 +30,10 @@ const (
 	addRemoteNode action = "join of a remote node"
 	plannedMove   action = "planned site move and back"
 	forcedMove    action = "forced site move and back"
+	// These three are forced moves too.
+	grownSite       action = "move to a site that gains nodes, and back"
+	removedAndMoved action = "removal of the remote node, which takes over, and move back"
+	rolledBackSite  action = "rollback of the first site, move and back"
 )
 
 type targetKind string
@@ -81,13 +85,14 @@ var kinds = []struct {
 // step holds all random choices of one step, so that a seed gives the same commands on a machine of any speed.
 type step struct {
 	kind
-	siteAction      action  // precedes the action, or is ""
-	host            string  // the data node on which commands run
-	idle            bool    // no client writes during the action
-	variant         bool    // selects between two forms of the action, such as a full and an incremental backup
-	hasRestorePoint bool    // the step ends with a restore point
-	targetStep      int     // the earlier step that contains the target
-	fraction        float64 // the position of a target time in that step, and of the inner point in the restorable range
+	siteAction      action   // precedes the action, or is ""
+	bootOrder       []string // of the first site's hosts in siteAction
+	host            string   // the data node on which commands run
+	idle            bool     // no client writes during the action
+	variant         bool     // selects between two forms of the action, such as a full and an incremental backup
+	hasRestorePoint bool     // the step ends with a restore point
+	targetStep      int      // the earlier step that contains the target
+	fraction        float64  // the position of a target time in that step, and of the inner point in the restorable range
 }
 
 func (s step) String() string {
@@ -146,15 +151,20 @@ func newPlan(seed uint64, n int) plan {
 	return p
 }
 
+var forcedMoves = []action{forcedMove, grownSite, removedAndMoved, rolledBackSite}
+
 func addSiteActions(random *rand.Rand, steps []step) {
 	steps[0].siteAction = addRemoteNode
 	for i := 1; i < len(steps); i++ {
-		switch n := random.IntN(6); {
-		case n == 0 && !canUndo(steps[:i]): // the model expects an undo to return to the previous branch
-			steps[i].siteAction = forcedMove
-		case n <= 1:
+		switch n := random.IntN(8); {
+		case n < len(forcedMoves) && !canUndo(steps[:i]): // the model expects an undo to return to the previous branch
+			steps[i].siteAction = forcedMoves[n]
+		case n <= len(forcedMoves):
 			steps[i].siteAction = plannedMove
 		}
+		order := []string{"n1", "n2", "witness"}
+		random.Shuffle(len(order), func(a, b int) { order[a], order[b] = order[b], order[a] })
+		steps[i].bootOrder = order
 	}
 }
 

@@ -36,8 +36,10 @@ func TestTwentyShortPlansCoverEveryKind(t *testing.T) {
 			t.Errorf("no plan contains %v", k.kind)
 		}
 	}
-	if !seen[kind{action: plannedMove}] || !seen[kind{action: forcedMove}] {
-		t.Error("the plans lack a planned or a forced site move")
+	for _, move := range append([]action{plannedMove}, forcedMoves...) {
+		if !seen[kind{action: move}] {
+			t.Errorf("no plan contains the action %q", move)
+		}
 	}
 	if len(repositories) != 2 {
 		t.Error("all plans use the same kind of repository")

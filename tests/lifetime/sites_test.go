@@ -4,6 +4,7 @@ package lifetime
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,18 +13,26 @@ import (
 	"pgha/tests/safety"
 )
 
-const remoteHost = "r1"
+const remoteHost, siteRTT = "r1", 80 * time.Millisecond
 
 // runSiteAction ends with the first site active, as the other actions expect.
 func (r *run) runSiteAction(t *testing.T, s step, probes int) {
 	switch s.siteAction {
 	case addRemoteNode:
-		r.JoinSite(t, s.host, remoteHost, "west", 80*time.Millisecond)
+		r.JoinSite(t, s.host, remoteHost, "west", siteRTT)
 		return
 	case plannedMove:
 		r.pgha(t, remoteHost, "site", "move", "--yes")
 	case forcedMove:
 		r.loseFirstSite(t)
+		r.powerOn(t, s.bootOrder...)
+	case grownSite:
+		r.loseFirstSite(t)
+		r.returnToGrownSite(t, s)
+	case removedAndMoved:
+		r.moveAfterRemoval(t, s)
+	case rolledBackSite:
+		r.rollBackFirstSite(t, s)
 	default:
 		return
 	}
@@ -44,7 +53,7 @@ func (r *run) awaitRecoveryPoint(t *testing.T, host string) {
 	})
 }
 
-// loseFirstSite forces a move that loses commits, and then boots the first site.
+// loseFirstSite forces a move that loses commits. The first site stays off.
 func (r *run) loseFirstSite(t *testing.T) {
 	start := time.Now()
 	r.awaitRecoveryPoint(t, remoteHost)
@@ -54,7 +63,11 @@ func (r *run) loseFirstSite(t *testing.T) {
 	r.stopWrites()
 	r.powerOff(t, allHosts...)
 	clustertest.Must(t, r.Lab.Rejoin(remoteHost))
+	r.forceMove(t, start)
+}
 
+// forceMove moves to the remote node, which must have all commits from before start.
+func (r *run) forceMove(t *testing.T, start time.Time) {
 	var answer struct{ Result api.SiteMoveResult }
 	clustertest.Decode(t, r.pgha(t, remoteHost, "site", "move", "--yes", "--json", "--allow-data-loss"), &answer)
 	announced := answer.Result.LostAfter
@@ -69,5 +82,63 @@ func (r *run) loseFirstSite(t *testing.T) {
 	r.model.fork(time.Now(), got)
 	r.version = v
 	r.logf(t, "    branch %d starts with %d rows, complete until %s", r.model.currentBranch(), len(got), formatTimestamp(announced))
-	r.powerOn(t, allHosts...)
+}
+
+// returnToGrownSite boots the first site while only nodes that it does not know are running, and then removes these.
+func (r *run) returnToGrownSite(t *testing.T, s step) {
+	const dataNode, witness = "r2", "rw"
+	for _, host := range []string{dataNode, witness} {
+		var flags []string
+		if host == witness {
+			flags = []string{"--witness"}
+		}
+		if r.Host(host) == nil {
+			r.JoinSite(t, remoteHost, host, "west", siteRTT, flags...)
+			continue
+		}
+		r.reinstall(t, host)
+		r.MustJoin(t, host, r.JoinToken(t, remoteHost, append([]string{"token", "create", "--json"}, flags...)...), flags...)
+	}
+	r.AwaitStatus(t, remoteHost, "automatic failover in the new site", func(s api.Status) bool { return s.Survives })
+	r.pgha(t, remoteHost, "switchover", "--yes", dataNode)
+	r.powerOff(t, remoteHost)
+	r.powerOn(t, s.bootOrder...)
+	r.startWrites(t) // through the first site
+	r.powerOn(t, remoteHost)
+	r.AwaitHealthy(t)
+	r.pgha(t, remoteHost, "switchover", "--yes", remoteHost)
+	for _, host := range []string{witness, dataNode} {
+		r.pgha(t, remoteHost, "member", "remove", "--yes", "--allow-even", host)
+		r.powerOff(t, host)
+	}
+}
+
+// moveAfterRemoval changes the members on one side of a broken link, and starts a generation on the other.
+func (r *run) moveAfterRemoval(t *testing.T, s step) {
+	start := time.Now()
+	r.awaitRecoveryPoint(t, remoteHost)
+	clustertest.Must(t, r.Lab.Isolate(remoteHost))
+	r.pgha(t, s.host, "member", "remove", "--yes", remoteHost)
+	r.stopWrites()
+	r.forceMove(t, start)
+	clustertest.Must(t, r.Lab.Rejoin(remoteHost))
+}
+
+// rollBackFirstSite leaves the remote node with the only copy of some commits, and follows the advice of the status.
+func (r *run) rollBackFirstSite(t *testing.T, s step) {
+	r.SnapshotData(t, "n1", "n2")
+	r.changeFixture(t, 20)
+	r.stopWrites()
+	start := time.Now()
+	r.awaitRecoveryPoint(t, remoteHost)
+	r.awaitRecoveryPoint(t, remoteHost) // the write lease has recorded the last commit by now
+	r.powerOff(t, allHosts...)
+	r.RollBackData(t, "n1", "n2")
+	r.powerOn(t, s.bootOrder...)
+	r.AwaitStatus(t, s.host, "the advice to move", func(s api.Status) bool {
+		return strings.Contains(strings.Join(s.ToDo, " "), "then on "+remoteHost+": pgha site move")
+	})
+	r.powerOff(t, "n1", "n2")
+	r.forceMove(t, start)
+	r.powerOn(t, "n1", "n2")
 }

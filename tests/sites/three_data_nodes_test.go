@@ -4,11 +4,13 @@ package sites
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"pgha/api"
 	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/safety"
 )
 
 // TestThreeDataNodes has all of them in the active site.
@@ -40,6 +42,7 @@ func TestThreeDataNodes(t *testing.T) {
 		c.AwaitCommit(t, w)
 		clustertest.Must(t, c.PowerOn(clustertest.Within(t, clustertest.Timeout), lost))
 	})
+	c.Scenario(t, "strict_without_synchronous_replica", func(t *testing.T) { loseStrictPrimary(t, c) })
 	c.Step(t, "maintenance_and_rolling_restart", func(t *testing.T, _ *testbed.Writer) {
 		sync := replica(c.AwaitHealthy(t), true)
 		c.MustRun(t, "n1", "maintenance", "enter", "--yes", sync)
@@ -47,4 +50,36 @@ func TestThreeDataNodes(t *testing.T) {
 		c.AwaitHealthy(t)
 		c.MustRun(t, "n1", "restart", "--rolling", "--yes")
 	})
+}
+
+// loseStrictPrimary cuts the primary off from both replicas, and then its power. Either replica may have confirmed the last commit.
+func loseStrictPrimary(t *testing.T, c *clustertest.Cluster) {
+	primary := c.AwaitHealthy(t).Leader
+	replicas := slices.DeleteFunc([]string{"n1", "n2", "n3"}, func(host string) bool { return host == primary })
+	c.MustRun(t, primary, "config", "set", "--yes", "strict=on")
+	w := startWriter(t, c, primary)
+	c.AwaitCommit(t, w)
+	for _, replica := range replicas {
+		onHost(t, c, replica, "nft 'table inet wal { chain out { type filter hook output priority 0; oif != lo tcp dport 5442 drop; }; }'")
+	}
+	c.AwaitCondition(t, primary, api.CodeStrictWritesWait)
+	powerOff(t, c, primary)
+	writes := w.Stop()
+	for _, replica := range replicas {
+		onHost(t, c, replica, "nft delete table inet wal")
+	}
+	c.AwaitStatus(t, replicas[0], "the name of the node with all commits", func(s api.Status) bool {
+		return !s.Promise.AtRisk && strings.Contains(strings.Join(s.ToDo, "\n"), "has every acknowledged commit")
+	})
+	c.MustRun(t, replicas[0], "failover", "--yes")
+	s := c.AwaitStatus(t, replicas[0], "the record of the failover", func(s api.Status) bool { return s.FailoverSummary() != "" })
+	if !strings.Contains(s.FailoverSummary(), "No acknowledged commit was lost") {
+		t.Errorf("status says: %s", s.FailoverSummary())
+	}
+	if lost := lostRows(t, c, s.Leader, writes); len(lost) > 0 {
+		safety.LostCommits.Errorf(t, "%d commits are lost", len(lost))
+	}
+	powerOn(t, c, primary)
+	c.AwaitHealthy(t)
+	c.MustRun(t, "n1", "config", "unset", "--yes", "strict")
 }

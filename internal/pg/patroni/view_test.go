@@ -156,3 +156,13 @@ func TestLeaderOnlySync(t *testing.T) {
 		t.Errorf("%s: -want +got:\n%s", data, diff)
 	}
 }
+
+func TestStrictProofNeedsItsConfiguration(t *testing.T) {
+	sync := KV{Key: Prefix("c") + KeySync, Value: []byte(`{"leader":"n1","sync_standby":null,"pgha_strict":{"config":7,"nodes":["n2"]}}`)}
+	for configRev, want := range map[int64]int{7: 1, 8: 0} {
+		v, err := ParseView("c", []KV{sync, {Key: Prefix("c") + KeyConfig, Value: []byte("{}"), ModRevision: configRev}})
+		if err != nil || len(v.Sync.Strict) != want {
+			t.Errorf("configuration at revision %d: %+v, %v", configRev, v.Sync, err)
+		}
+	}
+}

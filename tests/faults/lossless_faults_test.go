@@ -1,0 +1,80 @@
+//go:build full
+
+package faults
+
+import (
+	"bufio"
+	"fmt"
+	"slices"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/gate"
+)
+
+// losslessFaults leave a node that has every commit outside Patroni's sync key. No operator may be needed.
+var losslessFaults = []fault{
+	{
+		name: "strict-out-of-sync", description: "in strict mode the replica leaves the synchronous set; then the primary's host loses power",
+		quick: true, expect: expectFailover, maxGap: 2 * waitTimeout, script: losePrimaryOutOfSync,
+	},
+	{
+		name: "switchover-target-lost", description: "the target of a switchover loses power before it accepts writes",
+		quick: true, expect: expectNoFailover, maxGap: waitTimeout, script: loseSwitchoverTarget,
+	},
+}
+
+func losePrimaryOutOfSync(r *trial) {
+	r.configure(r.primary, "set", "strict=on")
+	heal := r.partition(r.primary, r.replica)
+	_, err := r.WaitStatus(timeoutContext(r.T, waitTimeout), "witness", "the replica to leave the synchronous set", func(s api.Status) bool {
+		return s.Leader == r.primary && !slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Sync })
+	})
+	r.must(err)
+	r.powerOff(r.primary)
+	heal()
+	r.awaitLosslessFailover(r.replica)
+	r.powerOn(r.primary)
+	r.waitForWriteOn(r.replica)
+	r.configure(r.replica, "unset", "strict")
+}
+
+func loseSwitchoverTarget(r *trial) {
+	// The promotion runs its recovery_end_command before PostgreSQL accepts writes.
+	const delay = "recovery_end_command"
+	_, err := r.execSQL(timeoutContext(r.T, waitTimeout), r.replica, "RESET ROLE",
+		fmt.Sprintf("ALTER SYSTEM SET %s = 'sleep 5'", delay), "SELECT pg_reload_conf()")
+	r.must(err)
+	cmd := r.Host(r.replica).Command(timeoutContext(r.T, waitTimeout), bin, "switchover", "--yes")
+	out, err := cmd.StdoutPipe()
+	r.must(err)
+	cmd.Stderr = cmd.Stdout
+	r.must(cmd.Start())
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if strings.Contains(lines.Text(), "is being promoted") {
+			r.powerOff(r.replica)
+		}
+	}
+	if cmd.Wait() == nil {
+		r.Fatal("the switchover has finished")
+	}
+	r.awaitLosslessFailover(r.primary)
+	r.waitForWriteOn(r.primary)
+	r.powerOn(r.replica)
+	r.waitFor("the reset of "+delay, func() error {
+		_, err := r.execSQL(timeoutContext(r.T, waitTimeout), r.replica, "RESET ROLE", "ALTER SYSTEM RESET "+delay, "SELECT pg_reload_conf()")
+		return err
+	})
+}
+
+// awaitLosslessFailover waits until host is the primary, and checks the record of that failover.
+func (r *trial) awaitLosslessFailover(host string) {
+	r.Helper()
+	s, err := r.WaitStatus(timeoutContext(r.T, waitTimeout), host, "a failover to "+host, func(s api.Status) bool {
+		return s.Leader == host && s.FailoverSummary() != "" && s.Gate.Failovers[0].To == host
+	})
+	r.must(err)
+	if s.Gate.Failovers[0].Loss != gate.LossNone {
+		r.Errorf("status says: %s", s.FailoverSummary())
+	}
+}
