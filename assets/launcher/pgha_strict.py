@@ -18,12 +18,14 @@ UNKNOWN_STANDBY = '.'
 Proof = dict[str, Any]
 
 
+def is_configured(cluster: Any) -> bool:
+    return bool((cluster.config.data.get('postgresql') or {}).get(FIELD))
+
+
 def next_proof(ha: Any, stored: Optional[Proof]) -> Optional[Proof]:
     """Returns the proof that holds throughout this cycle, or None. stored is the valid proof in the sync key."""
     cluster, name = ha.cluster, ha.state_handler.name
-    configured = (cluster.config.data.get('postgresql') or {}).get(FIELD)
-    loaded = ha.state_handler.config.get(FIELD)  # Patroni loads a new configuration only after the cycle
-    if not configured or not loaded or cluster.sync.leader != name or getattr(cluster.sync, 'quorum', 0):
+    if not is_configured(cluster) or cluster.sync.leader != name or getattr(cluster.sync, 'quorum', 0):
         return None
     holders = {standby.strip() for standby in (cluster.sync.sync_standby or '').split(',')} - {''}
     if stored:
@@ -59,6 +61,8 @@ def install() -> None:
         sync, config = self.cluster.sync, self.cluster.config
         if not sync or not sync.leader or not config:
             return process(self)
+        if is_configured(self.cluster):  # Patroni loads a new configuration only after the cycle, which may release the standby
+            self.state_handler.config._config[FIELD] = True
         stored = proofs.get(str(sync[0]))
         if stored and stored['config'] != int(config[0]):
             stored = None

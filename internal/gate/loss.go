@@ -6,7 +6,7 @@ type Loss string
 // The values of [Loss].
 const (
 	LossNone            Loss = "none"             // the node had every commit, and all WAL up to the watermark
-	LossMissing         Loss = "missing"          // the node's WAL ends before the watermark; never recorded, as such a node is not promoted
+	LossMissing         Loss = "missing"          // the node's WAL ends before the watermark; such a node is not promoted
 	LossAsync           Loss = "async"            // replication was asynchronous
 	LossForced          Loss = "forced"           // an operator removed the watermark
 	LossUnverified      Loss = "unverified"       // the sync key or the watermark gave no proof

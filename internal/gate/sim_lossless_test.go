@@ -34,7 +34,8 @@ func (w *world) planLosslessScenario() {
 	}
 	w.setStrict(true)
 	for range 1 + w.rng.IntN(4) {
-		add(fault{kind: cutDirect, host: -1, point: -1, at: begin + w.between(0, time.Second), duration: w.between(time.Second, 8*time.Second)})
+		add(fault{kind: cutDirect, host: -1, point: -1, at: begin + w.between(0, time.Second),
+			duration: w.between(time.Second, 8*time.Second)})
 	}
 	lostAt := begin + w.between(time.Second, 6*time.Second)
 	add(fault{kind: []faultKind{powerOff, cutHost, stopAll}[w.rng.IntN(3)], host: -1, point: -1, at: lostAt, duration: outage})

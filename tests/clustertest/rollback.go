@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// onDataDisk runs a script in the directory that contains a host's data directory. The host may be frozen or off.
+// onDataDisk runs a script in the directory that contains a host's data directory. The host may be frozen.
 func (r *Cluster) onDataDisk(t *testing.T, host, script string) {
 	t.Helper()
 	cmd := exec.CommandContext(Within(t, Timeout), "sh", "-ec", `cd "$0"/postgres/[0-9]*; `+script, r.Host(host).Path("/var/lib/pgha"))
@@ -19,7 +19,7 @@ func (r *Cluster) SnapshotData(t *testing.T, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
 		Must(t, r.Host(host).Freeze())
-		r.onDataDisk(t, host, `cp -a data "$0"/disk-snapshot`)
+		r.onDataDisk(t, host, `cp -a data "$0"/disk-snapshot; sync`)
 		Must(t, r.Host(host).Thaw())
 	}
 }
@@ -28,6 +28,8 @@ func (r *Cluster) SnapshotData(t *testing.T, hosts ...string) {
 func (r *Cluster) RollBackData(t *testing.T, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
-		r.onDataDisk(t, host, `rm -r data; mv "$0"/disk-snapshot data`)
+		Must(t, r.Host(host).PowerOn(Within(t, Timeout))) // without pgha
+		r.onDataDisk(t, host, `rm -r data; mv "$0"/disk-snapshot data; sync`)
+		Must(t, r.Host(host).PowerOff())
 	}
 }

@@ -40,6 +40,8 @@ type guard struct {
 var guards = map[string]guard{
 	"task pooler-version":                {"settings.warnOfTransactionPooling", "TransactionPoolingNotes"}, // a refusal counts as an unknown version
 	"route PUT /v1/floating/connections": {"floating.share", "Resets"},
+	// The receiver sets the previous policy, so no request has this field.
+	"task try-firewall at POST /v1/firewall/try .previous.silentsites": {"perimeter.startLocalTrial", "Previous"},
 }
 
 func TestReleaseAcceptsRequests(t *testing.T) {

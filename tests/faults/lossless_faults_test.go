@@ -27,7 +27,7 @@ var losslessFaults = []fault{
 func losePrimaryOutOfSync(r *trial) {
 	r.configure(r.primary, "set", "strict=on")
 	heal := r.partition(r.primary, r.replica)
-	_, err := r.WaitStatus(timeoutContext(r.T, waitTimeout), "witness", "the replica to leave the synchronous set", func(s api.Status) bool {
+	_, err := r.WaitStatus(timeoutContext(r.T, waitTimeout), "witness", "no replica to be synchronous", func(s api.Status) bool {
 		return s.Leader == r.primary && !slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Sync })
 	})
 	r.must(err)
@@ -62,7 +62,8 @@ func loseSwitchoverTarget(r *trial) {
 	r.waitForWriteOn(r.primary)
 	r.powerOn(r.replica)
 	r.waitFor("the reset of "+delay, func() error {
-		_, err := r.execSQL(timeoutContext(r.T, waitTimeout), r.replica, "RESET ROLE", "ALTER SYSTEM RESET "+delay, "SELECT pg_reload_conf()")
+		_, err := r.execSQL(timeoutContext(r.T, waitTimeout), r.replica, "RESET ROLE",
+			"ALTER SYSTEM RESET "+delay, "SELECT pg_reload_conf()")
 		return err
 	})
 }

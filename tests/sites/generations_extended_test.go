@@ -9,6 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
 )
@@ -40,7 +41,10 @@ func TestFirstSiteKnowsNoRunningNode(t *testing.T) {
 	c.MustRun(t, "r1", "switchover", "--yes", "r2")
 	powerOff(t, c, "r1")
 
-	w := startWriter(t, c, "n1", "n2")
+	ca, err := c.CA("r2")
+	clustertest.Must(t, err)
+	w := testbed.NewWriter(t.Context(), c.Lab, ca, c.NextID(), c.Addr("n1"), c.Addr("n2"))
+	t.Cleanup(func() { w.Stop() })
 	powerOn(t, c, firstSite...)
 	c.AwaitCommit(t, w)
 	powerOn(t, c, "r1")

@@ -72,7 +72,8 @@ func (n *Monitor) handleMembership(w http.ResponseWriter, r *http.Request) {
 		resp.Removed, err = n.LookupRemoval(r.Context(), id.Node, req.MemberID)
 	}
 	// A caller that names no generation believes any answer, although it may have joined a later generation.
-	if resp.Removed != nil && resp.Removed.Why == whyUnlisted && node.CallerGeneration(r).Number == 0 && cluster.HasSites(n.World().Members) {
+	unlisted := resp.Removed != nil && resp.Removed.Why == whyUnlisted
+	if unlisted && node.CallerGeneration(r).Number == 0 && cluster.HasSites(n.World().Members) {
 		err = cluster.Errorf(cluster.CodeUnavailable, "this node has no record of %s", id.Node)
 	}
 	api.Reply(w, resp, err)

@@ -34,7 +34,8 @@ func runSchedule(t *testing.T, seed uint64, released bool, counts map[string]int
 	}
 	defer os.RemoveAll(dir)
 	w := &simWorld{t: t, random: rand.New(rand.NewPCG(seed, 1)), dir: dir, released: released, counts: counts}
-	first := &store{generation: Generation{Number: 1}, voters: map[netip.Addr]bool{netip.MustParseAddr("10.0.0.1"): true}, commits: map[int]bool{}}
+	first := &store{generation: Generation{Number: 1}, voters: map[netip.Addr]bool{netip.MustParseAddr("10.0.0.1"): true},
+		commits: map[int]bool{}}
 	w.stores, first.primary = []*store{first}, &simHost{}
 	w.join(first, "n1", cluster.RoleData, "")
 	w.join(first, "n2", cluster.RoleData, "")
@@ -54,7 +55,8 @@ func (w *simWorld) heal() {
 	w.linkIsCut = false
 	var lost *simHost
 	if newest := w.newestStore(); len(newest.voters) >= 3 && w.random.IntN(2) == 0 {
-		lost = w.hosts[slices.IndexFunc(w.hosts, func(h *simHost) bool { return h.member.Name == newest.generation.By || newest.generation.By == "" })]
+		isAuthor := func(h *simHost) bool { return h.member.Name == newest.generation.By || newest.generation.By == "" }
+		lost = w.hosts[slices.IndexFunc(w.hosts, isAuthor)]
 	}
 	w.record("heal", "")
 	for _, i := range w.random.Perm(len(w.hosts)) {

@@ -173,7 +173,8 @@ func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (a
 	}
 	o := observeFailover(ctx, n, l, serving)
 	c, err := decideFailover(o, req)
-	return api.FailoverPlan{Promotes: c, Candidates: o.candidates(), Alternative: node.AnalyzeLoss(o.commits, o.members).Alternative(c.Name)}, err
+	alternative := node.AnalyzeLoss(o.commits, o.members).Alternative(c.Name)
+	return api.FailoverPlan{Promotes: c, Candidates: o.candidates(), Alternative: alternative}, err
 }
 
 func neverHadPrimaryError() error {

@@ -187,7 +187,8 @@ func TestDecideFailover(t *testing.T) {
 			api.FailoverRequest{AllowDataLoss: true}, "", "nofailover"},
 		{"not in sync", func(o *failoverObservation) { o.commits.Standbys = nil }, api.FailoverRequest{}, "",
 			"may lose what n1 acknowledged alone: a known lag of 100 B"},
-		{"not in sync, allowed", func(o *failoverObservation) { o.commits.Standbys = nil }, api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
+		{"not in sync, allowed", func(o *failoverObservation) { o.commits.Standbys = nil },
+			api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
 		{"in another's sync key", func(o *failoverObservation) {
 			o.commits = gate.NewCommits(gate.Record{Owner: "n1"}, gate.Sync{Leader: "n3", Standbys: []string{"n2"}}, false)
 		}, api.FailoverRequest{}, "", "--allow-data-loss"},
