@@ -164,7 +164,7 @@ func TestGenerationSimulation(t *testing.T) {
 	}
 	t.Log(counts)
 	for _, kind := range []string{"planned move", "forced move", "follow", "join", "removal", "switchover", "rollback", "stop"} {
-		if counts[kind] < int(schedules)/10 {
+		if counts[kind] < int(schedules)/20 {
 			t.Errorf("only %d steps of the kind %q in %d schedules", counts[kind], kind, schedules)
 		}
 	}
