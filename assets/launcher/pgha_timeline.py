@@ -35,6 +35,19 @@ def reserve(wal_dir: str, current: int, first_free: int) -> None:
             path.write_bytes(PLACEHOLDER)
 
 
+def complete_history(wal_dir: str) -> None:
+    """Writes the files below the newest history file that a base backup omits. A standby on an earlier timeline needs them all."""
+    newest = next((path for path in history_files(wal_dir) if path.read_bytes() not in (PLACEHOLDER, b'')), None)
+    if not newest:
+        return
+    entries = [line for line in newest.read_bytes().splitlines(keepends=True) if line[:1].isdigit()]
+    ancestors = {int(line.split()[0]): b''.join(entries[:i]) for i, line in enumerate(entries)}
+    for timeline in range(2, int(newest.stem, 16)):
+        path = Path(wal_dir, '%08X.history' % timeline)
+        if not path.exists():
+            path.write_bytes(ancestors.get(timeline) or PLACEHOLDER)
+
+
 def release_unused(wal_dir: str) -> None:
     """Removes the placeholders of an interrupted promotion. PostgreSQL would take the last one as its recovery target, and not start."""
     for path in history_files(wal_dir):
@@ -56,6 +69,10 @@ def install() -> None:
     def pre_promote_and_reserve(self: Any) -> bool:
         if not pre_promote(self):
             return False
+        try:
+            complete_history(self.wal_dir)
+        except (OSError, ValueError) as e:  # a primary matters more than a standby that is far behind
+            logger.warning('pgha: cannot complete the timeline history files: %r', e)
         first_free = getattr(self, 'first_free_timeline', 0)
         try:
             if first_free and not any(int(path.stem, 16) >= first_free for path in history_files(self.wal_dir)):

@@ -4,7 +4,6 @@ package faults
 
 import (
 	"bufio"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -41,10 +40,12 @@ func losePrimaryOutOfSync(r *trial) {
 
 func loseSwitchoverTarget(r *trial) {
 	// The promotion runs its recovery_end_command before PostgreSQL accepts writes.
-	const delay = "recovery_end_command"
-	_, err := r.execSQL(timeoutContext(r.T, waitTimeout), r.replica, "RESET ROLE",
-		fmt.Sprintf("ALTER SYSTEM SET %s = 'sleep 5'", delay), "SELECT pg_reload_conf()")
-	r.must(err)
+	alterSystem := func(change string) error {
+		_, err := r.Pgha(timeoutContext(r.T, waitTimeout), r.replica, "psql", "--node", r.replica, "-Xq", "-v", "ON_ERROR_STOP=1",
+			"-c", "ALTER SYSTEM "+change, "-c", "SELECT pg_reload_conf()")
+		return err
+	}
+	r.must(alterSystem("SET recovery_end_command = 'sleep 5'"))
 	cmd := r.Host(r.replica).Command(timeoutContext(r.T, waitTimeout), bin, "switchover", "--yes")
 	out, err := cmd.StdoutPipe()
 	r.must(err)
@@ -61,11 +62,7 @@ func loseSwitchoverTarget(r *trial) {
 	r.awaitLosslessFailover(r.primary)
 	r.waitForWriteOn(r.primary)
 	r.powerOn(r.replica)
-	r.waitFor("the reset of "+delay, func() error {
-		_, err := r.execSQL(timeoutContext(r.T, waitTimeout), r.replica, "RESET ROLE",
-			"ALTER SYSTEM RESET "+delay, "SELECT pg_reload_conf()")
-		return err
-	})
+	r.waitFor("the reset of recovery_end_command", func() error { return alterSystem("RESET recovery_end_command") })
 }
 
 // awaitLosslessFailover waits until host is the primary, and checks the record of that failover.
