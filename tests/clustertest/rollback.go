@@ -1,8 +1,13 @@
 package clustertest
 
 import (
+	"errors"
 	"os/exec"
+	"strings"
 	"testing"
+
+	"pgha/api"
+	"pgha/internal/lab/testbed"
 )
 
 // onDataDisk runs a script in the directory that contains a host's data directory. The host may be frozen.
@@ -31,5 +36,25 @@ func (r *Cluster) RollBackData(t *testing.T, hosts ...string) {
 		Must(t, r.Host(host).PowerOn(Within(t, Timeout))) // without pgha
 		r.onDataDisk(t, host, `rm -r data; mv "$0"/disk-snapshot data; sync`)
 		Must(t, r.Host(host).PowerOff())
+	}
+}
+
+// AwaitNoQuorum waits until a host's etcd member has noticed the loss of the other voters.
+func (r *Cluster) AwaitNoQuorum(t *testing.T, host string) {
+	t.Helper()
+	r.AwaitStatus(t, host, "the loss of the quorum", func(s api.Status) bool { return s.Conditions.Has(api.CodeQuorumLost) })
+}
+
+// AwaitGeneration waits until the hosts have heard of a later generation since their last start.
+func (r *Cluster) AwaitGeneration(t *testing.T, hosts ...string) {
+	t.Helper()
+	for _, host := range hosts {
+		Must(t, testbed.Until(Within(t, Timeout), host+" to hear of the new generation", func() error {
+			log := r.Stderr(host)
+			if strings.LastIndex(log, "following a new generation") <= strings.LastIndex(log, " has started") {
+				return errors.New("its log does not say so")
+			}
+			return nil
+		}))
 	}
 }

@@ -103,8 +103,9 @@ func (r *run) returnToGrownSite(t *testing.T, s step) {
 	r.pgha(t, remoteHost, "switchover", "--yes", dataNode)
 	r.powerOff(t, remoteHost)
 	r.powerOn(t, s.bootOrder...)
-	r.startWrites(t) // through the first site
-	r.powerOn(t, remoteHost)
+	r.AwaitGeneration(t, s.bootOrder...)
+	r.powerOn(t, remoteHost) // etcd admits no member while one of three voters is down
+	r.startWrites(t)         // through the first site
 	r.AwaitHealthy(t)
 	r.pgha(t, remoteHost, "switchover", "--yes", remoteHost)
 	for _, host := range []string{witness, dataNode} {
@@ -139,6 +140,7 @@ func (r *run) rollBackFirstSite(t *testing.T, s step) {
 		return strings.Contains(strings.Join(s.ToDo, " "), "then on "+remoteHost+": pgha site move")
 	})
 	r.powerOff(t, "n1", "n2")
+	r.AwaitNoQuorum(t, "witness")
 	r.forceMove(t, start)
 	r.powerOn(t, "n1", "n2")
 }

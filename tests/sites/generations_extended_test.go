@@ -46,8 +46,9 @@ func TestFirstSiteKnowsNoRunningNode(t *testing.T) {
 	w := testbed.NewWriter(t.Context(), c.Lab, ca, c.NextID(), c.Addr("n1"), c.Addr("n2"))
 	t.Cleanup(func() { w.Stop() })
 	powerOn(t, c, firstSite...)
+	c.AwaitGeneration(t, firstSite...)
+	powerOn(t, c, "r1") // etcd admits no member while one of three voters is down
 	c.AwaitCommit(t, w)
-	powerOn(t, c, "r1")
 	awaitSettled(t, c, "r2")
 	if lost := lostRows(t, c, "r2", w.Stop()); len(lost) > 0 {
 		safety.SplitBrain.Errorf(t, "the first site acknowledged %d commits after its boot", len(lost))
@@ -79,6 +80,7 @@ func TestRemoteReplicaHasNewestData(t *testing.T) {
 	c.MustFail(t, "n2", []string{"failover", "--yes"}, advice)
 	c.MustFail(t, "r1", []string{"site", "move", "--yes"}, "lacks commits that this node has")
 	powerOff(t, c, "n1", "n2")
+	c.AwaitNoQuorum(t, "witness")
 	moveTo(t, c, "r1", "--allow-data-loss")
 	if lost := lostRows(t, c, "r1", writes); len(lost) > 0 {
 		safety.LostCommits.Errorf(t, "%d commits are lost", len(lost))
