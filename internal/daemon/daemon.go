@@ -47,6 +47,7 @@ import (
 	"pgha/internal/ops/major"
 	"pgha/internal/ops/member"
 	"pgha/internal/ops/recovery"
+	"pgha/internal/ops/restart"
 	"pgha/internal/ops/restore"
 	"pgha/internal/ops/settings"
 	"pgha/internal/ops/switchover"
@@ -376,6 +377,9 @@ func (n *Daemon) components() []component {
 			component{"carry out switchovers", func(ctx context.Context) error {
 				return switchover.RunScheduler(ctx, n.Node, n.runner, n.keeper.IsPrimary)
 			}},
+			component{"copy the data to a former site", func(ctx context.Context) error {
+				return restart.RunRejoin(ctx, n.Node, n.runner, n.primaryTimeline)
+			}},
 			component{"carry on a major upgrade", n.majorUpgrades.RunPhaseLoop},
 			component{"replace the CA in its last days",
 				func(ctx context.Context) error { return n.secrets.RunAutoRotation(ctx, n.runner, n.keeper.IsPrimary) }},
@@ -390,6 +394,14 @@ func (n *Daemon) components() []component {
 		)
 	}
 	return all
+}
+
+// primaryTimeline returns 0 unless this node is the primary.
+func (n *Daemon) primaryTimeline() int {
+	if !n.keeper.IsPrimary() {
+		return 0
+	}
+	return n.watcher.Latest().Timeline
 }
 
 // Run runs the node until ctx ends or etcd has a fatal error. The reason for stopping decides whether the child processes keep

@@ -114,6 +114,8 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 		if p := n.watcher.Latest(); p.Kind == postgres.Recovery && !p.Streaming {
 			r.Postgres.NotStreaming = true
 			r.Postgres.Astray = postgres.StuckReplicaReason(postgres.NewestLogTail(n.Paths.LogFiles().Postgres), time.Now())
+		} else if p.Kind == postgres.Starting { // a rewound replica needs the primary's WAL before it accepts a connection
+			r.Postgres.Astray = postgres.StuckReplicaReason(postgres.NewestLogTail(n.Paths.LogFiles().Postgres), time.Now())
 		}
 	}
 	if r.Postgres.State == patroni.StartFailed {

@@ -318,3 +318,23 @@ func TestLeaveMaintenanceWithoutPrimary(t *testing.T) {
 		}
 	}
 }
+
+func TestDecideRejoin(t *testing.T) {
+	const removed = "requested WAL segment 0000012D0000000000000005 has already been removed"
+	for _, c := range []struct {
+		astray       string
+		own, primary int
+		want         bool
+	}{
+		{removed, 1, 302, true},
+		{removed, 0, 302, true},    // not yet consistent
+		{removed, 302, 302, false}, // a slow link
+		{removed, 1, 0, false},     // this node is no primary
+		{"", 1, 302, false},
+		{"highest timeline 2 of the primary is behind recovery timeline 3", 1, 2, false},
+	} {
+		if got := decideRejoin(api.PostgresReport{Astray: c.astray, Timeline: c.own}, c.primary); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}

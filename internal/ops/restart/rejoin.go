@@ -1,0 +1,55 @@
+package restart
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+const (
+	rejoinInterval = 5 * time.Second
+	// rejoinRetryDelay follows a refusal, for example for lack of disk space. The status advises pgha reinit meanwhile.
+	rejoinRetryDelay = 10 * time.Minute
+	rejoinTimeout    = 24 * time.Hour
+)
+
+// decideRejoin reports whether a remote node has missed a promotion, and the primary lacks the WAL from before it. That is so if the
+// primary joined after a forced move. A node that has merely fallen behind is left to the operator, because it would fall behind again.
+func decideRejoin(remote api.PostgresReport, primaryTimeline int) bool {
+	return strings.Contains(remote.Astray, "has already been removed") && remote.Timeline < primaryTimeline
+}
+
+// RunRejoin gives the nodes of a former site a new copy of the data if they cannot catch up. Their data is moved aside. It acts while
+// primaryTimeline returns the timeline of this node as the primary, and not 0.
+func RunRejoin(ctx context.Context, n *node.Node, runner *ops.Runner, primaryTimeline func() int) error {
+	spec, err := runner.Find(string(api.OpReinit))
+	if err != nil {
+		return err
+	}
+	notBefore := map[string]time.Time{}
+	for node.WaitTick(ctx, rejoinInterval) {
+		if !cluster.HasSites(n.World().Members) {
+			continue
+		}
+		for name, r := range n.Peers.RecentReports() {
+			if !n.InOtherSite(name) || !decideRejoin(r.Postgres, primaryTimeline()) || time.Now().Before(notBefore[name]) {
+				continue
+			}
+			if ops.CheckUnlocked(ctx, n) != nil {
+				break
+			}
+			request, _ := json.Marshal(api.ReinitRequest{Node: name}) // it has only text and flags
+			operation := api.OperationRequest{ID: "rejoin", Actor: api.ActorPgha, Timeout: rejoinTimeout, Request: request}
+			runner.Do(ctx, spec, operation, func(api.OperationLine) {}) // the runner records a failure
+			notBefore[name] = time.Now().Add(rejoinRetryDelay)
+			break // the other reports are old by now
+		}
+	}
+	return nil
+}
