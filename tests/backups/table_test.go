@@ -63,6 +63,11 @@ func TestRestoreTable(t *testing.T) {
 		if dir, err := os.Stat(r.Host(primary).Path("/run/pgha/relay")); err != nil || dir.Mode().Perm() != 0o700 {
 			t.Errorf("the relay's socket is not private: %v, %v", dir, err)
 		}
+		var trapped api.RestoredTable
+		clustertest.Decode(t, r.MustRun(t, primary, "restore", "--to", to, "--table", "traps.plain", "--yes", "--json"), &trapped)
+		r.Fixture.Exec(t, "DROP SCHEMA "+strings.TrimSuffix(trapped.Into, ".plain")+" CASCADE")
+		r.Fixture.Check(t, safety.WrongRestoredData, primary)
+		r.Fixture.Check(t, safety.WrongRestoredData, primary, "--beside")
 		r.MustRun(t, primary, "restore", "drop")
 		r.Query(t, primary, "DROP TABLE notes; DROP SCHEMA "+strings.TrimSuffix(table.Into, ".notes")+" CASCADE")
 	})

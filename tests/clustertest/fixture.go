@@ -12,6 +12,7 @@ import (
 
 	"pgha/internal/lab/testbed"
 	"pgha/tests/safety"
+	"pgha/tests/traps"
 )
 
 //go:embed fixture.sql
@@ -60,7 +61,7 @@ func LoadFixture(t *testing.T, bed *testbed.Bed, bin string) *Fixture {
 	_, err := bed.Pgha(Within(t, Timeout), "n1", "psql", "-Xqc", "CREATE DATABASE "+pgx.Identifier{fixtureDatabase}.Sanitize())
 	Must(t, err)
 	f := &Fixture{bed: bed, bin: bin, prepared: "payment"}
-	f.Exec(t, fixtureObjects)
+	f.Exec(t, traps.Objects+fixtureObjects)
 	f.AddOrders(t)
 	return f
 }
@@ -88,7 +89,8 @@ func (f *Fixture) Exec(t *testing.T, sql string) string {
 	return out
 }
 
-// Check reports a violation unless a server has the complete fixture. flags are as for Cluster.Query.
+// Check reports a violation unless a server has the complete fixture, and fails if a trap has sprung.
+// flags are as for Cluster.Query.
 func (f *Fixture) Check(t *testing.T, v safety.Violation, host string, flags ...string) {
 	t.Helper()
 	query := func(sql string) string {
@@ -98,6 +100,9 @@ func (f *Fixture) Check(t *testing.T, v safety.Violation, host string, flags ...
 	}
 	if diff := cmp.Diff(f.state, query(fixtureState)); diff != "" {
 		v.Errorf(t, "the fixture differs on %s %v (-want +got):\n%s", host, flags, diff)
+	}
+	if sprung := query(traps.Sprung); sprung != "" {
+		t.Errorf("functions of an ordinary owner have run with superuser rights on %s %v: %s", host, flags, sprung)
 	}
 	if query("SELECT pg_is_in_recovery()") == "t" {
 		return // a standby shows neither prepared transactions nor unlogged tables

@@ -4,6 +4,7 @@ package core
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"pgha/api"
@@ -29,6 +30,7 @@ func TestCore(t *testing.T) {
 	c := &cluster{Cluster: clustertest.NewEmpty(t, bin)}
 	c.Setup(t, func(t *testing.T) { c.CreateWithFixture(t, clustertest.TolerantProfile) })
 	c.Scenario(t, "install", c.checkInstallation)
+	c.Scenario(t, "commands that enter the databases", c.enterDatabases)
 	c.Step(t, "re-clone", c.cloneReplica)
 	c.Step(t, "switchover", c.switchOverAndBack)
 	c.Scenario(t, "backup and restore", c.backUpAndRestore) // last: its repository is deleted when it ends
@@ -50,6 +52,22 @@ func (c *cluster) checkInstallation(t *testing.T) {
 			return replica.QueryRow(ctx, "SELECT FROM t WHERE id = $1", id).Scan()
 		}))
 	}
+}
+
+// enterDatabases runs the commands that read users' databases. The fixture's traps record if one does so as the superuser.
+func (c *cluster) enterDatabases(t *testing.T) {
+	primary := c.AwaitHealthy(t).Leader
+	c.Fixture.Exec(t, "UPDATE pg_collation SET collversion = '1' WHERE collname = 'english'")
+	c.MustRun(t, primary, "collation", "reindex", "--yes", c.Fixture.Database())
+	if c.Fixture.Exec(t, "SELECT collversion FROM pg_collation WHERE collname = 'english'") == "1" {
+		t.Error("the collation of the traps was not repaired")
+	}
+	c.MustRun(t, primary, "user", "create", "--db", c.Fixture.Database(), "visitor")
+	for _, command := range []string{"collation", "db list", "user list", "top --once", "user drop --yes visitor"} {
+		c.MustRun(t, primary, strings.Fields(command)...)
+	}
+	c.ExitCode(t, primary, "doctor") // it has warnings about the fixture
+	c.Fixture.Check(t, safety.LostCommits, primary)
 }
 
 func (c *cluster) cloneReplica(t *testing.T, _ *testbed.Writer) {

@@ -20,6 +20,7 @@ import (
 	"pgha/internal/lab"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/traps"
 )
 
 const sourcePassword = "OnlyForTheImportSource"
@@ -70,7 +71,7 @@ func startSource(t *testing.T, h *lab.Host) fixtureClient {
 	var psql fixtureClient = func(ctx context.Context, args ...string) *exec.Cmd {
 		return h.CommandAs(ctx, "postgres", filepath.Join(installed[0].BinDir, "psql"), append(args, "-h", dir)...)
 	}
-	psql.query(t, clustertest.ExternalFixture.Objects)
+	psql.query(t, traps.Objects+clustertest.ExternalFixture.Objects+"GRANT trapper TO admin")
 	psql.query(t, `COMMIT PREPARED 'payment'; GRANT "o'brien ""the\owner""" TO admin;
 		GRANT USAGE ON SCHEMA cron TO admin; GRANT SELECT ON ALL SEQUENCES IN SCHEMA cron TO admin; SET ROLE "o'brien ""the\owner""";
 		INSERT INTO orders (customer, state) SELECT i % 100, 'new' FROM generate_series(1, 5000) i; CREATE TABLE counter AS SELECT 0 AS n`)
@@ -104,14 +105,19 @@ func importUnderWrites(t *testing.T, r *clustertest.Cluster) {
 	if !strings.Contains(check, ".counter (") {
 		t.Errorf("the check does not name the table without a key:\n%s", check)
 	}
+	plan := r.MustRun(t, first, "import", "--from-file", file, "--dry-run")
 	r.MustRun(t, first, "import", "--from-file", file, "--yes")
 	finish := []string{"import", "finish", "--yes"}
 	r.MustFail(t, first, finish, "is still being written to")
 	r.MustFail(t, second, finish, "run it on "+first)
 	var imports []api.Import
 	clustertest.Decode(t, r.MustRun(t, second, "import", "status", "--json"), &imports)
-	if len(imports) != 1 || imports[0].TablesCopied != 4 {
-		t.Errorf("got %+v, want one import with 4 copied tables", imports)
+	if len(imports) != 1 || imports[0].TablesCopied != 5 {
+		t.Errorf("got %+v, want one import with 5 copied tables", imports)
+	}
+	// The plan must admit what the traps record: PostgreSQL's tools load the rows as the superuser.
+	if !strings.Contains(plan, "as this cluster's superuser") {
+		t.Errorf("the plan does not say who runs the source's functions:\n%s", plan)
 	}
 
 	r.AwaitHealthy(t)

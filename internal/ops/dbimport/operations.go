@@ -87,6 +87,8 @@ func (j *job) planStart(ctx context.Context, req api.ImportRequest) (api.Plan, e
 	for _, text := range found.Notes {
 		p.Steps = append(p.Steps, "Note: "+text+".")
 	}
+	p.Steps = append(p.Steps, "pg_restore and logical replication run the functions in the source's constraints, indexes and defaults "+
+		"as this cluster's superuser: import only a database whose owners you trust.")
 	p.Clients = "Stop the application first."
 	if !j.Offline {
 		p.Clients = "The application keeps using the source, but must not change its schema."

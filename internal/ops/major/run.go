@@ -146,6 +146,7 @@ func (o preflight) describe(req api.MajorRequest) api.Plan {
 		Title: fmt.Sprintf("Upgrade PostgreSQL %d to %d", o.from, req.To),
 		Steps: []string{
 			fmt.Sprintf("PostgreSQL %d is installed alongside %d, and the upgrade is tested without downtime.", req.To, o.from),
+			"PostgreSQL's tools recreate the schemas as the superuser, and can thereby run functions of the databases' owners.",
 		},
 	}
 	if req.Check {

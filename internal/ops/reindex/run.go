@@ -14,7 +14,6 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/collation"
-	"pgha/internal/pg/sqladmin"
 )
 
 // Operations lists the collation operations. They do not take the cluster lock, because a rebuild may take hours and must not
@@ -98,8 +97,8 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 			return out, err
 		}
 		for _, f := range faults {
-			r.Report("database %s: %s. See them: pgha psql -d %s -c %s",
-				name, f.Description, sqladmin.QuoteShell(name), sqladmin.QuoteShell(f.RowsSQL))
+			// In pgha psql, the query would run the owner's functions as the superuser.
+			r.Report("database %s: %s. See them, logged in as the table's owner: %s", name, f.Description, f.RowsSQL)
 		}
 		if len(faults) > 0 && firstFaultyDB == "" {
 			firstFaultyDB = name

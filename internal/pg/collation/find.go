@@ -44,9 +44,7 @@ type Index struct {
 // constraint is a partition bound or check constraint that depends on sort order.
 type constraint struct {
 	Table, Description, Condition string
-	// BuiltinOnly is set if Condition calls no user-defined code, which would run with superuser rights.
-	BuiltinOnly   bool
-	collationOIDs []uint32
+	collationOIDs                 []uint32
 }
 
 // Database is the result of inspecting one database.
@@ -92,14 +90,12 @@ CROSS JOIN LATERAL (SELECT array_agg(DISTINCT o) AS orders FROM (
 WHERE c.relkind = 'i' AND c.relpersistence <> 't' AND n.nspname NOT IN ('pg_catalog', 'pg_toast') AND by.orders IS NOT NULL AND NOT ` + leftoverIndexSQL + `
 ORDER BY 4, 2`
 
-// User-defined objects have OIDs from 16384 on.
 var constraintsSQL = `
-SELECT c.oid::regclass::text, 'the bounds of the partition ' || c.oid::regclass::text, pg_get_partition_constraintdef(c.oid), p.partexprs IS NULL, p.partcollation::oid[]
+SELECT c.oid::regclass::text, 'the bounds of the partition ' || c.oid::regclass::text, pg_get_partition_constraintdef(c.oid), p.partcollation::oid[]
 FROM pg_partitioned_table p JOIN pg_inherits ON inhparent = p.partrelid JOIN pg_class c ON c.oid = inhrelid
 WHERE partstrat = 'r' AND p.partcollation::oid[] && $1::oid[] AND c.relkind IN ('r', 'p') AND pg_get_partition_constraintdef(c.oid) IS NOT NULL
 UNION ALL
-SELECT c.oid::regclass::text, format('the constraint %I of %s', conname, c.oid::regclass), pg_get_expr(conbin, conrelid),
-  conbin::text !~ 'COERCETODOMAIN' AND NOT EXISTS (SELECT FROM regexp_matches(conbin::text, ':(?:opno|funcid) (\d+)', 'g') m WHERE m[1]::oid >= 16384), by.orders
+SELECT c.oid::regclass::text, format('the constraint %I of %s', conname, c.oid::regclass), pg_get_expr(conbin, conrelid), by.orders
 FROM pg_constraint k JOIN pg_class c ON c.oid = conrelid CROSS JOIN LATERAL (SELECT array_agg(DISTINCT o) AS orders FROM ` + fmt.Sprintf(comparisonCollationsSQL, "conbin::text") + ` x(o) WHERE o = ANY ($1)) by
 WHERE contype = 'c' AND convalidated AND c.relkind = 'r' AND by.orders IS NOT NULL
 ORDER BY 2`
@@ -167,7 +163,7 @@ func (d *Database) findDependents(ctx context.Context, conn *pgx.Conn, oids []ui
 		return err
 	}
 	constraints, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r constraint, err error) {
-		return r, row.Scan(&r.Table, &r.Description, &r.Condition, &r.BuiltinOnly, &r.collationOIDs)
+		return r, row.Scan(&r.Table, &r.Description, &r.Condition, &r.collationOIDs)
 	})
 	if err != nil {
 		return err

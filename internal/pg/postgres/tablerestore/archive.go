@@ -99,17 +99,14 @@ func (j *job) script(ctx context.Context, entries []entry, options ...string) (s
 
 var restrictRE = regexp.MustCompile(`\A(?:--.*\n|\n)*\\restrict (\w+)\n`)
 
-// create runs the entries' statements in the live database.
-func (j *job) create(ctx context.Context, entries []entry, options ...string) error {
+// statements returns the SQL that creates the entries.
+func (j *job) statements(ctx context.Context, entries []entry, options ...string) (string, error) {
 	sql, err := j.script(ctx, entries, options...)
-	if err != nil {
-		return err
-	}
 	if m := restrictRE.FindStringSubmatch(sql); m != nil { // psql commands with a random key
 		sql = strings.Replace(sql[len(m[0]):], `\unrestrict `+m[1], "", 1)
 	}
 	// The application's writes queue behind a statement that waits for a lock.
-	return j.exec(ctx, strings.Replace(sql, "SET lock_timeout = 0;", "SET lock_timeout = '5s';", 1))
+	return strings.Replace(sql, "SET lock_timeout = 0;", "SET lock_timeout = '5s';", 1), err
 }
 
 func (j *job) run(ctx context.Context, program string, args ...string) (string, error) {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"pgha/internal/base/asowner"
 )
 
 // Request describes the restore of one table.
@@ -57,6 +59,9 @@ type job struct {
 	source, live *pgx.Conn
 	table        table
 	entries      []entry
+	parts        map[address]bool
+	owners       map[address]ownership
+	runner       *asowner.Runner
 	relations    []string // the names of the new relations
 	result       Result
 }
@@ -109,6 +114,8 @@ func withRemedy(err error) error {
 			"give that function its own with ALTER FUNCTION … SET search_path = public, and repeat", err, strings.TrimSpace(frames[function]))
 	case pg.Code == "42704": // a role or a tablespace
 		return fmt.Errorf("%w: create that object and repeat the command", err)
+	case pg.Code == "42501":
+		return fmt.Errorf("%w. The table is restored with its owner's rights: grant the owner that privilege, and repeat the command", err)
 	case strings.HasPrefix(pg.Code, "22"), pg.Code == "23514":
 		return fmt.Errorf(`%w. A type or check of the live database rejects an old row: restore with --beside and export the rows with \copy`, err)
 	}
@@ -130,9 +137,9 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 	if err != nil {
 		return s, err
 	}
-	parts := map[address]bool{}
+	j.parts = map[address]bool{}
 	for _, p := range list {
-		parts[address{p.Catalog, p.OID}] = true
+		j.parts[address{p.Catalog, p.OID}] = true
 		if p.Relation != "" {
 			j.relations = append(j.relations, p.Relation)
 		}
@@ -148,7 +155,7 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 	if j.entries, err = j.dumpSchema(ctx); err != nil {
 		return s, err
 	}
-	s = decideEntries(j.entries, parts, j.usesSeparateTable(), func(a address) bool {
+	s = decideEntries(j.entries, j.parts, j.usesSeparateTable(), func(a address) bool {
 		missing, failure := j.isMissing(ctx, a)
 		err = cmp.Or(err, failure)
 		return missing
@@ -162,25 +169,34 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 		return s, errors.New("the table belongs to an extension: create the extension and repeat the command")
 	}
 	for _, e := range s.create {
-		if e.Catalog != 0 && !parts[e.address] {
+		if e.Catalog != 0 && !j.parts[e.address] {
 			j.result.Created = append(j.result.Created, j.describe(ctx, e))
 		}
 	}
-	return s, nil
+	return s, j.readOwners(ctx, slices.Concat(s.create, s.links))
+}
+
+func (j *job) begin(ctx context.Context) (err error) {
+	if err := j.exec(ctx, "BEGIN"); err != nil {
+		return err
+	}
+	j.runner, err = asowner.Begin(ctx, j.live)
+	return err
 }
 
 // load runs the transaction up to its commit. Triggers are created after the rows, so they do not fire.
 // Foreign keys come last, because they lock the tables that they reference.
 func (j *job) load(ctx context.Context, s selection) error {
 	for _, step := range []func() error{
-		func() error { return j.exec(ctx, "BEGIN") },
+		func() error { return j.begin(ctx) },
 		func() error { return j.create(ctx, s.create, "--section=pre-data") },
 		func() error { return j.createSeparate(ctx) },
-		func() error { return j.loadRows(ctx) },
+		func() error {
+			return j.withAccess(ctx, j.table.Owner, s.create, func() error { return j.loadRows(ctx) })
+		},
 		func() error { return j.setSequences(ctx, s.create) },
 		func() error { return j.create(ctx, s.create, "--section=post-data") },
 		func() error { return j.revokeDefaults(ctx) },
-		func() error { return j.create(ctx, annotations(j.entries, s.create)) },
 		func() error { return j.exec(ctx, "ANALYZE "+j.result.Into) },
 		func() error { return j.live.QueryRow(ctx, publicationsSQL, j.relations).Scan(&j.result.Publications) },
 	} {
@@ -193,6 +209,15 @@ func (j *job) load(ctx context.Context, s selection) error {
 	}
 	failed, err := j.createLinks(ctx, s.links)
 	if err != nil {
+		return err
+	}
+	if err := j.handOver(ctx, s.create); err != nil {
+		return err
+	}
+	if err := j.create(ctx, annotations(j.entries, s.create)); err != nil {
+		return err
+	}
+	if err := j.runner.End(ctx); err != nil {
 		return err
 	}
 	script, err := j.script(ctx, j.withAnnotations(append(failed, s.leftOut...)...))
@@ -236,7 +261,7 @@ func (j *job) createSeparate(ctx context.Context) error {
 	err := j.source.QueryRow(ctx, `
 		SELECT coalesce(string_agg(format('%I %s', attname, format_type(atttypid, atttypmod))
 			|| coalesce(' COLLATE ' || nullif(attcollation, 0)::regcollation, ''), ', ' ORDER BY attnum), '')
-		FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped`, j.table.OID).Scan(&columns)
+		FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped AND attgenerated <> 'v'`, j.table.OID).Scan(&columns)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/tests/pgserver"
+	"pgha/tests/traps"
 )
 
 //go:embed testdata/shop.sql
@@ -157,4 +158,38 @@ func TestFunctionThatNeedsSearchPath(t *testing.T) {
 	}
 	s.SQL(t, "live", "ALTER FUNCTION plus SET search_path = public")
 	assertEqual(t, 1, s.mustRestore(t, "sums").Rows)
+}
+
+func TestRestoreRunsNoFunctionAsSuperuser(t *testing.T) {
+	s := servers{pgserver.Start(t)}
+	s.SQL(t, "postgres", "CREATE DATABASE original")
+	s.SQL(t, "original", traps.Objects)
+	s.SQL(t, "postgres", "CREATE DATABASE "+pgx.Identifier{sourceDB}.Sanitize()+" TEMPLATE original")
+	original := s.dump(t, "--schema-only", sourceDB)
+	for _, c := range []struct{ table, damage string }{
+		{"plain", "SELECT"}, {"parted", "SELECT"}, {"keyless", "SELECT"},
+		{"keyless", "DROP TABLE traps.keyless CASCADE"},
+		{"parted", "DROP TABLE traps.parted"},
+		{"part", "DROP TABLE traps.part"},
+		{"plain", "DROP TABLE traps.plain, traps.keyless, traps.parted, traps.logless CASCADE; DROP DOMAIN traps.checked"},
+	} {
+		s.damage(t, c.damage)
+		r := s.mustRestore(t, c.table)
+		for _, database := range []string{sourceDB, "live"} {
+			if sprung := s.SQL(t, database, traps.Sprung); sprung != "" || r.Rows == 0 {
+				t.Fatalf("%+v: %d rows, and in %s the superuser has run: %s", c, r.Rows, database, sprung)
+			}
+		}
+		if r.InUse == "" && c.table != "plain" {
+			assertEqual(t, original, s.dump(t, "--schema-only", "live"))
+		}
+		if r.Into == "old.plain" {
+			assertEqual(t, "2", s.SQL(t, "live", "SELECT twice FROM old.plain"))
+		}
+	}
+	// The traps themselves must work, also after SET ROLE.
+	s.SQL(t, sourceDB, "SET ROLE trapper", "INSERT INTO traps.plain (amount, mood, word) VALUES (1, 'calm'::text::traps.mood, 'b')",
+		"SELECT count(*) FROM traps.parted")
+	assertEqual(t, "cast, constraint, default, domain, generated, index, operator, partition, policy, statistics, trigger",
+		s.SQL(t, sourceDB, traps.Sprung))
 }
