@@ -27,9 +27,11 @@ type UpdateStep string
 const (
 	UpdateStepWait    UpdateStep = "waiting"
 	UpdateStepInstall UpdateStep = "installing"
-	UpdateStepRestart UpdateStep = "restarting"
-	UpdateStepReboot  UpdateStep = "rebooting"
-	UpdateStepVerify  UpdateStep = "verifying"
+	// UpdateStepSwitchover precedes a second installation, if the first would have replaced files of the running primary.
+	UpdateStepSwitchover UpdateStep = "switching"
+	UpdateStepRestart    UpdateStep = "restarting"
+	UpdateStepReboot     UpdateStep = "rebooting"
+	UpdateStepVerify     UpdateStep = "verifying"
 )
 
 // UpdateRun is the progress of a maintenance window or a rolling reboot. etcd stores the latest run.

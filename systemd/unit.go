@@ -60,7 +60,7 @@ func UnitText(u Unit) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// Install writes and enables the unit without starting it, and calls KeepNeedrestartAway. On an Ubuntu data node it also
+// Install writes and enables the unit without starting it, and calls KeepNeedrestartAway. On a data node it also
 // excludes the cluster's packages from automatic updates. It is idempotent and returns ErrNoSystemd without systemd.
 func Install(ctx context.Context, u Unit) error {
 	text, err := UnitText(u)

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"pgha/internal/base/fsx"
 )
@@ -106,15 +108,63 @@ func (s System) matchesOrigin(pattern, release string) bool {
 	return true
 }
 
-// InstallSecurityUpdates updates apt's lists, then installs and returns the [SecurityUpdates]. Like [UpgradePackages], it removes
-// no package and restarts none of the cluster's services.
-func InstallSecurityUpdates(ctx context.Context, out io.Writer) ([]string, error) {
-	if err := runApt(ctx, "apt-get", out, "update", "-o", "APT::Update::Error-Mode=any"); err != nil {
+// ErrListsUnavailable means that apt could not update its lists, so nothing was installed. The text crosses processes and versions.
+var ErrListsUnavailable = errors.New("apt cannot update its lists")
+
+// listRetryDelays are the pauses between the attempts to update apt's lists. A mirror is inconsistent while it synchronizes.
+var listRetryDelays = []time.Duration{5 * time.Second, 30 * time.Second}
+
+func updateListsWithRetries(ctx context.Context, out io.Writer) error {
+	for attempt := 0; ; attempt++ {
+		err := runApt(ctx, "apt-get", out, "update", "-o", "APT::Update::Error-Mode=any")
+		if err == nil {
+			return nil
+		}
+		if attempt == len(listRetryDelays) {
+			return fmt.Errorf("%w: %w", ErrListsUnavailable, err)
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(listRetryDelays[attempt]):
+		}
+	}
+}
+
+// unusedKernelRE matches the packages of one kernel release in a simulation of apt-get autoremove, which keeps the running and
+// the newest kernel.
+var unusedKernelRE = regexp.MustCompile(`(?m)^Remv (linux-(?:[a-z]+-)*(?:image|modules|headers|tools)-(?:[a-z]+-)*\d+\.\d+\S*) `)
+
+// removeUnusedKernels keeps /boot from filling up. It leaves the other packages that apt considers unused.
+func removeUnusedKernels(ctx context.Context, out io.Writer) error {
+	simulation, err := queryApt(ctx, "apt-get", "--simulate", "autoremove")
+	var names []string
+	for _, m := range unusedKernelRE.FindAllStringSubmatch(simulation, -1) {
+		names = append(names, m[1])
+	}
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	return runApt(ctx, "apt-get", out, "remove", append([]string{"--yes", "--"}, names...)...)
+}
+
+// InstallSecurityUpdates updates apt's lists, then installs and returns the [SecurityUpdates]. It removes only unused kernels, and
+// restarts none of the cluster's services. primaryMajor is as for [CheckSparesPrimary].
+func InstallSecurityUpdates(ctx context.Context, primaryMajor int, out io.Writer) ([]string, error) {
+	if err := updateListsWithRetries(ctx, out); err != nil {
 		return nil, err
 	}
 	updates, err := SecurityUpdates(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if err := CheckSparesPrimary(ctx, primaryMajor, updates); err != nil {
+		return nil, err
+	}
+	if !IsRebootRequired() { // otherwise a new kernel has not proved yet that it boots
+		if err := removeUnusedKernels(ctx, out); err != nil {
+			_, _ = fmt.Fprintf(out, "unused kernels remain: %v\n", err) // the updates matter more
+		}
 	}
 	var pkgs []Package
 	for _, update := range updates {

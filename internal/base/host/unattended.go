@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"pgha/internal/base/fsx"
@@ -18,10 +19,15 @@ func UpdateExclusions() string {
 	return "Unattended-Upgrade::Package-Blacklist {\n  \"^" + strings.Join(HeldPackages, "\";\n  \"^") + "\";\n};\n"
 }
 
-// WriteUpdateExclusions writes UpdateExclusionsPath on Ubuntu, where automatic updates are on by default. An existing file is
-// kept, so that the operator can edit it.
+// HasUpdateExclusions reports whether UpdateExclusionsPath exists.
+func HasUpdateExclusions() bool {
+	_, err := os.Stat(UpdateExclusionsPath)
+	return err == nil
+}
+
+// WriteUpdateExclusions writes UpdateExclusionsPath on a host with apt. An existing file is kept, so that the operator can edit it.
 func WriteUpdateExclusions() error {
-	if _, err := os.Stat(UpdateExclusionsPath); err == nil || LocalSystem().ID != Ubuntu {
+	if _, err := os.Stat(filepath.Dir(UpdateExclusionsPath)); err != nil || HasUpdateExclusions() {
 		return nil
 	}
 	text := "// Written by pgha; pgha reset removes it.\n// pgha upgrade postgres updates these packages, one node at a time.\n" +

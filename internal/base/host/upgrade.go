@@ -69,8 +69,8 @@ func parsePolicy(out string) map[string]Candidate {
 var sourceRE = regexp.MustCompile(`^ +-?\d+ (\S+)`)
 
 // UpgradePackages is like [InstallPackages] but only upgrades the named packages that are installed. It removes nothing and
-// restarts no PostgreSQL, Patroni or HAProxy service.
-func UpgradePackages(ctx context.Context, names []string, out io.Writer) error {
+// restarts no PostgreSQL, Patroni or HAProxy service. primaryMajor is as for [CheckSparesPrimary].
+func UpgradePackages(ctx context.Context, names []string, primaryMajor int, out io.Writer) error {
 	var pkgs []Package
 	for _, n := range names {
 		pkgs = append(pkgs, Package{Name: n})
@@ -82,6 +82,7 @@ func UpgradePackages(ctx context.Context, names []string, out io.Writer) error {
 		return fmt.Errorf("upgrade %s: not root: run the command with sudo", strings.Join(names, " "))
 	}
 	i := installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}}
+	i.check = func() error { return CheckSparesPrimary(ctx, primaryMajor, names) }
 	return i.install(ctx, pkgs, out, "--only-upgrade", "--no-remove")
 }
 

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 )
 
@@ -73,6 +75,13 @@ func (o observation) fault() string {
 	return ""
 }
 
+// isBrokenByUpdate reports whether a replica needs its pending restart to work again. The cluster is not healthy until then.
+func (o observation) isBrokenByUpdate(name string) bool {
+	pending := func(m api.MemberStatus) bool { return m.Name == name && len(m.RestartPending) > 0 }
+	return name != o.status.Leader && len(o.hosts) == len(o.status.Members) && slices.ContainsFunc(o.status.Members, pending) &&
+		o.status.Conditions.On(name).Has(api.CodeServerFilesReplaced)
+}
+
 // blocker returns the reason why no step may begin, or "".
 func (o observation) blocker() string {
 	reason := o.fault()
@@ -80,6 +89,8 @@ func (o observation) blocker() string {
 		switch {
 		case o.hosts[m.Name].BackupRunning:
 			reason = cmp.Or(reason, "a backup is running on "+m.Name)
+		case o.hosts[m.Name].Inhibitor != "":
+			reason = cmp.Or(reason, o.hosts[m.Name].Inhibitor+" blocks a reboot of "+m.Name)
 		case m.HostEvent != nil:
 			reason = cmp.Or(reason, "a host event is announced for "+m.Name)
 		case m.Installed != "": // a reboot would start that version
@@ -129,6 +140,8 @@ func decideStep(r api.UpdateRun, o observation) (api.UpdateRun, action) {
 		return withReason(r, api.UpdateFailed, fmt.Sprintf("after %.0f minutes, %s", waitLimit.Minutes(), fault)), actionStore
 	case overdue: // also a run from a restored snapshot
 		return withReason(r, api.UpdateIncomplete, cmp.Or(o.blocker(), "the run was interrupted")), actionStore
+	case r.Step == api.UpdateStepRestart && o.isBrokenByUpdate(name):
+		return r, actionRestart
 	case fault != "":
 		return r, actionWait
 	case r.Step == api.UpdateStepReboot, r.Step == api.UpdateStepVerify:
@@ -139,6 +152,8 @@ func decideStep(r api.UpdateRun, o observation) (api.UpdateRun, action) {
 		return r, actionWait
 	case r.RebootOnly, r.Step == api.UpdateStepRestart:
 		return decideRestart(r, o)
+	case r.Step == api.UpdateStepSwitchover && name == o.status.Leader:
+		return decideSwitchover(r, api.UpdateStepSwitchover)
 	case !h.KnownOrigins:
 		return finishNode(withReason(r, r.State, "pgha cannot update the operating system of "+name)), actionStore
 	}
@@ -171,11 +186,7 @@ func decideRestart(r api.UpdateRun, o observation) (api.UpdateRun, action) {
 	stopsPostgres := slices.ContainsFunc(m.RestartPending,
 		func(p api.PendingRestart) bool { return p.Part == api.PartPostgres || m.SettingsPending })
 	if name == o.status.Leader && (reboot || stopsPostgres) {
-		if r.SwitchedOver {
-			return withReason(r, api.UpdateFailed, name+" is still the primary after the switchover"), actionStore
-		}
-		r.Step, r.SwitchedOver = api.UpdateStepRestart, true
-		return r, actionSwitchover
+		return decideSwitchover(r, api.UpdateStepRestart)
 	}
 	if reboot {
 		r.Step, r.BootID = api.UpdateStepReboot, h.BootID
@@ -189,6 +200,32 @@ func decideRestart(r api.UpdateRun, o observation) (api.UpdateRun, action) {
 	}
 	r.Step = api.UpdateStepVerify
 	return r, actionRestart
+}
+
+// decideSwitchover requests the run's only switchover, after which the run continues at step.
+func decideSwitchover(r api.UpdateRun, step api.UpdateStep) (api.UpdateRun, action) {
+	if r.SwitchedOver {
+		return withReason(r, api.UpdateFailed, r.Nodes[0]+" is still the primary after the switchover"), actionStore
+	}
+	r.Step = step
+	r.SwitchedOver = true
+	return r, actionSwitchover
+}
+
+// decideOutcome returns the run after an action on node has ended with failure, which may be nil.
+func decideOutcome(r api.UpdateRun, node string, act action, failure error) api.UpdateRun {
+	switch {
+	case host.IsPrimaryInUse(failure):
+		r.Step = api.UpdateStepSwitchover
+	case failure != nil && r.IsRunning() && strings.Contains(failure.Error(), host.ErrListsUnavailable.Error()):
+		// The host is unchanged, so the next window may try again.
+		return withReason(r, api.UpdateIncomplete, fmt.Sprintf("on %s, %v", node, failure))
+	case failure != nil:
+		return withReason(r, api.UpdateFailed, fmt.Sprintf("the %s on %s failed: %v", act, node, failure))
+	case act == actionInstall:
+		r.Step = api.UpdateStepRestart
+	}
+	return r
 }
 
 // finishNode moves on to the next node, or ends the run.

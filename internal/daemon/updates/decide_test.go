@@ -1,12 +1,14 @@
 package updates
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 )
 
@@ -39,6 +41,11 @@ var changes = map[string]func(*situation){
 	"old-postgres": func(s *situation) {
 		s.status.Members[0].RestartPending = []api.PendingRestart{{Part: api.PartPostgres}}
 	},
+	"broken": func(s *situation) {
+		s.status.Health = api.Degraded
+		s.status.Conditions = api.Conditions{api.CodeServerFilesReplaced.New("", "").On("n1")}
+	},
+	"inhibited":    func(s *situation) { s.host.Inhibitor = "apt" },
 	"old-haproxy":  func(s *situation) { s.status.Members[0].RestartPending = []api.PendingRestart{{Part: api.PartHAProxy}} },
 	"strict":       func(s *situation) { s.settings.Strict = true },
 	"no-reboots":   func(s *situation) { s.settings.NoUpdateReboot = true },
@@ -115,6 +122,16 @@ func TestDecideStep(t *testing.T) {
 		{"restarting n1", "old-kernel switched n2-leads", actionReboot, "rebooting n1"},
 		{"restarting n1", "old-postgres", actionSwitchover, "restarting n1"},
 		{"restarting n1", "old-haproxy", actionRestart, "verifying n1"},
+		{"restarting n1", "old-postgres broken", actionWait, "restarting n1"},
+		{"restarting n1", "old-postgres broken switched n2-leads", actionRestart, "restarting n1"},
+		{"restarting n1", "broken switched n2-leads", actionWait, "restarting n1"},
+		{"restarting n2 n1", "old-kernel inhibited", actionWait, "restarting n2 n1"},
+		{"restarting n2 n1", "old-kernel inhibited overdue", actionStore, "incomplete"},
+		{"switching n1", "", actionSwitchover, "switching n1"},
+		{"switching n1", "backup", actionWait, "switching n1"},
+		{"switching n1", "backup overdue", actionStore, "incomplete"},
+		{"switching n1", "switched", actionStore, "failed"},
+		{"switching n1", "switched n2-leads late", actionInstall, "installing n1"},
 		{"rebooting n2 n1", "", actionWait, "rebooting n2 n1"},
 		{"rebooting n2 n1", "overdue", actionStore, "failed"},
 		{"rebooting n2 n1", "booted degraded", actionWait, "rebooting n2 n1"},
@@ -131,6 +148,25 @@ func TestDecideStep(t *testing.T) {
 		}
 		if act != c.action || next != c.next {
 			t.Errorf("%q with %q: action %q and run %q, want %q and %q", c.run, c.changes, act, next, c.action, c.next)
+		}
+	}
+}
+
+func TestDecideOutcome(t *testing.T) {
+	remote := func(err error) error { return fmt.Errorf("n1: %s (details)", err.Error()) }
+	for _, c := range []struct {
+		failure error
+		state   api.UpdateState
+		step    api.UpdateStep
+	}{
+		{nil, api.UpdateRunning, api.UpdateStepRestart},
+		{remote(host.ErrPrimaryInUse), api.UpdateRunning, api.UpdateStepSwitchover},
+		{remote(host.ErrListsUnavailable), api.UpdateIncomplete, api.UpdateStepInstall},
+		{errors.New("dpkg: error"), api.UpdateFailed, api.UpdateStepInstall},
+	} {
+		r := decideOutcome(newSituation("installing n1", "").run, "n1", actionInstall, c.failure)
+		if r.State != c.state || r.Step != c.step {
+			t.Errorf("after %v, the run is %s at step %s; want %s at %s", c.failure, r.State, r.Step, c.state, c.step)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 // Package updates installs security updates in the maintenance window and reboots the hosts, one node at a time.
 //
 //   - The primary drives the run. Each step is stored in etcd before it begins, so the next primary continues the run.
-//   - A step begins only in a healthy cluster and holds the cluster lock. A primary never reboots.
+//   - A step begins only in a healthy cluster and holds the cluster lock. A primary never reboots, and keeps its server's files.
 //   - A failed run blocks further runs until the operator acknowledges the failure.
 package updates
 
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
@@ -45,8 +46,8 @@ type Manager struct {
 }
 
 // New returns a Manager. It starts no background work.
-func New(n *node.Node, host Host) *Manager {
-	return &Manager{n: n, host: host, state: ops.NewStoredState[api.UpdateRun](n, KeyRun, "the rolling maintenance")}
+func New(n *node.Node, h Host) *Manager {
+	return &Manager{n: n, host: h, state: ops.NewStoredState[api.UpdateRun](n, KeyRun, "the rolling maintenance")}
 }
 
 // LoadState reads the latest run into w.
@@ -124,7 +125,11 @@ func (m *Manager) advance(ctx context.Context, runner *ops.Runner) error {
 			return nil, err
 		}
 		installed, err := m.perform(lockCtx, op, next, act)
-		return nil, cmp.Or(m.storeOutcome(ctx, next, act, installed, err), err)
+		stored := m.storeOutcome(ctx, next, act, installed, err)
+		if host.IsPrimaryInUse(err) { // the next step switches over
+			return nil, stored
+		}
+		return nil, cmp.Or(stored, err)
 	}
 	// The runner logs a failure. If the lock is taken, the state stays the same and the next tick decides again.
 	req := api.OperationRequest{ID: KeyRun, Actor: api.ActorPgha, Timeout: programs.PackagesTimeout}
@@ -158,14 +163,10 @@ func (m *Manager) storeOutcome(ctx context.Context, begun api.UpdateRun, act act
 	if err != nil || !r.Started.Equal(begun.Started) {
 		return err
 	}
-	switch {
-	case failure != nil:
-		r = withReason(r, api.UpdateFailed, fmt.Sprintf("the %s on %s failed: %v", act, begun.Nodes[0], failure))
-	case act != actionInstall:
+	if failure == nil && act != actionInstall {
 		return nil
-	default:
-		r.Step = api.UpdateStepRestart
 	}
+	r = decideOutcome(r, begun.Nodes[0], act, failure)
 	if len(installed) > 0 {
 		if r.Installed == nil {
 			r.Installed = map[string][]string{}

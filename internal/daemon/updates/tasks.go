@@ -32,6 +32,7 @@ type hostState struct {
 	RebootRequired bool   `json:"reboot_required"`
 	Rebooting      bool   `json:"rebooting"` // the node looks healthy until its shutdown begins
 	BackupRunning  bool   `json:"backup_running"`
+	Inhibitor      string `json:"inhibitor,omitempty"` // the holder of a lock that blocks a shutdown
 }
 
 // rebootRequest names the boot to end, so that a repeated request causes no second reboot.
@@ -41,7 +42,7 @@ type rebootRequest struct {
 
 // RegisterTasks registers this node's handlers.
 func (m *Manager) RegisterTasks() {
-	stateTask.Register(m.n, func(context.Context, node.None) (hostState, error) { return m.readHostState() })
+	stateTask.Register(m.n, func(ctx context.Context, _ node.None) (hostState, error) { return m.readHostState(ctx) })
 	installTask.Register(m.n, m.installUpdates)
 	rebootTask.Register(m.n, m.rebootHost)
 }
@@ -69,7 +70,7 @@ func (m *Manager) readBootID() (string, error) {
 	return string(id), err
 }
 
-func (m *Manager) readHostState() (hostState, error) {
+func (m *Manager) readHostState(ctx context.Context) (hostState, error) {
 	id, err := m.readBootID()
 	if err != nil {
 		return hostState{}, fmt.Errorf("read the boot ID: %w", err)
@@ -77,7 +78,7 @@ func (m *Manager) readHostState() (hostState, error) {
 	requested := m.rebootRequested.Load()
 	return hostState{
 		Systemd: m.requireSystemd() == nil, KnownOrigins: len(host.LocalSystem().SecurityOrigins) > 0,
-		BootID: id, RebootRequired: host.IsRebootRequired(),
+		BootID: id, RebootRequired: host.IsRebootRequired(), Inhibitor: host.ShutdownInhibitor(ctx),
 		Rebooting: requested != nil && time.Since(*requested) < waitLimit, BackupRunning: m.host.BackupRunning(),
 	}, nil
 }
@@ -90,11 +91,18 @@ func (m *Manager) installUpdates(ctx context.Context, _ node.None) ([]string, er
 		defer m.host.Programs.ScanRestarts(ctx)
 	}
 	installed, err := programs.InstallSecurityUpdates(ctx, m.n.Paths, m.host.Binary)
-	if err != nil {
-		m.n.Log.Error("cannot install the security updates", "err", err)
-		return nil, cluster.Errorf(cluster.CodeConflict, "%s (details: pgha logs on %s)", summarizeAptError(err.Error()), m.n.Config.Name)
+	if err == nil {
+		return installed, nil
 	}
-	return installed, nil
+	if host.IsPrimaryInUse(err) {
+		return nil, cluster.Errorf(cluster.CodeConflict, "%s", host.ErrPrimaryInUse)
+	}
+	m.n.Log.Error("cannot install the security updates", "err", err)
+	summary := summarizeAptError(err.Error())
+	if strings.Contains(err.Error(), host.ErrListsUnavailable.Error()) {
+		summary = host.ErrListsUnavailable.Error() + ": " + summary
+	}
+	return nil, cluster.Errorf(cluster.CodeConflict, "%s (details: pgha logs on %s)", summary, m.n.Config.Name)
 }
 
 // summarizeAptError returns the first error message in apt's output, or else the last line.
@@ -111,13 +119,16 @@ func (m *Manager) rebootHost(ctx context.Context, req rebootRequest) (none node.
 	if err := m.requireSystemd(); err != nil {
 		return none, err
 	}
-	if h, err := m.readHostState(); err != nil || h.BootID != req.BootID || h.Rebooting {
+	if h, err := m.readHostState(ctx); err != nil || h.BootID != req.BootID || h.Rebooting {
 		return none, err
 	}
 	now := time.Now()
 	m.rebootRequested.Store(&now)
-	// The delay lets the response reach the primary.
+	// The delay lets the response reach the primary. From systemd 257 on, an inhibitor lock that was taken meanwhile makes
+	// systemctl fail. The retries end long before the run does, so that no later primary reboots.
 	return none, systemd.RunOutside(ctx, "pgha-host-reboot.service", "pgha reboots this host",
 		filepath.Join(m.n.Paths.Run, "pgha-host-reboot.out"),
-		"/usr/bin/systemd-run", "--collect", "--on-active=2", "--timer-property=AccuracySec=100ms", "systemctl", "reboot")
+		"/usr/bin/systemd-run", "--collect", "--on-active=2", "--timer-property=AccuracySec=100ms",
+		"--property=Restart=on-failure", "--property=RestartSec=10", "--property=StartLimitBurst=12", "--property=StartLimitIntervalSec=1h",
+		"systemctl", "reboot")
 }

@@ -74,13 +74,13 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 	case task == hostSecurityUpdates && len(args) == 0:
 		return runSecurityUpdates(ctx, p, out)
 	case task == hostUpgrade && len(args) > 0:
-		return host.UpgradePackages(ctx, args, out)
+		return host.UpgradePackages(ctx, args, primaryMajor(p), out)
 	case task == hostInstall && len(args) > 0:
 		var packages []host.Package
 		for _, name := range args {
 			packages = append(packages, host.Package{Name: name})
 		}
-		return host.InstallPackages(ctx, packages, out)
+		return host.InstallChecked(ctx, packages, nil, out, func() error { return host.CheckSparesPrimary(ctx, primaryMajor(p), args) })
 	case task == hostRemove && len(args) > 0:
 		return host.RemovePackages(ctx, args, out)
 	case task == hostMarkManual && len(args) > 0:
@@ -91,6 +91,22 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 		return EnsurePgBackRest(ctx, p, out)
 	}
 	return fmt.Errorf("there is no task %q with %d arguments", task, len(args))
+}
+
+// primaryMajor returns the major version of the PostgreSQL that runs on this host as a primary, or 0.
+func primaryMajor(p config.Paths) int {
+	cfg, err := config.Load(p.Config())
+	if err != nil || cfg.Postgres.DataDir == "" {
+		return 0
+	}
+	has := func(name string) bool {
+		_, err := os.Stat(filepath.Join(cfg.Postgres.DataDir, name))
+		return err == nil
+	}
+	if has("postmaster.pid") && !has("standby.signal") {
+		return cfg.PGMajor()
+	}
+	return 0
 }
 
 func packetSocketPath(p config.Paths) string { return filepath.Join(p.Run, "floating.sock") }
@@ -155,7 +171,8 @@ func UpdateUnit(ctx context.Context, n *node.Node, binary string) error {
 		return err
 	}
 	text, err := systemd.UnitText(u)
-	if err != nil || string(text) == string(old) && systemd.NeedrestartKept() {
+	current := string(text) == string(old) && systemd.NeedrestartKept() && (u.Witness || host.HasUpdateExclusions())
+	if err != nil || current {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)

@@ -36,7 +36,7 @@ func runSecurityUpdates(ctx context.Context, p config.Paths, out io.Writer) erro
 	if !systemd.Available() {
 		return systemd.ErrNoSystemd
 	}
-	updates, err := host.InstallSecurityUpdates(ctx, out)
+	updates, err := host.InstallSecurityUpdates(ctx, primaryMajor(p), out)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package restart
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"pgha/api"
@@ -10,6 +11,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
 )
 
 // Packages asks all data nodes for their packages.
@@ -85,7 +87,7 @@ func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.Upg
 	out.Restarted, out.Renewed = []string{}, map[string][]string{}
 	for _, name := range order {
 		if !req.NoDownload {
-			if err := upgradeNodePackages(ctx, n, op, name, out.Changed); err != nil {
+			if err := upgradeSparingPrimary(ctx, n, op, name, &out); err != nil {
 				return out, err
 			}
 		}
@@ -112,11 +114,34 @@ func decideUpgradeOrder(o restartObservation) ([]string, error) {
 			order = append(order, m.Name)
 		}
 	}
-	// A full rolling restart must be possible before any change.
-	if _, err := decideRestart(o, api.RestartRequest{Rolling: true}); err != nil {
+	// A full rolling restart must be possible before any change. A replica that its restart may repair comes first.
+	request := api.RestartRequest{Rolling: true}
+	if i := slices.IndexFunc(order, o.isStalledByUpdate); i >= 0 {
+		request.Node = order[i]
+		order = slices.Concat(order[i:], order[:i])
+	}
+	if _, err := decideRestart(o, request); err != nil {
 		return nil, err
 	}
 	return append(order, o.Leader), nil
+}
+
+// upgradeSparingPrimary upgrades a node's packages. If that would replace files of the running primary, it switches over first.
+func upgradeSparingPrimary(ctx context.Context, n *node.Node, op *ops.Run, name string, out *api.UpgradePostgresResult) error {
+	err := upgradeNodePackages(ctx, n, op, name, out.Changed)
+	if !host.IsPrimaryInUse(err) {
+		return err
+	}
+	op.Report("%s: the primary switches over before its files are replaced", name)
+	if err := waitSuccessor(ctx, n, op); err != nil {
+		return err
+	}
+	r, err := switchover.Execute(ctx, n, op, "", true)
+	out.HandedOver = r.To
+	if err != nil {
+		return err
+	}
+	return upgradeNodePackages(ctx, n, op, name, out.Changed)
 }
 
 // upgradeNodePackages upgrades a node's packages without restarting anything.

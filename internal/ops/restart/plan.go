@@ -130,7 +130,7 @@ func planUpgradePostgres(ctx context.Context, n *node.Node, req api.UpgradePostg
 		}
 	}
 	if len(p.Steps) > 0 {
-		p.Clients = "If PostgreSQL must restart, the primary switches over first: sessions are disconnected, " +
+		p.Clients = "If PostgreSQL is updated or must restart, the primary switches over first: sessions are disconnected, " +
 			"and clients must reconnect."
 	}
 	return p, nil

@@ -49,6 +49,13 @@ type restartObservation struct {
 	decreased, increased []string
 }
 
+// isStalledByUpdate reports whether a replica does not stream while its files are replaced. The old server may be unable to load
+// the new WAL receiver, which only a restart repairs.
+func (o restartObservation) isStalledByUpdate(name string) bool {
+	m, _ := o.Member(name)
+	return !m.Streaming && slices.ContainsFunc(m.RestartPending, func(p api.PendingRestart) bool { return p.Part == api.PartPostgres })
+}
+
 // restartPlan lists the nodes to restart, in order.
 type restartPlan struct {
 	replicas      []string // restarted in place
@@ -106,7 +113,7 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 			return p, cluster.Errorf(cluster.CodeConflict, "the daemon on %s does not answer: bring it back first", name)
 		case name == o.Leader:
 			p.primary, p.switchOver = name, req.Rolling
-		case req.Rolling && !m.Streaming:
+		case req.Rolling && !m.Streaming && !o.isStalledByUpdate(name):
 			return p, cluster.Errorf(cluster.CodeConflict, "%s does not stream from %s%s: wait until it does, or restart it alone with pgha restart %s",
 				name, o.Leader, api.Paren(m.State), name)
 		default:
