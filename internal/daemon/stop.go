@@ -26,6 +26,7 @@ func decideStop(self string, o switchover.Observation) (target, reason string) {
 	if o.Leader != self {
 		return "", ""
 	}
+	o.Urgent = true
 	target, err := switchover.Decide(o, "")
 	if err != nil {
 		return "", err.Error()

@@ -69,6 +69,7 @@ func decideMove(o moveObservation) (target string, blocker error) {
 		return "", errors.New(cmp.Or(strings.Join(reasons, ", and "), "this site has no replica"))
 	}
 	candidates := o.Observation
+	candidates.Urgent = true
 	candidates.Members = slices.DeleteFunc(slices.Clone(o.Members),
 		func(m switchover.Member) bool { return m.Name != o.self && !slices.Contains(linked, m.Name) })
 	target, blocker = switchover.Decide(candidates, "")

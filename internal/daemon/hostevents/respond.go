@@ -132,6 +132,7 @@ func (r *responder) checkSwitchover(ctx context.Context) error {
 	}
 	o, _, err := switchover.Observe(ctx, r.n)
 	if err == nil && o.Leader == r.n.Config.Name { // the status lags behind a switchover
+		o.Urgent = true
 		_, err = switchover.Decide(o, "")
 	}
 	return err

@@ -39,6 +39,8 @@ func Run(ctx context.Context, n *node.Node, report func(string, ...any), target 
 type Member struct {
 	api.MemberStatus
 	Streaming bool // as reported by the primary
+	// MissingLibraries are the conditions about libraries that the databases use and the member lacks.
+	MissingLibraries api.Conditions
 }
 
 // Observation is the input to [Decide].
@@ -49,6 +51,8 @@ type Observation struct {
 	Async          bool
 	MaxLag         uint64 // in bytes, for asynchronous replication
 	Members        []Member
+	// Urgent is set if the primary is about to fail or stop. A replica that lacks a library is then better than no primary.
+	Urgent bool
 }
 
 // Member looks up a member by name.
@@ -150,6 +154,12 @@ func (o Observation) switchoverBlocker(m Member) string {
 	case o.Async && (m.LagBytes < 0 || uint64(m.LagBytes) > o.MaxLag):
 		return fmt.Sprintf("it lags too far behind (%s, and %s are allowed)", api.LagText(m.LagBytes), config.FormatBytes(o.MaxLag))
 	}
+	for _, c := range m.MissingLibraries {
+		shared := slices.ContainsFunc(leader.MissingLibraries, func(other api.Condition) bool { return other.Subject == c.Subject })
+		if !shared && !o.Urgent {
+			return fmt.Sprintf("it lacks the %s, which the databases use (run there: %s)", c.Subject, c.Remedy)
+		}
+	}
 	return ""
 }
 
@@ -184,9 +194,13 @@ func observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, e
 			streaming[r.ApplicationName] = streaming[r.ApplicationName] || r.State == "streaming"
 		}
 	}
-	for _, m := range n.Status(ctx).Members {
+	status := n.Status(ctx)
+	for _, m := range status.Members {
 		m.Sync = slices.Contains(l.View.Sync.Standbys, m.Name)
-		o.Members = append(o.Members, Member{MemberStatus: m, Streaming: streaming[m.Name]})
+		missing := slices.DeleteFunc(status.Conditions.On(m.Name).With(api.CodeDependencyMissing), func(c api.Condition) bool {
+			return c.Severity != api.SeverityCritical || !strings.HasPrefix(c.Subject, "library ")
+		})
+		o.Members = append(o.Members, Member{MemberStatus: m, Streaming: streaming[m.Name], MissingLibraries: missing})
 	}
 	return o, l, nil
 }
@@ -210,11 +224,13 @@ func observeUntil(ctx context.Context, n *node.Node, accept func(Observation) bo
 	}
 }
 
-func chooseTarget(ctx context.Context, n *node.Node, target string) (o Observation, l node.Leadership, to string, err error) {
+func chooseTarget(ctx context.Context, n *node.Node, target string, urgent bool) (o Observation, l node.Leadership, to string, err error) {
 	o, l, err = observeUntil(ctx, n, func(o Observation) bool {
+		o.Urgent = urgent
 		_, refusal := Decide(o, target)
 		return refusal == nil || !o.hasBusyMember()
 	})
+	o.Urgent = urgent
 	if err == nil {
 		to, err = Decide(o, target)
 	}
@@ -242,9 +258,10 @@ type tracker struct {
 	lastSeenOpen   time.Time
 }
 
-// Execute is like [Run] but reports to an operation's steps. It waits for the old primary to return only if follow is set.
-func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, follow bool) (api.HandOverResult, error) {
-	o, l, to, err := chooseTarget(ctx, n, target)
+// Execute is like [Run] but reports to an operation's steps. Unless planned is set, the switchover is [Observation.Urgent], and
+// does not wait for the old primary to return.
+func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, planned bool) (api.HandOverResult, error) {
+	o, l, to, err := chooseTarget(ctx, n, target, !planned)
 	if err != nil {
 		return api.HandOverResult{}, err
 	}
@@ -291,7 +308,7 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 	if err := h.waitWritable(ctx); err != nil {
 		return h.result, err
 	}
-	if !follow {
+	if !planned {
 		return h.result, nil
 	}
 	return h.result, h.waitFollowing(ctx)
