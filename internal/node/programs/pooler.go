@@ -62,6 +62,8 @@ type poolerState struct {
 	enabledAt time.Time
 	version   string
 	relay     net.Listener // for cancel requests
+	// lacksTracking is as in pgbouncer.Config.StartedWithoutTracking.
+	lacksTracking bool
 
 	peerID     atomic.Uint32 // 0 without peering
 	installing atomic.Bool
@@ -223,7 +225,7 @@ func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *sup
 		PoolSize: poolSize, Clients: min(maxPoolerClients, ps.clientLimit(w)),
 		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: ps.n.Paths.PoolerRun(),
 		HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
-		Peers: ps.poolerPeers(w), RelayDir: ps.cancelDir(), ServerSSLMode: mode,
+		Peers: ps.poolerPeers(w), RelayDir: ps.cancelDir(), ServerSSLMode: mode, StartedWithoutTracking: ps.pooler.lacksTracking,
 	}
 	server, err := os.ReadFile(ps.n.PKI.BundlePath(pki.RoleServer))
 	if err == nil { // otherwise the copy is emptied

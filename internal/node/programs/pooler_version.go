@@ -61,4 +61,12 @@ func (ps *Manager) detectPoolerFeatures(ctx context.Context) {
 	}
 	ps.pooler.peerID.Store(uint32(id))
 	ps.pooler.version = version
+	if !pgbouncer.TracksIntervalStyle(version) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
+	defer cancel()
+	if lacks, err := ps.poolerConsole().LacksTracking(ctx); err == nil {
+		ps.pooler.lacksTracking = lacks
+	}
 }

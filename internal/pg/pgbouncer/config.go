@@ -48,7 +48,10 @@ type Config struct {
 	Self string // the node's name
 	// Version is that of the PgBouncer that reads the file, which refuses settings that it does not know.
 	Version string
-	Mode    Mode
+	// StartedWithoutTracking is set while a process runs that does not track extra_float_digits, which a reload cannot change.
+	// Others get no ignore_startup_parameters: with it, a client can hang PgBouncer 1.20 to 1.26.0 (CVE-2026-107349).
+	StartedWithoutTracking bool
+	Mode                   Mode
 	// Port is both the listen port on 127.0.0.2 and the port to the primary on 127.0.0.1.
 	Port uint16
 	// PoolSize is the number of server connections per user and database. It is ignored with [Session], where each client needs a
@@ -131,9 +134,9 @@ func Render(c Config) ([]byte, error) {
 		Lifetime                                         int
 		PeerID                                           uint16
 		PeerIDs                                          []uint16
-		TracksPrepared                                   bool
+		TracksPrepared, TracksExtra                      bool
 	}{c, AuthUser, authQuery, consoleUser, ciphers, resetQuery, serverLifetime, PeerID(c.Self), slices.Compact(peers),
-		TracksPreparedStatements(c.Version)})
+		TracksPreparedStatements(c.Version), TracksIntervalStyle(c.Version)})
 	if err != nil {
 		return nil, fmt.Errorf("render PgBouncer's configuration: %w", err)
 	}

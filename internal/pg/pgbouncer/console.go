@@ -3,6 +3,7 @@ package pgbouncer
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -141,6 +142,14 @@ func (c Console) Version(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("query PgBouncer's version: got %d rows", len(rows))
 	}
 	return strings.TrimPrefix(rows[0]["version"], "PgBouncer "), nil
+}
+
+// LacksTracking reports whether PgBouncer runs and does not track extra_float_digits: see [Config.StartedWithoutTracking].
+func (c Console) LacksTracking(ctx context.Context) (bool, error) {
+	rows, err := c.query(ctx, "SHOW CONFIG")
+	return err == nil && !slices.ContainsFunc(rows, func(row map[string]string) bool {
+		return row["key"] == "track_extra_parameters" && strings.Contains(row["value"], "extra_float_digits")
+	}), err
 }
 
 // Reload makes PgBouncer reread its files, including certificates.
