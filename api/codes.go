@@ -86,6 +86,8 @@ const (
 	CodeConnectionsExhausted Code = "connections_exhausted"
 	CodeChecksumFailures     Code = "checksum_failures"
 	CodeSlotLost             Code = "slot_lost"
+	CodeClientLogin          Code = "client_login"
+	CodeServerFilesReplaced  Code = "server_files_replaced"
 	CodeUnclassified         Code = "unclassified"
 )
 
@@ -194,7 +196,7 @@ func (c Code) Severity() Severity {
 		CodeCommitsAtRisk, CodeCommitsMissing, CodeMemberUnreachable, CodeAddressLost, CodePostgresStopped, CodeReplicaDiverged,
 		CodeBackupDamaged, CodeGenerationReplaced, CodeDiskRolledBack, CodeDiskLow, CodeInodesLow, CodeEtcdAlarm, CodeProcessFailing,
 		CodePortTaken, CodeCommitWait, CodeConnectionsExhausted, CodeChecksumFailures, CodeSlotLost, CodeFenced, CodeRemoved,
-		CodeDiskFull:
+		CodeDiskFull, CodeClientLogin, CodeServerFilesReplaced:
 		return SeverityCritical
 	}
 	return SeverityWarning

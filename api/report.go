@@ -216,6 +216,8 @@ type PostgresReport struct {
 	Failure string `json:"failure,omitempty"`
 	// NotStreaming is set on a replica that receives no WAL from a primary.
 	NotStreaming bool `json:"not_streaming,omitempty"`
+	// StreamError is the recent error of such a replica's WAL receiver.
+	StreamError string `json:"stream_error,omitempty"`
 	// Astray is PostgreSQL's reason why the replica can no longer follow the primary.
 	Astray string `json:"astray,omitempty"`
 	// Evidence is nil from a pgha version that does not collect it.

@@ -140,6 +140,8 @@ type MemberStatus struct {
 	StartFailure string `json:"start_failure,omitempty"`
 	// NotStreaming is set on a replica that receives no WAL from a primary.
 	NotStreaming bool `json:"not_streaming,omitempty"`
+	// StreamError is the recent error of such a replica's WAL receiver.
+	StreamError string `json:"stream_error,omitempty"`
 	// Astray explains why the replica can no longer follow the primary.
 	Astray string `json:"astray,omitempty"`
 	// LacksCommits is set if there is no primary and the member's WAL ends before the last acknowledged commits.

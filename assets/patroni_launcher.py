@@ -755,6 +755,7 @@ def preload_query_statistics() -> None:
     """Adds pg_stat_statements to initdb's configuration, so that only new clusters get it and any setting overrides it.
 
     Replicas, backups and major upgrades copy that file. Utility statements would be stored with their passwords.
+    PL/pgSQL and the WAL receiver are preloaded, so that they keep working if a package replaces their files.
     """
     from patroni.postgresql.bootstrap import Bootstrap
     original = Bootstrap._initdb
@@ -763,7 +764,8 @@ def preload_query_statistics() -> None:
         if not original(self, config):
             return False
         with open(os.path.join(self._postgresql.data_dir, 'postgresql.conf'), 'a') as conf:
-            conf.write("shared_preload_libraries = 'pg_stat_statements'\npg_stat_statements.track_utility = off\n")
+            conf.write("shared_preload_libraries = 'pg_stat_statements, plpgsql, libpqwalreceiver'\n")
+            conf.write("pg_stat_statements.track_utility = off\n")
             conf.flush()
             os.fsync(conf.fileno())
         return True

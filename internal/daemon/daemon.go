@@ -361,6 +361,11 @@ func (n *Daemon) components() []component {
 				return n.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})
 			}},
 			component{"check roles", n.databases.MaintainRoles},
+			component{"test clients' logins", n.databases.ProbeLogins},
+			component{"check replaced files",
+				func(ctx context.Context) error {
+					return n.databases.CheckReplacedFiles(ctx, n.programs.PendingRestarts)
+				}},
 			component{"check what databases need", n.databases.MonitorDependencies},
 			component{"repair unlogged sequences", n.databases.RepairSequences},
 			component{"refresh table statistics", n.databases.RefreshStatistics},

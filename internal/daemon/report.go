@@ -111,11 +111,12 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 	r.Postgres = n.PostgresReport(ctx, n.Config.Address, n.Config.Ports.Patroni)
 	r.Postgres.Failure = n.databases.NotRunningReason(r.Postgres)
 	if n.keeper != nil {
-		if p := n.watcher.Latest(); p.Kind == postgres.Recovery && !p.Streaming {
-			r.Postgres.NotStreaming = true
-			r.Postgres.Astray = postgres.StuckReplicaReason(postgres.NewestLogTail(n.Paths.LogFiles().Postgres), time.Now())
-		} else if p.Kind == postgres.Starting { // a rewound replica needs the primary's WAL before it accepts a connection
-			r.Postgres.Astray = postgres.StuckReplicaReason(postgres.NewestLogTail(n.Paths.LogFiles().Postgres), time.Now())
+		p := n.watcher.Latest()
+		r.Postgres.NotStreaming = p.Kind == postgres.Recovery && !p.Streaming
+		if r.Postgres.NotStreaming || p.Kind == postgres.Starting { // a rewound replica needs WAL before it accepts a connection
+			log := postgres.NewestLogTail(n.Paths.LogFiles().Postgres)
+			r.Postgres.Astray = postgres.StuckReplicaReason(log, time.Now())
+			r.Postgres.StreamError = api.Printable(postgres.StreamError(log, time.Now()))
 		}
 	}
 	if r.Postgres.State == patroni.StartFailed {

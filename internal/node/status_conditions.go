@@ -61,7 +61,11 @@ func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
 		return advise(api.CodeEtcdLinkDown, "has no etcd leader",
 			"fix the link between "+m.Name+" and etcd's leader "+etcdLeader(o.members))
 	case o.leader == "" || m.Name == o.leader:
-	case !needsSyncReplica && m.NotStreaming:
+	case m.NotStreaming && m.StreamError != "":
+		message := m.Name + " does not stream from the primary" + api.Paren(m.StreamError)
+		const remedy = "if that lasts, check the network, and run on that node: pgha logs postgres"
+		return append(out, api.CodeReplicaNotStreaming.New(message, remedy).On(m.Name))
+	case m.NotStreaming:
 		return advise(api.CodeReplicaNotStreaming, "does not stream from the primary",
 			"wait until "+m.Name+" streams; if it does not, run on that node: pgha logs postgres")
 	case needsSyncReplica && m.Reachable && m.Postgres == api.Replica && m.Maintenance == nil && m.EtcdAway == "":

@@ -175,6 +175,7 @@ func memberStatus(
 		s.Postgres, s.State, s.StartFailure = r.Postgres.Role, r.Postgres.State, r.Postgres.Failure
 		s.Astray, s.SystemID, s.Replays = r.Postgres.Astray, r.Postgres.SystemID, r.Postgres.Replays(m.Name)
 		s.NotStreaming, s.Unseen, s.Silent = r.Postgres.NotStreaming, r.Unseen, r.Silent
+		s.StreamError = r.Postgres.StreamError
 		s.Usage = r.Postgres.Usage
 		s.ReplayStalledSeconds = r.Postgres.Evidence.ReplayStalled()
 		s.LacksCommits = leader == "" && r.Gate != nil && r.Gate.Behind

@@ -36,6 +36,7 @@ func TestRestart(t *testing.T) {
 		r.MustFail(t, "n1", []string{"reinit", clustertest.OtherDataNode(s.Leader)}, "--yes")
 		r.MustFail(t, "n1", []string{"reload", "witness"}, "nothing to reload")
 	})
+	r.Step(t, "logins fail", r.testFailingLogins)
 	r.Step(t, "a replica restarts", func(t *testing.T, w *testbed.Writer) {
 		replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 		before := r.postgresStartTimes(t)

@@ -35,6 +35,7 @@ type dependencyState struct {
 	unlogged     postgres.UnloggedTables
 	unscanned    int      // number of databases
 	unresponsive []string // database names
+	libraries    []string // the files that the databases' functions are in
 }
 
 // MonitorDependencies checks that this host has the locales, libraries and files that the databases need, before it has to serve them.
@@ -69,11 +70,22 @@ func (d *Manager) MonitorDependencies(ctx context.Context) error {
 		maps.Copy(peerPackages, d.peerPackages())
 		missing := missingDependencies(d.n.Config.Name, lastScan, peerPackages)
 		d.mu.Lock()
-		d.deps = dependencyState{missing, maps.Clone(packages), lastScan.Unlogged, lastScan.Unscanned, lastScan.Unresponsive}
+		d.deps = dependencyState{
+			missing, maps.Clone(packages), lastScan.Unlogged, lastScan.Unscanned, lastScan.Unresponsive, usedLibraries(lastScan),
+		}
 		d.mu.Unlock()
 		d.reportMissing(ctx, missing, reported)
 	}
 	return nil
+}
+
+func usedLibraries(s postgres.DependencyReport) (files []string) {
+	for _, dep := range s.Dependencies {
+		if dep.Kind == postgres.DependencyLibrary && !dep.Missing {
+			files = append(files, dep.Name)
+		}
+	}
+	return files
 }
 
 // problemMoreMissing is the key of the problem that counts the unlisted dependencies.

@@ -43,7 +43,11 @@ func (d *Manager) MaintainRoles(ctx context.Context) error {
 		if time.Now().Before(next) {
 			continue
 		}
-		d.n.ProblemContext(ctx, api.CodeDatabaseRoles, d.repairRoles(ctx))
+		err := d.repairRoles(ctx)
+		if err == nil {
+			err = errors.Join(d.admitProbe(ctx), d.revokeExcessGrants(ctx))
+		}
+		d.n.ProblemContext(ctx, api.CodeDatabaseRoles, err)
 		next = time.Now().Add(roleCheckInterval)
 	}
 	return nil

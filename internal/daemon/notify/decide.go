@@ -37,7 +37,7 @@ var redundancyCodes = []api.Code{api.CodeNodeLossUncovered, api.CodeCommitsAtRis
 var restartCodes = []api.Code{
 	api.CodeMemberUnreachable, api.CodePostgresStopped, api.CodeReplicaNotStreaming, api.CodeReplicaNotInSync, api.CodeReplayBehind,
 	api.CodeEtcdLinkDown, api.CodeInspectionPending, api.CodeMixedVersions, api.CodeFailoverPaused, api.CodeMaintenance,
-	api.CodeVotersPending, api.CodeRestoreRunning, api.CodeMajorUpgrade, api.CodeSiteLagging,
+	api.CodeVotersPending, api.CodeRestoreRunning, api.CodeMajorUpgrade, api.CodeSiteLagging, api.CodeServerFilesReplaced,
 }
 
 // record is the last message about a problem, a failover or the summary.

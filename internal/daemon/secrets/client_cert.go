@@ -31,7 +31,7 @@ const (
 func checkClientCert(req api.ClientCertRequest, members []cluster.Member) error {
 	reserved := []string{
 		cluster.AdminCN, cluster.PatroniCN, cluster.PoolerCN, cluster.HAProxyCN,
-		patroni.Superuser, patroni.ReplicationUser, patroni.RewindUser, patroni.MonitorUser, pgbouncer.AuthUser,
+		patroni.Superuser, patroni.ReplicationUser, patroni.RewindUser, patroni.MonitorUser, patroni.ProbeUser, pgbouncer.AuthUser,
 	}
 	for _, m := range members {
 		reserved = append(reserved, m.Name)

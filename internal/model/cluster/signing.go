@@ -4,6 +4,7 @@ import (
 	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 )
@@ -38,6 +39,12 @@ func (k SealingKey) derive(purpose string) ([]byte, error) {
 // SessionKey returns the key that signs login sessions. All data nodes know it; witnesses do not.
 func (k SealingKey) SessionKey(clusterID string) ([]byte, error) {
 	return k.derive("pgha session " + clusterID)
+}
+
+// ProbePassword returns the password with which the data nodes test clients' logins.
+func (k SealingKey) ProbePassword() (string, error) {
+	key, err := k.derive("pgha probe")
+	return hex.EncodeToString(key), err
 }
 
 // verify reports whether proof is the HMAC of v.

@@ -396,7 +396,8 @@ func joinFirstColumn(rows [][]string) string {
 func (a *Adoption) apply(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, fmt.Errorf("PostgreSQL has not answered within %s", adoptTimeout))
 	defer cancel()
-	results, err := a.server.run(ctx, patroni.RoleSQL(), "SELECT ARRAY[d] FROM ("+patroni.RoleDriftSQL()+") AS q (d)")
+	changes := append(patroni.RoleSQL(), patroni.MarkGrantsCheckedSQL) // the existing grants are not pgha's
+	results, err := a.server.run(ctx, changes, "SELECT ARRAY[d] FROM ("+patroni.RoleDriftSQL()+") AS q (d)")
 	if err != nil {
 		return fmt.Errorf("create database roles: %w", err)
 	}

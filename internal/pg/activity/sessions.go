@@ -52,7 +52,7 @@ func (s Session) String() string {
 }
 
 const (
-	internalRoles = `('replicator', 'rewinder', 'pgha_monitor', 'pgha_pooler')`
+	internalRoles = `('replicator', 'rewinder', 'pgha_monitor', 'pgha_pooler', 'pgha_probe')`
 
 	// pg_blocking_pids locks the whole lock table, and a queue of n waiters has n²/2 edges, so both are limited.
 	// Any client can choose an application name, which therefore counts only for the superuser.

@@ -18,6 +18,8 @@ const (
 	RewindUser      = "rewinder"
 	// MonitorUser reads PostgreSQL's statistics, only through the unix socket.
 	MonitorUser = "pgha_monitor"
+	// ProbeUser logs in as an application does, from the data nodes. It may only connect.
+	ProbeUser = "pgha_probe"
 
 	// OSUser runs Patroni and PostgreSQL.
 	OSUser = "postgres"

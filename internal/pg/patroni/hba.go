@@ -25,9 +25,10 @@ func PGHBA(c Config) []string {
 		net := hostPrefix(m.Addr)
 		lines = append(lines,
 			fmt.Sprintf("hostssl replication %s %s cert map=%s", ReplicationUser, net, certMap),
-			fmt.Sprintf("hostssl postgres %s %s cert map=%s", RewindUser, net, certMap))
+			fmt.Sprintf("hostssl postgres %s %s cert map=%s", RewindUser, net, certMap),
+			fmt.Sprintf("hostssl all %s %s scram-sha-256", ProbeUser, net))
 	}
-	lines = append(lines, fmt.Sprintf("hostssl all %s,%s,%s all reject", ReplicationUser, RewindUser, MonitorUser))
+	lines = append(lines, fmt.Sprintf("hostssl all %s,%s,%s,%s all reject", ReplicationUser, RewindUser, MonitorUser, ProbeUser))
 	if c.PoolerUser != "" {
 		for _, m := range c.Members {
 			lines = append(lines, fmt.Sprintf("hostssl all %s %s cert map=%s", c.PoolerUser, hostPrefix(m.Addr), certMap))

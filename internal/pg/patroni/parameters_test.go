@@ -60,7 +60,7 @@ func TestHBARulesOrder(t *testing.T) {
 	}
 	for i, line := range lines {
 		internalRole := strings.Contains(line, ReplicationUser) || strings.Contains(line, RewindUser) ||
-			strings.Contains(line, " "+Superuser+" ")
+			strings.Contains(line, " "+Superuser+" ") || strings.Contains(line, ProbeUser)
 		if internalRole != (i < at) && i != at {
 			t.Errorf("line %d, %q, is on the wrong side of the operator's, %d", i, line, at)
 		}

@@ -184,11 +184,11 @@ func TestHBAOrder(t *testing.T) {
 		t.Error("the pooler's certificate is nobody's")
 	}
 	lines := PGHBA(c)
-	open := slices.IndexFunc(lines, func(l string) bool { return strings.Contains(l, "scram-sha-256") })
+	open := slices.IndexFunc(lines, func(l string) bool { return strings.HasPrefix(l, "hostssl all all ") })
 	if open < 0 {
 		t.Fatal("nobody can log in by password")
 	}
-	for _, role := range []string{Superuser, ReplicationUser, RewindUser, "pooler"} {
+	for _, role := range []string{Superuser, ReplicationUser, RewindUser, ProbeUser, "pooler"} {
 		closed := slices.IndexFunc(lines, func(l string) bool {
 			f := strings.Fields(l)
 			return f[0] == "hostssl" && f[1] == "all" && slices.Contains(strings.Split(f[2], ","), role) && f[3] == "all"

@@ -99,3 +99,6 @@ END$$`, name, options)
 	}
 	return sql
 }
+
+// MarkGrantsCheckedSQL records that the data has no grants of earlier pgha versions that exceed the rights of a database's owner.
+const MarkGrantsCheckedSQL = "COMMENT ON ROLE " + MonitorUser + " IS 'pgha has checked the grants of its earlier versions'"

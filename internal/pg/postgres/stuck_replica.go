@@ -43,3 +43,18 @@ func StuckReplicaReason(serverLog string, now time.Time) string {
 	}
 	return reason
 }
+
+// streamErrorPattern matches the errors with which a WAL receiver ends.
+var streamErrorPattern = regexp.MustCompile(`primary server|WAL stream|libpqwalreceiver|walreceiver due to timeout`)
+
+// StreamError returns the last error of a replica's WAL receiver within the past minute, or "".
+func StreamError(serverLog string, now time.Time) (text string) {
+	for _, l := range ParseLogLines(serverLog) {
+		at, err := time.Parse(logTimeLayout, l.At)
+		failed := l.Severity == "FATAL" || l.Severity == "ERROR"
+		if err == nil && failed && now.Sub(at) <= time.Minute && streamErrorPattern.MatchString(l.Text) {
+			text = l.Text
+		}
+	}
+	return text
+}

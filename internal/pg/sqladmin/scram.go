@@ -42,6 +42,12 @@ func Verifier(password string) (string, error) {
 	return verifierWithSalt(password, salt)
 }
 
+// StableVerifier is like [Verifier] for a random password, but always returns the same verifier, which can thus be compared.
+func StableVerifier(password string) (string, error) {
+	salt := sha256.Sum256([]byte("salt " + password))
+	return verifierWithSalt(password, salt[:scramSaltLen])
+}
+
 func verifierWithSalt(password string, salt []byte) (string, error) {
 	salted, err := pbkdf2.Key(sha256.New, password, salt, scramIterations, sha256.Size)
 	if err != nil {

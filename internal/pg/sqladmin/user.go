@@ -41,8 +41,8 @@ func lookupRole(ctx context.Context, conn *pgx.Conn, name string) (role, error) 
 // CreateUser creates a login role and its grants in a single transaction. It returns a [Refusal] if the name is taken or the
 // database does not exist.
 //
-// The user may connect to its database, use all schemas, and read, write and create tables; a read-only user may only read. The
-// grants cover existing tables and tables that the database owner creates later.
+// The user may connect to its database, use its schemas, and read, write and create tables, as far as the database's owner may; a
+// read-only user may only read. The grants cover existing tables and tables that the owner creates later.
 func CreateUser(ctx context.Context, dial Dial, u NewUser) error {
 	if err := checkNewUser(ctx, dial, u); err != nil {
 		return err
@@ -130,38 +130,6 @@ func createUser(ctx context.Context, tx pgx.Tx, u NewUser) error {
 		}
 	}
 	return nil
-}
-
-// grantStatements returns the statements that give u access to the database of tx.
-func grantStatements(ctx context.Context, tx pgx.Tx, u NewUser) ([]string, error) {
-	var owner string
-	err := tx.QueryRow(ctx, "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()").Scan(&owner)
-	if err != nil {
-		return nil, fmt.Errorf("look up the owner of database %s: %w", u.Database, err)
-	}
-	rows, err := tx.Query(ctx, `SELECT nspname::text FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname <> 'information_schema' ORDER BY 1`)
-	if err != nil {
-		return nil, fmt.Errorf("list schemas: %w", err)
-	}
-	schemas, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("list schemas: %w", err)
-	}
-	database, schema, tables, sequences := "CONNECT, TEMPORARY", "USAGE, CREATE", "SELECT, INSERT, UPDATE, DELETE", "USAGE, SELECT, UPDATE"
-	if u.ReadOnly {
-		database, schema, tables, sequences = "CONNECT", "USAGE", "SELECT", "SELECT"
-	}
-	to := " TO " + quoteIdent(u.Name)
-	sql := []string{"GRANT " + database + " ON DATABASE " + quoteIdent(u.Database) + to}
-	for _, s := range schemas {
-		sql = append(sql,
-			"GRANT "+schema+" ON SCHEMA "+quoteIdent(s)+to,
-			"GRANT "+tables+" ON ALL TABLES IN SCHEMA "+quoteIdent(s)+to,
-			"GRANT "+sequences+" ON ALL SEQUENCES IN SCHEMA "+quoteIdent(s)+to,
-		)
-	}
-	alterDefaults := "ALTER DEFAULT PRIVILEGES FOR ROLE " + quoteIdent(owner) + " GRANT "
-	return append(sql, alterDefaults+tables+" ON TABLES"+to, alterDefaults+sequences+" ON SEQUENCES"+to), nil
 }
 
 // SetPassword changes a user's password. Open sessions stay connected.

@@ -1,0 +1,75 @@
+package databases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/sqladmin"
+)
+
+// revokeExcessGrants runs [sqladmin.RevokeExcessGrants] in all databases, once: later grants are the operator's choice. The mark
+// is in the data, so that the restore of an older backup is corrected too.
+func (d *Manager) revokeExcessGrants(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	defer cancel()
+	c, err := d.n.ConnectLocalPostgres(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	var done bool
+	var databases []string
+	// Users created with --db have an explicit CONNECT privilege.
+	err = c.QueryRow(ctx, `SELECT shobj_description($1::text::regrole, 'pg_authid') IS NOT NULL, ARRAY(
+		SELECT datname::text FROM pg_database WHERE datallowconn AND datconnlimit <> -2 AND EXISTS (SELECT FROM aclexplode(datacl)
+			WHERE grantee NOT IN (0, datdba) AND grantee::regrole::text !~ '^(pgha_|rewinder$)'))`, patroni.MonitorUser).Scan(&done, &databases)
+	if err != nil || done {
+		return err
+	}
+	var errs []error
+	for _, name := range databases {
+		if err := d.revokeExcessGrantsIn(ctx, name); err != nil {
+			errs = append(errs, fmt.Errorf("check the users' privileges in database %s: %w", api.Printable(name), err))
+		}
+	}
+	if len(errs) > 0 {
+		return errors.Join(errs...)
+	}
+	return execAll(ctx, c, []string{patroni.MarkGrantsCheckedSQL})
+}
+
+func (d *Manager) revokeExcessGrantsIn(ctx context.Context, database string) error {
+	cfg, err := postgres.SuperuserConfig(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
+	if err != nil {
+		return err
+	}
+	cfg.Database = database
+	cfg.RuntimeParams["synchronous_commit"] = "local"
+	c, err := pgx.ConnectConfig(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	revoked, err := sqladmin.RevokeExcessGrants(ctx, c)
+	if len(revoked) == 0 {
+		return err
+	}
+	var examples []string
+	for _, g := range revoked {
+		d.n.Log.Info("revoked privileges that the database's owner lacks",
+			"database", database, "user", g.User, "privileges", g.Privileges, "object", g.Object)
+		examples = append(examples, g.User+" on "+g.Object)
+	}
+	d.n.Event(api.EventSecrets, d.n.Config.Name, api.ActorPgha,
+		"database %s: revoked %d grants of pgha user create that exceeded the owner's rights, such as those of %s; pgha logs lists all",
+		api.Printable(database), len(revoked), api.Printable(strings.Join(examples[:min(len(examples), 3)], ", ")))
+	return nil
+}

@@ -1,0 +1,109 @@
+package databases
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+)
+
+const (
+	probeInterval = 10 * time.Second
+	probeTimeout  = 9 * time.Second
+)
+
+// ProbeLogins does what a client does, through this node's read-write port, and reports a lasting failure. Nothing else acts on
+// the result: another primary would serve the same databases.
+func (d *Manager) ProbeLogins(ctx context.Context) error {
+	var plan probePlan
+	for node.WaitTick(ctx, probeInterval) {
+		w := d.n.World()
+		if w.View.Leader != plan.primary {
+			plan.restart(w.View.Leader)
+		}
+		if !w.ViewFresh || w.View.Leader == "" || w.Restoring != nil { // other conditions explain why clients wait
+			plan.restart("")
+		} else if names, err := d.listProbedDatabases(ctx); err == nil {
+			plan.setDatabases(names, time.Now())
+		}
+		for _, name := range plan.due(time.Now(), w.Settings.Pooler != "") {
+			plan.record(name, d.probeLogin(ctx, name), time.Now())
+		}
+		if ctx.Err() == nil {
+			d.n.RecordCondition(api.Condition{Code: api.CodeClientLogin, Remedy: "on the primary: pgha logs postgres"}, plan.failure())
+		}
+	}
+	return nil
+}
+
+// listProbedDatabases returns none until the primary has created the probe's role.
+func (d *Manager) listProbedDatabases(ctx context.Context) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	c, err := d.n.ConnectLocalPostgres(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	rows, _ := c.Query(ctx, "SELECT datname FROM pg_database d JOIN pg_roles r ON rolname = $1 WHERE "+probedDatabase+
+		" AND has_database_privilege(r.oid, d.oid, 'CONNECT')", patroni.ProbeUser) // CollectRows returns the error
+	return pgx.CollectRows(rows, pgx.RowTo[string])
+}
+
+// probeLogin returns the server's own error if there is one.
+func (d *Manager) probeLogin(ctx context.Context, database string) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	config, err := d.probeConfig(database)
+	if err != nil {
+		return err
+	}
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	if err == nil {
+		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+		// The open transaction makes the pooler close its connection at once, so that the session does not delay DROP DATABASE.
+		err = conn.Exec(ctx, "BEGIN; DO 'BEGIN END'").Close()
+	}
+	pg, fromServer := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case !fromServer:
+		return err
+	case conn != nil && (pg.Code == "42501" || pg.Code == "42704"): // the database denies or lacks PL/pgSQL on purpose
+		return nil
+	}
+	return errors.New(pg.Message)
+}
+
+func (d *Manager) probeConfig(database string) (*pgconn.Config, error) {
+	c, err := pgconn.ParseConfig("")
+	if err != nil {
+		return nil, fmt.Errorf("prepare connection: %w", err)
+	}
+	if c.Password, err = d.n.EncryptionKey.ProbePassword(); err != nil {
+		return nil, err
+	}
+	trust, err := d.n.PKI.TrustPEM()
+	if err != nil {
+		return nil, err
+	}
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(trust)
+	c.Host = "127.0.0.1"
+	c.Port = d.n.Config.Ports.ReadWrite
+	c.User = patroni.ProbeUser
+	c.Database = database
+	c.Fallbacks = nil
+	c.RuntimeParams = map[string]string{"application_name": "pgha probe"}
+	c.TLSConfig = &tls.Config{RootCAs: roots, ServerName: c.Host, MinVersion: tls.VersionTLS12}
+	d.n.PKI.AcceptServerCert(c.TLSConfig)
+	return c, nil
+}

@@ -1,0 +1,65 @@
+package databases
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/sqladmin"
+)
+
+// probedDatabase selects the databases that clients can use. In one with a connection limit, the probe could take a client's place.
+const probedDatabase = "datallowconn AND NOT datistemplate AND datconnlimit = -1"
+
+// probeRoleSQL returns the statements that the role $1 still needs, with the password verifier $2. Its settings keep the probes out
+// of the log and the statistics, and override a database's default role.
+const probeRoleSQL = `WITH r AS (SELECT * FROM (SELECT) one LEFT JOIN pg_authid ON rolname = $1::text)
+SELECT format(sql, $1, $2::text) FROM r, unnest(ARRAY[
+	CASE WHEN oid IS NULL THEN 'CREATE ROLE %I' END,
+	'ALTER ROLE %I LOGIN NOSUPERUSER NOCREATEDB NOCREATEROLE NOREPLICATION NOBYPASSRLS CONNECTION LIMIT -1 PASSWORD %L',
+	'ALTER ROLE %I SET role = none', 'ALTER ROLE %I SET log_statement = none', 'ALTER ROLE %I SET log_min_duration_statement = -1',
+	'ALTER ROLE %I SET pg_stat_statements.track = none']) sql
+WHERE sql IS NOT NULL AND (rolcanlogin AND rolpassword = $2 AND rolconnlimit = -1
+	AND NOT (rolsuper OR rolcreatedb OR rolcreaterole OR rolreplication OR rolbypassrls)) IS NOT TRUE`
+
+const probeGrantsSQL = `SELECT format('GRANT CONNECT ON DATABASE %I TO %I', datname, $1::text) FROM pg_database
+WHERE ` + probedDatabase + ` AND NOT has_database_privilege($1::name, oid, 'CONNECT')`
+
+// admitProbe creates or repairs the role of [Manager.ProbeLogins] on the primary, and lets it connect to the databases.
+func (d *Manager) admitProbe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
+	defer cancel()
+	password, err := d.n.EncryptionKey.ProbePassword()
+	if err != nil {
+		return err
+	}
+	verifier, err := sqladmin.StableVerifier(password)
+	if err != nil {
+		return err
+	}
+	c, err := d.n.ConnectLocalPostgres(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	if err := execListed(ctx, c, probeRoleSQL, patroni.ProbeUser, verifier); err != nil {
+		return fmt.Errorf("create the role %s: %w", patroni.ProbeUser, err)
+	}
+	// A database may be dropped or changed meanwhile. The probe skips it until the next pass has granted the privilege.
+	if err := execListed(ctx, c, probeGrantsSQL, patroni.ProbeUser); err != nil {
+		d.n.Log.Debug("cannot let the login probe into all databases", "err", err)
+	}
+	return nil
+}
+
+// execListed runs the statements that a query returns.
+func execListed(ctx context.Context, c *pgx.Conn, query string, args ...any) error {
+	rows, _ := c.Query(ctx, query, args...) // CollectRows returns the error
+	statements, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil || len(statements) == 0 {
+		return err
+	}
+	return execAll(ctx, c, statements)
+}

@@ -1,0 +1,89 @@
+package sqladmin
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// withObjects defines object: the schemas, tables and sequences of the current database outside the system's schemas. It defines
+// owner_may: the privileges on them that the database's owner has. A superuser counts as having none on the objects of extensions
+// and of pgha.
+const withObjects = `WITH db AS (SELECT datdba, datacl, rolsuper FROM pg_database JOIN pg_roles r ON r.oid = datdba WHERE datname = current_database()),
+member AS (SELECT classid, objid FROM pg_depend WHERE deptype = 'e'),
+space AS (SELECT oid, nspowner, nspacl, nspname ~ '^pgha_' OR (tableoid, oid) IN (TABLE member) AS internal FROM pg_namespace
+	WHERE nspname !~ '^pg_' AND nspname <> 'information_schema'),
+object AS (SELECT 'SCHEMA' AS kind, oid, oid::regnamespace::text AS name, oid AS space, nspowner AS owner, nspacl AS acl, internal FROM space
+	UNION ALL SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.oid, c.oid::regclass::text, s.oid, relowner, relacl,
+		internal OR (c.tableoid, c.oid) IN (TABLE member)
+	FROM pg_class c JOIN space s ON s.oid = relnamespace WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S')),
+owner_may AS (SELECT kind, oid, name, privilege FROM db, object,
+		unnest(CASE kind WHEN 'SCHEMA' THEN '{USAGE,CREATE}' WHEN 'TABLE' THEN '{SELECT,INSERT,UPDATE,DELETE}' ELSE '{USAGE,SELECT,UPDATE}'::text[] END) privilege
+	WHERE NOT (rolsuper AND internal) AND has_schema_privilege(datdba, space, 'USAGE') AND CASE kind
+		WHEN 'SCHEMA' THEN has_schema_privilege(datdba, oid, privilege)
+		WHEN 'TABLE' THEN has_table_privilege(datdba, oid, privilege) ELSE has_sequence_privilege(datdba, oid, privilege) END)
+`
+
+// grantsSQL returns the grants for the user $1, who may only read if $2 is true.
+const grantsSQL = withObjects + `SELECT format('GRANT %s ON %s %s TO %I', string_agg(privilege, ', '), kind, name, $1::text) FROM owner_may
+WHERE NOT $2 OR privilege = CASE kind WHEN 'SCHEMA' THEN 'USAGE' ELSE 'SELECT' END GROUP BY kind, name`
+
+// grantStatements returns the statements that give u access to the database of tx.
+func grantStatements(ctx context.Context, tx pgx.Tx, u NewUser) ([]string, error) {
+	var owner string
+	err := tx.QueryRow(ctx, "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()").Scan(&owner)
+	if err != nil {
+		return nil, fmt.Errorf("look up the owner of database %s: %w", u.Database, err)
+	}
+	rows, _ := tx.Query(ctx, grantsSQL, u.Name, u.ReadOnly) // CollectRows returns the error
+	sql, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return nil, fmt.Errorf("list the privileges of %s: %w", owner, err)
+	}
+	database, tables, sequences := "CONNECT, TEMPORARY", "SELECT, INSERT, UPDATE, DELETE", "USAGE, SELECT, UPDATE"
+	if u.ReadOnly {
+		database, tables, sequences = "CONNECT", "SELECT", "SELECT"
+	}
+	to := " TO " + quoteIdent(u.Name)
+	alterDefaults := "ALTER DEFAULT PRIVILEGES FOR ROLE " + quoteIdent(owner) + " GRANT "
+	return append(sql, "GRANT "+database+" ON DATABASE "+quoteIdent(u.Database)+to,
+		alterDefaults+tables+" ON TABLES"+to, alterDefaults+sequences+" ON SEQUENCES"+to), nil
+}
+
+// excessSQL finds the privileges that earlier versions of [CreateUser] granted on superusers' objects and that the owner lacks.
+// Such a user has CONNECT and the owner's default privileges on tables and on sequences. If the owner has no table at all, the
+// application's tables belong to a superuser and its users depend on the grants, so only the objects of extensions count.
+const excessSQL = withObjects + `, created AS (
+	SELECT x.grantee FROM db JOIN pg_default_acl ON defaclrole = datdba AND defaclnamespace = 0, aclexplode(defaclacl) x
+	WHERE defaclobjtype IN ('r', 'S') AND privilege_type = 'SELECT' AND x.grantee NOT IN (0, datdba)
+		AND x.grantee IN (SELECT grantee FROM aclexplode(datacl) WHERE privilege_type = 'CONNECT')
+	GROUP BY 1 HAVING count(*) = 2)
+SELECT grantee::regrole::text, string_agg(privilege_type, ', ' ORDER BY privilege_type), o.kind || ' ' || o.name
+FROM object o JOIN pg_roles r ON r.oid = o.owner AND r.rolsuper CROSS JOIN aclexplode(acl) x JOIN created USING (grantee)
+LEFT JOIN owner_may m ON (m.kind, m.oid, m.privilege) = (o.kind, o.oid, privilege_type)
+WHERE m.oid IS NULL AND NOT is_grantable AND privilege_type IN ('USAGE', 'CREATE', 'SELECT', 'INSERT', 'UPDATE', 'DELETE')
+	AND (internal OR EXISTS (SELECT FROM db JOIN pg_class ON relowner = datdba WHERE relkind IN ('r', 'p')))
+GROUP BY 1, 3 ORDER BY 1, 3`
+
+// Grant is a user's privileges on one object. The names are quoted for SQL.
+type Grant struct{ User, Privileges, Object string }
+
+// RevokeExcessGrants revokes, in the database of conn, what earlier versions granted to users beyond the rights of the database's
+// owner, and returns it.
+func RevokeExcessGrants(ctx context.Context, conn *pgx.Conn) ([]Grant, error) {
+	rows, _ := conn.Query(ctx, excessSQL) // CollectRows returns the error
+	grants, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Grant])
+	if err != nil || len(grants) == 0 {
+		return nil, err
+	}
+	var sql []string
+	for _, g := range grants {
+		sql = append(sql, "REVOKE "+g.Privileges+" ON "+g.Object+" FROM "+g.User)
+	}
+	if _, err := conn.Exec(ctx, DefaultSearchPath+strings.Join(sql, "; ")); err != nil { // one transaction
+		return nil, err
+	}
+	return grants, nil
+}
