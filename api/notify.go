@@ -24,12 +24,13 @@ const (
 
 // NotifyTarget is a receiver of notifications. All fields but Name and Kind are secret.
 type NotifyTarget struct {
-	Name  string      `json:"name"`
-	Kind  string      `json:"kind"`
-	URL   string      `json:"url,omitempty"`
-	Proxy string      `json:"proxy,omitempty"`
-	CA    string      `json:"ca,omitempty"` // PEM; trusted in addition to the system's CAs
-	Mail  *MailTarget `json:"mail,omitempty"`
+	Name   string      `json:"name"`
+	Kind   string      `json:"kind"`
+	URL    string      `json:"url,omitempty"`
+	Proxy  string      `json:"proxy,omitempty"`
+	Header string      `json:"header,omitempty"` // one HTTP header, as "Name: value"
+	CA     string      `json:"ca,omitempty"`     // PEM; trusted in addition to the system's CAs
+	Mail   *MailTarget `json:"mail,omitempty"`
 }
 
 // MailTarget holds the settings of an e-mail target.
@@ -61,6 +62,8 @@ type NotifyDelivery struct {
 	Delivered time.Time `json:"delivered,omitzero"` // the last success
 	Queued    int       `json:"queued"`
 	Error     string    `json:"error,omitempty"` // of the last attempt
+	// Doubt is set after a test that the receiver has accepted, but that may still not reach its readers.
+	Doubt string `json:"doubt,omitempty"`
 }
 
 // NotifyState is a data node's view of the targets.

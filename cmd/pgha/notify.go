@@ -28,6 +28,7 @@ func notifyCommand() *cli.Command {
 					&cli.StringFlag{Name: "url-file", Usage: "read the target's URL from `FILE`, - for standard input"},
 					&cli.StringFlag{Name: "name", Usage: "the target's `NAME`", DefaultText: "its kind"},
 					&cli.StringFlag{Name: "proxy-file", Usage: "read the URL of an HTTP or SOCKS5 proxy from `FILE`"},
+					&cli.StringFlag{Name: "header-file", Usage: "read a secret HTTP header, such as Authorization: Bearer TOKEN, from `FILE`"},
 					&cli.StringFlag{Name: "ca-file", Usage: "also trust the CA certificates in `FILE`"},
 					&cli.StringFlag{Name: "smtp", Usage: "mail: the server's `HOST:PORT`"},
 					&cli.StringFlag{Name: "tls", Usage: "mail: the `MODE` starttls, implicit or none",
@@ -71,16 +72,17 @@ func addNotifyTarget(c *cli.Context) error {
 	}
 	url, urlErr := readTargetFile(c, "url-file")
 	proxy, proxyErr := readTargetFile(c, "proxy-file")
+	header, headerErr := readTargetFile(c, "header-file")
 	ca, caErr := readTargetFile(c, "ca-file")
 	password, passwordErr := readTargetFile(c, "password-file")
 	kind := c.Args().First()
 	t := api.NotifyTarget{Name: cmp.Or(c.String("name"), kind), Kind: kind,
-		URL: strings.TrimSpace(url), Proxy: strings.TrimSpace(proxy), CA: ca}
+		URL: strings.TrimSpace(url), Proxy: strings.TrimSpace(proxy), Header: strings.TrimSpace(header), CA: ca}
 	if slices.ContainsFunc([]string{"smtp", "tls", "from", "to", "user", "password-file"}, c.IsSet) {
 		t.Mail = &api.MailTarget{Server: c.String("smtp"), TLS: c.String("tls"), From: c.String("from"), To: c.StringSlice("to"),
 			User: c.String("user"), Password: password}
 	}
-	if err := cmp.Or(urlErr, proxyErr, caErr, passwordErr, notify.Validate(t)); err != nil {
+	if err := cmp.Or(urlErr, proxyErr, headerErr, caErr, passwordErr, notify.Validate(t)); err != nil {
 		return err
 	}
 	req := api.NotifyAddRequest{Target: t, NoTest: c.Bool("no-test")}
@@ -132,6 +134,8 @@ func printDeliveries(w io.Writer, list []api.NotifyDelivery) error {
 		result := "none"
 		if d.Error != "" {
 			result = "FAILED: " + api.Printable(d.Error)
+		} else if d.Doubt != "" {
+			result = "UNCONFIRMED: " + d.Doubt
 		} else if !d.Delivered.IsZero() {
 			result = "delivered at " + api.TargetTime(d.Delivered)
 		}

@@ -16,7 +16,7 @@ import (
 
 var (
 	// testTask carries the target, which the other node may not have read from etcd yet.
-	testTask  = node.Task[api.NotifyTarget, api.NotifyDelivery]{Name: "notify-test", Timeout: 2 * sendTimeout, Urgent: true}
+	testTask  = node.Task[api.NotifyTarget, api.NotifyDelivery]{Name: "notify-test", Timeout: mailTimeout + sendTimeout, Urgent: true}
 	stateTask = node.Task[node.None, api.NotifyState]{Name: "notify-state", Timeout: 5 * time.Second}
 
 	errNoSuchTarget = cluster.Errorf(cluster.CodeBadRequest, "there is no notification target of that name: see pgha notify list")
@@ -125,10 +125,19 @@ func (m *Manager) add(ctx context.Context, _ *node.Node, run *ops.Run, req api.N
 	if err = cmp.Or(err, checkAddition(list, t)); err != nil {
 		return out, err
 	}
+	if t.Header != "" { // an earlier version would send without it
+		if err := node.RequireOneVersion(m.n.World().Members); err != nil {
+			return out, err
+		}
+	}
 	if !req.NoTest {
 		run.Report("sending a test message to %s", t.Name)
-		if d := m.sendTest(ctx, t); d.Error != "" {
+		d := m.sendTest(ctx, t)
+		if d.Error != "" {
 			return out, cluster.Errorf(cluster.CodeUnavailable, "the target %s was not added, because %s", t.Name, d.Error)
+		}
+		if d.Doubt != "" {
+			run.Report("note: %s", d.Doubt)
 		}
 	}
 	if len(list.Targets) == 0 {
@@ -201,7 +210,9 @@ func (m *Manager) test(ctx context.Context, n *node.Node, _ *ops.Run, req api.No
 // sendTest bypasses the queue. Its result replaces the target's last error.
 func (m *Manager) sendTest(ctx context.Context, t api.NotifyTarget) (d api.NotifyDelivery) {
 	s := api.Status{Cluster: m.n.State.ClusterName, SeenBy: m.n.Config.Name, At: time.Now()}
-	d.Error = send(ctx, t, newMessage(s, kindTest, api.SeverityNote, "TEST from "+s.SeenBy, "The target "+t.Name+" works.")).failure
+	result := send(ctx, t, newMessage(s, kindTest, api.SeverityNote, "TEST from "+s.SeenBy, "The target "+t.Name+" works."))
+	d.Error = result.failure
+	d.Doubt = result.doubt
 	if d.Error == "" {
 		d.Delivered = time.Now().UTC()
 	}

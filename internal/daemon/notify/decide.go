@@ -135,6 +135,13 @@ func (p problem) isDue(now time.Time) bool {
 	return p.active && (age >= quietLimit || age >= problemDelay && now.Sub(p.planned) >= problemDelay)
 }
 
+func problemKey(c api.Condition) string {
+	if slices.Contains(outageCodes, c.Code) {
+		return keyOutage
+	}
+	return c.Key()
+}
+
 // track returns the problems after o, by key. A problem stays until it has been visibly absent for clearDelay.
 func track(before map[string]problem, o observation) map[string]problem {
 	now, after := o.status.At, map[string]problem{}
@@ -147,9 +154,9 @@ func track(before map[string]problem, o observation) map[string]problem {
 		}
 	}
 	for _, c := range o.status.Conditions {
-		key := c.Key()
-		if slices.Contains(outageCodes, c.Code) {
-			key, c.Severity = keyOutage, api.SeverityCritical
+		key := problemKey(c)
+		if key == keyOutage {
+			c.Severity = api.SeverityCritical
 		}
 		p, known := after[key]
 		if c.Severity == api.SeverityNote || p.active {
@@ -253,4 +260,22 @@ func (d *decision) addProblems(problems map[string]problem, o observation) {
 			d.messages = append(d.messages, conditionsMessage(o.status, kind, byKind[kind]))
 		}
 	}
+}
+
+// decideCurrent returns the conditions of a queued message that still hold, by the shared history and by this node's own view. wait
+// is set if one of them is absent, but not yet for clearDelay.
+func decideCurrent(queued api.Conditions, sent history, problems map[string]problem, o observation) (current api.Conditions, wait bool) {
+	for _, c := range queued {
+		r, recorded := sent[problemKey(c)]
+		p, tracked := problems[problemKey(c)]
+		switch {
+		case recorded && r.Open == nil:
+		case p.active || o.hides(c):
+			current = append(current, c)
+		case tracked:
+			current = append(current, c)
+			wait = true
+		}
+	}
+	return current, wait
 }

@@ -98,7 +98,7 @@ func (m *Manager) runRound(ctx context.Context, o observation) {
 	m.mu.Lock()
 	d := decideMessages(m.state.Sent, m.problems, o)
 	m.state.Sent = d.sent
-	m.dispatch(ctx, d)
+	m.dispatch(ctx, d, o)
 	m.mu.Unlock()
 	if len(d.messages) > 0 {
 		m.save()

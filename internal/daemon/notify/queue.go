@@ -60,8 +60,29 @@ func (q *queue) finish(id string, result outcome, now time.Time) {
 	q.retryAt = now.Add(q.delay)
 }
 
+// dropEnded removes the problems that have ended from the first messages, and reports whether a message may be sent now. The
+// message about their end has been sent or queued, by this node or another.
+func (q *queue) dropEnded(sent history, problems map[string]problem, o observation) bool {
+	for len(q.Messages) > 0 {
+		m := &q.Messages[0].Message
+		if m.Kind != kindProblem && m.Kind != kindReminder {
+			return true
+		}
+		current, wait := decideCurrent(m.Conditions, sent, problems, o)
+		if len(current) == 0 {
+			q.Messages = q.Messages[1:]
+			continue
+		}
+		if len(current) < len(m.Conditions) {
+			*m = conditionsMessage(o.status, m.Kind, current)
+		}
+		return !wait
+	}
+	return false
+}
+
 // dispatch queues the messages and starts the attempts that are due, at most one per target. The caller holds m.mu.
-func (m *Manager) dispatch(ctx context.Context, d decision) {
+func (m *Manager) dispatch(ctx context.Context, d decision, o observation) {
 	now := time.Now()
 	for _, t := range m.config.Targets {
 		q, isPing := m.state.Queues[t.Name], t.Kind == api.NotifyPing
@@ -74,7 +95,7 @@ func (m *Manager) dispatch(ctx context.Context, d decision) {
 		case q.busy || now.Before(q.retryAt):
 		case isPing && d.ping && now.Sub(q.Delivered).Abs() >= pingInterval:
 			m.startAttempt(ctx, t, q, api.Notification{})
-		case len(q.Messages) > 0:
+		case q.dropEnded(m.state.Sent, m.problems, o):
 			m.startAttempt(ctx, t, q, q.Messages[0].Message)
 		}
 	}

@@ -29,11 +29,11 @@ type outcome struct {
 	failure string
 	// limited is set if the message may have arrived, or if the receiver rejects this message in particular.
 	limited bool
+	// doubt explains why a success does not prove that the message has arrived.
+	doubt string
 }
 
 func send(ctx context.Context, t api.NotifyTarget, m api.Notification) outcome {
-	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
-	defer cancel()
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if t.CA != "" {
 		if config.RootCAs, _ = x509.SystemCertPool(); config.RootCAs == nil {
@@ -49,10 +49,12 @@ func send(ctx context.Context, t api.NotifyTarget, m api.Notification) outcome {
 
 // sendHTTP follows no redirect: that would turn a POST into a GET, and a login page would count as a delivery.
 func sendHTTP(ctx context.Context, t api.NotifyTarget, config *tls.Config, m api.Notification) outcome {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
 	var written atomic.Bool
 	req, err := newRequest(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { written.Store(true) }}), t, m)
 	if err != nil {
-		return outcome{"the request cannot be built: remove the target and add it again", true}
+		return outcome{failure: "the request cannot be built: remove the target and add it again", limited: true}
 	}
 	transport := &http.Transport{
 		TLSClientConfig: config, TLSHandshakeTimeout: sendTimeout, Proxy: http.ProxyFromEnvironment, MaxResponseHeaderBytes: 64 << 10,
@@ -71,16 +73,19 @@ func sendHTTP(ctx context.Context, t api.NotifyTarget, config *tls.Config, m api
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	resp, err := client.Do(req)
 	if err != nil {
-		return outcome{describe(err, "the connection failed: check the URL's scheme and port"), written.Load()}
+		return outcome{failure: describe(err, "the connection failed: check the URL's scheme and port"), limited: written.Load()}
 	}
 	_ = resp.Body.Close() // only the status matters
 	code := resp.StatusCode
+	if code == http.StatusAccepted { // Teams answers before its workflow runs
+		return outcome{doubt: "the receiver answered 202 Accepted, and may still fail to process the message: look at the channel"}
+	}
 	if code/100 == 2 {
 		return outcome{}
 	}
 	return outcome{
-		fmt.Sprintf("the receiver answered %d %s: check the URL and the receiver", code, http.StatusText(code)),
-		code == http.StatusBadRequest || code == http.StatusRequestEntityTooLarge || code == http.StatusUnprocessableEntity ||
+		failure: fmt.Sprintf("the receiver answered %d %s: check the URL and the receiver", code, http.StatusText(code)),
+		limited: code == http.StatusBadRequest || code == http.StatusRequestEntityTooLarge || code == http.StatusUnprocessableEntity ||
 			code == http.StatusGatewayTimeout,
 	}
 }
@@ -145,6 +150,9 @@ func newRequest(ctx context.Context, t api.NotifyTarget, m api.Notification) (re
 	}
 	if err != nil {
 		return nil, err
+	}
+	if name, value, found := strings.Cut(t.Header, ":"); found {
+		header.Set(name, strings.TrimSpace(value))
 	}
 	if req, err = http.NewRequestWithContext(ctx, method, t.URL, bytes.NewReader(body)); err == nil {
 		req.Header = header

@@ -22,6 +22,10 @@ func serveSMTP(listener net.Listener) (delivered string) {
 		switch reply = "250 ok"; {
 		case err != nil, line == "QUIT":
 			return delivered
+		case strings.HasSuffix(strings.Fields(line)[0], "LO") && !strings.Contains(line, "."):
+			reply = "504 need a fully qualified name"
+		case strings.HasPrefix(line, "MAIL FROM:<stranger@"):
+			reply = "553 not your address"
 		case strings.HasPrefix(line, "MAIL"):
 			recipients = ""
 		case strings.HasPrefix(line, "RCPT TO:<deleted@"):
@@ -57,5 +61,24 @@ func TestMailWithRefusedRecipient(t *testing.T) {
 	q.add(tuesday, message)
 	if q.finish(message.ID, result, tuesday); len(q.Messages) > 0 || q.Error == "" {
 		t.Errorf("the queue is %+v, want an error and no retry", q)
+	}
+}
+
+func TestMailErrorNamesTheCommand(t *testing.T) {
+	for want, target := range map[string]api.MailTarget{
+		"refused MAIL FROM with code 553": {TLS: tlsNone, From: "stranger@example.com", To: []string{"a@example.com"}},
+		"refused RCPT TO with code 550":   {TLS: tlsNone, From: "db@example.com", To: []string{"deleted@example.com"}},
+		"does not offer STARTTLS":         {From: "db@example.com", To: []string{"a@example.com"}},
+	} {
+		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		go serveSMTP(listener)
+		target.Server = listener.Addr().String()
+		if got := send(t.Context(), api.NotifyTarget{Mail: &target}, api.Notification{At: tuesday}).failure; !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		_ = listener.Close()
 	}
 }

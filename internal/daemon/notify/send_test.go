@@ -93,10 +93,10 @@ func TestQueueLimits(t *testing.T) {
 		head   string
 	}{
 		{"0", outcome{}, "1"}, // deleted during its attempt
-		{"1", outcome{"500", false}, "1"},
-		{"1", outcome{"500", false}, "1"},
-		{"1", outcome{"timeout", true}, "1"},
-		{"1", outcome{"timeout", true}, "2"},
+		{"1", outcome{failure: "500"}, "1"},
+		{"1", outcome{failure: "500"}, "1"},
+		{"1", outcome{failure: "timeout", limited: true}, "1"},
+		{"1", outcome{failure: "timeout", limited: true}, "2"},
 		{"2", outcome{}, "3"},
 	} {
 		q.finish(c.id, c.result, tuesday)

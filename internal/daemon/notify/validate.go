@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/mail"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,11 @@ const (
 
 var kinds = []string{api.NotifyTeams, api.NotifySlack, api.NotifyNtfy, api.NotifyWebhook, api.NotifyMail, api.NotifyPing}
 
+var (
+	headerPattern         = regexp.MustCompile(`^[\w-]+: *[!-~][ -~]*$`)
+	reservedHeaderPattern = regexp.MustCompile(`(?i)^(host|connection|transfer-encoding|content-[\w-]+):`)
+)
+
 var errBadName = errors.New("the name of a target must be 1 to 63 lower-case letters, digits and hyphens")
 
 // Validate checks a target. Its errors quote no input, because a secret may have been given in the wrong place.
@@ -41,8 +47,8 @@ func Validate(t api.NotifyTarget) error {
 		return errBadName
 	case len(t.CA) > maxCA || t.CA != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(t.CA)):
 		return fmt.Errorf("--ca-file must hold PEM certificates of at most %d kB", maxCA>>10)
-	case t.Kind == api.NotifyMail && (t.Mail == nil || t.URL != "" || t.Proxy != ""):
-		return errors.New("a mail target needs --smtp, --from and --to, and takes no URL or proxy")
+	case t.Kind == api.NotifyMail && (t.Mail == nil || t.URL != "" || t.Proxy != "" || t.Header != ""):
+		return errors.New("a mail target needs --smtp, --from and --to, and takes no URL, proxy or header")
 	case t.Kind == api.NotifyMail:
 		return validateMail(*t.Mail)
 	case t.Mail != nil:
@@ -52,7 +58,10 @@ func Validate(t api.NotifyTarget) error {
 	case !isURL(t.URL, "http", "https"):
 		return fmt.Errorf("the target's URL is not valid: give one line such as https://HOST/PATH, of at most %d bytes, "+
 			"without quotes, and percent-encode the special characters of a password", maxURL)
-	case t.Proxy != "" && !isURL(t.Proxy, "http", "https", "socks5"):
+	case t.Header != "" && (len(t.Header) > maxURL || !headerPattern.MatchString(t.Header) || reservedHeaderPattern.MatchString(t.Header)):
+		return fmt.Errorf("--header-file must hold one line such as Authorization: Bearer TOKEN, of at most %d ASCII characters, "+
+			"for a header other than Host and Content-*", maxURL)
+	case t.Proxy != "" && !isURL(t.Proxy, "http", "https", "socks5", "socks5h"):
 		return errors.New("the proxy's URL is not valid: give one line such as http://HOST:3128")
 	}
 	return nil
