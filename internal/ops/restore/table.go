@@ -99,7 +99,7 @@ func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Pla
 			"A dropped table is created again in one transaction, with its rows, partitions, types, sequences, indexes, owner and grants.",
 			fmt.Sprintf("If the table still exists, it is not changed: the old rows go into the schema %s.", schema),
 			"The table's functions run with the rights of its owner, even if that is a superuser.",
-			"Dependent views, other tables' foreign keys and publication entries are listed, but not restored.",
+			"Dependent views, publication entries, and other tables' keys and defaults are listed, but not restored.",
 			"A publication of all tables, or of the whole schema, sends the restored rows to its subscribers.",
 		},
 		Clients: "While the table's foreign keys are checked, writes to the tables that they reference wait.",

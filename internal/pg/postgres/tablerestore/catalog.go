@@ -124,9 +124,15 @@ const publicationsSQL = `SELECT array_agg(DISTINCT pubname) FROM pg_publication_
 
 // isMissing reports whether the live database lacks an object with the same name. It must run outside a transaction.
 func (j *job) isMissing(ctx context.Context, a address) (bool, error) {
+	return j.isColumnMissing(ctx, a, 0)
+}
+
+// isColumnMissing is isMissing for a column of the object, unless column is 0.
+func (j *job) isColumnMissing(ctx context.Context, a address, column int32) (bool, error) {
 	var kind string
 	var names, args []string
-	err := j.source.QueryRow(ctx, "SELECT * FROM pg_identify_object_as_address($1, $2, 0)", a.Catalog, a.OID).Scan(&kind, &names, &args)
+	err := j.source.QueryRow(ctx, "SELECT * FROM pg_identify_object_as_address($1, $2, $3)", a.Catalog, a.OID, column).
+		Scan(&kind, &names, &args)
 	if err != nil {
 		return false, err
 	}

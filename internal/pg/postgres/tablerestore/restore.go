@@ -61,6 +61,7 @@ type job struct {
 	entries      []entry
 	parts        map[address]bool
 	owners       map[address]ownership
+	dependents   []dependent
 	runner       *asowner.Runner
 	relations    []string // the names of the new relations
 	result       Result
@@ -173,6 +174,9 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 			j.result.Created = append(j.result.Created, j.describe(ctx, e))
 		}
 	}
+	if j.dependents, err = j.findDependents(ctx, s.leftOut); err != nil {
+		return s, err
+	}
 	return s, j.readOwners(ctx, slices.Concat(s.create, s.links))
 }
 
@@ -221,8 +225,12 @@ func (j *job) load(ctx context.Context, s selection) error {
 		return err
 	}
 	script, err := j.script(ctx, j.withAnnotations(append(failed, s.leftOut...)...))
-	if len(script) <= maxScript {
-		j.result.LeftOutSQL = script
+	if err != nil {
+		return err
+	}
+	rest, err := j.completeScript(ctx, s.leftOut)
+	if len(script)+len(rest) <= maxScript {
+		j.result.LeftOutSQL = script + rest
 	}
 	return err
 }

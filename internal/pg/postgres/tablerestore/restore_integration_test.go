@@ -99,6 +99,21 @@ func TestRestore(t *testing.T) {
 		s.Run(t, "psql", "-X1", "-v", "ON_ERROR_STOP=1", "-f", script, "live")
 		assertEqual(t, original, s.dump(t, "live"))
 	})
+	t.Run("dependent parts of other tables", func(t *testing.T) {
+		const more = `CREATE TABLE bills (id serial); INSERT INTO bills DEFAULT VALUES; CREATE TABLE archive (LIKE bills INCLUDING ALL, whole bills);
+			CREATE MATERIALIZED VIEW billed AS TABLE bills`
+		s.SQL(t, sourceDB, more)
+		defer s.SQL(t, sourceDB, "DROP TABLE bills, archive CASCADE")
+		s.damage(t, more+"; DROP TABLE bills CASCADE")
+		r := s.mustRestore(t, "bills")
+		if len(r.LeftOut) != 3 {
+			t.Errorf("want the view, the default and the column, got %q", r.LeftOut)
+		}
+		script := filepath.Join(s.Dir, "left.sql")
+		assertEqual(t, nil, os.WriteFile(script, []byte(r.LeftOutSQL), 0o644))
+		s.Run(t, "psql", "-X1", "-v", "ON_ERROR_STOP=1", "-f", script, "live")
+		assertEqual(t, "2\n1", s.SQL(t, "live", "INSERT INTO archive DEFAULT VALUES RETURNING id", "TABLE billed"))
+	})
 	t.Run("violated foreign key", func(t *testing.T) {
 		s.damage(t, "DROP TABLE "+orders+"; DELETE FROM customers WHERE id = 7; CREATE PUBLICATION everything FOR ALL TABLES")
 		r := s.mustRestore(t, "orders")
