@@ -8,12 +8,14 @@ type ImportRequest struct {
 	Database       string   `json:"database,omitempty"` // the name in this cluster; default: the source's name
 	Offline        bool     `json:"offline,omitempty"`  // dump and restore instead of logical replication
 	SkipExtensions []string `json:"skip_extensions,omitempty"`
+	Locale         string   `json:"locale,omitempty"`      // of the new database; default: the source's
+	SkipCounts     bool     `json:"skip_counts,omitempty"` // offline: do not compare the copy with the source
 }
 
 // ImportEndRequest finishes or aborts an import.
 type ImportEndRequest struct {
 	Database   string `json:"database,omitempty"`    // optional if there is only one import
-	SkipCounts bool   `json:"skip_counts,omitempty"` // finish: do not compare row counts
+	SkipCounts bool   `json:"skip_counts,omitempty"` // finish: do not compare the copy with the source
 	Force      bool   `json:"force,omitempty"`       // abort: succeed even if the slot remains on the source
 }
 
@@ -50,4 +52,17 @@ type Import struct {
 	LagBytes      uint64      `json:"lag_bytes"`
 	RetainedBytes uint64      `json:"retained_bytes"` // WAL that the slot retains on the source
 	Problem       string      `json:"problem,omitempty"`
+	// Comparison is set after a cutover or its rehearsal has compared the copy with the source.
+	Comparison *ImportComparison `json:"comparison,omitempty"`
+}
+
+// ImportComparison accounts for every table, sequence, materialized view and foreign table of the source, and for its large objects.
+type ImportComparison struct {
+	Equal     int               `json:"equal"`
+	Different []string          `json:"different"` // each with the kind of difference
+	LeftOut   map[string]string `json:"left_out"`  // the reason, by name
+	Seconds   float64           `json:"seconds"`
+	// A rehearsal estimates the downtime without two parts: the copy of PendingBytes, and the refresh of materialized views.
+	DowntimeSeconds float64 `json:"downtime_seconds,omitempty"`
+	PendingBytes    uint64  `json:"pending_bytes,omitempty"`
 }

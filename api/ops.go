@@ -26,6 +26,7 @@ const (
 	OpImportCheck      Op[ImportRequest, ImportCheck]                    = "import-check"
 	OpImportFinish     Op[ImportEndRequest, Import]                      = "import-finish"
 	OpImportStatus     Op[struct{}, []Import]                            = "import-status"
+	OpImportVerify     Op[struct{}, []Import]                            = "import-verify"
 	OpIssueClientCert  Op[ClientCertRequest, ClientCert]                 = "issue-client-certificate"
 	OpServerCert       Op[ServerCertRequest, []CertReport]               = "server-certificate"
 	OpLeave            Op[LeaveRequest, LeaveResult]                     = "leave"

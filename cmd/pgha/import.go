@@ -18,6 +18,8 @@ func importCommand() *cli.Command {
 	timeout := &cli.DurationFlag{Name: timeoutFlag.Name, Usage: timeoutFlag.Usage, Value: 7 * 24 * time.Hour, DefaultText: "one week"}
 	flags := func(own ...cli.Flag) []cli.Flag { return append(own, timeout, yesFlag, jsonFlag, dryRunFlag) }
 	database := &cli.StringFlag{Name: "db", Usage: "the `NAME` of the database, if several imports are unfinished"}
+	skipCounts := &cli.BoolFlag{Name: "skip-counts", Usage: "do not compare the copy with the source, for a shorter cutover"}
+	verify := &cli.BoolFlag{Name: "verify", Usage: "rehearse the comparison with the source, and estimate the downtime"}
 	return &cli.Command{
 		Name: "import", Usage: "copy a database from another PostgreSQL server into this cluster", Action: startImport,
 		UsageText: "pgha import --from-file source.url --check\npgha import --from-file source.url\npgha import finish",
@@ -27,15 +29,22 @@ func importCommand() *cli.Command {
 			&cli.BoolFlag{Name: "check", Usage: "list the obstacles and change nothing"},
 			&cli.BoolFlag{Name: "offline", Usage: "dump and restore in one step, while the application is stopped"},
 			&cli.StringSliceFlag{Name: "skip-extension", Usage: "leave out the extension `NAME`"},
+			&cli.StringFlag{Name: "locale", Usage: "the `LOCALE` of the new database", DefaultText: "the source's"},
+			skipCounts,
 		),
 		Subcommands: []*cli.Command{
 			{
-				Name: "status", Usage: "show the progress of unfinished imports", Flags: []cli.Flag{jsonFlag},
-				Action: func(c *cli.Context) error { return performAndPrint(c, api.OpImportStatus, struct{}{}, printImports) },
+				Name: "status", Usage: "show the progress of unfinished imports", Flags: []cli.Flag{verify, timeout, jsonFlag},
+				Action: func(c *cli.Context) error {
+					if c.Bool("verify") {
+						return performAndPrint(c, api.OpImportVerify, struct{}{}, printImports)
+					}
+					return performAndPrint(c, api.OpImportStatus, struct{}{}, printImports)
+				},
 			},
 			{
 				Name: "finish", Usage: "copy the remaining data and open the database to clients", Action: endImport(api.OpImportFinish),
-				Flags: flags(database, &cli.BoolFlag{Name: "skip-counts", Usage: "do not compare row counts, for a shorter cutover"}),
+				Flags: flags(database, skipCounts),
 			},
 			{
 				Name: "abort", Usage: "delete the unfinished copy, and its slot on the source", Action: endImport(api.OpImportAbort),
@@ -74,6 +83,10 @@ func startImport(c *cli.Context) error {
 	}
 	req := api.ImportRequest{
 		Source: url, Database: c.String("db"), Offline: c.Bool("offline"), SkipExtensions: c.StringSlice("skip-extension"),
+		Locale: c.String("locale"), SkipCounts: c.Bool("skip-counts"),
+	}
+	if req.SkipCounts && !req.Offline {
+		return errors.New("--skip-counts applies to the cutover: use it with --offline, or with pgha import finish")
 	}
 	if c.Bool("check") && !isDryRun(c) {
 		return checkImport(c, req)
@@ -115,8 +128,8 @@ func printImportCheck(out io.Writer, found api.ImportCheck) {
 
 func endImport(op api.Op[api.ImportEndRequest, api.Import]) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		if parent := c.Lineage()[1]; parent.IsSet("db") || parent.Bool("check") {
-			return fmt.Errorf("put --db after %s, and use --dry-run instead of --check", c.Command.Name)
+		if parent := c.Lineage()[1]; parent.IsSet("db") || parent.Bool("check") || parent.Bool("skip-counts") {
+			return fmt.Errorf("put --db and --skip-counts after %s, and use --dry-run instead of --check", c.Command.Name)
 		}
 		req := api.ImportEndRequest{Database: c.String("db"), SkipCounts: c.Bool("skip-counts"), Force: c.Bool("force")}
 		if err := confirmPlan(c, op, req); err != nil {
@@ -136,6 +149,14 @@ func printImports(out io.Writer, all []api.Import) {
 		if i.Tables > 0 || i.RetainedBytes > 0 {
 			fmt.Fprintf(out, "  %d of %d tables copied, %s behind; slot %s retains %s of WAL on the source\n",
 				i.TablesCopied, i.Tables, config.FormatBytes(i.LagBytes), i.Slot, config.FormatBytes(i.RetainedBytes))
+		}
+		if c := i.Comparison; c != nil {
+			fmt.Fprintf(out, "  The cutover needs about %.0f s, plus the copy of %s that is not replicated and the refresh of materialized views.\n",
+				c.DowntimeSeconds, config.FormatBytes(c.PendingBytes))
+			fmt.Fprintf(out, "  The comparison took %.1f s. Equal: %d. Different: %d.\n", c.Seconds, c.Equal, len(c.Different))
+			for _, text := range c.Different {
+				fmt.Fprintln(out, "  Different, which is normal while the application writes to it:", api.Printable(text))
+			}
 		}
 		if i.Problem != "" {
 			fmt.Fprintln(out, "  Problem:", i.Problem)

@@ -372,6 +372,9 @@ func (n *Daemon) components() []component {
 			component{"check imports", func(ctx context.Context) error {
 				return dbimport.Monitor(ctx, n.Node, func() bool { return n.keeper.Status().Self })
 			}},
+			component{"provide the passwords of imports", func(ctx context.Context) error {
+				return dbimport.ProvidePasswords(ctx, n.Node, func() bool { return n.keeper.Status().Self })
+			}},
 			component{"limit PostgreSQL's log", n.databases.LimitLog},
 			component{"manage temporary instances", n.restores.Run},
 			component{"report replication gaps after a restore", n.restores.ReportGaps},

@@ -40,6 +40,13 @@ type guard struct {
 var guards = map[string]guard{
 	"task pooler-version":                {"settings.warnOfTransactionPooling", "TransactionPoolingNotes"}, // a refusal counts as an unknown version
 	"route PUT /v1/floating/connections": {"floating.share", "Resets"},
+	// Operations run on the operator's node. Only a command with the new flag fails, and it has changed nothing.
+	"operation import .locale":            {"main.startImport", "locale"},
+	"operation import .skip_counts":       {"main.startImport", "skip-counts"},
+	"operation import-check .locale":      {"main.startImport", "locale"},
+	"operation import-check .skip_counts": {"main.startImport", "skip-counts"},
+	"operation notify-add .target.header": {"notify.add", "RequireOneVersion"},
+	"task notify-test .header":            {"notify.add", "RequireOneVersion"},
 	// The receiver sets the previous policy, so no request has this field.
 	"task try-firewall at POST /v1/firewall/try .previous.silentsites": {"perimeter.startLocalTrial", "Previous"},
 }

@@ -19,6 +19,9 @@ import (
 
 // Runner runs statements as other roles. Roles and other names are passed quoted for SQL.
 type Runner struct {
+	// UsersPath gives queries the database's search path, which the owner's functions may expect.
+	UsersPath bool
+
 	conn *pgx.Conn
 	name string // of the schema with the helper objects, and of the role that owns them
 	role string // the current owner of the view
@@ -28,8 +31,12 @@ type Runner struct {
 // could make the superuser run code. pg_temp comes last, because a statement can create types there.
 const setUpSQL = `SET LOCAL search_path = pg_catalog, pg_temp;
 CREATE ROLE %[1]s; CREATE SCHEMA %[1]s AUTHORIZATION %[1]s; SET LOCAL ROLE %[1]s;
-CREATE UNLOGGED TABLE %[1]s.call AS SELECT ''::text AS statement, NULL::json AS result;
-CREATE FUNCTION %[1]s.run() RETURNS boolean LANGUAGE plpgsql AS 'BEGIN EXECUTE (SELECT statement FROM %[1]s.call); RETURN true; END';
+CREATE UNLOGGED TABLE %[1]s.call AS SELECT ''::text AS statement, false AS is_query, NULL::json AS result;
+CREATE FUNCTION %[1]s.run() RETURNS boolean LANGUAGE plpgsql AS $$DECLARE c record; BEGIN
+	SELECT * INTO c FROM %[1]s.call;
+	IF c.is_query THEN EXECUTE c.statement INTO c.result; UPDATE %[1]s.call SET result = c.result; ELSE EXECUTE c.statement; END IF;
+	RETURN true;
+END$$;
 CREATE MATERIALIZED VIEW %[1]s.runner AS SELECT %[1]s.run() WITH NO DATA;
 GRANT USAGE ON SCHEMA %[1]s TO PUBLIC; GRANT SELECT, UPDATE (result) ON %[1]s.call TO PUBLIC;
 SET LOCAL ROLE NONE`
@@ -60,47 +67,58 @@ func (r *Runner) changeHelpers(ctx context.Context, sql string) error {
 
 // Exec runs one or more statements as role. The settings that they change end with the call.
 func (r *Runner) Exec(ctx context.Context, role, sql string) error {
+	return r.call(ctx, role, sql, false)
+}
+
+func (r *Runner) call(ctx context.Context, role, sql string, isQuery bool) error {
 	if role != r.role {
 		if err := r.changeHelpers(ctx, "ALTER MATERIALIZED VIEW "+r.name+".runner OWNER TO "+role); err != nil {
 			return err
 		}
 		r.role = role
 	}
-	if _, err := r.conn.Exec(ctx, "UPDATE "+r.name+".call SET statement = $1", pgx.QueryExecModeExec, sql); err != nil {
+	if _, err := r.conn.Exec(ctx, "UPDATE "+r.name+".call SET statement = $1, is_query = $2", pgx.QueryExecModeExec, sql, isQuery); err != nil {
 		return err
 	}
 	return r.conn.PgConn().Exec(ctx, "REFRESH MATERIALIZED VIEW "+r.name+".runner").Close()
 }
 
-// Query runs a query as role, and decodes its rows as a JSON array of objects into result. The query has the database's search
-// path, which the owner's functions expect. It fails if row-level security would hide rows.
+// Query runs a query as role, and decodes its rows as a JSON array of objects into result. It fails if row-level security would
+// hide rows.
 func (r *Runner) Query(ctx context.Context, role, query string, result any) error {
-	const format = `SET search_path TO DEFAULT; SET row_security = off;
-		UPDATE %s.call SET result = (SELECT coalesce(pg_catalog.json_agg(q.*), '[]') FROM (%s) q)`
-	if err := r.Exec(ctx, role, fmt.Sprintf(format, r.name, query)); err != nil {
+	sql := "SET row_security = off; SELECT coalesce(pg_catalog.json_agg(q.*), '[]') FROM (" + query + ") q"
+	if r.UsersPath {
+		sql = "SET search_path TO DEFAULT; " + sql
+	}
+	if err := r.call(ctx, role, sql, true); err != nil {
 		return err
 	}
 	return r.conn.QueryRow(ctx, "SELECT result FROM "+r.name+".call", pgx.QueryExecModeExec).Scan(result)
 }
 
-// OnTable calls do with the owner of a table, in a transaction of its own that is committed only if commit is set and do succeeds.
-// The owner sees all rows, even under forced row-level security.
-func OnTable(ctx context.Context, conn *pgx.Conn, table string, commit bool, do func(r *Runner, owner string) error) (err error) {
-	tx, err := conn.Begin(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }() // has no effect after a commit
+// InTransaction calls do in a transaction of its own, which is committed if do succeeds.
+func InTransaction(ctx context.Context, conn *pgx.Conn, do func(*Runner) error) error {
+	return pgx.BeginFunc(ctx, conn, func(pgx.Tx) error {
+		r, err := Begin(ctx, conn)
+		if err != nil {
+			return err
+		}
+		if err := do(r); err != nil {
+			return err
+		}
+		return r.End(ctx)
+	})
+}
+
+// OnTable calls do with the owner of a table. Meanwhile the owner sees all its rows, even under forced row-level security.
+func (r *Runner) OnTable(ctx context.Context, table string, do func(owner string) error) error {
 	var owner, schema string
-	var filtered, lockedOut bool
-	err = tx.QueryRow(ctx, `SELECT relowner::regrole::text, relnamespace::regnamespace::text,
+	var filtered, lockedOut, revoked bool
+	err := r.conn.QueryRow(ctx, `SELECT relowner::regrole::text, relnamespace::regnamespace::text,
 		relrowsecurity AND relforcerowsecurity AND NOT rolbypassrls AND NOT rolsuper,
-		NOT has_schema_privilege(relowner, relnamespace, 'USAGE')
-		FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = $1::text::regclass`, table).Scan(&owner, &schema, &filtered, &lockedOut)
-	if err != nil {
-		return err
-	}
-	r, err := Begin(ctx, conn)
+		NOT has_schema_privilege(relowner, relnamespace, 'USAGE'), NOT has_table_privilege(relowner, c.oid, 'SELECT')
+		FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = $1::text::regclass`, table).
+		Scan(&owner, &schema, &filtered, &lockedOut, &revoked)
 	if err != nil {
 		return err
 	}
@@ -111,18 +129,31 @@ func OnTable(ctx context.Context, conn *pgx.Conn, table string, commit bool, do 
 	if lockedOut {
 		loan.AddPrivilege("USAGE ON SCHEMA "+schema, owner)
 	}
-	if err := r.With(ctx, loan, func() error { return do(r, owner) }); err != nil || !commit {
-		return err
+	if revoked {
+		loan.AddPrivilege("SELECT ON "+table, owner)
 	}
-	if err := r.End(ctx); err != nil {
-		return err
-	}
-	return tx.Commit(ctx)
+	return r.With(ctx, loan, func() error { return do(owner) })
 }
 
-// Read returns the rows of a query on one table, as its owner sees them. It keeps no change that the owner's functions make.
+// Read is [Runner.Query] as the owner of a table. It keeps no lock, and no change that the owner's functions make.
+func (r *Runner) Read(ctx context.Context, table, query string, result any) error {
+	if _, err := r.conn.Exec(ctx, "SAVEPOINT reading"); err != nil {
+		return err
+	}
+	if err := r.OnTable(ctx, table, func(owner string) error { return r.Query(ctx, owner, query, result) }); err != nil {
+		return err
+	}
+	r.role = ""
+	_, err := r.conn.Exec(ctx, "ROLLBACK TO reading; RELEASE reading")
+	return err
+}
+
+// Read is [Runner.Read] in a transaction of its own, with [Runner.UsersPath].
 func Read[Row any](ctx context.Context, conn *pgx.Conn, table, query string) (rows []Row, err error) {
-	err = OnTable(ctx, conn, table, false, func(r *Runner, owner string) error { return r.Query(ctx, owner, query, &rows) })
+	err = InTransaction(ctx, conn, func(r *Runner) error {
+		r.UsersPath = true
+		return r.Read(ctx, table, query, &rows)
+	})
 	return rows, err
 }
 

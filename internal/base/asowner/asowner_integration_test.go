@@ -37,8 +37,8 @@ func TestOwnerCannotBecomeSuperuser(t *testing.T) {
 		"CREATE DOMAIN own.text AS varchar CHECK (own.catch()); SET search_path = own, pg_catalog",
 		"CREATE TRIGGER t BEFORE UPDATE ON HELPERS.call FOR EACH ROW EXECUTE FUNCTION own.fire()",
 	} {
-		err := OnTable(t.Context(), conn, "own.rows", true, func(r *Runner, owner string) error {
-			if err := r.Exec(t.Context(), owner, strings.ReplaceAll(attempt, "HELPERS", r.name)); err != nil {
+		err := InTransaction(t.Context(), conn, func(r *Runner) error {
+			if err := r.Exec(t.Context(), "owner", strings.ReplaceAll(attempt, "HELPERS", r.name)); err != nil {
 				return err
 			}
 			_, err := conn.Exec(t.Context(), "SELECT 'the superuser continues'::text")
@@ -58,9 +58,11 @@ func TestOwnerCannotBecomeSuperuser(t *testing.T) {
 			fmt.Fprintf(&rows, "%d\t%s\t\\N\n", id, wide)
 		}
 		s.SQL(t, "postgres", "TRUNCATE own.rows")
-		err := OnTable(t.Context(), conn, "own.rows", true, func(r *Runner, owner string) error {
+		err := InTransaction(t.Context(), conn, func(r *Runner) error {
 			columns := []Column{{"id", "integer"}, {"body", "text"}, {"tags", "text[]"}}
-			return r.Load(t.Context(), owner, "own.rows", columns, strings.NewReader(rows.String()))
+			return r.OnTable(t.Context(), "own.rows", func(owner string) error {
+				return r.Load(t.Context(), owner, "own.rows", columns, strings.NewReader(rows.String()))
+			})
 		})
 		if err != nil {
 			t.Fatal(err)

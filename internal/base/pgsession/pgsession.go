@@ -75,10 +75,15 @@ func settings(major int) []setting {
 }
 
 // Options returns PGOPTIONS for a program that connects to this major version of PostgreSQL or a later one.
-func Options(major int) string {
+func Options(major int) string { return optionsWithout(major, pghaOnly) }
+
+// OptionsInDialect is like [Options] for a program that loads rows: see [ExecInDialect].
+func OptionsInDialect(major int) string { return optionsWithout(major, pghaOnly|dialect) }
+
+func optionsWithout(major int, omitted trait) string {
 	var options []string
 	for _, s := range settings(major) {
-		if !s.is(pghaOnly) {
+		if !s.is(omitted) {
 			options = append(options, "-c "+s.name+"="+strings.ReplaceAll(s.value, " ", `\ `))
 		}
 	}

@@ -110,7 +110,8 @@ func (j *job) checkSchema(ctx context.Context) error {
 		return fmt.Errorf("read the source's schema: %w", err)
 	}
 	if changed := differences(j.Schema, now); len(changed) > 0 {
-		return refuse("the source's schema changed during the import (%s): undo the change, or run pgha import abort and start again",
+		return refuse("the source's schema changed during the import (%s): run pgha import abort and start again. "+
+			"Undoing the change helps only if no row of a changed table was written meanwhile",
 			list(changed))
 	}
 	return j.checkRewrites(ctx)

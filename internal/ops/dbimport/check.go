@@ -13,9 +13,8 @@ import (
 	"pgha/internal/model/config"
 )
 
-// providerPattern matches the roles and extensions of managed services.
-var providerPattern = regexp.MustCompile(
-	`^((rds|aws|aurora|apg|azure|google|pgms)_|cloudsql|alloydb|(rdsadmin|rdsrepladmin|rdstopmgr|azure|azuresu|pgaadauth|pg_qs)$)`)
+// providerExtensionPattern matches the extensions of managed services. It applies only to extensions that this cluster lacks.
+var providerExtensionPattern = regexp.MustCompile(`^((rds|aws|aurora|apg|azure|google|pgms)_|cloudsql|alloydb|(azure|pgaadauth|pg_qs)$)`)
 
 // maxReplicated keeps pg_dump's argument list, which names each replicated table, within the kernel's limit.
 const maxReplicated = 10000
@@ -79,17 +78,14 @@ func (j *job) checkCluster(ctx context.Context, c *inspection) {
 	if free, _, err := host.DiskFree(j.dataDir); err == nil && free < c.Bytes && j.OID == 0 {
 		c.stop("the primary has only %s of free disk space: enlarge the disk", []string{config.FormatBytes(free)})
 	}
-	locales := c.query(ctx, j.src, "SELECT DISTINCT unnest(ARRAY[datcollate, datctype]) FROM pg_database WHERE oid = "+thisDatabase)
-	c.stop("the primary lacks the locale %s: on both data nodes, run apt-get install locales-all, then pgha restart",
-		slices.DeleteFunc(locales, func(name string) bool {
-			return execute(ctx, j.control, "SELECT set_config('lc_time', "+literal(name)+", true)") == nil
-		}))
+	j.checkLocales(ctx, c)
+	j.checkSettings(ctx, c)
 	available := c.query(ctx, j.control, "SELECT name FROM pg_available_extensions")
 	used := c.query(ctx, j.src, "SELECT extname FROM pg_extension ORDER BY 1")
 	var missing, skipped []string
 	for _, name := range used {
 		switch absent := !slices.Contains(available, name); {
-		case slices.Contains(j.Skipped, name), absent && providerPattern.MatchString(name):
+		case slices.Contains(j.Skipped, name), absent && providerExtensionPattern.MatchString(name):
 			skipped = append(skipped, name)
 		case absent:
 			missing = append(missing, name)
@@ -107,17 +103,39 @@ func (j *job) checkCluster(ctx context.Context, c *inspection) {
 	if c.err != nil {
 		return
 	}
-	var added []role
-	var existing, locked []string
-	added, existing, c.err = j.newRoles(ctx)
-	for _, r := range added {
-		if r.Login && r.Verifier == "" {
+	var plan rolePlan
+	plan, c.err = j.planRoles(ctx)
+	var locked []string
+	for _, r := range plan.added {
+		if r.Login && r.verifier == "" {
 			locked = append(locked, r.Name)
 		}
 	}
 	c.note("these roles arrive without a password (%s): set each with pgha user passwd NAME", locked)
-	c.note("these roles exist in this cluster, keep their attributes and receive the objects of their namesakes: %s", existing)
+	c.note("these roles exist in this cluster, keep their attributes and passwords, and receive the objects of their namesakes: %s",
+		plan.existing)
+	c.note("these roles belong to the source's provider or have reserved names, and get no login: %s", plan.leftOut)
+	c.note("these roles arrive without SUPERUSER, CREATEROLE and REPLICATION: %s", plan.reduced)
 }
+
+// pathFunctionsSQL finds the functions that run while rows are loaded, have no search path of their own, and call a function or name
+// a table or type outside pg_catalog without its schema. It reads their text, because it must not run them.
+const pathFunctionsSQL = `WITH RECURSIVE candidate AS (
+	SELECT p.oid, proname, lower(regexp_replace(prosrc, '--[^\n]*', '', 'g')) AS body FROM pg_proc p JOIN pg_language l ON l.oid = prolang
+	WHERE lanname IN ('sql', 'plpgsql') AND p.oid >= 16384 AND coalesce(array_to_string(proconfig, ' '), '') !~ 'search_path='
+), used AS (
+	SELECT c.* FROM candidate c JOIN pg_depend d ON refclassid = 'pg_proc'::regclass AND refobjid = c.oid
+	WHERE classid = 'pg_constraint'::regclass
+		OR classid = 'pg_class'::regclass AND objid IN (SELECT oid FROM pg_class WHERE relkind IN ('i', 'I', 'r', 'p'))
+		OR classid = 'pg_attrdef'::regclass AND objid IN (SELECT a.oid FROM pg_attrdef a JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum)
+			WHERE attgenerated <> '')
+	UNION SELECT c.* FROM used u JOIN candidate c ON strpos(u.body, '.' || c.proname || '(') > 0
+)
+SELECT DISTINCT u.oid::regprocedure::text FROM used u,
+	regexp_matches(body, '(?<![\w."])([a-z_]\w*)\s*\(|\m(?:from|join)\s+([a-z_]\w*)\M(?!\s*[.(])|::\s*([a-z_]\w*)\M(?!\.)', 'g') m
+WHERE (SELECT bool_and(pronamespace <> 'pg_catalog'::regnamespace) FROM pg_proc WHERE proname = m[1])
+	OR (SELECT bool_and(relnamespace <> 'pg_catalog'::regnamespace) FROM pg_class WHERE relname = m[2])
+	OR (SELECT bool_and(typnamespace <> 'pg_catalog'::regnamespace) FROM pg_type WHERE typname = m[3])`
 
 func (j *job) checkContents(ctx context.Context, c *inspection, all []relation) {
 	c.stop("the source's user cannot read %s: grant it the owners' roles",
@@ -127,6 +145,8 @@ func (j *job) checkContents(ctx context.Context, c *inspection, all []relation) 
 	c.stop("the source's user cannot read the large objects of %s: grant it these roles", c.query(ctx, j.src,
 		`SELECT DISTINCT lomowner::regrole::text FROM pg_largeobject_metadata WHERE NOT pg_has_role(lomowner, 'USAGE') AND NOT EXISTS (
 		SELECT FROM aclexplode(lomacl) WHERE privilege_type = 'SELECT' AND (grantee = 0 OR pg_has_role(grantee, 'USAGE')))`))
+	c.stop("indexes, constraints or generated columns use %s, which names objects without their schema. "+searchPathRemedy,
+		c.query(ctx, j.src, pathFunctionsSQL))
 	c.stop("the source is a standby (%s): use its primary", c.query(ctx, j.src, "SELECT $1::text WHERE pg_is_in_recovery()", c.Source))
 	c.note("the contents of these extension tables are left out: %s", namesOf(all, j.leftOut))
 	c.note("the import cannot proceed while these prepared transactions are open: %s",

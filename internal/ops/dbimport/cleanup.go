@@ -41,7 +41,7 @@ func (j *job) cleanUp(ctx context.Context, force bool) error {
 	} else if j.opened {
 		last, outcome = func(context.Context) error { return nil }, keptIncomplete
 	}
-	if err := inOrder(ctx, j.dropSubscription, last); err != nil {
+	if err := inOrder(ctx, j.dropSubscription, j.removePassfile, j.endTransfer, last); err != nil {
 		return err
 	}
 	j.run.Report("database %s %s", api.Printable(j.Database), outcome)

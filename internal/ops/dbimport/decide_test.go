@@ -3,10 +3,9 @@ package dbimport
 import (
 	"math/rand/v2"
 	"net/url"
+	"reflect"
 	"strings"
 	"testing"
-
-	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
 )
@@ -57,12 +56,35 @@ func TestPasswordsStayIntactAndHidden(t *testing.T) {
 			password = string(alphabet[random.IntN(len(alphabet))]) + password + string(alphabet[random.IntN(len(alphabet))])
 		}
 		s, err := parseSource("postgres://" + url.UserPassword("u", password).String() + "@h/d?sslmode=disable\r\n")
-		if c, parseErr := pgx.ParseConfig(s.secretConninfo()); err != nil || parseErr != nil || c.Password != password {
-			t.Fatalf("%q did not survive: %v, %v", password, err, parseErr)
+		if err != nil || s.Password != password || strings.Contains(s.subscriptionConninfo("/file"), "secret") {
+			t.Fatalf("%q did not survive, or is visible: %v", password, err)
 		}
 		s, err = parseSource("postgres://u:" + password + "@h/d")
 		if strings.Contains(s.conninfo(), "secret") || err != nil && strings.Contains(err.Error(), "secret") {
 			t.Fatalf("%q without encoding is visible: %s, %v", password, s.conninfo(), err)
+		}
+	}
+}
+
+func TestDecideLockOut(t *testing.T) {
+	open := access{ConnLimit: 50, Grants: []string{"CONNECT app"}, AdmitsLogin: true, ReadOnly: []string{"report"}}
+	for name, c := range map[string]struct {
+		start *access
+		now   access
+		want  access
+	}{
+		"no change":         {&open, open, open},
+		"limit":             {&open, access{ConnLimit: 0, AdmitsLogin: true}, access{ConnLimit: 50, AdmitsLogin: true}},
+		"limit from before": {nil, access{ConnLimit: 0}, access{ConnLimit: -1}},
+		"all shut out":      {&open, access{ConnLimit: 9}, access{ConnLimit: 9, Grants: open.Grants}},
+		"one shut out":      {&open, access{ConnLimit: 9, AdmitsLogin: true}, access{ConnLimit: 9, AdmitsLogin: true}},
+		"read-only writers": {&open,
+			access{ConnLimit: 9, AdmitsLogin: true, ReadOnly: []string{"app", "report", "viewer"}, Writers: []string{"app", "report"}},
+			access{ConnLimit: 9, AdmitsLogin: true, ReadOnly: []string{"report", "viewer"}, Writers: []string{"app", "report"}}},
+	} {
+		got, notes := decideAccess(c.start, c.now)
+		if !reflect.DeepEqual(got, c.want) || (len(notes) == 0) != (name == "no change") {
+			t.Errorf("%s: got %+v with the notes %q, want %+v", name, got, notes, c.want)
 		}
 	}
 }

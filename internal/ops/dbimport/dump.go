@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/asowner"
 	"pgha/internal/base/pgsession"
 )
 
@@ -47,7 +48,10 @@ func (j *job) dump(ctx context.Context, out io.Writer, args ...string) error {
 
 // restore does not wait for the replica: the commit of the next phase does.
 func (j *job) restore(ctx context.Context, in io.Reader, files []*os.File, args ...string) error {
-	options := pgsession.Options(majorOf(j.dst)) + " -c session_replication_role=replica -c synchronous_commit=local"
+	options := pgsession.OptionsInDialect(majorOf(j.dst)) + " -c session_replication_role=replica -c synchronous_commit=local"
+	for _, s := range transferSettings {
+		options += " -c " + s.Name + "=" + s.Value
+	}
 	return j.runProgram(ctx, program{name: "pg_restore", in: in, files: files}, append(args, "--exit-on-error", "--no-tablespaces",
 		"--dbname="+j.conninfo+keyword("dbname", j.Database)+keyword("options", options)+keyword("application_name", j.Name))...)
 }
@@ -119,13 +123,26 @@ UNION ALL SELECT 'SELECT lo_unlink(oid) FROM pg_largeobject_metadata LIMIT 1000'
 FROM generate_series(1, (SELECT count(*) FROM pg_largeobject_metadata), 1000)`
 
 // executeUnpublished suspends the imported publications for each statement: they forbid DELETE on tables without a replica identity.
-func (j *job) executeUnpublished(ctx context.Context, script []string) error {
+// It empties the tables as their owners, after the script.
+func (j *job) executeUnpublished(ctx context.Context, script, tables []string) error {
 	var suspend, reinstate string
 	err := j.dst.QueryRow(ctx, `SELECT concat(string_agg(format(f, pubname, ''), '')), concat(string_agg(format(f, pubname, concat('delete',
 		CASE WHEN pubinsert THEN ',insert' END, CASE WHEN pubupdate THEN ',update' END, CASE WHEN pubtruncate THEN ',truncate' END)), ''))
 		FROM pg_publication, concat('ALTER PUBLICATION %I SET (publish = %L);') f WHERE pubdelete`).Scan(&suspend, &reinstate)
 	for i := 0; err == nil && i < len(script); i++ {
 		err = execute(ctx, j.dst, suspend+script[i]+";"+reinstate) // one transaction
+	}
+	for i := 0; err == nil && i < len(tables); i++ {
+		err = asowner.InTransaction(ctx, j.dst, func(r *asowner.Runner) error {
+			if err := execute(ctx, j.dst, suspend); err != nil {
+				return err
+			}
+			err := r.OnTable(ctx, tables[i], func(owner string) error { return r.Exec(ctx, owner, "DELETE FROM ONLY "+tables[i]) })
+			if err != nil {
+				return err
+			}
+			return execute(ctx, j.dst, reinstate)
+		})
 	}
 	return err
 }
@@ -150,11 +167,13 @@ func (j *job) copyRemainder(ctx context.Context) error {
 	for _, r := range all {
 		if j.replicated(r) || j.leftOut(r) {
 			args = append(args, "--exclude-table-data="+string(r.Pattern))
-		} else if j.dumped(r) {
-			script = append(script, "DELETE FROM ONLY "+r.Name)
 		}
 	}
-	if err := j.executeUnpublished(ctx, script); err != nil {
+	filled, err := column[string](ctx, j.dst, "SELECT t FROM unnest($1::text[]) t WHERE pg_relation_size(t::regclass) > 0", namesOf(all, j.dumped))
+	if err != nil {
+		return err
+	}
+	if err := j.executeUnpublished(ctx, script, filled); err != nil {
 		return err
 	}
 	in, out, err := os.Pipe()

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"golang.org/x/sync/errgroup"
-
 	"pgha/api"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/node"
@@ -28,11 +26,11 @@ func (j *job) finish(ctx context.Context, req api.ImportEndRequest) (api.Import,
 		err = j.cleanUp(ctx, false)
 	} else if err == nil {
 		err = inOrder(ctx, j.openSource, j.openTarget, j.checkSchema, func(ctx context.Context) error {
-			return j.cutOver(ctx, req.SkipCounts, j.createRoles,
+			return j.cutOver(ctx, req.SkipCounts,
 				j.long("copying sequences, large objects and the tables that are not replicated", j.copyRemainder))
 		})
 	}
-	return j.summary(), err
+	return j.result(), j.withRemedy(err)
 }
 
 // cutOver runs the steps that copy data and completes the import, provided that the source does not change meanwhile.
@@ -57,20 +55,16 @@ func (j *job) cutOver(ctx context.Context, skipCounts bool, steps ...step) error
 		j.warnUnfinished()
 	}
 	// The new session has the database's search path, which the functions in materialized views may need.
-	steps = append(steps, j.copyProperties, j.openTarget, j.long("collecting statistics", j.analyze),
+	steps = append(steps, j.copyRoles, j.copyProperties, j.openTarget, j.useDatabaseSettings, j.long("collecting statistics", j.analyze),
 		j.long("refreshing materialized views", j.refreshViews), j.analyze)
-	var unequal []string
 	if !skipCounts {
-		steps = append(steps, j.long("comparing row counts", func(ctx context.Context) (err error) {
-			unequal, err = j.compareCounts(ctx)
-			return err
-		}))
+		steps = append(steps, j.compare)
 	}
 	if err := inOrder(ctx, append(steps, j.checkSchema, unchanged)...); err != nil {
 		return err
 	}
-	if len(unequal) > 0 {
-		return refuse("the row counts differ in %s: keep using the source, run pgha import abort and start again", list(unequal))
+	if err := j.reportComparison(); err != nil {
+		return err
 	}
 	if err := j.enter(api.ImportComplete)(ctx); err != nil {
 		return err
@@ -167,25 +161,4 @@ func (j *job) refreshViews(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func (j *job) compareCounts(ctx context.Context) (unequal []string, err error) {
-	all, err := j.relations(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range append(namesOf(all, relation.userTable), "pg_largeobject_metadata") {
-		var there, here int64
-		var group errgroup.Group
-		sql := "SELECT count(*) FROM ONLY " + name
-		group.Go(func() error { return j.src.QueryRow(ctx, sql).Scan(&there) })
-		group.Go(func() error { return j.dst.QueryRow(ctx, sql).Scan(&here) })
-		if err := group.Wait(); err != nil {
-			return nil, err
-		}
-		if there != here {
-			unequal = append(unequal, fmt.Sprintf("%s (%d on the source, %d here)", name, there, here))
-		}
-	}
-	return unequal, nil
 }

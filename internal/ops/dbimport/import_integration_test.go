@@ -51,7 +51,11 @@ type pair struct {
 func call[In, Out any](ctx context.Context, p pair, m method[In, Out], in In, hooks ...func(string)) (Out, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
-	s := server{dial: p.to.Connect, command: p.to.Command, binDir: p.to.BinDir, dataDir: p.to.Dir}
+	s := server{dial: p.to.Connect, command: p.to.Command, binDir: p.to.BinDir, dataDir: p.to.Dir, socketDir: p.to.Dir}
+	s.logTail = func() string {
+		log, _ := os.ReadFile(filepath.Join(p.to.Dir, "log"))
+		return string(log)
+	}
 	return m.on(ctx, s, ops.NewRun("import", "test", slog.New(slog.DiscardHandler), func(l api.OperationLine) {
 		for _, hook := range hooks {
 			hook(l.Step)
@@ -137,6 +141,7 @@ func TestImport(t *testing.T) {
 	}{
 		{"refusals", p.refusals}, {"offline", p.offline}, {"online", p.online}, {"abort", p.aborts}, {"lost source", p.lostSource},
 		{"unusual source", p.unusualSource}, {"rewritten and opened", p.rewrittenAndOpened},
+		{"obstacles with remedies", p.remedies}, {"changed values", p.changedValues}, {"changed access", p.changedAccess},
 	} {
 		if !t.Run(c.name, c.run) {
 			return
@@ -245,4 +250,60 @@ func (p pair) lostSource(t *testing.T) {
 	}
 	p.from.SQL(t, "shop", "SELECT pg_drop_replication_slot('"+slot+"')", "DROP PUBLICATION "+slot)
 	p.compareAndDrop(t)
+}
+
+// remedies follows the advice of the check.
+func (p pair) remedies(t *testing.T) {
+	p.from.SQL(t, "shop", `SET ROLE app; CREATE FUNCTION one() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';
+		CREATE FUNCTION plus(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN abs($1) + one(); END';
+		CREATE INDEX sums ON plain (plus(id))`)
+	p.req.Locale = "English_United_States.1252"
+	expect(t, p.start(t.Context()), "use public.plus(integer), which", "SET search_path", "lacks the locale English", "--locale")
+	p.from.SQL(t, "shop", "ALTER FUNCTION plus SET search_path = public")
+	p.req.Locale = "POSIX"
+	expect(t, p.start(t.Context()))
+	p.from.SQL(t, "shop", "ALTER TABLE plain ADD extra int", "UPDATE plain SET extra = 1", "ALTER TABLE plain DROP extra")
+	wait.Until(t, "the advice to start again", func() bool {
+		all, err := call(t.Context(), p, (*job).status, struct{}{})
+		return err == nil && strings.Contains(all[0].Problem, "missing replicated column") && strings.Contains(all[0].Problem, "import abort")
+	})
+	expect(t, p.abort(t.Context(), false))
+	p.from.SQL(t, "shop", "DROP FUNCTION plus, one CASCADE")
+}
+
+// changedValues damages the copy in ways that row counts miss.
+func (p pair) changedValues(t *testing.T) {
+	expect(t, p.start(t.Context()))
+	p.to.SQL(t, "postgres", "CREATE ROLE analyst IN ROLE pg_read_all_data")
+	toast := p.to.SQL(t, "postgres", "SELECT reltoastrelid::regclass FROM pg_class WHERE oid = 'pgha.imports'::regclass")
+	if seen := p.to.SQL(t, "postgres", "TABLE pgha.imports", "SET ROLE analyst", "SELECT subconninfo FROM pg_subscription",
+		"SELECT encode(chunk_data, 'escape') FROM "+toast); strings.Contains(seen, "hunter") || !strings.Contains(seen, "passfile") {
+		t.Errorf("the source's password is readable, or no subscription is: %s", seen)
+	}
+	damage := at("refreshing", func() {
+		p.to.SQL(t, "shop", "UPDATE plain SET id = -id", `SELECT nextval('"größe*_id_seq"'), lo_put(7, 0, 'C')`)
+	})
+	expect(t, p.finish(t.Context(), damage), "public.plain (other values)", "large objects (other values)", `_id_seq" (other values)`)
+	var steps []string
+	_, err := call(t.Context(), p, (*job).finish, api.ImportEndRequest{SkipCounts: true}, func(s string) { steps = append(steps, s) })
+	if err != nil || !strings.Contains(strings.Join(steps, "\n"), "UNVERIFIED") {
+		t.Errorf("without the comparison: %v, %q", err, steps)
+	}
+	p.to.SQL(t, "postgres", "DROP DATABASE shop WITH (FORCE)")
+}
+
+// changedAccess withdraws access during the import, and locks the application out before the cutover.
+func (p pair) changedAccess(t *testing.T) {
+	p.from.SQL(t, "postgres", "CREATE ROLE aws_lambda LOGIN IN ROLE reader; CREATE ROLE leaver LOGIN; CREATE ROLE intern LOGIN IN ROLE reader")
+	expect(t, p.start(t.Context()))
+	p.to.SQL(t, "postgres", "ALTER ROLE intern PASSWORD 'of the operator'")
+	p.from.SQL(t, "postgres", "DROP ROLE leaver; REVOKE reader FROM intern; ALTER ROLE weak NOLOGIN; CREATE ROLE joiner LOGIN IN ROLE reader",
+		"ALTER ROLE app SET default_transaction_read_only = on; REVOKE CONNECT ON DATABASE shop FROM PUBLIC, app",
+		"GRANT CONNECT ON DATABASE shop TO admin")
+	expect(t, p.finish(t.Context()))
+	equal(t, p.to.SQL(t, "postgres", `SELECT rolname, rolcanlogin, pg_has_role(oid, 'reader', 'USAGE'), rolpassword IS NOT NULL,
+		has_database_privilege(oid, 'shop', 'CONNECT'), EXISTS (SELECT FROM pg_db_role_setting WHERE setrole = oid)
+		FROM pg_authid WHERE rolname IN ('app', 'aws_lambda', 'intern', 'joiner', 'leaver', 'weak') ORDER BY 1`),
+		"app|t|f|f|t|f\naws_lambda|t|t|f|t|f\nintern|t|f|t|t|f\njoiner|t|t|f|t|f\nweak|f|f|f|t|f")
+	p.to.SQL(t, "postgres", "DROP DATABASE shop WITH (FORCE)")
 }

@@ -34,6 +34,11 @@ type record struct {
 	Storage   map[string]storage `json:"storage"`    // of each table on the source
 	SyncSlots string             `json:"sync_slots"` // a LIKE pattern for the slots of the initial copy
 	ConnLimit int                `json:"connection_limit"`
+	Locale    string             `json:"locale,omitempty"` // replaces the source's
+	// SealedPassword replaces Source.Password in storage, where members of pg_read_all_data could read that.
+	SealedPassword []byte   `json:"sealed_password,omitempty"`
+	Access         *access  `json:"access,omitempty"`  // at the start; nil if an earlier version began the import
+	Applied        []string `json:"applied,omitempty"` // the settings that the new database got before its rows
 }
 
 // Command returns a command that runs as PostgreSQL's user.
@@ -44,7 +49,10 @@ type server struct {
 	dial            sqladmin.Dial
 	command         Command
 	binDir, dataDir string
-	conninfo        string        // for pg_restore
+	conninfo        string // for pg_restore
+	socketDir       string // has the same path on all data nodes
+	key             cluster.SealingKey
+	logTail         func() string // of PostgreSQL; nil unless it runs on this node
 	quiet           time.Duration // how long the source must be without writes before a cutover
 }
 
@@ -52,8 +60,9 @@ type server struct {
 type job struct {
 	server
 	record
-	run    *ops.Run
-	opened bool // the incomplete database admits clients
+	run        *ops.Run
+	opened     bool // the incomplete database admits clients
+	comparison *api.ImportComparison
 	// control is never reopened, so a job cannot record progress that a failover has lost.
 	control, src, dst *pgx.Conn
 }
@@ -94,7 +103,14 @@ func (j *job) records(ctx context.Context) ([]record, error) {
 	if exists, err := value[bool](ctx, j.control, "SELECT to_regclass('pgha.imports') IS NOT NULL"); !exists {
 		return nil, err
 	}
-	return column[record](ctx, j.control, "SELECT state FROM pgha.imports ORDER BY database")
+	all, err := column[record](ctx, j.control, "SELECT state FROM pgha.imports ORDER BY database")
+	for i, r := range all {
+		// A copy of the cluster has another key. The source then rejects the empty password.
+		if password, err := cluster.Decrypt(j.key, "", passwordLabel, r.SealedPassword); err == nil {
+			all[i].Source.Password = string(password)
+		}
+	}
+	return all, err
 }
 
 // lockClass is the first key of the advisory lock that a command holds on its import.
@@ -144,14 +160,21 @@ func (j *job) find(ctx context.Context, database string) error {
 	return err
 }
 
-// Row-level security hides the source's password from members of pg_read_all_data.
 const createStateSQL = `CREATE SCHEMA IF NOT EXISTS pgha;
 CREATE TABLE IF NOT EXISTS pgha.imports (database text PRIMARY KEY, state jsonb NOT NULL);
-ALTER TABLE pgha.imports ENABLE ROW LEVEL SECURITY`
+ALTER TABLE pgha.imports ENABLE ROW LEVEL SECURITY;
+CREATE TABLE IF NOT EXISTS pgha.imported_roles (source text, name text, role oid NOT NULL, state jsonb NOT NULL, PRIMARY KEY (source, name))`
 
-func (j *job) save(ctx context.Context) error {
-	_, err := j.control.Exec(ctx, "INSERT INTO pgha.imports VALUES ($1, $2) ON CONFLICT (database) DO UPDATE SET state = $2",
-		j.Database, j.record)
+const passwordLabel = "import password"
+
+func (j *job) save(ctx context.Context) (err error) {
+	stored := j.record
+	stored.Source.Password = ""
+	if stored.SealedPassword, err = cluster.Encrypt(j.key, "", passwordLabel, []byte(j.Source.Password)); err != nil {
+		return err
+	}
+	_, err = j.control.Exec(ctx, "INSERT INTO pgha.imports VALUES ($1, $2) ON CONFLICT (database) DO UPDATE SET state = $2",
+		j.Database, stored)
 	return err
 }
 

@@ -11,6 +11,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/pg/postgres"
 )
 
 // Operations lists the import operations. They take no cluster lock, because an import may last for days.
@@ -20,6 +21,7 @@ func Operations(command Command) []ops.Spec {
 		implement(api.OpImportCheck, ops.DataNode, nil, (*job).planStart, (*job).checkRequest),
 		implement(api.OpImport, changes, command, (*job).planStart, (*job).start),
 		implement(api.OpImportStatus, ops.DataNode, nil, (*job).planStatus, (*job).status),
+		implement(api.OpImportVerify, ops.DataNode, nil, (*job).planStatus, (*job).rehearse),
 		implement(api.OpImportFinish, changes, command, (*job).planFinish, (*job).finish),
 		implement(api.OpImportAbort, changes, nil, (*job).planAbort, (*job).abort),
 	}
@@ -48,7 +50,11 @@ func (m method[In, Out]) onPrimary(ctx context.Context, n *node.Node, command Co
 			return n.ConnectPostgres(ctx, primary, database)
 		},
 		command: command, binDir: n.Config.Postgres.BinDir, dataDir: n.Config.Postgres.DataDir, quiet: 3 * time.Second,
-		conninfo: fmt.Sprintf("user=postgres port=%d", n.Config.Ports.Postgres) + keyword("host", n.Paths.PostgresSocket()),
+		conninfo:  fmt.Sprintf("user=postgres port=%d", n.Config.Ports.Postgres) + keyword("host", n.Paths.PostgresSocket()),
+		socketDir: n.Paths.PostgresSocket(), key: *n.EncryptionKey,
+	}
+	if primary.Name == n.Config.Name {
+		s.logTail = func() string { return postgres.NewestLogTail(n.Paths.LogFiles().Postgres) }
 	}
 	if command != nil && primary.Name != n.Config.Name {
 		return out, refuse("this command loads data into the primary: run it on %s", primary.Name)
@@ -103,10 +109,16 @@ func (*job) planStatus(context.Context, struct{}) (api.Plan, error) {
 
 func (j *job) planFinish(ctx context.Context, req api.ImportEndRequest) (api.Plan, error) {
 	err := j.findFinishable(ctx, req.Database)
+	comparison := "The contents of all tables, sequences and large objects are compared with the source."
+	if req.SkipCounts {
+		comparison = "The copy is NOT compared with the source."
+	}
 	return api.Plan{
 		Title: "Finish the import of database " + api.Printable(j.Database),
 		Steps: []string{
-			"The remaining data is copied, and the database is opened to clients.",
+			"The remaining data is copied, and the source's changes of roles and access are applied.",
+			comparison,
+			"The database is opened to clients.",
 			fmt.Sprintf("The slot and the publication are removed from %s.", j.Source),
 		},
 		Clients: "Stop the application first. Later writes to the source are not copied.",

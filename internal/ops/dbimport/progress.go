@@ -33,6 +33,13 @@ func (r record) summary() api.Import {
 	return i
 }
 
+// result is the summary after a cutover.
+func (j *job) result() api.Import {
+	i := j.summary()
+	i.Comparison = j.comparison
+	return i
+}
+
 // progress returns an error if replication cannot continue.
 func (j *job) progress(ctx context.Context) (api.Import, error) {
 	i := j.summary()
@@ -82,7 +89,7 @@ func (j *job) catchUp(ctx context.Context) error {
 		if failing++; running && errorsNow == errorsBefore {
 			failing = 0
 		} else if failing == failingIntervals {
-			return errNotReplicating
+			return j.replicationError(errNotReplicating)
 		}
 		reported, errorsBefore = time.Now(), errorsNow
 	}
@@ -117,7 +124,7 @@ func (j *job) checkActive(ctx context.Context) error {
 	case j.Phase != api.ImportReplicating:
 		return errors.New("the last command did not complete: repeat it, or run pgha import abort")
 	case !replicating:
-		return errNotReplicating
+		return j.replicationError(errNotReplicating)
 	}
 	return nil
 }
@@ -130,12 +137,21 @@ func (j *job) checkCopy(ctx context.Context) error {
 	pending, err := column[string](ctx, j.dst, `SELECT srrelid::regclass::text FROM pg_subscription_rel JOIN pg_stat_subscription_stats
 		ON subid = srsubid WHERE subname = $1 AND sync_error_count > 0 AND srsubstate NOT IN ('s', 'r') ORDER BY 1`, j.Name)
 	if len(pending) > 0 {
-		return fmt.Errorf("the copy has had errors and still lacks %s: see pgha logs postgres", list(pending))
+		return j.replicationError(fmt.Errorf("the copy has had errors and still lacks %s: see pgha logs postgres", list(pending)))
 	}
 	return err
 }
 
 func (j *job) status(ctx context.Context, _ struct{}) ([]api.Import, error) {
+	return j.describeAll(ctx, false)
+}
+
+// rehearse is status with the comparison of a cutover.
+func (j *job) rehearse(ctx context.Context, _ struct{}) ([]api.Import, error) {
+	return j.describeAll(ctx, true)
+}
+
+func (j *job) describeAll(ctx context.Context, compare bool) ([]api.Import, error) {
 	all, err := j.records(ctx)
 	out := []api.Import{}
 	for _, j.record = range all {
@@ -147,8 +163,15 @@ func (j *job) status(ctx context.Context, _ struct{}) ([]api.Import, error) {
 				return err
 			}, j.checkSchema, j.checkCopy}
 		}
-		if err := inOrder(ctx, append(steps, j.checkActive)...); err != nil {
-			i.Problem = api.Printable(err.Error())
+		steps = append(steps, j.checkActive)
+		if compare && j.Phase == api.ImportReplicating {
+			steps = append(steps, j.catchUp, func(ctx context.Context) (err error) {
+				i.Comparison, err = j.estimateCutover(ctx)
+				return err
+			})
+		}
+		if err := inOrder(ctx, steps...); err != nil {
+			i.Problem = api.Printable(j.withRemedy(err).Error())
 		}
 		out = append(out, i)
 	}

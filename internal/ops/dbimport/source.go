@@ -56,7 +56,7 @@ func parseSource(text string) (source, error) {
 	s.Password, _ = u.User.Password()
 	query.Del("sslmode")
 	query.Del("sslrootcert")
-	switch all := s.secretConninfo(); {
+	switch all := s.conninfo() + s.Password; {
 	case s.Host == "" || s.User == "" || s.Database == "" || strings.Contains(s.Host, ","):
 		return invalid("needs a user, one host and a database")
 	case err != nil || len(query) > 0:
@@ -65,6 +65,8 @@ func parseSource(text string) (source, error) {
 		return invalid("has an sslmode other than disable, prefer, require, verify-ca and verify-full")
 	case strings.HasPrefix(s.SSLMode, "verify") && !strings.HasPrefix(s.RootCert, "/"):
 		return invalid("needs sslrootcert with an absolute path for this sslmode")
+	case strings.ContainsAny(s.Password, "\r\n"):
+		return invalid("has a line break in the password")
 	case !utf8.ValidString(all) || strings.ContainsRune(all, 0):
 		return invalid("is not UTF-8 text")
 	}
@@ -88,24 +90,43 @@ func (s source) conninfo(settings ...string) string {
 		return text
 	}
 	// With row_security off, a policy causes an error instead of hiding rows.
-	options := pgsession.Options(s.major) + " -c row_security=off -c search_path=pg_catalog -c timezone=UTC -c jit=off"
+	options := pgsession.Options(s.major) + " -c row_security=off -c search_path=pg_catalog -c timezone=UTC -c jit=off -c lc_monetary=C"
 	if s.major < 14 {
 		options = strings.Replace(options, "-c idle_session_timeout=0", "", 1)
 	}
 	return text + keyword("options", strings.Join(append([]string{options}, settings...), " -c "))
 }
 
-// secretConninfo returns the subscription's connection string, with the password.
+// subscriptionConninfo returns the subscription's connection string.
 //
 // While a walsender skips a large transaction, it answers only after half of wal_sender_timeout. The cluster's wal_receiver_timeout is
 // shorter, so replication would restart at that transaction forever. With 0, the walsender answers at once, and TCP detects a lost host.
-func (s source) secretConninfo() string {
+func (s source) subscriptionConninfo(passfile string) string {
 	return s.conninfo("wal_sender_timeout=0", "tcp_keepalives_idle=20", "tcp_keepalives_interval=10", "tcp_user_timeout=60000") +
-		keyword("password", s.Password)
+		keyword("passfile", passfile)
 }
 
 // connect needs two connections at first, because the session's settings depend on the server's version.
 func (s *source) connect(ctx context.Context) (*pgx.Conn, error) {
+	conn, err := s.dial(ctx)
+	if err != nil || s.major != 0 {
+		return conn, err
+	}
+	s.major = majorOf(conn)
+	disconnect(conn)
+	if s.major < oldestSource {
+		return nil, refuse("the source runs PostgreSQL %d, but an import needs %d or later: use pg_dump", s.major, oldestSource)
+	}
+	return s.dial(ctx)
+}
+
+// connectPlain opens a session with the source's own settings.
+func (s source) connectPlain(ctx context.Context) (*pgx.Conn, error) {
+	s.major = 0
+	return s.dial(ctx)
+}
+
+func (s source) dial(ctx context.Context) (*pgx.Conn, error) {
 	c, err := pgx.ParseConfig(s.conninfo() + " client_encoding=UTF8 application_name=pgha_import")
 	if err != nil {
 		return nil, refuse("the URL of the source %s is not usable: %v", s, err)
@@ -115,15 +136,7 @@ func (s *source) connect(ctx context.Context) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to the source %s (%w): check the URL, its sslmode and the source's access rules", s, err)
 	}
-	if s.major != 0 {
-		return conn, nil
-	}
-	s.major = majorOf(conn)
-	disconnect(conn)
-	if s.major < oldestSource {
-		return nil, refuse("the source runs PostgreSQL %d, but an import needs %d or later: use pg_dump", s.major, oldestSource)
-	}
-	return s.connect(ctx)
+	return conn, nil
 }
 
 func majorOf(conn *pgx.Conn) (major int) {

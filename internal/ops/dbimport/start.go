@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 )
 
 const namePrefix = "pgha_import_"
+
+var localePattern = regexp.MustCompile(`^[\w.@-]{0,63}$`)
 
 type action int
 
@@ -48,6 +51,9 @@ func (j *job) accept(ctx context.Context, req api.ImportRequest) (action, error)
 			return 0, refuse("%v", err)
 		}
 	}
+	if !localePattern.MatchString(req.Locale) {
+		return 0, refuse("--locale needs the name of a locale, such as en_US.UTF-8")
+	}
 	if err := j.load(ctx, cmp.Or(req.Database, from.Database)); err != nil {
 		return 0, err
 	}
@@ -61,6 +67,7 @@ func (j *job) accept(ctx context.Context, req api.ImportRequest) (action, error)
 	j.Source, j.Offline = from, req.Offline
 	if next != resume {
 		j.Skipped = req.SkipExtensions
+		j.Locale = req.Locale
 	}
 	return next, j.openSource(ctx)
 }
@@ -90,21 +97,21 @@ func (j *job) start(ctx context.Context, req api.ImportRequest) (api.Import, err
 		prepare = []step{j.dropSubscription, j.dropDatabase, j.releaseSource}
 	}
 	prepare = append(prepare, j.readSchema, func(ctx context.Context) error { return j.dumpSchema(ctx, &schema) }, j.register,
-		j.createRoles, j.createDatabase, j.openTarget, j.long("creating the tables", j.restoreSection(&schema, "pre-data")))
+		j.copyRoles, j.createDatabase, j.prepareDatabase, j.long("creating the tables", j.restoreSection(&schema, "pre-data")))
 	indexes := j.long("creating the indexes and constraints", j.restoreSection(&schema, "post-data"))
 	switch {
 	case next == resume:
 		j.warnUnfinished()
 		err = inOrder(ctx, j.openTarget, j.save, j.updateConnection, j.follow)
 	case j.Offline:
-		err = j.cutOver(ctx, false, append(prepare, j.long("copying the data", j.copyRemainder), indexes)...)
+		err = j.cutOver(ctx, req.SkipCounts, append(prepare, j.long("copying the data", j.copyRemainder), indexes)...)
 	default:
 		err = inOrder(ctx, append(prepare, indexes, j.checkSchema,
 			j.long("creating the replication slot, which waits for the source's open transactions", j.subscribe),
 			j.enter(api.ImportReplicating), j.follow)...)
 	}
 	if err != nil || j.Offline {
-		return j.summary(), err
+		return j.result(), j.withRemedy(err)
 	}
 	return j.progress(ctx)
 }
@@ -121,6 +128,10 @@ func (j *job) readSchema(ctx context.Context) (err error) {
 	j.run.Report("reading the schema of %s", j.Source)
 	if j.Schema, err = value[map[string]string](ctx, j.src, schemaSQL); err == nil {
 		j.Storage, err = value[map[string]storage](ctx, j.src, storageSQL)
+	}
+	j.Access = nil
+	if err == nil && !j.Offline { // the application has already stopped for an offline import
+		j.Access, err = value[*access](ctx, j.src, accessSQL)
 	}
 	return err
 }
@@ -147,18 +158,24 @@ func (j *job) subscribe(ctx context.Context) error {
 	if err := execute(ctx, j.src, publish, "SELECT pg_create_logical_replication_slot("+literal(j.Name)+", 'pgoutput')"); err != nil {
 		return err
 	}
+	if err := j.writePassfile(ctx); err != nil {
+		return err
+	}
 	// Without synchronous_commit, the source would discard changes that a failover can still lose.
 	options := "create_slot = false, synchronous_commit = on"
 	if majorOf(j.dst) >= 16 {
 		options += ", run_as_owner = true" // a table's owner cannot apply changes under forced row-level security
 	}
 	return execute(ctx, j.dst, fmt.Sprintf("CREATE SUBSCRIPTION %s CONNECTION %s PUBLICATION %[1]s WITH (%[3]s)",
-		j.Name, literal(j.Source.secretConninfo()), options))
+		j.Name, literal(j.Source.subscriptionConninfo(j.passfile())), options))
 }
 
 // updateConnection applies a changed password.
 func (j *job) updateConnection(ctx context.Context) error {
-	return execute(ctx, j.dst, "ALTER SUBSCRIPTION "+j.Name+" CONNECTION "+literal(j.Source.secretConninfo()))
+	if err := j.writePassfile(ctx); err != nil {
+		return err
+	}
+	return execute(ctx, j.dst, "ALTER SUBSCRIPTION "+j.Name+" CONNECTION "+literal(j.Source.subscriptionConninfo(j.passfile())))
 }
 
 func (j *job) follow(ctx context.Context) error {

@@ -1,0 +1,68 @@
+package dbimport
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+)
+
+// The subscription reads the source's password from a file, because members of pg_read_all_data can read its connection string.
+
+func (j *job) passfile() string { return filepath.Join(j.socketDir, j.Name+".pgpass") }
+
+func (j *job) writePassfile(context.Context) error {
+	uid, gid, _, err := host.LookupUser(patroni.OSUser)
+	if err != nil {
+		return err
+	}
+	line := "*:*:*:*:" + strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(j.Source.Password) + "\n"
+	return fsx.WriteFile(j.passfile(), []byte(line), 0o600, int(uid), int(gid))
+}
+
+func (j *job) removePassfile(context.Context) error {
+	if err := os.Remove(j.passfile()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func (j *job) writePassfiles(ctx context.Context, _ struct{}) (none struct{}, err error) {
+	all, err := j.records(ctx)
+	for _, j.record = range all {
+		if !j.Offline {
+			err = errors.Join(err, j.writePassfile(ctx))
+		}
+	}
+	return none, err
+}
+
+// ProvidePasswords writes the password files of the unfinished imports each time this node becomes the primary, and removes
+// them when it no longer is.
+func ProvidePasswords(ctx context.Context, n *node.Node, isPrimary func() bool) error {
+	provided := false
+	for node.WaitTick(ctx, 2*time.Second) {
+		switch primary := isPrimary(); {
+		case primary && !provided:
+			attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
+			_, err := method[struct{}, struct{}]((*job).writePassfiles).onPrimary(attempt, n, nil, nil, struct{}{})
+			cancel()
+			provided = err == nil // other conditions report a primary that does not answer
+		case !primary && provided:
+			files, _ := filepath.Glob(filepath.Join(n.Paths.PostgresSocket(), namePrefix+"*.pgpass")) // the pattern is valid
+			for _, file := range files {
+				_ = os.Remove(file) // only PostgreSQL's user can read a file that remains
+			}
+			provided = false
+		}
+	}
+	return nil
+}
