@@ -256,6 +256,7 @@ type tracker struct {
 	oldGateClosed  bool
 	targetOwnsGate bool
 	lastSeenOpen   time.Time
+	silentSince    time.Time // of the new primary
 }
 
 // Execute is like [Run] but reports to an operation's steps. Unless planned is set, the switchover is [Observation.Urgent], and
@@ -402,12 +403,38 @@ func (h *tracker) waitWritable(ctx context.Context) error {
 		func(ctx context.Context) (string, bool, error) {
 			r, err := h.n.FetchReport(ctx, m)
 			if err != nil || !AcceptsWrites(r) {
-				return "", false, nil
+				return "", false, h.checkAnswer(err)
 			}
 			h.steps.Report("%s", h.writableText())
 			h.steps.IfAborted("%s is the primary; %s rejoins as a replica automatically", h.result.To, h.result.From)
 			return "", true, nil
 		})
+}
+
+// lostPrimaryTimeout is how long the new primary's node may be silent. After it, the cluster lock must be free for pgha failover.
+const lostPrimaryTimeout = 15 * time.Second
+
+// checkAnswer fails once the requests to the new primary have failed for lostPrimaryTimeout. err is the result of the latest.
+func (h *tracker) checkAnswer(err error) error {
+	switch {
+	case err == nil:
+		h.silentSince = time.Time{}
+	case h.silentSince.IsZero():
+		h.silentSince = time.Now()
+	case time.Since(h.silentSince) > lostPrimaryTimeout:
+		h.steps.IfAborted("the cluster may have no primary: pgha status shows what to do")
+		return fmt.Errorf("the primary %s does not answer any more: %w", h.result.To, err)
+	}
+	return nil
+}
+
+// daemonError asks a member's daemon if its Patroni has failed to answer, which alone may be a restart of Patroni.
+func (h *tracker) daemonError(ctx context.Context, m cluster.Member, patroniErr error) error {
+	if patroniErr == nil {
+		return nil
+	}
+	_, err := h.n.FetchReport(ctx, m)
+	return err
 }
 
 // writableText announces the new primary. After a failover, the length of the pause is unknown here.
@@ -441,6 +468,9 @@ func (h *tracker) waitFollowing(ctx context.Context) error {
 			return r.ApplicationName == h.result.From && r.State == "streaming"
 		})
 		old, _ := l.View.Member(h.result.From)
+		if err := h.checkAnswer(h.daemonError(ctx, m, err)); err != nil {
+			return err
+		}
 		switch {
 		case err != nil || lerr != nil:
 			last = errors.Join(err, lerr).Error()

@@ -52,7 +52,7 @@ func (o failoverObservation) candidates() []api.Candidate {
 		switch loss := analysis.Loss(m.Name); {
 		case c.Unfit != "", loss == gate.LossNone:
 		case loss == gate.LossMissing:
-			c.Loss = "loses acknowledged commits, which are missing from its WAL"
+			c.Loss = "may lose acknowledged commits: its WAL ends before that of the last primary"
 		case len(o.commits.AnyOf) > 0:
 			c.Loss = "may lose commits that only " + strings.Join(o.commits.AnyOf, " or ") + " confirmed"
 		case loss == gate.LossAsync:

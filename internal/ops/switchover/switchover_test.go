@@ -211,7 +211,7 @@ func TestDecideFailover(t *testing.T) {
 		{"it was the last primary itself", func(o *failoverObservation) { o.commits.Last, o.commits.Standbys = "n2", nil },
 			api.FailoverRequest{}, "n2", ""},
 		{"in sync, on an older disk", func(o *failoverObservation) { o.members[1].LacksCommits = true },
-			api.FailoverRequest{}, "", "loses acknowledged commits"},
+			api.FailoverRequest{}, "", "its WAL ends before"},
 		{"the last primary, on an older disk", func(o *failoverObservation) {
 			o.commits.Last, o.commits.Standbys, o.members[1].LacksCommits = "n2", nil, true
 		}, api.FailoverRequest{}, "", "bring a node with these commits back"},
