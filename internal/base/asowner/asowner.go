@@ -77,7 +77,8 @@ func (r *Runner) call(ctx context.Context, role, sql string, isQuery bool) error
 		}
 		r.role = role
 	}
-	if _, err := r.conn.Exec(ctx, "UPDATE "+r.name+".call SET statement = $1, is_query = $2", pgx.QueryExecModeExec, sql, isQuery); err != nil {
+	store := "UPDATE " + r.name + ".call SET statement = $1, is_query = $2"
+	if _, err := r.conn.Exec(ctx, store, pgx.QueryExecModeExec, sql, isQuery); err != nil {
 		return err
 	}
 	return r.conn.PgConn().Exec(ctx, "REFRESH MATERIALIZED VIEW "+r.name+".runner").Close()

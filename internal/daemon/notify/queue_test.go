@@ -9,6 +9,7 @@ import (
 func TestEndedProblemIsNotDelivered(t *testing.T) {
 	outage, disk := api.CodeQuorumLost.New("clients cannot write", ""), api.CodeDiskLow.New("the disk is full", "").On("n1")
 	active := func(c api.Condition) problem { return problem{Condition: c, active: true} }
+	both := map[string]problem{keyOutage: active(outage), disk.Key(): active(disk)}
 	for name, c := range map[string]struct {
 		health   api.Health
 		sent     history
@@ -16,7 +17,7 @@ func TestEndedProblemIsNotDelivered(t *testing.T) {
 		sends    bool
 		left     int // conditions in the queue
 	}{
-		"both last":                 {api.NoLeader, history{}, map[string]problem{keyOutage: active(outage), disk.Key(): active(disk)}, true, 2},
+		"both last":                 {api.NoLeader, history{}, both, true, 2},
 		"the outage hides the disk": {api.NoLeader, history{}, map[string]problem{keyOutage: active(outage)}, true, 2},
 		"another node resolved one": {api.NoLeader, history{keyOutage: {}}, map[string]problem{keyOutage: active(outage)}, true, 1},
 		"one has just ended":        {api.Degraded, history{}, map[string]problem{keyOutage: {}, disk.Key(): active(disk)}, false, 2},

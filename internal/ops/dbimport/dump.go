@@ -169,7 +169,8 @@ func (j *job) copyRemainder(ctx context.Context) error {
 			args = append(args, "--exclude-table-data="+string(r.Pattern))
 		}
 	}
-	filled, err := column[string](ctx, j.dst, "SELECT t FROM unnest($1::text[]) t WHERE pg_relation_size(t::regclass) > 0", namesOf(all, j.dumped))
+	filled, err := column[string](ctx, j.dst, "SELECT t FROM unnest($1::text[]) t WHERE pg_relation_size(t::regclass) > 0",
+		namesOf(all, j.dumped))
 	if err != nil {
 		return err
 	}

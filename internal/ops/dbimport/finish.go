@@ -30,7 +30,7 @@ func (j *job) finish(ctx context.Context, req api.ImportEndRequest) (api.Import,
 				j.long("copying sequences, large objects and the tables that are not replicated", j.copyRemainder))
 		})
 	}
-	return j.result(), j.withRemedy(err)
+	return j.result(), withRemedy(err)
 }
 
 // cutOver runs the steps that copy data and completes the import, provided that the source does not change meanwhile.

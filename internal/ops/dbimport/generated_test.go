@@ -27,7 +27,8 @@ func TestGeneratedSources(t *testing.T) {
 	count, err := strconv.ParseUint(cmp.Or(os.Getenv("PGHA_SEEDS"), "1"), 10, 64)
 	expect(t, err)
 	locales := pgserver.New(t).Dir // a directory that PostgreSQL's user can read
-	if out, err := exec.Command("localedef", "-i", "es_AR", "-f", "UTF-8", filepath.Join(locales, monetaryLocale)).CombinedOutput(); err != nil {
+	localedef := exec.CommandContext(t.Context(), "localedef", "-i", "es_AR", "-f", "UTF-8", filepath.Join(locales, monetaryLocale))
+	if out, err := localedef.CombinedOutput(); err != nil {
 		t.Fatalf("localedef: %v: %s", err, out)
 	}
 	for seed := first; seed < first+count; seed++ {
@@ -47,7 +48,8 @@ func startHostilePair(t *testing.T, random *rand.Rand, locales string) pair {
 	p.from.WriteConfig(t, "pg_hba.conf", "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n")
 	p.from.Start(t, "listen_addresses=127.0.0.1", "wal_level=logical")
 	p.to.Start(t, "wal_retrieve_retry_interval=100ms")
-	script := []string{sourceRoles, "CREATE DATABASE shop OWNER app TEMPLATE template0 ENCODING " + pick(random, []string{"UTF8", "LATIN9"})}
+	encoding := pick(random, []string{"UTF8", "LATIN9"})
+	script := []string{sourceRoles, "CREATE DATABASE shop OWNER app TEMPLATE template0 ENCODING " + encoding}
 	for _, name := range slices.Sorted(maps.Keys(hostileSettings)) {
 		if where := pick(random, []string{"SYSTEM", "ROLE ALL", "DATABASE shop", ""}); where != "" {
 			script = append(script, fmt.Sprintf("ALTER %s SET %s = '%s'", where, name, pick(random, hostileSettings[name])))

@@ -265,7 +265,8 @@ func (p pair) remedies(t *testing.T) {
 	p.from.SQL(t, "shop", "ALTER TABLE plain ADD extra int", "UPDATE plain SET extra = 1", "ALTER TABLE plain DROP extra")
 	wait.Until(t, "the advice to start again", func() bool {
 		all, err := call(t.Context(), p, (*job).status, struct{}{})
-		return err == nil && strings.Contains(all[0].Problem, "missing replicated column") && strings.Contains(all[0].Problem, "import abort")
+		return err == nil && strings.Contains(all[0].Problem, "missing replicated column") &&
+			strings.Contains(all[0].Problem, "import abort")
 	})
 	expect(t, p.abort(t.Context(), false))
 	p.from.SQL(t, "shop", "DROP FUNCTION plus, one CASCADE")

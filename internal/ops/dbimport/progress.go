@@ -171,7 +171,7 @@ func (j *job) describeAll(ctx context.Context, compare bool) ([]api.Import, erro
 			})
 		}
 		if err := inOrder(ctx, steps...); err != nil {
-			i.Problem = api.Printable(j.withRemedy(err).Error())
+			i.Problem = api.Printable(withRemedy(err).Error())
 		}
 		out = append(out, i)
 	}

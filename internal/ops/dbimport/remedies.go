@@ -35,7 +35,7 @@ const searchPathRemedy = "The import runs with an empty search_path: on the sour
 	"ALTER FUNCTION NAME SET search_path = public"
 
 // withRemedy adds advice to the errors that repeating the command cannot cure.
-func (*job) withRemedy(err error) error {
+func withRemedy(err error) error {
 	switch {
 	case err == nil:
 		return nil

@@ -199,7 +199,9 @@ func (j *job) membershipChanges(ctx context.Context, p rolePlan, r role, before 
 	for _, group := range here {
 		_, wasMember := before[group]
 		_, imported := p.copied[group]
-		if options, isMember := r.Groups[group]; (wasMember || imported && !copied) && (!isMember || wasMember && options != before[group]) {
+		options, isMember := r.Groups[group]
+		followsSource := wasMember || imported && !copied
+		if followsSource && (!isMember || wasMember && options != before[group]) {
 			script = append(script, "REVOKE "+ident(group)+" FROM "+ident(r.Name))
 			changes = append(changes, "its membership in "+group+" has ended")
 		}

@@ -86,7 +86,8 @@ func (j *job) readSettings(ctx context.Context) (d databaseSettings, err error) 
 
 // equivalentValues are spellings that hosts use for the same default.
 var equivalentValues = map[string]*regexp.Regexp{
-	"timezone": regexp.MustCompile(`^(Etc/)?(UTC|GMT)$`), "lc_monetary": cLocalePattern, "lc_numeric": cLocalePattern, "lc_time": cLocalePattern,
+	"timezone":    regexp.MustCompile(`^(Etc/)?(UTC|GMT)$`),
+	"lc_monetary": cLocalePattern, "lc_numeric": cLocalePattern, "lc_time": cLocalePattern,
 }
 
 var cLocalePattern = regexp.MustCompile(`^(POSIX|C(\.UTF-8|\.utf8)?)$`)

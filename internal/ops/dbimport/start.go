@@ -111,7 +111,7 @@ func (j *job) start(ctx context.Context, req api.ImportRequest) (api.Import, err
 			j.enter(api.ImportReplicating), j.follow)...)
 	}
 	if err != nil || j.Offline {
-		return j.result(), j.withRemedy(err)
+		return j.result(), withRemedy(err)
 	}
 	return j.progress(ctx)
 }
