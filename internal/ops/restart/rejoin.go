@@ -3,7 +3,7 @@ package restart
 import (
 	"context"
 	"encoding/json"
-	"strings"
+	"regexp"
 	"time"
 
 	"pgha/api"
@@ -19,10 +19,13 @@ const (
 	rejoinTimeout    = 24 * time.Hour
 )
 
+// missingWALPattern matches the errors of a replica that lacks a part of the WAL. After a rewind, its own segments fill that gap.
+var missingWALPattern = regexp.MustCompile(`has already been removed|incorrect prev-link|resource manager`)
+
 // decideRejoin reports whether a remote node has missed a promotion, and the primary lacks the WAL from before it. That is so if the
 // primary joined after a forced move. A node that has merely fallen behind is left to the operator, because it would fall behind again.
 func decideRejoin(remote api.PostgresReport, primaryTimeline int) bool {
-	return strings.Contains(remote.Astray, "has already been removed") && remote.Timeline < primaryTimeline
+	return missingWALPattern.MatchString(remote.Astray) && remote.Timeline < primaryTimeline
 }
 
 // RunRejoin gives the nodes of a former site a new copy of the data if they cannot catch up. Their data is moved aside. It acts while

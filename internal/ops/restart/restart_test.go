@@ -330,6 +330,7 @@ func TestDecideRejoin(t *testing.T) {
 		{removed, 0, 302, true},    // not yet consistent
 		{removed, 302, 302, false}, // a slow link
 		{removed, 1, 0, false},     // this node is no primary
+		{"record with incorrect prev-link 0/5001238 at 0/6000028", 0, 302, true},
 		{"", 1, 302, false},
 		{"highest timeline 2 of the primary is behind recovery timeline 3", 1, 2, false},
 	} {
