@@ -269,6 +269,8 @@ bench: deps build ## measure outages and costs of pgha and of Debian's packages 
 ifeq ($(ROWS),major)
 # This row uses its own hosts and only prints its result.
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/major
+else ifeq ($(ROWS),import)
+	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Comparison -benchtime $(RUNS)x ./internal/ops/dbimport
 else
 	@$(SUDO) bin/install-packages $(BENCH_PACKAGES)
 	$(GO) build -buildvcs=false -o bin/bench ./tests/bench

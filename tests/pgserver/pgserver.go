@@ -26,7 +26,7 @@ type Server struct {
 }
 
 // Start creates and starts a server. Each setting has the form name=value.
-func Start(t *testing.T, settings ...string) *Server {
+func Start(t testing.TB, settings ...string) *Server {
 	t.Helper()
 	s := New(t)
 	s.Start(t, settings...)
@@ -34,7 +34,7 @@ func Start(t *testing.T, settings ...string) *Server {
 }
 
 // New creates a server without starting it. initdbArgs override the default arguments of initdb.
-func New(t *testing.T, initdbArgs ...string) *Server {
+func New(t testing.TB, initdbArgs ...string) *Server {
 	t.Helper()
 	installed, err := host.PostgresBinDirs()
 	if err != nil || len(installed) == 0 {
@@ -53,13 +53,13 @@ func New(t *testing.T, initdbArgs ...string) *Server {
 }
 
 // WriteConfig replaces the contents of a configuration file that initdb has created.
-func (s *Server) WriteConfig(t *testing.T, name, text string) {
+func (s *Server) WriteConfig(t testing.TB, name, text string) {
 	t.Helper()
 	must(t, os.WriteFile(filepath.Join(s.Dir, "data", name), []byte(text), 0o600))
 }
 
 // Start starts the server. Each setting has the form name=value.
-func (s *Server) Start(t *testing.T, settings ...string) {
+func (s *Server) Start(t testing.TB, settings ...string) {
 	t.Helper()
 	options := append([]string{"-k " + s.Dir, "listen_addresses=", "fsync=off", "shared_buffers=16MB", "autovacuum=off"}, settings...)
 	s.Run(t, "pg_ctl", "start", "-t", "120", "-l", filepath.Join(s.Dir, "log"), "-o", strings.Join(options, " -c "))
@@ -77,7 +77,7 @@ func (s *Server) Command(ctx context.Context, path string, args ...string) *exec
 }
 
 // Run runs one of PostgreSQL's programs and returns its output.
-func (s *Server) Run(t *testing.T, program string, args ...string) string {
+func (s *Server) Run(t testing.TB, program string, args ...string) string {
 	t.Helper()
 	out, err := s.Command(context.Background(), filepath.Join(s.BinDir, program), args...).CombinedOutput()
 	if err != nil {
@@ -87,7 +87,7 @@ func (s *Server) Run(t *testing.T, program string, args ...string) string {
 }
 
 // SQL runs commands in one session and returns their unaligned results.
-func (s *Server) SQL(t *testing.T, database string, commands ...string) string {
+func (s *Server) SQL(t testing.TB, database string, commands ...string) string {
 	t.Helper()
 	args := []string{"-XAtq", "-v", "ON_ERROR_STOP=1", "-d", database, "-c", "SET client_encoding = UTF8"}
 	for _, sql := range commands {
@@ -106,7 +106,7 @@ func (s *Server) Connect(ctx context.Context, database string) (*pgx.Conn, error
 	return pgx.ConnectConfig(ctx, c)
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
