@@ -24,6 +24,7 @@ type Manager struct {
 	evidence      evidence
 	startFailure  startFailureCache
 	recoveryPoint atomic.Pointer[flushSample]
+	brokenLookups sync.Map // names of the databases in which the pooler's function must be installed again
 
 	mu   sync.Mutex
 	deps dependencyState

@@ -45,7 +45,7 @@ func (d *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) er
 	}
 	var errs []error
 	for _, db := range all {
-		if done[db.OID] && db.Open {
+		if _, broken := d.brokenLookups.LoadAndDelete(db.Name); done[db.OID] && db.Open && !broken {
 			continue
 		}
 		if err := d.installAuthFunction(ctx, db.Name); err != nil {

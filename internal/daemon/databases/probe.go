@@ -79,6 +79,9 @@ func (d *Manager) probeLogin(ctx context.Context, database string) error {
 		return err
 	case conn != nil && (pg.Code == "42501" || pg.Code == "42704"): // the database denies or lacks PL/pgSQL on purpose
 		return nil
+	case pg.Message == "bouncer config error": // PgBouncer hides the error of its password lookup
+		d.brokenLookups.Store(database, true)
+		return fmt.Errorf("%s: the pooler cannot look up passwords, and pgha logs pgbouncer has the server's error", pg.Message)
 	}
 	return errors.New(pg.Message)
 }

@@ -257,9 +257,10 @@ func (p pair) remedies(t *testing.T) {
 	p.from.SQL(t, "shop", `SET ROLE app; CREATE FUNCTION one() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';
 		CREATE FUNCTION plus(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN abs($1) + one(); END';
 		CREATE INDEX sums ON plain (plus(id))`)
+	p.from.SQL(t, "shop", `CREATE EXTENSION earthdistance CASCADE; CREATE INDEX places ON plain USING gist (ll_to_earth(id, id))`)
 	p.req.Locale = "English_United_States.1252"
-	expect(t, p.start(t.Context()), "use public.plus(integer), which", "SET search_path", "lacks the locale English", "--locale")
-	p.from.SQL(t, "shop", "ALTER FUNCTION plus SET search_path = public")
+	expect(t, p.start(t.Context()), "public.plus(integer)", "SET search_path FROM CURRENT", "lacks the locale English", "--locale")
+	p.from.SQL(t, "shop", "ALTER FUNCTION plus SET search_path FROM CURRENT", "ALTER FUNCTION ll_to_earth SET search_path FROM CURRENT")
 	p.req.Locale = "POSIX"
 	expect(t, p.start(t.Context()))
 	p.from.SQL(t, "shop", "ALTER TABLE plain ADD extra int", "UPDATE plain SET extra = 1", "ALTER TABLE plain DROP extra")
@@ -269,7 +270,7 @@ func (p pair) remedies(t *testing.T) {
 			strings.Contains(all[0].Problem, "import abort")
 	})
 	expect(t, p.abort(t.Context(), false))
-	p.from.SQL(t, "shop", "DROP FUNCTION plus, one CASCADE")
+	p.from.SQL(t, "shop", "DROP FUNCTION plus, one CASCADE", "DROP EXTENSION cube CASCADE")
 }
 
 // changedValues damages the copy in ways that row counts miss.

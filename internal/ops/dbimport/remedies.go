@@ -31,8 +31,9 @@ func (j *job) replicationError(err error) error {
 // unqualifiedNamePattern matches PostgreSQL's errors about a name without a schema.
 var unqualifiedNamePattern = regexp.MustCompile(`(function [^ .(]+\(.*\)|(relation|type|dictionary|configuration) "[^".]+") does not exist`)
 
-const searchPathRemedy = "The import runs with an empty search_path: on the source, give the calling function its own with " +
-	"ALTER FUNCTION NAME SET search_path = public"
+// A fixed path could break the function on the source, which the application still uses.
+const searchPathRemedy = "The import runs with an empty search_path. On the source, in a session with the application's search_path, " +
+	"give the calling function its own: ALTER FUNCTION NAME SET search_path FROM CURRENT"
 
 // withRemedy adds advice to the errors that repeating the command cannot cure.
 func withRemedy(err error) error {

@@ -212,3 +212,21 @@ func (j *job) useDatabaseSettings(ctx context.Context) error {
 	}
 	return nil
 }
+
+// copyExtensionPaths copies the search paths that the source has given to functions of extensions, which pg_dump omits.
+func (j *job) copyExtensionPaths(ctx context.Context) error {
+	all, err := structs[struct{ Function, Path string }](ctx, j.src, `SELECT p.oid::regprocedure::text, substr(c, length('search_path=') + 1)
+		FROM pg_proc p JOIN pg_depend ON (classid, objid, deptype) = (p.tableoid, p.oid, 'e'), unnest(proconfig) c
+		WHERE starts_with(c, 'search_path=') AND NOT prosecdef AND prokind = 'f'`)
+	for _, f := range all {
+		lacks, err := value[bool](ctx, j.dst,
+			"SELECT EXISTS (SELECT FROM pg_proc WHERE oid = to_regprocedure($1) AND proconfig IS NULL)", f.Function)
+		if lacks {
+			err = execute(ctx, j.dst, "ALTER FUNCTION "+f.Function+setting{"search_path", f.Path}.assignment())
+		}
+		if err != nil && sqlState(err) != "42704" && sqlState(err) != "3F000" { // the types of a skipped extension are missing
+			return err
+		}
+	}
+	return err
+}

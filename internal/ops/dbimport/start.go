@@ -97,7 +97,8 @@ func (j *job) start(ctx context.Context, req api.ImportRequest) (api.Import, err
 		prepare = []step{j.dropSubscription, j.dropDatabase, j.releaseSource}
 	}
 	prepare = append(prepare, j.readSchema, func(ctx context.Context) error { return j.dumpSchema(ctx, &schema) }, j.register,
-		j.copyRoles, j.createDatabase, j.prepareDatabase, j.long("creating the tables", j.restoreSection(&schema, "pre-data")))
+		j.copyRoles, j.createDatabase, j.prepareDatabase, j.long("creating the tables", j.restoreSection(&schema, "pre-data")),
+		j.copyExtensionPaths)
 	indexes := j.long("creating the indexes and constraints", j.restoreSection(&schema, "post-data"))
 	switch {
 	case next == resume:
