@@ -344,64 +344,68 @@ func (n *Daemon) components() []component {
 		all = append(all, component{"run heartbeats", n.heartbeat.Run})
 	}
 	if n.Config.Role == cluster.RoleData {
-		all = append(all,
-			component{"keep CPU priority", n.maintainCPUPriority},
-			component{"route", n.keeper.RunRouter},
-			component{"send notifications", n.notifier.Run},
-			component{"end lost sessions", n.keeper.RunSessionReaper},
-			component{"return readers to a replica", n.keeper.RunReaderReturn},
-			component{"move the floating address", func(ctx context.Context) error { return n.floating.RunMover(ctx, n.runner) }},
-			component{"give pooled clients new defaults", n.programs.FollowRoleDefaults},
-			component{"release rows", n.databases.RunXminRelease},
-			component{"warm the page cache", n.warmer.Run},
-			component{"keep packages", n.programs.MarkPackagesManual},
-			component{"run rolling maintenance", func(ctx context.Context) error { return n.updates.Run(ctx, n.runner) }},
-			component{"watch the data directory", func(ctx context.Context) error {
-				u := n.owners.Postgres
-				return n.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})
-			}},
-			component{"check roles", n.databases.MaintainRoles},
-			component{"test clients' logins", n.databases.ProbeLogins},
-			component{"check replaced files",
-				func(ctx context.Context) error {
-					return n.databases.CheckReplacedFiles(ctx, n.programs.PendingRestarts)
-				}},
-			component{"check what databases need", n.databases.MonitorDependencies},
-			component{"repair unlogged sequences", n.databases.RepairSequences},
-			component{"refresh table statistics", n.databases.RefreshStatistics},
-			component{"check imports", func(ctx context.Context) error {
-				return dbimport.Monitor(ctx, n.Node, func() bool { return n.keeper.Status().Self })
-			}},
-			component{"provide the passwords of imports", func(ctx context.Context) error {
-				return dbimport.ProvidePasswords(ctx, n.Node, func() bool { return n.keeper.Status().Self })
-			}},
-			component{"limit PostgreSQL's log", n.databases.LimitLog},
-			component{"manage temporary instances", n.restores.Run},
-			component{"report replication gaps after a restore", n.restores.ReportGaps},
-			component{"write heartbeats for backups", n.restores.RunHeartbeat},
-			component{"remove what restores have moved aside", n.restores.RunFormerDataCleanup},
-			component{"check that backups can be restored",
-				func(ctx context.Context) error { return n.restores.RunCheckScheduler(ctx, n.runner) }},
-			component{"carry out switchovers", func(ctx context.Context) error {
-				return switchover.RunScheduler(ctx, n.Node, n.runner, n.keeper.IsPrimary)
-			}},
-			component{"copy the data to a former site", func(ctx context.Context) error {
-				return restart.RunRejoin(ctx, n.Node, n.runner, n.primaryTimeline)
-			}},
-			component{"carry on a major upgrade", n.majorUpgrades.RunPhaseLoop},
-			component{"replace the CA in its last days",
-				func(ctx context.Context) error { return n.secrets.RunAutoRotation(ctx, n.runner, n.keeper.IsPrimary) }},
-			component{"connect pgBackRest", n.backups.ServeChannel},
-			component{"keep free space for WAL",
-				func(ctx context.Context) error { return n.backups.RunDiskGuard(ctx, n.keeper.IsPrimary) }},
-			component{"keep copies on both disks",
-				func(ctx context.Context) error { return n.backups.RunCopyPlacement(ctx, n.keeper.IsPrimary) }},
-			component{"store the recovery bundle",
-				func(ctx context.Context) error { return n.backups.RunBundleRefresh(ctx, n.keeper.IsPrimary) }},
-			component{"make backups", func(ctx context.Context) error { return n.backups.RunScheduler(ctx, n.runner, n.keeper.IsPrimary) }},
-		)
+		all = append(all, n.dataNodeComponents()...)
 	}
 	return all
+}
+
+func (n *Daemon) dataNodeComponents() []component {
+	return []component{
+		{"keep CPU priority", n.maintainCPUPriority},
+		{"route", n.keeper.RunRouter},
+		{"send notifications", n.notifier.Run},
+		{"end lost sessions", n.keeper.RunSessionReaper},
+		{"return readers to a replica", n.keeper.RunReaderReturn},
+		{"move the floating address", func(ctx context.Context) error { return n.floating.RunMover(ctx, n.runner) }},
+		{"give pooled clients new defaults", n.programs.FollowRoleDefaults},
+		{"release rows", n.databases.RunXminRelease},
+		{"warm the page cache", n.warmer.Run},
+		{"keep packages", n.programs.MarkPackagesManual},
+		{"run rolling maintenance", func(ctx context.Context) error { return n.updates.Run(ctx, n.runner) }},
+		{"watch the data directory", func(ctx context.Context) error {
+			u := n.owners.Postgres
+			return n.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})
+		}},
+		{"check roles", n.databases.MaintainRoles},
+		{"test clients' logins", n.databases.ProbeLogins},
+		{"check replaced files",
+			func(ctx context.Context) error {
+				return n.databases.CheckReplacedFiles(ctx, n.programs.PendingRestarts)
+			}},
+		{"check what databases need", n.databases.MonitorDependencies},
+		{"repair unlogged sequences", n.databases.RepairSequences},
+		{"refresh table statistics", n.databases.RefreshStatistics},
+		{"check imports", func(ctx context.Context) error {
+			return dbimport.Monitor(ctx, n.Node, func() bool { return n.keeper.Status().Self })
+		}},
+		{"provide the passwords of imports", func(ctx context.Context) error {
+			return dbimport.ProvidePasswords(ctx, n.Node, func() bool { return n.keeper.Status().Self })
+		}},
+		{"limit PostgreSQL's log", n.databases.LimitLog},
+		{"manage temporary instances", n.restores.Run},
+		{"report replication gaps after a restore", n.restores.ReportGaps},
+		{"write heartbeats for backups", n.restores.RunHeartbeat},
+		{"remove what restores have moved aside", n.restores.RunFormerDataCleanup},
+		{"check that backups can be restored",
+			func(ctx context.Context) error { return n.restores.RunCheckScheduler(ctx, n.runner) }},
+		{"carry out switchovers", func(ctx context.Context) error {
+			return switchover.RunScheduler(ctx, n.Node, n.runner, n.keeper.IsPrimary)
+		}},
+		{"copy the data to a former site", func(ctx context.Context) error {
+			return restart.RunRejoin(ctx, n.Node, n.runner, n.primaryTimeline)
+		}},
+		{"carry on a major upgrade", n.majorUpgrades.RunPhaseLoop},
+		{"replace the CA in its last days",
+			func(ctx context.Context) error { return n.secrets.RunAutoRotation(ctx, n.runner, n.keeper.IsPrimary) }},
+		{"connect pgBackRest", n.backups.ServeChannel},
+		{"keep free space for WAL",
+			func(ctx context.Context) error { return n.backups.RunDiskGuard(ctx, n.keeper.IsPrimary) }},
+		{"keep copies on both disks",
+			func(ctx context.Context) error { return n.backups.RunCopyPlacement(ctx, n.keeper.IsPrimary) }},
+		{"store the recovery bundle",
+			func(ctx context.Context) error { return n.backups.RunBundleRefresh(ctx, n.keeper.IsPrimary) }},
+		{"make backups", func(ctx context.Context) error { return n.backups.RunScheduler(ctx, n.runner, n.keeper.IsPrimary) }},
+	}
 }
 
 // primaryTimeline returns 0 unless this node is the primary.

@@ -32,7 +32,7 @@ func runSchedule(t *testing.T, seed uint64, released bool, counts map[string]int
 	if err != nil {
 		dir = t.TempDir()
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	w := &simWorld{t: t, random: rand.New(rand.NewPCG(seed, 1)), dir: dir, released: released, counts: counts}
 	first := &store{generation: Generation{Number: 1}, voters: map[netip.Addr]bool{netip.MustParseAddr("10.0.0.1"): true},
 		commits: map[int]bool{}}
