@@ -62,7 +62,7 @@ func (e *etcd) validProof() []string {
 
 // nextProof is next_proof of pgha_strict.py. All other data nodes are members that Patroni may pick.
 func (p *patroni) nextProof(s snapshot) strictProof {
-	if !s.strict || !p.strict || s.sync.Leader != p.h.name || len(s.sync.Standbys) == 0 {
+	if !s.strict || s.sync.Leader != p.h.name || len(s.sync.Standbys) == 0 {
 		return strictProof{}
 	}
 	proof := strictProof{configRev: s.configRev}

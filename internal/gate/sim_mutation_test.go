@@ -23,8 +23,8 @@ var mutations = map[guards]struct {
 	guardRequestTime: {"counts from the question", 1746}, guardKernelFirst: {"kernel first", 206}, guardCommitFirst: {"tied", 87},
 	guardListedPeers: {"named", 4374}, guardWatermark: {"watermark", 13},
 	guardRemote: {"remote", firstSiteSeed + 24}, guardSeal: {"seal", firstSiteSeed + 1}, guardKeepSeal: {"keep seal", firstSiteSeed + 7},
-	guardSoleCopy: {"sole copy", firstLosslessSeed}, guardNeverOpened: {"never opened", firstLosslessSeed},
-	guardStrictConfig: {"strict configuration", firstLosslessSeed},
+	guardSoleCopy: {"sole copy", firstLosslessSeed + 233}, guardNeverOpened: {"never opened", firstLosslessSeed},
+	guardStrictConfig: {"strict configuration", firstLosslessSeed + 77},
 }
 
 // TestMutations disables one rule at a time and expects a violation. PGHA_BUDGET limits the schedules per rule; PGHA_ONLY selects

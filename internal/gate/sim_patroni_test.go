@@ -334,6 +334,7 @@ func (p *patroni) updateSyncKey(s snapshot) {
 		return
 	}
 	// Compare against the revision that this cycle read.
+	p.strict = p.strict || s.strict // as the launcher does
 	proof := p.nextProof(s)
 	cas := func(standbys []string, then func()) {
 		p.step(atSync, func() {

@@ -89,7 +89,11 @@ func (p *postgres) promote() {
 	b := &branch{timeline: max(p.branch.timeline+1, p.h.store.nextTimeline), parent: p.branch, start: p.lsn}
 	w.branches = append(w.branches, b)
 	p.branch, p.primary = b, true
-	w.checkCommits(p.h, "is promoted")
+	// A promotion that was admitted can finish after the last primary has returned. The node is fenced, and the checks of a new owner
+	// still apply to it.
+	if r := w.etcd.rec; w.counts.returns == 0 || r == nil || r.Owner == p.h.name {
+		w.checkCommits(p.h, "is promoted")
+	}
 	p.setState(Primary)
 }
 
