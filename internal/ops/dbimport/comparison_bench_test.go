@@ -42,7 +42,7 @@ func BenchmarkComparison(b *testing.B) {
 		start := time.Now()
 		for n := range tables {
 			var group errgroup.Group
-			sql := fmt.Sprint("SELECT count(*) FROM ONLY t", n)
+			sql := fmt.Sprint("SELECT count(*) FROM ONLY public.t", n)
 			group.Go(func() error { return execute(ctx, j.src, sql) })
 			group.Go(func() error { return execute(ctx, j.dst, sql) })
 			err = errors.Join(err, group.Wait())

@@ -130,7 +130,7 @@ func startPair(t *testing.T) pair {
 	return p
 }
 
-func TestImport(t *testing.T) {
+func TestImportBetweenServers(t *testing.T) {
 	p := startPair(t)
 	wait.Until(t, "the statistics of the large object, which count as a write", func() bool {
 		return p.from.SQL(t, "shop", "SELECT pg_stat_get_tuples_inserted('pg_largeobject'::regclass)") == "1"

@@ -215,7 +215,8 @@ func (j *job) useDatabaseSettings(ctx context.Context) error {
 
 // copyExtensionPaths copies the search paths that the source has given to functions of extensions, which pg_dump omits.
 func (j *job) copyExtensionPaths(ctx context.Context) error {
-	all, err := structs[struct{ Function, Path string }](ctx, j.src, `SELECT p.oid::regprocedure::text, substr(c, length('search_path=') + 1)
+	all, err := structs[struct{ Function, Path string }](ctx, j.src, `SELECT p.oid::regprocedure::text,
+		substr(c, length('search_path=') + 1)
 		FROM pg_proc p JOIN pg_depend ON (classid, objid, deptype) = (p.tableoid, p.oid, 'e'), unnest(proconfig) c
 		WHERE starts_with(c, 'search_path=') AND NOT prosecdef AND prokind = 'f'`)
 	for _, f := range all {
