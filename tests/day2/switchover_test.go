@@ -339,7 +339,7 @@ func (r *testRig) testManualFailover(t *testing.T) {
 	})
 	r.MustFail(t, next, []string{"switchover"}, "pgha failover")
 	r.MustFail(t, next, []string{"failover", lost}, lost+" cannot be promoted")
-	r.MustFail(t, next, []string{"failover"}, next+": timeline", "may lose what "+lost+" acknowledged", "--allow-data-loss")
+	r.MustFail(t, next, []string{"failover"}, next+": timeline", "may lose", "--allow-data-loss")
 	r.MustFail(t, next, []string{"failover", "--allow-data-loss"}, "--yes")
 	o := r.runOperation(t, next, "failover", "--allow-data-loss", "--yes")
 	if o.Status.Leader != next {

@@ -25,6 +25,8 @@ func TestMajorUpgrade(t *testing.T) {
 		clustertest.Must(t, err)
 	})
 	checkMajorVersion(t, c, newVersion, "n1", "n2")
+	// pg_upgrade recreates indexes and foreign keys as the superuser, an exception that SECURITY.md lists. The other traps stay set.
+	fixture.Exec(t, "ALTER SEQUENCE traps.sprung_index RESTART; ALTER SEQUENCE traps.sprung_statistics RESTART")
 	fixture.Check(t, safety.LostCommits, "n1")
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
 		c.MustRun(t, "n1", "upgrade", "postgres", "--yes", "--finish")

@@ -56,7 +56,7 @@ type databaseSettings struct {
 }
 
 func (j *job) readSettings(ctx context.Context) (d databaseSettings, err error) {
-	d.own, err = structs[setting](ctx, j.src, withSettings+"SELECT name, value FROM setting WHERE setrole = 0 AND setdatabase <> 0 ORDER BY 1")
+	d.own, err = structs[setting](ctx, j.src, withSettings+"SELECT name, value FROM setting WHERE setrole = 0 AND setdatabase <> 0")
 	if err != nil {
 		return d, err
 	}

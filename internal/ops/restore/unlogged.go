@@ -136,23 +136,13 @@ func (s *scratchServer) exportUnlogged(ctx context.Context) (notes []string, err
 	return notes, err
 }
 
-func unloggedWithRows(ctx context.Context, conn *pgx.Conn) (tables []string, err error) {
-	all, err := queryNames(ctx, conn, "SELECT oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY 1")
-	for _, table := range all {
-		var hasRows bool
-		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM ONLY "+table+")").Scan(&hasRows); err != nil {
-			return nil, fmt.Errorf("table %s: %w", table, err)
-		}
-		if hasRows {
-			tables = append(tables, table)
-		}
-	}
-	return tables, err
-}
+// unloggedWithPagesSQL does not query the tables: the planner would call their owners' functions as the superuser. COPY has no plan.
+const unloggedWithPagesSQL = `SELECT oid::regclass::text FROM pg_class
+WHERE relpersistence = 'u' AND relkind = 'r' AND pg_relation_size(oid) > 0 ORDER BY 1`
 
-// saveUnlogged writes the file atomically, unless the database has no unlogged rows.
+// saveUnlogged writes the file atomically, unless all unlogged tables of the database have empty files.
 func saveUnlogged(ctx context.Context, conn *pgx.Conn, file string) error {
-	tables, err := unloggedWithRows(ctx, conn)
+	tables, err := queryNames(ctx, conn, unloggedWithPagesSQL)
 	if err != nil || len(tables) == 0 {
 		return err
 	}
