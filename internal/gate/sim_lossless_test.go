@@ -106,10 +106,7 @@ func TestShortLosslessSimulation(t *testing.T) { simulateLossless(t, 300) }
 
 func simulateLossless(t *testing.T, n int) {
 	t.Helper()
-	c, bad := explore(firstLosslessSeed, n, 0)
-	if bad != nil {
-		reportViolation(t, *bad, newWorld(bad.seed, 0, true).runSchedule().trace(120))
-	}
+	c := exploreWithAllGuards(t, firstLosslessSeed, n)
 	t.Logf("%d schedules: %d returns of the last primary, %d takeovers in strict mode", c.schedules, c.returns, c.strictTakeovers)
 	if c.returns < n/20 || c.strictTakeovers < n/20 {
 		t.Error("too few takeovers by nodes outside the sync key")

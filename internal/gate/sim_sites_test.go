@@ -122,10 +122,7 @@ func TestShortSiteSimulation(t *testing.T) { simulateSites(t, 300) }
 
 func simulateSites(t *testing.T, n int) {
 	t.Helper()
-	c, bad := explore(firstSiteSeed, n, 0)
-	if bad != nil {
-		reportViolation(t, *bad, newWorld(bad.seed, 0, true).runSchedule().trace(120))
-	}
+	c := exploreWithAllGuards(t, firstSiteSeed, n)
 	t.Logf("%d schedules: %d site moves, %d takeovers", c.schedules, c.siteMoves, c.takeovers)
 	if c.siteMoves < n/5 || c.takeovers < n/10 {
 		t.Error("too few site moves or takeovers")

@@ -155,6 +155,16 @@ type failure struct {
 	violation string
 }
 
+// exploreWithAllGuards is explore for the unchanged gate. It reports a violation with its trace.
+func exploreWithAllGuards(t *testing.T, first uint64, n int) counts {
+	t.Helper()
+	c, bad := explore(first, n, 0)
+	if bad != nil {
+		reportViolation(t, *bad, newWorld(bad.seed, 0, true).runSchedule().trace(120))
+	}
+	return c
+}
+
 // explore runs the schedules of n seeds on all CPUs until one fails. It returns the failure with the lowest seed found.
 func explore(first uint64, n int, disabled guards) (counts, *failure) {
 	const block = 64
@@ -222,11 +232,8 @@ func simulate(t *testing.T, first uint64, n int) {
 	// Most allocations are short-lived.
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	start := time.Now()
-	c, bad := explore(first, n, 0)
+	c := exploreWithAllGuards(t, first, n)
 	took := time.Since(start)
-	if bad != nil {
-		reportViolation(t, *bad, newWorld(bad.seed, 0, true).runSchedule().trace(120))
-	}
 	t.Logf("%d schedules in %s (%.0f/s), %d events, %d faults: %d takeovers, %d claims, %d creations, %d releases, %d oaths, %d restarts of the daemon, %d admissions, %d promotions, %d writes acknowledged, %d answers stopped, %d takeovers before the promise was over",
 		c.schedules, took.Round(time.Second), float64(c.schedules)/took.Seconds(),
 		c.events, c.faults, c.takeovers, c.claims, c.creates, c.releases,

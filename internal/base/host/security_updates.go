@@ -111,6 +111,11 @@ func (s System) matchesOrigin(pattern, release string) bool {
 // ErrListsUnavailable means that apt could not update its lists, so nothing was installed. The text crosses processes and versions.
 var ErrListsUnavailable = errors.New("apt cannot update its lists")
 
+// IsListsUnavailable reports whether err, also from another process or node, is [ErrListsUnavailable].
+func IsListsUnavailable(err error) bool {
+	return err != nil && strings.Contains(err.Error(), ErrListsUnavailable.Error())
+}
+
 // listRetryDelays are the pauses between the attempts to update apt's lists. A mirror is inconsistent while it synchronizes.
 var listRetryDelays = []time.Duration{5 * time.Second, 30 * time.Second}
 

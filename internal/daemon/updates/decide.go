@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"pgha/api"
@@ -217,7 +216,7 @@ func decideOutcome(r api.UpdateRun, node string, act action, failure error) api.
 	switch {
 	case host.IsPrimaryInUse(failure):
 		r.Step = api.UpdateStepSwitchover
-	case failure != nil && r.IsRunning() && strings.Contains(failure.Error(), host.ErrListsUnavailable.Error()):
+	case r.IsRunning() && host.IsListsUnavailable(failure):
 		// The host is unchanged, so the next window may try again.
 		return withReason(r, api.UpdateIncomplete, fmt.Sprintf("on %s, %v", node, failure))
 	case failure != nil:

@@ -99,7 +99,7 @@ func (m *Manager) installUpdates(ctx context.Context, _ node.None) ([]string, er
 	}
 	m.n.Log.Error("cannot install the security updates", "err", err)
 	summary := summarizeAptError(err.Error())
-	if strings.Contains(err.Error(), host.ErrListsUnavailable.Error()) {
+	if host.IsListsUnavailable(err) {
 		summary = host.ErrListsUnavailable.Error() + ": " + summary
 	}
 	return nil, cluster.Errorf(cluster.CodeConflict, "%s (details: pgha logs on %s)", summary, m.n.Config.Name)

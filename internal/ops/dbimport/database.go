@@ -56,9 +56,11 @@ FROM pg_database d WHERE datname = current_database()`
 
 const readOnlySetting = "default_transaction_read_only"
 
+// lockOut begins the note about a restriction that the new database does not get.
+const lockOut = "left out, because it serves to stop the application: "
+
 // decideAccess returns the access for the new database: that of now, without a lock-out. start is nil if the earlier state is unknown.
 func decideAccess(start *access, now access) (result access, notes []string) {
-	const lockOut = "left out, because it serves to stop the application: "
 	if start == nil {
 		start = &access{Grants: now.Grants}
 	}
@@ -150,7 +152,7 @@ func (j *job) copyDefaults(ctx context.Context, tx pgx.Tx, a access) error {
 		if a.keeps("", s) {
 			j.applySetting(ctx, tx, database, s)
 		} else {
-			j.note("left out, because it serves to stop the application: the database's read-only default (%s)", s.Name)
+			j.note(lockOut+"the database's read-only default (%s)", s.Name)
 		}
 	}
 	plan, err := j.planRoles(ctx)

@@ -114,7 +114,8 @@ func Inspect(ctx context.Context, conn *pgx.Conn) (d Database, err error) {
 	rows, err := conn.Query(ctx, query)
 	if err == nil {
 		d.Mismatches, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (o Order, err error) {
-			return o, row.Scan(&o.oid, &o.Name, &o.Locale, &o.Library, &o.Recorded, &o.Version, &o.Used)
+			err = row.Scan(&o.oid, &o.Name, &o.Locale, &o.Library, &o.Recorded, &o.Version, &o.Used)
+			return o, err
 		})
 	}
 	if err != nil {
@@ -153,7 +154,8 @@ func (d *Database) findDependents(ctx context.Context, conn *pgx.Conn, oids []ui
 		return err
 	}
 	indexes, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (i Index, err error) {
-		return i, row.Scan(&i.OID, &i.Name, &i.Table, &i.Bytes, &i.BlocksWrites, &i.collationOIDs)
+		err = row.Scan(&i.OID, &i.Name, &i.Table, &i.Bytes, &i.BlocksWrites, &i.collationOIDs)
+		return i, err
 	})
 	if err != nil {
 		return err
@@ -163,7 +165,8 @@ func (d *Database) findDependents(ctx context.Context, conn *pgx.Conn, oids []ui
 		return err
 	}
 	constraints, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r constraint, err error) {
-		return r, row.Scan(&r.Table, &r.Description, &r.Condition, &r.collationOIDs)
+		err = row.Scan(&r.Table, &r.Description, &r.Condition, &r.collationOIDs)
+		return r, err
 	})
 	if err != nil {
 		return err
