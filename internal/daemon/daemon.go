@@ -47,8 +47,8 @@ import (
 	"pgha/internal/ops/major"
 	"pgha/internal/ops/member"
 	"pgha/internal/ops/recovery"
-	"pgha/internal/ops/restart"
 	"pgha/internal/ops/restore"
+	"pgha/internal/ops/rolling"
 	"pgha/internal/ops/settings"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/ops/upgrade"
@@ -392,7 +392,7 @@ func (n *Daemon) dataNodeComponents() []component {
 			return switchover.RunScheduler(ctx, n.Node, n.runner, n.keeper.IsPrimary)
 		}},
 		{"copy the data to a former site", func(ctx context.Context) error {
-			return restart.RunRejoin(ctx, n.Node, n.runner, n.primaryTimeline)
+			return rolling.RunRejoin(ctx, n.Node, n.runner, n.primaryTimeline)
 		}},
 		{"carry on a major upgrade", n.majorUpgrades.RunPhaseLoop},
 		{"replace the CA in its last days",

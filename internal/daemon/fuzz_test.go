@@ -29,11 +29,12 @@ import (
 	"pgha/internal/ops"
 	"pgha/internal/ops/backup"
 	"pgha/internal/ops/restart"
+	"pgha/internal/ops/rolling"
 )
 
 // unsafeToFuzz lists the tasks and operations that change the host regardless of their input, or stop the daemon. The fuzz tests
 // do not run them.
-var unsafeToFuzz = []string{restart.RestartProcessesTask.Name, restart.PackagesTask.Name, restart.UpgradePackagesTask.Name,
+var unsafeToFuzz = []string{restart.RestartProcessesTask.Name, rolling.PackagesTask.Name, rolling.UpgradePackagesTask.Name,
 	backup.ConnectTask.Name, backup.CheckArchivingTask.Name, backup.ProbeTask.Name,
 	"run-anew", "upgrade", "upgrade-postgres", "leave", "recover-quorum", "snapshot-restore",
 	"install-security-updates", "reboot", "drill-fault", "drill-stop", "check-floating", "dial-floating"}

@@ -15,15 +15,16 @@ import (
 	"pgha/internal/ops/drill"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restart"
+	"pgha/internal/ops/rolling"
 	"pgha/internal/ops/sessions"
 	"pgha/internal/ops/switchover"
 )
 
 // operations returns all operations that an operator can request.
 func (n *Daemon) operations() []ops.Spec {
-	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(),
-		n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), sessions.Operations, n.notifier.Operations(),
-		drill.Operations, dbimport.Operations(n.programs.DatabaseCommand),
+	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, rolling.Operations,
+		n.firewall.Operations(), n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), sessions.Operations,
+		n.notifier.Operations(), drill.Operations, dbimport.Operations(n.programs.DatabaseCommand),
 		n.upgrades.Operations(), n.updates.Operations(), n.recovery.Operations(), n.backups.Operations(),
 		n.restores.Operations(), n.restores.TableOperations(), n.majorUpgrades.Operations())
 }
@@ -79,6 +80,6 @@ func (n *Daemon) packagesHandler(w http.ResponseWriter, r *http.Request) {
 		api.Reply(w, nil, err)
 		return
 	}
-	p, err := restart.Packages(r.Context(), n.Node)
+	p, err := rolling.Packages(r.Context(), n.Node)
 	api.Reply(w, p, err)
 }

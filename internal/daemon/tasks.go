@@ -8,6 +8,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops/drill"
 	"pgha/internal/ops/restart"
+	"pgha/internal/ops/rolling"
 	"pgha/internal/ops/sessions"
 	"pgha/internal/ops/settings"
 	"pgha/internal/ops/switchover"
@@ -32,17 +33,17 @@ func (n *Daemon) registerTasks() {
 		out.Parts, err = n.programs.RestartOutdated(ctx)
 		return out, err
 	})
-	restart.PackagesTask.Register(n.Node,
+	rolling.PackagesTask.Register(n.Node,
 		func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return n.programs.Packages(ctx) })
-	restart.UpgradePackagesTask.Register(n.Node, func(ctx context.Context, _ node.None) (out restart.UpgradedPackages, err error) {
+	rolling.UpgradePackagesTask.Register(n.Node, func(ctx context.Context, _ node.None) (out rolling.UpgradedPackages, err error) {
 		out.Changed, err = n.programs.UpgradePackages(ctx)
 		return out, err
 	})
-	restart.SetAsideTask.Register(n.Node, func(ctx context.Context, in restart.SetAsideRequest) (out restart.SetAsideResult, err error) {
+	rolling.SetAsideTask.Register(n.Node, func(ctx context.Context, in rolling.SetAsideRequest) (out rolling.SetAsideResult, err error) {
 		out.Path, err = n.programs.SetAside(ctx, in.Bytes, in.Primary)
 		return out, err
 	})
-	restart.DiscardTask.Register(n.Node, func(ctx context.Context, in restart.DiscardRequest) (none node.None, err error) {
+	rolling.DiscardTask.Register(n.Node, func(ctx context.Context, in rolling.DiscardRequest) (none node.None, err error) {
 		return none, n.programs.Discard(ctx, in.Primary)
 	})
 	switchover.CheckpointTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {

@@ -1,5 +1,4 @@
-// Package restart implements the operations that take PostgreSQL out of service one node at a time: restart, package upgrade,
-// reinitialization and maintenance.
+// Package restart makes the running processes apply new settings and binaries, by a reload or by restarts in a safe order.
 package restart
 
 import (
@@ -25,15 +24,10 @@ const successorTimeout = time.Minute
 
 const pendingQueryTimeout = 5 * time.Second
 
-const stopsPostgres = ops.Lock | ops.DataNode | ops.ReplicaOutage
-
 // Operations lists the operations of this package.
 var Operations = []ops.Spec{
-	ops.Implement(api.OpRestart, stopsPostgres, planRestart, restart),
+	ops.Implement(api.OpRestart, ops.Lock|ops.DataNode|ops.ReplicaOutage, planRestart, restart),
 	ops.Implement(api.OpReload, ops.DataNode, planReload, reload),
-	ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit),
-	ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, runMaintenance),
-	ops.Implement(api.OpUpgradePostgres, stopsPostgres, planUpgradePostgres, upgradePostgres),
 }
 
 // restartObservation is the input to decideRestart.
@@ -420,8 +414,8 @@ func waitReplayed(ctx context.Context, n *node.Node, steps ops.Steps, replica, p
 	})
 }
 
-// waitSuccessor waits until a replica can take over. A replica is briefly ineligible after its Patroni or PostgreSQL starts.
-func waitSuccessor(ctx context.Context, n *node.Node, steps ops.Steps) error {
+// WaitSuccessor waits until a replica can take over. A replica is briefly ineligible after its Patroni or PostgreSQL starts.
+func WaitSuccessor(ctx context.Context, n *node.Node, steps ops.Steps) error {
 	deadline := time.Now().Add(successorTimeout)
 	return ops.PollUntil(ctx, steps, time.Second, "wait until a replica can take over", func(ctx context.Context) (string, bool, error) {
 		o, l, err := switchover.Observe(ctx, n)
@@ -448,7 +442,7 @@ func restartBySwitchover(ctx context.Context, n *node.Node, steps ops.Steps, asy
 	if err != nil {
 		return "", fmt.Errorf("ask Patroni of %s: %w", name, err)
 	}
-	if err := waitSuccessor(ctx, n, steps); err != nil {
+	if err := WaitSuccessor(ctx, n, steps); err != nil {
 		return "", err
 	}
 	r, err := switchover.Execute(ctx, n, steps, "", true)

@@ -1,9 +1,8 @@
-package restart
+package rolling
 
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"pgha/api"
@@ -11,6 +10,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/restart"
 	"pgha/internal/ops/switchover"
 )
 
@@ -69,11 +69,7 @@ func evaluateUpgrade(ctx context.Context, n *node.Node, req api.UpgradePostgresR
 	if err := decideUpgradePostgres(packages.Nodes, req.NoDownload); err != nil {
 		return packages, nil, err
 	}
-	o, err := observeRestart(ctx, n)
-	if err != nil {
-		return packages, nil, err
-	}
-	order, err := decideUpgradeOrder(o)
+	order, err := restart.UpgradeOrder(ctx, n)
 	return packages, order, err
 }
 
@@ -91,7 +87,7 @@ func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.Upg
 				return out, err
 			}
 		}
-		if err := restartPending(ctx, n, op, name, &out.RestartResult); err != nil {
+		if err := restart.ApplyPendingInto(ctx, n, op, name, &out.RestartResult); err != nil {
 			return out, err
 		}
 	}
@@ -101,31 +97,6 @@ func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.Upg
 	return out, nil
 }
 
-// decideUpgradeOrder lists the data nodes, the primary last. It fails unless all can be restarted.
-func decideUpgradeOrder(o restartObservation) ([]string, error) {
-	var order []string
-	for _, m := range o.Members {
-		switch {
-		case m.Role != cluster.RoleData:
-		case !m.Reachable:
-			return nil, cluster.Errorf(cluster.CodeConflict,
-				"the daemon on %s does not answer: bring it back first, so that all nodes are upgraded", m.Name)
-		case m.Name != o.Leader:
-			order = append(order, m.Name)
-		}
-	}
-	// A full rolling restart must be possible before any change. A replica that its restart may repair comes first.
-	request := api.RestartRequest{Rolling: true}
-	if i := slices.IndexFunc(order, o.isStalledByUpdate); i >= 0 {
-		request.Node = order[i]
-		order = slices.Concat(order[i:], order[:i])
-	}
-	if _, err := decideRestart(o, request); err != nil {
-		return nil, err
-	}
-	return append(order, o.Leader), nil
-}
-
 // upgradeSparingPrimary upgrades a node's packages. If that would replace files of the running primary, it switches over first.
 func upgradeSparingPrimary(ctx context.Context, n *node.Node, op *ops.Run, name string, out *api.UpgradePostgresResult) error {
 	err := upgradeNodePackages(ctx, n, op, name, out.Changed)
@@ -133,7 +104,7 @@ func upgradeSparingPrimary(ctx context.Context, n *node.Node, op *ops.Run, name 
 		return err
 	}
 	op.Report("%s: the primary switches over before its files are replaced", name)
-	if err := waitSuccessor(ctx, n, op); err != nil {
+	if err := restart.WaitSuccessor(ctx, n, op); err != nil {
 		return err
 	}
 	r, err := switchover.Execute(ctx, n, op, "", true)
@@ -164,35 +135,4 @@ func upgradeNodePackages(ctx context.Context, n *node.Node, op *ops.Run, name st
 	}
 	op.Report("%s: %s", name, text)
 	return nil
-}
-
-// ApplyPending performs the pending restarts of one node for a caller that holds the cluster lock.
-func ApplyPending(ctx context.Context, n *node.Node, op *ops.Run, name string) error {
-	return restartPending(ctx, n, op, name, &api.RestartResult{Renewed: map[string][]string{}})
-}
-
-// restartPending performs the pending restarts of one node.
-func restartPending(ctx context.Context, n *node.Node, op *ops.Run, name string, r *api.RestartResult) error {
-	o, err := observeRestart(ctx, n)
-	if err != nil {
-		return err
-	}
-	// Switch over if the node is the primary at this point.
-	p, err := decideRestart(o, api.RestartRequest{Node: name, Rolling: true, Pending: true})
-	if err != nil || p.empty() {
-		return err
-	}
-	done, err := executePlan(ctx, n, op, o, p)
-	r.Restarted = append(r.Restarted, done.Restarted...)
-	r.StillPending = append(r.StillPending, done.StillPending...)
-	for name, components := range done.Renewed {
-		r.Renewed[name] = components
-	}
-	if done.HandedOver != "" {
-		r.HandedOver = done.HandedOver
-	}
-	if err != nil {
-		return err
-	}
-	return waitSuccessor(ctx, n, op)
 }

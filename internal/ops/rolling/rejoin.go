@@ -1,4 +1,4 @@
-package restart
+package rolling
 
 import (
 	"context"
