@@ -21,6 +21,7 @@ import (
 	"pgha/internal/ops"
 	"pgha/internal/ops/backup"
 	"pgha/internal/ops/restore"
+	"pgha/internal/ops/restore/check"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 )
@@ -106,7 +107,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	err = func() error {
 		generation := store.Prefix() + selffence.KeyGeneration
 		store, err := store.View(ctx, switchover.KeySchedule, backup.KeySettings, backup.KeyStatus, notify.Key,
-			restore.KeyCheck, restore.KeyState, ops.KeyMajor, updates.KeyRun, node.KeyMovingTo, generation, n.GateKey())
+			check.Key, restore.KeyState, ops.KeyMajor, updates.KeyRun, node.KeyMovingTo, generation, n.GateKey())
 		if err != nil {
 			return err
 		}
@@ -151,7 +152,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
-			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.notifier.LoadTargets, n.updates.LoadState,
+			n.backups.Refresh, check.Load, n.restores.LoadState, n.notifier.LoadTargets, n.updates.LoadState,
 			n.majorUpgrades.LoadState, n.readSecrets, n.secrets.ReadRotationState,
 		} {
 			if err := read(ctx, store, &w); err != nil {

@@ -11,7 +11,7 @@ import (
 	"pgha/api"
 	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
-	"pgha/internal/ops/restore"
+	"pgha/internal/ops/restore/check"
 	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
 )
@@ -37,7 +37,7 @@ func TestBackupHealth(t *testing.T) {
 		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "a restore check has failed", func(t *testing.T, w *testbed.Writer) {
-		etcd, key := r.EtcdClient(t, primary), cluster.NewStore(nil, s.ClusterID).Prefix()+restore.KeyCheck
+		etcd, key := r.EtcdClient(t, primary), cluster.NewStore(nil, s.ClusterID).Prefix()+check.Key
 		failed := api.RestoreCheck{Node: replica, Started: time.Now().UTC(), Problem: "the table orders is damaged"}
 		_, err := etcd.Put(timeoutCtx(t, waitTimeout), key, toJSON(t, failed))
 		clustertest.Must(t, err)

@@ -22,7 +22,9 @@ var layers = []layer{
 	{dirs: []string{"cmd", "tests", "packaging"}, shared: []string{"*"}},
 	{dirs: []string{"internal/setup"}},
 	{dirs: []string{"internal/daemon"}},
-	{dirs: []string{"internal/ops"}, shared: []string{"internal/ops", "internal/ops/switchover", "internal/ops/restart"}},
+	{dirs: []string{"internal/ops"}, shared: []string{
+		"internal/ops", "internal/ops/switchover", "internal/ops/restart", "internal/ops/restore/check", "internal/ops/restore/external",
+	}},
 	{
 		dirs:   []string{"internal/node"},
 		shared: []string{"internal/node/install", "internal/node", "internal/node/programs", "internal/node/selffence"},

@@ -20,7 +20,7 @@ import (
 	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/backup"
-	"pgha/internal/ops/restore"
+	"pgha/internal/ops/restore/check"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/clustertest"
 	"pgha/tests/objectstore"
@@ -190,7 +190,7 @@ func testBackupSchedule(t *testing.T, c *clustertest.Cluster, repoDir string) {
 				t.Fatal(err)
 			}
 		}
-		put(restore.KeyCheck, api.RestoreCheck{Node: old, Started: start.AddDate(0, 0, -8)})
+		put(check.Key, api.RestoreCheck{Node: old, Started: start.AddDate(0, 0, -8)})
 		put(backup.KeyStatus, backupStatus)
 		s = c.AwaitStatus(t, next, "the restore check that is due",
 			func(s api.Status) bool { return s.Backups.Check != nil && s.Backups.Check.Started.After(start) })

@@ -1,20 +1,16 @@
 package restore
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
-	"os/exec"
-	"strings"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/restore/check"
 	"pgha/internal/ops/switchover"
 )
 
@@ -22,19 +18,30 @@ import (
 // error means that the check could not run.
 var CheckTask = node.Task[node.None, api.RestoreCheck]{Name: "check-restore"}
 
+// schedulerInterval paces the in-memory test for due work.
+const schedulerInterval = 10 * time.Second
+
 // checkOperation runs [CheckTask] on the best node and stores the result.
 var checkOperation = ops.Implement(api.OpBackupCheck, ops.DataNode, planCheck, runCheck)
 
-// KeyCheck is the etcd key of the last restore check, relative to the cluster prefix.
-const KeyCheck = "restore-check"
+// checkIntegrity applies [check.Server.Verify], which may stop the server.
+func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck) (api.RestoreCheck, error) {
+	return check.Server{
+		DataDir: s.dataDir(), SocketDir: s.SocketDir(), Port: scratchPort, Tools: s.tools(), Exited: s.exited, LastHeartbeat: s.lastHeartbeat,
+		// pg_checksums fails on the link of a dropped tablespace.
+		Stop: func(ctx context.Context) error { return errors.Join(s.shutDown(ctx), s.unlockTablespaces()) },
+	}.Verify(ctx, c)
+}
 
-const (
-	// maxHeartbeatAge limits how far the newest restored heartbeat may predate the check. The primary writes a heartbeat and
-	// archives WAL every minute.
-	maxHeartbeatAge = 5 * time.Minute
-	// maxProblemLen limits the stored part of a corruption report.
-	maxProblemLen = 1000
-)
+// RunCheckScheduler starts the restore checks that are due, and cleans up after them.
+func (r *Manager) RunCheckScheduler(ctx context.Context, runner *ops.Runner) error {
+	schedule := check.Schedule{Node: r.n, Runner: runner, Operation: checkOperation, OwnsGate: r.host.OwnsGate}
+	for node.WaitTick(ctx, schedulerInterval) {
+		r.cleanUpCheck(ctx)
+		schedule.RunIfDue(ctx)
+	}
+	return nil
+}
 
 func (r *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, error) {
 	c := api.RestoreCheck{Node: r.n.Config.Name, Started: time.Now().UTC().Truncate(time.Second)}
@@ -49,7 +56,7 @@ func (r *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, err
 	}
 	plan, err := r.planRecovery(ctx, target{})
 	if err != nil {
-		return checkResult(ctx, c, err)
+		return check.Conclude(ctx, c, asRefusal(err))
 	}
 	c.Backup, c.Size = plan.first().Label, plan.first().Size
 	free, err := r.freeSpace()
@@ -61,14 +68,14 @@ func (r *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, err
 		c.FilesOnly = spaceErr.Error()
 		err := e.Verify(ctx, plan.first().Repo)
 		c.Read = time.Since(start)
-		return checkResult(ctx, c, err)
+		return check.Conclude(ctx, c, asRefusal(err))
 	}
 	s, err := r.workspace(checkName).restoreScratch(ctx, plan, false, r.trackProgress())
 	if errors.As(err, new(lateTablespaceError)) {
 		return c, err // the backups are intact; check after the next backup
 	}
 	if err != nil {
-		return checkResult(ctx, c, err)
+		return check.Conclude(ctx, c, asRefusal(err))
 	}
 	c.Backup, c.Duration = s.from.Label, time.Since(start)
 	c, err = s.checkIntegrity(ctx, c)
@@ -90,97 +97,6 @@ func (r *Manager) cleanUpCheck(ctx context.Context) {
 	}
 	defer release()
 	r.n.ProblemContext(ctx, api.CodeScratchServers, r.workspace(checkName).Clear(ctx))
-}
-
-// checkResult records err as the check's finding. A canceled check returns an error instead.
-func checkResult(ctx context.Context, c api.RestoreCheck, err error) (api.RestoreCheck, error) {
-	if ctx.Err() != nil {
-		return c, fmt.Errorf("the restore check was cancelled: %w", context.Cause(ctx))
-	}
-	if err != nil {
-		c.Problem = asRefusal(err).Error()
-	}
-	return c, nil
-}
-
-// checkIntegrity checks the age of the newest heartbeat and reads every table and index.
-func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck) (api.RestoreCheck, error) {
-	conn, err := s.connect(ctx, "postgres")
-	if err != nil {
-		return checkResult(ctx, c, err)
-	}
-	err = conn.QueryRow(ctx, lastHeartbeatSQL).Scan(&c.Newest)
-	_ = conn.Close(ctx)
-	if err != nil && !isMissingTable(err) {
-		return checkResult(ctx, c, err)
-	}
-	c.Newest = c.Newest.UTC()
-	start := time.Now()
-	_, err = s.runTool(ctx, "pg_amcheck", "--all", "--install-missing", "--host="+s.SocketDir(),
-		fmt.Sprintf("--port=%d", scratchPort), "--username=postgres")
-	if err == nil {
-		err = cmp.Or(s.verifyChecksums(ctx), decideFresh(c.Started, c.Newest))
-	} else if ctx.Err() == nil {
-		err = s.amcheckError(err)
-	}
-	c.Read = time.Since(start)
-	return checkResult(ctx, c, err)
-}
-
-// verifyChecksums stops the server and reads every page: pg_amcheck skips GIN, GiST, hash and BRIN indexes.
-func (s *scratchServer) verifyChecksums(ctx context.Context) error {
-	control, err := s.tools().ReadControl(ctx, s.dataDir())
-	if err != nil || !control.Checksums {
-		return err
-	}
-	// pg_checksums fails on the link of a dropped tablespace.
-	if err := errors.Join(s.shutDown(ctx), s.unlockTablespaces()); err != nil {
-		return err
-	}
-	out, err := s.tools().Run(ctx, "pg_checksums", "--check", "--pgdata="+s.dataDir())
-	if first, _, _ := strings.Cut(out.Stderr, "\n"); err != nil && strings.Contains(first, "checksum verification failed") {
-		return fmt.Errorf("the restored database is damaged, and the live database may be too (%s): see pgha doctor explain checksums",
-			strings.ReplaceAll(first, s.dataDir()+"/", ""))
-	}
-	return err
-}
-
-// amcheckCorruptExit is pg_amcheck's exit code for corruption.
-const amcheckCorruptExit = 2
-
-// amcheckError distinguishes corruption from an incomplete check, for example after an OOM kill of the scratch server.
-func (s *scratchServer) amcheckError(err error) error {
-	text := err.Error()
-	if len(text) > maxProblemLen {
-		text = strings.ToValidUTF8(text[:maxProblemLen], "") + "…"
-	}
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode() != amcheckCorruptExit || s.hasExited() {
-		return fmt.Errorf("the restored database could not be read completely: retry with pgha backup check. %s", text)
-	}
-	return fmt.Errorf("the restored database is damaged, and the live database may be too: run pg_amcheck --all there. %s", text)
-}
-
-func (s *scratchServer) hasExited() bool {
-	select {
-	case <-s.exited:
-		return true
-	default:
-		return false
-	}
-}
-
-// decideFresh fails if the restored database is too old. Recovery itself reports no error when WAL is missing.
-func decideFresh(started, newest time.Time) error {
-	switch {
-	case newest.IsZero():
-		return errors.New("the restored database has no heartbeat, because it is from before backups were turned on: " +
-			"run pgha backup now --full")
-	case started.Sub(newest) > maxHeartbeatAge:
-		return fmt.Errorf("the restored database ends at %s: later commits are not in the repository; "+
-			"see pgha status for archiving errors", formatTime(newest))
-	}
-	return nil
 }
 
 // chooseChecker chooses a node with enough free space for a restore check, preferring replicas.
@@ -253,13 +169,13 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 		return out, wrapNodeError(name, err)
 	}
 	if out.Problem != "" {
-		last, err := LastCheck(ctx, n)
+		last, err := check.Last(ctx, n)
 		if err != nil {
 			return out, err
 		}
 		out.LastWhole = last.Whole()
 	}
-	if err := saveCheck(ctx, n, out); err != nil {
+	if err := check.Save(ctx, n, out); err != nil {
 		return out, err
 	}
 	run.IfAborted("")
@@ -268,59 +184,11 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 	return out, nil
 }
 
-// saveCheck stores the result of a check in etcd.
-func saveCheck(ctx context.Context, n *node.Node, c api.RestoreCheck) error {
-	value, err := json.Marshal(c)
-	if err != nil {
-		return fmt.Errorf("encode restore check: %w", err)
-	}
-	err = ops.RetryEtcd(ctx, func(ctx context.Context) error { // the check may have taken hours
-		client, err := n.Etcd()
-		if err != nil {
-			return err
-		}
-		_, err = client.Put(ctx, cluster.NewStore(nil, n.State.ClusterID).Prefix()+KeyCheck, string(value))
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("store restore check: %w", err)
-	}
-	n.Wake()
-	return nil
-}
-
-// LastCheck returns the last restore check, or nil if there was none.
-func LastCheck(ctx context.Context, n *node.Node) (*api.RestoreCheck, error) {
-	store, err := n.Store()
-	if err != nil {
-		return nil, err
-	}
-	return readCheck(ctx, &store.Reader)
-}
-
-// LoadCheck adds the last restore check to the backup status in w.
-func LoadCheck(ctx context.Context, store *cluster.Reader, w *node.World) error {
-	if w.Backups == nil {
-		return nil
-	}
-	var err error
-	w.Backups.Check, err = readCheck(ctx, store)
-	return err
-}
-
-func readCheck(ctx context.Context, store *cluster.Reader) (*api.RestoreCheck, error) {
-	var c api.RestoreCheck
-	if _, ok, err := store.Value(ctx, KeyCheck, &c); err != nil || !ok {
-		return nil, err
-	}
-	return &c, nil
-}
-
 // Endpoints returns the operator endpoints for restore checks and side instances.
 func (r *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
 		node.Operator.Allow("GET "+api.PathRestoreCheck, func(w http.ResponseWriter, req *http.Request) {
-			c, err := LastCheck(req.Context(), r.n)
+			c, err := check.Last(req.Context(), r.n)
 			api.Reply(w, c, err)
 		}),
 		node.Operator.Allow("GET "+api.PathBeside, func(w http.ResponseWriter, req *http.Request) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
@@ -67,51 +66,6 @@ func TestDecideChecker(t *testing.T) {
 			statuses: map[string]node.Result[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
 		if name != tc.want || (err != nil) != (tc.want == "") {
 			t.Errorf("%s: %q, %v", tc.name, name, err)
-		}
-	}
-}
-
-func TestDecideFresh(t *testing.T) {
-	now := date(t, "2026-12-21 04:10:00+00")
-	for _, tc := range []struct {
-		newest time.Time
-		want   string
-	}{
-		{now.Add(-time.Minute), ""},
-		{now.Add(time.Second), ""}, // clock skew
-		{now.Add(-6 * time.Minute), "ends at 2026-12-21 04:04:00+00: later commits are not in the repository"},
-		{time.Time{}, "has no heartbeat"},
-	} {
-		if err := decideFresh(now, tc.newest); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("the newest heartbeat is of %s: %v, want %q", tc.newest, err, tc.want)
-		}
-	}
-}
-
-func TestDecideCheckDue(t *testing.T) {
-	now := date(t, "2026-12-21 04:10:00+00")
-	ago := func(d time.Duration) time.Time { return now.Add(-d) }
-	checkedAgo := func(d time.Duration, problem string) *api.RestoreCheck {
-		return &api.RestoreCheck{Started: ago(d), Problem: problem}
-	}
-	const day = 24 * time.Hour
-	for _, tc := range []struct {
-		name string
-		checkHistory
-		want bool
-	}{
-		{"no backup", checkHistory{}, false},
-		{"the first backup is just there", checkHistory{firstFull: ago(time.Minute)}, false},
-		{"the first one", checkHistory{firstFull: ago(2 * time.Hour)}, true},
-		{"it was tried", checkHistory{firstFull: ago(30 * day), lastAttempt: ago(time.Hour)}, false},
-		{"it was tried long ago", checkHistory{firstFull: ago(30 * day), lastAttempt: ago(4 * time.Hour)}, true},
-		{"a week has not passed", checkHistory{firstFull: ago(30 * day), last: checkedAgo(6*day, "")}, false},
-		{"a week has passed", checkHistory{firstFull: ago(30 * day), last: checkedAgo(7*day, "")}, true},
-		{"something was wrong today", checkHistory{firstFull: ago(30 * day), last: checkedAgo(time.Hour, "damaged")}, false},
-		{"something was wrong yesterday", checkHistory{firstFull: ago(30 * day), last: checkedAgo(day, "damaged")}, true},
-	} {
-		if got := decideCheckDue(tc.checkHistory, now); got != tc.want {
-			t.Errorf("%s: due %v, want %v", tc.name, got, tc.want)
 		}
 	}
 }

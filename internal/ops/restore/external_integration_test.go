@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/patroni"
 	"pgha/tests/safety"
 )
@@ -74,7 +75,7 @@ func (s asideServer) expect(t *testing.T, database, query, want string) {
 	}
 }
 
-func (s asideServer) reconcile(t *testing.T, state externalState, wantInNotes ...string) {
+func (s asideServer) reconcile(t *testing.T, state external.State, wantInNotes ...string) {
 	t.Helper()
 	s.external = state
 	notes, err := s.reconcileExternal(t.Context())
@@ -99,27 +100,28 @@ func TestReplicationGaps(t *testing.T) {
 CREATE SUBSCRIPTION unused CONNECTION 'host=/publisher' PUBLICATION p WITH (connect = false);
 SELECT pg_create_physical_replication_slot('n2');
 SELECT pg_create_logical_replication_slot(name, 'pgoutput') FROM unnest('{kept,reused}'::name[]) name;`)
-	if got := listNames(logicalSlotsOnDisk(s.dataDir())); got != "kept, reused" {
+	if got := strings.Join(external.SlotsOnDisk(s.dataDir()), ", "); got != "kept, reused" {
 		t.Errorf("logical slots on disk: %s", got)
 	}
-	if got := fmt.Sprint(readInventory(t.Context(), s.connect)); got != `{[template1.public.carts] [kept reused] [template1."it's"] true}` {
+	inventory := external.ReadInventory(t.Context(), s.connect)
+	if got := fmt.Sprint(inventory); got != `{[template1.public.carts] [kept reused] [template1."it's"] true}` {
 		t.Errorf("inventory: %s", got)
 	}
 	const enabled = "SELECT count(*) FROM pg_subscription WHERE subenabled"
-	s.reconcile(t, externalState{})
-	s.reconcile(t, externalState{slots: []string{"gone", "gone", "reused"}}, "(gone, reused)")
+	s.reconcile(t, external.State{})
+	s.reconcile(t, external.State{Slots: []string{"gone", "gone", "reused"}}, "(gone, reused)")
 	s.expect(t, "postgres", enabled, "1")
 	s.expect(t, "postgres", "SELECT slot_name FROM pg_replication_slots ORDER BY 1", "kept\nn2")
 	s.psql(t, "postgres", "DELETE FROM pgha.lost_slots")
 	for range 2 {
-		s.reconcile(t, externalState{rewound: true}, `(template1."it's")`)
+		s.reconcile(t, external.State{Rewound: true}, `(template1."it's")`)
 	}
 	s.expect(t, "postgres", enabled, "0")
 	s.psql(t, "template1", `ALTER SUBSCRIPTION "it's" ENABLE`)
-	s.reconcile(t, externalState{}, "must be copied again")
+	s.reconcile(t, external.State{}, "must be copied again")
 	s.psql(t, "template1", `ALTER SUBSCRIPTION "it's" DISABLE; ALTER SUBSCRIPTION "it's" SET (slot_name = NONE);
 DROP SUBSCRIPTION "it's";`+enabledSubscriptionSQL)
-	s.reconcile(t, externalState{})
+	s.reconcile(t, external.State{})
 }
 
 func TestUndoSavesUnloggedRows(t *testing.T) {
@@ -146,7 +148,7 @@ CREATE UNLOGGED TABLE lines TABLESPACE t AS VALUES ('\.'), (E'a\nb')`)
 	must(t, os.Remove(exports))
 	for _, mode := range []string{"immediate", "immediate", "fast"} {
 		s.recoverAfter(t, mode)
-		s.reconcile(t, externalState{}, exports)
+		s.reconcile(t, external.State{}, exports)
 	}
 	script, err := os.ReadFile(filepath.Join(exports, "..%2Fit%27s.sql"))
 	must(t, err)
@@ -157,7 +159,7 @@ CREATE UNLOGGED TABLE lines TABLESPACE t AS VALUES ('\.'), (E'a\nb')`)
 	// The files of a crashed server are not trusted.
 	must(t, os.RemoveAll(exports))
 	s.recoverAfter(t, "immediate")
-	s.reconcile(t, externalState{})
+	s.reconcile(t, external.State{})
 	s.expect(t, database, "TABLE lines", "")
 }
 
@@ -170,7 +172,7 @@ CREATE SERVER link FOREIGN DATA WRAPPER dblink_fdw;
 CREATE USER MAPPING FOR PUBLIC SERVER books OPTIONS (password 'secret');
 CREATE FOREIGN DATA WRAPPER other; CREATE SERVER erp FOREIGN DATA WRAPPER other OPTIONS (dsn 'erp')`)
 	for range 2 {
-		s.reconcile(t, externalState{staging: true}, "template1.books, template1.link", "template1.erp", "dblink in template1", "closed")
+		s.reconcile(t, external.State{Staging: true}, "template1.books, template1.link", "template1.erp", "dblink in template1", "closed")
 	}
 	s.expect(t, "template1", "SELECT srvoptions FROM pg_foreign_server ORDER BY srvname",
 		"{host=/nonexistent,dbname=books}\n{dsn=erp}\n{host=/nonexistent}")

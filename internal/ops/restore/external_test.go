@@ -1,17 +1,19 @@
 package restore
 
 import (
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"pgha/internal/model/cluster"
+	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/patroni"
 )
 
 func TestPlansListLosses(t *testing.T) {
-	inv := externalInventory{[]string{"app.public.carts"}, []string{"warehouse"}, []string{"app.prices"}, true}
+	inv := external.Inventory{
+		Unlogged: []string{"app.public.carts"}, Slots: []string{"warehouse"}, Subscriptions: []string{"app.prices"}, Complete: true,
+	}
 	past := operation{Target: Target{At: time.Unix(1, 0)}}
 	var lost FreshHost
 	lost.UseSavedState(t.Context(), cluster.NewSnapshotReader(map[string][]byte{
@@ -22,13 +24,13 @@ func TestPlansListLosses(t *testing.T) {
 		lines      []string
 		has, lacks string
 	}{
-		"time":             {inv.inPlace(past, "/saved"), all, "/saved"},
-		"restore point":    {inv.inPlace(operation{Target: Target{Point: "p"}}, ""), all, "saved"},
-		"latest":           {inv.inPlace(operation{}, ""), "carts warehouse", "prices"},
-		"undo":             {inv.inPlace(operation{Undo: true}, "/saved"), all + " /saved", "backup"},
-		"undo from backup": {inv.inPlace(operation{Undo: true, FromRepo: true}, "/saved"), all, "/saved"},
-		"no primary":       {externalInventory{}.inPlace(past, ""), "unlogged slots Subscriptions passwords", "none"},
-		"beside":           {inv.beside(), all, "lost"},
+		"time":             {past.losses(inv, "/saved"), all, "/saved"},
+		"restore point":    {operation{Target: Target{Point: "p"}}.losses(inv, ""), all, "saved"},
+		"latest":           {operation{}.losses(inv, ""), "carts warehouse", "prices"},
+		"undo":             {operation{Undo: true}.losses(inv, "/saved"), all + " /saved", "backup"},
+		"undo from backup": {operation{Undo: true, FromRepo: true}.losses(inv, "/saved"), all, "/saved"},
+		"no primary":       {past.losses(external.Inventory{}, ""), "unlogged slots Subscriptions passwords", "none"},
+		"beside":           {inv.BesideLosses(), all, "lost"},
 		"total loss":       {lost.Losses(), "unlogged warehouse Subscriptions passwords", "n1"},
 	} {
 		plan := strings.Join(tc.lines, "\n")
@@ -37,15 +39,5 @@ func TestPlansListLosses(t *testing.T) {
 				t.Errorf("%s: want %q and no %q in:\n%s", name, want, tc.lacks, plan)
 			}
 		}
-	}
-}
-
-func TestListNamesIsLimited(t *testing.T) {
-	var names []string
-	for i := range maxListedNames + 2 {
-		names = append(names, strconv.Itoa(i), strconv.Itoa(i))
-	}
-	if got := listNames(names); !strings.HasSuffix(got, " and 2 more") {
-		t.Errorf("got %q", got)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
@@ -82,15 +81,6 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 		src.To = formatTime(src.last.at) + ", when the last WAL reached the repository. " + src.plan.abandonedHint
 	}
 	return src, nil
-}
-
-// SavedCheck returns the last restore check in a cluster's saved etcd keys, or nil.
-func SavedCheck(ctx context.Context, keys *cluster.Reader) *api.RestoreCheck {
-	var c api.RestoreCheck
-	if _, ok, err := keys.Value(ctx, KeyCheck, &c); err != nil || !ok {
-		return nil
-	}
-	return &c
 }
 
 // CheckStorage fails if the database does not fit on the disk or a tablespace directory is missing.
@@ -219,7 +209,7 @@ func (h FreshHost) Restore(ctx context.Context, src Source, report func(format s
 
 func (h FreshHost) newRecovery(report func(format string, args ...any)) *recovery {
 	r := &recovery{Workspace: h.Workspace, layout: h.prepareDirs, durable: true, background: h.Clone, retries: maxReplayRetries}
-	r.external.rewound, r.external.staging = true, h.Clone // even the latest state lacks the WAL that was not archived
+	r.external.Rewound, r.external.Staging = true, h.Clone // even the latest state lacks the WAL that was not archived
 	meter, last := ops.NewCopyMeter(time.Now()), time.Now()
 	reportThrottled := func(text string) {
 		if time.Since(last) >= ops.ProgressInterval {

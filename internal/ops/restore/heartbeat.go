@@ -87,3 +87,17 @@ func isMissingTable(err error) bool {
 	var pg *pgconn.PgError
 	return errors.As(err, &pg) && slices.Contains(missingTableCodes, pg.Code)
 }
+
+// lastHeartbeat returns the time of the newest restored heartbeat, or zero if there is no such table.
+func (s *scratchServer) lastHeartbeat(ctx context.Context) (at time.Time, err error) {
+	conn, err := s.connect(ctx, "postgres")
+	if err != nil {
+		return at, err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	err = conn.QueryRow(ctx, lastHeartbeatSQL).Scan(&at)
+	if isMissingTable(err) {
+		return at, nil
+	}
+	return at, err
+}

@@ -17,6 +17,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/restore/check"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
@@ -275,7 +276,7 @@ func (r *Manager) planInPlace(ctx context.Context, n *node.Node, req api.Restore
 	if err != nil {
 		return api.Plan{}, err
 	}
-	last, _ := LastCheck(ctx, n) // only for the time estimate
+	last, _ := check.Last(ctx, n) // only for the time estimate
 	p := o.describe(last, time.Now())
 	if lostWrites := r.describeLostWrites(ctx, n, o); lostWrites != "" {
 		p.Steps[0] += " " + lostWrites

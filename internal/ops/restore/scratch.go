@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 	"pgha/internal/pg/postgres"
@@ -59,7 +60,7 @@ type Workspace struct {
 	// externalDirs hold the copy's tablespaces and WAL outside Dir.
 	externalDirs []string
 	// external describes the effect of the recovery on other systems.
-	external externalState
+	external external.State
 }
 
 // SocketDir returns the socket directory, which only root and the PostgreSQL user can enter.

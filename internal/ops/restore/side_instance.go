@@ -11,6 +11,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/restore/external"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -262,7 +263,7 @@ func (r *Manager) planBeside(ctx context.Context, n *node.Node, req api.BesideRe
 		"WAL is replayed up to the target.",
 		fmt.Sprintf("You can query the copy on %s with pgha psql --beside, until pgha restore drop deletes it.", name),
 	}
-	p.Steps = append(p.Steps, besideLosses(ctx, n, c.leader)...)
+	p.Steps = append(p.Steps, external.PrimaryInventory(ctx, n, c.leader).BesideLosses()...)
 	if name == c.leader {
 		p.Warning = name + " is the primary: the copy adds I/O load to its disk"
 	}

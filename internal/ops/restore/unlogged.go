@@ -17,6 +17,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgsession"
+	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/sqladmin"
 )
@@ -115,14 +116,15 @@ func (s *scratchServer) exportUnlogged(ctx context.Context) (notes []string, err
 	if _, statErr := os.Lstat(exports); err != nil || !held && statErr != nil {
 		return nil, err
 	}
-	databases, err := namesIn(ctx, s.connect, "postgres", openDatabasesSQL)
+	databases, err := external.NamesIn(ctx, s.connect, "postgres", external.OpenDatabasesSQL)
 	if err != nil {
 		return nil, err
 	}
 	for _, database := range databases {
 		file := filepath.Join(exports, url.QueryEscape(database)+".sql")
 		if _, statErr := os.Lstat(file); statErr != nil { // the export of an earlier attempt is complete
-			if err := s.runMaintenanceTx(ctx, database, func(tx pgx.Tx) error { return saveUnlogged(ctx, tx.Conn(), file) }); err != nil {
+			save := func(tx pgx.Tx) error { return saveUnlogged(ctx, tx.Conn(), file) }
+			if err := external.RunMaintenanceTx(ctx, s.connect, database, save); err != nil {
 				return nil, fmt.Errorf("save the rows of unlogged tables: %w. Fix the cause and repeat the command. "+
 					"To accept the loss of these rows, first create the empty file %s", err, file)
 			}
@@ -142,7 +144,7 @@ WHERE relpersistence = 'u' AND relkind = 'r' AND pg_relation_size(oid) > 0 ORDER
 
 // saveUnlogged writes the file atomically, unless all unlogged tables of the database have empty files.
 func saveUnlogged(ctx context.Context, conn *pgx.Conn, file string) error {
-	tables, err := queryNames(ctx, conn, unloggedWithPagesSQL)
+	tables, err := external.QueryNames(ctx, conn, unloggedWithPagesSQL)
 	if err != nil || len(tables) == 0 {
 		return err
 	}
@@ -168,7 +170,7 @@ FROM (SELECT oid, seqincrement, pg_sequence_last_value(oid) AS last
 	FROM pg_class JOIN pg_sequence ON seqrelid = oid WHERE relpersistence = 'u' OFFSET 0) s WHERE last IS NOT NULL`
 
 func writeUnloggedScript(ctx context.Context, conn *pgx.Conn, tables []string, out *bufio.Writer) error {
-	sequences, err := queryNames(ctx, conn, advanceSequencesSQL)
+	sequences, err := external.QueryNames(ctx, conn, advanceSequencesSQL)
 	if err != nil {
 		return err
 	}

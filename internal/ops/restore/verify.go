@@ -10,6 +10,8 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
+	"pgha/internal/ops/restore/check"
+	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -72,7 +74,7 @@ func decideReached(plan recoveryPlan, c candidate, end recoveryEnd) (warning str
 			return "", cluster.Errorf(cluster.CodeConflict,
 				"the replay ended before the end of the WAL%s: later WAL is damaged or missing. Choose an earlier time", formatLastCommit(end.lastCommit))
 		}
-	case !end.lastCommit.IsZero() && to.at.Sub(end.lastCommit) > maxHeartbeatAge:
+	case !end.lastCommit.IsZero() && to.at.Sub(end.lastCommit) > check.MaxHeartbeatAge:
 		warning = fmt.Sprintf("the repository has no commit between %s and %s: the cluster was down, or those commits were lost",
 			formatTime(end.lastCommit), to)
 	}
@@ -121,7 +123,7 @@ func (s *scratchServer) checkFiles(ctx context.Context, database string) (size i
 
 // databases lists the databases that accept sessions.
 func (s *scratchServer) databases(ctx context.Context) ([]string, error) {
-	return s.queryColumn(ctx, openDatabasesSQL)
+	return s.queryColumn(ctx, external.OpenDatabasesSQL)
 }
 
 // halfDropped names the databases and tablespaces whose DROP was replayed without its commit.
@@ -134,7 +136,7 @@ func (s *scratchServer) halfDropped(ctx context.Context) ([]string, error) {
 
 // queryColumn runs a query with one text column in the database postgres.
 func (s *scratchServer) queryColumn(ctx context.Context, query string) ([]string, error) {
-	return namesIn(ctx, s.connect, "postgres", query)
+	return external.NamesIn(ctx, s.connect, "postgres", query)
 }
 
 func reportWarning(report func(format string, args ...any), warning string) {

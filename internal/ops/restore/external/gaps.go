@@ -1,4 +1,4 @@
-package restore
+package external
 
 import (
 	"context"
@@ -43,21 +43,21 @@ SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_
 type replicationGaps struct{ subscriptions, slots []string }
 
 // recordGaps disables and records the affected subscriptions and records the lost slots. Without either, it writes nothing.
-func recordGaps(ctx context.Context, tx pgx.Tx, state externalState) (gaps replicationGaps, err error) {
-	if state.rewound {
-		if gaps.subscriptions, err = queryNames(ctx, tx.Conn(), subscriptionNamesSQL+subscriptionStarted); err != nil {
+func recordGaps(ctx context.Context, tx pgx.Tx, state State) (gaps replicationGaps, err error) {
+	if state.Rewound {
+		if gaps.subscriptions, err = QueryNames(ctx, tx.Conn(), subscriptionNamesSQL+subscriptionStarted); err != nil {
 			return gaps, err
 		}
 	}
-	if len(gaps.subscriptions)+len(state.slots) > 0 {
+	if len(gaps.subscriptions)+len(state.Slots) > 0 {
 		sql := gapsTableSQL
-		if state.rewound {
+		if state.Rewound {
 			sql += ";" + disableSubscriptionsSQL
 		}
 		if _, err := tx.Exec(ctx, sql); err != nil {
 			return gaps, err
 		}
-		if _, err := tx.Exec(ctx, loseSlotsSQL, state.slots); err != nil {
+		if _, err := tx.Exec(ctx, loseSlotsSQL, state.Slots); err != nil {
 			return gaps, err
 		}
 	}
@@ -72,7 +72,7 @@ func readGaps(ctx context.Context, conn *pgx.Conn) (gaps replicationGaps, err er
 		if err := conn.QueryRow(ctx, "SELECT to_regclass($1) IS NOT NULL", table).Scan(&exists); err != nil || !exists {
 			return nil, err
 		}
-		return queryNames(ctx, conn, sql)
+		return QueryNames(ctx, conn, sql)
 	}
 	if gaps.slots, err = read("pgha.lost_slots", "SELECT name FROM pgha.lost_slots"); err != nil {
 		return gaps, err
@@ -94,20 +94,20 @@ func (g replicationGaps) warnings() (lines []string) {
 }
 
 // ReportGaps shows subscriptions and logical slots that lost changes in a restore as a problem of the primary.
-func (r *Manager) ReportGaps(ctx context.Context) error {
+func ReportGaps(ctx context.Context, n *node.Node, ownsGate func() bool) error {
 	const component = api.CodeLogicalReplication
 	var (
 		resolved bool // no query is needed until the next restore or promotion
 		restored time.Time
 	)
-	connect := func(ctx context.Context, _ string) (*pgx.Conn, error) { return r.n.ConnectLocalPostgres(ctx) }
+	connect := func(ctx context.Context, _ string) (*pgx.Conn, error) { return n.ConnectLocalPostgres(ctx) }
 	for node.Sleep(ctx, gapsInterval) {
-		if !r.host.OwnsGate() {
+		if !ownsGate() {
 			resolved = false
-			r.n.ProblemContext(ctx, component, nil)
+			n.ProblemContext(ctx, component, nil)
 			continue
 		}
-		latest := r.n.World().RestoredAt
+		latest := n.World().RestoredAt
 		if resolved && latest.Equal(restored) {
 			continue
 		}
@@ -119,14 +119,14 @@ func (r *Manager) ReportGaps(ctx context.Context) error {
 		})
 		cancel()
 		if err != nil {
-			r.n.Log.Debug("cannot check logical replication after a restore", "err", err)
+			n.Log.Debug("cannot check logical replication after a restore", "err", err)
 			continue
 		}
 		warnings := gaps.warnings()
 		if resolved, restored = len(warnings) == 0, latest; !resolved {
 			err = errors.New(strings.Join(warnings, "; "))
 		}
-		r.n.ProblemContext(ctx, component, err)
+		n.ProblemContext(ctx, component, err)
 	}
 	return nil
 }

@@ -1,18 +1,10 @@
-package restore
+package external
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
-
-	"pgha/api"
-	"pgha/internal/base/fsx"
-	"pgha/internal/pg/patroni"
 )
 
 const (
@@ -54,8 +46,8 @@ WHERE extname IN ('dblink', 'http', 'plproxy', 'plpython3u', 'plperlu', 'pltclu'
 }
 
 // isolateStaging disconnects a staging copy from other servers, and names the connections that it cannot prevent.
-func (s *scratchServer) isolateStaging(ctx context.Context) (notes []string, err error) {
-	databases, err := namesIn(ctx, s.connect, "postgres", openDatabasesSQL)
+func isolateStaging(ctx context.Context, connect Connector) (notes []string, err error) {
+	databases, err := NamesIn(ctx, connect, "postgres", OpenDatabasesSQL)
 	if err != nil {
 		return nil, err
 	}
@@ -65,9 +57,9 @@ func (s *scratchServer) isolateStaging(ctx context.Context) (notes []string, err
 		if database == "postgres" {
 			sql += ";" + detachSubscriptionsSQL
 		}
-		err := s.runMaintenanceTx(ctx, database, func(tx pgx.Tx) error {
+		err := RunMaintenanceTx(ctx, connect, database, func(tx pgx.Tx) error {
 			for i, report := range stagingReports {
-				names, err := queryNames(ctx, tx.Conn(), report.sql)
+				names, err := QueryNames(ctx, tx.Conn(), report.sql)
 				if err != nil {
 					return err
 				}
@@ -86,36 +78,4 @@ func (s *scratchServer) isolateStaging(ctx context.Context) (notes []string, err
 		}
 	}
 	return notes, nil
-}
-
-// disableStagingJobs removes the job libraries from each level of a staging copy's configuration, so that resetting one
-// level does not enable them again. It appends an override, because included files can be outside the data directory.
-func (w Workspace) disableStagingJobs(ctx context.Context) error {
-	if !w.external.staging {
-		return nil
-	}
-	const setting = "shared_preload_libraries"
-	for _, name := range []string{api.WhereInitdb, "postgresql.conf", patroni.AutoConf} {
-		path := filepath.Join(w.dataDir(), name)
-		conf, err := fsx.ReadFile(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return fmt.Errorf("disable scheduled jobs: %w", err)
-		}
-		// With the real data directory, postgresql.auto.conf would hide the value in this file.
-		value, err := w.runTool(ctx, "postgres", "-C", setting, "-D", "/", "-c", "data_directory=/", "-c", "config_file="+path)
-		if err != nil {
-			return fmt.Errorf("disable scheduled jobs: %w", err)
-		}
-		if strings.TrimSpace(value) == "" {
-			continue
-		}
-		conf = fmt.Appendf(conf, "\n%s = '%s'\n", setting, strings.NewReplacer(`\`, `\\`, "'", "''").Replace(stripJobLibraries(value)))
-		if err := fsx.WriteFile(path, conf, 0o600, w.UID, w.GID); err != nil {
-			return fmt.Errorf("disable scheduled jobs: %w", err)
-		}
-	}
-	return nil
 }

@@ -1,0 +1,119 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/pg/pgtool"
+)
+
+const (
+	// MaxHeartbeatAge limits how far the newest restored heartbeat may predate the check. The primary writes a heartbeat and
+	// archives WAL every minute.
+	MaxHeartbeatAge = 5 * time.Minute
+	// maxProblemLen limits the stored part of a corruption report.
+	maxProblemLen = 1000
+)
+
+// Server is a temporary PostgreSQL server on restored data.
+type Server struct {
+	DataDir, SocketDir string
+	Port               int
+	Tools              pgtool.Tools
+	Exited             <-chan struct{} // closed when the process exits
+	// LastHeartbeat returns the time of the newest heartbeat, or zero if there is none.
+	LastHeartbeat func(context.Context) (time.Time, error)
+	// Stop shuts the server down cleanly, so that its files can be read.
+	Stop func(context.Context) error
+}
+
+// Conclude records err as the check's finding. A canceled check returns an error instead.
+func Conclude(ctx context.Context, c api.RestoreCheck, err error) (api.RestoreCheck, error) {
+	if ctx.Err() != nil {
+		return c, fmt.Errorf("the restore check was cancelled: %w", context.Cause(ctx))
+	}
+	if err != nil {
+		c.Problem = err.Error()
+	}
+	return c, nil
+}
+
+// Verify checks the age of the newest heartbeat and reads every table and index.
+func (s Server) Verify(ctx context.Context, c api.RestoreCheck) (api.RestoreCheck, error) {
+	newest, err := s.LastHeartbeat(ctx)
+	if err != nil {
+		return Conclude(ctx, c, err)
+	}
+	c.Newest = newest.UTC()
+	start := time.Now()
+	_, err = s.Tools.Run(ctx, "pg_amcheck", "--all", "--install-missing", "--host="+s.SocketDir,
+		fmt.Sprintf("--port=%d", s.Port), "--username=postgres")
+	if err == nil {
+		err = cmp.Or(s.verifyChecksums(ctx), decideFresh(c.Started, c.Newest))
+	} else if ctx.Err() == nil {
+		err = s.amcheckError(err)
+	}
+	c.Read = time.Since(start)
+	return Conclude(ctx, c, err)
+}
+
+// verifyChecksums stops the server and reads every page: pg_amcheck skips GIN, GiST, hash and BRIN indexes.
+func (s Server) verifyChecksums(ctx context.Context) error {
+	control, err := s.Tools.ReadControl(ctx, s.DataDir)
+	if err != nil || !control.Checksums {
+		return err
+	}
+	if err := s.Stop(ctx); err != nil {
+		return err
+	}
+	out, err := s.Tools.Run(ctx, "pg_checksums", "--check", "--pgdata="+s.DataDir)
+	if first, _, _ := strings.Cut(out.Stderr, "\n"); err != nil && strings.Contains(first, "checksum verification failed") {
+		return fmt.Errorf("the restored database is damaged, and the live database may be too (%s): see pgha doctor explain checksums",
+			strings.ReplaceAll(first, s.DataDir+"/", ""))
+	}
+	return err
+}
+
+// amcheckCorruptExit is pg_amcheck's exit code for corruption.
+const amcheckCorruptExit = 2
+
+// amcheckError distinguishes corruption from an incomplete check, for example after an OOM kill of the scratch server.
+func (s Server) amcheckError(err error) error {
+	text := err.Error()
+	if len(text) > maxProblemLen {
+		text = strings.ToValidUTF8(text[:maxProblemLen], "") + "…"
+	}
+	var exit *exec.ExitError
+	if !errors.As(err, &exit) || exit.ExitCode() != amcheckCorruptExit || s.hasExited() {
+		return fmt.Errorf("the restored database could not be read completely: retry with pgha backup check. %s", text)
+	}
+	return fmt.Errorf("the restored database is damaged, and the live database may be too: run pg_amcheck --all there. %s", text)
+}
+
+func (s Server) hasExited() bool {
+	select {
+	case <-s.Exited:
+		return true
+	default:
+		return false
+	}
+}
+
+// decideFresh fails if the restored database is too old. Recovery itself reports no error when WAL is missing.
+func decideFresh(started, newest time.Time) error {
+	switch {
+	case newest.IsZero():
+		return errors.New("the restored database has no heartbeat, because it is from before backups were turned on: " +
+			"run pgha backup now --full")
+	case started.Sub(newest) > MaxHeartbeatAge:
+		return fmt.Errorf("the restored database ends at %s: later commits are not in the repository; "+
+			"see pgha status for archiving errors", newest.UTC().Format("2006-01-02 15:04:05-07"))
+	}
+	return nil
+}

@@ -1,0 +1,109 @@
+package external
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/node"
+)
+
+// inventoryTimeout keeps a damaged primary from delaying the plan of its restore.
+const inventoryTimeout = 10 * time.Second
+
+// Inventory names the objects whose state a restore does not bring back.
+type Inventory struct {
+	Unlogged, Slots, Subscriptions []string
+	Complete                       bool // all databases were read
+}
+
+// ReadInventory reads the databases that it can reach.
+func ReadInventory(ctx context.Context, connect Connector) (inv Inventory) {
+	var databases []string
+	err := withDatabase(ctx, connect, "postgres", func(conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, "SELECT ARRAY("+OpenDatabasesSQL+"), ARRAY("+subscriptionNamesSQL+subscriptionStarted+`),
+ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary)`,
+		).Scan(&databases, &inv.Subscriptions, &inv.Slots)
+	})
+	inv.Complete = err == nil
+	for _, database := range databases {
+		tables, err := NamesIn(ctx, connect, database,
+			"SELECT format('%I.%s', current_database(), oid::regclass) FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'")
+		inv.Unlogged = append(inv.Unlogged, tables...)
+		inv.Complete = inv.Complete && err == nil
+	}
+	return inv
+}
+
+// PrimaryInventory is incomplete if there is no leader or its PostgreSQL does not answer.
+func PrimaryInventory(ctx context.Context, n *node.Node, leader string) (inv Inventory) {
+	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
+	defer cancel()
+	if m, err := n.Member(leader); err == nil {
+		inv = ReadInventory(ctx, func(ctx context.Context, database string) (*pgx.Conn, error) {
+			return n.ConnectPostgres(ctx, m, database)
+		})
+	}
+	if !inv.Complete {
+		inv.Slots = append(inv.Slots, DeclaredSlots(n.World().View.Config)...)
+	}
+	return inv
+}
+
+// sentence always states the rule, because the restored data can have objects that the present data lacks.
+func (inv Inventory) sentence(rule string, names []string) string {
+	switch {
+	case len(names) > 0 && inv.Complete:
+		return rule + ": " + listNames(names) + "."
+	case len(names) > 0:
+		return rule + ", including " + listNames(names) + "."
+	case inv.Complete:
+		return rule + " (the cluster has none now)."
+	}
+	return rule + "."
+}
+
+const (
+	unloggedRule      = "No backup has the rows of unlogged tables, so these tables will be empty"
+	slotsRule         = "Logical slots are lost, and their consumers must copy the tables again"
+	subscriptionsRule = "Subscriptions lose their position, are disabled and must be copied again"
+	usersRule         = "Database users, their passwords and their privileges are those of the restored time."
+)
+
+// InPlaceLosses returns the plan lines for the state that a restore from the repository does not bring back.
+func (inv Inventory) InPlaceLosses(rewinds bool) []string {
+	lines := []string{inv.sentence(unloggedRule, inv.Unlogged), inv.sentence(slotsRule, inv.Slots)}
+	if rewinds {
+		lines = append(lines, inv.sentence(subscriptionsRule, inv.Subscriptions), usersRule)
+	}
+	return lines
+}
+
+// UndoLosses is InPlaceLosses for an undo that uses the former data on a node.
+func (inv Inventory) UndoLosses(nodeName, exportDir string) []string {
+	return []string{
+		inv.sentence("All unlogged tables will be empty", inv.Unlogged) + fmt.Sprintf(
+			" If the former data was shut down cleanly, its unlogged rows are first saved in %s on %s for you to load.", exportDir, nodeName),
+		inv.sentence("Logical slots created since the restore are lost", inv.Slots),
+		inv.sentence(subscriptionsRule, inv.Subscriptions), usersRule,
+	}
+}
+
+// BesideLosses returns the plan lines for the state that a side instance lacks.
+func (inv Inventory) BesideLosses() []string {
+	return []string{
+		inv.sentence(unloggedRule+" in the copy", inv.Unlogged),
+		inv.sentence("Logical slots are not copied", inv.Slots) + " " + inv.sentence("Subscriptions do not run", inv.Subscriptions),
+		"The copy's users and passwords are those of the restored time.",
+	}
+}
+
+// FreshHostLosses returns the plan lines for the state that a restore on a fresh host does not bring back.
+func FreshHostLosses(staging bool, slots []string) []string {
+	if staging {
+		return []string{unloggedRule + ".", "The copy has no logical slots, and its user mappings lose their credentials.", usersRule}
+	}
+	return []string{unloggedRule + ".", Inventory{}.sentence(slotsRule, slots), subscriptionsRule + ".", usersRule}
+}

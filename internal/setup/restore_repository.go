@@ -1,0 +1,150 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops/restore"
+	"pgha/internal/ops/restore/check"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/supervisor"
+)
+
+// inspectRepository finds and reports the backup to restore, and checks that this host can restore it. Its only lasting change to the
+// host is to install pgBackRest.
+func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) error {
+	if err := r.ensurePgBackRest(ctx); err != nil {
+		return err
+	}
+	uid, gid, groups, err := host.LookupUser(patroni.OSUser)
+	if err != nil {
+		return fmt.Errorf("look up the user %s, which the package pgbackrest creates: %w", patroni.OSUser, err)
+	}
+	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
+	r.dir = filepath.Join(r.Paths.Run, "restore")
+	for _, dir := range []string{r.Paths.Run, r.dir} {
+		if err := fsx.MakeDir(dir, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
+			return err
+		}
+	}
+	r.Progress("reading the backup repository %s", r.Key.Store)
+	key, err := r.Key.WithSAS(ctx, r.Paths.Etc)
+	if err != nil {
+		return err
+	}
+	engine, repo, err := key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), user)
+	if err != nil {
+		return err
+	}
+	info, err := engine.Info(ctx)
+	for _, status := range info.Repos {
+		if err == nil {
+			err = status.Problem
+		}
+	}
+	err = r.Key.Secrets.Key.ExplainRejection(err)
+	var refusal *pgbackrest.Error
+	if errors.As(err, &refusal) && refusal.IsKeyRejected() {
+		return fmt.Errorf("%w. Give a valid access key with --key-file FILE", err)
+	}
+	if err != nil {
+		return err
+	}
+	bundle, err := r.newestBundle(ctx, engine, repo, info.Backups)
+	if err != nil {
+		return err
+	}
+	r.saved, r.gid = bundle.saved, int(gid)
+	r.restorer = restore.FreshHost{Engine: engine, SegmentSize: bundle.SegmentSize, Clone: r.Clone, Workspace: restore.Workspace{
+		RunDir: filepath.Join(r.dir, "server"), UID: int(uid), GID: int(gid), Settings: r.saved.Settings.Postgres,
+		Command: func(ctx context.Context, path string, args ...string) *exec.Cmd {
+			cmd := exec.CommandContext(ctx, path, args...)
+			cmd.Env, cmd.Dir, cmd.SysProcAttr = supervisor.PlainEnv, "/", &syscall.SysProcAttr{Credential: user}
+			return cmd
+		},
+	}}
+	r.restorer.UseSavedState(ctx, r.saved.Keys, r.saved.Identity.Name)
+	if r.target, err = r.restorer.FindSource(ctx, r.To); err != nil {
+		return err
+	}
+	r.restorer.Dir = filepath.Dir(install.DefaultDataDir(r.Paths, r.target.Major))
+	for _, line := range append(r.describeBackup(ctx), r.restorer.Losses()...) {
+		r.Progress("%s", line)
+	}
+	if !r.Clone && (bundle.Legacy || r.StoreMoved) {
+		r.Progress("warning: lost hosts that run an older pgha, or use another copy of the repository, " +
+			"cannot detect this restore and would accept writes: destroy them, or run pgha reset there")
+	}
+	note, err := r.allowSSHClient(cfg, host.SSHConnection())
+	if err != nil {
+		return err
+	}
+	if note != "" {
+		r.Progress("note: %s", note)
+	}
+	return r.checkRestorable(ctx, cfg)
+}
+
+// ensurePgBackRest installs pgBackRest if it is missing.
+func (s *Setup) ensurePgBackRest(ctx context.Context) error {
+	if _, err := os.Stat(pgbackrest.Program); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if s.DryRun {
+		return errors.New("reading the backup repository requires pgBackRest: install the package pgbackrest, and repeat the command")
+	}
+	if err := s.Confirm("Reading the backup repository requires pgBackRest. Install it?"); err != nil {
+		return err
+	}
+	s.Progress("installing pgbackrest")
+	if err := os.MkdirAll(s.Paths.Lib, 0o711); err != nil { // for the record of the package's disabled service
+		return fmt.Errorf("create state directory: %w", err)
+	}
+	return programs.EnsurePgBackRest(ctx, s.Paths, io.Discard)
+}
+
+// describeBackup describes the cluster and the recovery target, as lines of progress output.
+func (r *restoreRun) describeBackup(ctx context.Context) []string {
+	at := func(t time.Time) string { return t.UTC().Format(utcLayout) }
+	var nodes []string
+	for _, m := range r.saved.Members {
+		nodes = append(nodes, fmt.Sprintf("%s (%s)", m.Name, m.Addr))
+	}
+	size := fmt.Sprintf("database size %s, PostgreSQL %d", config.FormatBytes(uint64(r.target.Size)), r.target.Major)
+	if last := check.Saved(ctx, r.saved.Keys); last != nil && last.Duration > 0 && last.Size > 0 {
+		size += fmt.Sprintf("; restoring %s took %s in the last restore check",
+			config.FormatBytes(uint64(last.Size)), last.Duration.Round(time.Second))
+	}
+	target := "the cluster is restored as of " + r.target.To
+	if r.target.To == "latest" {
+		target = "the cluster is restored with all archived WAL, last archived at " + at(r.target.LastArchived())
+	}
+	found := fmt.Sprintf("found cluster %q (%s) of %s", r.saved.Identity.Name, r.saved.Identity.ID, strings.Join(nodes, ", "))
+	if r.Clone {
+		return []string{
+			found, size, strings.Replace(target, "the cluster", fmt.Sprintf("the copy %q", r.CloneName), 1),
+			"the copy has its own CA and backups, and the original's users and passwords; its subscriptions and scheduled jobs are off",
+		}
+	}
+	return []string{
+		found, size, target,
+		"settings, CA and passwords are restored as of " + at(r.saved.Info.At),
+		"note: make sure that the lost hosts do not start again: until they check the backup repository, " +
+			"they would run as a second cluster (split-brain)",
+	}
+}
