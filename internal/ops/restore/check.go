@@ -27,7 +27,8 @@ var checkOperation = ops.Implement(api.OpBackupCheck, ops.DataNode, planCheck, r
 // checkIntegrity applies [check.Server.Verify], which may stop the server.
 func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck) (api.RestoreCheck, error) {
 	return check.Server{
-		DataDir: s.dataDir(), SocketDir: s.SocketDir(), Port: scratchPort, Tools: s.tools(), Exited: s.exited, LastHeartbeat: s.lastHeartbeat,
+		DataDir: s.dataDir(), SocketDir: s.SocketDir(), Port: scratchPort, Tools: s.tools(), Exited: s.exited,
+		LastHeartbeat: s.lastHeartbeat,
 		// pg_checksums fails on the link of a dropped tablespace.
 		Stop: func(ctx context.Context) error { return errors.Join(s.shutDown(ctx), s.unlockTablespaces()) },
 	}.Verify(ctx, c)
