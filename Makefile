@@ -54,7 +54,8 @@ EXTENDED_FILES = $(call files_matching,^//go:build full && extended)
 # The number of clusters that run at once.
 LANES ?= 3
 # The suites with real clusters, longest first so that the lanes end together.
-SUITES_BY_LENGTH = $(addprefix pgha/tests/,day2 systemd faults e2e lifetime ordinary backups major sites security upgrade core)
+SUITES_BY_LENGTH = $(addprefix pgha/tests/,operations systemd faults e2e ordinary backups lifetime major sites security upgrade core \
+	drill notify hostevents dbimport)
 longest_first = $(filter $(1),$(SUITES_BY_LENGTH)) $(filter-out $(SUITES_BY_LENGTH),$(1))
 # ONLY and EXCEPT name directories below tests.
 unknown_suites = $(filter-out $(1:pgha/tests/%=%),$(ONLY) $(EXCEPT))
@@ -110,7 +111,7 @@ demo: build ## start a three-node cluster on this machine and kill its primary
 
 screenshot: deps build ## save the web page after a real failover as docs/images/failover.png
 	@mkdir -p docs/images
-	PGHA_FAILOVER_IMAGE=$(abspath bin/failover.png) $(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestFailoverScreenshot$$' ./tests/day2
+	PGHA_FAILOVER_IMAGE=$(abspath bin/failover.png) $(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestFailoverScreenshot$$' ./tests/operations
 	cp bin/failover.png docs/images/failover.png
 
 unit: go-version ## run go test ./... without privileges; root runs it as the user nobody
@@ -165,11 +166,11 @@ extended-scenarios: deps build bin/runner
 extended-alone: deps build bin/runner
 	@bin/runner -retry bin/$@.log $(GO_TEST) -p 1 -tags $(ALL_TAGS) -run $(call pattern_for,$(ALONE)) -- $(call packages_of,$(ALONE_FILES))
 
-# The suite day2 runs the most operations. A cluster's test fails if one of its daemons has reported a data race.
+# The suite operations changes the cluster in the most ways. A cluster's test fails if one of its daemons has reported a data race.
 extended-race-daemon: BIN = bin/pgha-race
 extended-race-daemon: deps bin/runner
 	CGO_ENABLED=1 $(GO) build -race $(BUILD_FLAGS) -o $(BIN) ./cmd/pgha
-	@bin/runner -retry bin/$@.log $(GO_TEST) -tags full -- pgha/tests/day2
+	@bin/runner -retry bin/$@.log $(GO_TEST) -tags full -- pgha/tests/operations
 
 SCENARIO_FILES = $(shell grep -rl --include='*_test.go' --exclude-dir=testdata '^func $(firstword $(subst /, ,$(NAME)))\b' .)
 
@@ -199,12 +200,12 @@ debian13: deps build ## test booted hosts on Debian 13, and two data nodes with 
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestCollationOfAnotherRelease ./tests/ordinary
 
 drill: deps build ## compare the drill with an independent client, and run it with other settings; needs an idle machine
-	$(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestDrill(Accuracy|Variants)' ./tests/lifetime
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run '^TestDrill(Accuracy|Variants)' ./tests/drill
 
 sites: deps build ## run all tests and faults of a second site
 	$(GO_TEST) -tags $(ALL_TAGS) -timeout 3h -v ./tests/sites
 	$(GO_TEST) -tags $(ALL_TAGS) -v -run 'TestFaults/site-' ./tests/faults
-	$(GO_TEST) -tags $(ALL_TAGS) -p 1 -v -run 'WithSites|SiteMove|WithRemoteNode' ./tests/lifetime ./tests/systemd ./tests/major
+	$(GO_TEST) -tags $(ALL_TAGS) -p 1 -v -run 'WithSites|SiteMove|WithRemoteNode' ./tests/notify ./tests/systemd ./tests/major
 
 # noble is Ubuntu 24.04, resolute is 26.04.
 UBUNTU ?= noble
@@ -216,7 +217,7 @@ newest: deps build ## test the programs of Debian testing in the sandbox, on boo
 	PGHA_SUITE=testing $(GO_TEST) -tags $(ALL_TAGS) -v -run TestManagedPrograms ./tests/systemd
 
 host-events: deps build ## pause hosts after a notice from a stand-in for Azure, and measure the clients' waits
-	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestHostPause ./tests/lifetime
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestHostPause ./tests/hostevents
 
 # Any two PostgreSQL versions in Debian; 18 comes from testing.
 FROM ?= 15
@@ -239,14 +240,14 @@ PROBES ?= 3
 lifetime: deps build ## check random sequences of failures, backups and restores against a model (SEED, SEEDS, STEPS)
 	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) PGHA_STEPS=$(STEPS) PGHA_PROBES=$(PROBES) \
 		$(GO_TEST) -tags full -timeout 48h -v -run TestLifetime ./tests/lifetime
-	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestNotifyTargetsAfterRecovery ./tests/lifetime
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestNotifyTargetsAfterRecovery ./tests/notify
 
 soak: deps build lifetime ## run make lifetime, inject every fault 20 times (ROUNDS) and write docs/FAULTS.md
 	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./internal/gate
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/faults
 	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -tags full -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/faults
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 2h $(ROOT_EXEC) -v -run TestThree ./tests/e2e
-	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) $(GO) test -tags full -timeout 2h $(ROOT_EXEC) -v -run TestSwitchover ./tests/day2
+	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) $(GO) test -tags full -timeout 2h $(ROOT_EXEC) -v -run TestSwitchover ./tests/operations
 
 # Debian releases to scan. Scans are slow because the CPU is emulated.
 SUITES ?= bookworm trixie

@@ -3,59 +3,14 @@
 package security
 
 import (
-	"archive/tar"
-	"compress/gzip"
 	"errors"
-	"io"
 	"maps"
-	"os"
-	"path"
 	"strings"
 	"testing"
 
 	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 )
-
-// generateReport runs pgha report on a node and returns the archive's files.
-func generateReport(t *testing.T, c *clustertest.Cluster, host string, args ...string) map[string]string {
-	t.Helper()
-	const file = "/var/log/pgha/report.tar.gz"
-	c.MustRun(t, host, append([]string{"report", "--output", file}, args...)...)
-	name := c.Host(host).Path(file)
-	f, err := os.Open(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = f.Close() }()
-	if st, err := f.Stat(); err != nil || st.Mode().Perm() != 0o600 || st.Size() > 64<<20 {
-		t.Errorf("the report has mode %v and %d bytes, %v", st.Mode(), st.Size(), err)
-	}
-	gz, err := gzip.NewReader(f)
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := map[string]string{}
-	for r := tar.NewReader(gz); ; {
-		h, err := r.Next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, err := io.ReadAll(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, relPath, _ := strings.Cut(path.Clean(h.Name), "/") // strip the top-level directory
-		files[relPath] = string(text)
-	}
-	if err := os.Remove(name); err != nil {
-		t.Fatal(err)
-	}
-	return files
-}
 
 // checkReportContents verifies that a report covers all nodes, and contains neither cluster secrets nor literals from failed
 // statements in PostgreSQL's log.
@@ -74,7 +29,7 @@ func checkReportContents(t *testing.T, c *clustertest.Cluster, userSecrets clust
 
 	var files map[string]string
 	err := testbed.Until(clustertest.Within(t, 2*clustertest.Timeout), "a report whose status has met no node that was late", func() error {
-		files = generateReport(t, c, "n1")
+		files = c.SupportBundle(t, "n1")
 		if text, ok := files["status.txt"]; ok && !strings.Contains(text, "HEALTHY") {
 			return errors.New(text)
 		}

@@ -159,7 +159,7 @@ func checkFileModeEnforcement(t *testing.T, c *clustertest.Cluster) {
 		!strings.Contains(out, "\nn2 ") || !strings.Contains(out, "\nwitness ") {
 		t.Errorf("the logs of all nodes without a daemon:\n%s", out)
 	}
-	if files := generateReport(t, c, "n2", "--this-node"); !strings.Contains(files["n2/patroni.log"], "I am") ||
+	if files := c.SupportBundle(t, "n2", "--this-node"); !strings.Contains(files["n2/patroni.log"], "I am") ||
 		!strings.Contains(files["INDEX.txt"], "the daemon is not running") {
 		t.Errorf("a report without a daemon:\n%s", files["INDEX.txt"])
 	}

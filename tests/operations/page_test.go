@@ -1,0 +1,84 @@
+//go:build full
+
+package operations
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"pgha/api"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
+)
+
+// testWebPage uses a browser to log in, view the status and switch over. The page must keep updating after the host that served
+// it is lost.
+func (r *testRig) testWebPage(t *testing.T, w *testbed.Writer) {
+	from := r.AwaitHealthy(t).Leader
+	to := clustertest.OtherDataNode(from)
+	password := strings.TrimSpace(r.MustRun(t, from, "admin-password"))
+	b := openBrowser(t, r)
+	pageURL := func(host string) string { return "https://" + r.Addr(host) + ":8432/" }
+
+	b.open(pageURL(from))
+	b.awaitText("h1", "Log in")
+	login := func(password string) {
+		t.Helper()
+		b.do(chromedp.SetValue(chromedp.CSS("#password"), password))
+		b.click("Log in")
+	}
+	login("guess")
+	b.awaitText(".refusal", "Wrong user or password")
+	login(password)
+	b.awaitText("h1", "Healthy")
+	b.awaitText(".facts", from+" accepts writes")
+	b.do(chromedp.WaitVisible(chromedp.CSS(".plot canvas")))
+	if hosts := b.requestedHosts(); !slices.Equal(hosts, []string{r.Addr(from) + ":8432"}) {
+		t.Errorf("the page has asked %v", hosts)
+	}
+	b.checkLayouts("healthy")
+
+	// The password grants read-only access. Actions need a link issued on a data node.
+	b.click("Switch over")
+	b.awaitText(".warning", "read-only")
+	var link api.PageLink
+	clustertest.Decode(t, r.MustRun(t, from, "page", "--json"), &link)
+	b.open(link.URL)
+	b.click("Switch over")
+	b.awaitText("main", "Effect on clients")
+	b.checkLayouts("ask")
+	b.click("Switch over")
+	b.awaitText("main", "accepts writes")
+	b.awaitText("main", "Done.")
+	b.saveScreenshot("done")
+	b.click("Back to overview")
+	b.awaitText(".facts", to+" accepts writes")
+	r.awaitEvent(t, "witness", api.EventOperation, "", "switchover is done")
+	r.AwaitCommit(t, w)
+
+	// Open the primary's page, then power off its host.
+	b.open(pageURL(to))
+	login(password)
+	b.awaitText("h1", "Healthy")
+	if err := r.PowerOff(to); err != nil {
+		t.Fatal(err)
+	}
+	b.awaitText("#away", to+" has not answered since")
+	b.checkLayouts("failing")
+	b.awaitText(".facts", from+" accepts writes")
+	b.awaitText("h1", "Degraded")
+	b.awaitText(".todo", "bring back "+to)
+	b.checkLayouts("degraded")
+	r.AwaitCommit(t, w)
+	if err := r.PowerOn(t.Context(), to); err != nil {
+		t.Fatal(err)
+	}
+	b.awaitText(".seen", "seen by "+to+",")
+	b.awaitText("h1", "Healthy")
+	if !runAction(b, chromedp.Evaluate[bool](`document.getElementById("away").hidden`)) {
+		t.Error("the page still says that its node does not answer")
+	}
+}

@@ -1,0 +1,113 @@
+//go:build full
+
+package operations
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/ui/doctor"
+	"pgha/tests/clustertest"
+	"pgha/tests/wait"
+)
+
+func TestTop(t *testing.T) {
+	c := clustertest.Shared(t, bin)
+	c.Scenario(t, "blocker", func(t *testing.T) { checkBlocker(t, c) })
+	c.Scenario(t, "queries", func(t *testing.T) { checkSlowQueries(t, c) })
+	c.Scenario(t, "no free slot", func(t *testing.T) { checkTopWithoutSlots(t, c) })
+}
+
+func checkBlocker(t *testing.T, c *clustertest.Cluster) {
+	const marker = "private_column"
+	primary := c.AwaitHealthy(t).Leader
+	replica := clustertest.OtherDataNode(primary)
+	term := c.Terminal(t, replica, "top")
+	term.AwaitText(t, primary+" (primary)", "0 waiting")
+	blocker, waiter := c.Session(t, primary, 5432).PgConn(), c.Session(t, primary, 5432).PgConn()
+	if err := blocker.Exec(t.Context(), "BEGIN; SELECT pg_advisory_xact_lock(7) AS "+marker).Close(); err != nil {
+		t.Fatal(err)
+	}
+	pid := fmt.Sprint(blocker.PID())
+	result := waiter.Exec(clustertest.Within(t, 4*clustertest.Timeout), "SELECT pg_advisory_xact_lock(7)")
+	term.AwaitText(t, "blocks 1", "waits for "+pid)
+	term.Type(t, "q")
+	term.AwaitExit(t)
+	if out := c.MustRun(t, replica, "top", "--json"); !strings.Contains(out, marker) || strings.Contains(out, "Patroni") {
+		t.Errorf("pgha top --json: %s", out)
+	}
+	c.MustFail(t, "witness", []string{"top"}, "witness")
+	c.MustFail(t, replica, []string{"top", "--node", "witness"}, "no PostgreSQL")
+	c.MustFail(t, replica, []string{"top", "--terminate", "-1"}, "not a PID")
+	c.MustFail(t, replica, []string{"top", "--terminate", pid}, "--yes")
+	c.MustFail(t, replica, []string{"top", "--cancel", pid, "--yes"}, "runs no query")
+	sender := c.Query(t, primary, "SELECT min(pid) FROM pg_stat_replication")
+	c.MustFail(t, replica, []string{"top", "--terminate", sender, "--yes"}, "belongs to pgha")
+	c.MustRun(t, replica, "top", "--terminate", pid, "--dry-run")
+
+	outputs := c.SupportBundle(t, primary)
+	outputs["doctor"] = fmt.Sprint(c.AwaitFinding(t, "witness", "lock-waits", doctor.Warning, "session "+pid))
+	c.MustRun(t, replica, "top", "--terminate", pid, "--yes")
+	if err := result.Close(); err != nil {
+		t.Errorf("the waiter failed: %v", err)
+	}
+	wait.Until(t, "the event", func() bool {
+		outputs["events"] = c.MustRun(t, "witness", "events")
+		return strings.Contains(outputs["events"], "terminated session "+pid)
+	})
+	for name, text := range outputs {
+		if strings.Contains(text, marker) {
+			t.Errorf("%s contains the query", name)
+		}
+	}
+	t.Log(c.AwaitStatus(t, "witness", "size, connections and disks", func(s api.Status) bool {
+		text := s.UsageText()
+		return strings.HasPrefix(text, "databases ") && strings.Contains(text, " connections") && strings.Count(text, "%) on n") == 2
+	}).UsageText())
+}
+
+func checkSlowQueries(t *testing.T, c *clustertest.Cluster) {
+	primary := c.AwaitHealthy(t).Leader
+	replica := clustertest.OtherDataNode(primary)
+	c.Query(t, primary, "SELECT pg_sleep(1); CREATE ROLE visitor PASSWORD 'secret'; DROP ROLE visitor")
+	out := c.MustRun(t, replica, "top", "--queries")
+	t.Log(out)
+	if !strings.Contains(out, "pg_sleep($1)") || strings.Contains(out, "visitor") || strings.Contains(out, "pg_catalog.pg_last_wal") {
+		t.Error("want the operator's query, and neither utility statements nor polling")
+	}
+	onReplica := []string{"top", "--queries", "--node", replica}
+	c.MustFail(t, primary, onReplica, "CREATE EXTENSION")
+	c.MustRun(t, primary, "psql", "-c", "CREATE EXTENSION pg_stat_statements")
+	wait.Until(t, "the replica's statistics", func() bool { return c.ExitCode(t, primary, onReplica...) == 0 })
+	c.MustRun(t, primary, "psql", "-c", "DROP EXTENSION pg_stat_statements")
+	c.MustRun(t, primary, "config", "set", "--dry-run", "postgresql.pg_stat_statements.track_utility=off")
+}
+
+// checkTopWithoutSlots lets the application connect as a superuser, so that it takes the reserved slots too.
+func checkTopWithoutSlots(t *testing.T, c *clustertest.Cluster) {
+	primary := c.AwaitHealthy(t).Leader
+	c.AwaitStatus(t, primary, "the first sample", func(s api.Status) bool { return strings.Contains(s.UsageText(), "connections") })
+	c.Query(t, primary, "ALTER ROLE "+testbed.AppUser+" SUPERUSER")
+	keeper, victim := c.Session(t, primary, 5432), c.Session(t, primary, 5432)
+	for {
+		conn, err := pgx.ConnectConfig(clustertest.Within(t, clustertest.Timeout), keeper.Config())
+		if err != nil && strings.Contains(err.Error(), "53300") {
+			break
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close(context.Background()) })
+	}
+	c.MustRun(t, clustertest.OtherDataNode(primary), "top", "--yes", "--terminate", fmt.Sprint(victim.PgConn().PID()))
+	wait.Until(t, "the end of the session", func() bool { return victim.Ping(t.Context()) != nil })
+	if _, err := keeper.Exec(t.Context(), "ALTER ROLE "+testbed.AppUser+" NOSUPERUSER"); err != nil {
+		t.Fatal(err)
+	}
+}
