@@ -17,9 +17,9 @@ import (
 func collationsFile(dir string) string { return filepath.Join(workDir(dir), "orders.json") }
 
 // saveCollationVersions records the versions that the new collation catalog will lack.
-func (m *Upgrader) saveCollationVersions(ctx context.Context, p paths) error {
+func (u *Upgrader) saveCollationVersions(ctx context.Context, p paths) error {
 	all := map[string][]collation.ICUVersion{}
-	err := m.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
+	err := u.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
 		versions, err := collation.ReadICUVersions(ctx, conn)
 		if len(versions) > 0 {
 			all[name] = versions
@@ -34,7 +34,7 @@ func (m *Upgrader) saveCollationVersions(ctx context.Context, p paths) error {
 
 // restoreCollationVersions writes the saved versions to the catalog, so that PostgreSQL knows which indexes another ICU may sort
 // differently. It runs only once, because reindexing updates the versions.
-func (m *Upgrader) restoreCollationVersions(ctx context.Context, data string) error {
+func (u *Upgrader) restoreCollationVersions(ctx context.Context, data string) error {
 	file := collationsFile(data)
 	var all map[string][]collation.ICUVersion
 	if err := fsx.ReadJSON(file, &all); errors.Is(err, fs.ErrNotExist) || err == nil && len(all) == 0 {
@@ -42,7 +42,7 @@ func (m *Upgrader) restoreCollationVersions(ctx context.Context, data string) er
 	} else if err != nil {
 		return err
 	}
-	err := m.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
+	err := u.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
 		return collation.RestoreICUVersions(ctx, conn, all[name])
 	})
 	if err != nil {
@@ -54,16 +54,16 @@ func (m *Upgrader) restoreCollationVersions(ctx context.Context, data string) er
 
 // reindexChangedCollations rebuilds the affected indexes. Indexes that fail are left to pgha collation, since PostgreSQL still
 // records their mismatch.
-func (m *Upgrader) reindexChangedCollations(ctx context.Context, data string) error {
+func (u *Upgrader) reindexChangedCollations(ctx context.Context, data string) error {
 	file := collationsFile(data)
 	if !fileExists(file) {
 		return nil
 	}
-	self, err := m.n.Member(m.n.Config.Name)
+	self, err := u.n.Member(u.n.Config.Name)
 	if err != nil {
 		return err
 	}
-	err = m.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
+	err = u.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
 		if err := collation.Prepare(ctx, conn); err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ func (m *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 		if err != nil || len(d.Mismatches) == 0 {
 			return err
 		}
-		dial := func(ctx context.Context) (*pgx.Conn, error) { return m.n.ConnectPostgres(ctx, self, name) }
+		dial := func(ctx context.Context) (*pgx.Conn, error) { return u.n.ConnectPostgres(ctx, self, name) }
 		faults, err := collation.Reindexer{
 			Dial: dial, Skip: func(collation.Index) bool { return false }, OnDone: func(collation.Index) {},
 			OnProgress: func(collation.Index, float64, string) {},
@@ -91,8 +91,8 @@ func (m *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 }
 
 // eachDatabase calls do for every local database that accepts connections.
-func (m *Upgrader) eachDatabase(ctx context.Context, do func(context.Context, string, *pgx.Conn) error) error {
-	conn, err := m.n.ConnectLocalPostgres(ctx)
+func (u *Upgrader) eachDatabase(ctx context.Context, do func(context.Context, string, *pgx.Conn) error) error {
+	conn, err := u.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("list databases: %w", err)
 	}
@@ -105,12 +105,12 @@ func (m *Upgrader) eachDatabase(ctx context.Context, do func(context.Context, st
 	if err != nil {
 		return fmt.Errorf("list databases: %w", err)
 	}
-	self, err := m.n.Member(m.n.Config.Name)
+	self, err := u.n.Member(u.n.Config.Name)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		conn, err := m.n.ConnectPostgres(ctx, self, name)
+		conn, err := u.n.ConnectPostgres(ctx, self, name)
 		if err != nil {
 			return fmt.Errorf("connect to database %s: %w", name, err)
 		}

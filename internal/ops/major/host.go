@@ -45,14 +45,15 @@ type Facts struct {
 	Free         uint64 `json:"free"` // on the data disk
 }
 
-func (m *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err error) {
-	f.Major, f.Patroni = m.n.Config.PGMajor(), m.host.PatroniVersion()
-	if b := m.n.World().Backups; b != nil && b.On {
+func (u *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err error) {
+	f.Major, f.Patroni = u.n.Config.PGMajor(), u.host.PatroniVersion()
+	if b := u.n.World().Backups; b != nil && b.On {
 		f.PgBackRest = pgbackrest.InstalledRelease(ctx)
 	}
 	f.Release = host.LocalSystem().Name
-	data := filepath.Clean(m.n.Config.Postgres.DataDir)
-	if f.Free, _, err = host.DiskFree(filepath.Dir(data)); err != nil {
+	data := filepath.Clean(u.n.Config.Postgres.DataDir)
+	f.Free, _, err = host.DiskFree(filepath.Dir(data))
+	if err != nil {
 		return f, err
 	}
 	size, err := pgtool.DirSize(data, "lost+found")
@@ -60,7 +61,8 @@ func (m *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err e
 		return f, err
 	}
 	f.Size = uint64(size)
-	if f.RetainedSize, err = retainedSize(data, f, req); err != nil {
+	f.RetainedSize, err = retainedSize(data, f, req)
+	if err != nil {
 		return f, err
 	}
 	names, err := requiredPackages(ctx, req)
@@ -84,7 +86,7 @@ func (m *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err e
 			f.Install = append(f.Install, name)
 		}
 	}
-	if err := m.checkNewDataDir(req); err != nil {
+	if err := u.checkNewDataDir(req); err != nil {
 		f.DataDirProblem = err.Error()
 	}
 	return f, nil
@@ -131,8 +133,8 @@ func successorPackages(installed []string, req Request) []string {
 }
 
 // checkNewDataDir fails if the target data directory cannot be created next to the current directory.
-func (m *Upgrader) checkNewDataDir(req Request) error {
-	data := filepath.Clean(m.n.Config.Postgres.DataDir)
+func (u *Upgrader) checkNewDataDir(req Request) error {
+	data := filepath.Clean(u.n.Config.Postgres.DataDir)
 	other, err := dirForVersion(data, req.From, req.To)
 	if err != nil {
 		return err
@@ -161,7 +163,7 @@ func (m *Upgrader) checkNewDataDir(req Request) error {
 	if err := unix.Access(parent, unix.W_OK); err != nil {
 		return fmt.Errorf("%s is read-only for pgha: add it to sandbox.writable in pgha.yml", parent)
 	}
-	if _, err := os.Lstat(other); err == nil && !m.hasMarker(other) {
+	if _, err := os.Lstat(other); err == nil && !u.hasMarker(other) {
 		return fmt.Errorf("%s already exists and was not created by pgha: move it elsewhere", other)
 	}
 	return nil
@@ -170,29 +172,29 @@ func (m *Upgrader) checkNewDataDir(req Request) error {
 // markerPath returns the file that marks a data directory as created for an upgrade, until that data serves.
 func markerPath(dir string) string { return dir + ".upgrading" }
 
-func (m *Upgrader) hasMarker(dir string) bool {
+func (u *Upgrader) hasMarker(dir string) bool {
 	_, err := os.Stat(markerPath(dir))
 	return err == nil
 }
 
 // removeDataDir deletes a data directory, which may hold terabytes.
-func (m *Upgrader) removeDataDir(dir string) error {
-	defer m.host.AllowLongPass()()
+func (u *Upgrader) removeDataDir(dir string) error {
+	defer u.host.AllowLongPass()()
 	return fsx.RemoveAll(dir)
 }
 
 // removeIfMarked deletes a directory that was created for an abandoned upgrade.
-func (m *Upgrader) removeIfMarked(dir string) error {
-	if !m.hasMarker(dir) {
+func (u *Upgrader) removeIfMarked(dir string) error {
+	if !u.hasMarker(dir) {
 		return nil
 	}
-	if err := m.removeDataDir(dir); err != nil {
+	if err := u.removeDataDir(dir); err != nil {
 		return fmt.Errorf("remove the upgrade's files: %w", err)
 	}
-	return m.unmark(dir)
+	return u.unmark(dir)
 }
 
-func (m *Upgrader) unmark(dir string) error {
+func (u *Upgrader) unmark(dir string) error {
 	if err := errors.Join(fsx.RemoveAll(workDir(dir)), fsx.RemoveAll(markerPath(dir))); err != nil {
 		return fmt.Errorf("remove the upgrade's files: %w", err)
 	}
@@ -203,42 +205,42 @@ func (m *Upgrader) unmark(dir string) error {
 func workDir(dir string) string { return dir + ".work" }
 
 // mkdir creates dir and its parents for the PostgreSQL user.
-func (m *Upgrader) mkdir(dir string) error {
+func (u *Upgrader) mkdir(dir string) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
 	}
-	if err := m.mkdir(filepath.Dir(dir)); err != nil {
+	if err := u.mkdir(filepath.Dir(dir)); err != nil {
 		return err
 	}
-	u := m.host.DatabaseUser()
-	return fsx.MakeDir(dir, 0o750, int(u.UID), int(u.GID))
+	owner := u.host.DatabaseUser()
+	return fsx.MakeDir(dir, 0o750, int(owner.UID), int(owner.GID))
 }
 
-func (m *Upgrader) install(ctx context.Context, req Request) (none node.None, err error) {
-	f, err := m.gatherFacts(ctx, req)
+func (u *Upgrader) install(ctx context.Context, req Request) (none node.None, err error) {
+	f, err := u.gatherFacts(ctx, req)
 	if err != nil || len(f.Install) == 0 {
 		return none, err
 	}
-	m.n.Log.Info("installing another major version of PostgreSQL", "packages", f.Install)
-	return none, m.host.InstallPackages(context.WithoutCancel(ctx), f.Install...)
+	u.n.Log.Info("installing another major version of PostgreSQL", "packages", f.Install)
+	return none, u.host.InstallPackages(context.WithoutCancel(ctx), f.Install...)
 }
 
 // waitPrepared waits until this node has applied the first phase of an upgrade or rollback.
-func (m *Upgrader) waitPrepared(ctx context.Context, _ node.None) (none node.None, err error) {
+func (u *Upgrader) waitPrepared(ctx context.Context, _ node.None) (none node.None, err error) {
 	for {
-		m.mu.Lock()
-		reconciled := m.reconciledPhase
-		m.mu.Unlock()
+		u.mu.Lock()
+		reconciled := u.reconciledPhase
+		u.mu.Unlock()
 		if reconciled == phasePrepare || reconciled == phasePrepareRollback {
 			return none, nil
 		}
-		if c := m.state.Cached(); c != nil &&
+		if c := u.state.Cached(); c != nil &&
 			!slices.Contains([]phase{phasePrepare, phasePrepareRollback, "", phaseAborted, phaseAwaitFinish, phaseCopy}, c.Phase) {
 			return none, cluster.Errorf(cluster.CodeConflict, "no upgrade is starting")
 		}
-		m.n.Wake()
+		u.n.Wake()
 		if !node.Sleep(ctx, 100*time.Millisecond) {
-			return none, fmt.Errorf("%s has not prepared for the upgrade: %w", m.n.Config.Name, context.Cause(ctx))
+			return none, fmt.Errorf("%s has not prepared for the upgrade: %w", u.n.Config.Name, context.Cause(ctx))
 		}
 	}
 }
@@ -252,33 +254,33 @@ type HaltResult struct {
 }
 
 // halt stops this node's PostgreSQL if the stored phase requires it. A replica first replays all received WAL.
-func (m *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err error) {
-	c, _, err := m.state.FetchWithRetry(ctx)
+func (u *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err error) {
+	c, _, err := u.state.FetchWithRetry(ctx)
 	if err != nil {
 		return out, err
 	}
-	nodeMode := decideMode(c, m.n.Config.Name)
+	nodeMode := decideMode(c, u.n.Config.Name)
 	if nodeMode == modeRunning || c.Phase == phasePrepare {
-		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade requires stopping PostgreSQL on %s", m.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade requires stopping PostgreSQL on %s", u.n.Config.Name)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ops.HaltTimeout)
 	defer cancel()
-	m.downtime.Hold(true)
+	u.downtime.Hold(true)
 	if nodeMode == modePostgresOnly {
-		m.waitForReplay(ctx)
+		u.waitForReplay(ctx)
 	}
-	m.downtime.Stopping.Lock()
-	defer m.downtime.Stopping.Unlock()
-	if m.host.IsDatabaseRunning() {
-		if err := m.downtime.StopLocked(ctx, m.n.Config.Name); err != nil {
+	u.downtime.Stopping.Lock()
+	defer u.downtime.Stopping.Unlock()
+	if u.host.IsDatabaseRunning() {
+		if err := u.downtime.StopLocked(ctx, u.n.Config.Name); err != nil {
 			return out, err
 		}
 	}
 	if c.Phase == phaseRollbackHalt { // the data is abandoned and may be incomplete
 		return out, nil
 	}
-	data := m.n.Config.Postgres.DataDir
-	control, err := m.tools(m.n.Config.Postgres.BinDir, "/").ReadControl(ctx, data)
+	data := u.n.Config.Postgres.DataDir
+	control, err := u.tools(u.n.Config.Postgres.BinDir, "/").ReadControl(ctx, data)
 	if err != nil {
 		return out, err
 	}
@@ -286,10 +288,10 @@ func (m *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err e
 }
 
 // waitForReplay waits until a replica of a stopped primary has replayed all received WAL.
-func (m *Upgrader) waitForReplay(ctx context.Context) {
+func (u *Upgrader) waitForReplay(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	conn, err := m.n.ConnectLocalPostgres(ctx)
+	conn, err := u.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return // the checkpoint comparison catches any lag
 	}
@@ -304,13 +306,13 @@ func (m *Upgrader) waitForReplay(ctx context.Context) {
 }
 
 // exec runs a PostgreSQL binary in dir and returns its combined output.
-func (m *Upgrader) exec(ctx context.Context, dir, path string, args ...string) (string, error) {
-	out, err := m.tools(filepath.Dir(path), dir).Run(ctx, filepath.Base(path), args...)
+func (u *Upgrader) exec(ctx context.Context, dir, path string, args ...string) (string, error) {
+	out, err := u.tools(filepath.Dir(path), dir).Run(ctx, filepath.Base(path), args...)
 	return out.Stdout + out.Stderr, err
 }
 
-func (m *Upgrader) tools(binDir, workingDir string) pgtool.Tools {
-	return pgtool.Tools{BinDir: binDir, Command: m.host.DatabaseCommand, Dir: workingDir}
+func (u *Upgrader) tools(binDir, workingDir string) pgtool.Tools {
+	return pgtool.Tools{BinDir: binDir, Command: u.host.DatabaseCommand, Dir: workingDir}
 }
 
 // tail joins the last lines of a command's output into a single line.

@@ -47,12 +47,12 @@ func readLogical(ctx context.Context, conn *pgx.Conn) (l logicalReplication, err
 }
 
 // checkLogical applies decideLogical to the primary.
-func (m *Upgrader) checkLogical(ctx context.Context, leader string, from int) ([]string, error) {
-	primary, err := m.n.Member(leader)
+func (u *Upgrader) checkLogical(ctx context.Context, leader string, from int) ([]string, error) {
+	primary, err := u.n.Member(leader)
 	if err != nil {
 		return nil, err
 	}
-	conn, err := m.n.ConnectPostgres(ctx, primary, "postgres")
+	conn, err := u.n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return nil, fmt.Errorf("query PostgreSQL on %s for logical slots: %w", leader, err)
 	}

@@ -52,9 +52,10 @@ type paths struct {
 	work             string
 }
 
-func (m *Upgrader) paths(req Request) (p paths, err error) {
-	p.oldData, p.oldBin = filepath.Clean(m.n.Config.Postgres.DataDir), m.n.Config.Postgres.BinDir
-	if p.newData, err = dirForVersion(p.oldData, req.From, req.To); err != nil {
+func (u *Upgrader) paths(req Request) (p paths, err error) {
+	p.oldData, p.oldBin = filepath.Clean(u.n.Config.Postgres.DataDir), u.n.Config.Postgres.BinDir
+	p.newData, err = dirForVersion(p.oldData, req.From, req.To)
+	if err != nil {
 		return p, err
 	}
 	p.newBin, p.work = binDirForVersion(p.oldBin, req.From, req.To), workDir(p.newData)
@@ -62,27 +63,27 @@ func (m *Upgrader) paths(req Request) (p paths, err error) {
 }
 
 // initNewData runs the new version's initdb with options that match the old data.
-func (m *Upgrader) initNewData(ctx context.Context, p paths, req Request) error {
-	if _, err := os.Lstat(p.newData); err == nil && !m.hasMarker(p.newData) {
+func (u *Upgrader) initNewData(ctx context.Context, p paths, req Request) error {
+	if _, err := os.Lstat(p.newData); err == nil && !u.hasMarker(p.newData) {
 		return fmt.Errorf("%s already exists and was not created by pgha: move it elsewhere", p.newData)
 	}
-	if err := errors.Join(pgtool.KillAllIn(ctx, p.newData), m.removeIfMarked(p.newData)); err != nil {
+	if err := errors.Join(pgtool.KillAllIn(ctx, p.newData), u.removeIfMarked(p.newData)); err != nil {
 		return err
 	}
-	if err := m.mkdir(filepath.Dir(p.newData)); err != nil {
+	if err := u.mkdir(filepath.Dir(p.newData)); err != nil {
 		return err
 	}
 	if err := fsx.WriteFile(markerPath(p.newData), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return err
 	}
-	if err := m.mkdir(p.work); err != nil {
+	if err := u.mkdir(p.work); err != nil {
 		return err
 	}
-	control, err := m.tools(p.oldBin, "/").ReadControl(ctx, p.oldData)
+	control, err := u.tools(p.oldBin, "/").ReadControl(ctx, p.oldData)
 	if err != nil {
 		return err
 	}
-	_, err = m.exec(ctx, p.work, filepath.Join(p.newBin, "initdb"), initOptions(control, p.newData, req.To)...)
+	_, err = u.exec(ctx, p.work, filepath.Join(p.newBin, "initdb"), initOptions(control, p.newData, req.To)...)
 	return err
 }
 
@@ -102,18 +103,18 @@ func initOptions(control pgtool.Control, dir string, to int) []string {
 }
 
 // upgradeArgs returns pg_upgrade's arguments. live selects a check against the running old server.
-func (m *Upgrader) upgradeArgs(ctx context.Context, p paths, req Request, live bool) []string {
+func (u *Upgrader) upgradeArgs(ctx context.Context, p paths, req Request, live bool) []string {
 	args := []string{
 		"--old-bindir=" + p.oldBin, "--new-bindir=" + p.newBin, "--old-datadir=" + p.oldData, "--new-datadir=" + p.newData,
-		"--username=" + patroni.Superuser, "--link", fmt.Sprintf("--new-port=%d", scratchPort), "--socketdir=" + m.n.Paths.PostgresSocket(),
+		"--username=" + patroni.Superuser, "--link", fmt.Sprintf("--new-port=%d", scratchPort), "--socketdir=" + u.n.Paths.PostgresSocket(),
 	}
 	if live {
-		args = append(args, "--check", fmt.Sprintf("--old-port=%d", m.n.Config.Ports.Postgres))
+		args = append(args, "--check", fmt.Sprintf("--old-port=%d", u.n.Config.Ports.Postgres))
 	} else {
 		args = append(args, fmt.Sprintf("--old-port=%d", scratchPort-1), jobsFlag())
 	}
-	control, _ := m.tools(p.oldBin, "/").ReadControl(ctx, p.oldData) // pg_upgrade reports a broken pg_control
-	if options := newServerOptions(control, m.preloadLibraries(ctx, p), req.From); len(options) > 0 {
+	control, _ := u.tools(p.oldBin, "/").ReadControl(ctx, p.oldData) // pg_upgrade reports a broken pg_control
+	if options := newServerOptions(control, u.preloadLibraries(ctx, p), req.From); len(options) > 0 {
 		args = append(args, "--new-options="+strings.Join(options, " "))
 	}
 	return args
@@ -137,8 +138,8 @@ func newServerOptions(control pgtool.Control, preload string, from int) (options
 }
 
 // preloadLibraries returns the old server's shared_preload_libraries, without which some extensions cannot be created.
-func (m *Upgrader) preloadLibraries(ctx context.Context, p paths) string {
-	out, err := m.exec(ctx, "/", filepath.Join(p.oldBin, "postgres"), "-D", p.oldData, "-C", "shared_preload_libraries")
+func (u *Upgrader) preloadLibraries(ctx context.Context, p paths) string {
+	out, err := u.exec(ctx, "/", filepath.Join(p.oldBin, "postgres"), "-D", p.oldData, "-C", "shared_preload_libraries")
 	if err != nil {
 		return ""
 	}
@@ -146,32 +147,34 @@ func (m *Upgrader) preloadLibraries(ctx context.Context, p paths) string {
 }
 
 // rehearse tries every upgrade step that needs no outage, and leaves an empty data directory of the new version for the upgrade.
-func (m *Upgrader) rehearse(ctx context.Context, req Request) (out RehearsalResult, err error) {
-	if !m.linkMu.TryLock() {
-		return out, cluster.Errorf(cluster.CodeConflict, "%s is already testing an upgrade", m.n.Config.Name)
+func (u *Upgrader) rehearse(ctx context.Context, req Request) (out RehearsalResult, err error) {
+	if !u.linkMu.TryLock() {
+		return out, cluster.Errorf(cluster.CodeConflict, "%s is already testing an upgrade", u.n.Config.Name)
 	}
-	defer m.linkMu.Unlock()
-	p, err := m.paths(req)
+	defer u.linkMu.Unlock()
+	p, err := u.paths(req)
 	if err != nil {
 		return out, err
 	}
-	if err := m.initNewData(ctx, p, req); err != nil {
+	if err := u.initNewData(ctx, p, req); err != nil {
 		return out, err
 	}
 	defer func() {
 		if err != nil || len(out.Refusals) > 0 {
 			cleanupCtx := context.WithoutCancel(ctx)
-			err = errors.Join(err, pgtool.KillAllIn(cleanupCtx, p.newData), m.removeIfMarked(p.newData))
+			err = errors.Join(err, pgtool.KillAllIn(cleanupCtx, p.newData), u.removeIfMarked(p.newData))
 		}
 	}()
-	if output, cerr := m.exec(ctx, p.work, filepath.Join(p.newBin, "pg_upgrade"), m.upgradeArgs(ctx, p, req, true)...); cerr != nil {
+	if output, cerr := u.exec(ctx, p.work, filepath.Join(p.newBin, "pg_upgrade"), u.upgradeArgs(ctx, p, req, true)...); cerr != nil {
 		out.Refusals = explainCheckFailure(output, readReports(p.newData), req)
 		return out, ctx.Err()
 	}
-	if out.SchemaDuration, out.Refusals, err = m.rehearseSchema(ctx, p); err != nil || len(out.Refusals) > 0 {
+	out.SchemaDuration, out.Refusals, err = u.rehearseSchema(ctx, p)
+	if err != nil || len(out.Refusals) > 0 {
 		return out, err
 	}
-	if out.RemovedSettings, err = m.findRemovedSettings(ctx, p); err != nil {
+	out.RemovedSettings, err = u.findRemovedSettings(ctx, p)
+	if err != nil {
 		return out, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(out.RemovedSettings)) {
@@ -183,12 +186,12 @@ func (m *Upgrader) rehearse(ctx context.Context, req Request) (out RehearsalResu
 			fmt.Sprintf("the WAL of PostgreSQL %d will be in its data directory, not next to %s as with %d", req.To, disk, req.From))
 	}
 	if req.CheckOnly {
-		return out, m.removeIfMarked(p.newData)
+		return out, u.removeIfMarked(p.newData)
 	}
-	if err := m.initNewData(ctx, p, req); err != nil {
+	if err := u.initNewData(ctx, p, req); err != nil {
 		return out, err
 	}
-	return out, m.saveCollationVersions(ctx, p)
+	return out, u.saveCollationVersions(ctx, p)
 }
 
 // readReports returns pg_upgrade's report files by name.
@@ -204,40 +207,41 @@ func readReports(newData string) map[string]string {
 }
 
 // rehearseSchema restores a schema-only dump into a server of the new version. This finds upgrade failures that pg_upgrade --check misses.
-func (m *Upgrader) rehearseSchema(ctx context.Context, p paths) (elapsed time.Duration, refusals []string, err error) {
+func (u *Upgrader) rehearseSchema(ctx context.Context, p paths) (elapsed time.Duration, refusals []string, err error) {
 	ctl := filepath.Join(p.newBin, "pg_ctl")
-	socket := m.n.Paths.PostgresSocket()
+	socket := u.n.Paths.PostgresSocket()
 	options := fmt.Sprintf("-p %d -c listen_addresses='' -c unix_socket_directories=%s -c fsync=off -c max_locks_per_transaction=1024 -c max_connections=50", scratchPort, socket)
-	if preload := m.preloadLibraries(ctx, p); preload != "" {
+	if preload := u.preloadLibraries(ctx, p); preload != "" {
 		options += " -c shared_preload_libraries=" + preload
 	}
 	// This data directory is deleted after the rehearsal.
-	u, conf := m.host.DatabaseUser(), extensionSettings(m.n.World().Settings.Postgres)
-	if err := fsx.WriteFile(filepath.Join(p.newData, "postgresql.auto.conf"), []byte(conf), 0o600, int(u.UID), int(u.GID)); err != nil {
+	owner, conf := u.host.DatabaseUser(), extensionSettings(u.n.World().Settings.Postgres)
+	if err := fsx.WriteFile(filepath.Join(p.newData, "postgresql.auto.conf"), []byte(conf),
+		0o600, int(owner.UID), int(owner.GID)); err != nil {
 		return 0, nil, err
 	}
-	if _, err := m.exec(ctx, p.work, ctl, "start", "-D", p.newData,
+	if _, err := u.exec(ctx, p.work, ctl, "start", "-D", p.newData,
 		"-w", "-s", "-l", filepath.Join(p.work, "server.log"), "-o", options); err != nil {
 		log, _ := fsx.ReadFile(filepath.Join(p.work, "server.log")) // best effort
 		return 0, nil, fmt.Errorf("%w: %s", err, tail(string(log)))
 	}
 	defer func() {
-		_, serr := m.exec(context.WithoutCancel(ctx), p.work, ctl, "stop", "-D", p.newData, "-w", "-s", "-m", "immediate")
+		_, serr := u.exec(context.WithoutCancel(ctx), p.work, ctl, "stop", "-D", p.newData, "-w", "-s", "-u", "immediate")
 		err = errors.Join(err, serr)
 	}()
 	start, file := time.Now(), filepath.Join(p.work, "schema.sql")
-	if _, err := m.exec(ctx, p.work, filepath.Join(p.newBin, "pg_dumpall"), "--schema-only", "--no-tablespaces", "--host="+socket,
-		fmt.Sprintf("--port=%d", m.n.Config.Ports.Postgres), "--username="+patroni.Superuser, "--file="+file); err != nil {
+	if _, err := u.exec(ctx, p.work, filepath.Join(p.newBin, "pg_dumpall"), "--schema-only", "--no-tablespaces", "--host="+socket,
+		fmt.Sprintf("--port=%d", u.n.Config.Ports.Postgres), "--username="+patroni.Superuser, "--file="+file); err != nil {
 		return 0, nil, err
 	}
 	schema, err := fsx.ReadFile(file)
 	if err != nil {
 		return 0, nil, fmt.Errorf("read the databases' definitions: %w", err)
 	}
-	if err := fsx.WriteFile(file, withoutCronSchema(schema), 0o600, int(u.UID), int(u.GID)); err != nil {
+	if err := fsx.WriteFile(file, withoutCronSchema(schema), 0o600, int(owner.UID), int(owner.GID)); err != nil {
 		return 0, nil, err
 	}
-	output, err := m.exec(ctx, p.work, filepath.Join(p.newBin, "psql"), "-X", "-q", "-o", "/dev/null", "--host="+socket,
+	output, err := u.exec(ctx, p.work, filepath.Join(p.newBin, "psql"), "-X", "-q", "-o", "/dev/null", "--host="+socket,
 		fmt.Sprintf("--port=%d", scratchPort), "--username="+patroni.Superuser, "--dbname=postgres", "--file="+file)
 	if err != nil {
 		return 0, nil, err
@@ -338,15 +342,15 @@ func explainCheckFailure(output string, files map[string]string, req Request) (o
 var unknownSettingRE = regexp.MustCompile(`unrecognized configuration parameter "([^"]+)" in file "([^"]+)" line (\d+)`)
 
 // findRemovedSettings returns the cluster settings that the new version rejects as unknown.
-func (m *Upgrader) findRemovedSettings(ctx context.Context, p paths) (map[string]string, error) {
+func (u *Upgrader) findRemovedSettings(ctx context.Context, p paths) (map[string]string, error) {
 	file, removed := filepath.Join(p.work, "settings.conf"), map[string]string{}
-	for name, value := range m.n.World().Settings.Postgres {
-		u := m.host.DatabaseUser()
+	for name, value := range u.n.World().Settings.Postgres {
+		owner := u.host.DatabaseUser()
 		if err := fsx.WriteFile(file, []byte(patroni.ConfLine(patroni.Parameter{Name: name, Value: value})),
-			0o600, int(u.UID), int(u.GID)); err != nil {
+			0o600, int(owner.UID), int(owner.GID)); err != nil {
 			return nil, err
 		}
-		output, err := m.exec(ctx, "/", filepath.Join(p.newBin, "postgres"), "-D", p.newData,
+		output, err := u.exec(ctx, "/", filepath.Join(p.newBin, "postgres"), "-D", p.newData,
 			"-c", "config_file="+file, "-C", "max_connections")
 		if err != nil && unknownSettingRE.MatchString(output) {
 			removed[name] = value
@@ -361,32 +365,32 @@ type LinkResult struct {
 }
 
 // link runs pg_upgrade --link on this node while PostgreSQL is stopped everywhere.
-func (m *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err error) {
-	c, _, err := m.state.FetchWithRetry(ctx)
+func (u *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err error) {
+	c, _, err := u.state.FetchWithRetry(ctx)
 	if err != nil {
 		return out, err
 	}
-	if c.Phase != phaseLink || c.Node != m.n.Config.Name || m.host.IsDatabaseRunning() {
-		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade requires running pg_upgrade on %s now", m.n.Config.Name)
+	if c.Phase != phaseLink || c.Node != u.n.Config.Name || u.host.IsDatabaseRunning() {
+		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade requires running pg_upgrade on %s now", u.n.Config.Name)
 	}
-	m.linkMu.Lock()
-	defer m.linkMu.Unlock()
+	u.linkMu.Lock()
+	defer u.linkMu.Unlock()
 	req := Request{From: c.From, To: c.To}
-	p, err := m.paths(req)
+	p, err := u.paths(req)
 	if err != nil {
 		return out, err
 	}
-	if info, err := patroni.InspectDataDir(p.newData); err != nil || info.State != patroni.DataDirValid || !m.hasMarker(p.newData) {
-		if err := m.initNewData(ctx, p, req); err != nil {
+	if info, err := patroni.InspectDataDir(p.newData); err != nil || info.State != patroni.DataDirValid || !u.hasMarker(p.newData) {
+		if err := u.initNewData(ctx, p, req); err != nil {
 			return out, err
 		}
 	}
-	output, err := m.exec(ctx, p.work, filepath.Join(p.newBin, "pg_upgrade"), m.upgradeArgs(ctx, p, req, false)...)
+	output, err := u.exec(ctx, p.work, filepath.Join(p.newBin, "pg_upgrade"), u.upgradeArgs(ctx, p, req, false)...)
 	if err != nil {
-		m.n.Log.Error("pg_upgrade failed", "said", output)
+		u.n.Log.Error("pg_upgrade failed", "said", output)
 		return out, fmt.Errorf("upgrade the data: %w%s", err, failureLogTail(p.newData))
 	}
-	if err := m.migrateConfig(ctx, p); err != nil {
+	if err := u.migrateConfig(ctx, p); err != nil {
 		return out, err
 	}
 	out.SystemID = patroni.SystemID(p.newData)
@@ -409,8 +413,8 @@ func failureLogTail(newData string) string {
 
 // migrateConfig copies the settings stored in the data directory by ALTER SYSTEM, initdb or an adoption, such as timezone and
 // datestyle. The new initdb used this host's defaults instead. Settings unknown to the new version are commented out.
-func (m *Upgrader) migrateConfig(ctx context.Context, p paths) error {
-	u := m.host.DatabaseUser()
+func (u *Upgrader) migrateConfig(ctx context.Context, p paths) error {
+	owner := u.host.DatabaseUser()
 	for from, to := range map[string]string{patroni.AutoConf: patroni.AutoConf, "postgresql.base.conf": "postgresql.conf"} {
 		text, err := fsx.ReadFile(filepath.Join(p.oldData, from))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -419,12 +423,12 @@ func (m *Upgrader) migrateConfig(ctx context.Context, p paths) error {
 		if err != nil {
 			return fmt.Errorf("read the old settings: %w", err)
 		}
-		if err := fsx.WriteFile(filepath.Join(p.newData, to), text, 0o600, int(u.UID), int(u.GID)); err != nil {
+		if err := fsx.WriteFile(filepath.Join(p.newData, to), text, 0o600, int(owner.UID), int(owner.GID)); err != nil {
 			return err
 		}
 	}
 	for range 50 {
-		output, err := m.exec(ctx, "/", filepath.Join(p.newBin, "postgres"), "-D", p.newData, "-C", "max_connections")
+		output, err := u.exec(ctx, "/", filepath.Join(p.newBin, "postgres"), "-D", p.newData, "-C", "max_connections")
 		if err == nil {
 			return nil
 		}
@@ -432,16 +436,16 @@ func (m *Upgrader) migrateConfig(ctx context.Context, p paths) error {
 		if found == nil {
 			return fmt.Errorf("check the old settings with the new version: %w", err)
 		}
-		if err := m.commentOutLine(found[2], found[3]); err != nil {
+		if err := u.commentOutLine(found[2], found[3]); err != nil {
 			return err
 		}
 	}
 	return errors.New("the new version rejects the old settings")
 }
 
-func (m *Upgrader) commentOutLine(file, line string) error {
-	u := m.host.DatabaseUser()
-	user := fsx.ChosenBy(u.UID) // an include directive can name any file
+func (u *Upgrader) commentOutLine(file, line string) error {
+	owner := u.host.DatabaseUser()
+	user := fsx.ChosenBy(owner.UID) // an include directive can name any file
 	text, err := user.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("read settings: %w", err)
@@ -452,48 +456,48 @@ func (m *Upgrader) commentOutLine(file, line string) error {
 		return fmt.Errorf("%s has no line %s", file, line)
 	}
 	lines[lineNo-1] = "#" + lines[lineNo-1]
-	return user.WriteFrom(file, strings.NewReader(strings.Join(lines, "\n")), 0o600, int(u.UID), int(u.GID))
+	return user.WriteFrom(file, strings.NewReader(strings.Join(lines, "\n")), 0o600, int(owner.UID), int(owner.GID))
 }
 
 // runPostUpgrade updates extensions, gathers statistics and rebuilds indexes on the upgraded primary.
-func (m *Upgrader) runPostUpgrade(ctx context.Context) error {
-	data, bin := filepath.Clean(m.n.Config.Postgres.DataDir), m.n.Config.Postgres.BinDir
-	if !m.hasMarker(data) || !m.linkMu.TryLock() {
+func (u *Upgrader) runPostUpgrade(ctx context.Context) error {
+	data, bin := filepath.Clean(u.n.Config.Postgres.DataDir), u.n.Config.Postgres.BinDir
+	if !u.hasMarker(data) || !u.linkMu.TryLock() {
 		return nil
 	}
-	defer m.linkMu.Unlock()
-	connArgs := []string{"--host=" + m.n.Paths.PostgresSocket(),
-		fmt.Sprintf("--port=%d", m.n.Config.Ports.Postgres), "--username=" + patroni.Superuser}
+	defer u.linkMu.Unlock()
+	connArgs := []string{"--host=" + u.n.Paths.PostgresSocket(),
+		fmt.Sprintf("--port=%d", u.n.Config.Ports.Postgres), "--username=" + patroni.Superuser}
 	if script := filepath.Join(workDir(data), "update_extensions.sql"); fileExists(script) {
-		if _, err := m.exec(ctx, "/", filepath.Join(bin, "psql"),
+		if _, err := u.exec(ctx, "/", filepath.Join(bin, "psql"),
 			append(connArgs, "-X", "-q", "--dbname=postgres", "--file="+script)...); err != nil {
 			return err
 		}
 	}
 	// Statistics take minutes, and queries are slow without them; indexes may take hours.
-	if err := errors.Join(m.restoreCollationVersions(ctx, data), m.analyze(ctx, data, connArgs)); err != nil {
+	if err := errors.Join(u.restoreCollationVersions(ctx, data), u.analyze(ctx, data, connArgs)); err != nil {
 		return err
 	}
-	if err := m.reindexChangedCollations(ctx, data); err != nil {
+	if err := u.reindexChangedCollations(ctx, data); err != nil {
 		return err
 	}
-	return m.unmark(data)
+	return u.unmark(data)
 }
 
 // analyze gathers statistics for all databases, once.
-func (m *Upgrader) analyze(ctx context.Context, data string, connArgs []string) error {
+func (u *Upgrader) analyze(ctx context.Context, data string, connArgs []string) error {
 	done := filepath.Join(workDir(data), "analyzed")
 	if fileExists(done) {
 		return nil
 	}
 	// Each run starts again with the coarsest statistics, so a failed run is not repeated at once.
-	if time.Now().Before(m.analyzeRetry) {
-		return m.analyzeErr
+	if time.Now().Before(u.analyzeRetry) {
+		return u.analyzeErr
 	}
-	for _, passArgs := range analyzePasses(m.n.Config.PGMajor()) {
-		if _, err := m.exec(ctx, "/", filepath.Join(m.n.Config.Postgres.BinDir, "vacuumdb"),
+	for _, passArgs := range analyzePasses(u.n.Config.PGMajor()) {
+		if _, err := u.exec(ctx, "/", filepath.Join(u.n.Config.Postgres.BinDir, "vacuumdb"),
 			slices.Concat(connArgs, []string{"--all", jobsFlag()}, passArgs)...); err != nil {
-			m.analyzeErr, m.analyzeRetry = err, time.Now().Add(analyzeRetryDelay)
+			u.analyzeErr, u.analyzeRetry = err, time.Now().Add(analyzeRetryDelay)
 			return err
 		}
 	}
@@ -515,15 +519,15 @@ func fileExists(path string) bool {
 }
 
 // removeOldVersion deletes the old version's data and packages.
-func (m *Upgrader) removeOldVersion(ctx context.Context, req Request) (none node.None, err error) {
-	c, _, err := m.state.Fetch(ctx)
+func (u *Upgrader) removeOldVersion(ctx context.Context, req Request) (none node.None, err error) {
+	c, _, err := u.state.Fetch(ctx)
 	if err != nil {
 		return none, err
 	}
-	if c.Phase != phaseAwaitFinish || c.From != req.From || m.n.Config.PGMajor() != c.To {
-		return none, cluster.Errorf(cluster.CodeConflict, "%s may still need PostgreSQL %d: see pgha status", m.n.Config.Name, req.From)
+	if c.Phase != phaseAwaitFinish || c.From != req.From || u.n.Config.PGMajor() != c.To {
+		return none, cluster.Errorf(cluster.CodeConflict, "%s may still need PostgreSQL %d: see pgha status", u.n.Config.Name, req.From)
 	}
-	old, err := dirForVersion(filepath.Clean(m.n.Config.Postgres.DataDir), c.To, c.From)
+	old, err := dirForVersion(filepath.Clean(u.n.Config.Postgres.DataDir), c.To, c.From)
 	if err != nil {
 		return none, err
 	}
@@ -546,5 +550,5 @@ func (m *Upgrader) removeOldVersion(ctx context.Context, req Request) (none node
 	if len(names) == 0 {
 		return none, nil
 	}
-	return none, m.host.RemovePackages(context.WithoutCancel(ctx), names...)
+	return none, u.host.RemovePackages(context.WithoutCancel(ctx), names...)
 }

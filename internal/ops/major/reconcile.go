@@ -23,8 +23,8 @@ import (
 )
 
 // LoadState reads the upgrade state into w in each reconcile pass.
-func (m *Upgrader) LoadState(ctx context.Context, store *cluster.Reader, w *node.World) error {
-	state, err := m.state.Read(ctx, store)
+func (u *Upgrader) LoadState(ctx context.Context, store *cluster.Reader, w *node.World) error {
+	state, err := u.state.Read(ctx, store)
 	if err == nil {
 		w.Major, w.MajorChangedAt = state.status(), state.Changed
 	}
@@ -33,14 +33,14 @@ func (m *Upgrader) LoadState(ctx context.Context, store *cluster.Reader, w *node
 
 // Resume returns the new value of [ops.KeyMajor] for a cluster that restarts with a database, of system identifier id, that
 // differs from its saved state. It returns nil if the cluster must not use that database.
-func (m *Upgrader) Resume(previous []byte, id string, chosen bool) ([]byte, error) {
+func (u *Upgrader) Resume(previous []byte, id string, chosen bool) ([]byte, error) {
 	var state upgradeState
 	if len(previous) > 0 {
 		if err := json.Unmarshal(previous, &state); err != nil {
 			return nil, fmt.Errorf("read the state of the PostgreSQL upgrade: %w", err)
 		}
 	}
-	next, ok := state.resume(id, m.n.Config.PGMajor(), chosen, time.Now().UTC())
+	next, ok := state.resume(id, u.n.Config.PGMajor(), chosen, time.Now().UTC())
 	if !ok {
 		return nil, nil
 	}
@@ -48,113 +48,114 @@ func (m *Upgrader) Resume(previous []byte, id string, chosen bool) ([]byte, erro
 }
 
 // saveState stores the state with [ops.StoredState.Put] and triggers a reconcile pass.
-func (m *Upgrader) saveState(ctx context.Context, state upgradeState, rev int64, conditions []clientv3.Cmp, extraOps ...clientv3.Op) error {
-	err := m.state.Put(ctx, state, rev, conditions, extraOps...)
+func (u *Upgrader) saveState(ctx context.Context, state upgradeState, rev int64, conditions []clientv3.Cmp, extraOps ...clientv3.Op) error {
+	err := u.state.Put(ctx, state, rev, conditions, extraOps...)
 	if err == nil {
-		m.n.Wake()
+		u.n.Wake()
 	}
 	return err
 }
 
 // Reconcile applies the current phase to this node. Each reconcile pass calls it before starting Patroni.
-func (m *Upgrader) Reconcile(ctx context.Context) error {
-	state := m.state.Cached()
-	if state == nil || state.Phase == "" && !m.downtime.Held() {
+func (u *Upgrader) Reconcile(ctx context.Context) error {
+	state := u.state.Cached()
+	if state == nil || state.Phase == "" && !u.downtime.Held() {
 		return nil // Patroni waits for etcd too
 	}
-	self := m.n.Config.Name
-	if (state.canAbort() || state.Phase == phasePrepareRollback) && !m.hasActiveOperation(ctx) {
+	self := u.n.Config.Name
+	if (state.canAbort() || state.Phase == phasePrepareRollback) && !u.hasActiveOperation(ctx) {
 		ctx, cancel := context.WithTimeout(ctx, 2*ops.QuorumTimeout) // do not stall the pass
 		defer cancel()
 		if state.canAbort() {
-			return m.abort(ctx, "the command was interrupted")
+			return u.abort(ctx, "the command was interrupted")
 		}
-		_, err := m.transition(ctx, phasePrepareRollback, func(state *upgradeState) { state.Phase = phaseCopy })
+		_, err := u.transition(ctx, phasePrepareRollback, func(state *upgradeState) { state.Phase = phaseCopy })
 		return err
 	}
 	major := decideMajor(*state, self)
 	nodeMode := decideMode(*state, self)
-	needsSwitch := major != 0 && major != m.n.Config.PGMajor()
+	needsSwitch := major != 0 && major != u.n.Config.PGMajor()
 	if nodeMode == modeRunning && !needsSwitch {
 		if state.Phase == phaseAborted && state.Node == self {
-			if err := m.repairOldData(ctx, *state); err != nil {
+			if err := u.repairOldData(ctx, *state); err != nil {
 				return err
 			}
 		}
-		m.downtime.Release()
+		u.downtime.Release()
 		return nil
 	}
-	m.downtime.Hold(nodeMode == modeStopped || needsSwitch)
+	u.downtime.Hold(nodeMode == modeStopped || needsSwitch)
 	if nodeMode == modePostgresOnly {
-		return m.host.StopPatroni(ctx)
+		return u.host.StopPatroni(ctx)
 	}
-	if !m.linkMu.TryLock() {
+	if !u.linkMu.TryLock() {
 		return nil // a running server belongs to pg_upgrade
 	}
-	m.linkMu.Unlock()
-	if m.host.IsDatabaseRunning() {
+	u.linkMu.Unlock()
+	if u.host.IsDatabaseRunning() {
 		// The cached state may be stale, and must not stop a serving PostgreSQL.
-		current, _, err := m.state.Fetch(ctx)
+		current, _, err := u.state.Fetch(ctx)
 		if err != nil {
 			return fmt.Errorf("the state of the PostgreSQL upgrade is unknown: %w", err)
 		}
 		if current.Phase != state.Phase {
 			return nil // handled in the next pass
 		}
-		m.downtime.StopInBackground(context.Background(), func(err error) {
+		u.downtime.StopInBackground(context.Background(), func(err error) {
 			if err != nil {
-				m.n.Log.Warn("cannot stop PostgreSQL for its upgrade", "err", err)
+				u.n.Log.Warn("cannot stop PostgreSQL for its upgrade", "err", err)
 			}
-			m.n.Wake()
+			u.n.Wake()
 		})
 		return nil
 	}
 	if needsSwitch {
-		return m.switchVersion(*state, major)
+		return u.switchVersion(*state, major)
 	}
 	return nil
 }
 
 // hasActiveOperation reports whether an operation holds the cluster lock, and so may still drive the upgrade. It returns true on errors.
-func (m *Upgrader) hasActiveOperation(ctx context.Context) bool {
-	client, err := m.n.Etcd()
+func (u *Upgrader) hasActiveOperation(ctx context.Context) bool {
+	client, err := u.n.Etcd()
 	if err != nil {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, ops.QuorumTimeout)
 	defer cancel()
-	r, err := client.Get(ctx, ops.LockKey(m.n))
+	r, err := client.Get(ctx, ops.LockKey(u.n))
 	return err != nil || len(r.Kvs) > 0
 }
 
 // abort returns all nodes to the old version, without data loss.
-func (m *Upgrader) abort(ctx context.Context, reason string) error {
-	state, rev, err := m.state.FetchWithRetry(ctx)
+func (u *Upgrader) abort(ctx context.Context, reason string) error {
+	state, rev, err := u.state.FetchWithRetry(ctx)
 	if err != nil || !state.canAbort() {
 		return err
 	}
 	state.Phase, state.AbortReason = phaseAborted, reason
-	if err := m.saveState(ctx, state, rev, nil); err != nil {
+	if err := u.saveState(ctx, state, rev, nil); err != nil {
 		return err
 	}
-	m.n.Event(api.EventRecovery, "", api.ActorPgha, "the upgrade of PostgreSQL %d to %d was cancelled: %s. "+
+	u.n.Event(api.EventRecovery, "", api.ActorPgha, "the upgrade of PostgreSQL %d to %d was cancelled: %s. "+
 		"PostgreSQL %d stays in use, and nothing is lost",
 		state.From, state.To, reason, state.From)
 	return nil
 }
 
 // switchVersion rewrites this node's configuration for another major version and restarts the daemon. PostgreSQL must be stopped.
-func (m *Upgrader) switchVersion(state upgradeState, major int) error {
-	if m.pendingReplies.Load() > 0 {
+func (u *Upgrader) switchVersion(state upgradeState, major int) error {
+	if u.pendingReplies.Load() > 0 {
 		return nil // let a local operation reply first
 	}
-	cfg, err := config.Load(m.n.Paths.Config())
+	cfg, err := config.Load(u.n.Paths.Config())
 	if err != nil {
 		return err
 	}
-	current := m.n.Config.PGMajor()
+	current := u.n.Config.PGMajor()
 	old := cfg.Postgres.DataDir
-	if cfg.Postgres.DataDir, err = dirForVersion(old, current, major); err != nil {
+	cfg.Postgres.DataDir, err = dirForVersion(old, current, major)
+	if err != nil {
 		return err
 	}
 	cfg.Postgres.BinDir = binDirForVersion(cfg.Postgres.BinDir, current, major)
@@ -162,31 +163,31 @@ func (m *Upgrader) switchVersion(state upgradeState, major int) error {
 		return fmt.Errorf("PostgreSQL %d is not installed here: apt-get install postgresql-%d", major, major)
 	}
 	if major == state.From && state.To == current {
-		if err := m.retireNewData(state, old, cfg.Postgres.DataDir); err != nil {
+		if err := u.retireNewData(state, old, cfg.Postgres.DataDir); err != nil {
 			return err
 		}
 	}
-	if m.n.Config.Name != state.Node && m.hasMarker(cfg.Postgres.DataDir) { // left by a rehearsal; clone the primary
-		if err := m.removeIfMarked(cfg.Postgres.DataDir); err != nil {
+	if u.n.Config.Name != state.Node && u.hasMarker(cfg.Postgres.DataDir) { // left by a rehearsal; clone the primary
+		if err := u.removeIfMarked(cfg.Postgres.DataDir); err != nil {
 			return err
 		}
 	}
-	if err := m.mkdir(filepath.Dir(cfg.Postgres.DataDir)); err != nil {
+	if err := u.mkdir(filepath.Dir(cfg.Postgres.DataDir)); err != nil {
 		return err
 	}
-	if err := cfg.Save(m.n.Paths.Config()); err != nil {
+	if err := cfg.Save(u.n.Paths.Config()); err != nil {
 		return err
 	}
-	m.n.Event(api.EventRestart, m.n.Config.Name, api.ActorPgha, "this node now uses PostgreSQL %d", major)
-	m.host.Restart()
+	u.n.Event(api.EventRestart, u.n.Config.Name, api.ActorPgha, "this node now uses PostgreSQL %d", major)
+	u.host.Restart()
 	return nil
 }
 
 // retireNewData prepares the rollback on a node that ran the new version. Only the last primary retains the new data, unless the
 // operator discarded it. Old data that pg_upgrade linked is unusable and deleted.
-func (m *Upgrader) retireNewData(state upgradeState, data, old string) error {
+func (u *Upgrader) retireNewData(state upgradeState, data, old string) error {
 	if isDisabledByUpgrade(old) {
-		if err := m.removeDataDir(old); err != nil {
+		if err := u.removeDataDir(old); err != nil {
 			return fmt.Errorf("remove the old data that was upgraded to PostgreSQL %d: %w", state.To, err)
 		}
 	}
@@ -195,15 +196,15 @@ func (m *Upgrader) retireNewData(state upgradeState, data, old string) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("check the data of PostgreSQL %d: %w", state.To, err)
-	case m.n.Config.Name != state.LastPrimary || state.Discard:
-		if err := m.removeDataDir(data); err != nil {
+	case u.n.Config.Name != state.LastPrimary || state.Discard:
+		if err := u.removeDataDir(data); err != nil {
 			return fmt.Errorf("remove the data of PostgreSQL %d: %w", state.To, err)
 		}
 		return nil
 	}
 	to, err := patroni.SetAside(data)
 	if err == nil {
-		m.n.Event(api.EventRecovery, m.n.Config.Name, api.ActorPgha, "the data of PostgreSQL %d is kept in %s", state.To, to)
+		u.n.Event(api.EventRecovery, u.n.Config.Name, api.ActorPgha, "the data of PostgreSQL %d is kept in %s", state.To, to)
 	}
 	return err
 }
@@ -217,11 +218,11 @@ func isDisabledByUpgrade(dir string) bool {
 
 // repairOldData re-enables the old data after an aborted pg_upgrade. This is safe because the new version never served:
 // [phaseAborted] never follows [phaseStart].
-func (m *Upgrader) repairOldData(ctx context.Context, state upgradeState) error {
-	if m.host.IsDatabaseRunning() {
+func (u *Upgrader) repairOldData(ctx context.Context, state upgradeState) error {
+	if u.host.IsDatabaseRunning() {
 		return nil // the data is intact
 	}
-	data := filepath.Clean(m.n.Config.Postgres.DataDir)
+	data := filepath.Clean(u.n.Config.Postgres.DataDir)
 	newData, err := dirForVersion(data, state.From, state.To)
 	if err != nil {
 		return err
@@ -238,24 +239,24 @@ func (m *Upgrader) repairOldData(ctx context.Context, state upgradeState) error 
 			return err
 		}
 	}
-	return m.removeIfMarked(newData)
+	return u.removeIfMarked(newData)
 }
 
-func (m *Upgrader) holdReason() string {
-	if state := m.state.Cached(); state != nil {
-		if u := state.status(); u != nil {
-			return "waiting for " + u.String()
+func (u *Upgrader) holdReason() string {
+	if state := u.state.Cached(); state != nil {
+		if status := state.status(); status != nil {
+			return "waiting for " + status.String()
 		}
 	}
 	return "waiting for an upgrade of PostgreSQL to finish"
 }
 
 // MarkReconciled records that a reconcile pass has fully applied the phase in w.
-func (m *Upgrader) MarkReconciled(w node.World) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.reconciledPhase = ""
+func (u *Upgrader) MarkReconciled(w node.World) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.reconciledPhase = ""
 	if w.Major != nil {
-		m.reconciledPhase = phase(w.Major.Phase)
+		u.reconciledPhase = phase(w.Major.Phase)
 	}
 }

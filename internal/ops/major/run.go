@@ -37,40 +37,45 @@ type preflight struct {
 	losses       []string // objects that are not migrated, with remedies
 }
 
-func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o preflight, err error) {
-	if o.state, o.rev, err = m.state.Fetch(ctx); err != nil {
+func (u *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o preflight, err error) {
+	o.state, o.rev, err = u.state.Fetch(ctx)
+	if err != nil {
 		return o, err
 	}
 	o.step, err = decideStep(o.state, req)
 	if err == nil && o.step == stepRollback {
-		err = m.checkRollback(ctx, o.state, req.Discard)
+		err = u.checkRollback(ctx, o.state, req.Discard)
 	}
 	if err != nil || o.step != stepBegin {
 		return o, err
 	}
 	obs := observation{state: o.state, facts: map[string]Facts{}, unreachable: map[string]error{}}
-	if obs.Observation, _, err = switchover.Observe(ctx, m.n); err != nil {
+	obs.Observation, _, err = switchover.Observe(ctx, u.n)
+	if err != nil {
 		return o, err
 	}
-	st := m.n.Status(ctx)
+	st := u.n.Status(ctx)
 	obs.health, obs.verdict = st.Health, st.Verdict
 	if st.OnlyReadOnly { // operators often freeze a database before an upgrade
 		obs.health = api.Healthy
 	}
-	for name, a := range FactsTask.RunOnAll(ctx, m.n, Request{From: m.n.Config.PGMajor(), To: req.To}) {
-		if obs.facts[name] = a.Value; a.Err != nil {
+	for name, a := range FactsTask.RunOnAll(ctx, u.n, Request{From: u.n.Config.PGMajor(), To: req.To}) {
+		obs.facts[name] = a.Value
+		if a.Err != nil {
 			obs.unreachable[name] = a.Err
 		}
 	}
-	o.remote = slices.DeleteFunc(m.n.DataNodes(), func(name string) bool { return !m.n.World().IsRemote(name) })
+	o.remote = slices.DeleteFunc(u.n.DataNodes(), func(name string) bool { return !u.n.World().IsRemote(name) })
 	o.leader, o.size = obs.Leader, obs.facts[obs.Leader].Size
-	if o.from, o.rollbackNode, err = decideReady(obs, req.To); err != nil {
+	o.from, o.rollbackNode, err = decideReady(obs, req.To)
+	if err != nil {
 		return o, err
 	}
-	if o.losses, err = m.checkLogical(ctx, o.leader, o.from); err != nil {
+	o.losses, err = u.checkLogical(ctx, o.leader, o.from)
+	if err != nil {
 		return o, err
 	}
-	suspect, err := m.host.SuspectCollations(ctx)
+	suspect, err := u.host.SuspectCollations(ctx)
 	if err == nil && len(suspect) > 0 {
 		err = cluster.Errorf(cluster.CodeConflict, "a collation change may have corrupted indexes, and the upgrade would hide that: "+
 			"fix them first: %s",
@@ -80,21 +85,21 @@ func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 }
 
 // checkRollback refuses a rollback that could not complete.
-func (m *Upgrader) checkRollback(ctx context.Context, state upgradeState, discard bool) error {
-	if _, err := m.n.Member(state.RollbackNode); err != nil {
+func (u *Upgrader) checkRollback(ctx context.Context, state upgradeState, discard bool) error {
+	if _, err := u.n.Member(state.RollbackNode); err != nil {
 		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s, which had the data of PostgreSQL %d, is no longer a member",
 			state.RollbackNode, state.From)
 	}
-	if m.n.World().IsRemote(state.RollbackNode) {
+	if u.n.World().IsRemote(state.RollbackNode) {
 		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s, which has the data of PostgreSQL %d, is outside the active site: "+
 			"end the upgrade with pgha upgrade postgres --finish", state.RollbackNode, state.From)
 	}
-	l, err := m.n.Leadership(ctx)
+	l, err := u.n.Leadership(ctx)
 	if err != nil {
 		return err
 	}
 	facts := map[string]Facts{}
-	for name, a := range FactsTask.RunOnAll(ctx, m.n, Request{From: state.To, To: state.From}) {
+	for name, a := range FactsTask.RunOnAll(ctx, u.n, Request{From: state.To, To: state.From}) {
 		if a.Err == nil {
 			facts[name] = a.Value
 		} else if name == state.RollbackNode {
@@ -104,8 +109,8 @@ func (m *Upgrader) checkRollback(ctx context.Context, state upgradeState, discar
 	return decideRollback(state, l.Record.Owner, facts, discard)
 }
 
-func (m *Upgrader) plan(ctx context.Context, _ *node.Node, req api.MajorRequest) (api.Plan, error) {
-	o, err := m.runPreflight(ctx, req)
+func (u *Upgrader) plan(ctx context.Context, _ *node.Node, req api.MajorRequest) (api.Plan, error) {
+	o, err := u.runPreflight(ctx, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -113,9 +118,9 @@ func (m *Upgrader) plan(ctx context.Context, _ *node.Node, req api.MajorRequest)
 }
 
 // describe returns the operator's plan, with its effects and costs.
-func (o preflight) describe(req api.MajorRequest) api.Plan {
-	state := o.state
-	switch o.step {
+func (p preflight) describe(req api.MajorRequest) api.Plan {
+	state := p.state
+	switch p.step {
 	case stepDone:
 		return api.Plan{Title: "Nothing to do"}
 	case stepWait:
@@ -142,52 +147,52 @@ func (o preflight) describe(req api.MajorRequest) api.Plan {
 			Warning: warning,
 		}
 	}
-	p := api.Plan{
-		Title: fmt.Sprintf("Upgrade PostgreSQL %d to %d", o.from, req.To),
+	plan := api.Plan{
+		Title: fmt.Sprintf("Upgrade PostgreSQL %d to %d", p.from, req.To),
 		Steps: []string{
-			fmt.Sprintf("PostgreSQL %d is installed alongside %d, and the upgrade is tested without downtime.", req.To, o.from),
+			fmt.Sprintf("PostgreSQL %d is installed alongside %d, and the upgrade is tested without downtime.", req.To, p.from),
 			"PostgreSQL's tools recreate the schemas as the superuser, and can thereby run functions of the databases' owners.",
 		},
 	}
 	if req.Check {
-		for _, text := range o.losses {
-			p.Steps = append(p.Steps, "The upgrade itself: "+text)
+		for _, text := range p.losses {
+			plan.Steps = append(plan.Steps, "The upgrade itself: "+text)
 		}
-		p.Clients = "They are not affected."
-		return p
+		plan.Clients = "They are not affected."
+		return plan
 	}
-	p.Steps = append(p.Steps,
-		fmt.Sprintf("PostgreSQL stops on all nodes, and %s is upgraded in place.", o.leader),
-		fmt.Sprintf("%s keeps its old data for a rollback (pgha upgrade postgres --back) and is rebuilt from %s.", o.rollbackNode, o.leader),
+	plan.Steps = append(plan.Steps,
+		fmt.Sprintf("PostgreSQL stops on all nodes, and %s is upgraded in place.", p.leader),
+		fmt.Sprintf("%s keeps its old data for a rollback (pgha upgrade postgres --back) and is rebuilt from %s.", p.rollbackNode, p.leader),
 	)
-	p.Steps = append(p.Steps, o.losses...)
-	p.Clients = "Sessions are closed. New connections wait for seconds, regardless of the database's size."
-	p.Warning = fmt.Sprintf("until %s is rebuilt, new commits are only on %s", o.rollbackNode, o.leader)
-	if len(o.remote) > 0 {
-		p.Warning += "; no other site can take over until the whole database is copied again to " + api.OrList(o.remote)
+	plan.Steps = append(plan.Steps, p.losses...)
+	plan.Clients = "Sessions are closed. New connections wait for seconds, regardless of the database's size."
+	plan.Warning = fmt.Sprintf("until %s is rebuilt, new commits are only on %s", p.rollbackNode, p.leader)
+	if len(p.remote) > 0 {
+		plan.Warning += "; no other site can take over until the whole database is copied again to " + api.OrList(p.remote)
 	}
-	return p
+	return plan
 }
 
 // run executes the operation. After an interruption, the steps that must not wait for an operator continue automatically: see
 // [Upgrader.Reconcile] and [Upgrader.RunPhaseLoop].
-func (m *Upgrader) run(ctx context.Context, n *node.Node, run *ops.Run, req api.MajorRequest) (out api.MajorResult, err error) {
-	m.pendingReplies.Add(1)
+func (u *Upgrader) run(ctx context.Context, n *node.Node, run *ops.Run, req api.MajorRequest) (out api.MajorResult, err error) {
+	u.pendingReplies.Add(1)
 	run.AfterReply(func() {
-		m.pendingReplies.Add(-1)
+		u.pendingReplies.Add(-1)
 		n.Wake()
 	})
-	state, _, err := m.state.Fetch(ctx)
+	state, _, err := u.state.Fetch(ctx)
 	if err != nil {
 		return out, err
 	}
 	if state.canAbort() { // this run holds the lock, so the earlier run has ended
 		run.Report("an earlier upgrade was interrupted: returning to PostgreSQL %d first", state.From)
-		if err := m.abortAndWait(ctx, run, errors.New("the command was interrupted")); err != nil {
+		if err := u.abortAndWait(ctx, run, errors.New("the command was interrupted")); err != nil {
 			return out, err
 		}
 	}
-	o, err := m.runPreflight(ctx, req)
+	o, err := u.runPreflight(ctx, req)
 	if err != nil {
 		return out, err
 	}
@@ -195,21 +200,22 @@ func (m *Upgrader) run(ctx context.Context, n *node.Node, run *ops.Run, req api.
 	switch o.step {
 	case stepDone:
 		run.Report("there is nothing to do")
-		return out, nil
 	case stepFinish:
-		return out, m.finish(ctx, run, o)
+		err = u.finish(ctx, run, o)
 	case stepRollback:
-		return out, m.rollBack(ctx, run, o, req.Discard, &out)
+		err = u.rollBack(ctx, run, o, req.Discard, &out)
 	case stepResumeRollback:
-		return out, m.switchToOldVersion(ctx, run, o.state, &out)
+		err = u.switchToOldVersion(ctx, run, o.state, &out)
 	case stepWait:
-		return out, m.waitForCompletion(ctx, run, &out)
+		err = u.waitForCompletion(ctx, run, &out)
+	default:
+		out.From, out.To = o.from, req.To
+		err = u.upgrade(ctx, n, run, o, req, &out)
 	}
-	out.From, out.To = o.from, req.To
-	return out, m.upgrade(ctx, n, run, o, req, &out)
+	return out, err
 }
 
-func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o preflight, req api.MajorRequest, out *api.MajorResult) error {
+func (u *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o preflight, req api.MajorRequest, out *api.MajorResult) error {
 	versions := Request{From: o.from, To: req.To}
 	primary, err := n.Member(o.leader)
 	if err != nil {
@@ -258,18 +264,18 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 		OldID: l.View.SystemID, Changed: o.state.Changed, Since: time.Now().UTC().Truncate(time.Second),
 		Actor: run.Actor(), RemovedSettings: rehearsal.RemovedSettings}
 	run.IfAborted("PostgreSQL %d resumes automatically with its data unchanged: pgha status", versions.From)
-	if err := m.saveState(ctx, state, o.rev, nil); err != nil {
+	if err := u.saveState(ctx, state, o.rev, nil); err != nil {
 		return err
 	}
 	n.Event(api.EventUpgrade, "", run.Actor(), "the upgrade of PostgreSQL %d to %d has begun", versions.From, versions.To)
-	if err := m.cutOver(ctx, n, run, primary); err != nil {
-		return errors.Join(err, m.abortAndWait(ctx, run, err))
+	if err := u.cutOver(ctx, n, run, primary); err != nil {
+		return errors.Join(err, u.abortAndWait(ctx, run, err))
 	}
-	return m.waitForCompletion(ctx, run, out)
+	return u.waitForCompletion(ctx, run, out)
 }
 
 // cutOver runs the steps of the write outage. The caller aborts the upgrade if it fails.
-func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, primary cluster.Member) error {
+func (u *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, primary cluster.Member) error {
 	for name, a := range WaitPreparedTask.RunOnAll(ctx, n, node.None{}) {
 		if a.Err != nil {
 			return fmt.Errorf("prepare %s: %w", name, a.Err)
@@ -277,7 +283,7 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 	}
 	releaseClients := switchover.HoldConnections(ctx, n, run, primary)
 	defer releaseClients()
-	state, err := m.transition(ctx, phasePrepare, func(state *upgradeState) { state.Phase, state.Cutover = phaseHalt, time.Now().UTC() })
+	state, err := u.transition(ctx, phasePrepare, func(state *upgradeState) { state.Phase, state.Cutover = phaseHalt, time.Now().UTC() })
 	if err != nil {
 		return err
 	}
@@ -298,7 +304,7 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 			}
 		}
 	}
-	if _, err := m.transition(ctx, phaseHalt,
+	if _, err := u.transition(ctx, phaseHalt,
 		func(state *upgradeState) { state.Phase, state.Checkpoint = phaseLink, stopped.Checkpoint }); err != nil {
 		return err
 	}
@@ -308,7 +314,7 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 		return err
 	}
 	// From here on the cluster must not return to the old data automatically.
-	if err := m.switchSystemID(ctx, phaseLink, state.OldID, linked.SystemID,
+	if err := u.switchSystemID(ctx, phaseLink, state.OldID, linked.SystemID,
 		func(state *upgradeState) { state.Phase, state.NewID = phaseStart, linked.SystemID }); err != nil {
 		return err
 	}
@@ -318,8 +324,8 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 }
 
 // transition applies change to the stored state if the phase is still from.
-func (m *Upgrader) transition(ctx context.Context, from phase, change func(*upgradeState)) (upgradeState, error) {
-	state, rev, err := m.state.FetchWithRetry(ctx)
+func (u *Upgrader) transition(ctx context.Context, from phase, change func(*upgradeState)) (upgradeState, error) {
+	state, rev, err := u.state.FetchWithRetry(ctx)
 	if err != nil {
 		return state, err
 	}
@@ -327,12 +333,12 @@ func (m *Upgrader) transition(ctx context.Context, from phase, change func(*upgr
 		return state, cluster.Errorf(cluster.CodeConflict, "the upgrade was ended by another command: see pgha events")
 	}
 	change(&state)
-	return state, m.saveState(ctx, state, rev, nil)
+	return state, u.saveState(ctx, state, rev, nil)
 }
 
 // switchSystemID is a transition that atomically replaces the cluster's system identifier.
-func (m *Upgrader) switchSystemID(ctx context.Context, from phase, oldID, newID string, change func(*upgradeState)) error {
-	state, rev, err := m.state.FetchWithRetry(ctx)
+func (u *Upgrader) switchSystemID(ctx context.Context, from phase, oldID, newID string, change func(*upgradeState)) error {
+	state, rev, err := u.state.FetchWithRetry(ctx)
 	if err != nil {
 		return err
 	}
@@ -341,30 +347,30 @@ func (m *Upgrader) switchSystemID(ctx context.Context, from phase, oldID, newID 
 	}
 	change(&state)
 	state.Changed = time.Now().UTC()
-	prefix := patroni.Prefix(m.n.Config.Cluster)
+	prefix := patroni.Prefix(u.n.Config.Cluster)
 	extraOps := []clientv3.Op{clientv3.OpPut(prefix+patroni.KeyInitialize, newID)}
 	// These keys describe the other database and would prevent any promotion.
 	for _, key := range []string{patroni.KeyHistory, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover} {
 		extraOps = append(extraOps, clientv3.OpDelete(prefix+key))
 	}
-	return m.saveState(ctx, state, rev,
+	return u.saveState(ctx, state, rev,
 		[]clientv3.Cmp{clientv3.Compare(clientv3.Value(prefix+patroni.KeyInitialize), "=", oldID)}, extraOps...)
 }
 
 // abortAndWait aborts the upgrade, unless the new version has started, and waits for the old version to serve.
-func (m *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) error {
+func (u *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Minute)
 	defer cancel()
-	if err := m.abort(ctx, api.OneLine(cause.Error())); err != nil {
+	if err := u.abort(ctx, api.OneLine(cause.Error())); err != nil {
 		return err
 	}
-	state, _, err := m.state.FetchWithRetry(ctx)
+	state, _, err := u.state.FetchWithRetry(ctx)
 	if err != nil || state.Phase != phaseAborted {
 		return err
 	}
 	run.Report("rolling back: PostgreSQL %d resumes with its data unchanged", state.From)
 	err = ops.PollUntil(ctx, run, outagePollInterval, "wait for the primary", func(ctx context.Context) (string, bool, error) {
-		l, err := m.n.Leadership(ctx)
+		l, err := u.n.Leadership(ctx)
 		return "", err == nil && l.Serving() != "", nil
 	})
 	if err == nil {
@@ -374,19 +380,19 @@ func (m *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 }
 
 // waitForCompletion reports progress until the upgrade or rollback ends, or this daemon must restart.
-func (m *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
-	wake := switchover.NewPatroniWaker(m.n)
+func (u *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
+	wake := switchover.NewPatroniWaker(u.n)
 	served := false
 	return ops.PollUntil(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL",
 		func(ctx context.Context) (string, bool, error) {
-			state, _, err := m.state.Fetch(ctx)
+			state, _, err := u.state.Fetch(ctx)
 			if err != nil {
 				return "", false, nil // etcd may be restarting
 			}
 			if state.Phase == phaseAborted {
 				return "", false, fmt.Errorf("the upgrade was cancelled: %s", state.AbortReason)
 			}
-			if major := decideMajor(state, m.n.Config.Name); major != 0 && major != m.n.Config.PGMajor() {
+			if major := decideMajor(state, u.n.Config.Name); major != 0 && major != u.n.Config.PGMajor() {
 				out.Again = true
 				return "", true, nil
 			}
@@ -414,40 +420,40 @@ func (m *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api
 }
 
 // rollBack returns the cluster to the old version as of the cutover.
-func (m *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, discard bool, out *api.MajorResult) error {
-	l, err := m.n.Leadership(ctx)
+func (u *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, discard bool, out *api.MajorResult) error {
+	l, err := u.n.Leadership(ctx)
 	if err != nil {
 		return err
 	}
 	state := o.state
 	state.Phase, state.Discard = phasePrepareRollback, discard
-	if err := m.saveState(ctx, state, o.rev, nil); err != nil {
+	if err := u.saveState(ctx, state, o.rev, nil); err != nil {
 		return err
 	}
-	for name, a := range WaitPreparedTask.RunOnAll(ctx, m.n, node.None{}) {
+	for name, a := range WaitPreparedTask.RunOnAll(ctx, u.n, node.None{}) {
 		if a.Err != nil {
 			run.Report("%s: clients may see errors: %v", name, a.Err)
 		}
 	}
 	if l.Serving() != "" {
-		if primary, err := m.n.Member(l.Serving()); err == nil {
-			defer switchover.HoldConnections(ctx, m.n, run, primary)()
+		if primary, err := u.n.Member(l.Serving()); err == nil {
+			defer switchover.HoldConnections(ctx, u.n, run, primary)()
 		}
 	}
-	if state, err = m.transition(ctx, phasePrepareRollback,
+	if state, err = u.transition(ctx, phasePrepareRollback,
 		func(state *upgradeState) { state.Phase, state.LastPrimary = phaseRollbackHalt, l.Record.Owner }); err != nil {
 		return err
 	}
-	m.n.Event(api.EventRecovery, "", run.Actor(), "the rollback to PostgreSQL %d has begun: every write since %s is discarded",
+	u.n.Event(api.EventRecovery, "", run.Actor(), "the rollback to PostgreSQL %d has begun: every write since %s is discarded",
 		state.From, state.Cutover.Format(time.RFC3339))
-	return m.switchToOldVersion(ctx, run, state, out)
+	return u.switchToOldVersion(ctx, run, state, out)
 }
 
 // switchToOldVersion stops the new version everywhere and starts the old version on the rollback node.
-func (m *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state upgradeState, out *api.MajorResult) error {
+func (u *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state upgradeState, out *api.MajorResult) error {
 	run.IfAborted("PostgreSQL %d is stopping: resume with pgha upgrade postgres --back", state.To)
 	run.Report("stopping PostgreSQL %d", state.To)
-	for name, a := range HaltTask.RunOnAll(ctx, m.n, node.None{}) {
+	for name, a := range HaltTask.RunOnAll(ctx, u.n, node.None{}) {
 		// An unreachable node learns from the stored phase that it must not start.
 		if a.Err != nil && name == state.RollbackNode {
 			return fmt.Errorf("stop %s: %w", name, a.Err)
@@ -456,30 +462,30 @@ func (m *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state u
 			run.Report("%s: %v", name, a.Err) // its gate closes before another opens
 		}
 	}
-	if err := m.switchSystemID(ctx, phaseRollbackHalt, state.NewID, state.OldID,
+	if err := u.switchSystemID(ctx, phaseRollbackHalt, state.NewID, state.OldID,
 		func(state *upgradeState) { state.Phase, state.Served = phaseRollbackStart, time.Time{} }); err != nil {
 		return err
 	}
 	run.IfAborted("PostgreSQL %d starts automatically on %s: pgha status", state.From, state.RollbackNode)
 	run.Report("%s: starting PostgreSQL %d with the data that was kept", state.RollbackNode, state.From)
-	return m.waitForCompletion(ctx, run, out)
+	return u.waitForCompletion(ctx, run, out)
 }
 
 // finish removes the old version from all nodes.
-func (m *Upgrader) finish(ctx context.Context, run *ops.Run, o preflight) error {
+func (u *Upgrader) finish(ctx context.Context, run *ops.Run, o preflight) error {
 	state := o.state
 	run.IfAborted("PostgreSQL %d may be removed from some nodes: repeat the command", state.From)
-	for name, a := range RemoveOldTask.RunOnAll(ctx, m.n, Request{From: state.From, To: state.To}) {
+	for name, a := range RemoveOldTask.RunOnAll(ctx, u.n, Request{From: state.From, To: state.To}) {
 		if a.Err != nil {
 			return fmt.Errorf("remove PostgreSQL %d from %s: %w", state.From, name, a.Err)
 		}
 		run.Report("%s: PostgreSQL %d was removed", name, state.From)
 	}
-	if _, err := m.transition(ctx, phaseAwaitFinish,
+	if _, err := u.transition(ctx, phaseAwaitFinish,
 		func(state *upgradeState) { *state = upgradeState{Changed: state.Changed} }); err != nil {
 		return err
 	}
 	run.IfAborted("")
-	m.n.Event(api.EventUpgrade, "", run.Actor(), "PostgreSQL %d was removed; a rollback is no longer possible", state.From)
+	u.n.Event(api.EventUpgrade, "", run.Actor(), "PostgreSQL %d was removed; a rollback is no longer possible", state.From)
 	return nil
 }

@@ -34,27 +34,27 @@ func decideSettings(state upgradeState, set map[string]string) (next map[string]
 }
 
 // adaptSettings applies decideSettings to the cluster.
-func (m *Upgrader) adaptSettings(ctx context.Context, state upgradeState) error {
+func (u *Upgrader) adaptSettings(ctx context.Context, state upgradeState) error {
 	if len(state.RemovedSettings) == 0 {
 		return nil
 	}
-	return m.changeSettings(ctx, func(set map[string]string) (map[string]string, []string, error) {
+	return u.changeSettings(ctx, func(set map[string]string) (map[string]string, []string, error) {
 		next, changed := decideSettings(state, set)
 		return next, changed, nil
 	})
 }
 
 // pruneUnknownSettings removes, after a rollback, the settings that only the new version supports.
-func (m *Upgrader) pruneUnknownSettings(ctx context.Context, state upgradeState) error {
-	self, err := m.n.Member(m.n.Config.Name)
+func (u *Upgrader) pruneUnknownSettings(ctx context.Context, state upgradeState) error {
+	self, err := u.n.Member(u.n.Config.Name)
 	if err != nil {
 		return err
 	}
-	return m.changeSettings(ctx, func(set map[string]string) (next map[string]string, changed []string, err error) {
-		trial := programs.SettingsTrial{Settings: m.n.World().Settings}
+	return u.changeSettings(ctx, func(set map[string]string) (next map[string]string, changed []string, err error) {
+		trial := programs.SettingsTrial{Settings: u.n.World().Settings}
 		next = maps.Clone(set)
 		for trial.Settings.Postgres = next; ; {
-			v, err := programs.TrySettingsTask.RunOn(ctx, m.n, self, trial)
+			v, err := programs.TrySettingsTask.RunOn(ctx, u.n, self, trial)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -81,10 +81,10 @@ func findUnknownSetting(refusal string, set map[string]string) string {
 }
 
 // changeSettings stores the PostgreSQL settings that decide returns, if it reports changes.
-func (m *Upgrader) changeSettings(
+func (u *Upgrader) changeSettings(
 	ctx context.Context, decide func(map[string]string) (next map[string]string, changed []string, err error),
 ) error {
-	store, err := m.n.Store()
+	store, err := u.n.Store()
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (m *Upgrader) changeSettings(
 	next.Postgres = postgres
 	change, _, err := store.ChangeSettings(ctx, before, next, rev, cluster.SettingsChange{Actor: api.ActorPgha, What: changed})
 	if err == nil {
-		m.n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings: %s", change.ID, strings.Join(changed, "; "))
+		u.n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings: %s", change.ID, strings.Join(changed, "; "))
 	}
 	return err
 }

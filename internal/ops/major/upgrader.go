@@ -55,15 +55,15 @@ type Upgrader struct {
 
 // New returns a node's Upgrader.
 func New(n *node.Node, host Host) *Upgrader {
-	m := &Upgrader{n: n, host: host, state: ops.NewStoredState[upgradeState](n, ops.KeyMajor, "the upgrade")}
-	m.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: m.holdReason}
-	return m
+	u := &Upgrader{n: n, host: host, state: ops.NewStoredState[upgradeState](n, ops.KeyMajor, "the upgrade")}
+	u.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: u.holdReason}
+	return u
 }
 
 // Operations returns the major upgrade operation.
-func (m *Upgrader) Operations() []ops.Spec {
+func (u *Upgrader) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Implement(api.OpUpgradeMajor, ops.Lock|ops.DataNode|ops.ReplicaOutage, m.plan, m.run),
+		ops.Implement(api.OpUpgradeMajor, ops.Lock|ops.DataNode|ops.ReplicaOutage, u.plan, u.run),
 	}
 }
 
@@ -94,90 +94,91 @@ type Request struct {
 }
 
 // Serve registers this node's upgrade task handlers.
-func (m *Upgrader) Serve() {
-	FactsTask.Register(m.n, m.gatherFacts)
-	InstallTask.Register(m.n, m.install)
-	RehearseTask.Register(m.n, m.rehearse)
-	WaitPreparedTask.Register(m.n, m.waitPrepared)
-	HaltTask.Register(m.n, m.halt)
-	LinkTask.Register(m.n, m.link)
-	RemoveOldTask.Register(m.n, m.removeOldVersion)
+func (u *Upgrader) Serve() {
+	FactsTask.Register(u.n, u.gatherFacts)
+	InstallTask.Register(u.n, u.install)
+	RehearseTask.Register(u.n, u.rehearse)
+	WaitPreparedTask.Register(u.n, u.waitPrepared)
+	HaltTask.Register(u.n, u.halt)
+	LinkTask.Register(u.n, u.link)
+	RemoveOldTask.Register(u.n, u.removeOldVersion)
 }
 
 // RunPhaseLoop advances the phases that need no operator, while this node owns the gate.
-func (m *Upgrader) RunPhaseLoop(ctx context.Context) error {
+func (u *Upgrader) RunPhaseLoop(ctx context.Context) error {
 	for node.WaitTick(ctx, time.Second) {
-		state := m.state.Cached()
-		if state == nil || state.Phase == "" || state.Phase == phaseAborted || state.canAbort() || !m.host.OwnsGate() {
-			m.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, nil) // finished, or handled by another node
-			m.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, nil)
+		state := u.state.Cached()
+		if state == nil || state.Phase == "" || state.Phase == phaseAborted || state.canAbort() || !u.host.OwnsGate() {
+			u.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, nil) // finished, or handled by another node
+			u.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, nil)
 			continue
 		}
-		err := m.advancePhase(ctx)
+		err := u.advancePhase(ctx)
 		if errors.Is(err, cluster.ErrConflict) {
 			err = nil // retried in the next iteration
 		}
-		m.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, err)
-		if (state.Phase == phaseCopy || state.Phase == phaseAwaitFinish) && m.inPostUpgrade.CompareAndSwap(false, true) {
+		u.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, err)
+		if (state.Phase == phaseCopy || state.Phase == phaseAwaitFinish) && u.inPostUpgrade.CompareAndSwap(false, true) {
 			go func() {
-				defer m.inPostUpgrade.Store(false)
-				m.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, m.runPostUpgrade(ctx))
+				defer u.inPostUpgrade.Store(false)
+				u.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, u.runPostUpgrade(ctx))
 			}()
 		}
 	}
 	return nil
 }
 
-func (m *Upgrader) advancePhase(ctx context.Context) error {
-	state, rev, err := m.state.Fetch(ctx)
+func (u *Upgrader) advancePhase(ctx context.Context) error {
+	state, rev, err := u.state.Fetch(ctx)
 	if err != nil {
 		return nil // retried later
 	}
-	s := m.observeTopology(ctx)
+	s := u.observeTopology(ctx)
 	if next := decideNextPhase(state, s); next != "" { // a second copy matters more than the repository
-		if state.Phase = next; next == phaseCopy {
+		state.Phase = next
+		if next == phaseCopy {
 			state.Served = time.Now().UTC()
 		}
-		return m.saveState(ctx, state, rev, nil)
+		return u.saveState(ctx, state, rev, nil)
 	}
-	if err := errors.Join(m.upgradeRepo(ctx), m.adaptSettings(ctx, state)); err != nil {
+	if err := errors.Join(u.upgradeRepo(ctx), u.adaptSettings(ctx, state)); err != nil {
 		return err
 	}
 	if state.Phase == phaseRollbackFollow && s.replicasReady {
-		if err := m.pruneUnknownSettings(ctx, state); err != nil {
+		if err := u.pruneUnknownSettings(ctx, state); err != nil {
 			return err
 		}
 		state = upgradeState{Changed: state.Changed} // the rollback is complete
-		return m.saveState(ctx, state, rev, nil)
+		return u.saveState(ctx, state, rev, nil)
 	}
 	return nil
 }
 
 // upgradeRepo lets backups continue after a version change, once per system identifier.
-func (m *Upgrader) upgradeRepo(ctx context.Context) error {
-	id := patroni.SystemID(m.n.Config.Postgres.DataDir)
-	m.mu.Lock()
-	done := id == "" || m.repoSystemID == id
-	m.mu.Unlock()
+func (u *Upgrader) upgradeRepo(ctx context.Context) error {
+	id := patroni.SystemID(u.n.Config.Postgres.DataDir)
+	u.mu.Lock()
+	done := id == "" || u.repoSystemID == id
+	u.mu.Unlock()
 	if done {
 		return nil
 	}
-	if err := m.host.UpgradeRepo(ctx); err != nil {
+	if err := u.host.UpgradeRepo(ctx); err != nil {
 		return err
 	}
-	m.mu.Lock()
-	m.repoSystemID = id
-	m.mu.Unlock()
+	u.mu.Lock()
+	u.repoSystemID = id
+	u.mu.Unlock()
 	return nil
 }
 
-func (m *Upgrader) observeTopology(ctx context.Context) (s topology) {
-	l, err := m.n.Leadership(ctx)
+func (u *Upgrader) observeTopology(ctx context.Context) (s topology) {
+	l, err := u.n.Leadership(ctx)
 	if err != nil {
 		return s
 	}
 	s.primary = l.Serving()
-	st := m.n.Status(ctx)
+	st := u.n.Status(ctx)
 	replicas, following, sync := 0, 0, 0
 	for _, member := range st.Members {
 		if member.Role != "data" || member.Name == s.primary {

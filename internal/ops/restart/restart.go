@@ -144,7 +144,8 @@ func observeRestart(ctx context.Context, n *node.Node) (restartObservation, erro
 		m := &h.Members[i]
 		if m.Reachable && m.State == node.StatePatroniUnreachable && m.Postgres != "" { // the status probe has a short timeout
 			pending, err := hasPendingRestart(ctx, n, m.Name)
-			if m.SettingsPending = pending; err != nil {
+			m.SettingsPending = pending
+			if err != nil {
 				o.pendingUnknown = append(o.pendingUnknown, m.Name)
 			}
 		}
@@ -283,7 +284,8 @@ func executePlan(ctx context.Context, n *node.Node, steps *ops.Run, o restartObs
 		}
 		r.Renewed[name] = components
 	}
-	return r, reportStillPending(ctx, n, steps, o, &r)
+	err := reportStillPending(ctx, n, steps, o, &r)
+	return r, err
 }
 
 // reportStillPending reports settings that the restart did not apply. For example, a replica restarted by name cannot lower

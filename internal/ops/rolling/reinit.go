@@ -55,19 +55,23 @@ type copySource struct {
 
 // openCopySource checks that a node can be reinitialized and connects to the primary. The caller must close the result.
 func openCopySource(ctx context.Context, n *node.Node, name string) (s copySource, err error) {
-	if s.Observation, _, err = switchover.Observe(ctx, n); err != nil {
+	s.Observation, _, err = switchover.Observe(ctx, n)
+	if err != nil {
 		return s, err
 	}
 	if err := decideReinit(s.Observation, name); err != nil {
 		return s, err
 	}
-	if s.primary, err = n.Member(s.Leader); err != nil {
+	s.primary, err = n.Member(s.Leader)
+	if err != nil {
 		return s, err
 	}
-	if s.conn, err = n.ConnectPostgres(ctx, s.primary, "postgres"); err != nil {
+	s.conn, err = n.ConnectPostgres(ctx, s.primary, "postgres")
+	if err != nil {
 		return s, fmt.Errorf("connect to the primary %s: %w", s.Leader, err)
 	}
-	if s.bytes, err = sqladmin.Size(ctx, s.conn); err != nil {
+	s.bytes, err = sqladmin.Size(ctx, s.conn)
+	if err != nil {
 		s.close(ctx)
 	}
 	return s, err
@@ -108,7 +112,8 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 		if err != nil {
 			return api.ReinitResult{}, err
 		}
-		if r.Aside = a.Path; r.Aside != "" {
+		r.Aside = a.Path
+		if r.Aside != "" {
 			op.Report("%s: the old data is in %s", req.Node, r.Aside)
 		}
 	}

@@ -123,7 +123,8 @@ func InspectDataDir(dir string) (DataDirInfo, error) {
 		return info, nil
 	}
 	if data, err := fsx.ReadFile(filepath.Join(dir, "PG_VERSION")); err == nil {
-		if info.Major, err = strconv.Atoi(strings.TrimSpace(string(data))); err != nil {
+		info.Major, err = strconv.Atoi(strings.TrimSpace(string(data)))
+		if err != nil {
 			return info, fmt.Errorf("inspect data directory: read %s/PG_VERSION: %w", dir, err)
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {
