@@ -72,67 +72,67 @@ func listen(cfg Config) (*listeners, error) {
 	return p, nil
 }
 
-func (p *listeners) bind(raw, port string, opts ...transport.ListenerOption) (net.Listener, error) {
+func (l *listeners) bind(raw, port string, opts ...transport.ListenerOption) (net.Listener, error) {
 	u, err := parseURL(raw)
 	if err != nil {
 		return nil, fmt.Errorf("%s URL: %w", port, err)
 	}
-	info := p.cfg.tlsInfo()
+	info := l.cfg.tlsInfo()
 	info.MinVersion = tls.VersionTLS13
-	info.HandshakeFailure = p.refused.onHandshakeFailure(port)
+	info.HandshakeFailure = l.refused.onHandshakeFailure(port)
 	// Clients are identified by certificate, which need not list their source address (loopback or a virtual address). Peer
 	// certificates must list it.
 	info.SkipClientSANVerify = port == "client"
-	l, err := transport.NewListenerWithOpts(u.Host, u.Scheme, append(opts, transport.WithTLSInfo(&info))...)
+	listener, err := transport.NewListenerWithOpts(u.Host, u.Scheme, append(opts, transport.WithTLSInfo(&info))...)
 	if err != nil {
 		return nil, fmt.Errorf("listen for %ss: %w", port, err)
 	}
-	return l, nil
+	return listener, nil
 }
 
 // serve starts serving peers immediately, and clients once the member is ready.
-func (p *listeners) serve(es *etcdserver.EtcdServer) error {
+func (l *listeners) serve(es *etcdserver.EtcdServer) error {
 	discardLog := slog.NewLogLogger(slog.DiscardHandler, slog.LevelError) // ignore errors caused by peers and clients
-	p.peers = &http.Server{Handler: etcdhttp.NewPeerHandler(es.Logger(), es), ReadTimeout: 5 * time.Minute, ErrorLog: discardLog}
-	go p.run("peers", p.peers, p.peerListener)
-	if p.clientListener == nil {
+	l.peers = &http.Server{Handler: etcdhttp.NewPeerHandler(es.Logger(), es), ReadTimeout: 5 * time.Minute, ErrorLog: discardLog}
+	go l.run("peers", l.peers, l.peerListener)
+	if l.clientListener == nil {
 		return nil
 	}
 	version := http.NewServeMux()
 	etcdhttp.HandleVersion(version, es)
 	for _, c := range []Caller{CallerNode, CallerPatroni} {
-		d, err := newCallerHandler(p.ctx, es,
-			&interceptor{ctx: p.ctx, es: es, caller: c, prefix: p.cfg.PatroniPrefix, refused: p.refused}, version)
+		d, err := newCallerHandler(l.ctx, es,
+			&interceptor{ctx: l.ctx, es: es, caller: c, prefix: l.cfg.PatroniPrefix, refused: l.refused}, version)
 		if err != nil {
 			return err
 		}
-		p.handlers[c] = d
+		l.handlers[c] = d
 	}
-	p.clients = &http.Server{Handler: p, ReadHeaderTimeout: readHeaderTimeout, ErrorLog: discardLog}
+	l.clients = &http.Server{Handler: l, ReadHeaderTimeout: readHeaderTimeout, ErrorLog: discardLog}
 	go func() {
 		select {
 		case <-es.ReadyNotify():
-			p.run("clients", p.clients, p.clientListener)
-		case <-p.ctx.Done():
+			l.run("clients", l.clients, l.clientListener)
+		case <-l.ctx.Done():
 		}
 	}()
 	return nil
 }
 
-func (p *listeners) run(name string, srv *http.Server, l net.Listener) {
-	err := srv.Serve(l)
+func (l *listeners) run(name string, srv *http.Server, listener net.Listener) {
+	err := srv.Serve(listener)
 	if err != nil && !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
-		p.errc <- fmt.Errorf("serve %s: %w", name, err)
+		l.errc <- fmt.Errorf("serve %s: %w", name, err)
 	}
 }
 
 // ServeHTTP authenticates the client and passes the request to its handler.
-func (p *listeners) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (l *listeners) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	caller, err := CallerNode, error(nil)
-	if p.cfg.Caller != nil {
-		caller, err = p.cfg.Caller(*r.TLS)
+	if l.cfg.Caller != nil {
+		caller, err = l.cfg.Caller(*r.TLS)
 	}
-	d := p.handlers[caller]
+	d := l.handlers[caller]
 	if err == nil && d == nil {
 		err = fmt.Errorf("etcd does not serve %q", caller)
 	}
@@ -141,7 +141,7 @@ func (p *listeners) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if certs := r.TLS.PeerCertificates; len(certs) > 0 {
 			name = certs[0].Subject.CommonName
 		}
-		p.refused.record(name, "client", err.Error(), "if this request is unexpected, "+
+		l.refused.record(name, "client", err.Error(), "if this request is unexpected, "+
 			"check which processes on this host run as the user that owns this certificate")
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
@@ -150,19 +150,19 @@ func (p *listeners) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // close frees the ports and cancels client streams. In-flight requests finish unless shutdown is called.
-func (p *listeners) close() {
-	p.cancel()
-	for _, l := range []net.Listener{p.peerListener, p.clientListener} {
-		if l != nil {
-			_ = l.Close() // it may be closed already
+func (l *listeners) close() {
+	l.cancel()
+	for _, listener := range []net.Listener{l.peerListener, l.clientListener} {
+		if listener != nil {
+			_ = listener.Close() // it may be closed already
 		}
 	}
 }
 
 // shutdown closes connections once they are idle, or when ctx is done.
-func (p *listeners) shutdown(ctx context.Context) {
-	p.close()
-	for _, srv := range []*http.Server{p.clients, p.peers} {
+func (l *listeners) shutdown(ctx context.Context) {
+	l.close()
+	for _, srv := range []*http.Server{l.clients, l.peers} {
 		if srv == nil {
 			continue
 		}
@@ -170,7 +170,7 @@ func (p *listeners) shutdown(ctx context.Context) {
 			_ = srv.Close() // the grace period is over
 		}
 	}
-	for _, d := range p.handlers {
+	for _, d := range l.handlers {
 		d.close()
 	}
 }

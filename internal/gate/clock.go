@@ -16,13 +16,13 @@ type Instant struct {
 	Wall int64
 }
 
-// Add returns m advanced by d on both clocks.
-func (m Instant) Add(d time.Duration) Instant {
-	return Instant{Mono: m.Mono + d, Wall: m.Wall + int64(d)}
+// Add returns i advanced by d on both clocks.
+func (i Instant) Add(d time.Duration) Instant {
+	return Instant{Mono: i.Mono + d, Wall: i.Wall + int64(d)}
 }
 
-// Sub returns the time from o to m on the monotonic clock.
-func (m Instant) Sub(o Instant) time.Duration { return m.Mono - o.Mono }
+// Sub returns the time from o to i on the monotonic clock.
+func (i Instant) Sub(o Instant) time.Duration { return i.Mono - o.Mono }
 
 // Clock reads the host's clocks.
 type Clock interface {

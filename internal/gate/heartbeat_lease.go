@@ -56,11 +56,11 @@ func (m *Machine) NextHeartbeatConfig(now Instant) (cfg HeartbeatConfig, ok bool
 	return cfg, true
 }
 
-// isEquivalent reports whether cfg requests the same behavior as previous.
-func (cfg HeartbeatConfig) isEquivalent(previous HeartbeatConfig) bool {
-	same := cfg.Owner == previous.Owner && cfg.TTL == previous.TTL &&
-		cfg.Revoke == previous.Revoke && slices.Equal(cfg.Peers, previous.Peers)
-	return same && (cfg.TTL == 0 || (cfg.Rev == previous.Rev && cfg.Until == previous.Until))
+// isEquivalent reports whether c requests the same behavior as previous.
+func (c HeartbeatConfig) isEquivalent(previous HeartbeatConfig) bool {
+	same := c.Owner == previous.Owner && c.TTL == previous.TTL &&
+		c.Revoke == previous.Revoke && slices.Equal(c.Peers, previous.Peers)
+	return same && (c.TTL == 0 || (c.Rev == previous.Rev && c.Until == previous.Until))
 }
 
 func (m *Machine) heartbeatConfig(now Instant) (HeartbeatConfig, bool) {

@@ -13,17 +13,17 @@ import (
 )
 
 // EnableBackups enables backups to a temporary directory.
-func (r *Cluster) EnableBackups(t *testing.T) (disable func()) {
+func (c *Cluster) EnableBackups(t *testing.T) (disable func()) {
 	t.Helper()
-	r.MustRun(t, "n1", "backup", "on", "--yes", "--at", DistantBackupTime(), "file://"+RepositoryDir(t))
-	r.AwaitRestorable(t, "n1")
-	return func() { r.MustRun(t, "n1", "backup", "off", "--yes") }
+	c.MustRun(t, "n1", "backup", "on", "--yes", "--at", DistantBackupTime(), "file://"+RepositoryDir(t))
+	c.AwaitRestorable(t, "n1")
+	return func() { c.MustRun(t, "n1", "backup", "off", "--yes") }
 }
 
 // AwaitRestorable waits until the current time is a valid PITR target. A backup is usable from the next full second.
-func (r *Cluster) AwaitRestorable(t *testing.T, host string) {
+func (c *Cluster) AwaitRestorable(t *testing.T, host string) {
 	t.Helper()
-	r.AwaitStatus(t, host, "a time to go back to", func(s api.Status) bool {
+	c.AwaitStatus(t, host, "a time to go back to", func(s api.Status) bool {
 		return s.Backups != nil && !s.Backups.From.IsZero() && time.Now().After(s.Backups.From)
 	})
 }
@@ -58,15 +58,15 @@ func RepositoryDir(t *testing.T) string {
 }
 
 // RecoveryKeyFile saves the cluster's recovery key in a file that all hosts of the lab can read.
-func (r *Cluster) RecoveryKeyFile(t *testing.T, host string) string {
+func (c *Cluster) RecoveryKeyFile(t *testing.T, host string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "key")
-	Must(t, os.WriteFile(path, []byte(r.MustRun(t, host, "backup", "key")), 0o600))
+	Must(t, os.WriteFile(path, []byte(c.MustRun(t, host, "backup", "key")), 0o600))
 	return path
 }
 
 // RestoreTarget returns the primary's current time as an argument for --to.
-func (r *Cluster) RestoreTarget(t *testing.T, host string) string {
+func (c *Cluster) RestoreTarget(t *testing.T, host string) string {
 	t.Helper()
-	return r.Query(t, host, "SELECT clock_timestamp() AT TIME ZONE 'UTC'") + "+00"
+	return c.Query(t, host, "SELECT clock_timestamp() AT TIME ZONE 'UTC'") + "+00"
 }

@@ -35,19 +35,19 @@ func NewBed(t *testing.T, bin string, options ...func(*lab.Options)) *testbed.Be
 	return NewEmpty(t, bin, options...).Bed
 }
 
-func (r *Cluster) createLab(t *testing.T) {
+func (c *Cluster) createLab(t *testing.T) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pgha-bed-")
 	Must(t, err)
 	Must(t, os.Chmod(dir, 0o711)) // the postgres user must be able to traverse it
-	bed, err := testbed.New(t.Context(), dir, r.bin, append(r.options, lab.OneProcessor)...)
+	bed, err := testbed.New(t.Context(), dir, c.bin, append(c.options, lab.OneProcessor)...)
 	Must(t, err)
-	r.Bed, r.dir, r.Writes = bed, dir, nil
+	c.Bed, c.dir, c.Writes = bed, dir, nil
 }
 
 // destroy stops all hosts and deletes their disks. It also fails if a daemon has reported a data race.
-func (r *Cluster) destroy() error {
-	if err := errors.Join(r.Close(), findDataRaces(r.dir), os.RemoveAll(r.dir)); err != nil {
+func (c *Cluster) destroy() error {
+	if err := errors.Join(c.Close(), findDataRaces(c.dir), os.RemoveAll(c.dir)); err != nil {
 		return fmt.Errorf("destroy the lab: %w", err)
 	}
 	return nil
@@ -71,10 +71,10 @@ func findDataRaces(dir string) error {
 	return errors.Join(errs...)
 }
 
-func (r *Cluster) showLogsIfFailed(t *testing.T) {
+func (c *Cluster) showLogsIfFailed(t *testing.T) {
 	t.Helper()
 	if t.Failed() {
-		ShowLogs(t, r.dir)
+		ShowLogs(t, c.dir)
 	}
 }
 

@@ -51,29 +51,29 @@ func New(t *testing.T, bin string, initArgs ...string) *Cluster {
 }
 
 // Create adds the hosts, the cluster and the application's database to an empty lab.
-func (r *Cluster) Create(t *testing.T, initArgs ...string) {
+func (c *Cluster) Create(t *testing.T, initArgs ...string) {
 	t.Helper()
-	if err := r.Three(Within(t, 2*Timeout), initArgs...); err != nil {
+	if err := c.Three(Within(t, 2*Timeout), initArgs...); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.CreateApp(Within(t, Timeout), "n1"); err != nil {
+	if err := c.CreateApp(Within(t, Timeout), "n1"); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // NextID returns the start of an unused range of row IDs.
-func (r *Cluster) NextID() int64 {
-	r.nextID += 1 << 32
-	return r.nextID
+func (c *Cluster) NextID() int64 {
+	c.nextID += 1 << 32
+	return c.nextID
 }
 
 // AwaitHealthy waits until every node reports that the cluster can survive the loss of any node.
-func (r *Cluster) AwaitHealthy(t *testing.T) api.Status {
+func (c *Cluster) AwaitHealthy(t *testing.T) api.Status {
 	t.Helper()
 	var s api.Status
 	for _, h := range []string{"witness", "n2", "n1"} {
 		var err error
-		if s, err = r.WaitHealthy(Within(t, Timeout), h); err != nil {
+		if s, err = c.WaitHealthy(Within(t, Timeout), h); err != nil {
 			t.Fatalf("the cluster is not healthy, asked %s: %v", h, err)
 		}
 	}
@@ -81,7 +81,7 @@ func (r *Cluster) AwaitHealthy(t *testing.T) api.Status {
 }
 
 // AwaitCommit waits until a commit sent after this call is acknowledged.
-func (r *Cluster) AwaitCommit(t *testing.T, w *testbed.Writer) {
+func (c *Cluster) AwaitCommit(t *testing.T, w *testbed.Writer) {
 	t.Helper()
 	if _, err := w.WaitAck(Within(t, Timeout)); err != nil {
 		t.Fatal(err)
@@ -89,18 +89,18 @@ func (r *Cluster) AwaitCommit(t *testing.T, w *testbed.Writer) {
 }
 
 // RequireShortOutage waits for a new commit, and fails the test if any outage lasted much longer than an unobstructed change of primary.
-func (r *Cluster) RequireShortOutage(t *testing.T, w *testbed.Writer) {
+func (c *Cluster) RequireShortOutage(t *testing.T, w *testbed.Writer) {
 	t.Helper()
-	r.AwaitCommit(t, w)
+	c.AwaitCommit(t, w)
 	if gap, from, _ := testbed.LongestOutage(w.Writes()); gap > 20*time.Second {
 		t.Errorf("nobody could write for %s from %s on", gap.Round(time.Millisecond), from.Format(time.StampMilli))
 	}
 }
 
 // BlockReplay stalls WAL replay on a replica: a long query there locks the application's table, which the primary then alters.
-func (r *Cluster) BlockReplay(t *testing.T, replica string) {
+func (c *Cluster) BlockReplay(t *testing.T, replica string) {
 	t.Helper()
-	client := r.ReplicaSession(t, replica)
+	client := c.ReplicaSession(t, replica)
 	_, err := client.Exec(Within(t, Timeout), "SET client_connection_check_interval = 0; BEGIN; SELECT FROM t LIMIT 1")
 	if err == nil { // do not wait for the result
 		client.PgConn().Frontend().SendQuery(&pgproto3.Query{String: "SELECT pg_sleep(1000)"})
@@ -109,13 +109,13 @@ func (r *Cluster) BlockReplay(t *testing.T, replica string) {
 	if err != nil {
 		t.Fatalf("read on %s: %v", replica, err)
 	}
-	r.MustRun(t, replica, "psql", "-d", testbed.AppDatabase, "-Xqc", "ALTER TABLE t ALTER id DROP DEFAULT")
+	c.MustRun(t, replica, "psql", "-d", testbed.AppDatabase, "-Xqc", "ALTER TABLE t ALTER id DROP DEFAULT")
 }
 
 // RequireNoClientErrors fails the test if the writer has seen any error.
-func (r *Cluster) RequireNoClientErrors(t *testing.T, w *testbed.Writer) {
+func (c *Cluster) RequireNoClientErrors(t *testing.T, w *testbed.Writer) {
 	t.Helper()
-	r.AwaitCommit(t, w)
+	c.AwaitCommit(t, w)
 	w.WaitLateAttempts()
 	failed := testbed.Failed(w.Writes())
 	for _, f := range failed[:min(3, len(failed))] {
@@ -127,22 +127,22 @@ func (r *Cluster) RequireNoClientErrors(t *testing.T, w *testbed.Writer) {
 }
 
 // RequireNoLostCommits checks that every acknowledged commit still exists.
-func (r *Cluster) RequireNoLostCommits(t *testing.T) {
+func (c *Cluster) RequireNoLostCommits(t *testing.T) {
 	t.Helper()
-	lost, err := r.LostCommits(Within(t, Timeout), "n1", r.Writes)
+	lost, err := c.LostCommits(Within(t, Timeout), "n1", c.Writes)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(lost) > 0 {
 		safety.LostCommits.Errorf(t, "%d of %d acknowledged commits are lost, the first is %d",
-			len(lost), len(testbed.Acked(r.Writes)), lost[0])
+			len(lost), len(testbed.Acked(c.Writes)), lost[0])
 	}
 }
 
 // MustRun runs a pgha command that must succeed, and returns its output.
-func (r *Cluster) MustRun(t *testing.T, host string, args ...string) string {
+func (c *Cluster) MustRun(t *testing.T, host string, args ...string) string {
 	t.Helper()
-	out, err := r.Pgha(Within(t, Timeout), host, args...)
+	out, err := c.Pgha(Within(t, Timeout), host, args...)
 	if err != nil {
 		t.Fatalf("pgha %s on %s: %v", strings.Join(args, " "), host, err)
 	}
@@ -150,9 +150,9 @@ func (r *Cluster) MustRun(t *testing.T, host string, args ...string) string {
 }
 
 // MustFail runs a pgha command that must fail and print each string in wants.
-func (r *Cluster) MustFail(t *testing.T, host string, args []string, wants ...string) {
+func (c *Cluster) MustFail(t *testing.T, host string, args []string, wants ...string) {
 	t.Helper()
-	out, err := r.Host(host).Command(Within(t, Timeout), r.bin, args...).CombinedOutput()
+	out, err := c.Host(host).Command(Within(t, Timeout), c.bin, args...).CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) {
 		t.Fatalf("pgha %s on %s was not refused (%v): %s", strings.Join(args, " "), host, err, out)
@@ -165,9 +165,9 @@ func (r *Cluster) MustFail(t *testing.T, host string, args []string, wants ...st
 }
 
 // ExitCode runs a pgha command and returns its exit status. It fails the test if the command did not start or was killed.
-func (r *Cluster) ExitCode(t *testing.T, host string, args ...string) int {
+func (c *Cluster) ExitCode(t *testing.T, host string, args ...string) int {
 	t.Helper()
-	code, err := exitCode(r.Host(host).Command(Within(t, Timeout), r.bin, args...))
+	code, err := exitCode(c.Host(host).Command(Within(t, Timeout), c.bin, args...))
 	if err != nil {
 		t.Fatalf("pgha %s on %s: %v", strings.Join(args, " "), host, err)
 	}
@@ -188,9 +188,9 @@ func exitCode(cmd *exec.Cmd) (int, error) {
 }
 
 // AwaitStatus polls host until ok accepts the status.
-func (r *Cluster) AwaitStatus(t *testing.T, host, desc string, ok func(api.Status) bool) api.Status {
+func (c *Cluster) AwaitStatus(t *testing.T, host, desc string, ok func(api.Status) bool) api.Status {
 	t.Helper()
-	s, err := r.WaitStatus(Within(t, Timeout), host, desc, ok)
+	s, err := c.WaitStatus(Within(t, Timeout), host, desc, ok)
 	if err != nil {
 		t.Fatalf("waiting on %s for %s: %v", host, desc, err)
 	}
@@ -198,13 +198,13 @@ func (r *Cluster) AwaitStatus(t *testing.T, host, desc string, ok func(api.Statu
 }
 
 // Session opens a session as the application through a port of a data node.
-func (r *Cluster) Session(t *testing.T, host string, port uint16) *pgx.Conn {
+func (c *Cluster) Session(t *testing.T, host string, port uint16) *pgx.Conn {
 	t.Helper()
-	pool, err := r.CA(host)
+	pool, err := c.CA(host)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := testbed.AppConfig(r.Lab, pool, r.Addr(host), port)
+	cfg, err := testbed.AppConfig(c.Lab, pool, c.Addr(host), port)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,10 +219,10 @@ func (r *Cluster) Session(t *testing.T, host string, port uint16) *pgx.Conn {
 
 // ReplicaSession opens a session on a replica through a host's read-only port. It retries because HAProxy routes to the primary
 // until it has detected a replica.
-func (r *Cluster) ReplicaSession(t *testing.T, host string) (conn *pgx.Conn) {
+func (c *Cluster) ReplicaSession(t *testing.T, host string) (conn *pgx.Conn) {
 	t.Helper()
 	err := testbed.Until(Within(t, Timeout), "port 5433 to lead to a replica", func() error {
-		conn = r.Session(t, host, 5433)
+		conn = c.Session(t, host, 5433)
 		var inRecovery bool
 		err := conn.QueryRow(Within(t, Timeout), "SELECT pg_is_in_recovery()").Scan(&inRecovery)
 		if err == nil && !inRecovery {

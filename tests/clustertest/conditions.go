@@ -19,9 +19,9 @@ func HasCondition(s api.Status, code api.Code, nodes ...string) bool {
 }
 
 // AwaitCondition waits until [HasCondition] holds for the status on a host.
-func (r *Cluster) AwaitCondition(t *testing.T, host string, code api.Code, nodes ...string) api.Status {
+func (c *Cluster) AwaitCondition(t *testing.T, host string, code api.Code, nodes ...string) api.Status {
 	t.Helper()
-	return r.AwaitStatus(t, host, fmt.Sprint("the condition ", code, " ", nodes),
+	return c.AwaitStatus(t, host, fmt.Sprint("the condition ", code, " ", nodes),
 		func(s api.Status) bool { return HasCondition(s, code, nodes...) })
 }
 

@@ -24,9 +24,9 @@ func SignificantFindings(r doctor.Report) []doctor.Finding {
 }
 
 // RunDoctor runs pgha doctor on a host and checks that the exit status matches the worst finding.
-func (r *Cluster) RunDoctor(t *testing.T, host string, args ...string) doctor.Report {
+func (c *Cluster) RunDoctor(t *testing.T, host string, args ...string) doctor.Report {
 	t.Helper()
-	cmd := r.Host(host).Command(Within(t, Timeout), r.bin, append([]string{"doctor", "--json"}, args...)...)
+	cmd := c.Host(host).Command(Within(t, Timeout), c.bin, append([]string{"doctor", "--json"}, args...)...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	code := 0
@@ -48,11 +48,11 @@ func (r *Cluster) RunDoctor(t *testing.T, host string, args ...string) doctor.Re
 }
 
 // AwaitFinding waits until pgha doctor on a host reports a finding that contains each string in wants. Faults take a moment to show.
-func (r *Cluster) AwaitFinding(t *testing.T, host, id string, s doctor.Severity, wants ...string) doctor.Finding {
+func (c *Cluster) AwaitFinding(t *testing.T, host, id string, s doctor.Severity, wants ...string) doctor.Finding {
 	t.Helper()
 	var found doctor.Finding
 	err := testbed.Until(Within(t, Timeout), "a finding about "+id, func() error {
-		report := r.RunDoctor(t, host)
+		report := c.RunDoctor(t, host)
 		for _, f := range report.Findings {
 			if f.ID != id || f.Severity != s {
 				continue
@@ -75,10 +75,10 @@ func (r *Cluster) AwaitFinding(t *testing.T, host, id string, s doctor.Severity,
 }
 
 // AwaitNoFindings waits until pgha doctor on a host reports no SignificantFindings.
-func (r *Cluster) AwaitNoFindings(t *testing.T, host string) {
+func (c *Cluster) AwaitNoFindings(t *testing.T, host string) {
 	t.Helper()
 	err := testbed.Until(Within(t, Timeout), "pgha doctor to find nothing", func() error {
-		if report := r.RunDoctor(t, host); len(SignificantFindings(report)) > 0 {
+		if report := c.RunDoctor(t, host); len(SignificantFindings(report)) > 0 {
 			return errors.New(FormatReport(report))
 		}
 		return nil

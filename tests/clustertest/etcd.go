@@ -18,9 +18,9 @@ import (
 )
 
 // EtcdClient connects to a data node's etcd with the node's own certificate.
-func (r *Cluster) EtcdClient(t *testing.T, host string) *clientv3.Client {
+func (c *Cluster) EtcdClient(t *testing.T, host string) *clientv3.Client {
 	t.Helper()
-	h := r.Host(host)
+	h := c.Host(host)
 	b, err := pki.Dir{Path: h.Path("/var/lib/pgha/pki")}.Bundle(pki.RoleNode)
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func (r *Cluster) EtcdClient(t *testing.T, host string) *clientv3.Client {
 		t.Fatal("the node's certificate has no CA")
 	}
 	const addr = "127.0.0.1:2379" // etcd serves only local clients
-	c, err := clientv3.New(clientv3.Config{
+	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + addr}, Logger: zap.NewNop(), DialTimeout: 10 * time.Second,
 		TLS: &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: pool, ServerName: h.Addr().String(), MinVersion: tls.VersionTLS13},
 		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(RetryEtcdUnavailable),
@@ -45,8 +45,8 @@ func (r *Cluster) EtcdClient(t *testing.T, host string) *clientv3.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() }) // the cluster is shutting down too
-	return c
+	t.Cleanup(func() { _ = client.Close() }) // the cluster is shutting down too
+	return client
 }
 
 // MaxEtcdAttempts limits the attempts of an etcd request that times out or is rejected because of a leader change.

@@ -48,11 +48,11 @@ type Fixture struct {
 }
 
 // CreateWithFixture is Create for a cluster that also has the fixture.
-func (r *Cluster) CreateWithFixture(t *testing.T, initArgs ...string) {
+func (c *Cluster) CreateWithFixture(t *testing.T, initArgs ...string) {
 	t.Helper()
-	r.Settings = FixtureSettings()
-	r.Create(t, initArgs...)
-	r.Fixture = LoadFixture(t, r.Bed, r.bin)
+	c.Settings = FixtureSettings()
+	c.Create(t, initArgs...)
+	c.Fixture = LoadFixture(t, c.Bed, c.bin)
 }
 
 // LoadFixture creates the fixture in a cluster that has FixtureSettings and a data node n1.

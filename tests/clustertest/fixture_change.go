@@ -26,9 +26,9 @@ func (f *Fixture) Read(t *testing.T, v safety.Violation, host, sql string, flags
 }
 
 // Read is Query, but reports missing or corrupt data as a violation.
-func (r *Cluster) Read(t *testing.T, v safety.Violation, host, sql string, flags ...string) string {
+func (c *Cluster) Read(t *testing.T, v safety.Violation, host, sql string, flags ...string) string {
 	t.Helper()
-	out, err := r.query(t, host, sql, flags)
+	out, err := c.query(t, host, sql, flags)
 	mustRead(t, v, err)
 	return out
 }

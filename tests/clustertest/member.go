@@ -12,29 +12,29 @@ import (
 )
 
 // MustJoin joins host to the cluster with a token.
-func (r *Cluster) MustJoin(t *testing.T, host, token string, args ...string) {
+func (c *Cluster) MustJoin(t *testing.T, host, token string, args ...string) {
 	t.Helper()
-	if _, err := r.Join(Within(t, Timeout), host, token, args...); err != nil {
+	if _, err := c.Join(Within(t, Timeout), host, token, args...); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // JoinToken runs a pgha command that prints a join token as JSON, and returns the token.
-func (r *Cluster) JoinToken(t *testing.T, host string, args ...string) string {
+func (c *Cluster) JoinToken(t *testing.T, host string, args ...string) string {
 	t.Helper()
 	var a api.TokenAnswer
-	if err := json.Unmarshal([]byte(r.MustRun(t, host, args...)), &a); err != nil {
+	if err := json.Unmarshal([]byte(c.MustRun(t, host, args...)), &a); err != nil {
 		t.Fatal(err)
 	}
 	return a.Token
 }
 
 // AwaitRemoved waits until a host reports its removal and has closed its ports, then checks the same after a restart.
-func (r *Cluster) AwaitRemoved(t *testing.T, host string, wants ...string) {
+func (c *Cluster) AwaitRemoved(t *testing.T, host string, wants ...string) {
 	t.Helper()
 	check := func(when string) {
 		err := testbed.Until(Within(t, Timeout), host+" to say that it was removed, "+when, func() error {
-			out, err := r.Host(host).Command(Within(t, Timeout), r.bin, "status").CombinedOutput()
+			out, err := c.Host(host).Command(Within(t, Timeout), c.bin, "status").CombinedOutput()
 			if err == nil {
 				return fmt.Errorf("pgha status has succeeded: %s", out)
 			}
@@ -43,7 +43,7 @@ func (r *Cluster) AwaitRemoved(t *testing.T, host string, wants ...string) {
 					return fmt.Errorf("no %q in %s", want, out)
 				}
 			}
-			if code := r.ExitCode(t, host, "status"); code != int(api.Unknown) {
+			if code := c.ExitCode(t, host, "status"); code != int(api.Unknown) {
 				return fmt.Errorf("pgha status has exit status %d", code)
 			}
 			return nil
@@ -53,7 +53,7 @@ func (r *Cluster) AwaitRemoved(t *testing.T, host string, wants ...string) {
 		}
 		for _, port := range []string{"5432", "5433", "5442", "2380"} {
 			err := testbed.Until(Within(t, Timeout), host+" to serve nothing on port "+port, func() error {
-				out, err := r.Host(host).Run(Within(t, Timeout), "ss", "-Hltn", "( sport = :"+port+" )")
+				out, err := c.Host(host).Run(Within(t, Timeout), "ss", "-Hltn", "( sport = :"+port+" )")
 				if err == nil && strings.TrimSpace(out) != "" {
 					err = fmt.Errorf("%s listens: %s", host, out)
 				}
@@ -65,22 +65,22 @@ func (r *Cluster) AwaitRemoved(t *testing.T, host string, wants ...string) {
 		}
 	}
 	check("at first")
-	if err := r.Kill(host); err != nil {
+	if err := c.Kill(host); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Run(Within(t, Timeout), host); err != nil {
+	if err := c.Run(Within(t, Timeout), host); err != nil {
 		t.Fatal(err)
 	}
-	r.AwaitStatus(t, host, "the daemon to answer", func(s api.Status) bool { return s.SeenBy != "" })
+	c.AwaitStatus(t, host, "the daemon to answer", func(s api.Status) bool { return s.SeenBy != "" })
 	check("after a restart")
 }
 
 // JoinSite adds a host behind the link, whose round-trip time becomes rtt, and joins the host to a site.
 // issuer creates the token. Pass --witness in tokenArgs for a witness.
-func (r *Cluster) JoinSite(t *testing.T, issuer, host, site string, rtt time.Duration, tokenArgs ...string) {
+func (c *Cluster) JoinSite(t *testing.T, issuer, host, site string, rtt time.Duration, tokenArgs ...string) {
 	t.Helper()
-	Must(t, r.AddHosts(Within(t, Timeout), host))
-	Must(t, r.Lab.SetRemote(rtt, host))
-	token := r.JoinToken(t, issuer, append([]string{"token", "create", "--json", "--site", site}, tokenArgs...)...)
-	r.MustJoin(t, host, token, tokenArgs...)
+	Must(t, c.AddHosts(Within(t, Timeout), host))
+	Must(t, c.Lab.SetRemote(rtt, host))
+	token := c.JoinToken(t, issuer, append([]string{"token", "create", "--json", "--site", site}, tokenArgs...)...)
+	c.MustJoin(t, host, token, tokenArgs...)
 }

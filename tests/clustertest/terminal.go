@@ -23,7 +23,7 @@ type Terminal struct {
 }
 
 // Terminal runs a pgha command on a host in an 80x24 terminal until the test ends.
-func (r *Cluster) Terminal(t *testing.T, host string, args ...string) *Terminal {
+func (c *Cluster) Terminal(t *testing.T, host string, args ...string) *Terminal {
 	t.Helper()
 	master, tty, err := pty.Open()
 	if err != nil {
@@ -33,7 +33,7 @@ func (r *Cluster) Terminal(t *testing.T, host string, args ...string) *Terminal 
 	if err := pty.Setsize(master, &pty.Winsize{Rows: 24, Cols: 80}); err != nil {
 		t.Fatal(err)
 	}
-	term := &Terminal{screen: vt.NewSafeEmulator(80, 24), pty: master, cmd: r.Host(host).Command(t.Context(), r.bin, args...)}
+	term := &Terminal{screen: vt.NewSafeEmulator(80, 24), pty: master, cmd: c.Host(host).Command(t.Context(), c.bin, args...)}
 	term.cmd.Stdin, term.cmd.Stdout, term.cmd.Stderr = tty, tty, tty
 	term.cmd.Env = append(term.cmd.Env, "TERM=xterm-256color")
 	if err := term.cmd.Start(); err != nil {

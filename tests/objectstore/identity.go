@@ -85,10 +85,10 @@ type Role struct {
 }
 
 // Grant assigns a role to an identity.
-func (o *Store) Grant(clientID string, role Role) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.roles[clientID] = role
+func (s *Store) Grant(clientID string, role Role) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.roles[clientID] = role
 }
 
 func isDelegationRequest(r *http.Request) bool {
@@ -104,13 +104,13 @@ func delegationSecret(clientID, start, expiry string) []byte {
 	return sum[:]
 }
 
-func (o *Store) issueDelegationKey(w http.ResponseWriter, clientID string, body []byte) {
+func (s *Store) issueDelegationKey(w http.ResponseWriter, clientID string, body []byte) {
 	var info struct{ Start, Expiry time.Time }
 	if xml.Unmarshal(body, &info) != nil || time.Until(info.Expiry) > 7*24*time.Hour {
 		w.WriteHeader(http.StatusBadRequest)
 		return
 	}
-	if lifetime := o.roles[clientID].KeyLifetime; lifetime != 0 {
+	if lifetime := s.roles[clientID].KeyLifetime; lifetime != 0 {
 		info.Expiry = time.Now().UTC().Add(lifetime)
 	}
 	start, expiry := info.Start.Format(time.RFC3339), info.Expiry.Format(time.RFC3339)
@@ -121,12 +121,12 @@ func (o *Store) issueDelegationKey(w http.ResponseWriter, clientID string, body 
 }
 
 // identityError returns the error code for a request whose token or SAS is not accepted, or "".
-func (o *Store) identityError(r *http.Request) string {
+func (s *Store) identityError(r *http.Request) string {
 	q := r.URL.Query()
-	role, granted := o.roles[cmp.Or(q.Get("skoid"), bearer(r))]
+	role, granted := s.roles[cmp.Or(q.Get("skoid"), bearer(r))]
 	switch {
 	case !q.Has("sig") && !isDelegationRequest(r):
-	case q.Has("sig") && !o.isValidSAS(q):
+	case q.Has("sig") && !s.isValidSAS(q):
 		return "AuthenticationFailed"
 	case !granted, q.Has("sig") && role.ReadOnly && r.Method != http.MethodGet && r.Method != http.MethodHead:
 		return "AuthorizationPermissionMismatch"
@@ -134,10 +134,10 @@ func (o *Store) identityError(r *http.Request) string {
 	return ""
 }
 
-func (o *Store) isValidSAS(q url.Values) bool {
+func (s *Store) isValidSAS(q url.Values) bool {
 	mac := hmac.New(sha256.New, delegationSecret(q.Get("skoid"), q.Get("skt"), q.Get("ske")))
 	fmt.Fprintf(mac, "%s\n%s\n%s\n/blob%s\n%s\n%s\n%s\n%s\n%s\n%s\n\n\n\n\n%s\n%s\n%s\n\n\n\n\n\n\n",
-		q.Get("sp"), q.Get("st"), q.Get("se"), strings.TrimSuffix(o.base, "/"),
+		q.Get("sp"), q.Get("st"), q.Get("se"), strings.TrimSuffix(s.base, "/"),
 		q.Get("skoid"), q.Get("sktid"), q.Get("skt"), q.Get("ske"), q.Get("sks"), q.Get("skv"), q.Get("spr"), q.Get("sv"), q.Get("sr"))
 	now := time.Now().UTC().Format(time.RFC3339) // sorts like the time
 	return q.Get("sig") == base64.StdEncoding.EncodeToString(mac.Sum(nil)) && q.Get("st") <= now && now < min(q.Get("se"), q.Get("ske"))

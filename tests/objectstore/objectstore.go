@@ -62,43 +62,43 @@ func New(t *testing.T, protocol Protocol, base string) *Store {
 }
 
 // FailWith makes all requests fail with a protocol error code. "" restores normal operation.
-func (o *Store) FailWith(code string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.errorCode = code
+func (s *Store) FailWith(code string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.errorCode = code
 }
 
 // Override answers requests with this method and path suffix with a fixed status and no body. An empty method ends that.
-func (o *Store) Override(method, suffix string, status int) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.override = override{method, suffix, status}
+func (s *Store) Override(method, suffix string, status int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.override = override{method, suffix, status}
 }
 
 // AcceptOnlyKey makes an S3 store reject all other access key IDs.
-func (o *Store) AcceptOnlyKey(id string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.acceptedKeyID = id
+func (s *Store) AcceptOnlyKey(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.acceptedKeyID = id
 }
 
 // SetModified sets the modification time that an Azure store lists for all blobs.
-func (o *Store) SetModified(at time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.listedTime = at.UTC().Format(http.TimeFormat)
+func (s *Store) SetModified(at time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.listedTime = at.UTC().Format(http.TimeFormat)
 }
 
 // Hang makes the store accept requests but not respond until resume is called.
-func (o *Store) Hang() (resume func()) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (s *Store) Hang() (resume func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	resumed := make(chan struct{})
-	o.resumed = resumed
+	s.resumed = resumed
 	return sync.OnceFunc(func() {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.resumed = nil
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.resumed = nil
 		close(resumed)
 	})
 }
@@ -126,14 +126,14 @@ type listResponse struct {
 }
 
 // ServeHTTP implements http.Handler.
-func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return // the client disconnected
 	}
-	o.mu.Lock()
-	resumed := o.resumed
-	o.mu.Unlock()
+	s.mu.Lock()
+	resumed := s.resumed
+	s.mu.Unlock()
 	if resumed != nil {
 		select {
 		case <-resumed:
@@ -141,63 +141,63 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	errorCode := cmp.Or(o.errorCode, o.identityError(r))
-	if o.acceptedKeyID != "" && !strings.Contains(r.Header.Get("Authorization"), "Credential="+o.acceptedKeyID+"/") {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	errorCode := cmp.Or(s.errorCode, s.identityError(r))
+	if s.acceptedKeyID != "" && !strings.Contains(r.Header.Get("Authorization"), "Credential="+s.acceptedKeyID+"/") {
 		errorCode = "InvalidAccessKeyId"
 	}
 	query := r.URL.Query()
-	name, inside := strings.CutPrefix(strings.TrimSuffix(r.URL.Path, "/")+"/", o.base)
+	name, inside := strings.CutPrefix(strings.TrimSuffix(r.URL.Path, "/")+"/", s.base)
 	name = strings.TrimSuffix(name, "/")
 	switch {
-	case r.Method == o.override.method && strings.HasSuffix(name, o.override.suffix):
+	case r.Method == s.override.method && strings.HasSuffix(name, s.override.suffix):
 		w.Header().Set("Content-Length", "0")
 		w.Header().Set("Last-Modified", time.Unix(1e9, 0).UTC().Format(http.TimeFormat))
-		w.WriteHeader(o.override.status)
+		w.WriteHeader(s.override.status)
 	case errorCode != "":
 		status := http.StatusForbidden
 		if strings.HasPrefix(errorCode, "NoSuch") || strings.HasSuffix(errorCode, "NotFound") {
 			status = http.StatusNotFound
 		}
-		if o.protocol == Azure {
+		if s.protocol == Azure {
 			w.Header().Set("X-Ms-Error-Code", errorCode) // a response to HEAD has no body
 		}
 		w.WriteHeader(status)
 		_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", errorCode)
 	case isDelegationRequest(r):
-		o.issueDelegationKey(w, bearer(r), body)
+		s.issueDelegationKey(w, bearer(r), body)
 	case !inside || r.Header.Get("Authorization") == "" && !query.Has("sig"):
-		o.t.Errorf("%s %s: not in the bucket, or without a signature", r.Method, r.URL)
+		s.t.Errorf("%s %s: not in the bucket, or without a signature", r.Method, r.URL)
 		w.WriteHeader(http.StatusBadRequest)
 	case r.Method == http.MethodGet && (query.Has("list-type") || query.Get("comp") == "list"):
-		o.list(w, query.Get("prefix"), query.Get("delimiter"))
+		s.list(w, query.Get("prefix"), query.Get("delimiter"))
 	case r.Method == http.MethodPut && (r.URL.RawQuery == "" || query.Has("sig") && !query.Has("comp")):
-		o.objects[name] = body
+		s.objects[name] = body
 		w.WriteHeader(http.StatusCreated)
 	case r.Method == http.MethodPost && query.Has("delete"):
 		var names struct{ Object []struct{ Key string } }
 		if err := xml.Unmarshal(body, &names); err != nil {
-			o.t.Errorf("delete: %v", err)
+			s.t.Errorf("delete: %v", err)
 		}
 		for _, object := range names.Object {
-			delete(o.objects, object.Key)
+			delete(s.objects, object.Key)
 		}
 		_, _ = io.WriteString(w, "<DeleteResult></DeleteResult>")
 	case r.Method == http.MethodPost && query.Get("comp") == "batch":
-		o.deleteBatch(w, string(body))
+		s.deleteBatch(w, string(body))
 	case r.Method == http.MethodDelete:
-		delete(o.objects, name)
+		delete(s.objects, name)
 		w.WriteHeader(http.StatusAccepted)
 	case r.Method == http.MethodGet, r.Method == http.MethodHead:
-		data, exists := o.objects[name]
+		data, exists := s.objects[name]
 		if !exists {
 			w.WriteHeader(http.StatusNotFound)
 			return
 		}
 		http.ServeContent(w, r, "", time.Unix(1e9, 0), strings.NewReader(string(data)))
 	default:
-		o.t.Errorf("%s %s is not known", r.Method, r.URL)
+		s.t.Errorf("%s %s is not known", r.Method, r.URL)
 		w.WriteHeader(http.StatusNotImplemented)
 	}
 }
@@ -205,21 +205,21 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 var batchedDelete = regexp.MustCompile(`DELETE ([^ ?]+)`)
 
 // deleteBatch answers Azure's Blob Batch request, which pgBackRest 2.60 uses.
-func (o *Store) deleteBatch(w http.ResponseWriter, body string) {
+func (s *Store) deleteBatch(w http.ResponseWriter, body string) {
 	w.Header().Set("Content-Type", "multipart/mixed; boundary=part")
 	w.WriteHeader(http.StatusAccepted)
 	for i, request := range batchedDelete.FindAllStringSubmatch(body, -1) {
-		delete(o.objects, strings.TrimPrefix(request[1], o.base))
+		delete(s.objects, strings.TrimPrefix(request[1], s.base))
 		fmt.Fprintf(w, "--part\r\nContent-Type: application/http\r\nContent-ID: %d\r\n\r\nHTTP/1.1 202 Accepted\r\n\r\n\r\n", i)
 	}
 	fmt.Fprint(w, "--part--\r\n")
 }
 
-func (o *Store) list(w io.Writer, prefix, delimiter string) {
+func (s *Store) list(w io.Writer, prefix, delimiter string) {
 	var out listResponse
-	out.XMLName.Local = map[Protocol]string{S3: "ListBucketResult", Azure: "EnumerationResults"}[o.protocol]
+	out.XMLName.Local = map[Protocol]string{S3: "ListBucketResult", Azure: "EnumerationResults"}[s.protocol]
 	var dirs []string
-	for name, data := range o.objects {
+	for name, data := range s.objects {
 		rest, below := strings.CutPrefix(name, prefix)
 		if !below {
 			continue
@@ -240,7 +240,7 @@ func (o *Store) list(w io.Writer, prefix, delimiter string) {
 			}
 		}{Name: name})
 		p := &out.Blobs.Blob[len(out.Blobs.Blob)-1].Properties
-		p.Modified, p.Size = cmp.Or(o.listedTime, "Mon, 21 Dec 2026 14:00:00 GMT"), len(data)
+		p.Modified, p.Size = cmp.Or(s.listedTime, "Mon, 21 Dec 2026 14:00:00 GMT"), len(data)
 	}
 	slices.Sort(dirs)
 	for _, dir := range slices.Compact(dirs) {
@@ -271,10 +271,10 @@ func SelfSignedCert(t *testing.T) (tls.Certificate, string) {
 }
 
 // Serve serves the store over TLS on a listener until the test ends.
-func (o *Store) Serve(l net.Listener, cert tls.Certificate) {
-	s := httptest.NewUnstartedServer(o)
-	_ = s.Listener.Close()
-	s.Listener, s.TLS = l, &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}
-	s.StartTLS()
-	o.t.Cleanup(s.Close)
+func (s *Store) Serve(l net.Listener, cert tls.Certificate) {
+	server := httptest.NewUnstartedServer(s)
+	_ = server.Listener.Close()
+	server.Listener, server.TLS = l, &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}
+	server.StartTLS()
+	s.t.Cleanup(server.Close)
 }

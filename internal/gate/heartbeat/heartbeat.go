@@ -102,168 +102,168 @@ func New(c Config) *Agent {
 }
 
 // SetMembership applies s. Call it again after every change.
-func (h *Agent) SetMembership(s Membership) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.m == nil {
-		h.m = gate.NewHeartbeatMachine(s.Self, h.cfg.Clock.Now())
+func (a *Agent) SetMembership(s Membership) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.m == nil {
+		a.m = gate.NewHeartbeatMachine(s.Self, a.cfg.Clock.Now())
 	}
 	var errs []error
-	if h.conn == nil || h.membership.Listen != s.Listen {
+	if a.conn == nil || a.membership.Listen != s.Listen {
 		conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.Listen))
 		if err != nil {
 			errs = append(errs, fmt.Errorf("listen: %w", err))
 		} else {
-			if h.conn != nil {
-				_ = h.conn.Close()
+			if a.conn != nil {
+				_ = a.conn.Close()
 			}
-			h.conn = conn
-			go h.receive(conn)
+			a.conn = conn
+			go a.receive(conn)
 		}
 	}
-	if s.PostgresPort != 0 && h.kernel == nil {
-		k, err := h.cfg.OpenKernel(s.PostgresPort)
+	if s.PostgresPort != 0 && a.kernel == nil {
+		k, err := a.cfg.OpenKernel(s.PostgresPort)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("open nftables: %w", err))
 		}
-		h.kernel = k
+		a.kernel = k
 	}
-	if h.membership.Secret != nil && !bytes.Equal(h.membership.Secret, s.Secret) {
-		h.previousSecret, h.rotatedAt = h.membership.Secret, h.cfg.Clock.Now()
+	if a.membership.Secret != nil && !bytes.Equal(a.membership.Secret, s.Secret) {
+		a.previousSecret, a.rotatedAt = a.membership.Secret, a.cfg.Clock.Now()
 	}
-	h.membership, h.problem = s, errors.Join(errs...)
-	h.wake()
-	return h.problem
+	a.membership, a.problem = s, errors.Join(errs...)
+	a.wake()
+	return a.problem
 }
 
 // Configure applies a configuration from the daemon.
-func (h *Agent) Configure(cfg gate.HeartbeatConfig) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.m == nil {
+func (a *Agent) Configure(cfg gate.HeartbeatConfig) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.m == nil {
 		return
 	}
-	h.m.Tick(h.cfg.Clock.Now())
-	h.m.Configure(cfg)
-	h.wake()
+	a.m.Tick(a.cfg.Clock.Now())
+	a.m.Configure(cfg)
+	a.wake()
 }
 
-func (h *Agent) wake() {
+func (a *Agent) wake() {
 	select {
-	case h.kick <- struct{}{}:
+	case a.kick <- struct{}{}:
 	default:
 	}
 }
 
 // Run sends heartbeats until ctx is done.
-func (h *Agent) Run(ctx context.Context) {
+func (a *Agent) Run(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			if h.conn != nil {
-				_ = h.conn.Close()
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			if a.conn != nil {
+				_ = a.conn.Close()
 			}
 			return
 		case <-t.C:
-		case <-h.kick:
+		case <-a.kick:
 		}
-		t.Reset(h.tick())
+		t.Reset(a.tick())
 	}
 }
 
 // tick sends the requests that are due and returns the delay before the next tick.
-func (h *Agent) tick() time.Duration {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.m == nil {
+func (a *Agent) tick() time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.m == nil {
 		return time.Minute
 	}
-	now := h.cfg.Clock.Now()
-	due := h.m.TickDue(now)
-	h.m.Tick(now)
-	for n, req := range h.pending {
+	now := a.cfg.Clock.Now()
+	due := a.m.TickDue(now)
+	a.m.Tick(now)
+	for n, req := range a.pending {
 		if now.Sub(req.sent) > gate.MaxHeartbeatTTL {
-			delete(h.pending, n)
+			delete(a.pending, n)
 		}
 	}
-	peers, cfg := h.m.RenewTargets(now)
+	peers, cfg := a.m.RenewTargets(now)
 	for _, name := range peers {
-		if now.Sub(h.lastSent[name]) >= gate.HeartbeatInterval*9/10 { // configurations and replies trigger extra ticks
-			h.sendRequest(name, now, message{Rev: cfg.Rev, TTL: cfg.TTL})
-			h.detector.recordRequest(due)
+		if now.Sub(a.lastSent[name]) >= gate.HeartbeatInterval*9/10 { // configurations and replies trigger extra ticks
+			a.sendRequest(name, now, message{Rev: cfg.Rev, TTL: cfg.TTL})
+			a.detector.recordRequest(due)
 		}
 	}
-	revokers, cfg := h.m.RevokeTargets(now)
+	revokers, cfg := a.m.RevokeTargets(now)
 	for _, name := range revokers {
-		h.sendRequest(name, now, message{Rev: cfg.Rev, TTL: cfg.TTL, Owner: cfg.Owner})
+		a.sendRequest(name, now, message{Rev: cfg.Rev, TTL: cfg.TTL, Owner: cfg.Owner})
 	}
-	if len(revokers) > 0 && h.loggedRevokeRev != cfg.Rev {
-		h.loggedRevokeRev = cfg.Rev
-		h.cfg.Log.Info("the primary's host is unresponsive: asking the other members to revoke its heartbeat lease",
+	if len(revokers) > 0 && a.loggedRevokeRev != cfg.Rev {
+		a.loggedRevokeRev = cfg.Rev
+		a.cfg.Log.Info("the primary's host is unresponsive: asking the other members to revoke its heartbeat lease",
 			"owner", cfg.Owner, "revision", cfg.Rev, "others", revokers)
 	}
-	if h.isMeasuring() {
-		h.pingMembers(due, now, len(peers) > 0)
+	if a.isMeasuring() {
+		a.pingMembers(due, now, len(peers) > 0)
 	}
-	h.report(now)
-	delay := h.m.ScheduleTick(h.isMeasuring(), now)
-	if h.isMeasuring() && h.isReplyOverdue(now) {
+	a.report(now)
+	delay := a.m.ScheduleTick(a.isMeasuring(), now)
+	if a.isMeasuring() && a.isReplyOverdue(now) {
 		delay = min(delay, gate.HeartbeatInterval) // to time the end of the gap
 	}
 	return delay
 }
 
 // isReplyOverdue reports whether the latest requests are all unanswered.
-func (h *Agent) isReplyOverdue(now gate.Instant) bool {
-	return h.detector.since != (gate.Instant{}) && now.Sub(h.detector.since) >= gate.MeasureInterval/2
+func (a *Agent) isReplyOverdue(now gate.Instant) bool {
+	return a.detector.since != (gate.Instant{}) && now.Sub(a.detector.since) >= gate.MeasureInterval/2
 }
 
-func (h *Agent) isMeasuring() bool { return h.membership.PostgresPort != 0 }
+func (a *Agent) isMeasuring() bool { return a.membership.PostgresPort != 0 }
 
 // pingMembers pings all peers, so that one failed peer does not count as a gap, and pings faster while none replies. An owner
 // pings unlisted peers as often as listed peers, so that they know it is alive.
-func (h *Agent) pingMembers(due, now gate.Instant, owner bool) {
+func (a *Agent) pingMembers(due, now gate.Instant, owner bool) {
 	interval := gate.MeasureInterval * 9 / 10
-	if owner || h.isReplyOverdue(now) {
+	if owner || a.isReplyOverdue(now) {
 		interval = gate.HeartbeatInterval * 9 / 10
 	}
-	for _, m := range h.membership.Members {
-		if now.Sub(h.lastSent[m.Name]) >= interval {
-			h.sendRequest(m.Name, now, message{})
-			h.detector.recordRequest(due)
+	for _, m := range a.membership.Members {
+		if now.Sub(a.lastSent[m.Name]) >= interval {
+			a.sendRequest(m.Name, now, message{})
+			a.detector.recordRequest(due)
 		}
 	}
 }
 
-// sendRequest sends m to a member. h.mu must be held.
-func (h *Agent) sendRequest(name string, now gate.Instant, m message) {
-	h.lastID++
-	m.ID = h.lastID
-	i := slices.IndexFunc(h.membership.Members, func(m Member) bool { return m.Name == name })
-	h.lastSent[name] = now
-	if i < 0 || h.conn == nil || h.membership.Members[i].Key == nil {
+// sendRequest sends m to a member. a.mu must be held.
+func (a *Agent) sendRequest(name string, now gate.Instant, m message) {
+	a.lastID++
+	m.ID = a.lastID
+	i := slices.IndexFunc(a.membership.Members, func(m Member) bool { return m.Name == name })
+	a.lastSent[name] = now
+	if i < 0 || a.conn == nil || a.membership.Members[i].Key == nil {
 		return
 	}
-	h.pending[m.ID] = request{name, now, m}
-	h.send(h.membership.Members[i].Key, h.membership.Members[i].Addr, m)
+	a.pending[m.ID] = request{name, now, m}
+	a.send(a.membership.Members[i].Key, a.membership.Members[i].Addr, m)
 }
 
-func (h *Agent) send(key []byte, to netip.AddrPort, m message) {
-	p, err := signPacket(key, h.membership.Self, m)
+func (a *Agent) send(key []byte, to netip.AddrPort, m message) {
+	p, err := signPacket(key, a.membership.Self, m)
 	if err == nil {
-		_, err = h.conn.WriteToUDPAddrPort(p, to)
+		_, err = a.conn.WriteToUDPAddrPort(p, to)
 	}
 	if err != nil { // for example, the network is down; this shows up as a gap
-		h.cfg.Log.Debug("cannot send a heartbeat", "to", to, "err", err)
+		a.cfg.Log.Debug("cannot send a heartbeat", "to", to, "err", err)
 	}
 }
 
 // receive handles incoming packets until conn is closed.
-func (h *Agent) receive(conn *net.UDPConn) {
+func (a *Agent) receive(conn *net.UDPConn) {
 	buf := make([]byte, maxPacketSize+1)
 	for {
 		n, from, err := conn.ReadFromUDPAddrPort(buf)
@@ -273,7 +273,7 @@ func (h *Agent) receive(conn *net.UDPConn) {
 		if err != nil || n > maxPacketSize {
 			continue // an ICMP error for an earlier packet, or a foreign packet
 		}
-		h.handlePacket(buf[:n], netip.AddrPortFrom(from.Addr().Unmap(), from.Port()))
+		a.handlePacket(buf[:n], netip.AddrPortFrom(from.Addr().Unmap(), from.Port()))
 	}
 }
 
@@ -282,77 +282,77 @@ func (h *Agent) receive(conn *net.UDPConn) {
 const previousSecretTTL = 10 * time.Minute
 
 // handlePacket authenticates a packet and dispatches it.
-func (h *Agent) handlePacket(p []byte, from netip.AddrPort) {
+func (a *Agent) handlePacket(p []byte, from netip.AddrPort) {
 	name, err := parseSender(p)
 	if err != nil {
 		return
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	i := slices.IndexFunc(h.membership.Members, func(m Member) bool { return m.Name == name && m.Addr.Addr() == from.Addr() })
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	i := slices.IndexFunc(a.membership.Members, func(m Member) bool { return m.Name == name && m.Addr.Addr() == from.Addr() })
 	if i < 0 {
 		return
 	}
-	now := h.cfg.Clock.Now()
-	if m, err := verifyPacket(DeriveKey(h.membership.Secret, name), p, name); err == nil && !m.IsReply {
-		h.m.Tick(now)
-		h.handleRequest(name, from, h.membership.Secret, m, now)
+	now := a.cfg.Clock.Now()
+	if m, err := verifyPacket(DeriveKey(a.membership.Secret, name), p, name); err == nil && !m.IsReply {
+		a.m.Tick(now)
+		a.handleRequest(name, from, a.membership.Secret, m, now)
 		return
 	}
-	if m, err := verifyPacket(h.membership.Members[i].Key, p, name); err == nil && m.IsReply {
-		h.m.Tick(now)
-		h.handleReply(name, m, now)
+	if m, err := verifyPacket(a.membership.Members[i].Key, p, name); err == nil && m.IsReply {
+		a.m.Tick(now)
+		a.handleReply(name, m, now)
 		return
 	}
-	if h.previousSecret == nil || now.Sub(h.rotatedAt) >= previousSecretTTL {
+	if a.previousSecret == nil || now.Sub(a.rotatedAt) >= previousSecretTTL {
 		return
 	}
-	if m, err := verifyPacket(DeriveKey(h.previousSecret, name), p, name); err == nil && !m.IsReply {
-		h.m.Tick(now)
-		h.handleRequest(name, from, h.previousSecret, m, now)
+	if m, err := verifyPacket(DeriveKey(a.previousSecret, name), p, name); err == nil && !m.IsReply {
+		a.m.Tick(now)
+		a.handleRequest(name, from, a.previousSecret, m, now)
 	}
 }
 
 // handleRequest replies to a request with the secret that authenticated it.
-func (h *Agent) handleRequest(name string, from netip.AddrPort, secret []byte, req message, now gate.Instant) {
-	reply := message{IsReply: true, ID: req.ID, Clock: now.Mono, StaleKey: !bytes.Equal(secret, h.membership.Secret)}
+func (a *Agent) handleRequest(name string, from netip.AddrPort, secret []byte, req message, now gate.Instant) {
+	reply := message{IsReply: true, ID: req.ID, Clock: now.Mono, StaleKey: !bytes.Equal(secret, a.membership.Secret)}
 	switch {
 	case req.TTL == 0:
-		h.m.RecordRequest(name, now)
+		a.m.RecordRequest(name, now)
 	case req.Owner != "":
-		if reply.Left, reply.OK = h.m.Revoke(req.Owner, req.Rev, req.TTL, now); h.loggedRevokeRev != req.Rev {
-			h.loggedRevokeRev = req.Rev
-			h.cfg.Log.Info("asked to revoke the heartbeat lease of an unresponsive primary", "by", name, "owner", req.Owner,
+		if reply.Left, reply.OK = a.m.Revoke(req.Owner, req.Rev, req.TTL, now); a.loggedRevokeRev != req.Rev {
+			a.loggedRevokeRev = req.Rev
+			a.cfg.Log.Info("asked to revoke the heartbeat lease of an unresponsive primary", "by", name, "owner", req.Owner,
 				"revision", req.Rev, "closes", reply.OK, "over_in", reply.Left)
 		}
 	default:
-		reply.OK = h.m.Grant(name, req.Rev, req.TTL, now)
+		reply.OK = a.m.Grant(name, req.Rev, req.TTL, now)
 	}
-	h.send(DeriveKey(secret, name), from, reply)
+	a.send(DeriveKey(secret, name), from, reply)
 }
 
-func (h *Agent) handleReply(name string, reply message, now gate.Instant) {
-	req, ok := h.pending[reply.ID]
+func (a *Agent) handleReply(name string, reply message, now gate.Instant) {
+	req, ok := a.pending[reply.ID]
 	if !ok || req.to != name {
 		return // late or duplicate
 	}
-	delete(h.pending, reply.ID)
+	delete(a.pending, reply.ID)
 	if !reply.StaleKey { // otherwise StaleKeys soon makes the daemon fetch the new key
-		h.lastReply[name] = now
+		a.lastReply[name] = now
 	}
-	h.m.RecordReply(name, now)
-	if gap := h.detector.recordReply(name, reply.Clock, req.sent, now); gap >= minGap {
-		h.gaps = append(h.gaps, Gap{At: time.Unix(0, now.Wall), For: gap})
-		h.gaps = h.gaps[max(0, len(h.gaps)-maxGaps):]
-		h.wake()
+	a.m.RecordReply(name, now)
+	if gap := a.detector.recordReply(name, reply.Clock, req.sent, now); gap >= minGap {
+		a.gaps = append(a.gaps, Gap{At: time.Unix(0, now.Wall), For: gap})
+		a.gaps = a.gaps[max(0, len(a.gaps)-maxGaps):]
+		a.wake()
 	}
 	switch {
 	case !reply.OK:
 	case req.Owner != "":
-		h.m.HandleRevoked(name, req.Rev, reply.Left, now)
-		h.wake()
+		a.m.HandleRevoked(name, req.Rev, reply.Left, now)
+		a.wake()
 	default:
-		h.applyGrant(name, req, now)
+		a.applyGrant(name, req, now)
 	}
 }
 
@@ -360,41 +360,41 @@ func (h *Agent) handleReply(name string, reply message, now gate.Instant) {
 const maxGaps = 100
 
 // applyGrant extends the heartbeat lease in the kernel.
-func (h *Agent) applyGrant(name string, req request, now gate.Instant) {
-	until, ok := h.m.HandleGrant(name, req.sent, req.TTL, now)
-	if !ok || h.kernel == nil || until.Sub(h.m.Expiry()) < gate.HeartbeatInterval/2 {
+func (a *Agent) applyGrant(name string, req request, now gate.Instant) {
+	until, ok := a.m.HandleGrant(name, req.sent, req.TTL, now)
+	if !ok || a.kernel == nil || until.Sub(a.m.Expiry()) < gate.HeartbeatInterval/2 {
 		return // another peer has just extended it
 	}
-	if err := h.kernel.RenewHeartbeat(context.Background(), until); err != nil {
-		h.problem = err
+	if err := a.kernel.RenewHeartbeat(context.Background(), until); err != nil {
+		a.problem = err
 		return
 	}
-	h.problem = nil
-	h.m.SetExpiry(until)
+	a.problem = nil
+	a.m.SetExpiry(until)
 }
 
 // staleKeyTimeout is how long a member may be silent before its key is reported as stale.
 const staleKeyTimeout = 2 * time.Second
 
-// report sends the daemon a report if the state has changed. h.mu must be held.
-func (h *Agent) report(now gate.Instant) {
-	r := Report{Status: h.m.Status(now), Gaps: h.gaps}
-	if h.problem != nil {
-		r.Problem = h.problem.Error()
+// report sends the daemon a report if the state has changed. a.mu must be held.
+func (a *Agent) report(now gate.Instant) {
+	r := Report{Status: a.m.Status(now), Gaps: a.gaps}
+	if a.problem != nil {
+		r.Problem = a.problem.Error()
 	}
-	for _, m := range h.membership.Members {
-		if h.isMeasuring() && now.Sub(h.lastReply[m.Name]) > staleKeyTimeout {
+	for _, m := range a.membership.Members {
+		if a.isMeasuring() && now.Sub(a.lastReply[m.Name]) > staleKeyTimeout {
 			r.StaleKeys = append(r.StaleKeys, m.Name)
 		}
 	}
-	if r.isEquivalent(h.lastReport) {
+	if r.isEquivalent(a.lastReport) {
 		return
 	}
-	if r.Status.RevokedRev != 0 && r.Status.RevokedRev != h.lastReport.Status.RevokedRev {
-		h.cfg.Log.Info("the heartbeat lease of the unresponsive primary is revoked", "revision", r.Status.RevokedRev)
+	if r.Status.RevokedRev != 0 && r.Status.RevokedRev != a.lastReport.Status.RevokedRev {
+		a.cfg.Log.Info("the heartbeat lease of the unresponsive primary is revoked", "revision", r.Status.RevokedRev)
 	}
-	h.lastReport = r
-	h.cfg.OnReport(r)
+	a.lastReport = r
+	a.cfg.OnReport(r)
 }
 
 func (r Report) isEquivalent(other Report) bool {
@@ -405,21 +405,21 @@ func (r Report) isEquivalent(other Report) bool {
 }
 
 // AckReport records that r was delivered, and drops its gaps from the buffer.
-func (h *Agent) AckReport(r Report) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (a *Agent) AckReport(r Report) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	n := 0
-	for n < len(h.gaps) && len(r.Gaps) > 0 && !h.gaps[n].At.After(r.Gaps[len(r.Gaps)-1].At) {
+	for n < len(a.gaps) && len(r.Gaps) > 0 && !a.gaps[n].At.After(r.Gaps[len(r.Gaps)-1].At) {
 		n++
 	}
-	h.gaps = slices.Clone(h.gaps[n:])
-	h.lastReport.Gaps = h.gaps
+	a.gaps = slices.Clone(a.gaps[n:])
+	a.lastReport.Gaps = a.gaps
 }
 
 // ForceReport makes the next tick send a report, for a newly connected daemon.
-func (h *Agent) ForceReport() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.lastReport = Report{Problem: "nothing was told yet"}
-	h.wake()
+func (a *Agent) ForceReport() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.lastReport = Report{Problem: "nothing was told yet"}
+	a.wake()
 }

@@ -25,18 +25,18 @@ func decideAutoEnable(s autoEnableState, now time.Time) bool {
 }
 
 // autoEnable runs the backup-on operation if init requested default backups, and records the attempt in attempts.
-func (b *Manager) autoEnable(ctx context.Context, runner *ops.Runner, attempts *backupHistory) {
-	w := b.n.World()
-	if !w.ViewFresh || b.settings.isSet() {
+func (m *Manager) autoEnable(ctx context.Context, runner *ops.Runner, attempts *backupHistory) {
+	w := m.n.World()
+	if !w.ViewFresh || m.settings.isSet() {
 		return
 	}
-	if w.Backups == nil && b.n.State.Backups {
-		b.tryPublishStatus(ctx, api.Backups{Awaited: true}) // the primary may change before they start
+	if w.Backups == nil && m.n.State.Backups {
+		m.tryPublishStatus(ctx, api.Backups{Awaited: true}) // the primary may change before they start
 		return
 	}
-	s := autoEnableState{pending: b.isAutoEnablePending(), synced: w.Settings.Async || len(w.View.Sync.Standbys) > 0, attempts: *attempts}
-	for _, m := range w.PromotableNodes() {
-		if m.State != cluster.StateJoining {
+	s := autoEnableState{pending: m.isAutoEnablePending(), synced: w.Settings.Async || len(w.View.Sync.Standbys) > 0, attempts: *attempts}
+	for _, member := range w.PromotableNodes() {
+		if member.State != cluster.StateJoining {
 			s.joined++
 		}
 	}
@@ -50,22 +50,22 @@ func (b *Manager) autoEnable(ctx context.Context, runner *ops.Runner, attempts *
 	}
 	attempts.lastAttempt = time.Now()
 	attempts.consecutiveFailures++
-	if err != nil && ctx.Err() == nil && !b.settings.isSet() {
-		b.tryPublishStatus(ctx, api.Backups{Awaited: true, Problem: strings.Join(strings.Fields(err.Error()), " ")})
+	if err != nil && ctx.Err() == nil && !m.settings.isSet() {
+		m.tryPublishStatus(ctx, api.Backups{Awaited: true, Problem: strings.Join(strings.Fields(err.Error()), " ")})
 	}
 }
 
 // isAutoEnablePending reports whether the default backups have yet to start. Right after init, only the bootstrap node knows.
-func (b *Manager) isAutoEnablePending() bool {
-	status := b.n.World().Backups
-	return !b.settings.isSet() && (status == nil && b.n.State.Backups || status != nil && status.Awaited)
+func (m *Manager) isAutoEnablePending() bool {
+	status := m.n.World().Backups
+	return !m.settings.isSet() && (status == nil && m.n.State.Backups || status != nil && status.Awaited)
 }
 
 // conflictsWithArchiver reports whether the default backups conflict with the operator's archive settings. Configuring another
 // tool must not require knowing about the default backups.
-func (b *Manager) conflictsWithArchiver() bool {
-	v, _ := b.settings.get()
-	return (v.On && v.Default || b.isAutoEnablePending()) && overridesArchiving(b.n.World().Settings.Postgres)
+func (m *Manager) conflictsWithArchiver() bool {
+	v, _ := m.settings.get()
+	return (v.On && v.Default || m.isAutoEnablePending()) && overridesArchiving(m.n.World().Settings.Postgres)
 }
 
 // overridesArchiving reports whether the parameters configure another archiver or change archive_mode.
@@ -90,14 +90,14 @@ func overridesArchiving(parameters map[string]string) bool {
 }
 
 // disableDefaultBackups turns the default backups off permanently.
-func (b *Manager) disableDefaultBackups(ctx context.Context, v storedSettings, rev int64) {
+func (m *Manager) disableDefaultBackups(ctx context.Context, v storedSettings, rev int64) {
 	v.On = false
-	if err := b.putSettings(ctx, v, rev); err != nil {
-		b.n.Log.Warn("another tool archives the WAL, but the default backups cannot be turned off", "err", err)
+	if err := m.putSettings(ctx, v, rev); err != nil {
+		m.n.Log.Warn("another tool archives the WAL, but the default backups cannot be turned off", "err", err)
 		return
 	}
-	b.n.Event(api.EventConfig, "", api.ActorPgha, "the default backups are off, because another tool is configured to archive the WAL")
-	b.tryPublishStatus(ctx, api.Backups{Disks: v.repoNodes()})
+	m.n.Event(api.EventConfig, "", api.ActorPgha, "the default backups are off, because another tool is configured to archive the WAL")
+	m.tryPublishStatus(ctx, api.Backups{Disks: v.repoNodes()})
 }
 
 // isSet reports whether the cluster has ever stored backup settings.

@@ -44,27 +44,27 @@ type Manager struct {
 
 // New returns a Manager. It starts no background work.
 func New(n *node.Node, host Host) *Manager {
-	b := &Manager{n: n, host: host, startedAt: time.Now()}
+	m := &Manager{n: n, host: host, startedAt: time.Now()}
 	if host.Settings == nil {
-		b.host.Settings = func() Settings { s, _, _ := b.Settings(); return s }
+		m.host.Settings = func() Settings { s, _, _ := m.Settings(); return s }
 	}
 	if host.Engine == nil {
-		b.host.Engine, b.host.FreeSpace = b.engine, b.freeSpace
+		m.host.Engine, m.host.FreeSpace = m.engine, m.freeSpace
 	}
-	return b
+	return m
 }
 
 // Operations returns the backup operations.
-func (b *Manager) Operations() []ops.Spec {
+func (m *Manager) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Implement(api.OpBackupNow, ops.DataNode, b.planBackup, b.runBackup),
-		ops.Implement(api.OpBackupOn, ops.DataNode, b.planEnable, b.enable),
-		ops.Implement(api.OpBackupOff, ops.DataNode, b.planDisable, b.disable),
+		ops.Implement(api.OpBackupNow, ops.DataNode, m.planBackup, m.runBackup),
+		ops.Implement(api.OpBackupOn, ops.DataNode, m.planEnable, m.enable),
+		ops.Implement(api.OpBackupOff, ops.DataNode, m.planDisable, m.disable),
 	}
 }
 
 // observe collects the cluster state that a backup depends on.
-func (b *Manager) observe(ctx context.Context, n *node.Node) (observation, error) {
+func (m *Manager) observe(ctx context.Context, n *node.Node) (observation, error) {
 	h, _, err := switchover.Observe(ctx, n)
 	o := observation{Observation: h, nodes: map[string]State{}}
 	if err != nil {
@@ -80,13 +80,13 @@ func (b *Manager) observe(ctx context.Context, n *node.Node) (observation, error
 }
 
 // chooseNodeAndKind selects the node and the backup type. The first backup is always full.
-func (b *Manager) chooseNodeAndKind(
+func (m *Manager) chooseNodeAndKind(
 	ctx context.Context, n *node.Node, req api.BackupRequest,
 ) (name string, o observation, kind backupKind, err error) {
-	if o, err = b.observe(ctx, n); err != nil {
+	if o, err = m.observe(ctx, n); err != nil {
 		return "", o, kindNone, err
 	}
-	if name, err = decideNode(o, b.host.Settings().From); err != nil {
+	if name, err = decideNode(o, m.host.Settings().From); err != nil {
 		return "", o, kindNone, err
 	}
 	s := o.nodes[name]
@@ -99,12 +99,12 @@ func (b *Manager) chooseNodeAndKind(
 	return name, o, kindIncremental, nil
 }
 
-func (b *Manager) planBackup(ctx context.Context, n *node.Node, req api.BackupRequest) (api.Plan, error) {
-	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
+func (m *Manager) planBackup(ctx context.Context, n *node.Node, req api.BackupRequest) (api.Plan, error) {
+	if v, _ := m.settings.get(); v.On && v.usesLocalRepos() {
 		return api.Plan{Title: "Take a backup on the disks of " + strings.Join(v.repoNodes(), " and "),
 			Steps: []string{"Each node backs up its own data."}}, nil
 	}
-	name, o, kind, err := b.chooseNodeAndKind(ctx, n, req)
+	name, o, kind, err := m.chooseNodeAndKind(ctx, n, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -125,23 +125,23 @@ func backupPlan(name string, o observation, kind backupKind) api.Plan {
 }
 
 // runBackup implements pgha backup now.
-func (b *Manager) runBackup(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
-	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
-		return b.backUpToLocalRepos(ctx, n, r, v, req)
+func (m *Manager) runBackup(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
+	if v, _ := m.settings.get(); v.On && v.usesLocalRepos() {
+		return m.backUpToLocalRepos(ctx, n, r, v, req)
 	}
-	return b.backUpToExternalRepo(ctx, n, r, req)
+	return m.backUpToExternalRepo(ctx, n, r, req)
 }
 
-func (b *Manager) backUpToExternalRepo(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
-	name, _, kind, err := b.chooseNodeAndKind(ctx, n, req)
+func (m *Manager) backUpToExternalRepo(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
+	name, _, kind, err := m.chooseNodeAndKind(ctx, n, req)
 	if err != nil {
 		return api.BackupResult{}, err
 	}
-	m, err := n.Member(name)
+	member, err := n.Member(name)
 	if err != nil {
 		return api.BackupResult{}, err
 	}
-	return backUpOnNode(ctx, n, r, m, kind)
+	return backUpOnNode(ctx, n, r, member, kind)
 }
 
 // backUpOnNode takes a backup on m and reports its progress.
@@ -176,13 +176,13 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 }
 
 // ListRepository lists the backups in the repository. All nodes get the same result.
-func (b *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
-	engine, repo := b.host.Engine()
+func (m *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
+	engine, repo := m.host.Engine()
 	if engine == nil {
 		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off: pgha backup on")
 	}
 	out := []api.Backup{}
-	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
+	if v, _ := m.settings.get(); v.On && v.usesLocalRepos() {
 		info, err := engine.Info(ctx)
 		for _, backup := range info.Backups {
 			b := toAPIBackup(backup)
@@ -202,7 +202,7 @@ func (b *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
 }
 
 // ListByNode lists the backups that each reachable node reports. With node-local repositories, the lists differ.
-func (b *Manager) ListByNode(ctx context.Context, n *node.Node) (map[string][]api.Backup, error) {
+func (m *Manager) ListByNode(ctx context.Context, n *node.Node) (map[string][]api.Backup, error) {
 	out := map[string][]api.Backup{}
 	var lastErr error
 	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().PromotableNodes(), node.None{}) {

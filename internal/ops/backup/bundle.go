@@ -51,8 +51,8 @@ func bundleName(node string, g selffence.Generation) string {
 }
 
 // bundleKey returns the key that encrypts bundles. It is derived from the data nodes' sealing key.
-func (b *Manager) bundleKey() ([]byte, error) {
-	key, err := hkdf.Key(sha256.New, b.n.EncryptionKey[:], nil, bundleLabel, len(cluster.SealingKey{}))
+func (m *Manager) bundleKey() ([]byte, error) {
+	key, err := hkdf.Key(sha256.New, m.n.EncryptionKey[:], nil, bundleLabel, len(cluster.SealingKey{}))
 	if err != nil {
 		return nil, fmt.Errorf("derive the key of the recovery bundle: %w", err)
 	}
@@ -64,32 +64,32 @@ var bundleWriteMu sync.Mutex
 
 // storeBundle stores the cluster's present state twice, so that one damaged file does not prevent a recovery.
 // Repositories on the nodes' own disks get no bundle, because they have no recovery key.
-func (b *Manager) storeBundle(ctx context.Context, engine Engine, repo int) error {
+func (m *Manager) storeBundle(ctx context.Context, engine Engine, repo int) error {
 	store, ok := engine.(attacher)
-	if !ok || b.host.State == nil || repo != externalRepo {
+	if !ok || m.host.State == nil || repo != externalRepo {
 		return nil
 	}
 	bundleWriteMu.Lock()
 	defer bundleWriteMu.Unlock()
-	g := b.host.Generation()
+	g := m.host.Generation()
 	g.Former = nil
-	state, err := b.host.State(ctx)
+	state, err := m.host.State(ctx)
 	if err != nil {
 		return err
 	}
-	plain, err := json.Marshal(Bundle{SegmentSize: segmentSize(b.n.Config.Postgres.DataDir), State: state, Generation: g})
+	plain, err := json.Marshal(Bundle{SegmentSize: segmentSize(m.n.Config.Postgres.DataDir), State: state, Generation: g})
 	if err != nil {
 		return fmt.Errorf("encode the recovery bundle: %w", err)
 	}
-	key, err := b.bundleKey()
+	key, err := m.bundleKey()
 	if err != nil {
 		return err
 	}
-	data, err := cluster.Encrypt(cluster.SealingKey(key), b.n.State.ClusterID, bundleLabel, plain)
+	data, err := cluster.Encrypt(cluster.SealingKey(key), m.n.State.ClusterID, bundleLabel, plain)
 	if err != nil {
 		return err
 	}
-	name := bundleName(b.n.Config.Name, g)
+	name := bundleName(m.n.Config.Name, g)
 	if err := store.Attach(ctx, name, data); err != nil {
 		return toRefusal(err)
 	}
@@ -178,30 +178,30 @@ func (k RecoveryKey) decryptBundle(data []byte, readErr error) (out Bundle, err 
 
 // checkBundles reports the bundles' generations to this node. Hosts that were presumed lost can learn only from the repository
 // that their cluster was restored elsewhere. If a bundle is damaged, or all are of earlier generations, it stores a new one.
-func (b *Manager) checkBundles(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) error {
+func (m *Manager) checkBundles(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) error {
 	store, ok := engine.(attacher)
-	if !ok || repo != externalRepo || b.host.ObserveGeneration == nil || b.host.Generation().Number == 0 || len(backups) == 0 {
+	if !ok || repo != externalRepo || m.host.ObserveGeneration == nil || m.host.Generation().Number == 0 || len(backups) == 0 {
 		return nil
 	}
-	if outdated, err := b.observeBundles(ctx, store, backups); err != nil || !outdated {
+	if outdated, err := m.observeBundles(ctx, store, backups); err != nil || !outdated {
 		return err
 	}
-	return b.storeBundle(ctx, engine, repo)
+	return m.storeBundle(ctx, engine, repo)
 }
 
 // observeBundles reports the bundles' generations to this node, and returns whether the repository needs a new bundle.
-func (b *Manager) observeBundles(ctx context.Context, store attacher, backups []pgbackrest.Backup) (outdated bool, err error) {
-	key, err := b.bundleKey()
+func (m *Manager) observeBundles(ctx context.Context, store attacher, backups []pgbackrest.Backup) (outdated bool, err error) {
+	key, err := m.bundleKey()
 	if err != nil {
 		return false, err
 	}
-	all, damaged, err := RecoveryKey{ClusterID: b.n.State.ClusterID, State: key}.Bundles(ctx, store, externalRepo, backups)
+	all, damaged, err := RecoveryKey{ClusterID: m.n.State.ClusterID, State: key}.Bundles(ctx, store, externalRepo, backups)
 	if err != nil && !errors.Is(err, errNoBundle) {
 		return false, err
 	}
 	outdated = true
 	for _, bundle := range all {
-		outdated = b.host.ObserveGeneration(bundle.Generation) && outdated
+		outdated = m.host.ObserveGeneration(bundle.Generation) && outdated
 	}
 	return outdated || len(damaged) > 0, nil
 }

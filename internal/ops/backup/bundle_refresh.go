@@ -24,20 +24,20 @@ const (
 
 // RunBundleRefresh stores the recovery bundle when this node becomes the primary, and after every change of the cluster's
 // settings, members, CA or passwords. It also watches for the bundle of another site.
-func (b *Manager) RunBundleRefresh(ctx context.Context, isPrimary func() bool) error {
+func (m *Manager) RunBundleRefresh(ctx context.Context, isPrimary func() bool) error {
 	var watch sync.WaitGroup
 	defer watch.Wait()
-	watch.Go(func() { b.watchGenerations(ctx, isPrimary) })
+	watch.Go(func() { m.watchGenerations(ctx, isPrimary) })
 	var r bundleRefresher
 	for node.WaitTick(ctx, bundleCheckInterval) {
-		v, _ := b.settings.get()
-		w := b.n.World()
-		if isPrimary() && b.host.Generation().Number > 0 && needsBundle(v, w) {
-			r.refresh(bundleInputs(v, w), time.Now(), func() error { return b.storeBundleIn(ctx, v) })
+		v, _ := m.settings.get()
+		w := m.n.World()
+		if isPrimary() && m.host.Generation().Number > 0 && needsBundle(v, w) {
+			r.refresh(bundleInputs(v, w), time.Now(), func() error { return m.storeBundleIn(ctx, v) })
 		} else {
 			r = bundleRefresher{}
 		}
-		b.n.ProblemContext(ctx, api.CodeRecoveryBundle, r.problem)
+		m.n.ProblemContext(ctx, api.CodeRecoveryBundle, r.problem)
 	}
 	return nil
 }
@@ -82,8 +82,8 @@ func (r *bundleRefresher) refresh(inputs []any, now time.Time, store func() erro
 }
 
 // storeBundleIn stores the bundle in v's repository. Just after a change, the configuration file still names the former one.
-func (b *Manager) storeBundleIn(ctx context.Context, v storedSettings) error {
-	c, repo, err := b.buildConfig(v)
+func (m *Manager) storeBundleIn(ctx context.Context, v storedSettings) error {
+	c, repo, err := m.buildConfig(v)
 	if err != nil {
 		return err
 	}
@@ -91,8 +91,8 @@ func (b *Manager) storeBundleIn(ctx context.Context, v storedSettings) error {
 	if err != nil {
 		return err
 	}
-	if have, err := os.ReadFile(b.n.Paths.BackupConf()); err != nil || string(have) != want {
+	if have, err := os.ReadFile(m.n.Paths.BackupConf()); err != nil || string(have) != want {
 		return errors.New("pgBackRest is not configured for the repository yet")
 	}
-	return b.storeBundle(ctx, b.runner(b.n.Paths.BackupConf()), repo)
+	return m.storeBundle(ctx, m.runner(m.n.Paths.BackupConf()), repo)
 }

@@ -28,19 +28,19 @@ import (
 const remoteExitTimeout = 5 * time.Second
 
 // Endpoints returns the HTTP endpoints for other data nodes and for root.
-func (b *Manager) Endpoints() []node.Endpoint {
+func (m *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.Allow("POST "+api.PathBackupChannel, b.handlePeerRequest),
+		node.DataMembers.Allow("POST "+api.PathBackupChannel, m.handlePeerRequest),
 		node.Operator.Allow("POST "+api.PathBackupKey, func(w http.ResponseWriter, r *http.Request) {
-			k, err := b.exportRecoveryKey(r.Context())
+			k, err := m.exportRecoveryKey(r.Context())
 			api.Reply(w, k, err)
 		}),
 	}
 }
 
 // ServeChannel serves the local pgBackRest on a socket owned by the PostgreSQL user, until ctx is done.
-func (b *Manager) ServeChannel(ctx context.Context) error {
-	path := b.n.Paths.BackupSocket()
+func (m *Manager) ServeChannel(ctx context.Context) error {
+	path := m.n.Paths.BackupSocket()
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove old socket: %w", err)
 	}
@@ -49,59 +49,59 @@ func (b *Manager) ServeChannel(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	u := b.host.User()
+	u := m.host.User()
 	if err := errors.Join(os.Chmod(path, 0o600), os.Chown(path, int(u.Uid), int(u.Gid))); err != nil {
 		return fmt.Errorf("give socket to pgBackRest: %w", err)
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+api.PathBackupChannel, b.forwardToPeer)
-	return api.Serve(ctx, l, mux, b.n.Log)
+	mux.HandleFunc("POST "+api.PathBackupChannel, m.forwardToPeer)
+	return api.Serve(ctx, l, mux, m.n.Log)
 }
 
 // forwardToPeer connects a local pgBackRest to another data node.
-func (b *Manager) forwardToPeer(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) forwardToPeer(w http.ResponseWriter, r *http.Request) {
 	var req pgbackrest.RemoteRequest
 	err := api.ReadStrictly(w, r, &req)
 	if err == nil {
 		err = req.Validate()
 	}
-	var m cluster.Member
+	var member cluster.Member
 	if err == nil {
-		m, err = b.n.Member(req.Host)
+		member, err = m.n.Member(req.Host)
 	}
-	if err == nil && m.Role != cluster.RoleData {
-		err = cluster.Errorf(cluster.CodeBadRequest, "%s is a witness", m.Name)
+	if err == nil && member.Role != cluster.RoleData {
+		err = cluster.Errorf(cluster.CodeBadRequest, "%s is a witness", member.Name)
 	}
 	var peer io.ReadWriteCloser
 	if err == nil {
-		peer, err = api.Connect(r.Context(), b.n.Peers.Client, "https://"+m.APIAddr()+api.PathBackupChannel, req)
+		peer, err = api.Connect(r.Context(), m.n.Peers.Client, "https://"+member.APIAddr()+api.PathBackupChannel, req)
 	}
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	b.logChannelError(api.Agree(w, peer))
+	m.logChannelError(api.Agree(w, peer))
 }
 
 // handlePeerRequest starts a remote pgBackRest for another data node. The peer chooses only the kind of process; all paths are
 // this node's.
-func (b *Manager) handlePeerRequest(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) handlePeerRequest(w http.ResponseWriter, r *http.Request) {
 	var req pgbackrest.RemoteRequest
 	err := api.ReadStrictly(w, r, &req)
 	var s *remoteProcess
 	if err == nil {
-		s, err = b.startRemote(r.Context(), req)
+		s, err = m.startRemote(r.Context(), req)
 	}
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	b.logChannelError(api.Agree(w, s))
+	m.logChannelError(api.Agree(w, s))
 }
 
-func (b *Manager) logChannelError(err error) {
+func (m *Manager) logChannelError(err error) {
 	if err != nil {
-		b.n.Log.Debug("a pgBackRest connection was closed", "err", err)
+		m.n.Log.Debug("a pgBackRest connection was closed", "err", err)
 	}
 }
 
@@ -114,27 +114,27 @@ type remoteProcess struct {
 }
 
 // startRemote starts a remoteProcess and waits for its first output.
-func (b *Manager) startRemote(ctx context.Context, req pgbackrest.RemoteRequest) (*remoteProcess, error) {
-	v, _ := b.settings.get()
-	if v.isLocalRepoRead(b.n.Config.Name, req) {
+func (m *Manager) startRemote(ctx context.Context, req pgbackrest.RemoteRequest) (*remoteProcess, error) {
+	v, _ := m.settings.get()
+	if v.isLocalRepoRead(m.n.Config.Name, req) {
 		v = storedSettings{Disks: v.Disks}
-	} else if former := (storedSettings{Disks: v.RemoteDisks}); former.isLocalRepoRead(b.n.Config.Name, req) {
+	} else if former := (storedSettings{Disks: v.RemoteDisks}); former.isLocalRepoRead(m.n.Config.Name, req) {
 		v = former
 	} else if !v.On {
-		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
+		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", m.n.Config.Name)
 	}
-	c, _, err := b.buildConfig(v)
+	c, _, err := m.buildConfig(v)
 	if err != nil {
 		return nil, err
 	}
 	argv, err := c.RemoteArgs(req)
 	if err != nil {
-		return nil, cluster.Errorf(cluster.CodeBadRequest, "%s: %s", b.n.Config.Name, err)
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "%s: %s", m.n.Config.Name, err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Env, cmd.Dir = pgbackrest.Environment(b.n.Config.PGMajor()), "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: b.runner("").User}
+	cmd.Env, cmd.Dir = pgbackrest.Environment(m.n.Config.PGMajor()), "/"
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: m.runner("").User}
 	priority.LeaveSession(cmd)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = remoteExitTimeout
@@ -156,7 +156,7 @@ func (b *Manager) startRemote(ctx context.Context, req pgbackrest.RemoteRequest)
 	s := &remoteProcess{bufio.NewReader(out), in, cmd, cancel}
 	if _, err := s.Reader.(*bufio.Reader).Peek(1); err != nil {
 		_ = s.Close() // stderr has the reason
-		return nil, cluster.Errorf(cluster.CodeUnavailable, "pgBackRest on %s: %s", b.n.Config.Name, strings.TrimSpace(stderr.String()))
+		return nil, cluster.Errorf(cluster.CodeUnavailable, "pgBackRest on %s: %s", m.n.Config.Name, strings.TrimSpace(stderr.String()))
 	}
 	return s, nil
 }
@@ -175,7 +175,7 @@ func (p *remoteProcess) Close() error {
 // When pgBackRest has finished, it sleeps for 100 ms unless that script has already exited. This would halve the rate of WAL
 // archiving, so the script leaves the channel to a background process, which exits when pgBackRest closes the pipes. pgBackRest
 // reads the script's exit status only after the channel has failed.
-func (b *Manager) connectScript() string {
+func (m *Manager) connectScript() string {
 	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
 	return fmt.Sprintf(`#!/bin/sh
 # Written by pgha: changes are lost.
@@ -186,5 +186,5 @@ case "$*" in *" archive-push:remote")
 	exit 1
 esac
 exec "$@"
-`, quote(b.host.Executable), quote(b.n.Paths.BackupSocket()))
+`, quote(m.host.Executable), quote(m.n.Paths.BackupSocket()))
 }

@@ -17,12 +17,12 @@ type damageLister interface {
 }
 
 // describe converts a backup for the API. For a backup with page checksum errors, it adds the node and the files.
-func (b *Manager) describe(ctx context.Context, engine Engine, backup pgbackrest.Backup) api.Backup {
+func (m *Manager) describe(ctx context.Context, engine Engine, backup pgbackrest.Backup) api.Backup {
 	out := toAPIBackup(backup)
 	if lister, ok := engine.(damageLister); ok && backup.Damaged {
 		d, err := lister.Damage(ctx, backup.Repo, backup.Label)
 		if err != nil {
-			b.n.Log.Warn("cannot list the damaged files of a backup", "backup", backup.Label, "err", err)
+			m.n.Log.Warn("cannot list the damaged files of a backup", "backup", backup.Label, "err", err)
 		}
 		out.DamagedNode, out.DamagedFileCount, out.DamagedFiles = d.Source, len(d.Files), d.Files[:min(len(d.Files), maxDamagedFiles)]
 	}

@@ -46,103 +46,103 @@ func decideTimeUntilPause(backlog uint64, age time.Duration, free, total uint64)
 }
 
 // timeUntilPause applies decideTimeUntilPause to this node's disk.
-func (b *Manager) timeUntilPause(r *api.ArchiveReport) time.Duration {
+func (m *Manager) timeUntilPause(r *api.ArchiveReport) time.Duration {
 	if r.Waiting == 0 {
 		return 0
 	}
-	free, total, err := host.DiskFree(filepath.Join(b.n.Config.Postgres.DataDir, "pg_wal"))
+	free, total, err := host.DiskFree(filepath.Join(m.n.Config.Postgres.DataDir, "pg_wal"))
 	if err != nil {
 		return 0 // PostgreSQL has a bigger problem
 	}
-	return decideTimeUntilPause(uint64(r.Waiting)*segmentSize(b.n.Config.Postgres.DataDir), time.Since(r.Since), free, total)
+	return decideTimeUntilPause(uint64(r.Waiting)*segmentSize(m.n.Config.Postgres.DataDir), time.Since(r.Since), free, total)
 }
 
 // RunDiskGuard pauses archiving when unarchived WAL fills the disk, and resumes it when the repository is reachable again. It
 // never waits for a backup.
-func (b *Manager) RunDiskGuard(ctx context.Context, ownsGate func() bool) error {
+func (m *Manager) RunDiskGuard(ctx context.Context, ownsGate func() bool) error {
 	var lastAttempt time.Time
 	for node.WaitTick(ctx, pollInterval) {
-		v, rev := b.settings.get()
+		v, rev := m.settings.get()
 		switch {
-		case b.conflictsWithArchiver() && ownsGate():
-			b.disableDefaultBackups(ctx, v, rev)
+		case m.conflictsWithArchiver() && ownsGate():
+			m.disableDefaultBackups(ctx, v, rev)
 		case !v.On || !ownsGate():
 		case !v.Paused:
-			b.pauseArchivingIfFull(ctx, v, rev)
+			m.pauseArchivingIfFull(ctx, v, rev)
 		case time.Since(lastAttempt) >= rescanInterval:
 			lastAttempt = time.Now()
-			b.tryResumeArchiving(ctx, v, rev)
+			m.tryResumeArchiving(ctx, v, rev)
 		}
 	}
 	return nil
 }
 
 // pauseArchivingIfFull pauses archiving if the disk is nearly full. The unarchived WAL is lost.
-func (b *Manager) pauseArchivingIfFull(ctx context.Context, v storedSettings, rev int64) {
-	r, err := ArchiveBacklog(b.n.Config.Postgres.DataDir)
-	free, total, err2 := host.DiskFree(filepath.Join(b.n.Config.Postgres.DataDir, "pg_wal"))
+func (m *Manager) pauseArchivingIfFull(ctx context.Context, v storedSettings, rev int64) {
+	r, err := ArchiveBacklog(m.n.Config.Postgres.DataDir)
+	free, total, err2 := host.DiskFree(filepath.Join(m.n.Config.Postgres.DataDir, "pg_wal"))
 	if err != nil || err2 != nil {
 		return
 	}
 	reason := fmt.Sprintf("the disk is nearly full, so %d unarchived WAL files are discarded: "+
 		"later times cannot be restored until the next full backup, which starts when the repository is reachable", r.Waiting)
-	if !decidePause(uint64(r.Waiting)*segmentSize(b.n.Config.Postgres.DataDir), free, total) {
-		if !v.usesLocalRepos() || v.repoNumber(b.n.Config.Name) == 0 || b.reclaimSpace(ctx, 1) != actionPauseArchiving {
+	if !decidePause(uint64(r.Waiting)*segmentSize(m.n.Config.Postgres.DataDir), free, total) {
+		if !v.usesLocalRepos() || v.repoNumber(m.n.Config.Name) == 0 || m.reclaimSpace(ctx, 1) != actionPauseArchiving {
 			return
 		}
 		reason = "the disk with the database and its backups is nearly full, so WAL is discarded instead of archived. Free up space, " +
 			"or use an off-site repository: pgha backup on STORE"
 	}
 	v.Paused = true
-	if err := b.putSettings(ctx, v, rev); err != nil {
-		b.n.Log.Warn("unarchived WAL is filling the disk, but archiving cannot be paused", "err", err)
+	if err := m.putSettings(ctx, v, rev); err != nil {
+		m.n.Log.Warn("unarchived WAL is filling the disk, but archiving cannot be paused", "err", err)
 		return
 	}
-	if w := b.n.World().Backups; w != nil {
+	if w := m.n.World().Backups; w != nil {
 		status := *w
 		status.Paused = true
-		b.tryPublishStatus(ctx, status)
+		m.tryPublishStatus(ctx, status)
 	}
-	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha, "%s", reason)
+	m.n.Event(api.EventFault, m.n.Config.Name, api.ActorPgha, "%s", reason)
 }
 
 // tryResumeArchiving resumes archiving if the repository is usable again.
-func (b *Manager) tryResumeArchiving(ctx context.Context, v storedSettings, rev int64) {
+func (m *Manager) tryResumeArchiving(ctx context.Context, v storedSettings, rev int64) {
 	if v.usesLocalRepos() {
-		dir := filepath.Join(b.n.Config.Postgres.DataDir, "pg_wal")
-		if v.repoNumber(b.n.Config.Name) > 0 {
-			dir = localRepoDir(b.n)
-			b.reclaimSpace(ctx, 2) // a backup may have become deletable
+		dir := filepath.Join(m.n.Config.Postgres.DataDir, "pg_wal")
+		if v.repoNumber(m.n.Config.Name) > 0 {
+			dir = localRepoDir(m.n)
+			m.reclaimSpace(ctx, 2) // a backup may have become deletable
 		}
 		if free, total, err := host.DiskFree(dir); err != nil || isDiskLow(free/2, total) { // require a margin, to avoid flapping
 			return
 		}
-	} else if _, err := b.runner(b.n.Paths.BackupConf()).Fingerprint(ctx, externalRepo); err != nil {
+	} else if _, err := m.runner(m.n.Paths.BackupConf()).Fingerprint(ctx, externalRepo); err != nil {
 		return
 	}
 	v.Paused, v.Since = false, time.Now().UTC().Truncate(time.Second)
-	if err := b.putSettings(ctx, v, rev); err != nil {
-		b.n.Log.Warn("the backup repository answers again, but archiving cannot be resumed", "err", err)
+	if err := m.putSettings(ctx, v, rev); err != nil {
+		m.n.Log.Warn("the backup repository answers again, but archiving cannot be resumed", "err", err)
 		return
 	}
-	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha,
+	m.n.Event(api.EventFault, m.n.Config.Name, api.ActorPgha,
 		"the backup repository answers again: WAL archiving has resumed, and a full backup follows")
 }
 
 // RearchiveBeforePromotion queues the WAL that the former primary has not archived, because that node may never return. Errors
 // are only logged: the promotion has priority.
-func (b *Manager) RearchiveBeforePromotion() {
-	v, _ := b.settings.get()
+func (m *Manager) RearchiveBeforePromotion() {
+	v, _ := m.settings.get()
 	if !v.On || v.Paused {
 		return
 	}
 	if v.usesLocalRepos() {
-		go b.excludeUnreachable(v) // the promotion does not wait
+		go m.excludeUnreachable(v) // the promotion does not wait
 	}
-	files, err := Rearchive(b.n.Config.Postgres.DataDir, b.n.Peers.LastArchivedWAL())
+	files, err := Rearchive(m.n.Config.Postgres.DataDir, m.n.Peers.LastArchivedWAL())
 	if err != nil {
-		b.n.Log.Warn("WAL that the former primary had not archived may be missing in the repository", "err", err)
+		m.n.Log.Warn("WAL that the former primary had not archived may be missing in the repository", "err", err)
 		return
 	}
-	b.n.Log.Info("archiving WAL that the former primary may not have archived", "files", len(files))
+	m.n.Log.Info("archiving WAL that the former primary may not have archived", "files", len(files))
 }

@@ -165,8 +165,8 @@ func decideChangeAllowed(r *api.Restoring) error {
 		r.What, r.GoOn)
 }
 
-func (b *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.BackupOnRequest) (out enablePreflight, err error) {
-	before, rev, err := b.fetchSettings(ctx)
+func (m *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.BackupOnRequest) (out enablePreflight, err error) {
+	before, rev, err := m.fetchSettings(ctx)
 	if err != nil {
 		return out, err
 	}
@@ -196,7 +196,7 @@ func (b *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.Bac
 	h, _, err := switchover.Observe(ctx, n)
 	if out.keyOnly = keyOnly && (refusal != nil || err != nil || h.Leader == ""); out.keyOnly {
 		out.primary, err = n.Member(n.Config.Name)
-		out.others = b.dataNodesExcept(n.Config.Name)
+		out.others = m.dataNodesExcept(n.Config.Name)
 		return out, err
 	}
 	if err != nil {
@@ -211,7 +211,7 @@ func (b *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.Bac
 			return out, err
 		}
 	}
-	out.others, out.probe = b.dataNodesExcept(h.Leader), decideProbeLevel(before, out.next)
+	out.others, out.probe = m.dataNodesExcept(h.Leader), decideProbeLevel(before, out.next)
 	return out, decideEnable(h.Leader, a, n.Paths.BackupConf())
 }
 
@@ -226,8 +226,8 @@ func firstPassphrase(n *node.Node) (string, error) {
 }
 
 // preflightAndProbe tests the requested repository and returns the change to store. It changes no setting.
-func (b *Manager) preflightAndProbe(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupOnRequest) (enablePreflight, error) {
-	tested, err := b.preflightEnable(ctx, n, req)
+func (m *Manager) preflightAndProbe(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupOnRequest) (enablePreflight, error) {
+	tested, err := m.preflightEnable(ctx, n, req)
 	if err != nil {
 		return tested, err
 	}
@@ -239,7 +239,7 @@ func (b *Manager) preflightAndProbe(ctx context.Context, n *node.Node, r *ops.Ru
 		return tested, err
 	}
 	// The test can take hours, during which the primary may change or a restore may start.
-	o, err := b.preflightEnable(ctx, n, req)
+	o, err := m.preflightEnable(ctx, n, req)
 	automatic := o.before.On && o.before.Default // the default backups may have started meanwhile
 	if err == nil && (o.before.On != tested.before.On || o.before.Settings != tested.before.Settings) && !automatic {
 		err = cluster.Errorf(cluster.CodeConflict, "the backup settings were changed during the test: check pgha backup, then repeat")
@@ -247,9 +247,9 @@ func (b *Manager) preflightAndProbe(ctx context.Context, n *node.Node, r *ops.Ru
 	return o, err
 }
 
-func (b *Manager) dataNodesExcept(name string) []cluster.Member {
-	return slices.DeleteFunc(slices.Clone(b.n.World().Members),
-		func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.Name == name })
+func (m *Manager) dataNodesExcept(name string) []cluster.Member {
+	return slices.DeleteFunc(slices.Clone(m.n.World().Members),
+		func(member cluster.Member) bool { return member.Role != cluster.RoleData || member.Name == name })
 }
 
 func queryArchiveSettings(ctx context.Context, n *node.Node, m cluster.Member) (a archiveSettings, err error) {
@@ -267,14 +267,14 @@ func queryArchiveSettings(ctx context.Context, n *node.Node, m cluster.Member) (
 	return a, nil
 }
 
-func (b *Manager) planEnable(ctx context.Context, n *node.Node, req api.BackupOnRequest) (api.Plan, error) {
-	o, err := b.preflightEnable(ctx, n, req)
+func (m *Manager) planEnable(ctx context.Context, n *node.Node, req api.BackupOnRequest) (api.Plan, error) {
+	o, err := m.preflightEnable(ctx, n, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
 	nodes := []string{o.primary.Name}
-	for _, m := range o.others {
-		nodes = append(nodes, m.Name)
+	for _, member := range o.others {
+		nodes = append(nodes, member.Name)
 	}
 	slices.Sort(nodes)
 	if o.keyOnly {
@@ -322,13 +322,13 @@ func (s storedSettings) repoNodes() []string {
 }
 
 // enable turns on WAL archiving and takes the first backup.
-func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupOnRequest) (out api.BackupResult, err error) {
-	o, err := b.preflightAndProbe(ctx, n, r, req)
+func (m *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupOnRequest) (out api.BackupResult, err error) {
+	o, err := m.preflightAndProbe(ctx, n, r, req)
 	if err != nil {
 		return out, err
 	}
 	if o.keyOnly {
-		if err := b.putSettings(ctx, o.next, o.rev); err != nil {
+		if err := m.putSettings(ctx, o.next, o.rev); err != nil {
 			return out, err
 		}
 		n.Event(api.EventSecrets, "", r.Actor(), "the access key of the backup repository was changed")
@@ -340,8 +340,8 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		return out, nil
 	}
 	if !o.unchanged {
-		before, _ := b.settings.get()
-		if err := b.putSettings(ctx, o.next, o.rev); err != nil {
+		before, _ := m.settings.get()
+		if err := m.putSettings(ctx, o.next, o.rev); err != nil {
 			return out, err
 		}
 		n.Event(api.EventConfig, "", r.Actor(), "backups are on, %s", o.next.describeLocation())
@@ -363,18 +363,18 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		return out, err
 	}
 	if !o.next.usesLocalRepos() {
-		return b.ensureFullBackup(ctx, n, r, o.next, o.primary, func() (api.BackupResult, error) {
-			return b.backUpToExternalRepo(ctx, n, r, api.BackupRequest{Full: true})
+		return m.ensureFullBackup(ctx, n, r, o.next, o.primary, func() (api.BackupResult, error) {
+			return m.backUpToExternalRepo(ctx, n, r, api.BackupRequest{Full: true})
 		})
 	}
-	for _, m := range append([]cluster.Member{o.primary}, o.others...) {
-		if o.next.repoNumber(m.Name) == 0 {
+	for _, member := range append([]cluster.Member{o.primary}, o.others...) {
+		if o.next.repoNumber(member.Name) == 0 {
 			continue
 		}
-		backup, err := b.ensureFullBackup(ctx, n, r, o.next, m,
-			func() (api.BackupResult, error) { return backUpOnNode(ctx, n, r, m, kindFull) })
-		if err != nil && m.Name != o.primary.Name {
-			r.Report("%s has no backup yet and will take one as soon as possible: %v", m.Name, err)
+		backup, err := m.ensureFullBackup(ctx, n, r, o.next, member,
+			func() (api.BackupResult, error) { return backUpOnNode(ctx, n, r, member, kindFull) })
+		if err != nil && member.Name != o.primary.Name {
+			r.Report("%s has no backup yet and will take one as soon as possible: %v", member.Name, err)
 			continue
 		}
 		if err != nil {
@@ -385,18 +385,18 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 	return out, nil
 }
 
-// ensureFullBackup calls backUp unless m has a full backup taken since archiving started.
-func (b *Manager) ensureFullBackup(
-	ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, m cluster.Member, backUp func() (api.BackupResult, error),
+// ensureFullBackup calls backUp unless the member has a full backup taken since archiving started.
+func (m *Manager) ensureFullBackup(
+	ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, member cluster.Member, backUp func() (api.BackupResult, error),
 ) (api.BackupResult, error) {
-	s, err := StateTask.RunOn(ctx, n, m, node.None{})
+	s, err := StateTask.RunOn(ctx, n, member, node.None{})
 	if err != nil {
 		return api.BackupResult{}, err
 	}
 	for _, backup := range slices.Backward(s.Backups) {
 		if backup.Full && !backup.Started.Before(v.Since) {
 			r.Report("a full backup from %s already exists", backup.Ended.Local().Format(time.DateTime))
-			return api.BackupResult{Node: m.Name, Backup: backup}, nil
+			return api.BackupResult{Node: member.Name, Backup: backup}, nil
 		}
 	}
 	return backUp()
@@ -483,16 +483,16 @@ func awaitArchiveCommand(ctx context.Context, n *node.Node, m cluster.Member, ma
 }
 
 // connectRepo runs [ConnectTask] on this node.
-func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out ConnectResponse, err error) {
+func (m *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out ConnectResponse, err error) {
 	if _, err := os.Stat(pgbackrest.Program); errors.Is(err, fs.ErrNotExist) {
-		if err := b.host.Install(ctx); err != nil {
-			b.n.Log.Warn("pgBackRest cannot be installed", "err", err)
+		if err := m.host.Install(ctx); err != nil {
+			m.n.Log.Warn("pgBackRest cannot be installed", "err", err)
 			return out, cluster.Errorf(cluster.CodeConflict, "pgBackRest cannot be installed (%s): install the package pgbackrest there",
 				aptErrorLine(err.Error()))
 		}
 	}
 	if req.Settings.Store == "" {
-		return out, cmp.Or(checkNotTemporary(localRepoDir(b.n)), b.checkLocalSpace(ctx))
+		return out, cmp.Or(checkNotTemporary(localRepoDir(m.n)), m.checkLocalSpace(ctx))
 	}
 	store, err := pgbackrest.ParseStore(req.Settings.Store)
 	if err != nil {
@@ -505,23 +505,23 @@ func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	}
 	key := req.Secrets.Key
 	if key.IsIdentity() {
-		if err := b.renewSAS(ctx, sasScope{req.Settings.Store, key}); err != nil {
+		if err := m.renewSAS(ctx, sasScope{req.Settings.Store, key}); err != nil {
 			return out, cluster.Errorf(cluster.CodeConflict, "%s", err)
 		}
-		b.n.Wake() // the SAS in use may have been revoked
+		m.n.Wake() // the SAS in use may have been revoked
 	}
-	path := b.n.Paths.BackupConf() + ".try"
-	repo, err := b.writeConfig(path, storedSettings{Settings: req.Settings, Secrets: req.Secrets}, nil)
+	path := m.n.Paths.BackupConf() + ".try"
+	repo, err := m.writeConfig(path, storedSettings{Settings: req.Settings, Secrets: req.Secrets}, nil)
 	if err != nil {
 		return out, err
 	}
 	defer func() { err = errors.Join(err, os.Remove(path)) }()
-	r := b.runner(path)
+	r := m.runner(path)
 	if err := r.Ping(ctx, repo); err != nil {
 		return out, toRefusal(key.ExplainRejection(err)) // the next steps would take minutes to fail
 	}
 	if req.Create {
-		if err := b.createStanza(ctx, r); err != nil {
+		if err := m.createStanza(ctx, r); err != nil {
 			return out, toRefusal(key.ExplainRejection(err))
 		}
 	}
@@ -537,12 +537,12 @@ func aptErrorLine(text string) string {
 }
 
 // checkLocalSpace returns an error if a backup does not fit on this node's disk.
-func (b *Manager) checkLocalSpace(ctx context.Context) error {
-	size, err := b.host.DatabaseSize(ctx)
+func (m *Manager) checkLocalSpace(ctx context.Context) error {
+	size, err := m.host.DatabaseSize(ctx)
 	if err != nil {
 		return err
 	}
-	free, total, err := host.DiskFree(localRepoDir(b.n))
+	free, total, err := host.DiskFree(localRepoDir(m.n))
 	if err != nil {
 		return err
 	}
@@ -583,13 +583,13 @@ func toRefusal(err error) error {
 	return err
 }
 
-func (b *Manager) checkArchiving(ctx context.Context, _ node.None) (none node.None, err error) {
-	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
-		if err := b.prepareLocalRepos(ctx, v); err != nil {
+func (m *Manager) checkArchiving(ctx context.Context, _ node.None) (none node.None, err error) {
+	if v, _ := m.settings.get(); v.On && v.usesLocalRepos() {
+		if err := m.prepareLocalRepos(ctx, v); err != nil {
 			return none, toRefusal(err)
 		}
 	}
-	return none, toRefusal(b.runner(b.n.Paths.BackupConf()).Check(ctx))
+	return none, toRefusal(m.runner(m.n.Paths.BackupConf()).Check(ctx))
 }
 
 // describeSchedule formats the schedule and the retention.
@@ -598,8 +598,8 @@ func (s Settings) describeSchedule() string {
 		cmp.Or(s.At, defaultAt), s.fullDays(), s.RetentionDays())
 }
 
-func (b *Manager) planDisable(_ context.Context, n *node.Node, _ node.None) (api.Plan, error) {
-	v, _ := b.settings.get()
+func (m *Manager) planDisable(_ context.Context, n *node.Node, _ node.None) (api.Plan, error) {
+	v, _ := m.settings.get()
 	if !v.On {
 		return api.Plan{Title: "Turn backups off"}, nil
 	}
@@ -614,31 +614,31 @@ func (b *Manager) planDisable(_ context.Context, n *node.Node, _ node.None) (api
 }
 
 // disable turns backups off. It deletes no backup.
-func (b *Manager) disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.None) (none node.None, err error) {
-	v, rev, err := b.fetchSettings(ctx)
+func (m *Manager) disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.None) (none node.None, err error) {
+	v, rev, err := m.fetchSettings(ctx)
 	if err != nil {
 		return none, err
 	}
-	if !v.On && !b.isAutoEnablePending() {
+	if !v.On && !m.isAutoEnablePending() {
 		r.Report("backups are already off")
 		return none, nil
 	}
 	if !v.On {
-		if err := b.putSettings(ctx, v, rev); err != nil {
+		if err := m.putSettings(ctx, v, rev); err != nil {
 			return none, err
 		}
 		n.Event(api.EventConfig, "", r.Actor(), "no backups will start automatically")
 		r.Report("no backups will start automatically: turn them on with pgha backup on")
-		return none, b.publishStatus(ctx, api.Backups{})
+		return none, m.publishStatus(ctx, api.Backups{})
 	}
 	if err := decideChangeAllowed(n.World().Restoring); err != nil {
 		return none, err
 	}
 	v.On = false
-	if err := b.putSettings(ctx, v, rev); err != nil {
+	if err := m.putSettings(ctx, v, rev); err != nil {
 		return none, err
 	}
 	n.Event(api.EventConfig, "", r.Actor(), "backups are off; existing backups %s are kept", v.describeLocation())
 	r.Report("backups are off; existing backups %s are kept", v.describeLocation())
-	return none, b.publishStatus(ctx, api.Backups{Store: v.Settings.Store, Disks: v.repoNodes()})
+	return none, m.publishStatus(ctx, api.Backups{Store: v.Settings.Store, Disks: v.repoNodes()})
 }

@@ -78,47 +78,47 @@ func (f FormerRepository) Push(context.Context, string) error {
 
 // FormerRepositories returns the repositories that no longer receive WAL, newest first. Each has its own configuration file,
 // which archive_command does not read.
-func (b *Manager) FormerRepositories() (out []FormerRepository) {
-	current, _ := b.settings.get()
+func (m *Manager) FormerRepositories() (out []FormerRepository) {
+	current, _ := m.settings.get()
 	for _, l := range current.formerRepos() {
 		v := storedSettings{Settings: l.Settings, Secrets: l.Secrets, Disks: l.Disks}
-		disks := localRepos(b.n, l.Disks, maxRetentionDays, func(name string) bool {
-			return slices.Contains(b.n.DataNodes(), name) && b.repoNodeState(name).silentFor < peerSilenceTimeout
+		disks := localRepos(m.n, l.Disks, maxRetentionDays, func(name string) bool {
+			return slices.Contains(m.n.DataNodes(), name) && m.repoNodeState(name).silentFor < peerSilenceTimeout
 		})
 		if v.usesLocalRepos() && len(disks) == 0 {
 			continue
 		}
-		if v.Secrets.Key.IsIdentity() && b.cachedSAS(v.sasScope()).isDue(time.Now()) {
-			_ = b.renewSAS(context.Background(), v.sasScope()) // logs a failure; the previous SAS may still be valid
+		if v.Secrets.Key.IsIdentity() && m.cachedSAS(v.sasScope()).isDue(time.Now()) {
+			_ = m.renewSAS(context.Background(), v.sasScope()) // logs a failure; the previous SAS may still be valid
 		}
-		file := b.formerConfigPath(l)
-		if _, err := b.writeConfig(file, v, func(c *pgbackrest.Config) {
+		file := m.formerConfigPath(l)
+		if _, err := m.writeConfig(file, v, func(c *pgbackrest.Config) {
 			if v.usesLocalRepos() {
 				c.Repos = disks // includes a disk that is too full to receive WAL
 			}
 		}); err != nil {
-			b.n.Log.Warn("cannot configure a former backup repository", "place", v.describeLocation(), "err", err)
+			m.n.Log.Warn("cannot configure a former backup repository", "place", v.describeLocation(), "err", err)
 			continue
 		}
-		out = append(out, FormerRepository{Reader{b.runner(file), v.repoNumber(b.n.Config.Name)}, v.describeLocation()})
+		out = append(out, FormerRepository{Reader{m.runner(file), v.repoNumber(m.n.Config.Name)}, v.describeLocation()})
 	}
 	return out
 }
 
 // formerConfigPath depends only on the repository, because a running recovery has the path in its restore_command.
-func (b *Manager) formerConfigPath(l location) string {
+func (m *Manager) formerConfigPath(l location) string {
 	if l.remote {
-		return b.n.Paths.BackupConf() + formerSuffix + "site"
+		return m.n.Paths.BackupConf() + formerSuffix + "site"
 	}
-	return fmt.Sprintf("%s%s%.6x", b.n.Paths.BackupConf(), formerSuffix, sha256.Sum256([]byte(l.Settings.Store)))
+	return fmt.Sprintf("%s%s%.6x", m.n.Paths.BackupConf(), formerSuffix, sha256.Sum256([]byte(l.Settings.Store)))
 }
 
 // removeForgottenConfigs deletes the files, and thus the keys, of repositories that the cluster no longer remembers.
-func (b *Manager) removeForgottenConfigs(v storedSettings) error {
+func (m *Manager) removeForgottenConfigs(v storedSettings) error {
 	known := append(v.formerRepos(), v.location())
-	files, err := filepath.Glob(b.n.Paths.BackupConf() + formerSuffix + "*")
+	files, err := filepath.Glob(m.n.Paths.BackupConf() + formerSuffix + "*")
 	for _, file := range files {
-		if !slices.ContainsFunc(known, func(l location) bool { return b.formerConfigPath(l) == file }) {
+		if !slices.ContainsFunc(known, func(l location) bool { return m.formerConfigPath(l) == file }) {
 			err = errors.Join(err, os.RemoveAll(file))
 		}
 	}

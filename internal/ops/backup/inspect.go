@@ -12,25 +12,25 @@ import (
 const inspectTimeout = 6 * time.Second
 
 // InspectRepository checks the repository's reachability and free space from this node.
-func (b *Manager) InspectRepository(ctx context.Context) api.StoreLook {
-	engine, repo := b.host.Engine()
+func (m *Manager) InspectRepository(ctx context.Context) api.StoreLook {
+	engine, repo := m.host.Engine()
 	if engine == nil {
 		return api.StoreLook{}
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, inspectTimeout, fmt.Errorf("the repository did not answer within %s", inspectTimeout))
 	defer cancel()
-	out := api.StoreLook{On: true, KeyEnds: b.KeyExpiry()}
+	out := api.StoreLook{On: true, KeyEnds: m.KeyExpiry()}
 	info, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
 		out.Problem = err.Error()
 		return out
 	}
-	out.TemporaryDir = b.temporaryRepoDir() // after the read, which detects a hung mount
-	size, err := b.host.DatabaseSize(ctx)
+	out.TemporaryDir = m.temporaryRepoDir() // after the read, which detects a hung mount
+	size, err := m.host.DatabaseSize(ctx)
 	if err != nil && len(info.Backups) == 0 {
 		return out // the first backup's size cannot be estimated
 	}
-	if out.GivesWay, err = decideFreeSpace(b.host.FreeSpace(), size, info.Backups, true); err != nil {
+	if out.GivesWay, err = decideFreeSpace(m.host.FreeSpace(), size, info.Backups, true); err != nil {
 		out.NoRoom = err.Error()
 	}
 	return out

@@ -126,12 +126,12 @@ func diskActionAfterError(free, total uint64) diskAction {
 
 // reclaimSpace deletes the oldest full backup on this node if the disk is low, and returns actionPauseArchiving if that is not
 // possible. margin multiplies the required free space.
-func (b *Manager) reclaimSpace(ctx context.Context, margin uint64) diskAction {
-	free, total, err := host.DiskFree(localRepoDir(b.n))
+func (m *Manager) reclaimSpace(ctx context.Context, margin uint64) diskAction {
+	free, total, err := host.DiskFree(localRepoDir(m.n))
 	if free /= margin; err != nil || !isDiskLow(free, total) {
 		return actionNone
 	}
-	engine, repo := b.host.Engine()
+	engine, repo := m.host.Engine()
 	if engine == nil {
 		return actionNone
 	}
@@ -147,10 +147,10 @@ func (b *Manager) reclaimSpace(ctx context.Context, margin uint64) diskAction {
 	}
 	label = cmp.Or(label, fulls[0].Label) // the running database matters more than a protected backup
 	if err := engine.Remove(ctx, repo, label); err != nil {
-		b.n.Log.Warn("the disk is nearly full, and its oldest backup cannot be deleted", "err", err)
+		m.n.Log.Warn("the disk is nearly full, and its oldest backup cannot be deleted", "err", err)
 		return diskActionAfterError(free, total)
 	}
-	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha,
+	m.n.Event(api.EventFault, m.n.Config.Name, api.ActorPgha,
 		"the disk is nearly full: its oldest full backup was deleted (%s)", label)
 	return action
 }
@@ -205,20 +205,20 @@ func (r *repoReadiness) isStalled(a *api.ArchiveReport, now time.Time) bool {
 	return now.Sub(r.lastProgress) >= archiveStallTimeout
 }
 
-func (b *Manager) repoNodeState(name string) repoNodeState {
-	if name == b.n.Config.Name {
+func (m *Manager) repoNodeState(name string) repoNodeState {
+	if name == m.n.Config.Name {
 		return repoNodeState{self: true}
 	}
-	last := b.n.Peers.LastReport(name)
+	last := m.n.Peers.LastReport(name)
 	lastSeen := last.At
-	if lastSeen.Before(b.startedAt) {
-		lastSeen = b.startedAt // grace period after a daemon start
+	if lastSeen.Before(m.startedAt) {
+		lastSeen = m.startedAt // grace period after a daemon start
 	}
-	return repoNodeState{ready: b.readiness.isReady(name), silentFor: time.Since(lastSeen),
+	return repoNodeState{ready: m.readiness.isReady(name), silentFor: time.Since(lastSeen),
 		free: last.Postgres.DiskFree, total: last.Postgres.DiskTotal}
 }
 
-func (b *Manager) receivesWAL(name string) bool { return decideReceivesWAL(b.repoNodeState(name)) }
+func (m *Manager) receivesWAL(name string) bool { return decideReceivesWAL(m.repoNodeState(name)) }
 
 func (s storedSettings) usesLocalRepos() bool {
 	return s.Settings.Store == "" && s.Disks != [localRepoCount]string{}
@@ -229,63 +229,63 @@ func (s storedSettings) repoNumber(name string) int { return slices.Index(s.Disk
 
 // RunCopyPlacement maintains the two node-local repositories while this node owns the gate. It keeps running during a backup,
 // which can take days.
-func (b *Manager) RunCopyPlacement(ctx context.Context, ownsGate func() bool) error {
+func (m *Manager) RunCopyPlacement(ctx context.Context, ownsGate func() bool) error {
 	for node.WaitTick(ctx, pollInterval) {
 		var err error
-		if v, rev := b.settings.get(); v.On && !v.Paused && v.usesLocalRepos() && ownsGate() {
-			err = toRefusal(b.reconcileLocalRepos(ctx, v, rev))
+		if v, rev := m.settings.get(); v.On && !v.Paused && v.usesLocalRepos() && ownsGate() {
+			err = toRefusal(m.reconcileLocalRepos(ctx, v, rev))
 		}
-		b.n.ProblemContext(ctx, api.CodeBackupCopies, err)
+		m.n.ProblemContext(ctx, api.CodeBackupCopies, err)
 	}
 	return nil
 }
 
 // reconcileLocalRepos is one pass of [Manager.RunCopyPlacement]. A new or returning node gets a repository and the WAL that it lacks.
-func (b *Manager) reconcileLocalRepos(ctx context.Context, v storedSettings, rev int64) error {
-	if next := decidePlacement(v, b.n.World(), time.Now()); next != v {
+func (m *Manager) reconcileLocalRepos(ctx context.Context, v storedSettings, rev int64) error {
+	if next := decidePlacement(v, m.n.World(), time.Now()); next != v {
 		for i, name := range next.Disks {
 			if name != v.Disks[i] {
-				b.readiness.markUnready(name, time.Time{})
+				m.readiness.markUnready(name, time.Time{})
 			}
 		}
 		if next.RemoteDisks == v.RemoteDisks {
-			return b.putSettings(ctx, next, rev)
+			return m.putSettings(ctx, next, rev)
 		}
 		next.MovedAt = next.Since
-		if err := b.putSettings(ctx, next, rev); err != nil {
+		if err := m.putSettings(ctx, next, rev); err != nil {
 			return err
 		}
-		b.n.Event(api.EventConfig, "", api.ActorPgha, "backups are now %s; earlier backups stay %s until you delete %s there",
-			next.describeLocation(), v.describeLocation(), localRepoDir(b.n))
+		m.n.Event(api.EventConfig, "", api.ActorPgha, "backups are now %s; earlier backups stay %s until you delete %s there",
+			next.describeLocation(), v.describeLocation(), localRepoDir(m.n))
 		return nil
 	}
-	backlog, err := ArchiveBacklog(b.n.Config.Postgres.DataDir)
-	if slices.ContainsFunc(v.repoNodes(), func(name string) bool { return b.repoNodeState(name).silentFor >= 2*pollInterval }) {
-		b.readiness.lastProgress = time.Time{} // an unreachable node blocks WAL; PostgreSQL may retry only a minute later
+	backlog, err := ArchiveBacklog(m.n.Config.Postgres.DataDir)
+	if slices.ContainsFunc(v.repoNodes(), func(name string) bool { return m.repoNodeState(name).silentFor >= 2*pollInterval }) {
+		m.readiness.lastProgress = time.Time{} // an unreachable node blocks WAL; PostgreSQL may retry only a minute later
 	}
-	stalled := b.readiness.isStalled(backlog, time.Now())
+	stalled := m.readiness.isStalled(backlog, time.Now())
 	errs := []error{err}
 	for _, name := range v.Disks {
-		d := b.repoNodeState(name)
+		d := m.repoNodeState(name)
 		switch {
 		case name == "":
-		case d.self && !b.hasLocalRepo():
-			errs = append(errs, b.prepareLocalRepo(ctx, v, name)) // backup on was interrupted
+		case d.self && !m.hasLocalRepo():
+			errs = append(errs, m.prepareLocalRepo(ctx, v, name)) // backup on was interrupted
 		case d.self:
 		case stalled && d.ready && d.silentFor < 2*pollInterval: // a different pgBackRest version, or a broken disk
 			retryAt := time.Now().Add(stalledPeerRetryDelay)
-			if w := b.n.World().Backups; w == nil || w.LastFull == nil {
+			if w := m.n.World().Backups; w == nil || w.LastFull == nil {
 				retryAt = time.Time{} // backup on was interrupted before preparing this node
 			}
-			b.readiness.markUnready(name, retryAt)
-			b.readiness.lastProgress = time.Now()
+			m.readiness.markUnready(name, retryAt)
+			m.readiness.lastProgress = time.Now()
 		case d.silentFor >= peerSilenceTimeout:
 			if d.ready {
-				b.n.Event(api.EventFault, name, api.ActorPgha, "backups go to only one disk, because %s does not answer", name)
+				m.n.Event(api.EventFault, name, api.ActorPgha, "backups go to only one disk, because %s does not answer", name)
 			}
-			b.readiness.markUnready(name, time.Time{}) // its state on return is unknown
-		case !d.ready && d.silentFor < 2*pollInterval && b.readiness.canPrepare(name):
-			errs = append(errs, b.reinstateRepo(ctx, v, name))
+			m.readiness.markUnready(name, time.Time{}) // its state on return is unknown
+		case !d.ready && d.silentFor < 2*pollInterval && m.readiness.canPrepare(name):
+			errs = append(errs, m.reinstateRepo(ctx, v, name))
 		case !d.ready && d.silentFor < 2*pollInterval:
 			errs = append(errs, fmt.Errorf("%s is reachable but accepts no WAL, so backups go to only one disk: "+
 				"see pgha logs postgres, and check that both nodes have the same version of pgbackrest", name))
@@ -294,36 +294,36 @@ func (b *Manager) reconcileLocalRepos(ctx context.Context, v storedSettings, rev
 	return errors.Join(errs...)
 }
 
-func (b *Manager) hasLocalRepo() bool {
-	_, err := os.Stat(filepath.Join(localRepoDir(b.n), b.n.State.ClusterID, "archive", pgbackrest.Stanza, "archive.info"))
+func (m *Manager) hasLocalRepo() bool {
+	_, err := os.Stat(filepath.Join(localRepoDir(m.n), m.n.State.ClusterID, "archive", pgbackrest.Stanza, "archive.info"))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // prepareLocalRepo creates the named node's repository if it does not exist.
-func (b *Manager) prepareLocalRepo(ctx context.Context, v storedSettings, name string) error {
-	b.prepareMu.Lock() // backup on calls this concurrently
-	defer b.prepareMu.Unlock()
-	file := b.n.Paths.BackupConf() + ".prepare"
-	r, err := b.singleRepoRunner(file, v, v.repoNumber(name))
+func (m *Manager) prepareLocalRepo(ctx context.Context, v storedSettings, name string) error {
+	m.prepareMu.Lock() // backup on calls this concurrently
+	defer m.prepareMu.Unlock()
+	file := m.n.Paths.BackupConf() + ".prepare"
+	r, err := m.singleRepoRunner(file, v, v.repoNumber(name))
 	if err == nil {
-		err = errors.Join(b.createStanza(ctx, r), os.Remove(file))
+		err = errors.Join(m.createStanza(ctx, r), os.Remove(file))
 	}
 	if err != nil {
 		return fmt.Errorf("prepare the disk of %s for backups: %w", name, err)
 	}
-	b.readiness.markReady(name)
+	m.readiness.markReady(name)
 	return nil
 }
 
 // createStanza initializes a repository for the running database. An existing stanza may predate a major upgrade that ran while
 // backups were off or the repository was unreachable. It is then upgraded, and holds the WAL of both versions.
-func (b *Manager) createStanza(ctx context.Context, r pgbackrest.Runner) error {
+func (m *Manager) createStanza(ctx context.Context, r pgbackrest.Runner) error {
 	err := r.CreateStanza(ctx)
 	var e *pgbackrest.Error
 	if !errors.As(err, &e) || !strings.Contains(e.Output, "do not match") {
 		return err
 	}
-	if info, infoErr := r.Info(ctx); infoErr != nil || !decideOwnsRepo(info.Backups, b.n.World().MajorChangedAt) {
+	if info, infoErr := r.Info(ctx); infoErr != nil || !decideOwnsRepo(info.Backups, m.n.World().MajorChangedAt) {
 		return err
 	}
 	return r.UpgradeStanza(ctx)
@@ -339,13 +339,13 @@ func decideOwnsRepo(backups []pgbackrest.Backup, majorChanged time.Time) bool {
 
 // UpgradeStanza makes the repository accept the running database's WAL and backups after a change of major version. Earlier
 // backups are retained. It is idempotent.
-func (b *Manager) UpgradeStanza(ctx context.Context) error {
-	if v, _ := b.settings.get(); !v.On {
+func (m *Manager) UpgradeStanza(ctx context.Context) error {
+	if v, _ := m.settings.get(); !v.On {
 		return nil
 	}
-	b.prepareMu.Lock()
-	defer b.prepareMu.Unlock()
-	if err := b.runner(b.n.Paths.BackupConf()).UpgradeStanza(ctx); err != nil {
+	m.prepareMu.Lock()
+	defer m.prepareMu.Unlock()
+	if err := m.runner(m.n.Paths.BackupConf()).UpgradeStanza(ctx); err != nil {
 		return fmt.Errorf("upgrade the pgBackRest stanza: %w", toRefusal(err))
 	}
 	return nil
@@ -355,12 +355,12 @@ func (b *Manager) UpgradeStanza(ctx context.Context) error {
 const prepareTimeout = 20 * time.Second
 
 // prepareLocalRepos creates all node-local repositories. An unreachable node is prepared when it returns.
-func (b *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error {
+func (m *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error {
 	for _, name := range v.repoNodes() {
-		d := b.repoNodeState(name)
+		d := m.repoNodeState(name)
 		err := errors.New("the node does not answer")
 		for start := time.Now(); d.self || d.silentFor < 2*pollInterval; {
-			err = b.prepareLocalRepo(ctx, v, name)
+			err = m.prepareLocalRepo(ctx, v, name)
 			if err == nil || d.self || time.Since(start) > prepareTimeout || !node.Sleep(ctx, time.Second) {
 				break
 			}
@@ -369,34 +369,34 @@ func (b *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error
 			return err
 		}
 		if err != nil {
-			b.readiness.markUnready(name, time.Time{})
-			b.n.Log.Warn("a node has no backup repository yet", "node", name, "err", err)
+			m.readiness.markUnready(name, time.Time{})
+			m.n.Log.Warn("a node has no backup repository yet", "node", name, "err", err)
 		}
 	}
-	_, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil)
+	_, err := m.writeConfig(m.n.Paths.BackupConf(), v, nil)
 	return err
 }
 
 // excludeUnreachable stops archiving to unreachable nodes. After a failover, the former primary would otherwise block the new
 // primary's archiving.
-func (b *Manager) excludeUnreachable(v storedSettings) {
+func (m *Manager) excludeUnreachable(v storedSettings) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*node.PeerTimeout)
 	defer cancel()
-	reports := b.n.Peers.FetchReports(ctx, b.n.World().Members)
+	reports := m.n.Peers.FetchReports(ctx, m.n.World().Members)
 	for _, name := range v.repoNodes() {
-		if _, ok := reports[name]; !ok && name != b.n.Config.Name {
-			b.readiness.markUnready(name, time.Time{})
+		if _, ok := reports[name]; !ok && name != m.n.Config.Name {
+			m.readiness.markUnready(name, time.Time{})
 		}
 	}
-	if _, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil); err != nil {
-		b.n.Log.Warn("WAL archiving is blocked by an unreachable node", "err", err)
+	if _, err := m.writeConfig(m.n.Paths.BackupConf(), v, nil); err != nil {
+		m.n.Log.Warn("WAL archiving is blocked by an unreachable node", "err", err)
 	}
 }
 
 // LocalFirstReader returns a Reader that prefers this node's repository.
-func (b *Manager) LocalFirstReader(r pgbackrest.Runner) Reader {
-	v, _ := b.settings.get()
-	return Reader{r, v.repoNumber(b.n.Config.Name)}
+func (m *Manager) LocalFirstReader(r pgbackrest.Runner) Reader {
+	v, _ := m.settings.get()
+	return Reader{r, v.repoNumber(m.n.Config.Name)}
 }
 
 // Reader reads the repositories.
@@ -422,28 +422,28 @@ func (r Reader) Info(ctx context.Context) (pgbackrest.Info, error) {
 
 // singleRepoRunner writes a configuration for one node-local repository and returns its runner. It uses separate locks, because a
 // backup to the other repository can take days.
-func (b *Manager) singleRepoRunner(file string, v storedSettings, repo int) (pgbackrest.Runner, error) {
-	_, err := b.writeConfig(file, v, func(c *pgbackrest.Config) {
-		c.Repos = slices.DeleteFunc(localRepos(b.n, v.Disks, v.Settings.RetentionDays(), func(string) bool { return true }),
+func (m *Manager) singleRepoRunner(file string, v storedSettings, repo int) (pgbackrest.Runner, error) {
+	_, err := m.writeConfig(file, v, func(c *pgbackrest.Config) {
+		c.Repos = slices.DeleteFunc(localRepos(m.n, v.Disks, v.Settings.RetentionDays(), func(string) bool { return true }),
 			func(r pgbackrest.Repo) bool { return r.Number != repo })
 		c.LockDir = filepath.Join(c.LockDir, "one")
 	})
-	return b.runner(file), err
+	return m.runner(file), err
 }
 
 // reinstateRepo resumes archiving to a node and then copies the WAL that it missed.
-func (b *Manager) reinstateRepo(ctx context.Context, v storedSettings, name string) error {
-	if err := b.prepareLocalRepo(ctx, v, name); err != nil {
+func (m *Manager) reinstateRepo(ctx context.Context, v storedSettings, name string) error {
+	if err := m.prepareLocalRepo(ctx, v, name); err != nil {
 		return err
 	}
-	if _, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil); err != nil {
+	if _, err := m.writeConfig(m.n.Paths.BackupConf(), v, nil); err != nil {
 		return err
 	}
-	copied, err := b.backfillWAL(ctx, v, v.repoNumber(name))
+	copied, err := m.backfillWAL(ctx, v, v.repoNumber(name))
 	if err != nil {
 		return fmt.Errorf("copy missed WAL to %s: %w", name, err) // a full backup closes the gap
 	}
-	b.n.ResolvedEvent(name, "%s holds backups again and received %d missed WAL files", name, copied)
+	m.n.ResolvedEvent(name, "%s holds backups again and received %d missed WAL files", name, copied)
 	return nil
 }
 
@@ -469,14 +469,14 @@ func decideMissingWAL(src, dst pgbackrest.Archive, backups []pgbackrest.Backup) 
 }
 
 // backfillWAL copies the WAL that a repository lacks from the other repositories.
-func (b *Manager) backfillWAL(ctx context.Context, v storedSettings, to int) (copied int, err error) {
-	r := b.runner(b.n.Paths.BackupConf())
+func (m *Manager) backfillWAL(ctx context.Context, v storedSettings, to int) (copied int, err error) {
+	r := m.runner(m.n.Paths.BackupConf())
 	info, err := r.Info(ctx)
 	if err != nil {
 		return 0, err
 	}
 	backups := slices.DeleteFunc(info.Backups, func(backup pgbackrest.Backup) bool { return backup.Repo != to })
-	if len(backups) == 0 || b.n.World().MajorChangedAt.After(backups[len(backups)-1].Stop) {
+	if len(backups) == 0 || m.n.World().MajorChangedAt.After(backups[len(backups)-1].Stop) {
 		return 0, nil // a full backup follows; WAL of a former major version would be rejected
 	}
 	id := backups[len(backups)-1].Archive
@@ -484,14 +484,14 @@ func (b *Manager) backfillWAL(ctx context.Context, v storedSettings, to int) (co
 	if err != nil {
 		return 0, err
 	}
-	dir := filepath.Join(b.n.Paths.BackupRun(), "missed")
-	u := b.host.User()
+	dir := filepath.Join(m.n.Paths.BackupRun(), "missed")
+	u := m.host.User()
 	if err := errors.Join(fsx.RemoveAll(dir), fsx.NewDir(dir, 0o700, int(u.Uid), int(u.Gid))); err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, fsx.RemoveAll(dir)) }()
-	file := b.n.Paths.BackupConf() + ".missed"
-	target, err := b.singleRepoRunner(file, v, to)
+	file := m.n.Paths.BackupConf() + ".missed"
+	target, err := m.singleRepoRunner(file, v, to)
 	if err != nil {
 		return 0, err
 	}
@@ -563,31 +563,31 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 }
 
 // remotePrimary returns the primary if it is another node, or nil.
-func (b *Manager) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error) {
-	leader := b.n.World().View.Leader
-	if leader == b.n.Config.Name || leader == "" { // pgBackRest reports a missing primary
+func (m *Manager) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error) {
+	leader := m.n.World().View.Leader
+	if leader == m.n.Config.Name || leader == "" { // pgBackRest reports a missing primary
 		return nil, nil
 	}
-	m, err := b.n.Member(leader)
+	member, err := m.n.Member(leader)
 	if err != nil {
 		return nil, cluster.Errorf(cluster.CodeConflict, "there is no primary, and a backup needs one: see pgha status")
 	}
-	c, err := b.n.ConnectPostgres(ctx, m, "postgres")
+	c, err := m.n.ConnectPostgres(ctx, member, "postgres")
 	if err != nil {
-		return nil, fmt.Errorf("query PostgreSQL on %s: %w", m.Name, err)
+		return nil, fmt.Errorf("query PostgreSQL on %s: %w", member.Name, err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-	p := pgbackrest.Primary{Host: m.Name}
-	err = c.QueryRow(ctx, "SELECT current_setting('data_directory'), NOT EXISTS (SELECT FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming')", b.n.Config.Name).
+	p := pgbackrest.Primary{Host: member.Name}
+	err = c.QueryRow(ctx, "SELECT current_setting('data_directory'), NOT EXISTS (SELECT FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming')", m.n.Config.Name).
 		Scan(&p.DataDir, &p.CopyFiles)
 	if err != nil {
-		return nil, fmt.Errorf("query PostgreSQL on %s: %w", m.Name, err)
+		return nil, fmt.Errorf("query PostgreSQL on %s: %w", member.Name, err)
 	}
 	return &p, nil
 }
 
 // backUpToLocalRepos takes a backup on each node that has a repository. An unreachable node catches up when it returns.
-func (b *Manager) backUpToLocalRepos(
+func (m *Manager) backUpToLocalRepos(
 	ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, req api.BackupRequest,
 ) (out api.BackupResult, err error) {
 	var errs []error
@@ -608,7 +608,7 @@ func (b *Manager) backUpToLocalRepos(
 			r.Report("%s does not answer; it takes a backup when it returns", name)
 			continue
 		}
-		m, err := n.Member(name)
+		member, err := n.Member(name)
 		if err != nil {
 			return out, err
 		}
@@ -616,7 +616,7 @@ func (b *Manager) backUpToLocalRepos(
 		if req.Full || !slices.ContainsFunc(s.Value.Backups, func(backup api.Backup) bool { return backup.Full }) {
 			kind = kindFull
 		}
-		backup, err := backUpOnNode(ctx, n, r, m, kind)
+		backup, err := backUpOnNode(ctx, n, r, member, kind)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", name, err))
 			continue

@@ -89,22 +89,22 @@ func (l probeLevel) steps() string {
 }
 
 // probeRepo runs [ProbeTask] on this node.
-func (b *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.None, err error) {
+func (m *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.None, err error) {
 	store, err := pgbackrest.ParseStore(req.Settings.Store)
 	if err != nil {
 		return none, cluster.Errorf(cluster.CodeBadRequest, "%s", err)
 	}
-	_, err = os.Stat(filepath.Join(b.n.Config.Postgres.DataDir, "global", "pg_control"))
+	_, err = os.Stat(filepath.Join(m.n.Config.Postgres.DataDir, "global", "pg_control"))
 	if errors.Is(err, fs.ErrNotExist) && req.Level == probeAccess {
 		return none, nil // a replica that is still being copied cannot create a stanza
 	}
-	if !b.probeMu.TryLock() {
+	if !m.probeMu.TryLock() {
 		return none, cluster.Errorf(cluster.CodeConflict, "another pgha backup on is testing a repository: wait until it has finished")
 	}
-	defer b.probeMu.Unlock()
-	file := b.n.Paths.BackupConf() + ".test"
-	probe := pgbackrest.Probe{Runner: b.runner(file)}
-	_, err = b.writeConfig(file, storedSettings{Settings: req.Settings, Secrets: req.Secrets}, func(c *pgbackrest.Config) {
+	defer m.probeMu.Unlock()
+	file := m.n.Paths.BackupConf() + ".test"
+	probe := pgbackrest.Probe{Runner: m.runner(file)}
+	_, err = m.writeConfig(file, storedSettings{Settings: req.Settings, Secrets: req.Secrets}, func(c *pgbackrest.Config) {
 		probe.Repo = c.Repos[0]
 		c.RedirectForProbe()
 	})
@@ -113,8 +113,8 @@ func (b *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.No
 	}
 	defer func() { err = errors.Join(err, os.Remove(file)) }()
 	if err = probe.CheckAccess(ctx); err == nil && req.Level > probeAccess {
-		defer b.running.setProgress(0)
-		err = retryWhileLocked(ctx, func() error { return probe.CheckBackup(ctx, req.Level == probeFullBackup, b.running.setProgress) })
+		defer m.running.setProgress(0)
+		err = retryWhileLocked(ctx, func() error { return probe.CheckBackup(ctx, req.Level == probeFullBackup, m.running.setProgress) })
 	}
 	if err != nil {
 		return none, cluster.Errorf(cluster.CodeConflict, "%s", req.Secrets.Key.ExplainRejection(err))

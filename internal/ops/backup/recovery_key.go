@@ -164,14 +164,14 @@ func (k RecoveryKey) restoredSettings(v storedSettings, edited bool, now time.Ti
 }
 
 // exportRecoveryKey returns the recovery key and refreshes the bundle, so that the key restores the current state.
-func (b *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err error) {
-	if err := b.n.RequireDataNode("has no key to the repository"); err != nil {
+func (m *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err error) {
+	if err := m.n.RequireDataNode("has no key to the repository"); err != nil {
 		return out, err
 	}
-	if _, err := b.n.Store(); err != nil {
+	if _, err := m.n.Store(); err != nil {
 		return out, err // the cached settings may be stale
 	}
-	v, rev := b.settings.get()
+	v, rev := m.settings.get()
 	if !v.On {
 		return out, cluster.Errorf(cluster.CodeConflict, "backups are off, so there is no recovery key: pgha backup on STORE")
 	}
@@ -179,34 +179,34 @@ func (b *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err
 		return out, cluster.Errorf(cluster.CodeConflict, "the backups are only on the data nodes' disks and would be lost with them: "+
 			"set up an off-site repository with pgha backup on STORE")
 	}
-	state, err := b.bundleKey()
+	state, err := m.bundleKey()
 	if err != nil {
 		return out, err
 	}
 	out = api.BackupKey{
-		Key:     RecoveryKey{v.Settings.Store, b.n.State.ClusterID, v.Secrets, state}.String(),
-		Cluster: b.n.State.ClusterName, ClusterID: b.n.State.ClusterID, Store: v.Settings.Store,
+		Key:     RecoveryKey{v.Settings.Store, m.n.State.ClusterID, v.Secrets, state}.String(),
+		Cluster: m.n.State.ClusterName, ClusterID: m.n.State.ClusterID, Store: v.Settings.Store,
 	}
 	v.KeyShown = time.Now().UTC().Truncate(time.Second)
-	if err := b.putSettings(ctx, v, rev); err != nil {
+	if err := m.putSettings(ctx, v, rev); err != nil {
 		return api.BackupKey{}, err
 	}
-	if w := b.n.World().Backups; w != nil {
+	if w := m.n.World().Backups; w != nil {
 		status := *w
 		status.KeyShown = v.KeyShown
-		b.tryPublishStatus(ctx, status)
+		m.tryPublishStatus(ctx, status)
 	}
 	// Last, so that the bundle records that the key was shown.
-	if err := b.refreshBundle(ctx); err != nil {
+	if err := m.refreshBundle(ctx); err != nil {
 		out.Problem = err.Error()
 	}
-	b.n.Event(api.EventSecrets, "", api.ActorPgha, "the recovery key of the backups was shown on %s", b.n.Config.Name)
+	m.n.Event(api.EventSecrets, "", api.ActorPgha, "the recovery key of the backups was shown on %s", m.n.Config.Name)
 	return out, nil
 }
 
 // refreshBundle stores the recovery bundle, and fails if there is no backup to restore with it.
-func (b *Manager) refreshBundle(ctx context.Context) error {
-	engine, repo := b.host.Engine()
+func (m *Manager) refreshBundle(ctx context.Context) error {
+	engine, repo := m.host.Engine()
 	if engine == nil {
 		return errors.New("backups are off on this node")
 	}
@@ -217,5 +217,5 @@ func (b *Manager) refreshBundle(ctx context.Context) error {
 	if len(info.Backups) == 0 {
 		return errors.New("there is no backup yet: pgha backup now")
 	}
-	return b.storeBundle(ctx, engine, repo)
+	return m.storeBundle(ctx, engine, repo)
 }

@@ -18,10 +18,10 @@ type repoContents struct {
 }
 
 // readContents searches the WAL archive for gaps. After an error, only the last full backup and its successors count as contiguous.
-func (b *Manager) readContents(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) (c repoContents, err error) {
+func (m *Manager) readContents(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) (c repoContents, err error) {
 	c.backups, c.contiguous = backups, backups
 	if archive, ok := engine.(archiveLister); ok {
-		if c.gaps, c.contiguous, err = findGaps(ctx, archive, repo, backups, segmentSize(b.n.Config.Postgres.DataDir)); err != nil {
+		if c.gaps, c.contiguous, err = findGaps(ctx, archive, repo, backups, segmentSize(m.n.Config.Postgres.DataDir)); err != nil {
 			c.contiguous = sinceLastFull(backups)
 		}
 	}
@@ -29,15 +29,15 @@ func (b *Manager) readContents(ctx context.Context, engine Engine, repo int, bac
 }
 
 // buildStatus extends summarize with page checksum errors and a period in which every time is restorable.
-func (b *Manager) buildStatus(ctx context.Context, engine Engine, v storedSettings, c repoContents) api.Backups {
-	out := summarize(v, c.backups, c.gaps, b.scheduleJitter(), time.Now())
+func (m *Manager) buildStatus(ctx context.Context, engine Engine, v storedSettings, c repoContents) api.Backups {
+	out := summarize(v, c.backups, c.gaps, m.scheduleJitter(), time.Now())
 	if out.Last != nil && out.Last.Damaged {
-		out.Damaged = []api.Backup{b.describe(ctx, engine, c.backups[len(c.backups)-1])}
+		out.Damaged = []api.Backup{m.describe(ctx, engine, c.backups[len(c.backups)-1])}
 	}
 	if out.From = summarize(v, c.contiguous, nil, 0, time.Now()).From; out.From.IsZero() {
 		return out
 	}
-	from, pending := b.tablespaceLimits(ctx, engine, c.contiguous)
+	from, pending := m.tablespaceLimits(ctx, engine, c.contiguous)
 	out.From, out.NewTablespace = slices.MaxFunc([]time.Time{out.From, from}, time.Time.Compare), pending.UTC()
 	out.Limit = out.NewTablespace
 	for _, g := range c.gaps {

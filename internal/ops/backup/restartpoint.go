@@ -37,12 +37,12 @@ func withRestartpoints(
 }
 
 // requestRestartpoint requests a restartpoint on this node. A replica skips it unless it has replayed a new checkpoint.
-func (b *Manager) requestRestartpoint(ctx context.Context) error {
-	self, err := b.n.Member(b.n.Config.Name)
-	if err != nil || b.n.World().View.Leader == self.Name { // promoted during the backup
+func (m *Manager) requestRestartpoint(ctx context.Context) error {
+	self, err := m.n.Member(m.n.Config.Name)
+	if err != nil || m.n.World().View.Leader == self.Name { // promoted during the backup
 		return err
 	}
-	c, err := b.n.ConnectPostgres(ctx, self, "postgres")
+	c, err := m.n.ConnectPostgres(ctx, self, "postgres")
 	if err != nil {
 		return err
 	}

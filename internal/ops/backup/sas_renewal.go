@@ -66,58 +66,58 @@ type sasCache struct {
 }
 
 // sasFile keeps the current repository's SAS across a reboot, after which the metadata service may be unavailable.
-func (b *Manager) sasFile() string { return filepath.Join(b.n.Paths.Backup(), "sas.json") }
+func (m *Manager) sasFile() string { return filepath.Join(m.n.Paths.Backup(), "sas.json") }
 
-func (b *Manager) cachedSAS(scope sasScope) sasState {
-	b.sas.mu.Lock()
-	defer b.sas.mu.Unlock()
-	if b.sas.states == nil {
-		b.sas.states = map[sasScope]sasState{}
+func (m *Manager) cachedSAS(scope sasScope) sasState {
+	m.sas.mu.Lock()
+	defer m.sas.mu.Unlock()
+	if m.sas.states == nil {
+		m.sas.states = map[sasScope]sasState{}
 		var saved sasState
-		if fsx.ReadJSON(b.sasFile(), &saved) == nil { // the next renewal replaces a damaged file
-			b.sas.states[saved.Scope] = saved
+		if fsx.ReadJSON(m.sasFile(), &saved) == nil { // the next renewal replaces a damaged file
+			m.sas.states[saved.Scope] = saved
 		}
 	}
-	s := b.sas.states[scope]
+	s := m.sas.states[scope]
 	s.Scope = scope
 	return s
 }
 
 // renewSAS requests a new SAS. After a failure, the previous SAS stays in use.
-func (b *Manager) renewSAS(ctx context.Context, scope sasScope) error {
-	sas, err := scope.request(ctx, b.n.Paths.Etc)
+func (m *Manager) renewSAS(ctx context.Context, scope sasScope) error {
+	sas, err := scope.request(ctx, m.n.Paths.Etc)
 	s := sasState{Scope: scope, SAS: sas}
-	if before := b.cachedSAS(scope); err != nil {
+	if before := m.cachedSAS(scope); err != nil {
 		if before.failure == nil {
-			b.n.Log.Warn("cannot obtain a SAS with the managed identity", "repository", scope.Store, "err", err)
+			m.n.Log.Warn("cannot obtain a SAS with the managed identity", "repository", scope.Store, "err", err)
 		}
 		s.SAS, s.failure, s.failedAt = before.SAS, err, time.Now()
 	}
-	b.sas.mu.Lock()
-	defer b.sas.mu.Unlock()
-	b.sas.states[scope] = s
+	m.sas.mu.Lock()
+	defer m.sas.mu.Unlock()
+	m.sas.states[scope] = s
 	return err
 }
 
 // reconcileSAS saves the current repository's SAS and starts a renewal if one is due. A reconcile pass never waits for Azure.
-func (b *Manager) reconcileSAS(ctx context.Context, v storedSettings) error {
+func (m *Manager) reconcileSAS(ctx context.Context, v storedSettings) error {
 	if !v.On || !v.Secrets.Key.IsIdentity() {
-		return os.RemoveAll(b.sasFile())
+		return os.RemoveAll(m.sasFile())
 	}
-	s := b.cachedSAS(v.sasScope())
-	if s.isDue(time.Now()) && b.sas.renewing.CompareAndSwap(false, true) {
+	s := m.cachedSAS(v.sasScope())
+	if s.isDue(time.Now()) && m.sas.renewing.CompareAndSwap(false, true) {
 		go func() {
-			defer b.sas.renewing.Store(false)
-			_ = b.renewSAS(ctx, s.Scope) // the next pass reports a failure
-			b.n.Wake()
+			defer m.sas.renewing.Store(false)
+			_ = m.renewSAS(ctx, s.Scope) // the next pass reports a failure
+			m.n.Wake()
 		}()
 	}
 	if err := s.problem(time.Now()); err != nil {
 		return err
 	}
-	if err := b.makeDirs(); err != nil {
+	if err := m.makeDirs(); err != nil {
 		return err
 	}
 	data, _ := json.Marshal(s) // cannot fail
-	return b.writeIfChanged(b.sasFile(), string(data), 0o600)
+	return m.writeIfChanged(m.sasFile(), string(data), 0o600)
 }

@@ -45,45 +45,45 @@ type repoState struct {
 }
 
 // RunScheduler takes backups when they are due. Only the gate owner schedules, so a failover neither skips nor repeats a backup.
-func (b *Manager) RunScheduler(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
+func (m *Manager) RunScheduler(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
 	all := map[string]*repoState{}
 	var enableAttempts backupHistory
 	for node.WaitTick(ctx, pollInterval) {
-		v, _ := b.settings.get()
+		v, _ := m.settings.get()
 		if !v.On || v.Paused || !ownsGate() {
 			clear(all)
-			b.n.ProblemContext(ctx, api.CodeBackupState, nil) // the primary does its own check
+			m.n.ProblemContext(ctx, api.CodeBackupState, nil) // the primary does its own check
 			if !v.On && ownsGate() {
-				b.autoEnable(ctx, runner, &enableAttempts)
+				m.autoEnable(ctx, runner, &enableAttempts)
 			}
 			continue
 		}
 		nodes := []string{""}
 		if v.usesLocalRepos() {
-			nodes = slices.DeleteFunc(v.repoNodes(), b.n.World().IsRemote)
+			nodes = slices.DeleteFunc(v.repoNodes(), m.n.World().IsRemote)
 		}
 		maps.DeleteFunc(all, func(name string, _ *repoState) bool { return !slices.Contains(nodes, name) })
 		for _, name := range nodes {
-			if name != "" && (!b.receivesWAL(name) || name == b.n.Config.Name && !b.hasLocalRepo()) {
+			if name != "" && (!m.receivesWAL(name) || name == m.n.Config.Name && !m.hasLocalRepo()) {
 				delete(all, name)
 				continue
 			}
 			if all[name] == nil {
 				all[name] = &repoState{node: name, repo: v.repoNumber(name), all: all}
 			}
-			b.scheduleRepo(ctx, runner, all[name], v)
+			m.scheduleRepo(ctx, runner, all[name], v)
 		}
 	}
 	return nil
 }
 
-func (b *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repoState, v storedSettings) {
+func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repoState, v storedSettings) {
 	wait := scanInterval
 	if rs.status.Problem != "" || len(rs.unconfirmedGaps) > 0 || rs.bundleCheckFailed {
 		wait = rescanInterval
 	}
 	// A node that takes a backup publishes a newer status itself.
-	if w := b.n.World().Backups; w != nil && w.On {
+	if w := m.n.World().Backups; w != nil && w.On {
 		switch {
 		case rs.node == "" && w.Looked.After(rs.status.Looked):
 			rs.status, rs.lastScan, rs.lastFailure = *w, time.Time{}, "" // that status omits WAL gaps
@@ -91,15 +91,15 @@ func (b *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 			rs.lastScan, rs.lastFailure = time.Time{}, ""
 		}
 	}
-	if count := len(b.tablespaces.scan(b.n.Config.Postgres.DataDir)); count != rs.tablespaces {
+	if count := len(m.tablespaces.scan(m.n.Config.Postgres.DataDir)); count != rs.tablespaces {
 		rs.tablespaces, rs.lastScan, rs.lastAttempt = count, time.Time{}, time.Time{}
 	}
 	if time.Since(rs.lastScan) >= wait || v != rs.settings {
 		rs.settings, rs.lastScan = v, time.Now()
-		b.scanRepo(ctx, rs, v)
+		m.scanRepo(ctx, rs, v)
 	}
-	s, err := v.Settings.schedule(b.scheduleJitter())
-	w := b.n.World()
+	s, err := v.Settings.schedule(m.scheduleJitter())
+	w := m.n.World()
 	if err != nil || rs.scanFailed || w.Restoring != nil || w.Major != nil && !w.Major.Done && w.Major.Phase != "copy" {
 		return // wait for another scan
 	}
@@ -111,46 +111,46 @@ func (b *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 	}
 	h := rs.history()
 	// older backups would have to cross the timeline fork
-	h.needsFull = h.needsFull || w.RestoredAt.After(h.lastFull) || b.restoredAt().After(h.lastFull)
+	h.needsFull = h.needsFull || w.RestoredAt.After(h.lastFull) || m.restoredAt().After(h.lastFull)
 	// this version cannot read older backups
 	h.needsFull = h.needsFull || w.MajorChangedAt.After(h.lastFull)
 	// the other site may have left a WAL gap, or a backup with commits that this site lacks
-	h.needsFull = h.needsFull || b.siteMovedAt().After(h.lastFull)
+	h.needsFull = h.needsFull || m.siteMovedAt().After(h.lastFull)
 	if !h.lastAttempt.After(h.lastBackup) {
 		rs.consecutiveFailures = 0 // a backup has succeeded since
 	}
 	kind := decideDue(s, h, time.Now())
 	justEnabled := h.lastFull.IsZero() && time.Since(v.Since) < firstBackupDelay && !v.Since.Equal(v.MovedAt)
-	if kind == kindNone || justEnabled || !b.running.exclusive.TryLock() {
+	if kind == kindNone || justEnabled || !m.running.exclusive.TryLock() {
 		return
 	}
-	b.running.exclusive.Unlock()
+	m.running.exclusive.Unlock()
 	rs.lastAttempt = time.Now()
 	if w.MajorChangedAt.After(h.lastFull) { // the repository may have been unreachable during the upgrade
-		if err := b.UpgradeStanza(ctx); err != nil {
-			b.n.Log.Warn("cannot upgrade the pgBackRest stanza to the new major version", "err", err)
+		if err := m.UpgradeStanza(ctx); err != nil {
+			m.n.Log.Warn("cannot upgrade the pgBackRest stanza to the new major version", "err", err)
 		}
 	}
-	if rs.lastFailure = b.runScheduledBackup(ctx, runner, kind, rs.node); rs.lastFailure == "" {
+	if rs.lastFailure = m.runScheduledBackup(ctx, runner, kind, rs.node); rs.lastFailure == "" {
 		rs.consecutiveFailures, rs.lastScan = 0, time.Time{} // rescan before the next decision
 	} else {
 		rs.lastAttempt = time.Now()
 		rs.consecutiveFailures++
 		rs.status.Problem = rs.lastFailure
-		b.publishRepoStatus(ctx, rs)
+		m.publishRepoStatus(ctx, rs)
 	}
 }
 
 // restoredAt returns when this node restored the lost cluster from its backups, or zero.
-func (b *Manager) restoredAt() time.Time {
-	if s := b.n.State; s.Restored && s.Adopted == "" {
+func (m *Manager) restoredAt() time.Time {
+	if s := m.n.State; s.Restored && s.Adopted == "" {
 		return s.CreatedAt
 	}
 	return time.Time{}
 }
 
 // publishRepoStatus publishes the status of the external repository, or the merged status of the node-local repositories.
-func (b *Manager) publishRepoStatus(ctx context.Context, rs *repoState) {
+func (m *Manager) publishRepoStatus(ctx context.Context, rs *repoState) {
 	status := rs.status
 	if rs.node != "" {
 		var all []api.Backups
@@ -162,7 +162,7 @@ func (b *Manager) publishRepoStatus(ctx context.Context, rs *repoState) {
 			other.lastPublished = status.Looked
 		}
 	}
-	b.tryPublishStatus(ctx, status)
+	m.tryPublishStatus(ctx, status)
 }
 
 func (rs *repoState) history() backupHistory {
@@ -178,7 +178,7 @@ func (rs *repoState) history() backupHistory {
 }
 
 // runScheduledBackup runs the backup-now operation and returns the reason for a failure, or "".
-func (b *Manager) runScheduledBackup(ctx context.Context, runner *ops.Runner, kind backupKind, nodeName string) string {
+func (m *Manager) runScheduledBackup(ctx context.Context, runner *ops.Runner, kind backupKind, nodeName string) string {
 	req := api.OperationRequest{ID: "scheduled-backup", Actor: "schedule", Timeout: backupTimeout}
 	result, err := ops.RunUnattended(ctx, runner, api.OpBackupNow, api.BackupRequest{Full: kind == kindFull, Node: nodeName}, req)
 	if err != nil {
@@ -191,8 +191,8 @@ func (b *Manager) runScheduledBackup(ctx context.Context, runner *ops.Runner, ki
 }
 
 // scanRepo lists a repository, searches it for WAL gaps and publishes the result.
-func (b *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings) {
-	engine, repo := b.host.Engine()
+func (m *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings) {
+	engine, repo := m.host.Engine()
 	if engine == nil {
 		return
 	}
@@ -202,7 +202,7 @@ func (b *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings)
 	info, err := readRepoInfo(ctx, engine, repo)
 	var c repoContents
 	if err == nil {
-		c, err = b.readContents(ctx, engine, repo, info.Backups)
+		c, err = m.readContents(ctx, engine, repo, info.Backups)
 	}
 	if ctx.Err() != nil {
 		return
@@ -212,23 +212,23 @@ func (b *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings)
 		rs.status.On, rs.status.Store, rs.status.Disks, rs.status.Since, rs.status.Problem =
 			true, v.Settings.Store, v.repoNodes(), v.Since, err.Error()
 		rs.status.Looked = time.Now().UTC().Truncate(time.Second)
-		b.publishRepoStatus(ctx, rs)
+		m.publishRepoStatus(ctx, rs)
 		return
 	}
-	err = b.checkBundles(ctx, engine, repo, info.Backups)
+	err = m.checkBundles(ctx, engine, repo, info.Backups)
 	rs.bundleCheckFailed = err != nil
-	b.n.ProblemContext(ctx, api.CodeBackupState, err)
+	m.n.ProblemContext(ctx, api.CodeBackupState, err)
 	found := summarize(v, info.Backups, c.gaps, 0, time.Now()).Gaps
 	if !slices.Equal(found, rs.unconfirmedGaps) {
 		c.gaps = nil // a new primary may still archive the former primary's WAL
 	}
 	rs.unconfirmedGaps = found
 	alreadyReported := len(rs.status.Gaps) > 0
-	rs.status = b.buildStatus(ctx, engine, v, c)
+	rs.status = m.buildStatus(ctx, engine, v, c)
 	rs.status.Problem = rs.lastFailure
-	b.publishRepoStatus(ctx, rs)
+	m.publishRepoStatus(ctx, rs)
 	if len(rs.status.Gaps) > 0 && !alreadyReported {
-		b.n.Event(api.EventFault, "", api.ActorPgha, "WAL is missing in the repository: %s; a full backup closes the gap",
+		m.n.Event(api.EventFault, "", api.ActorPgha, "WAL is missing in the repository: %s; a full backup closes the gap",
 			rs.status.Gaps[0])
 	}
 }

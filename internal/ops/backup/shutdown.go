@@ -30,53 +30,53 @@ const (
 
 // UnblockShutdown keeps an unreachable repository from delaying PostgreSQL's shutdown. PostgreSQL archives until it exits, which
 // takes 100 s if the repository accepts data but never responds. No WAL is lost: the next primary archives the rest.
-func (b *Manager) UnblockShutdown() {
-	if v, _ := b.settings.get(); !v.On {
+func (m *Manager) UnblockShutdown() {
+	if v, _ := m.settings.get(); !v.On {
 		return
 	}
 	timeout := shutdownPushTimeout
-	r, err := ArchiveBacklog(b.n.Config.Postgres.DataDir)
+	r, err := ArchiveBacklog(m.n.Config.Postgres.DataDir)
 	if err == nil && r.Waiting > 0 && time.Since(r.Since) >= repoUnreachableTimeout {
 		timeout = 0
 	}
 	go func() { // the last segment is written during the shutdown
 		start, firstSeen := time.Now(), map[int]time.Time{}
-		for time.Since(start) < archiveBlockTTL && !b.isRunningReplica() && node.Sleep(context.Background(), pushPollInterval) {
-			b.killSlowPushes(firstSeen, time.Now(), timeout)
+		for time.Since(start) < archiveBlockTTL && !m.isRunningReplica() && node.Sleep(context.Background(), pushPollInterval) {
+			m.killSlowPushes(firstSeen, time.Now(), timeout)
 		}
 	}()
 }
 
 // blockArchiving removes the configuration file, so that pgBackRest fails immediately.
-func (b *Manager) blockArchiving() {
-	b.blockedUntil.Store(time.Now().Add(archiveBlockTTL).UnixNano())
-	if err := os.Remove(b.n.Paths.BackupConf()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		b.n.Log.Warn("WAL archiving may delay PostgreSQL's shutdown", "err", err)
+func (m *Manager) blockArchiving() {
+	m.blockedUntil.Store(time.Now().Add(archiveBlockTTL).UnixNano())
+	if err := os.Remove(m.n.Paths.BackupConf()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		m.n.Log.Warn("WAL archiving may delay PostgreSQL's shutdown", "err", err)
 	}
 }
 
 // isRunningReplica reports whether Patroni lists this node as a running replica, which means that the shutdown is over.
-func (b *Manager) isRunningReplica() bool {
-	return slices.ContainsFunc(b.n.World().View.Members, func(m patroni.MemberKey) bool {
-		return m.Name == b.n.Config.Name && m.Role == patroni.RoleReplica && (m.State == "running" || m.State == "streaming")
+func (m *Manager) isRunningReplica() bool {
+	return slices.ContainsFunc(m.n.World().View.Members, func(member patroni.MemberKey) bool {
+		return member.Name == m.n.Config.Name && member.Role == patroni.RoleReplica && (member.State == "running" || member.State == "streaming")
 	})
 }
 
 // isLeaderArchiveStalled reports whether another node is the primary and cannot archive. A former primary would then fail on each
 // of its WAL files in turn before it is rewound.
-func (b *Manager) isLeaderArchiveStalled() bool {
-	leader := b.n.World().View.Leader
-	if leader == "" || leader == b.n.Config.Name {
+func (m *Manager) isLeaderArchiveStalled() bool {
+	leader := m.n.World().View.Leader
+	if leader == "" || leader == m.n.Config.Name {
 		return false
 	}
-	r := b.n.Peers.LastReport(leader).Postgres.Archive
+	r := m.n.Peers.LastReport(leader).Postgres.Archive
 	return r != nil && r.Waiting > 0 && time.Since(r.Since) >= repoUnreachableTimeout
 }
 
 // killSlowPushes kills archive-push processes that exceed timeout. firstSeen is keyed by PID. Restores and major upgrades are
 // exempt, because no successor would archive their WAL.
-func (b *Manager) killSlowPushes(firstSeen map[int]time.Time, now time.Time, timeout time.Duration) {
-	if w := b.n.World(); w.Restoring != nil || w.Major != nil && !w.Major.Done {
+func (m *Manager) killSlowPushes(firstSeen map[int]time.Time, now time.Time, timeout time.Duration) {
+	if w := m.n.World(); w.Restoring != nil || w.Major != nil && !w.Major.Done {
 		return
 	}
 	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -85,7 +85,7 @@ func (b *Manager) killSlowPushes(firstSeen map[int]time.Time, now time.Time, tim
 	}
 	for _, file := range files {
 		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-		if err != nil || !b.isPushProcess(pid) {
+		if err != nil || !m.isPushProcess(pid) {
 			continue
 		}
 		if firstSeen[pid].IsZero() {
@@ -94,24 +94,24 @@ func (b *Manager) killSlowPushes(firstSeen map[int]time.Time, now time.Time, tim
 		if now.Sub(firstSeen[pid]) < timeout {
 			continue
 		}
-		b.blockArchiving()
-		if err := b.killPush(pid); err != nil {
-			b.n.Log.Warn("WAL archiving may delay PostgreSQL's shutdown", "err", err)
+		m.blockArchiving()
+		if err := m.killPush(pid); err != nil {
+			m.n.Log.Warn("WAL archiving may delay PostgreSQL's shutdown", "err", err)
 		}
 	}
 }
 
 // isPushProcess reports whether pid is an archive-push of this node.
-func (b *Manager) isPushProcess(pid int) bool {
+func (m *Manager) isPushProcess(pid int) bool {
 	cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	argv := strings.Split(string(cmdline), "\x00")
 	return err == nil && argv[0] == pgbackrest.Program && slices.Contains(argv, "archive-push") &&
-		slices.Contains(argv, "--config="+b.n.Paths.BackupConf())
+		slices.Contains(argv, "--config="+m.n.Paths.BackupConf())
 }
 
 // killPush kills an archive-push, guarding against PID reuse. PostgreSQL retries a file whose command failed, but its archiver
 // exits if a signal killed the command.
-func (b *Manager) killPush(pid int) error {
+func (m *Manager) killPush(pid int) error {
 	fd, err := procstat.OpenPidfd(pid)
 	if errors.Is(err, unix.ESRCH) {
 		return nil
@@ -120,7 +120,7 @@ func (b *Manager) killPush(pid int) error {
 		return err
 	}
 	defer func() { _ = unix.Close(fd) }()
-	if !b.isPushProcess(pid) {
+	if !m.isPushProcess(pid) {
 		return nil
 	}
 	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {

@@ -20,28 +20,28 @@ func decidePlacement(s storedSettings, w node.World, now time.Time) storedSettin
 }
 
 // siteMovedAt returns when the present generation began, if members of another site followed it, or else zero.
-func (b *Manager) siteMovedAt() time.Time {
-	if b.host.Generation == nil || len(b.host.Generation().Kept) == 0 {
+func (m *Manager) siteMovedAt() time.Time {
+	if m.host.Generation == nil || len(m.host.Generation().Kept) == 0 {
 		return time.Time{}
 	}
-	return b.host.Generation().At.Truncate(time.Second)
+	return m.host.Generation().At.Truncate(time.Second)
 }
 
 // watchGenerations searches the external repository for a newer generation while a remote data node is unreachable. With the
 // link down, the primary has no other way to learn of a forced site move.
-func (b *Manager) watchGenerations(ctx context.Context, isPrimary func() bool) {
+func (m *Manager) watchGenerations(ctx context.Context, isPrimary func() bool) {
 	isCutOff := func(name string) bool {
-		return b.n.InOtherSite(name) && b.repoNodeState(name).silentFor >= 2*pollInterval
+		return m.n.InOtherSite(name) && m.repoNodeState(name).silentFor >= 2*pollInterval
 	}
 	var known []string
 	for node.WaitTick(ctx, pollInterval) {
-		if v, _ := b.settings.get(); !v.On || v.Settings.Store == "" || !isPrimary() || !slices.ContainsFunc(b.n.DataNodes(), isCutOff) {
+		if v, _ := m.settings.get(); !v.On || v.Settings.Store == "" || !isPrimary() || !slices.ContainsFunc(m.n.DataNodes(), isCutOff) {
 			continue
 		}
 		// Each generation has its own file names. The scheduler reports an unreadable repository.
-		store := b.runner(b.n.Paths.BackupConf())
+		store := m.runner(m.n.Paths.BackupConf())
 		if files, err := store.Attachments(ctx, externalRepo); err == nil && !slices.Equal(files, known) {
-			if _, err := b.observeBundles(ctx, store, nil); err == nil {
+			if _, err := m.observeBundles(ctx, store, nil); err == nil {
 				known = files
 			}
 		}

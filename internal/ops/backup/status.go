@@ -17,9 +17,9 @@ import (
 )
 
 // scheduleJitter returns a per-cluster delay of under an hour, so that clusters do not all access their storage at once.
-func (b *Manager) scheduleJitter() time.Duration {
+func (m *Manager) scheduleJitter() time.Duration {
 	h := fnv.New32a()
-	_, _ = h.Write([]byte(b.n.State.ClusterID)) // cannot fail
+	_, _ = h.Write([]byte(m.n.State.ClusterID)) // cannot fail
 	return time.Duration(h.Sum32()%60) * time.Minute
 }
 
@@ -92,14 +92,14 @@ func mergeStatus(all []api.Backups) api.Backups {
 }
 
 // tryPublishStatus calls publishStatus and only logs a failure; the next scan publishes again.
-func (b *Manager) tryPublishStatus(ctx context.Context, status api.Backups) {
-	if err := b.publishStatus(ctx, status); err != nil && ctx.Err() == nil {
-		b.n.Log.Warn("cannot publish the backup status", "err", err)
+func (m *Manager) tryPublishStatus(ctx context.Context, status api.Backups) {
+	if err := m.publishStatus(ctx, status); err != nil && ctx.Err() == nil {
+		m.n.Log.Warn("cannot publish the backup status", "err", err)
 	}
 }
 
 // publishStatus writes the backup status to etcd. It discards the result of a scan that started before backups were disabled.
-func (b *Manager) publishStatus(ctx context.Context, status api.Backups) error {
+func (m *Manager) publishStatus(ctx context.Context, status api.Backups) error {
 	status.Check = nil // stored separately
 	value, err := json.Marshal(status)
 	if err != nil {
@@ -110,19 +110,19 @@ func (b *Manager) publishStatus(ctx context.Context, status api.Backups) error {
 	for {
 		var unchanged []clientv3.Cmp
 		if status.On || status.Awaited {
-			v, rev, err := b.fetchSettings(ctx)
+			v, rev, err := m.fetchSettings(ctx)
 			if err != nil || status.On && !v.On || status.Awaited && rev != 0 {
 				return err
 			}
-			unchanged = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(b.etcdKey(KeySettings)), "=", rev)}
+			unchanged = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(m.etcdKey(KeySettings)), "=", rev)}
 		}
-		_, done, err := cluster.CompareAndSwap(ctx, b.n.Etcd, cluster.SwapTimeout,
-			unchanged, clientv3.OpPut(b.etcdKey(KeyStatus), string(value)))
+		_, done, err := cluster.CompareAndSwap(ctx, m.n.Etcd, cluster.SwapTimeout,
+			unchanged, clientv3.OpPut(m.etcdKey(KeyStatus), string(value)))
 		if err != nil {
 			return fmt.Errorf("store the backup status: %w", err)
 		}
 		if done {
-			b.n.Wake()
+			m.n.Wake()
 			return nil
 		}
 	}
@@ -139,14 +139,14 @@ func sinceLastFull(backups []pgbackrest.Backup) []pgbackrest.Backup {
 }
 
 // ArchiveReport returns the primary's archiving progress, or nil on a replica or while backups are off.
-func (b *Manager) ArchiveReport(primary bool) *api.ArchiveReport {
-	if v, _ := b.settings.get(); !v.On || !primary {
+func (m *Manager) ArchiveReport(primary bool) *api.ArchiveReport {
+	if v, _ := m.settings.get(); !v.On || !primary {
 		return nil
 	}
-	r, err := ArchiveBacklog(b.n.Config.Postgres.DataDir)
+	r, err := ArchiveBacklog(m.n.Config.Postgres.DataDir)
 	if err != nil {
 		return nil // no data directory at the moment
 	}
-	r.Lasts = b.timeUntilPause(r)
+	r.Lasts = m.timeUntilPause(r)
 	return r
 }

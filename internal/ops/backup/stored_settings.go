@@ -94,36 +94,36 @@ func (c *settingsCache) get() (storedSettings, int64) {
 }
 
 // Load reads the settings from disk. WAL must be archived from the start, even without a quorum.
-func (b *Manager) Load() error {
+func (m *Manager) Load() error {
 	var s encryptedSettings
-	err := fsx.ReadJSON(b.n.Paths.BackupSettings(), &s)
+	err := fsx.ReadJSON(m.n.Paths.BackupSettings(), &s)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return b.cacheSettings(s, 0)
+	return m.cacheSettings(s, 0)
 }
 
-func (b *Manager) cacheSettings(s encryptedSettings, rev int64) error {
-	b.settings.mu.Lock()
-	defer b.settings.mu.Unlock()
-	if bytes.Equal(s.Sealed, b.settings.ciphertext) {
-		b.settings.rev = rev
+func (m *Manager) cacheSettings(s encryptedSettings, rev int64) error {
+	m.settings.mu.Lock()
+	defer m.settings.mu.Unlock()
+	if bytes.Equal(s.Sealed, m.settings.ciphertext) {
+		m.settings.rev = rev
 		return nil
 	}
-	v, err := s.decrypt(*b.n.EncryptionKey, b.n.State.ClusterID)
+	v, err := s.decrypt(*m.n.EncryptionKey, m.n.State.ClusterID)
 	if err != nil {
 		return err
 	}
-	b.settings.ciphertext, b.settings.value, b.settings.rev = s.Sealed, v, rev
+	m.settings.ciphertext, m.settings.value, m.settings.rev = s.Sealed, v, rev
 	return nil
 }
 
 // Refresh reads the backup status into w and updates the cached settings. If the settings are unreadable, the node keeps the
 // previous ones.
-func (b *Manager) Refresh(ctx context.Context, store *cluster.Reader, w *node.World) error {
+func (m *Manager) Refresh(ctx context.Context, store *cluster.Reader, w *node.World) error {
 	var status api.Backups
 	_, found, err := store.Value(ctx, KeyStatus, &status)
 	if err != nil {
@@ -132,7 +132,7 @@ func (b *Manager) Refresh(ctx context.Context, store *cluster.Reader, w *node.Wo
 	if w.Backups = nil; found {
 		w.Backups = &status
 	}
-	if b.n.EncryptionKey == nil {
+	if m.n.EncryptionKey == nil {
 		return nil
 	}
 	var s encryptedSettings
@@ -141,35 +141,35 @@ func (b *Manager) Refresh(ctx context.Context, store *cluster.Reader, w *node.Wo
 		return err
 	}
 	if !found {
-		b.settings.mu.Lock()
-		defer b.settings.mu.Unlock()
-		if b.settings.ciphertext != nil {
-			b.settings.ciphertext, b.settings.value, b.settings.rev = nil, storedSettings{}, 0
-			return os.RemoveAll(b.n.Paths.BackupSettings())
+		m.settings.mu.Lock()
+		defer m.settings.mu.Unlock()
+		if m.settings.ciphertext != nil {
+			m.settings.ciphertext, m.settings.value, m.settings.rev = nil, storedSettings{}, 0
+			return os.RemoveAll(m.n.Paths.BackupSettings())
 		}
 		return nil
 	}
-	before, _ := b.settings.get()
-	err = b.cacheSettings(s, rev)
-	b.n.Problem(api.CodeBackupSettings, err)
+	before, _ := m.settings.get()
+	err = m.cacheSettings(s, rev)
+	m.n.Problem(api.CodeBackupSettings, err)
 	if err != nil {
 		return nil // the rest of the cluster's state is good
 	}
-	after, _ := b.settings.get()
+	after, _ := m.settings.get()
 	if after == before {
-		if _, err := os.Stat(b.n.Paths.BackupSettings()); err == nil {
+		if _, err := os.Stat(m.n.Paths.BackupSettings()); err == nil {
 			return nil
 		}
 	}
-	if err := b.makeDirs(); err != nil {
+	if err := m.makeDirs(); err != nil {
 		return err
 	}
-	return errors.Join(fsx.WriteJSON(b.n.Paths.BackupSettings(), s, 0o600), b.removeForgottenConfigs(after))
+	return errors.Join(fsx.WriteJSON(m.n.Paths.BackupSettings(), s, 0o600), m.removeForgottenConfigs(after))
 }
 
 // fetchSettings does a quorum read, because the cache may predate the last command.
-func (b *Manager) fetchSettings(ctx context.Context) (v storedSettings, rev int64, err error) {
-	store, err := b.n.Store()
+func (m *Manager) fetchSettings(ctx context.Context) (v storedSettings, rev int64, err error) {
+	store, err := m.n.Store()
 	if err != nil {
 		return v, 0, err
 	}
@@ -178,18 +178,18 @@ func (b *Manager) fetchSettings(ctx context.Context) (v storedSettings, rev int6
 	if err != nil || !found {
 		return v, 0, err
 	}
-	v, err = s.decrypt(*b.n.EncryptionKey, b.n.State.ClusterID)
+	v, err = s.decrypt(*m.n.EncryptionKey, m.n.State.ClusterID)
 	return v, rev, err
 }
 
 // putSettings stores v if the key is still at rev, so that concurrent changes are detected.
-func (b *Manager) putSettings(ctx context.Context, v storedSettings, rev int64) error {
-	before, _, err := b.fetchSettings(ctx) // if this is newer than rev, the swap fails
+func (m *Manager) putSettings(ctx context.Context, v storedSettings, rev int64) error {
+	before, _, err := m.fetchSettings(ctx) // if this is newer than rev, the swap fails
 	if err != nil {
 		return err
 	}
 	v.Former = decideFormer(before, v)
-	s, err := v.encrypt(*b.n.EncryptionKey, b.n.State.ClusterID)
+	s, err := v.encrypt(*m.n.EncryptionKey, m.n.State.ClusterID)
 	if err != nil {
 		return err
 	}
@@ -197,32 +197,32 @@ func (b *Manager) putSettings(ctx context.Context, v storedSettings, rev int64) 
 	if err != nil {
 		return fmt.Errorf("encode the backup settings: %w", err)
 	}
-	key := b.etcdKey(KeySettings)
+	key := m.etcdKey(KeySettings)
 	unchanged := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
-	_, done, err := cluster.CompareAndSwap(ctx, b.n.Etcd, cluster.SwapTimeout, unchanged, clientv3.OpPut(key, string(value)))
+	_, done, err := cluster.CompareAndSwap(ctx, m.n.Etcd, cluster.SwapTimeout, unchanged, clientv3.OpPut(key, string(value)))
 	if err != nil {
 		return fmt.Errorf("store the backup settings: %w", err)
 	}
 	if !done {
 		return cluster.Errorf(cluster.CodeConflict, "the backup settings were changed concurrently: check pgha backup, then repeat")
 	}
-	b.n.Wake()
+	m.n.Wake()
 	return nil
 }
 
-func (b *Manager) etcdKey(name string) string {
-	return cluster.NewStore(nil, b.n.State.ClusterID).Prefix() + name
+func (m *Manager) etcdKey(name string) string {
+	return cluster.NewStore(nil, m.n.State.ClusterID).Prefix() + name
 }
 
 // Settings returns the cached settings and secrets, and whether backups are enabled.
-func (b *Manager) Settings() (s Settings, secrets Secrets, on bool) {
-	v, _ := b.settings.get()
+func (m *Manager) Settings() (s Settings, secrets Secrets, on bool) {
+	v, _ := m.settings.get()
 	return v.Settings, v.Secrets, v.On
 }
 
 // KeyExpiry returns when the repository's access key expires, or zero if it states no expiry.
-func (b *Manager) KeyExpiry() time.Time {
-	_, secrets, on := b.Settings()
+func (m *Manager) KeyExpiry() time.Time {
+	_, secrets, on := m.Settings()
 	if !on {
 		return time.Time{}
 	}
@@ -231,12 +231,12 @@ func (b *Manager) KeyExpiry() time.Time {
 
 // ArchiveCommand returns archive_command, or "" while backups are off. It applies even before pgBackRest is set up, so that
 // PostgreSQL retains WAL meanwhile. parameters are the cluster's PostgreSQL settings.
-func (b *Manager) ArchiveCommand(parameters map[string]string) string {
-	switch v, _ := b.settings.get(); {
+func (m *Manager) ArchiveCommand(parameters map[string]string) string {
+	switch v, _ := m.settings.get(); {
 	case !v.On, v.Default && overridesArchiving(parameters):
 		return ""
 	case v.Paused:
 		return patroni.NoopArchiveCommand
 	}
-	return pgbackrest.PushCommand(b.n.Paths.BackupConf())
+	return pgbackrest.PushCommand(m.n.Paths.BackupConf())
 }

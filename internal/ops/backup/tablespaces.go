@@ -80,17 +80,17 @@ func (l *tablespaceLog) read(ctx context.Context, from tablespaceLister, backups
 }
 
 // tablespaceLimits applies decideTablespaceLimits to the backups of one repository.
-func (b *Manager) tablespaceLimits(ctx context.Context, engine Engine, backups []pgbackrest.Backup) (from, pending time.Time) {
-	dataDir := b.n.Config.Postgres.DataDir
-	created := b.tablespaces.scan(dataDir)
+func (m *Manager) tablespaceLimits(ctx context.Context, engine Engine, backups []pgbackrest.Backup) (from, pending time.Time) {
+	dataDir := m.n.Config.Postgres.DataDir
+	created := m.tablespaces.scan(dataDir)
 	lister, ok := engine.(tablespaceLister)
 	dir, err := os.Stat(filepath.Join(dataDir, "pg_tblspc"))
 	if !ok || err != nil || len(backups) == 0 || dir.ModTime().Before(backups[0].Start) {
 		return from, pending // the usual case: no tablespace was created or dropped since the oldest backup
 	}
-	known, err := b.tablespaces.read(ctx, lister, backups)
+	known, err := m.tablespaces.read(ctx, lister, backups)
 	if err != nil && ctx.Err() == nil {
-		b.n.Log.Warn("cannot list the tablespaces of a backup", "err", err)
+		m.n.Log.Warn("cannot list the tablespaces of a backup", "err", err)
 	}
 	return decideTablespaceLimits(known, created)
 }

@@ -100,33 +100,33 @@ func (b *runningBackup) setProgress(done float64) {
 }
 
 // IsRunning reports whether this node is taking a backup.
-func (b *Manager) IsRunning() bool { return b.running.active.Load() }
+func (m *Manager) IsRunning() bool { return m.running.active.Load() }
 
 // RegisterTasks registers this node's handlers for the backup tasks.
-func (b *Manager) RegisterTasks() {
-	StateTask.Register(b.n, func(ctx context.Context, _ node.None) (State, error) { return b.state(ctx) })
-	ProgressTask.Register(b.n, func(context.Context, node.None) (Progress, error) {
-		v, _ := b.settings.get()
-		b.running.mu.Lock()
-		defer b.running.mu.Unlock()
-		return Progress{Done: b.running.progress, Since: v.Since}, nil
+func (m *Manager) RegisterTasks() {
+	StateTask.Register(m.n, func(ctx context.Context, _ node.None) (State, error) { return m.state(ctx) })
+	ProgressTask.Register(m.n, func(context.Context, node.None) (Progress, error) {
+		v, _ := m.settings.get()
+		m.running.mu.Lock()
+		defer m.running.mu.Unlock()
+		return Progress{Done: m.running.progress, Since: v.Since}, nil
 	})
-	BackupTask.Register(b.n, b.takeBackup)
-	releaseTask.Register(b.n, func(ctx context.Context, _ node.None) (installedRelease, error) {
+	BackupTask.Register(m.n, m.takeBackup)
+	releaseTask.Register(m.n, func(ctx context.Context, _ node.None) (installedRelease, error) {
 		return installedRelease{pgbackrest.InstalledRelease(ctx)}, nil
 	})
-	ConnectTask.Register(b.n, b.connectRepo)
-	IdentitySupportTask.Register(b.n, func(context.Context, node.None) (node.None, error) { return node.None{}, nil })
-	ProbeTask.Register(b.n, b.probeRepo)
-	CheckArchivingTask.Register(b.n, b.checkArchiving)
+	ConnectTask.Register(m.n, m.connectRepo)
+	IdentitySupportTask.Register(m.n, func(context.Context, node.None) (node.None, error) { return node.None{}, nil })
+	ProbeTask.Register(m.n, m.probeRepo)
+	CheckArchivingTask.Register(m.n, m.checkArchiving)
 }
 
-func (b *Manager) state(ctx context.Context) (State, error) {
-	engine, repo := b.host.Engine()
+func (m *Manager) state(ctx context.Context) (State, error) {
+	engine, repo := m.host.Engine()
 	if engine == nil {
 		return State{}, nil
 	}
-	s := State{On: true, AsksPrimary: b.host.CanBackUpReplica}
+	s := State{On: true, AsksPrimary: m.host.CanBackUpReplica}
 	info, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
 		s.Problem = err.Error()
@@ -136,7 +136,7 @@ func (b *Manager) state(ctx context.Context) (State, error) {
 	for _, backup := range info.Backups {
 		s.Backups = append(s.Backups, toAPIBackup(backup))
 	}
-	s.Size, err = b.host.DatabaseSize(ctx)
+	s.Size, err = m.host.DatabaseSize(ctx)
 	return s, err
 }
 
@@ -169,67 +169,67 @@ func toAPIBackup(b pgbackrest.Backup) api.Backup {
 }
 
 // takeBackup takes a backup on this host, if there is enough free space.
-func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, error) {
-	engine, repo := b.host.Engine()
+func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, error) {
+	engine, repo := m.host.Engine()
 	if engine == nil {
-		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
+		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", m.n.Config.Name)
 	}
-	if !b.running.exclusive.TryLock() {
+	if !m.running.exclusive.TryLock() {
 		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "a backup is already running on %s: wait until it has finished",
-			b.n.Config.Name)
+			m.n.Config.Name)
 	}
-	defer b.running.exclusive.Unlock()
-	b.running.active.Store(true)
-	defer b.running.active.Store(false)
-	b.running.setProgress(0)
-	defer b.running.setProgress(0)
-	if err := b.backUpIfSpace(ctx, engine, repo, req.Full); err != nil {
+	defer m.running.exclusive.Unlock()
+	m.running.active.Store(true)
+	defer m.running.active.Store(false)
+	m.running.setProgress(0)
+	defer m.running.setProgress(0)
+	if err := m.backUpIfSpace(ctx, engine, repo, req.Full); err != nil {
 		return api.Backup{}, err
 	}
 	after, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
 		return api.Backup{}, err
 	}
-	v, _ := b.settings.get()
-	found, _ := b.readContents(ctx, engine, repo, after.Backups) // the scheduler reports errors and confirms gaps
+	v, _ := m.settings.get()
+	found, _ := m.readContents(ctx, engine, repo, after.Backups) // the scheduler reports errors and confirms gaps
 	found.gaps = nil
-	b.tryPublishStatus(ctx, b.buildStatus(ctx, engine, v, found))
+	m.tryPublishStatus(ctx, m.buildStatus(ctx, engine, v, found))
 	if len(after.Backups) == 0 {
 		return api.Backup{}, cluster.Errorf(cluster.CodeUnavailable,
 			"the backup completed but is missing from the repository: another process deleted it")
 	}
 	last := after.Backups[len(after.Backups)-1]
-	b.n.ProblemContext(ctx, api.CodeBackupState, b.storeBundle(ctx, engine, repo))
-	return b.describe(ctx, engine, last), nil
+	m.n.ProblemContext(ctx, api.CodeBackupState, m.storeBundle(ctx, engine, repo))
+	return m.describe(ctx, engine, last), nil
 }
 
 // backUpIfSpace runs the engine's backup. It first deletes the oldest backup if the new one needs that space.
-func (b *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, full bool) error {
+func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, full bool) error {
 	before, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
 		return err
 	}
-	size, err := b.host.DatabaseSize(ctx)
+	size, err := m.host.DatabaseSize(ctx)
 	if err != nil {
 		return err
 	}
-	remove, err := decideFreeSpace(b.host.FreeSpace(), size, before.Backups, full)
+	remove, err := decideFreeSpace(m.host.FreeSpace(), size, before.Backups, full)
 	if err != nil {
 		return err
 	}
 	if remove != "" {
-		b.n.Log.Warn("not enough free space for another backup: deleting the oldest", "backup", remove)
+		m.n.Log.Warn("not enough free space for another backup: deleting the oldest", "backup", remove)
 		if err := engine.Remove(ctx, repo, remove); err != nil {
 			return err
 		}
 	}
-	err = engine.Backup(ctx, repo, full, b.running.setProgress)
+	err = engine.Backup(ctx, repo, full, m.running.setProgress)
 	if !full && needsFullBackup(err, before.Backups) {
-		b.n.Log.Warn("the incremental backup cannot read a block map of an earlier backup: taking a full backup", "err", err)
-		return b.backUpIfSpace(ctx, engine, repo, true)
+		m.n.Log.Warn("the incremental backup cannot read a block map of an earlier backup: taking a full backup", "err", err)
+		return m.backUpIfSpace(ctx, engine, repo, true)
 	}
 	if err != nil {
-		return explainRepoFull(err, b.host.FreeSpace(), segmentSize(b.n.Config.Postgres.DataDir))
+		return explainRepoFull(err, m.host.FreeSpace(), segmentSize(m.n.Config.Postgres.DataDir))
 	}
 	return nil
 }

@@ -15,9 +15,9 @@ func checkNotTemporary(dir string) error {
 }
 
 // temporaryRepoDir returns the current repository's directory if that is on Azure's temporary disk, and otherwise "".
-func (b *Manager) temporaryRepoDir() string {
-	v, _ := b.settings.get()
-	dir := localRepoDir(b.n)
+func (m *Manager) temporaryRepoDir() string {
+	v, _ := m.settings.get()
+	dir := localRepoDir(m.n)
 	if v.Settings.Store != "" {
 		store, err := pgbackrest.ParseStore(v.Settings.Store)
 		if err != nil || store.Kind != pgbackrest.Directory {

@@ -19,13 +19,13 @@ type installedRelease struct {
 }
 
 // canUseBlocks reports whether this node's next backup may be block incremental.
-func (b *Manager) canUseBlocks(ctx context.Context) bool {
+func (m *Manager) canUseBlocks(ctx context.Context) bool {
 	if !pgbackrest.SupportsBlocks(pgbackrest.InstalledRelease(ctx)) {
 		return false
 	}
-	nodes := releaseTask.RunOnAll(ctx, b.n, node.None{})
+	nodes := releaseTask.RunOnAll(ctx, m.n, node.None{})
 	// An outage of the link to another site must not enlarge the backups.
-	maps.DeleteFunc(nodes, func(name string, r node.Result[installedRelease]) bool { return r.Err != nil && b.n.InOtherSite(name) })
+	maps.DeleteFunc(nodes, func(name string, r node.Result[installedRelease]) bool { return r.Err != nil && m.n.InOtherSite(name) })
 	return decideBlocks(nodes)
 }
 

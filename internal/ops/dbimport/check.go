@@ -25,22 +25,22 @@ type inspection struct {
 	err error
 }
 
-func (c *inspection) query(ctx context.Context, conn *pgx.Conn, sql string, args ...any) (names []string) {
-	if c.err == nil {
-		names, c.err = column[string](ctx, conn, sql, args...)
+func (i *inspection) query(ctx context.Context, conn *pgx.Conn, sql string, args ...any) (names []string) {
+	if i.err == nil {
+		names, i.err = column[string](ctx, conn, sql, args...)
 	}
 	return names
 }
 
-func (c *inspection) stop(message string, names []string) {
+func (i *inspection) stop(message string, names []string) {
 	if len(names) > 0 {
-		c.Obstacles = append(c.Obstacles, fmt.Sprintf(message, list(names)))
+		i.Obstacles = append(i.Obstacles, fmt.Sprintf(message, list(names)))
 	}
 }
 
-func (c *inspection) note(message string, names []string) {
+func (i *inspection) note(message string, names []string) {
 	if len(names) > 0 {
-		c.Notes = append(c.Notes, fmt.Sprintf(message, list(names)))
+		i.Notes = append(i.Notes, fmt.Sprintf(message, list(names)))
 	}
 }
 

@@ -32,18 +32,18 @@ type Eviction struct {
 //
 // Evict returns once everything is committed. It is idempotent, so any member can retry it after any failure. It fails with
 // [cluster.ErrConflict] if, in this node's view, etcd's quorum depends on the voter.
-func (ms *Manager) Evict(ctx context.Context, d Eviction) error {
-	ms.evictMu.Lock()
-	defer ms.evictMu.Unlock()
-	etcd := ms.host.Etcd()
-	store, err := ms.n.Store()
+func (m *Manager) Evict(ctx context.Context, d Eviction) error {
+	m.evictMu.Lock()
+	defer m.evictMu.Unlock()
+	etcd := m.host.Etcd()
+	store, err := m.n.Store()
 	if etcd == nil || err != nil {
-		return ms.n.NotReadyError()
+		return m.n.NotReadyError()
 	}
 	refuse := func(reason string) error {
-		return cluster.Errorf(cluster.CodeConflict, "%s refuses to remove %s from the cluster: %s", ms.n.Config.Name, d.Name, reason)
+		return cluster.Errorf(cluster.CodeConflict, "%s refuses to remove %s from the cluster: %s", m.n.Config.Name, d.Name, reason)
 	}
-	if d.Name == ms.n.Config.Name || ms.host.IsLeaving() {
+	if d.Name == m.n.Config.Name || m.host.IsLeaving() {
 		return refuse("a remaining member must do that")
 	}
 	// Store reads are linearizable, so the etcd membership read next is at least as recent as the request.
@@ -55,7 +55,7 @@ func (ms *Manager) Evict(ctx context.Context, d Eviction) error {
 	if err != nil {
 		return err
 	}
-	member, o := ms.observeEviction(d.Name, members, st)
+	member, o := m.observeEviction(d.Name, members, st)
 	if d.EtcdID != 0 && member.ID != 0 && member.ID != d.EtcdID {
 		// Do not reveal the current ID to a caller with a stale ID.
 		return refuse(fmt.Sprintf("its etcd member is not %x any more: it has joined again", d.EtcdID))
@@ -64,30 +64,30 @@ func (ms *Manager) Evict(ctx context.Context, d Eviction) error {
 		return refuse(reason)
 	}
 	if member.ID != 0 {
-		ms.n.Log.Warn("removing a member from the cluster", "member", d.Name,
+		m.n.Log.Warn("removing a member from the cluster", "member", d.Name,
 			"id", fmt.Sprintf("%x", member.ID), "by", d.Actor, "why", d.Reason)
 		if err := removeFromEtcd(ctx, etcd, st, member.ID); err != nil {
 			return err
 		}
 		d.EtcdID = member.ID
 	}
-	return ms.deleteNodeState(ctx, store, d, members)
+	return m.deleteNodeState(ctx, store, d, members)
 }
 
 // UnlessEvicting calls move unless this node is evicting a member. Use it to transfer etcd leadership, which could otherwise go
 // back to the member being evicted.
-func (ms *Manager) UnlessEvicting(move func() error) error {
-	if !ms.evictMu.TryLock() {
+func (m *Manager) UnlessEvicting(move func() error) error {
+	if !m.evictMu.TryLock() {
 		return nil
 	}
-	defer ms.evictMu.Unlock()
+	defer m.evictMu.Unlock()
 	return move()
 }
 
 // deleteNodeState deletes all cluster state of a node except its etcd member.
-func (ms *Manager) deleteNodeState(ctx context.Context, store *cluster.Store, d Eviction, members []cluster.Member) error {
+func (m *Manager) deleteNodeState(ctx context.Context, store *cluster.Store, d Eviction, members []cluster.Member) error {
 	var entry cluster.Member
-	if i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Name == d.Name }); i >= 0 {
+	if i := slices.IndexFunc(members, func(member cluster.Member) bool { return member.Name == d.Name }); i >= 0 {
 		entry = members[i]
 	}
 	if entry.Rev != 0 {
@@ -99,39 +99,39 @@ func (ms *Manager) deleteNodeState(ctx context.Context, store *cluster.Store, d 
 		if err := store.RetireMember(ctx, entry, f); err != nil {
 			return err
 		}
-		ms.n.Event(api.EventMembership, d.Name, cmp.Or(d.Actor, api.ActorPgha), "%s (%s, %s) is no longer a member: %s",
+		m.n.Event(api.EventMembership, d.Name, cmp.Or(d.Actor, api.ActorPgha), "%s (%s, %s) is no longer a member: %s",
 			d.Name, entry.Role, entry.Addr, d.Reason)
 	}
-	ms.n.Wake()
+	m.n.Wake()
 	if _, err := store.RevokeNodeTokens(ctx, d.Name, entry.TokenID, d.ReplacementToken); err != nil {
 		return err
 	}
-	c, err := ms.n.Etcd()
+	c, err := m.n.Etcd()
 	if err != nil {
 		return err
 	}
 	// Patroni would keep the node's replication slot until the member key expires after a minute. The node also cannot release an
 	// operation lock that it holds.
-	patroniKey := patroni.Prefix(ms.n.Config.Cluster) + patroni.KeyMembers + d.Name
+	patroniKey := patroni.Prefix(m.n.Config.Cluster) + patroni.KeyMembers + d.Name
 	if _, err := c.Delete(ctx, patroniKey); err != nil {
 		return fmt.Errorf("delete Patroni's key of %s: %w", d.Name, err)
 	}
-	if err := ms.breakLock(ctx, c, d.Name); err != nil {
+	if err := m.breakLock(ctx, c, d.Name); err != nil {
 		return err
 	}
 	if err := store.DeleteNodeSettings(ctx, d.Name, d.ReplacementName == d.Name); err != nil {
 		return err
 	}
 	// A witness may not call Patroni, which then sees the change in its next cycle.
-	if w := ms.n.World(); w.Secrets != nil {
-		switchover.NewPatroniWaker(ms.n)(ctx, w.View.Leader)
+	if w := m.n.World(); w.Secrets != nil {
+		switchover.NewPatroniWaker(m.n)(ctx, w.View.Leader)
 	}
 	return nil
 }
 
 // breakLock deletes the operation lock if the removed node holds it.
-func (ms *Manager) breakLock(ctx context.Context, c *clientv3.Client, name string) error {
-	r, err := c.Get(ctx, ops.LockKey(ms.n))
+func (m *Manager) breakLock(ctx context.Context, c *clientv3.Client, name string) error {
+	r, err := c.Get(ctx, ops.LockKey(m.n))
 	if err != nil {
 		return fmt.Errorf("read lock: %w", err)
 	}
@@ -150,33 +150,33 @@ func (ms *Manager) breakLock(ctx context.Context, c *clientv3.Client, name strin
 }
 
 // reachableEtcdIDs returns the local etcd member and the members that responded recently.
-func (ms *Manager) reachableEtcdIDs(st api.EtcdStatus) map[uint64]bool {
+func (m *Manager) reachableEtcdIDs(st api.EtcdStatus) map[uint64]bool {
 	reachable := map[uint64]bool{st.MemberID: true}
-	for _, r := range ms.n.Peers.RecentReports() {
+	for _, r := range m.n.Peers.RecentReports() {
 		reachable[r.Etcd.MemberID] = true
 	}
 	return reachable
 }
 
 // observeEviction returns a node's etcd member (zero if none) and this node's view of how its removal affects the quorum.
-func (ms *Manager) observeEviction(name string, members []cluster.Member, st api.EtcdStatus) (api.EtcdMember, leaveObservation) {
-	reachable := ms.reachableEtcdIDs(st)
+func (m *Manager) observeEviction(name string, members []cluster.Member, st api.EtcdStatus) (api.EtcdMember, leaveObservation) {
+	reachable := m.reachableEtcdIDs(st)
 	url := ""
-	for _, m := range members {
-		if m.Name == name {
-			url = m.PeerURL()
+	for _, member := range members {
+		if member.Name == name {
+			url = member.PeerURL()
 		}
 	}
 	var found api.EtcdMember
 	o := leaveObservation{members: len(members)}
-	for _, m := range st.Members {
-		if m.Name == name || m.PeerURL == url || fmt.Sprintf("%x", m.ID) == name {
-			found = m
-			o.voter, o.unreachable = !m.Learner, !reachable[m.ID]
+	for _, member := range st.Members {
+		if member.Name == name || member.PeerURL == url || fmt.Sprintf("%x", member.ID) == name {
+			found = member
+			o.voter, o.unreachable = !member.Learner, !reachable[member.ID]
 		}
-		if !m.Learner {
+		if !member.Learner {
 			o.voters++
-			if reachable[m.ID] {
+			if reachable[member.ID] {
 				o.reachableVoters++
 			}
 		}

@@ -16,77 +16,77 @@ import (
 const slotQueryTimeout = 5 * time.Second
 
 // AddLearner implements cluster.Membership. It adds the etcd member of a joining node and returns the peer URLs of all members by name.
-func (ms *Manager) AddLearner(ctx context.Context, peerURL string) (map[string]string, error) {
-	etcd := ms.host.Etcd()
+func (m *Manager) AddLearner(ctx context.Context, peerURL string) (map[string]string, error) {
+	etcd := m.host.Etcd()
 	if etcd == nil {
-		return nil, ms.n.NotReadyError()
+		return nil, m.n.NotReadyError()
 	}
 	members, err := etcd.AddLearner(ctx, peerURL)
 	if err != nil {
 		return nil, err
 	}
 	out := map[string]string{}
-	for _, m := range members {
-		name := m.Name
+	for _, member := range members {
+		name := member.Name
 		if name == "" { // not started yet; the member list will name it
-			name = m.PeerURL
+			name = member.PeerURL
 		}
-		out[name] = m.PeerURL
+		out[name] = member.PeerURL
 	}
 	return out, nil
 }
 
 // Admit opens this node's firewall to a member before its join is acknowledged. The other nodes read the member list in their
 // next reconcile pass.
-func (ms *Manager) Admit(m cluster.Member) {
-	ms.n.Admit(m)
-	ms.host.Admit()
-	ms.n.Wake()
+func (m *Manager) Admit(member cluster.Member) {
+	m.n.Admit(member)
+	m.host.Admit()
+	m.n.Wake()
 }
 
 // serveJoin serves joins and certificate renewals. It uses the current store, because etcd may restart during the daemon's lifetime.
-func (ms *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
-	store, err := ms.n.Store()
+func (m *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
+	store, err := m.n.Store()
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	ms.mu.Lock()
-	if ms.server == nil || ms.server.Store != store {
-		s := ms.n.State
-		ms.server = &cluster.Server{
-			Store: store, Identity: s.Identity(), Node: ms.n.Config.Name,
-			Version: api.Version, PGMajor: ms.n.Config.PGMajor,
-			Membership: ms, Replace: ms.replace, CheckAdmission: ms.checkJoin, OnMember: ms.Admit,
-			KnownMembers: func() []cluster.Member { return ms.n.World().Members }, Log: ms.host.Log.With("component", "join"),
+	m.mu.Lock()
+	if m.server == nil || m.server.Store != store {
+		s := m.n.State
+		m.server = &cluster.Server{
+			Store: store, Identity: s.Identity(), Node: m.n.Config.Name,
+			Version: api.Version, PGMajor: m.n.Config.PGMajor,
+			Membership: m, Replace: m.replace, CheckAdmission: m.checkJoin, OnMember: m.Admit,
+			KnownMembers: func() []cluster.Member { return m.n.World().Members }, Log: m.host.Log.With("component", "join"),
 		}
-		if ms.n.EncryptionKey != nil {
-			ms.server.CA, ms.server.Trust = ms.host.CA, ms.n.PKI.TrustPEM
-			ms.server.Key = func() (cluster.SealingKey, error) { return *ms.n.EncryptionKey, nil }
+		if m.n.EncryptionKey != nil {
+			m.server.CA, m.server.Trust = m.host.CA, m.n.PKI.TrustPEM
+			m.server.Key = func() (cluster.SealingKey, error) { return *m.n.EncryptionKey, nil }
 		}
 	}
-	h := ms.server.Handler()
-	ms.mu.Unlock()
+	h := m.server.Handler()
+	m.mu.Unlock()
 	h.ServeHTTP(w, r)
 }
 
 // checkJoin returns an error if a new member cannot join. It runs before any change.
-func (ms *Manager) checkJoin(ctx context.Context, m cluster.Member, replaces string) error {
-	if err := ms.checkFloating(ctx, m); err != nil {
+func (m *Manager) checkJoin(ctx context.Context, member cluster.Member, replaces string) error {
+	if err := m.checkFloating(ctx, member); err != nil {
 		return err
 	}
-	if err := ms.checkSlotName(ctx, m); err != nil || replaces != "" { // the replaced member is removed first
+	if err := m.checkSlotName(ctx, member); err != nil || replaces != "" { // the replaced member is removed first
 		return err
 	}
-	etcd := ms.host.Etcd()
+	etcd := m.host.Etcd()
 	if etcd == nil {
-		return ms.n.NotReadyError()
+		return m.n.NotReadyError()
 	}
 	st, err := etcd.Status(ctx)
 	if err != nil {
 		return err
 	}
-	voters, unreachable, reachable := 0, []string{}, ms.reachableEtcdIDs(st)
+	voters, unreachable, reachable := 0, []string{}, m.reachableEtcdIDs(st)
 	for _, e := range st.Members {
 		if !e.Learner {
 			if voters++; !reachable[e.ID] {
@@ -94,10 +94,10 @@ func (ms *Manager) checkJoin(ctx context.Context, m cluster.Member, replaces str
 			}
 		}
 	}
-	if err := decideAddLearner(ms.n.World().Members, m, len(st.Members)-voters); err != nil {
+	if err := decideAddLearner(m.n.World().Members, member, len(st.Members)-voters); err != nil {
 		return err
 	}
-	return decideAddMember(ms.n.Config.Name, voters, unreachable)
+	return decideAddMember(m.n.Config.Name, voters, unreachable)
 }
 
 // formerLearnerLimit is the limit of versions without sites. Each etcd member applies its own limit to a membership change, so
@@ -130,30 +130,30 @@ func decideAddMember(self string, voters int, unreachable []string) error {
 
 // checkSlotName refuses a data node whose replication slot name collides with a client's slot. Either the node could not
 // replicate or the client's changes would be lost.
-func (ms *Manager) checkSlotName(ctx context.Context, m cluster.Member) error {
-	if m.Role != cluster.RoleData {
+func (m *Manager) checkSlotName(ctx context.Context, member cluster.Member) error {
+	if member.Role != cluster.RoleData {
 		return nil
 	}
-	slot := patroni.SlotName(m.Name)
-	found, logical := ms.findSlotOnPrimary(ctx, slot)
+	slot := patroni.SlotName(member.Name)
+	found, logical := m.findSlotOnPrimary(ctx, slot)
 	if !found {
 		return nil
 	}
-	w := ms.n.World()
-	return decideSlot(m.Name, slot, logical,
+	w := m.n.World()
+	return decideSlot(member.Name, slot, logical,
 		w.FormerSlots(nil)[slot] || slices.ContainsFunc(w.Members, func(o cluster.Member) bool { return patroni.SlotName(o.Name) == slot }))
 }
 
 // findSlotOnPrimary looks up a replication slot. A missing primary is not an error here: the new node then has no source to copy
 // from, which status reports.
-func (ms *Manager) findSlotOnPrimary(ctx context.Context, slot string) (found, logical bool) {
+func (m *Manager) findSlotOnPrimary(ctx context.Context, slot string) (found, logical bool) {
 	ctx, cancel := context.WithTimeout(ctx, slotQueryTimeout)
 	defer cancel()
-	primary, err := ms.n.Primary(ctx)
+	primary, err := m.n.Primary(ctx)
 	if err != nil {
 		return false, false
 	}
-	conn, err := ms.n.ConnectPostgres(ctx, primary, "postgres")
+	conn, err := m.n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return false, false
 	}
@@ -174,14 +174,14 @@ func decideSlot(name, slot string, logical, ownedByNode bool) error {
 
 // serveRenewal serves a certificate renewal, unless the caller's certificate belongs to an earlier incarnation of the node.
 // Membership is checked with a quorum read.
-func (ms *Manager) serveRenewal(w http.ResponseWriter, r *http.Request) {
-	id, err := ms.n.Caller(r)
+func (m *Manager) serveRenewal(w http.ResponseWriter, r *http.Request) {
+	id, err := m.n.Caller(r)
 	if err == nil {
-		err = ms.n.CheckNotReplaced(r, id.Node)
+		err = m.n.CheckNotReplaced(r, id.Node)
 	}
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	ms.serveJoin(w, r)
+	m.serveJoin(w, r)
 }

@@ -36,11 +36,11 @@ type EvictRequest struct {
 }
 
 // serveLeave evicts the caller. The caller need not be in the member list, because it retries after a lost response.
-func (ms *Manager) serveLeave(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) serveLeave(w http.ResponseWriter, r *http.Request) {
 	var req EvictRequest
-	id, err := ms.n.Caller(r)
+	id, err := m.n.Caller(r)
 	if err == nil {
-		err = ms.n.CheckNotReplaced(r, id.Node)
+		err = m.n.CheckNotReplaced(r, id.Node)
 	}
 	if err == nil {
 		err = api.ReadStrictly(w, r, &req)
@@ -52,7 +52,7 @@ func (ms *Manager) serveLeave(w http.ResponseWriter, r *http.Request) {
 		// A disconnect must not leave the caller partly removed.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), evictTimeout)
 		defer cancel()
-		err = ms.Evict(ctx, Eviction{Name: id.Node, EtcdID: req.MemberID, Actor: api.Clip(req.By), Reason: api.Clip(req.Why)})
+		err = m.Evict(ctx, Eviction{Name: id.Node, EtcdID: req.MemberID, Actor: api.Clip(req.By), Reason: api.Clip(req.Why)})
 	}
 	api.Reply(w, struct{}{}, err)
 }
@@ -64,17 +64,17 @@ type leaveOptions struct {
 
 // leave removes this node from the cluster: a primary switches over first, then a remaining member evicts the node. On the last
 // node it does nothing.
-func (ms *Manager) leave(ctx context.Context, steps ops.Steps, r leaveOptions) error {
-	etcd := ms.host.Etcd()
+func (m *Manager) leave(ctx context.Context, steps ops.Steps, r leaveOptions) error {
+	etcd := m.host.Etcd()
 	if etcd == nil {
-		return ms.n.NotReadyError()
+		return m.n.NotReadyError()
 	}
 	st, err := etcd.Status(ctx)
 	if err != nil {
 		return err
 	}
-	s := ms.settledStatus(ctx)
-	o := observeLeave(ms.n.World(), s, ms.n.Config.Name)
+	s := m.settledStatus(ctx)
+	o := observeLeave(m.n.World(), s, m.n.Config.Name)
 	o.allowEven = r.allowEven
 	if ok, reason := decideLeave(o); !ok {
 		return cluster.Errorf(cluster.CodeConflict, "this node cannot leave: %s", reason)
@@ -83,21 +83,21 @@ func (ms *Manager) leave(ctx context.Context, steps ops.Steps, r leaveOptions) e
 		return nil
 	}
 	if o.leader {
-		if err := switchover.Run(ctx, ms.n, steps.Report, ""); err != nil {
+		if err := switchover.Run(ctx, m.n, steps.Report, ""); err != nil {
 			return err
 		}
 	}
 	// The next steps stop this node's etcd and so lose the operation lock, which must not cancel them.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
-	return ms.depart(ctx, steps, r, rankPeers(ms.n.Config.Name, ms.n.World().Members, s.Members), st.MemberID, etcd)
+	return m.depart(ctx, steps, r, rankPeers(m.n.Config.Name, m.n.World().Members, s.Members), st.MemberID, etcd)
 }
 
 // settledStatus returns the status once it shows the current primary. This node's view may lag after a switchover.
-func (ms *Manager) settledStatus(ctx context.Context) api.Status {
-	l, err := ms.n.StableLeadership(ctx)
-	for start := time.Now(); ; ms.n.Wake() {
-		s := ms.n.Status(ctx)
+func (m *Manager) settledStatus(ctx context.Context) api.Status {
+	l, err := m.n.StableLeadership(ctx)
+	for start := time.Now(); ; m.n.Wake() {
+		s := m.n.Status(ctx)
 		if err != nil || s.Leader != "" || l.Serving() == "" || time.Since(start) > ops.QuorumTimeout ||
 			!node.Sleep(ctx, 100*time.Millisecond) {
 			return s
@@ -106,27 +106,27 @@ func (ms *Manager) settledStatus(ctx context.Context) api.Status {
 }
 
 // depart stops PostgreSQL, has a peer evict this node and records the removal.
-func (ms *Manager) depart(ctx context.Context, steps ops.Steps, r leaveOptions, peers []cluster.Member, id uint64, etcd Etcd) (err error) {
-	ms.n.Log.Warn("leaving the cluster", "by", r.actor, "why", r.reason)
+func (m *Manager) depart(ctx context.Context, steps ops.Steps, r leaveOptions, peers []cluster.Member, id uint64, etcd Etcd) (err error) {
+	m.n.Log.Warn("leaving the cluster", "by", r.actor, "why", r.reason)
 	// If this fails half way, the reconciler starts Patroni again.
-	ms.host.BeginLeave()
+	m.host.BeginLeave()
 	defer func() {
 		if err != nil {
-			ms.host.AbortLeave()
+			m.host.AbortLeave()
 		}
 	}()
-	if ms.n.Config.Role == cluster.RoleData {
-		steps.IfAborted("%s is still a member, and its PostgreSQL is started again", ms.n.Config.Name)
-		steps.Report("stopping PostgreSQL on %s", ms.n.Config.Name)
-		if err := ms.host.StopPostgres(ctx); err != nil {
+	if m.n.Config.Role == cluster.RoleData {
+		steps.IfAborted("%s is still a member, and its PostgreSQL is started again", m.n.Config.Name)
+		steps.Report("stopping PostgreSQL on %s", m.n.Config.Name)
+		if err := m.host.StopPostgres(ctx); err != nil {
 			return err
 		}
 	}
-	steps.Report("removing %s from the cluster", ms.n.Config.Name)
-	if err := ms.requestEviction(ctx, peers, EvictRequest{MemberID: id, By: r.actor, Why: r.reason}, etcd.Removed); err != nil {
+	steps.Report("removing %s from the cluster", m.n.Config.Name)
+	if err := m.requestEviction(ctx, peers, EvictRequest{MemberID: id, By: r.actor, Why: r.reason}, etcd.Removed); err != nil {
 		return err
 	}
-	ms.host.MarkRemoved(config.Removal{At: time.Now().UTC().Truncate(time.Second), By: r.actor, Why: r.reason})
+	m.host.MarkRemoved(config.Removal{At: time.Now().UTC().Truncate(time.Second), By: r.actor, Why: r.reason})
 	return nil
 }
 
@@ -150,24 +150,24 @@ func rankPeers(self string, members []cluster.Member, statuses []api.MemberStatu
 //
 // removed reports whether the local etcd has learned of its removal. After that, a pass in which no peer responds means that the
 // entry is deleted too and a response was lost.
-func (ms *Manager) requestEviction(ctx context.Context, peers []cluster.Member, req EvictRequest, removed func() bool) error {
+func (m *Manager) requestEviction(ctx context.Context, peers []cluster.Member, req EvictRequest, removed func() bool) error {
 	for {
 		answered, reasons := false, []string{}
-		for _, m := range peers {
+		for _, member := range peers {
 			callCtx, cancel := context.WithTimeout(ctx, evictRequestTimeout)
-			err := ms.n.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), PathLeave, req, nil)
+			err := m.n.Peers.Call(callCtx, http.MethodPost, member.APIAddr(), PathLeave, req, nil)
 			cancel()
 			if err == nil {
-				ms.n.Log.Warn("this node is no longer a member", "asked", m.Name)
+				m.n.Log.Warn("this node is no longer a member", "asked", member.Name)
 				return nil
 			}
 			var refusal *cluster.Error
 			answered = answered || errors.As(err, &refusal)
-			reasons = append(reasons, m.Name+": "+err.Error())
-			ms.n.Log.Warn("a member failed to remove this node", "asked", m.Name, "err", err)
+			reasons = append(reasons, member.Name+": "+err.Error())
+			m.n.Log.Warn("a member failed to remove this node", "asked", member.Name, "err", err)
 		}
 		if removed() && (!answered || ctx.Err() != nil) {
-			ms.n.Log.Warn("this node's etcd member was removed, and no answer came")
+			m.n.Log.Warn("this node's etcd member was removed, and no answer came")
 			return nil
 		}
 		if !node.Sleep(ctx, time.Second) {

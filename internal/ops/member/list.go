@@ -15,20 +15,20 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-func (ms *Manager) serveList(w http.ResponseWriter, r *http.Request) {
-	l, err := ms.list(r.Context())
+func (m *Manager) serveList(w http.ResponseWriter, r *http.Request) {
+	l, err := m.list(r.Context())
 	api.Reply(w, l, err)
 }
 
 // list queries all members. It needs a quorum.
-func (ms *Manager) list(ctx context.Context) (api.MemberList, error) {
-	etcd := ms.host.Etcd()
-	store, err := ms.n.Store()
-	if r := ms.host.Removal(); r != nil {
-		return api.MemberList{}, cluster.Errorf(cluster.CodeNoMember, "%s: %s", r.Text(ms.n.State.ClusterName), config.RemovalRemedy)
+func (m *Manager) list(ctx context.Context) (api.MemberList, error) {
+	etcd := m.host.Etcd()
+	store, err := m.n.Store()
+	if r := m.host.Removal(); r != nil {
+		return api.MemberList{}, cluster.Errorf(cluster.CodeNoMember, "%s: %s", r.Text(m.n.State.ClusterName), config.RemovalRemedy)
 	}
 	if etcd == nil || err != nil {
-		return api.MemberList{}, ms.n.NotReadyError()
+		return api.MemberList{}, m.n.NotReadyError()
 	}
 	readCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -44,12 +44,12 @@ func (ms *Manager) list(ctx context.Context) (api.MemberList, error) {
 	if err != nil {
 		return api.MemberList{}, err
 	}
-	s := ms.n.Status(ctx)
+	s := m.n.Status(ctx)
 	l := api.MemberList{Members: []api.MemberInfo{}, Ghosts: []api.Ghost{}, Former: former}
-	for _, m := range nodes {
-		l.Members = append(l.Members, memberInfo(m, s, st, time.Now()))
+	for _, member := range nodes {
+		l.Members = append(l.Members, memberInfo(member, s, st, time.Now()))
 	}
-	l.Ghosts = append(l.Ghosts, findOrphans(nodes, st.Members, ms.n.World().View, ms.collectReferences(ctx, s))...)
+	l.Ghosts = append(l.Ghosts, findOrphans(nodes, st.Members, m.n.World().View, m.collectReferences(ctx, s))...)
 	return l, nil
 }
 
@@ -101,23 +101,23 @@ type References struct {
 
 const pathReferences = "/v1/members/traces"
 
-func (ms *Manager) serveReferences(w http.ResponseWriter, r *http.Request) {
-	api.Reply(w, ms.host.References(r.Context()), nil)
+func (m *Manager) serveReferences(w http.ResponseWriter, r *http.Request) {
+	api.Reply(w, m.host.References(r.Context()), nil)
 }
 
 // collectReferences queries the reachable data nodes.
-func (ms *Manager) collectReferences(ctx context.Context, s api.Status) map[string]References {
+func (m *Manager) collectReferences(ctx context.Context, s api.Status) map[string]References {
 	out := map[string]References{}
-	for _, m := range ms.n.World().Members {
+	for _, member := range m.n.World().Members {
 		switch {
-		case m.Role != cluster.RoleData:
-		case m.Name == ms.n.Config.Name:
-			out[m.Name] = ms.host.References(ctx)
-		case slices.ContainsFunc(s.Members, func(r api.MemberStatus) bool { return r.Name == m.Name && r.Reachable }):
+		case member.Role != cluster.RoleData:
+		case member.Name == m.n.Config.Name:
+			out[member.Name] = m.host.References(ctx)
+		case slices.ContainsFunc(s.Members, func(r api.MemberStatus) bool { return r.Name == member.Name && r.Reachable }):
 			var t References
 			callCtx, cancel := context.WithTimeout(ctx, 2*node.PeerTimeout)
-			if ms.n.Peers.Call(callCtx, http.MethodGet, m.APIAddr(), pathReferences, nil, &t) == nil {
-				out[m.Name] = t
+			if m.n.Peers.Call(callCtx, http.MethodGet, member.APIAddr(), pathReferences, nil, &t) == nil {
+				out[member.Name] = t
 			}
 			cancel()
 		}

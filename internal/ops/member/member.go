@@ -67,27 +67,27 @@ type Manager struct {
 func New(n *node.Node, host Host) *Manager { return &Manager{n: n, host: host} }
 
 // Operations lists the membership operations.
-func (ms *Manager) Operations() []ops.Spec {
+func (m *Manager) Operations() []ops.Spec {
 	const peerNeeds = ops.Lock | ops.DataNode | ops.Snapshot | ops.ReplicaOutage
 	return []ops.Spec{
-		ops.Implement(api.OpLeave, ops.Lock|ops.ReplicaOutage, ms.planLeave, ms.runLeave),
-		ops.Implement(api.OpMemberRemove, peerNeeds, ms.planRemove, ms.remove),
-		ops.Implement(api.OpMemberReplace, peerNeeds, ms.planReplace, ms.createReplaceToken),
+		ops.Implement(api.OpLeave, ops.Lock|ops.ReplicaOutage, m.planLeave, m.runLeave),
+		ops.Implement(api.OpMemberRemove, peerNeeds, m.planRemove, m.remove),
+		ops.Implement(api.OpMemberReplace, peerNeeds, m.planReplace, m.createReplaceToken),
 	}
 }
 
 // Endpoints lists the membership endpoints for peers and the CLI.
-func (ms *Manager) Endpoints() []node.Endpoint {
+func (m *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Anyone.Allow("POST "+cluster.PathJoin, ms.serveJoin),
-		node.Anyone.Allow("GET "+cluster.PathHello, ms.serveJoin),
-		node.Nodes.Allow("POST "+cluster.PathRenew, ms.serveRenewal),
-		node.Nodes.Allow("POST "+PathLeave, ms.serveLeave),
-		node.Members.Allow("GET "+pathReferences, ms.serveReferences),
-		node.DataMembers.Allow("POST "+pathRetire, ms.serveRetire),
-		node.Operator.Allow("GET /v1/tokens", ms.serveTokens),
-		node.Operator.Allow("POST /v1/tokens", api.Answers(ms.createToken)),
-		node.Operator.Allow("DELETE /v1/tokens/{id}", ms.serveRevoke),
-		node.Operator.Allow("GET /v1/members", ms.serveList),
+		node.Anyone.Allow("POST "+cluster.PathJoin, m.serveJoin),
+		node.Anyone.Allow("GET "+cluster.PathHello, m.serveJoin),
+		node.Nodes.Allow("POST "+cluster.PathRenew, m.serveRenewal),
+		node.Nodes.Allow("POST "+PathLeave, m.serveLeave),
+		node.Members.Allow("GET "+pathReferences, m.serveReferences),
+		node.DataMembers.Allow("POST "+pathRetire, m.serveRetire),
+		node.Operator.Allow("GET /v1/tokens", m.serveTokens),
+		node.Operator.Allow("POST /v1/tokens", api.Answers(m.createToken)),
+		node.Operator.Allow("DELETE /v1/tokens/{id}", m.serveRevoke),
+		node.Operator.Allow("GET /v1/members", m.serveList),
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"pgha/internal/node"
 )
 
-func (ms *Manager) planLeave(ctx context.Context, n *node.Node, req api.LeaveRequest) (api.Plan, error) {
+func (m *Manager) planLeave(ctx context.Context, n *node.Node, req api.LeaveRequest) (api.Plan, error) {
 	if !req.Last && len(n.World().Members) <= 1 {
-		return api.Plan{}, ms.lastNodeError()
+		return api.Plan{}, m.lastNodeError()
 	}
 	o := observeLeave(n.World(), n.Status(ctx), n.Config.Name)
 	o.allowEven = req.AllowEven
@@ -31,8 +31,8 @@ func (ms *Manager) planLeave(ctx context.Context, n *node.Node, req api.LeaveReq
 	return p, nil
 }
 
-func (ms *Manager) planRemove(ctx context.Context, _ *node.Node, req api.MemberRemoveRequest) (api.Plan, error) {
-	obs, _, err := ms.observeRemove(ctx, req.Name)
+func (m *Manager) planRemove(ctx context.Context, _ *node.Node, req api.MemberRemoveRequest) (api.Plan, error) {
+	obs, _, err := m.observeRemove(ctx, req.Name)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -56,8 +56,8 @@ func (ms *Manager) planRemove(ctx context.Context, _ *node.Node, req api.MemberR
 	return p, nil
 }
 
-func (ms *Manager) planReplace(ctx context.Context, _ *node.Node, req api.MemberReplaceRequest) (api.Plan, error) {
-	obs, err := ms.observeReplace(ctx, req.Name)
+func (m *Manager) planReplace(ctx context.Context, _ *node.Node, req api.MemberReplaceRequest) (api.Plan, error) {
+	obs, err := m.observeReplace(ctx, req.Name)
 	if err != nil {
 		return api.Plan{}, err
 	}

@@ -11,10 +11,10 @@ import (
 )
 
 // createReplaceToken only creates the token. The node is replaced when the token is used.
-func (ms *Manager) createReplaceToken(
+func (m *Manager) createReplaceToken(
 	ctx context.Context, _ *node.Node, o *ops.Run, req api.MemberReplaceRequest,
 ) (api.TokenAnswer, error) {
-	obs, err := ms.observeReplace(ctx, req.Name)
+	obs, err := m.observeReplace(ctx, req.Name)
 	if err != nil {
 		return api.TokenAnswer{}, err
 	}
@@ -23,12 +23,12 @@ func (ms *Manager) createReplaceToken(
 		return api.TokenAnswer{}, err
 	}
 	o.Report("%s does not answer: the host that joins with this token replaces it", req.Name)
-	return ms.newToken(ctx, api.TokenRequest{Role: obs.role, TTL: req.TTL, Replaces: req.Name}, o.Actor())
+	return m.newToken(ctx, api.TokenRequest{Role: obs.role, TTL: req.TTL, Replaces: req.Name}, o.Actor())
 }
 
 // replace evicts the old node when its replacement joins. It repeats all checks, because the token may be a day old.
-func (ms *Manager) replace(ctx context.Context, r cluster.Replacement) error {
-	obs, err := ms.observeReplace(ctx, r.Old)
+func (m *Manager) replace(ctx context.Context, r cluster.Replacement) error {
+	obs, err := m.observeReplace(ctx, r.Old)
 	if err != nil {
 		return err
 	}
@@ -42,27 +42,27 @@ func (ms *Manager) replace(ctx context.Context, r cluster.Replacement) error {
 	if r.DryRun {
 		return nil
 	}
-	return ms.Evict(ctx, Eviction{Name: r.Old, EtcdID: obs.etcdID, Actor: r.By,
+	return m.Evict(ctx, Eviction{Name: r.Old, EtcdID: obs.etcdID, Actor: r.By,
 		Reason: fmt.Sprintf("%s at %s took its place", r.New.Name, r.New.Addr), ReplacementToken: r.Token, ReplacementName: r.New.Name})
 }
 
-func (ms *Manager) observeReplace(ctx context.Context, name string) (replaceObservation, error) {
-	obs, m, err := ms.observeRemove(ctx, name)
+func (m *Manager) observeReplace(ctx context.Context, name string) (replaceObservation, error) {
+	obs, member, err := m.observeRemove(ctx, name)
 	if err != nil {
 		return replaceObservation{}, err
 	}
 	o := replaceObservation{
 		leaveObservation: obs.leaveObservation, name: name, known: obs.known, self: obs.self, joining: obs.joining,
-		reachable: !obs.unreachable, role: m.Role, etcdID: obs.etcdID, tokenID: m.TokenID,
+		reachable: !obs.unreachable, role: member.Role, etcdID: obs.etcdID, tokenID: member.TokenID,
 	}
-	l, err := ms.n.Leadership(ctx)
+	l, err := m.n.Leadership(ctx)
 	if err != nil {
 		return o, err
 	}
 	o.owner = l.View.Leader == name || l.Record.Owner == name
-	if m.Role == cluster.RoleData && !o.reachable {
+	if member.Role == cluster.RoleData && !o.reachable {
 		// PostgreSQL and Patroni outlive pgha.
-		o.reachable = ms.n.PostgresReport(ctx, m.Addr, m.Ports.Patroni).State != node.StatePatroniUnreachable
+		o.reachable = m.n.PostgresReport(ctx, member.Addr, member.Ports.Patroni).State != node.StatePatroniUnreachable
 	}
 	return o, nil
 }

@@ -13,23 +13,23 @@ import (
 	"pgha/internal/node"
 )
 
-func (ms *Manager) createToken(ctx context.Context, req api.TokenRequest) (api.TokenAnswer, error) {
+func (m *Manager) createToken(ctx context.Context, req api.TokenRequest) (api.TokenAnswer, error) {
 	if req.Replaces != "" {
 		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a token that replaces a member is made with pgha member replace")
 	}
-	return ms.newToken(ctx, req, ms.n.Config.Name)
+	return m.newToken(ctx, req, m.n.Config.Name)
 }
 
-func (ms *Manager) newToken(ctx context.Context, req api.TokenRequest, actor string) (api.TokenAnswer, error) {
-	if ms.n.Config.Role != cluster.RoleData {
+func (m *Manager) newToken(ctx context.Context, req api.TokenRequest, actor string) (api.TokenAnswer, error) {
+	if m.n.Config.Role != cluster.RoleData {
 		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a witness cannot admit new nodes: create the token on %s",
-			api.OrList(ms.n.DataNodes()))
+			api.OrList(m.n.DataNodes()))
 	}
-	store, err := ms.n.Store()
+	store, err := m.n.Store()
 	if err != nil {
 		return api.TokenAnswer{}, err
 	}
-	ca, err := ms.n.PKI.CACert()
+	ca, err := m.n.PKI.CACert()
 	if err != nil {
 		return api.TokenAnswer{}, err
 	}
@@ -45,20 +45,20 @@ func (ms *Manager) newToken(ctx context.Context, req api.TokenRequest, actor str
 	}
 	// Only data nodes can sign certificates. This node comes first.
 	addrs := []string{}
-	for _, m := range members {
+	for _, member := range members {
 		switch {
-		case m.Role != cluster.RoleData || m.State != cluster.StateMember || m.Name == req.Replaces:
-		case m.Name == ms.n.Config.Name:
-			addrs = append([]string{m.APIAddr()}, addrs...)
+		case member.Role != cluster.RoleData || member.State != cluster.StateMember || member.Name == req.Replaces:
+		case member.Name == m.n.Config.Name:
+			addrs = append([]string{member.APIAddr()}, addrs...)
 		default:
-			addrs = append(addrs, m.APIAddr())
+			addrs = append(addrs, member.APIAddr())
 		}
 	}
 	if len(addrs) == 0 {
 		return api.TokenAnswer{}, errors.New("create token: no data node is a full member yet: wait a moment and repeat")
 	}
 	spec := cluster.TokenSpec{Role: req.Role, Name: req.Name, TTL: req.TTL, Uses: req.Uses, Replaces: req.Replaces}
-	w := ms.n.World()
+	w := m.n.World()
 	if spec.Site = cmp.Or(req.Site, w.SiteOf(req.Replaces), w.Settings.ActiveSite()); spec.Site != cluster.DefaultSite {
 		if err := node.RequireOneVersion(members); err != nil {
 			return api.TokenAnswer{}, err
@@ -68,12 +68,12 @@ func (ms *Manager) newToken(ctx context.Context, req api.TokenRequest, actor str
 	if err != nil {
 		return api.TokenAnswer{}, err
 	}
-	ms.n.Wake() // the firewall opens the API's port to joining nodes
+	m.n.Wake() // the firewall opens the API's port to joining nodes
 	return api.TokenAnswer{Token: text, ID: t.ID, Role: t.Role, Expires: t.Expires}, nil
 }
 
-func (ms *Manager) serveTokens(w http.ResponseWriter, r *http.Request) {
-	store, err := ms.n.Store()
+func (m *Manager) serveTokens(w http.ResponseWriter, r *http.Request) {
+	store, err := m.n.Store()
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
@@ -87,8 +87,8 @@ func (ms *Manager) serveTokens(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, tokens, err)
 }
 
-func (ms *Manager) serveRevoke(w http.ResponseWriter, r *http.Request) {
-	store, err := ms.n.Store()
+func (m *Manager) serveRevoke(w http.ResponseWriter, r *http.Request) {
+	store, err := m.n.Store()
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
@@ -96,6 +96,6 @@ func (ms *Manager) serveRevoke(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
 	defer cancel()
 	err = store.RevokeToken(ctx, r.PathValue("id"))
-	ms.n.Wake()
+	m.n.Wake()
 	api.Reply(w, struct{}{}, err)
 }

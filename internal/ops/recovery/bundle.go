@@ -31,24 +31,24 @@ type bundle struct {
 }
 
 // ExportBundle returns the cluster's state and keys in plaintext. The caller must encrypt them before they leave the host.
-func (n *Recovery) ExportBundle(ctx context.Context) (_ []byte, err error) {
-	if n.EncryptionKey == nil {
+func (r *Recovery) ExportBundle(ctx context.Context) (_ []byte, err error) {
+	if r.EncryptionKey == nil {
 		return nil, errors.New("a witness cannot decrypt the cluster's secrets")
 	}
-	dir, err := os.MkdirTemp(n.Paths.Lib, ".snapshot-")
+	dir, err := os.MkdirTemp(r.Paths.Lib, ".snapshot-")
 	if err != nil {
 		return nil, fmt.Errorf("save the cluster's state: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	file := filepath.Join(dir, "state")
-	if err := n.saveSnapshotTo(ctx, file, reasonBundle, time.Now().UTC()); err != nil {
+	if err := r.saveSnapshotTo(ctx, file, reasonBundle, time.Now().UTC()); err != nil {
 		return nil, err
 	}
-	b := bundle{Sealing: n.EncryptionKey[:]}
+	b := bundle{Sealing: r.EncryptionKey[:]}
 	if b.Snapshot, err = os.ReadFile(file); err != nil {
 		return nil, fmt.Errorf("save the cluster's state: %w", err)
 	}
-	if b.Trust, err = n.PKI.TrustPEM(); err != nil {
+	if b.Trust, err = r.PKI.TrustPEM(); err != nil {
 		return nil, err
 	}
 	return json.Marshal(b)
@@ -99,26 +99,26 @@ func OpenBundle(ctx context.Context, data []byte, dir string) (out BundleContent
 }
 
 // BootstrapFromBundle starts a lost cluster from its recovery bundle on this node, which was never a member. It is idempotent.
-func (n *Recovery) BootstrapFromBundle(ctx context.Context) error {
-	if embedded.HoldsMember(n.host.EtcdConfig()) {
+func (r *Recovery) BootstrapFromBundle(ctx context.Context) error {
+	if embedded.HoldsMember(r.host.EtcdConfig()) {
 		return nil // interrupted after the last step
 	}
-	info, keys, err := openSnapshot(n.Paths.Lib, n.Paths.Restored())
+	info, keys, err := openSnapshot(r.Paths.Lib, r.Paths.Restored())
 	if err != nil {
 		return err
 	}
-	g, err := n.host.SelfFence.NewGeneration(max(info.Generation, 1)+1, "", nil)
+	g, err := r.host.SelfFence.NewGeneration(max(info.Generation, 1)+1, "", nil)
 	if err != nil {
 		return err
 	}
-	self := install.SelfMember(n.Config, n.State)
-	run := ops.NewRun("restore", api.ActorPgha, n.Log, func(api.OperationLine) {})
-	oldDir := n.spareEtcdDir(".empty")
-	if err := n.replaceEtcd(ctx, run, n.Paths.Restored(), g, sourceState{snapshot: keys, newMember: &self}, oldDir); err != nil {
+	self := install.SelfMember(r.Config, r.State)
+	run := ops.NewRun("restore", api.ActorPgha, r.Log, func(api.OperationLine) {})
+	oldDir := r.spareEtcdDir(".empty")
+	if err := r.replaceEtcd(ctx, run, r.Paths.Restored(), g, sourceState{snapshot: keys, newMember: &self}, oldDir); err != nil {
 		return err
 	}
-	n.Event(api.EventRecovery, n.Config.Name, api.ActorPgha, "cluster %s was restored from its backup on %s: generation %d",
-		n.State.ClusterName, n.Config.Name, g.Number)
+	r.Event(api.EventRecovery, r.Config.Name, api.ActorPgha, "cluster %s was restored from its backup on %s: generation %d",
+		r.State.ClusterName, r.Config.Name, g.Number)
 	// The directory was created for the first start and is empty.
 	if err := os.Remove(oldDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove an empty directory: %w", err)

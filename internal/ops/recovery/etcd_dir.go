@@ -21,8 +21,8 @@ func hasOwnDisk(dir string) bool {
 }
 
 // spareEtcdDir returns a path for new or old etcd data, on the file system of etcd's data directory.
-func (n *Recovery) spareEtcdDir(suffix string) string {
-	dir := n.Paths.Etcd()
+func (r *Recovery) spareEtcdDir(suffix string) string {
+	dir := r.Paths.Etcd()
 	if hasOwnDisk(dir) {
 		dir = filepath.Join(dir, filepath.Base(dir))
 	}
@@ -30,7 +30,7 @@ func (n *Recovery) spareEtcdDir(suffix string) string {
 }
 
 // replacedEtcdDir holds the etcd data from before the last site move. Each move replaces it, because moves are routine.
-func (n *Recovery) replacedEtcdDir() string { return n.spareEtcdDir("-replaced") }
+func (r *Recovery) replacedEtcdDir() string { return r.spareEtcdDir("-replaced") }
 
 // exchangeEtcdDir is [embedded.Exchange] for any data directory. All of etcd's state is in one entry, so the swap stays atomic.
 func exchangeEtcdDir(fresh, dir, aside string) error {
@@ -51,11 +51,11 @@ func exchangeEtcdDir(fresh, dir, aside string) error {
 }
 
 // setEtcdAside makes the stopped member start empty. It can be repeated.
-func (n *Recovery) setEtcdAside() error {
-	member, aside := filepath.Join(n.Paths.Etcd(), "member"), n.replacedEtcdDir()
+func (r *Recovery) setEtcdAside() error {
+	member, aside := filepath.Join(r.Paths.Etcd(), "member"), r.replacedEtcdDir()
 	if _, err := os.Lstat(member); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return errors.Join(os.RemoveAll(aside), os.Mkdir(aside, 0o700), os.Rename(member, filepath.Join(aside, "member")),
-		fsx.SyncDir(n.Paths.Etcd()))
+		fsx.SyncDir(r.Paths.Etcd()))
 }

@@ -38,33 +38,33 @@ type followerQueue struct {
 
 // Follow makes this node a learner in generation g. The local etcd member must be stopped, and starts empty afterwards. The old
 // data stays in place until g has accepted this node, because a recovery may yet need it.
-func (n *Recovery) Follow(ctx context.Context, g selffence.Generation) error {
-	peer, err := n.requestSeat(ctx, g)
+func (r *Recovery) Follow(ctx context.Context, g selffence.Generation) error {
+	peer, err := r.requestSeat(ctx, g)
 	if err != nil {
 		return fmt.Errorf("this node accepts no writes and is waiting to join generation %d, which %s started at %s: %w",
 			g.Number, g.By, g.At.Local().Format(time.DateTime), err)
 	}
-	if err := n.setEtcdAside(); err != nil {
+	if err := r.setEtcdAside(); err != nil {
 		return fmt.Errorf("move the old etcd data aside: %w", err)
 	}
-	n.removeFailureRecord()
-	if err := n.host.SelfFence.JoinGeneration(g, peer.PeerURL()); err != nil {
+	r.removeFailureRecord()
+	if err := r.host.SelfFence.JoinGeneration(g, peer.PeerURL()); err != nil {
 		return err
 	}
-	n.Event(api.EventRecovery, n.Config.Name, api.ActorPgha, "%s follows generation %d, which %s started", n.Config.Name, g.Number, g.By)
+	r.Event(api.EventRecovery, r.Config.Name, api.ActorPgha, "%s follows generation %d, which %s started", r.Config.Name, g.Number, g.By)
 	return nil
 }
 
 // requestSeat returns the data node that has added this node to g's etcd cluster.
-func (n *Recovery) requestSeat(ctx context.Context, g selffence.Generation) (cluster.Member, error) {
-	candidates := slices.DeleteFunc(n.OtherMembers(), func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.Site != g.Site })
+func (r *Recovery) requestSeat(ctx context.Context, g selffence.Generation) (cluster.Member, error) {
+	candidates := slices.DeleteFunc(r.OtherMembers(), func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.Site != g.Site })
 	if i := slices.IndexFunc(candidates, func(m cluster.Member) bool { return m.Name == g.By }); i > 0 {
 		candidates[0], candidates[i] = candidates[i], candidates[0]
 	}
 	err := errors.New("no data node of the active site is known here: run pgha reset, and join again")
 	for _, m := range candidates {
 		callCtx, cancel := context.WithTimeout(ctx, followTimeout)
-		err = n.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), pathFollow, followRequest{g.ID}, nil)
+		err = r.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), pathFollow, followRequest{g.ID}, nil)
 		cancel()
 		if err == nil {
 			return m, nil
@@ -76,34 +76,34 @@ func (n *Recovery) requestSeat(ctx context.Context, g selffence.Generation) (clu
 	return cluster.Member{}, err
 }
 
-func (n *Recovery) followHandler(w http.ResponseWriter, r *http.Request) {
+func (r *Recovery) followHandler(w http.ResponseWriter, request *http.Request) {
 	var req followRequest
-	id, err := n.Caller(r)
+	id, err := r.Caller(request)
 	if err == nil {
-		err = api.Read(w, r, &req)
+		err = api.Read(w, request, &req)
 	}
 	if err == nil {
-		err = n.addFollower(r.Context(), id.Node, req)
+		err = r.addFollower(request.Context(), id.Node, req)
 	}
 	api.Reply(w, node.None{}, err)
 }
 
-func (n *Recovery) addFollower(ctx context.Context, name string, req followRequest) error {
-	g, srv := n.host.SelfFence.Generation(), n.host.Etcd()
+func (r *Recovery) addFollower(ctx context.Context, name string, req followRequest) error {
+	g, srv := r.host.SelfFence.Generation(), r.host.Etcd()
 	if g.ID != req.Generation || !slices.Contains(g.Kept, name) || srv == nil {
 		return cluster.Errorf(cluster.CodeNoMember, "this node is not in a generation that %s may follow", name)
 	}
 	ctx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
-	m, err := n.Member(name)
+	m, err := r.Member(name)
 	if err != nil {
 		return err
 	}
 	// The follower may still run a primary, whose Patroni would take a vacant leader key.
-	if l, err := n.Leadership(ctx); err != nil || l.Serving() == "" {
+	if l, err := r.Leadership(ctx); err != nil || l.Serving() == "" {
 		return cluster.Errorf(cluster.CodeConflict, "the new generation has no primary yet")
 	}
-	q := &n.followers
+	q := &r.followers
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	st, err := srv.Status(ctx)

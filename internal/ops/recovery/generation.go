@@ -29,100 +29,100 @@ const (
 )
 
 // recoverQuorum starts a new generation from this node's etcd.
-func (n *Recovery) recoverQuorum(ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest) (r api.RecoverResult, err error) {
+func (r *Recovery) recoverQuorum(ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest) (result api.RecoverResult, err error) {
 	if req.File != "" || req.Older {
-		return r, cluster.Errorf(cluster.CodeBadRequest, "recover quorum takes no snapshot: pgha snapshot restore FILE")
+		return result, cluster.Errorf(cluster.CodeBadRequest, "recover quorum takes no snapshot: pgha snapshot restore FILE")
 	}
-	return n.startGeneration(ctx, run, req)
+	return r.startGeneration(ctx, run, req)
 }
 
 // restoreSnapshot starts a new generation from a snapshot.
-func (n *Recovery) restoreSnapshot(
+func (r *Recovery) restoreSnapshot(
 	ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest,
-) (r api.RecoverResult, err error) {
+) (result api.RecoverResult, err error) {
 	if req.File == "" {
-		return r, cluster.Errorf(cluster.CodeBadRequest, "name the snapshot to restore: see pgha snapshot list")
+		return result, cluster.Errorf(cluster.CodeBadRequest, "name the snapshot to restore: see pgha snapshot list")
 	}
-	return n.startGeneration(ctx, run, req)
+	return r.startGeneration(ctx, run, req)
 }
 
 // startGeneration makes this node the only voter of a new generation.
-func (n *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.RecoverRequest) (api.RecoverResult, error) {
-	var r api.RecoverResult
-	if !n.busy.TryLock() {
-		return r, errBusy
+func (r *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.RecoverRequest) (api.RecoverResult, error) {
+	var result api.RecoverResult
+	if !r.busy.TryLock() {
+		return result, errBusy
 	}
-	defer n.busy.Unlock()
+	defer r.busy.Unlock()
 	run.Report("checking whether any other member is reachable")
-	p, b, err := n.planRecovery(ctx, req)
+	p, b, err := r.planRecovery(ctx, req)
 	if err != nil {
-		return r, err
+		return result, err
 	}
 	if p.Refusal != "" {
-		return r, cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
+		return result, cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
 	}
 	run.Report("%s", p.Holds)
-	fenced := n.host.SelfFence.Fenced() != nil
-	if r, err = n.beginGeneration(ctx, run, p.Generation, req.File, b); err != nil {
-		return r, err
+	fenced := r.host.SelfFence.Fenced() != nil
+	if result, err = r.beginGeneration(ctx, run, p.Generation, req.File, b); err != nil {
+		return result, err
 	}
-	r.Lost = p.Lost
-	n.Event(api.EventRecovery, n.Config.Name, run.Actor(), "generation %d was begun on %s without %s. %s",
-		r.Generation, n.Config.Name, strings.Join(p.Lost, ", "), p.Holds)
+	result.Lost = p.Lost
+	r.Event(api.EventRecovery, r.Config.Name, run.Actor(), "generation %d was begun on %s without %s. %s",
+		result.Generation, r.Config.Name, strings.Join(p.Lost, ", "), p.Holds)
 	if fenced { // fencing lasts until the daemon restarts
 		run.Report("restart pgha on this node now: systemctl restart pgha")
-		return r, nil
+		return result, nil
 	}
-	if err := n.awaitPrimary(context.WithoutCancel(ctx), run); err != nil {
-		return r, err
+	if err := r.awaitPrimary(context.WithoutCancel(ctx), run); err != nil {
+		return result, err
 	}
-	r.Leader = n.Config.Name
-	return r, nil
+	result.Leader = r.Config.Name
+	return result, nil
 }
 
 // beginGeneration replaces this node's etcd with a new cluster, from the snapshot file or else from the local member. This
 // node's site becomes the active site.
-func (n *Recovery) beginGeneration(
+func (r *Recovery) beginGeneration(
 	ctx context.Context, run *ops.Run, number uint64, file string, b sourceState,
-) (r api.RecoverResult, err error) {
-	if n.host.Etcd() != nil {
-		if r.Snapshot, err = n.addSnapshot(ctx, reasonBefore+"-"+run.Kind()); err != nil {
-			return r, fmt.Errorf("save the current state first: %w", err)
+) (result api.RecoverResult, err error) {
+	if r.host.Etcd() != nil {
+		if result.Snapshot, err = r.addSnapshot(ctx, reasonBefore+"-"+run.Kind()); err != nil {
+			return result, fmt.Errorf("save the current state first: %w", err)
 		}
-		run.Report("the current state is saved in %s", r.Snapshot)
+		run.Report("the current state is saved in %s", result.Snapshot)
 	}
-	old := n.host.SelfFence.Generation()
-	stored, err := selffence.GenerationFromKeys(b.keys, n.State.ClusterID)
+	old := r.host.SelfFence.Generation()
+	stored, err := selffence.GenerationFromKeys(b.keys, r.State.ClusterID)
 	if err != nil { // this may be the reason for the restore
-		n.Log.Warn("cannot read the lost members from this node's etcd", "err", err)
+		r.Log.Warn("cannot read the lost members from this node's etcd", "err", err)
 	}
-	self, _ := node.FindMember(b.members, n.Config.Name) // without a member list, the default site
-	g, err := n.host.SelfFence.NewGeneration(number, self.Site, node.MemberNames(b.kept))
+	self, _ := node.FindMember(b.members, r.Config.Name) // without a member list, the default site
+	g, err := r.host.SelfFence.NewGeneration(number, self.Site, node.MemberNames(b.kept))
 	if err != nil {
-		return r, err
+		return result, err
 	}
-	g.Former = mergeFormer(n.Config.Name, old.Former, stored.Former) // lostMembers adds the members from the source keyspace
-	r.Generation, r.OldEtcd = number, n.spareEtcdDir(fmt.Sprintf("-generation%d-%s", max(old.Number, 1), g.At.Format("20060102T150405")))
+	g.Former = mergeFormer(r.Config.Name, old.Former, stored.Former) // lostMembers adds the members from the source keyspace
+	result.Generation, result.OldEtcd = number, r.spareEtcdDir(fmt.Sprintf("-generation%d-%s", max(old.Number, 1), g.At.Format("20060102T150405")))
 	if b.serving {
-		r.OldEtcd = n.replacedEtcdDir()
-		if err := errors.Join(os.RemoveAll(r.OldEtcd), os.RemoveAll(n.spareEtcdDir(".new"))); err != nil {
-			return r, fmt.Errorf("delete the etcd data of an earlier move: %w", err)
+		result.OldEtcd = r.replacedEtcdDir()
+		if err := errors.Join(os.RemoveAll(result.OldEtcd), os.RemoveAll(r.spareEtcdDir(".new"))); err != nil {
+			return result, fmt.Errorf("delete the etcd data of an earlier move: %w", err)
 		}
 	} else {
 		run.IfAborted("a snapshot was saved, and nothing else has changed: run the command again")
 	}
 	run.Report("stopping this node's etcd")
 	// From here on, run to completion even if the client disconnects.
-	err = n.host.WithoutEtcd(context.WithoutCancel(ctx),
+	err = r.host.WithoutEtcd(context.WithoutCancel(ctx),
 		func(ctx context.Context) error {
-			return n.replaceEtcd(ctx, run, cmp.Or(file, r.Snapshot), g, b, r.OldEtcd)
+			return r.replaceEtcd(ctx, run, cmp.Or(file, result.Snapshot), g, b, result.OldEtcd)
 		})
 	if err != nil {
-		return r, err
+		return result, err
 	}
 	run.IfAborted("generation %d has begun on this node; pgha status shows the progress", number)
-	run.Report("generation %d has begun; the old etcd directory is %s", number, r.OldEtcd)
-	return r, nil
+	run.Report("generation %d has begun; the old etcd directory is %s", number, result.OldEtcd)
+	return result, nil
 }
 
 // mergeFormer returns the union of the lists without self. For duplicates, the last entry wins.
@@ -139,30 +139,30 @@ func mergeFormer(self string, lists ...[]cluster.Member) []cluster.Member {
 }
 
 // awaitEtcd waits until the local etcd member has started or failed, in case the daemon has just started.
-func (n *Recovery) awaitEtcd(ctx context.Context) {
+func (r *Recovery) awaitEtcd(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	for n.host.Etcd() == nil && n.EtcdState() == node.EtcdStarting && node.Sleep(ctx, 100*time.Millisecond) {
+	for r.host.Etcd() == nil && r.EtcdState() == node.EtcdStarting && node.Sleep(ctx, 100*time.Millisecond) {
 	}
 }
 
 // awaitPrimary waits until the normal promotion path has made the local PostgreSQL writable.
-func (n *Recovery) awaitPrimary(ctx context.Context, run *ops.Run) error {
+func (r *Recovery) awaitPrimary(ctx context.Context, run *ops.Run) error {
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	run.Report("waiting until PostgreSQL here is the primary")
 	for restarted := false; node.Sleep(ctx, 100*time.Millisecond); {
-		l, err := n.Leadership(ctx) // the gate's status may still show the old etcd's record
+		l, err := r.Leadership(ctx) // the gate's status may still show the old etcd's record
 		if err != nil {
 			continue
 		}
-		if s := n.host.Gate(); l.Serving() == n.Config.Name && s.Self && s.State == gate.Open {
-			run.Report("%s is the primary", n.Config.Name)
+		if s := r.host.Gate(); l.Serving() == r.Config.Name && s.Self && s.State == gate.Open {
+			run.Report("%s is the primary", r.Config.Name)
 			return nil
 		}
 		if !restarted && l.View.Leader == "" {
 			restarted = true
-			n.host.RestartPatroni("Patroni would be slow to notice the new etcd cluster")
+			r.host.RestartPatroni("Patroni would be slow to notice the new etcd cluster")
 		}
 	}
 	return cluster.Errorf(cluster.CodeUnavailable, "there is no primary after %s", primaryTimeout)
@@ -170,13 +170,13 @@ func (n *Recovery) awaitPrimary(ctx context.Context, run *ops.Run) error {
 
 // replaceEtcd replaces this node's etcd data with the source's keyspace. The new directory is prepared separately, so nothing
 // changes until the swap.
-func (n *Recovery) replaceEtcd(
+func (r *Recovery) replaceEtcd(
 	ctx context.Context, run *ops.Run, source string, g selffence.Generation, b sourceState, oldDir string,
 ) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, etcdStartTimeout)
 	defer cancel()
-	newDir, db := n.spareEtcdDir(".new"), filepath.Join(n.Paths.Lib, "recover.db")
-	cfg := n.host.EtcdConfig()
+	newDir, db := r.spareEtcdDir(".new"), filepath.Join(r.Paths.Lib, "recover.db")
+	cfg := r.host.EtcdConfig()
 	old := cfg
 	cfg.DataDir = newDir
 	if embedded.HoldsMember(cfg) {
@@ -204,36 +204,36 @@ func (n *Recovery) replaceEtcd(
 	cfg.ClientURL, cfg.WALSegmentBytes, cfg.Bootstrap = "", segment, false
 	cfg.FatalFile = filepath.Join(newDir, "fatal.json")
 	run.Report("creating a single-member etcd from %s", source)
-	if g, err = n.prepareEtcd(ctx, db, cfg, run, g, b); err != nil {
+	if g, err = r.prepareEtcd(ctx, db, cfg, run, g, b); err != nil {
 		return errors.Join(fmt.Errorf("prepare the new etcd: %w", err), os.RemoveAll(newDir))
 	}
 	run.IfAborted("generation %d may have begun on this node: restart pgha here and see what pgha status says before anything is repeated. The old etcd is kept as %s or %s",
 		g.Number, oldDir, newDir)
-	if err := exchangeEtcdDir(newDir, n.Paths.Etcd(), oldDir); err != nil {
+	if err := exchangeEtcdDir(newDir, r.Paths.Etcd(), oldDir); err != nil {
 		return err
 	}
-	n.removeFailureRecord()
-	if err := n.host.SelfFence.SetGeneration(g); err != nil {
+	r.removeFailureRecord()
+	if err := r.host.SelfFence.SetGeneration(g); err != nil {
 		return err
 	}
-	w := n.World()
+	w := r.World()
 	w.Members = slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool {
-		return m.Name != n.Config.Name && !node.HasMember(b.kept, m.Name)
+		return m.Name != r.Config.Name && !node.HasMember(b.kept, m.Name)
 	})
 	w.Settings.Site = g.Site
-	n.SetWorld(w)
-	return n.SaveMemberCache(w)
+	r.SetWorld(w)
+	return r.SaveMemberCache(w)
 }
 
 // removeFailureRecord deletes the record of the old member's last failure, which does not apply to the new member.
-func (n *Recovery) removeFailureRecord() {
-	if err := os.Remove(n.Paths.EtcdFatal()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		n.Log.Warn("cannot remove the record of etcd's last failure", "err", err)
+func (r *Recovery) removeFailureRecord() {
+	if err := os.Remove(r.Paths.EtcdFatal()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		r.Log.Warn("cannot remove the record of etcd's last failure", "err", err)
 	}
 }
 
 // prepareEtcd restores db into cfg's data directory and rewrites the keyspace. It returns the generation as stored.
-func (n *Recovery) prepareEtcd(
+func (r *Recovery) prepareEtcd(
 	ctx context.Context, db string, cfg embedded.Config, run *ops.Run, g selffence.Generation, b sourceState,
 ) (selffence.Generation, error) {
 	if err := embedded.Restore(db, cfg); err != nil {
@@ -247,15 +247,15 @@ func (n *Recovery) prepareEtcd(
 	if err := srv.WaitReady(ctx); err != nil {
 		return g, err
 	}
-	lost, err := n.lostMembers(ctx, srv.Client(), &g, b)
+	lost, err := r.lostMembers(ctx, srv.Client(), &g, b)
 	if err != nil {
 		return g, err
 	}
-	if err := n.rewriteKeyspace(ctx, srv.Client(), run, g, b, lost); err != nil {
+	if err := r.rewriteKeyspace(ctx, srv.Client(), run, g, b, lost); err != nil {
 		return g, err
 	}
 	if b.newMember != nil || b.serving { // the restore has chosen a free timeline; a sealed cluster takes no further one
 		return g, nil
 	}
-	return g, n.skipTimelines(ctx, srv.Client(), lost, b.kept)
+	return g, r.skipTimelines(ctx, srv.Client(), lost, b.kept)
 }

@@ -21,37 +21,37 @@ import (
 
 // lostMembers returns the members that this recovery drops: all others in the keyspace or known to this node. It adds them, and
 // the members lost in earlier recoveries, to g.Former.
-func (n *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selffence.Generation, b sourceState) ([]cluster.Member, error) {
-	store := cluster.NewStore(c, n.State.ClusterID).WithKey(n.EncryptionKey)
+func (r *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selffence.Generation, b sourceState) ([]cluster.Member, error) {
+	store := cluster.NewStore(c, r.State.ClusterID).WithKey(r.EncryptionKey)
 	members, _, err := store.Members(ctx)
 	if err != nil {
 		return nil, err
 	}
-	previous, err := selffence.ReadGeneration(ctx, c, n.State.ClusterID)
+	previous, err := selffence.ReadGeneration(ctx, c, r.State.ClusterID)
 	if err != nil {
 		return nil, err
 	}
-	lost := b.withoutKept(mergeFormer(n.Config.Name, members, b.members, n.OtherMembers()))
-	g.Former = mergeFormer(n.Config.Name, previous.Former, g.Former, lost)
+	lost := b.withoutKept(mergeFormer(r.Config.Name, members, b.members, r.OtherMembers()))
+	g.Former = mergeFormer(r.Config.Name, previous.Former, g.Former, lost)
 	if !b.serving { // a kept member must learn of the generation even if it is removed before it returns
-		g.Former = mergeFormer(n.Config.Name, g.Former, b.kept)
+		g.Former = mergeFormer(r.Config.Name, g.Former, b.kept)
 	}
 	return lost, nil
 }
 
 // rewriteKeyspace deletes stale keys and writes the new generation's initial state.
-func (n *Recovery) rewriteKeyspace(
+func (r *Recovery) rewriteKeyspace(
 	ctx context.Context, c *clientv3.Client, run *ops.Run, g selffence.Generation, b sourceState, lost []cluster.Member,
 ) error {
-	store := cluster.NewStore(c, n.State.ClusterID).WithKey(n.EncryptionKey)
+	store := cluster.NewStore(c, r.State.ClusterID).WithKey(r.EncryptionKey)
 	id, err := store.Identity(ctx)
 	if err != nil {
 		return err
 	}
-	if id.ID != n.State.ClusterID {
+	if id.ID != r.State.ClusterID {
 		return fmt.Errorf("%w: it holds cluster %s", cluster.ErrOtherCluster, id.ID)
 	}
-	if _, err := c.Txn(ctx).Then(n.staleKeyOps(store.Prefix(), b, lost)...).Commit(); err != nil {
+	if _, err := c.Txn(ctx).Then(r.staleKeyOps(store.Prefix(), b, lost)...).Commit(); err != nil {
 		return fmt.Errorf("delete stale keys: %w", err)
 	}
 	generation, err := json.Marshal(g)
@@ -59,12 +59,12 @@ func (n *Recovery) rewriteKeyspace(
 		return fmt.Errorf("encode generation: %w", err)
 	}
 	put := []clientv3.Op{clientv3.OpPut(store.Prefix()+selffence.KeyGeneration, string(generation))}
-	if r, ok := n.nextGateRecord(b); ok {
-		run.Report("the write lease starts at epoch %d", r.Epoch)
-		put = append(put, clientv3.OpPut(n.GateKey(), r.Encode()))
+	if record, ok := r.nextGateRecord(b); ok {
+		run.Report("the write lease starts at epoch %d", record.Epoch)
+		put = append(put, clientv3.OpPut(r.GateKey(), record.Encode()))
 	}
-	put = append(put, n.currentSecretOps(store.Prefix(), b)...)
-	systemIDOps, err := n.systemIDUpdates(b)
+	put = append(put, r.currentSecretOps(store.Prefix(), b)...)
+	systemIDOps, err := r.systemIDUpdates(b)
 	if err != nil {
 		return err
 	}
@@ -76,17 +76,17 @@ func (n *Recovery) rewriteKeyspace(
 		if err := store.PutMember(ctx, *b.newMember); err != nil {
 			return err
 		}
-		if err := n.applyInitSettings(ctx, store, run); err != nil {
+		if err := r.applyInitSettings(ctx, store, run); err != nil {
 			return err
 		}
 	}
 	if err := errors.Join(store.RetainSANs(ctx, lost...), store.SetActiveSite(ctx, g.Site)); err != nil {
 		return err
 	}
-	err = store.UpdateMember(ctx, n.Config.Name, func(m *cluster.Member) error {
+	err = store.UpdateMember(ctx, r.Config.Name, func(m *cluster.Member) error {
 		m.State, m.Maintenance = cluster.StateMember, nil  // no other node can be promoted
-		m.Addr, m.Ports = n.Config.Address, n.Config.Ports // all hosts may have new addresses
-		m.Confirm(n.Config.Role)
+		m.Addr, m.Ports = r.Config.Address, r.Config.Ports // all hosts may have new addresses
+		m.Confirm(r.Config.Role)
 		return nil
 	})
 	if err != nil {
@@ -111,35 +111,35 @@ func (n *Recovery) rewriteKeyspace(
 }
 
 // staleKeyOps returns the writes that remove the state of the old generation.
-func (n *Recovery) staleKeyOps(prefix string, b sourceState, lost []cluster.Member) []clientv3.Op {
-	p := patroni.Prefix(n.Config.Cluster)
+func (r *Recovery) staleKeyOps(prefix string, b sourceState, lost []cluster.Member) []clientv3.Op {
+	p := patroni.Prefix(r.Config.Cluster)
 	out := []clientv3.Op{clientv3.OpDelete(prefix + node.KeyMovingTo)}
 	for _, m := range lost {
 		out = append(out, clientv3.OpDelete(prefix+"members/"+m.Name))
 	}
 	if b.newMember != nil { // a lost node may have had its name
-		out = append(out, clientv3.OpDelete(prefix+"members/"+n.Config.Name))
+		out = append(out, clientv3.OpDelete(prefix+"members/"+r.Config.Name))
 	}
 	if b.serving {
 		// Patroni may have dropped its synchronous standby since the snapshot. All other keys stay, with their leases.
-		return append(out, clientv3.OpPut(p+patroni.KeySync, fmt.Sprintf(`{"leader":%q,"sync_standby":null}`, n.Config.Name)))
+		return append(out, clientv3.OpPut(p+patroni.KeySync, fmt.Sprintf(`{"leader":%q,"sync_standby":null}`, r.Config.Name)))
 	}
 	return append(out,
 		// Force a new election. Without the sync key, Patroni lets this node be promoted on its own, as the operator decided.
 		clientv3.OpDelete(p+patroni.KeyLeader), clientv3.OpDelete(p+patroni.KeyMembers, clientv3.WithPrefix()),
 		clientv3.OpDelete(p+patroni.KeyFailover), clientv3.OpDelete(p+patroni.KeySync), clientv3.OpDelete(p+patroni.KeyStatus),
 		clientv3.OpDelete(p+"optime/", clientv3.WithPrefix()),
-		clientv3.OpDelete(prefix+"tokens/", clientv3.WithPrefix()), clientv3.OpDelete(ops.LockKey(n.Node)))
+		clientv3.OpDelete(prefix+"tokens/", clientv3.WithPrefix()), clientv3.OpDelete(ops.LockKey(r.Node)))
 }
 
 // applyInitSettings stores the firewall settings from init, which admit the operator's address, and the floating address.
-func (n *Recovery) applyInitSettings(ctx context.Context, store *cluster.Store, run *ops.Run) error {
+func (r *Recovery) applyInitSettings(ctx context.Context, store *cluster.Store, run *ops.Run) error {
 	before, rev, err := store.Settings(ctx)
-	if err != nil || n.State.Settings == nil {
+	if err != nil || r.State.Settings == nil {
 		return err
 	}
-	next := config.FirewallsOf(*n.State.Settings).ApplyTo(before)
-	next.Floating = n.State.Settings.Floating // empty if this host cannot hold the address
+	next := config.FirewallsOf(*r.State.Settings).ApplyTo(before)
+	next.Floating = r.State.Settings.Floating // empty if this host cannot hold the address
 	changes := config.FormatDiffs(config.Compare(before, next))
 	if len(changes) == 0 {
 		return nil
@@ -150,16 +150,16 @@ func (n *Recovery) applyInitSettings(ctx context.Context, store *cluster.Store, 
 
 // systemIDUpdates returns the writes needed if a major upgrade lies between the snapshot and the database. Patroni never starts a
 // database whose system identifier differs from the keyspace's.
-func (n *Recovery) systemIDUpdates(b sourceState) ([]clientv3.Op, error) {
-	id, p, major := patroni.SystemID(n.Config.Postgres.DataDir), patroni.Prefix(n.Config.Cluster),
-		cluster.NewStore(nil, n.State.ClusterID).Prefix()+ops.KeyMajor
+func (r *Recovery) systemIDUpdates(b sourceState) ([]clientv3.Op, error) {
+	id, p, major := patroni.SystemID(r.Config.Postgres.DataDir), patroni.Prefix(r.Config.Cluster),
+		cluster.NewStore(nil, r.State.ClusterID).Prefix()+ops.KeyMajor
 	if b.snapshot == nil || id == "" {
 		return nil, nil
 	}
 	if previous := string(b.snapshot[p+patroni.KeyInitialize]); previous == "" || previous == id {
 		return nil, nil
 	}
-	next, err := n.host.ResolveUpgradeState(b.snapshot[major], id, b.newMember != nil)
+	next, err := r.host.ResolveUpgradeState(b.snapshot[major], id, b.newMember != nil)
 	if err != nil || next == nil {
 		return nil, err
 	}
@@ -169,35 +169,35 @@ func (n *Recovery) systemIDUpdates(b sourceState) ([]clientv3.Op, error) {
 
 // nextGateRecord returns the newest known gate record, advanced by one epoch unless its owner keeps serving. As
 // usual, the next owner waits until every write lease in the record has expired.
-func (n *Recovery) nextGateRecord(b sourceState) (gate.Record, bool) {
+func (r *Recovery) nextGateRecord(b sourceState) (gate.Record, bool) {
 	var newest *gate.Record
-	consider := func(r *gate.Record) {
-		if r != nil && (newest == nil || r.Epoch > newest.Epoch || r.Epoch == newest.Epoch && r.Seq > newest.Seq) {
-			newest = r
+	consider := func(candidate *gate.Record) {
+		if candidate != nil && (newest == nil || candidate.Epoch > newest.Epoch || candidate.Epoch == newest.Epoch && candidate.Seq > newest.Seq) {
+			newest = candidate
 		}
 	}
 	for _, keys := range []map[string][]byte{b.keys, b.snapshot} {
-		if r, err := gate.ParseRecord(keys[n.GateKey()]); err == nil {
-			consider(&r)
+		if record, err := gate.ParseRecord(keys[r.GateKey()]); err == nil {
+			consider(&record)
 		}
 	}
-	consider(n.LastKnown().Record)
+	consider(r.LastKnown().Record)
 	if newest == nil {
 		return gate.Record{}, false
 	}
-	r := *newest
-	if r.Seq++; r.IsSealed() {
-		r.PromiseMS = sealedLease.Milliseconds()
+	record := *newest
+	if record.Seq++; record.IsSealed() {
+		record.PromiseMS = sealedLease.Milliseconds()
 	}
 	if !b.serving {
-		r.Epoch, r.State = max(r.Epoch, n.host.Gate().Epoch)+1, gate.Promoting
+		record.Epoch, record.State = max(record.Epoch, r.host.Gate().Epoch)+1, gate.Promoting
 	}
-	return r, true
+	return record, true
 }
 
 // currentSecretOps returns writes that preserve the current passwords, CAs and repository credentials, so that a snapshot cannot
 // restore replaced secrets.
-func (n *Recovery) currentSecretOps(prefix string, b sourceState) []clientv3.Op {
+func (r *Recovery) currentSecretOps(prefix string, b sourceState) []clientv3.Op {
 	if b.snapshot == nil {
 		return nil
 	}
@@ -210,8 +210,8 @@ func (n *Recovery) currentSecretOps(prefix string, b sourceState) []clientv3.Op 
 		}
 		return out
 	}
-	for key, path := range map[string]string{"secrets": n.Paths.Secrets(),
-		"ca-key": n.Paths.SealedCAKey(), "backup": n.Paths.BackupSettings()} {
+	for key, path := range map[string]string{"secrets": r.Paths.Secrets(),
+		"ca-key": r.Paths.SealedCAKey(), "backup": r.Paths.BackupSettings()} {
 		if value, err := os.ReadFile(path); err == nil {
 			out = append(out, clientv3.OpPut(prefix+key, string(value)))
 		}

@@ -83,13 +83,13 @@ func decideRecover(o recoverObservation) string {
 }
 
 // planHandler serves the recovery plan.
-func (n *Recovery) planHandler(w http.ResponseWriter, r *http.Request) {
+func (r *Recovery) planHandler(w http.ResponseWriter, request *http.Request) {
 	var req api.RecoverRequest
-	if err := api.Read(w, r, &req); err != nil {
+	if err := api.Read(w, request, &req); err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	p, _, err := n.planRecovery(r.Context(), req)
+	p, _, err := r.planRecovery(request.Context(), req)
 	api.Reply(w, p, err)
 }
 
@@ -109,37 +109,37 @@ type sourceState struct {
 }
 
 // planRecovery runs all preflight checks and changes nothing.
-func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (api.RecoverPlan, sourceState, error) {
-	p := api.RecoverPlan{Node: n.Config.Name, Cluster: n.State.ClusterName, Lost: []string{}}
+func (r *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (api.RecoverPlan, sourceState, error) {
+	p := api.RecoverPlan{Node: r.Config.Name, Cluster: r.State.ClusterName, Lost: []string{}}
 	o := recoverObservation{
-		self: n.Config.Name, clusterID: n.State.ClusterID, witness: n.Config.Role != cluster.RoleData, dataNodes: n.DataNodes(), req: req,
+		self: r.Config.Name, clusterID: r.State.ClusterID, witness: r.Config.Role != cluster.RoleData, dataNodes: r.DataNodes(), req: req,
 	}
-	if b := n.host.SelfFence.Fenced(); b != nil {
+	if b := r.host.SelfFence.Fenced(); b != nil {
 		o.diskRolledBack = b.Kind == selffence.KindDiskRolledBack
 		o.outOfService = b.Text + ": " + strings.Join(b.ToDo, "; ")
 	}
-	if r := n.host.SelfFence.Removal(); r != nil {
-		o.outOfService = r.Text(n.State.ClusterName) + ": " + config.RemovalRemedy
+	if removal := r.host.SelfFence.Removal(); removal != nil {
+		o.outOfService = removal.Text(r.State.ClusterName) + ": " + config.RemovalRemedy
 	}
 	if o.outOfService == "" {
-		n.awaitEtcd(ctx)
+		r.awaitEtcd(ctx)
 	}
-	o.quorum = n.hasQuorum(ctx) && !n.hasAddressChanged()
-	b, err := n.readLocalState(ctx)
+	o.quorum = r.hasQuorum(ctx) && !r.hasAddressChanged()
+	b, err := r.readLocalState(ctx)
 	if err != nil {
 		o.etcdProblem = err.Error()
 	}
-	if w := n.World(); req.File == "" && !w.IsRemote(n.Config.Name) && !n.hasAddressChanged() && o.outOfService == "" {
+	if w := r.World(); req.File == "" && !w.IsRemote(r.Config.Name) && !r.hasAddressChanged() && o.outOfService == "" {
 		// Remote members have no vote and cannot be promoted, so they are no obstacle.
-		b.kept = slices.DeleteFunc(n.OtherMembers(), func(m cluster.Member) bool { return !w.Settings.IsRemote(m) })
+		b.kept = slices.DeleteFunc(r.OtherMembers(), func(m cluster.Member) bool { return !w.Settings.IsRemote(m) })
 	}
 	if req.File != "" {
-		if err := n.planRestore(req.File, &o, &b); err != nil {
+		if err := r.planRestore(req.File, &o, &b); err != nil {
 			return p, b, err
 		}
 		p.Snapshot = o.snapshot
 	}
-	o.commits = n.checkWatermark(node.EvaluateCoverage(n.Config.Name, b.lastKnown), b.keys)
+	o.commits = r.checkWatermark(node.EvaluateCoverage(r.Config.Name, b.lastKnown), b.keys)
 	if b.keys == nil && b.lastKnown.Record == nil {
 		o.commits = node.CommitCoverage{Text: "the snapshot is the only record of this cluster, " +
 			"so it is unknown whether this node has every acknowledged commit"}
@@ -148,45 +148,45 @@ func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 		o.commits = node.CommitCoverage{Text: "this node's disk was rolled back to an older state: " +
 			"it lacks all commits acknowledged since"}
 	}
-	o.databaseProblem = n.databaseProblem()
-	others := slices.DeleteFunc(slices.Clone(b.members), func(m cluster.Member) bool { return m.Name == n.Config.Name })
+	o.databaseProblem = r.databaseProblem()
+	others := slices.DeleteFunc(slices.Clone(b.members), func(m cluster.Member) bool { return m.Name == r.Config.Name })
 	// Add the members that this node knows, which may have joined after the snapshot.
-	for _, m := range n.OtherMembers() {
+	for _, m := range r.OtherMembers() {
 		if !node.HasMember(others, m.Name) {
 			others = append(others, m)
 		}
 	}
 	others = b.withoutKept(others)
 	o.reachable, p.Warnings = probeMembers(ctx, slices.DeleteFunc(slices.Clone(others), func(m cluster.Member) bool {
-		return m.Addr == n.Config.Address // this node has taken over that member's address
+		return m.Addr == r.Config.Address // this node has taken over that member's address
 	}))
 	for _, m := range others {
 		p.Lost = append(p.Lost, m.Name)
 	}
-	p.Generation, p.Complete, p.Holds = n.nextGeneration(o.snapshot), o.commits.Complete, o.commits.Text
+	p.Generation, p.Complete, p.Holds = r.nextGeneration(o.snapshot), o.commits.Complete, o.commits.Text
 	p.Refusal = decideRecover(o)
 	return p, b, nil
 }
 
 // readLocalState reads this node's etcd. After an error, the result has everything but the keys.
-func (n *Recovery) readLocalState(ctx context.Context) (sourceState, error) {
-	b := sourceState{members: n.World().Members, lastKnown: n.LastKnown(), memberIDs: map[string]uint64{}}
-	if srv := n.host.Etcd(); srv != nil {
+func (r *Recovery) readLocalState(ctx context.Context) (sourceState, error) {
+	b := sourceState{members: r.World().Members, lastKnown: r.LastKnown(), memberIDs: map[string]uint64{}}
+	if srv := r.host.Etcd(); srv != nil {
 		if st, err := srv.Status(ctx); err == nil {
 			for _, m := range st.Members {
 				b.memberIDs[m.PeerURL] = m.ID
 			}
 		}
 	}
-	keys, revision, err := n.currentKeys(ctx)
+	keys, revision, err := r.currentKeys(ctx)
 	if err == nil {
-		b.keys, b.lastKnown = keys, n.updateLastKnown(keys, revision, b.lastKnown)
+		b.keys, b.lastKnown = keys, r.updateLastKnown(keys, revision, b.lastKnown)
 	}
 	return b, err
 }
 
-func (b sourceState) withoutKept(members []cluster.Member) []cluster.Member {
-	return slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool { return node.HasMember(b.kept, m.Name) })
+func (s sourceState) withoutKept(members []cluster.Member) []cluster.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool { return node.HasMember(s.kept, m.Name) })
 }
 
 func unreadableEtcdText(cause string) string {
@@ -194,18 +194,18 @@ func unreadableEtcdText(cause string) string {
 }
 
 // planRestore adds the snapshot's contents to o and b.
-func (n *Recovery) planRestore(file string, o *recoverObservation, b *sourceState) error {
-	info, keys, err := openSnapshot(n.Paths.Lib, file)
+func (r *Recovery) planRestore(file string, o *recoverObservation, b *sourceState) error {
+	info, keys, err := openSnapshot(r.Paths.Lib, file)
 	if err != nil {
 		return &cluster.Error{Code: cluster.CodeBadRequest, Message: err.Error()}
 	}
 	o.snapshot, b.snapshot = &info, keys
-	if info.ClusterID != n.State.ClusterID {
+	if info.ClusterID != r.State.ClusterID {
 		return nil
 	}
 	b.members = nil
 	for key, value := range keys {
-		if !strings.HasPrefix(key, cluster.Root+n.State.ClusterID+"/members/") {
+		if !strings.HasPrefix(key, cluster.Root+r.State.ClusterID+"/members/") {
 			continue
 		}
 		var m cluster.Member
@@ -214,8 +214,8 @@ func (n *Recovery) planRestore(file string, o *recoverObservation, b *sourceStat
 		}
 		b.members = append(b.members, m)
 	}
-	o.inSnapshot = node.HasMember(b.members, n.Config.Name)
-	all, err := api.ListSnapshots(n.Paths)
+	o.inSnapshot = node.HasMember(b.members, r.Config.Name)
+	all, err := api.ListSnapshots(r.Paths)
 	if err != nil {
 		return err
 	}
@@ -237,8 +237,8 @@ func newerSnapshot(info api.SnapshotInfo, all []api.SnapshotInfo) *api.SnapshotI
 	return nil
 }
 
-func (n *Recovery) nextGeneration(s *api.SnapshotInfo) uint64 {
-	last := max(n.host.SelfFence.Newest().Number, 1)
+func (r *Recovery) nextGeneration(s *api.SnapshotInfo) uint64 {
+	last := max(r.host.SelfFence.Newest().Number, 1)
 	if s != nil {
 		last = max(last, s.Generation)
 	}
@@ -247,14 +247,14 @@ func (n *Recovery) nextGeneration(s *api.SnapshotInfo) uint64 {
 
 // hasAddressChanged reports whether the member list has a stale address for this node. The node is then unreachable, even if it
 // has a quorum as the only voter.
-func (n *Recovery) hasAddressChanged() bool {
-	return slices.ContainsFunc(n.World().Members,
-		func(m cluster.Member) bool { return m.Name == n.Config.Name && m.Addr != n.Config.Address })
+func (r *Recovery) hasAddressChanged() bool {
+	return slices.ContainsFunc(r.World().Members,
+		func(m cluster.Member) bool { return m.Name == r.Config.Name && m.Addr != r.Config.Address })
 }
 
 // hasQuorum reports whether etcd serves a linearizable read.
-func (n *Recovery) hasQuorum(ctx context.Context) bool {
-	store, err := n.Store()
+func (r *Recovery) hasQuorum(ctx context.Context) bool {
+	store, err := r.Store()
 	if err != nil {
 		return false
 	}
@@ -266,27 +266,27 @@ func (n *Recovery) hasQuorum(ctx context.Context) bool {
 
 // currentKeys returns the local etcd's keys and revision, with or without a quorum. If etcd is stopped, it reads the database
 // file, which lags the log by a few seconds.
-func (n *Recovery) currentKeys(ctx context.Context) (map[string][]byte, int64, error) {
-	srv := n.host.Etcd()
+func (r *Recovery) currentKeys(ctx context.Context) (map[string][]byte, int64, error) {
+	srv := r.host.Etcd()
 	if srv == nil {
-		return embedded.KeysOf(n.host.EtcdConfig())
+		return embedded.KeysOf(r.host.EtcdConfig())
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	r, err := srv.Client().Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithSerializable())
+	resp, err := srv.Client().Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithSerializable())
 	if err != nil {
 		return nil, 0, fmt.Errorf("read etcd: %w", err)
 	}
-	keys := make(map[string][]byte, len(r.Kvs))
-	for _, kv := range r.Kvs {
+	keys := make(map[string][]byte, len(resp.Kvs))
+	for _, kv := range resp.Kvs {
 		keys[string(kv.Key)] = kv.Value
 	}
-	return keys, r.Header.Revision, nil
+	return keys, resp.Header.Revision, nil
 }
 
 // updateLastKnown updates k from keys, unless they are older. That can happen because a member without a quorum cannot tell which
 // of its last log entries were committed.
-func (n *Recovery) updateLastKnown(keys map[string][]byte, revision int64, k node.KnownState) node.KnownState {
+func (r *Recovery) updateLastKnown(keys map[string][]byte, revision int64, k node.KnownState) node.KnownState {
 	if revision < k.Revision {
 		return k
 	}
@@ -294,38 +294,38 @@ func (n *Recovery) updateLastKnown(keys map[string][]byte, revision int64, k nod
 	for key, value := range keys {
 		kvs = append(kvs, patroni.KV{Key: key, Value: value})
 	}
-	v, _ := patroni.ParseView(n.Config.Cluster, kvs) // invalid keys yield zero values
+	v, _ := patroni.ParseView(r.Config.Cluster, kvs) // invalid keys yield zero values
 	k.Leader, k.Sync, k.Optime = v.Leader, v.Sync, v.Status.Optime
 	k.Async = !v.Synchronous()
-	if r, err := gate.ParseRecord(keys[n.GateKey()]); err == nil {
-		k.Record = &r
+	if record, err := gate.ParseRecord(keys[r.GateKey()]); err == nil {
+		k.Record = &record
 	} else {
 		k.Record = nil
 	}
-	k.Position = max(k.Position, n.host.WALPosition())
+	k.Position = max(k.Position, r.host.WALPosition())
 	return k
 }
 
 // databaseProblem returns the reason why the local database is unusable, or "".
-func (n *Recovery) databaseProblem() string {
-	if n.Config.Role != cluster.RoleData {
+func (r *Recovery) databaseProblem() string {
+	if r.Config.Role != cluster.RoleData {
 		return ""
 	}
-	info, err := patroni.InspectDataDir(n.Config.Postgres.DataDir)
+	info, err := patroni.InspectDataDir(r.Config.Postgres.DataDir)
 	switch {
 	case err != nil:
 		return "this node's database cannot be read: " + err.Error()
 	case info.SystemID == "":
-		return fmt.Sprintf("this node has no database in %s: it never had, or has lost, its copy of the data", n.Config.Postgres.DataDir)
-	case info.Running && n.host.WALPosition() != 0: // PostgreSQL answers queries
+		return fmt.Sprintf("this node has no database in %s: it never had, or has lost, its copy of the data", r.Config.Postgres.DataDir)
+	case info.Running && r.host.WALPosition() != 0: // PostgreSQL answers queries
 		return ""
 	}
 	const cannotStart = "PostgreSQL cannot start on this node, so the recovered cluster would have no primary"
-	if err := patroni.CheckStartable(n.Config.Postgres.DataDir); err != nil {
+	if err := patroni.CheckStartable(r.Config.Postgres.DataDir); err != nil {
 		return fmt.Sprintf("%s: %v. Recover on another data node, or from the backups: pgha help disaster-recovery", cannotStart, err)
 	}
-	if n.host.StartFailure != nil {
-		if reason := n.host.StartFailure(); reason != "" {
+	if r.host.StartFailure != nil {
+		if reason := r.host.StartFailure(); reason != "" {
 			return fmt.Sprintf("%s: %s. Fix that, run systemctl restart pgha, and repeat the command", cannotStart, reason)
 		}
 	}

@@ -55,26 +55,26 @@ var errBusy = cluster.Errorf(cluster.CodeConflict, "a recovery or a site move is
 func New(n *node.Node, host Host) *Recovery { return &Recovery{Node: n, host: host} }
 
 // Operations returns the recovery operations. They take no lock, because there may be no quorum to grant it.
-func (n *Recovery) Operations() []ops.Spec {
+func (r *Recovery) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Implement(api.OpRecoverQuorum, 0, n.planOperation, n.recoverQuorum),
-		ops.Implement(api.OpSnapshotRestore, 0, n.planOperation, n.restoreSnapshot),
-		ops.Implement(api.OpSiteMove, ops.DataNode, n.planMove, n.moveSite),
+		ops.Implement(api.OpRecoverQuorum, 0, r.planOperation, r.recoverQuorum),
+		ops.Implement(api.OpSnapshotRestore, 0, r.planOperation, r.restoreSnapshot),
+		ops.Implement(api.OpSiteMove, ops.DataNode, r.planMove, r.moveSite),
 	}
 }
 
 // Endpoints returns the HTTP endpoints for the CLI and for followers.
-func (n *Recovery) Endpoints() []node.Endpoint {
+func (r *Recovery) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Operator.Allow("POST /v1/recovery", n.planHandler),
-		node.Operator.Allow("POST /v1/snapshots", n.snapshotHandler),
-		node.Members.Allow("POST "+pathFollow, n.followHandler),
+		node.Operator.Allow("POST /v1/recovery", r.planHandler),
+		node.Operator.Allow("POST /v1/snapshots", r.snapshotHandler),
+		node.Members.Allow("POST "+pathFollow, r.followHandler),
 	}
 }
 
 // planOperation returns the plan for recover quorum and snapshot restore.
-func (n *Recovery) planOperation(ctx context.Context, _ *node.Node, req api.RecoverRequest) (api.Plan, error) {
-	p, _, err := n.planRecovery(ctx, req)
+func (r *Recovery) planOperation(ctx context.Context, _ *node.Node, req api.RecoverRequest) (api.Plan, error) {
+	p, _, err := r.planRecovery(ctx, req)
 	if err == nil && p.Refusal != "" {
 		err = cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
 	}

@@ -24,62 +24,62 @@ const (
 )
 
 // moveSite makes this node the primary and its site active.
-func (n *Recovery) moveSite(ctx context.Context, _ *node.Node, run *ops.Run, req api.SiteMoveRequest) (r api.SiteMoveResult, err error) {
-	if !n.busy.TryLock() {
-		return r, errBusy
+func (r *Recovery) moveSite(ctx context.Context, _ *node.Node, run *ops.Run, req api.SiteMoveRequest) (result api.SiteMoveResult, err error) {
+	if !r.busy.TryLock() {
+		return result, errBusy
 	}
-	defer n.busy.Unlock()
+	defer r.busy.Unlock()
 	run.Report("checking the other members")
-	o, err := n.checkMove(ctx, req)
+	o, err := r.checkMove(ctx, req)
 	if err != nil {
-		return r, err
+		return result, err
 	}
-	r = api.SiteMoveResult{From: o.from, To: o.self.SiteName(), Leader: o.self.Name, Forced: !o.isPlanned()}
-	if r.Forced {
-		r.LostAfter, err = o.reports[o.self.Name].RecoveryPoint, n.forceMove(ctx, run, o)
+	result = api.SiteMoveResult{From: o.from, To: o.self.SiteName(), Leader: o.self.Name, Forced: !o.isPlanned()}
+	if result.Forced {
+		result.LostAfter, err = o.reports[o.self.Name].RecoveryPoint, r.forceMove(ctx, run, o)
 	} else {
-		err = ops.WithLock(ctx, n.Node, run, func(ctx context.Context) (err error) {
-			if r.Paused, err = n.movePrimary(ctx, run); err != nil {
+		err = ops.WithLock(ctx, r.Node, run, func(ctx context.Context) (err error) {
+			if result.Paused, err = r.movePrimary(ctx, run); err != nil {
 				return err
 			}
-			return n.moveVotes(ctx, run, o)
+			return r.moveVotes(ctx, run, o)
 		})
 	}
 	if err != nil {
-		return r, err
+		return result, err
 	}
-	r.Generation = n.host.SelfFence.Generation().Number
-	run.Report("site %s is active: direct clients to %s", r.To, netip.AddrPortFrom(o.self.Addr, o.self.Ports.ReadWrite))
-	return r, nil
+	result.Generation = r.host.SelfFence.Generation().Number
+	run.Report("site %s is active: direct clients to %s", result.To, netip.AddrPortFrom(o.self.Addr, o.self.Ports.ReadWrite))
+	return result, nil
 }
 
 // forceMove starts a generation without the primary's site.
-func (n *Recovery) forceMove(ctx context.Context, run *ops.Run, o moveObservation) error {
+func (r *Recovery) forceMove(ctx context.Context, run *ops.Run, o moveObservation) error {
 	loss := o.lossText(time.Now())
 	run.Report("%s", loss)
-	b, err := n.readLocalState(ctx)
+	b, err := r.readLocalState(ctx)
 	if err != nil {
 		return cluster.Errorf(cluster.CodeConflict, "%s", unreadableEtcdText(err.Error()))
 	}
-	b.kept = n.OtherMembers()
+	b.kept = r.OtherMembers()
 	ctx = context.WithoutCancel(ctx)
-	if _, err := n.beginGeneration(ctx, run, n.nextGeneration(nil), "", b); err != nil {
+	if _, err := r.beginGeneration(ctx, run, r.nextGeneration(nil), "", b); err != nil {
 		return err
 	}
-	n.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s was made active by force. %s", o.self.SiteName(), loss)
-	return n.awaitPrimary(ctx, run)
+	r.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s was made active by force. %s", o.self.SiteName(), loss)
+	return r.awaitPrimary(ctx, run)
 }
 
 // movePrimary switches over to this node, unless an interrupted move has done so, and returns how long writes were paused.
-func (n *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration, error) {
-	self := n.Config.Name
+func (r *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration, error) {
+	self := r.Config.Name
 	err := awaitMoveStep(ctx, run, func(ctx context.Context) string {
-		s := n.Status(ctx)
+		s := r.Status(ctx)
 		i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == self })
 		if i < 0 || s.Members[i].NotStreaming || s.Members[i].LagBytes < 0 || s.Members[i].LagBytes > switchover.MaxAppointLag {
 			return "until " + self + " streams and lags by less than " + api.LagText(switchover.MaxAppointLag)
 		}
-		if missing, err := n.host.MissingSlots(ctx); err != nil || len(missing) > 0 {
+		if missing, err := r.host.MissingSlots(ctx); err != nil || len(missing) > 0 {
 			return "until " + self + " has a copy of each logical slot" + api.Paren(strings.Join(missing, ", ")) +
 				"; start its consumer, or drop an unused slot"
 		}
@@ -88,7 +88,7 @@ func (n *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration
 	if err != nil {
 		return 0, err
 	}
-	result, err := switchover.AppointAndExecute(ctx, n.Node, run, self)
+	result, err := switchover.AppointAndExecute(ctx, r.Node, run, self)
 	if err != nil && run.AbortState() != "" {
 		run.IfAborted("%s. To finish the move, repeat pgha site move on %s", run.AbortState(), self)
 	}
@@ -96,16 +96,16 @@ func (n *Recovery) movePrimary(ctx context.Context, run *ops.Run) (time.Duration
 }
 
 // moveVotes starts a generation on the running primary, which keeps serving.
-func (n *Recovery) moveVotes(ctx context.Context, run *ops.Run, o moveObservation) error {
+func (r *Recovery) moveVotes(ctx context.Context, run *ops.Run, o moveObservation) error {
 	site := o.self.SiteName()
 	run.IfAborted("%s is the primary, but still depends on etcd in site %s: repeat pgha site move", o.self.Name, o.from)
-	if err := n.beginSealedGeneration(ctx, run); err != nil {
+	if err := r.beginSealedGeneration(ctx, run); err != nil {
 		return err
 	}
-	n.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s is active after a planned move from site %s", site, o.from)
+	r.Event(api.EventRecovery, o.self.Name, run.Actor(), "site %s is active after a planned move from site %s", site, o.from)
 	run.IfAborted("site %s is active, and the other members follow automatically: see pgha status", site)
 	return awaitMoveStep(ctx, run, func(ctx context.Context) string {
-		s := n.Status(ctx)
+		s := r.Status(ctx)
 		var pending []string
 		for _, m := range s.Members {
 			staleTag := m.NoFailover && !m.Remote && m.Maintenance == nil // remote nodes are tagged in asynchronous mode
@@ -125,20 +125,20 @@ func (n *Recovery) moveVotes(ctx context.Context, run *ops.Run, o moveObservatio
 
 // beginSealedGeneration replaces the primary's etcd. The old etcd cluster keeps its quorum for a while, so the sealed lease record
 // must keep it from choosing another primary.
-func (n *Recovery) beginSealedGeneration(ctx context.Context, run *ops.Run) error {
+func (r *Recovery) beginSealedGeneration(ctx context.Context, run *ops.Run) error {
 	sealCtx, cancel := context.WithTimeout(ctx, sealedLease)
 	defer cancel()
-	unseal, err := n.host.SealLease(sealCtx, sealedLease)
+	unseal, err := r.host.SealLease(sealCtx, sealedLease)
 	if err != nil {
 		return err
 	}
 	defer unseal() // whether or not etcd was replaced, the member that starts next is the one to stay with
-	b, err := n.readLocalState(ctx)
+	b, err := r.readLocalState(ctx)
 	if err != nil {
 		return err
 	}
-	b.kept, b.serving = n.OtherMembers(), true
-	_, err = n.beginGeneration(ctx, run, n.nextGeneration(nil), "", b)
+	b.kept, b.serving = r.OtherMembers(), true
+	_, err = r.beginGeneration(ctx, run, r.nextGeneration(nil), "", b)
 	return err
 }
 

@@ -188,9 +188,9 @@ func (o moveObservation) twoWritersText() string {
 }
 
 // checkMove observes the cluster and returns any refusal as an error. It changes nothing.
-func (n *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (moveObservation, error) {
+func (r *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (moveObservation, error) {
 	for start := time.Now(); ; {
-		o, err := n.observeMove(ctx, req)
+		o, err := r.observeMove(ctx, req)
 		if err != nil {
 			return o, err
 		}
@@ -204,43 +204,43 @@ func (n *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (move
 	}
 }
 
-func (n *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o moveObservation, err error) {
-	w := n.World()
+func (r *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o moveObservation, err error) {
+	w := r.World()
 	o = moveObservation{world: w, from: w.Settings.ActiveSite(), allowLoss: req.AllowDataLoss}
-	if o.self, err = n.Member(n.Config.Name); err != nil {
+	if o.self, err = r.Member(r.Config.Name); err != nil {
 		return o, err
 	}
-	if site := w.SiteOf(n.host.Gate().Owner); !w.Settings.IsRemote(o.self) && site != "" {
+	if site := w.SiteOf(r.host.Gate().Owner); !w.Settings.IsRemote(o.self) && site != "" {
 		o.from = site
 	}
-	if g := n.host.SelfFence.Following(); g != nil {
+	if g := r.host.SelfFence.Following(); g != nil {
 		o.from = cluster.Member{Site: g.Site}.SiteName()
 	}
-	if s := n.host.SelfFence.OutOfService(); s != nil {
+	if s := r.host.SelfFence.OutOfService(); s != nil {
 		o.outOfService = s.Verdict + ": " + strings.Join(s.ToDo, "; ")
 	}
 	if o.from != o.self.SiteName() {
 		var wg sync.WaitGroup // each waits for a timeout if the other site is down
-		wg.Go(func() { o.reports = n.Peers.FetchReports(ctx, w.Members) })
+		wg.Go(func() { o.reports = r.Peers.FetchReports(ctx, w.Members) })
 		wg.Go(func() { o.alive, _ = probeMembers(ctx, w.DataNodesIn(o.from)) })
-		l, err := n.StableLeadership(ctx)
+		l, err := r.StableLeadership(ctx)
 		wg.Wait()
-		o.quorum, o.primary, o.reports[o.self.Name] = err == nil, l.Serving(), n.Report(ctx)
-		o.databaseProblem = n.databaseProblem()
-		state, _ := n.readLocalState(ctx) // without etcd's keys, the saved state is the last known
+		o.quorum, o.primary, o.reports[o.self.Name] = err == nil, l.Serving(), r.Report(ctx)
+		o.databaseProblem = r.databaseProblem()
+		state, _ := r.readLocalState(ctx) // without etcd's keys, the saved state is the last known
 		known := state.lastKnown
-		known.Position = max(known.Position, n.host.WALPosition())
+		known.Position = max(known.Position, r.host.WALPosition())
 		o.lacks, o.commits = node.EvaluateCoverage(o.self.Name, known).Lacks, known.Commits()
 		if o.quorum && o.primary == "" {
-			best, _ := node.AnalyzeLoss(l.Commits(), n.EvaluateStatus(ctx, w, o.reports).Members).Best()
+			best, _ := node.AnalyzeLoss(l.Commits(), r.EvaluateStatus(ctx, w, o.reports).Members).Best()
 			o.hasNewestData = best.Name == o.self.Name
 		}
 	}
 	return o, nil
 }
 
-func (n *Recovery) planMove(ctx context.Context, _ *node.Node, req api.SiteMoveRequest) (api.Plan, error) {
-	o, err := n.checkMove(ctx, req)
+func (r *Recovery) planMove(ctx context.Context, _ *node.Node, req api.SiteMoveRequest) (api.Plan, error) {
+	o, err := r.checkMove(ctx, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -252,7 +252,7 @@ func (n *Recovery) planMove(ctx context.Context, _ *node.Node, req api.SiteMoveR
 		p.Title += ", by force"
 		p.Steps = []string{o.lossText(time.Now()), self + " is promoted.",
 			fmt.Sprintf("A node of site %s that returns with lost commits keeps its data aside and copies the database again.", o.from)}
-		if missing, err := n.host.MissingSlots(ctx); err == nil && len(missing) > 0 {
+		if missing, err := r.host.MissingSlots(ctx); err == nil && len(missing) > 0 {
 			p.Steps = append(p.Steps, "These logical slots are lost: "+strings.Join(missing, ", ")+".")
 		}
 		warnings = append(warnings, o.twoWritersText())

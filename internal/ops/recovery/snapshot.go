@@ -32,17 +32,17 @@ const (
 )
 
 // saveSnapshot saves the local etcd state in the snapshot directory, prunes old snapshots and returns the path.
-func (n *Recovery) saveSnapshot(ctx context.Context, reason string) (string, error) {
-	path, err := n.addSnapshot(ctx, reason)
+func (r *Recovery) saveSnapshot(ctx context.Context, reason string) (string, error) {
+	path, err := r.addSnapshot(ctx, reason)
 	if err != nil {
 		return "", err
 	}
-	return path, n.pruneSnapshots()
+	return path, r.pruneSnapshots()
 }
 
 // addSnapshot is [Recovery.saveSnapshot] without pruning, for when an older snapshot is still needed.
-func (n *Recovery) addSnapshot(ctx context.Context, reason string) (string, error) {
-	dir := n.Paths.Snapshots()
+func (r *Recovery) addSnapshot(ctx context.Context, reason string) (string, error) {
+	dir := r.Paths.Snapshots()
 	if err := fsx.MakeDir(dir, 0o700, -1, -1); err != nil {
 		return "", err
 	}
@@ -53,7 +53,7 @@ func (n *Recovery) addSnapshot(ctx context.Context, reason string) (string, erro
 			name += fmt.Sprintf("-%d", attempt)
 		}
 		path := filepath.Join(dir, name+api.SnapshotSuffix)
-		err := n.saveSnapshotTo(ctx, path, reason, at)
+		err := r.saveSnapshotTo(ctx, path, reason, at)
 		if errors.Is(err, fs.ErrExist) && attempt < 100 {
 			continue
 		}
@@ -64,18 +64,18 @@ func (n *Recovery) addSnapshot(ctx context.Context, reason string) (string, erro
 	}
 }
 
-func (n *Recovery) saveSnapshotTo(ctx context.Context, path, reason string, at time.Time) error {
-	srv := n.host.Etcd()
+func (r *Recovery) saveSnapshotTo(ctx context.Context, path, reason string, at time.Time) error {
+	srv := r.host.Etcd()
 	if srv == nil {
-		return n.NotReadyError()
+		return r.NotReadyError()
 	}
 	rev, err := srv.Revision()
 	if err != nil {
 		return err
 	}
 	return srv.SaveSnapshot(ctx, path, api.SnapshotInfo{
-		Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID, Node: n.Config.Name, At: at.Truncate(time.Second), Revision: rev,
-		Generation: max(n.host.SelfFence.Generation().Number, 1), Reason: reason, Version: api.Version,
+		Cluster: r.State.ClusterName, ClusterID: r.State.ClusterID, Node: r.Config.Name, At: at.Truncate(time.Second), Revision: rev,
+		Generation: max(r.host.SelfFence.Generation().Number, 1), Reason: reason, Version: api.Version,
 	})
 }
 
@@ -95,8 +95,8 @@ func prunable(all []api.SnapshotInfo) []string {
 	return out
 }
 
-func (n *Recovery) pruneSnapshots() error {
-	all, err := api.ListSnapshots(n.Paths)
+func (r *Recovery) pruneSnapshots() error {
+	all, err := api.ListSnapshots(r.Paths)
 	if err != nil {
 		return err
 	}
@@ -117,14 +117,14 @@ func isDailyDue(all []api.SnapshotInfo, now time.Time) bool {
 }
 
 // RunDailySnapshots takes a snapshot once a day.
-func (n *Recovery) RunDailySnapshots(ctx context.Context) error {
+func (r *Recovery) RunDailySnapshots(ctx context.Context) error {
 	t := time.NewTicker(snapshotPollInterval)
 	defer t.Stop()
 	var last time.Time // when a current snapshot was last confirmed
 	for {
 		if time.Since(last) >= snapshotInterval/24 {
-			done, err := n.ensureDailySnapshot(ctx)
-			n.ProblemContext(ctx, api.CodeDailySnapshot, err)
+			done, err := r.ensureDailySnapshot(ctx)
+			r.ProblemContext(ctx, api.CodeDailySnapshot, err)
 			if done {
 				last = time.Now()
 			}
@@ -132,47 +132,47 @@ func (n *Recovery) RunDailySnapshots(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.nextTick(t.C):
+		case <-r.nextTick(t.C):
 		}
 	}
 }
 
 // nextTick returns c, or a shorter timer until the first snapshot is possible.
-func (n *Recovery) nextTick(c <-chan time.Time) <-chan time.Time {
-	if n.host.SelfFence.Generation().Number == 0 {
+func (r *Recovery) nextTick(c <-chan time.Time) <-chan time.Time {
+	if r.host.SelfFence.Generation().Number == 0 {
 		return time.After(time.Second)
 	}
 	return c
 }
 
 // ensureDailySnapshot takes a snapshot if it is due, and reports whether a current snapshot exists.
-func (n *Recovery) ensureDailySnapshot(ctx context.Context) (bool, error) {
-	srv := n.host.Etcd()
-	if srv == nil || n.host.SelfFence.Generation().Number == 0 { // the cluster's state has not been read yet
+func (r *Recovery) ensureDailySnapshot(ctx context.Context) (bool, error) {
+	srv := r.host.Etcd()
+	if srv == nil || r.host.SelfFence.Generation().Number == 0 { // the cluster's state has not been read yet
 		return false, nil
 	}
 	st, err := srv.Status(ctx)
 	if err != nil || !st.HasLeader {
 		return false, nil // without a quorum, the local state may be stale
 	}
-	all, err := api.ListSnapshots(n.Paths)
+	all, err := api.ListSnapshots(r.Paths)
 	if err != nil {
 		return false, err
 	}
 	if !isDailyDue(all, time.Now()) {
 		return true, nil
 	}
-	file, err := n.saveSnapshot(ctx, reasonDaily)
+	file, err := r.saveSnapshot(ctx, reasonDaily)
 	if err != nil {
 		return false, err
 	}
-	n.Log.Info("saved the cluster's state", "file", file)
+	r.Log.Info("saved the cluster's state", "file", file)
 	return true, nil
 }
 
 // SnapshotBefore takes a snapshot before a risky operation.
-func (n *Recovery) SnapshotBefore(ctx context.Context, run *ops.Run) error {
-	file, err := n.saveSnapshot(ctx, reasonBefore+"-"+run.Kind())
+func (r *Recovery) SnapshotBefore(ctx context.Context, run *ops.Run) error {
+	file, err := r.saveSnapshot(ctx, reasonBefore+"-"+run.Kind())
 	if err != nil {
 		return fmt.Errorf("save the cluster's state first: %w", err)
 	}
@@ -205,26 +205,26 @@ func openSnapshot(dir, file string) (api.SnapshotInfo, map[string][]byte, error)
 	return info, keys, nil
 }
 
-func (n *Recovery) snapshotHandler(w http.ResponseWriter, r *http.Request) {
+func (r *Recovery) snapshotHandler(w http.ResponseWriter, request *http.Request) {
 	var req api.SnapshotRequest
-	if err := api.Read(w, r, &req); err != nil {
+	if err := api.Read(w, request, &req); err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	info, err := n.takeSnapshot(r.Context(), req.File)
+	info, err := r.takeSnapshot(request.Context(), req.File)
 	api.Reply(w, info, err)
 }
 
-func (n *Recovery) takeSnapshot(ctx context.Context, file string) (api.SnapshotInfo, error) {
+func (r *Recovery) takeSnapshot(ctx context.Context, file string) (api.SnapshotInfo, error) {
 	var info api.SnapshotInfo
 	var err error
 	switch {
 	case file == "":
-		file, err = n.saveSnapshot(ctx, reasonManual)
+		file, err = r.saveSnapshot(ctx, reasonManual)
 	case !filepath.IsAbs(file):
 		err = cluster.Errorf(cluster.CodeBadRequest, "%s is not an absolute path", file)
 	default:
-		err = n.saveSnapshotTo(ctx, file, reasonManual, time.Now().UTC())
+		err = r.saveSnapshotTo(ctx, file, reasonManual, time.Now().UTC())
 	}
 	if errors.Is(err, fs.ErrExist) {
 		err = cluster.Errorf(cluster.CodeConflict, "%s already exists: choose another name", file)

@@ -18,10 +18,10 @@ import (
 const timelinesPerSide = 100
 
 // checkWatermark corrects holds if this node's WAL ends before the acknowledged position, as after a rollback of its data disk.
-func (n *Recovery) checkWatermark(holds node.CommitCoverage, keys map[string][]byte) node.CommitCoverage {
-	record, err := gate.ParseRecord(keys[n.GateKey()])
+func (r *Recovery) checkWatermark(holds node.CommitCoverage, keys map[string][]byte) node.CommitCoverage {
+	record, err := gate.ParseRecord(keys[r.GateKey()])
 	mark := record.Acked.Position
-	if err != nil || !holds.Complete || mark.LSN == 0 || pgdata.WALReaches(n.Config.Postgres.DataDir, mark.Timeline, mark.LSN) {
+	if err != nil || !holds.Complete || mark.LSN == 0 || pgdata.WALReaches(r.Config.Postgres.DataDir, mark.Timeline, mark.LSN) {
 		return holds
 	}
 	return node.CommitCoverage{Text: fmt.Sprintf("this node lacks acknowledged commits: its WAL ends before %s", mark)}
@@ -39,22 +39,22 @@ func timelineDistance(self string, lost []cluster.Member) int {
 }
 
 // skipTimelines keeps the new generation off the timelines that the other members may still take.
-func (n *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost, kept []cluster.Member) error {
-	prefix := patroni.Prefix(n.Config.Cluster)
+func (r *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost, kept []cluster.Member) error {
+	prefix := patroni.Prefix(r.Config.Cluster)
 	read, err := c.Get(ctx, prefix, clientv3.WithPrefix())
 	if err != nil {
 		return fmt.Errorf("read Patroni's keys: %w", err)
 	}
-	view, _ := n.ParsePatroniView(read.Kvs) // a damaged key counts as absent
+	view, _ := r.ParsePatroniView(read.Kvs) // a damaged key counts as absent
 	if view.Config == nil {
 		return nil
 	}
 	// Lost members are never rewound: they stop, and keep their data. Kept members return, perhaps with commits that this node lacks.
-	distance := timelineDistance(n.Config.Name, slices.Concat(lost, kept))
+	distance := timelineDistance(r.Config.Name, slices.Concat(lost, kept))
 	if len(kept) > 0 {
 		delete(view.Config, "pause") // a paused Patroni would not promote this node
 	}
-	config, err := view.SkipTimelines(pgdata.NewestTimeline(n.Config.Postgres.DataDir), distance, len(kept) > 0)
+	config, err := view.SkipTimelines(pgdata.NewestTimeline(r.Config.Postgres.DataDir), distance, len(kept) > 0)
 	if err != nil {
 		return err
 	}

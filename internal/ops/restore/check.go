@@ -35,32 +35,32 @@ func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck) 
 }
 
 // RunCheckScheduler starts the restore checks that are due, and cleans up after them.
-func (r *Manager) RunCheckScheduler(ctx context.Context, runner *ops.Runner) error {
-	schedule := check.Schedule{Node: r.n, Runner: runner, Operation: checkOperation, OwnsGate: r.host.OwnsGate}
+func (m *Manager) RunCheckScheduler(ctx context.Context, runner *ops.Runner) error {
+	schedule := check.Schedule{Node: m.n, Runner: runner, Operation: checkOperation, OwnsGate: m.host.OwnsGate}
 	for node.WaitTick(ctx, schedulerInterval) {
-		r.cleanUpCheck(ctx)
+		m.cleanUpCheck(ctx)
 		schedule.RunIfDue(ctx)
 	}
 	return nil
 }
 
-func (r *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, error) {
-	c := api.RestoreCheck{Node: r.n.Config.Name, Started: time.Now().UTC().Truncate(time.Second)}
-	ctx, release, err := r.beginJob(ctx, "the restore check")
+func (m *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, error) {
+	c := api.RestoreCheck{Node: m.n.Config.Name, Started: time.Now().UTC().Truncate(time.Second)}
+	ctx, release, err := m.beginJob(ctx, "the restore check")
 	if err != nil {
 		return c, err
 	}
 	defer release()
-	e, err := r.engine()
+	e, err := m.engine()
 	if err != nil {
 		return c, err
 	}
-	plan, err := r.planRecovery(ctx, target{})
+	plan, err := m.planRecovery(ctx, target{})
 	if err != nil {
 		return check.Conclude(ctx, c, asRefusal(err))
 	}
 	c.Backup, c.Size = plan.first().Label, plan.first().Size
-	free, err := r.freeSpace()
+	free, err := m.freeSpace()
 	if err != nil {
 		return c, err
 	}
@@ -71,7 +71,7 @@ func (r *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, err
 		c.Read = time.Since(start)
 		return check.Conclude(ctx, c, asRefusal(err))
 	}
-	s, err := r.workspace(checkName).restoreScratch(ctx, plan, false, r.trackProgress())
+	s, err := m.workspace(checkName).restoreScratch(ctx, plan, false, m.trackProgress())
 	if errors.As(err, new(lateTablespaceError)) {
 		return c, err // the backups are intact; check after the next backup
 	}
@@ -83,21 +83,21 @@ func (r *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, err
 	if s.skipped != "" {
 		c.Problem = joinWarnings(c.Problem, s.skipped+": make a new one with pgha backup now --full")
 	}
-	r.n.Problem(api.CodeScratchServers, s.destroy(context.WithoutCancel(ctx)))
+	m.n.Problem(api.CodeScratchServers, s.destroy(context.WithoutCancel(ctx)))
 	return c, err
 }
 
 // cleanUpCheck retries a failed cleanup, because the next check may be a week away.
-func (r *Manager) cleanUpCheck(ctx context.Context) {
-	if len(r.n.ProblemsOf(api.CodeScratchServers)) == 0 {
+func (m *Manager) cleanUpCheck(ctx context.Context) {
+	if len(m.n.ProblemsOf(api.CodeScratchServers)) == 0 {
 		return
 	}
-	ctx, release, err := r.beginJob(ctx, "the cleanup after a restore check")
+	ctx, release, err := m.beginJob(ctx, "the cleanup after a restore check")
 	if err != nil {
 		return // retried later
 	}
 	defer release()
-	r.n.ProblemContext(ctx, api.CodeScratchServers, r.workspace(checkName).Clear(ctx))
+	m.n.ProblemContext(ctx, api.CodeScratchServers, m.workspace(checkName).Clear(ctx))
 }
 
 // chooseChecker chooses a node with enough free space for a restore check, preferring replicas.
@@ -186,18 +186,18 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 }
 
 // Endpoints returns the operator endpoints for restore checks and side instances.
-func (r *Manager) Endpoints() []node.Endpoint {
+func (m *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
 		node.Operator.Allow("GET "+api.PathRestoreCheck, func(w http.ResponseWriter, req *http.Request) {
-			c, err := check.Last(req.Context(), r.n)
+			c, err := check.Last(req.Context(), m.n)
 			api.Reply(w, c, err)
 		}),
 		node.Operator.Allow("GET "+api.PathBeside, func(w http.ResponseWriter, req *http.Request) {
-			if err := r.n.RequireDataNode("has no database to restore"); err != nil {
+			if err := m.n.RequireDataNode("has no database to restore"); err != nil {
 				api.Reply(w, nil, err)
 				return
 			}
-			all, listErr := listSideInstances(req.Context(), r.n)
+			all, listErr := listSideInstances(req.Context(), m.n)
 			if len(all) > 0 {
 				listErr = nil
 			}

@@ -30,12 +30,12 @@ func (s *scratchServer) reconcileExternal(ctx context.Context) ([]string, error)
 }
 
 // captureExternalState describes an in-place restore or its undo. Call it before the present data is moved or overwritten.
-func (r *Manager) captureExternalState(op operation) external.State {
-	state := external.State{Rewound: op.rewinds(), Slots: external.SlotsOnDisk(r.n.Config.Postgres.DataDir)}
+func (m *Manager) captureExternalState(op operation) external.State {
+	state := external.State{Rewound: op.rewinds(), Slots: external.SlotsOnDisk(m.n.Config.Postgres.DataDir)}
 	// The present data may be damaged, so Patroni's list counts too. But an undo must keep
 	// the slots in the former data, which that list still has shortly after the restore.
 	if !op.Undo || op.FromRepo {
-		state.Slots = append(state.Slots, external.DeclaredSlots(r.n.World().View.Config)...)
+		state.Slots = append(state.Slots, external.DeclaredSlots(m.n.World().View.Config)...)
 	}
 	return state
 }
@@ -57,11 +57,11 @@ func (h *FreshHost) UseSavedState(ctx context.Context, keys *cluster.Reader, clu
 }
 
 // inPlaceLosses returns the plan lines for the state that an in-place restore or an undo does not bring back.
-func (r *Manager) inPlaceLosses(ctx context.Context, pre preflight) []string {
+func (m *Manager) inPlaceLosses(ctx context.Context, pre preflight) []string {
 	if pre.step != stepBegin {
 		return nil
 	}
-	return pre.next.losses(external.PrimaryInventory(ctx, r.n, pre.leader), unloggedExportDir(r.asidePath(pre.next)))
+	return pre.next.losses(external.PrimaryInventory(ctx, m.n, pre.leader), unloggedExportDir(m.asidePath(pre.next)))
 }
 
 func (op operation) losses(inv external.Inventory, exportDir string) []string {
@@ -75,8 +75,8 @@ func (op operation) losses(inv external.Inventory, exportDir string) []string {
 func (h FreshHost) Losses() []string { return external.FreshHostLosses(h.Clone, h.external.Slots) }
 
 // ReportGaps runs [external.ReportGaps].
-func (r *Manager) ReportGaps(ctx context.Context) error {
-	return external.ReportGaps(ctx, r.n, r.host.OwnsGate)
+func (m *Manager) ReportGaps(ctx context.Context) error {
+	return external.ReportGaps(ctx, m.n, m.host.OwnsGate)
 }
 
 // disableStagingJobs removes the job libraries from each level of a staging copy's configuration, so that resetting one

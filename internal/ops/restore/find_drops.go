@@ -33,11 +33,11 @@ func planFind(_ context.Context, _ *node.Node, req api.DropsRequest) (api.Plan, 
 		Steps: []string{"The WAL archived since " + formatTime(since) + " is read."}}, err
 }
 
-func (r *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
+func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
 	if out.Since, err = searchStart(req); err != nil {
 		return out, err
 	}
-	current, err := r.engine()
+	current, err := m.engine()
 	if err != nil {
 		return out, err
 	}
@@ -45,7 +45,7 @@ func (r *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req
 	if err != nil {
 		return out, err
 	}
-	ctx, release, err := r.beginJob(ctx, "the search for dropped tables")
+	ctx, release, err := m.beginJob(ctx, "the search for dropped tables")
 	if err != nil {
 		return out, err
 	}
@@ -56,10 +56,10 @@ func (r *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req
 	}
 	archiveCurrentWAL(ctx, n, primary.Name, run)
 	// The scanner knows all names only after a checkpoint.
-	files, err := s.list(ctx, append([]Engine{current}, r.formerEngines()...), out.Since.Add(-2*s.checkpointInterval))
+	files, err := s.list(ctx, append([]Engine{current}, m.formerEngines()...), out.Since.Add(-2*s.checkpointInterval))
 	if err == nil {
 		// The restore check's directory is unused now, and a daemon removes it at startup.
-		err = s.scan(ctx, r.workspace(checkName), files)
+		err = s.scan(ctx, m.workspace(checkName), files)
 	}
 	out.Drops = s.scanner.Drops()
 	return out, asRefusal(err)

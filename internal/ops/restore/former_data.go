@@ -77,37 +77,37 @@ func (state restoreState) undoStatus() *api.Undo {
 }
 
 // RunFormerDataCleanup deletes this node's former data when it expires.
-func (r *Manager) RunFormerDataCleanup(ctx context.Context) error {
+func (m *Manager) RunFormerDataCleanup(ctx context.Context) error {
 	for node.WaitTick(ctx, schedulerInterval) {
-		if state := r.state.Cached(); state != nil && len(state.formerDataOn(r.n.Config.Name)) > 0 {
-			r.n.ProblemContext(ctx, api.CodeFormerData, r.expireFormerData(ctx))
+		if state := m.state.Cached(); state != nil && len(state.formerDataOn(m.n.Config.Name)) > 0 {
+			m.n.ProblemContext(ctx, api.CodeFormerData, m.expireFormerData(ctx))
 		} else {
-			r.n.ProblemContext(ctx, api.CodeFormerData, nil) // no former data remains
+			m.n.ProblemContext(ctx, api.CodeFormerData, nil) // no former data remains
 		}
 	}
 	return nil
 }
 
-func (r *Manager) expireFormerData(ctx context.Context) error {
-	parent := filepath.Dir(filepath.Clean(r.n.Config.Postgres.DataDir))
+func (m *Manager) expireFormerData(ctx context.Context) error {
+	parent := filepath.Dir(filepath.Clean(m.n.Config.Postgres.DataDir))
 	free, total, err := host.DiskFree(parent)
 	if err != nil {
 		return err
 	}
 	due := func(state restoreState) (name, reason string) {
-		live, err := patroni.InspectDataDir(r.n.Config.Postgres.DataDir)
-		return decideFormerExpiry(state.Current, state.formerDataOn(r.n.Config.Name),
+		live, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
+		return decideFormerExpiry(state.Current, state.formerDataOn(m.n.Config.Name),
 			err == nil && live.State == patroni.DataDirValid, free, total, time.Now())
 	}
-	if name, _ := due(*r.state.Cached()); name == "" {
+	if name, _ := due(*m.state.Cached()); name == "" {
 		return nil
 	}
-	ctx, release, err := r.beginJob(ctx, "the deletion of the data from before a restore")
+	ctx, release, err := m.beginJob(ctx, "the deletion of the data from before a restore")
 	if err != nil {
 		return nil // retried later
 	}
 	defer release()
-	state, rev, err := r.state.Fetch(ctx)
+	state, rev, err := m.state.Fetch(ctx)
 	if err != nil {
 		return nil // without a quorum, a running restore cannot be ruled out
 	}
@@ -119,7 +119,7 @@ func (r *Manager) expireFormerData(ctx context.Context) error {
 	if pids, err := pgtool.Processes(dir); err != nil || len(pids) > 0 {
 		return err // the directory is in use
 	}
-	existed, err := deleteDataDir(dir, r.n.Config.Postgres.DataDir)
+	existed, err := deleteDataDir(dir, m.n.Config.Postgres.DataDir)
 	if err != nil {
 		return err
 	}
@@ -127,10 +127,10 @@ func (r *Manager) expireFormerData(ctx context.Context) error {
 		state.Forks[i].Deleted = state.Forks[i].Deleted || state.Forks[i].Aside == name
 	}
 	if existed {
-		r.n.Event(api.EventRecovery, r.n.Config.Name, api.ActorPgha, "the data from before a restore was deleted, because %s: %s",
+		m.n.Event(api.EventRecovery, m.n.Config.Name, api.ActorPgha, "the data from before a restore was deleted, because %s: %s",
 			reason, dir)
 	}
-	return r.saveState(ctx, state, rev)
+	return m.saveState(ctx, state, rev)
 }
 
 // deleteDataDir deletes a data directory and its linked directories, except any that live uses. It is idempotent.

@@ -130,7 +130,7 @@ func (h FreshHost) CheckCanStart(ctx context.Context, src Source, settings map[s
 }
 
 // LastArchived returns when the last WAL reached the repository. Later commits are lost.
-func (src Source) LastArchived() time.Time { return src.last.at }
+func (s Source) LastArchived() time.Time { return s.last.at }
 
 // lastWAL is the most recently archived segment.
 type lastWAL struct {

@@ -37,28 +37,28 @@ COMMENT ON TABLE pgha.written IS 'Written by pgha once a minute while backups ar
 var missingTableCodes = []string{"3F000", "42P01"}
 
 // RunHeartbeat writes a heartbeat row on the primary once a minute while backups are on.
-func (r *Manager) RunHeartbeat(ctx context.Context) error {
+func (m *Manager) RunHeartbeat(ctx context.Context) error {
 	for node.Sleep(ctx, heartbeatInterval) {
-		shouldWrite := func() bool { return r.host.Engine() != nil && r.host.OwnsGate() }
+		shouldWrite := func() bool { return m.host.Engine() != nil && m.host.OwnsGate() }
 		var err error
 		if shouldWrite() {
-			err = r.writeLocalHeartbeat(ctx)
+			err = m.writeLocalHeartbeat(ctx)
 		}
 		// A switchover may be in progress.
 		if err != nil && node.Sleep(ctx, 2*heartbeatTimeout) {
 			if err = nil; shouldWrite() {
-				err = r.writeLocalHeartbeat(ctx)
+				err = m.writeLocalHeartbeat(ctx)
 			}
 		}
-		r.n.ProblemContext(ctx, api.CodeBackupHeartbeat, err)
+		m.n.ProblemContext(ctx, api.CodeBackupHeartbeat, err)
 	}
 	return nil
 }
 
-func (r *Manager) writeLocalHeartbeat(ctx context.Context) error {
+func (m *Manager) writeLocalHeartbeat(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	conn, err := r.n.ConnectLocalPostgres(ctx)
+	conn, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to write the heartbeat: %w", err)
 	}

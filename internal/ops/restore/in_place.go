@@ -78,33 +78,33 @@ type TimelineStatus struct {
 	Archived bool   `json:"whole"`
 }
 
-func (r *Manager) serveInPlace() {
-	PreflightTask.Register(r.n, r.handlePreflight)
-	PrepareTask.Register(r.n, r.prepare)
-	HaltTask.Register(r.n, r.handleHalt)
-	RebuildTask.Register(r.n, r.rebuild)
-	SwapTask.Register(r.n, r.swap)
-	TimelineArchivedTask.Register(r.n, r.timelineStatus)
+func (m *Manager) serveInPlace() {
+	PreflightTask.Register(m.n, m.handlePreflight)
+	PrepareTask.Register(m.n, m.prepare)
+	HaltTask.Register(m.n, m.handleHalt)
+	RebuildTask.Register(m.n, m.rebuild)
+	SwapTask.Register(m.n, m.swap)
+	TimelineArchivedTask.Register(m.n, m.timelineStatus)
 }
 
-func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (out PreflightResult, err error) {
-	r.mu.Lock()
-	busy := r.currentJob
-	r.mu.Unlock()
+func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (out PreflightResult, err error) {
+	m.mu.Lock()
+	busy := m.currentJob
+	m.mu.Unlock()
 	if busy != "" {
 		return out, cluster.Errorf(cluster.CodeConflict, "%s is in progress on %s: wait, or cancel the command that started it",
-			busy, r.n.Config.Name)
+			busy, m.n.Config.Name)
 	}
 	if !req.Discard {
-		if err := r.host.CheckMovable(); err != nil {
+		if err := m.host.CheckMovable(); err != nil {
 			return out, err
 		}
 	}
 	if req.Aside != "" {
-		aside := r.asidePath(operation{Aside: filepath.Base(req.Aside)})
+		aside := m.asidePath(operation{Aside: filepath.Base(req.Aside)})
 		usable, err := isIntact(aside)
 		if err == nil && usable && req.AsideTimeline != 0 {
-			usable, err = r.canResumeFormer(ctx, aside, req.AsideTimeline)
+			usable, err = m.canResumeFormer(ctx, aside, req.AsideTimeline)
 		}
 		out.AsideUnusable = err == nil && !usable
 		return out, err
@@ -112,25 +112,25 @@ func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	if req.To == nil {
 		return out, nil
 	}
-	if _, err := r.engine(); err != nil {
+	if _, err := m.engine(); err != nil {
 		return out, cluster.Errorf(cluster.CodeConflict,
 			"backups are off, so the current state could not be restored later: use --beside, or first run pgha backup on")
 	}
-	makePlan := r.planReplacement
+	makePlan := m.planReplacement
 	if req.Discard {
-		makePlan = r.planOverwrite
+		makePlan = m.planOverwrite
 	}
 	plan, err := makePlan(ctx, req.To.target())
 	if err != nil {
 		return out, asRefusal(err)
 	}
 	out.BackupEnd, out.Size, out.CopiesFirst = plan.first().Stop, plan.first().Size, !req.Discard
-	out.Free, err = r.freeSpace()
+	out.Free, err = m.freeSpace()
 	return out, err
 }
 
-func (r *Manager) timelineStatus(ctx context.Context, _ node.None) (out TimelineStatus, err error) {
-	conn, err := r.n.ConnectLocalPostgres(ctx)
+func (m *Manager) timelineStatus(ctx context.Context, _ node.None) (out TimelineStatus, err error) {
+	conn, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return out, fmt.Errorf("connect to PostgreSQL: %w", err)
 	}
@@ -145,7 +145,7 @@ func (r *Manager) timelineStatus(ctx context.Context, _ node.None) (out Timeline
 		return out, err
 	}
 	out.Timeline = s.Timeline
-	e, engineErr := r.engine()
+	e, engineErr := m.engine()
 	if engineErr != nil { // backups are off
 		return TimelineStatus{s.Timeline, true}, nil
 	}
@@ -179,12 +179,12 @@ type preflight struct {
 }
 
 // copiesFirst reports whether the restore can be prepared while the cluster serves.
-func (o preflight) copiesFirst() bool { return o.nodeResult.CopiesFirst && o.leader != "" }
+func (p preflight) copiesFirst() bool { return p.nodeResult.CopiesFirst && p.leader != "" }
 
 // observe fills in the state of the cluster, and returns the etcd revision of its restores.
-func (r *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev int64, err error) {
+func (m *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev int64, err error) {
 	*req = request{undo: req.undo, to: req.to}
-	if req.restoreState, rev, err = r.state.Fetch(ctx); err != nil {
+	if req.restoreState, rev, err = m.state.Fetch(ctx); err != nil {
 		return 0, err
 	}
 	// A switchover may be in progress.
@@ -214,9 +214,9 @@ func (r *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev 
 }
 
 // runPreflight evaluates a request without changing the cluster.
-func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.RestoreRequest) (o preflight, err error) {
+func (m *Manager) runPreflight(ctx context.Context, n *node.Node, req api.RestoreRequest) (o preflight, err error) {
 	o.undo, o.backupsOn = req.Undo, backupsEnabled(n)
-	if o.rev, err = r.observe(ctx, n, &o.request); err != nil {
+	if o.rev, err = m.observe(ctx, n, &o.request); err != nil {
 		return o, err
 	}
 	if !req.Undo {
@@ -242,7 +242,7 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		o.next.Discard = false // an undo needs no space
 		nodeReq = PreflightRequest{Aside: last.Aside, AsideTimeline: last.StoppedTimeline}
 	}
-	m, err := n.Member(o.next.Node)
+	member, err := n.Member(o.next.Node)
 	remote := n.World().IsPassive(o.next.Node)
 	if remote {
 		o.next.Node = o.gateOwner
@@ -252,8 +252,8 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		if err != nil {
 			return o, err
 		}
-		if o.nodeResult, err = PreflightTask.RunOn(ctx, n, m, nodeReq); err != nil {
-			return o, wrapNodeError(m.Name, err)
+		if o.nodeResult, err = PreflightTask.RunOn(ctx, n, member, nodeReq); err != nil {
+			return o, wrapNodeError(member.Name, err)
 		}
 	}
 	if o.nodeResult.AsideUnusable {
@@ -261,28 +261,28 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		o.next.FromRepo, o.next.Target, o.next.Discard = true, Target{Timeline: o.lastApplied().StoppedTimeline}, req.Discard
 		o.next.Aside = aside
 		o.next.Node = cmp.Or(o.leader, o.next.Node)
-		if m, err = n.Member(o.next.Node); err != nil {
+		if member, err = n.Member(o.next.Node); err != nil {
 			return o, err
 		}
-		if o.nodeResult, err = PreflightTask.RunOn(ctx, n, m, PreflightRequest{To: &o.next.Target, Discard: req.Discard}); err != nil {
-			return o, wrapNodeError(m.Name, err)
+		if o.nodeResult, err = PreflightTask.RunOn(ctx, n, member, PreflightRequest{To: &o.next.Target, Discard: req.Discard}); err != nil {
+			return o, wrapNodeError(member.Name, err)
 		}
 	}
 	return o, nil
 }
 
-func (r *Manager) planInPlace(ctx context.Context, n *node.Node, req api.RestoreRequest) (api.Plan, error) {
-	o, err := r.runPreflight(ctx, n, req)
+func (m *Manager) planInPlace(ctx context.Context, n *node.Node, req api.RestoreRequest) (api.Plan, error) {
+	o, err := m.runPreflight(ctx, n, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
 	last, _ := check.Last(ctx, n) // only for the time estimate
 	p := o.describe(last, time.Now())
-	if lostWrites := r.describeLostWrites(ctx, n, o); lostWrites != "" {
+	if lostWrites := m.describeLostWrites(ctx, n, o); lostWrites != "" {
 		p.Steps[0] += " " + lostWrites
 	}
-	p.Steps = append(p.Steps, r.inPlaceLosses(ctx, o)...)
-	if unknown := r.unknownPointWarning(ctx, n, o); unknown != "" {
+	p.Steps = append(p.Steps, m.inPlaceLosses(ctx, o)...)
+	if unknown := m.unknownPointWarning(ctx, n, o); unknown != "" {
 		p.Warning = unknown + ". Also, " + p.Warning
 	}
 	return p, nil
@@ -295,8 +295,8 @@ func backupsEnabled(n *node.Node) bool {
 
 // unknownPointWarning returns a warning for a restore point that pgha did not create, if its absence would be detected only
 // during the outage. Otherwise it returns "".
-func (r *Manager) unknownPointWarning(ctx context.Context, n *node.Node, o preflight) string {
-	if o.step != stepBegin || o.copiesFirst() || o.to.point == "" || !r.pointTime(ctx, o.to.point).IsZero() {
+func (m *Manager) unknownPointWarning(ctx context.Context, n *node.Node, o preflight) string {
+	if o.step != stepBegin || o.copiesFirst() || o.to.point == "" || !m.pointTime(ctx, o.to.point).IsZero() {
 		return ""
 	}
 	names := "none"
@@ -311,35 +311,35 @@ func (r *Manager) unknownPointWarning(ctx context.Context, n *node.Node, o prefl
 }
 
 // describe returns the operator's plan, with its effects and costs.
-func (o preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
-	switch o.step {
+func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
+	switch p.step {
 	case stepDone:
 		return api.Plan{Title: "The last restore is already undone"}
 	case stepAbort:
-		p := api.Plan{Title: "Cancel " + o.Current.String(),
+		plan := api.Plan{Title: "Cancel " + p.Current.String(),
 			Steps: []string{"PostgreSQL restarts with its data unchanged. Nothing is lost."}}
-		if o.nodeRemoved && !o.status().Serves {
-			p.Steps[0] = fmt.Sprintf("PostgreSQL restarts with the data that it had when it stopped. "+
-				"Commits made on %s in the seconds after that are lost.", o.Current.Node)
+		if p.nodeRemoved && !p.status().Serves {
+			plan.Steps[0] = fmt.Sprintf("PostgreSQL restarts with the data that it had when it stopped. "+
+				"Commits made on %s in the seconds after that are lost.", p.Current.Node)
 		}
-		return p
+		return plan
 	case stepResume:
-		op := *o.Current
-		if !o.undo { // the target may change once the data is overwritten
-			op.To = o.to.String()
+		op := *p.Current
+		if !p.undo { // the target may change once the data is overwritten
+			op.To = p.to.String()
 		}
 		return api.Plan{Title: fmt.Sprintf("Resume %s, started at %s", op, formatTime(op.Since))}
 	}
-	op := o.next
-	p := api.Plan{Title: "Restore the whole cluster to " + op.To}
+	op := p.next
+	plan := api.Plan{Title: "Restore the whole cluster to " + op.To}
 	var lost string
 	switch {
 	case op.Undo:
-		p.Title = "Return the whole cluster to its state before " + o.lastApplied().String()
-		lost = fmt.Sprintf("Every commit since %s is discarded.", formatTime(o.lastApplied().Stopped))
-	case !o.to.at.IsZero():
-		lost = fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(o.to.at)))
-	case o.to.point != "":
+		plan.Title = "Return the whole cluster to its state before " + p.lastApplied().String()
+		lost = fmt.Sprintf("Every commit since %s is discarded.", formatTime(p.lastApplied().Stopped))
+	case !p.to.at.IsZero():
+		lost = fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(p.to.at)))
+	case p.to.point != "":
 		lost = fmt.Sprintf("Every commit after %s is discarded.", op.To)
 	default:
 		lost = "No commit to a logged table is lost: the database is rebuilt from its backup."
@@ -347,10 +347,10 @@ func (o preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 	duration := "as long as PostgreSQL takes to stop and to start"
 	if !op.Undo || op.FromRepo {
 		duration = fmt.Sprintf("until %s is copied and the WAL since %s is replayed; pgha backup check --now measures that time",
-			formatBytes(o.nodeResult.Size), formatTime(o.nodeResult.BackupEnd))
+			formatBytes(p.nodeResult.Size), formatTime(p.nodeResult.BackupEnd))
 		if last != nil && last.Duration > 0 && last.Size > 0 {
 			duration = fmt.Sprintf("about %s, based on the last restore check",
-				time.Duration(float64(last.Duration)*max(1, float64(o.nodeResult.Size)/float64(last.Size))).Round(time.Second))
+				time.Duration(float64(last.Duration)*max(1, float64(p.nodeResult.Size)/float64(last.Size))).Round(time.Second))
 		}
 	}
 	kept := fmt.Sprintf("The current data is kept on %s, and pgha restore undo goes back to it.", op.Node)
@@ -358,32 +358,32 @@ func (o preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 		kept = fmt.Sprintf("The current data is NOT kept: it is overwritten on %s. Once that has begun, "+
 			"only data in the backup repository can be recovered.", op.Node)
 	}
-	p.Steps = []string{
+	plan.Steps = []string{
 		lost,
 		"Downtime for reads and writes: " + duration + ".",
 		kept,
 		"The replicas follow, and a full backup is taken.",
 	}
-	if o.copiesFirst() {
+	if p.copiesFirst() {
 		during := "Writes made during the copy are discarded too."
 		if op.Target == (Target{}) {
 			during = "Writes made during the copy are kept."
 		}
-		p.Steps[1] = fmt.Sprintf("The cluster keeps serving during the copy (%s). %s Then clients are disconnected while PostgreSQL restarts.",
+		plan.Steps[1] = fmt.Sprintf("The cluster keeps serving during the copy (%s). %s Then clients are disconnected while PostgreSQL restarts.",
 			duration, during)
 	}
-	if !o.backupsOn {
-		p.Steps[3] = "The replicas follow. Backups are off, so no backup is taken."
+	if !p.backupsOn {
+		plan.Steps[3] = "The replicas follow. Backups are off, so no backup is taken."
 	}
-	p.Warning = "this affects all clients and all databases. To recover single tables, use --beside"
-	if o.leader == "" {
-		p.Warning += ". There is no primary now: the last commits may not be archived"
+	plan.Warning = "this affects all clients and all databases. To recover single tables, use --beside"
+	if p.leader == "" {
+		plan.Warning += ". There is no primary now: the last commits may not be archived"
 	}
-	return p
+	return plan
 }
 
-func (r *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run, req api.RestoreRequest) (out api.Restored, err error) {
-	o, err := r.runPreflight(ctx, n, req)
+func (m *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run, req api.RestoreRequest) (out api.Restored, err error) {
+	o, err := m.runPreflight(ctx, n, req)
 	if err != nil {
 		return out, err
 	}
@@ -392,27 +392,27 @@ func (r *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 		run.Report("the last restore is already undone")
 		return api.Restored{Node: o.Last.Node}, nil
 	case stepAbort:
-		return out, r.abort(ctx, n, run, o.nodeRemoved)
+		return out, m.abort(ctx, n, run, o.nodeRemoved)
 	case stepResume:
 		if !o.undo && o.Current.To != o.to.String() {
 			op := *o.Current
 			op.To, op.RawTo, op.Target, op.ID = o.to.String(), strings.TrimSpace(req.To), o.to.wire(), time.Now().UTC().Format(idFormat)
 			o.restoreState.Current = &op
-			if err := r.saveState(ctx, o.restoreState, o.rev); err != nil {
+			if err := m.saveState(ctx, o.restoreState, o.rev); err != nil {
 				return out, err
 			}
 		}
 		run.Report("resuming %s, started at %s", *o.Current, formatTime(o.Current.Since))
 	case stepBegin:
-		if err := r.start(ctx, n, run, o); err != nil {
+		if err := m.start(ctx, n, run, o); err != nil {
 			return out, err
 		}
 	}
-	return r.runPhases(ctx, n, run)
+	return m.runPhases(ctx, n, run)
 }
 
 // start does the work that needs no outage, and then stores the restore in etcd.
-func (r *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o preflight) error {
+func (m *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o preflight) error {
 	if o.leader != "" {
 		// The present state must stay restorable.
 		run.Report("%s: archiving the newest WAL", o.leader)
@@ -432,7 +432,7 @@ func (r *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o prefl
 		}
 		// The copy may have taken hours, so everything that allowed the restore is checked again.
 		recheck := o.request
-		rev, err := r.observe(ctx, n, &recheck)
+		rev, err := m.observe(ctx, n, &recheck)
 		if err != nil {
 			return err
 		}
@@ -444,7 +444,7 @@ func (r *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o prefl
 	o.next.Actor = run.Actor()
 	state := o.restoreState
 	state.Last, state.Current = o.lastApplied(), &o.next
-	if err := r.saveState(ctx, state, o.rev); err != nil {
+	if err := m.saveState(ctx, state, o.rev); err != nil {
 		return err
 	}
 	n.Event(api.EventRecovery, "", run.Actor(), "%s has begun", o.next)
@@ -460,9 +460,9 @@ func awaitStatusCleared(ctx context.Context, n *node.Node) {
 }
 
 // runPhases runs the remaining phases of the stored operation.
-func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (out api.Restored, err error) {
+func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (out api.Restored, err error) {
 	for {
-		state, rev, err := r.state.FetchWithRetry(ctx)
+		state, rev, err := m.state.FetchWithRetry(ctx)
 		if err != nil {
 			return out, err
 		}
@@ -470,7 +470,7 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			return out, cluster.Errorf(cluster.CodeConflict, "the restore was ended by another command: see pgha events")
 		}
 		op := *state.Current
-		m, err := n.Member(op.Node)
+		member, err := n.Member(op.Node)
 		if err != nil {
 			return out, cluster.Errorf(cluster.CodeConflict, "%s is no longer a member, and %s ran there: pgha restore undo",
 				op.Node, op)
@@ -480,13 +480,13 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 		switch op.Phase {
 		case phaseStopReplicas:
 			if err := haltReplicas(ctx, n, run, op); err != nil {
-				return out, errors.Join(err, r.abort(ctx, n, run, false))
+				return out, errors.Join(err, m.abort(ctx, n, run, false))
 			}
 			op.Phase = phaseRestore
 		case phaseRestore:
-			result, err := r.rebuildOn(ctx, n, run, m, &op)
+			result, err := m.rebuildOn(ctx, n, run, member, &op)
 			if err != nil {
-				return out, errors.Join(wrapNodeError(op.Node, err), r.abort(ctx, n, run, false))
+				return out, errors.Join(wrapNodeError(op.Node, err), m.abort(ctx, n, run, false))
 			}
 			if op.Phase = phaseSwap; !op.Discard {
 				run.Report("%s: the restored data is verified: %d databases, %s%s",
@@ -495,12 +495,12 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			}
 		case phaseSwap:
 			if op.Discard {
-				run.Report("%s: overwriting the current data with the state of %s", m.Name, cmp.Or(op.To, "before the last restore"))
-				_, err = withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.RunOn(ctx, n, m, node.None{}) })
+				run.Report("%s: overwriting the current data with the state of %s", member.Name, cmp.Or(op.To, "before the last restore"))
+				_, err = withNodeProgress(ctx, n, run, member, func() (Result, error) { return RebuildTask.RunOn(ctx, n, member, node.None{}) })
 			}
 			var result Result
 			if err == nil {
-				result, err = SwapTask.RunOn(ctx, n, m, node.None{})
+				result, err = SwapTask.RunOn(ctx, n, member, node.None{})
 			}
 			if err != nil {
 				run.IfAborted("%s", op.recoveryAdvice(node.RemoveCommand(n.Status(ctx).Members, op.Node)))
@@ -525,11 +525,11 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			run.Report("%s: clients are served", op.Node)
 			op.Phase = phaseFollow
 		case phaseFollow:
-			if out, err = r.finish(ctx, n, run, m, op); err != nil {
+			if out, err = m.finish(ctx, n, run, member, op); err != nil {
 				return out, err
 			}
 			state.Current, state.Last = nil, &op
-			if err := r.saveState(ctx, state, rev); err != nil {
+			if err := m.saveState(ctx, state, rev); err != nil {
 				return out, err
 			}
 			run.IfAborted("")
@@ -537,7 +537,7 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			return out, nil
 		}
 		state.Current = &op
-		if err := r.saveState(ctx, state, rev, extraOps...); err != nil {
+		if err := m.saveState(ctx, state, rev, extraOps...); err != nil {
 			return out, err
 		}
 	}
@@ -586,33 +586,33 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 }
 
 // rebuildOn stops the primary and builds the restored data next to its data.
-func (r *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, op *operation) (out Result, err error) {
-	run.Report("%s: stopping PostgreSQL; the outage begins", m.Name)
-	halted, err := HaltTask.RunOn(ctx, n, m, node.None{})
+func (m *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, member cluster.Member, op *operation) (out Result, err error) {
+	run.Report("%s: stopping PostgreSQL; the outage begins", member.Name)
+	halted, err := HaltTask.RunOn(ctx, n, member, node.None{})
 	if err != nil {
 		return out, err
 	}
 	op.Stopped, op.StoppedTimeline, op.SegmentSize, op.CleanShutdown = halted.At, halted.Timeline, halted.SegmentSize, halted.Clean
 	switch {
 	case op.Discard:
-		run.Report("%s: archiving the remaining WAL", m.Name)
+		run.Report("%s: archiving the remaining WAL", member.Name)
 	case op.FromRepo:
 		run.Report("%s: recovering the state before the last restore from the repository, "+
-			"because the former data is deleted or unusable", m.Name)
+			"because the former data is deleted or unusable", member.Name)
 	case op.Undo:
-		run.Report("%s: starting the former data on a new timeline", m.Name)
+		run.Report("%s: starting the former data on a new timeline", member.Name)
 	default:
-		run.Report("%s: archiving the last WAL and completing the restore to %s", m.Name, op.To)
+		run.Report("%s: archiving the last WAL and completing the restore to %s", member.Name, op.To)
 	}
-	return withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.RunOn(ctx, n, m, node.None{}) })
+	return withNodeProgress(ctx, n, run, member, func() (Result, error) { return RebuildTask.RunOn(ctx, n, member, node.None{}) })
 }
 
 // abort cancels an operation that has not moved any data, or whose node was removed from the cluster, and restarts PostgreSQL on
 // the unchanged data. It runs even if ctx is canceled.
-func (r *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRemoved bool) error {
+func (m *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRemoved bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	state, rev, err := r.state.FetchWithRetry(ctx)
+	state, rev, err := m.state.FetchWithRetry(ctx)
 	if err != nil {
 		return err
 	}
@@ -628,7 +628,7 @@ func (r *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRem
 		extraOps = deletePatroniKeys(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover, patroni.KeyHistory)
 	}
 	state = state.afterAbort()
-	if err := r.saveState(ctx, state, rev, extraOps...); err != nil {
+	if err := m.saveState(ctx, state, rev, extraOps...); err != nil {
 		return err
 	}
 	run.Report("rolling back: PostgreSQL restarts with its data unchanged")
@@ -660,7 +660,7 @@ func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) 
 }
 
 // finish archives the new timeline and waits for the replicas to follow it.
-func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, op operation) (out api.Restored, err error) {
+func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, member cluster.Member, op operation) (out api.Restored, err error) {
 	out = api.Restored{Node: op.Node, To: op.To, Newest: op.Newest,
 		Aside: filepath.Join(filepath.Dir(filepath.Clean(n.Config.Postgres.DataDir)), op.Aside), Until: op.Stopped.Add(formerDataTTL)}
 	run.IfAborted("the database accepts writes, but its new timeline is not archived yet: repeat %s", op.resumeCommand())
@@ -668,7 +668,7 @@ func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m clus
 	if err := archiveWALOn(ctx, n, op.Node); err != nil && !errors.Is(err, errWALDiscarded) { // backups may be off by now
 		return out, fmt.Errorf("archive the new timeline: %w", err)
 	}
-	s, err := TimelineArchivedTask.RunOn(ctx, n, m, node.None{})
+	s, err := TimelineArchivedTask.RunOn(ctx, n, member, node.None{})
 	if err != nil {
 		return out, wrapNodeError(op.Node, err)
 	}

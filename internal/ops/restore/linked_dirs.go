@@ -270,12 +270,12 @@ func (p recoveryPlan) linkedDirs(ctx context.Context, data string) (dirs []linke
 }
 
 // planReplacement plans a recovery and checks that the copy fits next to the live data.
-func (r *Manager) planReplacement(ctx context.Context, t target) (recoveryPlan, error) {
-	plan, err := r.planRecovery(ctx, t)
+func (m *Manager) planReplacement(ctx context.Context, t target) (recoveryPlan, error) {
+	plan, err := m.planRecovery(ctx, t)
 	if err != nil {
 		return plan, err
 	}
-	data := filepath.Clean(r.n.Config.Postgres.DataDir)
+	data := filepath.Clean(m.n.Config.Postgres.DataDir)
 	dirs, err := plan.linkedDirs(ctx, data)
 	if err == nil {
 		err = decidePathLengths(dirs)

@@ -26,7 +26,7 @@ func countWritesSince(ctx context.Context, conn *pgx.Conn, at time.Time) (count 
 }
 
 // describeLostWrites returns a sentence about the commits that a restore discards, or "" if unknown.
-func (r *Manager) describeLostWrites(ctx context.Context, n *node.Node, o preflight) string {
+func (m *Manager) describeLostWrites(ctx context.Context, n *node.Node, o preflight) string {
 	if o.step != stepBegin || o.leader == "" {
 		return ""
 	}
@@ -35,18 +35,18 @@ func (r *Manager) describeLostWrites(ctx context.Context, n *node.Node, o prefli
 	case o.undo:
 		at = o.lastApplied().Stopped
 	case o.to.point != "":
-		at = r.pointTime(ctx, o.to.point)
+		at = m.pointTime(ctx, o.to.point)
 	}
 	if at.IsZero() {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	m, err := n.Member(o.leader)
+	member, err := n.Member(o.leader)
 	if err != nil {
 		return ""
 	}
-	conn, err := n.ConnectPostgres(ctx, m, "postgres")
+	conn, err := n.ConnectPostgres(ctx, member, "postgres")
 	if err != nil {
 		return ""
 	}

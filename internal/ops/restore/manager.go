@@ -67,31 +67,31 @@ type Progress struct {
 
 // New returns a node's Manager. It refuses jobs until [Manager.Run] has cleaned up after the previous daemon.
 func New(n *node.Node, host Host) *Manager {
-	r := &Manager{n: n, host: host, state: ops.NewStoredState[restoreState](n, KeyState, "the restore"),
+	m := &Manager{n: n, host: host, state: ops.NewStoredState[restoreState](n, KeyState, "the restore"),
 		currentJob: "the cleanup at startup"}
-	r.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: r.holdReason}
-	r.daemonCtx, r.cancel = context.WithCancel(context.Background())
-	return r
+	m.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: m.holdReason}
+	m.daemonCtx, m.cancel = context.WithCancel(context.Background())
+	return m
 }
 
 // Operations returns the restore operations.
-func (r *Manager) Operations() []ops.Spec {
+func (m *Manager) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Implement(api.OpRestoreBeside, ops.DataNode, r.planBeside, r.runBeside),
+		ops.Implement(api.OpRestoreBeside, ops.DataNode, m.planBeside, m.runBeside),
 		ops.Implement(api.OpRestoreDrop, ops.DataNode, planDrop, runDrop),
 		checkOperation,
-		ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, r.planInPlace, r.restoreInPlace),
+		ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, m.planInPlace, m.restoreInPlace),
 		ops.Implement(api.OpBackupPoint, ops.DataNode, planPoint, createPoint),
 	}
 }
 
-func (r *Manager) workspace(name string) Workspace {
-	user := r.host.DatabaseUser()
+func (m *Manager) workspace(name string) Workspace {
+	user := m.host.DatabaseUser()
 	return Workspace{
 		// Recloning a node moves its data aside in the same parent directory.
-		Dir:    filepath.Clean(r.n.Config.Postgres.DataDir) + "." + name,
-		RunDir: filepath.Join(r.n.Paths.Run, name), BinDir: r.n.Config.Postgres.BinDir,
-		UID: int(user.UID), GID: int(user.GID), Command: r.host.DatabaseCommand, Settings: r.n.World().Settings.Postgres,
+		Dir:    filepath.Clean(m.n.Config.Postgres.DataDir) + "." + name,
+		RunDir: filepath.Join(m.n.Paths.Run, name), BinDir: m.n.Config.Postgres.BinDir,
+		UID: int(user.UID), GID: int(user.GID), Command: m.host.DatabaseCommand, Settings: m.n.World().Settings.Postgres,
 	}
 }
 
@@ -102,68 +102,68 @@ const (
 )
 
 // Run deletes the previous daemon's scratch servers, waits until ctx is done, and then deletes its own.
-func (r *Manager) Run(ctx context.Context) error {
+func (m *Manager) Run(ctx context.Context) error {
 	clear := func(ctx context.Context) error {
-		return errors.Join(r.workspace(besideName).Clear(ctx), r.workspace(checkName).Clear(ctx))
+		return errors.Join(m.workspace(besideName).Clear(ctx), m.workspace(checkName).Clear(ctx))
 	}
 	for {
 		err := clear(ctx)
-		r.n.ProblemContext(ctx, api.CodeScratchServers, err)
+		m.n.ProblemContext(ctx, api.CodeScratchServers, err)
 		if err == nil || !node.Sleep(ctx, cleanupRetryDelay) {
 			break
 		}
 	}
-	r.mu.Lock()
-	r.currentJob = ""
-	r.mu.Unlock()
+	m.mu.Lock()
+	m.currentJob = ""
+	m.mu.Unlock()
 	<-ctx.Done()
-	r.mu.Lock()
-	r.cancel() // refuse new jobs
-	r.mu.Unlock()
-	r.jobs.Wait()
+	m.mu.Lock()
+	m.cancel() // refuse new jobs
+	m.mu.Unlock()
+	m.jobs.Wait()
 	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*pgtool.KillGrace)
 	defer cancel()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.side != nil {
-		r.side.cancel()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.side != nil {
+		m.side.cancel()
 	}
 	if err := clear(cleanupCtx); err != nil {
-		r.n.Log.Warn("cannot remove a temporary instance; retrying at the next start", "err", err)
+		m.n.Log.Warn("cannot remove a temporary instance; retrying at the next start", "err", err)
 	}
 	return nil
 }
 
 // beginJob admits one job at a time on this node. The returned context is also canceled when the daemon stops.
-func (r *Manager) beginJob(ctx context.Context, job string) (context.Context, func(), error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (m *Manager) beginJob(ctx context.Context, job string) (context.Context, func(), error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	switch {
-	case r.daemonCtx.Err() != nil:
-		return nil, nil, cluster.Errorf(cluster.CodeUnavailable, "the daemon on %s is stopping", r.n.Config.Name)
-	case r.currentJob != "":
-		return nil, nil, cluster.Errorf(cluster.CodeConflict, "%s has to wait on %s: %s is in progress", job, r.n.Config.Name, r.currentJob)
+	case m.daemonCtx.Err() != nil:
+		return nil, nil, cluster.Errorf(cluster.CodeUnavailable, "the daemon on %s is stopping", m.n.Config.Name)
+	case m.currentJob != "":
+		return nil, nil, cluster.Errorf(cluster.CodeConflict, "%s has to wait on %s: %s is in progress", job, m.n.Config.Name, m.currentJob)
 	}
-	r.currentJob, r.progress = job, Progress{}
-	r.jobs.Add(1)
+	m.currentJob, m.progress = job, Progress{}
+	m.jobs.Add(1)
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(r.daemonCtx, func() { cancel(errors.New("the daemon on this node is stopping")) })
+	stop := context.AfterFunc(m.daemonCtx, func() { cancel(errors.New("the daemon on this node is stopping")) })
 	return ctx, func() {
 		stop()
 		cancel(nil)
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.currentJob, r.progress = "", Progress{}
-		r.jobs.Done()
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.currentJob, m.progress = "", Progress{}
+		m.jobs.Done()
 	}, nil
 }
 
 // trackProgress returns hooks that record the progress for [ProgressTask].
-func (r *Manager) trackProgress() progressHooks {
+func (m *Manager) trackProgress() progressHooks {
 	update := func(change func(*Progress)) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		change(&r.progress)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		change(&m.progress)
 	}
 	return progressHooks{
 		copied:   func(done float64) { update(func(p *Progress) { p.Copied, p.Replayed = done, "" }) },
@@ -172,28 +172,28 @@ func (r *Manager) trackProgress() progressHooks {
 }
 
 // engine returns the repository client, or fails if backups are off.
-func (r *Manager) engine() (Engine, error) {
-	if e := r.host.Engine(); e != nil {
+func (m *Manager) engine() (Engine, error) {
+	if e := m.host.Engine(); e != nil {
 		return e, nil
 	}
-	return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", r.n.Config.Name)
+	return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", m.n.Config.Name)
 }
 
-func (r *Manager) segmentSize(ctx context.Context) (uint64, error) {
-	if c := r.state.Cached(); c != nil && c.Current != nil && c.Current.SegmentSize > 0 {
+func (m *Manager) segmentSize(ctx context.Context) (uint64, error) {
+	if c := m.state.Cached(); c != nil && c.Current != nil && c.Current.SegmentSize > 0 {
 		return c.Current.SegmentSize, nil // an overwrite may be in progress
 	}
-	control, err := r.readControl(ctx)
+	control, err := m.readControl(ctx)
 	return control.SegmentSize, err
 }
 
 // readControl reads pg_control of this node's data directory.
-func (r *Manager) readControl(ctx context.Context) (pgtool.Control, error) {
-	return r.workspace(besideName).tools().ReadControl(ctx, r.n.Config.Postgres.DataDir)
+func (m *Manager) readControl(ctx context.Context) (pgtool.Control, error) {
+	return m.workspace(besideName).tools().ReadControl(ctx, m.n.Config.Postgres.DataDir)
 }
 
 // freeSpace returns the free bytes on the live database's disk.
-func (r *Manager) freeSpace() (int64, error) {
-	free, _, err := host.DiskFree(filepath.Dir(r.n.Config.Postgres.DataDir))
+func (m *Manager) freeSpace() (int64, error) {
+	free, _, err := host.DiskFree(filepath.Dir(m.n.Config.Postgres.DataDir))
 	return int64(free), err
 }

@@ -22,8 +22,8 @@ import (
 func (op operation) isOverwriting() bool { return op.Discard && op.Phase == phaseSwap }
 
 // checkOverwrite checks, while the data is still intact, that the archived WAL reaches the recovery target.
-func (r *Manager) checkOverwrite(ctx context.Context, op operation, control pgtool.Control) error {
-	plan, err := r.planOverwrite(ctx, op.Target.target())
+func (m *Manager) checkOverwrite(ctx context.Context, op operation, control pgtool.Control) error {
+	plan, err := m.planOverwrite(ctx, op.Target.target())
 	if err != nil {
 		return err
 	}
@@ -36,14 +36,14 @@ func (r *Manager) checkOverwrite(ctx context.Context, op operation, control pgto
 }
 
 // overwrite restores the target over this node's data. It resumes after an interruption.
-func (r *Manager) overwrite(ctx context.Context, op operation) (out Result, err error) {
-	r.downtime.Stopping.Lock() // keep Reconcile from stopping the recovering server
-	defer r.downtime.Stopping.Unlock()
-	dataDir := filepath.Clean(r.n.Config.Postgres.DataDir)
-	if m, ok, err := readMarker(dataDir, op.ID); err != nil || ok {
-		return m.Result, err
+func (m *Manager) overwrite(ctx context.Context, op operation) (out Result, err error) {
+	m.downtime.Stopping.Lock() // keep Reconcile from stopping the recovering server
+	defer m.downtime.Stopping.Unlock()
+	dataDir := filepath.Clean(m.n.Config.Postgres.DataDir)
+	if mark, ok, err := readMarker(dataDir, op.ID); err != nil || ok {
+		return mark.Result, err
 	}
-	plan, err := r.planOverwrite(ctx, op.Target.target())
+	plan, err := m.planOverwrite(ctx, op.Target.target())
 	if err != nil {
 		return out, asRefusal(err)
 	}
@@ -51,9 +51,9 @@ func (r *Manager) overwrite(ctx context.Context, op operation) (out Result, err 
 		plan.candidates[i].abandoned = c.abandoned ||
 			op.CleanShutdown && c.timeline == op.StoppedTimeline && op.Stopped.Sub(plan.last.at) < archiveDelay
 	}
-	workspace := r.rebuildWorkspace()
-	workspace.existingData, workspace.highestTimeline, workspace.external = dataDir, r.highestTimeline(ctx), r.captureExternalState(op)
-	out, err = workspace.overwriteRecovery(plan, r.trackProgress()).restoreDurable(ctx, plan)
+	workspace := m.rebuildWorkspace()
+	workspace.existingData, workspace.highestTimeline, workspace.external = dataDir, m.highestTimeline(ctx), m.captureExternalState(op)
+	out, err = workspace.overwriteRecovery(plan, m.trackProgress()).restoreDurable(ctx, plan)
 	if err != nil {
 		return out, asRefusal(err)
 	}
@@ -61,16 +61,16 @@ func (r *Manager) overwrite(ctx context.Context, op operation) (out Result, err 
 }
 
 // planOverwrite plans a recovery that overwrites this node's data.
-func (r *Manager) planOverwrite(ctx context.Context, t target) (plan recoveryPlan, err error) {
+func (m *Manager) planOverwrite(ctx context.Context, t target) (plan recoveryPlan, err error) {
 	// A missing restore point would be detected only after the data was overwritten.
-	if t.point != "" && r.pointTime(ctx, t.point).IsZero() {
+	if t.point != "" && m.pointTime(ctx, t.point).IsZero() {
 		return plan, cluster.Errorf(cluster.CodeBadRequest,
 			"the time of the restore point %q is unknown: with --discard give a time", t.point)
 	}
-	if plan, err = r.planRecovery(ctx, t); err != nil {
+	if plan, err = m.planRecovery(ctx, t); err != nil {
 		return plan, err
 	}
-	dataDir := filepath.Clean(r.n.Config.Postgres.DataDir)
+	dataDir := filepath.Clean(m.n.Config.Postgres.DataDir)
 	backupDirs, err := plan.linkedDirs(ctx, dataDir)
 	if err != nil {
 		return plan, err

@@ -39,18 +39,18 @@ type preparedCopy struct {
 	warning    string
 }
 
-func (r *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
+func (m *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
 	t := req.To.target()
-	ctx, release, err := r.beginJob(ctx, "the restore to "+t.String())
+	ctx, release, err := m.beginJob(ctx, "the restore to "+t.String())
 	if err != nil {
 		return none, err
 	}
 	defer release()
-	plan, err := r.planReplacement(ctx, t)
+	plan, err := m.planReplacement(ctx, t)
 	if err != nil {
 		return none, asRefusal(err)
 	}
-	rec, done := r.newCopy(ctx, plan), preparedCopy{id: req.ID}
+	rec, done := m.newCopy(ctx, plan), preparedCopy{id: req.ID}
 	rec.background = true
 	if t == (target{}) {
 		done.warning, err = rec.tryCandidates(ctx, plan, func(c candidate, _ bool) error {
@@ -58,7 +58,7 @@ func (r *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.No
 			if err := rec.copyBackup(ctx, plan.engine, c); err != nil {
 				return err
 			}
-			return r.catchUp(ctx, rec, c.timeline)
+			return m.catchUp(ctx, rec, c.timeline)
 		})
 	} else {
 		var out Result
@@ -69,18 +69,18 @@ func (r *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.No
 	if err != nil {
 		return none, errors.Join(asRefusal(err), rec.Clear(context.WithoutCancel(ctx)))
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	done.expires = time.Now().Add(preparedCopyTTL)
-	r.prepared, r.cleanedUp = done, false
+	m.prepared, m.cleanedUp = done, false
 	return none, nil
 }
 
 // catchUp replays the WAL that this primary has written until now, and leaves the copy in recovery.
-func (r *Manager) catchUp(ctx context.Context, rec *recovery, timeline uint32) error {
+func (m *Manager) catchUp(ctx context.Context, rec *recovery, timeline uint32) error {
 	for range maxCatchUps {
 		// The copy can resume its replay only at a checkpoint.
-		conn, err := r.n.ConnectLocalPostgres(ctx)
+		conn, err := m.n.ConnectLocalPostgres(ctx)
 		if err != nil {
 			return err
 		}
@@ -88,7 +88,7 @@ func (r *Manager) catchUp(ctx context.Context, rec *recovery, timeline uint32) e
 		_ = conn.Close(ctx)
 		now := time.Now()
 		if err == nil {
-			err = archiveWALOn(ctx, r.n, r.n.Config.Name)
+			err = archiveWALOn(ctx, m.n, m.n.Config.Name)
 		}
 		if err != nil {
 			return errNotArchived(err)
@@ -106,13 +106,13 @@ func errNotArchived(cause error) error {
 }
 
 // takePrepared returns the copy for a restore once: an interrupted replay is not continued.
-func (r *Manager) takePrepared(id string) (p preparedCopy) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.prepared.id == id {
-		p = r.prepared
+func (m *Manager) takePrepared(id string) (p preparedCopy) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.prepared.id == id {
+		p = m.prepared
 	}
-	r.prepared = preparedCopy{}
+	m.prepared = preparedCopy{}
 	return p
 }
 

@@ -61,10 +61,10 @@ func readMarker(dir, id string) (m marker, ok bool, err error) {
 }
 
 // rebuildWorkspace returns the workspace of an in-place restore.
-func (r *Manager) rebuildWorkspace() Workspace {
-	p := r.workspace("restoring")
-	dirs, err := listLinkedDirs(filepath.Clean(r.n.Config.Postgres.DataDir))
-	r.n.Problem(api.CodeDataLayout, err)
+func (m *Manager) rebuildWorkspace() Workspace {
+	p := m.workspace("restoring")
+	dirs, err := listLinkedDirs(filepath.Clean(m.n.Config.Postgres.DataDir))
+	m.n.Problem(api.CodeDataLayout, err)
 	for _, dir := range dirs {
 		p.externalDirs = append(p.externalDirs, dir.pendingPath())
 	}
@@ -72,50 +72,50 @@ func (r *Manager) rebuildWorkspace() Workspace {
 }
 
 // asidePath returns the path of an operation's former data.
-func (r *Manager) asidePath(op operation) string {
-	return filepath.Join(filepath.Dir(filepath.Clean(r.n.Config.Postgres.DataDir)), op.Aside)
+func (m *Manager) asidePath(op operation) string {
+	return filepath.Join(filepath.Dir(filepath.Clean(m.n.Config.Postgres.DataDir)), op.Aside)
 }
 
 // assignedOperation returns the current operation, or fails unless it matches and is assigned to this node.
-func (r *Manager) assignedOperation(ctx context.Context, matches func(operation) bool) (op operation, err error) {
-	c, _, err := r.state.FetchWithRetry(ctx)
+func (m *Manager) assignedOperation(ctx context.Context, matches func(operation) bool) (op operation, err error) {
+	c, _, err := m.state.FetchWithRetry(ctx)
 	if err != nil {
 		return op, err
 	}
-	if c.Current == nil || !matches(*c.Current) || c.Current.Node != r.n.Config.Name {
-		return op, cluster.Errorf(cluster.CodeConflict, "no restore step is pending on %s", r.n.Config.Name)
+	if c.Current == nil || !matches(*c.Current) || c.Current.Node != m.n.Config.Name {
+		return op, cluster.Errorf(cluster.CodeConflict, "no restore step is pending on %s", m.n.Config.Name)
 	}
 	return *c.Current, nil
 }
 
 // rebuild builds the requested state, normally next to this node's data.
-func (r *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err error) {
-	op, err := r.assignedOperation(ctx, func(op operation) bool { return op.Phase == phaseRestore || op.isOverwriting() })
+func (m *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err error) {
+	op, err := m.assignedOperation(ctx, func(op operation) bool { return op.Phase == phaseRestore || op.isOverwriting() })
 	if err != nil {
 		return out, err
 	}
-	ctx, release, err := r.beginJob(ctx, op.String())
+	ctx, release, err := m.beginJob(ctx, op.String())
 	if err != nil {
 		return out, err
 	}
 	defer release()
 	if op.isOverwriting() {
-		return r.overwrite(ctx, op)
+		return m.overwrite(ctx, op)
 	}
-	if r.host.IsDatabaseRunning() {
-		return out, fmt.Errorf("PostgreSQL is still running on %s", r.n.Config.Name)
+	if m.host.IsDatabaseRunning() {
+		return out, fmt.Errorf("PostgreSQL is still running on %s", m.n.Config.Name)
 	}
 	if op.Undo && !op.FromRepo {
-		out, err = r.resumeFormer(ctx, op)
+		out, err = m.resumeFormer(ctx, op)
 		return out, asRefusal(err)
 	}
-	control, err := r.archiveRemainingWAL(ctx, op)
+	control, err := m.archiveRemainingWAL(ctx, op)
 	switch {
 	case err != nil:
 	case op.Discard:
-		err = r.checkOverwrite(ctx, op, control)
+		err = m.checkOverwrite(ctx, op, control)
 	default:
-		out, err = r.completeCopy(ctx, op, control)
+		out, err = m.completeCopy(ctx, op, control)
 	}
 	return out, asRefusal(err)
 }
@@ -124,33 +124,33 @@ func (r *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err err
 const cleanShutdown = "shut down"
 
 // archiveRemainingWAL archives the WAL that the stopped primary has left, so that its last state can be restored.
-func (r *Manager) archiveRemainingWAL(ctx context.Context, op operation) (control pgtool.Control, err error) {
-	if control, err = r.readControl(ctx); err != nil {
+func (m *Manager) archiveRemainingWAL(ctx context.Context, op operation) (control pgtool.Control, err error) {
+	if control, err = m.readControl(ctx); err != nil {
 		return control, err
 	}
 	if op.Target == (Target{}) && control.State != cleanShutdown {
 		return control, cluster.Errorf(cluster.CodeConflict,
 			"PostgreSQL on %s did not shut down cleanly, so its last commits are not archived: repeat the command", op.Node)
 	}
-	e, err := r.engine()
+	e, err := m.engine()
 	if err != nil {
 		return control, err
 	}
-	return control, pushPendingWAL(ctx, e, r.n.Config.Postgres.DataDir)
+	return control, pushPendingWAL(ctx, e, m.n.Config.Postgres.DataDir)
 }
 
 // resumeFormer makes the data that a restore moved aside ready to serve again.
-func (r *Manager) resumeFormer(ctx context.Context, op operation) (Result, error) {
-	p := r.rebuildWorkspace()
-	p.Dir, p.existingData, p.highestTimeline, p.external = "", r.asidePath(op), r.highestTimeline(ctx), r.captureExternalState(op)
-	if m, ok, err := readMarker(p.dataDir(), op.ID); err != nil || ok {
-		return m.Result, err
+func (m *Manager) resumeFormer(ctx context.Context, op operation) (Result, error) {
+	p := m.rebuildWorkspace()
+	p.Dir, p.existingData, p.highestTimeline, p.external = "", m.asidePath(op), m.highestTimeline(ctx), m.captureExternalState(op)
+	if mark, ok, err := readMarker(p.dataDir(), op.ID); err != nil || ok {
+		return mark.Result, err
 	}
 	command := "/bin/false"
-	if r.host.Engine() != nil { // the data has all its WAL, so a failing repository does not block the undo
-		command = pgbackrest.RestoreCommand(r.n.Paths.BackupConf(), p.existingData)
+	if m.host.Engine() != nil { // the data has all its WAL, so a failing repository does not block the undo
+		command = pgbackrest.RestoreCommand(m.n.Paths.BackupConf(), p.existingData)
 	}
-	out, err := p.resume(ctx, command, r.trackProgress())
+	out, err := p.resume(ctx, command, m.trackProgress())
 	if err != nil {
 		return out, err
 	}
@@ -167,12 +167,12 @@ func (w Workspace) writeMarker(id string, out Result) error {
 }
 
 // completeCopy finishes the copy of [PrepareTask] after the primary has stopped, or restores one if there is none.
-func (r *Manager) completeCopy(ctx context.Context, op operation, control pgtool.Control) (out Result, err error) {
-	t, ready := op.Target.target(), r.takePrepared(op.ID)
-	rec := r.newCopy(ctx, recoveryPlan{to: t})
+func (m *Manager) completeCopy(ctx context.Context, op operation, control pgtool.Control) (out Result, err error) {
+	t, ready := op.Target.target(), m.takePrepared(op.ID)
+	rec := m.newCopy(ctx, recoveryPlan{to: t})
 	// A promotion during the copy may have taken the same timeline number.
-	if m, ok, err := readMarker(rec.dataDir(), op.ID); err != nil || ok && m.Timeline > rec.highestTimeline {
-		return m.Result, err
+	if mark, ok, err := readMarker(rec.dataDir(), op.ID); err != nil || ok && mark.Timeline > rec.highestTimeline {
+		return mark.Result, err
 	}
 	defer func() {
 		if err == nil {
@@ -193,14 +193,14 @@ func (r *Manager) completeCopy(ctx context.Context, op operation, control pgtool
 	if err := rec.Clear(ctx); err != nil {
 		return out, err
 	}
-	plan, err := r.planReplacement(ctx, t)
+	plan, err := m.planReplacement(ctx, t)
 	if err == nil {
 		err = checkLastWALArchived(plan, control)
 	}
 	if err != nil {
 		return out, err
 	}
-	rec = r.newCopy(ctx, plan)
+	rec = m.newCopy(ctx, plan)
 	return rec.restoreDurable(ctx, plan)
 }
 
@@ -220,10 +220,10 @@ func checkLastWALArchived(plan recoveryPlan, control pgtool.Control) error {
 }
 
 // newCopy is the recovery into a new directory that will replace this node's data.
-func (r *Manager) newCopy(ctx context.Context, plan recoveryPlan) *recovery {
-	p := r.rebuildWorkspace()
-	p.highestTimeline, p.external = r.highestTimeline(ctx), r.captureExternalState(operation{Target: plan.to.wire()})
-	return p.replacementRecovery(filepath.Clean(r.n.Config.Postgres.DataDir), plan, r.trackProgress())
+func (m *Manager) newCopy(ctx context.Context, plan recoveryPlan) *recovery {
+	p := m.rebuildWorkspace()
+	p.highestTimeline, p.external = m.highestTimeline(ctx), m.captureExternalState(operation{Target: plan.to.wire()})
+	return p.replacementRecovery(filepath.Clean(m.n.Config.Postgres.DataDir), plan, m.trackProgress())
 }
 
 // pushPendingWAL archives the WAL that a stopped primary left unarchived.

@@ -15,27 +15,27 @@ import (
 const pendingWALTimeout = 30 * time.Second
 
 // planRecovery plans a recovery from the current repositories, or else from a former repository.
-func (r *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
-	s := selector{major: r.n.Config.PGMajor(), majorChanged: r.n.World().MajorChangedAt, config: r.n.Paths.BackupConf()}
-	if s.segmentSize, err = r.segmentSize(ctx); err != nil {
+func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
+	s := selector{major: m.n.Config.PGMajor(), majorChanged: m.n.World().MajorChangedAt, config: m.n.Paths.BackupConf()}
+	if s.segmentSize, err = m.segmentSize(ctx); err != nil {
 		return plan, err
 	}
 	if t.point != "" {
-		s.pointTime = r.pointTime(ctx, t.point)
+		s.pointTime = m.pointTime(ctx, t.point)
 	}
-	if c := r.state.Cached(); c != nil {
+	if c := m.state.Cached(); c != nil {
 		s.forks = c.Forks
 	}
-	e, engineErr := r.engine()
+	e, engineErr := m.engine()
 	if engineErr == nil {
-		plan, err = r.planWithPendingWAL(ctx, s, e, t)
+		plan, err = m.planWithPendingWAL(ctx, s, e, t)
 		// For a restore point the plan keeps newer backups as a last resort.
 		if err == nil && (s.pointTime.IsZero() || !s.pointTime.Before(plan.first().Stop)) {
-			return r.preferNewerBase(ctx, s, plan), nil
+			return m.preferNewerBase(ctx, s, plan), nil
 		}
 	}
 	s.closed = true
-	for _, e := range r.formerEngines() {
+	for _, e := range m.formerEngines() {
 		former, formerErr := s.plan(ctx, e, t)
 		if formerErr == nil && (s.pointTime.IsZero() || !s.pointTime.Before(former.first().Stop)) {
 			return former, nil
@@ -52,13 +52,13 @@ func (r *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan
 
 // preferNewerBase returns the plan with the newest base backup. After a move to another site and back, the nodes' repositories
 // have older backups but no WAL of the time in between.
-func (r *Manager) preferNewerBase(ctx context.Context, s selector, plan recoveryPlan) recoveryPlan {
-	w, at := r.n.World(), cmp.Or(plan.to.at, s.pointTime)
+func (m *Manager) preferNewerBase(ctx context.Context, s selector, plan recoveryPlan) recoveryPlan {
+	w, at := m.n.World(), cmp.Or(plan.to.at, s.pointTime)
 	if at.IsZero() || !cluster.HasSites(w.Members) || w.Backups == nil || at.After(w.Backups.Since) {
 		return plan
 	}
 	s.closed = true
-	for _, e := range r.formerEngines() {
+	for _, e := range m.formerEngines() {
 		other, err := s.plan(ctx, e, plan.to)
 		if err == nil && other.first().Stop.After(plan.first().Stop) && at.After(other.first().Stop) {
 			other.highestTimeline = max(other.highestTimeline, plan.highestTimeline)
@@ -68,22 +68,22 @@ func (r *Manager) preferNewerBase(ctx context.Context, s selector, plan recovery
 	return plan
 }
 
-func (r *Manager) formerEngines() []Engine {
-	if r.host.FormerEngines == nil {
+func (m *Manager) formerEngines() []Engine {
+	if m.host.FormerEngines == nil {
 		return nil
 	}
-	return r.host.FormerEngines()
+	return m.host.FormerEngines()
 }
 
 // planWithPendingWAL does not report WAL as missing while the primary can still archive it, for example after a switchover.
-func (r *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, t target) (recoveryPlan, error) {
+func (m *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, t target) (recoveryPlan, error) {
 	for start := time.Now(); ; {
 		plan, err := s.plan(ctx, e, t)
 		var gap missingWALError
 		if !errors.As(err, &gap) {
 			return plan, err
 		}
-		present, queued := r.primaryHasWAL(ctx, gap.first)
+		present, queued := m.primaryHasWAL(ctx, gap.first)
 		if present && time.Since(start) < pendingWALTimeout && node.Sleep(ctx, 2*time.Second) {
 			continue
 		}
@@ -97,14 +97,14 @@ func (r *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, 
 
 // primaryHasWAL reports whether a WAL file is in the primary's pg_wal, and whether it waits for the archiver.
 // Both are false if the primary does not answer.
-func (r *Manager) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (present, queued bool) {
+func (m *Manager) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (present, queued bool) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	m, err := r.n.Member(r.n.World().View.Leader)
+	member, err := m.n.Member(m.n.World().View.Leader)
 	if err != nil {
 		return false, false
 	}
-	conn, err := r.n.ConnectPostgres(ctx, m, "postgres")
+	conn, err := m.n.ConnectPostgres(ctx, member, "postgres")
 	if err != nil {
 		return false, false
 	}

@@ -28,17 +28,17 @@ const (
 )
 
 // RelayEndpoints give root on each data node access to the restored copy.
-func (r *Manager) RelayEndpoints() []node.Endpoint {
+func (m *Manager) RelayEndpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.Allow("POST "+pathSession, r.serveSession),
-		node.Operator.Allow("POST "+api.PathBesideRelay, api.Answers((&relay{Manager: r}).open)),
+		node.DataMembers.Allow("POST "+pathSession, m.serveSession),
+		node.Operator.Allow("POST "+api.PathBesideRelay, api.Answers((&relay{Manager: m}).open)),
 	}
 }
 
 func socketIn(dir string) string { return filepath.Join(dir, fmt.Sprintf(".s.PGSQL.%d", scratchPort)) }
 
-func (r *Manager) serveSession(w http.ResponseWriter, req *http.Request) {
-	b := r.sideInfo()
+func (m *Manager) serveSession(w http.ResponseWriter, req *http.Request) {
+	b := m.sideInfo()
 	if b == nil || req.Header.Get("Upgrade") != sessionProtocol {
 		api.Reply(w, nil, cluster.Errorf(cluster.CodeBadRequest, "this request needs a restored copy and pgha psql --beside"))
 		return
@@ -55,7 +55,7 @@ func (r *Manager) serveSession(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	fmt.Fprintf(client, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", sessionProtocol)
-	splice(r.daemonCtx, client, server)
+	splice(m.daemonCtx, client, server)
 }
 
 // splice copies in both directions until one side or the context ends.

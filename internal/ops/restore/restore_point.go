@@ -28,8 +28,8 @@ const maxPoints = 500
 const maxListedPoints = 3
 
 // pointTime returns when a restore point was created, or zero if unknown, for example if it was created directly in PostgreSQL.
-func (r *Manager) pointTime(ctx context.Context, name string) time.Time {
-	points, _, err := readPoints(ctx, r.n)
+func (m *Manager) pointTime(ctx context.Context, name string) time.Time {
+	points, _, err := readPoints(ctx, m.n)
 	i := slices.IndexFunc(points, func(p api.Point) bool { return p.Name == name })
 	if err != nil || i < 0 {
 		return time.Time{}

@@ -59,112 +59,112 @@ type SideStatus struct {
 }
 
 // Serve registers this node's restore task handlers.
-func (r *Manager) Serve() {
-	InspectSideTask.Register(r.n, r.inspectSide)
-	StartSideTask.Register(r.n, r.startSide)
-	ProgressTask.Register(r.n, func(context.Context, node.None) (Progress, error) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.progress, nil
+func (m *Manager) Serve() {
+	InspectSideTask.Register(m.n, m.inspectSide)
+	StartSideTask.Register(m.n, m.startSide)
+	ProgressTask.Register(m.n, func(context.Context, node.None) (Progress, error) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return m.progress, nil
 	})
-	DropSideTask.Register(r.n, r.dropSide)
-	CheckTask.Register(r.n, r.check)
-	r.serveInPlace()
+	DropSideTask.Register(m.n, m.dropSide)
+	CheckTask.Register(m.n, m.check)
+	m.serveInPlace()
 }
 
 // sideInfo describes this node's side instance, or returns nil if there is none.
-func (r *Manager) sideInfo() *api.Beside {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.side == nil {
+func (m *Manager) sideInfo() *api.Beside {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.side == nil {
 		return nil
 	}
-	info := r.side.info
+	info := m.side.info
 	return &info
 }
 
-func (r *Manager) inspectSide(ctx context.Context, req InspectRequest) (SideStatus, error) {
-	l := SideStatus{Beside: r.sideInfo()}
-	r.mu.Lock()
-	l.Busy = r.currentJob
-	r.mu.Unlock()
+func (m *Manager) inspectSide(ctx context.Context, req InspectRequest) (SideStatus, error) {
+	l := SideStatus{Beside: m.sideInfo()}
+	m.mu.Lock()
+	l.Busy = m.currentJob
+	m.mu.Unlock()
 	if req.To == nil {
 		return l, nil
 	}
-	plan, err := r.planScratch(ctx, req.To.target())
+	plan, err := m.planScratch(ctx, req.To.target())
 	if err != nil {
 		return l, asRefusal(err)
 	}
 	backup := plan.first()
 	l.Backup, l.BackupEnd, l.Size = backup.Label, backup.Stop, backup.Size
-	l.Free, err = r.freeSpace()
+	l.Free, err = m.freeSpace()
 	return l, err
 }
 
 // planScratch plans a recovery into a scratch server and checks the free space.
-func (r *Manager) planScratch(ctx context.Context, t target) (recoveryPlan, error) {
-	plan, err := r.planRecovery(ctx, t)
+func (m *Manager) planScratch(ctx context.Context, t target) (recoveryPlan, error) {
+	plan, err := m.planRecovery(ctx, t)
 	if err != nil {
 		return plan, err
 	}
-	free, err := r.freeSpace()
+	free, err := m.freeSpace()
 	if err == nil {
 		err = decideFreeSpace(free, plan.first().Size)
 	}
 	return plan, err
 }
 
-func (r *Manager) startSide(ctx context.Context, to Target) (api.Beside, error) {
+func (m *Manager) startSide(ctx context.Context, to Target) (api.Beside, error) {
 	t := to.target()
-	ctx, release, err := r.beginJob(ctx, "the restore of a copy as of "+t.String())
+	ctx, release, err := m.beginJob(ctx, "the restore of a copy as of "+t.String())
 	if err != nil {
 		return api.Beside{}, err
 	}
 	defer release()
-	if existing := r.sideInfo(); existing != nil {
+	if existing := m.sideInfo(); existing != nil {
 		return api.Beside{}, errSideExists(*existing)
 	}
-	plan, err := r.planScratch(ctx, t)
+	plan, err := m.planScratch(ctx, t)
 	if err != nil {
 		return api.Beside{}, asRefusal(err)
 	}
-	got, err := r.workspace(besideName).restoreScratch(ctx, plan, true, r.trackProgress())
+	got, err := m.workspace(besideName).restoreScratch(ctx, plan, true, m.trackProgress())
 	if err != nil {
 		return api.Beside{}, asRefusal(err)
 	}
 	info := api.Beside{
-		Node: r.n.Config.Name, To: t.String(), Newest: got.Newest, Backup: got.from.Label, Size: got.from.Size,
+		Node: m.n.Config.Name, To: t.String(), Newest: got.Newest, Backup: got.from.Label, Size: got.from.Size,
 		Since: time.Now().UTC().Truncate(time.Second), SocketDir: got.SocketDir(), Warning: got.Warning,
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.side = &sideInstance{got.scratchServer, info}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.side = &sideInstance{got.scratchServer, info}
 	return info, nil
 }
 
 // dropSide deletes the side instance and returns its description.
-func (r *Manager) dropSide(ctx context.Context, _ node.None) (SideStatus, error) {
-	existing := r.sideInfo()
+func (m *Manager) dropSide(ctx context.Context, _ node.None) (SideStatus, error) {
+	existing := m.sideInfo()
 	if existing == nil {
 		return SideStatus{}, nil
 	}
-	ctx, release, err := r.beginJob(context.WithoutCancel(ctx), "the deletion of the restored copy as of "+existing.To)
+	ctx, release, err := m.beginJob(context.WithoutCancel(ctx), "the deletion of the restored copy as of "+existing.To)
 	if err != nil {
 		return SideStatus{}, err
 	}
 	defer release()
-	r.mu.Lock()
-	s := r.side
-	r.mu.Unlock()
+	m.mu.Lock()
+	s := m.side
+	m.mu.Unlock()
 	if s == nil {
 		return SideStatus{}, nil // dropped concurrently
 	}
 	if err := s.destroy(ctx); err != nil {
 		return SideStatus{}, err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.side = nil
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.side = nil
 	return SideStatus{Beside: existing}, nil
 }
 
@@ -248,7 +248,7 @@ func chooseSideHost(ctx context.Context, n *node.Node, req api.BesideRequest) (h
 	return c, name, existing, err
 }
 
-func (r *Manager) planBeside(ctx context.Context, n *node.Node, req api.BesideRequest) (api.Plan, error) {
+func (m *Manager) planBeside(ctx context.Context, n *node.Node, req api.BesideRequest) (api.Plan, error) {
 	c, name, existing, err := chooseSideHost(ctx, n, req)
 	if err != nil {
 		return api.Plan{}, err
@@ -270,7 +270,7 @@ func (r *Manager) planBeside(ctx context.Context, n *node.Node, req api.BesideRe
 	return p, nil
 }
 
-func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req api.BesideRequest) (api.Beside, error) {
+func (m *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req api.BesideRequest) (api.Beside, error) {
 	c, name, existing, err := chooseSideHost(ctx, n, req)
 	if err != nil {
 		return api.Beside{}, err
@@ -279,7 +279,7 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 		run.Report("%s has a restored copy as of %s, running since %s", name, existing.To, formatTime(existing.Since))
 		return *existing, nil
 	}
-	m, err := n.Member(name)
+	member, err := n.Member(name)
 	if err != nil {
 		return api.Beside{}, err
 	}
@@ -287,7 +287,7 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 	run.IfAborted("%s deletes its partial copy", name)
 	run.Report("%s: copying the backup of %s (%s)",
 		name, formatTime(c.statuses[name].Value.BackupEnd), formatBytes(c.statuses[name].Value.Size))
-	b, err := withNodeProgress(ctx, n, run, m, func() (api.Beside, error) { return StartSideTask.RunOn(ctx, n, m, c.to.wire()) })
+	b, err := withNodeProgress(ctx, n, run, member, func() (api.Beside, error) { return StartSideTask.RunOn(ctx, n, member, c.to.wire()) })
 	if err != nil {
 		return b, wrapNodeError(name, err)
 	}

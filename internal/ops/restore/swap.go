@@ -13,16 +13,16 @@ import (
 )
 
 // swap moves this node's data aside and puts the restored data in its place. PostgreSQL must be stopped. It resumes after an interruption.
-func (r *Manager) swap(ctx context.Context, _ node.None) (out Result, err error) {
-	op, err := r.assignedOperation(ctx, func(op operation) bool { return op.Phase == phaseSwap })
+func (m *Manager) swap(ctx context.Context, _ node.None) (out Result, err error) {
+	op, err := m.assignedOperation(ctx, func(op operation) bool { return op.Phase == phaseSwap })
 	if err != nil {
 		return out, err
 	}
-	if r.host.IsDatabaseRunning() {
-		return out, fmt.Errorf("PostgreSQL is still running on %s", r.n.Config.Name)
+	if m.host.IsDatabaseRunning() {
+		return out, fmt.Errorf("PostgreSQL is still running on %s", m.n.Config.Name)
 	}
-	data, aside := filepath.Clean(r.n.Config.Postgres.DataDir), r.asidePath(op)
-	restored, former := r.rebuildWorkspace().dataDir(), aside
+	data, aside := filepath.Clean(m.n.Config.Postgres.DataDir), m.asidePath(op)
+	restored, former := m.rebuildWorkspace().dataDir(), aside
 	if op.Undo && !op.FromRepo {
 		restored, former = aside, aside+".former"
 		err = hideLinkedDirs(data, restored)
@@ -41,7 +41,7 @@ func (r *Manager) swap(ctx context.Context, _ node.None) (out Result, err error)
 			return out, err
 		}
 	}
-	return out, r.rebuildWorkspace().Clear(ctx)
+	return out, m.rebuildWorkspace().Clear(ctx)
 }
 
 // swapDirs moves data to former and restored to data. It is idempotent, because the marker identifies the restored data.

@@ -30,15 +30,15 @@ type tableLoad struct {
 }
 
 // TableOperations restore one table, and find the time at which it was dropped.
-func (r *Manager) TableOperations() []ops.Spec {
+func (m *Manager) TableOperations() []ops.Spec {
 	return []ops.Spec{
-		ops.Implement(api.OpRestoreTable, ops.DataNode|ops.Commit, planTable, r.restoreTable),
-		ops.Implement(api.OpRestoreFind, ops.DataNode, planFind, r.findDrops),
+		ops.Implement(api.OpRestoreTable, ops.DataNode|ops.Commit, planTable, m.restoreTable),
+		ops.Implement(api.OpRestoreFind, ops.DataNode, planFind, m.findDrops),
 	}
 }
 
 // ServeTables lets the data nodes load tables from this node's restored copy.
-func (r *Manager) ServeTables() { tableTask.Register(r.n, r.loadTable) }
+func (m *Manager) ServeTables() { tableTask.Register(m.n, m.loadTable) }
 
 // Limits in bytes. A table's name may be two identifiers that consist of doubled quotes.
 const (
@@ -106,32 +106,32 @@ func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Pla
 	}, nil
 }
 
-func (r *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, req api.TableRequest) (out api.RestoredTable, err error) {
+func (m *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, req api.TableRequest) (out api.RestoredTable, err error) {
 	schema, err := checkTable(ctx, n, req)
 	if err != nil {
 		return out, err
 	}
 	existing, _ := listSideInstances(ctx, n) // runBeside reports busy and unreachable nodes
-	b, err := r.runBeside(ctx, n, run, req.BesideRequest)
+	b, err := m.runBeside(ctx, n, run, req.BesideRequest)
 	if err != nil {
 		return out, err
 	}
-	m, err := n.Member(b.Node)
+	member, err := n.Member(b.Node)
 	if err != nil {
 		return out, err
 	}
 	if !slices.ContainsFunc(existing, func(e api.Beside) bool { return e.Node == b.Node }) {
-		defer removeTemporaryCopy(ctx, n, run, m)
+		defer removeTemporaryCopy(ctx, n, run, member)
 	}
-	run.Report("%s: loading table %s into the primary", m.Name, api.Printable(req.Table))
+	run.Report("%s: loading table %s into the primary", member.Name, api.Printable(req.Table))
 	out.To = b.To
-	if out.Result, err = tableTask.RunOn(ctx, n, m, tableLoad{b.To, req.Table, req.Database, schema}); err != nil {
+	if out.Result, err = tableTask.RunOn(ctx, n, member, tableLoad{b.To, req.Table, req.Database, schema}); err != nil {
 		if ctx.Err() != nil || errors.Is(err, node.ErrUnresponsive) {
 			run.IfAborted("the table was restored either completely or not at all")
 		}
 		return out, err
 	}
-	n.Event(api.EventOperation, m.Name, run.Actor(), "table %s of %s was restored as %s", out.Table, b.To, out.Into)
+	n.Event(api.EventOperation, member.Name, run.Actor(), "table %s of %s was restored as %s", out.Table, b.To, out.Into)
 	return out, nil
 }
 
@@ -151,15 +151,15 @@ func removeTemporaryCopy(ctx context.Context, n *node.Node, run *ops.Run, m clus
 	}
 }
 
-func (r *Manager) loadTable(ctx context.Context, req tableLoad) (result tablerestore.Result, err error) {
-	ctx, release, err := r.beginJob(ctx, "the restore of a table")
+func (m *Manager) loadTable(ctx context.Context, req tableLoad) (result tablerestore.Result, err error) {
+	ctx, release, err := m.beginJob(ctx, "the restore of a table")
 	if err != nil {
 		return result, err
 	}
 	defer release()
-	r.mu.Lock()
-	s := r.side
-	r.mu.Unlock()
+	m.mu.Lock()
+	s := m.side
+	m.mu.Unlock()
 	if s == nil || s.info.To != req.To {
 		return result, cluster.Errorf(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: repeat the command", req.To)
 	}
@@ -170,7 +170,7 @@ func (r *Manager) loadTable(ctx context.Context, req tableLoad) (result tableres
 		}
 	}
 	return tablerestore.Request{
-		Table: req.Table, Databases: databases, Schema: req.Schema, Source: s.connect, Live: connectToPrimary(r.n),
+		Table: req.Table, Databases: databases, Schema: req.Schema, Source: s.connect, Live: connectToPrimary(m.n),
 		BinDir: s.BinDir, WorkDir: s.Dir, Command: s.Command,
 	}.Run(ctx)
 }

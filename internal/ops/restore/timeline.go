@@ -23,12 +23,12 @@ import (
 const timelinePlaceholder = pgdata.TimelinePlaceholder
 
 // highestTimeline returns the cluster's highest timeline ID known to this node. The promotion may have happened on another node.
-func (r *Manager) highestTimeline(ctx context.Context) (highest uint32) {
-	w := r.n.World()
+func (m *Manager) highestTimeline(ctx context.Context) (highest uint32) {
+	w := m.n.World()
 	for _, e := range w.View.History { // each entry ends a timeline
 		highest = max(highest, uint32(max(e.Timeline, 0))+1)
 	}
-	if c := r.state.Cached(); c != nil {
+	if c := m.state.Cached(); c != nil {
 		for _, t := range c.Forks {
 			highest = max(highest, t.From, t.To)
 		}
@@ -36,8 +36,8 @@ func (r *Manager) highestTimeline(ctx context.Context) (highest uint32) {
 			highest = max(highest, c.Current.StoppedTimeline)
 		}
 	}
-	data := r.n.Config.Postgres.DataDir
-	if control, err := r.readControl(ctx); err == nil { // an overwrite may be in progress
+	data := m.n.Config.Postgres.DataDir
+	if control, err := m.readControl(ctx); err == nil { // an overwrite may be in progress
 		highest = max(highest, control.Timeline)
 	}
 	known, _ := listTimelines(data) // there may be none
@@ -108,7 +108,7 @@ func decideResumable(stoppedOn uint32, local map[uint32]pgbackrest.Fork, stored 
 }
 
 // canResumeFormer applies [decideResumable] to data on this node.
-func (r *Manager) canResumeFormer(ctx context.Context, data string, stoppedOn uint32) (bool, error) {
+func (m *Manager) canResumeFormer(ctx context.Context, data string, stoppedOn uint32) (bool, error) {
 	all, err := listTimelines(data)
 	if err != nil {
 		return false, err
@@ -126,7 +126,7 @@ func (r *Manager) canResumeFormer(ctx context.Context, data string, stoppedOn ui
 			return false, err
 		}
 	}
-	e, engineErr := r.engine()
+	e, engineErr := m.engine()
 	if len(local) == 0 || engineErr != nil {
 		return true, nil
 	}

@@ -316,15 +316,15 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 }
 
 // waitGateOpen waits until the gate record shows the new owner's gate as open.
-func (h *tracker) waitGateOpen(ctx context.Context, to string) error {
+func (t *tracker) waitGateOpen(ctx context.Context, to string) error {
 	last := "Patroni has not begun"
-	h.lastSeenOpen = time.Now()
+	t.lastSeenOpen = time.Now()
 	for {
-		l, err := h.n.Leadership(ctx)
+		l, err := t.n.Leadership(ctx)
 		if err == nil {
 			var done bool
 			last = fmt.Sprintf("the write lease names %s, %s", l.Record.Owner, l.Record.State)
-			done, err = h.advance(l, to)
+			done, err = t.advance(l, to)
 			if done || err != nil {
 				return err
 			}
@@ -338,46 +338,46 @@ func (h *tracker) waitGateOpen(ctx context.Context, to string) error {
 }
 
 // advance processes one leadership sample, reports progress and returns whether the switchover is done.
-func (h *tracker) advance(l node.Leadership, to string) (done bool, err error) {
-	from, rec := h.result.From, l.Record
+func (t *tracker) advance(l node.Leadership, to string) (done bool, err error) {
+	from, rec := t.result.From, l.Record
 	select {
-	case h.requestErr = <-h.responses:
+	case t.requestErr = <-t.responses:
 	default:
 	}
 	switch {
-	case rec.Owner == from && rec.State != gate.Closed && h.oldGateClosed:
-		h.steps.IfAborted("%s is the primary again, and no acknowledged write is lost", from)
+	case rec.Owner == from && rec.State != gate.Closed && t.oldGateClosed:
+		t.steps.IfAborted("%s is the primary again, and no acknowledged write is lost", from)
 		return false, fmt.Errorf("%s did not take over from %s: pgha logs patroni on %s says why", to, from, to)
 	case rec.Owner == from && rec.State != gate.Closed:
-		h.lastSeenOpen = time.Now()
+		t.lastSeenOpen = time.Now()
 		switch {
-		case h.requestErr == nil || l.View.Request.DescribePending(from) != "":
-		case h.sendRequest != nil && h.retries < 2: // Patroni probes the target only once, and it may have been busy
-			h.requestErr = nil
-			h.retries++
-			time.AfterFunc(time.Second, h.sendRequest)
+		case t.requestErr == nil || l.View.Request.DescribePending(from) != "":
+		case t.sendRequest != nil && t.retries < 2: // Patroni probes the target only once, and it may have been busy
+			t.requestErr = nil
+			t.retries++
+			time.AfterFunc(time.Second, t.sendRequest)
 		default:
-			h.steps.IfAborted("") // nothing has changed
-			return false, patroniRefusal(h.requestErr, from, to)
+			t.steps.IfAborted("") // nothing has changed
+			return false, patroniRefusal(t.requestErr, from, to)
 		}
-	case rec.Owner == from && !h.oldGateClosed:
-		h.oldGateClosed = true
-		h.steps.Report("%s has stopped and is fenced", from)
-		h.steps.IfAborted("%s has stopped for %s to take over, and the switchover continues: "+
+	case rec.Owner == from && !t.oldGateClosed:
+		t.oldGateClosed = true
+		t.steps.Report("%s has stopped and is fenced", from)
+		t.steps.IfAborted("%s has stopped for %s to take over, and the switchover continues: "+
 			"pgha status shows which node is the primary", from, to)
 	case rec.Owner == from: // no new owner yet
 	case rec.Owner != to:
-		h.steps.IfAborted("%s is the primary, or about to be: see pgha status", rec.Owner)
+		t.steps.IfAborted("%s is the primary, or about to be: see pgha status", rec.Owner)
 		return false, fmt.Errorf("%s has taken over instead of %s", rec.Owner, to)
 	default:
-		if !h.targetOwnsGate {
-			h.targetOwnsGate, h.oldGateClosed = true, true
-			h.result.Epoch = rec.Epoch
-			h.steps.Report("%s holds the write lease (epoch %d) and is being promoted", to, rec.Epoch)
-			h.steps.IfAborted("the promotion of %s continues in the background: pgha status", to)
+		if !t.targetOwnsGate {
+			t.targetOwnsGate, t.oldGateClosed = true, true
+			t.result.Epoch = rec.Epoch
+			t.steps.Report("%s holds the write lease (epoch %d) and is being promoted", to, rec.Epoch)
+			t.steps.IfAborted("the promotion of %s continues in the background: pgha status", to)
 		}
 		if rec.State == gate.Open {
-			h.result.Paused = time.Since(h.lastSeenOpen).Round(10 * time.Millisecond)
+			t.result.Paused = time.Since(t.lastSeenOpen).Round(10 * time.Millisecond)
 			return true, nil
 		}
 	}
@@ -394,19 +394,19 @@ func patroniRefusal(err error, from, to string) error {
 }
 
 // waitWritable waits until the new primary accepts writes through its gate.
-func (h *tracker) waitWritable(ctx context.Context) error {
-	m, err := h.n.Member(h.result.To)
+func (t *tracker) waitWritable(ctx context.Context) error {
+	m, err := t.n.Member(t.result.To)
 	if err != nil {
 		return err
 	}
-	return ops.PollUntil(ctx, h.steps, pollInterval, "wait until "+h.result.To+" accepts writes",
+	return ops.PollUntil(ctx, t.steps, pollInterval, "wait until "+t.result.To+" accepts writes",
 		func(ctx context.Context) (string, bool, error) {
-			r, err := h.n.FetchReport(ctx, m)
+			r, err := t.n.FetchReport(ctx, m)
 			if err != nil || !AcceptsWrites(r) {
-				return "", false, h.checkAnswer(err)
+				return "", false, t.checkAnswer(err)
 			}
-			h.steps.Report("%s", h.writableText())
-			h.steps.IfAborted("%s is the primary; %s rejoins as a replica automatically", h.result.To, h.result.From)
+			t.steps.Report("%s", t.writableText())
+			t.steps.IfAborted("%s is the primary; %s rejoins as a replica automatically", t.result.To, t.result.From)
 			return "", true, nil
 		})
 }
@@ -415,33 +415,33 @@ func (h *tracker) waitWritable(ctx context.Context) error {
 const lostPrimaryTimeout = 15 * time.Second
 
 // checkAnswer fails once the requests to the new primary have failed for lostPrimaryTimeout. err is the result of the latest.
-func (h *tracker) checkAnswer(err error) error {
+func (t *tracker) checkAnswer(err error) error {
 	switch {
 	case err == nil:
-		h.silentSince = time.Time{}
-	case h.silentSince.IsZero():
-		h.silentSince = time.Now()
-	case time.Since(h.silentSince) > lostPrimaryTimeout:
-		h.steps.IfAborted("the cluster may have no primary: pgha status shows what to do")
-		return fmt.Errorf("the primary %s does not answer any more: %w", h.result.To, err)
+		t.silentSince = time.Time{}
+	case t.silentSince.IsZero():
+		t.silentSince = time.Now()
+	case time.Since(t.silentSince) > lostPrimaryTimeout:
+		t.steps.IfAborted("the cluster may have no primary: pgha status shows what to do")
+		return fmt.Errorf("the primary %s does not answer any more: %w", t.result.To, err)
 	}
 	return nil
 }
 
 // daemonError asks a member's daemon if its Patroni has failed to answer, which alone may be a restart of Patroni.
-func (h *tracker) daemonError(ctx context.Context, m cluster.Member, patroniErr error) error {
+func (t *tracker) daemonError(ctx context.Context, m cluster.Member, patroniErr error) error {
 	if patroniErr == nil {
 		return nil
 	}
-	_, err := h.n.FetchReport(ctx, m)
+	_, err := t.n.FetchReport(ctx, m)
 	return err
 }
 
 // writableText announces the new primary. After a failover, the length of the pause is unknown here.
-func (h *tracker) writableText() string {
-	to, paused := h.result.To, h.result.Paused
+func (t *tracker) writableText() string {
+	to, paused := t.result.To, t.result.Paused
 	const strict = "; in strict mode its commits wait until a replica is in sync"
-	switch isStrict := h.n.World().Settings.Strict; {
+	switch isStrict := t.n.World().Settings.Strict; {
 	case isStrict && paused == 0:
 		return to + " is the primary" + strict
 	case isStrict:
@@ -453,30 +453,30 @@ func (h *tracker) writableText() string {
 }
 
 // waitFollowing waits until the old primary replicates from the new primary.
-func (h *tracker) waitFollowing(ctx context.Context) error {
-	h.steps.Report("waiting for %s to follow as a replica", h.result.From)
-	m, err := h.n.Member(h.result.To)
+func (t *tracker) waitFollowing(ctx context.Context) error {
+	t.steps.Report("waiting for %s to follow as a replica", t.result.From)
+	m, err := t.n.Member(t.result.To)
 	if err != nil {
 		return err
 	}
-	wake := NewPatroniWaker(h.n)
+	wake := NewPatroniWaker(t.n)
 	last := "it does not stream yet"
 	for streamingPolls := 0; ; {
-		st, err := h.n.PatroniStatus(ctx, m)
-		l, lerr := h.n.Leadership(ctx)
+		st, err := t.n.PatroniStatus(ctx, m)
+		l, lerr := t.n.Leadership(ctx)
 		i := slices.IndexFunc(st.Replication, func(r patroni.ReplicaStatus) bool {
-			return r.ApplicationName == h.result.From && r.State == "streaming"
+			return r.ApplicationName == t.result.From && r.State == "streaming"
 		})
-		old, _ := l.View.Member(h.result.From)
-		if err := h.checkAnswer(h.daemonError(ctx, m, err)); err != nil {
+		old, _ := l.View.Member(t.result.From)
+		if err := t.checkAnswer(t.daemonError(ctx, m, err)); err != nil {
 			return err
 		}
 		switch {
 		case err != nil || lerr != nil:
 			last = errors.Join(err, lerr).Error()
-		case l.Record.Owner != h.result.To:
-			h.steps.IfAborted("%s is the primary, or about to be: see pgha status", l.Record.Owner)
-			return fmt.Errorf("%s has lost the primary role again, to %s", h.result.To, l.Record.Owner)
+		case l.Record.Owner != t.result.To:
+			t.steps.IfAborted("%s is the primary, or about to be: see pgha status", l.Record.Owner)
+			return fmt.Errorf("%s has lost the primary role again, to %s", t.result.To, l.Record.Owner)
 		case i < 0:
 			streamingPolls = 0
 		case l.View.Request != patroni.FailoverRequest{}:
@@ -484,19 +484,19 @@ func (h *tracker) waitFollowing(ctx context.Context) error {
 		case streamingPolls < 5:
 			// A Patroni cycle that began before streaming started may still remove the replica from the synchronous standbys.
 			streamingPolls++
-		case !h.async && old.Tags["nosync"] != true && len(l.View.Sync.Standbys) == 0: // any one synchronous standby suffices
+		case !t.async && old.Tags["nosync"] != true && len(l.View.Sync.Standbys) == 0: // any one synchronous standby suffices
 			last = "it streams, and is not in sync yet"
-		case old.Tags["nosync"] != true && !h.isStatusCurrent(ctx):
-			last = "the status of " + h.n.Config.Name + " does not show it yet"
+		case old.Tags["nosync"] != true && !t.isStatusCurrent(ctx):
+			last = "the status of " + t.n.Config.Name + " does not show it yet"
 		default:
-			h.steps.Report("%s follows as a replica", h.result.From)
-			h.steps.IfAborted("%s is the primary, and %s its replica", h.result.To, h.result.From)
+			t.steps.Report("%s follows as a replica", t.result.From)
+			t.steps.IfAborted("%s is the primary, and %s its replica", t.result.To, t.result.From)
 			return nil
 		}
 		// Patroni creates the old primary's slot and picks a synchronous standby in its next cycle.
-		wake(ctx, h.result.To)
+		wake(ctx, t.result.To)
 		if !node.Sleep(ctx, 4*pollInterval) {
-			return fmt.Errorf("wait until %s follows: %w; %s", h.result.From, context.Cause(ctx), last)
+			return fmt.Errorf("wait until %s follows: %w; %s", t.result.From, context.Cause(ctx), last)
 		}
 	}
 }
@@ -529,12 +529,12 @@ func NewPatroniWaker(n *node.Node) func(ctx context.Context, name string) {
 
 // isStatusCurrent reports whether the operator's next status will show the new primary with its commits replicated. Status can
 // lag, because it combines reconcile passes of several nodes.
-func (h *tracker) isStatusCurrent(ctx context.Context) bool {
-	s := h.n.Status(ctx)
-	if s.Leader == h.result.To && s.Gate != nil && s.Gate.Owner == h.result.To &&
+func (t *tracker) isStatusCurrent(ctx context.Context) bool {
+	s := t.n.Status(ctx)
+	if s.Leader == t.result.To && s.Gate != nil && s.Gate.Owner == t.result.To &&
 		s.Gate.Open && (s.Promise.Holds || len(s.Promise.Weakened) > 0) {
 		return true
 	}
-	h.n.Wake()
+	t.n.Wake()
 	return false
 }

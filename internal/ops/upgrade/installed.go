@@ -13,10 +13,10 @@ const installedCheckInterval = 5 * time.Second
 
 // WatchInstalled detects that the installed binary was replaced, for example by a package. It restarts nothing: the new binary
 // runs after the next start or upgrade.
-func (n *Manager) WatchInstalled(ctx context.Context) error {
+func (m *Manager) WatchInstalled(ctx context.Context) error {
 	var last os.FileInfo
 	for {
-		last = n.checkInstalled(ctx, last)
+		last = m.checkInstalled(ctx, last)
 		if !node.Sleep(ctx, installedCheckInterval) {
 			return nil
 		}
@@ -25,35 +25,35 @@ func (n *Manager) WatchInstalled(ctx context.Context) error {
 
 // checkInstalled records the installed version if it differs from the running version. It inspects each file once; last is the
 // previously inspected file.
-func (n *Manager) checkInstalled(ctx context.Context, last os.FileInfo) os.FileInfo {
+func (m *Manager) checkInstalled(ctx context.Context, last os.FileInfo) os.FileInfo {
 	running, err := os.Stat(selfExe)
 	if err != nil {
 		return last
 	}
-	current, err := os.Stat(n.image.Installed)
-	if err != nil || os.SameFile(running, current) || n.image.activeTrial() != nil {
-		n.installedVersion.Store("")
+	current, err := os.Stat(m.image.Installed)
+	if err != nil || os.SameFile(running, current) || m.image.activeTrial() != nil {
+		m.installedVersion.Store("")
 		return nil
 	}
 	if last != nil && os.SameFile(last, current) && last.ModTime().Equal(current.ModTime()) {
 		return last
 	}
-	info, _, err := Inspect(ctx, n.image.Installed)
+	info, _, err := Inspect(ctx, m.image.Installed)
 	switch {
 	case err != nil:
-		n.Log.Debug("cannot tell the version of the installed program", "err", err)
+		m.Log.Debug("cannot tell the version of the installed program", "err", err)
 		return nil // the file may still be incomplete
 	case info.Version == api.Version:
-		n.installedVersion.Store("")
+		m.installedVersion.Store("")
 	default:
-		n.Log.Info("another version is installed", "version", info.Version, "runs", api.Version)
-		n.installedVersion.Store(info.Version)
+		m.Log.Info("another version is installed", "version", info.Version, "runs", api.Version)
+		m.installedVersion.Store(info.Version)
 	}
 	return current
 }
 
 // InstalledVersion returns the installed version if another version is running, or "".
-func (n *Manager) InstalledVersion() string {
-	v, _ := n.installedVersion.Load().(string)
+func (m *Manager) InstalledVersion() string {
+	v, _ := m.installedVersion.Load().(string)
 	return v
 }

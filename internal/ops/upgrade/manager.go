@@ -50,35 +50,35 @@ func New(n *node.Node, im *Image, host Host) *Manager {
 }
 
 // Operations lists the upgrade operations.
-func (n *Manager) Operations() []ops.Spec {
+func (m *Manager) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Implement(api.OpUpgrade, ops.Lock|ops.DataNode, n.describeUpgrade, n.upgrade),
-		ops.Implement(api.OpRestartDaemon, ops.Lock, n.describeRestart, n.runRestart),
+		ops.Implement(api.OpUpgrade, ops.Lock|ops.DataNode, m.describeUpgrade, m.upgrade),
+		ops.Implement(api.OpRestartDaemon, ops.Lock, m.describeRestart, m.runRestart),
 	}
 }
 
 // Endpoints lists the endpoints that the coordinating node calls.
-func (n *Manager) Endpoints() []node.Endpoint {
+func (m *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.Allow("PUT "+pathProgram, n.serveUpload),
-		node.DataMembers.Allow("POST "+pathProgramCheck, n.serveCheck),
-		node.DataMembers.Allow("POST "+pathProgramTrial, n.serveTrial),
+		node.DataMembers.Allow("PUT "+pathProgram, m.serveUpload),
+		node.DataMembers.Allow("POST "+pathProgramCheck, m.serveCheck),
+		node.DataMembers.Allow("POST "+pathProgramTrial, m.serveTrial),
 	}
 }
 
-func (n *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.UpgradeRequest) (api.Plan, error) {
-	nodes, err := planUpgrade(upgradeNodes(n.Status(ctx), n.reports(ctx), req.Version), req)
+func (m *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.UpgradeRequest) (api.Plan, error) {
+	nodes, err := planUpgrade(upgradeNodes(m.Status(ctx), m.reports(ctx), req.Version), req)
 	if err != nil {
 		return api.Plan{}, err
 	}
 	p := api.Plan{Title: fmt.Sprintf("Run pgha %s", req.Version)}
-	for _, m := range nodes {
-		p.Steps = append(p.Steps, fmt.Sprintf("%s: replaces %s. PostgreSQL, Patroni and HAProxy keep running.", m.name, m.version))
+	for _, entry := range nodes {
+		p.Steps = append(p.Steps, fmt.Sprintf("%s: replaces %s. PostgreSQL, Patroni and HAProxy keep running.", entry.name, entry.version))
 	}
 	return p, nil
 }
 
-func (n *Manager) describeRestart(context.Context, *node.Node, node.None) (api.Plan, error) {
-	return api.Plan{Title: fmt.Sprintf("Restart the daemon on %s", n.Config.Name),
+func (m *Manager) describeRestart(context.Context, *node.Node, node.None) (api.Plan, error) {
+	return api.Plan{Title: fmt.Sprintf("Restart the daemon on %s", m.Config.Name),
 		Steps: []string{"PostgreSQL, Patroni and HAProxy keep running."}}, nil
 }

@@ -26,8 +26,8 @@ type trialRequest struct {
 }
 
 // checkCandidate runs the preflight checks of an uploaded binary.
-func (n *Manager) checkCandidate(ctx context.Context, sum string) candidateState {
-	path := candidatePath(n.image.Installed)
+func (m *Manager) checkCandidate(ctx context.Context, sum string) candidateState {
+	path := candidatePath(m.image.Installed)
 	if have, err := fileSHA256(path); err != nil || have != sum {
 		return candidateState{}
 	}
@@ -42,32 +42,32 @@ func (n *Manager) checkCandidate(ctx context.Context, sum string) candidateState
 }
 
 // prepareTrial prepares the exec of an uploaded binary. The caller must call startTrial after responding to the requester.
-func (n *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial, err error) {
+func (m *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial, err error) {
 	conflict := func(format string, args ...any) (*trial, error) {
 		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf(format, args...)}
 	}
-	if !n.binaryMu.TryLock() {
-		return conflict("%s is already replacing its binary", n.Config.Name)
+	if !m.binaryMu.TryLock() {
+		return conflict("%s is already replacing its binary", m.Config.Name)
 	}
 	defer func() {
 		if err != nil { // on success, stay locked until the exec
-			n.binaryMu.Unlock()
+			m.binaryMu.Unlock()
 		}
 	}()
-	if t := n.image.activeTrial(); t != nil {
-		return conflict("%s has %s on trial: wait until that is over", n.Config.Name, t.Version)
+	if t := m.image.activeTrial(); t != nil {
+		return conflict("%s has %s on trial: wait until that is over", m.Config.Name, t.Version)
 	}
-	if n.host.Holds.StartsBlocked() {
-		return conflict("%s is being stopped", n.Config.Name)
+	if m.host.Holds.StartsBlocked() {
+		return conflict("%s is being stopped", m.Config.Name)
 	}
-	st := n.checkCandidate(ctx, sum)
+	st := m.checkCandidate(ctx, sum)
 	switch {
 	case st.Refused != "":
 		return conflict("%s", st.Refused)
 	case !st.Present:
-		return conflict("the binary is no longer on %s: run the command again", n.Config.Name)
+		return conflict("the binary is no longer on %s: run the command again", m.Config.Name)
 	}
-	if err := installRunningBinary(n.image.Installed); err != nil {
+	if err := installRunningBinary(m.image.Installed); err != nil {
 		return nil, err
 	}
 	id, err := uuid.NewRandom()
@@ -75,68 +75,68 @@ func (n *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial
 		return nil, fmt.Errorf("make id of trial: %w", err)
 	}
 	t := trial{
-		ID: id.String(), Version: st.Version, From: api.Version, Actor: actor, Installed: n.image.Installed,
-		PID: os.Getpid(), Started: time.Now().UTC(), Before: n.health(),
+		ID: id.String(), Version: st.Version, From: api.Version, Actor: actor, Installed: m.image.Installed,
+		PID: os.Getpid(), Started: time.Now().UTC(), Before: m.health(),
 	}
-	if err := fsx.WriteJSON(n.Paths.Trial(), t, 0o600); err != nil {
+	if err := fsx.WriteJSON(m.Paths.Trial(), t, 0o600); err != nil {
 		return nil, err
 	}
-	if err := n.host.ExtendLeaseForRestart(); err != nil { // last, because it cannot be undone
-		return nil, errors.Join(err, removeTrialFile(n.Paths))
+	if err := m.host.ExtendLeaseForRestart(); err != nil { // last, because it cannot be undone
+		return nil, errors.Join(err, removeTrialFile(m.Paths))
 	}
-	n.Event(api.EventUpgrade, n.Config.Name, actor, "pgha %s is on trial", t.Version)
+	m.Event(api.EventUpgrade, m.Config.Name, actor, "pgha %s is on trial", t.Version)
 	return &t, nil
 }
 
 // startTrial requests the exec of the candidate and returns immediately.
-func (n *Manager) startTrial(t *trial) {
-	n.host.RequestReexec(&Reexec{Path: candidatePath(t.Installed), state: execState{Installed: t.Installed, Trial: t.ID}})
+func (m *Manager) startTrial(t *trial) {
+	m.host.RequestReexec(&Reexec{Path: candidatePath(t.Installed), state: execState{Installed: t.Installed, Trial: t.ID}})
 }
 
 // runRestart is the operation that re-executes the running binary.
-func (n *Manager) runRestart(_ context.Context, _ *node.Node, o *ops.Run, _ node.None) (node.None, error) {
+func (m *Manager) runRestart(_ context.Context, _ *node.Node, o *ops.Run, _ node.None) (node.None, error) {
 	conflict := func(text string) (node.None, error) {
-		return node.None{}, &cluster.Error{Code: cluster.CodeConflict, Message: n.Config.Name + text}
+		return node.None{}, &cluster.Error{Code: cluster.CodeConflict, Message: m.Config.Name + text}
 	}
-	if !n.binaryMu.TryLock() {
+	if !m.binaryMu.TryLock() {
 		return conflict(" is already replacing its binary")
 	}
-	if n.image.activeTrial() != nil {
-		n.binaryMu.Unlock()
+	if m.image.activeTrial() != nil {
+		m.binaryMu.Unlock()
 		return conflict(" has a new version on trial: wait until that is over")
 	}
-	if err := n.host.ExtendLeaseForRestart(); err != nil {
-		n.binaryMu.Unlock()
+	if err := m.host.ExtendLeaseForRestart(); err != nil {
+		m.binaryMu.Unlock()
 		return node.None{}, err
 	}
-	o.Report("%s: restarting only the daemon", n.Config.Name)
-	o.AfterReply(n.RestartDaemon)
+	o.Report("%s: restarting only the daemon", m.Config.Name)
+	o.AfterReply(m.RestartDaemon)
 	return struct{}{}, nil
 }
 
 // RestartDaemon re-executes the running binary to apply a configuration change. It returns immediately.
-func (n *Manager) RestartDaemon() {
-	n.host.RequestReexec(&Reexec{Path: selfExe, state: execState{Installed: n.image.Installed}})
+func (m *Manager) RestartDaemon() {
+	m.host.RequestReexec(&Reexec{Path: selfExe, state: execState{Installed: m.image.Installed}})
 }
 
 // serveUpload receives a binary. The sender waits for the response, so the read deadline is extended for slow networks.
-func (n *Manager) serveUpload(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) serveUpload(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(uploadTimeout))
-	if !n.binaryMu.TryLock() {
-		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeConflict, Message: "another binary is being uploaded to " + n.Config.Name})
+	if !m.binaryMu.TryLock() {
+		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeConflict, Message: "another binary is being uploaded to " + m.Config.Name})
 		return
 	}
-	defer n.binaryMu.Unlock()
-	if n.image.activeTrial() != nil {
+	defer m.binaryMu.Unlock()
+	if m.image.activeTrial() != nil {
 		api.Reply(w, nil,
-			&cluster.Error{Code: cluster.CodeConflict, Message: n.Config.Name + " has a new version on trial: wait until that is over"})
+			&cluster.Error{Code: cluster.CodeConflict, Message: m.Config.Name + " has a new version on trial: wait until that is over"})
 		return
 	}
-	api.Reply(w, struct{}{}, storeCandidate(n.image.Installed, r.URL.Query().Get("sha256"), r.Body))
+	api.Reply(w, struct{}{}, storeCandidate(m.image.Installed, r.URL.Query().Get("sha256"), r.Body))
 }
 
-func (n *Manager) serveCheck(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) serveCheck(w http.ResponseWriter, r *http.Request) {
 	var req candidateRequest
 	if err := api.Read(w, r, &req); err != nil {
 		api.Reply(w, nil, err)
@@ -144,20 +144,20 @@ func (n *Manager) serveCheck(w http.ResponseWriter, r *http.Request) {
 	}
 	// The check outlasts the read timeout.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	api.Reply(w, n.checkCandidate(r.Context(), req.SHA256), nil)
+	api.Reply(w, m.checkCandidate(r.Context(), req.SHA256), nil)
 }
 
-func (n *Manager) serveTrial(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) serveTrial(w http.ResponseWriter, r *http.Request) {
 	var req trialRequest
 	if err := api.Read(w, r, &req); err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	t, err := n.prepareTrial(r.Context(), req.SHA256, api.Clip(req.Actor))
+	t, err := m.prepareTrial(r.Context(), req.SHA256, api.Clip(req.Actor))
 	api.Reply(w, t.Report(), err)
 	if err == nil {
 		_ = http.NewResponseController(w).Flush()
-		n.startTrial(t)
+		m.startTrial(t)
 	}
 }

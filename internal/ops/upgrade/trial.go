@@ -24,19 +24,19 @@ import (
 const trialPollInterval = 250 * time.Millisecond
 
 // health samples this node's components.
-func (n *Manager) health() health {
-	h := health{Problems: slices.Sorted(maps.Keys(n.Problems())), Children: map[string]int{}}
-	if n.Config.Role != cluster.RoleData {
+func (m *Manager) health() health {
+	h := health{Problems: slices.Sorted(maps.Keys(m.Problems())), Children: map[string]int{}}
+	if m.Config.Role != cluster.RoleData {
 		return h
 	}
-	ps := n.host.Programs
+	ps := m.host.Programs
 	for _, p := range []*supervisor.Process{ps.Patroni, ps.HAProxy} {
 		// Require a health check: a Patroni that the new version cannot start may still run briefly.
 		if st := p.Status(); st.State == supervisor.Running && st.Health.Err == "" && !st.Health.Checked.IsZero() {
 			h.Children[st.Name] = st.PID
 		}
 	}
-	switch p := n.host.Watcher().Latest(); p.Kind {
+	switch p := m.host.Watcher().Latest(); p.Kind {
 	case postgres.Primary:
 		h.Postgres, h.Postmaster = api.Primary, p.PID
 	case postgres.Recovery:
@@ -101,52 +101,52 @@ func decideTrial(o trialObservation) (trialAction, string) {
 }
 
 // observeTrial samples this node during a trial. firstRead carries the time of the first cluster state read between calls.
-func (n *Manager) observeTrial(ctx context.Context, t *trial, start time.Time, firstRead *time.Time) trialObservation {
-	now := n.health()
-	hostProblems := n.host.HostProblems()
+func (m *Manager) observeTrial(ctx context.Context, t *trial, start time.Time, firstRead *time.Time) trialObservation {
+	now := m.health()
+	hostProblems := m.host.HostProblems()
 	now.Problems = slices.DeleteFunc(now.Problems, func(component string) bool { return slices.Contains(hostProblems, component) })
-	o := trialObservation{before: t.Before, now: now, elapsed: time.Since(start), problemTexts: n.Problems()}
-	if st, err := n.EtcdStatus(ctx); err == nil {
+	o := trialObservation{before: t.Before, now: now, elapsed: time.Since(start), problemTexts: m.Problems()}
+	if st, err := m.EtcdStatus(ctx); err == nil {
 		o.etcdHasLeader = st.HasLeader
 	}
-	if w := n.World(); firstRead.IsZero() && w.ViewReadAt.After(start) {
+	if w := m.World(); firstRead.IsZero() && w.ViewReadAt.After(start) {
 		*firstRead = w.ViewReadAt
 	}
-	o.reconciled = !firstRead.IsZero() && n.host.LastReconcile().After(*firstRead)
-	if g := n.host.Gate(ctx); g != nil {
+	o.reconciled = !firstRead.IsZero() && m.host.LastReconcile().After(*firstRead)
+	if g := m.host.Gate(ctx); g != nil {
 		o.ownsGate, o.gateOpen = g.Self, g.Open
 	}
 	return o
 }
 
 // RunTrial installs the version on trial once it is healthy, or rolls it back. Without an active trial it only reports a new failure.
-func (n *Manager) RunTrial(ctx context.Context) error {
-	if f := n.image.failed; f != nil && n.image.failureIsNew {
-		n.Event(api.EventUpgrade, n.Config.Name, f.Actor, "the upgrade to %s has failed, %s runs again: %s",
+func (m *Manager) RunTrial(ctx context.Context) error {
+	if f := m.image.failed; f != nil && m.image.failureIsNew {
+		m.Event(api.EventUpgrade, m.Config.Name, f.Actor, "the upgrade to %s has failed, %s runs again: %s",
 			f.Version, api.Version, f.Failed)
 	}
-	t := n.image.activeTrial()
+	t := m.image.activeTrial()
 	if t == nil {
 		return nil
 	}
 	start, firstRead, last := time.Now(), time.Time{}, ""
 	for {
-		action, reason := decideTrial(n.observeTrial(ctx, t, start, &firstRead))
+		action, reason := decideTrial(m.observeTrial(ctx, t, start, &firstRead))
 		if action == trialConfirm {
-			err := n.install(ctx, t)
+			err := m.install(ctx, t)
 			if err == nil {
 				return nil
 			}
 			action, reason = trialRollback, "it cannot be installed: "+err.Error()
 		}
 		if action == trialRollback {
-			n.Log.Error("rolling back to the previous version", "version", api.Version, "before", t.From, "why", reason)
-			n.host.RequestReexec(n.image.rollback(reason))
+			m.Log.Error("rolling back to the previous version", "version", api.Version, "before", t.From, "why", reason)
+			m.host.RequestReexec(m.image.rollback(reason))
 			return nil
 		}
 		if reason != last {
 			last = reason
-			n.Log.Info("this version is on trial", "version", api.Version, "waiting_for", reason)
+			m.Log.Info("this version is on trial", "version", api.Version, "waiting_for", reason)
 		}
 		if !node.Sleep(ctx, trialPollInterval) {
 			return nil
@@ -155,19 +155,19 @@ func (n *Manager) RunTrial(ctx context.Context) error {
 }
 
 // install installs the binary on trial. After a crash between its steps, the next start finds the new version installed.
-func (n *Manager) install(ctx context.Context, t *trial) error {
+func (m *Manager) install(ctx context.Context, t *trial) error {
 	if err := installCandidate(t.Installed); err != nil {
 		return err
 	}
-	n.image.confirm()
-	if err := removeTrialFile(n.Paths); err != nil {
-		n.Log.Error("cannot delete the record of the successful trial", "err", err)
+	m.image.confirm()
+	if err := removeTrialFile(m.Paths); err != nil {
+		m.Log.Error("cannot delete the record of the successful trial", "err", err)
 	}
-	if err := n.writeUnit(ctx, t.Installed); err != nil {
-		n.Log.Error("cannot renew the unit file", "err", err)
+	if err := m.writeUnit(ctx, t.Installed); err != nil {
+		m.Log.Error("cannot renew the unit file", "err", err)
 	}
-	now := n.health()
-	n.Event(api.EventUpgrade, n.Config.Name, t.Actor, "pgha was upgraded from %s to %s; %s",
+	now := m.health()
+	m.Event(api.EventUpgrade, m.Config.Name, t.Actor, "pgha was upgraded from %s to %s; %s",
 		t.From, api.Version, describeProcessChanges(t.Before, now))
 	return nil
 }
@@ -202,10 +202,10 @@ const unitCheckInterval = time.Minute
 
 // MaintainUnit updates the systemd unit after a configuration change, an upgrade performed by an older version, or a tablespace
 // on a new disk. The unit must be current before the next boot.
-func (n *Manager) MaintainUnit(ctx context.Context) error {
+func (m *Manager) MaintainUnit(ctx context.Context) error {
 	var last systemd.Unit
 	for {
-		last = n.reconcileUnit(ctx, last, n.writeUnit)
+		last = m.reconcileUnit(ctx, last, m.writeUnit)
 		if !node.Sleep(ctx, unitCheckInterval) {
 			return nil
 		}
@@ -214,26 +214,26 @@ func (n *Manager) MaintainUnit(ctx context.Context) error {
 
 // reconcileUnit writes the unit if it differs from last, and returns the unit in effect. An unchanged unit is not rewritten,
 // because a newly installed binary may have written its own.
-func (n *Manager) reconcileUnit(ctx context.Context, last systemd.Unit, write func(context.Context, string) error) systemd.Unit {
-	installed := n.image.Installed
-	if n.image.activeTrial() != nil { // written when the trial succeeds
+func (m *Manager) reconcileUnit(ctx context.Context, last systemd.Unit, write func(context.Context, string) error) systemd.Unit {
+	installed := m.image.Installed
+	if m.image.activeTrial() != nil { // written when the trial succeeds
 		return last
 	}
 	if installed == "" || strings.HasSuffix(installed, " (deleted)") {
 		return last
 	}
-	if data := n.Config.Postgres.DataDir; data != "" {
+	if data := m.Config.Postgres.DataDir; data != "" {
 		if _, err := os.Stat(filepath.Join(data, "PG_VERSION")); err != nil && last.Data != nil {
 			return last // a copy is in progress, so the tablespaces are unknown
 		}
 	}
-	unit := install.BuildUnit(n.Paths, n.Config, installed)
+	unit := install.BuildUnit(m.Paths, m.Config, installed)
 	// A failure may have left another unit half written, so rewrite even an unchanged unit.
-	if reflect.DeepEqual(unit, last) && len(n.ProblemsOf(api.CodeUnit)) == 0 {
+	if reflect.DeepEqual(unit, last) && len(m.ProblemsOf(api.CodeUnit)) == 0 {
 		return last
 	}
 	err := write(ctx, installed)
-	n.ProblemContext(ctx, api.CodeUnit, err)
+	m.ProblemContext(ctx, api.CodeUnit, err)
 	if err != nil {
 		return last
 	}
@@ -241,11 +241,11 @@ func (n *Manager) reconcileUnit(ctx context.Context, last systemd.Unit, write fu
 }
 
 // writeUnit rewrites the unit files, unless the daemon runs in the foreground.
-func (n *Manager) writeUnit(ctx context.Context, installed string) error {
-	if n.host.Foreground {
+func (m *Manager) writeUnit(ctx context.Context, installed string) error {
+	if m.host.Foreground {
 		return nil
 	}
-	n.unitMu.Lock() // a trial may finish concurrently
-	defer n.unitMu.Unlock()
-	return programs.UpdateUnit(ctx, n.Node, installed)
+	m.unitMu.Lock() // a trial may finish concurrently
+	defer m.unitMu.Unlock()
+	return programs.UpdateUnit(ctx, m.Node, installed)
 }

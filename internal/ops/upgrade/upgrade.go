@@ -129,8 +129,8 @@ func notReadyReason(s api.Status) string {
 }
 
 // upgrade coordinates the rolling upgrade. It only starts this node's own upgrade, because the exec ends the operation.
-func (n *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api.UpgradeRequest) (api.UpgradeResult, error) {
-	s, reports := n.Status(ctx), n.reports(ctx)
+func (m *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api.UpgradeRequest) (api.UpgradeResult, error) {
+	s, reports := m.Status(ctx), m.reports(ctx)
 	plan, err := planUpgrade(upgradeNodes(s, reports, req.Version), req)
 	if err != nil {
 		return api.UpgradeResult{}, err
@@ -142,49 +142,49 @@ func (n *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api
 	}
 	if req.Node == "" {
 		limit := initialReadyTimeout
-		if slices.ContainsFunc(plan, func(m upgradeNode) bool { return m.trial }) {
+		if slices.ContainsFunc(plan, func(entry upgradeNode) bool { return entry.trial }) {
 			limit = readyTimeout // an earlier trial is still running
 		}
-		if err := n.awaitReady(ctx, o, limit); err != nil {
+		if err := m.awaitReady(ctx, o, limit); err != nil {
 			return api.UpgradeResult{}, &cluster.Error{Code: cluster.CodeConflict,
 				Message: err.Error() + ": the whole cluster must be healthy for an upgrade (to upgrade one node anyway: --node)"}
 		}
 	}
-	for _, m := range plan {
-		if m.trial {
+	for _, entry := range plan {
+		if entry.trial {
 			continue // already staged
 		}
-		if err := n.stageBinary(ctx, o, m.name, req); err != nil {
+		if err := m.stageBinary(ctx, o, entry.name, req); err != nil {
 			return api.UpgradeResult{}, err
 		}
 	}
 	o.IfAborted("some nodes may run %s and others the previous version, which is compatible; repeat the command to resume", req.Version)
-	for _, m := range plan {
+	for _, entry := range plan {
 		if req.Node == "" {
-			if err := n.awaitReady(ctx, o, readyTimeout); err != nil {
+			if err := m.awaitReady(ctx, o, readyTimeout); err != nil {
 				return api.UpgradeResult{}, err
 			}
 		}
-		localTrial, err := n.activateBinary(ctx, o, m, reports[m.name], req)
+		localTrial, err := m.activateBinary(ctx, o, entry, reports[entry.name], req)
 		if err != nil {
 			return api.UpgradeResult{}, err
 		}
-		result.Upgraded = append(result.Upgraded, m.name)
+		result.Upgraded = append(result.Upgraded, entry.name)
 		if localTrial != nil {
 			result.Here = localTrial
 			return result, nil
 		}
 	}
 	if req.Node == "" {
-		return result, n.awaitReady(ctx, o, readyTimeout)
+		return result, m.awaitReady(ctx, o, readyTimeout)
 	}
 	return result, nil
 }
 
 // reports collects the reports of all members, including this node.
-func (n *Manager) reports(ctx context.Context) map[string]api.Report {
-	out := n.Peers.FetchReports(ctx, n.World().Members)
-	out[n.Config.Name] = n.Report(ctx)
+func (m *Manager) reports(ctx context.Context) map[string]api.Report {
+	out := m.Peers.FetchReports(ctx, m.World().Members)
+	out[m.Config.Name] = m.Report(ctx)
 	return out
 }
 
@@ -203,11 +203,11 @@ func upgradeNodes(s api.Status, reports map[string]api.Report, version string) [
 }
 
 // awaitReady waits until the next node may be changed.
-func (n *Manager) awaitReady(ctx context.Context, o *ops.Run, limit time.Duration) error {
+func (m *Manager) awaitReady(ctx context.Context, o *ops.Run, limit time.Duration) error {
 	waitCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for last := ""; ; {
-		reason := notReadyReason(n.Status(waitCtx))
+		reason := notReadyReason(m.Status(waitCtx))
 		if reason != "" && reason != last {
 			last = reason
 			o.Report("waiting: %s", reason)
@@ -237,23 +237,23 @@ type candidateState struct {
 }
 
 // stageBinary uploads the binary to a node if needed and runs the preflight checks there.
-func (n *Manager) stageBinary(ctx context.Context, o *ops.Run, name string, req api.UpgradeRequest) error {
-	m, err := n.Member(name)
+func (m *Manager) stageBinary(ctx context.Context, o *ops.Run, name string, req api.UpgradeRequest) error {
+	member, err := m.Member(name)
 	if err != nil {
 		return err
 	}
 	check := func() (st candidateState, err error) {
-		if name == n.Config.Name {
-			return n.checkCandidate(ctx, req.SHA256), nil
+		if name == m.Config.Name {
+			return m.checkCandidate(ctx, req.SHA256), nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, 3*probeTimeout)
 		defer cancel()
-		return st, n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathProgramCheck, candidateRequest{req.SHA256}, &st)
+		return st, m.Peers.Call(ctx, http.MethodPost, member.APIAddr(), pathProgramCheck, candidateRequest{req.SHA256}, &st)
 	}
 	st, err := check()
 	if err == nil && !st.Present {
 		o.Report("copying %s to %s", req.Version, name)
-		if err = n.uploadBinary(ctx, m, req); err == nil {
+		if err = m.uploadBinary(ctx, member, req); err == nil {
 			st, err = check()
 		}
 	}
@@ -270,14 +270,14 @@ func (n *Manager) stageBinary(ctx context.Context, o *ops.Run, name string, req 
 	return nil
 }
 
-func (n *Manager) uploadBinary(ctx context.Context, m cluster.Member, req api.UpgradeRequest) error {
+func (m *Manager) uploadBinary(ctx context.Context, member cluster.Member, req api.UpgradeRequest) error {
 	f, err := os.Open(req.File)
 	if err != nil {
 		return &cluster.Error{Code: cluster.CodeBadRequest, Message: fmt.Sprintf("the daemon cannot read %s: %v", req.File, err)}
 	}
 	defer func() { _ = f.Close() }()
-	if m.Name == n.Config.Name {
-		return storeCandidate(n.image.Installed, req.SHA256, f)
+	if member.Name == m.Config.Name {
+		return storeCandidate(m.image.Installed, req.SHA256, f)
 	}
 	st, err := f.Stat()
 	if err != nil {
@@ -287,33 +287,33 @@ func (n *Manager) uploadBinary(ctx context.Context, m cluster.Member, req api.Up
 	defer cancel()
 	newBody := func() io.ReadCloser { return io.NopCloser(io.NewSectionReader(f, 0, st.Size())) }
 	r, err := http.NewRequestWithContext(ctx, http.MethodPut,
-		"https://"+m.APIAddr()+pathProgram+"?sha256="+url.QueryEscape(req.SHA256), newBody())
+		"https://"+member.APIAddr()+pathProgram+"?sha256="+url.QueryEscape(req.SHA256), newBody())
 	if err != nil {
 		return fmt.Errorf("make request: %w", err)
 	}
 	r.ContentLength = st.Size()
 	r.GetBody = func() (io.ReadCloser, error) { return newBody(), nil } // retry if a reused connection closes
-	return api.Do(n.Peers.Client, r, nil)
+	return api.Do(m.Peers.Client, r, nil)
 }
 
 // activateBinary starts the trial on a node and waits until the binary is installed. For this node it only schedules the trial
 // and returns it.
-func (n *Manager) activateBinary(
+func (m *Manager) activateBinary(
 	ctx context.Context, o *ops.Run, u upgradeNode, before api.Report, req api.UpgradeRequest,
 ) (*api.UpgradeReport, error) {
-	if u.name == n.Config.Name {
+	if u.name == m.Config.Name {
 		if u.trial {
-			return n.image.Report(), nil
+			return m.image.Report(), nil
 		}
 		o.Report("%s: from %s to %s; restarting only the daemon", u.name, u.version, req.Version)
-		t, err := n.prepareTrial(ctx, req.SHA256, o.Actor())
+		t, err := m.prepareTrial(ctx, req.SHA256, o.Actor())
 		if err != nil {
 			return nil, err
 		}
-		o.AfterReply(func() { n.startTrial(t) })
+		o.AfterReply(func() { m.startTrial(t) })
 		return t.Report(), nil
 	}
-	m, err := n.Member(u.name)
+	member, err := m.Member(u.name)
 	if err != nil {
 		return nil, err
 	}
@@ -323,11 +323,11 @@ func (n *Manager) activateBinary(
 		start, cancel := context.WithTimeout(ctx, 3*probeTimeout)
 		defer cancel()
 		t = &api.UpgradeReport{}
-		if err := n.Peers.Call(start, http.MethodPost, m.APIAddr(), pathProgramTrial, trialRequest{req.SHA256, o.Actor()}, t); err != nil {
+		if err := m.Peers.Call(start, http.MethodPost, member.APIAddr(), pathProgramTrial, trialRequest{req.SHA256, o.Actor()}, t); err != nil {
 			return nil, fmt.Errorf("start %s on %s: %w", req.Version, u.name, err)
 		}
 	}
-	after, err := n.watchTrial(ctx, m, t, before.Postgres.Postmaster != 0)
+	after, err := m.watchTrial(ctx, member, t, before.Postgres.Postmaster != 0)
 	if err != nil {
 		return nil, err
 	}
@@ -351,14 +351,14 @@ func healthFromReport(r api.Report) health {
 }
 
 // watchTrial waits for a trial on another node to finish.
-func (n *Manager) watchTrial(ctx context.Context, m cluster.Member, t *api.UpgradeReport, needsPostgres bool) (api.Report, error) {
+func (m *Manager) watchTrial(ctx context.Context, member cluster.Member, t *api.UpgradeReport, needsPostgres bool) (api.Report, error) {
 	waitCtx, cancel := context.WithTimeout(ctx, trialWatchTimeout)
 	defer cancel()
 	var last error
 	for {
 		callCtx, cancelCall := context.WithTimeout(waitCtx, node.PeerTimeout)
 		var r api.Report
-		err := n.Peers.Call(callCtx, http.MethodGet, m.APIAddr(), api.PathNode, nil, &r)
+		err := m.Peers.Call(callCtx, http.MethodGet, member.APIAddr(), api.PathNode, nil, &r)
 		cancelCall()
 		switch {
 		case err != nil:
@@ -369,17 +369,17 @@ func (n *Manager) watchTrial(ctx context.Context, m cluster.Member, t *api.Upgra
 			return r, nil
 		case r.Upgrade != nil && r.Upgrade.ID == t.ID && r.Upgrade.Failed != "":
 			return r, &cluster.Error{Code: cluster.CodeConflict,
-				Message: fmt.Sprintf("%s runs %s again, as %s has failed there: %s", m.Name, r.Version, t.Version, r.Upgrade.Failed)}
+				Message: fmt.Sprintf("%s runs %s again, as %s has failed there: %s", member.Name, r.Version, t.Version, r.Upgrade.Failed)}
 		default:
 			last = fmt.Errorf("it runs %s, on trial", r.Version)
 		}
 		switch {
 		case node.Sleep(waitCtx, trialPollInterval):
 		case ctx.Err() != nil:
-			return api.Report{}, fmt.Errorf("wait for %s with %s: %w", m.Name, t.Version, last)
+			return api.Report{}, fmt.Errorf("wait for %s with %s: %w", member.Name, t.Version, last)
 		default:
 			return api.Report{}, &cluster.Error{Code: cluster.CodeUnavailable,
-				Message: fmt.Sprintf("%s does not become healthy with %s (%v): see systemctl status pgha there", m.Name, t.Version, last)}
+				Message: fmt.Sprintf("%s does not become healthy with %s (%v): see systemctl status pgha there", member.Name, t.Version, last)}
 		}
 	}
 }
