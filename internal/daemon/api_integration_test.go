@@ -215,7 +215,7 @@ func TestCallsFailAfterEtcdStops(t *testing.T) {
 	if _, err := n.Etcd(); !errors.Is(err, cluster.ErrUnavailable) {
 		t.Errorf("client: %v", err)
 	}
-	if err := n.bootstrapCluster(t.Context()); !errors.Is(err, cluster.ErrUnavailable) {
+	if err := n.etcd.Bootstrap(t.Context()); !errors.Is(err, cluster.ErrUnavailable) {
 		t.Errorf("found: %v", err)
 	}
 	if _, err := n.members.AddLearner(t.Context(), "https://10.0.0.2:2380"); err == nil {
@@ -225,11 +225,11 @@ func TestCallsFailAfterEtcdStops(t *testing.T) {
 
 func TestMarkBootstrapped(t *testing.T) {
 	n := openTestDaemon(t)
-	if !n.etcdConfig(nil).Bootstrap {
+	if !n.etcd.ServerConfig(nil).Bootstrap {
 		t.Error("a founder does not begin the cluster")
 	}
 	for range 2 {
-		if err := n.markBootstrapped(); err != nil {
+		if err := n.etcd.MarkBootstrapped(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -237,7 +237,7 @@ func TestMarkBootstrapped(t *testing.T) {
 		t.Errorf("state is %+v, %v", s, err)
 	}
 	n.SetWorld(node.World{Members: testMembers()})
-	c := n.etcdConfig(nil)
+	c := n.etcd.ServerConfig(nil)
 	if c.Bootstrap {
 		t.Error("a cluster that exists would be begun again")
 	}

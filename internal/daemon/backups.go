@@ -11,37 +11,37 @@ import (
 )
 
 // backupHost returns the dependencies of package backup.
-func (n *Daemon) backupHost() backup.Host {
+func (d *Daemon) backupHost() backup.Host {
 	return backup.Host{
 		User: func() *syscall.Credential {
-			u := n.owners.Postgres
+			u := d.owners.Postgres
 			return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}
 		},
-		State: n.recovery.ExportBundle, Generation: n.selfFence.Generation, ObserveGeneration: n.selfFence.ObserveGeneration,
-		Executable: n.image.Installed, CanBackUpReplica: true,
-		Install: n.programs.InstallPgBackRest,
+		State: d.recovery.ExportBundle, Generation: d.selfFence.Generation, ObserveGeneration: d.selfFence.ObserveGeneration,
+		Executable: d.image.Installed, CanBackUpReplica: true,
+		Install: d.programs.InstallPgBackRest,
 		DatabaseSize: func(ctx context.Context) (size int64, err error) {
-			self, err := n.Member(n.Config.Name)
+			self, err := d.Member(d.Config.Name)
 			if err != nil {
 				return 0, err
 			}
-			c, err := n.ConnectPostgres(ctx, self, "postgres")
+			c, err := d.ConnectPostgres(ctx, self, "postgres")
 			if err != nil {
 				return 0, err
 			}
 			defer func() { err = errors.Join(err, c.Close(context.WithoutCancel(ctx))) }()
 			return size, c.QueryRow(ctx, "SELECT sum(pg_database_size(oid))::int8 FROM pg_database").Scan(&size)
 		},
-		Command: n.programs.DatabaseCommand,
+		Command: d.programs.DatabaseCommand,
 	}
 }
 
 // backupsHandler lists the backups in the repository for the CLI.
-func (n *Daemon) backupsHandler(w http.ResponseWriter, r *http.Request) {
-	if err := n.RequireDataNode("has no key for the backup repository"); err != nil {
+func (d *Daemon) backupsHandler(w http.ResponseWriter, r *http.Request) {
+	if err := d.RequireDataNode("has no key for the backup repository"); err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	list, err := n.backups.ListRepository(r.Context())
+	list, err := d.backups.ListRepository(r.Context())
 	api.Reply(w, list, err)
 }

@@ -13,6 +13,7 @@ import (
 	"pgha/api"
 	"pgha/embedded"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node/install"
 	"pgha/internal/node/selffence"
 	"pgha/internal/ops"
 	"pgha/tests/freeport"
@@ -30,7 +31,7 @@ func TestCARotationSteps(t *testing.T) {
 		}
 	}
 	o := ops.NewRun("rotate-ca", "root@n1", discardLog(), func(api.OperationLine) {})
-	down := n.selfMember()
+	down := install.SelfMember(n.Config, n.State)
 	down.Name, down.Addr = "n2", netip.MustParseAddr("127.0.0.2")
 	must(store.PutMember(t.Context(), down))
 	var currentStep int64
@@ -86,9 +87,9 @@ func newSingleNode(t *testing.T) (*Daemon, *embedded.Server) {
 	for _, port := range []*uint16{&n.Config.Ports.EtcdPeer, &n.Config.Ports.EtcdClient} {
 		*port = freeport.Next(t)
 	}
-	n.State.InitialCluster[n.Config.Name] = peerURL(n.Config.Address, n.Config.Ports)
+	n.State.InitialCluster[n.Config.Name] = cluster.Member{Addr: n.Config.Address, Ports: n.Config.Ports}.PeerURL()
 	srv := startSingleEtcd(t, n)
-	if err := n.bootstrapCluster(t.Context()); err != nil {
+	if err := n.etcd.Bootstrap(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return n, srv
@@ -98,7 +99,7 @@ func startSingleEtcd(t *testing.T, n *Daemon) *embedded.Server {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	srv, err := embedded.Start(ctx, n.etcdConfig(make(chan error, 1)))
+	srv, err := embedded.Start(ctx, n.etcd.ServerConfig(make(chan error, 1)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,6 +107,6 @@ func startSingleEtcd(t *testing.T, n *Daemon) *embedded.Server {
 	if err := srv.WaitReady(ctx); err != nil {
 		t.Fatal(err)
 	}
-	n.setEtcd(srv)
+	n.etcd.Publish(srv)
 	return srv
 }

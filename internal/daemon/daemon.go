@@ -11,7 +11,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -21,6 +20,7 @@ import (
 	"pgha/internal/base/pgdata"
 	"pgha/internal/daemon/contact"
 	"pgha/internal/daemon/databases"
+	"pgha/internal/daemon/etcd"
 	"pgha/internal/daemon/floating"
 	"pgha/internal/daemon/gatekeeper"
 	"pgha/internal/daemon/hostevents"
@@ -28,11 +28,11 @@ import (
 	"pgha/internal/daemon/perimeter"
 	"pgha/internal/daemon/secrets"
 	"pgha/internal/daemon/server"
+	"pgha/internal/daemon/telemetry"
 	"pgha/internal/daemon/updates"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/host/floatip"
-	"pgha/internal/host/metrics"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
@@ -100,7 +100,9 @@ type Daemon struct {
 	majorUpgrades *major.Upgrader
 	hostEvents    *hostevents.Manager
 	notifier      *notify.Manager
-	healthCache   healthCache
+	examineCache  examineCache
+	etcd          *etcd.Local
+	telemetry     *telemetry.Telemetry
 	runner        *ops.Runner
 	heartbeat     *contact.Manager // nil if the binary's path is unknown, as in tests
 
@@ -113,25 +115,6 @@ type Daemon struct {
 	programs  *programs.Manager
 	holds     programs.Holds // on the managed processes
 
-	// The etcd member.
-	etcd               atomic.Pointer[embedded.Server] // changed by setEtcd
-	etcdTrust          atomic.Pointer[[]byte]          // the CA certificates that it was started with
-	etcdJobs           chan etcdJob                    // run while the member is stopped
-	bootstrapped       atomic.Bool                     // current State.Bootstrapped; State itself is immutable
-	hashChecked        atomic.Bool                     // compared with its peers since the host booted
-	hashInconclusive   string                          // under mu: why the comparison is inconclusive
-	hashMismatch       string                          // under mu: why the gate distrusts the member
-	etcdRestartBlocker string                          // under mu: why its restart must wait
-
-	// Reporting.
-	reportCache  reportCache   // served to the other members
-	recorder     eventRecorder // used only by the reconciler
-	history      history
-	examineCache examineCache
-	metricsOnce  sync.Once
-	metrics      *metrics.Registry
-	metricsErr   error
-
 	mu            sync.Mutex
 	readFailures  int       // consecutive passes that could not read the cluster state
 	lastReconcile time.Time // end of the last pass
@@ -140,64 +123,74 @@ type Daemon struct {
 
 // newDaemon wires up a daemon from the node's configuration and state.
 func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
-	n := &Daemon{opts: opts, image: opts.Image, started: time.Now(), etcdJobs: make(chan etcdJob)}
-	if n.image == nil {
-		n.image = &upgrade.Image{}
+	d := &Daemon{opts: opts, image: opts.Image, started: time.Now()}
+	if d.image == nil {
+		d.image = &upgrade.Image{}
 	}
-	n.Node = node.New(opts.Paths, cfg, state, opts.Log, node.Host{
-		Report: n.report, OutOfService: func() *api.Status { return n.selfFence.OutOfService() }, Etcd: n.localEtcdStatus,
-		Generation:  func() uint64 { return n.selfFence.Generation().Number },
-		OnNotMember: func() { n.selfFence.RecheckMembership() },
+	d.Node = node.New(opts.Paths, cfg, state, opts.Log, node.Host{
+		Report:      func(ctx context.Context) api.Report { return d.telemetry.BuildReport(ctx) },
+		Status:      func(ctx context.Context) api.Status { return d.telemetry.ClusterStatus(ctx) },
+		Etcd:        func(ctx context.Context) (api.EtcdStatus, error) { return d.etcd.MemberStatus(ctx) },
+		Generation:  func() uint64 { return d.selfFence.Generation().Number },
+		OnNotMember: func() { d.selfFence.RecheckMembership() },
 	})
-	n.Pacer.OnIdleChange = tuneRuntime
-	n.Server = server.New(n.Node, opts.Log, opts.Bundle)
+	d.telemetry = telemetry.New(d.Node)
+	d.Pacer.OnIdleChange = tuneRuntime
+	d.Server = server.New(d.Node, opts.Log, opts.Bundle)
 	if cfg.Role == cluster.RoleData {
-		n.programs = programs.New(n.Node)
-		n.floating = floating.New(n.Node, floating.Host{
-			Gate: func() gate.Status { return n.keeper.Status() }, ResetSessions: func(a netip.Addr) { n.keeper.ResetSessions(a) },
-			OutOfService: func() bool { return n.selfFence.OutOfService() != nil }, Stopped: n.holds.StartsBlocked,
-			OpenSocket: n.programs.OpenPacketSocket, GateChanged: func() <-chan struct{} { return n.keeper.Gate.Changed() },
-			OnTrial: n.image.OnTrial, OpenRawSocket: n.programs.OpenRawSocket,
-			CountClients: func(ctx context.Context) (haproxy.ClientCounts, error) { return n.programs.Runtime.CountClients(ctx) },
+		d.programs = programs.New(d.Node)
+		d.floating = floating.New(d.Node, floating.Host{
+			Gate: func() gate.Status { return d.keeper.Status() }, ResetSessions: func(a netip.Addr) { d.keeper.ResetSessions(a) },
+			OutOfService: func() bool { return d.selfFence.OutOfService() != nil }, Stopped: d.holds.StartsBlocked,
+			OpenSocket: d.programs.OpenPacketSocket, GateChanged: func() <-chan struct{} { return d.keeper.Gate.Changed() },
+			OnTrial: d.image.OnTrial, OpenRawSocket: d.programs.OpenRawSocket,
+			CountClients: func(ctx context.Context) (haproxy.ClientCounts, error) { return d.programs.Runtime.CountClients(ctx) },
 			ListConnections: func(ctx context.Context, a netip.Addr) ([]floatip.Connection, error) {
-				return n.keeper.ListConnections(ctx, a)
+				return d.keeper.ListConnections(ctx, a)
 			},
 		})
-		n.warmer = warm.New(n.Node, func() bool { return n.watcher.Latest().Streaming })
+		d.warmer = warm.New(d.Node, func() bool { return d.watcher.Latest().Streaming })
 	}
-	n.selfFence = selffence.New(n.Node, n.selfFenceHost())
-	n.recovery = recovery.New(n.Node, recovery.Host{
-		SelfFence: n.selfFence, Etcd: n.etcd.Load, EtcdConfig: func() embedded.Config { return n.etcdConfig(nil) },
-		WithoutEtcd: n.withEtcdStopped,
-		Gate:        func() gate.Status { return n.keeper.Status() }, WALPosition: n.walPosition,
-		SealLease:      func(ctx context.Context, d time.Duration) (func(), error) { return n.keeper.Gate.Seal(ctx, d) },
-		RestartPatroni: func(reason string) { n.keeper.RestartPatroni(reason) },
+	d.selfFence = selffence.New(d.Node, d.selfFenceHost())
+	d.hostEvents = hostevents.New(d.Node)
+	d.etcd = etcd.New(d.Node, etcd.Host{
+		Log: opts.Log, Started: d.started, SelfFence: d.selfFence, Keeper: func() *gatekeeper.Keeper { return d.keeper },
+		Follow:              func(ctx context.Context, g selffence.Generation) error { return d.recovery.Follow(ctx, g) },
+		BootstrapFromBundle: func(ctx context.Context) error { return d.recovery.BootstrapFromBundle(ctx) },
+		UnlessEvicting:      func(f func() error) error { return d.members.UnlessEvicting(f) },
+		NextInterrupted:     d.hostEvents.NextInterrupted, OnStatus: d.telemetry.RecordClusterChanges,
+	})
+	d.recovery = recovery.New(d.Node, recovery.Host{
+		SelfFence: d.selfFence, Etcd: d.etcd.Server, EtcdConfig: func() embedded.Config { return d.etcd.ServerConfig(nil) },
+		WithoutEtcd: d.etcd.WhileStopped,
+		Gate:        func() gate.Status { return d.keeper.Status() }, WALPosition: d.walPosition,
+		SealLease:      func(ctx context.Context, t time.Duration) (func(), error) { return d.keeper.Gate.Seal(ctx, t) },
+		RestartPatroni: func(reason string) { d.keeper.RestartPatroni(reason) },
 		MissingSlots: func(ctx context.Context) ([]string, error) {
-			stats, err := n.keeper.Stats.Stats(ctx)
-			return databases.MissingSlots(n.World().View.Config, stats.Slots), err
+			stats, err := d.keeper.Stats.Stats(ctx)
+			return databases.MissingSlots(d.World().View.Config, stats.Slots), err
 		},
-		StartFailure: func() string { return n.databases.NotRunningReason(api.PostgresReport{}) },
+		StartFailure: func() string { return d.databases.NotRunningReason(api.PostgresReport{}) },
 		ResolveUpgradeState: func(stored []byte, id string, chosen bool) ([]byte, error) {
-			return n.majorUpgrades.Resume(stored, id, chosen)
+			return d.majorUpgrades.Resume(stored, id, chosen)
 		},
 	})
-	n.firewall = perimeter.New(n.Node, opts.Log, n.selfFence.FormerAddrs)
-	n.secrets = secrets.New(n.Node, secrets.Host{
-		Programs: n.programs, EtcdTrustMismatch: n.etcdTrustMismatch, FormerMembers: n.selfFence.ReadLostMembers,
+	d.firewall = perimeter.New(d.Node, opts.Log, d.selfFence.FormerAddrs)
+	d.secrets = secrets.New(d.Node, secrets.Host{
+		Programs: d.programs, EtcdTrustMismatch: d.etcd.TrustMismatch, FormerMembers: d.selfFence.ReadLostMembers,
 	})
-	n.members = member.New(n.Node, n.memberHost())
-	n.settings = settings.New(n.Node, n.programs)
-	n.upgrades = upgrade.New(n.Node, n.image, n.upgradeHost())
-	n.backups = backup.New(n.Node, n.backupHost())
-	n.updates = updates.New(n.Node, updates.Host{
-		Foreground: opts.Foreground, Binary: n.image.Installed, Programs: n.programs, BackupRunning: n.backups.IsRunning,
+	d.members = member.New(d.Node, d.memberHost())
+	d.settings = settings.New(d.Node, d.programs)
+	d.upgrades = upgrade.New(d.Node, d.image, d.upgradeHost())
+	d.backups = backup.New(d.Node, d.backupHost())
+	d.updates = updates.New(d.Node, updates.Host{
+		Foreground: opts.Foreground, Binary: d.image.Installed, Programs: d.programs, BackupRunning: d.backups.IsRunning,
 	})
-	n.restores = restore.New(n.Node, n.restoreHost())
-	n.majorUpgrades = major.New(n.Node, n.majorHost())
-	n.hostEvents = hostevents.New(n.Node)
-	n.notifier = notify.New(n.Node, n.recentStatus)
-	n.runner = ops.NewRunner(n.Node, n.recovery.SnapshotBefore, n.operations()...)
-	return n
+	d.restores = restore.New(d.Node, d.restoreHost())
+	d.majorUpgrades = major.New(d.Node, d.majorHost())
+	d.notifier = notify.New(d.Node, d.telemetry.RecentStatus)
+	d.runner = ops.NewRunner(d.Node, d.recovery.SnapshotBefore, d.operations()...)
+	return d
 }
 
 // Garbage collector targets. In an idle daemon most of the heap would be garbage; in a busy one, CPU time matters more than memory.
@@ -225,86 +218,86 @@ func Open(opts Options) (*Daemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := newDaemon(opts, cfg, state)
-	if err := n.selfFence.Load(); err != nil {
+	d := newDaemon(opts, cfg, state)
+	if err := d.selfFence.Load(); err != nil {
 		return nil, err
 	}
-	n.bootstrapped.Store(state.Bootstrapped)
-	if n.owners, err = install.LookupOwners(cfg.Role); err != nil {
+	if d.owners, err = install.LookupOwners(cfg.Role); err != nil {
 		return nil, err
 	}
-	n.PKI = install.PKIDir(n.Paths, n.owners)
-	if n.permissionRepairs, err = install.CheckAccess(n.Paths, cfg.Role, n.PKI, n.owners); err != nil {
+	d.PKI = install.PKIDir(d.Paths, d.owners)
+	if d.permissionRepairs, err = install.CheckAccess(d.Paths, cfg.Role, d.PKI, d.owners); err != nil {
 		return nil, err
 	}
 	for _, r := range cfg.Role.Roles() {
-		if err := n.PKI.Verify(state.ClusterID, state.Node, r); err != nil {
+		if err := d.PKI.Verify(state.ClusterID, state.Node, r); err != nil {
 			return nil, install.CertificateError(err)
 		}
 	}
-	if err := config.MakeDirs(n.Paths); err != nil {
+	if err := config.MakeDirs(d.Paths); err != nil {
 		return nil, err
 	}
-	certs, err := pki.NewReloader(n.PKI, cfg.Role.Own(), opts.Log)
+	certs, err := pki.NewReloader(d.PKI, cfg.Role.Own(), opts.Log)
 	if err != nil {
 		return nil, fmt.Errorf("load node certificate: %w", err)
 	}
-	n.SetCerts(certs)
+	d.SetCerts(certs)
 	if cfg.Role == cluster.RoleData {
-		if err := n.openDataNode(); err != nil {
+		if err := d.openDataNode(); err != nil {
 			return nil, err
 		}
 	}
-	if n.image.Installed != "" {
-		if err := n.openHeartbeat(); err != nil {
+	if d.image.Installed != "" {
+		if err := d.openHeartbeat(); err != nil {
 			return nil, err
 		}
 	}
-	n.registerTasks()
+	d.registerTasks()
+	d.attachTelemetry()
 	if opts.Page != nil {
-		if n.Server.Page, err = opts.Page(n); err != nil {
+		if d.Server.Page, err = opts.Page(d); err != nil {
 			return nil, fmt.Errorf("prepare the page: %w", err)
 		}
 	}
-	return n, nil
+	return d, nil
 }
 
 // openDataNode prepares the components that only data nodes have.
-func (n *Daemon) openDataNode() error {
-	if n.Config.Postgres.DataDir == "" {
+func (d *Daemon) openDataNode() error {
+	if d.Config.Postgres.DataDir == "" {
 		return fmt.Errorf("%s: postgres.data_dir is missing: set it to this node's data directory (%s, unless it was adopted)",
-			n.Paths.Config(), install.DefaultDataDir(n.Paths, n.Config.PGMajor()))
+			d.Paths.Config(), install.DefaultDataDir(d.Paths, d.Config.PGMajor()))
 	}
-	key, err := cluster.LoadSealingKey(n.Paths.SealingKey())
+	key, err := cluster.LoadSealingKey(d.Paths.SealingKey())
 	if err != nil {
 		return fmt.Errorf("load sealing key: %w", err)
 	}
-	n.EncryptionKey = &key
-	if err := n.backups.Load(); err != nil {
+	d.EncryptionKey = &key
+	if err := d.backups.Load(); err != nil {
 		return err
 	}
-	n.watcher = postgres.New(postgres.Config{
-		DataDir: n.Config.Postgres.DataDir, SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres, User: patroni.Superuser,
-		NextDelay: func(p postgres.Probe) time.Duration { return n.keeper.NextProbeDelay(p) },
+	d.watcher = postgres.New(postgres.Config{
+		DataDir: d.Config.Postgres.DataDir, SocketDir: d.Paths.PostgresSocket(), Port: d.Config.Ports.Postgres, User: patroni.Superuser,
+		NextDelay: func(p postgres.Probe) time.Duration { return d.keeper.NextProbeDelay(p) },
 		Timeout:   time.Second, HangTimeout: 5 * time.Second,
-		Now: func() time.Duration { return gate.SystemClock{}.Now().Mono }, Log: n.opts.Log,
+		Now: func() time.Duration { return gate.SystemClock{}.Now().Mono }, Log: d.opts.Log,
 	})
-	err = n.programs.Prepare(programs.Host{
-		Log: n.opts.Log, Owners: n.owners, Holds: &n.holds, Watcher: n.watcher, Gate: func() gate.Status { return n.keeper.Status() },
+	err = d.programs.Prepare(programs.Host{
+		Log: d.opts.Log, Owners: d.owners, Holds: &d.holds, Watcher: d.watcher, Gate: func() gate.Status { return d.keeper.Status() },
 		Sessions: func(ctx context.Context, port uint16) (int, error) {
-			return n.keeper.Kernel.CountSessions(ctx, kernel.PortFilter{Local: port})
+			return d.keeper.Kernel.CountSessions(ctx, kernel.PortFilter{Local: port})
 		},
-		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(n.Paths) }, Observe: n.observe,
-		Voters: n.describeQuorumWait, ArchiveCommand: n.backups.ArchiveCommand,
-		LostMembers: n.selfFence.LostMembers, EtcdAddr: n.etcdClientAddr(), Foreground: n.opts.Foreground, BinaryPath: n.image.Installed,
-		SettingsParts: n.settingsParts(),
+		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(d.Paths) }, Observe: d.observe,
+		Voters: d.etcd.DescribeQuorumWait, ArchiveCommand: d.backups.ArchiveCommand,
+		LostMembers: d.selfFence.LostMembers, EtcdAddr: d.etcd.ClientAddr(), Foreground: d.opts.Foreground, BinaryPath: d.image.Installed,
+		SettingsParts: d.settingsParts(),
 	})
 	if err != nil {
 		return err
 	}
-	n.databases = databases.New(n.Node, databases.Host{
-		Watcher: n.watcher, OwnsGate: func() bool { return n.keeper.Status().Self }, PatroniConfig: n.programs.PatroniConfig,
-		LostMembers: n.selfFence.LostMembers,
+	d.databases = databases.New(d.Node, databases.Host{
+		Watcher: d.watcher, OwnsGate: func() bool { return d.keeper.Status().Self }, PatroniConfig: d.programs.PatroniConfig,
+		LostMembers: d.selfFence.LostMembers,
 	})
 	return nil
 }
@@ -315,153 +308,154 @@ type component struct {
 	run  func(context.Context) error
 }
 
-func (n *Daemon) components() []component {
+func (d *Daemon) components() []component {
 	all := []component{
-		{"serve local API", func(ctx context.Context) error { return n.Server.ServeLocal(ctx, n.endpoints()) }},
-		{"serve API", func(ctx context.Context) error { return n.Server.ServeRemote(ctx, n.endpoints()) }},
-		{"run etcd", n.runEtcd},
-		{"watch etcd's CAs", n.etcdTrustLoop},
-		{"reconcile", n.reconcileLoop},
-		{"lead", n.etcdLeaderLoop},
-		{"compare etcd's members", n.etcdHashCheckLoop},
-		{"watch peers", n.Peers.Run},
-		{"poll host events", n.hostEvents.Poll},
-		{"respond to host events", n.respondToHostEvents},
-		{"exchange generations", n.selfFence.RunExchange},
-		{"stay out of service", n.selfFence.StopIfFenced},
-		{"save snapshots", n.recovery.RunDailySnapshots},
-		{"watch own membership", n.selfFence.WatchMembership},
-		{"watch firewall", n.firewall.Watch},
-		{"look after the firewall", n.firewall.Run},
-		{"follow ufw", n.followUFW},
-		{"keep events", n.RunEventWriter},
-		{"check the new version", n.upgrades.RunTrial},
-		{"renew the unit", n.upgrades.MaintainUnit},
-		{"watch the installed program", n.upgrades.WatchInstalled},
-		{"keep a history", n.sampleLoop},
+		{"serve local API", func(ctx context.Context) error { return d.Server.ServeLocal(ctx, d.endpoints()) }},
+		{"serve API", func(ctx context.Context) error { return d.Server.ServeRemote(ctx, d.endpoints()) }},
+		{"reconcile", d.reconcileLoop},
+		{"watch peers", d.Peers.Run},
+		{"poll host events", d.hostEvents.Poll},
+		{"respond to host events", d.respondToHostEvents},
+		{"exchange generations", d.selfFence.RunExchange},
+		{"stay out of service", d.selfFence.StopIfFenced},
+		{"save snapshots", d.recovery.RunDailySnapshots},
+		{"watch own membership", d.selfFence.WatchMembership},
+		{"watch firewall", d.firewall.Watch},
+		{"look after the firewall", d.firewall.Run},
+		{"follow ufw", d.followUFW},
+		{"keep events", d.RunEventWriter},
+		{"check the new version", d.upgrades.RunTrial},
+		{"renew the unit", d.upgrades.MaintainUnit},
+		{"watch the installed program", d.upgrades.WatchInstalled},
 	}
-	if n.heartbeat != nil {
-		all = append(all, component{"run heartbeats", n.heartbeat.Run})
+	for _, f := range []ops.Feature{d.etcd.Feature(), d.telemetry.Feature()} {
+		for name, run := range f.Loops {
+			all = append(all, component{name, run})
+		}
 	}
-	if n.Config.Role == cluster.RoleData {
-		all = append(all, n.dataNodeComponents()...)
+	if d.heartbeat != nil {
+		all = append(all, component{"run heartbeats", d.heartbeat.Run})
+	}
+	if d.Config.Role == cluster.RoleData {
+		all = append(all, d.dataNodeComponents()...)
 	}
 	return all
 }
 
-func (n *Daemon) dataNodeComponents() []component {
+func (d *Daemon) dataNodeComponents() []component {
 	return []component{
-		{"keep CPU priority", n.maintainCPUPriority},
-		{"route", n.keeper.RunRouter},
-		{"send notifications", n.notifier.Run},
-		{"end lost sessions", n.keeper.RunSessionReaper},
-		{"return readers to a replica", n.keeper.RunReaderReturn},
-		{"move the floating address", func(ctx context.Context) error { return n.floating.RunMover(ctx, n.runner) }},
-		{"give pooled clients new defaults", n.programs.FollowRoleDefaults},
-		{"release rows", n.databases.RunXminRelease},
-		{"warm the page cache", n.warmer.Run},
-		{"keep packages", n.programs.MarkPackagesManual},
-		{"run rolling maintenance", func(ctx context.Context) error { return n.updates.Run(ctx, n.runner) }},
+		{"keep CPU priority", d.maintainCPUPriority},
+		{"route", d.keeper.RunRouter},
+		{"send notifications", d.notifier.Run},
+		{"end lost sessions", d.keeper.RunSessionReaper},
+		{"return readers to a replica", d.keeper.RunReaderReturn},
+		{"move the floating address", func(ctx context.Context) error { return d.floating.RunMover(ctx, d.runner) }},
+		{"give pooled clients new defaults", d.programs.FollowRoleDefaults},
+		{"release rows", d.databases.RunXminRelease},
+		{"warm the page cache", d.warmer.Run},
+		{"keep packages", d.programs.MarkPackagesManual},
+		{"run rolling maintenance", func(ctx context.Context) error { return d.updates.Run(ctx, d.runner) }},
 		{"watch the data directory", func(ctx context.Context) error {
-			u := n.owners.Postgres
-			return n.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})
+			u := d.owners.Postgres
+			return d.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})
 		}},
-		{"check roles", n.databases.MaintainRoles},
-		{"test clients' logins", n.databases.ProbeLogins},
+		{"check roles", d.databases.MaintainRoles},
+		{"test clients' logins", d.databases.ProbeLogins},
 		{"check replaced files",
 			func(ctx context.Context) error {
-				return n.databases.CheckReplacedFiles(ctx, n.programs.PendingRestarts)
+				return d.databases.CheckReplacedFiles(ctx, d.programs.PendingRestarts)
 			}},
-		{"check what databases need", n.databases.MonitorDependencies},
-		{"repair unlogged sequences", n.databases.RepairSequences},
-		{"refresh table statistics", n.databases.RefreshStatistics},
+		{"check what databases need", d.databases.MonitorDependencies},
+		{"repair unlogged sequences", d.databases.RepairSequences},
+		{"refresh table statistics", d.databases.RefreshStatistics},
 		{"check imports", func(ctx context.Context) error {
-			return dbimport.Monitor(ctx, n.Node, func() bool { return n.keeper.Status().Self })
+			return dbimport.Monitor(ctx, d.Node, func() bool { return d.keeper.Status().Self })
 		}},
 		{"provide the passwords of imports", func(ctx context.Context) error {
-			return dbimport.ProvidePasswords(ctx, n.Node, func() bool { return n.keeper.Status().Self })
+			return dbimport.ProvidePasswords(ctx, d.Node, func() bool { return d.keeper.Status().Self })
 		}},
-		{"limit PostgreSQL's log", n.databases.LimitLog},
-		{"manage temporary instances", n.restores.Run},
-		{"report replication gaps after a restore", n.restores.ReportGaps},
-		{"write heartbeats for backups", n.restores.RunHeartbeat},
-		{"remove what restores have moved aside", n.restores.RunFormerDataCleanup},
+		{"limit PostgreSQL's log", d.databases.LimitLog},
+		{"manage temporary instances", d.restores.Run},
+		{"report replication gaps after a restore", d.restores.ReportGaps},
+		{"write heartbeats for backups", d.restores.RunHeartbeat},
+		{"remove what restores have moved aside", d.restores.RunFormerDataCleanup},
 		{"check that backups can be restored",
-			func(ctx context.Context) error { return n.restores.RunCheckScheduler(ctx, n.runner) }},
+			func(ctx context.Context) error { return d.restores.RunCheckScheduler(ctx, d.runner) }},
 		{"carry out switchovers", func(ctx context.Context) error {
-			return switchover.RunScheduler(ctx, n.Node, n.runner, n.keeper.IsPrimary)
+			return switchover.RunScheduler(ctx, d.Node, d.runner, d.keeper.IsPrimary)
 		}},
 		{"copy the data to a former site", func(ctx context.Context) error {
-			return rolling.RunRejoin(ctx, n.Node, n.runner, n.primaryTimeline)
+			return rolling.RunRejoin(ctx, d.Node, d.runner, d.primaryTimeline)
 		}},
-		{"carry on a major upgrade", n.majorUpgrades.RunPhaseLoop},
+		{"carry on a major upgrade", d.majorUpgrades.RunPhaseLoop},
 		{"replace the CA in its last days",
-			func(ctx context.Context) error { return n.secrets.RunAutoRotation(ctx, n.runner, n.keeper.IsPrimary) }},
-		{"connect pgBackRest", n.backups.ServeChannel},
+			func(ctx context.Context) error { return d.secrets.RunAutoRotation(ctx, d.runner, d.keeper.IsPrimary) }},
+		{"connect pgBackRest", d.backups.ServeChannel},
 		{"keep free space for WAL",
-			func(ctx context.Context) error { return n.backups.RunDiskGuard(ctx, n.keeper.IsPrimary) }},
+			func(ctx context.Context) error { return d.backups.RunDiskGuard(ctx, d.keeper.IsPrimary) }},
 		{"keep copies on both disks",
-			func(ctx context.Context) error { return n.backups.RunCopyPlacement(ctx, n.keeper.IsPrimary) }},
+			func(ctx context.Context) error { return d.backups.RunCopyPlacement(ctx, d.keeper.IsPrimary) }},
 		{"store the recovery bundle",
-			func(ctx context.Context) error { return n.backups.RunBundleRefresh(ctx, n.keeper.IsPrimary) }},
-		{"make backups", func(ctx context.Context) error { return n.backups.RunScheduler(ctx, n.runner, n.keeper.IsPrimary) }},
+			func(ctx context.Context) error { return d.backups.RunBundleRefresh(ctx, d.keeper.IsPrimary) }},
+		{"make backups", func(ctx context.Context) error { return d.backups.RunScheduler(ctx, d.runner, d.keeper.IsPrimary) }},
 	}
 }
 
 // primaryTimeline returns 0 unless this node is the primary.
-func (n *Daemon) primaryTimeline() int {
-	if !n.keeper.IsPrimary() {
+func (d *Daemon) primaryTimeline() int {
+	if !d.keeper.IsPrimary() {
 		return 0
 	}
-	return n.watcher.Latest().Timeline
+	return d.watcher.Latest().Timeline
 }
 
 // Run runs the node until ctx ends or etcd has a fatal error. The reason for stopping decides whether the child processes keep
 // running: see stop.
-func (n *Daemon) Run(ctx context.Context) error {
+func (d *Daemon) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	n.cancelRun = cancel
-	unlock, err := config.LockDaemon(n.Paths)
+	d.cancelRun = cancel
+	unlock, err := config.LockDaemon(d.Paths)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if err := n.firewall.Open(ctx); err != nil {
+	if err := d.firewall.Open(ctx); err != nil {
 		return err
 	}
-	n.loadSavedState()
+	d.loadSavedState()
 	tuneRuntime(false)
 	// Apply the firewall before opening any listener.
-	n.firewall.Reconcile(ctx)
-	if n.Config.Role == cluster.RoleData {
-		n.keeper, err = gatekeeper.New(ctx, n.Node, gatekeeper.Host{
-			Log: n.opts.Log, Owners: n.owners, Watcher: n.watcher, Programs: n.programs, Holds: &n.holds,
-			BeforePromote: n.backups.RearchiveBeforePromotion, BeforeStop: n.backups.UnblockShutdown,
-			WasReplica: n.image.Replica, DistrustReason: n.hashMismatch,
-			EtcdVerified: n.hashChecked.Load, ConfigureHeartbeat: n.heartbeatConfigFunc(),
+	d.firewall.Reconcile(ctx)
+	if d.Config.Role == cluster.RoleData {
+		d.keeper, err = gatekeeper.New(ctx, d.Node, gatekeeper.Host{
+			Log: d.opts.Log, Owners: d.owners, Watcher: d.watcher, Programs: d.programs, Holds: &d.holds,
+			BeforePromote: d.backups.RearchiveBeforePromotion, BeforeStop: d.backups.UnblockShutdown,
+			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(),
+			EtcdVerified: d.etcd.IsVerified, ConfigureHeartbeat: d.heartbeatConfigFunc(),
 		})
 		if err != nil {
 			return err
 		}
-		n.keeper.Gate.SetSuperseded(n.selfFence.Following() != nil)
-		defer n.keeper.Start(ctx)()
-		defer n.floating.Start(ctx)()
-		defer n.databases.Start(ctx)()
+		d.attachTelemetry()
+		d.keeper.Gate.SetSuperseded(d.selfFence.Following() != nil)
+		defer d.keeper.Start(ctx)()
+		defer d.floating.Start(ctx)()
+		defer d.databases.Start(ctx)()
 	}
 
-	n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "pgha %s has started", api.Version)
-	n.reportPermissionRepairs()
+	d.Event(api.EventRestart, d.Config.Name, api.ActorPgha, "pgha %s has started", api.Version)
+	d.reportPermissionRepairs()
 	// Adopt the previous daemon's children before any step that can block: Patroni must not be without etcd for long.
-	n.programs.Adopt(ctx)
+	d.programs.Adopt(ctx)
 	// The unit is ready once the daemon can report its status. A missing quorum must not make systemd restart it.
 	if err := systemd.NotifyReady(); err != nil {
-		n.Log.Warn("cannot notify systemd", "err", err)
+		d.Log.Warn("cannot notify systemd", "err", err)
 	}
-	n.setWatchdogTimeout(systemd.WatchdogInterval()) // a re-exec may have changed it
+	d.setWatchdogTimeout(systemd.WatchdogInterval()) // a re-exec may have changed it
 	pingCtx, stopPing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopPing()
-	go func() { _ = n.pingWatchdog(pingCtx) }() // continues during shutdown
+	go func() { _ = d.pingWatchdog(pingCtx) }() // continues during shutdown
 	// The components outlive ctx until the switchover is done.
 	componentCtx, stopComponents := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopComponents()
@@ -473,13 +467,13 @@ func (n *Daemon) Run(ctx context.Context) error {
 		case <-runCtx.Done(): // a component failed
 		case <-ctx.Done():
 			if next := (*upgrade.Reexec)(nil); !errors.As(context.Cause(ctx), &next) {
-				reason = n.stopReason()
-				n.switchOverBeforeStop(runCtx, reason)
+				reason = d.stopReason()
+				d.switchOverBeforeStop(runCtx, reason)
 			}
 		}
 		return nil
 	})
-	for _, c := range n.components() {
+	for _, c := range d.components() {
 		group.Go(func() error {
 			if err := c.run(runCtx); err != nil {
 				return fmt.Errorf("%s: %w", c.name, err)
@@ -489,12 +483,12 @@ func (n *Daemon) Run(ctx context.Context) error {
 	}
 	err = waitForComponents(ctx, runCtx, group)
 	if next := (*upgrade.Reexec)(nil); errors.As(context.Cause(ctx), &next) {
-		return n.stopForReexec(next)
+		return d.stopForReexec(next)
 	}
 	if ctx.Err() != nil {
 		err = nil // asked to stop
 	}
-	return errors.Join(err, n.stop(ctx.Err() != nil, reason))
+	return errors.Join(err, d.stop(ctx.Err() != nil, reason))
 }
 
 // componentStopTimeout is how long the other components get to exit after one fails.
@@ -521,49 +515,46 @@ func waitForComponents(ctx, runCtx context.Context, group *errgroup.Group) error
 	}
 }
 
-func (n *Daemon) reportPermissionRepairs() {
-	for _, text := range n.permissionRepairs {
-		n.Log.Warn("corrected file mode and owner", "found", text)
-		n.Event(api.EventSecrets, n.Config.Name, api.ActorPgha, "%s: corrected", text)
+func (d *Daemon) reportPermissionRepairs() {
+	for _, text := range d.permissionRepairs {
+		d.Log.Warn("corrected file mode and owner", "found", text)
+		d.Event(api.EventSecrets, d.Config.Name, api.ActorPgha, "%s: corrected", text)
 	}
 }
 
 // loadSavedState reads the state that an earlier daemon left on disk.
-func (n *Daemon) loadSavedState() {
-	n.LoadMemberCache()
-	n.Problem(api.CodeStateCache, n.LoadKnownState())
-	n.loadHashMismatch()
+func (d *Daemon) loadSavedState() {
+	d.LoadMemberCache()
+	d.Problem(api.CodeStateCache, d.LoadKnownState())
+	d.etcd.LoadHashMismatch()
 }
 
 // stop shuts the node down in dependency order. Patroni stops first: if the switchover before the stop failed, it needs etcd to
 // release the leader key.
-func (n *Daemon) stop(requested bool, reason systemd.StopReason) error {
+func (d *Daemon) stop(requested bool, reason systemd.StopReason) error {
 	var err error
 	if !requested || reason == systemd.RestartUnit {
-		n.Event(api.EventRestart, n.Config.Name, api.ActorPgha,
+		d.Event(api.EventRestart, d.Config.Name, api.ActorPgha,
 			"pgha stops and leaves Patroni, PostgreSQL and HAProxy running for the next daemon")
-		err = errors.Join(n.keeper.ExtendLeaseForRestart(), n.programs.Detach(), n.heartbeat.Detach())
+		err = errors.Join(d.keeper.ExtendLeaseForRestart(), d.programs.Detach(), d.heartbeat.Detach())
 	} else {
 		if err := systemd.NotifyStopping(); err != nil {
-			n.Log.Warn("cannot notify systemd", "err", err)
+			d.Log.Warn("cannot notify systemd", "err", err)
 		}
-		n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "the node stops, PostgreSQL with it: %s", reason)
-		n.holds.BlockStarts()
+		d.Event(api.EventRestart, d.Config.Name, api.ActorPgha, "the node stops, PostgreSQL with it: %s", reason)
+		d.holds.BlockStarts()
 		ctx, cancel := context.WithTimeout(context.Background(), stopProcessesTimeout)
 		defer cancel()
-		err = errors.Join(n.programs.Stop(ctx), n.heartbeat.Stop(ctx))
+		err = errors.Join(d.programs.Stop(ctx), d.heartbeat.Stop(ctx))
 	}
-	err = errors.Join(err, n.FlushEvents())
-	if s := n.etcd.Load(); s != nil {
-		n.setEtcd(nil)
-		s.Stop()
-	}
-	n.Log.Info("stopped")
+	err = errors.Join(err, d.FlushEvents())
+	d.etcd.Stop()
+	d.Log.Info("stopped")
 	return err
 }
 
 // pingWatchdog pings systemd's watchdog as long as the reconciler makes progress.
-func (n *Daemon) pingWatchdog(ctx context.Context) error {
+func (d *Daemon) pingWatchdog(ctx context.Context) error {
 	interval := systemd.WatchdogInterval() / 3
 	if interval <= 0 {
 		return nil
@@ -576,15 +567,43 @@ func (n *Daemon) pingWatchdog(ctx context.Context) error {
 			return nil
 		case <-t.C:
 		}
-		n.mu.Lock()
-		stuck := time.Since(n.lastProgress) > reconcileStallTimeout
-		n.mu.Unlock()
+		d.mu.Lock()
+		stuck := time.Since(d.lastProgress) > reconcileStallTimeout
+		d.mu.Unlock()
 		if stuck {
-			n.Log.Error("the reconciler is stuck; systemd will restart pgha, while Patroni and HAProxy keep running")
+			d.Log.Error("the reconciler is stuck; systemd will restart pgha, while Patroni and HAProxy keep running")
 			continue
 		}
 		if err := systemd.NotifyWatchdog(); err != nil {
-			n.Log.Warn("cannot ping the watchdog", "err", err)
+			d.Log.Warn("cannot ping the watchdog", "err", err)
 		}
+	}
+}
+
+func (d *Daemon) attachTelemetry() {
+	d.telemetry.Attach(telemetry.Parts{
+		Log: d.opts.Log, Started: d.started, Server: d.Server, Etcd: d.etcd, SelfFence: d.selfFence, Firewall: d.firewall,
+		HostEvents: d.hostEvents, Backups: d.backups, Heartbeat: d.heartbeat, Keeper: d.keeper, Watcher: d.watcher, Databases: d.databases,
+		Programs: d.programs, Warmer: d.warmer, Floating: d.floating,
+		Reports: []func(context.Context, *api.Report){d.etcd.Feature().Report, d.reportComponents},
+	})
+}
+
+func (d *Daemon) reportComponents(_ context.Context, r *api.Report) {
+	r.Installed, r.Upgrade = d.upgrades.InstalledVersion(), d.image.Report()
+	r.Unconfirmed = d.secrets.WaitReason()
+	r.Trusted = d.secrets.TrustedCAs()
+	r.HostEvent = d.hostEvents.Current()
+	r.Conditions = append(r.Conditions, d.firewall.Conditions()...)
+	for _, role := range d.Config.Role.Roles() {
+		if b, err := d.PKI.Bundle(role); err == nil {
+			r.Certs = append(r.Certs, api.NewCertReport(role, b))
+		}
+	}
+	r.Certs = append(r.Certs, d.secrets.ServerCertReports()...)
+	r.Conditions = append(r.Conditions, api.ExpiringCertificates(r.Name, r.Certs, r.Trusted, r.At)...)
+	if d.keeper != nil {
+		r.Contact, r.Floating = d.heartbeat.Report(), d.floating.Report()
+		r.Postgres.Archive = d.backups.ArchiveReport(r.Postgres.Role == api.Primary)
 	}
 }

@@ -7,19 +7,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/node"
 )
-
-func TestDescribeQuorumWait(t *testing.T) {
-	n := newBareDaemon(config.File{})
-	if got := n.describeQuorumWait(); got != "starting this member" {
-		t.Errorf("nothing is known: %s", got)
-	}
-	n.SetWorld(node.World{Members: testMembers()})
-	if got := n.describeQuorumWait(); got != "a quorum of its voters must be up (n1, n2, w)" {
-		t.Errorf("of three: %s", got)
-	}
-}
 
 // testMembers returns two data nodes and a witness.
 func testMembers() []cluster.Member {

@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/embedded"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -38,34 +36,6 @@ type Doctor interface {
 	Diagnose(ctx context.Context, n *Daemon) (any, error)
 }
 
-var errNoEtcd = errors.New("etcd is not running")
-
-// localEtcdStatus returns the local etcd member's view of its cluster.
-func (n *Daemon) localEtcdStatus(ctx context.Context) (api.EtcdStatus, error) {
-	srv := n.etcd.Load()
-	if srv == nil {
-		return api.EtcdStatus{}, errNoEtcd
-	}
-	st, err := srv.Status(ctx)
-	if err != nil {
-		return api.EtcdStatus{}, err
-	}
-	return toAPIEtcdStatus(st), nil
-}
-
-func toAPIEtcdStatus(st embedded.Status) api.EtcdStatus {
-	s := api.EtcdStatus{
-		MemberID: st.MemberID, LeaderID: st.LeaderID, ClusterID: st.ClusterID, Learner: st.Learner,
-		Term: st.Term, Applied: st.Applied, Committed: st.Committed, DBSize: st.DBSize, DBInUse: st.DBInUse,
-		Alarms: st.Alarms, HasLeader: st.HasLeader, IsLeader: st.IsLeader, Refused: st.Refused,
-		Version: st.Version, ClusterVersion: st.ClusterVersion,
-	}
-	for _, m := range st.Members {
-		s.Members = append(s.Members, api.EtcdMember(m))
-	}
-	return s
-}
-
 // examineCache holds the last examination of this node.
 type examineCache struct {
 	mu   sync.Mutex
@@ -76,47 +46,44 @@ type examineCache struct {
 var errNoDoctor = &cluster.Error{Code: cluster.CodeUnavailable, Message: "doctor is not available in this daemon"}
 
 // Vitals returns the daemon's current state. It needs no quorum, and returns within a second or two even if a component hangs.
-func (n *Daemon) Vitals(ctx context.Context) api.Vitals {
-	w := n.World()
-	v := api.Vitals{Config: n.Config, Members: w.Members, Settings: w.Settings, JoinOpen: w.JoinOpen, Report: n.report(ctx)}
-	v.HostEvents = n.hostEvents.Source()
-	v.Notify = n.notifier.State()
+func (d *Daemon) Vitals(ctx context.Context) api.Vitals {
+	w := d.World()
+	v := api.Vitals{Config: d.Config, Members: w.Members, Settings: w.Settings, JoinOpen: w.JoinOpen, Report: d.Report(ctx)}
+	v.HostEvents = d.hostEvents.Source()
+	v.Notify = d.notifier.State()
 	for _, m := range w.View.Members {
 		v.Patroni = append(v.Patroni, m.Name)
 	}
-	if srv := n.etcd.Load(); srv != nil {
-		st, _ := srv.Status(ctx) // the report says why etcd stopped
-		v.Etcd = toAPIEtcdStatus(st)
-	}
+	v.Etcd, _ = d.etcd.MemberStatus(ctx) // the report says why etcd stopped
 	return v
 }
 
 // FirewallState inspects this node's firewall.
-func (n *Daemon) FirewallState(ctx context.Context) api.FirewallState { return n.firewall.State(ctx) }
+func (d *Daemon) FirewallState(ctx context.Context) api.FirewallState { return d.firewall.State(ctx) }
 
 // SettingsState reports how far this data node has applied the settings.
-func (n *Daemon) SettingsState(ctx context.Context) api.SettingsState {
-	return n.programs.SettingsState(ctx)
+func (d *Daemon) SettingsState(ctx context.Context) api.SettingsState {
+	return d.programs.SettingsState(ctx)
 }
 
 // InspectRepository checks the backup repository from this data node.
-func (n *Daemon) InspectRepository(ctx context.Context) api.StoreLook {
-	return n.backups.InspectRepository(ctx)
+func (d *Daemon) InspectRepository(ctx context.Context) api.StoreLook {
+	return d.backups.InspectRepository(ctx)
 }
 
 // examine collects facts about this node. Concurrent callers share one result.
-func (n *Daemon) examine(ctx context.Context, _ node.None) (json.RawMessage, error) {
-	if n.opts.Doctor == nil {
+func (d *Daemon) examine(ctx context.Context, _ node.None) (json.RawMessage, error) {
+	if d.opts.Doctor == nil {
 		return nil, errNoDoctor
 	}
-	n.examineCache.mu.Lock()
-	defer n.examineCache.mu.Unlock()
-	if n.examineCache.last != nil && time.Since(n.examineCache.at) < examineCacheTTL {
-		return n.examineCache.last, nil
+	d.examineCache.mu.Lock()
+	defer d.examineCache.mu.Unlock()
+	if d.examineCache.last != nil && time.Since(d.examineCache.at) < examineCacheTTL {
+		return d.examineCache.last, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
-	facts, err := n.opts.Doctor.Examine(ctx, n)
+	facts, err := d.opts.Doctor.Examine(ctx, d)
 	if err != nil {
 		return nil, err
 	}
@@ -125,17 +92,17 @@ func (n *Daemon) examine(ctx context.Context, _ node.None) (json.RawMessage, err
 		return nil, err
 	}
 	if ctx.Err() == nil { // do not cache a result that cancellation cut short
-		n.examineCache.last, n.examineCache.at = data, time.Now()
+		d.examineCache.last, d.examineCache.at = data, time.Now()
 	}
 	return data, nil
 }
 
 // Examinations collects diagnostics from the named nodes, or from all if none is named.
-func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examinations, error) {
-	all := n.World().Members
-	if !node.HasMember(all, n.Config.Name) { // the member list is not known yet
+func (d *Daemon) Examinations(ctx context.Context, names ...string) (api.Examinations, error) {
+	all := d.World().Members
+	if !node.HasMember(all, d.Config.Name) { // the member list is not known yet
 		all = append(slices.Clone(all),
-			cluster.Member{Name: n.Config.Name, Role: n.Config.Role, Addr: n.Config.Address, Ports: n.Config.Ports})
+			cluster.Member{Name: d.Config.Name, Role: d.Config.Role, Addr: d.Config.Address, Ports: d.Config.Ports})
 	}
 	targets := all
 	if len(names) > 0 {
@@ -151,8 +118,8 @@ func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examina
 	}
 	out := api.Examinations{Members: all, Nodes: map[string]api.Examination{}}
 	var wg sync.WaitGroup
-	wg.Go(func() { out.Status = n.Status(ctx) })
-	answers := examineTask.RunOnMembers(ctx, n.Node, targets, node.None{})
+	wg.Go(func() { out.Status = d.Status(ctx) })
+	answers := examineTask.RunOnMembers(ctx, d.Node, targets, node.None{})
 	wg.Wait()
 	for name, a := range answers {
 		e := api.Examination{Facts: a.Value}
@@ -164,16 +131,16 @@ func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examina
 	return out, nil
 }
 
-func (n *Daemon) examinationsHandler(w http.ResponseWriter, r *http.Request) {
-	all, err := n.Examinations(r.Context(), r.URL.Query()["node"]...)
+func (d *Daemon) examinationsHandler(w http.ResponseWriter, r *http.Request) {
+	all, err := d.Examinations(r.Context(), r.URL.Query()["node"]...)
 	api.Reply(w, all, err)
 }
 
-func (n *Daemon) doctorHandler(w http.ResponseWriter, r *http.Request) {
-	if n.opts.Doctor == nil {
+func (d *Daemon) doctorHandler(w http.ResponseWriter, r *http.Request) {
+	if d.opts.Doctor == nil {
 		api.Reply(w, nil, errNoDoctor)
 		return
 	}
-	report, err := n.opts.Doctor.Diagnose(r.Context(), n)
+	report, err := d.opts.Doctor.Diagnose(r.Context(), d)
 	api.Reply(w, report, err)
 }

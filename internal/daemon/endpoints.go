@@ -16,55 +16,42 @@ import (
 )
 
 // endpoints returns all endpoints of this node: for the network, and for root on the local socket.
-func (n *Daemon) endpoints() []node.Endpoint {
-	return slices.Concat(n.Server.Endpoints(), n.firewall.Endpoints(n.Node), n.members.Endpoints(), n.settings.Endpoints(),
-		n.secrets.Endpoints(), n.upgrades.Endpoints(), n.selfFence.Endpoints(), n.recovery.Endpoints(), n.restores.Endpoints(),
-		n.restores.RelayEndpoints(), n.backups.Endpoints(), []node.Endpoint{
-			node.Members.Allow("GET "+api.PathNode, n.nodeHandler),
-			node.Members.Allow("GET "+api.PathAlive, n.aliveHandler),
-			node.Anyone.Allow("GET "+api.PathHealthy, n.healthyHandler),
-			node.Readers.Allow("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
-			node.Scrapers.Allow("GET "+api.PathMetrics, n.metricsHandler),
-			node.Readers.Allow("GET "+api.PathHistory, n.historyHandler),
-			node.Readers.Allow("GET "+pathDoctor, n.doctorHandler),
-			examineTask.Endpoint(n.Node, node.Members),
-			n.keeper.Endpoint(n.Node),
-			switchover.CheckpointTask.Endpoint(n.Node, node.DataMembers),
-			programs.SettingsStateTask.Endpoint(n.Node, node.DataMembers),
-			programs.TrySettingsTask.Endpoint(n.Node, node.DataMembers),
-			n.TaskEndpoint(),
-			warm.Endpoint(n.Node),
-			n.floating.Endpoint(),
-			node.DataMembers.Allow("GET "+databases.PathFlushPosition, n.databases.ServeFlushPosition),
+func (d *Daemon) endpoints() []node.Endpoint {
+	return slices.Concat(d.Server.Endpoints(), d.firewall.Endpoints(d.Node), d.members.Endpoints(), d.settings.Endpoints(),
+		d.secrets.Endpoints(), d.upgrades.Endpoints(), d.selfFence.Endpoints(), d.recovery.Endpoints(), d.restores.Endpoints(),
+		d.restores.RelayEndpoints(), d.backups.Endpoints(), d.etcd.Feature().Endpoints, d.telemetry.Feature().Endpoints, []node.Endpoint{
+			node.Readers.Allow("GET "+pathDoctor, d.doctorHandler),
+			examineTask.Endpoint(d.Node, node.Members),
+			d.keeper.Endpoint(d.Node),
+			switchover.CheckpointTask.Endpoint(d.Node, node.DataMembers),
+			programs.SettingsStateTask.Endpoint(d.Node, node.DataMembers),
+			programs.TrySettingsTask.Endpoint(d.Node, node.DataMembers),
+			d.TaskEndpoint(),
+			warm.Endpoint(d.Node),
+			d.floating.Endpoint(),
+			node.DataMembers.Allow("GET "+databases.PathFlushPosition, d.databases.ServeFlushPosition),
 
-			node.Operator.Allow("GET /v1/status",
-				func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
-			node.Operator.Allow("GET "+api.PathNode,
-				func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.report(r.Context()), nil) }),
-			node.Operator.Allow("GET "+api.PathHistory, n.historyHandler),
-			node.Operator.Allow("POST /v1/failover", n.failoverPlanHandler),
-			node.Operator.Allow("POST /v1/operations/{kind}", n.operationHandler),
-			node.Operator.Allow("DELETE /v1/operations/{id}", n.interruptHandler),
-			node.Operator.Allow("GET "+api.PathEtcd, n.etcdHandler),
-			node.Operator.Allow("GET "+api.PathMetrics, n.metricsHandler),
-			node.Operator.Allow("GET /v1/packages", n.packagesHandler),
-			sessions.Endpoint(n.Node),
+			node.Operator.Allow("POST /v1/failover", d.failoverPlanHandler),
+			node.Operator.Allow("POST /v1/operations/{kind}", d.operationHandler),
+			node.Operator.Allow("DELETE /v1/operations/{id}", d.interruptHandler),
+			node.Operator.Allow("GET /v1/packages", d.packagesHandler),
+			sessions.Endpoint(d.Node),
 			node.Operator.Allow("GET /v1/databases", func(w http.ResponseWriter, r *http.Request) {
-				out, err := database.Databases(r.Context(), n.Node)
+				out, err := database.Databases(r.Context(), d.Node)
 				api.Reply(w, out, err)
 			}),
 			node.Operator.Allow("GET /v1/users", func(w http.ResponseWriter, r *http.Request) {
-				out, err := database.Users(r.Context(), n.Node)
+				out, err := database.Users(r.Context(), d.Node)
 				api.Reply(w, out, err)
 			}),
 			node.Operator.Allow("GET /v1/collations", func(w http.ResponseWriter, r *http.Request) {
-				out, err := reindex.List(r.Context(), n.Node)
+				out, err := reindex.List(r.Context(), d.Node)
 				api.Reply(w, out, err)
 			}),
-			node.Operator.Allow("GET "+api.PathBackups, n.backupsHandler),
-			node.Operator.Allow("GET "+api.PathNotify, n.notifier.ServeList),
-			node.Operator.Allow("GET "+pathDoctor, n.doctorHandler),
-			node.Operator.Allow("GET "+api.PathExaminations, n.examinationsHandler),
+			node.Operator.Allow("GET "+api.PathBackups, d.backupsHandler),
+			node.Operator.Allow("GET "+api.PathNotify, d.notifier.ServeList),
+			node.Operator.Allow("GET "+pathDoctor, d.doctorHandler),
+			node.Operator.Allow("GET "+api.PathExaminations, d.examinationsHandler),
 		})
 }
 

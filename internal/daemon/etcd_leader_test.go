@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/daemon/etcd"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -22,7 +23,7 @@ func TestJoinIsAnnouncedOnce(t *testing.T) {
 	}))
 	f.n.SetWorld(node.World{Members: []cluster.Member{stale}})
 	for range 3 {
-		f.must((&leaderDuties{n: f.n}).updateOwnMember(ctx, store))
+		f.must(etcd.NewLeaderDuties(f.n.etcd).UpdateOwnMember(ctx, store))
 	}
 	f.must(f.n.FlushEvents())
 	events, _, err := f.n.Events(ctx, time.Time{}, 100)

@@ -8,23 +8,23 @@ import (
 )
 
 // openHeartbeat prepares the heartbeat process, which every node has.
-func (n *Daemon) openHeartbeat() (err error) {
-	host := contact.Host{Log: n.opts.Log, Binary: n.image.Installed, OOMScoreAdj: programs.HeartbeatOOMScore()}
-	if n.Config.Role == cluster.RoleData {
+func (d *Daemon) openHeartbeat() (err error) {
+	host := contact.Host{Log: d.opts.Log, Binary: d.image.Installed, OOMScoreAdj: programs.HeartbeatOOMScore()}
+	if d.Config.Role == cluster.RoleData {
 		host.OnStatus = func(status gate.HeartbeatStatus) {
-			if n.keeper != nil { // nil until Run
-				n.keeper.Gate.SetHeartbeatStatus(status)
+			if d.keeper != nil { // nil until Run
+				d.keeper.Gate.SetHeartbeatStatus(status)
 			}
 		}
 	}
-	n.heartbeat, err = contact.New(n.Node, host)
+	d.heartbeat, err = contact.New(d.Node, host)
 	return err
 }
 
 // heartbeatConfigFunc returns the function with which the gate configures the heartbeat process, or nil if there is no such process.
-func (n *Daemon) heartbeatConfigFunc() func(gate.HeartbeatConfig) {
-	if n.heartbeat == nil {
+func (d *Daemon) heartbeatConfigFunc() func(gate.HeartbeatConfig) {
+	if d.heartbeat == nil {
 		return nil
 	}
-	return n.heartbeat.Configure
+	return d.heartbeat.Configure
 }

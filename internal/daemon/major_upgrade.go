@@ -8,10 +8,10 @@ import (
 )
 
 // majorHost returns the dependencies of PostgreSQL major upgrades.
-func (n *Daemon) majorHost() major.Host {
+func (d *Daemon) majorHost() major.Host {
 	return major.Host{
-		LocalPostgres: n.programs, Holds: &n.holds, OwnsGate: func() bool { return n.keeper.IsPrimary() },
-		UpgradeRepo: n.backups.UpgradeStanza, AllowLongPass: n.beginLongStep, Restart: n.upgrades.RestartDaemon,
-		SuspectCollations: func(ctx context.Context) ([]string, error) { return reindex.SuspectCollations(ctx, n.Node) },
+		LocalPostgres: d.programs, Holds: &d.holds, OwnsGate: func() bool { return d.keeper.IsPrimary() },
+		UpgradeRepo: d.backups.UpgradeStanza, AllowLongPass: d.beginLongStep, Restart: d.upgrades.RestartDaemon,
+		SuspectCollations: func(ctx context.Context) ([]string, error) { return reindex.SuspectCollations(ctx, d.Node) },
 	}
 }

@@ -2,12 +2,9 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
-	"pgha/api"
-	"pgha/embedded"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/member"
@@ -15,61 +12,35 @@ import (
 )
 
 // memberHost returns the dependencies of joins and removals.
-func (n *Daemon) memberHost() member.Host {
+func (d *Daemon) memberHost() member.Host {
 	return member.Host{
-		Log: n.opts.Log, CA: n.secrets.CA, References: n.collectMemberTraces,
-		Etcd: func() member.Etcd {
-			if srv := n.etcd.Load(); srv != nil {
-				return etcdMember{srv}
-			}
-			return nil
-		},
-		Admit:      func() { n.firewall.Reconcile(context.Background()) },
-		BeginLeave: n.holds.BlockStarts, AbortLeave: n.holds.UnblockStarts, IsLeaving: n.holds.StartsBlocked,
+		Log: d.opts.Log, CA: d.secrets.CA, References: d.collectMemberTraces,
+		Etcd:       d.etcd.ForMembership,
+		Admit:      func() { d.firewall.Reconcile(context.Background()) },
+		BeginLeave: d.holds.BlockStarts, AbortLeave: d.holds.UnblockStarts, IsLeaving: d.holds.StartsBlocked,
 		StopPostgres: func(ctx context.Context) error {
-			if err := n.programs.Patroni.Stop(ctx); err != nil {
+			if err := d.programs.Patroni.Stop(ctx); err != nil {
 				return fmt.Errorf("stop PostgreSQL: %w", err)
 			}
-			if err := n.programs.StopPostgres(ctx); err != nil {
+			if err := d.programs.StopPostgres(ctx); err != nil {
 				return err
 			}
-			n.programs.WaitGateClosed(ctx)
+			d.programs.WaitGateClosed(ctx)
 			return nil
 		},
-		Removal: n.selfFence.Removal, MarkRemoved: n.selfFence.MarkRemoved,
+		Removal: d.selfFence.Removal, MarkRemoved: d.selfFence.MarkRemoved,
 	}
 }
-
-// etcdMember adapts the local etcd member for package member.
-type etcdMember struct{ *embedded.Server }
-
-// Status returns the member's view of its cluster.
-func (e etcdMember) Status(ctx context.Context) (api.EtcdStatus, error) {
-	st, err := e.Server.Status(ctx)
-	return toAPIEtcdStatus(st), err
-}
-
-// AddLearner adds a non-voting member and returns all members.
-func (e etcdMember) AddLearner(ctx context.Context, peerURL string) (all []api.EtcdMember, err error) {
-	_, members, err := e.Server.AddLearner(ctx, peerURL)
-	for _, m := range members {
-		all = append(all, api.EtcdMember(m))
-	}
-	return all, err
-}
-
-// Removed reports whether the member stopped because it was removed.
-func (e etcdMember) Removed() bool { return errors.Is(e.Err(), embedded.ErrRemoved) }
 
 // collectMemberTraces lists this node's physical replication slots and HAProxy servers. Unreadable sources are skipped.
-func (n *Daemon) collectMemberTraces(ctx context.Context) member.References {
+func (d *Daemon) collectMemberTraces(ctx context.Context) member.References {
 	t := member.References{Slots: []string{}, Servers: []string{}}
-	if n.Config.Role != cluster.RoleData {
+	if d.Config.Role != cluster.RoleData {
 		return t
 	}
 	ctx, cancel := context.WithTimeout(ctx, node.PeerTimeout)
 	defer cancel()
-	if stats, err := n.programs.Runtime.ShowStat(ctx); err == nil {
+	if stats, err := d.programs.Runtime.ShowStat(ctx); err == nil {
 		for _, s := range stats {
 			isNodeBackend := s.Backend == haproxy.BackendReadWrite || s.Backend == haproxy.BackendReadOnly
 			if isNodeBackend && !slices.Contains(t.Servers, s.Server) && s.Server != "BACKEND" && s.Server != "FRONTEND" {
@@ -77,7 +48,7 @@ func (n *Daemon) collectMemberTraces(ctx context.Context) member.References {
 			}
 		}
 	}
-	c, err := n.ConnectLocalPostgres(ctx)
+	c, err := d.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return t
 	}
@@ -93,6 +64,6 @@ func (n *Daemon) collectMemberTraces(ctx context.Context) member.References {
 			t.Slots = append(t.Slots, name)
 		}
 	}
-	t.Primary = n.keeper.Status().Self
+	t.Primary = d.keeper.Status().Self
 	return t
 }

@@ -20,9 +20,11 @@ import (
 
 	"pgha/api"
 	"pgha/embedded"
+	"pgha/internal/daemon/etcd"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
+	"pgha/internal/node/install"
 	"pgha/internal/ops"
 	"pgha/internal/ops/member"
 	"pgha/internal/pg/patroni"
@@ -62,9 +64,9 @@ func newEtcdFixture(t *testing.T) etcdFixture {
 		initial[name] = m.PeerURL()
 		f.must(srv.WaitReady(ctx)) // the next member may fetch the member list from this one
 		if name == "n1" {
-			n.setEtcd(srv)
+			n.etcd.Publish(srv)
 			n.Config.Ports = m.Ports
-			f.must(n.bootstrapCluster(ctx))
+			f.must(n.etcd.Bootstrap(ctx))
 		} else {
 			f.must(mustStore(f.t, f.n).PutMember(ctx, m))
 		}
@@ -95,7 +97,7 @@ func (f etcdFixture) must(err error) {
 // newMember returns a member list entry with a free peer port.
 func (f etcdFixture) newMember(name string) cluster.Member {
 	f.t.Helper()
-	m := f.n.selfMember()
+	m := install.SelfMember(f.n.Config, f.n.State)
 	m.Name, m.Ports = name, cluster.DefaultPorts()
 	m.Ports.EtcdPeer = freeport.Next(f.t)
 	return m
@@ -277,7 +279,7 @@ func TestRemoveMemberDuringLeaderPlacement(t *testing.T) {
 				}
 			}
 			f.n.Peers.FetchReports(ctx, nodes[1:2])
-			_ = (&leaderDuties{n: f.n}).placeLeader(ctx, n1, st) // fails once n2 is removed
+			_ = etcd.NewLeaderDuties(f.n.etcd).PlaceLeader(ctx, n1, st) // fails once n2 is removed
 		}
 		return nil
 	})
@@ -300,8 +302,8 @@ func TestRemoveAbandonedJoins(t *testing.T) {
 	f.must(store.UpdateMember(f.newContext(), "n4", func(m *cluster.Member) error { m.State = cluster.StateJoining; return nil }))
 	st, err := f.servers["n1"].Status(f.newContext())
 	f.must(err)
-	d := leaderDuties{n: f.n}
-	f.must(d.removeAbandonedJoins(f.newContext(), f.servers["n1"], store, st, time.Now().Add(cluster.AbandonedJoinTimeout+time.Minute)))
+	d := etcd.NewLeaderDuties(f.n.etcd)
+	f.must(d.RemoveAbandonedJoins(f.newContext(), f.servers["n1"], store, st, time.Now().Add(cluster.AbandonedJoinTimeout+time.Minute)))
 	if got, want := f.describeMembers(), "n1 n2 n3, etcd n1 n2 n3"; got != want {
 		t.Errorf("without n4: %q, want %q", got, want)
 	}
@@ -380,6 +382,6 @@ func TestMemberLeaveAPI(t *testing.T) {
 		if got, want := f.describeMembers(), "n1 n3 n4, etcd n1 n3 n4?"; got != want {
 			t.Errorf("%s has left %q, want %q", name, got, want)
 		}
-		f.n.SetWorld(node.World{Members: []cluster.Member{f.n.selfMember()}})
+		f.n.SetWorld(node.World{Members: []cluster.Member{install.SelfMember(f.n.Config, f.n.State)}})
 	}
 }

@@ -21,18 +21,18 @@ import (
 )
 
 // operations returns all operations that an operator can request.
-func (n *Daemon) operations() []ops.Spec {
+func (d *Daemon) operations() []ops.Spec {
 	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, rolling.Operations,
-		n.firewall.Operations(), n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), sessions.Operations,
-		n.notifier.Operations(), drill.Operations, dbimport.Operations(n.programs.DatabaseCommand),
-		n.upgrades.Operations(), n.updates.Operations(), n.recovery.Operations(), n.backups.Operations(),
-		n.restores.Operations(), n.restores.TableOperations(), n.majorUpgrades.Operations())
+		d.firewall.Operations(), d.members.Operations(), d.settings.Operations(), d.secrets.Operations(), sessions.Operations,
+		d.notifier.Operations(), drill.Operations, dbimport.Operations(d.programs.DatabaseCommand),
+		d.upgrades.Operations(), d.updates.Operations(), d.recovery.Operations(), d.backups.Operations(),
+		d.restores.Operations(), d.restores.TableOperations(), d.majorUpgrades.Operations())
 }
 
 // operationHandler runs an operation and streams its steps as JSON lines.
-func (n *Daemon) operationHandler(w http.ResponseWriter, r *http.Request) {
+func (d *Daemon) operationHandler(w http.ResponseWriter, r *http.Request) {
 	var req api.OperationRequest
-	spec, findErr := n.runner.Find(r.PathValue("kind"))
+	spec, findErr := d.runner.Find(r.PathValue("kind"))
 	err := api.Read(w, r, &req)
 	if err == nil {
 		err = findErr
@@ -53,16 +53,16 @@ func (n *Daemon) operationHandler(w http.ResponseWriter, r *http.Request) {
 		_ = enc.Encode(l) // if the client is gone, the log still has it
 		_ = control.Flush()
 	}
-	n.runner.Do(r.Context(), spec, req, out)
+	d.runner.Do(r.Context(), spec, req, out)
 }
 
 // interruptHandler cancels an operation at the operator's request.
-func (n *Daemon) interruptHandler(w http.ResponseWriter, r *http.Request) {
-	api.Reply(w, struct{}{}, n.runner.Interrupt(r.PathValue("id")))
+func (d *Daemon) interruptHandler(w http.ResponseWriter, r *http.Request) {
+	api.Reply(w, struct{}{}, d.runner.Interrupt(r.PathValue("id")))
 }
 
 // failoverPlanHandler serves the plan of a failover without running it.
-func (n *Daemon) failoverPlanHandler(w http.ResponseWriter, r *http.Request) {
+func (d *Daemon) failoverPlanHandler(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
 	defer cancel()
 	var req api.FailoverRequest
@@ -70,16 +70,16 @@ func (n *Daemon) failoverPlanHandler(w http.ResponseWriter, r *http.Request) {
 		api.Reply(w, nil, err)
 		return
 	}
-	p, err := switchover.PlanFailover(ctx, n.Node, req)
+	p, err := switchover.PlanFailover(ctx, d.Node, req)
 	api.Reply(w, p, err)
 }
 
 // packagesHandler serves the package report to the CLI.
-func (n *Daemon) packagesHandler(w http.ResponseWriter, r *http.Request) {
-	if err := n.RequireDataNode("has none of these packages"); err != nil {
+func (d *Daemon) packagesHandler(w http.ResponseWriter, r *http.Request) {
+	if err := d.RequireDataNode("has none of these packages"); err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	p, err := rolling.Packages(r.Context(), n.Node)
+	p, err := rolling.Packages(r.Context(), d.Node)
 	api.Reply(w, p, err)
 }

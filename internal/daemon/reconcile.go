@@ -31,32 +31,32 @@ import (
 const reconcileStallTimeout = 2 * time.Minute
 
 // reconcileLoop reconciles the host with the cluster state, on every change and every few seconds.
-func (n *Daemon) reconcileLoop(ctx context.Context) error {
-	for n.markReconciled(); ; n.markReconciled() {
-		n.reconcile(ctx)
+func (d *Daemon) reconcileLoop(ctx context.Context) error {
+	for d.markReconciled(); ; d.markReconciled() {
+		d.reconcile(ctx)
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.Wakeups():
-		case <-time.After(n.Pacer.Interval(node.ReconcileInterval)):
+		case <-d.Wakeups():
+		case <-time.After(d.Pacer.Interval(node.ReconcileInterval)):
 		}
 	}
 }
 
-func (n *Daemon) markReconciled() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.lastReconcile = time.Now()
-	n.lastProgress = n.lastReconcile
+func (d *Daemon) markReconciled() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.lastReconcile = time.Now()
+	d.lastProgress = d.lastReconcile
 }
 
 // beginLongStep keeps the watchdog pings going during a step that is known to be slow, such as deleting terabytes, until end is called.
-func (n *Daemon) beginLongStep() (end func()) {
+func (d *Daemon) beginLongStep() (end func()) {
 	ctx, end := context.WithCancel(context.Background())
 	markProgress := func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.lastProgress = time.Now()
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.lastProgress = time.Now()
 	}
 	go func() {
 		for markProgress(); node.Sleep(ctx, reconcileStallTimeout/4); markProgress() {
@@ -66,48 +66,48 @@ func (n *Daemon) beginLongStep() (end func()) {
 }
 
 // reconcile runs one pass. A failed step is reported in status and retried in the next pass; it never blocks the other steps.
-func (n *Daemon) reconcile(ctx context.Context) {
-	if !n.selfFence.CanServe() {
-		n.firewall.Reconcile(ctx)
+func (d *Daemon) reconcile(ctx context.Context) {
+	if !d.selfFence.CanServe() {
+		d.firewall.Reconcile(ctx)
 		return // this node is out of service
 	}
-	w, err := n.observe(ctx)
-	n.recordObserveResult(err)
+	w, err := d.observe(ctx)
+	d.recordObserveResult(err)
 	if len(w.Members) == 0 {
 		return // nothing known yet: leave the host as it is
 	}
-	n.runSteps(ctx, n.commonSteps(ctx, w))
-	if n.Config.Role != cluster.RoleData {
+	d.runSteps(ctx, d.commonSteps(ctx, w))
+	if d.Config.Role != cluster.RoleData {
 		if err == nil {
-			n.SetWaitReason("")
+			d.SetWaitReason("")
 		}
-		n.ProblemContext(ctx, api.CodeRotation, n.secrets.ConfirmRotation(ctx, w))
+		d.ProblemContext(ctx, api.CodeRotation, d.secrets.ConfirmRotation(ctx, w))
 		return
 	}
-	failed := n.runSteps(ctx, n.dataSteps(ctx, w))
-	n.recorder.recordChildRestarts(n)
-	n.programs.MarkSettingsApplied(w)
+	failed := d.runSteps(ctx, d.dataSteps(ctx, w))
+	d.telemetry.RecordChildRestarts()
+	d.programs.MarkSettingsApplied(w)
 	if !slices.Contains(failed, api.CodeHAProxyConfiguration) {
-		n.majorUpgrades.MarkReconciled(w)
+		d.majorUpgrades.MarkReconciled(w)
 	}
 }
 
 // observe reads the World through the local etcd member. pgha's own keys need a quorum, and keep their last values without one.
 // Any write triggers the next pass.
-func (n *Daemon) observe(ctx context.Context) (node.World, error) {
-	w := n.World()
+func (d *Daemon) observe(ctx context.Context) (node.World, error) {
+	w := d.World()
 	w.ViewFresh = false
-	store, err := n.Store()
-	srv := n.etcd.Load()
+	store, err := d.Store()
+	srv := d.etcd.Server()
 	if err != nil || srv == nil {
-		return n.observeWithoutEtcd(w)
+		return d.observeWithoutEtcd(w)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	err = func() error {
 		generation := store.Prefix() + selffence.KeyGeneration
 		store, err := store.View(ctx, switchover.KeySchedule, backup.KeySettings, backup.KeyStatus, notify.Key,
-			check.Key, restore.KeyState, ops.KeyMajor, updates.KeyRun, node.KeyMovingTo, generation, n.GateKey())
+			check.Key, restore.KeyState, ops.KeyMajor, updates.KeyRun, node.KeyMovingTo, generation, d.GateKey())
 		if err != nil {
 			return err
 		}
@@ -118,7 +118,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 		if w.Generation, err = store.Bytes(ctx, generation); err != nil {
 			return err
 		}
-		if w.Record, err = store.Bytes(ctx, n.GateKey()); err != nil {
+		if w.Record, err = store.Bytes(ctx, d.GateKey()); err != nil {
 			return err
 		}
 		movingTo, err := store.Bytes(ctx, store.Prefix()+node.KeyMovingTo)
@@ -144,7 +144,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			}
 		}
 		w.JoinOpen = w.Tokens > 0
-		if g := n.selfFence.Generation(); g.Number != 0 { // a witness could change the site in the settings
+		if g := d.selfFence.Generation(); g.Number != 0 { // a witness could change the site in the settings
 			settings.Site = g.Site
 		}
 		w.Members, w.Settings, w.SettingsRev = members, settings, rev
@@ -152,8 +152,8 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
-			n.backups.Refresh, check.Load, n.restores.LoadState, n.notifier.LoadTargets, n.updates.LoadState,
-			n.majorUpgrades.LoadState, n.readSecrets, n.secrets.ReadRotationState,
+			d.backups.Refresh, check.Load, d.restores.LoadState, d.notifier.LoadTargets, d.updates.LoadState,
+			d.majorUpgrades.LoadState, d.readSecrets, d.secrets.ReadRotationState,
 		} {
 			if err := read(ctx, store, &w); err != nil {
 				return err
@@ -162,39 +162,39 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 		if w.Credentials, w.Forged, err = store.Credentials(ctx); err != nil {
 			return err
 		}
-		if w.View, err = n.readPatroniView(ctx, srv.Client()); err != nil {
+		if w.View, err = d.readPatroniView(ctx, srv.Client()); err != nil {
 			return err
 		}
 		w.ViewFresh, w.ViewReadAt = true, time.Now()
 		return nil
 	}()
 	if err != nil {
-		w, saveErr := n.observeWithoutEtcd(w)
+		w, saveErr := d.observeWithoutEtcd(w)
 		return w, errors.Join(err, saveErr)
 	}
-	err = n.SaveMemberCache(w)
-	n.SetWorld(w)
+	err = d.SaveMemberCache(w)
+	d.SetWorld(w)
 	return w, err
 }
 
 // observeWithoutEtcd publishes the last World, with a peer's member list if that is newer.
-func (n *Daemon) observeWithoutEtcd(w node.World) (node.World, error) {
+func (d *Daemon) observeWithoutEtcd(w node.World) (node.World, error) {
 	var err error
-	if members := n.selfFence.ReportedMembers(); members != nil {
+	if members := d.selfFence.ReportedMembers(); members != nil {
 		w.Members = members
-		err = n.SaveMemberCache(w)
+		err = d.SaveMemberCache(w)
 	}
-	n.SetWorld(w)
+	d.SetWorld(w)
 	return w, err
 }
 
 // readPatroniView reads Patroni's keys from the local member.
-func (n *Daemon) readPatroniView(ctx context.Context, c *clientv3.Client) (patroni.ClusterView, error) {
-	got, err := c.Get(ctx, patroni.Prefix(n.Config.Cluster), clientv3.WithPrefix(), clientv3.WithSerializable())
+func (d *Daemon) readPatroniView(ctx context.Context, c *clientv3.Client) (patroni.ClusterView, error) {
+	got, err := c.Get(ctx, patroni.Prefix(d.Config.Cluster), clientv3.WithPrefix(), clientv3.WithSerializable())
 	if err != nil {
 		return patroni.ClusterView{}, fmt.Errorf("read Patroni's keys: %w", err)
 	}
-	return n.ParsePatroniView(got.Kvs)
+	return d.ParsePatroniView(got.Kvs)
 }
 
 // unverifiedMembersError names the members that are listed as data nodes without a data node's signature.
@@ -213,14 +213,9 @@ func unverifiedMembersError(members []cluster.Member) error {
 		strings.Join(names, " and "))
 }
 
-// rejectAllHBARule returns the operator's pg_hba.conf rule that rejects all clients, or "".
-func rejectAllHBARule(w node.World) string {
-	return patroni.FindLockoutRule(w.Settings.HBA, w.DataAddrs())
-}
-
 // hbaLockoutError describes a rule that rejects all clients, and how to remove it.
 func hbaLockoutError(w node.World) error {
-	rule := rejectAllHBARule(w)
+	rule := w.LockoutRule()
 	if rule == "" {
 		return nil
 	}
@@ -229,48 +224,48 @@ func hbaLockoutError(w node.World) error {
 }
 
 // recordObserveResult reports repeated failures to read the cluster state. One failed pass is normal when etcd's leader changes.
-func (n *Daemon) recordObserveResult(err error) {
-	n.mu.Lock()
-	n.readFailures++
+func (d *Daemon) recordObserveResult(err error) {
+	d.mu.Lock()
+	d.readFailures++
 	if err == nil {
-		n.readFailures = 0
+		d.readFailures = 0
 	}
-	report := err == nil || n.readFailures > 2
-	n.mu.Unlock()
+	report := err == nil || d.readFailures > 2
+	d.mu.Unlock()
 	if report {
-		n.Problem(api.CodeClusterState, err)
+		d.Problem(api.CodeClusterState, err)
 	}
 }
 
 // readSecrets reads the secrets from etcd and updates the copy on disk. A witness has none.
-func (n *Daemon) readSecrets(ctx context.Context, store *cluster.Reader, w *node.World) error {
-	if n.EncryptionKey == nil {
+func (d *Daemon) readSecrets(ctx context.Context, store *cluster.Reader, w *node.World) error {
+	if d.EncryptionKey == nil {
 		return nil
 	}
 	encrypted, err := store.EncryptedSecrets(ctx)
 	if err != nil {
 		return err
 	}
-	secrets, err := cluster.DecryptSecrets(*n.EncryptionKey, n.State.ClusterID, encrypted)
+	secrets, err := cluster.DecryptSecrets(*d.EncryptionKey, d.State.ClusterID, encrypted)
 	if err != nil {
 		return err
 	}
 	w.Secrets = &secrets
-	if err := n.writeStatsPassword(secrets.StatsPage); err != nil {
+	if err := d.writeStatsPassword(secrets.StatsPage); err != nil {
 		return err
 	}
-	old, err := os.ReadFile(n.Paths.Secrets())
+	old, err := os.ReadFile(d.Paths.Secrets())
 	if err == nil && string(old) == string(encrypted) {
 		return nil
 	}
-	return fsx.WriteFile(n.Paths.Secrets(), encrypted, 0o600, fsx.KeepOwner, fsx.KeepOwner)
+	return fsx.WriteFile(d.Paths.Secrets(), encrypted, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }
 
 // writeStatsPassword saves the status page's password for root. It is never printed.
-func (n *Daemon) writeStatsPassword(password string) error {
-	old, err := os.ReadFile(n.Paths.StatsPassword())
+func (d *Daemon) writeStatsPassword(password string) error {
+	old, err := os.ReadFile(d.Paths.StatsPassword())
 	if err == nil && string(old) == password+"\n" {
 		return nil
 	}
-	return fsx.WriteFile(n.Paths.StatsPassword(), []byte(password+"\n"), 0o600, fsx.KeepOwner, fsx.KeepOwner)
+	return fsx.WriteFile(d.Paths.StatsPassword(), []byte(password+"\n"), 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }

@@ -20,45 +20,45 @@ type reconcileStep struct {
 }
 
 // commonSteps returns the steps of every node, in order.
-func (n *Daemon) commonSteps(ctx context.Context, w node.World) []reconcileStep {
+func (d *Daemon) commonSteps(ctx context.Context, w node.World) []reconcileStep {
 	return []reconcileStep{
-		{part: api.CodeFirewall, appliesSettings: true, run: func() error { return n.firewall.Enforce(ctx) }},
+		{part: api.CodeFirewall, appliesSettings: true, run: func() error { return d.firewall.Enforce(ctx) }},
 		{part: api.CodeMemberRoles, run: func() error { return unverifiedMembersError(w.Members) }},
 		{part: api.CodeCredentials, run: func() error { return server.ForgedCredentialsError(w.Forged) }},
-		{part: api.CodeGeneration, run: func() error { return n.selfFence.Reconcile(w) }},
-		{part: api.CodeCA, run: func() error { return n.secrets.ApplyCA(w) }},
-		{part: api.CodeCertificates, appliesSettings: true, run: func() error { return n.secrets.Renew(ctx, w) }},
+		{part: api.CodeGeneration, run: func() error { return d.selfFence.Reconcile(w) }},
+		{part: api.CodeCA, run: func() error { return d.secrets.ApplyCA(w) }},
+		{part: api.CodeCertificates, appliesSettings: true, run: func() error { return d.secrets.Renew(ctx, w) }},
 	}
 }
 
 // dataSteps returns the additional steps of a data node, in order.
-func (n *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
+func (d *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 	return []reconcileStep{
 		{part: api.CodeHBA, run: func() error { return hbaLockoutError(w) }},
-		{part: api.CodeServerCert, run: func() error { return n.secrets.WriteServerCert(w, time.Now()) }},
-		{part: api.CodePooler, appliesSettings: true, run: func() error { return n.programs.ReconcilePooler(ctx, w) }},
-		{part: api.CodePoolerQueue, run: func() error { return n.programs.CheckPoolerQueues(ctx) }},
-		{part: api.CodeBackups, run: func() error { return n.backups.Reconcile(ctx) }},  // before PostgreSQL gets its archive_command
-		{part: api.CodeRestore, run: func() error { return n.restores.Reconcile(ctx) }}, // before Patroni starts
-		{part: api.CodeMajorUpgradeNode, run: func() error { return n.majorUpgrades.Reconcile(ctx) }},
-		{part: api.CodePatroniConfiguration, appliesSettings: true, run: func() error { return n.programs.ReconcilePatroni(ctx, w) }},
-		{part: api.CodeHAProxyConfiguration, appliesSettings: true, run: func() error { return n.programs.ReconcileHAProxy(ctx, w) }},
-		{part: api.CodePoolerStop, run: func() error { return n.programs.RemoveDisabledPooler(ctx, w) }},
+		{part: api.CodeServerCert, run: func() error { return d.secrets.WriteServerCert(w, time.Now()) }},
+		{part: api.CodePooler, appliesSettings: true, run: func() error { return d.programs.ReconcilePooler(ctx, w) }},
+		{part: api.CodePoolerQueue, run: func() error { return d.programs.CheckPoolerQueues(ctx) }},
+		{part: api.CodeBackups, run: func() error { return d.backups.Reconcile(ctx) }},  // before PostgreSQL gets its archive_command
+		{part: api.CodeRestore, run: func() error { return d.restores.Reconcile(ctx) }}, // before Patroni starts
+		{part: api.CodeMajorUpgradeNode, run: func() error { return d.majorUpgrades.Reconcile(ctx) }},
+		{part: api.CodePatroniConfiguration, appliesSettings: true, run: func() error { return d.programs.ReconcilePatroni(ctx, w) }},
+		{part: api.CodeHAProxyConfiguration, appliesSettings: true, run: func() error { return d.programs.ReconcileHAProxy(ctx, w) }},
+		{part: api.CodePoolerStop, run: func() error { return d.programs.RemoveDisabledPooler(ctx, w) }},
 		{
 			part: api.CodeRotation, requires: []api.Code{api.CodePatroniConfiguration, api.CodeHAProxyConfiguration},
-			run: func() error { return n.secrets.ConfirmRotation(ctx, w) },
+			run: func() error { return d.secrets.ConfirmRotation(ctx, w) },
 		},
 		{
 			part: api.CodeServerCertReload, requires: []api.Code{api.CodeServerCert, api.CodePatroniConfiguration},
-			run: func() error { return n.secrets.LoadServerCert(ctx, w) },
+			run: func() error { return d.secrets.LoadServerCert(ctx, w) },
 		},
-		{part: api.CodeSharedSecrets, run: func() error { return n.members.PublishInitTokens(ctx, w) }},
-		{part: api.CodeGate, appliesSettings: true, run: func() error { return n.keeper.Reconcile(ctx, w) }},
+		{part: api.CodeSharedSecrets, run: func() error { return d.members.PublishInitTokens(ctx, w) }},
+		{part: api.CodeGate, appliesSettings: true, run: func() error { return d.keeper.Reconcile(ctx, w) }},
 	}
 }
 
 // runSteps runs the steps in order, records each result and returns the failed parts. A skipped step keeps its last result.
-func (n *Daemon) runSteps(ctx context.Context, steps []reconcileStep) (failed []api.Code) {
+func (d *Daemon) runSteps(ctx context.Context, steps []reconcileStep) (failed []api.Code) {
 	for _, step := range steps {
 		if slices.ContainsFunc(step.requires, func(part api.Code) bool { return slices.Contains(failed, part) }) {
 			continue
@@ -67,15 +67,15 @@ func (n *Daemon) runSteps(ctx context.Context, steps []reconcileStep) (failed []
 		if err != nil {
 			failed = append(failed, step.part)
 		}
-		n.ProblemContext(ctx, step.part, err)
+		d.ProblemContext(ctx, step.part, err)
 	}
 	return failed
 }
 
 // settingsParts returns the parts that apply the cluster's settings.
-func (n *Daemon) settingsParts() (parts []api.Code) {
+func (d *Daemon) settingsParts() (parts []api.Code) {
 	ctx, w := context.Background(), node.World{} // no step runs
-	for _, step := range append(n.commonSteps(ctx, w), n.dataSteps(ctx, w)...) {
+	for _, step := range append(d.commonSteps(ctx, w), d.dataSteps(ctx, w)...) {
 		if step.appliesSettings {
 			parts = append(parts, step.part)
 		}

@@ -8,20 +8,20 @@ import (
 )
 
 // restoreHost returns the dependencies of restores and point-in-time recovery.
-func (n *Daemon) restoreHost() restore.Host {
+func (d *Daemon) restoreHost() restore.Host {
 	return restore.Host{
 		Engine: func() restore.Engine {
-			if _, err := os.Stat(n.Paths.BackupConf()); err != nil {
+			if _, err := os.Stat(d.Paths.BackupConf()); err != nil {
 				return nil // backups are off
 			}
-			return n.backups.LocalFirstReader(pgbackrest.Runner{Config: n.Paths.BackupConf(), Command: n.programs.DatabaseCommand})
+			return d.backups.LocalFirstReader(pgbackrest.Runner{Config: d.Paths.BackupConf(), Command: d.programs.DatabaseCommand})
 		},
 		FormerEngines: func() (engines []restore.Engine) {
-			for _, repository := range n.backups.FormerRepositories() {
+			for _, repository := range d.backups.FormerRepositories() {
 				engines = append(engines, repository)
 			}
 			return engines
 		},
-		LocalPostgres: n.programs, Holds: &n.holds, OwnsGate: func() bool { return n.keeper.IsPrimary() },
+		LocalPostgres: d.programs, Holds: &d.holds, OwnsGate: func() bool { return d.keeper.IsPrimary() },
 	}
 }

@@ -1,28 +1,23 @@
 package daemon
 
-import (
-	"context"
-	"time"
-
-	"pgha/internal/node/selffence"
-)
+import "pgha/internal/node/selffence"
 
 // selfFenceHost returns the hooks that take this node out of service.
-func (n *Daemon) selfFenceHost() selffence.Host {
+func (d *Daemon) selfFenceHost() selffence.Host {
 	return selffence.Host{
-		Holds: &n.holds, Programs: n.programs, Position: n.walPosition,
+		Holds: &d.holds, Programs: d.programs, Position: d.walPosition,
 		FenceGate: func(reason string) {
-			if n.keeper != nil {
-				n.keeper.Gate.Fence(reason)
+			if d.keeper != nil {
+				d.keeper.Gate.Fence(reason)
 			}
 		},
 		SupersedeGate: func(superseded bool) {
-			if n.keeper != nil {
-				n.keeper.Gate.SetSuperseded(superseded)
+			if d.keeper != nil {
+				d.keeper.Gate.SetSuperseded(superseded)
 			}
 		},
 		StopEtcd: func() {
-			if srv := n.etcd.Load(); srv != nil {
+			if srv := d.etcd.Server(); srv != nil {
 				srv.Stop()
 			}
 		},
@@ -30,19 +25,10 @@ func (n *Daemon) selfFenceHost() selffence.Host {
 }
 
 // walPosition returns the end of this node's WAL, or 0 if unknown.
-func (n *Daemon) walPosition() uint64 {
-	if n.watcher == nil {
+func (d *Daemon) walPosition() uint64 {
+	if d.watcher == nil {
 		return 0
 	}
-	p := n.watcher.Latest()
+	p := d.watcher.Latest()
 	return max(p.ReceivedLSN, p.WriteLSN)
-}
-
-// followGeneration makes one attempt to join g, while the local etcd member is stopped.
-func (n *Daemon) followGeneration(ctx context.Context, g selffence.Generation) {
-	n.SetEtcdState("joining a new generation")
-	if err := n.recovery.Follow(ctx, g); err != nil {
-		n.SetEtcdState(err.Error())
-		n.waitBeforeEtcdRetry(ctx, time.Second)
-	}
 }

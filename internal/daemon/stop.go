@@ -35,8 +35,8 @@ func decideStop(self string, o switchover.Observation) (target, reason string) {
 }
 
 // stopReason asks systemd why the daemon is being stopped.
-func (n *Daemon) stopReason() systemd.StopReason {
-	if n.opts.Foreground {
+func (d *Daemon) stopReason() systemd.StopReason {
+	if d.opts.Foreground {
 		return systemd.StopUnit
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -46,29 +46,29 @@ func (n *Daemon) stopReason() systemd.StopReason {
 
 // switchOverBeforeStop switches over while all components still run, if PostgreSQL is going to stop with the node. It is best
 // effort: a failure is reported, and the node stops anyway.
-func (n *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopReason) {
-	if n.keeper == nil || reason == systemd.RestartUnit || n.holds.StartsBlocked() || !n.keeper.Status().Self {
+func (d *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopReason) {
+	if d.keeper == nil || reason == systemd.RestartUnit || d.holds.StartsBlocked() || !d.keeper.Status().Self {
 		return
 	}
-	err := stepDown(ctx, n.databases.Checkpoint, func(ctx context.Context) error {
-		o, _, err := switchover.Observe(ctx, n.Node)
+	err := stepDown(ctx, d.databases.Checkpoint, func(ctx context.Context) error {
+		o, _, err := switchover.Observe(ctx, d.Node)
 		if err != nil {
 			return err
 		}
-		target, blocker := decideStop(n.Config.Name, o)
+		target, blocker := decideStop(d.Config.Name, o)
 		switch {
 		case blocker != "":
 			return errors.New(blocker)
 		case target == "":
 			return nil
 		}
-		n.Event(api.EventRole, n.Config.Name, api.ActorPgha, "the node is stopping (%s): handing the primary over to %s first",
+		d.Event(api.EventRole, d.Config.Name, api.ActorPgha, "the node is stopping (%s): handing the primary over to %s first",
 			reason, target)
-		_, err = switchover.Execute(ctx, n.Node, ops.NewLogReporter(n.Log, "switchover before the stop"), target, false)
+		_, err = switchover.Execute(ctx, d.Node, ops.NewLogReporter(d.Log, "switchover before the stop"), target, false)
 		return err
 	})
 	if err != nil {
-		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, "the node stops (%s) as the primary without having switched over: %v",
+		d.Event(api.EventFault, d.Config.Name, api.ActorPgha, "the node stops (%s) as the primary without having switched over: %v",
 			reason, err)
 	}
 }

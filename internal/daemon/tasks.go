@@ -15,66 +15,66 @@ import (
 )
 
 // registerTasks registers the handlers of the tasks that data nodes send each other.
-func (n *Daemon) registerTasks() {
-	contact.RegisterTasks(n.Node)
-	drill.RegisterTasks(n.Node)
-	settings.RegisterFloatingTasks(n.Node)
-	n.hostEvents.RegisterTasks()
-	n.notifier.RegisterTasks()
-	restart.ReloadTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
-		return none, n.programs.Reload(ctx)
+func (d *Daemon) registerTasks() {
+	contact.RegisterTasks(d.Node)
+	drill.RegisterTasks(d.Node)
+	settings.RegisterFloatingTasks(d.Node)
+	d.hostEvents.RegisterTasks()
+	d.notifier.RegisterTasks()
+	restart.ReloadTask.Register(d.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+		return none, d.programs.Reload(ctx)
 	})
-	restart.RestartTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+	restart.RestartTask.Register(d.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		// Notify the gate first: a primary that stops unexpectedly causes an immediate failover.
-		defer n.holds.BeginRestart()()
-		return none, n.databases.Restart(ctx)
+		defer d.holds.BeginRestart()()
+		return none, d.databases.Restart(ctx)
 	})
-	restart.RestartProcessesTask.Register(n.Node, func(ctx context.Context, _ node.None) (out restart.RestartedProcesses, err error) {
-		out.Parts, err = n.programs.RestartOutdated(ctx)
+	restart.RestartProcessesTask.Register(d.Node, func(ctx context.Context, _ node.None) (out restart.RestartedProcesses, err error) {
+		out.Parts, err = d.programs.RestartOutdated(ctx)
 		return out, err
 	})
-	rolling.PackagesTask.Register(n.Node,
-		func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return n.programs.Packages(ctx) })
-	rolling.UpgradePackagesTask.Register(n.Node, func(ctx context.Context, _ node.None) (out rolling.UpgradedPackages, err error) {
-		out.Changed, err = n.programs.UpgradePackages(ctx)
+	rolling.PackagesTask.Register(d.Node,
+		func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return d.programs.Packages(ctx) })
+	rolling.UpgradePackagesTask.Register(d.Node, func(ctx context.Context, _ node.None) (out rolling.UpgradedPackages, err error) {
+		out.Changed, err = d.programs.UpgradePackages(ctx)
 		return out, err
 	})
-	rolling.SetAsideTask.Register(n.Node, func(ctx context.Context, in rolling.SetAsideRequest) (out rolling.SetAsideResult, err error) {
-		out.Path, err = n.programs.SetAside(ctx, in.Bytes, in.Primary)
+	rolling.SetAsideTask.Register(d.Node, func(ctx context.Context, in rolling.SetAsideRequest) (out rolling.SetAsideResult, err error) {
+		out.Path, err = d.programs.SetAside(ctx, in.Bytes, in.Primary)
 		return out, err
 	})
-	rolling.DiscardTask.Register(n.Node, func(ctx context.Context, in rolling.DiscardRequest) (none node.None, err error) {
-		return none, n.programs.Discard(ctx, in.Primary)
+	rolling.DiscardTask.Register(d.Node, func(ctx context.Context, in rolling.DiscardRequest) (none node.None, err error) {
+		return none, d.programs.Discard(ctx, in.Primary)
 	})
-	switchover.CheckpointTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+	switchover.CheckpointTask.Register(d.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		ctx, cancel := context.WithTimeout(ctx, switchover.CheckpointTimeout)
 		defer cancel()
-		return none, n.databases.Checkpoint(ctx)
+		return none, d.databases.Checkpoint(ctx)
 	})
-	switchover.HoldTask.Register(n.Node, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
-		return n.keeper.PrepareStop(ctx, req, n.floating.Sync)
+	switchover.HoldTask.Register(d.Node, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
+		return d.keeper.PrepareStop(ctx, req, d.floating.Sync)
 	})
-	switchover.HoldNoticeTask.Register(n.Node, func(_ context.Context, notice switchover.HoldNotice) (node.None, error) {
-		n.keeper.RecordHold(notice)
+	switchover.HoldNoticeTask.Register(d.Node, func(_ context.Context, notice switchover.HoldNotice) (node.None, error) {
+		d.keeper.RecordHold(notice)
 		return node.None{}, nil
 	})
-	switchover.CatchUpTask.Register(n.Node, func(ctx context.Context, req switchover.CatchUpRequest) (switchover.CatchUpResult, error) {
-		return n.keeper.CatchUp(ctx, req)
+	switchover.CatchUpTask.Register(d.Node, func(ctx context.Context, req switchover.CatchUpRequest) (switchover.CatchUpResult, error) {
+		return d.keeper.CatchUp(ctx, req)
 	})
-	switchover.ReleaseTask.Register(n.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) {
-		return n.keeper.ReleaseHold(ctx)
+	switchover.ReleaseTask.Register(d.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) {
+		return d.keeper.ReleaseHold(ctx)
 	})
-	settings.PreparePoolerTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
-		return none, n.programs.PreparePooler(ctx)
+	settings.PreparePoolerTask.Register(d.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+		return none, d.programs.PreparePooler(ctx)
 	})
-	sessions.RegisterTasks(n.Node, n.borrowStatsConn)
-	examineTask.Register(n.Node, n.examine)
-	n.firewall.RegisterTasks()
-	n.secrets.RegisterTasks()
-	n.programs.RegisterTasks(n.Node)
-	n.updates.RegisterTasks()
-	n.backups.RegisterTasks()
-	n.restores.Serve()
-	n.restores.ServeTables()
-	n.majorUpgrades.Serve()
+	sessions.RegisterTasks(d.Node, d.telemetry.BorrowStatsConn)
+	examineTask.Register(d.Node, d.examine)
+	d.firewall.RegisterTasks()
+	d.secrets.RegisterTasks()
+	d.programs.RegisterTasks(d.Node)
+	d.updates.RegisterTasks()
+	d.backups.RegisterTasks()
+	d.restores.Serve()
+	d.restores.ServeTables()
+	d.majorUpgrades.Serve()
 }

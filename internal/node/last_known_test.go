@@ -10,7 +10,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/gate"
-	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
 )
@@ -52,42 +51,6 @@ func TestEvaluateCoverage(t *testing.T) {
 			}
 			if !tc.known.At.IsZero() && !strings.Contains(h.Text, at.Local().Format(time.DateTime)) {
 				t.Errorf("it does not say of when this is: %s", h.Text)
-			}
-		})
-	}
-}
-
-func TestQuorumLossAdvice(t *testing.T) {
-	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData},
-		{Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
-	k := KnownState{At: time.Unix(1, 0), Record: &gate.Record{Owner: "n1", LastOpened: "n1"},
-		Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}
-	for _, tc := range []struct {
-		name      string
-		self      string
-		role      cluster.NodeRole
-		reachable []string
-		want      []string
-		notWant   string
-	}{
-		{"alone", "n2", cluster.RoleData, []string{"n2"},
-			[]string{"start n1 or w", "synchronous replica of n1", "pgha recover quorum", "n1 and w are lost for good"}, ""},
-		{"with somebody else", "n2", cluster.RoleData, []string{"n2", "w"}, []string{"start n1:"}, "recover quorum"},
-		{"a witness", "w", cluster.RoleWitness, []string{"w"}, []string{"start n1 or n2", "this witness has no data"}, "synchronous"},
-		{"all data nodes lost", "w", cluster.RoleWitness, []string{"w"},
-			[]string{"pgha init --restore-file", "pgha help disaster-recovery"}, ""},
-		{"one data node lost", "w", cluster.RoleWitness, []string{"w", "n2"}, []string{"start n1:"}, "--restore-file"},
-		{"everybody is there", "n2", cluster.RoleData, []string{"n1", "n2", "w"}, nil, "start"},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			got := strings.Join(quorumLossAdvice(tc.self, tc.role, members, tc.reachable, k), "\n")
-			for _, w := range tc.want {
-				if !strings.Contains(got, w) {
-					t.Errorf("%q is not said: %s", w, got)
-				}
-			}
-			if tc.notWant != "" && strings.Contains(got, tc.notWant) {
-				t.Errorf("%q is said: %s", tc.notWant, got)
 			}
 		})
 	}

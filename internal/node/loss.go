@@ -105,8 +105,8 @@ func (a LossAnalysis) reachableInActiveSite() (names []string) {
 	return names
 }
 
-// alternativeToFailover is [LossAnalysis.Alternative] for the node that pgha failover would choose.
-func (a LossAnalysis) alternativeToFailover() string {
+// AlternativeToFailover is [LossAnalysis.Alternative] for the node that pgha failover would choose.
+func (a LossAnalysis) AlternativeToFailover() string {
 	local := slices.DeleteFunc(slices.Clone(a.members),
 		func(m api.MemberStatus) bool { return m.Role != cluster.RoleData || !m.Reachable || m.Remote })
 	if len(local) == 0 {
@@ -116,15 +116,4 @@ func (a LossAnalysis) alternativeToFailover() string {
 		return cmp.Or(compareBools(x.Unfit("") == "", y.Unfit("") == ""), a.compareData(x, y))
 	})
 	return a.Alternative(choice.Name)
-}
-
-// lossAnalysis analyzes the observed members.
-func (o observation) lossAnalysis() LossAnalysis {
-	sync := gate.Sync{Leader: cmp.Or(o.syncLeader, o.lastPrimary), Strict: o.strictCopies}
-	for _, m := range o.members {
-		if m.Sync {
-			sync.Standbys = append(sync.Standbys, m.Name)
-		}
-	}
-	return AnalyzeLoss(gate.NewCommits(gate.Record{LastOpened: o.lastPrimary}, sync, o.async), o.members)
 }

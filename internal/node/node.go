@@ -61,8 +61,8 @@ type Node struct {
 type Host struct {
 	// Report returns this node's report. It needs no quorum and no peer.
 	Report func(context.Context) api.Report
-	// OutOfService returns the status of a node that must no longer serve, or nil.
-	OutOfService func() *api.Status
+	// Status returns the cluster's status.
+	Status func(context.Context) api.Status
 	// Etcd returns the local etcd member's status.
 	Etcd func(context.Context) (api.EtcdStatus, error)
 	// Generation returns the cluster's generation number, or 0 if unknown.
@@ -79,7 +79,7 @@ func New(paths config.Paths, cfg config.File, state config.State, log *slog.Logg
 		tasks: map[string]taskHandler{}, problems: map[string]problem{}, admitted: map[string]admission{},
 		patroniClients: map[[3]string]*patroni.Client{},
 	}
-	n.Peers.n, n.Peers.last, n.Peers.deltaBase, n.Peers.unreachable = n, map[string]api.Report{}, map[string]api.Recent{}, map[string]bool{}
+	n.Peers = Peers{n: n, last: map[string]api.Report{}, deltaBase: map[string]api.Recent{}, unreachable: map[string]bool{}}
 	n.Pacer.MarkActive()
 	return n
 }
@@ -218,6 +218,12 @@ func (n *Node) Wakeups() <-chan struct{} { return n.wake }
 
 // Report returns this node's report. It needs no quorum and no peer.
 func (n *Node) Report(ctx context.Context) api.Report { return n.host.Report(ctx) }
+
+// Status fetches every member's report and evaluates the cluster's health.
+func (n *Node) Status(ctx context.Context) api.Status { return n.host.Status(ctx) }
+
+// Generation returns the cluster's generation number, or 0 if it is unknown.
+func (n *Node) Generation() uint64 { return n.host.Generation() }
 
 // EtcdStatus returns the local etcd member's status, or an error if the member is not running.
 func (n *Node) EtcdStatus(ctx context.Context) (api.EtcdStatus, error) { return n.host.Etcd(ctx) }

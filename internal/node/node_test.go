@@ -150,3 +150,16 @@ func TestRunWithRestartClearsProblem(t *testing.T) {
 		}
 	})
 }
+
+func TestProblemIsAConditionWithEvents(t *testing.T) {
+	n := newNode("n1")
+	n.Problem(api.CodeDiskFull, errors.New("no space"))
+	if cs := n.Conditions().On(n.Config.Name); len(cs) != 1 || cs[0].Severity != api.SeverityCritical ||
+		cs[0].Text != "PostgreSQL: no space" {
+		t.Errorf("conditions: %#v", cs)
+	}
+	n.Problem(api.CodeDiskFull, nil)
+	if e := n.events.pending; len(e) != 2 || e[0].Code != api.CodeDiskFull || e[1].Code != e[0].Code || e[0].Resolved || !e[1].Resolved {
+		t.Errorf("events: %+v", e)
+	}
+}

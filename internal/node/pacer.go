@@ -22,6 +22,9 @@ type PollInterval struct {
 // Active returns the interval for an active cluster.
 func (poll PollInterval) Active() time.Duration { return poll.active }
 
+// Idle returns the interval while the cluster is idle.
+func (i PollInterval) Idle() time.Duration { return i.idle }
+
 // Intervals of the checks that slow down while the cluster is idle.
 var (
 	// PostgresPollInterval paces polls of the local PostgreSQL. Each costs two queries and wakes a dozen consumers. An exit is

@@ -275,3 +275,12 @@ func (p *Peers) callWithRetry(ctx context.Context, m cluster.Member, method, pat
 func (p *Peers) Call(ctx context.Context, method, addr, path string, in, out any) error {
 	return api.Call(ctx, p.Client, method, "https://"+addr+path, in, out)
 }
+
+// WithLastReports adds the last report of each member that does not answer.
+func (p *Peers) WithLastReports(reports map[string]api.Report) map[string]api.Report {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := maps.Clone(p.last)
+	maps.Copy(all, reports)
+	return all
+}

@@ -9,6 +9,7 @@ import (
 	"pgha/internal/base/pgsession"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
 
@@ -58,3 +59,6 @@ func (n *Node) ConnectPostgres(ctx context.Context, m cluster.Member, database s
 	n.PKI.AcceptServerCert(c.TLSConfig)
 	return pgx.ConnectConfig(ctx, c)
 }
+
+// LockoutRule returns the operator's pg_hba.conf rule that rejects all clients, or "".
+func (w World) LockoutRule() string { return patroni.FindLockoutRule(w.Settings.HBA, w.DataAddrs()) }

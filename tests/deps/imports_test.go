@@ -21,7 +21,7 @@ type layer struct {
 var layers = []layer{
 	{dirs: []string{"cmd", "tests", "packaging"}, shared: []string{"*"}},
 	{dirs: []string{"internal/setup"}},
-	{dirs: []string{"internal/daemon"}},
+	{dirs: []string{"internal/daemon"}, shared: []string{"internal/daemon/gatekeeper"}},
 	{dirs: []string{"internal/ops"}, shared: []string{
 		"internal/ops", "internal/ops/switchover", "internal/ops/restart", "internal/ops/restore/check", "internal/ops/restore/external",
 	}},
@@ -41,7 +41,9 @@ var layers = []layer{
 
 // restricted lists the directories that only some packages may import, besides tests.
 var restricted = map[string][]string{
-	"embedded":     {"cmd/pgha", "internal/setup", "internal/daemon", "internal/ops/recovery"}, // links etcd's server
+	"embedded": { // links etcd's server
+		"cmd/pgha", "internal/setup", "internal/daemon", "internal/daemon/etcd", "internal/daemon/telemetry", "internal/ops/recovery",
+	},
 	"internal/ui":  {"cmd/pgha"},
 	"internal/lab": {"cmd/pgha", "internal/lab/testbed"},
 	"docs":         {"cmd/pgha"},
@@ -73,6 +75,9 @@ func mayImport(from, to string) bool {
 	}
 	shared := layers[toLayer].shared
 	if slices.Contains(shared, "*") || from == "internal/daemon" { // the daemon assembles its components
+		return true
+	}
+	if from == "internal/daemon/telemetry" && to != "internal/daemon" { // telemetry reads them
 		return true
 	}
 	fromRank, toRank := slices.Index(shared, from), slices.Index(shared, to)

@@ -22,7 +22,7 @@ func loadMonitor(t *testing.T, p config.Paths, cfg config.File, state config.Sta
 
 func fakeNodeHost(s **Monitor) node.Host {
 	return node.Host{
-		OutOfService: func() *api.Status { return (*s).OutOfService() },
+		Status: func(context.Context) api.Status { return *(*s).OutOfService() },
 		Etcd: func(context.Context) (api.EtcdStatus, error) {
 			return api.EtcdStatus{}, errors.New("etcd does not run")
 		},

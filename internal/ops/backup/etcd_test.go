@@ -4,6 +4,7 @@ package backup
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -46,7 +47,7 @@ func newNodeWithEtcd(t *testing.T, s config.State) (*node.Node, *Manager) {
 	key, err := cluster.NewSealingKey()
 	must(t, err)
 	n := node.New(config.Paths{Lib: t.TempDir(), Run: t.TempDir()}, config.File{Name: "n1", Role: cluster.RoleData}, s,
-		slog.New(slog.DiscardHandler), node.Host{OutOfService: func() *api.Status { return &api.Status{} }})
+		slog.New(slog.DiscardHandler), node.Host{Status: func(context.Context) api.Status { return api.Status{} }})
 	n.EncryptionKey = &key
 	withEtcd(t, n)
 	return n, New(n, Host{User: func() *syscall.Credential {

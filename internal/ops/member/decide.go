@@ -7,6 +7,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/health"
 )
 
 // leaveObservation is the input to decisions about a departing node.
@@ -74,7 +75,7 @@ func quorumBlocker(o leaveObservation) string {
 
 // evenVotersBlocker returns a refusal reason if an even number of voters would remain, or "".
 func evenVotersBlocker(o leaveObservation) string {
-	if !o.voter || o.allowEven || !node.LeavesEvenVoters(o.voters, o.learners) {
+	if !o.voter || o.allowEven || !health.LeavesEvenVoters(o.voters, o.learners) {
 		return ""
 	}
 	alternatives := "replace the node with pgha member replace, add one first (pgha token create, or --witness), or "
@@ -186,7 +187,7 @@ func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 			o.copies++
 		}
 	}
-	if o.noSuccessorReason = w.FailoverBlocker(s); o.noSuccessorReason == "" {
+	if o.noSuccessorReason = health.FailoverBlocker(w, s); o.noSuccessorReason == "" {
 		o.successor = "yes"
 	}
 	return o

@@ -14,6 +14,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
+	"pgha/internal/node/health"
 )
 
 // moveObservation is the input of decideMove.
@@ -232,7 +233,7 @@ func (r *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o 
 		known.Position = max(known.Position, r.host.WALPosition())
 		o.lacks, o.commits = node.EvaluateCoverage(o.self.Name, known).Lacks, known.Commits()
 		if o.quorum && o.primary == "" {
-			best, _ := node.AnalyzeLoss(l.Commits(), r.EvaluateStatus(ctx, w, o.reports).Members).Best()
+			best, _ := node.AnalyzeLoss(l.Commits(), health.Evaluate(ctx, r.Node, w, o.reports).Members).Best()
 			o.hasNewestData = best.Name == o.self.Name
 		}
 	}

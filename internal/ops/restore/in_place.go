@@ -16,6 +16,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/health"
 	"pgha/internal/ops"
 	"pgha/internal/ops/restore/check"
 	"pgha/internal/ops/switchover"
@@ -503,7 +504,7 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				result, err = SwapTask.RunOn(ctx, n, member, node.None{})
 			}
 			if err != nil {
-				run.IfAborted("%s", op.recoveryAdvice(node.RemoveCommand(n.Status(ctx).Members, op.Node)))
+				run.IfAborted("%s", op.recoveryAdvice(health.RemoveCommand(n.Status(ctx).Members, op.Node)))
 				return out, wrapNodeError(op.Node, err)
 			}
 			t, former := timelineFork{At: op.Stopped, From: op.StoppedTimeline, To: result.Timeline, Description: op.String(),

@@ -7,7 +7,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
+	"pgha/internal/node/health"
 )
 
 // phase is a stage of an in-place restore. Each phase is stored before its work begins, and that work is idempotent.
@@ -173,7 +173,7 @@ func decideStep(req request) (step, error) {
 	case len(req.unreachable) > 0:
 		return "", cluster.Errorf(cluster.CodeUnavailable, "%s does not answer, and must not return later with its newer data: "+
 			"start it, or %s",
-			req.unreachable[0], node.RemoveCommand(req.members, req.unreachable[0]))
+			req.unreachable[0], health.RemoveCommand(req.members, req.unreachable[0]))
 	case req.leader == "" && !req.undo && (req.gateOwner == "" || req.to == target{}):
 		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and the last commits may be only on the former primary's disk: see pgha status, or restore to a specific time")
 	}

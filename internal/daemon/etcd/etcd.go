@@ -1,0 +1,88 @@
+// Package etcd runs the node's etcd member: its startup, its access control, the comparison of its data with that of its peers, and
+// the cluster-wide duties of its leader.
+package etcd
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"pgha/api"
+	"pgha/embedded"
+	"pgha/internal/daemon/gatekeeper"
+	"pgha/internal/node"
+	"pgha/internal/node/selffence"
+	"pgha/internal/ops"
+)
+
+// Host holds what the member needs from the daemon.
+type Host struct {
+	Log       *slog.Logger // without a "component" attribute
+	Started   time.Time    // when the daemon started
+	SelfFence *selffence.Monitor
+	// Keeper returns nil on a witness.
+	Keeper func() *gatekeeper.Keeper
+	// Follow makes one attempt to join a new generation, and BootstrapFromBundle creates the data of a restored cluster. The member is
+	// stopped during both.
+	Follow              func(context.Context, selffence.Generation) error
+	BootstrapFromBundle func(context.Context) error
+	// NextInterrupted names the node that a host event will pause next, or returns "".
+	NextInterrupted func() string
+	// UnlessEvicting runs a function unless this node is removing a member.
+	UnlessEvicting func(func() error) error
+	// OnStatus receives the running member's status about once a second.
+	OnStatus func(embedded.Status)
+}
+
+// Local is this node's etcd member, whether it runs or not.
+type Local struct {
+	*node.Node
+	host Host
+
+	server       atomic.Pointer[embedded.Server] // changed by Publish
+	trust        atomic.Pointer[[]byte]          // the CA certificates that it was started with
+	jobs         chan etcdJob                    // run while the member is stopped
+	bootstrapped atomic.Bool                     // current State.Bootstrapped; State itself is immutable
+	hashChecked  atomic.Bool                     // compared with its peers since the host booted
+
+	mu               sync.Mutex
+	hashInconclusive string // why the comparison is inconclusive
+	hashMismatch     string // why the gate distrusts the member
+	restartBlocker   string // why its restart must wait
+}
+
+// New returns the member of n, which is not running yet.
+func New(n *node.Node, host Host) *Local {
+	l := &Local{Node: n, host: host, jobs: make(chan etcdJob)}
+	l.bootstrapped.Store(n.State.Bootstrapped)
+	return l
+}
+
+// Feature declares the member and its checks.
+func (l *Local) Feature() ops.Feature {
+	return ops.Feature{
+		Endpoints: []node.Endpoint{
+			node.Members.Allow("GET "+api.PathAlive, l.serveAlive), node.Operator.Allow("GET "+api.PathEtcd, l.serveView),
+		},
+		Loops: ops.Loops{
+			"run etcd": l.Run, "watch etcd's CAs": l.runTrustCheck, "lead": l.runLeaderDuties, "compare etcd's members": l.runHashCheck,
+		},
+		Report: l.report,
+	}
+}
+
+// Server returns the running member, or nil.
+func (l *Local) Server() *embedded.Server { return l.server.Load() }
+
+// IsVerified reports whether the member's data was compared with that of its peers since the host booted.
+func (l *Local) IsVerified() bool { return l.hashChecked.Load() }
+
+// Stop withdraws and stops the member, after [Local.Run] has returned.
+func (l *Local) Stop() {
+	if srv := l.Server(); srv != nil {
+		l.Publish(nil)
+		srv.Stop()
+	}
+}

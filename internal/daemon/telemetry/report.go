@@ -1,0 +1,168 @@
+package telemetry
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/node/install"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+	"pgha/supervisor"
+)
+
+// reportCache holds the last report that was built for the other members.
+type reportCache struct {
+	mu   sync.Mutex // held while building, so that concurrent callers share one report
+	last api.Recent
+}
+
+// nodeHandler answers with this node's report.
+func (t *Telemetry) nodeHandler(w http.ResponseWriter, r *http.Request) {
+	if query := r.URL.Query(); query.Has("recent") {
+		api.Reply(w, t.cachedReport(r.Context()).For(query), nil)
+		return
+	}
+	api.Reply(w, t.BuildReport(r.Context()), nil)
+}
+
+func (t *Telemetry) cachedReport(ctx context.Context) api.Recent {
+	t.reportCache.mu.Lock()
+	defer t.reportCache.mu.Unlock()
+	if time.Since(t.reportCache.last.At) > reportCacheTTL {
+		t.reportCache.last = api.NewRecent(t.BuildReport(context.WithoutCancel(ctx))) // shared with other callers
+	}
+	r := t.reportCache.last
+	r.At = time.Now() // peers use it to compare clocks
+	return r
+}
+
+// BuildReport collects this node's state. It needs no quorum and no peer, and returns within a second or two even if a component hangs.
+func (t *Telemetry) BuildReport(ctx context.Context) api.Report {
+	r := api.Report{Name: t.Config.Name, Role: t.Config.Role, Version: api.Version, PID: os.Getpid(), At: time.Now(), Started: t.parts.Started,
+		Waiting: t.WaitReason(), Generation: t.Generations().Joined, Conditions: slices.Concat(t.Conditions(), t.diskConditions())}
+	if t.Config.Role == cluster.RoleData {
+		t.reportDataNode(ctx, &r)
+	}
+	for _, add := range t.parts.Reports {
+		add(ctx, &r)
+	}
+	for i := range r.Conditions {
+		r.Conditions[i].Node = r.Name
+	}
+	r.Problems = r.Conditions.Lines()
+	return r
+}
+
+// reportDataNode adds the state of PostgreSQL and the supervised programs to a report.
+func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
+	for _, p := range t.parts.Programs.Children() {
+		st := p.Status()
+		r.Children = append(r.Children, api.ChildReport{
+			Name: st.Name, State: st.State.String(), Reason: st.Reason, PID: st.PID, Since: st.Since,
+			Restarts: st.Restarts, Adopted: st.Adopted, Confinement: st.Confinement,
+		})
+		if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
+			taken := install.PortConflicts(t.Config, st.Name)
+			if len(taken) == 0 {
+				c := api.CodeProcessFailing.New(st.Name+" keeps exiting: "+st.Reason, "pgha logs "+st.Name).About(st.Name)
+				r.Conditions = append(r.Conditions, c.ShownAs(c.Message))
+			}
+			r.TakenPorts = append(r.TakenPorts, taken...)
+		}
+	}
+	t.parts.Databases.ReportDependencies(r)
+	r.RestartPending = t.parts.Programs.PendingRestarts(ctx)
+	r.Postgres = t.PostgresReport(ctx, t.Config.Address, t.Config.Ports.Patroni)
+	r.Postgres.Failure = t.parts.Databases.NotRunningReason(r.Postgres)
+	if t.parts.Keeper != nil {
+		p := t.parts.Watcher.Latest()
+		r.Postgres.NotStreaming = p.Kind == postgres.Recovery && !p.Streaming
+		if r.Postgres.NotStreaming || p.Kind == postgres.Starting { // a rewound replica needs WAL before it accepts a connection
+			log := postgres.NewestLogTail(t.Paths.LogFiles().Postgres)
+			r.Postgres.Astray = postgres.StuckReplicaReason(log, time.Now())
+			r.Postgres.StreamError = api.Printable(postgres.StreamError(log, time.Now()))
+		}
+	}
+	if r.Postgres.State == patroni.StartFailed {
+		r.TakenPorts = append(r.TakenPorts, install.PortConflicts(t.Config, "postgres")...)
+	}
+	for _, taken := range r.TakenPorts {
+		r.Conditions = append(r.Conditions, api.CodePortTaken.New(taken, "stop that program"))
+	}
+	if t.parts.Keeper != nil {
+		r.Postgres = withProbe(r.Postgres, t.parts.Watcher.Latest())
+		r.Gate = t.parts.Keeper.Report(ctx)
+		r.Postgres.Usage = t.history.lastUsage()
+		var faults api.Conditions
+		r.Postgres.Evidence, faults = t.parts.Databases.Evidence()
+		r.Conditions = append(r.Conditions, faults...)
+		r.Postgres.Confinement = t.parts.Programs.PostgresConfinement(r.Postgres.Postmaster)
+	}
+	if !r.Conditions.Has(api.CodeReplayStalled) {
+		r.Conditions = append(r.Conditions, r.Postgres.ReplayBacklog(r.Name)...)
+	}
+}
+
+// withProbe adds the result of the daemon's own PostgreSQL probe to r.
+func withProbe(r api.PostgresReport, p postgres.Probe) api.PostgresReport {
+	r.DiskFree, r.DiskTotal = p.DiskFree, p.DiskTotal
+	if p.Kind == postgres.Primary || p.Kind == postgres.Recovery {
+		r.Postmaster = p.PID
+	}
+	if r.State != node.StatePatroniUnreachable {
+		return r
+	}
+	switch p.Kind {
+	case postgres.Primary:
+		r.Role, r.Timeline, r.LSN = api.Primary, p.Timeline, p.WriteLSN
+	case postgres.Recovery:
+		r.Role, r.Timeline, r.LSN = api.Replica, p.Timeline, p.ReceivedLSN
+	}
+	return r
+}
+
+func (t *Telemetry) diskConditions() api.Conditions {
+	dirs := []string{t.Paths.Lib}
+	if t.Config.Role == cluster.RoleData {
+		dirs = []string{t.Config.Postgres.DataDir, t.Paths.Lib} // only the first full one is reported
+	}
+	for _, d := range dirs {
+		free, total, err := host.DiskFree(d)
+		if err == nil && api.IsDiskLow(free, total) {
+			what := "pgha doctor shows what uses the space"
+			if old := oldDataDirs(t.Config.Postgres.DataDir); len(old) > 0 && d == t.Config.Postgres.DataDir {
+				what = "old data directories remain; if you no longer need them: rm -r " + strings.Join(old, " ")
+			}
+			message := fmt.Sprintf("disk nearly full: %s has %s left of %s", d, config.FormatBytes(free), config.FormatBytes(total))
+			return api.Conditions{api.CodeDiskLow.New(message, what)}
+		}
+	}
+	return nil
+}
+
+// oldDataDirs returns the former data directories that Patroni or pgha moved aside. Neither ever deletes them.
+func oldDataDirs(dir string) []string {
+	var out []string
+	for _, pattern := range []string{".aside-*", ".failed-*"} {
+		found, err := filepath.Glob(dir + pattern)
+		if dir == "" || err != nil {
+			continue // dir may contain glob characters; the result is only advice
+		}
+		out = append(out, found...)
+	}
+	return out
+}
+
+const reportCacheTTL = 1500 * time.Millisecond

@@ -1,0 +1,30 @@
+package telemetry
+
+import (
+	"testing"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/pg/postgres"
+)
+
+// A briefly unreachable Patroni does not mean that PostgreSQL is down.
+func TestRoleFromProbeWithoutPatroni(t *testing.T) {
+	noPatroni := api.PostgresReport{State: node.StatePatroniUnreachable}
+	for _, tc := range []struct {
+		kind postgres.Kind
+		from api.PostgresReport
+		want string
+	}{
+		{postgres.Primary, noPatroni, api.Primary},
+		{postgres.Recovery, noPatroni, api.Replica},
+		{postgres.Unknown, noPatroni, ""},
+		{postgres.Hung, noPatroni, ""},
+		{postgres.Primary, api.PostgresReport{State: "stopped"}, ""},
+		{postgres.Primary, api.PostgresReport{State: "running", Role: api.Replica}, api.Replica},
+	} {
+		if got := withProbe(tc.from, postgres.Probe{Kind: tc.kind}).Role; got != tc.want {
+			t.Errorf("%s, Patroni says %q: %q, want %q", tc.kind, tc.from.State, got, tc.want)
+		}
+	}
+}

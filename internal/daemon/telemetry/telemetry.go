@@ -1,0 +1,93 @@
+// Package telemetry tells operators and peers about this node: its report, its metrics, the samples of the last hour, and events about
+// unplanned changes. It only reads the other components.
+package telemetry
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/daemon/contact"
+	"pgha/internal/daemon/databases"
+	"pgha/internal/daemon/etcd"
+	"pgha/internal/daemon/floating"
+	"pgha/internal/daemon/gatekeeper"
+	"pgha/internal/daemon/hostevents"
+	"pgha/internal/daemon/perimeter"
+	"pgha/internal/daemon/server"
+	"pgha/internal/host/metrics"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/internal/node/selffence"
+	"pgha/internal/node/warm"
+	"pgha/internal/ops"
+	"pgha/internal/ops/backup"
+	"pgha/internal/pg/postgres"
+)
+
+// Parts are the components that telemetry reads.
+type Parts struct {
+	Log        *slog.Logger // without a "component" attribute
+	Started    time.Time    // when the daemon started
+	Server     *server.Server
+	Etcd       *etcd.Local
+	SelfFence  *selffence.Monitor
+	Firewall   *perimeter.Firewall
+	HostEvents *hostevents.Manager
+	Backups    *backup.Manager
+	Heartbeat  *contact.Manager // nil if there is no heartbeat process
+	// Reports add each feature's part to the node's report.
+	Reports []func(context.Context, *api.Report)
+
+	// These are nil on a witness.
+	Keeper    *gatekeeper.Keeper
+	Watcher   *postgres.Watcher
+	Databases *databases.Manager
+	Programs  *programs.Manager
+	Warmer    *warm.Warmer
+	Floating  *floating.Manager
+}
+
+// Telemetry observes one node.
+type Telemetry struct {
+	*node.Node
+	parts Parts
+
+	reportCache reportCache // served to the other members
+	healthCache healthCache
+	history     history
+	recorder    eventRecorder
+	pids        map[string]int // of the children, by name
+	metricsOnce sync.Once
+	metrics     *metrics.Registry
+	metricsErr  error
+}
+
+// New returns the telemetry of n. Call [Telemetry.Attach] before its first use.
+func New(n *node.Node) *Telemetry { return &Telemetry{Node: n, pids: map[string]int{}} }
+
+// Attach names the components, some of which need the Telemetry when they are created.
+func (t *Telemetry) Attach(parts Parts) { t.parts = parts }
+
+// Feature declares the endpoints and the sampling.
+func (t *Telemetry) Feature() ops.Feature {
+	status := func(w http.ResponseWriter, r *http.Request) { api.Reply(w, t.Status(r.Context()), nil) }
+	report := func(w http.ResponseWriter, r *http.Request) { api.Reply(w, t.BuildReport(r.Context()), nil) }
+	return ops.Feature{
+		Endpoints: []node.Endpoint{
+			node.Anyone.Allow("GET "+api.PathHealthy, t.healthyHandler),
+			node.Members.Allow("GET "+api.PathNode, t.nodeHandler),
+			node.Operator.Allow("GET "+api.PathNode, report),
+			node.Readers.Allow("GET /v1/status", status),
+			node.Operator.Allow("GET /v1/status", status),
+			node.Scrapers.Allow("GET "+api.PathMetrics, t.metricsHandler),
+			node.Operator.Allow("GET "+api.PathMetrics, t.metricsHandler),
+			node.Readers.Allow("GET "+api.PathHistory, t.historyHandler),
+			node.Operator.Allow("GET "+api.PathHistory, t.historyHandler),
+		},
+		Loops: ops.Loops{"keep a history": t.sampleLoop},
+	}
+}

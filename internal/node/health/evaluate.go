@@ -1,0 +1,125 @@
+package health
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+)
+
+// maxViewAge is the maximum age of the last read of Patroni's keys. One failed reconcile pass is normal when the etcd leader changes.
+const maxViewAge = 10 * time.Second
+
+// Status fetches every member's report and evaluates the cluster's health.
+func Status(ctx context.Context, n *node.Node) api.Status {
+	w := n.World()
+	reports := n.Peers.FetchReports(ctx, w.Members)
+	reports[n.Config.Name] = n.Report(ctx)
+	return Evaluate(ctx, n, w, reports)
+}
+
+// electionGracePeriod is how long a missing etcd leader goes unreported, counted from the last read of Patroni's keys (one per
+// reconcile pass). pgha moves the leadership itself, and clients notice neither that nor an election.
+var electionGracePeriod = node.ReconcileInterval.Idle() + 3*time.Second
+
+// Evaluate builds the cluster status from the members' reports, including this node's.
+func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[string]api.Report) api.Status {
+	self := reports[n.Config.Name]
+	s := api.Status{Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID,
+		SeenBy: n.Config.Name, At: time.Now(), Waiting: self.Waiting}
+	o := observation{async: w.Settings.Async, maxLag: maxLag(w), paused: w.View.Paused, restoring: w.Restoring, major: w.Major}
+	etcd, err := n.EtcdStatus(ctx)
+	if err == nil {
+		o.quorum = etcd.HasLeader
+		o.electing = !etcd.HasLeader && time.Since(w.ViewReadAt) < electionGracePeriod
+		o.hasView = !etcd.HasLeader || time.Since(w.ViewReadAt) < maxViewAge
+		o.partitioned = !etcd.HasLeader && !o.electing && anyVoterHasLeader(reports)
+	}
+	o.leader, o.unreachableLeader = findPrimary(ctx, n, w, reports)
+	for _, m := range w.Members {
+		o.members = append(o.members, memberStatus(m, w.View, etcd, o.leader, reports))
+		for _, c := range reports[m.Name].ActiveConditions() {
+			o.reported = append(o.reported, c.On(m.Name).ShownAs(m.Name+": "+c.String()))
+		}
+	}
+	o.applyEvidence(reports)
+	s.ActiveSite = o.applySites(w, n.Peers.WithLastReports(reports))
+	if o.leader == "" && o.unreachableLeader == "" {
+		o.promoting = w.View.Leader
+	}
+	if s.Gate = gateStatus(reports); s.Gate != nil {
+		o.lastPrimary, s.Gate.Failovers = s.Gate.Last, n.Failovers(ctx, 5)
+	}
+	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At)
+	o.problems = slices.Concat(maintenanceConditions(w.Members, s.At), orphanMembers(w.Members, etcd.Members), s.Backups.Conditions(s.At),
+		caExpiry(self.Trusted, s.At, 0, caUrgentWindow), api.ClosedGate(o.leader, reports[o.leader].Gate))
+	s.Updates = api.NewUpdates(w.Settings.UpdateWindow, w.UpdateRun, s.At)
+	updateProblems, updateNotes := s.Updates.Conditions(s.At)
+	o.problems = append(o.problems, updateProblems...)
+	if !o.hasView {
+		o.problems = append(o.problems, self.ActiveConditions()...)
+	}
+	o.strict, o.syncLeader, o.strictCopies = w.Settings.Strict, w.View.Sync.Leader, w.View.Sync.Strict
+	v := explainWrites(o, explainStrict(o, assess(o)))
+	s.OnlyReadOnly = onlyReadOnly(o, v)
+	s.Members, s.Leader = o.members, o.leader
+	s.Health, s.Promise, s.Survives, s.Verdict = v.health, v.durability, v.survives, v.text
+	s.Generation = n.Generation()
+	s.Floating = floatingStatus(w, reports)
+	s.Problems, s.Paused = self.Problems, w.View.Paused
+	s.Restoring, s.Undo, s.Major, s.JoinTokens = w.Restoring, w.Undo, w.Major, w.Tokens
+	if w.Planned != nil {
+		s.Planned = &w.Planned.PlannedSwitchover
+	}
+	if !hasQuorum(o) {
+		v.todo = withAdvice(v, v.todo, localQuorumAdvice(n, w.Members, reports))
+	}
+	var first api.Conditions // no other remedy works without the address
+	if addrs, err := net.InterfaceAddrs(); err == nil {
+		first = lostAddress(n.Config.Name, n.Config.Address, addrs, len(reports) > 1)
+	}
+	notes := slices.Concat(updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members), w.Major.Conditions(),
+		caNotes(w, self.Trusted, s.At), s.Backups.KeyConditions())
+	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
+	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
+	for _, m := range w.Members {
+		if m.Role == cluster.RoleData {
+			s.ReadWrite = append(s.ReadWrite, netip.AddrPortFrom(m.Addr, m.Ports.ReadWrite).String())
+			s.ReadOnly = append(s.ReadOnly, netip.AddrPortFrom(m.Addr, m.Ports.ReadOnly).String())
+			if port := w.Settings.DirectPort; port != 0 {
+				s.Direct = append(s.Direct, netip.AddrPortFrom(m.Addr, port).String())
+			}
+		}
+	}
+	return s
+}
+
+// leaderOf names the primary: the holder of Patroni's leader key, unless its
+// own node says that its PostgreSQL is not (yet, or any more) a primary.
+func leaderOf(v patroni.ClusterView, reports map[string]api.Report) string {
+	if r, ok := reports[v.Leader]; ok && r.Postgres.Role != api.Primary {
+		return ""
+	}
+	return v.Leader
+}
+
+// findPrimary returns the serving primary, or else the unreachable holder of the leader key. PostgreSQL outlives pgha, so Patroni
+// is queried if the leader's pgha does not respond.
+func findPrimary(ctx context.Context, n *node.Node, w node.World, reports map[string]api.Report) (leader, unreachableLeader string) {
+	leader = leaderOf(w.View, reports)
+	if _, answered := reports[leader]; answered {
+		return leader, ""
+	}
+	for _, m := range w.Members {
+		if m.Name == leader && n.PostgresReport(ctx, m.Addr, m.Ports.Patroni).Role != api.Primary {
+			return "", leader
+		}
+	}
+	return leader, ""
+}
