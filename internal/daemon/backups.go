@@ -30,7 +30,8 @@ func (d *Daemon) backupHost() backup.Host {
 				return 0, err
 			}
 			defer func() { err = errors.Join(err, c.Close(context.WithoutCancel(ctx))) }()
-			return size, c.QueryRow(ctx, "SELECT sum(pg_database_size(oid))::int8 FROM pg_database").Scan(&size)
+			err = c.QueryRow(ctx, "SELECT sum(pg_database_size(oid))::int8 FROM pg_database").Scan(&size)
+			return size, err
 		},
 		Command: d.programs.DatabaseCommand,
 	}

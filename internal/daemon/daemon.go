@@ -222,11 +222,13 @@ func Open(opts Options) (*Daemon, error) {
 	if err := d.selfFence.Load(); err != nil {
 		return nil, err
 	}
-	if d.owners, err = install.LookupOwners(cfg.Role); err != nil {
+	d.owners, err = install.LookupOwners(cfg.Role)
+	if err != nil {
 		return nil, err
 	}
 	d.PKI = install.PKIDir(d.Paths, d.owners)
-	if d.permissionRepairs, err = install.CheckAccess(d.Paths, cfg.Role, d.PKI, d.owners); err != nil {
+	d.permissionRepairs, err = install.CheckAccess(d.Paths, cfg.Role, d.PKI, d.owners)
+	if err != nil {
 		return nil, err
 	}
 	for _, r := range cfg.Role.Roles() {
@@ -255,7 +257,8 @@ func Open(opts Options) (*Daemon, error) {
 	d.registerTasks()
 	d.attachTelemetry()
 	if opts.Page != nil {
-		if d.Server.Page, err = opts.Page(d); err != nil {
+		d.Server.Page, err = opts.Page(d)
+		if err != nil {
 			return nil, fmt.Errorf("prepare the page: %w", err)
 		}
 	}

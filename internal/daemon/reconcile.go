@@ -115,10 +115,12 @@ func (d *Daemon) observe(ctx context.Context) (node.World, error) {
 		if err != nil {
 			return err
 		}
-		if w.Generation, err = store.Bytes(ctx, generation); err != nil {
+		w.Generation, err = store.Bytes(ctx, generation)
+		if err != nil {
 			return err
 		}
-		if w.Record, err = store.Bytes(ctx, d.GateKey()); err != nil {
+		w.Record, err = store.Bytes(ctx, d.GateKey())
+		if err != nil {
 			return err
 		}
 		movingTo, err := store.Bytes(ctx, store.Prefix()+node.KeyMovingTo)
@@ -126,7 +128,8 @@ func (d *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		w.Revision, w.MovingTo = revision, string(movingTo)
-		if w.Former, err = store.FormerMembers(ctx); err != nil {
+		w.Former, err = store.FormerMembers(ctx)
+		if err != nil {
 			return err
 		}
 		settings, rev, err := store.Settings(ctx)
@@ -148,7 +151,8 @@ func (d *Daemon) observe(ctx context.Context) (node.World, error) {
 			settings.Site = g.Site
 		}
 		w.Members, w.Settings, w.SettingsRev = members, settings, rev
-		if w.Planned, err = switchover.ReadSchedule(ctx, store); err != nil {
+		w.Planned, err = switchover.ReadSchedule(ctx, store)
+		if err != nil {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
@@ -159,10 +163,12 @@ func (d *Daemon) observe(ctx context.Context) (node.World, error) {
 				return err
 			}
 		}
-		if w.Credentials, w.Forged, err = store.Credentials(ctx); err != nil {
+		w.Credentials, w.Forged, err = store.Credentials(ctx)
+		if err != nil {
 			return err
 		}
-		if w.View, err = d.readPatroniView(ctx, srv.Client()); err != nil {
+		w.View, err = d.readPatroniView(ctx, srv.Client())
+		if err != nil {
 			return err
 		}
 		w.ViewFresh, w.ViewReadAt = true, time.Now()

@@ -92,7 +92,10 @@ func (n *Node) RecordKnownState(w World, record []byte, revision int64, position
 
 // withoutVolatileFields returns only the fields whose changes must be saved immediately.
 func (k KnownState) withoutVolatileFields() KnownState {
-	k.At, k.Revision, k.Optime, k.Position = time.Time{}, 0, 0, 0
+	k.At = time.Time{}
+	k.Revision = 0
+	k.Optime = 0
+	k.Position = 0
 	if k.Record != nil {
 		r := *k.Record
 		r.Seq, r.PromiseMS = 0, 0

@@ -53,7 +53,8 @@ func (n *Node) Leadership(ctx context.Context) (Leadership, error) {
 		return l, fmt.Errorf("read the current primary: %w", err)
 	}
 	for _, kv := range r.Responses[0].GetResponseRange().Kvs {
-		if l.Record, err = gate.ParseRecord(kv.Value); err != nil {
+		l.Record, err = gate.ParseRecord(kv.Value)
+		if err != nil {
 			return l, err
 		}
 		l.Rev = kv.ModRevision
@@ -126,7 +127,8 @@ func (n *Node) FetchReport(ctx context.Context, m cluster.Member) (api.Report, e
 	var r api.Report
 	ctx, cancel := context.WithTimeout(ctx, 2*PeerTimeout)
 	defer cancel()
-	return r, n.Peers.Call(ctx, http.MethodGet, m.APIAddr(), api.PathNode, nil, &r)
+	err := n.Peers.Call(ctx, http.MethodGet, m.APIAddr(), api.PathNode, nil, &r)
+	return r, err
 }
 
 // PatroniStatus queries the Patroni of m.

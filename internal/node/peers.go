@@ -177,7 +177,8 @@ func (p *Peers) RecordReports(reports map[string]api.Report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for name, r := range reports {
-		if r.Etcd.LedAt = p.last[name].Etcd.LedAt; r.Etcd.HasLeader || r.Etcd.LedAt.IsZero() {
+		r.Etcd.LedAt = p.last[name].Etcd.LedAt
+		if r.Etcd.HasLeader || r.Etcd.LedAt.IsZero() {
 			r.Etcd.LedAt = r.At
 		}
 		if r.Postgres.Archive != nil && r.At.After(p.archivedAt) {

@@ -43,7 +43,10 @@ func (n *Node) ConnectPostgres(ctx context.Context, m cluster.Member, database s
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
-	c.User, c.Database, c.Fallbacks, c.Password = "postgres", database, nil, ""
+	c.User = "postgres"
+	c.Database = database
+	c.Fallbacks = nil
+	c.Password = ""
 	n.commitLocallyIfWritesWait(pgsession.Apply(c))
 	if m.Name == n.Config.Name {
 		c.Host, c.Port, c.TLSConfig = n.Paths.PostgresSocket(), n.Config.Ports.Postgres, nil

@@ -53,7 +53,8 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	if o.leader == "" && o.unreachableLeader == "" {
 		o.promoting = w.View.Leader
 	}
-	if s.Gate = gateStatus(reports); s.Gate != nil {
+	s.Gate = gateStatus(reports)
+	if s.Gate != nil {
 		o.lastPrimary, s.Gate.Failovers = s.Gate.Last, n.Failovers(ctx, 5)
 	}
 	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At)
@@ -69,11 +70,17 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	v := explainWrites(o, explainStrict(o, assess(o)))
 	s.OnlyReadOnly = onlyReadOnly(o, v)
 	s.Members, s.Leader = o.members, o.leader
-	s.Health, s.Promise, s.Survives, s.Verdict = v.health, v.durability, v.survives, v.text
+	s.Health = v.health
+	s.Promise = v.durability
+	s.Survives = v.survives
+	s.Verdict = v.text
 	s.Generation = n.Generation()
 	s.Floating = floatingStatus(w, reports)
 	s.Problems, s.Paused = self.Problems, w.View.Paused
-	s.Restoring, s.Undo, s.Major, s.JoinTokens = w.Restoring, w.Undo, w.Major, w.Tokens
+	s.Restoring = w.Restoring
+	s.Undo = w.Undo
+	s.Major = w.Major
+	s.JoinTokens = w.Tokens
 	if w.Planned != nil {
 		s.Planned = &w.Planned.PlannedSwitchover
 	}

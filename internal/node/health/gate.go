@@ -18,8 +18,16 @@ func gateStatus(reports map[string]api.Report) *api.GateStatus {
 		switch g := r.Gate; {
 		case g == nil:
 		case name == s.Owner:
-			s.Unknown, s.Open, s.Remaining, s.Beat, s.Dropped = false, g.AdmitsWriters(), g.Remaining, g.Beat, g.Dropped
-			s.State, s.Promise, s.Why, s.Contact, s.Alone = g.State, g.Promise, g.Why, g.Contact, g.Alone
+			s.Unknown = false
+			s.Open = g.AdmitsWriters()
+			s.Remaining = g.Remaining
+			s.Beat = g.Beat
+			s.Dropped = g.Dropped
+			s.State = g.State
+			s.Promise = g.Promise
+			s.Why = g.Why
+			s.Contact = g.Contact
+			s.Alone = g.Alone
 		default:
 			if s.Candidates == nil {
 				s.Candidates = map[string]string{}

@@ -31,7 +31,10 @@ func memberStatus(
 	s.Sync = slices.Contains(v.Sync.Standbys, m.Name)
 	for _, k := range v.Members {
 		if k.Name == m.Name {
-			s.State, s.Timeline, s.LSN, s.NoFailover = k.State, k.Timeline, k.XLogLocation, k.Tags["nofailover"] == true
+			s.State = k.State
+			s.Timeline = k.Timeline
+			s.LSN = k.XLogLocation
+			s.NoFailover = k.Tags["nofailover"] == true
 		}
 	}
 	r, ok := reports[m.Name]
@@ -46,8 +49,15 @@ func memberStatus(
 		return s
 	}
 	s.Installed = r.Installed
-	s.Reachable, s.Version, s.Waiting, s.Problems, s.Upgrade = true, r.Version, r.Waiting, r.Problems, r.Upgrade
-	s.Children, s.Certificates, s.EtcdDiffers, s.EtcdUnsure = r.Children, r.Certs, r.Etcd.Differs, r.Etcd.Unsure
+	s.Reachable = true
+	s.Version = r.Version
+	s.Waiting = r.Waiting
+	s.Problems = r.Problems
+	s.Upgrade = r.Upgrade
+	s.Children = r.Children
+	s.Certificates = r.Certs
+	s.EtcdDiffers = r.Etcd.Differs
+	s.EtcdUnsure = r.Etcd.Unsure
 	s.EtcdAway = etcdOutageReason(r, etcd.HasLeader)
 	s.HostEvent = r.HostEvent
 	if m.Role == cluster.RoleData {
