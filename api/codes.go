@@ -1,12 +1,7 @@
 package api
 
-import (
-	"cmp"
-	"strings"
-)
-
 // Code names a kind of [Condition]. Scripts and alerts depend on the values, so they never change.
-// docs/conditions.md describes each.
+// Each has a row at the end of this file.
 type Code string
 
 // Codes that the status decides from the reports of all members.
@@ -186,113 +181,188 @@ const (
 	CodeMajorUpgradeAnalyze  Code = "major_upgrade_analyze"
 )
 
-// Severity returns the default severity of the code. Rules with several thresholds override it.
-func (c Code) Severity() Severity {
-	switch c {
-	case CodeDatabaseUninspected, CodeUpgradePending, CodePackagesPending, CodeSettingsPending, CodeMajorUpgrade, CodeCARotating,
-		CodeRecoveryKeyUnsaved, CodeRollingMaintenance, CodeUpdatesIncomplete:
-		return SeverityNote
-	case CodeEtcdElection, CodeQuorumLost, CodeNoPrimary, CodePrimaryUnreachable, CodeGateShut, CodeStrictWritesWait,
-		CodeCommitsAtRisk, CodeCommitsMissing, CodeMemberUnreachable, CodeAddressLost, CodePostgresStopped, CodeReplicaDiverged,
-		CodeBackupDamaged, CodeGenerationReplaced, CodeDiskRolledBack, CodeDiskLow, CodeInodesLow, CodeEtcdAlarm, CodeProcessFailing,
-		CodePortTaken, CodeCommitWait, CodeConnectionsExhausted, CodeChecksumFailures, CodeSlotLost, CodeFenced, CodeRemoved,
-		CodeDiskFull, CodeClientLogin, CodeServerFilesReplaced:
-		return SeverityCritical
-	}
-	return SeverityWarning
+var clusterCodes = []CodeInfo{
+	warning(CodeStateUnknown, "this node cannot read the cluster's state, or its daemon does not answer").alerts("PghaEtcdNoLeader", "PghaNoPrimary"),
+	warning(CodeEtcdPartitioned, "this node's etcd member is cut off from the leader").alerts("PghaEtcdNoLeader", "PghaNoPrimary"),
+	critical(CodeEtcdElection, "etcd is electing a leader").outage().alerts("PghaEtcdNoLeader", "PghaNoPrimary"),
+	critical(CodeQuorumLost, "fewer than a majority of the voters answer").outage().alerts("PghaEtcdNoLeader", "PghaNoPrimary"),
+	critical(CodeNoPrimary, "there is no primary").outage().alerts("PghaNoPrimary"),
+	critical(CodePrimaryUnreachable, "the primary does not answer this node").outage().alerts("PghaNoPrimary"),
+	critical(CodeGateShut, "the primary runs, but its gate admits no writers").outage().alerts("PghaGateShut", "PghaNoPrimary"),
+	critical(CodeStrictWritesWait, "strict mode blocks commits, because no replica is synchronous").outage().alerts("PghaWritesBlocked", "PghaNoPrimary"),
+	critical(CodeCommitsAtRisk, "acknowledged commits may be on one disk only, although there are several data nodes").
+		redundancy().alerts("PghaNoReplica", "PghaPromiseBroken", "PghaNoPrimary"),
+	critical(CodeCommitsMissing, "there is no primary, and the node lacks acknowledged commits").alerts("PghaNoPrimary"),
+	warning(CodeNodeLossUncovered, "the loss of the node would stop writes").redundancy().alerts("PghaNodeLossNotCovered", "PghaPausedForLong"),
+	critical(CodeMemberUnreachable, "pgha on the node does not answer").restart().alerts("PghaNodeDown"),
+	critical(CodeAddressLost, "the host no longer has the node's address").alerts("PghaNodeDown"),
+	critical(CodePostgresStopped, "PostgreSQL does not run on the node").restart().alerts("PghaPostgresDown"),
+	critical(CodeReplicaDiverged, "the replica cannot follow the primary and needs a new copy").alerts("PghaReplicaNotStreaming", "PghaPostgresDown"),
+	warning(CodeReplicaNotStreaming, "the replica receives no WAL; the message has its last error").restart().alerts("PghaReplicaNotStreaming"),
+	warning(CodeReplicaNotInSync, "no replica is synchronous yet").restart().alerts("PghaPromiseBroken"),
+	warning(CodeSiteLagging, "the recovery point of a remote replica is more than 60 s old").restart().alerts("PghaSiteLags"),
+	warning(CodeSiteMoveUnfinished, "the primary is outside the active site"),
+	warning(CodeEtcdLinkDown, "the node's etcd member does not hear the leader").restart(),
+	warning(CodeEtcdOrphanMember, "an etcd member (subject: its ID) belongs to no node"),
+	warning(CodeSingleDataNode, "there is only one data node").alerts("PghaNoReplica", "PghaNodeLossNotCovered"),
+	warning(CodeNoWitness, "automatic failover needs a third member").alerts("PghaNodeLossNotCovered"),
+	warning(CodeVotersPending, "new members do not vote yet").restart().alerts("PghaNodeLossNotCovered"),
+	warning(CodeEvenVoters, "etcd has an even number of voters").alerts("PghaNodeLossNotCovered"),
+	warning(CodeFailoverPaused, "automatic failover is paused").restart().check("paused").alerts("PghaPausedForLong"),
+	warning(CodeMaintenance, "the node is in maintenance").restart().check("maintenance").alerts("PghaMaintenanceForLong"),
+	note(CodeRollingMaintenance, "a [maintenance window](runbooks/maintenance-window.md) or a rolling reboot is running"),
+	warning(CodeUpdatesFailed, "that run has [failed](runbooks/maintenance-window.md#after-a-failure), and blocks further runs"),
+	note(CodeUpdatesIncomplete, "that run has omitted a node or a required reboot"),
+	warning(CodeInspectionPending, "pgha has not yet inspected the node's `settings` or `databases` (subject)").restart(),
+	note(CodeDatabaseUninspected, "a database does not answer the inspection of its dependencies"),
+	warning(CodeMixedVersions, "nodes run different versions of pgha").restart().check("version"),
+	warning(CodeUpgradeRolledBack, "a new version of pgha failed on the node"),
+	note(CodeUpgradePending, "the installed version of pgha (subject) is not the running one"),
+	note(CodePackagesPending, "updated programs wait for a restart"),
+	note(CodeSettingsPending, "changed settings wait for a restart"),
+	warning(CodeRestoreRunning, "a restore has not finished; critical while clients are refused").
+		or(SeverityCritical).restart().alerts("PghaNoPrimary"),
+	note(CodeMajorUpgrade, "a major upgrade runs, or its old data is still kept; critical while clients wait").
+		or(SeverityCritical).restart().alerts("PghaNoPrimary"),
+	warning(CodeCAExpiring, "the CA expires within a year; a warning in the last 90 days").or(SeverityNote).alerts("PghaCAExpires"),
+	note(CodeCARotating, "a rotation of the CA has not finished"),
+	warning(CodeArchivingSuspended, "WAL is deleted without being archived, because a disk was nearly full"),
+	warning(CodeArchivingLate, "WAL has waited more than 10 minutes to be archived").alerts("PghaArchiveBehind"),
+	warning(CodeArchivingFillsDisk, "unarchived WAL is filling the disk").alerts("PghaBackupDiskFills"),
+	warning(CodeWALGap, "a range of WAL (subject) is missing in the store").alerts("PghaBackupGap"),
+	critical(CodeBackupDamaged, "a backup (subject) has page checksum errors").check("backup-checksums"),
+	warning(CodeBackupOverdue, "the last backup is older than 26 hours plus the duration of a full one").alerts("PghaBackupOld"),
+	warning(CodeRestoreCheckFailed, "the last restore check failed").alerts("PghaRestoreCheckFailed"),
+	note(CodeRecoveryKeyUnsaved, "the current recovery key was never shown"),
+	critical(CodeGenerationReplaced, "the cluster was recovered without this node"),
+	critical(CodeDiskRolledBack, "the node's disk was reverted to a snapshot or copy"),
 }
 
-// Title returns the name with which a component's messages begin. Unlike a label, it may change between versions.
-func (c Code) Title() string { return cmp.Or(titles[c], c.Label()) }
-
-// LabelTitle returns the title for a label. Any other text is returned unchanged.
-func LabelTitle(label string) string {
-	for code, title := range titles {
-		if code.Label() == label {
-			return title
-		}
-	}
-	return label
+var nodeCodes = []CodeInfo{
+	critical(CodeDiskLow, "less than 5% of a file system is free").alerts("PghaDiskFull"),
+	critical(CodeInodesLow, "less than 2% of the data disk's inodes are free").check("disk-files").alerts("PghaWritesBlocked"),
+	warning(CodeCertificateExpiring, "a certificate (subject) expires within 15 days; critical once expired").
+		or(SeverityCritical).check("certificates").alerts("PghaCertificateExpires"),
+	critical(CodeEtcdAlarm, "etcd has raised an alarm (subject)"),
+	warning(CodeFirewallUnconfirmed, "a firewall change waits for confirmation").alerts("PghaFirewallUnconfirmed"),
+	critical(CodeProcessFailing, "a supervised program (subject) keeps exiting").alerts("PghaChildRestarts", "PghaProxyDown"),
+	warning(CodeProcessStart, "a supervised program (subject) cannot be started or adopted").alerts("PghaProxyDown"),
+	critical(CodePortTaken, "another program holds a port of the node").check("ports"),
+	warning(CodeDependencyMissing, "the host lacks a locale, library or similar (subject); critical if a database would fail there").
+		or(SeverityCritical).check("extensions"),
+	warning(CodeUnsafeSetting, "a setting (subject) endangers commits or pgha; critical if all commits are affected").
+		or(SeverityCritical).check("data-settings").alerts("PghaSettingLosesCommits", "PghaRoleLosesCommits"),
+	warning(CodeSettingReverted, "pgha has just reverted an `ALTER SYSTEM` setting (subject)").check("data-settings"),
+	warning(CodeInspectionFailed, "PostgreSQL's settings cannot be read"),
+	warning(CodeReadOnly, "transactions are read-only by default; critical on the primary").
+		or(SeverityCritical).check("read-only").alerts("PghaWritesBlocked"),
+	critical(CodeCommitWait, "a commit has waited 10 seconds for a synchronous replica").check("commit-wait").alerts("PghaWritesBlocked"),
+	warning(CodeReplayStalled, "WAL replay does not advance").check("replay").alerts("PghaReplicaLags"),
+	warning(CodeReplayBehind, "WAL replay is paused, or more than 1 GB behind").restart().alerts("PghaReplicaLags"),
+	warning(CodeWraparound, "the transaction or multixact ID age exceeds 1 billion; critical above 1.6 billion").
+		or(SeverityCritical).check("wraparound").alerts("PghaWraparound", "PghaWraparoundNear"),
+	critical(CodeConnectionsExhausted, "95% of the connection slots are in use").check("connections").alerts("PghaConnectionsNearLimit", "PghaWritesBlocked"),
+	critical(CodeChecksumFailures, "PostgreSQL has counted page checksum failures").check("checksums").alerts("PghaChecksumFailure"),
+	critical(CodeSlotLost, "a replication slot has lost required WAL").check("slots"),
+	critical(CodeClientLogin, "three [test sessions](status.md#test-sessions) in a row have failed in a database; the message has the server's error"),
+	critical(CodeServerFilesReplaced, "the running PostgreSQL cannot load a library that a package has replaced").restart(),
+	warning(CodeUnclassified, "an older version of pgha reported a line without a code"),
 }
 
-var titles = map[Code]string{
-	CodeEtcdCheckFile:    "etcd check file",
-	CodeEtcdMismatchFile: "etcd mismatch file",
-	CodeMemberCache:      "member list cache",
-	CodeMemberRoles:      "member roles",
-	CodeFenced:           "self-fencing",
-	CodeFencedFile:       "self-fencing marker",
-	CodeFencedStop:       "shutdown after self-fencing",
-	CodeRemovedFile:      "removal marker",
-	CodeRemovedStop:      "shutdown after removal",
-	CodeGate:             "fencing gate",
-	CodeGateWatch:        "fencing gate monitor",
-	CodeHeartbeat:        "heartbeat process",
-	CodeContact:          "heartbeats",
-	CodeContactFile:      "heartbeat history",
-	CodeSessionCleanup:   "session cleanup",
-	CodeDiskSwitchover:   "switchover on low disk space",
-	CodePostgresAccess:   "connection to PostgreSQL",
-	CodePostgresLog:      "PostgreSQL log",
-	CodeClientSlots:      "client replication slots",
-	CodePoolerInstall:    "pooler installation",
-	CodePoolerStop:       "pooler shutdown",
-	CodePoolerRole:       "pooler role",
-	CodePoolerQueue:      "pooler queue",
-	CodePoolerCancel:     "pooler cancel relay",
-	CodeBackupSettings:   "backup settings",
-	CodeBackupCopies:     "local backup copies",
-	CodeBackupState:      "cluster state backup",
-	CodeDataLayout:       "data layout",
-	CodeScratchServers:   "temporary instances",
-	CodeFormerData:       "pre-restore data",
-	CodeMajorUpgradeStep: "major upgrade step",
-}
-
-// Label identifies a component's problem. Labels cross versions: an upgrade stores those of
-// the active problems, and is rolled back if the new version has a problem with another label.
-func (c Code) Label() string { return cmp.Or(labels[c], strings.ReplaceAll(string(c), "_", " ")) }
-
-var labels = map[Code]string{
-	CodeEtcdCheckFile:       "tell Patroni whether etcd's data differs",
-	CodeEtcdMismatchFile:    "note that etcd's data differs",
-	CodeQuorumWait:          "quorum",
-	CodeStateCache:          "last known state",
-	CodeMemberCache:         "roster",
-	CodeMemberRoles:         "members' roles",
-	CodeFenced:              "service",
-	CodeFencedFile:          "note that this node is out of service",
-	CodeFencedStop:          "end of service",
-	CodeRemovedFile:         "note that this node was removed",
-	CodeRemovedStop:         "stop after the removal",
-	CodeHeartbeat:           "heart",
-	CodeContactFile:         "keep what was measured of contact",
-	CodeCancelGuard:         "protection of cancelled commits",
-	CodeSessionCleanup:      "end lost sessions",
-	CodeCPU:                 "CPU",
-	CodePrimaryDisk:         "disk",
-	CodeDiskSwitchover:      "hand-over for want of disk",
-	CodeDiskFull:            "PostgreSQL",
-	CodePostgresAccess:      "PostgreSQL does not let pgha in",
-	CodePostgresLog:         "PostgreSQL's log",
-	CodeHBA:                 "pg_hba",
-	CodeAlterSystem:         "ALTER SYSTEM",
-	CodeClientSlots:         "clients' slots",
-	CodePoolerInstall:       "pooler's installation",
-	CodePoolerStop:          "pooler's end",
-	CodePoolerRole:          "pooler's role",
-	CodePoolerQueue:         "pooler's clients",
-	CodePoolerCancel:        "pooler's cancel relay",
-	CodeSSH:                 "SSH",
-	CodeCA:                  "CA",
-	CodeBackupInstall:       "installation of pgBackRest",
-	CodeBackupSettings:      "backups' settings",
-	CodeBackupIdentity:      "managed identity for backups",
-	CodeBackupCopies:        "copies on the nodes' disks",
-	CodeBackupState:         "cluster's state beside the backup",
-	CodeBackupHeartbeat:     "heartbeat for backups",
-	CodeDataLayout:          "parts of the database",
-	CodeMajorUpgradeNode:    "upgrade of PostgreSQL",
-	CodeMajorUpgradeStep:    "course of the upgrade",
-	CodeMajorUpgradeAnalyze: "statistics after the upgrade",
+// The meaning of a component's code continues "the node fails at".
+var componentCodes = []CodeInfo{
+	warning(CodeEtcd, "running the etcd member"),
+	warning(CodeEtcdData, "comparing etcd's data, which differs between members; critical on the member that differs from the majority").
+		or(SeverityCritical).check("etcd-data"),
+	warning(CodeEtcdRestart, "restarting the etcd member"),
+	warning(CodeEtcdSpace, "reclaiming space in etcd").alerts("PghaEtcdNearQuota"),
+	warning(CodeEtcdCheckFile, "passing the result of the etcd comparison to Patroni").label("tell Patroni whether etcd's data differs").title("etcd check file"),
+	warning(CodeEtcdMismatchFile, "saving that result").label("note that etcd's data differs").title("etcd mismatch file"),
+	warning(CodeQuorumWait, "reaching a quorum after a start").label("quorum").alerts("PghaEtcdNoLeader"),
+	warning(CodeClusterState, "reading the cluster's state").alerts("PghaEtcdNoLeader"),
+	warning(CodeStateCache, "reading the last known state from disk").label("last known state"),
+	warning(CodeMemberCache, "reading the node list from disk").label("roster").title("member list cache"),
+	warning(CodeMembership, "maintaining etcd's membership"),
+	warning(CodeMemberRoles, "verifying the roles in the node list").label("members' roles").title("member roles"),
+	warning(CodeSourceAddress, "reaching other nodes from the node's own address"),
+	warning(CodeDailySnapshot, "the daily snapshot of etcd"),
+	warning(CodeGeneration, "following the cluster's generation"),
+	warning(CodeStartMark, "saving the counter that detects a reverted disk"),
+	critical(CodeFenced, "serving: the node has taken itself out of service").label("service").title("self-fencing"),
+	warning(CodeFencedFile, "saving that state").label("note that this node is out of service").title("self-fencing marker"),
+	warning(CodeFencedStop, "stopping the programs of a node that is out of service").label("end of service").title("shutdown after self-fencing"),
+	critical(CodeRemoved, "serving: the node was removed from the cluster"),
+	warning(CodeRemovedFile, "saving that state").label("note that this node was removed").title("removal marker"),
+	warning(CodeRemovedStop, "stopping the programs of a removed node").label("stop after the removal").title("shutdown after removal"),
+	warning(CodeGate, "operating the gate").title("fencing gate"),
+	warning(CodeGateWatch, "watching the gate's kernel rules").title("fencing gate monitor"),
+	warning(CodeHeartbeat, "running the heartbeat process").label("heart").title("heartbeat process"),
+	warning(CodeContact, "configuring heartbeats between nodes").title("heartbeats"),
+	warning(CodeContactFile, "saving heartbeat measurements").label("keep what was measured of contact").title("heartbeat history"),
+	warning(CodePromotionHook, "answering Patroni before a promotion"),
+	warning(CodeDemotion, "stopping a former primary"),
+	warning(CodeCancelGuard, "protecting cancelled commits").label("protection of cancelled commits"),
+	warning(CodeSessionCleanup, "ending the sessions that came through a lost node").label("end lost sessions").title("session cleanup"),
+	warning(CodeCPU, "getting enough CPU time").label("CPU"),
+	warning(CodeHostEvent, "moving clients and the primary before a [host event](host-events.md)"),
+	warning(CodePrimaryDisk, "keeping free space on the primary").label("disk").alerts("PghaDiskFull"),
+	warning(CodeDiskSwitchover, "switching over from a nearly full disk").label("hand-over for want of disk").title("switchover on low disk space"),
+	critical(CodeDiskFull, "running PostgreSQL, which waits for disk space").label("PostgreSQL").alerts("PghaDiskFull"),
+	warning(CodePostgresAccess, "connecting to the local PostgreSQL").label("PostgreSQL does not let pgha in").title("connection to PostgreSQL"),
+	warning(CodePostgresLog, "limiting PostgreSQL's log").label("PostgreSQL's log").title("PostgreSQL log"),
+	warning(CodeHBA, "admitting clients: a `pg_hba.conf` rule refuses them all").label("pg_hba").alerts("PghaClientsRefused"),
+	warning(CodeAlterSystem, "cleaning `postgresql.auto.conf`").label("ALTER SYSTEM"),
+	warning(CodeBootstrap, "cleaning up an interrupted bootstrap"),
+	warning(CodeDataDirectory, "reading all files of the data directory"),
+	warning(CodeReplica, "rewinding or copying a replica"),
+	warning(CodeDatabaseRoles, "maintaining pgha's own roles"),
+	warning(CodeReplicationSlots, "maintaining replication slots"),
+	warning(CodeReplicationClients, "keeping out a replication client that uses a node's name"),
+	warning(CodeLogicalSlots, "keeping logical slots usable after a failover"),
+	warning(CodeClientSlots, "registering clients' slots with Patroni").label("clients' slots").title("client replication slots"),
+	warning(CodeUnfinishedImport, "an [import](migration.md#interruptions) has stopped or is over a day old; its slot retains WAL on the source"),
+	warning(CodeUnloggedSequences, "maintaining unlogged sequences"),
+	warning(CodePatroniConfiguration, "configuring Patroni"),
+	warning(CodePatroniHeld, "running Patroni, which waits for a quorum").alerts("PghaEtcdNoLeader"),
+	warning(CodeHAProxyConfiguration, "configuring HAProxy"),
+	warning(CodeHAProxyRouting, "routing clients to the primary").alerts("PghaProxyNoPrimary"),
+	warning(CodeFloatingAddress, "holding or announcing the [floating IP address](floating-ip.md#monitoring), running its hook, or preparing the reset of its connections; critical while its interface on the primary has no carrier").
+		or(SeverityCritical).check("floating-ip"),
+	warning(CodeDirectPort, "opening the direct port"),
+	warning(CodePooler, "configuring and running PgBouncer"),
+	warning(CodePoolerInstall, "installing PgBouncer").label("pooler's installation").title("pooler installation"),
+	warning(CodePoolerStop, "stopping PgBouncer").label("pooler's end").title("pooler shutdown"),
+	warning(CodePoolerRole, "maintaining PgBouncer's role").label("pooler's role").title("pooler role"),
+	warning(CodePoolerQueue, "serving PgBouncer's waiting clients").label("pooler's clients").title("pooler queue"),
+	warning(CodePoolerCancel, "relaying cancel requests").label("pooler's cancel relay").title("pooler cancel relay"),
+	warning(CodeFirewall, "applying the firewall rules").alerts("PghaFirewallDrift"),
+	warning(CodeFirewallWatch, "watching the firewall rules"),
+	warning(CodeFirewallDrift, "keeping the rules, which another program changes repeatedly").alerts("PghaFirewallDrift"),
+	warning(CodeOtherFirewall, "opening ports that another firewall blocks"),
+	warning(CodeSSH, "keeping SSH reachable").label("SSH"),
+	warning(CodeCA, "following a rotation of the CA").label("CA"),
+	warning(CodeCertificates, "renewing certificates").alerts("PghaCertificateExpires"),
+	warning(CodeServerCert, "writing [your own server certificate](connect.md#your-own-server-certificate)"),
+	warning(CodeServerCertReload, "loading that certificate into PostgreSQL"),
+	warning(CodeRotation, "confirming a rotation"),
+	warning(CodeCredentials, "verifying the credentials of the API"),
+	warning(CodeSharedSecrets, "offering the shared join secrets"),
+	warning(CodeUnit, "updating the systemd unit"),
+	warning(CodeBackups, "configuring backups"),
+	warning(CodeBackupInstall, "installing pgBackRest").label("installation of pgBackRest"),
+	warning(CodeBackupSettings, "reading the backup settings").label("backups' settings").title("backup settings"),
+	warning(CodeBackupIdentity, "renewing the SAS of a [managed identity](backups.md#managed-identity-on-azure), for a day or without a valid SAS").
+		label("managed identity for backups"),
+	warning(CodeBackupCopies, "placing backups on the nodes' disks").label("copies on the nodes' disks").title("local backup copies"),
+	warning(CodeBackupState, "storing the cluster's state with a backup").label("cluster's state beside the backup").title("cluster state backup"),
+	warning(CodeBackupHeartbeat, "writing the periodic commit for point-in-time recovery").label("heartbeat for backups"),
+	warning(CodeRecoveryBundle, "refreshing the recovery bundle"),
+	warning(CodeRestore, "following a restore"),
+	warning(CodeDataLayout, "listing the directories of the database").label("parts of the database").title("data layout"),
+	warning(CodeScratchServers, "removing temporary servers").title("temporary instances"),
+	warning(CodeFormerData, "deleting the data from before a restore").title("pre-restore data"),
+	warning(CodeLogicalReplication, "continuing logical replication after a restore"),
+	warning(CodeMajorUpgradeNode, "following a major upgrade").label("upgrade of PostgreSQL"),
+	warning(CodeMajorUpgradeStep, "advancing a major upgrade").label("course of the upgrade").title("major upgrade step"),
+	warning(CodeMajorUpgradeAnalyze, "gathering statistics after a major upgrade").label("statistics after the upgrade"),
 }

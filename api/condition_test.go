@@ -2,43 +2,10 @@ package api
 
 import (
 	"encoding/json"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
-
-func findAllInFile(t *testing.T, path, pattern string) [][]string {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1)
-}
-
-func TestManualListsEveryCode(t *testing.T) {
-	documented := map[Code]string{}
-	for _, row := range findAllInFile(t, "../docs/conditions.md", `(?m)^\| \x60(\w+)\x60 \| ([a-z, ]+) \| .+ \|$`) {
-		documented[Code(row[1])] = row[2]
-	}
-	byLabel := map[string]Code{}
-	for _, constant := range findAllInFile(t, "codes.go", ` Code = "(.*)"`) {
-		code := Code(constant[1])
-		if !strings.Contains(documented[code], string(code.Severity())) {
-			t.Errorf("the manual does not list %s as %s", code, code.Severity())
-		}
-		if other, ok := byLabel[code.Label()]; ok {
-			t.Errorf("%s and %s have the same label, so each would clear the other", code, other)
-		}
-		byLabel[code.Label()] = code
-		delete(documented, code)
-	}
-	if len(documented) > 0 || len(byLabel) == 0 {
-		t.Errorf("%d codes are declared; only the manual has %v", len(byLabel), documented)
-	}
-}
 
 func TestMergedConditionsHaveUniqueKeys(t *testing.T) {
 	a, b := CodePortTaken.New("a", "stop"), CodePortTaken.New("b", "stop")

@@ -115,6 +115,9 @@ var scenarios = []scenario{
 
 	{name: "the replica's host is lost", changes: `
 		n2 gone
+		pgha_conditions{node="n1",code="member_unreachable",severity="critical",member="n2"} 1
+		pgha_conditions{node="n1",code="commits_at_risk",severity="critical",member=""} 1
+		pgha_conditions{node="n1",code="node_loss_uncovered",severity="warning",member="n1"} 1
 		pgha_member_up{node="n1",member="n2"} 0
 		pgha_member_up{node="witness",member="n2"} 0
 		pgha_cluster_promise_holds{node="n1"} 0
@@ -145,8 +148,12 @@ var scenarios = []scenario{
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
 	{name: "the replica's host is off for maintenance", changes: `
 		n2 gone
+		pgha_conditions{node="n1",code="member_unreachable",severity="critical",member="n2"} 1
+		pgha_conditions{node="n1",code="commits_at_risk",severity="critical",member=""} 1
+		pgha_conditions{node="n1",code="node_loss_uncovered",severity="warning",member="n1"} 1
 		pgha_member_up{node="n1",member="n2"} 0
 		pgha_member_up{node="witness",member="n2"} 0
+		pgha_conditions{node="n1",code="maintenance",severity="warning",member="n2"} 1
 		pgha_member_maintenance{node="n1",member="n2"} 1
 		pgha_member_maintenance{node="witness",member="n2"} 1
 		pgha_cluster_promise_holds{node="n1"} 0
@@ -184,10 +191,14 @@ var scenarios = []scenario{
 		wantAlerts: map[string][]string{"1m": nil}},
 	{name: "paused", changes: `
 		pgha_cluster_paused{node=each} 1
+		pgha_conditions{node=each,code="failover_paused",severity="warning",member=""} 1
 		pgha_cluster_survives_node_loss{node=each} 0`,
 		wantAlerts: map[string][]string{"56m": nil, "68m": {"PghaPausedForLong"}}},
 
 	{name: "a node is cut off from the others, not from Prometheus", changes: `
+		pgha_conditions{node=data,code="member_unreachable",severity="critical",member="witness"} 1
+		pgha_conditions{node="witness",code="member_unreachable",severity="critical",member="n1"} 1
+		pgha_conditions{node="witness",code="quorum_lost",severity="critical",member=""} 1
 		pgha_member_up{node="n1",member="witness"} 0
 		pgha_member_up{node="n2",member="witness"} 0
 		pgha_member_up{node="witness",member="n1"} 0
@@ -270,8 +281,9 @@ var scenarios = []scenario{
 		pgha_postgres_up{node="n2"} 0`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaPostgresDown node=n2"}}},
 	{name: "a rule refuses all clients", changes: `
+		pgha_conditions{node=each,code="hba",severity="warning",member="n1"} 1
 		pgha_postgres_clients_refused{node=data,rule="reject"} 1`,
-		wantAlerts: map[string][]string{"30s": nil, "2m": {"PghaClientsRefused rule=reject"}}},
+		wantAlerts: map[string][]string{"0s": nil, "2m": {"PghaClientsRefused rule=reject"}, "20m": {"PghaClientsRefused rule=reject"}}},
 	{name: "vacuum has failed for long", changes: `
 		pgha_postgres_wraparound_age{node="n1"} 1.2e9`,
 		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaWraparound node=n1"}}},
@@ -353,4 +365,29 @@ var scenarios = []scenario{
 	{name: "a proxy is full", changes: `
 		pgha_proxy_sessions{node="n1",proxy="rw"} 1900`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaProxySessionsNearLimit node=n1 proxy=rw"}}},
+
+	{name: "all nodes export conditions without a specific alert", changes: `
+		pgha_conditions{node=each,code="fenced",severity="critical",member="n2"} 1
+		pgha_conditions{node=each,code="updates_failed",severity="warning",member=""} 1
+		pgha_conditions{node=each,code="of_a_later_version",severity="warning",member="n1"} 2
+		pgha_conditions{node=each,code="ca_rotating",severity="note",member=""} 1`,
+		wantAlerts: map[string][]string{
+			"4m": nil,
+			"6m": {"PghaCriticalCondition code=fenced node=n2"},
+			"16m": {"PghaCriticalCondition code=fenced node=n2", "PghaWarningCondition code=updates_failed",
+				"PghaWarningCondition code=of_a_later_version node=n1"},
+		}},
+	{name: "one code has both severities", changes: `
+		pgha_conditions{node=each,code="dependency_missing",severity="critical",member="n2"} 1
+		pgha_conditions{node=each,code="dependency_missing",severity="warning",member="n2"} 1`,
+		wantAlerts: map[string][]string{"20m": {"PghaCriticalCondition code=dependency_missing node=n2"}}},
+	{name: "the specific alert covers the primary, but not the replica", changes: `
+		pgha_postgres_writes_blocked{node="n1"} 1
+		pgha_conditions{node=each,code="read_only",severity="critical",member="n1"} 1
+		pgha_conditions{node=each,code="read_only",severity="warning",member="n2"} 1`,
+		wantAlerts: map[string][]string{"20m": {"PghaWritesBlocked node=n1", "PghaWarningCondition code=read_only node=n2"}}},
+	{name: "only the link between the data nodes is cut", changes: `
+		pgha_member_up{node="n1",member="n2"} 0
+		pgha_conditions{node="n1",code="member_unreachable",severity="critical",member="n2"} 1`,
+		wantAlerts: map[string][]string{"6m": {"PghaCriticalCondition code=member_unreachable node=n2"}}},
 }

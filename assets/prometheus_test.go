@@ -36,6 +36,7 @@ func loadRules(t *testing.T) []rule {
 	for _, g := range file.Groups {
 		all = append(all, g.Rules...)
 	}
+	all = slices.DeleteFunc(all, func(r rule) bool { return r.Alert == "" }) // recording rules
 	if len(all) < 25 {
 		t.Fatalf("only %d rules were read", len(all))
 	}

@@ -797,3 +797,122 @@ groups:
           data: "No."
           action: "Spread clients over both nodes, and use a connection pool."
           runbook: docs/requirements.md#memory-and-connections
+
+  # The two general alerts report each condition of "pgha status" that no alert above reports.
+  - name: pgha-conditions
+    rules:
+      # Every node exports the conditions of the whole cluster. This has each once, with the affected node in the label node.
+      # The view of a node that most others cannot reach is left out: to that node, all others are down.
+      - record: pgha:conditions:active
+        expr: |
+          max without (member) (label_replace(
+            max by (cluster, member, code, severity) (
+              pgha_conditions{severity!="note"}
+              unless on (cluster, node) label_replace(avg by (cluster, member) (pgha_member_up) < 0.5, "node", "$1", "member", "(.+)")
+            ),
+            "node", "$1", "member", "(.*)"
+          ))
+
+      # The codes for which a specific alert is pending or firing. A case that the specific alert misses is not covered.
+      # Maintenance covers what is expected of a stopped node. The list is generated from the table of condition codes.
+      - record: pgha:conditions:covered
+        expr: |
+          max by (cluster, node, code) (
+            label_replace(ALERTS{alertname=~"PghaEtcdNoLeader|PghaNoPrimary"}, "code", "state_unknown", "", "")
+            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader|PghaNoPrimary"}, "code", "etcd_partitioned", "", "")
+            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader|PghaNoPrimary"}, "code", "etcd_election", "", "")
+            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader|PghaNoPrimary"}, "code", "quorum_lost", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNoPrimary"}, "code", "no_primary", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNoPrimary"}, "code", "primary_unreachable", "", "")
+            or label_replace(ALERTS{alertname=~"PghaGateShut|PghaNoPrimary"}, "code", "gate_shut", "", "")
+            or label_replace(ALERTS{alertname=~"PghaWritesBlocked|PghaNoPrimary"}, "code", "strict_writes_wait", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNoReplica|PghaPromiseBroken|PghaNoPrimary"}, "code", "commits_at_risk", "", "")
+            or label_replace(max by (cluster) (ALERTS{alertname="PghaMaintenanceForLong"}), "code", "commits_at_risk", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNoPrimary"}, "code", "commits_missing", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNodeLossNotCovered|PghaPausedForLong"}, "code", "node_loss_uncovered", "", "")
+            or label_replace(max by (cluster) (ALERTS{alertname="PghaMaintenanceForLong"}), "code", "node_loss_uncovered", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNodeDown|PghaMaintenanceForLong"}, "code", "member_unreachable", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNodeDown"}, "code", "address_lost", "", "")
+            or label_replace(ALERTS{alertname=~"PghaPostgresDown|PghaMaintenanceForLong"}, "code", "postgres_stopped", "", "")
+            or label_replace(ALERTS{alertname=~"PghaReplicaNotStreaming|PghaPostgresDown"}, "code", "replica_diverged", "", "")
+            or label_replace(ALERTS{alertname=~"PghaReplicaNotStreaming|PghaMaintenanceForLong"}, "code", "replica_not_streaming", "", "")
+            or label_replace(ALERTS{alertname=~"PghaPromiseBroken|PghaMaintenanceForLong"}, "code", "replica_not_in_sync", "", "")
+            or label_replace(ALERTS{alertname=~"PghaSiteLags|PghaMaintenanceForLong"}, "code", "site_lagging", "", "")
+            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "etcd_link_down", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNoReplica|PghaNodeLossNotCovered"}, "code", "single_data_node", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNodeLossNotCovered"}, "code", "no_witness", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNodeLossNotCovered|PghaMaintenanceForLong"}, "code", "voters_pending", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNodeLossNotCovered"}, "code", "even_voters", "", "")
+            or label_replace(ALERTS{alertname=~"PghaPausedForLong|PghaMaintenanceForLong"}, "code", "failover_paused", "", "")
+            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "maintenance", "", "")
+            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "inspection_pending", "", "")
+            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "mixed_versions", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNoPrimary|PghaMaintenanceForLong"}, "code", "restore_running", "", "")
+            or label_replace(ALERTS{alertname=~"PghaNoPrimary|PghaMaintenanceForLong"}, "code", "major_upgrade", "", "")
+            or label_replace(ALERTS{alertname=~"PghaCAExpires"}, "code", "ca_expiring", "", "")
+            or label_replace(ALERTS{alertname=~"PghaArchiveBehind"}, "code", "archiving_late", "", "")
+            or label_replace(ALERTS{alertname=~"PghaBackupDiskFills"}, "code", "archiving_fills_disk", "", "")
+            or label_replace(ALERTS{alertname=~"PghaBackupGap"}, "code", "wal_gap", "", "")
+            or label_replace(ALERTS{alertname=~"PghaBackupOld"}, "code", "backup_overdue", "", "")
+            or label_replace(ALERTS{alertname=~"PghaRestoreCheckFailed"}, "code", "restore_check_failed", "", "")
+            or label_replace(ALERTS{alertname=~"PghaDiskFull"}, "code", "disk_low", "", "")
+            or label_replace(ALERTS{alertname=~"PghaWritesBlocked"}, "code", "inodes_low", "", "")
+            or label_replace(ALERTS{alertname=~"PghaCertificateExpires"}, "code", "certificate_expiring", "", "")
+            or label_replace(ALERTS{alertname=~"PghaFirewallUnconfirmed"}, "code", "firewall_unconfirmed", "", "")
+            or label_replace(ALERTS{alertname=~"PghaChildRestarts|PghaProxyDown"}, "code", "process_failing", "", "")
+            or label_replace(ALERTS{alertname=~"PghaProxyDown"}, "code", "process_start", "", "")
+            or label_replace(ALERTS{alertname=~"PghaSettingLosesCommits|PghaRoleLosesCommits"}, "code", "unsafe_setting", "", "")
+            or label_replace(ALERTS{alertname=~"PghaWritesBlocked"}, "code", "read_only", "", "")
+            or label_replace(ALERTS{alertname=~"PghaWritesBlocked"}, "code", "commit_wait", "", "")
+            or label_replace(ALERTS{alertname=~"PghaReplicaLags"}, "code", "replay_stalled", "", "")
+            or label_replace(ALERTS{alertname=~"PghaReplicaLags|PghaMaintenanceForLong"}, "code", "replay_behind", "", "")
+            or label_replace(ALERTS{alertname=~"PghaWraparound|PghaWraparoundNear"}, "code", "wraparound", "", "")
+            or label_replace(ALERTS{alertname=~"PghaConnectionsNearLimit|PghaWritesBlocked"}, "code", "connections_exhausted", "", "")
+            or label_replace(ALERTS{alertname=~"PghaChecksumFailure"}, "code", "checksum_failures", "", "")
+            or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "server_files_replaced", "", "")
+            or label_replace(ALERTS{alertname=~"PghaEtcdNearQuota"}, "code", "etcd_space", "", "")
+            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader"}, "code", "quorum_wait", "", "")
+            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader"}, "code", "cluster_state", "", "")
+            or label_replace(ALERTS{alertname=~"PghaDiskFull"}, "code", "primary_disk", "", "")
+            or label_replace(ALERTS{alertname=~"PghaDiskFull"}, "code", "disk_full", "", "")
+            or label_replace(ALERTS{alertname=~"PghaClientsRefused"}, "code", "hba", "", "")
+            or label_replace(ALERTS{alertname=~"PghaEtcdNoLeader"}, "code", "patroni_held", "", "")
+            or label_replace(ALERTS{alertname=~"PghaProxyNoPrimary"}, "code", "haproxy_routing", "", "")
+            or label_replace(ALERTS{alertname=~"PghaFirewallDrift"}, "code", "firewall", "", "")
+            or label_replace(ALERTS{alertname=~"PghaFirewallDrift"}, "code", "firewall_drift", "", "")
+            or label_replace(ALERTS{alertname=~"PghaCertificateExpires"}, "code", "certificates", "", "")
+          )
+
+      # An alert covers a condition if both concern the same node, or if either concerns the whole cluster.
+      - record: pgha:conditions:uncovered
+        expr: |
+          pgha:conditions:active
+          unless on (cluster, code, node) pgha:conditions:covered
+          unless on (cluster, code) pgha:conditions:covered{node=""}
+          unless (pgha:conditions:active{node=""} and on (cluster, code) pgha:conditions:covered)
+
+      # A reboot takes under five minutes.
+      - alert: PghaCriticalCondition
+        expr: pgha:conditions:uncovered{severity="critical"}
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: critical condition {{ $labels.code }}{{ with .Labels.node }} on {{ . }}{{ end }}"
+          description: "pgha reports a fault that needs action now. The runbook explains the code {{ $labels.code }}."
+          data: "Possibly. `pgha status` says whether commits are at risk."
+          action: "`pgha status` shows the cause and the remedy, and `pgha doctor` the details."
+          runbook: docs/conditions.md
+
+      # A failed component retries, and many warnings end with the operation that caused them.
+      - alert: PghaWarningCondition
+        expr: |
+          pgha:conditions:uncovered{severity="warning"}
+          unless on (cluster, node, code) pgha:conditions:uncovered{severity="critical"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: condition {{ $labels.code }}{{ with .Labels.node }} on {{ . }}{{ end }}"
+          description: "pgha reports a problem that has not ended by itself. The runbook explains the code {{ $labels.code }}."
+          data: "Usually not. `pgha status` says whether commits are at risk."
+          action: "`pgha status` shows the cause and the remedy, and `pgha doctor` the details."
+          runbook: docs/conditions.md

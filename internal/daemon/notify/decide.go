@@ -26,20 +26,6 @@ const (
 	keySummary = "summary"
 )
 
-var outageCodes = []api.Code{
-	api.CodeEtcdElection, api.CodeQuorumLost, api.CodeNoPrimary, api.CodePrimaryUnreachable, api.CodeGateShut, api.CodeStrictWritesWait,
-}
-
-// redundancyCodes follow from the absence of any node.
-var redundancyCodes = []api.Code{api.CodeNodeLossUncovered, api.CodeCommitsAtRisk}
-
-// restartCodes are expected while a node is stopped, restarted, restored or upgraded.
-var restartCodes = []api.Code{
-	api.CodeMemberUnreachable, api.CodePostgresStopped, api.CodeReplicaNotStreaming, api.CodeReplicaNotInSync, api.CodeReplayBehind,
-	api.CodeEtcdLinkDown, api.CodeInspectionPending, api.CodeMixedVersions, api.CodeFailoverPaused, api.CodeMaintenance,
-	api.CodeVotersPending, api.CodeRestoreRunning, api.CodeMajorUpgrade, api.CodeSiteLagging, api.CodeServerFilesReplaced,
-}
-
 // record is the last message about a problem, a failover or the summary.
 type record struct {
 	At   time.Time      `json:"at"`
@@ -86,10 +72,10 @@ func (o observation) serves() bool {
 
 // isPlanned reports whether planned work explains c.
 func (o observation) isPlanned(c api.Condition) bool {
-	if slices.Contains(redundancyCodes, c.Code) {
+	if c.Code.Info().Class == api.ClassRedundancy {
 		return o.clusterWork || len(o.nodeWork) > 0
 	}
-	return slices.Contains(restartCodes, c.Code) && (o.clusterWork || slices.Contains(o.nodeWork, c.Node))
+	return c.Code.Info().Class == api.ClassRestart && (o.clusterWork || slices.Contains(o.nodeWork, c.Node))
 }
 
 // hides reports whether c could be missing from the status although it persists.
@@ -97,13 +83,14 @@ func (o observation) hides(c api.Condition) bool {
 	if !o.serves() {
 		return true
 	}
-	if slices.Contains(restartCodes, c.Code) || slices.Contains(redundancyCodes, c.Code) {
+	class := c.Code.Info().Class
+	if class == api.ClassRestart || class == api.ClassRedundancy {
 		return o.status.Conditions.On(c.Node).Has(api.CodeMemberUnreachable)
 	}
-	return !slices.Contains(outageCodes, c.Code) && slices.Contains(o.unsettled, c.Node)
+	return class != api.ClassOutage && slices.Contains(o.unsettled, c.Node)
 }
 
-func isOutage(c api.Condition) bool { return c.BlocksWrites || slices.Contains(outageCodes, c.Code) }
+func isOutage(c api.Condition) bool { return c.BlocksWrites || c.Code.Info().Class == api.ClassOutage }
 
 // decideSender returns the primary if its daemon answers, and otherwise the first data node that does. Remote nodes come last.
 func decideSender(s api.Status) (sender string) {
@@ -136,7 +123,7 @@ func (p problem) isDue(now time.Time) bool {
 }
 
 func problemKey(c api.Condition) string {
-	if slices.Contains(outageCodes, c.Code) {
+	if c.Code.Info().Class == api.ClassOutage {
 		return keyOutage
 	}
 	return c.Key()
@@ -146,7 +133,8 @@ func problemKey(c api.Condition) string {
 func track(before map[string]problem, o observation) map[string]problem {
 	now, after := o.status.At, map[string]problem{}
 	for key, p := range before {
-		if p.active = false; o.hides(p.Condition) {
+		p.active = false
+		if o.hides(p.Condition) {
 			p.first, p.last = p.first.Add(now.Sub(p.last)), now // hidden time counts neither as present nor as absent
 		}
 		if now.Sub(p.last) < clearDelay {
@@ -162,7 +150,8 @@ func track(before map[string]problem, o observation) map[string]problem {
 		if c.Severity == api.SeverityNote || p.active {
 			continue
 		}
-		if p.first = before[key].first; !known {
+		p.first = before[key].first
+		if !known {
 			p.first = now
 		}
 		if o.isPlanned(c) {

@@ -68,7 +68,7 @@ func failoverMessage(s api.Status, f gate.Failover, drill bool) api.Notification
 // rank orders conditions for the title: an outage, critical causes, other causes, and last their consequences.
 func rank(c api.Condition) int {
 	return slices.Index([]bool{
-		isOutage(c), c.Severity == api.SeverityCritical && c.Code != api.CodeCommitsAtRisk, !slices.Contains(redundancyCodes, c.Code), true,
+		isOutage(c), c.Severity == api.SeverityCritical && c.Code != api.CodeCommitsAtRisk, c.Code.Info().Class != api.ClassRedundancy, true,
 	}, true)
 }
 
@@ -81,7 +81,7 @@ func conditionsMessage(s api.Status, kind string, conditions api.Conditions) api
 		if !strings.Contains(line, c.Node) {
 			line = c.Node + ": " + line
 		}
-		if kind == kindResolved && slices.Contains(outageCodes, c.Code) { // the cause, such as a lost site, may persist
+		if kind == kindResolved && c.Code.Info().Class == api.ClassOutage { // the cause, such as a lost site, may persist
 			line = "the outage; " + s.Leader + " accepts writes"
 		}
 		if title == "" {

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"pgha/api"
@@ -46,19 +45,16 @@ var statusChecks = []Check{
 	},
 	{
 		ID: "status", Group: "PostgreSQL", Subject: "that pgha status says HEALTHY",
-		causes: []string{
-			checkMembers, checkSize, checkPostgres, checkProcesses, checkPorts,
-			"quorum", "sync", "paused", "version", "problems", "data-settings",
-			"read-only", "commit-wait", "replay", "wraparound", "connections", "maintenance", "etcd-data", "certificates", "floating-ip",
-		},
+		causes: append(checksOfCodes(), checkMembers, checkSize, checkPostgres, checkProcesses, "quorum", "sync", "problems"),
 		Impact: "A degraded cluster needs attention, and may not survive the next fault.",
 		Remedy: "Follow the lines marked -> in pgha status.",
 		cluster: func(o *Observation) verdict {
 			if o.Status.Health != api.Degraded { // the check of the primary reports worse states
 				return verdict{}
 			}
-			return warn(strings.Join(append([]string{"the cluster is DEGRADED: " + o.Status.Verdict}, o.Status.ToDo...), "; "),
-				"pgha status")
+			v := warn(strings.Join(append([]string{"the cluster is DEGRADED: " + o.Status.Verdict}, o.Status.ToDo...), "; "), "pgha status")
+			v.severity = max(v.severity, render(o.Status.ActiveConditions()...).severity)
+			return v
 		},
 	},
 }
@@ -83,19 +79,22 @@ func fromReport(code api.Code) func(*Observation, *Facts) verdict {
 	return func(_ *Observation, f *Facts) verdict { return render(f.Pgha.Report.ActiveConditions().With(code)...) }
 }
 
-// codesWithOwnCheck are left out of the check "problems".
-var codesWithOwnCheck = []api.Code{
-	api.CodeReadOnly, api.CodeCommitWait, api.CodeReplayStalled, api.CodeWraparound, api.CodeConnectionsExhausted, api.CodeInodesLow,
-	api.CodeChecksumFailures, api.CodeSlotLost, api.CodeUnsafeSetting, api.CodeSettingReverted, api.CodeDependencyMissing,
-	api.CodeEtcdData, api.CodePortTaken, api.CodeCertificateExpiring, api.CodeFloatingAddress,
+// checksOfCodes returns the IDs of the checks that the rows of the condition codes name.
+func checksOfCodes() (ids []string) {
+	for _, info := range api.Codes() {
+		if info.Check != "" {
+			ids = append(ids, info.Check)
+		}
+	}
+	return ids
 }
 
 // decideProblems shows every condition of a node that has no check of its own.
 func decideProblems(r api.Report) verdict {
 	var vs []verdict
 	for _, c := range r.ActiveConditions() {
-		if !slices.Contains(codesWithOwnCheck, c.Code) {
-			vs = append(vs, warn(c.String(), "pgha logs").onNode())
+		if c.Code.Info().Check == "" {
+			vs = append(vs, verdict{severity: render(c).severity, message: c.String(), command: "pgha logs"}.onNode())
 		}
 	}
 	return combine(vs...)

@@ -77,3 +77,24 @@ func TestEveryProblemIsPrinted(t *testing.T) {
 		}
 	}
 }
+
+func TestCriticalConditionIsNeverDowngraded(t *testing.T) {
+	for _, info := range api.Codes() {
+		if info.Check != "" {
+			if _, err := Find(info.Check); err != nil {
+				t.Errorf("%s: %v", info.Code, err)
+			}
+		}
+		conditions := api.Conditions{info.Code.New("cause", "remedy").On("n2").CriticalIf(true)}
+		o := healthyCluster()
+		o.Status.Health, o.Status.Conditions = api.Degraded, conditions
+		if got := Evaluate(o).Worst; got != Critical {
+			t.Errorf("%s in the status gives %s", info.Code, got)
+		}
+		o = healthyCluster()
+		o.Nodes["n2"].Pgha.Report.Conditions = conditions
+		if got := Evaluate(o).Worst; got != Critical && info.Check == "" {
+			t.Errorf("%s in a node's report gives %s", info.Code, got)
+		}
+	}
+}
