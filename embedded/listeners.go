@@ -58,14 +58,16 @@ func listen(cfg Config) (*listeners, error) {
 	p := &listeners{cfg: cfg, refused: &denialLog{log: cfg.Log}, errc: make(chan error, 2), handlers: map[Caller]*callerHandler{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	var err error
-	if p.peerListener, err = p.bind(cfg.PeerURL, "peer", transport.WithTimeout(peerIdleTimeout, rafthttp.ConnWriteTimeout)); err != nil {
+	p.peerListener, err = p.bind(cfg.PeerURL, "peer", transport.WithTimeout(peerIdleTimeout, rafthttp.ConnWriteTimeout))
+	if err != nil {
 		return nil, err
 	}
 	p.peerListener = &peerAuthListener{Listener: p.peerListener, check: cfg.Peer, refused: p.refused}
 	if cfg.ClientURL == "" {
 		return p, nil
 	}
-	if p.clientListener, err = p.bind(cfg.ClientURL, "client"); err != nil {
+	p.clientListener, err = p.bind(cfg.ClientURL, "client")
+	if err != nil {
 		p.close()
 		return nil, err
 	}

@@ -97,10 +97,12 @@ func start(ctx context.Context, cfg Config, p startPlan) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.peerClient, err = cfg.peerClient(); err != nil {
+	s.peerClient, err = cfg.peerClient()
+	if err != nil {
 		return nil, err
 	}
-	if s.listeners, err = listen(cfg); err != nil {
+	s.listeners, err = listen(cfg)
+	if err != nil {
 		return nil, startError(cfg, err)
 	}
 	ec.ZapLoggerBuilder = embed.NewZapLoggerBuilder(newZap(s.log.Handler(), s.stopping, s.hook))

@@ -204,7 +204,11 @@ func spawn(s Spec, out *os.File) (*child, error) {
 	path, argv := cmp.Or(s.Image, s.Path), append([]string{s.Path}, s.Args...)
 	var report *confineReport
 	if s.Confine != nil {
-		if report, path, argv, err = prepareConfined(s, attr); err != nil {
+		path, argv, err = confinedCommand(s)
+		if err == nil {
+			report, err = newConfineReport(attr)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("start %s: %w", s.Path, err)
 		}
 		defer report.close()

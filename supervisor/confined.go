@@ -21,29 +21,31 @@ type confineReport struct {
 	parentEnd, childEnd *os.File
 }
 
-// prepareConfined returns the shim command that runs s confined, and adds the report descriptor to attr.
-func prepareConfined(s Spec, attr *syscall.ProcAttr) (c *confineReport, path string, argv []string, err error) {
+// confinedCommand returns the shim command that runs s confined.
+func confinedCommand(s Spec) (path string, argv []string, err error) {
 	p := *s.Confine
 	p.Report = true
 	if u := s.User; u != nil {
 		p.User = &confine.User{UID: u.UID, GID: u.GID, Groups: u.Groups}
 	}
-	if path, argv, err = p.Start(s.Path, s.Args); err != nil {
-		return nil, "", nil, err
-	}
+	return p.Start(s.Path, s.Args)
+}
+
+// newConfineReport adds the shim's report descriptor to attr.
+func newConfineReport(attr *syscall.ProcAttr) (*confineReport, error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
-		return nil, "", nil, fmt.Errorf("create socket pair: %w", err)
+		return nil, fmt.Errorf("create socket pair: %w", err)
 	}
 	// The shim writes without a poller, so its end must block.
 	err = unix.SetNonblock(fds[1], false)
-	c = &confineReport{parentEnd: os.NewFile(uintptr(fds[0]), "confine:ours"), childEnd: os.NewFile(uintptr(fds[1]), "confine:theirs")}
+	c := &confineReport{parentEnd: os.NewFile(uintptr(fds[0]), "confine:ours"), childEnd: os.NewFile(uintptr(fds[1]), "confine:theirs")}
 	if err != nil {
 		c.close()
-		return nil, "", nil, fmt.Errorf("create socket pair: %w", err)
+		return nil, fmt.Errorf("create socket pair: %w", err)
 	}
 	attr.Files = append(attr.Files, c.childEnd.Fd()) // confine.ReportFD
-	return c, path, argv, nil
+	return c, nil
 }
 
 // wait blocks until the shim has executed the program, and returns the sandbox state or the shim's error.

@@ -203,7 +203,8 @@ func recordedLeftover(s Spec, log *slog.Logger) ([]leftover, error) {
 	if o.marker == markerUnreadable && pf.Marker != s.Marker {
 		o.marker, other = markerOther, pf.Marker
 	}
-	if o.sameStart = c.start == pf.Start; o.sameBoot && o.sameStart && !o.alive {
+	o.sameStart = c.start == pf.Start
+	if o.sameBoot && o.sameStart && !o.alive {
 		// After a re-exec of the supervisor it is still our child and must be reaped.
 		var st ExitStatus
 		_ = c.control(func(fd int) error { reap(fd, &st); return nil })

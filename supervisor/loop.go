@@ -349,7 +349,8 @@ func (l *loop) attach(c *child, reason string) {
 	l.health.reset(l.p.spec, c.startedAt)
 	confined := observeConfinement(c)
 	l.p.update(func(s *Status) {
-		s.PID, s.Adopted, s.StartedAt, s.Health, s.Confinement = c.pid, c.adopted, c.startedAt, HealthStatus{}, confined
+		s.PID, s.Adopted, s.StartedAt = c.pid, c.adopted, c.startedAt
+		s.Health, s.Confinement = HealthStatus{}, confined
 	})
 	l.p.setState(Running, reason)
 	l.notifyWaiters(nil)
@@ -372,7 +373,8 @@ func (l *loop) handleExit(st ExitStatus) {
 		l.p.log.Warn("cannot remove pid file", "err", err)
 	}
 	l.p.update(func(s *Status) {
-		s.PID, s.Adopted, s.StartedAt, s.LastExit, s.Confinement = 0, false, time.Time{}, &st, nil
+		s.PID, s.Adopted, s.StartedAt = 0, false, time.Time{}
+		s.LastExit, s.Confinement = &st, nil
 	})
 
 	switch l.intent {
@@ -454,7 +456,8 @@ func (l *loop) finish(to State, reason string) {
 	}
 	l.notifyWaiters(errors.New(reason))
 	l.p.update(func(s *Status) {
-		s.PID, s.Adopted, s.StartedAt, s.Health, s.Confinement = 0, false, time.Time{}, HealthStatus{}, nil
+		s.PID, s.Adopted, s.StartedAt = 0, false, time.Time{}
+		s.Health, s.Confinement = HealthStatus{}, nil
 	})
 	l.p.setState(to, reason)
 }

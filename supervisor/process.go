@@ -262,7 +262,8 @@ func (p *Process) setState(to State, reason string) {
 	}
 	p.status.State, p.status.Reason = to, reason
 	pid := p.status.PID
-	if p.events = append(p.events, e); len(p.events) > maxEvents {
+	p.events = append(p.events, e)
+	if len(p.events) > maxEvents {
 		p.events = p.events[1:]
 	}
 	for ch := range p.subs {

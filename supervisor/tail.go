@@ -225,7 +225,8 @@ func (t *tail) logRecord() {
 }
 
 func (t *tail) addRecent(line string) {
-	if t.ring = append(t.ring, line); len(t.ring) > maxRecentLines {
+	t.ring = append(t.ring, line)
+	if len(t.ring) > maxRecentLines {
 		t.ring = t.ring[1:]
 	}
 }

@@ -120,7 +120,8 @@ func runBackupOn(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		if req.KeyID, req.Key, err = parseRepoKey(text, repo.Kind); err != nil {
+		req.KeyID, req.Key, err = parseRepoKey(text, repo.Kind)
+		if err != nil {
 			return err
 		}
 		// The daemon checks this too, but only after --restart has restarted PostgreSQL.

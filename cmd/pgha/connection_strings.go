@@ -47,7 +47,8 @@ func fetchTarget(ctx context.Context, l login) (drivers.Target, error) {
 
 func fetchClusterFacts(ctx context.Context) (facts clusterFacts, err error) {
 	local := localClient()
-	if facts.status, err = local.Status(ctx); err != nil {
+	facts.status, err = local.Status(ctx)
+	if err != nil {
 		return facts, err
 	}
 	// Without the settings, the configuration could be one that the pooler breaks.

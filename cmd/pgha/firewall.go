@@ -162,7 +162,8 @@ func firewallRequest(c *cli.Context) (api.FirewallRequest, error) {
 }
 
 func withFirewallFlags(c *cli.Context, req api.FirewallRequest) api.FirewallRequest {
-	req.Node, req.Force, req.Session, req.Within = c.String("node"), c.Bool("force"), host.SSHConnection(), c.Duration("confirm-within")
+	req.Node, req.Force = c.String("node"), c.Bool("force")
+	req.Session, req.Within = host.SSHConnection(), c.Duration("confirm-within")
 	return req
 }
 

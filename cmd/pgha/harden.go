@@ -59,7 +59,8 @@ func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 	o.IDs, o.Force = c.StringSlice("rule"), c.Bool("force")
 	if c.Command.Name != "revert" {
 		var err error
-		if o.Profile, err = harden.ParseProfile(c.String("profile")); err != nil {
+		o.Profile, err = harden.ParseProfile(c.String("profile"))
+		if err != nil {
 			return nil, o, err
 		}
 		for _, id := range o.IDs {

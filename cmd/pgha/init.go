@@ -79,7 +79,8 @@ func runInit(c *cli.Context, s *setup.Setup) error {
 	o := initOptions(c)
 	if c.IsSet("postgres") {
 		var err error
-		if o.Postgres, err = patroni.ParsePostgresVersion(c.String("postgres")); err != nil {
+		o.Postgres, err = patroni.ParsePostgresVersion(c.String("postgres"))
+		if err != nil {
 			return fmt.Errorf("--postgres: %w", err)
 		}
 	}

@@ -36,7 +36,8 @@ func maintenanceCommand() *cli.Command {
 }
 
 func runMaintenance(c *cli.Context, req api.MaintenanceRequest) (err error) {
-	if req.Node, err = optionalNodeArg(c); err != nil {
+	req.Node, err = optionalNodeArg(c)
+	if err != nil {
 		return err
 	}
 	return performAndShowStatus(c, api.OpMaintenance, req)

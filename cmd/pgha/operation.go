@@ -178,7 +178,8 @@ func runOperation[In, Out any](
 		return nil, err
 	}
 	var raw json.RawMessage
-	return raw, localClient().Operate(ctx, string(op), o, &raw, onStep)
+	err = localClient().Operate(ctx, string(op), o, &raw, onStep)
+	return raw, err
 }
 
 // printOutcome prints the cluster status after an operation. The --json output also includes result.

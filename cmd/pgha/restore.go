@@ -128,7 +128,8 @@ func execPsqlOnSideInstance(ctx context.Context, args []string) error {
 	i := slices.IndexFunc(instances, func(b api.Beside) bool { return b.Node == cfg.Name })
 	if i < 0 {
 		i = 0
-		if instances[i].SocketDir, err = localClient().RelayBeside(ctx, instances[i]); err != nil {
+		instances[i].SocketDir, err = localClient().RelayBeside(ctx, instances[i])
+		if err != nil {
 			return fmt.Errorf("cannot reach the restored copy (%w): run this command on %s", err, instances[i].Node)
 		}
 	}

@@ -58,8 +58,8 @@ func rotateCA(c *cli.Context) error {
 	if stepFlags > 1 {
 		return errors.New("--sign, --finish and --back exclude each other: give one")
 	}
-	if req.FormerDestroyed = c.Bool("former-destroyed"); req.FormerDestroyed &&
-		req.Step != api.RotateCAFinish && req.Step != api.RotateCABack {
+	req.FormerDestroyed = c.Bool("former-destroyed")
+	if req.FormerDestroyed && req.Step != api.RotateCAFinish && req.Step != api.RotateCABack {
 		return errors.New("--former-destroyed requires --finish or --back, which drop a CA")
 	}
 	if question != "" {

@@ -69,7 +69,7 @@ func saveSnapshot(ctx context.Context, file string) (api.SnapshotInfo, error) {
 	if file == "" {
 		return local.SaveSnapshot(ctx, "")
 	}
-	path, move, cleanup, err := stageOutput(file)
+	path, cleanup, err := stageOutput(file)
 	if err != nil {
 		return api.SnapshotInfo{}, err
 	}
@@ -79,7 +79,7 @@ func saveSnapshot(ctx context.Context, file string) (api.SnapshotInfo, error) {
 		return s, err
 	}
 	s.File = file
-	return s, move()
+	return s, copyFile(file, path)
 }
 
 func runSnapshotList(c *cli.Context) error {

@@ -33,16 +33,15 @@ func stageInput(file string) (string, func(), error) {
 	return path, cleanup, nil
 }
 
-// stageOutput returns a path that the daemon can write, a function that moves the result to file, and a cleanup function.
-func stageOutput(file string) (path string, move func() error, cleanup func(), err error) {
+// stageOutput returns a path that the daemon can write in place of file, and a cleanup function.
+func stageOutput(file string) (path string, cleanup func(), err error) {
 	if _, err := os.Lstat(file); err == nil {
-		return "", nil, nil, fmt.Errorf("%s already exists: choose another name", file)
+		return "", nil, fmt.Errorf("%s already exists: choose another name", file)
 	}
 	if _, err := os.Stat(filepath.Dir(file)); err != nil {
-		return "", nil, nil, fmt.Errorf("find where to save: %w", err)
+		return "", nil, fmt.Errorf("find where to save: %w", err)
 	}
-	path, cleanup, err = newStagingPath(filepath.Base(file))
-	return path, func() error { return copyFile(file, path) }, cleanup, err
+	return newStagingPath(filepath.Base(file))
 }
 
 // newStagingPath creates a staging directory and returns the path of name inside it.

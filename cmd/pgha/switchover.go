@@ -33,7 +33,8 @@ func switchoverCommand() *cli.Command {
 			}
 			req := api.SwitchoverRequest{Target: target, Cancel: c.Bool("cancel")}
 			if c.IsSet("at") {
-				if req.At, err = parseAt(c.String("at"), time.Now()); err != nil {
+				req.At, err = parseAt(c.String("at"), time.Now())
+				if err != nil {
 					return err
 				}
 			}

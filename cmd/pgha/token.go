@@ -47,7 +47,8 @@ func createToken(c *cli.Context) error {
 		return errors.New("--ttl and --uses must be positive: the defaults are one day and one node")
 	}
 	req := api.TokenRequest{Role: cluster.RoleData, Name: c.String("name"), TTL: c.Duration("ttl"), Uses: c.Int("uses")}
-	if req.Site = c.String("site"); c.IsSet("site") {
+	req.Site = c.String("site")
+	if c.IsSet("site") {
 		if err := cluster.ValidateName("site name", req.Site); err != nil {
 			return err
 		}

@@ -41,7 +41,8 @@ func (m *Machine) SetHeartbeatStatus(status HeartbeatStatus, now Instant) bool {
 // selectPeers updates the peers to query, unless a record may list the current peers.
 func (l *heartbeatLease) selectPeers(d time.Duration, now Instant) {
 	if !l.advertised && (l.ttl != d || !slices.Equal(l.peers, l.status.Responsive)) {
-		l.peers, l.ttl, l.selectedAt, l.effectiveAt = l.status.Responsive, d, now, Instant{}
+		l.peers, l.ttl = l.status.Responsive, d
+		l.selectedAt, l.effectiveAt = now, Instant{}
 	}
 }
 

@@ -225,7 +225,8 @@ func (m *Machine) desiredAsOwner(o observation) DesiredState {
 
 // ConfirmApply records that w is in effect. Call it only after the kernel has confirmed w.
 func (m *Machine) ConfirmApply(w DesiredState) {
-	if m.kernelClosed = w.Mode == ModeClosed; m.kernelClosed {
+	m.kernelClosed = w.Mode == ModeClosed
+	if m.kernelClosed {
 		m.outstanding = Instant{}
 	}
 	m.heartbeat.enforced = w.Mode != ModeOwner || w.RequireHeartbeat
@@ -501,7 +502,8 @@ func (m *Machine) HandleWatchEvent(r Record, rev int64, now Instant) bool {
 	if r != expected || r.State != Open || r.HeartbeatMS > 0 || !m.heartbeat.status.Ready || rev <= m.view.RecordRev {
 		return false
 	}
-	m.view.Record, m.view.RecordRev, m.seenAt, m.lastUpdate = &r, rev, now, now
+	m.view.Record, m.view.RecordRev = &r, rev
+	m.seenAt, m.lastUpdate = now, now
 	return true
 }
 

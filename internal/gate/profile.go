@@ -29,8 +29,8 @@ func TimersFor(profile string) Timers {
 		t.Promise, t.RenewInterval, t.TxnTimeout = 6*time.Second, time.Second, 900*time.Millisecond
 		t.SettleDelay, t.HungTimeout = 2*time.Second, 20*time.Second
 	case "wide":
-		t.Promise, t.RenewInterval, t.PollInterval, t.TxnTimeout =
-			15*time.Second, 2*time.Second, 250*time.Millisecond, 1900*time.Millisecond
+		t.Promise, t.RenewInterval = 15*time.Second, 2*time.Second
+		t.PollInterval, t.TxnTimeout = 250*time.Millisecond, 1900*time.Millisecond
 		t.SettleDelay, t.RemedyDelay, t.HungTimeout = 4*time.Second, 6*time.Second, 30*time.Second
 	}
 	return t

@@ -173,7 +173,8 @@ func (t *failoverTracer) recordResponse(resp response, m *Machine, now Instant) 
 	switch {
 	case t.requested && m.isOwner() && m.view.Record.Epoch == t.f.Epoch:
 		// Rely on the record, because the response may be lost, for example when etcd loses its leader.
-		t.requested, t.acquired, t.acquiredAt, t.writableAt = false, true, now, Instant{}
+		t.requested, t.acquired = false, true
+		t.acquiredAt, t.writableAt = now, Instant{}
 		t.f.Admit = now.Sub(t.sentAt)
 	case t.acquired && !m.isOwner():
 		t.acquired = false

@@ -159,7 +159,8 @@ func (h *Host) boot(ctx context.Context) (_ *initProc, err error) {
 }
 
 func (h *Host) handshake(p *initProc, replyPipe io.Reader) (err error) {
-	if p.ns, err = os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", p.Pid)); err != nil {
+	p.ns, err = os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", p.Pid))
+	if err != nil {
 		return fmt.Errorf("read init's namespace: %w", err)
 	}
 	if err := h.lab.runInSwitch(func() error { return h.plugIn(p.Pid) }); err != nil {

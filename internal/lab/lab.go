@@ -173,7 +173,8 @@ func (l *Lab) enterSwitch() (err error) {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
-	if l.switchNS, err = os.Readlink("/proc/thread-self/ns/net"); err != nil {
+	l.switchNS, err = os.Readlink("/proc/thread-self/ns/net")
+	if err != nil {
 		return fmt.Errorf("read the switch's namespace: %w", err)
 	}
 	l.switchPath = fmt.Sprintf("/proc/%d/task/%d/ns/net", os.Getpid(), unix.Gettid())

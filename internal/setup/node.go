@@ -35,11 +35,15 @@ func (s *Setup) nodeConfig(o NodeOptions, role cluster.NodeRole) (config.File, e
 	}
 	var err error
 	if o.Address != "" {
-		if cfg.Address, err = netip.ParseAddr(o.Address); err != nil {
+		cfg.Address, err = netip.ParseAddr(o.Address)
+		if err != nil {
 			return cfg, fmt.Errorf("--address %q is not an IP address", o.Address)
 		}
-	} else if cfg.Address, err = host.DefaultAddress(); err != nil {
-		return cfg, fmt.Errorf("%w (choose one with --address)", err)
+	} else {
+		cfg.Address, err = host.DefaultAddress()
+		if err != nil {
+			return cfg, fmt.Errorf("%w (choose one with --address)", err)
+		}
 	}
 	if o.Memory != "" {
 		if _, err := config.ParseBytes(o.Memory); err != nil {

@@ -79,7 +79,8 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		},
 	}}
 	r.restorer.UseSavedState(ctx, r.saved.Keys, r.saved.Identity.Name)
-	if r.target, err = r.restorer.FindSource(ctx, r.To); err != nil {
+	r.target, err = r.restorer.FindSource(ctx, r.To)
+	if err != nil {
 		return err
 	}
 	r.restorer.Dir = filepath.Dir(install.DefaultDataDir(r.Paths, r.target.Major))

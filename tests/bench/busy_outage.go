@@ -118,10 +118,12 @@ func (c *cluster) measurePooled(ctx context.Context, primary string, warmUp time
 	successor, first := otherDataNode(primary), c.ids.Add(1)
 	r := &pooledRun{figures: figures{}}
 	var err error
-	if r.figures[figureWALDirMB], err = c.queryNumber(ctx, successor, "SELECT sum(size) / 1e6 FROM pg_ls_waldir()"); err != nil {
+	r.figures[figureWALDirMB], err = c.queryNumber(ctx, successor, "SELECT sum(size) / 1e6 FROM pg_ls_waldir()")
+	if err != nil {
 		return nil, err
 	}
-	if r.workload, err = c.startPool(ctx, primary); err != nil {
+	r.workload, err = c.startPool(ctx, primary)
+	if err != nil {
 		return nil, err
 	}
 	defer r.stop()
@@ -186,7 +188,8 @@ func (c *cluster) startPool(ctx context.Context, primary string) (*workload, err
 	if err := errors.Join(err, c.createTables(ctx, primary)); err != nil {
 		return nil, err
 	}
-	t.Pooled, t.Delay, t.Timeout, t.Config.ConnectTimeout = true, idleDelay, clientTimeout, clientTimeout
+	t.Pooled, t.Delay = true, idleDelay
+	t.Timeout, t.Config.ConnectTimeout = clientTimeout, clientTimeout
 	if c.filled {
 		t.With, t.Delay = tpcbSQL, busyDelay
 		for _, h := range []string{primary, replica} {

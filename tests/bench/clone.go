@@ -227,7 +227,8 @@ func (s *pghaSystem) metrics(ctx context.Context, host string) (map[string]float
 		if i < 0 || line[0] == '#' {
 			continue
 		}
-		if values[line[:i]], err = strconv.ParseFloat(line[i+1:], 64); err != nil {
+		values[line[:i]], err = strconv.ParseFloat(line[i+1:], 64)
+		if err != nil {
 			return nil, fmt.Errorf("read metrics: %w", err)
 		}
 	}

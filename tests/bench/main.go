@@ -108,12 +108,14 @@ func readOptions(ctx context.Context) (options, error) {
 	}
 	if runs := os.Getenv("RUNS"); runs != "" {
 		var err error
-		if o.runs, err = strconv.Atoi(runs); err != nil || o.runs < 1 {
+		o.runs, err = strconv.Atoi(runs)
+		if err != nil || o.runs < 1 {
 			return o, fmt.Errorf("RUNS is %q, and no number of runs", runs)
 		}
 	}
 	var err error
-	if o.sizeGB, err = cloneSize(); err != nil {
+	o.sizeGB, err = cloneSize()
+	if err != nil {
 		return o, err
 	}
 	packages := []string{"patroni", "haproxy", "pgbackrest"}

@@ -213,7 +213,8 @@ func (c *cluster) measure(parent context.Context, f scenario) (Run, error) {
 	}
 	r := Run{System: c.name, Row: f.name, Date: time.Now().UTC()}
 	if c.demand.clients > 0 {
-		if r.Rate, r.Busy, err = w.measureRate(ctx); err != nil {
+		r.Rate, r.Busy, err = w.measureRate(ctx)
+		if err != nil {
 			return Run{}, err
 		}
 	}
@@ -238,7 +239,8 @@ func (c *cluster) measure(parent context.Context, f scenario) (Run, error) {
 		return Run{}, err
 	}
 	if r.Broken == "" && r.Moved {
-		if r.Phases, err = c.phases(ctx, newPrimary); err != nil {
+		r.Phases, err = c.phases(ctx, newPrimary)
+		if err != nil {
 			return Run{}, err
 		}
 	}

@@ -46,16 +46,20 @@ type results struct {
 }
 
 func loadResults(dir string) (r results, err error) {
-	if r.Runs, err = readLines[Run](filepath.Join(dir, runsFile)); err != nil {
+	r.Runs, err = readLines[Run](filepath.Join(dir, runsFile))
+	if err != nil {
 		return r, err
 	}
-	if r.Costs, err = readLines[Cost](filepath.Join(dir, costsFile)); err != nil {
+	r.Costs, err = readLines[Cost](filepath.Join(dir, costsFile))
+	if err != nil {
 		return r, err
 	}
-	if r.Stresses, err = readLines[Stress](filepath.Join(dir, stressFile)); err != nil {
+	r.Stresses, err = readLines[Stress](filepath.Join(dir, stressFile))
+	if err != nil {
 		return r, err
 	}
-	if r.ClientRuns, err = readLines[ClientRun](filepath.Join(dir, clientsFile)); err != nil {
+	r.ClientRuns, err = readLines[ClientRun](filepath.Join(dir, clientsFile))
+	if err != nil {
 		return r, err
 	}
 	r.ScaleRuns, err = readLines[ScaleRun](filepath.Join(dir, scaleFile))
@@ -306,7 +310,8 @@ func (r results) write() (err error) {
 	}
 	files := map[string][]byte{}
 	for file, make := range parts {
-		if files[file], err = make(); err != nil {
+		files[file], err = make()
+		if err != nil {
 			return err
 		}
 	}

@@ -69,7 +69,8 @@ func (s *stockSystem) hosts() *lab.Lab    { return s.lab }
 func (s *stockSystem) ca() *x509.CertPool { return s.pool }
 
 func (s *stockSystem) up(ctx context.Context) (err error) {
-	if s.signer, err = pki.NewCA("00000000-0000-4000-8000-000000000000", "stock", time.Now()); err != nil {
+	s.signer, err = pki.NewCA("00000000-0000-4000-8000-000000000000", "stock", time.Now())
+	if err != nil {
 		return err
 	}
 	s.pool = x509.NewCertPool()

@@ -45,7 +45,8 @@ func (m *Matrix) start(ctx context.Context, a application, late bool) (*process,
 	cmd.Dir = a.dir
 	cmd.Env = slices.Concat(cmd.Env, environment(), []string{"PROCESS=" + strconv.Itoa(p.id)})
 	var err error
-	if p.stdin, err = cmd.StdinPipe(); err != nil {
+	p.stdin, err = cmd.StdinPipe()
+	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", p, err)
 	}
 	output, err := cmd.StdoutPipe()

@@ -20,13 +20,13 @@ import (
 // failed, the end of each host's log is printed first.
 func NewEmpty(t *testing.T, bin string, options ...func(*lab.Options)) *Cluster {
 	t.Helper()
-	r := &Cluster{bin: bin, options: options}
-	r.createLab(t)
+	c := &Cluster{bin: bin, options: options}
+	c.createLab(t)
 	t.Cleanup(func() {
-		r.showLogsIfFailed(t)
-		Must(t, r.destroy())
+		c.showLogsIfFailed(t)
+		Must(t, c.destroy())
 	})
-	return r
+	return c
 }
 
 // NewBed is NewEmpty for a test that needs only the hosts.

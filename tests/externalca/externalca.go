@@ -28,7 +28,8 @@ type Cert struct {
 func (c Cert) CA(t *testing.T, name string) Cert {
 	t.Helper()
 	return c.Server(t, 0, func(ca *x509.Certificate) {
-		ca.Subject.CommonName, ca.IsCA, ca.KeyUsage, ca.DNSNames, ca.ExtKeyUsage = name, true, x509.KeyUsageCertSign, nil, nil
+		ca.Subject.CommonName, ca.IsCA, ca.KeyUsage = name, true, x509.KeyUsageCertSign
+		ca.DNSNames, ca.ExtKeyUsage = nil, nil
 	})
 }
 

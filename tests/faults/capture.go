@@ -70,7 +70,8 @@ func (c *Capture) open(port uint16) (err error) {
 		c.links[l.Index] = l.Name
 	}
 	// With protocol 0, no packet arrives before the filter is attached.
-	if c.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0); err != nil {
+	c.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
 		return fmt.Errorf("open packet socket: %w", err)
 	}
 	defer func() {
@@ -128,11 +129,15 @@ func sourcePortFilter(port uint16) ([]unix.SockFilter, error) {
 func (c *Capture) run() {
 	defer close(c.done)
 	frame, control := make([]byte, 256), make([]byte, 256)
+	record := func(frameLen, controlLen, _ int, from unix.Sockaddr, err error) error {
+		if err == nil {
+			c.recordFrame(frame[:frameLen], control[:controlLen], from)
+		}
+		return err
+	}
 	for {
-		n, cn, _, from, err := unix.Recvmsg(c.fd, frame, control, 0)
-		switch {
+		switch err := record(unix.Recvmsg(c.fd, frame, control, 0)); {
 		case err == nil:
-			c.recordFrame(frame[:n], control[:cn], from)
 			continue
 		case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.ENETDOWN): // ENETDOWN is reported once when a link goes down
 			select { // stop only after the socket is drained

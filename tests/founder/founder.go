@@ -24,7 +24,8 @@ func New(t testing.TB, host node.Host) *node.Node {
 	p := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"),
 		Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
 	cfg := config.Default()
-	cfg.Role, cfg.Name, cfg.Cluster, cfg.Address = cluster.RoleData, "n1", "main", netip.MustParseAddr("10.0.0.1")
+	cfg.Role, cfg.Name, cfg.Cluster = cluster.RoleData, "n1", "main"
+	cfg.Address = netip.MustParseAddr("10.0.0.1")
 	cfg.Postgres.DataDir = install.DefaultDataDir(p, 15)
 	if _, err := install.PrepareInit(t.Context(), p, cfg, Settings, nil, nil); err != nil {
 		t.Fatal(err)

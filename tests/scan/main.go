@@ -52,7 +52,8 @@ func measure(ctx context.Context) error {
 	}
 	if p.Image.Disk == "" {
 		logf("install Debian %s", machine.Suite())
-		if p.Image, err = makeImage(ctx, p.dir); err != nil {
+		p.Image, err = makeImage(ctx, p.dir)
+		if err != nil {
 			return err
 		}
 		if err := p.save(); err != nil {

@@ -93,7 +93,8 @@ func (r *Run) readXCCDF(in io.Reader) error {
 			if err := d.DecodeElement(&text, &start); err != nil {
 				return fmt.Errorf("read score of OpenSCAP: %w", err)
 			}
-			if r.Score, err = strconv.ParseFloat(strings.TrimSpace(text), 64); err != nil {
+			r.Score, err = strconv.ParseFloat(strings.TrimSpace(text), 64)
+			if err != nil {
 				return fmt.Errorf("read score of OpenSCAP: %w", err)
 			}
 			scored = true
@@ -146,7 +147,8 @@ func (r *Run) readLynis(report string) error {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		switch key {
 		case "hardening_index":
-			if r.LynisIndex, err = strconv.Atoi(value); err != nil {
+			r.LynisIndex, err = strconv.Atoi(value)
+			if err != nil {
 				return fmt.Errorf("read index of Lynis: %w", err)
 			}
 		case "warning[]", "suggestion[]":

@@ -58,7 +58,8 @@ func (d *gapDetector) recordReply(peer string, remote time.Duration, sent, now g
 		gap += min(d.since.Sub(d.lastAnswered), gate.MeasureInterval) / 2
 	}
 	gap += frozen
-	if d.since, d.lastAnswered = (gate.Instant{}), sent; first {
+	d.since, d.lastAnswered = (gate.Instant{}), sent
+	if first {
 		return 0
 	}
 	return gap

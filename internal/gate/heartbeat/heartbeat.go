@@ -320,7 +320,8 @@ func (a *Agent) handleRequest(name string, from netip.AddrPort, secret []byte, r
 	case req.TTL == 0:
 		a.m.RecordRequest(name, now)
 	case req.Owner != "":
-		if reply.Left, reply.OK = a.m.Revoke(req.Owner, req.Rev, req.TTL, now); a.loggedRevokeRev != req.Rev {
+		reply.Left, reply.OK = a.m.Revoke(req.Owner, req.Rev, req.TTL, now)
+		if a.loggedRevokeRev != req.Rev {
 			a.loggedRevokeRev = req.Rev
 			a.cfg.Log.Info("asked to revoke the heartbeat lease of an unresponsive primary", "by", name, "owner", req.Owner,
 				"revision", req.Rev, "closes", reply.OK, "over_in", reply.Left)

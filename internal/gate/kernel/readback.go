@@ -69,15 +69,18 @@ func (n *nftConn) readTable(table *nftables.Table) (snap snapshot, err error) {
 		return snapshot{}, fmt.Errorf("list chains: %w", err)
 	}
 	snap.chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool { return c.Table.Name != table.Name })
-	if snap.rules, err = n.rules(table); err != nil {
+	snap.rules, err = n.rules(table)
+	if err != nil {
 		return snapshot{}, fmt.Errorf("list rules: %w", err)
 	}
-	if snap.sets, err = n.nft.GetSets(table); err != nil {
+	snap.sets, err = n.nft.GetSets(table)
+	if err != nil {
 		return snapshot{}, fmt.Errorf("list sets: %w", err)
 	}
 	snap.elements = map[string][]nftables.SetElement{}
 	for _, s := range snap.sets {
-		if snap.elements[s.Name], err = n.nft.GetSetElements(s); err != nil {
+		snap.elements[s.Name], err = n.nft.GetSetElements(s)
+		if err != nil {
 			return snapshot{}, fmt.Errorf("list elements of set %s: %w", s.Name, err)
 		}
 	}

@@ -196,7 +196,8 @@ func (n *nftConn) addChains(table *nftables.Table, chains []chain) {
 	for _, c := range chains {
 		nc := &nftables.Chain{Table: table, Name: c.name}
 		if c.hook != nil {
-			nc.Type, nc.Hooknum, nc.Priority, nc.Policy = nftables.ChainTypeFilter, c.hook, &chainPriority, &policy
+			nc.Type, nc.Hooknum = nftables.ChainTypeFilter, c.hook
+			nc.Priority, nc.Policy = &chainPriority, &policy
 		}
 		n.nft.AddChain(nc)
 		for _, exprs := range c.rules {

@@ -182,7 +182,8 @@ func (w *Writer) run(ctx context.Context, id int64) {
 	var conn *pgx.Conn
 	via := 0
 	for ; ctx.Err() == nil; id++ {
-		id, addr, attemptConn, sent := id, w.addrs[via], conn, time.Now()
+		id, addr, attemptConn := id, w.addrs[via], conn
+		sent := time.Now()
 		done := make(chan *pgx.Conn, 1)
 		timer, dialed := time.NewTimer(writeTimeout), func() {}
 		switch {
@@ -261,7 +262,8 @@ func (w *Writer) write(ctx context.Context, conn **pgx.Conn, addr string, id int
 			defer dialed()
 			return dial(ctx, network, a)
 		}
-		if *conn, err = pgx.ConnectConfig(ctx, c); err != nil {
+		*conn, err = pgx.ConnectConfig(ctx, c)
+		if err != nil {
 			*conn = nil
 			return err
 		}

@@ -188,7 +188,8 @@ func (b *Bed) Restore(ctx context.Context, host, key string, args ...string) (In
 	var r InitResult
 	all := append([]string{"init", "--no-service", "--yes", "--json", "--memory", Memory, "--name", host,
 		"--address", b.Addr(host), "--restore-file", key}, args...)
-	return r, b.startAndRead(ctx, host, &r, all...)
+	err := b.startAndRead(ctx, host, &r, all...)
+	return r, err
 }
 
 // Join runs pgha join in the foreground and waits until host is a member. If token is empty, args must specify how to join.
@@ -199,7 +200,8 @@ func (b *Bed) Join(ctx context.Context, host, token string, args ...string) (api
 	if token != "" {
 		all = append(all, token)
 	}
-	return s, b.startAndRead(ctx, host, &s, all...)
+	err := b.startAndRead(ctx, host, &s, all...)
+	return s, err
 }
 
 // UpResult is the output of pgha up --json.
@@ -212,7 +214,8 @@ type UpResult struct {
 // Up runs pgha up in the foreground with a file on host, and waits until host is a member.
 func (b *Bed) Up(ctx context.Context, host, file string) (UpResult, error) {
 	var r UpResult
-	return r, b.startAndRead(ctx, host, &r, "up", "--file", file, "--no-service", "--yes", "--json", "--memory", Memory)
+	err := b.startAndRead(ctx, host, &r, "up", "--file", file, "--no-service", "--yes", "--json", "--memory", Memory)
+	return r, err
 }
 
 // startAndRead starts a command and waits for the JSON value that it prints
@@ -235,7 +238,8 @@ func (b *Bed) startAndRead(ctx context.Context, host string, v any, args ...stri
 		select {
 		case <-d.done:
 			if s, isJoin := v.(*api.Status); isJoin && d.hitEtcdRace { // under systemd, join would keep waiting
-				if *s, err = b.Status(ctx, host); err == nil && (s.Health == api.Unknown || s.Waiting != "") {
+				*s, err = b.Status(ctx, host)
+				if err == nil && (s.Health == api.Unknown || s.Waiting != "") {
 					err = fmt.Errorf("the daemon was restarted and reports: %s %s", s.Verdict, s.Waiting)
 				}
 				return err

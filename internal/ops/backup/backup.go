@@ -80,23 +80,18 @@ func (m *Manager) observe(ctx context.Context, n *node.Node) (observation, error
 }
 
 // chooseNodeAndKind selects the node and the backup type. The first backup is always full.
-func (m *Manager) chooseNodeAndKind(
-	ctx context.Context, n *node.Node, req api.BackupRequest,
-) (name string, o observation, kind backupKind, err error) {
-	if o, err = m.observe(ctx, n); err != nil {
-		return "", o, kindNone, err
-	}
+func (m *Manager) chooseNodeAndKind(o observation, req api.BackupRequest) (name string, kind backupKind, err error) {
 	if name, err = decideNode(o, m.host.Settings().From); err != nil {
-		return "", o, kindNone, err
+		return "", kindNone, err
 	}
 	s := o.nodes[name]
 	switch {
 	case s.Problem != "":
-		return "", o, kindNone, cluster.Errorf(cluster.CodeConflict, "%s cannot make a backup: %s", name, s.Problem)
+		return "", kindNone, cluster.Errorf(cluster.CodeConflict, "%s cannot make a backup: %s", name, s.Problem)
 	case req.Full || len(s.Backups) == 0:
-		return name, o, kindFull, nil
+		return name, kindFull, nil
 	}
-	return name, o, kindIncremental, nil
+	return name, kindIncremental, nil
 }
 
 func (m *Manager) planBackup(ctx context.Context, n *node.Node, req api.BackupRequest) (api.Plan, error) {
@@ -104,7 +99,11 @@ func (m *Manager) planBackup(ctx context.Context, n *node.Node, req api.BackupRe
 		return api.Plan{Title: "Take a backup on the disks of " + strings.Join(v.repoNodes(), " and "),
 			Steps: []string{"Each node backs up its own data."}}, nil
 	}
-	name, o, kind, err := m.chooseNodeAndKind(ctx, n, req)
+	o, err := m.observe(ctx, n)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	name, kind, err := m.chooseNodeAndKind(o, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -133,7 +132,11 @@ func (m *Manager) runBackup(ctx context.Context, n *node.Node, r *ops.Run, req a
 }
 
 func (m *Manager) backUpToExternalRepo(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
-	name, _, kind, err := m.chooseNodeAndKind(ctx, n, req)
+	o, err := m.observe(ctx, n)
+	if err != nil {
+		return api.BackupResult{}, err
+	}
+	name, kind, err := m.chooseNodeAndKind(o, req)
 	if err != nil {
 		return api.BackupResult{}, err
 	}

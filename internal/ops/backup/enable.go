@@ -112,7 +112,8 @@ func (s storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (ne
 		next.Secrets.Key = pgbackrest.Key{}
 	case req.Key != "" && store.Kind == pgbackrest.Azure:
 		next.Secrets.Key.ID = ""
-		if next.Secrets.Key.Secret, err = pgbackrest.ParseAzureKey(req.Key); err != nil {
+		next.Secrets.Key.Secret, err = pgbackrest.ParseAzureKey(req.Key)
+		if err != nil {
 			return refuse("%s", err)
 		}
 	case req.Key != "":
@@ -171,12 +172,14 @@ func (m *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.Bac
 		return out, err
 	}
 	if before.Secrets.Passphrase == "" {
-		if before.Secrets.Passphrase, err = firstPassphrase(n); err != nil {
+		before.Secrets.Passphrase, err = firstPassphrase(n)
+		if err != nil {
 			return out, err
 		}
 	}
 	out.before, out.rev = before, rev
-	if out.next, out.unchanged, err = before.applyRequest(req, time.Now()); err != nil {
+	out.next, out.unchanged, err = before.applyRequest(req, time.Now())
+	if err != nil {
 		return out, err
 	}
 	if err := checkIdentitySupport(ctx, n, before, out.next); err != nil {
@@ -194,7 +197,8 @@ func (m *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.Bac
 		}
 	}
 	h, _, err := switchover.Observe(ctx, n)
-	if out.keyOnly = keyOnly && (refusal != nil || err != nil || h.Leader == ""); out.keyOnly {
+	out.keyOnly = keyOnly && (refusal != nil || err != nil || h.Leader == "")
+	if out.keyOnly {
 		out.primary, err = n.Member(n.Config.Name)
 		out.others = m.dataNodesExcept(n.Config.Name)
 		return out, err
@@ -204,7 +208,8 @@ func (m *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.Bac
 	}
 	var a archiveSettings
 	if h.Leader != "" {
-		if out.primary, err = n.Member(h.Leader); err != nil {
+		out.primary, err = n.Member(h.Leader)
+		if err != nil {
 			return out, err
 		}
 		if a, err = queryArchiveSettings(ctx, n, out.primary); err != nil {

@@ -30,7 +30,8 @@ func (m *Manager) InspectRepository(ctx context.Context) api.StoreLook {
 	if err != nil && len(info.Backups) == 0 {
 		return out // the first backup's size cannot be estimated
 	}
-	if out.GivesWay, err = decideFreeSpace(m.host.FreeSpace(), size, info.Backups, true); err != nil {
+	out.GivesWay, err = decideFreeSpace(m.host.FreeSpace(), size, info.Backups, true)
+	if err != nil {
 		out.NoRoom = err.Error()
 	}
 	return out

@@ -21,7 +21,8 @@ type repoContents struct {
 func (m *Manager) readContents(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) (c repoContents, err error) {
 	c.backups, c.contiguous = backups, backups
 	if archive, ok := engine.(archiveLister); ok {
-		if c.gaps, c.contiguous, err = findGaps(ctx, archive, repo, backups, segmentSize(m.n.Config.Postgres.DataDir)); err != nil {
+		c.gaps, c.contiguous, err = findGaps(ctx, archive, repo, backups, segmentSize(m.n.Config.Postgres.DataDir))
+		if err != nil {
 			c.contiguous = sinceLastFull(backups)
 		}
 	}
@@ -34,7 +35,8 @@ func (m *Manager) buildStatus(ctx context.Context, engine Engine, v storedSettin
 	if out.Last != nil && out.Last.Damaged {
 		out.Damaged = []api.Backup{m.describe(ctx, engine, c.backups[len(c.backups)-1])}
 	}
-	if out.From = summarize(v, c.contiguous, nil, 0, time.Now()).From; out.From.IsZero() {
+	out.From = summarize(v, c.contiguous, nil, 0, time.Now()).From
+	if out.From.IsZero() {
 		return out
 	}
 	from, pending := m.tablespaceLimits(ctx, engine, c.contiguous)

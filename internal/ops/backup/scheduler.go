@@ -131,7 +131,8 @@ func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 			m.n.Log.Warn("cannot upgrade the pgBackRest stanza to the new major version", "err", err)
 		}
 	}
-	if rs.lastFailure = m.runScheduledBackup(ctx, runner, kind, rs.node); rs.lastFailure == "" {
+	rs.lastFailure = m.runScheduledBackup(ctx, runner, kind, rs.node)
+	if rs.lastFailure == "" {
 		rs.consecutiveFailures, rs.lastScan = 0, time.Time{} // rescan before the next decision
 	} else {
 		rs.lastAttempt = time.Now()
@@ -207,10 +208,11 @@ func (m *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings)
 	if ctx.Err() != nil {
 		return
 	}
-	if rs.scanFailed = err != nil; rs.scanFailed {
-		rs.status.Away = true
-		rs.status.On, rs.status.Store, rs.status.Disks, rs.status.Since, rs.status.Problem =
-			true, v.Settings.Store, v.repoNodes(), v.Since, err.Error()
+	rs.scanFailed = err != nil
+	if rs.scanFailed {
+		rs.status.On, rs.status.Away = true, true
+		rs.status.Store, rs.status.Disks, rs.status.Since = v.Settings.Store, v.repoNodes(), v.Since
+		rs.status.Problem = err.Error()
 		rs.status.Looked = time.Now().UTC().Truncate(time.Second)
 		m.publishRepoStatus(ctx, rs)
 		return

@@ -58,7 +58,8 @@ func (m *Manager) blockArchiving() {
 // isRunningReplica reports whether Patroni lists this node as a running replica, which means that the shutdown is over.
 func (m *Manager) isRunningReplica() bool {
 	return slices.ContainsFunc(m.n.World().View.Members, func(member patroni.MemberKey) bool {
-		return member.Name == m.n.Config.Name && member.Role == patroni.RoleReplica && (member.State == "running" || member.State == "streaming")
+		return member.Name == m.n.Config.Name && member.Role == patroni.RoleReplica &&
+			(member.State == "running" || member.State == "streaming")
 	})
 }
 

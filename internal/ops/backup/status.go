@@ -45,7 +45,8 @@ func summarize(v storedSettings, backups []pgbackrest.Backup, gaps []pgbackrest.
 		}
 		b := toAPIBackup(backup)
 		out.Stored += b.Stored
-		if out.Last = &b; backup.Full {
+		out.Last = &b
+		if backup.Full {
 			out.LastFull = &b
 			if out.From.IsZero() {
 				out.From = backup.Stop.Add(time.Second) // Stop is truncated to seconds, and a target must be later

@@ -129,7 +129,8 @@ func (m *Manager) Refresh(ctx context.Context, store *cluster.Reader, w *node.Wo
 	if err != nil {
 		return err
 	}
-	if w.Backups = nil; found {
+	w.Backups = nil
+	if found {
 		w.Backups = &status
 	}
 	if m.n.EncryptionKey == nil {

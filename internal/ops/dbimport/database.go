@@ -24,7 +24,8 @@ func (j *job) createDatabase(ctx context.Context) error {
 	if err := execute(ctx, j.control, "CREATE DATABASE "+j.Name+" TEMPLATE template0 CONNECTION LIMIT 0 "+options); err != nil {
 		return fmt.Errorf("create the database: %w", err)
 	}
-	if j.OID, err = value[uint32](ctx, j.control, "SELECT oid FROM pg_database WHERE datname = $1", j.Name); err != nil {
+	j.OID, err = value[uint32](ctx, j.control, "SELECT oid FROM pg_database WHERE datname = $1", j.Name)
+	if err != nil {
 		return err
 	}
 	if err := j.save(ctx); err != nil {
@@ -66,7 +67,8 @@ func decideAccess(start *access, now access) (result access, notes []string) {
 	}
 	result = now
 	if now.ConnLimit == 0 {
-		if result.ConnLimit = start.ConnLimit; start.ConnLimit == 0 {
+		result.ConnLimit = start.ConnLimit
+		if start.ConnLimit == 0 {
 			result.ConnLimit = -1
 		}
 		notes = append(notes, lockOut+"the database's connection limit of 0")

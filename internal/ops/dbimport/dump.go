@@ -30,7 +30,8 @@ type program struct {
 func (j *job) runProgram(ctx context.Context, p program, args ...string) error {
 	var stderr strings.Builder
 	cmd := j.command(ctx, filepath.Join(j.binDir, p.name), args...)
-	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = append(cmd.Env, p.env...), p.in, p.out, &stderr, p.files
+	cmd.Env, cmd.ExtraFiles = append(cmd.Env, p.env...), p.files
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = p.in, p.out, &stderr
 	if err := cmd.Run(); err != nil {
 		// The failed statement may contain the password of a user mapping.
 		message, _, _ := strings.Cut(stderr.String(), "Command was:")

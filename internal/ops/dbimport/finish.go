@@ -112,7 +112,8 @@ func (j *job) writeMarks(ctx context.Context) (map[string]string, error) {
 		return nil, err
 	}
 	for _, name := range namesOf(all, j.dumped) {
-		if marks[name], err = value[string](ctx, j.src, "SELECT (count(*), sum(xmin::text::bigint))::text FROM ONLY "+name); err != nil {
+		marks[name], err = value[string](ctx, j.src, "SELECT (count(*), sum(xmin::text::bigint))::text FROM ONLY "+name)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -170,7 +170,8 @@ const passwordLabel = "import password"
 func (j *job) save(ctx context.Context) (err error) {
 	stored := j.record
 	stored.Source.Password = ""
-	if stored.SealedPassword, err = cluster.Encrypt(j.key, "", passwordLabel, []byte(j.Source.Password)); err != nil {
+	stored.SealedPassword, err = cluster.Encrypt(j.key, "", passwordLabel, []byte(j.Source.Password))
+	if err != nil {
 		return err
 	}
 	_, err = j.control.Exec(ctx, "INSERT INTO pgha.imports VALUES ($1, $2) ON CONFLICT (database) DO UPDATE SET state = $2",

@@ -64,7 +64,8 @@ func (m method[In, Out]) onPrimary(ctx context.Context, n *node.Node, command Co
 
 func (m method[In, Out]) on(ctx context.Context, s server, run *ops.Run, in In) (out Out, err error) {
 	j := &job{server: s, run: run}
-	if j.control, err = s.open(ctx, "postgres"); err != nil {
+	j.control, err = s.open(ctx, "postgres")
+	if err != nil {
 		return out, err
 	}
 	defer j.close()

@@ -73,13 +73,15 @@ func (j *job) planRoles(ctx context.Context) (p rolePlan, err error) {
 	if err != nil {
 		return p, fmt.Errorf("read the source's roles: %w", err)
 	}
-	if p.copied, err = j.readCopiedRoles(ctx); err != nil {
+	p.copied, err = j.readCopiedRoles(ctx)
+	if err != nil {
 		return p, err
 	}
 	present, err := column[string](ctx, j.control, "SELECT rolname FROM pg_roles")
 	for i := range p.all {
 		r := &p.all[i]
-		if r.verifier = r.Password; r.verifier != "" {
+		r.verifier = r.Password
+		if r.verifier != "" {
 			r.Password = fmt.Sprintf("%x", sha256.Sum256([]byte(r.verifier)))
 		}
 		_, copied := p.copied[r.Name]

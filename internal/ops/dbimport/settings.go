@@ -111,7 +111,8 @@ func (j *job) checkSettings(ctx context.Context, c *inspection) {
 		return
 	}
 	var d databaseSettings
-	if d, c.err = j.readSettings(ctx); c.err != nil {
+	d, c.err = j.readSettings(ctx)
+	if c.err != nil {
 		return
 	}
 	var taken, lacking []string

@@ -127,7 +127,8 @@ func (j *job) warnUnfinished() {
 
 func (j *job) readSchema(ctx context.Context) (err error) {
 	j.run.Report("reading the schema of %s", j.Source)
-	if j.Schema, err = value[map[string]string](ctx, j.src, schemaSQL); err == nil {
+	j.Schema, err = value[map[string]string](ctx, j.src, schemaSQL)
+	if err == nil {
 		j.Storage, err = value[map[string]storage](ctx, j.src, storageSQL)
 	}
 	j.Access = nil
@@ -138,7 +139,8 @@ func (j *job) readSchema(ctx context.Context) (err error) {
 }
 
 func (j *job) register(ctx context.Context) error {
-	j.Name, j.Started, j.Phase, j.OID = namePrefix+strings.ToLower(rand.Text()[:12]), time.Now(), api.ImportPreparing, 0
+	j.Name = namePrefix + strings.ToLower(rand.Text()[:12])
+	j.Started, j.Phase, j.OID = time.Now(), api.ImportPreparing, 0
 	if err := execute(ctx, j.control, createStateSQL); err != nil {
 		return err
 	}

@@ -77,7 +77,8 @@ func (d *drill) applicationConfig(ctx context.Context, a *api.DrillApplication, 
 		return c, nil
 	}
 	c.User = poolerRole
-	if c.Password, err = d.createPoolerRole(ctx); err != nil {
+	c.Password, err = d.createPoolerRole(ctx)
+	if err != nil {
 		return nil, fmt.Errorf("create the role %s: %w", poolerRole, err)
 	}
 	// The pooler asks for a certificate, and ends the handshake if it gets one.

@@ -55,7 +55,8 @@ func sessionConfig(n *node.Node, addr netip.AddrPort, serverName string) (*pgx.C
 	if err != nil {
 		return nil, fmt.Errorf("load the operator's certificate: %w", err)
 	}
-	c.Host, c.Port, c.Fallbacks, c.TLSConfig = addr.Addr().String(), addr.Port(), nil, admin.ClientConfig(nil)
+	c.Host, c.Port, c.Fallbacks = addr.Addr().String(), addr.Port(), nil
+	c.TLSConfig = admin.ClientConfig(nil)
 	c.TLSConfig.ServerName = serverName
 	n.PKI.AcceptServerCert(c.TLSConfig)
 	return pgsession.Apply(c), nil

@@ -42,7 +42,8 @@ func run(ctx context.Context, n *node.Node, steps *ops.Run, req api.DrillRequest
 		return r, err
 	}
 	d := &drill{n: n, steps: steps, req: req}
-	if d.old, err = n.Member(s.Leader); err != nil {
+	d.old, err = n.Member(s.Leader)
+	if err != nil {
 		return r, err
 	}
 	settings := n.World().Settings

@@ -78,7 +78,8 @@ func (p *probe) start(ctx context.Context, req api.DrillRequest) (none node.None
 	p.cancel()
 	running, cancel := context.WithTimeout(context.WithoutCancel(ctx), req.Timeout())
 	reader, writer := &client{}, &client{}
-	p.started, p.pendingFault, p.reader, p.writer, p.cancel = time.Now(), req.Fault, reader, writer, cancel
+	p.started, p.pendingFault = time.Now(), req.Fault
+	p.reader, p.writer, p.cancel = reader, writer, cancel
 	go writer.run(running, config, writeSQL, stepTimeout)
 	go func() {
 		defer cancel()

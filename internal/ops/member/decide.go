@@ -187,7 +187,8 @@ func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 			o.copies++
 		}
 	}
-	if o.noSuccessorReason = health.FailoverBlocker(w, s); o.noSuccessorReason == "" {
+	o.noSuccessorReason = health.FailoverBlocker(w, s)
+	if o.noSuccessorReason == "" {
 		o.successor = "yes"
 	}
 	return o

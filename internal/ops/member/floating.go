@@ -13,7 +13,8 @@ func (m *Manager) checkFloating(ctx context.Context, member cluster.Member) erro
 	w := m.n.World()
 	switch {
 	case slices.Contains(w.Settings.Floating, member.Addr):
-		return cluster.Errorf(cluster.CodeBadRequest, "%s is the cluster's floating address: give %s another address", member.Addr, member.Name)
+		return cluster.Errorf(cluster.CodeBadRequest, "%s is the cluster's floating address: give %s another address",
+			member.Addr, member.Name)
 	case len(w.Settings.Floating) == 0 || member.Role != cluster.RoleData:
 		return nil
 	case member.Version != api.Version:

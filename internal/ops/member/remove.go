@@ -81,7 +81,8 @@ func (m *Manager) remove(
 	case obs.etcdID == 0: // it cannot leave by itself
 		o.Report("%s no longer has an etcd member: removing it; it is notified within seconds", req.Name)
 	default:
-		if r.Told, err = m.retire(ctx, o, member, obs, req.AllowEven); err != nil || r.Told {
+		r.Told, err = m.retire(ctx, o, member, obs, req.AllowEven)
+		if err != nil || r.Told {
 			return r, err
 		}
 	}
@@ -154,8 +155,9 @@ func (m *Manager) observeRemove(ctx context.Context, name string) (removeObserva
 	_, inPatroni := m.n.World().View.Member(name)
 	o.orphan = e.ID != 0 || inPatroni
 	// An orphan has no node, so only etcd's quorum matters.
-	o.members, o.voter, o.unreachable, o.voters, o.reachableVoters =
-		len(members)+1, obs.voter, obs.unreachable, obs.voters, obs.reachableVoters
+	o.members = len(members) + 1
+	o.voter, o.unreachable = obs.voter, obs.unreachable
+	o.voters, o.reachableVoters = obs.voters, obs.reachableVoters
 	o.leader, o.data = false, false
 	return o, cluster.Member{}, nil
 }

@@ -59,7 +59,8 @@ func (m *Manager) newToken(ctx context.Context, req api.TokenRequest, actor stri
 	}
 	spec := cluster.TokenSpec{Role: req.Role, Name: req.Name, TTL: req.TTL, Uses: req.Uses, Replaces: req.Replaces}
 	w := m.n.World()
-	if spec.Site = cmp.Or(req.Site, w.SiteOf(req.Replaces), w.Settings.ActiveSite()); spec.Site != cluster.DefaultSite {
+	spec.Site = cmp.Or(req.Site, w.SiteOf(req.Replaces), w.Settings.ActiveSite())
+	if spec.Site != cluster.DefaultSite {
 		if err := node.RequireOneVersion(members); err != nil {
 			return api.TokenAnswer{}, err
 		}

@@ -45,10 +45,12 @@ func (r *Recovery) ExportBundle(ctx context.Context) (_ []byte, err error) {
 		return nil, err
 	}
 	b := bundle{Sealing: r.EncryptionKey[:]}
-	if b.Snapshot, err = os.ReadFile(file); err != nil {
+	b.Snapshot, err = os.ReadFile(file)
+	if err != nil {
 		return nil, fmt.Errorf("save the cluster's state: %w", err)
 	}
-	if b.Trust, err = r.PKI.TrustPEM(); err != nil {
+	b.Trust, err = r.PKI.TrustPEM()
+	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(b)
@@ -68,7 +70,8 @@ func OpenBundle(ctx context.Context, data []byte, dir string) (out BundleContent
 	if err := json.Unmarshal(data, &b); err != nil {
 		return out, fmt.Errorf("read the cluster's state: %w", err)
 	}
-	if out.EncryptionKey, err = cluster.SealingKeyFrom(b.Sealing); err != nil {
+	out.EncryptionKey, err = cluster.SealingKeyFrom(b.Sealing)
+	if err != nil {
 		return out, err
 	}
 	out.Trust, out.Snapshot = b.Trust, b.Snapshot
@@ -91,7 +94,8 @@ func OpenBundle(ctx context.Context, data []byte, dir string) (out BundleContent
 	out.Secrets, errs[4] = r.EncryptedSecrets(ctx)
 	// During a CA rotation the writer's trust file can be a step behind the snapshot, and would not match the CA's key.
 	var ca *cluster.CAState
-	if ca, _, errs[5] = r.CAState(ctx, &out.EncryptionKey); ca != nil {
+	ca, _, errs[5] = r.CAState(ctx, &out.EncryptionKey)
+	if ca != nil {
 		out.Trust = ca.TrustPEM()
 	}
 	out.Keys = r

@@ -29,7 +29,8 @@ const (
 )
 
 // recoverQuorum starts a new generation from this node's etcd.
-func (r *Recovery) recoverQuorum(ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest) (result api.RecoverResult, err error) {
+func (r *Recovery) recoverQuorum(ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest,
+) (result api.RecoverResult, err error) {
 	if req.File != "" || req.Older {
 		return result, cluster.Errorf(cluster.CodeBadRequest, "recover quorum takes no snapshot: pgha snapshot restore FILE")
 	}
@@ -86,7 +87,8 @@ func (r *Recovery) beginGeneration(
 	ctx context.Context, run *ops.Run, number uint64, file string, b sourceState,
 ) (result api.RecoverResult, err error) {
 	if r.host.Etcd() != nil {
-		if result.Snapshot, err = r.addSnapshot(ctx, reasonBefore+"-"+run.Kind()); err != nil {
+		result.Snapshot, err = r.addSnapshot(ctx, reasonBefore+"-"+run.Kind())
+		if err != nil {
 			return result, fmt.Errorf("save the current state first: %w", err)
 		}
 		run.Report("the current state is saved in %s", result.Snapshot)
@@ -102,7 +104,8 @@ func (r *Recovery) beginGeneration(
 		return result, err
 	}
 	g.Former = mergeFormer(r.Config.Name, old.Former, stored.Former) // lostMembers adds the members from the source keyspace
-	result.Generation, result.OldEtcd = number, r.spareEtcdDir(fmt.Sprintf("-generation%d-%s", max(old.Number, 1), g.At.Format("20060102T150405")))
+	result.Generation = number
+	result.OldEtcd = r.spareEtcdDir(fmt.Sprintf("-generation%d-%s", max(old.Number, 1), g.At.Format("20060102T150405")))
 	if b.serving {
 		result.OldEtcd = r.replacedEtcdDir()
 		if err := errors.Join(os.RemoveAll(result.OldEtcd), os.RemoveAll(r.spareEtcdDir(".new"))); err != nil {

@@ -171,9 +171,9 @@ func (r *Recovery) systemIDUpdates(b sourceState) ([]clientv3.Op, error) {
 // usual, the next owner waits until every write lease in the record has expired.
 func (r *Recovery) nextGateRecord(b sourceState) (gate.Record, bool) {
 	var newest *gate.Record
-	consider := func(candidate *gate.Record) {
-		if candidate != nil && (newest == nil || candidate.Epoch > newest.Epoch || candidate.Epoch == newest.Epoch && candidate.Seq > newest.Seq) {
-			newest = candidate
+	consider := func(record *gate.Record) {
+		if record != nil && (newest == nil || record.Epoch > newest.Epoch || record.Epoch == newest.Epoch && record.Seq > newest.Seq) {
+			newest = record
 		}
 	}
 	for _, keys := range []map[string][]byte{b.keys, b.snapshot} {

@@ -352,7 +352,8 @@ func probeMembers(ctx context.Context, members []cluster.Member) (reachable, war
 			wg.Go(func() {
 				d := net.Dialer{Timeout: probeTimeout}
 				var c net.Conn
-				if c, p.err = d.DialContext(ctx, "tcp", netip.AddrPortFrom(m.Addr, p.port).String()); p.err == nil {
+				c, p.err = d.DialContext(ctx, "tcp", netip.AddrPortFrom(m.Addr, p.port).String())
+				if p.err == nil {
 					_ = c.Close() // only a probe
 				}
 			})

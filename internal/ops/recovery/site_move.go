@@ -24,7 +24,8 @@ const (
 )
 
 // moveSite makes this node the primary and its site active.
-func (r *Recovery) moveSite(ctx context.Context, _ *node.Node, run *ops.Run, req api.SiteMoveRequest) (result api.SiteMoveResult, err error) {
+func (r *Recovery) moveSite(ctx context.Context, _ *node.Node, run *ops.Run, req api.SiteMoveRequest,
+) (result api.SiteMoveResult, err error) {
 	if !r.busy.TryLock() {
 		return result, errBusy
 	}
@@ -39,7 +40,8 @@ func (r *Recovery) moveSite(ctx context.Context, _ *node.Node, run *ops.Run, req
 		result.LostAfter, err = o.reports[o.self.Name].RecoveryPoint, r.forceMove(ctx, run, o)
 	} else {
 		err = ops.WithLock(ctx, r.Node, run, func(ctx context.Context) (err error) {
-			if result.Paused, err = r.movePrimary(ctx, run); err != nil {
+			result.Paused, err = r.movePrimary(ctx, run)
+			if err != nil {
 				return err
 			}
 			return r.moveVotes(ctx, run, o)

@@ -208,7 +208,8 @@ func (r *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (move
 func (r *Recovery) observeMove(ctx context.Context, req api.SiteMoveRequest) (o moveObservation, err error) {
 	w := r.World()
 	o = moveObservation{world: w, from: w.Settings.ActiveSite(), allowLoss: req.AllowDataLoss}
-	if o.self, err = r.Member(r.Config.Name); err != nil {
+	o.self, err = r.Member(r.Config.Name)
+	if err != nil {
 		return o, err
 	}
 	if site := w.SiteOf(r.host.Gate().Owner); !w.Settings.IsRemote(o.self) && site != "" {

@@ -34,7 +34,8 @@ func planFind(_ context.Context, _ *node.Node, req api.DropsRequest) (api.Plan, 
 }
 
 func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
-	if out.Since, err = searchStart(req); err != nil {
+	out.Since, err = searchStart(req)
+	if err != nil {
 		return out, err
 	}
 	current, err := m.engine()
@@ -126,7 +127,8 @@ func (s *dropSearch) list(ctx context.Context, engines []Engine, since time.Time
 		usable, _ := splitByMajor(info.Backups, s.major)
 		for _, repo := range info.Repos {
 			backups := slices.DeleteFunc(slices.Clone(usable), func(b pgbackrest.Backup) bool { return b.Repo != repo.Number })
-			if err = cmp.Or(err, repo.Problem); len(backups) == 0 {
+			err = cmp.Or(err, repo.Problem)
+			if len(backups) == 0 {
 				continue
 			}
 			newest := backups[len(backups)-1:]

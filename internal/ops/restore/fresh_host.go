@@ -63,12 +63,15 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 	if len(info.Backups) == 0 && !slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Problem != nil }) {
 		return src, cluster.Errorf(cluster.CodeConflict, "there is no backup in the repository, and nothing to restore")
 	}
-	if src.plan, err = (selector{segmentSize: h.SegmentSize, forks: h.forks}).plan(ctx, h.Engine, t); err != nil {
+	plan, err := selector{segmentSize: h.SegmentSize, forks: h.forks}.plan(ctx, h.Engine, t)
+	if err != nil {
 		return src, asRefusal(err)
 	}
-	backup := src.plan.first()
-	src.To, src.Backup, src.BackupEnd, src.Size, src.Major = t.String(), backup.Label, backup.Stop, backup.Size, majorOf(backup.Backup)
-	src.archive, src.last = backup.Archive, src.plan.last
+	backup := plan.first()
+	src = Source{
+		To: t.String(), Backup: backup.Label, BackupEnd: backup.Stop, Size: backup.Size, Major: majorOf(backup.Backup),
+		plan: plan, archive: backup.Archive, last: plan.last,
+	}
 	if n := len(info.Backups); n > 0 && info.Backups[n-1].Archive != src.archive { // a later major version
 		src.archive = info.Backups[n-1].Archive
 		stored, err := h.Engine.Archive(ctx, backup.Repo, src.archive)
@@ -260,7 +263,8 @@ func (h FreshHost) prepareDirs(ctx context.Context, c candidate, opts *pgbackres
 	if err := h.killProcesses(ctx); err != nil {
 		return err
 	}
-	if opts.Delta = h.hasResumableCopy() && checkTablespacesInBackup(currentDirs, backupDirs) == nil; opts.Delta {
+	opts.Delta = h.hasResumableCopy() && checkTablespacesInBackup(currentDirs, backupDirs) == nil
+	if opts.Delta {
 		return h.chownTree(h.dataDir())
 	}
 	if err := h.Clear(ctx); err != nil {

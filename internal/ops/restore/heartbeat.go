@@ -46,7 +46,8 @@ func (m *Manager) RunHeartbeat(ctx context.Context) error {
 		}
 		// A switchover may be in progress.
 		if err != nil && node.Sleep(ctx, 2*heartbeatTimeout) {
-			if err = nil; shouldWrite() {
+			err = nil
+			if shouldWrite() {
 				err = m.writeLocalHeartbeat(ctx)
 			}
 		}

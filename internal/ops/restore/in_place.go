@@ -125,7 +125,8 @@ func (m *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	if err != nil {
 		return out, asRefusal(err)
 	}
-	out.BackupEnd, out.Size, out.CopiesFirst = plan.first().Stop, plan.first().Size, !req.Discard
+	out.BackupEnd, out.Size = plan.first().Stop, plan.first().Size
+	out.CopiesFirst = !req.Discard
 	out.Free, err = m.freeSpace()
 	return out, err
 }
@@ -159,9 +160,7 @@ func (m *Manager) timelineStatus(ctx context.Context, _ node.None) (out Timeline
 	if err != nil {
 		return out, asRefusal(err)
 	}
-	_, out.Archived = archive.Forks[s.Timeline]
-	if out.Archived {
-		out.Archived = false
+	if _, hasHistory := archive.Forks[s.Timeline]; hasHistory {
 		for file := range archive.Segments {
 			out.Archived = out.Archived || file.Timeline == s.Timeline
 		}
@@ -185,7 +184,8 @@ func (p preflight) copiesFirst() bool { return p.nodeResult.CopiesFirst && p.lea
 // observe fills in the state of the cluster, and returns the etcd revision of its restores.
 func (m *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev int64, err error) {
 	*req = request{undo: req.undo, to: req.to}
-	if req.restoreState, rev, err = m.state.Fetch(ctx); err != nil {
+	req.restoreState, rev, err = m.state.Fetch(ctx)
+	if err != nil {
 		return 0, err
 	}
 	// A switchover may be in progress.
@@ -195,7 +195,8 @@ func (m *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev 
 			return 0, err
 		}
 		req.paused = l.View.Paused
-		if req.leader, req.gateOwner = l.Serving(), l.Record.Owner; req.leader != "" || req.Current != nil {
+		req.leader, req.gateOwner = l.Serving(), l.Record.Owner
+		if req.leader != "" || req.Current != nil {
 			break
 		}
 	}
@@ -208,7 +209,8 @@ func (m *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev 
 			req.unreachable = append(req.unreachable, name)
 		}
 	}
-	if slices.Sort(req.unreachable); len(req.unreachable) > 0 {
+	slices.Sort(req.unreachable)
+	if len(req.unreachable) > 0 {
 		req.members = n.Status(ctx).Members
 	}
 	return rev, nil
@@ -217,59 +219,66 @@ func (m *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev 
 // runPreflight evaluates a request without changing the cluster.
 func (m *Manager) runPreflight(ctx context.Context, n *node.Node, req api.RestoreRequest) (o preflight, err error) {
 	o.undo, o.backupsOn = req.Undo, backupsEnabled(n)
-	if o.rev, err = m.observe(ctx, n, &o.request); err != nil {
+	o.rev, err = m.observe(ctx, n, &o.request)
+	if err != nil {
 		return o, err
 	}
 	if !req.Undo {
-		if o.to, err = parseTarget(o.resolveTarget(req.To), requestTime(req.Asked), time.Local); err != nil {
+		o.to, err = parseTarget(o.resolveTarget(req.To), requestTime(req.Asked), time.Local)
+		if err != nil {
 			return o, err
 		}
 	}
-	if o.step, err = decideStep(o.request); err != nil || o.step != stepBegin {
+	o.step, err = decideStep(o.request)
+	if err != nil || o.step != stepBegin {
 		return o, err
 	}
 	now := time.Now().UTC()
 	aside := filepath.Base(filepath.Clean(n.Config.Postgres.DataDir)) + ".aside-" + now.Format("20060102T150405")
+	id, since := now.Format(idFormat), now.Truncate(time.Second)
 	o.next = operation{
-		ID: now.Format(idFormat), Phase: phaseStopReplicas, Since: now.Truncate(time.Second), Node: cmp.Or(o.leader, o.gateOwner),
-		To: o.to.String(), RawTo: strings.TrimSpace(req.To), Target: o.to.wire(),
-		Aside: aside,
+		ID: id, Phase: phaseStopReplicas, Since: since, Node: cmp.Or(o.leader, o.gateOwner), Aside: aside,
+		To: o.to.String(), RawTo: strings.TrimSpace(req.To), Target: o.to.wire(), Discard: req.Discard,
 	}
-	o.next.Discard = req.Discard
 	nodeReq := PreflightRequest{To: new(o.to.wire()), Discard: req.Discard}
-	if o.undo {
-		last := o.lastApplied()
-		o.next.Undo, o.next.Node, o.next.Aside, o.next.To, o.next.RawTo, o.next.Target = true, last.Node, last.Aside, "", "", Target{}
-		o.next.Discard = false // an undo needs no space
+	last := o.lastApplied()
+	if o.undo { // needs no space, so it discards nothing
+		o.next = operation{ID: id, Phase: phaseStopReplicas, Since: since, Undo: true, Node: last.Node, Aside: last.Aside}
 		nodeReq = PreflightRequest{Aside: last.Aside, AsideTimeline: last.StoppedTimeline}
 	}
 	member, err := n.Member(o.next.Node)
-	remote := n.World().IsPassive(o.next.Node)
+	nodeRemoved := err != nil
+	remote := n.World().IsPassive(o.next.Node) // cannot become the primary
 	if remote {
 		o.next.Node = o.gateOwner
 	}
-	// else the node was removed, cannot become the primary, or its data was overwritten
-	if o.nodeResult.AsideUnusable = o.undo && (err != nil || remote || o.lastApplied().Discard); !o.nodeResult.AsideUnusable {
-		if err != nil {
+	formerDataLost := o.undo && (nodeRemoved || remote || last.Discard)
+	if !formerDataLost {
+		if nodeRemoved {
 			return o, err
 		}
-		if o.nodeResult, err = PreflightTask.RunOn(ctx, n, member, nodeReq); err != nil {
-			return o, wrapNodeError(member.Name, err)
-		}
-	}
-	if o.nodeResult.AsideUnusable {
-		// Without the former data, recover from the repository to the end of its timeline.
-		o.next.FromRepo, o.next.Target, o.next.Discard = true, Target{Timeline: o.lastApplied().StoppedTimeline}, req.Discard
-		o.next.Aside = aside
-		o.next.Node = cmp.Or(o.leader, o.next.Node)
-		if member, err = n.Member(o.next.Node); err != nil {
+		o.nodeResult, err = preflightOn(ctx, n, member, nodeReq)
+		if err != nil || !o.nodeResult.AsideUnusable {
 			return o, err
 		}
-		if o.nodeResult, err = PreflightTask.RunOn(ctx, n, member, PreflightRequest{To: &o.next.Target, Discard: req.Discard}); err != nil {
-			return o, wrapNodeError(member.Name, err)
-		}
 	}
-	return o, nil
+	// Without the former data, recover from the repository to the end of its timeline.
+	o.next.FromRepo, o.next.Discard = true, req.Discard
+	o.next.Target = Target{Timeline: last.StoppedTimeline}
+	o.next.Node, o.next.Aside = cmp.Or(o.leader, o.next.Node), aside
+	if member, err = n.Member(o.next.Node); err != nil {
+		return o, err
+	}
+	o.nodeResult, err = preflightOn(ctx, n, member, PreflightRequest{To: &o.next.Target, Discard: req.Discard})
+	return o, err
+}
+
+func preflightOn(ctx context.Context, n *node.Node, member cluster.Member, req PreflightRequest) (PreflightResult, error) {
+	result, err := PreflightTask.RunOn(ctx, n, member, req)
+	if err != nil {
+		return result, wrapNodeError(member.Name, err)
+	}
+	return result, nil
 }
 
 func (m *Manager) planInPlace(ctx context.Context, n *node.Node, req api.RestoreRequest) (api.Plan, error) {
@@ -397,7 +406,8 @@ func (m *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 	case stepResume:
 		if !o.undo && o.Current.To != o.to.String() {
 			op := *o.Current
-			op.To, op.RawTo, op.Target, op.ID = o.to.String(), strings.TrimSpace(req.To), o.to.wire(), time.Now().UTC().Format(idFormat)
+			op.To, op.RawTo, op.Target = o.to.String(), strings.TrimSpace(req.To), o.to.wire()
+			op.ID = time.Now().UTC().Format(idFormat)
 			o.restoreState.Current = &op
 			if err := m.saveState(ctx, o.restoreState, o.rev); err != nil {
 				return out, err
@@ -489,7 +499,8 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			if err != nil {
 				return out, errors.Join(wrapNodeError(op.Node, err), m.abort(ctx, n, run, false))
 			}
-			if op.Phase = phaseSwap; !op.Discard {
+			op.Phase = phaseSwap
+			if !op.Discard {
 				run.Report("%s: the restored data is verified: %d databases, %s%s",
 					op.Node, result.Databases, formatBytes(result.Size), formatLastCommit(result.Newest))
 				op.Newest = result.Newest
@@ -497,7 +508,7 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 		case phaseSwap:
 			if op.Discard {
 				run.Report("%s: overwriting the current data with the state of %s", member.Name, cmp.Or(op.To, "before the last restore"))
-				_, err = withNodeProgress(ctx, n, run, member, func() (Result, error) { return RebuildTask.RunOn(ctx, n, member, node.None{}) })
+				_, err = runRebuild(ctx, n, run, member)
 			}
 			var result Result
 			if err == nil {
@@ -507,14 +518,16 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				run.IfAborted("%s", op.recoveryAdvice(health.RemoveCommand(n.Status(ctx).Members, op.Node)))
 				return out, wrapNodeError(op.Node, err)
 			}
-			t, former := timelineFork{At: op.Stopped, From: op.StoppedTimeline, To: result.Timeline, Description: op.String(),
-				Node: op.Node, Aside: op.Aside}, "the former data is in "+op.Aside
-			if op.Newest = result.Newest; op.Discard {
-				t.Aside, former = "", "the former data was overwritten"
+			fork := timelineFork{At: op.Stopped, From: op.StoppedTimeline, To: result.Timeline, Description: op.String(),
+				Node: op.Node, Aside: op.Aside}
+			former := "the former data is in " + op.Aside
+			op.Newest = result.Newest
+			if op.Discard {
+				fork.Aside, former = "", "the former data was overwritten"
 			}
 			run.Report("%s: the restored data is in place; %s", op.Node, former)
 			result.report(func(format string, args ...any) { run.Report("%s: %s", op.Node, fmt.Sprintf(format, args...)) })
-			state.Forks = append(state.Forks, t)
+			state.Forks = append(state.Forks, fork)
 			extraOps = deletePatroniKeys(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover)
 			n.Event(api.EventRecovery, op.Node, run.Actor(), "%s: the data was replaced%s; %s",
 				op, formatLastCommit(result.Newest), former)
@@ -593,7 +606,8 @@ func (m *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, mem
 	if err != nil {
 		return out, err
 	}
-	op.Stopped, op.StoppedTimeline, op.SegmentSize, op.CleanShutdown = halted.At, halted.Timeline, halted.SegmentSize, halted.Clean
+	op.Stopped, op.StoppedTimeline = halted.At, halted.Timeline
+	op.SegmentSize, op.CleanShutdown = halted.SegmentSize, halted.Clean
 	switch {
 	case op.Discard:
 		run.Report("%s: archiving the remaining WAL", member.Name)
@@ -605,6 +619,10 @@ func (m *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, mem
 	default:
 		run.Report("%s: archiving the last WAL and completing the restore to %s", member.Name, op.To)
 	}
+	return runRebuild(ctx, n, run, member)
+}
+
+func runRebuild(ctx context.Context, n *node.Node, run *ops.Run, member cluster.Member) (Result, error) {
 	return withNodeProgress(ctx, n, run, member, func() (Result, error) { return RebuildTask.RunOn(ctx, n, member, node.None{}) })
 }
 
@@ -661,8 +679,8 @@ func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) 
 }
 
 // finish archives the new timeline and waits for the replicas to follow it.
-func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, member cluster.Member, op operation) (out api.Restored, err error) {
-	out = api.Restored{Node: op.Node, To: op.To, Newest: op.Newest,
+func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, member cluster.Member, op operation) (api.Restored, error) {
+	out := api.Restored{Node: op.Node, To: op.To, Newest: op.Newest,
 		Aside: filepath.Join(filepath.Dir(filepath.Clean(n.Config.Postgres.DataDir)), op.Aside), Until: op.Stopped.Add(formerDataTTL)}
 	run.IfAborted("the database accepts writes, but its new timeline is not archived yet: repeat %s", op.resumeCommand())
 	run.Report("%s: archiving the new timeline", op.Node)
@@ -673,7 +691,8 @@ func (m *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, member
 	if err != nil {
 		return out, wrapNodeError(op.Node, err)
 	}
-	if out.Timeline = s.Timeline; !s.Archived {
+	out.Timeline = s.Timeline
+	if !s.Archived {
 		return out, fmt.Errorf("the history file of timeline %d is not archived: see pgha logs postgres on %s", s.Timeline, op.Node)
 	}
 	run.IfAborted("the database accepts writes, but the replicas do not follow yet: pgha status")

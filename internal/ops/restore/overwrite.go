@@ -52,7 +52,9 @@ func (m *Manager) overwrite(ctx context.Context, op operation) (out Result, err 
 			op.CleanShutdown && c.timeline == op.StoppedTimeline && op.Stopped.Sub(plan.last.at) < archiveDelay
 	}
 	workspace := m.rebuildWorkspace()
-	workspace.existingData, workspace.highestTimeline, workspace.external = dataDir, m.highestTimeline(ctx), m.captureExternalState(op)
+	workspace.existingData = dataDir
+	workspace.highestTimeline = m.highestTimeline(ctx)
+	workspace.external = m.captureExternalState(op)
 	out, err = workspace.overwriteRecovery(plan, m.trackProgress()).restoreDurable(ctx, plan)
 	if err != nil {
 		return out, asRefusal(err)

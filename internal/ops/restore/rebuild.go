@@ -142,7 +142,9 @@ func (m *Manager) archiveRemainingWAL(ctx context.Context, op operation) (contro
 // resumeFormer makes the data that a restore moved aside ready to serve again.
 func (m *Manager) resumeFormer(ctx context.Context, op operation) (Result, error) {
 	p := m.rebuildWorkspace()
-	p.Dir, p.existingData, p.highestTimeline, p.external = "", m.asidePath(op), m.highestTimeline(ctx), m.captureExternalState(op)
+	p.Dir, p.existingData = "", m.asidePath(op)
+	p.highestTimeline = m.highestTimeline(ctx)
+	p.external = m.captureExternalState(op)
 	if mark, ok, err := readMarker(p.dataDir(), op.ID); err != nil || ok {
 		return mark.Result, err
 	}
@@ -183,7 +185,8 @@ func (m *Manager) completeCopy(ctx context.Context, op operation, control pgtool
 		}
 	}()
 	if c := ready.unfinished; c != nil && c.timeline == control.Timeline {
-		if c.walEnd, err = archivedEnd(control); err != nil {
+		c.walEnd, err = archivedEnd(control)
+		if err != nil {
 			return out, err
 		}
 		out, err = rec.continueDurable(ctx, *c, nil)

@@ -17,7 +17,8 @@ const pendingWALTimeout = 30 * time.Second
 // planRecovery plans a recovery from the current repositories, or else from a former repository.
 func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
 	s := selector{major: m.n.Config.PGMajor(), majorChanged: m.n.World().MajorChangedAt, config: m.n.Paths.BackupConf()}
-	if s.segmentSize, err = m.segmentSize(ctx); err != nil {
+	s.segmentSize, err = m.segmentSize(ctx)
+	if err != nil {
 		return plan, err
 	}
 	if t.point != "" {

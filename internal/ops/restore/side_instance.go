@@ -229,11 +229,18 @@ func asRefusal(err error) error {
 	return err
 }
 
+// sideHost is the node chosen for a side instance.
+type sideHost struct {
+	hostSurvey
+	name     string
+	existing *api.Beside // nil unless the node has that copy already
+}
+
 // chooseSideHost queries the data nodes and applies [decideHost].
-func chooseSideHost(ctx context.Context, n *node.Node, req api.BesideRequest) (hostSurvey, string, *api.Beside, error) {
+func chooseSideHost(ctx context.Context, n *node.Node, req api.BesideRequest) (sideHost, error) {
 	t, err := parseTarget(req.To, requestTime(req.Asked), time.Local)
 	if err != nil {
-		return hostSurvey{}, "", nil, err
+		return sideHost{}, err
 	}
 	c := hostSurvey{to: t, dataNodes: n.DataNodes()}
 	o, _, err := switchover.Observe(ctx, n)
@@ -245,60 +252,60 @@ func chooseSideHost(ctx context.Context, n *node.Node, req api.BesideRequest) (h
 		return n.World().IsPassive(name) && c.statuses[name].Value.Beside == nil
 	})
 	name, existing, err := decideHost(c)
-	return c, name, existing, err
+	return sideHost{c, name, existing}, err
 }
 
 func (m *Manager) planBeside(ctx context.Context, n *node.Node, req api.BesideRequest) (api.Plan, error) {
-	c, name, existing, err := chooseSideHost(ctx, n, req)
+	c, err := chooseSideHost(ctx, n, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	p := api.Plan{Title: fmt.Sprintf("Restore a temporary copy as of %s on %s", c.to, name)}
-	if existing != nil {
+	p := api.Plan{Title: fmt.Sprintf("Restore a temporary copy as of %s on %s", c.to, c.name)}
+	if c.existing != nil {
 		return p, nil
 	}
-	l := c.statuses[name].Value
+	l := c.statuses[c.name].Value
 	p.Steps = []string{
 		fmt.Sprintf("The backup from %s is copied (%s; %s free).", formatTime(l.BackupEnd), formatBytes(l.Size), formatBytes(l.Free)),
 		"WAL is replayed up to the target.",
-		fmt.Sprintf("You can query the copy on %s with pgha psql --beside, until pgha restore drop deletes it.", name),
+		fmt.Sprintf("You can query the copy on %s with pgha psql --beside, until pgha restore drop deletes it.", c.name),
 	}
 	p.Steps = append(p.Steps, external.PrimaryInventory(ctx, n, c.leader).BesideLosses()...)
-	if name == c.leader {
-		p.Warning = name + " is the primary: the copy adds I/O load to its disk"
+	if c.name == c.leader {
+		p.Warning = c.name + " is the primary: the copy adds I/O load to its disk"
 	}
 	return p, nil
 }
 
 func (m *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req api.BesideRequest) (api.Beside, error) {
-	c, name, existing, err := chooseSideHost(ctx, n, req)
+	c, err := chooseSideHost(ctx, n, req)
 	if err != nil {
 		return api.Beside{}, err
 	}
-	if existing != nil {
-		run.Report("%s has a restored copy as of %s, running since %s", name, existing.To, formatTime(existing.Since))
-		return *existing, nil
+	if c.existing != nil {
+		run.Report("%s has a restored copy as of %s, running since %s", c.name, c.existing.To, formatTime(c.existing.Since))
+		return *c.existing, nil
 	}
-	member, err := n.Member(name)
+	member, err := n.Member(c.name)
 	if err != nil {
 		return api.Beside{}, err
 	}
 	archiveCurrentWAL(ctx, n, c.leader, run)
-	run.IfAborted("%s deletes its partial copy", name)
+	run.IfAborted("%s deletes its partial copy", c.name)
 	run.Report("%s: copying the backup of %s (%s)",
-		name, formatTime(c.statuses[name].Value.BackupEnd), formatBytes(c.statuses[name].Value.Size))
+		c.name, formatTime(c.statuses[c.name].Value.BackupEnd), formatBytes(c.statuses[c.name].Value.Size))
 	b, err := withNodeProgress(ctx, n, run, member, func() (api.Beside, error) { return StartSideTask.RunOn(ctx, n, member, c.to.wire()) })
 	if err != nil {
-		return b, wrapNodeError(name, err)
+		return b, wrapNodeError(c.name, err)
 	}
 	run.IfAborted("")
 	if b.Newest.IsZero() {
-		run.Report("%s: the restored copy as of %s is ready", name, b.To)
+		run.Report("%s: the restored copy as of %s is ready", c.name, b.To)
 	} else {
-		run.Report("%s: the restored copy as of %s is ready; last commit at %s", name, b.To, formatTime(b.Newest))
+		run.Report("%s: the restored copy as of %s is ready; last commit at %s", c.name, b.To, formatTime(b.Newest))
 	}
 	reportWarning(run.Report, b.Warning)
-	n.Event(api.EventOperation, name, run.Actor(), "a temporary copy as of %s was restored", b.To)
+	n.Event(api.EventOperation, c.name, run.Actor(), "a temporary copy as of %s was restored", b.To)
 	return b, nil
 }
 

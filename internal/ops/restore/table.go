@@ -84,13 +84,13 @@ func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Pla
 	if err != nil {
 		return api.Plan{}, err
 	}
-	c, name, existing, err := chooseSideHost(ctx, n, req.BesideRequest)
+	c, err := chooseSideHost(ctx, n, req.BesideRequest)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	source := fmt.Sprintf("%s restores a temporary copy of all databases (%s).", name, formatBytes(c.statuses[name].Value.Size))
-	if existing != nil {
-		source = fmt.Sprintf("The restored copy on %s is read and kept.", name)
+	source := fmt.Sprintf("%s restores a temporary copy of all databases (%s).", c.name, formatBytes(c.statuses[c.name].Value.Size))
+	if c.existing != nil {
+		source = fmt.Sprintf("The restored copy on %s is read and kept.", c.name)
 	}
 	return api.Plan{
 		Title: fmt.Sprintf("Restore table %s as of %s", req.Table, c.to),
@@ -125,7 +125,8 @@ func (m *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, 
 	}
 	run.Report("%s: loading table %s into the primary", member.Name, api.Printable(req.Table))
 	out.To = b.To
-	if out.Result, err = tableTask.RunOn(ctx, n, member, tableLoad{b.To, req.Table, req.Database, schema}); err != nil {
+	out.Result, err = tableTask.RunOn(ctx, n, member, tableLoad{b.To, req.Table, req.Database, schema})
+	if err != nil {
 		if ctx.Err() != nil || errors.Is(err, node.ErrUnresponsive) {
 			run.IfAborted("the table was restored either completely or not at all")
 		}

@@ -86,7 +86,8 @@ func (w Workspace) releaseTimelines() error {
 	files, err := filepath.Glob(filepath.Join(w.dataDir(), walDir, "*.history"))
 	for _, file := range files {
 		text, readErr := fsx.ReadFile(file)
-		if err = errors.Join(err, readErr); readErr == nil && string(text) == timelinePlaceholder {
+		err = errors.Join(err, readErr)
+		if readErr == nil && string(text) == timelinePlaceholder {
 			err = errors.Join(err, fsx.Remove(file))
 		}
 	}
@@ -122,7 +123,8 @@ func (m *Manager) canResumeFormer(ctx context.Context, data string, stoppedOn ui
 		if err != nil {
 			return false, fmt.Errorf("list timelines: %w", err)
 		}
-		if local[t], err = pgbackrest.ParseHistory(text); err != nil {
+		local[t], err = pgbackrest.ParseHistory(text)
+		if err != nil {
 			return false, err
 		}
 	}

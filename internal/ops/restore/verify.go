@@ -20,11 +20,13 @@ import (
 func (s *scratchServer) verify(ctx context.Context, plan recoveryPlan, c candidate) (out Result, unreadable string, err error) {
 	out.Newest = s.lastCommit
 	end := recoveryEnd{point: logTime(pointReachedRE, s.readLogTail())}
-	if out.Timeline, end.position, err = s.newTimeline(ctx); err != nil {
+	out.Timeline, end.position, err = s.newTimeline(ctx)
+	if err != nil {
 		return out, "", err
 	}
 	end.lastCommit = out.Newest
-	if out.Warning, err = decideReached(plan, c, end); err != nil {
+	out.Warning, err = decideReached(plan, c, end)
+	if err != nil {
 		return out, "", err
 	}
 	names, err := s.databases(ctx)

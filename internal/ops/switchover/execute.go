@@ -224,17 +224,24 @@ func observeUntil(ctx context.Context, n *node.Node, accept func(Observation) bo
 	}
 }
 
-func chooseTarget(ctx context.Context, n *node.Node, target string, urgent bool) (o Observation, l node.Leadership, to string, err error) {
-	o, l, err = observeUntil(ctx, n, func(o Observation) bool {
+// observeFor is [Observe] for a switchover to target. It waits for a busy member only while [Decide] refuses.
+func observeFor(ctx context.Context, n *node.Node, target string, urgent bool) (Observation, node.Leadership, error) {
+	o, l, err := observeUntil(ctx, n, func(o Observation) bool {
 		o.Urgent = urgent
 		_, refusal := Decide(o, target)
 		return refusal == nil || !o.hasBusyMember()
 	})
 	o.Urgent = urgent
+	return o, l, err
+}
+
+// chooseTarget returns the node to which a planned switchover would go.
+func chooseTarget(ctx context.Context, n *node.Node, target string) (o Observation, to string, err error) {
+	o, _, err = observeFor(ctx, n, target, false)
 	if err == nil {
 		to, err = Decide(o, target)
 	}
-	return o, l, to, err
+	return o, to, err
 }
 
 // hasBusyMember reports whether an unresponsive member is known to be up: it streams, or its Patroni has just responded.
@@ -262,57 +269,61 @@ type tracker struct {
 // Execute is like [Run] but reports to an operation's steps. Unless planned is set, the switchover is [Observation.Urgent], and
 // does not wait for the old primary to return.
 func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, planned bool) (api.HandOverResult, error) {
-	o, l, to, err := chooseTarget(ctx, n, target, !planned)
+	o, l, err := observeFor(ctx, n, target, !planned)
 	if err != nil {
 		return api.HandOverResult{}, err
 	}
-	h := &tracker{n: n, steps: steps, async: o.Async, responses: make(chan error, 1),
+	to, err := Decide(o, target)
+	if err != nil {
+		return api.HandOverResult{}, err
+	}
+	t := &tracker{n: n, steps: steps, async: o.Async, responses: make(chan error, 1),
 		result: api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}}
 	m, _ := o.Member(to)
 	steps.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.ReplayLag()))
 	warm.BeforeSwitchover(ctx, n, to)
 	old, err := n.Member(o.Leader)
 	if err != nil {
-		return h.result, err
+		return t.result, err
 	}
 	successor, err := n.Member(to)
 	if err != nil {
-		return h.result, err
+		return t.result, err
 	}
 	if m.UnreplayedBytes > NegligibleBacklog {
 		steps.Report("waiting until %s has replayed its WAL; sessions that block replay are terminated", to)
 	}
 	if err := newPreparation(n, steps, old, successor).run(ctx); err != nil || ctx.Err() != nil {
-		return h.result, cmp.Or(err, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx)))
+		return t.result, cmp.Or(err, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx)))
 	}
 	release := HoldConnections(ctx, n, steps, old)
 	if ctx.Err() != nil {
 		release()
-		return h.result, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx))
+		return t.result, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx))
 	}
 	steps.Report("asking Patroni")
 	steps.IfAborted("Patroni was asked to switch over from %s to %s and may still do so: pgha status shows which node is the primary", o.Leader, to)
 	requestCtx, cancelRequest := context.WithCancel(ctx)
 	defer cancelRequest()
-	h.sendRequest = func() { h.responses <- n.Patroni(old).Switchover(requestCtx, o.Leader, to) }
-	go h.sendRequest()
-	err = h.waitGateOpen(ctx, to)
+	t.sendRequest = func() { t.responses <- n.Patroni(old).Switchover(requestCtx, o.Leader, to) }
+	go t.sendRequest()
+	err = t.waitGateOpen(ctx, to)
 	openedAt := time.Now()
 	heldAt := release()
 	if err != nil {
-		return h.result, err
+		return t.result, err
 	}
 	if !heldAt.IsZero() {
-		h.result.Paused = max(h.result.Paused, openedAt.Sub(heldAt).Round(10*time.Millisecond))
+		t.result.Paused = max(t.result.Paused, openedAt.Sub(heldAt).Round(10*time.Millisecond))
 	}
-	h.result.To = to
-	if err := h.waitWritable(ctx); err != nil {
-		return h.result, err
+	t.result.To = to
+	if err := t.waitWritable(ctx); err != nil {
+		return t.result, err
 	}
 	if !planned {
-		return h.result, nil
+		return t.result, nil
 	}
-	return h.result, h.waitFollowing(ctx)
+	return t.result, t.waitFollowing(ctx)
 }
 
 // waitGateOpen waits until the gate record shows the new owner's gate as open.
@@ -503,8 +514,8 @@ func (t *tracker) waitFollowing(ctx context.Context) error {
 
 // WaitFollowing waits until a restarted replica follows the primary again and, with synchronous replication, a standby is in sync.
 func WaitFollowing(ctx context.Context, n *node.Node, steps ops.Steps, async bool, replica, primary string) error {
-	h := &tracker{n: n, steps: steps, async: async, result: api.HandOverResult{From: replica, To: primary}}
-	return h.waitFollowing(ctx)
+	t := &tracker{n: n, steps: steps, async: async, result: api.HandOverResult{From: replica, To: primary}}
+	return t.waitFollowing(ctx)
 }
 
 const (

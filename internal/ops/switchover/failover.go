@@ -30,12 +30,12 @@ type failoverObservation struct {
 }
 
 // candidates evaluates the data nodes and returns the best first.
-func (o failoverObservation) candidates() []api.Candidate {
+func (o failoverObservation) candidates(analysis node.LossAnalysis) []api.Candidate {
 	head := o.optime
 	for _, m := range o.members {
 		head = max(head, m.LSN)
 	}
-	last, analysis := cmp.Or(o.commits.Last, "the last primary"), node.AnalyzeLoss(o.commits, o.members)
+	last := cmp.Or(o.commits.Last, "the last primary")
 	var out []api.Candidate
 	for _, m := range o.members {
 		if m.Role != cluster.RoleData {
@@ -46,7 +46,8 @@ func (o failoverObservation) candidates() []api.Candidate {
 		if m.LSN > 0 && m.Reachable {
 			c.LagBytes = int64(head - m.LSN)
 		}
-		if c.Unfit = promotionBlocker(m); c.Unfit == "" && o.systemID != "" && m.SystemID != "" && m.SystemID != o.systemID {
+		c.Unfit = promotionBlocker(m)
+		if c.Unfit == "" && o.systemID != "" && m.SystemID != "" && m.SystemID != o.systemID {
 			// Its timeline may be higher but is not comparable.
 			c.Unfit = fmt.Sprintf("its system identifier (%s) differs from the cluster's (%s); its data may predate a major upgrade", m.SystemID, o.systemID)
 		}
@@ -81,55 +82,57 @@ func (o failoverObservation) candidates() []api.Candidate {
 	return out
 }
 
-// decideFailover selects the node to promote when there is no primary.
-func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candidate, error) {
-	all := o.candidates()
+// decideFailover selects the node to promote when there is no primary. A refusal has the candidates too.
+func decideFailover(o failoverObservation, req api.FailoverRequest) (api.FailoverPlan, error) {
+	analysis := node.AnalyzeLoss(o.commits, o.members)
+	all := o.candidates(analysis)
+	plan := api.FailoverPlan{Candidates: all}
 	i := 0
 	if req.Target != "" {
 		i = slices.IndexFunc(all, func(c api.Candidate) bool { return c.Name == req.Target })
 	}
 	switch {
 	case i < 0 && slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == req.Target }):
-		return api.Candidate{}, cluster.Errorf(cluster.CodeBadRequest,
+		return plan, cluster.Errorf(cluster.CodeBadRequest,
 			"%s is a witness and has no PostgreSQL: name a data node", req.Target)
 	case i < 0:
 		var known []string
 		for _, m := range o.members {
 			known = append(known, m.Name)
 		}
-		return api.Candidate{}, node.UnknownNodeError(req.Target, known)
+		return plan, node.UnknownNodeError(req.Target, known)
 	case o.serving != "":
-		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict,
+		return plan, cluster.Errorf(cluster.CodeConflict,
 			"%s is the primary and serves: to move the primary use pgha switchover", o.serving)
 	case o.paused:
-		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict,
+		return plan, cluster.Errorf(cluster.CodeConflict,
 			"automatic failover is paused, so no replica can be promoted: pgha resume; "+
 				"a replica with all commits then takes over automatically")
 	case len(all) == 0:
-		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict, "there is no data node")
+		return plan, cluster.Errorf(cluster.CodeConflict, "there is no data node")
 	}
 	c := all[i]
-	alternative := node.AnalyzeLoss(o.commits, o.members).Alternative(c.Name)
+	plan.Promotes, plan.Alternative = c, analysis.Alternative(c.Name)
 	switch {
 	case c.Unfit != "" && req.Target != "":
-		return c, cluster.Errorf(cluster.CodeConflict, "%s cannot be promoted: %s", c.Name, c.Unfit)
+		return plan, cluster.Errorf(cluster.CodeConflict, "%s cannot be promoted: %s", c.Name, c.Unfit)
 	case c.Unfit != "":
 		var reasons []string
 		for _, c := range all {
 			reasons = append(reasons, c.Name+": "+c.Unfit)
 		}
-		return c, cluster.Errorf(cluster.CodeConflict, "no node can be promoted: %s", strings.Join(reasons, "; "))
-	case c.Loss != "" && !req.AllowDataLoss && alternative != "":
-		return c, cluster.Errorf(cluster.CodeConflict, "promoting %s %s; %s", c.Name, c.Loss, alternative)
+		return plan, cluster.Errorf(cluster.CodeConflict, "no node can be promoted: %s", strings.Join(reasons, "; "))
+	case c.Loss != "" && !req.AllowDataLoss && plan.Alternative != "":
+		return plan, cluster.Errorf(cluster.CodeConflict, "promoting %s %s; %s", c.Name, c.Loss, plan.Alternative)
 	case c.Loss != "" && !req.AllowDataLoss:
 		source := cmp.Or(o.commits.Last, "the last primary")
 		if source == c.Name {
 			source = "a node with these commits"
 		}
-		return c, cluster.Errorf(cluster.CodeConflict, "promoting %s %s: bring %s back if you can; if not, repeat with --allow-data-loss",
+		return plan, cluster.Errorf(cluster.CodeConflict, "promoting %s %s: bring %s back if you can; if not, repeat with --allow-data-loss",
 			c.Name, c.Loss, source)
 	}
-	return c, nil
+	return plan, nil
 }
 
 // observeFailover observes the candidates. It waits briefly for an unreachable node whose Patroni session is alive, because that
@@ -172,10 +175,7 @@ func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (a
 	if l.Record.State != gate.Closed && isServing(ctx, n, l.Record.Owner) {
 		serving = l.Record.Owner
 	}
-	o := observeFailover(ctx, n, l, serving)
-	c, err := decideFailover(o, req)
-	alternative := node.AnalyzeLoss(o.commits, o.members).Alternative(c.Name)
-	return api.FailoverPlan{Promotes: c, Candidates: o.candidates(), Alternative: alternative}, err
+	return decideFailover(observeFailover(ctx, n, l, serving), req)
 }
 
 func neverHadPrimaryError() error {
@@ -188,35 +188,35 @@ func failover(ctx context.Context, n *node.Node, o *ops.Run, req api.FailoverReq
 	if err != nil {
 		return api.HandOverResult{}, err
 	}
-	fo := observeFailover(ctx, n, l, serving)
+	plan, err := decideFailover(observeFailover(ctx, n, l, serving), req)
 	if serving == "" {
-		for _, c := range fo.candidates() {
+		for _, c := range plan.Candidates {
 			o.Report("%s", c)
 		}
 	}
-	c, err := decideFailover(fo, req)
 	if err != nil {
 		return api.HandOverResult{}, err
 	}
+	c := plan.Promotes
 	if err := assignLeaderKey(ctx, n, l, c, req.AllowDataLoss); err != nil {
 		return api.HandOverResult{}, err
 	}
 	o.Report("%s is selected for promotion", c.Name)
 	o.IfAborted("%s was selected and is promoted automatically if possible: pgha status", c.Name)
-	h := &tracker{n: n, steps: o, result: api.HandOverResult{From: l.Record.Owner, To: c.Name}}
+	t := &tracker{n: n, steps: o, result: api.HandOverResult{From: l.Record.Owner, To: c.Name}}
 	err = ops.PollUntil(ctx, o, pollInterval, "promote "+c.Name, func(ctx context.Context) (string, bool, error) {
 		current, err := n.Leadership(ctx)
-		h.result.Epoch = current.Record.Epoch
+		t.result.Epoch = current.Record.Epoch
 		return "", err == nil && current.Serving() == c.Name, nil
 	})
 	if err != nil {
 		return api.HandOverResult{}, fmt.Errorf("%w: pgha logs patroni on %s says why", err, c.Name)
 	}
-	if err := h.waitWritable(ctx); err != nil {
+	if err := t.waitWritable(ctx); err != nil {
 		return api.HandOverResult{}, err
 	}
 	n.Event(api.EventRole, c.Name, o.Actor(), "%s was promoted by hand; %s", c.Name, c)
-	return h.result, nil
+	return t.result, nil
 }
 
 // waitFenced waits until the last owner's gate is certainly closed or a primary is serving.

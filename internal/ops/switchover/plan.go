@@ -31,7 +31,7 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 		p.Title = "Switch over at " + req.At.UTC().Format(time.RFC3339)
 		return p, nil
 	}
-	o, _, to, err := chooseTarget(ctx, n, req.Target, false)
+	o, to, err := chooseTarget(ctx, n, req.Target)
 	if o.NeedsAppointment(req.Target) {
 		p := api.SwitchoverPlan(o.Leader, req.Target)
 		p.Steps = append([]string{req.Target + " becomes the synchronous replica."}, p.Steps...)

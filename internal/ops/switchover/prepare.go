@@ -113,7 +113,8 @@ func (p *preparation) waitForReplay(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait+recheckTimeout)
 	defer cancel()
 	var err error
-	if p.replay, err = p.catchUp(ctx, CatchUpRequest{Wait: wait}); err != nil {
+	p.replay, err = p.catchUp(ctx, CatchUpRequest{Wait: wait})
+	if err != nil {
 		p.skipTarget = true
 		p.steps.Report("continuing without waiting for WAL replay on %s: %v", p.to.Name, err)
 	}

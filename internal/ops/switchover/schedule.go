@@ -238,7 +238,7 @@ func RunScheduler(ctx context.Context, n *node.Node, runner *ops.Runner, isPrima
 				n.Event(api.EventOperation, p.Target, api.ActorPgha, "the %s is dropped: %s", p, reason)
 			}
 		case scheduleRun:
-			_, _, _, err := chooseTarget(ctx, n, p.Target, false) // a refusal may be transient
+			_, _, err := chooseTarget(ctx, n, p.Target) // a refusal may be transient
 			if err == nil {
 				req := api.OperationRequest{ID: "planned", Actor: "planned", Timeout: maxScheduleDelay}
 				result := runner.Do(ctx, scheduledOperation(p), req, func(api.OperationLine) {})

@@ -234,7 +234,8 @@ func TestDecideFailover(t *testing.T) {
 					{Name: "w", Role: cluster.RoleWitness, Reachable: true},
 				}}
 			c.change(&o)
-			got, err := decideFailover(o, c.req)
+			plan, err := decideFailover(o, c.req)
+			got := plan.Promotes
 			checkRefusal(t, err, c.reason)
 			if c.reason == "" && got.Name != c.want {
 				t.Errorf("%s, want %s", got, c.want)

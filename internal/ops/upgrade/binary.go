@@ -206,7 +206,8 @@ type verifyingReader struct {
 func (r *verifyingReader) Read(p []byte) (int, error) {
 	k, err := r.r.Read(p)
 	_, _ = r.h.Write(p[:k]) // never fails
-	if r.n += int64(k); r.n > maxBinarySize {
+	r.n += int64(k)
+	if r.n > maxBinarySize {
 		return k, cluster.Errorf(cluster.CodeBadRequest, "the binary is larger than %s", config.FormatBytes(maxBinarySize))
 	}
 	if errors.Is(err, io.EOF) && hex.EncodeToString(r.h.Sum(nil)) != r.sum {

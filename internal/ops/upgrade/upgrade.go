@@ -248,7 +248,8 @@ func (m *Manager) stageBinary(ctx context.Context, o *ops.Run, name string, req 
 		}
 		ctx, cancel := context.WithTimeout(ctx, 3*probeTimeout)
 		defer cancel()
-		return st, m.Peers.Call(ctx, http.MethodPost, member.APIAddr(), pathProgramCheck, candidateRequest{req.SHA256}, &st)
+		err = m.Peers.Call(ctx, http.MethodPost, member.APIAddr(), pathProgramCheck, candidateRequest{req.SHA256}, &st)
+		return st, err
 	}
 	st, err := check()
 	if err == nil && !st.Present {
@@ -323,7 +324,8 @@ func (m *Manager) activateBinary(
 		start, cancel := context.WithTimeout(ctx, 3*probeTimeout)
 		defer cancel()
 		t = &api.UpgradeReport{}
-		if err := m.Peers.Call(start, http.MethodPost, member.APIAddr(), pathProgramTrial, trialRequest{req.SHA256, o.Actor()}, t); err != nil {
+		request := trialRequest{req.SHA256, o.Actor()}
+		if err := m.Peers.Call(start, http.MethodPost, member.APIAddr(), pathProgramTrial, request, t); err != nil {
 			return nil, fmt.Errorf("start %s on %s: %w", req.Version, u.name, err)
 		}
 	}

@@ -47,11 +47,13 @@ func NewNet(t testing.TB) *Net {
 		t.Fatal(err)
 	}
 	n := &Net{root: root, next: firstHost}
-	if n.ns, err = newNetns(); err != nil {
+	n.ns, err = newNetns()
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = n.ns.Close() })
-	if n.nl, err = netlink.NewHandleAt(n.ns); err != nil {
+	n.nl, err = netlink.NewHandleAt(n.ns)
+	if err != nil {
 		t.Fatalf("open netlink in bridge namespace: %v", err)
 	}
 	t.Cleanup(n.nl.Close)

@@ -45,7 +45,8 @@ type replicationGaps struct{ subscriptions, slots []string }
 // recordGaps disables and records the affected subscriptions and records the lost slots. Without either, it writes nothing.
 func recordGaps(ctx context.Context, tx pgx.Tx, state State) (gaps replicationGaps, err error) {
 	if state.Rewound {
-		if gaps.subscriptions, err = QueryNames(ctx, tx.Conn(), subscriptionNamesSQL+subscriptionStarted); err != nil {
+		gaps.subscriptions, err = QueryNames(ctx, tx.Conn(), subscriptionNamesSQL+subscriptionStarted)
+		if err != nil {
 			return gaps, err
 		}
 	}
@@ -74,7 +75,8 @@ func readGaps(ctx context.Context, conn *pgx.Conn) (gaps replicationGaps, err er
 		}
 		return QueryNames(ctx, conn, sql)
 	}
-	if gaps.slots, err = read("pgha.lost_slots", "SELECT name FROM pgha.lost_slots"); err != nil {
+	gaps.slots, err = read("pgha.lost_slots", "SELECT name FROM pgha.lost_slots")
+	if err != nil {
 		return gaps, err
 	}
 	gaps.subscriptions, err = read("pgha.stale_subscriptions", subscriptionNamesSQL+"s.oid IN (SELECT id FROM pgha.stale_subscriptions)")
@@ -123,7 +125,8 @@ func ReportGaps(ctx context.Context, n *node.Node, ownsGate func() bool) error {
 			continue
 		}
 		warnings := gaps.warnings()
-		if resolved, restored = len(warnings) == 0, latest; !resolved {
+		resolved, restored = len(warnings) == 0, latest
+		if !resolved {
 			err = errors.New(strings.Join(warnings, "; "))
 		}
 		n.ProblemContext(ctx, component, err)
