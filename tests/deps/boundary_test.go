@@ -14,6 +14,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 // boundaryFile pins the names that scripts, stored data and other versions of pgha depend on, one per line.
@@ -143,6 +146,21 @@ func (b boundary) addExported(prefix string, root ast.Node) {
 	})
 }
 
+// addDocumentKeys adds the keys of the settings document and of its section for a node, whose structs are made at run time.
+func (b boundary) addDocumentKeys() {
+	all, perNode := []string{"nodes", "postgresql"}, []string{config.KeyMemory, "postgresql"}
+	for _, v := range config.ClusterValues(cluster.Settings{}) {
+		all = append(all, v.Key)
+		if strings.HasPrefix(v.Key, config.FirewallPrefix) {
+			perNode = append(perNode, v.Key)
+		}
+	}
+	for _, keys := range [][]string{all, perNode} {
+		slices.Sort(keys)
+		b.add("fields", strings.Join(keys, " "))
+	}
+}
+
 // has reports whether the source still has a pinned name. A struct may have gained fields.
 func (b boundary) has(pinned string) bool {
 	if _, ok := b[pinned]; ok || !strings.HasPrefix(pinned, "fields ") {
@@ -170,6 +188,7 @@ func TestBoundaryNamesAreStable(t *testing.T) {
 			found.addExported(f.dir(), f.ast)
 		}
 	}
+	found.addDocumentKeys()
 	text, err := os.ReadFile(boundaryFile)
 	if err != nil {
 		t.Fatal(err)

@@ -68,7 +68,8 @@ func failoverMessage(s api.Status, f gate.Failover, drill bool) api.Notification
 // rank orders conditions for the title: an outage, critical causes, other causes, and last their consequences.
 func rank(c api.Condition) int {
 	return slices.Index([]bool{
-		isOutage(c), c.Severity == api.SeverityCritical && c.Code != api.CodeCommitsAtRisk, c.Code.Info().Class != api.ClassRedundancy, true,
+		isOutage(c), c.Severity == api.SeverityCritical && c.Code != api.CodeCommitsAtRisk,
+		c.Code.Info().Class != api.ClassRedundancy, true,
 	}, true)
 }
 

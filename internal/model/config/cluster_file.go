@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -44,8 +44,21 @@ type clusterDocument struct {
 		Address text `yaml:"address"`
 		Role    text `yaml:"role"`
 	} `yaml:"nodes"`
-	Settings document         `yaml:"settings"`
+	Settings any              `yaml:"settings"` // of documentType
 	Backups  *backupsDocument `yaml:"backups"`
+}
+
+// decode reads the next YAML document into a copy of the struct whose Settings have the type that the rows define.
+func (d *clusterDocument) decode(dec *yaml.Decoder) error {
+	dst := reflect.ValueOf(d).Elem()
+	fields := reflect.VisibleFields(dst.Type())
+	fields[slices.IndexFunc(fields, func(f reflect.StructField) bool { return f.Name == "Settings" })].Type = documentType()
+	typed := reflect.New(reflect.StructOf(fields))
+	err := decodeYAML(dec, typed.Interface())
+	for i := range fields {
+		dst.Field(i).Set(typed.Elem().Field(i))
+	}
+	return err
 }
 
 // ParseClusterFile parses and validates data, the contents of the file at path.
@@ -56,7 +69,7 @@ func ParseClusterFile(path string, data []byte) (ClusterFile, error) {
 	}
 	var d clusterDocument
 	dec := yaml.NewDecoder(strings.NewReader(plain), yaml.Strict())
-	switch err := decodeYAML(dec, &d); {
+	switch err := d.decode(dec); {
 	case errors.Is(err, io.EOF):
 		return ClusterFile{}, fmt.Errorf("%s is empty: list the cluster's nodes in it", path)
 	case errors.Is(err, errYAML):
@@ -76,7 +89,8 @@ func ParseClusterFile(path string, data []byte) (ClusterFile, error) {
 
 // toClusterFile normalizes and validates the document.
 func (d clusterDocument) toClusterFile() (ClusterFile, error) {
-	f := ClusterFile{Cluster: cmp.Or(string(d.Cluster), Default().Cluster), Settings: d.Settings.changes()}
+	document := reflect.ValueOf(d.Settings)
+	f := ClusterFile{Cluster: cmp.Or(string(d.Cluster), Default().Cluster), Settings: documentChanges(document)}
 	if err := cluster.ValidateName("cluster name", f.Cluster); err != nil {
 		return f, err
 	}
@@ -128,7 +142,7 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 		return f, errors.New("the file lists fewer than two nodes: create a single-node cluster with pgha init")
 	case data == 0:
 		return f, errors.New("all listed nodes are witnesses: list a data node")
-	case len(d.Settings.Nodes) > 0:
+	case document.FieldByName("Nodes").Len() > 0:
 		return f, errors.New("per-node settings are not allowed in this file: use pgha config set --node NAME")
 	}
 	_, err := Apply(cluster.Settings{}, "", f.Settings)
@@ -138,18 +152,15 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 	return f, err
 }
 
-// changes returns a Change for each setting that the document specifies.
-func (d document) changes() []Change {
+// documentChanges returns a Change for each setting that the document specifies.
+func documentChanges(d reflect.Value) []Change {
 	var out []Change
 	for _, x := range settings {
 		if v := documentValues(d, x.key); len(v) > 0 {
 			out = append(out, Change{Key: x.key, Value: strings.Join(v, x.separator)})
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(d.PostgreSQL)) {
-		out = append(out, Change{Key: ParameterPrefix + name, Value: string(d.PostgreSQL[name])})
-	}
-	return out
+	return append(out, parameterChanges(d)...)
 }
 
 // NodeName derives a node name from a host name.

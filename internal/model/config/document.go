@@ -87,40 +87,27 @@ func writeParameters(b *strings.Builder, indent string, p map[string]string) {
 	}
 }
 
-// document is the YAML form of the settings. A missing key means the default.
-type document struct {
-	Profile    text                    `yaml:"profile"`
-	Async      text                    `yaml:"async"`
-	Strict     text                    `yaml:"strict"`
-	MD5        text                    `yaml:"md5"`
-	Clients    []text                  `yaml:"clients"`
-	Probes     []text                  `yaml:"probes"`
-	SAN        []text                  `yaml:"san"`
-	Floating   []text                  `yaml:"floating"`
-	Drain      text                    `yaml:"drain"`
-	Pooler     text                    `yaml:"pooler"`
-	DirectPort text                    `yaml:"direct_port"`
-	HostEvents text                    `yaml:"host_events"`
-	WarmCache  text                    `yaml:"warm_cache"`
-	Window     text                    `yaml:"updates.window"`
-	Reboot     text                    `yaml:"updates.reboot"`
-	HBA        []text                  `yaml:"hba"`
-	Slots      []text                  `yaml:"slots"`
-	FWMode     text                    `yaml:"firewall.mode"`
-	FWManagers []text                  `yaml:"firewall.managers"`
-	FWRules    []text                  `yaml:"firewall.rules"`
-	FWLog      text                    `yaml:"firewall.log"`
-	PostgreSQL map[string]text         `yaml:"postgresql"`
-	Nodes      map[string]nodeDocument `yaml:"nodes"`
+// documentType returns the struct that the YAML form of the settings is decoded into. It is made from the rows, so that the decoder
+// reports an unknown key or a wrong type with its line. A missing key means the default.
+func documentType() reflect.Type {
+	perNode := []setting{{key: KeyMemory}}
+	for _, x := range firewallSettings {
+		perNode = append(perNode, x.asSetting())
+	}
+	nodes := reflect.StructField{Name: "Nodes", Tag: `yaml:"nodes"`, Type: reflect.MapOf(reflect.TypeFor[string](), sectionType(perNode))}
+	return sectionType(settings, nodes)
 }
 
-type nodeDocument struct {
-	Memory     text            `yaml:"memory"`
-	FWMode     text            `yaml:"firewall.mode"`
-	FWManagers []text          `yaml:"firewall.managers"`
-	FWRules    []text          `yaml:"firewall.rules"`
-	FWLog      text            `yaml:"firewall.log"`
-	PostgreSQL map[string]text `yaml:"postgresql"`
+func sectionType(rows []setting, fields ...reflect.StructField) reflect.Type {
+	for i, x := range rows {
+		f := reflect.StructField{Name: fmt.Sprint("Row", i), Tag: reflect.StructTag(fmt.Sprintf("yaml:%q", x.key)), Type: textType}
+		if x.list {
+			f.Type = reflect.SliceOf(textType)
+		}
+		fields = append(fields, f)
+	}
+	parameters := reflect.StructField{Name: "PostgreSQL", Tag: `yaml:"postgresql"`, Type: reflect.TypeFor[map[string]text]()}
+	return reflect.StructOf(append(fields, parameters))
 }
 
 // ParseDocument returns the settings in doc, which was generated from current and then edited.
@@ -129,9 +116,9 @@ func ParseDocument(current cluster.Settings, doc string) (cluster.Settings, erro
 	if err != nil {
 		return current, BadRequest(fmt.Errorf("the file %w", err))
 	}
-	var d document
+	d := reflect.New(documentType()).Elem()
 	dec := yaml.NewDecoder(strings.NewReader(plain), yaml.Strict())
-	if err := decodeYAML(dec, &d); err != nil && !errors.Is(err, io.EOF) {
+	if err := decodeYAML(dec, d.Addr().Interface()); err != nil && !errors.Is(err, io.EOF) {
 		return current, BadRequest(documentError(err))
 	}
 	if err := decodeYAML(dec, new(any)); !errors.Is(err, io.EOF) {
@@ -144,21 +131,17 @@ func ParseDocument(current cluster.Settings, doc string) (cluster.Settings, erro
 			return current, BadRequest(err)
 		}
 	}
-	var changes []Change
-	for name, value := range d.PostgreSQL {
-		changes = append(changes, Change{Key: ParameterPrefix + name, Value: string(value)})
-	}
-	s, err = Apply(s, "", changes)
-	for node, nd := range d.Nodes {
+	s, err = Apply(s, "", parameterChanges(d))
+	for name, section := range d.FieldByName("Nodes").Seq2() {
 		if err != nil {
 			break
 		}
-		changes = nil
-		if nd.Memory != "" {
-			changes = append(changes, Change{Key: KeyMemory, Value: string(nd.Memory)})
+		var changes []Change
+		for _, v := range documentValues(section, KeyMemory) {
+			changes = append(changes, Change{Key: KeyMemory, Value: v})
 		}
 		for _, x := range firewallSettings {
-			for _, v := range documentValues(nd, x.key) {
+			for _, v := range documentValues(section, x.key) {
 				op := ChangeSet
 				if x.list {
 					op = ChangeAdd
@@ -166,22 +149,18 @@ func ParseDocument(current cluster.Settings, doc string) (cluster.Settings, erro
 				changes = append(changes, Change{Key: x.key, Value: v, Op: op})
 			}
 		}
-		for name, value := range nd.PostgreSQL {
-			changes = append(changes, Change{Key: ParameterPrefix + name, Value: string(value)})
-		}
-		s, err = Apply(s, node, changes)
+		s, err = Apply(s, name.String(), append(changes, parameterChanges(section)...))
 	}
 	return s, err
 }
 
-// documentValues returns the values of key in a document or nodeDocument.
-func documentValues(doc any, key string) (values []string) {
-	fields := reflect.ValueOf(doc)
-	for i := range fields.NumField() {
-		if fields.Type().Field(i).Tag.Get("yaml") != key {
+// documentValues returns the values of key in a document, or in its section for a node.
+func documentValues(section reflect.Value, key string) (values []string) {
+	for field, value := range section.Fields() {
+		if field.Tag.Get("yaml") != key {
 			continue
 		}
-		switch v := fields.Field(i).Interface().(type) {
+		switch v := value.Interface().(type) {
 		case text:
 			if v != "" {
 				values = append(values, normalizeSwitch(string(v)))
@@ -193,6 +172,15 @@ func documentValues(doc any, key string) (values []string) {
 		}
 	}
 	return values
+}
+
+// parameterChanges returns the PostgreSQL parameters of a document or a section, sorted by name.
+func parameterChanges(section reflect.Value) (changes []Change) {
+	for name, value := range section.FieldByName("PostgreSQL").Seq2() {
+		changes = append(changes, Change{Key: ParameterPrefix + name.String(), Value: value.String()})
+	}
+	slices.SortFunc(changes, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
+	return changes
 }
 
 // documentError formats a YAML error with its line number.

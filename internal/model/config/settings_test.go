@@ -109,3 +109,36 @@ func TestClosestMatch(t *testing.T) {
 		}
 	}
 }
+
+// No node may get settings that its version cannot read.
+func TestNeedsOneVersion(t *testing.T) {
+	for _, c := range []struct {
+		key, before, next string
+		want              bool
+	}{
+		{"profile", "fast", "instant", true},
+		{"profile", "instant", "fast", false},
+		{"profile", "fast", "steady", false},
+		{"strict", "off", "on", true},
+		{"strict", "on", "on", false},
+		{"strict", "on", "off", false},
+		{"warm_cache", "on", "off", true},
+		{"warm_cache", "off", "on", false},
+		{"host_events", "off", "azure", true},
+		{"updates.reboot", "on", "off", true},
+		{"updates.window", "sun 03:00-05:00 UTC", "mon 03:00-05:00 UTC", true},
+		{"updates.window", "sun 03:00-05:00 UTC", "off", false},
+		{"floating", "10.0.0.5", "10.0.0.5,10.1.0.5", true},
+		{"floating", "10.0.0.5,10.1.0.5", "10.0.0.5", false},
+		{"md5", "off", "on", false},
+	} {
+		before, errBefore := Apply(sampleSettings(), "", []Change{{Key: c.key, Value: c.before}})
+		next, errNext := Apply(before, "", []Change{{Key: c.key, Value: c.next}})
+		if errBefore != nil || errNext != nil {
+			t.Fatal(errBefore, errNext)
+		}
+		if got := NeedsOneVersion(before, next); strings.HasPrefix(got, c.key+"=") != c.want {
+			t.Errorf("%s from %s to %s: %q", c.key, c.before, c.next, got)
+		}
+	}
+}

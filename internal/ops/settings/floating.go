@@ -65,9 +65,6 @@ func (n *Manager) checkFloating(ctx context.Context, p *plan) error {
 	if i := slices.IndexFunc(members, func(m cluster.Member) bool { return slices.Contains(added, m.Addr) }); i >= 0 {
 		return fmt.Errorf("%s is the address of %s: choose a free address", members[i].Addr, members[i].Name)
 	}
-	if err := requireSameVersion("a floating address", members); err != nil {
-		return err
-	}
 	results := checkFloatingTask.RunOnAll(ctx, n.Node, floatingCheck{p.next.Floating, p.before.Floating})
 	var err error
 	if p.floating, err = decideFloatingChecks(n.Config.Name, added, members, results); err != nil {

@@ -66,7 +66,7 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	if err := p.next.Validate(); err != nil {
 		return nil, config.BadRequest(err)
 	}
-	if err := cmp.Or(checkProfile(before.Profile, p.next.Profile, w.Members), checkStrict(before, p.next, w)); err != nil {
+	if err := checkMembers(before, p.next, w); err != nil {
 		return nil, config.BadRequest(err)
 	}
 	if req.Rollback == 0 {
@@ -94,17 +94,8 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	if err := n.checkSlots(p); err != nil {
 		return p, config.BadRequest(err)
 	}
-	if err := n.checkHostEvents(p); err != nil {
-		return nil, config.BadRequest(err)
-	}
-	if p.next.NoCacheWarming && !before.NoCacheWarming { // an older node would drop the setting
-		if err := requireSameVersion("warm_cache=off", n.World().Members); err != nil {
-			return nil, config.BadRequest(err)
-		}
-	}
-	if err := n.checkUpdateWindow(p); err != nil {
-		return nil, config.BadRequest(err)
-	}
+	n.warnOfHostEvents(p)
+	n.warnOfUpdateWindow(p)
 	if err := n.checkFloating(ctx, p); err != nil {
 		return nil, config.BadRequest(err)
 	}
@@ -114,30 +105,15 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	return p, n.checkParameters(ctx, p)
 }
 
-// checkProfile refuses the "instant" profile in a mixed-version cluster. A version without that profile could no longer apply any
-// settings.
-func checkProfile(before, next string, members []cluster.Member) error {
-	if next != patroni.ProfileInstant || before == next {
-		return nil
-	}
-	return requireSameVersion("the profile "+next, members)
-}
-
-// checkStrict refuses to turn strict mode on if a node would ignore it, or if no commit could ever be acknowledged.
-func checkStrict(before, next cluster.Settings, w node.World) error {
-	switch {
-	case before.Strict || !next.Strict:
-		return nil
-	case len(w.DataAddrs()) < 2:
+// checkMembers refuses settings that the cluster's members cannot follow: values that an older node lacks, and strict mode if no commit
+// could ever be acknowledged.
+func checkMembers(before, next cluster.Settings, w node.World) error {
+	if next.Strict && !before.Strict && len(w.DataAddrs()) < 2 {
 		return errors.New("strict=on would make all writes wait, because the cluster has one data node: add another with pgha token create")
 	}
-	return requireSameVersion("strict=on", w.Members)
-}
-
-func requireSameVersion(feature string, members []cluster.Member) error {
-	for _, m := range members {
-		if m.Version != api.Version {
-			return fmt.Errorf("%s needs the same pgha on all nodes, and %s has %s: finish it first with pgha upgrade", feature, m.Name, m.Version)
+	if change := config.NeedsOneVersion(before, next); change != "" {
+		if err := node.RequireOneVersion(w.Members); err != nil {
+			return fmt.Errorf("%s needs the same pgha on all nodes, but %w", change, err)
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ func TestStrictIsRefusedWhereItCannotWork(t *testing.T) {
 		{[]cluster.Member{n1, old}, false, "pgha upgrade"},
 	} {
 		next := cluster.Settings{Profile: "fast", Strict: true, Async: c.async}
-		err := cmp.Or(next.Validate(), checkStrict(cluster.Settings{}, next, node.World{Members: c.members}))
+		err := cmp.Or(next.Validate(), checkMembers(cluster.Settings{}, next, node.World{Members: c.members}))
 		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 			t.Errorf("got %v, want %q", err, c.refusal)
 		}

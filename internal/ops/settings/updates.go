@@ -1,7 +1,7 @@
 package settings
 
-// checkUpdateWindow refuses the window's settings if an older node would drop them, and warns if the window cannot do all its work.
-func (n *Manager) checkUpdateWindow(p *plan) error {
+// warnOfUpdateWindow warns if the window cannot do all its work.
+func (n *Manager) warnOfUpdateWindow(p *plan) {
 	changed := p.next.UpdateWindow != "" && p.next.UpdateWindow != p.before.UpdateWindow
 	w := n.World()
 	if changed && (len(w.Members) < 3 || len(w.DataAddrs()) < 2) {
@@ -10,8 +10,4 @@ func (n *Manager) checkUpdateWindow(p *plan) error {
 	if p.next.UpdateWindow != "" && p.next.Strict && (changed || !p.before.Strict) && len(w.DataAddrs()) <= 2 {
 		p.Warnings = append(p.Warnings, "in strict mode the maintenance window reboots no data node, and writes wait while the replica restarts")
 	}
-	if changed || p.next.NoUpdateReboot && !p.before.NoUpdateReboot {
-		return requireSameVersion("the maintenance window", w.Members)
-	}
-	return nil
 }
