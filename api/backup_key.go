@@ -20,8 +20,7 @@ type BackupKey struct {
 
 // BackupKey returns the recovery key and records in the cluster that it was shown.
 func (l *Local) BackupKey(ctx context.Context) (BackupKey, error) {
-	var k BackupKey
-	return k, l.Call(ctx, http.MethodPost, PathBackupKey, nil, &k)
+	return fetch[BackupKey](ctx, l, http.MethodPost, PathBackupKey, nil)
 }
 
 // KeyToDo returns a reminder to save the recovery key elsewhere, until the current key has been shown.

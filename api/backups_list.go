@@ -10,6 +10,5 @@ const PathBackups = "/v1/backups"
 
 // BackupList returns the existing backups, oldest first.
 func (l *Local) BackupList(ctx context.Context) ([]Backup, error) {
-	var out []Backup
-	return out, l.Call(ctx, http.MethodGet, PathBackups, nil, &out)
+	return fetch[[]Backup](ctx, l, http.MethodGet, PathBackups, nil)
 }

@@ -57,8 +57,7 @@ type CertsReport struct {
 
 // Certificates returns the certificates of all reachable members.
 func (l *Local) Certificates(ctx context.Context) ([]CertsReport, error) {
-	var out []CertsReport
-	return out, l.Call(ctx, http.MethodGet, "/v1/certificates", nil, &out)
+	return fetch[[]CertsReport](ctx, l, http.MethodGet, "/v1/certificates", nil)
 }
 
 // AllCACerts returns the PEM certificates of the CAs that this host trusts and, during a CA rotation, a note for the operator.

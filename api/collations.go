@@ -36,6 +36,5 @@ type CollationResult struct {
 
 // Collations compares the recorded collation versions with the versions on all data nodes.
 func (l *Local) Collations(ctx context.Context) (Collations, error) {
-	var out Collations
-	return out, l.Call(ctx, http.MethodGet, "/v1/collations", nil, &out)
+	return fetch[Collations](ctx, l, http.MethodGet, "/v1/collations", nil)
 }

@@ -62,49 +62,49 @@ func (c Condition) String() string { return cmp.Or(c.Text, c.Message+Because(c.R
 type Conditions []Condition
 
 // With returns the conditions that have one of the codes.
-func (cs Conditions) With(codes ...Code) Conditions {
-	return slices.DeleteFunc(slices.Clone(cs), func(c Condition) bool { return !slices.Contains(codes, c.Code) })
+func (c Conditions) With(codes ...Code) Conditions {
+	return slices.DeleteFunc(slices.Clone(c), func(condition Condition) bool { return !slices.Contains(codes, condition.Code) })
 }
 
 // On returns the conditions of one node.
-func (cs Conditions) On(node string) Conditions {
-	return slices.DeleteFunc(slices.Clone(cs), func(c Condition) bool { return c.Node != node })
+func (c Conditions) On(node string) Conditions {
+	return slices.DeleteFunc(slices.Clone(c), func(condition Condition) bool { return condition.Node != node })
 }
 
 // Has reports whether a condition has the code.
-func (cs Conditions) Has(code Code) bool { return len(cs.With(code)) > 0 }
+func (c Conditions) Has(code Code) bool { return len(c.With(code)) > 0 }
 
 // Lines renders the conditions for the fields to_do and problems. A shared line appears once.
-func (cs Conditions) Lines() (lines []string) {
-	for _, c := range cs {
-		lines = append(lines, c.String())
+func (c Conditions) Lines() (lines []string) {
+	for _, condition := range c {
+		lines = append(lines, condition.String())
 	}
 	return slices.Compact(lines)
 }
 
 // Merged returns one condition per key, with the messages of all and the highest severity. The result is never nil.
-func (cs Conditions) Merged() Conditions {
+func (c Conditions) Merged() Conditions {
 	out := Conditions{}
-	for _, c := range cs {
-		i := slices.IndexFunc(out, func(o Condition) bool { return o.Key() == c.Key() })
+	for _, condition := range c {
+		i := slices.IndexFunc(out, func(o Condition) bool { return o.Key() == condition.Key() })
 		if i < 0 {
-			out = append(out, c)
+			out = append(out, condition)
 			continue
 		}
-		if out[i].Message != c.Message {
-			out[i].Message += "; " + c.Message
+		if out[i].Message != condition.Message {
+			out[i].Message += "; " + condition.Message
 		}
-		if c.Severity == SeverityCritical || out[i].Severity == SeverityNote {
-			out[i].Severity = c.Severity
+		if condition.Severity == SeverityCritical || out[i].Severity == SeverityNote {
+			out[i].Severity = condition.Severity
 		}
 	}
 	return out
 }
 
 // WriteBlocker returns the first condition that keeps clients from committing.
-func (cs Conditions) WriteBlocker() (Condition, bool) {
-	if i := slices.IndexFunc(cs, func(c Condition) bool { return c.BlocksWrites }); i >= 0 {
-		return cs[i], true
+func (c Conditions) WriteBlocker() (Condition, bool) {
+	if i := slices.IndexFunc(c, func(condition Condition) bool { return condition.BlocksWrites }); i >= 0 {
+		return c[i], true
 	}
 	return Condition{}, false
 }

@@ -29,8 +29,7 @@ type CredentialAnswer struct {
 // Credential returns a login or monitoring secret, creating it if missing. req.New replaces and revokes the existing secret. It
 // fails on a witness, which holds no such secrets.
 func (l *Local) Credential(ctx context.Context, kind cluster.CredentialKind, req CredentialRequest) (CredentialAnswer, error) {
-	var a CredentialAnswer
-	return a, l.Call(ctx, http.MethodPost, PathCredentials+url.PathEscape(string(kind)), req, &a)
+	return fetch[CredentialAnswer](ctx, l, http.MethodPost, PathCredentials+url.PathEscape(string(kind)), req)
 }
 
 // ScrapeToken returns the bearer token for /metrics on every node, creating it if missing. It fails on a witness.

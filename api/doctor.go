@@ -75,8 +75,7 @@ func (l *Local) Examinations(ctx context.Context, names ...string) (Examinations
 	if len(names) > 0 {
 		path += "?" + url.Values{"node": names}.Encode()
 	}
-	var e Examinations
-	return e, l.Call(ctx, http.MethodGet, path, nil, &e)
+	return fetch[Examinations](ctx, l, http.MethodGet, path, nil)
 }
 
 // AliveAnswer is the liveness response. It carries the member's current time.

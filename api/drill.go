@@ -102,7 +102,8 @@ func (r DrillReport) Verdict() string {
 // Rows returns the label and the text of each line of the report.
 func (r DrillReport) Rows() [][2]string {
 	const layout, unknown = "2006-01-02 15:04:05 MST", "not measured"
-	primary, loss, fencing, redundancy, restore := "none", unknown, unknown, unknown, "none yet (pgha backup check)"
+	primary, restore := "none", "none yet (pgha backup check)"
+	loss, fencing, redundancy := unknown, unknown, unknown
 	if r.NewPrimary != "" {
 		primary, redundancy = r.NewPrimary, "not back when the drill ended"
 	}

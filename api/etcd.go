@@ -33,8 +33,7 @@ type EtcdKey struct {
 
 // Etcd returns the content of this node's etcd member.
 func (l *Local) Etcd(ctx context.Context) (EtcdView, error) {
-	var v EtcdView
-	return v, l.Call(ctx, http.MethodGet, PathEtcd, nil, &v)
+	return fetch[EtcdView](ctx, l, http.MethodGet, PathEtcd, nil)
 }
 
 // Metrics returns this node's metrics in the scrape format.

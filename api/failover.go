@@ -53,6 +53,5 @@ type FailoverPlan struct {
 
 // PlanFailover previews a failover. It returns an error if the daemon would refuse it.
 func (l *Local) PlanFailover(ctx context.Context, req FailoverRequest) (FailoverPlan, error) {
-	var p FailoverPlan
-	return p, l.Call(ctx, http.MethodPost, "/v1/failover", req, &p)
+	return fetch[FailoverPlan](ctx, l, http.MethodPost, "/v1/failover", req)
 }

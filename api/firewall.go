@@ -142,12 +142,10 @@ type FirewallView struct {
 
 // Firewall returns the firewalls of all nodes.
 func (l *Local) Firewall(ctx context.Context) (FirewallView, error) {
-	var v FirewallView
-	return v, l.Call(ctx, http.MethodGet, PathFirewall, nil, &v)
+	return fetch[FirewallView](ctx, l, http.MethodGet, PathFirewall, nil)
 }
 
 // PlanFirewall previews req without applying it.
 func (l *Local) PlanFirewall(ctx context.Context, req FirewallRequest) (FirewallPlan, error) {
-	var p FirewallPlan
-	return p, l.Call(ctx, http.MethodPost, PathFirewall+"/plan", req, &p)
+	return fetch[FirewallPlan](ctx, l, http.MethodPost, PathFirewall+"/plan", req)
 }

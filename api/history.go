@@ -29,6 +29,5 @@ type Sample struct {
 
 // History returns this host's samples of the last hour, 5 seconds apart and oldest first. They do not survive a daemon restart.
 func (l *Local) History(ctx context.Context) ([]Sample, error) {
-	var s []Sample
-	return s, l.Call(ctx, http.MethodGet, PathHistory, nil, &s)
+	return fetch[[]Sample](ctx, l, http.MethodGet, PathHistory, nil)
 }

@@ -31,22 +31,26 @@ func (l *Local) Call(ctx context.Context, method, path string, in, out any) erro
 	return localError(Call(ctx, l.http, method, "http://pgha"+path, in, out))
 }
 
+// fetch sends a request to the daemon and returns its answer.
+func fetch[T any](ctx context.Context, l *Local, method, path string, in any) (T, error) {
+	var out T
+	err := l.Call(ctx, method, path, in, &out)
+	return out, err
+}
+
 // Status returns the cluster's status as this node sees it.
 func (l *Local) Status(ctx context.Context) (Status, error) {
-	var s Status
-	return s, l.Call(ctx, http.MethodGet, "/v1/status", nil, &s)
+	return fetch[Status](ctx, l, http.MethodGet, "/v1/status", nil)
 }
 
 // CreateToken creates a join token.
 func (l *Local) CreateToken(ctx context.Context, req TokenRequest) (TokenAnswer, error) {
-	var a TokenAnswer
-	return a, l.Call(ctx, http.MethodPost, "/v1/tokens", req, &a)
+	return fetch[TokenAnswer](ctx, l, http.MethodPost, "/v1/tokens", req)
 }
 
 // Tokens lists the join tokens, without their secrets.
 func (l *Local) Tokens(ctx context.Context) ([]cluster.TokenInfo, error) {
-	var t []cluster.TokenInfo
-	return t, l.Call(ctx, http.MethodGet, "/v1/tokens", nil, &t)
+	return fetch[[]cluster.TokenInfo](ctx, l, http.MethodGet, "/v1/tokens", nil)
 }
 
 // RevokeToken revokes a join token.

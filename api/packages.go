@@ -30,6 +30,5 @@ type PackagesResult struct {
 
 // Packages returns the package versions of all data nodes. It fails if any of them does not respond.
 func (l *Local) Packages(ctx context.Context) (PackagesResult, error) {
-	var p PackagesResult
-	return p, l.Call(ctx, http.MethodGet, "/v1/packages", nil, &p)
+	return fetch[PackagesResult](ctx, l, http.MethodGet, "/v1/packages", nil)
 }

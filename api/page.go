@@ -42,6 +42,5 @@ type PageLink struct {
 // PageLink returns a link that opens the page of this node without a password. A
 // witness refuses.
 func (l *Local) PageLink(ctx context.Context, actor string) (PageLink, error) {
-	var p PageLink
-	return p, l.Call(ctx, http.MethodPost, PathPageLink, PageLinkRequest{By: actor}, &p)
+	return fetch[PageLink](ctx, l, http.MethodPost, PathPageLink, PageLinkRequest{By: actor})
 }

@@ -74,8 +74,7 @@ type RecoverResult struct {
 
 // PlanRecovery previews a recovery.
 func (l *Local) PlanRecovery(ctx context.Context, req RecoverRequest) (RecoverPlan, error) {
-	var p RecoverPlan
-	return p, l.Call(ctx, http.MethodPost, "/v1/recovery", req, &p)
+	return fetch[RecoverPlan](ctx, l, http.MethodPost, "/v1/recovery", req)
 }
 
 // SnapshotSuffix is the extension of snapshot files.
@@ -135,6 +134,5 @@ type SnapshotRequest struct {
 // SaveSnapshot saves the cluster's state to file, an absolute path that must not exist, or to the node's snapshot directory if
 // file is empty.
 func (l *Local) SaveSnapshot(ctx context.Context, file string) (SnapshotInfo, error) {
-	var s SnapshotInfo
-	return s, l.Call(ctx, http.MethodPost, "/v1/snapshots", SnapshotRequest{File: file}, &s)
+	return fetch[SnapshotInfo](ctx, l, http.MethodPost, "/v1/snapshots", SnapshotRequest{File: file})
 }

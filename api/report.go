@@ -73,8 +73,7 @@ func (t TakenBack) String() string {
 
 // Report returns this node's report.
 func (l *Local) Report(ctx context.Context) (Report, error) {
-	var r Report
-	return r, l.Call(ctx, http.MethodGet, PathNode, nil, &r)
+	return fetch[Report](ctx, l, http.MethodGet, PathNode, nil)
 }
 
 // Names of the components installed from packages, as shown by status and upgrade.

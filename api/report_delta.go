@@ -29,8 +29,12 @@ func NewRecent(r Report) Recent {
 
 // withStableFields returns r with the stable fields of o.
 func (r Report) withStableFields(o Report) Report {
-	r.Children, r.Certs, r.Trusted, r.Contact = o.Children, o.Certs, o.Trusted, o.Contact
-	r.Lacks, r.Packages, r.Unlogged, r.Postgres.Confinement = o.Lacks, o.Packages, o.Unlogged, o.Postgres.Confinement
+	r.Children = o.Children
+	r.Certs, r.Trusted = o.Certs, o.Trusted
+	r.Contact = o.Contact
+	r.Lacks, r.Packages = o.Lacks, o.Packages
+	r.Unlogged = o.Unlogged
+	r.Postgres.Confinement = o.Postgres.Confinement
 	return r
 }
 

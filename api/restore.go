@@ -138,14 +138,14 @@ type Point struct {
 const PathBeside = "/v1/beside"
 
 // Beside lists the side instances on all data nodes.
-func (l *Local) Beside(ctx context.Context) (out []Beside, err error) {
-	return out, l.Call(ctx, http.MethodGet, PathBeside, nil, &out)
+func (l *Local) Beside(ctx context.Context) ([]Beside, error) {
+	return fetch[[]Beside](ctx, l, http.MethodGet, PathBeside, nil)
 }
 
 // PathRestoreCheck is the root-only endpoint for the last restore check.
 const PathRestoreCheck = "/v1/restore-check"
 
 // RestoreCheck returns the last restore check, nil if there was none.
-func (l *Local) RestoreCheck(ctx context.Context) (out *RestoreCheck, err error) {
-	return out, l.Call(ctx, http.MethodGet, PathRestoreCheck, nil, &out)
+func (l *Local) RestoreCheck(ctx context.Context) (*RestoreCheck, error) {
+	return fetch[*RestoreCheck](ctx, l, http.MethodGet, PathRestoreCheck, nil)
 }

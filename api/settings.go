@@ -29,8 +29,7 @@ type SettingsHistory struct {
 
 // SettingsHistory returns the retained settings changes.
 func (l *Local) SettingsHistory(ctx context.Context) (SettingsHistory, error) {
-	var h SettingsHistory
-	return h, l.Call(ctx, http.MethodGet, "/v1/config/history", nil, &h)
+	return fetch[SettingsHistory](ctx, l, http.MethodGet, "/v1/config/history", nil)
 }
 
 // SettingsRequest asks for a settings change. Set exactly one of Changes, Document (all settings) and Rollback (return to the
@@ -69,8 +68,7 @@ func (p SettingsPlan) Plan() Plan {
 
 // PlanSettings previews req without applying it.
 func (l *Local) PlanSettings(ctx context.Context, req SettingsRequest) (SettingsPlan, error) {
-	var p SettingsPlan
-	return p, l.Call(ctx, http.MethodPost, "/v1/config/plan", req, &p)
+	return fetch[SettingsPlan](ctx, l, http.MethodPost, "/v1/config/plan", req)
 }
 
 // SettingsView holds all current settings.
@@ -84,8 +82,7 @@ type SettingsView struct {
 
 // Settings returns the current settings.
 func (l *Local) Settings(ctx context.Context) (SettingsView, error) {
-	var v SettingsView
-	return v, l.Call(ctx, http.MethodGet, "/v1/config", nil, &v)
+	return fetch[SettingsView](ctx, l, http.MethodGet, "/v1/config", nil)
 }
 
 // SettingsDocument holds all editable settings as commented YAML.
@@ -96,8 +93,7 @@ type SettingsDocument struct {
 
 // SettingsDocument returns the settings for an editor.
 func (l *Local) SettingsDocument(ctx context.Context) (SettingsDocument, error) {
-	var d SettingsDocument
-	return d, l.Call(ctx, http.MethodGet, "/v1/config/document", nil, &d)
+	return fetch[SettingsDocument](ctx, l, http.MethodGet, "/v1/config/document", nil)
 }
 
 // SettingsState describes how far a data node has applied the settings.

@@ -41,8 +41,7 @@ type MemberList struct {
 
 // MemberList returns the cluster's members and orphaned entries.
 func (l *Local) MemberList(ctx context.Context) (MemberList, error) {
-	var m MemberList
-	return m, l.Call(ctx, http.MethodGet, "/v1/members", nil, &m)
+	return fetch[MemberList](ctx, l, http.MethodGet, "/v1/members", nil)
 }
 
 // TokenRequest asks for a join token.

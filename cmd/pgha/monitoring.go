@@ -103,7 +103,8 @@ func fetchScrapeConfig(ctx context.Context) (metrics.ScrapeConfig, error) {
 	for _, m := range list.Members {
 		s.Targets = append(s.Targets, metrics.Target{Node: m.Name, Address: m.API})
 	}
-	if s.Token, err = local.ScrapeToken(ctx); err != nil {
+	s.Token, err = local.ScrapeToken(ctx)
+	if err != nil {
 		return s, err
 	}
 	s.CA, _, err = api.AllCACerts(config.DefaultPaths())

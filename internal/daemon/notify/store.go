@@ -74,7 +74,8 @@ func (m *Manager) setTargets(sealed []byte) error {
 	}
 	queues := map[string]*queue{}
 	for _, t := range list.Targets {
-		if queues[t.Name] = m.state.Queues[t.Name]; queues[t.Name] == nil {
+		queues[t.Name] = m.state.Queues[t.Name]
+		if queues[t.Name] == nil {
 			queues[t.Name] = &queue{}
 		}
 	}
@@ -95,7 +96,8 @@ func (m *Manager) LoadTargets(ctx context.Context, store *cluster.Reader, w *nod
 	var sealed []byte
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if w.NotifyRev, _, m.readErr = store.Value(ctx, Key, &sealed); m.readErr == nil {
+	w.NotifyRev, _, m.readErr = store.Value(ctx, Key, &sealed)
+	if m.readErr == nil {
 		m.readErr = m.setTargets(sealed)
 	}
 	return nil

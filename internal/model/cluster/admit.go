@@ -43,7 +43,8 @@ func (s *Store) readJoinView(ctx context.Context, tokenID string) (joinView, err
 		}
 		v.token.rev, v.found = kvs[0].ModRevision, true
 	}
-	if v.members, err = s.decodeMembers(resp.Responses[1].GetResponseRange().Kvs); err != nil {
+	v.members, err = s.decodeMembers(resp.Responses[1].GetResponseRange().Kvs)
+	if err != nil {
 		return joinView{}, fmt.Errorf("read member list: %w", err)
 	}
 	for i, decode := range []func([]byte) error{

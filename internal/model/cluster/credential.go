@@ -133,10 +133,12 @@ func (s *Store) NewCredential(ctx context.Context, kind CredentialKind, node str
 		rev = kv.ModRevision
 	}
 	next.MadeAt, next.MadeOn = normalizeTime(now), node
-	if next.Sealed, err = Encrypt(*s.sealingKey, s.id, credentialLabel(kind), []byte(secret)); err != nil {
+	next.Sealed, err = Encrypt(*s.sealingKey, s.id, credentialLabel(kind), []byte(secret))
+	if err != nil {
 		return "", Credential{}, err
 	}
-	if next.Proof, err = s.sealingKey.sign(s.id, macKindCredential, next.signedFields()); err != nil {
+	next.Proof, err = s.sealingKey.sign(s.id, macKindCredential, next.signedFields())
+	if err != nil {
 		return "", Credential{}, fmt.Errorf("create credential: %w", err)
 	}
 	if err := s.put(ctx, key, next, rev); err != nil {
@@ -147,9 +149,9 @@ func (s *Store) NewCredential(ctx context.Context, kind CredentialKind, node str
 
 // Credentials returns the stored credentials by kind. A data node omits credentials that no data node has signed, and lists them
 // in unverified.
-func (s *Reader) Credentials(ctx context.Context) (creds map[CredentialKind]Credential, unverified []CredentialKind, err error) {
-	dir := s.key(dirCredentials)
-	resp, err := s.r.Get(ctx, dir, clientv3.WithPrefix())
+func (r *Reader) Credentials(ctx context.Context) (creds map[CredentialKind]Credential, unverified []CredentialKind, err error) {
+	dir := r.key(dirCredentials)
+	resp, err := r.r.Get(ctx, dir, clientv3.WithPrefix())
 	if err != nil {
 		return nil, nil, fmt.Errorf("read credentials: %w", err)
 	}
@@ -159,7 +161,7 @@ func (s *Reader) Credentials(ctx context.Context) (creds map[CredentialKind]Cred
 		var c Credential
 		// A corrupt entry must not prevent a node from reading the rest of its state.
 		ok := json.Unmarshal(kv.Value, &c) == nil && c.Kind == kind
-		if !ok || s.sealingKey != nil && !s.sealingKey.verify(s.id, macKindCredential, c.signedFields(), c.Proof) {
+		if !ok || r.sealingKey != nil && !r.sealingKey.verify(r.id, macKindCredential, c.signedFields(), c.Proof) {
 			unverified = append(unverified, kind)
 			continue
 		}

@@ -78,8 +78,8 @@ func (s *Store) RetireMember(ctx context.Context, m Member, f FormerMember) erro
 }
 
 // FormerMembers returns the former members, most recently removed first.
-func (s *Reader) FormerMembers(ctx context.Context) ([]FormerMember, error) {
-	resp, err := s.r.Get(ctx, s.key(dirFormer), clientv3.WithPrefix())
+func (r *Reader) FormerMembers(ctx context.Context) ([]FormerMember, error) {
+	resp, err := r.r.Get(ctx, r.key(dirFormer), clientv3.WithPrefix())
 	if err != nil {
 		return nil, fmt.Errorf("read former members: %w", err)
 	}

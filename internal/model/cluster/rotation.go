@@ -108,9 +108,9 @@ type storedCA struct {
 
 // CAState returns the CA state and its revision for [Store.PutCAState], or nil if the CA was never rotated. With a key (on a data
 // node) it reads only the encrypted copy; without a key (on a witness) it reads the plaintext copy.
-func (s *Reader) CAState(ctx context.Context, key *SealingKey) (*CAState, int64, error) {
+func (r *Reader) CAState(ctx context.Context, key *SealingKey) (*CAState, int64, error) {
 	var stored storedCA
-	rev, ok, err := s.get(ctx, s.key(keyCA), &stored)
+	rev, ok, err := r.get(ctx, r.key(keyCA), &stored)
 	if err != nil {
 		return nil, 0, fmt.Errorf("read state of the CA: %w", err)
 	}
@@ -119,7 +119,7 @@ func (s *Reader) CAState(ctx context.Context, key *SealingKey) (*CAState, int64,
 	}
 	data := []byte(stored.State)
 	if key != nil {
-		if data, err = Decrypt(*key, s.id, keyCA, stored.Sealed); err != nil {
+		if data, err = Decrypt(*key, r.id, keyCA, stored.Sealed); err != nil {
 			return nil, 0, fmt.Errorf("read state of the CA: %w", err)
 		}
 	}
@@ -127,7 +127,7 @@ func (s *Reader) CAState(ctx context.Context, key *SealingKey) (*CAState, int64,
 	if err := json.Unmarshal(data, &state); err != nil {
 		return nil, 0, fmt.Errorf("decode state of the CA: %w", err)
 	}
-	if err := state.validate(s.id); err != nil {
+	if err := state.validate(r.id); err != nil {
 		return nil, 0, fmt.Errorf("read state of the CA: %w", err)
 	}
 	return &state, rev, nil
@@ -179,9 +179,9 @@ func (s *Store) PutRotationProgress(ctx context.Context, node string, t Rotation
 }
 
 // RotationProgressByNode returns the rotation progress by node name. The result may include former members.
-func (s *Reader) RotationProgressByNode(ctx context.Context) (map[string]RotationProgress, error) {
-	dir := s.key(dirRotationProgress)
-	resp, err := s.r.Get(ctx, dir, clientv3.WithPrefix())
+func (r *Reader) RotationProgressByNode(ctx context.Context) (map[string]RotationProgress, error) {
+	dir := r.key(dirRotationProgress)
+	resp, err := r.r.Get(ctx, dir, clientv3.WithPrefix())
 	if err != nil {
 		return nil, fmt.Errorf("read rotation progress: %w", err)
 	}

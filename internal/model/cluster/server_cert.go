@@ -28,14 +28,14 @@ func (c ServerCert) checkJoin(req JoinRequest, version string) error {
 }
 
 // ServerCert reads the server certificate.
-func (s *Reader) ServerCert(ctx context.Context, key SealingKey) (ServerCert, error) {
+func (r *Reader) ServerCert(ctx context.Context, key SealingKey) (ServerCert, error) {
 	var encrypted []byte
-	rev, ok, err := s.get(ctx, s.key(keyServerCert), &encrypted)
+	rev, ok, err := r.get(ctx, r.key(keyServerCert), &encrypted)
 	if err != nil || !ok {
 		return ServerCert{}, err
 	}
 	c := ServerCert{Revision: rev}
-	data, err := Decrypt(key, s.id, keyServerCert, encrypted)
+	data, err := Decrypt(key, r.id, keyServerCert, encrypted)
 	if err == nil {
 		err = json.Unmarshal(data, &c)
 	}

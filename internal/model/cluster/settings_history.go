@@ -123,7 +123,8 @@ func (s *Store) RetainSANs(ctx context.Context, removed ...Member) error {
 func (s *Store) DeleteNodeSettings(ctx context.Context, name string, replaced bool) error {
 	err := s.amendSettings(ctx, func(set *Settings) bool {
 		overrides, has := set.Nodes[name]
-		if overrides.Memory = ""; replaced && (len(overrides.Postgres) > 0 || !overrides.Firewall.IsZero()) {
+		overrides.Memory = ""
+		if replaced && (len(overrides.Postgres) > 0 || !overrides.Firewall.IsZero()) {
 			set.Nodes[name] = overrides
 		} else {
 			delete(set.Nodes, name)

@@ -70,7 +70,8 @@ func (m Member) signedFields() any {
 
 // signedFields returns the fields that a token's HMAC covers: all that do not change with use.
 func (r tokenRecord) signedFields() any {
-	r.UsedBy, r.Wrong, r.RevokedAt, r.Proof = nil, 0, nil, nil
+	r.UsedBy, r.Wrong, r.RevokedAt = nil, 0, nil
+	r.Proof = nil
 	return r
 }
 
@@ -94,7 +95,7 @@ func SignMember(key *SealingKey, clusterID string, m Member) (Member, error) {
 	return m, err
 }
 
-func (s *Reader) verifyMember(m Member) Member { return VerifyMember(s.sealingKey, s.id, m) }
+func (r *Reader) verifyMember(m Member) Member { return VerifyMember(r.sealingKey, r.id, m) }
 
 // VerifyMember returns m, downgraded to a witness if it claims the data role without a valid HMAC. Without a key, nothing is checked.
 func VerifyMember(key *SealingKey, clusterID string, m Member) Member {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -56,11 +57,11 @@ func (s *Store) WithKey(k *SealingKey) *Store {
 }
 
 // Prefix returns the prefix of this cluster's keys, with a trailing slash.
-func (s *Reader) Prefix() string { return s.prefix }
+func (r *Reader) Prefix() string { return r.prefix }
 
-func (s *Reader) key(k string) string          { return s.prefix + k }
-func (s *Reader) memberKey(name string) string { return s.prefix + dirMembers + name }
-func (s *Reader) tokenKey(id string) string    { return s.prefix + dirTokens + id }
+func (r *Reader) key(k string) string          { return r.prefix + k }
+func (r *Reader) memberKey(name string) string { return r.prefix + dirMembers + name }
+func (r *Reader) tokenKey(id string) string    { return r.prefix + dirTokens + id }
 
 // Create writes a new cluster's identity, settings, first member and encrypted values in one transaction. It is a no-op if the
 // same identity exists. If etcd holds another cluster, it returns [ErrOtherCluster] and names both.
@@ -84,17 +85,19 @@ func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settin
 	if err != nil {
 		return fmt.Errorf("create cluster: %w", err)
 	}
-	idJSON, setJSON, selfJSON, err := encode3(id, set, self)
-	if err != nil {
+	idJSON, idErr := json.Marshal(id)
+	setJSON, setErr := json.Marshal(set)
+	selfJSON, selfErr := json.Marshal(self)
+	if err := errors.Join(idErr, setErr, selfErr); err != nil {
 		return fmt.Errorf("create cluster: %w", err)
 	}
 	// This comparison succeeds only if the range is empty.
 	resp, err := s.c.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(Root).WithPrefix(), "=", 0)).
 		Then(
-			clientv3.OpPut(s.key(keyIdentity), idJSON),
-			clientv3.OpPut(s.key(keyConfig), setJSON),
-			clientv3.OpPut(s.memberKey(self.Name), selfJSON),
+			clientv3.OpPut(s.key(keyIdentity), string(idJSON)),
+			clientv3.OpPut(s.key(keyConfig), string(setJSON)),
+			clientv3.OpPut(s.memberKey(self.Name), string(selfJSON)),
 			clientv3.OpPut(s.key(keySecrets), string(encryptedSecrets)),
 			clientv3.OpPut(s.key(keyCAKey), string(encryptedCAKey)),
 		).
@@ -130,22 +133,10 @@ func checkSameCluster(want Identity, kvs []*mvccpb.KeyValue) error {
 		Root, want.Name, want.ID)
 }
 
-func encode3(a, b, c any) (string, string, string, error) {
-	var out [3]string
-	for i, v := range []any{a, b, c} {
-		data, err := json.Marshal(v)
-		if err != nil {
-			return "", "", "", err
-		}
-		out[i] = string(data)
-	}
-	return out[0], out[1], out[2], nil
-}
-
 // get decodes the JSON value of a key and returns its revision; ok is false
 // when the key does not exist.
-func (s *Reader) get(ctx context.Context, key string, v any) (rev int64, ok bool, err error) {
-	resp, err := s.r.Get(ctx, key)
+func (r *Reader) get(ctx context.Context, key string, v any) (rev int64, ok bool, err error) {
+	resp, err := r.r.Get(ctx, key)
 	if err != nil {
 		return 0, false, err
 	}
@@ -178,36 +169,36 @@ func conflictError(key string) error {
 }
 
 // Identity returns the stored identity; [ErrNoCluster] when there is none.
-func (s *Reader) Identity(ctx context.Context) (Identity, error) {
+func (r *Reader) Identity(ctx context.Context) (Identity, error) {
 	var id Identity
-	_, ok, err := s.get(ctx, s.key(keyIdentity), &id)
+	_, ok, err := r.get(ctx, r.key(keyIdentity), &id)
 	if err != nil {
 		return Identity{}, fmt.Errorf("read identity: %w", err)
 	}
 	if !ok {
-		return Identity{}, s.noClusterError()
+		return Identity{}, r.noClusterError()
 	}
 	return id, nil
 }
 
-func (s *Reader) noClusterError() error {
-	return newError(CodeNoCluster, "etcd has no data for cluster %s", s.id)
+func (r *Reader) noClusterError() error {
+	return newError(CodeNoCluster, "etcd has no data for cluster %s", r.id)
 }
 
 // Members returns the members sorted by name, and the etcd revision of the read.
-func (s *Reader) Members(ctx context.Context) ([]Member, int64, error) {
-	resp, err := s.r.Get(ctx, s.key(dirMembers), clientv3.WithPrefix())
+func (r *Reader) Members(ctx context.Context) ([]Member, int64, error) {
+	resp, err := r.r.Get(ctx, r.key(dirMembers), clientv3.WithPrefix())
 	if err != nil {
 		return nil, 0, fmt.Errorf("read member list: %w", err)
 	}
-	ms, err := s.decodeMembers(resp.Kvs)
+	ms, err := r.decodeMembers(resp.Kvs)
 	if err != nil {
 		return nil, 0, fmt.Errorf("read member list: %w", err)
 	}
 	return ms, resp.Header.Revision, nil
 }
 
-func (s *Reader) decodeMembers(kvs []*mvccpb.KeyValue) ([]Member, error) {
+func (r *Reader) decodeMembers(kvs []*mvccpb.KeyValue) ([]Member, error) {
 	out := make([]Member, 0, len(kvs))
 	for _, kv := range kvs {
 		var m Member
@@ -215,7 +206,7 @@ func (s *Reader) decodeMembers(kvs []*mvccpb.KeyValue) ([]Member, error) {
 			return nil, fmt.Errorf("decode %s: %w", kv.Key, err)
 		}
 		m.Rev = kv.ModRevision
-		out = append(out, s.verifyMember(m))
+		out = append(out, r.verifyMember(m))
 	}
 	slices.SortFunc(out, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 	return out, nil
@@ -296,14 +287,14 @@ func (s *Store) AbandonedJoins(ctx context.Context, now time.Time) ([]Member, er
 }
 
 // Settings returns the cluster-wide settings and their revision for [Store.PutSettings], or [ErrNoCluster].
-func (s *Reader) Settings(ctx context.Context) (Settings, int64, error) {
+func (r *Reader) Settings(ctx context.Context) (Settings, int64, error) {
 	var set Settings
-	rev, ok, err := s.get(ctx, s.key(keyConfig), &set)
+	rev, ok, err := r.get(ctx, r.key(keyConfig), &set)
 	if err != nil {
 		return Settings{}, 0, fmt.Errorf("read settings: %w", err)
 	}
 	if !ok {
-		return Settings{}, 0, s.noClusterError()
+		return Settings{}, 0, r.noClusterError()
 	}
 	return set, rev, nil
 }
@@ -323,22 +314,22 @@ func (s *Store) PutSettings(ctx context.Context, set Settings, rev int64) error 
 }
 
 // EncryptedSecrets returns the encrypted [Secrets]; see [DecryptSecrets].
-func (s *Reader) EncryptedSecrets(ctx context.Context) ([]byte, error) {
-	return s.getEncrypted(ctx, keySecrets)
+func (r *Reader) EncryptedSecrets(ctx context.Context) ([]byte, error) {
+	return r.getEncrypted(ctx, keySecrets)
 }
 
 // EncryptedCAKey returns the CA's encrypted private key; see [DecryptCAKey].
-func (s *Reader) EncryptedCAKey(ctx context.Context) ([]byte, error) {
-	return s.getEncrypted(ctx, keyCAKey)
+func (r *Reader) EncryptedCAKey(ctx context.Context) ([]byte, error) {
+	return r.getEncrypted(ctx, keyCAKey)
 }
 
-func (s *Reader) getEncrypted(ctx context.Context, k string) ([]byte, error) {
-	resp, err := s.r.Get(ctx, s.key(k))
+func (r *Reader) getEncrypted(ctx context.Context, k string) ([]byte, error) {
+	resp, err := r.r.Get(ctx, r.key(k))
 	if err != nil {
 		return nil, fmt.Errorf("read encrypted %s: %w", k, err)
 	}
 	if len(resp.Kvs) == 0 {
-		return nil, s.noClusterError()
+		return nil, r.noClusterError()
 	}
 	return resp.Kvs[0].Value, nil
 }

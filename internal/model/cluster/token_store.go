@@ -208,7 +208,8 @@ func (s *Store) CreateToken(
 		CreatedAt: normalizeTime(now), CreatedBy: createdBy,
 		Expires: t.Expires, Uses: spec.Uses,
 	}
-	if rec.Proof, err = s.sealingKey.sign(s.id, macKindToken, rec.signedFields()); err != nil {
+	rec.Proof, err = s.sealingKey.sign(s.id, macKindToken, rec.signedFields())
+	if err != nil {
 		return Token{}, "", fmt.Errorf("create token: %w", err)
 	}
 	if err := s.put(ctx, s.tokenKey(t.ID), rec, 0); err != nil {
@@ -227,7 +228,8 @@ func (s *Store) PutSharedToken(ctx context.Context, t SharedToken, createdBy str
 		CreatedBy: createdBy, Expires: t.Expires, Uses: t.Uses,
 	}
 	var err error
-	if rec.Proof, err = s.sealingKey.sign(s.id, macKindToken, rec.signedFields()); err == nil {
+	rec.Proof, err = s.sealingKey.sign(s.id, macKindToken, rec.signedFields())
+	if err == nil {
 		err = s.put(ctx, s.tokenKey(t.ID), rec, 0)
 	}
 	if err != nil && !isCode(err, CodeConflict) {
@@ -236,33 +238,33 @@ func (s *Store) PutSharedToken(ctx context.Context, t SharedToken, createdBy str
 	return nil
 }
 
-func (s *Reader) tokenRecords(ctx context.Context) ([]tokenRecord, error) {
-	resp, err := s.r.Get(ctx, s.key(dirTokens), clientv3.WithPrefix())
+func (r *Reader) tokenRecords(ctx context.Context) ([]tokenRecord, error) {
+	resp, err := r.r.Get(ctx, r.key(dirTokens), clientv3.WithPrefix())
 	if err != nil {
 		return nil, fmt.Errorf("read tokens: %w", err)
 	}
 	out := make([]tokenRecord, 0, len(resp.Kvs))
 	for _, kv := range resp.Kvs {
-		r := tokenRecord{rev: kv.ModRevision}
-		if err := json.Unmarshal(kv.Value, &r); err != nil {
+		record := tokenRecord{rev: kv.ModRevision}
+		if err := json.Unmarshal(kv.Value, &record); err != nil {
 			return nil, fmt.Errorf("read tokens: decode %s: %w", kv.Key, err)
 		}
-		out = append(out, r)
+		out = append(out, record)
 	}
 	slices.SortFunc(out, func(a, b tokenRecord) int { return a.CreatedAt.Compare(b.CreatedAt) })
 	return out, nil
 }
 
 // Tokens lists the tokens in creation order, including tokens that became invalid within the last day.
-func (s *Reader) Tokens(ctx context.Context) ([]TokenInfo, error) {
-	recs, err := s.tokenRecords(ctx)
+func (r *Reader) Tokens(ctx context.Context) ([]TokenInfo, error) {
+	recs, err := r.tokenRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
 	now := time.Now()
 	out := make([]TokenInfo, 0, len(recs))
-	for _, r := range recs {
-		out = append(out, r.info(now))
+	for _, record := range recs {
+		out = append(out, record.info(now))
 	}
 	return out, nil
 }

@@ -75,13 +75,13 @@ func (v *view) Get(_ context.Context, key string, opts ...clientv3.OpOption) (*c
 
 // Value decodes the JSON that another package stores under k, relative to [Store.Prefix], into v and returns its revision. ok is
 // false if the key does not exist.
-func (s *Reader) Value(ctx context.Context, k string, v any) (rev int64, ok bool, err error) {
-	return s.get(ctx, s.key(k), v)
+func (r *Reader) Value(ctx context.Context, k string, v any) (rev int64, ok bool, err error) {
+	return r.get(ctx, r.key(k), v)
 }
 
 // Bytes returns the value of an absolute key, or nil if it does not exist.
-func (s *Reader) Bytes(ctx context.Context, key string) ([]byte, error) {
-	resp, err := s.r.Get(ctx, key)
+func (r *Reader) Bytes(ctx context.Context, key string) ([]byte, error) {
+	resp, err := r.r.Get(ctx, key)
 	if err != nil || len(resp.Kvs) == 0 {
 		return nil, err
 	}

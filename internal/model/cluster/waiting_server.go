@@ -61,7 +61,8 @@ func (w *WaitingServer) newCertificate() (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	if w.pin, err = pki.PinOf(ca.CertPEM()); err != nil {
+	w.pin, err = pki.PinOf(ca.CertPEM())
+	if err != nil {
 		return tls.Certificate{}, err
 	}
 	key, csr, err := pki.NewKeyAndCSR(w.Node)

@@ -57,7 +57,8 @@ func ParseWindow(text string) (Window, error) {
 	if len(fields) == 3 {
 		var err error
 		// The local zone may differ between the nodes.
-		if w.zone, err = time.LoadLocation(fields[2]); err != nil || fields[2] == "Local" || fields[2] == "localtime" {
+		w.zone, err = time.LoadLocation(fields[2])
+		if err != nil || fields[2] == "Local" || fields[2] == "localtime" {
 			return refuse("has the unknown time zone %q", fields[2])
 		}
 	}

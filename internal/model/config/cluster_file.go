@@ -96,7 +96,8 @@ func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 	}
 	if d.Postgres != "" {
 		var err error
-		if f.Postgres, err = patroni.ParsePostgresVersion(string(d.Postgres)); err != nil {
+		f.Postgres, err = patroni.ParsePostgresVersion(string(d.Postgres))
+		if err != nil {
 			return f, fmt.Errorf("postgres: %w", err)
 		}
 	}

@@ -183,71 +183,71 @@ type configError struct {
 }
 
 // Validate returns an error that names the key of the first invalid value.
-func (c File) Validate() error {
-	if err := c.check(); err != nil {
+func (f File) Validate() error {
+	if err := f.check(); err != nil {
 		return fmt.Errorf("%s: %w", err.keys[0], err.err)
 	}
 	return nil
 }
 
-func (c File) check() *configError {
+func (f File) check() *configError {
 	keyError := func(key string, err error) *configError { return &configError{keys: []string{key}, err: err} }
-	if err := cluster.ValidateName("cluster name", c.Cluster); err != nil {
+	if err := cluster.ValidateName("cluster name", f.Cluster); err != nil {
 		return keyError("cluster", err)
 	}
-	if err := cluster.ValidateNodeName(c.Name); err != nil {
+	if err := cluster.ValidateNodeName(f.Name); err != nil {
 		return keyError("name", err)
 	}
-	if c.Role != cluster.RoleData && c.Role != cluster.RoleWitness {
-		return keyError("role", fmt.Errorf("%q is not a role: use %s or %s", c.Role, cluster.RoleData, cluster.RoleWitness))
+	if f.Role != cluster.RoleData && f.Role != cluster.RoleWitness {
+		return keyError("role", fmt.Errorf("%q is not a role: use %s or %s", f.Role, cluster.RoleData, cluster.RoleWitness))
 	}
-	if err := checkAddress(c.Address); err != nil {
+	if err := checkAddress(f.Address); err != nil {
 		return keyError("address", err)
 	}
-	if names, err := c.Ports.Check(); err != nil {
+	if names, err := f.Ports.Check(); err != nil {
 		for i, name := range names {
 			names[i] = "ports." + name
 		}
 		return &configError{names, err}
 	}
-	switch c.Firewall.Mode {
+	switch f.Firewall.Mode {
 	case "", FirewallPorts, FirewallOff:
 	case FirewallHost:
 		return keyError("firewall.mode",
-			fmt.Errorf("this mode needs a trial run first: remove the key and use pgha firewall apply --mode %s --node %s", FirewallHost, c.Name))
+			fmt.Errorf("this mode needs a trial run first: remove the key and use pgha firewall apply --mode %s --node %s", FirewallHost, f.Name))
 	default:
 		return keyError("firewall.mode",
-			fmt.Errorf("%q is not a valid mode in this file: use %s, or remove the key to use the cluster's mode (pgha firewall show)", c.Firewall.Mode, FirewallOff))
+			fmt.Errorf("%q is not a valid mode in this file: use %s, or remove the key to use the cluster's mode (pgha firewall show)", f.Firewall.Mode, FirewallOff))
 	}
-	if s := c.Sandbox.Children; s != "" && s != ChildrenConfined && s != ChildrenUnconfined {
+	if s := f.Sandbox.Children; s != "" && s != ChildrenConfined && s != ChildrenUnconfined {
 		return keyError("sandbox.children", fmt.Errorf("%q is neither %s nor %s", s, ChildrenConfined, ChildrenUnconfined))
 	}
-	for _, dir := range c.Sandbox.Writable {
+	for _, dir := range f.Sandbox.Writable {
 		if !filepath.IsAbs(dir) || filepath.Clean(dir) == "/" || strings.ContainsFunc(dir, unicode.IsControl) {
 			return keyError("sandbox.writable",
 				fmt.Errorf("%q is not a valid absolute directory path: use a list such as [/data/fast, /data/archive]", dir))
 		}
 	}
-	if _, err := parseLevel(c.Log.Level); err != nil {
+	if _, err := parseLevel(f.Log.Level); err != nil {
 		return keyError("log.level", err)
 	}
-	if c.Postgres.Memory != "" {
-		if err := checkMemory(c.Postgres.Memory); err != nil {
+	if f.Postgres.Memory != "" {
+		if err := checkMemory(f.Postgres.Memory); err != nil {
 			return keyError("postgres.memory", err)
 		}
 	}
-	if err := checkLogSize(c.Postgres.LogSize); err != nil {
+	if err := checkLogSize(f.Postgres.LogSize); err != nil {
 		return keyError("postgres.log_size", err)
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.Postgres.Environment)) {
-		if err := CheckEnvVar(name, c.Postgres.Environment[name]); err != nil {
+	for _, name := range slices.Sorted(maps.Keys(f.Postgres.Environment)) {
+		if err := CheckEnvVar(name, f.Postgres.Environment[name]); err != nil {
 			return keyError("postgres.environment", err)
 		}
 	}
-	if dir := c.Postgres.DataDir; dir != "" && !filepath.IsAbs(dir) {
+	if dir := f.Postgres.DataDir; dir != "" && !filepath.IsAbs(dir) {
 		return keyError("postgres.data_dir", fmt.Errorf("%q is not an absolute path", dir))
 	}
-	if dir := c.Postgres.BinDir; dir != "" && !filepath.IsAbs(dir) {
+	if dir := f.Postgres.BinDir; dir != "" && !filepath.IsAbs(dir) {
 		return keyError("postgres.bin_dir", fmt.Errorf("%q is not an absolute path", dir))
 	}
 	return nil
@@ -276,8 +276,8 @@ func checkAddress(a netip.Addr) error {
 }
 
 // Save writes the configuration with an explanatory header comment.
-func (c File) Save(path string) error {
-	body, err := yaml.Marshal(c)
+func (f File) Save(path string) error {
+	body, err := yaml.Marshal(f)
 	if err != nil {
 		return fmt.Errorf("encode configuration: %w", err)
 	}
@@ -344,13 +344,13 @@ func keyAt(data []byte, line int) string {
 }
 
 // SetPort sets a port from a command-line argument such as "patroni=8009". Call Validate after setting all ports to detect conflicts.
-func (c *File) SetPort(s string) error {
+func (f *File) SetPort(s string) error {
 	name, num, ok := strings.Cut(s, "=")
 	n, err := strconv.ParseUint(num, 10, 16)
 	if !ok || err != nil || n == 0 {
 		return errors.New("use the form NAME=N with N from 1 to 65535")
 	}
-	for _, p := range c.Ports.All() {
+	for _, p := range f.Ports.All() {
 		if p.Name == name {
 			*p.Number = uint16(n)
 			return nil
@@ -377,11 +377,11 @@ func parseLevel(s string) (slog.Level, error) {
 }
 
 // PGMajor returns PostgreSQL's major version, or 0 on a node that does not run it.
-func (c File) PGMajor() int {
-	if c.Role != cluster.RoleData {
+func (f File) PGMajor() int {
+	if f.Role != cluster.RoleData {
 		return 0
 	}
-	return MajorFromBinDir(c.Postgres.BinDir)
+	return MajorFromBinDir(f.Postgres.BinDir)
 }
 
 // MajorFromBinDir returns PostgreSQL's major version from a path such as /usr/lib/postgresql/15/bin, or 0 if the path has none.

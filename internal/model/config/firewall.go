@@ -78,7 +78,8 @@ var firewallSettings = []firewallSetting{
 		key: KeyFirewallLog, defaultValue: "on", help: "off: dropped packets are counted but not logged",
 		get: func(f cluster.Firewall) []string { return sliceOrNil(f.Log) },
 		set: func(f *cluster.Firewall, v []string) error {
-			switch f.Log = strings.Join(v, " "); f.Log {
+			f.Log = strings.Join(v, " ")
+			switch f.Log {
 			case "on", "off", "":
 				return nil
 			}
@@ -103,28 +104,28 @@ func CanonicalRule(s string) (string, error) {
 	return e.String(), nil
 }
 
-// asSetting returns x as a cluster-wide setting.
-func (x firewallSetting) asSetting() setting {
+// asSetting returns f as a cluster-wide setting.
+func (f firewallSetting) asSetting() setting {
 	return setting{
-		key: x.key, help: x.help, list: x.list, separator: x.separator,
+		key: f.key, help: f.help, list: f.list, separator: f.separator,
 		get: func(s cluster.Settings) []string {
-			if v := x.get(s.Firewall); len(v) > 0 {
+			if v := f.get(s.Firewall); len(v) > 0 {
 				return v
 			}
-			return sliceOrNil(x.defaultValue)
+			return sliceOrNil(f.defaultValue)
 		},
 		set: func(s *cluster.Settings, v []string) error {
-			if len(v) == 1 && v[0] == x.defaultValue { // always store the default as unset
+			if len(v) == 1 && v[0] == f.defaultValue { // always store the default as unset
 				v = nil
 			}
-			return x.set(&s.Firewall, v)
+			return f.set(&s.Firewall, v)
 		},
 	}
 }
 
-// format returns the setting's value in f, or "" if it is unset.
-func (x firewallSetting) format(f cluster.Firewall) string {
-	return strings.Join(x.get(f), x.separator+" ")
+// format returns the setting's value in values, or "" if it is unset.
+func (f firewallSetting) format(values cluster.Firewall) string {
+	return strings.Join(f.get(values), f.separator+" ")
 }
 
 func init() {
@@ -188,32 +189,32 @@ func FirewallsOf(s cluster.Settings) Firewalls {
 	return p
 }
 
-// ApplyTo returns s with its firewall settings replaced by p.
-func (p Firewalls) ApplyTo(s cluster.Settings) cluster.Settings {
+// ApplyTo returns s with its firewall settings replaced by f.
+func (f Firewalls) ApplyTo(s cluster.Settings) cluster.Settings {
 	s = cloneSettings(s)
-	s.Firewall = p.All
+	s.Firewall = f.All
 	for name, n := range s.Nodes {
 		n.Firewall = cluster.Firewall{}
 		putNode(&s, name, n)
 	}
-	for name, f := range p.Nodes {
+	for name, values := range f.Nodes {
 		n := s.Nodes[name]
-		n.Firewall = f
+		n.Firewall = values
 		putNode(&s, name, n)
 	}
 	return s
 }
 
 // ForNode returns a node's effective settings. fileMode is the mode in its pgha.yml, where FirewallOff takes precedence.
-func (p Firewalls) ForNode(name, fileMode string) cluster.Firewall {
-	f := p.Nodes[name].Over(p.All)
+func (f Firewalls) ForNode(name, fileMode string) cluster.Firewall {
+	values := f.Nodes[name].Over(f.All)
 	if fileMode == FirewallOff {
-		f.Mode = FirewallOff
+		values.Mode = FirewallOff
 	}
-	if f.Mode == "" {
-		f.Mode = cluster.FirewallModes[0]
+	if values.Mode == "" {
+		values.Mode = cluster.FirewallModes[0]
 	}
-	return f
+	return values
 }
 
 // CheckLockoutRisk returns an error if the change could lock an operator out of a host and therefore needs a firewall trial.

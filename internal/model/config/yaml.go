@@ -101,7 +101,8 @@ func normalizeMapping(m *ast.MappingNode, t reflect.Type) (err error) {
 			rename(entry, key) // the decoder silently skips a whole mapping if one key is not a string
 		}
 		if valueType != nil {
-			if entry.Value, err = normalize(entry.Value, valueType, key); err != nil {
+			entry.Value, err = normalize(entry.Value, valueType, key)
+			if err != nil {
 				return err
 			}
 		}

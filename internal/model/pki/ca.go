@@ -166,7 +166,8 @@ func (ca *CA) Sign(csrPEM []byte, spec LeafSpec, now time.Time) ([]byte, error) 
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", spec.Identity, err)
 	}
-	if tmpl.SubjectKeyId, err = keyID(pub); err != nil {
+	tmpl.SubjectKeyId, err = keyID(pub)
+	if err != nil {
 		return nil, err
 	}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, ca.cert, pub, ca.key)

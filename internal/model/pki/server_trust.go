@@ -43,7 +43,8 @@ func (d Dir) AcceptServerCert(c *tls.Config) {
 		if bytes.Contains(trust, pinLine(leaf)) {
 			return nil
 		}
-		if cs.VerifiedChains, err = leaf.Verify(x509.VerifyOptions{Roots: c.RootCAs, DNSName: c.ServerName}); err != nil || next == nil {
+		cs.VerifiedChains, err = leaf.Verify(x509.VerifyOptions{Roots: c.RootCAs, DNSName: c.ServerName})
+		if err != nil || next == nil {
 			return err
 		}
 		return next(cs)

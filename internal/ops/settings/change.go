@@ -27,13 +27,13 @@ const (
 )
 
 // change stores new settings and waits until the nodes have applied them.
-func (n *Manager) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.SettingsRequest) (api.SettingsResult, error) {
-	p, change, rev, err := n.storeConfig(ctx, o, r)
+func (m *Manager) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.SettingsRequest) (api.SettingsResult, error) {
+	p, change, err := m.storeConfig(ctx, o, r)
 	if err != nil {
 		return api.SettingsResult{}, err
 	}
 	result := api.SettingsResult{SettingsPlan: p.SettingsPlan, Change: change.ID}
-	if err := n.revertPatroniDrift(ctx, o, r); err != nil {
+	if err := m.revertPatroniDrift(ctx, o, r); err != nil {
 		return api.SettingsResult{}, err
 	}
 	if len(p.Diff) == 0 {
@@ -41,18 +41,18 @@ func (n *Manager) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.Se
 		return result, nil
 	}
 	o.IfAborted("change %d is stored, and the nodes apply it automatically; pgha config rollback %d reverts it", change.ID, change.ID)
-	rejection, err := n.awaitConfig(ctx, o, p, &result, rev)
+	rejection, err := m.awaitConfig(ctx, o, p, &result, p.storedRev)
 	if err != nil {
 		return api.SettingsResult{}, err
 	}
 	if rejection == "" {
-		rejection = n.hbaRejection(ctx, p)
+		rejection = m.hbaRejection(ctx, p)
 	}
 	if rejection != "" {
-		return api.SettingsResult{}, n.rollBack(ctx, o, p, change, rev, rejection)
+		return api.SettingsResult{}, m.rollBack(ctx, o, p, change, p.storedRev, rejection)
 	}
-	if err := n.tryFloating(ctx, o, p); err != nil {
-		return api.SettingsResult{}, n.rollBack(ctx, o, p, change, rev, err.Error())
+	if err := m.tryFloating(ctx, o, p); err != nil {
+		return api.SettingsResult{}, m.rollBack(ctx, o, p, change, p.storedRev, err.Error())
 	}
 	o.IfAborted("")
 	return result, nil
@@ -60,9 +60,9 @@ func (n *Manager) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.Se
 
 // revertPatroniDrift restores shared parameters that were edited directly in Patroni's configuration, if the request sets them to
 // the value that pgha already has.
-func (n *Manager) revertPatroniDrift(ctx context.Context, o *ops.Run, r api.SettingsRequest) error {
-	w := n.World()
-	cfg := n.programs.PatroniConfig(w)
+func (m *Manager) revertPatroniDrift(ctx context.Context, o *ops.Run, r api.SettingsRequest) error {
+	w := m.World()
+	cfg := m.programs.PatroniConfig(w)
 	values, drifted := patroni.SharedParameters(w.View.Config, cfg)
 	parameters := map[string]any{}
 	for _, c := range r.Changes {
@@ -75,56 +75,57 @@ func (n *Manager) revertPatroniDrift(ctx context.Context, o *ops.Run, r api.Sett
 	if len(parameters) == 0 {
 		return nil
 	}
-	return n.PatroniAt(w, n.Config.Address, n.Config.Ports.Patroni).PatchConfig(ctx,
+	return m.PatroniAt(w, m.Config.Address, m.Config.Ports.Patroni).PatchConfig(ctx,
 		map[string]any{"postgresql": map[string]any{"parameters": parameters}})
 }
 
 // storeConfig plans and stores a change. After a concurrent change it plans again, unless the request is tied to the earlier revision.
-func (n *Manager) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsRequest) (*plan, cluster.SettingsChange, int64, error) {
+func (m *Manager) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsRequest) (*plan, cluster.SettingsChange, error) {
 	for attempt := 1; ; attempt++ {
-		p, err := n.planConfig(ctx, r)
+		p, err := m.planConfig(ctx, r)
 		if err != nil || len(p.Diff) == 0 {
-			return p, cluster.SettingsChange{}, 0, err
+			return p, cluster.SettingsChange{}, err
 		}
 		for _, w := range p.Warnings {
 			o.Report("note: %s", w)
 		}
-		if err := n.preparePoolers(ctx, o, p); err != nil {
-			return nil, cluster.SettingsChange{}, 0, err
+		if err := m.preparePoolers(ctx, o, p); err != nil {
+			return nil, cluster.SettingsChange{}, err
 		}
 		lines := config.FormatDiffs(p.Diff)
 		if r.Rollback != 0 {
 			lines = append(lines, fmt.Sprintf("(back to before change %d)", r.Rollback))
 		}
-		store, err := n.Store()
+		store, err := m.Store()
 		if err != nil {
-			return nil, cluster.SettingsChange{}, 0, err
+			return nil, cluster.SettingsChange{}, err
 		}
 		change, rev, err := store.ChangeSettings(ctx, p.before, p.next, p.Rev, cluster.SettingsChange{Actor: o.Actor(), What: lines})
 		if errors.Is(err, cluster.ErrConflict) && attempt < maxStoreAttempts {
 			continue
 		}
 		if err != nil {
-			return nil, change, 0, err
+			return nil, change, err
 		}
 		for _, line := range lines {
 			o.Report("%s", line)
 		}
-		n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(lines, "; "))
-		n.Wake()
-		return p, change, rev, nil
+		m.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(lines, "; "))
+		m.Wake()
+		p.storedRev = rev
+		return p, change, nil
 	}
 }
 
 // awaitConfig waits until every reachable data node has applied the settings. rejection is set if they break a PostgreSQL server.
-func (n *Manager) awaitConfig(
+func (m *Manager) awaitConfig(
 	ctx context.Context, o *ops.Run, p *plan, result *api.SettingsResult, rev int64,
 ) (rejection string, err error) {
 	deadline := time.Now().Add(applyTimeout)
 	err = ops.PollUntil(ctx, o, 300*time.Millisecond, "wait until the settings are applied",
 		func(ctx context.Context) (string, bool, error) {
-			states := n.nodeStates(ctx)
-			missing, timedOut := n.describePendingNodes(states, p, result, rev), time.Now().After(deadline)
+			states := m.nodeStates(ctx)
+			missing, timedOut := m.describePendingNodes(states, p, result, rev), time.Now().After(deadline)
 			rejection = p.outageReason(states, rev, timedOut)
 			switch {
 			case rejection != "":
@@ -159,10 +160,10 @@ func (p *plan) outageReason(states map[string]api.SettingsState, rev int64, time
 
 // describePendingNodes lists the reachable nodes that have not applied the settings, with reasons, or returns "". It records each
 // node's progress in result.
-func (n *Manager) describePendingNodes(states map[string]api.SettingsState, p *plan, result *api.SettingsResult, rev int64) string {
+func (m *Manager) describePendingNodes(states map[string]api.SettingsState, p *plan, result *api.SettingsResult, rev int64) string {
 	var missing []string
 	result.Taken, result.Silent, result.Pending = nil, nil, nil
-	for _, name := range n.DataNodes() {
+	for _, name := range m.DataNodes() {
 		s, ok := states[name]
 		if !ok {
 			result.Silent = append(result.Silent, name)
@@ -186,7 +187,7 @@ func (n *Manager) describePendingNodes(states map[string]api.SettingsState, p *p
 			result.Pending = append(result.Pending, name)
 		}
 	}
-	if reason := n.pendingDynamicConfig(); reason != "" {
+	if reason := m.pendingDynamicConfig(); reason != "" {
 		missing = append(missing, fmt.Sprintf("Patroni's configuration (%s)", reason))
 	}
 	return strings.Join(missing, ", ")
@@ -250,23 +251,23 @@ func mayNeverMatch(row api.PostgresSetting, wanted string) bool {
 }
 
 // pendingDynamicConfig explains why Patroni's dynamic configuration does not match the settings yet, or returns "".
-func (n *Manager) pendingDynamicConfig() string {
-	w := n.World()
+func (m *Manager) pendingDynamicConfig() string {
+	w := m.World()
 	if !w.ViewFresh || w.View.Config == nil {
 		return "it cannot be read now"
 	}
-	if len(patroni.DynamicPatch(w.View.Config, n.programs.PatroniConfig(w))) > 0 {
+	if len(patroni.DynamicPatch(w.View.Config, m.programs.PatroniConfig(w))) > 0 {
 		return "update pending"
 	}
 	return ""
 }
 
 // hbaRejection returns the errors of a server that rejected the new pg_hba.conf and so keeps the old rules.
-func (n *Manager) hbaRejection(ctx context.Context, p *plan) string {
+func (m *Manager) hbaRejection(ctx context.Context, p *plan) string {
 	if !slices.ContainsFunc(p.Diff, func(d config.Diff) bool { return d.Key == "hba" || d.Key == "clients" }) {
 		return ""
 	}
-	states := n.nodeStates(ctx)
+	states := m.nodeStates(ctx)
 	for _, name := range slices.Sorted(maps.Keys(states)) {
 		if errs := states[name].HBAErrors; len(errs) > 0 {
 			return fmt.Sprintf("%s refuses pg_hba.conf: %s", name, strings.Join(errs, "; "))
@@ -276,12 +277,12 @@ func (n *Manager) hbaRejection(ctx context.Context, p *plan) string {
 }
 
 // rollBack undoes a stored change that did not work, unless the settings have changed again.
-func (n *Manager) rollBack(ctx context.Context, o *ops.Run, p *plan, c cluster.SettingsChange, rev int64, reason string) error {
+func (m *Manager) rollBack(ctx context.Context, o *ops.Run, p *plan, c cluster.SettingsChange, rev int64, reason string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 	after := p.next
 	after.Change = c.ID
-	store, err := n.Store()
+	store, err := m.Store()
 	if err != nil {
 		return fmt.Errorf("%s; the rollback failed: %w", reason, err)
 	}
@@ -291,21 +292,22 @@ func (n *Manager) rollBack(ctx context.Context, o *ops.Run, p *plan, c cluster.S
 	if err != nil {
 		return fmt.Errorf("%s; the rollback failed: %w", reason, err)
 	}
-	n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings rolls back change %d: %s", undo.ID, c.ID, reason)
-	n.Wake()
+	m.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings rolls back change %d: %s", undo.ID, c.ID, reason)
+	m.Wake()
 	o.IfAborted("the settings are as before (change %d rolled back change %d)", undo.ID, c.ID)
 	return &cluster.Error{Code: cluster.CodeBadRequest, Message: reason}
 }
 
-func (n *Manager) configHistoryHandler(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) configHistoryHandler(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
 	defer cancel()
 	h, err := func() (h api.SettingsHistory, err error) {
-		store, err := n.Store()
+		store, err := m.Store()
 		if err != nil {
 			return h, err
 		}
-		if h.Now, _, err = store.Settings(ctx); err != nil {
+		h.Now, _, err = store.Settings(ctx)
+		if err != nil {
 			return h, err
 		}
 		h.Changes, err = store.SettingsHistory(ctx)
@@ -335,12 +337,12 @@ var PreparePoolerTask = node.Task[node.None, node.None]{Name: "prepare-pooler", 
 
 // preparePoolers prepares every reachable data node before the pooler is enabled. A node that cannot run it fails the change. An
 // unreachable node catches up later.
-func (n *Manager) preparePoolers(ctx context.Context, o *ops.Run, p *plan) error {
+func (m *Manager) preparePoolers(ctx context.Context, o *ops.Run, p *plan) error {
 	if p.next.Pooler == "" || p.before.Pooler != "" {
 		return nil
 	}
 	o.Report("preparing PgBouncer on the data nodes")
-	for name, a := range PreparePoolerTask.RunOnAll(ctx, n.Node, node.None{}) {
+	for name, a := range PreparePoolerTask.RunOnAll(ctx, m.Node, node.None{}) {
 		var refusal *cluster.Error
 		if errors.As(a.Err, &refusal) {
 			return refusal

@@ -12,12 +12,12 @@ import (
 )
 
 // checkDirectPort refuses a new direct port that a data node cannot open.
-func (n *Manager) checkDirectPort(ctx context.Context, p *plan) error {
+func (m *Manager) checkDirectPort(ctx context.Context, p *plan) error {
 	port := p.next.DirectPort
 	if port == 0 || port == p.before.DirectPort {
 		return nil
 	}
-	results := programs.CheckDirectPortTask.RunOnAll(ctx, n.Node, programs.DirectPortRequest{Port: port})
+	results := programs.CheckDirectPortTask.RunOnAll(ctx, m.Node, programs.DirectPortRequest{Port: port})
 	for _, name := range slices.Sorted(maps.Keys(results)) {
 		var refusal *cluster.Error
 		if err := results[name].Err; errors.As(err, &refusal) {

@@ -50,7 +50,7 @@ func RegisterFloatingTasks(n *node.Node) {
 }
 
 // checkFloating refuses new floating addresses that cannot work, and records the address of each data node.
-func (n *Manager) checkFloating(ctx context.Context, p *plan) error {
+func (m *Manager) checkFloating(ctx context.Context, p *plan) error {
 	added := slices.DeleteFunc(slices.Clone(p.next.Floating), func(a netip.Addr) bool { return slices.Contains(p.before.Floating, a) })
 	if len(p.next.Floating)-len(added) < len(p.before.Floating) {
 		p.Warnings = append(p.Warnings, "sessions through the removed floating address are disconnected")
@@ -61,16 +61,17 @@ func (n *Manager) checkFloating(ctx context.Context, p *plan) error {
 	if len(added) == 0 {
 		return nil
 	}
-	members := n.World().Members
-	if i := slices.IndexFunc(members, func(m cluster.Member) bool { return slices.Contains(added, m.Addr) }); i >= 0 {
+	members := m.World().Members
+	if i := slices.IndexFunc(members, func(member cluster.Member) bool { return slices.Contains(added, member.Addr) }); i >= 0 {
 		return fmt.Errorf("%s is the address of %s: choose a free address", members[i].Addr, members[i].Name)
 	}
-	results := checkFloatingTask.RunOnAll(ctx, n.Node, floatingCheck{p.next.Floating, p.before.Floating})
+	results := checkFloatingTask.RunOnAll(ctx, m.Node, floatingCheck{p.next.Floating, p.before.Floating})
 	var err error
-	if p.floating, err = decideFloatingChecks(n.Config.Name, added, members, results); err != nil {
+	p.floating, err = decideFloatingChecks(m.Config.Name, added, members, results)
+	if err != nil {
 		return err
 	}
-	for _, cert := range n.Report(ctx).Certs {
+	for _, cert := range m.Report(ctx).Certs {
 		if len(cert.Hosts) > 0 {
 			p.Warnings = append(p.Warnings, "pgha cannot add the floating address to the installed server certificate: "+
 				"clients must connect to "+strings.Join(cert.Hosts, " or ")+", so point DNS at the address")
@@ -121,12 +122,13 @@ func isRefusal(err error) bool {
 
 // tryFloating waits until the primary holds its new address, and connects to the address from the other data nodes of its network.
 // Only a connection reveals a network that filters unknown addresses.
-func (n *Manager) tryFloating(ctx context.Context, o *ops.Run, p *plan) error {
+func (m *Manager) tryFloating(ctx context.Context, o *ops.Run, p *plan) error {
 	var r api.Report
 	var primary cluster.Member
 	for start := time.Now(); !r.Floating.Held || r.Floating.Address != p.floating[primary.Name]; {
-		w := n.World()
-		a, i := p.floating[w.View.Leader], slices.IndexFunc(w.Members, func(m cluster.Member) bool { return m.Name == w.View.Leader })
+		w := m.World()
+		a := p.floating[w.View.Leader]
+		i := slices.IndexFunc(w.Members, func(member cluster.Member) bool { return member.Name == w.View.Leader })
 		if i < 0 || !a.IsValid() || slices.Contains(p.before.Floating, a) {
 			return nil
 		}
@@ -134,19 +136,19 @@ func (n *Manager) tryFloating(ctx context.Context, o *ops.Run, p *plan) error {
 			faults := r.Conditions.With(api.CodeFloatingAddress).Lines()
 			return errors.New(strings.Join(append([]string{fmt.Sprintf("%s did not take %s", primary.Name, a)}, faults...), ": "))
 		}
-		r, _ = n.FetchReport(ctx, primary) // retried
+		r, _ = m.FetchReport(ctx, primary) // retried
 	}
 	o.Report("%s holds %s", primary.Name, r.Floating.Address)
 	health := netip.AddrPortFrom(r.Floating.Address, primary.Ports.Health)
-	for _, m := range n.World().Members {
-		if r.Floating.Hook || m.Name == primary.Name || p.floating[m.Name] != r.Floating.Address {
+	for _, member := range m.World().Members {
+		if r.Floating.Hook || member.Name == primary.Name || p.floating[member.Name] != r.Floating.Address {
 			continue
 		}
-		if _, err := dialFloatingTask.RunOn(ctx, n.Node, m, floatingDial{health}); err != nil {
+		if _, err := dialFloatingTask.RunOn(ctx, m.Node, member, floatingDial{health}); err != nil {
 			return fmt.Errorf("%s cannot reach the floating address (%w): allow it in the network's IP filter or port security, "+
-				"or use a load balancer", m.Name, err)
+				"or use a load balancer", member.Name, err)
 		}
-		o.Report("%s reaches the address; pgha db url prints the new connection strings", m.Name)
+		o.Report("%s reaches the address; pgha db url prints the new connection strings", member.Name)
 	}
 	return nil
 }

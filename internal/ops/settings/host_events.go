@@ -5,11 +5,11 @@ import (
 )
 
 // warnOfHostEvents warns if host_events is turned on outside Azure. It sends no request.
-func (n *Manager) warnOfHostEvents(p *plan) {
+func (m *Manager) warnOfHostEvents(p *plan) {
 	if p.next.HostEvents == "" || p.next.HostEvents == p.before.HostEvents {
 		return
 	}
-	if _, err := azure.FindMetadata(n.Paths.Etc); err != nil {
-		p.Warnings = append(p.Warnings, "host_events has no effect on "+n.Config.Name+": "+err.Error())
+	if _, err := azure.FindMetadata(m.Paths.Etc); err != nil {
+		p.Warnings = append(p.Warnings, "host_events has no effect on "+m.Config.Name+": "+err.Error())
 	}
 }

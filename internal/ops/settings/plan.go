@@ -32,11 +32,12 @@ type plan struct {
 	contexts     map[string]string            // by parameter in lower case
 	wasServing   map[string]bool              // by node: PostgreSQL responded before the change
 	floating     map[string]netip.Addr        // by node; nil unless a floating address is added
+	storedRev    int64                        // the revision at which next was stored
 }
 
 // planConfig computes the changes of a request and validates them on the affected nodes.
-func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*plan, error) {
-	store, err := n.Store()
+func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*plan, error) {
+	store, err := m.Store()
 	if err != nil {
 		return nil, err
 	}
@@ -51,11 +52,12 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 			Message: fmt.Sprintf("the settings were changed concurrently (change %d): check pgha config history and try again", before.Change)}
 	}
 	p := &plan{SettingsPlan: api.SettingsPlan{Rev: rev}, before: before}
-	if p.next, err = n.requestedSettings(readCtx, store, before, req); err != nil {
+	p.next, err = m.requestedSettings(readCtx, store, before, req)
+	if err != nil {
 		return nil, err
 	}
-	w := n.World()
-	backups := n.programs.PatroniConfig(w).Archive != ""
+	w := m.World()
+	backups := m.programs.PatroniConfig(w).Archive != ""
 	archives := backups && (w.Backups == nil || !w.Backups.Default) // default backups yield to another archiver
 	if req.Rollback != 0 && archives || req.Document != "" && backups {
 		if err := p.preserveArchiving(req.Document != ""); err != nil {
@@ -71,38 +73,38 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	}
 	if req.Rollback == 0 {
 		added := slices.DeleteFunc(slices.Clone(p.next.HBA), func(r string) bool { return slices.Contains(before.HBA, r) })
-		if err := cmp.Or(patroni.CheckHBAAddresses(added, n.World().DataAddrs()),
+		if err := cmp.Or(patroni.CheckHBAAddresses(added, m.World().DataAddrs()),
 			patroni.CheckHBAShadowing(p.next.HBA, added)); err != nil {
 			return nil, config.BadRequest(err)
 		}
 	}
 	p.Diff = config.Compare(before, p.next)
-	if err := n.checkNodes(p); err != nil {
+	if err := m.checkNodes(p); err != nil {
 		return nil, config.BadRequest(err)
 	}
-	if err := config.CheckLockoutRisk(before, p.next, node.MemberNames(n.World().Members)); err != nil {
+	if err := config.CheckLockoutRisk(before, p.next, node.MemberNames(m.World().Members)); err != nil {
 		return nil, config.BadRequest(err)
 	}
 	if len(p.Diff) == 0 {
 		return p, nil
 	}
 	p.Warnings = append(p.Warnings, poolerWarnings(before, p.next)...)
-	n.warnOfTransactionPooling(ctx, p)
+	m.warnOfTransactionPooling(ctx, p)
 	if err := checkArchiveChanges(p.changedParameters(), archives); err != nil {
 		return nil, config.BadRequest(err)
 	}
-	if err := n.checkSlots(p); err != nil {
+	if err := m.checkSlots(p); err != nil {
 		return p, config.BadRequest(err)
 	}
-	n.warnOfHostEvents(p)
-	n.warnOfUpdateWindow(p)
-	if err := n.checkFloating(ctx, p); err != nil {
+	m.warnOfHostEvents(p)
+	m.warnOfUpdateWindow(p)
+	if err := m.checkFloating(ctx, p); err != nil {
 		return nil, config.BadRequest(err)
 	}
-	if err := n.checkDirectPort(ctx, p); err != nil {
+	if err := m.checkDirectPort(ctx, p); err != nil {
 		return nil, err
 	}
-	return p, n.checkParameters(ctx, p)
+	return p, m.checkParameters(ctx, p)
 }
 
 // checkMembers refuses settings that the cluster's members cannot follow: values that an older node lacks, and strict mode if no commit
@@ -119,7 +121,7 @@ func checkMembers(before, next cluster.Settings, w node.World) error {
 	return nil
 }
 
-func (n *Manager) requestedSettings(
+func (m *Manager) requestedSettings(
 	ctx context.Context, store *cluster.Store, current cluster.Settings, req api.SettingsRequest,
 ) (cluster.Settings, error) {
 	switch {
@@ -152,12 +154,12 @@ func findChange(history []cluster.SettingsChange, id int64) (cluster.SettingsCha
 }
 
 // checkNodes refuses settings for unknown nodes.
-func (n *Manager) checkNodes(p *plan) error {
-	data := n.DataNodes()
+func (m *Manager) checkNodes(p *plan) error {
+	data := m.DataNodes()
 	for _, d := range p.Diff {
 		switch {
 		case d.Node == "" || d.New == "" || slices.Contains(data, d.Node):
-		case strings.HasPrefix(d.Key, config.FirewallPrefix) && slices.Contains(node.MemberNames(n.World().Members), d.Node):
+		case strings.HasPrefix(d.Key, config.FirewallPrefix) && slices.Contains(node.MemberNames(m.World().Members), d.Node):
 			// a witness has a firewall too
 		default:
 			return fmt.Errorf("there is no data node %q: use one of %s", d.Node, strings.Join(data, ", "))
@@ -181,8 +183,8 @@ func (p *plan) changedParameters() []string {
 
 // checkParameters tries the new settings on every reachable data node and records the required restarts. At least one node must
 // try them: settings are never stored unchecked by PostgreSQL.
-func (n *Manager) checkParameters(ctx context.Context, p *plan) error {
-	states := n.nodeStates(ctx)
+func (m *Manager) checkParameters(ctx context.Context, p *plan) error {
+	states := m.nodeStates(ctx)
 	p.wasServing = map[string]bool{}
 	for name, s := range states {
 		p.wasServing[name] = len(s.Settings) > 0
@@ -193,7 +195,7 @@ func (n *Manager) checkParameters(ctx context.Context, p *plan) error {
 	}
 	names = p.changedParameters() // in PostgreSQL's spelling
 	trial := programs.SettingsTrial{Settings: p.next, Names: names}
-	results := programs.TrySettings(ctx, n.Node, trial)
+	results := programs.TrySettings(ctx, m.Node, trial)
 	p.wanted = map[string]map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(results)) {
 		a := results[name]
@@ -354,16 +356,16 @@ func (p *plan) recordRestarts(names []string, states map[string]api.SettingsStat
 	}
 }
 
-func (n *Manager) configPlanHandler(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) configPlanHandler(w http.ResponseWriter, r *http.Request) {
 	var req api.SettingsRequest
 	err := api.Read(w, r, &req)
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the trial run outlasts the read timeout
 	if err == nil {
-		err = n.RequireDataNode("has no PostgreSQL to ask")
+		err = m.RequireDataNode("has no PostgreSQL to ask")
 	}
 	var p *plan
 	if err == nil {
-		p, err = n.planConfig(r.Context(), req)
+		p, err = m.planConfig(r.Context(), req)
 	}
 	api.Reply(w, p, err)
 }
@@ -395,7 +397,8 @@ func (p *plan) preserveArchiving(document bool) (err error) {
 		if d.Old == "" {
 			keep.Op = config.ChangeUnset
 		}
-		if p.next, err = config.Apply(p.next, d.Node, []config.Change{keep}); err != nil {
+		p.next, err = config.Apply(p.next, d.Node, []config.Change{keep})
+		if err != nil {
 			return err
 		}
 		p.Warnings = append(p.Warnings, fmt.Sprintf("%s is left unchanged, because backups depend on it", name))

@@ -16,11 +16,11 @@ import (
 const oldestPooler = "1.18"
 
 // warnOfTransactionPooling adds what applications must change if the plan turns transaction pooling on.
-func (n *Manager) warnOfTransactionPooling(ctx context.Context, p *plan) {
+func (m *Manager) warnOfTransactionPooling(ctx context.Context, p *plan) {
 	if p.next.Pooler != string(pgbouncer.Transaction) || p.before.Pooler == p.next.Pooler {
 		return
 	}
-	results := programs.PoolerVersionTask.RunOnAll(ctx, n.Node, node.None{})
+	results := programs.PoolerVersionTask.RunOnAll(ctx, m.Node, node.None{})
 	var versions []string
 	for _, name := range slices.Sorted(maps.Keys(results)) {
 		versions = append(versions, results[name].Value) // empty if the node is down, or runs a pgha without this task

@@ -23,22 +23,22 @@ func New(n *node.Node, programs *programs.Manager) *Manager {
 }
 
 // Operations lists the settings operations.
-func (n *Manager) Operations() []ops.Spec {
-	return []ops.Spec{ops.Implement(api.OpConfig, ops.Lock|ops.DataNode, n.planChange, n.change)}
+func (m *Manager) Operations() []ops.Spec {
+	return []ops.Spec{ops.Implement(api.OpConfig, ops.Lock|ops.DataNode, m.planChange, m.change)}
 }
 
 // Endpoints lists the settings endpoints for the CLI.
-func (n *Manager) Endpoints() []node.Endpoint {
+func (m *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Operator.Allow("GET /v1/config", n.configHandler),
-		node.Operator.Allow("GET /v1/config/history", n.configHistoryHandler),
-		node.Operator.Allow("GET /v1/config/document", n.configDocumentHandler),
-		node.Operator.Allow("POST /v1/config/plan", n.configPlanHandler),
+		node.Operator.Allow("GET /v1/config", m.configHandler),
+		node.Operator.Allow("GET /v1/config/history", m.configHistoryHandler),
+		node.Operator.Allow("GET /v1/config/document", m.configDocumentHandler),
+		node.Operator.Allow("POST /v1/config/plan", m.configPlanHandler),
 	}
 }
 
-func (n *Manager) planChange(ctx context.Context, _ *node.Node, req api.SettingsRequest) (api.Plan, error) {
-	p, err := n.planConfig(ctx, req)
+func (m *Manager) planChange(ctx context.Context, _ *node.Node, req api.SettingsRequest) (api.Plan, error) {
+	p, err := m.planConfig(ctx, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -46,9 +46,9 @@ func (n *Manager) planChange(ctx context.Context, _ *node.Node, req api.Settings
 }
 
 // nodeStates returns the settings state of each reachable data node.
-func (n *Manager) nodeStates(ctx context.Context) map[string]api.SettingsState {
+func (m *Manager) nodeStates(ctx context.Context) map[string]api.SettingsState {
 	out := map[string]api.SettingsState{}
-	for name, a := range programs.SettingsStateTask.RunOnAll(ctx, n.Node, node.None{}) {
+	for name, a := range programs.SettingsStateTask.RunOnAll(ctx, m.Node, node.None{}) {
 		if a.Err == nil {
 			out[name] = a.Value
 		}

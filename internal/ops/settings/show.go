@@ -17,9 +17,9 @@ import (
 const queryTimeout = 5 * time.Second
 
 // view returns the stored cluster settings and the data nodes' effective PostgreSQL parameters. A witness knows only the stored settings.
-func (n *Manager) view(ctx context.Context) (api.SettingsView, error) {
+func (m *Manager) view(ctx context.Context) (api.SettingsView, error) {
 	var v api.SettingsView
-	store, err := n.Store()
+	store, err := m.Store()
 	if err != nil {
 		return v, err
 	}
@@ -27,14 +27,14 @@ func (n *Manager) view(ctx context.Context) (api.SettingsView, error) {
 	if err != nil {
 		return v, err
 	}
-	v.Rev, v.Nodes = rev, n.DataNodes()
+	v.Rev, v.Nodes = rev, m.DataNodes()
 	v.Values = config.ClusterValues(s)
-	if n.Config.Role != cluster.RoleData {
+	if m.Config.Role != cluster.RoleData {
 		v.Values = append(v.Values, config.StoredValues(s)...)
 		return v, nil
 	}
-	states := n.nodeStates(ctx)
-	for _, name := range n.DataNodes() {
+	states := m.nodeStates(ctx)
+	for _, name := range m.DataNodes() {
 		if _, ok := states[name]; !ok {
 			v.Silent = append(v.Silent, name)
 		}
@@ -125,18 +125,18 @@ func mergeRows(nodes map[string]config.Value, nodeCount int) []config.Value {
 	return out
 }
 
-func (n *Manager) configHandler(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) configHandler(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 3*queryTimeout)
 	defer cancel()
-	v, err := n.view(ctx)
+	v, err := m.view(ctx)
 	api.Reply(w, v, err)
 }
 
-func (n *Manager) configDocumentHandler(w http.ResponseWriter, r *http.Request) {
+func (m *Manager) configDocumentHandler(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 3*queryTimeout)
 	defer cancel()
 	d, err := func() (d api.SettingsDocument, err error) {
-		store, err := n.Store()
+		store, err := m.Store()
 		if err != nil {
 			return d, err
 		}
@@ -144,7 +144,7 @@ func (n *Manager) configDocumentHandler(w http.ResponseWriter, r *http.Request) 
 		if err != nil {
 			return d, err
 		}
-		v, err := n.view(ctx)
+		v, err := m.view(ctx)
 		if err != nil {
 			return d, err
 		}

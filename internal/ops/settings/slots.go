@@ -44,11 +44,11 @@ func checkLogicalSlotConflict(node string, before, next, logical []string) error
 }
 
 // checkSlots refuses slots named like a member, and warns that slots removed from the settings are not dropped.
-func (n *Manager) checkSlots(p *plan) error {
+func (m *Manager) checkSlots(p *plan) error {
 	for _, slot := range p.next.Slots {
-		for _, m := range n.World().Members {
-			if patroni.SlotName(m.Name) == slot {
-				return fmt.Errorf("slot %s belongs to the node %s: choose another name", slot, m.Name)
+		for _, member := range m.World().Members {
+			if patroni.SlotName(member.Name) == slot {
+				return fmt.Errorf("slot %s belongs to the node %s: choose another name", slot, member.Name)
 			}
 		}
 	}

@@ -1,9 +1,9 @@
 package settings
 
 // warnOfUpdateWindow warns if the window cannot do all its work.
-func (n *Manager) warnOfUpdateWindow(p *plan) {
+func (m *Manager) warnOfUpdateWindow(p *plan) {
 	changed := p.next.UpdateWindow != "" && p.next.UpdateWindow != p.before.UpdateWindow
-	w := n.World()
+	w := m.World()
 	if changed && (len(w.Members) < 3 || len(w.DataAddrs()) < 2) {
 		p.Warnings = append(p.Warnings, "the maintenance window starts only in a healthy cluster, which needs two data nodes and a third node")
 	}

@@ -72,7 +72,8 @@ func (a *archive) writeRaw(name string, data []byte) {
 		return
 	}
 	h := &tar.Header{Typeflag: tar.TypeReg, Name: path.Join(a.dir, name), Mode: 0o600, Size: int64(len(data)), ModTime: a.modTime}
-	if a.err = a.tar.WriteHeader(h); a.err == nil {
+	a.err = a.tar.WriteHeader(h)
+	if a.err == nil {
 		_, a.err = a.tar.Write(data)
 	}
 }

@@ -81,13 +81,16 @@ func Collect(ctx context.Context, p config.Paths, daemon DaemonState) (*Facts, e
 func loadLocalNode(p config.Paths, daemon DaemonState) (*localNode, error) {
 	s := &localNode{paths: p, daemon: daemon, log: slog.New(slog.DiscardHandler)}
 	var err error
-	if s.state, err = config.LoadState(p); err != nil {
+	s.state, err = config.LoadState(p)
+	if err != nil {
 		return nil, err
 	}
-	if s.cfg, s.cfgErr = config.Load(p.Config()); s.cfgErr != nil {
+	s.cfg, s.cfgErr = config.Load(p.Config())
+	if s.cfgErr != nil {
 		s.cfg = config.Default()
 	}
-	if s.members, err = config.CachedMembers(p); err != nil {
+	s.members, err = config.CachedMembers(p)
+	if err != nil {
 		return nil, err
 	}
 	return s, nil

@@ -37,7 +37,8 @@ func readDiskLatency(ctx context.Context, s *localNode) (applyFunc, error) {
 	latency := DiskLatency{}
 	if s.daemon != nil {
 		var err error
-		if latency.Count, latency.Slow, err = countSlowWrites(prometheus.DefaultGatherer); err != nil {
+		latency.Count, latency.Slow, err = countSlowWrites(prometheus.DefaultGatherer)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -204,7 +205,8 @@ func readNumbers(path string, want int) ([]uint64, error) {
 	}
 	out := make([]uint64, want)
 	for i := range out {
-		if out[i], err = strconv.ParseUint(fields[i], 10, 64); err != nil {
+		out[i], err = strconv.ParseUint(fields[i], 10, 64)
+		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", path, err)
 		}
 	}

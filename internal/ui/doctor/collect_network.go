@@ -111,7 +111,8 @@ func probeClock(ctx context.Context, dial func(context.Context, string, string) 
 		trip := time.Since(sent)
 		if r.Trip == 0 || trip < r.Trip {
 			r.Trip = trip
-			if r.Clocked = !at.IsZero(); r.Clocked { // older versions send no time
+			r.Clocked = !at.IsZero()
+			if r.Clocked { // older versions send no time
 				r.Offset = at.Sub(sent.Add(trip / 2).Round(0))
 			}
 		}

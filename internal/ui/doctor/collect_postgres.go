@@ -18,8 +18,9 @@ func readPostgres(ctx context.Context, s *localNode) (applyFunc, error) {
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
-	c.Host, c.Port, c.User, c.Database, c.Password, c.TLSConfig, c.Fallbacks =
-		s.paths.PostgresSocket(), s.cfg.Ports.Postgres, patroni.Superuser, "postgres", "", nil, nil
+	c.Host, c.Port = s.paths.PostgresSocket(), s.cfg.Ports.Postgres
+	c.User, c.Password, c.Database = patroni.Superuser, "", "postgres"
+	c.TLSConfig, c.Fallbacks = nil, nil
 	c.RuntimeParams = map[string]string{"application_name": "pgha doctor", "statement_timeout": "3000"}
 	conn, err := pgx.ConnectConfig(ctx, pgsession.Apply(c))
 	if err != nil {

@@ -45,14 +45,16 @@ func readUnit(ctx context.Context, s *localNode) (applyFunc, error) {
 	}
 	var u Unit
 	var err error
-	if u.State, err = systemd.State(ctx); err != nil {
+	u.State, err = systemd.State(ctx)
+	if err != nil {
 		return nil, err
 	}
 	patterns := systemd.CompetingUnits()
 	if s.state.Role == cluster.RoleWitness {
 		patterns = systemd.CompetingWitnessUnits()
 	}
-	if u.Competing, err = systemd.Competing(ctx, patterns...); err != nil {
+	u.Competing, err = systemd.Competing(ctx, patterns...)
+	if err != nil {
 		return nil, err
 	}
 	if _, err := os.Stat("/usr/sbin/needrestart"); err == nil {
@@ -112,7 +114,8 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 	slices.Sort(p.Missing)
 	if systemd.Available() { // otherwise a container, where apt autoremove is not run
 		major, _ := strconv.Atoi(strings.TrimPrefix(names[api.PartPostgres], "postgresql-")) // 0 if not from a package
-		if p.Unwanted, err = host.AutoInstalled(major); err != nil {
+		p.Unwanted, err = host.AutoInstalled(major)
+		if err != nil {
 			return nil, err
 		}
 		p.NoSource = major != 0 && host.LacksSource(ctx, major)

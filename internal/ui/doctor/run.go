@@ -91,13 +91,15 @@ func (n *localNode) diagnoseDaemon(ctx context.Context, hangs bool) *DaemonFailu
 	}
 	var taken []string
 	for _, port := range n.cfg.Ports.Of("pgha") {
-		if proc, pid, found, err := host.PortOwner(port); err == nil && found && !hangs {
+		proc, pid, found, _ := host.PortOwner(port) // an error finds no owner
+		if found && !hangs {
 			taken = append(taken, fmt.Sprintf("port %d is taken by %s (pid %d)", port, proc, pid))
 		}
 	}
 	d.Taken = strings.Join(taken, ", ")
 	stopped := false
-	if d.Foreground = !systemd.Available(); !d.Foreground {
+	d.Foreground = !systemd.Available()
+	if !d.Foreground {
 		st, err := systemd.State(ctx)
 		if err != nil {
 			d.Cause = err.Error()

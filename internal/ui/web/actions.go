@@ -47,7 +47,8 @@ func planAction(action string, s api.Status) (p actionPlan, ok bool) {
 	switch action {
 	case "switchover":
 		p.Plan = api.SwitchoverPlan(s.Leader, "The new primary")
-		p.Title, p.Button, p.Nodes, p.Ask, p.Command = "Switch over", "Switch over", targets, "New primary", "pgha switchover"
+		p.Title, p.Button, p.Command = "Switch over", "Switch over", "pgha switchover"
+		p.Ask, p.Nodes = "New primary", targets
 		if s.Leader == "" {
 			p.Refused = "There is no primary to switch over from. A replica is promoted automatically; if that fails, " +
 				"see pgha failover."
@@ -56,9 +57,9 @@ func planAction(action string, s api.Status) (p actionPlan, ok bool) {
 		}
 	case "maintenance-enter":
 		p.Plan = api.MaintenancePlan("the node", "", false, false)
-		p.Title, p.Button, p.Nodes, p.Ask, p.Reason =
-			"Start maintenance", "Start maintenance", append(replicas, sliceIfSet(s.Leader)...), "Node", true
-		p.Command = "pgha maintenance enter NODE"
+		p.Title, p.Button, p.Command = "Start maintenance", "Start maintenance", "pgha maintenance enter NODE"
+		p.Ask, p.Nodes = "Node", append(replicas, sliceIfSet(s.Leader)...)
+		p.Reason = true
 		if s.Leader != "" {
 			p.Steps = append([]string{fmt.Sprintf("If you choose %s, the primary, a switchover runs first.", s.Leader)}, p.Steps...)
 			p.Clients = "Clients are not affected, unless the node is the primary: then their sessions are closed, and they reconnect."
@@ -68,8 +69,8 @@ func planAction(action string, s api.Status) (p actionPlan, ok bool) {
 		}
 	case "maintenance-leave":
 		p.Plan = api.MaintenanceEndPlan(inMaintenance)
-		p.Title, p.Button, p.Nodes, p.Ask = "End maintenance", "End maintenance", sliceIfSet(inMaintenance), "Node"
-		p.Command = "pgha maintenance leave " + inMaintenance
+		p.Title, p.Button, p.Command = "End maintenance", "End maintenance", "pgha maintenance leave "+inMaintenance
+		p.Ask, p.Nodes = "Node", sliceIfSet(inMaintenance)
 		if inMaintenance == "" {
 			p.Refused = "No node is in maintenance."
 		}

@@ -311,7 +311,8 @@ func replicationLine(m api.MemberStatus, c, l card, wide bool) line {
 		if l.Y > c.Y {
 			from, to = l.Y, c.Y+c.H+7
 		}
-		out.Path, out.X, out.Y, out.Anchor = fmt.Sprintf("M%d %dV%d", x, from, to), x+16, (from+to)/2+5, "start"
+		out.Path = fmt.Sprintf("M%d %dV%d", x, from, to)
+		out.X, out.Y, out.Anchor = x+16, (from+to)/2+5, "start"
 		return out
 	}
 	y := l.Rows[2].Y

@@ -64,7 +64,8 @@ func (s *Server) requireLogin(next visitorHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v, err := s.visitorFromCookie(r)
 		if err != nil {
-			if v.Caller, err = s.access.Authenticate(r); err == nil {
+			v.Caller, err = s.access.Authenticate(r)
+			if err == nil {
 				v.session, err = s.startSession(w, v.Caller)
 			}
 		}

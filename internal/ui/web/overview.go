@@ -62,13 +62,14 @@ func (s *Server) renderUnavailable(w http.ResponseWriter, r *http.Request, v vis
 	if errors.As(err, &refusal) {
 		text = formatSentence(refusal.Message)
 	}
-	p.Title, p.Health, p.Live, p.Body = "Status unknown", "unknown", refreshSeconds, text
+	p.Title, p.Body = "Status unknown", text
+	p.Health, p.Live = "unknown", refreshSeconds
 	s.render(w, http.StatusServiceUnavailable, "message", p)
 }
 
 // lastStatus returns the last successfully read status, or the zero value.
-func (w *statusCache) lastStatus() api.Status {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.lastGood
+func (c *statusCache) lastStatus() api.Status {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lastGood
 }

@@ -45,7 +45,8 @@ func (b *browser) send(r *http.Request) (int, string, http.Header) {
 			if !c.Secure || !c.HttpOnly || c.SameSite != http.SameSiteLaxMode || c.Path != "/" || c.Domain != "" {
 				b.t.Errorf("the cookie is open to others: %s", c)
 			}
-			if b.cookie = c; c.MaxAge < 0 {
+			b.cookie = c
+			if c.MaxAge < 0 {
 				b.cookie = nil
 			}
 		}

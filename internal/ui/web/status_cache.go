@@ -46,63 +46,63 @@ type statusCache struct {
 }
 
 // get returns a snapshot that is at most statusTTL old.
-func (w *statusCache) get(ctx context.Context) (snapshot, error) {
-	w.mu.Lock()
-	if time.Since(w.last.fetchedAt) < statusTTL {
-		defer w.mu.Unlock()
-		return w.last, w.last.err
+func (c *statusCache) get(ctx context.Context) (snapshot, error) {
+	c.mu.Lock()
+	if time.Since(c.last.fetchedAt) < statusTTL {
+		defer c.mu.Unlock()
+		return c.last, c.last.err
 	}
-	done := w.inFlight
+	done := c.inFlight
 	if done == nil {
 		done = make(chan struct{})
-		w.inFlight = done
+		c.inFlight = done
 		// Other requests share the result, so the first caller must not cancel the refresh.
-		go w.refresh(context.WithoutCancel(ctx), done)
+		go c.refresh(context.WithoutCancel(ctx), done)
 	}
-	w.mu.Unlock()
+	c.mu.Unlock()
 	select {
 	case <-ctx.Done():
 		return snapshot{}, ctx.Err()
 	case <-done:
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.last, w.last.err
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.last, c.last.err
 }
 
-func (w *statusCache) refresh(ctx context.Context, done chan struct{}) {
+func (c *statusCache) refresh(ctx context.Context, done chan struct{}) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	var snap snapshot
-	snap.status, snap.err = w.source.Status(ctx)
+	snap.status, snap.err = c.source.Status(ctx)
 	// Events need no quorum, but may be missing while the node starts.
-	_ = w.source.Events(ctx, time.Time{}, maxEvents, false, func(e api.Event) { snap.events = append([]api.Event{e}, snap.events...) })
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	_ = c.source.Events(ctx, time.Time{}, maxEvents, false, func(e api.Event) { snap.events = append([]api.Event{e}, snap.events...) })
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	snap.fetchedAt = time.Now()
-	w.last, w.inFlight = snap, nil
+	c.last, c.inFlight = snap, nil
 	if snap.err == nil {
-		w.lastGood = snap.status
+		c.lastGood = snap.status
 	}
 	close(done)
 }
 
 // samples returns the last hour's samples, cached for historyTTL.
-func (w *statusCache) samples(ctx context.Context) []api.Sample {
-	w.mu.Lock()
-	h, at := w.history, w.historyAt
-	w.mu.Unlock()
+func (c *statusCache) samples(ctx context.Context) []api.Sample {
+	c.mu.Lock()
+	h, at := c.history, c.historyAt
+	c.mu.Unlock()
 	if time.Since(at) < historyTTL {
 		return h
 	}
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	fresh, err := w.source.History(ctx)
+	fresh, err := c.source.History(ctx)
 	if err != nil {
 		return h // missing charts must not fail the page
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.history, w.historyAt = fresh, time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.history, c.historyAt = fresh, time.Now()
 	return fresh
 }
