@@ -140,6 +140,8 @@ const (
 	CodeUnloggedSequences    Code = "unlogged_sequences"
 	CodePatroniConfiguration Code = "patroni_configuration"
 	CodePatroniHeld          Code = "patroni_held"
+	CodePatroniPatches       Code = "patroni_patches"
+	CodePatroniUnfit         Code = "patroni_unfit"
 	CodeHAProxyConfiguration Code = "haproxy_configuration"
 	CodeHAProxyRouting       Code = "haproxy_routing"
 	CodeFloatingAddress      Code = "floating_address"
@@ -324,6 +326,10 @@ var componentCodes = []CodeInfo{
 	warning(CodeUnloggedSequences, "maintaining unlogged sequences"),
 	warning(CodePatroniConfiguration, "configuring Patroni"),
 	warning(CodePatroniHeld, "running Patroni, which waits for a quorum").alerts("PghaEtcdNoLeader"),
+	warning(CodePatroniPatches, "applying an [optional patch](runbooks/upgrade-postgres.md#a-new-patroni) to Patroni, which runs without it").
+		title("Patroni"),
+	warning(CodePatroniUnfit, "checking the installed Patroni, which [would not start](runbooks/upgrade-postgres.md#a-new-patroni)").
+		title("the installed Patroni would not start"),
 	warning(CodeHAProxyConfiguration, "configuring HAProxy"),
 	warning(CodeHAProxyRouting, "routing clients to the primary").alerts("PghaProxyNoPrimary"),
 	warning(CodeFloatingAddress, "holding or announcing the [floating IP address](floating-ip.md#monitoring), running its hook, or preparing the reset of its connections; critical while its interface on the primary has no carrier").

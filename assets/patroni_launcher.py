@@ -42,7 +42,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from typing import Any, Callable, Optional
+from typing import Any, Callable, NamedTuple, Optional, Union
 
 logger = logging.getLogger(__name__)
 
@@ -308,7 +308,6 @@ def patch_sync_replication() -> None:
     handler = sync.SyncHandler
     handler._handle_synchronous_standby_names_change = with_commit_wait_check(handler._handle_synchronous_standby_names_change)
     ha.Ha.process_sync_replication = with_sync_key_deleted_first(ha.Ha.process_sync_replication)
-    enforce_strict_mode()
 
 
 def enforce_strict_mode() -> None:
@@ -409,10 +408,11 @@ def keep_clients_slots() -> None:
         return drop(self, cluster, slots, *args)
 
     handler.ignore_replication_slot, handler._drop_incorrect_slots = ignore_replication_slot, _drop_incorrect_slots
+
+
+def advance_wal_at_promotion() -> None:
     from patroni.postgresql import Postgresql
     Postgresql._wait_promote = with_wal_advance(Postgresql._wait_promote)
-    keep_slots_in_maintenance()
-    copy_failover_slots()
 
 
 class Overlay(object):
@@ -872,8 +872,9 @@ def start_postmaster(conn: Any, cmdline: list, env: dict) -> None:
 
 def speed_up_postmaster_start() -> None:
     from patroni.postgresql import postmaster
-    if list(inspect.signature(postmaster.pg_ctl_start).parameters) == ['conn', 'cmdline', 'env']:
-        postmaster.pg_ctl_start = start_postmaster
+    if list(inspect.signature(postmaster.pg_ctl_start).parameters) != ['conn', 'cmdline', 'env']:
+        raise TypeError('pg_ctl_start has other parameters')
+    postmaster.pg_ctl_start = start_postmaster
 
 
 def with_tcp_nodelay(original):
@@ -906,53 +907,161 @@ def skip_redundant_writes() -> None:
     dcs.AbstractDCS.write_status = without_redundant_writes(dcs.AbstractDCS.write_status)
 
 
-def protect_diverged_data() -> None:
-    # Other programs may run assets.PatroniLauncher as a single file. Under pgha a missing module is an error.
-    if 'PGHA_LAUNCHER' not in os.environ and not importlib.util.find_spec('pgha_rewind'):
+def add_before_stop() -> None:
+    from patroni.postgresql import Postgresql
+    Postgresql.stop = with_before_stop(Postgresql.stop)
+
+
+def compare_leader_key() -> None:
+    from patroni.dcs import etcd3
+    etcd3.Etcd3._update_leader = patched_update_leader(etcd3)
+    verify_update_leader(etcd3)
+
+
+def keep_standby_names() -> None:
+    from patroni.postgresql import config
+    config.ConfigHandler.get_server_parameters = patched_server_parameters(config.ConfigHandler.get_server_parameters)
+    verify_standby_names(config)
+
+
+class Patch(NamedTuple):
+    install: Union[Callable[[], None], str]  # a function of this file, or 'module.function'
+    drawback: str = ''  # what Patroni does without an optional patch; empty if Patroni must not start without it
+    before: Optional[tuple] = None  # the first version of Patroni that does not need it
+
+    @property
+    def name(self) -> str:
+        return self.install if isinstance(self.install, str) else self.install.__name__
+
+
+SLOWER = 'loses more time than it has to'
+
+# A later patch wraps an earlier one. Each has a row in DEVELOPERS.md.
+PATCHES = (
+    Patch(shorten_poll_intervals, SLOWER),
+    Patch(enable_tcp_nodelay, SLOWER),
+    Patch(speed_up_postmaster_start, SLOWER),
+    Patch(skip_redundant_writes, 'writes more than it has to', before=(3, 1, 0)),
+    Patch(allow_distant_primary, 'may time out on a primary in another site'),
+    Patch(preload_query_statistics, 'creates clusters without query statistics'),
+    Patch(patch_postmaster_environment, 'starts PostgreSQL without its environment'),
+    Patch(patch_sync_replication),
+    Patch(enforce_strict_mode),
+    Patch(keep_clients_slots),
+    Patch(advance_wal_at_promotion),
+    Patch(keep_slots_in_maintenance),
+    Patch(copy_failover_slots),
+    Patch(keep_rolled_back_wal),
+    Patch(skip_base_backup_recovery),
+    Patch(require_acknowledged_commits),
+    Patch(guard_leader_key),
+    Patch(patch_tablespace_mapping),
+    Patch(tolerate_clock_steps),
+    Patch(override_application_defaults),
+    Patch('pgha_transfer.install'),
+    Patch('pgha_timeline.install'),
+    Patch('pgha_rewind.install'),
+    Patch('pgha_crash.install', SLOWER),
+    Patch('pgha_rewind.recheck_while_behind'),
+    Patch('pgha_rewind.deliver_shutdown_checkpoint', 'may need a rewind after a switchover to another site'),
+    Patch('pgha_rewind.copy_if_slots_are_full'),
+    Patch('pgha_strict.install'),
+    Patch(add_before_stop, before=FIXED_IN),
+    Patch(compare_leader_key, before=FIXED_IN),
+    Patch(keep_standby_names, before=STANDBYS_FIXED_IN),
+)
+
+
+def patroni_attributes() -> dict:
+    """Returns a copy of the attributes of each of Patroni's modules and classes."""
+    for name in ('postgresql', 'ha', 'api', 'dcs.etcd3', '__main__'):  # they import the rest; this order avoids a circular import
+        importlib.import_module('patroni.' + name)
+    modules = [module for name, module in sys.modules.items() if name.split('.')[0] == 'patroni']
+    classes = [value for module in modules for value in vars(module).values()
+               if isinstance(value, type) and value.__module__ == module.__name__]
+    return {owner: dict(vars(owner)) for owner in modules + classes}
+
+
+def undo_changes(before: dict) -> list:
+    """Restores the result of patroni_attributes. Returns the owner, name and value of each attribute that had changed."""
+    # Python itself adds submodules, and caches such as __slotnames__.
+    changes = [(owner, name, value) for owner, old in before.items() for name, value in vars(owner).items()
+               if (old[name] is not value if name in old else not (name.startswith('__') or inspect.ismodule(value)))]
+    for owner, name, _ in changes:
+        if name in before[owner]:
+            setattr(owner, name, before[owner][name])
+        else:
+            delattr(owner, name)
+    return changes
+
+
+def require_fit(owner: Any, name: str, replacement: Any) -> None:
+    """Raises an error unless Patroni has the attribute, and the replacement of a function accepts all its arguments."""
+    if not hasattr(owner, name):
+        raise AttributeError('%s has no %s' % (owner.__name__, name))
+    original = inspect.getattr_static(owner, name)
+    # An instance passes itself to a method, but not to a static method.
+    shift = isinstance(original, staticmethod) - isinstance(replacement, staticmethod)
+    original, replacement = (getattr(function, '__func__', function) for function in (original, replacement))
+    if not inspect.isfunction(replacement):
         return
-    import pgha_rewind
-    import pgha_strict
-    import pgha_timeline
-    import pgha_transfer
-    for module in (pgha_transfer, pgha_timeline, pgha_rewind, pgha_strict):
-        module.install()
+    parameters = inspect.signature(original).parameters.values()
+    if any(p.kind is p.VAR_POSITIONAL for p in parameters):  # a decorator or an earlier patch hides them
+        return
+    count = sum(p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD) for p in parameters) + shift
+    try:
+        inspect.signature(replacement).bind(*[None] * count, **{p.name: None for p in parameters if p.kind is p.KEYWORD_ONLY})
+    except TypeError:
+        raise TypeError('%s.%s has other parameters' % (owner.__name__, name)) from None
+
+
+def apply_patch(patch: Patch) -> None:
+    """Applies all of a patch, or raises an error and leaves Patroni as it was."""
+    install = patch.install
+    if isinstance(install, str):
+        module, function = install.split('.')
+        # Other programs may run assets.PatroniLauncher as a single file. Under pgha a missing module is an error.
+        if 'PGHA_LAUNCHER' not in os.environ and not importlib.util.find_spec(module):
+            return
+        install = getattr(importlib.import_module(module), function)
+    before = patroni_attributes()
+    try:
+        install()
+    finally:
+        changes = undo_changes(before)
+    for change in changes:
+        require_fit(*change)
+    for change in changes:
+        setattr(*change)
+
+
+def report_skipped(names: list) -> None:
+    """Writes the file that patroni.SkippedPatches reads."""
+    if 'PGHA_SOCKET' not in os.environ:
+        return
+    path = os.path.join(os.path.dirname(os.environ['PGHA_SOCKET']), 'patroni-skipped')
+    try:
+        with open(path + '.new', 'w') as f:
+            f.write(' '.join(names))
+        os.replace(path + '.new', path)
+    except OSError as e:
+        sys.stderr.write('pgha: cannot write %s: %r\n' % (path, e))
 
 
 def main():
     from patroni.version import __version__
-    for patch, drawback in ((shorten_poll_intervals, 'loses more time than it has to'), (enable_tcp_nodelay, 'loses more time than it has to'),
-                         (speed_up_postmaster_start, 'loses more time than it has to'), (skip_redundant_writes, 'writes more than it has to'),
-                         (allow_distant_primary, 'may time out on a primary in another site'),
-                         (preload_query_statistics, 'creates clusters without query statistics'),
-                         (patch_postmaster_environment, 'starts PostgreSQL without its environment')):
+    skipped = []
+    for patch in PATCHES:
+        if patch.before and version_of(__version__) >= patch.before:
+            continue
         try:
-            patch()
-        except Exception as e:  # not needed for safety
-            sys.stderr.write('pgha: Patroni %s %s: %r\n' % (__version__, drawback, e))
-    for safety_patch in (patch_sync_replication, keep_clients_slots, keep_rolled_back_wal, skip_base_backup_recovery, require_acknowledged_commits,
-                 guard_leader_key, patch_tablespace_mapping, tolerate_clock_steps, override_application_defaults,
-                 protect_diverged_data):
-        try:
-            safety_patch()
+            apply_patch(patch)
         except Exception as e:
-            refuse('Patroni %s is not as expected: %r' % (__version__, e))
-    if version_of(__version__) < FIXED_IN:
-        from patroni.dcs import etcd3
-        from patroni.postgresql import Postgresql
-        Postgresql.stop = with_before_stop(Postgresql.stop)
-        try:
-            etcd3.Etcd3._update_leader = patched_update_leader(etcd3)
-            verify_update_leader(etcd3)
-        except Exception as e:
-            refuse('Patroni %s is not as expected: %r' % (__version__, e))
-    if version_of(__version__) < STANDBYS_FIXED_IN:
-        from patroni.postgresql import config as pgconfig
-        try:
-            handler = pgconfig.ConfigHandler
-            handler.get_server_parameters = patched_server_parameters(handler.get_server_parameters)
-            verify_standby_names(pgconfig)
-        except Exception as e:
-            refuse('Patroni %s is not as expected: %r' % (__version__, e))
+            if not patch.drawback:
+                refuse('the patch %s does not fit Patroni %s: %r' % (patch.name, __version__, e))
+            sys.stderr.write('pgha: Patroni %s %s, because the patch %s does not fit: %r\n' % (__version__, patch.drawback, patch.name, e))
+            skipped.append(patch.name)
+    report_skipped(skipped)
     from patroni.__main__ import main as patroni_main
     sys.argv[0] = 'patroni'
     return patroni_main()

@@ -9,7 +9,6 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Optional
 
-import pgha_crash
 from pgha_reuse import links_directory, rewind_with_reuse
 from pgha_timeline import rule
 from pgha_transfer import report
@@ -183,11 +182,12 @@ def remember_history(rewind: Any) -> None:
     rewind._check_timeline_and_lsn, rewind._log_primary_history = forget_and_check, keep_and_log
 
 
-def recheck_while_behind(rewind: Any) -> None:
+def recheck_while_behind() -> None:
     """Repeats the check for divergence while a running replica stays on an older timeline than the primary.
 
     Patroni checks once. For a stopped replica it reads the control file, although the WAL may continue past the fork.
     """
+    rewind = import_module('patroni.postgresql.rewind').Rewind
     needed = rewind.rewind_or_reinitialize_needed_and_possible
 
     def needed_after_recheck(self: Any, leader: Any) -> Any:
@@ -217,30 +217,38 @@ def sends_wal_to(server: Any, host: str) -> bool:
     return False
 
 
-def deliver_shutdown_checkpoint(ha: Any) -> None:
+def deliver_shutdown_checkpoint() -> None:
     """Spares the old primary a rewind after a switchover to another site, during which it is tagged nosync.
 
     A shutdown switches the WAL segment. Patroni releases the leader key once the standby has the switch record, but up to 16 MB
     of padding and the shutdown checkpoint must still cross the link.
     """
+    ha = import_module('patroni.ha').Ha
     release = ha.release_leader_key_voluntarily
 
-    def deliver_and_release(self: Any, last_lsn: Optional[int] = None) -> Any:
+    def deliver(self: Any, last_lsn: Optional[int]) -> None:
         request = last_lsn and self.patroni.nosync and self.cluster and self.cluster.failover
         target = request and request.candidate and self.cluster.get_member(request.candidate, False)
         deadline = time.monotonic() + DELIVERY_SECONDS
         while target and time.monotonic() < deadline and sends_wal_to(self.state_handler, target.conn_kwargs().get('host')):
             time.sleep(0.05)
+
+    def deliver_and_release(self: Any, last_lsn: Optional[int] = None) -> Any:
+        try:
+            deliver(self, last_lsn)
+        except Exception as e:  # the key must be released in any case
+            logger.warning('pgha: cannot wait for the delivery of the shutdown checkpoint: %r', e)
         return release(self, last_lsn)
 
     ha.release_leader_key_voluntarily = deliver_and_release
 
 
-def copy_if_slots_are_full(rewind: Any) -> None:
+def copy_if_slots_are_full() -> None:
     """Ends a deadlock of strict mode: commits wait for this node, and occupy the connection slots that pg_rewind needs.
 
     Replication connections have their own slots. If one confirms the primary, the rewind proceeds, fails, and is replaced by a copy.
     """
+    rewind = import_module('patroni.postgresql.rewind').Rewind
     check = rewind.check_leader_is_not_in_recovery
 
     def check_by_any_connection(self: Any, source: dict[str, Any]) -> Any:
@@ -313,8 +321,4 @@ def install() -> None:
     ha.__init__, ha.recover, ha.clone = init_and_link, recover_unless_half_rewound, clone_and_clean_up
     rewind.execute, rewind.pg_rewind = execute_or_keep, lambda self, source: guarded_rewind(self.ha, pg_rewind, source)
     server.start = start_unless_half_rewound
-    pgha_crash.install()
     remember_history(rewind)
-    recheck_while_behind(rewind)
-    deliver_shutdown_checkpoint(ha)
-    copy_if_slots_are_full(rewind)

@@ -20,6 +20,7 @@ type LocalPostgres interface {
 	StopPatroni(context.Context) error
 	CheckMovable() error
 	PatroniVersion() string
+	CheckPatroni(context.Context) error
 	InstallPackages(ctx context.Context, names ...string) error
 	RemovePackages(ctx context.Context, names ...string) error
 }

@@ -75,6 +75,7 @@ func TestRestart(t *testing.T) {
 		}
 	})
 	r.Step(t, "packages are upgraded", r.testPackageUpgrade)
+	r.Step(t, "a new Patroni does not fit its patches", r.testUnfitPatroni)
 	r.Step(t, "a replica is copied again", func(t *testing.T, w *testbed.Writer) {
 		replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 		var out struct {

@@ -122,6 +122,11 @@ func (m *Manager) rebootHost(ctx context.Context, req rebootRequest) (none node.
 	if h, err := m.readHostState(ctx); err != nil || h.BootID != req.BootID || h.Rebooting {
 		return none, err
 	}
+	if m.host.Programs != nil {
+		if err := m.host.Programs.CheckPatroni(ctx); err != nil {
+			return none, err
+		}
+	}
 	now := time.Now()
 	m.rebootRequested.Store(&now)
 	// The delay lets the response reach the primary. From systemd 257 on, an inhibitor lock that was taken meanwhile makes

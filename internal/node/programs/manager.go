@@ -136,7 +136,7 @@ func (ps *Manager) Prepare(host Host) error {
 	if ps.version, err = patroni.ModuleVersion(); err != nil {
 		return err
 	}
-	path, args, err := ps.patroniCommand()
+	path, args, err := ps.patroniCommand(ps.n.Paths.PatroniYML())
 	if err != nil {
 		return fmt.Errorf("prepare Patroni: %w", err)
 	}

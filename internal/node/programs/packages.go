@@ -226,8 +226,11 @@ func (ps *Manager) KillPatroni(cause string) error {
 	return nil
 }
 
-// restartPatroni restarts Patroni and waits until it responds.
+// restartPatroni restarts Patroni, if the installed version would start, and waits until it responds.
 func (ps *Manager) restartPatroni(ctx context.Context, cause string) error {
+	if err := ps.CheckPatroni(ctx); err != nil {
+		return err
+	}
 	old := ps.Patroni.Status().PID
 	if err := ps.KillPatroni(cause); err != nil {
 		return err

@@ -20,13 +20,13 @@ import (
 )
 
 // patroniCommand returns the command that starts Patroni through the launcher, which makes older versions safe and all versions faster.
-func (ps *Manager) patroniCommand() (path string, args []string, err error) {
+func (ps *Manager) patroniCommand(argument string) (path string, args []string, err error) {
 	launcher := filepath.Join(ps.n.Paths.PatroniDir(), "launcher.py")
 	if err := patroni.WriteLauncher(ps.n.Paths.PatroniDir()); err != nil {
 		return "", nil, err
 	}
 	path, args, err = patroni.Interpreter(patroni.BinaryPath)
-	return path, append(args, launcher, ps.n.Paths.PatroniYML()), err
+	return path, append(args, launcher, argument), err
 }
 
 func (ps *Manager) patroniSpec(path string, args []string) supervisor.Spec {
@@ -125,6 +125,7 @@ func (ps *Manager) probePatroni(ctx context.Context) error {
 // ReconcilePatroni renders Patroni's configuration, replaces it when it has
 // changed, and starts Patroni once it may start.
 func (ps *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
+	ps.reportSkippedPatches()
 	if w.Secrets == nil {
 		return nil // not readable yet; keep the current configuration
 	}

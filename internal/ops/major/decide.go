@@ -60,6 +60,9 @@ func decideReady(o observation, to int) (from int, rollbackNode string, err erro
 	for name, err := range o.unreachable {
 		return refuse("cannot inspect %s: %v", name, err)
 	}
+	if err := requirePatroniFits(o.facts); err != nil {
+		return 0, "", err
+	}
 	if o.Leader == "" {
 		return refuse("there is no primary now: see pgha status")
 	}
@@ -197,6 +200,9 @@ func decideRollback(state upgradeState, lastPrimary string, facts map[string]Fac
 		return cluster.Errorf(cluster.CodeConflict, "cannot roll back: %s no longer has intact data of PostgreSQL %d",
 			state.RollbackNode, state.From)
 	}
+	if err := requirePatroniFits(facts); err != nil {
+		return err
+	}
 	need := size + size/10
 	for _, name := range slices.Sorted(maps.Keys(facts)) {
 		f := facts[name]
@@ -228,6 +234,16 @@ func decideReplicaCaughtUp(name string, primary, replica HaltResult) error {
 	case primary.Checkpoint == "" || primary.Checkpoint != replica.Checkpoint:
 		return fmt.Errorf("%s stopped at %s and the primary at %s: the replica lacks the last writes",
 			name, replica.Checkpoint, primary.Checkpoint)
+	}
+	return nil
+}
+
+// requirePatroniFits refuses to stop Patroni on all nodes if it would not start again on one of them.
+func requirePatroniFits(facts map[string]Facts) error {
+	for _, name := range slices.Sorted(maps.Keys(facts)) {
+		if problem := facts[name].PatroniProblem; problem != "" {
+			return cluster.Errorf(cluster.CodeConflict, "%s", problem)
+		}
 	}
 	return nil
 }

@@ -39,6 +39,8 @@ func TestDecideRollback(t *testing.T) {
 			"n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {RetainedSize: 10 * gb}, "n3": {RetainedSize: 10 * gb}}, false, ""},
 		{"a new node has none", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {RetainedSize: 10 * gb},
 			"n3": {Size: 5 * gb, Free: 5 * gb}}, false, "n3 lacks free space"},
+		{"a Patroni that would not start", "n1", map[string]Facts{"n2": {RetainedSize: 10 * gb, PatroniProblem: "it does not fit"}}, false,
+			"it does not fit"},
 		{"the primary is away", "n1", map[string]Facts{"n2": {RetainedSize: 10 * gb}}, false, ""},
 		{"the data was removed", "n1", map[string]Facts{"n1": {Free: 12 * gb}, "n2": {}}, false,
 			"n2 no longer has intact data of PostgreSQL 15"},
@@ -86,6 +88,9 @@ func TestDecideReady(t *testing.T) {
 			"17.6 or newer"},
 		{"the same, to be installed", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Available = "17.0-1.pgdg13+1" }) },
 			"17.6 or newer"},
+		{"a Patroni that would not start", 17, func(o *observation) {
+			editFacts(o, "n2", func(f *Facts) { f.PatroniProblem = "it does not fit" })
+		}, "it does not fit"},
 		{"an old Patroni", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Patroni = "3.0.2" }) }, "n2: patroni 3.0.2"},
 		{"an extension that apt has not", 17, func(o *observation) {
 			editFacts(o, "n1", func(f *Facts) { f.Missing = []string{"postgresql-17-old"} })

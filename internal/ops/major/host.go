@@ -28,6 +28,8 @@ type Facts struct {
 	Major   int    `json:"major"`
 	Release string `json:"release"` // such as "Debian GNU/Linux 13 (trixie)"
 	Patroni string `json:"patroni"`
+	// PatroniProblem explains why the installed Patroni would not start, or is "".
+	PatroniProblem string `json:"patroni_problem,omitempty"`
 	// PgBackRest is the installed version while backups are on.
 	PgBackRest string `json:"pgbackrest,omitempty"`
 	// Installed and Available are the target PostgreSQL's installed version and apt candidate.
@@ -47,6 +49,9 @@ type Facts struct {
 
 func (u *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err error) {
 	f.Major, f.Patroni = u.n.Config.PGMajor(), u.host.PatroniVersion()
+	if err := u.host.CheckPatroni(ctx); err != nil {
+		f.PatroniProblem = err.Error()
+	}
 	if b := u.n.World().Backups; b != nil && b.On {
 		f.PgBackRest = pgbackrest.InstalledRelease(ctx)
 	}
@@ -222,7 +227,10 @@ func (u *Upgrader) install(ctx context.Context, req Request) (none node.None, er
 		return none, err
 	}
 	u.n.Log.Info("installing another major version of PostgreSQL", "packages", f.Install)
-	return none, u.host.InstallPackages(context.WithoutCancel(ctx), f.Install...)
+	if err := u.host.InstallPackages(context.WithoutCancel(ctx), f.Install...); err != nil {
+		return none, err
+	}
+	return none, u.host.CheckPatroni(ctx) // apt may have upgraded it too
 }
 
 // waitPrepared waits until this node has applied the first phase of an upgrade or rollback.

@@ -1,19 +1,23 @@
 package patroni
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"pgha/assets"
 	"pgha/internal/base/fsx"
 )
 
-// Launcher returns the Python script that starts Patroni, given the path of the configuration file. The script patches faulty
-// methods of older versions and refuses to start Patroni unless it can verify the patches.
+// Launcher returns the Python script that starts Patroni, given the path of the configuration file. The script patches Patroni,
+// and refuses to start it if a required patch does not fit. DEVELOPERS.md lists the patches.
 func Launcher() []byte { return assets.PatroniLauncher }
 
 // launcherFiles returns the launcher and its modules, by file name.
@@ -39,6 +43,36 @@ func WriteLauncher(dir string) error {
 // LauncherDigest changes whenever the launcher or one of its modules does.
 func LauncherDigest() [sha256.Size]byte {
 	return sha256.Sum256(fmt.Appendf(nil, "%s", launcherFiles())) // fmt sorts the keys
+}
+
+// CheckPatches runs cmd, which starts the launcher with --version, and returns an error if the launcher would refuse that Patroni.
+func CheckPatches(cmd *exec.Cmd) error {
+	out, err := cmd.CombinedOutput()
+	last := lastLine(string(out))
+	if err != nil {
+		return errors.New(cmp.Or(strings.TrimPrefix(last, "pgha: refusing to start an unsafe Patroni: "), err.Error()))
+	}
+	v, err := ParseVersion(last)
+	if err != nil {
+		return err
+	}
+	return v.CheckSupported()
+}
+
+// maxSkippedBytes limits the launcher's list of skipped patches.
+const maxSkippedBytes = 1000
+
+var patchName = regexp.MustCompile(`[\w.]+`)
+
+// SkippedPatches returns the optional patches that did not fit at Patroni's last start. The user postgres controls socketDir.
+func SkippedPatches(socketDir string) []string {
+	f, err := fsx.Open(filepath.Join(socketDir, "patroni-skipped"))
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }()
+	text, _ := io.ReadAll(io.LimitReader(f, maxSkippedBytes)) // use a partial read too
+	return patchName.FindAllString(string(text), -1)
 }
 
 // Hook returns the Python script through which Patroni calls the daemon. "PROGRAM SOCKET SECONDS promote" exits 0 only if

@@ -14,7 +14,7 @@ class Cursor(list):
     execute = print
 Postgresql._query = print
 slots.SlotsHandler._get_leader_connection_cursor = lambda *args: contextlib.nullcontext(Cursor(['row']))
-launcher.keep_clients_slots()
+launcher.copy_failover_slots()
 Postgresql._query('local', 'SELECT 1, failover, synced FROM pg_replication_slots')
 Postgresql._query('other', 'SELECT NOT failover')
 with slots.SlotsHandler._get_leader_connection_cursor(None, None) as cursor:

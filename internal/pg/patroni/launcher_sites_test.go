@@ -7,6 +7,7 @@ import "testing"
 // virtualClock lets the launcher's patches wait without delay.
 const virtualClock = `
 from unittest.mock import Mock
+import patroni.postgresql.rewind, patroni.ha
 import pgha_rewind
 
 waits = []
@@ -15,8 +16,8 @@ pgha_rewind.time = Mock(monotonic=lambda: sum(waits), sleep=waits.append)
 
 func TestLauncherDeliversShutdownCheckpoint(t *testing.T) {
 	runLauncherScript(t, virtualClock+`
-ha = Mock(release_leader_key_voluntarily=lambda node, lsn: round(sum(waits)))
-pgha_rewind.deliver_shutdown_checkpoint(ha)
+ha = patroni.ha.Ha = Mock(release_leader_key_voluntarily=lambda node, lsn: round(sum(waits)))
+pgha_rewind.deliver_shutdown_checkpoint()
 for name, nosync, peer, seconds in [('remote', True, '10.0.0.1', 2), ('stalled', True, '10.0.0.1', 60),
                                     ('local', False, '10.0.0.1', 2), ('other replica', True, '10.0.0.11', 2)]:
     waits.clear()
@@ -30,8 +31,8 @@ for name, nosync, peer, seconds in [('remote', True, '10.0.0.1', 2), ('stalled',
 
 func TestLauncherRechecksReplicaOnOldTimeline(t *testing.T) {
 	runLauncherScript(t, virtualClock+`
-patched = Mock()
-pgha_rewind.recheck_while_behind(patched)
+patched = patroni.postgresql.rewind.Rewind = Mock()
+pgha_rewind.recheck_while_behind()
 for name, timeline in [('behind', 2), ('following', 3)]:
     server = Mock(state='running', role='replica', received_timeline=lambda: timeline)
     rewind = Mock(['trigger_check_diverged_lsn'], _postgresql=server)

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from unittest.mock import Mock, patch
 
+import pgha_crash
 import pgha_reuse
 import pgha_rewind
 import pgha_transfer
@@ -20,6 +21,7 @@ os.environ['PATH'] = programs + ':' + os.environ['PATH']
 logging.basicConfig(level=logging.INFO)
 pgha_transfer.install()
 pgha_rewind.install()
+pgha_crash.install()
 UNWRITTEN = 'pg_wal/0000000200000000000000C8'
 with socket.create_server(('127.0.0.1', 0)) as probe:
     PORTS = {'data': 5432, 'new': probe.getsockname()[1]}
