@@ -1,0 +1,113 @@
+// Package run starts child programs and collects their output. Long-running services belong to package supervisor.
+package run
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const (
+	// maxOutput is the default limit of a [Buffer]. For a damaged database, pg_amcheck prints a line per row.
+	maxOutput = 4 << 20
+	// excerptLines is the number of lines that an error quotes from each end of the output.
+	excerptLines = 6
+	// waitDelay ends the wait for pipes that the program's own children keep open.
+	waitDelay = 5 * time.Second
+)
+
+// Command prepares a program that inherits the environment, except that its messages are not translated.
+func Command(ctx context.Context, path string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, path, args...)
+	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
+	cmd.WaitDelay = waitDelay
+	return cmd
+}
+
+// Isolated prepares a program that runs in / and has only the variables in env. If user is nil, the user does not change.
+func Isolated(ctx context.Context, user *syscall.Credential, env []string, path string, args ...string) *exec.Cmd {
+	cmd := Command(ctx, path, args...)
+	cmd.Env = append([]string{}, env...) // nil would inherit
+	cmd.Dir = "/"
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}
+	return cmd
+}
+
+// StopGently makes the end of cmd's context send SIGTERM, and SIGKILL only after grace.
+func StopGently(cmd *exec.Cmd, grace time.Duration) {
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = grace
+}
+
+// Result holds the first 4 MB of each stream of a program.
+type Result struct {
+	Stdout, Stderr string
+	Truncated      bool // Stdout is incomplete
+}
+
+// Capture runs cmd and collects the streams that have no writer yet. It returns them on failure too. The error wraps that of
+// [exec.Cmd.Run] and quotes the first and last lines; the caller names the program.
+func Capture(cmd *exec.Cmd) (Result, error) {
+	var stdout, stderr Buffer
+	cmd.Stdout = cmp.Or[io.Writer](cmd.Stdout, &stdout)
+	cmd.Stderr = cmp.Or[io.Writer](cmd.Stderr, &stderr)
+	err := cmd.Run()
+	out := Result{stdout.String(), stderr.String(), stdout.Truncated}
+	if err == nil {
+		return out, nil
+	}
+	if text := Excerpt(out.Stdout + "\n" + out.Stderr); text != "" {
+		err = fmt.Errorf("%w: %s", err, text)
+	}
+	return out, err
+}
+
+// Output runs a [Command] and returns its standard output, also on failure. Output beyond the limit is a failure.
+func Output(ctx context.Context, path string, args ...string) (string, error) {
+	out, err := Capture(Command(ctx, path, args...))
+	if err == nil && out.Truncated {
+		err = fmt.Errorf("more than %d bytes of output", maxOutput)
+	}
+	if err != nil {
+		return out.Stdout, fmt.Errorf("run %s: %w", filepath.Base(path), err)
+	}
+	return out.Stdout, nil
+}
+
+// Excerpt joins the first and last lines of text into one line.
+func Excerpt(text string) string {
+	lines := strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })
+	if len(lines) > 2*excerptLines {
+		lines = slices.Replace(lines, excerptLines, len(lines)-excerptLines, "...")
+	}
+	for i, line := range lines {
+		lines[i] = strings.TrimSpace(line)
+	}
+	return strings.Join(lines, "; ")
+}
+
+// Buffer retains the start of a program's output.
+type Buffer struct {
+	Max       int  // in bytes; 4 MB when 0
+	Truncated bool // bytes were discarded
+	data      []byte
+}
+
+// Write discards the bytes beyond the limit and never fails.
+func (b *Buffer) Write(p []byte) (int, error) {
+	keep := min(len(p), cmp.Or(b.Max, maxOutput)-len(b.data))
+	b.Truncated = b.Truncated || keep < len(p)
+	b.data = append(b.data, p[:keep]...)
+	return len(p), nil
+}
+
+// String returns the retained bytes.
+func (b *Buffer) String() string { return string(b.data) }
