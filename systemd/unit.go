@@ -14,8 +14,8 @@ import (
 
 	"github.com/coreos/go-systemd/v22/dbus"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/host"
 )
 
 const (
@@ -75,7 +75,7 @@ func Install(ctx context.Context, u Unit) error {
 			return err
 		}
 		if !u.Witness {
-			if err := host.WriteUpdateExclusions(); err != nil {
+			if err := apt.WriteUpdateExclusions(); err != nil {
 				return err
 			}
 		}
@@ -102,7 +102,7 @@ func enableUnit(ctx context.Context, conn *dbus.Conn, unit string) error {
 // ErrNoSystemd without systemd.
 func Uninstall(ctx context.Context) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
-		if err := errors.Join(LetNeedrestart(), host.RemoveUpdateExclusions()); err != nil {
+		if err := errors.Join(LetNeedrestart(), apt.RemoveUpdateExclusions()); err != nil {
 			return err
 		}
 		return removeUnit(ctx, conn, UnitName, UnitPath)

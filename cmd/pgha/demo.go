@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
@@ -35,12 +36,12 @@ func runDemo(c *cli.Context) (err error) {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
-	plan, err := install.PlanPackages(c.Context, 0, host.PGDG{})
+	plan, err := install.PlanPackages(c.Context, 0, apt.PGDG{})
 	if err != nil {
 		return err
 	}
 	if _, err := os.Stat(pgbackrest.Program); err != nil {
-		plan.Packages = append(plan.Packages, host.Package{Name: "pgbackrest", Purpose: "creates backups"})
+		plan.Packages = append(plan.Packages, apt.Package{Name: "pgbackrest", Purpose: "creates backups"})
 	}
 	if len(plan.Packages) > 0 {
 		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo installs %s with the distribution's package manager. Continue?",

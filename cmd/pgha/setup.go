@@ -9,14 +9,14 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/model/config"
 	"pgha/internal/setup"
 )
 
 var (
 	pgdgMirrorFlag = &cli.StringFlag{Name: "pgdg-mirror", Usage: "`URL` of PGDG's apt repository, for a PostgreSQL version that apt lacks",
-		DefaultText: host.DefaultPGDGMirror}
+		DefaultText: apt.DefaultPGDGMirror}
 	pgdgKeyFlag = &cli.StringFlag{Name: "pgdg-key", Usage: "`FILE` with the public key of that mirror", DefaultText: "PGDG's key"}
 )
 
@@ -76,7 +76,7 @@ func (p prompter) runSetup(run func(*cli.Context, *setup.Setup) error) error {
 	s := setup.New(p)
 	defer s.Unlock()
 	s.DryRun = isDryRun(p.c)
-	s.PGDG = host.PGDG{Mirror: p.c.String(pgdgMirrorFlag.Name), KeyFile: p.c.String(pgdgKeyFlag.Name)}
+	s.PGDG = apt.PGDG{Mirror: p.c.String(pgdgMirrorFlag.Name), KeyFile: p.c.String(pgdgKeyFlag.Name)}
 	if err := s.PGDG.Validate(); err != nil {
 		return err
 	}

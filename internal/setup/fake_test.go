@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"pgha/api"
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -75,8 +76,8 @@ func (h *fakeHost) fakeSystem() system {
 		planUFW:     func() string { return "" },
 		startUnit:   func(context.Context, config.Paths, string) error { return h.call("start") },
 		prepareInit: h.prepareInit,
-		planPackages: func(_ context.Context, major int, _ host.PGDG) (install.PackagePlan, error) {
-			return install.PackagePlan{Packages: []host.Package{{Name: "patroni"}}, Notes: []string{fmt.Sprint("PostgreSQL ", major)},
+		planPackages: func(_ context.Context, major int, _ apt.PGDG) (install.PackagePlan, error) {
+			return install.PackagePlan{Packages: []apt.Package{{Name: "patroni"}}, Notes: []string{fmt.Sprint("PostgreSQL ", major)},
 				OfferError: h.fail["offer"]}, nil
 		},
 		checkJoin: func(context.Context, cluster.Token, joinRequestFunc, cluster.JoinOptions) error {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -108,7 +109,7 @@ func describeMemory(cfg *config.File) string {
 }
 
 // PackageNames returns the names of the packages, separated by commas.
-func PackageNames(pkgs []host.Package) string {
+func PackageNames(pkgs []apt.Package) string {
 	var names []string
 	for _, p := range pkgs {
 		names = append(names, p.Name)

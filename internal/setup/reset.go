@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/host/ufw"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -167,7 +167,7 @@ func resetSteps(paths config.Paths, aside string, keepPostgresOff bool) []instal
 				if keepPostgresOff {
 					except = systemd.PostgresUnits()
 				}
-				return errors.Join(systemd.Restore(ctx, paths.Units(), except...), host.RemoveDropIn(), host.RemoveSources())
+				return errors.Join(systemd.Restore(ctx, paths.Units(), except...), apt.RemoveDropIn(), apt.RemoveSources())
 			}})
 	}
 	return steps

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/model/config"
 )
 
@@ -33,8 +33,8 @@ type Prompter interface {
 type Setup struct {
 	Prompter
 	Paths  config.Paths
-	DryRun bool      // return a DryRunError instead of changing the host
-	PGDG   host.PGDG // the source of a PostgreSQL version that apt lacks
+	DryRun bool     // return a DryRunError instead of changing the host
+	PGDG   apt.PGDG // the source of a PostgreSQL version that apt lacks
 	// Foreground runs the daemon in this process. If it is nil, the daemon runs as a systemd unit.
 	Foreground func(context.Context) error
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/netip"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/host/ufw"
@@ -25,7 +26,7 @@ type system struct {
 	checkPorts      func(config.File) error
 	checkNoUserData func(ctx context.Context, role cluster.NodeRole, adopt string) error
 	checkSystem     func(context.Context, cluster.NodeRole) error
-	planPackages    func(ctx context.Context, major int, pgdg host.PGDG) (install.PackagePlan, error)
+	planPackages    func(ctx context.Context, major int, pgdg apt.PGDG) (install.PackagePlan, error)
 	installPackages func(*install.PackagePlan, context.Context, io.Writer) error
 	kernelUnfit     func() bool
 	installBinary   func(from string) (to string, copied bool, err error)

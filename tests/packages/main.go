@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 )
 
 func main() {
@@ -27,16 +27,16 @@ func install(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	if host.NeedsLegacyZones() { // pgha init would otherwise install it on test hosts
-		names = append(names, host.LegacyZonesPackage)
+	if apt.NeedsLegacyZones() { // pgha init would otherwise install it on test hosts
+		names = append(names, apt.LegacyZonesPackage)
 	}
-	var missing []host.Package
+	var missing []apt.Package
 	for _, name := range names {
 		if !present[name] {
-			missing = append(missing, host.Package{Name: name, Purpose: "the tests run it"})
+			missing = append(missing, apt.Package{Name: name, Purpose: "the tests run it"})
 		}
 	}
-	return host.InstallPackages(ctx, missing, os.Stderr)
+	return apt.InstallPackages(ctx, missing, os.Stderr)
 }
 
 func installedPackages(ctx context.Context) (map[string]bool, error) {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
@@ -137,7 +137,7 @@ func (ms *minorSuite) checkNewestRuns(t *testing.T) {
 		if !strings.Contains(got, ms.newest) {
 			t.Errorf("%s runs %s, want %s", m.Name(), got, ms.newest)
 		}
-		mustRun(t.Context(), t, m, "test", "-e", host.UpdateExclusionsPath)
+		mustRun(t.Context(), t, m, "test", "-e", apt.UpdateExclusionsPath)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/tests/systemd/machine"
 )
 
@@ -90,6 +90,6 @@ func TestUbuntuAutomaticUpdates(t *testing.T) {
 
 	runLogged(ctx, t, m, 0, "pgha", "harden", "revert", "--yes")
 	runLogged(ctx, t, m, 0, "pgha", "reset", "--yes")
-	mustRun(ctx, t, m, "test", "!", "-e", host.UpdateExclusionsPath)
+	mustRun(ctx, t, m, "test", "!", "-e", apt.UpdateExclusionsPath)
 	checkUpdated("97.3", "from-noble-security haproxy")
 }

@@ -51,8 +51,8 @@ var (
 	}
 )
 
-// systems is the table of supported systems. A row without a version covers a whole family (ID_LIKE).
-var systems = []System{
+// Systems is the table of supported systems. A row without a version covers a whole family (ID_LIKE).
+var Systems = []System{
 	{ID: Debian, Version: "12", Codename: "bookworm", Postgres: 15, SecurityOrigins: debianOrigins, Support: Tested},
 	{ID: Debian, Version: "13", Codename: "trixie", Postgres: 17, SecurityOrigins: debianOrigins, Support: Tested},
 	{ID: Ubuntu, Version: "22.04", Codename: "jammy", Postgres: 14, SecurityOrigins: ubuntuOrigins, Support: Refused,
@@ -71,7 +71,7 @@ func (s System) IsSupported() bool { return s.Support == Tested || s.Support == 
 // SupportedSystems names the supported systems for a message: "Debian 12, … or Ubuntu 26.04".
 func SupportedSystems() string {
 	var names []string
-	for _, s := range systems {
+	for _, s := range Systems {
 		if s.IsSupported() {
 			names = append(names, s.ShortName())
 		}
@@ -102,7 +102,7 @@ func ParseSystem(osRelease []byte) System {
 	}
 	family := append(strings.Fields(v["ID_LIKE"]), v["ID"])
 	var s System
-	for _, row := range systems {
+	for _, row := range Systems {
 		if row.ID == v["ID"] && row.Version == v["VERSION_ID"] || row.Version == "" && slices.Contains(family, row.ID) {
 			s = row
 		}

@@ -12,7 +12,7 @@ func EnsureUser(ctx context.Context, name string) error {
 	if _, _, _, err := LookupUser(name); err == nil {
 		return nil
 	}
-	path, err := findBinary("useradd")
+	path, err := FindBinary("useradd")
 	if err != nil {
 		return err
 	}

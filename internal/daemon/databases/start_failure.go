@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/internal/pg/sqladmin"
@@ -100,7 +100,7 @@ func withRemedy(reason string, packages map[string]string) string {
 		return reason + ": " + localeRemedy(m[1])
 	}
 	if missingZone.MatchString(reason) {
-		return reason + ": apt install " + host.LegacyZonesPackage
+		return reason + ": apt install " + apt.LegacyZonesPackage
 	}
 	if m := missingDir.FindStringSubmatch(reason); m != nil {
 		return fmt.Sprintf("directory %q does not exist: install -d -m 700 -o postgres -g postgres %s", m[1], sqladmin.QuoteShell(m[1]))

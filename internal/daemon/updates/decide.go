@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/model/cluster"
 )
 
@@ -214,9 +214,9 @@ func decideSwitchover(r api.UpdateRun, step api.UpdateStep) (api.UpdateRun, acti
 // decideOutcome returns the run after an action on node has ended with failure, which may be nil.
 func decideOutcome(r api.UpdateRun, node string, act action, failure error) api.UpdateRun {
 	switch {
-	case host.IsPrimaryInUse(failure):
+	case apt.IsPrimaryInUse(failure):
 		r.Step = api.UpdateStepSwitchover
-	case r.IsRunning() && host.IsListsUnavailable(failure):
+	case r.IsRunning() && apt.IsListsUnavailable(failure):
 		// The host is unchanged, so the next window may try again.
 		return withReason(r, api.UpdateIncomplete, fmt.Sprintf("on %s, %v", node, failure))
 	case failure != nil:

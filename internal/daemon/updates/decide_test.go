@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/model/cluster"
 )
 
@@ -160,8 +160,8 @@ func TestDecideOutcome(t *testing.T) {
 		step    api.UpdateStep
 	}{
 		{nil, api.UpdateRunning, api.UpdateStepRestart},
-		{remote(host.ErrPrimaryInUse), api.UpdateRunning, api.UpdateStepSwitchover},
-		{remote(host.ErrListsUnavailable), api.UpdateIncomplete, api.UpdateStepInstall},
+		{remote(apt.ErrPrimaryInUse), api.UpdateRunning, api.UpdateStepSwitchover},
+		{remote(apt.ErrListsUnavailable), api.UpdateIncomplete, api.UpdateStepInstall},
 		{errors.New("dpkg: error"), api.UpdateFailed, api.UpdateStepInstall},
 	} {
 		r := decideOutcome(newSituation("installing n1", "").run, "n1", actionInstall, c.failure)

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
@@ -126,7 +126,7 @@ func (m *Manager) advance(ctx context.Context, runner *ops.Runner) error {
 		}
 		installed, err := m.perform(lockCtx, op, next, act)
 		stored := m.storeOutcome(ctx, next, act, installed, err)
-		if host.IsPrimaryInUse(err) { // the next step switches over
+		if apt.IsPrimaryInUse(err) { // the next step switches over
 			return nil, stored
 		}
 		return nil, cmp.Or(stored, err)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
@@ -78,7 +79,7 @@ func (m *Manager) readHostState(ctx context.Context) (hostState, error) {
 	requested := m.rebootRequested.Load()
 	return hostState{
 		Systemd: m.requireSystemd() == nil, KnownOrigins: len(host.LocalSystem().SecurityOrigins) > 0,
-		BootID: id, RebootRequired: host.IsRebootRequired(), Inhibitor: host.ShutdownInhibitor(ctx),
+		BootID: id, RebootRequired: apt.IsRebootRequired(), Inhibitor: host.ShutdownInhibitor(ctx),
 		Rebooting: requested != nil && time.Since(*requested) < waitLimit, BackupRunning: m.host.BackupRunning(),
 	}, nil
 }
@@ -94,13 +95,13 @@ func (m *Manager) installUpdates(ctx context.Context, _ node.None) ([]string, er
 	if err == nil {
 		return installed, nil
 	}
-	if host.IsPrimaryInUse(err) {
-		return nil, cluster.Errorf(cluster.CodeConflict, "%s", host.ErrPrimaryInUse)
+	if apt.IsPrimaryInUse(err) {
+		return nil, cluster.Errorf(cluster.CodeConflict, "%s", apt.ErrPrimaryInUse)
 	}
 	m.n.Log.Error("cannot install the security updates", "err", err)
 	summary := summarizeAptError(err.Error())
-	if host.IsListsUnavailable(err) {
-		summary = host.ErrListsUnavailable.Error() + ": " + summary
+	if apt.IsListsUnavailable(err) {
+		summary = apt.ErrListsUnavailable.Error() + ": " + summary
 	}
 	return nil, cluster.Errorf(cluster.CodeConflict, "%s (details: pgha logs on %s)", summary, m.n.Config.Name)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 )
 
@@ -67,7 +68,7 @@ Unattended-Upgrade::Origins-Pattern {
 };
 // What runs the cluster: pgha upgrade does these, a node at a time.
 %sUnattended-Upgrade::Automatic-Reboot "false";
-`, distribution, strings.Join(s.SecurityOrigins, "\";\n  \""), host.UpdateExclusions())
+`, distribution, strings.Join(s.SecurityOrigins, "\";\n  \""), apt.UpdateExclusions())
 }
 
 // needrestartConf is also written by pgha init. The content must be identical, so that neither command undoes the other.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
@@ -23,28 +24,28 @@ var checkedPackages = []string{patroniPackage, haproxyPackage, backupPackage}
 
 // PackagePlan says which packages a data node installs, and from where.
 type PackagePlan struct {
-	Packages []host.Package
+	Packages []apt.Package
 	Major    int      // of PostgreSQL; 0 if unknown until apt's lists are updated
 	Notes    []string // sentences for the operator
 	// OfferError is set if apt's present lists offer a version that does not fit. An update of the lists may change that.
 	OfferError error
 
 	facts packageFacts
-	pgdg  *host.PGDG // nil unless PostgreSQL may have to come from PGDG
+	pgdg  *apt.PGDG // nil unless PostgreSQL may have to come from PGDG
 }
 
 // packageFacts is the input of decidePackages.
 type packageFacts struct {
 	system    host.System
-	missing   []host.Package
-	server    int                       // the installed PostgreSQL version that the node would run, or 0
-	installed map[string]string         // the programs' versions by package name, however they were installed
-	offered   map[string]host.Candidate // empty on a fresh cloud image
+	missing   []apt.Package
+	server    int                      // the installed PostgreSQL version that the node would run, or 0
+	installed map[string]string        // the programs' versions by package name, however they were installed
+	offered   map[string]apt.Candidate // empty on a fresh cloud image
 }
 
 // PlanPackages plans a data node's packages for a PostgreSQL major version, or for the host's default if major is 0. It refuses an
 // unsupported system and changes nothing.
-func PlanPackages(ctx context.Context, major int, pgdg host.PGDG) (PackagePlan, error) {
+func PlanPackages(ctx context.Context, major int, pgdg apt.PGDG) (PackagePlan, error) {
 	f := packageFacts{system: host.LocalSystem(), missing: MissingPackages(cluster.RoleData, major), installed: installedVersions(ctx)}
 	if pg, err := ChoosePostgres(major); err == nil {
 		f.server = pg.Major
@@ -58,7 +59,7 @@ func PlanPackages(ctx context.Context, major int, pgdg host.PGDG) (PackagePlan, 
 // CheckSystem refuses a data node on an unsupported system, unless programs that fit are installed.
 func CheckSystem(ctx context.Context, role cluster.NodeRole) (err error) {
 	if role == cluster.RoleData && host.LocalSystem().Support == host.Refused {
-		_, err = PlanPackages(ctx, 0, host.PGDG{})
+		_, err = PlanPackages(ctx, 0, apt.PGDG{})
 	}
 	return err
 }
@@ -74,12 +75,12 @@ func installedVersions(ctx context.Context) map[string]string {
 	return versions
 }
 
-func queryOffers(ctx context.Context, pkgs []host.Package) (map[string]host.Candidate, error) {
+func queryOffers(ctx context.Context, pkgs []apt.Package) (map[string]apt.Candidate, error) {
 	names := slices.Clone(checkedPackages)
 	for _, p := range pkgs {
 		names = append(names, p.Name)
 	}
-	return host.Candidates(ctx, names...)
+	return apt.Candidates(ctx, names...)
 }
 
 // checkVersion rejects a version of one of checkedPackages that is too old for pgha or for PostgreSQL major. An unknown version passes.
@@ -100,7 +101,7 @@ func checkVersion(name, version string, major int) error {
 	return nil
 }
 
-func decidePackages(f packageFacts, major int, pgdg host.PGDG) (PackagePlan, error) {
+func decidePackages(f packageFacts, major int, pgdg apt.PGDG) (PackagePlan, error) {
 	p := PackagePlan{Packages: slices.Clone(f.missing), facts: f}
 	p.Major = cmp.Or(major, f.server, defaultMajor(f.offered), f.system.Postgres)
 	// pgBackRest is absent from this check, because a node can run without backups.
@@ -118,7 +119,7 @@ func decidePackages(f packageFacts, major int, pgdg host.PGDG) (PackagePlan, err
 		// With PGDG, upgrade even a version that fits: other nodes get PGDG's, and pgBackRest needs the same version on all.
 		v := f.installed[name]
 		if v != "" && f.server == 0 && !p.installs(name) && (p.pgdg != nil || checkVersion(name, v, p.Major) != nil) {
-			p.Packages = append(p.Packages, host.Package{Name: name, Purpose: "must match PostgreSQL"})
+			p.Packages = append(p.Packages, apt.Package{Name: name, Purpose: "must match PostgreSQL"})
 		}
 	}
 	if p.pgdg == nil {
@@ -135,15 +136,15 @@ func decidePackages(f packageFacts, major int, pgdg host.PGDG) (PackagePlan, err
 }
 
 // defaultMajor returns the version that the metapackage postgresql installs, or 0 if apt does not know it.
-func defaultMajor(offered map[string]host.Candidate) int {
-	return min(host.MajorVersion(offered["postgresql"].Available), patroni.NewestPostgres)
+func defaultMajor(offered map[string]apt.Candidate) int {
+	return min(apt.MajorVersion(offered["postgresql"].Available), patroni.NewestPostgres)
 }
 
 // chooseSource decides where PostgreSQL comes from, and notes it.
-func (p *PackagePlan) chooseSource(wanted int, pgdg host.PGDG) {
+func (p *PackagePlan) chooseSource(wanted int, pgdg apt.PGDG) {
 	f := p.facts
 	offer := cmp.Or(f.offered[fmt.Sprintf("postgresql-%d", p.Major)].Available, f.offered["postgresql"].Available)
-	older, isOlder := host.OlderReleaseFor(p.Major, f.system)
+	older, isOlder := apt.OlderReleaseFor(p.Major, f.system)
 	source := "from apt's sources"
 	switch {
 	case p.Major == 0:
@@ -166,11 +167,11 @@ func (p *PackagePlan) chooseSource(wanted int, pgdg host.PGDG) {
 }
 
 func (p *PackagePlan) installs(name string) bool {
-	return slices.ContainsFunc(p.Packages, func(pkg host.Package) bool { return pkg.Name == name })
+	return slices.ContainsFunc(p.Packages, func(pkg apt.Package) bool { return pkg.Name == name })
 }
 
 // unavailable returns the required packages that are not on offer.
-func (p *PackagePlan) unavailable(offered map[string]host.Candidate) (names []string) {
+func (p *PackagePlan) unavailable(offered map[string]apt.Candidate) (names []string) {
 	for _, pkg := range p.Packages {
 		if !pkg.Optional && offered[pkg.Name].Available == "" {
 			names = append(names, pkg.Name)
@@ -180,7 +181,7 @@ func (p *PackagePlan) unavailable(offered map[string]host.Candidate) (names []st
 }
 
 // checkVersions checks the versions that apt would install. With a new server, that includes pgBackRest, which the daemon adds later.
-func (p *PackagePlan) checkVersions(offered map[string]host.Candidate) error {
+func (p *PackagePlan) checkVersions(offered map[string]apt.Candidate) error {
 	for _, name := range checkedPackages {
 		if p.installs(name) || name == backupPackage && p.facts.server == 0 && p.facts.installed[name] == "" {
 			if err := checkVersion(name, offered[name].Available, cmp.Or(defaultMajor(offered), p.Major)); err != nil {
@@ -192,7 +193,7 @@ func (p *PackagePlan) checkVersions(offered map[string]host.Candidate) error {
 }
 
 // checkOffers checks that apt's updated lists have all packages, in versions that fit.
-func (p *PackagePlan) checkOffers(offered map[string]host.Candidate) error {
+func (p *PackagePlan) checkOffers(offered map[string]apt.Candidate) error {
 	names := p.unavailable(offered)
 	remedy := "check apt's sources and the output of apt-get update"
 	switch {
@@ -209,7 +210,7 @@ func (p *PackagePlan) checkOffers(offered map[string]host.Candidate) error {
 
 // Install updates apt's lists, checks the versions on offer, and installs the packages. A refusal leaves no new apt source.
 func (p *PackagePlan) Install(ctx context.Context, out io.Writer) error {
-	return host.InstallChecked(ctx, p.Packages, p.pgdg, out, func() error {
+	return apt.InstallChecked(ctx, p.Packages, p.pgdg, out, func() error {
 		offered, err := queryOffers(ctx, p.Packages)
 		if err != nil {
 			return err

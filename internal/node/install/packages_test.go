@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 )
 
@@ -37,17 +38,17 @@ func TestDecidePackages(t *testing.T) {
 		{"debian 14", 0, 0, "postgresql", "not tested on Debian 14"},
 	} {
 		f := packageFacts{system: host.ParseSystem([]byte("ID=" + strings.Replace(c.system, " ", "\nVERSION_ID=", 1))), server: c.server,
-			installed: map[string]string{}, offered: map[string]host.Candidate{}}
+			installed: map[string]string{}, offered: map[string]apt.Candidate{}}
 		for word := range strings.FieldsSeq(c.packages) {
 			if name, version, ok := strings.Cut(word, "="); ok {
 				f.installed[name] = version
 			} else if name, version, ok := strings.Cut(word, "@"); ok {
-				f.offered[name] = host.Candidate{Available: version, InRepository: true}
+				f.offered[name] = apt.Candidate{Available: version, InRepository: true}
 			} else {
-				f.missing = append(f.missing, host.Package{Name: word})
+				f.missing = append(f.missing, apt.Package{Name: word})
 			}
 		}
-		p, err := decidePackages(f, c.major, host.PGDG{})
+		p, err := decidePackages(f, c.major, apt.PGDG{})
 		got := fmt.Sprint(err, p.OfferError)
 		if err == nil && p.OfferError == nil {
 			got = fmt.Sprint(p.Notes, " installs ", p.unavailable(nil))

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -156,18 +157,18 @@ func CheckDataDir(dir string) error {
 // MissingPackages lists the distribution's packages that a node of this role
 // still needs. major is the version of PostgreSQL that its cluster runs, 0 if there is
 // none yet.
-func MissingPackages(role cluster.NodeRole, major int) []host.Package {
-	missing := host.MissingPackages(string(role))
-	if i := slices.IndexFunc(missing, func(p host.Package) bool { return p.Name == "postgresql" }); i >= 0 {
+func MissingPackages(role cluster.NodeRole, major int) []apt.Package {
+	missing := apt.MissingPackages(string(role))
+	if i := slices.IndexFunc(missing, func(p apt.Package) bool { return p.Name == "postgresql" }); i >= 0 {
 		missing[i].MaxMajor = patroni.NewestPostgres
 	}
 	if role == cluster.RoleWitness || major == 0 {
 		return missing
 	}
-	missing = slices.DeleteFunc(missing, func(p host.Package) bool { return p.Name == "postgresql" }) // may be another version
+	missing = slices.DeleteFunc(missing, func(p apt.Package) bool { return p.Name == "postgresql" }) // may be another version
 	found, err := host.PostgresBinDirs()
 	if err != nil || !slices.ContainsFunc(found, func(pg host.PG) bool { return pg.Major == major }) {
-		missing = slices.Insert(missing, 0, host.Package{Name: fmt.Sprintf("postgresql-%d", major), Purpose: "the database server"})
+		missing = slices.Insert(missing, 0, apt.Package{Name: fmt.Sprintf("postgresql-%d", major), Purpose: "the database server"})
 	}
 	return missing
 }

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/host/floatip"
 	"pgha/internal/host/ufw"
 	"pgha/internal/model/config"
@@ -74,17 +74,17 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 	case task == hostSecurityUpdates && len(args) == 0:
 		return runSecurityUpdates(ctx, p, out)
 	case task == hostUpgrade && len(args) > 0:
-		return host.UpgradePackages(ctx, args, primaryMajor(p), out)
+		return apt.UpgradePackages(ctx, args, primaryMajor(p), out)
 	case task == hostInstall && len(args) > 0:
-		var packages []host.Package
+		var packages []apt.Package
 		for _, name := range args {
-			packages = append(packages, host.Package{Name: name})
+			packages = append(packages, apt.Package{Name: name})
 		}
-		return host.InstallChecked(ctx, packages, nil, out, func() error { return host.CheckSparesPrimary(ctx, primaryMajor(p), args) })
+		return apt.InstallChecked(ctx, packages, nil, out, func() error { return apt.CheckSparesPrimary(ctx, primaryMajor(p), args) })
 	case task == hostRemove && len(args) > 0:
-		return host.RemovePackages(ctx, args, out)
+		return apt.RemovePackages(ctx, args, out)
 	case task == hostMarkManual && len(args) > 0:
-		return host.MarkManual(ctx, args, out)
+		return apt.MarkManual(ctx, args, out)
 	case task == hostInstallPooler && len(args) == 0:
 		return installPooler(ctx, p, out)
 	case task == hostInstallPgBackRest && len(args) == 0:
@@ -171,7 +171,7 @@ func UpdateUnit(ctx context.Context, n *node.Node, binary string) error {
 		return err
 	}
 	text, err := systemd.UnitText(u)
-	current := string(text) == string(old) && systemd.NeedrestartKept() && (u.Witness || host.HasUpdateExclusions())
+	current := string(text) == string(old) && systemd.NeedrestartKept() && (u.Witness || apt.HasUpdateExclusions())
 	if err != nil || current {
 		return err
 	}

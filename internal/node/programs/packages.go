@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/base/procstat"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -264,7 +264,7 @@ func (ps *Manager) packageNames() map[string]string {
 func (ps *Manager) Packages(ctx context.Context) (api.PackagesReport, error) {
 	out := api.PackagesReport{Node: ps.n.Config.Name, Major: ps.n.Config.PGMajor()}
 	names := ps.packageNames()
-	candidates, err := host.Candidates(ctx, slices.Sorted(maps.Values(names))...)
+	candidates, err := apt.Candidates(ctx, slices.Sorted(maps.Values(names))...)
 	if err != nil {
 		return out, err
 	}
@@ -320,13 +320,13 @@ func (ps *Manager) UpgradePackages(ctx context.Context) (changed []string, err e
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)
 	defer cancel()
 	// Include the packages held back from host updates: only pgha upgrades them.
-	names, err := host.InstalledHeld(ctx, ps.n.Config.PGMajor())
+	names, err := apt.InstalledHeld(ctx, ps.n.Config.PGMajor())
 	if err != nil {
 		return changed, err
 	}
 	names = append(names, slices.Collect(maps.Values(ps.packageNames()))...)
 	slices.Sort(names)
-	before, err := host.Candidates(ctx, slices.Compact(names)...)
+	before, err := apt.Candidates(ctx, slices.Compact(names)...)
 	if err != nil {
 		return changed, err
 	}
@@ -335,7 +335,7 @@ func (ps *Manager) UpgradePackages(ctx context.Context) (changed []string, err e
 	if err := ps.runOnHost(ctx, hostUpgrade, names...); err != nil {
 		return changed, err
 	}
-	after, err := host.Candidates(ctx, names...)
+	after, err := apt.Candidates(ctx, names...)
 	if err != nil {
 		return changed, err
 	}
@@ -351,12 +351,12 @@ func (ps *Manager) UpgradePackages(ctx context.Context) (changed []string, err e
 
 // minorUpgrades returns the installed packages that may be upgraded. It excludes packages that would bring another major version
 // of Patroni, HAProxy or PostgreSQL.
-func minorUpgrades(candidates map[string]host.Candidate) []string {
+func minorUpgrades(candidates map[string]apt.Candidate) []string {
 	var out []string
 	for name, c := range candidates {
 		// These packages are versioned separately and work with every major version.
 		shared := strings.HasSuffix(name, "-common") || name == "libpq5"
-		if c.Installed != "" && (shared || host.MajorVersion(c.Installed) == host.MajorVersion(c.Available)) {
+		if c.Installed != "" && (shared || apt.MajorVersion(c.Installed) == apt.MajorVersion(c.Available)) {
 			out = append(out, name)
 		}
 	}

@@ -3,7 +3,7 @@ package programs
 import (
 	"context"
 
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 )
 
 // InstallPackages installs additional packages without restarting any process.
@@ -30,7 +30,7 @@ func (ps *Manager) MarkPackagesManual(ctx context.Context) error {
 	if ps.host.Foreground {
 		return nil // possibly a container, or a host that pgha does not manage
 	}
-	names, err := host.AutoInstalled(ps.n.Config.PGMajor())
+	names, err := apt.AutoInstalled(ps.n.Config.PGMajor())
 	if err == nil && len(names) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)
 		defer cancel()

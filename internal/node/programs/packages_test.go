@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 )
 
 // TestReplacedOnDisk replaces the program of a real process, as dpkg does.
@@ -86,7 +86,7 @@ func TestReplacedLibrary(t *testing.T) {
 }
 
 func TestMinorUpgrades(t *testing.T) {
-	got := minorUpgrades(map[string]host.Candidate{
+	got := minorUpgrades(map[string]apt.Candidate{
 		"postgresql-15": {Installed: "15.14-1", Available: "15.15-1"}, "postgresql-common": {Installed: "248+deb12u1", Available: "278"},
 		"postgresql": {Installed: "15+248", Available: "17+278"}, "haproxy": {Installed: "2.6.12-1", Available: "3.0.11-1"},
 		"libpq5": {Installed: "15.14-1", Available: "17.2-1"}, "pgbackrest": {Available: "2.44-1"},

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"time"
 
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbouncer"
 )
@@ -22,7 +22,7 @@ func ExpectedPoolerVersion(ctx context.Context) string {
 	if version, err := installedPoolerVersion(ctx); err == nil {
 		return version
 	}
-	candidates, _ := host.Candidates(ctx, "pgbouncer") // empty without apt
+	candidates, _ := apt.Candidates(ctx, "pgbouncer") // empty without apt
 	return upstreamVersionPattern.FindString(candidates["pgbouncer"].Available)
 }
 

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 	"pgha/systemd"
 )
@@ -36,7 +36,7 @@ func runSecurityUpdates(ctx context.Context, p config.Paths, out io.Writer) erro
 	if !systemd.Available() {
 		return systemd.ErrNoSystemd
 	}
-	updates, err := host.InstallSecurityUpdates(ctx, primaryMajor(p), out)
+	updates, err := apt.InstallSecurityUpdates(ctx, primaryMajor(p), out)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
@@ -74,7 +75,7 @@ func (u *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err e
 	if err != nil {
 		return f, err
 	}
-	candidates, err := host.Candidates(ctx, names...)
+	candidates, err := apt.Candidates(ctx, names...)
 	if err != nil {
 		return f, err
 	}
@@ -115,7 +116,7 @@ func retainedSize(data string, f Facts, req Request) (uint64, error) {
 
 // requiredPackages returns the target version's counterparts of the installed packages, the server first.
 func requiredPackages(ctx context.Context, req Request) ([]string, error) {
-	all, err := host.InstalledHeld(ctx, req.From)
+	all, err := apt.InstalledHeld(ctx, req.From)
 	if err != nil {
 		return nil, err
 	}

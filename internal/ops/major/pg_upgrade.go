@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
@@ -540,7 +540,7 @@ func (u *Upgrader) removeOldVersion(ctx context.Context, req Request) (none node
 	if parent := filepath.Dir(old); filepath.Base(parent) == strconv.Itoa(c.From) {
 		_ = fsx.Remove(parent) // only if empty
 	}
-	installed, err := host.InstalledHeld(ctx, c.From)
+	installed, err := apt.InstalledHeld(ctx, c.From)
 	if err != nil {
 		return none, err
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"pgha/api"
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -38,7 +38,7 @@ func decideUpgradePostgres(nodes []api.PackagesReport, noDownload bool) error {
 				nodes[0].Node, nodes[0].Major, node.Node, node.Major)
 		}
 		for _, p := range node.Packages {
-			installed, available := host.MajorVersion(p.Installed), host.MajorVersion(p.Available)
+			installed, available := apt.MajorVersion(p.Installed), apt.MajorVersion(p.Available)
 			switch {
 			case noDownload:
 			case p.Part == api.PartPostgres && p.Package == "":
@@ -100,7 +100,7 @@ func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.Upg
 // upgradeSparingPrimary upgrades a node's packages. If that would replace files of the running primary, it switches over first.
 func upgradeSparingPrimary(ctx context.Context, n *node.Node, op *ops.Run, name string, out *api.UpgradePostgresResult) error {
 	err := upgradeNodePackages(ctx, n, op, name, out.Changed)
-	if !host.IsPrimaryInUse(err) {
+	if !apt.IsPrimaryInUse(err) {
 		return err
 	}
 	op.Report("%s: the primary switches over before its files are replaced", name)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/internal/model/config"
 	"pgha/supervisor/confine"
 	"pgha/systemd"
@@ -66,12 +66,12 @@ var systemChecks = []Check{
 		needs: []string{srcPrograms}, dataOnly: true,
 		Impact: "Debian 13 and Ubuntu package legacy names separately. Clients that use one, such as Java with Asia/Calcutta, are refused, " +
 			"and PostgreSQL does not start with one in its settings.",
-		Remedy: "apt install " + host.LegacyZonesPackage + ". Nothing has to be restarted.",
+		Remedy: "apt install " + apt.LegacyZonesPackage + ". Nothing has to be restarted.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Programs.NoOldZones {
 				return verdict{}
 			}
-			return warn("legacy time zone names such as US/Pacific are missing", "apt install "+host.LegacyZonesPackage).onNode()
+			return warn("legacy time zone names such as US/Pacific are missing", "apt install "+apt.LegacyZonesPackage).onNode()
 		},
 	},
 	{

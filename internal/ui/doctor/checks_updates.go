@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/systemd"
 )
@@ -47,7 +48,7 @@ func readUpdates(ctx context.Context, _ *localNode) (applyFunc, error) {
 	if systemd.Available() && len(host.LocalSystem().SecurityOrigins) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
 		defer cancel()
-		updates, err := host.SecurityUpdates(ctx)
+		updates, err := apt.SecurityUpdates(ctx)
 		u.Unknown = err != nil
 		for _, update := range updates {
 			name, _, _ := strings.Cut(update, "=")

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/api"
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/host/harden"
 	"pgha/internal/model/cluster"
@@ -92,7 +93,7 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := Programs{Versions: map[string]string{}, NoOldZones: host.NeedsLegacyZones()}
+	p := Programs{Versions: map[string]string{}, NoOldZones: apt.NeedsLegacyZones()}
 	names := s.packages()
 	for component, path := range map[string]string{
 		api.PartPostgres: filepath.Join(s.cfg.Postgres.BinDir, "postgres"),
@@ -118,8 +119,8 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 		if err != nil {
 			return nil, err
 		}
-		p.NoSource = major != 0 && host.LacksSource(ctx, major)
-		if release, older := host.OlderReleaseFor(major, host.LocalSystem()); older && p.NoSource {
+		p.NoSource = major != 0 && apt.LacksSource(ctx, major)
+		if release, older := apt.OlderReleaseFor(major, host.LocalSystem()); older && p.NoSource {
 			p.Former = release.ShortName()
 		}
 	}
@@ -191,7 +192,7 @@ func readApt(ctx context.Context, s *localNode) (applyFunc, error) {
 func pendingUpdates(ctx context.Context, names []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	versions, _ := host.Candidates(ctx, names...)
+	versions, _ := apt.Candidates(ctx, names...)
 	return slices.DeleteFunc(sorted(names), func(name string) bool { return versions[name].Available == versions[name].Installed })
 }
 

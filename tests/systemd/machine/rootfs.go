@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/base/host"
+	"pgha/internal/base/apt"
 	"pgha/tests/cache"
 )
 
@@ -61,7 +61,7 @@ func Root(ctx context.Context, extra ...string) (string, error) {
 func suiteRoot(ctx context.Context, suite string, extra ...string) (string, error) {
 	install, download := strings.Join(basePackages, ","), strings.Join(slices.Concat(Packages, extra), ",")
 	if suite != "bookworm" {
-		download += "," + host.LegacyZonesPackage
+		download += "," + apt.LegacyZonesPackage
 	}
 	key := sha256.Sum256([]byte(strings.Join([]string{suite, runtime.GOARCH, install, download, buildScript}, "\n")))
 	root := filepath.Join(cache.Dir(), fmt.Sprintf("%s-%x", suite, key[:6]))

@@ -1,4 +1,4 @@
-package host
+package apt
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
 )
 
 // DefaultPGDGMirror is the address of the PostgreSQL project's apt repository.
@@ -81,7 +82,7 @@ func (p PGDG) readKey(ctx context.Context, out io.Writer) (path string, key []by
 
 // addSource adds the repository to apt's sources, unless the operator has done so.
 func (p PGDG) addSource(ctx context.Context, written *fileChanges, out io.Writer) error {
-	suite := LocalSystem().Codename + "-pgdg"
+	suite := host.LocalSystem().Codename + "-pgdg"
 	list, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--no-release-info", "--format", "$(SOURCESENTRY)",
 		"Release: "+suite).Output()
 	if err != nil {

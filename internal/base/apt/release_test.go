@@ -1,10 +1,12 @@
-package host
+package apt
 
 import (
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/internal/base/host"
 )
 
 func TestOlderReleaseFor(t *testing.T) {
@@ -17,7 +19,7 @@ func TestOlderReleaseFor(t *testing.T) {
 		{17, "debian", "12", ""}, {16, "debian", "13", ""},
 		{15, "ubuntu", "24", ""}, {15, "debian", "", ""}, {0, "debian", "13", ""},
 	} {
-		if d, older := OlderReleaseFor(c.major, System{ID: c.id, Version: c.version}); d.Codename != c.want || older != (c.want != "") {
+		if d, older := OlderReleaseFor(c.major, host.System{ID: c.id, Version: c.version}); d.Codename != c.want || older != (c.want != "") {
 			t.Errorf("PostgreSQL %d on %s %s is of %q, want %q", c.major, c.id, c.version, d.Codename, c.want)
 		}
 	}
@@ -30,7 +32,7 @@ http://mirror.example/debian/ trixie-updates main $(SIGNED_BY)
 http://mirror.example/debian/ trixie contrib
 http://security.example/ trixie-security main
 http://other.example/ trixie-pgdg main
-`, systems[0])
+`, host.Systems[0])
 	const want = `
 Types: deb
 URIs: http://mirror.example/debian/
@@ -51,7 +53,7 @@ Components: main
 	if !strings.HasSuffix(got, want) || strings.Count(got, "Types:") != 3 {
 		t.Errorf("the sources are:\n%s", got)
 	}
-	if got := renderSources("http://mirror.example/debian/ stable main\n", systems[0]); !strings.Contains(got,
+	if got := renderSources("http://mirror.example/debian/ stable main\n", host.Systems[0]); !strings.Contains(got,
 		"deb.debian.org/debian-security\nSuites: bookworm-security\n") {
 		t.Errorf("on a host that calls its release stable:\n%s", got)
 	}
@@ -72,9 +74,9 @@ func TestRemoveSources(t *testing.T) {
 		}
 	}
 	for _, c := range []struct {
-		keep []PG
+		keep []host.PG
 		want int
-	}{{[]PG{{Major: 17}, {Major: 15}}, 4}, {[]PG{{Major: 17}}, 2}, {nil, 0}, {nil, 0}} {
+	}{{[]host.PG{{Major: 17}, {Major: 15}}, 4}, {[]host.PG{{Major: 17}}, 2}, {nil, 0}, {nil, 0}} {
 		if err := removeSources(apt, c.keep); err != nil {
 			t.Fatal(err)
 		}

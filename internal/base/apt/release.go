@@ -1,4 +1,4 @@
-package host
+package apt
 
 import (
 	"context"
@@ -12,15 +12,17 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"pgha/internal/base/host"
 )
 
 // OlderReleaseFor returns the Debian release that ships a PostgreSQL major version, if it is older than the system s.
-func OlderReleaseFor(major int, s System) (d System, older bool) {
-	i := slices.IndexFunc(systems, func(d System) bool { return d.ID == Debian && d.Postgres == major })
-	if s.ID != Debian || i < 0 || MajorVersion(s.Version) <= MajorVersion(systems[i].Version) {
-		return System{}, false
+func OlderReleaseFor(major int, s host.System) (d host.System, older bool) {
+	i := slices.IndexFunc(host.Systems, func(d host.System) bool { return d.ID == host.Debian && d.Postgres == major })
+	if s.ID != host.Debian || i < 0 || MajorVersion(s.Version) <= MajorVersion(host.Systems[i].Version) {
+		return host.System{}, false
 	}
-	return systems[i], true
+	return host.Systems[i], true
 }
 
 // LacksSource reports whether apt has working sources but none for this major version.
@@ -40,10 +42,10 @@ func sourceFiles(apt string, major int) (sources, pins string) {
 func RemoveSources() error { return removeSources("/etc/apt", nil) }
 
 // removeSources spares the sources of the versions in keep.
-func removeSources(apt string, keep []PG) error {
+func removeSources(apt string, keep []host.PG) error {
 	var errs []error
-	for _, d := range systems {
-		if slices.ContainsFunc(keep, func(pg PG) bool { return pg.Major == d.Postgres }) {
+	for _, d := range host.Systems {
+		if slices.ContainsFunc(keep, func(pg host.PG) bool { return pg.Major == d.Postgres }) {
 			continue
 		}
 		sources, pins := sourceFiles(apt, d.Postgres)
@@ -65,7 +67,7 @@ func addSources(ctx context.Context, names []string, pgdg *PGDG, written *fileCh
 			continue
 		}
 		major, _ := strconv.Atoi(m[1])
-		d, older := OlderReleaseFor(major, LocalSystem())
+		d, older := OlderReleaseFor(major, host.LocalSystem())
 		if !older && pgdg == nil || !LacksSource(ctx, major) {
 			continue
 		}
@@ -102,7 +104,7 @@ func indexTargets(ctx context.Context) (string, error) {
 }
 
 // renderSources returns a sources file for release d on the host's own mirrors. targets is the output of indexTargets.
-func renderSources(targets string, d System) string {
+func renderSources(targets string, d host.System) string {
 	const keys = "/usr/share/keyrings/debian-archive-keyring.gpg"
 	var out strings.Builder
 	fmt.Fprintf(&out, "# Written by pgha: PostgreSQL %d is of Debian %s, and gets its updates from there.\n", d.Postgres, d.Version)
@@ -122,7 +124,7 @@ func renderSources(targets string, d System) string {
 		if len(f) < 3 || f[2] != "main" {
 			continue
 		}
-		for _, current := range systems {
+		for _, current := range host.Systems {
 			if rest, ok := strings.CutPrefix(f[1], current.Codename); ok && (rest == "" || rest == "-updates" || rest == "-security") {
 				signed := strings.Join(f[3:], " ")
 				if strings.HasPrefix(signed, "$(") { // unexpanded, so not set
@@ -142,6 +144,6 @@ func renderSources(targets string, d System) string {
 }
 
 // renderPins returns apt preferences that limit release d to packages that the host's release lacks.
-func renderPins(d System) string {
+func renderPins(d host.System) string {
 	return fmt.Sprintf("# Written by pgha: from Debian %s comes only what no other source has.\nPackage: *\nPin: release n=%s*\nPin-Priority: 100\n", d.Version, d.Codename)
 }

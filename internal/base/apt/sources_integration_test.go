@@ -1,6 +1,6 @@
 //go:build integration || full
 
-package host
+package apt
 
 import (
 	"crypto/sha256"
@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/internal/base/host"
 )
 
 // TestVendorRepository runs apt in a private root, with a vendor's repository listed before Debian's.
@@ -41,7 +43,7 @@ func TestVendorRepository(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	targets, err := indexTargets(t.Context())
-	if got := renderSources(targets, systems[0]); err != nil || !strings.Contains(got, "/Debian/\nSuites: bookworm\n") {
+	if got := renderSources(targets, host.Systems[0]); err != nil || !strings.Contains(got, "/Debian/\nSuites: bookworm\n") {
 		t.Errorf("the sources lack Debian's mirror (%v):\n%s", err, got)
 	}
 	for limit, want := range map[int]string{0: "postgresql", 18: "postgresql-18", 19: "postgresql", 20: "postgresql"} {

@@ -1,4 +1,4 @@
-package host
+package apt
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"io"
 	"os/exec"
 	"strings"
+
+	"pgha/internal/base/host"
 )
 
 // RemovePackages removes packages, keeps their configuration and copies apt-get's output to out. It also deletes the apt sources
@@ -18,7 +20,7 @@ func RemovePackages(ctx context.Context, names []string, out io.Writer) error {
 	if err := runApt(ctx, apt, out, "remove", append([]string{"--yes", allowHeld, "--"}, names...)...); err != nil {
 		return err
 	}
-	remaining, err := PostgresBinDirs()
+	remaining, err := host.PostgresBinDirs()
 	if err != nil {
 		return err
 	}

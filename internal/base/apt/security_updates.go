@@ -1,4 +1,4 @@
-package host
+package apt
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
 )
 
 // RebootRequiredPath exists from an update that requires a reboot until that reboot.
@@ -52,7 +53,7 @@ func SecurityUpdates(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return selectSecurityUpdates(LocalSystem(), indexes, versions), nil
+	return selectSecurityUpdates(host.LocalSystem(), indexes, versions), nil
 }
 
 func queryApt(ctx context.Context, program string, args ...string) (string, error) {
@@ -63,7 +64,7 @@ func queryApt(ctx context.Context, program string, args ...string) (string, erro
 
 // selectSecurityUpdates picks each package's newest version from a security origin, up to apt's candidate. indexes and versions
 // are the output of apt-cache policy without and with package names.
-func selectSecurityUpdates(s System, indexes, versions string) (updates []string) {
+func selectSecurityUpdates(s host.System, indexes, versions string) (updates []string) {
 	releases := map[string]string{}
 	for _, m := range indexRE.FindAllStringSubmatch(indexes, -1) {
 		releases[m[1]] = m[2]
@@ -89,7 +90,7 @@ func selectSecurityUpdates(s System, indexes, versions string) (updates []string
 		if serverPackageRE.MatchString(name) {
 			origins = slices.Concat(origins, serverOrigins)
 		}
-		if inRange && eligible && slices.ContainsFunc(origins, func(o string) bool { return s.matchesOrigin(o, releases[index]) }) {
+		if inRange && eligible && slices.ContainsFunc(origins, func(o string) bool { return matchesOrigin(s, o, releases[index]) }) {
 			updates, inRange = append(updates, name+"="+version), false
 		}
 	}
@@ -98,7 +99,7 @@ func selectSecurityUpdates(s System, indexes, versions string) (updates []string
 }
 
 // matchesOrigin reports whether release, such as "o=Debian,n=bookworm", has all fields of an Origins-Pattern.
-func (s System) matchesOrigin(pattern, release string) bool {
+func matchesOrigin(s host.System, pattern, release string) bool {
 	short := strings.NewReplacer("origin=", "o=", "codename=", "n=", "label=", "l=", "archive=", "a=", "${distro_codename}", s.Codename)
 	for field := range strings.SplitSeq(short.Replace(pattern), ",") {
 		if !strings.Contains(","+release+",", ","+field+",") {

@@ -1,4 +1,4 @@
-package host
+package apt
 
 import (
 	"bufio"
@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"pgha/internal/base/host"
 )
 
 // Candidate is apt's version information for a package.
@@ -78,7 +80,7 @@ func UpgradePackages(ctx context.Context, names []string, primaryMajor int, out 
 	if len(pkgs) == 0 {
 		return nil
 	}
-	if !IsRoot() {
+	if !host.IsRoot() {
 		return fmt.Errorf("upgrade %s: not root: run the command with sudo", strings.Join(names, " "))
 	}
 	i := installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}}

@@ -1,9 +1,11 @@
-package host
+package apt
 
 import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"pgha/internal/base/host"
 )
 
 func TestSelectSecurityUpdates(t *testing.T) {
@@ -39,7 +41,7 @@ func TestSelectSecurityUpdates(t *testing.T) {
 			fmt.Fprintf(&table, "     %s 500\n        500 http://mirror %s/main amd64 Packages\n", version, index)
 		}
 		versions := strings.Replace(table.String(), "     15.1", " *** 15.1", 1)
-		if got := strings.Join(selectSecurityUpdates(ParseSystem([]byte(c.system)), indexes.String(), versions), " "); got != c.want {
+		if got := strings.Join(selectSecurityUpdates(host.ParseSystem([]byte(c.system)), indexes.String(), versions), " "); got != c.want {
 			t.Errorf("%s: selected %q, want %q", c.name, got, c.want)
 		}
 	}

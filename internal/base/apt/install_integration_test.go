@@ -1,6 +1,6 @@
 //go:build integration || full
 
-package host
+package apt
 
 import (
 	"os"

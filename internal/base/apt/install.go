@@ -1,4 +1,4 @@
-package host
+package apt
 
 import (
 	"bytes"
@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
 )
 
 // DropInPath is the file that prevents the distribution's PostgreSQL packages from creating a cluster. It stays in place for
@@ -42,7 +43,7 @@ func InstallChecked(ctx context.Context, pkgs []Package, pgdg *PGDG, out io.Writ
 		return nil
 	}
 	i := installer{dropIn: DropInPath, policy: policyGuard{path: policyPath}, pgdg: pgdg, check: check}
-	if !IsRoot() {
+	if !host.IsRoot() {
 		return fmt.Errorf("install %s: not root: run the command with sudo", joinNames(pkgs))
 	}
 	return i.install(ctx, pkgs, out)
@@ -75,7 +76,7 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 	apt, err := exec.LookPath("apt-get")
 	if err != nil {
 		return fmt.Errorf("cannot install packages on %q, which has no apt-get: install %s yourself, then run the command again",
-			LocalSystem().Name, joinNames(pkgs))
+			host.LocalSystem().Name, joinNames(pkgs))
 	}
 	if _, statErr := os.Stat(i.dropIn); errors.Is(statErr, fs.ErrNotExist) {
 		defer func() {
