@@ -267,7 +267,7 @@ func TestRemoveMemberDuringLeaderPlacement(t *testing.T) {
 	f.setReachable("n3")
 	var placed atomic.Bool
 	wait.Run(t, func(ctx context.Context) error {
-		for node.Sleep(ctx, 5*time.Millisecond) {
+		for poll.Sleep(ctx, 5*time.Millisecond) {
 			st, err := n1.Status(ctx)
 			if err != nil || !st.IsLeader {
 				placed.Store(st.LeaderID == id)

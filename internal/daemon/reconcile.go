@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/daemon/notify"
 	"pgha/internal/daemon/updates"
 	"pgha/internal/model/cluster"
@@ -59,7 +60,7 @@ func (d *Daemon) beginLongStep() (end func()) {
 		d.lastProgress = time.Now()
 	}
 	go func() {
-		for markProgress(); node.Sleep(ctx, reconcileStallTimeout/4); markProgress() {
+		for markProgress(); poll.Sleep(ctx, reconcileStallTimeout/4); markProgress() {
 		}
 	}()
 	return end

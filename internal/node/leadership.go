@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
@@ -81,7 +82,7 @@ func (n *Node) StableLeadership(ctx context.Context) (Leadership, error) {
 	for start := time.Now(); ; {
 		l, err := n.Leadership(ctx)
 		if err != nil || l.Serving() != "" || l.View.Leader == "" ||
-			time.Since(start) > gateOpenTimeout || !Sleep(ctx, 100*time.Millisecond) {
+			time.Since(start) > gateOpenTimeout || !poll.Sleep(ctx, 100*time.Millisecond) {
 			return l, err
 		}
 	}

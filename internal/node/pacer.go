@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/base/tick"
 	"pgha/internal/gate"
 	"pgha/internal/pg/postgres"
@@ -159,14 +160,14 @@ func (p *Pacer) IsDue(poll PollInterval, last time.Time) bool {
 
 // WaitTick waits for the next tick of poll and returns false if ctx is done first. Ticks coincide on all nodes, as far as their
 // clocks agree. New activity shortens a wait in progress.
-func (p *Pacer) WaitTick(ctx context.Context, poll PollInterval) bool {
+func (p *Pacer) WaitTick(ctx context.Context, interval PollInterval) bool {
 	for {
 		now := time.Now()
-		next := tick.Next(now, poll.active)
-		if !Sleep(ctx, next.Sub(now)) {
+		next := tick.Next(now, interval.active)
+		if !poll.Sleep(ctx, next.Sub(now)) {
 			return false
 		}
-		if next.Truncate(poll.idle).Equal(next) || p.Interval(poll) == poll.active {
+		if next.Truncate(interval.idle).Equal(next) || p.Interval(interval) == interval.active {
 			return true
 		}
 	}

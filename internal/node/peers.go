@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 )
@@ -266,7 +267,7 @@ func (p *Peers) callWithRetry(ctx context.Context, m cluster.Member, method, pat
 		traceCtx := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 		err := p.Call(traceCtx, method, m.APIAddr(), path, in, out)
 		_, recent := p.RecentReports()[m.Name]
-		if err == nil || connected.Load() || !recent || time.Since(start) > reportTTL || !Sleep(ctx, peerRetryDelay) {
+		if err == nil || connected.Load() || !recent || time.Since(start) > reportTTL || !poll.Sleep(ctx, peerRetryDelay) {
 			return err
 		}
 	}

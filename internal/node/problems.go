@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 )
 
 // problem is the condition of a failing component.
@@ -70,7 +71,7 @@ func (n *Node) RunWithRestart(ctx context.Context, code api.Code, f func(context
 		err := f(ctx)
 		recovered.Stop()
 		n.ProblemContext(ctx, code, err)
-		Sleep(ctx, time.Second)
+		poll.Sleep(ctx, time.Second)
 	}
 }
 

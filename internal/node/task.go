@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 )
 
@@ -98,7 +99,7 @@ var ErrUnresponsive = errors.New("does not answer any more")
 
 // waitUnresponsive returns when m has not responded for timeout, or when ctx is done.
 func (n *Node) waitUnresponsive(ctx context.Context, m cluster.Member, timeout time.Duration) error {
-	for lastSeen := time.Now(); Sleep(ctx, timeout/10); {
+	for lastSeen := time.Now(); poll.Sleep(ctx, timeout/10); {
 		if _, err := n.FetchReport(ctx, m); err == nil {
 			lastSeen = time.Now()
 		} else if time.Since(lastSeen) > timeout {

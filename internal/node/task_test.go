@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 )
@@ -26,7 +27,7 @@ func (p slowPeer) RoundTrip(r *http.Request) (*http.Response, error) {
 	if end := time.Now().Add(delay); !end.Before(p.downFrom) && end.Before(p.downUntil) {
 		delay = time.Until(p.downUntil)
 	}
-	if !Sleep(r.Context(), delay) {
+	if !poll.Sleep(r.Context(), delay) {
 		return nil, r.Context().Err()
 	}
 	rec := httptest.NewRecorder()

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -67,7 +67,7 @@ func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFu
 			if err == nil || errors.Is(err, rpctypes.ErrLeaseNotFound) {
 				return
 			}
-			if !node.Sleep(end, 100*time.Millisecond) {
+			if !poll.Sleep(end, 100*time.Millisecond) {
 				n.Log.Warn("cannot release the cluster lock; it expires automatically", "seconds", lockTTL, "err", err)
 				return
 			}
@@ -111,7 +111,7 @@ func renewLock(ctx context.Context, n *node.Node, lease clientv3.LeaseID, renewa
 			lastRenewal = time.Now()
 		}
 		// The lock must survive an in-process restart of this node's etcd member.
-		if time.Since(lastRenewal) > lockTTL*time.Second || !node.Sleep(ctx, 200*time.Millisecond) {
+		if time.Since(lastRenewal) > lockTTL*time.Second || !poll.Sleep(ctx, 200*time.Millisecond) {
 			return
 		}
 		renewals = nil
@@ -135,7 +135,7 @@ func grantLease(ctx context.Context, c *clientv3.Client) (lease *clientv3.LeaseG
 		attemptCtx, cancel := context.WithTimeout(ctx, lockTimeout)
 		lease, err = c.Grant(attemptCtx, lockTTL)
 		cancel()
-		if err == nil || !node.Sleep(ctx, 100*time.Millisecond) {
+		if err == nil || !poll.Sleep(ctx, 100*time.Millisecond) {
 			return lease, err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -87,7 +88,7 @@ func RetryEtcd(ctx context.Context, request func(context.Context) error) error {
 		attemptCtx, cancel := context.WithTimeout(ctx, QuorumTimeout)
 		err := request(attemptCtx)
 		cancel()
-		if err == nil || errors.Is(err, cluster.ErrConflict) || time.Since(start) > retryTimeout || !node.Sleep(ctx, 200*time.Millisecond) {
+		if err == nil || errors.Is(err, cluster.ErrConflict) || time.Since(start) > retryTimeout || !poll.Sleep(ctx, 200*time.Millisecond) {
 			return err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/gate/heartbeat"
 	"pgha/internal/host/metrics"
@@ -292,7 +293,7 @@ func (c *Manager) fetchKeysLoop(ctx context.Context) {
 		if time.Since(c.startedAt) < startupPeriod {
 			delay = time.Second
 		}
-		if !node.Sleep(ctx, delay) {
+		if !poll.Sleep(ctx, delay) {
 			return
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"pgha/api"
 	"pgha/embedded"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 )
 
 // An etcd member whose disk lost or corrupted a write evaluates transactions on different data than its peers: a transaction can

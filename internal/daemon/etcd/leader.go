@@ -10,6 +10,7 @@ import (
 
 	"pgha/api"
 	"pgha/embedded"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -198,7 +199,7 @@ func (d *LeaderDuties) promoteLearner(ctx context.Context, srv *embedded.Server,
 			d.local.Wake()
 			return nil
 		}
-		if !node.Sleep(ctx, 50*time.Millisecond) {
+		if !poll.Sleep(ctx, 50*time.Millisecond) {
 			return errors.Join(fmt.Errorf("promote learner %x", id), err)
 		}
 	}

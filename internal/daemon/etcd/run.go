@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/embedded"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
@@ -262,7 +263,7 @@ func (l *Local) watchKeys(ctx context.Context, srv *embedded.Server) error {
 				l.Wake()
 			}
 			cancel()
-			node.Sleep(ctx, 500*time.Millisecond) // a lost watch costs one poll, no more
+			poll.Sleep(ctx, 500*time.Millisecond) // a lost watch costs one poll, no more
 		}
 	}()
 	return nil

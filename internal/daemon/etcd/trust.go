@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/embedded"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
@@ -165,6 +166,6 @@ func releaseRestartLock(ctx context.Context, srv *embedded.Server, lease clientv
 		if err == nil || errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			return
 		}
-		node.Sleep(ctx, 100*time.Millisecond)
+		poll.Sleep(ctx, 100*time.Millisecond)
 	}
 }

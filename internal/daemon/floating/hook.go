@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/host/floatip"
-	"pgha/internal/node"
 )
 
 const (
@@ -35,7 +35,7 @@ func (m *Manager) repeatHook(ctx context.Context, a netip.Addr) {
 		} else {
 			pause, backoff = backoff, min(2*backoff, hookTimeout)
 		}
-		if !node.Sleep(ctx, pause) {
+		if !poll.Sleep(ctx, pause) {
 			return
 		}
 	}

@@ -8,10 +8,10 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/tick"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 
 // monitor reports a fault that two consecutive checks have found. A single check may coincide with a move of the address.
 func (m *Manager) monitor(ctx context.Context) {
-	for failed := false; node.Sleep(ctx, tick.Until(monitorInterval)); {
+	for failed := false; poll.Sleep(ctx, tick.Until(monitorInterval)); {
 		err := m.checkNetwork(ctx)
 		if ctx.Err() == nil && (err == nil || failed) {
 			m.problem(subjectNetwork, err)

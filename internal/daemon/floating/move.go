@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -97,7 +98,7 @@ func (m *Manager) RunMover(ctx context.Context, runner *ops.Runner) error {
 		req := api.OperationRequest{ID: "floating-link", Actor: api.ActorPgha, Timeout: moveTimeout}
 		if result := runner.Do(ctx, spec, req, func(api.OperationLine) {}); result.Error != nil {
 			m.setMoveBlocker(result.Error)
-			node.Sleep(ctx, moveRetryDelay)
+			poll.Sleep(ctx, moveRetryDelay)
 		}
 		m.n.Wake()
 	}

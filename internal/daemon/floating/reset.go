@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/host/floatip"
-	"pgha/internal/node"
 )
 
 const subjectResets = "floating address resets"
@@ -29,7 +29,7 @@ func awaitReception(ctx context.Context, b floatip.Binding) {
 	ctx, cancel := context.WithTimeout(ctx, longestWait)
 	defer cancel()
 	for ctx.Err() == nil && !b.Receives() {
-		node.Sleep(ctx, interval)
+		poll.Sleep(ctx, interval)
 	}
 }
 
@@ -71,7 +71,7 @@ func (m *Manager) startResets(ctx context.Context, a netip.Addr, connections []f
 	go func() {
 		m.n.Log.Info("resetting old connections to the floating address", "connections", len(connections))
 		for round, pause := range ticklePauses {
-			if !node.Sleep(ctx, pause) {
+			if !poll.Sleep(ctx, pause) {
 				return
 			}
 			socket := int(m.rawSocket.Load())

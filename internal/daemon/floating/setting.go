@@ -8,10 +8,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/base/tick"
 	"pgha/internal/host/floatip"
 	"pgha/internal/model/pki"
-	"pgha/internal/node"
 )
 
 // followSetting keeps the binding in line with the setting, the interfaces and the hook. It is not a reconcile step, because a
@@ -28,7 +28,7 @@ func (m *Manager) followSetting(ctx context.Context) {
 		report("floating address setup", m.rebind(ctx))
 		m.checkLink()
 		report(subjectResets, m.openRawSocket(ctx))
-		if !node.Sleep(ctx, tick.Until(2*time.Second)) {
+		if !poll.Sleep(ctx, tick.Until(2*time.Second)) {
 			return
 		}
 	}

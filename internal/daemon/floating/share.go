@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/tick"
 	"pgha/internal/host/floatip"
 	"pgha/internal/model/cluster"
@@ -90,7 +91,7 @@ func (m *Manager) shareConnections(ctx context.Context, b floatip.Binding) {
 		link, err := b.ReadLink()
 		return err != nil || link.Up
 	}
-	for lastSuccess := time.Now(); node.Sleep(ctx, tick.Until(shareInterval)); {
+	for lastSuccess := time.Now(); poll.Sleep(ctx, tick.Until(shareInterval)); {
 		lost, listErr := list.refresh(ctx, m.host, b.Addr, linkUp)
 		earlier, sendErr := s.share(ctx, b.Addr, &list, m.n.OtherMembers(), m.n.Peers.RecentReports())
 		m.startResets(ctx, b.Addr, append(lost, earlier...))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
@@ -232,7 +233,7 @@ func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bo
 			r.Ended, r.Open, r.Held = len(terminated), overdue, o.heldFor
 			return r, nil
 		}
-		if !node.Sleep(ctx, time.Until(nextPoll)) {
+		if !poll.Sleep(ctx, time.Until(nextPoll)) {
 			return r, fmt.Errorf("wait for open transactions: %w", context.Cause(ctx))
 		}
 	}
@@ -280,7 +281,7 @@ func terminateDrained(ctx context.Context, c *pgx.Conn, pids, chained []int, dea
 func (g *Keeper) releaseAfterSwitchover() {
 	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
 	defer cancel()
-	for g.Gate.Status().Self && node.Sleep(ctx, 50*time.Millisecond) {
+	for g.Gate.Status().Self && poll.Sleep(ctx, 50*time.Millisecond) {
 	}
 	_ = g.releaseConnections(ctx)
 }

@@ -5,10 +5,10 @@ import (
 	"net/netip"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/host/floatip"
-	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
 )
 
@@ -24,7 +24,7 @@ func (g *Keeper) holdFloating(ctx context.Context, p *plannedStop) {
 	}
 	ports := g.clientPorts()
 	err := g.Kernel.HoldAddress(ctx, a, ports, maxOneShotAge+maxHold+switchover.HoldTimeout)
-	for start, waiting := time.Now(), true; err == nil && waiting && time.Since(start) < maxOneShotAge && node.Sleep(ctx, handshakeDelay); {
+	for start, waiting := time.Now(), true; err == nil && waiting && time.Since(start) < maxOneShotAge && poll.Sleep(ctx, handshakeDelay); {
 		waiting, err = g.Kernel.HasUnanswered(ctx, a, ports)
 	}
 	if err != nil {
@@ -36,7 +36,7 @@ func (g *Keeper) holdFloating(ctx context.Context, p *plannedStop) {
 func (g *Keeper) releaseFloating(p *plannedStop) {
 	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
 	defer cancel()
-	for g.Gate.Status().State == gate.Closed && node.Sleep(ctx, drainPollInterval) {
+	for g.Gate.Status().State == gate.Closed && poll.Sleep(ctx, drainPollInterval) {
 	}
 	if p.syncFloating().IsValid() {
 		_ = g.Kernel.ReleaseAddress(ctx) // the hold also expires

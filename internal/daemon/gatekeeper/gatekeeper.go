@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/host/metrics"
@@ -194,7 +195,7 @@ func (g *Keeper) WatchEtcd(ctx context.Context, c *clientv3.Client) {
 					}
 				}
 				cancel()
-				node.Sleep(ctx, 500*time.Millisecond)
+				poll.Sleep(ctx, 500*time.Millisecond)
 			}
 		}()
 	}
@@ -323,7 +324,7 @@ func (g *Keeper) watchKernel(ctx context.Context) error {
 				g.Gate.InvalidateKernelState()
 				return
 			}
-			node.Sleep(ctx, 500*time.Millisecond) // keep retrying: the port is unfenced
+			poll.Sleep(ctx, 500*time.Millisecond) // keep retrying: the port is unfenced
 		}
 	})
 }

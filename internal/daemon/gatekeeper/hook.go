@@ -16,9 +16,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
@@ -124,7 +124,7 @@ func (g *Keeper) serveHook(ctx context.Context) error {
 		// The hook asks again, so that it never acts on an old answer.
 		waitCtx, cancel := context.WithTimeout(r.Context(), time.Second)
 		defer cancel()
-		for !g.host.EtcdVerified() && node.Sleep(waitCtx, 20*time.Millisecond) { // only right after startup
+		for !g.host.EtcdVerified() && poll.Sleep(waitCtx, 20*time.Millisecond) { // only right after startup
 		}
 		err := g.Gate.Admit(waitCtx)
 		if err == nil && !g.host.EtcdVerified() {

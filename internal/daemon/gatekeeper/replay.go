@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/postgres"
@@ -113,7 +114,7 @@ func (g *Keeper) unblockReplay(ctx context.Context, c *pgx.Conn, receivedBefore 
 		if r.Blocked = r.Blocked && timer.isDue(r, reason, time.Now()); r.Blocked { // more sessions may hold the same lock
 			interval = drainPollInterval
 		}
-		if err := g.terminateBlocker(ctx, c, r, reason); err != nil || !node.Sleep(ctx, interval) {
+		if err := g.terminateBlocker(ctx, c, r, reason); err != nil || !poll.Sleep(ctx, interval) {
 			return err
 		}
 	}
@@ -150,7 +151,7 @@ func (g *Keeper) CatchUp(ctx context.Context, req switchover.CatchUpRequest) (ou
 			if err != nil || r.Paused || isCaughtUp(previous, r, goal) || time.Since(start) >= req.Wait {
 				return err
 			}
-			if err := g.terminateBlocker(ctx, c, r, reasonSuccessor); err != nil || !node.Sleep(ctx, drainPollInterval) {
+			if err := g.terminateBlocker(ctx, c, r, reasonSuccessor); err != nil || !poll.Sleep(ctx, drainPollInterval) {
 				return err
 			}
 			previous = r

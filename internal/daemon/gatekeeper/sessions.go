@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgdata"
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 	"pgha/internal/pg/postgres"
 )
 
@@ -62,7 +62,7 @@ func (g *Keeper) unblockPromotion(ctx context.Context) {
 			warned = true
 			g.n.Log.Warn("read-only sessions may delay the promotion", "err", err)
 		}
-		if !node.Sleep(ctx, unblockInterval) || !g.Gate.Status().Self {
+		if !poll.Sleep(ctx, unblockInterval) || !g.Gate.Status().Self {
 			return
 		}
 		if kind := g.host.Watcher.Latest().Kind; kind == postgres.Primary || kind == postgres.Gone {
@@ -76,7 +76,7 @@ func (g *Keeper) unblockPromotion(ctx context.Context) {
 func (g *Keeper) delayFreeingWAL(ctx context.Context) {
 	const maxSegments, delay = 1024, 3 * time.Second // 16 GB is the largest default of max_wal_size
 	files := pgdata.OpenNewestSegments(g.n.Config.Postgres.DataDir, maxSegments)
-	node.Sleep(ctx, delay)
+	poll.Sleep(ctx, delay)
 	for _, f := range files {
 		_ = f.Close() // opened for reading
 	}
@@ -103,7 +103,7 @@ func terminateSessions(ctx context.Context, c *pgx.Conn, query string, args ...a
 		if err != nil || found.RowsAffected() == 0 {
 			return err
 		}
-		if !node.Sleep(ctx, drainPollInterval) {
+		if !poll.Sleep(ctx, drainPollInterval) {
 			return fmt.Errorf("%d sessions did not terminate within %s", found.RowsAffected(), terminateTimeout)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 	"pgha/internal/pg/postgres"
 )
 
@@ -21,7 +21,7 @@ const (
 
 // pollSizes periodically reads the database sizes. A failed read discards the cached values.
 func (g *Keeper) pollSizes(ctx context.Context) {
-	for wait := sizesRetryDelay; node.Sleep(ctx, wait); {
+	for wait := sizesRetryDelay; poll.Sleep(ctx, wait); {
 		wait = sizesRetryDelay
 		if k := g.host.Watcher.Latest().Kind; k != postgres.Primary && k != postgres.Recovery {
 			g.sizes.Store(nil)

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
-	"pgha/internal/node"
 	"pgha/internal/pg/postgres"
 )
 
@@ -61,7 +61,7 @@ func (g *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
 		}
 		g.speedUpPolling()
 		g.Gate.Kick()
-		if node.Sleep(ctx, 20*time.Millisecond) {
+		if poll.Sleep(ctx, 20*time.Millisecond) {
 			continue
 		}
 		status := http.StatusServiceUnavailable

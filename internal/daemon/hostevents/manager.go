@@ -16,6 +16,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/azure"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -142,7 +143,7 @@ func (m *Manager) Poll(ctx context.Context) error {
 		})
 		if err != nil {
 			m.n.Log.Debug("cannot read Azure's Scheduled Events", "err", err)
-			node.Sleep(ctx, interval) // all programs on the VM share one rate limit
+			poll.Sleep(ctx, interval) // all programs on the VM share one rate limit
 			continue
 		}
 		lastSuccess, timeout = time.Now(), requestTimeout

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
@@ -53,7 +54,7 @@ func (m *Manager) drain(ctx context.Context, closeIdle func() (found int, err er
 		if found, err := closeIdle(); err != nil || found == 0 || time.Now().After(deadline) {
 			return err
 		}
-		if !node.Sleep(ctx, drainPollInterval) {
+		if !poll.Sleep(ctx, drainPollInterval) {
 			return ctx.Err()
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -153,7 +154,7 @@ func (m *Manager) put(ctx context.Context, list targetList, rev int64) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
-	for m.n.World().NotifyRev <= rev && node.Sleep(ctx, 50*time.Millisecond) {
+	for m.n.World().NotifyRev <= rev && poll.Sleep(ctx, 50*time.Millisecond) {
 	}
 	return nil
 }

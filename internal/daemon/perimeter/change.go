@@ -11,6 +11,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 	"pgha/internal/host/firewall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -295,7 +296,7 @@ func (f *Firewall) commitSettings(ctx context.Context, o *ops.Run, before, next 
 // waitUntilApplied waits until every reachable node enforces want.
 func (f *Firewall) waitUntilApplied(ctx context.Context, o *ops.Run, want config.Firewalls) error {
 	deadline := time.Now().Add(applyTimeout)
-	return ops.PollUntil(ctx, o, 200*time.Millisecond, "wait until the firewalls follow", func(ctx context.Context) (string, bool, error) {
+	return poll.Report(ctx, o, 200*time.Millisecond, "wait until the firewalls follow", func(ctx context.Context) (string, bool, error) {
 		var pending, done, unreachable []string
 		v, recent := f.clusterView(ctx), f.n.Peers.RecentReports()
 		for _, name := range v.Silent {

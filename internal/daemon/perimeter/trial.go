@@ -19,10 +19,10 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 	"pgha/internal/host/firewall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/node"
 	"pgha/supervisor"
 )
 
@@ -278,7 +278,7 @@ func RunGuard(ctx context.Context, p config.Paths, id string, log *slog.Logger) 
 			log.Error("the guard of the unconfirmed firewall change failed and will retry", "id", id, "err", err)
 		}
 		var done bool
-		if done, err = guardOnce(ctx, p, id, log); done || !node.Sleep(ctx, guardPollInterval) {
+		if done, err = guardOnce(ctx, p, id, log); done || !poll.Sleep(ctx, guardPollInterval) {
 			return
 		}
 	}

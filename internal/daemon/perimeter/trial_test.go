@@ -15,10 +15,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/host/firewall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/node"
 )
 
 func TestTrialOutcome(t *testing.T) {
@@ -140,7 +140,7 @@ func TestTrialGuard(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatalf("the guard has not told of the file that it cannot read: %q", output.String())
 		}
-		node.Sleep(t.Context(), 10*time.Millisecond)
+		poll.Sleep(t.Context(), 10*time.Millisecond)
 	}
 	RunGuard(t.Context(), p, "1", slog.New(slog.DiscardHandler)) // returns at once: already guarded
 	select {

@@ -19,6 +19,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
@@ -397,7 +398,7 @@ func (n *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg 
 			printed = blockers
 			o.Report("%s", printed)
 		}
-		if !node.Sleep(ctx, 300*time.Millisecond) {
+		if !poll.Sleep(ctx, 300*time.Millisecond) {
 			return unreachable, &unconfirmedError{reason: blockers}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
@@ -168,7 +169,7 @@ func (n *Manager) changeServerCert(ctx context.Context, _ *node.Node, o *ops.Run
 }
 
 func (n *Manager) awaitServerCert(ctx context.Context, o *ops.Run, nodes []cluster.Member, revision int64) error {
-	return ops.PollUntil(ctx, o, 500*time.Millisecond, "apply the server certificate", func(ctx context.Context) (string, bool, error) {
+	return poll.Report(ctx, o, 500*time.Millisecond, "apply the server certificate", func(ctx context.Context) (string, bool, error) {
 		for _, m := range nodes {
 			if applied, err := serverCertTask.RunOn(ctx, n.Node, m, node.None{}); err != nil || applied < revision {
 				return "for " + m.Name + " to apply the change", false, err

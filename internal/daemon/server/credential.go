@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 )
 
 // ForgedCredentialsError reports credentials in etcd that no data node created.
@@ -78,7 +78,7 @@ func (s *Server) getOrCreateCredential(
 	}
 	s.n.Wake()
 	for s.n.World().Credentials[kind].Hash != c.Hash { // it must work on this node once it is shown
-		if !node.Sleep(ctx, 20*time.Millisecond) {
+		if !poll.Sleep(ctx, 20*time.Millisecond) {
 			break // it is in etcd, so every node will apply it
 		}
 	}

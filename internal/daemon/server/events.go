@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/node"
 )
 
@@ -39,6 +40,6 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 		if rev, err = s.n.WatchEvents(ctx, rev, send); err != nil {
 			delay = time.Second
 		}
-		node.Sleep(ctx, delay)
+		poll.Sleep(ctx, delay)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
-	"pgha/internal/node"
 	"pgha/internal/pg/postgres"
 )
 

@@ -17,6 +17,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -223,7 +224,7 @@ func (ps *Manager) WaitGateClosed(ctx context.Context) {
 		if s := ps.host.Gate(); !s.Self || s.State == gate.Closed {
 			return
 		}
-		node.Sleep(ctx, 20*time.Millisecond)
+		poll.Sleep(ctx, 20*time.Millisecond)
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/base/procstat"
-	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/supervisor"
 )
@@ -79,7 +79,7 @@ func TestStopChildStopsLeftover(t *testing.T) {
 		t.Fatal(err)
 	}
 	for old.Status().PID == 0 {
-		if !node.Sleep(t.Context(), time.Millisecond) {
+		if !poll.Sleep(t.Context(), time.Millisecond) {
 			t.Fatal("it does not start")
 		}
 	}

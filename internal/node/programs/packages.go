@@ -19,9 +19,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/apt"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/procstat"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/supervisor"
 )
@@ -242,7 +242,7 @@ func (ps *Manager) restartPatroni(ctx context.Context, cause string) error {
 				return nil
 			}
 		}
-		if !node.Sleep(ctx, 100*time.Millisecond) {
+		if !poll.Sleep(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("wait for Patroni: %w; last: %w", context.Cause(ctx), err)
 		}
 	}

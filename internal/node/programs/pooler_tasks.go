@@ -13,6 +13,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -70,7 +71,7 @@ func (ps *Manager) installPoolerAsync(ctx context.Context) {
 		err := ps.runOnHost(ctx, hostInstallPooler)
 		ps.n.ProblemContext(ctx, api.CodePoolerInstall, err)
 		if err != nil {
-			node.Sleep(ctx, poolerInstallRetryDelay)
+			poll.Sleep(ctx, poolerInstallRetryDelay)
 		}
 		ps.n.Wake()
 	}()
@@ -150,7 +151,7 @@ func (ps *Manager) drainLocalPooler(ctx context.Context, _ node.None) (none node
 func (ps *Manager) resumePoolerAfterSwitchover(drainID int64, oldOwner string) {
 	ctx, cancel := context.WithTimeout(context.Background(), maxDrainDuration)
 	defer cancel()
-	for node.Sleep(ctx, 50*time.Millisecond) {
+	for poll.Sleep(ctx, 50*time.Millisecond) {
 		if st := ps.host.Gate(); st.Owner != oldOwner && st.State == gate.Open {
 			break
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/supervisor"
@@ -73,7 +74,7 @@ func TestSetAsideResetsFailedPatroni(t *testing.T) {
 		t.Fatal(err)
 	}
 	for ps.Patroni.Status().State != supervisor.Failed {
-		if !node.Sleep(t.Context(), time.Millisecond) {
+		if !poll.Sleep(t.Context(), time.Millisecond) {
 			t.Fatal("it does not end")
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
@@ -194,7 +195,7 @@ func (n *Monitor) awaitAnnouncement(ctx context.Context, silent []cluster.Member
 	ctx, cancel := context.WithTimeout(ctx, node.MarkExchangeInterval.Active()+node.PeerTimeout+node.SiteDelay)
 	defer cancel()
 	// A running PostgreSQL shows that only the daemon has restarted. Its write lease must not lapse.
-	for n.hasJoinedNewest() && n.host.Position() == 0 && node.Sleep(ctx, 100*time.Millisecond) {
+	for n.hasJoinedNewest() && n.host.Position() == 0 && poll.Sleep(ctx, 100*time.Millisecond) {
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 )
 
 const (
@@ -63,7 +63,7 @@ func (t *throttle) pause(ctx context.Context) error {
 	if t.urgent {
 		runtime.Gosched()
 	} else {
-		node.Sleep(ctx, max(minPause, pauseFactor*time.Since(t.resumed)))
+		poll.Sleep(ctx, max(minPause, pauseFactor*time.Since(t.resumed)))
 	}
 	t.resumed = time.Now()
 	return ctx.Err()

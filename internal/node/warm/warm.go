@@ -15,6 +15,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pagecache"
+	"pgha/internal/base/poll"
 	"pgha/internal/node"
 )
 
@@ -103,7 +104,7 @@ func (w *Warmer) Ratio() float64 { return float64(w.permille.Load()) / 1000 }
 // Run repeats rounds until ctx ends. A failure is only logged: it does not affect availability, and older primaries have no list.
 func (w *Warmer) Run(ctx context.Context) error {
 	failing := false
-	for wait := roundInterval; node.Sleep(ctx, wait); {
+	for wait := roundInterval; poll.Sleep(ctx, wait); {
 		start := time.Now()
 		err := w.runRound(ctx, false)
 		wait = max(0, roundInterval-time.Since(start))
@@ -159,7 +160,7 @@ func (w *Warmer) runRound(ctx context.Context, urgent bool) error {
 		replicas := time.Duration(len(w.n.DataNodes()) - 1) // each of them asks the primary
 		rest += restFactor * max(cpu, replicas*b.CPU)
 		if !urgent && (done || !last) { // a database that fits into one batch rests only after its reads
-			node.Sleep(ctx, min(maxRest, rest))
+			poll.Sleep(ctx, min(maxRest, rest))
 			rest = 0
 		}
 		if done {

@@ -16,6 +16,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -463,7 +464,7 @@ func awaitSettingsApplied(ctx context.Context, n *node.Node, o enablePreflight) 
 				return cluster.Errorf(cluster.CodeUnavailable, "%s did not apply the backup settings within %s: see pgha status there",
 					m.Name, primaryApplyTimeout)
 			}
-			if !node.Sleep(ctx, applyPollInterval) {
+			if !poll.Sleep(ctx, applyPollInterval) {
 				return context.Cause(ctx)
 			}
 		}
@@ -481,7 +482,7 @@ func awaitArchiveCommand(ctx context.Context, n *node.Node, m cluster.Member, ma
 		if err == nil && matches(a.Command) {
 			return nil
 		}
-		if !node.Sleep(ctx, applyPollInterval) {
+		if !poll.Sleep(ctx, applyPollInterval) {
 			return context.Cause(ctx)
 		}
 	}

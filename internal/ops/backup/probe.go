@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -131,7 +132,7 @@ func retryWhileLocked(ctx context.Context, backup func() error) error {
 	for start := time.Now(); ; {
 		err := backup()
 		var e *pgbackrest.Error
-		if !errors.As(err, &e) || e.Code != pgbackrest.CodeLocked || time.Since(start) >= timeout || !node.Sleep(ctx, interval) {
+		if !errors.As(err, &e) || e.Code != pgbackrest.CodeLocked || time.Since(start) >= timeout || !poll.Sleep(ctx, interval) {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -59,7 +59,7 @@ func (m *Manager) installInBackground(ctx context.Context) {
 		err := m.host.Install(ctx)
 		m.n.ProblemContext(ctx, api.CodeBackupInstall, err)
 		if err != nil {
-			node.Sleep(ctx, installRetryDelay)
+			poll.Sleep(ctx, installRetryDelay)
 		}
 		m.n.Wake()
 	}()

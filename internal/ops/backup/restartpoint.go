@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -24,7 +24,7 @@ func withRestartpoints(
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	wg.Go(func() {
-		for node.Sleep(ctx, restartpointInterval) {
+		for poll.Sleep(ctx, restartpointInterval) {
 			_ = request(ctx) // pgBackRest reports a replica that does not answer
 		}
 	})

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/base/procstat"
-	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 )

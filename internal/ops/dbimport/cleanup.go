@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 )
 
 // decideDelete reports whether an abort deletes the database. Clients may have written to one that is complete or opened.
@@ -112,7 +112,7 @@ func (j *job) releaseSource(ctx context.Context) error {
 		if len(active) == 0 {
 			break
 		}
-		node.Sleep(ctx, pollInterval)
+		poll.Sleep(ctx, pollInterval)
 	}
 	err := execute(ctx, j.src, "SELECT pg_drop_replication_slot(slot_name) "+j.fromSlots(), "DROP PUBLICATION IF EXISTS "+j.Name)
 	if err == nil {

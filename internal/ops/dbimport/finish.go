@@ -6,7 +6,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pgsession"
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 )
 
 func (j *job) findFinishable(ctx context.Context, database string) error {
@@ -47,7 +47,7 @@ func (j *job) cutOver(ctx context.Context, skipCounts bool, steps ...step) error
 		}
 		return refuseWrites(differences(before, now))
 	}
-	node.Sleep(ctx, j.quiet)
+	poll.Sleep(ctx, j.quiet)
 	if err := unchanged(ctx); err != nil {
 		return err
 	}

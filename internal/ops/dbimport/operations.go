@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -144,7 +145,7 @@ func (j *job) planAbort(ctx context.Context, req api.ImportEndRequest) (api.Plan
 func Monitor(ctx context.Context, n *node.Node, isPrimary func() bool) error {
 	const idle, raised = 5 * time.Minute, 10 * time.Second
 	for interval := idle; ; {
-		node.Sleep(ctx, interval)
+		poll.Sleep(ctx, interval)
 		if ctx.Err() != nil {
 			return nil
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/config"
-	"pgha/internal/node"
 	"pgha/internal/ops"
 )
 
@@ -66,7 +66,7 @@ func (j *job) catchUp(ctx context.Context) error {
 		return err
 	}
 	var failing, errorsBefore int
-	for reported := time.Now(); ; node.Sleep(ctx, pollInterval) {
+	for reported := time.Now(); ; poll.Sleep(ctx, pollInterval) {
 		i, err := j.progress(ctx)
 		if err != nil {
 			return err

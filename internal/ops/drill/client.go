@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
 )
@@ -81,7 +82,7 @@ func (c *client) run(ctx context.Context, config *pgx.ConnConfig, sql string, ti
 		c.mu.Lock()
 		c.lastErr = err
 		c.mu.Unlock()
-		if errors.Is(err, pgx.ErrNoRows) || !node.Sleep(ctx, queryInterval) {
+		if errors.Is(err, pgx.ErrNoRows) || !poll.Sleep(ctx, queryInterval) {
 			return
 		}
 	}
@@ -112,7 +113,7 @@ func (c *client) runSession(ctx context.Context, config *pgx.ConnConfig, sql str
 		c.mu.Lock()
 		c.answers = append(c.answers, a)
 		c.mu.Unlock()
-		if !node.Sleep(ctx, queryInterval) {
+		if !poll.Sleep(ctx, queryInterval) {
 			return ctx.Err()
 		}
 	}
@@ -140,7 +141,7 @@ func await(ctx context.Context, limit time.Duration, done func(context.Context) 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for !done(ctx) {
-		if !node.Sleep(ctx, pollInterval) {
+		if !poll.Sleep(ctx, pollInterval) {
 			return false
 		}
 	}

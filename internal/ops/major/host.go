@@ -16,6 +16,7 @@ import (
 	"pgha/internal/base/apt"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -308,7 +309,7 @@ func (u *Upgrader) waitForReplay(ctx context.Context) {
 	for {
 		var done bool
 		err := conn.QueryRow(ctx, "SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= pg_last_wal_receive_lsn() AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)").Scan(&done)
-		if err != nil || done || !node.Sleep(ctx, 20*time.Millisecond) {
+		if err != nil || done || !poll.Sleep(ctx, 20*time.Millisecond) {
 			return
 		}
 	}

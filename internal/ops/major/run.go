@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -383,7 +384,7 @@ func (u *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 func (u *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
 	wake := switchover.NewPatroniWaker(u.n)
 	served := false
-	return ops.PollUntil(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL",
+	return poll.Report(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL",
 		func(ctx context.Context) (string, bool, error) {
 			state, _, err := u.state.Fetch(ctx)
 			if err != nil {

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/ops/switchover"
 )
@@ -99,7 +99,7 @@ func (m *Manager) settledStatus(ctx context.Context) api.Status {
 	for start := time.Now(); ; m.n.Wake() {
 		s := m.n.Status(ctx)
 		if err != nil || s.Leader != "" || l.Serving() == "" || time.Since(start) > ops.QuorumTimeout ||
-			!node.Sleep(ctx, 100*time.Millisecond) {
+			!poll.Sleep(ctx, 100*time.Millisecond) {
 			return s
 		}
 	}
@@ -170,7 +170,7 @@ func (m *Manager) requestEviction(ctx context.Context, peers []cluster.Member, r
 			m.n.Log.Warn("this node's etcd member was removed, and no answer came")
 			return nil
 		}
-		if !node.Sleep(ctx, time.Second) {
+		if !poll.Sleep(ctx, time.Second) {
 			return &cluster.Error{Code: cluster.CodeUnavailable,
 				Message: "no other member removed this node: " + strings.Join(reasons, "; ")}
 		}

@@ -14,6 +14,7 @@ import (
 
 	"pgha/api"
 	"pgha/embedded"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/snapfile"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"

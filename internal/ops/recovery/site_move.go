@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -147,7 +148,7 @@ func (r *Recovery) beginSealedGeneration(ctx context.Context, run *ops.Run) erro
 // awaitMoveStep polls until pending returns "". Any other result continues the word "waiting".
 func awaitMoveStep(ctx context.Context, run *ops.Run, pending func(context.Context) string) error {
 	start := time.Now()
-	return ops.PollUntil(ctx, run, movePoll, "move the site", func(ctx context.Context) (string, bool, error) {
+	return poll.Report(ctx, run, movePoll, "move the site", func(ctx context.Context) (string, bool, error) {
 		text := pending(ctx)
 		if text != "" && time.Since(start) > moveStepTimeout {
 			return "", false, fmt.Errorf("gave up after %s of waiting %s: see pgha status", moveStepTimeout, text)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -199,7 +200,7 @@ func (r *Recovery) checkMove(ctx context.Context, req api.SiteMoveRequest) (move
 		if refusal == "" {
 			return o, nil
 		}
-		if !o.mayBeBusy() || time.Since(start) > busyTimeout || !node.Sleep(ctx, time.Second) {
+		if !o.mayBeBusy() || time.Since(start) > busyTimeout || !poll.Sleep(ctx, time.Second) {
 			return o, cluster.Errorf(cluster.CodeConflict, "%s", refusal)
 		}
 	}

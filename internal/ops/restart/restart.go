@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -376,7 +377,7 @@ func restartPrimary(ctx context.Context, n *node.Node, steps ops.Steps, name str
 	if err := requestRestart(ctx, n, steps, name, m); err != nil {
 		return err
 	}
-	return ops.PollUntil(ctx, steps, 200*time.Millisecond,
+	return poll.Report(ctx, steps, 200*time.Millisecond,
 		"wait until "+name+" accepts writes", func(ctx context.Context) (string, bool, error) {
 			if r, err := n.FetchReport(ctx, m); err == nil && switchover.AcceptsWrites(r) {
 				steps.Report("%s accepts writes again; the restart took %s", name, time.Since(start).Round(100*time.Millisecond))
@@ -405,7 +406,7 @@ func waitReplayed(ctx context.Context, n *node.Node, steps ops.Steps, replica, p
 	}
 	var targetLSN uint64
 	action := fmt.Sprintf("wait until %s has replayed the restart of %s", replica, primary)
-	return ops.PollUntil(ctx, steps, 200*time.Millisecond, action, func(ctx context.Context) (string, bool, error) {
+	return poll.Report(ctx, steps, 200*time.Millisecond, action, func(ctx context.Context) (string, bool, error) {
 		if targetLSN == 0 {
 			if st, err := n.PatroniStatus(ctx, source); err == nil {
 				targetLSN = st.Location
@@ -419,7 +420,7 @@ func waitReplayed(ctx context.Context, n *node.Node, steps ops.Steps, replica, p
 // WaitSuccessor waits until a replica can take over. A replica is briefly ineligible after its Patroni or PostgreSQL starts.
 func WaitSuccessor(ctx context.Context, n *node.Node, steps ops.Steps) error {
 	deadline := time.Now().Add(successorTimeout)
-	return ops.PollUntil(ctx, steps, time.Second, "wait until a replica can take over", func(ctx context.Context) (string, bool, error) {
+	return poll.Report(ctx, steps, time.Second, "wait until a replica can take over", func(ctx context.Context) (string, bool, error) {
 		o, l, err := switchover.Observe(ctx, n)
 		if err == nil {
 			_, err = switchover.Decide(o, "")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
@@ -67,7 +68,7 @@ func switchAndArchiveWAL(ctx context.Context, conn *pgx.Conn) error {
 		if err != nil {
 			return errors.Join(context.Cause(ctx), err)
 		}
-		if !archived && !node.Sleep(ctx, 100*time.Millisecond) {
+		if !archived && !poll.Sleep(ctx, 100*time.Millisecond) {
 			return context.Cause(ctx)
 		}
 	}

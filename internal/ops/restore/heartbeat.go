@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/api"
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 )
 
 const (

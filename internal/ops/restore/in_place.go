@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/health"
@@ -189,7 +190,7 @@ func (m *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev 
 		return 0, err
 	}
 	// A switchover may be in progress.
-	for start := time.Now(); req.leader == "" && time.Since(start) < failoverTimeout && ctx.Err() == nil; node.Sleep(ctx, time.Second) {
+	for start := time.Now(); req.leader == "" && time.Since(start) < failoverTimeout && ctx.Err() == nil; poll.Sleep(ctx, time.Second) {
 		l, err := n.Leadership(ctx)
 		if err != nil {
 			return 0, err
@@ -465,7 +466,7 @@ func (m *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o prefl
 // awaitStatusCleared waits until the status reflects the completed restore.
 func awaitStatusCleared(ctx context.Context, n *node.Node) {
 	start := time.Now()
-	for n.World().Restoring != nil && time.Since(start) < ops.QuorumTimeout && node.Sleep(ctx, 50*time.Millisecond) {
+	for n.World().Restoring != nil && time.Since(start) < ops.QuorumTimeout && poll.Sleep(ctx, 50*time.Millisecond) {
 		n.Wake()
 	}
 }
@@ -653,7 +654,7 @@ func (m *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRem
 	run.Report("rolling back: PostgreSQL restarts with its data unchanged")
 	n.Event(api.EventRecovery, "", run.Actor(), "%s was cancelled: PostgreSQL resumes with its data unchanged", op)
 	run.IfAborted("PostgreSQL restarts with its data unchanged: pgha status")
-	err = ops.PollUntil(ctx, run, time.Second, "wait for the primary", func(ctx context.Context) (string, bool, error) {
+	err = poll.Report(ctx, run, time.Second, "wait for the primary", func(ctx context.Context) (string, bool, error) {
 		l, err := n.Leadership(ctx)
 		return "", err == nil && l.Serving() != "", nil
 	})
@@ -666,7 +667,7 @@ func (m *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRem
 // awaitPrimary waits until the named node serves clients.
 func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) error {
 	wake, since := switchover.NewPatroniWaker(n), time.Now()
-	return ops.PollUntil(ctx, run, 200*time.Millisecond, "wait for PostgreSQL on "+name, func(ctx context.Context) (string, bool, error) {
+	return poll.Report(ctx, run, 200*time.Millisecond, "wait for PostgreSQL on "+name, func(ctx context.Context) (string, bool, error) {
 		if l, err := n.Leadership(ctx); err == nil && l.Serving() == name {
 			return "", true, nil
 		}

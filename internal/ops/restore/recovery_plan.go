@@ -6,8 +6,8 @@ import (
 	"errors"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
 )
 

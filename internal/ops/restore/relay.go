@@ -17,6 +17,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -107,7 +108,7 @@ func (r *relay) accept(listener net.Listener) {
 	for {
 		if client, err := listener.Accept(); err == nil {
 			go r.serve(client)
-		} else if !node.Sleep(r.daemonCtx, time.Second) {
+		} else if !poll.Sleep(r.daemonCtx, time.Second) {
 			return
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -139,7 +140,7 @@ func (m *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, 
 // removeTemporaryCopy retries briefly, because an interrupted load may still be using the copy.
 func removeTemporaryCopy(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member) {
 	ctx = context.WithoutCancel(ctx)
-	for start := time.Now(); ; node.Sleep(ctx, time.Second) {
+	for start := time.Now(); ; poll.Sleep(ctx, time.Second) {
 		_, err := DropSideTask.RunOn(ctx, n, m, node.None{})
 		if err == nil {
 			run.Report("%s: the temporary copy is removed", m.Name)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -176,7 +177,7 @@ func checkPatroniTags(w node.World, v patroni.ClusterView, m cluster.Member) (ap
 // waitInMaintenance waits until Patroni has applied a node's maintenance tags and no commit waits for the node.
 func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.NewPatroniWaker(n)
-	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" has applied the change",
+	return poll.Report(ctx, o, 100*time.Millisecond, "wait until "+name+" has applied the change",
 		func(ctx context.Context) (string, bool, error) {
 			m, l, err := readMember(ctx, n, name)
 			applied, running := checkPatroniTags(n.World(), l.View, m)
@@ -207,7 +208,7 @@ func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name strin
 // waitInService waits until a node has resumed its role after maintenance.
 func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.NewPatroniWaker(n)
-	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" is back in service",
+	return poll.Report(ctx, o, 100*time.Millisecond, "wait until "+name+" is back in service",
 		func(ctx context.Context) (string, bool, error) {
 			m, l, err := readMember(ctx, n, name)
 			applied, running := checkPatroniTags(n.World(), l.View, m)

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -189,7 +190,7 @@ func watchCopy(ctx context.Context, n *node.Node, steps ops.Steps, from copySour
 				"see pgha status",
 				l.Serving(), from.Leader, m.Name)
 		}
-		if !node.Sleep(ctx, 300*time.Millisecond) {
+		if !poll.Sleep(ctx, 300*time.Millisecond) {
 			return fmt.Errorf("wait for the copy on %s: %w", m.Name, context.Cause(ctx))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -122,7 +123,7 @@ func (m *Manager) awaitConfig(
 	ctx context.Context, o *ops.Run, p *plan, result *api.SettingsResult, rev int64,
 ) (rejection string, err error) {
 	deadline := time.Now().Add(applyTimeout)
-	err = ops.PollUntil(ctx, o, 300*time.Millisecond, "wait until the settings are applied",
+	err = poll.Report(ctx, o, 300*time.Millisecond, "wait until the settings are applied",
 		func(ctx context.Context) (string, bool, error) {
 			states := m.nodeStates(ctx)
 			missing, timedOut := m.describePendingNodes(states, p, result, rev), time.Now().After(deadline)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/host/floatip"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -132,7 +133,7 @@ func (m *Manager) tryFloating(ctx context.Context, o *ops.Run, p *plan) error {
 		if i < 0 || !a.IsValid() || slices.Contains(p.before.Floating, a) {
 			return nil
 		}
-		if primary = w.Members[i]; time.Since(start) > floatingTimeout || !node.Sleep(ctx, 300*time.Millisecond) {
+		if primary = w.Members[i]; time.Since(start) > floatingTimeout || !poll.Sleep(ctx, 300*time.Millisecond) {
 			faults := r.Conditions.With(api.CodeFloatingAddress).Lines()
 			return errors.New(strings.Join(append([]string{fmt.Sprintf("%s did not take %s", primary.Name, a)}, faults...), ": "))
 		}

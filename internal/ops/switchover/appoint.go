@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -51,7 +52,7 @@ func AppointAndExecute(ctx context.Context, n *node.Node, steps ops.Steps, targe
 // awaitEligible waits until target can take over or is the primary, and returns the primary.
 func awaitEligible(ctx context.Context, n *node.Node, steps ops.Steps, target string) (leader string, err error) {
 	start, wake := time.Now(), NewPatroniWaker(n)
-	err = ops.PollUntil(ctx, steps, 4*pollInterval, "wait until "+target+" is in sync", func(ctx context.Context) (string, bool, error) {
+	err = poll.Report(ctx, steps, 4*pollInterval, "wait until "+target+" is in sync", func(ctx context.Context) (string, bool, error) {
 		o, _, err := observe(ctx, n)
 		_, refusal := Decide(o, target)
 		if leader = o.Leader; err == nil && (refusal == nil || leader == target) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -218,7 +219,7 @@ func observeUntil(ctx context.Context, n *node.Node, accept func(Observation) bo
 	for start := time.Now(); ; {
 		o, l, err = observe(ctx, n)
 		retry := err == nil && !accept(o) || err != nil && l.Serving() != "" // the primary's Patroni did not respond
-		if !retry || time.Since(start) > busyMemberTimeout || !node.Sleep(ctx, time.Second) {
+		if !retry || time.Since(start) > busyMemberTimeout || !poll.Sleep(ctx, time.Second) {
 			return o, l, err
 		}
 	}
@@ -342,7 +343,7 @@ func (t *tracker) waitGateOpen(ctx context.Context, to string) error {
 		} else if ctx.Err() == nil {
 			last = err.Error() // an etcd election may be in progress
 		}
-		if !node.Sleep(ctx, pollInterval) {
+		if !poll.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("switch over to %s: %w; last seen: %s", to, context.Cause(ctx), last)
 		}
 	}

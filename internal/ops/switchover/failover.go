@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -143,7 +144,7 @@ func observeFailover(ctx context.Context, n *node.Node, l node.Leadership, servi
 	}
 	for start := time.Now(); ; {
 		o.members = n.Status(ctx).Members
-		if !hasUnreachableLiveNode(o.members, l) || time.Since(start) > busyMemberTimeout || !node.Sleep(ctx, time.Second) {
+		if !hasUnreachableLiveNode(o.members, l) || time.Since(start) > busyMemberTimeout || !poll.Sleep(ctx, time.Second) {
 			return o
 		}
 	}
@@ -242,7 +243,7 @@ func waitFenced(ctx context.Context, n *node.Node, steps ops.Steps) (l node.Lead
 		if !reported {
 			steps.Report("waiting until the write lease of %s has expired (%s)", l.Record.Owner, fenceDelay.Round(100*time.Millisecond))
 		}
-		if !node.Sleep(ctx, 2*pollInterval) {
+		if !poll.Sleep(ctx, 2*pollInterval) {
 			return l, "", context.Cause(ctx)
 		}
 		current, err := n.Leadership(ctx)

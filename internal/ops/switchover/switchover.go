@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -88,7 +89,7 @@ func pause(ctx context.Context, n *node.Node, o *ops.Run, req api.PauseRequest) 
 				o.Report("waiting for %s to apply the change", waitingFor)
 			}
 		}
-		if !node.Sleep(ctx, 2*pollInterval) {
+		if !poll.Sleep(ctx, 2*pollInterval) {
 			return nil, fmt.Errorf("wait for %s to apply the change: %w", waitingFor, context.Cause(ctx))
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 )
 
 const installedCheckInterval = 5 * time.Second

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
 	"pgha/internal/pg/postgres"
@@ -148,7 +148,7 @@ func (m *Manager) RunTrial(ctx context.Context) error {
 			last = reason
 			m.Log.Info("this version is on trial", "version", api.Version, "waiting_for", reason)
 		}
-		if !node.Sleep(ctx, trialPollInterval) {
+		if !poll.Sleep(ctx, trialPollInterval) {
 			return nil
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
@@ -215,7 +216,7 @@ func (m *Manager) awaitReady(ctx context.Context, o *ops.Run, limit time.Duratio
 		switch {
 		case reason == "":
 			return nil
-		case node.Sleep(waitCtx, time.Second):
+		case poll.Sleep(waitCtx, time.Second):
 		case ctx.Err() != nil:
 			return fmt.Errorf("wait for the cluster to be healthy: %s", reason)
 		default:
@@ -376,7 +377,7 @@ func (m *Manager) watchTrial(ctx context.Context, member cluster.Member, t *api.
 			last = fmt.Errorf("it runs %s, on trial", r.Version)
 		}
 		switch {
-		case node.Sleep(waitCtx, trialPollInterval):
+		case poll.Sleep(waitCtx, trialPollInterval):
 		case ctx.Err() != nil:
 			return api.Report{}, fmt.Errorf("wait for %s with %s: %w", member.Name, t.Version, last)
 		default:

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/node"
+	"pgha/internal/base/poll"
 )
 
 const (
