@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/pgsession"
+	"pgha/internal/pg/maintain"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
@@ -13,10 +15,10 @@ import (
 // RepairSequences repairs the unlogged sequences that a recovery has broken, each time this node becomes the primary.
 func (d *Manager) RepairSequences(ctx context.Context) error {
 	const problemKey = api.CodeUnloggedSequences
-	server := postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser}
+	server := pgsession.Local{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser}
 	var (
 		started uint64                   // identifies the postmaster, which is promoted at most once
-		pending *postgres.SequenceRepair // nil when all databases are checked
+		pending *maintain.SequenceRepair // nil when all databases are checked
 		retry   time.Time
 		backoff time.Duration
 	)
@@ -29,7 +31,7 @@ func (d *Manager) RepairSequences(ctx context.Context) error {
 			return
 		}
 		if p.Started != started {
-			started, pending, retry, backoff = p.Started, postgres.NewSequenceRepair(server), time.Time{}, 100*time.Millisecond
+			started, pending, retry, backoff = p.Started, maintain.NewSequenceRepair(server), time.Time{}, 100*time.Millisecond
 		}
 		if pending == nil || time.Now().Before(retry) {
 			return
@@ -41,7 +43,7 @@ func (d *Manager) RepairSequences(ctx context.Context) error {
 		retry, backoff = time.Now().Add(backoff), min(2*backoff, time.Minute)
 		if err == nil {
 			pending = nil
-		} else if !errors.Is(err, postgres.ErrSequenceBroken) {
+		} else if !errors.Is(err, maintain.ErrSequenceBroken) {
 			d.n.Log.Debug("cannot check unlogged sequences", "err", err) // MonitorDependencies reports databases that do not open
 			err = nil
 		}

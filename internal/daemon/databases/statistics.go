@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/pgsession"
+	"pgha/internal/pg/maintain"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
@@ -42,13 +44,13 @@ func (s *statisticsSchedule) due(p postgres.Probe) bool {
 
 // RefreshStatistics rebuilds the row counts that autovacuum needs, each time this node becomes the primary.
 func (d *Manager) RefreshStatistics(ctx context.Context) error {
-	server := postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser}
+	server := pgsession.Local{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser}
 	var s statisticsSchedule
 	d.host.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if !s.due(p) || !d.host.OwnsGate() || d.n.World().Major != nil { // a major upgrade analyzes all tables itself
 			return
 		}
-		analyzed, err := postgres.AnalyzeAfterPromotion(ctx, server)
+		analyzed, err := maintain.AnalyzeAfterPromotion(ctx, server)
 		s.since, s.attempts, s.done = d.host.Watcher.Latest().At, s.attempts+1, err == nil
 		if analyzed > 0 {
 			d.n.Log.Info("analyzed tables after the promotion", "count", analyzed)

@@ -14,7 +14,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
-	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/maintain"
 )
 
 // Just before a planned stop of PostgreSQL, the primary holds new connections in its kernel, which covers every HAProxy, and
@@ -104,7 +104,7 @@ const drainQuery = `SELECT pid, backend_type = 'client backend', COALESCE(host(c
 	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(state_change, backend_start))::float8, COALESCE(query, '') = '',
 	COALESCE(xact_start, backend_start)
 	FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND client_port IS NOT NULL
-	AND (client_addr IS NOT NULL OR application_name <> '` + postgres.AnalyzeSession + `')`
+	AND (client_addr IS NOT NULL OR application_name <> '` + maintain.AnalyzeSession + `')`
 
 // listSessions lists the client sessions of the local PostgreSQL.
 func (g *Keeper) listSessions(ctx context.Context, c *pgx.Conn) ([]drainSession, error) {

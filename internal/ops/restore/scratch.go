@@ -122,7 +122,7 @@ func (w Workspace) restoreScratch(ctx context.Context, plan recoveryPlan, readOn
 		return out, errors.Join(err, w.Clear(context.WithoutCancel(ctx)))
 	}
 	// pg_dump fails on a broken unlogged sequence. If the repair fails, the other restored data is still useful.
-	_, _ = postgres.NewSequenceRepair(postgres.ReaderConfig{SocketDir: w.SocketDir(), Port: scratchPort, User: "postgres"}).Run(ctx)
+	_, _ = maintain.NewSequenceRepair(pgsession.Local{SocketDir: w.SocketDir(), Port: scratchPort, User: "postgres"}).Run(ctx)
 	return out, nil
 }
 

@@ -96,7 +96,7 @@ func (u *UnloggedTables) add(database string, more UnloggedTables) {
 // DependencyScanner checks whether the host satisfies the dependencies of its databases, on a primary or a replica. Each pass
 // briefly scans a few databases without loading their libraries. It is not safe for concurrent use.
 type DependencyScanner struct {
-	target endpoint
+	target pgsession.Local
 	cache  map[uint32]*databaseScan
 }
 
@@ -128,14 +128,15 @@ type database struct {
 
 // NewDependencyScanner returns a DependencyScanner. It does not connect yet.
 func NewDependencyScanner(cfg ReaderConfig) *DependencyScanner {
-	return &DependencyScanner{target: endpoint{cfg.SocketDir, cfg.Port, cfg.User, databaseScanTimeout}, cache: map[uint32]*databaseScan{}}
+	target := pgsession.Local{SocketDir: cfg.SocketDir, Port: cfg.Port, User: cfg.User, Timeout: databaseScanTimeout}
+	return &DependencyScanner{target: target, cache: map[uint32]*databaseScan{}}
 }
 
 // Scan runs one pass and reports on all databases scanned so far.
 func (s *DependencyScanner) Scan(ctx context.Context) (DependencyReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, maxRescansPerPass*databaseScanTimeout)
 	defer cancel()
-	conn, err := s.open(ctx, "postgres", map[string]string{})
+	conn, err := s.target.Open(ctx, "postgres", map[string]string{})
 	if err != nil {
 		return DependencyReport{}, err
 	}
@@ -165,24 +166,6 @@ func (s *DependencyScanner) Scan(ctx context.Context) (DependencyReport, error) 
 		out.Dependencies = append(out.Dependencies, *n)
 	}
 	return out, nil
-}
-
-// open connects to a database with the given parameters. It disables preloading, because a missing library would prevent the
-// session from starting.
-func (s *DependencyScanner) open(ctx context.Context, name string, options map[string]string) (*pgx.Conn, error) {
-	c, err := pgx.ParseConfig("sslmode=disable")
-	if err != nil {
-		return nil, fmt.Errorf("prepare connection: %w", err)
-	}
-	c.Host, c.Port, c.User, c.Database, c.Password = s.target.dir, s.target.port, s.target.user, name, ""
-	c.TLSConfig, c.Fallbacks, c.ValidateConnect, c.AfterConnect = nil, nil, nil, nil
-	c.ConnectTimeout = s.target.timeout
-	c.RuntimeParams = map[string]string{
-		"application_name": appName, "session_preload_libraries": "", "local_preload_libraries": "",
-		"statement_timeout": strconv.FormatInt(s.target.timeout.Milliseconds(), 10), "lock_timeout": "500",
-	}
-	maps.Copy(c.RuntimeParams, options)
-	return pgx.ConnectConfig(ctx, pgsession.Apply(c))
 }
 
 // dueDatabases returns the databases to scan in this pass: all new databases, then some of the least recently scanned.
@@ -276,7 +259,7 @@ func isPersistentError(code string) bool {
 func (s *DependencyScanner) scanDatabase(ctx context.Context, name string, options map[string]string) (*databaseScan, error) {
 	ctx, cancel := context.WithTimeout(ctx, databaseScanTimeout)
 	defer cancel()
-	conn, err := s.open(ctx, name, options)
+	conn, err := s.target.Open(ctx, name, options)
 	if err != nil {
 		return nil, err
 	}

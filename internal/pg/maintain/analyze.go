@@ -1,4 +1,4 @@
-package postgres
+package maintain
 
 import (
 	"context"
@@ -50,7 +50,7 @@ WHERE a.pid = $1 AND a.application_name = current_setting('application_name') AN
 
 // analysis is one pass over the databases of a promoted server.
 type analysis struct {
-	server   DependencyScanner
+	server   pgsession.Local
 	monitor  *pgx.Conn
 	promoted time.Time
 	analyzed int
@@ -59,10 +59,11 @@ type analysis struct {
 // AnalyzeAfterPromotion analyzes the tables that were not analyzed since the server's promotion, and returns their number.
 // PostgreSQL does not replicate the counts of dead rows that start autovacuum; ANALYZE estimates them again.
 //
-// The server's own statistics record the progress, so another call continues after an error. cfg.User must be a superuser.
-func AnalyzeAfterPromotion(ctx context.Context, cfg ReaderConfig) (analyzed int, err error) {
-	a := analysis{server: DependencyScanner{target: endpoint{cfg.SocketDir, cfg.Port, cfg.User, time.Minute}}}
-	if a.monitor, err = a.server.open(ctx, "postgres", map[string]string{"application_name": AnalyzeSession}); err != nil {
+// The server's own statistics record the progress, so another call continues after an error. server.User must be a superuser.
+func AnalyzeAfterPromotion(ctx context.Context, server pgsession.Local) (analyzed int, err error) {
+	server.Timeout = time.Minute
+	a := analysis{server: server}
+	if a.monitor, err = a.server.Open(ctx, "postgres", map[string]string{"application_name": AnalyzeSession}); err != nil {
 		return 0, err
 	}
 	defer func() { _ = a.monitor.Close(ctx) }()
@@ -122,7 +123,7 @@ func (a *analysis) withYieldingSession(ctx context.Context, database string, wor
 	if err := a.monitor.Ping(ctx); err != nil { // the server may be a replica by now
 		return err
 	}
-	conn, err := a.server.open(ctx, database, map[string]string{
+	conn, err := a.server.Open(ctx, database, map[string]string{
 		"vacuum_cost_delay": "20ms", "vacuum_cost_limit": "200", "maintenance_io_concurrency": "0",
 		"statement_timeout": "30min", "synchronous_commit": "local", "application_name": AnalyzeSession,
 		"lock_timeout":                     "50ms",  // a wait of deadlock_timeout would cancel autovacuum

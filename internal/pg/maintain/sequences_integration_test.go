@@ -1,29 +1,31 @@
 //go:build integration || full
 
-package postgres
+package maintain
 
-import "testing"
+import (
+	"testing"
+
+	"pgha/tests/wait"
+)
 
 func TestUnloggedSequencesWorkAfterPromotion(t *testing.T) {
 	t.Parallel()
 	primary := newServer(t, "max_prepared_transactions = 1", "bgwriter_lru_maxpages = 0")
-	primary.ctl(t, "start")
-	primary.exec(t, "CREATE UNLOGGED SEQUENCE working")
-	s := primary.standby(t, "n2")
-	s.ctl(t, "start")
-	primary.exec(t, `CREATE SCHEMA "a'""\b"; CREATE UNLOGGED SEQUENCE "a'""\b".down INCREMENT -2 START -7;
+	primary.SQL(t, "postgres", "CREATE UNLOGGED SEQUENCE working")
+	s := primary.standby(t)
+	primary.SQL(t, "postgres", `CREATE SCHEMA "a'""\b"; CREATE UNLOGGED SEQUENCE "a'""\b".down INCREMENT -2 START -7;
 		CREATE UNLOGGED TABLE cache (id serial, other int GENERATED ALWAYS AS IDENTITY (START 100));
 		CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END';
 		CREATE EVENT TRIGGER no_ddl ON ddl_command_start EXECUTE FUNCTION refuse()`)
-	primary.exec(t, "BEGIN; INSERT INTO cache DEFAULT VALUES; PREPARE TRANSACTION 'holds locks'")
-	primary.exec(t, "CREATE ROLE replayed")
-	conn, _ := s.session(t)
+	primary.SQL(t, "postgres", "BEGIN; INSERT INTO cache DEFAULT VALUES; PREPARE TRANSACTION 'holds locks'")
+	primary.SQL(t, "postgres", "CREATE ROLE replayed")
+	conn := s.session(t)
 	number := func(sql string) (n int) {
 		t.Helper()
 		must(t, conn.QueryRow(t.Context(), sql).Scan(&n))
 		return n
 	}
-	waitFor(t, "replay", func() bool { return number("SELECT count(*) FROM pg_roles WHERE rolname = 'replayed'") == 1 })
+	wait.Until(t, "replay", func() bool { return number("SELECT count(*) FROM pg_roles WHERE rolname = 'replayed'") == 1 })
 	s.ctl(t, "promote")
 	number("SELECT setval('working', 41)")
 	// This caches the broken page. It succeeds on a PostgreSQL without the bug.
@@ -31,7 +33,7 @@ func TestUnloggedSequencesWorkAfterPromotion(t *testing.T) {
 	t.Logf("before the repair: %v", err)
 
 	for round := range 2 {
-		_, err := NewSequenceRepair(ReaderConfig{SocketDir: s.dir, Port: testPort, User: "postgres"}).Run(t.Context())
+		_, err := NewSequenceRepair(s.local()).Run(t.Context())
 		must(t, err)
 		for sql, want := range map[string]int{
 			"SELECT nextval('working')":                             42 + round,
@@ -45,5 +47,5 @@ func TestUnloggedSequencesWorkAfterPromotion(t *testing.T) {
 		}
 	}
 	s.ctl(t, "restart", "-m", "immediate")
-	s.exec(t, "INSERT INTO cache DEFAULT VALUES")
+	s.SQL(t, "postgres", "INSERT INTO cache DEFAULT VALUES")
 }

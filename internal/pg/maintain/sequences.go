@@ -1,4 +1,4 @@
-package postgres
+package maintain
 
 import (
 	"context"
@@ -11,6 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"pgha/internal/base/pgsession"
 )
 
 const sequenceTimeout = 30 * time.Second
@@ -24,19 +26,20 @@ var ErrSequenceBroken = errors.New("nextval fails until the sequence is repaired
 // At the end of recovery it copies the fork's file to the main fork (ResetUnloggedRelations). Without a restartpoint
 // in between, the copy is a page of zeros, and every command that reads the sequence fails, including ALTER SEQUENCE.
 type SequenceRepair struct {
-	server  DependencyScanner
+	server  pgsession.Local
 	checked map[string]bool // by database
 }
 
-// NewSequenceRepair returns a SequenceRepair for a server that has left recovery. cfg.User must be a superuser.
-func NewSequenceRepair(cfg ReaderConfig) *SequenceRepair {
-	return &SequenceRepair{DependencyScanner{target: endpoint{cfg.SocketDir, cfg.Port, cfg.User, sequenceTimeout}}, map[string]bool{}}
+// NewSequenceRepair returns a SequenceRepair for a server that has left recovery. server.User must be a superuser.
+func NewSequenceRepair(server pgsession.Local) *SequenceRepair {
+	server.Timeout = sequenceTimeout
+	return &SequenceRepair{server, map[string]bool{}}
 }
 
 // Run restarts each broken sequence at its START value, and returns their names. It never changes a working sequence.
 // After an error, the next call visits only the databases that failed.
 func (r *SequenceRepair) Run(ctx context.Context) (repaired []string, err error) {
-	conn, err := r.server.open(ctx, "postgres", nil)
+	conn, err := r.server.Open(ctx, "postgres", nil)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +75,7 @@ type unloggedSequence struct {
 }
 
 func (r *SequenceRepair) repairDatabase(ctx context.Context, database string, options map[string]string) (repaired []string, err error) {
-	conn, err := r.server.open(ctx, database, options)
+	conn, err := r.server.Open(ctx, database, options)
 	if err != nil {
 		return nil, err
 	}

@@ -1,37 +1,35 @@
 //go:build integration || full
 
-package postgres
+package maintain
 
 import (
 	"context"
-	"strconv"
 	"testing"
+
+	"pgha/tests/wait"
 )
 
 // analyzeFixture returns a server whose autovacuum is on but analyzes no table.
-func analyzeFixture(t *testing.T) *server {
+func analyzeFixture(t *testing.T) server {
 	t.Helper()
-	s := newServer(t, "autovacuum_naptime = 1d", "autovacuum_analyze_threshold = 2000000000")
-	s.ctl(t, "start")
-	return s
+	return newServer(t, "autovacuum_naptime = 1d", "autovacuum_analyze_threshold = 2000000000")
 }
 
-func (s *server) promotedCopy(t *testing.T) *server {
+func (s server) promotedCopy(t *testing.T) server {
 	t.Helper()
-	promoted := s.standby(t, "n2")
-	promoted.ctl(t, "start")
+	promoted := s.standby(t)
 	promoted.ctl(t, "promote")
 	return promoted
 }
 
-func (s *server) analyze(ctx context.Context) (int, error) {
-	return AnalyzeAfterPromotion(ctx, ReaderConfig{SocketDir: s.dir, Port: testPort, User: "postgres"})
+func (s server) analyze(ctx context.Context) (int, error) {
+	return AnalyzeAfterPromotion(ctx, s.local())
 }
 
 func TestAnalyzeAfterPromotionCountsDeadRows(t *testing.T) {
 	t.Parallel()
 	s := analyzeFixture(t)
-	s.exec(t, `CREATE TABLE locked AS SELECT generate_series(1, 5000) n; CREATE TABLE small AS SELECT 1;
+	s.SQL(t, "postgres", `CREATE TABLE locked AS SELECT generate_series(1, 5000) n; CREATE TABLE small AS SELECT 1;
 		CREATE TABLE manual WITH (autovacuum_enabled = off) AS TABLE locked;
 		CREATE TABLE "a'""b" AS TABLE locked; DELETE FROM "a'""b" WHERE n <= 700`)
 	expect := func(state string, want int, fails bool) {
@@ -42,12 +40,10 @@ func TestAnalyzeAfterPromotionCountsDeadRows(t *testing.T) {
 	}
 	expect("never promoted", 0, false)
 	s = s.promotedCopy(t)
-	s.set(t, "autovacuum = off")
-	s.ctl(t, "restart")
+	s.ctl(t, "restart", "-o", "-k "+s.Dir+" -c listen_addresses= -c autovacuum=off")
 	expect("autovacuum off", 0, false)
-	s.set(t, "autovacuum = on")
-	s.ctl(t, "restart")
-	conn, _ := s.session(t)
+	s.ctl(t, "restart", "-o", "-k "+s.Dir+" -c listen_addresses= -c autovacuum=on")
+	conn := s.session(t)
 	must(t, conn.PgConn().Exec(t.Context(), "BEGIN; LOCK locked").Close())
 	expect("one table locked", 1, true)
 	must(t, conn.PgConn().Exec(t.Context(), "COMMIT").Close())
@@ -65,15 +61,15 @@ func TestAnalyzeAfterPromotionYields(t *testing.T) {
 	s := analyzeFixture(t)
 	psql := func(database, sql string) {
 		t.Helper()
-		s.run(t, "psql", "-X", "-h", s.dir, "-p", strconv.Itoa(testPort), "-d", database, "-c", "SET statement_timeout = '1min'", "-c", sql)
+		s.SQL(t, database, "SET statement_timeout = '1min'", sql)
 	}
-	s.exec(t, "CREATE DATABASE app")
+	s.SQL(t, "postgres", "CREATE DATABASE app")
 	// ANALYZE evaluates the expression, and so never ends.
 	psql("app", `CREATE TABLE t AS SELECT generate_series(1, 5000) n; CREATE TABLE other (n int);
 		CREATE FUNCTION slow(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(3600); RETURN 1; END';
 		CREATE STATISTICS slow ON (slow(n)) FROM t`)
 	s = s.promotedCopy(t)
-	conn, _ := s.session(t)
+	conn := s.session(t)
 	for _, c := range []struct{ database, sql string }{
 		{"app", "ALTER TABLE t ADD m int"},
 		{"app", "CREATE INDEX CONCURRENTLY ON other (n)"},
@@ -85,7 +81,7 @@ func TestAnalyzeAfterPromotionYields(t *testing.T) {
 			_, err := s.analyze(t.Context())
 			result <- err
 		}()
-		waitFor(t, "ANALYZE to start", func() (running bool) {
+		wait.Until(t, "ANALYZE to start", func() (running bool) {
 			must(t, conn.QueryRow(t.Context(), "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'PgSleep'").Scan(&running))
 			return running
 		})

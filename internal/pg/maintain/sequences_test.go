@@ -1,4 +1,4 @@
-package postgres
+package maintain
 
 import (
 	"context"
