@@ -20,6 +20,7 @@ import (
 
 	"pgha/api"
 	"pgha/embedded"
+	"pgha/internal/base/poll"
 	"pgha/internal/daemon/etcd"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"

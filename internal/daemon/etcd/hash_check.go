@@ -110,7 +110,7 @@ func (l *Local) saveHashCheckResult() {
 // runHashCheck compares the local etcd member with the others until ctx ends.
 func (l *Local) runHashCheck(ctx context.Context) error {
 	var start time.Time // of the first comparison
-	for delay := hashCheckStartupInterval; node.Sleep(ctx, delay); {
+	for delay := hashCheckStartupInterval; poll.Sleep(ctx, delay); {
 		srv := l.Server()
 		ready := false
 		if srv != nil {

@@ -197,7 +197,7 @@ func (l *Local) waitEtcdReady(ctx context.Context, srv *embedded.Server) error {
 			return err
 		}
 		l.Problem(api.CodeEtcd, err)
-		if !node.Sleep(ctx, time.Second) {
+		if !poll.Sleep(ctx, time.Second) {
 			return nil
 		}
 	}

@@ -140,7 +140,7 @@ func (l *Local) restartEtcd(ctx context.Context, srv *embedded.Server, lease cli
 	if err := l.WhileStopped(ctx, func(context.Context) error { return nil }); err != nil {
 		return err
 	}
-	for node.Sleep(ctx, 20*time.Millisecond) {
+	for poll.Sleep(ctx, 20*time.Millisecond) {
 		next := l.Server()
 		if next == nil || next == srv {
 			continue

@@ -63,7 +63,7 @@ func (t *Telemetry) sampleLoop(ctx context.Context) error {
 		}
 		s.usage = t.sampleUsage(last)
 		t.history.add(s)
-		if !node.Sleep(ctx, sampleInterval) {
+		if !poll.Sleep(ctx, sampleInterval) {
 			return nil
 		}
 	}

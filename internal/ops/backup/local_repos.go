@@ -362,7 +362,7 @@ func (m *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error
 		err := errors.New("the node does not answer")
 		for start := time.Now(); d.self || d.silentFor < 2*pollInterval; {
 			err = m.prepareLocalRepo(ctx, v, name)
-			if err == nil || d.self || time.Since(start) > prepareTimeout || !node.Sleep(ctx, time.Second) {
+			if err == nil || d.self || time.Since(start) > prepareTimeout || !poll.Sleep(ctx, time.Second) {
 				break
 			}
 		}

@@ -41,7 +41,7 @@ func (m *Manager) UnblockShutdown() {
 	}
 	go func() { // the last segment is written during the shutdown
 		start, firstSeen := time.Now(), map[int]time.Time{}
-		for time.Since(start) < archiveBlockTTL && !m.isRunningReplica() && node.Sleep(context.Background(), pushPollInterval) {
+		for time.Since(start) < archiveBlockTTL && !m.isRunningReplica() && poll.Sleep(context.Background(), pushPollInterval) {
 			m.killSlowPushes(firstSeen, time.Now(), timeout)
 		}
 	}()

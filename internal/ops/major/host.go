@@ -249,7 +249,7 @@ func (u *Upgrader) waitPrepared(ctx context.Context, _ node.None) (none node.Non
 			return none, cluster.Errorf(cluster.CodeConflict, "no upgrade is starting")
 		}
 		u.n.Wake()
-		if !node.Sleep(ctx, 100*time.Millisecond) {
+		if !poll.Sleep(ctx, 100*time.Millisecond) {
 			return none, fmt.Errorf("%s has not prepared for the upgrade: %w", u.n.Config.Name, context.Cause(ctx))
 		}
 	}

@@ -370,7 +370,7 @@ func (u *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 		return err
 	}
 	run.Report("rolling back: PostgreSQL %d resumes with its data unchanged", state.From)
-	err = ops.PollUntil(ctx, run, outagePollInterval, "wait for the primary", func(ctx context.Context) (string, bool, error) {
+	err = poll.Report(ctx, run, outagePollInterval, "wait for the primary", func(ctx context.Context) (string, bool, error) {
 		l, err := u.n.Leadership(ctx)
 		return "", err == nil && l.Serving() != "", nil
 	})

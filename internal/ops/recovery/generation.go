@@ -146,7 +146,7 @@ func mergeFormer(self string, lists ...[]cluster.Member) []cluster.Member {
 func (r *Recovery) awaitEtcd(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	for r.host.Etcd() == nil && r.EtcdState() == node.EtcdStarting && node.Sleep(ctx, 100*time.Millisecond) {
+	for r.host.Etcd() == nil && r.EtcdState() == node.EtcdStarting && poll.Sleep(ctx, 100*time.Millisecond) {
 	}
 }
 
@@ -155,7 +155,7 @@ func (r *Recovery) awaitPrimary(ctx context.Context, run *ops.Run) error {
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
 	run.Report("waiting until PostgreSQL here is the primary")
-	for restarted := false; node.Sleep(ctx, 100*time.Millisecond); {
+	for restarted := false; poll.Sleep(ctx, 100*time.Millisecond); {
 		l, err := r.Leadership(ctx) // the gate's status may still show the old etcd's record
 		if err != nil {
 			continue

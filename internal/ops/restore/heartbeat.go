@@ -38,14 +38,14 @@ var missingTableCodes = []string{"3F000", "42P01"}
 
 // RunHeartbeat writes a heartbeat row on the primary once a minute while backups are on.
 func (m *Manager) RunHeartbeat(ctx context.Context) error {
-	for node.Sleep(ctx, heartbeatInterval) {
+	for poll.Sleep(ctx, heartbeatInterval) {
 		shouldWrite := func() bool { return m.host.Engine() != nil && m.host.OwnsGate() }
 		var err error
 		if shouldWrite() {
 			err = m.writeLocalHeartbeat(ctx)
 		}
 		// A switchover may be in progress.
-		if err != nil && node.Sleep(ctx, 2*heartbeatTimeout) {
+		if err != nil && poll.Sleep(ctx, 2*heartbeatTimeout) {
 			err = nil
 			if shouldWrite() {
 				err = m.writeLocalHeartbeat(ctx)

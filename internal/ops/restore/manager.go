@@ -110,7 +110,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	for {
 		err := clear(ctx)
 		m.n.ProblemContext(ctx, api.CodeScratchServers, err)
-		if err == nil || !node.Sleep(ctx, cleanupRetryDelay) {
+		if err == nil || !poll.Sleep(ctx, cleanupRetryDelay) {
 			break
 		}
 	}

@@ -85,7 +85,7 @@ func (m *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, 
 			return plan, err
 		}
 		present, queued := m.primaryHasWAL(ctx, gap.first)
-		if present && time.Since(start) < pendingWALTimeout && node.Sleep(ctx, 2*time.Second) {
+		if present && time.Since(start) < pendingWALTimeout && poll.Sleep(ctx, 2*time.Second) {
 			continue
 		}
 		if queued {

@@ -16,7 +16,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgsession"
 	"pgha/internal/ops/restore/external"
+	"pgha/internal/pg/maintain"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 	"pgha/internal/pg/postgres"

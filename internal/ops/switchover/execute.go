@@ -411,7 +411,7 @@ func (t *tracker) waitWritable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return ops.PollUntil(ctx, t.steps, pollInterval, "wait until "+t.result.To+" accepts writes",
+	return poll.Report(ctx, t.steps, pollInterval, "wait until "+t.result.To+" accepts writes",
 		func(ctx context.Context) (string, bool, error) {
 			r, err := t.n.FetchReport(ctx, m)
 			if err != nil || !AcceptsWrites(r) {
@@ -507,7 +507,7 @@ func (t *tracker) waitFollowing(ctx context.Context) error {
 		}
 		// Patroni creates the old primary's slot and picks a synchronous standby in its next cycle.
 		wake(ctx, t.result.To)
-		if !node.Sleep(ctx, 4*pollInterval) {
+		if !poll.Sleep(ctx, 4*pollInterval) {
 			return fmt.Errorf("wait until %s follows: %w; %s", t.result.From, context.Cause(ctx), last)
 		}
 	}

@@ -205,7 +205,7 @@ func failover(ctx context.Context, n *node.Node, o *ops.Run, req api.FailoverReq
 	o.Report("%s is selected for promotion", c.Name)
 	o.IfAborted("%s was selected and is promoted automatically if possible: pgha status", c.Name)
 	t := &tracker{n: n, steps: o, result: api.HandOverResult{From: l.Record.Owner, To: c.Name}}
-	err = ops.PollUntil(ctx, o, pollInterval, "promote "+c.Name, func(ctx context.Context) (string, bool, error) {
+	err = poll.Report(ctx, o, pollInterval, "promote "+c.Name, func(ctx context.Context) (string, bool, error) {
 		current, err := n.Leadership(ctx)
 		t.result.Epoch = current.Record.Epoch
 		return "", err == nil && current.Serving() == c.Name, nil

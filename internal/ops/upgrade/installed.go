@@ -17,7 +17,7 @@ func (m *Manager) WatchInstalled(ctx context.Context) error {
 	var last os.FileInfo
 	for {
 		last = m.checkInstalled(ctx, last)
-		if !node.Sleep(ctx, installedCheckInterval) {
+		if !poll.Sleep(ctx, installedCheckInterval) {
 			return nil
 		}
 	}

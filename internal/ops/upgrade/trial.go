@@ -206,7 +206,7 @@ func (m *Manager) MaintainUnit(ctx context.Context) error {
 	var last systemd.Unit
 	for {
 		last = m.reconcileUnit(ctx, last, m.writeUnit)
-		if !node.Sleep(ctx, unitCheckInterval) {
+		if !poll.Sleep(ctx, unitCheckInterval) {
 			return nil
 		}
 	}

@@ -115,7 +115,7 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 	slices.Sort(p.Missing)
 	if systemd.Available() { // otherwise a container, where apt autoremove is not run
 		major, _ := strconv.Atoi(strings.TrimPrefix(names[api.PartPostgres], "postgresql-")) // 0 if not from a package
-		p.Unwanted, err = host.AutoInstalled(major)
+		p.Unwanted, err = apt.AutoInstalled(major)
 		if err != nil {
 			return nil, err
 		}

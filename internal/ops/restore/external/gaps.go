@@ -11,6 +11,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/node"
 )
 
 const (
@@ -103,7 +104,7 @@ func ReportGaps(ctx context.Context, n *node.Node, ownsGate func() bool) error {
 		restored time.Time
 	)
 	connect := func(ctx context.Context, _ string) (*pgx.Conn, error) { return n.ConnectLocalPostgres(ctx) }
-	for node.Sleep(ctx, gapsInterval) {
+	for poll.Sleep(ctx, gapsInterval) {
 		if !ownsGate() {
 			resolved = false
 			n.ProblemContext(ctx, component, nil)
