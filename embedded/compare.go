@@ -15,6 +15,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver"
 	etcderrors "go.etcd.io/etcd/server/v3/etcdserver/errors"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
+
+	"pgha/internal/base/poll"
 )
 
 const (
@@ -74,10 +76,8 @@ func (s *Server) Compare(ctx context.Context) (Comparison, error) {
 		if c = next; i == mismatchConfirmations-1 {
 			break
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, compareRetryDelay) {
 			return Comparison{}, fmt.Errorf("compare etcd's members: %w", ctx.Err())
-		case <-time.After(compareRetryDelay):
 		}
 	}
 	return c, nil

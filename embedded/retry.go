@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"pgha/internal/base/poll"
 )
 
 const (
@@ -54,10 +56,8 @@ func retryDropped[T any](ctx context.Context, es serverNotifier, request func() 
 		if !isDropped(err) || attempt == maxDroppedRetries {
 			return resp, err
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, droppedRetryDelay) {
 			return resp, err
-		case <-time.After(droppedRetryDelay):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/upgrade"
 )
@@ -112,7 +113,7 @@ func upgradeAll(c *cli.Context, p *progress, req api.UpgradeRequest) error {
 	for {
 		start := time.Now()
 		r, _, err := performAndDecode(c, p, api.OpUpgrade, req)
-		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(retryDeadline) && sleep(c.Context, time.Second) {
+		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(retryDeadline) && poll.Sleep(c.Context, time.Second) {
 			continue
 		}
 		if errors.Is(err, api.ErrWentAway) {
@@ -187,19 +188,9 @@ func waitForDaemonRestart(ctx context.Context, p *progress, after time.Time, isR
 			lastErr = fmt.Errorf("not healthy yet %s", r.Waiting)
 		}
 		p.printf("waiting for this host's daemon to start again")
-		if !sleep(ctx, 200*time.Millisecond) {
+		if !poll.Sleep(ctx, 200*time.Millisecond) {
 			return fmt.Errorf("%w: this host's daemon: %w. The restart continues in the background: see pgha status, "+
 				"and repeat the command", context.Cause(ctx), lastErr)
 		}
-	}
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 )
 
@@ -30,7 +31,7 @@ func upgradeMajor(c *cli.Context) error {
 	for {
 		start := time.Now()
 		r, _, err := performAndDecode(c, p, api.OpUpgradeMajor, req)
-		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(retryDeadline) && sleep(c.Context, time.Second) {
+		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(retryDeadline) && poll.Sleep(c.Context, time.Second) {
 			continue
 		}
 		if err != nil {

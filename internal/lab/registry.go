@@ -9,11 +9,11 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 )
 
 // registry tracks the labs on a machine so that only the last lab removes the mount points: removing a directory would unmount
@@ -265,10 +265,8 @@ func killAll(ctx context.Context, match func(pid int) bool) error {
 		if remaining == 0 {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("%d processes did not exit: %w", remaining, ctx.Err())
-		case <-time.After(pollInterval):
 		}
 	}
 }

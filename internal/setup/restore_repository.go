@@ -15,6 +15,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
@@ -73,9 +74,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	r.restorer = restore.FreshHost{Engine: engine, SegmentSize: bundle.SegmentSize, Clone: r.Clone, Workspace: restore.Workspace{
 		RunDir: filepath.Join(r.dir, "server"), UID: int(uid), GID: int(gid), Settings: r.saved.Settings.Postgres,
 		Command: func(ctx context.Context, path string, args ...string) *exec.Cmd {
-			cmd := exec.CommandContext(ctx, path, args...)
-			cmd.Env, cmd.Dir, cmd.SysProcAttr = supervisor.PlainEnv, "/", &syscall.SysProcAttr{Credential: user}
-			return cmd
+			return run.Isolated(ctx, user, supervisor.PlainEnv, path, args...)
 		},
 	}}
 	r.restorer.UseSavedState(ctx, r.saved.Keys, r.saved.Identity.Name)

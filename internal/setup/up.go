@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/textfile"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -220,10 +221,8 @@ func (u *upRun) waitForHosts(ctx context.Context) (install.Action, []string, err
 			return next, nil, cluster.Errorf(cluster.CodeUnreachable,
 				"waited for %s: %s. Nothing was changed: run it again when that is fixed", u.Wait, reason)
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, time.Second+rand.N(time.Second)) { // jitter
 			return next, nil, fmt.Errorf("interrupted while waiting: %s. Nothing was changed: run it again", reason)
-		case <-time.After(time.Second + rand.N(time.Second)): // jitter
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 )
@@ -69,10 +70,8 @@ func (u *upRun) enableBackups(ctx context.Context, interval time.Duration) error
 			return cluster.Errorf(cluster.CodeUnreachable, "waited for %s: %v", u.Wait, err)
 		}
 		u.Progress("waiting: %v", err)
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, min(interval, time.Until(deadline))) {
 			return err
-		case <-time.After(min(interval, time.Until(deadline))):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -33,14 +34,12 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 			missing = err.Error()
 		}
 		s.Progress("%s", waitingText(missing))
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, 300*time.Millisecond) {
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				return status, fmt.Errorf("%w (%s). Startup continues in the background: pgha status, pgha logs",
 					context.Cause(ctx), missing)
 			}
 			return status, fmt.Errorf("interrupted (%s). Startup continues in the background: pgha status, pgha logs", missing)
-		case <-time.After(300 * time.Millisecond):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 )
 
@@ -161,10 +162,7 @@ func (c *Client) Run(ctx context.Context, onConnect func(), onReport func(Report
 		var d net.Dialer
 		conn, err := d.DialContext(ctx, "unix", c.socket)
 		if err != nil {
-			select {
-			case <-ctx.Done():
-			case <-time.After(50 * time.Millisecond):
-			}
+			poll.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}
 		c.serveConn(ctx, conn, onConnect, onReport)

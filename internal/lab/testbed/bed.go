@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/lab"
 	"pgha/internal/model/config"
 )
@@ -399,10 +400,8 @@ func Until(ctx context.Context, desc string, f func() error) error {
 		if last == nil || ctx.Err() == nil { // keep the cause rather than the timeout
 			last = err
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, pause) {
 			return fmt.Errorf("wait for %s: %w; last: %w", desc, context.Cause(ctx), last)
-		case <-time.After(pause):
 		}
 	}
 }

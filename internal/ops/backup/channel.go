@@ -11,11 +11,11 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/base/priority"
+	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
@@ -132,12 +132,9 @@ func (m *Manager) startRemote(ctx context.Context, req pgbackrest.RemoteRequest)
 		return nil, cluster.Errorf(cluster.CodeBadRequest, "%s: %s", m.n.Config.Name, err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Env, cmd.Dir = pgbackrest.Environment(m.n.Config.PGMajor()), "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: m.runner("").User}
+	cmd := run.Isolated(ctx, m.runner("").User, pgbackrest.Environment(m.n.Config.PGMajor()), argv[0], argv[1:]...)
 	priority.LeaveSession(cmd)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = remoteExitTimeout
+	run.StopGently(cmd, remoteExitTimeout)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	in, err := cmd.StdinPipe()

@@ -451,22 +451,18 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 // repository. Only the primary is required.
 func awaitSettingsApplied(ctx context.Context, n *node.Node, o enablePreflight) error {
 	for _, m := range append([]cluster.Member{o.primary}, o.others...) {
-		for start := time.Now(); ; {
+		start := time.Now()
+		err := poll.Until(ctx, applyPollInterval, primaryApplyTimeout, func() (bool, error) {
 			p, err := ProgressTask.RunOn(ctx, n, m, node.None{})
-			if err == nil && p.Since.Equal(o.next.Since) {
-				break
-			}
-			primary := m.Name == o.primary.Name
-			if !primary && (err != nil || time.Since(start) > replicaApplyTimeout) {
-				break // it catches up later
-			}
-			if time.Since(start) > primaryApplyTimeout {
-				return cluster.Errorf(cluster.CodeUnavailable, "%s did not apply the backup settings within %s: see pgha status there",
-					m.Name, primaryApplyTimeout)
-			}
-			if !poll.Sleep(ctx, applyPollInterval) {
-				return context.Cause(ctx)
-			}
+			catchesUpLater := m.Name != o.primary.Name && (err != nil || time.Since(start) > replicaApplyTimeout)
+			return err == nil && p.Since.Equal(o.next.Since) || catchesUpLater, nil
+		})
+		if errors.Is(err, poll.ErrTimeout) {
+			return cluster.Errorf(cluster.CodeUnavailable, "%s did not apply the backup settings within %s: see pgha status there",
+				m.Name, primaryApplyTimeout)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -477,15 +473,10 @@ func awaitArchiveCommand(ctx context.Context, n *node.Node, m cluster.Member, ma
 	ctx, cancel := context.WithTimeoutCause(ctx, primaryApplyTimeout,
 		fmt.Errorf("PostgreSQL on %s did not apply its archive_command within %s: see pgha status", m.Name, primaryApplyTimeout))
 	defer cancel()
-	for {
+	return poll.Until(ctx, applyPollInterval, 0, func() (bool, error) {
 		a, err := queryArchiveSettings(ctx, n, m)
-		if err == nil && matches(a.Command) {
-			return nil
-		}
-		if !poll.Sleep(ctx, applyPollInterval) {
-			return context.Cause(ctx)
-		}
-	}
+		return err == nil && matches(a.Command), nil
+	})
 }
 
 // connectRepo runs [ConnectTask] on this node.

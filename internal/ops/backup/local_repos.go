@@ -360,11 +360,10 @@ func (m *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error
 	for _, name := range v.repoNodes() {
 		d := m.repoNodeState(name)
 		err := errors.New("the node does not answer")
-		for start := time.Now(); d.self || d.silentFor < 2*pollInterval; {
+		if d.self {
 			err = m.prepareLocalRepo(ctx, v, name)
-			if err == nil || d.self || time.Since(start) > prepareTimeout || !poll.Sleep(ctx, time.Second) {
-				break
-			}
+		} else if d.silentFor < 2*pollInterval {
+			err = poll.Retry(ctx, time.Second, prepareTimeout, func() error { return m.prepareLocalRepo(ctx, v, name) })
 		}
 		if err != nil && d.self {
 			return err

@@ -140,12 +140,7 @@ func (c *client) awaitAnswers(ctx context.Context) error {
 func await(ctx context.Context, limit time.Duration, done func(context.Context) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for !done(ctx) {
-		if !poll.Sleep(ctx, pollInterval) {
-			return false
-		}
-	}
-	return true
+	return poll.Holds(ctx, pollInterval, 0, func() bool { return done(ctx) })
 }
 
 // firstOnNewServer returns the index of the first answer from another server than the initial one, or -1.

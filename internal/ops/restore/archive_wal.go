@@ -61,16 +61,13 @@ func switchAndArchiveWAL(ctx context.Context, conn *pgx.Conn) error {
 	if command == patroni.NoopArchiveCommand {
 		return errWALDiscarded
 	}
-	for archived := false; !archived; {
+	return poll.Until(ctx, 100*time.Millisecond, 0, func() (archived bool, err error) {
 		// Compare by WAL position, then by timeline (the first eight digits). A timeline begins in the segment where it leaves
 		// its parent, and the parent's segment is archived first.
-		err := conn.QueryRow(ctx, `SELECT coalesce(last_archived_wal ~ '^[0-9A-F]{24}' AND substr(last_archived_wal, 9, 16) || substr(last_archived_wal, 1, 8) >= substr($1, 9) || substr($1, 1, 8), false) FROM pg_stat_archiver`, file).Scan(&archived)
+		err = conn.QueryRow(ctx, `SELECT coalesce(last_archived_wal ~ '^[0-9A-F]{24}' AND substr(last_archived_wal, 9, 16) || substr(last_archived_wal, 1, 8) >= substr($1, 9) || substr($1, 1, 8), false) FROM pg_stat_archiver`, file).Scan(&archived)
 		if err != nil {
-			return errors.Join(context.Cause(ctx), err)
+			return false, errors.Join(context.Cause(ctx), err)
 		}
-		if !archived && !poll.Sleep(ctx, 100*time.Millisecond) {
-			return context.Cause(ctx)
-		}
-	}
-	return nil
+		return archived, nil
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgsession"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -82,7 +83,7 @@ func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary clus
 	var databases []string
 	err = conn.QueryRow(ctx, `
 		SELECT array_agg(datname), pg_size_bytes(current_setting('wal_segment_size')), current_setting('checkpoint_timeout')::interval
-		FROM pg_database WHERE datallowconn AND datconnlimit <> -2`).Scan(&databases, &s.segmentSize, &s.checkpointInterval)
+		FROM pg_database WHERE `+pgsession.Connectable).Scan(&databases, &s.segmentSize, &s.checkpointInterval)
 	if err := errors.Join(err, conn.Close(ctx)); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops"
 	"pgha/internal/pg/pgbackrest"
@@ -178,10 +179,8 @@ func (h FreshHost) WaitArchiveIdle(ctx context.Context, src Source, report func(
 		}
 		report("waiting %s to check that no node still writes to the archive (last write: %s)",
 			wait.Round(time.Second), formatTime(src.last.at))
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, wait) {
 			return ResumableError{context.Cause(ctx)}
-		case <-time.After(wait):
 		}
 	}
 }

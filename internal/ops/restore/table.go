@@ -140,17 +140,15 @@ func (m *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, 
 // removeTemporaryCopy retries briefly, because an interrupted load may still be using the copy.
 func removeTemporaryCopy(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member) {
 	ctx = context.WithoutCancel(ctx)
-	for start := time.Now(); ; poll.Sleep(ctx, time.Second) {
+	err := poll.Retry(ctx, time.Second, 10*time.Second, func() error {
 		_, err := DropSideTask.RunOn(ctx, n, m, node.None{})
-		if err == nil {
-			run.Report("%s: the temporary copy is removed", m.Name)
-			return
-		}
-		if time.Since(start) > 10*time.Second {
-			run.Report("%s: the temporary copy was not removed (%v): run pgha restore drop", m.Name, err)
-			return
-		}
+		return err
+	})
+	if err != nil {
+		run.Report("%s: the temporary copy was not removed (%v): run pgha restore drop", m.Name, err)
+		return
 	}
+	run.Report("%s: the temporary copy is removed", m.Name)
 }
 
 func (m *Manager) loadTable(ctx context.Context, req tableLoad) (result tablerestore.Result, err error) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgsession"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/check"
 	"pgha/internal/ops/restore/external"
@@ -129,9 +130,8 @@ func (s *scratchServer) databases(ctx context.Context) ([]string, error) {
 }
 
 // halfDropped names the databases and tablespaces whose DROP was replayed without its commit.
-// PostgreSQL marks such a database with a connection limit of -2.
 func (s *scratchServer) halfDropped(ctx context.Context) ([]string, error) {
-	return s.queryColumn(ctx, `SELECT format('database %I', datname) FROM pg_database WHERE datconnlimit = -2 UNION ALL
+	return s.queryColumn(ctx, `SELECT format('database %I', datname) FROM pg_database WHERE `+pgsession.Invalid+` UNION ALL
 		SELECT format('tablespace %I', spcname) FROM pg_tablespace WHERE spcname NOT IN ('pg_default', 'pg_global')
 		AND NOT EXISTS (SELECT FROM pg_ls_dir('pg_tblspc/' || oid, true, false) name WHERE name LIKE 'PG%')`)
 }

@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"debug/elf"
@@ -12,7 +11,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -20,6 +18,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
@@ -146,10 +145,10 @@ func fileSHA256(path string) (string, error) {
 func probeBinary(ctx context.Context, path string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("the binary did not exit within %s", probeTimeout))
 	defer cancel()
-	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env, cmd.Dir, cmd.WaitDelay = supervisor.PlainEnv, "/", time.Second
-	var out, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &limitedWriter{w: &out}, &limitedWriter{w: &stderr}
+	cmd := run.Isolated(ctx, nil, supervisor.PlainEnv, path, args...)
+	cmd.WaitDelay = time.Second
+	out, stderr := run.Buffer{Max: 64 << 10}, run.Buffer{Max: 64 << 10}
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	err := cmd.Run()
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
@@ -160,17 +159,7 @@ func probeBinary(ctx context.Context, path string, args ...string) ([]byte, erro
 		}
 		return nil, err
 	}
-	return out.Bytes(), nil
-}
-
-// limitedWriter keeps the first 64 KiB and discards the rest.
-type limitedWriter struct{ w *bytes.Buffer }
-
-func (l *limitedWriter) Write(p []byte) (int, error) {
-	if free := 64<<10 - l.w.Len(); free > 0 {
-		l.w.Write(p[:min(free, len(p))])
-	}
-	return len(p), nil
+	return []byte(out.String()), nil
 }
 
 func firstLine(s string) string {

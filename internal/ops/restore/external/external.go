@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/pgsession"
 )
 
 // State describes how a recovery affects publishers, consumers of logical slots and other servers.
@@ -20,7 +22,7 @@ type State struct {
 
 // Reconcile prevents restored data from resuming replication at a wrong position, and isolates a staging copy. It runs
 // after recovery has ended and is idempotent. The notes are for the operator.
-func (s State) Reconcile(ctx context.Context, connect Connector) (notes []string, err error) {
+func (s State) Reconcile(ctx context.Context, connect pgsession.Connector) (notes []string, err error) {
 	if s.Staging {
 		return isolateStaging(ctx, connect)
 	}
@@ -36,7 +38,7 @@ func (s State) Reconcile(ctx context.Context, connect Connector) (notes []string
 }
 
 // RunMaintenanceTx runs a transaction that fires no ordinary trigger and does not wait indefinitely for a prepared transaction.
-func RunMaintenanceTx(ctx context.Context, connect Connector, database string, do func(pgx.Tx) error) error {
+func RunMaintenanceTx(ctx context.Context, connect pgsession.Connector, database string, do func(pgx.Tx) error) error {
 	return withDatabase(ctx, connect, database, func(conn *pgx.Conn) error {
 		if _, err := conn.Exec(ctx, "SET session_replication_role = replica; SET lock_timeout = '30s'"); err != nil {
 			return err
@@ -45,10 +47,7 @@ func RunMaintenanceTx(ctx context.Context, connect Connector, database string, d
 	})
 }
 
-// Connector opens a session in a database.
-type Connector func(ctx context.Context, database string) (*pgx.Conn, error)
-
-func withDatabase(ctx context.Context, connect Connector, database string, do func(*pgx.Conn) error) error {
+func withDatabase(ctx context.Context, connect pgsession.Connector, database string, do func(*pgx.Conn) error) error {
 	conn, err := connect(ctx, database)
 	if err == nil {
 		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
@@ -60,8 +59,8 @@ func withDatabase(ctx context.Context, connect Connector, database string, do fu
 	return nil
 }
 
-// OpenDatabasesSQL omits databases whose DROP DATABASE was interrupted.
-const OpenDatabasesSQL = "SELECT datname::text FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
+// OpenDatabasesSQL lists the databases that accept sessions.
+const OpenDatabasesSQL = "SELECT datname::text FROM pg_database WHERE " + pgsession.Connectable + " ORDER BY 1"
 
 // QueryNames returns the single text column of a query.
 func QueryNames(ctx context.Context, conn *pgx.Conn, sql string) ([]string, error) {
@@ -70,7 +69,7 @@ func QueryNames(ctx context.Context, conn *pgx.Conn, sql string) ([]string, erro
 }
 
 // NamesIn is QueryNames in a session of its own.
-func NamesIn(ctx context.Context, connect Connector, database, sql string) (names []string, err error) {
+func NamesIn(ctx context.Context, connect pgsession.Connector, database, sql string) (names []string, err error) {
 	err = withDatabase(ctx, connect, database, func(conn *pgx.Conn) error {
 		names, err = QueryNames(ctx, conn, sql)
 		return err

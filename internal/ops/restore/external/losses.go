@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/pgsession"
 	"pgha/internal/node"
 )
 
@@ -20,7 +21,7 @@ type Inventory struct {
 }
 
 // ReadInventory reads the databases that it can reach.
-func ReadInventory(ctx context.Context, connect Connector) (inv Inventory) {
+func ReadInventory(ctx context.Context, connect pgsession.Connector) (inv Inventory) {
 	var databases []string
 	err := withDatabase(ctx, connect, "postgres", func(conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, "SELECT ARRAY("+OpenDatabasesSQL+"), ARRAY("+subscriptionNamesSQL+subscriptionStarted+`),

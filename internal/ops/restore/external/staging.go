@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/pgsession"
 )
 
 const (
@@ -46,7 +48,7 @@ WHERE extname IN ('dblink', 'http', 'plproxy', 'plpython3u', 'plperlu', 'pltclu'
 }
 
 // isolateStaging disconnects a staging copy from other servers, and names the connections that it cannot prevent.
-func isolateStaging(ctx context.Context, connect Connector) (notes []string, err error) {
+func isolateStaging(ctx context.Context, connect pgsession.Connector) (notes []string, err error) {
 	databases, err := NamesIn(ctx, connect, "postgres", OpenDatabasesSQL)
 	if err != nil {
 		return nil, err
