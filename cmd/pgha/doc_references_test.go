@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/assets"
 	"pgha/internal/host/metrics"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
@@ -86,6 +87,10 @@ func TestDocumentedNamesExist(t *testing.T) {
 		patroni.MonitorUser, patroni.ProbeUser}
 	for _, f := range metrics.Families() {
 		known = append(known, f.Name)
+	}
+	modules, _ := assets.PatroniModules.ReadDir("launcher") // embedded files are always readable
+	for _, m := range modules {
+		known = append(known, strings.TrimSuffix(m.Name(), ".py"))
 	}
 	var code strings.Builder
 	for _, ext := range []string{".go", ".tmpl", ".py"} {
