@@ -131,14 +131,13 @@ func renewLock(ctx context.Context, n *node.Node, lease clientv3.LeaseID, renewa
 func grantLease(ctx context.Context, c *clientv3.Client) (lease *clientv3.LeaseGrantResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maxGrantAttempts*lockTimeout)
 	defer cancel()
-	for {
+	err = poll.Retry(ctx, 100*time.Millisecond, 0, func() (err error) {
 		attemptCtx, cancel := context.WithTimeout(ctx, lockTimeout)
+		defer cancel()
 		lease, err = c.Grant(attemptCtx, lockTTL)
-		cancel()
-		if err == nil || !poll.Sleep(ctx, 100*time.Millisecond) {
-			return lease, err
-		}
-	}
+		return err
+	})
+	return lease, err
 }
 
 func errLockUnavailable(err error) error {

@@ -83,15 +83,14 @@ func (s *StoredState[T]) Fetch(ctx context.Context) (value T, rev int64, err err
 const retryTimeout = time.Minute
 
 // RetryEtcd retries a request for a minute on any error except a conflict.
-func RetryEtcd(ctx context.Context, request func(context.Context) error) error {
-	for start := time.Now(); ; {
+func RetryEtcd(ctx context.Context, request func(context.Context) error) (err error) {
+	poll.Holds(ctx, 200*time.Millisecond, retryTimeout, func() bool {
 		attemptCtx, cancel := context.WithTimeout(ctx, QuorumTimeout)
-		err := request(attemptCtx)
-		cancel()
-		if err == nil || errors.Is(err, cluster.ErrConflict) || time.Since(start) > retryTimeout || !poll.Sleep(ctx, 200*time.Millisecond) {
-			return err
-		}
-	}
+		defer cancel()
+		err = request(attemptCtx)
+		return err == nil || errors.Is(err, cluster.ErrConflict)
+	})
+	return err
 }
 
 // FetchWithRetry is [StoredState.Fetch] for a running operation, which must survive an etcd leader election.

@@ -1,7 +1,6 @@
 package apt
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,11 +12,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
-	"time"
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 )
 
 // DropInPath is the file that prevents the distribution's PostgreSQL packages from creating a cluster. It stays in place for
@@ -73,8 +71,7 @@ type installer struct {
 }
 
 func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, options ...string) (err error) {
-	apt, err := exec.LookPath("apt-get")
-	if err != nil {
+	if _, err := exec.LookPath("apt-get"); err != nil {
 		return fmt.Errorf("cannot install packages on %q, which has no apt-get: install %s yourself, then run the command again",
 			host.LocalSystem().Name, joinNames(pkgs))
 	}
@@ -109,7 +106,7 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 	if len(needed) == 0 { // all optional: fail fast if no mirror is reachable
 		timeoutOptions = []string{"-o", "Acquire::Retries=0", "-o", "Acquire::http::Timeout=5", "-o", "Acquire::https::Timeout=5"}
 	}
-	updateErr, err := i.updateLists(ctx, apt, pkgs, out, timeoutOptions)
+	updateErr, err := i.updateLists(ctx, pkgs, out, timeoutOptions)
 	if err != nil {
 		return explainInstallError(pkgs, errors.Join(err, updateErr))
 	}
@@ -118,10 +115,10 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 		"-o", "Dpkg::Options::=--force-confold"}, append(timeoutOptions, options...)...)
 	install := func(pkgs []Package) error {
 		args := append(append(slices.Clone(installOptions), "--"), strings.Fields(joinNames(pkgs))...)
-		err := runApt(ctx, apt, out, "install", args...)
+		err := aptGet(ctx, out, "install", args...)
 		if err != nil && strings.Contains(err.Error(), "dpkg --configure -a") { // an installation was interrupted
-			if err = finishInterrupted(ctx, apt, out, installOptions); err == nil {
-				err = runApt(ctx, apt, out, "install", args...)
+			if err = finishInterrupted(ctx, out, installOptions); err == nil {
+				err = aptGet(ctx, out, "install", args...)
 			}
 		}
 		return err
@@ -140,14 +137,14 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 
 // updateLists updates apt's lists, which a fresh host may lack, adds the sources that pkgs need, and runs the check. If err is set,
 // the sources are as before. updateErr alone is no failure, because the existing lists may suffice.
-func (i installer) updateLists(ctx context.Context, apt string, pkgs []Package, out io.Writer, options []string) (updateErr, err error) {
+func (i installer) updateLists(ctx context.Context, pkgs []Package, out io.Writer, options []string) (updateErr, err error) {
 	// By default, apt-get only warns about an unreachable mirror.
 	options = append([]string{"-o", "APT::Update::Error-Mode=any"}, options...)
-	updateErr = runApt(ctx, apt, out, "update", options...)
+	updateErr = aptGet(ctx, out, "update", options...)
 	var written fileChanges
 	err = addSources(ctx, strings.Fields(joinNames(pkgs)), i.pgdg, &written, out)
 	if err == nil && len(written) > 0 {
-		updateErr = runApt(ctx, apt, out, "update", options...)
+		updateErr = aptGet(ctx, out, "update", options...)
 	}
 	if err == nil && i.check != nil {
 		err = i.check()
@@ -166,57 +163,46 @@ func explainInstallError(pkgs []Package, err error) error {
 	return fmt.Errorf("install %s: %w", joinNames(pkgs), err)
 }
 
-// explainQueryError adds apt's own message to an error of [exec.Cmd.Output].
-func explainQueryError(err error) error {
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) || len(exit.Stderr) == 0 {
-		return err
-	}
-	return fmt.Errorf("%w:\n%s\nCorrect apt's configuration until apt-get update succeeds", err, lastLines(string(exit.Stderr), 5))
-}
-
 // allowHeld lets apt-get change requested packages that are on hold. It also clears their hold.
 const allowHeld = "--allow-change-held-packages"
 
 func listHolds(ctx context.Context) ([]string, error) {
-	list, err := exec.CommandContext(ctx, "apt-mark", "showhold").Output()
+	list, err := query(ctx, "apt-mark", "showhold")
 	if err != nil {
-		return nil, fmt.Errorf("list held apt packages: %w", explainQueryError(err))
+		return nil, fmt.Errorf("list held apt packages: %w", err)
 	}
-	return strings.Fields(string(list)), nil
+	return strings.Fields(list), nil
 }
 
 func restoreHolds(ctx context.Context, names []string, out io.Writer) error {
 	if len(names) == 0 {
 		return nil
 	}
-	return runNoninteractive(exec.CommandContext(ctx, "apt-mark", append([]string{"hold", "--"}, names...)...),
-		out, "apt-mark hold "+strings.Join(names, " "))
+	return stream(Command(ctx, "apt-mark", append([]string{"hold", "--"}, names...)...), out, "apt-mark hold "+strings.Join(names, " "))
 }
 
 // finishInterrupted resumes an interrupted dpkg run. Half-unpacked packages must be reinstalled first.
-func finishInterrupted(ctx context.Context, apt string, out io.Writer, options []string) error {
+func finishInterrupted(ctx context.Context, out io.Writer, options []string) error {
 	configure := func() error {
-		return runNoninteractive(exec.CommandContext(ctx, "dpkg", "--force-confdef", "--force-confold", "--configure", "-a"),
-			out, "dpkg --configure")
+		return stream(Command(ctx, "dpkg", "--force-confdef", "--force-confold", "--configure", "-a"), out, "dpkg --configure")
 	}
 	err := configure()
 	if err == nil {
 		return nil
 	}
-	list, lerr := exec.CommandContext(ctx, "dpkg-query", "--show", "--showformat", "${db:Status-Abbrev} ${binary:Package}\n").Output()
+	list, lerr := run.Output(ctx, "dpkg-query", "--show", "--showformat", "${db:Status-Abbrev} ${binary:Package}\n")
 	if lerr != nil {
 		return errors.Join(err, fmt.Errorf("list half-installed packages: %w", lerr))
 	}
-	broken := needsReinstallRE.FindAllSubmatch(list, -1)
+	broken := needsReinstallRE.FindAllStringSubmatch(list, -1)
 	if len(broken) == 0 {
 		return err
 	}
 	args := append(slices.Clone(options), "--fix-broken", "--reinstall", "--")
 	for _, m := range broken {
-		args = append(args, string(m[1]))
+		args = append(args, m[1])
 	}
-	if err := runApt(ctx, apt, out, "install", args...); err != nil {
+	if err := aptGet(ctx, out, "install", args...); err != nil {
 		return err
 	}
 	return configure()
@@ -226,49 +212,3 @@ var needsReinstallRE = regexp.MustCompile(`(?m)^..R (\S+)$`)
 
 // noMirrorRE matches apt-get's network errors.
 var noMirrorRE = regexp.MustCompile(`Temporary failure resolving|Could not resolve|Could not connect|Cannot initiate the connection|Connection timed out|Network is unreachable`)
-
-func runApt(ctx context.Context, apt string, out io.Writer, verb string, args ...string) error {
-	// On a fresh host the distribution's own upgrades often hold the lock.
-	args = append([]string{"-q", "-o", fmt.Sprintf("DPkg::Lock::Timeout=%.0f", aptLockTimeout.Seconds()), "-o", "DPkg::Use-Pty=0", verb},
-		args...)
-	for start := time.Now(); ; {
-		err := runNoninteractive(exec.CommandContext(ctx, apt, args...), out, "apt-get "+verb)
-		// DPkg::Lock::Timeout does not cover the locks on the lists and the archive.
-		if err == nil || !lockedRE.MatchString(err.Error()) || time.Since(start) > aptLockTimeout {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(2 * time.Second):
-		}
-	}
-}
-
-// aptLockTimeout bounds the wait for another apt, such as a background upgrade.
-const aptLockTimeout = 5 * time.Minute
-
-// lockedRE matches apt-get's lock contention errors.
-var lockedRE = regexp.MustCompile(`Could not get lock|Unable to lock directory`)
-
-// runNoninteractive runs a package manager command without prompts.
-func runNoninteractive(cmd *exec.Cmd, out io.Writer, label string) error {
-	const lines = 15
-	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8", "DEBIAN_FRONTEND=noninteractive", "APT_LISTCHANGES_FRONTEND=none",
-		"NEEDRESTART_SUSPEND=1")
-	var all bytes.Buffer
-	both := io.MultiWriter(out, &all)
-	cmd.Stdout, cmd.Stderr = both, both
-	// SIGKILL would leave packages half configured.
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = time.Minute
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("%s: %w:\n%s", label, err, lastLines(all.String(), lines))
-	}
-	return nil
-}
-
-func lastLines(text string, n int) string {
-	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
-	return strings.Join(lines[max(0, len(lines)-n):], "\n")
-}

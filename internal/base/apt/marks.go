@@ -8,12 +8,13 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"pgha/internal/base/run"
 )
 
 // HeldPackages are prefix patterns of the packages that only pgha upgrades.
@@ -28,12 +29,12 @@ var packageMajorRE = regexp.MustCompile(`\bpostgresql(?:-[a-z][a-z0-9+.]*)*-(\d+
 // InstalledHeld lists the installed HeldPackages. It omits other PostgreSQL major versions and pgha itself, because only `pgha
 // upgrade` gives a new version a trial run. It fails on distributions without dpkg.
 func InstalledHeld(ctx context.Context, major int) ([]string, error) {
-	out, err := exec.CommandContext(ctx, "dpkg-query", "-W", "-f", "${db:Status-Abbrev} ${Package}\n").Output()
+	out, err := run.Output(ctx, "dpkg-query", "-W", "-f", "${db:Status-Abbrev} ${Package}\n")
 	if err != nil {
 		return nil, fmt.Errorf("list installed packages with dpkg: %w", err)
 	}
 	var names []string
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(out) {
 		// "ii" is installed; "hi" is installed and held.
 		if f := strings.Fields(line); len(f) == 2 && len(f[0]) > 1 && f[0][1] == 'i' {
 			names = append(names, f[1])
@@ -107,10 +108,5 @@ func isRequired(name string, major int) bool {
 
 // MarkManual marks packages as manually installed, which protects them from autoremove. It needs root.
 func MarkManual(ctx context.Context, names []string, out io.Writer) error {
-	cmd := exec.CommandContext(ctx, "apt-mark", append([]string{"manual", "--"}, names...)...)
-	cmd.Stdout, cmd.Stderr = out, out
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("mark %s as manually installed: %w", strings.Join(names, " "), err)
-	}
-	return nil
+	return stream(Command(ctx, "apt-mark", append([]string{"manual", "--"}, names...)...), out, "apt-mark manual "+strings.Join(names, " "))
 }

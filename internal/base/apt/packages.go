@@ -6,12 +6,12 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 )
 
 // Node roles for MissingPackages.
@@ -96,6 +96,6 @@ func hasEtcdClient(patroni string) bool {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, interpreter[0], append(interpreter[1:], "-c", "import patroni.dcs.etcd3, idna")...)
+	cmd := run.Command(ctx, interpreter[0], append(interpreter[1:], "-c", "import patroni.dcs.etcd3, idna")...)
 	return cmd.Run() == nil
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -71,9 +70,9 @@ func (p PGDG) readKey(ctx context.Context, out io.Writer) (path string, key []by
 		return "", nil, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	cmd := exec.CommandContext(ctx, "sh", "-c", "apt-get -q download postgresql-common && dpkg-deb --extract ./*.deb root")
+	cmd := Command(ctx, "sh", "-c", "apt-get -q download postgresql-common && dpkg-deb --extract ./*.deb root")
 	cmd.Dir = dir
-	if err := runNoninteractive(cmd, out, "download postgresql-common"); err != nil {
+	if err := stream(cmd, out, "download postgresql-common"); err != nil {
 		return "", nil, err
 	}
 	key, err = os.ReadFile(filepath.Join(dir, "root", pgdgKey))
@@ -83,12 +82,11 @@ func (p PGDG) readKey(ctx context.Context, out io.Writer) (path string, key []by
 // addSource adds the repository to apt's sources, unless the operator has done so.
 func (p PGDG) addSource(ctx context.Context, written *fileChanges, out io.Writer) error {
 	suite := host.LocalSystem().Codename + "-pgdg"
-	list, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--no-release-info", "--format", "$(SOURCESENTRY)",
-		"Release: "+suite).Output()
+	list, err := query(ctx, "apt-get", "indextargets", "--no-release-info", "--format", "$(SOURCESENTRY)", "Release: "+suite)
 	if err != nil {
-		return fmt.Errorf("list apt sources: %w", explainQueryError(err))
+		return fmt.Errorf("list apt sources: %w", err)
 	}
-	if len(list) > 0 && !strings.Contains(string(list), PGDGSources) {
+	if len(list) > 0 && !strings.Contains(list, PGDGSources) {
 		return nil
 	}
 	keyPath, key, err := p.readKey(ctx, out)

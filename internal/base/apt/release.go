@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -95,12 +94,8 @@ func addSources(ctx context.Context, names []string, pgdg *PGDG, written *fileCh
 // indexTargets lists apt's sources from Debian itself, one per line: mirror, release, component and keys. Other vendors use the
 // same release and component names.
 func indexTargets(ctx context.Context) (string, error) {
-	out, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT) $(SIGNED_BY)",
-		"Identifier: Packages", "Origin: Debian").Output()
-	if err != nil {
-		return "", fmt.Errorf("list apt sources: %w", explainQueryError(err))
-	}
-	return string(out), nil
+	return query(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT) $(SIGNED_BY)",
+		"Identifier: Packages", "Origin: Debian")
 }
 
 // renderSources returns a sources file for release d on the host's own mirrors. targets is the output of indexTargets.

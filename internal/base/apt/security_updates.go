@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/poll"
 )
 
 // RebootRequiredPath exists from an update that requires a reboot until that reboot.
@@ -37,7 +37,7 @@ var serverOrigins = []string{"origin=apt.postgresql.org", "origin=Debian,label=D
 // SecurityUpdates returns the pending security updates as NAME=VERSION, without updating apt's lists. It omits packages on
 // hold, pgha, and new major versions of the cluster's packages.
 func SecurityUpdates(ctx context.Context) ([]string, error) {
-	simulation, err := queryApt(ctx, "apt-get", "--simulate", "-o", "APT::Get::Always-Include-Phased-Updates=true", "dist-upgrade")
+	simulation, err := query(ctx, "apt-get", "--simulate", "-o", "APT::Get::Always-Include-Phased-Updates=true", "dist-upgrade")
 	var names []string
 	for _, m := range upgradableRE.FindAllStringSubmatch(simulation, -1) {
 		names = append(names, m[1])
@@ -45,21 +45,15 @@ func SecurityUpdates(ctx context.Context) ([]string, error) {
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
-	indexes, err := queryApt(ctx, "apt-cache", "policy")
+	indexes, err := query(ctx, "apt-cache", "policy")
 	if err != nil {
 		return nil, err
 	}
-	versions, err := queryApt(ctx, "apt-cache", append([]string{"policy", "--"}, names...)...)
+	versions, err := query(ctx, "apt-cache", append([]string{"policy", "--"}, names...)...)
 	if err != nil {
 		return nil, err
 	}
 	return selectSecurityUpdates(host.LocalSystem(), indexes, versions), nil
-}
-
-func queryApt(ctx context.Context, program string, args ...string) (string, error) {
-	var out strings.Builder
-	err := runNoninteractive(exec.CommandContext(ctx, program, args...), &out, "list the updates with "+program)
-	return out.String(), err
 }
 
 // selectSecurityUpdates picks each package's newest version from a security origin, up to apt's candidate. indexes and versions
@@ -122,17 +116,15 @@ var listRetryDelays = []time.Duration{5 * time.Second, 30 * time.Second}
 
 func updateListsWithRetries(ctx context.Context, out io.Writer) error {
 	for attempt := 0; ; attempt++ {
-		err := runApt(ctx, "apt-get", out, "update", "-o", "APT::Update::Error-Mode=any")
+		err := aptGet(ctx, out, "update", "-o", "APT::Update::Error-Mode=any")
 		if err == nil {
 			return nil
 		}
 		if attempt == len(listRetryDelays) {
 			return fmt.Errorf("%w: %w", ErrListsUnavailable, err)
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, listRetryDelays[attempt]) {
 			return err
-		case <-time.After(listRetryDelays[attempt]):
 		}
 	}
 }
@@ -143,7 +135,7 @@ var unusedKernelRE = regexp.MustCompile(`(?m)^Remv (linux-(?:[a-z]+-)*(?:image|m
 
 // removeUnusedKernels keeps /boot from filling up. It leaves the other packages that apt considers unused.
 func removeUnusedKernels(ctx context.Context, out io.Writer) error {
-	simulation, err := queryApt(ctx, "apt-get", "--simulate", "autoremove")
+	simulation, err := query(ctx, "apt-get", "--simulate", "autoremove")
 	var names []string
 	for _, m := range unusedKernelRE.FindAllStringSubmatch(simulation, -1) {
 		names = append(names, m[1])
@@ -151,7 +143,7 @@ func removeUnusedKernels(ctx context.Context, out io.Writer) error {
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	return runApt(ctx, "apt-get", out, "remove", append([]string{"--yes", "--"}, names...)...)
+	return aptGet(ctx, out, "remove", append([]string{"--yes", "--"}, names...)...)
 }
 
 // InstallSecurityUpdates updates apt's lists, then installs and returns the [SecurityUpdates]. It removes only unused kernels, and

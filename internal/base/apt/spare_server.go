@@ -25,7 +25,7 @@ func CheckSparesPrimary(ctx context.Context, major int, packages []string) error
 	}
 	// If apt cannot install the packages, the simulation lists nothing and the installation reports the cause.
 	args := append([]string{"--simulate", "--no-install-recommends", allowHeld, "install", "--"}, packages...)
-	simulation, _ := queryApt(ctx, "apt-get", args...)
+	simulation, _ := query(ctx, "apt-get", args...)
 	if names := replacedServerPackages(simulation, major); len(names) > 0 {
 		return fmt.Errorf("%w (%s): pgha upgrade postgres switches over first", ErrPrimaryInUse, strings.Join(names, ", "))
 	}

@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"os/exec"
 	"regexp"
 	"strconv"
 	"strings"
@@ -26,13 +24,11 @@ type Candidate struct {
 
 // Candidates queries apt without updating its lists. Unknown packages are omitted. It fails on distributions without apt.
 func Candidates(ctx context.Context, names ...string) (map[string]Candidate, error) {
-	cmd := exec.CommandContext(ctx, "apt-cache", append([]string{"policy", "--"}, names...)...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
-	out, err := cmd.Output()
+	out, err := query(ctx, "apt-cache", append([]string{"policy", "--"}, names...)...)
 	if err != nil {
-		return nil, fmt.Errorf("query apt for the versions of %s: %w", strings.Join(names, ", "), explainQueryError(err))
+		return nil, fmt.Errorf("query apt for the versions of %s: %w", strings.Join(names, ", "), err)
 	}
-	return parsePolicy(string(out)), nil
+	return parsePolicy(out), nil
 }
 
 // parsePolicy reads the output of apt-cache policy.

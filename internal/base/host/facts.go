@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"runtime"
@@ -17,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/run"
 )
 
 // IsRoot reports whether the process runs as root.
@@ -123,19 +124,19 @@ const nssTimeout = time.Second
 func lookupNSS(name string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), nssTimeout)
 	defer cancel()
-	entry, err := exec.CommandContext(ctx, "getent", "passwd", name).Output()
+	entry, err := run.Output(ctx, "getent", "passwd", name)
 	if err != nil {
 		return nil, fmt.Errorf("look up user %q: %w", name, err)
 	}
-	f := strings.Split(string(entry), ":")
+	f := strings.Split(entry, ":")
 	if len(f) < 4 || f[0] != name {
 		return nil, fmt.Errorf("look up user %q: unexpected output %q", name, entry)
 	}
-	groups, err := exec.CommandContext(ctx, "id", "-G", name).Output()
+	groups, err := run.Output(ctx, "id", "-G", name)
 	if err != nil {
 		return nil, fmt.Errorf("look up groups of user %q: %w", name, err)
 	}
-	return append(f[2:4:4], strings.Fields(string(groups))...), nil
+	return append(f[2:4:4], strings.Fields(groups)...), nil
 }
 
 // lookupFiles is like lookupNSS but reads only /etc.

@@ -3,8 +3,8 @@ package host
 import (
 	"context"
 	"fmt"
-	"os/exec"
-	"strings"
+
+	"pgha/internal/base/run"
 )
 
 // EnsureUser creates a system user with its own group and no login or home, unless the user exists. It needs root.
@@ -16,13 +16,13 @@ func EnsureUser(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	out, err := exec.CommandContext(ctx, path, "--system", "--user-group", "--no-create-home", "--home-dir",
-		"/nonexistent", "--shell", "/usr/sbin/nologin", name).CombinedOutput()
+	_, err = run.Output(ctx, path, "--system", "--user-group", "--no-create-home", "--home-dir", "/nonexistent",
+		"--shell", "/usr/sbin/nologin", name)
 	if err == nil {
 		return nil
 	}
 	if _, _, _, lookupErr := LookupUser(name); lookupErr == nil {
 		return nil // created concurrently
 	}
-	return fmt.Errorf("create user %s: %w: %s", name, err, strings.TrimSpace(string(out)))
+	return fmt.Errorf("create user %s: %w", name, err)
 }

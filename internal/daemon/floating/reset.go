@@ -26,11 +26,7 @@ const reportedRound = 3
 // awaitReception waits briefly until the host receives the clients' answers, so that the first round is not wasted.
 func awaitReception(ctx context.Context, b floatip.Binding) {
 	const interval, longestWait = 2 * time.Millisecond, 300 * time.Millisecond
-	ctx, cancel := context.WithTimeout(ctx, longestWait)
-	defer cancel()
-	for ctx.Err() == nil && !b.Receives() {
-		poll.Sleep(ctx, interval)
-	}
+	poll.Holds(ctx, interval, longestWait, b.Receives)
 }
 
 // openRawSocket opens the socket for tickle ACKs once. It stays open, because the address always has the IP version of the node's own.

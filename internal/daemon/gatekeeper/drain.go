@@ -281,8 +281,7 @@ func terminateDrained(ctx context.Context, c *pgx.Conn, pids, chained []int, dea
 func (g *Keeper) releaseAfterSwitchover() {
 	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
 	defer cancel()
-	for g.Gate.Status().Self && poll.Sleep(ctx, 50*time.Millisecond) {
-	}
+	poll.Holds(ctx, 50*time.Millisecond, 0, func() bool { return !g.Gate.Status().Self })
 	_ = g.releaseConnections(ctx)
 }
 

@@ -36,8 +36,7 @@ func (g *Keeper) holdFloating(ctx context.Context, p *plannedStop) {
 func (g *Keeper) releaseFloating(p *plannedStop) {
 	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
 	defer cancel()
-	for g.Gate.Status().State == gate.Closed && poll.Sleep(ctx, drainPollInterval) {
-	}
+	poll.Holds(ctx, drainPollInterval, 0, func() bool { return g.Gate.Status().State != gate.Closed })
 	if p.syncFloating().IsValid() {
 		_ = g.Kernel.ReleaseAddress(ctx) // the hold also expires
 	}

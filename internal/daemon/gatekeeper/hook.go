@@ -124,8 +124,7 @@ func (g *Keeper) serveHook(ctx context.Context) error {
 		// The hook asks again, so that it never acts on an old answer.
 		waitCtx, cancel := context.WithTimeout(r.Context(), time.Second)
 		defer cancel()
-		for !g.host.EtcdVerified() && poll.Sleep(waitCtx, 20*time.Millisecond) { // only right after startup
-		}
+		poll.Holds(waitCtx, 20*time.Millisecond, 0, g.host.EtcdVerified) // waits only right after startup
 		err := g.Gate.Admit(waitCtx)
 		if err == nil && !g.host.EtcdVerified() {
 			err = errors.New(reasonEtcdUnverified)

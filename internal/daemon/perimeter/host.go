@@ -2,12 +2,10 @@ package perimeter
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"net/netip"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +13,7 @@ import (
 	"time"
 
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 	"pgha/internal/host/firewall"
 	"pgha/systemd"
 )
@@ -110,19 +109,13 @@ func detectSSH(ctx context.Context, sockets []host.Socket) sshDetection {
 			continue
 		}
 		detected.found = true
-		out, err := exec.CommandContext(ctx, path, sshdDumpArgs...).Output()
+		out, err := run.Output(ctx, path, sshdDumpArgs...)
 		if err == nil {
-			detected.ports = append(detected.ports, parseSSHDPorts(out)...)
+			detected.ports = append(detected.ports, parseSSHDPorts([]byte(out))...)
 			continue
 		}
-		if len(activated) > 0 {
-			continue // the unit's ports take precedence
-		}
-		detected.err = fmt.Errorf("%s %s: %w", path, strings.Join(sshdDumpArgs, " "), err)
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
-			line, _, _ := strings.Cut(strings.TrimSpace(string(exit.Stderr)), "\n")
-			detected.err = fmt.Errorf("%w: %s", detected.err, strings.TrimSpace(line))
+		if len(activated) == 0 { // the unit's ports take precedence
+			detected.err = err
 		}
 	}
 	inodes := socketInodes("sshd", sshdPaths)

@@ -8,10 +8,8 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,6 +18,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/run"
 	"pgha/internal/host/firewall"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -250,10 +249,9 @@ func (f *Firewall) startGuard(id string) error {
 	if err != nil {
 		return fmt.Errorf("find own program: %w", err)
 	}
-	cmd := exec.Command(self, "firewall", "guard", id)
-	cmd.Env, cmd.Dir = supervisor.PlainEnv, "/"
+	cmd := run.Isolated(context.Background(), nil, supervisor.PlainEnv, self, "firewall", "guard", id)
 	cmd.Stderr = os.Stderr // the journal
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.SysProcAttr.Setsid = true
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the guard of the firewall's trial: %w", err)
 	}

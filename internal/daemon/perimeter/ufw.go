@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/host/ufw"
 	"pgha/internal/model/config"
 )
@@ -33,10 +34,8 @@ func (f *Firewall) FollowUFW(ctx context.Context, addRule func(context.Context) 
 			f.Reconcile(ctx)
 			f.scanHost(ctx)
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, ufwCheckInterval) {
 			return nil
-		case <-time.After(ufwCheckInterval):
 		}
 	}
 	return nil

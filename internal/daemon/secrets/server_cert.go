@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
@@ -106,10 +106,10 @@ func (n *Manager) verifyAsReplica(ctx context.Context, chain pki.Chain) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "openssl", "verify", "-auth_level", "2", "-purpose", "sslserver", "-trusted", f.Name())
+	cmd := run.Command(ctx, "openssl", "verify", "-auth_level", "2", "-purpose", "sslserver", "-trusted", f.Name())
 	cmd.Stdin = bytes.NewReader(chain.PEM())
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("openssl verify: %w: %q: request a server certificate with only DNS names and IP addresses", err, out)
+	if _, err := run.Capture(cmd); err != nil {
+		return fmt.Errorf("openssl verify: %w: request a server certificate with only DNS names and IP addresses", err)
 	}
 	return nil
 }

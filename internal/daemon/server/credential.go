@@ -77,11 +77,8 @@ func (s *Server) getOrCreateCredential(
 		s.n.Event(api.EventSecrets, "", actor, "a new token for monitoring systems: the old token is no longer valid")
 	}
 	s.n.Wake()
-	for s.n.World().Credentials[kind].Hash != c.Hash { // it must work on this node once it is shown
-		if !poll.Sleep(ctx, 20*time.Millisecond) {
-			break // it is in etcd, so every node will apply it
-		}
-	}
+	// It should work on this node once it is shown. It is in etcd, so every node will apply it even if the wait ends.
+	poll.Holds(ctx, 20*time.Millisecond, 0, func() bool { return s.n.World().Credentials[kind].Hash == c.Hash })
 	a := credentialResponse(kind, secret, c)
 	a.Made = true
 	return a, nil

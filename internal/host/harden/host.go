@@ -1,7 +1,6 @@
 package harden
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +13,9 @@ import (
 	"strings"
 	"syscall"
 
+	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 )
 
 // DefaultDir is the directory of the change record.
@@ -38,22 +39,15 @@ type Host struct {
 func Local() *Host { return &Host{Root: "/", Dir: DefaultDir, Run: runCommand} }
 
 func runCommand(ctx context.Context, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8", "DEBIAN_FRONTEND=noninteractive", "NEEDRESTART_SUSPEND=1",
-		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd := apt.Command(ctx, args[0], args[1:]...)
+	cmd.Env = append(cmd.Env, "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 	// Use a separate process group, so that Ctrl-C cannot interrupt apt.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Run(); err != nil {
-		if text := strings.TrimSpace(stderr.String()); text != "" {
-			lines := strings.Split(text, "\n")
-			return stdout.String(), fmt.Errorf("run %s: %w: %s",
-				strings.Join(args, " "), err, strings.Join(lines[max(0, len(lines)-3):], "; "))
-		}
-		return stdout.String(), fmt.Errorf("run %s: %w", strings.Join(args, " "), err)
+	out, err := run.Capture(cmd)
+	if err != nil {
+		return out.Stdout, fmt.Errorf("run %s: %w", strings.Join(args, " "), err)
 	}
-	return stdout.String(), nil
+	return out.Stdout, nil
 }
 
 // Path returns path prefixed with Root.

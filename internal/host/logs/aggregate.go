@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"pgha/internal/base/poll"
 )
 
 const (
@@ -195,10 +197,8 @@ func (a *aggregator) readSource(ctx context.Context, i int, s Source, ready func
 		} else {
 			q.Since = time.Now().Add(-retryDelay)
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, retryDelay) {
 			return
-		case <-time.After(retryDelay):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/poll"
 )
 
 // pollInterval is how often a followed log is polled.
@@ -152,10 +153,8 @@ func (f Files) Stream(ctx context.Context, q Query, sink Sink) error {
 				return err
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, pollInterval) {
 			return nil
-		case <-time.After(pollInterval):
 		}
 	}
 	return nil

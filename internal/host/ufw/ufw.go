@@ -10,13 +10,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/run"
 	"pgha/internal/host/firewall"
 )
 
@@ -162,18 +162,16 @@ func (c Config) setRule(ctx context.Context, f family, present bool) error {
 
 // load changes the rule in the kernel if ufw's chain exists. "ufw reload" would briefly disable ufw and apply unrelated edits.
 func (f family) load(ctx context.Context, present bool) error {
-	run := func(args string) error {
-		if out, err := exec.CommandContext(ctx, f.program, strings.Fields("--wait "+args)...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%s %s: %w: %s", f.program, args, err, strings.TrimSpace(string(out)))
-		}
-		return nil
+	iptables := func(args string) error {
+		_, err := run.Output(ctx, f.program, strings.Fields("--wait "+args)...)
+		return err
 	}
-	hasChain, loaded := run("-S "+f.chain) == nil, run("-C "+f.rule()) == nil
+	hasChain, loaded := iptables("-S "+f.chain) == nil, iptables("-C "+f.rule()) == nil
 	switch {
 	case !hasChain || loaded == present:
 		return ctx.Err()
 	case present:
-		return run("-A " + f.rule())
+		return iptables("-A " + f.rule())
 	}
-	return run("-D " + f.rule())
+	return iptables("-D " + f.rule())
 }

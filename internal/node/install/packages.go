@@ -5,13 +5,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
 
 	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
@@ -67,8 +67,8 @@ func CheckSystem(ctx context.Context, role cluster.NodeRole) (err error) {
 var releaseRE = regexp.MustCompile(`\d+\.\d+(\.\d+)?`)
 
 func installedVersions(ctx context.Context) map[string]string {
-	out, _ := exec.CommandContext(ctx, "/usr/sbin/haproxy", "-v").Output() // a missing program has no version
-	versions := map[string]string{haproxyPackage: string(releaseRE.Find(out)), backupPackage: pgbackrest.InstalledRelease(ctx)}
+	out, _ := run.Output(ctx, "/usr/sbin/haproxy", "-v") // a missing program has no version
+	versions := map[string]string{haproxyPackage: releaseRE.FindString(out), backupPackage: pgbackrest.InstalledRelease(ctx)}
 	if v, err := patroni.ModuleVersion(); err == nil {
 		versions[patroniPackage] = v.String()
 	}

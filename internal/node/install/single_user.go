@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/run"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
@@ -44,10 +45,8 @@ func (s singleUser) args(mode ...string) []string {
 }
 
 func (s singleUser) command(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, filepath.Join(s.binDir, "postgres"), args...)
-	cmd.Env, cmd.Dir = supervisor.PlainEnv, "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: s.owner.UID, Gid: s.owner.GID, Groups: s.owner.Groups}}
-	return cmd
+	user := &syscall.Credential{Uid: s.owner.UID, Gid: s.owner.GID, Groups: s.owner.Groups}
+	return run.Isolated(ctx, user, supervisor.PlainEnv, filepath.Join(s.binDir, "postgres"), args...)
 }
 
 // recoverCommand returns a shell command that runs crash recovery and shuts down cleanly.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
@@ -163,11 +163,9 @@ func (s runningServer) databaseNames(ctx context.Context, oids []string) string 
 	}
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "/usr/bin/psql", "-XAtw0", "-h", s.socketDir, "-p", s.port, "-d", "postgres",
-		"-c", "SELECT oid, datname FROM pg_catalog.pg_database ORDER BY datname")
-	cmd.Env, cmd.Dir = supervisor.PlainEnv, "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}}
-	out, err := cmd.Output()
+	out, err := run.Isolated(ctx, &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}, supervisor.PlainEnv,
+		"/usr/bin/psql", "-XAtw0", "-h", s.socketDir, "-p", s.port, "-d", "postgres",
+		"-c", "SELECT oid, datname FROM pg_catalog.pg_database ORDER BY datname").Output()
 	if err != nil {
 		return ""
 	}

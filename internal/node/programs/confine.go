@@ -7,6 +7,7 @@ import (
 
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/priority"
+	"pgha/internal/base/run"
 	"pgha/internal/model/config"
 	"pgha/supervisor"
 	"pgha/supervisor/confine"
@@ -51,8 +52,7 @@ func (ps *Manager) DatabaseCommand(ctx context.Context, path string, args ...str
 		p.User = &confine.User{UID: u.UID, GID: u.GID, Groups: u.Groups}
 		cmd = p.Command(ctx, path, args...)
 	} else {
-		cmd = exec.CommandContext(ctx, path, args...)
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}}
+		cmd = run.Isolated(ctx, &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}, nil, path, args...)
 	}
 	cmd.Env = append([]string{"PGOPTIONS=" + pgsession.Options(ps.n.Config.PGMajor())}, supervisor.PlainEnv...)
 	cmd.Dir = "/"

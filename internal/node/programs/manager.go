@@ -218,14 +218,10 @@ func (ps *Manager) Stop(ctx context.Context) error {
 // WaitGateClosed waits, after PostgreSQL has stopped, until this node's gate is published as closed. Without a quorum, peers must
 // wait for the lease to expire.
 func (ps *Manager) WaitGateClosed(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
-	for ctx.Err() == nil {
-		if s := ps.host.Gate(); !s.Self || s.State == gate.Closed {
-			return
-		}
-		poll.Sleep(ctx, 20*time.Millisecond)
-	}
+	poll.Holds(ctx, 20*time.Millisecond, 3*time.Second, func() bool {
+		s := ps.host.Gate()
+		return !s.Self || s.State == gate.Closed
+	})
 }
 
 // makeDataDirs creates the directories that the children write to.

@@ -151,11 +151,10 @@ func (ps *Manager) drainLocalPooler(ctx context.Context, _ node.None) (none node
 func (ps *Manager) resumePoolerAfterSwitchover(drainID int64, oldOwner string) {
 	ctx, cancel := context.WithTimeout(context.Background(), maxDrainDuration)
 	defer cancel()
-	for poll.Sleep(ctx, 50*time.Millisecond) {
-		if st := ps.host.Gate(); st.Owner != oldOwner && st.State == gate.Open {
-			break
-		}
-	}
+	poll.Holds(ctx, 50*time.Millisecond, 0, func() bool {
+		st := ps.host.Gate()
+		return st.Owner != oldOwner && st.State == gate.Open
+	})
 	if ps.pooler.drainCount.Load() != drainID {
 		return // superseded by a later drain
 	}

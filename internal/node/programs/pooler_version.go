@@ -2,11 +2,11 @@ package programs
 
 import (
 	"context"
-	"os/exec"
 	"regexp"
 	"time"
 
 	"pgha/internal/base/apt"
+	"pgha/internal/base/run"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbouncer"
 )
@@ -27,8 +27,8 @@ func ExpectedPoolerVersion(ctx context.Context) string {
 }
 
 func installedPoolerVersion(ctx context.Context) (string, error) {
-	out, err := exec.CommandContext(ctx, poolerBin, "--version").Output()
-	return upstreamVersionPattern.FindString(string(out)), err
+	out, err := run.Output(ctx, poolerBin, "--version")
+	return upstreamVersionPattern.FindString(out), err
 }
 
 // poolerVersion prefers the running PgBouncer to the installed one, which can be newer.

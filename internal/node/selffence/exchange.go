@@ -195,8 +195,7 @@ func (n *Monitor) awaitAnnouncement(ctx context.Context, silent []cluster.Member
 	ctx, cancel := context.WithTimeout(ctx, node.MarkExchangeInterval.Active()+node.PeerTimeout+node.SiteDelay)
 	defer cancel()
 	// A running PostgreSQL shows that only the daemon has restarted. Its write lease must not lapse.
-	for n.hasJoinedNewest() && n.host.Position() == 0 && poll.Sleep(ctx, 100*time.Millisecond) {
-	}
+	poll.Holds(ctx, 100*time.Millisecond, 0, func() bool { return !n.hasJoinedNewest() || n.host.Position() != 0 })
 }
 
 // advanceMark writes the first mark of this run, or increments it. It does nothing on a host without the node's address. That

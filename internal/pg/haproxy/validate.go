@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+
+	"pgha/internal/base/run"
 )
 
 // Validate runs HAProxy's check on the configuration file at path and its certificates. The error includes HAProxy's alerts.
 func Validate(ctx context.Context, bin, path string) error {
-	out, err := exec.CommandContext(ctx, bin, "-c", "-f", path).CombinedOutput()
+	out, err := run.Command(ctx, bin, "-c", "-f", path).CombinedOutput()
 	if err == nil {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
+	"pgha/internal/base/poll"
 )
 
 // AnalyzeSession is the application_name of the sessions of [AnalyzeAfterPromotion]. A switchover does not wait for them.
@@ -91,7 +92,7 @@ func (a *analysis) analyzeDatabase(ctx context.Context, database string) (err er
 					return err
 				}
 			}
-			for ; pauseAnalysis(ctx, analyzePause) && len(tables) > 0 && !conn.IsClosed(); tables = tables[1:] {
+			for ; poll.Sleep(ctx, analyzePause) && len(tables) > 0 && !conn.IsClosed(); tables = tables[1:] {
 				if err := a.analyzeTable(ctx, conn, tables[0]); err != nil {
 					tableErr = err
 				}
@@ -139,21 +140,11 @@ func (a *analysis) withYieldingSession(ctx context.Context, database string, wor
 	defer stop(nil)
 	pid := conn.PgConn().PID()
 	wg.Go(func() {
-		for pauseAnalysis(working, yieldInterval) {
+		for poll.Sleep(working, yieldInterval) {
 			if _, err := a.monitor.Exec(ctx, yieldSQL, pid); err != nil {
 				stop(err)
 			}
 		}
 	})
 	return work(working, conn)
-}
-
-// pauseAnalysis returns true after d, or false when ctx is done.
-func pauseAnalysis(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

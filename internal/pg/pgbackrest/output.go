@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"pgha/internal/base/run"
 )
 
 // logBuffer collects pgBackRest's log messages.
@@ -15,30 +17,13 @@ type logBuffer interface {
 	fmt.Stringer
 }
 
-// limitedBuffer retains the first max bytes.
-type limitedBuffer struct {
-	buf       bytes.Buffer
-	max       int
-	truncated bool
-}
-
-// Write discards the bytes beyond the limit and never fails.
-func (b *limitedBuffer) Write(p []byte) (int, error) {
-	keep := min(len(p), b.max-b.buf.Len())
-	b.truncated = b.truncated || keep < len(p)
-	b.buf.Write(p[:keep])
-	return len(p), nil
-}
-
-func (b *limitedBuffer) String() string { return b.buf.String() }
-
 // fileCopiedRE matches the log line for a file that was backed up or restored.
 var fileCopiedRE = regexp.MustCompile(` DETAIL: .*, ([0-9.]+)%\)`)
 
 // progressWriter reports progress from DETAIL lines and retains all other lines.
 type progressWriter struct {
 	progress Progress // may be nil
-	log      limitedBuffer
+	log      run.Buffer
 	partial  []byte // unterminated line
 }
 

@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/internal/base/run"
 )
 
 // The samples are output of pgBackRest 2.45.
@@ -124,7 +126,7 @@ func TestProgressWriter(t *testing.T) {
 	want := output[:strings.Index(output, "2026-12-21 13:59:28")] + output[strings.LastIndex(output, "2026"):]
 	for size := 1; size < len(output); size += 7 {
 		var progress []float64
-		l := &progressWriter{progress: func(done float64) { progress = append(progress, done) }, log: limitedBuffer{max: maxLogBytes}}
+		l := &progressWriter{progress: func(done float64) { progress = append(progress, done) }, log: run.Buffer{Max: maxLogBytes}}
 		for i := 0; i < len(output); i += size {
 			if _, err := fmt.Fprint(l, output[i:min(i+size, len(output))]); err != nil {
 				t.Fatal(err)

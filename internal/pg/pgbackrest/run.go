@@ -20,6 +20,7 @@ import (
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/priority"
+	"pgha/internal/base/run"
 )
 
 const (
@@ -277,17 +278,17 @@ func repoFlag(repo int) string { return fmt.Sprintf("--repo=%d", repo) }
 
 // output runs a command and returns its standard output. TestDocumentedCommands finds the calls of output, stream and runLogged by name.
 func (r Runner) output(ctx context.Context, timeout time.Duration, command string, args ...string) ([]byte, error) {
-	stdout := &limitedBuffer{max: maxOutputBytes}
+	stdout := &run.Buffer{Max: maxOutputBytes}
 	err := r.stream(ctx, timeout, stdout, command, args...)
-	if err == nil && stdout.truncated {
+	if err == nil && stdout.Truncated {
 		err = fmt.Errorf("the output of pgBackRest %s exceeds %d MB", command, maxOutputBytes>>20)
 	}
-	return stdout.buf.Bytes(), err
+	return []byte(stdout.String()), err
 }
 
 // stream runs a command and streams its standard output.
 func (r Runner) stream(ctx context.Context, timeout time.Duration, to io.Writer, command string, args ...string) error {
-	return r.run(ctx, timeout, to, &limitedBuffer{max: maxLogBytes}, command,
+	return r.run(ctx, timeout, to, &run.Buffer{Max: maxLogBytes}, command,
 		append(args, "--log-level-console=off", "--log-level-stderr=warn")...)
 }
 
@@ -297,7 +298,7 @@ func (r Runner) runLogged(ctx context.Context, timeout time.Duration, progress P
 	if progress != nil {
 		level = "detail"
 	}
-	log := &progressWriter{progress: progress, log: limitedBuffer{max: maxLogBytes}}
+	log := &progressWriter{progress: progress, log: run.Buffer{Max: maxLogBytes}}
 	return r.run(ctx, timeout, log, log, command, append(args, "--log-level-stderr=off", "--log-level-console="+level)...)
 }
 
@@ -329,15 +330,13 @@ func (r Runner) run(ctx context.Context, timeout time.Duration, out io.Writer, l
 		}
 		cmd = r.Command(ctx, argv[0], argv[1:]...)
 	} else {
-		cmd = exec.CommandContext(ctx, argv[0], argv[1:]...)
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: r.User}
+		cmd = run.Isolated(ctx, r.User, nil, argv[0], argv[1:]...)
 	}
 	cmd.Env = Environment(r.Major)
 	cmd.Dir = "/"
 	priority.LeaveSession(cmd)
 	cmd.Stdout, cmd.Stderr = out, log
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = killDelay
+	run.StopGently(cmd, killDelay)
 	err := cmd.Run()
 	var exit *exec.ExitError
 	switch {

@@ -3,9 +3,10 @@ package pgbackrest
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
+
+	"pgha/internal/base/run"
 )
 
 // firstRelease is the oldest pgBackRest that supports each major version of PostgreSQL.
@@ -13,11 +14,11 @@ var firstRelease = map[int]string{16: "2.46", 17: "2.53.1", 18: "2.55"}
 
 // InstalledRelease returns pgBackRest's version, for example "2.45", or "" if the program does not run.
 func InstalledRelease(ctx context.Context) string {
-	out, err := exec.CommandContext(ctx, Program, "version").Output()
+	out, err := run.Output(ctx, Program, "version")
 	if err != nil {
 		return ""
 	}
-	return strings.TrimSpace(strings.TrimPrefix(string(out), "pgBackRest"))
+	return strings.TrimSpace(strings.TrimPrefix(out, "pgBackRest"))
 }
 
 // SupportsPostgres returns an error if a release of pgBackRest is known to be too old for a major version of PostgreSQL.

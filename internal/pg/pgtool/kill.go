@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/poll"
 	"pgha/internal/base/procstat"
 )
 
@@ -35,10 +36,8 @@ func KillAllIn(ctx context.Context, dataDirs ...string) error {
 				return err
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("terminate the processes in %s: %w", strings.Join(dataDirs, " and "), context.Cause(ctx))
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

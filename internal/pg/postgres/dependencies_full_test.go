@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/internal/base/pgsession"
 )
 
 // expireScans makes all databases due for a rescan.
@@ -33,7 +35,7 @@ func TestDependencyScan(t *testing.T) {
 	must(t, os.WriteFile(library, data, 0o755))
 	execIn := func(database string, statements ...string) {
 		t.Helper()
-		conn, err := NewDependencyScanner(ReaderConfig{SocketDir: s.dir, Port: testPort, User: "postgres"}).target.Open(t.Context(), database, nil)
+		conn, err := pgsession.Local{SocketDir: s.dir, Port: testPort, User: "postgres"}.Open(t.Context(), database, nil)
 		must(t, err)
 		defer func() { must(t, conn.Close(t.Context())) }()
 		for _, sql := range statements {
@@ -143,7 +145,7 @@ func TestDependencyScanFailure(t *testing.T) {
 	s := newServer(t)
 	s.ctl(t, "start")
 	s.exec(t, "CREATE DATABASE broken")
-	conn, err := NewDependencyScanner(ReaderConfig{SocketDir: s.dir, Port: testPort, User: "postgres"}).target.Open(t.Context(), "broken", nil)
+	conn, err := pgsession.Local{SocketDir: s.dir, Port: testPort, User: "postgres"}.Open(t.Context(), "broken", nil)
 	must(t, err)
 	for _, sql := range []string{"SET allow_system_table_mods = on", "ALTER TABLE pg_extension RENAME TO away"} {
 		_, err = conn.Exec(t.Context(), sql)

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/poll"
 )
 
 // Kill sends SIGKILL to every process of the server in dataDir and waits until ProveGone succeeds or ctx is done. It is meant for
@@ -27,10 +28,8 @@ func Kill(ctx context.Context, dataDir string) error {
 		if gone {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, 10*time.Millisecond) { // it may just have forked
 			return fmt.Errorf("kill PostgreSQL: %w", errors.Join(append(errs, err, ctx.Err())...))
-		case <-time.After(10 * time.Millisecond): // it may just have forked
 		}
 	}
 }
