@@ -19,7 +19,8 @@ func TestOlderReleaseFor(t *testing.T) {
 		{17, "debian", "12", ""}, {16, "debian", "13", ""},
 		{15, "ubuntu", "24", ""}, {15, "debian", "", ""}, {0, "debian", "13", ""},
 	} {
-		if d, older := OlderReleaseFor(c.major, host.System{ID: c.id, Version: c.version}); d.Codename != c.want || older != (c.want != "") {
+		d, older := OlderReleaseFor(c.major, host.System{ID: c.id, Version: c.version})
+		if d.Codename != c.want || older != (c.want != "") {
 			t.Errorf("PostgreSQL %d on %s %s is of %q, want %q", c.major, c.id, c.version, d.Codename, c.want)
 		}
 	}

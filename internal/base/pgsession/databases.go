@@ -17,12 +17,15 @@ const (
 	Connectable = "(datallowconn AND NOT " + Invalid + ")"
 )
 
+// DatabasesSQL is the query of [Databases].
+const DatabasesSQL = "SELECT datname::text FROM pg_catalog.pg_database WHERE " + Connectable + " ORDER BY datname"
+
 // Connector opens a session in a database.
 type Connector func(ctx context.Context, database string) (*pgx.Conn, error)
 
 // Databases returns the names of the [Connectable] databases in order.
 func Databases(ctx context.Context, conn *pgx.Conn) ([]string, error) {
-	rows, _ := conn.Query(ctx, "SELECT datname::text FROM pg_catalog.pg_database WHERE "+Connectable+" ORDER BY datname")
+	rows, _ := conn.Query(ctx, DatabasesSQL)
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // also returns the error of Query
 	if err != nil {
 		return nil, fmt.Errorf("list databases: %w", err)

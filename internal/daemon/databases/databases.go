@@ -21,10 +21,11 @@ type Manager struct {
 	n    *node.Node
 	host Host
 
-	evidence      evidence
-	startFailure  startFailureCache
-	recoveryPoint atomic.Pointer[flushSample]
-	brokenLookups sync.Map // names of the databases in which the pooler's function must be installed again
+	evidence        evidence
+	startFailure    startFailureCache
+	recoveryPoint   atomic.Pointer[flushSample]
+	probedDatabases atomic.Pointer[[]string]
+	brokenLookups   sync.Map // names of the databases in which the pooler's function must be installed again
 
 	mu   sync.Mutex
 	deps dependencyState

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/pgsession"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/postgres"
 	"pgha/internal/pg/sqladmin"
 )
 
@@ -29,14 +29,15 @@ func (d *Manager) revokeExcessGrants(ctx context.Context) error {
 	var databases []string
 	// Users created with --db have an explicit CONNECT privilege.
 	err = c.QueryRow(ctx, `SELECT shobj_description($1::text::regrole, 'pg_authid') IS NOT NULL, ARRAY(
-		SELECT datname::text FROM pg_database WHERE datallowconn AND datconnlimit <> -2 AND EXISTS (SELECT FROM aclexplode(datacl)
+		SELECT datname::text FROM pg_database WHERE `+pgsession.Connectable+` AND EXISTS (SELECT FROM aclexplode(datacl)
 			WHERE grantee NOT IN (0, datdba) AND grantee::regrole::text !~ '^(pgha_|rewinder$)'))`, patroni.MonitorUser).Scan(&done, &databases)
 	if err != nil || done {
 		return err
 	}
 	var errs []error
 	for _, name := range databases {
-		if err := d.revokeExcessGrantsIn(ctx, name); err != nil {
+		err := pgsession.InDatabase(ctx, d.connect, name, func(c *pgx.Conn) error { return d.revokeExcessGrantsIn(ctx, c, name) })
+		if err != nil {
 			errs = append(errs, fmt.Errorf("check the users' privileges in database %s: %w", api.Printable(name), err))
 		}
 	}
@@ -46,18 +47,7 @@ func (d *Manager) revokeExcessGrants(ctx context.Context) error {
 	return execAll(ctx, c, []string{patroni.MarkGrantsCheckedSQL})
 }
 
-func (d *Manager) revokeExcessGrantsIn(ctx context.Context, database string) error {
-	cfg, err := postgres.SuperuserConfig(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
-	if err != nil {
-		return err
-	}
-	cfg.Database = database
-	cfg.RuntimeParams["synchronous_commit"] = "local"
-	c, err := pgx.ConnectConfig(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+func (d *Manager) revokeExcessGrantsIn(ctx context.Context, c *pgx.Conn, database string) error {
 	revoked, err := sqladmin.RevokeExcessGrants(ctx, c)
 	if len(revoked) == 0 {
 		return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/pgsession"
 	"pgha/internal/pg/pgbouncer"
 	"pgha/internal/pg/postgres"
 	"pgha/internal/pg/sqladmin"
@@ -30,7 +31,8 @@ func (d *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) er
 	}
 	// The role's CONNECT privilege may have been revoked since.
 	rows, err := c.Query(ctx, `SELECT d.oid, datname, coalesce(pg_catalog.has_database_privilege(r.oid, d.oid, 'CONNECT'), false)
-		FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles r ON rolname = $1 WHERE datallowconn ORDER BY datname <> 'postgres'`, pgbouncer.AuthUser)
+		FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles r ON rolname = $1
+		WHERE `+pgsession.Connectable+` ORDER BY datname <> 'postgres'`, pgbouncer.AuthUser)
 	if err != nil {
 		return fmt.Errorf("list databases: %w", err)
 	}
@@ -48,7 +50,8 @@ func (d *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) er
 		if _, broken := d.brokenLookups.LoadAndDelete(db.Name); done[db.OID] && db.Open && !broken {
 			continue
 		}
-		if err := d.installAuthFunction(ctx, db.Name); err != nil {
+		err := pgsession.InDatabase(ctx, d.connect, db.Name, func(c *pgx.Conn) error { return execAll(ctx, c, pgbouncer.FunctionSQL()) })
+		if err != nil {
 			delete(done, db.OID) // once done is empty, the role is recreated
 			errs = append(errs, fmt.Errorf("let PgBouncer into the database %s: %w", db.Name, err))
 			continue
@@ -58,18 +61,15 @@ func (d *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) er
 	return errors.Join(errs...)
 }
 
-func (d *Manager) installAuthFunction(ctx context.Context, database string) error {
+// connect opens a superuser's session in a local database. Its commits do not wait for a standby.
+func (d *Manager) connect(ctx context.Context, database string) (*pgx.Conn, error) {
 	cfg, err := postgres.SuperuserConfig(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	cfg.Database = database
-	c, err := pgx.ConnectConfig(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-	return execAll(ctx, c, pgbouncer.FunctionSQL())
+	cfg.RuntimeParams["synchronous_commit"] = "local"
+	return pgx.ConnectConfig(ctx, cfg)
 }
 
 // execAll runs statements in one transaction that does not wait for a standby.

@@ -32,8 +32,8 @@ func (d *Manager) ProbeLogins(ctx context.Context) error {
 		}
 		if !w.ViewFresh || w.View.Leader == "" || w.Restoring != nil { // other conditions explain why clients wait
 			plan.restart("")
-		} else if names, err := d.listProbedDatabases(ctx); err == nil {
-			plan.setDatabases(names, time.Now())
+		} else if names := d.probedDatabases.Load(); names != nil {
+			plan.setDatabases(*names, time.Now())
 		}
 		for _, name := range plan.due(time.Now(), w.Settings.Pooler != "") {
 			plan.record(name, d.probeLogin(ctx, name), time.Now())
@@ -45,18 +45,13 @@ func (d *Manager) ProbeLogins(ctx context.Context) error {
 	return nil
 }
 
-// listProbedDatabases returns none until the primary has created the probe's role.
-func (d *Manager) listProbedDatabases(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	c, err := d.n.ConnectLocalPostgres(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+// listProbedDatabases updates the list for [Manager.ProbeLogins]. It is empty until the primary has created the probe's role.
+func (d *Manager) listProbedDatabases(ctx context.Context, c *pgx.Conn) {
 	rows, _ := c.Query(ctx, "SELECT datname FROM pg_database d JOIN pg_roles r ON rolname = $1 WHERE "+probedDatabase+
 		" AND has_database_privilege(r.oid, d.oid, 'CONNECT')", patroni.ProbeUser) // CollectRows returns the error
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	if names, err := pgx.CollectRows(rows, pgx.RowTo[string]); err == nil {
+		d.probedDatabases.Store(&names)
+	}
 }
 
 // probeLogin returns the server's own error if there is one.

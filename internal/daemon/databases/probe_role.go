@@ -6,12 +6,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/pgsession"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/sqladmin"
 )
 
 // probedDatabase selects the databases that clients can use. In one with a connection limit, the probe could take a client's place.
-const probedDatabase = "datallowconn AND NOT datistemplate AND datconnlimit = -1"
+const probedDatabase = pgsession.Connectable + " AND NOT datistemplate AND datconnlimit = -1"
 
 // probeRoleSQL returns the statements that the role $1 still needs, with the password verifier $2. Its settings keep the probes out
 // of the log and the statistics, and override a database's default role.

@@ -91,6 +91,7 @@ func (d *Manager) monitorSettings(ctx context.Context) {
 		if err == nil {
 			healthCtx, cancel := context.WithTimeout(ctx, settingsCheckTimeout)
 			sample, err = postgres.ReadHealth(healthCtx, conn)
+			d.listProbedDatabases(healthCtx, conn)
 			cancel()
 		}
 		if ctx.Err() != nil {

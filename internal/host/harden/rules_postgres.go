@@ -320,14 +320,14 @@ func flattenRows(rows [][]string, err error) ([]string, error) {
 // allDatabasesCheck is like queryCheck, but runs in every database and names it in each violation.
 func allDatabasesCheck(sql string) func(context.Context, Postgres) ([]string, error) {
 	return func(ctx context.Context, p Postgres) ([]string, error) {
-		databases, err := flattenRows(p.Query(ctx, "", "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn ORDER BY 1"))
+		databases, err := flattenRows(p.Query(ctx, "", pgsession.DatabasesSQL))
 		if err != nil {
 			return nil, err
 		}
 		var violations []string
 		for _, database := range databases {
 			rows, err := flattenRows(p.Query(ctx, database, sql))
-			if err != nil {
+			if err != nil && !pgsession.IsGone(err) {
 				return nil, fmt.Errorf("database %s: %w", database, err)
 			}
 			for _, row := range rows {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgsession"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
@@ -228,7 +229,8 @@ LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name) ORDER BY f.seqno`
 		patroni.Superuser + `}' ORDER BY 1`
 	passwordlessRolesQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword IS NULL AND rolname NOT IN ('` +
 		patroni.Superuser + `', '` + patroni.ReplicationUser + `', '` + patroni.RewindUser + `') AND rolname !~ '^pgha' ORDER BY rolname`
-	localesQuery = `SELECT DISTINCT ARRAY[l::text, datname::text] FROM pg_database, unnest(ARRAY[datcollate, datctype]) AS l`
+	localesQuery = `SELECT DISTINCT ARRAY[l::text, datname::text] FROM pg_database, unnest(ARRAY[datcollate, datctype]) AS l WHERE NOT ` +
+		pgsession.Invalid
 )
 
 // PlanAdoption inspects an existing PostgreSQL, without changing it, using the binaries that will run it. It returns PostgreSQL's

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/pgsession"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/collation"
@@ -74,14 +75,11 @@ func listDatabases(ctx context.Context, n *node.Node, primary cluster.Member, on
 		return nil, fmt.Errorf("ask %s for its databases: %w", primary.Name, err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	rows, err := conn.Query(ctx, "SELECT datname FROM pg_database WHERE datallowconn AND ($1 = '' OR datname = $1) ORDER BY 1", only)
-	var names []string
-	if err == nil {
-		names, err = pgx.CollectRows(rows, pgx.RowTo[string])
-	}
+	names, err := pgsession.Databases(ctx, conn)
 	if err != nil {
 		return nil, fmt.Errorf("ask %s for its databases: %w", primary.Name, err)
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return only != "" && name != only })
 	if len(names) == 0 {
 		return nil, cluster.Errorf(cluster.CodeBadRequest, "there is no database %q that accepts connections: see pgha db list", only)
 	}
@@ -90,16 +88,16 @@ func listDatabases(ctx context.Context, n *node.Node, primary cluster.Member, on
 
 func inspectDatabases(ctx context.Context, n *node.Node, m cluster.Member, names []string) (map[string]collation.Database, error) {
 	out := map[string]collation.Database{}
+	connect := func(ctx context.Context, database string) (*pgx.Conn, error) {
+		return n.ConnectPostgres(ctx, m, database)
+	}
 	for _, name := range names {
-		conn, err := n.ConnectPostgres(ctx, m, name)
-		if err != nil {
-			return nil, fmt.Errorf("read the collation versions of %s: %w", m.Name, err)
-		}
-		err = collation.Prepare(ctx, conn)
-		if err == nil {
-			out[name], err = collation.Inspect(ctx, conn)
-		}
-		_ = conn.Close(context.WithoutCancel(ctx))
+		err := pgsession.InDatabase(ctx, connect, name, func(conn *pgx.Conn) (err error) {
+			if err = collation.Prepare(ctx, conn); err == nil {
+				out[name], err = collation.Inspect(ctx, conn)
+			}
+			return err
+		})
 		if err != nil {
 			return nil, fmt.Errorf("read the collation versions of %s: %w", m.Name, err)
 		}

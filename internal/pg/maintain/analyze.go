@@ -24,9 +24,9 @@ const (
 )
 
 // promotionSQL returns the time of the promotion, which wrote the timeline's history file, and the databases. It returns no row if
-// the server was never promoted or autovacuum is off. A connection limit of -2 marks an interrupted DROP DATABASE.
+// the server was never promoted or autovacuum is off.
 const promotionSQL = `SELECT modification,
-	ARRAY(SELECT datname::text FROM pg_database WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY oid)
+	ARRAY(SELECT datname::text FROM pg_database WHERE ` + pgsession.Connectable + ` AND NOT datistemplate ORDER BY oid)
 FROM pg_stat_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', true)
 WHERE modification IS NOT NULL AND current_setting('autovacuum')::bool AND current_setting('track_counts')::bool`
 
@@ -73,7 +73,7 @@ func AnalyzeAfterPromotion(ctx context.Context, server pgsession.Local) (analyze
 		return 0, fmt.Errorf("list databases: %w", err)
 	}
 	for _, database := range databases {
-		if failure := a.analyzeDatabase(ctx, database); failure != nil {
+		if failure := a.analyzeDatabase(ctx, database); failure != nil && !pgsession.IsGone(failure) {
 			err = fmt.Errorf("analyze database %s: %w", database, failure)
 		}
 	}

@@ -46,9 +46,9 @@ func (r *SequenceRepair) Run(ctx context.Context) (repaired []string, err error)
 	defer func() { _ = conn.Close(ctx) }()
 	var databases []string
 	var version int
-	// The applications' databases come first. A connection limit of -2 marks an interrupted DROP DATABASE.
+	// The applications' databases come first.
 	err = conn.QueryRow(ctx, `SELECT array_agg(datname::text ORDER BY oid DESC), current_setting('server_version_num')::int
-FROM pg_database WHERE datallowconn AND datconnlimit <> -2`).Scan(&databases, &version)
+FROM pg_database WHERE `+pgsession.Connectable).Scan(&databases, &version)
 	if err != nil {
 		return nil, fmt.Errorf("list databases: %w", err)
 	}
@@ -63,7 +63,12 @@ FROM pg_database WHERE datallowconn AND datconnlimit <> -2`).Scan(&databases, &v
 			continue
 		}
 		names, err := r.repairDatabase(ctx, database, options)
-		repaired, errs, r.checked[database] = append(repaired, names...), append(errs, err), err == nil
+		if pgsession.IsGone(err) {
+			continue
+		}
+		repaired = append(repaired, names...)
+		errs = append(errs, err)
+		r.checked[database] = err == nil
 	}
 	return repaired, errors.Join(errs...)
 }

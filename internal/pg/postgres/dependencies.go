@@ -361,7 +361,8 @@ func (h *hostChecker) checkServer(ctx context.Context) ([]database, error) {
 		versions = `datlocprovider::text, coalesce(to_jsonb(d)->>'daticulocale', to_jsonb(d)->>'datlocale', datcollate), coalesce(datcollversion, ''), coalesce(pg_database_collation_actual_version(oid), '')`
 	}
 	rows, err := h.conn.Query(ctx,
-		`SELECT oid, datname, datallowconn, datcollate, datctype, `+versions+` FROM pg_database d ORDER BY datname`)
+		`SELECT oid, datname, datallowconn, datcollate, datctype, `+versions+`
+		FROM pg_database d WHERE NOT `+pgsession.Invalid+` ORDER BY datname`)
 	if err != nil {
 		return nil, err
 	}

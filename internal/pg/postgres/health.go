@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/pgsession"
 )
 
 // ClientSlotsSQL is an expression for the number of connection slots that ordinary users may take.
@@ -18,7 +20,9 @@ type Health struct {
 	XIDAge, MultiXactAge     int64
 	Connections, ClientSlots int
 	// Databases are the application's databases: all that accept connections, except postgres and templates.
-	Databases        []string
+	Databases []string
+	// InvalidDatabases remain from an interrupted DROP DATABASE.
+	InvalidDatabases []string
 	ChecksumFailures int64
 	// LostSlot is a replication slot whose WAL was removed, or "".
 	LostSlot string
@@ -39,7 +43,8 @@ type Session struct {
 const (
 	healthSQL = `
 SELECT d.datname::text, age(d.datfrozenxid), mxid_age(d.datminmxid), a.clients, ` + ClientSlotsSQL + `,
-       ARRAY(SELECT datname::text FROM pg_database WHERE datallowconn AND NOT datistemplate AND datname <> 'postgres'),
+       ARRAY(SELECT datname::text FROM pg_database WHERE ` + pgsession.Connectable + ` AND NOT datistemplate AND datname <> 'postgres'),
+       ARRAY(SELECT datname::text FROM pg_database WHERE ` + pgsession.Invalid + ` ORDER BY datname),
        (SELECT coalesce(sum(checksum_failures), 0)::int8 FROM pg_stat_database),
        (SELECT coalesce(min(slot_name::text), '') FROM pg_replication_slots WHERE wal_status = 'lost' AND NOT temporary),
        coalesce(a.waiting, ''), CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END, a.conflicts > 0
@@ -49,6 +54,7 @@ SELECT d.datname::text, age(d.datfrozenxid), mxid_age(d.datminmxid), a.clients, 
                count(*) FILTER (WHERE backend_type = 'startup'
                                   AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%')) AS conflicts
           FROM pg_stat_get_activity(NULL)) a
+ WHERE NOT ` + pgsession.Invalid + `
  ORDER BY greatest(age(d.datfrozenxid), mxid_age(d.datminmxid)) DESC, d.datallowconn DESC LIMIT 1`
 
 	// pg_blocking_pids ignores the startup process. For a snapshot conflict, the oldest snapshot is the best evidence.
@@ -66,7 +72,7 @@ SELECT a.pid, coalesce(a.usename, '')::text, coalesce(a.datname, '')::text, a.ap
 func ReadHealth(ctx context.Context, conn *pgx.Conn) (Health, error) {
 	var h Health
 	err := conn.QueryRow(ctx, healthSQL).Scan(&h.OldestDatabase, &h.XIDAge, &h.MultiXactAge, &h.Connections, &h.ClientSlots,
-		&h.Databases, &h.ChecksumFailures, &h.LostSlot, &h.WaitingCommit, &h.ReplayPaused, &h.ReplayConflict)
+		&h.Databases, &h.InvalidDatabases, &h.ChecksumFailures, &h.LostSlot, &h.WaitingCommit, &h.ReplayPaused, &h.ReplayConflict)
 	if err == nil && h.ReplayConflict {
 		b := &h.Blocker
 		rows, _ := conn.Query(ctx, blockerSQL) // ForEachRow returns the error

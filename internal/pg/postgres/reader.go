@@ -11,6 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/singleflight"
+
+	"pgha/internal/base/pgsession"
 )
 
 const (
@@ -48,7 +50,8 @@ SELECT slot_name::text, active, greatest(coalesce(pg_wal_lsn_diff(w.lsn, restart
 	walSizeSQL = `SELECT coalesce(sum(size), 0)::int8 FROM pg_ls_waldir()`
 
 	databaseSizesSQL = `
-SELECT datname::text, coalesce(pg_database_size(oid), 0) AS size FROM pg_database WHERE datallowconn ORDER BY size DESC, datname`
+SELECT datname::text, coalesce(pg_database_size(oid), 0) AS size FROM pg_database
+ WHERE ` + pgsession.Connectable + ` ORDER BY size DESC, datname`
 )
 
 // checkpointsSQL returns the query for the checkpoint counters, which moved to another view in PostgreSQL 17.

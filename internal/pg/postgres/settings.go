@@ -64,7 +64,8 @@ SELECT lower(name), coalesce(setting, ''), sourcefile LIKE '%/postgresql.auto.co
 SELECT coalesce(r.rolname, '')::text, coalesce(d.datname, '')::text, split_part(lower(c), '=', 1), substr(c, strpos(c, '=') + 1)
   FROM pg_db_role_setting s CROSS JOIN unnest(s.setconfig) c
   LEFT JOIN pg_roles r ON r.oid = s.setrole LEFT JOIN pg_database d ON d.oid = s.setdatabase
- WHERE split_part(lower(c), '=', 1) = ANY ($1) AND (s.setrole = 0 OR r.rolcanlogin) AND (s.setdatabase = 0 OR d.datallowconn)
+ WHERE split_part(lower(c), '=', 1) = ANY ($1) AND (s.setrole = 0 OR r.rolcanlogin)
+   AND (s.setdatabase = 0 OR ` + pgsession.Connectable + `)
  ORDER BY 1, 2, 3`
 
 	subscriptionSQL = `

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/pgsession"
 )
 
 // NewUser describes a login role to create.
@@ -95,13 +97,15 @@ func checkDatabaseUsable(ctx context.Context, dial Dial, name string) error {
 		return &Refusal{err.Error()}
 	}
 	return dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error {
-		var allowsConn bool
-		err := conn.QueryRow(ctx, "SELECT datallowconn FROM pg_database WHERE datname = $1", name).Scan(&allowsConn)
+		var allowsConn, invalid bool
+		err := conn.QueryRow(ctx, "SELECT datallowconn, "+pgsession.Invalid+" FROM pg_database WHERE datname = $1", name).Scan(&allowsConn, &invalid)
 		switch {
 		case errors.Is(err, pgx.ErrNoRows):
 			return refuse("there is no database %q: see pgha db list, or create it with pgha db create %s", name, name)
 		case err != nil:
 			return fmt.Errorf("look up database %s: %w", name, err)
+		case invalid:
+			return refuse("the database %q is invalid, because DROP DATABASE was interrupted: drop it again", name)
 		case !allowsConn:
 			return refuse("the database %q does not accept connections: if its creation was interrupted, run pgha db create %s again", name, name)
 		}
