@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"pgha/internal/base/poll"
 )
 
 // ActorPgha is the actor of pgha's automatic actions.
@@ -109,10 +111,8 @@ func FollowEvents(ctx context.Context, daemon interface {
 			return err
 		}
 		maps.DeleteFunc(shown, func(k key, _ bool) bool { return k.at < since.UnixNano() })
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, eventsRetryInterval) {
 			return nil
-		case <-time.After(eventsRetryInterval):
 		}
 	}
 }

@@ -152,9 +152,6 @@ func (m *Manager) put(ctx context.Context, list targetList, rev int64) error {
 	if err := m.stored.Put(ctx, sealed, rev, nil); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
-	defer cancel()
-	for m.n.World().NotifyRev <= rev && poll.Sleep(ctx, 50*time.Millisecond) {
-	}
+	poll.Holds(ctx, 50*time.Millisecond, sendTimeout, func() bool { return m.n.World().NotifyRev > rev })
 	return nil
 }

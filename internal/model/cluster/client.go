@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/model/pki"
 )
 
@@ -84,10 +85,8 @@ func (o JoinOptions) retry(ctx context.Context, retryable []Code, try func() err
 		}
 		// Jitter keeps concurrent joiners from colliding repeatedly.
 		delay := o.RetryInterval/2 + rand.N(o.RetryInterval)
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, delay) {
 			return fmt.Errorf("join: %w; last error: %w", ctx.Err(), err)
-		case <-time.After(delay):
 		}
 	}
 }

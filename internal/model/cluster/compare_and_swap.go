@@ -11,6 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"pgha/internal/base/poll"
 )
 
 // SwapTimeout is how long most writes are retried while etcd elects a leader.
@@ -45,10 +47,8 @@ func CompareAndSwap(
 		if !isTransient(err) || time.Since(start) > timeout {
 			return nil, false, err
 		}
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, swapRetryInterval) {
 			return nil, false, err
-		case <-time.After(swapRetryInterval):
 		}
 	}
 }

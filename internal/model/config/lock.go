@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/poll"
 )
 
 // maxLockRetries is the number of retries, 50 ms apart. If a daemon was killed while forking, its child briefly holds the lock.
@@ -56,13 +58,10 @@ func LockSetup(ctx context.Context, p Paths, onWait func()) (unlock func(), err 
 		if !notified {
 			onWait()
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-			continue
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, 200*time.Millisecond) {
 			err = context.Cause(ctx)
+			break
 		}
-		break
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("wait for another pgha init or join on this host: %w", err), f.Close())

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 	"pgha/internal/model/config"
 	"pgha/systemd"
 )
@@ -41,18 +41,14 @@ func hostFiles(p config.Paths) []File {
 // commandOutput returns a collector that runs a host command, for data that no library provides.
 func commandOutput(name string, args ...string) func(context.Context) ([]byte, error) {
 	return func(ctx context.Context) ([]byte, error) {
-		var out, stderr bytes.Buffer
-		cmd := exec.CommandContext(ctx, name, args...)
-		cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
-		cmd.Stdout, cmd.Stderr = &out, &stderr
-		cmd.WaitDelay = time.Second
-		if err := cmd.Run(); err != nil && out.Len() == 0 { // dpkg-query fails if any package is missing
-			return nil, fmt.Errorf("run %s: %w: %s", name, err, strings.TrimSpace(stderr.String()))
+		out, err := run.Output(ctx, name, args...)
+		if err != nil && out == "" { // dpkg-query fails if any package is missing
+			return nil, fmt.Errorf("run %s: %w", name, err)
 		}
-		if out.Len() == 0 {
+		if out == "" {
 			return []byte("(nothing)\n"), nil
 		}
-		return out.Bytes(), nil
+		return []byte(out), nil
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 	"pgha/internal/host/harden"
 	"pgha/internal/model/cluster"
 	"pgha/systemd"
@@ -62,9 +63,9 @@ func readUnit(ctx context.Context, s *localNode) (applyFunc, error) {
 		u.Needrestart = !systemd.NeedrestartKept()
 	}
 	if uid, _, _, err := host.LookupUser("postgres"); err == nil && uid >= minRegularUID {
-		out, err := exec.CommandContext(ctx, "busctl", "get-property", "org.freedesktop.login1",
-			"/org/freedesktop/login1", "org.freedesktop.login1.Manager", "RemoveIPC").Output()
-		u.RemovesIPC = err == nil && strings.TrimSpace(string(out)) == "b true" // false without logind
+		out, err := run.Output(ctx, "busctl", "get-property", "org.freedesktop.login1",
+			"/org/freedesktop/login1", "org.freedesktop.login1.Manager", "RemoveIPC")
+		u.RemovesIPC = err == nil && strings.TrimSpace(out) == "b true" // false without logind
 	}
 	return func(f *Facts) { f.Unit = u }, nil
 }
@@ -143,7 +144,7 @@ func queryInstalledPackages(ctx context.Context, s *localNode) (map[string]insta
 	for _, name := range s.packages() {
 		args = append(args, name)
 	}
-	out, err := exec.CommandContext(ctx, "dpkg-query", args...).Output()
+	out, err := run.Output(ctx, "dpkg-query", args...)
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) && !errors.Is(err, exec.ErrNotFound) {
 		return nil, fmt.Errorf("ask dpkg for versions: %w", err)
@@ -152,7 +153,7 @@ func queryInstalledPackages(ctx context.Context, s *localNode) (map[string]insta
 		return nil, fmt.Errorf("ask dpkg for versions: %w", ctx.Err())
 	}
 	found := map[string]installedPackage{}
-	for lines := bufio.NewScanner(bytes.NewReader(out)); lines.Scan(); {
+	for lines := bufio.NewScanner(strings.NewReader(out)); lines.Scan(); {
 		// "ii" means installed, "hi" installed and held.
 		if f := strings.Fields(lines.Text()); len(f) == 3 && strings.HasSuffix(f[1], "i") {
 			found[f[0]] = installedPackage{version: f[2], held: strings.HasPrefix(f[1], "h")}
@@ -165,7 +166,7 @@ func readApt(ctx context.Context, s *localNode) (applyFunc, error) {
 	if _, err := os.Stat("/usr/bin/unattended-upgrade"); err != nil {
 		return func(*Facts) {}, nil // not installed
 	}
-	out, err := exec.CommandContext(ctx, "apt-config", "dump").Output()
+	out, err := run.Output(ctx, "apt-config", "dump")
 	if err != nil {
 		return nil, fmt.Errorf("ask apt for its configuration: %w", err)
 	}
@@ -181,7 +182,7 @@ func readApt(ctx context.Context, s *localNode) (applyFunc, error) {
 			}
 		}
 	}
-	a := parseApt(out, names)
+	a := parseApt([]byte(out), names)
 	if a.Unattended && len(names) > 0 {
 		a.Pending = pendingUpdates(ctx, names)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 )
 
 const (
@@ -94,10 +95,8 @@ func (p poller) pollHistory(ctx context.Context) {
 			p.send(historyMsg(s))
 		}
 		cancel()
-		select {
-		case <-ctx.Done():
+		if !poll.Sleep(ctx, historyInterval) {
 			return
-		case <-time.After(historyInterval):
 		}
 	}
 }
