@@ -67,7 +67,8 @@ func RunUnattended[In, Out any](ctx context.Context, r *Runner, op api.Op[In, Ou
 	if err != nil {
 		return end, err
 	}
-	if req.Request, err = json.Marshal(in); err != nil {
+	req.Request, err = json.Marshal(in)
+	if err != nil {
 		return end, err
 	}
 	return r.Do(ctx, spec, req, func(api.OperationLine) {}), nil

@@ -17,8 +17,8 @@ func OpenDir(path string) (*os.File, error) { return byRoot.open(path, unix.O_DI
 func OpenRoot(path string) (*os.Root, error) { return byRoot.OpenRoot(path) }
 
 // OpenRoot opens one of the user's directories for operations that must stay below it.
-func (u ChosenBy) OpenRoot(path string) (*os.Root, error) {
-	checked, err := u.open(path, unix.O_DIRECTORY)
+func (c ChosenBy) OpenRoot(path string) (*os.Root, error) {
+	checked, err := c.open(path, unix.O_DIRECTORY)
 	if err != nil {
 		return nil, err
 	}
@@ -62,8 +62,8 @@ func NewDir(path string, mode fs.FileMode, uid, gid int) error {
 }
 
 // NewDir creates a directory that must not exist yet, in one of the user's directories.
-func (u ChosenBy) NewDir(path string, mode fs.FileMode, uid, gid int) error {
-	return u.inParent(path, func(dir *os.Root, name string) error {
+func (c ChosenBy) NewDir(path string, mode fs.FileMode, uid, gid int) error {
+	return c.inParent(path, func(dir *os.Root, name string) error {
 		if err := dir.Mkdir(name, mode.Perm()); err != nil || uid == KeepOwner && gid == KeepOwner {
 			return err
 		}

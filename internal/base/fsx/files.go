@@ -14,8 +14,8 @@ import (
 // Open opens a regular file for reading. It refuses a pipe, which could block the caller forever.
 func Open(path string) (*os.File, error) { return byRoot.openRegular(path) }
 
-func (u ChosenBy) openRegular(path string) (*os.File, error) {
-	f, err := u.open(path, unix.O_RDONLY|unix.O_NONBLOCK)
+func (c ChosenBy) openRegular(path string) (*os.File, error) {
+	f, err := c.open(path, unix.O_RDONLY|unix.O_NONBLOCK)
 	if err != nil {
 		return nil, err
 	}
@@ -33,8 +33,8 @@ func (u ChosenBy) openRegular(path string) (*os.File, error) {
 func ReadFile(path string) ([]byte, error) { return byRoot.ReadFile(path) }
 
 // ReadFile reads a regular file in one of the user's directories.
-func (u ChosenBy) ReadFile(path string) ([]byte, error) {
-	f, err := u.openRegular(path)
+func (c ChosenBy) ReadFile(path string) ([]byte, error) {
+	f, err := c.openRegular(path)
 	if err != nil {
 		return nil, err
 	}
@@ -49,23 +49,23 @@ func Remove(path string) error { return byRoot.inParent(path, (*os.Root).Remove)
 func RemoveAll(path string) error { return byRoot.RemoveAll(path) }
 
 // RemoveAll removes a tree, if it exists, from one of the user's directories.
-func (u ChosenBy) RemoveAll(path string) error {
+func (c ChosenBy) RemoveAll(path string) error {
 	if path == "" {
 		return nil
 	}
-	if err := u.inParent(path, (*os.Root).RemoveAll); !errors.Is(err, fs.ErrNotExist) {
+	if err := c.inParent(path, (*os.Root).RemoveAll); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
 // Symlink creates a link owned by the user, so that it is never trusted like root's links.
-func (u ChosenBy) Symlink(target, path string) error {
+func (c ChosenBy) Symlink(target, path string) error {
 	return byRoot.inParent(path, func(dir *os.Root, name string) error {
 		if err := dir.Symlink(target, name); err != nil {
 			return err
 		}
-		return dir.Lchown(name, int(u), KeepOwner)
+		return dir.Lchown(name, int(c), KeepOwner)
 	})
 }
 
@@ -73,14 +73,14 @@ func (u ChosenBy) Symlink(target, path string) error {
 func Rename(from, to string) error { return byRoot.Rename(from, to) }
 
 // Rename moves a file or a directory between the user's directories.
-func (u ChosenBy) Rename(from, to string) error {
+func (c ChosenBy) Rename(from, to string) error {
 	from, to = filepath.Clean(from), filepath.Clean(to)
-	source, err := u.open(filepath.Dir(from), unix.O_DIRECTORY)
+	source, err := c.open(filepath.Dir(from), unix.O_DIRECTORY)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = source.Close() }()
-	target, err := u.open(filepath.Dir(to), unix.O_DIRECTORY)
+	target, err := c.open(filepath.Dir(to), unix.O_DIRECTORY)
 	if err != nil {
 		return err
 	}
@@ -92,9 +92,9 @@ func (u ChosenBy) Rename(from, to string) error {
 }
 
 // inParent calls do with the parent directory of path and the last name.
-func (u ChosenBy) inParent(path string, do func(dir *os.Root, name string) error) error {
+func (c ChosenBy) inParent(path string, do func(dir *os.Root, name string) error) error {
 	path = filepath.Clean(path)
-	dir, err := u.OpenRoot(filepath.Dir(path))
+	dir, err := c.OpenRoot(filepath.Dir(path))
 	if err != nil {
 		return err
 	}

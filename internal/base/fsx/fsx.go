@@ -41,8 +41,8 @@ func WriteFrom(path string, r io.Reader, mode fs.FileMode, uid, gid int) error {
 }
 
 // WriteFrom replaces a file in one of the user's directories atomically.
-func (u ChosenBy) WriteFrom(path string, r io.Reader, mode fs.FileMode, uid, gid int) (err error) {
-	dir, err := u.OpenRoot(filepath.Dir(path))
+func (c ChosenBy) WriteFrom(path string, r io.Reader, mode fs.FileMode, uid, gid int) (err error) {
+	dir, err := c.OpenRoot(filepath.Dir(path))
 	if err != nil {
 		return fmt.Errorf("create temporary file for %s: %w", path, err)
 	}

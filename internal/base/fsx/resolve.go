@@ -31,8 +31,8 @@ type walk struct {
 }
 
 // open opens an existing file or, if flags has O_DIRECTORY, a directory.
-func (u ChosenBy) open(path string, flags int) (*os.File, error) {
-	w := walk{dir: unix.AT_FDCWD, user: u}
+func (c ChosenBy) open(path string, flags int) (*os.File, error) {
+	w := walk{dir: unix.AT_FDCWD, user: c}
 	defer w.moveTo(unix.AT_FDCWD)
 	names := split(path)
 	if flags&unix.O_DIRECTORY != 0 {
@@ -144,7 +144,7 @@ func (w *walk) readLink(name string) (string, error) {
 }
 
 // restricted reports whether this process has privileges that the user must not gain.
-func (u ChosenBy) restricted() bool { return u > byRoot && os.Geteuid() == 0 }
+func (c ChosenBy) restricted() bool { return c > byRoot && os.Geteuid() == 0 }
 
 // check refuses the current directory unless w.user owns it.
 func (w *walk) check() error {

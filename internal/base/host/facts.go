@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -84,37 +85,43 @@ func DirEmpty(path string) (bool, error) {
 	return false, nil
 }
 
-// LookupUser returns a user's UID, GID and all group IDs, including the primary group. A process that drops to the user needs all
-// of them: PostgreSQL reads keys as a member of ssl-cert.
+// LookupUser returns the fields of [Credential].
 func LookupUser(name string) (uid, gid uint32, groups []uint32, err error) {
+	c, err := Credential(name)
+	return c.Uid, c.Gid, c.Groups, err
+}
+
+// Credential returns a user's UID, GID and all group IDs, including the primary group. A process that drops to the user needs all
+// of them: PostgreSQL reads keys as a member of ssl-cert.
+func Credential(name string) (syscall.Credential, error) {
 	ids, err := lookupNSS(name)
 	if err != nil {
-		return LookupLocalUser(name)
+		return LocalCredential(name)
 	}
 	return parseIDs(name, ids)
 }
 
-// LookupLocalUser is like LookupUser but reads only /etc, which suffices for service users created by packages.
-func LookupLocalUser(name string) (uid, gid uint32, groups []uint32, err error) {
+// LocalCredential is like Credential but reads only /etc, which suffices for service users created by packages.
+func LocalCredential(name string) (syscall.Credential, error) {
 	ids, err := lookupFiles(name)
 	if err != nil {
-		return 0, 0, nil, err
+		return syscall.Credential{}, err
 	}
 	return parseIDs(name, ids)
 }
 
-func parseIDs(name string, ids []string) (uid, gid uint32, groups []uint32, err error) {
+func parseIDs(name string, ids []string) (syscall.Credential, error) {
 	numbers := make([]uint32, 0, len(ids))
 	for _, id := range ids {
 		n, err := strconv.ParseUint(id, 10, 32)
 		if err != nil {
-			return 0, 0, nil, fmt.Errorf("read ids of user %q: %w", name, err)
+			return syscall.Credential{}, fmt.Errorf("read ids of user %q: %w", name, err)
 		}
 		numbers = append(numbers, uint32(n))
 	}
-	groups = numbers[2:]
+	groups := numbers[2:]
 	slices.Sort(groups) // a changed list would restart the child process
-	return numbers[0], numbers[1], slices.Compact(groups), nil
+	return syscall.Credential{Uid: numbers[0], Gid: numbers[1], Groups: slices.Compact(groups)}, nil
 }
 
 // nssTimeout bounds a lookup in an unresponsive directory service: clients may be waiting for a restarting daemon.

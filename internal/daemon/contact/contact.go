@@ -134,37 +134,37 @@ func deriveSecret(n *node.Node) ([]byte, error) {
 }
 
 // Run supervises the heartbeat process until ctx ends, and leaves it running.
-func (c *Manager) Run(ctx context.Context) error {
+func (m *Manager) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { c.client.Run(ctx, c.onConnect, c.onReport) })
-	wg.Go(func() { c.fetchKeysLoop(ctx) })
+	wg.Go(func() { m.client.Run(ctx, m.onConnect, m.onReport) })
+	wg.Go(func() { m.fetchKeysLoop(ctx) })
 	t := time.NewTicker(syncInterval)
 	defer t.Stop()
 	var previous heartbeat.Membership
 	for started := false; ; {
 		if !started {
-			err := c.process.Start(ctx)
-			c.n.ProblemContext(ctx, api.CodeHeartbeat, err)
+			err := m.process.Start(ctx)
+			m.n.ProblemContext(ctx, api.CodeHeartbeat, err)
 			started = err == nil
 		}
-		s, err := c.buildSetup()
-		c.n.ProblemContext(ctx, api.CodeContact, err)
-		c.mu.Lock()
-		resend := c.lastReport.Problem != ""
-		c.mu.Unlock()
+		s, err := m.buildSetup()
+		m.n.ProblemContext(ctx, api.CodeContact, err)
+		m.mu.Lock()
+		resend := m.lastReport.Problem != ""
+		m.mu.Unlock()
 		if err == nil && (resend || !reflect.DeepEqual(s, previous)) {
 			previous = s
-			c.client.SetMembership(s)
+			m.client.SetMembership(s)
 		}
-		c.sendGateRevision(ctx)
-		c.saveHistory(ctx)
+		m.sendGateRevision(ctx)
+		m.saveHistory(ctx)
 		select {
 		case <-ctx.Done():
-			c.lastSave = time.Time{}
-			c.saveHistory(context.WithoutCancel(ctx))
+			m.lastSave = time.Time{}
+			m.saveHistory(context.WithoutCancel(ctx))
 			return nil
-		case <-c.wake:
+		case <-m.wake:
 		case <-t.C:
 		}
 	}
@@ -172,18 +172,18 @@ func (c *Manager) Run(ctx context.Context) error {
 
 // sendGateRevision gives a witness's heartbeat process the revision of the gate record, as the gate does on a data node. Until
 // then the process answers no gate owner.
-func (c *Manager) sendGateRevision(ctx context.Context) {
-	c.mu.Lock()
-	known := c.lastReport.Status.Ready || c.lastReport.Problem == needsSetup
-	c.mu.Unlock()
-	client, err := c.n.Etcd()
-	if known || c.host.OnStatus != nil || err != nil {
+func (m *Manager) sendGateRevision(ctx context.Context) {
+	m.mu.Lock()
+	known := m.lastReport.Status.Ready || m.lastReport.Problem == needsSetup
+	m.mu.Unlock()
+	client, err := m.n.Etcd()
+	if known || m.host.OnStatus != nil || err != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	readAt := gate.SystemClock{}.Now()
-	got, err := client.Get(ctx, c.n.GateKey())
+	got, err := client.Get(ctx, m.n.GateKey())
 	if err != nil {
 		return // no quorum; the next pass retries
 	}
@@ -194,103 +194,103 @@ func (c *Manager) sendGateRevision(ctx context.Context) {
 		}
 		o.Rev = got.Kvs[0].ModRevision
 	}
-	c.client.Configure(o)
+	m.client.Configure(o)
 }
 
 // Detach leaves the heartbeat process running for the next daemon.
-func (c *Manager) Detach() error {
-	if c == nil {
+func (m *Manager) Detach() error {
+	if m == nil {
 		return nil
 	}
-	return c.process.Detach()
+	return m.process.Detach()
 }
 
 // Stop stops the heartbeat process when the node stops.
-func (c *Manager) Stop(ctx context.Context) error {
-	if c == nil {
+func (m *Manager) Stop(ctx context.Context) error {
+	if m == nil {
 		return nil
 	}
-	return c.process.Stop(ctx)
+	return m.process.Stop(ctx)
 }
 
 // Configure forwards the gate's configuration to the heartbeat process.
-func (c *Manager) Configure(o gate.HeartbeatConfig) {
-	o.Revoke = o.Revoke && !c.n.InOtherSite(o.Owner) // such an owner sends no heartbeats here
-	c.client.Configure(o)
+func (m *Manager) Configure(o gate.HeartbeatConfig) {
+	o.Revoke = o.Revoke && !m.n.InOtherSite(o.Owner) // such an owner sends no heartbeats here
+	m.client.Configure(o)
 }
 
 // needsSetup is a placeholder problem that causes the full setup to be sent.
 const needsSetup = "the heart has just been met"
 
-func (c *Manager) onConnect() {
-	c.mu.Lock()
-	c.lastReport = heartbeat.Report{Problem: needsSetup}
-	c.mu.Unlock()
-	c.triggerSync()
+func (m *Manager) onConnect() {
+	m.mu.Lock()
+	m.lastReport = heartbeat.Report{Problem: needsSetup}
+	m.mu.Unlock()
+	m.triggerSync()
 }
 
-func (c *Manager) triggerSync() {
+func (m *Manager) triggerSync() {
 	select {
-	case c.wake <- struct{}{}:
+	case m.wake <- struct{}{}:
 	default:
 	}
 }
 
 // onReport handles a report from the heartbeat process.
-func (c *Manager) onReport(r heartbeat.Report) {
-	c.mu.Lock()
-	c.lastReport = r
+func (m *Manager) onReport(r heartbeat.Report) {
+	m.mu.Lock()
+	m.lastReport = r
 	for _, g := range r.Gaps {
-		if len(c.history.Gaps) > 0 && !g.At.After(c.history.Gaps[len(c.history.Gaps)-1].At) {
+		if len(m.history.Gaps) > 0 && !g.At.After(m.history.Gaps[len(m.history.Gaps)-1].At) {
 			continue // duplicate
 		}
-		c.history.Gaps, c.dirty = append(c.history.Gaps, g), true
+		m.history.Gaps, m.dirty = append(m.history.Gaps, g), true
 		if g.For >= heartbeat.FailoverGap {
-			c.longGaps++
+			m.longGaps++
 		}
-		c.n.Log.Info("no other member has answered this host for a while", "for", g.For.Round(time.Millisecond))
+		m.n.Log.Info("no other member has answered this host for a while", "for", g.For.Round(time.Millisecond))
 	}
-	c.history.Gaps = slices.Clone(c.history.Gaps[max(0, len(c.history.Gaps)-maxGaps):])
-	c.mu.Unlock()
-	if c.host.OnStatus != nil {
-		c.host.OnStatus(r.Status)
+	m.history.Gaps = slices.Clone(m.history.Gaps[max(0, len(m.history.Gaps)-maxGaps):])
+	m.mu.Unlock()
+	if m.host.OnStatus != nil {
+		m.host.OnStatus(r.Status)
 	} else if !r.Status.Ready { // see sendGateRevision
-		c.triggerSync()
+		m.triggerSync()
 	}
 }
 
 // buildSetup returns the current addresses and keys for the heartbeat process.
-func (c *Manager) buildSetup() (heartbeat.Membership, error) {
-	secret, err := deriveSecret(c.n)
+func (m *Manager) buildSetup() (heartbeat.Membership, error) {
+	secret, err := deriveSecret(m.n)
 	if err != nil {
 		return heartbeat.Membership{}, err
 	}
-	s := heartbeat.Membership{Self: c.n.Config.Name, Listen: netip.AddrPortFrom(c.n.Config.Address, c.n.Config.Ports.API), Secret: secret}
-	if c.n.Config.Role == cluster.RoleData {
-		s.PostgresPort = c.n.Config.Ports.Postgres
+	s := heartbeat.Membership{Self: m.n.Config.Name, Listen: netip.AddrPortFrom(m.n.Config.Address, m.n.Config.Ports.API), Secret: secret}
+	if m.n.Config.Role == cluster.RoleData {
+		s.PostgresPort = m.n.Config.Ports.Postgres
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, m := range c.n.World().Members {
-		if c.isPeer(m) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, member := range m.n.World().Members {
+		if m.isPeer(member) {
 			s.Members = append(s.Members,
-				heartbeat.Member{Name: m.Name, Addr: netip.AddrPortFrom(m.Addr, m.Ports.API), Key: c.keys[m.Name]})
+				heartbeat.Member{Name: member.Name, Addr: netip.AddrPortFrom(member.Addr, member.Ports.API), Key: m.keys[member.Name]})
 		}
 	}
 	return s, nil
 }
 
 // isPeer excludes other sites: every listed peer must answer before an early failover, so a slow or cut link would delay it.
-func (c *Manager) isPeer(m cluster.Member) bool {
-	return m.Name != c.n.Config.Name && !c.n.InOtherSite(m.Name)
+func (m *Manager) isPeer(member cluster.Member) bool {
+	return member.Name != m.n.Config.Name && !m.n.InOtherSite(member.Name)
 }
 
 // fetchKeysLoop keeps the peers' keys current until ctx ends. A witness needs none.
-func (c *Manager) fetchKeysLoop(ctx context.Context) {
-	for c.n.Config.Role == cluster.RoleData {
-		c.fetchKeys(ctx)
+func (m *Manager) fetchKeysLoop(ctx context.Context) {
+	for m.n.Config.Role == cluster.RoleData {
+		m.fetchKeys(ctx)
 		delay := keyFetchInterval
-		if time.Since(c.startedAt) < startupPeriod {
+		if time.Since(m.startedAt) < startupPeriod {
 			delay = time.Second
 		}
 		if !poll.Sleep(ctx, delay) {
@@ -300,64 +300,65 @@ func (c *Manager) fetchKeysLoop(ctx context.Context) {
 }
 
 // fetchKeys requests the keys that are missing or may be wrong.
-func (c *Manager) fetchKeys(ctx context.Context) {
+func (m *Manager) fetchKeys(ctx context.Context) {
 	var targets []cluster.Member
-	c.mu.Lock()
-	for _, m := range c.n.World().Members {
-		if c.isPeer(m) && (c.keys[m.Name] == nil || slices.Contains(c.lastReport.StaleKeys, m.Name)) {
-			targets = append(targets, m)
+	m.mu.Lock()
+	for _, member := range m.n.World().Members {
+		if m.isPeer(member) && (m.keys[member.Name] == nil || slices.Contains(m.lastReport.StaleKeys, member.Name)) {
+			targets = append(targets, member)
 		}
 	}
-	c.mu.Unlock()
-	for name, a := range KeyTask.RunOnMembers(ctx, c.n, targets, KeyRequest{Asker: c.n.Config.Name}) {
+	m.mu.Unlock()
+	for name, a := range KeyTask.RunOnMembers(ctx, m.n, targets, KeyRequest{Asker: m.n.Config.Name}) {
 		if a.Err != nil { // the member is down, or its version has no heartbeats
-			c.n.Log.Debug("no heartbeat key", "member", name, "err", a.Err)
+			m.n.Log.Debug("no heartbeat key", "member", name, "err", a.Err)
 			continue
 		}
-		c.mu.Lock()
-		c.keys[name] = a.Value.Key
-		c.mu.Unlock()
-		c.triggerSync()
+		m.mu.Lock()
+		m.keys[name] = a.Value.Key
+		m.mu.Unlock()
+		m.triggerSync()
 	}
 }
 
 // saveHistory writes the gap history if it changed, at most once per minSaveInterval.
-func (c *Manager) saveHistory(ctx context.Context) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.n.Config.Role != cluster.RoleData {
+func (m *Manager) saveHistory(ctx context.Context) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.n.Config.Role != cluster.RoleData {
 		return
 	}
-	if c.history.Since.IsZero() {
-		c.history.Since, c.dirty = time.Now().UTC().Truncate(time.Second), true
+	if m.history.Since.IsZero() {
+		m.history.Since, m.dirty = time.Now().UTC().Truncate(time.Second), true
 	}
-	if !c.dirty || time.Since(c.lastSave) < minSaveInterval {
+	if !m.dirty || time.Since(m.lastSave) < minSaveInterval {
 		return
 	}
-	err := fsx.WriteJSON(c.n.Paths.Contact(), c.history, 0o600)
-	c.lastSave, c.dirty = time.Now(), err != nil // retry: the next gap may be months away
-	c.n.ProblemContext(ctx, api.CodeContactFile, err)
+	err := fsx.WriteJSON(m.n.Paths.Contact(), m.history, 0o600)
+	m.lastSave, m.dirty = time.Now(), err != nil // retry: the next gap may be months away
+	m.n.ProblemContext(ctx, api.CodeContactFile, err)
 }
 
 // Report returns the measured heartbeat gaps, or nil on a witness.
-func (c *Manager) Report() *api.Contact {
-	if c == nil || c.n.Config.Role != cluster.RoleData {
+func (m *Manager) Report() *api.Contact {
+	if m == nil || m.n.Config.Role != cluster.RoleData {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	r := c.history
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.history
 	r.Gaps = slices.Clone(r.Gaps)
-	if r.Problem = c.lastReport.Problem; r.Problem == needsSetup {
+	r.Problem = m.lastReport.Problem
+	if r.Problem == needsSetup {
 		r.Problem = ""
 	}
 	return &r
 }
 
 // CollectMetrics sets the heartbeat metrics.
-func (c *Manager) CollectMetrics(_ context.Context, a *metrics.Recorder) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	a.Set("pgha_contact_gaps_total", float64(c.longGaps))
+func (m *Manager) CollectMetrics(_ context.Context, a *metrics.Recorder) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	a.Set("pgha_contact_gaps_total", float64(m.longGaps))
 	return nil
 }

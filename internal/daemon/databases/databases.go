@@ -46,12 +46,12 @@ type Host struct {
 func New(n *node.Node, host Host) *Manager { return &Manager{n: n, host: host} }
 
 // Start starts the monitors that must run as long as PostgreSQL does, even during shutdown.
-func (d *Manager) Start(ctx context.Context) (stop func()) {
+func (m *Manager) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { d.monitorSettings(ctx) })
-	wg.Go(func() { d.watchImpostors(ctx) })
-	wg.Go(func() { d.trackRecoveryPoint(ctx) })
+	wg.Go(func() { m.monitorSettings(ctx) })
+	wg.Go(func() { m.watchImpostors(ctx) })
+	wg.Go(func() { m.trackRecoveryPoint(ctx) })
 	return func() {
 		cancel()
 		wg.Wait()
@@ -60,10 +60,10 @@ func (d *Manager) Start(ctx context.Context) (stop func()) {
 
 // ReportDependencies adds to r the dependencies that this host is missing, the packages that provide the others, the unlogged
 // relations and the recovery point.
-func (d *Manager) ReportDependencies(r *api.Report) {
-	r.RecoveryPoint = d.RecoveryPoint()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	r.Lacks, r.Packages, r.Unlogged = d.deps.missing, d.deps.packages, d.deps.unlogged
-	r.Unseen, r.Silent = d.deps.unscanned, d.deps.unresponsive
+func (m *Manager) ReportDependencies(r *api.Report) {
+	r.RecoveryPoint = m.RecoveryPoint()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r.Lacks, r.Packages, r.Unlogged = m.deps.missing, m.deps.packages, m.deps.unlogged
+	r.Unseen, r.Silent = m.deps.unscanned, m.deps.unresponsive
 }

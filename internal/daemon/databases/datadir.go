@@ -21,12 +21,12 @@ import (
 const maxLauncherReport = 1000
 
 // WatchDataDir reports files that would break a rewind or a copy from this node, and the state of this node's own rewind or copy.
-func (d *Manager) WatchDataDir(ctx context.Context, user pgdata.Reader) error {
-	dir := d.n.Config.Postgres.DataDir
+func (m *Manager) WatchDataDir(ctx context.Context, user pgdata.Reader) error {
+	dir := m.n.Config.Postgres.DataDir
 	var previous, deep []string
 	var nextDeep time.Time
 	for node.WaitTick(ctx, 2*time.Second) {
-		d.relayLauncher(ctx)
+		m.relayLauncher(ctx)
 		if start := time.Now(); start.After(nextDeep) {
 			deep = user.Unreadable(dir, true)
 			// A database may have millions of files.
@@ -41,7 +41,7 @@ func (d *Manager) WatchDataDir(ctx context.Context, user pgdata.Reader) error {
 		found = slices.Compact(found)
 		// pgha's own new files belong to root for a moment, so a finding must repeat.
 		if len(found) == 0 || len(previous) > 0 {
-			d.n.ProblemContext(ctx, api.CodeDataDirectory, unreadableError(found))
+			m.n.ProblemContext(ctx, api.CodeDataDirectory, unreadableError(found))
 		}
 		previous = found
 	}
@@ -61,15 +61,15 @@ func unreadableError(paths []string) error {
 }
 
 // relayLauncher publishes the messages of report in assets/launcher/pgha_transfer.py.
-func (d *Manager) relayLauncher(ctx context.Context) {
+func (m *Manager) relayLauncher(ctx context.Context) {
 	var problem error
-	if text := readLauncherReport(filepath.Join(d.n.Paths.PostgresSocket(), "patroni-problem")); text != "" {
+	if text := readLauncherReport(filepath.Join(m.n.Paths.PostgresSocket(), "patroni-problem")); text != "" {
 		problem = errors.New(text)
 	}
-	d.n.ProblemContext(ctx, api.CodeReplica, problem)
-	event := filepath.Join(d.n.Paths.PostgresSocket(), "patroni-event")
+	m.n.ProblemContext(ctx, api.CodeReplica, problem)
+	event := filepath.Join(m.n.Paths.PostgresSocket(), "patroni-event")
 	if text := readLauncherReport(event); text != "" && fsx.Remove(event) == nil {
-		d.n.Event(api.EventRecovery, d.n.Config.Name, api.ActorPgha, "%s", text)
+		m.n.Event(api.EventRecovery, m.n.Config.Name, api.ActorPgha, "%s", text)
 	}
 }
 

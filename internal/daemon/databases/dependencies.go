@@ -39,14 +39,14 @@ type dependencyState struct {
 }
 
 // MonitorDependencies checks that this host has the locales, libraries and files that the databases need, before it has to serve them.
-func (d *Manager) MonitorDependencies(ctx context.Context) error {
-	surveyor := postgres.NewDependencyScanner(postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(),
-		Port: d.n.Config.Ports.Postgres, User: patroni.Superuser})
+func (m *Manager) MonitorDependencies(ctx context.Context) error {
+	surveyor := postgres.NewDependencyScanner(postgres.ReaderConfig{SocketDir: m.n.Paths.PostgresSocket(),
+		Port: m.n.Config.Ports.Postgres, User: patroni.Superuser})
 	var next time.Time
 	var lastScan postgres.DependencyReport
 	packages, peerPackages, reported := map[string]string{}, map[string]string{}, map[string]bool{}
 	for node.WaitTick(ctx, time.Second) {
-		if k := d.host.Watcher.Latest().Kind; k != postgres.Primary && k != postgres.Recovery {
+		if k := m.host.Watcher.Latest().Kind; k != postgres.Primary && k != postgres.Recovery {
 			continue // start failures are reported elsewhere
 		}
 		if time.Now().After(next) {
@@ -60,21 +60,21 @@ func (d *Manager) MonitorDependencies(ctx context.Context) error {
 				continue
 			}
 			if err != nil {
-				d.n.Log.Debug("cannot see what the databases need", "err", err)
+				m.n.Log.Debug("cannot see what the databases need", "err", err)
 				continue // keep the last result
 			}
 			findPackages(found.Dependencies, packages)
 			lastScan = found
 		}
 		// Peers may report their package names only after the scan.
-		maps.Copy(peerPackages, d.peerPackages())
-		missing := missingDependencies(d.n.Config.Name, lastScan, peerPackages)
-		d.mu.Lock()
-		d.deps = dependencyState{
+		maps.Copy(peerPackages, m.peerPackages())
+		missing := missingDependencies(m.n.Config.Name, lastScan, peerPackages)
+		m.mu.Lock()
+		m.deps = dependencyState{
 			missing, maps.Clone(packages), lastScan.Unlogged, lastScan.Unscanned, lastScan.Unresponsive, usedLibraries(lastScan),
 		}
-		d.mu.Unlock()
-		d.reportMissing(ctx, missing, reported)
+		m.mu.Unlock()
+		m.reportMissing(ctx, missing, reported)
 	}
 	return nil
 }
@@ -92,18 +92,18 @@ func usedLibraries(s postgres.DependencyReport) (files []string) {
 const problemMoreMissing = "databases"
 
 // DependencyProblemKeys returns the keys of the problems that reportMissing sets.
-func (d *Manager) DependencyProblemKeys() []string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+func (m *Manager) DependencyProblemKeys() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	keys := []string{problemMoreMissing}
-	for _, l := range d.deps.missing {
+	for _, l := range m.deps.missing {
 		keys = append(keys, l.What)
 	}
 	return keys
 }
 
 // reportMissing records the first few missing dependencies as conditions, and clears those in recorded that have ended.
-func (d *Manager) reportMissing(ctx context.Context, missing []api.Lack, recorded map[string]bool) {
+func (m *Manager) reportMissing(ctx context.Context, missing []api.Lack, recorded map[string]bool) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -118,12 +118,12 @@ func (d *Manager) reportMissing(ctx context.Context, missing []api.Lack, recorde
 	}
 	for subject := range recorded {
 		if _, ok := current[subject]; !ok {
-			d.n.RecordCondition(api.Condition{Code: api.CodeDependencyMissing, Subject: subject}, nil)
+			m.n.RecordCondition(api.Condition{Code: api.CodeDependencyMissing, Subject: subject}, nil)
 			delete(recorded, subject)
 		}
 	}
 	for subject, l := range current {
-		d.n.RecordCondition(l.Condition(), errors.New(l.Text))
+		m.n.RecordCondition(l.Condition(), errors.New(l.Text))
 		recorded[subject] = true
 	}
 }
@@ -277,9 +277,9 @@ func findPackages(used []postgres.Dependency, packages map[string]string) {
 }
 
 // peerPackages returns the package names that the other nodes have reported.
-func (d *Manager) peerPackages() map[string]string {
+func (m *Manager) peerPackages() map[string]string {
 	out := map[string]string{}
-	for _, r := range d.n.Peers.RecentReports() {
+	for _, r := range m.n.Peers.RecentReports() {
 		for name, p := range r.Packages {
 			if p != "" {
 				out[name] = p

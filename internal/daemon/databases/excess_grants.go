@@ -17,10 +17,10 @@ import (
 
 // revokeExcessGrants runs [sqladmin.RevokeExcessGrants] in all databases, once: later grants are the operator's choice. The mark
 // is in the data, so that the restore of an older backup is corrected too.
-func (d *Manager) revokeExcessGrants(ctx context.Context) error {
+func (m *Manager) revokeExcessGrants(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	c, err := d.n.ConnectLocalPostgres(ctx)
+	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (d *Manager) revokeExcessGrants(ctx context.Context) error {
 	}
 	var errs []error
 	for _, name := range databases {
-		err := pgsession.InDatabase(ctx, d.connect, name, func(c *pgx.Conn) error { return d.revokeExcessGrantsIn(ctx, c, name) })
+		err := pgsession.InDatabase(ctx, m.connect, name, func(c *pgx.Conn) error { return m.revokeExcessGrantsIn(ctx, c, name) })
 		if err != nil {
 			errs = append(errs, fmt.Errorf("check the users' privileges in database %s: %w", api.Printable(name), err))
 		}
@@ -47,18 +47,18 @@ func (d *Manager) revokeExcessGrants(ctx context.Context) error {
 	return execAll(ctx, c, []string{patroni.MarkGrantsCheckedSQL})
 }
 
-func (d *Manager) revokeExcessGrantsIn(ctx context.Context, c *pgx.Conn, database string) error {
+func (m *Manager) revokeExcessGrantsIn(ctx context.Context, c *pgx.Conn, database string) error {
 	revoked, err := sqladmin.RevokeExcessGrants(ctx, c)
 	if len(revoked) == 0 {
 		return err
 	}
 	var examples []string
 	for _, g := range revoked {
-		d.n.Log.Info("revoked privileges that the database's owner lacks",
+		m.n.Log.Info("revoked privileges that the database's owner lacks",
 			"database", database, "user", g.User, "privileges", g.Privileges, "object", g.Object)
 		examples = append(examples, g.User+" on "+g.Object)
 	}
-	d.n.Event(api.EventSecrets, d.n.Config.Name, api.ActorPgha,
+	m.n.Event(api.EventSecrets, m.n.Config.Name, api.ActorPgha,
 		"database %s: revoked %d grants of pgha user create that exceeded the owner's rights, such as those of %s; pgha logs lists all",
 		api.Printable(database), len(revoked), api.Printable(strings.Join(examples[:min(len(examples), 3)], ", ")))
 	return nil

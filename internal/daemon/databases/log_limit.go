@@ -13,37 +13,37 @@ import (
 )
 
 // LimitLog keeps PostgreSQL's log files within postgres.log_size. PostgreSQL has no such limit of its own.
-func (d *Manager) LimitLog(ctx context.Context) error {
-	files := d.n.Paths.LogFiles()
+func (m *Manager) LimitLog(ctx context.Context) error {
+	files := m.n.Paths.LogFiles()
 	for node.WaitTick(ctx, time.Second) {
-		limit, err := d.logLimit(files.Postgres)
+		limit, err := m.logLimit(files.Postgres)
 		var deleted []string
 		if err == nil {
-			deleted, err = files.LimitPostgres(limit, time.Now(), func() error { return d.reopenLog(ctx) })
+			deleted, err = files.LimitPostgres(limit, time.Now(), func() error { return m.reopenLog(ctx) })
 		}
 		if len(deleted) > 0 {
-			d.n.Log.Warn("deleted PostgreSQL's oldest log files to stay within postgres.log_size", "files", deleted, "limit_bytes", limit)
+			m.n.Log.Warn("deleted PostgreSQL's oldest log files to stay within postgres.log_size", "files", deleted, "limit_bytes", limit)
 		}
 		if err != nil {
 			err = fmt.Errorf("%s can fill its disk (%w): see pgha help full-disk", files.Postgres, err)
 		}
-		d.n.ProblemContext(ctx, api.CodePostgresLog, err)
+		m.n.ProblemContext(ctx, api.CodePostgresLog, err)
 	}
 	return nil
 }
 
-func (d *Manager) logLimit(dir string) (uint64, error) {
-	if size := d.n.Config.Postgres.LogSize; size != "" {
+func (m *Manager) logLimit(dir string) (uint64, error) {
+	if size := m.n.Config.Postgres.LogSize; size != "" {
 		return config.ParseBytes(size)
 	}
 	_, disk, err := host.DiskFree(dir)
 	return logs.DefaultPostgresLimit(disk), err
 }
 
-func (d *Manager) reopenLog(ctx context.Context) error {
+func (m *Manager) reopenLog(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	conn, err := d.n.ConnectLocalPostgres(ctx)
+	conn, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return err
 	}

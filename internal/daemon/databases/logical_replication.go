@@ -20,35 +20,35 @@ import (
 
 // syncLogicalSlots makes clients' logical slots survive a failover, and reports slots that would not. previous holds the slots of
 // the last sample.
-func (d *Manager) syncLogicalSlots(ctx context.Context, previous, current []postgres.Slot, primary bool) {
-	w := d.n.World()
+func (m *Manager) syncLogicalSlots(ctx context.Context, previous, current []postgres.Slot, primary bool) {
+	w := m.n.World()
 	if !w.ViewFresh || w.View.Config == nil {
 		return
 	}
 	if !primary {
 		missing := MissingSlots(w.View.Config, current)
 		// A restored primary starts as a standby. Its slots are lost, and no copy will arrive.
-		if w.Restoring != nil || w.View.Leader == d.n.Config.Name || len(d.n.DataNodes()) == 1 {
+		if w.Restoring != nil || w.View.Leader == m.n.Config.Name || len(m.n.DataNodes()) == 1 {
 			missing = nil
 		}
-		d.n.ProblemContext(ctx, api.CodeLogicalSlots, missingSlotsError(d.n.Config.Name, missing))
-		d.n.ProblemContext(ctx, api.CodeClientSlots, nil) // the primary reports it
+		m.n.ProblemContext(ctx, api.CodeLogicalSlots, missingSlotsError(m.n.Config.Name, missing))
+		m.n.ProblemContext(ctx, api.CodeClientSlots, nil) // the primary reports it
 		return
 	}
-	d.n.ProblemContext(ctx, api.CodeLogicalSlots,
-		errors.Join(lostSlotsError(current, w.Members), slotNameConflictError(current, w.Members), d.checkWALLevel(w, current)))
-	if w.View.Leader != d.n.Config.Name || !d.host.OwnsGate() {
+	m.n.ProblemContext(ctx, api.CodeLogicalSlots,
+		errors.Join(lostSlotsError(current, w.Members), slotNameConflictError(current, w.Members), m.checkWALLevel(w, current)))
+	if w.View.Leader != m.n.Config.Name || !m.host.OwnsGate() {
 		return
 	}
-	err := d.dropFormerMemberSlots(ctx, w, current)
+	err := m.dropFormerMemberSlots(ctx, w, current)
 	if patch := slotPatch(w.View.Config, previous, current); patch != nil && err == nil {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		err = d.n.PatroniAt(w, d.n.Config.Address, d.n.Config.Ports.Patroni).PatchConfig(ctx, patch)
-		d.n.Log.Info("logical slots have changed", "patch", patch, "err", err)
-		d.n.Wake()
+		err = m.n.PatroniAt(w, m.n.Config.Address, m.n.Config.Ports.Patroni).PatchConfig(ctx, patch)
+		m.n.Log.Info("logical slots have changed", "patch", patch, "err", err)
+		m.n.Wake()
 	}
-	d.n.ProblemContext(ctx, api.CodeClientSlots, err)
+	m.n.ProblemContext(ctx, api.CodeClientSlots, err)
 }
 
 func missingSlotsError(self string, missing []string) error {
@@ -89,8 +89,8 @@ func slotNameConflictError(slots []postgres.Slot, members []cluster.Member) erro
 }
 
 // checkWALLevel reports logical slots that will keep PostgreSQL from restarting, because they were created after wal_level was lowered.
-func (d *Manager) checkWALLevel(w node.World, slots []postgres.Slot) error {
-	values, _ := patroni.SharedParameters(w.View.Config, d.host.PatroniConfig(w))
+func (m *Manager) checkWALLevel(w node.World, slots []postgres.Slot) error {
+	values, _ := patroni.SharedParameters(w.View.Config, m.host.PatroniConfig(w))
 	i := slices.IndexFunc(slots, func(s postgres.Slot) bool { return s.Logical() && !s.Temporary })
 	if i < 0 || values["wal_level"] == "logical" {
 		return nil
@@ -100,8 +100,8 @@ func (d *Manager) checkWALLevel(w node.World, slots []postgres.Slot) error {
 }
 
 // dropFormerMemberSlots drops the slots of former members. Patroni ignores them, as it does clients' slots.
-func (d *Manager) dropFormerMemberSlots(ctx context.Context, w node.World, slots []postgres.Slot) error {
-	former := w.FormerSlots(d.host.LostMembers())
+func (m *Manager) dropFormerMemberSlots(ctx context.Context, w node.World, slots []postgres.Slot) error {
+	former := w.FormerSlots(m.host.LostMembers())
 	declared, _ := w.View.Config["slots"].(map[string]any)
 	var names []string
 	for _, s := range slots {
@@ -114,7 +114,7 @@ func (d *Manager) dropFormerMemberSlots(ctx context.Context, w node.World, slots
 	}
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	c, err := d.n.ConnectLocalPostgres(ctx)
+	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err == nil {
 		defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 		_, err = c.Exec(ctx, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT active AND slot_name = ANY($1)`, names)
@@ -122,7 +122,7 @@ func (d *Manager) dropFormerMemberSlots(ctx context.Context, w node.World, slots
 	if err != nil {
 		return fmt.Errorf("drop the slots of former members: %w", err)
 	}
-	d.n.Log.Info("dropped the slots of former members", "slots", names)
+	m.n.Log.Info("dropped the slots of former members", "slots", names)
 	return nil
 }
 
@@ -157,19 +157,19 @@ const impostorProblemTTL = time.Minute
 
 // watchImpostors terminates replication clients that use a member's name, until ctx ends. PostgreSQL identifies standbys only by
 // that name, and would accept their acknowledgment of a synchronous commit.
-func (d *Manager) watchImpostors(ctx context.Context) {
+func (m *Manager) watchImpostors(ctx context.Context) {
 	last := time.Duration(0)
-	d.host.Watcher.Follow(ctx, func(p postgres.Probe) { last = d.terminateImpostor(ctx, p, last) })
+	m.host.Watcher.Follow(ctx, func(p postgres.Probe) { last = m.terminateImpostor(ctx, p, last) })
 }
 
 // terminateImpostor terminates an impostor that p shows. It takes and returns the probe time of the last termination.
-func (d *Manager) terminateImpostor(ctx context.Context, p postgres.Probe, last time.Duration) time.Duration {
+func (m *Manager) terminateImpostor(ctx context.Context, p postgres.Probe, last time.Duration) time.Duration {
 	const problemKey = api.CodeReplicationClients
-	members := d.n.World().Members
+	members := m.n.World().Members
 	s, found := findImpostor(p.Replicas, members)
 	if !found {
 		if last != 0 && p.At-last > impostorProblemTTL {
-			d.n.ProblemContext(ctx, problemKey, nil)
+			m.n.ProblemContext(ctx, problemKey, nil)
 			return 0
 		}
 		return last
@@ -177,7 +177,7 @@ func (d *Manager) terminateImpostor(ctx context.Context, p postgres.Probe, last 
 	err := func() error {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		c, err := d.n.ConnectLocalPostgres(ctx)
+		c, err := m.n.ConnectLocalPostgres(ctx)
 		if err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func (d *Manager) terminateImpostor(ctx context.Context, p postgres.Probe, last 
 	if err != nil {
 		text += fmt.Sprintf(" (this time it failed: %v)", err)
 	}
-	d.n.ProblemContext(ctx, problemKey, errors.New(text))
+	m.n.ProblemContext(ctx, problemKey, errors.New(text))
 	return max(p.At, 1)
 }
 

@@ -16,10 +16,10 @@ import (
 
 // ensurePoolerAuth creates, on the primary, PgBouncer's auth user and its lookup function in each database. done holds the OIDs
 // of the databases that have the function.
-func (d *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) error {
+func (m *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) error {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	c, err := d.n.ConnectLocalPostgres(ctx)
+	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return withRoleRemedy(err)
 	}
@@ -47,10 +47,10 @@ func (d *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) er
 	}
 	var errs []error
 	for _, db := range all {
-		if _, broken := d.brokenLookups.LoadAndDelete(db.Name); done[db.OID] && db.Open && !broken {
+		if _, broken := m.brokenLookups.LoadAndDelete(db.Name); done[db.OID] && db.Open && !broken {
 			continue
 		}
-		err := pgsession.InDatabase(ctx, d.connect, db.Name, func(c *pgx.Conn) error { return execAll(ctx, c, pgbouncer.FunctionSQL()) })
+		err := pgsession.InDatabase(ctx, m.connect, db.Name, func(c *pgx.Conn) error { return execAll(ctx, c, pgbouncer.FunctionSQL()) })
 		if err != nil {
 			delete(done, db.OID) // once done is empty, the role is recreated
 			errs = append(errs, fmt.Errorf("let PgBouncer into the database %s: %w", db.Name, err))
@@ -62,8 +62,8 @@ func (d *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) er
 }
 
 // connect opens a superuser's session in a local database. Its commits do not wait for a standby.
-func (d *Manager) connect(ctx context.Context, database string) (*pgx.Conn, error) {
-	cfg, err := postgres.SuperuserConfig(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
+func (m *Manager) connect(ctx context.Context, database string) (*pgx.Conn, error) {
+	cfg, err := postgres.SuperuserConfig(m.n.Paths.PostgresSocket(), m.n.Config.Ports.Postgres)
 	if err != nil {
 		return nil, err
 	}

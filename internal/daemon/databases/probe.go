@@ -23,42 +23,42 @@ const (
 
 // ProbeLogins does what a client does, through this node's read-write port, and reports a lasting failure. Nothing else acts on
 // the result: another primary would serve the same databases.
-func (d *Manager) ProbeLogins(ctx context.Context) error {
+func (m *Manager) ProbeLogins(ctx context.Context) error {
 	var plan probePlan
 	for node.WaitTick(ctx, probeInterval) {
-		w := d.n.World()
+		w := m.n.World()
 		if w.View.Leader != plan.primary {
 			plan.restart(w.View.Leader)
 		}
 		if !w.ViewFresh || w.View.Leader == "" || w.Restoring != nil { // other conditions explain why clients wait
 			plan.restart("")
-		} else if names := d.probedDatabases.Load(); names != nil {
+		} else if names := m.probedDatabases.Load(); names != nil {
 			plan.setDatabases(*names, time.Now())
 		}
 		for _, name := range plan.due(time.Now(), w.Settings.Pooler != "") {
-			plan.record(name, d.probeLogin(ctx, name), time.Now())
+			plan.record(name, m.probeLogin(ctx, name), time.Now())
 		}
 		if ctx.Err() == nil {
-			d.n.RecordCondition(api.Condition{Code: api.CodeClientLogin, Remedy: "on the primary: pgha logs postgres"}, plan.failure())
+			m.n.RecordCondition(api.Condition{Code: api.CodeClientLogin, Remedy: "on the primary: pgha logs postgres"}, plan.failure())
 		}
 	}
 	return nil
 }
 
 // listProbedDatabases updates the list for [Manager.ProbeLogins]. It is empty until the primary has created the probe's role.
-func (d *Manager) listProbedDatabases(ctx context.Context, c *pgx.Conn) {
+func (m *Manager) listProbedDatabases(ctx context.Context, c *pgx.Conn) {
 	rows, _ := c.Query(ctx, "SELECT datname FROM pg_database d JOIN pg_roles r ON rolname = $1 WHERE "+probedDatabase+
 		" AND has_database_privilege(r.oid, d.oid, 'CONNECT')", patroni.ProbeUser) // CollectRows returns the error
 	if names, err := pgx.CollectRows(rows, pgx.RowTo[string]); err == nil {
-		d.probedDatabases.Store(&names)
+		m.probedDatabases.Store(&names)
 	}
 }
 
 // probeLogin returns the server's own error if there is one.
-func (d *Manager) probeLogin(ctx context.Context, database string) error {
+func (m *Manager) probeLogin(ctx context.Context, database string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	config, err := d.probeConfig(database)
+	config, err := m.probeConfig(database)
 	if err != nil {
 		return err
 	}
@@ -75,33 +75,34 @@ func (d *Manager) probeLogin(ctx context.Context, database string) error {
 	case conn != nil && (pg.Code == "42501" || pg.Code == "42704"): // the database denies or lacks PL/pgSQL on purpose
 		return nil
 	case pg.Message == "bouncer config error": // PgBouncer hides the error of its password lookup
-		d.brokenLookups.Store(database, true)
+		m.brokenLookups.Store(database, true)
 		return fmt.Errorf("%s: the pooler cannot look up passwords, and pgha logs pgbouncer has the server's error", pg.Message)
 	}
 	return errors.New(pg.Message)
 }
 
-func (d *Manager) probeConfig(database string) (*pgconn.Config, error) {
+func (m *Manager) probeConfig(database string) (*pgconn.Config, error) {
 	c, err := pgconn.ParseConfig("")
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
-	if c.Password, err = d.n.EncryptionKey.ProbePassword(); err != nil {
+	c.Password, err = m.n.EncryptionKey.ProbePassword()
+	if err != nil {
 		return nil, err
 	}
-	trust, err := d.n.PKI.TrustPEM()
+	trust, err := m.n.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(trust)
 	c.Host = "127.0.0.1"
-	c.Port = d.n.Config.Ports.ReadWrite
+	c.Port = m.n.Config.Ports.ReadWrite
 	c.User = patroni.ProbeUser
 	c.Database = database
 	c.Fallbacks = nil
 	c.RuntimeParams = map[string]string{"application_name": "pgha probe"}
 	c.TLSConfig = &tls.Config{RootCAs: roots, ServerName: c.Host, MinVersion: tls.VersionTLS12}
-	d.n.PKI.AcceptServerCert(c.TLSConfig)
+	m.n.PKI.AcceptServerCert(c.TLSConfig)
 	return c, nil
 }

@@ -29,10 +29,10 @@ const probeGrantsSQL = `SELECT format('GRANT CONNECT ON DATABASE %I TO %I', datn
 WHERE ` + probedDatabase + ` AND NOT has_database_privilege($1::name, oid, 'CONNECT')`
 
 // admitProbe creates or repairs the role of [Manager.ProbeLogins] on the primary, and lets it connect to the databases.
-func (d *Manager) admitProbe(ctx context.Context) error {
+func (m *Manager) admitProbe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	password, err := d.n.EncryptionKey.ProbePassword()
+	password, err := m.n.EncryptionKey.ProbePassword()
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (d *Manager) admitProbe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c, err := d.n.ConnectLocalPostgres(ctx)
+	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (d *Manager) admitProbe(ctx context.Context) error {
 	}
 	// A database may be dropped or changed meanwhile. The probe skips it until the next pass has granted the privilege.
 	if err := execListed(ctx, c, probeGrantsSQL, patroni.ProbeUser); err != nil {
-		d.n.Log.Debug("cannot let the login probe into all databases", "err", err)
+		m.n.Log.Debug("cannot let the login probe into all databases", "err", err)
 	}
 	return nil
 }

@@ -36,11 +36,11 @@ type flushSample struct {
 }
 
 // ServeFlushPosition answers only on the serving primary: a replaced primary does not know its successor's commits.
-func (d *Manager) ServeFlushPosition(w http.ResponseWriter, r *http.Request) {
-	if d != nil { // nil on a witness
-		l, err := d.n.Leadership(r.Context())
-		if p := d.host.Watcher.ProbeNow(r.Context()); err == nil && l.Serving() == d.n.Config.Name && p.FlushLSN != 0 {
-			api.Reply(w, flushSample{SystemID: patroni.SystemID(d.n.Config.Postgres.DataDir), Timeline: p.Timeline, LSN: p.FlushLSN}, nil)
+func (m *Manager) ServeFlushPosition(w http.ResponseWriter, r *http.Request) {
+	if m != nil { // nil on a witness
+		l, err := m.n.Leadership(r.Context())
+		if p := m.host.Watcher.ProbeNow(r.Context()); err == nil && l.Serving() == m.n.Config.Name && p.FlushLSN != 0 {
+			api.Reply(w, flushSample{SystemID: patroni.SystemID(m.n.Config.Postgres.DataDir), Timeline: p.Timeline, LSN: p.FlushLSN}, nil)
 			return
 		}
 	}
@@ -73,13 +73,13 @@ func appendSample(samples []flushSample, s flushSample) []flushSample {
 }
 
 // trackRecoveryPoint maintains the recovery point while this node is remote or follows a primary in another site.
-func (d *Manager) trackRecoveryPoint(ctx context.Context) {
-	for !cluster.HasSites(d.n.World().Members) {
-		if !d.n.Pacer.WaitTick(ctx, node.ReconcileInterval) {
+func (m *Manager) trackRecoveryPoint(ctx context.Context) {
+	for !cluster.HasSites(m.n.World().Members) {
+		if !m.n.Pacer.WaitTick(ctx, node.ReconcileInterval) {
 			return
 		}
 	}
-	path := d.n.Paths.RecoveryPoint()
+	path := m.n.Paths.RecoveryPoint()
 	var saved flushSample
 	if fsx.ReadJSON(path, &saved) != nil {
 		saved = flushSample{}
@@ -90,30 +90,30 @@ func (d *Manager) trackRecoveryPoint(ctx context.Context) {
 			return
 		}
 		if err := fsx.UpdateJSON(path, point, 0o600); err != nil {
-			d.n.Log.Warn("cannot save the recovery point", "err", err)
+			m.n.Log.Warn("cannot save the recovery point", "err", err)
 		}
 		saved, savedAt = point, time.Now()
 	}
 	defer save()
 	var samples []flushSample
 	for running := true; running; running = node.WaitTick(ctx, flushSampleInterval) {
-		d.setRecoveryPoint(point)
-		w, self, previous := d.n.World(), d.n.Config.Name, d.host.Watcher.Latest()
-		primary, err := d.n.Member(w.View.Leader)
+		m.setRecoveryPoint(point)
+		w, self, previous := m.n.World(), m.n.Config.Name, m.host.Watcher.Latest()
+		primary, err := m.n.Member(w.View.Leader)
 		switch {
 		case err != nil: // without a primary, the earlier samples can still be reached
 		case previous.Kind == postgres.Primary, !w.IsRemote(self) && primary.SiteName() == w.SiteOf(self):
 			point, samples = flushSample{}, nil
 		default:
-			if s, err := d.sampleFlushPosition(ctx, primary); err == nil {
+			if s, err := m.sampleFlushPosition(ctx, primary); err == nil {
 				samples = appendSample(samples, s)
 			}
 		}
 		if len(samples) > 0 {
-			systemID := patroni.SystemID(d.n.Config.Postgres.DataDir)
-			if i := decideRecoveryPoint(samples, systemID, previous, d.host.Watcher.ProbeNow(ctx)); i >= 0 {
+			systemID := patroni.SystemID(m.n.Config.Postgres.DataDir)
+			if i := decideRecoveryPoint(samples, systemID, previous, m.host.Watcher.ProbeNow(ctx)); i >= 0 {
 				point, samples = samples[i], samples[i+1:]
-				d.setRecoveryPoint(point)
+				m.setRecoveryPoint(point)
 			}
 		}
 		if saved.At.IsZero() || time.Since(savedAt) >= recoveryPointSaveInterval {
@@ -122,20 +122,20 @@ func (d *Manager) trackRecoveryPoint(ctx context.Context) {
 	}
 }
 
-func (d *Manager) sampleFlushPosition(ctx context.Context, primary cluster.Member) (s flushSample, err error) {
+func (m *Manager) sampleFlushPosition(ctx context.Context, primary cluster.Member) (s flushSample, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	asked := time.Now()
-	err = d.n.Peers.Call(ctx, http.MethodGet, primary.APIAddr(), PathFlushPosition, nil, &s)
+	err = m.n.Peers.Call(ctx, http.MethodGet, primary.APIAddr(), PathFlushPosition, nil, &s)
 	s.At = asked
 	return s, err
 }
 
-func (d *Manager) setRecoveryPoint(s flushSample) { d.recoveryPoint.Store(&s) }
+func (m *Manager) setRecoveryPoint(s flushSample) { m.recoveryPoint.Store(&s) }
 
 // RecoveryPoint returns the value for [api.Report], or zero if there is none.
-func (d *Manager) RecoveryPoint() time.Time {
-	if s := d.recoveryPoint.Load(); s != nil && !s.At.IsZero() && s.isIn(d.n.Config.Postgres.DataDir, d.host.Watcher.Latest()) {
+func (m *Manager) RecoveryPoint() time.Time {
+	if s := m.recoveryPoint.Load(); s != nil && !s.At.IsZero() && s.isIn(m.n.Config.Postgres.DataDir, m.host.Watcher.Latest()) {
 		return s.At
 	}
 	return time.Time{}

@@ -23,13 +23,13 @@ var mismatchPattern = regexp.MustCompile(`^(could not load|incompatible) library
 
 // CheckReplacedFiles finds out whether the running server can still load its libraries after a package has replaced its files.
 // pending returns the programs whose files were replaced.
-func (d *Manager) CheckReplacedFiles(ctx context.Context, pending func(context.Context) []api.PendingRestart) error {
+func (m *Manager) CheckReplacedFiles(ctx context.Context, pending func(context.Context) []api.PendingRestart) error {
 	const interval, loadInterval = 5 * time.Second, time.Minute
 	var started uint64 // identifies the postmaster
 	var failure error
 	var next time.Time
 	for node.WaitTick(ctx, interval) {
-		p := d.host.Watcher.Latest()
+		p := m.host.Watcher.Latest()
 		replaced := slices.ContainsFunc(pending(ctx), func(r api.PendingRestart) bool { return r.Part == api.PartPostgres })
 		if !replaced || p.Started != started {
 			started = p.Started
@@ -37,7 +37,7 @@ func (d *Manager) CheckReplacedFiles(ctx context.Context, pending func(context.C
 			next = time.Time{}
 		}
 		if replaced && time.Now().After(next) {
-			if found, err := d.findUnloadableLibrary(ctx); err == nil {
+			if found, err := m.findUnloadableLibrary(ctx); err == nil {
 				failure = found
 			}
 			if failure != nil { // each failure is an error in the server's log
@@ -45,28 +45,28 @@ func (d *Manager) CheckReplacedFiles(ctx context.Context, pending func(context.C
 			}
 		}
 		remedy := "pgha upgrade postgres --no-download"
-		if len(d.n.DataNodes()) == 1 {
-			remedy = "pgha restart " + d.n.Config.Name
+		if len(m.n.DataNodes()) == 1 {
+			remedy = "pgha restart " + m.n.Config.Name
 		}
 		if ctx.Err() == nil {
-			d.n.RecordCondition(api.Condition{Code: api.CodeServerFilesReplaced, Remedy: remedy}, failure)
+			m.n.RecordCondition(api.Condition{Code: api.CodeServerFilesReplaced, Remedy: remedy}, failure)
 		}
 	}
 	return nil
 }
 
 // findUnloadableLibrary loads the server's libraries and those of the databases in a new session, and describes the first failure.
-func (d *Manager) findUnloadableLibrary(ctx context.Context) (failure, err error) {
+func (m *Manager) findUnloadableLibrary(ctx context.Context) (failure, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	c, err := d.n.ConnectLocalPostgres(ctx)
+	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-	d.mu.Lock()
-	libraries := slices.Concat(serverLibraries, d.deps.libraries)
-	d.mu.Unlock()
+	m.mu.Lock()
+	libraries := slices.Concat(serverLibraries, m.deps.libraries)
+	m.mu.Unlock()
 	if _, err := c.Exec(ctx, "SET lc_messages = 'C'"); err != nil {
 		return nil, err
 	}

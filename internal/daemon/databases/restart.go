@@ -15,14 +15,14 @@ import (
 const restartTimeout = 30 * time.Minute
 
 // Restart restarts PostgreSQL through the local Patroni and waits for it, even if ctx is canceled.
-func (d *Manager) Restart(ctx context.Context) error {
+func (m *Manager) Restart(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restartTimeout)
 	defer cancel()
-	err := d.n.PatroniAt(d.n.World(), d.n.Config.Address, d.n.Config.Ports.Patroni).Restart(ctx, false)
+	err := m.n.PatroniAt(m.n.World(), m.n.Config.Address, m.n.Config.Ports.Patroni).Restart(ctx, false)
 	var status *patroni.StatusError
 	if errors.As(err, &status) {
-		err = cluster.Errorf(cluster.CodeUnavailable, "Patroni says %q: see pgha logs postgres on %s", status.Message, d.n.Config.Name)
-		if reason := d.StartFailure(); reason != "" && strings.Contains(status.Message, "restart failed") {
+		err = cluster.Errorf(cluster.CodeUnavailable, "Patroni says %q: see pgha logs postgres on %s", status.Message, m.n.Config.Name)
+		if reason := m.StartFailure(); reason != "" && strings.Contains(status.Message, "restart failed") {
 			err = cluster.Errorf(cluster.CodeUnavailable, "PostgreSQL does not start: %s", reason)
 		}
 	}
@@ -30,8 +30,8 @@ func (d *Manager) Restart(ctx context.Context) error {
 }
 
 // Checkpoint runs CHECKPOINT on the local PostgreSQL.
-func (d *Manager) Checkpoint(ctx context.Context) error {
-	c, err := d.n.ConnectLocalPostgres(ctx)
+func (m *Manager) Checkpoint(ctx context.Context) error {
+	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}

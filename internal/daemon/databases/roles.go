@@ -23,41 +23,41 @@ const (
 
 // MaintainRoles repairs pgha's own database roles on the primary, in case a user set a password or revoked a privilege. A new
 // primary is checked at once, because the roles may not exist yet.
-func (d *Manager) MaintainRoles(ctx context.Context) error {
+func (m *Manager) MaintainRoles(ctx context.Context) error {
 	var next time.Time
 	poolerReady := map[uint32]bool{}
 	for node.WaitTick(ctx, time.Second) {
-		if !d.host.OwnsGate() || d.host.Watcher.Latest().Kind != postgres.Primary {
-			d.n.ProblemContext(ctx, api.CodeDatabaseRoles, nil) // the primary reports it
-			d.n.ProblemContext(ctx, api.CodePoolerRole, nil)
+		if !m.host.OwnsGate() || m.host.Watcher.Latest().Kind != postgres.Primary {
+			m.n.ProblemContext(ctx, api.CodeDatabaseRoles, nil) // the primary reports it
+			m.n.ProblemContext(ctx, api.CodePoolerRole, nil)
 			next = time.Time{}
 			clear(poolerReady)
 			continue
 		}
-		if d.n.World().Settings.Pooler != "" {
-			d.n.ProblemContext(ctx, api.CodePoolerRole, d.ensurePoolerAuth(ctx, poolerReady))
+		if m.n.World().Settings.Pooler != "" {
+			m.n.ProblemContext(ctx, api.CodePoolerRole, m.ensurePoolerAuth(ctx, poolerReady))
 		} else {
-			d.n.ProblemContext(ctx, api.CodePoolerRole, nil)
+			m.n.ProblemContext(ctx, api.CodePoolerRole, nil)
 			clear(poolerReady)
 		}
 		if time.Now().Before(next) {
 			continue
 		}
-		err := d.repairRoles(ctx)
+		err := m.repairRoles(ctx)
 		if err == nil {
-			err = errors.Join(d.admitProbe(ctx), d.revokeExcessGrants(ctx))
+			err = errors.Join(m.admitProbe(ctx), m.revokeExcessGrants(ctx))
 		}
-		d.n.ProblemContext(ctx, api.CodeDatabaseRoles, err)
+		m.n.ProblemContext(ctx, api.CodeDatabaseRoles, err)
 		next = time.Now().Add(roleCheckInterval)
 	}
 	return nil
 }
 
 // repairRoles reverts changes to the roles and records each as an event.
-func (d *Manager) repairRoles(ctx context.Context) error {
+func (m *Manager) repairRoles(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	c, err := d.n.ConnectLocalPostgres(ctx)
+	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return withRoleRemedy(err)
 	}
@@ -78,10 +78,10 @@ func (d *Manager) repairRoles(ctx context.Context) error {
 	}
 	for _, f := range found {
 		if f == patroni.MonitorUser+" does not exist" { // in a new cluster, or one of an earlier version
-			d.n.Log.Info("created a database role", "role", patroni.MonitorUser)
+			m.n.Log.Info("created a database role", "role", patroni.MonitorUser)
 			continue
 		}
-		d.n.Event(api.EventSecrets, d.n.Config.Name, api.ActorPgha, "one of pgha's database roles was changed by hand: %s; reverted", f)
+		m.n.Event(api.EventSecrets, m.n.Config.Name, api.ActorPgha, "one of pgha's database roles was changed by hand: %s; reverted", f)
 	}
 	return nil
 }

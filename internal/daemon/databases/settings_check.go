@@ -66,8 +66,8 @@ func (e *evidence) recordProbe(p postgres.Probe) {
 }
 
 // monitorSettings checks PostgreSQL's effective settings and health until ctx ends.
-func (d *Manager) monitorSettings(ctx context.Context) {
-	e := &d.evidence
+func (m *Manager) monitorSettings(ctx context.Context) {
+	e := &m.evidence
 	var last postgres.Probe
 	var next time.Time
 	var conn *pgx.Conn // reused: many installations log every new connection
@@ -76,7 +76,7 @@ func (d *Manager) monitorSettings(ctx context.Context) {
 			_ = conn.Close(context.WithoutCancel(ctx))
 		}
 	}()
-	d.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+	m.host.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if !isResponding(p) {
 			return
 		}
@@ -86,22 +86,25 @@ func (d *Manager) monitorSettings(ctx context.Context) {
 		}
 		last, next = p, time.Now().Add(settingsCheckInterval)
 		at := time.Now()
-		found, err := d.checkSettings(ctx, &conn)
+		found, err := m.checkSettings(ctx, &conn)
 		var sample postgres.Health
 		if err == nil {
 			healthCtx, cancel := context.WithTimeout(ctx, settingsCheckTimeout)
 			sample, err = postgres.ReadHealth(healthCtx, conn)
-			d.listProbedDatabases(healthCtx, conn)
+			m.listProbedDatabases(healthCtx, conn)
 			cancel()
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		parameters := d.host.PatroniConfig(d.n.World()).Parameters() // reads the disk, which may hang
-		inodes, free := countInodes(d.n.Config.Postgres.DataDir)
+		parameters := m.host.PatroniConfig(m.n.World()).Parameters() // reads the disk, which may hang
+		inodes, free := countInodes(m.n.Config.Postgres.DataDir)
 		e.mu.Lock()
-		if e.err = err; err == nil {
-			e.settings, e.checkedProbe, e.checkedAt, e.parameters = found, p, at, parameters
+		e.err = err
+		if err == nil {
+			e.settings = found
+			e.checkedProbe, e.checkedAt = p, at
+			e.parameters = parameters
 			e.health = e.health.next(sample, p.At)
 			e.health.inodes, e.health.freeInodes = inodes, free
 		}
@@ -111,7 +114,7 @@ func (d *Manager) monitorSettings(ctx context.Context) {
 
 // checkSettings reads the effective settings and reverts the forbidden ones. It connects if *conn is nil or broken, such as after
 // a PostgreSQL restart.
-func (d *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found postgres.EffectiveSettings, err error) {
+func (m *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found postgres.EffectiveSettings, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settingsCheckTimeout)
 	defer cancel()
 	if *conn != nil && (*conn).Ping(ctx) != nil {
@@ -119,7 +122,8 @@ func (d *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found pos
 		*conn = nil
 	}
 	if *conn == nil {
-		if *conn, err = d.n.ConnectLocalPostgres(ctx); err != nil {
+		*conn, err = m.n.ConnectLocalPostgres(ctx)
+		if err != nil {
 			*conn = nil
 			return found, fmt.Errorf("connect to PostgreSQL: %w", err)
 		}
@@ -127,11 +131,11 @@ func (d *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found pos
 	if found, err = postgres.ReadSettings(ctx, *conn, append(patroni.Safeguards(), readOnlySetting)); err != nil {
 		return found, err
 	}
-	return found, d.revertAlterSystem(ctx, *conn, found.AlterSystem)
+	return found, m.revertAlterSystem(ctx, *conn, found.AlterSystem)
 }
 
 // revertAlterSystem resets ALTER SYSTEM changes to the settings that failover, replication and logins depend on.
-func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []postgres.Setting) error {
+func (m *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []postgres.Setting) error {
 	var reverted []postgres.Setting
 	for _, s := range system {
 		if !s.InAutoConf || !patroni.IsAutoReverted(s.Name) {
@@ -139,7 +143,7 @@ func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []p
 		}
 		if _, err := c.Exec(ctx, "ALTER SYSTEM RESET "+pgx.Identifier{s.Name}.Sanitize()); err != nil {
 			return fmt.Errorf("revert ALTER SYSTEM (%s): %w: remove its line from %s, then pgha reload %s",
-				s.Name, err, filepath.Join(d.n.Config.Postgres.DataDir, patroni.AutoConf), d.n.Config.Name)
+				s.Name, err, filepath.Join(m.n.Config.Postgres.DataDir, patroni.AutoConf), m.n.Config.Name)
 		}
 		reverted = append(reverted, s)
 	}
@@ -147,7 +151,7 @@ func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []p
 		return nil
 	}
 	for _, s := range reverted {
-		d.recordReverted(s.Name, s.Value)
+		m.recordReverted(s.Name, s.Value)
 	}
 	if _, err := c.Exec(ctx, "SELECT pg_reload_conf()"); err != nil {
 		return fmt.Errorf("reload PostgreSQL: %w", err)
@@ -155,15 +159,15 @@ func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []p
 	return nil
 }
 
-func (d *Manager) recordReverted(name, value string) {
+func (m *Manager) recordReverted(name, value string) {
 	reason, _ := patroni.ReservedReason(name)
 	if name == "synchronous_standby_names" {
 		reason = "it determines which replicas commits wait for and which may be promoted; " +
 			"to disable synchronous replication, run pgha config set async=on"
 	}
 	t := api.TakenBack{Name: name, Value: value, Why: reason, At: time.Now()}
-	d.n.Event(api.EventConfig, d.n.Config.Name, api.ActorPgha, "%s", t)
-	e := &d.evidence
+	m.n.Event(api.EventConfig, m.n.Config.Name, api.ActorPgha, "%s", t)
+	e := &m.evidence
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.reverted = append(slices.DeleteFunc(e.reverted,
@@ -171,9 +175,9 @@ func (d *Manager) recordReverted(name, value string) {
 }
 
 // Evidence returns the observed commit durability of the local PostgreSQL, and any problems.
-func (d *Manager) Evidence() (*api.Evidence, api.Conditions) {
-	d.evidence.recordProbe(d.host.Watcher.Latest())
-	return d.evidence.report(d.n.Config.Name, d.n.World().Settings.Async)
+func (m *Manager) Evidence() (*api.Evidence, api.Conditions) {
+	m.evidence.recordProbe(m.host.Watcher.Latest())
+	return m.evidence.report(m.n.Config.Name, m.n.World().Settings.Async)
 }
 
 func (e *evidence) report(node string, async bool) (*api.Evidence, api.Conditions) {

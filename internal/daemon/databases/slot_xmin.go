@@ -18,25 +18,25 @@ const (
 )
 
 // RunXminRelease lets the primary vacuum dead rows that the slots of disconnected replicas hold back.
-func (d *Manager) RunXminRelease(ctx context.Context) error {
+func (m *Manager) RunXminRelease(ctx context.Context) error {
 	firstSeen := map[string]time.Time{}
 	for node.WaitTick(ctx, xminCheckInterval) {
-		if !d.host.OwnsGate() || d.host.Watcher.Latest().Kind != postgres.Primary {
+		if !m.host.OwnsGate() || m.host.Watcher.Latest().Kind != postgres.Primary {
 			clear(firstSeen)
 			continue
 		}
-		if err := d.releaseStaleXmins(ctx, firstSeen, time.Now()); err != nil && ctx.Err() == nil {
-			d.n.Log.Warn("the slot of a disconnected replica may hold back vacuum", "err", err)
+		if err := m.releaseStaleXmins(ctx, firstSeen, time.Now()); err != nil && ctx.Err() == nil {
+			m.n.Log.Warn("the slot of a disconnected replica may hold back vacuum", "err", err)
 		}
 	}
 	return nil
 }
 
 // releaseStaleXmins releases the xmin of slots that have held it for xminReleaseDelay. firstSeen is keyed by slot name.
-func (d *Manager) releaseStaleXmins(ctx context.Context, firstSeen map[string]time.Time, now time.Time) error {
+func (m *Manager) releaseStaleXmins(ctx context.Context, firstSeen map[string]time.Time, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, xminCheckInterval)
 	defer cancel()
-	conn, err := d.n.ConnectLocalPostgres(ctx)
+	conn, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (d *Manager) releaseStaleXmins(ctx context.Context, firstSeen map[string]ti
 		if now.Sub(firstSeen[h.Slot]) < xminReleaseDelay {
 			continue
 		}
-		cfg, err := postgres.SuperuserConfig(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
+		cfg, err := postgres.SuperuserConfig(m.n.Paths.PostgresSocket(), m.n.Config.Ports.Postgres)
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func (d *Manager) releaseStaleXmins(ctx context.Context, firstSeen map[string]ti
 			errs = append(errs, err)
 			continue
 		}
-		d.n.Log.Info("released the xmin of a disconnected replica", "slot", h.Slot)
+		m.n.Log.Info("released the xmin of a disconnected replica", "slot", h.Slot)
 	}
 	for slot := range firstSeen {
 		if !held[slot] {

@@ -33,34 +33,34 @@ func invalidatedMemberSlots(slots []postgres.Slot, members []cluster.Member) (na
 }
 
 // MaintainSlots checks and repairs the replication slots of the probed server. previous holds the slots of the last sample.
-func (d *Manager) MaintainSlots(ctx context.Context, p postgres.Probe, previous, current []postgres.Slot) {
-	problem := idleSlotsError(d.n.Config.Name, current, p.DiskTotal, d.n.World().Members, p.Kind == postgres.Primary)
+func (m *Manager) MaintainSlots(ctx context.Context, p postgres.Probe, previous, current []postgres.Slot) {
+	problem := idleSlotsError(m.n.Config.Name, current, p.DiskTotal, m.n.World().Members, p.Kind == postgres.Primary)
 	if p.Kind == postgres.Primary {
-		problem = errors.Join(problem, d.dropInvalidatedSlots(ctx, current))
+		problem = errors.Join(problem, m.dropInvalidatedSlots(ctx, current))
 	}
-	d.n.ProblemContext(ctx, api.CodeReplicationSlots, problem)
-	d.syncLogicalSlots(ctx, previous, current, p.Kind == postgres.Primary)
+	m.n.ProblemContext(ctx, api.CodeReplicationSlots, problem)
+	m.syncLogicalSlots(ctx, previous, current, p.Kind == postgres.Primary)
 }
 
 // dropInvalidatedSlots drops the primary's invalidated member slots, so that Patroni recreates them.
-func (d *Manager) dropInvalidatedSlots(ctx context.Context, slots []postgres.Slot) error {
-	members := d.n.World().Members
+func (m *Manager) dropInvalidatedSlots(ctx context.Context, slots []postgres.Slot) error {
+	members := m.n.World().Members
 	names := invalidatedMemberSlots(slots, members)
-	if len(names) == 0 || !d.host.OwnsGate() {
+	if len(names) == 0 || !m.host.OwnsGate() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	conn, err := d.n.ConnectLocalPostgres(ctx)
+	conn, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("drop invalidated slots: %w", err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	dropped, err := postgres.DropLostSlots(ctx, conn, names)
-	for _, m := range members {
-		if slices.Contains(dropped, patroni.SlotName(m.Name)) {
-			d.n.Event(api.EventRecovery, m.Name, api.ActorPgha,
-				"the node fell too far behind, and its slot was dropped; if it does not catch up once it is back: pgha reinit %s", m.Name)
+	for _, member := range members {
+		if slices.Contains(dropped, patroni.SlotName(member.Name)) {
+			m.n.Event(api.EventRecovery, member.Name, api.ActorPgha,
+				"the node fell too far behind, and its slot was dropped; if it does not catch up once it is back: pgha reinit %s", member.Name)
 		}
 	}
 	return err

@@ -75,13 +75,13 @@ func parseStartFailure(patroniLog, serverLog string) string {
 }
 
 // StartFailure returns PostgreSQL's message about its last failed start, with a remedy, or "" if the logs have none.
-func (d *Manager) StartFailure() string {
-	reason := parseStartFailure(postgres.LogTail(filepath.Join(d.n.Paths.Log, "patroni.log")),
-		postgres.NewestLogTail(d.n.Paths.LogFiles().Postgres))
+func (m *Manager) StartFailure() string {
+	reason := parseStartFailure(postgres.LogTail(filepath.Join(m.n.Paths.Log, "patroni.log")),
+		postgres.NewestLogTail(m.n.Paths.LogFiles().Postgres))
 	if reason == "" {
 		return ""
 	}
-	return withRemedy(reason, d.peerPackages())
+	return withRemedy(reason, m.peerPackages())
 }
 
 var (
@@ -120,14 +120,14 @@ type startFailureCache struct {
 }
 
 // NotRunningReason returns why the PostgreSQL of r does not start, with a remedy, or "".
-func (d *Manager) NotRunningReason(r api.PostgresReport) string {
-	d.startFailure.mu.Lock()
-	defer d.startFailure.mu.Unlock()
+func (m *Manager) NotRunningReason(r api.PostgresReport) string {
+	m.startFailure.mu.Lock()
+	defer m.startFailure.mu.Unlock()
 	switch {
 	case r.Role != "":
-		d.startFailure.text, d.startFailure.readAt = "", time.Time{}
-	case r.State == patroni.StartFailed && time.Since(d.startFailure.readAt) > minLogReadInterval:
-		d.startFailure.text, d.startFailure.readAt = cmp.Or(d.StartFailure(), d.startFailure.text), time.Now()
+		m.startFailure.text, m.startFailure.readAt = "", time.Time{}
+	case r.State == patroni.StartFailed && time.Since(m.startFailure.readAt) > minLogReadInterval:
+		m.startFailure.text, m.startFailure.readAt = cmp.Or(m.StartFailure(), m.startFailure.text), time.Now()
 	}
-	return d.startFailure.text
+	return m.startFailure.text
 }

@@ -43,20 +43,20 @@ func (s *statisticsSchedule) due(p postgres.Probe) bool {
 }
 
 // RefreshStatistics rebuilds the row counts that autovacuum needs, each time this node becomes the primary.
-func (d *Manager) RefreshStatistics(ctx context.Context) error {
-	server := pgsession.Local{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser}
+func (m *Manager) RefreshStatistics(ctx context.Context) error {
+	server := pgsession.Local{SocketDir: m.n.Paths.PostgresSocket(), Port: m.n.Config.Ports.Postgres, User: patroni.Superuser}
 	var s statisticsSchedule
-	d.host.Watcher.Follow(ctx, func(p postgres.Probe) {
-		if !s.due(p) || !d.host.OwnsGate() || d.n.World().Major != nil { // a major upgrade analyzes all tables itself
+	m.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+		if !s.due(p) || !m.host.OwnsGate() || m.n.World().Major != nil { // a major upgrade analyzes all tables itself
 			return
 		}
 		analyzed, err := maintain.AnalyzeAfterPromotion(ctx, server)
-		s.since, s.attempts, s.done = d.host.Watcher.Latest().At, s.attempts+1, err == nil
+		s.since, s.attempts, s.done = m.host.Watcher.Latest().At, s.attempts+1, err == nil
 		if analyzed > 0 {
-			d.n.Log.Info("analyzed tables after the promotion", "count", analyzed)
+			m.n.Log.Info("analyzed tables after the promotion", "count", analyzed)
 		}
 		if err != nil && ctx.Err() == nil {
-			d.n.Log.Info("some tables were not analyzed after the promotion", "attempts_left", statisticsAttempts-s.attempts, "err", err)
+			m.n.Log.Info("some tables were not analyzed after the promotion", "attempts_left", statisticsAttempts-s.attempts, "err", err)
 		}
 	})
 	return nil

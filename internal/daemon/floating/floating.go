@@ -183,7 +183,8 @@ func (m *Manager) stopPublishing() {
 		m.stopHolding()
 		m.problem(subjectHook, nil)
 	}
-	m.heldSince, m.announcedAt, m.published, m.stopHolding = time.Time{}, time.Time{}, false, nil
+	m.heldSince, m.announcedAt = time.Time{}, time.Time{}
+	m.published, m.stopHolding = false, nil
 }
 
 func (m *Manager) problem(subject string, err error) {

@@ -109,7 +109,8 @@ func (m *Manager) chooseTarget(ctx context.Context) (target string, appoint bool
 	ctx, cancel := context.WithTimeout(ctx, moveObserveTimeout)
 	defer cancel()
 	o := moveObservation{self: m.n.Config.Name, links: map[string]api.LinkState{}}
-	if o.Observation, _, err = switchover.Observe(ctx, m.n); err != nil { // also refreshes the peers' reports
+	o.Observation, _, err = switchover.Observe(ctx, m.n)
+	if err != nil { // also refreshes the peers' reports
 		return "", false, err
 	}
 	b, _ := m.current()

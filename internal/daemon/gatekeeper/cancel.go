@@ -103,14 +103,14 @@ type cancelGuard struct {
 	sweptAt time.Duration // when terminateAbandoned last ran
 }
 
-func (g *Keeper) guardCancels(ctx context.Context) {
-	guard := cancelGuard{g: g, commits: map[netip.AddrPort]unconfirmedCommit{}, changed: true}
-	g.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+func (k *Keeper) guardCancels(ctx context.Context) {
+	guard := cancelGuard{g: k, commits: map[netip.AddrPort]unconfirmedCommit{}, changed: true}
+	k.host.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if err := guard.observe(ctx, p); err != nil {
 			p.Err = err.Error() // without the list of waiting sessions, no commit may count as cancelled
 		}
-		g.stalled.Store(guard.stalled > 0)
-		g.n.ProblemContext(ctx, api.CodeCancelGuard, guard.apply(ctx, p))
+		k.stalled.Store(guard.stalled > 0)
+		k.n.ProblemContext(ctx, api.CodeCancelGuard, guard.apply(ctx, p))
 	})
 }
 
@@ -180,19 +180,19 @@ func (c *cancelGuard) apply(ctx context.Context, p postgres.Probe) (err error) {
 
 // terminateAbandoned terminates waiting commits whose clients have disconnected, which PostgreSQL does not notice. They would
 // take all connection slots from readers and pg_rewind. Termination makes their rows visible, so it waits until slots run short.
-func (g *Keeper) terminateAbandoned(ctx context.Context, waits []postgres.CommitWait) {
+func (k *Keeper) terminateAbandoned(ctx context.Context, waits []postgres.CommitWait) {
 	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
 	abandoned := map[netip.AddrPort]int32{}
 	for _, w := range waits {
 		abandoned[w.Client] = w.PID
 	}
-	connected, err := g.Kernel.Clients(ctx)
+	connected, err := k.Kernel.Clients(ctx)
 	for _, client := range connected {
 		delete(abandoned, client)
 	}
 	if err == nil && len(abandoned) > 0 {
-		err = g.withPostgres(ctx, func(c *pgx.Conn) error {
+		err = k.withPostgres(ctx, func(c *pgx.Conn) error {
 			_, err := c.Exec(ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = ANY($1) AND wait_event = 'SyncRep'
 				AND (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') > 0.8 * current_setting('max_connections')::int`,
 				slices.Collect(maps.Values(abandoned)))
@@ -200,6 +200,6 @@ func (g *Keeper) terminateAbandoned(ctx context.Context, waits []postgres.Commit
 		})
 	}
 	if err != nil {
-		g.n.Log.Debug("cannot terminate the waiting commits of disconnected clients", "err", err)
+		k.n.Log.Debug("cannot terminate the waiting commits of disconnected clients", "err", err)
 	}
 }

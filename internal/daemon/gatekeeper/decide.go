@@ -132,11 +132,11 @@ type standbyTracker struct {
 }
 
 // waitingFor returns how long commits have been waiting, or 0.
-func (w *standbyTracker) waitingFor(at time.Duration) time.Duration {
-	if w.since == 0 {
+func (s *standbyTracker) waitingFor(at time.Duration) time.Duration {
+	if s.since == 0 {
 		return 0
 	}
-	return max(at-w.since, 1)
+	return max(at-s.since, 1)
 }
 
 type standbyState struct {
@@ -148,42 +148,42 @@ type standbyState struct {
 }
 
 // observe processes a probe and returns an observation for each of the given synchronous standbys.
-func (w *standbyTracker) observe(p postgres.Probe, primary bool, standbys []string) map[string]standbyObservation {
+func (s *standbyTracker) observe(p postgres.Probe, primary bool, standbys []string) map[string]standbyObservation {
 	if !primary || p.SyncWaiting == 0 {
-		w.since = 0
-	} else if w.since == 0 {
-		w.since = p.At
+		s.since = 0
+	} else if s.since == 0 {
+		s.since = p.At
 	}
 	out, byName := map[string]standbyObservation{}, map[string]*standbyState{}
 	for _, name := range standbys {
-		s := w.byName[name]
-		if s == nil {
-			s = &standbyState{}
+		state := s.byName[name]
+		if state == nil {
+			state = &standbyState{}
 		}
-		byName[name] = s
+		byName[name] = state
 		o := standbyObservation{primary: primary, sinceWake: time.Hour}
 		for _, r := range p.Replicas {
 			if r.Name != name {
 				continue
 			}
 			o.connected = true
-			if !r.ReplyTime.Equal(s.replyTime) {
-				s.replyTime, s.replySeenAt, s.failedPings = r.ReplyTime, p.At, 0
+			if !r.ReplyTime.Equal(state.replyTime) {
+				state.replyTime, state.replySeenAt, state.failedPings = r.ReplyTime, p.At, 0
 			}
 		}
-		if s.wokenAt != 0 {
-			o.sinceWake = p.At - s.wokenAt
+		if state.wokenAt != 0 {
+			o.sinceWake = p.At - state.wokenAt
 		}
-		if w.since == 0 {
-			s.failedPings = 0
+		if s.since == 0 {
+			state.failedPings = 0
 		} else {
-			o.waiting = w.waitingFor(p.At)
-			o.silent = p.At - max(s.replySeenAt, w.since)
+			o.waiting = s.waitingFor(p.At)
+			o.silent = p.At - max(state.replySeenAt, s.since)
 		}
-		o.nodeAlive, o.failedPings = p.At < s.aliveUntil, s.failedPings
+		o.nodeAlive, o.failedPings = p.At < state.aliveUntil, state.failedPings
 		out[name] = o
 	}
-	w.byName = byName
+	s.byName = byName
 	return out
 }
 

@@ -107,9 +107,9 @@ const drainQuery = `SELECT pid, backend_type = 'client backend', COALESCE(host(c
 	AND (client_addr IS NOT NULL OR application_name <> '` + maintain.AnalyzeSession + `')`
 
 // listSessions lists the client sessions of the local PostgreSQL.
-func (g *Keeper) listSessions(ctx context.Context, c *pgx.Conn) ([]drainSession, error) {
+func (k *Keeper) listSessions(ctx context.Context, c *pgx.Conn) ([]drainSession, error) {
 	// List sockets first, so that a session that logs in between the two listings is recognized.
-	sockets, err := g.Kernel.Clients(ctx)
+	sockets, err := k.Kernel.Clients(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -161,49 +161,49 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 
 // PrepareStop waits for long transactions without blocking clients, and arranges for new connections to be held when Patroni is
 // about to stop PostgreSQL. syncFloating applies the gate's status to the floating address and returns the address, if any.
-func (g *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest, syncFloating func() netip.Addr) (none node.None, err error) {
-	if !g.Gate.Status().Self {
-		return none, cluster.Errorf(cluster.CodeConflict, "%s is not the primary", g.n.Config.Name)
+func (k *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest, syncFloating func() netip.Addr) (none node.None, err error) {
+	if !k.Gate.Status().Self {
+		return none, cluster.Errorf(cluster.CodeConflict, "%s is not the primary", k.n.Config.Name)
 	}
 	p := &plannedStop{drainTimeout: req.Drain, startedAt: time.Now(), syncFloating: syncFloating}
-	err = g.withPostgres(ctx, func(c *pgx.Conn) error {
-		_, err := g.drain(ctx, c, p, false)
+	err = k.withPostgres(ctx, func(c *pgx.Conn) error {
+		_, err := k.drain(ctx, c, p, false)
 		return err
 	})
 	if err == nil {
-		g.planned.Store(p)
+		k.planned.Store(p)
 	}
 	return none, err
 }
 
 // quiesce holds new connections and returns when the sessions are drained. Patroni waits for it before stopping PostgreSQL. An
 // unannounced stop is not delayed.
-func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
-	p := g.planned.Load()
-	if p == nil || p.result.Load() != nil || time.Since(p.startedAt) > p.drainTimeout+plannedStopTimeout || !g.Gate.Status().Self {
+func (k *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
+	p := k.planned.Load()
+	if p == nil || p.result.Load() != nil || time.Since(p.startedAt) > p.drainTimeout+plannedStopTimeout || !k.Gate.Status().Self {
 		return nil
 	}
-	g.holdFloating(ctx, p)
+	k.holdFloating(ctx, p)
 	// PgBouncer needs up to a third of a second, so empty it once while clients still run. The second call has almost nothing
 	// left to close.
-	g.host.Programs.DrainPoolers(ctx)
-	if err := g.Kernel.HoldConnections(ctx, maxHold+switchover.HoldTimeout); err != nil {
+	k.host.Programs.DrainPoolers(ctx)
+	if err := k.Kernel.HoldConnections(ctx, maxHold+switchover.HoldTimeout); err != nil {
 		return err
 	}
 	p.heldAt = time.Now()
-	g.announceHold(ctx, g.Gate.Status().Epoch)
-	g.host.Programs.DrainPoolers(ctx)
-	r, err := g.drain(ctx, c, p, true)
+	k.announceHold(ctx, k.Gate.Status().Epoch)
+	k.host.Programs.DrainPoolers(ctx)
+	r, err := k.drain(ctx, c, p, true)
 	if err != nil {
-		return errors.Join(err, g.releaseConnections(ctx))
+		return errors.Join(err, k.releaseConnections(ctx))
 	}
 	p.result.Store(&r)
-	go g.releaseAfterSwitchover()
+	go k.releaseAfterSwitchover()
 	return nil
 }
 
 // drain waits for long transactions or, once new connections are held, for all clients.
-func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bool) (r switchover.HoldResult, err error) {
+func (k *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bool) (r switchover.HoldResult, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, p.drainTimeout+maxOneShotAge+switchover.HoldTimeout,
 		errors.New("the sessions did not finish in time"))
 	defer cancel()
@@ -211,7 +211,8 @@ func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bo
 	start, emptyPolls := time.Now(), 0
 	terminated, firstTx := map[int]bool{}, map[int]time.Time{}
 	for {
-		if o.sessions, err = g.listSessions(ctx, c); err != nil {
+		o.sessions, err = k.listSessions(ctx, c)
+		if err != nil {
 			return r, err
 		}
 		o.elapsed = time.Since(p.startedAt)
@@ -278,33 +279,33 @@ func terminateDrained(ctx context.Context, c *pgx.Conn, pids, chained []int, dea
 }
 
 // releaseAfterSwitchover releases the hold as soon as another node is the primary, because new connections are then meant for a replica.
-func (g *Keeper) releaseAfterSwitchover() {
+func (k *Keeper) releaseAfterSwitchover() {
 	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
 	defer cancel()
-	poll.Holds(ctx, 50*time.Millisecond, 0, func() bool { return !g.Gate.Status().Self })
-	_ = g.releaseConnections(ctx)
+	poll.Holds(ctx, 50*time.Millisecond, 0, func() bool { return !k.Gate.Status().Self })
+	_ = k.releaseConnections(ctx)
 }
 
-func (g *Keeper) releaseConnections(ctx context.Context) error {
+func (k *Keeper) releaseConnections(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	return g.Kernel.ReleaseConnections(ctx)
+	return k.Kernel.ReleaseConnections(ctx)
 }
 
 // ReleaseHold undoes PrepareStop and returns the result of the drain.
-func (g *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error) {
+func (k *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error) {
 	var r switchover.HoldResult
-	if p := g.planned.Swap(nil); p != nil {
-		go g.releaseFloating(p)
+	if p := k.planned.Swap(nil); p != nil {
+		go k.releaseFloating(p)
 		if held := p.result.Load(); held != nil {
 			r = *held
 			r.Age = time.Since(p.heldAt)
 		}
 	}
-	err := g.releaseConnections(ctx)
-	if g.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
-		g.announceHold(ctx, 0)
-		go g.host.Programs.ResumePoolers(context.WithoutCancel(ctx))
+	err := k.releaseConnections(ctx)
+	if k.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
+		k.announceHold(ctx, 0)
+		go k.host.Programs.ResumePoolers(context.WithoutCancel(ctx))
 	}
 	return r, err
 }

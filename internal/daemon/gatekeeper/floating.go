@@ -17,49 +17,49 @@ const handshakeDelay = 50 * time.Millisecond
 
 // holdFloating holds new connections to the floating address, and waits until the accepted ones have reached the server. A
 // connection that waited in this node's HAProxy would break when the address moves, but a repeated SYN reaches the next primary.
-func (g *Keeper) holdFloating(ctx context.Context, p *plannedStop) {
+func (k *Keeper) holdFloating(ctx context.Context, p *plannedStop) {
 	a := p.syncFloating()
 	if !a.IsValid() {
 		return
 	}
-	ports := g.clientPorts()
-	err := g.Kernel.HoldAddress(ctx, a, ports, maxOneShotAge+maxHold+switchover.HoldTimeout)
+	ports := k.clientPorts()
+	err := k.Kernel.HoldAddress(ctx, a, ports, maxOneShotAge+maxHold+switchover.HoldTimeout)
 	for start, waiting := time.Now(), true; err == nil && waiting && time.Since(start) < maxOneShotAge && poll.Sleep(ctx, handshakeDelay); {
-		waiting, err = g.Kernel.HasUnanswered(ctx, a, ports)
+		waiting, err = k.Kernel.HasUnanswered(ctx, a, ports)
 	}
 	if err != nil {
-		g.n.Log.Warn("new connections to the floating address may fail", "err", err)
+		k.n.Log.Warn("new connections to the floating address may fail", "err", err)
 	}
 }
 
 // releaseFloating ends the hold once the address has left this node, or this node has kept the write lease.
-func (g *Keeper) releaseFloating(p *plannedStop) {
+func (k *Keeper) releaseFloating(p *plannedStop) {
 	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
 	defer cancel()
-	poll.Holds(ctx, drainPollInterval, 0, func() bool { return g.Gate.Status().State != gate.Closed })
+	poll.Holds(ctx, drainPollInterval, 0, func() bool { return k.Gate.Status().State != gate.Closed })
 	if p.syncFloating().IsValid() {
-		_ = g.Kernel.ReleaseAddress(ctx) // the hold also expires
+		_ = k.Kernel.ReleaseAddress(ctx) // the hold also expires
 	}
 }
 
 // ResetSessions resets the client sessions on a local address.
-func (g *Keeper) ResetSessions(local netip.Addr) {
-	_, err := g.Kernel.KillMatching(context.Background(), g.clientPorts(), func(s kernel.Session) bool { return s.Local.Addr() == local })
+func (k *Keeper) ResetSessions(local netip.Addr) {
+	_, err := k.Kernel.KillMatching(context.Background(), k.clientPorts(), func(s kernel.Session) bool { return s.Local.Addr() == local })
 	if err != nil {
-		g.n.Log.Warn("sessions through the floating address may hang", "err", err)
+		k.n.Log.Warn("sessions through the floating address may hang", "err", err)
 	}
 	// If the address returns within a minute, a socket in TIME_WAIT would keep a later connection from the same client port from being
 	// reset. There may be many, and the address must not wait for them.
 	go func() {
-		if _, err := g.Kernel.DropTimeWait(context.Background(), local, g.clientPorts()); err != nil {
-			g.n.Log.Warn("closed sessions of the floating address stay in TIME_WAIT", "err", err)
+		if _, err := k.Kernel.DropTimeWait(context.Background(), local, k.clientPorts()); err != nil {
+			k.n.Log.Warn("closed sessions of the floating address stay in TIME_WAIT", "err", err)
 		}
 	}()
 }
 
 // ListConnections returns the connections from other hosts to the client ports of a local address.
-func (g *Keeper) ListConnections(ctx context.Context, local netip.Addr) ([]floatip.Connection, error) {
-	sessions, err := g.Kernel.ListSessions(ctx, g.clientPorts())
+func (k *Keeper) ListConnections(ctx context.Context, local netip.Addr) ([]floatip.Connection, error) {
+	sessions, err := k.Kernel.ListSessions(ctx, k.clientPorts())
 	var connections []floatip.Connection
 	for _, s := range sessions {
 		if s.Local.Addr() == local && s.Remote.Addr() != local {
@@ -69,9 +69,9 @@ func (g *Keeper) ListConnections(ctx context.Context, local netip.Addr) ([]float
 	return connections, err
 }
 
-func (g *Keeper) clientPorts() []kernel.PortFilter {
-	ports := []kernel.PortFilter{{Local: g.n.Config.Ports.ReadWrite}, {Local: g.n.Config.Ports.ReadOnly}}
-	if port := g.n.World().Settings.DirectPort; port != 0 {
+func (k *Keeper) clientPorts() []kernel.PortFilter {
+	ports := []kernel.PortFilter{{Local: k.n.Config.Ports.ReadWrite}, {Local: k.n.Config.Ports.ReadOnly}}
+	if port := k.n.World().Settings.DirectPort; port != 0 {
 		ports = append(ports, kernel.PortFilter{Local: port})
 	}
 	return ports

@@ -124,74 +124,74 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 
 // Start runs the Keeper until stop is called, which leaves the gate unchanged. It keeps running during shutdown, so that an owner
 // can release the gate once PostgreSQL has exited.
-func (g *Keeper) Start(ctx context.Context) (stop func()) {
+func (k *Keeper) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { g.run(ctx) })
+	wg.Go(func() { k.run(ctx) })
 	return func() {
 		cancel()
 		wg.Wait()
-		g.Stats.Close()
+		k.Stats.Close()
 	}
 }
 
-// Status returns the gate's status, or the zero value if g is nil.
-func (g *Keeper) Status() gate.Status {
-	if g == nil {
+// Status returns the gate's status, or the zero value if k is nil.
+func (k *Keeper) Status() gate.Status {
+	if k == nil {
 		return gate.Status{}
 	}
-	return g.Gate.Status()
+	return k.Gate.Status()
 }
 
 // IsPrimary reports whether clients write to this node.
-func (g *Keeper) IsPrimary() bool {
-	s := g.Status()
+func (k *Keeper) IsPrimary() bool {
+	s := k.Status()
 	return s.Self && s.State == gate.Open
 }
 
 // IsReplicaMode reports whether the gate was last opened in replica mode.
-func (g *Keeper) IsReplicaMode() bool { return g.adapter.replica.Load() }
+func (k *Keeper) IsReplicaMode() bool { return k.adapter.replica.Load() }
 
 // Sizes returns the database sizes, or nil if they are unknown.
-func (g *Keeper) Sizes() *postgres.Sizes { return g.sizes.Load() }
+func (k *Keeper) Sizes() *postgres.Sizes { return k.sizes.Load() }
 
 // ExtendLeaseForRestart extends the write lease to cover a daemon restart.
-func (g *Keeper) ExtendLeaseForRestart() error {
-	if g == nil {
+func (k *Keeper) ExtendLeaseForRestart() error {
+	if k == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
-	return g.Gate.Extend(ctx, restartLeaseTTL)
+	return k.Gate.Extend(ctx, restartLeaseTTL)
 }
 
-func (g *Keeper) namesOtherLeader(e *clientv3.Event) bool {
-	return e.Type == clientv3.EventTypePut && string(e.Kv.Key) == patroni.Prefix(g.n.Config.Cluster)+patroni.KeyLeader &&
-		string(e.Kv.Value) != g.n.Config.Name
+func (k *Keeper) namesOtherLeader(e *clientv3.Event) bool {
+	return e.Type == clientv3.EventTypePut && string(e.Kv.Key) == patroni.Prefix(k.n.Config.Cluster)+patroni.KeyLeader &&
+		string(e.Kv.Value) != k.n.Config.Name
 }
 
 // WatchEtcd passes each new record to the gate, and wakes it when Patroni's keys change. Without it, the gate's polling would see
 // the same changes slightly later.
-func (g *Keeper) WatchEtcd(ctx context.Context, c *clientv3.Client) {
-	if g == nil {
+func (k *Keeper) WatchEtcd(ctx context.Context, c *clientv3.Client) {
+	if k == nil {
 		return
 	}
-	for _, prefix := range []string{g.n.GateKey(), patroni.Prefix(g.n.Config.Cluster)} {
+	for _, prefix := range []string{k.n.GateKey(), patroni.Prefix(k.n.Config.Cluster)} {
 		go func() {
 			for ctx.Err() == nil {
 				watchCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 				for r := range c.Watch(watchCtx, prefix, clientv3.WithPrefix()) {
 					switch {
 					case r.Err() != nil:
-					case g.Gate.Status().Self:
+					case k.Gate.Status().Self:
 						// The successor waits for the write lease, while PostgreSQL here may still be archiving its last WAL.
-						if slices.ContainsFunc(r.Events, g.namesOtherLeader) {
-							g.Gate.RequestRead()
+						if slices.ContainsFunc(r.Events, k.namesOtherLeader) {
+							k.Gate.RequestRead()
 						}
-					case len(r.Events) == 1 && string(r.Events[0].Kv.Key) == g.n.GateKey():
-						g.Gate.HandleWatchEvent(r.Events[0].Kv.Value, r.Events[0].Kv.ModRevision)
+					case len(r.Events) == 1 && string(r.Events[0].Kv.Key) == k.n.GateKey():
+						k.Gate.HandleWatchEvent(r.Events[0].Kv.Value, r.Events[0].Kv.ModRevision)
 					default:
-						g.Gate.Kick()
+						k.Gate.Kick()
 					}
 				}
 				cancel()
@@ -201,32 +201,32 @@ func (g *Keeper) WatchEtcd(ctx context.Context, c *clientv3.Client) {
 	}
 }
 
-func (g *Keeper) run(ctx context.Context) {
+func (k *Keeper) run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { _ = g.Gate.Run(ctx) }) // returns only when ctx is done
-	wg.Go(func() { _ = g.host.Watcher.Run(ctx) })
-	wg.Go(func() { g.forwardProbes(ctx) })
-	wg.Go(func() { g.reportRoleChanges(ctx) })
-	wg.Go(func() { g.n.RunWithRestart(ctx, api.CodeGateWatch, g.watchKernel) })
-	wg.Go(func() { g.reactor.run(ctx) })
-	wg.Go(func() { g.guardCancels(ctx) })
-	wg.Go(func() { g.watchOverload(ctx) })
-	wg.Go(func() { g.limitBacklog(ctx) })
-	wg.Go(func() { g.pollSizes(ctx) })
-	wg.Go(func() { g.n.RunWithRestart(ctx, api.CodePromotionHook, g.serveHook) })
+	wg.Go(func() { _ = k.Gate.Run(ctx) }) // returns only when ctx is done
+	wg.Go(func() { _ = k.host.Watcher.Run(ctx) })
+	wg.Go(func() { k.forwardProbes(ctx) })
+	wg.Go(func() { k.reportRoleChanges(ctx) })
+	wg.Go(func() { k.n.RunWithRestart(ctx, api.CodeGateWatch, k.watchKernel) })
+	wg.Go(func() { k.reactor.run(ctx) })
+	wg.Go(func() { k.guardCancels(ctx) })
+	wg.Go(func() { k.watchOverload(ctx) })
+	wg.Go(func() { k.limitBacklog(ctx) })
+	wg.Go(func() { k.pollSizes(ctx) })
+	wg.Go(func() { k.n.RunWithRestart(ctx, api.CodePromotionHook, k.serveHook) })
 	wg.Wait()
 }
 
 // forwardProbes reports the state of PostgreSQL and Patroni to the gate after each probe.
-func (g *Keeper) forwardProbes(ctx context.Context) {
+func (k *Keeper) forwardProbes(ctx context.Context) {
 	var gone, restarting bool
 	var exitedAt time.Time
 	var lastReplicaProbe postgres.Probe
-	lastPrimary := g.loadLastPrimary()
+	lastPrimary := k.loadLastPrimary()
 	var systemID string
 	pid := 0
 	lastAnswer := time.Now() // of a primary; reset in other states
-	g.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+	k.host.Watcher.Follow(ctx, func(p postgres.Probe) {
 		// A replica that no longer streams knows only the timeline of its last checkpoint. Its real timeline never decreases.
 		if p.Kind == postgres.Recovery {
 			if p.PID == lastReplicaProbe.PID {
@@ -239,41 +239,41 @@ func (g *Keeper) forwardProbes(ctx context.Context) {
 			lastPrimary = postmaster{p.PID, p.Started}
 		}
 		if p.PID != pid || systemID == "" {
-			pid, systemID = p.PID, patroni.SystemID(g.n.Config.Postgres.DataDir)
+			pid, systemID = p.PID, patroni.SystemID(k.n.Config.Postgres.DataDir)
 		}
 		l := gate.LocalState{
 			At: instantAt(p.At), SystemID: systemID, Timeline: p.Timeline, Received: p.ReceivedLSN,
 			Replayed: p.ReplayedLSN, StreamedAt: p.StreamedAt,
-			PatroniUp: g.isPatroniUp(),
-			Stopping:  g.host.Holds.IsDownExpected(),
+			PatroniUp: k.isPatroniUp(),
+			Stopping:  k.host.Holds.IsDownExpected(),
 		}
-		l.WAL, l.Acked = g.endOfWAL(p), acknowledgedLSN(p)
+		l.WAL, l.Acked = k.endOfWAL(p), acknowledgedLSN(p)
 		l.Process, l.WasPrimary = processState(p, lastPrimary)
 		if l.Process != gate.Primary || p.Kind == postgres.Primary {
 			lastAnswer = time.Now()
 		}
-		g.n.Problem(api.CodePostgresAccess, lockoutError(p, time.Since(lastAnswer)))
-		g.clearDemotionProblem(p.Kind)
+		k.n.Problem(api.CodePostgresAccess, lockoutError(p, time.Since(lastAnswer)))
+		k.clearDemotionProblem(p.Kind)
 		switch {
 		case p.Kind == postgres.Gone && !gone: // just exited: check for a planned restart
 			exitedAt = time.Now()
-			restarting = g.host.Holds.IsRestarting() || g.isRestartingPostgres(ctx)
+			restarting = k.host.Holds.IsRestarting() || k.isRestartingPostgres(ctx)
 		case p.Kind == postgres.Primary || p.Kind == postgres.Recovery:
 			restarting = false
 		}
 		gone = p.Kind == postgres.Gone
 		l.Restarting = p.Stopping || (p.Kind == postgres.Gone || p.Kind == postgres.Starting) &&
 			restarting && time.Since(exitedAt) < postgresRestartTimeout && !l.Stopping
-		g.Gate.SetLocal(l)
+		k.Gate.SetLocal(l)
 		if promoted { // after the gate update, which clients are waiting for
-			g.saveLastPrimary(lastPrimary)
+			k.saveLastPrimary(lastPrimary)
 		}
 	})
 }
 
 // isPatroniUp reports whether Patroni passed its last health check.
-func (g *Keeper) isPatroniUp() bool {
-	st := g.host.Programs.Patroni.Status()
+func (k *Keeper) isPatroniUp() bool {
+	st := k.host.Programs.Patroni.Status()
 	return st.State == supervisor.Running && st.Health.Err == "" && !st.Health.Checked.IsZero()
 }
 
@@ -304,24 +304,24 @@ func instantAt(mono time.Duration) gate.Instant {
 }
 
 // isRestartingPostgres asks Patroni whether it is restarting PostgreSQL.
-func (g *Keeper) isRestartingPostgres(ctx context.Context) bool {
+func (k *Keeper) isRestartingPostgres(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 250*time.Millisecond)
 	defer cancel()
-	state, err := g.n.PatroniAt(g.n.World(), g.n.Config.Address, g.n.Config.Ports.Patroni).State(ctx)
+	state, err := k.n.PatroniAt(k.n.World(), k.n.Config.Address, k.n.Config.Ports.Patroni).State(ctx)
 	return err == nil && state == "restarting"
 }
 
 // watchKernel reinstalls the gate, closed, after another process has removed it.
-func (g *Keeper) watchKernel(ctx context.Context) error {
-	return g.Kernel.Watch(ctx, func() {
+func (k *Keeper) watchKernel(ctx context.Context) error {
+	return k.Kernel.Watch(ctx, func() {
 		for {
-			err := g.Kernel.Install(ctx)
+			err := k.Kernel.Install(ctx)
 			if ctx.Err() != nil {
 				return
 			}
-			g.n.Problem(api.CodeGate, err)
+			k.n.Problem(api.CodeGate, err)
 			if err == nil {
-				g.Gate.InvalidateKernelState()
+				k.Gate.InvalidateKernelState()
 				return
 			}
 			poll.Sleep(ctx, 500*time.Millisecond) // keep retrying: the port is unfenced
@@ -330,44 +330,44 @@ func (g *Keeper) watchKernel(ctx context.Context) error {
 }
 
 // onGateChange must not block.
-func (g *Keeper) onGateChange(s gate.Status) {
-	g.speedUpPolling()
-	g.n.Wake()
-	g.router.setTarget(s)
+func (k *Keeper) onGateChange(s gate.Status) {
+	k.speedUpPolling()
+	k.n.Wake()
+	k.router.setTarget(s)
 }
 
-func (g *Keeper) onFailover(f gate.Failover) {
-	if g.n.State.Restored && !node.HasMember(g.n.World().Members, f.From) {
+func (k *Keeper) onFailover(f gate.Failover) {
+	if k.n.State.Restored && !node.HasMember(k.n.World().Members, f.From) {
 		return // the first start after a total loss takes over the lost primary's record, which is not a failover
 	}
-	f = includeHold(f, g.announced.Load())
+	f = includeHold(f, k.announced.Load())
 	if !f.Returned { // otherwise the old owner has acknowledged nothing, whatever its settings
-		f.Loss = lossWithSettings(f.Loss, g.n.Peers.LastReport(f.From).Postgres.Evidence)
+		f.Loss = lossWithSettings(f.Loss, k.n.Peers.LastReport(f.From).Postgres.Evidence)
 	}
-	g.mu.Lock()
-	g.unsavedFailovers = append(g.unsavedFailovers, f)
-	g.failoverCounts[FailoverKind(f)]++
-	g.mu.Unlock()
-	g.n.Wake()
+	k.mu.Lock()
+	k.unsavedFailovers = append(k.unsavedFailovers, f)
+	k.failoverCounts[FailoverKind(f)]++
+	k.mu.Unlock()
+	k.n.Wake()
 	text := api.FailoverNoun(f) + " " + api.FailoverText(f)
 	if !f.IsSwitchover() {
 		text += ". " + api.LossText(f)
 	}
-	g.n.Event(api.EventRole, f.To, api.ActorPgha, "%s", text)
-	g.n.Log.Debug("failover complete", "from", f.From, "to", f.To, "epoch", f.Epoch,
+	k.n.Event(api.EventRole, f.To, api.ActorPgha, "%s", text)
+	k.n.Log.Debug("failover complete", "from", f.From, "to", f.To, "epoch", f.Epoch,
 		"kind", string(f.Kind), "total_ms", f.Total().Milliseconds(),
 		"detect_ms", f.Detect.Milliseconds(), "fence_ms", f.Fence.Milliseconds(), "admit_ms", f.Admit.Milliseconds(),
 		"promote_ms", f.Promote.Milliseconds(), "route_ms", f.Route.Milliseconds())
 }
 
 // FailoverCounts returns the number of failovers to this node by kind.
-func (g *Keeper) FailoverCounts() map[string]int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return maps.Clone(g.failoverCounts)
+func (k *Keeper) FailoverCounts() map[string]int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return maps.Clone(k.failoverCounts)
 }
 
-func (g *Keeper) onRenewal(took time.Duration, committed bool, err error) {
+func (k *Keeper) onRenewal(took time.Duration, committed bool, err error) {
 	result := metrics.RenewalOK
 	switch {
 	case err != nil:
@@ -375,64 +375,65 @@ func (g *Keeper) onRenewal(took time.Duration, committed bool, err error) {
 	case !committed:
 		result = metrics.RenewalRefused
 	}
-	g.Renewals.Observe(result, took)
+	k.Renewals.Observe(result, took)
 }
 
 // RestartPatroni implements gate.Remediator.
-func (g *Keeper) RestartPatroni(reason string) {
-	if err := g.host.Programs.KillPatroni(reason); err != nil {
-		g.n.Log.Error("cannot stop Patroni", "why", reason, "err", err) // retried if still necessary
+func (k *Keeper) RestartPatroni(reason string) {
+	if err := k.host.Programs.KillPatroni(reason); err != nil {
+		k.n.Log.Error("cannot stop Patroni", "why", reason, "err", err) // retried if still necessary
 	}
 }
 
 // StopPostgres implements gate.Remediator. It kills PostgreSQL and restarts Patroni, which then sees that it is not the leader.
-func (g *Keeper) StopPostgres(reason string) {
+func (k *Keeper) StopPostgres(reason string) {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		err := g.host.Programs.KillPatroni(reason)
-		if k := g.host.Watcher.Latest().Kind; k != postgres.Gone && !g.Gate.Status().Self {
-			g.n.Log.Warn("killing PostgreSQL", "why", reason)
-			err = errors.Join(err, postgres.Kill(ctx, g.n.Config.Postgres.DataDir))
+		err := k.host.Programs.KillPatroni(reason)
+		if kind := k.host.Watcher.Latest().Kind; kind != postgres.Gone && !k.Gate.Status().Self {
+			k.n.Log.Warn("killing PostgreSQL", "why", reason)
+			err = errors.Join(err, postgres.Kill(ctx, k.n.Config.Postgres.DataDir))
 		}
-		g.n.Problem(api.CodeDemotion, err)
+		k.n.Problem(api.CodeDemotion, err)
 	}()
 }
 
 // clearDemotionProblem clears a StopPostgres failure once PostgreSQL is no longer writable. It may exit late or be stopped externally.
-func (g *Keeper) clearDemotionProblem(state postgres.Kind) {
+func (k *Keeper) clearDemotionProblem(state postgres.Kind) {
 	if state == postgres.Gone || state == postgres.Recovery {
-		g.n.Problem(api.CodeDemotion, nil)
+		k.n.Problem(api.CodeDemotion, nil)
 	}
 }
 
 // Report returns the gate's status together with its state in the kernel.
-func (g *Keeper) Report(ctx context.Context) *api.GateReport {
-	r := &api.GateReport{Status: g.Gate.Status()}
-	st, err := g.Kernel.Read(ctx)
+func (k *Keeper) Report(ctx context.Context) *api.GateReport {
+	r := &api.GateReport{Status: k.Gate.Status()}
+	st, err := k.Kernel.Read(ctx)
 	switch {
 	case err != nil:
 		r.Error = err.Error()
 	case !st.Installed:
 		r.Error = "the fencing gate's nftables rules are missing: this node cannot be fenced"
 	}
-	r.Open, r.OpenAs, r.Remaining, r.Dropped = st.Open, string(st.Role), st.Remaining, st.Dropped.Packets
+	r.Open, r.OpenAs = st.Open, string(st.Role)
+	r.Remaining, r.Dropped = st.Remaining, st.Dropped.Packets
 	return r
 }
 
 // Reconcile applies the cluster settings to the gate and stores pending failover records.
-func (g *Keeper) Reconcile(ctx context.Context, w node.World) error {
-	g.Gate.SetTimers(gateTimers(g.n, w.Settings.Profile))
-	g.Gate.SetRemote(w.IsRemote(g.n.Config.Name) && w.MovingTo != g.n.Config.Name)
-	g.mu.Lock()
-	unsaved := g.unsavedFailovers
-	g.unsavedFailovers = nil
-	g.mu.Unlock()
+func (k *Keeper) Reconcile(ctx context.Context, w node.World) error {
+	k.Gate.SetTimers(gateTimers(k.n, w.Settings.Profile))
+	k.Gate.SetRemote(w.IsRemote(k.n.Config.Name) && w.MovingTo != k.n.Config.Name)
+	k.mu.Lock()
+	unsaved := k.unsavedFailovers
+	k.unsavedFailovers = nil
+	k.mu.Unlock()
 	for i, f := range unsaved {
-		if err := g.n.RecordFailover(ctx, f); err != nil {
-			g.mu.Lock()
-			g.unsavedFailovers = append(unsaved[i:], g.unsavedFailovers...)
-			g.mu.Unlock()
+		if err := k.n.RecordFailover(ctx, f); err != nil {
+			k.mu.Lock()
+			k.unsavedFailovers = append(unsaved[i:], k.unsavedFailovers...)
+			k.mu.Unlock()
 			return err
 		}
 	}

@@ -31,17 +31,17 @@ type postmaster struct {
 	Started uint64 `json:"started"` // clock ticks since boot
 }
 
-func (g *Keeper) admissionFile() string { return filepath.Join(g.n.Paths.Run, "promotion.json") }
+func (k *Keeper) admissionFile() string { return filepath.Join(k.n.Paths.Run, "promotion.json") }
 
 // persistAdmission records that PostgreSQL may be promoted. The record survives a daemon restart but not a reboot.
-func (g *Keeper) persistAdmission() error {
-	p := g.host.Watcher.Latest()
-	err := fsx.WriteJSON(g.admissionFile(), postmaster{p.PID, p.Started}, 0o600)
+func (k *Keeper) persistAdmission() error {
+	p := k.host.Watcher.Latest()
+	err := fsx.WriteJSON(k.admissionFile(), postmaster{p.PID, p.Started}, 0o600)
 	if err == nil {
 		return nil
 	}
 	// An empty file needs no free space, and applies to any postmaster.
-	if emptyErr := os.WriteFile(g.admissionFile(), nil, 0o600); emptyErr != nil {
+	if emptyErr := os.WriteFile(k.admissionFile(), nil, 0o600); emptyErr != nil {
 		return errors.Join(err, emptyErr)
 	}
 	return nil
@@ -49,26 +49,26 @@ func (g *Keeper) persistAdmission() error {
 
 // lastPrimaryFile returns the file that identifies the postmaster last seen as a primary. Demotion requires a new postmaster, so
 // a restarted daemon can rely on the file if it cannot connect because all slots are taken or its role may not log in.
-func (g *Keeper) lastPrimaryFile() string { return filepath.Join(g.n.Paths.Run, "served.json") }
+func (k *Keeper) lastPrimaryFile() string { return filepath.Join(k.n.Paths.Run, "served.json") }
 
-func (g *Keeper) saveLastPrimary(p postmaster) {
-	_ = os.Remove(g.admissionFile()) // used up; a leftover file could apply to any postmaster
-	if err := fsx.WriteJSON(g.lastPrimaryFile(), p, 0o600); err != nil {
-		g.n.Log.Warn("cannot record the primary's postmaster for the next daemon", "err", err)
+func (k *Keeper) saveLastPrimary(p postmaster) {
+	_ = os.Remove(k.admissionFile()) // used up; a leftover file could apply to any postmaster
+	if err := fsx.WriteJSON(k.lastPrimaryFile(), p, 0o600); err != nil {
+		k.n.Log.Warn("cannot record the primary's postmaster for the next daemon", "err", err)
 	}
 }
 
-func (g *Keeper) loadLastPrimary() (p postmaster) {
-	if err := fsx.ReadJSON(g.lastPrimaryFile(), &p); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		g.n.Log.Warn("cannot read the record of the primary's postmaster", "err", err)
+func (k *Keeper) loadLastPrimary() (p postmaster) {
+	if err := fsx.ReadJSON(k.lastPrimaryFile(), &p); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		k.n.Log.Warn("cannot read the record of the primary's postmaster", "err", err)
 	}
 	return p
 }
 
 // hasPendingAdmission reports whether an earlier daemon admitted a promotion of the running postmaster. When in doubt it returns true.
-func (g *Keeper) hasPendingAdmission() bool {
+func (k *Keeper) hasPendingAdmission() bool {
 	var p postmaster
-	if err := fsx.ReadJSON(g.admissionFile(), &p); err != nil {
+	if err := fsx.ReadJSON(k.admissionFile(), &p); err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
 	running, err := postgres.IsRunning(p.PID, p.Started)
@@ -103,8 +103,8 @@ func InstallHooks(p config.Paths) (programs.Hooks, error) {
 }
 
 // serveHook serves the requests that Patroni makes before each promotion and stop, on a dedicated socket owned by the PostgreSQL user.
-func (g *Keeper) serveHook(ctx context.Context) error {
-	path := hookSocket(g.n.Paths)
+func (k *Keeper) serveHook(ctx context.Context) error {
+	path := hookSocket(k.n.Paths)
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove old socket: %w", err)
 	}
@@ -113,7 +113,7 @@ func (g *Keeper) serveHook(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	u := g.host.Owners.Postgres
+	u := k.host.Owners.Postgres
 	if err := errors.Join(os.Chmod(path, 0o600), os.Chown(path, int(u.UID), int(u.GID))); err != nil {
 		return fmt.Errorf("give socket to Patroni: %w", err)
 	}
@@ -124,33 +124,33 @@ func (g *Keeper) serveHook(ctx context.Context) error {
 		// The hook asks again, so that it never acts on an old answer.
 		waitCtx, cancel := context.WithTimeout(r.Context(), time.Second)
 		defer cancel()
-		poll.Holds(waitCtx, 20*time.Millisecond, 0, g.host.EtcdVerified) // waits only right after startup
-		err := g.Gate.Admit(waitCtx)
-		if err == nil && !g.host.EtcdVerified() {
+		poll.Holds(waitCtx, 20*time.Millisecond, 0, k.host.EtcdVerified) // waits only right after startup
+		err := k.Gate.Admit(waitCtx)
+		if err == nil && !k.host.EtcdVerified() {
 			err = errors.New(reasonEtcdUnverified)
 		}
 		if err != nil {
 			if lastRefusal.Swap(err.Error()) != err.Error() {
-				g.n.Log.Info("PostgreSQL may not be promoted yet", "why", err)
+				k.n.Log.Info("PostgreSQL may not be promoted yet", "why", err)
 			}
 			err = &cluster.Error{Code: cluster.CodeConflict, Message: err.Error()}
 		} else {
 			lastRefusal.Store("")
-			g.host.BeforePromote()
-			g.n.Log.Info("PostgreSQL may be promoted")
-			go g.unblockPromotion(ctx)
+			k.host.BeforePromote()
+			k.n.Log.Info("PostgreSQL may be promoted")
+			go k.unblockPromotion(ctx)
 		}
 		api.Reply(w, struct{}{}, err)
 	})
-	mux.HandleFunc("GET /v1/watermark", g.serveWatermark)
-	mux.HandleFunc("GET /v1/wal", g.serveWALCheck)
+	mux.HandleFunc("GET /v1/watermark", k.serveWatermark)
+	mux.HandleFunc("GET /v1/wal", k.serveWALCheck)
 	mux.HandleFunc("POST /v1/stop", func(w http.ResponseWriter, r *http.Request) {
-		err := g.beforeStop(r.Context())
-		g.host.BeforeStop() // PostgreSQL stops once this handler replies
+		err := k.beforeStop(r.Context())
+		k.host.BeforeStop() // PostgreSQL stops once this handler replies
 		if err != nil {
-			g.n.Log.Warn("clients may see errors while PostgreSQL stops", "err", err)
+			k.n.Log.Warn("clients may see errors while PostgreSQL stops", "err", err)
 		}
 		api.Reply(w, struct{}{}, err)
 	})
-	return api.Serve(ctx, l, mux, g.host.Log)
+	return api.Serve(ctx, l, mux, k.host.Log)
 }

@@ -15,45 +15,45 @@ type kernelAdapter struct {
 }
 
 // Open implements gate.Kernel. Blocked replies from this node's time as the owner must not be sent when the gate opens in replica mode.
-func (g *kernelAdapter) Open(ctx context.Context, mode gate.Mode, requireHeartbeat bool, until gate.Instant) error {
+func (k *kernelAdapter) Open(ctx context.Context, mode gate.Mode, requireHeartbeat bool, until gate.Instant) error {
 	if mode == gate.ModeOwner {
-		g.replica.Store(false)
+		k.replica.Store(false)
 		if requireHeartbeat {
-			return g.k.OpenWithHeartbeat(ctx, until)
+			return k.k.OpenWithHeartbeat(ctx, until)
 		}
-		return g.k.Open(ctx, kernel.Owner, until)
+		return k.k.Open(ctx, kernel.Owner, until)
 	}
-	if !g.replica.Load() {
+	if !k.replica.Load() {
 		// An earlier daemon may have opened it as a replica.
-		if previous, err := g.k.Read(ctx); err != nil {
+		if previous, err := k.k.Read(ctx); err != nil {
 			return err
 		} else if !previous.Open || previous.Role != kernel.Replica {
-			if err := g.killSessions(ctx); err != nil {
+			if err := k.killSessions(ctx); err != nil {
 				return err
 			}
 		}
-		g.replica.Store(true)
+		k.replica.Store(true)
 	}
-	return g.k.Open(ctx, kernel.Replica, until)
+	return k.k.Open(ctx, kernel.Replica, until)
 }
 
-func (g *kernelAdapter) killSessions(ctx context.Context) error {
-	if err := g.k.CloseGate(ctx); err != nil {
+func (k *kernelAdapter) killSessions(ctx context.Context) error {
+	if err := k.k.CloseGate(ctx); err != nil {
 		return err
 	}
-	_, err := g.k.KillSessions(ctx)
+	_, err := k.k.KillSessions(ctx)
 	return err
 }
 
 // CloseGate implements gate.Kernel.
-func (g *kernelAdapter) CloseGate(ctx context.Context) error { return g.k.CloseGate(ctx) }
+func (k *kernelAdapter) CloseGate(ctx context.Context) error { return k.k.CloseGate(ctx) }
 
 // SetReject implements gate.Kernel. When ownership has moved it also kills the local sockets, because this node may become the
 // owner again.
-func (g *kernelAdapter) SetReject(ctx context.Context, on bool) error {
-	if err := g.k.SetMoved(ctx, on); err != nil || !on {
+func (k *kernelAdapter) SetReject(ctx context.Context, on bool) error {
+	if err := k.k.SetMoved(ctx, on); err != nil || !on {
 		return err
 	}
-	_, err := g.k.KillSessions(ctx)
+	_, err := k.k.KillSessions(ctx)
 	return err
 }

@@ -17,13 +17,13 @@ type announcedHold struct {
 }
 
 // announceHold does not wait, because only reports depend on the notice.
-func (g *Keeper) announceHold(ctx context.Context, epoch uint64) {
-	go switchover.HoldNoticeTask.RunOnAll(context.WithoutCancel(ctx), g.n, switchover.HoldNotice{Epoch: epoch})
+func (k *Keeper) announceHold(ctx context.Context, epoch uint64) {
+	go switchover.HoldNoticeTask.RunOnAll(context.WithoutCancel(ctx), k.n, switchover.HoldNotice{Epoch: epoch})
 }
 
 // RecordHold implements [switchover.HoldNoticeTask].
-func (g *Keeper) RecordHold(notice switchover.HoldNotice) {
-	g.announced.Store(&announcedHold{notice.Epoch, time.Now()})
+func (k *Keeper) RecordHold(notice switchover.HoldNotice) {
+	k.announced.Store(&announcedHold{notice.Epoch, time.Now()})
 }
 
 // includeHold adds the old primary's drain and shutdown to a switchover. They count as admission, because older versions take

@@ -54,9 +54,9 @@ func (p gatePeers) RequestNoTakeover(ctx context.Context, epoch uint64, d time.D
 	return group.Wait()
 }
 
-// Endpoint returns the handler for NoTakeoverRequest. g is nil on a witness, which never owns the gate. The client certificate
+// Endpoint returns the handler for NoTakeoverRequest. k is nil on a witness, which never owns the gate. The client certificate
 // identifies the caller.
-func (g *Keeper) Endpoint(n *node.Node) node.Endpoint {
+func (k *Keeper) Endpoint(n *node.Node) node.Endpoint {
 	return node.Members.Allow("POST "+pathNoTakeover, func(w http.ResponseWriter, r *http.Request) {
 		var req NoTakeoverRequest
 		if err := api.Read(w, r, &req); err != nil {
@@ -71,10 +71,10 @@ func (g *Keeper) Endpoint(n *node.Node) node.Endpoint {
 			if members := slices.Sorted(slices.Values(node.MemberNames(n.World().Members))); !slices.Equal(members, req.Members) {
 				return fmt.Errorf("this node has a different member list: %s", strings.Join(members, ", "))
 			}
-			if g == nil {
+			if k == nil {
 				return nil
 			}
-			return g.Gate.GrantNoTakeover(owner.Node, req.Epoch, req.For)
+			return k.Gate.GrantNoTakeover(owner.Node, req.Epoch, req.For)
 		}()
 		if err != nil {
 			err = &cluster.Error{Code: cluster.CodeConflict, Message: err.Error()}

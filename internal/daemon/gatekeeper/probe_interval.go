@@ -13,30 +13,30 @@ const promotionProbeInterval = 10 * time.Millisecond
 
 // NextProbeDelay returns the delay before the next PostgreSQL probe. It uses p and the gate's status to determine whether the
 // node is idle.
-func (g *Keeper) NextProbeDelay(p postgres.Probe) time.Duration {
-	s := g.Status()
+func (k *Keeper) NextProbeDelay(p postgres.Probe) time.Duration {
+	s := k.Status()
 	sample := node.Sample{
 		Owner: s.Owner, Epoch: s.Epoch, State: s.State, Leader: s.Leader, Late: !s.Quorum || s.Silent > s.Promise/2,
 		Kind: p.Kind, PID: p.PID, Following: p.Streaming, Position: max(p.WriteLSN, p.ReceivedLSN), CommitsWaiting: p.SyncWaiting > 0,
-		Unreachable: g.n.Peers.UnreachableCount(),
+		Unreachable: k.n.Peers.UnreachableCount(),
 	}
 	for _, r := range p.Replicas {
 		if r.State == "streaming" {
 			sample.Standbys = append(sample.Standbys, r.Name)
 		}
 	}
-	g.n.Pacer.Observe(sample)
+	k.n.Pacer.Observe(sample)
 	if s.Self && s.State == gate.Promoting && p.Kind == postgres.Recovery {
 		return promotionProbeInterval
 	}
-	if g.stalled.Load() {
+	if k.stalled.Load() {
 		return stallProbeInterval
 	}
-	return g.n.Pacer.Interval(node.PostgresPollInterval)
+	return k.n.Pacer.Interval(node.PostgresPollInterval)
 }
 
 // speedUpPolling switches the node to fast polling, starting with a PostgreSQL probe.
-func (g *Keeper) speedUpPolling() {
-	g.n.Pacer.MarkActive()
-	g.host.Watcher.TriggerProbe()
+func (k *Keeper) speedUpPolling() {
+	k.n.Pacer.MarkActive()
+	k.host.Watcher.TriggerProbe()
 }

@@ -52,22 +52,22 @@ type readerObservation struct {
 }
 
 // RunReaderReturn moves the sessions of the read-only port from the primary back to a replica, until ctx is done.
-func (g *Keeper) RunReaderReturn(ctx context.Context) error {
+func (k *Keeper) RunReaderReturn(ctx context.Context) error {
 	var noneAt time.Time // when HAProxy last had no fallback reader
 	failed := false
 	for node.WaitTick(ctx, readerInterval) {
 		now := time.Now()
-		stats, err := g.host.Programs.Runtime.ShowStat(ctx)
+		stats, err := k.host.Programs.Runtime.ShowStat(ctx)
 		upFor := replicaUpFor(stats)
 		if err != nil || !decideReaderSearch(upFor, now.Sub(noneAt)) {
 			continue
 		}
-		found, err := g.endFallbackReaders(ctx, upFor)
+		found, err := k.endFallbackReaders(ctx, upFor)
 		if err == nil && !found {
 			noneAt = now
 		}
 		if err != nil && !failed && ctx.Err() == nil {
-			g.n.Log.Warn("sessions of the read-only port may stay on the primary", "err", err)
+			k.n.Log.Warn("sessions of the read-only port may stay on the primary", "err", err)
 		}
 		failed = err != nil
 	}
@@ -112,23 +112,23 @@ const primarySessionsSQL = `SELECT pid, client_addr, client_port, state = 'idle'
 	FROM pg_stat_activity WHERE backend_type = 'client backend' AND client_addr IS NOT NULL AND state_change IS NOT NULL`
 
 // endFallbackReaders ends the idle fallback readers of this node's HAProxy, and reports whether it has any, idle or not.
-func (g *Keeper) endFallbackReaders(ctx context.Context, replicaUpFor time.Duration) (found bool, err error) {
+func (k *Keeper) endFallbackReaders(ctx context.Context, replicaUpFor time.Duration) (found bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readerTimeout)
 	defer cancel()
 	listedAt := time.Now()
-	readers, err := g.host.Programs.HAProxyMaster().FallbackReaders(ctx)
+	readers, err := k.host.Programs.HAProxyMaster().FallbackReaders(ctx)
 	if err != nil || len(readers) == 0 {
 		return false, err
 	}
-	owner := g.Gate.Status().Owner
+	owner := k.Gate.Status().Owner
 	if !slices.ContainsFunc(readers, func(r haproxy.FallbackReader) bool { return r.Server == owner }) {
 		return true, nil // they are still connecting, or the router is about to close them
 	}
-	primary, err := g.n.Member(owner)
+	primary, err := k.n.Member(owner)
 	if err != nil {
 		return true, err
 	}
-	c, err := g.n.ConnectPostgres(ctx, primary, "postgres")
+	c, err := k.n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return true, fmt.Errorf("connect to the primary: %w", err)
 	}
@@ -149,7 +149,7 @@ func (g *Keeper) endFallbackReaders(ctx context.Context, replicaUpFor time.Durat
 		}
 	}
 	if len(pids) > 0 {
-		g.n.Log.Info("ending idle sessions of the read-only port on the primary, because a replica is available", "sessions", len(pids))
+		k.n.Log.Info("ending idle sessions of the read-only port on the primary, because a replica is available", "sessions", len(pids))
 	}
 	return true, nil
 }

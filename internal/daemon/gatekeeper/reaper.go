@@ -35,16 +35,16 @@ func deadPeerTimeout(profile string) time.Duration {
 
 // RunSessionReaper periodically kills sessions with data nodes that are down, and with clients whose hosts are unreachable, which
 // would otherwise keep their locks.
-func (g *Keeper) RunSessionReaper(ctx context.Context) error {
+func (k *Keeper) RunSessionReaper(ctx context.Context) error {
 	var retransmits retransmitTracker
 	for node.WaitTick(ctx, reapInterval) {
-		err := g.reapDownNodes(ctx)
+		err := k.reapDownNodes(ctx)
 		if count, cerr := host.TCPStallCount(); cerr != nil ||
-			retransmits.needsScan(count, deadPeerTimeout(g.n.World().Settings.Profile), time.Now()) {
-			err = errors.Join(err, g.reapDeadPeers(ctx))
+			retransmits.needsScan(count, deadPeerTimeout(k.n.World().Settings.Profile), time.Now()) {
+			err = errors.Join(err, k.reapDeadPeers(ctx))
 		}
 		if ctx.Err() == nil {
-			g.n.Problem(api.CodeSessionCleanup, err)
+			k.n.Problem(api.CodeSessionCleanup, err)
 		}
 	}
 	return nil
@@ -70,25 +70,25 @@ func (r *retransmitTracker) needsScan(count uint64, limit time.Duration, now tim
 }
 
 // reapDownNodes kills HAProxy's sessions with the nodes that downNodes returns.
-func (g *Keeper) reapDownNodes(ctx context.Context) error {
-	stats, err := g.host.Programs.Runtime.ShowStat(ctx)
+func (k *Keeper) reapDownNodes(ctx context.Context) error {
+	stats, err := k.host.Programs.Runtime.ShowStat(ctx)
 	if err != nil {
 		return nil // HAProxy is starting: it has no sessions, or the next pass retries
 	}
 	down := map[netip.AddrPort]bool{}
 	var ports []kernel.PortFilter
-	for _, m := range downNodes(g.n.World().Members, stats, g.Gate.Status()) {
+	for _, m := range downNodes(k.n.World().Members, stats, k.Gate.Status()) {
 		down[netip.AddrPortFrom(m.Addr.Unmap(), m.Ports.Postgres)] = true
 		ports = append(ports, kernel.PortFilter{Remote: m.Ports.Postgres})
 	}
 	if len(down) == 0 {
 		return nil
 	}
-	killed, err := g.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool {
-		return down[s.Remote] && s.UID == g.host.Owners.HAProxy.UID
+	killed, err := k.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool {
+		return down[s.Remote] && s.UID == k.host.Owners.HAProxy.UID
 	})
 	if killed > 0 {
-		g.n.Log.Info("closed sessions with unreachable nodes", "sessions", killed)
+		k.n.Log.Info("closed sessions with unreachable nodes", "sessions", killed)
 	}
 	if err != nil {
 		return fmt.Errorf("close sessions with unreachable nodes: %w", err)
@@ -121,9 +121,9 @@ func downNodes(members []cluster.Member, stats []haproxy.ServerStat, s gate.Stat
 }
 
 // reapDeadPeers kills the PostgreSQL and HAProxy sessions that have data to send to an unresponsive peer.
-func (g *Keeper) reapDeadPeers(ctx context.Context) error {
-	w := g.n.World()
-	p := g.n.Config.Ports
+func (k *Keeper) reapDeadPeers(ctx context.Context) error {
+	w := k.n.World()
+	p := k.n.Config.Ports
 	ports := []kernel.PortFilter{{Local: p.ReadWrite}, {Local: p.ReadOnly}, {Local: p.Postgres}}
 	if port := w.Settings.DirectPort; port != 0 {
 		ports = append(ports, kernel.PortFilter{Local: port})
@@ -136,9 +136,9 @@ func (g *Keeper) reapDeadPeers(ctx context.Context) error {
 		}
 	}
 	limit := deadPeerTimeout(w.Settings.Profile)
-	killed, err := g.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool { return s.IsPeerDead(limit) })
+	killed, err := k.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool { return s.IsPeerDead(limit) })
 	if killed > 0 {
-		g.n.Log.Info("closed sessions with unresponsive peers", "sessions", killed, "for", limit)
+		k.n.Log.Info("closed sessions with unresponsive peers", "sessions", killed, "for", limit)
 	}
 	if err != nil {
 		return fmt.Errorf("close sessions with unresponsive peers: %w", err)

@@ -72,17 +72,17 @@ func (t *conflictTimer) isDue(r postgres.Replay, reason string, now time.Time) b
 }
 
 // limitBacklog carries out decideUnblock until ctx ends.
-func (g *Keeper) limitBacklog(ctx context.Context) {
+func (k *Keeper) limitBacklog(ctx context.Context) {
 	var received uint64
 	for interval := time.Second; node.WaitTick(ctx, interval); {
-		p := g.host.Watcher.Latest()
+		p := k.host.Watcher.Latest()
 		if interval = time.Second; p.Kind != postgres.Recovery || p.ReceivedLSN-p.ReplayedLSN <= switchover.NegligibleBacklog {
 			continue
 		}
 		interval = backlogCheckInterval
-		if decideUnblock(g.observeBacklog(postgres.Replay{Received: p.ReceivedLSN, Replayed: p.ReplayedLSN}, received)) != "" {
-			if err := g.withPostgres(ctx, func(c *pgx.Conn) error { return g.unblockReplay(ctx, c, received) }); err != nil {
-				g.n.Log.Debug("cannot check whether sessions block WAL replay", "err", err)
+		if decideUnblock(k.observeBacklog(postgres.Replay{Received: p.ReceivedLSN, Replayed: p.ReplayedLSN}, received)) != "" {
+			if err := k.withPostgres(ctx, func(c *pgx.Conn) error { return k.unblockReplay(ctx, c, received) }); err != nil {
+				k.n.Log.Debug("cannot check whether sessions block WAL replay", "err", err)
 			}
 			interval = time.Second // limits the rate of new sessions
 		}
@@ -90,9 +90,9 @@ func (g *Keeper) limitBacklog(ctx context.Context) {
 	}
 }
 
-func (g *Keeper) observeBacklog(r postgres.Replay, receivedBefore uint64) backlogObservation {
-	s, view, prepared := g.Status(), g.n.World().View, g.caughtUpAt.Load()
-	self, _ := view.Member(g.n.Config.Name)
+func (k *Keeper) observeBacklog(r postgres.Replay, receivedBefore uint64) backlogObservation {
+	s, view, prepared := k.Status(), k.n.World().View, k.caughtUpAt.Load()
+	self, _ := view.Member(k.n.Config.Name)
 	return backlogObservation{
 		backlog: r.Backlog(), delayConfigured: r.DelayConfigured,
 		candidate:     self.Tags["nofailover"] != true && (!view.Synchronous() || slices.Contains(view.Sync.Standbys, self.Name)),
@@ -102,31 +102,32 @@ func (g *Keeper) observeBacklog(r postgres.Replay, receivedBefore uint64) backlo
 }
 
 // unblockReplay terminates sessions for as long as decideUnblock has a reason.
-func (g *Keeper) unblockReplay(ctx context.Context, c *pgx.Conn, receivedBefore uint64) error {
+func (k *Keeper) unblockReplay(ctx context.Context, c *pgx.Conn, receivedBefore uint64) error {
 	var timer conflictTimer
 	for {
 		r, err := postgres.ReadReplay(ctx, c)
-		reason := decideUnblock(g.observeBacklog(r, receivedBefore))
+		reason := decideUnblock(k.observeBacklog(r, receivedBefore))
 		if err != nil || reason == "" || r.Paused {
 			return err
 		}
 		interval := backlogCheckInterval
-		if r.Blocked = r.Blocked && timer.isDue(r, reason, time.Now()); r.Blocked { // more sessions may hold the same lock
+		r.Blocked = r.Blocked && timer.isDue(r, reason, time.Now())
+		if r.Blocked { // more sessions may hold the same lock
 			interval = drainPollInterval
 		}
-		if err := g.terminateBlocker(ctx, c, r, reason); err != nil || !poll.Sleep(ctx, interval) {
+		if err := k.terminateBlocker(ctx, c, r, reason); err != nil || !poll.Sleep(ctx, interval) {
 			return err
 		}
 	}
 }
 
-func (g *Keeper) terminateBlocker(ctx context.Context, c *pgx.Conn, r postgres.Replay, reason string) error {
+func (k *Keeper) terminateBlocker(ctx context.Context, c *pgx.Conn, r postgres.Replay, reason string) error {
 	if !r.Blocked {
 		return nil
 	}
 	s, err := postgres.TerminateReplayBlocker(ctx, c)
 	if s.PID != 0 {
-		g.n.Log.Warn("terminated a session that blocked WAL replay", "why", reason, "backlog_bytes", r.Backlog(),
+		k.n.Log.Warn("terminated a session that blocked WAL replay", "why", reason, "backlog_bytes", r.Backlog(),
 			"pid", s.PID, "user", s.User, "database", s.Database, "application", s.Application)
 	}
 	return err
@@ -138,9 +139,9 @@ func isCaughtUp(previous, r postgres.Replay, goal uint64) bool {
 }
 
 // CatchUp implements [switchover.CatchUpTask].
-func (g *Keeper) CatchUp(ctx context.Context, req switchover.CatchUpRequest) (out switchover.CatchUpResult, err error) {
+func (k *Keeper) CatchUp(ctx context.Context, req switchover.CatchUpRequest) (out switchover.CatchUpResult, err error) {
 	start := time.Now()
-	err = g.withPostgres(ctx, func(c *pgx.Conn) error {
+	err = k.withPostgres(ctx, func(c *pgx.Conn) error {
 		var previous postgres.Replay
 		for goal := uint64(0); ; {
 			r, err := postgres.ReadReplay(ctx, c)
@@ -151,13 +152,13 @@ func (g *Keeper) CatchUp(ctx context.Context, req switchover.CatchUpRequest) (ou
 			if err != nil || r.Paused || isCaughtUp(previous, r, goal) || time.Since(start) >= req.Wait {
 				return err
 			}
-			if err := g.terminateBlocker(ctx, c, r, reasonSuccessor); err != nil || !poll.Sleep(ctx, drainPollInterval) {
+			if err := k.terminateBlocker(ctx, c, r, reasonSuccessor); err != nil || !poll.Sleep(ctx, drainPollInterval) {
 				return err
 			}
 			previous = r
 		}
 	})
 	now := time.Now()
-	g.caughtUpAt.Store(&now)
+	k.caughtUpAt.Store(&now)
 	return out, err
 }

@@ -9,19 +9,19 @@ import (
 )
 
 // reportRoleChanges emits an event for each state change of the local PostgreSQL until ctx is done.
-func (g *Keeper) reportRoleChanges(ctx context.Context) {
+func (k *Keeper) reportRoleChanges(ctx context.Context) {
 	var last postgres.Probe
 	known := false
-	g.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+	k.host.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if text := roleChangeMessage(last, p); known && text != "" {
 			kind := api.EventRole
 			if p.Kind == postgres.Gone || p.Kind == postgres.Hung {
 				kind = api.EventFault
 			}
-			if g.host.Holds.StartsBlocked() {
+			if k.host.Holds.StartsBlocked() {
 				text += ", as requested"
 			}
-			g.n.Event(kind, g.n.Config.Name, api.ActorPgha, "%s", text)
+			k.n.Event(kind, k.n.Config.Name, api.ActorPgha, "%s", text)
 		}
 		if isStableState(p.Kind) {
 			last, known = p, true

@@ -59,7 +59,7 @@ func (r *router) wake() {
 }
 
 // RunRouter routes HAProxy to the gate owner until ctx is done.
-func (g *Keeper) RunRouter(ctx context.Context) error { return g.router.loop(ctx) }
+func (k *Keeper) RunRouter(ctx context.Context) error { return k.router.loop(ctx) }
 
 // loop applies the target to HAProxy and retries after failures.
 func (r *router) loop(ctx context.Context) error {

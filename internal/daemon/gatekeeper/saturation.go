@@ -57,48 +57,48 @@ func decideOverload(o loadObservation) overloadAction {
 }
 
 // watchOverload carries out decideOverload until ctx ends.
-func (g *Keeper) watchOverload(ctx context.Context) {
+func (k *Keeper) watchOverload(ctx context.Context) {
 	const reason = "waiting for CPU time; PostgreSQL continues without Patroni"
 	var release func() // nil: Patroni is not held
 	for node.WaitTick(ctx, time.Second) {
-		s := g.Status()
+		s := k.Status()
 		o := loadObservation{
-			serving: g.IsPrimary(), patroniUp: g.isPatroniUp(), held: release != nil,
+			serving: k.IsPrimary(), patroniUp: k.isPatroniUp(), held: release != nil,
 			primaryLost: !s.Self && s.Owner != "" && s.Quorum && (s.State == gate.Closed || s.Silent > s.Promise),
 		}
 		if o.primaryLost || !o.patroniUp {
-			o.runnable = procstat.RunnablePerCPU(g.host.Watcher.Latest().PID)
+			o.runnable = procstat.RunnablePerCPU(k.host.Watcher.Latest().PID)
 		}
 		action := decideOverload(o)
 		var problem error
 		switch action {
 		case overloadRenew, overloadHold:
-			renewPatroniLease(ctx, g.n)
+			renewPatroniLease(ctx, k.n)
 			problem = fmt.Errorf("PostgreSQL runs %d or more queries per CPU, and Patroni gets no CPU time: reduce the load or add CPUs",
 				postgres.SaturationThreshold)
 		case overloadTerminateReaders:
-			g.n.Log.Warn("terminating queries that leave this replica no CPU time to take over", "err", g.terminateReaders(ctx))
+			k.n.Log.Warn("terminating queries that leave this replica no CPU time to take over", "err", k.terminateReaders(ctx))
 		}
-		g.n.ProblemContext(ctx, api.CodeCPU, problem)
+		k.n.ProblemContext(ctx, api.CodeCPU, problem)
 		switch {
-		case action == overloadHold && !o.held && !g.host.Holds.StartsBlocked():
-			release = g.host.Holds.HoldPatroni(false, func() string { return reason })
+		case action == overloadHold && !o.held && !k.host.Holds.StartsBlocked():
+			release = k.host.Holds.HoldPatroni(false, func() string { return reason })
 			stop, cancel := context.WithTimeout(ctx, 10*time.Second)
-			g.n.Log.Warn("stopping Patroni", "why", reason, "err", g.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
+			k.n.Log.Warn("stopping Patroni", "why", reason, "err", k.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
 			cancel()
 		case action != overloadHold && o.held:
 			release()
 			release = nil
-			g.n.Wake()
+			k.n.Wake()
 		}
 	}
 }
 
 // terminateReaders terminates the sessions that the promotion would terminate.
-func (g *Keeper) terminateReaders(ctx context.Context) error {
+func (k *Keeper) terminateReaders(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, overloadedTimeout)
 	defer cancel()
-	c, err := g.n.ConnectLocalPostgres(ctx)
+	c, err := k.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return err
 	}

@@ -25,9 +25,9 @@ const (
 )
 
 // beforeStop closes the sessions that would delay the shutdown or see errors.
-func (g *Keeper) beforeStop(ctx context.Context) error {
-	return g.withPostgres(ctx, func(c *pgx.Conn) error {
-		return errors.Join(g.quiesce(ctx, c), terminateLogicalSenders(ctx, c))
+func (k *Keeper) beforeStop(ctx context.Context) error {
+	return k.withPostgres(ctx, func(c *pgx.Conn) error {
+		return errors.Join(k.quiesce(ctx, c), terminateLogicalSenders(ctx, c))
 	})
 }
 
@@ -48,24 +48,24 @@ const replayBlockersSQL = `SELECT pg_terminate_backend(pid) FROM pg_stat_activit
 
 // unblockPromotion ends sessions on this replica until its promotion is complete. PostgreSQL replays all WAL first, and waits
 // for a conflicting session for max_standby_streaming_delay, which may be unlimited.
-func (g *Keeper) unblockPromotion(ctx context.Context) {
-	if g.unblocking.Swap(true) {
+func (k *Keeper) unblockPromotion(ctx context.Context) {
+	if k.unblocking.Swap(true) {
 		return
 	}
-	defer g.unblocking.Store(false)
-	go g.delayFreeingWAL(ctx)
+	defer k.unblocking.Store(false)
+	go k.delayFreeingWAL(ctx)
 	for start, warned := time.Now(), false; ; {
 		// With track_activities off, a session shows no transaction.
 		everySession := time.Since(start) > terminateTimeout
-		err := g.withPostgres(ctx, func(c *pgx.Conn) error { return terminateSessions(ctx, c, replayBlockersSQL, everySession) })
+		err := k.withPostgres(ctx, func(c *pgx.Conn) error { return terminateSessions(ctx, c, replayBlockersSQL, everySession) })
 		if err != nil && !warned {
 			warned = true
-			g.n.Log.Warn("read-only sessions may delay the promotion", "err", err)
+			k.n.Log.Warn("read-only sessions may delay the promotion", "err", err)
 		}
-		if !poll.Sleep(ctx, unblockInterval) || !g.Gate.Status().Self {
+		if !poll.Sleep(ctx, unblockInterval) || !k.Gate.Status().Self {
 			return
 		}
-		if kind := g.host.Watcher.Latest().Kind; kind == postgres.Primary || kind == postgres.Gone {
+		if kind := k.host.Watcher.Latest().Kind; kind == postgres.Primary || kind == postgres.Gone {
 			return
 		}
 	}
@@ -73,19 +73,19 @@ func (g *Keeper) unblockPromotion(ctx context.Context) {
 
 // delayFreeingWAL keeps WAL segments open during a promotion. PostgreSQL deletes its recycled segments before it accepts writes, and
 // the kernel frees the cache and the blocks of an open file only when the file is closed.
-func (g *Keeper) delayFreeingWAL(ctx context.Context) {
+func (k *Keeper) delayFreeingWAL(ctx context.Context) {
 	const maxSegments, delay = 1024, 3 * time.Second // 16 GB is the largest default of max_wal_size
-	files := pgdata.OpenNewestSegments(g.n.Config.Postgres.DataDir, maxSegments)
+	files := pgdata.OpenNewestSegments(k.n.Config.Postgres.DataDir, maxSegments)
 	poll.Sleep(ctx, delay)
 	for _, f := range files {
 		_ = f.Close() // opened for reading
 	}
 }
 
-func (g *Keeper) withPostgres(ctx context.Context, f func(*pgx.Conn) error) error {
+func (k *Keeper) withPostgres(ctx context.Context, f func(*pgx.Conn) error) error {
 	dialCtx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
-	c, err := g.n.ConnectLocalPostgres(dialCtx)
+	c, err := k.n.ConnectLocalPostgres(dialCtx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}

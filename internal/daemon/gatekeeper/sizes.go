@@ -20,20 +20,20 @@ const (
 )
 
 // pollSizes periodically reads the database sizes. A failed read discards the cached values.
-func (g *Keeper) pollSizes(ctx context.Context) {
+func (k *Keeper) pollSizes(ctx context.Context) {
 	for wait := sizesRetryDelay; poll.Sleep(ctx, wait); {
 		wait = sizesRetryDelay
-		if k := g.host.Watcher.Latest().Kind; k != postgres.Primary && k != postgres.Recovery {
-			g.sizes.Store(nil)
+		if kind := k.host.Watcher.Latest().Kind; kind != postgres.Primary && kind != postgres.Recovery {
+			k.sizes.Store(nil)
 			continue
 		}
 		start := time.Now()
-		s, err := g.Stats.Sizes(ctx, maxSizedDatabases, sizesTimeout)
+		s, err := k.Stats.Sizes(ctx, maxSizedDatabases, sizesTimeout)
 		if err != nil {
-			g.n.Log.Debug("cannot read database sizes for the metrics", "err", err)
-			g.sizes.Store(nil)
+			k.n.Log.Debug("cannot read database sizes for the metrics", "err", err)
+			k.sizes.Store(nil)
 		} else {
-			g.sizes.Store(&s)
+			k.sizes.Store(&s)
 		}
 		wait = max(minSizesInterval, 100*time.Since(start))
 	}

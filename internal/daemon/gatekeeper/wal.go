@@ -28,18 +28,18 @@ func acknowledgedLSN(p postgres.Probe) uint64 {
 }
 
 // endOfWAL returns the end of the WAL on this node's disk.
-func (g *Keeper) endOfWAL(p postgres.Probe) gate.Position {
+func (k *Keeper) endOfWAL(p postgres.Probe) gate.Position {
 	end := gate.Position{Timeline: p.Timeline, LSN: max(p.FlushLSN, p.ReceivedLSN)}
 	// Without a WAL receiver the probe's timeline is that of the control file, which lags behind a timeline switch.
-	if p.Kind == postgres.Recovery && !p.Streaming && end.Timeline < g.Gate.Status().Acked.Timeline {
-		end.Timeline = max(end.Timeline, pgdata.NewestTimeline(g.n.Config.Postgres.DataDir))
+	if p.Kind == postgres.Recovery && !p.Streaming && end.Timeline < k.Gate.Status().Acked.Timeline {
+		end.Timeline = max(end.Timeline, pgdata.NewestTimeline(k.n.Config.Postgres.DataDir))
 	}
 	return end
 }
 
 // serveWatermark gives Patroni the timeline and LSN of the watermark, both 0 if there is none.
-func (g *Keeper) serveWatermark(w http.ResponseWriter, r *http.Request) {
-	read, err := g.n.GateStore().Do(r.Context(), gate.Op{Kind: gate.Read})
+func (k *Keeper) serveWatermark(w http.ResponseWriter, r *http.Request) {
+	read, err := k.n.GateStore().Do(r.Context(), gate.Op{Kind: gate.Read})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
@@ -50,17 +50,17 @@ func (g *Keeper) serveWatermark(w http.ResponseWriter, r *http.Request) {
 
 // serveWALCheck tells Patroni whether this node has all acknowledged commits: 200 if it does,
 // 409 if it is behind, and 503 if that is not known yet.
-func (g *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
+func (k *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
 	// The last probe or etcd read may be older than Patroni's, so a refusal waits for new ones.
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	for {
-		check := g.Gate.CheckWAL()
+		check := k.Gate.CheckWAL()
 		if check.Refusal == "" {
 			return
 		}
-		g.speedUpPolling()
-		g.Gate.Kick()
+		k.speedUpPolling()
+		k.Gate.Kick()
 		if poll.Sleep(ctx, 20*time.Millisecond) {
 			continue
 		}

@@ -87,7 +87,8 @@ func parseEvents(data []byte, vm string, now time.Time) (events []api.HostEvent,
 			e.Seconds = *raw.DurationInSeconds
 		}
 		if !e.Started { // Azure's documentation shows both formats
-			if e.NotBefore, err = time.Parse("Mon, 2 Jan 2006 15:04:05 GMT", raw.NotBefore); err != nil {
+			e.NotBefore, err = time.Parse("Mon, 2 Jan 2006 15:04:05 GMT", raw.NotBefore)
+			if err != nil {
 				e.NotBefore, err = time.Parse(time.RFC3339, raw.NotBefore)
 			}
 			if err != nil {

@@ -129,7 +129,8 @@ func (m *Manager) Poll(ctx context.Context) error {
 		}
 		var events []api.HostEvent
 		var err error
-		if source.Metadata, err = azure.FindMetadata(m.n.Paths.Etc); err == nil {
+		source.Metadata, err = azure.FindMetadata(m.n.Paths.Etc)
+		if err == nil {
 			requestCtx, cancel := context.WithTimeout(ctx, timeout)
 			events, err = source.fetch(requestCtx)
 			cancel()

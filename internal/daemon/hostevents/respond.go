@@ -168,7 +168,8 @@ func (r *responder) route(ctx context.Context, o observation, leavePool bool) er
 	}
 	avoid[o.self.name] = leavePool
 	err := r.Programs.Runtime.AvoidReplicas(ctx, avoid)
-	if r.routesReset = !enabled && err == nil; enabled {
+	r.routesReset = !enabled && err == nil
+	if enabled {
 		err = errors.Join(err, r.Programs.Runtime.LeavePool(ctx, leavePool))
 	}
 	if !leavePool {

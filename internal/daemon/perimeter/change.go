@@ -154,7 +154,8 @@ func (f *Firewall) buildPlan(ctx context.Context, req api.FirewallRequest) (*cha
 		return nil, node.UnknownNodeError(req.Node, node.MemberNames(f.n.World().Members))
 	}
 	p := &changePlan{FirewallPlan: api.FirewallPlan{Diff: []config.Diff{}}}
-	if p.before, p.rev, err = store.Settings(ctx); err != nil {
+	p.before, p.rev, err = store.Settings(ctx)
+	if err != nil {
 		return nil, err
 	}
 	current := p.before.Firewall
@@ -165,7 +166,8 @@ func (f *Firewall) buildPlan(ctx context.Context, req api.FirewallRequest) (*cha
 	if err != nil {
 		return nil, config.BadRequest(err)
 	}
-	if p.next, err = config.Apply(p.before, req.Node, changes); err != nil {
+	p.next, err = config.Apply(p.before, req.Node, changes)
+	if err != nil {
 		return nil, err
 	}
 	if err := p.next.Validate(); err != nil {

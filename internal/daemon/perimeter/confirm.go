@@ -83,7 +83,8 @@ func (f *Firewall) prepareConfirm(ctx context.Context, req api.FirewallEnd) (p c
 	if err != nil {
 		return p, err
 	}
-	if p.before, p.rev, err = store.Settings(ctx); err != nil {
+	p.before, p.rev, err = store.Settings(ctx)
+	if err != nil {
 		return p, err
 	}
 	f.mu.Lock()
@@ -112,7 +113,8 @@ func (f *Firewall) runConfirm(ctx context.Context, _ *node.Node, o *ops.Run, req
 		return r, err
 	}
 	r.FirewallPlan = p.FirewallPlan
-	if r.Change, err = f.commitSettings(ctx, o, p.before, p.next, p.rev); err != nil {
+	r.Change, err = f.commitSettings(ctx, o, p.before, p.next, p.rev)
+	if err != nil {
 		return r, err
 	}
 	printNotes(o, p.Nodes)

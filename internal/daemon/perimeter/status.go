@@ -58,10 +58,12 @@ func (f *Firewall) State(ctx context.Context) api.FirewallState {
 	if f.table == nil {
 		return s
 	}
-	if s.InSync, err = f.table.InSync(ctx); err != nil {
+	s.InSync, err = f.table.InSync(ctx)
+	if err != nil {
 		s.Problems = append(s.Problems, err.Error())
 	}
-	if s.Counters, err = f.counters(ctx); err != nil {
+	s.Counters, err = f.counters(ctx)
+	if err != nil {
 		s.Problems = append(s.Problems, err.Error())
 	}
 	return s

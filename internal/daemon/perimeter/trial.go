@@ -108,7 +108,8 @@ func (f *Firewall) loadTrial() {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.trial = t; t == nil {
+	f.trial = t
+	if t == nil {
 		return
 	}
 	f.graceAddrs, f.graceUntil = t.Live, t.Began.Add(sshGracePeriod)
@@ -166,7 +167,9 @@ func (f *Firewall) startLocalTrial(ctx context.Context, t trial) error {
 	}
 	err = fsx.WriteJSON(f.n.Paths.FirewallTrial(), t, 0o600)
 	if err == nil {
-		f.trial, f.graceAddrs, f.graceUntil, f.sawNewLogin, f.lastRollback = &t, t.Live, time.Now().Add(sshGracePeriod), false, ""
+		f.trial = &t
+		f.graceAddrs, f.graceUntil = t.Live, time.Now().Add(sshGracePeriod)
+		f.sawNewLogin, f.lastRollback = false, ""
 	}
 	f.mu.Unlock()
 	if err != nil {

@@ -38,10 +38,10 @@ func decideAutoRotation(phase cluster.CAPhase, remaining time.Duration) (req api
 }
 
 // RunAutoRotation rotates the CA shortly before it expires. Only the gate owner acts.
-func (n *Manager) RunAutoRotation(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
+func (m *Manager) RunAutoRotation(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
 	for node.WaitTick(ctx, caExpiryCheckInterval) {
-		trusted, phase := n.TrustedCAs(), cluster.CADone
-		if w := n.World(); w.CA != nil {
+		trusted, phase := m.TrustedCAs(), cluster.CADone
+		if w := m.World(); w.CA != nil {
 			phase = w.CA.Phase
 		}
 		if len(trusted) == 0 || !ownsGate() {
@@ -51,8 +51,8 @@ func (n *Manager) RunAutoRotation(ctx context.Context, runner *ops.Runner, ownsG
 		if step.Step == "" {
 			continue
 		}
-		if _, err := n.planCA(ctx, nil, step); err != nil { // check first: the operation would take a snapshot
-			n.Log.Warn("the CA expires soon and cannot be rotated yet", "step", step.Step, "err", err)
+		if _, err := m.planCA(ctx, nil, step); err != nil { // check first: the operation would take a snapshot
+			m.Log.Warn("the CA expires soon and cannot be rotated yet", "step", step.Step, "err", err)
 			continue
 		}
 		req := api.OperationRequest{ID: "last-days-of-the-ca", Actor: api.ActorPgha, Timeout: autoRotationTimeout}

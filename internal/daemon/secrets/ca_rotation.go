@@ -123,8 +123,8 @@ var caFlags = map[string]string{api.RotateCAStart: "", api.RotateCASign: " --sig
 	api.RotateCAFinish: " --finish", api.RotateCABack: " --back"}
 
 // rotateCA implements pgha rotate ca. It only writes the step to etcd and waits; every node applies the step on its own.
-func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req api.RotateCARequest) (api.RotateCAResult, error) {
-	state, err := n.AdvanceRotation(ctx, o, req)
+func (m *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req api.RotateCARequest) (api.RotateCAResult, error) {
+	state, err := m.AdvanceRotation(ctx, o, req)
 	if err != nil {
 		return api.RotateCAResult{}, err
 	}
@@ -133,13 +133,13 @@ func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 		resumeCommand = "pgha rotate ca" + node.CAFlag(state.Phase)
 	}
 	o.IfAborted("%s; every node applies this step automatically, and %s resumes waiting", node.DescribeCA(state), resumeCommand)
-	n.Wake()
+	m.Wake()
 	doneMsg := map[cluster.CAPhase]string{
 		cluster.CATrust: "all services trust both CAs",
 		cluster.CASign:  "all services use certificates from the new CA",
 		cluster.CADone:  "all services trust only one CA",
 	}[state.Phase]
-	_, err = n.waitForConfirmations(ctx, o, doneMsg, func(cluster.Member) bool { return true },
+	_, err = m.waitForConfirmations(ctx, o, doneMsg, func(cluster.Member) bool { return true },
 		func(t cluster.RotationProgress) bool { return t.CA >= state.Step }, false)
 	var timeout *unconfirmedError
 	if errors.As(err, &timeout) {
@@ -175,76 +175,81 @@ func absentMembers(former, members []cluster.Member) (out []string) {
 }
 
 // AdvanceRotation writes the next CA state if the request calls for it, and returns the state that the members must apply.
-func (n *Manager) AdvanceRotation(ctx context.Context, o *ops.Run, req api.RotateCARequest) (*cluster.CAState, error) {
+func (m *Manager) AdvanceRotation(ctx context.Context, o *ops.Run, req api.RotateCARequest) (*cluster.CAState, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	store, err := n.Store()
+	store, err := m.Store()
 	if err != nil {
 		return nil, err
 	}
-	action, state, rev, err := n.evaluateRotation(ctx, store, req)
+	decision, err := m.evaluateRotation(ctx, store, req)
 	if err != nil {
 		return nil, err
 	}
+	action, state := decision.action, decision.state
 	if action == caAwait {
 		o.Report("resuming: %s", node.DescribeCA(state))
 		return state, nil
 	}
-	next, err := n.nextCAState(*state, action)
+	next, err := m.nextCAState(*state, action)
 	if err != nil {
 		return nil, err
 	}
 	next.By, next.At = o.Actor(), time.Now()
-	if err := store.PutCAState(ctx, *n.EncryptionKey, next, rev); err != nil {
+	if err := store.PutCAState(ctx, *m.EncryptionKey, next, decision.rev); err != nil {
 		return nil, err
 	}
 	o.Report("%s", node.DescribeCA(&next))
-	n.Event(api.EventSecrets, "", o.Actor(), "the CA: %s", node.DescribeCA(&next))
+	m.Event(api.EventSecrets, "", o.Actor(), "the CA: %s", node.DescribeCA(&next))
 	if action == caSign || action == caRollBack {
-		return &next, n.revokeJoinTokens(ctx, o, store)
+		return &next, m.revokeJoinTokens(ctx, o, store)
 	}
 	return &next, nil
 }
 
-// evaluateRotation returns the action for a request, and the current CA state.
-func (n *Manager) evaluateRotation(
-	ctx context.Context, store *cluster.Store, req api.RotateCARequest,
-) (action caAction, state *cluster.CAState, rev int64, err error) {
-	last, err := n.appliedCAStep()
+// caDecision is the action for a request, with the CA state that it is based on and the revision of that state.
+type caDecision struct {
+	action caAction
+	state  *cluster.CAState
+	rev    int64
+}
+
+func (m *Manager) evaluateRotation(ctx context.Context, store *cluster.Store, req api.RotateCARequest) (caDecision, error) {
+	last, err := m.appliedCAStep()
 	if err != nil {
-		return action, nil, 0, err
+		return caDecision{}, err
 	}
-	state, rev, err = store.CAState(ctx, n.EncryptionKey)
+	state, rev, err := store.CAState(ctx, m.EncryptionKey)
 	// After etcd is restored from a snapshot, the nodes' files are authoritative.
 	etcdRolledBack := err == nil && last > 0 && (state == nil || state.Step < last)
 	if err == nil && (state == nil || etcdRolledBack) {
-		state, err = n.localCAState(last)
+		state, err = m.localCAState(last)
 	}
 	if err != nil {
-		return action, nil, 0, err
+		return caDecision{}, err
 	}
 	members, _, err := store.Members(ctx)
 	if err != nil {
-		return action, nil, 0, err
+		return caDecision{}, err
 	}
 	confirmed, err := store.RotationProgressByNode(ctx)
 	if err != nil {
-		return action, nil, 0, err
+		return caDecision{}, err
 	}
 	var unconfirmed, joining []string
-	for _, m := range members {
-		if m.State == cluster.StateJoining {
-			joining = append(joining, m.Name)
+	for _, member := range members {
+		if member.State == cluster.StateJoining {
+			joining = append(joining, member.Name)
 		}
-		if confirmed[m.Name].CA < state.Step && !etcdRolledBack && !req.Unconfirmed {
-			unconfirmed = append(unconfirmed, m.Name)
+		if confirmed[member.Name].CA < state.Step && !etcdRolledBack && !req.Unconfirmed {
+			unconfirmed = append(unconfirmed, member.Name)
 		}
 	}
 	facts := rotationFacts{phase: state.Phase, signed: state.Signed, unconfirmed: unconfirmed, joining: joining}
 	if !req.FormerDestroyed {
-		former, err := n.host.FormerMembers(ctx)
+		former, err := m.host.FormerMembers(ctx)
 		if err != nil {
-			return action, nil, 0, err
+			return caDecision{}, err
 		}
 		facts.former = absentMembers(former, members) // they may come back
 	}
@@ -252,11 +257,11 @@ func (n *Manager) evaluateRotation(
 	if action == caRefuse {
 		err = &cluster.Error{Code: cluster.CodeConflict, Message: reason}
 	}
-	return action, state, rev, err
+	return caDecision{action, state, rev}, err
 }
 
 // revokeJoinTokens revokes all join tokens, because they pin the previous signing CA.
-func (n *Manager) revokeJoinTokens(ctx context.Context, o *ops.Run, store *cluster.Store) error {
+func (m *Manager) revokeJoinTokens(ctx context.Context, o *ops.Run, store *cluster.Store) error {
 	ids, err := store.RevokeTokens(ctx)
 	if len(ids) > 0 {
 		o.Report("join tokens %s are revoked: they name the other CA; make new ones when every member has confirmed", strings.Join(ids, ", "))
@@ -265,8 +270,8 @@ func (n *Manager) revokeJoinTokens(ctx context.Context, o *ops.Run, store *clust
 }
 
 // localCAState builds the CA state from this node's files, for a cluster that still has its initial CA or whose state in etcd was lost.
-func (n *Manager) localCAState(step int64) (*cluster.CAState, error) {
-	trust, err := n.PKI.TrustPEM()
+func (m *Manager) localCAState(step int64) (*cluster.CAState, error) {
+	trust, err := m.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
@@ -278,14 +283,14 @@ func (n *Manager) localCAState(step int64) (*cluster.CAState, error) {
 		return nil, &cluster.Error{Code: cluster.CodeConflict,
 			Message: "etcd was restored to a state before the current CA rotation: restore a later etcd snapshot (pgha snapshot list)"}
 	}
-	key, err := os.ReadFile(n.Paths.SealedCAKey())
+	key, err := os.ReadFile(m.Paths.SealedCAKey())
 	if err != nil {
 		return nil, fmt.Errorf("read CA key: %w", err)
 	}
 	return &cluster.CAState{Step: step, Phase: cluster.CADone, Certs: certs, Keys: [][]byte{key}}, nil
 }
 
-func (n *Manager) nextCAState(s cluster.CAState, action caAction) (cluster.CAState, error) {
+func (m *Manager) nextCAState(s cluster.CAState, action caAction) (cluster.CAState, error) {
 	switch action {
 	case caSign:
 		return s.SignWithNew()
@@ -294,7 +299,7 @@ func (n *Manager) nextCAState(s cluster.CAState, action caAction) (cluster.CASta
 	case caDrop:
 		return s.DropInactive()
 	}
-	ca, err := pki.NewCA(n.State.ClusterID, n.State.ClusterName, time.Now())
+	ca, err := pki.NewCA(m.State.ClusterID, m.State.ClusterName, time.Now())
 	if err != nil {
 		return s, err
 	}
@@ -302,7 +307,7 @@ func (n *Manager) nextCAState(s cluster.CAState, action caAction) (cluster.CASta
 	if err != nil {
 		return s, err
 	}
-	encrypted, err := cluster.EncryptCAKey(*n.EncryptionKey, n.State.ClusterID, key)
+	encrypted, err := cluster.EncryptCAKey(*m.EncryptionKey, m.State.ClusterID, key)
 	if err != nil {
 		return s, err
 	}

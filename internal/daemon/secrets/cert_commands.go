@@ -17,8 +17,8 @@ import (
 )
 
 // TrustedCAs describes the CAs that this node trusts.
-func (n *Manager) TrustedCAs() []api.CAReport {
-	trust, err := n.PKI.TrustPEM()
+func (m *Manager) TrustedCAs() []api.CAReport {
+	trust, err := m.PKI.TrustPEM()
 	if err != nil {
 		return nil // the file's users report the error
 	}
@@ -33,22 +33,22 @@ func (n *Manager) TrustedCAs() []api.CAReport {
 	return out
 }
 
-func (n *Manager) certsHandler(w http.ResponseWriter, r *http.Request) {
-	api.Reply(w, n.fetchCertReports(r.Context()), nil)
+func (m *Manager) certsHandler(w http.ResponseWriter, r *http.Request) {
+	api.Reply(w, m.fetchCertReports(r.Context()), nil)
 }
 
 // fetchCertReports asks every member for its certificates.
-func (n *Manager) fetchCertReports(ctx context.Context) []api.CertsReport {
-	w := n.World()
-	reports := n.Peers.FetchReports(ctx, w.Members)
-	reports[n.Config.Name] = n.Report(ctx)
+func (m *Manager) fetchCertReports(ctx context.Context) []api.CertsReport {
+	w := m.World()
+	reports := m.Peers.FetchReports(ctx, w.Members)
+	reports[m.Config.Name] = m.Report(ctx)
 	if len(w.Members) == 0 { // not read yet
-		w.Members = []cluster.Member{{Name: n.Config.Name}}
+		w.Members = []cluster.Member{{Name: m.Config.Name}}
 	}
 	var out []api.CertsReport
-	for _, m := range w.Members {
-		r, ok := reports[m.Name]
-		out = append(out, api.CertsReport{Node: m.Name, Reachable: ok, Trusted: r.Trusted, Certs: r.Certs})
+	for _, member := range w.Members {
+		r, ok := reports[member.Name]
+		out = append(out, api.CertsReport{Node: member.Name, Reachable: ok, Trusted: r.Trusted, Certs: r.Certs})
 	}
 	return out
 }
@@ -57,8 +57,8 @@ func (n *Manager) fetchCertReports(ctx context.Context) []api.CertsReport {
 const pathCertificates = "/v1/certificates"
 
 // renewalTargets returns the members that req names, or all if it names none.
-func (n *Manager) renewalTargets(req api.RenewOrder) ([]cluster.Member, error) {
-	members := n.World().Members
+func (m *Manager) renewalTargets(req api.RenewOrder) ([]cluster.Member, error) {
+	members := m.World().Members
 	for _, name := range req.Nodes {
 		if known := node.MemberNames(members); !slices.Contains(known, name) {
 			return nil, &cluster.Error{Code: cluster.CodeNoMember,
@@ -66,37 +66,39 @@ func (n *Manager) renewalTargets(req api.RenewOrder) ([]cluster.Member, error) {
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(members),
-		func(m cluster.Member) bool { return len(req.Nodes) > 0 && !slices.Contains(req.Nodes, m.Name) }), nil
+		func(member cluster.Member) bool {
+			return len(req.Nodes) > 0 && !slices.Contains(req.Nodes, member.Name)
+		}), nil
 }
 
 // renewMemberCerts implements pgha cert renew.
-func (n *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run, req api.RenewOrder) ([]api.CertsReport, error) {
-	targets, err := n.renewalTargets(req)
+func (m *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run, req api.RenewOrder) ([]api.CertsReport, error) {
+	targets, err := m.renewalTargets(req)
 	if err != nil {
 		return nil, err
 	}
 	var unreachable []string
-	for _, m := range targets {
+	for _, member := range targets {
 		o.IfAborted("the certificates of the nodes named above are renewed; the others are unchanged and still valid")
 		callCtx, cancel := context.WithTimeout(ctx, time.Minute)
 		var err error
-		if m.Name == n.Config.Name {
-			err = n.renewAll(callCtx)
+		if member.Name == m.Config.Name {
+			err = m.renewAll(callCtx)
 		} else {
-			err = n.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), pathCertificates, nil, nil)
+			err = m.Peers.Call(callCtx, http.MethodPost, member.APIAddr(), pathCertificates, nil, nil)
 		}
 		cancel()
 		var refusal *cluster.Error
 		switch {
 		case err == nil:
-			o.Report("%s: its certificates are renewed; open sessions stay connected", m.Name)
-			n.Event(api.EventSecrets, m.Name, o.Actor(), "the certificates of %s are renewed", m.Name)
+			o.Report("%s: its certificates are renewed; open sessions stay connected", member.Name)
+			m.Event(api.EventSecrets, member.Name, o.Actor(), "the certificates of %s are renewed", member.Name)
 		case errors.As(err, &refusal):
 			return nil, &cluster.Error{Code: refusal.Code,
-				Message: fmt.Sprintf("renew the certificates of %s: %s", m.Name, refusal.Message)}
+				Message: fmt.Sprintf("renew the certificates of %s: %s", member.Name, refusal.Message)}
 		default:
-			o.Report("%s: it does not answer: %v", m.Name, err)
-			unreachable = append(unreachable, m.Name)
+			o.Report("%s: it does not answer: %v", member.Name, err)
+			unreachable = append(unreachable, member.Name)
 		}
 	}
 	if len(unreachable) > 0 {
@@ -105,5 +107,5 @@ func (n *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run
 				"start it and repeat pgha cert renew %s",
 				strings.Join(unreachable, " and "), unreachable[0])}
 	}
-	return n.fetchCertReports(ctx), nil
+	return m.fetchCertReports(ctx), nil
 }

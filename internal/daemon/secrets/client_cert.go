@@ -49,12 +49,12 @@ func checkClientCert(req api.ClientCertRequest, members []cluster.Member) error 
 }
 
 // checkClientRole refuses all but ordinary login roles.
-func (n *Manager) checkClientRole(ctx context.Context, user string) error {
-	primary, err := n.Primary(ctx)
+func (m *Manager) checkClientRole(ctx context.Context, user string) error {
+	primary, err := m.Primary(ctx)
 	if err != nil {
 		return err
 	}
-	conn, err := n.ConnectPostgres(ctx, primary, "postgres")
+	conn, err := m.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return err
 	}
@@ -73,23 +73,23 @@ func (n *Manager) checkClientRole(ctx context.Context, user string) error {
 	return nil
 }
 
-func (n *Manager) planClientCert(ctx context.Context, _ *node.Node, req api.ClientCertRequest) (api.Plan, error) {
-	if err := checkClientCert(req, n.World().Members); err != nil {
+func (m *Manager) planClientCert(ctx context.Context, _ *node.Node, req api.ClientCertRequest) (api.Plan, error) {
+	if err := checkClientCert(req, m.World().Members); err != nil {
 		return api.Plan{}, err
 	}
 	step := fmt.Sprintf("Sign a certificate for user %q, valid for up to %d days.", req.User, req.Days)
-	return api.Plan{Title: "Issue a client certificate", Steps: []string{step}}, n.checkClientRole(ctx, req.User)
+	return api.Plan{Title: "Issue a client certificate", Steps: []string{step}}, m.checkClientRole(ctx, req.User)
 }
 
-func (n *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run, req api.ClientCertRequest) (api.ClientCert, error) {
-	if _, err := n.planClientCert(ctx, n.Node, req); err != nil {
+func (m *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run, req api.ClientCertRequest) (api.ClientCert, error) {
+	if _, err := m.planClientCert(ctx, m.Node, req); err != nil {
 		return api.ClientCert{}, err
 	}
 	key, err := x509.ParsePKCS1PublicKey(req.PublicKey)
 	if err != nil || key.N.BitLen() < pki.ClientKeyBits {
 		return api.ClientCert{}, cluster.Errorf(cluster.CodeConflict, "the public key must be RSA with at least %d bits", pki.ClientKeyBits)
 	}
-	ca, err := n.CA()
+	ca, err := m.CA()
 	if err != nil {
 		return api.ClientCert{}, err
 	}
@@ -101,12 +101,12 @@ func (n *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run,
 	if err != nil {
 		return api.ClientCert{}, err
 	}
-	n.Event(api.EventSecrets, "", o.Actor(), "user %q got a client certificate that expires on %s", req.User, expiry.Format(time.DateOnly))
-	w := n.World()
+	m.Event(api.EventSecrets, "", o.Actor(), "user %q got a client certificate that expires on %s", req.User, expiry.Format(time.DateOnly))
+	w := m.World()
 	if w.Settings.Pooler != "" {
 		o.Report("the pooler is on and accepts no client certificates: connect to direct_port, see pgha help pooler")
 	}
-	if n.ServerCertReports() != nil {
+	if m.ServerCertReports() != nil {
 		o.Report("a server certificate is installed: use the sslrootcert and hosts from pgha db url DATABASE instead of root.crt")
 	}
 	if w.CA != nil && w.CA.Phase == cluster.CATrust {

@@ -10,24 +10,24 @@ import (
 )
 
 // writePostgresTrust keeps PostgreSQL's ssl_ca_file in step with ca.crt. state is nil until a rotation is read from etcd.
-func (n *Manager) writePostgresTrust(state *cluster.CAState) error {
-	if n.EncryptionKey == nil {
+func (m *Manager) writePostgresTrust(state *cluster.CAState) error {
+	if m.EncryptionKey == nil {
 		return nil
 	}
-	trust, err := n.PKI.TrustPEM()
+	trust, err := m.PKI.TrustPEM()
 	if err != nil {
 		return err
 	}
-	path, text := n.PKI.PostgresTrustPath(), n.postgresTrust
+	path, text := m.PKI.PostgresTrustPath(), m.postgresTrust
 	head := append(trust, "# Client CAs\n"...)
 	if !bytes.HasPrefix(text, head) {
-		clients, err := n.clientCAs(state)
+		clients, err := m.clientCAs(state)
 		if err != nil {
-			n.Log.Debug("cannot derive the client CA", "err", err) // replication must work without the CA's key
+			m.Log.Debug("cannot derive the client CA", "err", err) // replication must work without the CA's key
 		}
 		text = append(head, pki.TrustFile(clients...)...)
 		if cas, _ := pki.SplitTrustFile(trust); len(clients) == len(cas) {
-			n.postgresTrust = text
+			m.postgresTrust = text
 		} else if old, _ := os.ReadFile(path); bytes.HasPrefix(old, head) {
 			return nil // written when more keys were available
 		}
@@ -36,7 +36,7 @@ func (n *Manager) writePostgresTrust(state *cluster.CAState) error {
 }
 
 // clientCAs returns the certificates of the client CAs. Without a state, only the key of the signing CA is known.
-func (n *Manager) clientCAs(state *cluster.CAState) (certs [][]byte, err error) {
+func (m *Manager) clientCAs(state *cluster.CAState) (certs [][]byte, err error) {
 	add := func(ca *pki.CA, err error) error {
 		if err != nil {
 			return err
@@ -47,10 +47,10 @@ func (n *Manager) clientCAs(state *cluster.CAState) (certs [][]byte, err error) 
 		}
 		return err
 	}
-	if err := add(n.CA()); err != nil || state == nil || len(state.Keys) < 2 {
+	if err := add(m.CA()); err != nil || state == nil || len(state.Keys) < 2 {
 		return certs, err
 	}
-	key, err := cluster.DecryptCAKey(*n.EncryptionKey, n.State.ClusterID, state.Keys[1])
+	key, err := cluster.DecryptCAKey(*m.EncryptionKey, m.State.ClusterID, state.Keys[1])
 	if err == nil {
 		err = add(pki.LoadCA(state.Certs[1], key))
 	}

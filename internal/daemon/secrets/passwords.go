@@ -15,8 +15,8 @@ import (
 
 // rotatePasswords gives Patroni's API and the status page new passwords. The
 // roles that pgha uses in PostgreSQL have none (docs/architecture.md).
-func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run, _ node.None) (api.RotatePasswordsResult, error) {
-	store, err := n.Store()
+func (m *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run, _ node.None) (api.RotatePasswordsResult, error) {
+	store, err := m.Store()
 	if err != nil {
 		return api.RotatePasswordsResult{}, err
 	}
@@ -28,7 +28,7 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		if err != nil {
 			return err
 		}
-		secrets, err := cluster.DecryptSecrets(*n.EncryptionKey, n.State.ClusterID, old)
+		secrets, err := cluster.DecryptSecrets(*m.EncryptionKey, m.State.ClusterID, old)
 		if err != nil {
 			return err
 		}
@@ -40,7 +40,7 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		if next, err = secrets.Rotate(); err != nil {
 			return err
 		}
-		encrypted, err := cluster.EncryptSecrets(*n.EncryptionKey, n.State.ClusterID, next)
+		encrypted, err := cluster.EncryptSecrets(*m.EncryptionKey, m.State.ClusterID, next)
 		if err != nil {
 			return err
 		}
@@ -52,10 +52,10 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 	o.IfAborted("the new passwords are in force; the remaining nodes apply them automatically, " +
 		"and until then the old passwords are tried too")
 	o.Report("new passwords for Patroni's API and the status page are stored encrypted in etcd")
-	n.Event(api.EventSecrets, "", o.Actor(), "new passwords for Patroni's API and the status page (generation %d)", next.Generation)
-	n.Wake()
-	unreachable, err := n.waitForConfirmations(ctx, o, "Patroni and HAProxy use the new passwords",
-		func(m cluster.Member) bool { return m.Role == cluster.RoleData },
+	m.Event(api.EventSecrets, "", o.Actor(), "new passwords for Patroni's API and the status page (generation %d)", next.Generation)
+	m.Wake()
+	unreachable, err := m.waitForConfirmations(ctx, o, "Patroni and HAProxy use the new passwords",
+		func(member cluster.Member) bool { return member.Role == cluster.RoleData },
 		func(t cluster.RotationProgress) bool { return t.Secrets >= next.Generation }, true)
 	var timeout *unconfirmedError
 	if errors.As(err, &timeout) {

@@ -9,26 +9,26 @@ import (
 	"pgha/internal/node"
 )
 
-func (n *Manager) planPasswords(context.Context, *node.Node, node.None) (api.Plan, error) {
+func (m *Manager) planPasswords(context.Context, *node.Node, node.None) (api.Plan, error) {
 	return api.Plan{
 		Title: "Rotate the passwords that the nodes use internally",
 		Steps: []string{"Each node applies them automatically. The old passwords stay valid until unreachable nodes are back."},
 	}, nil
 }
 
-func (n *Manager) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequest) (api.Plan, error) {
-	store, err := n.Store()
+func (m *Manager) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequest) (api.Plan, error) {
+	store, err := m.Store()
 	if err != nil {
 		return api.Plan{}, err
 	}
-	action, state, _, err := n.evaluateRotation(ctx, store, req)
+	decision, err := m.evaluateRotation(ctx, store, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
 	p := api.Plan{Title: "Replace the cluster's CA"}
-	switch action {
+	switch decision.action {
 	case caAwait:
-		p.Steps = []string{"The command waits until every member has applied the step: " + node.DescribeCA(state) + "."}
+		p.Steps = []string{"The command waits until every member has applied the step: " + node.DescribeCA(decision.state) + "."}
 	case caStart:
 		p.Steps = []string{"A new CA is created, and all services on all nodes trust both CAs."}
 	case caSign:
@@ -43,8 +43,8 @@ func (n *Manager) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequ
 	return p, nil
 }
 
-func (n *Manager) planCerts(_ context.Context, _ *node.Node, req api.RenewOrder) (api.Plan, error) {
-	targets, err := n.renewalTargets(req)
+func (m *Manager) planCerts(_ context.Context, _ *node.Node, req api.RenewOrder) (api.Plan, error) {
+	targets, err := m.renewalTargets(req)
 	if err != nil {
 		return api.Plan{}, err
 	}

@@ -48,22 +48,22 @@ type Manager struct {
 func New(n *node.Node, host Host) *Manager { return &Manager{Node: n, host: host} }
 
 // Operations returns the rotation and certificate operations.
-func (n *Manager) Operations() []ops.Spec {
+func (m *Manager) Operations() []ops.Spec {
 	const needs = ops.Lock | ops.DataNode
 	return []ops.Spec{
-		ops.Implement(api.OpRotatePasswords, needs|ops.Snapshot, n.planPasswords, n.rotatePasswords),
-		ops.Implement(api.OpRotateCA, needs|ops.Snapshot, n.planCA, n.rotateCA),
-		ops.Implement(api.OpRenewCerts, needs, n.planCerts, n.renewMemberCerts),
-		ops.Implement(api.OpIssueClientCert, ops.DataNode, n.planClientCert, n.issueClientCert),
-		ops.Implement(api.OpServerCert, needs, n.planServerCert, n.changeServerCert),
+		ops.Implement(api.OpRotatePasswords, needs|ops.Snapshot, m.planPasswords, m.rotatePasswords),
+		ops.Implement(api.OpRotateCA, needs|ops.Snapshot, m.planCA, m.rotateCA),
+		ops.Implement(api.OpRenewCerts, needs, m.planCerts, m.renewMemberCerts),
+		ops.Implement(api.OpIssueClientCert, ops.DataNode, m.planClientCert, m.issueClientCert),
+		ops.Implement(api.OpServerCert, needs, m.planServerCert, m.changeServerCert),
 	}
 }
 
 // Endpoints returns the certificate endpoints for data nodes and the CLI.
-func (n *Manager) Endpoints() []node.Endpoint {
+func (m *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.Allow("POST "+pathCertificates, n.renewHandler),
-		node.Operator.Allow("POST "+pathCertificates, n.renewHandler),
-		node.Operator.Allow("GET "+pathCertificates, n.certsHandler),
+		node.DataMembers.Allow("POST "+pathCertificates, m.renewHandler),
+		node.Operator.Allow("POST "+pathCertificates, m.renewHandler),
+		node.Operator.Allow("GET "+pathCertificates, m.certsHandler),
 	}
 }

@@ -23,10 +23,10 @@ import (
 var serverCertTask = node.Task[node.None, int64]{Name: "server-certificate", Timeout: 10 * time.Second}
 
 // RegisterTasks registers the tasks that the operations run on other nodes.
-func (n *Manager) RegisterTasks() {
-	serverCertTask.Register(n.Node, func(context.Context, node.None) (int64, error) {
-		n.Wake()
-		return n.server.applied.Load(), nil
+func (m *Manager) RegisterTasks() {
+	serverCertTask.Register(m.Node, func(context.Context, node.None) (int64, error) {
+		m.Wake()
+		return m.server.applied.Load(), nil
 	})
 }
 
@@ -38,37 +38,40 @@ type serverCertChange struct {
 	down     []string
 }
 
-func (n *Manager) checkServerCert(ctx context.Context, req api.ServerCertRequest) (c serverCertChange, err error) {
-	if c.store, err = n.Store(); err != nil {
+func (m *Manager) checkServerCert(ctx context.Context, req api.ServerCertRequest) (c serverCertChange, err error) {
+	c.store, err = m.Store()
+	if err != nil {
 		return c, err
 	}
-	if c.from, err = c.store.ServerCert(ctx, *n.EncryptionKey); err != nil {
+	c.from, err = c.store.ServerCert(ctx, *m.EncryptionKey)
+	if err != nil {
 		return c, err
 	}
 	if !req.Remove {
-		if c.to, err = n.parseServerCert(ctx, req, c.from.Hosts); err != nil {
+		c.to, err = m.parseServerCert(ctx, req, c.from.Hosts)
+		if err != nil {
 			return c, cluster.Errorf(cluster.CodeConflict, "the server certificate was not installed: %s", err)
 		}
 	}
-	results := serverCertTask.RunOnAll(ctx, n.Node, node.None{})
-	for _, m := range n.World().Members {
+	results := serverCertTask.RunOnAll(ctx, m.Node, node.None{})
+	for _, member := range m.World().Members {
 		var refusal *cluster.Error
-		switch result, asked := results[m.Name]; {
+		switch result, asked := results[member.Name]; {
 		case !asked:
 		case result.Err == nil:
-			c.nodes = append(c.nodes, m)
+			c.nodes = append(c.nodes, member)
 		case !req.Remove && (c.from.Chain == nil || errors.As(result.Err, &refusal) && refusal.Code == cluster.CodeBadRequest):
 			// An older pgha could no longer replicate.
 			return c, cluster.Errorf(cluster.CodeConflict, "%s did not confirm that it supports a server certificate (%s): "+
-				"start that node, or finish pgha upgrade", m.Name, result.Err)
+				"start that node, or finish pgha upgrade", member.Name, result.Err)
 		default:
-			c.down = append(c.down, m.Name)
+			c.down = append(c.down, member.Name)
 		}
 	}
 	return c, nil
 }
 
-func (n *Manager) parseServerCert(ctx context.Context, req api.ServerCertRequest, hosts []string) (c cluster.ServerCert, err error) {
+func (m *Manager) parseServerCert(ctx context.Context, req api.ServerCertRequest, hosts []string) (c cluster.ServerCert, err error) {
 	chain, key, err := pki.ParseServerCert([]byte(req.PEM), time.Now())
 	if err != nil {
 		return c, err
@@ -88,16 +91,16 @@ func (n *Manager) parseServerCert(ctx context.Context, req api.ServerCertRequest
 			return c, fmt.Errorf("the certificate covers %q, but not %.260q: use another certificate, or %s", chain[0].DNSNames, host, remedy)
 		}
 	}
-	return cluster.ServerCert{Chain: chain.PEM(), Key: key, Hosts: hosts}, n.verifyAsReplica(ctx, chain)
+	return cluster.ServerCert{Chain: chain.PEM(), Key: key, Hosts: hosts}, m.verifyAsReplica(ctx, chain)
 }
 
 // verifyAsReplica checks the chain with OpenSSL, whose rules differ from Go's. PostgreSQL's packages depend on the openssl program.
-func (n *Manager) verifyAsReplica(ctx context.Context, chain pki.Chain) error {
+func (m *Manager) verifyAsReplica(ctx context.Context, chain pki.Chain) error {
 	trust, err := pki.ServerTrust(nil, nil, chain)
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(n.Paths.Run, "server-trust")
+	f, err := os.CreateTemp(m.Paths.Run, "server-trust")
 	if err != nil {
 		return err
 	}
@@ -114,8 +117,8 @@ func (n *Manager) verifyAsReplica(ctx context.Context, chain pki.Chain) error {
 	return nil
 }
 
-func (n *Manager) planServerCert(ctx context.Context, _ *node.Node, req api.ServerCertRequest) (api.Plan, error) {
-	c, err := n.checkServerCert(ctx, req)
+func (m *Manager) planServerCert(ctx context.Context, _ *node.Node, req api.ServerCertRequest) (api.Plan, error) {
+	c, err := m.checkServerCert(ctx, req)
 	return c.plan(), err
 }
 
@@ -133,8 +136,8 @@ func (c serverCertChange) plan() api.Plan {
 	return p
 }
 
-func (n *Manager) changeServerCert(ctx context.Context, _ *node.Node, o *ops.Run, req api.ServerCertRequest) ([]api.CertReport, error) {
-	c, err := n.checkServerCert(ctx, req)
+func (m *Manager) changeServerCert(ctx context.Context, _ *node.Node, o *ops.Run, req api.ServerCertRequest) ([]api.CertReport, error) {
+	c, err := m.checkServerCert(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -146,13 +149,13 @@ func (n *Manager) changeServerCert(ctx context.Context, _ *node.Node, o *ops.Run
 	accept, present, stored := c.from, c.to, c.from
 	accept.Other, present.Other = c.to.Chain, c.from.Chain
 	for _, state := range []cluster.ServerCert{accept, present, c.to} {
-		if err := c.store.PutServerCert(ctx, *n.EncryptionKey, state, stored.Revision); err != nil {
+		if err := c.store.PutServerCert(ctx, *m.EncryptionKey, state, stored.Revision); err != nil {
 			return nil, err
 		}
-		if stored, err = c.store.ServerCert(ctx, *n.EncryptionKey); err != nil {
+		if stored, err = c.store.ServerCert(ctx, *m.EncryptionKey); err != nil {
 			return nil, err
 		}
-		if err := n.awaitServerCert(ctx, o, c.nodes, stored.Revision); err != nil {
+		if err := m.awaitServerCert(ctx, o, c.nodes, stored.Revision); err != nil {
 			return nil, err
 		}
 	}
@@ -163,16 +166,16 @@ func (n *Manager) changeServerCert(ctx context.Context, _ *node.Node, o *ops.Run
 	if req.Remove {
 		done = "the server certificate is removed"
 	}
-	n.Event(api.EventSecrets, "", o.Actor(), "%s", done)
+	m.Event(api.EventSecrets, "", o.Actor(), "%s", done)
 	o.Report("%s; pgha db url DATABASE prints the connection strings", done)
-	return append([]api.CertReport{}, n.ServerCertReports()...), nil
+	return append([]api.CertReport{}, m.ServerCertReports()...), nil
 }
 
-func (n *Manager) awaitServerCert(ctx context.Context, o *ops.Run, nodes []cluster.Member, revision int64) error {
+func (m *Manager) awaitServerCert(ctx context.Context, o *ops.Run, nodes []cluster.Member, revision int64) error {
 	return poll.Report(ctx, o, 500*time.Millisecond, "apply the server certificate", func(ctx context.Context) (string, bool, error) {
-		for _, m := range nodes {
-			if applied, err := serverCertTask.RunOn(ctx, n.Node, m, node.None{}); err != nil || applied < revision {
-				return "for " + m.Name + " to apply the change", false, err
+		for _, member := range nodes {
+			if applied, err := serverCertTask.RunOn(ctx, m.Node, member, node.None{}); err != nil || applied < revision {
+				return "for " + member.Name + " to apply the change", false, err
 			}
 		}
 		return "", true, nil

@@ -27,15 +27,15 @@ type serverCertState struct {
 
 // WriteServerCert updates the two files whose presence selects the server certificate in the configuration of Patroni and PgBouncer.
 // Shortly before the certificate expires, the node returns to pgha's certificate, even without a quorum, so that replication continues.
-func (n *Manager) WriteServerCert(w node.World, now time.Time) error {
-	path := n.PKI.BundlePath(pki.RoleServer)
+func (m *Manager) WriteServerCert(w node.World, now time.Time) error {
+	path := m.PKI.BundlePath(pki.RoleServer)
 	old, _ := os.ReadFile(path) // an unreadable file is written again
 	bundle := old
-	if stored := n.server.stored.Load(); stored != nil {
+	if stored := m.server.stored.Load(); stored != nil {
 		bundle = slices.Concat(stored.Key, stored.Chain)
-		trust, err := n.serverTrust(w, stored.Chain, stored.Other)
+		trust, err := m.serverTrust(w, stored.Chain, stored.Other)
 		if err == nil {
-			err = writeOrRemove(n.PKI.ServerTrustPath(), trust, 0o644, pki.Owner{UID: fsx.KeepOwner, GID: fsx.KeepOwner})
+			err = writeOrRemove(m.PKI.ServerTrustPath(), trust, 0o644, pki.Owner{UID: fsx.KeepOwner, GID: fsx.KeepOwner})
 		}
 		if err != nil {
 			return err
@@ -44,8 +44,8 @@ func (n *Manager) WriteServerCert(w node.World, now time.Time) error {
 	if chain, err := pki.ParseChain(bundle); err != nil || !chain.Usable(now) {
 		bundle = nil
 	}
-	n.server.loaded = n.server.loaded && bytes.Equal(bundle, old)
-	return writeOrRemove(path, bundle, 0o600, n.PKI.Owners[pki.RolePostgres])
+	m.server.loaded = m.server.loaded && bytes.Equal(bundle, old)
+	return writeOrRemove(path, bundle, 0o600, m.PKI.Owners[pki.RolePostgres])
 }
 
 func writeOrRemove(path string, text []byte, mode fs.FileMode, owner pki.Owner) error {
@@ -59,7 +59,7 @@ func writeOrRemove(path string, text []byte, mode fs.FileMode, owner pki.Owner) 
 }
 
 // serverTrust returns the CA file that accepts the data nodes and these chains, or nil if all chains are empty.
-func (n *Manager) serverTrust(w node.World, texts ...[]byte) ([]byte, error) {
+func (m *Manager) serverTrust(w node.World, texts ...[]byte) ([]byte, error) {
 	var chains []pki.Chain
 	for _, text := range texts {
 		if chain, _ := pki.ParseChain(text); len(chain) > 1 { // checked before it was stored
@@ -69,43 +69,43 @@ func (n *Manager) serverTrust(w node.World, texts ...[]byte) ([]byte, error) {
 	if len(chains) == 0 {
 		return nil, nil
 	}
-	trust, err := n.PKI.TrustPEM()
+	trust, err := m.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
 	cas, _ := pki.ParseChain(trust) // checked by TrustPEM
-	data := slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData })
+	data := slices.DeleteFunc(slices.Clone(w.Members), func(member cluster.Member) bool { return member.Role != cluster.RoleData })
 	return pki.ServerTrust(cas, node.MemberNames(data), chains...)
 }
 
 // LoadServerCert makes PostgreSQL load the output of WriteServerCert, and then confirms the revision.
-func (n *Manager) LoadServerCert(ctx context.Context, w node.World) error {
-	stored := n.server.stored.Load()
+func (m *Manager) LoadServerCert(ctx context.Context, w node.World) error {
+	stored := m.server.stored.Load()
 	if stored == nil || stored.Revision == 0 {
 		return nil
 	}
-	if !n.server.loaded {
+	if !m.server.loaded {
 		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
 		// A stopped PostgreSQL must not block a renewal. Later passes check it again.
-		if conn, err := n.ConnectLocalPostgres(ctx); err == nil {
+		if conn, err := m.ConnectLocalPostgres(ctx); err == nil {
 			defer func() { _ = conn.Close(ctx) }()
 			const reload = "SELECT CASE current_setting('ssl_cert_file') WHEN $1 THEN pg_reload_conf() ELSE false END"
-			if err := conn.QueryRow(ctx, reload, n.host.Programs.PatroniConfig(w).PostgresBundle).Scan(&n.server.loaded); err != nil {
+			if err := conn.QueryRow(ctx, reload, m.host.Programs.PatroniConfig(w).PostgresBundle).Scan(&m.server.loaded); err != nil {
 				return fmt.Errorf("reload PostgreSQL: %w", err)
 			}
-			if !n.server.loaded { // Patroni skips new parameters while PostgreSQL is starting
-				return n.host.Programs.ReloadCert(ctx, pki.RolePatroni)
+			if !m.server.loaded { // Patroni skips new parameters while PostgreSQL is starting
+				return m.host.Programs.ReloadCert(ctx, pki.RolePatroni)
 			}
 		}
 	}
-	n.server.applied.Store(stored.Revision)
+	m.server.applied.Store(stored.Revision)
 	return nil
 }
 
 // ServerCertReports describes the server certificate, if one is installed.
-func (n *Manager) ServerCertReports() []api.CertReport {
-	stored := n.server.stored.Load()
+func (m *Manager) ServerCertReports() []api.CertReport {
+	stored := m.server.stored.Load()
 	if stored == nil {
 		return nil
 	}

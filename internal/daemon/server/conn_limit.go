@@ -101,7 +101,8 @@ func (l *limitListener) addCount(from netip.Prefix, class sourceClass, delta int
 	if l.open == nil {
 		l.open = map[netip.Prefix]int{}
 	}
-	if l.open[from] += delta; l.open[from] == 0 {
+	l.open[from] += delta
+	if l.open[from] == 0 {
 		delete(l.open, from)
 	}
 	if class != classMember {

@@ -87,7 +87,8 @@ func parseCustomRule(s string) (CustomRule, error) {
 	}
 	e.Proto = proto
 	var err error
-	if e.Ports, err = parsePorts(ports); err != nil {
+	e.Ports, err = parsePorts(ports)
+	if err != nil {
 		return e, err
 	}
 	if len(words) == 2 {

@@ -230,7 +230,8 @@ func (f *Firewall) preserveExpiry(r *Ruleset, now time.Time) {
 			}
 			next[key] = until
 			// The kernel counts in milliseconds and treats 0 as no timeout.
-			if e.Timeout = until.Sub(now).Truncate(time.Millisecond); e.Timeout > 0 {
+			e.Timeout = until.Sub(now).Truncate(time.Millisecond)
+			if e.Timeout > 0 {
 				s.expiry[key] = until
 				unexpired = append(unexpired, e)
 			}

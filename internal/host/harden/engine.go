@@ -116,7 +116,8 @@ func Check(ctx context.Context, h *Host, o Options) (Report, error) {
 func (h *Host) checkRule(ctx context.Context, rule Rule) ([]Item, Result) {
 	result := Result{ID: rule.ID, Title: rule.Title, Profile: rule.Profile, Refs: rule.Refs, Status: OK}
 	if rule.SkipReason != nil {
-		if result.Note = rule.SkipReason(h); result.Note != "" {
+		result.Note = rule.SkipReason(h)
+		if result.Note != "" {
 			result.Status = Skipped
 			return nil, result
 		}
@@ -192,30 +193,32 @@ func Plan(ctx context.Context, h *Host, o Options) ([]Change, Report, error) {
 	return changes, report, nil
 }
 
-func (r *engine) planRule(rule Rule, owners map[string][]string, add func(Change)) error {
-	for _, item := range r.items[rule.ID] {
+func (e *engine) planRule(rule Rule, owners map[string][]string, add func(Change)) error {
+	for _, item := range e.items[rule.ID] {
 		switch item := item.(type) {
 		case pathItem:
-			path, err := item.path(r.Host)
+			path, err := item.path(e.Host)
 			if err != nil {
 				return err
 			}
 			if !slices.Contains(owners[path], rule.ID) {
 				owners[path] = append(owners[path], rule.ID)
 			}
-			t, err := r.planPath(path, owners[path])
+			t, err := e.planPath(path, owners[path])
 			if err != nil {
 				return err
 			}
 			c := Change{Key: "path " + path, Rules: []string{rule.ID}, Conflict: t.conflict}
-			if t.conflict {
-				c.Diff = t.externalDiff
-			} else if c.Diff = diffStates(path, t.current, t.want); c.Diff == "" {
+			c.Diff = t.externalDiff
+			if !t.conflict {
+				c.Diff = diffStates(path, t.current, t.want)
+			}
+			if !t.conflict && c.Diff == "" {
 				continue
 			}
 			add(c)
 		case systemItem:
-			found, ok, err := item.Inspect(r.ctx, r.Host)
+			found, ok, err := item.Inspect(e.ctx, e.Host)
 			if err != nil {
 				return err
 			}
@@ -239,14 +242,16 @@ type pathChange struct {
 }
 
 // planPath computes a path's desired state under the given rules and the rules that already own it.
-func (r *engine) planPath(path string, rules []string) (t pathChange, err error) {
+func (e *engine) planPath(path string, rules []string) (t pathChange, err error) {
 	t.path = path
-	if t.current, err = r.readState(path); err != nil {
+	t.current, err = e.readState(path)
+	if err != nil {
 		return t, err
 	}
 	base := t.current
-	if t.entry = r.record.find("path " + path); t.entry != nil {
-		original, err := r.loadContent(*t.entry.Original)
+	t.entry = e.record.find("path " + path)
+	if t.entry != nil {
+		original, err := e.loadContent(*t.entry.Original)
 		if err != nil {
 			return t, err
 		}
@@ -255,23 +260,24 @@ func (r *engine) planPath(path string, rules []string) (t pathChange, err error)
 		case t.current.derivesFrom(append([]pathState{original}, t.entry.Applied...)):
 			base = original
 			if t.entry.Base != nil && !t.current.equal(original) {
-				if base, err = r.loadContent(*t.entry.Base); err != nil {
+				if base, err = e.loadContent(*t.entry.Base); err != nil {
 					return t, err
 				}
 				t.base = &base
 			}
-		case r.Force:
+		case e.Force:
 			base = t.current.withoutBlock()
-			fromOriginal, err := r.applyEdits(path, original, rules)
+			fromOriginal, err := e.applyEdits(path, original, rules)
 			if err != nil {
 				return t, err
 			}
-			if t.want, err = r.applyEdits(path, base, rules); err == nil && !t.want.equal(fromOriginal) {
+			t.want, err = e.applyEdits(path, base, rules)
+			if err == nil && !t.want.equal(fromOriginal) {
 				t.base = &base
 			}
 			return t, err
 		default:
-			applied, err := r.loadContent(t.entry.Applied[len(t.entry.Applied)-1])
+			applied, err := e.loadContent(t.entry.Applied[len(t.entry.Applied)-1])
 			if err != nil {
 				return t, err
 			}
@@ -279,18 +285,18 @@ func (r *engine) planPath(path string, rules []string) (t pathChange, err error)
 			return t, nil
 		}
 	}
-	t.want, err = r.applyEdits(path, base, rules)
+	t.want, err = e.applyEdits(path, base, rules)
 	return t, err
 }
 
 // applyEdits returns base as edited by the given rules, in the order of Rules.
-func (r *engine) applyEdits(path string, base pathState, ids []string) (pathState, error) {
+func (e *engine) applyEdits(path string, base pathState, ids []string) (pathState, error) {
 	state := base
 	for _, rule := range Rules() {
 		if !slices.Contains(ids, rule.ID) {
 			continue
 		}
-		items, err := r.itemsOf(rule)
+		items, err := e.itemsOf(rule)
 		if err != nil {
 			return state, err
 		}
@@ -299,14 +305,14 @@ func (r *engine) applyEdits(path string, base pathState, ids []string) (pathStat
 			if !ok {
 				continue
 			}
-			p, err := edit.path(r.Host)
+			p, err := edit.path(e.Host)
 			if err != nil {
 				return state, err
 			}
 			if p != path {
 				continue
 			}
-			if state, err = edit.edit(r.Host, state); err != nil {
+			if state, err = edit.edit(e.Host, state); err != nil {
 				return state, err
 			}
 		}
@@ -318,15 +324,15 @@ func (r *engine) applyEdits(path string, base pathState, ids []string) (pathStat
 }
 
 // itemsOf returns a rule's items and caches them for this run.
-func (r *engine) itemsOf(rule Rule) ([]Item, error) {
-	if items, ok := r.items[rule.ID]; ok {
+func (e *engine) itemsOf(rule Rule) ([]Item, error) {
+	if items, ok := e.items[rule.ID]; ok {
 		return items, nil
 	}
-	items, err := rule.Items(r.ctx, r.Host)
+	items, err := rule.Items(e.ctx, e.Host)
 	if err != nil {
 		return nil, fmt.Errorf("evaluate rule %s, which also manages this path: %w", rule.ID, err)
 	}
-	r.items[rule.ID] = items
+	e.items[rule.ID] = items
 	return items, nil
 }
 
@@ -366,8 +372,8 @@ func Apply(ctx context.Context, h *Host, o Options) (Report, error) {
 }
 
 // applyRule applies one rule and rolls it back on failure or conflict.
-func (r *engine) applyRule(rule Rule, result *Result) {
-	tx := &transaction{engine: r, rule: rule}
+func (e *engine) applyRule(rule Rule, result *Result) {
+	tx := &transaction{engine: e, rule: rule}
 	conflict, err := tx.apply()
 	if err == nil && conflict == "" {
 		err = tx.validate()
@@ -378,22 +384,22 @@ func (r *engine) applyRule(rule Rule, result *Result) {
 	switch {
 	case errors.Is(err, errNeedsOperator):
 		result.Note = errNeedsOperator.Error()
-		r.logf("%s: %s: %s", rule.ID, strings.Join(result.Found, "; "), result.Note)
+		e.logf("%s: %s: %s", rule.ID, strings.Join(result.Found, "; "), result.Note)
 	case err != nil:
 		result.Status, result.Note = Failed, errors.Join(err, tx.rollback()).Error()
-		r.logf("%s: %s", rule.ID, result.Note)
+		e.logf("%s: %s", rule.ID, result.Note)
 	case conflict != "":
 		result.Status, result.Note = Conflict, conflict
 		if err := tx.rollback(); err != nil {
 			result.Status, result.Note = Failed, err.Error()
 		}
-		r.logf("%s: %s", rule.ID, conflict)
+		e.logf("%s: %s", rule.ID, conflict)
 	default:
 		result.Status, result.Reboot = Applied, rule.Reboot
 		for _, s := range tx.services {
-			r.pendingReloads = addService(r.pendingReloads, s)
+			e.pendingReloads = addService(e.pendingReloads, s)
 		}
-		r.logf("%s: %s", rule.ID, rule.Title)
+		e.logf("%s: %s", rule.ID, rule.Title)
 	}
 }
 
@@ -418,22 +424,22 @@ func commandText(commands [][]string) string {
 }
 
 // reloadAll reloads the affected services, even if the context is canceled.
-func (r *engine) reloadAll() error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), 5*time.Minute)
+func (e *engine) reloadAll() error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), 5*time.Minute)
 	defer cancel()
 	var errs []error
-	for _, s := range r.pendingReloads {
+	for _, s := range e.pendingReloads {
 		if s.Unit != "" {
 			// is-active exits non-zero for an inactive unit.
-			state, _ := r.Run(ctx, "systemctl", "is-active", s.Unit)
+			state, _ := e.Run(ctx, "systemctl", "is-active", s.Unit)
 			if strings.TrimSpace(state) != "active" {
 				continue
 			}
 		}
-		if err := r.runAll(ctx, s.Reload); err != nil {
+		if err := e.runAll(ctx, s.Reload); err != nil {
 			errs = append(errs, fmt.Errorf("reload the service: %w", err))
 		}
 	}
-	r.pendingReloads = nil
+	e.pendingReloads = nil
 	return errors.Join(errs...)
 }

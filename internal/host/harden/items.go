@@ -402,7 +402,7 @@ func (s Setting) Inspect(_ context.Context, h *Host) (string, bool, error) {
 // lookup returns the key's value in data, and whether it is set.
 func (s Setting) lookup(data []byte) (value string, ok bool) {
 	lines := splitLines(data)
-	set, _, _, _ := s.scan(lines)
+	set, _, _ := s.scan(lines)
 	if set < 0 {
 		return "", false
 	}
@@ -413,12 +413,14 @@ func (s Setting) accepts(value string) bool {
 	return value == s.Value || s.OK != nil && s.OK(value)
 }
 
-// scan returns the indexes of the key's last assignment and last commented-out example (-1 if none), the end of the section, and
-// whether the section exists.
-func (s Setting) scan(lines []string) (set, example, end int, section bool) {
+// scan returns the indexes of the key's last assignment and last commented-out example (-1 if none), and the end of the section
+// (-1 if it is missing).
+func (s Setting) scan(lines []string) (set, example, end int) {
 	set, example, end = -1, -1, len(lines)
-	section = s.Section == ""
-	inSection := section
+	inSection := s.Section == ""
+	if !inSection {
+		end = -1
+	}
 	for i, line := range lines {
 		text := strings.TrimSpace(line)
 		if s.Section != "" && strings.HasPrefix(text, "[") {
@@ -427,7 +429,7 @@ func (s Setting) scan(lines []string) (set, example, end int, section bool) {
 			}
 			inSection = text == "["+s.Section+"]"
 			if inSection {
-				section, end = true, len(lines)
+				end = len(lines)
 			}
 			continue
 		}
@@ -442,7 +444,7 @@ func (s Setting) scan(lines []string) (set, example, end int, section bool) {
 			}
 		}
 	}
-	return set, example, end, section
+	return set, example, end
 }
 
 // parseLine returns the value if line assigns the key.
@@ -474,7 +476,7 @@ func (s Setting) edit(_ *Host, from pathState) (pathState, error) {
 	}
 	lines := splitLines(from.data)
 	line := s.Name + s.Sep + s.Value
-	set, example, end, section := s.scan(lines)
+	set, example, end := s.scan(lines)
 	switch {
 	case set >= 0:
 		if value, _ := s.parseLine(strings.TrimSpace(lines[set])); s.accepts(value) {
@@ -483,7 +485,7 @@ func (s Setting) edit(_ *Host, from pathState) (pathState, error) {
 		lines[set] = line
 	case example >= 0:
 		lines = slices.Insert(lines, example+1, line)
-	case !section:
+	case end < 0:
 		lines = append(lines, "["+s.Section+"]", line)
 	default:
 		lines = slices.Insert(lines, end, line)

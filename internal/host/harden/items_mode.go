@@ -32,56 +32,46 @@ func (p Perm) Wanted() string {
 
 // Inspect implements Item.
 func (p Perm) Inspect(_ context.Context, h *Host) (string, bool, error) {
-	mode, uid, gid, err := h.permOf(p.Path)
+	have, want, err := p.compare(h)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "no " + p.Path, true, nil
 	}
 	if err != nil {
 		return "", false, err
 	}
-	wantMode, wantUID, wantGID, err := p.desired(h, mode, uid, gid)
-	return fmt.Sprintf("%s has mode %04o and owner %d:%d", p.Path, mode, uid, gid),
-		err == nil && mode == wantMode && uid == wantUID && gid == wantGID, err
+	return fmt.Sprintf("%s has mode %04o and owner %d:%d", p.Path, have.mode, have.uid, have.gid), have == want, nil
 }
 
-func (p Perm) desired(h *Host, mode uint32, uid, gid int) (uint32, int, int, error) {
-	wantUID, wantGID, err := h.lookupIDs(p.Owner, p.Group)
+// compare returns the path's current and desired permissions.
+func (p Perm) compare(h *Host) (have, want permissions, err error) {
+	have, err = h.permOf(p.Path)
 	if err != nil {
-		return 0, 0, 0, err
+		return have, want, err
 	}
-	if wantUID < 0 {
-		wantUID = uid
+	want.mode = have.mode & modeBits(p.Max)
+	want.uid, want.gid, err = h.lookupIDs(p.Owner, p.Group)
+	if want.uid < 0 {
+		want.uid = have.uid
 	}
-	if wantGID < 0 {
-		wantGID = gid
+	if want.gid < 0 {
+		want.gid = have.gid
 	}
-	return mode & modeBits(p.Max), wantUID, wantGID, nil
+	return have, want, err
 }
 
 func (p Perm) service() *Service { return nil }
 
 func (p Perm) save(_ context.Context, h *Host) (systemState, error) {
-	original, err := h.formatPermOf(p.Path)
-	if err != nil {
-		return systemState{}, err
-	}
-	mode, uid, gid, err := h.permOf(p.Path)
-	if err != nil {
-		return systemState{}, err
-	}
-	mode, uid, gid, err = p.desired(h, mode, uid, gid)
-	return systemState{Kind: "mode", Name: p.Path, Original: original, Applied: formatPerm(mode, uid, gid)}, err
+	have, want, err := p.compare(h)
+	return systemState{Kind: "mode", Name: p.Path, Original: have.String(), Applied: want.String()}, err
 }
 
 func (p Perm) apply(_ context.Context, h *Host) error {
-	mode, uid, gid, err := h.permOf(p.Path)
+	_, want, err := p.compare(h)
 	if err != nil {
 		return err
 	}
-	if mode, uid, gid, err = p.desired(h, mode, uid, gid); err != nil {
-		return err
-	}
-	return h.setPerm(p.Path, mode, uid, gid)
+	return h.setPerm(p.Path, want.mode, want.uid, want.gid)
 }
 
 // openPerm opens path to read or change its mode and owner. It refuses symlinks and directories where another user could
@@ -147,23 +137,29 @@ func openWithoutLinks(dir, path string, flags int) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// permOf returns the chmod(2) mode and the owner of path.
-func (h *Host) permOf(path string) (mode uint32, uid, gid int, err error) {
+// permissions are the chmod(2) mode and the owner of a file.
+type permissions struct {
+	mode     uint32
+	uid, gid int
+}
+
+// String returns the record's format.
+func (p permissions) String() string { return fmt.Sprintf("%04o %d:%d", p.mode, p.uid, p.gid) }
+
+func (h *Host) permOf(path string) (permissions, error) {
 	f, st, err := h.openPerm(path)
 	if err != nil {
-		return 0, 0, 0, err
+		return permissions{}, err
 	}
 	_ = f.Close() // nothing was written
-	return st.Mode & 0o7777, int(st.Uid), int(st.Gid), nil
+	return permissions{st.Mode & 0o7777, int(st.Uid), int(st.Gid)}, nil
 }
 
 // formatPermOf returns the result of permOf in the record's format.
 func (h *Host) formatPermOf(path string) (string, error) {
-	mode, uid, gid, err := h.permOf(path)
-	return formatPerm(mode, uid, gid), err
+	p, err := h.permOf(path)
+	return p.String(), err
 }
-
-func formatPerm(mode uint32, uid, gid int) string { return fmt.Sprintf("%04o %d:%d", mode, uid, gid) }
 
 func (h *Host) setPerm(path string, mode uint32, uid, gid int) error {
 	f, _, err := h.openPerm(path)

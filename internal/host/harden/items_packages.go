@@ -68,7 +68,8 @@ func (p Packages) save(ctx context.Context, h *Host) (systemState, error) {
 		}
 	}
 	for _, path := range p.ModifiedPaths {
-		if s.Paths[path], err = h.readState(path); err != nil {
+		s.Paths[path], err = h.readState(path)
+		if err != nil {
 			return systemState{}, err
 		}
 	}

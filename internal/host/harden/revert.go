@@ -174,21 +174,21 @@ func Revert(ctx context.Context, h *Host, o Options) error {
 }
 
 // checkUnchanged fails if a resource of the given rules was changed externally, unless Force is set.
-func (r *engine) checkUnchanged(ids []string) error {
-	if r.Force {
+func (e *engine) checkUnchanged(ids []string) error {
+	if e.Force {
 		return nil
 	}
 	changed := &ChangedError{}
-	for _, e := range r.record.Entries {
-		if !slices.ContainsFunc(e.Rules, func(id string) bool { return slices.Contains(ids, id) }) {
+	for _, saved := range e.record.Entries {
+		if !slices.ContainsFunc(saved.Rules, func(id string) bool { return slices.Contains(ids, id) }) {
 			continue
 		}
 		var f *Finding
 		var err error
-		if e.Path != "" {
-			f, err = r.pathDrift(e, true)
+		if saved.Path != "" {
+			f, err = e.pathDrift(saved, true)
 		} else {
-			f, err = r.systemDrift(r.ctx, e, true)
+			f, err = e.systemDrift(e.ctx, saved, true)
 		}
 		if err != nil {
 			return err
@@ -203,54 +203,54 @@ func (r *engine) checkUnchanged(ids []string) error {
 	return nil
 }
 
-func (r *engine) revertEntry(e *entry, ids []string) error {
-	if len(e.Rules) == 0 {
-		return r.revertParent(e)
+func (e *engine) revertEntry(saved *entry, ids []string) error {
+	if len(saved.Rules) == 0 {
+		return e.revertParent(saved)
 	}
-	remaining := slices.DeleteFunc(slices.Clone(e.Rules), func(id string) bool { return slices.Contains(ids, id) })
-	if len(remaining) == len(e.Rules) {
+	remaining := slices.DeleteFunc(slices.Clone(saved.Rules), func(id string) bool { return slices.Contains(ids, id) })
+	if len(remaining) == len(saved.Rules) {
 		return nil
 	}
-	next := e.clone()
+	next := saved.clone()
 	next.Rules, next.Base = remaining, nil
-	r.Host.invalidateCache()
+	e.Host.invalidateCache()
 	switch {
-	case e.Path != "":
-		original, err := r.loadContent(*e.Original)
+	case saved.Path != "":
+		original, err := e.loadContent(*saved.Original)
 		if err != nil {
 			return err
 		}
 		want := original
 		if len(remaining) > 0 {
-			if want, err = r.applyEdits(e.Path, original, remaining); err != nil {
+			if want, err = e.applyEdits(saved.Path, original, remaining); err != nil {
 				return err
 			}
 			next.Applied = append(next.Applied, want)
-			if err := r.record.put(next); err != nil {
+			if err := e.record.put(next); err != nil {
 				return err
 			}
 		}
-		if err := r.writeState(e.Path, want); err != nil {
+		if err := e.writeState(saved.Path, want); err != nil {
 			return err
 		}
-		r.logf("%s is %s", e.Path, describeReverted(remaining))
+		e.logf("%s is %s", saved.Path, describeReverted(remaining))
 	case len(remaining) == 0:
-		if err := r.restore(r.ctx, *e.System, r.Force); err != nil {
+		if err := e.restore(e.ctx, *saved.System, e.Force); err != nil {
 			return err
 		}
-		r.logf("%s %s is %s", e.System.Kind, e.System.Name, describeReverted(remaining))
+		e.logf("%s %s is %s", saved.System.Kind, saved.System.Name, describeReverted(remaining))
 	}
-	if e.Service != nil {
-		r.pendingReloads = addService(r.pendingReloads, *e.Service)
+	if saved.Service != nil {
+		e.pendingReloads = addService(e.pendingReloads, *saved.Service)
 	}
 	if len(remaining) == 0 {
-		return r.record.drop(e.Key)
+		return e.record.drop(saved.Key)
 	}
-	if e.Path != "" {
+	if saved.Path != "" {
 		next = next.clone()
 		next.Applied = next.Applied[len(next.Applied)-1:]
 	}
-	return r.record.put(next)
+	return e.record.put(next)
 }
 
 func describeReverted(remaining []string) string {
@@ -261,44 +261,44 @@ func describeReverted(remaining []string) string {
 }
 
 // revertParent removes a directory that was made for a file, if it is empty.
-func (r *engine) revertParent(e *entry) error {
-	for _, o := range r.record.Entries {
-		if strings.HasPrefix(o.Path, e.Path+"/") {
+func (e *engine) revertParent(saved *entry) error {
+	for _, o := range e.record.Entries {
+		if strings.HasPrefix(o.Path, saved.Path+"/") {
 			return nil // still used
 		}
 	}
-	names, err := os.ReadDir(r.Path(e.Path))
+	names, err := os.ReadDir(e.Path(saved.Path))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("list %s: %w", e.Path, err)
+		return fmt.Errorf("list %s: %w", saved.Path, err)
 	}
 	if len(names) > 0 {
-		r.logf("%s was kept: it contains %s, which pgha did not create", e.Path, filepath.Join(e.Path, names[0].Name()))
-		return r.record.drop(e.Key)
+		e.logf("%s was kept: it contains %s, which pgha did not create", saved.Path, filepath.Join(saved.Path, names[0].Name()))
+		return e.record.drop(saved.Key)
 	}
-	if err := r.writeState(e.Path, *e.Original); err != nil {
+	if err := e.writeState(saved.Path, *saved.Original); err != nil {
 		return err
 	}
-	return r.record.drop(e.Key)
+	return e.record.drop(saved.Key)
 }
 
 // validateAndReload reloads the services whose restored configuration is valid.
-func (r *engine) validateAndReload() error {
+func (e *engine) validateAndReload() error {
 	var errs []error
-	r.pendingReloads = slices.DeleteFunc(r.pendingReloads, func(s Service) bool {
-		ctx := context.WithoutCancel(r.ctx)
-		if s.Unit != "" && !r.unitExists(ctx, s.Unit) { // purged
+	e.pendingReloads = slices.DeleteFunc(e.pendingReloads, func(s Service) bool {
+		ctx := context.WithoutCancel(e.ctx)
+		if s.Unit != "" && !e.unitExists(ctx, s.Unit) { // purged
 			return true
 		}
-		err := r.runAll(ctx, s.Check)
+		err := e.runAll(ctx, s.Check)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("the restored configuration does not validate and was not loaded: %w", err))
 		}
 		return err != nil
 	})
-	return errors.Join(append(errs, r.reloadAll())...)
+	return errors.Join(append(errs, e.reloadAll())...)
 }
 
-func (r *engine) unitExists(ctx context.Context, name string) bool {
-	state, _ := r.Run(ctx, "systemctl", "show", "--property=LoadState", "--value", name)
+func (e *engine) unitExists(ctx context.Context, name string) bool {
+	state, _ := e.Run(ctx, "systemctl", "show", "--property=LoadState", "--value", name)
 	return strings.TrimSpace(state) != "not-found"
 }

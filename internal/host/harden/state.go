@@ -120,14 +120,16 @@ func (h *Host) readState(path string) (pathState, error) {
 		s.Type = typeDir
 	case info.Mode()&fs.ModeSymlink != 0:
 		s.Type, s.Mode = typeLink, 0
-		if s.Target, err = os.Readlink(full); err != nil {
+		s.Target, err = os.Readlink(full)
+		if err != nil {
 			return pathState{}, fmt.Errorf("read link %s: %w", path, err)
 		}
 		return s, nil
 	default:
 		return pathState{}, fmt.Errorf("%s is neither a file nor a directory: move it away", path)
 	}
-	if s.Xattrs, err = readXattrs(full); err != nil {
+	s.Xattrs, err = readXattrs(full)
+	if err != nil {
 		return pathState{}, fmt.Errorf("read attributes of %s: %w", path, err)
 	}
 	return s, nil

@@ -192,7 +192,8 @@ func (a *aggregator) readSource(ctx context.Context, i int, s Source, ready func
 			return
 		}
 		// Catch up on the records written during the outage.
-		if q.Lines = MaxLines; !last.IsZero() {
+		q.Lines = MaxLines
+		if !last.IsZero() {
 			q.Since = last.Add(time.Nanosecond)
 		} else {
 			q.Since = time.Now().Add(-retryDelay)

@@ -249,7 +249,8 @@ func isOlderThan(line []byte, since time.Time) bool {
 func (l *logReader) readNew() (out []Record, err error) {
 	for {
 		if l.f == nil {
-			if l.f = l.openNewest(); l.f == nil {
+			l.f = l.openNewest()
+			if l.f == nil {
 				return out, nil
 			}
 		}
@@ -272,7 +273,8 @@ func (l *logReader) readNew() (out []Record, err error) {
 			_ = l.f.Close()
 			l.f, l.partial, l.next = l.next, nil, nil
 		default:
-			if l.next = l.openNewest(); l.next == nil {
+			l.next = l.openNewest()
+			if l.next == nil {
 				return append(out, l.flush()...), nil
 			}
 		}

@@ -35,16 +35,16 @@ type postgresParser struct {
 }
 
 // feed parses a line and returns the record that it completes, if any.
-func (s *postgresParser) feed(line []byte) (done []Record) {
+func (p *postgresParser) feed(line []byte) (done []Record) {
 	text := strings.TrimRight(strings.ToValidUTF8(string(line), "\uFFFD"), "\r")
 	m := postgresLinePattern.FindStringSubmatch(text)
 	if m == nil {
-		if s.pending != nil {
-			s.appendLine(s.lastField, strings.TrimPrefix(text, "\t"))
+		if p.pending != nil {
+			p.appendLine(p.lastField, strings.TrimPrefix(text, "\t"))
 			return nil
 		}
 		// The file starts in the middle of a record, or has an unknown format.
-		s.pending, s.lastField = &Record{Component: Postgres, Msg: text, Fields: map[string]any{fieldSeverity: "LOG"}}, ""
+		p.pending, p.lastField = &Record{Component: Postgres, Msg: text, Fields: map[string]any{fieldSeverity: "LOG"}}, ""
 		return nil
 	}
 	at, err := time.Parse("2006-01-02 15:04:05.000", m[1]) // pgha sets log_timezone to UTC
@@ -52,43 +52,43 @@ func (s *postgresParser) feed(line []byte) (done []Record) {
 		at = time.Time{}
 	}
 	tag, session, msg := "LOG", "", m[3]
-	if p := severityPattern.FindStringSubmatch(m[3]); p != nil {
-		session, tag, msg = p[1], p[2], p[3]
+	if parts := severityPattern.FindStringSubmatch(m[3]); parts != nil {
+		session, tag, msg = parts[1], parts[2], parts[3]
 	}
-	if s.pending != nil && m[2] == s.pid && slices.Contains(continuationTags, tag) {
-		s.lastField = strings.ToLower(tag)
-		s.appendLine(s.lastField, msg)
+	if p.pending != nil && m[2] == p.pid && slices.Contains(continuationTags, tag) {
+		p.lastField = strings.ToLower(tag)
+		p.appendLine(p.lastField, msg)
 		return nil
 	}
-	done = s.flush()
-	s.pending = &Record{Time: at, Component: Postgres, Level: postgresLevel(tag, msg),
+	done = p.flush()
+	p.pending = &Record{Time: at, Component: Postgres, Level: postgresLevel(tag, msg),
 		Msg: msg, Fields: map[string]any{fieldSeverity: tag, "pid": m[2]}}
 	if session != "" {
-		s.pending.Fields[fieldSession] = session
+		p.pending.Fields[fieldSession] = session
 	}
-	s.pid, s.lastField = m[2], ""
+	p.pid, p.lastField = m[2], ""
 	return done
 }
 
 // appendLine appends text to a field, or to the message if field is empty.
-func (s *postgresParser) appendLine(field, text string) {
+func (p *postgresParser) appendLine(field, text string) {
 	if field == "" {
-		s.pending.Msg += "\n" + text
+		p.pending.Msg += "\n" + text
 		return
 	}
-	if old, ok := s.pending.Fields[field].(string); ok {
+	if old, ok := p.pending.Fields[field].(string); ok {
 		text = old + "\n" + text
 	}
-	s.pending.Fields[field] = text
+	p.pending.Fields[field] = text
 }
 
 // flush returns and clears the pending record.
-func (s *postgresParser) flush() []Record {
-	if s.pending == nil {
+func (p *postgresParser) flush() []Record {
+	if p.pending == nil {
 		return nil
 	}
-	r := *s.pending
-	s.pending = nil
+	r := *p.pending
+	p.pending = nil
 	return []Record{r}
 }
 

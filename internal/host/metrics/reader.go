@@ -58,7 +58,8 @@ func (r *componentReader) read(call *readCall) {
 	defer cancel()
 	rec := Recorder{descs: r.descs}
 	call.err = r.component.Read(ctx, &rec)
-	if call.metrics = rec.metrics; ctx.Err() != nil {
+	call.metrics = rec.metrics
+	if ctx.Err() != nil {
 		call.metrics, call.err = nil, errReadTimeout
 	}
 	r.mu.Lock()

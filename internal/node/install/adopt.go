@@ -143,7 +143,8 @@ func CheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 		return info, fmt.Errorf("%s: %w", reason, err)
 	}
 	server := singleUser{binDir: pg.BinDir, dir: dir}
-	if server.conf, err = server.findConf(info); err != nil {
+	server.conf, err = server.findConf(info)
+	if err != nil {
 		return info, err
 	}
 	return info, fmt.Errorf("%s: start and stop the server, or run crash recovery with\n  %s\nand try again",
@@ -247,7 +248,8 @@ func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
 		return nil, err
 	}
 	a := &Adoption{Dir: dir, SystemID: info.SystemID, server: singleUser{binDir: binDir, dir: dir, owner: owner}}
-	if a.server.conf, err = a.server.findConf(info); err != nil {
+	a.server.conf, err = a.server.findConf(info)
+	if err != nil {
 		return nil, err
 	}
 	// A missing pg_hba.conf admits no client, so ignoring it loses nothing. Debian stores the file in /etc, which a backup may
@@ -260,8 +262,9 @@ func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
 	if err != nil {
 		return nil, a.startupError(err)
 	}
-	settings, slots, md5, superuser, reserved, tablespaces, locales :=
-		results[0], results[1], results[2], results[3], results[4], results[5], results[6]
+	settings, slots, md5 := results[0], results[1], results[2]
+	superuser, reserved := results[3], results[4]
+	tablespaces, locales := results[5], results[6]
 	if len(superuser) == 0 {
 		return nil, fmt.Errorf("pgha needs the superuser %[1]s, which is missing or cannot log in: start the old server, "+
 			"run CREATE ROLE %[1]s SUPERUSER LOGIN (or ALTER ROLE), stop it, and try again", patroni.Superuser)

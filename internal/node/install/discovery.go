@@ -80,7 +80,8 @@ func decideAction(o observation) (Action, string) {
 		if h.clusterID == "" {
 			continue
 		}
-		if clusters[h.clusterID] = h.node.Name; h.cluster != o.cluster {
+		clusters[h.clusterID] = h.node.Name
+		if h.cluster != o.cluster {
 			return ActionRefuseForeign, fmt.Sprintf("%s is a node of cluster %s, but the file describes cluster %s: "+
 				"remove the host from the file, or run pgha reset there",
 				h.node.Name, h.cluster, o.cluster)
@@ -198,13 +199,15 @@ func (d Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeRes
 	h := probeResult{node: n}
 	resp, err := d.SecretFor(n.Role).Probe(ctx, apiAddr(n.Address), cluster.JoinOptions{Dial: dial})
 	if err != nil {
-		if h.state, h.reason = hostUnreachable, err.Error(); connected.Load() {
+		h.state, h.reason = hostUnreachable, err.Error()
+		if connected.Load() {
 			h.state, h.reason =
 				hostUnverified, fmt.Sprintf("%s (%s) has not yet reported whether it holds a cluster: %s", n.Name, n.Address, err)
 		}
 		return h
 	}
-	h.cluster, h.clusterID, h.registeredAs, h.canSign = resp.ClusterName, resp.ClusterID, resp.CallerName, resp.CanSign
+	h.cluster, h.clusterID = resp.ClusterName, resp.ClusterID
+	h.registeredAs, h.canSign = resp.CallerName, resp.CanSign
 	verified := resp.Verified
 	switch {
 	case verified != nil && verified.ClusterID != "":

@@ -3,6 +3,7 @@ package install
 import (
 	"errors"
 	"fmt"
+	"syscall"
 
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
@@ -25,18 +26,18 @@ func LookupOwners(role cluster.NodeRole) (Owners, error) {
 	}
 	var errs [2]error
 	o.Postgres, errs[0] = postgresUser()
-	o.HAProxy, errs[1] = lookupUser("haproxy", host.LookupLocalUser)
+	o.HAProxy, errs[1] = lookupUser("haproxy", host.LocalCredential)
 	return o, errors.Join(errs[:]...)
 }
 
-func postgresUser() (*supervisor.User, error) { return lookupUser(patroni.OSUser, host.LookupUser) }
+func postgresUser() (*supervisor.User, error) { return lookupUser(patroni.OSUser, host.Credential) }
 
-func lookupUser(name string, lookup func(string) (uid, gid uint32, groups []uint32, err error)) (*supervisor.User, error) {
-	uid, gid, groups, err := lookup(name)
+func lookupUser(name string, lookup func(string) (syscall.Credential, error)) (*supervisor.User, error) {
+	c, err := lookup(name)
 	if err != nil {
 		return nil, fmt.Errorf("look up user %s (its package creates it): %w", name, err)
 	}
-	return &supervisor.User{UID: uid, GID: gid, Groups: groups}, nil
+	return &supervisor.User{UID: c.Uid, GID: c.Gid, Groups: c.Groups}, nil
 }
 
 // PKIDir returns the directory of certificates and keys, with the owner for each role.

@@ -94,14 +94,11 @@ func CheckPorts(c config.File) error {
 
 // portListener describes the process that listens on port, or returns "".
 func portListener(port uint16) (string, error) {
-	proc, pid, found, err := host.PortOwner(port)
-	if !found || err != nil {
-		return "", err
-	}
+	proc, pid, _, err := host.PortOwner(port)
 	if pid != 0 {
 		proc += fmt.Sprintf(" (pid %d)", pid)
 	}
-	return proc, nil
+	return proc, err
 }
 
 // PortConflicts describes the listeners on the ports of the stopped process owner.

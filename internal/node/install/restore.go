@@ -90,7 +90,8 @@ func BeginClone(p config.Paths, cfg config.File, bundle RecoveryBundle, sans []s
 		return config.State{}, err
 	}
 	settings := bundle.Settings
-	settings.SANs, settings.Slots, settings.Nodes, settings.Change = nil, nil, nil, 0
+	settings.SANs, settings.Slots, settings.Nodes = nil, nil, nil
+	settings.Change = 0
 	settings.Floating = nil
 	settings.Postgres = maps.Clone(settings.Postgres)
 	maps.DeleteFunc(settings.Postgres, func(name, _ string) bool { return strings.HasPrefix(name, "archive_") })

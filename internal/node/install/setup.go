@@ -202,7 +202,8 @@ func (j *Joiner) PreflightRequest(h cluster.Hello) (cluster.JoinRequest, error) 
 			req.PGMajor = h.PGMajor
 		}
 	}
-	return req, j.loadKeys(&req)
+	err := j.loadKeys(&req)
+	return req, err
 }
 
 // Request writes the node's keys and returns the request to send.

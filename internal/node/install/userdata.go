@@ -89,7 +89,8 @@ func affectedServers(proc string) ([]runningServer, error) {
 			continue
 		}
 		var pidFile []byte
-		if s.dir, err = os.Readlink(filepath.Join(proc, p.Name(), "cwd")); err == nil {
+		s.dir, err = os.Readlink(filepath.Join(proc, p.Name(), "cwd"))
+		if err == nil {
 			pidFile, err = postgres.ReadDataFile(s.dir, "postmaster.pid")
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ESRCH) {

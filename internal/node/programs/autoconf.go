@@ -13,12 +13,12 @@ import (
 )
 
 // cleanAutoConf removes settings that would lock out Patroni or clients from a stopped server's postgresql.auto.conf.
-func (ps *Manager) cleanAutoConf() error {
-	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
+func (m *Manager) cleanAutoConf() error {
+	info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
 	if err != nil || info.Running {
 		return err
 	}
-	path := filepath.Join(ps.n.Config.Postgres.DataDir, patroni.AutoConf)
+	path := filepath.Join(m.n.Config.Postgres.DataDir, patroni.AutoConf)
 	old, err := fsx.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -30,11 +30,11 @@ func (ps *Manager) cleanAutoConf() error {
 	if len(names) == 0 {
 		return nil
 	}
-	owner := ps.host.Owners.Postgres
+	owner := m.host.Owners.Postgres
 	if err := fsx.WriteFile(path, []byte(cleaned), 0o600, int(owner.UID), int(owner.GID)); err != nil {
 		return fmt.Errorf("revert ALTER SYSTEM settings: %w", err)
 	}
-	ps.n.Event(api.EventConfig, ps.n.Config.Name, api.ActorPgha,
+	m.n.Event(api.EventConfig, m.n.Config.Name, api.ActorPgha,
 		"ALTER SYSTEM had set %s, and pgha reverted it before starting PostgreSQL: failover, replication and logins depend on it",
 		strings.Join(names, ", "))
 	return nil

@@ -24,34 +24,34 @@ import (
 
 // bootstrapMarkerPath returns the file that marks a bootstrap in progress. Without it, a valid-looking data directory is never
 // treated as partially initialized.
-func (ps *Manager) bootstrapMarkerPath() string {
-	return filepath.Join(ps.n.Paths.Lib, "bootstrap-pending")
+func (m *Manager) bootstrapMarkerPath() string {
+	return filepath.Join(m.n.Paths.Lib, "bootstrap-pending")
 }
 
 // beforePatroniStart runs before each start of Patroni, including restarts.
-func (ps *Manager) beforePatroniStart(ctx context.Context) error {
-	ps.n.ProblemContext(ctx, api.CodeAlterSystem, ps.cleanAutoConf()) // a full disk must not prevent the start
-	if !ps.n.State.IsBootstrapNode || ps.n.State.Adopted != "" {
+func (m *Manager) beforePatroniStart(ctx context.Context) error {
+	m.n.ProblemContext(ctx, api.CodeAlterSystem, m.cleanAutoConf()) // a full disk must not prevent the start
+	if !m.n.State.IsBootstrapNode || m.n.State.Adopted != "" {
 		return nil
 	}
-	w, err := ps.host.Observe(ctx)
+	w, err := m.host.Observe(ctx)
 	if err != nil {
 		return err
 	}
 	if !w.ViewFresh {
 		return errors.New("the cluster's state cannot be read yet")
 	}
-	return ps.repairBootstrap(ctx, w)
+	return m.repairBootstrap(ctx, w)
 }
 
 // repairBootstrap undoes an interrupted bootstrap, for example after a power loss during initdb. Patroni's initialize key has no
 // lease, so every node would otherwise wait forever.
-func (ps *Manager) repairBootstrap(ctx context.Context, w node.World) error {
-	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
+func (m *Manager) repairBootstrap(ctx context.Context, w node.World) error {
+	info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
 	if err != nil {
 		return err
 	}
-	_, err = os.Stat(ps.bootstrapMarkerPath())
+	_, err = os.Stat(m.bootstrapMarkerPath())
 	pending := err == nil
 	action, reason := patroni.DecideBootstrapRepair(patroni.BootstrapObservation{
 		Initialized: w.View.Initialized, SystemID: w.View.SystemID, Leader: w.View.Leader,
@@ -61,68 +61,68 @@ func (ps *Manager) repairBootstrap(ctx context.Context, w node.World) error {
 	case patroni.BootstrapRefuse, patroni.BootstrapWait:
 		return fmt.Errorf("start Patroni: %s", reason)
 	case patroni.BootstrapStopPostgres:
-		ps.n.Log.Warn("stopping PostgreSQL after an incomplete bootstrap", "why", reason)
-		if err := ps.StopPostgres(ctx); err != nil {
+		m.n.Log.Warn("stopping PostgreSQL after an incomplete bootstrap", "why", reason)
+		if err := m.StopPostgres(ctx); err != nil {
 			return err
 		}
-		return ps.repairBootstrap(ctx, w)
+		return m.repairBootstrap(ctx, w)
 	case patroni.BootstrapRepair:
-		if err := ps.undoBootstrap(ctx, w, info.State); err != nil {
+		if err := m.undoBootstrap(ctx, w, info.State); err != nil {
 			return err
 		}
-		ps.n.Log.Warn("an incomplete bootstrap was undone", "why", reason)
+		m.n.Log.Warn("an incomplete bootstrap was undone", "why", reason)
 	}
 	if w.View.SystemID == "" && !pending {
-		return fsx.WriteFile(ps.bootstrapMarkerPath(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"),
+		return fsx.WriteFile(m.bootstrapMarkerPath(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"),
 			0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if w.View.SystemID != "" {
-		return ps.clearBootstrapMarker()
+		return m.clearBootstrapMarker()
 	}
 	return nil
 }
 
 // killUnfinishedBootstrap kills a Patroni whose daemon died during the bootstrap. Having lost etcd, it would neither finish nor
 // abort. The next start undoes its work, so a clean shutdown is unnecessary.
-func (ps *Manager) killUnfinishedBootstrap(ctx context.Context) error {
-	if _, err := os.Stat(ps.bootstrapMarkerPath()); err != nil {
+func (m *Manager) killUnfinishedBootstrap(ctx context.Context) error {
+	if _, err := os.Stat(m.bootstrapMarkerPath()); err != nil {
 		return nil // no bootstrap in progress
 	}
-	pid, err := supervisor.Lookup(ps.n.Paths.Run, "patroni")
+	pid, err := supervisor.Lookup(m.n.Paths.Run, "patroni")
 	if err != nil || pid == 0 {
 		return err
 	}
-	ps.n.Log.Warn("ending the Patroni of an unfinished bootstrap", "pid", pid)
+	m.n.Log.Warn("ending the Patroni of an unfinished bootstrap", "pid", pid)
 	// Kill the process group: a surviving initdb would delete the directory of the next attempt. PostgreSQL is not in Patroni's group.
 	return supervisor.Terminate(ctx, -pid, syscall.SIGKILL, 10*time.Second)
 }
 
-func (ps *Manager) clearBootstrapMarker() error {
-	if err := os.Remove(ps.bootstrapMarkerPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (m *Manager) clearBootstrapMarker() error {
+	if err := os.Remove(m.bootstrapMarkerPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove bootstrap marker: %w", err)
 	}
-	ps.n.Problem(api.CodeBootstrap, nil)
+	m.n.Problem(api.CodeBootstrap, nil)
 	return nil
 }
 
-func (ps *Manager) undoBootstrap(ctx context.Context, w node.World, dir patroni.DataDirState) error {
+func (m *Manager) undoBootstrap(ctx context.Context, w node.World, dir patroni.DataDirState) error {
 	if dir != patroni.DataDirEmpty {
-		to, err := patroni.MoveAsideFailed(ps.n.Config.Postgres.DataDir)
+		to, err := patroni.MoveAsideFailed(m.n.Config.Postgres.DataDir)
 		if err != nil {
 			return err
 		}
-		ps.n.Log.Warn("the incomplete data directory was moved aside", "to", to)
+		m.n.Log.Warn("the incomplete data directory was moved aside", "to", to)
 	}
 	if !w.View.Initialized {
 		return nil
 	}
-	c, err := ps.n.Etcd()
+	c, err := m.n.Etcd()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	key := patroni.Prefix(ps.n.Config.Cluster) + patroni.KeyInitialize
+	key := patroni.Prefix(m.n.Config.Cluster) + patroni.KeyInitialize
 	_, err = c.Txn(ctx).
 		If(clientv3.Compare(clientv3.Value(key), "=", "")).
 		Then(clientv3.OpDelete(key)).Commit()
@@ -133,21 +133,21 @@ func (ps *Manager) undoBootstrap(ctx context.Context, w node.World, dir patroni.
 }
 
 // seedAdoptedConfig writes the dynamic configuration for an adopted database. Patroni normally creates it during its own bootstrap.
-func (ps *Manager) seedAdoptedConfig(ctx context.Context, w node.World, cfg patroni.Config) error {
-	if ps.n.State.Adopted == "" || w.View.Config != nil {
+func (m *Manager) seedAdoptedConfig(ctx context.Context, w node.World, cfg patroni.Config) error {
+	if m.n.State.Adopted == "" || w.View.Config != nil {
 		return nil
 	}
 	value, err := json.Marshal(patroni.BootstrapDynamic(cfg))
 	if err != nil {
 		return fmt.Errorf("encode dynamic configuration: %w", err)
 	}
-	c, err := ps.n.Etcd()
+	c, err := m.n.Etcd()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	key := patroni.Prefix(ps.n.Config.Cluster) + patroni.KeyConfig
+	key := patroni.Prefix(m.n.Config.Cluster) + patroni.KeyConfig
 	_, err = c.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
 		Then(clientv3.OpPut(key, string(value))).Commit()
@@ -158,22 +158,22 @@ func (ps *Manager) seedAdoptedConfig(ctx context.Context, w node.World, cfg patr
 }
 
 // reconcileDynamicConfig updates Patroni's cluster-wide configuration, such as the members' slots.
-func (ps *Manager) reconcileDynamicConfig(ctx context.Context, w node.World, cfg patroni.Config) error {
+func (m *Manager) reconcileDynamicConfig(ctx context.Context, w node.World, cfg patroni.Config) error {
 	if !w.ViewFresh {
 		return nil
 	}
-	if w.View.SystemID != "" && w.View.Leader == ps.n.Config.Name {
-		if err := ps.clearBootstrapMarker(); err != nil {
+	if w.View.SystemID != "" && w.View.Leader == m.n.Config.Name {
+		if err := m.clearBootstrapMarker(); err != nil {
 			return err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	patch := dynamicPatch(w, ps.n.Config.Name, cfg, ps.host.LostMembers())
+	patch := dynamicPatch(w, m.n.Config.Name, cfg, m.host.LostMembers())
 	if len(patch) == 0 {
 		return nil
 	}
-	err := ps.n.PatroniAt(w, ps.n.Config.Address, ps.n.Config.Ports.Patroni).PatchConfig(ctx, patch)
+	err := m.n.PatroniAt(w, m.n.Config.Address, m.n.Config.Ports.Patroni).PatchConfig(ctx, patch)
 	if err != nil && !errors.Is(err, patroni.ErrConflict) { // after a conflict, the next pass retries
 		return fmt.Errorf("change dynamic configuration: %w", err)
 	}

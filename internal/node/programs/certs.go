@@ -11,24 +11,24 @@ import (
 )
 
 // ReloadCert makes the process that uses role's certificate reload it. etcd and the API read their certificates at each handshake.
-func (ps *Manager) ReloadCert(ctx context.Context, role pki.Role) error {
-	if ps == nil {
+func (m *Manager) ReloadCert(ctx context.Context, role pki.Role) error {
+	if m == nil {
 		return nil
 	}
 	switch role {
 	case pki.RolePostgres:
-		return ps.ReloadPostgres(ctx)
+		return m.ReloadPostgres(ctx)
 	case pki.RolePatroni:
-		return SignalIfRunning(ps.Patroni, syscall.SIGHUP)
+		return SignalIfRunning(m.Patroni, syscall.SIGHUP)
 	case pki.RoleHAProxy:
-		if ps.HAProxy.Status().State != supervisor.Running {
+		if m.HAProxy.Status().State != supervisor.Running {
 			return nil // it reads the file when it starts
 		}
-		pem, err := os.ReadFile(ps.n.PKI.BundlePath(role))
+		pem, err := os.ReadFile(m.n.PKI.BundlePath(role))
 		if err != nil {
 			return fmt.Errorf("read certificate: %w", err)
 		}
-		return ps.Runtime.SetCert(ctx, ps.n.PKI.BundlePath(role), pem)
+		return m.Runtime.SetCert(ctx, m.n.PKI.BundlePath(role), pem)
 	}
 	return nil
 }

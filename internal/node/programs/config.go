@@ -15,38 +15,38 @@ import (
 )
 
 // PatroniConfig returns the desired configuration of the local Patroni.
-func (ps *Manager) PatroniConfig(w node.World) patroni.Config {
-	nodeSettings := w.Settings.Nodes[ps.n.Config.Name]
+func (m *Manager) PatroniConfig(w node.World) patroni.Config {
+	nodeSettings := w.Settings.Nodes[m.n.Config.Name]
 	memory := host.Memory()
-	if size := cmp.Or(nodeSettings.Memory, ps.n.Config.Postgres.Memory); size != "" {
+	if size := cmp.Or(nodeSettings.Memory, m.n.Config.Postgres.Memory); size != "" {
 		// Checked when it was set.
 		memory, _ = config.ParseBytes(size)
 	}
 	// The disk size determines the WAL limit, and WAL may be on a separate disk. 0 selects the minimum.
-	_, disk, _ := host.DiskFree(filepath.Join(ps.n.Config.Postgres.DataDir, "pg_wal"))
+	_, disk, _ := host.DiskFree(filepath.Join(m.n.Config.Postgres.DataDir, "pg_wal"))
 	c := patroni.Config{
-		Version: ps.version, Scope: ps.n.Config.Cluster, Name: ps.n.Config.Name, Addr: ps.n.Config.Address,
-		Ports:   patroni.Ports{Postgres: ps.n.Config.Ports.Postgres, Patroni: ps.n.Config.Ports.Patroni},
-		DataDir: ps.n.Config.Postgres.DataDir, BinDir: ps.n.Config.Postgres.BinDir, PGMajor: ps.n.Config.PGMajor(),
-		SocketDir: ps.n.Paths.PostgresSocket(), LogDir: ps.n.Paths.Log,
-		Bundle: ps.n.PKI.BundlePath(pki.RolePatroni), PostgresBundle: ps.n.PKI.BundlePath(pki.RolePostgres), CAFile: ps.n.PKI.CAPath(),
-		EtcdAddr: ps.host.EtcdAddr, RESTUser: cluster.PatroniRESTUser,
+		Version: m.version, Scope: m.n.Config.Cluster, Name: m.n.Config.Name, Addr: m.n.Config.Address,
+		Ports:   patroni.Ports{Postgres: m.n.Config.Ports.Postgres, Patroni: m.n.Config.Ports.Patroni},
+		DataDir: m.n.Config.Postgres.DataDir, BinDir: m.n.Config.Postgres.BinDir, PGMajor: m.n.Config.PGMajor(),
+		SocketDir: m.n.Paths.PostgresSocket(), LogDir: m.n.Paths.Log,
+		Bundle: m.n.PKI.BundlePath(pki.RolePatroni), PostgresBundle: m.n.PKI.BundlePath(pki.RolePostgres), CAFile: m.n.PKI.CAPath(),
+		EtcdAddr: m.host.EtcdAddr, RESTUser: cluster.PatroniRESTUser,
 		ClientNets: w.Settings.ClientNets, Async: w.Settings.Async, Strict: w.Settings.Strict, Profile: w.Settings.Profile,
-		MemoryBytes: memory, CPUs: host.CPUs(), DiskBytes: disk, PrePromote: ps.hooks.PrePromote, BeforeStop: ps.hooks.BeforeStop,
+		MemoryBytes: memory, CPUs: host.CPUs(), DiskBytes: disk, PrePromote: m.hooks.PrePromote, BeforeStop: m.hooks.BeforeStop,
 		Postgres: w.Settings.Postgres, NodePostgres: nodeSettings.Postgres,
 		HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots,
 	}
 	_, c.DataDiskBytes, _ = host.DiskFree(c.DataDir)
 	c.Tuning = tuningDefaults(c, w.View.Config)
-	if _, err := os.Stat(ps.n.PKI.PostgresTrustPath()); err == nil { // PostgreSQL would not start with a missing file
-		c.PostgresCAFile = ps.n.PKI.PostgresTrustPath()
+	if _, err := os.Stat(m.n.PKI.PostgresTrustPath()); err == nil { // PostgreSQL would not start with a missing file
+		c.PostgresCAFile = m.n.PKI.PostgresTrustPath()
 	}
-	c.ServerSSLMode, c.ServerCAFile = ps.n.PKI.PostgresVerification()
-	if _, err := os.Stat(ps.n.PKI.BundlePath(pki.RoleServer)); err == nil {
-		c.PostgresBundle = ps.n.PKI.BundlePath(pki.RoleServer)
+	c.ServerSSLMode, c.ServerCAFile = m.n.PKI.PostgresVerification()
+	if _, err := os.Stat(m.n.PKI.BundlePath(pki.RoleServer)); err == nil {
+		c.PostgresBundle = m.n.PKI.BundlePath(pki.RoleServer)
 	}
-	if ps.host.ArchiveCommand != nil {
-		c.Archive = ps.host.ArchiveCommand(w.Settings.Postgres)
+	if m.host.ArchiveCommand != nil {
+		c.Archive = m.host.ArchiveCommand(w.Settings.Postgres)
 	}
 	if w.Settings.Pooler != "" {
 		c.PoolerUser, c.PoolerCN = pgbouncer.AuthUser, cluster.PoolerCN
@@ -54,12 +54,13 @@ func (ps *Manager) PatroniConfig(w node.World) patroni.Config {
 	if w.Secrets != nil { // parameters can be requested before the secrets are loaded
 		c.RESTPassword = w.Secrets.PatroniREST
 	}
-	for _, m := range w.Members {
-		if m.Name == ps.n.Config.Name {
-			c.Tags = w.Tags(m)
+	for _, member := range w.Members {
+		if member.Name == m.n.Config.Name {
+			c.Tags = w.Tags(member)
 		}
-		if m.Role == cluster.RoleData {
-			c.Members = append(c.Members, patroni.Member{Name: m.Name, Addr: m.Addr, Postgres: m.Ports.Postgres, Patroni: m.Ports.Patroni})
+		if member.Role == cluster.RoleData {
+			c.Members = append(c.Members, patroni.Member{Name: member.Name, Addr: member.Addr,
+				Postgres: member.Ports.Postgres, Patroni: member.Ports.Patroni})
 		}
 	}
 	return c

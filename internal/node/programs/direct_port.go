@@ -21,16 +21,16 @@ type DirectPortRequest struct {
 // CheckDirectPortTask refuses a port on which a data node's HAProxy could not listen.
 var CheckDirectPortTask = node.Task[DirectPortRequest, node.None]{Name: "check-direct-port", Timeout: 10 * time.Second}
 
-func (ps *Manager) checkDirectPort(ctx context.Context, req DirectPortRequest) (none node.None, err error) {
+func (m *Manager) checkDirectPort(ctx context.Context, req DirectPortRequest) (none node.None, err error) {
 	refuse := func(cause string) error {
 		return cluster.Errorf(cluster.CodeConflict, "HAProxy on %s cannot listen on the direct port %d: %s; "+
-			"choose another with pgha config set direct_port=PORT", ps.n.Config.Name, req.Port, cause)
+			"choose another with pgha config set direct_port=PORT", m.n.Config.Name, req.Port, cause)
 	}
-	if req.Port == poolerPort || ps.n.Config.Ports.Has(req.Port) {
+	if req.Port == poolerPort || m.n.Config.Ports.Has(req.Port) {
 		return none, refuse("pgha reserves this port")
 	}
-	if ps.HAProxy.Status().PID != 0 {
-		if text, err := os.ReadFile(ps.n.Paths.HAProxyCfg()); err == nil && haproxy.HasDirectPort(text, req.Port) {
+	if m.HAProxy.Status().PID != 0 {
+		if text, err := os.ReadFile(m.n.Paths.HAProxyCfg()); err == nil && haproxy.HasDirectPort(text, req.Port) {
 			return none, nil
 		}
 	}
@@ -42,12 +42,12 @@ func (ps *Manager) checkDirectPort(ctx context.Context, req DirectPortRequest) (
 }
 
 // directPort returns the direct port, or 0 if it is off or taken. With a port that is taken, HAProxy would not start at all.
-func (ps *Manager) directPort(ctx context.Context, w node.World) uint16 {
+func (m *Manager) directPort(ctx context.Context, w node.World) uint16 {
 	var err error
 	if w.Settings.DirectPort != 0 {
-		_, err = ps.checkDirectPort(ctx, DirectPortRequest{w.Settings.DirectPort})
+		_, err = m.checkDirectPort(ctx, DirectPortRequest{w.Settings.DirectPort})
 	}
-	ps.n.ProblemContext(ctx, api.CodeDirectPort, err)
+	m.n.ProblemContext(ctx, api.CodeDirectPort, err)
 	if err != nil {
 		return 0
 	}

@@ -18,29 +18,29 @@ import (
 	"pgha/supervisor"
 )
 
-func (ps *Manager) haproxyMasterSocket() string {
-	return filepath.Join(ps.n.Paths.HAProxyRun(), "master.sock")
+func (m *Manager) haproxyMasterSocket() string {
+	return filepath.Join(m.n.Paths.HAProxyRun(), "master.sock")
 }
 
 // HAProxyMaster returns a client for HAProxy's master process.
-func (ps *Manager) HAProxyMaster() haproxy.Master {
-	return haproxy.Master{Socket: ps.haproxyMasterSocket()}
+func (m *Manager) HAProxyMaster() haproxy.Master {
+	return haproxy.Master{Socket: m.haproxyMasterSocket()}
 }
 
-func (ps *Manager) haproxySpec() supervisor.Spec {
+func (m *Manager) haproxySpec() supervisor.Spec {
 	return supervisor.Spec{
 		Name: "haproxy", Path: haproxyBin,
-		Args: []string{"-W", "-S", ps.haproxyMasterSocket(), "-f", ps.n.Paths.HAProxyCfg()},
-		Env:  supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: ps.proxyPolicy(),
-		User: ps.host.Owners.HAProxy, Marker: ps.n.State.ClusterID + "/haproxy",
-		RunDir: ps.n.Paths.Run, LogFile: filepath.Join(ps.n.Paths.Log, "haproxy.log"), LogMax: logMax, LogKeep: logKeep,
+		Args: []string{"-W", "-S", m.haproxyMasterSocket(), "-f", m.n.Paths.HAProxyCfg()},
+		Env:  supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: m.proxyPolicy(),
+		User: m.host.Owners.HAProxy, Marker: m.n.State.ClusterID + "/haproxy",
+		RunDir: m.n.Paths.Run, LogFile: filepath.Join(m.n.Paths.Log, "haproxy.log"), LogMax: logMax, LogKeep: logKeep,
 		ParseLine:  haproxy.ParseLogLine,
 		StopSignal: syscall.SIGTERM, Grace: 5 * time.Second, KillGroup: true,
 		Limits: supervisor.Limits{NoFile: fileLimit(haproxyFileLimit)},
 		Restart: supervisor.RestartPolicy{MinBackoff: 10 * time.Millisecond, MaxBackoff: 5 * time.Second,
 			Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 		Health: func(ctx context.Context) error {
-			_, err := ps.Runtime.Info(ctx)
+			_, err := m.Runtime.Info(ctx)
 			return err
 		},
 		HealthEvery: 2 * time.Second, HealthTimeout: 2 * time.Second, HealthFailures: 3,
@@ -51,11 +51,12 @@ func (ps *Manager) haproxySpec() supervisor.Spec {
 const longWaitGracePeriod = 20 * time.Second
 
 // backendServers returns the data nodes as HAProxy servers.
-func (ps *Manager) backendServers(w node.World) (servers []haproxy.Server) {
-	for _, m := range w.Members {
-		if m.Role == cluster.RoleData {
-			servers = append(servers, haproxy.Server{Name: m.Name, Addr: m.Addr, Postgres: m.Ports.Postgres, Patroni: m.Ports.Patroni,
-				Health: m.Ports.Health, OtherSite: w.InDifferentSites(ps.n.Config.Name, m.Name)})
+func (m *Manager) backendServers(w node.World) (servers []haproxy.Server) {
+	for _, member := range w.Members {
+		if member.Role == cluster.RoleData {
+			servers = append(servers, haproxy.Server{Name: member.Name, Addr: member.Addr,
+				Postgres: member.Ports.Postgres, Patroni: member.Ports.Patroni, Health: member.Ports.Health,
+				OtherSite: w.InDifferentSites(m.n.Config.Name, member.Name)})
 		}
 	}
 	return servers
@@ -78,82 +79,82 @@ func (d *primaryDistance) observe(w node.World, self string, now time.Time) bool
 }
 
 // AttemptTimeout returns the duration of one attempt of HAProxy to connect to the primary.
-func (ps *Manager) AttemptTimeout() time.Duration {
-	return haproxy.Config{Profile: ps.n.World().Settings.Profile, DistantPrimary: ps.distance.distant.Load()}.AttemptTimeout()
+func (m *Manager) AttemptTimeout() time.Duration {
+	return haproxy.Config{Profile: m.n.World().Settings.Profile, DistantPrimary: m.distance.distant.Load()}.AttemptTimeout()
 }
 
 const minClientLimit = 2000
 
 // clientLimit returns the maximum number of concurrent clients. It is at least max_connections, so every client that PostgreSQL
 // can accept reaches it.
-func (ps *Manager) clientLimit(w node.World) int {
-	cfg := ps.PatroniConfig(w)
+func (m *Manager) clientLimit(w node.World) int {
+	cfg := m.PatroniConfig(w)
 	shared, _ := patroni.SharedParameters(patroni.PatchedDynamic(w.View.Config, cfg), cfg)
 	n, _ := strconv.Atoi(shared["max_connections"]) // "" before there is a database
 	return max(minClientLimit, n)
 }
 
 // ReconcileHAProxy renders HAProxy's configuration and starts or reloads it.
-func (ps *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
+func (m *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 	if w.Secrets == nil {
 		// HAProxy needs no etcd: the last configuration is valid until a new member list is read.
-		if _, err := os.Stat(ps.n.Paths.HAProxyCfg()); err == nil && ps.HAProxy.Status().State == supervisor.Stopped {
-			return ps.start(ctx, ps.HAProxy)
+		if _, err := os.Stat(m.n.Paths.HAProxyCfg()); err == nil && m.HAProxy.Status().State == supervisor.Stopped {
+			return m.start(ctx, m.HAProxy)
 		}
 		return nil
 	}
 	c := haproxy.Config{
-		Self: ps.n.Config.Name,
-		Ports: haproxy.Ports{ReadWrite: ps.n.Config.Ports.ReadWrite, ReadOnly: ps.n.Config.Ports.ReadOnly,
-			Stats: ps.n.Config.Ports.Stats, Health: ps.n.Config.Ports.Health, API: ps.n.Config.Ports.API},
-		Bundle: ps.n.PKI.BundlePath(pki.RoleHAProxy), CAFile: ps.n.PKI.CAPath(), SocketPath: ps.n.Paths.ProxySocket(),
+		Self: m.n.Config.Name,
+		Ports: haproxy.Ports{ReadWrite: m.n.Config.Ports.ReadWrite, ReadOnly: m.n.Config.Ports.ReadOnly,
+			Stats: m.n.Config.Ports.Stats, Health: m.n.Config.Ports.Health, API: m.n.Config.Ports.API},
+		Bundle: m.n.PKI.BundlePath(pki.RoleHAProxy), CAFile: m.n.PKI.CAPath(), SocketPath: m.n.Paths.ProxySocket(),
 		StatsUser: cluster.StatsPageUser, StatsPassword: w.Secrets.StatsPage, Profile: w.Settings.Profile,
-		Pooled: ps.pooler.ready, Servers: ps.backendServers(w), IPv6: host.HasIPv6(),
-		MaxConn: ps.clientLimit(w), Direct: ps.directPort(ctx, w), HostEvents: w.Settings.HostEvents != "",
+		Pooled: m.pooler.ready, Servers: m.backendServers(w), IPv6: host.HasIPv6(),
+		MaxConn: m.clientLimit(w), Direct: m.directPort(ctx, w), HostEvents: w.Settings.HostEvents != "",
 	}
 	if w.Settings.Pooler != "" {
-		c.Pooler, c.CancelSocket = poolerPort, ps.cancelSocket()
+		c.Pooler, c.CancelSocket = poolerPort, m.cancelSocket()
 	}
-	if w.Major != nil && !w.Major.Done || ps.longWaitUntil.After(time.Now()) && w.View.Leader == "" {
-		ps.longWaitUntil = time.Now().Add(longWaitGracePeriod)
+	if w.Major != nil && !w.Major.Done || m.longWaitUntil.After(time.Now()) && w.View.Leader == "" {
+		m.longWaitUntil = time.Now().Add(longWaitGracePeriod)
 	}
 	// A reload strands waiting sessions in a worker that no longer checks for a primary.
-	c.Patient = ps.longWaitUntil.After(time.Now())
-	c.DistantPrimary = ps.distance.observe(w, ps.n.Config.Name, time.Now())
+	c.Patient = m.longWaitUntil.After(time.Now())
+	c.DistantPrimary = m.distance.observe(w, m.n.Config.Name, time.Now())
 	text, err := haproxy.Render(c)
 	if err != nil {
 		return err
 	}
-	changed, err := ps.replaceFile(ctx, ps.n.Paths.HAProxyCfg(), text,
-		ps.host.Owners.HAProxy, func(ctx context.Context, path string) error {
+	changed, err := m.replaceFile(ctx, m.n.Paths.HAProxyCfg(), text,
+		m.host.Owners.HAProxy, func(ctx context.Context, path string) error {
 			return haproxy.Validate(ctx, haproxyBin, path)
 		})
 	if err != nil {
 		return err
 	}
-	ps.haproxyStale = ps.haproxyStale || changed // until a reload succeeds
-	switch st := ps.HAProxy.Status().State; {
+	m.haproxyStale = m.haproxyStale || changed // until a reload succeeds
+	switch st := m.HAProxy.Status().State; {
 	case st == supervisor.Stopped:
-		ps.haproxyStale = false
-		return ps.start(ctx, ps.HAProxy)
-	case ps.haproxyStale && st == supervisor.Running:
-		if err := ps.ReloadHAProxy(ctx); err != nil {
+		m.haproxyStale = false
+		return m.start(ctx, m.HAProxy)
+	case m.haproxyStale && st == supervisor.Running:
+		if err := m.ReloadHAProxy(ctx); err != nil {
 			return err
 		}
-		ps.haproxyStale = false
+		m.haproxyStale = false
 	}
 	return nil
 }
 
 // ReloadHAProxy makes HAProxy re-execute with the configuration on disk. Sessions stay with the old worker; the new worker
 // inherits the listeners and server states.
-func (ps *Manager) ReloadHAProxy(ctx context.Context) error {
-	ps.packages.reloadMu.Lock()
-	defer ps.packages.reloadMu.Unlock()
+func (m *Manager) ReloadHAProxy(ctx context.Context) error {
+	m.packages.reloadMu.Lock()
+	defer m.packages.reloadMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	if err := ps.Runtime.SaveState(ctx, ps.n.Paths.ProxySocket()+".state", ps.backendServers(ps.n.World())); err != nil {
+	if err := m.Runtime.SaveState(ctx, m.n.Paths.ProxySocket()+".state", m.backendServers(m.n.World())); err != nil {
 		return err
 	}
-	return ps.HAProxyMaster().Reload(ctx)
+	return m.HAProxyMaster().Reload(ctx)
 }

@@ -112,28 +112,28 @@ func primaryMajor(p config.Paths) int {
 func packetSocketPath(p config.Paths) string { return filepath.Join(p.Run, "floating.sock") }
 
 // OpenPacketSocket returns a socket for announcing the floating address.
-func (ps *Manager) OpenPacketSocket(ctx context.Context) (int, error) {
+func (m *Manager) OpenPacketSocket(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)
 	defer cancel()
-	return floatip.OpenSocket(packetSocketPath(ps.n.Paths), func() error { return ps.runOnHost(ctx, hostPacketSocket) })
+	return floatip.OpenSocket(packetSocketPath(m.n.Paths), func() error { return m.runOnHost(ctx, hostPacketSocket) })
 }
 
 func rawSocketPath(p config.Paths) string { return filepath.Join(p.Run, "floating-raw.sock") }
 
 // OpenRawSocket returns a socket for resetting old connections to the floating address.
-func (ps *Manager) OpenRawSocket(ctx context.Context) (int, error) {
+func (m *Manager) OpenRawSocket(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)
 	defer cancel()
-	own := ps.n.Config.Address.String()
-	return floatip.OpenSocket(rawSocketPath(ps.n.Paths), func() error { return ps.runOnHost(ctx, hostRawSocket, own) })
+	own := m.n.Config.Address.String()
+	return floatip.OpenSocket(rawSocketPath(m.n.Paths), func() error { return m.runOnHost(ctx, hostRawSocket, own) })
 }
 
 // runOnHost runs a host task outside the sandbox, or in this process if there is no sandbox.
-func (ps *Manager) runOnHost(ctx context.Context, task string, args ...string) error {
-	if ps.host.Foreground {
-		return RunHostTask(ctx, ps.n.Paths, task, args, io.Discard)
+func (m *Manager) runOnHost(ctx context.Context, task string, args ...string) error {
+	if m.host.Foreground {
+		return RunHostTask(ctx, m.n.Paths, task, args, io.Discard)
 	}
-	return runOutsideSandbox(ctx, ps.n.Paths, ps.host.BinaryPath, task, args...)
+	return runOutsideSandbox(ctx, m.n.Paths, m.host.BinaryPath, task, args...)
 }
 
 func runOutsideSandbox(ctx context.Context, p config.Paths, binary, task string, args ...string) error {

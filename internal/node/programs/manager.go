@@ -128,77 +128,81 @@ func New(n *node.Node) *Manager {
 }
 
 // Prepare creates the directories and the supervisors. It starts no program.
-func (ps *Manager) Prepare(host Host) error {
-	ps.host = host
-	if err := ps.makeDataDirs(); err != nil {
+func (m *Manager) Prepare(host Host) error {
+	m.host = host
+	if err := m.makeDataDirs(); err != nil {
 		return err
 	}
 	var err error
-	if ps.version, err = patroni.ModuleVersion(); err != nil {
+	m.version, err = patroni.ModuleVersion()
+	if err != nil {
 		return err
 	}
-	path, args, err := ps.patroniCommand(ps.n.Paths.PatroniYML())
+	path, args, err := m.patroniCommand(m.n.Paths.PatroniYML())
 	if err != nil {
 		return fmt.Errorf("prepare Patroni: %w", err)
 	}
-	if ps.hooks, err = host.Hooks(); err != nil {
+	m.hooks, err = host.Hooks()
+	if err != nil {
 		return fmt.Errorf("prepare Patroni's hook: %w", err)
 	}
-	if ps.Patroni, err = supervisor.New(ps.patroniSpec(path, args), host.Log); err != nil {
+	m.Patroni, err = supervisor.New(m.patroniSpec(path, args), host.Log)
+	if err != nil {
 		return fmt.Errorf("prepare Patroni: %w", err)
 	}
-	if ps.HAProxy, err = supervisor.New(ps.haproxySpec(), host.Log); err != nil {
+	m.HAProxy, err = supervisor.New(m.haproxySpec(), host.Log)
+	if err != nil {
 		return fmt.Errorf("prepare HAProxy: %w", err)
 	}
 	return nil
 }
 
 // DatabaseUser returns PostgreSQL's operating system user.
-func (ps *Manager) DatabaseUser() supervisor.User { return *ps.host.Owners.Postgres }
+func (m *Manager) DatabaseUser() supervisor.User { return *m.host.Owners.Postgres }
 
 // Children returns the processes that this data node supervises.
-func (ps *Manager) Children() []*supervisor.Process {
-	all := []*supervisor.Process{ps.Patroni, ps.HAProxy}
-	if p := ps.pooler.process.Load(); p != nil {
+func (m *Manager) Children() []*supervisor.Process {
+	all := []*supervisor.Process{m.Patroni, m.HAProxy}
+	if p := m.pooler.process.Load(); p != nil {
 		all = append(all, p)
 	}
 	return all
 }
 
 // Adopt takes over the processes that the previous daemon left running.
-func (ps *Manager) Adopt(ctx context.Context) {
-	if ps == nil {
+func (m *Manager) Adopt(ctx context.Context) {
+	if m == nil {
 		return
 	}
-	ps.n.Problem(api.CodeBootstrap, ps.killUnfinishedBootstrap(ctx))
-	for _, p := range []*supervisor.Process{ps.Patroni, ps.HAProxy} {
+	m.n.Problem(api.CodeBootstrap, m.killUnfinishedBootstrap(ctx))
+	for _, p := range []*supervisor.Process{m.Patroni, m.HAProxy} {
 		adopted, err := p.Adopt(ctx)
 		name := p.Status().Name
-		ps.n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: name}, err)
+		m.n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: name}, err)
 		if adopted {
-			ps.n.Log.Info("took over a running child", "child", name, "pid", p.Status().PID)
+			m.n.Log.Info("took over a running child", "child", name, "pid", p.Status().PID)
 		}
 	}
 }
 
 // start starts p and clears any problem from a failed adoption.
-func (ps *Manager) start(ctx context.Context, p *supervisor.Process) error {
-	if err := ps.host.Holds.start(ctx, p); err != nil {
+func (m *Manager) start(ctx context.Context, p *supervisor.Process) error {
+	if err := m.host.Holds.start(ctx, p); err != nil {
 		return err
 	}
 	if ctx.Err() == nil {
-		ps.n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: p.Status().Name}, nil)
+		m.n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: p.Status().Name}, nil)
 	}
 	return nil
 }
 
 // Detach leaves everything running for the next daemon.
-func (ps *Manager) Detach() error {
-	if ps == nil {
+func (m *Manager) Detach() error {
+	if m == nil {
 		return nil
 	}
 	var errs []error
-	for _, p := range ps.Children() {
+	for _, p := range m.Children() {
 		errs = append(errs, p.Detach())
 	}
 	return errors.Join(errs...)
@@ -206,47 +210,47 @@ func (ps *Manager) Detach() error {
 
 // Stop stops PostgreSQL through Patroni, which passes the leadership to a caught-up replica. It then waits until the closed gate
 // is published, and stops HAProxy and PgBouncer.
-func (ps *Manager) Stop(ctx context.Context) error {
-	if ps == nil {
+func (m *Manager) Stop(ctx context.Context) error {
+	if m == nil {
 		return nil
 	}
-	err := errors.Join(stopChild(ctx, ps.Patroni), ps.StopPostgres(ctx))
-	ps.WaitGateClosed(ctx)
-	return errors.Join(err, ps.HAProxy.Stop(ctx), ps.stopPooler(ctx))
+	err := errors.Join(stopChild(ctx, m.Patroni), m.StopPostgres(ctx))
+	m.WaitGateClosed(ctx)
+	return errors.Join(err, m.HAProxy.Stop(ctx), m.stopPooler(ctx))
 }
 
 // WaitGateClosed waits, after PostgreSQL has stopped, until this node's gate is published as closed. Without a quorum, peers must
 // wait for the lease to expire.
-func (ps *Manager) WaitGateClosed(ctx context.Context) {
+func (m *Manager) WaitGateClosed(ctx context.Context) {
 	poll.Holds(ctx, 20*time.Millisecond, 3*time.Second, func() bool {
-		s := ps.host.Gate()
+		s := m.host.Gate()
 		return !s.Self || s.State == gate.Closed
 	})
 }
 
 // makeDataDirs creates the directories that the children write to.
-func (ps *Manager) makeDataDirs() error {
-	pg, ha := ps.host.Owners.Postgres, ps.host.Owners.HAProxy
+func (m *Manager) makeDataDirs() error {
+	pg, ha := m.host.Owners.Postgres, m.host.Owners.HAProxy
 	for _, d := range []struct {
 		path     string
 		mode     fs.FileMode
 		uid, gid int
 	}{
-		{ps.n.Paths.PatroniDir(), 0o750, 0, int(pg.GID)},
-		{ps.n.Paths.HAProxyDir(), 0o750, 0, int(ha.GID)},
-		{ps.n.Paths.HAProxyRun(), 0o700, int(ha.UID), int(ha.GID)},
-		{ps.n.Paths.PostgresSocket(), 0o750, int(pg.UID), int(pg.GID)},
-		{ps.n.Paths.LogFiles().Postgres, 0o750, int(pg.UID), int(pg.GID)},
-		{filepath.Join(ps.n.Paths.Lib, "postgres"), 0o711, 0, 0},
+		{m.n.Paths.PatroniDir(), 0o750, 0, int(pg.GID)},
+		{m.n.Paths.HAProxyDir(), 0o750, 0, int(ha.GID)},
+		{m.n.Paths.HAProxyRun(), 0o700, int(ha.UID), int(ha.GID)},
+		{m.n.Paths.PostgresSocket(), 0o750, int(pg.UID), int(pg.GID)},
+		{m.n.Paths.LogFiles().Postgres, 0o750, int(pg.UID), int(pg.GID)},
+		{filepath.Join(m.n.Paths.Lib, "postgres"), 0o711, 0, 0},
 	} {
 		if err := fsx.MakeDir(d.path, d.mode, d.uid, d.gid); err != nil {
 			return err
 		}
 	}
-	if ps.n.State.Adopted != "" {
+	if m.n.State.Adopted != "" {
 		return nil
 	}
-	return fsx.MakeDir(filepath.Dir(ps.n.Config.Postgres.DataDir), 0o750, int(pg.UID), int(pg.GID))
+	return fsx.MakeDir(filepath.Dir(m.n.Config.Postgres.DataDir), 0o750, int(pg.UID), int(pg.GID))
 }
 
 // fileLimit returns want, capped at this process's hard limit.
@@ -267,7 +271,7 @@ func stopChild(ctx context.Context, p *supervisor.Process) error {
 }
 
 // replaceFile writes text to path, readable by user's group, if text differs and passes check. It reports whether the file changed.
-func (ps *Manager) replaceFile(
+func (m *Manager) replaceFile(
 	ctx context.Context, path string, text []byte, user *supervisor.User, check func(context.Context, string) error,
 ) (bool, error) {
 	old, err := os.ReadFile(path)
@@ -290,13 +294,13 @@ func (ps *Manager) replaceFile(
 }
 
 // Reload makes Patroni, PostgreSQL and HAProxy reload their configuration.
-func (ps *Manager) Reload(ctx context.Context) error {
+func (m *Manager) Reload(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	err := ps.n.PatroniAt(ps.n.World(), ps.n.Config.Address, ps.n.Config.Ports.Patroni).Reload(ctx)
-	err = errors.Join(err, ps.ReloadPostgres(ctx))
-	if ps.HAProxy.Status().State == supervisor.Running {
-		err = errors.Join(err, ps.ReloadHAProxy(ctx))
+	err := m.n.PatroniAt(m.n.World(), m.n.Config.Address, m.n.Config.Ports.Patroni).Reload(ctx)
+	err = errors.Join(err, m.ReloadPostgres(ctx))
+	if m.HAProxy.Status().State == supervisor.Running {
+		err = errors.Join(err, m.ReloadHAProxy(ctx))
 	}
 	return err
 }

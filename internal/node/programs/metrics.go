@@ -15,8 +15,8 @@ import (
 const maxScannedProcesses = 1000
 
 // CollectProxyMetrics adds HAProxy's metrics to a.
-func (ps *Manager) CollectProxyMetrics(ctx context.Context, a *metrics.Recorder) error {
-	s, err := ps.Runtime.Stat(ctx)
+func (m *Manager) CollectProxyMetrics(ctx context.Context, a *metrics.Recorder) error {
+	s, err := m.Runtime.Stat(ctx)
 	a.SetBool("pgha_proxy_up", err == nil)
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (ps *Manager) CollectProxyMetrics(ctx context.Context, a *metrics.Recorder)
 		case !p.Frontend:
 			a.Set("pgha_proxy_queue", float64(p.Queue), name)
 		default:
-			a.Set("pgha_proxy_sessions", float64(ps.countSessions(ctx, p)), name)
+			a.Set("pgha_proxy_sessions", float64(m.countSessions(ctx, p)), name)
 			a.Set("pgha_proxy_sessions_max", float64(p.SessionsMax), name)
 			a.Set("pgha_proxy_sessions_total", float64(p.SessionsTotal), name)
 			a.Set("pgha_proxy_bytes_total", float64(p.BytesIn), name, "in")
@@ -47,21 +47,21 @@ func (ps *Manager) CollectProxyMetrics(ctx context.Context, a *metrics.Recorder)
 }
 
 // countSessions counts a frontend's sessions. HAProxy reports only its newest worker, but workers from before a reload have sessions too.
-func (ps *Manager) countSessions(ctx context.Context, p haproxy.ProxyStat) int {
-	port := ps.n.Config.Ports.ReadWrite
+func (m *Manager) countSessions(ctx context.Context, p haproxy.ProxyStat) int {
+	port := m.n.Config.Ports.ReadWrite
 	if p.Name == haproxy.FrontendReadOnly {
-		port = ps.n.Config.Ports.ReadOnly
+		port = m.n.Config.Ports.ReadOnly
 	}
-	if all, err := ps.host.Sessions(ctx, port); err == nil {
+	if all, err := m.host.Sessions(ctx, port); err == nil {
 		return all
 	}
 	return p.Sessions
 }
 
 // CollectProcessMetrics adds the resource usage of the managed processes, including PostgreSQL, to a.
-func (ps *Manager) CollectProcessMetrics(_ context.Context, a *metrics.Recorder) error {
-	pids := map[string]int{"postgres": ps.host.Watcher.Latest().PID}
-	for _, p := range ps.Children() {
+func (m *Manager) CollectProcessMetrics(_ context.Context, a *metrics.Recorder) error {
+	pids := map[string]int{"postgres": m.host.Watcher.Latest().PID}
+	for _, p := range m.Children() {
 		st := p.Status()
 		a.SetBool("pgha_child_up", st.State == supervisor.Running, st.Name)
 		a.Set("pgha_child_restarts_total", float64(st.Restarts), st.Name)
@@ -78,8 +78,8 @@ func (ps *Manager) CollectProcessMetrics(_ context.Context, a *metrics.Recorder)
 			continue
 		}
 		a.Set("pgha_child_memory_bytes", float64(u.Memory), name)
-		ps.cpuCounters[name] = ps.cpuCounters[name].update(pid, u)
-		a.Set("pgha_child_cpu_seconds_total", ps.cpuCounters[name].cpu.Seconds(), name)
+		m.cpuCounters[name] = m.cpuCounters[name].update(pid, u)
+		a.Set("pgha_child_cpu_seconds_total", m.cpuCounters[name].cpu.Seconds(), name)
 	}
 	return errors.Join(errs...)
 }

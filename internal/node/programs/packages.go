@@ -59,24 +59,24 @@ type runningProcess struct {
 }
 
 // PendingRestarts returns the components that need a restart. The result is cached for packageScanInterval, or until a process changes.
-func (ps *Manager) PendingRestarts(ctx context.Context) []api.PendingRestart {
-	processes := ps.runningProcesses(ctx)
+func (m *Manager) PendingRestarts(ctx context.Context) []api.PendingRestart {
+	processes := m.runningProcesses(ctx)
 	pids := fmt.Sprint(processes)
-	ps.packages.mu.Lock()
-	defer ps.packages.mu.Unlock()
-	if time.Since(ps.packages.scannedAt) < packageScanInterval && pids == ps.packages.pids {
-		return ps.packages.pending
+	m.packages.mu.Lock()
+	defer m.packages.mu.Unlock()
+	if time.Since(m.packages.scannedAt) < packageScanInterval && pids == m.packages.pids {
+		return m.packages.pending
 	}
-	ps.packages.pending, ps.packages.scannedAt, ps.packages.pids = scanPendingRestarts(processes), time.Now(), pids
-	return ps.packages.pending
+	m.packages.pending, m.packages.scannedAt, m.packages.pids = scanPendingRestarts(processes), time.Now(), pids
+	return m.packages.pending
 }
 
 // refreshPendingRestarts is like PendingRestarts but bypasses the cache.
-func (ps *Manager) refreshPendingRestarts(ctx context.Context) []api.PendingRestart {
-	ps.packages.mu.Lock()
-	ps.packages.scannedAt = time.Time{}
-	ps.packages.mu.Unlock()
-	return ps.PendingRestarts(ctx)
+func (m *Manager) refreshPendingRestarts(ctx context.Context) []api.PendingRestart {
+	m.packages.mu.Lock()
+	m.packages.scannedAt = time.Time{}
+	m.packages.mu.Unlock()
+	return m.PendingRestarts(ctx)
 }
 
 func scanPendingRestarts(processes []runningProcess) []api.PendingRestart {
@@ -97,26 +97,26 @@ func scanPendingRestarts(processes []runningProcess) []api.PendingRestart {
 	return out
 }
 
-func (ps *Manager) runningProcesses(ctx context.Context) []runningProcess {
+func (m *Manager) runningProcesses(ctx context.Context) []runningProcess {
 	var out []runningProcess
-	if p := ps.host.Watcher.Latest(); p.PID != 0 {
+	if p := m.host.Watcher.Latest(); p.PID != 0 {
 		out = append(out,
-			runningProcess{component: api.PartPostgres, pid: p.PID, binary: filepath.Join(ps.n.Config.Postgres.BinDir, "postgres")})
+			runningProcess{component: api.PartPostgres, pid: p.PID, binary: filepath.Join(m.n.Config.Postgres.BinDir, "postgres")})
 	}
-	if st := ps.Patroni.Status(); st.State == supervisor.Running {
+	if st := m.Patroni.Status(); st.State == supervisor.Running {
 		out = append(out, runningProcess{component: api.PartPatroni, pid: st.PID, scripts: patroniFiles, started: st.StartedAt})
 	}
-	if st := ps.HAProxy.Status(); st.State == supervisor.Running {
+	if st := m.HAProxy.Status(); st.State == supervisor.Running {
 		out = append(out, runningProcess{component: api.PartHAProxy, pid: st.PID, binary: haproxyBin})
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if info, err := ps.Runtime.Info(ctx); err == nil {
+		if info, err := m.Runtime.Info(ctx); err == nil {
 			if pid, err := strconv.Atoi(info["Pid"]); err == nil {
 				out = append(out, runningProcess{component: api.PartHAProxy, pid: pid, binary: haproxyBin})
 			}
 		}
 	}
-	if p := ps.pooler.process.Load(); p != nil {
+	if p := m.pooler.process.Load(); p != nil {
 		if st := p.Status(); st.State == supervisor.Running {
 			out = append(out, runningProcess{component: api.PartPooler, pid: st.PID, binary: poolerBin})
 		}
@@ -187,21 +187,21 @@ func replacedLibrary(mapped []byte) string {
 
 // RestartOutdated restarts Patroni, HAProxy and PgBouncer if their files were replaced. PostgreSQL and its sessions continue,
 // except that PgBouncer's sessions close after their transactions.
-func (ps *Manager) RestartOutdated(ctx context.Context) (restarted []string, err error) {
-	ps.packages.restartMu.Lock()
-	defer ps.packages.restartMu.Unlock()
+func (m *Manager) RestartOutdated(ctx context.Context) (restarted []string, err error) {
+	m.packages.restartMu.Lock()
+	defer m.packages.restartMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	restarted = []string{}
-	for _, p := range ps.refreshPendingRestarts(ctx) {
+	for _, p := range m.refreshPendingRestarts(ctx) {
 		var err error
 		switch p.Part {
 		case api.PartPatroni:
-			err = ps.restartPatroni(ctx, p.Reason)
+			err = m.restartPatroni(ctx, p.Reason)
 		case api.PartHAProxy:
-			err = ps.ReloadHAProxy(ctx)
+			err = m.ReloadHAProxy(ctx)
 		case api.PartPooler:
-			if pooler := ps.pooler.process.Load(); pooler != nil { // the pooler may have been disabled
+			if pooler := m.pooler.process.Load(); pooler != nil { // the pooler may have been disabled
 				err = pooler.Restart(ctx, p.Reason)
 			}
 		default:
@@ -210,35 +210,35 @@ func (ps *Manager) RestartOutdated(ctx context.Context) (restarted []string, err
 		if err != nil {
 			return restarted, fmt.Errorf("start the new %s: %w", p.Part, err)
 		}
-		ps.n.Event(api.EventRestart, ps.n.Config.Name, api.ActorPgha, "%s was restarted: %s", p.Part, p.Reason)
+		m.n.Event(api.EventRestart, m.n.Config.Name, api.ActorPgha, "%s was restarted: %s", p.Part, p.Reason)
 		restarted = append(restarted, p.Part)
 	}
-	ps.refreshPendingRestarts(ctx)
+	m.refreshPendingRestarts(ctx)
 	return restarted, nil
 }
 
 // KillPatroni kills Patroni, which restarts immediately and takes over the running PostgreSQL. A Patroni that has just exited
 // restarts too, so that is not an error.
-func (ps *Manager) KillPatroni(cause string) error {
-	if err := ps.Patroni.Kill(cause); !errors.Is(err, supervisor.ErrNotRunning) {
+func (m *Manager) KillPatroni(cause string) error {
+	if err := m.Patroni.Kill(cause); !errors.Is(err, supervisor.ErrNotRunning) {
 		return err
 	}
 	return nil
 }
 
 // restartPatroni restarts Patroni, if the installed version would start, and waits until it responds.
-func (ps *Manager) restartPatroni(ctx context.Context, cause string) error {
-	if err := ps.CheckPatroni(ctx); err != nil {
+func (m *Manager) restartPatroni(ctx context.Context, cause string) error {
+	if err := m.CheckPatroni(ctx); err != nil {
 		return err
 	}
-	old := ps.Patroni.Status().PID
-	if err := ps.KillPatroni(cause); err != nil {
+	old := m.Patroni.Status().PID
+	if err := m.KillPatroni(cause); err != nil {
 		return err
 	}
 	for {
 		err := errors.New("it has not started yet")
-		if st := ps.Patroni.Status(); st.State == supervisor.Running && st.PID != old {
-			if err = ps.probePatroni(ctx); err == nil {
+		if st := m.Patroni.Status(); st.State == supervisor.Running && st.PID != old {
+			if err = m.probePatroni(ctx); err == nil {
 				return nil
 			}
 		}
@@ -249,27 +249,27 @@ func (ps *Manager) restartPatroni(ctx context.Context, cause string) error {
 }
 
 // packageNames maps each component to its package.
-func (ps *Manager) packageNames() map[string]string {
+func (m *Manager) packageNames() map[string]string {
 	names := map[string]string{api.PartPatroni: "patroni", api.PartHAProxy: "haproxy"}
-	if strings.HasPrefix(ps.n.Config.Postgres.BinDir, "/usr/lib/postgresql/") {
-		names[api.PartPostgres] = fmt.Sprintf("postgresql-%d", ps.n.Config.PGMajor())
+	if strings.HasPrefix(m.n.Config.Postgres.BinDir, "/usr/lib/postgresql/") {
+		names[api.PartPostgres] = fmt.Sprintf("postgresql-%d", m.n.Config.PGMajor())
 	}
-	if ps.pooler.process.Load() != nil {
+	if m.pooler.process.Load() != nil {
 		names[api.PartPooler] = "pgbouncer"
 	}
 	return names
 }
 
 // Packages returns this node's running, installed and available versions.
-func (ps *Manager) Packages(ctx context.Context) (api.PackagesReport, error) {
-	out := api.PackagesReport{Node: ps.n.Config.Name, Major: ps.n.Config.PGMajor()}
-	names := ps.packageNames()
+func (m *Manager) Packages(ctx context.Context) (api.PackagesReport, error) {
+	out := api.PackagesReport{Node: m.n.Config.Name, Major: m.n.Config.PGMajor()}
+	names := m.packageNames()
 	candidates, err := apt.Candidates(ctx, slices.Sorted(maps.Values(names))...)
 	if err != nil {
 		return out, err
 	}
-	versions := ps.runningVersions(ctx)
-	pending := ps.refreshPendingRestarts(ctx)
+	versions := m.runningVersions(ctx)
+	pending := m.refreshPendingRestarts(ctx)
 	for _, component := range []string{api.PartPostgres, api.PartPatroni, api.PartHAProxy, api.PartPooler} {
 		if component == api.PartPooler && names[component] == "" {
 			continue
@@ -289,21 +289,21 @@ func (ps *Manager) Packages(ctx context.Context) (api.PackagesReport, error) {
 }
 
 // runningVersions returns the version that each running process reports.
-func (ps *Manager) runningVersions(ctx context.Context) map[string]string {
+func (m *Manager) runningVersions(ctx context.Context) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	out := map[string]string{}
-	if st, err := ps.n.PatroniAt(ps.n.World(), ps.n.Config.Address, ps.n.Config.Ports.Patroni).Status(ctx); err == nil {
+	if st, err := m.n.PatroniAt(m.n.World(), m.n.Config.Address, m.n.Config.Ports.Patroni).Status(ctx); err == nil {
 		out[api.PartPatroni] = st.PatroniVersion
 		if v := st.ServerVersion; v > 0 {
 			out[api.PartPostgres] = fmt.Sprintf("%d.%d", v/10000, v%10000)
 		}
 	}
-	if info, err := ps.Runtime.Info(ctx); err == nil {
+	if info, err := m.Runtime.Info(ctx); err == nil {
 		out[api.PartHAProxy] = info["Version"]
 	}
-	if ps.pooler.process.Load() != nil {
-		if v, err := ps.poolerConsole().Version(ctx); err == nil {
+	if m.pooler.process.Load() != nil {
+		if v, err := m.poolerConsole().Version(ctx); err == nil {
 			out[api.PartPooler] = v
 		}
 	}
@@ -311,28 +311,28 @@ func (ps *Manager) runningVersions(ctx context.Context) map[string]string {
 }
 
 // UpgradePackages upgrades this node's packages without restarting any process. It ignores cancellation to avoid a partial upgrade.
-func (ps *Manager) UpgradePackages(ctx context.Context) (changed []string, err error) {
-	if !ps.packages.upgradeMu.TryLock() {
+func (m *Manager) UpgradePackages(ctx context.Context) (changed []string, err error) {
+	if !m.packages.upgradeMu.TryLock() {
 		return changed, cluster.Errorf(cluster.CodeConflict, "the packages of %s are being upgraded already: wait until that has ended",
-			ps.n.Config.Name)
+			m.n.Config.Name)
 	}
-	defer ps.packages.upgradeMu.Unlock()
+	defer m.packages.upgradeMu.Unlock()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)
 	defer cancel()
 	// Include the packages held back from host updates: only pgha upgrades them.
-	names, err := apt.InstalledHeld(ctx, ps.n.Config.PGMajor())
+	names, err := apt.InstalledHeld(ctx, m.n.Config.PGMajor())
 	if err != nil {
 		return changed, err
 	}
-	names = append(names, slices.Collect(maps.Values(ps.packageNames()))...)
+	names = append(names, slices.Collect(maps.Values(m.packageNames()))...)
 	slices.Sort(names)
 	before, err := apt.Candidates(ctx, slices.Compact(names)...)
 	if err != nil {
 		return changed, err
 	}
 	names = minorUpgrades(before)
-	ps.n.Log.Info("upgrading packages", "packages", names)
-	if err := ps.runOnHost(ctx, hostUpgrade, names...); err != nil {
+	m.n.Log.Info("upgrading packages", "packages", names)
+	if err := m.runOnHost(ctx, hostUpgrade, names...); err != nil {
 		return changed, err
 	}
 	after, err := apt.Candidates(ctx, names...)
@@ -345,7 +345,7 @@ func (ps *Manager) UpgradePackages(ctx context.Context) (changed []string, err e
 			changed = append(changed, fmt.Sprintf("%s %s -> %s", name, a, b))
 		}
 	}
-	ps.refreshPendingRestarts(ctx)
+	m.refreshPendingRestarts(ctx)
 	return changed, nil
 }
 

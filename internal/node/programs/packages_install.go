@@ -7,37 +7,37 @@ import (
 )
 
 // InstallPackages installs additional packages without restarting any process.
-func (ps *Manager) InstallPackages(ctx context.Context, names ...string) error {
-	return ps.changePackages(ctx, hostInstall, names...)
+func (m *Manager) InstallPackages(ctx context.Context, names ...string) error {
+	return m.changePackages(ctx, hostInstall, names...)
 }
 
 // RemovePackages removes packages that are no longer in use.
-func (ps *Manager) RemovePackages(ctx context.Context, names ...string) error {
-	return ps.changePackages(ctx, hostRemove, names...)
+func (m *Manager) RemovePackages(ctx context.Context, names ...string) error {
+	return m.changePackages(ctx, hostRemove, names...)
 }
 
-func (ps *Manager) changePackages(ctx context.Context, task string, names ...string) error {
-	ps.packages.upgradeMu.Lock()
-	defer ps.packages.upgradeMu.Unlock()
+func (m *Manager) changePackages(ctx context.Context, task string, names ...string) error {
+	m.packages.upgradeMu.Lock()
+	defer m.packages.upgradeMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, PackagesTimeout)
 	defer cancel()
-	return ps.runOnHost(ctx, task, names...)
+	return m.runOnHost(ctx, task, names...)
 }
 
 // MarkPackagesManual protects this node's packages from apt autoremove. PostgreSQL was installed as a dependency, and after a
 // distribution upgrade nothing depends on it. A failure is only logged; pgha doctor reports it.
-func (ps *Manager) MarkPackagesManual(ctx context.Context) error {
-	if ps.host.Foreground {
+func (m *Manager) MarkPackagesManual(ctx context.Context) error {
+	if m.host.Foreground {
 		return nil // possibly a container, or a host that pgha does not manage
 	}
-	names, err := apt.AutoInstalled(ps.n.Config.PGMajor())
+	names, err := apt.AutoInstalled(m.n.Config.PGMajor())
 	if err == nil && len(names) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)
 		defer cancel()
-		err = ps.runOnHost(ctx, hostMarkManual, names...)
+		err = m.runOnHost(ctx, hostMarkManual, names...)
 	}
 	if err != nil {
-		ps.n.Log.Warn("apt may remove packages that this node needs", "packages", names, "err", err)
+		m.n.Log.Warn("apt may remove packages that this node needs", "packages", names, "err", err)
 	}
 	return nil
 }

@@ -28,10 +28,10 @@ func EnsurePgBackRest(ctx context.Context, p config.Paths, out io.Writer) error 
 }
 
 // InstallPgBackRest installs pgBackRest from the daemon. It ignores cancellation to avoid a partial installation.
-func (ps *Manager) InstallPgBackRest(ctx context.Context) error {
+func (m *Manager) InstallPgBackRest(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)
 	defer cancel()
-	if err := ps.runOnHost(ctx, hostInstallPgBackRest); err != nil {
+	if err := m.runOnHost(ctx, hostInstallPgBackRest); err != nil {
 		return fmt.Errorf("install pgBackRest: %w", err)
 	}
 	return nil

@@ -70,28 +70,28 @@ type poolerState struct {
 	drainCount atomic.Int64
 }
 
-func (ps *Manager) poolerINI() string { return filepath.Join(ps.n.Paths.PoolerDir(), "pgbouncer.ini") }
+func (m *Manager) poolerINI() string { return filepath.Join(m.n.Paths.PoolerDir(), "pgbouncer.ini") }
 
 // poolerReadyMarker returns the file that records a successful pooler login.
-func (ps *Manager) poolerReadyMarker() string { return filepath.Join(ps.n.Paths.PoolerDir(), "proven") }
+func (m *Manager) poolerReadyMarker() string { return filepath.Join(m.n.Paths.PoolerDir(), "proven") }
 
-func (ps *Manager) poolerConsole() pgbouncer.Console {
-	return pgbouncer.Console{SocketDir: ps.n.Paths.PoolerRun(), Port: poolerPort}
+func (m *Manager) poolerConsole() pgbouncer.Console {
+	return pgbouncer.Console{SocketDir: m.n.Paths.PoolerRun(), Port: poolerPort}
 }
 
-func (ps *Manager) poolerSpec(user *supervisor.User) supervisor.Spec {
+func (m *Manager) poolerSpec(user *supervisor.User) supervisor.Spec {
 	return supervisor.Spec{
-		Name: poolerName, Path: poolerBin, Args: []string{ps.poolerINI()},
-		Env: supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: ps.poolerPolicy(),
-		User: user, Marker: ps.n.State.ClusterID + "/" + poolerName,
-		RunDir: ps.n.Paths.Run, LogFile: filepath.Join(ps.n.Paths.Log, "pgbouncer.log"), LogMax: logMax, LogKeep: logKeep,
+		Name: poolerName, Path: poolerBin, Args: []string{m.poolerINI()},
+		Env: supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: m.poolerPolicy(),
+		User: user, Marker: m.n.State.ClusterID + "/" + poolerName,
+		RunDir: m.n.Paths.Run, LogFile: filepath.Join(m.n.Paths.Log, "pgbouncer.log"), LogMax: logMax, LogKeep: logKeep,
 		ParseLine:  pgbouncer.ParseLogLine,
 		StopSignal: pgbouncer.StopSignal, Grace: 5 * time.Second,
 		Limits: supervisor.Limits{NoFile: fileLimit(poolerFileLimit)},
 		Restart: supervisor.RestartPolicy{MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second,
 			Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 		Health: func(ctx context.Context) error {
-			_, err := ps.poolerConsole().Pools(ctx)
+			_, err := m.poolerConsole().Pools(ctx)
 			return err
 		},
 		HealthEvery: 2 * time.Second, HealthTimeout: 2 * time.Second, HealthFailures: 3,
@@ -100,75 +100,76 @@ func (ps *Manager) poolerSpec(user *supervisor.User) supervisor.Spec {
 
 // ReconcilePooler configures and starts PgBouncer according to the settings. Clients are routed through it once a login with its
 // credentials has succeeded.
-func (ps *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
+func (m *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
 	if w.Settings.Pooler == "" {
-		ps.pooler.ready, ps.pooler.enabledAt = false, time.Time{}
-		ps.n.ProblemContext(ctx, api.CodePoolerInstall, nil)
+		m.pooler.ready, m.pooler.enabledAt = false, time.Time{}
+		m.n.ProblemContext(ctx, api.CodePoolerInstall, nil)
 		return nil // RemoveDisabledPooler runs after HAProxy is updated
 	}
-	if ps.pooler.enabledAt.IsZero() {
+	if m.pooler.enabledAt.IsZero() {
 		// Resume routing through the pooler immediately: direct clients could overload PostgreSQL so that the login probe never succeeds.
-		_, err := os.Stat(ps.poolerReadyMarker())
-		ps.pooler.enabledAt, ps.pooler.ready = time.Now(), err == nil
+		_, err := os.Stat(m.poolerReadyMarker())
+		m.pooler.enabledAt, m.pooler.ready = time.Now(), err == nil
 	}
 	user, err := lookupPoolerUser()
 	if err != nil {
-		ps.installPoolerAsync(ctx)
+		m.installPoolerAsync(ctx)
 		return err
 	}
-	ps.n.ProblemContext(ctx, api.CodePoolerInstall, nil) // it may have been installed manually
-	ps.detectPoolerFeatures(ctx)
-	changed, err := ps.writePoolerFiles(ctx, w, user)
+	m.n.ProblemContext(ctx, api.CodePoolerInstall, nil) // it may have been installed manually
+	m.detectPoolerFeatures(ctx)
+	changed, err := m.writePoolerFiles(ctx, w, user)
 	if err != nil {
 		return err
 	}
-	ps.n.ProblemContext(ctx, api.CodePoolerCancel, ps.startCancelRelay(ctx, user))
-	p := ps.pooler.process.Load()
+	m.n.ProblemContext(ctx, api.CodePoolerCancel, m.startCancelRelay(ctx, user))
+	p := m.pooler.process.Load()
 	if p == nil {
-		if p, err = supervisor.New(ps.poolerSpec(user), ps.host.Log); err != nil {
+		if p, err = supervisor.New(m.poolerSpec(user), m.host.Log); err != nil {
 			return fmt.Errorf("prepare PgBouncer: %w", err)
 		}
-		ps.pooler.process.Store(p)
+		m.pooler.process.Store(p)
 		// A PgBouncer left by the previous daemon may still be draining.
 		changed = true
 	}
-	ps.pooler.stale = ps.pooler.stale || changed
+	m.pooler.stale = m.pooler.stale || changed
 	switch p.Status().State {
 	case supervisor.Stopped:
-		if err := ps.host.Holds.start(ctx, p); err != nil {
+		if err := m.host.Holds.start(ctx, p); err != nil {
 			return err
 		}
 	case supervisor.Running:
-		if ps.pooler.stale {
-			if err := ps.poolerConsole().Reload(ctx); err != nil {
+		if m.pooler.stale {
+			if err := m.poolerConsole().Reload(ctx); err != nil {
 				return err
 			}
-			ps.pooler.stale = false
+			m.pooler.stale = false
 		}
 	}
-	if ps.pooler.ready {
+	if m.pooler.ready {
 		return nil
 	}
-	err = ps.probePoolerLogin(ctx)
-	if ps.pooler.ready = err == nil; ps.pooler.ready {
-		return fsx.WriteFile(ps.poolerReadyMarker(), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner)
+	err = m.probePoolerLogin(ctx)
+	m.pooler.ready = err == nil
+	if m.pooler.ready {
+		return fsx.WriteFile(m.poolerReadyMarker(), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
-	if time.Since(ps.pooler.enabledAt) > poolerReadyTimeout {
+	if time.Since(m.pooler.enabledAt) > poolerReadyTimeout {
 		return fmt.Errorf("clients bypass the pooler: %w", err)
 	}
 	return nil
 }
 
 // CheckPoolerQueues returns an error if clients are waiting on an exhausted pool, or if a tool that must bypass the pooler uses it.
-func (ps *Manager) CheckPoolerQueues(ctx context.Context) error {
-	p := ps.pooler.process.Load()
+func (m *Manager) CheckPoolerQueues(ctx context.Context) error {
+	p := m.pooler.process.Load()
 	if p == nil || p.Status().State != supervisor.Running {
 		return nil
 	}
-	if pools, err := ps.poolerConsole().Pools(ctx); err == nil {
-		settings := ps.n.World().Settings
+	if pools, err := m.poolerConsole().Pools(ctx); err == nil {
+		settings := m.n.World().Settings
 		if isTransactionPooling(settings) && pools.Servers > 0 {
-			err = ps.poolerConsole().CheckTools(ctx)
+			err = m.poolerConsole().CheckTools(ctx)
 		}
 		return errors.Join(checkPoolExhaustion(pgbouncer.Mode(settings.Pooler), pools.Queues), err)
 	}
@@ -203,31 +204,31 @@ func checkPoolExhaustion(mode pgbouncer.Mode, queues []pgbouncer.Queue) error {
 }
 
 // writePoolerFiles writes PgBouncer's files and reports whether any changed.
-func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *supervisor.User) (bool, error) {
-	dir := ps.n.Paths.PoolerDir()
+func (m *Manager) writePoolerFiles(ctx context.Context, w node.World, user *supervisor.User) (bool, error) {
+	dir := m.n.Paths.PoolerDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	uid, gid := int(user.UID), int(user.GID)
-	if err := errors.Join(fsx.MakeDir(dir, 0o750, 0, gid), fsx.MakeDir(ps.n.Paths.PoolerRun(), 0o700, uid, gid)); err != nil {
+	if err := errors.Join(fsx.MakeDir(dir, 0o750, 0, gid), fsx.MakeDir(m.n.Paths.PoolerRun(), 0o700, uid, gid)); err != nil {
 		return false, err
 	}
 	// Copy the certificates, because only root can read the key directory.
-	bundle, err := os.ReadFile(ps.n.PKI.BundlePath(pki.RolePooler))
+	bundle, err := os.ReadFile(m.n.PKI.BundlePath(pki.RolePooler))
 	if err != nil {
 		return false, fmt.Errorf("read the pooler's certificate: %w", err)
 	}
-	mode, caFile := ps.n.PKI.PostgresVerification()
+	mode, caFile := m.n.PKI.PostgresVerification()
 	trust, err := os.ReadFile(caFile)
 	if err != nil {
 		return false, err
 	}
 	c := pgbouncer.Config{
-		Self: ps.n.Config.Name, Mode: pgbouncer.Mode(w.Settings.Pooler), Port: poolerPort, Version: ps.pooler.version,
-		PoolSize: poolSize, Clients: min(maxPoolerClients, ps.clientLimit(w)),
-		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: ps.n.Paths.PoolerRun(),
+		Self: m.n.Config.Name, Mode: pgbouncer.Mode(w.Settings.Pooler), Port: poolerPort, Version: m.pooler.version,
+		PoolSize: poolSize, Clients: min(maxPoolerClients, m.clientLimit(w)),
+		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: m.n.Paths.PoolerRun(),
 		HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
-		Peers: ps.poolerPeers(w), RelayDir: ps.cancelDir(), ServerSSLMode: mode, StartedWithoutTracking: ps.pooler.lacksTracking,
+		Peers: m.poolerPeers(w), RelayDir: m.cancelDir(), ServerSSLMode: mode, StartedWithoutTracking: m.pooler.lacksTracking,
 	}
-	server, err := os.ReadFile(ps.n.PKI.BundlePath(pki.RoleServer))
+	server, err := os.ReadFile(m.n.PKI.BundlePath(pki.RoleServer))
 	if err == nil { // otherwise the copy is emptied
 		c.ClientBundle = file("server.pem")
 	}
@@ -242,9 +243,9 @@ func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *sup
 	}{
 		{c.Bundle, bundle}, {file("server.pem"), server}, {c.CAFile, trust}, {c.UsersFile, pgbouncer.Users()},
 		{c.HBAFile, pgbouncer.HBA(w.Settings.MD5, patroni.Superuser, patroni.ReplicationUser, patroni.RewindUser, patroni.MonitorUser)},
-		{ps.poolerINI(), text},
+		{m.poolerINI(), text},
 	} {
-		c, err := ps.replaceFile(ctx, f.path, f.text, user, func(context.Context, string) error { return nil })
+		c, err := m.replaceFile(ctx, f.path, f.text, user, func(context.Context, string) error { return nil })
 		if err != nil {
 			return changed, err
 		}
@@ -254,12 +255,12 @@ func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *sup
 }
 
 // probePoolerLogin logs in to the primary as PgBouncer does and runs its user lookup.
-func (ps *Manager) probePoolerLogin(ctx context.Context) error {
-	p := ps.pooler.process.Load()
+func (m *Manager) probePoolerLogin(ctx context.Context) error {
+	p := m.pooler.process.Load()
 	if p == nil || p.Status().State != supervisor.Running {
 		return errors.New("PgBouncer does not run yet")
 	}
-	b, err := ps.n.PKI.Bundle(pki.RolePooler)
+	b, err := m.n.PKI.Bundle(pki.RolePooler)
 	if err != nil {
 		return err
 	}
@@ -267,7 +268,7 @@ func (ps *Manager) probePoolerLogin(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the pooler's certificate: %w", err)
 	}
-	trust, err := ps.n.PKI.TrustPEM()
+	trust, err := m.n.PKI.TrustPEM()
 	if err != nil {
 		return err
 	}
@@ -277,11 +278,13 @@ func (ps *Manager) probePoolerLogin(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("prepare connection: %w", err)
 	}
-	c.Host, c.Port, c.User, c.Database, c.Fallbacks = "127.0.0.1", poolerPort, pgbouncer.AuthUser, "postgres", nil
+	c.Host, c.Port = "127.0.0.1", poolerPort
+	c.User, c.Database = pgbouncer.AuthUser, "postgres"
+	c.Fallbacks = nil
 	c.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: roots, ServerName: c.Host, MinVersion: tls.VersionTLS12}
-	ps.n.PKI.AcceptServerCert(c.TLSConfig)
+	m.n.PKI.AcceptServerCert(c.TLSConfig)
 	timeout := poolerProbeTimeout
-	if w := ps.n.World(); ps.n.InOtherSite(w.View.Leader) && w.ViewFresh { // a cut link must not hold up the reconciler
+	if w := m.n.World(); m.n.InOtherSite(w.View.Leader) && w.ViewFresh { // a cut link must not hold up the reconciler
 		timeout += loginRoundTrips * cluster.MaxSiteRoundTrip
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -298,35 +301,35 @@ func (ps *Manager) probePoolerLogin(ctx context.Context) error {
 }
 
 // RemoveDisabledPooler stops PgBouncer and deletes its key and files if the pooler is off. New connections already bypass it.
-func (ps *Manager) RemoveDisabledPooler(ctx context.Context, w node.World) error {
+func (m *Manager) RemoveDisabledPooler(ctx context.Context, w node.World) error {
 	if w.Settings.Pooler != "" {
-		ps.pooler.cleanedUp = false
+		m.pooler.cleanedUp = false
 		return nil
 	}
-	p := ps.pooler.process.Load()
-	if p == nil && ps.pooler.cleanedUp {
+	p := m.pooler.process.Load()
+	if p == nil && m.pooler.cleanedUp {
 		return nil
 	}
-	ps.stopCancelRelay(ctx)
+	m.stopCancelRelay(ctx)
 	if p != nil {
 		if err := p.Stop(ctx); err != nil {
 			return err
 		}
-		ps.pooler.process.Store(nil)
-	} else if err := install.StopLeftover(ctx, ps.n.Paths, poolerName); err != nil {
+		m.pooler.process.Store(nil)
+	} else if err := install.StopLeftover(ctx, m.n.Paths, poolerName); err != nil {
 		return fmt.Errorf("stop PgBouncer: %w", err)
 	}
-	for _, path := range []string{ps.n.PKI.BundlePath(pki.RolePooler), ps.n.Paths.PoolerDir(), ps.n.Paths.PoolerRun(), ps.cancelDir()} {
+	for _, path := range []string{m.n.PKI.BundlePath(pki.RolePooler), m.n.Paths.PoolerDir(), m.n.Paths.PoolerRun(), m.cancelDir()} {
 		if err := os.RemoveAll(path); err != nil {
 			return fmt.Errorf("remove the pooler's files: %w", err)
 		}
 	}
-	ps.pooler.cleanedUp = true
-	return fsx.SyncDir(ps.n.Paths.PKI())
+	m.pooler.cleanedUp = true
+	return fsx.SyncDir(m.n.Paths.PKI())
 }
 
-func (ps *Manager) stopPooler(ctx context.Context) error {
-	if p := ps.pooler.process.Load(); p != nil {
+func (m *Manager) stopPooler(ctx context.Context) error {
+	if p := m.pooler.process.Load(); p != nil {
 		return p.Stop(ctx)
 	}
 	return nil

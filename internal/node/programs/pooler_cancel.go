@@ -31,67 +31,67 @@ type cancelRequest struct {
 // The limit is short because the client waits for all nodes, including one that is down.
 var cancelTask = node.Task[cancelRequest, node.None]{Name: "cancel-statement", Timeout: 2 * time.Second}
 
-func (ps *Manager) cancelDir() string { return filepath.Join(ps.n.Paths.Run, "cancel") }
+func (m *Manager) cancelDir() string { return filepath.Join(m.n.Paths.Run, "cancel") }
 
 // cancelSocket has the name under which PgBouncer looks for a peer.
-func (ps *Manager) cancelSocket() string {
-	return filepath.Join(ps.cancelDir(), fmt.Sprintf(".s.PGSQL.%d", poolerPort))
+func (m *Manager) cancelSocket() string {
+	return filepath.Join(m.cancelDir(), fmt.Sprintf(".s.PGSQL.%d", poolerPort))
 }
 
 // startCancelRelay listens on a socket that only HAProxy and PgBouncer can use. It is idempotent.
-func (ps *Manager) startCancelRelay(ctx context.Context, pooler *supervisor.User) error {
-	if ps.pooler.relay != nil {
+func (m *Manager) startCancelRelay(ctx context.Context, pooler *supervisor.User) error {
+	if m.pooler.relay != nil {
 		return nil
 	}
-	path := ps.cancelSocket()
-	if err := errors.Join(fsx.MakeDir(ps.cancelDir(), 0o711, fsx.KeepOwner, fsx.KeepOwner), os.RemoveAll(path)); err != nil {
+	path := m.cancelSocket()
+	if err := errors.Join(fsx.MakeDir(m.cancelDir(), 0o711, fsx.KeepOwner, fsx.KeepOwner), os.RemoveAll(path)); err != nil {
 		return fmt.Errorf("prepare the socket for cancel requests: %w", err)
 	}
 	l, err := (&net.ListenConfig{}).Listen(ctx, "unix", path)
 	if err != nil {
 		return fmt.Errorf("listen for cancel requests: %w", err)
 	}
-	if err := errors.Join(os.Chmod(path, 0o660), os.Lchown(path, int(ps.host.Owners.HAProxy.UID), int(pooler.GID))); err != nil {
+	if err := errors.Join(os.Chmod(path, 0o660), os.Lchown(path, int(m.host.Owners.HAProxy.UID), int(pooler.GID))); err != nil {
 		return fmt.Errorf("set the permissions of the socket for cancel requests: %w", errors.Join(err, l.Close()))
 	}
-	ps.pooler.relay = l
+	m.pooler.relay = l
 	go pgbouncer.ServeCancels(l, func(key pgbouncer.CancelKey) {
-		for name, a := range cancelTask.RunOnAll(context.WithoutCancel(ctx), ps.n, cancelRequest{key}) {
+		for name, a := range cancelTask.RunOnAll(context.WithoutCancel(ctx), m.n, cancelRequest{key}) {
 			if a.Err != nil {
-				ps.n.Log.Debug("a cancel request was not delivered", "node", name, "err", a.Err)
+				m.n.Log.Debug("a cancel request was not delivered", "node", name, "err", a.Err)
 			}
 		}
 	})
 	return nil
 }
 
-func (ps *Manager) stopCancelRelay(ctx context.Context) {
-	if ps.pooler.relay != nil {
-		_ = ps.pooler.relay.Close()
-		ps.pooler.relay = nil
+func (m *Manager) stopCancelRelay(ctx context.Context) {
+	if m.pooler.relay != nil {
+		_ = m.pooler.relay.Close()
+		m.pooler.relay = nil
 	}
-	ps.n.ProblemContext(ctx, api.CodePoolerCancel, nil)
+	m.n.ProblemContext(ctx, api.CodePoolerCancel, nil)
 }
 
 // cancelLocal delivers a cancel request to this node's PgBouncer.
-func (ps *Manager) cancelLocal(ctx context.Context, req cancelRequest) (none node.None, err error) {
+func (m *Manager) cancelLocal(ctx context.Context, req cancelRequest) (none node.None, err error) {
 	// PgBouncer drops a request whose sender disconnects, and 1.18 can crash, so the delivery outlives the caller.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
 	// PgBouncer would send the key of a peer back to the relay.
-	if ps.pooler.process.Load() != nil && req.Key.MayBelongTo(uint16(ps.pooler.peerID.Load())) {
+	if m.pooler.process.Load() != nil && req.Key.MayBelongTo(uint16(m.pooler.peerID.Load())) {
 		err = pgbouncer.SendCancel(ctx, fmt.Sprintf("127.0.0.2:%d", poolerPort), req.Key)
 	}
 	// Sessions have PostgreSQL's own key if they are older than the pooler, or began while PgBouncer was down.
-	if ps.n.World().Settings.Pooler != "" && req.Key.MayBelongToPostgres() && ps.host.Gate().Self {
+	if m.n.World().Settings.Pooler != "" && req.Key.MayBelongToPostgres() && m.host.Gate().Self {
 		err = errors.Join(err, pgbouncer.SendCancel(ctx, fmt.Sprintf("127.0.0.1:%d", poolerPort), req.Key))
 	}
 	return none, err
 }
 
-func (ps *Manager) poolerPeers(w node.World) (names []string) {
-	if ps.pooler.peerID.Load() != 0 {
-		for _, s := range ps.backendServers(w) {
+func (m *Manager) poolerPeers(w node.World) (names []string) {
+	if m.pooler.peerID.Load() != 0 {
+		for _, s := range m.backendServers(w) {
 			names = append(names, s.Name)
 		}
 	}

@@ -9,13 +9,13 @@ import (
 
 // PoolerClientCloser returns a function that disconnects PgBouncer's idle clients and returns the number of clients found.
 // Clients that connect after its first call are spared. It resets sockets because KILL_CLIENT needs a newer PgBouncer than Debian 12's.
-func (ps *Manager) PoolerClientCloser(ctx context.Context, k *kernel.Kernel) func() (int, error) {
+func (m *Manager) PoolerClientCloser(ctx context.Context, k *kernel.Kernel) func() (int, error) {
 	var first map[uint16]bool
 	return func() (int, error) {
-		if ps.pooler.process.Load() == nil {
+		if m.pooler.process.Load() == nil {
 			return 0, nil
 		}
-		idle, err := ps.poolerConsole().IdleByPort(ctx)
+		idle, err := m.poolerConsole().IdleByPort(ctx)
 		if err != nil {
 			return 0, err
 		}

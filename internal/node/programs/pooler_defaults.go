@@ -12,17 +12,17 @@ const roleDefaultsInterval = 2 * time.Second
 
 // FollowRoleDefaults replaces the pooler's connections after ALTER ROLE or ALTER DATABASE has changed a default, until ctx is done.
 // PostgreSQL applies defaults at the login, so new clients of a busy pool would otherwise get the old ones for up to an hour.
-func (ps *Manager) FollowRoleDefaults(ctx context.Context) error {
+func (m *Manager) FollowRoleDefaults(ctx context.Context) error {
 	applied := ""
 	for node.WaitTick(ctx, roleDefaultsInterval) {
-		p := ps.pooler.process.Load()
+		p := m.pooler.process.Load()
 		if p == nil || p.Status().State != supervisor.Running {
 			continue
 		}
 		// After a failure the next pass tries again. The health checks of both programs report the cause.
-		current, err := ps.readRoleDefaults(ctx)
+		current, err := m.readRoleDefaults(ctx)
 		if err == nil && applied != "" && current != applied {
-			err = ps.reconnectPooler(ctx)
+			err = m.reconnectPooler(ctx)
 		}
 		if err == nil {
 			applied = current
@@ -32,10 +32,10 @@ func (ps *Manager) FollowRoleDefaults(ctx context.Context) error {
 }
 
 // readRoleDefaults returns a checksum of the defaults of all roles and databases. A replica has them shortly after the primary.
-func (ps *Manager) readRoleDefaults(ctx context.Context) (string, error) {
+func (m *Manager) readRoleDefaults(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
-	conn, err := ps.n.ConnectLocalPostgres(ctx)
+	conn, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -46,12 +46,12 @@ func (ps *Manager) readRoleDefaults(ctx context.Context) (string, error) {
 	return checksum, err
 }
 
-func (ps *Manager) reconnectPooler(ctx context.Context) error {
+func (m *Manager) reconnectPooler(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
-	if err := ps.poolerConsole().Reconnect(ctx); err != nil {
+	if err := m.poolerConsole().Reconnect(ctx); err != nil {
 		return err
 	}
-	ps.n.Log.Info("the pooler reconnects, because the defaults of a role or database have changed")
+	m.n.Log.Info("the pooler reconnects, because the defaults of a role or database have changed")
 	return nil
 }

@@ -40,11 +40,11 @@ func lookupPoolerUser() (*supervisor.User, error) {
 	if _, err := os.Stat(poolerBin); err != nil {
 		return nil, fmt.Errorf("PgBouncer is not installed here yet: %w", err)
 	}
-	uid, gid, groups, err := host.LookupLocalUser(poolerUser)
+	c, err := host.LocalCredential(poolerUser)
 	if err != nil {
 		return nil, fmt.Errorf("PgBouncer is not prepared here yet: %w", err)
 	}
-	return &supervisor.User{UID: uid, GID: gid, Groups: groups}, nil
+	return &supervisor.User{UID: c.Uid, GID: c.Gid, Groups: c.Groups}, nil
 }
 
 // installPooler installs PgBouncer if it is missing and creates its user. The service of a newly installed package is disabled;
@@ -62,31 +62,31 @@ func installPooler(ctx context.Context, p config.Paths, out io.Writer) error {
 }
 
 // installPoolerAsync installs PgBouncer in the background, on a node that was down when the pooler was enabled or joined later.
-func (ps *Manager) installPoolerAsync(ctx context.Context) {
-	if !ps.pooler.installing.CompareAndSwap(false, true) {
+func (m *Manager) installPoolerAsync(ctx context.Context) {
+	if !m.pooler.installing.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
-		defer ps.pooler.installing.Store(false)
-		err := ps.runOnHost(ctx, hostInstallPooler)
-		ps.n.ProblemContext(ctx, api.CodePoolerInstall, err)
+		defer m.pooler.installing.Store(false)
+		err := m.runOnHost(ctx, hostInstallPooler)
+		m.n.ProblemContext(ctx, api.CodePoolerInstall, err)
 		if err != nil {
 			poll.Sleep(ctx, poolerInstallRetryDelay)
 		}
-		ps.n.Wake()
+		m.n.Wake()
 	}()
 }
 
 // PreparePooler makes sure that PgBouncer can run on this node.
-func (ps *Manager) PreparePooler(ctx context.Context) error {
-	if ps.pooler.process.Load() != nil {
+func (m *Manager) PreparePooler(ctx context.Context) error {
+	if m.pooler.process.Load() != nil {
 		return nil // already running
 	}
 	for _, ip := range []string{"127.0.0.1", "127.0.0.2"} {
 		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp4", fmt.Sprintf("%s:%d", ip, poolerPort))
 		if err != nil {
 			return cluster.Errorf(cluster.CodeConflict, "the pooler needs port %d of %s on %s, which is taken: %s; free it and try again",
-				poolerPort, ip, ps.n.Config.Name, rootCause(err))
+				poolerPort, ip, m.n.Config.Name, rootCause(err))
 		}
 		_ = l.Close()
 	}
@@ -96,9 +96,9 @@ func (ps *Manager) PreparePooler(ctx context.Context) error {
 	// Ignore cancellation to avoid a partial installation.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)
 	defer cancel()
-	if err := ps.runOnHost(ctx, hostInstallPooler); err != nil {
+	if err := m.runOnHost(ctx, hostInstallPooler); err != nil {
 		return cluster.Errorf(cluster.CodeConflict,
-			"PgBouncer cannot be installed on %s: %v; install the package pgbouncer there and try again", ps.n.Config.Name, err)
+			"PgBouncer cannot be installed on %s: %v; install the package pgbouncer there and try again", m.n.Config.Name, err)
 	}
 	return nil
 }
@@ -113,61 +113,61 @@ func rootCause(err error) string {
 
 // DrainPoolers makes every PgBouncer release its connections to this node's PostgreSQL, which is about to stop and accepts no new
 // connections. Pooled clients then stay connected and wait instead of seeing errors.
-func (ps *Manager) DrainPoolers(ctx context.Context) {
-	ps.runOnPoolers(ctx, drainPoolerTask, "a PgBouncer may lose connections")
+func (m *Manager) DrainPoolers(ctx context.Context) {
+	m.runOnPoolers(ctx, drainPoolerTask, "a PgBouncer may lose connections")
 }
 
 // ResumePoolers undoes DrainPoolers when the primary does not change.
-func (ps *Manager) ResumePoolers(ctx context.Context) {
-	ps.runOnPoolers(ctx, resumePoolerTask, resumeFailedMessage)
+func (m *Manager) ResumePoolers(ctx context.Context) {
+	m.runOnPoolers(ctx, resumePoolerTask, resumeFailedMessage)
 }
 
 const resumeFailedMessage = "a PgBouncer still opens a server connection for each transaction"
 
 // runOnPoolers runs task on all data nodes if transaction pooling is on, and logs warning for each failure.
-func (ps *Manager) runOnPoolers(ctx context.Context, task node.Task[node.None, node.None], warning string) {
-	if !isTransactionPooling(ps.n.World().Settings) {
+func (m *Manager) runOnPoolers(ctx context.Context, task node.Task[node.None, node.None], warning string) {
+	if !isTransactionPooling(m.n.World().Settings) {
 		return
 	}
-	for name, a := range task.RunOnAll(ctx, ps.n, node.None{}) {
+	for name, a := range task.RunOnAll(ctx, m.n, node.None{}) {
 		if a.Err != nil && ctx.Err() == nil {
-			ps.n.Log.Warn(warning, "node", name, "err", a.Err)
+			m.n.Log.Warn(warning, "node", name, "err", a.Err)
 		}
 	}
 }
 
-func (ps *Manager) drainLocalPooler(ctx context.Context, _ node.None) (none node.None, err error) {
-	if ps.pooler.process.Load() == nil {
+func (m *Manager) drainLocalPooler(ctx context.Context, _ node.None) (none node.None, err error) {
+	if m.pooler.process.Load() == nil {
 		return none, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	drainID := ps.pooler.drainCount.Add(1)
-	go ps.resumePoolerAfterSwitchover(drainID, ps.host.Gate().Owner)
-	return none, ps.poolerConsole().Drain(ctx)
+	drainID := m.pooler.drainCount.Add(1)
+	go m.resumePoolerAfterSwitchover(drainID, m.host.Gate().Owner)
+	return none, m.poolerConsole().Drain(ctx)
 }
 
 // resumePoolerAfterSwitchover resumes pooling as soon as another node is the primary. If this daemon exits first, the next daemon does so.
-func (ps *Manager) resumePoolerAfterSwitchover(drainID int64, oldOwner string) {
+func (m *Manager) resumePoolerAfterSwitchover(drainID int64, oldOwner string) {
 	ctx, cancel := context.WithTimeout(context.Background(), maxDrainDuration)
 	defer cancel()
 	poll.Holds(ctx, 50*time.Millisecond, 0, func() bool {
-		st := ps.host.Gate()
+		st := m.host.Gate()
 		return st.Owner != oldOwner && st.State == gate.Open
 	})
-	if ps.pooler.drainCount.Load() != drainID {
+	if m.pooler.drainCount.Load() != drainID {
 		return // superseded by a later drain
 	}
-	if _, err := ps.resumeLocalPooler(context.Background(), node.None{}); err != nil {
-		ps.n.Log.Warn(resumeFailedMessage, "node", ps.n.Config.Name, "err", err)
+	if _, err := m.resumeLocalPooler(context.Background(), node.None{}); err != nil {
+		m.n.Log.Warn(resumeFailedMessage, "node", m.n.Config.Name, "err", err)
 	}
 }
 
-func (ps *Manager) resumeLocalPooler(ctx context.Context, _ node.None) (none node.None, err error) {
-	if ps.pooler.process.Load() == nil {
+func (m *Manager) resumeLocalPooler(ctx context.Context, _ node.None) (none node.None, err error) {
+	if m.pooler.process.Load() == nil {
 		return none, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
-	return none, ps.poolerConsole().Undrain(ctx)
+	return none, m.poolerConsole().Undrain(ctx)
 }

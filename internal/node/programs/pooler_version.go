@@ -32,41 +32,41 @@ func installedPoolerVersion(ctx context.Context) (string, error) {
 }
 
 // poolerVersion prefers the running PgBouncer to the installed one, which can be newer.
-func (ps *Manager) poolerVersion(ctx context.Context) (string, error) {
+func (m *Manager) poolerVersion(ctx context.Context) (string, error) {
 	probeCtx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
-	if version, err := ps.poolerConsole().Version(probeCtx); err == nil {
+	if version, err := m.poolerConsole().Version(probeCtx); err == nil {
 		return version, nil
 	}
 	return installedPoolerVersion(ctx)
 }
 
 // reportPoolerVersion serves PoolerVersionTask.
-func (ps *Manager) reportPoolerVersion(ctx context.Context, _ node.None) (string, error) {
-	if version, err := ps.poolerVersion(ctx); err == nil {
+func (m *Manager) reportPoolerVersion(ctx context.Context, _ node.None) (string, error) {
+	if version, err := m.poolerVersion(ctx); err == nil {
 		return version, nil
 	}
 	return ExpectedPoolerVersion(ctx), nil
 }
 
 // detectPoolerFeatures records what this node's PgBouncer can do. An older version refuses a configuration with newer settings.
-func (ps *Manager) detectPoolerFeatures(ctx context.Context) {
-	version, err := ps.poolerVersion(ctx)
+func (m *Manager) detectPoolerFeatures(ctx context.Context) {
+	version, err := m.poolerVersion(ctx)
 	if err != nil {
 		return
 	}
 	var id uint16
 	if pgbouncer.HasPeering(version) {
-		id = pgbouncer.PeerID(ps.n.Config.Name)
+		id = pgbouncer.PeerID(m.n.Config.Name)
 	}
-	ps.pooler.peerID.Store(uint32(id))
-	ps.pooler.version = version
+	m.pooler.peerID.Store(uint32(id))
+	m.pooler.version = version
 	if !pgbouncer.TracksIntervalStyle(version) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
-	if lacks, err := ps.poolerConsole().LacksTracking(ctx); err == nil {
-		ps.pooler.lacksTracking = lacks
+	if lacks, err := m.poolerConsole().LacksTracking(ctx); err == nil {
+		m.pooler.lacksTracking = lacks
 	}
 }

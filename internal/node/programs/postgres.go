@@ -11,19 +11,19 @@ import (
 )
 
 // StopPostgres stops a PostgreSQL that a paused or killed Patroni left running.
-func (ps *Manager) StopPostgres(ctx context.Context) error {
-	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
+func (m *Manager) StopPostgres(ctx context.Context) error {
+	info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
 	if err != nil || !info.Running {
 		return nil // no data directory, or no server running
 	}
-	ps.n.Log.Warn("PostgreSQL still runs after Patroni has stopped; stopping it", "pid", info.PID)
-	return ps.runAsPostgres(ctx, filepath.Join(ps.n.Config.Postgres.BinDir, "pg_ctl"),
-		"stop", "-D", ps.n.Config.Postgres.DataDir, "-m", "fast", "-t", "60", "-s")
+	m.n.Log.Warn("PostgreSQL still runs after Patroni has stopped; stopping it", "pid", info.PID)
+	return m.runAsPostgres(ctx, filepath.Join(m.n.Config.Postgres.BinDir, "pg_ctl"),
+		"stop", "-D", m.n.Config.Postgres.DataDir, "-m", "fast", "-t", "60", "-s")
 }
 
 // runAsPostgres runs a program as PostgreSQL's operating system user.
-func (ps *Manager) runAsPostgres(ctx context.Context, path string, args ...string) error {
-	cmd := ps.DatabaseCommand(ctx, path, args...)
+func (m *Manager) runAsPostgres(ctx context.Context, path string, args ...string) error {
+	cmd := m.DatabaseCommand(ctx, path, args...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("run %s: %w: %s", filepath.Base(path), err, strings.TrimSpace(string(out)))
 	}
@@ -31,14 +31,14 @@ func (ps *Manager) runAsPostgres(ctx context.Context, path string, args ...strin
 }
 
 // ReloadPostgres makes a running PostgreSQL reload its configuration and certificates.
-func (ps *Manager) ReloadPostgres(ctx context.Context) error {
-	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
+func (m *Manager) ReloadPostgres(ctx context.Context) error {
+	info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
 	if err != nil || !info.Running {
 		return nil // it reads the files when it starts
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	c, err := ps.n.ConnectLocalPostgres(ctx)
+	c, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}

@@ -44,4 +44,4 @@ func runSecurityUpdates(ctx context.Context, p config.Paths, out io.Writer) erro
 }
 
 // ScanRestarts makes the next report show the restarts that a package upgrade has just made necessary.
-func (ps *Manager) ScanRestarts(ctx context.Context) { ps.refreshPendingRestarts(ctx) }
+func (m *Manager) ScanRestarts(ctx context.Context) { m.refreshPendingRestarts(ctx) }

@@ -88,18 +88,18 @@ func isMountPoint(dir string) (bool, error) {
 // SetAside stops PostgreSQL, moves its data aside and lets Patroni clone the primary. primary and size (in bytes) are the
 // caller's view. It returns the path of the old data, or "" if there was none. After an error or a daemon exit, Patroni starts
 // with the directory as it is.
-func (ps *Manager) SetAside(ctx context.Context, size uint64, primary string) (path string, err error) {
-	return ps.clearDataDir(ctx, size, primary, false)
+func (m *Manager) SetAside(ctx context.Context, size uint64, primary string) (path string, err error) {
+	return m.clearDataDir(ctx, size, primary, false)
 }
 
 // Discard is like [Manager.SetAside] but deletes the data. A running Patroni can do the same itself.
-func (ps *Manager) Discard(ctx context.Context, primary string) error {
-	_, err := ps.clearDataDir(ctx, 0, primary, true)
+func (m *Manager) Discard(ctx context.Context, primary string) error {
+	_, err := m.clearDataDir(ctx, 0, primary, true)
 	return err
 }
 
-func (ps *Manager) clearDataDir(ctx context.Context, size uint64, primary string, discard bool) (path string, err error) {
-	dir := filepath.Clean(ps.n.Config.Postgres.DataDir)
+func (m *Manager) clearDataDir(ctx context.Context, size uint64, primary string, discard bool) (path string, err error) {
+	dir := filepath.Clean(m.n.Config.Postgres.DataDir)
 	info, err := patroni.InspectDataDir(dir)
 	if err != nil {
 		return "", err
@@ -109,11 +109,12 @@ func (ps *Manager) clearDataDir(ctx context.Context, size uint64, primary string
 		return "", err
 	}
 	o := setAsideObservation{
-		self: ps.n.Config.Name, primary: primary, leader: ps.n.World().View.Leader, owner: ps.host.Gate().Self,
+		self: m.n.Config.Name, primary: primary, leader: m.n.World().View.Leader, owner: m.host.Gate().Self,
 		dir: dir, info: info, need: size, free: free, parentReadOnly: unix.Access(filepath.Dir(dir), unix.W_OK) != nil, discard: discard,
 	}
 	if info.State != patroni.DataDirEmpty { // otherwise dir may not exist
-		if o.mountPoint, err = isMountPoint(dir); err != nil {
+		o.mountPoint, err = isMountPoint(dir)
+		if err != nil {
 			return "", err
 		}
 	}
@@ -122,34 +123,34 @@ func (ps *Manager) clearDataDir(ctx context.Context, size uint64, primary string
 	}
 	if info.State == patroni.DataDirEmpty {
 		// The data that made Patroni fail was moved away. Reset the state, because the reconciler does not start a failed process.
-		if ps.Patroni.Status().State == supervisor.Failed {
-			if err := ps.Patroni.Stop(ctx); err != nil {
+		if m.Patroni.Status().State == supervisor.Failed {
+			if err := m.Patroni.Stop(ctx); err != nil {
 				return "", err
 			}
 		}
-		ps.n.Wake()
+		m.n.Wake()
 		return "", nil
 	}
-	if !ps.setAsideMu.TryLock() {
-		return "", cluster.Errorf(cluster.CodeConflict, "the data of %s is already being replaced", ps.n.Config.Name)
+	if !m.setAsideMu.TryLock() {
+		return "", cluster.Errorf(cluster.CodeConflict, "the data of %s is already being replaced", m.n.Config.Name)
 	}
-	defer ps.n.Wake()
-	defer ps.setAsideMu.Unlock()
-	defer ps.host.Holds.HoldPatroni(true, func() string { return "waiting for the data directory to be cleared" })()
+	defer m.n.Wake()
+	defer m.setAsideMu.Unlock()
+	defer m.host.Holds.HoldPatroni(true, func() string { return "waiting for the data directory to be cleared" })()
 	// Run to completion even if the caller disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setAsideTimeout)
 	defer cancel()
-	if err := ps.Patroni.Stop(ctx); err != nil {
+	if err := m.Patroni.Stop(ctx); err != nil {
 		return "", fmt.Errorf("stop PostgreSQL: %w", err)
 	}
-	if err := ps.StopPostgres(ctx); err != nil {
+	if err := m.StopPostgres(ctx); err != nil {
 		return "", err
 	}
 	if current, err := patroni.InspectDataDir(dir); err != nil || current.Running {
 		return "", errors.Join(err, fmt.Errorf("PostgreSQL still runs in %s", dir))
 	}
 	// This node may have been promoted while stopping, and hold the only copy of some commits.
-	switch l, err := ps.n.Leadership(ctx); {
+	switch l, err := m.n.Leadership(ctx); {
 	case err != nil:
 		return "", err
 	case l.Record.Owner != primary || l.View.Leader != primary:
@@ -157,14 +158,14 @@ func (ps *Manager) clearDataDir(ctx context.Context, size uint64, primary string
 			"the primary has changed (%s holds the write lease): the data is kept, and PostgreSQL starts again", l.Record.Owner)
 	}
 	if discard {
-		ps.n.Log.Warn("deleting this node's data, for a new copy", "in", dir)
+		m.n.Log.Warn("deleting this node's data, for a new copy", "in", dir)
 		return "", patroni.EmptyDataDir(dir)
 	}
 	path, err = patroni.SetAside(dir)
 	if err != nil {
 		return "", err
 	}
-	ps.n.Log.Warn("this node's data was moved aside, for a new copy", "to", path)
+	m.n.Log.Warn("this node's data was moved aside, for a new copy", "to", path)
 	// The PostgreSQL user may lack write permission on the parent.
 	if err := fsx.NewDir(dir, 0o700, info.UID, info.GID); err != nil {
 		return "", fmt.Errorf("make the directory of the new copy: %w; the old data is in %s", err, path)
@@ -173,25 +174,25 @@ func (ps *Manager) clearDataDir(ctx context.Context, size uint64, primary string
 }
 
 // StopDatabase stops Patroni and PostgreSQL.
-func (ps *Manager) StopDatabase(ctx context.Context) error {
-	if err := ps.Patroni.Stop(ctx); err != nil {
+func (m *Manager) StopDatabase(ctx context.Context) error {
+	if err := m.Patroni.Stop(ctx); err != nil {
 		return fmt.Errorf("stop Patroni: %w", err)
 	}
-	return ps.StopPostgres(ctx)
+	return m.StopPostgres(ctx)
 }
 
 // IsDatabaseRunning reports whether Patroni or PostgreSQL is running on this node.
-func (ps *Manager) IsDatabaseRunning() bool {
-	if ps.Patroni.Status().PID != 0 {
+func (m *Manager) IsDatabaseRunning() bool {
+	if m.Patroni.Status().PID != 0 {
 		return true
 	}
-	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
+	info, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
 	return err != nil || info.Running
 }
 
 // CheckMovable returns an error if this node's data cannot be moved aside for a restore.
-func (ps *Manager) CheckMovable() error {
-	dir := filepath.Clean(ps.n.Config.Postgres.DataDir)
+func (m *Manager) CheckMovable() error {
+	dir := filepath.Clean(m.n.Config.Postgres.DataDir)
 	info, err := patroni.InspectDataDir(dir)
 	if err != nil || info.State == patroni.DataDirEmpty {
 		return err
@@ -200,7 +201,7 @@ func (ps *Manager) CheckMovable() error {
 	if err != nil {
 		return err
 	}
-	return decideMovable(ps.n.Config.Name, dir, unix.Access(filepath.Dir(dir), unix.W_OK) != nil, mounted)
+	return decideMovable(m.n.Config.Name, dir, unix.Access(filepath.Dir(dir), unix.W_OK) != nil, mounted)
 }
 
 func decideMovable(self, dir string, parentReadOnly, mountPoint bool) error {

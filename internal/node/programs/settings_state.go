@@ -26,29 +26,29 @@ import (
 const settingsQueryTimeout = 5 * time.Second
 
 // MarkSettingsApplied records w's settings revision as applied if the reconcile pass had no problems.
-func (ps *Manager) MarkSettingsApplied(w node.World) {
-	if len(ps.n.ProblemsOf(ps.host.SettingsParts...)) > 0 {
+func (m *Manager) MarkSettingsApplied(w node.World) {
+	if len(m.n.ProblemsOf(m.host.SettingsParts...)) > 0 {
 		return
 	}
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	if w.Secrets != nil && (w.Settings.Pooler == "" || ps.pooler.ready) {
-		ps.appliedRev = w.SettingsRev
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if w.Secrets != nil && (w.Settings.Pooler == "" || m.pooler.ready) {
+		m.appliedRev = w.SettingsRev
 	}
 }
 
 // SettingsState returns this node's progress in applying the settings. Catalog data is omitted if PostgreSQL does not respond.
-func (ps *Manager) SettingsState(ctx context.Context) api.SettingsState {
-	w := ps.n.World()
-	cfg := ps.PatroniConfig(w)
+func (m *Manager) SettingsState(ctx context.Context) api.SettingsState {
+	w := m.n.World()
+	cfg := m.PatroniConfig(w)
 	s := api.SettingsState{Parameters: cfg.Parameters(), Memory: cfg.MemoryBytes}
-	ps.mu.Lock()
-	s.Rev = ps.appliedRev
-	ps.mu.Unlock()
-	s.Problems = ps.n.ProblemsOf(ps.host.SettingsParts...)
+	m.mu.Lock()
+	s.Rev = m.appliedRev
+	m.mu.Unlock()
+	s.Problems = m.n.ProblemsOf(m.host.SettingsParts...)
 	ctx, cancel := context.WithTimeout(ctx, settingsQueryTimeout)
 	defer cancel()
-	if err := ps.readCatalog(ctx, &s, cfg); err != nil {
+	if err := m.readCatalog(ctx, &s, cfg); err != nil {
 		s.Settings, s.Shut = nil, persistentLoginError(err)
 		s.Problems = append(s.Problems, "postgresql: "+err.Error())
 		return s
@@ -69,8 +69,8 @@ func persistentLoginError(err error) string {
 	return pgErr.Message
 }
 
-func (ps *Manager) readCatalog(ctx context.Context, s *api.SettingsState, cfg patroni.Config) error {
-	login, err := postgres.SuperuserConfig(ps.n.Paths.PostgresSocket(), ps.n.Config.Ports.Postgres)
+func (m *Manager) readCatalog(ctx context.Context, s *api.SettingsState, cfg patroni.Config) error {
+	login, err := postgres.SuperuserConfig(m.n.Paths.PostgresSocket(), m.n.Config.Ports.Postgres)
 	if err != nil {
 		return err
 	}

@@ -39,11 +39,11 @@ type SettingsTrialResult struct {
 
 // trySettings dry-runs the proposed configuration, including libraries, with the installed PostgreSQL in a temporary directory.
 // The server stops before it allocates memory or listens.
-func (ps *Manager) trySettings(ctx context.Context, t SettingsTrial) SettingsTrialResult {
+func (m *Manager) trySettings(ctx context.Context, t SettingsTrial) SettingsTrialResult {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout())
 	defer cancel()
 	v := SettingsTrialResult{Values: map[string]string{}}
-	err := ps.runTrial(ctx, t, v.Values)
+	err := m.runTrial(ctx, t, v.Values)
 	var notReady notReadyError
 	if errors.As(err, &notReady) {
 		v.Untried = string(notReady)
@@ -58,17 +58,17 @@ type notReadyError string
 
 func (e notReadyError) Error() string { return string(e) }
 
-func (ps *Manager) runTrial(ctx context.Context, t SettingsTrial, values map[string]string) (err error) {
-	w := ps.n.World()
+func (m *Manager) runTrial(ctx context.Context, t SettingsTrial, values map[string]string) (err error) {
+	w := m.n.World()
 	w.Settings = t.Settings
-	cfg := ps.PatroniConfig(w)
+	cfg := m.PatroniConfig(w)
 	if w.Secrets == nil {
 		return notReadyError("cannot read the cluster's secrets yet")
 	}
 	if _, err := patroni.Render(cfg); err != nil {
 		return err
 	}
-	dir, err := ps.createTrialDir()
+	dir, err := m.createTrialDir()
 	if err != nil {
 		return err
 	}
@@ -80,26 +80,26 @@ func (ps *Manager) runTrial(ctx context.Context, t SettingsTrial, values map[str
 	for _, p := range params {
 		conf.WriteString(patroni.ConfLine(p))
 	}
-	if err := ps.writeTrialFile(trialConfPath(dir), []byte(conf.String())); err != nil {
+	if err := m.writeTrialFile(trialConfPath(dir), []byte(conf.String())); err != nil {
 		return err
 	}
-	if _, err := ps.showTrialParameter(ctx, dir, "config_file"); err != nil {
-		return ps.isolateInvalidParameter(ctx, dir, t.Names, params, err)
+	if _, err := m.showTrialParameter(ctx, dir, "config_file"); err != nil {
+		return m.isolateInvalidParameter(ctx, dir, t.Names, params, err)
 	}
-	if err := ps.readTrialValues(ctx, dir, t.Names, values); err != nil {
+	if err := m.readTrialValues(ctx, dir, t.Names, values); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(t.Names, func(name string) bool { return strings.Contains(strings.ToLower(name), "_librar") }) {
-		if err := ps.checkPreloadLibraries(ctx, dir, cfg.PGMajor); err != nil {
+		if err := m.checkPreloadLibraries(ctx, dir, cfg.PGMajor); err != nil {
 			return err
 		}
 	}
-	return ps.checkStartup(ctx, dir, cfg.PGMajor)
+	return m.checkStartup(ctx, dir, cfg.PGMajor)
 }
 
 // isolateInvalidParameter retries separately each named parameter that combinedErr quotes, because the error for a single value
 // is easier to read.
-func (ps *Manager) isolateInvalidParameter(
+func (m *Manager) isolateInvalidParameter(
 	ctx context.Context, dir string, names []string, params []patroni.Parameter, combinedErr error,
 ) error {
 	for _, p := range params {
@@ -108,10 +108,10 @@ func (ps *Manager) isolateInvalidParameter(
 			!strings.Contains(strings.ToLower(combinedErr.Error()), strconv.Quote(strings.ToLower(p.Name))) {
 			continue
 		}
-		if err := ps.writeTrialFile(trialConfPath(dir), []byte(patroni.ConfLine(p))); err != nil {
+		if err := m.writeTrialFile(trialConfPath(dir), []byte(patroni.ConfLine(p))); err != nil {
 			return err
 		}
-		if _, err := ps.showTrialParameter(ctx, dir, p.Name); err != nil {
+		if _, err := m.showTrialParameter(ctx, dir, p.Name); err != nil {
 			return err
 		}
 	}
@@ -119,13 +119,13 @@ func (ps *Manager) isolateInvalidParameter(
 }
 
 // readTrialValues stores the resulting value of each named parameter in values. PostgreSQL prints only one per run.
-func (ps *Manager) readTrialValues(ctx context.Context, dir string, names []string, values map[string]string) error {
+func (m *Manager) readTrialValues(ctx context.Context, dir string, names []string, values map[string]string) error {
 	var mu sync.Mutex
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentTrials)
 	for _, name := range names {
 		group.Go(func() error {
-			value, err := ps.showTrialParameter(ctx, dir, name)
+			value, err := m.showTrialParameter(ctx, dir, name)
 			if err != nil && strings.Contains(err.Error(), "unrecognized configuration parameter") {
 				return nil // a removed extension parameter
 			}
@@ -142,8 +142,8 @@ func (ps *Manager) readTrialValues(ctx context.Context, dir string, names []stri
 }
 
 // checkPreloadLibraries checks for the libraries that every session needs but a trial does not load.
-func (ps *Manager) checkPreloadLibraries(ctx context.Context, dir string, major int) error {
-	path, err := ps.showTrialParameter(ctx, dir, "dynamic_library_path")
+func (m *Manager) checkPreloadLibraries(ctx context.Context, dir string, major int) error {
+	path, err := m.showTrialParameter(ctx, dir, "dynamic_library_path")
 	if err != nil {
 		return err
 	}
@@ -152,9 +152,9 @@ func (ps *Manager) checkPreloadLibraries(ctx context.Context, dir string, major 
 		names = append(names, "shared_preload_libraries")
 	}
 	for _, name := range names {
-		value, err := ps.showTrialParameter(ctx, dir, name)
+		value, err := m.showTrialParameter(ctx, dir, name)
 		if err == nil {
-			err = postgres.CheckPreload(name, value, filepath.Join(ps.n.Config.Postgres.BinDir, "../lib"), path, major)
+			err = postgres.CheckPreload(name, value, filepath.Join(m.n.Config.Postgres.BinDir, "../lib"), path, major)
 		}
 		if err != nil {
 			return err
@@ -164,12 +164,12 @@ func (ps *Manager) checkPreloadLibraries(ctx context.Context, dir string, major 
 }
 
 // checkStartup runs PostgreSQL's startup until the memory requirement is known. Libraries are loaded by then.
-func (ps *Manager) checkStartup(ctx context.Context, dir string, major int) error {
+func (m *Manager) checkStartup(ctx context.Context, dir string, major int) error {
 	if major < 15 { // no shared_memory_size
-		_, err := ps.showTrialParameter(ctx, dir, "shared_buffers")
+		_, err := m.showTrialParameter(ctx, dir, "shared_buffers")
 		return err
 	}
-	text, err := ps.showTrialParameter(ctx, dir, "shared_memory_size")
+	text, err := m.showTrialParameter(ctx, dir, "shared_memory_size")
 	if err != nil {
 		return err
 	}
@@ -181,11 +181,11 @@ func (ps *Manager) checkStartup(ctx context.Context, dir string, major int) erro
 		return fmt.Errorf("PostgreSQL would need %s of shared memory, and this host has %s: leave a fifth of it at least (shared_buffers takes the most)",
 			config.FormatBytes(mb<<20), config.FormatBytes(have))
 	}
-	huge, err := ps.showTrialParameter(ctx, dir, "huge_pages")
+	huge, err := m.showTrialParameter(ctx, dir, "huge_pages")
 	if err != nil || huge != "on" {
 		return err
 	}
-	pages, err := ps.showTrialParameter(ctx, dir, "shared_memory_size_in_huge_pages")
+	pages, err := m.showTrialParameter(ctx, dir, "shared_memory_size_in_huge_pages")
 	if err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func (ps *Manager) checkStartup(ctx context.Context, dir string, major int) erro
 	if err != nil {
 		return fmt.Errorf("read PostgreSQL's need of huge pages: %w", err)
 	}
-	size, err := ps.showTrialParameter(ctx, dir, "huge_page_size")
+	size, err := m.showTrialParameter(ctx, dir, "huge_page_size")
 	if err != nil {
 		return err
 	}
@@ -225,8 +225,8 @@ func trialParameters(cfg patroni.Config, config map[string]any) []patroni.Parame
 
 // createTrialDir creates a directory for the trial's configuration and a stub data directory with the version and control files.
 // It stays owned by root. The PostgreSQL user gets the stub only once it is complete, which prevents symlink attacks on root.
-func (ps *Manager) createTrialDir() (string, error) {
-	dir, err := os.MkdirTemp(ps.n.Paths.PatroniDir(), "trial-")
+func (m *Manager) createTrialDir() (string, error) {
+	dir, err := os.MkdirTemp(m.n.Paths.PatroniDir(), "trial-")
 	if err != nil {
 		return "", fmt.Errorf("make directory for the trial: %w", err)
 	}
@@ -239,18 +239,18 @@ func (ps *Manager) createTrialDir() (string, error) {
 			return fmt.Errorf("prepare the trial: %w", err)
 		}
 		for _, name := range []string{"PG_VERSION", "global/pg_control"} {
-			content, err := postgres.ReadDataFile(ps.n.Config.Postgres.DataDir, name)
+			content, err := postgres.ReadDataFile(m.n.Config.Postgres.DataDir, name)
 			if errors.Is(err, fs.ErrNotExist) {
 				return notReadyError("has no database yet")
 			}
 			if err != nil {
 				return fmt.Errorf("prepare the trial: %w", err)
 			}
-			if err := ps.writeTrialFile(filepath.Join(data, name), content); err != nil {
+			if err := m.writeTrialFile(filepath.Join(data, name), content); err != nil {
 				return err
 			}
 		}
-		u := ps.host.Owners.Postgres
+		u := m.host.Owners.Postgres
 		for _, d := range []string{filepath.Join(data, "global"), data} {
 			if err := os.Lchown(d, int(u.UID), int(u.GID)); err != nil {
 				return fmt.Errorf("prepare the trial: %w", err)
@@ -268,18 +268,18 @@ func trialConfPath(dir string) string { return filepath.Join(dir, "postgresql.co
 
 func trialDataDir(dir string) string { return filepath.Join(dir, "data") }
 
-func (ps *Manager) writeTrialFile(path string, data []byte) error {
-	u := ps.host.Owners.Postgres
+func (m *Manager) writeTrialFile(path string, data []byte) error {
+	u := m.host.Owners.Postgres
 	return fsx.WriteFile(path, data, 0o600, int(u.UID), int(u.GID))
 }
 
 // showTrialParameter runs postgres -C and returns the value or PostgreSQL's error.
-func (ps *Manager) showTrialParameter(ctx context.Context, dir, name string) (string, error) {
+func (m *Manager) showTrialParameter(ctx context.Context, dir, name string) (string, error) {
 	args := []string{"-D", trialDataDir(dir), "-c", "config_file=" + trialConfPath(dir), "-C", name}
 	if !strings.EqualFold(name, "lc_messages") {
 		args = append(args, "-c", "lc_messages=C") // error messages are parsed
 	}
-	cmd := ps.DatabaseCommand(ctx, filepath.Join(ps.n.Config.Postgres.BinDir, "postgres"), args...)
+	cmd := m.DatabaseCommand(ctx, filepath.Join(m.n.Config.Postgres.BinDir, "postgres"), args...)
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {

@@ -42,14 +42,14 @@ func TrySettings(ctx context.Context, n *node.Node, t SettingsTrial) map[string]
 }
 
 // RegisterTasks registers this package's task handlers on n. None runs on a witness.
-func (ps *Manager) RegisterTasks(n *node.Node) {
-	SettingsStateTask.Register(n, func(ctx context.Context, _ node.None) (api.SettingsState, error) { return ps.SettingsState(ctx), nil })
+func (m *Manager) RegisterTasks(n *node.Node) {
+	SettingsStateTask.Register(n, func(ctx context.Context, _ node.None) (api.SettingsState, error) { return m.SettingsState(ctx), nil })
 	TrySettingsTask.Register(n, func(ctx context.Context, t SettingsTrial) (SettingsTrialResult, error) {
-		return ps.trySettings(ctx, t), nil
+		return m.trySettings(ctx, t), nil
 	})
-	drainPoolerTask.Register(n, ps.drainLocalPooler)
-	resumePoolerTask.Register(n, ps.resumeLocalPooler)
-	cancelTask.Register(n, ps.cancelLocal)
-	PoolerVersionTask.Register(n, ps.reportPoolerVersion)
-	CheckDirectPortTask.Register(n, ps.checkDirectPort)
+	drainPoolerTask.Register(n, m.drainLocalPooler)
+	resumePoolerTask.Register(n, m.resumeLocalPooler)
+	cancelTask.Register(n, m.cancelLocal)
+	PoolerVersionTask.Register(n, m.reportPoolerVersion)
+	CheckDirectPortTask.Register(n, m.checkDirectPort)
 }

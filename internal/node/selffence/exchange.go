@@ -26,38 +26,38 @@ type exchangeMessage struct {
 	Roster     *roster    `json:"roster,omitempty"`
 }
 
-func (n *Monitor) messageFor(name string) exchangeMessage {
-	m := exchangeMessage{Generation: n.generationFor(name)}
-	if r := n.currentRoster(); r != nil && node.HasMember(r.Members, name) {
-		m.Roster = r
+func (m *Monitor) messageFor(name string) exchangeMessage {
+	message := exchangeMessage{Generation: m.generationFor(name)}
+	if r := m.currentRoster(); r != nil && node.HasMember(r.Members, name) {
+		message.Roster = r
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	m.Mark, m.Seen, m.Ack = n.marks.latest(), n.marks.lastSeen(name), n.acks[name]
-	return m
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	message.Mark, message.Seen, message.Ack = m.marks.latest(), m.marks.lastSeen(name), m.acks[name]
+	return message
 }
 
 // processMessage handles a message from the authenticated node name, and fences this node if necessary.
-func (n *Monitor) processMessage(name string, m exchangeMessage) {
-	own := n.Newest()
-	n.mu.Lock()
-	local := n.marks.latest()
-	n.informed[name] = m.Generation.ID
-	rolledBack := n.marks.isMissing(m.Seen)
+func (m *Monitor) processMessage(name string, message exchangeMessage) {
+	own := m.Newest()
+	m.mu.Lock()
+	local := m.marks.latest()
+	m.informed[name] = message.Generation.ID
+	rolledBack := m.marks.isMissing(message.Seen)
 	if !rolledBack {
-		n.acks[name] = m.Seen.Run
+		m.acks[name] = message.Seen.Run
 	}
-	n.marks.recordPeer(name, m.Mark, m.Ack)
-	n.mu.Unlock()
-	switch standing := cluster.DecideStanding(own.Ref(), m.Generation.Ref(), true); {
+	m.marks.recordPeer(name, message.Mark, message.Ack)
+	m.mu.Unlock()
+	switch standing := cluster.DecideStanding(own.Ref(), message.Generation.Ref(), true); {
 	case !standing.IsBelieved():
 		return // the peer learns this from the exchange, or its message is stale
 	case standing == cluster.StandingLater:
-		n.supersede(m.Generation)
+		m.supersede(message.Generation)
 	case rolledBack:
-		n.fenceNode(n.rollbackFence(name, m.Seen, local))
+		m.fenceNode(m.rollbackFence(name, message.Seen, local))
 	}
-	n.adoptRoster(m.Roster)
+	m.adoptRoster(message.Roster)
 }
 
 // sender describes the caller of an exchange.
@@ -68,21 +68,21 @@ type sender struct {
 }
 
 // answer handles the message of a member, of a former member, or of a node that has joined a later generation.
-func (n *Monitor) answer(from sender, in exchangeMessage) exchangeMessage {
-	out := n.messageFor(from.name) // before the caller's mark is recorded
-	if node.HasMember(n.World().Members, from.name) && !from.isReplaced {
-		n.processMessage(from.name, in)
+func (m *Monitor) answer(from sender, in exchangeMessage) exchangeMessage {
+	out := m.messageFor(from.name) // before the caller's mark is recorded
+	if node.HasMember(m.World().Members, from.name) && !from.isReplaced {
+		m.processMessage(from.name, in)
 		return out
 	}
 	// A witness cannot check the signature, but any data node could have made it.
-	proven := n.isSigned(in.Generation) && (n.EncryptionKey != nil || from.isDataNode)
-	if cluster.DecideStanding(n.Newest().Ref(), in.Generation.Ref(), proven) == cluster.StandingLater {
-		n.supersede(in.Generation)
+	proven := m.isSigned(in.Generation) && (m.EncryptionKey != nil || from.isDataNode)
+	if cluster.DecideStanding(m.Newest().Ref(), in.Generation.Ref(), proven) == cluster.StandingLater {
+		m.supersede(in.Generation)
 	}
-	if from.isDataNode && !n.hasJoinedNewest() { // the own list may lack every node that can admit a follower
-		n.adoptRoster(in.Roster)
+	if from.isDataNode && !m.hasJoinedNewest() { // the own list may lack every node that can admit a follower
+		m.adoptRoster(in.Roster)
 	}
-	if from.isReplaced && n.hasJoinedNewest() {
+	if from.isReplaced && m.hasJoinedNewest() {
 		out.Generation = out.Generation.without(from.name)
 	}
 	return exchangeMessage{Generation: out.Generation} // a former member must not see its successor's marks
@@ -90,18 +90,18 @@ func (n *Monitor) answer(from sender, in exchangeMessage) exchangeMessage {
 
 // ObserveGeneration handles a generation that was verified outside an exchange, and fences this node if g supersedes its own. It
 // reports whether g itself is superseded.
-func (n *Monitor) ObserveGeneration(g Generation) (stale bool) {
-	own := n.Newest()
+func (m *Monitor) ObserveGeneration(g Generation) (stale bool) {
+	own := m.Newest()
 	if g.supersedes(own) {
-		n.supersede(g)
+		m.supersede(g)
 	}
 	return own.supersedes(g)
 }
 
 // handleExchange also serves former members, which must learn that they were replaced.
-func (n *Monitor) handleExchange(w http.ResponseWriter, r *http.Request) {
+func (m *Monitor) handleExchange(w http.ResponseWriter, r *http.Request) {
 	var in exchangeMessage
-	id, err := n.Caller(r)
+	id, err := m.Caller(r)
 	if err == nil {
 		err = api.Read(w, r, &in)
 	}
@@ -109,23 +109,23 @@ func (n *Monitor) handleExchange(w http.ResponseWriter, r *http.Request) {
 		api.Reply(w, nil, err)
 		return
 	}
-	from := sender{name: id.Node, isDataNode: id.Role == pki.RoleNode, isReplaced: n.CheckNotReplaced(r, id.Node) != nil}
-	api.Reply(w, n.answer(from, in), nil)
+	from := sender{name: id.Node, isDataNode: id.Role == pki.RoleNode, isReplaced: m.CheckNotReplaced(r, id.Node) != nil}
+	api.Reply(w, m.answer(from, in), nil)
 }
 
 // exchangeWith exchanges messages with m. It returns the newest generation that m knew, and whether m responded.
-func (n *Monitor) exchangeWith(ctx context.Context, m cluster.Member) (Generation, bool) {
-	ctx, cancel := context.WithTimeout(ctx, n.TimeoutFor(m.Name, node.PeerTimeout))
+func (m *Monitor) exchangeWith(ctx context.Context, member cluster.Member) (Generation, bool) {
+	ctx, cancel := context.WithTimeout(ctx, m.TimeoutFor(member.Name, node.PeerTimeout))
 	defer cancel()
-	in := n.messageFor(m.Name)
+	in := m.messageFor(member.Name)
 	var out exchangeMessage
-	if err := n.call(ctx, m, pathExchange, in, &out); err != nil {
+	if err := m.call(ctx, member, pathExchange, in, &out); err != nil {
 		return Generation{}, isPeerResponse(err) // an older pgha lacks this endpoint
 	}
-	if in.Generation.ID == n.Newest().ID {
-		n.forgetLeftBehind(m)
+	if in.Generation.ID == m.Newest().ID {
+		m.forgetLeftBehind(member)
 	}
-	n.processMessage(m.Name, out)
+	m.processMessage(member.Name, out)
 	return out.Generation, true
 }
 
@@ -136,86 +136,88 @@ func isPeerResponse(err error) bool {
 }
 
 // exchangeWithAll contacts peers concurrently and returns those that did not respond.
-func (n *Monitor) exchangeWithAll(ctx context.Context, peers []cluster.Member) (silent []cluster.Member) {
+func (m *Monitor) exchangeWithAll(ctx context.Context, peers []cluster.Member) (silent []cluster.Member) {
 	var wg sync.WaitGroup
 	responded := make([]bool, len(peers))
-	for i, m := range peers {
-		wg.Go(func() { _, responded[i] = n.exchangeWith(ctx, m) })
+	for i, member := range peers {
+		wg.Go(func() { _, responded[i] = m.exchangeWith(ctx, member) })
 	}
 	wg.Wait()
-	for i, m := range peers {
+	for i, member := range peers {
 		if !responded[i] {
-			silent = append(silent, m)
+			silent = append(silent, member)
 		}
 	}
 	return silent
 }
 
 // formerMembers returns the members of earlier generations that have not rejoined.
-func (n *Monitor) formerMembers() []cluster.Member {
-	members := n.World().Members
-	return slices.DeleteFunc(slices.Clone(n.Generation().Former), func(f cluster.Member) bool {
-		return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == f.Name || m.Addr == f.Addr })
+func (m *Monitor) formerMembers() []cluster.Member {
+	members := m.World().Members
+	return slices.DeleteFunc(slices.Clone(m.Generation().Former), func(f cluster.Member) bool {
+		return slices.ContainsFunc(members, func(member cluster.Member) bool { return member.Name == f.Name || member.Addr == f.Addr })
 	})
 }
 
 // FormerAddrs returns the addresses of former members, which need API access to learn that they were replaced.
-func (n *Monitor) FormerAddrs() []netip.Addr {
+func (m *Monitor) FormerAddrs() []netip.Addr {
 	var out []netip.Addr
-	for _, m := range n.formerMembers() {
-		out = append(out, m.Addr)
+	for _, member := range m.formerMembers() {
+		out = append(out, member.Addr)
 	}
 	return out
 }
 
 // CanStartEtcd contacts the other members before this node participates, and returns false if the node is fenced. If no peer
 // responds, startup proceeds: an isolated node can do no harm and finds out later.
-func (n *Monitor) CanStartEtcd(ctx context.Context) bool {
-	others := n.OtherMembers()
-	silent := n.exchangeWithAll(ctx, others)
+func (m *Monitor) CanStartEtcd(ctx context.Context) bool {
+	others := m.OtherMembers()
+	silent := m.exchangeWithAll(ctx, others)
 	if len(silent) == len(others) && ctx.Err() == nil {
-		silent = n.exchangeWithAll(ctx, others)
+		silent = m.exchangeWithAll(ctx, others)
 	}
-	n.awaitAnnouncement(ctx, silent)
-	if n.Fenced() != nil {
+	m.awaitAnnouncement(ctx, silent)
+	if m.Fenced() != nil {
 		return false
 	}
-	n.Problem(api.CodeStartMark, n.advanceMark())
+	m.Problem(api.CodeStartMark, m.advanceMark())
 	return true
 }
 
 // awaitAnnouncement delays a possible primary while a data node of another site is silent. That site may have taken over, and go on
 // with nodes that this node cannot ask because it does not know them. They call within one round of their exchanges.
-func (n *Monitor) awaitAnnouncement(ctx context.Context, silent []cluster.Member) {
-	w := n.World()
-	isRemoteDataNode := func(m cluster.Member) bool { return m.Role == cluster.RoleData && w.Settings.IsRemote(m) }
-	if n.Config.Role != cluster.RoleData || w.IsRemote(n.Config.Name) || !slices.ContainsFunc(silent, isRemoteDataNode) {
+func (m *Monitor) awaitAnnouncement(ctx context.Context, silent []cluster.Member) {
+	w := m.World()
+	isRemoteDataNode := func(member cluster.Member) bool {
+		return member.Role == cluster.RoleData && w.Settings.IsRemote(member)
+	}
+	if m.Config.Role != cluster.RoleData || w.IsRemote(m.Config.Name) || !slices.ContainsFunc(silent, isRemoteDataNode) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, node.MarkExchangeInterval.Active()+node.PeerTimeout+node.SiteDelay)
 	defer cancel()
 	// A running PostgreSQL shows that only the daemon has restarted. Its write lease must not lapse.
-	poll.Holds(ctx, 100*time.Millisecond, 0, func() bool { return !n.hasJoinedNewest() || n.host.Position() != 0 })
+	poll.Holds(ctx, 100*time.Millisecond, 0, func() bool { return !m.hasJoinedNewest() || m.host.Position() != 0 })
 }
 
 // advanceMark writes the first mark of this run, or increments it. It does nothing on a host without the node's address. That
 // host may be a clone, and its marks would make the real node appear rolled back.
-func (n *Monitor) advanceMark() error {
-	if local, err := host.HasAddress(n.Config.Address); err == nil && !local {
+func (m *Monitor) advanceMark() error {
+	if local, err := host.HasAddress(m.Config.Address); err == nil && !local {
 		return nil
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.runStarted {
-		return n.marks.increment(n.Paths.Marks())
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.runStarted {
+		return m.marks.increment(m.Paths.Marks())
 	}
-	err := n.marks.beginRun(n.Paths.Marks())
-	n.runStarted = err == nil
+	err := m.marks.beginRun(m.Paths.Marks())
+	m.runStarted = err == nil
 	return err
 }
 
 // RunExchange periodically exchanges generations and marks with peers until ctx is done. A fenced node only passes on the news.
-func (n *Monitor) RunExchange(ctx context.Context) error {
+func (m *Monitor) RunExchange(ctx context.Context) error {
 	t := time.NewTicker(node.MarkExchangeInterval.Active())
 	defer t.Stop()
 	var last, lastFormer time.Time
@@ -224,36 +226,36 @@ func (n *Monitor) RunExchange(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.announceCh:
-			n.exchangeWithAll(ctx, n.uninformedMembers())
+		case <-m.announceCh:
+			m.exchangeWithAll(ctx, m.uninformedMembers())
 			continue
 		case <-t.C:
 		}
-		position := n.host.Position()
-		marksDue := n.Fenced() == nil && (position != markedPosition || n.Pacer.IsDue(node.MarkExchangeInterval, last))
+		position := m.host.Position()
+		marksDue := m.Fenced() == nil && (position != markedPosition || m.Pacer.IsDue(node.MarkExchangeInterval, last))
 		if marksDue {
 			last, markedPosition = time.Now(), position
-			n.ProblemContext(ctx, api.CodeStartMark, n.advanceMark())
+			m.ProblemContext(ctx, api.CodeStartMark, m.advanceMark())
 		}
 		formerDue := time.Since(lastFormer) >= formerMemberInterval
 		if formerDue {
 			lastFormer = time.Now()
 		}
-		n.exchangeWithAll(ctx, n.exchangePeers(marksDue, formerDue))
+		m.exchangeWithAll(ctx, m.exchangePeers(marksDue, formerDue))
 	}
 }
 
 // exchangePeers returns the nodes to call in one round.
-func (n *Monitor) exchangePeers(marksDue, formerDue bool) []cluster.Member {
-	peers := n.uninformedMembers()
-	if n.Fenced() != nil {
+func (m *Monitor) exchangePeers(marksDue, formerDue bool) []cluster.Member {
+	peers := m.uninformedMembers()
+	if m.Fenced() != nil {
 		return peers
 	}
 	if marksDue {
-		peers = append(n.OtherMembers(), n.leftBehindMembers()...)
+		peers = append(m.OtherMembers(), m.leftBehindMembers()...)
 	}
 	if formerDue {
-		peers = append(peers, n.formerMembers()...)
+		peers = append(peers, m.formerMembers()...)
 	}
 	return peers
 }

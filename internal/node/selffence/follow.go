@@ -28,47 +28,47 @@ func (g Generation) siteClaim() cluster.SiteClaim {
 }
 
 // isSigned reports whether a data node started g. A witness cannot check that.
-func (n *Monitor) isSigned(g Generation) bool {
-	return n.EncryptionKey == nil || n.EncryptionKey.VerifySite(n.State.ClusterID, g.siteClaim(), g.Proof)
+func (m *Monitor) isSigned(g Generation) bool {
+	return m.EncryptionKey == nil || m.EncryptionKey.VerifySite(m.State.ClusterID, g.siteClaim(), g.Proof)
 }
 
 // NewGeneration returns a generation that starts on this node, makes site active and keeps the named members.
-func (n *Monitor) NewGeneration(number uint64, site string, kept []string) (g Generation, err error) {
+func (m *Monitor) NewGeneration(number uint64, site string, kept []string) (g Generation, err error) {
 	raw := make([]byte, 8)
 	if _, err := rand.Read(raw); err != nil {
 		return g, fmt.Errorf("create generation: %w", err)
 	}
-	own := n.Generation()
+	own := m.Generation()
 	ancestors := append(slices.Clone(own.Ancestors), own.ID)
-	g = Generation{Number: number, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: n.Config.Name,
+	g = Generation{Number: number, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: m.Config.Name,
 		Site: site, Kept: kept, Ancestors: ancestors[max(0, len(ancestors)-maxAncestors):]}
-	if n.EncryptionKey != nil {
-		g.Proof, err = n.EncryptionKey.SignSite(n.State.ClusterID, g.siteClaim())
+	if m.EncryptionKey != nil {
+		g.Proof, err = m.EncryptionKey.SignSite(m.State.ClusterID, g.siteClaim())
 	}
 	return g, err
 }
 
 // Following returns the generation that this node has learned of but not joined yet, or nil.
-func (n *Monitor) Following() *Generation {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.following
+func (m *Monitor) Following() *Generation {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.following
 }
 
 // FollowingNotify returns a channel that signals when [Monitor.Following] may have been set.
-func (n *Monitor) FollowingNotify() <-chan struct{} { return n.followingCh }
+func (m *Monitor) FollowingNotify() <-chan struct{} { return m.followingCh }
 
 // Newest returns the newest generation known to this node.
-func (n *Monitor) Newest() Generation {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.newest()
+func (m *Monitor) Newest() Generation {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.newest()
 }
 
-// newest is Newest for a caller that holds n.mu.
-func (n *Monitor) newest() Generation {
-	newest := n.generation
-	for _, g := range []*Generation{n.following, n.successor} {
+// newest is Newest for a caller that holds m.mu.
+func (m *Monitor) newest() Generation {
+	newest := m.generation
+	for _, g := range []*Generation{m.following, m.successor} {
 		if g != nil && g.supersedes(newest) {
 			newest = *g
 		}
@@ -76,48 +76,48 @@ func (n *Monitor) newest() Generation {
 	return newest
 }
 
-func (n *Monitor) hasJoinedNewest() bool { return !n.Newest().supersedes(n.Generation()) }
+func (m *Monitor) hasJoinedNewest() bool { return !m.Newest().supersedes(m.Generation()) }
 
 // JoinPeer returns the etcd peer URL through which this node is joining its generation, or "" once it has joined. Other members
 // may still answer for the old etcd cluster.
-func (n *Monitor) JoinPeer() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.joinPeer
+func (m *Monitor) JoinPeer() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.joinPeer
 }
 
 // supersede follows g, or fences this node if g has not kept it.
-func (n *Monitor) supersede(g Generation) {
-	own, others := n.Generation(), n.OtherMembers()
-	follows := decideFollow(n.Config.Name, own, g) && n.isSigned(g)
+func (m *Monitor) supersede(g Generation) {
+	own, others := m.Generation(), m.OtherMembers()
+	follows := decideFollow(m.Config.Name, own, g) && m.isSigned(g)
 	if !follows && g.supersedes(own) {
-		n.fenceNode(n.replacedFence(own, g))
+		m.fenceNode(m.replacedFence(own, g))
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !g.supersedes(n.newest()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !g.supersedes(m.newest()) {
 		return // a concurrent exchange was faster
 	}
 	switch {
 	case follows:
-		n.host.SupersedeGate(true) // before the write, which may fail
-		n.following = &g
-		n.Log.Warn("following a new generation", "generation", g.Number, "started_by", g.By)
-		signal(n.followingCh)
+		m.host.SupersedeGate(true) // before the write, which may fail
+		m.following = &g
+		m.Log.Warn("following a new generation", "generation", g.Number, "started_by", g.By)
+		signal(m.followingCh)
 	case len(g.Kept) == 0 && cluster.HasSites(others):
 		return // version 0.3.0 hides Kept from a former member; passed on like that, g would fence the kept members
 	default:
-		n.successor = &g
+		m.successor = &g
 	}
 	// Members that joined after the two generations parted are unknown to g. They may have a quorum, and only their peers can tell them.
-	for _, m := range others {
-		if m.Name != g.By && !slices.Contains(g.Kept, m.Name) && !slices.ContainsFunc(n.leftBehind, sameHostAs(m)) {
-			n.leftBehind = append(n.leftBehind, m)
+	for _, member := range others {
+		if member.Name != g.By && !slices.Contains(g.Kept, member.Name) && !slices.ContainsFunc(m.leftBehind, sameHostAs(member)) {
+			m.leftBehind = append(m.leftBehind, member)
 		}
 	}
-	n.publish()
-	n.Problem(api.CodeFencedFile, n.save(n.file()))
-	signal(n.announceCh) // the old primary may not be able to reach the new site itself
+	m.publish()
+	m.Problem(api.CodeFencedFile, m.save(m.file()))
+	signal(m.announceCh) // the old primary may not be able to reach the new site itself
 }
 
 func sameHostAs(m cluster.Member) func(cluster.Member) bool {
@@ -125,12 +125,12 @@ func sameHostAs(m cluster.Member) func(cluster.Member) bool {
 }
 
 // forgetLeftBehind records that m has heard of the newest generation from this node.
-func (n *Monitor) forgetLeftBehind(m cluster.Member) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if slices.ContainsFunc(n.leftBehind, sameHostAs(m)) {
-		n.leftBehind = slices.DeleteFunc(slices.Clone(n.leftBehind), sameHostAs(m))
-		n.Problem(api.CodeFencedFile, n.save(n.file()))
+func (m *Monitor) forgetLeftBehind(member cluster.Member) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if slices.ContainsFunc(m.leftBehind, sameHostAs(member)) {
+		m.leftBehind = slices.DeleteFunc(slices.Clone(m.leftBehind), sameHostAs(member))
+		m.Problem(api.CodeFencedFile, m.save(m.file()))
 	}
 }
 
@@ -142,25 +142,27 @@ func signal(c chan<- struct{}) {
 }
 
 // uninformedMembers returns the members that may not know the newest generation. They may be running a second primary.
-func (n *Monitor) uninformedMembers() []cluster.Member {
-	g, others, leftBehind := n.Newest(), n.OtherMembers(), n.leftBehindMembers()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	kept := slices.DeleteFunc(others, func(m cluster.Member) bool { return !slices.Contains(g.Kept, m.Name) || n.informed[m.Name] == g.ID })
+func (m *Monitor) uninformedMembers() []cluster.Member {
+	g, others, leftBehind := m.Newest(), m.OtherMembers(), m.leftBehindMembers()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	kept := slices.DeleteFunc(others, func(member cluster.Member) bool {
+		return !slices.Contains(g.Kept, member.Name) || m.informed[member.Name] == g.ID
+	})
 	return append(kept, leftBehind...)
 }
 
-func (n *Monitor) leftBehindMembers() []cluster.Member {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Clone(n.leftBehind)
+func (m *Monitor) leftBehindMembers() []cluster.Member {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.leftBehind)
 }
 
 // generationFor returns the newest generation as the named node should see it. A node that was removed later must not follow.
-func (n *Monitor) generationFor(name string) Generation {
-	g := n.Newest()
+func (m *Monitor) generationFor(name string) Generation {
+	g := m.Newest()
 	g.Former = nil
-	if n.isRemovedFromNewest(name) {
+	if m.isRemovedFromNewest(name) {
 		return g.without(name)
 	}
 	return g

@@ -84,128 +84,128 @@ type generationFile struct {
 	LeftBehind []cluster.Member `json:"left_behind,omitempty"`
 }
 
-// file returns the state to persist. n.mu must be held.
-func (n *Monitor) file() generationFile {
-	return generationFile{Own: n.generation, Fence: n.fence, Following: n.following, JoinPeer: n.joinPeer,
-		Successor: n.successor, LeftBehind: n.leftBehind}
+// file returns the state to persist. m.mu must be held.
+func (m *Monitor) file() generationFile {
+	return generationFile{Own: m.generation, Fence: m.fence, Following: m.following, JoinPeer: m.joinPeer,
+		Successor: m.successor, LeftBehind: m.leftBehind}
 }
 
-// publish passes the generations to the rest of the node. n.mu must be held.
-func (n *Monitor) publish() {
-	n.SetGenerations(node.Generations{Joined: n.generation.Ref(), Newest: n.newest().Ref()})
+// publish passes the generations to the rest of the node. m.mu must be held.
+func (m *Monitor) publish() {
+	m.SetGenerations(node.Generations{Joined: m.generation.Ref(), Newest: m.newest().Ref()})
 }
 
-func (n *Monitor) save(f generationFile) error { return fsx.WriteJSON(n.Paths.Generation(), f, 0o600) }
+func (m *Monitor) save(f generationFile) error { return fsx.WriteJSON(m.Paths.Generation(), f, 0o600) }
 
 // Generation returns this node's generation.
-func (n *Monitor) Generation() Generation {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.generation
+func (m *Monitor) Generation() Generation {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.generation
 }
 
 // SetGeneration durably sets this node's generation. If this node started g, its fence is lifted from the next daemon start.
-func (n *Monitor) SetGeneration(g Generation) error { return n.JoinGeneration(g, "") }
+func (m *Monitor) SetGeneration(g Generation) error { return m.JoinGeneration(g, "") }
 
 // JoinGeneration is SetGeneration for a follower, whose etcd member will start empty and contact peerURL.
-func (n *Monitor) JoinGeneration(g Generation, peerURL string) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	f := n.file()
+func (m *Monitor) JoinGeneration(g Generation, peerURL string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f := m.file()
 	f.Own, f.JoinPeer = g, peerURL
-	if g.By == n.Config.Name && g.Number > n.generation.Number {
+	if g.By == m.Config.Name && g.Number > m.generation.Number {
 		f.Fence, f.Successor = nil, nil
 	}
 	if f.Following != nil && !f.Following.supersedes(g) {
 		f.Following = nil
 	}
-	if err := n.save(f); err != nil {
+	if err := m.save(f); err != nil {
 		return fmt.Errorf("note generation: %w", err)
 	}
-	if n.following != f.Following {
-		n.host.SupersedeGate(false)
+	if m.following != f.Following {
+		m.host.SupersedeGate(false)
 	}
-	n.generation, n.following, n.joinPeer = g, f.Following, peerURL
-	n.publish()
-	signal(n.announceCh)
+	m.generation, m.following, m.joinPeer = g, f.Following, peerURL
+	m.publish()
+	signal(m.announceCh)
 	return nil
 }
 
 // fenceNode takes this node out of service permanently. It closes the gate immediately, then stops etcd, PostgreSQL and HAProxy.
-func (n *Monitor) fenceNode(f Fence) {
-	n.mu.Lock()
-	if n.fence != nil {
-		n.mu.Unlock()
+func (m *Monitor) fenceNode(f Fence) {
+	m.mu.Lock()
+	if m.fence != nil {
+		m.mu.Unlock()
 		return
 	}
 	f.At = time.Now().UTC()
-	n.fence = &f
+	m.fence = &f
 	// Close the gate before the write, which may fail.
-	n.host.FenceGate(f.Text)
-	close(n.fencedCh)
-	err := n.save(n.file())
-	n.mu.Unlock()
+	m.host.FenceGate(f.Text)
+	close(m.fencedCh)
+	err := m.save(m.file())
+	m.mu.Unlock()
 	if f.Kind == KindReplaced { // allow a reset, as for any removed node
 		err = errors.Join(err,
-			n.UpdateState(func(s *config.State) { s.Removed = &config.Removal{At: f.At.Truncate(time.Second), Why: f.Text} }))
+			m.UpdateState(func(s *config.State) { s.Removed = &config.Removal{At: f.At.Truncate(time.Second), Why: f.Text} }))
 	}
-	n.Log.Error("this node is out of service", "kind", f.Kind, "why", f.Text)
-	n.Problem(api.CodeFencedFile, err)
-	go func() { _ = n.StopIfFenced(context.Background()) }() // failures are recorded as problems
+	m.Log.Error("this node is out of service", "kind", f.Kind, "why", f.Text)
+	m.Problem(api.CodeFencedFile, err)
+	go func() { _ = m.StopIfFenced(context.Background()) }() // failures are recorded as problems
 }
 
 // StopIfFenced stops the managed processes of a fenced node and prevents the reconciler from restarting them.
-func (n *Monitor) StopIfFenced(ctx context.Context) error {
-	f := n.Fenced()
+func (m *Monitor) StopIfFenced(ctx context.Context) error {
+	f := m.Fenced()
 	if f == nil {
 		return nil
 	}
-	n.host.Holds.BlockStarts()
-	n.SetEtcdState("out of service")
-	n.SetWaitReason("out of service: " + f.Text)
-	n.Problem(api.CodeFenced, errors.New(f.Text))
-	n.host.FenceGate(f.Text)
-	n.stopProcesses(ctx, api.CodeFencedStop)
+	m.host.Holds.BlockStarts()
+	m.SetEtcdState("out of service")
+	m.SetWaitReason("out of service: " + f.Text)
+	m.Problem(api.CodeFenced, errors.New(f.Text))
+	m.host.FenceGate(f.Text)
+	m.stopProcesses(ctx, api.CodeFencedStop)
 	return nil
 }
 
-func (n *Monitor) fencedStatus(f Fence) api.Status {
+func (m *Monitor) fencedStatus(f Fence) api.Status {
 	if f.Kind == KindDiskRolledBack {
-		return n.outOfServiceStatus(api.CodeDiskRolledBack, f.Text, f.ToDo...)
+		return m.outOfServiceStatus(api.CodeDiskRolledBack, f.Text, f.ToDo...)
 	}
-	return n.outOfServiceStatus(api.CodeGenerationReplaced, f.Text, f.ToDo...)
+	return m.outOfServiceStatus(api.CodeGenerationReplaced, f.Text, f.ToDo...)
 }
 
 // outOfServiceStatus returns a status that has one condition and no view of the cluster.
-func (n *Monitor) outOfServiceStatus(code api.Code, message string, remedies ...string) api.Status {
+func (m *Monitor) outOfServiceStatus(code api.Code, message string, remedies ...string) api.Status {
 	return api.Status{
-		Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID, SeenBy: n.Config.Name, At: time.Now(), Health: api.Unknown,
+		Cluster: m.State.ClusterName, ClusterID: m.State.ClusterID, SeenBy: m.Config.Name, At: time.Now(), Health: api.Unknown,
 		Members: []api.MemberStatus{}, Verdict: message, ToDo: remedies, Problems: []string{message},
-		Conditions: api.Conditions{code.New(message, strings.Join(remedies, "; ")).On(n.Config.Name)},
+		Conditions: api.Conditions{code.New(message, strings.Join(remedies, "; ")).On(m.Config.Name)},
 	}
 }
 
 // lossNote continues the reason for which a data node of a replaced generation stops.
-func (n *Monitor) lossNote(own Generation) string {
-	if n.Config.Role != cluster.RoleData {
+func (m *Monitor) lossNote(own Generation) string {
+	if m.Config.Role != cluster.RoleData {
 		return ""
 	}
 	return fmt.Sprintf("; the last commits of generation %d may exist only on this node, and are then lost to the cluster", own.Number)
 }
 
-func (n *Monitor) replacedFence(own, newer Generation) Fence {
+func (m *Monitor) replacedFence(own, newer Generation) Fence {
 	return Fence{
 		Kind: KindReplaced,
 		Text: fmt.Sprintf("this node belongs to generation %d of cluster %s, which %s has replaced by generation %d at %s%s",
-			own.Number, n.State.ClusterName, newer.By, newer.Number, newer.At.UTC().Format("2006-01-02 15:04:05Z"), n.lossNote(own)),
+			own.Number, m.State.ClusterName, newer.By, newer.Number, newer.At.UTC().Format("2006-01-02 15:04:05Z"), m.lossNote(own)),
 		ToDo: []string{"pgha reset here (its data is moved aside, not deleted), then join again with a token of " +
 			newer.By + " (pgha token create)"},
 	}
 }
 
-func (n *Monitor) rollbackFence(peer string, seen, local mark) Fence {
+func (m *Monitor) rollbackFence(peer string, seen, local mark) Fence {
 	loss := ""
-	if n.Config.Role == cluster.RoleData {
+	if m.Config.Role == cluster.RoleData {
 		loss = "; commits that it acknowledged without a replica may exist only on this node"
 	}
 	return Fence{
@@ -215,7 +215,7 @@ func (n *Monitor) rollbackFence(peer string, seen, local mark) Fence {
 			peer, seen.Start, seen.Beat, local.Start, local.Beat, loss),
 		ToDo: []string{
 			fmt.Sprintf("if the others have a primary: pgha reset --force here, pgha member replace %s on another node, "+
-				"then pgha join here with the token that it prints; the data is copied again", n.Config.Name),
+				"then pgha join here with the token that it prints; the data is copied again", m.Config.Name),
 			"if no other node can continue: pgha recover quorum on the data node that was never rolled back, or rolled back the least",
 		},
 	}
@@ -255,7 +255,7 @@ func byKey(kvs []*mvccpb.KeyValue) map[string][]byte {
 
 // Reconcile adopts the generation from etcd and records the last known cluster state. Both must come from a quorum read, because
 // a lagging member's data may be stale.
-func (n *Monitor) Reconcile(w node.World) error {
+func (m *Monitor) Reconcile(w node.World) error {
 	if !w.ViewFresh {
 		return nil // no quorum
 	}
@@ -266,30 +266,30 @@ func (n *Monitor) Reconcile(w node.World) error {
 	if g.Number == 0 { // never recovered
 		g.Number = 1
 	}
-	own := n.Generation()
-	if own.Number == 0 || g.supersedes(own) || g.ID == own.ID && (!fsx.SameJSON(g.Former, own.Former) || n.JoinPeer() != "") {
-		if g.Site != own.Site && !n.isSigned(g) {
+	own := m.Generation()
+	if own.Number == 0 || g.supersedes(own) || g.ID == own.ID && (!fsx.SameJSON(g.Former, own.Former) || m.JoinPeer() != "") {
+		if g.Site != own.Site && !m.isSigned(g) {
 			return errors.New("etcd names another active site, which no data node has chosen: check the witness (SECURITY.md)")
 		}
-		if err := n.SetGeneration(g); err != nil {
+		if err := m.SetGeneration(g); err != nil {
 			return err
 		}
 	}
-	if read := (&roster{Generation: g.Ref(), Revision: w.Revision, Members: w.Members}); read.isOf(n.Newest()) {
-		n.roster.Store(read)
+	if read := (&roster{Generation: g.Ref(), Revision: w.Revision, Members: w.Members}); read.isOf(m.Newest()) {
+		m.roster.Store(read)
 	}
-	return n.RecordKnownState(w, w.Record, w.Revision, n.host.Position())
+	return m.RecordKnownState(w, w.Record, w.Revision, m.host.Position())
 }
 
 // LostMembers returns the members that a quorum recovery dropped.
-func (n *Monitor) LostMembers() []cluster.Member { return n.Generation().Former }
+func (m *Monitor) LostMembers() []cluster.Member { return m.Generation().Former }
 
 // ReadLostMembers is like LostMembers but uses a quorum read, because the local copy may be missing after a start.
-func (n *Monitor) ReadLostMembers(ctx context.Context) ([]cluster.Member, error) {
-	c, err := n.Etcd()
+func (m *Monitor) ReadLostMembers(ctx context.Context) ([]cluster.Member, error) {
+	c, err := m.Etcd()
 	if err != nil {
 		return nil, err
 	}
-	g, err := ReadGeneration(ctx, c, n.State.ClusterID)
+	g, err := ReadGeneration(ctx, c, m.State.ClusterID)
 	return g.Former, err
 }

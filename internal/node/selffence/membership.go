@@ -61,19 +61,19 @@ func decideRemoved(members []cluster.Member, former []cluster.FormerMember, name
 }
 
 // handleMembership serves both current and former members.
-func (n *Monitor) handleMembership(w http.ResponseWriter, r *http.Request) {
+func (m *Monitor) handleMembership(w http.ResponseWriter, r *http.Request) {
 	var req membershipRequest
-	id, err := n.Caller(r)
+	id, err := m.Caller(r)
 	if err == nil {
 		err = api.Read(w, r, &req)
 	}
 	var resp membershipResponse
 	if err == nil {
-		resp.Removed, err = n.LookupRemoval(r.Context(), id.Node, req.MemberID)
+		resp.Removed, err = m.LookupRemoval(r.Context(), id.Node, req.MemberID)
 	}
 	// A caller that names no generation believes any answer, although it may have joined a later generation.
 	unlisted := resp.Removed != nil && resp.Removed.Why == whyUnlisted
-	if unlisted && node.CallerGeneration(r).Number == 0 && cluster.HasSites(n.World().Members) {
+	if unlisted && node.CallerGeneration(r).Number == 0 && cluster.HasSites(m.World().Members) {
 		err = cluster.Errorf(cluster.CodeUnavailable, "this node has no record of %s", id.Node)
 	}
 	api.Reply(w, resp, err)
@@ -81,10 +81,10 @@ func (n *Monitor) handleMembership(w http.ResponseWriter, r *http.Request) {
 
 // LookupRemoval returns a node's removal record, or nil for a member. id is the node's etcd member ID, if known. It uses a quorum
 // read because the result can stop a node.
-func (n *Monitor) LookupRemoval(ctx context.Context, name string, id uint64) (*cluster.FormerMember, error) {
-	store, err := n.Store()
-	if err != nil || n.Removal() != nil {
-		return nil, n.NotReadyError()
+func (m *Monitor) LookupRemoval(ctx context.Context, name string, id uint64) (*cluster.FormerMember, error) {
+	store, err := m.Store()
+	if err != nil || m.Removal() != nil {
+		return nil, m.NotReadyError()
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -96,8 +96,8 @@ func (n *Monitor) LookupRemoval(ctx context.Context, name string, id uint64) (*c
 	if err != nil {
 		return nil, err
 	}
-	if !n.hasJoinedNewest() { // the lists are from a replaced etcd
-		return nil, n.NotReadyError()
+	if !m.hasJoinedNewest() { // the lists are from a replaced etcd
+		return nil, m.NotReadyError()
 	}
 	if f, removed := decideRemoved(members, former, name, id); removed {
 		return &f, nil
@@ -106,18 +106,18 @@ func (n *Monitor) LookupRemoval(ctx context.Context, name string, id uint64) (*c
 }
 
 // RecheckMembership triggers membership checks for a while, after a peer rejected this node as a non-member.
-func (n *Monitor) RecheckMembership() { n.recheckFor(recheckDuration) }
+func (m *Monitor) RecheckMembership() { m.recheckFor(recheckDuration) }
 
-func (n *Monitor) recheckFor(d time.Duration) {
-	if until := time.Now().Add(d).UnixNano(); until > n.recheckUntil.Load() {
-		n.recheckUntil.Store(until)
+func (m *Monitor) recheckFor(d time.Duration) {
+	if until := time.Now().Add(d).UnixNano(); until > m.recheckUntil.Load() {
+		m.recheckUntil.Store(until)
 	}
 }
 
 // WatchMembership asks the peers whether this node is still a member whenever that is in doubt.
-func (n *Monitor) WatchMembership(ctx context.Context) error {
-	if r := n.Removal(); r != nil { // recorded before this start
-		n.stopAfterRemoval(ctx, *r)
+func (m *Monitor) WatchMembership(ctx context.Context) error {
+	if r := m.Removal(); r != nil { // recorded before this start
+		m.stopAfterRemoval(ctx, *r)
 		return nil
 	}
 	t := time.NewTicker(membershipCheckInterval)
@@ -130,49 +130,49 @@ func (n *Monitor) WatchMembership(ctx context.Context) error {
 			return nil
 		case <-t.C:
 		}
-		if n.Removal() != nil {
+		if m.Removal() != nil {
 			return nil
 		}
-		if st, err := n.EtcdStatus(ctx); err == nil {
+		if st, err := m.EtcdStatus(ctx); err == nil {
 			id = st.MemberID
 			if st.HasLeader && !st.Learner {
 				leaderSeenAt = time.Now()
 			}
 		}
-		if time.Since(leaderSeenAt) < leaderlessTimeout && time.Now().UnixNano() > n.recheckUntil.Load() {
+		if time.Since(leaderSeenAt) < leaderlessTimeout && time.Now().UnixNano() > m.recheckUntil.Load() {
 			continue
 		}
-		if n.checkMembership(ctx, id) {
+		if m.checkMembership(ctx, id) {
 			return nil
 		}
 	}
 }
 
 // checkMembership takes this node out of service if a peer reports its removal, and returns whether it did.
-func (n *Monitor) checkMembership(ctx context.Context, id uint64) bool {
-	f := n.queryMembership(ctx, id)
+func (m *Monitor) checkMembership(ctx context.Context, id uint64) bool {
+	f := m.queryMembership(ctx, id)
 	if f == nil {
 		return false
 	}
-	if !n.hasJoinedNewest() {
-		f.Why += n.lossNote(n.Generation())
+	if !m.hasJoinedNewest() {
+		f.Why += m.lossNote(m.Generation())
 	}
-	n.MarkRemoved(config.Removal{At: f.RemovedAt, By: f.By, Why: f.Why})
+	m.MarkRemoved(config.Removal{At: f.RemovedAt, By: f.By, Why: f.Why})
 	return true
 }
 
 // queryMembership asks the peers in turn, except those of an earlier generation. It returns nil if this node is a member or no peer
 // could answer.
-func (n *Monitor) queryMembership(ctx context.Context, id uint64) *cluster.FormerMember {
-	for _, m := range n.OtherMembers() {
-		g, responded := n.exchangeWith(ctx, m)
-		isBelieved := func() bool { return cluster.DecideStanding(n.Newest().Ref(), g.Ref(), true).IsBelieved() }
+func (m *Monitor) queryMembership(ctx context.Context, id uint64) *cluster.FormerMember {
+	for _, member := range m.OtherMembers() {
+		g, responded := m.exchangeWith(ctx, member)
+		isBelieved := func() bool { return cluster.DecideStanding(m.Newest().Ref(), g.Ref(), true).IsBelieved() }
 		if !responded || !isBelieved() {
 			continue
 		}
 		var resp membershipResponse
 		callCtx, cancel := context.WithTimeout(ctx, 2*node.PeerTimeout)
-		err := n.call(callCtx, m, pathMembership, membershipRequest{MemberID: id}, &resp)
+		err := m.call(callCtx, member, pathMembership, membershipRequest{MemberID: id}, &resp)
 		cancel()
 		if err == nil && isBelieved() { // this node may have started a generation meanwhile
 			return resp.Removed
@@ -182,46 +182,46 @@ func (n *Monitor) queryMembership(ctx context.Context, id uint64) *cluster.Forme
 }
 
 // MarkRemoved durably records this node's removal and returns once its services have stopped.
-func (n *Monitor) MarkRemoved(r config.Removal) {
-	if !n.removal.CompareAndSwap(nil, &r) {
+func (m *Monitor) MarkRemoved(r config.Removal) {
+	if !m.removal.CompareAndSwap(nil, &r) {
 		return
 	}
-	if err := n.UpdateState(func(s *config.State) { s.Removed = &r }); err != nil {
-		n.Problem(api.CodeRemovedFile, err) // peers report the removal again after a restart
+	if err := m.UpdateState(func(s *config.State) { s.Removed = &r }); err != nil {
+		m.Problem(api.CodeRemovedFile, err) // peers report the removal again after a restart
 	}
-	n.Event(api.EventMembership, n.Config.Name, cmp.Or(r.By, api.ActorPgha), "%s", r.Text(n.State.ClusterName))
-	n.stopAfterRemoval(context.Background(), r)
+	m.Event(api.EventMembership, m.Config.Name, cmp.Or(r.By, api.ActorPgha), "%s", r.Text(m.State.ClusterName))
+	m.stopAfterRemoval(context.Background(), r)
 }
 
 // stopAfterRemoval stops a former member's services: its PostgreSQL may be on a wrong timeline, and its HAProxy configuration is stale.
-func (n *Monitor) stopAfterRemoval(ctx context.Context, r config.Removal) {
-	n.host.Holds.BlockStarts()
-	text := r.Text(n.State.ClusterName)
-	n.Log.Error("this node is no longer a member", "cluster", n.State.ClusterName, "removed_by", r.By,
+func (m *Monitor) stopAfterRemoval(ctx context.Context, r config.Removal) {
+	m.host.Holds.BlockStarts()
+	text := r.Text(m.State.ClusterName)
+	m.Log.Error("this node is no longer a member", "cluster", m.State.ClusterName, "removed_by", r.By,
 		"removed_at", r.At, "why", r.Why, "to_do", config.RemovalRemedy)
-	n.SetEtcdState(text)
-	n.Problem(api.CodeRemoved, errors.New(text))
+	m.SetEtcdState(text)
+	m.Problem(api.CodeRemoved, errors.New(text))
 	if err := systemd.NotifyStatus(text + ": " + config.RemovalRemedy); err != nil {
-		n.Log.Warn("cannot notify systemd", "err", err)
+		m.Log.Warn("cannot notify systemd", "err", err)
 	}
-	n.host.StopEtcd()
-	n.stopProcesses(ctx, api.CodeRemovedStop)
+	m.host.StopEtcd()
+	m.stopProcesses(ctx, api.CodeRemovedStop)
 }
 
 // OnEtcdRemoved stops the managed processes when etcd reports this member's removal. Peers are queried only for the details.
-func (n *Monitor) OnEtcdRemoved(ctx context.Context) {
-	n.host.Holds.BlockStarts()
-	n.recheckFor(forever)
-	n.stopProcesses(ctx, api.CodeRemovedStop)
+func (m *Monitor) OnEtcdRemoved(ctx context.Context) {
+	m.host.Holds.BlockStarts()
+	m.recheckFor(forever)
+	m.stopProcesses(ctx, api.CodeRemovedStop)
 }
 
-func (n *Monitor) removedStatus(r config.Removal) api.Status {
-	return n.outOfServiceStatus(api.CodeRemoved, r.Text(n.State.ClusterName), config.RemovalRemedy)
+func (m *Monitor) removedStatus(r config.Removal) api.Status {
+	return m.outOfServiceStatus(api.CodeRemoved, r.Text(m.State.ClusterName), config.RemovalRemedy)
 }
 
 // stopProcesses stops the managed processes and records a failure, including a timeout, under code.
-func (n *Monitor) stopProcesses(ctx context.Context, code api.Code) {
+func (m *Monitor) stopProcesses(ctx context.Context, code api.Code) {
 	stopCtx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
-	n.ProblemContext(ctx, code, n.host.Programs.Stop(stopCtx))
+	m.ProblemContext(ctx, code, m.host.Programs.Stop(stopCtx))
 }

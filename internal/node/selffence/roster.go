@@ -24,15 +24,15 @@ func (r *roster) isOf(g Generation) bool {
 }
 
 // adoptRoster keeps a peer's list if it belongs to the newest generation, is newer than this node's, and names this node.
-func (n *Monitor) adoptRoster(r *roster) {
-	if !r.isOf(n.Newest()) || !node.HasMember(r.Members, n.Config.Name) {
+func (m *Monitor) adoptRoster(r *roster) {
+	if !r.isOf(m.Newest()) || !node.HasMember(r.Members, m.Config.Name) {
 		return
 	}
 	var revision int64
-	if n.Following() == nil && n.JoinPeer() == "" { // otherwise the saved revision is that of the old etcd
-		revision = n.LastKnown().Revision
+	if m.Following() == nil && m.JoinPeer() == "" { // otherwise the saved revision is that of the old etcd
+		revision = m.LastKnown().Revision
 	}
-	own := n.currentRoster()
+	own := m.currentRoster()
 	if own != nil {
 		revision = own.Revision
 	}
@@ -40,35 +40,35 @@ func (n *Monitor) adoptRoster(r *roster) {
 		return
 	}
 	adopted := roster{Generation: r.Generation, Revision: r.Revision, reported: true}
-	for _, m := range r.Members {
-		adopted.Members = append(adopted.Members, cluster.VerifyMember(n.EncryptionKey, n.State.ClusterID, m))
+	for _, member := range r.Members {
+		adopted.Members = append(adopted.Members, cluster.VerifyMember(m.EncryptionKey, m.State.ClusterID, member))
 	}
-	n.roster.Store(&adopted)
-	if !slices.Equal(node.MemberNames(adopted.Members), node.MemberNames(n.World().Members)) {
-		n.Wake()
+	m.roster.Store(&adopted)
+	if !slices.Equal(node.MemberNames(adopted.Members), node.MemberNames(m.World().Members)) {
+		m.Wake()
 	}
 }
 
 // currentRoster returns the member list of the newest generation, or nil if this daemon has neither read nor heard it.
-func (n *Monitor) currentRoster() *roster {
-	if r := n.roster.Load(); r.isOf(n.Newest()) {
+func (m *Monitor) currentRoster() *roster {
+	if r := m.roster.Load(); r.isOf(m.Newest()) {
 		return r
 	}
 	return nil
 }
 
 // ReportedMembers returns a peer's member list that is newer than the last one read from etcd, or nil.
-func (n *Monitor) ReportedMembers() []cluster.Member {
-	if r := n.currentRoster(); r != nil && r.reported {
+func (m *Monitor) ReportedMembers() []cluster.Member {
+	if r := m.currentRoster(); r != nil && r.reported {
 		return r.Members
 	}
 	return nil
 }
 
 // isRemovedFromNewest reports whether the newest generation is known not to have the named member.
-func (n *Monitor) isRemovedFromNewest(name string) bool {
-	if r := n.currentRoster(); r != nil && r.reported {
+func (m *Monitor) isRemovedFromNewest(name string) bool {
+	if r := m.currentRoster(); r != nil && r.reported {
 		return !node.HasMember(r.Members, name)
 	}
-	return n.hasJoinedNewest() && !node.HasMember(n.World().Members, name)
+	return m.hasJoinedNewest() && !node.HasMember(m.World().Members, name)
 }

@@ -70,53 +70,54 @@ func New(n *node.Node, host Host) *Monitor {
 }
 
 // Load reads the persisted removal, generation, fence and marks.
-func (n *Monitor) Load() error {
-	n.removal.Store(n.State.Removed)
+func (m *Monitor) Load() error {
+	m.removal.Store(m.State.Removed)
 	var f generationFile
-	if err := fsx.ReadJSON(n.Paths.Generation(), &f); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsx.ReadJSON(m.Paths.Generation(), &f); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read generation: %w", err)
 	}
-	n.generation, n.fence, n.following, n.joinPeer = f.Own, f.Fence, f.Following, f.JoinPeer
-	n.successor, n.leftBehind = f.Successor, f.LeftBehind
-	n.publish()
-	if n.fence != nil {
-		close(n.fencedCh)
+	m.generation, m.fence = f.Own, f.Fence
+	m.following, m.joinPeer = f.Following, f.JoinPeer
+	m.successor, m.leftBehind = f.Successor, f.LeftBehind
+	m.publish()
+	if m.fence != nil {
+		close(m.fencedCh)
 	}
-	return n.marks.load(n.Paths.Marks(), n.State.TokenID)
+	return m.marks.load(m.Paths.Marks(), m.State.TokenID)
 }
 
 // Endpoints returns the API endpoints for peers, including former members.
-func (n *Monitor) Endpoints() []node.Endpoint {
+func (m *Monitor) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Nodes.Allow("POST "+pathMembership, n.handleMembership),
-		node.Nodes.Allow("POST "+pathExchange, n.handleExchange),
+		node.Nodes.Allow("POST "+pathMembership, m.handleMembership),
+		node.Nodes.Allow("POST "+pathExchange, m.handleExchange),
 	}
 }
 
 // CanServe reports whether this node is neither fenced nor removed.
-func (n *Monitor) CanServe() bool { return n.Fenced() == nil && n.Removal() == nil }
+func (m *Monitor) CanServe() bool { return m.Fenced() == nil && m.Removal() == nil }
 
 // Removal returns this node's removal record, or nil for a member.
-func (n *Monitor) Removal() *config.Removal { return n.removal.Load() }
+func (m *Monitor) Removal() *config.Removal { return m.removal.Load() }
 
 // Fenced returns the reason this node is fenced, or nil.
-func (n *Monitor) Fenced() *Fence {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.fence
+func (m *Monitor) Fenced() *Fence {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.fence
 }
 
 // FencedNotify returns a channel that is closed when this node is fenced.
-func (n *Monitor) FencedNotify() <-chan struct{} { return n.fencedCh }
+func (m *Monitor) FencedNotify() <-chan struct{} { return m.fencedCh }
 
 // OutOfService returns the status of a fenced or removed node, or nil.
-func (n *Monitor) OutOfService() *api.Status {
-	if f := n.Fenced(); f != nil {
-		s := n.fencedStatus(*f)
+func (m *Monitor) OutOfService() *api.Status {
+	if f := m.Fenced(); f != nil {
+		s := m.fencedStatus(*f)
 		return &s
 	}
-	if r := n.Removal(); r != nil {
-		s := n.removedStatus(*r)
+	if r := m.Removal(); r != nil {
+		s := m.removedStatus(*r)
 		return &s
 	}
 	return nil

@@ -36,7 +36,8 @@ func observe(ctx context.Context, n *node.Node, database string) (observation, e
 		return o, err
 	}
 	o.primary = primary.Name
-	if o.databases, err = listDatabases(ctx, n, primary, database); err != nil {
+	o.databases, err = listDatabases(ctx, n, primary, database)
+	if err != nil {
 		return o, err
 	}
 	type answer struct {

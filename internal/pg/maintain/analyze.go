@@ -64,7 +64,8 @@ type analysis struct {
 func AnalyzeAfterPromotion(ctx context.Context, server pgsession.Local) (analyzed int, err error) {
 	server.Timeout = time.Minute
 	a := analysis{server: server}
-	if a.monitor, err = a.server.Open(ctx, "postgres", map[string]string{"application_name": AnalyzeSession}); err != nil {
+	a.monitor, err = a.server.Open(ctx, "postgres", map[string]string{"application_name": AnalyzeSession})
+	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = a.monitor.Close(ctx) }()

@@ -124,7 +124,8 @@ func ParseInfo(data []byte) (Info, error) {
 		}
 		if b.LSN.Stop != "" {
 			var err error
-			if backup.StopLSN, err = ParseLSN(b.LSN.Stop); err != nil {
+			backup.StopLSN, err = ParseLSN(b.LSN.Stop)
+			if err != nil {
 				return Info{}, fmt.Errorf("backup %s: %w", b.Label, err)
 			}
 		}
@@ -141,7 +142,8 @@ func ParseInfo(data []byte) (Info, error) {
 				return Info{}, fmt.Errorf("the backup %s has no WAL", b.Label)
 			}
 			var err error
-			if *wal.to, err = ParseSegment(*wal.name); err != nil {
+			*wal.to, err = ParseSegment(*wal.name)
+			if err != nil {
 				return Info{}, fmt.Errorf("backup %s: %w", b.Label, err)
 			}
 		}

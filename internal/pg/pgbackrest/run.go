@@ -241,7 +241,8 @@ func (r Runner) Archive(ctx context.Context, repo int, archive string) (Archive,
 			delete(a.HistoryTimes, timeline)
 			continue
 		}
-		if a.Forks[timeline], err = ParseHistory(out); err != nil {
+		a.Forks[timeline], err = ParseHistory(out)
+		if err != nil {
 			return Archive{}, fmt.Errorf("history of timeline %d: %w", timeline, err)
 		}
 	}

@@ -47,7 +47,8 @@ func (c Console) query(ctx context.Context, commands ...string) ([]map[string]st
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection to PgBouncer: %w", err)
 	}
-	cfg.Host, cfg.Port, cfg.User, cfg.Database, cfg.Password = c.SocketDir, c.Port, consoleUser, "pgbouncer", ""
+	cfg.Host, cfg.Port = c.SocketDir, c.Port
+	cfg.User, cfg.Database, cfg.Password = consoleUser, "pgbouncer", ""
 	cfg.TLSConfig, cfg.Fallbacks, cfg.RuntimeParams = nil, nil, map[string]string{}
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
 	if err != nil {

@@ -314,7 +314,8 @@ SELECT oid::regcollation::text, collprovider::text, coalesce(collcollate, ''), c
 	if err != nil {
 		return nil, err
 	}
-	return scan, conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_index WHERE 100 = ANY (indcollation))").Scan(&scan.indexed)
+	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_index WHERE 100 = ANY (indcollation))").Scan(&scan.indexed)
+	return scan, err
 }
 
 var (

@@ -81,14 +81,14 @@ func watchPostmaster(file pgdata.PIDFile, dataDir string) (*postmaster, error) {
 const diskStallTimeout = 45 * time.Second
 
 // recordDiskProgress updates diskStall from a primary's probe. A merely slow disk still advances the flush LSN occasionally.
-func (pm *postmaster) recordDiskProgress(p Probe, now, maxStep time.Duration) {
-	pm.diskStall.record(p.At, now, p.DiskWaiting == 0 || p.FlushLSN != pm.flushed, maxStep)
-	pm.flushed = p.FlushLSN
+func (p *postmaster) recordDiskProgress(probe Probe, now, maxStep time.Duration) {
+	p.diskStall.record(probe.At, now, probe.DiskWaiting == 0 || probe.FlushLSN != p.flushed, maxStep)
+	p.flushed = probe.FlushLSN
 }
 
 // alive reports whether the process is running, according to the kernel.
-func (pm *postmaster) alive() bool {
-	rc, err := pm.pidfd.SyscallConn()
+func (p *postmaster) alive() bool {
+	rc, err := p.pidfd.SyscallConn()
 	if err != nil {
 		return false
 	}
@@ -98,9 +98,9 @@ func (pm *postmaster) alive() bool {
 }
 
 // release stops watching the process without affecting it.
-func (pm *postmaster) release() {
-	_ = pm.pidfd.Close()
-	<-pm.watchDone
+func (p *postmaster) release() {
+	_ = p.pidfd.Close()
+	<-p.watchDone
 }
 
 // hasExited reports whether the process of a pidfd has exited.

@@ -80,8 +80,10 @@ func dial(ctx context.Context, target endpoint, check func(net.Conn) error) (*pg
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
 	// Override the environment variables that ParseConfig reads.
-	c.Host, c.Port, c.User, c.Database, c.Password = target.dir, target.port, target.user, "postgres", ""
-	c.TLSConfig, c.Fallbacks, c.ValidateConnect, c.AfterConnect = nil, nil, nil, nil
+	c.Host, c.Port = target.dir, target.port
+	c.User, c.Database, c.Password = target.user, "postgres", ""
+	c.TLSConfig, c.Fallbacks = nil, nil
+	c.ValidateConnect, c.AfterConnect = nil, nil
 	c.ConnectTimeout = 0 // ctx bounds it
 	c.RuntimeParams = map[string]string{
 		"application_name":  appName,
@@ -192,10 +194,12 @@ func queryRole(ctx context.Context, conn *pgx.Conn, p Probe) (Probe, error) {
 	}
 	if recovery {
 		p.Kind = Recovery
-		return p, queryRecovery(ctx, conn, &p)
+		err := queryRecovery(ctx, conn, &p)
+		return p, err
 	}
 	p.Kind = Primary
-	return p, queryPrimary(ctx, conn, &p)
+	err := queryPrimary(ctx, conn, &p)
+	return p, err
 }
 
 func queryRecovery(ctx context.Context, conn *pgx.Conn, p *Probe) error {

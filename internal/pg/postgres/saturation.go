@@ -16,18 +16,18 @@ const (
 )
 
 // updateSaturation resets the stall timers while queries saturate the CPUs. It starts reading /proc only when responses are late.
-func (pm *postmaster) updateSaturation(now time.Duration) {
-	late := pm.queryStall.count > 0 || pm.connectStall.count > 0
-	if (late || pm.saturated) && now-pm.loadChecked >= saturationCheckInterval {
-		pm.saturated, pm.loadChecked = procstat.RunnablePerCPU(pm.pid) >= SaturationThreshold, now
+func (p *postmaster) updateSaturation(now time.Duration) {
+	late := p.queryStall.count > 0 || p.connectStall.count > 0
+	if (late || p.saturated) && now-p.loadChecked >= saturationCheckInterval {
+		p.saturated, p.loadChecked = procstat.RunnablePerCPU(p.pid) >= SaturationThreshold, now
 	}
-	if pm.saturated {
-		pm.queryStall, pm.connectStall = stallTimer{}, stallTimer{}
+	if p.saturated {
+		p.queryStall, p.connectStall = stallTimer{}, stallTimer{}
 	}
 }
 
-func (pm *postmaster) timeout(usual time.Duration) time.Duration {
-	if pm.saturated {
+func (p *postmaster) timeout(usual time.Duration) time.Duration {
+	if p.saturated {
 		return saturatedTimeoutFactor * usual
 	}
 	return usual

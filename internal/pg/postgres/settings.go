@@ -97,10 +97,12 @@ func ReadSettings(ctx context.Context, conn *pgx.Conn, names []string) (Effectiv
 	if err != nil {
 		return EffectiveSettings{}, fmt.Errorf("query the settings of roles and databases: %w", err)
 	}
-	if e.Scoped, err = pgx.CollectRows(rows, pgx.RowToStructByPos[ScopedSetting]); err != nil {
+	e.Scoped, err = pgx.CollectRows(rows, pgx.RowToStructByPos[ScopedSetting])
+	if err != nil {
 		return EffectiveSettings{}, fmt.Errorf("query the settings of roles and databases: %w", err)
 	}
-	if e.Subscriptions, err = Subscriptions(ctx, conn); err != nil {
+	e.Subscriptions, err = Subscriptions(ctx, conn)
+	if err != nil {
 		return EffectiveSettings{}, err
 	}
 	return e, nil

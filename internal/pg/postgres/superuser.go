@@ -15,7 +15,9 @@ func SuperuserConfig(socketDir string, port uint16) (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
-	c.Host, c.Port, c.User, c.Database, c.TLSConfig = socketDir, port, "postgres", "postgres", nil
+	c.Host, c.Port = socketDir, port
+	c.User, c.Database = "postgres", "postgres"
+	c.TLSConfig = nil
 	c.Fallbacks = nil
 	return pgsession.Apply(c), nil
 }

@@ -98,7 +98,8 @@ func checkDatabaseUsable(ctx context.Context, dial Dial, name string) error {
 	}
 	return dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error {
 		var allowsConn, invalid bool
-		err := conn.QueryRow(ctx, "SELECT datallowconn, "+pgsession.Invalid+" FROM pg_database WHERE datname = $1", name).Scan(&allowsConn, &invalid)
+		const query = "SELECT datallowconn, " + pgsession.Invalid + " FROM pg_database WHERE datname = $1"
+		err := conn.QueryRow(ctx, query, name).Scan(&allowsConn, &invalid)
 		switch {
 		case errors.Is(err, pgx.ErrNoRows):
 			return refuse("there is no database %q: see pgha db list, or create it with pgha db create %s", name, name)

@@ -160,7 +160,8 @@ func newRow(data cursor, old row, flags int) row {
 }
 
 func (s *Scanner) applyDelete(r record, id objectID, old row) {
-	if id.oid = old.oid(); id.catalog != pgClass && old != nil {
+	id.oid = old.oid()
+	if id.catalog != pgClass && old != nil {
 		s.objects[id] = object{name: old.name()}
 	}
 	switch c := old.class(s.major); {

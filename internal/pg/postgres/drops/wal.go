@@ -67,7 +67,8 @@ func (s *Scanner) readPage(page []byte) {
 			}
 		}
 		part := body.take(remaining)
-		if s.partial = append(s.partial, part...); len(part) < remaining {
+		s.partial = append(s.partial, part...)
+		if len(part) < remaining {
 			return
 		}
 		if hasValidCRC(s.partial) {

@@ -80,11 +80,13 @@ func (r Request) Run(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 	j := &job{Request: r, table: t, result: Result{Database: database, Table: t.Name, Into: t.Name}}
-	if j.source, err = r.Source.open(ctx, database); err != nil {
+	j.source, err = r.Source.open(ctx, database)
+	if err != nil {
 		return Result{}, err
 	}
 	defer func() { _ = j.source.Close(ctx) }()
-	if j.live, err = OpenLive(ctx, r.Live, database); err != nil {
+	j.live, err = OpenLive(ctx, r.Live, database)
+	if err != nil {
 		return Result{}, err
 	}
 	defer func() { _ = j.live.Close(ctx) }() // rolls back after a failure
@@ -154,7 +156,8 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 		j.result.Into = j.Schema + "." + j.table.Bare
 		j.relations = []string{j.result.Into}
 	}
-	if j.entries, err = j.dumpSchema(ctx); err != nil {
+	j.entries, err = j.dumpSchema(ctx)
+	if err != nil {
 		return s, err
 	}
 	s = decideEntries(j.entries, j.parts, j.usesSeparateTable(), func(a address) bool {
@@ -175,7 +178,8 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 			j.result.Created = append(j.result.Created, j.describe(ctx, e))
 		}
 	}
-	if j.dependents, err = j.findDependents(ctx, s.leftOut); err != nil {
+	j.dependents, err = j.findDependents(ctx, s.leftOut)
+	if err != nil {
 		return s, err
 	}
 	return s, j.readOwners(ctx, slices.Concat(s.create, s.links))
