@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -43,5 +44,33 @@ func TestReport(t *testing.T) {
 	if err := Report(t.Context(), steps, time.Minute,
 		"restart", func(context.Context) (string, bool, error) { return "", false, failed }); !errors.Is(err, failed) {
 		t.Errorf("a look that fails: %v", err)
+	}
+}
+
+func TestRetryEnds(t *testing.T) {
+	failed := errors.New("failed")
+	for name, c := range map[string]struct {
+		timeout, deadline time.Duration
+		attempts          int
+		want              error
+	}{
+		"success":  {0, time.Hour, 10, nil},
+		"timeout":  {3 * time.Second, time.Hour, 4, failed},
+		"deadline": {0, 1500 * time.Millisecond, 2, failed},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
+			defer cancel()
+			attempts := 0
+			err := Retry(ctx, time.Second, c.timeout, func() error {
+				if attempts++; attempts < 10 {
+					return failed
+				}
+				return nil
+			})
+			if !errors.Is(err, c.want) || attempts != c.attempts {
+				t.Errorf("%s: %v after %d attempts, want %v after %d", name, err, attempts, c.want, c.attempts)
+			}
+		})
 	}
 }
