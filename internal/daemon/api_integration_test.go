@@ -35,6 +35,7 @@ func openTestDaemon(t testing.TB) *Daemon {
 		t.Fatal(err)
 	}
 	useLoopback(t, n)
+	n.assemble()
 	return n
 }
 
@@ -126,7 +127,7 @@ func TestRemoteAPI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mux := n.Server.RemoteHandler(append(n.members.Endpoints(),
+	mux := n.Server.RemoteHandler(append(n.members.Feature().Endpoints,
 		node.Members.Allow("GET /v1/node", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, "secret", nil) })))
 	wait.Run(t, func(ctx context.Context) error { return api.Serve(ctx, l, mux, discardLog()) })
 

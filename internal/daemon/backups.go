@@ -3,10 +3,8 @@ package daemon
 import (
 	"context"
 	"errors"
-	"net/http"
 	"syscall"
 
-	"pgha/api"
 	"pgha/internal/ops/backup"
 )
 
@@ -35,14 +33,4 @@ func (d *Daemon) backupHost() backup.Host {
 		},
 		Command: d.programs.DatabaseCommand,
 	}
-}
-
-// backupsHandler lists the backups in the repository for the CLI.
-func (d *Daemon) backupsHandler(w http.ResponseWriter, r *http.Request) {
-	if err := d.RequireDataNode("has no key for the backup repository"); err != nil {
-		api.Reply(w, nil, err)
-		return
-	}
-	list, err := d.backups.ListRepository(r.Context())
-	api.Reply(w, list, err)
 }

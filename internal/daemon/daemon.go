@@ -17,7 +17,6 @@ import (
 
 	"pgha/api"
 	"pgha/embedded"
-	"pgha/internal/base/pgdata"
 	"pgha/internal/daemon/contact"
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/etcd"
@@ -43,14 +42,11 @@ import (
 	"pgha/internal/node/warm"
 	"pgha/internal/ops"
 	"pgha/internal/ops/backup"
-	"pgha/internal/ops/dbimport"
 	"pgha/internal/ops/major"
 	"pgha/internal/ops/member"
 	"pgha/internal/ops/recovery"
 	"pgha/internal/ops/restore"
-	"pgha/internal/ops/rolling"
 	"pgha/internal/ops/settings"
-	"pgha/internal/ops/switchover"
 	"pgha/internal/ops/upgrade"
 	"pgha/internal/pg/haproxy"
 	"pgha/internal/pg/patroni"
@@ -85,6 +81,8 @@ type Daemon struct {
 	cancelRun         context.CancelCauseFunc
 	owners            install.Owners
 	permissionRepairs []string // file modes and owners that Open fixed
+
+	features []ops.Feature // nil until assemble
 
 	// Components of every node.
 	selfFence     *selffence.Monitor
@@ -189,7 +187,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	d.restores = restore.New(d.Node, d.restoreHost())
 	d.majorUpgrades = major.New(d.Node, d.majorHost())
 	d.notifier = notify.New(d.Node, d.telemetry.RecentStatus)
-	d.runner = ops.NewRunner(d.Node, d.recovery.SnapshotBefore, d.operations()...)
+	d.runner = ops.NewRunner(d.Node, d.recovery.SnapshotBefore)
 	return d
 }
 
@@ -254,8 +252,6 @@ func Open(opts Options) (*Daemon, error) {
 			return nil, err
 		}
 	}
-	d.registerTasks()
-	d.attachTelemetry()
 	if opts.Page != nil {
 		d.Server.Page, err = opts.Page(d)
 		if err != nil {
@@ -305,113 +301,6 @@ func (d *Daemon) openDataNode() error {
 	return nil
 }
 
-// component is a long-running task. If one fails, the daemon exits.
-type component struct {
-	name string
-	run  func(context.Context) error
-}
-
-func (d *Daemon) components() []component {
-	all := []component{
-		{"serve local API", func(ctx context.Context) error { return d.Server.ServeLocal(ctx, d.endpoints()) }},
-		{"serve API", func(ctx context.Context) error { return d.Server.ServeRemote(ctx, d.endpoints()) }},
-		{"reconcile", d.reconcileLoop},
-		{"watch peers", d.Peers.Run},
-		{"poll host events", d.hostEvents.Poll},
-		{"respond to host events", d.respondToHostEvents},
-		{"exchange generations", d.selfFence.RunExchange},
-		{"stay out of service", d.selfFence.StopIfFenced},
-		{"save snapshots", d.recovery.RunDailySnapshots},
-		{"watch own membership", d.selfFence.WatchMembership},
-		{"watch firewall", d.firewall.Watch},
-		{"look after the firewall", d.firewall.Run},
-		{"follow ufw", d.followUFW},
-		{"keep events", d.RunEventWriter},
-		{"check the new version", d.upgrades.RunTrial},
-		{"renew the unit", d.upgrades.MaintainUnit},
-		{"watch the installed program", d.upgrades.WatchInstalled},
-	}
-	for _, f := range []ops.Feature{d.etcd.Feature(), d.telemetry.Feature()} {
-		for name, run := range f.Loops {
-			all = append(all, component{name, run})
-		}
-	}
-	if d.heartbeat != nil {
-		all = append(all, component{"run heartbeats", d.heartbeat.Run})
-	}
-	if d.Config.Role == cluster.RoleData {
-		all = append(all, d.dataNodeComponents()...)
-	}
-	return all
-}
-
-func (d *Daemon) dataNodeComponents() []component {
-	return []component{
-		{"keep CPU priority", d.maintainCPUPriority},
-		{"route", d.keeper.RunRouter},
-		{"send notifications", d.notifier.Run},
-		{"end lost sessions", d.keeper.RunSessionReaper},
-		{"return readers to a replica", d.keeper.RunReaderReturn},
-		{"move the floating address", func(ctx context.Context) error { return d.floating.RunMover(ctx, d.runner) }},
-		{"give pooled clients new defaults", d.programs.FollowRoleDefaults},
-		{"release rows", d.databases.RunXminRelease},
-		{"warm the page cache", d.warmer.Run},
-		{"keep packages", d.programs.MarkPackagesManual},
-		{"run rolling maintenance", func(ctx context.Context) error { return d.updates.Run(ctx, d.runner) }},
-		{"watch the data directory", func(ctx context.Context) error {
-			u := d.owners.Postgres
-			return d.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})
-		}},
-		{"check roles", d.databases.MaintainRoles},
-		{"test clients' logins", d.databases.ProbeLogins},
-		{"check replaced files",
-			func(ctx context.Context) error {
-				return d.databases.CheckReplacedFiles(ctx, d.programs.PendingRestarts)
-			}},
-		{"check what databases need", d.databases.MonitorDependencies},
-		{"repair unlogged sequences", d.databases.RepairSequences},
-		{"refresh table statistics", d.databases.RefreshStatistics},
-		{"check imports", func(ctx context.Context) error {
-			return dbimport.Monitor(ctx, d.Node, func() bool { return d.keeper.Status().Self })
-		}},
-		{"provide the passwords of imports", func(ctx context.Context) error {
-			return dbimport.ProvidePasswords(ctx, d.Node, func() bool { return d.keeper.Status().Self })
-		}},
-		{"limit PostgreSQL's log", d.databases.LimitLog},
-		{"manage temporary instances", d.restores.Run},
-		{"report replication gaps after a restore", d.restores.ReportGaps},
-		{"write heartbeats for backups", d.restores.RunHeartbeat},
-		{"remove what restores have moved aside", d.restores.RunFormerDataCleanup},
-		{"check that backups can be restored",
-			func(ctx context.Context) error { return d.restores.RunCheckScheduler(ctx, d.runner) }},
-		{"carry out switchovers", func(ctx context.Context) error {
-			return switchover.RunScheduler(ctx, d.Node, d.runner, d.keeper.IsPrimary)
-		}},
-		{"copy the data to a former site", func(ctx context.Context) error {
-			return rolling.RunRejoin(ctx, d.Node, d.runner, d.primaryTimeline)
-		}},
-		{"carry on a major upgrade", d.majorUpgrades.RunPhaseLoop},
-		{"replace the CA in its last days",
-			func(ctx context.Context) error { return d.secrets.RunAutoRotation(ctx, d.runner, d.keeper.IsPrimary) }},
-		{"connect pgBackRest", d.backups.ServeChannel},
-		{"keep free space for WAL",
-			func(ctx context.Context) error { return d.backups.RunDiskGuard(ctx, d.keeper.IsPrimary) }},
-		{"keep copies on both disks",
-			func(ctx context.Context) error { return d.backups.RunCopyPlacement(ctx, d.keeper.IsPrimary) }},
-		{"store the recovery bundle",
-			func(ctx context.Context) error { return d.backups.RunBundleRefresh(ctx, d.keeper.IsPrimary) }},
-		{"make backups", func(ctx context.Context) error { return d.backups.RunScheduler(ctx, d.runner, d.keeper.IsPrimary) }},
-	}
-}
-
-// primaryTimeline returns 0 unless this node is the primary.
-func (d *Daemon) primaryTimeline() int {
-	if !d.keeper.IsPrimary() {
-		return 0
-	}
-	return d.watcher.Latest().Timeline
-}
-
 // Run runs the node until ctx ends or etcd has a fatal error. The reason for stopping decides whether the child processes keep
 // running: see stop.
 func (d *Daemon) Run(ctx context.Context) error {
@@ -440,8 +329,10 @@ func (d *Daemon) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		d.attachTelemetry()
 		d.keeper.Gate.SetSuperseded(d.selfFence.Following() != nil)
+	}
+	d.assemble()
+	if d.Config.Role == cluster.RoleData {
 		defer d.keeper.Start(ctx)()
 		defer d.floating.Start(ctx)()
 		defer d.databases.Start(ctx)()
@@ -476,10 +367,10 @@ func (d *Daemon) Run(ctx context.Context) error {
 		}
 		return nil
 	})
-	for _, c := range d.components() {
+	for name, run := range d.loops() {
 		group.Go(func() error {
-			if err := c.run(runCtx); err != nil {
-				return fmt.Errorf("%s: %w", c.name, err)
+			if err := run(runCtx); err != nil {
+				return fmt.Errorf("%s: %w", name, err)
 			}
 			return nil
 		})
@@ -580,33 +471,5 @@ func (d *Daemon) pingWatchdog(ctx context.Context) error {
 		if err := systemd.NotifyWatchdog(); err != nil {
 			d.Log.Warn("cannot ping the watchdog", "err", err)
 		}
-	}
-}
-
-func (d *Daemon) attachTelemetry() {
-	d.telemetry.Attach(telemetry.Parts{
-		Log: d.opts.Log, Started: d.started, Server: d.Server, Etcd: d.etcd, SelfFence: d.selfFence, Firewall: d.firewall,
-		HostEvents: d.hostEvents, Backups: d.backups, Heartbeat: d.heartbeat, Keeper: d.keeper, Watcher: d.watcher, Databases: d.databases,
-		Programs: d.programs, Warmer: d.warmer, Floating: d.floating,
-		Reports: []func(context.Context, *api.Report){d.etcd.Feature().Report, d.reportComponents},
-	})
-}
-
-func (d *Daemon) reportComponents(_ context.Context, r *api.Report) {
-	r.Installed, r.Upgrade = d.upgrades.InstalledVersion(), d.image.Report()
-	r.Unconfirmed = d.secrets.WaitReason()
-	r.Trusted = d.secrets.TrustedCAs()
-	r.HostEvent = d.hostEvents.Current()
-	r.Conditions = append(r.Conditions, d.firewall.Conditions()...)
-	for _, role := range d.Config.Role.Roles() {
-		if b, err := d.PKI.Bundle(role); err == nil {
-			r.Certs = append(r.Certs, api.NewCertReport(role, b))
-		}
-	}
-	r.Certs = append(r.Certs, d.secrets.ServerCertReports()...)
-	r.Conditions = append(r.Conditions, api.ExpiringCertificates(r.Name, r.Certs, r.Trusted, r.At)...)
-	if d.keeper != nil {
-		r.Contact, r.Floating = d.heartbeat.Report(), d.floating.Report()
-		r.Postgres.Archive = d.backups.ArchiveReport(r.Postgres.Role == api.Primary)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/ops"
 )
 
 const (
@@ -34,6 +35,18 @@ type Doctor interface {
 	Examine(ctx context.Context, n *Daemon) (any, error)
 	// Diagnose evaluates the whole cluster.
 	Diagnose(ctx context.Context, n *Daemon) (any, error)
+}
+
+func (d *Daemon) doctorFeature() ops.Feature {
+	return ops.Feature{
+		Tasks: func() { examineTask.Register(d.Node, d.examine) },
+		Endpoints: []node.Endpoint{
+			examineTask.Endpoint(d.Node, node.Members),
+			node.Readers.Allow("GET "+pathDoctor, d.doctorHandler),
+			node.Operator.Allow("GET "+pathDoctor, d.doctorHandler),
+			node.Operator.Allow("GET "+api.PathExaminations, d.examinationsHandler),
+		},
+	}
 }
 
 // examineCache holds the last examination of this node.

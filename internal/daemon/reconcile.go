@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -12,18 +11,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
-	"pgha/internal/base/fsx"
 	"pgha/internal/base/poll"
-	"pgha/internal/daemon/notify"
-	"pgha/internal/daemon/updates"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
-	"pgha/internal/ops"
-	"pgha/internal/ops/backup"
-	"pgha/internal/ops/restore"
-	"pgha/internal/ops/restore/check"
-	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 )
 
@@ -105,76 +96,7 @@ func (d *Daemon) observe(ctx context.Context) (node.World, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	err = func() error {
-		generation := store.Prefix() + selffence.KeyGeneration
-		store, err := store.View(ctx, switchover.KeySchedule, backup.KeySettings, backup.KeyStatus, notify.Key,
-			check.Key, restore.KeyState, ops.KeyMajor, updates.KeyRun, node.KeyMovingTo, generation, d.GateKey())
-		if err != nil {
-			return err
-		}
-		members, revision, err := store.Members(ctx)
-		if err != nil {
-			return err
-		}
-		w.Generation, err = store.Bytes(ctx, generation)
-		if err != nil {
-			return err
-		}
-		w.Record, err = store.Bytes(ctx, d.GateKey())
-		if err != nil {
-			return err
-		}
-		movingTo, err := store.Bytes(ctx, store.Prefix()+node.KeyMovingTo)
-		if err != nil {
-			return err
-		}
-		w.Revision, w.MovingTo = revision, string(movingTo)
-		w.Former, err = store.FormerMembers(ctx)
-		if err != nil {
-			return err
-		}
-		settings, rev, err := store.Settings(ctx)
-		if err != nil {
-			return err
-		}
-		tokens, err := store.Tokens(ctx)
-		if err != nil {
-			return err
-		}
-		w.Tokens = 0
-		for _, t := range tokens {
-			if t.State == cluster.TokenValid {
-				w.Tokens++
-			}
-		}
-		w.JoinOpen = w.Tokens > 0
-		if g := d.selfFence.Generation(); g.Number != 0 { // a witness could change the site in the settings
-			settings.Site = g.Site
-		}
-		w.Members, w.Settings, w.SettingsRev = members, settings, rev
-		w.Planned, err = switchover.ReadSchedule(ctx, store)
-		if err != nil {
-			return err
-		}
-		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
-			d.backups.Refresh, check.Load, d.restores.LoadState, d.notifier.LoadTargets, d.updates.LoadState,
-			d.majorUpgrades.LoadState, d.readSecrets, d.secrets.ReadRotationState,
-		} {
-			if err := read(ctx, store, &w); err != nil {
-				return err
-			}
-		}
-		w.Credentials, w.Forged, err = store.Credentials(ctx)
-		if err != nil {
-			return err
-		}
-		w.View, err = d.readPatroniView(ctx, srv.Client())
-		if err != nil {
-			return err
-		}
-		w.ViewFresh, w.ViewReadAt = true, time.Now()
-		return nil
-	}()
+	err = d.readWorld(ctx, store, srv.Client(), &w)
 	if err != nil {
 		w, saveErr := d.observeWithoutEtcd(w)
 		return w, errors.Join(err, saveErr)
@@ -182,6 +104,77 @@ func (d *Daemon) observe(ctx context.Context) (node.World, error) {
 	err = d.SaveMemberCache(w)
 	d.SetWorld(w)
 	return w, err
+}
+
+// readWorld updates w from one snapshot of pgha's keys, and from Patroni's keys.
+func (d *Daemon) readWorld(ctx context.Context, all *cluster.Store, client *clientv3.Client, w *node.World) error {
+	generation := all.Prefix() + selffence.KeyGeneration
+	keys := []string{node.KeyMovingTo, generation, d.GateKey()}
+	for _, f := range d.features {
+		keys = append(keys, f.Keys...)
+	}
+	store, err := all.View(ctx, keys...)
+	if err != nil {
+		return err
+	}
+	members, revision, err := store.Members(ctx)
+	if err != nil {
+		return err
+	}
+	w.Generation, err = store.Bytes(ctx, generation)
+	if err != nil {
+		return err
+	}
+	w.Record, err = store.Bytes(ctx, d.GateKey())
+	if err != nil {
+		return err
+	}
+	movingTo, err := store.Bytes(ctx, store.Prefix()+node.KeyMovingTo)
+	if err != nil {
+		return err
+	}
+	w.Revision, w.MovingTo = revision, string(movingTo)
+	w.Former, err = store.FormerMembers(ctx)
+	if err != nil {
+		return err
+	}
+	settings, rev, err := store.Settings(ctx)
+	if err != nil {
+		return err
+	}
+	tokens, err := store.Tokens(ctx)
+	if err != nil {
+		return err
+	}
+	w.Tokens = 0
+	for _, t := range tokens {
+		if t.State == cluster.TokenValid {
+			w.Tokens++
+		}
+	}
+	w.JoinOpen = w.Tokens > 0
+	if g := d.selfFence.Generation(); g.Number != 0 { // a witness could change the site in the settings
+		settings.Site = g.Site
+	}
+	w.Members, w.Settings, w.SettingsRev = members, settings, rev
+	for _, f := range d.features {
+		if f.Load == nil {
+			continue
+		}
+		if err := f.Load(ctx, store, w); err != nil {
+			return err
+		}
+	}
+	w.Credentials, w.Forged, err = store.Credentials(ctx)
+	if err != nil {
+		return err
+	}
+	w.View, err = d.readPatroniView(ctx, client)
+	if err != nil {
+		return err
+	}
+	w.ViewFresh, w.ViewReadAt = true, time.Now()
+	return nil
 }
 
 // observeWithoutEtcd publishes the last World, with a peer's member list if that is newer.
@@ -242,37 +235,4 @@ func (d *Daemon) recordObserveResult(err error) {
 	if report {
 		d.Problem(api.CodeClusterState, err)
 	}
-}
-
-// readSecrets reads the secrets from etcd and updates the copy on disk. A witness has none.
-func (d *Daemon) readSecrets(ctx context.Context, store *cluster.Reader, w *node.World) error {
-	if d.EncryptionKey == nil {
-		return nil
-	}
-	encrypted, err := store.EncryptedSecrets(ctx)
-	if err != nil {
-		return err
-	}
-	secrets, err := cluster.DecryptSecrets(*d.EncryptionKey, d.State.ClusterID, encrypted)
-	if err != nil {
-		return err
-	}
-	w.Secrets = &secrets
-	if err := d.writeStatsPassword(secrets.StatsPage); err != nil {
-		return err
-	}
-	old, err := os.ReadFile(d.Paths.Secrets())
-	if err == nil && string(old) == string(encrypted) {
-		return nil
-	}
-	return fsx.WriteFile(d.Paths.Secrets(), encrypted, 0o600, fsx.KeepOwner, fsx.KeepOwner)
-}
-
-// writeStatsPassword saves the status page's password for root. It is never printed.
-func (d *Daemon) writeStatsPassword(password string) error {
-	old, err := os.ReadFile(d.Paths.StatsPassword())
-	if err == nil && string(old) == password+"\n" {
-		return nil
-	}
-	return fsx.WriteFile(d.Paths.StatsPassword(), []byte(password+"\n"), 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }

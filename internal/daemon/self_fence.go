@@ -1,6 +1,21 @@
 package daemon
 
-import "pgha/internal/node/selffence"
+import (
+	"pgha/internal/node/selffence"
+	"pgha/internal/ops"
+)
+
+// selfFenceFeature declares the checks that keep a removed or rolled-back node out of service.
+func (d *Daemon) selfFenceFeature() ops.Feature {
+	return ops.Feature{
+		Endpoints: d.selfFence.Endpoints(),
+		Loops: ops.Loops{
+			"exchange generations": d.selfFence.RunExchange,
+			"stay out of service":  d.selfFence.StopIfFenced,
+			"watch own membership": d.selfFence.WatchMembership,
+		},
+	}
+}
 
 // selfFenceHost returns the hooks that take this node out of service.
 func (d *Daemon) selfFenceHost() selffence.Host {

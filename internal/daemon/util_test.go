@@ -16,7 +16,9 @@ func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 // newBareDaemon returns a daemon with only a configuration.
 func newBareDaemon(cfg config.File) *Daemon {
-	return newDaemon(Options{Log: discardLog()}, cfg, config.State{})
+	d := newDaemon(Options{Log: discardLog()}, cfg, config.State{})
+	d.assemble()
+	return d
 }
 
 // pendingEvents returns the events that are queued because etcd is not running.

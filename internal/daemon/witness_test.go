@@ -37,6 +37,7 @@ func TestWitnessRunsWithoutPostgres(t *testing.T) {
 		t.Fatal(err)
 	}
 	useLoopback(t, n)
+	n.assemble()
 	n.loadSavedState()
 	world := n.World()
 	world.Members = onLoopback(n, world.Members)
@@ -44,11 +45,11 @@ func TestWitnessRunsWithoutPostgres(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	group, ctx := errgroup.WithContext(ctx)
-	for _, p := range n.components() {
-		if strings.Contains(p.name, "firewall") || strings.HasPrefix(p.name, "serve") || p.name == "run etcd" || p.name == "reconcile" {
+	for name, run := range n.loops() {
+		if strings.Contains(name, "firewall") || strings.HasPrefix(name, "serve") || name == "run etcd" || name == "reconcile" {
 			continue
 		}
-		group.Go(func() error { return p.run(ctx) })
+		group.Go(func() error { return run(ctx) })
 	}
 	for _, e := range n.endpoints() {
 		if path, ok := strings.CutPrefix(e.Pattern, "GET "); ok && e.Access == node.Operator {

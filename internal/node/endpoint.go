@@ -1,6 +1,11 @@
 package node
 
-import "net/http"
+import (
+	"context"
+	"net/http"
+
+	"pgha/api"
+)
 
 // Access is the class of callers that an API endpoint accepts.
 type Access int
@@ -36,4 +41,12 @@ type Endpoint struct {
 // Allow returns an endpoint that accepts callers of class a.
 func (a Access) Allow(pattern string, handler http.HandlerFunc) Endpoint {
 	return Endpoint{Pattern: pattern, Access: a, Handler: handler}
+}
+
+// Replies returns the handler of a request without a body.
+func Replies[Out any](n *Node, answer func(context.Context, *Node) (Out, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		out, err := answer(r.Context(), n)
+		api.Reply(w, out, err)
+	}
 }

@@ -62,6 +62,11 @@ func (t Task[In, Out]) Register(n *Node, run func(context.Context, In) (Out, err
 		}}
 }
 
+// Action adapts a function to a task that has neither input nor output.
+func Action(run func(context.Context) error) func(context.Context, None) (None, error) {
+	return func(ctx context.Context, _ None) (None, error) { return None{}, run(ctx) }
+}
+
 // RunOn runs the task on m, which may be this node.
 func (t Task[In, Out]) RunOn(ctx context.Context, n *Node, m cluster.Member, in In) (out Out, err error) {
 	if t.Timeout > 0 {

@@ -32,10 +32,15 @@ type Runner struct {
 // NewRunner returns a Runner for specs. save takes a snapshot of the cluster state.
 func NewRunner(n *node.Node, save func(context.Context, *Run) error, specs ...Spec) *Runner {
 	r := &Runner{n: n, saveSnapshot: save, specs: map[string]Spec{}, cancel: map[string]context.CancelCauseFunc{}}
+	r.Add(specs...)
+	return r
+}
+
+// Add adds operations, before the first one runs.
+func (r *Runner) Add(specs ...Spec) {
 	for _, s := range specs {
 		r.specs[s.Name] = s
 	}
-	return r
 }
 
 // Names returns the sorted names of all operations.

@@ -113,8 +113,8 @@ func New(n *node.Node, host Host) (*Manager, error) {
 	return c, nil
 }
 
-// RegisterTasks registers the handler of KeyTask.
-func RegisterTasks(n *node.Node) {
+// registerTasks registers the handler of KeyTask.
+func registerTasks(n *node.Node) {
 	KeyTask.Register(n, func(_ context.Context, req KeyRequest) (KeyResponse, error) {
 		secret, err := deriveSecret(n)
 		if err != nil || req.Asker == "" {

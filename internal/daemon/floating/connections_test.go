@@ -90,7 +90,7 @@ func TestLongestConnectionListIsAccepted(t *testing.T) {
 		t.Fatal(err)
 	}
 	m, w := &Manager{}, httptest.NewRecorder()
-	m.Endpoint().Handler(w, httptest.NewRequest(http.MethodPut, pathConnections, strings.NewReader(string(body))))
+	m.endpoint().Handler(w, httptest.NewRequest(http.MethodPut, pathConnections, strings.NewReader(string(body))))
 	if w.Code != http.StatusOK || len(m.received.Load().Connections) != maxConnections {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}

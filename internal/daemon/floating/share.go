@@ -116,8 +116,8 @@ func (m *Manager) sendList(ctx context.Context, to cluster.Member, list sharedLi
 	return replaced.Connections, err
 }
 
-// Endpoint returns the route on which a node receives the holder's list. m is nil on a witness.
-func (m *Manager) Endpoint() node.Endpoint {
+// endpoint returns the route on which a node receives the holder's list. m is nil on a witness.
+func (m *Manager) endpoint() node.Endpoint {
 	return node.DataMembers.Allow("PUT "+pathConnections, func(w http.ResponseWriter, r *http.Request) {
 		var list, replaced sharedList
 		err := api.Read(w, r, &list)

@@ -54,9 +54,9 @@ func (p gatePeers) RequestNoTakeover(ctx context.Context, epoch uint64, d time.D
 	return group.Wait()
 }
 
-// Endpoint returns the handler for NoTakeoverRequest. k is nil on a witness, which never owns the gate. The client certificate
+// endpoint returns the handler for NoTakeoverRequest. k is nil on a witness, which never owns the gate. The client certificate
 // identifies the caller.
-func (k *Keeper) Endpoint(n *node.Node) node.Endpoint {
+func (k *Keeper) endpoint(n *node.Node) node.Endpoint {
 	return node.Members.Allow("POST "+pathNoTakeover, func(w http.ResponseWriter, r *http.Request) {
 		var req NoTakeoverRequest
 		if err := api.Read(w, r, &req); err != nil {

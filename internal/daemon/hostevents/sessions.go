@@ -30,8 +30,8 @@ const closeSQL = `SELECT CASE WHEN state = 'idle' THEN pg_terminate_backend(pid)
 	WHERE backend_type = 'client backend' AND client_addr IS NOT NULL AND (client_addr = $1 OR $2) AND backend_start < $3
 	AND usename <> ALL($4)`
 
-// RegisterTasks serves the requests of a node that has a notice.
-func (m *Manager) RegisterTasks() {
+// registerTasks serves the requests of a node that has a notice.
+func (m *Manager) registerTasks() {
 	closeTask.Register(m.n, func(ctx context.Context, req closeRequest) (none node.None, err error) {
 		before := time.Now().Add(-req.MinAge)
 		c, err := m.n.ConnectLocalPostgres(ctx)

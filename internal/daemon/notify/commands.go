@@ -22,8 +22,8 @@ var (
 	errNoSuchTarget = cluster.Errorf(cluster.CodeBadRequest, "there is no notification target of that name: see pgha notify list")
 )
 
-// RegisterTasks registers the requests that data nodes send each other.
-func (m *Manager) RegisterTasks() {
+// registerTasks registers the requests that data nodes send each other.
+func (m *Manager) registerTasks() {
 	exchangeTask.Register(m.n, func(_ context.Context, h history) (history, error) { return m.mergeHistory(h), nil })
 	stateTask.Register(m.n, func(context.Context, node.None) (api.NotifyState, error) { return *m.State(), nil })
 	testTask.Register(m.n, func(ctx context.Context, t api.NotifyTarget) (api.NotifyDelivery, error) {
@@ -32,15 +32,6 @@ func (m *Manager) RegisterTasks() {
 		}
 		return m.sendTest(ctx, t), nil
 	})
-}
-
-// Operations returns the operations of pgha notify. They take no cluster lock, so they also work during a long operation.
-func (m *Manager) Operations() []ops.Spec {
-	return []ops.Spec{
-		ops.Implement(api.OpNotifyAdd, ops.DataNode, m.planAdd, m.add),
-		ops.Implement(api.OpNotifyRemove, ops.DataNode, m.planRemove, m.remove),
-		ops.Implement(api.OpNotifyTest, ops.DataNode, m.planTest, m.test),
-	}
 }
 
 // State returns this node's deliveries, or nil on a witness.
@@ -64,8 +55,8 @@ func (m *Manager) State() *api.NotifyState {
 	return s
 }
 
-// ServeList answers with the state of each target on each data node.
-func (m *Manager) ServeList(w http.ResponseWriter, r *http.Request) {
+// serveList answers with the state of each target on each data node.
+func (m *Manager) serveList(w http.ResponseWriter, r *http.Request) {
 	if err := m.n.RequireDataNode("cannot read the notification targets"); err != nil {
 		api.Reply(w, nil, err)
 		return

@@ -7,7 +7,6 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/ops"
 )
 
 // Firewall tasks between nodes, witnesses included.
@@ -21,37 +20,14 @@ var (
 		Path: "/v1/firewall/return", Timeout: requestTimeout, RunsOnWitness: true}
 )
 
-// RegisterTasks registers the handlers of the firewall tasks.
-func (f *Firewall) RegisterTasks() {
+// registerTasks registers the handlers of the firewall tasks.
+func (f *Firewall) registerTasks() {
 	stateTask.Register(f.n, func(ctx context.Context, _ node.None) (api.FirewallState, error) { return f.State(ctx), nil })
 	checkTask.Register(f.n, f.evaluateChange)
 	trialTask.Register(f.n, func(ctx context.Context, t trial) (none node.None, err error) { return none, f.startLocalTrial(ctx, t) })
 	rollbackTask.Register(f.n, func(ctx context.Context, e rollbackRequest) (none node.None, err error) {
 		return none, f.abortLocalTrial(ctx, e.ID, e.Why)
 	})
-}
-
-// Operations returns the operations that change the firewalls of all nodes.
-func (f *Firewall) Operations() []ops.Spec {
-	const needs = ops.Lock | ops.DataNode
-	return []ops.Spec{
-		ops.Implement(api.OpFirewall, needs, f.planChange, f.runChange),
-		ops.Implement(api.OpFirewallConfirm, needs, f.planConfirm, f.runConfirm),
-		ops.Implement(api.OpFirewallCancel, needs, f.planCancel, f.runCancel),
-	}
-}
-
-// Endpoints returns the firewall endpoints for peers and the CLI.
-func (f *Firewall) Endpoints(n *node.Node) []node.Endpoint {
-	return []node.Endpoint{
-		stateTask.Endpoint(n, node.Members),
-		checkTask.Endpoint(n, node.DataMembers),
-		trialTask.Endpoint(n, node.DataMembers),
-		rollbackTask.Endpoint(n, node.DataMembers),
-		node.Operator.Allow("GET "+api.PathFirewall,
-			func(w http.ResponseWriter, r *http.Request) { api.Reply(w, f.clusterView(r.Context()), nil) }),
-		node.Operator.Allow("POST "+api.PathFirewall+"/plan", api.Answers(f.servePlan)),
-	}
 }
 
 // servePlan returns the plan of a change to root on a data node.

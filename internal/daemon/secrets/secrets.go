@@ -12,12 +12,10 @@ import (
 	"context"
 	"sync"
 
-	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
-	"pgha/internal/ops"
 )
 
 // Host holds the dependencies that the daemon provides.
@@ -46,24 +44,3 @@ type Manager struct {
 
 // New returns the Manager of a node.
 func New(n *node.Node, host Host) *Manager { return &Manager{Node: n, host: host} }
-
-// Operations returns the rotation and certificate operations.
-func (m *Manager) Operations() []ops.Spec {
-	const needs = ops.Lock | ops.DataNode
-	return []ops.Spec{
-		ops.Implement(api.OpRotatePasswords, needs|ops.Snapshot, m.planPasswords, m.rotatePasswords),
-		ops.Implement(api.OpRotateCA, needs|ops.Snapshot, m.planCA, m.rotateCA),
-		ops.Implement(api.OpRenewCerts, needs, m.planCerts, m.renewMemberCerts),
-		ops.Implement(api.OpIssueClientCert, ops.DataNode, m.planClientCert, m.issueClientCert),
-		ops.Implement(api.OpServerCert, needs, m.planServerCert, m.changeServerCert),
-	}
-}
-
-// Endpoints returns the certificate endpoints for data nodes and the CLI.
-func (m *Manager) Endpoints() []node.Endpoint {
-	return []node.Endpoint{
-		node.DataMembers.Allow("POST "+pathCertificates, m.renewHandler),
-		node.Operator.Allow("POST "+pathCertificates, m.renewHandler),
-		node.Operator.Allow("GET "+pathCertificates, m.certsHandler),
-	}
-}

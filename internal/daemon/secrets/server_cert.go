@@ -22,8 +22,8 @@ import (
 // serverCertTask returns the revision of the server certificate that a data node has applied.
 var serverCertTask = node.Task[node.None, int64]{Name: "server-certificate", Timeout: 10 * time.Second}
 
-// RegisterTasks registers the tasks that the operations run on other nodes.
-func (m *Manager) RegisterTasks() {
+// registerTasks registers the tasks that the operations run on other nodes.
+func (m *Manager) registerTasks() {
 	serverCertTask.Register(m.Node, func(context.Context, node.None) (int64, error) {
 		m.Wake()
 		return m.server.applied.Load(), nil

@@ -46,20 +46,6 @@ func New(n *node.Node, log *slog.Logger, bundle func(context.Context, io.Writer)
 	return s
 }
 
-// Endpoints returns the endpoints that this package implements.
-func (s *Server) Endpoints() []node.Endpoint {
-	return []node.Endpoint{
-		node.Browsers.Allow("GET /{$}", s.servePage),
-		node.Browsers.Allow("GET "+api.PagePath, s.servePage),
-		node.Browsers.Allow("POST "+api.PagePath, s.servePage),
-		node.DataMembers.Allow("GET "+api.PathLogs, s.serveLogs),
-		node.DataMembers.Allow("GET "+api.PathBundle, s.serveBundle),
-		node.Operator.Allow("GET /v1/events", s.serveEvents),
-		node.Operator.Allow("POST "+api.PathCredentials+"{kind}", s.serveCredential),
-		node.Operator.Allow("POST "+api.PathPageLink, api.Answers(s.createPageLink)),
-	}
-}
-
 // ServeLocal serves the CLI on the unix socket until ctx ends. Only root can open the socket, and has full access.
 func (s *Server) ServeLocal(ctx context.Context, endpoints []node.Endpoint) error {
 	path := s.n.Paths.Socket()

@@ -10,15 +10,6 @@ import (
 	"pgha/internal/ops"
 )
 
-// Operations returns the operations that start and end a run. They take no lock, because a step of the run may hold it.
-func (m *Manager) Operations() []ops.Spec {
-	return []ops.Spec{
-		ops.Implement(api.OpReboot, ops.DataNode|ops.ReplicaOutage, m.planReboot, m.startReboot),
-		m.implementChange(api.OpUpdatesCancel, "Cancel", "No further step begins.", cancelRun),
-		m.implementChange(api.OpUpdatesAck, "Acknowledge", "The condition ends, and new runs may start.", acknowledgeRun),
-	}
-}
-
 // prepareReboot returns a rolling reboot and the revision that it replaces, or a refusal.
 func (m *Manager) prepareReboot(ctx context.Context, by string) (api.UpdateRun, int64, error) {
 	last, rev, err := m.state.Fetch(ctx)

@@ -41,8 +41,8 @@ type rebootRequest struct {
 	BootID string `json:"boot_id"`
 }
 
-// RegisterTasks registers this node's handlers.
-func (m *Manager) RegisterTasks() {
+// registerTasks registers this node's handlers.
+func (m *Manager) registerTasks() {
 	stateTask.Register(m.n, func(ctx context.Context, _ node.None) (hostState, error) { return m.readHostState(ctx) })
 	installTask.Register(m.n, m.installUpdates)
 	rebootTask.Register(m.n, m.rebootHost)

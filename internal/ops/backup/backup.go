@@ -54,15 +54,6 @@ func New(n *node.Node, host Host) *Manager {
 	return m
 }
 
-// Operations returns the backup operations.
-func (m *Manager) Operations() []ops.Spec {
-	return []ops.Spec{
-		ops.Implement(api.OpBackupNow, ops.DataNode, m.planBackup, m.runBackup),
-		ops.Implement(api.OpBackupOn, ops.DataNode, m.planEnable, m.enable),
-		ops.Implement(api.OpBackupOff, ops.DataNode, m.planDisable, m.disable),
-	}
-}
-
 // observe collects the cluster state that a backup depends on.
 func (m *Manager) observe(ctx context.Context, n *node.Node) (observation, error) {
 	h, _, err := switchover.Observe(ctx, n)

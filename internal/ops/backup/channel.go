@@ -17,7 +17,6 @@ import (
 	"pgha/internal/base/priority"
 	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -26,17 +25,6 @@ import (
 
 // remoteExitTimeout is how long a remote pgBackRest may run after its client disconnects.
 const remoteExitTimeout = 5 * time.Second
-
-// Endpoints returns the HTTP endpoints for other data nodes and for root.
-func (m *Manager) Endpoints() []node.Endpoint {
-	return []node.Endpoint{
-		node.DataMembers.Allow("POST "+api.PathBackupChannel, m.handlePeerRequest),
-		node.Operator.Allow("POST "+api.PathBackupKey, func(w http.ResponseWriter, r *http.Request) {
-			k, err := m.exportRecoveryKey(r.Context())
-			api.Reply(w, k, err)
-		}),
-	}
-}
 
 // ServeChannel serves the local pgBackRest on a socket owned by the PostgreSQL user, until ctx is done.
 func (m *Manager) ServeChannel(ctx context.Context) error {

@@ -19,7 +19,7 @@ import (
 func TestSchedulerRetriesFailedBackup(t *testing.T) {
 	s := &fakeEngine{repoErr: errors.New("the repository does not answer")}
 	n, b := newNode(t, cluster.RoleData, s, -1) // without etcd no backup can be made
-	runner := ops.NewRunner(n, nil, b.Operations()...)
+	runner := ops.NewRunner(n, nil, b.Feature(nil, nil).Operations...)
 	v := storedSettings{On: true, Since: time.Now().Add(-time.Hour)}
 	var rs repoState
 	if b.scheduleRepo(t.Context(), runner, &rs, v); !rs.lastAttempt.IsZero() || rs.status.Problem == "" || !rs.status.Away {

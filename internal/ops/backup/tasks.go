@@ -102,8 +102,8 @@ func (b *runningBackup) setProgress(done float64) {
 // IsRunning reports whether this node is taking a backup.
 func (m *Manager) IsRunning() bool { return m.running.active.Load() }
 
-// RegisterTasks registers this node's handlers for the backup tasks.
-func (m *Manager) RegisterTasks() {
+// registerTasks registers this node's handlers for the backup tasks.
+func (m *Manager) registerTasks() {
 	StateTask.Register(m.n, func(ctx context.Context, _ node.None) (State, error) { return m.state(ctx) })
 	ProgressTask.Register(m.n, func(context.Context, node.None) (Progress, error) {
 		v, _ := m.settings.get()

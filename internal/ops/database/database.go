@@ -18,14 +18,6 @@ import (
 
 const requirements = ops.DataNode | ops.Commit
 
-// Operations lists the database and user operations.
-var Operations = []ops.Spec{
-	ops.Implement(api.OpDatabaseCreate, requirements, planDatabase, createDatabase),
-	ops.Implement(api.OpUserCreate, requirements, planUser, createUser),
-	ops.Implement(api.OpUserPasswd, requirements, planPassword, setPassword),
-	ops.Implement(api.OpUserDrop, requirements, planDrop, dropUser),
-}
-
 func primaryDialer(ctx context.Context, n *node.Node) (sqladmin.Dial, error) {
 	if err := n.RequireDataNode("has no access to the databases"); err != nil {
 		return nil, err
@@ -127,8 +119,8 @@ func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest)
 	return none, nil
 }
 
-// Databases lists the application databases.
-func Databases(ctx context.Context, n *node.Node) ([]sqladmin.Database, error) {
+// listDatabases lists the application databases.
+func listDatabases(ctx context.Context, n *node.Node) ([]sqladmin.Database, error) {
 	dial, err := primaryDialer(ctx, n)
 	if err != nil {
 		return nil, err
@@ -136,8 +128,8 @@ func Databases(ctx context.Context, n *node.Node) ([]sqladmin.Database, error) {
 	return sqladmin.Databases(ctx, dial)
 }
 
-// Users lists the login roles.
-func Users(ctx context.Context, n *node.Node) ([]sqladmin.User, error) {
+// listUsers lists the login roles.
+func listUsers(ctx context.Context, n *node.Node) ([]sqladmin.User, error) {
 	dial, err := primaryDialer(ctx, n)
 	if err != nil {
 		return nil, err

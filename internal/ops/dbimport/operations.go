@@ -15,19 +15,6 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// Operations lists the import operations. They take no cluster lock, because an import may last for days.
-func Operations(command Command) []ops.Spec {
-	const changes = ops.DataNode | ops.Commit
-	return []ops.Spec{
-		implement(api.OpImportCheck, ops.DataNode, nil, (*job).planStart, (*job).checkRequest),
-		implement(api.OpImport, changes, command, (*job).planStart, (*job).start),
-		implement(api.OpImportStatus, ops.DataNode, nil, (*job).planStatus, (*job).status),
-		implement(api.OpImportVerify, ops.DataNode, nil, (*job).planStatus, (*job).rehearse),
-		implement(api.OpImportFinish, changes, command, (*job).planFinish, (*job).finish),
-		implement(api.OpImportAbort, changes, nil, (*job).planAbort, (*job).abort),
-	}
-}
-
 type method[In, Out any] func(*job, context.Context, In) (Out, error)
 
 func implement[In, Out any](op api.Op[In, Out], needs ops.Needs, command Command, plan method[In, api.Plan], run method[In, Out]) ops.Spec {

@@ -22,9 +22,6 @@ import (
 	"pgha/internal/ops/switchover"
 )
 
-// Operations lists the operations of this package. A witness is refused by decideStart, which names the right node.
-var Operations = []ops.Spec{ops.Implement(api.OpDrill, ops.Lock|ops.ReplicaOutage, plan, run)}
-
 type drill struct {
 	n     *node.Node
 	steps *ops.Run

@@ -52,8 +52,8 @@ type probe struct {
 	cancel         context.CancelFunc
 }
 
-// RegisterTasks registers the handlers that measure and disturb this node's primary.
-func RegisterTasks(n *node.Node) {
+// registerTasks registers the handlers that measure and disturb this node's primary.
+func registerTasks(n *node.Node) {
 	p := &probe{n: n, reader: &client{}, writer: &client{}, cancel: func() {}}
 	startTask.Register(n, p.start)
 	faultTask.Register(n, p.inject)

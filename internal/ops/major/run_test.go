@@ -17,7 +17,7 @@ func TestReplyPrecedesRestart(t *testing.T) {
 	m := New(n, Host{})
 	// The node has no configuration file, so a switch that is not deferred fails at once.
 	switchStarts := func() bool { return m.switchVersion(upgradeState{From: 15, To: 17}, 17) != nil }
-	spec := m.Operations()[0]
+	spec := m.Feature().Operations[0]
 	spec.Needs = 0 // there is no etcd for the lock
 	ops.NewRunner(n, nil).Do(t.Context(), spec, api.OperationRequest{}, func(api.OperationLine) {
 		if switchStarts() {

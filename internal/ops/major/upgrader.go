@@ -60,13 +60,6 @@ func New(n *node.Node, host Host) *Upgrader {
 	return u
 }
 
-// Operations returns the major upgrade operation.
-func (u *Upgrader) Operations() []ops.Spec {
-	return []ops.Spec{
-		ops.Implement(api.OpUpgradeMajor, ops.Lock|ops.DataNode|ops.ReplicaOutage, u.plan, u.run),
-	}
-}
-
 // Node tasks for a major upgrade.
 var (
 	// FactsTask reports the node's installation and the target version's requirements.
@@ -93,8 +86,8 @@ type Request struct {
 	CheckOnly bool `json:"try,omitempty"`
 }
 
-// Serve registers this node's upgrade task handlers.
-func (u *Upgrader) Serve() {
+// registerTasks registers this node's upgrade task handlers.
+func (u *Upgrader) registerTasks() {
 	FactsTask.Register(u.n, u.gatherFacts)
 	InstallTask.Register(u.n, u.install)
 	RehearseTask.Register(u.n, u.rehearse)

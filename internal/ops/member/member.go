@@ -10,7 +10,6 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
-	"pgha/internal/ops"
 )
 
 // Etcd is the local etcd member.
@@ -65,29 +64,3 @@ type Manager struct {
 
 // New returns the membership manager of a node.
 func New(n *node.Node, host Host) *Manager { return &Manager{n: n, host: host} }
-
-// Operations lists the membership operations.
-func (m *Manager) Operations() []ops.Spec {
-	const peerNeeds = ops.Lock | ops.DataNode | ops.Snapshot | ops.ReplicaOutage
-	return []ops.Spec{
-		ops.Implement(api.OpLeave, ops.Lock|ops.ReplicaOutage, m.planLeave, m.runLeave),
-		ops.Implement(api.OpMemberRemove, peerNeeds, m.planRemove, m.remove),
-		ops.Implement(api.OpMemberReplace, peerNeeds, m.planReplace, m.createReplaceToken),
-	}
-}
-
-// Endpoints lists the membership endpoints for peers and the CLI.
-func (m *Manager) Endpoints() []node.Endpoint {
-	return []node.Endpoint{
-		node.Anyone.Allow("POST "+cluster.PathJoin, m.serveJoin),
-		node.Anyone.Allow("GET "+cluster.PathHello, m.serveJoin),
-		node.Nodes.Allow("POST "+cluster.PathRenew, m.serveRenewal),
-		node.Nodes.Allow("POST "+PathLeave, m.serveLeave),
-		node.Members.Allow("GET "+pathReferences, m.serveReferences),
-		node.DataMembers.Allow("POST "+pathRetire, m.serveRetire),
-		node.Operator.Allow("GET /v1/tokens", m.serveTokens),
-		node.Operator.Allow("POST /v1/tokens", api.Answers(m.createToken)),
-		node.Operator.Allow("DELETE /v1/tokens/{id}", m.serveRevoke),
-		node.Operator.Allow("GET /v1/members", m.serveList),
-	}
-}

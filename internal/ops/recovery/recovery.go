@@ -11,7 +11,6 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
-	"pgha/internal/ops"
 )
 
 // Host holds the dependencies that the daemon provides.
@@ -53,24 +52,6 @@ var errBusy = cluster.Errorf(cluster.CodeConflict, "a recovery or a site move is
 
 // New returns the Recovery of a node.
 func New(n *node.Node, host Host) *Recovery { return &Recovery{Node: n, host: host} }
-
-// Operations returns the recovery operations. They take no lock, because there may be no quorum to grant it.
-func (r *Recovery) Operations() []ops.Spec {
-	return []ops.Spec{
-		ops.Implement(api.OpRecoverQuorum, 0, r.planOperation, r.recoverQuorum),
-		ops.Implement(api.OpSnapshotRestore, 0, r.planOperation, r.restoreSnapshot),
-		ops.Implement(api.OpSiteMove, ops.DataNode, r.planMove, r.moveSite),
-	}
-}
-
-// Endpoints returns the HTTP endpoints for the CLI and for followers.
-func (r *Recovery) Endpoints() []node.Endpoint {
-	return []node.Endpoint{
-		node.Operator.Allow("POST /v1/recovery", r.planHandler),
-		node.Operator.Allow("POST /v1/snapshots", r.snapshotHandler),
-		node.Members.Allow("POST "+pathFollow, r.followHandler),
-	}
-}
 
 // planOperation returns the plan for recover quorum and snapshot restore.
 func (r *Recovery) planOperation(ctx context.Context, _ *node.Node, req api.RecoverRequest) (api.Plan, error) {

@@ -116,8 +116,8 @@ func isDailyDue(all []api.SnapshotInfo, now time.Time) bool {
 	return true
 }
 
-// RunDailySnapshots takes a snapshot once a day.
-func (r *Recovery) RunDailySnapshots(ctx context.Context) error {
+// runDailySnapshots takes a snapshot once a day.
+func (r *Recovery) runDailySnapshots(ctx context.Context) error {
 	t := time.NewTicker(snapshotPollInterval)
 	defer t.Stop()
 	var last time.Time // when a current snapshot was last confirmed

@@ -16,13 +16,6 @@ import (
 	"pgha/internal/pg/collation"
 )
 
-// Operations lists the collation operations. They do not take the cluster lock, because a rebuild may take hours and must not
-// block a switchover. A switchover aborts the work, which is safe to retry.
-var Operations = []ops.Spec{
-	ops.Implement(api.OpCollationRefresh, ops.DataNode, planRefresh, refresh),
-	ops.Implement(api.OpCollationReindex, ops.DataNode, planReindex, reindex),
-}
-
 func primaryDialer(n *node.Node, primary, database string) collation.DialFunc {
 	return func(ctx context.Context) (*pgx.Conn, error) {
 		m, err := n.Member(primary)

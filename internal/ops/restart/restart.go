@@ -25,12 +25,6 @@ const successorTimeout = time.Minute
 
 const pendingQueryTimeout = 5 * time.Second
 
-// Operations lists the operations of this package.
-var Operations = []ops.Spec{
-	ops.Implement(api.OpRestart, ops.Lock|ops.DataNode|ops.ReplicaOutage, planRestart, restart),
-	ops.Implement(api.OpReload, ops.DataNode, planReload, reload),
-}
-
 // restartObservation is the input to decideRestart.
 type restartObservation struct {
 	switchover.Observation

@@ -3,7 +3,6 @@ package restore
 import (
 	"context"
 	"errors"
-	"net/http"
 	"time"
 
 	"pgha/api"
@@ -183,25 +182,4 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 	run.Report("%s", out.Words())
 	n.Event(api.EventOperation, name, run.Actor(), "restore check: %s", out.Words())
 	return out, nil
-}
-
-// Endpoints returns the operator endpoints for restore checks and side instances.
-func (m *Manager) Endpoints() []node.Endpoint {
-	return []node.Endpoint{
-		node.Operator.Allow("GET "+api.PathRestoreCheck, func(w http.ResponseWriter, req *http.Request) {
-			c, err := check.Last(req.Context(), m.n)
-			api.Reply(w, c, err)
-		}),
-		node.Operator.Allow("GET "+api.PathBeside, func(w http.ResponseWriter, req *http.Request) {
-			if err := m.n.RequireDataNode("has no database to restore"); err != nil {
-				api.Reply(w, nil, err)
-				return
-			}
-			all, listErr := listSideInstances(req.Context(), m.n)
-			if len(all) > 0 {
-				listErr = nil
-			}
-			api.Reply(w, all, listErr)
-		}),
-	}
 }

@@ -75,17 +75,6 @@ func New(n *node.Node, host Host) *Manager {
 	return m
 }
 
-// Operations returns the restore operations.
-func (m *Manager) Operations() []ops.Spec {
-	return []ops.Spec{
-		ops.Implement(api.OpRestoreBeside, ops.DataNode, m.planBeside, m.runBeside),
-		ops.Implement(api.OpRestoreDrop, ops.DataNode, planDrop, runDrop),
-		checkOperation,
-		ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, m.planInPlace, m.restoreInPlace),
-		ops.Implement(api.OpBackupPoint, ops.DataNode, planPoint, createPoint),
-	}
-}
-
 func (m *Manager) workspace(name string) Workspace {
 	user := m.host.DatabaseUser()
 	return Workspace{

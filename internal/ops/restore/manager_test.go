@@ -96,7 +96,7 @@ func TestTasksAllowSlowListing(t *testing.T) {
 	r := New(n, Host{Engine: func() Engine { return repo }, LocalPostgres: &fakePostgres{}})
 	r.currentJob = ""
 	r.state.SetCached(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
-	r.Serve()
+	r.registerTasks()
 	m := cluster.Member{Name: "n1"}
 	for name, call := range map[string]func() error{
 		"beside": func() error {

@@ -19,7 +19,6 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 )
 
 // A restored copy has no TCP port. Another data node reaches it through an HTTP upgrade on the API.
@@ -27,14 +26,6 @@ const (
 	pathSession     = "/v1/beside/session"
 	sessionProtocol = "postgresql"
 )
-
-// RelayEndpoints give root on each data node access to the restored copy.
-func (m *Manager) RelayEndpoints() []node.Endpoint {
-	return []node.Endpoint{
-		node.DataMembers.Allow("POST "+pathSession, m.serveSession),
-		node.Operator.Allow("POST "+api.PathBesideRelay, api.Answers((&relay{Manager: m}).open)),
-	}
-}
 
 func socketIn(dir string) string { return filepath.Join(dir, fmt.Sprintf(".s.PGSQL.%d", scratchPort)) }
 

@@ -58,8 +58,9 @@ type SideStatus struct {
 	Free      int64       `json:"free,omitempty"`
 }
 
-// Serve registers this node's restore task handlers.
-func (m *Manager) Serve() {
+// registerTasks registers this node's restore task handlers.
+func (m *Manager) registerTasks() {
+	tableTask.Register(m.n, m.loadTable)
 	InspectSideTask.Register(m.n, m.inspectSide)
 	StartSideTask.Register(m.n, m.startSide)
 	ProgressTask.Register(m.n, func(context.Context, node.None) (Progress, error) {

@@ -30,17 +30,6 @@ type tableLoad struct {
 	Schema   string `json:"schema"`
 }
 
-// TableOperations restore one table, and find the time at which it was dropped.
-func (m *Manager) TableOperations() []ops.Spec {
-	return []ops.Spec{
-		ops.Implement(api.OpRestoreTable, ops.DataNode|ops.Commit, planTable, m.restoreTable),
-		ops.Implement(api.OpRestoreFind, ops.DataNode, planFind, m.findDrops),
-	}
-}
-
-// ServeTables lets the data nodes load tables from this node's restored copy.
-func (m *Manager) ServeTables() { tableTask.Register(m.n, m.loadTable) }
-
 // Limits in bytes. A table's name may be two identifiers that consist of doubled quotes.
 const (
 	maxDatabaseName = 63

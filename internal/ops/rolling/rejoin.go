@@ -28,9 +28,9 @@ func decideRejoin(remote api.PostgresReport, primaryTimeline int) bool {
 	return missingWALPattern.MatchString(remote.Astray) && remote.Timeline < primaryTimeline
 }
 
-// RunRejoin gives the nodes of a former site a new copy of the data if they cannot catch up. Their data is moved aside. It acts while
+// runRejoin gives the nodes of a former site a new copy of the data if they cannot catch up. Their data is moved aside. It acts while
 // primaryTimeline returns the timeline of this node as the primary, and not 0.
-func RunRejoin(ctx context.Context, n *node.Node, runner *ops.Runner, primaryTimeline func() int) error {
+func runRejoin(ctx context.Context, n *node.Node, runner *ops.Runner, primaryTimeline func() int) error {
 	spec, err := runner.Find(string(api.OpReinit))
 	if err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -29,22 +28,6 @@ var (
 	topTask    = node.Task[api.TopRequest, api.Top]{Name: "top", Timeout: timeout, Urgent: true}
 	signalTask = node.Task[api.SignalRequest, string]{Name: "signal-session", Timeout: timeout, Urgent: true}
 )
-
-// Operations lists the operation that cancels a query or terminates a session.
-var Operations = []ops.Spec{ops.Implement(api.OpSignalSession, ops.DataNode, planSignal, signalSession)}
-
-// Endpoint returns the endpoint that lists sessions and queries.
-func Endpoint(n *node.Node) node.Endpoint {
-	return node.Operator.Allow("POST "+api.PathTop, func(w http.ResponseWriter, r *http.Request) {
-		var in api.TopRequest
-		if err := api.Read(w, r, &in); err != nil {
-			api.Reply(w, nil, err)
-			return
-		}
-		out, err := runOn(r.Context(), n, in.Node, topTask, in)
-		api.Reply(w, out, err)
-	})
-}
 
 func planSignal(ctx context.Context, n *node.Node, in api.SignalRequest) (api.Plan, error) {
 	t, err := runOn(ctx, n, in.Node, topTask, api.TopRequest{PID: in.PID, All: true})
@@ -97,8 +80,8 @@ func runOn[In, Out any](ctx context.Context, n *node.Node, name string, task nod
 // Borrow runs a function on a connection that is already open, and reports whether there is one.
 type Borrow func(func(*pgx.Conn)) bool
 
-// RegisterTasks registers this node's handlers. They use borrow if even the superuser's connection slots are taken.
-func RegisterTasks(n *node.Node, borrow Borrow) {
+// registerTasks registers this node's handlers. They use borrow if even the superuser's connection slots are taken.
+func registerTasks(n *node.Node, borrow Borrow) {
 	topTask.Register(n, withConnection(n, borrow, func(ctx context.Context, conn *pgx.Conn, in api.TopRequest) (api.Top, error) {
 		in.Node = n.Config.Name
 		return readTop(ctx, conn, in)

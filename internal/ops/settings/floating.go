@@ -35,8 +35,8 @@ var (
 	dialFloatingTask  = node.Task[floatingDial, node.None]{Name: "dial-floating", Timeout: 20 * time.Second}
 )
 
-// RegisterFloatingTasks registers the checks of a new floating address.
-func RegisterFloatingTasks(n *node.Node) {
+// registerFloatingTasks registers the checks of a new floating address.
+func registerFloatingTasks(n *node.Node) {
 	checkFloatingTask.Register(n, func(ctx context.Context, in floatingCheck) (api.FloatingReport, error) {
 		b, err := floatip.Check(ctx, in.Next, in.Current, n.Config.Address, n.Paths.FloatingHook())
 		return api.FloatingReport{Address: b.Addr}, err

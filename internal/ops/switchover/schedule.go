@@ -214,8 +214,8 @@ func decideDue(p api.PlannedSwitchover, self, primary string, now time.Time) (sc
 	return scheduleRun, "it is due"
 }
 
-// RunScheduler executes a scheduled switchover if this node is the primary when it is due.
-func RunScheduler(ctx context.Context, n *node.Node, runner *ops.Runner, isPrimary func() bool) error {
+// runScheduler executes a scheduled switchover if this node is the primary when it is due.
+func runScheduler(ctx context.Context, n *node.Node, runner *ops.Runner, isPrimary func() bool) error {
 	var lastFailure struct {
 		rev    int64
 		reason error

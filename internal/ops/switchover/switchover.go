@@ -16,14 +16,6 @@ import (
 	"pgha/internal/ops"
 )
 
-// Operations lists the operations of this package.
-var Operations = []ops.Spec{
-	ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode|ops.ReplicaOutage, planSwitchover, switchover),
-	ops.Implement(api.OpFailover, ops.Lock|ops.DataNode, planPromotion, failover),
-	ops.Implement(api.OpPause, ops.Lock|ops.DataNode, planPause, pause),
-	ops.Implement(api.OpResume, ops.Lock|ops.DataNode, planPause, pause),
-}
-
 // switchover runs, schedules or cancels a switchover.
 func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.SwitchoverRequest) (any, error) {
 	switch {

@@ -11,9 +11,9 @@ import (
 
 const installedCheckInterval = 5 * time.Second
 
-// WatchInstalled detects that the installed binary was replaced, for example by a package. It restarts nothing: the new binary
+// watchInstalled detects that the installed binary was replaced, for example by a package. It restarts nothing: the new binary
 // runs after the next start or upgrade.
-func (m *Manager) WatchInstalled(ctx context.Context) error {
+func (m *Manager) watchInstalled(ctx context.Context) error {
 	var last os.FileInfo
 	for {
 		last = m.checkInstalled(ctx, last)

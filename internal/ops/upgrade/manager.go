@@ -10,7 +10,6 @@ import (
 	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
-	"pgha/internal/ops"
 	"pgha/internal/pg/postgres"
 )
 
@@ -47,23 +46,6 @@ type Manager struct {
 // New returns the upgrade manager of a node that runs im.
 func New(n *node.Node, im *Image, host Host) *Manager {
 	return &Manager{Node: n, image: im, host: host}
-}
-
-// Operations lists the upgrade operations.
-func (m *Manager) Operations() []ops.Spec {
-	return []ops.Spec{
-		ops.Implement(api.OpUpgrade, ops.Lock|ops.DataNode, m.describeUpgrade, m.upgrade),
-		ops.Implement(api.OpRestartDaemon, ops.Lock, m.describeRestart, m.runRestart),
-	}
-}
-
-// Endpoints lists the endpoints that the coordinating node calls.
-func (m *Manager) Endpoints() []node.Endpoint {
-	return []node.Endpoint{
-		node.DataMembers.Allow("PUT "+pathProgram, m.serveUpload),
-		node.DataMembers.Allow("POST "+pathProgramCheck, m.serveCheck),
-		node.DataMembers.Allow("POST "+pathProgramTrial, m.serveTrial),
-	}
 }
 
 func (m *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.UpgradeRequest) (api.Plan, error) {

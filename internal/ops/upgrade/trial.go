@@ -119,8 +119,8 @@ func (m *Manager) observeTrial(ctx context.Context, t *trial, start time.Time, f
 	return o
 }
 
-// RunTrial installs the version on trial once it is healthy, or rolls it back. Without an active trial it only reports a new failure.
-func (m *Manager) RunTrial(ctx context.Context) error {
+// runTrial installs the version on trial once it is healthy, or rolls it back. Without an active trial it only reports a new failure.
+func (m *Manager) runTrial(ctx context.Context) error {
 	if f := m.image.failed; f != nil && m.image.failureIsNew {
 		m.Event(api.EventUpgrade, m.Config.Name, f.Actor, "the upgrade to %s has failed, %s runs again: %s",
 			f.Version, api.Version, f.Failed)
@@ -200,9 +200,9 @@ func describeProcessChanges(before, now health) string {
 
 const unitCheckInterval = time.Minute
 
-// MaintainUnit updates the systemd unit after a configuration change, an upgrade performed by an older version, or a tablespace
+// maintainUnit updates the systemd unit after a configuration change, an upgrade performed by an older version, or a tablespace
 // on a new disk. The unit must be current before the next boot.
-func (m *Manager) MaintainUnit(ctx context.Context) error {
+func (m *Manager) maintainUnit(ctx context.Context) error {
 	var last systemd.Unit
 	for {
 		last = m.reconcileUnit(ctx, last, m.writeUnit)

@@ -1,0 +1,135 @@
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+
+	"pgha/api"
+	"pgha/internal/base/pgdata"
+	"pgha/internal/daemon/hostevents"
+	"pgha/internal/daemon/telemetry"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/ops/database"
+	"pgha/internal/ops/dbimport"
+	"pgha/internal/ops/drill"
+	"pgha/internal/ops/reindex"
+	"pgha/internal/ops/restart"
+	"pgha/internal/ops/rolling"
+	"pgha/internal/ops/sessions"
+	"pgha/internal/ops/switchover"
+)
+
+// declareFeatures lists everything that runs on a node. Later features load their state later, and may use that of earlier ones.
+func (d *Daemon) declareFeatures() []ops.Feature {
+	n, isPrimary := d.Node, d.keeper.IsPrimary
+	u := d.owners.Postgres
+	events := hostevents.Host{Runner: d.runner, Programs: d.programs}
+	if d.keeper != nil {
+		events.Kernel = d.keeper.Kernel
+	}
+	return []ops.Feature{
+		d.coreFeature(),
+		d.Server.Feature(d.endpoints),
+		d.firewall.Feature(d.addUFWRule),
+		d.etcd.Feature(),
+		d.telemetry.Feature(),
+		d.doctorFeature(),
+		d.selfFenceFeature(),
+		d.heartbeat.Feature(n),
+		d.hostEvents.Feature(events),
+		d.programsFeature(),
+		d.keeper.Feature(n, d.floating.Sync),
+		d.floating.Feature(d.runner),
+		d.databases.Feature(n, d.programs, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)}),
+		switchover.Feature(n, d.runner, isPrimary),
+		restart.Feature(n, d.programs, d.restartPostgres),
+		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline),
+		database.Feature(n),
+		reindex.Feature(n),
+		sessions.Feature(n, d.telemetry.BorrowStatsConn),
+		drill.Feature(n),
+		dbimport.Feature(n, d.programs.DatabaseCommand, func() bool { return d.keeper.Status().Self }),
+		d.members.Feature(),
+		d.settings.Feature(),
+		d.upgrades.Feature(),
+		d.recovery.Feature(),
+		d.backups.Feature(d.runner, isPrimary),
+		d.restores.Feature(d.runner),
+		d.notifier.Feature(),
+		d.updates.Feature(d.runner),
+		d.majorUpgrades.Feature(),
+		d.secrets.Feature(d.runner, isPrimary),
+	}
+}
+
+// assemble registers the features, once all components exist.
+func (d *Daemon) assemble() {
+	d.features = d.declareFeatures()
+	var reports []func(context.Context, *api.Report)
+	for _, f := range d.features {
+		d.runner.Add(f.Operations...)
+		if f.Tasks != nil {
+			f.Tasks()
+		}
+		if f.Report != nil {
+			reports = append(reports, f.Report)
+		}
+		if f.DataReport != nil && d.keeper != nil {
+			reports = append(reports, f.DataReport)
+		}
+	}
+	d.telemetry.Attach(telemetry.Parts{
+		Log: d.opts.Log, Started: d.started, Server: d.Server, Etcd: d.etcd, SelfFence: d.selfFence, Firewall: d.firewall,
+		HostEvents: d.hostEvents, Backups: d.backups, Heartbeat: d.heartbeat, Keeper: d.keeper, Watcher: d.watcher, Databases: d.databases,
+		Programs: d.programs, Warmer: d.warmer, Floating: d.floating, Reports: reports,
+	})
+}
+
+// loops returns the loops that run in this node's role.
+func (d *Daemon) loops() ops.Loops {
+	all := ops.Loops{}
+	for _, f := range d.features {
+		maps.Copy(all, f.Loops)
+		if d.Config.Role == cluster.RoleData {
+			maps.Copy(all, f.DataLoops)
+		}
+	}
+	return all
+}
+
+// endpoints returns all endpoints of this node: for the network, and for root on the local socket.
+func (d *Daemon) endpoints() (all []node.Endpoint) {
+	for _, f := range d.features {
+		all = append(all, f.Endpoints...)
+	}
+	return all
+}
+
+// Endpoints returns the [http.ServeMux] patterns of the network API.
+func Endpoints() (patterns []string) {
+	d := newDaemon(Options{Log: slog.New(slog.DiscardHandler)}, config.Default(), config.State{})
+	d.assemble()
+	for _, e := range d.endpoints() {
+		if e.Access != node.Operator {
+			patterns = append(patterns, e.Pattern)
+		}
+	}
+	return patterns
+}
+
+// coreFeature declares what the other features rely on: requests, the reconciler, and the node's view of its peers.
+func (d *Daemon) coreFeature() ops.Feature {
+	return ops.Feature{
+		Endpoints: []node.Endpoint{
+			d.TaskEndpoint(),
+			node.Operator.Allow("POST /v1/operations/{kind}", d.operationHandler),
+			node.Operator.Allow("DELETE /v1/operations/{id}", d.interruptHandler),
+		},
+		Loops:     ops.Loops{"reconcile": d.reconcileLoop, "watch peers": d.Peers.Run, "keep events": d.RunEventWriter},
+		DataLoops: ops.Loops{"keep CPU priority": d.maintainCPUPriority},
+	}
+}

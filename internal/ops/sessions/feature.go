@@ -1,0 +1,28 @@
+package sessions
+
+import (
+	"net/http"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Feature declares the list of sessions, and the operation that cancels a query or terminates a session.
+func Feature(n *node.Node, borrow Borrow) ops.Feature {
+	return ops.Feature{
+		Operations: []ops.Spec{ops.Implement(api.OpSignalSession, ops.DataNode, planSignal, signalSession)},
+		Endpoints: []node.Endpoint{
+			node.Operator.Allow("POST "+api.PathTop, func(w http.ResponseWriter, r *http.Request) {
+				var in api.TopRequest
+				if err := api.Read(w, r, &in); err != nil {
+					api.Reply(w, nil, err)
+					return
+				}
+				out, err := runOn(r.Context(), n, in.Node, topTask, in)
+				api.Reply(w, out, err)
+			}),
+		},
+		Tasks: func() { registerTasks(n, borrow) },
+	}
+}
