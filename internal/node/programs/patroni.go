@@ -20,35 +20,35 @@ import (
 )
 
 // patroniCommand returns the command that starts Patroni through the launcher, which makes older versions safe and all versions faster.
-func (ps *Manager) patroniCommand(argument string) (path string, args []string, err error) {
-	launcher := filepath.Join(ps.n.Paths.PatroniDir(), "launcher.py")
-	if err := patroni.WriteLauncher(ps.n.Paths.PatroniDir()); err != nil {
+func (m *Manager) patroniCommand(argument string) (path string, args []string, err error) {
+	launcher := filepath.Join(m.n.Paths.PatroniDir(), "launcher.py")
+	if err := patroni.WriteLauncher(m.n.Paths.PatroniDir()); err != nil {
 		return "", nil, err
 	}
 	path, args, err = patroni.Interpreter(patroni.BinaryPath)
 	return path, append(args, launcher, argument), err
 }
 
-func (ps *Manager) patroniSpec(path string, args []string) supervisor.Spec {
+func (m *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 	// A Patroni started by an older launcher lacks the current fixes. The digest changes the environment, so the supervisor
 	// replaces that process.
 	launcher := fmt.Sprintf("PGHA_LAUNCHER=%x", patroni.LauncherDigest())
 	// Passed on to PostgreSQL: its socket path and the operator's environment variables.
-	socket := fmt.Sprintf("PGHA_SOCKET=%s/.s.PGSQL.%d", ps.n.Paths.PostgresSocket(), ps.n.Config.Ports.Postgres)
-	extraEnv, _ := json.Marshal(ps.n.Config.Postgres.Environment) // cannot fail for strings
+	socket := fmt.Sprintf("PGHA_SOCKET=%s/.s.PGSQL.%d", m.n.Paths.PostgresSocket(), m.n.Config.Ports.Postgres)
+	extraEnv, _ := json.Marshal(m.n.Config.Postgres.Environment) // cannot fail for strings
 	// Not PGOPTIONS: Patroni overrides that variable, and PostgreSQL would inherit it.
-	session := "PGHA_SESSION=" + pgsession.Options(ps.n.Config.PGMajor())
+	session := "PGHA_SESSION=" + pgsession.Options(m.n.Config.PGMajor())
 	return supervisor.Spec{
 		Name: "patroni", Path: path, Args: args,
 		// The postmaster inherits Patroni's protection from the OOM killer; a backend must be killed instead.
 		Env: append([]string{launcher, socket, session, "PGHA_ENVIRONMENT=" + string(extraEnv),
-			"PGHA_COMPARED=" + ps.n.Paths.EtcdCompared(), "HOME=" + ps.n.Paths.PatroniDir(),
+			"PGHA_COMPARED=" + m.n.Paths.EtcdCompared(), "HOME=" + m.n.Paths.PatroniDir(),
 			"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"},
 			supervisor.PlainEnv...),
 		Dir:         "/",
-		OOMScoreAdj: oomScore(patroniOOM), Confine: ps.databasePolicy(),
-		User: ps.host.Owners.Postgres, Marker: ps.n.State.ClusterID + "/patroni",
-		RunDir: ps.n.Paths.Run, LogFile: filepath.Join(ps.n.Paths.Log, "patroni.log"), LogMax: logMax, LogKeep: logKeep,
+		OOMScoreAdj: oomScore(patroniOOM), Confine: m.databasePolicy(),
+		User: m.host.Owners.Postgres, Marker: m.n.State.ClusterID + "/patroni",
+		RunDir: m.n.Paths.Run, LogFile: filepath.Join(m.n.Paths.Log, "patroni.log"), LogMax: logMax, LogKeep: logKeep,
 		ParseLine: patroni.ParseLogLine, Continues: patroni.IsLogContinuation,
 		StopSignal: syscall.SIGTERM, Grace: 90 * time.Second,
 		// SIGTERM would stop PostgreSQL. After SIGKILL, the new Patroni takes over the running server.
@@ -56,9 +56,9 @@ func (ps *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 		Restart: supervisor.RestartPolicy{MinBackoff: 200 * time.Millisecond, MaxBackoff: 15 * time.Second,
 			Budget: supervisor.Budget{Failures: 8, HalfLife: 30 * time.Second}},
 		Exit:   classifyPatroniExit,
-		Before: ps.beforePatroniStart,
+		Before: m.beforePatroniStart,
 		// A suspended or hung Patroni is killed and restarted while PostgreSQL keeps running.
-		Health: ps.patroniHealthCheck(), HealthGrace: StartTimeout, HealthEvery: time.Second,
+		Health: m.patroniHealthCheck(), HealthGrace: StartTimeout, HealthEvery: time.Second,
 		HealthTimeout: 3 * time.Second, HealthFailures: 3,
 	}
 }
@@ -77,17 +77,17 @@ func classifyPatroniExit(e supervisor.ExitStatus) supervisor.Verdict {
 }
 
 // patroniHealthCheck returns a check that calls probePatroni, less often while the cluster is idle.
-func (ps *Manager) patroniHealthCheck() func(context.Context) error {
+func (m *Manager) patroniHealthCheck() func(context.Context) error {
 	var lastHealthy time.Time
 	var lastPID int
 	return func(ctx context.Context) error {
-		pid := ps.Patroni.Status().PID
-		if pid == lastPID && !ps.n.Pacer.IsDue(node.LivenessInterval, lastHealthy) {
+		pid := m.Patroni.Status().PID
+		if pid == lastPID && !m.n.Pacer.IsDue(node.LivenessInterval, lastHealthy) {
 			return nil
 		}
 		lastPID = pid
 		start := time.Now()
-		err := ps.probePatroni(ctx)
+		err := m.probePatroni(ctx)
 		if lastHealthy = start; err != nil {
 			lastHealthy = time.Time{}
 		}
@@ -96,27 +96,27 @@ func (ps *Manager) patroniHealthCheck() func(context.Context) error {
 }
 
 // PatroniVersion returns the installed version or, if that is unreadable, the version found at daemon startup.
-func (ps *Manager) PatroniVersion() string {
+func (m *Manager) PatroniVersion() string {
 	if v, err := patroni.ModuleVersion(); err == nil {
 		return v.String()
 	}
-	return ps.version.String()
+	return m.version.String()
 }
 
 // StopPatroni stops Patroni and leaves PostgreSQL running. Patroni stays stopped while a hold is in place.
-func (ps *Manager) StopPatroni(ctx context.Context) error {
-	if ps.Patroni.Status().PID == 0 {
+func (m *Manager) StopPatroni(ctx context.Context) error {
+	if m.Patroni.Status().PID == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	return ps.Patroni.StopBy(ctx, syscall.SIGKILL)
+	return m.Patroni.StopBy(ctx, syscall.SIGKILL)
 }
 
 // probePatroni checks that the local Patroni's main loop is running.
-func (ps *Manager) probePatroni(ctx context.Context) error {
-	err := ps.n.PatroniAt(ps.n.World(), ps.n.Config.Address, ps.n.Config.Ports.Patroni).Liveness(ctx)
-	if isProbeFailureExpected(ps.host.Watcher.Latest().Kind) {
+func (m *Manager) probePatroni(ctx context.Context) error {
+	err := m.n.PatroniAt(m.n.World(), m.n.Config.Address, m.n.Config.Ports.Patroni).Liveness(ctx)
+	if isProbeFailureExpected(m.host.Watcher.Latest().Kind) {
 		return nil
 	}
 	return err
@@ -124,57 +124,57 @@ func (ps *Manager) probePatroni(ctx context.Context) error {
 
 // ReconcilePatroni renders Patroni's configuration, replaces it when it has
 // changed, and starts Patroni once it may start.
-func (ps *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
-	ps.reportSkippedPatches()
+func (m *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
+	m.reportSkippedPatches()
 	if w.Secrets == nil {
 		return nil // not readable yet; keep the current configuration
 	}
-	cfg := ps.PatroniConfig(w)
+	cfg := m.PatroniConfig(w)
 	text, err := patroni.Render(cfg)
 	if err != nil {
 		return err
 	}
-	changed, err := ps.replaceFile(ctx, ps.n.Paths.PatroniYML(), text,
-		ps.host.Owners.Postgres, func(ctx context.Context, path string) error {
-			return ps.validatePatroni(ctx, cfg, path+".check")
+	changed, err := m.replaceFile(ctx, m.n.Paths.PatroniYML(), text,
+		m.host.Owners.Postgres, func(ctx context.Context, path string) error {
+			return m.validatePatroni(ctx, cfg, path+".check")
 		})
 	if err != nil {
 		return err
 	}
 	if changed {
-		if err := ps.reloadPatroni(ctx, w); err != nil {
+		if err := m.reloadPatroni(ctx, w); err != nil {
 			return err
 		}
 	}
-	switch ps.Patroni.Status().State {
+	switch m.Patroni.Status().State {
 	case supervisor.Stopped, supervisor.Waiting:
 	default:
-		ps.n.SetWaitReason("")
-		return ps.reconcileDynamicConfig(ctx, w, cfg)
+		m.n.SetWaitReason("")
+		return m.reconcileDynamicConfig(ctx, w, cfg)
 	}
-	if ps.host.Holds.StartsBlocked() {
+	if m.host.Holds.StartsBlocked() {
 		return nil
 	}
-	if wait, waitReason := ps.mustWait(w); wait {
-		ps.Patroni.SetWaiting(waitReason)
-		ps.n.SetWaitReason(waitReason)
+	if wait, waitReason := m.mustWait(w); wait {
+		m.Patroni.SetWaiting(waitReason)
+		m.n.SetWaitReason(waitReason)
 		return nil
 	}
-	if err := ps.seedAdoptedConfig(ctx, w, cfg); err != nil {
+	if err := m.seedAdoptedConfig(ctx, w, cfg); err != nil {
 		return err
 	}
-	return ps.start(ctx, ps.Patroni)
+	return m.start(ctx, m.Patroni)
 }
 
 // reloadPatroni makes a running Patroni reload its configuration without waiting for its next cycle.
-func (ps *Manager) reloadPatroni(ctx context.Context, w node.World) error {
-	if err := SignalIfRunning(ps.Patroni, syscall.SIGHUP); err != nil {
+func (m *Manager) reloadPatroni(ctx context.Context, w node.World) error {
+	if err := SignalIfRunning(m.Patroni, syscall.SIGHUP); err != nil {
 		return fmt.Errorf("reload Patroni: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if err := ps.n.PatroniAt(w, ps.n.Config.Address, ps.n.Config.Ports.Patroni).Wake(ctx); err != nil {
-		ps.n.Log.Debug("cannot wake Patroni; it reads its configuration a little later", "err", err)
+	if err := m.n.PatroniAt(w, m.n.Config.Address, m.n.Config.Ports.Patroni).Wake(ctx); err != nil {
+		m.n.Log.Debug("cannot wake Patroni; it reads its configuration a little later", "err", err)
 	}
 	return nil
 }
@@ -182,16 +182,16 @@ func (ps *Manager) reloadPatroni(ctx context.Context, w node.World) error {
 // validatePatroni runs Patroni's configuration check. The check connects to PostgreSQL's port to see whether it is free, and the
 // gate drops such packets, so an unused port is substituted. A check costs a third of a CPU second, so it runs only when the keys
 // have changed.
-func (ps *Manager) validatePatroni(ctx context.Context, cfg patroni.Config, path string) error {
+func (m *Manager) validatePatroni(ctx context.Context, cfg patroni.Config, path string) error {
 	cfg.Ports.Postgres = 1
 	text, err := patroni.Render(cfg)
 	if err != nil {
 		return err
 	}
-	if previous, err := os.ReadFile(ps.n.Paths.PatroniYML()); err == nil && configKeys(previous) == configKeys(text) {
+	if previous, err := os.ReadFile(m.n.Paths.PatroniYML()); err == nil && configKeys(previous) == configKeys(text) {
 		return nil
 	}
-	if err := fsx.WriteFile(path, text, 0o640, 0, int(ps.host.Owners.Postgres.GID)); err != nil {
+	if err := fsx.WriteFile(path, text, 0o640, 0, int(m.host.Owners.Postgres.GID)); err != nil {
 		return err
 	}
 	return errors.Join(patroni.Validate(ctx, patroni.BinaryPath, path), os.Remove(path))
@@ -212,14 +212,14 @@ func configKeys(text []byte) string {
 
 // mustWait reports whether Patroni may not start yet, and why. Only the bootstrap node initializes; initdb on any other node
 // would create a second cluster.
-func (ps *Manager) mustWait(w node.World) (bool, string) {
+func (m *Manager) mustWait(w node.World) (bool, string) {
 	switch {
 	case !w.ViewFresh:
-		return true, "waiting for etcd: " + ps.host.Voters()
-	case !w.View.Initialized && !ps.n.State.IsBootstrapNode:
+		return true, "waiting for etcd: " + m.host.Voters()
+	case !w.View.Initialized && !m.n.State.IsBootstrapNode:
 		return true, "waiting for the first node to initialise PostgreSQL"
 	}
-	waitReason := ps.host.Holds.Reason()
+	waitReason := m.host.Holds.Reason()
 	return waitReason != "", waitReason
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgsession"
 	"pgha/internal/pg/collation"
 )
 
@@ -19,7 +20,7 @@ func collationsFile(dir string) string { return filepath.Join(workDir(dir), "ord
 // saveCollationVersions records the versions that the new collation catalog will lack.
 func (u *Upgrader) saveCollationVersions(ctx context.Context, p paths) error {
 	all := map[string][]collation.ICUVersion{}
-	err := u.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
+	err := pgsession.ForEachDatabase(ctx, u.connectLocal, func(name string, conn *pgx.Conn) error {
 		versions, err := collation.ReadICUVersions(ctx, conn)
 		if len(versions) > 0 {
 			all[name] = versions
@@ -42,7 +43,7 @@ func (u *Upgrader) restoreCollationVersions(ctx context.Context, data string) er
 	} else if err != nil {
 		return err
 	}
-	err := u.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
+	err := pgsession.ForEachDatabase(ctx, u.connectLocal, func(name string, conn *pgx.Conn) error {
 		return collation.RestoreICUVersions(ctx, conn, all[name])
 	})
 	if err != nil {
@@ -59,11 +60,7 @@ func (u *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 	if !fileExists(file) {
 		return nil
 	}
-	self, err := u.n.Member(u.n.Config.Name)
-	if err != nil {
-		return err
-	}
-	err = u.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
+	err := pgsession.ForEachDatabase(ctx, u.connectLocal, func(name string, conn *pgx.Conn) error {
 		if err := collation.Prepare(ctx, conn); err != nil {
 			return err
 		}
@@ -71,7 +68,7 @@ func (u *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 		if err != nil || len(d.Mismatches) == 0 {
 			return err
 		}
-		dial := func(ctx context.Context) (*pgx.Conn, error) { return u.n.ConnectPostgres(ctx, self, name) }
+		dial := func(ctx context.Context) (*pgx.Conn, error) { return u.connectLocal(ctx, name) }
 		faults, err := collation.Reindexer{
 			Dial: dial, Skip: func(collation.Index) bool { return false }, OnDone: func(collation.Index) {},
 			OnProgress: func(collation.Index, float64, string) {},
@@ -90,35 +87,11 @@ func (u *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 	return nil
 }
 
-// eachDatabase calls do for every local database that accepts connections.
-func (u *Upgrader) eachDatabase(ctx context.Context, do func(context.Context, string, *pgx.Conn) error) error {
-	conn, err := u.n.ConnectLocalPostgres(ctx)
-	if err != nil {
-		return fmt.Errorf("list databases: %w", err)
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	rows, err := conn.Query(ctx, "SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1")
-	var names []string
-	if err == nil {
-		names, err = pgx.CollectRows(rows, pgx.RowTo[string])
-	}
-	if err != nil {
-		return fmt.Errorf("list databases: %w", err)
-	}
+// connectLocal opens a session in a database of this node.
+func (u *Upgrader) connectLocal(ctx context.Context, database string) (*pgx.Conn, error) {
 	self, err := u.n.Member(u.n.Config.Name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, name := range names {
-		conn, err := u.n.ConnectPostgres(ctx, self, name)
-		if err != nil {
-			return fmt.Errorf("connect to database %s: %w", name, err)
-		}
-		err = do(ctx, name, conn)
-		_ = conn.Close(context.WithoutCancel(ctx))
-		if err != nil {
-			return fmt.Errorf("database %s: %w", name, err)
-		}
-	}
-	return nil
+	return u.n.ConnectPostgres(ctx, self, database)
 }

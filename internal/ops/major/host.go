@@ -237,22 +237,24 @@ func (u *Upgrader) install(ctx context.Context, req Request) (none node.None, er
 
 // waitPrepared waits until this node has applied the first phase of an upgrade or rollback.
 func (u *Upgrader) waitPrepared(ctx context.Context, _ node.None) (none node.None, err error) {
-	for {
+	err = poll.Until(ctx, 100*time.Millisecond, 0, func() (bool, error) {
 		u.mu.Lock()
 		reconciled := u.reconciledPhase
 		u.mu.Unlock()
 		if reconciled == phasePrepare || reconciled == phasePrepareRollback {
-			return none, nil
+			return true, nil
 		}
 		if c := u.state.Cached(); c != nil &&
 			!slices.Contains([]phase{phasePrepare, phasePrepareRollback, "", phaseAborted, phaseAwaitFinish, phaseCopy}, c.Phase) {
-			return none, cluster.Errorf(cluster.CodeConflict, "no upgrade is starting")
+			return false, cluster.Errorf(cluster.CodeConflict, "no upgrade is starting")
 		}
 		u.n.Wake()
-		if !poll.Sleep(ctx, 100*time.Millisecond) {
-			return none, fmt.Errorf("%s has not prepared for the upgrade: %w", u.n.Config.Name, context.Cause(ctx))
-		}
+		return false, nil
+	})
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("%s has not prepared for the upgrade: %w", u.n.Config.Name, err)
 	}
+	return none, err
 }
 
 // HaltResult describes a stopped PostgreSQL.
@@ -306,13 +308,10 @@ func (u *Upgrader) waitForReplay(ctx context.Context) {
 		return // the checkpoint comparison catches any lag
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	for {
-		var done bool
+	poll.Holds(ctx, 20*time.Millisecond, 0, func() (done bool) {
 		err := conn.QueryRow(ctx, "SELECT NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= pg_last_wal_receive_lsn() AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver)").Scan(&done)
-		if err != nil || done || !poll.Sleep(ctx, 20*time.Millisecond) {
-			return
-		}
-	}
+		return done || err != nil
+	})
 }
 
 // exec runs a PostgreSQL binary in dir and returns its combined output.
@@ -323,14 +322,4 @@ func (u *Upgrader) exec(ctx context.Context, dir, path string, args ...string) (
 
 func (u *Upgrader) tools(binDir, workingDir string) pgtool.Tools {
 	return pgtool.Tools{BinDir: binDir, Command: u.host.DatabaseCommand, Dir: workingDir}
-}
-
-// tail joins the last lines of a command's output into a single line.
-func tail(text string) string {
-	lines := strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })
-	var out []string
-	for _, line := range lines[max(0, len(lines)-6):] {
-		out = append(out, strings.TrimSpace(line))
-	}
-	return strings.Join(out, "; ")
 }

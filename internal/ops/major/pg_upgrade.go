@@ -17,6 +17,7 @@ import (
 
 	"pgha/internal/base/apt"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
@@ -223,7 +224,7 @@ func (u *Upgrader) rehearseSchema(ctx context.Context, p paths) (elapsed time.Du
 	if _, err := u.exec(ctx, p.work, ctl, "start", "-D", p.newData,
 		"-w", "-s", "-l", filepath.Join(p.work, "server.log"), "-o", options); err != nil {
 		log, _ := fsx.ReadFile(filepath.Join(p.work, "server.log")) // best effort
-		return 0, nil, fmt.Errorf("%w: %s", err, tail(string(log)))
+		return 0, nil, fmt.Errorf("%w: %s", err, run.Excerpt(string(log)))
 	}
 	defer func() {
 		_, serr := u.exec(context.WithoutCancel(ctx), p.work, ctl, "stop", "-D", p.newData, "-w", "-s", "-u", "immediate")
@@ -326,14 +327,14 @@ func explainCheckFailure(output string, files map[string]string, req Request) (o
 			text = fmt.Sprintf(text, req.To)
 		}
 		if list := files[c.file]; list != "" {
-			text += ": " + tail(list)
+			text += ": " + run.Excerpt(list)
 		}
 		out = append(out, text)
 	}
 	if len(out) == 0 {
-		out = []string{"pg_upgrade refuses: " + tail(output)}
+		out = []string{"pg_upgrade refuses: " + run.Excerpt(output)}
 		for name, list := range files {
-			out = append(out, name+": "+tail(list))
+			out = append(out, name+": "+run.Excerpt(list))
 		}
 	}
 	return out
@@ -405,7 +406,7 @@ func failureLogTail(newData string) string {
 	files, _ := filepath.Glob(filepath.Join(newData, "pg_upgrade_output.d", "*", "log", "pg_upgrade_dump_*.log")) // the pattern is valid
 	for _, file := range files {
 		if text, err := fsx.ReadFile(file); err == nil && strings.Contains(string(text), "error") {
-			return ": " + tail(string(text))
+			return ": " + run.Excerpt(string(text))
 		}
 	}
 	return ""

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"pgha/internal/base/host"
 )
 
 // TestDataDir inspects a data directory from a real initdb, before and after corrupting it.
@@ -23,7 +25,7 @@ func TestDataDir(t *testing.T) {
 	parent, err := os.MkdirTemp("", "pghadd")
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(parent)) })
-	cred, err := osCredential()
+	cred, err := host.Credential(OSUser)
 	must(t, err)
 	must(t, os.Chown(parent, int(cred.Uid), int(cred.Gid)))
 	dir := filepath.Join(parent, "pg")
@@ -40,7 +42,7 @@ func TestDataDir(t *testing.T) {
 	inspect(DataDirEmpty)
 
 	cmd := exec.Command(l.pgBin+"/initdb", "-D", dir, "--no-sync", "--auth=peer")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: cred}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &cred}
 	cmd.Dir = "/"
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v: %s", err, out)

@@ -1,7 +1,6 @@
 package patroni
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 
 	"pgha/assets"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/run"
 )
 
 // Launcher returns the Python script that starts Patroni, given the path of the configuration file. The script patches Patroni,
@@ -47,12 +47,14 @@ func LauncherDigest() [sha256.Size]byte {
 
 // CheckPatches runs cmd, which starts the launcher with --version, and returns an error if the launcher would refuse that Patroni.
 func CheckPatches(cmd *exec.Cmd) error {
-	out, err := cmd.CombinedOutput()
-	last := lastLine(string(out))
-	if err != nil {
-		return errors.New(cmp.Or(strings.TrimPrefix(last, "pgha: refusing to start an unsafe Patroni: "), err.Error()))
+	out, err := run.Capture(cmd)
+	if _, reason, refused := strings.Cut(out.Stderr, "refusing to start an unsafe Patroni: "); refused {
+		return errors.New(run.Excerpt(reason))
 	}
-	v, err := ParseVersion(last)
+	if err != nil {
+		return err
+	}
+	v, err := ParseVersion(out.Stdout)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 
+	"pgha/internal/base/host"
 	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
 )
@@ -45,7 +46,7 @@ func newTestEnv(t *testing.T) *testEnv {
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
 	must(t, os.Chmod(dir, 0o755))
-	cred, err := osCredential()
+	cred, err := host.Credential(OSUser)
 	must(t, err)
 	bin, err := exec.LookPath("patroni")
 	must(t, err)
@@ -152,7 +153,7 @@ func (n *node) start(t *testing.T) {
 	out, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	must(t, err)
 	defer out.Close()
-	cred, err := osCredential()
+	cred, err := host.Credential(OSUser)
 	must(t, err)
 	launcher := filepath.Join(n.env.dir, "launcher.py")
 	must(t, WriteLauncher(filepath.Dir(launcher)))
@@ -164,7 +165,7 @@ func (n *node) start(t *testing.T) {
 	n.cmd.Env = []string{"PATH=/usr/bin:/bin", "LANG=C.UTF-8", "HOME=" + n.conf.SocketDir, "PYTHONPATH=" + os.Getenv("PYTHONPATH"),
 		"PGHA_SOCKET=" + fmt.Sprintf("%s/.s.PGSQL.%d", n.conf.SocketDir, n.conf.Ports.Postgres),
 		`PGHA_ENVIRONMENT={"ORACLE_HOME":"/opt/it's"}`}
-	n.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: cred, Setsid: true}
+	n.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &cred, Setsid: true}
 	must(t, n.cmd.Start())
 	restarted := n.done != nil
 	n.done = make(chan struct{})

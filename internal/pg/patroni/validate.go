@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/user"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
+
+	"pgha/internal/base/host"
+	"pgha/internal/base/run"
 )
 
 // ignoredValidationErrors are validator messages caused by transient conditions or by the validator itself, not by the configuration.
@@ -24,26 +25,25 @@ var ignoredValidationErrors = []string{
 // Validate runs Patroni's validator on the configuration file, as OSUser if this process is root, and returns the relevant
 // messages as one error. It creates no files.
 func Validate(ctx context.Context, patroniBin, yamlPath string) error {
-	cmd := exec.CommandContext(ctx, patroniBin, "--validate-config", yamlPath)
-	// Keep Patroni from reading settings from PATRONI_* variables.
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C.UTF-8", "HOME=/", "PYTHONDONTWRITEBYTECODE=1"}
-	cmd.Dir = "/"
+	var owner *syscall.Credential
 	if os.Geteuid() == 0 {
-		cred, err := osCredential()
+		credential, err := host.Credential(OSUser)
 		if err != nil {
 			return fmt.Errorf("validate %s: %w", yamlPath, err)
 		}
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: cred}
+		owner = &credential
 	}
-	out, err := cmd.CombinedOutput()
+	// Keep Patroni from reading settings from PATRONI_* variables.
+	env := []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C.UTF-8", "HOME=/", "PYTHONDONTWRITEBYTECODE=1"}
+	out, err := run.Capture(run.Isolated(ctx, owner, env, patroniBin, "--validate-config", yamlPath))
 	var exit *exec.ExitError
 	switch {
 	case err == nil:
 		return nil
 	case !errors.As(err, &exit) || exit.ExitCode() != 1:
-		return fmt.Errorf("validate %s: run %s: %w: %s", yamlPath, patroniBin, err, lastLine(string(out)))
+		return fmt.Errorf("validate %s: run %s: %w", yamlPath, patroniBin, err)
 	}
-	if messages := validationErrors(string(out)); len(messages) > 0 {
+	if messages := validationErrors(out.Stdout + "\n" + out.Stderr); len(messages) > 0 {
 		return fmt.Errorf("validate %s: %s", yamlPath, strings.Join(messages, "; "))
 	}
 	return nil
@@ -65,40 +65,4 @@ func validationErrors(out string) []string {
 		}
 	}
 	return messages
-}
-
-// osCredential returns the ids of PostgreSQL's OS user, with all its groups.
-func osCredential() (*syscall.Credential, error) {
-	u, err := user.Lookup(OSUser)
-	if err != nil {
-		return nil, fmt.Errorf("look up user %s: %w", OSUser, err)
-	}
-	ids, err := u.GroupIds()
-	if err != nil {
-		return nil, fmt.Errorf("look up groups of user %s: %w", OSUser, err)
-	}
-	parse := func(s string) (uint32, error) {
-		n, err := strconv.ParseUint(s, 10, 32)
-		if err != nil {
-			return 0, fmt.Errorf("read ids of user %s: %w", OSUser, err)
-		}
-		return uint32(n), nil
-	}
-	uid, err := parse(u.Uid)
-	if err != nil {
-		return nil, err
-	}
-	gid, err := parse(u.Gid)
-	if err != nil {
-		return nil, err
-	}
-	cred := &syscall.Credential{Uid: uid, Gid: gid}
-	for _, id := range ids {
-		g, err := parse(id)
-		if err != nil {
-			return nil, err
-		}
-		cred.Groups = append(cred.Groups, g)
-	}
-	return cred, nil
 }

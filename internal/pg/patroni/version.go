@@ -6,11 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"pgha/internal/base/run"
 )
 
 // Version is a Patroni version.
@@ -40,11 +41,11 @@ func ParseVersion(s string) (Version, error) {
 
 // InstalledVersion runs bin to get its version, which also verifies that it works.
 func InstalledVersion(ctx context.Context, bin string) (Version, error) {
-	out, err := exec.CommandContext(ctx, bin, "--version").CombinedOutput()
+	out, err := run.Output(ctx, bin, "--version")
 	if err != nil {
-		return Version{}, fmt.Errorf("run %s --version: %w: %s", bin, err, lastLine(string(out)))
+		return Version{}, err
 	}
-	v, err := ParseVersion(string(out))
+	v, err := ParseVersion(out)
 	if err != nil {
 		return Version{}, fmt.Errorf("read the output of %s --version: %w", bin, err)
 	}
@@ -118,12 +119,6 @@ func (v Version) CheckCompatible(major int) error {
 			v, major, minAsyncIOVersion, asyncIOPostgres-1)
 	}
 	return nil
-}
-
-// lastLine returns the last line of s that is not blank.
-func lastLine(s string) string {
-	lines := strings.Split(strings.TrimSpace(s), "\n")
-	return strings.TrimSpace(lines[len(lines)-1])
 }
 
 // BinaryPath is the path of Patroni in Debian's package.
