@@ -2,10 +2,9 @@
 // roles, the start order of its components, the loops that reconcile the host with the desired state, and the API for operators
 // and peers. The API's types are in package api, the settings in config, and host setup in install.
 //
-// A [node.Node] holds the state that all components share, and a [Daemon] adds everything that runs on the host. Each other
-// subject has its own package, which receives its dependencies as a Host and does not import daemon. This package orders the
-// components, builds the node's report, and runs the etcd member: its startup, its access control, and the cluster-wide duties of
-// its leader.
+// A [node.Node] holds the state that all components share, and a [Daemon] adds everything that runs on the host. Each subject has its
+// own package, which receives its dependencies as a Host, declares itself as an [ops.Feature], and does not import daemon. This
+// package creates the components, lists their features, and runs the reconcile passes.
 //
 // Invariants:
 //

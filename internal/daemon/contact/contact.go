@@ -24,6 +24,7 @@ import (
 	"pgha/internal/host/metrics"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/ops"
 	"pgha/supervisor"
 )
 
@@ -111,6 +112,16 @@ func New(n *node.Node, host Host) (*Manager, error) {
 		c.history = api.Contact{}
 	}
 	return c, nil
+}
+
+// Feature declares the heartbeat process. m is nil if there is none.
+func (m *Manager) Feature(n *node.Node) ops.Feature {
+	f := ops.Feature{Tasks: func() { registerTasks(n) }}
+	if m != nil {
+		f.Loops = ops.Loops{"run heartbeats": m.Run}
+		f.DataReport = func(_ context.Context, r *api.Report) { r.Contact = m.Report() }
+	}
+	return f
 }
 
 // registerTasks registers the handler of KeyTask.

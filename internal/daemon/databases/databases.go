@@ -7,8 +7,12 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
@@ -44,6 +48,34 @@ type Host struct {
 
 // New returns a Manager. It starts no background work.
 func New(n *node.Node, host Host) *Manager { return &Manager{n: n, host: host} }
+
+// Feature declares the checks and repairs inside PostgreSQL. m and local are nil on a witness. postgres is the server's user.
+func (m *Manager) Feature(n *node.Node, local *programs.Manager, postgres pgdata.Reader) ops.Feature {
+	return ops.Feature{
+		Endpoints: []node.Endpoint{
+			node.DataMembers.Allow("GET "+PathFlushPosition, m.ServeFlushPosition),
+			switchover.CheckpointTask.Endpoint(n, node.DataMembers),
+		},
+		Tasks: func() {
+			switchover.CheckpointTask.Register(n, node.Action(func(ctx context.Context) error {
+				ctx, cancel := context.WithTimeout(ctx, switchover.CheckpointTimeout)
+				defer cancel()
+				return m.Checkpoint(ctx)
+			}))
+		},
+		DataLoops: ops.Loops{
+			"release rows":              m.RunXminRelease,
+			"watch the data directory":  func(ctx context.Context) error { return m.WatchDataDir(ctx, postgres) },
+			"check roles":               m.MaintainRoles,
+			"test clients' logins":      m.ProbeLogins,
+			"check replaced files":      func(ctx context.Context) error { return m.CheckReplacedFiles(ctx, local.PendingRestarts) },
+			"check what databases need": m.MonitorDependencies,
+			"repair unlogged sequences": m.RepairSequences,
+			"refresh table statistics":  m.RefreshStatistics,
+			"limit PostgreSQL's log":    m.LimitLog,
+		},
+	}
+}
 
 // Start starts the monitors that must run as long as PostgreSQL does, even during shutdown.
 func (m *Manager) Start(ctx context.Context) (stop func()) {

@@ -66,7 +66,8 @@ func (d *LeaderDuties) runPass(ctx context.Context) error {
 		return nil // Run reports it
 	}
 	if d.local.Config.Role != cluster.RoleData { // data nodes get better and earlier signals from PostgreSQL and the gate
-		d.local.Pacer.Observe(node.Sample{Leader: d.local.World().View.Leader, Late: !st.HasLeader, Unreachable: d.local.Peers.UnreachableCount()})
+		leader := d.local.World().View.Leader
+		d.local.Pacer.Observe(node.Sample{Leader: leader, Late: !st.HasLeader, Unreachable: d.local.Peers.UnreachableCount()})
 	}
 	d.local.host.OnStatus(st)
 	if !st.HasLeader {
@@ -109,7 +110,8 @@ func (d *LeaderDuties) UpdateOwnMember(ctx context.Context, store *cluster.Store
 			d.local.Event(api.EventSecrets, m.Name, api.ActorPgha,
 				"%s has reconfirmed its role as a %s node: the proof of its role had been removed from the member list", m.Name, d.local.Config.Role)
 		default:
-			d.local.Event(api.EventUpgrade, m.Name, api.ActorPgha, "pgha on %s is now version %s (was %s)", m.Name, api.Version, old.Version)
+			d.local.Event(api.EventUpgrade, m.Name, api.ActorPgha, "pgha on %s is now version %s (was %s)",
+				m.Name, api.Version, old.Version)
 		}
 		return nil
 	}

@@ -114,7 +114,8 @@ func (l *Local) report(ctx context.Context, r *api.Report) {
 			Applied: st.Applied, Committed: st.Committed, DBSize: st.DBSize, Refused: st.Refused,
 		}
 		for _, a := range st.Alarms {
-			r.Conditions = append(r.Conditions, api.CodeEtcdAlarm.New("etcd alarm: "+a, "pgha logs etcd").About(a).ShownAs("etcd alarm: "+a))
+			message := "etcd alarm: " + a
+			r.Conditions = append(r.Conditions, api.CodeEtcdAlarm.New(message, "pgha logs etcd").About(a).ShownAs(message))
 		}
 	}
 	r.Etcd.Differs = l.DistrustReason() != ""

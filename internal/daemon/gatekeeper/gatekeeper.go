@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,8 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
+	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
@@ -120,6 +123,30 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 		Port: n.Config.Ports.Postgres, User: patroni.MonitorUser})
 	g.reactor = &reactor{g: g, watcher: host.Watcher, gate: g.Gate}
 	return g, nil
+}
+
+// Feature declares the routing of clients and the gate's part in a switchover. k is nil on a witness. syncFloating applies the gate's
+// status to the floating address and returns the address, if any.
+func (k *Keeper) Feature(n *node.Node, syncFloating func() netip.Addr) ops.Feature {
+	return ops.Feature{
+		Endpoints: []node.Endpoint{k.endpoint(n)},
+		Tasks: func() {
+			switchover.HoldTask.Register(n, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
+				return k.PrepareStop(ctx, req, syncFloating)
+			})
+			switchover.HoldNoticeTask.Register(n, func(_ context.Context, notice switchover.HoldNotice) (node.None, error) {
+				k.RecordHold(notice)
+				return node.None{}, nil
+			})
+			switchover.CatchUpTask.Register(n, k.CatchUp)
+			switchover.ReleaseTask.Register(n, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) {
+				return k.ReleaseHold(ctx)
+			})
+		},
+		DataLoops: ops.Loops{
+			"route": k.RunRouter, "end lost sessions": k.RunSessionReaper, "return readers to a replica": k.RunReaderReturn,
+		},
+	}
 }
 
 // Start runs the Keeper until stop is called, which leaves the gate unchanged. It keeps running during shutdown, so that an owner

@@ -19,6 +19,7 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/ops"
 )
 
 const (
@@ -54,6 +55,18 @@ func New(n *node.Node) *Manager {
 		n.Log.Warn("cannot read the saved host events", "err", err)
 	}
 	return m
+}
+
+// Feature declares the response to the cloud's notices.
+func (m *Manager) Feature(host Host) ops.Feature {
+	return ops.Feature{
+		Tasks: m.registerTasks,
+		Loops: ops.Loops{
+			"poll host events":       m.Poll,
+			"respond to host events": func(ctx context.Context) error { return m.Respond(ctx, host) },
+		},
+		Report: func(_ context.Context, r *api.Report) { r.HostEvent = m.Current() },
+	}
 }
 
 func (m *Manager) stateFile() string { return filepath.Join(m.n.Paths.Run, "host-events.json") }

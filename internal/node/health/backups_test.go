@@ -17,7 +17,8 @@ func TestStatusReportsBackupProblems(t *testing.T) {
 			Etcd:       func(context.Context) (api.EtcdStatus, error) { return api.EtcdStatus{HasLeader: true}, nil },
 			Generation: func() uint64 { return 1 },
 		})
-		w := node.World{Members: testMembers(), ViewReadAt: time.Now(), Backups: &api.Backups{On: true, Since: time.Now().Add(-48 * time.Hour)}}
+		w := node.World{Members: testMembers(), ViewReadAt: time.Now(),
+			Backups: &api.Backups{On: true, Since: time.Now().Add(-48 * time.Hour)}}
 		w.View.Leader = "n1"
 		archive := &api.ArchiveReport{Waiting: 2, Since: time.Now().Add(-time.Hour)}
 		reports := map[string]api.Report{}

@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -52,6 +53,48 @@ func New(n *node.Node, host Host) *Manager {
 		m.host.Engine, m.host.FreeSpace = m.engine, m.freeSpace
 	}
 	return m
+}
+
+// Feature declares backups and WAL archiving.
+func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature {
+	return ops.Feature{
+		Operations: []ops.Spec{
+			ops.Implement(api.OpBackupNow, ops.DataNode, m.planBackup, m.runBackup),
+			ops.Implement(api.OpBackupOn, ops.DataNode, m.planEnable, m.enable),
+			ops.Implement(api.OpBackupOff, ops.DataNode, m.planDisable, m.disable),
+		},
+		Endpoints: []node.Endpoint{
+			node.DataMembers.Allow("POST "+api.PathBackupChannel, m.handlePeerRequest),
+			node.Operator.Allow("POST "+api.PathBackupKey, func(w http.ResponseWriter, r *http.Request) {
+				k, err := m.exportRecoveryKey(r.Context())
+				api.Reply(w, k, err)
+			}),
+			node.Operator.Allow("GET "+api.PathBackups, m.serveList),
+		},
+		Tasks: m.registerTasks,
+		DataLoops: ops.Loops{
+			"connect pgBackRest":        m.ServeChannel,
+			"keep free space for WAL":   func(ctx context.Context) error { return m.RunDiskGuard(ctx, isPrimary) },
+			"keep copies on both disks": func(ctx context.Context) error { return m.RunCopyPlacement(ctx, isPrimary) },
+			"store the recovery bundle": func(ctx context.Context) error { return m.RunBundleRefresh(ctx, isPrimary) },
+			"make backups":              func(ctx context.Context) error { return m.RunScheduler(ctx, runner, isPrimary) },
+		},
+		Keys: []string{KeySettings, KeyStatus},
+		Load: m.Refresh,
+		DataReport: func(_ context.Context, r *api.Report) {
+			r.Postgres.Archive = m.ArchiveReport(r.Postgres.Role == api.Primary)
+		},
+	}
+}
+
+// serveList lists the backups in the repository for the CLI.
+func (m *Manager) serveList(w http.ResponseWriter, r *http.Request) {
+	if err := m.n.RequireDataNode("has no key for the backup repository"); err != nil {
+		api.Reply(w, nil, err)
+		return
+	}
+	list, err := m.ListRepository(r.Context())
+	api.Reply(w, list, err)
 }
 
 // observe collects the cluster state that a backup depends on.
