@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"pgha/internal/base/fsx"
@@ -32,11 +31,10 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	if err := r.ensurePgBackRest(ctx); err != nil {
 		return err
 	}
-	uid, gid, groups, err := host.LookupUser(patroni.OSUser)
+	user, err := host.Credential(patroni.OSUser)
 	if err != nil {
 		return fmt.Errorf("look up the user %s, which the package pgbackrest creates: %w", patroni.OSUser, err)
 	}
-	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
 	r.dir = filepath.Join(r.Paths.Run, "restore")
 	for _, dir := range []string{r.Paths.Run, r.dir} {
 		if err := fsx.MakeDir(dir, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
@@ -48,7 +46,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	if err != nil {
 		return err
 	}
-	engine, repo, err := key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), user)
+	engine, repo, err := key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), &user)
 	if err != nil {
 		return err
 	}
@@ -70,11 +68,11 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	if err != nil {
 		return err
 	}
-	r.saved, r.gid = bundle.saved, int(gid)
+	r.saved, r.gid = bundle.saved, int(user.Gid)
 	r.restorer = restore.FreshHost{Engine: engine, SegmentSize: bundle.SegmentSize, Clone: r.Clone, Workspace: restore.Workspace{
-		RunDir: filepath.Join(r.dir, "server"), UID: int(uid), GID: int(gid), Settings: r.saved.Settings.Postgres,
+		RunDir: filepath.Join(r.dir, "server"), UID: int(user.Uid), GID: int(user.Gid), Settings: r.saved.Settings.Postgres,
 		Command: func(ctx context.Context, path string, args ...string) *exec.Cmd {
-			return run.Isolated(ctx, user, supervisor.PlainEnv, path, args...)
+			return run.Isolated(ctx, &user, supervisor.PlainEnv, path, args...)
 		},
 	}}
 	r.restorer.UseSavedState(ctx, r.saved.Keys, r.saved.Identity.Name)

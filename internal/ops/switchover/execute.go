@@ -324,7 +324,8 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 	if !planned {
 		return t.result, nil
 	}
-	return t.result, t.waitFollowing(ctx)
+	err = t.waitFollowing(ctx)
+	return t.result, err
 }
 
 // waitGateOpen waits until the gate record shows the new owner's gate as open.
