@@ -26,7 +26,10 @@ import (
 // declareFeatures lists everything that runs on a node. Later features load their state later, and may use that of earlier ones.
 func (d *Daemon) declareFeatures() []ops.Feature {
 	n, isPrimary := d.Node, d.keeper.IsPrimary
-	u := d.owners.Postgres
+	var postgresUser pgdata.Reader
+	if u := d.owners.Postgres; u != nil {
+		postgresUser = pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)}
+	}
 	events := hostevents.Host{Runner: d.runner, Programs: d.programs}
 	if d.keeper != nil {
 		events.Kernel = d.keeper.Kernel
@@ -44,7 +47,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		d.programsFeature(),
 		d.keeper.Feature(n, d.floating.Sync),
 		d.floating.Feature(d.runner),
-		d.databases.Feature(n, d.programs, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)}),
+		d.databases.Feature(n, d.programs, postgresUser),
 		switchover.Feature(n, d.runner, isPrimary),
 		restart.Feature(n, d.programs, d.restartPostgres),
 		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline),
