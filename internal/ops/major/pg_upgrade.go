@@ -227,7 +227,7 @@ func (u *Upgrader) rehearseSchema(ctx context.Context, p paths) (elapsed time.Du
 		return 0, nil, fmt.Errorf("%w: %s", err, run.Excerpt(string(log)))
 	}
 	defer func() {
-		_, serr := u.exec(context.WithoutCancel(ctx), p.work, ctl, "stop", "-D", p.newData, "-w", "-s", "-u", "immediate")
+		_, serr := u.exec(context.WithoutCancel(ctx), p.work, ctl, "stop", "-D", p.newData, "-w", "-s", "-m", "immediate")
 		err = errors.Join(err, serr)
 	}()
 	start, file := time.Now(), filepath.Join(p.work, "schema.sql")
