@@ -17,6 +17,6 @@
 //   - An operator's request is an [api.Op]. It holds the cluster lock from its first check to its end, reports its steps, is
 //     idempotent, and is canceled when the requesting command exits. Work for several nodes is stored in etcd, and each node
 //     applies it in its reconcile passes, even if it was down at the time.
-//   - All switchovers go through [switchover.Execute].
+//   - All switchovers go through [switchover.Execute] or [switchover.ExecuteUrgent].
 //   - Decisions are pure functions (decide…), separate from their side effects.
 package daemon

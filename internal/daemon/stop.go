@@ -64,7 +64,7 @@ func (d *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopRe
 		}
 		d.Event(api.EventRole, d.Config.Name, api.ActorPgha, "the node is stopping (%s): handing the primary over to %s first",
 			reason, target)
-		_, err = switchover.Execute(ctx, d.Node, ops.NewLogReporter(d.Log, "switchover before the stop"), target, false)
+		_, err = switchover.ExecuteUrgent(ctx, d.Node, ops.NewLogReporter(d.Log, "switchover before the stop"), target)
 		return err
 	})
 	if err != nil {

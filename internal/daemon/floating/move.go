@@ -138,7 +138,7 @@ func (m *Manager) switchOver(ctx context.Context, n *node.Node, run *ops.Run, _ 
 	if appoint {
 		result, err = switchover.AppointAndExecute(ctx, n, run, target)
 	} else {
-		result, err = switchover.Execute(ctx, n, run, target, false)
+		result, err = switchover.ExecuteUrgent(ctx, n, run, target)
 	}
 	if err == nil {
 		m.mu.Lock()

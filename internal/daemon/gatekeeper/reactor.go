@@ -377,7 +377,7 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
 			run := ops.NewLogReporter(r.g.n.Log, api.CodeDiskSwitchover.Title())
-			_, err := switchover.Execute(ctx, r.g.n, run, candidate, false)
+			_, err := switchover.ExecuteUrgent(ctx, r.g.n, run, candidate)
 			r.g.n.ProblemContext(ctx, api.CodeDiskSwitchover, err)
 			if err != nil && run.AbortState == "" { // never started (for example, no replica is in sync), and the disk keeps filling
 				switchedAt = now - minSwitchoverInterval + switchoverRetryDelay

@@ -145,7 +145,7 @@ func (r *responder) switchOver(ctx context.Context, notBefore time.Time) {
 			if l, err := n.Leadership(ctx); err != nil || l.Serving() != n.Config.Name {
 				return nil, err
 			}
-			return switchover.Execute(ctx, n, run, "", false)
+			return switchover.ExecuteUrgent(ctx, n, run, "")
 		})
 	// The checkpoint gets half of the timeout.
 	timeout := min(max(time.Until(notBefore), shortNotice), switchover.CheckpointTimeout)

@@ -148,7 +148,7 @@ func (m *Manager) perform(ctx context.Context, op *ops.Run, r api.UpdateRun, act
 			m.n.Event(api.EventUpgrade, member.Name, r.By, "security updates installed: %s", strings.Join(installed, ", "))
 		}
 	case actionSwitchover:
-		_, err = switchover.Execute(ctx, m.n, op, "", true)
+		_, err = switchover.Execute(ctx, m.n, op, "")
 	case actionRestart:
 		err = restart.ApplyPending(ctx, m.n, op, member.Name)
 	case actionReboot:

@@ -134,7 +134,7 @@ func (d *drill) inject(ctx context.Context) error {
 	d.steps.IfAborted("the drill has no result, and an injected fault ends automatically: see pgha status")
 	switch d.req.Fault {
 	case api.DrillSwitchover:
-		_, err = switchover.Execute(ctx, d.n, d.steps, "", false)
+		_, err = switchover.ExecuteUrgent(ctx, d.n, d.steps, "")
 	case api.DrillCrash, api.DrillIsolate:
 		_, err = faultTask.RunOn(ctx, d.n, d.old, faultRequest{Isolation: isolationTime(s)})
 	}

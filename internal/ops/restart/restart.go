@@ -461,7 +461,7 @@ func restartBySwitchover(ctx context.Context, n *node.Node, steps ops.Steps, asy
 	if err := WaitSuccessor(ctx, n, steps); err != nil {
 		return "", err
 	}
-	r, err := switchover.Execute(ctx, n, steps, "", true)
+	r, err := switchover.Execute(ctx, n, steps, "")
 	if err != nil {
 		return r.To, err
 	}

@@ -115,7 +115,7 @@ func runMaintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.Maint
 	}
 	switch action {
 	case maintenanceSwitchover:
-		if _, err := switchover.Execute(ctx, n, o, "", true); err != nil {
+		if _, err := switchover.Execute(ctx, n, o, ""); err != nil {
 			return nil, err
 		}
 		o.IfAborted("the primary has switched over; %s is not in maintenance yet: repeat the command", req.Node)

@@ -107,7 +107,7 @@ func upgradeSparingPrimary(ctx context.Context, n *node.Node, op *ops.Run, name 
 	if err := restart.WaitSuccessor(ctx, n, op); err != nil {
 		return err
 	}
-	r, err := switchover.Execute(ctx, n, op, "", true)
+	r, err := switchover.Execute(ctx, n, op, "")
 	out.HandedOver = r.To
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ const (
 // [cluster.Error] and means that nothing changed; any other error describes the resulting state.
 func Run(ctx context.Context, n *node.Node, report func(string, ...any), target string) error {
 	s := &ops.Reporter{Printf: report}
-	_, err := Execute(ctx, n, s, target, true)
+	_, err := Execute(ctx, n, s, target)
 	if err != nil && s.AbortState != "" {
 		err = fmt.Errorf("%w; %s", err, s.AbortState)
 	}
@@ -267,40 +267,57 @@ type tracker struct {
 	silentSince    time.Time // of the new primary
 }
 
-// Execute is like [Run] but reports to an operation's steps. Unless planned is set, the switchover is [Observation.Urgent], and
-// does not wait for the old primary to return.
-func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, planned bool) (api.HandOverResult, error) {
-	o, l, err := observeFor(ctx, n, target, !planned)
+// Execute is like [Run] but reports to an operation's steps.
+func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string) (api.HandOverResult, error) {
+	t := &tracker{n: n, steps: steps}
+	err := t.switchOver(ctx, target, false)
+	if err == nil {
+		err = t.waitFollowing(ctx)
+	}
+	return t.result, err
+}
+
+// ExecuteUrgent makes a switchover that is [Observation.Urgent]. It does not wait for the old primary to return.
+func ExecuteUrgent(ctx context.Context, n *node.Node, steps ops.Steps, target string) (api.HandOverResult, error) {
+	t := &tracker{n: n, steps: steps}
+	err := t.switchOver(ctx, target, true)
+	return t.result, err
+}
+
+// switchOver returns when the new primary accepts writes.
+func (t *tracker) switchOver(ctx context.Context, target string, urgent bool) error {
+	n, steps := t.n, t.steps
+	o, l, err := observeFor(ctx, n, target, urgent)
 	if err != nil {
-		return api.HandOverResult{}, err
+		return err
 	}
 	to, err := Decide(o, target)
 	if err != nil {
-		return api.HandOverResult{}, err
+		return err
 	}
-	t := &tracker{n: n, steps: steps, async: o.Async, responses: make(chan error, 1),
-		result: api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}}
+	t.async, t.responses = o.Async, make(chan error, 1)
+	t.result = api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}
 	m, _ := o.Member(to)
 	steps.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.ReplayLag()))
 	warm.BeforeSwitchover(ctx, n, to)
 	old, err := n.Member(o.Leader)
 	if err != nil {
-		return t.result, err
+		return err
 	}
 	successor, err := n.Member(to)
 	if err != nil {
-		return t.result, err
+		return err
 	}
 	if m.UnreplayedBytes > NegligibleBacklog {
 		steps.Report("waiting until %s has replayed its WAL; sessions that block replay are terminated", to)
 	}
 	if err := newPreparation(n, steps, old, successor).run(ctx); err != nil || ctx.Err() != nil {
-		return t.result, cmp.Or(err, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx)))
+		return cmp.Or(err, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx)))
 	}
 	release := HoldConnections(ctx, n, steps, old)
 	if ctx.Err() != nil {
 		release()
-		return t.result, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx))
+		return fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx))
 	}
 	steps.Report("asking Patroni")
 	steps.IfAborted("Patroni was asked to switch over from %s to %s and may still do so: pgha status shows which node is the primary", o.Leader, to)
@@ -312,20 +329,13 @@ func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, 
 	openedAt := time.Now()
 	heldAt := release()
 	if err != nil {
-		return t.result, err
+		return err
 	}
 	if !heldAt.IsZero() {
 		t.result.Paused = max(t.result.Paused, openedAt.Sub(heldAt).Round(10*time.Millisecond))
 	}
 	t.result.To = to
-	if err := t.waitWritable(ctx); err != nil {
-		return t.result, err
-	}
-	if !planned {
-		return t.result, nil
-	}
-	err = t.waitFollowing(ctx)
-	return t.result, err
+	return t.waitWritable(ctx)
 }
 
 // waitGateOpen waits until the gate record shows the new owner's gate as open.

@@ -263,7 +263,7 @@ func scheduledOperation(p *node.ScheduledSwitchover) ops.Spec {
 				return nil, errors.Join(err, errors.New("the switchover was already started or cancelled"))
 			}
 			n.Event(api.EventOperation, p.Target, p.By, "carrying out the planned %s", p)
-			r, err := Execute(ctx, n, o, p.Target, true)
+			r, err := Execute(ctx, n, o, p.Target)
 			if err != nil {
 				n.Event(api.EventOperation, p.Target, p.By, "the planned %s has failed: %v", p, err)
 			}

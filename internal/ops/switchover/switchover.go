@@ -63,7 +63,7 @@ func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.Switchove
 			return AppointAndExecute(ctx, n, o, req.Target)
 		}
 	}
-	return Execute(ctx, n, o, req.Target, true)
+	return Execute(ctx, n, o, req.Target)
 }
 
 // pause disables or re-enables automatic failover and waits until every Patroni has applied the change.
