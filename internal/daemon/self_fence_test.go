@@ -37,6 +37,7 @@ func TestRemovalSurvivesRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	useLoopback(t, restarted)
+	restarted.assemble()
 	if got := restarted.Status(t.Context()).Verdict; got != text {
 		t.Errorf("after a restart: %s", got)
 	}

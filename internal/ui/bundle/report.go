@@ -95,7 +95,8 @@ Begin with status.txt and events.txt, and read log.txt around the time in questi
 Their times are in the time zone %s. NODE/ holds each node's own files.
 `, api.Version, members.Self, time.Now().Format(time.RFC3339), time.Now().Format("MST (-07:00)"))
 	a.writeRaw("INDEX.txt", red.redact([]byte(formatIndex(head, a.index))))
-	return a.index, a.close()
+	err = a.close()
+	return a.index, err
 }
 
 func fetchNodeArchive(ctx context.Context, members *api.Members, name string, dst *bytes.Buffer) error {
