@@ -4,7 +4,10 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -135,6 +138,51 @@ func TestNoPackageExitsProcess(t *testing.T) {
 
 func exitsProcess(callee string) bool {
 	return callee == "panic" || callee == "os.Exit" || strings.HasPrefix(callee, "log.Fatal") || strings.HasPrefix(callee, "log.Panic")
+}
+
+// ownedIdioms may appear in the source only below the given paths, because private copies drift apart.
+var ownedIdioms = []struct {
+	pattern *regexp.Regexp
+	remedy  string
+	allowed map[string]string // reasons by path
+}{
+	{regexp.MustCompile(`^exec\.Command(Context)?$`), "use internal/base/run", map[string]string{
+		"internal/base/run":       "the owner",
+		"supervisor":              "it manages its children itself",
+		"internal/lab":            "it starts hosts, and programs with the caller's environment",
+		"tests":                   "the test kit",
+		"cmd/pgha/config_edit.go": "the editor needs the user's locale",
+		"cmd/pgha/doctor.go":      "a repair command talks to the user",
+	}},
+	{regexp.MustCompile(`(?i)\b(WHERE|AND|OR)\s+\(?(\w+\.)?datallowconn\b|datconnlimit\s*(=|<>|!=)\s*-2`),
+		"use pgsession.Databases, Connectable or Invalid", map[string]string{
+			"internal/base/pgsession": "the owner",
+			"tests":                   "the test kit checks the product independently",
+		}},
+}
+
+func TestIdiomsHaveOneOwner(t *testing.T) {
+	for _, f := range moduleFiles(t) {
+		for _, idiom := range ownedIdioms {
+			isAllowed := func(path string) bool { return isWithin(f.path, path) }
+			if strings.HasSuffix(f.path, "_test.go") || slices.ContainsFunc(slices.Collect(maps.Keys(idiom.allowed)), isAllowed) {
+				continue
+			}
+			ast.Inspect(f.ast, func(n ast.Node) bool {
+				text := ""
+				switch n := n.(type) {
+				case *ast.SelectorExpr:
+					text = types.ExprString(n)
+				case *ast.BasicLit:
+					text = n.Value
+				}
+				if found := idiom.pattern.FindString(text); found != "" {
+					t.Errorf("%s: %s: %s", position(n), found, idiom.remedy)
+				}
+				return true
+			})
+		}
+	}
 }
 
 var skipCall = regexp.MustCompile(`^(t|tb|b|m)\.Skip`)
