@@ -25,6 +25,8 @@ type Evidence struct {
 	TakenBack []TakenBack `json:"taken_back,omitempty"`
 	// ReadOnlyDatabases have default_transaction_read_only on. Only the primary lists them.
 	ReadOnlyDatabases []string `json:"read_only_databases,omitempty"`
+	// InvalidDatabases remain from an interrupted DROP DATABASE. Only the primary lists them.
+	InvalidDatabases []string `json:"invalid_databases,omitempty"`
 	// ReplayStalledSeconds is 0 unless the node reports [CodeReplayStalled].
 	ReplayStalledSeconds int `json:"replay_stalled_seconds,omitempty"`
 }

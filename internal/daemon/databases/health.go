@@ -4,12 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
 	"pgha/api"
 	"pgha/internal/pg/postgres"
-	"pgha/internal/pg/sqladmin"
 )
 
 // commitStuckAfter is far above the round trip to a slow standby.
@@ -55,12 +53,6 @@ func (h health) conditions(node string, p postgres.Probe) api.Conditions {
 			ids = "multixact"
 		}
 		out = api.Wraparound(h.OldestDatabase, ids, max(h.XIDAge, h.MultiXactAge))
-		if len(h.InvalidDatabases) > 0 { // one at a time, so that the remedy is one command
-			name := h.InvalidDatabases[0]
-			drop := "pgha psql -c " + sqladmin.QuoteShell("DROP DATABASE "+pgx.Identifier{name}.Sanitize())
-			add(api.CodeDatabaseInvalid, false, api.Printable(drop),
-				"database %s is invalid, because DROP DATABASE was interrupted", api.Printable(name))
-		}
 	}
 	if waited := h.at - h.commitSeenAt; p.SyncWaiting > 0 && waited >= commitStuckAfter {
 		add(api.CodeCommitWait, true, "check the replica and its network: pgha logs postgres, on the replica",

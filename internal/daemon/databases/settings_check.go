@@ -209,6 +209,7 @@ func (e *evidence) report(node string, async bool) (*api.Evidence, api.Condition
 	}
 	if primary {
 		r.ReadOnlyDatabases = readOnlyDatabases(e.settings, e.health.Databases)
+		r.InvalidDatabases = e.health.InvalidDatabases
 	} else if c, ok := replayCondition(node, e.stalled, e.probe, e.health.Health); ok {
 		problems, r.ReplayStalledSeconds = append(problems, c), int(e.stalled/time.Second)
 	}

@@ -92,7 +92,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		first = lostAddress(n.Config.Name, n.Config.Address, addrs, len(reports) > 1)
 	}
 	notes := slices.Concat(updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members), w.Major.Conditions(),
-		caNotes(w, self.Trusted, s.At), s.Backups.KeyConditions())
+		invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, s.At), s.Backups.KeyConditions())
 	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
 	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
 	for _, m := range w.Members {

@@ -9,10 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
+	"pgha/internal/pg/sqladmin"
 )
 
 // orphanMembers reports etcd members that belong to no node. They count as voters, which reduces fault tolerance.
@@ -126,6 +129,17 @@ func uninspectedDatabases(members []api.MemberStatus) (out api.Conditions) {
 		}
 	}
 	return out
+}
+
+// invalidDatabases reports the first database that an interrupted DROP DATABASE has left. It is a note, as it only takes space.
+func invalidDatabases(primary *api.Evidence) api.Conditions {
+	if primary == nil || len(primary.InvalidDatabases) == 0 {
+		return nil
+	}
+	name := primary.InvalidDatabases[0]
+	message := "database " + name + " is invalid, because DROP DATABASE was interrupted"
+	remedy := "pgha psql -c " + sqladmin.QuoteShell("DROP DATABASE "+pgx.Identifier{name}.Sanitize())
+	return api.Conditions{api.CodeDatabaseInvalid.New(api.Printable(message), api.Printable(remedy))}
 }
 
 // pendingRestarts reports changes that wait for a restart. They are notes, as the cluster works as before meanwhile.
