@@ -64,8 +64,8 @@ chosen = $(if $(unknown_suites),$(error This target has no suite "$(unknown_suit
 packages_with_tests = $(shell $(GO) list -tags $(1) -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
 # These have little concurrent code of their own, or spend their time in etcd or bcrypt. Only make race checks them for data races.
 NO_RACE = $(addprefix pgha/,api assets assets/grafana cmd/pgha docs embedded systemd) \
-	$(addprefix pgha/tests/,bench clients cluster clustertest deps scan) \
-	$(addprefix pgha/internal/,host/harden lab/testbed model/cluster model/config node/install pg/haproxy pg/pgbackrest pg/pgbouncer \
+	$(addprefix pgha/tests/,bench clients cluster clustertest deps scan testbed) \
+	$(addprefix pgha/internal/,host/harden lab/demobed model/cluster model/config node/install pg/haproxy pg/pgbackrest pg/pgbouncer \
 	pg/sqladmin ui/bundle ui/doctor ui/watch ui/web)
 # The race detector would see only the clients of a cluster. make test-extended builds a daemon with it.
 WITHOUT_RACE = $(SUITES_BY_LENGTH) $(NO_RACE)

@@ -14,9 +14,11 @@ import (
 	"pgha/api"
 	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
-	"pgha/internal/lab/testbed"
+	"pgha/internal/lab/demobed"
+	"pgha/internal/lab/netlab"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node/install"
+	"pgha/internal/pg/drivers"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/setup"
 )
@@ -64,12 +66,12 @@ func runDemo(c *cli.Context) (err error) {
 	if err := os.Chmod(dir, 0o711); err != nil {
 		return fmt.Errorf("set mode of directory: %w", err)
 	}
-	bed, err := testbed.New(c.Context, dir, bin)
+	lab, err := netlab.New(netlab.Options{Dir: dir})
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
-	defer func() { err = errors.Join(err, bed.Close(), os.RemoveAll(dir)) }()
-	d := demo{bed: bed, progress: newProgress(), bin: bin, out: c.App.Writer}
+	defer func() { err = errors.Join(err, lab.Close(), os.RemoveAll(dir)) }()
+	d := demo{bed: demobed.New(lab, dir, bin), progress: newProgress(), bin: bin, out: c.App.Writer}
 	if err := d.run(c.Context); err != nil {
 		if c.Context.Err() != nil {
 			return errors.New("interrupted; everything is cleaned up")
@@ -83,7 +85,7 @@ func runDemo(c *cli.Context) (err error) {
 }
 
 type demo struct {
-	bed      *testbed.Bed
+	bed      *demobed.Bed
 	progress *progress
 	bin      string
 	out      io.Writer
@@ -150,15 +152,17 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	fmt.Fprintln(d.out, "\nThe primary's host lost power. Outage for an application that was connected to it:")
 	clients.printOutages(d.out)
-	fmt.Fprintf(d.out, "Acknowledged commits: %d, lost: 0.\n", len(testbed.Acked(writes)))
+	fmt.Fprintf(d.out, "Acknowledged commits: %d, lost: 0.\n", len(demobed.Acked(writes)))
 	return nil
 }
 
 // createCluster runs the commands that an operator would run on three VMs.
 func (d *demo) createCluster(ctx context.Context) error {
 	d.progress.printf("creating three hosts: n1, n2 and witness")
-	if err := d.bed.AddHosts(ctx, "n1", "n2", "witness"); err != nil {
-		return err
+	for _, name := range []string{"n1", "n2", "witness"} {
+		if _, err := d.bed.Lab.AddHost(ctx, name, nil); err != nil {
+			return err
+		}
 	}
 	floating := d.bed.Lab.SpareAddr().String()
 	d.progress.printf("n1$ pgha init --floating %s", floating)
@@ -196,7 +200,7 @@ func isFirstBackupOver(s api.Status) bool {
 // checkProxies verifies that port 5432 of every data node routes to the primary.
 func (d *demo) checkProxies(ctx context.Context) error {
 	for i, h := range []string{"n1", "n2"} {
-		w, err := d.bed.StartWriter(ctx, int64(i+1)<<40, h)
+		w, err := d.bed.StartPrintedWriter(ctx, int64(i+1)<<40, h, drivers.TimersFor(setup.DefaultProfile, false), d.bed.Addr(h))
 		if err != nil {
 			return err
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"pgha/internal/lab/testbed"
+	"pgha/internal/lab/demobed"
 	"pgha/internal/pg/drivers"
 	"pgha/internal/setup"
 )
@@ -13,7 +13,7 @@ import (
 // demoClient is an application with the settings that pgha db url prints for one route.
 type demoClient struct {
 	route  string
-	writer *testbed.Writer
+	writer *demobed.Writer
 }
 
 type demoClients []demoClient
@@ -51,7 +51,7 @@ func (d *demo) awaitCommits(ctx context.Context, clients demoClients, format str
 }
 
 // stop returns the attempts of all clients. It may be repeated.
-func (clients demoClients) stop() (writes []testbed.Write) {
+func (clients demoClients) stop() (writes []demobed.Write) {
 	for _, c := range clients {
 		writes = append(writes, c.writer.Stop()...)
 	}
@@ -61,7 +61,7 @@ func (clients demoClients) stop() (writes []testbed.Write) {
 // printOutages prints the longest time for which each client could not commit.
 func (clients demoClients) printOutages(w io.Writer) {
 	for _, c := range clients {
-		outage, _, _ := testbed.LongestOutage(c.writer.Writes())
+		outage, _, _ := demobed.LongestOutage(c.writer.Writes())
 		fmt.Fprintf(w, "  %4.1f s through %s\n", outage.Seconds(), c.route)
 	}
 }

@@ -17,14 +17,14 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/lab"
+	"pgha/internal/lab/netlab"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/ops/upgrade"
 )
 
 func main() {
-	lab.MaybeInit() // does not return in a lab host's init process
+	netlab.RunIfInit() // does not return in a lab host's init process
 	os.Exit(run(os.Args))
 }
 

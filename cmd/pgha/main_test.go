@@ -16,11 +16,11 @@ import (
 	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/host/logs"
-	"pgha/internal/lab"
+	"pgha/internal/lab/netlab"
 )
 
 func TestMain(m *testing.M) {
-	lab.MaybeInit()
+	netlab.RunIfInit()
 	os.Exit(m.Run())
 }
 

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/restore/check"
 	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestBackupHealth checks that status and doctor report an unreachable repository and a failed restore check, and that backups

@@ -13,13 +13,13 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/ops/backup"
 	"pgha/internal/ops/recovery"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/cache"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // TestRecoveryWithNewestPgBackRest changes settings, CA and passwords after the last backup, loses both data nodes, and

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // TestRestoreExternalState follows a subscription, a logical slot and an unlogged table through a restore and its undo.

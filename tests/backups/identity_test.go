@@ -14,12 +14,12 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/azure"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/ops/backup"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/clustertest"
 	"pgha/tests/objectstore"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 const firstIdentity, secondIdentity = "11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"

@@ -13,10 +13,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/config"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // TestTotalLoss loses all hosts of a cluster and restores it on new hosts with the recovery key. The application must be able to

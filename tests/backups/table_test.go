@@ -10,9 +10,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pgsession"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // TestRestoreTable drops the fixture's partitioned table, and restores it with the commands that pgha prints.

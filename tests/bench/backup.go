@@ -14,9 +14,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/pg/patroni"
 	"pgha/tests/faults"
+	"pgha/tests/testbed"
 )
 
 // backupStep names the backup and restore runs.

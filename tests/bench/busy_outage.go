@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/faults"
+	"pgha/tests/testbed"
 )
 
 // Figures of an outage under a pool of sessions.

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"pgha/internal/lab/testbed"
 	"pgha/internal/pg/drivers"
 	"pgha/tests/clients"
+	"pgha/tests/testbed"
 )
 
 // clientsRow selects all clientRows in ROWS.

@@ -16,8 +16,8 @@ import (
 
 	"pgha/internal/base/host"
 	"pgha/internal/base/procstat"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // Cost is a single resource or performance measurement, stored as a line of the results.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"pgha/internal/base/host"
-	"pgha/internal/lab"
+	"pgha/tests/lab"
 )
 
 // Output paths, relative to the module root.

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/faults"
+	"pgha/tests/testbed"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // scenario is a fault that is injected into both systems. It is a row of the page.

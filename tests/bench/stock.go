@@ -24,9 +24,9 @@ import (
 	"google.golang.org/grpc"
 
 	"pgha/internal/base/host"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/pki"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // The ports that the packages use.

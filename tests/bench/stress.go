@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab"
 	settings "pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/tests/lab"
 )
 
 const (

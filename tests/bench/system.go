@@ -13,9 +13,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/faults"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // Ports are the same in both systems.

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"pgha/internal/lab"
+	"pgha/tests/lab"
 )
 
 // The probe settings of docs/load-balancer.md and contrib/azure. As in Azure, a probe times out when the next one is due.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // tables has the row that each application copies. The timestamp has milliseconds, which is all that JavaScript's Date keeps.

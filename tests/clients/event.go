@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // Event is a fault that meets all applications at once, while they are connected through [Matrix.FirstHost]. Only those with the

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // Route is the way on which a client reaches the cluster.

@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // Cluster is a Matrix that takes its configurations from a pgha cluster.

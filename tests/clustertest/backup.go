@@ -9,7 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // EnableBackups enables backups to a temporary directory.

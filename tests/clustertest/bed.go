@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // NewEmpty creates a lab without hosts, which will run the program bin. The lab is destroyed when the test ends; if the test has

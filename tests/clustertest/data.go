@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // Query runs SQL as superuser in the application's database and returns the unaligned result.

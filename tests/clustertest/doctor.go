@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/internal/lab/testbed"
 	"pgha/internal/ui/doctor"
+	"pgha/tests/testbed"
 )
 
 // loadSensitiveChecks may legitimately fail on a machine that runs many tests.

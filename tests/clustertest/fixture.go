@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 	"pgha/tests/traps"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // MustJoin joins host to the cluster with a token.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // Probe returns the status of a health endpoint, or 0 without a response.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // onDataDisk runs a script in the directory that contains a host's data directory. The host may be frozen.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // Setup runs prepare now, and again on each lab that replaces this one before t ends. All state

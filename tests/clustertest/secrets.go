@@ -16,10 +16,10 @@ import (
 	"syscall"
 	"testing"
 
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/testbed"
 )
 
 // PKI is a host's certificate directory, seen from the test.

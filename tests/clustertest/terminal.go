@@ -12,7 +12,7 @@ import (
 	"github.com/charmbracelet/x/vt"
 	"github.com/creack/pty"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // Terminal is an emulated terminal that runs a pgha command.

@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // bin is the program under test.

@@ -17,8 +17,8 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
-	"pgha/internal/lab"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 	"pgha/tests/safety"
 	"pgha/tests/traps"
 )

@@ -29,7 +29,7 @@ var layers = []layer{
 		dirs:   []string{"internal/node"},
 		shared: []string{"internal/node/install", "internal/node", "internal/node/programs", "internal/node/selffence"},
 	},
-	{dirs: []string{"internal/ui", "internal/lab"}, shared: []string{"internal/lab"}},
+	{dirs: []string{"internal/ui", "internal/lab"}, shared: []string{"internal/lab/netlab"}},
 	{dirs: []string{"api"}},
 	{dirs: []string{"internal/model"}, shared: []string{"internal/model/pki", "internal/model/cluster"}},
 	{
@@ -45,7 +45,7 @@ var restricted = map[string][]string{
 		"cmd/pgha", "internal/setup", "internal/daemon", "internal/daemon/etcd", "internal/daemon/telemetry", "internal/ops/recovery",
 	},
 	"internal/ui":  {"cmd/pgha"},
-	"internal/lab": {"cmd/pgha", "internal/lab/testbed"},
+	"internal/lab": {"cmd/pgha", "internal/lab/demobed"},
 	"docs":         {"cmd/pgha"},
 }
 
@@ -86,7 +86,7 @@ func mayImport(from, to string) bool {
 
 // mayImportInTest is mayImport for test files, which may also use the test kit.
 func mayImportInTest(from, to string) bool {
-	return from == to || mayImport(from, to) || isWithin(to, "tests") || to == "internal/lab"
+	return from == to || mayImport(from, to) || isWithin(to, "tests")
 }
 
 func TestImportDirection(t *testing.T) {

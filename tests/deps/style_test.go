@@ -104,16 +104,16 @@ func receiver(d *ast.FuncDecl) string {
 
 // mayExit lists the non-test functions that may exit the process.
 var mayExit = map[string]string{
-	"cmd/pgha/main.go main":               "it returns the command's exit status",
-	"internal/lab/init.go MaybeInit":      "in a host's first process there is no main to return to",
-	"embedded/retry.go recoverIfStopping": "what it has recovered from may be a fault",
-	"packaging/sbom/main.go main":         "it returns the command's exit status",
-	"tests/scan/main.go main":             "it returns the command's exit status",
-	"tests/bench/main.go main":            "it returns the command's exit status",
-	"tests/packages/main.go main":         "it returns the command's exit status",
-	"supervisor/confine/shim.go init":     "it becomes another program, and there is no main to return to",
-	"tests/runner/main.go main":           "it returns the exit status of go test",
-	"tests/wait/wait.go ExitWithoutLeaks": "it ends a TestMain",
+	"cmd/pgha/main.go main":                 "it returns the command's exit status",
+	"internal/lab/netlab/init.go RunIfInit": "in a host's first process there is no main to return to",
+	"embedded/retry.go recoverIfStopping":   "what it has recovered from may be a fault",
+	"packaging/sbom/main.go main":           "it returns the command's exit status",
+	"tests/scan/main.go main":               "it returns the command's exit status",
+	"tests/bench/main.go main":              "it returns the command's exit status",
+	"tests/packages/main.go main":           "it returns the command's exit status",
+	"supervisor/confine/shim.go init":       "it becomes another program, and there is no main to return to",
+	"tests/runner/main.go main":             "it returns the exit status of go test",
+	"tests/wait/wait.go ExitWithoutLeaks":   "it ends a TestMain",
 }
 
 func TestNoPackageExitsProcess(t *testing.T) {

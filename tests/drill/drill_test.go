@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // Parts of the drill's progress lines.

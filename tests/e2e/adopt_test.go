@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // Paths and objects of the server that is adopted.

@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // alertEnv provides the tools of an on-call operator: pgha status, pgha doctor, the web page and alerts. It uses a real

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // TestInterruptedBootstrap interrupts pgha init while the data directory is being created. Each case uses its own single-node cluster.

@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // waitTimeout limits one wait. It allows for a machine that is busy with other clusters.

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab"
 	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 )
 
 func TestFloatingFixture(t *testing.T) {

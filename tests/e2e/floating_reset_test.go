@@ -17,8 +17,8 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // clientPorts are the read-write, the read-only and the direct port.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // floatingSuite is a cluster with a floating address outside the lab's permanent neighbor entries, so that announcements matter.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/internal/lab"
+	"pgha/tests/lab"
 )
 
 // oldPatroniScript imitates an outdated Patroni that has all its libraries.

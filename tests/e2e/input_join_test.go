@@ -19,10 +19,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // joinFixture has a main cluster (n1 and the witness w1), another cluster (o1) and a fresh host (x1).

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // bin is the binary under test: PGHA_BIN, or one built by TestMain.

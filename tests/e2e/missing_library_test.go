@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // joinWithMissingLibrary joins a host that lacks a library that PostgreSQL needs to start. The join must report this and continue

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/pki"
+	"pgha/tests/testbed"
 )
 
 func certRolesByPort(host string) map[string]pki.Role {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // testReplicaLoss powers off the replica. The primary must keep serving and report that commits are not synchronously replicated.

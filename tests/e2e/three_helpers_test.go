@@ -19,10 +19,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/config"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // stepTimeout limits a wait that takes seconds on an idle machine.

@@ -17,8 +17,8 @@ import (
 
 	"pgha/api"
 	"pgha/internal/host/metrics"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // samples maps each series of a scrape (name and labels) to its value.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // outsiderAddr belongs to no member, client or probe.

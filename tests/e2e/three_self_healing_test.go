@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // logOutage logs the longest time that w went without a commit.

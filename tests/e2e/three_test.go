@@ -12,10 +12,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // TestThree tests normal operation and automatic recovery from crashed or hung components on a cluster of two data nodes and a

@@ -10,9 +10,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 // TestTwoNodes starts with two data nodes, adds a witness later, and then exercises operator commands. The hosts are IPv6-only.

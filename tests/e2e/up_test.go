@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // clusterFile is the path of the cluster definition for pgha up.

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"pgha/internal/lab"
+	"pgha/tests/lab"
 )
 
 // newCapturedHost creates a host that runs serve on ports 5442 and 5443, and captures port 5442.

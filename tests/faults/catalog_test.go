@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab"
+	"pgha/tests/lab"
 )
 
 // Limits on the longest write gap. They distinguish a gate-driven failover from waiting for Patroni's 60 s lease. They are not

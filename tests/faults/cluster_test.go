@@ -22,11 +22,11 @@ import (
 	"google.golang.org/grpc"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/pg/patroni"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 var commitFaults = []fault{

@@ -12,8 +12,8 @@ import (
 
 	"pgha/api"
 	"pgha/internal/gate"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // instantFaults names the faults that are tested with the instant profile.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // sequenceFaults consist of several steps.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/lab"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // expectation says whether a fault must cause a failover.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"pgha/internal/base/azure"
-	"pgha/internal/lab"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 )
 
 const noEvents = `{"Events":[]}`

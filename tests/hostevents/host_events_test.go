@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
+	"pgha/tests/testbed"
 )
 
 const (

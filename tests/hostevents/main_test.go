@@ -7,8 +7,8 @@ import (
 	"os"
 	"testing"
 
-	"pgha/internal/lab"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 )
 
 // bin is the binary under test: PGHA_BIN, or a fresh build.

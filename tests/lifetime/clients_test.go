@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // writer inserts one row per transaction into the application's table t.

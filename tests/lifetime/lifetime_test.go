@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 	"pgha/tests/safety"
 )
 

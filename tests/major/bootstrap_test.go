@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestBootstrapOnNewVersion runs routine operations on a cluster that was created with the new version.

@@ -18,9 +18,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/lab"
 	"pgha/tests/cache"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 )
 
 //go:embed root.sh

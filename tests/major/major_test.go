@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestBackupsAcrossUpgrade checks that backups continue after an upgrade, and that a restore to an earlier time is refused with

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // createTablesSQL creates as many tables as a typical application has, each with a key, an index and a sequence.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestUpgradeWithRemoteNode upgrades a cluster with a second site, and then moves there and back.

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"testing"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // TestMajorUpgrade upgrades PostgreSQL under writes, and then makes the upgraded replica the primary.

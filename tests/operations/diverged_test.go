@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // checkTimelineGap checks that the primary's timeline is at least distance above its parent.

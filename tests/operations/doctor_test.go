@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab/testbed"
 	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // testDoctor checks that pgha doctor reports nothing on a healthy cluster, then injects faults that it must find.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 func (r *testRig) events(t *testing.T, host string) []api.Event {

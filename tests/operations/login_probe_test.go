@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // testFailingLogins makes the probe's sessions fail, which no other check of pgha notices.

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestMember covers listing, removing and replacing members, and leaving a cluster.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"pgha/assets"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // prometheus is a Prometheus server on the client network. It uses the files from pgha monitoring export, but scrapes every 2 s

@@ -10,8 +10,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // testWebPage uses a browser to log in, view the status and switch over. The page must keep updating after the host that served

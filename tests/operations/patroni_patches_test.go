@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // installPatroni simulates a package of Patroni in which a name has changed, or the original package if name is "".

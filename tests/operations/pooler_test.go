@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // poolerAddrs are the listen addresses of PgBouncer and of its route to the primary.

@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestRestart restarts PostgreSQL in every way that an operator can ask for.

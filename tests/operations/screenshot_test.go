@@ -12,8 +12,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // chartFillTime is how long the client writes before and after the failover, so that the charts have several samples.

@@ -19,10 +19,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestSecretRotation rotates all secrets under load. No process may restart and no open session may be closed.

@@ -16,9 +16,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/pg/patroni"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestSwitchover covers every way in which an operator can move the primary.

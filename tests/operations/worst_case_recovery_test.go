@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // recoveryRig carries state between the steps of TestRecovery.

@@ -17,13 +17,13 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/backup"
 	"pgha/internal/ops/restore/check"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/clustertest"
 	"pgha/tests/objectstore"
+	"pgha/tests/testbed"
 )
 
 // testBackupRepositories tests a shared directory and object stores as backup destinations.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // testBackupsOnLocalDisks backs up to the data nodes' own disks, powers off the primary, and runs point-in-time recovery from the

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // testDurabilitySettings applies settings that acknowledge commits too early or break pgha's assumptions, at every level where

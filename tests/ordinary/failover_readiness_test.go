@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // nodePair is a cluster whose data nodes each have a private set of locales.

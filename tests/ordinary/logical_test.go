@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // testLogicalReplication runs every command in docs/logical-replication.md. Consumers must miss no change across a switchover and

@@ -8,8 +8,8 @@ import (
 	"os"
 	"testing"
 
-	"pgha/internal/lab"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 )
 
 // bin is the binary under test: PGHA_BIN, or one built by TestMain.

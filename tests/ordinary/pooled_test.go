@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // testPooledClients runs pooled clients that read slowly, stop mid-query or idle in a transaction. They must block neither other

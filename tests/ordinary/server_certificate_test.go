@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/config"
 	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
 	"pgha/tests/externalca"
+	"pgha/tests/testbed"
 )
 
 func TestServerCertificate(t *testing.T) { onSharedCluster(t, testServerCertificate) }

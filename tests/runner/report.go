@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // maxTailLines limits the output of a package that failed outside a test, such as by a timeout.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 const events = `{"Action":"start","Package":"p"}

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // Output paths, relative to the module root.

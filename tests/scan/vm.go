@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // vm is a running virtual machine without outbound access. It is reachable only by SSH as admin, on a loopback port.

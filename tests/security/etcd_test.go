@@ -29,10 +29,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 const etcdClientAddr = "127.0.0.1:2379"

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/config"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // Expected results of scanPorts.

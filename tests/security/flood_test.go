@@ -19,10 +19,10 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestFlood checks that malformed and slow API requests disturb neither the members nor PostgreSQL's clients.

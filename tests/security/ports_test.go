@@ -20,9 +20,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/internal/daemon"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestEndpoints calls every endpoint of every port as every caller.

@@ -15,10 +15,10 @@ import (
 
 	"pgha/api"
 	"pgha/internal/host/harden"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // optInRuleParameters maps each PostgreSQL rule that a new cluster leaves to the operator to its parameters, with values as SHOW

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // checkReportContents verifies that a report covers all nodes, and contains neither cluster secrets nor literals from failed

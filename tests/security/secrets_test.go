@@ -17,9 +17,9 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/pki"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 var hosts = []string{"n1", "n2", "witness"}

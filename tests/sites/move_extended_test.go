@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 func TestSiteMoveAt300ms(t *testing.T) { testSiteMove(t, 300*time.Millisecond) }

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // TestSharedRepository forces a move while the first site still runs and archives to the same repository.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 func TestRemoteReplicaNearby(t *testing.T)  { testRemoteReplica(t, 80*time.Millisecond) }

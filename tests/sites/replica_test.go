@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 func TestRemoteReplica(t *testing.T) { testRemoteReplica(t, 300*time.Millisecond) }

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
+	"pgha/tests/testbed"
 )
 
 // TestThreeDataNodes has all of them in the active site.

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 const contribDir = "../../contrib"

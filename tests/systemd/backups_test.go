@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // waitForAutomaticBackups checks that a new cluster installs pgBackRest and stores a backup on both data nodes, unprompted and in

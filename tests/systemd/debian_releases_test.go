@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/cache"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // TestMixedDebianReleases joins a host whose newer Debian release no longer ships the cluster's PostgreSQL version. Both data

@@ -12,9 +12,9 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // diskHost is a booted host whose cloud disks are loop devices.

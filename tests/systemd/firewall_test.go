@@ -15,10 +15,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/config"
 	"pgha/systemd"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // singleHostSuite tests how a single node coexists with Debian's services and other firewalls, across reboots.

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/config"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // timeoutContext returns a context for one wait. Timeouts are generous: they stop a hung test and do not assert speed.

@@ -14,9 +14,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/apt"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 //go:embed testdata/minor_update.sh

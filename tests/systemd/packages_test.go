@@ -12,10 +12,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/systemd"
 	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // checkMarkedManual verifies that the daemon clears the PostgreSQL package's "auto" mark. Otherwise apt autoremove would remove

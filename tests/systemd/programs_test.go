@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // newestSuite is the Debian suite with the newest programs.

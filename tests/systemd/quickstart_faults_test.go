@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // testDaemonRestarts restarts, kills and freezes the primary's daemon. PostgreSQL and its clients must not notice unless the

@@ -20,12 +20,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/config"
 	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
 	"pgha/tests/safety"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // installPath is where the quick start puts the binary.

@@ -19,11 +19,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/supervisor/confine"
 	"pgha/systemd"
 	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // These scenarios run routine operations in the unit's sandbox and read each process's privileges from the kernel.

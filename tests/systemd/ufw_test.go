@@ -12,10 +12,10 @@ import (
 
 	"pgha/api"
 	"pgha/internal/host/firewall"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/ui/doctor"
 	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
+	"pgha/tests/testbed"
 )
 
 // Further addresses of the witness's host, outside the cluster's network.

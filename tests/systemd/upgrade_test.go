@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
+	"pgha/tests/testbed"
 )
 
 // testReexecAndFailedUpgrades checks that the daemon stays the unit's main process across a re-exec, and that systemd restarts

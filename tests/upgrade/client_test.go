@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // appConfig returns the application's connection settings, with verified TLS.

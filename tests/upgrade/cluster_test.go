@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/internal/model/config"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // installedPgha is the path of each host's own binary, which an upgrade replaces.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // floatingAddress is in the lab's network, but outside its permanent neighbor entries, so that announcements matter.

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab"
 	"pgha/tests/clustertest"
+	"pgha/tests/lab"
 )
 
 // bin is the binary under test: PGHA_BIN, or a fresh build.

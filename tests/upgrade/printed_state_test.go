@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // stateCommands lists the commands of all releases whose output an upgrade must not change.

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // feature is a part of the cluster's state that not every release can create. Each field is optional.

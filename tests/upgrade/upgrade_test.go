@@ -18,8 +18,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/lab/testbed"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 // TestUpgrade upgrades the nodes to working and broken versions of pgha. PostgreSQL, Patroni, HAProxy and all sessions must keep

@@ -1,4 +1,4 @@
-package lab
+package netlab
 
 import (
 	"context"
@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -27,21 +25,17 @@ type Host struct {
 	name  string
 	index int
 	dir   string
-	// volumes lists the mount points of the host's volumes. It is set before boot.
-	volumes []string
-	remote  atomic.Bool
 
-	power  sync.Mutex // serializes PowerOn, PowerOff, Freeze and Thaw
-	frozen []int      // PIDs that Freeze has stopped; guarded by power
+	power sync.Mutex // serializes PowerOn and PowerOff
 
 	mu      sync.Mutex
+	bridge  string
 	running *initProc // nil when off
 }
 
 // initProc is a host's PID 1.
 type initProc struct {
 	*os.Process
-	ns     string   // link target of /proc/PID/ns/pid for the host's processes
 	stdin  *os.File // init exits when this is closed
 	exited chan struct{}
 }
@@ -52,10 +46,10 @@ func (h *Host) Name() string { return h.name }
 // Addr is the host's address, which stays the same over a power cycle.
 func (h *Host) Addr() netip.Addr { return addrOf(h.lab.subnet, firstHost+h.index) }
 
-// Dir returns the machine directory that backs the host's disk: etc, lib and log. With TmpfsBytes, lib is visible only through Path.
+// Dir returns the machine directory that backs the host's disk: etc, lib and log.  Mounts on it are visible only through Path.
 func (h *Host) Dir() string { return h.dir }
 
-// Alive reports whether the host is powered on, even if frozen.
+// Alive reports whether the host is powered on.
 func (h *Host) Alive() bool { return h.init() != nil }
 
 // PID is the machine's PID of the host's init, for nsenter, or 0 when off.
@@ -87,9 +81,10 @@ func (h *Host) init() *initProc {
 	}
 }
 
-func (h *Host) errOff() error { return fmt.Errorf("host %s is off", h.name) }
+// ErrOff returns the error of an action that needs the host to be on.
+func (h *Host) ErrOff() error { return fmt.Errorf("host %s is off", h.name) }
 
-// PowerOn boots the host with its existing disk and an empty /run. Cut links stay cut. It is a no-op if the host is on.
+// PowerOn boots the host with its existing disk and an empty /run. It is a no-op if the host is on.
 func (h *Host) PowerOn(ctx context.Context) error {
 	h.power.Lock()
 	defer h.power.Unlock()
@@ -102,11 +97,9 @@ func (h *Host) PowerOn(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("power on %s: %w", h.name, err)
 	}
-	h.frozen = nil
 	h.mu.Lock()
 	h.running = p
 	h.mu.Unlock()
-	h.lab.log.Info("host powered on", "host", h.name, "addr", h.Addr(), "pid", p.Pid)
 	return nil
 }
 
@@ -122,7 +115,7 @@ func (h *Host) boot(ctx context.Context) (_ *initProc, err error) {
 	defer func() { _ = replyPipe.Close() }()
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args = []string{initName, h.name}
-	cmd.Env = []string{initEnv + "=1", h.lab.marker, "GOMAXPROCS=1"}
+	cmd.Env = []string{initEnv + "=1", "GOMAXPROCS=1"}
 	cmd.Stdin, cmd.Stdout = in, out
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{
@@ -131,7 +124,7 @@ func (h *Host) boot(ctx context.Context) (_ *initProc, err error) {
 			syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
 		Pdeathsig: syscall.SIGKILL,
 	}
-	err = h.lab.runInSwitch(cmd.Start)
+	err = h.lab.RunInSwitch(cmd.Start)
 	err = errors.Join(err, in.Close(), out.Close())
 	if cmd.Process == nil {
 		return nil, errors.Join(fmt.Errorf("start init: %w", err), stdin.Close())
@@ -153,17 +146,13 @@ func (h *Host) boot(ctx context.Context) (_ *initProc, err error) {
 		}
 		_ = p.Kill() // may have exited already
 		<-p.exited
-		return nil, errors.Join(err, stdin.Close(), h.lab.runInSwitch(h.unplug))
+		return nil, errors.Join(err, stdin.Close(), h.lab.RunInSwitch(h.unplug))
 	}
 	return p, nil
 }
 
-func (h *Host) handshake(p *initProc, replyPipe io.Reader) (err error) {
-	p.ns, err = os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", p.Pid))
-	if err != nil {
-		return fmt.Errorf("read init's namespace: %w", err)
-	}
-	if err := h.lab.runInSwitch(func() error { return h.plugIn(p.Pid) }); err != nil {
+func (h *Host) handshake(p *initProc, replyPipe io.Reader) error {
+	if err := h.lab.RunInSwitch(func() error { return h.plugIn(p.Pid) }); err != nil {
 		return err
 	}
 	s := hostSpec{Name: h.name, Dir: h.dir, HostsFile: filepath.Join(h.lab.dir, hostsFile), Index: h.index, Subnet: h.lab.subnet}
@@ -175,7 +164,7 @@ func (h *Host) handshake(p *initProc, replyPipe io.Reader) (err error) {
 		return fmt.Errorf("read init's answer: %w", err)
 	}
 	if string(reply) != readyReply {
-		return fmt.Errorf("init failed (does main call lab.MaybeInit first?): %q", reply)
+		return fmt.Errorf("init failed (does main call netlab.RunIfInit first?): %q", reply)
 	}
 	return nil
 }
@@ -185,7 +174,6 @@ func (h *Host) handshake(p *initProc, replyPipe io.Reader) (err error) {
 func (h *Host) PowerOff() error {
 	h.power.Lock()
 	defer h.power.Unlock()
-	h.frozen = nil
 	h.mu.Lock()
 	p := h.running
 	h.running = nil
@@ -193,29 +181,14 @@ func (h *Host) PowerOff() error {
 	if p == nil {
 		return nil
 	}
-	err := h.lab.runInSwitch(h.linkDown)
+	err := h.lab.RunInSwitch(h.SetPortDown)
 	if kerr := p.Kill(); kerr != nil && !errors.Is(kerr, os.ErrProcessDone) {
 		err = errors.Join(err, fmt.Errorf("kill init: %w", kerr))
 	}
 	<-p.exited // an init outlives all other processes of its namespace
-	err = errors.Join(err, p.stdin.Close(), h.lab.runInSwitch(h.unplug))
+	err = errors.Join(err, p.stdin.Close(), h.lab.RunInSwitch(h.unplug))
 	if err != nil {
 		return fmt.Errorf("power off %s: %w", h.name, err)
 	}
-	h.lab.log.Info("host powered off", "host", h.name)
 	return nil
-}
-
-// Dial connects from inside the host's network; addr is as for Lab.Dial. With
-// network "unix" it is the path of a socket on the host.
-func (h *Host) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	p := h.init()
-	if p == nil {
-		return nil, fmt.Errorf("dial %s: %w", addr, h.errOff())
-	}
-	if network == "unix" {
-		var d net.Dialer
-		return d.DialContext(ctx, network, h.Path(addr))
-	}
-	return h.lab.dialIn(ctx, &net.Dialer{}, fmt.Sprintf("/proc/%d/ns/net", p.Pid), network, addr)
 }

@@ -32,17 +32,17 @@ func (h *Host) LimitMemory(extraBytes int64) (undo func() error, err error) {
 
 func (h *Host) limit(controller string, settings map[string]int64) (undo func() error, err error) {
 	// The underscore prevents a collision with a host's directory.
-	g := &cgroup{mount: filepath.Join(h.lab.dir, controller+"_cgroup-"+h.name)}
+	g := &cgroup{mount: filepath.Join(h.lab.dir, controller+"_cgroup-"+h.Name())}
 	// Only the lab's thread sees the mount.
-	if err := h.lab.runInSwitch(func() error { return g.limit(h, controller, settings) }); err != nil {
-		return nil, errors.Join(fmt.Errorf("limit %s of %s: %w", controller, h.name, err), h.lab.runInSwitch(g.removeLimit))
+	if err := h.lab.RunInSwitch(func() error { return g.limit(h, controller, settings) }); err != nil {
+		return nil, errors.Join(fmt.Errorf("limit %s of %s: %w", controller, h.Name(), err), h.lab.RunInSwitch(g.removeLimit))
 	}
-	h.lab.log.Info("host limited", "host", h.name, "controller", controller, "settings", settings)
+	h.lab.log.Info("host limited", "host", h.Name(), "controller", controller, "settings", settings)
 	return func() error {
-		if err := h.lab.runInSwitch(g.removeLimit); err != nil {
-			return fmt.Errorf("lift limit of %s of %s: %w", controller, h.name, err)
+		if err := h.lab.RunInSwitch(g.removeLimit); err != nil {
+			return fmt.Errorf("lift limit of %s of %s: %w", controller, h.Name(), err)
 		}
-		h.lab.log.Info("limit lifted", "host", h.name, "controller", controller)
+		h.lab.log.Info("limit lifted", "host", h.Name(), "controller", controller)
 		return nil
 	}, nil
 }
@@ -65,7 +65,7 @@ func (c *cgroup) limit(h *Host, controller string, settings map[string]int64) er
 		return fmt.Errorf("mount control groups: %w", err)
 	}
 	c.parent = filepath.Join(c.mount, parent)
-	dir := filepath.Join(c.parent, fmt.Sprintf("pgha-lab-%d-%s", os.Getpid(), h.name))
+	dir := filepath.Join(c.parent, fmt.Sprintf("pgha-lab-%d-%s", os.Getpid(), h.Name()))
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return fmt.Errorf("create control group: %w", err)
 	}

@@ -1,7 +1,6 @@
-// Package testbed runs a real pgha cluster on a lab's hosts: the demo, the
-// end-to-end tests and the benchmark drive it with the same commands that an
-// operator would type, and watch it with real clients.
-package testbed
+// Package demobed runs a real pgha cluster on a lab's hosts with the same commands that an operator would type, and watches it with
+// real clients. The demo uses it, and tests/testbed extends it.
+package demobed
 
 import (
 	"bytes"
@@ -15,25 +14,20 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/base/poll"
-	"pgha/internal/lab"
+	"pgha/internal/lab/netlab"
 	"pgha/internal/model/config"
 )
 
-// Memory is the memory size for which PostgreSQL is tuned on testbed hosts.
+// Memory is the memory size for which PostgreSQL is tuned on the lab's hosts.
 const Memory = "512MB"
 
 // Bed builds and controls a cluster in a lab. It is safe for concurrent use.
 type Bed struct {
-	Lab *lab.Lab
-	// BootstrapResult is the output of pgha init, set by Bootstrap.
-	BootstrapResult InitResult
-	// Settings are arguments for pgha config set. Init applies them before other nodes join, so only one server restarts.
-	Settings []string
+	Lab *netlab.Lab
 
 	bin     string
 	dir     string
@@ -46,44 +40,22 @@ type Bed struct {
 // daemon is a foreground pgha process on a host.
 type daemon struct {
 	cmd  *exec.Cmd
-	out  *os.File
 	done chan struct{}
 	// Valid once done is closed.
 	err         error
 	hitEtcdRace bool // crashed with etcdRaceMessage and is restarted
 }
 
-// New makes an empty lab below dir. bin is the pgha program to run.
-func New(ctx context.Context, dir, bin string, opts ...func(*lab.Options)) (*Bed, error) {
-	o := lab.Options{Dir: filepath.Join(dir, "hosts")}
-	for _, set := range opts {
-		set(&o)
-	}
-	l, err := lab.New(ctx, o)
-	if err != nil {
-		return nil, err
-	}
-	return &Bed{Lab: l, bin: bin, dir: dir, notices: os.Stderr, daemons: map[string]*daemon{}}, nil
+// New returns a bed on the hosts of l, which keeps the output of daemons in dir. bin is the pgha program to run.
+func New(l *netlab.Lab, dir, bin string) *Bed {
+	return &Bed{Lab: l, bin: bin, dir: dir, notices: os.Stderr, daemons: map[string]*daemon{}}
 }
 
-// Close closes the lab and kills all its processes.
-func (b *Bed) Close() error { return b.Lab.Close() }
-
 // Host returns the host called name, which must exist.
-func (b *Bed) Host(name string) *lab.Host { return b.Lab.Host(name) }
+func (b *Bed) Host(name string) *netlab.Host { return b.Lab.Host(name) }
 
 // Addr returns the address of a host.
 func (b *Bed) Addr(name string) string { return b.Host(name).Addr().String() }
-
-// AddHosts makes hosts with disks of their own.
-func (b *Bed) AddHosts(ctx context.Context, names ...string) error {
-	for _, n := range names {
-		if _, err := b.Lab.AddHost(ctx, n, lab.HostOptions{}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // Pgha runs one pgha command on a host and returns its standard output. An
 // error carries its standard error.
@@ -114,7 +86,7 @@ func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 	if err := cmd.Start(); err != nil {
 		return errors.Join(fmt.Errorf("start pgha %s on %s: %w", strings.Join(args, " "), host, err), out.Close(), stderr.Close())
 	}
-	d := &daemon{cmd: cmd, out: out, done: make(chan struct{})}
+	d := &daemon{cmd: cmd, done: make(chan struct{})}
 	b.daemons[host] = d
 	go func() {
 		d.err = errors.Join(cmd.Wait(), out.Close(), stderr.Close())
@@ -156,6 +128,14 @@ func (b *Bed) daemon(host string) *daemon {
 	return b.daemons[host]
 }
 
+// Daemon returns the command of the host's most recent daemon, and a channel that its exit closes. The command is nil if there is none.
+func (b *Bed) Daemon(host string) (*exec.Cmd, <-chan struct{}) {
+	if d := b.daemon(host); d != nil {
+		return d.cmd, d.done
+	}
+	return nil, nil
+}
+
 // InitResult is the output of pgha init --json.
 type InitResult struct {
 	Cluster   string          `json:"cluster"`
@@ -170,26 +150,7 @@ func (b *Bed) Init(ctx context.Context, host string, args ...string) (InitResult
 	var r InitResult
 	all := append([]string{"init", "--no-service", "--yes", "--json", "--memory", Memory, "--name", host,
 		"--address", b.Addr(host), "--clients", b.Lab.Subnet().String()}, args...)
-	if err := b.startAndRead(ctx, host, &r, all...); err != nil || len(b.Settings) == 0 {
-		return r, err
-	}
-	// Both commands may be refused while the new node is still starting.
-	return r, Until(ctx, "the settings on "+host, func() error {
-		if _, err := b.Pgha(ctx, host, append([]string{"config", "set", "--yes"}, b.Settings...)...); err != nil {
-			return err
-		}
-		_, err := b.Pgha(ctx, host, "restart", "--yes", host)
-		return err
-	})
-}
-
-// Restore rebuilds a completely lost cluster with host as its first node, in the foreground, and waits until it accepts writes.
-// key is the path of the recovery key file.
-func (b *Bed) Restore(ctx context.Context, host, key string, args ...string) (InitResult, error) {
-	var r InitResult
-	all := append([]string{"init", "--no-service", "--yes", "--json", "--memory", Memory, "--name", host,
-		"--address", b.Addr(host), "--restore-file", key}, args...)
-	err := b.startAndRead(ctx, host, &r, all...)
+	err := b.StartAndRead(ctx, host, &r, all...)
 	return r, err
 }
 
@@ -201,27 +162,13 @@ func (b *Bed) Join(ctx context.Context, host, token string, args ...string) (api
 	if token != "" {
 		all = append(all, token)
 	}
-	err := b.startAndRead(ctx, host, &s, all...)
+	err := b.StartAndRead(ctx, host, &s, all...)
 	return s, err
 }
 
-// UpResult is the output of pgha up --json.
-type UpResult struct {
-	ClusterID string `json:"cluster_id"`
-	Node      string `json:"node"`
-	Changed   bool   `json:"changed"`
-}
-
-// Up runs pgha up in the foreground with a file on host, and waits until host is a member.
-func (b *Bed) Up(ctx context.Context, host, file string) (UpResult, error) {
-	var r UpResult
-	err := b.startAndRead(ctx, host, &r, "up", "--file", file, "--no-service", "--yes", "--json", "--memory", Memory)
-	return r, err
-}
-
-// startAndRead starts a command and waits for the JSON value that it prints
+// StartAndRead starts a command and waits for the JSON value that it prints
 // when it is ready.
-func (b *Bed) startAndRead(ctx context.Context, host string, v any, args ...string) error {
+func (b *Bed) StartAndRead(ctx context.Context, host string, v any, args ...string) error {
 	if err := b.Start(ctx, host, args...); err != nil {
 		return err
 	}
@@ -254,40 +201,6 @@ func (b *Bed) startAndRead(ctx context.Context, host string, v any, args ...stri
 
 // Run starts the daemon of a host that is a node already.
 func (b *Bed) Run(ctx context.Context, host string) error { return b.Start(ctx, host, "run") }
-
-// Kill sends SIGKILL to the host's daemon and waits for it to exit. Its children keep running.
-func (b *Bed) Kill(host string) error { return b.Signal(host, syscall.SIGKILL) }
-
-// Signal sends a terminating signal to the host's daemon and waits for it to exit.
-func (b *Bed) Signal(host string, sig syscall.Signal) error {
-	d := b.daemon(host)
-	if d == nil {
-		return fmt.Errorf("no pgha was started on %s", host)
-	}
-	if err := b.Host(host).Signal(d.cmd, sig); err != nil {
-		return err
-	}
-	select {
-	case <-d.done:
-		return nil
-	case <-time.After(3 * time.Minute):
-		return fmt.Errorf("pgha on %s did not exit within three minutes of %v", host, sig)
-	}
-}
-
-// WaitExit waits for the host's daemon to exit.
-func (b *Bed) WaitExit(ctx context.Context, host string) error {
-	d := b.daemon(host)
-	if d == nil {
-		return fmt.Errorf("no pgha was started on %s", host)
-	}
-	select {
-	case <-d.done:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("wait for pgha on %s to exit: %w", host, context.Cause(ctx))
-	}
-}
 
 // PowerOff cuts the host's power.
 func (b *Bed) PowerOff(host string) error {
@@ -339,32 +252,6 @@ func (b *Bed) WaitStatus(ctx context.Context, host, desc string, ok func(api.Sta
 // WaitHealthy waits until host reports that the cluster can survive the loss of any node.
 func (b *Bed) WaitHealthy(ctx context.Context, host string) (api.Status, error) {
 	return b.WaitStatus(ctx, host, "a healthy cluster", func(s api.Status) bool { return s.Health == api.Healthy })
-}
-
-// Three creates a cluster of the data nodes n1 and n2 and a witness, and waits until it is healthy.
-func (b *Bed) Three(ctx context.Context, initArgs ...string) error {
-	if err := b.AddHosts(ctx, "n1", "n2", "witness"); err != nil {
-		return err
-	}
-	if err := b.Bootstrap(ctx, initArgs...); err != nil {
-		return err
-	}
-	_, err := b.WaitHealthy(ctx, "n1")
-	return err
-}
-
-// Bootstrap forms a cluster from the existing hosts n1, n2 and witness.
-func (b *Bed) Bootstrap(ctx context.Context, initArgs ...string) error {
-	r, err := b.Init(ctx, "n1", initArgs...)
-	if err != nil {
-		return err
-	}
-	b.BootstrapResult = r
-	if _, err := b.Join(ctx, "n2", r.Data.Token); err != nil {
-		return err
-	}
-	_, err = b.Join(ctx, "witness", r.Witness.Token, "--witness")
-	return err
 }
 
 // FormatMembers formats the members of a status as one line.

@@ -13,6 +13,8 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"pgha/internal/lab/netlab"
 )
 
 // CutOneWay drops packets in one direction until HealOneWay. Either end can be Clients.
@@ -57,11 +59,11 @@ func oneWayDrops(cuts map[pair]bool) []dropRule {
 	for cut := range cuts {
 		switch {
 		case cut[0] == Clients:
-			rules = append(rules, dropRule{hook: "output", oif: portName(cut[1])})
+			rules = append(rules, dropRule{hook: "output", oif: netlab.PortName(cut[1])})
 		case cut[1] == Clients:
-			rules = append(rules, dropRule{hook: "input", iif: portName(cut[0])})
+			rules = append(rules, dropRule{hook: "input", iif: netlab.PortName(cut[0])})
 		default:
-			rules = append(rules, dropRule{hook: "forward", iif: portName(cut[0]), oif: portName(cut[1])})
+			rules = append(rules, dropRule{hook: "forward", iif: netlab.PortName(cut[0]), oif: netlab.PortName(cut[1])})
 		}
 	}
 	return rules
@@ -86,17 +88,17 @@ func dropPort(port uint16) [][]expr.Any {
 
 // LinkDown removes the carrier from the host's eth0 until LinkUp or the next boot.
 func (h *Host) LinkDown() error {
-	if err := h.lab.runInSwitch(h.linkDown); err != nil {
-		return fmt.Errorf("link of %s: %w", h.name, err)
+	if err := h.lab.RunInSwitch(h.SetPortDown); err != nil {
+		return fmt.Errorf("link of %s: %w", h.Name(), err)
 	}
-	h.lab.log.Info("link down", "host", h.name)
+	h.lab.log.Info("link down", "host", h.Name())
 	return nil
 }
 
 // LinkUp undoes LinkDown.
 func (h *Host) LinkUp() error {
-	err := h.lab.runInSwitch(func() error {
-		link, err := h.port()
+	err := h.lab.RunInSwitch(func() error {
+		link, err := h.Port()
 		if link == nil || err != nil {
 			return err
 		}
@@ -106,30 +108,30 @@ func (h *Host) LinkUp() error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("link of %s: %w", h.name, err)
+		return fmt.Errorf("link of %s: %w", h.Name(), err)
 	}
-	h.lab.log.Info("link up", "host", h.name)
+	h.lab.log.Info("link up", "host", h.Name())
 	return nil
 }
 
 // InNetwork calls f on a thread in the host's network namespace. Sockets that f creates on its own goroutine stay in that
 // namespace. The host must be on.
 func (h *Host) InNetwork(f func() error) error {
-	p := h.init()
-	if p == nil {
-		return h.errOff()
+	pid := h.PID()
+	if pid == 0 {
+		return h.ErrOff()
 	}
 	result := make(chan error, 1)
 	// The thread is discarded afterwards, because restoring its namespace could fail.
-	goOnDedicatedThread(func() {
+	netlab.GoOnDedicatedThread(func() {
 		result <- func() error {
-			ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", p.Pid))
+			ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", pid))
 			if err != nil {
-				return fmt.Errorf("open namespace of %s: %w", h.name, err)
+				return fmt.Errorf("open namespace of %s: %w", h.Name(), err)
 			}
 			defer func() { _ = ns.Close() }()
 			if err := unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET); err != nil {
-				return fmt.Errorf("enter namespace of %s: %w", h.name, err)
+				return fmt.Errorf("enter namespace of %s: %w", h.Name(), err)
 			}
 			return f()
 		}()
@@ -157,7 +159,7 @@ func (h *Host) SignalAll(match func(Proc) bool, sig syscall.Signal) (int, error)
 				continue
 			}
 			if err := unix.Kill(p.PID, sig); err != nil && !errors.Is(err, unix.ESRCH) {
-				return len(signaled), fmt.Errorf("send %v to process %d on %s: %w", sig, p.NSPID, h.name, err)
+				return len(signaled), fmt.Errorf("send %v to process %d on %s: %w", sig, p.NSPID, h.Name(), err)
 			}
 			signaled[p.PID] = true
 			rescan = rescan || sig == unix.SIGKILL || sig == unix.SIGSTOP
@@ -166,7 +168,7 @@ func (h *Host) SignalAll(match func(Proc) bool, sig syscall.Signal) (int, error)
 			return len(signaled), nil
 		}
 		if time.Now().After(deadline) {
-			return len(signaled), fmt.Errorf("send %v on %s: processes are still running after %v", sig, h.name, freezeTimeout)
+			return len(signaled), fmt.Errorf("send %v on %s: processes are still running after %v", sig, h.Name(), freezeTimeout)
 		}
 		time.Sleep(pollInterval)
 	}
@@ -176,11 +178,11 @@ func (h *Host) SignalAll(match func(Proc) bool, sig syscall.Signal) (int, error)
 // still work. It returns after the thaw, which happens even if this process dies.
 func (h *Host) StallDisk(path string, d time.Duration) error {
 	if !h.hasVolume(path) {
-		return fmt.Errorf("stall disk: %s on %s is not a volume: add the host with HostOptions.Volumes", path, h.name)
+		return fmt.Errorf("stall disk: %s on %s is not a volume: add the host with HostOptions.Volumes", path, h.Name())
 	}
 	dir, err := os.Open(h.Path(path))
 	if err != nil {
-		return fmt.Errorf("stall disk of %s: %w", h.name, err)
+		return fmt.Errorf("stall disk of %s: %w", h.Name(), err)
 	}
 	defer func() { _ = dir.Close() }()
 	// A separate process thaws the disk even if this process is killed. It uses a descriptor because the path disappears when the
@@ -189,9 +191,9 @@ func (h *Host) StallDisk(path string, d time.Duration) error {
 		`fsfreeze -f /proc/self/fd/3 || exit 1; sleep "$1"; fsfreeze -u /proc/self/fd/3`, "sh", fmt.Sprintf("%.3f", d.Seconds()))
 	cmd.ExtraFiles = []*os.File{dir}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	h.lab.log.Info("disk stalls", "host", h.name, "path", path, "for", d)
+	h.lab.log.Info("disk stalls", "host", h.Name(), "path", path, "for", d)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("stall disk %s of %s: %w: %s", path, h.name, err, out)
+		return fmt.Errorf("stall disk %s of %s: %w: %s", path, h.Name(), err, out)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package lab
+package netlab
 
 import (
 	"bytes"
@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"os/user"
 	"strconv"
 	"strings"
 	"syscall"
@@ -18,45 +17,26 @@ import (
 // Command returns a command that runs inside the host as root, in its own process group and with / as working directory (Cmd.Dir
 // has no effect). It has the environment of a fresh login; append to Cmd.Env to extend it.
 //
-// Cmd.Process is a wrapper outside the host; use Signal to signal the command itself. Killing the wrapper, with Cmd.Process.Kill
+// Cmd.Process is a wrapper outside the host, which does not pass signals on. Killing the wrapper, with Cmd.Process.Kill
 // or through ctx, kills the command but not its descendants. A command killed by signal N has exit status 128+N. Start fails if
 // the host is off.
 func (h *Host) Command(ctx context.Context, path string, args ...string) *exec.Cmd {
-	return h.command(ctx, "/root", nil, path, args)
-}
-
-// CommandAs is Command as another user, with that user's groups and home. Start
-// fails if there is no such user.
-func (h *Host) CommandAs(ctx context.Context, name, path string, args ...string) *exec.Cmd {
-	u, err := user.Lookup(name)
-	if err != nil {
-		return &exec.Cmd{Err: fmt.Errorf("run as %s on %s: %w", name, h.name, err)}
-	}
-	return h.command(ctx, u.HomeDir, []string{"--reuid", u.Uid, "--regid", u.Gid, "--init-groups"}, path, args)
-}
-
-func (h *Host) command(ctx context.Context, home string, ids []string, path string, args []string) *exec.Cmd {
 	// The shell stays outside the PID namespace; its child, the command, is inside. nsenter could fork too, but it stops itself
 	// when the command is stopped and never resumes.
 	argv := []string{
 		"--no-fork", "-t", strconv.Itoa(h.PID()), "-m", "-n", "-p", "-u", "-i", "--",
-		"/bin/sh", "-c", `"$@"; exit $?`, "sh", "setpriv", "--pdeathsig", "KILL",
+		"/bin/sh", "-c", `"$@"; exit $?`, "sh", "setpriv", "--pdeathsig", "KILL", "--", path,
 	}
-	argv = append(argv, ids...)
-	argv = append(append(argv, "--", path), args...)
-	cmd := exec.CommandContext(ctx, "nsenter", argv...)
-	cmd.Env = []string{
-		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-		"HOME=" + home, "LANG=C.UTF-8", h.lab.marker,
-	}
+	cmd := exec.CommandContext(ctx, "nsenter", append(argv, args...)...)
+	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8"}
 	cmd.Env = append(cmd.Env, h.lab.env...)
 	if term, ok := os.LookupEnv("TERM"); ok {
 		cmd.Env = append(cmd.Env, "TERM="+term)
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.WaitDelay = waitDelay
+	cmd.WaitDelay = WaitDelay
 	if !h.Alive() {
-		cmd.Err = h.errOff()
+		cmd.Err = h.ErrOff()
 	}
 	return cmd
 }
@@ -64,15 +44,11 @@ func (h *Host) command(ctx context.Context, home string, ids []string, path stri
 // Run runs a command inside the host and returns its standard output. Errors include its standard error. Run returns when the
 // command exits, even if a daemonized child keeps the output open.
 func (h *Host) Run(ctx context.Context, path string, args ...string) (string, error) {
-	return runCommand(h.Command(ctx, path, args...), h.name)
+	return h.Output(h.Command(ctx, path, args...))
 }
 
-// RunAs is Run as another user.
-func (h *Host) RunAs(ctx context.Context, user, path string, args ...string) (string, error) {
-	return runCommand(h.CommandAs(ctx, user, path, args...), h.name)
-}
-
-func runCommand(cmd *exec.Cmd, host string) (string, error) {
+// Output is like Run for a prepared Command.
+func (h *Host) Output(cmd *exec.Cmd) (string, error) {
 	// Use memfds: with pipes, Wait would block until the last descendant closes them.
 	stdout, err := memFile("stdout")
 	if err != nil {
@@ -97,7 +73,7 @@ func runCommand(cmd *exec.Cmd, host string) (string, error) {
 	if err != nil {
 		return output, err
 	}
-	return output, fmt.Errorf("run on %s: %w: %s", host, runErr, strings.TrimSpace(errOutput))
+	return output, fmt.Errorf("run on %s: %w: %s", h.name, runErr, strings.TrimSpace(errOutput))
 }
 
 func memFile(name string) (*os.File, error) {

@@ -1,4 +1,4 @@
-package lab
+package netlab
 
 import (
 	"context"
@@ -9,32 +9,27 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
-	"slices"
 
-	"github.com/google/nftables"
-	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
-// Clients names the source of Lab.Dial and Lab.Command traffic, in Cut and Heal and in the hosts' /etc/hosts.
+// Clients names the source of traffic from the switch, in the hosts' /etc/hosts.
 const Clients = "clients"
 
 const (
 	maxHosts = 16
-	bridge   = "br0"
+	// Bridge is the name of the switch's bridge.
+	Bridge = "br0"
 	// clientHost and firstHost are last bytes of addresses and of MACs.
 	clientHost, firstHost = 1, 11
 	spareHost             = 100
 )
 
-var subnet, subnet6 = netip.MustParsePrefix("10.123.0.0/24"), netip.MustParsePrefix("fd00:123::/64")
+var subnet = netip.MustParsePrefix("10.123.0.0/24")
 
 // Subnet returns the network of all IPv4 labs. Labs do not clash because each has its own namespaces.
 func Subnet() netip.Prefix { return subnet }
-
-// ClientAddr returns the source address of Lab.Dial and Lab.Command in an IPv4 lab.
-func ClientAddr() netip.Addr { return addrOf(subnet, clientHost) }
 
 // Subnet is the network of this lab.
 func (l *Lab) Subnet() netip.Prefix { return l.subnet }
@@ -52,7 +47,21 @@ func addrOf(prefix netip.Prefix, n int) netip.Addr {
 // macOf returns a fixed MAC address, so that neighbour entries stay valid across power cycles.
 func macOf(n int) net.HardwareAddr { return net.HardwareAddr{0x02, 0, 0, 0, 0, byte(n)} }
 
-func portName(host string) string { return "p-" + host }
+// ClientMAC returns the source MAC address of Lab.Dial.
+func ClientMAC() net.HardwareAddr { return macOf(clientHost) }
+
+// MAC returns the address of the host's eth0.
+func (h *Host) MAC() net.HardwareAddr { return macOf(firstHost + h.index) }
+
+// PortName returns the name of a host's link in the switch.
+func PortName(host string) string { return "p-" + host }
+
+// SetBridge names the bridge to which the host is attached from its next boot on.
+func (h *Host) SetBridge(name string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.bridge = name
+}
 
 // setUpSwitch runs on the lab's thread.
 func (l *Lab) setUpSwitch() error {
@@ -70,14 +79,11 @@ func (l *Lab) setUpSwitch() error {
 		return fmt.Errorf("enable per-host TCP hash tables: %w", err)
 	}
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.HardwareAddr = bridge, macOf(clientHost)
+	attrs.Name, attrs.HardwareAddr = Bridge, macOf(clientHost)
 	if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil {
 		return fmt.Errorf("add bridge: %w", err)
 	}
-	if err := setUpLink(bridge, clientHost, l.subnet); err != nil {
-		return err
-	}
-	return l.applyCuts()
+	return setUpLink(Bridge, clientHost, l.subnet)
 }
 
 // setUpLink assigns an address and permanent neighbours to a link in the current network namespace. Connections to an unreachable
@@ -131,18 +137,17 @@ func (h *Host) plugIn(pid int) error {
 	if err := h.unplug(); err != nil { // left over if init died unexpectedly
 		return err
 	}
-	master := bridge
-	if h.Remote() {
-		master = remoteBridge
-	}
+	h.mu.Lock()
+	master := h.bridge
+	h.mu.Unlock()
 	br, err := netlink.LinkByName(master)
 	if err != nil {
 		return fmt.Errorf("find bridge: %w", err)
 	}
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.MasterIndex = portName(h.name), br.Attrs().Index
+	attrs.Name, attrs.MasterIndex = PortName(h.name), br.Attrs().Index
 	veth := netlink.NewVeth(attrs)
-	veth.PeerName, veth.PeerHardwareAddr, veth.PeerNamespace = "eth0", macOf(firstHost+h.index), netlink.NsPid(pid)
+	veth.PeerName, veth.PeerHardwareAddr, veth.PeerNamespace = "eth0", h.MAC(), netlink.NsPid(pid)
 	if err := netlink.LinkAdd(veth); err != nil {
 		return fmt.Errorf("add link: %w", err)
 	}
@@ -152,9 +157,9 @@ func (h *Host) plugIn(pid int) error {
 	return nil
 }
 
-// port finds the host's link in the switch, nil if there is none.
-func (h *Host) port() (netlink.Link, error) {
-	link, err := netlink.LinkByName(portName(h.name))
+// Port finds the host's link in the switch, nil if there is none. It runs on the lab's thread.
+func (h *Host) Port() (netlink.Link, error) {
+	link, err := netlink.LinkByName(PortName(h.name))
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
 		return nil, nil
 	}
@@ -164,9 +169,9 @@ func (h *Host) port() (netlink.Link, error) {
 	return link, nil
 }
 
-// linkDown stops the host's traffic both ways. It runs on the lab's thread.
-func (h *Host) linkDown() error {
-	link, err := h.port()
+// SetPortDown stops the host's traffic both ways. It runs on the lab's thread.
+func (h *Host) SetPortDown() error {
+	link, err := h.Port()
 	if link == nil || err != nil {
 		return err
 	}
@@ -178,7 +183,7 @@ func (h *Host) linkDown() error {
 
 // unplug removes the host's link, if there is one. It runs on the lab's thread.
 func (h *Host) unplug() error {
-	link, err := h.port()
+	link, err := h.Port()
 	if link == nil || err != nil {
 		return err
 	}
@@ -189,141 +194,8 @@ func (h *Host) unplug() error {
 	return nil
 }
 
-// pair is a link between two hosts: their names in order.
-type pair [2]string
-
-func pairOf(a, b string) pair {
-	if a > b {
-		a, b = b, a
-	}
-	return pair{a, b}
-}
-
-// Cut drops all packets between a and b, in both directions, until Heal. Either can be Clients. It is idempotent.
-func (l *Lab) Cut(a, b string) error {
-	return l.updateRules(fmt.Sprintf("cut %s from %s", a, b), []string{a, b}, func() { l.cuts[pairOf(a, b)] = true })
-}
-
-// Heal undoes Cut, but not Isolate.
-func (l *Lab) Heal(a, b string) error {
-	return l.updateRules(fmt.Sprintf("heal %s to %s", a, b), []string{a, b}, func() { delete(l.cuts, pairOf(a, b)) })
-}
-
-// Isolate drops everything to and from the host, until Rejoin.
-func (l *Lab) Isolate(a string) error {
-	return l.updateRules("isolate "+a, []string{a}, func() { l.isolated[a] = true })
-}
-
-// Rejoin undoes Isolate, but not Cut.
-func (l *Lab) Rejoin(a string) error {
-	return l.updateRules("rejoin "+a, []string{a}, func() { delete(l.isolated, a) })
-}
-
-func (l *Lab) updateRules(action string, names []string, change func()) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for i, n := range names {
-		known := slices.ContainsFunc(l.hosts, func(h *Host) bool { return h.name == n })
-		if !known && (n != Clients || len(names) == 1) {
-			return fmt.Errorf("%s: no host %q", action, n)
-		}
-		if slices.Contains(names[:i], n) {
-			return fmt.Errorf("%s: a host has no link to itself", action)
-		}
-	}
-	change()
-	if err := l.runInSwitch(l.applyCuts); err != nil {
-		return fmt.Errorf("%s: %w", action, err)
-	}
-	l.log.Info("network changed", "change", action)
-	return nil
-}
-
-// dropRule drops packets on a bridge hook that enter through iif and leave through oif. "" matches any interface.
-type dropRule struct {
-	hook     string
-	iif, oif string
-}
-
-// dropRules returns the rules for cut links and isolated hosts.
-func dropRules(cuts map[pair]bool, isolated map[string]bool) []dropRule {
-	var rules []dropRule
-	for cut := range cuts {
-		for _, d := range []pair{cut, {cut[1], cut[0]}} {
-			switch {
-			case d[0] == Clients:
-				rules = append(rules, dropRule{hook: "output", oif: portName(d[1])})
-			case d[1] == Clients:
-				rules = append(rules, dropRule{hook: "input", iif: portName(d[0])})
-			default:
-				rules = append(rules, dropRule{hook: "forward", iif: portName(d[0]), oif: portName(d[1])})
-			}
-		}
-	}
-	for name := range isolated {
-		p := portName(name)
-		rules = append(rules, dropRule{hook: "input", iif: p}, dropRule{hook: "output", oif: p},
-			dropRule{hook: "forward", iif: p}, dropRule{hook: "forward", oif: p})
-	}
-	return rules
-}
-
-// applyCuts replaces the switch's rules in one transaction. It runs on the lab's thread, with l.mu held or before New returns.
-func (l *Lab) applyCuts() error {
-	conn, err := nftables.New()
-	if err != nil {
-		return fmt.Errorf("open nftables: %w", err)
-	}
-	table := &nftables.Table{Family: nftables.TableFamilyBridge, Name: "pghalab"}
-	conn.AddTable(table) // so that the delete cannot fail
-	conn.DelTable(table)
-	conn.AddTable(table)
-	chains := map[string]*nftables.Chain{}
-	for name, hook := range map[string]*nftables.ChainHook{
-		"input": nftables.ChainHookInput, "forward": nftables.ChainHookForward, "output": nftables.ChainHookOutput,
-	} {
-		chains[name] = conn.AddChain(&nftables.Chain{
-			Name: name, Table: table, Type: nftables.ChainTypeFilter,
-			Hooknum: hook, Priority: nftables.ChainPriorityFilter,
-		})
-	}
-	for _, d := range slices.Concat(dropRules(l.cuts, l.isolated), oneWayDrops(l.oneWay)) {
-		exprs := slices.Concat(matchName(expr.MetaKeyIIFNAME, d.iif), matchName(expr.MetaKeyOIFNAME, d.oif),
-			[]expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}})
-		conn.AddRule(&nftables.Rule{Table: table, Chain: chains[d.hook], Exprs: exprs})
-		if l.link.taps != nil {
-			hook, exprs := l.dropBetweenSites(d)
-			conn.AddRule(&nftables.Rule{Table: table, Chain: chains[hook], Exprs: exprs})
-		}
-	}
-	for port := range l.ports {
-		for _, exprs := range dropPort(port) {
-			conn.AddRule(&nftables.Rule{Table: table, Chain: chains["forward"], Exprs: exprs})
-		}
-	}
-	if l.loss > 0 {
-		conn.AddRule(&nftables.Rule{Table: table, Chain: chains["forward"], Exprs: dropPercent(l.loss)})
-	}
-	if err := conn.Flush(); err != nil {
-		return fmt.Errorf("replace the switch's rules (the kernel needs nftables' bridge family): %w", err)
-	}
-	return nil
-}
-
-func matchName(key expr.MetaKey, name string) []expr.Any {
-	if name == "" {
-		return nil
-	}
-	data := make([]byte, unix.IFNAMSIZ)
-	copy(data, name)
-	return []expr.Any{
-		&expr.Meta{Key: key, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: data},
-	}
-}
-
-// dialIn dials from the network namespace at nsPath.
-func (l *Lab) dialIn(ctx context.Context, d *net.Dialer, nsPath, network, addr string) (net.Conn, error) {
+// DialFrom dials from the network namespace at nsPath.
+func (l *Lab) DialFrom(ctx context.Context, d *net.Dialer, nsPath, network, addr string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)

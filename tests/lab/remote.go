@@ -12,6 +12,8 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"pgha/internal/lab/netlab"
 )
 
 // remoteBridge is the switch of the remote site.
@@ -33,7 +35,7 @@ func (l *Lab) SetRemote(rtt time.Duration, hosts ...string) error {
 			return fmt.Errorf("move to the remote site: no host %q", name)
 		}
 		l.mu.Lock()
-		err := l.runInSwitch(h.moveToRemoteSite)
+		err := l.RunInSwitch(h.moveToRemoteSite)
 		l.mu.Unlock()
 		if err != nil {
 			return fmt.Errorf("move %s to the remote site: %w", name, err)
@@ -53,10 +55,11 @@ func (h *Host) moveToRemoteSite() error {
 		}
 	}
 	h.remote.Store(true)
-	if port, err := h.port(); port == nil || err != nil {
+	h.SetBridge(remoteBridge)
+	if port, err := h.Port(); port == nil || err != nil {
 		return err
 	}
-	return netlink.LinkSetMaster(linkNamed(portName(h.name)), linkNamed(remoteBridge))
+	return netlink.LinkSetMaster(linkNamed(netlab.PortName(h.Name())), linkNamed(remoteBridge))
 }
 
 func linkNamed(name string) netlink.Link {
@@ -69,7 +72,7 @@ func (s *siteLink) open() error {
 	if err := errors.Join(netlink.LinkAdd(br), netlink.LinkSetUp(br)); err != nil {
 		return fmt.Errorf("add bridge: %w", err)
 	}
-	for _, master := range []string{bridge, remoteBridge} {
+	for _, master := range []string{netlab.Bridge, remoteBridge} {
 		tap := &netlink.Tuntap{
 			LinkAttrs: netlink.LinkAttrs{Name: "tap-" + master}, Mode: netlink.TUNTAP_MODE_TAP,
 			Flags: netlink.TUNTAP_NO_PI | netlink.TUNTAP_VNET_HDR, Queues: 1, NonPersist: true,
@@ -115,12 +118,12 @@ func (s *siteLink) forward(from, to *os.File) {
 
 // dropBetweenSites restates d for frames that have crossed the link, whose sender only the MAC address identifies.
 func (l *Lab) dropBetweenSites(d dropRule) (hook string, exprs []expr.Any) {
-	hook, sender := "forward", clientHost
-	if i := slices.IndexFunc(l.hosts, func(h *Host) bool { return portName(h.name) == d.iif }); i >= 0 {
-		hook, sender = d.hook, firstHost+l.hosts[i].index
+	hook, sender := "forward", netlab.ClientMAC()
+	if i := slices.IndexFunc(l.hosts, func(h *Host) bool { return netlab.PortName(h.Name()) == d.iif }); i >= 0 {
+		hook, sender = d.hook, l.hosts[i].MAC()
 	}
 	return hook, append(matchName(expr.MetaKeyOIFNAME, d.oif),
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseLLHeader, Offset: 6, Len: 6},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: macOf(sender)},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: sender},
 		&expr.Verdict{Kind: expr.VerdictDrop})
 }

@@ -1,6 +1,6 @@
 //go:build integration || full
 
-package testbed
+package demobed
 
 import (
 	"context"
@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"pgha/internal/lab"
+	"pgha/internal/lab/netlab"
 )
 
 func TestMain(m *testing.M) {
-	lab.MaybeInit()
+	netlab.RunIfInit()
 	os.Exit(m.Run())
 }
 
@@ -36,11 +36,13 @@ func TestRestartAfterEtcdCrashIsReported(t *testing.T) {
 	notices, err := os.Create(filepath.Join(dir, "notices"))
 	must(err)
 	defer notices.Close()
-	bed, err := New(ctx, dir, bin)
+	l, err := netlab.New(netlab.Options{Dir: filepath.Join(dir, "hosts")})
 	must(err)
-	defer func() { must(bed.Close()) }()
+	defer func() { must(l.Close()) }()
+	bed := New(l, dir, bin)
 	bed.notices = notices
-	must(bed.AddHosts(ctx, "n2"))
+	_, err = l.AddHost(ctx, "n2", nil)
+	must(err)
 	must(bed.Start(ctx, "n2", "join"))
 	must(Until(ctx, "the restart", func() error {
 		if !strings.Contains(bed.Stderr("n2"), "restarted") {

@@ -1,10 +1,10 @@
-package lab
+package netlab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/netip"
 	"os"
@@ -15,17 +15,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// waitDelay bounds the wait for a killed command's output while a descendant holds it open.
-const waitDelay = 5 * time.Second
-
-// killTimeout bounds the wait for killed processes to exit, which disk I/O can delay.
-const killTimeout = 60 * time.Second
+// WaitDelay bounds the wait for a killed command's output while a descendant holds it open.
+const WaitDelay = 5 * time.Second
 
 // hostsFile is not a valid host name, so it cannot collide with a host's directory.
 const hostsFile = "etc_hosts"
@@ -34,36 +30,15 @@ var errClosed = errors.New("the lab is closed")
 
 // Options configures New.
 type Options struct {
-	Dir string       // holds the hosts' disks; created if missing, never removed
-	Log *slog.Logger // nil: no log
-	// IPv6 makes the hosts IPv6-only, except for loopback.
-	IPv6 bool
-	// OneProcessor runs Go programs with GOMAXPROCS=1, as on the smallest machines. This saves CPU time when many hosts share few cores.
-	OneProcessor bool
-}
-
-// IPv6 sets Options.IPv6.
-func IPv6(o *Options) { o.IPv6 = true }
-
-// OneProcessor sets Options.OneProcessor.
-func OneProcessor(o *Options) { o.OneProcessor = true }
-
-// HostOptions configures AddHost.
-type HostOptions struct {
-	// TmpfsBytes, if not 0, makes /var/lib/pgha a tmpfs of that size instead of
-	// a directory on disk. It outlives PowerOff, but not the lab.
-	TmpfsBytes int64
-	// Volumes are further disks, mounted below /var/lib/pgha. They outlive
-	// PowerOff, but not the lab.
-	Volumes []Volume
+	Dir    string       // holds the hosts' disks; created if missing, never removed
+	Subnet netip.Prefix // optional; the default is that of [Subnet]
+	Env    []string     // extra environment for commands on hosts
 }
 
 // Lab is a set of hosts on one switch. It is safe for concurrent use.
 type Lab struct {
 	dir    string
 	subnet netip.Prefix
-	log    *slog.Logger
-	marker string   // environment entry that identifies a process's owner
 	env    []string // extra environment for commands on hosts
 	claim  *claim
 
@@ -71,26 +46,18 @@ type Lab struct {
 	// every host's init, whose death signal is bound to it.
 	calls      chan func()
 	done       chan struct{}
-	switchNS   string // link target of /proc/PID/ns/net in the switch
 	switchPath string // a path to that namespace for any process of the machine
 
-	link siteLink
-
-	mu       sync.Mutex
-	hosts    []*Host
-	cuts     map[pair]bool
-	oneWay   map[pair]bool // keyed by {from, to}
-	ports    map[uint16]bool
-	isolated map[string]bool
-	loss     uint32 // percent of the packets between hosts
-	closed   bool
+	mu     sync.Mutex
+	hosts  []*Host
+	closed bool
 }
 
-// New creates an empty lab and cleans up after labs whose owner died. It needs root, and a main function that calls MaybeInit.
-func New(ctx context.Context, opts Options) (*Lab, error) {
+// New creates an empty lab and cleans up after labs whose owner died. It needs root, and a main function that calls RunIfInit.
+func New(opts Options) (*Lab, error) {
 	if os.Getenv(initEnv) != "" {
-		// Otherwise a program that forgets MaybeInit would re-execute itself forever.
-		return nil, errors.New("create lab: this process is a host's init: call lab.MaybeInit first thing in main")
+		// Otherwise a program that forgets RunIfInit would re-execute itself forever.
+		return nil, errors.New("create lab: this process is a host's init: call netlab.RunIfInit first thing in main")
 	}
 	if os.Geteuid() != 0 {
 		return nil, errors.New("create lab: creating namespaces requires root: use sudo")
@@ -110,36 +77,15 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("create lab: %w", err)
 	}
-	log := opts.Log
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
-	marker, err := ownerMarker()
-	if err != nil {
-		return nil, fmt.Errorf("create lab: %w", err)
-	}
-	if err := killOrphans(ctx); err != nil {
-		return nil, fmt.Errorf("create lab: %w", err)
-	}
 	c, err := machineRegistry.claim()
 	if err != nil {
 		return nil, fmt.Errorf("create lab: %w", err)
 	}
-	l := &Lab{
-		dir: dir, subnet: subnet, log: log.With("component", "lab"), marker: marker, claim: c,
-		calls: make(chan func()), done: make(chan struct{}), cuts: map[pair]bool{}, oneWay: map[pair]bool{},
-		ports: map[uint16]bool{}, isolated: map[string]bool{},
-	}
-	if opts.OneProcessor {
-		l.env = []string{"GOMAXPROCS=1"}
-	}
-	if opts.IPv6 {
-		l.subnet = subnet6
-	}
+	l := &Lab{dir: dir, subnet: cmp.Or(opts.Subnet, subnet), env: opts.Env, claim: c, calls: make(chan func()), done: make(chan struct{})}
 	if err := l.startThread(); err != nil {
 		return nil, errors.Join(fmt.Errorf("create lab: %w", err), c.release())
 	}
-	if err := l.runInSwitch(l.setUpSwitch); err != nil {
+	if err := l.RunInSwitch(l.setUpSwitch); err != nil {
 		return nil, errors.Join(fmt.Errorf("create lab: %w", err), l.Close())
 	}
 	return l, nil
@@ -148,7 +94,7 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 // startThread starts the lab's thread in new network and mount namespaces. Its mounts are visible only to the hosts started from it.
 func (l *Lab) startThread() error {
 	started := make(chan error, 1)
-	goOnDedicatedThread(func() {
+	GoOnDedicatedThread(func() {
 		err := l.enterSwitch()
 		started <- err
 		if err != nil {
@@ -166,24 +112,20 @@ func (l *Lab) startThread() error {
 	return <-started
 }
 
-func (l *Lab) enterSwitch() (err error) {
+func (l *Lab) enterSwitch() error {
 	if err := unix.Unshare(unix.CLONE_NEWNET | unix.CLONE_NEWNS); err != nil {
 		return fmt.Errorf("create the switch's namespaces (a container must be privileged): %w", err)
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
-	l.switchNS, err = os.Readlink("/proc/thread-self/ns/net")
-	if err != nil {
-		return fmt.Errorf("read the switch's namespace: %w", err)
-	}
 	l.switchPath = fmt.Sprintf("/proc/%d/task/%d/ns/net", os.Getpid(), unix.Gettid())
 	return nil
 }
 
-// goOnDedicatedThread runs f in a goroutine whose OS thread exits with it. It avoids the main thread, which cannot exit and whose
+// GoOnDedicatedThread runs f in a goroutine whose OS thread exits with it. It avoids the main thread, which cannot exit and whose
 // namespaces /proc/self shows.
-func goOnDedicatedThread(f func()) {
+func GoOnDedicatedThread(f func()) {
 	go func() {
 		runtime.LockOSThread()
 		if unix.Gettid() != os.Getpid() {
@@ -201,8 +143,11 @@ func goOnDedicatedThread(f func()) {
 	}()
 }
 
-// runInSwitch runs f on the lab's thread.
-func (l *Lab) runInSwitch(f func() error) error {
+// SwitchPath returns the path of the switch's network namespace.
+func (l *Lab) SwitchPath() string { return l.switchPath }
+
+// RunInSwitch runs f on the lab's thread.
+func (l *Lab) RunInSwitch(f func() error) error {
 	result := make(chan error, 1)
 	select {
 	case l.calls <- func() { result <- f() }:
@@ -212,7 +157,7 @@ func (l *Lab) runInSwitch(f func() error) error {
 	}
 }
 
-// Close kills all hosts and all processes in the switch, and releases all resources except the hosts' disks. It is idempotent.
+// Close kills all hosts, and releases all resources except the hosts' disks. It is idempotent.
 // The caller must close connections from Dial, which keep their namespace in memory.
 func (l *Lab) Close() error {
 	l.mu.Lock()
@@ -221,16 +166,12 @@ func (l *Lab) Close() error {
 		return nil
 	}
 	l.closed = true
-	hosts, taps := slices.Clone(l.hosts), l.link.taps
+	hosts := slices.Clone(l.hosts)
 	l.mu.Unlock()
 
 	var errs []error
 	for _, h := range hosts {
 		errs = append(errs, h.PowerOff())
-	}
-	errs = append(errs, l.killClients())
-	for _, tap := range taps {
-		errs = append(errs, tap.Close())
 	}
 	close(l.done)
 	errs = append(errs, l.claim.release())
@@ -240,22 +181,12 @@ func (l *Lab) Close() error {
 	return nil
 }
 
-// killClients kills the processes started with Command, and their descendants.
-func (l *Lab) killClients() error {
-	ctx, cancel := context.WithTimeout(context.Background(), killTimeout)
-	defer cancel()
-	return killAll(ctx, func(pid int) bool {
-		ns, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid))
-		return err == nil && ns == l.switchNS
-	})
-}
-
 var hostNamePattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,11}[a-z0-9]$`)
 
 // AddHost makes a host and powers it on. The name becomes its host name; it is
 // 2 to 13 lower-case letters, digits and hyphens. A lab holds 16 hosts.
-// After an error the name can be used again.
-func (l *Lab) AddHost(ctx context.Context, name string, opts HostOptions) (*Host, error) {
+// After an error the name can be used again. prepare, if not nil, may mount disks below Host.Dir before the first boot.
+func (l *Lab) AddHost(ctx context.Context, name string, prepare func(*Host) error) (*Host, error) {
 	if !hostNamePattern.MatchString(name) || name == Clients {
 		return nil, fmt.Errorf("add host %q: use 2 to 13 lower-case letters, digits and hyphens, and not %q", name, Clients)
 	}
@@ -263,7 +194,7 @@ func (l *Lab) AddHost(ctx context.Context, name string, opts HostOptions) (*Host
 	if err != nil {
 		return nil, fmt.Errorf("add host %s: %w", name, err)
 	}
-	if err := l.bringUp(ctx, h, opts); err != nil {
+	if err := l.bringUp(ctx, h, prepare); err != nil {
 		l.mu.Lock()
 		l.hosts = slices.DeleteFunc(l.hosts, func(o *Host) bool { return o == h })
 		l.mu.Unlock()
@@ -288,7 +219,7 @@ func (l *Lab) reserve(name string) (*Host, error) {
 	}
 	for i := range maxHosts {
 		if !used[i] {
-			h := &Host{lab: l, name: name, index: i, dir: filepath.Join(l.dir, name)}
+			h := &Host{lab: l, name: name, index: i, bridge: Bridge, dir: filepath.Join(l.dir, name)}
 			l.hosts = append(l.hosts, h)
 			return h, nil
 		}
@@ -296,22 +227,16 @@ func (l *Lab) reserve(name string) (*Host, error) {
 	return nil, fmt.Errorf("the lab is full: it holds %d hosts", maxHosts)
 }
 
-func (l *Lab) bringUp(ctx context.Context, h *Host, opts HostOptions) error {
+func (l *Lab) bringUp(ctx context.Context, h *Host, prepare func(*Host) error) error {
 	for _, m := range hostMounts {
 		if err := os.MkdirAll(filepath.Join(h.dir, m.disk), 0o755); err != nil {
 			return err
 		}
 	}
-	if opts.TmpfsBytes > 0 {
-		err := l.runInSwitch(func() error {
-			return unix.Mount("pgha-lab", filepath.Join(h.dir, "lib"), "tmpfs", 0, fmt.Sprintf("mode=0755,size=%d", opts.TmpfsBytes))
-		})
-		if err != nil {
-			return fmt.Errorf("mount tmpfs of %d bytes: %w", opts.TmpfsBytes, err)
+	if prepare != nil {
+		if err := prepare(h); err != nil {
+			return err
 		}
-	}
-	if err := h.mountVolumes(opts.Volumes); err != nil {
-		return err
 	}
 	if err := l.writeHostsFile(); err != nil {
 		return err
@@ -359,16 +284,5 @@ func (l *Lab) Dial(ctx context.Context, network, addr string) (net.Conn, error) 
 
 // DialWith is like Dial, with the timeout and the socket options of d.
 func (l *Lab) DialWith(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error) {
-	return l.dialIn(ctx, d, l.switchPath, network, addr)
-}
-
-// Command returns a command that runs with the machine's files and this
-// process's environment, but in the switch's network: a client such as psql.
-// It gets its own process group and is killed by Close.
-func (l *Lab) Command(ctx context.Context, name string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--net=" + l.switchPath, "--", name}, args...)...)
-	cmd.Env = append(os.Environ(), l.marker)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.WaitDelay = waitDelay
-	return cmd
+	return l.DialFrom(ctx, d, l.switchPath, network, addr)
 }

@@ -104,7 +104,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 	clientPID := strings.TrimSpace(string(out))
 
 	var labNamespaces []string
-	for _, path := range []string{l.switchPath, strings.TrimSuffix(l.switchPath, "net") + "mnt",
+	for _, path := range []string{l.SwitchPath(), strings.TrimSuffix(l.SwitchPath(), "net") + "mnt",
 		fmt.Sprintf("/proc/%d/ns/net", a.PID()), fmt.Sprintf("/proc/%d/ns/mnt", a.PID()), fmt.Sprintf("/proc/%d/ns/pid", a.PID())} {
 		ns, err := os.Readlink(path)
 		must(t, err)

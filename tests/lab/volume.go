@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // Volume is a dedicated ext4 disk of a host. It can be filled and stalled without affecting the machine's disk.
@@ -18,6 +20,20 @@ type Volume struct {
 	Bytes int64
 }
 
+// mountTmpfs makes /var/lib/pgha a tmpfs, unless bytes is 0.
+func (h *Host) mountTmpfs(bytes int64) error {
+	if bytes <= 0 {
+		return nil
+	}
+	err := h.lab.RunInSwitch(func() error {
+		return unix.Mount("pgha-lab", filepath.Join(h.Dir(), "lib"), "tmpfs", 0, fmt.Sprintf("mode=0755,size=%d", bytes))
+	})
+	if err != nil {
+		return fmt.Errorf("mount tmpfs of %d bytes: %w", bytes, err)
+	}
+	return nil
+}
+
 // mountVolumes creates the volumes and mounts them on the host's disk. Only this lab's hosts see the mounts, which vanish with
 // the lab and release their loop devices.
 func (h *Host) mountVolumes(volumes []Volume) error {
@@ -26,15 +42,15 @@ func (h *Host) mountVolumes(volumes []Volume) error {
 		if !ok {
 			return fmt.Errorf("volume %s is not below /var/lib/pgha", v.Path)
 		}
-		point := filepath.Join(h.dir, "lib", rel)
-		image := filepath.Join(h.dir, fmt.Sprintf("volume-%d.ext4", i))
+		point := filepath.Join(h.Dir(), "lib", rel)
+		image := filepath.Join(h.Dir(), fmt.Sprintf("volume-%d.ext4", i))
 		if err := os.MkdirAll(point, 0o755); err != nil {
 			return fmt.Errorf("create mount point: %w", err)
 		}
 		if err := makeImage(image, v.Bytes); err != nil {
 			return err
 		}
-		err := h.lab.runInSwitch(func() error { // the child inherits the thread's mount namespace
+		err := h.lab.RunInSwitch(func() error { // the child inherits the thread's mount namespace
 			return runTool("mount", "-o", "loop,noatime", image, point)
 		})
 		if err != nil {

@@ -35,18 +35,18 @@ type Proc struct {
 
 // Processes lists the host's processes by NSPID, its init included.
 func (h *Host) Processes() ([]Proc, error) {
-	p := h.init()
-	if p == nil {
-		return nil, fmt.Errorf("list processes: %w", h.errOff())
+	hostNS, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", h.PID()))
+	if err != nil {
+		return nil, fmt.Errorf("list processes: %w", h.ErrOff())
 	}
 	pids, err := listPIDs()
 	if err != nil {
-		return nil, fmt.Errorf("list processes of %s: %w", h.name, err)
+		return nil, fmt.Errorf("list processes of %s: %w", h.Name(), err)
 	}
 	var procs []Proc
 	for _, pid := range pids {
 		ns, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", pid))
-		if err != nil || ns != p.ns {
+		if err != nil || ns != hostNS {
 			continue // exited, or in another namespace
 		}
 		proc, err := readProc(pid)
@@ -54,7 +54,7 @@ func (h *Host) Processes() ([]Proc, error) {
 			continue
 		}
 		if err != nil {
-			return nil, fmt.Errorf("list processes of %s: %w", h.name, err)
+			return nil, fmt.Errorf("list processes of %s: %w", h.Name(), err)
 		}
 		procs = append(procs, proc)
 	}
@@ -149,7 +149,7 @@ func (h *Host) Kill(nspid int, sig syscall.Signal) error {
 // Signal sends a signal to the process that a started Command runs.
 func (h *Host) Signal(cmd *exec.Cmd, sig syscall.Signal) error {
 	if cmd.Process == nil {
-		return fmt.Errorf("send %v on %s: the command is not started", sig, h.name)
+		return fmt.Errorf("send %v on %s: the command is not started", sig, h.Name())
 	}
 	return h.signalWhere(func(p Proc) bool { return p.PPID == cmd.Process.Pid }, sig, "the command")
 }
@@ -161,10 +161,10 @@ func (h *Host) signalWhere(match func(Proc) bool, sig syscall.Signal, target str
 	}
 	i := slices.IndexFunc(procs, match)
 	if i < 0 {
-		return fmt.Errorf("send %v on %s: no such process: %s", sig, h.name, target)
+		return fmt.Errorf("send %v on %s: no such process: %s", sig, h.Name(), target)
 	}
 	if err := unix.Kill(procs[i].PID, sig); err != nil {
-		return fmt.Errorf("send %v to %s on %s: %w", sig, target, h.name, err)
+		return fmt.Errorf("send %v to %s on %s: %w", sig, target, h.Name(), err)
 	}
 	return nil
 }
@@ -180,9 +180,9 @@ func (h *Host) Freeze() error {
 	stopped, err := h.stopAll()
 	h.frozen = stopped
 	if err != nil {
-		return fmt.Errorf("freeze %s: %w", h.name, errors.Join(err, h.thaw()))
+		return fmt.Errorf("freeze %s: %w", h.Name(), errors.Join(err, h.thaw()))
 	}
-	h.lab.log.Info("host frozen", "host", h.name, "processes", len(stopped))
+	h.lab.log.Info("host frozen", "host", h.Name(), "processes", len(stopped))
 	return nil
 }
 
@@ -246,9 +246,9 @@ func (h *Host) Thaw() error {
 		return nil
 	}
 	if err := h.thaw(); err != nil {
-		return fmt.Errorf("thaw %s: %w", h.name, err)
+		return fmt.Errorf("thaw %s: %w", h.Name(), err)
 	}
-	h.lab.log.Info("host thawed", "host", h.name)
+	h.lab.log.Info("host thawed", "host", h.Name())
 	return nil
 }
 
@@ -274,14 +274,14 @@ func (h *Host) thaw() error {
 // HostOptions.
 func (h *Host) FillDisk(path string) (undo func() error, err error) {
 	if !h.Alive() {
-		return nil, fmt.Errorf("fill disk: %w", h.errOff())
+		return nil, fmt.Errorf("fill disk: %w", h.ErrOff())
 	}
 	var st unix.Statfs_t
 	if err := unix.Statfs(h.Path(path), &st); err != nil {
-		return nil, fmt.Errorf("fill disk: statfs %s on %s: %w", path, h.name, err)
+		return nil, fmt.Errorf("fill disk: statfs %s on %s: %w", path, h.Name(), err)
 	}
 	if st.Type != unix.TMPFS_MAGIC && !h.hasVolume(path) {
-		return nil, fmt.Errorf("fill disk: %s on %s is on the machine's disk: add the host with TmpfsBytes or Volumes", path, h.name)
+		return nil, fmt.Errorf("fill disk: %s on %s is on the machine's disk: add the host with TmpfsBytes or Volumes", path, h.Name())
 	}
 	name := filepath.Join(path, ".pgha-lab-fill")
 	f, err := os.OpenFile(h.Path(name), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
@@ -305,7 +305,7 @@ func (h *Host) FillDisk(path string) (undo func() error, err error) {
 	if err := f.Close(); err != nil {
 		return nil, fmt.Errorf("fill disk: %w", err)
 	}
-	h.lab.log.Info("disk filled", "host", h.name, "path", path)
+	h.lab.log.Info("disk filled", "host", h.Name(), "path", path)
 	return func() error {
 		if err := os.Remove(h.Path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("empty disk: %w", err)

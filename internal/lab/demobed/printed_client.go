@@ -1,4 +1,4 @@
-package testbed
+package demobed
 
 import (
 	"context"
@@ -8,12 +8,16 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"pgha/internal/base/poll"
 	"pgha/internal/pg/drivers"
 )
 
-// StartPrintedWriter starts writing through port 5432 of the addresses, as pgx does with the timers that pgha prints. Unlike the other
-// writers, it has no timeout of its own, and tries the addresses in the same order after each error. Its first session is on the
-// first address. caHost is the host that supplies the cluster's CA.
+// writeInterval is short enough to reveal every outage but leaves CPU time to the hosts, which share this machine.
+const writeInterval = 50 * time.Millisecond
+
+// StartPrintedWriter starts writing through port 5432 of the addresses, as pgx does with the timers that pgha prints. It has no timeout
+// of its own, and tries the addresses in the same order after each error. Its first session is on the first address. IDs start at
+// base. caHost is the host that supplies the cluster's CA.
 func (b *Bed) StartPrintedWriter(ctx context.Context, base int64, caHost string, timers drivers.Timers, addrs ...string) (*Writer, error) {
 	pool, err := b.CA(caHost)
 	if err != nil {
@@ -33,15 +37,13 @@ func (b *Bed) StartPrintedWriter(ctx context.Context, base int64, caHost string,
 		tlsConfig.ServerName = addr
 		all.Fallbacks = append(all.Fallbacks, &pgconn.FallbackConfig{Host: addr, Port: first.Port, TLSConfig: tlsConfig})
 	}
-	w := &Writer{done: make(chan struct{})}
-	ctx, w.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	go w.runPrinted(ctx, base, first, all)
+	w := &Writer{}
+	w.Start(ctx, func(ctx context.Context) { w.runPrinted(ctx, base, first, all) })
 	return w, nil
 }
 
 // runPrinted connects with first until a commit has succeeded, because a slow login would otherwise skip the first address.
 func (w *Writer) runPrinted(ctx context.Context, id int64, first, all *pgx.ConnConfig) {
-	defer close(w.done)
 	var conn *pgx.Conn
 	for config := first; ctx.Err() == nil; id++ {
 		attempt := Write{ID: id, Sent: time.Now()}
@@ -50,19 +52,16 @@ func (w *Writer) runPrinted(ctx context.Context, id int64, first, all *pgx.ConnC
 		}
 		if attempt.Err == nil {
 			attempt.Via, _, _ = net.SplitHostPort(conn.PgConn().Conn().RemoteAddr().String())
-			_, attempt.Err = conn.Exec(ctx, insertSQL, id)
+			_, attempt.Err = conn.Exec(ctx, InsertSQL, id)
 		}
-		w.record(ctx, attempt)
+		w.Record(ctx, attempt)
 		if attempt.Err == nil {
 			config = all
 		} else {
-			closeConn(conn)
+			CloseConn(conn)
 			conn = nil
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(w.writeInterval()):
-		}
+		poll.Sleep(ctx, writeInterval)
 	}
-	closeConn(conn)
+	CloseConn(conn)
 }

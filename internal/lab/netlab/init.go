@@ -1,4 +1,4 @@
-package lab
+package netlab
 
 import (
 	"encoding/json"
@@ -48,9 +48,9 @@ func mountPoints() []string {
 	return points
 }
 
-// MaybeInit runs a host's init and never returns if this process was re-executed as a host's PID 1; otherwise it does nothing.
+// RunIfInit runs a host's init and never returns if this process was re-executed as a host's PID 1; otherwise it does nothing.
 // Programs that create labs must call it at the start of main or TestMain.
-func MaybeInit() {
+func RunIfInit() {
 	if os.Getenv(initEnv) == "" {
 		return
 	}
