@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -86,34 +87,23 @@ type Config struct {
 func (c Config) HasData() bool { return wal.Exist(c.walDir()) }
 
 func (c Config) walDir() string {
-	if c.WALDir != "" {
-		return c.WALDir
-	}
-	return filepath.Join(c.DataDir, "member", "wal")
+	return cmp.Or(c.WALDir, filepath.Join(c.DataDir, "member", "wal"))
 }
 
 func (c Config) dbPath() string { return filepath.Join(c.DataDir, "member", "snap", "db") }
 
 // withDefaults fills in the defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
-	if c.Profile.Heartbeat == 0 {
-		c.Profile.Heartbeat = defaultHeartbeat
-	}
-	if c.Profile.Election == 0 {
-		c.Profile.Election = defaultElection
-	}
-	if c.QuotaBytes == 0 {
-		c.QuotaBytes = defaultQuota
-	}
+	c.Profile.Heartbeat = cmp.Or(c.Profile.Heartbeat, defaultHeartbeat)
+	c.Profile.Election = cmp.Or(c.Profile.Election, defaultElection)
+	c.QuotaBytes = cmp.Or(c.QuotaBytes, defaultQuota)
 	if c.WALSegmentBytes == 0 {
 		c.WALSegmentBytes = defaultDataSegment
 		if c.ClientURL == "" {
 			c.WALSegmentBytes = defaultWitnessSegment
 		}
 	}
-	if c.FatalFile == "" {
-		c.FatalFile = filepath.Join(filepath.Dir(filepath.Clean(c.DataDir)), "etcd-fatal.json")
-	}
+	c.FatalFile = cmp.Or(c.FatalFile, filepath.Join(filepath.Dir(filepath.Clean(c.DataDir)), "etcd-fatal.json"))
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}

@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 
 	"go.etcd.io/etcd/api/v3/version"
@@ -19,10 +20,7 @@ type Member struct {
 
 // label returns the member's display name.
 func (m Member) label() string {
-	if m.Name != "" {
-		return m.Name
-	}
-	return m.PeerURL
+	return cmp.Or(m.Name, m.PeerURL)
 }
 
 // Status is this member's own view, which can lag behind the leader's.

@@ -59,10 +59,8 @@ func reorderArgs(app *cli.App, args []string) []string {
 // takesValue reports whether the flag arg takes the next argument as its value.
 func takesValue(c *cli.Command, arg string) bool {
 	name := strings.TrimLeft(arg, "-")
-	for _, f := range c.Flags {
-		if _, isBool := f.(*cli.BoolFlag); !isBool && slices.Contains(f.Names(), name) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.Flags, func(f cli.Flag) bool {
+		_, isBool := f.(*cli.BoolFlag)
+		return !isBool && slices.Contains(f.Names(), name)
+	})
 }

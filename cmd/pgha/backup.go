@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -27,17 +28,14 @@ func backupCommand() *cli.Command {
 		Usage: "show and manage backups and the point-in-time recovery window",
 		Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
-			s, err := localClient().Status(c.Context)
+			b, err := backupStatus(c)
 			if err != nil {
 				return err
 			}
-			if s.Backups == nil {
-				s.Backups = &api.Backups{}
-			}
 			if c.Bool("json") {
-				return outputJSON(c, s.Backups)
+				return outputJSON(c, b)
 			}
-			printBackups(c.App.Writer, s.Backups, time.Now())
+			printBackups(c.App.Writer, b, time.Now())
 			return nil
 		},
 		Subcommands: []*cli.Command{
@@ -72,8 +70,14 @@ func backupCommand() *cli.Command {
 			{Name: "list", Usage: "list the backups in the repository", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).BackupList, printBackupList)},
 			{Name: "off", Usage: "disable backups; existing backups are kept", Flags: flags, Action: runBackupOff},
+			backupCheckCommand(), backupPointCommand(), backupKeyCommand(),
 		},
 	}
+}
+
+func backupStatus(c *cli.Context) (*api.Backups, error) {
+	s, err := localClient().Status(c.Context)
+	return cmp.Or(s.Backups, &api.Backups{}), err
 }
 
 func printBackups(w io.Writer, b *api.Backups, now time.Time) {
@@ -203,16 +207,13 @@ func runBackupOperation[In, Out any](c *cli.Context, op api.Op[In, Out], req In)
 	backupResult, _ := any(result).(api.BackupResult) // backup off has no result
 	// If another node ran the operation, the local status lags briefly.
 	for deadline := time.Now().Add(backupStatusTimeout); ; time.Sleep(200 * time.Millisecond) {
-		s, err := localClient().Status(c.Context)
+		b, err := backupStatus(c)
 		if err != nil {
 			return fmt.Errorf("%s is done, but the status cannot be read: %w", commandName(c), err)
 		}
-		if s.Backups == nil {
-			s.Backups = &api.Backups{}
-		}
-		if reflectsResult(s.Backups, backupResult) || time.Now().After(deadline) {
+		if reflectsResult(b, backupResult) || time.Now().After(deadline) {
 			fmt.Fprintln(os.Stderr)
-			printBackups(c.App.Writer, s.Backups, time.Now())
+			printBackups(c.App.Writer, b, time.Now())
 			return nil
 		}
 	}

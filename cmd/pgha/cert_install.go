@@ -25,7 +25,7 @@ func certInstallCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return changeServerCert(c, api.ServerCertRequest{PEM: text, Hosts: c.StringSlice("host")})
+			return confirmAndPrint(c, api.OpServerCert, api.ServerCertRequest{PEM: text, Hosts: c.StringSlice("host")}, nil)
 		},
 	}
 }
@@ -33,16 +33,11 @@ func certInstallCommand() *cli.Command {
 func certRemoveCommand() *cli.Command {
 	return &cli.Command{
 		Name: "remove", Usage: "remove your own server certificate; clients need pgha's CA again",
-		Flags:  []cli.Flag{yesFlag, timeoutFlag, jsonFlag, dryRunFlag},
-		Action: func(c *cli.Context) error { return changeServerCert(c, api.ServerCertRequest{Remove: true}) },
+		Flags: []cli.Flag{yesFlag, timeoutFlag, jsonFlag, dryRunFlag},
+		Action: func(c *cli.Context) error {
+			return confirmAndPrint(c, api.OpServerCert, api.ServerCertRequest{Remove: true}, nil)
+		},
 	}
-}
-
-func changeServerCert(c *cli.Context, req api.ServerCertRequest) error {
-	if err := confirmPlan(c, api.OpServerCert, req); err != nil {
-		return err
-	}
-	return performAndPrint(c, api.OpServerCert, req, nil)
 }
 
 // readPEMFiles concatenates the files, without the indentation that a copy from a web page or YAML file leaves.

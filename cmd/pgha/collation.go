@@ -27,10 +27,8 @@ func collationCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			{
 				Name: "refresh", ArgsUsage: "[DATABASE]", Usage: "record the new collation versions where the sort order is unchanged",
-				Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
-				Action: func(c *cli.Context) error {
-					return runCollationOperation(c, api.OpCollationRefresh)
-				},
+				Flags:  []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
+				Action: collationAction(api.OpCollationRefresh),
 			},
 			{
 				Name: "reindex", ArgsUsage: "[DATABASE]", Usage: "rebuild, online, the indexes whose collation may have changed",
@@ -41,26 +39,24 @@ func collationCommand() *cli.Command {
 						Usage: "stop after this long; rebuilt indexes are kept"},
 					yesFlag, jsonFlag, dryRunFlag,
 				},
-				Action: func(c *cli.Context) error {
-					return runCollationOperation(c, api.OpCollationReindex)
-				},
+				Action: collationAction(api.OpCollationReindex),
 			},
 		},
 	}
 }
 
-// runCollationOperation refreshes or reindexes the named database, or all databases.
-func runCollationOperation(c *cli.Context, op api.Op[api.CollationRequest, api.CollationResult]) error {
-	if c.NArg() > 1 {
-		return fmt.Errorf("%s takes one DATABASE at most: omit it for all databases", commandName(c))
-	}
-	req := api.CollationRequest{Database: c.Args().First()}
-	if op == api.OpCollationReindex {
-		if err := confirmPlan(c, op, req); err != nil {
-			return err
+// collationAction returns an action that refreshes or reindexes the named database, or all databases.
+func collationAction(op api.Op[api.CollationRequest, api.CollationResult]) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		if c.NArg() > 1 {
+			return fmt.Errorf("%s takes one DATABASE at most: omit it for all databases", commandName(c))
 		}
+		req := api.CollationRequest{Database: c.Args().First()}
+		if op == api.OpCollationReindex {
+			return confirmAndPrint(c, op, req, nil)
+		}
+		return performAndPrint(c, op, req, nil)
 	}
-	return performAndPrint(c, op, req, nil)
 }
 
 func printCollations(w io.Writer, list api.Collations) error {

@@ -34,7 +34,7 @@ func showEvents(c *cli.Context) error {
 	if err := requireNoArgs(c); err != nil {
 		return err
 	}
-	since, err := parseSince(c.String("since"), time.Now())
+	since, err := parseTime("since", c.String("since"), time.Now())
 	if err != nil {
 		return err
 	}
@@ -76,9 +76,6 @@ func followEvents(ctx context.Context, local *api.Local, since time.Time, lines 
 		return nil
 	})
 }
-
-// parseSince is parseTime for --since.
-func parseSince(s string, now time.Time) (time.Time, error) { return parseTime("since", s, now) }
 
 // parseTime parses a flag value as a duration before now, a time today or a date. It returns the zero time for "".
 func parseTime(flag, s string, now time.Time) (time.Time, error) {

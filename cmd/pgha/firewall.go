@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -191,8 +192,7 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 			return err
 		}
 	}
-	progress := newProgress()
-	r, raw, err := performAndDecode(c, progress, api.OpFirewall, req)
+	r, raw, err := performAndDecode(c, newProgress(), api.OpFirewall, req)
 	if err != nil {
 		return err
 	}
@@ -307,10 +307,8 @@ func nodeFirewallView(v api.FirewallView, name string) (api.FirewallView, error)
 		}
 		names = append(names, s.Node)
 	}
-	for _, unreachable := range v.Silent {
-		if unreachable == name {
-			return v, fmt.Errorf("%s does not answer", name)
-		}
+	if slices.Contains(v.Silent, name) {
+		return v, fmt.Errorf("%s does not answer", name)
 	}
 	return v, fmt.Errorf("there is no node %q: the cluster has %s", name, strings.Join(append(names, v.Silent...), ", "))
 }

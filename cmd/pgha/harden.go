@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,10 +128,7 @@ var hardenStatusLabels = map[harden.Status]string{harden.Noncompliant: "WRONG", 
 
 func printHardenReport(w io.Writer, report harden.Report) {
 	for _, r := range report.Results {
-		label := hardenStatusLabels[r.Status]
-		if label == "" {
-			label = string(r.Status)
-		}
+		label := cmp.Or(hardenStatusLabels[r.Status], string(r.Status))
 		fmt.Fprintf(w, "%-8s %-32s %s\n", label, r.ID, r.Title)
 		if r.Status != harden.Applied {
 			for i := range r.Found {

@@ -91,10 +91,7 @@ func startImport(c *cli.Context) error {
 	if c.Bool("check") && !isDryRun(c) {
 		return checkImport(c, req)
 	}
-	if err := confirmPlan(c, api.OpImport, req); err != nil {
-		return err
-	}
-	return performAndPrint(c, api.OpImport, req, nil)
+	return confirmAndPrint(c, api.OpImport, req, nil)
 }
 
 func checkImport(c *cli.Context, req api.ImportRequest) error {
@@ -132,10 +129,7 @@ func endImport(op api.Op[api.ImportEndRequest, api.Import]) cli.ActionFunc {
 			return fmt.Errorf("put --db and --skip-counts after %s, and use --dry-run instead of --check", c.Command.Name)
 		}
 		req := api.ImportEndRequest{Database: c.String("db"), SkipCounts: c.Bool("skip-counts"), Force: c.Bool("force")}
-		if err := confirmPlan(c, op, req); err != nil {
-			return err
-		}
-		return performAndPrint(c, op, req, nil)
+		return confirmAndPrint(c, op, req, nil)
 	}
 }
 

@@ -82,8 +82,7 @@ type jsonError struct {
 
 // newJSONError converts err, preserving the code of a cluster.Error.
 func newJSONError(err error) jsonError {
-	var clusterErr *cluster.Error
-	if errors.As(err, &clusterErr) {
+	if clusterErr, ok := errors.AsType[*cluster.Error](err); ok {
 		return jsonError{cluster.Error{Code: clusterErr.Code, Message: err.Error()}}
 	}
 	return jsonError{cluster.Error{Code: "failed", Message: err.Error()}}
@@ -119,12 +118,14 @@ func newApp() *cli.App {
 			configCommand(), tokenCommand(), psqlCommand(), logsCommand(), reportCommand(),
 			certCommand(), runCommand(), resetCommand(), memberCommand(), leaveCommand(), demoCommand(),
 			versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),
-			switchoverCommand(), failoverCommand(), drillCommand(), pauseCommand(), resumeCommand(),
+			switchoverCommand(), failoverCommand(), drillCommand(),
+			pauseCommand(api.OpPause, "switch automatic failover off, until pgha resume"),
+			pauseCommand(api.OpResume, "switch automatic failover on again"),
 			maintenanceCommand(), upgradeCommand(), recoverCommand(), siteCommand(), snapshotCommand(),
 			restartCommand(), rebootCommand(), updatesCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(),
 			dbCommand(), userCommand(), importCommand(), hardenCommand(), firewallCommand(),
 			notifyCommand(),
-			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withRecoveryCommands(backupCommand()),
+			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), backupCommand(),
 			restoreCommand(), backupChannelCommand(), heartbeatCommand(),
 		},
 		Action: func(c *cli.Context) error {

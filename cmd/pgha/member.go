@@ -20,7 +20,7 @@ func memberCommand() *cli.Command {
 		Name: "member", Usage: "show, remove and replace the cluster's nodes",
 		Subcommands: []*cli.Command{
 			{Name: "list", Usage: "list the nodes and any orphaned entries",
-				Flags: []cli.Flag{jsonFlag}, Action: listMembers},
+				Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).MemberList, printMembers)},
 			{
 				Name: "remove", Usage: "remove another node from the cluster, whether or not it is running", ArgsUsage: "NAME",
 				Description: "A primary switches over first. A reachable node stops its PostgreSQL; " +
@@ -53,19 +53,7 @@ func nodeNameArg(c *cli.Context) (string, error) {
 	return c.Args().First(), nil
 }
 
-func listMembers(c *cli.Context) error {
-	l, err := localClient().MemberList(c.Context)
-	if err != nil {
-		return err
-	}
-	if c.Bool("json") {
-		return outputJSON(c, l)
-	}
-	printMembers(c.App.Writer, l)
-	return nil
-}
-
-func printMembers(w io.Writer, l api.MemberList) {
+func printMembers(w io.Writer, l api.MemberList) error {
 	t := newTable(w)
 	header, tab := "NAME\tROLE\tADDRESS\tVERSION\tSTATE\tETCD\tSINCE", ""
 	if len(l.Members) > 0 && l.Members[0].Site != "" {
@@ -85,7 +73,7 @@ func printMembers(w io.Writer, l api.MemberList) {
 		fmt.Fprintf(w, "\n%s\n  -> %s\n", g.What, g.Mend)
 	}
 	if len(l.Former) == 0 {
-		return
+		return nil
 	}
 	fmt.Fprintln(w, "\nFormer members:")
 	t = newTable(w)
@@ -94,6 +82,7 @@ func printMembers(w io.Writer, l api.MemberList) {
 			f.Name, f.Role, f.Addr, f.RemovedAt.Local().Format(time.DateTime), f.Why, cmp.Or(f.By, "automatically"))
 	}
 	_ = t.Flush()
+	return nil
 }
 
 func removeMember(c *cli.Context) error {
@@ -101,8 +90,7 @@ func removeMember(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	req := api.MemberRemoveRequest{Name: name, AllowEven: c.Bool("allow-even")}
-	return confirmAndPerform(c, api.OpMemberRemove, req)
+	return confirmAndPerform(c, api.OpMemberRemove, api.MemberRemoveRequest{Name: name, AllowEven: c.Bool("allow-even")})
 }
 
 func replaceMember(c *cli.Context) error {

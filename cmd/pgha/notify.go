@@ -97,10 +97,7 @@ func removeNotifyTarget(c *cli.Context) error {
 		return err
 	}
 	req := api.NotifyName{Name: name}
-	if err := confirmPlan(c, api.OpNotifyRemove, req); err != nil {
-		return err
-	}
-	return performAndPrint(c, api.OpNotifyRemove, req, func(w io.Writer, removed api.NotifyName) {
+	return confirmAndPrint(c, api.OpNotifyRemove, req, func(w io.Writer, removed api.NotifyName) {
 		fmt.Fprintf(w, "The target %s was removed.\n", removed.Name)
 	})
 }

@@ -161,6 +161,14 @@ func performAndPrint[In, Out any](c *cli.Context, op api.Op[In, Out], req In, sh
 	return nil
 }
 
+// confirmAndPrint calls confirmPlan and then performAndPrint.
+func confirmAndPrint[In, Out any](c *cli.Context, op api.Op[In, Out], req In, show func(io.Writer, Out)) error {
+	if err := confirmPlan(c, op, req); err != nil {
+		return err
+	}
+	return performAndPrint(c, op, req, show)
+}
+
 // confirmAndPerform calls confirmPlan and then performAndShowStatus.
 func confirmAndPerform[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 	if err := confirmPlan(c, op, req); err != nil {

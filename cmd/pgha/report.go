@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,10 +49,7 @@ func writeReport(c *cli.Context) (err error) {
 		return err
 	}
 	name := fmt.Sprintf("pgha-report-%s-%s", state.ClusterName, now.UTC().Format("20060102T150405Z"))
-	path := c.String("output")
-	if path == "" {
-		path = name + ".tar.gz"
-	}
+	path := cmp.Or(c.String("output"), name+".tar.gz")
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return fmt.Errorf("create the report's file: %w", err)

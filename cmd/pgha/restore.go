@@ -136,12 +136,6 @@ func execPsqlOnSideInstance(ctx context.Context, args []string) error {
 	return execSuperuserPsql(args, "PGHOST="+filepath.Clean(instances[i].SocketDir), "PGPORT=5432")
 }
 
-// withRecoveryCommands adds the check, point and key subcommands to backup.
-func withRecoveryCommands(backup *cli.Command) *cli.Command {
-	backup.Subcommands = append(backup.Subcommands, backupCheckCommand(), backupPointCommand(), backupKeyCommand())
-	return backup
-}
-
 func backupPointCommand() *cli.Command {
 	return &cli.Command{
 		Name: "point", ArgsUsage: "NAME", Usage: "create a named restore point and wait until it is archived",

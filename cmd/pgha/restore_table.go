@@ -27,10 +27,7 @@ func restoreTable(c *cli.Context) error {
 	req := api.TableRequest{
 		BesideRequest: api.BesideRequest{To: c.String("to"), Asked: time.Now()}, Table: c.String("table"), Database: c.String("database"),
 	}
-	if err := confirmPlan(c, api.OpRestoreTable, req); err != nil {
-		return err
-	}
-	return performAndPrint(c, api.OpRestoreTable, req, printRestoredTable)
+	return confirmAndPrint(c, api.OpRestoreTable, req, printRestoredTable)
 }
 
 // countedString is the value of a flag for which [cli.Context.Count] works.

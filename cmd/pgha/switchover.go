@@ -71,19 +71,11 @@ func failoverCommand() *cli.Command {
 	}
 }
 
-func pauseCommand() *cli.Command {
-	return newPauseCommand(api.OpPause, "switch automatic failover off, until pgha resume", true)
-}
-
-func resumeCommand() *cli.Command {
-	return newPauseCommand(api.OpResume, "switch automatic failover on again", false)
-}
-
-func newPauseCommand(op api.Op[api.PauseRequest, map[string]bool], usage string, pause bool) *cli.Command {
+func pauseCommand(op api.Op[api.PauseRequest, map[string]bool], usage string) *cli.Command {
 	return &cli.Command{
 		Name: string(op), Usage: usage, Flags: []cli.Flag{shortTimeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
-			return performAndShowStatus(c, op, api.PauseRequest{Pause: pause})
+			return performAndShowStatus(c, op, api.PauseRequest{Pause: op == api.OpPause})
 		},
 	}
 }

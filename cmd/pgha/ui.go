@@ -34,35 +34,33 @@ func confirm(yes bool, question string) error {
 	if yes {
 		return nil
 	}
-	if !isTerminal(os.Stdin) {
-		return fmt.Errorf("there is no terminal to ask on: run it with --yes (%w)", errDeclined)
+	answer, err := ask(question + " [y/N] ")
+	if answer = strings.ToLower(answer); err == nil && answer != "y" && answer != "yes" {
+		return errDeclined
 	}
-	fmt.Fprintf(os.Stderr, "%s [y/N] ", question)
-	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read answer: %w", err)
-	}
-	switch strings.ToLower(strings.TrimSpace(line)) {
-	case "y", "yes":
-		return nil
-	}
-	return errDeclined
+	return err
 }
 
 // confirmClusterName is like confirm for cluster-wide actions: the operator must type the cluster's name.
 func confirmClusterName(plan, cluster string) error {
-	if !isTerminal(os.Stdin) {
-		return fmt.Errorf("there is no terminal to ask on: run it with --yes (%w)", errDeclined)
-	}
-	fmt.Fprintf(os.Stderr, "%sTo continue, type the cluster's name (%s): ", plan, cluster)
-	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read answer: %w", err)
-	}
-	if strings.TrimSpace(line) != cluster {
+	answer, err := ask(fmt.Sprintf("%sTo continue, type the cluster's name (%s): ", plan, cluster))
+	if err == nil && answer != cluster {
 		return errDeclined
 	}
-	return nil
+	return err
+}
+
+// ask prints prompt and returns the operator's answer without surrounding space.
+func ask(prompt string) (string, error) {
+	if !isTerminal(os.Stdin) {
+		return "", fmt.Errorf("there is no terminal to ask on: run it with --yes (%w)", errDeclined)
+	}
+	fmt.Fprint(os.Stderr, prompt)
+	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return "", fmt.Errorf("read answer: %w", err)
+	}
+	return strings.TrimSpace(line), nil
 }
 
 // progress prints a command's current activity to stderr, one line per change, so that long waits are not silent.

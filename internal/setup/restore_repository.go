@@ -57,8 +57,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		}
 	}
 	err = r.Key.Secrets.Key.ExplainRejection(err)
-	var refusal *pgbackrest.Error
-	if errors.As(err, &refusal) && refusal.IsKeyRejected() {
+	if refusal, ok := errors.AsType[*pgbackrest.Error](err); ok && refusal.IsKeyRejected() {
 		return fmt.Errorf("%w. Give a valid access key with --key-file FILE", err)
 	}
 	if err != nil {

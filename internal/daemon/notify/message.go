@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -85,9 +86,7 @@ func conditionsMessage(s api.Status, kind string, conditions api.Conditions) api
 		if kind == kindResolved && c.Code.Info().Class == api.ClassOutage { // the cause, such as a lost site, may persist
 			line = "the outage; " + s.Leader + " accepts writes"
 		}
-		if title == "" {
-			title = strings.ToUpper(kind) + ": " + line
-		}
+		title = cmp.Or(title, strings.ToUpper(kind)+": "+line)
 		if c.Severity == api.SeverityCritical {
 			severity = c.Severity
 		}

@@ -407,20 +407,13 @@ func (e *engine) applyRule(rule Rule, result *Result) {
 var errNeedsOperator = errors.New("manual action required")
 
 func addService(all []Service, s Service) []Service {
+	same := func(a, b [][]string) bool { return slices.EqualFunc(a, b, slices.Equal) }
 	if slices.ContainsFunc(all, func(o Service) bool {
-		return o.Unit == s.Unit && commandText(o.Check) == commandText(s.Check) && commandText(o.Reload) == commandText(s.Reload)
+		return o.Unit == s.Unit && same(o.Check, s.Check) && same(o.Reload, s.Reload)
 	}) {
 		return all
 	}
 	return append(all, s)
-}
-
-func commandText(commands [][]string) string {
-	var lines []string
-	for _, c := range commands {
-		lines = append(lines, strings.Join(c, "\x00"))
-	}
-	return strings.Join(lines, "\n")
 }
 
 // reloadAll reloads the affected services, even if the context is canceled.

@@ -2,6 +2,7 @@ package harden
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -17,9 +18,6 @@ type pathItem interface {
 	edit(h *Host, from pathState) (pathState, error)
 	service() *Service
 }
-
-// editTarget returns the path to edit, with symlinks resolved.
-func editTarget(h *Host, path string) (string, error) { return h.resolveLinks(path) }
 
 // inspectPath resolves path and passes its state to inspect.
 func inspectPath(h *Host, path string, inspect func(pathState) (string, bool)) (string, bool, error) {
@@ -76,11 +74,7 @@ func (f File) path(*Host) (string, error) { return f.Path, nil }
 func (f File) service() *Service          { return f.Service }
 
 func (f File) edit(h *Host, _ pathState) (pathState, error) {
-	mode := f.Mode
-	if mode == 0 {
-		mode = 0o644
-	}
-	s := pathState{Type: typeFile, Mode: modeBits(mode)}.withData([]byte(f.Content))
+	s := pathState{Type: typeFile, Mode: modeBits(cmp.Or(f.Mode, 0o644))}.withData([]byte(f.Content))
 	if f.Group != "" {
 		_, gid, err := h.lookupIDs("", f.Group)
 		if err != nil {
@@ -164,7 +158,7 @@ func (m Mode) Inspect(_ context.Context, h *Host) (string, bool, error) {
 	return fmt.Sprintf("%s has mode %04o and owner %d:%d", m.Path, s.Mode, s.UID, s.GID), s.equal(want), nil
 }
 
-func (m Mode) path(h *Host) (string, error) { return editTarget(h, m.Path) }
+func (m Mode) path(h *Host) (string, error) { return h.resolveLinks(m.Path) }
 func (m Mode) service() *Service            { return m.Service }
 
 func (m Mode) edit(h *Host, from pathState) (pathState, error) {
@@ -230,17 +224,14 @@ func (b Block) Inspect(_ context.Context, h *Host) (string, bool, error) {
 	})
 }
 
-func (b Block) path(h *Host) (string, error) { return editTarget(h, b.Path) }
+func (b Block) path(h *Host) (string, error) { return h.resolveLinks(b.Path) }
 func (b Block) service() *Service            { return b.Service }
 
 // fileOrEmpty returns from or, if it is absent, an empty file with the given mode (0 is 0644).
 func fileOrEmpty(path string, from pathState, mode fs.FileMode) (pathState, error) {
 	switch from.Type {
 	case typeAbsent:
-		if mode == 0 {
-			mode = 0o644
-		}
-		return pathState{Type: typeFile, Mode: modeBits(mode)}, nil
+		return pathState{Type: typeFile, Mode: modeBits(cmp.Or(mode, 0o644))}, nil
 	case typeDir:
 		return pathState{}, fmt.Errorf("%s is a directory: move it away", path)
 	}
@@ -306,7 +297,7 @@ func (c CommentOut) Inspect(_ context.Context, h *Host) (string, bool, error) {
 	})
 }
 
-func (c CommentOut) path(h *Host) (string, error) { return editTarget(h, c.Path) }
+func (c CommentOut) path(h *Host) (string, error) { return h.resolveLinks(c.Path) }
 func (c CommentOut) service() *Service            { return c.Service }
 
 //nolint:unparam // as pathItem has it
@@ -324,11 +315,8 @@ func (c CommentOut) edit(_ *Host, from pathState) (pathState, error) {
 
 // splitBlock returns the lines outside and inside the block.
 func splitBlock(data []byte) (rest, block []string) {
-	if len(data) == 0 {
-		return nil, nil
-	}
 	inside := false
-	for line := range strings.SplitSeq(strings.TrimSuffix(string(data), "\n"), "\n") {
+	for _, line := range splitLines(data) {
 		switch {
 		case line == blockBegin:
 			inside = true
@@ -490,12 +478,8 @@ func (s Setting) edit(_ *Host, from pathState) (pathState, error) {
 	default:
 		lines = slices.Insert(lines, end, line)
 	}
-	var out bytes.Buffer
-	for _, l := range lines {
-		out.WriteString(l + "\n")
-	}
-	return from.withData(out.Bytes()), nil
+	return from.withData([]byte(strings.Join(lines, "\n") + "\n")), nil
 }
 
-func (s Setting) path(h *Host) (string, error) { return editTarget(h, s.Path) }
+func (s Setting) path(h *Host) (string, error) { return h.resolveLinks(s.Path) }
 func (s Setting) service() *Service            { return s.Service }

@@ -155,12 +155,6 @@ func (h *Host) permOf(path string) (permissions, error) {
 	return permissions{st.Mode & 0o7777, int(st.Uid), int(st.Gid)}, nil
 }
 
-// formatPermOf returns the result of permOf in the record's format.
-func (h *Host) formatPermOf(path string) (string, error) {
-	p, err := h.permOf(path)
-	return p.String(), err
-}
-
 func (h *Host) setPerm(path string, mode uint32, uid, gid int) error {
 	f, _, err := h.openPerm(path)
 	if err != nil {

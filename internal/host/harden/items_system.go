@@ -341,7 +341,8 @@ func (h *Host) currentState(ctx context.Context, s systemState) (string, error) 
 	case "command":
 		return h.output(ctx, s.Get)
 	case "mode":
-		return h.formatPermOf(s.Name)
+		p, err := h.permOf(s.Name)
+		return p.String(), err
 	case "postgres":
 		return h.currentParameters(ctx, s)
 	}

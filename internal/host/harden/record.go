@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -140,11 +141,8 @@ func (r *record) save() error {
 			}
 		}
 		if e.System != nil {
-			for _, m := range []map[string]pathState{e.System.Paths, e.System.AppliedPaths} {
-				for _, s := range m {
-					states = append(states, s)
-				}
-			}
+			states = slices.AppendSeq(states, maps.Values(e.System.Paths))
+			states = slices.AppendSeq(states, maps.Values(e.System.AppliedPaths))
 		}
 		for _, s := range states {
 			if err := saveBlob(s); err != nil {

@@ -44,6 +44,29 @@ type Rule struct {
 	Items func(context.Context, *Host) ([]Item, error) `json:"-"`
 }
 
+// fixedItems returns a Rule.Items for items that do not depend on the host.
+func fixedItems(items ...Item) func(context.Context, *Host) ([]Item, error) {
+	return func(context.Context, *Host) ([]Item, error) { return items, nil }
+}
+
+// findingsProbe returns a Rule.Items with one probe, which fails if find returns any violation.
+func findingsProbe(label, want string, find func(context.Context, *Host) ([]string, error)) func(context.Context, *Host) ([]Item, error) {
+	return fixedItems(Probe{Name: label, Want: label + ": " + want, Check: func(ctx context.Context, h *Host) (string, bool, error) {
+		found, err := find(ctx, h)
+		return formatFindings(label, found), err == nil && len(found) == 0, err
+	}})
+}
+
+// skipWithout returns a Rule.SkipReason for hosts that lack path.
+func skipWithout(path, reason string) func(*Host) string {
+	return func(h *Host) string {
+		if h.Exists(path) {
+			return ""
+		}
+		return reason
+	}
+}
+
 // ruleGroups lists the rules in the order in which they are applied.
 var ruleGroups = []func() []Rule{
 	sysctlRules,
@@ -95,11 +118,9 @@ func Find(id string) (Rule, error) {
 
 // selectRules returns the rules with the given IDs or, if ids is empty, the profile's rules.
 func selectRules(profile Profile, ids []string) ([]Rule, error) {
-	if len(ids) > 0 {
-		for _, id := range ids {
-			if _, err := Find(id); err != nil {
-				return nil, err
-			}
+	for _, id := range ids {
+		if _, err := Find(id); err != nil {
+			return nil, err
 		}
 	}
 	return slices.DeleteFunc(Rules(), func(r Rule) bool {

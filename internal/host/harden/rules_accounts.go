@@ -31,9 +31,7 @@ func accountRules() []Rule {
 // newAccountRules returns the rules for accounts created in the future.
 func newAccountRules() []Rule {
 	loginDef := func(key, value string, ok func(string) bool) func(context.Context, *Host) ([]Item, error) {
-		return func(context.Context, *Host) ([]Item, error) {
-			return []Item{Setting{Path: loginDefs, Name: key, Value: value, Sep: "\t", OK: ok}}, nil
-		}
+		return fixedItems(Setting{Path: loginDefs, Name: key, Value: value, Sep: "\t", OK: ok})
 	}
 	return []Rule{
 		{
@@ -76,9 +74,7 @@ func newAccountRules() []Rule {
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.5"},
 			Risk: "affects new accounts from useradd, including key logins and key-only accounts (to exempt one: " +
 				"chage -M -1 -I -1 NAME); passwords of system accounts do not expire",
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Setting{Path: "/etc/default/useradd", Name: "INACTIVE", Value: "45", Sep: "=", OK: between(0, 45)}}, nil
-			},
+			Items: fixedItems(Setting{Path: "/etc/default/useradd", Name: "INACTIVE", Value: "45", Sep: "=", OK: between(0, 45)}),
 		},
 	}
 }
@@ -104,12 +100,10 @@ func shellRules() []Rule {
 		},
 		{
 			ID: "shell-timeout", Title: "Idle shells exit after 15 minutes", Profile: Strict,
-			Why:  "an unattended terminal can be misused",
-			Refs: []string{"CIS Debian 12 1.1.0 5.4.3.2", "ANSSI R32"},
-			Risk: "idle shells exit, also in screen and tmux; running commands are not interrupted",
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{File{Path: "/etc/profile.d/50-pgha-timeout.sh", Content: shellTimeoutScript}}, nil
-			},
+			Why:   "an unattended terminal can be misused",
+			Refs:  []string{"CIS Debian 12 1.1.0 5.4.3.2", "ANSSI R32"},
+			Risk:  "idle shells exit, also in screen and tmux; running commands are not interrupted",
+			Items: fixedItems(File{Path: "/etc/profile.d/50-pgha-timeout.sh", Content: shellTimeoutScript}),
 		},
 	}
 }
@@ -137,26 +131,19 @@ func humanAccountRules() []Rule {
 			Why:  "expiry would lock these users out, so it is enabled only after they change their password",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1"},
 			Risk: "nothing is changed: have the users change their passwords, then apply again",
-			Items: func(context.Context, *Host) ([]Item, error) {
-				const label = "passwords too old to enable expiry"
-				return []Item{Probe{Name: label, Want: label + ": none", Check: func(_ context.Context, h *Host) (string, bool, error) {
-					_, old, err := usersByPasswordAge(h)
-					return formatFindings(label, old), err == nil && len(old) == 0, err
-				}}}, nil
-			},
+			Items: findingsProbe("passwords too old to enable expiry", "none", func(_ context.Context, h *Host) ([]string, error) {
+				_, old, err := usersByPasswordAge(h)
+				return old, err
+			}),
 		},
 		{
 			ID: "accounts-key-only-age", Title: "Accounts without a password have no password expiry", Profile: Server,
 			Why:  "a key-only user cannot change a password and would be locked out",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1", "CIS Debian 12 1.1.0 5.4.1.5"},
 			Risk: "nothing is changed",
-			Items: func(context.Context, *Host) ([]Item, error) {
-				const label = "key-only accounts with password expiry"
-				return []Item{Probe{Name: label, Want: label + ": none", Check: func(_ context.Context, h *Host) (string, bool, error) {
-					found, err := expiringKeyOnlyAccounts(h)
-					return formatFindings(label, found), err == nil && len(found) == 0, err
-				}}}, nil
-			},
+			Items: findingsProbe("key-only accounts with password expiry", "none", func(_ context.Context, h *Host) ([]string, error) {
+				return expiringKeyOnlyAccounts(h)
+			}),
 		},
 		{
 			ID: "home-modes", Title: "Home directories are private", Profile: Server,
@@ -209,16 +196,7 @@ fi
 // humanAccounts returns the login accounts other than root and service accounts.
 func humanAccounts(h *Host) ([]Account, error) {
 	all, err := h.Accounts()
-	if err != nil {
-		return nil, err
-	}
-	var out []Account
-	for _, a := range all {
-		if a.UID >= 1000 && a.UID <= 60000 && a.HasLoginShell() {
-			out = append(out, a)
-		}
-	}
-	return out, nil
+	return slices.DeleteFunc(all, func(a Account) bool { return a.UID < 1000 || a.UID > 60000 || !a.HasLoginShell() }), err
 }
 
 const maxPasswordAgeDays = 365

@@ -17,9 +17,7 @@ func auditRules() []Rule {
 			Refs:       []string{"CIS Debian 12 1.1.0 6.2.1.1", "CIS Debian 12 1.1.0 6.2.1.2", "ANSSI R33", "ANSSI R73", "Lynis ACCT-9628"},
 			Risk:       "up to 80 MB in /var/log/audit",
 			SkipReason: SkipInContainer,
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Packages{Names: []string{"auditd"}}, Unit{Name: "auditd.service", State: Enabled}}, nil
-			},
+			Items:      fixedItems(Packages{Names: []string{"auditd"}}, Unit{Name: "auditd.service", State: Enabled}),
 		},
 		{
 			ID: "audit-retention", Title: "auditd rotates its files, and a full disk stops auditd instead of the host", Profile: Strict,

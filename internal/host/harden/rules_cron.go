@@ -34,43 +34,31 @@ func cronRules() []Rule {
 					return nil, err
 				}
 				items := []Item{Block{Path: "/etc/cron.allow", Lines: users, Mode: 0o640}}
+				group := "root"
 				// crontab reads the file with its own group's permissions.
 				if _, _, ok := h.Group("crontab"); ok {
-					items = append(items, Mode{Path: "/etc/cron.allow", Max: 0o640, Owner: "root", Group: "crontab"})
-				} else {
-					items = append(items, Mode{Path: "/etc/cron.allow", Max: 0o640, Owner: "root", Group: "root"})
+					group = "crontab"
 				}
+				items = append(items, Mode{Path: "/etc/cron.allow", Max: 0o640, Owner: "root", Group: group})
 				return append(items, Absent{Path: "/etc/cron.deny"}), nil
 			},
 		},
 		{
 			ID: "at-allow", Title: "Only listed users can use at", Profile: Server,
-			Why:  "intruders use at jobs for persistence",
-			Refs: []string{"CIS Debian 12 1.1.0 2.4.2.1"},
-			Risk: "accounts other than root cannot use at until they are in /etc/at.allow",
-			SkipReason: func(h *Host) string {
-				if !h.Exists("/usr/bin/at") {
-					return "at is not installed"
-				}
-				return ""
-			},
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{
-					Block{Path: "/etc/at.allow", Lines: []string{"root"}, Mode: 0o640},
-					Mode{Path: "/etc/at.allow", Max: 0o640, Owner: "root", Group: "daemon"},
-					Perm{Path: "/etc/at.deny", Max: 0o640, Owner: "root", Group: "daemon"},
-				}, nil
-			},
+			Why:        "intruders use at jobs for persistence",
+			Refs:       []string{"CIS Debian 12 1.1.0 2.4.2.1"},
+			Risk:       "accounts other than root cannot use at until they are in /etc/at.allow",
+			SkipReason: skipWithout("/usr/bin/at", "at is not installed"),
+			Items: fixedItems(
+				Block{Path: "/etc/at.allow", Lines: []string{"root"}, Mode: 0o640},
+				Mode{Path: "/etc/at.allow", Max: 0o640, Owner: "root", Group: "daemon"},
+				Perm{Path: "/etc/at.deny", Max: 0o640, Owner: "root", Group: "daemon"},
+			),
 		},
 	}
 }
 
-func skipWithoutCron(h *Host) string {
-	if !h.Exists("/usr/sbin/cron") {
-		return "cron is not installed"
-	}
-	return ""
-}
+var skipWithoutCron = skipWithout("/usr/sbin/cron", "cron is not installed")
 
 // cronUsers returns the accounts for cron.allow. Existing crontabs keep running regardless, so their owners must be able to edit them.
 func cronUsers(h *Host) ([]string, error) {

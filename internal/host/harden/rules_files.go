@@ -80,13 +80,8 @@ func fileScanRule(id, title, rationale string, refs []string, violates func(scan
 	label := strings.ReplaceAll(id, "-", " ")
 	return Rule{
 		ID: id, Title: title, Profile: Strict, Why: rationale, Refs: refs,
-		Risk: "nothing is changed: review the files that are listed",
-		Items: func(context.Context, *Host) ([]Item, error) {
-			return []Item{Probe{Name: label, Want: label + ": none", Check: func(ctx context.Context, h *Host) (string, bool, error) {
-				found, err := h.scanFiles(ctx, violates)
-				return formatFindings(label, found), err == nil && len(found) == 0, err
-			}}}, nil
-		},
+		Risk:  "nothing is changed: review the files that are listed",
+		Items: findingsProbe(label, "none", func(ctx context.Context, h *Host) ([]string, error) { return h.scanFiles(ctx, violates) }),
 	}
 }
 

@@ -72,19 +72,15 @@ func moduleRules() []Rule {
 func coreDumpRules() []Rule {
 	return []Rule{
 		{ID: "core-limits", Profile: Server, Title: "User processes write no core dumps",
-			Why:  "A dump of PostgreSQL holds rows, keys and passwords, and fills the disk.",
-			Refs: []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.11", "Lynis KRNL-5820"},
-			Risk: "a crash leaves no dump for debugging; services have their own limit in their unit",
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Block{Path: "/etc/security/limits.d/pgha.conf", Lines: []string{"* hard core 0", "root hard core 0"}}}, nil
-			}},
+			Why:   "A dump of PostgreSQL holds rows, keys and passwords, and fills the disk.",
+			Refs:  []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.11", "Lynis KRNL-5820"},
+			Risk:  "a crash leaves no dump for debugging; services have their own limit in their unit",
+			Items: fixedItems(Block{Path: "/etc/security/limits.d/pgha.conf", Lines: []string{"* hard core 0", "root hard core 0"}})},
 		{ID: "core-apport", Profile: Server, Title: "Ubuntu's Apport collects no core dumps",
 			Why:        "Apport ignores the limit on core dumps, and enables dumps of setuid processes at every boot.",
 			Refs:       []string{"Lynis KRNL-5820"},
 			SkipReason: skipMissingOrUsed("apport", []string{"apport.service"}),
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Unit{Name: "apport.service", State: Masked}}, nil
-			}},
+			Items:      fixedItems(Unit{Name: "apport.service", State: Masked})},
 		sysctlRule(Rule{ID: "core-suid", Profile: Server, Title: "Setuid processes write no core dumps",
 			Why:  "Such a dump contains privileged data.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.4", "ANSSI R14"}},
@@ -114,9 +110,7 @@ func bannerRules() []Rule {
 		return Rule{ID: id, Profile: Server, Title: "The banner " + where + " warns users and hides the OS version",
 			Why:  "The banner must not reveal the OS, and must warn against unauthorized use.",
 			Refs: refs, Risk: "the text of " + path + " is replaced",
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{File{Path: path, Content: bannerText}}, nil
-			}}
+			Items: fixedItems(File{Path: path, Content: bannerText})}
 	}
 	return []Rule{
 		banner("banner-motd", "/etc/motd", "after login", "CIS Debian 12 1.1.0 1.6.1", "CIS Debian 13 1.0.0 1.6.1"),
@@ -133,20 +127,18 @@ func apparmorRules() []Rule {
 			Why:        "A profile limits a process even if it is compromised.",
 			Refs:       []string{"CIS Debian 12 1.1.0 1.3.1.1", "CIS Debian 13 1.0.0 1.3.1.1", "ANSSI R45", "Lynis MACF-6208"},
 			SkipReason: SkipInContainer,
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{
-					Packages{Names: []string{"apparmor", "apparmor-utils"}},
-					Unit{Name: "apparmor.service", State: Enabled},
-					Probe{Name: "AppArmor in the kernel", Want: "AppArmor is on",
-						Check: func(_ context.Context, h *Host) (string, bool, error) {
-							data, err := h.ReadFile("/sys/module/apparmor/parameters/enabled")
-							if err != nil || strings.TrimSpace(string(data)) != "Y" {
-								return "the kernel was booted without AppArmor (see its command line)", false, nil
-							}
-							return "AppArmor is on", true, nil
-						}},
-				}, nil
-			}},
+			Items: fixedItems(
+				Packages{Names: []string{"apparmor", "apparmor-utils"}},
+				Unit{Name: "apparmor.service", State: Enabled},
+				Probe{Name: "AppArmor in the kernel", Want: "AppArmor is on",
+					Check: func(_ context.Context, h *Host) (string, bool, error) {
+						data, err := h.ReadFile("/sys/module/apparmor/parameters/enabled")
+						if err != nil || strings.TrimSpace(string(data)) != "Y" {
+							return "the kernel was booted without AppArmor (see its command line)", false, nil
+						}
+						return "AppArmor is on", true, nil
+					}},
+			)},
 		sysctlRule(Rule{ID: "apparmor-unconfined", Profile: Server,
 			Title: "Unconfined processes cannot switch profiles to evade restrictions",
 			Why:   "Otherwise unprivileged processes escape namespace restrictions.",
@@ -184,7 +176,7 @@ func (f fstabEntry) Inspect(_ context.Context, h *Host) (string, bool, error) {
 	})
 }
 
-func (f fstabEntry) path(h *Host) (string, error) { return editTarget(h, fstabPath) }
+func (f fstabEntry) path(h *Host) (string, error) { return h.resolveLinks(fstabPath) }
 
 func (f fstabEntry) service() *Service {
 	return &Service{Reload: [][]string{{"systemctl", "daemon-reload"}}}

@@ -53,22 +53,15 @@ func loggingRules() []Rule {
 		},
 		{
 			ID: "rsyslog-file-mode", Title: "rsyslog's files are not world-readable", Profile: Server,
-			Why:  "logs contain names, addresses and sometimes passwords",
-			Refs: []string{"CIS Debian 12 1.1.0 6.1.3.4", "ANSSI R71"},
-			SkipReason: func(h *Host) string {
-				if !h.Exists("/etc/rsyslog.conf") {
-					return "no rsyslog"
-				}
-				return ""
-			},
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Setting{
-					Path: "/etc/rsyslog.conf", Name: "$FileCreateMode", Value: "0640", Sep: " ",
-					OK: func(v string) bool { return v == "0600" },
-					Service: &Service{Check: [][]string{{"rsyslogd", "-N1"}},
-						Reload: [][]string{{"systemctl", "restart", "rsyslog.service"}}, Unit: "rsyslog.service"},
-				}}, nil
-			},
+			Why:        "logs contain names, addresses and sometimes passwords",
+			Refs:       []string{"CIS Debian 12 1.1.0 6.1.3.4", "ANSSI R71"},
+			SkipReason: skipWithout("/etc/rsyslog.conf", "no rsyslog"),
+			Items: fixedItems(Setting{
+				Path: "/etc/rsyslog.conf", Name: "$FileCreateMode", Value: "0640", Sep: " ",
+				OK: func(v string) bool { return v == "0600" },
+				Service: &Service{Check: [][]string{{"rsyslogd", "-N1"}},
+					Reload: [][]string{{"systemctl", "restart", "rsyslog.service"}}, Unit: "rsyslog.service"},
+			}),
 		},
 		{
 			ID: "log-file-modes", Title: "Logs are not world-readable", Profile: Server,
@@ -141,10 +134,8 @@ func isRotatedLog(e fs.DirEntry) bool {
 
 // journald returns a rule's Items function for one setting of journald.conf.
 func journald(key, value string) func(context.Context, *Host) ([]Item, error) {
-	return func(context.Context, *Host) ([]Item, error) {
-		return []Item{Setting{
-			Path: journaldConf, Section: "Journal", Name: key, Value: value, Sep: "=",
-			Service: journaldService,
-		}}, nil
-	}
+	return fixedItems(Setting{
+		Path: journaldConf, Section: "Journal", Name: key, Value: value, Sep: "=",
+		Service: journaldService,
+	})
 }

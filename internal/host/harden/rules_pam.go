@@ -32,7 +32,7 @@ func pamRules() []Rule {
 			ID: "pam-password-history", Title: "The last 24 passwords are refused", Profile: Server,
 			Why:        "a leaked password must not be reused",
 			Refs:       []string{"CIS Debian 12 1.1.0 5.3.2.4", "CIS Debian 12 1.1.0 5.3.3.3.1-3"},
-			SkipReason: skipUnmanagedPAM, Items: passwordHistoryItems,
+			SkipReason: skipUnmanagedPAM, Items: fixedItems(pamProfileItems("pgha-pwhistory", pwhistoryProfile, "password")...),
 		},
 		{
 			ID: "pam-faillock", Title: "Four wrong passwords lock an account for 15 minutes", Profile: Server,
@@ -48,12 +48,10 @@ func pamRules() []Rule {
 			Refs:       []string{"CIS Debian 12 1.1.0 5.3.3.1.3", "ANSSI R31"},
 			Risk:       "wrong passwords lock root out of the console for 15 minutes; key logins are not affected",
 			SkipReason: skipUnmanagedPAM,
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{
-					Setting{Path: faillockConf, Name: "even_deny_root"},
-					Setting{Path: faillockConf, Name: "root_unlock_time", Value: "900", Sep: " = ", OK: isLongLockout},
-				}, nil
-			},
+			Items: fixedItems(
+				Setting{Path: faillockConf, Name: "even_deny_root"},
+				Setting{Path: faillockConf, Name: "root_unlock_time", Value: "900", Sep: " = ", OK: isLongLockout},
+			),
 		},
 		{
 			ID: "pam-no-empty-password", Title: "Empty passwords are rejected", Profile: Server,
@@ -149,10 +147,6 @@ Password:
 Password-Initial:
 	requisite	pam_pwhistory.so remember=24 enforce_for_root
 `
-
-func passwordHistoryItems(context.Context, *Host) ([]Item, error) {
-	return pamProfileItems("pgha-pwhistory", pwhistoryProfile, "password"), nil
-}
 
 // On success pam_unix skips the following modules, so only a wrong password reaches authfail. The account phase resets the
 // failure count after a login. authsucc is never reached, but scanners require it.

@@ -39,12 +39,7 @@ func postgresRefs(numbers ...string) []string {
 func postgresProbe(
 	label, want string, check func(context.Context, Postgres) ([]string, error),
 ) func(context.Context, *Host) ([]Item, error) {
-	return func(context.Context, *Host) ([]Item, error) {
-		return []Item{Probe{Name: label, Want: label + ": " + want, Check: func(ctx context.Context, h *Host) (string, bool, error) {
-			violations, err := check(ctx, h.Postgres)
-			return formatFindings(label, violations), err == nil && len(violations) == 0, err
-		}}}, nil
-	}
+	return findingsProbe(label, want, func(ctx context.Context, h *Host) ([]string, error) { return check(ctx, h.Postgres) })
 }
 
 // settingsProbe returns a postgresProbe that checks pg_settings on every node.
@@ -71,9 +66,7 @@ func settingsProbe(label, want string, wants ...Parameter) func(context.Context,
 
 // parameterItems returns a Rule.Items that sets parameters.
 func parameterItems(name string, wants ...Parameter) func(context.Context, *Host) ([]Item, error) {
-	return func(context.Context, *Host) ([]Item, error) {
-		return []Item{Parameters{Name: name, Wants: wants}}, nil
-	}
+	return fixedItems(Parameters{Name: name, Wants: wants})
 }
 
 func noneOf(values ...string) func(string) bool {

@@ -52,40 +52,31 @@ func sudoRules() []Rule {
 			Refs:       []string{"CIS Debian 12 1.1.0 5.2.4", "CIS Debian 12 1.1.0 5.2.5"},
 			Risk:       "nothing is changed: cloud images rely on NOPASSWD, and key-only accounts could no longer use sudo",
 			SkipReason: skipWithoutSudo,
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Probe{Name: "sudo without a password",
-					Want: "no NOPASSWD and no !authenticate in sudoers", Check: checkPasswordlessSudo}}, nil
-			},
+			Items: fixedItems(Probe{Name: "sudo without a password",
+				Want: "no NOPASSWD and no !authenticate in sudoers", Check: checkPasswordlessSudo}),
 		},
 		{
 			ID: "su-group", Title: "su is restricted to an empty group", Profile: Strict,
-			Why:  "sudo is logged and can be granted per command; su needs only a guessed password",
-			Refs: []string{"CIS Debian 12 1.1.0 5.2.7", "Lynis AUTH-9218"},
-			Risk: "only root may use su; others use sudo",
-			SkipReason: func(h *Host) string {
-				if !h.Exists("/etc/pam.d/su") {
-					return "no su"
-				}
-				return ""
-			},
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{
-					Command{
-						Name: "group " + suGroup, Want: suGroup,
-						Get: []string{"sed", "-n", "s/^\\(" + suGroup + "\\):.*/\\1/p", "/etc/group"},
-						Set: func(value string) [][]string {
-							if value == "" {
-								return [][]string{{"groupdel", suGroup}}
-							}
-							return [][]string{{"groupadd", "--system", "--force", suGroup}}
-						},
+			Why:        "sudo is logged and can be granted per command; su needs only a guessed password",
+			Refs:       []string{"CIS Debian 12 1.1.0 5.2.7", "Lynis AUTH-9218"},
+			Risk:       "only root may use su; others use sudo",
+			SkipReason: skipWithout("/etc/pam.d/su", "no su"),
+			Items: fixedItems(
+				Command{
+					Name: "group " + suGroup, Want: suGroup,
+					Get: []string{"sed", "-n", "s/^\\(" + suGroup + "\\):.*/\\1/p", "/etc/group"},
+					Set: func(value string) [][]string {
+						if value == "" {
+							return [][]string{{"groupdel", suGroup}}
+						}
+						return [][]string{{"groupadd", "--system", "--force", suGroup}}
 					},
-					Block{Path: "/etc/pam.d/su", Top: true, Lines: []string{
-						"auth sufficient pam_rootok.so",
-						"auth required pam_wheel.so use_uid group=" + suGroup,
-					}},
-				}, nil
-			},
+				},
+				Block{Path: "/etc/pam.d/su", Top: true, Lines: []string{
+					"auth sufficient pam_rootok.so",
+					"auth required pam_wheel.so use_uid group=" + suGroup,
+				}},
+			),
 		},
 	}
 }
@@ -117,11 +108,9 @@ func identityRules() []Rule {
 		},
 		{
 			ID: "accounts-unique", Title: "No two accounts share a name or an id", Profile: Server,
-			Why:  "their actions could not be distinguished",
-			Refs: []string{"CIS Debian 12 1.1.0 7.2.5", "CIS Debian 12 1.1.0 7.2.7", "Lynis AUTH-9208"},
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Probe{Name: "accounts that share a name or an id", Want: "none", Check: checkDuplicateAccounts}}, nil
-			},
+			Why:   "their actions could not be distinguished",
+			Refs:  []string{"CIS Debian 12 1.1.0 7.2.5", "CIS Debian 12 1.1.0 7.2.7", "Lynis AUTH-9208"},
+			Items: fixedItems(Probe{Name: "accounts that share a name or an id", Want: "none", Check: checkDuplicateAccounts}),
 		},
 	}
 }
@@ -177,12 +166,7 @@ const sudoLogrotateConf = `# Written by pgha harden; pgha harden revert removes 
 }
 `
 
-func skipWithoutSudo(h *Host) string {
-	if !h.Exists("/etc/sudoers") {
-		return "no sudo"
-	}
-	return ""
-}
+var skipWithoutSudo = skipWithout("/etc/sudoers", "no sudo")
 
 // glob lists the host's paths that match a pattern, in order.
 func (h *Host) glob(pattern string) ([]string, error) {
@@ -202,21 +186,15 @@ func (h *Host) glob(pattern string) ([]string, error) {
 
 // accountProbe returns a Rule.Items that reports the violating accounts.
 func accountProbe(name, want string, violates func(Account) bool) func(context.Context, *Host) ([]Item, error) {
-	return func(context.Context, *Host) ([]Item, error) {
-		return []Item{Probe{Name: name, Want: name + ": " + want, Check: func(_ context.Context, h *Host) (string, bool, error) {
-			all, err := h.Accounts()
-			if err != nil {
-				return "", false, err
+	return findingsProbe(name, want, func(_ context.Context, h *Host) (found []string, err error) {
+		all, err := h.Accounts()
+		for _, a := range all {
+			if violates(a) {
+				found = append(found, a.Name)
 			}
-			var found []string
-			for _, a := range all {
-				if violates(a) {
-					found = append(found, a.Name)
-				}
-			}
-			return formatFindings(name, found), len(found) == 0, nil
-		}}}, nil
-	}
+		}
+		return found, err
+	})
 }
 
 // formatFindings formats a labeled list, truncated if it is long.

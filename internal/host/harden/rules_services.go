@@ -68,10 +68,8 @@ func serviceRules() []Rule {
 		Why:  "a listening mail server can be attacked",
 		Refs: []string{"CIS Debian 12 1.1.0 2.1.21", "ANSSI R74", "Lynis MAIL-8818"},
 		Risk: "nothing is changed",
-		Items: func(context.Context, *Host) ([]Item, error) {
-			return []Item{Probe{Name: "mail from the network",
-				Want: "ports 25, 465 and 587 listen only on loopback", Check: checkMailListeners}}, nil
-		},
+		Items: fixedItems(Probe{Name: "mail from the network",
+			Want: "ports 25, 465 and 587 listen only on loopback", Check: checkMailListeners}),
 	})
 }
 

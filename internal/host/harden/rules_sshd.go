@@ -9,12 +9,7 @@ import (
 	"strings"
 )
 
-func skipWithoutSshd(h *Host) string {
-	if !h.Exists(sshdBinary) {
-		return "sshd is not installed"
-	}
-	return ""
-}
+var skipWithoutSshd = skipWithout(sshdBinary, "sshd is not installed")
 
 // matchBlock matches the start of a conditional section in sshd_config.
 var matchBlock = regexp.MustCompile(`(?i)^\s*Match\s`)

@@ -37,20 +37,16 @@ func updateRules() []Rule {
 		},
 		{
 			ID: "updates-no-restart", Title: "needrestart does not restart the cluster's services", Profile: Server,
-			Why:  "an update of a library must not restart the database on all nodes at once",
-			Refs: []string{"Lynis PKGS-7420"},
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{File{Path: needrestartConf, Content: needrestartContent}}, nil
-			},
+			Why:   "an update of a library must not restart the database on all nodes at once",
+			Refs:  []string{"Lynis PKGS-7420"},
+			Items: fixedItems(File{Path: needrestartConf, Content: needrestartContent}),
 		},
 		{
 			ID: "updates-signed", Title: "Packages come only from signed sources", Profile: Server,
 			Why:  "an attacker between the host and its mirror must not be able to replace packages",
 			Refs: []string{"CIS Debian 12 1.1.0 1.2.1.1", "ANSSI R59", "Lynis PKGS-7388"},
-			Items: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Probe{Name: "sources without a signature",
-					Want: "no trusted=yes and no AllowUnauthenticated in apt's configuration", Check: checkUnsignedSources}}, nil
-			},
+			Items: fixedItems(Probe{Name: "sources without a signature",
+				Want: "no trusted=yes and no AllowUnauthenticated in apt's configuration", Check: checkUnsignedSources}),
 		},
 	}
 }

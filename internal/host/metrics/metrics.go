@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -67,13 +68,9 @@ func (w *quietWriter) Write(data []byte) (int, error) {
 // gatherEtcdMetrics returns etcd's metrics from the global registry, except its debugging metrics.
 func gatherEtcdMetrics() ([]*dto.MetricFamily, error) {
 	all, err := prometheus.DefaultGatherer.Gather()
-	var out []*dto.MetricFamily
-	for _, f := range all {
-		if name := f.GetName(); strings.HasPrefix(name, "etcd_") && !strings.HasPrefix(name, "etcd_debugging_") {
-			out = append(out, f)
-		}
-	}
-	return out, err
+	return slices.DeleteFunc(all, func(f *dto.MetricFamily) bool {
+		return !strings.HasPrefix(f.GetName(), "etcd_") || strings.HasPrefix(f.GetName(), "etcd_debugging_")
+	}), err
 }
 
 // Component is a source of metrics that is read on every scrape.
@@ -129,13 +126,12 @@ type typedDesc struct {
 
 // collector reads all components concurrently.
 type collector struct {
-	log     *slog.Logger
 	descs   map[string]typedDesc
 	readers []*componentReader
 }
 
 func newCollector(log *slog.Logger, components []Component) *collector {
-	b := &collector{log: log, descs: map[string]typedDesc{}}
+	b := &collector{descs: map[string]typedDesc{}}
 	for _, f := range Families() {
 		if f.Name == renewalsTotal || f.Name == renewalDuration {
 			continue // collected by Renewals

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -54,9 +55,7 @@ func Join(ctx context.Context, tok Token, build func(Hello) (JoinRequest, error)
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	if opts.RetryTimeout == 0 {
-		opts.RetryTimeout = time.Minute
-	}
+	opts.RetryTimeout = cmp.Or(opts.RetryTimeout, time.Minute)
 	j := &joiner{tok: tok, build: build, opts: opts}
 	var resp JoinResponse
 	err := opts.retry(ctx, []Code{CodeMembership, CodeUnavailable}, func() (err error) {
@@ -282,8 +281,7 @@ func doRequest(ctx context.Context, c *http.Client, method, addr, path string, b
 
 // transportError converts a connection or TLS failure to an [*Error].
 func transportError(addr string, err error) *Error {
-	var ue *url.Error
-	if errors.As(err, &ue) {
+	if ue, ok := errors.AsType[*url.Error](err); ok {
 		err = ue.Err // without method and URL
 	}
 	var invalid x509.CertificateInvalidError

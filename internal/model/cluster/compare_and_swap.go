@@ -44,18 +44,14 @@ func CompareAndSwap(
 			}
 			maybeApplied = true
 		}
-		if !isTransient(err) || time.Since(start) > timeout {
-			return nil, false, err
-		}
-		if !poll.Sleep(ctx, swapRetryInterval) {
+		if !isTransient(err) || time.Since(start) > timeout || !poll.Sleep(ctx, swapRetryInterval) {
 			return nil, false, err
 		}
 	}
 }
 
 func isTransient(err error) bool {
-	var refusal *Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*Error](err); ok {
 		return refusal.Code == CodeUnavailable
 	}
 	code := status.Code(err)
@@ -76,7 +72,7 @@ func (s *Store) compareAndSwap(ctx context.Context, conds []clientv3.Cmp, ops ..
 	case err != nil:
 		return 0, err
 	case !swapped:
-		return 0, conflictError(string(ops[0].KeyBytes()))
+		return 0, newError(CodeConflict, "%s was changed concurrently: read it again and retry", ops[0].KeyBytes())
 	}
 	return current.ModRevision, nil
 }

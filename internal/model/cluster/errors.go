@@ -112,8 +112,8 @@ func (e *Error) withCause(cause error) *Error {
 	return e
 }
 
-// status returns the HTTP status for the code.
-func (c Code) status() int {
+// HTTPStatus returns the HTTP status for the code.
+func (c Code) HTTPStatus() int {
 	switch c {
 	case CodeBadRequest, CodeTokenMalformed, CodeTokenVersion:
 		return http.StatusBadRequest

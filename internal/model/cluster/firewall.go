@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -26,14 +27,9 @@ type Firewall struct {
 // Over merges the node overrides f into the cluster-wide settings base. Rules are appended; any other field that is set replaces
 // the value in base.
 func (f Firewall) Over(base Firewall) Firewall {
-	if f.Mode == "" {
-		f.Mode = base.Mode
-	}
+	f.Mode, f.Log = cmp.Or(f.Mode, base.Mode), cmp.Or(f.Log, base.Log)
 	if len(f.Managers) == 0 {
 		f.Managers = base.Managers
-	}
-	if f.Log == "" {
-		f.Log = base.Log
 	}
 	rules := slices.Clone(base.Rules)
 	for _, r := range f.Rules {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	mvccpb "go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -83,17 +82,9 @@ func (r *Reader) FormerMembers(ctx context.Context) ([]FormerMember, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read former members: %w", err)
 	}
-	return decodeFormerMembers(resp.Kvs)
-}
-
-func decodeFormerMembers(kvs []*mvccpb.KeyValue) ([]FormerMember, error) {
-	out := make([]FormerMember, 0, len(kvs))
-	for _, kv := range kvs {
-		var f FormerMember
-		if err := json.Unmarshal(kv.Value, &f); err != nil {
-			return nil, fmt.Errorf("read former members: decode %s: %w", kv.Key, err)
-		}
-		out = append(out, f)
+	out, err := decodeValues[FormerMember](resp.Kvs)
+	if err != nil {
+		return nil, fmt.Errorf("read former members: %w", err)
 	}
 	slices.SortStableFunc(out, func(a, b FormerMember) int { return b.RemovedAt.Compare(a.RemovedAt) })
 	return out, nil

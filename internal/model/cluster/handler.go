@@ -58,12 +58,10 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 		s.writeError(w, r, err, req.Name)
 		return
 	}
-	if req.DryRun {
-		s.writeResponse(w, body, nil)
-		return
+	if !req.DryRun {
+		s.log().Info("admitted a node", "node", req.Name, "role", string(req.Role),
+			"addr", req.Addr, "token", req.TokenID, "remote", r.RemoteAddr)
 	}
-	s.log().Info("admitted a node", "node", req.Name, "role", string(req.Role),
-		"addr", req.Addr, "token", req.TokenID, "remote", r.RemoteAddr)
 	s.writeResponse(w, body, nil)
 }
 
@@ -126,7 +124,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error, n
 		s.writeResponse(w, nil, merr)
 		return
 	}
-	writeJSON(w, e.Code.status(), body)
+	writeJSON(w, e.Code.HTTPStatus(), body)
 }
 
 func writeJSON(w http.ResponseWriter, status int, body []byte) {

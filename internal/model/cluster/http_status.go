@@ -1,8 +1,5 @@
 package cluster
 
-// HTTPStatus returns the HTTP status for the code.
-func (c Code) HTTPStatus() int { return c.status() }
-
 // Repeatable reports whether the join may be retried with the same files: either this node did not cause the error, or the member
 // may already have been written.
 func (e *Error) Repeatable() bool {

@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -104,13 +105,8 @@ func (r JoinResponse) wireJSON() ([]byte, error) {
 // whose signatures are checked: only the holder of the private keys can have
 // made them.
 func CSRHash(csrs map[pki.Role][]byte) (string, error) {
-	roles := make([]pki.Role, 0, len(csrs))
-	for r := range csrs {
-		roles = append(roles, r)
-	}
-	slices.Sort(roles)
 	h := sha256.New()
-	for _, role := range roles {
+	for _, role := range slices.Sorted(maps.Keys(csrs)) {
 		block, _ := pem.Decode(csrs[role])
 		if block == nil {
 			return "", fmt.Errorf("certificate request for %q is not PEM", string(role))

@@ -64,15 +64,7 @@ func (s *Store) SettingsHistory(ctx context.Context) ([]SettingsChange, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read settings history: %w", err)
 	}
-	out := make([]SettingsChange, 0, len(r.Kvs))
-	for _, kv := range r.Kvs {
-		var c SettingsChange
-		if err := json.Unmarshal(kv.Value, &c); err != nil {
-			return nil, fmt.Errorf("decode %s: %w", kv.Key, err)
-		}
-		out = append(out, c)
-	}
-	return out, nil
+	return decodeValues[SettingsChange](r.Kvs)
 }
 
 // amendSettings makes an automatic change, which is not recorded in the history. Nothing is written if change returns false.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -72,10 +73,7 @@ func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settin
 	if id.ID != s.id {
 		return newError(CodeOtherCluster, "create cluster: the identity belongs to cluster %s, but the etcd store to cluster %s", id.ID, s.id)
 	}
-	if err := self.Validate(); err != nil {
-		return fmt.Errorf("create cluster: %w", err)
-	}
-	if err := set.Validate(); err != nil {
+	if err := cmp.Or(self.Validate(), set.Validate()); err != nil {
 		return fmt.Errorf("create cluster: %w", err)
 	}
 	if len(encryptedSecrets) == 0 || len(encryptedCAKey) == 0 {
@@ -149,6 +147,17 @@ func (r *Reader) get(ctx context.Context, key string, v any) (rev int64, ok bool
 	return resp.Kvs[0].ModRevision, true, nil
 }
 
+// decodeValues decodes the JSON values of kvs, in the same order.
+func decodeValues[T any](kvs []*mvccpb.KeyValue) ([]T, error) {
+	out := make([]T, len(kvs))
+	for i, kv := range kvs {
+		if err := json.Unmarshal(kv.Value, &out[i]); err != nil {
+			return nil, fmt.Errorf("decode %s: %w", kv.Key, err)
+		}
+	}
+	return out, nil
+}
+
 // put writes v when the key is still at rev (0: when it does not exist).
 func (s *Store) put(ctx context.Context, key string, v any, rev int64) error {
 	data, err := json.Marshal(v)
@@ -162,10 +171,6 @@ func (s *Store) put(ctx context.Context, key string, v any, rev int64) error {
 // atRevision returns the condition that key is at revision rev, or does not exist if rev is 0.
 func atRevision(key string, rev int64) []clientv3.Cmp {
 	return []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
-}
-
-func conflictError(key string) error {
-	return newError(CodeConflict, "%s was changed concurrently: read it again and retry", key)
 }
 
 // Identity returns the stored identity; [ErrNoCluster] when there is none.

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -58,16 +59,11 @@ func (t Token) encode() (string, error) {
 	if err := validateTokenAddrs(t.Addrs); err != nil {
 		return "", fmt.Errorf("encode token: %w", err)
 	}
-	var role byte
-	for i, r := range tokenRoles {
-		if r == t.Role {
-			role = byte(i)
-		}
-	}
-	if role == 0 {
+	role := slices.Index(tokenRoles, t.Role)
+	if role <= 0 {
 		return "", fmt.Errorf("encode token: %w", t.Role.validate())
 	}
-	b := append(make([]byte, 0, tokenHeaderLen+64), role)
+	b := append(make([]byte, 0, tokenHeaderLen+64), byte(role))
 	b = append(b, id...)
 	b = append(b, secret...)
 	b = append(b, t.Pin[:]...)

@@ -1,12 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -54,15 +54,11 @@ func (s *TokenSpec) normalize() error {
 	if err := ValidateName("site name", s.Site); err != nil && s.Site != "" {
 		return err
 	}
-	if s.TTL == 0 {
-		s.TTL = DefaultTokenTTL
-	}
+	s.TTL = cmp.Or(s.TTL, DefaultTokenTTL)
 	if s.TTL < MinTokenTTL || s.TTL > MaxTokenTTL {
 		return fmt.Errorf("a token's lifetime must be %s to %s, not %s", MinTokenTTL, MaxTokenTTL, s.TTL)
 	}
-	if s.Uses == 0 {
-		s.Uses = 1
-	}
+	s.Uses = cmp.Or(s.Uses, 1)
 	if s.Uses < 1 || s.Uses > MaxTokenUses {
 		return fmt.Errorf("a token must have 1 to %d uses, not %d", MaxTokenUses, s.Uses)
 	}
@@ -243,13 +239,12 @@ func (r *Reader) tokenRecords(ctx context.Context) ([]tokenRecord, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read tokens: %w", err)
 	}
-	out := make([]tokenRecord, 0, len(resp.Kvs))
-	for _, kv := range resp.Kvs {
-		record := tokenRecord{rev: kv.ModRevision}
-		if err := json.Unmarshal(kv.Value, &record); err != nil {
-			return nil, fmt.Errorf("read tokens: decode %s: %w", kv.Key, err)
-		}
-		out = append(out, record)
+	out, err := decodeValues[tokenRecord](resp.Kvs)
+	if err != nil {
+		return nil, fmt.Errorf("read tokens: %w", err)
+	}
+	for i, kv := range resp.Kvs {
+		out[i].rev = kv.ModRevision
 	}
 	slices.SortFunc(out, func(a, b tokenRecord) int { return a.CreatedAt.Compare(b.CreatedAt) })
 	return out, nil

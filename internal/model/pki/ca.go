@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -191,9 +192,7 @@ func (ca *CA) leafTemplate(spec LeafSpec, now time.Time) (*x509.Certificate, err
 			formatTime(ca.cert.NotBefore), formatTime(ca.cert.NotAfter), formatTime(now))
 	}
 	lifetime := spec.Lifetime
-	if lifetime == 0 {
-		lifetime = LeafLifetime
-	}
+	lifetime = cmp.Or(lifetime, LeafLifetime)
 	notAfter := now.Add(lifetime)
 	if notAfter.After(ca.cert.NotAfter) {
 		notAfter = ca.cert.NotAfter

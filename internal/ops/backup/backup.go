@@ -191,8 +191,7 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 		p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // BackupTask reports node failures
 		return p.Done, ""
 	}, func() (api.Backup, error) { return BackupTask.RunOn(ctx, n, m, Request{Full: kind == kindFull}) })
-	var refusal *cluster.Error
-	if errors.As(err, &refusal) && refusal.Code == cluster.CodeConflict {
+	if refusal, ok := errors.AsType[*cluster.Error](err); ok && refusal.Code == cluster.CodeConflict {
 		r.IfAborted("") // the backup never started
 	}
 	if err != nil {

@@ -573,8 +573,7 @@ func checkDirExists(dir string) error {
 
 // toRefusal converts a pgBackRest error to a refusal, which other nodes forward unchanged.
 func toRefusal(err error) error {
-	var e *pgbackrest.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*pgbackrest.Error](err); ok {
 		return cluster.Errorf(cluster.CodeConflict, "%s", e.Message)
 	}
 	return err

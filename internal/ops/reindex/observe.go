@@ -63,10 +63,7 @@ func observe(ctx context.Context, n *node.Node, database string) (observation, e
 			o.nodes[a.node] = a.found
 		}
 	}
-	if err := o.unreachable[o.primary]; err != nil {
-		return o, err
-	}
-	return o, nil
+	return o, o.unreachable[o.primary]
 }
 
 // listDatabases returns the databases that allow connections, filtered by only if set. It refuses if none matches.

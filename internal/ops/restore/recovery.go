@@ -175,8 +175,7 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 		return s, err
 	}
 	// PostgreSQL reaches a time only when it sees a later commit.
-	var unreached targetNotReachedError
-	if c.abandoned && errors.As(err, &unreached) {
+	if unreached, ok := errors.AsType[targetNotReachedError](err); ok && c.abandoned {
 		if s, err = r.replay(ctx, c.timeline, nil); err == nil {
 			s.lastCommit = unreached.lastCommit
 		}

@@ -136,8 +136,7 @@ func createPoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 		return out, err
 	}
 	_, err = conn.Exec(ctx, "SELECT pg_create_restore_point($1)", out.Name)
-	var refusal *pgconn.PgError
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return out, errors.Join(cluster.Errorf(cluster.CodeConflict, "%s", refusal.Message), deletePointRecord(ctx, n, out))
 	}
 	if err != nil {

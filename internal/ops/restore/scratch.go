@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,10 +70,7 @@ type Workspace struct {
 func (w Workspace) SocketDir() string { return filepath.Join(w.RunDir, "socket") }
 
 func (w Workspace) dataDir() string {
-	if w.existingData != "" {
-		return w.existingData
-	}
-	return filepath.Join(w.Dir, "data")
+	return cmp.Or(w.existingData, filepath.Join(w.Dir, "data"))
 }
 func (w Workspace) tablespacesDir() string { return filepath.Join(w.Dir, "spaces") }
 func (w Workspace) logPath() string        { return filepath.Join(w.RunDir, "server.log") }
@@ -261,8 +259,7 @@ func (s *scratchServer) isReady(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	conn, err := s.connect(ctx, "postgres")
-	var refusal *pgconn.PgError
-	if errors.As(err, &refusal) && refusal.Code != cannotConnectNow {
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Code != cannotConnectNow {
 		return false, fmt.Errorf("the restored database refuses connections: %s",
 			strings.TrimSpace(refusal.Message+". "+refusal.Detail+" "+refusal.Hint))
 	}

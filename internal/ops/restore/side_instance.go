@@ -223,8 +223,7 @@ func wrapNodeError(name string, err error) error {
 
 // asRefusal converts a pgBackRest error to a refusal, so that its message also reaches a caller on another node.
 func asRefusal(err error) error {
-	var e *pgbackrest.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*pgbackrest.Error](err); ok {
 		return cluster.Errorf(cluster.CodeUnavailable, "%s", e.Message)
 	}
 	return err

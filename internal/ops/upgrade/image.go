@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -133,10 +134,7 @@ func (im *Image) readTrial(ctx context.Context, p config.Paths) error {
 	case t.Version == api.Version:
 		return removeTrialFile(p) // installed, but exited before removing the record
 	default:
-		t.Failed, t.FailedAt = im.Reason, time.Now().UTC()
-		if t.Failed == "" {
-			t.Failed = "it ended before passing its health check"
-		}
+		t.Failed, t.FailedAt = cmp.Or(im.Reason, "it ended before passing its health check"), time.Now().UTC()
 		im.failed, im.failureIsNew = &t, true
 		im.log.Error("the new version has failed; rolled back to the previous version", "version", t.Version, "why", t.Failed)
 		return fsx.WriteJSON(p.Trial(), t, 0o600)

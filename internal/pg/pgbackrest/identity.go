@@ -52,8 +52,7 @@ func (s Store) Container() azure.Container {
 // ExplainRejection replaces the error for a rejected key if k is a managed identity whose SAS is new. Azure issues a user
 // delegation key also to roles that cannot read or write.
 func (k Key) ExplainRejection(err error) error {
-	var e *Error
-	if k.IsIdentity() && errors.As(err, &e) && e.IsKeyRejected() {
+	if e, ok := errors.AsType[*Error](err); ok && k.IsIdentity() && e.IsKeyRejected() {
 		return &Error{Code: e.Code, Message: azure.ErrMissingRole.Error(), Output: e.Output}
 	}
 	return err

@@ -83,10 +83,7 @@ func ParseStore(text string) (Store, error) {
 		}
 		return Store{}, fmt.Errorf("a repository URL is azure://ACCOUNT/CONTAINER, s3://BUCKET?region=REGION or file:///DIRECTORY, %s", hint)
 	}
-	if s.Path == "" {
-		s.Path = "/"
-	}
-	s.Path = path.Clean(s.Path)
+	s.Path = path.Clean(cmp.Or(s.Path, "/"))
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return Store{}, errors.New("the options after ? in a repository URL must have the form NAME=VALUE&NAME=VALUE")

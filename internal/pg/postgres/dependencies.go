@@ -496,8 +496,7 @@ func (h *hostChecker) checkFile(ctx context.Context, n Dependency, database stri
 	exists, known := h.files[n.Name]
 	if !known {
 		err := h.conn.QueryRow(ctx, "SELECT coalesce(bool_or((pg_stat_file(f, true)).size IS NOT NULL), false) FROM unnest($1::text[]) f", paths).Scan(&exists)
-		var pg *pgconn.PgError
-		if errors.As(err, &pg) && pg.Code == "42501" { // permission denied: assume that it exists
+		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "42501" { // permission denied: assume that it exists
 			exists, err = true, nil
 		}
 		if err != nil {

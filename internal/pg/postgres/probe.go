@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 )
@@ -108,9 +109,7 @@ type Config struct {
 var processStart = time.Now()
 
 func (c Config) withDefaults() Config {
-	if c.User == "" {
-		c.User = "postgres"
-	}
+	c.User = cmp.Or(c.User, "postgres")
 	if c.Interval <= 0 {
 		c.Interval = 100 * time.Millisecond
 	}

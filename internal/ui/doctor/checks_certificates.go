@@ -28,7 +28,7 @@ var certificateChecks = []Check{
 		needs: []string{srcCerts, srcPgha}, dataOnly: true,
 		Impact: "Clients with sslmode=verify-full refuse a server whose certificate does not name it.",
 		Remedy: "pgha cert renew NODE. Names of a load balancer are set with pgha config set san+=NAME.",
-		node:   func(o *Observation, f *Facts) verdict { return decideCertificateNames(o, f) },
+		node:   decideCertificateNames,
 	},
 	{
 		ID: "ca", Group: "certificates", Subject: "that all nodes trust the same CA, and that it does not expire soon",

@@ -40,11 +40,9 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: checkMembers, Group: "cluster", Subject: "that every node answers",
-		Impact: "While a node is down, the cluster may not survive another failure.",
-		Remedy: "Start the host, or pgha on it. If the machine is lost for good, replace it: pgha help replace-a-vm.",
-		cluster: func(o *Observation) verdict {
-			return decideMembers(o)
-		},
+		Impact:  "While a node is down, the cluster may not survive another failure.",
+		Remedy:  "Start the host, or pgha on it. If the machine is lost for good, replace it: pgha help replace-a-vm.",
+		cluster: decideMembers,
 	},
 	{
 		ID: checkUnread, Group: "cluster", Subject: "that all checks could run",

@@ -86,8 +86,7 @@ func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 
 // probeErrorText omits the operation and address, which the finding already names.
 func probeErrorText(err error) string {
-	var op *net.OpError
-	if errors.As(err, &op) && op.Err != nil {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Err != nil {
 		err = op.Err
 	}
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -271,13 +271,7 @@ type Observation struct {
 }
 
 func (o *Observation) dataNodes() []cluster.Member {
-	var out []cluster.Member
-	for _, m := range o.Members {
-		if m.Role == cluster.RoleData {
-			out = append(out, m)
-		}
-	}
-	return out
+	return slices.DeleteFunc(slices.Clone(o.Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData })
 }
 
 func (o *Observation) memberStatus(name string) (api.MemberStatus, bool) {

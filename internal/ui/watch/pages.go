@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -45,10 +46,7 @@ func eventLines(e api.Event, width int) []string {
 }
 
 func eventPrefix(e api.Event, layout string) string {
-	subject := e.Subject
-	if subject == "" {
-		subject = "-"
-	}
+	subject := cmp.Or(e.Subject, "-")
 	return e.At.Local().Format(layout) + "  " + pad(subject, min(12, max(8, ansi.StringWidth(subject)))) + "  "
 }
 

@@ -58,8 +58,7 @@ func (s *Server) renderUnavailable(w http.ResponseWriter, r *http.Request, v vis
 	s.log.Warn("cannot read the status for the page", "err", err)
 	p := s.newPage(v, s.cache.lastStatus())
 	text := "This node cannot determine the cluster's status. Try another node, or find the cause: pgha logs."
-	var refusal *cluster.Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*cluster.Error](err); ok {
 		text = formatSentence(refusal.Message)
 	}
 	p.Title, p.Body = "Status unknown", text

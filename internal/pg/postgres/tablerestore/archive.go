@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,12 +27,7 @@ type entry struct {
 }
 
 func (e entry) hasKind(kinds ...string) bool {
-	for _, kind := range kinds {
-		if strings.HasPrefix(e.label, kind+" ") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(kinds, func(kind string) bool { return strings.HasPrefix(e.label, kind+" ") })
 }
 
 // parseTOC parses the output of pg_restore --list --verbose, which replaces line breaks in names with spaces.
