@@ -104,3 +104,16 @@ func revokeToken(c *cli.Context) error {
 	fmt.Fprintf(c.App.Writer, "Token %s can no longer be used.\n", id)
 	return nil
 }
+
+// generateSecret prints a secret for --secret-file.
+func generateSecret(c *cli.Context) error {
+	text, err := cluster.GenerateSharedSecret()
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		return outputJSON(c, map[string]string{"secret": text})
+	}
+	fmt.Fprintln(c.App.Writer, text)
+	return nil
+}

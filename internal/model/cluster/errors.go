@@ -131,3 +131,13 @@ func (c Code) HTTPStatus() int {
 }
 
 func isCode(err error, c Code) bool { return errors.Is(err, &Error{Code: c}) }
+
+// Repeatable reports whether the join may be retried with the same files: either this node did not cause the error, or the member
+// may already have been written.
+func (e *Error) Repeatable() bool {
+	switch e.Code {
+	case CodeMembership, CodeUnavailable, CodeUnreachable, CodeCannotSign, CodeTooManyAttempts:
+		return true
+	}
+	return false
+}

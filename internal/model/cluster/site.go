@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"slices"
+	"time"
 )
 
 // Every member belongs to a site, and one site is active. Members of the other sites are remote: they are etcd learners and
@@ -45,4 +46,13 @@ func (k SealingKey) SignSite(clusterID string, c SiteClaim) ([]byte, error) {
 // VerifySite checks a result of [SealingKey.SignSite].
 func (k SealingKey) VerifySite(clusterID string, c SiteClaim, proof []byte) bool {
 	return k.verify(clusterID, macKindSite, c, proof)
+}
+
+// MaxSiteRoundTrip is the longest supported round-trip time between two sites.
+const MaxSiteRoundTrip = 400 * time.Millisecond
+
+// InDifferentSites reports whether a and b name members of different sites.
+func InDifferentSites(members []Member, a, b string) bool {
+	i := slices.IndexFunc(members, func(m Member) bool { return m.Name == a })
+	return i >= 0 && slices.ContainsFunc(members, func(m Member) bool { return m.Name == b && m.SiteName() != members[i].SiteName() })
 }

@@ -125,3 +125,6 @@ func (s LeafSpec) ips() []netip.Addr {
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out)
 }
+
+// IssuedAt returns the time at which a cluster CA issued c. NotBefore is earlier, to allow for clock skew.
+func IssuedAt(c *x509.Certificate) time.Time { return c.NotBefore.Add(backdate) }

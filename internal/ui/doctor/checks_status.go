@@ -99,3 +99,42 @@ func decideProblems(r api.Report) verdict {
 	}
 	return combine(vs...)
 }
+
+var hostEventsCheck = Check{
+	ID: "host-events", Group: "PostgreSQL", Subject: "Azure's maintenance notices", needs: []string{srcPgha},
+	Impact: "Azure pauses a VM for some seconds during host maintenance. Without a notice, a pause of the primary can cause a failover.",
+	Remedy: "Set host_events=azure on Azure, and let every node reach the metadata service without a proxy.",
+	node: func(_ *Observation, f *Facts) verdict {
+		switch source := f.Pgha.HostEvents; {
+		case source.Error != "":
+			return warn("cannot read Azure's Scheduled Events: "+source.Error, "pgha help host-events")
+		case source.OnAzure && f.Pgha.Settings.HostEvents == "":
+			return note("this host is an Azure VM, and pgha does not read its maintenance notices", "pgha config set host_events=azure")
+		}
+		return verdict{}
+	},
+}
+
+var notifyCheck = Check{
+	ID: "notifications", Group: "PostgreSQL", Subject: "that notifications are delivered", needs: []string{srcPgha}, dataOnly: true,
+	Impact: "Without notifications or other monitoring, a failover or a failed backup goes unnoticed until the next fault.",
+	Remedy: "Add a target with pgha notify add, and let every data node reach it.",
+	node: func(_ *Observation, f *Facts) verdict {
+		state := f.Pgha.Notify
+		switch {
+		case state == nil: // an older version
+			return verdict{}
+		case state.Error != "":
+			return warn("the notification targets cannot be read or saved: "+state.Error, "pgha help notifications")
+		case len(state.Targets) == 0: // a warning would change the exit status for clusters that Prometheus monitors
+			return note("no notification target is set, so failures send no message", "pgha help notifications")
+		}
+		var failures []verdict
+		for _, t := range state.Targets {
+			if t.Error != "" {
+				failures = append(failures, warn("the last delivery to "+t.Name+" failed: "+t.Error, "pgha notify test"))
+			}
+		}
+		return combine(failures...)
+	},
+}
