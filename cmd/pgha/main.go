@@ -56,9 +56,13 @@ func run(args []string) int {
 	}
 	exit := exitError{code: 1, err: err}
 	errors.As(err, &exit)
+	if exit.err != nil && len(args) > 1 && args[1] == "status" && hasFlag(args, "nagios") {
+		// A monitoring system shows only the standard output.
+		return pluginResult{state: pluginUnknown, text: err.Error()}.print(app.Writer)
+	}
 	if exit.err != nil {
 		fmt.Fprintln(os.Stderr, "pgha: "+errorText(err, config.DefaultPaths()))
-		if wantsJSON(args) && app.Metadata[jsonPrinted] == nil {
+		if hasFlag(args, "json") && app.Metadata[jsonPrinted] == nil {
 			_ = printJSON(app.Writer, newJSONError(err)) // the exit status still reports the failure
 		}
 	}
@@ -88,12 +92,12 @@ func newJSONError(err error) jsonError {
 	return jsonError{cluster.Error{Code: "failed", Message: err.Error()}}
 }
 
-// wantsJSON reports whether args contain --json. It works even if the command failed before parsing its flags.
-func wantsJSON(args []string) bool {
+// hasFlag reports whether args set a Boolean flag. It works even if the command failed before parsing its flags.
+func hasFlag(args []string, name string) bool {
 	if end := slices.Index(args, "--"); end >= 0 {
 		args = args[:end]
 	}
-	return slices.Contains(args, "--json") || slices.Contains(args, "-json") || slices.Contains(args, "--json=true")
+	return slices.Contains(args, "--"+name) || slices.Contains(args, "-"+name) || slices.Contains(args, "--"+name+"=true")
 }
 
 func newApp() *cli.App {

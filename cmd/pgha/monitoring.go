@@ -28,7 +28,7 @@ func monitoringCommand() *cli.Command {
 		}
 	}
 	return &cli.Command{
-		Name: "monitoring", Usage: "export the configuration for Prometheus and Grafana",
+		Name: "monitoring", Usage: "export the configuration for Prometheus, Grafana and Zabbix",
 		Subcommands: []*cli.Command{
 			{
 				Name: "export", ArgsUsage: "DIR",
@@ -44,6 +44,13 @@ func monitoringCommand() *cli.Command {
 			},
 			{Name: "rules", Usage: "print the alert rules for Prometheus", Action: printAction(assets.PrometheusRules)},
 			{Name: "dashboard", Usage: "print the dashboard for Grafana", Action: printAction(assets.GrafanaDashboard)},
+			{Name: "zabbix", Usage: "print the template for Zabbix", Action: func(c *cli.Context) error {
+				data, err := zabbixTemplate()
+				if err != nil {
+					return err
+				}
+				return printAction(data)(c)
+			}},
 		},
 	}
 }

@@ -22,15 +22,23 @@ import (
 
 func statusCommand() *cli.Command {
 	return &cli.Command{
-		Name:        "status",
-		Usage:       "show the cluster's health, its members and how to fix problems",
-		Description: "Exit status: 0 healthy, 1 degraded, 2 no primary (clients cannot write), 3 unknown.",
+		Name:  "status",
+		Usage: "show the cluster's health, its members and how to fix problems",
+		Description: "Exit status: 0 healthy, 1 degraded, 2 no primary (clients cannot write), 3 unknown.\n" +
+			"With --nagios: 0 OK, 1 WARNING, 2 CRITICAL (whenever clients cannot write), 3 UNKNOWN.",
 		UsageText: "pgha status\n" +
 			"until sudo pgha status > /dev/null; do sleep 5; done   # wait until the cluster is healthy",
-		Flags: []cli.Flag{jsonFlag},
+		Flags: []cli.Flag{jsonFlag, &cli.BoolFlag{Name: "nagios", Usage: "print one line as a plugin for Nagios, Icinga or Checkmk"}},
 		Action: func(c *cli.Context) error {
 			err := requireNoArgs(c)
-			if err == nil {
+			switch {
+			case err != nil:
+			case c.Bool("nagios") && c.Bool("json"):
+				err = errors.New("--nagios and --json exclude each other: use one of them")
+			case c.Bool("nagios"):
+				result := runPlugin(c.Context, config.DefaultPaths(), pluginTimeout)
+				err = exitError{code: result.print(c.App.Writer)}
+			default:
 				err = showStatus(c.Context, c.App.Writer, config.DefaultPaths(), c.Bool("json"))
 			}
 			return withUnknownExitStatus(err)
