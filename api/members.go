@@ -68,6 +68,16 @@ func (m *Members) Names() []string {
 	return names
 }
 
+// DataAddresses returns the addresses of the data nodes.
+func (m *Members) DataAddresses() (addresses []string) {
+	for _, member := range m.All {
+		if member.Role == cluster.RoleData {
+			addresses = append(addresses, member.Addr.String())
+		}
+	}
+	return addresses
+}
+
 // Witness reports whether the named member is a witness.
 func (m *Members) Witness(name string) bool {
 	return slices.ContainsFunc(m.All, func(x cluster.Member) bool { return x.Name == name && x.Role == cluster.RoleWitness })

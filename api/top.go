@@ -60,3 +60,12 @@ func (r SignalRequest) Plan(s activity.Session) (Plan, error) {
 	}
 	return Plan{Title: title, Steps: []string{"The client gets an error, and its uncommitted changes are lost."}}, nil
 }
+
+// PathPsql records a use of pgha psql.
+const PathPsql = "/v1/psql"
+
+// PsqlRecord names the operator who connects as the superuser, and the server.
+type PsqlRecord struct {
+	Operator string `json:"operator"`
+	Target   string `json:"target"`
+}

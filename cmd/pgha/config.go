@@ -218,6 +218,9 @@ func impactWarnings(p api.SettingsPlan, restart bool) []string {
 			out = append(out, "Roles whose password is still stored as MD5 cannot log in any more. To list them: pgha doctor")
 		case d.Key == "md5":
 			out = append(out, "MD5 passwords are accepted: anyone who reads a stored hash can log in with it.")
+		case d.Key == "audit" && d.New == "on":
+			out = append(out, "PostgreSQL's log gets the text of all DDL, including a password in CREATE ROLE or ALTER ROLE. "+
+				"pgha's own log_line_prefix applies.")
 		case d.Key == "hba":
 			out = append(out, "The pg_hba.conf rules change, which may lock out clients.")
 		}

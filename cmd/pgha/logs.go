@@ -21,6 +21,7 @@ func logsCommand() *cli.Command {
 		Usage:     "show the log of this node or of several, or of one COMPONENT",
 		ArgsUsage: "[" + strings.Join(logs.Components, "|") + "]",
 		Description: "Without a COMPONENT, shows all logs except the session logs of PostgreSQL and HAProxy.\n" +
+			"audit shows logins, failed logins and DDL on all nodes, with the address of each client.\n" +
 			"Works while the local daemon is down.",
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "all-nodes", Aliases: []string{"a"}, Usage: "merge the logs of all nodes by time"},
@@ -45,6 +46,9 @@ func showLogs(c *cli.Context) error {
 	q, err := logQuery(c, time.Now())
 	if err != nil {
 		return err
+	}
+	if q.Component == logs.Audit {
+		return showAudit(c, q)
 	}
 	sources, err := logSources(config.DefaultPaths(), q.Component, c.Bool("all-nodes"), c.StringSlice("node"))
 	if err != nil {
@@ -115,7 +119,7 @@ func logSources(p config.Paths, component string, all bool, names []string) ([]l
 		switch {
 		case !slices.Contains(known, name):
 			return nil, fmt.Errorf("there is no node %q: the cluster has %s", name, strings.Join(known, ", "))
-		case all && component == logs.Postgres && members.Witness(name): // no PostgreSQL log
+		case all && (component == logs.Postgres || component == logs.Audit) && members.Witness(name): // no PostgreSQL
 		case slices.ContainsFunc(out, func(s logs.Source) bool { return s.Node == name }):
 		case name == members.Self:
 			out = append(out, logs.Source{Node: name, Read: p.LogFiles().Stream})

@@ -2,8 +2,10 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -58,6 +60,7 @@ func runPsql(c *cli.Context) error {
 		return cli.ShowSubcommandHelp(c)
 	}
 	if c.Args().First() == "--beside" {
+		recordPsql(c.Context, "the restored copy")
 		return execPsqlOnSideInstance(c.Context, c.Args().Tail())
 	}
 	name, args, err := cutNodeFlag(c.Args().Slice())
@@ -94,10 +97,16 @@ func runPsql(c *cli.Context) error {
 		}
 		names = append(names, m.Name)
 		if m.Name == target {
+			recordPsql(c.Context, m.Name)
 			return execPsqlOnMember(paths, m, args)
 		}
 	}
 	return fmt.Errorf("%q is not a data node of this cluster: use one of %s", target, strings.Join(names, ", "))
+}
+
+// recordPsql writes the operator to the daemon's log. It never keeps the superuser out, who may be needed to repair the node.
+func recordPsql(ctx context.Context, target string) {
+	_ = localClient().Call(ctx, http.MethodPost, api.PathPsql, api.PsqlRecord{Operator: operatorName(), Target: target}, &struct{}{})
 }
 
 // findPsql returns the path of psql. Debian's wrapper adds a better line editor but starts more slowly, so non-interactive use
@@ -138,7 +147,7 @@ func execSuperuserPsql(args []string, connEnv ...string) error {
 			env = append(env, e)
 		}
 	}
-	env = append(append(env, "PGUSER=postgres", "PGDATABASE=postgres"), connEnv...)
+	env = append(append(env, "PGUSER=postgres", "PGDATABASE=postgres", "PGAPPNAME=psql by "+operatorName()), connEnv...)
 	if err := syscall.Exec(bin, append([]string{"psql"}, args...), env); err != nil {
 		return fmt.Errorf("run psql: %w", err)
 	}

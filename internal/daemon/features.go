@@ -53,7 +53,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline),
 		database.Feature(n),
 		reindex.Feature(n),
-		sessions.Feature(n, d.telemetry.BorrowStatsConn),
+		sessions.Feature(n, d.programs, d.telemetry.BorrowStatsConn),
 		drill.Feature(n),
 		dbimport.Feature(n, d.programs.DatabaseCommand, func() bool { return d.keeper.Status().Self }),
 		d.members.Feature(),

@@ -84,6 +84,11 @@ func New(paths config.Paths, cfg config.File, state config.State, log *slog.Logg
 	return n
 }
 
+// ComponentLog returns a logger for records that pgha logs shows under another component.
+func (n *Node) ComponentLog(component string) *slog.Logger {
+	return n.baseLog.With("component", component)
+}
+
 // SetCerts sets the node's certificate and creates the peer client.
 func (n *Node) SetCerts(certs *pki.Reloader) {
 	n.Certs = certs

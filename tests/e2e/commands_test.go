@@ -112,7 +112,7 @@ func checkJSON(e testEnv) {
 func checkLogs(e testEnv, host string) {
 	e.t.Helper()
 	for _, component := range logs.Components {
-		if component == "pgbouncer" {
+		if component == "pgbouncer" || component == logs.Audit {
 			continue // disabled
 		}
 		out := strings.TrimSpace(e.mustRun(host, "logs", "-n", "3", component))

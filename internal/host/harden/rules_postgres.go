@@ -163,12 +163,12 @@ func postgresLogRules() []Rule {
 			Why: "an investigation needs these details", Refs: postgresRefs("3.1.14-19", "3.1.22-24"),
 			Items: settingsProbe("content of the log", "the defaults of PostgreSQL and pgha",
 				Parameter{Name: "log_line_prefix", OK: func(v string) bool {
-					for _, part := range []string{"%m", "%p", "%u", "%d", "%a", "%h"} {
+					for _, part := range []string{"%m", "%p", "%u", "%d", "%a"} {
 						if !strings.Contains(v, part) {
 							return false
 						}
 					}
-					return true
+					return strings.Contains(v, "%h") || strings.Contains(v, "%r")
 				}},
 				Parameter{Name: "log_error_verbosity", OK: noneOf("terse")},
 				Parameter{Name: "log_min_messages", OK: noneOf("error", "log", "fatal", "panic")},

@@ -59,6 +59,9 @@ func Aggregate(ctx context.Context, sources []Source, q Query, emit func(Record)
 	for _, r := range Newest(Merge(t.backlogs...), q.Lines) {
 		emit(r)
 	}
+	if q.OnPast != nil {
+		q.OnPast()
+	}
 	for i, err := range t.errs {
 		if err != nil && ctx.Err() == nil {
 			t.reportStatus(sources[i].Node, err)

@@ -37,6 +37,8 @@ type Stream func(ctx context.Context, q Query, sink Sink) error
 type Files struct {
 	Daemon   string // path of the daemon's log, which is rotated to NAME-TIME.log
 	Postgres string // PostgreSQL's log directory
+	// HAProxy and Pooler are the paths of those programs' output, which is rotated to NAME.1 and so on.
+	HAProxy, Pooler string
 }
 
 // logReader reads a log that is rotated across several files.
@@ -72,6 +74,8 @@ func (f Files) newReaders(q Query) []*logReader {
 		return []*logReader{daemon, db}
 	case Postgres:
 		return []*logReader{db}
+	case Audit:
+		return f.auditReaders(daemon, parser)
 	}
 	return []*logReader{daemon}
 }
@@ -254,6 +258,7 @@ func (l *logReader) readNew() (out []Record, err error) {
 				return out, nil
 			}
 		}
+		l.rewindIfShortened()
 		data, err := io.ReadAll(l.f)
 		if err != nil {
 			return out, fmt.Errorf("read log: %w", err)
@@ -278,6 +283,15 @@ func (l *logReader) readNew() (out []Record, err error) {
 				return append(out, l.flush()...), nil
 			}
 		}
+	}
+}
+
+// rewindIfShortened follows the rotation of a program's output, which removes the start of the file in place.
+func (l *logReader) rewindIfShortened() {
+	offset, _ := l.f.Seek(0, io.SeekCurrent)
+	if info, err := l.f.Stat(); err == nil && info.Size() < offset {
+		_, _ = l.f.Seek(0, io.SeekStart) // a failure shows in the next read
+		l.partial = nil
 	}
 }
 

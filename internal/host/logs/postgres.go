@@ -1,6 +1,7 @@
 package logs
 
 import (
+	"cmp"
 	"log/slog"
 	"regexp"
 	"slices"
@@ -17,7 +18,9 @@ const (
 var (
 	// postgresLinePattern matches pgha's log_line_prefix: time, zone, PID and, for a session, its identity.
 	postgresLinePattern = regexp.MustCompile(`^(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}) \S+ \[(\d+)\] (.*)$`)
-	severityPattern     = regexp.MustCompile(`^(?:(.*?) )??([A-Z]+\d?):  (.*)$`)
+	// sourcePattern matches the client's address and port at the start of a session's identity. Version 0.3 put the address last.
+	sourcePattern   = regexp.MustCompile(`^(?:([0-9a-f.:]+)\((\d+)\)|\[local\]) `)
+	severityPattern = regexp.MustCompile(`^(?:(.*?) )??([A-Z]+\d?):  (.*)$`)
 )
 
 // continuationTags mark lines that belong to the preceding record.
@@ -52,7 +55,11 @@ func (p *postgresParser) feed(line []byte) (done []Record) {
 		at = time.Time{}
 	}
 	tag, session, msg := "LOG", "", m[3]
-	if parts := severityPattern.FindStringSubmatch(m[3]); parts != nil {
+	source := sourcePattern.FindStringSubmatch(msg)
+	if source != nil {
+		msg = msg[len(source[0]):]
+	}
+	if parts := severityPattern.FindStringSubmatch(msg); parts != nil {
 		session, tag, msg = parts[1], parts[2], parts[3]
 	}
 	if p.pending != nil && m[2] == p.pid && slices.Contains(continuationTags, tag) {
@@ -63,6 +70,10 @@ func (p *postgresParser) feed(line []byte) (done []Record) {
 	done = p.flush()
 	p.pending = &Record{Time: at, Component: Postgres, Level: postgresLevel(tag, msg),
 		Msg: msg, Fields: map[string]any{fieldSeverity: tag, "pid": m[2]}}
+	if source != nil {
+		session += " " + cmp.Or(source[1], localClient)
+		p.pending.source = strings.Trim(source[1]+":"+source[2], ":")
+	}
 	if session != "" {
 		p.pending.Fields[fieldSession] = session
 	}

@@ -22,6 +22,7 @@ type Query struct {
 	Level        slog.Level // minimum level
 	Lines        int        // number of most recent records; at most MaxLines
 	Follow       bool       // keep streaming new records
+	OnPast       func()     // if set, Aggregate calls it after the backlog
 }
 
 // Check returns an error if the query is invalid.

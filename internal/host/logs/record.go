@@ -16,10 +16,12 @@ import (
 const (
 	Pgha     = "pgha"
 	Postgres = "postgres"
+	Audit    = "audit"
 )
 
 // Components lists the values of Query.Component. "pgha" is the daemon without its children and etcd; "postgres" is PostgreSQL's own log.
-var Components = []string{Pgha, "etcd", "patroni", Postgres, "haproxy", "pgbouncer"}
+// "audit" has the input of an [AuditTrail].
+var Components = []string{Pgha, "etcd", "patroni", Postgres, "haproxy", "pgbouncer", Audit}
 
 // Record is a log entry.
 type Record struct {
@@ -31,7 +33,8 @@ type Record struct {
 	// Fields holds the other attributes. An unparsable record has none.
 	Fields map[string]any
 
-	line []byte // original JSON, if any
+	line   []byte // original JSON, if any
+	source string // the address and port of PostgreSQL's client; "" on the Unix socket
 }
 
 // Parse parses a line of the daemon's log. A line truncated by a crash becomes the message of a record dated prevTime.

@@ -229,6 +229,8 @@ type Settings struct {
 	NoUpdateReboot bool `json:"no_update_reboot,omitempty"`
 	// MD5 allows logins by roles whose password is stored as MD5, for example in an adopted database.
 	MD5 bool `json:"md5,omitempty"`
+	// Audit logs every login and all DDL.
+	Audit bool `json:"audit,omitzero"`
 	// HBA are the operator's own lines of pg_hba.conf.
 	HBA []string `json:"hba,omitempty"`
 	// Slots are physical replication slots that each primary has, for backup tools.

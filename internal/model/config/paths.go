@@ -132,7 +132,8 @@ func (p Paths) Known() string { return filepath.Join(p.Lib, "last-known.json") }
 
 // LogFiles returns the locations of this host's logs.
 func (p Paths) LogFiles() logs.Files {
-	return logs.Files{Daemon: p.DaemonLog(), Postgres: filepath.Join(p.Log, "postgres")}
+	return logs.Files{Daemon: p.DaemonLog(), Postgres: filepath.Join(p.Log, "postgres"),
+		HAProxy: filepath.Join(p.Log, "haproxy.log"), Pooler: filepath.Join(p.Log, "pgbouncer.log")}
 }
 
 // CAPath returns the path of the CA certificate for clients on this host.

@@ -30,6 +30,8 @@ var settings = []setting{
 		func(s *cluster.Settings) *bool { return &s.Strict }).needsOneVersion(),
 	offByDefault("md5", "on: a role whose password is still stored as MD5 may log in with it; all other roles use scram-sha-256",
 		func(s *cluster.Settings) *bool { return &s.MD5 }),
+	offByDefault("audit", "on: log every login and all DDL, for pgha logs audit; failed logins are always logged",
+		func(s *cluster.Settings) *bool { return &s.Audit }).needsOneVersion(),
 	list("clients", "networks that applications connect from; the firewall blocks all other clients", ",",
 		func(s *cluster.Settings) *[]netip.Prefix { return &s.ClientNets }, parseClients).
 		required("no application could connect (0.0.0.0/0 allows all IPv4 addresses)"),

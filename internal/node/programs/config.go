@@ -34,7 +34,7 @@ func (m *Manager) PatroniConfig(w node.World) patroni.Config {
 		ClientNets: w.Settings.ClientNets, Async: w.Settings.Async, Strict: w.Settings.Strict, Profile: w.Settings.Profile,
 		MemoryBytes: memory, CPUs: host.CPUs(), DiskBytes: disk, PrePromote: m.hooks.PrePromote, BeforeStop: m.hooks.BeforeStop,
 		Postgres: w.Settings.Postgres, NodePostgres: nodeSettings.Postgres,
-		HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots,
+		HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots, Audit: w.Settings.Audit,
 	}
 	_, c.DataDiskBytes, _ = host.DiskFree(c.DataDir)
 	c.Tuning = tuningDefaults(c, w.View.Config)

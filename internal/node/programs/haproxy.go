@@ -33,7 +33,7 @@ func (m *Manager) haproxySpec() supervisor.Spec {
 		Args: []string{"-W", "-S", m.haproxyMasterSocket(), "-f", m.n.Paths.HAProxyCfg()},
 		Env:  supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: m.proxyPolicy(),
 		User: m.host.Owners.HAProxy, Marker: m.n.State.ClusterID + "/haproxy",
-		RunDir: m.n.Paths.Run, LogFile: filepath.Join(m.n.Paths.Log, "haproxy.log"), LogMax: logMax, LogKeep: logKeep,
+		RunDir: m.n.Paths.Run, LogFile: m.n.Paths.LogFiles().HAProxy, LogMax: logMax, LogKeep: logKeep,
 		ParseLine:  haproxy.ParseLogLine,
 		StopSignal: syscall.SIGTERM, Grace: 5 * time.Second, KillGroup: true,
 		Limits: supervisor.Limits{NoFile: fileLimit(haproxyFileLimit)},

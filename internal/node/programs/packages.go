@@ -303,7 +303,7 @@ func (m *Manager) runningVersions(ctx context.Context) map[string]string {
 		out[api.PartHAProxy] = info["Version"]
 	}
 	if m.pooler.process.Load() != nil {
-		if v, err := m.poolerConsole().Version(ctx); err == nil {
+		if v, err := m.PoolerConsole().Version(ctx); err == nil {
 			out[api.PartPooler] = v
 		}
 	}

@@ -75,7 +75,8 @@ func (m *Manager) poolerINI() string { return filepath.Join(m.n.Paths.PoolerDir(
 // poolerReadyMarker returns the file that records a successful pooler login.
 func (m *Manager) poolerReadyMarker() string { return filepath.Join(m.n.Paths.PoolerDir(), "proven") }
 
-func (m *Manager) poolerConsole() pgbouncer.Console {
+// PoolerConsole returns a client for PgBouncer's admin console.
+func (m *Manager) PoolerConsole() pgbouncer.Console {
 	return pgbouncer.Console{SocketDir: m.n.Paths.PoolerRun(), Port: poolerPort}
 }
 
@@ -84,14 +85,14 @@ func (m *Manager) poolerSpec(user *supervisor.User) supervisor.Spec {
 		Name: poolerName, Path: poolerBin, Args: []string{m.poolerINI()},
 		Env: supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: m.poolerPolicy(),
 		User: user, Marker: m.n.State.ClusterID + "/" + poolerName,
-		RunDir: m.n.Paths.Run, LogFile: filepath.Join(m.n.Paths.Log, "pgbouncer.log"), LogMax: logMax, LogKeep: logKeep,
+		RunDir: m.n.Paths.Run, LogFile: m.n.Paths.LogFiles().Pooler, LogMax: logMax, LogKeep: logKeep,
 		ParseLine:  pgbouncer.ParseLogLine,
 		StopSignal: pgbouncer.StopSignal, Grace: 5 * time.Second,
 		Limits: supervisor.Limits{NoFile: fileLimit(poolerFileLimit)},
 		Restart: supervisor.RestartPolicy{MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second,
 			Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 		Health: func(ctx context.Context) error {
-			_, err := m.poolerConsole().Pools(ctx)
+			_, err := m.PoolerConsole().Pools(ctx)
 			return err
 		},
 		HealthEvery: 2 * time.Second, HealthTimeout: 2 * time.Second, HealthFailures: 3,
@@ -140,7 +141,7 @@ func (m *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
 		}
 	case supervisor.Running:
 		if m.pooler.stale {
-			if err := m.poolerConsole().Reload(ctx); err != nil {
+			if err := m.PoolerConsole().Reload(ctx); err != nil {
 				return err
 			}
 			m.pooler.stale = false
@@ -166,10 +167,10 @@ func (m *Manager) CheckPoolerQueues(ctx context.Context) error {
 	if p == nil || p.Status().State != supervisor.Running {
 		return nil
 	}
-	if pools, err := m.poolerConsole().Pools(ctx); err == nil {
+	if pools, err := m.PoolerConsole().Pools(ctx); err == nil {
 		settings := m.n.World().Settings
 		if isTransactionPooling(settings) && pools.Servers > 0 {
-			err = m.poolerConsole().CheckTools(ctx)
+			err = m.PoolerConsole().CheckTools(ctx)
 		}
 		return errors.Join(checkPoolExhaustion(pgbouncer.Mode(settings.Pooler), pools.Queues), err)
 	}
@@ -226,6 +227,7 @@ func (m *Manager) writePoolerFiles(ctx context.Context, w node.World, user *supe
 		PoolSize: poolSize, Clients: min(maxPoolerClients, m.clientLimit(w)),
 		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: m.n.Paths.PoolerRun(),
 		HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
+		Audit: w.Settings.Audit,
 		Peers: m.poolerPeers(w), RelayDir: m.cancelDir(), ServerSSLMode: mode, StartedWithoutTracking: m.pooler.lacksTracking,
 	}
 	server, err := os.ReadFile(m.n.PKI.BundlePath(pki.RoleServer))

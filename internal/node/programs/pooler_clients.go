@@ -15,7 +15,7 @@ func (m *Manager) PoolerClientCloser(ctx context.Context, k *kernel.Kernel) func
 		if m.pooler.process.Load() == nil {
 			return 0, nil
 		}
-		idle, err := m.poolerConsole().IdleByPort(ctx)
+		idle, err := m.PoolerConsole().IdleByPort(ctx)
 		if err != nil {
 			return 0, err
 		}

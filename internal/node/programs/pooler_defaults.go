@@ -49,7 +49,7 @@ func (m *Manager) readRoleDefaults(ctx context.Context) (string, error) {
 func (m *Manager) reconnectPooler(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
-	if err := m.poolerConsole().Reconnect(ctx); err != nil {
+	if err := m.PoolerConsole().Reconnect(ctx); err != nil {
 		return err
 	}
 	m.n.Log.Info("the pooler reconnects, because the defaults of a role or database have changed")

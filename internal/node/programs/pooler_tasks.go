@@ -144,7 +144,7 @@ func (m *Manager) drainLocalPooler(ctx context.Context, _ node.None) (none node.
 	defer cancel()
 	drainID := m.pooler.drainCount.Add(1)
 	go m.resumePoolerAfterSwitchover(drainID, m.host.Gate().Owner)
-	return none, m.poolerConsole().Drain(ctx)
+	return none, m.PoolerConsole().Drain(ctx)
 }
 
 // resumePoolerAfterSwitchover resumes pooling as soon as another node is the primary. If this daemon exits first, the next daemon does so.
@@ -169,5 +169,5 @@ func (m *Manager) resumeLocalPooler(ctx context.Context, _ node.None) (none node
 	}
 	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
-	return none, m.poolerConsole().Undrain(ctx)
+	return none, m.PoolerConsole().Undrain(ctx)
 }

@@ -35,7 +35,7 @@ func installedPoolerVersion(ctx context.Context) (string, error) {
 func (m *Manager) poolerVersion(ctx context.Context) (string, error) {
 	probeCtx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
-	if version, err := m.poolerConsole().Version(probeCtx); err == nil {
+	if version, err := m.PoolerConsole().Version(probeCtx); err == nil {
 		return version, nil
 	}
 	return installedPoolerVersion(ctx)
@@ -66,7 +66,7 @@ func (m *Manager) detectPoolerFeatures(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
-	if lacks, err := m.poolerConsole().LacksTracking(ctx); err == nil {
+	if lacks, err := m.PoolerConsole().LacksTracking(ctx); err == nil {
 		m.pooler.lacksTracking = lacks
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/programs"
 	"pgha/internal/ops"
 	"pgha/internal/pg/activity"
 )
@@ -31,7 +32,7 @@ var (
 )
 
 // Feature declares the list of sessions, and the operation that cancels a query or terminates a session.
-func Feature(n *node.Node, borrow Borrow) ops.Feature {
+func Feature(n *node.Node, local *programs.Manager, borrow Borrow) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{ops.Implement(api.OpSignalSession, ops.DataNode, planSignal, signalSession)},
 		Endpoints: []node.Endpoint{
@@ -44,8 +45,15 @@ func Feature(n *node.Node, borrow Borrow) ops.Feature {
 				out, err := runOn(r.Context(), n, in.Node, topTask, in)
 				api.Reply(w, out, err)
 			}),
+			node.Operator.Allow("POST "+api.PathPsql, api.Answers(func(_ context.Context, in api.PsqlRecord) (node.None, error) {
+				recordPsql(n, in)
+				return node.None{}, nil
+			})),
 		},
-		Tasks: func() { registerTasks(n, borrow) },
+		Tasks: func() {
+			registerTasks(n, borrow)
+			clientsTask.Register(n, func(ctx context.Context, _ node.None) (map[string]string, error) { return listClients(ctx, local) })
+		},
 	}
 }
 
@@ -104,7 +112,9 @@ type Borrow func(func(*pgx.Conn)) bool
 func registerTasks(n *node.Node, borrow Borrow) {
 	topTask.Register(n, withConnection(n, borrow, func(ctx context.Context, conn *pgx.Conn, in api.TopRequest) (api.Top, error) {
 		in.Node = n.Config.Name
-		return readTop(ctx, conn, in)
+		t, err := readTop(ctx, conn, in)
+		resolveClients(ctx, n, t.Sessions)
+		return t, err
 	}))
 	signalTask.Register(n, withConnection(n, borrow, func(ctx context.Context, conn *pgx.Conn, in api.SignalRequest) (string, error) {
 		all, err := activity.Sessions(ctx, conn)

@@ -47,7 +47,7 @@ func Queries(ctx context.Context, conn *pgx.Conn, order string, withInternal boo
 		return nil, fmt.Errorf("read query statistics (%w): see pgha help top", err)
 	}
 	for i, q := range all {
-		all[i].User, all[i].Database, all[i].Query = printable(q.User), printable(q.Database), cleanQuery(q.Query)
+		all[i].User, all[i].Database, all[i].Query = printable(q.User), printable(q.Database), CleanQuery(q.Query)
 	}
 	return all, nil
 }

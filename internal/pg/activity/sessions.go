@@ -23,8 +23,11 @@ type Session struct {
 	User        string    `json:"user"`
 	Database    string    `json:"database"`
 	Application string    `json:"application"`
-	State       string    `json:"state"`
-	Wait        string    `json:"wait,omitempty"`
+	// Source is the address and port that PostgreSQL sees, and Client the address of the application behind any proxy.
+	Source string `json:"-"`
+	Client string `json:"client,omitempty"`
+	State  string `json:"state"`
+	Wait   string `json:"wait,omitempty"`
 	// Seconds is the age of the transaction, or else of the state.
 	Seconds         float64 `json:"seconds"`
 	LockWaitSeconds float64 `json:"lock_wait_seconds,omitempty"`
@@ -67,12 +70,13 @@ SELECT pid, '', backend_start, backend_type, coalesce(usename, '')::text, coales
        greatest(extract(epoch FROM now() - since), 0)::float8, workers,
        coalesce(usename IN ` + internalRoles + ` OR usename = 'postgres' AND application_name ~ '^(pgha|Patroni|pgBackRest)( |$)'
                 OR datid IS NULL AND backend_type <> 'walsender', false),
-       coalesce(query, ''), CASE WHEN rank <= 1000 THEN (pg_blocking_pids(pid))[1:100] END
+       coalesce(query, ''), CASE WHEN rank <= 1000 THEN (pg_blocking_pids(pid))[1:100] END,
+       coalesce(host(client_addr), ''), coalesce(host(client_addr) || ':' || client_port, '')
   FROM a JOIN (SELECT leader, count(*) - 1 AS workers FROM a GROUP BY 1) g USING (leader) LEFT JOIN waits USING (leader)
  WHERE pid = leader AND backend_start IS NOT NULL
  UNION ALL
 SELECT 0, gid, prepared, 'prepared transaction', coalesce(owner, '')::text, database::text, '', 'prepared', '',
-       greatest(extract(epoch FROM now() - prepared), 0)::float8, 0, 0, false, '', NULL FROM pg_prepared_xacts`
+       greatest(extract(epoch FROM now() - prepared), 0)::float8, 0, 0, false, '', NULL, '', '' FROM pg_prepared_xacts`
 
 	// pg_blocking_pids reports every prepared transaction as 0. The last array lists the conflicting levels of each lock level.
 	preparedBlockersSQL = `
@@ -92,8 +96,8 @@ func Sessions(ctx context.Context, conn *pgx.Conn) ([]Session, error) {
 	rows, _ := conn.Query(ctx, sessionsSQL) // CollectRows returns the error
 	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (s Session, err error) {
 		err = row.Scan(&s.PID, &s.Prepared, &s.Started, &s.Type, &s.User, &s.Database, &s.Application, &s.State, &s.Wait,
-			&s.Seconds, &s.LockWaitSeconds, &s.Workers, &s.Internal, &s.Query, &s.BlockedBy)
-		s.User, s.Database, s.Query = printable(s.User), printable(s.Database), cleanQuery(s.Query)
+			&s.Seconds, &s.LockWaitSeconds, &s.Workers, &s.Internal, &s.Query, &s.BlockedBy, &s.Client, &s.Source)
+		s.User, s.Database, s.Query = printable(s.User), printable(s.Database), CleanQuery(s.Query)
 		slices.Sort(s.BlockedBy)
 		s.BlockedBy = slices.Compact(s.BlockedBy) // parallel workers repeat their leader
 		return s, err
@@ -127,8 +131,8 @@ const maxQueryBytes = 4096
 // password matches from a password in a utility statement or connection string to the end, because the text may be truncated.
 var password = regexp.MustCompile(`(?i)(\bpassword)(?: ?(?:e?'|u&'|\$\D|/\*|--)| ?= ?[^$ ]).*|(://[^ :/@]*:)[^ @/]*@.*`)
 
-// cleanQuery returns one line of limited length. SQL cannot do this: a query has the encoding of its own database.
-func cleanQuery(text string) string {
+// CleanQuery returns one line of limited length, without passwords. SQL cannot do this: a query has the encoding of its own database.
+func CleanQuery(text string) string {
 	text = strings.Join(strings.Fields(printable(text[:min(len(text), maxQueryBytes)])), " ")
 	return password.ReplaceAllString(text, "$1$2 [redacted]")
 }

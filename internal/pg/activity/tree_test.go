@@ -65,7 +65,7 @@ func TestCleanQuery(t *testing.T) {
 		"SELECT password FROM a WHERE password = $1": "SELECT password FROM a WHERE password = $1",
 		strings.Repeat("a", 2*maxQueryBytes):         strings.Repeat("a", maxQueryBytes),
 	} {
-		if got := cleanQuery(text); got != want {
+		if got := CleanQuery(text); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -19,6 +19,9 @@ func ParseLogLine(line string) (slog.Level, string) {
 				return slog.LevelDebug, line
 			}
 		}
+		if strings.Contains(line, " +0 -- ") { // a connection that reached its server; there may be thousands per second
+			return slog.LevelDebug, line
+		}
 		return slog.LevelInfo, line
 	}
 	msg := m[2]

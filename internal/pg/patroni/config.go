@@ -115,6 +115,7 @@ type Config struct {
 	NodePostgres map[string]string // the operator's parameters for this node
 	HBA          []string          // the operator's lines of pg_hba.conf; see ParseHBARule
 	MD5          bool              // also accept roles with an MD5 password hash
+	Audit        bool              // log connections and DDL
 
 	Slots []string // physical replication slots for non-members
 

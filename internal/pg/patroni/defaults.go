@@ -30,6 +30,9 @@ func (c Config) timers() timers {
 // tls12Ciphers restricts TLS 1.2 to ciphers with forward secrecy and authenticated encryption, in OpenSSL syntax. TLS 1.3 has no others.
 const tls12Ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20"
 
+// logLinePrefix has the client's address first, because a client chooses the names after it, even before it has logged in.
+const logLinePrefix = "%m [%p] %q%r %u@%d/%a "
+
 // profileParameters names the default parameters that depend on the profile.
 var profileParameters = []string{
 	"wal_sender_timeout", "wal_receiver_timeout", "tcp_keepalives_idle",
@@ -81,7 +84,7 @@ func (c Config) defaultParameters() map[string]any {
 		"log_truncate_on_rotation": "on",
 		"log_file_mode":            "0600",
 		"log_timezone":             "UTC",
-		"log_line_prefix":          "%m [%p] %q%u@%d/%a %h ",
+		"log_line_prefix":          logLinePrefix,
 		"log_checkpoints":          "on",
 		"log_lock_waits":           "on",
 	}

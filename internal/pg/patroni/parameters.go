@@ -73,6 +73,10 @@ func (c Config) Parameters() []Parameter {
 	if NeedsCronWorkers(c.Postgres) {
 		base[CronWorkers], origin[CronWorkers] = "on", OriginDefault
 	}
+	if c.Audit {
+		base["log_connections"], origin["log_connections"] = "on", OriginDefault
+		base["log_statement"], origin["log_statement"] = "ddl", OriginDefault
+	}
 	for _, l := range []struct {
 		set    map[string]string
 		origin Origin
@@ -80,6 +84,9 @@ func (c Config) Parameters() []Parameter {
 		for name, value := range l.set {
 			if _, reserved := ReservedReason(name); reserved || IsShared(name) && l.origin == OriginNode {
 				continue // already rejected on input; never apply it
+			}
+			if c.Audit && (strings.EqualFold(name, "log_line_prefix") || strings.EqualFold(name, "log_connections")) {
+				continue // pgha logs audit depends on them
 			}
 			// Parameter names are case-insensitive, so keep only one spelling.
 			for existing := range base {

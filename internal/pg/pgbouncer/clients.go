@@ -16,3 +16,21 @@ func (c Console) IdleByPort(ctx context.Context) (map[uint16]bool, error) {
 	}
 	return idle, err
 }
+
+// Links maps the local port of each server connection that is in use to the address and port of its client.
+func (c Console) Links(ctx context.Context) (map[string]string, error) {
+	rows, err := c.query(ctx, "SHOW CLIENTS")
+	if err != nil {
+		return nil, err
+	}
+	clients := map[string]string{}
+	for _, row := range rows {
+		clients[row["ptr"]] = row["addr"] + ":" + row["port"]
+	}
+	rows, err = c.query(ctx, "SHOW SERVERS")
+	links := map[string]string{}
+	for _, row := range rows {
+		links[row["local_port"]] = clients[row["link"]]
+	}
+	return links, err
+}

@@ -51,6 +51,7 @@ type Config struct {
 	// StartedWithoutTracking is set while a process runs that does not track extra_float_digits, which a reload cannot change.
 	// Others get no ignore_startup_parameters: with it, a client can hang PgBouncer 1.20 to 1.26.0 (CVE-2026-107349).
 	StartedWithoutTracking bool
+	Audit                  bool // log every login
 	Mode                   Mode
 	// Port is both the listen port on 127.0.0.2 and the port to the primary on 127.0.0.1.
 	Port uint16

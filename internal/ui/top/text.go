@@ -32,7 +32,7 @@ func Lines(t api.Top) []string {
 	if t.Queries != nil {
 		fmt.Fprintln(w, "\nTOTAL\tCALLS\tMEAN\tMAX\tROWS\tUSER@DATABASE\tQUERY")
 	} else {
-		fmt.Fprintln(w, "\nPID\tUSER@DATABASE\tAPPLICATION\tSTATE\tAGE\tQUERY")
+		fmt.Fprintln(w, "\nPID\tUSER@DATABASE\tCLIENT\tAPPLICATION\tSTATE\tAGE\tQUERY")
 	}
 	for _, q := range t.Queries {
 		fmt.Fprintf(w, "%.1fs\t%d\t%.2fms\t%.0fms\t%d\t%s@%s\t%s\n", q.TotalMS/1000, q.Calls, q.MeanMS, q.MaxMS, q.Rows,
@@ -43,7 +43,8 @@ func Lines(t api.Top) []string {
 		if s.PID == 0 {
 			pid, s.Query = "-", strconv.Quote(s.Prepared)
 		}
-		fmt.Fprintf(w, "%s%s\t%s\t%s\t%s\t%s\t%s\n", strings.Repeat("  ", min(s.Depth, 8)), pid, strings.Trim(s.User+"@"+s.Database, "@"),
+		fmt.Fprintf(w, "%s%s\t%s\t%s\t%s\t%s\t%s\t%s\n", strings.Repeat("  ", min(s.Depth, 8)), pid,
+			strings.Trim(s.User+"@"+s.Database, "@"), cmp.Or(s.Client, "-"),
 			ansi.Truncate(cmp.Or(s.Application, "-"), 20, "…"), stateText(s), api.Age(time.Duration(s.Seconds)*time.Second), s.Query)
 	}
 	_ = w.Flush() // a strings.Builder cannot fail
