@@ -148,7 +148,7 @@ postgresql:
     log_directory: "/var/log/pgha/postgres"
     log_file_mode: "0600"
     log_filename: "postgresql-%a.log"
-    log_line_prefix: "%m [%p] %q%u@%d/%a %h "
+    log_line_prefix: "%m [%p] %q%r %u@%d/%a "
     log_lock_waits: "on"
     log_rotation_age: "1d"
     log_rotation_size: "0"
