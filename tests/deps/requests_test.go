@@ -38,8 +38,10 @@ type guard struct {
 //
 //	"task hold .reason": {"switchover.planSwitchover", "RequireOneVersion"},
 var guards = map[string]guard{
-	"task pooler-version":                {"settings.warnOfTransactionPooling", "TransactionPoolingNotes"}, // a refusal counts as an unknown version
-	"route PUT /v1/floating/connections": {"floating.share", "Resets"},
+	"task pooler-version":                                        {"settings.warnOfTransactionPooling", "TransactionPoolingNotes"}, // a refusal counts as an unknown version
+	"route PUT /v1/floating/connections":                         {"floating.share", "Resets"},
+	"task client-addresses":                                      {"sessions.resolveClients", "Or"}, // after a refusal the node's own address is shown
+	"task try-settings at POST /v1/settings/try .settings.audit": {"settings.checkMembers", "RequireOneVersion"},
 	// Operations run on the operator's node. Only a command with the new flag fails, and it has changed nothing.
 	"operation import .locale":            {"main.startImport", "locale"},
 	"operation import .skip_counts":       {"main.startImport", "skip-counts"},

@@ -123,7 +123,7 @@ func auditPostgres(records []Record) (out []Record) {
 			Fields: map[string]any{FieldUser: m[1], FieldDatabase: m[2], fieldSource: r.source, "pid": r.Fields["pid"]}}
 		statement := statementPattern.FindString(r.Msg)
 		switch {
-		case r.Fields[fieldSession] == nil, r.source == "" && (statement == "" || strings.HasPrefix(m[3], Pgha)): // the socket is pgha's own
+		case r.Fields[fieldSession] == nil, r.source == "" && (statement == "" || strings.HasPrefix(m[3], Pgha)): // pgha's own socket
 			continue
 		case r.Fields[fieldSeverity] == "FATAL" && (refusalPattern.MatchString(r.Msg) || m[3] == "[unknown]"),
 			strings.Contains(r.Msg, "/[unknown] FATAL:  "): // a name imitates the severity
