@@ -24,7 +24,7 @@ TEST_PACKAGES = \
 FULL_PACKAGES = $(TEST_PACKAGES) \
 	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml \
 	nmap openssh-server openssh-client ansible-core $(SYSTEM_PACKAGES) prometheus \
-	python3-aiosmtpd bsh gpg gpg-agent $(CLIENT_PACKAGES)
+	python3-aiosmtpd slapd bsh gpg gpg-agent $(CLIENT_PACKAGES)
 # The drivers and compilers of tests/clients.
 CLIENT_PACKAGES = \
 	libpq-dev python3-psycopg2 python3-psycopg python3-asyncpg python3-sqlalchemy python3-django ruby ruby-activerecord ruby-pg \

@@ -160,6 +160,7 @@ const (
 	CodeSSH                  Code = "ssh"
 	CodeCA                   Code = "ca"
 	CodeCertificates         Code = "certificates"
+	CodeLDAP                 Code = "ldap"
 	CodeServerCert           Code = "server_certificate"
 	CodeServerCertReload     Code = "server_certificate_reload"
 	CodeRotation             Code = "rotation"
@@ -350,6 +351,7 @@ var componentCodes = []CodeInfo{
 	warning(CodeSSH, "keeping SSH reachable").label("SSH"),
 	warning(CodeCA, "following a rotation of the CA").label("CA"),
 	warning(CodeCertificates, "renewing certificates").alerts("PghaCertificateExpires"),
+	warning(CodeLDAP, "using a server of the [LDAP directory](ldap.md#outages)"),
 	warning(CodeServerCert, "writing [your own server certificate](connect.md#your-own-server-certificate)"),
 	warning(CodeServerCertReload, "loading that certificate into PostgreSQL"),
 	warning(CodeRotation, "confirming a rotation"),

@@ -43,6 +43,7 @@ func userCommand() *cli.Command {
 				Action: dropUser,
 			},
 			{Name: "list", Usage: "list the users", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Users, printUsers)},
+			userLDAPCommand(),
 		},
 	}
 }
@@ -198,6 +199,9 @@ func printUsers(w io.Writer, list []sqladmin.User) error {
 		authMethod := "password"
 		if !u.Password {
 			authMethod = "certificate"
+		}
+		if u.LDAP {
+			authMethod = "LDAP"
 		}
 		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n",
 			u.Name, cmp.Or(strings.Join(u.Databases, ", "), "-"), u.Connections, authMethod, strings.Join(notes, ", "))

@@ -16,6 +16,7 @@ import (
 	"pgha/internal/ops/database"
 	"pgha/internal/ops/dbimport"
 	"pgha/internal/ops/drill"
+	"pgha/internal/ops/ldap"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restart"
 	"pgha/internal/ops/rolling"
@@ -52,6 +53,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		restart.Feature(n, d.programs, d.restartPostgres),
 		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline),
 		database.Feature(n),
+		ldap.Feature(n, d.owners.Postgres),
 		reindex.Feature(n),
 		sessions.Feature(n, d.programs, d.telemetry.BorrowStatsConn),
 		drill.Feature(n),

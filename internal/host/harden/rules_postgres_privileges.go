@@ -135,7 +135,7 @@ func hbaWithoutTLS(lines []hbaLine) (violations []string) {
 
 func hbaWeakMethods(lines []hbaLine) (violations []string) {
 	for _, l := range lines {
-		good := []string{"scram-sha-256", "cert", "reject"}
+		good := []string{"scram-sha-256", "cert", "ldap", "reject"}
 		if l.kind == "local" {
 			good = append(good, "peer")
 		}

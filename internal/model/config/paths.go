@@ -112,6 +112,9 @@ func (p Paths) PostgresSocket() string { return filepath.Join(p.Run, "postgres")
 // ProxySocket returns the path of HAProxy's runtime socket on a data node.
 func (p Paths) ProxySocket() string { return filepath.Join(p.HAProxyRun(), "admin.sock") }
 
+// LDAPDir returns the directory of the files with which PostgreSQL uses an LDAP directory.
+func (p Paths) LDAPDir() string { return filepath.Join(p.PatroniDir(), "ldap") }
+
 // PatroniYML returns the path of Patroni's configuration.
 func (p Paths) PatroniYML() string { return filepath.Join(p.PatroniDir(), "patroni.yml") }
 

@@ -45,6 +45,9 @@ func (m *Manager) PatroniConfig(w node.World) patroni.Config {
 	if _, err := os.Stat(m.n.PKI.BundlePath(pki.RoleServer)); err == nil {
 		c.PostgresBundle = m.n.PKI.BundlePath(pki.RoleServer)
 	}
+	if _, err := os.Stat(filepath.Join(m.n.Paths.LDAPDir(), patroni.LDAPOptions)); err == nil {
+		c.LDAPDir = m.n.Paths.LDAPDir()
+	}
 	if m.host.ArchiveCommand != nil {
 		c.Archive = m.host.ArchiveCommand(w.Settings.Postgres)
 	}

@@ -43,6 +43,7 @@ func (m *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 		// The postmaster inherits Patroni's protection from the OOM killer; a backend must be killed instead.
 		Env: append([]string{launcher, socket, session, "PGHA_ENVIRONMENT=" + string(extraEnv),
 			"PGHA_COMPARED=" + m.n.Paths.EtcdCompared(), "HOME=" + m.n.Paths.PatroniDir(),
+			"LDAPCONF=" + filepath.Join(m.n.Paths.LDAPDir(), patroni.LDAPConf), // always set, so that LDAP needs no restart
 			"PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"},
 			supervisor.PlainEnv...),
 		Dir:         "/",

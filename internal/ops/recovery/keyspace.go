@@ -203,7 +203,7 @@ func (r *Recovery) currentSecretOps(prefix string, b sourceState) []clientv3.Op 
 	}
 	var out []clientv3.Op
 	if b.keys != nil {
-		for _, key := range []string{"secrets", "ca-key", "ca", "backup", "notify"} {
+		for _, key := range []string{"secrets", "ca-key", "ca", "backup", "notify", "ldap"} {
 			if value, ok := b.keys[prefix+key]; ok {
 				out = append(out, clientv3.OpPut(prefix+key, string(value)))
 			}

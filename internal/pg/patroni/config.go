@@ -116,6 +116,7 @@ type Config struct {
 	HBA          []string          // the operator's lines of pg_hba.conf; see ParseHBARule
 	MD5          bool              // also accept roles with an MD5 password hash
 	Audit        bool              // log connections and DDL
+	LDAPDir      string            // holds [LDAPOptions] and the lists of users; empty if LDAP was never on
 
 	Slots []string // physical replication slots for non-members
 

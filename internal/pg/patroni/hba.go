@@ -41,11 +41,16 @@ func PGHBA(c Config) []string {
 	if c.MD5 {
 		method = "md5" // PostgreSQL still uses SCRAM for SCRAM-hashed passwords
 	}
+	var sources []netip.Prefix
 	for _, m := range c.Members {
-		lines = append(lines, fmt.Sprintf("hostssl all all %s %s", hostPrefix(m.Addr), method))
+		sources = append(sources, hostPrefix(m.Addr))
 	}
 	for _, net := range c.ClientNets {
-		lines = append(lines, fmt.Sprintf("hostssl all all %s %s", net.Masked(), method))
+		sources = append(sources, net.Masked())
+	}
+	lines = append(lines, ldapRules(c.LDAPDir, sources)...)
+	for _, net := range sources {
+		lines = append(lines, fmt.Sprintf("hostssl all all %s %s", net, method))
 	}
 	// Unmatched connections are rejected anyway, but auditors expect an explicit rule.
 	return append(lines, "host all all all reject")

@@ -50,6 +50,8 @@ func ParseHBARule(line string) (string, error) {
 	case "scram-sha-256", "cert", "reject":
 	case "trust":
 		return reject("trust would let anybody in without authentication: use scram-sha-256, cert or reject")
+	case "ldap":
+		return reject("pgha writes the rules for LDAP itself: use pgha user ldap on, and see pgha help ldap")
 	case "md5", "password":
 		return reject("%s is a weaker authentication method: use scram-sha-256", method)
 	default:

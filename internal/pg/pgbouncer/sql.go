@@ -44,7 +44,7 @@ END$$`
 
 // FunctionSQL returns idempotent statements that let [AuthUser] connect to the current database and create the function that
 // returns a login role's password verifier. The function reads superuser-only data, so no other role may call it and it searches
-// only pg_catalog.
+// only pg_catalog. It omits LDAP users: a password that is still stored for one must not open a pooled connection.
 //
 // Privileges are not enough: default privileges and restores can widen them, and in a new database the owner's code can run as
 // [AuthUser] before these statements do. So the function answers only a direct call in that user's session.
@@ -65,7 +65,8 @@ BEGIN
   END IF;
   RETURN QUERY SELECT rolname::text, rolpassword FROM pg_authid
   WHERE rolname = who AND rolcanlogin AND (rolpassword LIKE 'SCRAM-SHA-256$%' OR rolpassword LIKE 'md5%')
-    AND (rolvaliduntil IS NULL OR rolvaliduntil > now());
+    AND (rolvaliduntil IS NULL OR rolvaliduntil > now())
+    AND (rolsuper OR oid NOT IN (SELECT member FROM pg_auth_members WHERE roleid = to_regrole('pgha_ldap')));
 END$$`,
 		"REVOKE ALL ON FUNCTION " + login + " FROM PUBLIC",
 		"GRANT USAGE ON SCHEMA " + authSchema + " TO " + AuthUser,

@@ -143,6 +143,9 @@ func SetPassword(ctx context.Context, dial Dial, name, verifier string) error {
 		return &Refusal{err.Error()}
 	}
 	return withLoginRole(ctx, dial, name, func(conn *pgx.Conn) error {
+		if err := checkNotLDAPUser(ctx, conn, name); err != nil {
+			return err
+		}
 		if _, err := conn.Exec(ctx, fmt.Sprintf("ALTER ROLE %s PASSWORD '%s'", quoteIdent(name), verifier)); err != nil {
 			return fmt.Errorf("set password of %s: %w", name, err)
 		}
@@ -183,6 +186,8 @@ type User struct {
 	Databases   []string `json:"databases"`   // owned or granted CONNECT
 	// Own is set for pgha's internal roles.
 	Own bool `json:"own,omitempty"`
+	// LDAP is set if the directory checks the user's password.
+	LDAP bool `json:"ldap,omitempty"`
 }
 
 // Users lists the login roles, sorted by name.
@@ -195,7 +200,7 @@ WITH let_in AS MATERIALIZED (SELECT role, array_agg(name ORDER BY name) AS names
   UNION SELECT x.grantee, d.datname::text FROM pg_database d, aclexplode(d.datacl) x WHERE NOT d.datistemplate AND x.privilege_type = 'CONNECT') a GROUP BY role)
 SELECT r.rolname, r.rolsuper, coalesce('default_transaction_read_only=on' = ANY (s.setconfig), false), r.rolpassword IS NOT NULL,
   (SELECT count(*)::int FROM pg_stat_activity a WHERE a.usesysid = r.oid AND a.backend_type = 'client backend' AND a.pid <> pg_backend_pid()),
-  coalesce(l.names, '{}'), false
+  coalesce(l.names, '{}'), false, r.rolname IN (`+ldapUsersSQL+`)
 FROM pg_authid r LEFT JOIN let_in l ON l.role = r.oid LEFT JOIN pg_db_role_setting s ON s.setrole = r.oid AND s.setdatabase = 0
 WHERE r.rolcanlogin ORDER BY 1`)
 		if err == nil {

@@ -1,0 +1,256 @@
+// Package ldap lets the members of [sqladmin.LDAPRole] log in with their password in a directory. The settings are encrypted in etcd.
+// Each data node writes them to files that pg_hba.conf includes, outside the data directory and thus outside the backups.
+package ldap
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/base/poll"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/sqladmin"
+	"pgha/supervisor"
+)
+
+const (
+	key     = "ldap" // in etcd, relative to the cluster prefix
+	anyUser = "*"
+)
+
+var (
+	// tryTask tests settings from a data node. An older pgha refuses it.
+	tryTask = node.Task[api.LDAP, node.None]{Name: "try-ldap", Timeout: 20 * time.Second}
+	// applyTask returns once a data node uses the stored settings, and knows the given user, if any.
+	applyTask = node.Task[api.UserRequest, node.None]{Name: "apply-ldap", Timeout: 40 * time.Second, Urgent: true}
+)
+
+type manager struct {
+	n      *node.Node
+	owner  *supervisor.User // PostgreSQL's; nil on a witness
+	stored *ops.StoredState[[]byte]
+
+	mu     sync.Mutex // held while the files are written
+	loaded bool       // PostgreSQL was told of the current files
+}
+
+// Feature declares the operations, and the loop that configures the local PostgreSQL.
+func Feature(n *node.Node, owner *supervisor.User) ops.Feature {
+	m := &manager{n: n, owner: owner, stored: ops.NewStoredState[[]byte](n, key, "LDAP")}
+	return ops.Feature{
+		Operations: []ops.Spec{
+			ops.Implement(api.OpLDAPOn, ops.DataNode|ops.Lock, m.planOn, m.turnOn),
+			ops.Implement(api.OpLDAPOff, ops.DataNode|ops.Lock, planOff, m.turnOff),
+			ops.Implement(api.OpLDAPShow, ops.DataNode, nil, m.show),
+			ops.Implement(api.OpLDAPAdd, ops.DataNode|ops.Commit, m.planAdd, m.add),
+		},
+		Tasks: func() {
+			tryTask.Register(n, m.try)
+			applyTask.Register(n, m.apply)
+		},
+		DataLoops: ops.Loops{"configure LDAP": m.run},
+		Keys:      []string{key},
+		Load: func(ctx context.Context, store *cluster.Reader, _ *node.World) error {
+			_, _ = m.stored.Read(ctx, store) // a damaged value keeps the previous settings, and must not fail the pass
+			return nil
+		},
+	}
+}
+
+func (m *manager) decrypt(sealed []byte) (d api.LDAP, err error) {
+	if len(sealed) == 0 {
+		return d, nil
+	}
+	plain, err := cluster.Decrypt(*m.n.EncryptionKey, m.n.State.ClusterID, key, sealed)
+	if err == nil {
+		err = json.Unmarshal(plain, &d)
+	}
+	return d, err
+}
+
+func (m *manager) show(ctx context.Context, _ *node.Node, _ *ops.Run, _ node.None) (api.LDAP, error) {
+	sealed, _, err := m.stored.Fetch(ctx)
+	if err != nil {
+		return api.LDAP{}, err
+	}
+	d, err := m.decrypt(sealed)
+	d.BindPassword, d.Servers = "", append([]string{}, d.Servers...)
+	return d, err
+}
+
+// try tests the directory, and that the running PostgreSQL would read pgha's settings of libldap.
+func (m *manager) try(ctx context.Context, d api.LDAP) (none node.None, err error) {
+	if _, err := probeAll(ctx, d, anyUser); err != nil {
+		return none, cluster.Errorf(cluster.CodeConflict, "%s", err)
+	}
+	conn, err := m.n.ConnectLocalPostgres(ctx)
+	if err != nil {
+		return none, err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	if _, err := conn.Exec(ctx, `COPY (SELECT WHERE false) TO PROGRAM 'test "$LDAPCONF"'`); err != nil {
+		return none, cluster.Errorf(cluster.CodeConflict, "PostgreSQL was started by an older pgha, and might not verify the directory's "+
+			"certificate: run pgha restart first (%s)", err)
+	}
+	return none, nil
+}
+
+func (m *manager) apply(ctx context.Context, user api.UserRequest) (none node.None, err error) {
+	return none, poll.Retry(ctx, 500*time.Millisecond, 20*time.Second, func() error {
+		if _, _, err := m.stored.Fetch(ctx); err != nil {
+			return err
+		}
+		if _, err := m.sync(ctx); err != nil {
+			return err
+		}
+		conn, err := m.n.ConnectLocalPostgres(ctx)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = conn.Close(ctx) }()
+		// The view shows the files. Patroni may not have signalled PostgreSQL yet.
+		const query = "SELECT pg_reload_conf() FROM pg_hba_file_rules WHERE auth_method = 'ldap' AND ($1 = '' OR $1 = ANY (user_name))"
+		tag, err := conn.Exec(ctx, query, user.Name)
+		if err == nil && tag.RowsAffected() == 0 {
+			return errors.New("its PostgreSQL has no such rule yet")
+		}
+		return err
+	})
+}
+
+// applyOnAll waits for the data nodes. The change is already stored, so a node that fails applies it later.
+func (m *manager) applyOnAll(ctx context.Context, r *ops.Run, user string) {
+	for name, result := range applyTask.RunOnAll(ctx, m.n, api.UserRequest{Name: user}) {
+		if result.Err != nil {
+			r.Report("%s has not applied the change yet (%s): see pgha status", name, result.Err)
+		}
+	}
+}
+
+// store replaces the settings, applies them and reports the event.
+func (m *manager) store(ctx context.Context, r *ops.Run, d api.LDAP, event string) error {
+	plain, _ := json.Marshal(d) // cannot fail for strings
+	sealed, err := cluster.Encrypt(*m.n.EncryptionKey, m.n.State.ClusterID, key, plain)
+	if err != nil {
+		return err
+	}
+	_, rev, err := m.stored.Fetch(ctx)
+	if err != nil {
+		return err
+	}
+	if err := m.stored.Put(ctx, sealed, rev, nil); err != nil {
+		return err
+	}
+	m.n.Event(api.EventSecrets, "", r.Actor(), "%s", event)
+	m.applyOnAll(ctx, r, "")
+	r.Report("%s", event)
+	return nil
+}
+
+// clientNotice tells how LDAP users connect.
+func (m *manager) clientNotice() string {
+	const verify = "LDAP users send their password to the server, so they should connect with sslmode=verify-full."
+	if m.n.World().Settings.Pooler == "" {
+		return verify
+	}
+	return verify + " The pooler refuses them: they need the read port, or the direct port (pgha config set direct_port=5434)."
+}
+
+func (m *manager) planOn(ctx context.Context, n *node.Node, d api.LDAP) (api.Plan, error) {
+	if err := validate(d); err != nil {
+		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s", err)
+	}
+	results := tryTask.RunOnAll(ctx, n, d)
+	names := slices.Sorted(maps.Keys(results))
+	for _, name := range names {
+		if err := results[name].Err; err != nil {
+			return api.Plan{}, cluster.Errorf(cluster.CodeConflict, "nothing was changed, because the test on %s failed: %s", name, err)
+		}
+	}
+	return api.Plan{Title: "Check the passwords of LDAP users with " + api.AndList(d.Servers), Clients: m.clientNotice(),
+		Steps: []string{api.AndList(names) + " verified the certificate of each server, and found a user."}}, nil
+}
+
+func (m *manager) turnOn(ctx context.Context, n *node.Node, r *ops.Run, d api.LDAP) (none node.None, err error) {
+	p, err := m.planOn(ctx, n, d)
+	if err != nil {
+		return none, err
+	}
+	r.Report("%s", p.Steps[0])
+	if err := m.store(ctx, r, d, "LDAP is on, with "+strings.Join(d.Servers, ", ")); err != nil {
+		return none, err
+	}
+	r.Report("Add users with pgha user ldap add NAME. %s", p.Clients)
+	return none, nil
+}
+
+func planOff(context.Context, *node.Node, node.None) (api.Plan, error) {
+	return api.Plan{Title: "Turn LDAP off", Steps: []string{"The directory's settings and the bind password are deleted."},
+		Clients: "LDAP users can no longer log in. Open sessions stay connected."}, nil
+}
+
+func (m *manager) turnOff(ctx context.Context, _ *node.Node, r *ops.Run, none node.None) (node.None, error) {
+	if sealed, _, err := m.stored.Fetch(ctx); err == nil && len(sealed) == 0 {
+		r.Report("LDAP is already off")
+		return none, nil
+	}
+	return none, m.store(ctx, r, api.LDAP{}, "LDAP is off: its users can no longer log in")
+}
+
+// dial connects to a database on the primary.
+func (m *manager) dial(ctx context.Context, database string) (*pgx.Conn, error) {
+	primary, err := m.n.Primary(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return m.n.ConnectPostgres(ctx, primary, database)
+}
+
+func newUser(in api.UserRequest) sqladmin.NewUser {
+	return sqladmin.NewUser{Name: in.Name, Database: in.Database, ReadOnly: in.ReadOnly}
+}
+
+// planAdd has a warning only if a password would be deleted.
+func (m *manager) planAdd(ctx context.Context, n *node.Node, in api.UserRequest) (p api.Plan, err error) {
+	d, err := m.show(ctx, n, nil, node.None{})
+	if err != nil {
+		return p, err
+	}
+	if len(d.Servers) == 0 {
+		return p, cluster.Errorf(cluster.CodeConflict, "LDAP is off: run pgha user ldap on first")
+	}
+	exists, err := sqladmin.CheckLDAPUser(ctx, m.dial, newUser(in))
+	if errors.As(err, new(*sqladmin.Refusal)) {
+		return p, cluster.Errorf(cluster.CodeConflict, "%s", err)
+	}
+	p = api.Plan{Title: "Add the LDAP user " + in.Name, Steps: []string{"The directory checks the user's password."}, Clients: m.clientNotice()}
+	if exists {
+		p.Warning = fmt.Sprintf("The user %s exists, and its stored password is deleted.", in.Name)
+	}
+	return p, err
+}
+
+func (m *manager) add(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none node.None, err error) {
+	p, err := m.planAdd(ctx, n, in)
+	if err != nil {
+		return none, err
+	}
+	if err := sqladmin.AddLDAPUser(ctx, m.dial, newUser(in)); err != nil {
+		return none, err
+	}
+	n.Event(api.EventSecrets, "", r.Actor(), "user %s logs in through LDAP", in.Name)
+	m.applyOnAll(ctx, r, in.Name)
+	r.Report("user %s logs in with the password in the directory. %s", in.Name, p.Clients)
+	return none, nil
+}
