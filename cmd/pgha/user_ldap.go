@@ -64,7 +64,8 @@ func turnLDAPOn(c *cli.Context) (err error) {
 		d.BindPassword = strings.TrimRight(text, "\r\n")
 	}
 	if c.IsSet("ca-file") {
-		if d.CA, err = readPEMFiles([]string{c.String("ca-file")}); err != nil {
+		d.CA, err = readPEMFiles([]string{c.String("ca-file")})
+		if err != nil {
 			return err
 		}
 	}

@@ -53,7 +53,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		restart.Feature(n, d.programs, d.restartPostgres),
 		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline),
 		database.Feature(n),
-		ldap.Feature(n, d.owners.Postgres),
+		ldap.Feature(n, d.owners.Postgres, events.Kernel),
 		reindex.Feature(n),
 		sessions.Feature(n, d.programs, d.telemetry.BorrowStatsConn),
 		drill.Feature(n),

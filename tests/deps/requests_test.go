@@ -42,6 +42,10 @@ var guards = map[string]guard{
 	"route PUT /v1/floating/connections":                         {"floating.share", "Resets"},
 	"task client-addresses":                                      {"sessions.resolveClients", "Or"}, // after a refusal the node's own address is shown
 	"task try-settings at POST /v1/settings/try .settings.audit": {"settings.checkMembers", "RequireOneVersion"},
+	"task pooler-version":                {"settings.warnOfTransactionPooling", "TransactionPoolingNotes"}, // a refusal counts as an unknown version
+	"route PUT /v1/floating/connections": {"floating.share", "Resets"},
+	"task try-ldap":                      {"ldap.planOn", "RequireOneVersion"},
+	"task apply-ldap":                    {"ldap.applyOnAll", "has not applied"}, // a refusal is only reported
 	// Operations run on the operator's node. Only a command with the new flag fails, and it has changed nothing.
 	"operation import .locale":            {"main.startImport", "locale"},
 	"operation import .skip_counts":       {"main.startImport", "skip-counts"},

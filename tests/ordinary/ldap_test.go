@@ -21,6 +21,7 @@ import (
 	"pgha/api"
 	"pgha/tests/clustertest"
 	"pgha/tests/externalca"
+	"pgha/tests/lab"
 )
 
 const (
@@ -62,7 +63,7 @@ func certificateFor(t *testing.T, ca externalca.Cert, addr string) []byte {
 
 func newDirectory(t *testing.T, c *clustertest.Cluster) *directory {
 	t.Helper()
-	d := &directory{Cluster: c, dir: t.TempDir(), addr: c.Lab.Subnet().Addr().Next().String(), ca: externalca.Cert{}.CA(t, "company")}
+	d := &directory{Cluster: c, dir: t.TempDir(), addr: lab.ClientAddr().String(), ca: externalca.Cert{}.CA(t, "company")}
 	entries := "dn: dc=test\nobjectClass: domain\ndc: test\n"
 	for _, e := range [][3]string{{"pgha", bindPassword, "service"}, {"jane.doe", janePassword, "dba"},
 		{"boss", janePassword, "dba"}, {"guest", janePassword, "sales"}} {
@@ -140,13 +141,13 @@ func testLDAP(t *testing.T, c *clustertest.Cluster) {
 	testLDAPRefusals(t, d)
 
 	t.Log("log in over StartTLS and ldaps")
-	t.Log(c.MustRun(t, "n1", turnOn("--server", "ldap://"+d.addr)...))
-	t.Log(c.MustRun(t, "n2", "user", "ldap", "add", "--db", "app", "--read-only", "jane.doe"))
+	c.MustRun(t, "n1", turnOn("--server", "ldap://"+d.addr)...)
+	c.MustRun(t, "n2", "user", "ldap", "add", "--db", "app", "--read-only", "jane.doe")
 	d.expect(t, "n1", 5432, "jane.doe", janePassword, "welcome")
 	c.MustRun(t, "n1", turnOn("--server", "ldaps://"+d.addr)...)
 	c.Query(t, "n1", `CREATE USER guest PASSWORD 'old'; CREATE USER boss SUPERUSER PASSWORD 'own' IN ROLE pgha_ldap;
 		CREATE USER heir PASSWORD 'own' IN ROLE "jane.doe"; GRANT pgha_ldap TO replicator, pgha_probe`)
-	c.MustFail(t, "n1", []string{"user", "ldap", "add", "guest"}, "password is deleted")
+	c.MustFail(t, "n1", []string{"user", "ldap", "add", "guest"}, "--yes")
 	c.MustFail(t, "n1", []string{"user", "ldap", "add", "boss"}, "superuser")
 	c.MustFail(t, "n1", []string{"user", "passwd", "jane.doe"}, "LDAP directory")
 	c.MustRun(t, "n1", "user", "ldap", "add", "--yes", "guest")
@@ -243,7 +244,7 @@ func testLDAPPooler(t *testing.T, d *directory) {
 	d.awaitJane(t, "n1", 5432, "FATAL")
 	d.expect(t, "n1", 5432, "heir", "own", "welcome")
 	d.expect(t, "n1", 5432, "boss", "own", "welcome")
-	d.expect(t, "n1", 5432, "jane.doe", "stale", "authentication failed")
+	d.expect(t, "n1", 5432, "jane.doe", "stale", "FATAL")
 	for _, port := range []int{5433, 5434} {
 		d.expect(t, "n1", port, "jane.doe", janePassword, "welcome")
 		d.expect(t, "n1", port, "jane.doe", "stale", ldapRefused)

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -33,14 +34,18 @@ const (
 var serverPattern = regexp.MustCompile(`^(ldaps?)://([A-Za-z0-9][A-Za-z0-9.-]{0,150}|\[[0-9A-Fa-f:]{2,39}\])(?::([1-9][0-9]{0,4}))?/?$`)
 
 // server is a directory server. An IPv6 host has brackets.
-type server struct{ scheme, host, port string }
+type server struct {
+	scheme, host string
+	port         uint16
+}
 
 func parseServer(text string) (s server, ok bool) {
 	m := serverPattern.FindStringSubmatch(text)
 	if m == nil {
 		return s, false
 	}
-	return server{m[1], m[2], cmp.Or(m[3], map[string]string{"ldap": "389", "ldaps": "636"}[m[1]])}, true
+	port, err := strconv.ParseUint(cmp.Or(m[3], map[string]string{"ldap": "389", "ldaps": "636"}[m[1]]), 10, 16)
+	return server{m[1], m[2], uint16(port)}, err == nil
 }
 
 // validate checks the settings without a connection. Its errors never quote the password.
@@ -55,6 +60,9 @@ func validate(d api.LDAP) error {
 		} else if s.scheme != first.scheme || s.port != first.port {
 			return fmt.Errorf("%s and %s differ: PostgreSQL needs the same scheme and port for all servers", d.Servers[0], text)
 		}
+	}
+	if first.port == 443 { // resetStalled would take an upload for a login
+		return errors.New("port 443 is reserved for backups: use another port of the directory, such as 636")
 	}
 	for _, text := range []string{d.BaseDN, d.Filter, d.BindDN, d.BindPassword} {
 		if len(text) > maxText || strings.ContainsFunc(text, unicode.IsControl) {
@@ -113,7 +121,7 @@ func probe(ctx context.Context, d api.LDAP, text, user string) (err error) {
 		}
 	}()
 	s, _ := parseServer(text) // checked by validate
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", s.host+":"+s.port)
+	raw, err := new(net.Dialer).DialContext(ctx, "tcp", fmt.Sprintf("%s:%d", s.host, s.port))
 	if err != nil {
 		return fmt.Errorf("cannot connect: %w", err)
 	}

@@ -33,8 +33,8 @@ NETWORK_TIMEOUT 3
 TIMEOUT 3
 `
 
-// nobody keeps a list of users from being empty, which PostgreSQL refuses. An earlier rule handles every connection of that role.
-const nobody = patroni.Superuser + "\n"
+// noUsers keeps a list of users from being empty, which PostgreSQL refuses. An earlier rule handles every connection of that role.
+const noUsers = patroni.Superuser + "\n"
 
 // quote returns text as one token of pg_hba.conf.
 func quote(text string) string { return `"` + strings.ReplaceAll(text, `"`, `""`) + `"` }
@@ -50,7 +50,7 @@ func renderOptions(d api.LDAP, servers []string) string {
 		s, _ = parseServer(text) // checked by validate
 		hosts = append(hosts, s.host)
 	}
-	text := fmt.Sprintf("ldapserver=%s ldapscheme=%s ldapport=%s ldapbasedn=%s ldapsearchfilter=%s",
+	text := fmt.Sprintf("ldapserver=%s ldapscheme=%s ldapport=%d ldapbasedn=%s ldapsearchfilter=%s",
 		quote(strings.Join(hosts, " ")), s.scheme, s.port, quote(d.BaseDN), quote(d.Filter))
 	if s.scheme == "ldap" {
 		text += " ldaptls=1"
@@ -69,7 +69,7 @@ func renderMembers(users []string) string {
 			text.WriteString(quote(name) + "\n")
 		}
 	}
-	return nobody + text.String()
+	return noUsers + text.String()
 }
 
 // run keeps the files up to date. It has a loop of its own, so that a silent directory delays no reconcile pass.
@@ -93,8 +93,12 @@ func (m *manager) sync(ctx context.Context) (directoryErr, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(d.Servers) > 0 {
+		s, _ := parseServer(d.Servers[0]) // checked by validate
+		m.port.Store(uint32(s.port))
+	}
 	working, directoryErr := probeAll(ctx, d, sqladmin.LDAPRole)
-	members, admitted := m.readMembers(ctx), nobody
+	members, admitted := m.readMembers(ctx), noUsers
 	if len(working) > 0 {
 		admitted = members
 	}
@@ -130,7 +134,7 @@ func (m *manager) readMembers(ctx context.Context) string {
 		}
 	}
 	previous, _ := os.ReadFile(filepath.Join(m.n.Paths.LDAPDir(), patroni.LDAPMembers)) // missing on a new node
-	return cmp.Or(string(previous), nobody)
+	return cmp.Or(string(previous), noUsers)
 }
 
 // reload makes PostgreSQL read changed files. A signal needs no connection slot.

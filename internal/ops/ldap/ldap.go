@@ -11,12 +11,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/gate/kernel"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -39,15 +41,17 @@ var (
 type manager struct {
 	n      *node.Node
 	owner  *supervisor.User // PostgreSQL's; nil on a witness
+	kernel *kernel.Kernel   // nil on a witness
 	stored *ops.StoredState[[]byte]
+	port   atomic.Uint32 // of the servers that PostgreSQL was last given, or 0
 
 	mu     sync.Mutex // held while the files are written
 	loaded bool       // PostgreSQL was told of the current files
 }
 
 // Feature declares the operations, and the loop that configures the local PostgreSQL.
-func Feature(n *node.Node, owner *supervisor.User) ops.Feature {
-	m := &manager{n: n, owner: owner, stored: ops.NewStoredState[[]byte](n, key, "LDAP")}
+func Feature(n *node.Node, owner *supervisor.User, k *kernel.Kernel) ops.Feature {
+	m := &manager{n: n, owner: owner, kernel: k, stored: ops.NewStoredState[[]byte](n, key, "LDAP")}
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpLDAPOn, ops.DataNode|ops.Lock, m.planOn, m.turnOn),
@@ -59,7 +63,7 @@ func Feature(n *node.Node, owner *supervisor.User) ops.Feature {
 			tryTask.Register(n, m.try)
 			applyTask.Register(n, m.apply)
 		},
-		DataLoops: ops.Loops{"configure LDAP": m.run},
+		DataLoops: ops.Loops{"configure LDAP": m.run, "reset stalled LDAP logins": m.resetStalled},
 		Keys:      []string{key},
 		Load: func(ctx context.Context, store *cluster.Reader, _ *node.World) error {
 			_, _ = m.stored.Read(ctx, store) // a damaged value keeps the previous settings, and must not fail the pass
@@ -171,6 +175,9 @@ func (m *manager) planOn(ctx context.Context, n *node.Node, d api.LDAP) (api.Pla
 	if err := validate(d); err != nil {
 		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s", err)
 	}
+	if err := node.RequireOneVersion(n.World().Members); err != nil {
+		return api.Plan{}, err
+	}
 	results := tryTask.RunOnAll(ctx, n, d)
 	names := slices.Sorted(maps.Keys(results))
 	for _, name := range names {
@@ -234,7 +241,8 @@ func (m *manager) planAdd(ctx context.Context, n *node.Node, in api.UserRequest)
 	if errors.As(err, new(*sqladmin.Refusal)) {
 		return p, cluster.Errorf(cluster.CodeConflict, "%s", err)
 	}
-	p = api.Plan{Title: "Add the LDAP user " + in.Name, Steps: []string{"The directory checks the user's password."}, Clients: m.clientNotice()}
+	p = api.Plan{Title: "Add the LDAP user " + in.Name, Steps: []string{"The directory checks the user's password."},
+		Clients: m.clientNotice()}
 	if exists {
 		p.Warning = fmt.Sprintf("The user %s exists, and its stored password is deleted.", in.Name)
 	}
