@@ -16,6 +16,7 @@ const (
 	OpCollationReindex Op[CollationRequest, CollationResult]             = "collation-reindex"
 	OpConfig           Op[SettingsRequest, SettingsResult]               = "config"
 	OpDatabaseCreate   Op[DatabaseRequest, DatabaseRequest]              = "db-create"
+	OpDatabaseDrop     Op[DatabaseRequest, DatabaseDrop]                 = "db-drop"
 	OpDrill            Op[DrillRequest, DrillReport]                     = "drill"
 	OpFailover         Op[FailoverRequest, HandOverResult]               = "failover"
 	OpFirewall         Op[FirewallRequest, FirewallResult]               = "firewall"

@@ -17,6 +17,13 @@ type DatabaseRequest struct {
 	Owner string `json:"owner,omitempty"` // "" = the superuser
 }
 
+// DatabaseDrop is the result of dropping a database. The other fields are empty if nothing can bring it back.
+type DatabaseDrop struct {
+	Dropped      string   `json:"dropped"`
+	RestorePoint string   `json:"restore_point,omitempty"`
+	Undo         []string `json:"undo,omitempty"` // shell commands for root
+}
+
 // UserRequest asks to create or change a database user.
 type UserRequest struct {
 	Name string `json:"name"`
@@ -24,6 +31,9 @@ type UserRequest struct {
 	Verifier string `json:"verifier,omitempty"`
 	Database string `json:"database,omitempty"`
 	ReadOnly bool   `json:"read_only,omitempty"`
+	ActsAs   string `json:"acts_as,omitzero"` // the user of which this is a further login
+	Monitor  bool   `json:"monitor,omitzero"`
+	CreateDB bool   `json:"createdb,omitzero"`
 }
 
 // HandOverResult is the result of a switchover.

@@ -85,7 +85,11 @@ func checkDataNode(v api.SettingsView, name string) error {
 	return fmt.Errorf("there is no data node %q: use one of %s", name, strings.Join(v.Nodes, ", "))
 }
 
+// maxValueWidth keeps one value from widening all rows. Longer values follow the table.
+const maxValueWidth = 48
+
 func printConfig(w io.Writer, v api.SettingsView) error {
+	var long []string
 	t := newTable(w)
 	fmt.Fprintln(t, "KEY\tNODE\tVALUE\tSOURCE\tPENDING RESTART")
 	for _, x := range v.Values {
@@ -93,8 +97,14 @@ func printConfig(w io.Writer, v api.SettingsView) error {
 		if len(x.Restart) > 0 {
 			restart = "on " + strings.Join(x.Restart, ", ")
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", x.Key, cmp.Or(x.Node, "all"), cmp.Or(x.Value, "-"), x.Where, restart)
+		value := cmp.Or(x.Value, "-")
+		if len(value) > maxValueWidth {
+			long = append(long, fmt.Sprintf("\n%s (%s): %s\n", x.Key, cmp.Or(x.Node, "all"), value))
+			value = "(see below)"
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", x.Key, cmp.Or(x.Node, "all"), value, x.Where, restart)
 	}
+	fmt.Fprint(t, strings.Join(long, ""))
 	return t.Flush()
 }
 

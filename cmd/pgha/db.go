@@ -19,7 +19,7 @@ import (
 
 func dbCommand() *cli.Command {
 	return &cli.Command{
-		Name: "db", Usage: "create and list databases, and print connection strings",
+		Name: "db", Usage: "create, list and drop databases, and print connection strings",
 		Subcommands: []*cli.Command{
 			{
 				Name: "create", ArgsUsage: "NAME",
@@ -73,10 +73,29 @@ func dbCommand() *cli.Command {
 					jsonFlag,
 				},
 			},
+			{Name: "drop", ArgsUsage: "NAME", Usage: "create a restore point, then delete a database and terminate its sessions",
+				Flags: operationFlags, Action: dropDatabase},
 			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Databases, printDatabases)},
 		},
 	}
+}
+
+func dropDatabase(c *cli.Context) error {
+	name, err := nameArg(c)
+	if err != nil {
+		return err
+	}
+	req := api.DatabaseRequest{Name: name}
+	if err := confirmPlan(c, api.OpDatabaseDrop, req); err != nil {
+		return err
+	}
+	return performAndPrint(c, api.OpDatabaseDrop, req, func(w io.Writer, d api.DatabaseDrop) {
+		if len(d.Undo) > 0 {
+			fmt.Fprintf(w, "\nTo bring it back while the backups reach that far, run as root, from the second line on the copy's host:\n\n    %s\n",
+				strings.Join(d.Undo, "\n    "))
+		}
+	})
 }
 
 func showConnStrings(c *cli.Context) error {
@@ -120,15 +139,16 @@ func showConnStrings(c *cli.Context) error {
 	return printOverview(c.App.Writer, target)
 }
 
-// findLogin returns the named application user, by default the owner of database.
+// findLogin returns the named application user, by default the owner of database. One without a login yields a login that acts as it.
 func findLogin(databases []sqladmin.Database, users []sqladmin.User, database, name string) (sqladmin.User, error) {
 	i := slices.IndexFunc(databases, func(d sqladmin.Database) bool { return d.Name == database })
 	if i < 0 {
 		return sqladmin.User{}, fmt.Errorf("database %q does not exist: see pgha db list", database)
 	}
 	name = cmp.Or(name, databases[i].Owner)
+	retired := slices.ContainsFunc(users, func(u sqladmin.User) bool { return u.Name == name && u.NoLogin })
 	for _, u := range users {
-		if u.Name == name && !u.Own {
+		if !u.Own && (u.Name == name && !retired || u.ActsAs == name && retired) {
 			return u, nil
 		}
 	}

@@ -24,10 +24,14 @@ func userCommand() *cli.Command {
 			{
 				Name: "create", ArgsUsage: "NAME", Usage: "create a user and show its password once",
 				UsageText: "pgha user create app\n" +
-					"pgha user create --db shop --read-only reports   # read-only access to shop",
+					"pgha user create --db shop --read-only reports   # read-only access to shop\n" +
+					"pgha user create --acts-as app app2              # to change app's password without errors",
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "db", Usage: "grant access to the database `NAME`"},
 					&cli.BoolFlag{Name: "read-only", Usage: "grant read-only access"},
+					&cli.StringFlag{Name: "acts-as", Usage: "create a further login of `USER`, which has its rights and works in its name"},
+					&cli.BoolFlag{Name: "monitor", Usage: "grant pg_monitor and access to all databases, for an exporter"},
+					&cli.BoolFlag{Name: "createdb", Usage: "allow creating databases, as Django's tests do"},
 					passwordFileFlag, ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
 				Action: createUser,
@@ -110,7 +114,8 @@ func createUser(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	req := api.UserRequest{Name: name, Verifier: s.verifier, Database: c.String("db"), ReadOnly: c.Bool("read-only")}
+	req := api.UserRequest{Name: name, Verifier: s.verifier, Database: c.String("db"), ReadOnly: c.Bool("read-only"),
+		ActsAs: c.String("acts-as"), Monitor: c.Bool("monitor"), CreateDB: c.Bool("createdb")}
 	if _, err := perform(c, newProgress(), api.OpUserCreate, req); err != nil {
 		return err
 	}
@@ -154,7 +159,15 @@ func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 	if s.generated {
 		fmt.Fprintf(c.App.Writer, "\nThe password of %s, shown this once:\n\n    %s\n", u.Name, s.password)
 	}
-	if u.Database == "" {
+	switch {
+	case u.ActsAs != "":
+		fmt.Fprintf(c.App.Writer, "\nSwitch the applications to %s. Then retire their former login: pgha user drop NAME\n", u.Name)
+		return nil
+	case u.Monitor && u.Database == "":
+		fmt.Fprint(c.App.Writer, "\nAn exporter reaches its own node at that node's address, on PostgreSQL's own port (5442 by default), "+
+			"with TLS.\nlocalhost is refused there, and the clients' ports lead to other nodes too. See pgha help users\n")
+		return nil
+	case u.Database == "":
 		fmt.Fprintf(c.App.Writer, "\nTo create a database for this user: pgha db create --owner %[1]s NAME\n"+
 			"To print connection strings: pgha db url --user %[1]s NAME\n", sqladmin.QuoteShell(u.Name))
 		return nil
@@ -191,13 +204,16 @@ func printUsers(w io.Writer, list []sqladmin.User) error {
 		for _, n := range []struct {
 			text    string
 			applies bool
-		}{{"superuser", u.Superuser}, {"read-only", u.ReadOnly}, {"pgha's own", u.Own}} {
+		}{{"superuser", u.Superuser}, {"read-only", u.ReadOnly}, {"pgha's own", u.Own},
+			{"acts as " + u.ActsAs, u.ActsAs != ""}, {"monitor", u.Monitor}, {"creates databases", u.CreateDB}} {
 			if n.applies {
 				notes = append(notes, n.text)
 			}
 		}
 		authMethod := "password"
-		if !u.Password {
+		if u.NoLogin {
+			authMethod = "no login"
+		} else if !u.Password {
 			authMethod = "certificate"
 		}
 		if u.LDAP {

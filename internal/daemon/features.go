@@ -19,6 +19,7 @@ import (
 	"pgha/internal/ops/ldap"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restart"
+	"pgha/internal/ops/restore"
 	"pgha/internal/ops/rolling"
 	"pgha/internal/ops/sessions"
 	"pgha/internal/ops/switchover"
@@ -52,7 +53,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		switchover.Feature(n, d.runner, isPrimary),
 		restart.Feature(n, d.programs, d.restartPostgres),
 		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline),
-		database.Feature(n),
+		database.Feature(n, restore.CreatePoint),
 		ldap.Feature(n, d.owners.Postgres, events.Kernel),
 		reindex.Feature(n),
 		sessions.Feature(n, d.programs, d.telemetry.BorrowStatsConn),

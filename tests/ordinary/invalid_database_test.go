@@ -20,6 +20,6 @@ func testInvalidDatabase(t *testing.T, cluster *clustertest.Cluster) {
 	if s := c.AwaitHealthy(t); clustertest.HasCondition(s, api.CodeDatabaseUninspected) {
 		t.Errorf("status blames the inspection: %v", s.Conditions)
 	}
-	c.runScript(t, c.replica, strings.Replace(s.Conditions.With(api.CodeDatabaseInvalid)[0].Remedy, "pgha", bin, 1))
+	c.runScript(t, c.replica, strings.Replace(s.Conditions.With(api.CodeDatabaseInvalid)[0].Remedy, "pgha", bin, 1)+" --yes")
 	c.AwaitStatus(t, c.replica, "the note to end", func(s api.Status) bool { return !clustertest.HasCondition(s, api.CodeDatabaseInvalid) })
 }

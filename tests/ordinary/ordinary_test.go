@@ -26,6 +26,7 @@ func TestLogicalReplication(t *testing.T)  { onSharedCluster(t, testLogicalRepli
 func TestPooledClients(t *testing.T)       { onSharedCluster(t, testPooledClients) }
 func TestApplicationsRecover(t *testing.T) { onSharedCluster(t, testApplicationsRecover) }
 func TestBackupsOnLocalDisks(t *testing.T) { onSharedCluster(t, testBackupsOnLocalDisks) }
+func TestLifeOfDatabase(t *testing.T)      { onSharedCluster(t, testLifeOfDatabase) }
 func TestInvalidDatabase(t *testing.T)     { onSharedCluster(t, testInvalidDatabase) }
 
 // onSharedCluster runs a test that must leave the shared cluster healthy.

@@ -15,8 +15,8 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// revokeExcessGrants runs [sqladmin.RevokeExcessGrants] in all databases, once: later grants are the operator's choice. The mark
-// is in the data, so that the restore of an older backup is corrected too.
+// revokeExcessGrants runs [sqladmin.RevokeExcessGrants] and [sqladmin.CompleteGrants] in all databases, once: later grants are the
+// operator's choice. The mark is in the data, so that the restore of an older backup is corrected too.
 func (m *Manager) revokeExcessGrants(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
@@ -36,7 +36,9 @@ func (m *Manager) revokeExcessGrants(ctx context.Context) error {
 	}
 	var errs []error
 	for _, name := range databases {
-		err := pgsession.InDatabase(ctx, m.connect, name, func(c *pgx.Conn) error { return m.revokeExcessGrantsIn(ctx, c, name) })
+		err := pgsession.InDatabase(ctx, m.connect, name, func(c *pgx.Conn) error {
+			return errors.Join(m.revokeExcessGrantsIn(ctx, c, name), sqladmin.CompleteGrants(ctx, c))
+		})
 		if err != nil {
 			errs = append(errs, fmt.Errorf("check the users' privileges in database %s: %w", api.Printable(name), err))
 		}

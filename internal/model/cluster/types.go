@@ -215,6 +215,8 @@ type Settings struct {
 	Drain string `json:"drain,omitempty"`
 	// Pooler is PgBouncer's mode, one of PoolerModes. Empty disables PgBouncer.
 	Pooler string `json:"pooler,omitempty"`
+	// PoolSize is the number of server connections per user, database and node in transaction pooling; 0 for [DefaultPoolSize].
+	PoolSize int `json:"pool_size,omitzero"`
 	// DirectPort leads to the primary without the pooler, on every data node; 0 for none.
 	DirectPort uint16 `json:"direct_port,omitempty"`
 	// Floating has the addresses that follow the primary: at most one for each site.
@@ -259,6 +261,12 @@ var Profiles = []string{"fast", "instant", "steady", "wide"}
 
 // PoolerModes lists the supported PgBouncer pool modes.
 var PoolerModes = []string{"transaction", "session"}
+
+// DefaultPoolSize and MaxPoolSize are the default and the maximum of Settings.PoolSize.
+const (
+	DefaultPoolSize = 20
+	MaxPoolSize     = 1000
+)
 
 // ValidatePooler checks a value of Settings.Pooler.
 func ValidatePooler(mode string) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"strconv"
 	"strings"
 
 	"pgha/internal/model/cluster"
@@ -46,6 +47,9 @@ var settings = []setting{
 		func(d string) string { return cluster.Settings{Drain: d}.DrainFor(DefaultDrain).String() }),
 	optional("pooler", "PgBouncer in front of PostgreSQL on port 5432: off, transaction (connections survive a switchover) or session",
 		func(s *cluster.Settings) *string { return &s.Pooler }, func(v string) (string, error) { return v, cluster.ValidatePooler(v) }),
+	single("pool_size", "PostgreSQL sessions per user, database and data node with pooler=transaction: 1 to 1000",
+		func(s *cluster.Settings) *int { return &s.PoolSize }, parsePoolSize,
+		func(n int) string { return strconv.Itoa(cmp.Or(n, cluster.DefaultPoolSize)) }).needsOneVersion(),
 	optional("direct_port", "a port that connects to the primary without the pooler, for migrations and pg_dump: off, or a port such as 5434",
 		func(s *cluster.Settings) *uint16 { return &s.DirectPort }, cluster.ParseDirectPort),
 	optional("host_events", "azure: poll Azure's Scheduled Events, and move clients and the primary before a host is paused; or off",
@@ -60,6 +64,18 @@ var settings = []setting{
 		func(s *cluster.Settings) *[]string { return &s.HBA }, patroni.ParseHBARule),
 	list("slots", "permanent physical replication slots on the primary, for backup tools; logical slots need no setting", ",",
 		func(s *cluster.Settings) *[]string { return &s.Slots }, func(v string) (string, error) { return v, cluster.ValidateSlot(v) }),
+}
+
+// parsePoolSize returns 0 for the default, which older versions can then read.
+func parsePoolSize(v string) (int, error) {
+	n, err := strconv.Atoi(v)
+	switch {
+	case v == "" || n == cluster.DefaultPoolSize:
+		return 0, nil
+	case err != nil || n < 1 || n > cluster.MaxPoolSize:
+		return 0, fmt.Errorf("pool_size must be a number from 1 to %d, not %q", cluster.MaxPoolSize, v)
+	}
+	return n, nil
 }
 
 func parseAsync(v string) (bool, error) {

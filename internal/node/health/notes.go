@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
@@ -138,7 +136,7 @@ func invalidDatabases(primary *api.Evidence) api.Conditions {
 	}
 	name := primary.InvalidDatabases[0]
 	message := "database " + name + " is invalid, because DROP DATABASE was interrupted"
-	remedy := "pgha psql -c " + sqladmin.QuoteShell("DROP DATABASE "+pgx.Identifier{name}.Sanitize())
+	remedy := "pgha db drop " + sqladmin.QuoteShell(name)
 	return api.Conditions{api.CodeDatabaseInvalid.New(api.Printable(message), api.Printable(remedy))}
 }
 

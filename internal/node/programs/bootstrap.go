@@ -187,7 +187,8 @@ func dynamicPatch(w node.World, self string, cfg patroni.Config, lost []cluster.
 	switch {
 	case w.View.Config == nil: // not created yet
 	case w.View.Leader == self:
-		return w.View.KeepAsyncTimelines(patroni.DynamicPatch(w.View.Config, cfg, obsoleteSlots(w, lost)...))
+		patch := patroni.DynamicPatch(w.View.Config, cfg, obsoleteSlots(w, lost)...)
+		return w.View.KeepAsyncTimelines(patroni.RecordSizing(patch, w.View.Config, cfg))
 	case w.View.Leader == "":
 		return patroni.SharedPatch(w.View.Config, cfg.Postgres)
 	}

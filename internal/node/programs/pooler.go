@@ -1,6 +1,7 @@
 package programs
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -36,8 +37,6 @@ const (
 	poolerBin  = "/usr/sbin/pgbouncer"
 	// poolerPort is used by PgBouncer on 127.0.0.2 and by its upstream HAProxy listener on 127.0.0.1.
 	poolerPort = 5443
-	// poolSize is the number of shared server connections per user, database and node.
-	poolSize = 20
 	// poolerFileLimit suffices for maxPoolerClients and their server connections. PgBouncer does not raise its own limit, and a
 	// process with a different limit is replaced.
 	poolerFileLimit  = 16384
@@ -172,16 +171,18 @@ func (m *Manager) CheckPoolerQueues(ctx context.Context) error {
 		if isTransactionPooling(settings) && pools.Servers > 0 {
 			err = m.PoolerConsole().CheckTools(ctx)
 		}
-		return errors.Join(checkPoolExhaustion(pgbouncer.Mode(settings.Pooler), pools.Queues), err)
+		return errors.Join(checkPoolExhaustion(pgbouncer.Mode(settings.Pooler), poolSize(settings), pools.Queues), err)
 	}
 	return nil // the health check handles this failure
 }
 
-func checkPoolExhaustion(mode pgbouncer.Mode, queues []pgbouncer.Queue) error {
+func poolSize(s cluster.Settings) int { return cmp.Or(s.PoolSize, cluster.DefaultPoolSize) }
+
+func checkPoolExhaustion(mode pgbouncer.Mode, size int, queues []pgbouncer.Queue) error {
 	var errs []error
 	for _, q := range queues {
 		// Skip clients that wait for a primary: no server connection is busy then.
-		if q.Busy == 0 || mode != pgbouncer.Session && q.Busy < poolSize || q.Longest < poolerQueueWarnDelay {
+		if q.Busy == 0 || mode != pgbouncer.Session && q.Busy < size || q.Longest < poolerQueueWarnDelay {
 			continue
 		}
 		wait := fmt.Sprintf("clients of %s wait for a connection to database %s, and get an error after a minute", q.User, q.Database)
@@ -198,8 +199,8 @@ func checkPoolExhaustion(mode pgbouncer.Mode, queues []pgbouncer.Queue) error {
 		} else {
 			terminateSQL = `"` + terminateSQL + `"`
 		}
-		errs = append(errs, fmt.Errorf("%s: transactions hold all %d connections. To terminate idle transactions: pgha psql -c %s",
-			wait, poolSize, terminateSQL))
+		errs = append(errs, fmt.Errorf("%s: transactions hold all %d connections (pool_size). To terminate idle transactions: pgha psql -c %s",
+			wait, size, terminateSQL))
 	}
 	return errors.Join(errs...)
 }
@@ -224,7 +225,7 @@ func (m *Manager) writePoolerFiles(ctx context.Context, w node.World, user *supe
 	}
 	c := pgbouncer.Config{
 		Self: m.n.Config.Name, Mode: pgbouncer.Mode(w.Settings.Pooler), Port: poolerPort, Version: m.pooler.version,
-		PoolSize: poolSize, Clients: min(maxPoolerClients, m.clientLimit(w)),
+		PoolSize: poolSize(w.Settings), Clients: min(maxPoolerClients, m.clientLimit(w)),
 		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: m.n.Paths.PoolerRun(),
 		HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
 		Audit: w.Settings.Audit,

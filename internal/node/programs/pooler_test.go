@@ -28,23 +28,23 @@ func TestPoolerInstallProblemClears(t *testing.T) {
 }
 
 func TestCheckPoolExhaustion(t *testing.T) {
-	q := pgbouncer.Queue{Database: "app", User: "o'neill", Waiting: 3, Longest: time.Minute, Busy: poolSize}
+	q := pgbouncer.Queue{Database: "app", User: "o'neill", Waiting: 3, Longest: time.Minute, Busy: 20}
 	want := `usename = 'o''neill' AND datname = 'app'"`
-	if err := checkPoolExhaustion(pgbouncer.Transaction, []pgbouncer.Queue{q}); err == nil || !strings.HasSuffix(err.Error(), want) {
+	if err := checkPoolExhaustion(pgbouncer.Transaction, 20, []pgbouncer.Queue{q}); err == nil || !strings.HasSuffix(err.Error(), want) {
 		t.Errorf("got %v, want it to end with %s", err, want)
 	}
 	short, other := q, q
 	short.Longest, other.Busy = time.Second, 1 // waiting for a primary is not exhaustion
-	if err := checkPoolExhaustion(pgbouncer.Transaction, []pgbouncer.Queue{short, other}); err != nil {
+	if err := checkPoolExhaustion(pgbouncer.Transaction, 20, []pgbouncer.Queue{short, other}); err != nil {
 		t.Error(err)
 	}
 	// In session mode, PostgreSQL is the limit regardless of the number of busy connections.
-	if err := checkPoolExhaustion(pgbouncer.Session, []pgbouncer.Queue{other}); err == nil ||
+	if err := checkPoolExhaustion(pgbouncer.Session, 20, []pgbouncer.Queue{other}); err == nil ||
 		!strings.HasSuffix(err.Error(), "max_connections=N") {
 		t.Errorf("got %v, want it to name max_connections", err)
 	}
 	other.Busy = 0
-	if err := checkPoolExhaustion(pgbouncer.Session, []pgbouncer.Queue{short, other}); err != nil {
+	if err := checkPoolExhaustion(pgbouncer.Session, 20, []pgbouncer.Queue{short, other}); err != nil {
 		t.Error(err)
 	}
 }

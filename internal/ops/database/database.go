@@ -1,10 +1,11 @@
-// Package database creates databases and login roles for applications on the primary.
+// Package database creates and drops databases and login roles for applications on the primary.
 package database
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -19,10 +20,11 @@ import (
 const requirements = ops.DataNode | ops.Commit
 
 // Feature declares the operations on databases and users.
-func Feature(n *node.Node) ops.Feature {
+func Feature(n *node.Node, createPoint CreatePoint) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpDatabaseCreate, requirements, planDatabase, createDatabase),
+			ops.Implement(api.OpDatabaseDrop, requirements, planDatabaseDrop, createPoint.dropDatabase),
 			ops.Implement(api.OpUserCreate, requirements, planUser, createUser),
 			ops.Implement(api.OpUserPasswd, requirements, planPassword, setPassword),
 			ops.Implement(api.OpUserDrop, requirements, planDrop, dropUser),
@@ -71,7 +73,28 @@ func createDatabase(ctx context.Context, n *node.Node, r *ops.Run, in api.Databa
 }
 
 func newUser(in api.UserRequest) sqladmin.NewUser {
-	return sqladmin.NewUser{Name: in.Name, Verifier: in.Verifier, Database: in.Database, ReadOnly: in.ReadOnly}
+	return sqladmin.NewUser{Name: in.Name, Verifier: in.Verifier, Database: in.Database, ReadOnly: in.ReadOnly,
+		ActsAs: in.ActsAs, Monitor: in.Monitor, CreateDB: in.CreateDB}
+}
+
+// describeRights continues the sentence that a user is created.
+func describeRights(in api.UserRequest) string {
+	var rights []string
+	switch {
+	case in.ActsAs != "":
+		return " as a further login of " + in.ActsAs + ", which owns what it creates"
+	case in.ReadOnly:
+		rights = append(rights, "read-only access to database "+in.Database)
+	case in.Database != "":
+		rights = append(rights, "read-write access to database "+in.Database)
+	}
+	if in.Monitor {
+		rights = append(rights, "access to the statistics of all databases")
+	}
+	if in.CreateDB {
+		rights = append(rights, "the right to create databases")
+	}
+	return " with " + cmp.Or(strings.Join(rights, " and "), "no privileges yet")
 }
 
 func createUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none struct{}, err error) {
@@ -82,13 +105,7 @@ func createUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserReques
 	if err := sqladmin.CreateUser(ctx, dial, newUser(in)); err != nil {
 		return none, convertRefusal(err)
 	}
-	text := "user " + in.Name + " was created"
-	switch {
-	case in.ReadOnly:
-		text += " with read-only access to database " + in.Database
-	case in.Database != "":
-		text += " with read-write access to database " + in.Database
-	}
+	text := "user " + in.Name + " was created" + describeRights(in)
 	r.Report("%s", text)
 	n.Event(api.EventSecrets, "", r.Actor(), "%s", text)
 	return none, nil
@@ -112,15 +129,19 @@ func setPassword(ctx context.Context, n *node.Node, r *ops.Run, in api.UserReque
 func passwordChangeNotice(pooler string) string {
 	if pooler == string(pgbouncer.Transaction) {
 		return "Update applications now: with the pooler, open sessions soon fail too. To avoid errors, " +
-			"move them to a second user instead."
+			"move them to a second login instead: pgha user create --acts-as USER NAME"
 	}
-	return "Open sessions stay connected."
+	return "Open sessions stay connected, but new ones need the new password. To avoid errors: pgha user create --acts-as USER NAME"
 }
 
 func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none struct{}, err error) {
 	dial, err := primaryDialer(ctx, n)
 	if err != nil {
 		return none, err
+	}
+	logins, err := sqladmin.CanDropUser(ctx, dial, in.Name)
+	if err != nil {
+		return none, convertRefusal(err)
 	}
 	r.IfAborted("user %s may not be able to log in: repeat the command, or let it in again with pgha psql -c 'ALTER ROLE \"%s\" LOGIN'", in.Name, in.Name)
 	if err := sqladmin.DropUser(ctx, dial, in.Name); err != nil {
@@ -130,8 +151,12 @@ func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest)
 		}
 		return none, convertRefusal(err)
 	}
-	r.Report("user %s was dropped, and its sessions were terminated", in.Name)
-	n.Event(api.EventSecrets, "", r.Actor(), "user %s was dropped", in.Name)
+	text := "user " + in.Name + " was dropped"
+	if len(logins) > 0 {
+		text = "the login of " + text + " (its objects stay, for " + strings.Join(logins, ", ") + ")"
+	}
+	r.Report("%s, and its sessions were terminated", text)
+	n.Event(api.EventSecrets, "", r.Actor(), "%s", text)
 	return none, nil
 }
 

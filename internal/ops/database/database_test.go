@@ -29,7 +29,7 @@ func TestRefusedBeforeQueryingPostgres(t *testing.T) {
 	} {
 		n := node.New(config.Paths{}, config.File{Name: "n", Role: tc.role}, config.State{}, log, node.Host{})
 		n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
-		for _, op := range Feature(nil).Operations {
+		for _, op := range Feature(nil, nil).Operations {
 			r := ops.NewRun(op.Name, "root@n", log, func(l api.OperationLine) { t.Errorf("%s, %s: %+v", op.Name, tc.name, l) })
 			_, err := op.Run(t.Context(), n, r, json.RawMessage(tc.req))
 			var refusal *cluster.Error

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"pgha/api"
 	"pgha/internal/node"
@@ -30,13 +31,7 @@ func planDatabase(ctx context.Context, n *node.Node, in api.DatabaseRequest) (ap
 }
 
 func planUser(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
-	step := "The user can log in, but has no privileges yet."
-	switch {
-	case in.ReadOnly:
-		step = fmt.Sprintf("The user can log in and read in the database %s.", in.Database)
-	case in.Database != "":
-		step = fmt.Sprintf("The user can log in, read and write in the database %s.", in.Database)
-	}
+	step := "The user is created" + describeRights(in) + "."
 	return checkedPlan(ctx, n, api.Plan{Title: "Create the user " + in.Name, Steps: []string{step}}, func(dial sqladmin.Dial) error {
 		return sqladmin.CanCreateUser(ctx, dial, newUser(in))
 	})
@@ -50,8 +45,17 @@ func planPassword(ctx context.Context, n *node.Node, in api.UserRequest) (api.Pl
 }
 
 func planDrop(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
-	return checkedPlan(ctx, n, api.Plan{
+	var logins []string
+	p, err := checkedPlan(ctx, n, api.Plan{
 		Title: "Drop the user " + in.Name, Steps: []string{"The user's sessions are terminated, " +
 			"and the user is dropped with its privileges."},
-	}, func(dial sqladmin.Dial) error { return sqladmin.CanDropUser(ctx, dial, in.Name) })
+	}, func(dial sqladmin.Dial) (err error) {
+		logins, err = sqladmin.CanDropUser(ctx, dial, in.Name)
+		return err
+	})
+	if len(logins) > 0 {
+		p.Steps = []string{"The user loses its password and its login, and its sessions are terminated.",
+			"It keeps its objects and privileges, because these logins act as it: " + strings.Join(logins, ", ") + "."}
+	}
+	return p, err
 }

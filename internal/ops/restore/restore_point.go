@@ -108,8 +108,8 @@ func planPoint(ctx context.Context, n *node.Node, req api.PointRequest) (api.Pla
 	}, nil
 }
 
-// createPoint creates a restore point and waits until it is archived.
-func createPoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointRequest) (out api.Point, err error) {
+// CreatePoint creates a restore point and waits until it is archived.
+func CreatePoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointRequest) (out api.Point, err error) {
 	if err := validatePointName(req.Name); err != nil {
 		return out, err
 	}

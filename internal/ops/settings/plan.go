@@ -90,6 +90,9 @@ func (m *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	}
 	p.Warnings = append(p.Warnings, poolerWarnings(before, p.next)...)
 	m.warnOfTransactionPooling(ctx, p)
+	if err := m.checkPoolSize(ctx, p); err != nil {
+		return nil, config.BadRequest(err)
+	}
 	if err := checkArchiveChanges(p.changedParameters(), archives); err != nil {
 		return nil, config.BadRequest(err)
 	}

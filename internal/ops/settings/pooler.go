@@ -3,12 +3,18 @@ package settings
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbouncer"
 )
 
@@ -26,6 +32,46 @@ func (m *Manager) warnOfTransactionPooling(ctx context.Context, p *plan) {
 		versions = append(versions, results[name].Value) // empty if the node is down, or runs a pgha without this task
 	}
 	p.Warnings = append(p.Warnings, TransactionPoolingNotes(versions...)...)
+}
+
+// reservedConnections are left for superusers, pgha and the pooler's password lookups.
+const reservedConnections = 15
+
+// checkPoolSize compares the pools of one user with max_connections, whichever of them changes. The default size only gets a warning,
+// because earlier versions accepted it with any limit.
+func (m *Manager) checkPoolSize(ctx context.Context, p *plan) error {
+	w := m.World()
+	keys := []string{"pool_size", "pooler", config.ParameterPrefix + "max_connections"}
+	if p.next.PoolSize == 0 && p.next.Pooler != string(pgbouncer.Transaction) ||
+		!slices.ContainsFunc(p.Diff, func(d config.Diff) bool { return slices.Contains(keys, strings.ToLower(d.Key)) }) {
+		return nil
+	}
+	w.Settings = p.next
+	cfg := m.programs.PatroniConfig(w)
+	shared, _ := patroni.SharedParameters(patroni.PatchedDynamic(w.View.Config, cfg), cfg)
+	size, nodes := cmp.Or(p.next.PoolSize, cluster.DefaultPoolSize), len(m.DataNodes())
+	needed := size*nodes + reservedConnections
+	tooLow := func(limit string) bool {
+		n, err := strconv.Atoi(limit)
+		return err == nil && n < needed
+	}
+	demand := fmt.Sprintf("pool_size=%d on %d data nodes needs %d connections, including %d for pgha",
+		size, nodes, needed, reservedConnections)
+	if limit := shared["max_connections"]; tooLow(limit) {
+		text := fmt.Sprintf("%s, but max_connections is %s: lower pool_size, or set postgresql.max_connections=%d or more",
+			demand, limit, needed)
+		if p.next.PoolSize != 0 {
+			return errors.New(text)
+		}
+		p.Warnings = append(p.Warnings, text)
+		return nil
+	}
+	for _, s := range m.nodeStates(ctx) {
+		if row, _ := s.Parameter("max_connections"); s.Primary && tooLow(row.Setting) {
+			p.Warnings = append(p.Warnings, demand+", but PostgreSQL allows "+row.Setting+" until it restarts")
+		}
+	}
+	return nil
 }
 
 // TransactionPoolingNotes returns what applications must change for pooler=transaction, given each data node's PgBouncer version.

@@ -118,8 +118,25 @@ func currentRecords(config map[string]any) map[string]sharedRecord {
 	return out
 }
 
+func recordedSizing(config map[string]any) map[string]any {
+	section, _ := config[sharedKey].(map[string]any)
+	sized, _ := section["sized"].(map[string]any)
+	return sized
+}
+
+// RecordSizing adds to patch a record of the shared values that were sized for this host. They keep their value on other hosts and
+// after a resize, where they would otherwise look foreign.
+func RecordSizing(patch, current map[string]any, c Config) map[string]any {
+	for _, name := range []string{"max_connections", "max_worker_processes", "wal_keep_size"} {
+		if value := c.sharedSizing()[name]; recordedSizing(current)[name] == nil && currentParameters(current)[name] == value {
+			merge(patch, map[string]any{sharedKey: map[string]any{"sized": map[string]any{name: value}}})
+		}
+	}
+	return patch
+}
+
 // SharedParameters returns the parameters in Patroni's config key that take effect: all shared parameters, and any others not
-// overridden in the node's file. foreign marks values that were set outside pgha or sized for a different host.
+// overridden in the node's file. foreign marks values that were set outside pgha.
 func SharedParameters(config map[string]any, c Config) (values map[string]string, foreign map[string]bool) {
 	values, foreign = map[string]string{}, map[string]bool{}
 	local, recorded, sized := c.localParameters(), currentRecords(config), c.sharedSizing()
@@ -129,7 +146,8 @@ func SharedParameters(config map[string]any, c Config) (values map[string]string
 		}
 		values[name] = formatValue(v)
 		record, ok := recorded[name]
-		foreign[name] = ok && record.applied != values[name] || !ok && formatValue(sized[name]) != values[name]
+		isSized := formatValue(sized[name]) == values[name] || recordedSizing(config)[name] == values[name]
+		foreign[name] = ok && record.applied != values[name] || !ok && !isSized
 		if name == "wal_level" && !ok { // replica in clusters of an earlier version
 			foreign[name] = false
 		}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"pgha/internal/base/pgsession"
 )
 
 // Dial connects to a database on the primary as the superuser. Functions that take a Dial close the connections they open.
@@ -68,8 +70,10 @@ func CanCreateDatabase(ctx context.Context, dial Dial, name, owner string) error
 func checkCreateDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) (exists bool, newOwner string, err error) {
 	if owner == "" {
 		owner = "postgres"
-	} else if _, err := lookupRole(ctx, conn, owner); err != nil {
+	} else if r, err := lookupRole(ctx, conn, owner); err != nil {
 		return false, owner, err
+	} else if r.actsAs != "" {
+		return false, owner, refuse("%q is a login of %s, and owns nothing itself: use --owner %s", owner, r.actsAs, QuoteShell(r.actsAs))
 	}
 	var currentOwner string
 	var allowsConn bool
@@ -93,6 +97,13 @@ func checkCreateDatabase(ctx context.Context, conn *pgx.Conn, name, owner string
 // must use no operator that another role could have defined.
 const DefaultSearchPath = "SET LOCAL search_path TO DEFAULT; "
 
+// monitorMark is the comment on a monitoring user. Other members of pg_monitor get no access to new databases.
+const monitorMark = "'monitors all databases; created by pgha'"
+
+// admitMonitorsSQL lets monitoring users connect to databases. The caller appends a condition.
+const admitMonitorsSQL = `SELECT format('GRANT CONNECT ON DATABASE %I TO %I', datname, rolname) FROM pg_database, pg_roles r
+WHERE shobj_description(r.oid, 'pg_authid') = ` + monitorMark + ` AND NOT datistemplate AND NOT (` + pgsession.Invalid + `) AND `
+
 func createDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) error {
 	exists, owner, err := checkCreateDatabase(ctx, conn, name, owner)
 	if err != nil {
@@ -109,6 +120,9 @@ func createDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) err
 		if err != nil {
 			return fmt.Errorf("create database: %w", err)
 		}
+	}
+	if err := execListed(ctx, conn, admitMonitorsSQL+"datname = $1", name); err != nil {
+		return fmt.Errorf("let the monitoring users into database %s: %w", name, err)
 	}
 	for _, sql := range []string{
 		"REVOKE ALL ON DATABASE " + quoteIdent(name) + " FROM PUBLIC",

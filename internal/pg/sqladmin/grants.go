@@ -2,7 +2,6 @@ package sqladmin
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -10,8 +9,10 @@ import (
 
 // withObjects defines object: the schemas, tables and sequences of the current database outside the system's schemas. It defines
 // owner_may: the privileges on them that the database's owner has. A superuser counts as having none on the objects of extensions
-// and of pgha.
+// and of pgha. In kinds, the privilege to read comes first.
 const withObjects = `WITH db AS (SELECT datdba, datacl, rolsuper FROM pg_database JOIN pg_roles r ON r.oid = datdba WHERE datname = current_database()),
+kinds(kind, code, privileges) AS (VALUES ('SCHEMA', 'n', '{USAGE,CREATE}'::text[]),
+	('TABLE', 'r', '{SELECT,INSERT,UPDATE,DELETE}'), ('SEQUENCE', 'S', '{SELECT,USAGE,UPDATE}')),
 member AS (SELECT classid, objid FROM pg_depend WHERE deptype = 'e'),
 space AS (SELECT oid, nspowner, nspacl, nspname ~ '^pgha_' OR (tableoid, oid) IN (TABLE member) AS internal FROM pg_namespace
 	WHERE nspname !~ '^pg_' AND nspname <> 'information_schema'),
@@ -19,8 +20,7 @@ object AS (SELECT 'SCHEMA' AS kind, oid, oid::regnamespace::text AS name, oid AS
 	UNION ALL SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.oid, c.oid::regclass::text, s.oid, relowner, relacl,
 		internal OR (c.tableoid, c.oid) IN (TABLE member)
 	FROM pg_class c JOIN space s ON s.oid = relnamespace WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S')),
-owner_may AS (SELECT kind, oid, name, privilege FROM db, object,
-		unnest(CASE kind WHEN 'SCHEMA' THEN '{USAGE,CREATE}' WHEN 'TABLE' THEN '{SELECT,INSERT,UPDATE,DELETE}' ELSE '{USAGE,SELECT,UPDATE}'::text[] END) privilege
+owner_may AS (SELECT kind, oid, name, privilege FROM db, object JOIN kinds USING (kind), unnest(privileges) privilege
 	WHERE NOT (rolsuper AND internal) AND has_schema_privilege(datdba, space, 'USAGE') AND CASE kind
 		WHEN 'SCHEMA' THEN has_schema_privilege(datdba, oid, privilege)
 		WHEN 'TABLE' THEN has_table_privilege(datdba, oid, privilege) ELSE has_sequence_privilege(datdba, oid, privilege) END)
@@ -30,36 +30,34 @@ owner_may AS (SELECT kind, oid, name, privilege FROM db, object,
 const grantsSQL = withObjects + `SELECT format('GRANT %s ON %s %s TO %I', string_agg(privilege, ', '), kind, name, $1::text) FROM owner_may
 WHERE NOT $2 OR privilege = CASE kind WHEN 'SCHEMA' THEN 'USAGE' ELSE 'SELECT' END GROUP BY kind, name`
 
-// grantStatements returns the statements that give u access to the database of tx.
-func grantStatements(ctx context.Context, tx pgx.Tx, u NewUser) ([]string, error) {
-	var owner string
-	err := tx.QueryRow(ctx, "SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()").Scan(&owner)
-	if err != nil {
-		return nil, fmt.Errorf("look up the owner of database %s: %w", u.Database, err)
+// ownerDefaultsSQL returns the same for the database and for the owner's future objects. A superuser's future schemas are left out:
+// they would include those of extensions.
+const ownerDefaultsSQL = withObjects + `SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %s GRANT %s ON %sS TO %I', datdba::regrole,
+	array_to_string(CASE WHEN $2 THEN privileges[:1] ELSE privileges END, ', '), kind, $1::text)
+FROM db, kinds WHERE NOT (rolsuper AND kind = 'SCHEMA')
+UNION ALL SELECT format('GRANT CONNECT%s ON DATABASE %I TO %I', CASE WHEN NOT $2 THEN ', TEMPORARY' END, current_database(), $1::text)`
+
+// grantDatabase gives u access to the database of conn.
+func grantDatabase(ctx context.Context, conn *pgx.Conn, u NewUser) error {
+	for _, query := range []string{ownerDefaultsSQL, grantsSQL} {
+		if err := execListed(ctx, conn, query, u.Name, u.ReadOnly); err != nil {
+			return err
+		}
 	}
-	rows, _ := tx.Query(ctx, grantsSQL, u.Name, u.ReadOnly) // CollectRows returns the error
-	sql, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("list the privileges of %s: %w", owner, err)
-	}
-	database, tables, sequences := "CONNECT, TEMPORARY", "SELECT, INSERT, UPDATE, DELETE", "USAGE, SELECT, UPDATE"
-	if u.ReadOnly {
-		database, tables, sequences = "CONNECT", "SELECT", "SELECT"
-	}
-	to := " TO " + quoteIdent(u.Name)
-	alterDefaults := "ALTER DEFAULT PRIVILEGES FOR ROLE " + quoteIdent(owner) + " GRANT "
-	return append(sql, "GRANT "+database+" ON DATABASE "+quoteIdent(u.Database)+to,
-		alterDefaults+tables+" ON TABLES"+to, alterDefaults+sequences+" ON SEQUENCES"+to), nil
+	return execListed(ctx, conn, shareFutureSQL, u.Name)
 }
 
-// excessSQL finds the privileges that earlier versions of [CreateUser] granted on superusers' objects and that the owner lacks.
-// Such a user has CONNECT and the owner's default privileges on tables and on sequences. If the owner has no table at all, the
-// application's tables belong to a superuser and its users depend on the grants, so only the objects of extensions count.
-const excessSQL = withObjects + `, created AS (
+// createdUsers defines created: the users of [CreateUser], which have CONNECT and the owner's default privileges on tables and sequences.
+const createdUsers = `created AS (
 	SELECT x.grantee FROM db JOIN pg_default_acl ON defaclrole = datdba AND defaclnamespace = 0, aclexplode(defaclacl) x
 	WHERE defaclobjtype IN ('r', 'S') AND privilege_type = 'SELECT' AND x.grantee NOT IN (0, datdba)
 		AND x.grantee IN (SELECT grantee FROM aclexplode(datacl) WHERE privilege_type = 'CONNECT')
-	GROUP BY 1 HAVING count(*) = 2)
+	GROUP BY 1 HAVING count(*) = 2)`
+
+// excessSQL finds the privileges that earlier versions of [CreateUser] granted on superusers' objects and that the owner lacks.
+// If the owner has no table at all, the application's tables belong to a superuser and its users depend on the grants, so only the
+// objects of extensions count.
+const excessSQL = withObjects + `, ` + createdUsers + `
 SELECT grantee::regrole::text, string_agg(privilege_type, ', ' ORDER BY privilege_type), o.kind || ' ' || o.name
 FROM object o JOIN pg_roles r ON r.oid = o.owner AND r.rolsuper CROSS JOIN aclexplode(acl) x JOIN created USING (grantee)
 LEFT JOIN owner_may m ON (m.kind, m.oid, m.privilege) = (o.kind, o.oid, privilege_type)

@@ -67,7 +67,7 @@ func AddLDAPUser(ctx context.Context, dial Dial, u NewUser) error {
 	return dial.withConn(ctx, cmp.Or(u.Database, maintenanceDB), func(conn *pgx.Conn) error {
 		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 			if !exists {
-				if err := createUser(ctx, tx, u); err != nil {
+				if err := createUser(ctx, conn, u); err != nil {
 					return err
 				}
 			}

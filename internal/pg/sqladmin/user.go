@@ -1,6 +1,7 @@
 package sqladmin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,18 +20,26 @@ type NewUser struct {
 	Database string
 	// ReadOnly grants only read access to Database.
 	ReadOnly bool
+	// ActsAs makes this a further login of that user, in whose name its sessions work.
+	ActsAs string
+	// Monitor grants pg_monitor, and CONNECT on all databases.
+	Monitor  bool
+	CreateDB bool
 }
 
 // role is a row of pg_roles.
 type role struct {
 	oid              uint32
 	login, superuser bool
+	actsAs           string   // the user of which this is a further login
+	logins           []string // its own further logins
 }
 
 func lookupRole(ctx context.Context, conn *pgx.Conn, name string) (role, error) {
 	var r role
-	err := conn.QueryRow(ctx, "SELECT oid, rolcanlogin, rolsuper FROM pg_roles WHERE rolname = $1", name).Scan(&r.oid,
-		&r.login, &r.superuser)
+	err := conn.QueryRow(ctx, "WITH "+actingLogins+` SELECT oid, rolcanlogin, rolsuper,
+		coalesce((SELECT target FROM acting WHERE login = rolname), ''), ARRAY(SELECT login FROM acting WHERE target = rolname ORDER BY 1)
+		FROM pg_roles WHERE rolname = $1`, name).Scan(&r.oid, &r.login, &r.superuser, &r.actsAs, &r.logins)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return r, refuse("there is no user %q: see pgha user list, or create it with pgha user create %s", name, name)
 	}
@@ -44,7 +53,7 @@ func lookupRole(ctx context.Context, conn *pgx.Conn, name string) (role, error) 
 // database does not exist.
 //
 // The user may connect to its database, use its schemas, and read, write and create tables, as far as the database's owner may; a
-// read-only user may only read. The grants cover existing tables and tables that the owner creates later.
+// read-only user may only read. The grants cover existing and later schemas, and the tables of the owner and of every writer.
 func CreateUser(ctx context.Context, dial Dial, u NewUser) error {
 	if err := checkNewUser(ctx, dial, u); err != nil {
 		return err
@@ -54,7 +63,7 @@ func CreateUser(ctx context.Context, dial Dial, u NewUser) error {
 		database = maintenanceDB
 	}
 	return dial.withConn(ctx, database, func(conn *pgx.Conn) error {
-		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return createUser(ctx, tx, u) })
+		return pgx.BeginFunc(ctx, conn, func(pgx.Tx) error { return createUser(ctx, conn, u) })
 	})
 }
 
@@ -73,6 +82,12 @@ func checkNewUser(ctx context.Context, dial Dial, u NewUser) error {
 	}
 	if u.ReadOnly && u.Database == "" {
 		return refuse("a read-only user needs a database: add --db NAME")
+	}
+	if u.ReadOnly && u.CreateDB {
+		return refuse("a read-only user cannot create databases: omit --read-only or --createdb")
+	}
+	if u.ActsAs != "" {
+		return checkActsAs(ctx, dial, u)
 	}
 	if u.Database != "" {
 		return checkDatabaseUsable(ctx, dial, u.Database)
@@ -106,7 +121,7 @@ func checkDatabaseUsable(ctx context.Context, dial Dial, name string) error {
 		case err != nil:
 			return fmt.Errorf("look up database %s: %w", name, err)
 		case invalid:
-			return refuse("the database %q is invalid, because DROP DATABASE was interrupted: drop it again", name)
+			return refuse("the database %q is invalid, because DROP DATABASE was interrupted: run pgha db drop %s", name, QuoteShell(name))
 		case !allowsConn:
 			return refuse("the database %q does not accept connections: if its creation was interrupted, run pgha db create %s again", name, name)
 		}
@@ -114,25 +129,34 @@ func checkDatabaseUsable(ctx context.Context, dial Dial, name string) error {
 	})
 }
 
-func createUser(ctx context.Context, tx pgx.Tx, u NewUser) error {
-	if err := checkRoleNameFree(ctx, tx.Conn(), u.Name); err != nil {
+// createUser runs in a transaction.
+func createUser(ctx context.Context, conn *pgx.Conn, u NewUser) error {
+	if err := checkRoleNameFree(ctx, conn, u.Name); err != nil {
 		return err
 	}
-	sql := []string{fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '%s'", quoteIdent(u.Name), u.Verifier)}
+	name := quoteIdent(u.Name)
+	sql := []string{fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '%s'", name, u.Verifier)}
 	if u.ReadOnly {
-		sql = append(sql, "ALTER ROLE "+quoteIdent(u.Name)+" SET default_transaction_read_only = on")
+		sql = append(sql, "ALTER ROLE "+name+" SET default_transaction_read_only = on")
 	}
-	if u.Database != "" {
-		grants, err := grantStatements(ctx, tx, u)
-		if err != nil {
-			return err
-		}
-		sql = append(sql, grants...)
+	if u.CreateDB {
+		sql = append(sql, "ALTER ROLE "+name+" CREATEDB")
 	}
-	for _, s := range sql {
-		if _, err := tx.Exec(ctx, DefaultSearchPath+s); err != nil {
-			return fmt.Errorf("create user: %w", err)
-		}
+	if u.Monitor {
+		sql = append(sql, "GRANT pg_monitor TO "+name, "COMMENT ON ROLE "+name+" IS "+monitorMark)
+	}
+	err := execAll(ctx, conn, sql...)
+	if err == nil && u.Monitor {
+		err = execListed(ctx, conn, admitMonitorsSQL+"rolname = $1", u.Name)
+	}
+	if err == nil && u.ActsAs != "" {
+		err = actAs(ctx, conn, u)
+	}
+	if err == nil && u.Database != "" {
+		err = grantDatabase(ctx, conn, u)
+	}
+	if err != nil {
+		return fmt.Errorf("create user: %w", err)
 	}
 	return nil
 }
@@ -168,6 +192,9 @@ func withLoginRole(ctx context.Context, dial Dial, name string, do func(*pgx.Con
 		if err != nil {
 			return err
 		}
+		if !r.login && len(r.logins) > 0 {
+			return refuse("%q has no login of its own: use %s", name, strings.Join(r.logins, " or "))
+		}
 		if !r.login {
 			return refuse("%q is a group role and cannot log in", name)
 		}
@@ -187,22 +214,30 @@ type User struct {
 	// Own is set for pgha's internal roles.
 	Own bool `json:"own,omitempty"`
 	// LDAP is set if the directory checks the user's password.
-	LDAP bool `json:"ldap,omitempty"`
+	LDAP     bool   `json:"ldap,omitempty"`
+	ActsAs   string `json:"acts_as,omitempty"`
+	Monitor  bool   `json:"monitor,omitempty"`
+	CreateDB bool   `json:"createdb,omitempty"`
+	// NoLogin is set for an owner whose login was dropped.
+	NoLogin bool `json:"no_login,omitempty"`
 }
 
-// Users lists the login roles, sorted by name.
+// Users lists the login roles and the roles that they act as, sorted by name.
 func Users(ctx context.Context, dial Dial) (out []User, err error) {
 	err = dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error {
 		// Read the CONNECT grants once for all roles: there may be a thousand roles and as many databases.
 		rows, err := conn.Query(ctx, `
-WITH let_in AS MATERIALIZED (SELECT role, array_agg(name ORDER BY name) AS names FROM (
+WITH `+actingLogins+`, let_in AS MATERIALIZED (SELECT role, array_agg(name ORDER BY name) AS names FROM (
   SELECT datdba AS role, datname::text AS name FROM pg_database WHERE NOT datistemplate
   UNION SELECT x.grantee, d.datname::text FROM pg_database d, aclexplode(d.datacl) x WHERE NOT d.datistemplate AND x.privilege_type = 'CONNECT') a GROUP BY role)
 SELECT r.rolname, r.rolsuper, coalesce('default_transaction_read_only=on' = ANY (s.setconfig), false), r.rolpassword IS NOT NULL,
   (SELECT count(*)::int FROM pg_stat_activity a WHERE a.usesysid = r.oid AND a.backend_type = 'client backend' AND a.pid <> pg_backend_pid()),
-  coalesce(l.names, '{}'), false, r.rolname IN (`+ldapUsersSQL+`)
-FROM pg_authid r LEFT JOIN let_in l ON l.role = r.oid LEFT JOIN pg_db_role_setting s ON s.setrole = r.oid AND s.setdatabase = 0
-WHERE r.rolcanlogin ORDER BY 1`)
+  coalesce(l.names, '{}'), false, r.rolname IN (`+ldapUsersSQL+`),
+  coalesce(target, ''), r.oid IN (SELECT member FROM pg_auth_members WHERE roleid = 'pg_monitor'::regrole),
+  r.rolcreatedb AND NOT r.rolsuper, NOT r.rolcanlogin
+FROM pg_authid r LEFT JOIN acting ON login = r.rolname LEFT JOIN let_in l ON l.role = coalesce(target_oid, r.oid)
+LEFT JOIN pg_db_role_setting s ON s.setrole = r.oid AND s.setdatabase = 0
+WHERE r.rolcanlogin OR r.rolname IN (SELECT target FROM acting) ORDER BY 1`)
 		if err == nil {
 			out, err = pgx.CollectRows(rows, pgx.RowToStructByPos[User])
 		}
@@ -221,14 +256,26 @@ WHERE r.rolcanlogin ORDER BY 1`)
 const maxOwnedShown = 5
 
 // DropUser terminates a user's sessions and drops the user and its privileges. If the user owns objects, it returns a [Refusal]
-// that lists them.
+// that lists them. A user that further logins act as only loses its own login.
 func DropUser(ctx context.Context, dial Dial, name string) error {
-	return withDroppableRole(ctx, dial, name, func(conn *pgx.Conn, r role) error { return dropUser(ctx, conn, dial, name, r) })
+	return withDroppableRole(ctx, dial, name, func(conn *pgx.Conn, r role) error {
+		if len(r.logins) == 0 {
+			return dropUser(ctx, conn, dial, name, r)
+		}
+		if _, err := conn.Exec(ctx, "ALTER ROLE "+quoteIdent(name)+" NOLOGIN PASSWORD NULL"); err != nil {
+			return fmt.Errorf("drop the login of %s: %w", name, err)
+		}
+		return terminateSessions(ctx, conn, "usesysid", r.oid)
+	})
 }
 
-// CanDropUser runs the checks of [DropUser] without making changes.
-func CanDropUser(ctx context.Context, dial Dial, name string) error {
-	return withDroppableRole(ctx, dial, name, func(*pgx.Conn, role) error { return nil })
+// CanDropUser runs the checks of [DropUser] without making changes. It returns the further logins that act as the user.
+func CanDropUser(ctx context.Context, dial Dial, name string) (logins []string, err error) {
+	err = withDroppableRole(ctx, dial, name, func(_ *pgx.Conn, r role) error {
+		logins = r.logins
+		return nil
+	})
+	return logins, err
 }
 
 // withDroppableRole calls do after checking that the role can be dropped.
@@ -245,6 +292,9 @@ func withDroppableRole(ctx context.Context, dial Dial, name string, do func(*pgx
 			return refuse("%q is a superuser, not an application user: "+
 				"first remove that attribute with pgha psql -c 'ALTER ROLE %s NOSUPERUSER'", name, quoteIdent(name))
 		}
+		if len(r.logins) > 0 {
+			return do(conn, r)
+		}
 		if err := checkOwnsNothing(ctx, conn, dial, name, r.oid); err != nil {
 			return err
 		}
@@ -259,7 +309,7 @@ func dropUser(ctx context.Context, conn *pgx.Conn, dial Dial, name string, r rol
 		return fmt.Errorf("drop user %s: %w", name, err)
 	}
 	err := func() error {
-		if err := terminateSessions(ctx, conn, r.oid); err != nil {
+		if err := terminateSessions(ctx, conn, "usesysid", r.oid); err != nil {
 			return err
 		}
 		if err := checkOwnsNothing(ctx, conn, dial, name, r.oid); err != nil {
@@ -274,6 +324,11 @@ func dropUser(ctx context.Context, conn *pgx.Conn, dial Dial, name string, r rol
 				sql, err := transferDefaultsSQL(ctx, conn, r.oid)
 				if err == nil {
 					_, err = conn.Exec(ctx, DefaultSearchPath+strings.Join(append(sql, "DROP OWNED BY "+quoteIdent(name)), "; "))
+				}
+				if err == nil && len(sql) > 0 { // the database has a new owner
+					err = pgx.BeginFunc(ctx, conn, func(pgx.Tx) error {
+						return cmp.Or(execListed(ctx, conn, shareWithOwnerSQL), execListed(ctx, conn, shareFutureSQL, name))
+					})
 				}
 				return err
 			})
@@ -301,9 +356,9 @@ func transferDefaultsSQL(ctx context.Context, conn *pgx.Conn, formerOwner uint32
 WITH d AS (SELECT datdba, datacl FROM pg_database WHERE datname = current_database()),
   let_in AS (SELECT c.grantee FROM d, aclexplode(d.datacl) c WHERE c.privilege_type = 'CONNECT')
 SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I GRANT %s ON %s TO %I', pg_get_userbyid(d.datdba), x.privilege_type,
-  CASE a.defaclobjtype WHEN 'r' THEN 'TABLES' ELSE 'SEQUENCES' END, g.rolname)
+  CASE a.defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'n' THEN 'SCHEMAS' ELSE 'SEQUENCES' END, g.rolname)
 FROM d, pg_default_acl a, aclexplode(a.defaclacl) x JOIN pg_roles g ON g.oid = x.grantee
-WHERE a.defaclrole = $1 AND a.defaclnamespace = 0 AND a.defaclobjtype IN ('r', 'S')
+WHERE a.defaclrole = $1 AND a.defaclnamespace = 0 AND a.defaclobjtype IN ('r', 'S', (SELECT 'n'::"char" FROM pg_roles WHERE oid = d.datdba AND NOT rolsuper))
   AND x.grantee IN (SELECT grantee FROM let_in) AND $1 NOT IN (SELECT grantee FROM let_in)`, formerOwner)
 	if err != nil {
 		return nil, err
@@ -311,10 +366,11 @@ WHERE a.defaclrole = $1 AND a.defaclnamespace = 0 AND a.defaclobjtype IN ('r', '
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// terminateSessions terminates a role's sessions and waits for them to exit.
-func terminateSessions(ctx context.Context, conn *pgx.Conn, oid uint32) error {
+// terminateSessions terminates the sessions that have oid in a column of pg_stat_activity, and waits for them to exit.
+func terminateSessions(ctx context.Context, conn *pgx.Conn, column string, oid uint32) error {
 	var remaining int
-	err := conn.QueryRow(ctx, `SELECT count(*)::int FROM (SELECT pg_terminate_backend(pid, 10000) AS ended FROM pg_stat_activity WHERE usesysid = $1) s WHERE NOT ended`, oid).Scan(&remaining)
+	err := conn.QueryRow(ctx, `SELECT count(*)::int FROM (SELECT pg_terminate_backend(pid, 10000) AS ended FROM pg_stat_activity
+		WHERE `+column+` = $1) s WHERE NOT ended`, oid).Scan(&remaining)
 	if err != nil {
 		return fmt.Errorf("terminate sessions: %w", err)
 	}
