@@ -13,7 +13,6 @@ import (
 	"golang.org/x/term"
 
 	"pgha/api"
-	"pgha/internal/base/host"
 	"pgha/internal/base/textfile"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
@@ -328,10 +327,7 @@ func backupKeyCommand() *cli.Command {
 		Description: "The key is a single string. Anyone who has it can read all backups and impersonate the cluster: keep it in a\n" +
 			"password manager, not on these hosts. To restore on a new host: pgha init --restore-file FILE.",
 		Flags: []cli.Flag{jsonFlag},
-		Action: func(c *cli.Context) error {
-			if err := host.CheckRoot(); err != nil {
-				return err
-			}
+		Action: asRoot(func(c *cli.Context) error {
 			k, err := localClient().BackupKey(c.Context)
 			if err != nil {
 				return err
@@ -347,6 +343,6 @@ func backupKeyCommand() *cli.Command {
 				fmt.Fprintln(os.Stderr, "Warning: a restore with this key would currently be incomplete: "+k.Problem)
 			}
 			return nil
-		},
+		}),
 	}
 }

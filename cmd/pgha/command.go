@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
+	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 )
 
@@ -29,6 +30,16 @@ const jsonPrinted = "JSON printed"
 func outputJSON(c *cli.Context, v any) error {
 	c.App.Metadata[jsonPrinted] = true
 	return printJSON(c.App.Writer, v)
+}
+
+// asRoot returns an action that refuses other users than root, and otherwise calls action.
+func asRoot(action cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		if err := host.CheckRoot(); err != nil {
+			return err
+		}
+		return action(c)
+	}
 }
 
 // queryAction returns an action that reads one value from the daemon and prints the value as JSON or with show.

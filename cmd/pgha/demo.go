@@ -13,7 +13,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/apt"
-	"pgha/internal/base/host"
 	"pgha/internal/lab/demobed"
 	"pgha/internal/lab/netlab"
 	"pgha/internal/model/cluster"
@@ -30,14 +29,11 @@ func demoCommand() *cli.Command {
 		Description: "The hosts are network namespaces; PostgreSQL, Patroni, HAProxy, pgBackRest, etcd and nftables are real.\n" +
 			"The demo installs missing packages and changes nothing else on this machine.",
 		Flags:  []cli.Flag{yesFlag},
-		Action: runDemo,
+		Action: asRoot(runDemo),
 	}
 }
 
 func runDemo(c *cli.Context) (err error) {
-	if err := host.CheckRoot(); err != nil {
-		return err
-	}
 	plan, err := install.PlanPackages(c.Context, 0, apt.PGDG{})
 	if err != nil {
 		return err

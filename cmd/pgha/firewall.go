@@ -370,10 +370,7 @@ func printFirewall(w io.Writer, s api.FirewallState, nft bool) error {
 func ufwFirewallCommand() *cli.Command {
 	return &cli.Command{
 		Name: "ufw", Usage: "make this host's ufw accept the nodes and clients that pgha's firewall admits",
-		Action: func(c *cli.Context) error {
-			if err := host.CheckRoot(); err != nil {
-				return err
-			}
+		Action: asRoot(func(c *cli.Context) error {
 			if !ufw.Host.Installed() {
 				return errors.New("ufw is not installed on this host: pgha firewall show lists each node's other firewalls")
 			}
@@ -382,6 +379,6 @@ func ufwFirewallCommand() *cli.Command {
 			}
 			fmt.Fprintln(c.App.Writer, "ufw accepts the packets that pgha's firewall admits to pgha's ports. Your deny rules still apply.")
 			return nil
-		},
+		}),
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 	"pgha/internal/node/programs"
 )
@@ -16,14 +15,11 @@ func hostTaskCommand() *cli.Command {
 	return &cli.Command{
 		Name: "host-task", Hidden: true, ArgsUsage: "TASK ARGUMENT...",
 		Usage: "do for the daemon what its sandbox does not allow",
-		Action: func(c *cli.Context) error {
-			if err := host.CheckRoot(); err != nil {
-				return err
-			}
+		Action: asRoot(func(c *cli.Context) error {
 			if !c.Args().Present() {
 				return errors.New("host-task is for the daemon alone: it needs a task")
 			}
 			return programs.RunHostTask(c.Context, config.DefaultPaths(), c.Args().First(), c.Args().Tail(), os.Stdout)
-		},
+		}),
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 	"pgha/internal/ui/bundle"
 	"pgha/internal/ui/doctor"
@@ -31,14 +30,11 @@ func reportCommand() *cli.Command {
 			&cli.StringFlag{Name: "since", Usage: "include logs since `TIME`, such as 2h, 15:04 or 2026-01-31", Value: "24h"},
 			&cli.BoolFlag{Name: "this-node", Usage: "include only this node"},
 		},
-		Action: writeReport,
+		Action: asRoot(writeReport),
 	}
 }
 
 func writeReport(c *cli.Context) (err error) {
-	if err := host.CheckRoot(); err != nil {
-		return err
-	}
 	now, paths := time.Now(), config.DefaultPaths()
 	since, err := parseTime("since", c.String("since"), now)
 	if err != nil {

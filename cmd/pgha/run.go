@@ -14,7 +14,6 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 
 	"pgha/api"
-	"pgha/internal/base/host"
 	"pgha/internal/daemon"
 	"pgha/internal/host/logs"
 	"pgha/internal/model/config"
@@ -30,16 +29,13 @@ func runCommand() *cli.Command {
 		Name:  "run",
 		Usage: "run this host's node in the foreground (the systemd unit does this)",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "check", Usage: "only check that this binary can run the node"}},
-		Action: func(c *cli.Context) error {
-			if err := host.CheckRoot(); err != nil {
-				return err
-			}
+		Action: asRoot(func(c *cli.Context) error {
 			if c.Bool("check") {
 				return upgrade.Check(config.DefaultPaths())
 			}
 			setProcessName()
 			return runNode(c.Context, config.DefaultPaths(), os.Stderr)
-		},
+		}),
 	}
 }
 

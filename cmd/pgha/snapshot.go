@@ -28,7 +28,7 @@ func snapshotCommand() *cli.Command {
 				Name:   "list",
 				Usage:  "list this node's snapshots, taken automatically every day and before risky operations",
 				Flags:  []cli.Flag{jsonFlag},
-				Action: runSnapshotList,
+				Action: asRoot(runSnapshotList),
 			},
 			snapshotRestoreCommand(),
 		},
@@ -83,9 +83,6 @@ func saveSnapshot(ctx context.Context, file string) (api.SnapshotInfo, error) {
 }
 
 func runSnapshotList(c *cli.Context) error {
-	if err := host.CheckRoot(); err != nil {
-		return err
-	}
 	if _, err := config.LoadState(config.DefaultPaths()); err != nil {
 		return err
 	}

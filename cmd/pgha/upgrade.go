@@ -12,7 +12,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops/upgrade"
@@ -42,15 +41,12 @@ func upgradeCommand() *cli.Command {
 			&cli.BoolFlag{Name: "restart", Usage: "restart the current version of the daemon, on this host only"},
 		}, operationFlags...),
 		Subcommands: []*cli.Command{upgradePostgresCommand()},
-		Action: func(c *cli.Context) error {
-			if err := host.CheckRoot(); err != nil {
-				return err
-			}
+		Action: asRoot(func(c *cli.Context) error {
 			if c.Bool("restart") {
 				return restartDaemon(c)
 			}
 			return runUpgrade(c)
-		},
+		}),
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 )
@@ -35,10 +34,7 @@ func upgradePostgresCommand() *cli.Command {
 			&cli.BoolFlag{Name: "finish", Usage: "delete the previous major version's data and packages"},
 			&cli.BoolFlag{Name: "no-download", Usage: "install no packages; only restart processes that differ from the installed version"},
 		}, operationFlags...),
-		Action: func(c *cli.Context) error {
-			if err := host.CheckRoot(); err != nil {
-				return err
-			}
+		Action: asRoot(func(c *cli.Context) error {
 			if c.IsSet("to") || c.Bool("check") || c.Bool("back") || c.Bool("discard") || c.Bool("finish") {
 				return upgradeMajor(c)
 			}
@@ -51,7 +47,7 @@ func upgradePostgresCommand() *cli.Command {
 			}
 			req := api.UpgradePostgresRequest{NoDownload: c.Bool("no-download")}
 			return confirmAndPerform(c, api.OpUpgradePostgres, req)
-		},
+		}),
 	}
 }
 

@@ -49,8 +49,8 @@ type JoinOptions struct {
 // it belongs to the CA that the token pins. Join then compares clocks, calls build (only once), fills in TokenID, Secret and
 // Time, and sends the request. It can be retried with the same keys until it succeeds.
 //
-// Refusals have type [*Error]. They come unchanged from the server, or are [ErrUnreachable] (with the cause for every address),
-// [ErrPinMismatch], [ErrOtherCluster] or [ErrClockSkew]. An error from build is wrapped.
+// Refusals have type [*Error]. They come unchanged from the server, or are [CodeUnreachable] (with the cause for every address),
+// [CodePinMismatch], [ErrOtherCluster] or [CodeClockSkew]. An error from build is wrapped.
 func Join(ctx context.Context, tok Token, build func(Hello) (JoinRequest, error), opts JoinOptions) (JoinResponse, error) {
 	if opts.Now == nil {
 		opts.Now = time.Now

@@ -20,7 +20,7 @@ type ProbeResult struct {
 }
 
 // Probe requests the identity of the host whose API is at addr (host:port), without sending the secret. It returns
-// [ErrPinMismatch] if the response was signed for another connection.
+// [CodePinMismatch] if the response was signed for another connection.
 func (s SharedSecret) Probe(ctx context.Context, addr string, opts JoinOptions) (ProbeResult, error) {
 	nonce, err := newNonce()
 	if err != nil {

@@ -62,40 +62,21 @@ func (e *Error) Error() string {
 // Unwrap returns the underlying error, if any.
 func (e *Error) Unwrap() error { return e.cause }
 
-// Is makes errors.Is(err, ErrTokenUsed) compare codes.
+// Is makes errors.Is(err, ErrConflict) compare codes.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
 	return ok && t.Message == "" && t.Code == e.Code
 }
 
-// Sentinels for errors.Is. Errors returned carry the same code and a message.
+// Sentinels for errors.Is, for the codes that callers distinguish. Errors returned carry the same code and a message.
 var (
 	ErrBadRequest      = &Error{Code: CodeBadRequest}
 	ErrTokenMalformed  = &Error{Code: CodeTokenMalformed}
-	ErrTokenVersion    = &Error{Code: CodeTokenVersion}
-	ErrTokenUnknown    = &Error{Code: CodeTokenUnknown}
-	ErrTokenLocked     = &Error{Code: CodeTokenLocked}
-	ErrTokenRevoked    = &Error{Code: CodeTokenRevoked}
-	ErrTokenExpired    = &Error{Code: CodeTokenExpired}
-	ErrTokenUsed       = &Error{Code: CodeTokenUsed}
-	ErrTokenRole       = &Error{Code: CodeTokenRole}
-	ErrTokenName       = &Error{Code: CodeTokenName}
-	ErrNameTaken       = &Error{Code: CodeNameTaken}
-	ErrAddressTaken    = &Error{Code: CodeAddressTaken}
-	ErrClockSkew       = &Error{Code: CodeClockSkew}
-	ErrPGMajor         = &Error{Code: CodePGMajor}
-	ErrVersion         = &Error{Code: CodeVersion}
-	ErrCannotSign      = &Error{Code: CodeCannotSign}
-	ErrMembership      = &Error{Code: CodeMembership}
 	ErrUnavailable     = &Error{Code: CodeUnavailable}
 	ErrTooManyAttempts = &Error{Code: CodeTooManyAttempts}
-	ErrUnreachable     = &Error{Code: CodeUnreachable}
-	ErrPinMismatch     = &Error{Code: CodePinMismatch}
 	ErrOtherCluster    = &Error{Code: CodeOtherCluster}
 	ErrConflict        = &Error{Code: CodeConflict}
-	ErrNoCluster       = &Error{Code: CodeNoCluster}
 	ErrNoMember        = &Error{Code: CodeNoMember}
-	ErrNoToken         = &Error{Code: CodeNoToken}
 	ErrUnauthenticated = &Error{Code: CodeUnauthenticated}
 )
 

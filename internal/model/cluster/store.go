@@ -173,7 +173,7 @@ func atRevision(key string, rev int64) []clientv3.Cmp {
 	return []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
 }
 
-// Identity returns the stored identity; [ErrNoCluster] when there is none.
+// Identity returns the stored identity; [CodeNoCluster] when there is none.
 func (r *Reader) Identity(ctx context.Context) (Identity, error) {
 	var id Identity
 	_, ok, err := r.get(ctx, r.key(keyIdentity), &id)
@@ -291,7 +291,7 @@ func (s *Store) AbandonedJoins(ctx context.Context, now time.Time) ([]Member, er
 	}), nil
 }
 
-// Settings returns the cluster-wide settings and their revision for [Store.PutSettings], or [ErrNoCluster].
+// Settings returns the cluster-wide settings and their revision for [Store.PutSettings], or [CodeNoCluster].
 func (r *Reader) Settings(ctx context.Context) (Settings, int64, error) {
 	var set Settings
 	rev, ok, err := r.get(ctx, r.key(keyConfig), &set)

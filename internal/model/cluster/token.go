@@ -84,7 +84,7 @@ func tokenChecksum(b []byte) uint32 {
 }
 
 // ParseToken parses the text form, ignoring surrounding white space. It returns [ErrTokenMalformed] for invalid, incomplete or
-// mistyped input, and [ErrTokenVersion] for a token from another version of pgha. Errors never quote the input.
+// mistyped input, and [CodeTokenVersion] for a token from another version of pgha. Errors never quote the input.
 func ParseToken(s string) (Token, error) {
 	s = strings.TrimSpace(s)
 	if s == "" {

@@ -264,7 +264,7 @@ func (r *Reader) Tokens(ctx context.Context) ([]TokenInfo, error) {
 	return out, nil
 }
 
-// RevokeToken revokes a token, or returns [ErrNoToken] for an unknown id. It is idempotent. Nodes that joined with the token stay members.
+// RevokeToken revokes a token, or returns [CodeNoToken] for an unknown id. It is idempotent. Nodes that joined with the token stay members.
 func (s *Store) RevokeToken(ctx context.Context, id string) error {
 	return s.updateToken(ctx, id, func(r *tokenRecord) bool {
 		if r.RevokedAt != nil {

@@ -191,9 +191,7 @@ func (ca *CA) leafTemplate(spec LeafSpec, now time.Time) (*x509.Certificate, err
 		return nil, fmt.Errorf("the CA is valid from %s to %s, but the current time is %s: check the clock",
 			formatTime(ca.cert.NotBefore), formatTime(ca.cert.NotAfter), formatTime(now))
 	}
-	lifetime := spec.Lifetime
-	lifetime = cmp.Or(lifetime, LeafLifetime)
-	notAfter := now.Add(lifetime)
+	notAfter := now.Add(cmp.Or(spec.Lifetime, LeafLifetime))
 	if notAfter.After(ca.cert.NotAfter) {
 		notAfter = ca.cert.NotAfter
 	}

@@ -81,10 +81,8 @@ func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now
 	if err := checkIssuer(leaf, ca); err != nil {
 		return nil, fmt.Errorf("%w: certificate of %q: %w", ErrPinMismatch, leaf.Subject, err)
 	}
-	roots := x509.NewCertPool()
-	roots.AddCert(ca)
 	if _, err := leaf.Verify(x509.VerifyOptions{
-		Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		Roots: newCertPool([]*x509.Certificate{ca}), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}); err != nil {
 		return nil, fmt.Errorf("certificate valid from %s to %s, current time is %s: %w",
 			formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now), err)

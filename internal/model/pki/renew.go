@@ -31,7 +31,7 @@ func NeedsRenewal(b Bundle, spec LeafSpec, trustPEM []byte, now time.Time) (bool
 	if now.Before(b.Leaf.NotBefore) { // peers reject it
 		return true, "the certificate is not valid until " + formatTime(b.Leaf.NotBefore) + ": the clock was ahead when it was issued"
 	}
-	if due := renewAt(b.Leaf); !now.Before(due) {
+	if due := RenewAt(b.Leaf); !now.Before(due) {
 		return true, fmt.Sprintf("two thirds of the certificate's lifetime have passed: renewal due %s, expires %s",
 			formatTime(due), formatTime(b.Leaf.NotAfter))
 	}
@@ -39,9 +39,7 @@ func NeedsRenewal(b Bundle, spec LeafSpec, trustPEM []byte, now time.Time) (bool
 }
 
 // RenewAt returns the time at which a certificate is due for automatic renewal.
-func RenewAt(leaf *x509.Certificate) time.Time { return renewAt(leaf) }
-
-func renewAt(leaf *x509.Certificate) time.Time {
+func RenewAt(leaf *x509.Certificate) time.Time {
 	lifetime := leaf.NotAfter.Sub(leaf.NotBefore)
 	sum := sha256.Sum256(leaf.SerialNumber.Bytes())
 	// Divide first: lifetime times a 16-bit number would overflow.

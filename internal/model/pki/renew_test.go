@@ -94,13 +94,13 @@ func TestRenewalJitter(t *testing.T) {
 	dueTimes := map[time.Time]bool{}
 	for range 200 {
 		b := issue(t, ca, spec, now)
-		due := renewAt(b.Leaf)
+		due := RenewAt(b.Leaf)
 		lifetime := b.Leaf.NotAfter.Sub(b.Leaf.NotBefore)
 		latest := b.Leaf.NotBefore.Add(lifetime * 2 / 3)
 		if due.After(latest) || due.Before(latest.Add(-lifetime/50)) {
 			t.Fatalf("due %s, want within 2%% of the life before %s", due, latest)
 		}
-		if again, err := ParseBundle(b.Encode()); err != nil || !renewAt(again.Leaf).Equal(due) {
+		if again, err := ParseBundle(b.Encode()); err != nil || !RenewAt(again.Leaf).Equal(due) {
 			t.Fatalf("the moment changed with a second reading: %v", err)
 		}
 		if early, _ := NeedsRenewal(b, spec, ca.CertPEM(), due.Add(-time.Nanosecond)); early {

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
@@ -145,9 +146,7 @@ func findIssuer(leaf *x509.Certificate, cas []*x509.Certificate) (*x509.Certific
 		if err == nil {
 			return ca, nil
 		}
-		if firstErr == nil {
-			firstErr = err
-		}
+		firstErr = cmp.Or(firstErr, err)
 	}
 	return nil, firstErr
 }

@@ -135,16 +135,21 @@ func (m *Manager) engine() (Engine, int) {
 	return nodeEngine{m.runner(m.n.Paths.BackupConf()), m}, repo
 }
 
+// repoDir returns the directory of the current repository, if the repository is one.
+func (m *Manager) repoDir() (dir string, ok bool) {
+	v, _ := m.settings.get()
+	if v.Settings.Store == "" {
+		return localRepoDir(m.n), true
+	}
+	store, err := pgbackrest.ParseStore(v.Settings.Store)
+	return store.Path, err == nil && store.Kind == pgbackrest.Directory
+}
+
 // freeSpace returns the repository's free bytes, or -1 if unknown.
 func (m *Manager) freeSpace() int64 {
-	v, _ := m.settings.get()
-	dir := localRepoDir(m.n)
-	if v.Settings.Store != "" {
-		store, err := pgbackrest.ParseStore(v.Settings.Store)
-		if err != nil || store.Kind != pgbackrest.Directory {
-			return -1
-		}
-		dir = store.Path
+	dir, ok := m.repoDir()
+	if !ok {
+		return -1
 	}
 	free, _, err := host.DiskFree(dir)
 	if err != nil {

@@ -31,11 +31,9 @@ type logicalSlot struct {
 }
 
 func readLogical(ctx context.Context, conn *pgx.Conn) (l logicalReplication, err error) {
-	rows, err := conn.Query(ctx, `SELECT slot_name::text, coalesce(pg_wal_lsn_diff(pg_current_wal_lsn(), sent_lsn) < $1, false)
+	rows, _ := conn.Query(ctx, `SELECT slot_name::text, coalesce(pg_wal_lsn_diff(pg_current_wal_lsn(), sent_lsn) < $1, false)
 		FROM pg_replication_slots LEFT JOIN pg_stat_replication ON pid = active_pid WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1`, maxSlotLag)
-	if err == nil {
-		l.slots, err = pgx.CollectRows(rows, pgx.RowToStructByPos[logicalSlot])
-	}
+	l.slots, err = pgx.CollectRows(rows, pgx.RowToStructByPos[logicalSlot])
 	if err != nil {
 		return l, fmt.Errorf("list logical slots: %w", err)
 	}

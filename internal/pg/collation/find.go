@@ -111,13 +111,11 @@ func Inspect(ctx context.Context, conn *pgx.Conn) (d Database, err error) {
 	if major >= 15 { // older servers record no version per database
 		query += " UNION ALL " + defaultCollationSQL
 	}
-	rows, err := conn.Query(ctx, query)
-	if err == nil {
-		d.Mismatches, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (o Order, err error) {
-			err = row.Scan(&o.oid, &o.Name, &o.Locale, &o.Library, &o.Recorded, &o.Version, &o.Used)
-			return o, err
-		})
-	}
+	rows, _ := conn.Query(ctx, query)
+	d.Mismatches, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (o Order, err error) {
+		err = row.Scan(&o.oid, &o.Name, &o.Locale, &o.Library, &o.Recorded, &o.Version, &o.Used)
+		return o, err
+	})
 	if err != nil {
 		return d, fmt.Errorf("check collation versions in database %s: %w", d.Name, err)
 	}
@@ -149,10 +147,7 @@ func boolInt(b bool) int {
 
 // findDependents finds the indexes and constraints that use the given collations.
 func (d *Database) findDependents(ctx context.Context, conn *pgx.Conn, oids []uint32) error {
-	rows, err := conn.Query(ctx, indexesSQL, oids)
-	if err != nil {
-		return err
-	}
+	rows, _ := conn.Query(ctx, indexesSQL, oids)
 	indexes, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (i Index, err error) {
 		err = row.Scan(&i.OID, &i.Name, &i.Table, &i.Bytes, &i.BlocksWrites, &i.collationOIDs)
 		return i, err
@@ -160,10 +155,7 @@ func (d *Database) findDependents(ctx context.Context, conn *pgx.Conn, oids []ui
 	if err != nil {
 		return err
 	}
-	rows, err = conn.Query(ctx, constraintsSQL, oids)
-	if err != nil {
-		return err
-	}
+	rows, _ = conn.Query(ctx, constraintsSQL, oids)
 	constraints, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r constraint, err error) {
 		err = row.Scan(&r.Table, &r.Description, &r.Condition, &r.collationOIDs)
 		return r, err

@@ -17,13 +17,10 @@ type ICUVersion struct {
 // ReadICUVersions lists the ICU collations that tables and indexes use. A major upgrade brings a new ICU and recreates
 // pg_collation, which would hide a change in sort order.
 func ReadICUVersions(ctx context.Context, conn *pgx.Conn) ([]ICUVersion, error) {
-	rows, err := conn.Query(ctx, `SELECT nspname, collname, collversion FROM pg_collation c JOIN pg_namespace n ON n.oid = collnamespace
+	rows, _ := conn.Query(ctx, `SELECT nspname, collname, collversion FROM pg_collation c JOIN pg_namespace n ON n.oid = collnamespace
 WHERE collprovider = 'i' AND collversion IS NOT NULL
   AND (EXISTS (SELECT FROM pg_attribute WHERE attcollation = c.oid AND attrelid >= 16384) OR EXISTS (SELECT FROM pg_index WHERE c.oid = ANY (indcollation::oid[])))
 ORDER BY 1, 2`)
-	if err != nil {
-		return nil, fmt.Errorf("read ICU collation versions: %w", err)
-	}
 	out, err := pgx.CollectRows(rows, pgx.RowToStructByPos[ICUVersion])
 	if err != nil {
 		return nil, fmt.Errorf("read ICU collation versions: %w", err)

@@ -265,26 +265,18 @@ func (s *DependencyScanner) scanDatabase(ctx context.Context, name string, optio
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	scan := &databaseScan{extensions: map[string]string{}}
-	rows, err := conn.Query(ctx, "SELECT DISTINCT probin FROM pg_proc WHERE probin IS NOT NULL")
-	if err == nil {
-		scan.libraries, err = pgx.CollectRows(rows, pgx.RowTo[string])
-	}
+	rows, _ := conn.Query(ctx, "SELECT DISTINCT probin FROM pg_proc WHERE probin IS NOT NULL")
+	scan.libraries, err = pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return nil, err
 	}
-	rows, err = conn.Query(ctx, "SELECT extname, extversion FROM pg_extension")
-	if err != nil {
-		return nil, err
-	}
+	rows, _ = conn.Query(ctx, "SELECT extname, extversion FROM pg_extension")
 	var extension, version string
 	if _, err = pgx.ForEachRow(rows, []any{&extension, &version},
 		func() error { scan.extensions[extension] = version; return nil }); err != nil {
 		return nil, err
 	}
-	rows, err = conn.Query(ctx, "SELECT DISTINCT dictinitoption, dicttemplate = 3742 FROM pg_ts_dict WHERE dictinitoption IS NOT NULL")
-	if err != nil {
-		return nil, err
-	}
+	rows, _ = conn.Query(ctx, "SELECT DISTINCT dictinitoption, dicttemplate = 3742 FROM pg_ts_dict WHERE dictinitoption IS NOT NULL")
 	var files string
 	var thesaurus bool
 	if _, err = pgx.ForEachRow(rows, []any{&files, &thesaurus}, func() error {
@@ -293,24 +285,19 @@ func (s *DependencyScanner) scanDatabase(ctx context.Context, name string, optio
 	}); err != nil {
 		return nil, err
 	}
-	rows, err = conn.Query(ctx, "SELECT count(*) OVER (), oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY relname LIMIT $1", maxUnloggedNames)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ = conn.Query(ctx, "SELECT count(*) OVER (), oid::regclass::text FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY relname LIMIT $1", maxUnloggedNames)
 	var table string
 	if _, err = pgx.ForEachRow(rows, []any{&scan.unlogged.Count, &table},
 		func() error { scan.unlogged.Names = append(scan.unlogged.Names, table); return nil }); err != nil {
 		return nil, err
 	}
 	// OIDs 100, 950 and 951 are the default, C and POSIX collations.
-	rows, err = conn.Query(ctx, `
+	rows, _ = conn.Query(ctx, `
 WITH sorted AS (SELECT DISTINCT unnest(indcollation) AS oid FROM pg_index),
 used AS (SELECT DISTINCT attcollation AS oid FROM pg_attribute UNION SELECT oid FROM sorted)
 SELECT oid::regcollation::text, collprovider::text, coalesce(collcollate, ''), coalesce(collversion, ''), coalesce(pg_collation_actual_version(oid), ''), oid IN (SELECT oid FROM sorted)
   FROM pg_collation JOIN used USING (oid) WHERE oid NOT IN (100, 950, 951) AND collprovider IN ('c', 'i') ORDER BY 1`)
-	if err == nil {
-		scan.collations, err = pgx.CollectRows(rows, pgx.RowToStructByPos[collation])
-	}
+	scan.collations, err = pgx.CollectRows(rows, pgx.RowToStructByPos[collation])
 	if err != nil {
 		return nil, err
 	}
@@ -361,12 +348,9 @@ func (h *hostChecker) checkServer(ctx context.Context) ([]database, error) {
 	if h.major >= 15 {
 		versions = `datlocprovider::text, coalesce(to_jsonb(d)->>'daticulocale', to_jsonb(d)->>'datlocale', datcollate), coalesce(datcollversion, ''), coalesce(pg_database_collation_actual_version(oid), '')`
 	}
-	rows, err := h.conn.Query(ctx,
+	rows, _ := h.conn.Query(ctx,
 		`SELECT oid, datname, datallowconn, datcollate, datctype, `+versions+`
 		FROM pg_database d WHERE NOT `+pgsession.Invalid+` ORDER BY datname`)
-	if err != nil {
-		return nil, err
-	}
 	databases, err := pgx.CollectRows(rows, pgx.RowToStructByPos[database])
 	if err != nil {
 		return nil, err
@@ -381,10 +365,7 @@ func (h *hostChecker) checkServer(ctx context.Context) ([]database, error) {
 	if err := h.checkSettings(ctx); err != nil {
 		return nil, err
 	}
-	rows, err = h.conn.Query(ctx, "SELECT spcname, pg_tablespace_location(oid), (pg_stat_file(pg_tablespace_location(oid), true)).size IS NULL FROM pg_tablespace WHERE pg_tablespace_location(oid) <> ''")
-	if err != nil {
-		return nil, err
-	}
+	rows, _ = h.conn.Query(ctx, "SELECT spcname, pg_tablespace_location(oid), (pg_stat_file(pg_tablespace_location(oid), true)).size IS NULL FROM pg_tablespace WHERE pg_tablespace_location(oid) <> ''")
 	var tablespace, dir string
 	var missing bool
 	if _, err = pgx.ForEachRow(rows, []any{&tablespace, &dir, &missing}, func() error {
@@ -394,10 +375,7 @@ func (h *hostChecker) checkServer(ctx context.Context) ([]database, error) {
 		return nil, err
 	}
 	h.versions = map[string]string{}
-	rows, err = h.conn.Query(ctx, "SELECT name, coalesce(default_version, '') FROM pg_available_extensions")
-	if err != nil {
-		return nil, err
-	}
+	rows, _ = h.conn.Query(ctx, "SELECT name, coalesce(default_version, '') FROM pg_available_extensions")
 	var name, version string
 	_, err = pgx.ForEachRow(rows, []any{&name, &version}, func() error { h.versions[name] = version; return nil })
 	return databases, err
@@ -406,7 +384,7 @@ func (h *hostChecker) checkServer(ctx context.Context) ([]database, error) {
 // checkSettings checks the preload libraries and locales named in settings.
 func (h *hostChecker) checkSettings(ctx context.Context) error {
 	type setting struct{ Database, Name, Value string }
-	rows, err := h.conn.Query(ctx, `
+	rows, _ := h.conn.Query(ctx, `
 SELECT '', name, setting FROM pg_settings WHERE name = 'shared_preload_libraries'
 UNION ALL -- this session has none
 (SELECT DISTINCT ON (name) '', name, coalesce(setting, '') FROM pg_file_settings WHERE name IN ('session_preload_libraries', 'local_preload_libraries') ORDER BY name, seqno DESC)
@@ -414,9 +392,6 @@ UNION ALL
 SELECT coalesce(datname, ''), split_part(c, '=', 1), substr(c, strpos(c, '=') + 1)
   FROM pg_db_role_setting s LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) c
  WHERE c ~ '^(session_preload_libraries|local_preload_libraries|lc_[a-z]+)='`)
-	if err != nil {
-		return err
-	}
 	settings, err := pgx.CollectRows(rows, pgx.RowToStructByPos[setting])
 	if err != nil {
 		return err

@@ -188,10 +188,8 @@ func readStats(ctx context.Context, conn *pgx.Conn) (Stats, error) {
 	if err := conn.QueryRow(ctx, archiverSQL).Scan(&s.Archived, &s.ArchiveFails, &s.ArchiveFailing); err != nil {
 		return s, fmt.Errorf("archiver: %w", err)
 	}
-	rows, err := conn.Query(ctx, slotsSQL)
-	if err == nil {
-		s.Slots, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Slot])
-	}
+	rows, _ := conn.Query(ctx, slotsSQL)
+	s.Slots, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Slot])
 	if err != nil {
 		return s, fmt.Errorf("slots: %w", err)
 	}
@@ -225,10 +223,8 @@ func (r *Reader) Sizes(ctx context.Context, limit int, timeout time.Duration) (S
 	if err := conn.QueryRow(ctx, walSizeSQL).Scan(&s.WAL); err != nil {
 		return Sizes{}, fmt.Errorf("read the size of PostgreSQL's WAL: %w", err)
 	}
-	rows, err := conn.Query(ctx, databaseSizesSQL)
-	if err == nil {
-		s.Databases, err = pgx.CollectRows(rows, pgx.RowToStructByPos[DatabaseSize])
-	}
+	rows, _ := conn.Query(ctx, databaseSizesSQL)
+	s.Databases, err = pgx.CollectRows(rows, pgx.RowToStructByPos[DatabaseSize])
 	if err != nil {
 		return Sizes{}, fmt.Errorf("read the sizes of databases: %w", err)
 	}

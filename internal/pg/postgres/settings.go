@@ -76,27 +76,18 @@ SELECT d.datname::text, s.subname::text, s.subsynccommit
 
 // ReadSettings returns the effective values of the named parameters and all values set by ALTER SYSTEM. Only a superuser sees all of them.
 func ReadSettings(ctx context.Context, conn *pgx.Conn, names []string) (EffectiveSettings, error) {
-	rows, err := conn.Query(ctx, serverSQL, names)
-	if err != nil {
-		return EffectiveSettings{}, fmt.Errorf("query pg_settings: %w", err)
-	}
+	rows, _ := conn.Query(ctx, serverSQL, names)
 	loaded, err := pgx.CollectRows(rows, pgx.RowToStructByPos[loadedRow])
 	if err != nil {
 		return EffectiveSettings{}, fmt.Errorf("query pg_settings: %w", err)
 	}
-	rows, err = conn.Query(ctx, filesSQL)
-	if err != nil {
-		return EffectiveSettings{}, fmt.Errorf("query pg_file_settings: %w", err)
-	}
+	rows, _ = conn.Query(ctx, filesSQL)
 	files, err := pgx.CollectRows(rows, pgx.RowToStructByPos[fileRow])
 	if err != nil {
 		return EffectiveSettings{}, fmt.Errorf("query pg_file_settings: %w", err)
 	}
 	e := mergeSettings(loaded, files, names)
-	rows, err = conn.Query(ctx, scopedSettingsSQL, names)
-	if err != nil {
-		return EffectiveSettings{}, fmt.Errorf("query the settings of roles and databases: %w", err)
-	}
+	rows, _ = conn.Query(ctx, scopedSettingsSQL, names)
 	e.Scoped, err = pgx.CollectRows(rows, pgx.RowToStructByPos[ScopedSetting])
 	if err != nil {
 		return EffectiveSettings{}, fmt.Errorf("query the settings of roles and databases: %w", err)
@@ -110,10 +101,7 @@ func ReadSettings(ctx context.Context, conn *pgx.Conn, names []string) (Effectiv
 
 // Subscriptions returns the enabled subscriptions of all databases.
 func Subscriptions(ctx context.Context, conn *pgx.Conn) ([]Subscription, error) {
-	rows, err := conn.Query(ctx, subscriptionSQL)
-	if err != nil {
-		return nil, fmt.Errorf("query subscriptions: %w", err)
-	}
+	rows, _ := conn.Query(ctx, subscriptionSQL)
 	out, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Subscription])
 	if err != nil {
 		return nil, fmt.Errorf("query subscriptions: %w", err)
@@ -198,10 +186,7 @@ SELECT lower(s.name), s.setting, f.setting
 
 // ReadPendingSettings returns all settings that need a restart. Only a superuser can read the values in the files.
 func ReadPendingSettings(ctx context.Context, conn *pgx.Conn) ([]PendingSetting, error) {
-	rows, err := conn.Query(ctx, pendingSQL)
-	if err != nil {
-		return nil, fmt.Errorf("query settings that are pending a restart: %w", err)
-	}
+	rows, _ := conn.Query(ctx, pendingSQL)
 	out, err := pgx.CollectRows(rows, pgx.RowToStructByPos[PendingSetting])
 	if err != nil {
 		return nil, fmt.Errorf("query settings that are pending a restart: %w", err)

@@ -28,14 +28,12 @@ const inactiveXminSlotsSQL = `SELECT slot_name, catalogue, (next >> 32) - CASE W
 
 // InactiveXminSlots lists a primary's inactive physical slots that have an xmin.
 func InactiveXminSlots(ctx context.Context, conn *pgx.Conn) ([]XminSlot, error) {
-	rows, err := conn.Query(ctx, inactiveXminSlotsSQL)
-	if err == nil {
-		var found []XminSlot
-		if found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[XminSlot]); err == nil {
-			return found, nil
-		}
+	rows, _ := conn.Query(ctx, inactiveXminSlotsSQL)
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[XminSlot])
+	if err != nil {
+		return nil, fmt.Errorf("find replication slots that hold back vacuum: %w", err)
 	}
-	return nil, fmt.Errorf("find replication slots that hold back vacuum: %w", err)
+	return found, nil
 }
 
 var slotNamePattern = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)

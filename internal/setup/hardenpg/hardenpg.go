@@ -106,10 +106,7 @@ func (p *clusterPostgres) queryNode(ctx context.Context, m api.MemberStatus, dat
 		return nil, fmt.Errorf("connect to PostgreSQL: %w", err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	rows, err := conn.Query(ctx, query)
-	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL: %w", err)
-	}
+	rows, _ := conn.Query(ctx, query)
 	out, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) ([]string, error) {
 		values := make([]string, len(row.FieldDescriptions()))
 		into := make([]any, len(values))

@@ -2,6 +2,7 @@ package bundle
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -80,26 +81,17 @@ func (q diagnosticQuery) run(ctx context.Context, conn *pgx.Conn) ([]byte, error
 	defer rows.Close()
 	var b bytes.Buffer
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
-	for i, f := range rows.FieldDescriptions() {
-		if i > 0 {
-			fmt.Fprint(w, "\t")
-		}
-		fmt.Fprint(w, f.Name)
+	var cells []string
+	for _, f := range rows.FieldDescriptions() {
+		cells = append(cells, f.Name)
 	}
-	fmt.Fprintln(w)
+	fmt.Fprintln(w, strings.Join(cells, "\t"))
 	count := 0
 	for rows.Next() {
 		for i, raw := range rows.RawValues() {
-			text := string(raw)
-			if text = strings.Join(strings.Fields(text), " "); text == "" {
-				text = "-"
-			}
-			if i > 0 {
-				fmt.Fprint(w, "\t")
-			}
-			fmt.Fprint(w, text)
+			cells[i] = cmp.Or(strings.Join(strings.Fields(string(raw)), " "), "-")
 		}
-		fmt.Fprintln(w)
+		fmt.Fprintln(w, strings.Join(cells, "\t"))
 		count++
 	}
 	if err := rows.Err(); err != nil {

@@ -237,8 +237,7 @@ func readKernel(_ context.Context, s *localNode) (applyFunc, error) {
 		}
 		k.DaemonFiles = limit.Max
 	}
-	if _, err := os.Stat("/run/reboot-required"); err == nil {
-		k.RebootRequired = true
-	}
+	_, err = os.Stat("/run/reboot-required")
+	k.RebootRequired = err == nil
 	return func(f *Facts) { f.Kernel = k }, nil
 }

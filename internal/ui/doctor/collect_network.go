@@ -32,7 +32,6 @@ const (
 
 // readNetwork probes the required ports of every other member, with this node's certificate where TLS needs it.
 func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
-	members := s.members
 	self, err := pki.NewReloader(pki.Dir{Path: s.paths.PKI()}, s.state.Role.Own(), s.log)
 	if err != nil {
 		return nil, err
@@ -68,7 +67,7 @@ func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 		}
 		return c.Close()
 	}
-	for _, m := range members {
+	for _, m := range s.members {
 		if m.Name == s.state.Node || m.State == cluster.StateJoining {
 			continue
 		}

@@ -70,27 +70,21 @@ func queryXIDAge(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	return c.QueryRow(ctx, `SELECT datname, greatest(age(datfrozenxid), mxid_age(datminmxid))::int8 FROM pg_database ORDER BY 2 DESC LIMIT 1`).Scan(&p.XIDDatabase, &p.XIDAge)
 }
 
-func querySlots(ctx context.Context, c *pgx.Conn, p *Postgres) error {
-	rows, err := c.Query(ctx, `SELECT slot_name, active, slot_type = 'logical',
+func querySlots(ctx context.Context, c *pgx.Conn, p *Postgres) (err error) {
+	rows, _ := c.Query(ctx, `SELECT slot_name, active, slot_type = 'logical',
 			coalesce(pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END, restart_lsn), 0)::int8,
 			coalesce(wal_status = 'lost', false)
 		FROM pg_replication_slots WHERE NOT temporary ORDER BY slot_name`)
-	if err != nil {
-		return err
-	}
 	p.Slots, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Slot])
 	return err
 }
 
-func queryStandbys(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+func queryStandbys(ctx context.Context, c *pgx.Conn, p *Postgres) (err error) {
 	if p.Recovery {
 		return nil
 	}
-	rows, err := c.Query(ctx, `SELECT application_name, state, coalesce(greatest(pg_wal_lsn_diff(pg_current_wal_lsn(), replay_lsn), 0), 0)::int8
+	rows, _ := c.Query(ctx, `SELECT application_name, state, coalesce(greatest(pg_wal_lsn_diff(pg_current_wal_lsn(), replay_lsn), 0), 0)::int8
 		FROM pg_stat_replication ORDER BY application_name`)
-	if err != nil {
-		return err
-	}
 	p.Standbys, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Standby])
 	return err
 }
@@ -107,28 +101,21 @@ func queryArchiver(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	return err
 }
 
-func queryHBA(ctx context.Context, c *pgx.Conn, p *Postgres) error {
-	rows, err := c.Query(ctx, `SELECT line_number, type, database, user_name, coalesce(address, ''), coalesce(netmask, ''), auth_method
+func queryHBA(ctx context.Context, c *pgx.Conn, p *Postgres) (err error) {
+	rows, _ := c.Query(ctx, `SELECT line_number, type, database, user_name, coalesce(address, ''), coalesce(netmask, ''), auth_method
 		FROM pg_hba_file_rules WHERE error IS NULL ORDER BY line_number`)
-	if err != nil {
-		return err
-	}
 	p.HBA, err = pgx.CollectRows(rows, pgx.RowToStructByPos[HBALine])
 	return err
 }
 
-func queryRoles(ctx context.Context, c *pgx.Conn, p *Postgres) error {
-	rows, err := c.Query(ctx, `SELECT rolname || CASE WHEN rolvaliduntil < now() THEN ' (expired)' ELSE ' (md5)' END
+func queryRoles(ctx context.Context, c *pgx.Conn, p *Postgres) (err error) {
+	rows, _ := c.Query(ctx, `SELECT rolname || CASE WHEN rolvaliduntil < now() THEN ' (expired)' ELSE ' (md5)' END
 		FROM pg_authid WHERE rolcanlogin AND (rolvaliduntil < now() AND rolpassword IS NOT NULL OR rolpassword LIKE 'md5%') ORDER BY 1`)
-	if err == nil {
-		p.OldPasswords, err = pgx.CollectRows(rows, pgx.RowTo[string])
-	}
+	p.OldPasswords, err = pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil || p.Recovery {
 		return err
 	}
-	rows, err = c.Query(ctx, patroni.RoleDriftSQL())
-	if err == nil {
-		p.RoleDrift, err = pgx.CollectRows(rows, pgx.RowTo[string])
-	}
+	rows, _ = c.Query(ctx, patroni.RoleDriftSQL())
+	p.RoleDrift, err = pgx.CollectRows(rows, pgx.RowTo[string])
 	return err
 }

@@ -194,7 +194,8 @@ func pendingUpdates(ctx context.Context, names []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	versions, _ := apt.Candidates(ctx, names...)
-	return slices.DeleteFunc(sorted(names), func(name string) bool { return versions[name].Available == versions[name].Installed })
+	isCurrent := func(name string) bool { return versions[name].Available == versions[name].Installed }
+	return slices.DeleteFunc(slices.Sorted(slices.Values(names)), isCurrent)
 }
 
 // parseApt parses the output of apt-config dump and lists the packages that unattended-upgrades may upgrade.
@@ -218,12 +219,8 @@ func parseApt(dump []byte, packages []string) Apt {
 			}
 		}
 	}
-	for _, name := range sorted(packages) {
-		upgradable := true
-		for _, re := range blocklist {
-			upgradable = upgradable && !re.MatchString(name)
-		}
-		if upgradable {
+	for _, name := range slices.Sorted(slices.Values(packages)) {
+		if !slices.ContainsFunc(blocklist, func(re *regexp.Regexp) bool { return re.MatchString(name) }) {
 			a.Free = append(a.Free, name)
 		}
 	}

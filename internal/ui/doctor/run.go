@@ -116,9 +116,3 @@ func (n *localNode) diagnoseDaemon(ctx context.Context, hangs bool) *DaemonFailu
 	}
 	return d
 }
-
-func sorted(names []string) []string {
-	out := slices.Clone(names)
-	slices.Sort(out)
-	return out
-}
