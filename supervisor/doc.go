@@ -15,7 +15,7 @@
 //     buffer and notifies subscribers.
 //   - A child with Spec.Confine is executed through package confine or not at all. A leftover is adopted regardless of its
 //     confinement, which its status shows.
-//   - Decisions on leftovers and restart delays are pure functions (leftover.go, budget.go).
+//   - Decisions on leftovers and restart delays are pure functions (leftover.go, loop.go).
 //
 // Spec.RunDir, which should be on a tmpfs, holds NAME.pid (identity of the running child), NAME.tail (read offset in its output)
 // and NAME.lock.

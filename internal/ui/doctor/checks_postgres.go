@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net"
@@ -9,10 +10,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/pg/activity"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
 )
 
 // Thresholds of the PostgreSQL checks.
@@ -457,4 +462,86 @@ func decideDataSettings(_ *Observation, f *Facts) verdict {
 		return verdict{}
 	}
 	return note(strings.Join(reverted, "; "), "pgha events")
+}
+
+const maxLockWait = 30 * time.Second
+
+// Blocker is the cause of the longest lock wait. It has no query text, because the witness and the web page can read the facts.
+type Blocker struct {
+	Session string        `json:"session"`
+	Waiters int           `json:"waiters"`
+	Wait    time.Duration `json:"wait"`
+}
+
+var blockerCheck = Check{
+	ID: "lock-waits", Group: "PostgreSQL", Subject: "long waits for locks", needs: []string{srcPostgres}, dataOnly: true,
+	Impact: "The waiting sessions make no progress and occupy connection slots until the blocker releases its locks.",
+	Remedy: "Find the blocker's query with pgha top, on a data node. To end the session: pgha top --terminate PID.",
+	node: func(_ *Observation, f *Facts) verdict {
+		b := f.Postgres.Blocker
+		if b.Wait < maxLockWait {
+			return verdict{}
+		}
+		return warn(fmt.Sprintf("%s blocks other sessions: %d waiting, for up to %s", b.Session, b.Waiters, formatDuration(b.Wait)),
+			"pgha top --node "+f.Node)
+	},
+}
+
+func queryBlocker(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+	all, err := activity.Sessions(ctx, c)
+	for _, s := range all {
+		if wait := time.Duration(s.BlocksSeconds * float64(time.Second)); wait > p.Blocker.Wait {
+			p.Blocker = Blocker{s.String(), s.Blocks, wait}
+		}
+	}
+	return err
+}
+
+// dependencyChecks verify that every data node, primary or replica, has the dependencies of all databases.
+var dependencyChecks = []Check{
+	{
+		ID: "locales", Group: "PostgreSQL", Subject: "that each data node has the locales of all databases",
+		needs: []string{srcPgha}, dataOnly: true,
+		Impact: "A database cannot be opened on a host that lacks its locale, so it would be unavailable after a failover.",
+		Remedy: "Generate the locale on that host with the command in the finding. PostgreSQL reads the locales at startup: " +
+			"pgha restart NODE.",
+		node: missingDependencies(postgres.DependencyLocale, postgres.DependencyCollation),
+	},
+	{
+		ID: "extensions", Group: "PostgreSQL", Subject: "that each data node has the libraries, extensions and dictionaries that databases use",
+		needs: []string{srcPgha}, dataOnly: true,
+		Impact: "Functions fail without their library, text search fails without its dictionary, " +
+			"and a missing preloaded library prevents all sessions.",
+		Remedy: "Install the same packages on all data nodes. The finding names the missing package, as installed on the other host.",
+		node: missingDependencies(postgres.DependencyLibrary, postgres.DependencySessionPreload,
+			postgres.DependencySharedPreload, postgres.DependencyExtension, postgres.DependencyDictionary),
+	},
+	{
+		ID: "collations", Group: "PostgreSQL", Subject: "that collation versions match those that the indexes were built with",
+		needs: []string{srcPgha}, dataOnly: true,
+		Impact: "Another OS release may sort text differently: indexes then miss rows, and unique indexes accept duplicates.",
+		Remedy: "pgha collation shows the details; pgha collation reindex rebuilds the indexes online. To verify an index: " +
+			"CREATE EXTENSION amcheck; SELECT bt_index_check('INDEX', true) in pgha psql.",
+		node: missingDependencies(postgres.DependencyCollationVersion),
+	},
+	{
+		ID: "openable", Group: "PostgreSQL", Subject: "that each data node can open every database",
+		needs: []string{srcPgha}, dataOnly: true,
+		Impact: "A database that a node cannot open is unavailable after a failover to that node.",
+		Remedy: "pgha logs postgres on that node shows the details. A replica can be rebuilt: pgha reinit NODE.",
+		node:   missingDependencies(postgres.DependencyAccess, postgres.DependencyTablespace),
+	},
+}
+
+// missingDependencies returns a node check for dependencies of these kinds.
+func missingDependencies(kinds ...postgres.DependencyKind) func(*Observation, *Facts) verdict {
+	return func(_ *Observation, f *Facts) verdict {
+		var vs []verdict
+		for _, l := range f.Pgha.Report.Lacks {
+			if slices.Contains(kinds, l.Kind) {
+				vs = append(vs, render(l.Condition()).onNode())
+			}
+		}
+		return combine(vs...)
+	}
 }

@@ -11,6 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/api"
+	"pgha/internal/gate/heartbeat"
+	"pgha/internal/gate/kernel"
+	"pgha/internal/model/config"
+	"pgha/internal/node/programs"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -68,4 +72,35 @@ func (r stallReader) Read(p []byte) (int, error) {
 	r.timer.Stop()
 	defer r.timer.Reset(pushStallTimeout)
 	return r.in.Read(p)
+}
+
+// heartbeatCommand returns the hidden command that runs the heartbeat process.
+func heartbeatCommand() *cli.Command {
+	return &cli.Command{
+		Name: "heart", Hidden: true, ArgsUsage: "GENERATION SOCKET", Usage: "exchange heartbeats with the other nodes (internal)",
+		Action: func(c *cli.Context) error {
+			if c.NArg() != 2 {
+				return errors.New("heart is for the daemon alone: it needs a generation and a socket")
+			}
+			setProcessName()
+			log := heartbeat.NewLogger(os.Stderr)
+			heartbeat.TuneProcess(log)
+			return heartbeat.Serve(c.Context, log, c.Args().Get(1),
+				func(port uint16) (heartbeat.Kernel, error) { return kernel.New(log, port) })
+		},
+	}
+}
+
+// hostTaskCommand returns the hidden command that runs tasks for the daemon outside its sandbox.
+func hostTaskCommand() *cli.Command {
+	return &cli.Command{
+		Name: "host-task", Hidden: true, ArgsUsage: "TASK ARGUMENT...",
+		Usage: "do for the daemon what its sandbox does not allow",
+		Action: asRoot(func(c *cli.Context) error {
+			if !c.Args().Present() {
+				return errors.New("host-task is for the daemon alone: it needs a task")
+			}
+			return programs.RunHostTask(c.Context, config.DefaultPaths(), c.Args().First(), c.Args().Tail(), os.Stdout)
+		}),
+	}
 }
