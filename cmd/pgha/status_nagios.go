@@ -85,7 +85,8 @@ func withFirstRemedy(text string, todo []string) string {
 // decidePluginResult maps a status to a plugin's state. A lost node alone is a warning, so that an outage after it changes the state
 // and notifies again.
 func decidePluginResult(s api.Status) pluginResult {
-	conditions := s.ActiveConditions()
+	active := s.ActiveConditions()
+	conditions := slices.Concat(active.With(api.CodeStrictWritesWait), active) // the cause before its symptom, a waiting commit
 	blocker := slices.IndexFunc(conditions, refusesWrites)
 	urgent := slices.IndexFunc(conditions, func(c api.Condition) bool {
 		return c.Severity == api.SeverityCritical && c.Code.Info().Class == ""

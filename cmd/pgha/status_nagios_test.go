@@ -20,6 +20,7 @@ func TestDecidePluginResult(t *testing.T) {
 		}
 		return conditions
 	}
+	waiting := api.Conditions{{Code: api.CodeCommitWait, BlocksWrites: true}}
 	for name, tc := range map[string]struct {
 		health     api.Health
 		conditions api.Conditions
@@ -28,7 +29,7 @@ func TestDecidePluginResult(t *testing.T) {
 	}{
 		"a note":          {api.Healthy, of(api.CodeCARotating), 0, "verdict | writable=1;;1:;0;1 nodes_up=3;;;0;3 replay_lag=2048B;;;0\n"},
 		"a lost replica":  {api.Degraded, of(api.CodeMemberUnreachable, api.CodeCommitsAtRisk), 1, "WARNING - verdict | writable=1"},
-		"strict mode":     {api.Degraded, of(api.CodeMemberUnreachable, api.CodeStrictWritesWait), 2, "strict_writes_wait: remedy | writable=0"},
+		"strict mode":     {api.Degraded, append(waiting, of(api.CodeStrictWritesWait)...), 2, "strict_writes_wait: remedy | writable=0"},
 		"a closed gate":   {api.Degraded, of(api.CodeGateShut), 2, "writable=0"},
 		"an hba rule":     {api.Degraded, of(api.CodeHBA), 2, "writable=0"},
 		"failing logins":  {api.Degraded, of(api.CodeClientLogin), 2, "writable=0"},
