@@ -1,9 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"text/template"
@@ -55,8 +55,8 @@ func zabbixTriggers() (triggers []zabbixTrigger) {
 	return triggers
 }
 
-// zabbixTemplate returns the template in the import format of Zabbix 6.0.
-func zabbixTemplate() ([]byte, error) {
+// writeZabbixTemplate writes the template in the import format of Zabbix 6.0.
+func writeZabbixTemplate(w io.Writer) error {
 	link := regexp.MustCompile(`\[([^]]*)\]\([^)]*\)`)
 	t, err := template.New("zabbix.yaml.tmpl").Delims("<%", "%>").Funcs(template.FuncMap{
 		// Zabbix accepts only version 4, and updates the objects of an earlier import if their UUIDs are the same.
@@ -67,11 +67,7 @@ func zabbixTemplate() ([]byte, error) {
 		"withoutLinks": func(markdown string) string { return link.ReplaceAllString(markdown, "$1") },
 	}).ParseFS(assets.Templates, "zabbix.yaml.tmpl")
 	if err != nil {
-		return nil, fmt.Errorf("read the Zabbix template: %w", err)
+		return fmt.Errorf("read the Zabbix template: %w", err)
 	}
-	var out bytes.Buffer
-	if err := t.Execute(&out, zabbixTriggers()); err != nil {
-		return nil, fmt.Errorf("write the Zabbix template: %w", err)
-	}
-	return out.Bytes(), nil
+	return t.Execute(w, zabbixTriggers())
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"regexp"
 	"slices"
@@ -21,8 +22,8 @@ type exportedTrigger struct {
 // parseZabbixTriggers returns the template's text, and its triggers by name.
 func parseZabbixTriggers(t *testing.T) (text string, byName map[string]exportedTrigger) {
 	t.Helper()
-	data, err := zabbixTemplate()
-	if err != nil {
+	var out bytes.Buffer
+	if err := writeZabbixTemplate(&out); err != nil {
 		t.Fatal(err)
 	}
 	var file struct {
@@ -32,7 +33,7 @@ func parseZabbixTriggers(t *testing.T) (text string, byName map[string]exportedT
 			}
 		} `yaml:"zabbix_export"`
 	}
-	if err := yaml.Unmarshal(data, &file); err != nil {
+	if err := yaml.Unmarshal(out.Bytes(), &file); err != nil {
 		t.Fatal(err)
 	}
 	byName = map[string]exportedTrigger{}
@@ -46,7 +47,7 @@ func parseZabbixTriggers(t *testing.T) (text string, byName map[string]exportedT
 			byName[trigger.Name] = trigger
 		}
 	}
-	return string(data), byName
+	return out.String(), byName
 }
 
 func TestZabbixTemplateCoversEveryCode(t *testing.T) {

@@ -30,18 +30,14 @@ func statusCommand() *cli.Command {
 			"until sudo pgha status > /dev/null; do sleep 5; done   # wait until the cluster is healthy",
 		Flags: []cli.Flag{jsonFlag, &cli.BoolFlag{Name: "nagios", Usage: "print one line as a plugin for Nagios, Icinga or Checkmk"}},
 		Action: func(c *cli.Context) error {
-			err := requireNoArgs(c)
-			switch {
-			case err != nil:
-			case c.Bool("nagios") && c.Bool("json"):
-				err = errors.New("--nagios and --json exclude each other: use one of them")
-			case c.Bool("nagios"):
-				result := runPlugin(c.Context, config.DefaultPaths(), pluginTimeout)
-				err = exitError{code: result.print(c.App.Writer)}
-			default:
-				err = showStatus(c.Context, c.App.Writer, config.DefaultPaths(), c.Bool("json"))
+			if !c.Bool("nagios") {
+				return withUnknownExitStatus(showStatus(c.Context, c.App.Writer, config.DefaultPaths(), c.Bool("json")))
 			}
-			return withUnknownExitStatus(err)
+			if c.Bool("json") {
+				return errors.New("--nagios and --json exclude each other: use one of them")
+			}
+			result := runPlugin(c.Context, config.DefaultPaths(), pluginTimeout)
+			return exitError{code: result.print(c.App.Writer)}
 		},
 	}
 }

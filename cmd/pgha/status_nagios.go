@@ -13,15 +13,9 @@ import (
 	"pgha/internal/model/config"
 )
 
-// Exit statuses of a monitoring plugin.
 const (
-	pluginOK = iota
-	pluginWarning
-	pluginCritical
-	pluginUnknown
-)
-
-const (
+	pluginCritical  = 2               // exit status
+	pluginUnknown   = 3               // exit status
 	pluginTimeout   = 9 * time.Second // NRPE gives up after 10 s
 	pluginTextLimit = 700             // bytes; NRPE 2 cuts the line, and thus the performance data, at 1024
 )
@@ -49,8 +43,6 @@ func (r pluginResult) print(w io.Writer) int {
 
 // runPlugin returns a result within the timeout, even if the daemon or a disk hangs.
 func runPlugin(ctx context.Context, paths config.Paths, timeout time.Duration) pluginResult {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	result := make(chan pluginResult, 1)
 	go func() { result <- queryPluginResult(ctx, paths) }()
 	select {
@@ -68,18 +60,14 @@ func queryPluginResult(ctx context.Context, paths config.Paths) pluginResult {
 		return decidePluginResult(s)
 	}
 	reason, todo := diagnoseDaemonDown(ctx, paths, err)
-	r := pluginResult{state: pluginUnknown, text: withFirstRemedy(reason, todo)}
 	if _, stateErr := config.LoadState(paths); stateErr == nil && errors.Is(err, api.ErrNotRunning) {
-		r.state = pluginCritical
+		return pluginResult{state: pluginCritical, text: withFirstRemedy(reason, todo)}
 	}
-	return r
+	return pluginResult{state: pluginUnknown, text: withFirstRemedy(reason, todo)}
 }
 
 func withFirstRemedy(text string, todo []string) string {
-	if len(todo) == 0 {
-		return text
-	}
-	return text + " -> " + todo[0]
+	return strings.Join(append([]string{text}, todo[:min(1, len(todo))]...), " -> ")
 }
 
 // decidePluginResult maps a status to a plugin's state. A lost node alone is a warning, so that an outage after it changes the state
@@ -98,12 +86,8 @@ func decidePluginResult(s api.Status) pluginResult {
 		r.text = "clients cannot write: " + conditions[blocker].String()
 	case urgent >= 0:
 		r.text = conditions[urgent].String()
-	case s.Health == api.Unknown:
-		r.state = pluginUnknown
-	case s.Health == api.Degraded:
-		r.state = pluginWarning
 	default:
-		r.state = pluginOK
+		r.state = int(s.Health) // the other values of Health equal OK, WARNING and UNKNOWN
 	}
 	if s.Health != api.Unknown {
 		r.performance = performanceData(s, s.Health != api.NoLeader && blocker < 0)
