@@ -44,7 +44,8 @@ func monitoringCommand() *cli.Command {
 			},
 			{Name: "rules", Usage: "print the alert rules for Prometheus", Action: printAction(assets.PrometheusRules)},
 			{Name: "dashboard", Usage: "print the dashboard for Grafana", Action: printAction(assets.GrafanaDashboard)},
-			{Name: "zabbix", Usage: "print the template for Zabbix", Action: func(c *cli.Context) error { return writeZabbixTemplate(c.App.Writer) }},
+			{Name: "zabbix", Usage: "print the template for Zabbix",
+				Action: func(c *cli.Context) error { return writeZabbixTemplate(c.App.Writer) }},
 		},
 	}
 }
