@@ -101,8 +101,8 @@ type World struct {
 	Settings cluster.Settings
 	// SettingsRev is etcd's revision of Settings; 0 before they were read from etcd.
 	SettingsRev int64
-	// NotifyRev is etcd's revision of the notification targets; 0 on a witness.
-	NotifyRev int64
+	// NotifyRev and LDAPRev are etcd's revisions of the notification targets (0 on a witness) and of the LDAP settings.
+	NotifyRev, LDAPRev int64
 
 	Former     []cluster.FormerMember
 	JoinOpen   bool // unexpired join tokens exist

@@ -249,7 +249,7 @@ func needsBundle(v storedSettings, w node.World) bool {
 func bundleInputs(v storedSettings, w node.World) []any {
 	return []any{
 		v, w.SettingsRev, w.View.ModRevisions[patroni.KeyConfig], w.Members, w.Secrets, w.CA, w.Credentials,
-		w.Generation, w.RestoredAt, w.MajorChangedAt, w.NotifyRev,
+		w.Generation, w.RestoredAt, w.MajorChangedAt, w.NotifyRev, w.LDAPRev,
 	}
 }
 

@@ -75,17 +75,17 @@ func renderMembers(users []string) string {
 // run keeps the files up to date. It has a loop of its own, so that a silent directory delays no reconcile pass.
 func (m *manager) run(ctx context.Context) error {
 	for poll.Sleep(ctx, syncInterval) {
-		m.n.ProblemContext(ctx, api.CodeLDAP, errors.Join(m.sync(ctx)))
+		m.n.ProblemContext(ctx, api.CodeLDAP, errors.Join(m.sync(ctx, m.stored.Cached)))
 	}
 	return nil
 }
 
-// sync writes the files for the cached settings. PostgreSQL gets only the servers that work, and admits no LDAP user if none does:
+// sync writes the files for the encrypted settings. PostgreSQL gets only the servers that work, and admits no LDAP user if none does:
 // logins that wait for a silent server would use up the connection slots.
-func (m *manager) sync(ctx context.Context) (directoryErr, err error) {
+func (m *manager) sync(ctx context.Context, settings func() *[]byte) (directoryErr, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	dir, sealed := m.n.Paths.LDAPDir(), m.stored.Cached()
+	dir, sealed := m.n.Paths.LDAPDir(), settings()
 	if _, err := os.Stat(dir); sealed == nil || len(*sealed) == 0 && err != nil {
 		return nil, nil // the settings are not known yet, or LDAP was never on
 	}

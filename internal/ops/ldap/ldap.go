@@ -65,7 +65,8 @@ func Feature(n *node.Node, owner *supervisor.User, k *kernel.Kernel) ops.Feature
 		},
 		DataLoops: ops.Loops{"configure LDAP": m.run, "reset stalled LDAP logins": m.resetStalled},
 		Keys:      []string{key},
-		Load: func(ctx context.Context, store *cluster.Reader, _ *node.World) error {
+		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
+			w.LDAPRev, _, _ = store.Value(ctx, key, new([]byte))
 			_, _ = m.stored.Read(ctx, store) // a damaged value keeps the previous settings, and must not fail the pass
 			return nil
 		},
@@ -112,10 +113,11 @@ func (m *manager) try(ctx context.Context, d api.LDAP) (none node.None, err erro
 
 func (m *manager) apply(ctx context.Context, user api.UserRequest) (none node.None, err error) {
 	return none, poll.Retry(ctx, 500*time.Millisecond, 20*time.Second, func() error {
-		if _, _, err := m.stored.Fetch(ctx); err != nil {
+		sealed, _, err := m.stored.Fetch(ctx)
+		if err != nil {
 			return err
 		}
-		if _, err := m.sync(ctx); err != nil {
+		if _, err := m.sync(ctx, func() *[]byte { return &sealed }); err != nil {
 			return err
 		}
 		conn, err := m.n.ConnectLocalPostgres(ctx)
