@@ -77,6 +77,7 @@ func dbCommand() *cli.Command {
 				Flags: operationFlags, Action: dropDatabase},
 			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Databases, printDatabases)},
+			extensionCommand(),
 		},
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"pgha/internal/ops/database"
 	"pgha/internal/ops/dbimport"
 	"pgha/internal/ops/drill"
+	"pgha/internal/ops/extension"
 	"pgha/internal/ops/ldap"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restart"
@@ -55,6 +56,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline),
 		database.Feature(n, restore.CreatePoint),
 		ldap.Feature(n, d.owners.Postgres, events.Kernel),
+		extension.Feature(n, d.programs, d.runner),
 		reindex.Feature(n),
 		sessions.Feature(n, d.programs, d.telemetry.BorrowStatsConn),
 		drill.Feature(n),

@@ -73,3 +73,21 @@ func RunUnattended[In, Out any](ctx context.Context, r *Runner, op api.Op[In, Ou
 	}
 	return r.Do(ctx, spec, req, func(api.OperationLine) {}), nil
 }
+
+// PlanNested returns the plan of op, for an operation that calls [RunNested].
+func PlanNested[In, Out any](ctx context.Context, r *Runner, op api.Op[In, Out], in In) (api.Plan, error) {
+	req, err := json.Marshal(in)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	return r.specs[string(op)].Plan(ctx, r.n, req)
+}
+
+// RunNested runs op as a part of run, which must meet op's needs.
+func RunNested[In, Out any](ctx context.Context, r *Runner, run *Run, op api.Op[In, Out], in In) error {
+	req, err := json.Marshal(in)
+	if err == nil {
+		_, err = r.specs[string(op)].Run(ctx, r.n, run, req)
+	}
+	return err
+}

@@ -115,7 +115,8 @@ func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Toke
 	if err := s.sys.checkJoin(ctx, tok, j.PreflightRequest, retry); err != nil {
 		return err
 	}
-	if err := s.prepareHost(ctx, &cfg, dataSource{major: j.PGMajor(), resume: interrupted != nil}); err != nil {
+	src := dataSource{major: j.PGMajor(), resume: interrupted != nil, extensions: j.ExtensionPackages}
+	if err := s.prepareHost(ctx, &cfg, src); err != nil {
 		return err
 	}
 	j.SetConfig(cfg)

@@ -23,6 +23,8 @@ type dataSource struct {
 	major  int    // the cluster's PostgreSQL version; 0 for the host's default
 	create bool   // the cluster is new
 	resume bool   // an interrupted attempt may have left files in the data directory
+
+	extensions []string // the setting extension_packages
 }
 
 // prepareHost asks for confirmation once, installs missing packages, stops competing services, and checks that the node's ports and
@@ -81,6 +83,7 @@ func (s *Setup) planHost(ctx context.Context, cfg *config.File, src dataSource) 
 		if s.DryRun && packages.OfferError != nil { // a real run updates apt's lists before it decides
 			return packages, "", packages.OfferError
 		}
+		packages.AddExtensions(ctx, src.extensions)
 		lines = append(lines, packages.Notes...)
 		if len(packages.Packages) > 0 {
 			lines = append(lines, "Setup installs "+PackageNames(packages.Packages)+" with the distribution's package manager.")

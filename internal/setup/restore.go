@@ -89,7 +89,8 @@ func (o RestoreOptions) canResume(interrupted config.State) bool {
 // restoreNode prepares the host and restores the data. A failure is rolled back, unless a retry can reuse the copied files.
 func (r *restoreRun) restoreNode(ctx context.Context, cfg config.File, resume bool) error {
 	cfg.Cluster = cmp.Or(r.CloneName, r.saved.Identity.Name)
-	if err := r.prepareHost(ctx, &cfg, dataSource{major: r.target.Major, resume: resume}); err != nil {
+	src := dataSource{major: r.target.Major, resume: resume, extensions: r.saved.Settings.ExtensionPackages}
+	if err := r.prepareHost(ctx, &cfg, src); err != nil {
 		return err
 	}
 	if name := "shared_preload_libraries"; r.Clone && r.saved.Settings.Postgres[name] != "" {

@@ -61,6 +61,9 @@ var guards = map[string]guard{
 	"operation user-drop .createdb":       {"main.createUser", "createdb"},
 	"operation notify-add .target.header": {"notify.add", "RequireOneVersion"},
 	"task notify-test .header":            {"notify.add", "RequireOneVersion"},
+	// An older node has neither the task nor the setting.
+	"task install-extension": {"extension.inspect", "RequireOneVersion"},
+	"task try-settings at POST /v1/settings/try .settings.extension_packages": {"settings.checkMembers", "RequireOneVersion"},
 	// The receiver sets the previous policy, so no request has this field.
 	"task try-firewall at POST /v1/firewall/try .previous.silentsites": {"perimeter.startLocalTrial", "Previous"},
 }

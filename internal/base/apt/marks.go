@@ -43,6 +43,12 @@ func InstalledHeld(ctx context.Context, major int) ([]string, error) {
 	return filterHeld(names, major), nil
 }
 
+// IsInstalled reports whether dpkg has a package completely installed.
+func IsInstalled(ctx context.Context, name string) bool {
+	status, _ := run.Output(ctx, "dpkg-query", "-W", "-f", "${db:Status-Status}", "--", name) // fails for an unknown package
+	return strings.TrimSpace(status) == "installed"
+}
+
 func filterHeld(names []string, major int) []string {
 	out := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		m := packageMajorRE.FindStringSubmatch(name)

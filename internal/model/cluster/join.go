@@ -37,6 +37,8 @@ type Hello struct {
 	PGMajor     int       `json:"pg_major"` // 0 if unknown
 	CanSign     bool      `json:"signs"`    // false on a witness, which cannot admit members
 	Time        time.Time `json:"time"`
+	// ExtensionPackages is the setting of that name.
+	ExtensionPackages []string `json:"extension_packages,omitempty"`
 	// Waiting means that the host is not a member yet and is waiting for the cluster's bootstrap.
 	Waiting bool `json:"waiting,omitempty"`
 	// CallerName is the name of the member that has the caller's address.

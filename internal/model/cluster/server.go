@@ -59,8 +59,10 @@ type Server struct {
 	OnMember       func(Member) // optional; opens the firewall before the response is sent
 	// KnownMembers, if set, returns the last known member list.
 	KnownMembers func() []Member
-	Now          func() time.Time // optional
-	Log          *slog.Logger     // optional
+	// ExtensionPackages, if set, returns the last known value of that setting.
+	ExtensionPackages func() []string
+	Now               func() time.Time // optional
+	Log               *slog.Logger     // optional
 
 	authFailures limit.Failures
 }
@@ -91,6 +93,9 @@ func (s *Server) Hello() Hello {
 // not an error, because the cluster may not have the token yet.
 func (s *Server) HelloFor(ctx context.Context, remote netip.Addr, id string, nonce []byte) (Hello, error) {
 	h := s.Hello()
+	if s.ExtensionPackages != nil {
+		h.ExtensionPackages = s.ExtensionPackages()
+	}
 	if s.KnownMembers != nil {
 		for _, m := range s.KnownMembers() {
 			if m.Addr.Unmap() == remote.Unmap() {

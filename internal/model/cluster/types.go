@@ -237,6 +237,8 @@ type Settings struct {
 	HBA []string `json:"hba,omitempty"`
 	// Slots are physical replication slots that each primary has, for backup tools.
 	Slots []string `json:"slots,omitempty"`
+	// ExtensionPackages are installed on each new data node. They lack the prefix with the major version: see [ExtensionPackage].
+	ExtensionPackages []string `json:"extension_packages,omitzero"`
 	// Postgres holds the PostgreSQL parameters for all nodes, by name.
 	Postgres map[string]string `json:"postgres,omitempty"`
 	// Firewall configures the traffic that nodes accept in addition to the cluster's own.

@@ -62,6 +62,8 @@ var settings = []setting{
 		func(s *cluster.Settings) *bool { return &s.NoUpdateReboot }).needsOneVersion(),
 	list("hba", "custom pg_hba.conf rules, placed before pgha's catch-all rules: hostssl DATABASE USER ADDRESS METHOD", ";",
 		func(s *cluster.Settings) *[]string { return &s.HBA }, patroni.ParseHBARule),
+	list("extension_packages", "packages that new data nodes install, without postgresql-VERSION-; pgha db extension add extends the list", ",",
+		func(s *cluster.Settings) *[]string { return &s.ExtensionPackages }, cluster.ParsePackageSuffix).needsOneVersion(),
 	list("slots", "permanent physical replication slots on the primary, for backup tools; logical slots need no setting", ",",
 		func(s *cluster.Settings) *[]string { return &s.Slots }, func(v string) (string, error) { return v, cluster.ValidateSlot(v) }),
 }

@@ -56,6 +56,16 @@ func PlanPackages(ctx context.Context, major int, pgdg apt.PGDG) (PackagePlan, e
 	return decidePackages(f, major, pgdg)
 }
 
+// AddExtensions adds the missing packages of the setting extension_packages. They are optional, so that a system without one of them
+// can still recover a cluster. The node then reports what its databases lack.
+func (p *PackagePlan) AddExtensions(ctx context.Context, suffixes []string) {
+	for _, suffix := range suffixes {
+		if name := cluster.ExtensionPackage(suffix, p.Major); !apt.IsInstalled(ctx, name) {
+			p.Packages = append(p.Packages, apt.Package{Name: name, Purpose: "the databases use it", Optional: true})
+		}
+	}
+}
+
 // CheckSystem refuses a data node on an unsupported system, unless programs that fit are installed.
 func CheckSystem(ctx context.Context, role cluster.NodeRole) (err error) {
 	if role == cluster.RoleData && host.LocalSystem().Support == host.Refused {

@@ -32,6 +32,8 @@ const (
 	hostUpgrade = "packages"
 	// hostInstall and hostRemove install and remove the named packages.
 	hostInstall, hostRemove = "install", "remove"
+	// hostInstallExtension installs one package, unless that would replace files of the server, even on a replica.
+	hostInstallExtension = "extension"
 	// hostInstallPooler installs PgBouncer and creates its user.
 	hostInstallPooler     = "pooler"
 	hostInstallPgBackRest = "backups"
@@ -81,6 +83,13 @@ func RunHostTask(ctx context.Context, p config.Paths, task string, args []string
 			packages = append(packages, apt.Package{Name: name})
 		}
 		return apt.InstallChecked(ctx, packages, nil, out, func() error { return apt.CheckSparesPrimary(ctx, primaryMajor(p), args) })
+	case task == hostInstallExtension && len(args) == 1:
+		cfg, err := config.Load(p.Config())
+		if err != nil {
+			return err
+		}
+		return apt.InstallChecked(ctx, []apt.Package{{Name: args[0]}}, nil, out,
+			func() error { return apt.CheckSparesPrimary(ctx, cfg.PGMajor(), args) })
 	case task == hostRemove && len(args) > 0:
 		return apt.RemovePackages(ctx, args, out)
 	case task == hostMarkManual && len(args) > 0:

@@ -11,6 +11,11 @@ func (m *Manager) InstallPackages(ctx context.Context, names ...string) error {
 	return m.changePackages(ctx, hostInstall, names...)
 }
 
+// InstallExtension installs an extension's package. It returns [apt.ErrPrimaryInUse] if that would upgrade PostgreSQL.
+func (m *Manager) InstallExtension(ctx context.Context, name string) error {
+	return m.changePackages(ctx, hostInstallExtension, name)
+}
+
 // RemovePackages removes packages that are no longer in use.
 func (m *Manager) RemovePackages(ctx context.Context, names ...string) error {
 	return m.changePackages(ctx, hostRemove, names...)

@@ -24,3 +24,13 @@ func TestExplainIgnoresPassedChecks(t *testing.T) {
 		t.Errorf("got %q, want the failed check", got)
 	}
 }
+
+func TestRehearsalIgnoresGrantsOnObjectsOfOlderExtensions(t *testing.T) {
+	const output = "psql:schema.sql:3: ERROR:  relation \"old\" does not exist\n"
+	for schema, want := range map[string]int{"partman": 0, "pg_catalog": 1} {
+		dump := "\\connect shop\n-- Name: TABLE old; Type: ACL; Schema: " + schema + "; Owner: postgres\nGRANT SELECT ON old TO app;\n"
+		if got := schemaFailures(output, dump); len(got) != want {
+			t.Errorf("schema %s: got %q, want %d failures", schema, got, want)
+		}
+	}
+}

@@ -280,6 +280,11 @@ func schemaFailures(output, schema string) (out []string) {
 				database = c[1]
 			}
 		}
+		// pg_upgrade keeps an extension's version, whereas the rehearsal creates the newest, which may lack an object with grants.
+		isGrant := strings.HasPrefix(object, "acl ") && !strings.HasPrefix(object, "acl pg_catalog.")
+		if isGrant && strings.HasSuffix(found[2], "does not exist") {
+			continue
+		}
 		text := fmt.Sprintf("the %s in database %s cannot be recreated (%s): drop it, and recreate it after the upgrade", object, database, found[2])
 		switch {
 		case object == "":

@@ -59,6 +59,7 @@ func (m *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
 			Version: api.Version, PGMajor: m.n.Config.PGMajor,
 			Membership: m, Replace: m.replace, CheckAdmission: m.checkJoin, OnMember: m.Admit,
 			KnownMembers: func() []cluster.Member { return m.n.World().Members }, Log: m.host.Log.With("component", "join"),
+			ExtensionPackages: func() []string { return m.n.World().Settings.ExtensionPackages },
 		}
 		if m.n.EncryptionKey != nil {
 			m.server.CA, m.server.Trust = m.host.CA, m.n.PKI.TrustPEM

@@ -140,7 +140,7 @@ func (m *Manager) requestedSettings(
 	case len(req.Changes) == 0:
 		return current, config.BadRequest(errors.New("the request names no setting"))
 	}
-	return config.Apply(current, req.Node, req.Changes)
+	return m.applyChanges(ctx, current, req)
 }
 
 func findChange(history []cluster.SettingsChange, id int64) (cluster.SettingsChange, error) {
@@ -234,6 +234,7 @@ func (m *Manager) checkParameters(ctx context.Context, p *plan) error {
 		return &cluster.Error{Code: cluster.CodeUnavailable, Message: "no data node could validate the settings: see pgha status"}
 	}
 	p.recordRestarts(names, states)
+	p.warnOfRemovedLibraries(states)
 	return nil
 }
 
