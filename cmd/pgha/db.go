@@ -32,10 +32,7 @@ func dbCommand() *cli.Command {
 					ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
 				Action: func(c *cli.Context) error {
-					name, err := nameArg(c)
-					if err == nil {
-						err = sqladmin.CheckNewDatabase(name)
-					}
+					name, err := checkedNameArg(c, sqladmin.CheckNewDatabase)
 					if err != nil {
 						return err
 					}
@@ -190,6 +187,11 @@ func nameArg(c *cli.Context) (string, error) {
 	return c.Args().First(), nil
 }
 
+func checkedNameArg(c *cli.Context, check func(string) error) (string, error) {
+	name, err := nameArg(c)
+	return name, cmp.Or(err, check(name))
+}
+
 func printDatabases(w io.Writer, list []sqladmin.Database) error {
 	t := newTable(w)
 	fmt.Fprintln(t, "DATABASE\tOWNER\tSIZE\tSESSIONS\tACCESS")
@@ -200,10 +202,7 @@ func printDatabases(w io.Writer, list []sqladmin.Database) error {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\n", d.Name, d.Owner, config.FormatBytes(uint64(d.Bytes)), d.Connections, access)
 	}
-	if err := t.Flush(); err != nil {
-		return fmt.Errorf("print: %w", err)
-	}
-	return nil
+	return t.Flush()
 }
 
 // passwordFileFlag names the file with a password. Passwords never appear on a command line.

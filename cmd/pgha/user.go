@@ -100,10 +100,7 @@ func readPasswordLine(r io.Reader) (string, error) {
 }
 
 func createUser(c *cli.Context) error {
-	name, err := nameArg(c)
-	if err == nil {
-		err = sqladmin.CheckNewRole(name)
-	}
+	name, err := checkedNameArg(c, sqladmin.CheckNewRole)
 	if err != nil {
 		return err
 	}
@@ -123,10 +120,7 @@ func createUser(c *cli.Context) error {
 }
 
 func changePassword(c *cli.Context) error {
-	name, err := nameArg(c)
-	if err == nil {
-		err = sqladmin.CheckRole(name)
-	}
+	name, err := checkedNameArg(c, sqladmin.CheckRole)
 	if err != nil {
 		return err
 	}
@@ -179,10 +173,7 @@ func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 }
 
 func dropUser(c *cli.Context) error {
-	name, err := nameArg(c)
-	if err == nil {
-		err = sqladmin.CheckRole(name)
-	}
+	name, err := checkedNameArg(c, sqladmin.CheckRole)
 	if err != nil {
 		return err
 	}
@@ -211,19 +202,16 @@ func printUsers(w io.Writer, list []sqladmin.User) error {
 			}
 		}
 		authMethod := "password"
-		if u.NoLogin {
+		switch {
+		case u.NoLogin:
 			authMethod = "no login"
-		} else if !u.Password {
-			authMethod = "certificate"
-		}
-		if u.LDAP {
+		case u.LDAP:
 			authMethod = "LDAP"
+		case !u.Password:
+			authMethod = "certificate"
 		}
 		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n",
 			u.Name, cmp.Or(strings.Join(u.Databases, ", "), "-"), u.Connections, authMethod, strings.Join(notes, ", "))
 	}
-	if err := t.Flush(); err != nil {
-		return fmt.Errorf("print: %w", err)
-	}
-	return nil
+	return t.Flush()
 }

@@ -35,6 +35,11 @@ func newLogin(t *testing.T, c *clustertest.Cluster, args ...string) (connect fun
 	}
 }
 
+func queryLedger(t *testing.T, c *clustertest.Cluster, sql string) string {
+	t.Helper()
+	return strings.TrimSpace(c.MustRun(t, "n1", "psql", "-XAt", "-d", "ledger", "-c", sql))
+}
+
 func mustExec(t *testing.T, conn *pgx.Conn, statements ...string) {
 	t.Helper()
 	for _, sql := range statements {
@@ -84,7 +89,7 @@ func testLifeOfDatabase(t *testing.T, c *clustertest.Cluster) {
 		stop()
 	}
 	const others = "SELECT count(*) FROM pg_tables WHERE schemaname = 'public' AND tableowner <> 'ledger'"
-	if got := c.Query(t, "n1", others, "-d", "ledger"); got != "0" {
+	if got := queryLedger(t, c, others); got != "0" {
 		t.Errorf("%s tables do not belong to the owner", got)
 	}
 	checkPoolSize(t, c, conn, connect)
@@ -108,7 +113,7 @@ func checkDropAndUndo(t *testing.T, c *clustertest.Cluster, conn *pgx.Conn) {
 	t.Helper()
 	mustExec(t, conn, "INSERT INTO entries DEFAULT VALUES")
 	const state = "SELECT count(*), max(datconnlimit) FROM entries, pg_database WHERE datname = 'ledger'"
-	want := c.Query(t, "n1", state, "-d", "ledger")
+	want := queryLedger(t, c, state)
 	c.MustFail(t, "n1", []string{"db", "drop", "ledger"}, "--yes")
 	var drop api.DatabaseDrop
 	clustertest.Decode(t, c.MustRun(t, "n1", "db", "drop", "--yes", "--json", "ledger"), &drop)
@@ -116,7 +121,7 @@ func checkDropAndUndo(t *testing.T, c *clustertest.Cluster, conn *pgx.Conn) {
 	pair := nodePair{Cluster: c}
 	replica := clustertest.OtherDataNode(c.AwaitHealthy(t).Leader)
 	pair.runScript(t, replica, strings.ReplaceAll(strings.Join(drop.Undo, "\n"), "pgha ", bin+" "))
-	if got := c.Query(t, "n1", state, "-d", "ledger"); got != want {
+	if got := queryLedger(t, c, state); got != want {
 		t.Errorf("the restored database has the rows and the connection limit %s, want %s", got, want)
 	}
 	c.MustRun(t, "n1", "db", "drop", "--yes", "ledger")

@@ -12,10 +12,15 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/pg/sqladmin"
 )
 
 func TestRefusedBeforeQueryingPostgres(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
+	verifier, err := sqladmin.Verifier("a password of a test")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, tc := range []struct {
 		name string
 		role cluster.NodeRole
@@ -31,7 +36,11 @@ func TestRefusedBeforeQueryingPostgres(t *testing.T) {
 		n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
 		for _, op := range Feature(nil, nil).Operations {
 			r := ops.NewRun(op.Name, "root@n", log, func(l api.OperationLine) { t.Errorf("%s, %s: %+v", op.Name, tc.name, l) })
-			_, err := op.Run(t.Context(), n, r, json.RawMessage(tc.req))
+			req := tc.req
+			if strings.HasPrefix(op.Name, "user-") {
+				req = strings.Replace(req, "{", `{"verifier":"`+verifier+`",`, 1)
+			}
+			_, err := op.Run(t.Context(), n, r, json.RawMessage(req))
 			var refusal *cluster.Error
 			if !errors.As(err, &refusal) || refusal.Code != tc.code || !strings.Contains(err.Error(), tc.want) || r.AbortState() != "" {
 				t.Errorf("%s, %s: %v, and %q is left", op.Name, tc.name, err, r.AbortState())

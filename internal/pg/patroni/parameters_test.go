@@ -280,3 +280,21 @@ func TestSharedAtBootstrap(t *testing.T) {
 		t.Errorf("max_connections is %s after it was taken back, want %s", values["max_connections"], want)
 	}
 }
+
+func TestSizingOfAnotherHostIsNotForeign(t *testing.T) {
+	c := sampleConfig()
+	config := bootstrapDCS(c)
+	applyPatch(config, RecordSizing(map[string]any{}, config, c))
+	c.MemoryBytes, c.CPUs, c.DiskBytes = 3*gib, 64, 7*gib
+	if patch := RecordSizing(map[string]any{}, config, c); len(patch) > 0 {
+		t.Errorf("the second host changes the record: %v", patch)
+	}
+	_, foreign := SharedParameters(config, c)
+	if foreign["max_connections"] || foreign["max_worker_processes"] || foreign["wal_keep_size"] {
+		t.Errorf("foreign after a resize: %v", foreign)
+	}
+	currentParameters(config)["max_connections"] = "77"
+	if _, foreign = SharedParameters(config, c); !foreign["max_connections"] {
+		t.Error("a value from patronictl is not foreign")
+	}
+}

@@ -148,15 +148,12 @@ type Database struct {
 // Databases lists the non-template databases, sorted by name.
 func Databases(ctx context.Context, dial Dial) (out []Database, err error) {
 	err = dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error {
-		rows, err := conn.Query(ctx, `
+		rows, _ := conn.Query(ctx, `
 SELECT d.datname, pg_get_userbyid(d.datdba), pg_database_size(d.oid),
   (SELECT count(*)::int FROM pg_stat_activity a WHERE a.datid = d.oid AND a.pid <> pg_backend_pid()),
   EXISTS (SELECT FROM aclexplode(coalesce(d.datacl, acldefault('d', d.datdba))) x WHERE x.grantee = 0 AND x.privilege_type = 'CONNECT')
 FROM pg_database d WHERE NOT d.datistemplate ORDER BY 1`)
-		if err == nil {
-			out, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Database])
-		}
-		if err != nil {
+		if out, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Database]); err != nil { // also the error of Query
 			return fmt.Errorf("list databases: %w", err)
 		}
 		return nil

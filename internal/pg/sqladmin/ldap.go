@@ -22,11 +22,7 @@ var ldapNamePattern = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@-]*$`)
 
 // LDAPUsers returns the sorted names of the LDAP users.
 func LDAPUsers(ctx context.Context, conn *pgx.Conn) ([]string, error) {
-	rows, err := conn.Query(ctx, ldapUsersSQL+" ORDER BY 1")
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	return queryStrings(ctx, conn, ldapUsersSQL+" ORDER BY 1")
 }
 
 // CheckLDAPUser runs the checks of [AddLDAPUser] without making changes, and reports whether the user exists.

@@ -53,10 +53,14 @@ func CompleteGrants(ctx context.Context, conn *pgx.Conn) error {
 	})
 }
 
+func queryStrings(ctx context.Context, conn *pgx.Conn, query string, args ...any) ([]string, error) {
+	rows, _ := conn.Query(ctx, query, args...) // CollectRows returns the error
+	return pgx.CollectRows(rows, pgx.RowTo[string])
+}
+
 // execListed runs the statements that a query returns.
 func execListed(ctx context.Context, conn *pgx.Conn, query string, args ...any) error {
-	rows, _ := conn.Query(ctx, query, args...) // CollectRows returns the error
-	sql, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	sql, err := queryStrings(ctx, conn, query, args...)
 	if err != nil {
 		return err
 	}

@@ -226,7 +226,7 @@ type User struct {
 func Users(ctx context.Context, dial Dial) (out []User, err error) {
 	err = dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error {
 		// Read the CONNECT grants once for all roles: there may be a thousand roles and as many databases.
-		rows, err := conn.Query(ctx, `
+		rows, _ := conn.Query(ctx, `
 WITH `+actingLogins+`, let_in AS MATERIALIZED (SELECT role, array_agg(name ORDER BY name) AS names FROM (
   SELECT datdba AS role, datname::text AS name FROM pg_database WHERE NOT datistemplate
   UNION SELECT x.grantee, d.datname::text FROM pg_database d, aclexplode(d.datacl) x WHERE NOT d.datistemplate AND x.privilege_type = 'CONNECT') a GROUP BY role)
@@ -238,10 +238,7 @@ SELECT r.rolname, r.rolsuper, coalesce('default_transaction_read_only=on' = ANY 
 FROM pg_authid r LEFT JOIN acting ON login = r.rolname LEFT JOIN let_in l ON l.role = coalesce(target_oid, r.oid)
 LEFT JOIN pg_db_role_setting s ON s.setrole = r.oid AND s.setdatabase = 0
 WHERE r.rolcanlogin OR r.rolname IN (SELECT target FROM acting) ORDER BY 1`)
-		if err == nil {
-			out, err = pgx.CollectRows(rows, pgx.RowToStructByPos[User])
-		}
-		if err != nil {
+		if out, err = pgx.CollectRows(rows, pgx.RowToStructByPos[User]); err != nil { // also the error of Query
 			return fmt.Errorf("list users: %w", err)
 		}
 		return nil
@@ -292,11 +289,10 @@ func withDroppableRole(ctx context.Context, dial Dial, name string, do func(*pgx
 			return refuse("%q is a superuser, not an application user: "+
 				"first remove that attribute with pgha psql -c 'ALTER ROLE %s NOSUPERUSER'", name, quoteIdent(name))
 		}
-		if len(r.logins) > 0 {
-			return do(conn, r)
-		}
-		if err := checkOwnsNothing(ctx, conn, dial, name, r.oid); err != nil {
-			return err
+		if len(r.logins) == 0 {
+			if err := checkOwnsNothing(ctx, conn, dial, name, r.oid); err != nil {
+				return err
+			}
 		}
 		return do(conn, r)
 	})
@@ -352,7 +348,7 @@ func dropUser(ctx context.Context, conn *pgx.Conn, dial Dial, name string, r rol
 // keep the access to future tables that [CreateUser] granted. A role with an explicit CONNECT grant is not a former owner and
 // yields no statements.
 func transferDefaultsSQL(ctx context.Context, conn *pgx.Conn, formerOwner uint32) ([]string, error) {
-	rows, err := conn.Query(ctx, `
+	return queryStrings(ctx, conn, `
 WITH d AS (SELECT datdba, datacl FROM pg_database WHERE datname = current_database()),
   let_in AS (SELECT c.grantee FROM d, aclexplode(d.datacl) c WHERE c.privilege_type = 'CONNECT')
 SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I GRANT %s ON %s TO %I', pg_get_userbyid(d.datdba), x.privilege_type,
@@ -360,10 +356,6 @@ SELECT format('ALTER DEFAULT PRIVILEGES FOR ROLE %I GRANT %s ON %s TO %I', pg_ge
 FROM d, pg_default_acl a, aclexplode(a.defaclacl) x JOIN pg_roles g ON g.oid = x.grantee
 WHERE a.defaclrole = $1 AND a.defaclnamespace = 0 AND a.defaclobjtype IN ('r', 'S', (SELECT 'n'::"char" FROM pg_roles WHERE oid = d.datdba AND NOT rolsuper))
   AND x.grantee IN (SELECT grantee FROM let_in) AND $1 NOT IN (SELECT grantee FROM let_in)`, formerOwner)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
 // terminateSessions terminates the sessions that have oid in a column of pg_stat_activity, and waits for them to exit.
@@ -382,16 +374,13 @@ func terminateSessions(ctx context.Context, conn *pgx.Conn, column string, oid u
 
 // dependentDatabases lists the databases with objects that depend on a role.
 func dependentDatabases(ctx context.Context, conn *pgx.Conn, oid uint32) ([]string, error) {
-	rows, err := conn.Query(ctx, `
+	names, err := queryStrings(ctx, conn, `
 SELECT DISTINCT d.datname::text FROM pg_shdepend s JOIN pg_database d ON d.oid = s.dbid
 WHERE s.refclassid = 'pg_authid'::regclass AND s.refobjid = $1 AND d.datname <> 'postgres' ORDER BY 1`, oid)
-	if err == nil {
-		var out []string
-		if out, err = pgx.CollectRows(rows, pgx.RowTo[string]); err == nil {
-			return out, nil
-		}
+	if err != nil {
+		return nil, fmt.Errorf("find objects that depend on the user: %w", err)
 	}
-	return nil, fmt.Errorf("find objects that depend on the user: %w", err)
+	return names, nil
 }
 
 // checkOwnsNothing refuses a role that owns objects, and explains how to reassign them.
@@ -406,15 +395,12 @@ func checkOwnsNothing(ctx context.Context, conn *pgx.Conn, dial Dial, name strin
 		err := dial.withConn(ctx, d, func(conn *pgx.Conn) (err error) {
 			// Shared objects are listed from the first database only. Default privileges and user mappings are excluded although
 			// the role owns them: REASSIGN OWNED leaves them, and DROP OWNED removes them.
-			rows, err := conn.Query(ctx, `
+			objects, err = queryStrings(ctx, conn, `
 SELECT pg_describe_object(classid, objid, objsubid) FROM pg_shdepend
 WHERE refclassid = 'pg_authid'::regclass AND refobjid = $1 AND deptype = 'o'
   AND classid NOT IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass)
   AND (dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) OR dbid = 0 AND current_database() = 'postgres')
 ORDER BY 1`, oid)
-			if err == nil {
-				objects, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			}
 			return err
 		})
 		if err != nil {
