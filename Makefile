@@ -31,6 +31,7 @@ CLIENT_PACKAGES = \
 	default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java nodejs
 
 # Additional packages for booting a virtual machine.
+EXTENDED_PACKAGES = postgresql-$(PG_MAJOR)-postgis-3 postgresql-$(PG_MAJOR)-partman
 SCAN_PACKAGES = qemu-system-x86 seabios openssh-client
 
 # Only steps that need root use sudo; compiling does not.
@@ -159,6 +160,7 @@ ALONE = TestDrillAccuracy TestHostPauseWait TestEveryCPUFault
 ALONE_FILES = $(call files_matching,^func ($(shell echo $(ALONE) | tr ' ' '|'))\b)
 
 extended-scenarios: deps build bin/runner
+	@$(SUDO) bin/install-packages $(EXTENDED_PACKAGES)
 	@bin/runner -retry bin/$@.log $(GO_TEST) -timeout 4h -p $(LANES) -tags $(ALL_TAGS) \
 		-run $(call pattern_for,$(filter-out $(ALONE),$(call tests_in,$(EXTENDED_FILES)))) -- \
 		$(call longest_first,$(call chosen,$(call packages_of,$(EXTENDED_FILES))))
@@ -177,6 +179,7 @@ SCENARIO_FILES = $(shell grep -rl --include='*_test.go' --exclude-dir=testdata '
 scenario: ## run one test or scenario of any tier: NAME=TestThree/witness_lost
 	$(if $(and $(NAME),$(SCENARIO_FILES)),,$(error No test is named "$(NAME)". Example: make scenario NAME=TestThree/witness_lost))
 	@$(MAKE) --no-print-directory $(if $(shell grep -l '^//go:build full' $(SCENARIO_FILES)),deps,test-deps) build bin/runner
+	$(if $(shell grep -l '^//go:build full && extended' $(SCENARIO_FILES)),@$(SUDO) bin/install-packages $(EXTENDED_PACKAGES))
 	@bin/runner bin/scenario.log $(GO_TEST) -tags $(ALL_TAGS) -run '^$(subst /,$$/^,$(subst ',.,$(NAME)))$$' -- $(sort $(dir $(SCENARIO_FILES)))
 
 race: deps bin/runner ## test all packages with the race detector
