@@ -273,6 +273,11 @@ func checkArgument(c *cli.Context, a string) (err error) {
 		if change.Key != key {
 			change.Op = config.ChangeAdd // there is nothing yet to remove
 		}
+		if change.Key == config.ParameterPrefix+config.PreloadParameter { // the daemon resolves it first
+			if change, err = config.ChangeLibraries("", change); err != nil {
+				return err
+			}
+		}
 		err = config.CheckChange(c.String("node"), change)
 	}
 	return err
