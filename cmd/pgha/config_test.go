@@ -49,3 +49,15 @@ func TestCheckDataNode(t *testing.T) {
 		t.Errorf("a node that is none: %v", err)
 	}
 }
+
+func TestLongValueDoesNotWidenOtherRows(t *testing.T) {
+	long := strings.Repeat("x", 300)
+	var out strings.Builder
+	if err := printConfig(&out, api.SettingsView{Values: []config.Value{{Key: "hba", Value: long}, {Key: "md5", Value: "off"}}}); err != nil {
+		t.Fatal(err)
+	}
+	table, rest, _ := strings.Cut(out.String(), "\n\n")
+	if len(table) > len(long) || !strings.Contains(rest, long) {
+		t.Errorf("the long value is not below the table:\n%s", out.String())
+	}
+}
