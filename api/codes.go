@@ -145,6 +145,8 @@ const (
 	CodePatroniUnfit         Code = "patroni_unfit"
 	CodeHAProxyConfiguration Code = "haproxy_configuration"
 	CodeHAProxyRouting       Code = "haproxy_routing"
+	CodeBypass               Code = "bypass"
+	CodeConnectionTracking   Code = "connection_tracking"
 	CodeFloatingAddress      Code = "floating_address"
 	CodeDirectPort           Code = "direct_port"
 	CodePooler               Code = "pooler"
@@ -308,6 +310,8 @@ var componentCodes = []CodeInfo{
 	warning(CodeDemotion, "stopping a former primary"),
 	warning(CodeCancelGuard, "protecting cancelled commits").label("protection of cancelled commits"),
 	warning(CodeSessionCleanup, "ending the sessions that came through a lost node").label("end lost sessions").title("session cleanup"),
+	warning(CodeBypass, "letting clients [bypass HAProxy](connect.md#the-bypass), which serves them meanwhile"),
+	warning(CodeConnectionTracking, "keeping the kernel's connection tracking table below 80 % of its size").title("connection tracking"),
 	warning(CodeCPU, "getting enough CPU time").label("CPU"),
 	warning(CodeHostEvent, "moving clients and the primary before a [host event](host-events.md)"),
 	warning(CodePrimaryDisk, "keeping free space on the primary").label("disk").alerts("PghaDiskFull"),

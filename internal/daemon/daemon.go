@@ -142,7 +142,11 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 			OutOfService: func() bool { return d.selfFence.OutOfService() != nil }, Stopped: d.holds.StartsBlocked,
 			OpenSocket: d.programs.OpenPacketSocket, GateChanged: func() <-chan struct{} { return d.keeper.Gate.Changed() },
 			OnTrial: d.image.OnTrial, OpenRawSocket: d.programs.OpenRawSocket,
-			CountClients: func(ctx context.Context) (haproxy.ClientCounts, error) { return d.programs.Runtime.CountClients(ctx) },
+			CountClients: func(ctx context.Context) (haproxy.ClientCounts, error) {
+				counts, err := d.programs.Runtime.CountClients(ctx)
+				counts.Total += d.keeper.CountTranslated(ctx)
+				return counts, err
+			},
 			ListConnections: func(ctx context.Context, a netip.Addr) ([]floatip.Connection, error) {
 				return d.keeper.ListConnections(ctx, a)
 			},

@@ -143,7 +143,7 @@ func (o InitOptions) wantsBackups(foreground bool) bool {
 
 // clusterConfig validates the options and returns the node's configuration and the cluster's settings.
 func (s *Setup) clusterConfig(o InitOptions) (config.File, cluster.Settings, error) {
-	settings := cluster.Settings{Async: o.Async, Profile: o.Profile}
+	settings := cluster.Settings{Async: o.Async, Profile: o.Profile, Bypass: true}
 	if err := cluster.ValidateName("cluster name", o.Cluster); err != nil {
 		return config.File{}, settings, fmt.Errorf("--cluster: %w", err)
 	}

@@ -45,6 +45,7 @@ var guards = map[string]guard{
 	"task try-settings at POST /v1/settings/try .settings.pool_size": {"settings.checkMembers", "RequireOneVersion"},
 	"task try-ldap":                                                  {"ldap.planOn", "RequireOneVersion"},
 	"task apply-ldap":                                                {"ldap.applyOnAll", "has not applied"}, // a refusal is only reported
+	"task try-settings at POST /v1/settings/try .settings.bypass":    {"programs.TrySettings", "Bypass"},
 	// Operations run on the operator's node. Only a command with the new flag fails, and it has changed nothing.
 	"operation import .locale":            {"main.startImport", "locale"},
 	"operation import .skip_counts":       {"main.startImport", "skip-counts"},

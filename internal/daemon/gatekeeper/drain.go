@@ -165,6 +165,7 @@ func (k *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest, sy
 	if !k.Gate.Status().Self {
 		return none, cluster.Errorf(cluster.CodeConflict, "%s is not the primary", k.n.Config.Name)
 	}
+	k.pauseBypass(ctx, req.Drain+plannedStopTimeout)
 	p := &plannedStop{drainTimeout: req.Drain, startedAt: time.Now(), syncFloating: syncFloating}
 	err = k.withPostgres(ctx, func(c *pgx.Conn) error {
 		_, err := k.drain(ctx, c, p, false)
@@ -303,6 +304,7 @@ func (k *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error)
 		}
 	}
 	err := k.releaseConnections(ctx)
+	k.pauseBypass(ctx, 0)
 	if k.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
 		k.announceHold(ctx, 0)
 		go k.host.Programs.ResumePoolers(context.WithoutCancel(ctx))

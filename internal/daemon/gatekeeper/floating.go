@@ -3,12 +3,14 @@ package gatekeeper
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"time"
 
 	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/host/floatip"
+	"pgha/internal/model/cluster"
 	"pgha/internal/ops/switchover"
 )
 
@@ -57,13 +59,22 @@ func (k *Keeper) ResetSessions(local netip.Addr) {
 	}()
 }
 
-// ListConnections returns the connections from other hosts to the client ports of a local address.
+// ListConnections returns the connections from other hosts to the client ports of a local address. The socket of a translated connection
+// does not show the address and port that its client has used, so it is listed with each port; a client ignores a wrong tickle.
 func (k *Keeper) ListConnections(ctx context.Context, local netip.Addr) ([]floatip.Connection, error) {
-	sessions, err := k.Kernel.ListSessions(ctx, k.clientPorts())
+	server, members, bypassed := k.n.Config.Ports.Postgres, k.n.World().Members, k.bypassedPorts()
+	sessions, err := k.Kernel.ListSessions(ctx, append(k.clientPorts(), kernel.PortFilter{Local: server}))
 	var connections []floatip.Connection
 	for _, s := range sessions {
-		if s.Local.Addr() == local && s.Remote.Addr() != local {
-			connections = append(connections, floatip.Connection{Client: s.Remote, Port: s.Local.Port()})
+		var ports []uint16
+		switch {
+		case s.Local.Port() != server && s.Local.Addr() == local && s.Remote.Addr() != local:
+			ports = []uint16{s.Local.Port()}
+		case s.Local.Port() == server && !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Addr == s.Remote.Addr() }):
+			ports = bypassed
+		}
+		for _, port := range ports {
+			connections = append(connections, floatip.Connection{Client: s.Remote, Port: port})
 		}
 	}
 	return connections, err

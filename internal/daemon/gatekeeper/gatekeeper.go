@@ -48,6 +48,7 @@ type Keeper struct {
 	reactor *reactor
 	adapter *kernelAdapter
 	router  router
+	bypass  bypass
 	planned atomic.Pointer[plannedStop]
 
 	announced  atomic.Pointer[announcedHold]
@@ -99,6 +100,14 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	g := &Keeper{n: n, host: host, Kernel: k, adapter: &kernelAdapter{k: k}, Renewals: metrics.NewRenewals(),
 		failoverCounts: map[string]int{Failover: 0, Switchover: 0}}
 	g.adapter.replica.Store(host.WasReplica)
+	g.adapter.changed = make(chan struct{}, 1)
+	g.adapter.setOwnerUntil(time.Now())
+	g.bypass.kernel, err = kernel.New(host.Log, n.Config.Ports.Postgres)
+	if err != nil {
+		return nil, fmt.Errorf("open nftables: %w", err)
+	}
+	_, err = g.bypass.kernel.CountTranslated(ctx)
+	g.bypass.installed = err == nil
 	g.router.init(g)
 	c := gate.Config{
 		Self: n.Config.Name, Timers: gateTimers(n, n.World().Settings.Profile),
@@ -189,6 +198,7 @@ func (k *Keeper) ExtendLeaseForRestart() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
+	defer k.syncBypass(ctx)
 	return k.Gate.Extend(ctx, restartLeaseTTL)
 }
 
@@ -237,6 +247,7 @@ func (k *Keeper) run(ctx context.Context) {
 	wg.Go(func() { k.n.RunWithRestart(ctx, api.CodeGateWatch, k.watchKernel) })
 	wg.Go(func() { k.reactor.run(ctx) })
 	wg.Go(func() { k.guardCancels(ctx) })
+	wg.Go(func() { k.runBypass(ctx) })
 	wg.Go(func() { k.watchOverload(ctx) })
 	wg.Go(func() { k.limitBacklog(ctx) })
 	wg.Go(func() { k.pollSizes(ctx) })

@@ -3,6 +3,7 @@ package gatekeeper
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
@@ -12,17 +13,37 @@ import (
 type kernelAdapter struct {
 	k       *kernel.Kernel
 	replica atomic.Bool // no session from owner mode can remain
+
+	ownerUntil atomic.Pointer[time.Time] // when the gate closes, or has closed, for writers
+	changed    chan struct{}             // signals a change of ownerUntil
+}
+
+func (k *kernelAdapter) setOwnerUntil(t time.Time) {
+	k.ownerUntil.Store(&t)
+	select {
+	case k.changed <- struct{}{}:
+	default:
+	}
+}
+
+// endOwnership records that the gate closes now, unless it is closed for writers already.
+func (k *kernelAdapter) endOwnership() {
+	if now := time.Now(); k.ownerUntil.Load().After(now) {
+		k.setOwnerUntil(now)
+	}
 }
 
 // Open implements gate.Kernel. Blocked replies from this node's time as the owner must not be sent when the gate opens in replica mode.
 func (k *kernelAdapter) Open(ctx context.Context, mode gate.Mode, requireHeartbeat bool, until gate.Instant) error {
 	if mode == gate.ModeOwner {
 		k.replica.Store(false)
+		defer k.setOwnerUntil(time.Now().Add(until.Sub(gate.SystemClock{}.Now())))
 		if requireHeartbeat {
 			return k.k.OpenWithHeartbeat(ctx, until)
 		}
 		return k.k.Open(ctx, kernel.Owner, until)
 	}
+	k.endOwnership()
 	if !k.replica.Load() {
 		// An earlier daemon may have opened it as a replica.
 		if previous, err := k.k.Read(ctx); err != nil {
@@ -46,7 +67,10 @@ func (k *kernelAdapter) killSessions(ctx context.Context) error {
 }
 
 // CloseGate implements gate.Kernel.
-func (k *kernelAdapter) CloseGate(ctx context.Context) error { return k.k.CloseGate(ctx) }
+func (k *kernelAdapter) CloseGate(ctx context.Context) error {
+	k.endOwnership()
+	return k.k.CloseGate(ctx)
+}
 
 // SetReject implements gate.Kernel. When ownership has moved it also kills the local sockets, because this node may become the
 // owner again.

@@ -26,6 +26,8 @@ const (
 
 // beforeStop closes the sessions that would delay the shutdown or see errors.
 func (k *Keeper) beforeStop(ctx context.Context) error {
+	k.pauseBypass(ctx, stopNoticeDelay)
+	defer k.pauseBypass(ctx, stopNoticeDelay)
 	return k.withPostgres(ctx, func(c *pgx.Conn) error {
 		return errors.Join(k.quiesce(ctx, c), terminateLogicalSenders(ctx, c))
 	})

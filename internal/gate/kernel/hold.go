@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/google/nftables"
@@ -35,16 +36,7 @@ func (k *Kernel) HoldConnections(ctx context.Context, d time.Duration) error {
 
 // HoldAddress is like HoldConnections for the given local ports of one address.
 func (k *Kernel) HoldAddress(ctx context.Context, a netip.Addr, ports []PortFilter, d time.Duration) error {
-	family, destOffset := byte(unix.NFPROTO_IPV4), uint32(16)
-	if a.Is6() {
-		family, destOffset = unix.NFPROTO_IPV6, 24
-	}
-	return k.hold(ctx, addressHoldTable, []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{family}},
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: destOffset, Len: uint32(a.BitLen() / 8)},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: a.AsSlice()},
-	}, ports, d)
+	return k.hold(ctx, addressHoldTable, isDestination(a), ports, d)
 }
 
 func (k *Kernel) hold(ctx context.Context, t *nftables.Table, match []expr.Any, ports []PortFilter, d time.Duration) error {
@@ -62,11 +54,8 @@ func (k *Kernel) hold(ctx context.Context, t *nftables.Table, match []expr.Any, 
 		policy, priority := nftables.ChainPolicyAccept, chainPriority-1
 		c := l.nft.AddChain(&nftables.Chain{Table: t, Name: chainInput, Type: nftables.ChainTypeFilter,
 			Hooknum: nftables.ChainHookInput, Priority: &priority, Policy: &policy})
-		l.nft.AddRule(&nftables.Rule{Table: t, Chain: c, Exprs: rule(append(match, inSet(offsetDest, setHeld)...),
-			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offsetFlags, Len: 1},
-			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{tcpSYN | tcpACK}, Xor: []byte{0}},
-			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{tcpSYN}},
-			&expr.Verdict{Kind: expr.VerdictDrop})})
+		isNew := slices.Concat(match, inSet(offsetDest, setHeld), isSYN())
+		l.nft.AddRule(&nftables.Rule{Table: t, Chain: c, Exprs: rule(isNew, &expr.Verdict{Kind: expr.VerdictDrop})})
 		return l.nft.Flush()
 	})
 	if err != nil {

@@ -245,6 +245,7 @@ func (k *Kernel) Remove(ctx context.Context) error {
 		l.deleteHeartbeatTable()
 		l.deleteHold(holdTable)
 		l.deleteHold(addressHoldTable)
+		l.deleteHold(bypassTable)
 		l.deleteWithhold()
 		return l.nft.Flush()
 	})

@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -22,7 +23,7 @@ const (
 	WithholdTimeout = time.Minute
 
 	tcpPSH = 0x08
-	// elementsPerMessage keeps a list of ports below netlink's 64 KiB per attribute.
+	// elementsPerMessage keeps a list of clients below netlink's 64 KiB per attribute.
 	elementsPerMessage = 1000
 )
 
@@ -31,21 +32,23 @@ var withholdTable = &nftables.Table{Name: "pgha_withhold", Family: nftables.Tabl
 // Withhold delays the server's replies to these clients, starting with the first packet of at least minLength bytes.
 // The replies stay in the socket, and keepalives pass. Each call replaces the previous list; an empty list releases all replies.
 func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLength uint32) error {
-	ports := map[netip.Addr][]nftables.SetElement{}
+	families := map[addressField][]nftables.SetElement{}
 	for _, c := range clients {
-		ports[c.Addr()] = append(ports[c.Addr()], portElement(c.Port(), 0)...)
+		key := append(binary.BigEndian.AppendUint16(c.Addr().AsSlice(), c.Port()), 0, 0) // each part fills whole registers
+		families[destinationField(c.Addr())] = append(families[destinationField(c.Addr())], nftables.SetElement{Key: key})
 	}
 	err := k.transaction(ctx, func(l *nftConn) error {
 		l.deleteWithhold()
-		if len(ports) == 0 {
+		if len(clients) == 0 {
 			return l.nft.Flush()
 		}
 		l.nft.AddTable(withholdTable)
 		output := chain{name: chainOutput, hook: nftables.ChainHookOutput}
-		for addr, elements := range ports { // few: clients come through the data nodes' HAProxy
+		for field, elements := range families {
+			addressType := map[uint32]nftables.SetDatatype{4: nftables.TypeIPAddr, 16: nftables.TypeIP6Addr}[field.length]
 			set := &nftables.Set{
-				Table: withholdTable, Name: fmt.Sprint("ports", len(output.rules)), KeyType: nftables.TypeInetService,
-				HasTimeout: true, Timeout: WithholdTimeout,
+				Table: withholdTable, Name: "clients_" + addressType.Name, HasTimeout: true, Timeout: WithholdTimeout,
+				KeyType: nftables.MustConcatSetType(addressType, nftables.TypeInetService),
 			}
 			if err := l.nft.AddSet(set, nil); err != nil {
 				return err
@@ -55,7 +58,10 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 					return err
 				}
 			}
-			match := slices.Concat(isPort(offsetSource, k.port), inSet(offsetDest, set.Name), isDestination(addr), endsMessage(minLength))
+			match := slices.Concat(isPort(offsetSource, k.port), field.load(), []expr.Any{
+				&expr.Payload{DestRegister: unix.NFT_REG32_00 + field.length/4, Base: expr.PayloadBaseTransportHeader, Offset: offsetDest, Len: 2},
+				&expr.Lookup{SourceRegister: 1, SetName: set.Name},
+			}, endsMessage(minLength))
 			output.rules = append(output.rules, rule(match, &expr.Verdict{Kind: expr.VerdictDrop}))
 		}
 		l.addChains(withholdTable, []chain{output})
@@ -70,19 +76,6 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 func (n *nftConn) deleteWithhold() {
 	n.nft.AddTable(withholdTable)
 	n.nft.DelTable(withholdTable)
-}
-
-func isDestination(addr netip.Addr) []expr.Any {
-	family, offset := byte(unix.NFPROTO_IPV6), uint32(24)
-	if addr.Is4() {
-		family, offset = unix.NFPROTO_IPV4, 16
-	}
-	return []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{family}},
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: uint32(addr.BitLen() / 8)},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: addr.AsSlice()},
-	}
 }
 
 // endsMessage matches the last packet of a write to the socket, if that packet has at least minLength bytes with its headers.

@@ -273,6 +273,9 @@ func (c *compiler) hostModeRules() []Rule {
 		rule(udpPorts(67, 68), accept()),
 		rule(sourceInPrefix(linkLocal), udpPorts(547, 546), accept()),
 	}
+	if !c.blockAll { // the bypass keeps the members' replies out of connection tracking
+		rules = append(rules, dualStackRules("members", []clause{ctState("untracked", expr.CtStateBitUNTRACKED), accept()})...)
+	}
 	rules = append(rules, c.otherPortRules()...)
 	switch {
 	case len(c.p.SSH) == 0:

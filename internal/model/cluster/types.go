@@ -233,6 +233,8 @@ type Settings struct {
 	MD5 bool `json:"md5,omitempty"`
 	// Audit logs every login and all DDL.
 	Audit bool `json:"audit,omitzero"`
+	// Bypass lets clients of the primary's host reach PostgreSQL without HAProxy. Init sets it; an upgrade does not.
+	Bypass bool `json:"bypass,omitzero"`
 	// HBA are the operator's own lines of pg_hba.conf.
 	HBA []string `json:"hba,omitempty"`
 	// Slots are physical replication slots that each primary has, for backup tools.

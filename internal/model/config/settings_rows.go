@@ -52,6 +52,8 @@ var settings = []setting{
 		func(n int) string { return strconv.Itoa(cmp.Or(n, cluster.DefaultPoolSize)) }).needsOneVersion(),
 	optional("direct_port", "a port that connects to the primary without the pooler, for migrations and pg_dump: off, or a port such as 5434",
 		func(s *cluster.Settings) *uint16 { return &s.DirectPort }, cluster.ParseDirectPort),
+	offByDefault("bypass", "on: connections to the primary's host reach PostgreSQL through the kernel, without HAProxy; on in new clusters",
+		func(s *cluster.Settings) *bool { return &s.Bypass }).needsOneVersion(),
 	optional("host_events", "azure: poll Azure's Scheduled Events, and move clients and the primary before a host is paused; or off",
 		func(s *cluster.Settings) *string { return &s.HostEvents }, parseHostEvents).needsOneVersion(),
 	onByDefault("warm_cache", "on: replicas read the pages that the primary has cached, so that a new primary starts with a warm cache",

@@ -112,6 +112,7 @@ func (m *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 		Pooled: m.pooler.ready, Servers: m.backendServers(w), IPv6: host.HasIPv6(),
 		MaxConn: m.clientLimit(w), Direct: m.directPort(ctx, w), HostEvents: w.Settings.HostEvents != "",
 	}
+	m.servedDirectPort.Store(uint32(c.Direct))
 	if w.Settings.Pooler != "" {
 		c.Pooler, c.CancelSocket = poolerPort, m.cancelSocket()
 	}
@@ -145,6 +146,9 @@ func (m *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 	}
 	return nil
 }
+
+// DirectPort returns the direct port, or 0 if HAProxy does not serve it on this host.
+func (m *Manager) DirectPort() uint16 { return uint16(m.servedDirectPort.Load()) }
 
 // ReloadHAProxy makes HAProxy re-execute with the configuration on disk. Sessions stay with the old worker; the new worker
 // inherits the listeners and server states.

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -73,13 +74,14 @@ type Manager struct {
 	version patroni.Version
 	hooks   Hooks
 
-	longWaitUntil time.Time // reconciler only: end of the extended wait for new sessions
-	haproxyStale  bool      // reconciler only: HAProxy needs a reload
-	distance      primaryDistance
-	packages      packageState
-	pooler        poolerState
-	cpuCounters   map[string]cpuCounter // by process; CollectProcessMetrics only
-	setAsideMu    sync.Mutex            // held while the data directory is moved aside
+	longWaitUntil    time.Time // reconciler only: end of the extended wait for new sessions
+	haproxyStale     bool      // reconciler only: HAProxy needs a reload
+	servedDirectPort atomic.Uint32
+	distance         primaryDistance
+	packages         packageState
+	pooler           poolerState
+	cpuCounters      map[string]cpuCounter // by process; CollectProcessMetrics only
+	setAsideMu       sync.Mutex            // held while the data directory is moved aside
 
 	mu         sync.Mutex
 	appliedRev int64 // revision of the applied settings

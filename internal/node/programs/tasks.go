@@ -36,6 +36,7 @@ func (t SettingsTrial) timeout() time.Duration {
 
 // TrySettings runs t on all data nodes, with a timeout that scales with the number of parameters.
 func TrySettings(ctx context.Context, n *node.Node, t SettingsTrial) map[string]node.Result[SettingsTrialResult] {
+	t.Settings.Bypass = false // a trial does not need it, and an older node would refuse it
 	task := TrySettingsTask
 	task.Timeout = t.timeout() + 2*time.Second
 	return task.RunOnAll(ctx, n, t)

@@ -32,3 +32,21 @@ func hbaAddressMatches(address string, a netip.Addr) bool {
 	p, err := netip.ParsePrefix(address)
 	return err == nil && p.Contains(a.Unmap())
 }
+
+// NetworksWithRulesOf returns the networks whose clients match exactly the rules that the address of a data node matches. Only they may
+// bypass that node's HAProxy: otherwise a client's own address would change how it must authenticate.
+func NetworksWithRulesOf(node netip.Addr, rules []string, networks []netip.Prefix) []netip.Prefix {
+	return slices.DeleteFunc(slices.Clone(networks), func(network netip.Prefix) bool {
+		return network.Addr().Is4() != node.Is4() || slices.ContainsFunc(rules, func(rule string) bool {
+			f := strings.Fields(rule)
+			if len(f) < 5 || f[3] == "all" {
+				return false
+			}
+			p, err := netip.ParsePrefix(f[3])
+			if err != nil || !p.Contains(node) {
+				return err != nil || p.Overlaps(network)
+			}
+			return p.Bits() > network.Bits() || !p.Overlaps(network)
+		})
+	})
+}

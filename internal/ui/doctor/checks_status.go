@@ -5,12 +5,13 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/pg/patroni"
 )
 
 // statusChecks show the decisions of status, so that doctor cannot report a degraded cluster as healthy.
 var statusChecks = []Check{
 	hostEventsCheck,
-	notifyCheck,
+	notifyCheck, bypassCheck,
 	{
 		ID: "read-only", Group: "PostgreSQL", Subject: "read-only defaults", needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Writes fail in every session that does not override default_transaction_read_only.",
@@ -110,6 +111,22 @@ var hostEventsCheck = Check{
 			return warn("cannot read Azure's Scheduled Events: "+source.Error, "pgha help host-events")
 		case source.OnAzure && f.Pgha.Settings.HostEvents == "":
 			return note("this host is an Azure VM, and pgha does not read its maintenance notices", "pgha config set host_events=azure")
+		}
+		return verdict{}
+	},
+}
+
+var bypassCheck = Check{
+	ID: "bypass", Group: "PostgreSQL", Subject: "that clients of the primary bypass HAProxy", needs: []string{srcPgha}, dataOnly: true,
+	Impact: "Each query that passes HAProxy takes longer, and PostgreSQL sees a node's address instead of the client's.",
+	Remedy: "Run pgha config set bypass=on, which closes no session.",
+	node: func(_ *Observation, f *Facts) verdict {
+		s := f.Pgha.Settings
+		switch {
+		case !s.Bypass:
+			return note("every query passes HAProxy", "pgha config set bypass=on")
+		case len(s.HBA) > 0 && len(patroni.NetworksWithRulesOf(f.Pgha.Config.Address, s.HBA, s.ClientNets)) == 0:
+			return note("every query passes HAProxy, because a rule in hba names the data nodes' addresses", "use the address all in that rule")
 		}
 		return verdict{}
 	},

@@ -1,0 +1,195 @@
+package gatekeeper
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"os"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/gate/kernel"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+)
+
+const (
+	// bypassRemovalDelay outlasts every translated session of a node that is no longer the primary.
+	bypassRemovalDelay = 2 * time.Minute
+	// stopNoticeDelay is how long PostgreSQL may take to show that Patroni is stopping it.
+	stopNoticeDelay  = 3 * time.Second
+	bypassCheckDelay = 10 * time.Second
+)
+
+// bypass keeps the kernel's translation of client connections in step with the write lease. Its failures never affect the lease.
+type bypass struct {
+	kernel *kernel.Kernel // not the gate's, whose calls must not wait for these
+
+	mu           sync.Mutex
+	pausedUntil  time.Time
+	installed    bool                // the table may exist
+	layout       kernel.BypassLayout // zero if the table must be written
+	ports        []uint16            // on which the kernel translates new connections
+	sessionPorts []uint16            // on which it has ever done so
+	renewedUntil time.Time           // the end of the write lease at the last renewal
+	retryAt      time.Time
+}
+
+// bypassObservation is the input of decideBypass.
+type bypassObservation struct {
+	enabled, pooled   bool
+	serving           bool // this node holds the write lease, and its PostgreSQL answers as a primary
+	paused            bool // a planned stop, a restore or a major upgrade is under way
+	readWrite, direct uint16
+}
+
+// decideBypass returns the ports on which new connections go straight to PostgreSQL. In any doubt they go to HAProxy, which holds them.
+func decideBypass(o bypassObservation) (ports []uint16) {
+	if !o.enabled || !o.serving || o.paused {
+		return nil
+	}
+	if !o.pooled {
+		ports = append(ports, o.readWrite)
+	}
+	if o.direct != 0 {
+		ports = append(ports, o.direct)
+	}
+	return ports
+}
+
+// runBypass updates the bypass after each renewal of the write lease and each probe of PostgreSQL.
+func (k *Keeper) runBypass(ctx context.Context) {
+	probes, stop := k.host.Watcher.Subscribe()
+	defer stop()
+	for checkedAt := time.Now(); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-probes:
+		case <-k.adapter.changed:
+		}
+		k.syncBypass(ctx)
+		if time.Since(checkedAt) > bypassCheckDelay {
+			checkedAt = time.Now()
+			k.checkBypass(ctx)
+		}
+	}
+}
+
+// pauseBypass sends new connections to HAProxy for d from now on. 0 ends the pause.
+func (k *Keeper) pauseBypass(ctx context.Context, d time.Duration) {
+	k.bypass.mu.Lock()
+	if until := time.Now().Add(d); d == 0 || until.After(k.bypass.pausedUntil) {
+		k.bypass.pausedUntil = until
+	}
+	k.bypass.mu.Unlock()
+	k.syncBypass(ctx)
+}
+
+func (k *Keeper) syncBypass(ctx context.Context) {
+	b, w := &k.bypass, k.n.World()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now, leaseEnd := time.Now(), *k.adapter.ownerUntil.Load()
+	remaining := leaseEnd.Sub(now)
+	ports := decideBypass(bypassObservation{
+		enabled: w.Settings.Bypass && now.After(b.retryAt), pooled: w.Settings.Pooler != "",
+		serving:   remaining > 0 && k.IsPrimary() && k.host.Watcher.Latest().Kind == postgres.Primary,
+		paused:    now.Before(b.pausedUntil) || w.Restoring != nil || w.Major != nil && !w.Major.Done,
+		readWrite: k.n.Config.Ports.ReadWrite, direct: k.host.Programs.DirectPort(),
+	})
+	var err error
+	switch {
+	case !b.installed && len(ports) == 0:
+		if !w.Settings.Bypass {
+			k.n.Problem(api.CodeBypass, nil)
+		}
+		return
+	case remaining > 0 && (!slices.Equal(ports, b.ports) || b.renewedUntil.Sub(now) < remaining/2):
+		err = k.renewBypass(ctx, w, ports, remaining)
+	case remaining <= 0 && len(b.ports) > 0:
+		_ = b.kernel.SuspendBypass(ctx) // the ports also expire
+	case remaining < -bypassRemovalDelay:
+		err = b.kernel.RemoveBypass(ctx)
+		b.installed, b.layout, b.sessionPorts = false, kernel.BypassLayout{}, nil
+	default:
+		return
+	}
+	b.ports, b.renewedUntil = ports, leaseEnd
+	if err != nil {
+		b.ports, b.layout, b.retryAt = nil, kernel.BypassLayout{}, now.Add(bypassCheckDelay)
+		err = fmt.Errorf("the kernel cannot translate client connections (%w), so they pass HAProxy: pgha config set bypass=off", err)
+	}
+	k.n.ProblemContext(ctx, api.CodeBypass, err)
+}
+
+// renewBypass translates new connections for the rest of the write lease. Sessions outlast a closed gate as long as HAProxy's do.
+func (k *Keeper) renewBypass(ctx context.Context, w node.World, ports []uint16, remaining time.Duration) error {
+	b, self := &k.bypass, k.n.Config.Address
+	layout := kernel.BypassLayout{Server: self, Addresses: []netip.Addr{self},
+		Clients: patroni.NetworksWithRulesOf(self, w.Settings.HBA, w.Settings.ClientNets)}
+	for _, a := range w.Settings.Floating {
+		if a.Is4() == self.Is4() {
+			layout.Addresses = append(layout.Addresses, a)
+		}
+	}
+	own := k.n.Config.Ports
+	untracked := []uint16{own.EtcdClient}
+	for _, m := range w.Members {
+		layout.Members = append(layout.Members, m.Addr)
+		untracked = append(untracked, m.Ports.Postgres, m.Ports.Patroni, m.Ports.EtcdPeer, m.Ports.API)
+	}
+	// An earlier daemon may have translated either port.
+	b.sessionPorts = distinct(append(b.sessionPorts, own.ReadWrite, cmp.Or(w.Settings.DirectPort, own.ReadWrite)))
+	lease := kernel.BypassLease{
+		New:       kernel.BypassPorts{Ports: ports, For: remaining},
+		Sessions:  kernel.BypassPorts{Ports: b.sessionPorts, For: remaining + deadPeerTimeout(w.Settings.Profile) - reapInterval},
+		Untracked: kernel.BypassPorts{Ports: distinct(untracked), For: remaining + bypassRemovalDelay},
+	}
+	if reflect.DeepEqual(layout, b.layout) && b.kernel.RenewBypass(ctx, nil, lease) == nil {
+		return nil
+	}
+	err := b.kernel.RenewBypass(ctx, &layout, lease) // also if another program has deleted the table
+	b.installed, b.layout = b.installed || err == nil, layout
+	return err
+}
+
+func distinct(ports []uint16) []uint16 { return slices.Compact(slices.Sorted(slices.Values(ports))) }
+
+// checkBypass reports a connection tracking table that is nearly full.
+func (k *Keeper) checkBypass(ctx context.Context) {
+	var used, limit int
+	for name, value := range map[string]*int{"count": &used, "max": &limit} {
+		text, _ := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_" + name) // missing if nothing tracks connections
+		*value, _ = strconv.Atoi(strings.TrimSpace(string(text)))
+	}
+	var err error
+	if limit > 0 && used > limit/10*8 {
+		err = fmt.Errorf("the kernel tracks %d of at most %d connections, and drops new ones at the limit: "+
+			"reuse connections, or run sysctl net.netfilter.nf_conntrack_max=%d", used, limit, 4*limit)
+	}
+	k.n.ProblemContext(ctx, api.CodeConnectionTracking, err)
+}
+
+// CountTranslated returns a number that changes whenever a client bypasses HAProxy.
+func (k *Keeper) CountTranslated(ctx context.Context) uint64 {
+	if len(k.bypassedPorts()) == 0 {
+		return 0
+	}
+	count, _ := k.bypass.kernel.CountTranslated(ctx) // the next renewal repairs the table
+	return count
+}
+
+// bypassedPorts returns the ports through which a session on PostgreSQL's port may have come.
+func (k *Keeper) bypassedPorts() []uint16 {
+	k.bypass.mu.Lock()
+	defer k.bypass.mu.Unlock()
+	return k.bypass.sessionPorts
+}

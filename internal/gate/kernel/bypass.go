@@ -1,0 +1,216 @@
+package kernel
+
+import (
+	"context"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+// The bypass translates new client connections from HAProxy's ports to PostgreSQL's. It has its own table, and the gate filters its
+// packets after the translation, like any others. docs/architecture.md explains each rule.
+
+var bypassTable = &nftables.Table{Name: "pgha_bypass", Family: nftables.TableFamilyINet}
+
+const (
+	setNew, setSessions, setUntracked = "new", "sessions", "untracked"
+	chainClients                      = "clients"
+	counterTranslated                 = "translated"
+
+	ctOriginal, ctReply = 0, 1
+	ctStatusDNAT        = 1 << 5
+	// Offsets in the TCP header.
+	offsetSequence, offsetChecksum = 4, 16
+)
+
+// BypassLayout is the part of the bypass that rarely changes.
+type BypassLayout struct {
+	Server    netip.Addr   // on which PostgreSQL listens
+	Addresses []netip.Addr // to which clients connect; the first is Server
+	Clients   []netip.Prefix
+	Members   []netip.Addr // their connections are not translated
+}
+
+// BypassPorts are ports with an expiry.
+type BypassPorts struct {
+	Ports []uint16
+	For   time.Duration
+}
+
+// BypassLease is the part of the bypass that expires in the kernel.
+type BypassLease struct {
+	New       BypassPorts // on which new connections are translated
+	Sessions  BypassPorts // whose translated sessions continue; all others are reset
+	Untracked BypassPorts // on which the members' traffic needs no entry in the connection tracking table
+}
+
+// RenewBypass sets the lease. If layout is not nil, it also rewrites the table. Translated sessions continue, because it is one batch.
+func (k *Kernel) RenewBypass(ctx context.Context, layout *BypassLayout, lease BypassLease) error {
+	return k.transaction(ctx, func(l *nftConn) error {
+		if filtered, err := l.hasOtherInputFilter(); err != nil || filtered {
+			lease.Untracked.Ports = nil // a stateful firewall would drop untracked replies
+		}
+		if layout != nil {
+			l.deleteHold(bypassTable)
+			l.nft.AddTable(bypassTable)
+			l.nft.AddObj(translatedCounter())
+		}
+		for name, ports := range map[string]BypassPorts{setNew: lease.New, setSessions: lease.Sessions, setUntracked: lease.Untracked} {
+			var elements []nftables.SetElement
+			for _, port := range ports.Ports {
+				elements = append(elements, portElement(port, max(ports.For.Truncate(time.Millisecond), MinRemaining))...)
+			}
+			if err := l.nft.AddSet(bypassSet(name), nil); err != nil {
+				return err
+			}
+			l.nft.FlushSet(bypassSet(name))
+			if err := l.nft.SetAddElements(bypassSet(name), elements); err != nil {
+				return err
+			}
+		}
+		if layout != nil {
+			layout.addChains(l.nft, k.port)
+		}
+		return l.nft.Flush()
+	})
+}
+
+// SuspendBypass sends new connections to HAProxy. Translated sessions continue until their lease ends.
+func (k *Kernel) SuspendBypass(ctx context.Context) error {
+	return k.transaction(ctx, func(l *nftConn) error {
+		l.nft.FlushSet(bypassSet(setNew))
+		return l.nft.Flush()
+	})
+}
+
+// RemoveBypass deletes the table, and with it pgha's use of connection tracking. It breaks translated sessions.
+func (k *Kernel) RemoveBypass(ctx context.Context) error { return k.release(ctx, bypassTable) }
+
+// CountTranslated returns the number of connections translated since the table was written. It fails if there is no table.
+func (k *Kernel) CountTranslated(ctx context.Context) (count uint64, err error) {
+	err = k.transaction(ctx, func(l *nftConn) error {
+		object, err := l.nft.GetObject(&nftables.CounterObj{Table: bypassTable, Name: counterTranslated})
+		if counter, ok := object.(*nftables.CounterObj); ok {
+			count = counter.Packets
+		}
+		return err
+	})
+	return count, err
+}
+
+func translatedCounter() nftables.Obj {
+	return &nftables.NamedObj{Table: bypassTable, Name: counterTranslated, Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}}
+}
+
+func bypassSet(name string) *nftables.Set {
+	return &nftables.Set{Table: bypassTable, Name: name, KeyType: nftables.TypeInetService, HasTimeout: true}
+}
+
+func (n *nftConn) hasOtherInputFilter() (bool, error) {
+	legacy, _ := os.ReadFile("/proc/self/net/ip_tables_names") // missing without iptables-legacy
+	chains, err := n.nft.ListChains()
+	return len(legacy) > 0 || slices.ContainsFunc(chains, func(c *nftables.Chain) bool {
+		return c.Hooknum != nil && *c.Hooknum == *nftables.ChainHookInput && !strings.HasPrefix(c.Table.Name, "pgha")
+	}), err
+}
+
+func (b BypassLayout) addChains(nft *nftables.Conn, port uint16) {
+	add := func(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, rules ...[]expr.Any) {
+		c := &nftables.Chain{Table: bypassTable, Name: name}
+		if hook != nil {
+			c.Type, c.Hooknum, c.Priority = kind, hook, &priority
+		}
+		nft.AddChain(c)
+		for _, exprs := range rules {
+			nft.AddRule(&nftables.Rule{Table: bypassTable, Chain: c, Exprs: exprs})
+		}
+	}
+	const filter = nftables.ChainTypeFilter
+	add("untrack_in", filter, nftables.ChainHookPrerouting, *nftables.ChainPriorityRaw, b.untrackRules(sourceField)...)
+	add("untrack_out", filter, nftables.ChainHookOutput, *nftables.ChainPriorityRaw, b.untrackRules(destinationField)...)
+	add(chainClients, "", nil, 0, b.clientRules(port)...)
+	var entries [][]expr.Any
+	for _, a := range b.Addresses {
+		// Only a SYN: connection tracking also takes an older session of HAProxy for a new connection.
+		entries = append(entries, slices.Concat(isDestination(a), inSet(offsetDest, setNew), isSYN(),
+			[]expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chainClients}}))
+	}
+	add("translate", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, *nftables.ChainPriorityNATDest+10, entries...)
+
+	originalPort := &expr.Ct{Key: expr.CtKeyPROTODST, Direction: ctOriginal, Register: 1}
+	add("expire", filter, nftables.ChainHookInput, chainPriority-2, rule(b.isTranslated(ctOriginal, port), originalPort,
+		&expr.Lookup{SourceRegister: 1, SetName: setSessions, Invert: true}, &expr.Reject{Type: unix.NFT_REJECT_TCP_RST}))
+	// Between the gate and the socket, every firewall sees the address and port that the client has used.
+	address := destinationField(b.Server)
+	add("show_original", filter, nftables.ChainHookInput, chainPriority+1, rule(b.isTranslated(ctOriginal, port),
+		originalPort, writePort(offsetDest), b.loadTracked(expr.CtKeyDSTIP, expr.CtKeyDSTIP6, ctOriginal), address.write()))
+	add("deliver", filter, nftables.ChainHookInput, *nftables.ChainPriorityNATSource-1, rule(b.isTranslated(ctOriginal, port),
+		immediate(1, binaryutil.BigEndian.PutUint16(port)), writePort(offsetDest), immediate(1, b.Server.AsSlice()), address.write()))
+	reset := slices.Clip(slices.Concat(b.isTranslated(ctReply, port), hasFlag(tcpRST)))
+	add("resets", filter, nftables.ChainHookOutput, chainPriority-2,
+		// A refused connection is retried, and then reaches HAProxy.
+		rule(reset, &expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offsetSequence, Len: 4},
+			equals(0, 0, 0, 0), &expr.Verdict{Kind: expr.VerdictDrop}),
+		// Other resets pass a closed gate, as HAProxy's do. They carry no data.
+		rule(reset, originalPort, writePort(offsetSource)))
+}
+
+func (b BypassLayout) clientRules(port uint16) (rules [][]expr.Any) {
+	for _, m := range b.Members {
+		rules = append(rules, rule(sourceField(m).in(netip.PrefixFrom(m, m.BitLen())), &expr.Verdict{Kind: expr.VerdictAccept}))
+	}
+	for _, network := range b.Clients {
+		rules = append(rules, rule(sourceField(network.Addr()).in(network), count(counterTranslated),
+			immediate(1, b.Server.AsSlice()), immediate(2, binaryutil.BigEndian.PutUint16(port)),
+			&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(sourceField(b.Server).family), RegAddrMin: 1, RegProtoMin: 2}))
+	}
+	return rules
+}
+
+// untrackRules match the members' requests and replies. A SYN is never a reply, whatever its source port.
+func (b BypassLayout) untrackRules(peer func(netip.Addr) addressField) (rules [][]expr.Any) {
+	udp := inSet(offsetDest, setUntracked)
+	udp[1] = equals(unix.IPPROTO_UDP)
+	for _, m := range append(slices.Clip(b.Members), netip.AddrFrom4([4]byte{127, 0, 0, 1})) {
+		for _, match := range [][]expr.Any{inSet(offsetDest, setUntracked), append(inSet(offsetSource, setUntracked), hasFlag(tcpACK)...), udp} {
+			rules = append(rules, slices.Concat(peer(m).in(netip.PrefixFrom(m, m.BitLen())), match, []expr.Any{&expr.Notrack{}}))
+		}
+	}
+	return rules
+}
+
+// isTranslated matches the TCP packets in one direction of a connection that was translated to PostgreSQL.
+func (b BypassLayout) isTranslated(direction byte, port uint16) []expr.Any {
+	status := binaryutil.NativeEndian.PutUint32(ctStatusDNAT)
+	return []expr.Any{
+		&expr.Ct{Key: expr.CtKeySTATUS, Register: 1},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: status, Xor: make([]byte, 4)}, equals(status...),
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, equals(unix.IPPROTO_TCP),
+		&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equals(direction),
+		&expr.Ct{Key: expr.CtKeyPROTOSRC, Direction: ctReply, Register: 1}, equals(binaryutil.BigEndian.PutUint16(port)...),
+		b.loadTracked(expr.CtKeySRCIP, expr.CtKeySRCIP6, ctReply), equals(b.Server.AsSlice()...),
+	}
+}
+
+func (b BypassLayout) loadTracked(key4, key6 expr.CtKey, direction uint32) expr.Any {
+	if b.Server.Is6() {
+		return &expr.Ct{Key: key6, Direction: direction, Register: 1}
+	}
+	return &expr.Ct{Key: key4, Direction: direction, Register: 1}
+}
+
+func immediate(register uint32, data []byte) expr.Any {
+	return &expr.Immediate{Register: register, Data: data}
+}
+
+func writePort(offset uint32) expr.Any {
+	return &expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: 2,
+		CsumType: expr.CsumTypeInet, CsumOffset: offsetChecksum}
+}
