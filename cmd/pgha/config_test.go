@@ -53,7 +53,8 @@ func TestCheckDataNode(t *testing.T) {
 func TestLongValueDoesNotWidenOtherRows(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	var out strings.Builder
-	if err := printConfig(&out, api.SettingsView{Values: []config.Value{{Key: "hba", Value: long}, {Key: "md5", Value: "off"}}}); err != nil {
+	if err := printConfig(&out, api.SettingsView{Values: []config.Value{{Key: "hba", Value: long}, {Key: "md5",
+		Value: "off"}}}); err != nil {
 		t.Fatal(err)
 	}
 	table, rest, _ := strings.Cut(out.String(), "\n\n")

@@ -176,10 +176,11 @@ func (b BypassLayout) clientRules(port uint16) (rules [][]expr.Any) {
 
 // untrackRules match the members' requests and replies. A SYN is never a reply, whatever its source port.
 func (b BypassLayout) untrackRules(peer func(netip.Addr) addressField) (rules [][]expr.Any) {
+	reply := append(inSet(offsetSource, setUntracked), hasFlag(tcpACK)...)
 	udp := inSet(offsetDest, setUntracked)
 	udp[1] = equals(unix.IPPROTO_UDP)
 	for _, m := range append(slices.Clip(b.Members), netip.AddrFrom4([4]byte{127, 0, 0, 1})) {
-		for _, match := range [][]expr.Any{inSet(offsetDest, setUntracked), append(inSet(offsetSource, setUntracked), hasFlag(tcpACK)...), udp} {
+		for _, match := range [][]expr.Any{inSet(offsetDest, setUntracked), reply, udp} {
 			rules = append(rules, slices.Concat(peer(m).in(netip.PrefixFrom(m, m.BitLen())), match, []expr.Any{&expr.Notrack{}}))
 		}
 	}

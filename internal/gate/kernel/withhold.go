@@ -58,8 +58,9 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 					return err
 				}
 			}
+			afterAddress := unix.NFT_REG32_00 + field.length/4
 			match := slices.Concat(isPort(offsetSource, k.port), field.load(), []expr.Any{
-				&expr.Payload{DestRegister: unix.NFT_REG32_00 + field.length/4, Base: expr.PayloadBaseTransportHeader, Offset: offsetDest, Len: 2},
+				&expr.Payload{DestRegister: afterAddress, Base: expr.PayloadBaseTransportHeader, Offset: offsetDest, Len: 2},
 				&expr.Lookup{SourceRegister: 1, SetName: set.Name},
 			}, endsMessage(minLength))
 			output.rules = append(output.rules, rule(match, &expr.Verdict{Kind: expr.VerdictDrop}))

@@ -7,7 +7,8 @@ import (
 )
 
 func TestNetworksWithRulesOf(t *testing.T) {
-	networks := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("10.9.0.0/16"), netip.MustParsePrefix("fd00::/64")}
+	networks := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("10.9.0.0/16"),
+		netip.MustParsePrefix("fd00::/64")}
 	for address, want := range map[string]string{
 		"all":         "[10.0.0.0/24 10.9.0.0/16]",
 		"10.0.0.0/8":  "[10.0.0.0/24 10.9.0.0/16]",
