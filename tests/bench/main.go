@@ -47,7 +47,7 @@ type options struct {
 	bin         string // the pgha to measure
 	environment string // versions and machine
 	scenarios   []scenario
-	costs       bool
+	costs, path bool
 	scaleSteps  []string
 	sizeGB      int // size of the large database
 	runs        int
@@ -73,6 +73,10 @@ func readOptions(ctx context.Context) (options, error) {
 		for _, name := range names {
 			if name == costRow {
 				o.costs = true
+				continue
+			}
+			if name == pathRow {
+				o.path = true
 				continue
 			}
 			if chosen := stressesNamed(name); len(chosen) > 0 {
@@ -150,7 +154,7 @@ func describeEnvironment(ctx context.Context, bin string, packages []string) (st
 var errNoPostgres = errors.New("no PostgreSQL is installed")
 
 func rowNames() []string {
-	names := append([]string{costRow, stressRow, scaleRow, busyProfile, clientsRow}, stepNames(scaleRow)...)
+	names := append([]string{costRow, pathRow, stressRow, scaleRow, busyProfile, clientsRow}, stepNames(scaleRow)...)
 	for _, r := range busyRows {
 		names = append(names, r.name)
 	}
@@ -263,6 +267,7 @@ func (p *progress) pendingTasks(o options, round int) []task {
 	}
 	tasks = append(tasks, p.pendingClientTasks(o, round)...)
 	if round == o.runs-1 { // last, since other tasks need default-size clusters
+		tasks = append(tasks, p.pendingPathTasks(o)...)
 		tasks = append(tasks, p.pendingBusyTasks(o)...)
 		tasks = append(tasks, p.pendingStressTasks(o)...)
 		tasks = append(tasks, p.pendingScaleTasks(o)...)

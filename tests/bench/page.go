@@ -105,7 +105,7 @@ func (r results) render() string {
 	for _, item := range r.Costs {
 		if len(busyRowsNamed(item.Subject)) > 0 {
 			busyEnvs = append(busyEnvs, datedEnvironment(item.Date, item.On))
-		} else {
+		} else if item.Metric != costRatio && item.Metric != costReference {
 			addEnv(item.Date, item.On)
 		}
 	}
@@ -126,7 +126,7 @@ func (r results) render() string {
 	if len(r.ScaleRuns) > 0 {
 		fmt.Fprintf(&b, "\n%s", r.scaleSection())
 	}
-	b.WriteString(r.clientSection())
+	b.WriteString(r.pathSection() + r.clientSection())
 	return b.String()
 }
 

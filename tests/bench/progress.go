@@ -40,7 +40,7 @@ func loadProgress(o options) (*progress, error) {
 	for _, r := range o.clients {
 		program = append(program, r.name...)
 	}
-	program = fmt.Append(program, o.costs, o.runs, o.scaleSteps, o.sizeGB, o.systems, os.Getenv("PROFILE"))
+	program = fmt.Append(program, o.costs, o.path, o.runs, o.scaleSteps, o.sizeGB, o.systems, os.Getenv("PROFILE"))
 	p := &progress{dir: filepath.Join(cacheDir, fmt.Sprintf("bench-%.6x", sha256.Sum256(program)))}
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory of progress: %w", err)
