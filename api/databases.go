@@ -16,3 +16,19 @@ func (l *Local) Databases(ctx context.Context) ([]sqladmin.Database, error) {
 func (l *Local) Users(ctx context.Context) ([]sqladmin.User, error) {
 	return fetch[[]sqladmin.User](ctx, l, http.MethodGet, "/v1/users", nil)
 }
+
+// ExtensionRequest names an extension in a database.
+type ExtensionRequest struct {
+	Database string `json:"database"`
+	Name     string `json:"name"`
+	Package  string `json:"package,omitempty"` // instead of the one that pgha knows
+	Schema   string `json:"schema,omitempty"`  // instead of public
+}
+
+// Extension is an extension that a database has.
+type Extension struct {
+	Database string `json:"database"`
+	Name     string `json:"name"`
+	Version  string `json:"version"`
+	Schema   string `json:"schema"`
+}

@@ -8,8 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
-	"runtime"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -193,24 +191,6 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	d.notifier = notify.New(d.Node, d.telemetry.RecentStatus)
 	d.runner = ops.NewRunner(d.Node, d.recovery.SnapshotBefore)
 	return d
-}
-
-// Garbage collector targets. In an idle daemon most of the heap would be garbage; in a busy one, CPU time matters more than memory.
-const idleGCPercent, busyGCPercent = 50, 150
-
-var initialMaxProcs = runtime.GOMAXPROCS(0)
-
-// tuneRuntime limits an idle process to a smaller heap and one CPU. With several CPUs, Go wakes another thread for each short
-// task, which is a tenth of an idle daemon's CPU use.
-func tuneRuntime(idle bool) {
-	if !idle {
-		runtime.GOMAXPROCS(initialMaxProcs)
-		debug.SetGCPercent(busyGCPercent)
-		return
-	}
-	runtime.GOMAXPROCS(1)
-	debug.SetGCPercent(idleGCPercent)
-	go debug.FreeOSMemory()
 }
 
 // Open reads and validates the node's files. It starts nothing, and only creates missing directories and fixes modes and owners

@@ -2,6 +2,8 @@ package daemon
 
 import (
 	"context"
+	"runtime"
+	"runtime/debug"
 
 	"pgha/internal/base/priority"
 )
@@ -13,4 +15,22 @@ func (d *Daemon) maintainCPUPriority(ctx context.Context) error {
 	}
 	<-ctx.Done()
 	return nil
+}
+
+// Garbage collector targets. In an idle daemon most of the heap would be garbage; in a busy one, CPU time matters more than memory.
+const idleGCPercent, busyGCPercent = 50, 150
+
+var initialMaxProcs = runtime.GOMAXPROCS(0)
+
+// tuneRuntime limits an idle process to a smaller heap and one CPU. With several CPUs, Go wakes another thread for each short
+// task, which is a tenth of an idle daemon's CPU use.
+func tuneRuntime(idle bool) {
+	if !idle {
+		runtime.GOMAXPROCS(initialMaxProcs)
+		debug.SetGCPercent(busyGCPercent)
+		return
+	}
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(idleGCPercent)
+	go debug.FreeOSMemory()
 }

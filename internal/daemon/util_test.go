@@ -1,14 +1,10 @@
 package daemon
 
 import (
-	"errors"
-	"io/fs"
 	"log/slog"
 	"os"
 	"testing"
 
-	"pgha/api"
-	"pgha/internal/base/fsx"
 	"pgha/internal/model/config"
 )
 
@@ -19,18 +15,6 @@ func newBareDaemon(cfg config.File) *Daemon {
 	d := newDaemon(Options{Log: discardLog()}, cfg, config.State{})
 	d.assemble()
 	return d
-}
-
-// pendingEvents returns the events that are queued because etcd is not running.
-func pendingEvents(t *testing.T, n *Daemon) (events []api.Event) {
-	t.Helper()
-	if err := n.FlushEvents(); err != nil {
-		t.Fatal(err)
-	}
-	if err := fsx.ReadJSON(n.Paths.Events(), &events); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		t.Fatal(err)
-	}
-	return events
 }
 
 // tempPaths returns a node's paths in a temporary directory.

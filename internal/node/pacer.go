@@ -21,7 +21,7 @@ type PollInterval struct {
 }
 
 // Active returns the interval for an active cluster.
-func (poll PollInterval) Active() time.Duration { return poll.active }
+func (i PollInterval) Active() time.Duration { return i.active }
 
 // Idle returns the interval while the cluster is idle.
 func (i PollInterval) Idle() time.Duration { return i.idle }
@@ -138,24 +138,24 @@ func (p *Pacer) MarkActive() {
 	p.notify()
 }
 
-// Interval returns the interval that currently applies to poll.
-func (p *Pacer) Interval(poll PollInterval) time.Duration {
+// Interval returns the interval that currently applies to i.
+func (p *Pacer) Interval(i PollInterval) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return poll.choose(time.Since(p.lastActivity), time.Since(p.lastWrite))
+	return i.choose(time.Since(p.lastActivity), time.Since(p.lastWrite))
 }
 
-func (poll PollInterval) choose(sinceActivity, sinceWrite time.Duration) time.Duration {
-	if sinceActivity < idleDelay || poll.activeOnWrites && sinceWrite < writeIdleDelay {
-		return poll.active
+func (i PollInterval) choose(sinceActivity, sinceWrite time.Duration) time.Duration {
+	if sinceActivity < idleDelay || i.activeOnWrites && sinceWrite < writeIdleDelay {
+		return i.active
 	}
-	return poll.idle
+	return i.idle
 }
 
 // IsDue reports whether a check that ran at last is due again. Callers wake at the active interval, so they speed up as soon as
 // activity resumes.
-func (p *Pacer) IsDue(poll PollInterval, last time.Time) bool {
-	return time.Since(last) > p.Interval(poll)-poll.active/2
+func (p *Pacer) IsDue(i PollInterval, last time.Time) bool {
+	return time.Since(last) > p.Interval(i)-i.active/2
 }
 
 // WaitTick waits for the next tick of poll and returns false if ctx is done first. Ticks coincide on all nodes, as far as their
@@ -171,4 +171,9 @@ func (p *Pacer) WaitTick(ctx context.Context, interval PollInterval) bool {
 			return true
 		}
 	}
+}
+
+// WaitTick waits for the next tick of period, aligned with other periodic work. It returns false if ctx is done first.
+func WaitTick(ctx context.Context, period time.Duration) bool {
+	return poll.Sleep(ctx, tick.Until(period))
 }

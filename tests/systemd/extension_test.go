@@ -14,6 +14,9 @@ import (
 // TestExtensionPackages needs hosts with their own packages: one extension is added before the second data node joins, and one after.
 func TestExtensionPackages(t *testing.T) {
 	ctx := timeoutContext(t, 20*time.Minute)
+	usual := machine.ExtraPackages
+	t.Cleanup(func() { machine.ExtraPackages = usual })
+	machine.ExtraPackages = []string{"?name(^postgresql-[0-9]+-hypopg$)", "?name(^postgresql-[0-9]+-cron$)"}
 	cs := &clusterSuite{}
 	for _, m := range cs.boot(t) {
 		clustertest.Must(t, m.Copy(bin, installPath))

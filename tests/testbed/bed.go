@@ -22,12 +22,14 @@ const (
 	EtcdCrashNotice = demobed.EtcdCrashNotice
 )
 
-// The types that the tests share with the demo.
-type (
-	Dialer     = demobed.Dialer
-	InitResult = demobed.InitResult
-	Write      = demobed.Write
-)
+// Dialer is shared with the demo.
+type Dialer = demobed.Dialer
+
+// InitResult is shared with the demo.
+type InitResult = demobed.InitResult
+
+// Write is shared with the demo.
+type Write = demobed.Write
 
 // The functions that the tests share with the demo.
 var (

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"pgha/internal/base/run"
@@ -25,4 +26,12 @@ func EnsureUser(ctx context.Context, name string) error {
 		return nil // created concurrently
 	}
 	return fmt.Errorf("create user %s: %w", name, err)
+}
+
+// CheckRoot returns an error unless the process runs as root, which all host changes require.
+func CheckRoot() error {
+	if IsRoot() {
+		return nil
+	}
+	return errors.New("this needs root: run it with sudo")
 }

@@ -58,7 +58,7 @@ func (k *Kernel) RenewBypass(ctx context.Context, layout *BypassLayout, lease By
 			lease.Untracked.Ports = nil // a stateful firewall would drop untracked replies
 		}
 		if layout != nil {
-			l.deleteHold(bypassTable)
+			l.deleteTable(bypassTable)
 			l.nft.AddTable(bypassTable)
 			l.nft.AddObj(translatedCounter())
 		}

@@ -48,14 +48,9 @@ func heartbeatSet(name string) *nftables.Set {
 	return &nftables.Set{Table: heartbeatTable, Name: name, KeyType: nftables.TypeInetService, HasTimeout: true}
 }
 
-func (n *nftConn) deleteHeartbeatTable() {
-	n.nft.AddTable(heartbeatTable)
-	n.nft.DelTable(heartbeatTable)
-}
-
 // replaceHeartbeatTable writes a new table that holds no lease and requires one for the given time.
 func (n *nftConn) replaceHeartbeatTable(port uint16, needed time.Duration) error {
-	n.deleteHeartbeatTable()
+	n.deleteTable(heartbeatTable)
 	n.nft.AddTable(heartbeatTable)
 	return n.fillHeartbeatTable(port, needed)
 }
@@ -159,7 +154,7 @@ func (k *Kernel) disableHeartbeat(l *nftConn) error {
 	if k.heartbeatDisabled {
 		return nil
 	}
-	l.deleteHeartbeatTable()
+	l.deleteTable(heartbeatTable)
 	if err := l.nft.Flush(); err != nil {
 		return fmt.Errorf("remove heartbeat table: %w", err)
 	}

@@ -45,7 +45,7 @@ func (k *Kernel) hold(ctx context.Context, t *nftables.Table, match []expr.Any, 
 		elements = append(elements, portElement(p.Local, max(d.Truncate(time.Millisecond), MinRemaining))...)
 	}
 	err := k.transaction(ctx, func(l *nftConn) error {
-		l.deleteHold(t)
+		l.deleteTable(t)
 		l.nft.AddTable(t)
 		held := &nftables.Set{Table: t, Name: setHeld, KeyType: nftables.TypeInetService, HasTimeout: true}
 		if err := l.nft.AddSet(held, elements); err != nil {
@@ -72,18 +72,13 @@ func (k *Kernel) ReleaseAddress(ctx context.Context) error { return k.release(ct
 
 func (k *Kernel) release(ctx context.Context, t *nftables.Table) error {
 	err := k.transaction(ctx, func(l *nftConn) error {
-		l.deleteHold(t)
+		l.deleteTable(t)
 		return l.nft.Flush()
 	})
 	if err != nil {
 		return fmt.Errorf("release held connections: %w", err)
 	}
 	return nil
-}
-
-func (n *nftConn) deleteHold(t *nftables.Table) {
-	n.nft.AddTable(t)
-	n.nft.DelTable(t)
 }
 
 // HasUnanswered reports whether a session on the local address and ports has not been sent any data yet.

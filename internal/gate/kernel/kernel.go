@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/nftwatch"
@@ -241,12 +242,9 @@ func (k *Kernel) Read(ctx context.Context) (State, error) {
 // Remove deletes the gate's tables, after which all traffic passes. A missing table is not an error.
 func (k *Kernel) Remove(ctx context.Context) error {
 	err := k.transaction(ctx, func(l *nftConn) error {
-		l.deleteTable()
-		l.deleteHeartbeatTable()
-		l.deleteHold(holdTable)
-		l.deleteHold(addressHoldTable)
-		l.deleteHold(bypassTable)
-		l.deleteWithhold()
+		for _, t := range []*nftables.Table{table, heartbeatTable, holdTable, addressHoldTable, bypassTable, withholdTable} {
+			l.deleteTable(t)
+		}
 		return l.nft.Flush()
 	})
 	if err != nil {

@@ -166,14 +166,14 @@ func portElement(port uint16, timeout time.Duration) []nftables.SetElement {
 
 // deleteTable adds the table first, so that deleting it is valid whether or not
 // it was there.
-func (n *nftConn) deleteTable() {
-	n.nft.AddTable(table)
-	n.nft.DelTable(table)
+func (n *nftConn) deleteTable(t *nftables.Table) {
+	n.nft.AddTable(t)
+	n.nft.DelTable(t)
 }
 
 // writeTable replaces the table in one batch, with the gate closed.
 func (n *nftConn) writeTable(port uint16, moved bool) error {
-	n.deleteTable()
+	n.deleteTable(table)
 	n.nft.AddTable(table)
 	for _, name := range counterNames {
 		n.nft.AddObj(&nftables.NamedObj{Table: table, Name: name, Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}})

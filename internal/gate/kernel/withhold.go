@@ -38,7 +38,7 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 		families[destinationField(c.Addr())] = append(families[destinationField(c.Addr())], nftables.SetElement{Key: key})
 	}
 	err := k.transaction(ctx, func(l *nftConn) error {
-		l.deleteWithhold()
+		l.deleteTable(withholdTable)
 		if len(clients) == 0 {
 			return l.nft.Flush()
 		}
@@ -72,11 +72,6 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 		return fmt.Errorf("withhold replies: %w", err)
 	}
 	return nil
-}
-
-func (n *nftConn) deleteWithhold() {
-	n.nft.AddTable(withholdTable)
-	n.nft.DelTable(withholdTable)
 }
 
 // endsMessage matches the last packet of a write to the socket, if that packet has at least minLength bytes with its headers.

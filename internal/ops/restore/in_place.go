@@ -544,18 +544,23 @@ func (m *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				return out, err
 			}
 			state.Current, state.Last = nil, &op
-			if err := m.saveState(ctx, state, rev); err != nil {
-				return out, err
-			}
-			run.IfAborted("")
-			awaitStatusCleared(ctx, n)
-			return out, nil
+			return out, m.saveFinished(ctx, run, state, rev)
 		}
 		state.Current = &op
 		if err := m.saveState(ctx, state, rev, extraOps...); err != nil {
 			return out, err
 		}
 	}
+}
+
+// saveFinished stores the state without an operation, and waits until status shows that.
+func (m *Manager) saveFinished(ctx context.Context, run *ops.Run, state restoreState, rev int64) error {
+	if err := m.saveState(ctx, state, rev); err != nil {
+		return err
+	}
+	run.IfAborted("")
+	awaitStatusCleared(ctx, m.n)
+	return nil
 }
 
 // deletePatroniKeys returns etcd operations that delete Patroni's state of another timeline, which would prevent any promotion.
