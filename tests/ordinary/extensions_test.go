@@ -75,6 +75,26 @@ func testExtensionBesideOwnersObjects(t *testing.T, c *clustertest.Cluster) {
 	c.MustRun(t, "n1", extensionArgs("drop", "cube", "--yes")...)
 }
 
+// testJobsAfterRotation drops the login of a user that has a job.
+func testJobsAfterRotation(t *testing.T, c *clustertest.Cluster) {
+	inApp := func(sql string) string { return c.MustRun(t, "n1", "psql", "-d", testbed.AppDatabase, "-c", sql) }
+	c.MustRun(t, "n1", "user", "create", "worker")
+	c.MustRun(t, "n1", "user", "create", "--acts-as", "worker", "worker2")
+	inApp("SELECT cron.schedule_in_database('rotated', '* * * * *', 'SELECT 1', 'postgres', 'worker')")
+	c.MustRun(t, "n1", "user", "drop", "--yes", "worker")
+	inApp("TRUNCATE cron.job_run_details")
+	var run string
+	clustertest.AwaitTrue(t, "a run of the job", func() bool {
+		run = inApp("SELECT status, return_message FROM cron.job_run_details WHERE username = 'worker'")
+		return strings.Contains(run, "succeeded") || strings.Contains(run, "failed")
+	})
+	if !strings.Contains(run, "succeeded") {
+		t.Errorf("the job of a user whose login was dropped: %s", run)
+	}
+	c.MustRun(t, "n1", "user", "drop", "--yes", "worker2")
+	c.MustRun(t, "n1", "user", "drop", "--yes", "worker")
+}
+
 func testPreloadedExtension(t *testing.T, c *clustertest.Cluster) {
 	const preload = "postgresql.shared_preload_libraries"
 	if plan := c.MustRun(t, "n1", "config", "set", "--dry-run", preload+"=pg_cron"); !strings.Contains(plan, "removes pg_stat_statements") {
@@ -94,6 +114,7 @@ func testPreloadedExtension(t *testing.T, c *clustertest.Cluster) {
 		t.Error("the owner can change the user of a job")
 	}
 	requireOwnerCanDump(t, c)
+	testJobsAfterRotation(t, c)
 	if plan := c.MustRun(t, "n1", extensionArgs("drop", "pg_cron", "--dry-run")...); !strings.Contains(plan, "cron.job") {
 		t.Errorf("the plan does not name the deleted table:\n%s", plan)
 	}

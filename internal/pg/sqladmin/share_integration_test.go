@@ -127,6 +127,13 @@ func (s server) testActsAs(t *testing.T) {
 	if s.execAs(t, "app", password, "app", "SELECT") == nil {
 		t.Error("the dropped login works")
 	}
+	checkRefusal(t, "a password for the dropped login", SetPassword(ctx, s.dial, "app", mustVerifier(t, password)), "use app2")
+	// Rules for certificates and LDAP ask for no stored password, so its absence must not be the only obstacle.
+	s.mustExecAs(t, "postgres", "", "app", "ALTER ROLE app PASSWORD '"+password+"'")
+	if s.execAs(t, "app", password, "app", "SELECT") == nil {
+		t.Error("the dropped login works after a successful authentication")
+	}
+	s.mustExecAs(t, "postgres", "", "app", "ALTER ROLE app PASSWORD NULL")
 	conn, err := s.login(ctx, "app2", password, "app")
 	if err != nil {
 		t.Fatal(err)

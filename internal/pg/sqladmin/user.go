@@ -35,11 +35,14 @@ type role struct {
 	logins           []string // its own further logins
 }
 
+// canLogInSQL is a condition on a row of pg_authid. It is false after [DropUser] has removed only the login.
+const canLogInSQL = "(rolcanlogin AND (rolconnlimit <> 0 OR rolpassword IS NOT NULL))"
+
 func lookupRole(ctx context.Context, conn *pgx.Conn, name string) (role, error) {
 	var r role
-	err := conn.QueryRow(ctx, "WITH "+actingLogins+` SELECT oid, rolcanlogin, rolsuper,
+	err := conn.QueryRow(ctx, "WITH "+actingLogins+` SELECT oid, `+canLogInSQL+`, rolsuper,
 		coalesce((SELECT target FROM acting WHERE login = rolname), ''), ARRAY(SELECT login FROM acting WHERE target = rolname ORDER BY 1)
-		FROM pg_roles WHERE rolname = $1`, name).Scan(&r.oid, &r.login, &r.superuser, &r.actsAs, &r.logins)
+		FROM pg_authid WHERE rolname = $1`, name).Scan(&r.oid, &r.login, &r.superuser, &r.actsAs, &r.logins)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return r, refuse("there is no user %q: see pgha user list, or create it with pgha user create %s", name, name)
 	}
@@ -234,7 +237,7 @@ SELECT r.rolname, r.rolsuper, coalesce('default_transaction_read_only=on' = ANY 
   (SELECT count(*)::int FROM pg_stat_activity a WHERE a.usesysid = r.oid AND a.backend_type = 'client backend' AND a.pid <> pg_backend_pid()),
   coalesce(l.names, '{}'), false, r.rolname IN (`+ldapUsersSQL+`),
   coalesce(target, ''), r.oid IN (SELECT member FROM pg_auth_members WHERE roleid = 'pg_monitor'::regrole),
-  r.rolcreatedb AND NOT r.rolsuper, NOT r.rolcanlogin
+  r.rolcreatedb AND NOT r.rolsuper, NOT `+canLogInSQL+`
 FROM pg_authid r LEFT JOIN acting ON login = r.rolname LEFT JOIN let_in l ON l.role = coalesce(target_oid, r.oid)
 LEFT JOIN pg_db_role_setting s ON s.setrole = r.oid AND s.setdatabase = 0
 WHERE r.rolcanlogin OR r.rolname IN (SELECT target FROM acting) ORDER BY 1`)
@@ -259,7 +262,8 @@ func DropUser(ctx context.Context, dial Dial, name string) error {
 		if len(r.logins) == 0 {
 			return dropUser(ctx, conn, dial, name, r)
 		}
-		if _, err := conn.Exec(ctx, "ALTER ROLE "+quoteIdent(name)+" NOLOGIN PASSWORD NULL"); err != nil {
+		// NOLOGIN would also stop the user's background workers, such as the jobs of pg_cron. The limit applies only to clients.
+		if _, err := conn.Exec(ctx, "ALTER ROLE "+quoteIdent(name)+" CONNECTION LIMIT 0 PASSWORD NULL"); err != nil {
 			return fmt.Errorf("drop the login of %s: %w", name, err)
 		}
 		return terminateSessions(ctx, conn, "usesysid", r.oid)
