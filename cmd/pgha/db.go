@@ -164,7 +164,7 @@ func skipIfExists(c *cli.Context, kind, name string) (exists bool, err error) {
 	local := localClient()
 	if kind == "database" {
 		all, listErr := local.Databases(c.Context)
-		exists, err = slices.ContainsFunc(all, func(d sqladmin.Database) bool { return d.Name == name }), listErr
+		exists, err = slices.ContainsFunc(all, func(d sqladmin.Database) bool { return d.Name == name && !d.Invalid }), listErr
 	} else {
 		all, listErr := local.Users(c.Context)
 		exists, err = slices.ContainsFunc(all, func(u sqladmin.User) bool { return u.Name == name }), listErr
@@ -199,6 +199,9 @@ func printDatabases(w io.Writer, list []sqladmin.Database) error {
 		access := "owner and granted users"
 		if d.Public {
 			access = "every user"
+		}
+		if d.Invalid {
+			access = "none: DROP DATABASE was interrupted"
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\n", d.Name, d.Owner, config.FormatBytes(uint64(d.Bytes)), d.Connections, access)
 	}

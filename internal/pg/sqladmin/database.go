@@ -27,6 +27,10 @@ func (r *Refusal) Error() string { return r.Message }
 
 func refuse(format string, args ...any) error { return &Refusal{fmt.Sprintf(format, args...)} }
 
+func refuseInvalid(database string) error {
+	return refuse("the database %q is invalid, because DROP DATABASE was interrupted: run pgha db drop %s", database, QuoteShell(database))
+}
+
 // withConn runs f on a new connection to database.
 func (dial Dial) withConn(ctx context.Context, database string, f func(*pgx.Conn) error) error {
 	conn, err := dial(ctx, database)
@@ -78,14 +82,16 @@ func checkCreateDatabase(ctx context.Context, conn *pgx.Conn, name, owner string
 		return false, owner, refuse("%q is a login of %s, and owns nothing itself: use --owner %s", owner, r.actsAs, QuoteShell(r.actsAs))
 	}
 	var currentOwner string
-	var allowsConn bool
-	err = conn.QueryRow(ctx, "SELECT pg_get_userbyid(datdba), datallowconn FROM pg_database WHERE datname = $1", name).Scan(&currentOwner,
-		&allowsConn)
+	var allowsConn, invalid bool
+	const query = "SELECT pg_get_userbyid(datdba), datallowconn, " + pgsession.Invalid + " FROM pg_database WHERE datname = $1"
+	err = conn.QueryRow(ctx, query, name).Scan(&currentOwner, &allowsConn, &invalid)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return false, owner, nil
 	case err != nil:
 		return false, owner, fmt.Errorf("look up database %s: %w", name, err)
+	case invalid:
+		return true, owner, refuseInvalid(name)
 	case allowsConn:
 		return true, owner, refuse("database %q already exists, owned by %s: choose another name", name, currentOwner)
 	case currentOwner != owner:
@@ -145,6 +151,8 @@ type Database struct {
 	Connections int    `json:"connections"` // currently open
 	// Public is set if every user of the cluster may connect.
 	Public bool `json:"public,omitempty"`
+	// Invalid is set if a drop was interrupted, so the data is already lost.
+	Invalid bool `json:"invalid,omitempty"`
 }
 
 // Databases lists the non-template databases, sorted by name.
@@ -153,7 +161,8 @@ func Databases(ctx context.Context, dial Dial) (out []Database, err error) {
 		rows, _ := conn.Query(ctx, `
 SELECT d.datname, pg_get_userbyid(d.datdba), pg_database_size(d.oid),
   (SELECT count(*)::int FROM pg_stat_activity a WHERE a.datid = d.oid AND a.pid <> pg_backend_pid()),
-  EXISTS (SELECT FROM aclexplode(coalesce(d.datacl, acldefault('d', d.datdba))) x WHERE x.grantee = 0 AND x.privilege_type = 'CONNECT')
+  EXISTS (SELECT FROM aclexplode(coalesce(d.datacl, acldefault('d', d.datdba))) x WHERE x.grantee = 0 AND x.privilege_type = 'CONNECT'),
+  `+pgsession.Invalid+`
 FROM pg_database d WHERE NOT d.datistemplate ORDER BY 1`)
 		if out, err = pgx.CollectRows(rows, pgx.RowToStructByPos[Database]); err != nil { // also the error of Query
 			return fmt.Errorf("list databases: %w", err)
@@ -179,10 +188,9 @@ const undoTimeout = 10 * time.Second
 // Droppable describes a database that [CanDropDatabase] has accepted.
 type Droppable struct {
 	Database
-	Invalid bool // an earlier drop was interrupted, so the data is already lost
-	dial    Dial
-	oid     uint32
-	limit   int
+	dial  Dial
+	oid   uint32
+	limit int
 }
 
 // Reopen returns the statement that lets clients in again after [Droppable.Drop] has locked them out.

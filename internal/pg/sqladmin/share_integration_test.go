@@ -4,6 +4,7 @@ package sqladmin
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -36,7 +37,7 @@ func TestKindsOfUsers(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"all tables": s.testAllTables, "released users": s.testReleasedUsers, "acts as": s.testActsAs,
 		"monitor and createdb": s.testMonitorAndCreateDB, "drop database": s.testDropDatabase,
-		"superuser's database": s.testSuperusersDatabase,
+		"superuser's database": s.testSuperusersDatabase, "invalid database": s.testInvalidDatabase,
 	} {
 		t.Run(name, test)
 	}
@@ -163,6 +164,20 @@ func (s server) testMonitorAndCreateDB(t *testing.T) {
 	s.mustDeny(t, "after", "postgres", "CREATE DATABASE test_after")
 	s.mustCreateUser(t, NewUser{Name: "django", CreateDB: true})
 	s.mustExecAs(t, "django", password, "postgres", "CREATE DATABASE test_django")
+}
+
+func (s server) testInvalidDatabase(t *testing.T) {
+	ctx := t.Context()
+	s.mustCreateShop(t, "half")
+	s.mustCreateUser(t, NewUser{Name: "half_reader", Database: "half", ReadOnly: true})
+	s.mustExecAs(t, "postgres", "", "postgres", "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'")
+	checkRefusal(t, "create it again", CreateDatabase(ctx, s.dial, "half", "half"), "pgha db drop half")
+	checkRefusal(t, "drop its user", DropUser(ctx, s.dial, "half_reader"), "pgha db drop half")
+	list, err := Databases(ctx, s.dial)
+	if err != nil || !slices.ContainsFunc(list, func(d Database) bool { return d.Name == "half" && d.Invalid }) {
+		t.Errorf("the list does not mark the database as invalid: %v, %v", list, err)
+	}
+	s.mustExecAs(t, "postgres", "", "postgres", "DROP DATABASE half")
 }
 
 func (s server) testDropDatabase(t *testing.T) {

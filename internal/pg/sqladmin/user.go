@@ -124,7 +124,7 @@ func checkDatabaseUsable(ctx context.Context, dial Dial, name string) error {
 		case err != nil:
 			return fmt.Errorf("look up database %s: %w", name, err)
 		case invalid:
-			return refuse("the database %q is invalid, because DROP DATABASE was interrupted: run pgha db drop %s", name, QuoteShell(name))
+			return refuseInvalid(name)
 		case !allowsConn:
 			return refuse("the database %q does not accept connections: if its creation was interrupted, run pgha db create %s again", name, name)
 		}
@@ -407,6 +407,9 @@ WHERE refclassid = 'pg_authid'::regclass AND refobjid = $1 AND deptype = 'o'
 ORDER BY 1`, oid)
 			return err
 		})
+		if pgsession.IsGone(err) {
+			err = cmp.Or(checkDatabaseUsable(ctx, dial, d), err) // it names the remedy
+		}
 		if err != nil {
 			return fmt.Errorf("find objects that the user owns in database %s: %w", d, err)
 		}
