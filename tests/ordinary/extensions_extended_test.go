@@ -22,6 +22,7 @@ func testLargeExtensions(t *testing.T, c *clustertest.Cluster) {
 	}
 	clustertest.Must(t, execAsOwner(t, c, `CREATE EXTENSION IF NOT EXISTS postgis;
 		SELECT ST_Transform(ST_SetSRID(ST_Point(8, 50), 4326), 3857), ST_MakeEmptyRaster(2, 2, 0, 0, 1);
+		INSERT INTO spatial_ref_sys (srid, proj4text) VALUES (990001, '+proj=longlat');
 		CREATE TABLE visits (at timestamptz NOT NULL, place geometry) PARTITION BY RANGE (at); CREATE TABLE visits_template (LIKE visits);
 		SELECT partman.create_parent('public.visits', 'at', `+interval+`, p_template_table => 'public.visits_template');
 		SELECT partman.run_maintenance()`))

@@ -38,7 +38,8 @@ var recipes = map[string]recipe{
 	"pgaudit":            {pkg: "pgaudit", library: "pgaudit"},
 	"pgstattuple": {rights: "measure the bloat of tables and indexes", grant: `GRANT EXECUTE ON FUNCTION {schema}.pgstattuple(text),
 		{schema}.pgstattuple(regclass), {schema}.pgstattuple_approx, {schema}.pgstatindex(text), {schema}.pgstatindex(regclass) TO {owner}`},
-	"postgis":        {pkg: "postgis-3"},
+	// pg_restore copies into spatial_ref_sys even if the dump has no rows for it.
+	"postgis":        {pkg: "postgis-3", config: "SELECT, INSERT, UPDATE, DELETE", rights: "use it, and edit the reference systems"},
 	"postgis_raster": {pkg: "postgis-3"},
 	"postgres_fdw":   {grant: "GRANT USAGE ON FOREIGN DATA WRAPPER postgres_fdw TO {owner}", rights: "create foreign servers"},
 	"vector":         {pkg: "pgvector"},
