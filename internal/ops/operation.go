@@ -91,3 +91,10 @@ func RunNested[In, Out any](ctx context.Context, r *Runner, run *Run, op api.Op[
 	}
 	return err
 }
+
+// Shows returns the plan of an operation that only reads.
+func Shows[In any](subject string) func(context.Context, *node.Node, In) (api.Plan, error) {
+	return func(context.Context, *node.Node, In) (api.Plan, error) {
+		return api.Plan{Title: "Show " + subject}, nil
+	}
+}

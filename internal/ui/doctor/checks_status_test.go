@@ -38,6 +38,9 @@ var statusCases = []checkCase{
 		Note, "Azure VM", "pgha config set host_events=azure"},
 	{"host-events", "unreadable", func(_ *Observation, n1, _ *Facts) { n1.Pgha.HostEvents.Error = "429" },
 		Warning, "429", "pgha help host-events"},
+	{"bypass", "off", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Settings.Bypass = false }, Note, "HAProxy", "bypass=on"},
+	{"bypass", "hba", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Settings.HBA = []string{"hostssl all app samenet cert"} },
+		Note, "a rule in hba", "all"},
 	{"notifications", "no target", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Notify = &api.NotifyState{} },
 		Note, "no notification target", "pgha help notifications"},
 	{"notifications", "failing", func(_ *Observation, n1, _ *Facts) {

@@ -45,7 +45,7 @@ func healthyCluster() *Observation {
 }
 
 func healthyNode(o *Observation, m cluster.Member) *Facts {
-	settings := cluster.Settings{Profile: "fast"}
+	settings := cluster.Settings{Profile: "fast", Bypass: true}
 	f := &Facts{Node: m.Name, Role: m.Role, At: now, Unread: map[string]string{}}
 	f.Pgha = api.Vitals{
 		Config: config.Default(), Members: o.Members, Settings: settings, Patroni: []string{"n1", "n2"},

@@ -1,0 +1,133 @@
+//go:build integration || full
+
+package kernel
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"syscall"
+	"testing"
+	"time"
+	"unsafe"
+
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+)
+
+const proxyPort = 5432
+
+// computeChecksums turns off the offload of eth0. Only then does the other end verify checksums, as it does on a real network.
+func computeChecksums(t *testing.T, ns netns.NsHandle) {
+	inNS(t, ns, func() error {
+		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM, 0)
+		if err != nil {
+			return err
+		}
+		value := [2]uint32{unix.ETHTOOL_STXCSUM, 0}
+		request := struct {
+			name [unix.IFNAMSIZ]byte
+			data *[2]uint32
+			_    [16]byte
+		}{name: [unix.IFNAMSIZ]byte{'e', 't', 'h', '0'}, data: &value}
+		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.SIOCETHTOOL, uintptr(unsafe.Pointer(&request))); errno != 0 {
+			err = errno
+		}
+		return errors.Join(err, unix.Close(fd))
+	})
+}
+
+func TestBypassRules(t *testing.T) {
+	for _, network := range []string{"10.9.0.", "fd00:9::"} {
+		t.Run(network, func(t *testing.T) { checkBypass(t, network) })
+	}
+}
+
+func checkBypass(t *testing.T, network string) {
+	h := newHost(t)
+	address := func(last string) netip.Addr { return netip.MustParseAddr(network + last) }
+	server, floating, client := address("1"), address("7"), netip.PrefixFrom(address("2"), address("2").BitLen())
+	clientNS := h.routes[2].from
+	configureLink(t, newHandle(t, h.ns), netip.PrefixFrom(floating, floating.BitLen()).String())
+	computeChecksums(t, h.ns)
+	computeChecksums(t, clientNS)
+	var proxy net.Listener
+	inNS(t, h.ns, func() (err error) {
+		proxy, err = net.Listen("tcp", fmt.Sprint(":", proxyPort))
+		return err
+	})
+	defer proxy.Close()
+	proxied := make(chan net.Conn, 16)
+	go func() {
+		for c, err := proxy.Accept(); err == nil; c, err = proxy.Accept() {
+			proxied <- c
+		}
+	}()
+	connect := func(to netip.Addr, wantBypass bool) *session {
+		t.Helper()
+		s := &session{t: t, route: route{name: to.String()}}
+		inNS(t, clientNS, func() (err error) {
+			s.client, err = net.DialTimeout("tcp", netip.AddrPortFrom(to, proxyPort).String(), waitTimeout)
+			return err
+		})
+		bypassed := false
+		select {
+		case s.server = <-h.conns:
+			bypassed = true
+		case s.server = <-proxied:
+		}
+		t.Cleanup(func() { _, _ = s.client.Close(), s.server.Close() })
+		if bypassed != wantBypass {
+			t.Fatalf("a connection to %s bypasses the proxy: %t", to, bypassed)
+		}
+		s.fromServer, s.fromClient = bufio.NewReader(s.client), bufio.NewReader(s.server)
+		s.mustRoundTrip()
+		return s
+	}
+	layout := BypassLayout{Server: server, Addresses: []netip.Addr{server, floating}, Clients: []netip.Prefix{client}}
+	lasting := BypassPorts{Ports: []uint16{proxyPort}, For: longTTL}
+	lease := BypassLease{New: lasting, Sessions: lasting}
+
+	h.open(Owner, longTTL)
+	older := connect(server, false)
+	must(t, h.k.RenewBypass(t.Context(), &layout, lease))
+	older.mustRoundTrip()
+	sessions := []*session{connect(server, true), connect(floating, true)}
+	// Another firewall sees the address and the port that the client has used.
+	family := map[bool]string{true: "ip", false: "ip6"}[server.Is4()]
+	nft(t, h.ns, fmt.Sprintf("add table inet other { chain input { type filter hook input priority 0; tcp dport %d drop; "+
+		"%s daddr %s tcp flags syn drop; }; }", testPort, family, server))
+	connect(floating, true)
+	nft(t, h.ns, "delete table inet other")
+
+	for _, changed := range []BypassLayout{
+		{Server: server, Addresses: layout.Addresses, Clients: []netip.Prefix{netip.PrefixFrom(address("3"), client.Bits())}},
+		{Server: server, Addresses: layout.Addresses, Clients: layout.Clients, Members: []netip.Addr{client.Addr()}},
+	} {
+		must(t, h.k.RenewBypass(t.Context(), &changed, lease))
+		connect(server, false)
+	}
+	must(t, h.k.RenewBypass(t.Context(), &layout, lease))
+	must(t, h.k.SuspendBypass(t.Context()))
+	connect(server, false)
+	for _, s := range sessions {
+		s.mustRoundTrip()
+	}
+
+	must(t, h.k.CloseGate(t.Context()))
+	for _, s := range sessions {
+		expectDropped(t, "a request", s.sendRequest(shortTimeout))
+		expectDropped(t, "a reply", s.sendReply(shortTimeout))
+	}
+	lease.New.For, lease.Sessions.For = MinRemaining, MinRemaining
+	must(t, h.k.RenewBypass(t.Context(), nil, lease))
+	for _, s := range sessions {
+		must(t, s.client.SetDeadline(time.Now().Add(waitTimeout)))
+		if _, err := s.fromServer.ReadByte(); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("a session whose lease has expired: %v", err)
+		}
+	}
+	connect(server, false)
+}
