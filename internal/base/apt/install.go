@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"pgha/internal/base/fsx"
@@ -212,3 +213,35 @@ var needsReinstallRE = regexp.MustCompile(`(?m)^..R (\S+)$`)
 
 // noMirrorRE matches apt-get's network errors.
 var noMirrorRE = regexp.MustCompile(`Temporary failure resolving|Could not resolve|Could not connect|Cannot initiate the connection|Connection timed out|Network is unreachable`)
+
+// limitPostgres replaces the metapackage postgresql if it would install an unsupported version, as PGDG's does after a
+// new major release. apt's lists must be current.
+func limitPostgres(ctx context.Context, pkgs []Package) []Package {
+	i := slices.IndexFunc(pkgs, func(p Package) bool { return p.MaxMajor > 0 })
+	if i < 0 {
+		return pkgs
+	}
+	known, _ := Candidates(ctx, pkgs[i].Name) // the installation reports a broken apt
+	version, _, _ := strings.Cut(known[pkgs[i].Name].Available, "+")
+	if major, err := strconv.Atoi(version); err == nil && major > pkgs[i].MaxMajor {
+		pkgs = slices.Clone(pkgs)
+		pkgs[i].Name += "-" + strconv.Itoa(pkgs[i].MaxMajor)
+	}
+	return pkgs
+}
+
+// RemovePackages removes packages, keeps their configuration and copies apt-get's output to out. It also deletes the apt sources
+// added for PostgreSQL versions that are no longer installed.
+func RemovePackages(ctx context.Context, names []string, out io.Writer) error {
+	if _, err := exec.LookPath("apt-get"); err != nil {
+		return fmt.Errorf("remove %s: this host has no apt-get: remove the packages manually", strings.Join(names, " "))
+	}
+	if err := aptGet(ctx, out, "remove", append([]string{"--yes", allowHeld, "--"}, names...)...); err != nil {
+		return err
+	}
+	remaining, err := host.PostgresBinDirs()
+	if err != nil {
+		return err
+	}
+	return removeSources("/etc/apt", remaining)
+}

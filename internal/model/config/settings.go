@@ -331,3 +331,18 @@ type Value struct {
 	// Quiet marks a value that was not set explicitly. It is shown only in a full listing.
 	Quiet bool `json:"quiet,omitempty"`
 }
+
+// CheckKey returns an error if key is not a known setting.
+func CheckKey(key string) error {
+	if strings.HasPrefix(key, ParameterPrefix) || strings.HasPrefix(key, FirewallPrefix) || key == KeyMemory ||
+		slices.ContainsFunc(settings, func(x setting) bool { return x.key == key }) {
+		return nil
+	}
+	return unknownKey(key)
+}
+
+// CheckChange returns an error if c is invalid for any cluster. An empty node means the cluster-wide settings.
+func CheckChange(node string, c Change) error {
+	_, err := Apply(cluster.Settings{}, node, []Change{c})
+	return err
+}
