@@ -102,7 +102,8 @@ func (r *testRig) configRows(t *testing.T, key string) []config.Value {
 func (r *testRig) testConfigParameters(t *testing.T, w *testbed.Writer) {
 	autoTuned := r.showParameter(t, "n1", "work_mem")
 	got := r.setConfig(t, "set", "--json", "postgresql.work_mem=9MB", "postgresql.datestyle=iso, dmy")
-	if got.Change != 1 || len(got.Restart) > 0 || !slices.Equal(got.Taken, []string{"n1", "n2"}) {
+	history := r.settingsHistory(t)
+	if got.Change != history[len(history)-1].ID || len(got.Restart) > 0 || !slices.Equal(got.Taken, []string{"n1", "n2"}) {
 		t.Errorf("%+v", got)
 	}
 	r.checkParameter(t, "work_mem", onBothNodes("9MB"))
