@@ -103,7 +103,7 @@ func (r *testRig) testConfigParameters(t *testing.T, w *testbed.Writer) {
 	autoTuned := r.showParameter(t, "n1", "work_mem")
 	got := r.setConfig(t, "set", "--json", "postgresql.work_mem=9MB", "postgresql.datestyle=iso, dmy")
 	history := r.settingsHistory(t)
-	if got.Change != history[len(history)-1].ID || len(got.Restart) > 0 || !slices.Equal(got.Taken, []string{"n1", "n2"}) {
+	if got.Change != history[0].ID || len(got.Restart) > 0 || !slices.Equal(got.Taken, []string{"n1", "n2"}) {
 		t.Errorf("%+v", got)
 	}
 	r.checkParameter(t, "work_mem", onBothNodes("9MB"))
