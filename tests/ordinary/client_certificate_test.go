@@ -49,7 +49,8 @@ func testClientCertificate(t *testing.T, c *clustertest.Cluster) {
 	expect("I am clerk", "psql", url("clerk", "key"), "-XAtc")
 	const jars = "/usr/share/java/bsh.jar:/usr/share/java/postgresql.jar"
 	expect("I am clerk", "java", "-cp", jars, "bsh.Interpreter", script, "jdbc:"+url("clerk", "pk8"))
-	for _, user := range []string{"colleague", "postgres", "rewinder"} {
+	for _, user := range []string{"colleague", "postgres"} {
 		expect("certificate authentication failed", "psql", url(user, "key"), "-XAtc")
 	}
+	expect(`user "rewinder"`, "psql", url("rewinder", "key"), "-XAtc") // without HAProxy, the client's address is refused first
 }

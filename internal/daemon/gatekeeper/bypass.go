@@ -180,16 +180,5 @@ func (k *Keeper) checkBypass(ctx context.Context) {
 
 // CountTranslated returns a number that changes whenever a client bypasses HAProxy.
 func (k *Keeper) CountTranslated(ctx context.Context) uint64 {
-	if len(k.bypassedPorts()) == 0 {
-		return 0
-	}
-	count, _ := k.bypass.kernel.CountTranslated(ctx) // the next renewal repairs the table
-	return count
-}
-
-// bypassedPorts returns the ports through which a session on PostgreSQL's port may have come.
-func (k *Keeper) bypassedPorts() []uint16 {
-	k.bypass.mu.Lock()
-	defer k.bypass.mu.Unlock()
-	return k.bypass.sessionPorts
+	return k.bypass.kernel.CountTranslated(ctx)
 }

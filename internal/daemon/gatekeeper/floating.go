@@ -3,14 +3,12 @@ package gatekeeper
 import (
 	"context"
 	"net/netip"
-	"slices"
 	"time"
 
 	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/host/floatip"
-	"pgha/internal/model/cluster"
 	"pgha/internal/ops/switchover"
 )
 
@@ -46,7 +44,8 @@ func (k *Keeper) releaseFloating(p *plannedStop) {
 
 // ResetSessions resets the client sessions on a local address.
 func (k *Keeper) ResetSessions(local netip.Addr) {
-	_, err := k.Kernel.KillMatching(context.Background(), k.clientPorts(), func(s kernel.Session) bool { return s.Local.Addr() == local })
+	ports := append(k.clientPorts(), kernel.PortFilter{Local: k.n.Config.Ports.Postgres})
+	_, err := k.Kernel.KillMatching(context.Background(), ports, func(s kernel.Session) bool { return k.dialedAddress(s).Addr() == local })
 	if err != nil {
 		k.n.Log.Warn("sessions through the floating address may hang", "err", err)
 	}
@@ -59,25 +58,24 @@ func (k *Keeper) ResetSessions(local netip.Addr) {
 	}()
 }
 
-// ListConnections returns the connections from other hosts to the client ports of a local address. The socket of a translated connection
-// does not show the address and port that its client has used, so it is listed with each port; a client ignores a wrong tickle.
+// ListConnections returns the connections from other hosts to the client ports of a local address.
 func (k *Keeper) ListConnections(ctx context.Context, local netip.Addr) ([]floatip.Connection, error) {
-	server, members, bypassed := k.n.Config.Ports.Postgres, k.n.World().Members, k.bypassedPorts()
-	sessions, err := k.Kernel.ListSessions(ctx, append(k.clientPorts(), kernel.PortFilter{Local: server}))
+	sessions, err := k.Kernel.ListSessions(ctx, append(k.clientPorts(), kernel.PortFilter{Local: k.n.Config.Ports.Postgres}))
 	var connections []floatip.Connection
 	for _, s := range sessions {
-		var ports []uint16
-		switch {
-		case s.Local.Port() != server && s.Local.Addr() == local && s.Remote.Addr() != local:
-			ports = []uint16{s.Local.Port()}
-		case s.Local.Port() == server && !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Addr == s.Remote.Addr() }):
-			ports = bypassed
-		}
-		for _, port := range ports {
-			connections = append(connections, floatip.Connection{Client: s.Remote, Port: port})
+		if dialed := k.dialedAddress(s); dialed.Addr() == local && s.Remote.Addr() != local {
+			connections = append(connections, floatip.Connection{Client: s.Remote, Port: dialed.Port()})
 		}
 	}
 	return connections, err
+}
+
+// dialedAddress returns the address and port that the client of a session has used. They differ from the socket's after a bypass.
+func (k *Keeper) dialedAddress(s kernel.Session) netip.AddrPort {
+	if s.Local.Port() != k.n.Config.Ports.Postgres {
+		return s.Local
+	}
+	return k.bypass.kernel.DialedAddress(context.Background(), s)
 }
 
 func (k *Keeper) clientPorts() []kernel.PortFilter {

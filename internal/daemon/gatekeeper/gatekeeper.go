@@ -106,8 +106,7 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open nftables: %w", err)
 	}
-	_, err = g.bypass.kernel.CountTranslated(ctx)
-	g.bypass.installed = err == nil
+	g.bypass.installed = g.bypass.kernel.SuspendBypass(ctx) == nil
 	g.router.init(g)
 	c := gate.Config{
 		Self: n.Config.Name, Timers: gateTimers(n, n.World().Settings.Profile),

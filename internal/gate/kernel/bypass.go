@@ -60,7 +60,7 @@ func (k *Kernel) RenewBypass(ctx context.Context, layout *BypassLayout, lease By
 		if layout != nil {
 			l.deleteTable(bypassTable)
 			l.nft.AddTable(bypassTable)
-			l.nft.AddObj(translatedCounter())
+			l.nft.AddObj(&nftables.NamedObj{Table: bypassTable, Name: counterTranslated, Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}})
 		}
 		for name, ports := range map[string]BypassPorts{setNew: lease.New, setSessions: lease.Sessions, setUntracked: lease.Untracked} {
 			var elements []nftables.SetElement
@@ -93,20 +93,16 @@ func (k *Kernel) SuspendBypass(ctx context.Context) error {
 // RemoveBypass deletes the table, and with it pgha's use of connection tracking. It breaks translated sessions.
 func (k *Kernel) RemoveBypass(ctx context.Context) error { return k.release(ctx, bypassTable) }
 
-// CountTranslated returns the number of connections translated since the table was written. It fails if there is no table.
-func (k *Kernel) CountTranslated(ctx context.Context) (count uint64, err error) {
-	err = k.transaction(ctx, func(l *nftConn) error {
-		object, err := l.nft.GetObject(&nftables.CounterObj{Table: bypassTable, Name: counterTranslated})
+// CountTranslated returns the number of connections translated since the table was written, or 0 without a table.
+func (k *Kernel) CountTranslated(ctx context.Context) (count uint64) {
+	_ = k.transaction(ctx, func(l *nftConn) error {
+		object, _ := l.nft.GetObject(&nftables.CounterObj{Table: bypassTable, Name: counterTranslated})
 		if counter, ok := object.(*nftables.CounterObj); ok {
 			count = counter.Packets
 		}
-		return err
+		return nil
 	})
-	return count, err
-}
-
-func translatedCounter() nftables.Obj {
-	return &nftables.NamedObj{Table: bypassTable, Name: counterTranslated, Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}}
+	return count
 }
 
 func bypassSet(name string) *nftables.Set {

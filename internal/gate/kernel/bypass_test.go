@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -95,6 +96,17 @@ func checkBypass(t *testing.T, network string) {
 	must(t, h.k.RenewBypass(t.Context(), &layout, lease))
 	older.mustRoundTrip()
 	sessions := []*session{connect(server, true), connect(floating, true)}
+	listed, err := h.k.ListSessions(t.Context(), []PortFilter{{Local: testPort}})
+	must(t, err)
+	for _, s := range sessions {
+		isOwn := func(l Session) bool { return l.Remote.String() == s.client.LocalAddr().String() }
+		if got := h.k.DialedAddress(t.Context(), listed[slices.IndexFunc(listed, isOwn)]); got.String() != s.client.RemoteAddr().String() {
+			t.Errorf("a client of %s is said to have dialed %s", s.client.RemoteAddr(), got)
+		}
+	}
+	if got := h.k.CountTranslated(t.Context()); got != 2 {
+		t.Errorf("%d connections were counted, want 2", got)
+	}
 	// Another firewall sees the address and the port that the client has used.
 	family := map[bool]string{true: "ip", false: "ip6"}[server.Is4()]
 	nft(t, h.ns, fmt.Sprintf("add table inet other { chain input { type filter hook input priority 0; tcp dport %d drop; "+
