@@ -6,8 +6,10 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/api"
 	"pgha/tests/clustertest"
@@ -96,17 +98,23 @@ func testLifeOfDatabase(t *testing.T, c *clustertest.Cluster) {
 	checkDropAndUndo(t, c, conn)
 }
 
-// checkPoolSize holds more transactions than the default pool has connections, while an older client keeps writing.
+// checkPoolSize fills a pool of another size than the default, while an older client keeps writing.
 func checkPoolSize(t *testing.T, c *clustertest.Cluster, conn *pgx.Conn, connect func() *pgx.Conn) {
 	t.Helper()
 	stop := keepInserting(t, conn)
 	c.MustFail(t, "n1", []string{"config", "set", "pool_size=1000"}, "max_connections")
-	c.MustRun(t, "n1", "config", "set", "pool_size=22")
-	c.MustFail(t, "n1", []string{"config", "set", "postgresql.max_connections=50"}, "lower pool_size")
-	for range 21 {
+	c.MustRun(t, "n1", "config", "set", "pool_size=15")
+	c.MustFail(t, "n1", []string{"config", "set", "postgresql.max_connections=40"}, "lower pool_size")
+	last, extra := connect(), connect()
+	for range 14 {
 		mustExec(t, connect(), "BEGIN")
 	}
 	stop()
+	mustExec(t, last, "BEGIN")
+	if _, err := extra.Exec(clustertest.Within(t, time.Second), "BEGIN"); !pgconn.Timeout(err) {
+		t.Errorf("a 16th transaction did not wait: %v", err)
+	}
+	mustExec(t, last, "ROLLBACK")
 }
 
 func checkDropAndUndo(t *testing.T, c *clustertest.Cluster, conn *pgx.Conn) {

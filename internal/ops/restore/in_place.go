@@ -673,7 +673,8 @@ func (m *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRem
 func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) error {
 	wake, since := switchover.NewPatroniWaker(n), time.Now()
 	return poll.Report(ctx, run, 200*time.Millisecond, "wait for PostgreSQL on "+name, func(ctx context.Context) (string, bool, error) {
-		if l, err := n.Leadership(ctx); err == nil && l.Serving() == name {
+		// A former owner can reopen its gate just before its PostgreSQL is promoted.
+		if m, err := n.Primary(ctx); err == nil && m.Name == name && n.PostgresReport(ctx, m.Addr, m.Ports.Patroni).Role == api.Primary {
 			return "", true, nil
 		}
 		wake(ctx, name)
