@@ -60,7 +60,8 @@ func (k *Kernel) RenewBypass(ctx context.Context, layout *BypassLayout, lease By
 		if layout != nil {
 			l.deleteTable(bypassTable)
 			l.nft.AddTable(bypassTable)
-			l.nft.AddObj(&nftables.NamedObj{Table: bypassTable, Name: counterTranslated, Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}})
+			l.nft.AddObj(&nftables.NamedObj{Table: bypassTable, Name: counterTranslated,
+				Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}})
 		}
 		for name, ports := range map[string]BypassPorts{setNew: lease.New, setSessions: lease.Sessions, setUntracked: lease.Untracked} {
 			var elements []nftables.SetElement
