@@ -66,10 +66,13 @@ func (s GateStatus) GateText() string {
 	return b.String()
 }
 
-// FailoverText describes a failover and the duration of each phase in one line.
+// FailoverBrief describes a failover and its duration in one line.
+func FailoverBrief(f gate.Failover) string {
+	return fmt.Sprintf("%s UTC  %s -> %s in %d ms", f.At.UTC().Format(time.DateTime), f.From, f.To, f.Total().Milliseconds())
+}
+
+// FailoverText is like [FailoverBrief], with the duration of each phase.
 func FailoverText(f gate.Failover) string {
-	ms := func(d time.Duration) string { return fmt.Sprintf("%d", d.Milliseconds()) }
-	return fmt.Sprintf("%s UTC  %s -> %s in %s ms (detect %s, fence %s, admit %s, promote %s, route %s)",
-		f.At.UTC().Format(time.DateTime), f.From, f.To,
-		ms(f.Total()), ms(f.Detect), ms(f.Fence), ms(f.Admit), ms(f.Promote), ms(f.Route))
+	return fmt.Sprintf("%s (detect %d, fence %d, admit %d, promote %d, route %d)", FailoverBrief(f),
+		f.Detect.Milliseconds(), f.Fence.Milliseconds(), f.Admit.Milliseconds(), f.Promote.Milliseconds(), f.Route.Milliseconds())
 }

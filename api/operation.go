@@ -20,6 +20,8 @@ type OperationLine struct {
 	Error  *cluster.Error  `json:"error,omitempty"`
 	// Left describes the state left by a failed operation.
 	Left string `json:"left,omitempty"`
+	// Detail marks a step about pgha's internals, which the command line prints only with --verbose.
+	Detail bool `json:"detail,omitempty"`
 }
 
 // OperationRequest asks for an operation.
@@ -35,6 +37,11 @@ type OperationRequest struct {
 // Operate runs an operation in the daemon, calls step for each step, and decodes the outcome into result, a pointer or nil. When
 // ctx is done the operation is canceled, and an [OperationError] describes the state that it left.
 func (l *Local) Operate(ctx context.Context, kind string, req OperationRequest, result any, step func(string)) error {
+	return l.OperateLines(ctx, kind, req, result, func(line OperationLine) { step(line.Step) })
+}
+
+// OperateLines is like [Local.Operate], but passes the whole line of each step.
+func (l *Local) OperateLines(ctx context.Context, kind string, req OperationRequest, result any, step func(OperationLine)) error {
 	streamCtx, cancelStream := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelStream()
 	stop := context.AfterFunc(ctx, func() {
@@ -51,7 +58,7 @@ func (l *Local) Operate(ctx context.Context, kind string, req OperationRequest, 
 			return false, fmt.Errorf("decode step: %w", err)
 		}
 		if !o.Done {
-			step(o.Step)
+			step(o)
 		}
 		return o.Done, nil
 	})

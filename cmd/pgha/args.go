@@ -16,6 +16,9 @@ func reorderArgs(app *cli.App, args []string) []string {
 	var command *cli.Command
 	i := 1
 	for commands := app.Commands; i < len(args); i++ {
+		if args[i] == "--"+verboseFlag.Name { // valid before the command's name too
+			continue
+		}
 		k := slices.IndexFunc(commands, func(c *cli.Command) bool { return c.HasName(args[i]) })
 		if k < 0 {
 			break

@@ -19,6 +19,8 @@ func TestReorderArgs(t *testing.T) {
 		"pgha switchover n2 --timeout":                 "pgha switchover --timeout",
 		"pgha psql -c SELECT --node n1":                "pgha psql -c SELECT --node n1",
 		"pgha user create app --db x --help":           "pgha user create --help",
+		"pgha --verbose switchover n2 --json":          "pgha --verbose switchover --json n2",
+		"pgha switchover --verbose n2 --json":          "pgha switchover --verbose --json n2",
 		"pgha --help":                                  "pgha --help",
 		"pgha":                                         "pgha",
 		"pgha switchover n --generate-bash-completion": "pgha switchover n --generate-bash-completion",

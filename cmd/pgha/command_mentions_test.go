@@ -143,8 +143,8 @@ func resolveCommand(app *cli.App, c commandMention) (*cli.Command, []string, err
 	case len(words) == 0 || strings.HasPrefix(words[0], "-") || words[0] == "help":
 	case command == nil && !c.prose && !slices.Contains(stopWords, words[0]) && regexp.MustCompile(`^[a-z-]+$`).MatchString(words[0]),
 		command == nil && isCommandAnagram(app, words[0]),
-		// A command that only groups subcommands has no flag but --yes.
-		command != nil && len(commands) > 0 && len(command.Flags) == 1 && !slices.Contains(stopWords, words[0]) && words[0] != dynamicValue:
+		// A command that only groups subcommands has no flags but --yes and --verbose.
+		command != nil && len(commands) > 0 && len(command.Flags) == 2 && !slices.Contains(stopWords, words[0]) && words[0] != dynamicValue:
 		return nil, nil, fmt.Errorf("no command %q", words[0])
 	}
 	return command, words, nil

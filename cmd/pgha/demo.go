@@ -229,7 +229,7 @@ func (d *demo) waitForInterrupt(ctx context.Context) {
 
 func showDemoStatus(w io.Writer, s api.Status) {
 	fmt.Fprintln(w)
-	printStatus(w, s)
+	printStatus(w, s, false)
 	fmt.Fprintln(w)
 }
 

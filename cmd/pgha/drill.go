@@ -57,7 +57,7 @@ func runDrill(c *cli.Context) error {
 		return err
 	}
 	p := newProgress()
-	raw, err := runOperation(c.Context, api.OpDrill, req, req.Timeout(), func(step string) { p.printf("%s", step) })
+	raw, err := runOperation(c.Context, api.OpDrill, req, req.Timeout(), stepPrinter(isVerbose(c), p.printf))
 	if err != nil {
 		return err
 	}

@@ -83,7 +83,7 @@ func printJoin(c *cli.Context, r setup.Result) error {
 		}{r.Status, r.Changed})
 	}
 	fmt.Fprintln(c.App.Writer)
-	printStatus(c.App.Writer, withStartupAdvice(r.Status))
+	printStatus(c.App.Writer, withStartupAdvice(r.Status), isVerbose(c))
 	return nil
 }
 

@@ -111,7 +111,7 @@ func newApp() *cli.App {
 		EnableBashCompletion: true,
 		HideVersion:          true, // the built-in flag claims -v, which usually means verbose
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "version", Usage: "print the version", DisableDefaultText: true},
-			cli.HelpFlag},
+			verboseFlag, cli.HelpFlag},
 		// run prints errors, once.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError: func(c *cli.Context, err error, _ bool) error {
@@ -146,7 +146,7 @@ func newApp() *cli.App {
 	app.Commands = append(append(app.Commands, manual()...), helpCommand())
 	for _, c := range app.Commands {
 		setUsageErrorHandlers(c)
-		acceptYesFlag(c)
+		addCommonFlags(c)
 	}
 	groupCommands(app.Commands)
 	linkManualPages(app.Commands)
@@ -200,13 +200,28 @@ var yesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not 
 // hiddenYesFlag replaces yesFlag on commands that never prompt.
 var hiddenYesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Hidden: true}
 
-// acceptYesFlag adds --yes to commands that never prompt, because scripts pass it everywhere.
-func acceptYesFlag(c *cli.Command) {
+// verboseFlag has no short form, because pgha psql passes -v to psql.
+var verboseFlag = &cli.BoolFlag{Name: "verbose", Usage: "also print internal steps, and the phases of the last failover"}
+
+// hiddenVerboseFlag replaces verboseFlag on commands that run no operation.
+var hiddenVerboseFlag = &cli.BoolFlag{Name: verboseFlag.Name, Hidden: true}
+
+// addCommonFlags makes every command accept --yes and --verbose, because scripts pass them everywhere.
+func addCommonFlags(c *cli.Command) {
 	for _, sub := range c.Subcommands {
-		acceptYesFlag(sub)
+		addCommonFlags(sub)
 	}
-	if !c.SkipFlagParsing && !slices.Contains(c.Flags, cli.Flag(yesFlag)) {
-		c.Flags = append(slices.Clone(c.Flags), hiddenYesFlag) // the slice may be shared
+	if c.SkipFlagParsing {
+		return
+	}
+	c.Flags = slices.Clone(c.Flags) // the slice may be shared
+	if !slices.Contains(c.Flags, cli.Flag(yesFlag)) {
+		c.Flags = append(c.Flags, hiddenYesFlag)
+	}
+	if c.Name == "status" || slices.Contains(c.Flags, cli.Flag(dryRunFlag)) {
+		c.Flags = append(c.Flags, verboseFlag)
+	} else {
+		c.Flags = append(c.Flags, hiddenVerboseFlag)
 	}
 }
 

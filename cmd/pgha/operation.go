@@ -61,6 +61,18 @@ func canSkipPrompt(c *cli.Context) bool { return hasBoolFlag(c, yesFlag.Name) ||
 
 func isDryRun(c *cli.Context) bool { return hasBoolFlag(c, dryRunFlag.Name) }
 
+// isVerbose reports whether to print pgha's internal steps. A script that reads --json gets them too.
+func isVerbose(c *cli.Context) bool { return hasBoolFlag(c, verboseFlag.Name) || c.Bool("json") }
+
+// stepPrinter returns a function that passes an operation's steps to printf, and the internal ones only if verbose is set.
+func stepPrinter(verbose bool, printf func(format string, args ...any)) func(api.OperationLine) {
+	return func(line api.OperationLine) {
+		if verbose || !line.Detail {
+			printf("%s", line.Step)
+		}
+	}
+}
+
 // hasBoolFlag reports whether flag is set on the command or a parent, as in pgha upgrade --yes postgres.
 func hasBoolFlag(c *cli.Context, flag string) bool {
 	return slices.ContainsFunc(c.Lineage(), func(c *cli.Context) bool { return c.Bool(flag) })
@@ -132,7 +144,7 @@ func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req I
 	if c.Duration("timeout") < 0 {
 		return nil, errors.New("--timeout is below 0: give a time such as 5m")
 	}
-	return runOperation(c.Context, op, req, c.Duration("timeout"), func(step string) { p.printf("%s", step) })
+	return runOperation(c.Context, op, req, c.Duration("timeout"), stepPrinter(isVerbose(c), p.printf))
 }
 
 // performAndDecode is like perform, but also decodes the result. --json prints the raw result, because a daemon of another
@@ -179,14 +191,14 @@ func confirmAndPerform[In, Out any](c *cli.Context, op api.Op[In, Out], req In) 
 
 // runOperation runs an operation on the local daemon. A zero timeout selects the default.
 func runOperation[In, Out any](
-	ctx context.Context, op api.Op[In, Out], req In, timeout time.Duration, onStep func(string),
+	ctx context.Context, op api.Op[In, Out], req In, timeout time.Duration, onStep func(api.OperationLine),
 ) (json.RawMessage, error) {
 	o, err := newOperationRequest(req, timeout)
 	if err != nil {
 		return nil, err
 	}
 	var raw json.RawMessage
-	err = localClient().Operate(ctx, string(op), o, &raw, onStep)
+	err = localClient().OperateLines(ctx, string(op), o, &raw, onStep)
 	return raw, err
 }
 
@@ -211,7 +223,7 @@ func printOutcomeDocument(c *cli.Context, kind string, document map[string]any) 
 		return outputJSON(c, document)
 	}
 	fmt.Fprintln(os.Stderr)
-	printStatus(c.App.Writer, s)
+	printStatus(c.App.Writer, s, isVerbose(c))
 	return nil
 }
 

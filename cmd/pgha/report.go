@@ -88,7 +88,7 @@ func reportFiles(paths config.Paths) []bundle.File {
 				return nil, err
 			}
 			var b bytes.Buffer
-			printStatus(&b, s)
+			printStatus(&b, s, true)
 			return b.Bytes(), nil
 		}},
 		{Name: "status.json", Description: "the detailed status as JSON", Get: func(ctx context.Context) ([]byte, error) {

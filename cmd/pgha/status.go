@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -31,7 +30,7 @@ func statusCommand() *cli.Command {
 		Flags: []cli.Flag{jsonFlag, &cli.BoolFlag{Name: "nagios", Usage: "print one line as a plugin for Nagios, Icinga or Checkmk"}},
 		Action: func(c *cli.Context) error {
 			if !c.Bool("nagios") {
-				return withUnknownExitStatus(showStatus(c.Context, c.App.Writer, config.DefaultPaths(), c.Bool("json")))
+				return withUnknownExitStatus(showStatus(c.Context, c.App.Writer, config.DefaultPaths(), c.Bool("json"), isVerbose(c)))
 			}
 			if c.Bool("json") {
 				return errors.New("--nagios and --json exclude each other: use one of them")
@@ -55,7 +54,7 @@ func withUnknownExitStatus(err error) error {
 // statusTimeout bounds the wait for the daemon, whose own requests time out after a few seconds.
 const statusTimeout = 15 * time.Second
 
-func showStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON bool) error {
+func showStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON, verbose bool) error {
 	requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	s, err := api.NewLocal(paths).Status(requestCtx)
@@ -66,7 +65,7 @@ func showStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON boo
 		s.Conditions = s.ActiveConditions()
 		err = printJSON(w, s)
 	} else {
-		printStatus(w, s)
+		printStatus(w, s, verbose)
 	}
 	if err == nil && s.Health != api.Healthy {
 		return exitError{code: int(s.Health)}
@@ -157,7 +156,7 @@ func unitHints(ctx context.Context) []string {
 }
 
 // printStatus prints the cluster status: first its health, any risk to data and the remedies, then the details.
-func printStatus(w io.Writer, s api.Status) {
+func printStatus(w io.Writer, s api.Status, verbose bool) {
 	// Sanitize each line, because users choose the names of databases and tables.
 	printLine := func(format string, args ...any) { fmt.Fprintln(w, api.Printable(fmt.Sprintf(format, args...))) }
 	printLine("%s: %s", strings.ToUpper(s.Health.String()), s.Verdict)
@@ -182,7 +181,11 @@ func printStatus(w io.Writer, s api.Status) {
 		printLine("Fencing  %s", s.Gate.GateText())
 		if len(s.Gate.Failovers) > 0 {
 			last := s.Gate.Failovers[0]
-			printLine("Last     %s %s", api.FailoverNoun(last), api.FailoverText(last))
+			describe := api.FailoverBrief
+			if verbose {
+				describe = api.FailoverText
+			}
+			printLine("Last     %s %s", api.FailoverNoun(last), describe(last))
 		}
 	}
 	if text := s.ContactText(time.Now()); text != "" {
@@ -213,7 +216,7 @@ func printStatus(w io.Writer, s api.Status) {
 		printLine("Joining  open to hosts with an unused token or secret (%d): pgha token list, pgha token revoke ID", s.JoinTokens)
 	}
 	fmt.Fprintln(w)
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t := newTable(w)
 	fmt.Fprintln(t, "MEMBER\tADDRESS\tROLE\tSTATE\tTL\tLAG\tETCD\tCERTIFICATE EXPIRES")
 	for _, m := range s.Members {
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.Addr, m.RoleText(), m.StateText(),

@@ -163,7 +163,7 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 			s := healthyStatus()
 			tc.change(&s)
 			var b bytes.Buffer
-			printStatus(&b, s)
+			printStatus(&b, s, false)
 			if diff := cmp.Diff(strings.TrimPrefix(tc.want, "\n"), b.String()); diff != "" {
 				t.Errorf("status (-want +got):\n%s", diff)
 			}
@@ -241,7 +241,8 @@ func TestShowStatusWithoutDaemon(t *testing.T) {
 	dir := t.TempDir()
 	var err error
 	out, _ := captureOutput(t, "", func() {
-		err = showStatus(t.Context(), os.Stdout, config.Paths{Etc: dir, Lib: dir, Run: filepath.Join(dir, "none"), Log: dir}, false)
+		err = showStatus(t.Context(), os.Stdout, config.Paths{Etc: dir, Lib: dir, Run: filepath.Join(dir, "none"), Log: dir},
+			false, false)
 	})
 	var exit exitError
 	if !errors.As(err, &exit) || exit.code != 3 || !strings.Contains(out, "not a node") {

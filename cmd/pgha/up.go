@@ -53,7 +53,7 @@ func runUp(c *cli.Context, s *setup.Setup) error {
 		if err := s.Confirm("Make these changes?"); err != nil {
 			return r, err
 		}
-		raw, err := runOperation(ctx, api.OpConfig, req, 0, func(step string) { s.Progress("%s", step) })
+		raw, err := runOperation(ctx, api.OpConfig, req, 0, stepPrinter(isVerbose(c), s.Progress))
 		if err != nil {
 			return r, err
 		}
@@ -64,7 +64,7 @@ func runUp(c *cli.Context, s *setup.Setup) error {
 	}
 	o.EnableBackups = func(ctx context.Context, req api.BackupOnRequest) error {
 		const timeout = 7 * 24 * time.Hour // the default of pgha backup on
-		_, err := runOperation(ctx, api.OpBackupOn, req, timeout, func(step string) { s.Progress("%s", step) })
+		_, err := runOperation(ctx, api.OpBackupOn, req, timeout, stepPrinter(isVerbose(c), s.Progress))
 		return err
 	}
 	err := s.Up(c.Context, o)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"time"
 
@@ -37,7 +38,8 @@ func watchCluster(c *cli.Context) error {
 			return diagnoseDaemonDown(ctx, paths, err)
 		},
 		Operate: func(ctx context.Context, kind string, request any, step func(string)) error {
-			_, err := runOperation(ctx, api.Op[any, any](kind), request, watchOperationTimeout, step)
+			printf := func(format string, args ...any) { step(fmt.Sprintf(format, args...)) }
+			_, err := runOperation(ctx, api.Op[any, any](kind), request, watchOperationTimeout, stepPrinter(isVerbose(c), printf))
 			return err
 		},
 	}

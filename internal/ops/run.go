@@ -26,9 +26,17 @@ func NewRun(kind, actor string, log *slog.Logger, out func(api.OperationLine)) *
 
 // Report sends a step to the operator and the log.
 func (r *Run) Report(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	r.log.Info(r.kind+": "+text, "operation", r.kind)
-	r.out(api.OperationLine{Step: text})
+	r.send(api.OperationLine{Step: fmt.Sprintf(format, args...)})
+}
+
+// Detail is like [Run.Report] for a step about pgha's internals, which the operator sees with --verbose.
+func (r *Run) Detail(format string, args ...any) {
+	r.send(api.OperationLine{Step: fmt.Sprintf(format, args...), Detail: true})
+}
+
+func (r *Run) send(line api.OperationLine) {
+	r.log.Info(r.kind+": "+line.Step, "operation", r.kind)
+	r.out(line)
 }
 
 // IfAborted describes the state that the cluster is left in if the operation fails from here on.

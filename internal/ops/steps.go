@@ -9,17 +9,21 @@ import (
 // Steps receives the progress of an operation. [Run] implements it.
 type Steps interface {
 	Report(format string, args ...any)
+	Detail(format string, args ...any)
 	IfAborted(format string, args ...any)
 }
 
-// Reporter implements [Steps] with a callback.
+// Reporter implements [Steps] with callbacks.
 type Reporter struct {
-	Printf     func(format string, args ...any)
-	AbortState string
+	Printf, Detailf func(format string, args ...any)
+	AbortState      string
 }
 
 // Report passes a step to Printf.
 func (r *Reporter) Report(format string, args ...any) { r.Printf(format, args...) }
+
+// Detail passes a step to Detailf.
+func (r *Reporter) Detail(format string, args ...any) { r.Detailf(format, args...) }
 
 // IfAborted records in AbortState the state that a failure would leave.
 func (r *Reporter) IfAborted(format string, args ...any) { r.AbortState = fmt.Sprintf(format, args...) }
@@ -35,5 +39,6 @@ func FormatCopyProgress(done float64, elapsed time.Duration) string {
 
 // NewLogReporter returns a Reporter that logs the steps of unattended work.
 func NewLogReporter(log *slog.Logger, msg string) *Reporter {
-	return &Reporter{Printf: func(format string, args ...any) { log.Info(msg, "step", fmt.Sprintf(format, args...)) }}
+	printf := func(format string, args ...any) { log.Info(msg, "step", fmt.Sprintf(format, args...)) }
+	return &Reporter{Printf: printf, Detailf: printf}
 }

@@ -48,7 +48,7 @@ func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(a
 // the error after a timeout reports that state.
 func waitingText(condition string) string {
 	if strings.Contains(condition, "PostgreSQL: "+node.StatePatroniUnreachable) {
-		return "starting Patroni"
+		return "starting PostgreSQL"
 	}
 	if strings.HasPrefix(condition, "waiting ") {
 		return condition
@@ -84,7 +84,7 @@ func isWritable(s api.Status) (ok bool, missing string) {
 		return false, cmp.Or(missing, s.Waiting, postgresState(s), s.Verdict)
 	}
 	// The gate opens shortly after the promotion.
-	return s.Gate != nil && s.Gate.Open && s.Gate.Owner == s.Leader, cmp.Or(missing, "waiting for the write lease")
+	return s.Gate != nil && s.Gate.Open && s.Gate.Owner == s.Leader, cmp.Or(missing, "waiting until PostgreSQL accepts writes")
 }
 
 // isActive reports whether the local node performs its role, and otherwise the unmet condition.

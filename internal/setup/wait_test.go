@@ -17,9 +17,9 @@ func TestIsWritable(t *testing.T) {
 		missing string
 	}{
 		{"etcd starts", api.Status{SeenBy: "n1", Waiting: "etcd: starting this member"}, false, "etcd: starting this member"},
-		{"a primary without a gate yet", api.Status{SeenBy: "n1", Leader: "n1"}, false, "waiting for the write lease"},
+		{"a primary without a gate yet", api.Status{SeenBy: "n1", Leader: "n1"}, false, "waiting until PostgreSQL accepts writes"},
 		{"the gate is closed", api.Status{SeenBy: "n1", Leader: "n1", Gate: &api.GateStatus{Owner: "n1"}},
-			false, "waiting for the write lease"},
+			false, "waiting until PostgreSQL accepts writes"},
 		{"the gate is open", api.Status{SeenBy: "n1", Leader: "n1", Gate: &api.GateStatus{Owner: "n1", Open: true}}, true, ""},
 	} {
 		if ok, missing := isWritable(c.s); ok != c.ok || !ok && missing != c.missing {
@@ -59,7 +59,7 @@ func TestHasJoined(t *testing.T) {
 func TestWaitingText(t *testing.T) {
 	for in, want := range map[string]string{
 		"the copy": "waiting: the copy", "waiting for etcd": "waiting for etcd",
-		"PostgreSQL: patroni does not answer": "starting Patroni",
+		"PostgreSQL: patroni does not answer": "starting PostgreSQL",
 	} {
 		if got := waitingText(in); got != want {
 			t.Errorf("waitingText(%q) = %q, want %q", in, got, want)

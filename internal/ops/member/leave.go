@@ -83,7 +83,7 @@ func (m *Manager) leave(ctx context.Context, steps ops.Steps, r leaveOptions) er
 		return nil
 	}
 	if o.leader {
-		if err := switchover.Run(ctx, m.n, steps.Report, ""); err != nil {
+		if err := switchover.Run(ctx, m.n, steps, ""); err != nil {
 			return err
 		}
 	}

@@ -95,7 +95,7 @@ func (m *Manager) retire(
 ) (notified bool, err error) {
 	if obs.leader {
 		o.Report("%s is the primary: switching over first", member.Name)
-		if err := switchover.Run(ctx, m.n, o.Report, ""); err != nil {
+		if err := switchover.Run(ctx, m.n, o, ""); err != nil {
 			return false, err
 		}
 	}

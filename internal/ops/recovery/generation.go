@@ -119,7 +119,7 @@ func (r *Recovery) beginGeneration(
 	} else {
 		run.IfAborted("a snapshot was saved, and nothing else has changed: run the command again")
 	}
-	run.Report("stopping this node's etcd")
+	run.Detail("stopping this node's etcd")
 	// From here on, run to completion even if the client disconnects.
 	err = r.host.WithoutEtcd(context.WithoutCancel(ctx),
 		func(ctx context.Context) error {
@@ -211,7 +211,7 @@ func (r *Recovery) replaceEtcd(
 	segment := int64(16 << 20)
 	cfg.ClientURL, cfg.WALSegmentBytes, cfg.Bootstrap = "", segment, false
 	cfg.FatalFile = filepath.Join(newDir, "fatal.json")
-	run.Report("creating a single-member etcd from %s", source)
+	run.Detail("creating a single-member etcd from %s", source)
 	if g, err = r.prepareEtcd(ctx, db, cfg, run, g, b); err != nil {
 		return errors.Join(fmt.Errorf("prepare the new etcd: %w", err), os.RemoveAll(newDir))
 	}

@@ -60,7 +60,7 @@ func (r *Recovery) rewriteKeyspace(
 	}
 	put := []clientv3.Op{clientv3.OpPut(store.Prefix()+selffence.KeyGeneration, string(generation))}
 	if record, ok := r.nextGateRecord(b); ok {
-		run.Report("the write lease starts at epoch %d", record.Epoch)
+		run.Detail("the write lease starts at epoch %d", record.Epoch)
 		put = append(put, clientv3.OpPut(r.GateKey(), record.Encode()))
 	}
 	put = append(put, r.currentSecretOps(store.Prefix(), b)...)

@@ -192,7 +192,7 @@ func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name strin
 				o.Report("%s is in maintenance; its Patroni is not running and applies the change when it starts", name)
 			case !applied:
 				wake(ctx, name)
-				return "for Patroni on " + name + " to apply the change", false, nil
+				return "for " + name + " to apply the change", false, nil
 			case slices.Contains(l.View.Sync.Standbys, name) && !m.Maintenance.Primary:
 				wake(ctx, l.View.Leader)
 				return "", false, nil

@@ -189,7 +189,7 @@ func (m *Manager) describePendingNodes(states map[string]api.SettingsState, p *p
 		}
 	}
 	if reason := m.pendingDynamicConfig(); reason != "" {
-		missing = append(missing, fmt.Sprintf("Patroni's configuration (%s)", reason))
+		missing = append(missing, fmt.Sprintf("the cluster-wide parameters (%s)", reason))
 	}
 	return strings.Join(missing, ", ")
 }

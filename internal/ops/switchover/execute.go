@@ -20,15 +20,13 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-const (
-	pollInterval = 50 * time.Millisecond
-)
+const pollInterval = 50 * time.Millisecond
 
 // Run switches over to target, or to the best replica if target is "", and reports each step. It works on any data node. It
 // returns when the new primary accepts writes and the old primary follows it, in sync if commits wait for it. A refusal is a
 // [cluster.Error] and means that nothing changed; any other error describes the resulting state.
-func Run(ctx context.Context, n *node.Node, report func(string, ...any), target string) error {
-	s := &ops.Reporter{Printf: report}
+func Run(ctx context.Context, n *node.Node, steps ops.Steps, target string) error {
+	s := &ops.Reporter{Printf: steps.Report, Detailf: steps.Detail}
 	_, err := Execute(ctx, n, s, target)
 	if err != nil && s.AbortState != "" {
 		err = fmt.Errorf("%w; %s", err, s.AbortState)
@@ -319,7 +317,7 @@ func (t *tracker) switchOver(ctx context.Context, target string, urgent bool) er
 		release()
 		return fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx))
 	}
-	steps.Report("asking Patroni")
+	steps.Detail("asking Patroni")
 	steps.IfAborted("Patroni was asked to switch over from %s to %s and may still do so: pgha status shows which node is the primary", o.Leader, to)
 	requestCtx, cancelRequest := context.WithCancel(ctx)
 	defer cancelRequest()
@@ -396,7 +394,8 @@ func (t *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 		if !t.targetOwnsGate {
 			t.targetOwnsGate, t.oldGateClosed = true, true
 			t.result.Epoch = rec.Epoch
-			t.steps.Report("%s holds the write lease (epoch %d) and is being promoted", to, rec.Epoch)
+			t.steps.Detail("%s holds the write lease (epoch %d)", to, rec.Epoch)
+			t.steps.Report("%s is being promoted", to)
 			t.steps.IfAborted("the promotion of %s continues in the background: pgha status", to)
 		}
 		if rec.State == gate.Open {

@@ -241,7 +241,7 @@ func waitFenced(ctx context.Context, n *node.Node, steps ops.Steps) (l node.Lead
 			return l, "", nil
 		}
 		if !reported {
-			steps.Report("waiting until the write lease of %s has expired (%s)", l.Record.Owner, fenceDelay.Round(100*time.Millisecond))
+			steps.Report("waiting until %s can no longer accept writes (%s)", l.Record.Owner, fenceDelay.Round(100*time.Millisecond))
 		}
 		if !poll.Sleep(ctx, 2*pollInterval) {
 			return l, "", context.Cause(ctx)

@@ -76,7 +76,7 @@ func (p *preparation) run(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, timeBudget(ctx, catchUpTimeout+CheckpointTimeout))
 	defer cancel()
 	p.waitForReplay(ctx, catchUpTimeout)
-	p.steps.Report("checkpoint on %s, so that it stops quickly", p.from.Name)
+	p.steps.Report("writing a checkpoint on %s, so that it stops quickly", p.from.Name)
 	for round := range maxCheckpoints {
 		start := time.Now()
 		if err := p.checkpoint(ctx, p.from); err != nil {
@@ -86,7 +86,7 @@ func (p *preparation) run(ctx context.Context) error {
 		p.waitForReplay(ctx, recheckTimeout) // a restartpoint needs a newly replayed checkpoint record
 		if round == 0 && !p.skipTarget && p.isArchived(ctx) {
 			// No standby becomes synchronous until the new primary has written its dirty pages.
-			p.steps.Report("checkpoint on %s, so that it gets a synchronous replica quickly", p.to.Name)
+			p.steps.Detail("checkpoint on %s, so that it gets a synchronous replica quickly", p.to.Name)
 			if err := p.checkpoint(ctx, p.to); err != nil {
 				p.skipTarget = true
 				p.steps.Report("continuing without a checkpoint on %s: %v", p.to.Name, err)

@@ -27,8 +27,9 @@ func TestPreparation(t *testing.T) {
 		"paused":            {replay: CatchUpResult{Paused: true}, restartpoint: true, refused: true, want: "pg_wal_replay_resume"},
 	} {
 		var calls, output string
+		record := func(format string, args ...any) { output += fmt.Sprintf(format, args...) }
 		p := preparation{from: cluster.Member{Name: "n1"}, to: cluster.Member{Name: "n2"},
-			steps:      &ops.Reporter{Printf: func(format string, args ...any) { output += fmt.Sprintf(format, args...) }},
+			steps:      &ops.Reporter{Printf: record, Detailf: record},
 			isArchived: func(context.Context) bool { return !c.unarchived },
 			checkpoint: func(_ context.Context, m cluster.Member) error {
 				calls += m.Name + " "

@@ -83,7 +83,7 @@ func pause(ctx context.Context, n *node.Node, o *ops.Run, req api.PauseRequest) 
 		if err != nil {
 			return nil, err
 		}
-		o.Report("updating Patroni's configuration")
+		o.Detail("updating Patroni's configuration")
 		o.IfAborted("whether automatic failover is %s is not known: see pgha status", state)
 		if err := n.Patroni(self).PatchConfig(ctx, map[string]any{"pause": value}); err != nil {
 			return nil, err

@@ -247,6 +247,7 @@ func TestDecideFailover(t *testing.T) {
 type stepRecorder struct{ message, abortNote string }
 
 func (s *stepRecorder) Report(format string, args ...any) { s.message = fmt.Sprintf(format, args...) }
+func (s *stepRecorder) Detail(string, ...any)             {}
 func (s *stepRecorder) IfAborted(format string, args ...any) {
 	s.abortNote = fmt.Sprintf(format, args...)
 }

@@ -258,7 +258,7 @@ func (m model) renderGate() []string {
 	}
 	out := wrap("Fencing:       ", g.GateText(), m.width)
 	if len(g.Failovers) > 0 {
-		out = append(out, wrap("Last "+api.FailoverNoun(g.Failovers[0])+": ", api.FailoverText(g.Failovers[0]), m.width)...)
+		out = append(out, wrap("Last "+api.FailoverNoun(g.Failovers[0])+": ", api.FailoverBrief(g.Failovers[0]), m.width)...)
 	}
 	return out
 }
