@@ -291,11 +291,10 @@ func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 		}
 		r.Pending = nil
 	}
-	if err := printOutcomeDocument(c, "config", document); err != nil || c.Bool("json") {
-		return err
+	if !c.Bool("json") {
+		printSettingsResult(c.App.Writer, r)
 	}
-	printSettingsResult(c.App.Writer, r)
-	return nil
+	return printOutcomeDocument(c, "config", document)
 }
 
 func printSettingsPlan(w io.Writer, p api.SettingsPlan) {

@@ -130,7 +130,10 @@ func (r *testRig) testConfigParameters(t *testing.T, w *testbed.Writer) {
 	if again := r.setConfig(t, "set", "--json", "postgresql.work_mem=9MB"); again.Change != 0 || len(again.Diff) > 0 {
 		t.Errorf("nothing was to change: %+v", again)
 	}
-	r.setConfig(t, "unset", "--json", "--node", "n2", "postgresql.work_mem")
+	text := r.MustRun(t, "n1", "config", "unset", "--node", "n2", "postgresql.work_mem")
+	if result, _, ok := strings.Cut(text, "\nData: "); !ok || !strings.Contains(result, "To undo: pgha config rollback") {
+		t.Errorf("the result does not precede the status: %s", text)
+	}
 	r.setConfig(t, "unset", "--json", "postgresql.work_mem")
 	r.checkParameter(t, "work_mem", onBothNodes(autoTuned))
 	r.RequireNoClientErrors(t, w)

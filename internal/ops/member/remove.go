@@ -82,11 +82,14 @@ func (m *Manager) remove(
 		o.Report("%s no longer has an etcd member: removing it; it is notified within seconds", req.Name)
 	default:
 		r.Told, err = m.retire(ctx, o, member, obs, req.AllowEven)
-		if err != nil || r.Told {
-			return r, err
-		}
 	}
-	return r, m.Evict(ctx, d)
+	if err == nil && !r.Told {
+		err = m.Evict(ctx, d)
+	}
+	if err == nil {
+		o.Report("%s is no longer a member", req.Name)
+	}
+	return r, err
 }
 
 // retire asks a reachable node to leave. notified is false if the node became unreachable while still a member.

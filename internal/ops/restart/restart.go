@@ -298,6 +298,9 @@ func executePlan(ctx context.Context, n *node.Node, steps *ops.Run, o restartObs
 		}
 		r.Renewed[name] = components
 	}
+	if len(r.Restarted) > 0 {
+		steps.Report("PostgreSQL has restarted on %s", strings.Join(r.Restarted, " and "))
+	}
 	err := reportStillPending(ctx, n, steps, o, &r)
 	return r, err
 }
