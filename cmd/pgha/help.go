@@ -22,15 +22,32 @@ const (
 	examplesTemplate = "{{if .UsageText}}\nEXAMPLES:\n   {{wrap .UsageText 3}}\n{{end}}"
 )
 
+const defaultUsage = `{{template "usageTemplate" .}}`
+
 var (
-	defaultUsagePattern = regexp.MustCompile(`(?s)\{\{template "usageTemplate" \.\}\}\{\{if \.Category\}\}.*?\{\{end\}\}`)
-	commandHelpTemplate = defaultUsagePattern.ReplaceAllLiteralString(cli.CommandHelpTemplate, "{{.HelpName}}"+usageTemplate) +
+	commandHelpTemplate    = strings.Replace(cli.CommandHelpTemplate, defaultUsage, "{{.HelpName}}"+usageTemplate, 1) + examplesTemplate
+	subcommandHelpTemplate = strings.Replace(cli.SubcommandHelpTemplate, defaultUsage, "{{.HelpName}} [COMMAND]"+usageTemplate, 1) +
 		examplesTemplate
-	subcommandHelpTemplate = defaultUsagePattern.ReplaceAllLiteralString(cli.SubcommandHelpTemplate,
-		"{{.HelpName}} [COMMAND]"+usageTemplate) + examplesTemplate
 )
 
-// simplifyHelp removes categories and boolean defaults from the commands' help.
+// appHelpTemplate returns the template of pgha --help.
+func appHelpTemplate(app *cli.App) string {
+	var list strings.Builder
+	for _, g := range commonGroups {
+		fmt.Fprintf(&list, "\n   %s:", g.title)
+		for _, name := range g.commands {
+			fmt.Fprintf(&list, "\n     %s\t%s", name, app.Command(name).Usage)
+		}
+	}
+	list.WriteString("\n\nMORE COMMANDS:")
+	for _, g := range otherGroups {
+		fmt.Fprintf(&list, "\n   %s:\t%s", g.title, strings.Join(g.commands, ", "))
+	}
+	list.WriteString("\n\n   To explain a command:  pgha help COMMAND\n   To read the manual:    pgha help topics")
+	return strings.Replace(cli.AppHelpTemplate, `{{template "visibleCommandCategoryTemplate" .}}`, list.String(), 1)
+}
+
+// simplifyHelp removes boolean defaults from the commands' help.
 func simplifyHelp(commands []*cli.Command) {
 	for _, c := range commands {
 		c.CustomHelpTemplate = commandHelpTemplate

@@ -107,3 +107,23 @@ func TestCommandHelp(t *testing.T) {
 	}
 	walk([]string{"pgha"}, newApp().Commands)
 }
+
+func TestTopLevelHelpNamesEveryCommand(t *testing.T) {
+	out, _ := captureOutput(t, "", func() { run([]string{"pgha", "--help"}) })
+	if lines := strings.Count(out, "\n"); lines > 45 {
+		t.Errorf("pgha --help has %d lines: move a command to otherGroups", lines)
+	}
+	for _, c := range newApp().VisibleCommands() {
+		listed := regexp.MustCompile(`(?m)^     ` + c.Name + `  |^   \w+: +([a-z-]+, )*` + c.Name + `(,|$)`)
+		if !listed.MatchString(out) {
+			t.Errorf("pgha --help does not list %s", c.Name)
+		}
+	}
+	for _, g := range otherGroups {
+		for _, name := range g.commands {
+			if !isCommandPath(newApp().Commands, []string{name}) {
+				t.Errorf("pgha --help lists %s, which is no command", name)
+			}
+		}
+	}
+}

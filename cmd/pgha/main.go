@@ -148,7 +148,8 @@ func newApp() *cli.App {
 		setUsageErrorHandlers(c)
 		addCommonFlags(c)
 	}
-	groupCommands(app.Commands)
+	sortCommands(app.Commands)
+	app.CustomAppHelpTemplate = appHelpTemplate(app)
 	linkManualPages(app.Commands)
 	simplifyHelp(app.Commands)
 	return app
