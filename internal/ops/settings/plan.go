@@ -184,6 +184,22 @@ func (p *plan) changedParameters() []string {
 	return out
 }
 
+// triedParameters returns the changed parameters, and shared_buffers if a node's memory changes: of the parameters that follow the
+// memory, it alone needs a restart. An override by ALTER SYSTEM does not follow, and waiting for it would fail the change.
+func (p *plan) triedParameters(states map[string]api.SettingsState) []string {
+	const buffers = "shared_buffers"
+	names := p.changedParameters()
+	for _, s := range states {
+		if row, _ := s.Parameter(buffers); strings.HasSuffix(row.File, "/postgresql.auto.conf") {
+			return names
+		}
+	}
+	if slices.ContainsFunc(p.Diff, func(d config.Diff) bool { return d.Key == config.KeyMemory }) && !slices.Contains(names, buffers) {
+		names = append(names, buffers)
+	}
+	return names
+}
+
 // checkParameters tries the new settings on every reachable data node and records the required restarts. At least one node must
 // try them: settings are never stored unchecked by PostgreSQL.
 func (m *Manager) checkParameters(ctx context.Context, p *plan) error {
@@ -192,11 +208,11 @@ func (m *Manager) checkParameters(ctx context.Context, p *plan) error {
 	for name, s := range states {
 		p.wasServing[name] = len(s.Settings) > 0
 	}
-	names := p.changedParameters()
+	names := p.triedParameters(states)
 	if err := p.resolveParameters(names, states); err != nil {
 		return config.BadRequest(err)
 	}
-	names = p.changedParameters() // in PostgreSQL's spelling
+	names = p.triedParameters(states) // in PostgreSQL's spelling
 	trial := programs.SettingsTrial{Settings: p.next, Names: names}
 	results := programs.TrySettings(ctx, m.Node, trial)
 	p.wanted = map[string]map[string]string{}

@@ -182,3 +182,26 @@ func TestMergeParameters(t *testing.T) {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 }
+
+func TestMemoryNeedsRestart(t *testing.T) {
+	memory := config.Diff{Key: config.KeyMemory, Node: "n2", New: "2GB"}
+	for _, c := range []struct {
+		name, file  string
+		diff        []config.Diff
+		restart, on []string
+	}{
+		{"memory", "", []config.Diff{memory}, []string{"shared_buffers"}, []string{"n2"}},
+		{"both", "", []config.Diff{memory, {Key: "postgresql.shared_buffers"}}, []string{"shared_buffers"}, []string{"n2"}},
+		{"ALTER SYSTEM", "/data/postgresql.auto.conf", []config.Diff{memory}, nil, nil},
+		{"another setting", "", []config.Diff{{Key: "drain"}}, nil, nil},
+	} {
+		state := api.SettingsState{Settings: []api.PostgresSetting{{Name: "shared_buffers", Setting: "8192", File: c.file}}}
+		states := map[string]api.SettingsState{"n1": state, "n2": state}
+		p := plan{SettingsPlan: api.SettingsPlan{Diff: c.diff}, contexts: map[string]string{"shared_buffers": "postmaster"},
+			wanted: map[string]map[string]string{"n1": {"shared_buffers": "8192"}, "n2": {"shared_buffers": "65536"}}}
+		p.recordRestarts(p.triedParameters(states), states)
+		if !slices.Equal(p.Restart, c.restart) || !slices.Equal(p.On, c.on) {
+			t.Errorf("%s: %v needs a restart on %v", c.name, p.Restart, p.On)
+		}
+	}
+}
