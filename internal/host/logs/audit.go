@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -147,14 +148,34 @@ func auditPostgres(records []Record) (out []Record) {
 type AuditTrail struct {
 	// Proxies are the data nodes' addresses.
 	Proxies  []string
-	routes   map[string]Record // by source
-	sessions map[string]string // clients by node, source and process
+	routes   map[string]knownClient // by source
+	sessions map[string]knownClient // by node, source and process
+	added    int                    // the number of records so far
+}
+
+// knownClient is the client of a route or a session.
+type knownClient struct {
+	name    string
+	at      time.Time // of the route
+	lastUse int       // a value of AuditTrail.added
+}
+
+// forgetUnused bounds the memory of a trail that follows the logs, which do not record the end of a session. It keeps what a new
+// trail would learn from its backlog.
+func (t *AuditTrail) forgetUnused() {
+	isUnused := func(_ string, c knownClient) bool { return t.added-c.lastUse > MaxLines }
+	maps.DeleteFunc(t.routes, isUnused)
+	maps.DeleteFunc(t.sessions, isUnused)
 }
 
 // Add takes the records of all nodes in the order of time. It returns a record with its client, or false if it is not for display.
 func (t *AuditTrail) Add(r Record) (Record, bool) {
 	if t.routes == nil {
-		t.routes, t.sessions = map[string]Record{}, map[string]string{}
+		t.routes, t.sessions = map[string]knownClient{}, map[string]knownClient{}
+	}
+	t.added++
+	if t.added%MaxLines == 0 {
+		t.forgetUnused()
 	}
 	source, ok := r.Fields[fieldSource].(string)
 	if !ok {
@@ -166,22 +187,24 @@ func (t *AuditTrail) Add(r Record) (Record, bool) {
 		source = r.Node + " " + source
 	}
 	if r.Fields[FieldEvent] == eventRoute {
-		t.routes[source] = r
+		t.routes[source] = knownClient{name: fmt.Sprint(r.Fields[FieldClient]), at: r.Time, lastUse: t.added}
 		return r, false
 	}
 	session := fmt.Sprint(r.Node, source, r.Fields["pid"])
 	route, routed := t.routes[source]
+	login, loggedIn := t.sessions[session]
+	inSession := loggedIn && r.Fields[FieldEvent] == eventSQL
 	client := cmp.Or(host, localClient)
 	switch {
-	case r.Fields[FieldEvent] == eventSQL && t.sessions[session] != "":
-		client = t.sessions[session]
-	case routed && r.Time.Sub(route.Time) < maxLoginDelay:
-		client = fmt.Sprint(route.Fields[FieldClient])
+	case inSession:
+		client = login.name
+	case routed && r.Time.Sub(route.at) < maxLoginDelay:
+		client = route.name
 	case isPooled || slices.Contains(t.Proxies, host):
 		client = "on or through " + host
 	}
-	if r.Fields[FieldEvent] == eventLogin {
-		t.sessions[session] = client
+	if r.Fields[FieldEvent] == eventLogin || inSession {
+		t.sessions[session] = knownClient{name: client, lastUse: t.added}
 	}
 	r.line, r.Fields[FieldClient] = nil, client
 	delete(r.Fields, fieldSource)

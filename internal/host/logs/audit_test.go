@@ -80,3 +80,26 @@ func TestNamesCannotHideClient(t *testing.T) {
 		t.Errorf("clients (-want +got):\n%.500s", diff)
 	}
 }
+
+func TestAuditTrailForgetsUnusedClients(t *testing.T) {
+	trail := AuditTrail{Proxies: []string{"10.0.0.2"}}
+	add := func(event string, port int, at time.Time) any {
+		fields := map[string]any{FieldEvent: event, FieldClient: "10.9.0.1", fieldSource: fmt.Sprint("10.0.0.2:", port), "pid": port}
+		r, _ := trail.Add(Record{Time: at, Fields: fields})
+		return r.Fields[FieldClient]
+	}
+	start := time.Now()
+	for port := range 3 * MaxLines / 2 {
+		add(eventRoute, port, start)
+		add(eventLogin, port, start)
+		if port%1000 != 0 {
+			continue
+		}
+		if client := add(eventSQL, 0, start.Add(time.Hour)); client != "10.9.0.1" {
+			t.Fatalf("after %d logins, the client of a session in use is %v", port, client)
+		}
+	}
+	if kept := len(trail.routes) + len(trail.sessions); kept > 2*MaxLines {
+		t.Errorf("%d routes and sessions are kept", kept)
+	}
+}
