@@ -111,15 +111,22 @@ func logSources(p config.Paths, component string, all bool, names []string) ([]l
 		return nil, err
 	}
 	known := members.Names()
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("there is no node %q: the cluster has %s", name, strings.Join(known, ", "))
+		}
+	}
 	if all {
 		names = known
 	}
-	var out []logs.Source
+	return memberLogs(p, members, names, all && component == logs.Postgres), nil
+}
+
+// memberLogs returns the log sources of the named members. dataOnly omits the witnesses, which have no PostgreSQL.
+func memberLogs(p config.Paths, members *api.Members, names []string, dataOnly bool) (out []logs.Source) {
 	for _, name := range names {
 		switch {
-		case !slices.Contains(known, name):
-			return nil, fmt.Errorf("there is no node %q: the cluster has %s", name, strings.Join(known, ", "))
-		case all && (component == logs.Postgres || component == logs.Audit) && members.Witness(name): // no PostgreSQL
+		case dataOnly && members.Witness(name):
 		case slices.ContainsFunc(out, func(s logs.Source) bool { return s.Node == name }):
 		case name == members.Self:
 			out = append(out, logs.Source{Node: name, Read: p.LogFiles().Stream})
@@ -127,5 +134,5 @@ func logSources(p config.Paths, component string, all bool, names []string) ([]l
 			out = append(out, logs.Source{Node: name, Read: members.Logs(name)})
 		}
 	}
-	return out, nil
+	return out
 }

@@ -24,10 +24,7 @@ func showAudit(c *cli.Context, q logs.Query) error {
 	if err != nil {
 		return err
 	}
-	sources, err := logSources(config.DefaultPaths(), logs.Audit, true, nil)
-	if err != nil {
-		return err
-	}
+	sources := memberLogs(config.DefaultPaths(), members, members.Names(), true)
 	trail := logs.AuditTrail{Proxies: members.DataAddresses()}
 	var backlog []logs.Record
 	show := func(r logs.Record) { backlog = append(backlog, r) }
