@@ -42,6 +42,17 @@ func asRoot(action cli.ActionFunc) cli.ActionFunc {
 	}
 }
 
+// withArg returns an action that reads the command's argument with parse, and passes it to action.
+func withArg(parse func(*cli.Context) (string, error), action func(*cli.Context, string) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		arg, err := parse(c)
+		if err != nil {
+			return err
+		}
+		return action(c, arg)
+	}
+}
+
 // queryAction returns an action that reads one value from the daemon and prints the value as JSON or with show.
 func queryAction[T any](get func(*api.Local, context.Context) (T, error), show func(io.Writer, T) error) cli.ActionFunc {
 	return func(c *cli.Context) error {

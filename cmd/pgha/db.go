@@ -31,11 +31,7 @@ func dbCommand() *cli.Command {
 						DefaultText: "the superuser"},
 					ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
-				Action: func(c *cli.Context) error {
-					name, err := checkedNameArg(c, sqladmin.CheckNewDatabase)
-					if err != nil {
-						return err
-					}
+				Action: withArg(checkedNameArg(sqladmin.CheckNewDatabase), func(c *cli.Context, name string) error {
 					if exists, err := skipIfExists(c, "database", name); err != nil || exists {
 						return err
 					}
@@ -55,10 +51,11 @@ func dbCommand() *cli.Command {
 						return nil
 					}
 					return printOverview(c.App.Writer, target)
-				},
+				}),
 			},
 			{
-				Name: "url", ArgsUsage: "NAME", Usage: "print the connection settings for a database", Action: showConnStrings,
+				Name: "url", ArgsUsage: "NAME", Usage: "print the connection settings for a database",
+				Action: withArg(nameArg, showConnStrings),
 				UsageText: "pgha db url shop\n" +
 					"pgha db url --client django shop",
 				Flags: []cli.Flag{
@@ -71,7 +68,7 @@ func dbCommand() *cli.Command {
 				},
 			},
 			{Name: "drop", ArgsUsage: "NAME", Usage: "create a restore point, then delete a database and terminate its sessions",
-				Flags: operationFlags, Action: dropDatabase},
+				Flags: operationFlags, Action: withArg(nameArg, dropDatabase)},
 			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Databases, printDatabases)},
 			extensionCommand(),
@@ -79,11 +76,7 @@ func dbCommand() *cli.Command {
 	}
 }
 
-func dropDatabase(c *cli.Context) error {
-	name, err := nameArg(c)
-	if err != nil {
-		return err
-	}
+func dropDatabase(c *cli.Context, name string) error {
 	req := api.DatabaseRequest{Name: name}
 	if err := confirmPlan(c, api.OpDatabaseDrop, req); err != nil {
 		return err
@@ -96,11 +89,7 @@ func dropDatabase(c *cli.Context) error {
 	})
 }
 
-func showConnStrings(c *cli.Context) error {
-	name, err := nameArg(c)
-	if err != nil {
-		return err
-	}
+func showConnStrings(c *cli.Context, name string) error {
 	client, err := drivers.Find(cmp.Or(c.String("client"), "libpq"))
 	if err != nil {
 		return err
@@ -187,9 +176,11 @@ func nameArg(c *cli.Context) (string, error) {
 	return c.Args().First(), nil
 }
 
-func checkedNameArg(c *cli.Context, check func(string) error) (string, error) {
-	name, err := nameArg(c)
-	return name, cmp.Or(err, check(name))
+func checkedNameArg(check func(string) error) func(*cli.Context) (string, error) {
+	return func(c *cli.Context) (string, error) {
+		name, err := nameArg(c)
+		return name, cmp.Or(err, check(name))
+	}
 }
 
 func printDatabases(w io.Writer, list []sqladmin.Database) error {

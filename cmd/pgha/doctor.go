@@ -40,9 +40,6 @@ func doctorCommand() *cli.Command {
 }
 
 func runDoctor(c *cli.Context) error {
-	if c.Args().Present() {
-		return fmt.Errorf("doctor takes no argument, but was given %q: for one node use --node, for one finding pgha doctor explain ID", c.Args().First())
-	}
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}

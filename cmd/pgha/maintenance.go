@@ -20,25 +20,18 @@ func maintenanceCommand() *cli.Command {
 					&cli.BoolFlag{Name: "force", Usage: "enter even if no replica can take over; the node stays the primary"},
 					shortTimeoutFlag, jsonFlag, dryRunFlag,
 				},
-				Action: func(c *cli.Context) error {
-					return runMaintenance(c, api.MaintenanceRequest{Reason: c.String("reason"), Force: c.Bool("force")})
-				},
+				Action: withArg(optionalNodeArg, func(c *cli.Context, name string) error {
+					req := api.MaintenanceRequest{Node: name, Reason: c.String("reason"), Force: c.Bool("force")}
+					return performAndShowStatus(c, api.OpMaintenance, req)
+				}),
 			},
 			{
 				Name: "leave", ArgsUsage: "[NODE]", Usage: "return NODE (default: this node) to service and wait until it is ready",
 				Flags: []cli.Flag{shortTimeoutFlag, jsonFlag, dryRunFlag},
-				Action: func(c *cli.Context) error {
-					return runMaintenance(c, api.MaintenanceRequest{Leave: true})
-				},
+				Action: withArg(optionalNodeArg, func(c *cli.Context, name string) error {
+					return performAndShowStatus(c, api.OpMaintenance, api.MaintenanceRequest{Node: name, Leave: true})
+				}),
 			},
 		},
 	}
-}
-
-func runMaintenance(c *cli.Context, req api.MaintenanceRequest) (err error) {
-	req.Node, err = optionalNodeArg(c)
-	if err != nil {
-		return err
-	}
-	return performAndShowStatus(c, api.OpMaintenance, req)
 }

@@ -27,7 +27,7 @@ func memberCommand() *cli.Command {
 					"an unreachable node is notified when it comes back.\n" +
 					"To remove an orphaned entry, give the name or ID that pgha member list shows.",
 				Flags:  append([]cli.Flag{allowEvenFlag}, operationFlags...),
-				Action: removeMember,
+				Action: withArg(nodeNameArg, removeMember),
 			},
 			{
 				Name: "replace", Usage: "create a join token for a host that replaces a lost node", ArgsUsage: "NAME",
@@ -40,7 +40,7 @@ func memberCommand() *cli.Command {
 					&cli.DurationFlag{Name: "ttl", Usage: "how long the token is valid, such as 30m or 24h",
 						Value: cluster.DefaultTokenTTL},
 				}, timeoutFlag, jsonFlag, dryRunFlag),
-				Action: replaceMember,
+				Action: withArg(nodeNameArg, replaceMember),
 			},
 		},
 	}
@@ -85,19 +85,11 @@ func printMembers(w io.Writer, l api.MemberList) error {
 	return nil
 }
 
-func removeMember(c *cli.Context) error {
-	name, err := nodeNameArg(c)
-	if err != nil {
-		return err
-	}
+func removeMember(c *cli.Context, name string) error {
 	return confirmAndPerform(c, api.OpMemberRemove, api.MemberRemoveRequest{Name: name, AllowEven: c.Bool("allow-even")})
 }
 
-func replaceMember(c *cli.Context) error {
-	name, err := nodeNameArg(c)
-	if err != nil {
-		return err
-	}
+func replaceMember(c *cli.Context, name string) error {
 	if c.Duration("ttl") <= 0 {
 		return errors.New("--ttl must be positive: the default is one day")
 	}

@@ -46,7 +46,8 @@ func notifyCommand() *cli.Command {
 				Action: queryAction((*api.Local).NotifyTargets, printDeliveries)},
 			{Name: "test", ArgsUsage: "[NAME]", Usage: "send a test message from every data node",
 				Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag}, Action: testNotifyTargets},
-			{Name: "remove", ArgsUsage: "NAME", Usage: "remove a target", Flags: operationFlags, Action: removeNotifyTarget},
+			{Name: "remove", ArgsUsage: "NAME", Usage: "remove a target", Flags: operationFlags,
+				Action: withArg(nameArg, removeNotifyTarget)},
 		},
 	}
 }
@@ -91,11 +92,7 @@ func addNotifyTarget(c *cli.Context) error {
 	})
 }
 
-func removeNotifyTarget(c *cli.Context) error {
-	name, err := nameArg(c)
-	if err != nil {
-		return err
-	}
+func removeNotifyTarget(c *cli.Context, name string) error {
 	req := api.NotifyName{Name: name}
 	return confirmAndPrint(c, api.OpNotifyRemove, req, func(w io.Writer, removed api.NotifyName) {
 		fmt.Fprintf(w, "The target %s was removed.\n", removed.Name)

@@ -23,17 +23,13 @@ func restartCommand() *cli.Command {
 			&cli.BoolFlag{Name: "rolling", Usage: "replicas first, and a switchover before the primary's turn"},
 			&cli.BoolFlag{Name: "pending", Usage: "restart only nodes with pending settings or updates"},
 		}, operationFlags...),
-		Action: func(c *cli.Context) error {
-			name, err := optionalNodeArg(c)
-			if err != nil {
-				return err
-			}
+		Action: withArg(optionalNodeArg, func(c *cli.Context, name string) error {
 			req := api.RestartRequest{Node: name, Rolling: c.Bool("rolling"), Pending: c.Bool("pending")}
 			if err := confirmPrimaryRestart(c, req); err != nil {
 				return err
 			}
 			return performAndShowStatus(c, api.OpRestart, req)
-		},
+		}),
 	}
 }
 
@@ -77,13 +73,9 @@ func reloadCommand() *cli.Command {
 		Name: "reload", ArgsUsage: "[NODE]",
 		Usage: "reload the configuration of Patroni, PostgreSQL and HAProxy, on one node or all",
 		Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
-		Action: func(c *cli.Context) error {
-			name, err := optionalNodeArg(c)
-			if err != nil {
-				return err
-			}
+		Action: withArg(optionalNodeArg, func(c *cli.Context, name string) error {
 			return performAndShowStatus(c, api.OpReload, api.ReloadRequest{Node: name})
-		},
+		}),
 	}
 }
 
@@ -96,16 +88,12 @@ func reinitCommand() *cli.Command {
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "discard", Usage: "delete the old data first, if there is no space for two copies"},
 		}, operationFlags...),
-		Action: func(c *cli.Context) error {
-			name, err := optionalNodeArg(c)
-			if err != nil {
-				return err
-			}
+		Action: withArg(optionalNodeArg, func(c *cli.Context, name string) error {
 			if name == "" {
 				return errors.New("reinit needs the name of a replica: see pgha status")
 			}
 			req := api.ReinitRequest{Node: name, Discard: c.Bool("discard")}
 			return confirmAndPerform(c, api.OpReinit, req)
-		},
+		}),
 	}
 }

@@ -49,8 +49,6 @@ func restoreCommand() *cli.Command {
 		},
 		Action: func(c *cli.Context) error {
 			switch {
-			case c.Args().Present():
-				return fmt.Errorf("unexpected argument %q: give the time in quotes, such as --to \"2026-12-21 14:02:59+00\"", c.Args().First())
 			case c.String("to") == "":
 				return errors.New("restore needs a target time, for example: pgha restore --to \"2026-12-21 14:02:59+00\" --beside")
 			case c.IsSet("table"): // an empty name must not restore the whole cluster

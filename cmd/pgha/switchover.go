@@ -26,23 +26,20 @@ func switchoverCommand() *cli.Command {
 			&cli.BoolFlag{Name: "cancel", Usage: "cancel the scheduled switchover"},
 			shortTimeoutFlag, jsonFlag, dryRunFlag,
 		},
-		Action: func(c *cli.Context) error {
-			target, err := optionalNodeArg(c)
-			if err != nil {
-				return err
-			}
+		Action: withArg(optionalNodeArg, func(c *cli.Context, target string) error {
 			req := api.SwitchoverRequest{Target: target, Cancel: c.Bool("cancel")}
 			if c.IsSet("at") {
-				req.At, err = parseAt(c.String("at"), time.Now())
+				at, err := parseAt(c.String("at"), time.Now())
 				if err != nil {
 					return err
 				}
+				req.At = at
 			}
 			if req.Cancel && (target != "" || c.IsSet("at")) {
 				return errors.New("--cancel takes neither NODE nor --at: there is one planned switchover at most")
 			}
 			return performAndShowStatus(c, api.OpSwitchover, req)
-		},
+		}),
 	}
 }
 
@@ -55,11 +52,7 @@ func failoverCommand() *cli.Command {
 			&cli.BoolFlag{Name: "allow-data-loss", Usage: "promote a node even if acknowledged commits may be lost"},
 			shortTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
 		},
-		Action: func(c *cli.Context) error {
-			target, err := optionalNodeArg(c)
-			if err != nil {
-				return err
-			}
+		Action: withArg(optionalNodeArg, func(c *cli.Context, target string) error {
 			req := api.FailoverRequest{Target: target, AllowDataLoss: c.Bool("allow-data-loss")}
 			if req.AllowDataLoss {
 				if err := confirmPlan(c, api.OpFailover, req); err != nil {
@@ -67,7 +60,7 @@ func failoverCommand() *cli.Command {
 				}
 			}
 			return performAndShowStatus(c, api.OpFailover, req)
-		},
+		}),
 	}
 }
 

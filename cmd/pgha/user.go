@@ -34,17 +34,17 @@ func userCommand() *cli.Command {
 					&cli.BoolFlag{Name: "createdb", Usage: "allow creating databases, as Django's tests do"},
 					passwordFileFlag, ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
-				Action: createUser,
+				Action: withArg(checkedNameArg(sqladmin.CheckNewRole), createUser),
 			},
 			{
 				Name: "passwd", ArgsUsage: "NAME", Usage: "change a user's password and show it once",
 				Flags:  []cli.Flag{passwordFileFlag, timeoutFlag, jsonFlag, dryRunFlag},
-				Action: changePassword,
+				Action: withArg(checkedNameArg(sqladmin.CheckRole), changePassword),
 			},
 			{
 				Name: "drop", ArgsUsage: "NAME", Usage: "drop a user that owns nothing, with its privileges, and terminate its sessions",
 				Flags:  []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag},
-				Action: dropUser,
+				Action: withArg(checkedNameArg(sqladmin.CheckRole), dropUser),
 			},
 			{Name: "list", Usage: "list the users", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Users, printUsers)},
 			userLDAPCommand(),
@@ -99,11 +99,7 @@ func readPasswordLine(r io.Reader) (string, error) {
 	return line, nil
 }
 
-func createUser(c *cli.Context) error {
-	name, err := checkedNameArg(c, sqladmin.CheckNewRole)
-	if err != nil {
-		return err
-	}
+func createUser(c *cli.Context, name string) error {
 	if exists, err := skipIfExists(c, "user", name); err != nil || exists {
 		return err
 	}
@@ -119,11 +115,7 @@ func createUser(c *cli.Context) error {
 	return printLogin(c, req, s)
 }
 
-func changePassword(c *cli.Context) error {
-	name, err := checkedNameArg(c, sqladmin.CheckRole)
-	if err != nil {
-		return err
-	}
+func changePassword(c *cli.Context, name string) error {
 	s, err := readOrGeneratePassword(c)
 	if err != nil {
 		return err
@@ -172,11 +164,7 @@ func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
 	return printOverview(c.App.Writer, target)
 }
 
-func dropUser(c *cli.Context) error {
-	name, err := checkedNameArg(c, sqladmin.CheckRole)
-	if err != nil {
-		return err
-	}
+func dropUser(c *cli.Context, name string) error {
 	req := api.UserRequest{Name: name}
 	if err := confirmPlan(c, api.OpUserDrop, req); err != nil {
 		return err

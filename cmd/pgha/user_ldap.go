@@ -35,7 +35,7 @@ func userLDAPCommand() *cli.Command {
 					&cli.StringFlag{Name: "db", Usage: "grant a new user access to the database `NAME`"},
 					&cli.BoolFlag{Name: "read-only", Usage: "grant read-only access"},
 				}, operationFlags...),
-				Action: addLDAPUser,
+				Action: withArg(nameArg, addLDAPUser),
 			},
 			{
 				Name: "show", Usage: "show the directory's settings, without the password", Flags: []cli.Flag{jsonFlag},
@@ -72,11 +72,7 @@ func turnLDAPOn(c *cli.Context) (err error) {
 	return performAndPrint(c, api.OpLDAPOn, d, nil)
 }
 
-func addLDAPUser(c *cli.Context) error {
-	name, err := nameArg(c)
-	if err != nil {
-		return err
-	}
+func addLDAPUser(c *cli.Context, name string) error {
 	req := api.UserRequest{Name: name, Database: c.String("db"), ReadOnly: c.Bool("read-only")}
 	p, err := fetchPlan(c.Context, api.OpLDAPAdd, req)
 	if err == nil && p.Warning != "" {
