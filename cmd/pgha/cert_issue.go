@@ -64,10 +64,8 @@ func issueCert(c *cli.Context) error {
 		_ = os.RemoveAll(dir) // created above; the first error matters
 		return err
 	}
-	if c.Bool("json") {
-		return outputJSON(c, map[string]any{"user": req.User, "directory": dir, "not_after": cert.NotAfter})
-	}
-	fmt.Fprintf(c.App.Writer, `The certificate of user %q is in %s. It expires on %s and is not renewed automatically.
+	result := map[string]any{"user": req.User, "directory": dir, "not_after": cert.NotAfter}
+	return outputResult(c, result, `The certificate of user %q is in %s. It expires on %s and is not renewed automatically.
 Copy the files to ~/.postgresql of the application's account, where psql and JDBC find them, or name them:
 
     psql:  sslmode=verify-full sslrootcert=root.crt sslcert=postgresql.crt sslkey=postgresql.key
@@ -75,7 +73,6 @@ Copy the files to ~/.postgresql of the application's account, where psql and JDB
 
 The login also needs an hba rule with the method cert: see pgha help users.
 `, req.User, dir, cert.NotAfter.Local().Format(time.DateOnly))
-	return nil
 }
 
 // writeClientFiles uses the default file names of libpq and JDBC.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -30,6 +31,15 @@ const jsonPrinted = "JSON printed"
 func outputJSON(c *cli.Context, v any) error {
 	c.App.Metadata[jsonPrinted] = true
 	return printJSON(c.App.Writer, v)
+}
+
+// outputResult prints v as the command's --json result, or else the formatted text.
+func outputResult(c *cli.Context, v any, format string, args ...any) error {
+	if c.Bool("json") {
+		return outputJSON(c, v)
+	}
+	fmt.Fprintf(c.App.Writer, format, args...)
+	return nil
 }
 
 // asRoot returns an action that refuses other users than root, and otherwise calls action.

@@ -161,11 +161,7 @@ func skipIfExists(c *cli.Context, kind, name string) (exists bool, err error) {
 	if err != nil || !exists {
 		return false, err
 	}
-	if c.Bool("json") {
-		return true, outputJSON(c, map[string]any{kind: name, "changed": false})
-	}
-	fmt.Fprintf(c.App.Writer, "The %s %s already exists.\n", kind, name)
-	return true, nil
+	return true, outputResult(c, map[string]any{kind: name, "changed": false}, "The %s %s already exists.\n", kind, name)
 }
 
 // nameArg returns a command's single NAME argument.

@@ -101,15 +101,11 @@ func replaceMember(c *cli.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if c.Bool("json") {
-		return outputJSON(c, a)
-	}
 	join := "pgha join "
 	if a.Role == cluster.RoleWitness {
 		join += "--witness "
 	}
-	fmt.Fprintf(c.App.Writer, "On the new host:\n\n%s%s\n\n"+
+	return outputResult(c, a, "On the new host:\n\n%s%s\n\n"+
 		"%s is removed when the new host joins. The token can be used until %s. Its id is %s.\n",
 		join, a.Token, name, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
-	return nil
 }

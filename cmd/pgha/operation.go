@@ -48,12 +48,7 @@ func showPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 
 // printDryRun prints p as the result of a dry run.
 func printDryRun(c *cli.Context, p api.Plan) error {
-	if c.Bool("json") {
-		return outputJSON(c, p)
-	}
-	fmt.Fprint(c.App.Writer, p)
-	fmt.Fprintln(c.App.Writer, dryRunNotice)
-	return nil
+	return outputResult(c, p, "%s%s\n", p, dryRunNotice)
 }
 
 // canSkipPrompt reports whether --yes or --dry-run makes confirmation unnecessary.

@@ -60,11 +60,7 @@ func (p prompter) Ready(r setup.Result) error {
 	if !r.Repeated {
 		return p.printResult(p.c, r)
 	}
-	if p.c.Bool("json") {
-		return outputJSON(p.c, r)
-	}
-	fmt.Fprintf(p.c.App.Writer, "This host is node %s of cluster %q already: see pgha status\n", r.Node, r.Cluster)
-	return nil
+	return outputResult(p.c, r, "This host is node %s of cluster %q already: see pgha status\n", r.Node, r.Cluster)
 }
 
 // setupAction returns an action that calls run with a Setup for the common flags, and prints the plan of a dry run.

@@ -56,11 +56,7 @@ func runSnapshotSave(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Bool("json") {
-		return outputJSON(c, s)
-	}
-	fmt.Fprintf(c.App.Writer, "%s: cluster %s at revision %d, %s\n", s.File, s.Cluster, s.Revision, config.FormatBytes(uint64(s.Bytes)))
-	return nil
+	return outputResult(c, s, "%s: cluster %s at revision %d, %s\n", s.File, s.Cluster, s.Revision, config.FormatBytes(uint64(s.Bytes)))
 }
 
 // saveSnapshot saves a snapshot to file through a staging directory, or to the daemon's snapshot directory if file is "".

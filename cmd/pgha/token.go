@@ -61,12 +61,8 @@ func createToken(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Bool("json") {
-		return outputJSON(c, a)
-	}
-	fmt.Fprintf(c.App.Writer, "%s%s\n\nThe token can be used until %s. Its id is %s.\n",
+	return outputResult(c, a, "%s%s\n\nThe token can be used until %s. Its id is %s.\n",
 		join, a.Token, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
-	return nil
 }
 
 func printTokens(w io.Writer, tokens []cluster.TokenInfo) error {
@@ -98,11 +94,7 @@ func revokeToken(c *cli.Context) error {
 	if err := localClient().RevokeToken(c.Context, id); err != nil {
 		return err
 	}
-	if c.Bool("json") {
-		return outputJSON(c, map[string]string{"revoked": id})
-	}
-	fmt.Fprintf(c.App.Writer, "Token %s can no longer be used.\n", id)
-	return nil
+	return outputResult(c, map[string]string{"revoked": id}, "Token %s can no longer be used.\n", id)
 }
 
 // generateSecret prints a secret for --secret-file.
@@ -111,9 +103,5 @@ func generateSecret(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Bool("json") {
-		return outputJSON(c, map[string]string{"secret": text})
-	}
-	fmt.Fprintln(c.App.Writer, text)
-	return nil
+	return outputResult(c, map[string]string{"secret": text}, "%s\n", text)
 }
