@@ -160,16 +160,15 @@ func enableArchiving(c *cli.Context) (bool, error) {
 	if len(changes) == 0 {
 		return false, nil
 	}
-	if !canSkipPrompt(c) {
-		if err := confirm(false, "Enabling backups needs a rolling restart of PostgreSQL, with a switchover. Continue?"); err != nil {
-			return false, err
-		}
-	}
-	p := newProgress()
-	if _, err := perform(c, p, api.OpConfig, api.SettingsRequest{Changes: changes}); err != nil {
+	const question = "Enabling backups needs a rolling restart of PostgreSQL, with a switchover. Continue?"
+	if err := confirm(canSkipPrompt(c), question); err != nil {
 		return false, err
 	}
-	if _, err := perform(c, p, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true}); err != nil {
+	p := newProgress()
+	if _, _, err := perform(c, p, api.OpConfig, api.SettingsRequest{Changes: changes}); err != nil {
+		return false, err
+	}
+	if _, _, err := perform(c, p, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true}); err != nil {
 		return false, fmt.Errorf("archive_mode=on needs a restart of PostgreSQL, which failed: %w", err)
 	}
 	return true, nil
@@ -197,7 +196,7 @@ func archiveChanges(current []config.Value) []config.Change {
 
 // runBackupOperation runs op and then prints the backup status.
 func runBackupOperation[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
-	result, raw, err := performAndDecode(c, newProgress(), op, req)
+	result, raw, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}

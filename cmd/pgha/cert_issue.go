@@ -56,7 +56,7 @@ func issueCert(c *cli.Context) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return fmt.Errorf("%w: name another directory with --out", err)
 	}
-	cert, _, err := performAndDecode(c, newProgress(), api.OpIssueClientCert, req)
+	cert, _, err := perform(c, newProgress(), api.OpIssueClientCert, req)
 	if err == nil {
 		err = writeClientFiles(dir, cert, key)
 	}

@@ -279,13 +279,13 @@ func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 		return nil
 	}
 	progress := newProgress()
-	r, raw, err := performAndDecode(c, progress, api.OpConfig, req)
+	r, raw, err := perform(c, progress, api.OpConfig, req)
 	if err != nil {
 		return err
 	}
 	document := map[string]any{"result": raw}
 	if c.Bool("restart") && len(r.Pending) > 0 {
-		document["restart"], err = perform(c, progress, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true})
+		_, document["restart"], err = perform(c, progress, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true})
 		if err != nil {
 			return fmt.Errorf("change %d was applied, but the restart of PostgreSQL failed: %w", r.Change, err)
 		}

@@ -36,7 +36,7 @@ func dbCommand() *cli.Command {
 						return err
 					}
 					req := api.DatabaseRequest{Name: name, Owner: c.String("owner")}
-					raw, err := perform(c, newProgress(), api.OpDatabaseCreate, req)
+					_, raw, err := perform(c, newProgress(), api.OpDatabaseCreate, req)
 					switch {
 					case err != nil:
 						return err
@@ -77,11 +77,7 @@ func dbCommand() *cli.Command {
 }
 
 func dropDatabase(c *cli.Context, name string) error {
-	req := api.DatabaseRequest{Name: name}
-	if err := confirmPlan(c, api.OpDatabaseDrop, req); err != nil {
-		return err
-	}
-	return performAndPrint(c, api.OpDatabaseDrop, req, func(w io.Writer, d api.DatabaseDrop) {
+	return confirmAndPrint(c, api.OpDatabaseDrop, api.DatabaseRequest{Name: name}, func(w io.Writer, d api.DatabaseDrop) {
 		if len(d.Undo) > 0 {
 			fmt.Fprintf(w, "\nTo bring it back while the backups reach that far, run as root, from the second line on the copy's host:\n\n    %s\n",
 				strings.Join(d.Undo, "\n    "))

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"html/template"
@@ -57,13 +56,9 @@ func runDrill(c *cli.Context) error {
 		return err
 	}
 	p := newProgress()
-	raw, err := runOperation(c.Context, api.OpDrill, req, req.Timeout(), stepPrinter(isVerbose(c), p.printf))
+	r, raw, err := runOperation(c.Context, api.OpDrill, req, req.Timeout(), stepPrinter(isVerbose(c), p.printf))
 	if err != nil {
 		return err
-	}
-	var r api.DrillReport
-	if err := json.Unmarshal(raw, &r); err != nil {
-		return fmt.Errorf("decode result: %w", err)
 	}
 	if c.Bool("json") {
 		err = outputJSON(c, raw)

@@ -193,7 +193,7 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 			return err
 		}
 	}
-	r, raw, err := performAndDecode(c, newProgress(), api.OpFirewall, req)
+	r, raw, err := perform(c, newProgress(), api.OpFirewall, req)
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 }
 
 func endFirewallTrial[Out any](c *cli.Context, op api.Op[api.FirewallEnd, Out], req api.FirewallEnd) error {
-	raw, err := perform(c, newProgress(), op, req)
+	_, raw, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}

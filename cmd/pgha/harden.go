@@ -76,7 +76,7 @@ func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 	}
 	p := newProgress()
 	h.Postgres = hardenpg.Open(c.Context, config.DefaultPaths(), func(ctx context.Context, req api.SettingsRequest) error {
-		_, err := runOperation(ctx, api.OpConfig, req, 5*time.Minute, stepPrinter(isVerbose(c), p.printf))
+		_, _, err := runOperation(ctx, api.OpConfig, req, 5*time.Minute, stepPrinter(isVerbose(c), p.printf))
 		return err
 	})
 	o.Logf = p.printf

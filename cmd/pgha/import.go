@@ -95,7 +95,7 @@ func startImport(c *cli.Context) error {
 }
 
 func checkImport(c *cli.Context, req api.ImportRequest) error {
-	found, raw, err := performAndDecode(c, newProgress(), api.OpImportCheck, req)
+	found, raw, err := perform(c, newProgress(), api.OpImportCheck, req)
 	if err != nil {
 		return err
 	}

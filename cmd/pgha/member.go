@@ -97,7 +97,7 @@ func replaceMember(c *cli.Context, name string) error {
 	if c.Bool("witness") {
 		req.Role = cluster.RoleWitness
 	}
-	a, _, err := performAndDecode(c, newProgress(), api.OpMemberReplace, req)
+	a, _, err := perform(c, newProgress(), api.OpMemberReplace, req)
 	if err != nil {
 		return err
 	}

@@ -103,7 +103,7 @@ func testNotifyTargets(c *cli.Context) error {
 	if c.NArg() > 1 {
 		return errors.New("notify test takes at most one NAME: see pgha notify list")
 	}
-	results, raw, err := performAndDecode(c, newProgress(), api.OpNotifyTest, api.NotifyName{Name: c.Args().First()})
+	results, raw, err := perform(c, newProgress(), api.OpNotifyTest, api.NotifyName{Name: c.Args().First()})
 	switch {
 	case err != nil:
 	case c.Bool("json"):

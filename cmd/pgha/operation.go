@@ -30,7 +30,7 @@ var operationFlags = []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag}
 
 // performAndShowStatus runs an operation on the local daemon, printing each step and then the cluster status.
 func performAndShowStatus[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
-	raw, err := perform(c, newProgress(), op, req)
+	_, raw, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}
@@ -132,31 +132,19 @@ const dryRunNotice = "Nothing was changed: this was a dry run."
 var errDryRun error = exitError{}
 
 // perform runs an operation on the local daemon and prints each step. In a dry run it prints the plan and returns errDryRun.
-func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (json.RawMessage, error) {
+func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (result Out, raw json.RawMessage, err error) {
 	if isDryRun(c) {
-		return nil, cmp.Or(showPlan(c, op, req), errDryRun)
+		return result, nil, cmp.Or(showPlan(c, op, req), errDryRun)
 	}
 	if c.Duration("timeout") < 0 {
-		return nil, errors.New("--timeout is below 0: give a time such as 5m")
+		return result, nil, errors.New("--timeout is below 0: give a time such as 5m")
 	}
 	return runOperation(c.Context, op, req, c.Duration("timeout"), stepPrinter(isVerbose(c), p.printf))
 }
 
-// performAndDecode is like perform, but also decodes the result. --json prints the raw result, because a daemon of another
-// version may return other fields.
-func performAndDecode[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (result Out, raw json.RawMessage, err error) {
-	if raw, err = perform(c, p, op, req); err != nil {
-		return result, nil, err
-	}
-	if err := json.Unmarshal(raw, &result); err != nil {
-		return result, nil, fmt.Errorf("decode result: %w", err)
-	}
-	return result, raw, nil
-}
-
 // performAndPrint runs an operation and prints its result as JSON or with show. If show is nil, text output has only the steps.
 func performAndPrint[In, Out any](c *cli.Context, op api.Op[In, Out], req In, show func(io.Writer, Out)) error {
-	result, raw, err := performAndDecode(c, newProgress(), op, req)
+	result, raw, err := perform(c, newProgress(), op, req)
 	switch {
 	case err != nil:
 		return err
@@ -184,17 +172,22 @@ func confirmAndPerform[In, Out any](c *cli.Context, op api.Op[In, Out], req In) 
 	return performAndShowStatus(c, op, req)
 }
 
-// runOperation runs an operation on the local daemon. A zero timeout selects the default.
+// runOperation runs an operation on the local daemon. A zero timeout selects the default. --json prints the raw result, because a
+// daemon of another version may return other fields.
 func runOperation[In, Out any](
 	ctx context.Context, op api.Op[In, Out], req In, timeout time.Duration, onStep func(api.OperationLine),
-) (json.RawMessage, error) {
+) (result Out, raw json.RawMessage, err error) {
 	o, err := newOperationRequest(req, timeout)
 	if err != nil {
-		return nil, err
+		return result, nil, err
 	}
-	var raw json.RawMessage
-	err = localClient().OperateLines(ctx, string(op), o, &raw, onStep)
-	return raw, err
+	if err := localClient().OperateLines(ctx, string(op), o, &raw, onStep); err != nil {
+		return result, nil, err
+	}
+	if err := json.Unmarshal(raw, &result); err != nil {
+		return result, nil, fmt.Errorf("decode result: %w", err)
+	}
+	return result, raw, nil
 }
 
 // printOutcome prints the cluster status after an operation. The --json output also includes result.

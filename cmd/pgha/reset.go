@@ -45,7 +45,7 @@ type resetMethod func(*setup.Setup, context.Context, setup.ResetOptions) (setup.
 func runReset(c *cli.Context, reset resetMethod, req api.LeaveRequest) error {
 	p := newProgress()
 	o := setup.ResetOptions{Force: c.Bool("force"), RemoveMember: func() error {
-		_, err := perform(c, p, api.OpLeave, req)
+		_, _, err := perform(c, p, api.OpLeave, req)
 		return err
 	}}
 	return prompter{c: c, progress: p}.runSetup(func(c *cli.Context, s *setup.Setup) error {

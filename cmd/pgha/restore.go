@@ -156,7 +156,7 @@ func backupCheckCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			var last *api.RestoreCheck
 			if c.Bool("now") {
-				result, _, err := performAndDecode(c, newProgress(), api.OpBackupCheck, struct{}{})
+				result, _, err := perform(c, newProgress(), api.OpBackupCheck, struct{}{})
 				if err != nil {
 					return err
 				}

@@ -15,7 +15,8 @@ func rotateCommand() *cli.Command {
 			{
 				Name: "passwords", Usage: "new passwords for Patroni's API and the HAProxy page, on all data nodes",
 				Description: "The database roles that pgha uses log in by certificate and have no passwords.\nA node that is down takes the new ones when it returns.",
-				Flags:       []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag}, Action: rotatePasswords,
+				Flags:       []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
+				Action:      func(c *cli.Context) error { return performAndShowStatus(c, api.OpRotatePasswords, struct{}{}) },
 			},
 			{
 				Name: "ca", Usage: "replace the certificate authority, in three steps: this, then --sign, then --finish",
@@ -35,10 +36,6 @@ func rotateCommand() *cli.Command {
 			},
 		},
 	}
-}
-
-func rotatePasswords(c *cli.Context) error {
-	return performAndShowStatus(c, api.OpRotatePasswords, struct{}{})
 }
 
 func rotateCA(c *cli.Context) error {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -53,18 +52,12 @@ func runUp(c *cli.Context, s *setup.Setup) error {
 		if err := s.Confirm("Make these changes?"); err != nil {
 			return r, err
 		}
-		raw, err := runOperation(ctx, api.OpConfig, req, 0, stepPrinter(isVerbose(c), s.Progress))
-		if err != nil {
-			return r, err
-		}
-		if err := json.Unmarshal(raw, &r); err != nil {
-			return r, fmt.Errorf("decode result: %w", err)
-		}
-		return r, nil
+		r, _, err = runOperation(ctx, api.OpConfig, req, 0, stepPrinter(isVerbose(c), s.Progress))
+		return r, err
 	}
 	o.EnableBackups = func(ctx context.Context, req api.BackupOnRequest) error {
 		const timeout = 7 * 24 * time.Hour // the default of pgha backup on
-		_, err := runOperation(ctx, api.OpBackupOn, req, timeout, stepPrinter(isVerbose(c), s.Progress))
+		_, _, err := runOperation(ctx, api.OpBackupOn, req, timeout, stepPrinter(isVerbose(c), s.Progress))
 		return err
 	}
 	err := s.Up(c.Context, o)

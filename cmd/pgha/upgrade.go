@@ -108,7 +108,7 @@ func upgradeAll(c *cli.Context, p *progress, req api.UpgradeRequest) error {
 	var retryDeadline time.Time // until then, a conflict may be our own stale lock
 	for {
 		start := time.Now()
-		r, _, err := performAndDecode(c, p, api.OpUpgrade, req)
+		r, _, err := perform(c, p, api.OpUpgrade, req)
 		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(retryDeadline) && poll.Sleep(c.Context, time.Second) {
 			continue
 		}
@@ -152,7 +152,7 @@ func restartDaemon(c *cli.Context) error {
 		return errors.New("--restart restarts this host's current version and cannot be used with --binary, --node or --allow-older")
 	}
 	p, before := newProgress(), time.Now()
-	if _, err := perform(c, p, api.OpRestartDaemon, struct{}{}); err != nil {
+	if _, _, err := perform(c, p, api.OpRestartDaemon, struct{}{}); err != nil {
 		return err
 	}
 	if err := waitForDaemonRestart(c.Context, p, before, func(n api.Report) (bool, error) { return n.Waiting == "", nil }); err != nil {

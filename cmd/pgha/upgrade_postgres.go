@@ -87,7 +87,7 @@ func upgradeMajor(c *cli.Context) error {
 	var retryDeadline time.Time // until then, a conflict may be our own stale lock
 	for {
 		start := time.Now()
-		r, _, err := performAndDecode(c, p, api.OpUpgradeMajor, req)
+		r, _, err := perform(c, p, api.OpUpgradeMajor, req)
 		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(retryDeadline) && poll.Sleep(c.Context, time.Second) {
 			continue
 		}

@@ -109,7 +109,7 @@ func createUser(c *cli.Context, name string) error {
 	}
 	req := api.UserRequest{Name: name, Verifier: s.verifier, Database: c.String("db"), ReadOnly: c.Bool("read-only"),
 		ActsAs: c.String("acts-as"), Monitor: c.Bool("monitor"), CreateDB: c.Bool("createdb")}
-	if _, err := perform(c, newProgress(), api.OpUserCreate, req); err != nil {
+	if _, _, err := perform(c, newProgress(), api.OpUserCreate, req); err != nil {
 		return err
 	}
 	return printLogin(c, req, s)
@@ -121,7 +121,7 @@ func changePassword(c *cli.Context, name string) error {
 		return err
 	}
 	req := api.UserRequest{Name: name, Verifier: s.verifier}
-	if _, err := perform(c, newProgress(), api.OpUserPasswd, req); err != nil {
+	if _, _, err := perform(c, newProgress(), api.OpUserPasswd, req); err != nil {
 		return err
 	}
 	return printLogin(c, req, s)
@@ -169,7 +169,7 @@ func dropUser(c *cli.Context, name string) error {
 	if err := confirmPlan(c, api.OpUserDrop, req); err != nil {
 		return err
 	}
-	if _, err := perform(c, newProgress(), api.OpUserDrop, req); err != nil || !c.Bool("json") {
+	if _, _, err := perform(c, newProgress(), api.OpUserDrop, req); err != nil || !c.Bool("json") {
 		return err
 	}
 	return outputJSON(c, map[string]string{"dropped": name})

@@ -43,12 +43,7 @@ func userLDAPCommand() *cli.Command {
 			},
 			{
 				Name: "off", Usage: "delete the directory's settings; LDAP users can no longer log in", Flags: operationFlags,
-				Action: func(c *cli.Context) error {
-					if err := confirmPlan(c, api.OpLDAPOff, struct{}{}); err != nil {
-						return err
-					}
-					return performAndPrint(c, api.OpLDAPOff, struct{}{}, nil)
-				},
+				Action: func(c *cli.Context) error { return confirmAndPrint(c, api.OpLDAPOff, struct{}{}, nil) },
 			},
 		},
 	}

@@ -39,7 +39,7 @@ func watchCluster(c *cli.Context) error {
 		},
 		Operate: func(ctx context.Context, kind string, request any, step func(string)) error {
 			printf := func(format string, args ...any) { step(fmt.Sprintf(format, args...)) }
-			_, err := runOperation(ctx, api.Op[any, any](kind), request, watchOperationTimeout, stepPrinter(isVerbose(c), printf))
+			_, _, err := runOperation(ctx, api.Op[any, any](kind), request, watchOperationTimeout, stepPrinter(isVerbose(c), printf))
 			return err
 		},
 	}
