@@ -239,26 +239,6 @@ func (m *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
 	return out, nil
 }
 
-// ListByNode lists the backups that each reachable node reports. With node-local repositories, the lists differ.
-func (m *Manager) ListByNode(ctx context.Context, n *node.Node) (map[string][]api.Backup, error) {
-	out := map[string][]api.Backup{}
-	var lastErr error
-	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().PromotableNodes(), node.None{}) {
-		switch {
-		case a.Err != nil:
-			lastErr = fmt.Errorf("ask %s for its backups: %w", name, a.Err)
-		case a.Value.Problem != "":
-			lastErr = cluster.Errorf(cluster.CodeUnavailable, "%s cannot list backups: %s", name, a.Value.Problem)
-		case a.Value.On:
-			out[name] = a.Value.Backups
-		}
-	}
-	if len(out) > 0 {
-		return out, nil // an unreachable node must not hide the others' backups
-	}
-	return out, lastErr
-}
-
 const restartpointInterval = 5 * time.Second
 
 // withRestartpoints runs a backup of a replica, and calls request at intervals until the first file has been copied.

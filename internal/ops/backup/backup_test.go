@@ -124,9 +124,9 @@ func TestBackupDeletesOldestWhenFull(t *testing.T) {
 		if _, err := backUpOnNode(t.Context(), n, r, self, kindFull); err != nil {
 			t.Fatal(err)
 		}
-		list, err := b.ListByNode(t.Context(), n)
+		state, err := b.state(t.Context())
 		var labels []string
-		for _, backup := range list["n1"] {
+		for _, backup := range state.Backups {
 			labels = append(labels, backup.Label)
 		}
 		if diff := cmp.Diff([]string{"1false", "2true", "3true"}, labels); err != nil || diff != "" {
