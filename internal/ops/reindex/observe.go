@@ -134,6 +134,15 @@ func (o observation) list() []api.Collation {
 	return out
 }
 
+// observeAgreeing is like observe, but fails unless the data nodes agree on the collations.
+func observeAgreeing(ctx context.Context, n *node.Node, database string) (observation, error) {
+	o, err := observe(ctx, n, database)
+	if err != nil {
+		return o, err
+	}
+	return o, o.checkNodesAgree()
+}
+
 // checkNodesAgree returns an error if indexes that are valid on the primary could be invalid on another data node. A promoted
 // replica must sort like its predecessor.
 func (o observation) checkNodesAgree() error {
@@ -206,10 +215,7 @@ func (o observation) nextSteps() (out []string) {
 // SuspectCollations describes the collations whose indexes may be corrupt, each with its repair command. A major PostgreSQL
 // upgrade discards the recorded collation versions.
 func SuspectCollations(ctx context.Context, n *node.Node) (out []string, err error) {
-	o, err := observe(ctx, n, "")
-	if err == nil {
-		err = o.checkNodesAgree()
-	}
+	o, err := observeAgreeing(ctx, n, "")
 	if err != nil {
 		return nil, err
 	}

@@ -29,10 +29,7 @@ func describeMismatch(o collation.Order) string {
 }
 
 func planRefresh(ctx context.Context, n *node.Node, req api.CollationRequest) (api.Plan, error) {
-	o, err := observe(ctx, n, req.Database)
-	if err == nil {
-		err = o.checkNodesAgree()
-	}
+	o, err := observeAgreeing(ctx, n, req.Database)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -54,10 +51,7 @@ func planRefresh(ctx context.Context, n *node.Node, req api.CollationRequest) (a
 }
 
 func planReindex(ctx context.Context, n *node.Node, req api.CollationRequest) (api.Plan, error) {
-	o, err := observe(ctx, n, req.Database)
-	if err == nil {
-		err = o.checkNodesAgree()
-	}
+	o, err := observeAgreeing(ctx, n, req.Database)
 	if err != nil {
 		return api.Plan{}, err
 	}

@@ -43,10 +43,7 @@ func primaryDialer(n *node.Node, primary, database string) collation.DialFunc {
 }
 
 func refresh(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationRequest) (out api.CollationResult, err error) {
-	o, err := observe(ctx, n, req.Database)
-	if err == nil {
-		err = o.checkNodesAgree()
-	}
+	o, err := observeAgreeing(ctx, n, req.Database)
 	if err != nil {
 		return out, err
 	}
@@ -76,10 +73,7 @@ func refresh(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 }
 
 func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationRequest) (out api.CollationResult, err error) {
-	o, err := observe(ctx, n, req.Database)
-	if err == nil {
-		err = o.checkNodesAgree()
-	}
+	o, err := observeAgreeing(ctx, n, req.Database)
 	if err != nil {
 		return out, err
 	}
