@@ -17,6 +17,7 @@ import (
 	"pgha/docs"
 	"pgha/internal/host/firewall"
 	"pgha/internal/host/harden"
+	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/ui/doctor"
 )
@@ -278,7 +279,7 @@ func checkArgument(c *cli.Context, a string) (err error) {
 				return err
 			}
 		}
-		err = config.CheckChange(c.String("node"), change)
+		_, err = config.Apply(cluster.Settings{}, c.String("node"), []config.Change{change})
 	}
 	return err
 }

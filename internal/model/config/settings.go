@@ -340,9 +340,3 @@ func CheckKey(key string) error {
 	}
 	return unknownKey(key)
 }
-
-// CheckChange returns an error if c is invalid for any cluster. An empty node means the cluster-wide settings.
-func CheckChange(node string, c Change) error {
-	_, err := Apply(cluster.Settings{}, node, []Change{c})
-	return err
-}

@@ -112,15 +112,6 @@ func (e *testEnv) testView(t *testing.T, leader, standby *node) {
 	if patch := DynamicPatch(v.Config, leader.conf); len(patch) > 0 {
 		t.Errorf("a new cluster wants the patch %v", patch)
 	}
-	members, err := standby.client(t).Cluster(t.Context())
-	must(t, err)
-	got := map[string]Role{}
-	for _, m := range members {
-		got[m.Name] = m.Role
-	}
-	if diff := cmp.Diff(map[string]Role{a.Name: RoleLeader, b.Name: RoleReplica}, got); diff != "" {
-		t.Errorf("GET /cluster (-want +got):\n%s", diff)
-	}
 }
 
 func (n *node) slots(t *testing.T) map[string]bool {

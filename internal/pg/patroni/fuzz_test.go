@@ -41,8 +41,6 @@ func FuzzAnswers(f *testing.F) {
 		}
 		_, err := c.Status(t.Context())
 		checkStatus("status", err)
-		_, err = c.Cluster(t.Context())
-		checkStatus("cluster", err)
 		checkStatus("liveness", c.Liveness(t.Context()))
 		checkStatus("patch", c.PatchConfig(t.Context(), map[string]any{"ttl": 60}))
 	})

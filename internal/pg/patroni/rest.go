@@ -157,52 +157,6 @@ func (c *Client) State(ctx context.Context) (string, error) {
 	return raw.State, nil
 }
 
-// ClusterMember is a member as GET /cluster lists it.
-type ClusterMember struct {
-	Name     string
-	Role     Role // sync standbys are RoleReplica with Sync set
-	Sync     bool
-	State    string
-	APIURL   string
-	Host     string
-	Port     int
-	Timeline int
-	// Lag is in bytes; -1 if the member's or the leader's position is unknown.
-	Lag int64
-}
-
-// Cluster returns all members as this member sees them.
-func (c *Client) Cluster(ctx context.Context) ([]ClusterMember, error) {
-	var raw struct {
-		Members []struct {
-			Name     string          `json:"name"`
-			Role     string          `json:"role"`
-			State    string          `json:"state"`
-			APIURL   string          `json:"api_url"`
-			Host     string          `json:"host"`
-			Port     int             `json:"port"`
-			Timeline int             `json:"timeline"`
-			Lag      json.RawMessage `json:"lag"` // a number or "unknown"
-		} `json:"members"`
-	}
-	if err := c.doJSON(ctx, http.MethodGet, "/cluster", nil, &raw); err != nil {
-		return nil, fmt.Errorf("read the cluster from %s: %w", c.base, err)
-	}
-	members := make([]ClusterMember, 0, len(raw.Members))
-	for _, m := range raw.Members {
-		lag := int64(-1)
-		if json.Unmarshal(m.Lag, &lag) != nil {
-			lag = -1
-		}
-		members = append(members, ClusterMember{
-			Name: m.Name, Role: NormalizeRole(m.Role), State: m.State, APIURL: m.APIURL,
-			Sync: m.Role == "sync_standby" || m.Role == "quorum_standby",
-			Host: m.Host, Port: m.Port, Timeline: m.Timeline, Lag: lag,
-		})
-	}
-	return members, nil
-}
-
 // Liveness returns nil if Patroni's main loop is running, ErrHung (wrapped) if it is stalled, and another error if there is no response.
 func (c *Client) Liveness(ctx context.Context) error {
 	_, err := c.do(ctx, http.MethodGet, "/liveness", nil)

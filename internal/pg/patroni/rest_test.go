@@ -90,23 +90,6 @@ func TestState(t *testing.T) {
 	}
 }
 
-func TestClusterList(t *testing.T) {
-	a, c := newFakeAPI(t)
-	a.body = `{"members":[{"name":"n1","role":"leader","state":"running","api_url":"https://10.0.0.1:8008/patroni","host":"10.0.0.1","port":5442,"timeline":2},
-		{"name":"n2","role":"sync_standby","state":"streaming","host":"10.0.0.2","port":5442,"timeline":2,"lag":16},
-		{"name":"n3","role":"replica","state":"starting","lag":"unknown"}],"scope":"main"}`
-	got, err := c.Cluster(t.Context())
-	want := []ClusterMember{
-		{Name: "n1", Role: RoleLeader, State: "running", APIURL: "https://10.0.0.1:8008/patroni",
-			Host: "10.0.0.1", Port: 5442, Timeline: 2, Lag: -1},
-		{Name: "n2", Role: RoleReplica, Sync: true, State: "streaming", Host: "10.0.0.2", Port: 5442, Timeline: 2, Lag: 16},
-		{Name: "n3", Role: RoleReplica, State: "starting", Lag: -1},
-	}
-	if diff := cmp.Diff(want, got); err != nil || diff != "" {
-		t.Errorf("error %v; -want +got:\n%s", err, diff)
-	}
-}
-
 func TestMutatingRequests(t *testing.T) {
 	a, c := newFakeAPI(t)
 	ctx := t.Context()
