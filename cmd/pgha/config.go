@@ -313,14 +313,6 @@ func printSettingsPlan(w io.Writer, p api.SettingsPlan) {
 	}
 }
 
-// printNoChange prints the empty plan if --json is set, so that the output is still a JSON document.
-func printNoChange(c *cli.Context, p api.SettingsPlan) error {
-	if !c.Bool("json") {
-		return nil
-	}
-	return outputJSON(c, p)
-}
-
 // printSettingsResult prints the outcome of a change and the remaining steps.
 func printSettingsResult(w io.Writer, r api.SettingsResult) {
 	fmt.Fprintln(w)
@@ -357,7 +349,7 @@ func rollbackConfig(c *cli.Context) error {
 	}
 	printPlanWithImpact(os.Stderr, p, c.Bool("restart"))
 	if len(p.Diff) == 0 {
-		return printNoChange(c, p)
+		return outputResult(c, p, "") // --json always prints a document
 	}
 	if err := confirm(c.Bool("yes"), fmt.Sprintf("Roll back to the settings before change %d?", id)); err != nil {
 		return err

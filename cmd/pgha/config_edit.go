@@ -48,7 +48,7 @@ func editAndApply(c *cli.Context, local *api.Local, path, text string, req *api.
 	}
 	if len(p.Diff) == 0 {
 		fmt.Fprintln(os.Stderr, "Nothing was changed.")
-		return printNoChange(c, p)
+		return outputResult(c, p, "") // --json always prints a document
 	}
 	printPlanWithImpact(os.Stderr, p, c.Bool("restart"))
 	if err := confirm(canSkipPrompt(c), "Make these changes?"); err != nil {

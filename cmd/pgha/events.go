@@ -31,9 +31,6 @@ func eventsCommand() *cli.Command {
 }
 
 func showEvents(c *cli.Context) error {
-	if err := requireNoArgs(c); err != nil {
-		return err
-	}
 	since, err := parseTime("since", c.String("since"), time.Now())
 	if err != nil {
 		return err

@@ -155,13 +155,7 @@ func alertRunbooks() map[string]string {
 
 // helpTopics returns the names that pgha help accepts, except for page sections.
 func helpTopics(app *cli.App) []string {
-	out := []string{"topics"}
-	for _, c := range app.Commands {
-		if !c.Hidden {
-			out = append(out, c.Name)
-		}
-	}
-	out = append(out, docs.Topics()...)
+	out := slices.Concat([]string{"topics"}, visibleNames(app.Commands), docs.Topics())
 	for _, c := range doctor.Checks() {
 		out = append(out, c.ID)
 	}
@@ -172,16 +166,22 @@ func helpTopics(app *cli.App) []string {
 	return slices.Compact(out)
 }
 
+func visibleNames(commands []*cli.Command) (names []string) {
+	for _, c := range commands {
+		if !c.Hidden {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
 func listTopics(w io.Writer) error {
 	t := newTable(w)
 	for _, name := range docs.Topics() {
 		fmt.Fprintf(t, "%s.md\t%s\n", name, docs.Title(name))
 	}
 	fmt.Fprint(t, "\nA topic can also be a command, an alert, a doctor check, or words to search for.\n")
-	if err := t.Flush(); err != nil {
-		return fmt.Errorf("print: %w", err)
-	}
-	return nil
+	return t.Flush()
 }
 
 // suggestName returns the likely correction of input among names, or "".
@@ -199,13 +199,7 @@ func suggestName(input string, names []string) string {
 
 // unknownCommandError returns the error for an unknown subcommand of path. It suggests a similar command, falling back to remedy.
 func unknownCommandError(input, path string, commands []*cli.Command, remedy string) error {
-	var names []string
-	for _, c := range commands {
-		if !c.Hidden {
-			names = append(names, c.Name)
-		}
-	}
-	if suggestion := suggestName(input, names); suggestion != "" {
+	if suggestion := suggestName(input, visibleNames(commands)); suggestion != "" {
 		remedy = fmt.Sprintf("did you mean %s %s?", path, suggestion)
 	}
 	return fmt.Errorf("no command %q: %s", input, remedy)

@@ -137,7 +137,7 @@ func newApp() *cli.App {
 			case c.Args().Present():
 				return unknownCommandError(c.Args().First(), "pgha", c.App.Commands, "see pgha help")
 			case c.Bool("version"):
-				printVersion(c.App.Writer)
+				fmt.Fprint(c.App.Writer, versionLine())
 				return nil
 			}
 			return cli.ShowAppHelp(c)
@@ -174,8 +174,8 @@ func setUsageErrorHandlers(c *cli.Command) {
 	if len(names) == 0 {
 		if action := c.Action; c.ArgsUsage == "" && !c.Hidden { // a command that documents no arguments accepts none
 			c.Action = func(ctx *cli.Context) error {
-				if err := requireNoArgs(ctx); err != nil {
-					return withExitStatus(err)
+				if ctx.Args().Present() {
+					return withExitStatus(fmt.Errorf("%s takes no argument, but was given %q", commandName(ctx), ctx.Args().First()))
 				}
 				return action(ctx)
 			}
@@ -224,12 +224,4 @@ func addCommonFlags(c *cli.Command) {
 	} else {
 		c.Flags = append(c.Flags, hiddenVerboseFlag)
 	}
-}
-
-// requireNoArgs rejects arguments that a command would ignore.
-func requireNoArgs(c *cli.Context) error {
-	if c.Args().Present() {
-		return fmt.Errorf("%s takes no argument, but was given %q", commandName(c), c.Args().First())
-	}
-	return nil
 }

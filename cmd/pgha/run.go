@@ -107,13 +107,9 @@ func versionCommand() *cli.Command {
 	return &cli.Command{
 		Name: "version", Usage: "print the version", Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
-			if c.Bool("json") {
-				return outputJSON(c, upgrade.Self(runtime.Version()))
-			}
-			printVersion(c.App.Writer)
-			return nil
+			return outputResult(c, upgrade.Self(runtime.Version()), "%s", versionLine())
 		},
 	}
 }
 
-func printVersion(w io.Writer) { fmt.Fprintf(w, "pgha %s (%s)\n", api.Version, runtime.Version()) }
+func versionLine() string { return fmt.Sprintf("pgha %s (%s)\n", api.Version, runtime.Version()) }
