@@ -43,7 +43,7 @@ func appHelpTemplate(app *cli.App) string {
 	for _, g := range otherGroups {
 		fmt.Fprintf(&list, "\n   %s:\t%s", g.title, strings.Join(g.commands, ", "))
 	}
-	list.WriteString("\n\n   To explain a command:  pgha help COMMAND\n   To read the manual:    pgha help topics")
+	list.WriteString("\n\n   Use pgha help NAME to " + app.Command("help").Usage)
 	return strings.Replace(cli.AppHelpTemplate, `{{template "visibleCommandCategoryTemplate" .}}`, list.String(), 1)
 }
 
