@@ -279,23 +279,22 @@ func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 		return nil
 	}
 	progress := newProgress()
-	r, raw, err := performAndDecode(c, progress, api.OpConfig, req)
+	r, raw, err := perform(c, progress, api.OpConfig, req)
 	if err != nil {
 		return err
 	}
 	document := map[string]any{"result": raw}
 	if c.Bool("restart") && len(r.Pending) > 0 {
-		document["restart"], err = perform(c, progress, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true})
+		_, document["restart"], err = perform(c, progress, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true})
 		if err != nil {
 			return fmt.Errorf("change %d was applied, but the restart of PostgreSQL failed: %w", r.Change, err)
 		}
 		r.Pending = nil
 	}
-	if err := printOutcomeDocument(c, "config", document); err != nil || c.Bool("json") {
-		return err
+	if !c.Bool("json") {
+		printSettingsResult(c.App.Writer, r)
 	}
-	printSettingsResult(c.App.Writer, r)
-	return nil
+	return printOutcomeDocument(c, "config", document)
 }
 
 func printSettingsPlan(w io.Writer, p api.SettingsPlan) {
@@ -312,14 +311,6 @@ func printSettingsPlan(w io.Writer, p api.SettingsPlan) {
 	if len(p.On) > 0 {
 		fmt.Fprintf(w, "  %s needs a restart of PostgreSQL on %s\n", strings.Join(p.Restart, ", "), strings.Join(p.On, ", "))
 	}
-}
-
-// printNoChange prints the empty plan if --json is set, so that the output is still a JSON document.
-func printNoChange(c *cli.Context, p api.SettingsPlan) error {
-	if !c.Bool("json") {
-		return nil
-	}
-	return outputJSON(c, p)
 }
 
 // printSettingsResult prints the outcome of a change and the remaining steps.
@@ -358,7 +349,7 @@ func rollbackConfig(c *cli.Context) error {
 	}
 	printPlanWithImpact(os.Stderr, p, c.Bool("restart"))
 	if len(p.Diff) == 0 {
-		return printNoChange(c, p)
+		return outputResult(c, p, "") // --json always prints a document
 	}
 	if err := confirm(c.Bool("yes"), fmt.Sprintf("Roll back to the settings before change %d?", id)); err != nil {
 		return err

@@ -31,16 +31,12 @@ func dbCommand() *cli.Command {
 						DefaultText: "the superuser"},
 					ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
-				Action: func(c *cli.Context) error {
-					name, err := checkedNameArg(c, sqladmin.CheckNewDatabase)
-					if err != nil {
-						return err
-					}
+				Action: withArg(checkedNameArg(sqladmin.CheckNewDatabase), func(c *cli.Context, name string) error {
 					if exists, err := skipIfExists(c, "database", name); err != nil || exists {
 						return err
 					}
 					req := api.DatabaseRequest{Name: name, Owner: c.String("owner")}
-					raw, err := perform(c, newProgress(), api.OpDatabaseCreate, req)
+					_, raw, err := perform(c, newProgress(), api.OpDatabaseCreate, req)
 					switch {
 					case err != nil:
 						return err
@@ -55,10 +51,11 @@ func dbCommand() *cli.Command {
 						return nil
 					}
 					return printOverview(c.App.Writer, target)
-				},
+				}),
 			},
 			{
-				Name: "url", ArgsUsage: "NAME", Usage: "print the connection settings for a database", Action: showConnStrings,
+				Name: "url", ArgsUsage: "NAME", Usage: "print the connection settings for a database",
+				Action: withArg(nameArg, showConnStrings),
 				UsageText: "pgha db url shop\n" +
 					"pgha db url --client django shop",
 				Flags: []cli.Flag{
@@ -71,7 +68,7 @@ func dbCommand() *cli.Command {
 				},
 			},
 			{Name: "drop", ArgsUsage: "NAME", Usage: "create a restore point, then delete a database and terminate its sessions",
-				Flags: operationFlags, Action: dropDatabase},
+				Flags: operationFlags, Action: withArg(nameArg, dropDatabase)},
 			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag},
 				Action: queryAction((*api.Local).Databases, printDatabases)},
 			extensionCommand(),
@@ -79,16 +76,8 @@ func dbCommand() *cli.Command {
 	}
 }
 
-func dropDatabase(c *cli.Context) error {
-	name, err := nameArg(c)
-	if err != nil {
-		return err
-	}
-	req := api.DatabaseRequest{Name: name}
-	if err := confirmPlan(c, api.OpDatabaseDrop, req); err != nil {
-		return err
-	}
-	return performAndPrint(c, api.OpDatabaseDrop, req, func(w io.Writer, d api.DatabaseDrop) {
+func dropDatabase(c *cli.Context, name string) error {
+	return confirmAndPrint(c, api.OpDatabaseDrop, api.DatabaseRequest{Name: name}, func(w io.Writer, d api.DatabaseDrop) {
 		if len(d.Undo) > 0 {
 			fmt.Fprintf(w, "\nTo bring it back while the backups reach that far, run as root, from the second line on the copy's host:\n\n    %s\n",
 				strings.Join(d.Undo, "\n    "))
@@ -96,11 +85,7 @@ func dropDatabase(c *cli.Context) error {
 	})
 }
 
-func showConnStrings(c *cli.Context) error {
-	name, err := nameArg(c)
-	if err != nil {
-		return err
-	}
+func showConnStrings(c *cli.Context, name string) error {
 	client, err := drivers.Find(cmp.Or(c.String("client"), "libpq"))
 	if err != nil {
 		return err
@@ -172,11 +157,7 @@ func skipIfExists(c *cli.Context, kind, name string) (exists bool, err error) {
 	if err != nil || !exists {
 		return false, err
 	}
-	if c.Bool("json") {
-		return true, outputJSON(c, map[string]any{kind: name, "changed": false})
-	}
-	fmt.Fprintf(c.App.Writer, "The %s %s already exists.\n", kind, name)
-	return true, nil
+	return true, outputResult(c, map[string]any{kind: name, "changed": false}, "The %s %s already exists.\n", kind, name)
 }
 
 // nameArg returns a command's single NAME argument.
@@ -187,9 +168,11 @@ func nameArg(c *cli.Context) (string, error) {
 	return c.Args().First(), nil
 }
 
-func checkedNameArg(c *cli.Context, check func(string) error) (string, error) {
-	name, err := nameArg(c)
-	return name, cmp.Or(err, check(name))
+func checkedNameArg(check func(string) error) func(*cli.Context) (string, error) {
+	return func(c *cli.Context) (string, error) {
+		name, err := nameArg(c)
+		return name, cmp.Or(err, check(name))
+	}
 }
 
 func printDatabases(w io.Writer, list []sqladmin.Database) error {

@@ -22,15 +22,32 @@ const (
 	examplesTemplate = "{{if .UsageText}}\nEXAMPLES:\n   {{wrap .UsageText 3}}\n{{end}}"
 )
 
+const defaultUsage = `{{template "usageTemplate" .}}`
+
 var (
-	defaultUsagePattern = regexp.MustCompile(`(?s)\{\{template "usageTemplate" \.\}\}\{\{if \.Category\}\}.*?\{\{end\}\}`)
-	commandHelpTemplate = defaultUsagePattern.ReplaceAllLiteralString(cli.CommandHelpTemplate, "{{.HelpName}}"+usageTemplate) +
+	commandHelpTemplate    = strings.Replace(cli.CommandHelpTemplate, defaultUsage, "{{.HelpName}}"+usageTemplate, 1) + examplesTemplate
+	subcommandHelpTemplate = strings.Replace(cli.SubcommandHelpTemplate, defaultUsage, "{{.HelpName}} [COMMAND]"+usageTemplate, 1) +
 		examplesTemplate
-	subcommandHelpTemplate = defaultUsagePattern.ReplaceAllLiteralString(cli.SubcommandHelpTemplate,
-		"{{.HelpName}} [COMMAND]"+usageTemplate) + examplesTemplate
 )
 
-// simplifyHelp removes categories and boolean defaults from the commands' help.
+// appHelpTemplate returns the template of pgha --help.
+func appHelpTemplate(app *cli.App) string {
+	var list strings.Builder
+	for _, g := range commonGroups {
+		fmt.Fprintf(&list, "\n   %s:", g.title)
+		for _, name := range g.commands {
+			fmt.Fprintf(&list, "\n     %s\t%s", name, app.Command(name).Usage)
+		}
+	}
+	list.WriteString("\n\nMORE COMMANDS:")
+	for _, g := range otherGroups {
+		fmt.Fprintf(&list, "\n   %s:\t%s", g.title, strings.Join(g.commands, ", "))
+	}
+	list.WriteString("\n\n   Use pgha help NAME to " + app.Command("help").Usage)
+	return strings.Replace(cli.AppHelpTemplate, `{{template "visibleCommandCategoryTemplate" .}}`, list.String(), 1)
+}
+
+// simplifyHelp removes boolean defaults from the commands' help.
 func simplifyHelp(commands []*cli.Command) {
 	for _, c := range commands {
 		c.CustomHelpTemplate = commandHelpTemplate
@@ -138,13 +155,7 @@ func alertRunbooks() map[string]string {
 
 // helpTopics returns the names that pgha help accepts, except for page sections.
 func helpTopics(app *cli.App) []string {
-	out := []string{"topics"}
-	for _, c := range app.Commands {
-		if !c.Hidden {
-			out = append(out, c.Name)
-		}
-	}
-	out = append(out, docs.Topics()...)
+	out := slices.Concat([]string{"topics"}, visibleNames(app.Commands), docs.Topics())
 	for _, c := range doctor.Checks() {
 		out = append(out, c.ID)
 	}
@@ -155,16 +166,22 @@ func helpTopics(app *cli.App) []string {
 	return slices.Compact(out)
 }
 
+func visibleNames(commands []*cli.Command) (names []string) {
+	for _, c := range commands {
+		if !c.Hidden {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
 func listTopics(w io.Writer) error {
 	t := newTable(w)
 	for _, name := range docs.Topics() {
 		fmt.Fprintf(t, "%s.md\t%s\n", name, docs.Title(name))
 	}
 	fmt.Fprint(t, "\nA topic can also be a command, an alert, a doctor check, or words to search for.\n")
-	if err := t.Flush(); err != nil {
-		return fmt.Errorf("print: %w", err)
-	}
-	return nil
+	return t.Flush()
 }
 
 // suggestName returns the likely correction of input among names, or "".
@@ -182,13 +199,7 @@ func suggestName(input string, names []string) string {
 
 // unknownCommandError returns the error for an unknown subcommand of path. It suggests a similar command, falling back to remedy.
 func unknownCommandError(input, path string, commands []*cli.Command, remedy string) error {
-	var names []string
-	for _, c := range commands {
-		if !c.Hidden {
-			names = append(names, c.Name)
-		}
-	}
-	if suggestion := suggestName(input, names); suggestion != "" {
+	if suggestion := suggestName(input, visibleNames(commands)); suggestion != "" {
 		remedy = fmt.Sprintf("did you mean %s %s?", path, suggestion)
 	}
 	return fmt.Errorf("no command %q: %s", input, remedy)

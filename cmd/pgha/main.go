@@ -111,7 +111,7 @@ func newApp() *cli.App {
 		EnableBashCompletion: true,
 		HideVersion:          true, // the built-in flag claims -v, which usually means verbose
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "version", Usage: "print the version", DisableDefaultText: true},
-			cli.HelpFlag},
+			verboseFlag, cli.HelpFlag},
 		// run prints errors, once.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError: func(c *cli.Context, err error, _ bool) error {
@@ -137,7 +137,7 @@ func newApp() *cli.App {
 			case c.Args().Present():
 				return unknownCommandError(c.Args().First(), "pgha", c.App.Commands, "see pgha help")
 			case c.Bool("version"):
-				printVersion(c.App.Writer)
+				fmt.Fprint(c.App.Writer, versionLine())
 				return nil
 			}
 			return cli.ShowAppHelp(c)
@@ -146,9 +146,10 @@ func newApp() *cli.App {
 	app.Commands = append(append(app.Commands, manual()...), helpCommand())
 	for _, c := range app.Commands {
 		setUsageErrorHandlers(c)
-		acceptYesFlag(c)
+		addCommonFlags(c)
 	}
-	groupCommands(app.Commands)
+	sortCommands(app.Commands)
+	app.CustomAppHelpTemplate = appHelpTemplate(app)
 	linkManualPages(app.Commands)
 	simplifyHelp(app.Commands)
 	return app
@@ -173,8 +174,8 @@ func setUsageErrorHandlers(c *cli.Command) {
 	if len(names) == 0 {
 		if action := c.Action; c.ArgsUsage == "" && !c.Hidden { // a command that documents no arguments accepts none
 			c.Action = func(ctx *cli.Context) error {
-				if err := requireNoArgs(ctx); err != nil {
-					return withExitStatus(err)
+				if ctx.Args().Present() {
+					return withExitStatus(fmt.Errorf("%s takes no argument, but was given %q", commandName(ctx), ctx.Args().First()))
 				}
 				return action(ctx)
 			}
@@ -200,20 +201,27 @@ var yesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not 
 // hiddenYesFlag replaces yesFlag on commands that never prompt.
 var hiddenYesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Hidden: true}
 
-// acceptYesFlag adds --yes to commands that never prompt, because scripts pass it everywhere.
-func acceptYesFlag(c *cli.Command) {
-	for _, sub := range c.Subcommands {
-		acceptYesFlag(sub)
-	}
-	if !c.SkipFlagParsing && !slices.Contains(c.Flags, cli.Flag(yesFlag)) {
-		c.Flags = append(slices.Clone(c.Flags), hiddenYesFlag) // the slice may be shared
-	}
-}
+// verboseFlag has no short form, because pgha psql passes -v to psql.
+var verboseFlag = &cli.BoolFlag{Name: "verbose", Usage: "also print internal steps, and the phases of the last failover"}
 
-// requireNoArgs rejects arguments that a command would ignore.
-func requireNoArgs(c *cli.Context) error {
-	if c.Args().Present() {
-		return fmt.Errorf("%s takes no argument, but was given %q", commandName(c), c.Args().First())
+// hiddenVerboseFlag replaces verboseFlag on commands that run no operation.
+var hiddenVerboseFlag = &cli.BoolFlag{Name: verboseFlag.Name, Hidden: true}
+
+// addCommonFlags makes every command accept --yes and --verbose, because scripts pass them everywhere.
+func addCommonFlags(c *cli.Command) {
+	for _, sub := range c.Subcommands {
+		addCommonFlags(sub)
 	}
-	return nil
+	if c.SkipFlagParsing {
+		return
+	}
+	c.Flags = slices.Clone(c.Flags) // the slice may be shared
+	if !slices.Contains(c.Flags, cli.Flag(yesFlag)) {
+		c.Flags = append(c.Flags, hiddenYesFlag)
+	}
+	if c.Name == "status" || slices.Contains(c.Flags, cli.Flag(dryRunFlag)) {
+		c.Flags = append(c.Flags, verboseFlag)
+	} else {
+		c.Flags = append(c.Flags, hiddenVerboseFlag)
+	}
 }

@@ -27,7 +27,7 @@ func memberCommand() *cli.Command {
 					"an unreachable node is notified when it comes back.\n" +
 					"To remove an orphaned entry, give the name or ID that pgha member list shows.",
 				Flags:  append([]cli.Flag{allowEvenFlag}, operationFlags...),
-				Action: removeMember,
+				Action: withArg(nodeNameArg, removeMember),
 			},
 			{
 				Name: "replace", Usage: "create a join token for a host that replaces a lost node", ArgsUsage: "NAME",
@@ -40,7 +40,7 @@ func memberCommand() *cli.Command {
 					&cli.DurationFlag{Name: "ttl", Usage: "how long the token is valid, such as 30m or 24h",
 						Value: cluster.DefaultTokenTTL},
 				}, timeoutFlag, jsonFlag, dryRunFlag),
-				Action: replaceMember,
+				Action: withArg(nodeNameArg, replaceMember),
 			},
 		},
 	}
@@ -85,19 +85,11 @@ func printMembers(w io.Writer, l api.MemberList) error {
 	return nil
 }
 
-func removeMember(c *cli.Context) error {
-	name, err := nodeNameArg(c)
-	if err != nil {
-		return err
-	}
+func removeMember(c *cli.Context, name string) error {
 	return confirmAndPerform(c, api.OpMemberRemove, api.MemberRemoveRequest{Name: name, AllowEven: c.Bool("allow-even")})
 }
 
-func replaceMember(c *cli.Context) error {
-	name, err := nodeNameArg(c)
-	if err != nil {
-		return err
-	}
+func replaceMember(c *cli.Context, name string) error {
 	if c.Duration("ttl") <= 0 {
 		return errors.New("--ttl must be positive: the default is one day")
 	}
@@ -105,19 +97,15 @@ func replaceMember(c *cli.Context) error {
 	if c.Bool("witness") {
 		req.Role = cluster.RoleWitness
 	}
-	a, _, err := performAndDecode(c, newProgress(), api.OpMemberReplace, req)
+	a, _, err := perform(c, newProgress(), api.OpMemberReplace, req)
 	if err != nil {
 		return err
-	}
-	if c.Bool("json") {
-		return outputJSON(c, a)
 	}
 	join := "pgha join "
 	if a.Role == cluster.RoleWitness {
 		join += "--witness "
 	}
-	fmt.Fprintf(c.App.Writer, "On the new host:\n\n%s%s\n\n"+
+	return outputResult(c, a, "On the new host:\n\n%s%s\n\n"+
 		"%s is removed when the new host joins. The token can be used until %s. Its id is %s.\n",
 		join, a.Token, name, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
-	return nil
 }

@@ -30,7 +30,7 @@ var operationFlags = []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag}
 
 // performAndShowStatus runs an operation on the local daemon, printing each step and then the cluster status.
 func performAndShowStatus[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
-	raw, err := perform(c, newProgress(), op, req)
+	_, raw, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}
@@ -48,18 +48,25 @@ func showPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 
 // printDryRun prints p as the result of a dry run.
 func printDryRun(c *cli.Context, p api.Plan) error {
-	if c.Bool("json") {
-		return outputJSON(c, p)
-	}
-	fmt.Fprint(c.App.Writer, p)
-	fmt.Fprintln(c.App.Writer, dryRunNotice)
-	return nil
+	return outputResult(c, p, "%s%s\n", p, dryRunNotice)
 }
 
 // canSkipPrompt reports whether --yes or --dry-run makes confirmation unnecessary.
 func canSkipPrompt(c *cli.Context) bool { return hasBoolFlag(c, yesFlag.Name) || isDryRun(c) }
 
 func isDryRun(c *cli.Context) bool { return hasBoolFlag(c, dryRunFlag.Name) }
+
+// isVerbose reports whether to print pgha's internal steps. A script that reads --json gets them too.
+func isVerbose(c *cli.Context) bool { return hasBoolFlag(c, verboseFlag.Name) || c.Bool("json") }
+
+// stepPrinter returns a function that passes an operation's steps to printf, and the internal ones only if verbose is set.
+func stepPrinter(verbose bool, printf func(format string, args ...any)) func(api.OperationLine) {
+	return func(line api.OperationLine) {
+		if verbose || !line.Detail {
+			printf("%s", line.Step)
+		}
+	}
+}
 
 // hasBoolFlag reports whether flag is set on the command or a parent, as in pgha upgrade --yes postgres.
 func hasBoolFlag(c *cli.Context, flag string) bool {
@@ -125,31 +132,19 @@ const dryRunNotice = "Nothing was changed: this was a dry run."
 var errDryRun error = exitError{}
 
 // perform runs an operation on the local daemon and prints each step. In a dry run it prints the plan and returns errDryRun.
-func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (json.RawMessage, error) {
+func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (result Out, raw json.RawMessage, err error) {
 	if isDryRun(c) {
-		return nil, cmp.Or(showPlan(c, op, req), errDryRun)
+		return result, nil, cmp.Or(showPlan(c, op, req), errDryRun)
 	}
 	if c.Duration("timeout") < 0 {
-		return nil, errors.New("--timeout is below 0: give a time such as 5m")
+		return result, nil, errors.New("--timeout is below 0: give a time such as 5m")
 	}
-	return runOperation(c.Context, op, req, c.Duration("timeout"), func(step string) { p.printf("%s", step) })
-}
-
-// performAndDecode is like perform, but also decodes the result. --json prints the raw result, because a daemon of another
-// version may return other fields.
-func performAndDecode[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (result Out, raw json.RawMessage, err error) {
-	if raw, err = perform(c, p, op, req); err != nil {
-		return result, nil, err
-	}
-	if err := json.Unmarshal(raw, &result); err != nil {
-		return result, nil, fmt.Errorf("decode result: %w", err)
-	}
-	return result, raw, nil
+	return runOperation(c.Context, op, req, c.Duration("timeout"), stepPrinter(isVerbose(c), p.printf))
 }
 
 // performAndPrint runs an operation and prints its result as JSON or with show. If show is nil, text output has only the steps.
 func performAndPrint[In, Out any](c *cli.Context, op api.Op[In, Out], req In, show func(io.Writer, Out)) error {
-	result, raw, err := performAndDecode(c, newProgress(), op, req)
+	result, raw, err := perform(c, newProgress(), op, req)
 	switch {
 	case err != nil:
 		return err
@@ -177,17 +172,22 @@ func confirmAndPerform[In, Out any](c *cli.Context, op api.Op[In, Out], req In) 
 	return performAndShowStatus(c, op, req)
 }
 
-// runOperation runs an operation on the local daemon. A zero timeout selects the default.
+// runOperation runs an operation on the local daemon. A zero timeout selects the default. --json prints the raw result, because a
+// daemon of another version may return other fields.
 func runOperation[In, Out any](
-	ctx context.Context, op api.Op[In, Out], req In, timeout time.Duration, onStep func(string),
-) (json.RawMessage, error) {
+	ctx context.Context, op api.Op[In, Out], req In, timeout time.Duration, onStep func(api.OperationLine),
+) (result Out, raw json.RawMessage, err error) {
 	o, err := newOperationRequest(req, timeout)
 	if err != nil {
-		return nil, err
+		return result, nil, err
 	}
-	var raw json.RawMessage
-	err = localClient().Operate(ctx, string(op), o, &raw, onStep)
-	return raw, err
+	if err := localClient().OperateLines(ctx, string(op), o, &raw, onStep); err != nil {
+		return result, nil, err
+	}
+	if err := json.Unmarshal(raw, &result); err != nil {
+		return result, nil, fmt.Errorf("decode result: %w", err)
+	}
+	return result, raw, nil
 }
 
 // printOutcome prints the cluster status after an operation. The --json output also includes result.
@@ -211,7 +211,7 @@ func printOutcomeDocument(c *cli.Context, kind string, document map[string]any) 
 		return outputJSON(c, document)
 	}
 	fmt.Fprintln(os.Stderr)
-	printStatus(c.App.Writer, s)
+	printStatus(c.App.Writer, s, isVerbose(c))
 	return nil
 }
 
