@@ -38,7 +38,7 @@ const (
 	busySwitchover, busyPowerOff = "busy-switchover", "busy-power-off"
 	busyBacklog, busyCache       = "busy-backlog", "busy-cache"
 	busyBackup, busyIncremental  = "busy-backup", "busy-incremental"
-	busyArchive                  = "busy-archive"
+	busyArchive, busyBacklogOff  = "busy-archive", "busy-backlog-power-off"
 )
 
 var busyRows = []busyRow{
@@ -47,6 +47,7 @@ var busyRows = []busyRow{
 	{name: busySwitchover, title: "switchover, busy", bothSystems: true, measure: (*cluster).measurePooledSwitchover},
 	{name: busyBacklog, title: "switchover, busy, with a replay backlog", measure: (*cluster).measureBacklogSwitchover},
 	{name: busyPowerOff, title: "power-off, busy", bothSystems: true, measure: (*cluster).measurePooledPowerOff},
+	{name: busyBacklogOff, title: "power-off, busy, with a replay backlog", measure: (*cluster).measureBacklogPowerOff},
 	{name: busyBackup, measure: (*cluster).measureFullBackup},
 	{name: busyArchive, measure: (*cluster).measureArchiving},
 	{name: busyIncremental, measure: (*cluster).measureIncrementalBackups},

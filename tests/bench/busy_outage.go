@@ -49,8 +49,17 @@ func (c *cluster) measurePooledSwitchover(ctx context.Context, primary string) (
 	return c.measurePooled(ctx, primary, switchoverWarmUp, func(r *pooledRun) error { return r.switchover(ctx, c, primary) })
 }
 
-// measureBacklogSwitchover first stalls replay behind a reader's lock, as a report or pg_dump does.
 func (c *cluster) measureBacklogSwitchover(ctx context.Context, primary string) (figures, error) {
+	return c.measureBacklog(ctx, primary, (*pooledRun).switchover)
+}
+
+func (c *cluster) measureBacklogPowerOff(ctx context.Context, primary string) (figures, error) {
+	return c.measureBacklog(ctx, primary, (*pooledRun).powerOff)
+}
+
+// measureBacklog stalls replay behind a reader's lock, as a report or pg_dump does, and then injects the fault.
+func (c *cluster) measureBacklog(ctx context.Context, primary string,
+	inject func(*pooledRun, context.Context, *cluster, string) error) (figures, error) {
 	return c.measurePooled(ctx, primary, switchoverWarmUp, func(r *pooledRun) error {
 		replica := otherDataNode(primary)
 		reader, err := c.session(ctx, replica)
@@ -69,7 +78,7 @@ func (c *cluster) measureBacklogSwitchover(ctx context.Context, primary string) 
 		if err != nil {
 			return err
 		}
-		return r.switchover(ctx, c, primary)
+		return inject(r, ctx, c, primary)
 	})
 }
 
@@ -84,25 +93,27 @@ func (r *pooledRun) switchover(ctx context.Context, c *cluster, primary string) 
 	return nil
 }
 
-// measurePooledPowerOff boots the host again as soon as clients can write.
 func (c *cluster) measurePooledPowerOff(ctx context.Context, primary string) (figures, error) {
-	return c.measurePooled(ctx, primary, powerOffWarmUp, func(r *pooledRun) error {
-		r.injected = r.history.Now()
-		powerOn, err := c.powerCycle(ctx, primary)
-		if err == nil {
-			err = r.awaitServed(ctx, true)
-		}
-		start := time.Now()
-		if err := errors.Join(err, powerOn()); err != nil {
-			return err
-		}
-		if err := c.awaitRedundant(ctx, otherDataNode(primary)); err != nil {
-			return err
-		}
-		r.figures[figureRejoin] = time.Since(start).Seconds()
-		r.figures[figureFetchedMB], err = networkMB(c.hosts().Host(primary), bytesReceived)
+	return c.measurePooled(ctx, primary, powerOffWarmUp, func(r *pooledRun) error { return r.powerOff(ctx, c, primary) })
+}
+
+// powerOff boots the host again as soon as clients can write.
+func (r *pooledRun) powerOff(ctx context.Context, c *cluster, primary string) error {
+	r.injected = r.history.Now()
+	powerOn, err := c.powerCycle(ctx, primary)
+	if err == nil {
+		err = r.awaitServed(ctx, true)
+	}
+	start := time.Now()
+	if err := errors.Join(err, powerOn()); err != nil {
 		return err
-	})
+	}
+	if err := c.awaitRedundant(ctx, otherDataNode(primary)); err != nil {
+		return err
+	}
+	r.figures[figureRejoin] = time.Since(start).Seconds()
+	r.figures[figureFetchedMB], err = networkMB(c.hosts().Host(primary), bytesReceived)
+	return err
 }
 
 // awaitRedundant waits until the system and PostgreSQL itself report a synchronous replica.

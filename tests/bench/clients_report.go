@@ -12,25 +12,12 @@ import (
 // clientGoal is the longest time without a write that the printed settings should allow, in the profile fast.
 const clientGoal = 12 * time.Second
 
-const clientMethod = `
-Ten drivers and frameworks run side by side, each with the unedited output of ` + "`pgha db url --client`" + ` and no timeout of its own.
-Each writes four times a second and retries after an error. The figures are an application's longest time without an acknowledged write.
-All are connected through the first host of the list, or through the floating address, when that host loses power and answers nothing.
-A new process first connects at the moment of the primary's failure. The load balancer translates addresses and keeps connections to a
-failed node. It also sends half of the new connections there, until its [probes](load-balancer.md#azure-load-balancer-standard) have
-timed out. The packages get the same psycopg2 settings as pgha's list of hosts.
-`
-
-// clientSection renders the measurements of ROWS=clients with their method.
+// clientSection renders the measurements of ROWS=clients.
 func (r results) clientSection() string {
 	if len(r.ClientRuns) == 0 {
 		return ""
 	}
-	var envs []string
-	for _, run := range r.ClientRuns {
-		envs = append(envs, datedEnvironment(run.Date, run.On))
-	}
-	return "\n## Applications\n" + clientMethod + formatEnvironments(envs) + r.comparedClientTable() + r.clientTable() + r.clientDamage()
+	return r.comparedClientTable() + r.clientTable() + r.clientDamage()
 }
 
 // clientGaps returns a process's gaps in all runs of a row, and whether it has recovered in each.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -35,11 +34,8 @@ const (
 	// snapshot after a minute.
 	settleTime = 75 * time.Second
 	// idleTime is the sampling period for an idle cluster. etcd writes its database every 30 s and a snapshot every 50 s, which
-	// would skew a shorter period. loadTime is the duration of a pgbench run.
-	idleTime, loadTime = 150 * time.Second, 10 * time.Second
-	// loadClients keep their sessions, to measure the route rather than the login.
-	loadClients = 8
-	loadScale   = 10
+	// would skew a shorter period.
+	idleTime = 150 * time.Second
 )
 
 // Values of Cost.Metric.
@@ -49,7 +45,7 @@ const (
 	costEtcdWrites, costNetwork = "etcd_writes_mb_per_hour", "network_mb_per_hour"
 	costBinary                  = "binary_mb"
 	costInit, costJoin          = "init_seconds", "join_seconds"
-	costTPS, costP50, costP99   = "tps", "p50_ms", "p99_ms"
+	costTPS                     = "tps"
 )
 
 // Host roles.
@@ -60,21 +56,10 @@ var costRows = []struct {
 	title, unit string
 	metric, of  string
 }{
-	{"writes per second, directly to PostgreSQL", "", costTPS, loadName("writes", "straight")},
-	{"writes per second, through HAProxy", "", costTPS, loadName("writes", "through HAProxy")},
-	{"write latency, directly to PostgreSQL, median", " ms", costP50, loadName("writes", "straight")},
-	{"write latency, directly to PostgreSQL, 99th percentile", " ms", costP99, loadName("writes", "straight")},
-	{"write latency, through HAProxy, median", " ms", costP50, loadName("writes", "through HAProxy")},
-	{"write latency, through HAProxy, 99th percentile", " ms", costP99, loadName("writes", "through HAProxy")},
-	{"reads per second, directly to PostgreSQL", "", costTPS, loadName("reads", "straight")},
-	{"reads per second, through HAProxy", "", costTPS, loadName("reads", "through HAProxy")},
 	{"CPU on the idle primary (100 % is one core)", " %", costCPU, onPrimary},
 	{"CPU on the idle replica", " %", costCPU, onReplica},
 	{"CPU on the witness", " %", costCPU, onWitness},
-	{"CPU on the primary under writes through HAProxy", " %", costCPU, onPrimary + underLoad(loadName("writes", "through HAProxy"))},
-	{"CPU on the witness under the same load", " %", costCPU, onWitness + underLoad(loadName("writes", "through HAProxy"))},
 	{"memory on the primary", " MB", costMemory, onPrimary},
-	{"memory on the primary under writes through HAProxy", " MB", costMemory, onPrimary + underLoad(loadName("writes", "through HAProxy"))},
 	{"memory on the replica", " MB", costMemory, onReplica},
 	{"memory on the witness", " MB", costMemory, onWitness},
 	{"memory on the primary, excluding executable files", " MB", costOwnMemory, onPrimary},
@@ -95,7 +80,7 @@ func (r results) costTable() string {
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", f.title, ours.summary(f.unit, formatShort), stock.summary(f.unit, formatShort))
 	}
-	return table("| performance and resource use | pgha | packages |\n|---|--:|--:|", b.String())
+	return table("| resource | pgha | packages |\n|---|--:|--:|", b.String())
 }
 
 const mega = 1e6
@@ -212,7 +197,11 @@ func (r results) cost(system, metric, subject string) sample {
 	return newSample(values)
 }
 
-func (c *cluster) measureIdle(ctx context.Context, primary string) ([]Cost, error) {
+func (c *cluster) measureIdle(ctx context.Context) ([]Cost, error) {
+	primary, err := c.awaitHealthy(ctx)
+	if err != nil {
+		return nil, err
+	}
 	if err := sleep(ctx, settleTime); err != nil {
 		return nil, err
 	}
@@ -228,75 +217,20 @@ func (c *cluster) measureIdle(ctx context.Context, primary string) ([]Cost, erro
 		return nil, err
 	}
 	d := after.at.Sub(before.at)
-	return append(after.hostCosts(before, ""),
+	return append(after.hostCosts(before),
 		Cost{Metric: costEtcdWrites, Value: (after.etcd - before.etcd) / d.Hours()},
 		Cost{Metric: costNetwork, Value: (after.network - before.network) / d.Hours()}), nil
 }
 
-// hostCosts returns each host's usage since before. load is empty for an idle cluster.
-func (u usage) hostCosts(before usage, load string) (costs []Cost) {
+// hostCosts returns each host's usage since before.
+func (u usage) hostCosts(before usage) (costs []Cost) {
 	for _, h := range []string{onPrimary, onReplica, onWitness} {
-		costs = append(costs, Cost{Metric: costMemory, Subject: h + load, Value: u.memory[h]},
-			Cost{Metric: costOwnMemory, Subject: h + load, Value: u.anonMemory[h]},
-			Cost{Metric: costCPU, Subject: h + load, Value: 100 * (u.cpu[h] - before.cpu[h]).Seconds() / u.at.Sub(before.at).Seconds()})
+		costs = append(costs, Cost{Metric: costMemory, Subject: h, Value: u.memory[h]},
+			Cost{Metric: costOwnMemory, Subject: h, Value: u.anonMemory[h]},
+			Cost{Metric: costCPU, Subject: h, Value: 100 * (u.cpu[h] - before.cpu[h]).Seconds() / u.at.Sub(before.at).Seconds()})
 	}
 	return costs
 }
-
-// routes lead from a client to PostgreSQL.
-var routes = []struct {
-	name string
-	port int
-}{{"through HAProxy", readWritePort}, {"straight", postgresPort}}
-
-// loads are pgbench's built-in scripts.
-var loads = []struct {
-	name string
-	args []string
-}{{"reads", []string{"--select-only"}}, {"writes", nil}}
-
-func loadName(load, route string) string { return load + " " + route }
-
-func underLoad(load string) string { return " under " + load }
-
-// measureLoad runs pgbench against the primary over each route. It runs on the witness, which the firewall allows to reach PostgreSQL.
-func (c *cluster) measureLoad(ctx context.Context, primary string) ([]Cost, error) {
-	if err := c.pgbench(ctx, primary, postgresPort, "--initialize", "--quiet", "--scale", strconv.Itoa(loadScale)); err != nil {
-		return nil, err
-	}
-	var costs []Cost
-	for _, l := range loads {
-		for _, w := range routes {
-			args := append([]string{"--client", strconv.Itoa(loadClients),
-				"--jobs", "2", "--time", formatInt(loadTime.Seconds()), "--no-vacuum",
-				"--log", "--log-prefix", benchLog}, l.args...)
-			subject := loadName(l.name, w.name)
-			before, err := c.usage(primary)
-			if err == nil {
-				err = c.pgbench(ctx, primary, w.port, args...)
-			}
-			if err != nil {
-				return nil, err
-			}
-			after, err := c.usage(primary)
-			if err != nil {
-				return nil, err
-			}
-			costs = append(costs, after.hostCosts(before, underLoad(subject))...)
-			took, err := c.latencies()
-			if err != nil {
-				return nil, err
-			}
-			costs = append(costs, Cost{Metric: costTPS, Subject: subject, Value: float64(len(took)) / loadTime.Seconds()},
-				Cost{Metric: costP50, Subject: subject, Value: took.quantile(0.5)},
-				Cost{Metric: costP99, Subject: subject, Value: took.quantile(0.99)})
-		}
-	}
-	return costs, nil
-}
-
-// benchLog is where pgbench writes how long each transaction took.
-const benchLog = "/run/pgbench"
 
 func (c *cluster) pgbench(ctx context.Context, primary string, port int, args ...string) error {
 	servers, err := host.PostgresBinDirs()
@@ -307,37 +241,4 @@ func (c *cluster) pgbench(ctx context.Context, primary string, port int, args ..
 		"--host", c.hosts().Host(primary).Addr().String(), "--port", strconv.Itoa(port), "--username", testbed.AppUser}
 	_, err = c.hosts().Host(witness).Run(ctx, "env", append(append(env, args...), testbed.AppDatabase)...)
 	return err
-}
-
-// latencies reads pgbench's logs, in milliseconds, and removes them.
-func (c *cluster) latencies() (sample, error) {
-	files, err := filepath.Glob(c.hosts().Host(witness).Path(benchLog) + ".*")
-	if err != nil {
-		return nil, fmt.Errorf("find pgbench's logs: %w", err)
-	}
-	var took []float64
-	for _, file := range files {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, fmt.Errorf("read pgbench's log: %w", err)
-		}
-		for lines := bufio.NewScanner(f); lines.Scan(); {
-			fields := strings.Fields(lines.Text()) // client, number, microseconds, …
-			if len(fields) < 3 {
-				continue
-			}
-			us, err := strconv.ParseFloat(fields[2], 64)
-			if err != nil {
-				return nil, errors.Join(fmt.Errorf("read pgbench's log: %w", err), f.Close())
-			}
-			took = append(took, us/1000)
-		}
-		if err := errors.Join(f.Close(), os.Remove(file)); err != nil {
-			return nil, fmt.Errorf("read pgbench's log: %w", err)
-		}
-	}
-	if len(took) == 0 {
-		return nil, errors.New("pgbench has done nothing")
-	}
-	return newSample(took), nil
 }

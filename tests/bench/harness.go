@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -41,28 +41,29 @@ func (h *harness) drop(name string) error {
 	return errors.Join(c.close(), c.deleteData())
 }
 
-// measureCosts measures a new cluster, first idle and then under load.
-func (h *harness) measureCosts(ctx context.Context, name string) ([]Cost, error) {
-	if err := h.drop(name); err != nil {
+// measureCosts measures a new, idle cluster of each system. They share the period, because each process's usage is counted separately.
+func (h *harness) measureCosts(ctx context.Context, systems []string) ([][]Cost, error) {
+	if err := h.close(); err != nil {
 		return nil, err
 	}
-	c, err := h.cluster(ctx, name)
-	if err != nil {
-		return nil, err
+	for _, name := range systems {
+		if _, err := h.cluster(ctx, name); err != nil {
+			return nil, err
+		}
 	}
 	const timeout = settleTime + idleTime + waitTimeout
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("not within %s", timeout))
 	defer cancel()
-	primary, err := c.awaitHealthy(ctx)
-	if err != nil {
-		return nil, err
+	costs, errs := make([][]Cost, len(systems)), make([]error, len(systems))
+	var all sync.WaitGroup
+	for i, name := range systems {
+		all.Go(func() {
+			costs[i], errs[i] = h.clusters[name].measureIdle(ctx)
+			costs[i] = append(costs[i], h.clusters[name].setupCosts()...)
+		})
 	}
-	idle, err := c.measureIdle(ctx, primary)
-	if err != nil {
-		return nil, err
-	}
-	load, err := c.measureLoad(ctx, primary)
-	return slices.Concat(c.setupCosts(), idle, load), err
+	all.Wait()
+	return costs, errors.Join(errs...)
 }
 
 func (h *harness) cluster(ctx context.Context, name string) (*cluster, error) {

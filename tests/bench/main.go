@@ -253,16 +253,17 @@ func (p *progress) pendingTasks(o options, round int) []task {
 			}})
 		}
 	}
-	for _, name := range o.systems {
-		if !o.costs || len(p.cost(name, costTPS, loadName(loads[0].name, routes[0].name))) > round {
-			continue
-		}
-		tasks = append(tasks, task{name, costRow, func(ctx context.Context, h *harness) (string, error) {
-			costs, err := h.measureCosts(ctx, name)
+	if o.costs && len(p.cost(o.systems[0], costMemory, onPrimary)) <= round {
+		tasks = append(tasks, task{"all", costRow, func(ctx context.Context, h *harness) (string, error) {
+			bySystem, err := h.measureCosts(ctx, o.systems)
 			if err != nil {
 				return "", err
 			}
-			return fmt.Sprintf("%d figures", len(costs)), p.addCosts(o.label(name, costs))
+			var costs []Cost
+			for i, name := range o.systems {
+				costs = append(costs, o.label(name, bySystem[i])...)
+			}
+			return fmt.Sprintf("%d figures", len(costs)), p.addCosts(costs)
 		}})
 	}
 	tasks = append(tasks, p.pendingClientTasks(o, round)...)

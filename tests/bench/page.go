@@ -14,11 +14,8 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// These markers delimit the generated part of the page.
-const (
-	pageBegin = "<!-- measured by make bench: begin -->\n"
-	pageEnd   = "<!-- measured by make bench: end -->\n"
-)
+// Each generated part of the page stands between these markers, below the text that gives its method.
+const partBegin, partEnd = "<!-- make bench: %s -->\n", "<!-- end -->\n"
 
 // String summarizes the run in a line.
 func (r Run) String() string {
@@ -81,65 +78,69 @@ func sampleOf[T ~float64 | ~int](runs []Run, figure func(Run) T) sample {
 
 func gaps(runs []Run) sample { return sampleOf(runs, func(r Run) Millis { return r.Gap }) }
 
-// fillPage replaces the generated part of the page.
-func (r results) fillPage(page []byte) ([]byte, error) {
-	before, rest, ok := bytes.Cut(page, []byte(pageBegin))
-	_, after, ok2 := bytes.Cut(rest, []byte(pageEnd))
-	if !ok || !ok2 {
-		return nil, fmt.Errorf("the page lacks the line %q or %q", strings.TrimSpace(pageBegin), strings.TrimSpace(pageEnd))
+// part is a generated part of the page.
+type part struct{ name, text string }
+
+func (r results) parts() []part {
+	return []part{
+		{"build", r.environmentLines()}, {clientsRow, r.clientSection()}, {busyProfile, r.busySection()}, {"idle", r.outageSection()},
+		{pathRow, r.pathSection()}, {costRow, r.costTable()}, {stressRow, r.stressTable()}, {scaleRow, r.scaleSection()},
 	}
-	return slices.Concat(before, []byte(pageBegin), []byte(r.render()), []byte(pageEnd), after), nil
+}
+
+// fillPage replaces the generated parts of the page.
+func (r results) fillPage(page []byte) ([]byte, error) {
+	for _, p := range r.parts() {
+		begin := fmt.Sprintf(partBegin, p.name)
+		before, rest, hasBegin := bytes.Cut(page, []byte(begin))
+		_, after, hasEnd := bytes.Cut(rest, []byte(partEnd))
+		if !hasBegin || !hasEnd {
+			return nil, fmt.Errorf("the page lacks the line %q or %q", strings.TrimSpace(begin), strings.TrimSpace(partEnd))
+		}
+		text := cmp.Or(strings.TrimSpace(p.text), "This part has not been measured.")
+		page = slices.Concat(before, []byte(begin+"\n"+text+"\n\n"+partEnd), after)
+	}
+	return page, nil
 }
 
 // render formats the results as Markdown.
-func (r results) render() string {
-	if len(r.Runs)+len(r.Costs)+len(r.Stresses)+len(r.ScaleRuns)+len(r.ClientRuns) == 0 {
-		return "\nNothing has been measured yet.\n"
+func (r results) render() (text string) {
+	for _, p := range r.parts() {
+		text += p.text
 	}
-	var b strings.Builder
-	var envs, busyEnvs []string
-	addEnv := func(date time.Time, env string) { envs = append(envs, datedEnvironment(date, env)) }
+	return text
+}
+
+func (r results) outageSection() string {
+	if len(r.Runs) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\n%s%s\n![Downtime in each run](benchmarks/outages.svg)\n%s", r.outageTable(), r.outageNotes(), r.phaseTable())
+}
+
+// environmentLines names every build and machine that contributed a figure.
+func (r results) environmentLines() (text string) {
+	var envs []string
+	add := func(date time.Time, env string) { envs = append(envs, date.Format("2006-01")+" with "+env) }
 	for _, item := range r.Runs {
-		addEnv(item.Date, item.On)
+		add(item.Date, item.On)
 	}
 	for _, item := range r.Costs {
-		if len(busyRowsNamed(item.Subject)) > 0 {
-			busyEnvs = append(busyEnvs, datedEnvironment(item.Date, item.On))
-		} else if item.Metric != costRatio && item.Metric != costReference {
-			addEnv(item.Date, item.On)
-		}
+		add(item.Date, item.On)
 	}
 	for _, item := range r.Stresses {
-		addEnv(item.Date, item.On)
+		add(item.Date, item.On)
 	}
 	for _, item := range r.ScaleRuns {
-		addEnv(item.Date, item.On)
+		add(item.Date, item.On)
 	}
-	b.WriteString(formatEnvironments(busyEnvs) + r.busySection() + formatEnvironments(envs))
-	if len(r.Runs) > 0 {
-		fmt.Fprintf(&b, "\n%s%s\n![Downtime in each run](benchmarks/outages.svg)\n%s", r.outageTable(), r.outageNotes(), r.phaseTable())
+	for _, item := range r.ClientRuns {
+		add(item.Date, item.On)
 	}
-	b.WriteString(r.costTable())
-	if len(r.Stresses) > 0 {
-		fmt.Fprintf(&b, "\n%s", r.stressTable())
-	}
-	if len(r.ScaleRuns) > 0 {
-		fmt.Fprintf(&b, "\n%s", r.scaleSection())
-	}
-	b.WriteString(r.pathSection() + r.clientSection())
-	return b.String()
-}
-
-func datedEnvironment(date time.Time, env string) string {
-	return date.Format("2006-01") + " with " + env
-}
-
-func formatEnvironments(envs []string) string {
-	var b strings.Builder
 	for _, env := range mergeEnvironments(envs) {
-		fmt.Fprintf(&b, "\nMeasured in %s.\n", env)
+		text += fmt.Sprintf("\nMeasured in %s.\n", env)
 	}
-	return b.String()
+	return text
 }
 
 var pghaVersion = regexp.MustCompile(`with pgha (\S+)`)

@@ -22,7 +22,10 @@ const pathRow = "path"
 const (
 	// costRatio is a rate on one route divided by the rate on its reference, and costReference is that second rate.
 	costRatio, costReference = "path_ratio", "path_reference"
-	pathTime                 = 3 * time.Second
+	pathTime                 = 2 * time.Second
+	loadScale                = 10
+	// targetPairFactor multiplies the pairs of the ratios that have a target, because single pairs scatter by 10 %.
+	targetPairFactor = 5
 	// The ports of a PgBouncer with its default settings, and of one with pgha's reset query.
 	plainPoolerPort, resettingPoolerPort = 6432, 6433
 )
@@ -31,7 +34,7 @@ const (
 type pathLoad struct {
 	name, unit string
 	pgbench    []string
-	pooled     bool // also measured through the poolers
+	targeted   bool // has a target, and is also measured through the poolers
 }
 
 var pathLoads = []pathLoad{
@@ -56,6 +59,17 @@ var pathRoutes = []pathRoute{
 	{"pgha", "with pgha's reset query ÷ plain PgBouncer", resettingPoolerPort, plainPoolerPort, true},
 }
 
+// pairs returns how often a load is measured on the route.
+func (r pathRoute) pairs(l pathLoad, runs int) int {
+	switch {
+	case r.pooled && !l.targeted:
+		return 0
+	case r == pathRoutes[0] && l.targeted:
+		return runs * targetPairFactor
+	}
+	return runs
+}
+
 func (r pathRoute) subject(l pathLoad) string { return l.name + ": " + r.name }
 
 // pendingPathTasks returns one task for each route that lacks pairs. A task measures all its pairs on one cluster.
@@ -75,7 +89,7 @@ func (p *progress) pendingPathTasks(o options) (tasks []task) {
 	return tasks
 }
 
-func (h *harness) measurePath(ctx context.Context, route pathRoute, pairs int) (costs []Cost, err error) {
+func (h *harness) measurePath(ctx context.Context, route pathRoute, runs int) (costs []Cost, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c, err := h.cluster(ctx, route.system)
@@ -87,7 +101,7 @@ func (h *harness) measurePath(ctx context.Context, route pathRoute, pairs int) (
 		return nil, err
 	}
 	for _, load := range pathLoads {
-		for pair := 0; pair < pairs && (load.pooled || !route.pooled); pair++ {
+		for pair := range route.pairs(load, runs) {
 			ports, rates := []int{route.port, route.reference}, map[int]float64{}
 			if pair%2 == 1 {
 				slices.Reverse(ports)
@@ -199,21 +213,9 @@ func (c *cluster) measureRate(ctx context.Context, name string, port int, load p
 	return strconv.ParseFloat(rate[1], 64)
 }
 
-const pathMethod = `
-A client outside the cluster runs ` + "`pgbench`" + ` with TLS against the primary's host, at scale 10. Each figure is the median ratio of
-alternating pairs of 3 s, with its range. "Direct" is PostgreSQL's own port on the same cluster. The target for pgha's reads and writes is
-0.95. Statements are prepared, except for new connections and through a pooler. All poolers are in transaction mode.
-`
-
-// pathSection renders the measurements of ROWS=path with their method.
+// pathSection renders the measurements of ROWS=path.
 func (r results) pathSection() string {
 	var b strings.Builder
-	var envs []string
-	for _, c := range r.Costs {
-		if c.Metric == costRatio {
-			envs = append(envs, datedEnvironment(c.Date, c.On))
-		}
-	}
 	for _, route := range pathRoutes {
 		title := route.name
 		for _, load := range pathLoads {
@@ -226,9 +228,5 @@ func (r results) pathSection() string {
 			title = ""
 		}
 	}
-	if len(envs) == 0 {
-		return ""
-	}
-	return "\n## The path of a query\n" + pathMethod + formatEnvironments(envs) +
-		table("| route | load | pairs | ratio | rate of the reference |\n|---|---|--:|--:|--:|", b.String())
+	return table("| route | load | pairs | ratio | rate of the reference |\n|---|---|--:|--:|--:|", b.String())
 }

@@ -174,7 +174,7 @@ func TestStressTable(t *testing.T) {
 			t.Errorf("it lacks %q:\n%s", want, got)
 		}
 	}
-	if n := strings.Count(got, "\n"); n != 4 {
+	if n := strings.Count(got, "|\n"); n != 4 {
 		t.Errorf("%d lines, want the head and what was measured:\n%s", n, got)
 	}
 }

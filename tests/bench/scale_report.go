@@ -38,7 +38,7 @@ func (r results) scaleSection() string {
 	if table.Len() == 0 {
 		return r.cloneSection() + r.backupTable()
 	}
-	return "| configuration | writes/s attempted | writes/s acknowledged | CPU, idle | CPU, with clients | runs " +
+	return "\n| configuration | writes/s attempted | writes/s acknowledged | CPU, idle | CPU, with clients | runs " +
 		"| switchover downtime | errors | power-off downtime | errors |\n" +
 		"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n" + table.String() + notes.String() + r.cloneSection() + r.backupTable()
 }

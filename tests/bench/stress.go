@@ -153,8 +153,11 @@ func (r results) stressResult(system, row string) *Stress {
 
 // stressTable renders the false alarms.
 func (r results) stressTable() string {
+	if len(r.Stresses) == 0 {
+		return ""
+	}
 	var b strings.Builder
-	b.WriteString("| slowdown (false alarms; downtime) |")
+	b.WriteString("\n| slowdown (false alarms; downtime) |")
 	for _, profile := range profiles {
 		fmt.Fprintf(&b, " `%s` |", profile)
 	}

@@ -44,7 +44,7 @@ const (
 // stallScenarios returns etcd disk stalls of increasing length.
 func stallScenarios(name, title string, hosts func(primary string) []string) []stress {
 	var all []stress
-	for _, d := range []time.Duration{200 * time.Millisecond, 500 * time.Millisecond, time.Second, 2 * time.Second, 3 * time.Second} {
+	for _, d := range []time.Duration{500 * time.Millisecond, 3 * time.Second} {
 		all = append(all, stress{stall: d, scenario: scenario{
 			name: fmt.Sprintf("%s-%d", name, d.Milliseconds()), title: fmt.Sprintf("%s %d times for %g s", title, stallCount, d.Seconds()),
 			inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
