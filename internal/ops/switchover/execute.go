@@ -297,6 +297,9 @@ func (t *tracker) switchOver(ctx context.Context, target string, urgent bool) er
 	t.result = api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}
 	m, _ := o.Member(to)
 	steps.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.ReplayLag()))
+	if warning := o.reconnectWarning(n.World().Settings.Pooler); warning != "" {
+		steps.Report("%s", warning)
+	}
 	warm.BeforeSwitchover(ctx, n, to)
 	old, err := n.Member(o.Leader)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/node"
+	"pgha/internal/pg/pgbouncer"
 )
 
 func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest) (api.Plan, error) {
@@ -40,7 +41,22 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 	if err != nil {
 		return api.Plan{}, err
 	}
-	return api.SwitchoverPlan(o.Leader, to), nil
+	p := api.SwitchoverPlan(o.Leader, to)
+	p.Warning = o.reconnectWarning(n.World().Settings.Pooler)
+	return p, nil
+}
+
+// manySessions is about the number of logins that two cores complete within a usual connect timeout.
+const manySessions = 300
+
+// reconnectWarning says whether so many clients will log in at once that some may time out.
+func (o Observation) reconnectWarning(pooler string) string {
+	primary, _ := o.Member(o.Leader)
+	if primary.Usage.Connections < manySessions || pooler == string(pgbouncer.Transaction) {
+		return ""
+	}
+	return fmt.Sprintf("%d sessions must log in again. On a host with few cores, some clients will time out first. "+
+		"With the pooler they stay connected: pgha help pooler", primary.Usage.Connections)
 }
 
 func planPromotion(ctx context.Context, n *node.Node, req api.FailoverRequest) (api.Plan, error) {

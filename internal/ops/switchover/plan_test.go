@@ -19,3 +19,17 @@ func TestPlanPause(t *testing.T) {
 		}
 	}
 }
+
+func TestReconnectWarning(t *testing.T) {
+	for _, c := range []struct {
+		connections int
+		pooler      string
+		warns       bool
+	}{{299, "", false}, {1000, "", true}, {1000, "session", true}, {1000, "transaction", false}} {
+		primary := api.MemberStatus{Name: "n1", Usage: api.Usage{Connections: c.connections}}
+		o := Observation{Leader: "n1", Members: []Member{{MemberStatus: primary}}}
+		if got := o.reconnectWarning(c.pooler); (got != "") != c.warns {
+			t.Errorf("%d connections, pooler %q: the warning is %q", c.connections, c.pooler, got)
+		}
+	}
+}
