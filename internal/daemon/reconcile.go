@@ -219,7 +219,7 @@ func hbaLockoutError(w node.World) error {
 	if rule == "" {
 		return nil
 	}
-	return fmt.Errorf("your rule %q refuses all clients, because they connect from the address of a data node's HAProxy: "+
+	return fmt.Errorf("your rule %q refuses all clients, because the rules for a data node's address apply to them: "+
 		"pgha config set 'hba-=%s'", rule, rule)
 }
 

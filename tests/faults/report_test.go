@@ -42,7 +42,7 @@ func (r *report) add(f fault, res trialResult, failed bool) {
 	}
 }
 
-const reportHeader = `# Tested faults
+const reportHeader = `# Faults
 
 This page lists every fault that the tests inject, with its guarantee and its number of runs. ` + "`make soak`" + ` generates it. The
 [benchmarks](BENCHMARKS.md) measure the downtime, and the [failure scenarios](failures.md) describe the effect on clients.

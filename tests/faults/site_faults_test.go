@@ -136,7 +136,7 @@ func (r *trial) moveOnce(host string) {
 
 // interruptMove runs a planned move to the remote node, and calls interrupt when the command prints line.
 func (r *trial) interruptMove(line string, interrupt func()) {
-	cmd := r.Host(remoteHost).Command(timeoutContext(r.T, waitTimeout), bin, "site", "move", "--yes")
+	cmd := r.Host(remoteHost).Command(timeoutContext(r.T, waitTimeout), bin, "site", "move", "--yes", "--verbose")
 	out, err := cmd.StdoutPipe()
 	r.must(err)
 	cmd.Stderr = cmd.Stdout

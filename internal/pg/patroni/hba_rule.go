@@ -96,8 +96,8 @@ func validateHBAAddress(s string) error {
 	return nil
 }
 
-// CheckHBAAddresses rejects a rule whose address can match no client. PostgreSQL sees clients with the address of the data node
-// whose HAProxy they use; members lists these addresses.
+// CheckHBAAddresses rejects a rule whose address can match no client. Any client may pass the HAProxy of a data node, and then has
+// that node's address; members lists these addresses.
 func CheckHBAAddresses(rules []string, members []netip.Addr) error {
 	for _, r := range rules {
 		f := strings.Fields(r)
@@ -154,8 +154,8 @@ func hbaCovers(first, other []string) bool {
 	return errA == nil && errB == nil && a.Bits() <= b.Bits() && a.Contains(b.Addr())
 }
 
-// FindLockoutRule returns an operator's rule that rejects all clients, or "". Clients connect through HAProxy, so PostgreSQL sees
-// a member's address instead of their own.
+// FindLockoutRule returns an operator's rule that rejects all clients, or "". Clients that pass HAProxy have a member's address,
+// and only clients that match the same rules may bypass it.
 func FindLockoutRule(rules []string, members []netip.Addr) string {
 	for _, m := range members {
 		for _, r := range rules {

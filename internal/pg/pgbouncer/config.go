@@ -36,6 +36,8 @@ const (
 // PgBouncer reuses a connection even if the reset fails, so the client's timeouts must not apply to it;
 // nor may its SELECT wait for a deferrable snapshot. PgBouncer 1.22 notices DEALLOCATE ALL and prepares statements again.
 //
+// PgBouncer 1.18 cannot send a reset of more than about 500 bytes, and would close each connection after one transaction.
+//
 // A session that listens is ended; UNLISTEN is not enough. PgBouncer mistakes a notification that arrives during the reset
 // for the end of the reset, and would then give each client the result of the previous client's query.
 const resetQuery = "SET statement_timeout = 0; SET lock_timeout = 0; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; " +
