@@ -83,7 +83,7 @@ func TestDocLinksResolve(t *testing.T) {
 
 // TestDocumentedNamesExist checks that the documented metrics, ports and paths match the code.
 func TestDocumentedNamesExist(t *testing.T) {
-	known := []string{"pgha_gate", "pgha_bypass",
+	known := []string{"pgha_gate", "pgha_bypass", "pgha_nat",
 		"pgha_contact", "pgha_admin", "pgha_pooler", "pgha_drill", "pgha_strict", "pgha_",
 		patroni.MonitorUser, patroni.ProbeUser, "pgha_ldap"}
 	for _, f := range metrics.Families() {

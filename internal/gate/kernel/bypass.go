@@ -19,6 +19,10 @@ import (
 
 var bypassTable = &nftables.Table{Name: "pgha_bypass", Family: nftables.TableFamilyINet}
 
+// natHolderTable has no effect on packets. It keeps the kernel translating open sessions after "nft flush ruleset", which spares a
+// table that a process owns.
+var natHolderTable = &nftables.Table{Name: "pgha_nat", Family: nftables.TableFamilyINet, Flags: nftables.TableFlagOwner}
+
 const (
 	setNew, setSessions, setUntracked = "new", "sessions", "untracked"
 	chainClients                      = "clients"
@@ -58,6 +62,7 @@ func (k *Kernel) RenewBypass(ctx context.Context, layout *BypassLayout, lease By
 			lease.Untracked.Ports = nil // a stateful firewall would drop untracked replies
 		}
 		if layout != nil {
+			k.holdNAT()
 			l.deleteTable(bypassTable)
 			l.nft.AddTable(bypassTable)
 			l.nft.AddObj(&nftables.NamedObj{Table: bypassTable, Name: counterTranslated,
@@ -92,7 +97,37 @@ func (k *Kernel) SuspendBypass(ctx context.Context) error {
 }
 
 // RemoveBypass deletes the table, and with it pgha's use of connection tracking. It breaks translated sessions.
-func (k *Kernel) RemoveBypass(ctx context.Context) error { return k.release(ctx, bypassTable) }
+func (k *Kernel) RemoveBypass(ctx context.Context) error {
+	k.mu.Lock()
+	k.releaseNAT()
+	k.mu.Unlock()
+	return k.release(ctx, bypassTable)
+}
+
+// holdNAT creates natHolderTable on a connection of its own, because an error closes the other one. The bypass also works without it.
+func (k *Kernel) holdNAT() {
+	if k.natHolder != nil {
+		return
+	}
+	holder, err := nftables.New(nftables.WithNetNSFd(k.netns), nftables.AsLasting())
+	if err != nil {
+		return
+	}
+	k.natHolder = holder
+	chain := holder.AddChain(&nftables.Chain{Table: holder.AddTable(natHolderTable), Name: "hold", Type: nftables.ChainTypeNAT,
+		Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityNATDest})
+	holder.AddRule(&nftables.Rule{Table: natHolderTable, Chain: chain, Exprs: isInvalid()}) // any use keeps connection tracking on
+	if holder.Flush() != nil {                                                              // Linux before 5.12
+		k.releaseNAT()
+	}
+}
+
+func (k *Kernel) releaseNAT() {
+	if k.natHolder != nil {
+		_ = k.natHolder.CloseLasting() // the kernel deletes the table
+		k.natHolder = nil
+	}
+}
 
 // CountTranslated returns the number of connections translated since the table was written, or 0 without a table.
 func (k *Kernel) CountTranslated(ctx context.Context) (count uint64) {
@@ -143,7 +178,9 @@ func (b BypassLayout) addChains(nft *nftables.Conn, port uint16) {
 
 	originalPort := &expr.Ct{Key: expr.CtKeyPROTODST, Direction: ctOriginal, Register: 1}
 	add("expire", filter, nftables.ChainHookInput, chainPriority-2, rule(b.isTranslated(ctOriginal, port), originalPort,
-		&expr.Lookup{SourceRegister: 1, SetName: setSessions, Invert: true}, &expr.Reject{Type: unix.NFT_REJECT_TCP_RST}))
+		&expr.Lookup{SourceRegister: 1, SetName: setSessions, Invert: true}, &expr.Reject{Type: unix.NFT_REJECT_TCP_RST}),
+		// A segment outside the window is not translated, and HAProxy's listener would answer it with a reset.
+		slices.Concat(isInvalid(), inSet(offsetDest, setSessions), []expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}}))
 	// Between the gate and the socket, every firewall sees the address and port that the client has used.
 	address := destinationField(b.Server)
 	add("show_original", filter, nftables.ChainHookInput, chainPriority+1, rule(b.isTranslated(ctOriginal, port),
@@ -164,7 +201,8 @@ func (b BypassLayout) clientRules(port uint16) (rules [][]expr.Any) {
 		rules = append(rules, rule(sourceField(m).in(netip.PrefixFrom(m, m.BitLen())), &expr.Verdict{Kind: expr.VerdictAccept}))
 	}
 	for _, network := range b.Clients {
-		rules = append(rules, rule(sourceField(network.Addr()).in(network), count(counterTranslated),
+		rules = append(rules, rule(sourceField(network.Addr()).in(network),
+			&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, equals(unix.IPPROTO_TCP), count(counterTranslated),
 			immediate(1, b.Server.AsSlice()), immediate(2, binaryutil.BigEndian.PutUint16(port)),
 			&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(sourceField(b.Server).family), RegAddrMin: 1, RegProtoMin: 2}))
 	}
@@ -187,14 +225,23 @@ func (b BypassLayout) untrackRules(peer func(netip.Addr) addressField) (rules []
 // isTranslated matches the TCP packets in one direction of a connection that was translated to PostgreSQL.
 func (b BypassLayout) isTranslated(direction byte, port uint16) []expr.Any {
 	status := binaryutil.NativeEndian.PutUint32(ctStatusDNAT)
-	return []expr.Any{
+	// These match every packet. Without them, "nft list ruleset" omits the protocols and prints a rule that nft cannot load.
+	anyAddress := append(destinationField(b.Server).load(), isNonzero(b.Server.BitLen()/8))
+	anyPort := append(tcpPort(offsetDest), isNonzero(2))
+	return append(slices.Concat(anyAddress, anyPort),
 		&expr.Ct{Key: expr.CtKeySTATUS, Register: 1},
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: status, Xor: make([]byte, 4)}, equals(status...),
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, equals(unix.IPPROTO_TCP),
 		&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equals(direction),
 		&expr.Ct{Key: expr.CtKeyPROTOSRC, Direction: ctReply, Register: 1}, equals(binaryutil.BigEndian.PutUint16(port)...),
-		b.loadTracked(expr.CtKeySRCIP, expr.CtKeySRCIP6, ctReply), equals(b.Server.AsSlice()...),
-	}
+		b.loadTracked(expr.CtKeySRCIP, expr.CtKeySRCIP6, ctReply), equals(b.Server.AsSlice()...))
+}
+
+func isNonzero(length int) expr.Any {
+	return &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, length)}
+}
+
+func isInvalid() []expr.Any {
+	return []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, equals(binaryutil.NativeEndian.PutUint32(expr.CtStateBitINVALID)...)}
 }
 
 func (b BypassLayout) loadTracked(key4, key6 expr.CtKey, direction uint32) expr.Any {

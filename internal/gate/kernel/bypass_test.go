@@ -114,6 +114,27 @@ func checkBypass(t *testing.T, network string) {
 	connect(floating, true)
 	nft(t, h.ns, "delete table inet other")
 
+	// A firewall file that was saved from the running rules still loads at the next boot.
+	nft(t, newHost(t).ns, "flush ruleset\n"+nft(t, h.ns, "list ruleset"))
+
+	// A segment far outside the window does not end its session.
+	nft(t, clientNS, fmt.Sprintf("add table inet stray { chain output { type filter hook output priority 0; "+
+		"tcp dport %d tcp flags & psh == psh limit rate 1/hour burst 1 packets tcp sequence set tcp sequence ^ 0x10000000; }; }",
+		proxyPort))
+	sessions[0].mustRoundTrip()
+	nft(t, clientNS, "delete table inet stray")
+
+	// Sessions continue while a firewall's reload has deleted all tables.
+	nft(t, h.ns, "flush ruleset")
+	if h.k.RenewBypass(t.Context(), nil, lease) == nil {
+		t.Error("the lease was renewed without its table")
+	}
+	for _, s := range sessions {
+		s.mustRoundTrip()
+	}
+	must(t, h.k.Install(t.Context()))
+	h.open(Owner, longTTL)
+
 	for _, changed := range []BypassLayout{
 		{Server: server, Addresses: layout.Addresses, Clients: []netip.Prefix{netip.PrefixFrom(address("3"), client.Bits())}},
 		{Server: server, Addresses: layout.Addresses, Clients: layout.Clients, Members: []netip.Addr{client.Addr()}},

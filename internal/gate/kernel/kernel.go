@@ -73,9 +73,10 @@ type Kernel struct {
 
 	beforeSend func() // tests stop here between computing and sending
 
-	mu                sync.Mutex // one transaction at a time
-	conn              *nftConn   // nil before first use and after an error
-	heartbeatDisabled bool       // heartbeatTable is known to have been deleted
+	mu                sync.Mutex     // one transaction at a time
+	conn              *nftConn       // nil before first use and after an error
+	natHolder         *nftables.Conn // owns natHolderTable; nil without a bypass
+	heartbeatDisabled bool           // heartbeatTable is known to have been deleted
 
 	// portID is conn's netlink port ID, by which Watch recognizes this Kernel's changes.
 	portID atomic.Uint32
@@ -110,6 +111,7 @@ func New(log *slog.Logger, port uint16, opts ...Option) (*Kernel, error) {
 func (k *Kernel) Close() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.releaseNAT()
 	return k.disconnect()
 }
 
