@@ -19,9 +19,24 @@ const maxViewAge = 10 * time.Second
 // Status fetches every member's report and evaluates the cluster's health.
 func Status(ctx context.Context, n *node.Node) api.Status {
 	w := n.World()
-	reports := n.Peers.FetchReports(ctx, w.Members)
+	reports := fetchReports(ctx, n, w.Members)
+	s := Evaluate(ctx, n, w, reports)
+	latest := n.World()
+	if s.Leader != "" || latest.View.Leader == w.View.Leader {
+		return s
+	}
+	// Waiting for a lost primary takes longer than its failover, so ask the other members again.
+	answered := slices.DeleteFunc(slices.Clone(latest.Members), func(m cluster.Member) bool {
+		_, ok := reports[m.Name]
+		return !ok
+	})
+	return Evaluate(ctx, n, latest, fetchReports(ctx, n, answered))
+}
+
+func fetchReports(ctx context.Context, n *node.Node, members []cluster.Member) map[string]api.Report {
+	reports := n.Peers.FetchReports(ctx, members)
 	reports[n.Config.Name] = n.Report(ctx)
-	return Evaluate(ctx, n, w, reports)
+	return reports
 }
 
 // electionGracePeriod is how long a missing etcd leader goes unreported, counted from the last read of Patroni's keys (one per
