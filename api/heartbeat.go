@@ -67,7 +67,7 @@ func (s Status) ContactText(now time.Time) string {
 	if len(lines) == 0 {
 		return ""
 	}
-	return strings.Join(lines, "; ") + ": " + WouldFailOver
+	return strings.Join(lines, "; ") + ": no action is needed, but " + WouldFailOver
 }
 
 // WouldFailOver is the remark on such a gap under the other profiles.

@@ -34,7 +34,7 @@ type HoldNotice struct {
 
 // String returns a one-line summary.
 func (r HoldResult) String() string {
-	text := fmt.Sprintf("%d idle sessions terminated", r.Ended)
+	text := fmt.Sprintf("idle sessions terminated: %d", r.Ended)
 	if r.Open > 0 {
 		text += fmt.Sprintf("; %d transactions did not finish in time and were rolled back", r.Open)
 	}
