@@ -148,6 +148,7 @@ func (f floatingSuite) testSwitchovers(t *testing.T, count int) {
 func (f floatingSuite) requireAnnounced(t *testing.T, holder string) {
 	t.Helper()
 	mac := strings.Fields(f.shell(t, holder, "ip -brief link show eth0"))[2]
+	f.shell(t, "witness", "ip neighbor flush to "+f.addr) // the kernel may delete an entry that is older than a minute
 	f.shell(t, "witness", "ip neighbor replace "+f.addr+" lladdr 02:00:00:00:99:99 nud stale dev eth0")
 	clustertest.Must(t, testbed.Until(timeoutCtx(t, time.Minute), "an announcement", func() error {
 		if entry := f.shell(t, "witness", "ip neighbor show "+f.addr); !strings.Contains(entry, mac) {
