@@ -2,6 +2,7 @@ package gatekeeper
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"time"
 
@@ -49,11 +50,12 @@ func (k *Keeper) ResetSessions(local netip.Addr) {
 	if err != nil {
 		k.n.Log.Warn("sessions through the floating address may hang", "err", err)
 	}
-	// If the address returns within a minute, a socket in TIME_WAIT would keep a later connection from the same client port from being
-	// reset. There may be many, and the address must not wait for them.
+	// If the address returns within two minutes, a tracking entry or a socket in TIME_WAIT would keep a later connection from the same
+	// client port from being reset. There may be many, and the address must not wait for them.
 	go func() {
-		if _, err := k.Kernel.DropTimeWait(context.Background(), local, k.clientPorts()); err != nil {
-			k.n.Log.Warn("closed sessions of the floating address stay in TIME_WAIT", "err", err)
+		trackErr := floatip.ForgetTracked(local)
+		if _, err := k.Kernel.DropTimeWait(context.Background(), local, k.clientPorts()); err != nil || trackErr != nil {
+			k.n.Log.Warn("the kernel remembers closed sessions of the floating address", "err", errors.Join(trackErr, err))
 		}
 	}()
 }
