@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -47,9 +48,10 @@ func (f floatingSuite) awaitListed(t *testing.T, count int) {
 // openWaiting opens sessions through the address on all client ports, and waits until the next holder knows them.
 func (f floatingSuite) openWaiting(t *testing.T, count int, next string) waitingSessions {
 	t.Helper()
-	f.awaitListed(t, 0)
 	pool, err := f.CA("n1")
 	clustertest.Must(t, err)
+	f.awaitReplicaRoute(t, pool)
+	f.awaitListed(t, 0)
 	w := waitingSessions{count: count, ended: make(chan sessionEnd, count)}
 	for i := range count {
 		config, err := testbed.AppConfig(f.Lab, pool, f.addr, clientPorts[i%len(clientPorts)])
@@ -69,6 +71,24 @@ func (f floatingSuite) openWaiting(t *testing.T, count int, next string) waiting
 	f.awaitListed(t, count)
 	w.moved = f.watchArrival(t, next)
 	return w
+}
+
+// awaitReplicaRoute waits until readers reach a replica. pgha would end a reader's session on the primary.
+func (f floatingSuite) awaitReplicaRoute(t *testing.T, pool *x509.CertPool) {
+	t.Helper()
+	config, err := testbed.AppConfig(f.Lab, pool, f.addr, 5433)
+	clustertest.Must(t, err)
+	ctx := timeoutCtx(t, time.Minute)
+	clustertest.Must(t, testbed.Until(ctx, "a replica behind port 5433", func() error {
+		conn, err := pgx.ConnectConfig(ctx, config)
+		if err != nil {
+			return err
+		}
+		if conn.PgConn().ParameterStatus("in_hot_standby") != "on" {
+			err = errors.New("the session has reached the primary")
+		}
+		return errors.Join(err, conn.Close(ctx))
+	}))
 }
 
 func (f floatingSuite) dialWithoutKeepalives(ctx context.Context, network, addr string) (net.Conn, error) {
