@@ -181,11 +181,18 @@ func (m *Matrix) endDiversion(ctx context.Context) error {
 		}
 	}
 	second := m.secondHost()
-	sessions, err := second.Run(ctx, "ss", "-Htn", "state", "established",
-		"src", second.Addr().String(), "dst", lab.ClientAddr().String(), "sport", "!=", ":"+probePort)
+	// On the host, a bypassed session has PostgreSQL's port whichever address its client has used. Only the client's socket tells.
+	proxied, err := second.Run(ctx, "ss", "-Htn", "state", "established", "src", second.Addr().String(),
+		"dst", lab.ClientAddr().String(), "sport", "!=", ":"+probePort, "sport", "!=", ":5442")
 	if err != nil {
 		return err
 	}
+	dialed, err := m.lab.Command(ctx, "ss", "-Htn", "state", "established",
+		"dst", second.Addr().String(), "dport", "=", ":5432").Output()
+	if err != nil {
+		return err
+	}
+	sessions := proxied + string(dialed)
 	if strings.TrimSpace(sessions) != "" {
 		return fmt.Errorf("clients are connected through %s, where the fault would not reach them:\n%s", second.Name(), sessions)
 	}
