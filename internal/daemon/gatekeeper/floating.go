@@ -46,7 +46,7 @@ func (k *Keeper) releaseFloating(p *plannedStop) {
 // ResetSessions resets the client sessions on a local address.
 func (k *Keeper) ResetSessions(local netip.Addr) {
 	ports := append(k.clientPorts(), kernel.PortFilter{Local: k.n.Config.Ports.Postgres})
-	_, err := k.Kernel.KillMatching(context.Background(), ports, func(s kernel.Session) bool { return k.dialedAddress(s).Addr() == local })
+	_, err := k.Kernel.KillMatching(context.Background(), ports, func(s kernel.Session) bool { return k.untranslated(s).Local.Addr() == local })
 	if err != nil {
 		k.n.Log.Warn("sessions through the floating address may hang", "err", err)
 	}
@@ -65,19 +65,19 @@ func (k *Keeper) ListConnections(ctx context.Context, local netip.Addr) ([]float
 	sessions, err := k.Kernel.ListSessions(ctx, append(k.clientPorts(), kernel.PortFilter{Local: k.n.Config.Ports.Postgres}))
 	var connections []floatip.Connection
 	for _, s := range sessions {
-		if dialed := k.dialedAddress(s); dialed.Addr() == local && s.Remote.Addr() != local {
-			connections = append(connections, floatip.Connection{Client: s.Remote, Port: dialed.Port()})
+		if s = k.untranslated(s); s.Local.Addr() == local && s.Remote.Addr() != local {
+			connections = append(connections, floatip.Connection{Client: s.Remote, Port: s.Local.Port()})
 		}
 	}
 	return connections, err
 }
 
-// dialedAddress returns the address and port that the client of a session has used. They differ from the socket's after a bypass.
-func (k *Keeper) dialedAddress(s kernel.Session) netip.AddrPort {
+// untranslated returns a session with the addresses that its client sees. They differ from the socket's after a bypass.
+func (k *Keeper) untranslated(s kernel.Session) kernel.Session {
 	if s.Local.Port() != k.n.Config.Ports.Postgres {
-		return s.Local
+		return s
 	}
-	return k.bypass.kernel.DialedAddress(context.Background(), s)
+	return k.bypass.kernel.Untranslated(context.Background(), s)
 }
 
 func (k *Keeper) clientPorts() []kernel.PortFilter {

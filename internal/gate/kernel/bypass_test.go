@@ -66,11 +66,14 @@ func checkBypass(t *testing.T, network string) {
 			proxied <- c
 		}
 	}()
+	dialer := net.Dialer{Timeout: waitTimeout, Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) { must(t, syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)) })
+	}}
 	connect := func(to netip.Addr, wantBypass bool) *session {
 		t.Helper()
 		s := &session{t: t, route: route{name: to.String()}}
 		inNS(t, clientNS, func() (err error) {
-			s.client, err = net.DialTimeout("tcp", netip.AddrPortFrom(to, proxyPort).String(), waitTimeout)
+			s.client, err = dialer.Dial("tcp", netip.AddrPortFrom(to, proxyPort).String())
 			return err
 		})
 		bypassed := false
@@ -95,13 +98,17 @@ func checkBypass(t *testing.T, network string) {
 	older := connect(server, false)
 	must(t, h.k.RenewBypass(t.Context(), &layout, lease))
 	older.mustRoundTrip()
+	// Both sessions use one client port, so the kernel must change that of the second.
+	dialer.LocalAddr = &net.TCPAddr{Port: 20000}
 	sessions := []*session{connect(server, true), connect(floating, true)}
+	dialer.LocalAddr = nil
 	listed, err := h.k.ListSessions(t.Context(), []PortFilter{{Local: testPort}})
 	must(t, err)
 	for _, s := range sessions {
-		isOwn := func(l Session) bool { return l.Remote.String() == s.client.LocalAddr().String() }
-		if got := h.k.DialedAddress(t.Context(), listed[slices.IndexFunc(listed, isOwn)]); got.String() != s.client.RemoteAddr().String() {
-			t.Errorf("a client of %s is said to have dialed %s", s.client.RemoteAddr(), got)
+		isOwn := func(l Session) bool { return l.Remote.String() == s.server.RemoteAddr().String() }
+		got := h.k.Untranslated(t.Context(), listed[slices.IndexFunc(listed, isOwn)])
+		if got.Local.String() != s.client.RemoteAddr().String() || got.Remote.String() != s.client.LocalAddr().String() {
+			t.Errorf("the session from %s to %s is listed from %s to %s", s.client.LocalAddr(), s.client.RemoteAddr(), got.Remote, got.Local)
 		}
 	}
 	if got := h.k.CountTranslated(t.Context()); got != 2 {

@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"net/netip"
@@ -18,8 +19,9 @@ const (
 	ctProtocol, ctSourcePort, ctDestinationPort = 1, 2, 3
 )
 
-// DialedAddress returns the address and port to which the client of a session has connected, before any translation.
-func (k *Kernel) DialedAddress(ctx context.Context, s Session) netip.AddrPort {
+// Untranslated returns a session with the addresses that its client sees. Even the client's port may differ from the socket's: a
+// client can use one port for two destinations, and the kernel changes it if both are translated to the same one.
+func (k *Kernel) Untranslated(ctx context.Context, s Session) Session {
 	family, source, destination := byte(unix.AF_INET), uint16(1), uint16(2)
 	if s.Local.Addr().Is6() {
 		family, source, destination = unix.AF_INET6, 3, 4
@@ -43,12 +45,19 @@ func (k *Kernel) DialedAddress(ctx context.Context, s Session) netip.AddrPort {
 	})
 	for _, m := range answers {
 		original := attribute(m.Data[nfgenHeaderLen:], ctTupleOriginal)
-		address, ok := netip.AddrFromSlice(attribute(attribute(original, ctTupleIP), destination))
-		if port := attribute(attribute(original, ctTupleProtocol), ctDestinationPort); ok && len(port) == 2 {
-			return netip.AddrPortFrom(address, binary.BigEndian.Uint16(port))
-		}
+		s.Local = cmp.Or(endpoint(original, destination, ctDestinationPort), s.Local)
+		s.Remote = cmp.Or(endpoint(original, source, ctSourcePort), s.Remote)
 	}
-	return s.Local
+	return s
+}
+
+// endpoint returns one end of a tuple, or the zero value.
+func endpoint(tuple []byte, addressKind, portKind uint16) netip.AddrPort {
+	address, ok := netip.AddrFromSlice(attribute(attribute(tuple, ctTupleIP), addressKind))
+	if port := attribute(attribute(tuple, ctTupleProtocol), portKind); ok && len(port) == 2 {
+		return netip.AddrPortFrom(address, binary.BigEndian.Uint16(port))
+	}
+	return netip.AddrPort{}
 }
 
 // attribute returns the data of a netlink attribute, or nil.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -91,6 +92,14 @@ func (b Binding) Remove() error {
 		return fmt.Errorf("remove %s: %w", b.Addr, err)
 	}
 	return nil
+}
+
+// ForgetTracked deletes the kernel's connection tracking entries for an address that this host has given up.
+func ForgetTracked(a netip.Addr) error {
+	var filter netlink.ConntrackFilter
+	_ = filter.AddIP(netlink.ConntrackOrigDstIP, a.AsSlice()) // fails only for a second address
+	_, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, netlink.InetFamily(nl.GetIPFamily(a.AsSlice())), &filter)
+	return err
 }
 
 // Link is the state of a network interface.

@@ -8,8 +8,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/vishvananda/netlink"
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
 
@@ -87,14 +85,4 @@ func checksum(protocol int, addrs, payload []byte) uint16 {
 		sum = sum&0xffff + sum>>16
 	}
 	return ^uint16(sum)
-}
-
-// ForgetTracked deletes the kernel's connection tracking entries for an address that this host has given up.
-func ForgetTracked(a netip.Addr) error {
-	var filter netlink.ConntrackFilter
-	err := filter.AddIP(netlink.ConntrackOrigDstIP, a.AsSlice())
-	if err == nil {
-		_, err = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, netlink.InetFamily(nl.GetIPFamily(a.AsSlice())), &filter)
-	}
-	return err
 }
