@@ -33,16 +33,14 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 		return p, nil
 	}
 	o, to, err := chooseTarget(ctx, n, req.Target)
+	var first []string
 	if o.NeedsAppointment(req.Target) {
-		p := api.SwitchoverPlan(o.Leader, req.Target)
-		p.Steps = append([]string{req.Target + " becomes the synchronous replica."}, p.Steps...)
-		return p, nil
-	}
-	if err != nil {
+		to, first = req.Target, []string{req.Target + " becomes the synchronous replica."}
+	} else if err != nil {
 		return api.Plan{}, err
 	}
 	p := api.SwitchoverPlan(o.Leader, to)
-	p.Warning = o.reconnectWarning(n.World().Settings.Pooler)
+	p.Steps, p.Warning = append(first, p.Steps...), o.reconnectWarning(n.World().Settings.Pooler)
 	return p, nil
 }
 
