@@ -113,8 +113,8 @@ func isVolatilePath(path string) bool {
 	return filepath.Ext(path) == ".tail"
 }
 
-// volatileGateRulesRE matches the time guard and the set element, which the gate owner updates twice a second.
-var volatileGateRulesRE = regexp.MustCompile(`(?m)^\s*(meta time < .*|elements = \{ 5442 .*)$`)
+// expiringRulesRE matches the gate's time guard and the ports of the gate and the bypass, which follow the write lease.
+var expiringRulesRE = regexp.MustCompile(`(?m)^\t*(meta time < .*|elements = \{ \d+ timeout [^}]*\})\n`)
 
 // snapshotHost returns the host state that bad input must not change: file modes and contents, firewall rules and processes.
 func snapshotHost(t *testing.T, h *lab.Host) map[string]string {
@@ -138,7 +138,7 @@ func snapshotHost(t *testing.T, h *lab.Host) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state["firewall"] = volatileGateRulesRE.ReplaceAllString(rules, "")
+	state["firewall"] = expiringRulesRE.ReplaceAllString(rules, "")
 	for _, dir := range []string{"/etc/pgha", "/var/lib/pgha", "/run/pgha"} {
 		snapshotTree(t, h, dir, state, func(path string) bool { return daemonRunning && isVolatilePath(path) })
 	}

@@ -11,6 +11,8 @@ chmod 1777 "$dir/tmp"
 mount -t overlay -o "lowerdir=$root,upperdir=$dir/upper,workdir=$dir/work" overlay "$dir/root"
 for d in proc sys dev; do mount --rbind "/$d" "$dir/root/$d"; done
 mount --bind "$dir/tmp" "$dir/root/tmp"
+mkdir -p "$dir/root/mnt/original"
+mount --bind -o ro "$root" "$dir/root/mnt/original"
 install -m 755 "$test" "$dir/root/usr/local/bin/major.test"
 install -m 755 "$bin" "$dir/root/usr/local/bin/pgha"
 # With chroot alone, a process entering a host's namespace would see the old root.

@@ -4,6 +4,7 @@ package major
 
 import (
 	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -52,6 +53,7 @@ func newOldVersionCluster(t *testing.T, settings ...string) *clustertest.Cluster
 // hideNewVersion hides the new version until unhide is called, because a cluster bootstraps with the newest installed version.
 func hideNewVersion(t testing.TB) (unhide func()) {
 	t.Helper()
+	restoreOldVersion(t)
 	binary := "/usr/lib/postgresql/" + newVersion + "/bin/postgres"
 	hidden := binary + ".away"
 	if err := os.Rename(binary, hidden); err != nil {
@@ -62,6 +64,19 @@ func hideNewVersion(t testing.TB) (unhide func()) {
 			t.Error(err)
 		}
 	})
+}
+
+// restoreOldVersion brings back the packages that an earlier test has removed with --finish. All tests share one root file system.
+func restoreOldVersion(t testing.TB) {
+	t.Helper()
+	if _, err := os.Stat("/usr/lib/postgresql/" + oldVersion + "/bin/postgres"); err == nil {
+		return
+	}
+	for _, dir := range []string{"/usr/lib/postgresql/" + oldVersion, "/usr/share/postgresql/" + oldVersion, "/var/lib/dpkg"} {
+		if out, err := exec.CommandContext(t.Context(), "cp", "-aT", "/mnt/original"+dir, dir).CombinedOutput(); err != nil {
+			t.Fatalf("restore %s: %v: %s", dir, err, out)
+		}
+	}
 }
 
 func checkMajorVersion(t *testing.T, c *clustertest.Cluster, major string, hosts ...string) {
