@@ -121,23 +121,31 @@ func isRefusal(err error) bool {
 	return errors.As(err, &answer) && answer.Code != cluster.CodeNoMember
 }
 
-// tryFloating waits until the primary holds its new address, and connects to the address from the other data nodes of its network.
-// Only a connection reveals a network that filters unknown addresses.
+// tryFloating waits until the primary has given up a removed address, which the next command may use again, and holds its new one.
+// It then connects from the other data nodes of that network. Only a connection reveals a network that filters unknown addresses.
 func (m *Manager) tryFloating(ctx context.Context, o *ops.Run, p *plan) error {
 	var r api.Report
 	var primary cluster.Member
-	for start := time.Now(); !r.Floating.Held || r.Floating.Address != p.floating[primary.Name]; {
+	for start := time.Now(); ; {
 		w := m.World()
-		a := p.floating[w.View.Leader]
 		i := slices.IndexFunc(w.Members, func(member cluster.Member) bool { return member.Name == w.View.Leader })
-		if i < 0 || !a.IsValid() || slices.Contains(p.before.Floating, a) {
+		if i < 0 || slices.Equal(p.before.Floating, p.next.Floating) {
 			return nil
 		}
-		if primary = w.Members[i]; time.Since(start) > floatingTimeout || !poll.Sleep(ctx, 300*time.Millisecond) {
-			faults := r.Conditions.With(api.CodeFloatingAddress).Lines()
-			return errors.New(strings.Join(append([]string{fmt.Sprintf("%s did not take %s", primary.Name, a)}, faults...), ": "))
-		}
+		primary = w.Members[i]
 		r, _ = m.FetchReport(ctx, primary) // retried
+		a, held := p.floating[primary.Name], r.Floating.Address
+		failure := fmt.Sprintf("%s did not take %s", primary.Name, a)
+		if r.Floating.Held && !slices.Contains(p.next.Floating, held) {
+			failure = fmt.Sprintf("%s did not give up %s", primary.Name, held)
+		} else if !a.IsValid() || slices.Contains(p.before.Floating, a) {
+			return nil
+		} else if r.Floating.Held && held == a {
+			break
+		}
+		if time.Since(start) > floatingTimeout || !poll.Sleep(ctx, 300*time.Millisecond) {
+			return errors.New(strings.Join(append([]string{failure}, r.Conditions.With(api.CodeFloatingAddress).Lines()...), ": "))
+		}
 	}
 	o.Report("%s holds %s", primary.Name, r.Floating.Address)
 	health := netip.AddrPortFrom(r.Floating.Address, primary.Ports.Health)
