@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -87,11 +88,15 @@ func segments(dir string) map[string]int {
 	return found
 }
 
-// hasWAL reports whether a record covers the byte before end.
+// hasWAL reports whether a record covers the byte before end. A WAL switch covers the empty pages up to the end of its segment.
 func hasWAL(dir string, minTimeline int, end uint64) bool {
-	address := (end - 1) / WALPageSize * WALPageSize
 	for path, timeline := range segments(dir) {
-		if timeline >= minTimeline && usedBytes(readPage(path, address), address) >= end-address {
+		address := (end - 1) / WALPageSize * WALPageSize
+		page := readPage(path, address)
+		for ; page != nil && usedBytes(page, address) == 0; page = readPage(path, address) {
+			address -= WALPageSize
+		}
+		if timeline >= minTimeline && usedBytes(page, address) >= end-address {
 			return true
 		}
 	}
@@ -119,10 +124,11 @@ func readPage(path string, address uint64) []byte {
 	return page
 }
 
-// The sizes of XLogPageHeaderData and XLogLongPageHeaderData, and the flag XLP_LONG_HEADER.
-const shortPageHeader, longPageHeader, longHeaderFlag = 24, 40, 2
+// The sizes of XLogPageHeaderData, XLogLongPageHeaderData and XLogRecord; XLP_LONG_HEADER, XLOG_SWITCH and RM_XLOG_ID.
+const shortPageHeader, longPageHeader, recordHeader, longHeaderFlag, switchInfo, xlogResource = 24, 40, 24, 2, 0x40, 0
 
-// usedBytes returns the offset at which the records of a page end. A recycled page has an older address, and counts as empty.
+// usedBytes returns the offset at which the records of a page end, which has no limit after a WAL switch. A recycled page has an older
+// address, and counts as empty.
 func usedBytes(page []byte, address uint64) uint64 {
 	order := binary.NativeEndian
 	if len(page) != WALPageSize || order.Uint64(page[8:]) != address {
@@ -134,6 +140,9 @@ func usedBytes(page []byte, address uint64) uint64 {
 		used += longPageHeader - shortPageHeader
 	}
 	for used < WALPageSize && lengthAt(used) != 0 {
+		if r := page[used:]; len(r) >= recordHeader && lengthAt(used) == recordHeader && r[16] == switchInfo && r[17] == xlogResource {
+			return math.MaxUint64
+		}
 		used += lengthAt(used)
 	}
 	return min(used, WALPageSize)

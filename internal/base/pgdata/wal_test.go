@@ -3,6 +3,7 @@ package pgdata
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"os"
 	"testing"
@@ -18,7 +19,12 @@ func TestWALReaches(t *testing.T) {
 	order.PutUint32(segment[48:], 50) // a record, up to 104
 	order.PutUint64(segment[WALPageSize+8:], size+WALPageSize)
 	order.PutUint32(segment[WALPageSize+16:], 500)
-	if err := errors.Join(os.Mkdir(dir+"/pg_wal", 0o700),
+	switched := make([]byte, size)
+	order.PutUint16(switched[2:], longHeaderFlag)
+	order.PutUint64(switched[8:], 5*size)
+	order.PutUint32(switched[longPageHeader:], recordHeader)
+	switched[longPageHeader+16] = switchInfo
+	if err := errors.Join(os.Mkdir(dir+"/pg_wal", 0o700), os.WriteFile(dir+"/pg_wal/000000020000000000000005", switched, 0o600),
 		os.WriteFile(dir+"/pg_wal/000000020000000000000003", segment, 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -34,6 +40,9 @@ func TestWALReaches(t *testing.T) {
 		{"one more record", 2, 136, false},
 		{"a recycled page", 2, WALPageSize + 104, false},
 		{"a missing segment", 2, size + 104, false},
+		{"the end of an unfinished segment", 2, size, false},
+		{"the end of a segment after a WAL switch", 2, 3 * size, true},
+		{"a record after a WAL switch", 2, 3*size + 104, false},
 	} {
 		if got := WALReaches(dir, c.timeline, 3*size+c.offset); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
@@ -48,7 +57,8 @@ func TestUsedBytesStaysInPage(t *testing.T) {
 		for i := 0; i < len(page); i += 4 {
 			binary.NativeEndian.PutUint32(page[i:], random.Uint32()>>shift)
 		}
-		if used := usedBytes(page, binary.NativeEndian.Uint64(page[8:])); used < shortPageHeader || used > WALPageSize || used%8 != 0 {
+		used := usedBytes(page, binary.NativeEndian.Uint64(page[8:]))
+		if isSwitch := used == math.MaxUint64; !isSwitch && (used < shortPageHeader || used > WALPageSize || used%8 != 0) {
 			t.Fatalf("%d bytes are used", used)
 		}
 	}
