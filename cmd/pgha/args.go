@@ -10,8 +10,8 @@ import (
 // reorderArgs moves a command's flags before its arguments, because urfave/cli parses no flags after the first argument. Words
 // after "--" remain arguments.
 func reorderArgs(app *cli.App, args []string) []string {
-	if len(args) == 0 || slices.Contains(args, "--generate-bash-completion") {
-		return args
+	if slices.Contains(args, "--generate-bash-completion") { // with "--", urfave/cli would run the command instead of completing it
+		return slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == "--" })
 	}
 	var command *cli.Command
 	i := 1

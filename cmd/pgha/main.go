@@ -56,7 +56,7 @@ func run(args []string) int {
 	}
 	exit := exitError{code: 1, err: err}
 	errors.As(err, &exit)
-	if exit.err != nil && len(args) > 1 && args[1] == "status" && hasFlag(args, "nagios") {
+	if exit.err != nil && slices.Contains(args, "status") && hasFlag(args, "nagios") {
 		// A monitoring system shows only the standard output.
 		return pluginResult{state: pluginUnknown, text: err.Error()}.print(app.Writer)
 	}

@@ -214,6 +214,7 @@ func TestCompletion(t *testing.T) {
 		"member":     {"list", "remove", "replace", "help", "h"},
 		"logs":       logs.Components,
 		"completion": {"bash", "zsh", "fish"},
+		"version --": {"--json", "--help"},
 	} {
 		words := append(append([]string{"pgha"}, strings.Fields(args)...), "--generate-bash-completion")
 		os.Args = words // urfave/cli also reads os.Args

@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"os/user"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/google/uuid"
@@ -177,6 +179,7 @@ func confirmAndPerform[In, Out any](c *cli.Context, op api.Op[In, Out], req In) 
 func runOperation[In, Out any](
 	ctx context.Context, op api.Op[In, Out], req In, timeout time.Duration, onStep func(api.OperationLine),
 ) (result Out, raw json.RawMessage, err error) {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a reader that exits, such as head, must not cancel the operation
 	o, err := newOperationRequest(req, timeout)
 	if err != nil {
 		return result, nil, err
