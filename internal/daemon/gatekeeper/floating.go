@@ -46,8 +46,8 @@ func (k *Keeper) releaseFloating(p *plannedStop) {
 // ResetSessions resets the client sessions on a local address.
 func (k *Keeper) ResetSessions(local netip.Addr) {
 	ports := append(k.clientPorts(), kernel.PortFilter{Local: k.n.Config.Ports.Postgres})
-	_, err := k.Kernel.KillMatching(context.Background(), ports, func(s kernel.Session) bool { return k.untranslated(s).Local.Addr() == local })
-	if err != nil {
+	usesAddress := func(s kernel.Session) bool { return k.untranslated(s).Local.Addr() == local }
+	if _, err := k.Kernel.KillMatching(context.Background(), ports, usesAddress); err != nil {
 		k.n.Log.Warn("sessions through the floating address may hang", "err", err)
 	}
 	// If the address returns within two minutes, a tracking entry or a socket in TIME_WAIT would keep a later connection from the same

@@ -108,7 +108,7 @@ func checkBypass(t *testing.T, network string) {
 		isOwn := func(l Session) bool { return l.Remote.String() == s.server.RemoteAddr().String() }
 		got := h.k.Untranslated(t.Context(), listed[slices.IndexFunc(listed, isOwn)])
 		if got.Local.String() != s.client.RemoteAddr().String() || got.Remote.String() != s.client.LocalAddr().String() {
-			t.Errorf("the session from %s to %s is listed from %s to %s", s.client.LocalAddr(), s.client.RemoteAddr(), got.Remote, got.Local)
+			t.Errorf("%s -> %s is listed as %s -> %s", s.client.LocalAddr(), s.client.RemoteAddr(), got.Remote, got.Local)
 		}
 	}
 	if got := h.k.CountTranslated(t.Context()); got != 2 {
