@@ -3,7 +3,6 @@ package pgdata
 import (
 	"encoding/binary"
 	"errors"
-	"math"
 	"math/rand/v2"
 	"os"
 	"testing"
@@ -57,8 +56,7 @@ func TestUsedBytesStaysInPage(t *testing.T) {
 		for i := 0; i < len(page); i += 4 {
 			binary.NativeEndian.PutUint32(page[i:], random.Uint32()>>shift)
 		}
-		used := usedBytes(page, binary.NativeEndian.Uint64(page[8:]))
-		if isSwitch := used == math.MaxUint64; !isSwitch && (used < shortPageHeader || used > WALPageSize || used%8 != 0) {
+		if used := usedBytes(page, binary.NativeEndian.Uint64(page[8:])); used < shortPageHeader || used > WALPageSize || used%8 != 0 {
 			t.Fatalf("%d bytes are used", used)
 		}
 	}
