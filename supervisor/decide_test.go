@@ -54,6 +54,8 @@ func TestSameArgv(t *testing.T) {
 	for cmdline, want := range map[string]bool{
 		"/usr/sbin/prog -f x.cfg":                           true,
 		"/usr/sbin/prog -f x.cfg -sf 12 -x sock":            true,
+		"/usr/sbin/prog -sf 12 -x sock -f x.cfg":            true,
+		"/usr/sbin/prog -sf 12 -x sock -f y.cfg":            false,
 		"/usr/bin/python3 /usr/sbin/prog -f x.cfg":          true,
 		"/usr/bin/python3 -E -s /usr/sbin/prog -f x.cfg":    true,
 		"/usr/sbin/prog -f y.cfg":                           false,

@@ -134,13 +134,14 @@ func decideLeftover(o observation) (action, string) {
 const maxProgramPosition = 4
 
 // sameArgv reports whether a command line from /proc matches s or starts with recorded. Extra arguments are allowed, because
-// HAProxy appends some when it re-executes itself.
+// HAProxy adds some when it re-executes itself for a reload: it puts them before the original ones.
 func sameArgv(cmdline, recorded []string, s Spec) bool {
 	if len(recorded) > 0 && hasPrefix(cmdline, recorded) {
 		return true
 	}
 	for i := range min(len(cmdline), maxProgramPosition) {
-		if cmdline[i] == s.Path && hasPrefix(cmdline[i+1:], s.Args) {
+		args := cmdline[i+1:]
+		if cmdline[i] == s.Path && (hasPrefix(args, s.Args) || hasSuffix(args, s.Args)) {
 			return true
 		}
 	}
@@ -155,6 +156,10 @@ func sameProgram(cmdline []string, path string) bool {
 
 func hasPrefix(s, prefix []string) bool {
 	return len(s) >= len(prefix) && slices.Equal(s[:len(prefix)], prefix)
+}
+
+func hasSuffix(s, suffix []string) bool {
+	return len(s) >= len(suffix) && slices.Equal(s[len(s)-len(suffix):], suffix)
 }
 
 // leftover is a process found by findLeftovers, with the decision about it.
