@@ -16,6 +16,12 @@ import (
 	"pgha/tests/testbed"
 )
 
+// suiteOptions apply to every lab of this test binary.
+var suiteOptions = []func(*lab.Options){lab.OneProcessor}
+
+// UseRealDisks makes a power cut discard unsynced writes in all of a package's clusters. TestMain calls it.
+func UseRealDisks() { suiteOptions = append(suiteOptions, lab.RealDisks) }
+
 // NewEmpty creates a lab without hosts, which will run the program bin. The lab is destroyed when the test ends; if the test has
 // failed, the end of each host's log is printed first.
 func NewEmpty(t *testing.T, bin string, options ...func(*lab.Options)) *Cluster {
@@ -40,7 +46,7 @@ func (c *Cluster) createLab(t *testing.T) {
 	dir, err := os.MkdirTemp("", "pgha-bed-")
 	Must(t, err)
 	Must(t, os.Chmod(dir, 0o711)) // the postgres user must be able to traverse it
-	bed, err := testbed.New(t.Context(), dir, c.bin, append(c.options, lab.OneProcessor)...)
+	bed, err := testbed.New(t.Context(), dir, c.bin, append(c.options, suiteOptions...)...)
 	Must(t, err)
 	c.Bed, c.dir, c.Writes = bed, dir, nil
 }

@@ -24,7 +24,7 @@ func (c *Cluster) SnapshotData(t *testing.T, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
 		Must(t, c.Host(host).Freeze())
-		c.onDataDisk(t, host, `cp -a data "$0"/disk-snapshot; sync`)
+		c.onDataDisk(t, host, `cp -a data "$0"/disk-snapshot; sync -f . "$0"`)
 		Must(t, c.Host(host).Thaw())
 	}
 }
@@ -34,7 +34,7 @@ func (c *Cluster) RollBackData(t *testing.T, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
 		Must(t, c.Host(host).PowerOn(Within(t, Timeout))) // without pgha
-		c.onDataDisk(t, host, `rm -r data; mv "$0"/disk-snapshot data; sync`)
+		c.onDataDisk(t, host, `rm -r data; mv "$0"/disk-snapshot data; sync -f . "$0"`)
 		Must(t, c.Host(host).PowerOff())
 	}
 }

@@ -191,5 +191,6 @@ func (f floatingSuite) testFailover(t *testing.T, fail, repair func(host string)
 }
 
 func (f floatingSuite) testPowerCut(t *testing.T) {
-	f.testFailover(t, f.PowerOff, func(host string) error { return f.PowerOn(timeoutCtx(t, clustertest.Timeout), host) })
+	powerOff := func(host string) error { return f.PowerOff(host) }
+	f.testFailover(t, powerOff, func(host string) error { return f.PowerOn(timeoutCtx(t, clustertest.Timeout), host) })
 }

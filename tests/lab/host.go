@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os/exec"
@@ -16,9 +17,9 @@ import (
 type Host struct {
 	*netlab.Host
 	lab *Lab
-	// volumes lists the mount points of the host's volumes. It is set before boot.
-	volumes []string
-	remote  atomic.Bool
+	// disks lists the root disk, if it is real, and then the volumes. It is set before boot.
+	disks  []disk
+	remote atomic.Bool
 
 	power  sync.Mutex // serializes PowerOn, PowerOff, Freeze and Thaw
 	frozen []int      // PIDs that Freeze has stopped; guarded by power
@@ -30,16 +31,38 @@ func (h *Host) PowerOn(ctx context.Context) error {
 	defer h.power.Unlock()
 	if !h.Alive() {
 		h.frozen = nil
+		if err := h.Sync(); err != nil { // what the test has changed through Dir
+			return err
+		}
 	}
 	return h.Host.PowerOn(ctx)
 }
 
-// PowerOff is [netlab.Host.PowerOff], also for a frozen host.
+// PowerOff is [netlab.Host.PowerOff], also for a frozen host. Real disks lose their unsynced writes. The processes end first, so that
+// the outage begins at once and none of them sees its disk fail.
 func (h *Host) PowerOff() error {
 	h.power.Lock()
 	defer h.power.Unlock()
 	h.frozen = nil
-	return h.Host.PowerOff()
+	losesWrites := h.lab.realDisks && h.Alive()
+	if err := h.Host.PowerOff(); err != nil || !losesWrites {
+		return err
+	}
+	if err := h.discardUnsyncedWrites(); err != nil {
+		return fmt.Errorf("power off %s: %w", h.Name(), err)
+	}
+	return nil
+}
+
+// PowerOff cuts the power of several hosts together.
+func PowerOff(hosts ...*Host) error {
+	errs := make([]error, len(hosts))
+	var cuts sync.WaitGroup
+	for i, h := range hosts {
+		cuts.Go(func() { errs[i] = h.PowerOff() })
+	}
+	cuts.Wait()
+	return errors.Join(errs...)
 }
 
 // CommandAs is Command as another user, with that user's groups and home. Start fails if there is no such user.

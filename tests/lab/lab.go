@@ -5,6 +5,7 @@
 //   - New kills the client processes that a dead lab has left in its switch.
 //   - A host that is cut or isolated does not even answer ARP: packets are dropped silently, as in a cloud network.
 //   - Partitions are bridge-family rules in the switch and never touch a host's own nftables ruleset.
+//   - A disk fault acts only on an image that the lab has created for that host.
 package lab
 
 import (
@@ -45,7 +46,13 @@ type Options struct {
 	IPv6 bool
 	// OneProcessor runs Go programs with GOMAXPROCS=1, as on the smallest machines. This saves CPU time when many hosts share few cores.
 	OneProcessor bool
+	// RealDisks gives each host a file system of its own, which loses unsynced writes at PowerOff: see FileSystemEnv. In Dir,
+	// HOST_disk links to it while the lab is open, and HOST_before_power_cut has the logs as they were at the last PowerOff or Close.
+	RealDisks bool
 }
+
+// RealDisks sets Options.RealDisks.
+func RealDisks(o *Options) { o.RealDisks = true }
 
 // IPv6 sets Options.IPv6.
 func IPv6(o *Options) { o.IPv6 = true }
@@ -72,6 +79,9 @@ type Lab struct {
 	switchNS string // link target of /proc/PID/ns/net in the switch
 	link     siteLink
 
+	realDisks  bool
+	fileSystem fileSystem
+
 	mu       sync.Mutex
 	hosts    []*Host
 	cuts     map[pair]bool
@@ -91,6 +101,10 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 	if err := killOrphans(ctx); err != nil {
 		return nil, fmt.Errorf("create lab: %w", err)
 	}
+	kind, err := selectFileSystem(opts.RealDisks)
+	if err != nil {
+		return nil, fmt.Errorf("create lab: %w", err)
+	}
 	netOpts := netlab.Options{Dir: opts.Dir, Env: []string{marker}}
 	if opts.OneProcessor {
 		netOpts.Env = append(netOpts.Env, "GOMAXPROCS=1")
@@ -101,6 +115,7 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 	l := &Lab{
 		dir: opts.Dir, log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)).With("component", "lab"), marker: marker,
 		cuts: map[pair]bool{}, oneWay: map[pair]bool{}, ports: map[uint16]bool{}, isolated: map[string]bool{},
+		realDisks: opts.RealDisks, fileSystem: kind,
 	}
 	l.Lab, err = netlab.New(netOpts)
 	if err != nil {
@@ -126,11 +141,10 @@ func (l *Lab) Close() error {
 	if closed { // another namespace may have the switch's number by now
 		return nil
 	}
-	var errs []error
+	errs := []error{PowerOff(l.Hosts()...), l.killClients()}
 	for _, h := range l.Hosts() {
-		errs = append(errs, h.PowerOff())
+		errs = append(errs, h.closeDisks())
 	}
-	errs = append(errs, l.killClients())
 	for _, tap := range taps {
 		errs = append(errs, tap.Close())
 	}
@@ -142,13 +156,10 @@ func (l *Lab) AddHost(ctx context.Context, name string, opts HostOptions) (*Host
 	h := &Host{lab: l}
 	_, err := l.Lab.AddHost(ctx, name, func(added *netlab.Host) error {
 		h.Host = added
-		if err := h.mountTmpfs(opts.TmpfsBytes); err != nil {
-			return err
-		}
-		return h.mountVolumes(opts.Volumes)
+		return h.createDisks(opts)
 	})
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, h.removeDisks())
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -84,12 +84,29 @@ func (b *Bed) AddHosts(ctx context.Context, names ...string) error {
 	return nil
 }
 
-// PowerOff cuts the power of a host, which may be frozen.
-func (b *Bed) PowerOff(host string) error {
-	if err := b.Host(host).PowerOff(); err != nil {
+// PowerOff cuts the power of the hosts together. They may be frozen.
+func (b *Bed) PowerOff(names ...string) error {
+	var hosts []*lab.Host
+	for _, name := range names {
+		hosts = append(hosts, b.Host(name))
+	}
+	if err := lab.PowerOff(hosts...); err != nil {
 		return err
 	}
-	return b.Bed.PowerOff(host) // waits for the daemon
+	for _, name := range names {
+		if err := b.Bed.PowerOff(name); err != nil { // waits for the daemon
+			return err
+		}
+	}
+	return nil
+}
+
+// PowerOn boots a host and starts its daemon.
+func (b *Bed) PowerOn(ctx context.Context, host string) error {
+	if err := b.Host(host).PowerOn(ctx); err != nil {
+		return err
+	}
+	return b.Bed.PowerOn(ctx, host)
 }
 
 // Init makes host the first node with Settings, in the foreground, and waits until it accepts writes.
