@@ -14,6 +14,7 @@ func writeControl(t *testing.T, dir string, version uint32, checkpoint uint64) {
 	control := make([]byte, 8192)
 	binary.NativeEndian.PutUint32(control[8:], version)
 	binary.NativeEndian.PutUint64(control[32:], checkpoint)
+	binary.NativeEndian.PutUint64(control[40:], checkpoint)
 	if err := errors.Join(os.MkdirAll(dir+"/global", 0o700), os.WriteFile(dir+"/global/pg_control", control, 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -1,14 +1,13 @@
 package pgdata
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"pgha/internal/base/fsx"
 )
@@ -19,30 +18,106 @@ const TimelinePlaceholder = "# the number of this timeline is taken\n"
 // WALPageSize is PostgreSQL's wal_block_size.
 const WALPageSize = 8192
 
-// CheckRecoverable returns an error if a stopped data directory lacks WAL that PostgreSQL needs to become consistent,
-// or if its control file does not tell.
+// walReadTime limits the verification of records, because the plan of a recovery has one minute for two checks. Afterwards a check
+// reads only the last two segments, and requires the others to have their full size.
+const walReadTime = 10 * time.Second
+
+// CheckRecoverable returns an error if a data directory lacks WAL that PostgreSQL needs to start as a standby and become consistent,
+// or if its control file does not tell. Nothing records where a crashed primary's WAL ended: use [WALReaches] for its last commits.
 func CheckRecoverable(dir string) error {
-	points, err := readRecoveryPoints(dir)
+	deadline := time.Now().Add(walReadTime)
+	return withRecoveryPoints(dir, func(points recoveryPoints) error { return checkRecoverable(dir, points, deadline) })
+}
+
+func checkRecoverable(dir string, points recoveryPoints, deadline time.Time) error {
+	if points.checkpoint == 0 {
+		return nil
+	}
+	history, err := readLatestHistory(dir, points.timeline())
 	if err != nil {
 		return err
 	}
-	if points.checkpoint != 0 && !hasWAL(dir, 0, points.checkpoint+1) {
-		return errors.New("pg_wal lacks the last checkpoint")
+	if !points.canFollow(history) {
+		return fmt.Errorf("the data has diverged from timeline %d, which PostgreSQL follows as long as pg_wal/%s exists",
+			history.newest(), historyName(history.newest()))
 	}
-	// After a WAL switch, the page before the position is empty. A position just behind a page header has no record yet.
-	if lsn := points.consistent; lsn > points.checkpoint && lsn%WALPageSize > longPageHeader && !hasWAL(dir, 0, lsn) {
-		return fmt.Errorf("pg_wal ends before %X/%X, where the data becomes consistent", lsn>>32, uint32(lsn))
+	r := &walReader{dir: dir, history: history, segmentSize: points.segmentSize, deadline: deadline}
+	defer r.close()
+	if err := r.readCheckpoint(points.checkpoint); err != nil {
+		return fmt.Errorf("pg_wal lacks the last checkpoint: %w", err)
+	}
+	consistent := max(points.checkpoint, points.consistent)
+	if err := r.readRange(points.redo, consistent); err != nil {
+		return fmt.Errorf("pg_wal ends before %s, where the data becomes consistent: %w", formatLSN(consistent), err)
+	}
+	if points.backupStart != 0 {
+		if err := r.findBackupEnd(points.redo, points.backupStart); err != nil {
+			return fmt.Errorf("pg_wal ends before the end of the base backup: %w", err)
+		}
 	}
 	return nil
 }
 
-// WALReaches reports whether a data directory has the WAL up to lsn, on that timeline or a later one. PostgreSQL need not run.
+// WALReaches reports whether recovery of a data directory gets to a position: it is in the directory's timeline history, and the WAL
+// has no gap between the redo position and it. PostgreSQL need not run. The call can take more than ten seconds.
 func WALReaches(dir string, timeline int, lsn uint64) bool {
-	points, err := readRecoveryPoints(dir)
-	if err != nil {
-		return false // the format of the WAL is unknown too
+	return checkReaches(dir, timeline, lsn, time.Now().Add(walReadTime)) == nil
+}
+
+// SegmentsReach is a quick [WALReaches] for periodic reports. It finds missing and truncated segments, but reads only the last two.
+func SegmentsReach(dir string, timeline int, lsn uint64) bool {
+	return checkReaches(dir, timeline, lsn, time.Time{}) == nil
+}
+
+func checkReaches(dir string, timeline int, lsn uint64, deadline time.Time) error {
+	return withRecoveryPoints(dir, func(points recoveryPoints) error {
+		history, err := readLatestHistory(dir, points.timeline())
+		if err != nil || !points.canFollow(history) { // a running server stays on its timeline
+			history, err = readHistory(dir, points.timeline())
+		}
+		if err != nil {
+			return err
+		}
+		if !history.includes(timeline, lsn) {
+			return fmt.Errorf("%s of timeline %d is not in the history of timeline %d", formatLSN(lsn), timeline, history.newest())
+		}
+		r := &walReader{dir: dir, history: history, segmentSize: points.segmentSize, deadline: deadline}
+		defer r.close()
+		return r.readRange(points.redo, lsn)
+	})
+}
+
+// withRecoveryPoints repeats a failed check if the redo position has moved meanwhile: a running server then removes the segments
+// before it.
+func withRecoveryPoints(dir string, check func(recoveryPoints) error) error {
+	const maxAttempts = 10
+	var failure error
+	var redo uint64
+	for range maxAttempts {
+		points, err := readRecoveryPoints(dir)
+		if err != nil {
+			return err
+		}
+		if failure != nil && points.redo == redo {
+			break
+		}
+		redo = points.redo
+		if failure = check(points); failure == nil {
+			break
+		}
 	}
-	return points.timeline >= timeline && points.checkpoint >= lsn || hasWAL(dir, timeline, lsn)
+	return failure
+}
+
+func formatLSN(lsn uint64) string { return fmt.Sprintf("%X/%X", lsn>>32, uint32(lsn)) }
+
+// parseLSN reads the position at the start of a text.
+func parseLSN(text string) (uint64, error) {
+	var high, low uint32
+	if _, err := fmt.Sscanf(text, "%X/%X", &high, &low); err != nil {
+		return 0, fmt.Errorf("%q is not a WAL position", text)
+	}
+	return uint64(high)<<32 | uint64(low), nil
 }
 
 // NewestTimeline returns the highest timeline with a WAL segment in a data directory, or 0.
@@ -76,72 +151,4 @@ func segments(dir string) map[string]int {
 		}
 	}
 	return found
-}
-
-// hasWAL reports whether a record covers the byte before end. A WAL switch covers the empty pages up to the end of its segment.
-func hasWAL(dir string, minTimeline int, end uint64) bool {
-	for path, timeline := range segments(dir) {
-		if timeline >= minTimeline && segmentCovers(path, end) {
-			return true
-		}
-	}
-	return false
-}
-
-// segmentCovers decides [hasWAL] by the segment's last page before end that is not empty.
-func segmentCovers(path string, end uint64) bool {
-	for address := (end - 1) / WALPageSize * WALPageSize; ; address -= WALPageSize {
-		page := readPage(path, address)
-		if page == nil {
-			return false
-		}
-		if used, switched := usedBytes(page, address); used > 0 {
-			return switched || used >= end-address
-		}
-	}
-}
-
-// readPage returns the page at a WAL address, or nil if the segment does not cover that address.
-func readPage(path string, address uint64) []byte {
-	f, err := fsx.Open(path)
-	if err != nil {
-		return nil
-	}
-	defer func() { _ = f.Close() }()
-	info, err := f.Stat()
-	if err != nil || info.Size() == 0 {
-		return nil
-	}
-	size, page := uint64(info.Size()), make([]byte, WALPageSize)
-	if filepath.Base(path)[8:] != fmt.Sprintf("%08X%08X", address>>32, address%(1<<32)/size) {
-		return nil
-	}
-	if _, err := f.ReadAt(page, int64(address%size)); err != nil {
-		return nil
-	}
-	return page
-}
-
-// The sizes of XLogPageHeaderData, XLogLongPageHeaderData and XLogRecord; XLP_LONG_HEADER, XLOG_SWITCH and RM_XLOG_ID.
-const shortPageHeader, longPageHeader, recordHeader, longHeaderFlag, switchInfo, xlogResource = 24, 40, 24, 2, 0x40, 0
-
-// usedBytes returns the offset at which the records of a page end, and whether the last one is a WAL switch. A recycled page has an
-// older address, and counts as empty.
-func usedBytes(page []byte, address uint64) (used uint64, switched bool) {
-	order := binary.NativeEndian
-	if len(page) != WALPageSize || order.Uint64(page[8:]) != address {
-		return 0, false
-	}
-	lengthAt := func(offset uint64) uint64 { return (uint64(order.Uint32(page[offset:])) + 7) &^ 7 }
-	used = shortPageHeader + lengthAt(16) // the rest of the previous page's last record
-	if order.Uint16(page[2:])&longHeaderFlag != 0 {
-		used += longPageHeader - shortPageHeader
-	}
-	for used < WALPageSize && lengthAt(used) != 0 {
-		if r := page[used:]; len(r) >= recordHeader && lengthAt(used) == recordHeader && r[16] == switchInfo && r[17] == xlogResource {
-			return used + recordHeader, true
-		}
-		used += lengthAt(used)
-	}
-	return min(used, WALPageSize), false
 }

@@ -2,76 +2,145 @@ package pgdata
 
 import (
 	"encoding/binary"
-	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"testing"
+	"time"
 )
 
-func TestWALReaches(t *testing.T) {
-	const size = 1 << 20
-	dir, segment := t.TempDir(), make([]byte, size)
-	writeControl(t, dir, 1300, 0)
+const testSegmentSize = 2 * WALPageSize
+
+// randomWAL returns WAL that starts at position 0, and the end of each record. Many records end near the end of a page, so that the
+// next header is split.
+func randomWAL(random *rand.Rand) (wal []byte, ends []uint64) {
 	order := binary.NativeEndian
-	order.PutUint16(segment[2:], longHeaderFlag)
-	order.PutUint64(segment[8:], 3*size)
-	order.PutUint32(segment[16:], 5)  // a continued record, up to 48
-	order.PutUint32(segment[48:], 50) // a record, up to 104
-	order.PutUint64(segment[WALPageSize+8:], size+WALPageSize)
-	order.PutUint32(segment[WALPageSize+16:], 500)
-	switched := make([]byte, size)
-	order.PutUint16(switched[2:], longHeaderFlag)
-	order.PutUint64(switched[8:], 5*size)
-	order.PutUint32(switched[longPageHeader:], recordHeader)
-	switched[longPageHeader+16] = switchInfo
-	if err := errors.Join(os.Mkdir(dir+"/pg_wal", 0o700), os.WriteFile(dir+"/pg_wal/000000020000000000000005", switched, 0o600),
-		os.WriteFile(dir+"/pg_wal/000000020000000000000003", segment, 0o600)); err != nil {
+	pad := func(unit uint64) { wal = append(wal, make([]byte, int(roundUp(uint64(len(wal)), unit))-len(wal))...) }
+	startPage := func(remaining int) {
+		if len(wal)%WALPageSize != 0 {
+			return
+		}
+		header := make([]byte, shortPageHeader)
+		if len(wal)%testSegmentSize == 0 {
+			header = make([]byte, longPageHeader)
+		}
+		order.PutUint64(header[8:], uint64(len(wal)))
+		order.PutUint32(header[16:], uint32(remaining))
+		wal = append(wal, header...)
+	}
+	previous := 0
+	for range 12 {
+		startPage(0)
+		lengths := []int{0, random.IntN(200), random.IntN(5 * WALPageSize), WALPageSize - len(wal)%WALPageSize - random.IntN(32)}
+		record := make([]byte, max(recordHeader, lengths[random.IntN(len(lengths))]))
+		order.PutUint32(record, uint32(len(record)))
+		order.PutUint64(record[8:], uint64(previous))
+		unit := uint64(8)
+		if len(record) == recordHeader {
+			record[16], unit = xlogSwitch, testSegmentSize
+		}
+		order.PutUint32(record[20:], crc32.Checksum(slices.Concat(record[recordHeader:], record[:20]), crc32.MakeTable(crc32.Castagnoli)))
+		previous = len(wal)
+		for i, b := range record {
+			startPage(len(record) - i)
+			wal = append(wal, b)
+		}
+		pad(unit)
+		ends = append(ends, uint64(len(wal)))
+	}
+	pad(testSegmentSize)
+	return wal, ends
+}
+
+func TestReaderOnRandomWAL(t *testing.T) {
+	for seed := range uint64(60) {
+		random, dir := rand.New(rand.NewPCG(seed, 1)), t.TempDir()
+		wal, ends := randomWAL(random)
+		if err := os.Mkdir(dir+"/pg_wal", 0o700); err != nil {
+			t.Fatal(err)
+		}
+		write := func() {
+			for i, segment := range slices.Collect(slices.Chunk(wal, testSegmentSize)) {
+				if err := os.WriteFile(fmt.Sprintf("%s/pg_wal/00000001%016X", dir, i), segment, 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		expect := func(end uint64, limit time.Duration, want bool) {
+			t.Helper()
+			r := walReader{dir: dir, history: timelineHistory{{1, 0, math.MaxUint64}}, segmentSize: testSegmentSize}
+			r.deadline = time.Now().Add(limit)
+			defer r.close()
+			if err := r.readRange(longPageHeader, end); (err == nil) != want {
+				t.Fatalf("seed %d, up to %s within %s: %v", seed, formatLSN(end), limit, err)
+			}
+		}
+		write()
+		last := ends[len(ends)-1]
+		for _, limit := range []time.Duration{-1, time.Hour} {
+			for _, end := range ends {
+				expect(end, limit, true)
+			}
+			expect(last+64, limit, false)
+		}
+		// Garbage at the start of a record ends the WAL exactly there.
+		end := ends[random.IntN(len(ends)-1)]
+		for i := range uint64(recordHeader) {
+			wal[end+i] = byte(random.Uint32())
+		}
+		write()
+		expect(end, time.Hour, true)
+		expect(last, time.Hour, false)
+	}
+}
+
+func TestHistoryIncludes(t *testing.T) {
+	history, err := parseHistory(9, "# a comment\n2\t0/100\tno recovery target specified\n\n5\t1/0\tat restore point \"a b\"\n")
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		name     string
 		timeline int
-		offset   uint64
+		lsn      uint64
 		want     bool
 	}{
-		{"the last record", 2, 104, true},
-		{"an earlier timeline", 1, 48, true},
-		{"a later timeline", 3, 104, false},
-		{"one more record", 2, 136, false},
-		{"a recycled page", 2, WALPageSize + 104, false},
-		{"a missing segment", 2, size + 104, false},
-		{"the end of an unfinished segment", 2, size, false},
-		{"the end of a segment after a WAL switch", 2, 3 * size, true},
-		{"a record after a WAL switch", 2, 3*size + 104, false},
+		{2, 0x100, true}, {2, 0x101, false}, {5, 1 << 32, true}, {5, 1<<32 + 1, false}, {9, 1 << 40, true},
+		{3, 0x80, false}, {10, 0x80, false}, {1, 0x80, true}, {1, 0x101, false},
 	} {
-		if got := WALReaches(dir, c.timeline, 3*size+c.offset); got != c.want {
-			t.Errorf("%s: %v, want %v", c.name, got, c.want)
+		if got := history.includes(c.timeline, c.lsn); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
 		}
 	}
 }
 
-func TestUsedBytesStaysInPage(t *testing.T) {
-	random, page := rand.New(rand.NewPCG(1, 2)), make([]byte, WALPageSize)
-	for range 500 {
-		shift := random.IntN(32)
-		for i := 0; i < len(page); i += 4 {
-			binary.NativeEndian.PutUint32(page[i:], random.Uint32()>>shift)
-		}
-		used, _ := usedBytes(page, binary.NativeEndian.Uint64(page[8:]))
-		if used < shortPageHeader || used > WALPageSize || used%8 != 0 {
-			t.Fatalf("%d bytes are used", used)
-		}
+func TestTextParsersOnRandomInput(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	damage := func(text string) string {
+		b := []byte(text)
+		b[random.IntN(len(b))] = "019F/#- \t\n\x00"[random.IntN(11)]
+		return string(b[:1+random.IntN(len(b))])
 	}
-	// Random pages have no WAL switch, so put one at every position.
-	for at := uint64(shortPageHeader); at+recordHeader <= WALPageSize; at += 8 {
-		clear(page)
-		binary.NativeEndian.PutUint32(page[16:], uint32(at-shortPageHeader))
-		binary.NativeEndian.PutUint32(page[at:], recordHeader)
-		for _, info := range []byte{0, switchInfo} {
-			page[at+16] = info
-			if used, switched := usedBytes(page, 0); used != at+recordHeader || switched != (info == switchInfo) {
-				t.Fatalf("record %#x at %d: %d bytes are used, switched: %t", info, at, used, switched)
-			}
+	for range 2000 {
+		first, second := random.Uint64(), random.Uint64()
+		text := fmt.Sprintf("1\t%s\treason\n\n3\t%s\treason\n", formatLSN(first), formatLSN(second))
+		history, err := parseHistory(7, text)
+		if err != nil || !slices.Equal(history, timelineHistory{{1, 0, first}, {3, first, second}, {7, second, math.MaxUint64}}) {
+			t.Fatalf("%q: %v, %v", text, history, err)
+		}
+		history, err = parseHistory(7, damage(text))
+		if err == nil && (history.newest() != 7 || !slices.IsSortedFunc(history, func(a, b timelineSpan) int { return a.id - b.id })) {
+			t.Fatalf("accepted %v", history)
+		}
+		text = fmt.Sprintf("START WAL LOCATION: %s (file 0)\nCHECKPOINT LOCATION: %s\n", formatLSN(first), formatLSN(second))
+		points, err := recoveryPoints{}.withLabel(text)
+		if err != nil || points != (recoveryPoints{redo: first, checkpoint: second}) {
+			t.Fatalf("%q: %+v, %v", text, points, err)
+		}
+		if points, err = points.withLabel(damage(text)); err == nil && points.checkpoint == 0 {
+			t.Fatal("accepted a label without a checkpoint")
 		}
 	}
 }

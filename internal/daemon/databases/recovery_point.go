@@ -144,5 +144,5 @@ func (m *Manager) RecoveryPoint() time.Time {
 // isIn reports whether a data directory still has the sampled position. The directory may have been replaced since.
 func (s flushSample) isIn(dir string, p postgres.Probe) bool {
 	return patroni.SystemID(dir) == s.SystemID &&
-		(p.Timeline >= s.Timeline && p.ReceivedLSN >= s.LSN || pgdata.WALReaches(dir, s.Timeline, s.LSN))
+		(p.Timeline >= s.Timeline && p.ReceivedLSN >= s.LSN || pgdata.SegmentsReach(dir, s.Timeline, s.LSN))
 }
