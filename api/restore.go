@@ -47,6 +47,8 @@ type RestoreCheck struct {
 	Problem string `json:"problem,omitempty"`
 	// LastWhole is the time of the last successful check, if this check failed.
 	LastWhole time.Time `json:"last_whole,omitzero"`
+	// Damaged means that a check has found damaged data, and that none has read intact data since. It suspends retention.
+	Damaged bool `json:"damaged,omitzero"`
 }
 
 // Whole returns the time of the last successful check, or zero if there was none.

@@ -29,7 +29,30 @@ func (m *Manager) describe(ctx context.Context, engine Engine, backup pgbackrest
 	return out
 }
 
-// decideProtected returns the labels of the last backup without page checksum errors and of the backups that it needs.
+// withSuspects applies [decideSuspects] with the last restore check.
+func (m *Manager) withSuspects(backups []pgbackrest.Backup) []pgbackrest.Backup {
+	if status := m.n.World().Backups; status != nil {
+		return decideSuspects(backups, status.Check)
+	}
+	return backups
+}
+
+// decideSuspects returns the backups as retention must see them. While the restore check finds damage, every backup since the last
+// successful check counts as damaged. The oldest is exempt: if no backup is known to be good, it has the best chance.
+func decideSuspects(backups []pgbackrest.Backup, check *api.RestoreCheck) []pgbackrest.Backup {
+	if check == nil || !check.Damaged {
+		return backups
+	}
+	backups = slices.Clone(backups)
+	for i, b := range backups {
+		if i > 0 && b.Stop.After(check.Whole()) {
+			backups[i].Damaged = true
+		}
+	}
+	return backups
+}
+
+// decideProtected returns the labels of the last backup that is not damaged and of the backups that it needs.
 // It returns nil if that backup is the newest one or does not exist.
 func decideProtected(backups []pgbackrest.Backup) []string {
 	if len(backups) == 0 || !backups[len(backups)-1].Damaged {

@@ -140,7 +140,7 @@ func (m *Manager) reclaimSpace(ctx context.Context, margin uint64) diskAction {
 	if err != nil {
 		return diskActionAfterError(free, total)
 	}
-	label := decideExpendable(info.Backups)
+	label := decideExpendable(m.withSuspects(info.Backups))
 	fulls := slices.DeleteFunc(info.Backups, func(backup pgbackrest.Backup) bool { return !backup.Full })
 	action := decideDiskAction(free, total, len(fulls))
 	if action != actionDeleteOldest {
@@ -532,7 +532,7 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 	if err != nil {
 		return err
 	}
-	e.Source, e.KeepExpired = e.b.n.Config.Name, decideProtected(info.Backups) != nil
+	e.Source, e.KeepExpired = e.b.n.Config.Name, decideProtected(e.b.withSuspects(info.Backups)) != nil
 	size, err := e.b.host.DatabaseSize(ctx)
 	if err != nil {
 		return err

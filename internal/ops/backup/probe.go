@@ -162,7 +162,7 @@ func (m *Manager) InspectRepository(ctx context.Context) api.StoreLook {
 	if err != nil && len(info.Backups) == 0 {
 		return out // the first backup's size cannot be estimated
 	}
-	out.GivesWay, err = decideFreeSpace(m.host.FreeSpace(), size, info.Backups, true)
+	out.GivesWay, err = decideFreeSpace(m.host.FreeSpace(), size, m.withSuspects(info.Backups), true)
 	if err != nil {
 		out.NoRoom = err.Error()
 	}

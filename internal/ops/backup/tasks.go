@@ -213,7 +213,7 @@ func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, fu
 	if err != nil {
 		return err
 	}
-	remove, err := decideFreeSpace(m.host.FreeSpace(), size, before.Backups, full)
+	remove, err := decideFreeSpace(m.host.FreeSpace(), size, m.withSuspects(before.Backups), full)
 	if err != nil {
 		return err
 	}

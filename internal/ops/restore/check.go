@@ -27,7 +27,7 @@ var checkOperation = ops.Implement(api.OpBackupCheck, ops.DataNode, planCheck, r
 func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck) (api.RestoreCheck, error) {
 	return check.Server{
 		DataDir: s.dataDir(), SocketDir: s.SocketDir(), Port: scratchPort, Tools: s.tools(), Exited: s.exited,
-		LastHeartbeat: s.lastHeartbeat,
+		LastHeartbeat: s.lastHeartbeat, Connect: s.connect,
 		// pg_checksums fails on the link of a dropped tablespace.
 		Stop: func(ctx context.Context) error { return errors.Join(s.shutDown(ctx), s.unlockTablespaces()) },
 	}.Verify(ctx, c)
@@ -168,12 +168,12 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 	if err != nil {
 		return out, wrapNodeError(name, err)
 	}
-	if out.Problem != "" {
+	if out.Problem != "" || out.FilesOnly != "" {
 		last, err := check.Last(ctx, n)
 		if err != nil {
 			return out, err
 		}
-		out.LastWhole = last.Whole()
+		out = check.CarryOver(last, out)
 	}
 	if err := check.Save(ctx, n, out); err != nil {
 		return out, err

@@ -47,8 +47,13 @@ func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	conn, err := restored.connect(ctx, "postgres")
 	must(t, err)
 	file := filepath.Join(p.dataDir(), queryString(t, conn, "SELECT pg_relation_filepath('orders_id')"))
+	table := filepath.Join(p.dataDir(), queryString(t, conn, "SELECT pg_relation_filepath('orders')"))
 	execSQL(t, conn, "CHECKPOINT")
 	must(t, conn.Close(ctx))
+	must(t, os.Truncate(table, 0))
+	if c := check(time.Now()); !c.Damaged || !strings.Contains(c.Problem, "database postgres, table public.orders") {
+		t.Errorf("one with an emptied table: %+v", c)
+	}
 	pages, err := os.ReadFile(file)
 	must(t, err)
 	for i := 3*8192 + 100; i < 4*8192; i++ { // a leaf of the index

@@ -25,6 +25,29 @@ func TestDecideFresh(t *testing.T) {
 	}
 }
 
+func TestDamageLastsUntilIntactDataIsRead(t *testing.T) {
+	var last *api.RestoreCheck
+	for i, step := range []struct {
+		result  api.RestoreCheck
+		damaged bool
+		whole   int64 // the step of the last success
+	}{
+		{api.RestoreCheck{}, false, 0},
+		{api.RestoreCheck{Problem: "unreachable"}, false, 0},
+		{api.RestoreCheck{Problem: "damaged", Damaged: true}, true, 0},
+		{api.RestoreCheck{Problem: "unreachable"}, true, 0},
+		{api.RestoreCheck{FilesOnly: "no space"}, true, 0},
+		{api.RestoreCheck{}, false, 5},
+		{api.RestoreCheck{FilesOnly: "no space"}, false, 6},
+	} {
+		step.result.Started = time.Unix(int64(i), 0)
+		last = new(CarryOver(last, step.result))
+		if last.Damaged != step.damaged || last.Whole().Unix() != step.whole {
+			t.Errorf("step %d: %+v", i, last)
+		}
+	}
+}
+
 func TestDecideCheckDue(t *testing.T) {
 	now := time.Date(2026, 12, 21, 4, 10, 0, 0, time.UTC)
 	ago := func(d time.Duration) time.Time { return now.Add(-d) }

@@ -9,8 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"pgha/api"
+	"pgha/internal/base/pgsession"
 	"pgha/internal/pg/pgtool"
+	"pgha/internal/pg/truncated"
 )
 
 const (
@@ -21,11 +25,15 @@ const (
 	maxProblemLen = 1000
 )
 
+// errDamaged begins every finding of damaged data.
+var errDamaged = errors.New("the restored database is damaged, and the live database may be too: run pgha doctor --data")
+
 // Server is a temporary PostgreSQL server on restored data.
 type Server struct {
 	DataDir, SocketDir string
 	Port               int
 	Tools              pgtool.Tools
+	Connect            pgsession.Connector
 	Exited             <-chan struct{} // closed when the process exits
 	// LastHeartbeat returns the time of the newest heartbeat, or zero if there is none.
 	LastHeartbeat func(context.Context) (time.Time, error)
@@ -40,6 +48,7 @@ func Conclude(ctx context.Context, c api.RestoreCheck, err error) (api.RestoreCh
 	}
 	if err != nil {
 		c.Problem = err.Error()
+		c.Damaged = errors.Is(err, errDamaged)
 	}
 	return c, nil
 }
@@ -55,12 +64,31 @@ func (s Server) Verify(ctx context.Context, c api.RestoreCheck) (api.RestoreChec
 	_, err = s.Tools.Run(ctx, "pg_amcheck", "--all", "--install-missing", "--host="+s.SocketDir,
 		fmt.Sprintf("--port=%d", s.Port), "--username=postgres")
 	if err == nil {
-		err = cmp.Or(s.verifyChecksums(ctx), decideFresh(c.Started, c.Newest))
+		err = cmp.Or(s.verifyFiles(ctx), decideFresh(c.Started, c.Newest))
 	} else if ctx.Err() == nil {
 		err = s.amcheckError(err)
 	}
 	c.Read = time.Since(start)
 	return Conclude(ctx, c, err)
+}
+
+// verifyFiles finds the damage that pg_amcheck overlooks. It may stop the server.
+func (s Server) verifyFiles(ctx context.Context) error {
+	var findings []string
+	err := pgsession.ForEachDatabase(ctx, s.Connect, func(database string, conn *pgx.Conn) error {
+		tables, err := truncated.Find(ctx, conn)
+		for _, table := range tables {
+			findings = append(findings, fmt.Sprintf("database %s, %s", database, table))
+		}
+		return err
+	})
+	if len(findings) > 0 {
+		return fmt.Errorf("%w. Pages are lost in %s", errDamaged, shorten(strings.Join(findings, "\n")))
+	}
+	if err != nil {
+		err = incompleteError(err)
+	}
+	return cmp.Or(s.verifyChecksums(ctx), err) // a damaged page can be the cause of err
 }
 
 // verifyChecksums stops the server and reads every page: pg_amcheck skips GIN, GiST, hash and BRIN indexes.
@@ -74,8 +102,7 @@ func (s Server) verifyChecksums(ctx context.Context) error {
 	}
 	out, err := s.Tools.Run(ctx, "pg_checksums", "--check", "--pgdata="+s.DataDir)
 	if first, _, _ := strings.Cut(out.Stderr, "\n"); err != nil && strings.Contains(first, "checksum verification failed") {
-		return fmt.Errorf("the restored database is damaged, and the live database may be too (%s): see pgha doctor explain checksums",
-			strings.ReplaceAll(first, s.DataDir+"/", ""))
+		return fmt.Errorf("%w. %s", errDamaged, strings.ReplaceAll(first, s.DataDir+"/", ""))
 	}
 	return err
 }
@@ -85,15 +112,22 @@ const amcheckCorruptExit = 2
 
 // amcheckError distinguishes corruption from an incomplete check, for example after an OOM kill of the scratch server.
 func (s Server) amcheckError(err error) error {
-	text := err.Error()
-	if len(text) > maxProblemLen {
-		text = strings.ToValidUTF8(text[:maxProblemLen], "") + "…"
-	}
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != amcheckCorruptExit || s.hasExited() {
-		return fmt.Errorf("the restored database could not be read completely: retry with pgha backup check. %s", text)
+		return incompleteError(err)
 	}
-	return fmt.Errorf("the restored database is damaged, and the live database may be too: run pg_amcheck --all there. %s", text)
+	return fmt.Errorf("%w. %s", errDamaged, shorten(err.Error()))
+}
+
+func incompleteError(err error) error {
+	return fmt.Errorf("the restored database could not be read completely: retry with pgha backup check. %s", shorten(err.Error()))
+}
+
+func shorten(text string) string {
+	if len(text) > maxProblemLen {
+		return strings.ToValidUTF8(text[:maxProblemLen], "") + "…"
+	}
+	return text
 }
 
 func (s Server) hasExited() bool {

@@ -16,6 +16,19 @@ import (
 // Key is the etcd key of the last restore check, relative to the cluster prefix.
 const Key = "restore-check"
 
+// CarryOver adds to a result what remains true of the last one, which may be nil. Only a check that reads intact data ends damage.
+func CarryOver(last *api.RestoreCheck, c api.RestoreCheck) api.RestoreCheck {
+	wasDamaged := last != nil && last.Damaged
+	if wasDamaged && c.Problem == "" && c.FilesOnly != "" {
+		c.Problem = "an earlier check found damaged data, and no restore was tested since: " + c.FilesOnly
+	}
+	if c.Problem != "" {
+		c.LastWhole = last.Whole()
+		c.Damaged = c.Damaged || wasDamaged
+	}
+	return c
+}
+
 // Save stores the result of a check in etcd.
 func Save(ctx context.Context, n *node.Node, c api.RestoreCheck) error {
 	value, err := json.Marshal(c)
