@@ -60,6 +60,7 @@ func (r azureRig) serveAzure(t *testing.T, host string, identities ...string) *o
 	dir := r.Host(host).Path("/etc/pgha")
 	clustertest.Must(t, os.MkdirAll(dir, 0o755))
 	clustertest.Must(t, os.WriteFile(filepath.Join(dir, azure.EndpointFile), []byte(m.URL), 0o644))
+	clustertest.Must(t, r.Host(host).Sync())
 	return m
 }
 

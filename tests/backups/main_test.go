@@ -16,5 +16,6 @@ var bin string
 
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
+	clustertest.UseRealDisks()
 	os.Exit(clustertest.Main(m, &bin))
 }

@@ -34,8 +34,7 @@ var hostFaults = []fault{
 	{
 		name: "data-power-off", description: "both data nodes lose power and return", expect: expectEither, maxGap: 4 * time.Minute,
 		inject: func(r *trial) func() {
-			r.powerOff(r.primary)
-			r.powerOff(r.replica)
+			r.powerOff(r.primary, r.replica)
 			r.powerOn(r.primary)
 			r.powerOn(r.replica)
 			return func() {}

@@ -81,7 +81,7 @@ func newClusterWithSettings(t *testing.T, settings []string, initArgs ...string)
 	if err := os.Chmod(dir, 0o711); err != nil {
 		t.Fatal(err)
 	}
-	bed, err := testbed.New(t.Context(), dir, bin, lab.OneProcessor)
+	bed, err := testbed.New(t.Context(), dir, bin, lab.OneProcessor, lab.RealDisks)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -82,8 +82,7 @@ var etcdFaults = []fault{
 	{
 		name: "quorum-killed", description: "replica and witness lose power and return", expect: expectEither, maxGap: 4 * time.Minute,
 		inject: func(r *trial) func() {
-			r.powerOff(r.replica)
-			r.powerOff("witness")
+			r.powerOff(r.replica, "witness")
 			r.holdFault(10 * time.Second)
 			r.powerOn("witness")
 			r.powerOn(r.replica)

@@ -66,6 +66,7 @@ func TestForcedFailoverAfterRollback(t *testing.T) {
 func (r *trial) runBesideData(host, script string) {
 	_, err := r.Host(host).Run(timeoutContext(r.T, waitTimeout), "sh", "-ec", "cd "+postgresVolume+"/[0-9]*; "+script)
 	r.must(err)
+	r.must(r.Host(host).Sync())
 }
 
 // snapshotData takes a snapshot of a node's data, and lets the clients commit more.
@@ -87,9 +88,7 @@ func (r *trial) restoreSnapshot(host string) {
 // snapshot, and verifies that the node is not promoted.
 func (r *trial) rollBackDisk(host string) {
 	r.snapshotData(host)
-	for _, h := range []string{"witness", r.primary, r.replica} {
-		r.powerOff(h)
-	}
+	r.powerOff(hosts...)
 	r.must(r.Host(host).PowerOn(r.Context()))
 	r.restoreSnapshot(host)
 	r.powerOn(host)

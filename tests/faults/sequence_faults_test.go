@@ -51,9 +51,7 @@ func bootOrderFaults() []fault {
 			description: "all hosts lose power, then start in this order: " + strings.Join(names, ", "),
 			expect:      expectEither, maxGap: 4 * time.Minute,
 			script: func(r *trial) {
-				for _, h := range hosts {
-					r.powerOff(h)
-				}
+				r.powerOff(hosts...)
 				for _, h := range roles(r.primary, r.replica) {
 					r.powerOn(h)
 					r.waitFor("pgha on "+h+" to answer", func() error {

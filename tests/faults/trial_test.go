@@ -185,9 +185,9 @@ func (r *trial) partition(a, b string) func() {
 	return func() { r.must(r.Lab.Heal(a, b)) }
 }
 
-func (r *trial) powerOff(host string) {
+func (r *trial) powerOff(hosts ...string) {
 	r.Helper()
-	r.must(r.PowerOff(host))
+	r.must(r.PowerOff(hosts...))
 }
 
 // powerOn boots a host and starts its daemon. The capture starts first, so that it misses no packet.

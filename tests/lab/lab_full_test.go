@@ -151,8 +151,9 @@ func TestDeadOwnerLeavesNothing(t *testing.T) {
 	ctx := testCtx(t)
 	self, err := os.Executable()
 	must(t, err)
+	dir := t.TempDir()
 	owner := exec.Command(self)
-	owner.Env = append(os.Environ(), helperEnv+"=owner", "LAB_TEST_DIR="+t.TempDir())
+	owner.Env = append(os.Environ(), helperEnv+"=owner", "LAB_TEST_DIR="+dir)
 	owner.Stderr = t.Output()
 	stdout, err := owner.StdoutPipe()
 	must(t, err)
@@ -176,6 +177,7 @@ func TestDeadOwnerLeavesNothing(t *testing.T) {
 		}
 		return nil
 	})
+	awaitNoLoopDevice(t, dir)
 	if _, err := New(ctx, Options{Dir: ""}); err == nil {
 		t.Error("made a lab without a directory")
 	}

@@ -226,7 +226,7 @@ func TestHostRulesetIsIsolated(t *testing.T) {
 // runOwnerUntilKilled creates a lab, prints the PIDs of its processes and blocks.
 func runOwnerUntilKilled() error {
 	ctx := context.Background()
-	l, err := New(ctx, Options{Dir: os.Getenv("LAB_TEST_DIR")})
+	l, err := New(ctx, Options{Dir: os.Getenv("LAB_TEST_DIR"), RealDisks: true})
 	if err != nil {
 		return err
 	}

@@ -84,9 +84,7 @@ func (r *run) loseNode(t *testing.T, host string) {
 
 func (r *run) powerOff(t *testing.T, hosts ...string) {
 	r.logf(t, "  power off %v", hosts)
-	for _, host := range hosts {
-		clustertest.Must(t, r.PowerOff(host))
-	}
+	clustertest.Must(t, r.PowerOff(hosts...))
 }
 
 func (r *run) powerOn(t *testing.T, hosts ...string) {

@@ -40,6 +40,7 @@ var oldVersion, newVersion = cmp.Or(os.Getenv("PGHA_FROM"), "15"), cmp.Or(os.Get
 
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
+	clustertest.UseRealDisks()
 	if os.Getenv(inRootEnv) != "" {
 		os.Exit(clustertest.Main(m, &bin))
 	}
