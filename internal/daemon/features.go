@@ -44,6 +44,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		d.etcd.Feature(),
 		d.telemetry.Feature(),
 		d.doctorFeature(),
+		d.disksFeature(),
 		d.selfFenceFeature(),
 		d.heartbeat.Feature(n),
 		d.hostEvents.Feature(events),
@@ -127,6 +128,15 @@ func Endpoints() (patterns []string) {
 		}
 	}
 	return patterns
+}
+
+// disksFeature declares the check for failed disks.
+func (d *Daemon) disksFeature() ops.Feature {
+	watch := func(ctx context.Context) error {
+		d.WatchDisks(ctx, d.started)
+		return nil
+	}
+	return ops.Feature{Endpoints: []node.Endpoint{d.DiskNoticeEndpoint()}, Loops: ops.Loops{"watch disks": watch}}
 }
 
 // coreFeature declares what the other features rely on: requests, the reconciler, and the node's view of its peers.

@@ -34,6 +34,7 @@ type Peers struct {
 	last        map[string]api.Report // by name; timestamps use the local clock
 	deltaBase   map[string]api.Recent // base for the next incremental report
 	unreachable map[string]bool       // the last request failed
+	diskNotices map[string]diskNotice // until another daemon of that member reports
 	// archived is from the last report of a primary. After a switchover, that member's reports no longer have it.
 	archived   string
 	archivedAt time.Time
@@ -187,6 +188,9 @@ func (p *Peers) RecordReports(reports map[string]api.Report) {
 		}
 		reports[name], p.last[name] = r, r
 		delete(p.unreachable, name)
+		if !r.Started.Equal(p.diskNotices[name].Started) {
+			delete(p.diskNotices, name)
+		}
 	}
 }
 

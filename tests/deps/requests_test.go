@@ -37,7 +37,9 @@ type guard struct {
 // guards has an entry for each addition that the released version rejects. The test prints the key. For example:
 //
 //	"task hold .reason": {"switchover.planSwitchover", "RequireOneVersion"},
-var guards = map[string]guard{}
+var guards = map[string]guard{
+	"route POST /v1/disk-failure": {"node.sendDiskNotice", "runs an older version"},
+}
 
 func TestReleaseAcceptsRequests(t *testing.T) {
 	if *releaseCommit != "" {

@@ -20,8 +20,8 @@ const (
 	maxMinorGap = 10 * time.Second
 )
 
-var faults = slices.Concat(hostFaults, networkFaults, processFaults, etcdFaults, clockFaults, diskFaults, rollbackFaults, losslessFaults,
-	commitFaults, cpuFaults, sequenceFaults)
+var faults = slices.Concat(hostFaults, networkFaults, processFaults, etcdFaults, clockFaults, diskFaults, failedDiskFaults, rollbackFaults,
+	losslessFaults, commitFaults, cpuFaults, sequenceFaults)
 
 var hostFaults = []fault{
 	{

@@ -56,6 +56,7 @@ both data nodes, and directly to both servers. **Every fault has these guarantee
 * Writes resume, and the cluster becomes healthy once the fault has ended.
 
 The column "guarantee" adds whether the primary must change (*failover*), must stay (*no failover*), or may do *either*.
+A host that loses power also loses its unsynced writes.
 
 The faults named "site-" add a remote node in a [second site](second-site.md), with a round trip of 80 ms. An interrupted move is repeated,
 and each run includes the move back. A forced move may lose the writes after the time that it announces, so its registers are not checked.

@@ -79,6 +79,7 @@ var apiCases = []apiCase{
 	{"GET /v1/doctor", "", 401, 401, 200, 200},
 	{"GET /v1/doctor/node", "", 403, 403, 200, 200},
 	{"POST /v1/gate/keep-off", "", 403, 403, 400, 400},
+	{"POST /v1/disk-failure", "", 403, 403, 400, 400},
 	{"GET /v1/logs", "/v1/logs?lines=1", 403, 403, 403, 200},
 	{"GET /v1/bundle", "", 403, 403, 403, 200},
 	{"POST /v1/members/retire", "", 403, 403, 403, 400},

@@ -17,11 +17,13 @@ func clusterConditions(o observation) (out api.Conditions) {
 		out = append(out, waitCondition(api.CodeInspectionPending, "checking the settings of PostgreSQL on "+o.leader+" for durability").
 			On(o.leader).About("settings"))
 	}
-	out = slices.Concat(out, unreachableMembers(o.members), stoppedServers(o))
+	// A failed disk comes before its symptoms, whose remedies would not help.
+	out = slices.Concat(out, o.reported.With(api.CodeDiskFailed), unreachableMembers(o.members), stoppedServers(o))
 	for _, m := range o.members {
 		out = append(out, memberConditions(o, m)...)
 	}
-	out = slices.Concat(out, o.reported, siteConditions(o), topologyConditions(o), mixedVersionsToDo(o.members))
+	others := slices.DeleteFunc(slices.Clone(o.reported), func(c api.Condition) bool { return c.Code == api.CodeDiskFailed })
+	out = slices.Concat(out, others, siteConditions(o), topologyConditions(o), mixedVersionsToDo(o.members))
 	if o.paused {
 		c := api.CodeFailoverPaused.New("automatic failover is paused", "pgha resume")
 		out = append(out, c.ShownAs(c.String()+" when you are done"))

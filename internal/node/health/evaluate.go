@@ -62,6 +62,11 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		for _, c := range reports[m.Name].ActiveConditions() {
 			o.reported = append(o.reported, c.On(m.Name).ShownAs(m.Name+": "+c.String()))
 		}
+		if _, answers := reports[m.Name]; !answers {
+			for _, c := range n.Peers.LastDiskFailure(m.Name) {
+				o.reported = append(o.reported, c.On(m.Name).ShownAs(m.Name+" last reported: "+c.String()))
+			}
+		}
 	}
 	o.applyEvidence(reports)
 	s.ActiveSite = o.applySites(w, n.Peers.WithLastReports(reports))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskcheck"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/haproxy"
@@ -180,6 +181,8 @@ func decideDaemon(d *DaemonFailure) verdict {
 		return verdict{}
 	case d.Removed != "":
 		return critical(d.Removed, config.RemovalRemedy)
+	case d.Disks != "":
+		return critical("pgha does not answer on this host, which has a failed disk: "+d.Disks, diskcheck.Remedy)
 	case d.Hangs:
 		return critical("pgha is running on this host but does not answer; only this host was checked",
 			"check pgha logs; systemd restarts the daemon automatically if it hangs")

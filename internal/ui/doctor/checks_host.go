@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskcheck"
 	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 )
@@ -62,6 +63,18 @@ var hostChecks = []Check{
 		},
 	},
 	temporaryDiskCheck,
+	{
+		ID: "disk-failed", Group: "host", Subject: "that no disk has failed",
+		Impact: "PostgreSQL and etcd stop when their file system returns I/O errors or turns read-only.",
+		Remedy: "Read the kernel's log on that host. Reboot it if the device works again; otherwise repair or replace the disk.",
+		cluster: func(o *Observation) verdict { // the status also covers a node whose daemon has exited
+			var vs []verdict
+			for _, c := range o.Status.ActiveConditions().With(api.CodeDiskFailed) {
+				vs = append(vs, critical(c.Node+": "+c.Message, diskcheck.Remedy))
+			}
+			return combine(vs...)
+		},
+	},
 	{
 		ID: "disk-files", Group: "host", Subject: "free inodes on the disks", needs: []string{srcDisks},
 		Impact: "Without free inodes no file can be created, even if there is free space.",

@@ -396,6 +396,9 @@ var hostCases = []checkCase{
 		Critical, "1.0 GB left", "rm -r /d.aside-1"},
 	{checkDisk, "large, and a small part free",
 		func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Disks[0].Size = 300*gib, 4000*gib }, OK, "", ""},
+	{"disk-failed", "read-only", func(o *Observation, _, _ *Facts) {
+		o.Status.Conditions = api.Conditions{api.CodeDiskFailed.New("/data (/dev/sdc) is read-only", "").On("n2")}
+	}, Critical, "n2: /data (/dev/sdc) is read-only", "pgha help failed-disk"},
 	{"disk-files", "few", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes = 50 },
 		Warning, "50 of 1000 inodes", "explain disk-files"},
 	{"disk-files", "none", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes = 1 }, Critical, "1 of 1000", ""},

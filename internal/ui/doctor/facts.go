@@ -252,6 +252,7 @@ type DaemonFailure struct {
 	Removed   string `json:"removed,omitempty"` // message about the node's removal
 	Config    string `json:"config,omitempty"`  // error from loading the configuration
 	Taken     string `json:"taken,omitempty"`   // processes that occupy the daemon's ports
+	Disks     string `json:"disks,omitempty"`   // file systems that have failed
 	LastError string `json:"last_error,omitempty"`
 	Cause     string `json:"cause"`
 	// Foreground is true if the host has no systemd to start the daemon.

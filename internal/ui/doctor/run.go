@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskcheck"
 	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 	"pgha/systemd"
@@ -65,13 +66,18 @@ func RunLocal(ctx context.Context, p config.Paths, names ...string) (Report, err
 		return r, err
 	}
 	start := time.Now()
+	failedDisks := config.DescribeFailedDisks(ctx, p)
 	s, err := loadLocalNode(p, nil)
+	if err != nil && failedDisks != "" {
+		return Report{}, fmt.Errorf("%w; this host has a failed disk: %s: %s", err, failedDisks, diskcheck.Remedy)
+	}
 	if err != nil {
 		return Report{}, err
 	}
 	o := &Observation{At: start, LocalNode: s.state.Node, Cluster: s.state.ClusterName, Members: s.members,
 		Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
 	o.Down = s.diagnoseDaemon(ctx, hangs)
+	o.Down.Disks = failedDisks
 	if len(names) == 0 || slices.Contains(names, s.state.Node) {
 		o.Nodes[s.state.Node] = collectSources(ctx, s, sources)
 	}
