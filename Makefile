@@ -39,7 +39,7 @@ CLIENT_PACKAGES = \
 	default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java nodejs
 
 EXTENDED_PACKAGES = $(FULL_PACKAGES) \
-	ansible-core $(BROWSER_PACKAGE) postgresql-$(PG_MAJOR)-postgis-3 postgresql-$(PG_MAJOR)-partman $(VM_PACKAGES)
+	ansible-core $(BROWSER_PACKAGE) postgresql-$(PG_MAJOR)-postgis-3 postgresql-$(PG_MAJOR)-partman xfsprogs $(VM_PACKAGES)
 # Packages for booting a virtual machine.
 VM_PACKAGES = qemu-system-x86 seabios busybox-static kmod
 
@@ -232,6 +232,8 @@ bench: deps build ## measure outages and costs of pgha and of Debian's packages 
 ifeq ($(ROWS),major)
 # This row uses its own hosts and only prints its result.
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/major
+else ifeq ($(ROWS),verify)
+	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Verification -benchtime $(RUNS)x ./tests/backups
 else ifeq ($(ROWS),import)
 	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Comparison -benchtime $(RUNS)x ./internal/ops/dbimport
 else

@@ -82,7 +82,7 @@ func (b Backup) DamageText() string {
 }
 
 // DamageRemedy is the advice that follows [Backup.DamageText].
-const DamageRemedy = "repair the data (see pgha help backups), then run pgha backup now --full"
+const DamageRemedy = "run " + RepairCommand + ", then pgha backup now --full"
 
 // BackupResult describes a new backup and the node that took it.
 type BackupResult struct {

@@ -52,6 +52,7 @@ const (
 	CodeArchivingFillsDisk  Code = "archiving_fills_disk"
 	CodeWALGap              Code = "wal_gap"
 	CodeBackupDamaged       Code = "backup_damaged"
+	CodeDataDamaged         Code = "data_damaged"
 	CodeBackupOverdue       Code = "backup_overdue"
 	CodeRestoreCheckFailed  Code = "restore_check_failed"
 	CodeRecoveryKeyUnsaved  Code = "recovery_key_unsaved"
@@ -240,6 +241,7 @@ var clusterCodes = []CodeInfo{
 	warning(CodeArchivingFillsDisk, "unarchived WAL is filling the disk").alerts("PghaBackupDiskFills"),
 	warning(CodeWALGap, "a range of WAL (subject) is missing in the store").alerts("PghaBackupGap"),
 	critical(CodeBackupDamaged, "a backup (subject) has page checksum errors").check("backup-checksums"),
+	critical(CodeDataDamaged, "a node has [damaged or missing pages](runbooks/damaged-data.md)").check("data"),
 	warning(CodeBackupOverdue, "the last backup is older than 26 hours plus the duration of a full one").alerts("PghaBackupOld"),
 	warning(CodeRestoreCheckFailed, "the last restore check failed").alerts("PghaRestoreCheckFailed"),
 	note(CodeRecoveryKeyUnsaved, "the current recovery key was never shown"),
@@ -273,7 +275,7 @@ var nodeCodes = []CodeInfo{
 	warning(CodeWraparound, "the transaction or multixact ID age exceeds 1 billion; critical above 1.6 billion").
 		or(SeverityCritical).check("wraparound").alerts("PghaWraparound", "PghaWraparoundNear"),
 	critical(CodeConnectionsExhausted, "95% of the connection slots are in use").check("connections").alerts("PghaConnectionsNearLimit", "PghaWritesBlocked"),
-	critical(CodeChecksumFailures, "PostgreSQL has counted page checksum failures").check("checksums").alerts("PghaChecksumFailure"),
+	critical(CodeChecksumFailures, "PostgreSQL has counted page checksum failures, and no verification has found the data intact since").check("checksums").alerts("PghaChecksumFailure"),
 	critical(CodeSlotLost, "a replication slot has lost required WAL").check("slots"),
 	critical(CodeClientLogin, "three [test sessions](status.md#test-sessions) in a row have failed in a database; the message has the server's error"),
 	critical(CodeServerFilesReplaced, "the running PostgreSQL cannot load a library that a package has replaced").restart(),

@@ -74,7 +74,7 @@ func ChecksumFailures(count int64) Conditions {
 		return nil
 	}
 	message := fmt.Sprintf("PostgreSQL reports %d page checksum failures", count)
-	return Conditions{CodeChecksumFailures.New(message, "pgha doctor explain checksums")}
+	return Conditions{CodeChecksumFailures.New(message, RepairCommand)}
 }
 
 // LostSlot returns the condition for a replication slot whose WAL was removed.

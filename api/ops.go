@@ -46,6 +46,7 @@ const (
 	OpNotifyTest       Op[NotifyName, []NotifyDelivery]                  = "notify-test"
 	OpPause            Op[PauseRequest, map[string]bool]                 = "pause"
 	OpReboot           Op[struct{}, UpdateRun]                           = "start-rolling-reboot"
+	OpRecoverData      Op[RepairRequest, Repair]                         = "recover-data"
 	OpRecoverQuorum    Op[RecoverRequest, RecoverResult]                 = "recover-quorum"
 	OpReinit           Op[ReinitRequest, ReinitResult]                   = "reinit"
 	OpReload           Op[ReloadRequest, ReloadResult]                   = "reload"
@@ -72,4 +73,5 @@ const (
 	OpUserCreate       Op[UserRequest, struct{}]                         = "user-create"
 	OpUserDrop         Op[UserRequest, struct{}]                         = "user-drop"
 	OpUserPasswd       Op[UserRequest, struct{}]                         = "user-passwd"
+	OpVerifyData       Op[struct{}, DataReport]                          = "verify-data"
 )

@@ -355,7 +355,11 @@ var scenarios = []scenario{
 	{name: "no restore was tried for weeks", changes: `
 		pgha_backup_check_last_success_timestamp_seconds{node="n1"} -1.3e6`,
 		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaRestoreCheckOld "}}},
+	{name: "a repaired page", changes: `
+		pgha_postgres_checksum_failures_total{node="n2"} 1`,
+		wantAlerts: map[string][]string{"4m": nil}},
 	{name: "a damaged page", changes: `
+		pgha_conditions{node="n1",code="checksum_failures",severity="critical",member="n2"} 1
 		pgha_postgres_checksum_failures_total{node="n2"} 1`,
 		wantAlerts: map[string][]string{"4m": {"PghaChecksumFailure node=n2"}, "2h": {"PghaChecksumFailure node=n2"}}},
 

@@ -746,19 +746,19 @@ groups:
           action: "`pgha backup check --now` shows what prevents the check."
           runbook: docs/runbooks/point-in-time-recovery.md#the-restore-check
 
-      # Fires until the statistics are reset, such as by a new clone: a corrupt page does not repair
-      # itself.
+      # PostgreSQL keeps its count after a repair, whereas the condition ends.
       - alert: PghaChecksumFailure
-        expr: pgha_postgres_checksum_failures_total > 0
+        expr: >-
+          pgha_postgres_checksum_failures_total > 0
+          and on (cluster, node) label_replace(pgha_conditions{code="checksum_failures"}, "node", "$1", "member", "(.*)")
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: PostgreSQL on {{ $labels.node }} has read {{ $value }} damaged pages"
           description: "The disk, its controller or memory has corrupted data. Queries that read these pages fail."
           data: "Yes, on this node. The other data node has its own copy, which is probably intact."
           action: >-
-            Check the other node first: `pgha status` must show it in sync. If {{ $labels.node }} is the primary: `pgha switchover`. Then
-            reinitialize the damaged node with `pgha reinit {{ $labels.node }}`, and check its disk.
-          runbook: docs/runbooks/reinit.md
+            Repair the data from the intact node with `pgha recover data`. Then check the disk of {{ $labels.node }}.
+          runbook: docs/runbooks/damaged-data.md
 
   - name: pgha-proxy
     rules:

@@ -24,6 +24,7 @@ func doctorCommand() *cli.Command {
 			&cli.StringSliceFlag{Name: "node", Usage: "check only `NODE`; may be repeated"},
 			&cli.BoolFlag{Name: "all", Usage: "also show passed checks and secondary findings"},
 			&cli.BoolFlag{Name: "fix", Usage: "apply the safe fixes, after confirmation"},
+			&cli.BoolFlag{Name: "data", Usage: "instead of the other checks, read all pages on all data nodes and compare the copies"},
 			yesFlag, jsonFlag,
 		},
 		Action: func(c *cli.Context) error { return withUnknownExitStatus(runDoctor(c)) },
@@ -42,6 +43,9 @@ func doctorCommand() *cli.Command {
 func runDoctor(c *cli.Context) error {
 	if err := host.CheckRoot(); err != nil {
 		return err
+	}
+	if c.Bool("data") {
+		return verifyData(c)
 	}
 	diagnose := func() (doctor.Report, error) {
 		return doctor.RunLocal(c.Context, config.DefaultPaths(), c.StringSlice("node")...)

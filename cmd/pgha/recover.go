@@ -19,7 +19,7 @@ var allowLossFlag = &cli.BoolFlag{Name: "allow-data-loss", Usage: "continue even
 func recoverCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "recover",
-		Usage: "recover the cluster after a permanent loss of quorum",
+		Usage: "repair damaged data, or recover from a permanent loss of quorum",
 		Subcommands: []*cli.Command{{
 			Name:  "quorum",
 			Usage: "on the surviving data node: continue without the permanently lost nodes",
@@ -30,7 +30,24 @@ func recoverCommand() *cli.Command {
 			Action: func(c *cli.Context) error {
 				return runRecovery(c, api.OpRecoverQuorum, api.RecoverRequest{AllowDataLoss: c.Bool(allowLossFlag.Name)})
 			},
-		}},
+		}, recoverDataCommand()},
+	}
+}
+
+func recoverDataCommand() *cli.Command {
+	return &cli.Command{
+		Name:  "data",
+		Usage: "repair damaged data from the node that has an intact copy",
+		Description: "Verifies all data nodes. It then rebuilds damaged indexes, copies a damaged replica again, or switches over and\n" +
+			"copies the former primary. Without an intact copy it changes nothing, and shows how to restore from a backup.",
+		Flags: []cli.Flag{
+			&cli.BoolFlag{Name: "discard", Usage: "delete a damaged copy instead of moving it aside"},
+			&cli.DurationFlag{Name: "timeout", Value: dataTimeout, DefaultText: "a week", Usage: timeoutFlag.Usage},
+			yesFlag, jsonFlag, dryRunFlag,
+		},
+		Action: func(c *cli.Context) error {
+			return confirmAndPerform(c, api.OpRecoverData, api.RepairRequest{Discard: c.Bool("discard")})
+		},
 	}
 }
 

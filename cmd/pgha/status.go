@@ -197,6 +197,9 @@ func printStatus(w io.Writer, s api.Status, verbose bool) {
 	for i, line := range s.Backups.Lines(time.Now()) {
 		printLine("%-8s %s", []string{"Backups", ""}[min(i, 1)], line)
 	}
+	if text := s.VerifiedText(); text != "" && s.Health != api.Unknown && s.Leader != "" {
+		printLine("Verified %s", text)
+	}
 	if text := s.UsageText(); text != "" {
 		printLine("Usage    %s", text)
 	}

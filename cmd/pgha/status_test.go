@@ -48,6 +48,7 @@ Data: synchronous: every acknowledged commit is on n1 and n2
 
 Cluster  shop (0b3e), seen by n1
 Backups  none: pgha backup on enables them, on the data nodes' disks or off-site
+Verified n1 not yet, n2 not yet
 
 MEMBER  ADDRESS   ROLE            STATE      TL  LAG     ETCD            CERTIFICATE EXPIRES
 n1      10.0.0.1  primary         running    2   -       voter           -
@@ -69,6 +70,7 @@ Data: synchronous: every acknowledged commit is on n1 and n2
 
 Cluster  shop (0b3e), seen by n1
 Backups  none: pgha backup on enables them, on the data nodes' disks or off-site
+Verified n1 not yet, n2 not yet
 
 MEMBER  ADDRESS   ROLE            STATE      TL  LAG  ETCD            CERTIFICATE EXPIRES
 n1      10.0.0.1  primary         running    2   -    voter (leader)  -
@@ -126,6 +128,7 @@ Data: synchronous: every acknowledged commit is on n1 and n2
 
 Cluster  shop (0b3e), seen by n1
 Backups  none: pgha backup on enables them, on the data nodes' disks or off-site
+Verified n1 not yet, n2 not yet
 
 MEMBER  ADDRESS   ROLE            STATE      TL  LAG     ETCD            CERTIFICATE EXPIRES
 n1      10.0.0.1  primary         PGHA DOWN  2   -       voter (down)    -

@@ -40,6 +40,7 @@ import (
 	"pgha/internal/node/warm"
 	"pgha/internal/ops"
 	"pgha/internal/ops/backup"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/major"
 	"pgha/internal/ops/member"
 	"pgha/internal/ops/recovery"
@@ -309,6 +310,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 			BeforePromote: d.backups.RearchiveBeforePromotion, BeforeStop: d.backups.UnblockShutdown,
 			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(),
 			EtcdVerified: d.etcd.IsVerified, ConfigureHeartbeat: d.heartbeatConfigFunc(),
+			CheckRewind: func(ctx context.Context) error { return integrity.CheckRewind(ctx, d.Node) },
 		})
 		if err != nil {
 			return err

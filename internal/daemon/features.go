@@ -17,6 +17,7 @@ import (
 	"pgha/internal/ops/dbimport"
 	"pgha/internal/ops/drill"
 	"pgha/internal/ops/extension"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/ldap"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restart"
@@ -54,7 +55,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		d.databases.Feature(n, d.programs, postgresUser),
 		switchover.Feature(n, d.runner, isPrimary),
 		restart.Feature(n, d.programs, d.restartPostgres),
-		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline),
+		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline, d.backups.ListRepository),
 		database.Feature(n, restore.CreatePoint),
 		ldap.Feature(n, d.owners.Postgres, events.Kernel),
 		extension.Feature(n, d.programs, d.runner),
@@ -71,6 +72,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		d.notifier.Feature(),
 		d.updates.Feature(d.runner),
 		d.majorUpgrades.Feature(),
+		integrity.Feature(n, isPrimary),
 		d.secrets.Feature(d.runner, isPrimary),
 	}
 }

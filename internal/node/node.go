@@ -129,6 +129,8 @@ type World struct {
 
 	MovingTo string // the replica that a site move or switchover is making the synchronous standby and then the primary, or ""
 
+	Data map[string]api.DataState // by node; nil before it was read from etcd
+
 	UpdateRun api.UpdateRun // the latest rolling update or reboot
 
 	Credentials map[cluster.CredentialKind]cluster.Credential // for users and monitoring systems

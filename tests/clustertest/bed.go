@@ -114,7 +114,7 @@ func Within(t *testing.T, d time.Duration) context.Context {
 }
 
 // Must fails the test immediately if err is not nil.
-func Must(t *testing.T, err error) {
+func Must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 )
 
 // EtcdClient connects to a data node's etcd with the node's own certificate.
-func (c *Cluster) EtcdClient(t *testing.T, host string) *clientv3.Client {
+func (c *Cluster) EtcdClient(t testing.TB, host string) *clientv3.Client {
 	t.Helper()
 	h := c.Host(host)
 	b, err := pki.Dir{Path: h.Path("/var/lib/pgha/pki")}.Bundle(pki.RoleNode)

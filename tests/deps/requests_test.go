@@ -9,6 +9,7 @@ import (
 	"go/ast"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -30,14 +31,16 @@ type release struct {
 
 // guard names the code that keeps a new field, task or route from the released version, or that handles the refusal.
 type guard struct {
-	function string // PACKAGE.NAME of a function or a method
+	function string // PACKAGE.NAME of a function or a method, or the path of a Python module
 	check    string // a name or a part of a string in that function: a version check, a new flag, or the text of the refusal
 }
 
-// guards has an entry for each addition that the released version rejects. The test prints the key. For example:
-//
-//	"task hold .reason": {"switchover.planSwitchover", "RequireOneVersion"},
+// guards has an entry for each addition that the released version rejects. The test prints the key.
 var guards = map[string]guard{
+	"route GET /v1/rewind":        {"assets/launcher/pgha_damage.py", "NOT_FOUND"},
+	"task probe-data":             {"integrity.exclusionReason", "Version"},
+	"task scan-data":              {"integrity.exclusionReason", "Version"},
+	"task scan-data-progress":     {"integrity.exclusionReason", "Version"},
 	"route POST /v1/disk-failure": {"node.sendDiskNotice", "runs an older version"},
 }
 
@@ -59,6 +62,11 @@ func TestReleaseAcceptsRequests(t *testing.T) {
 	for _, problem := range checkRequests(t, released.Requests, loadProgram(t, moduleFiles(t)), guards) {
 		t.Errorf("compared with release %s, %s", released.Commit, problem)
 	}
+}
+
+func hasPythonGuard(g guard) bool {
+	source, err := os.ReadFile(filepath.Join(root, g.function))
+	return err == nil && bytes.Contains(source, []byte(g.check))
 }
 
 func pinRelease(t *testing.T, commit string) {
@@ -120,7 +128,7 @@ func checkRequests(t *testing.T, released map[string]request, p *program, guards
 	for _, name := range additions {
 		if g, ok := guards[name]; !ok {
 			problems = append(problems, name+" needs a guard: the release rejects it, so check the version first and add this key to guards")
-		} else if !p.hasGuard(g) {
+		} else if !p.hasGuard(g) && !hasPythonGuard(g) {
 			problems = append(problems, fmt.Sprintf("%s has lost its guard: no function %s contains %q", name, g.function, g.check))
 		}
 	}

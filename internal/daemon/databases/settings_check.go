@@ -97,6 +97,9 @@ func (m *Manager) monitorSettings(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		if err == nil {
+			m.recordChecksumFailures(ctx, sample.ChecksumFailures)
+		}
 		parameters := m.host.PatroniConfig(m.n.World()).Parameters() // reads the disk, which may hang
 		inodes, free := countInodes(m.n.Config.Postgres.DataDir)
 		e.mu.Lock()
@@ -177,7 +180,8 @@ func (m *Manager) recordReverted(name, value string) {
 // Evidence returns the observed commit durability of the local PostgreSQL, and any problems.
 func (m *Manager) Evidence() (*api.Evidence, api.Conditions) {
 	m.evidence.recordProbe(m.host.Watcher.Latest())
-	return m.evidence.report(m.n.Config.Name, m.n.World().Settings.Async)
+	found, problems := m.evidence.report(m.n.Config.Name, m.n.World().Settings.Async)
+	return found, m.withoutRepairedFailures(problems)
 }
 
 func (e *evidence) report(node string, async bool) (*api.Evidence, api.Conditions) {

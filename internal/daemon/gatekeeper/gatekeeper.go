@@ -77,6 +77,8 @@ type Host struct {
 	EtcdVerified func() bool
 	// BeforePromote and BeforeStop are called just before the local PostgreSQL is promoted or stopped.
 	BeforePromote, BeforeStop func()
+	// CheckRewind returns the reason why Patroni must not rewind the local data now, or nil.
+	CheckRewind func(context.Context) error
 	// ConfigureHeartbeat configures the heartbeat process. It is nil if there is none.
 	ConfigureHeartbeat func(gate.HeartbeatConfig)
 }

@@ -17,8 +17,12 @@ func clusterConditions(o observation) (out api.Conditions) {
 		out = append(out, waitCondition(api.CodeInspectionPending, "checking the settings of PostgreSQL on "+o.leader+" for durability").
 			On(o.leader).About("settings"))
 	}
-	// A failed disk comes before its symptoms, whose remedies would not help.
-	out = slices.Concat(out, o.reported.With(api.CodeDiskFailed), unreachableMembers(o.members), stoppedServers(o))
+	// A failed disk and damaged data come before their symptoms, whose remedies would not help.
+	out = append(out, o.reported.With(api.CodeDiskFailed)...)
+	for _, m := range o.members {
+		out = append(out, m.Data.Conditions(m.Name)...)
+	}
+	out = slices.Concat(out, unreachableMembers(o.members), stoppedServers(o))
 	for _, m := range o.members {
 		out = append(out, memberConditions(o, m)...)
 	}

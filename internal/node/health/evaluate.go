@@ -58,7 +58,9 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	}
 	o.leader, o.unreachableLeader = findPrimary(ctx, n, w, reports)
 	for _, m := range w.Members {
-		o.members = append(o.members, memberStatus(m, w.View, etcd, o.leader, reports))
+		member := memberStatus(m, w.View, etcd, o.leader, reports)
+		member.Data = w.Data[m.Name]
+		o.members = append(o.members, member)
 		for _, c := range reports[m.Name].ActiveConditions() {
 			o.reported = append(o.reported, c.On(m.Name).ShownAs(m.Name+": "+c.String()))
 		}

@@ -114,6 +114,9 @@ func failoverBlocker(o observation) string {
 func candidateDeficiencies(o observation) string {
 	var reasons []string
 	for _, m := range failoverCandidates(o) {
+		if ineligibleReason(o, m) == "" && m.Data.IsDamaged() {
+			reasons = append(reasons, m.Name+" has damaged data")
+		}
 		if ineligibleReason(o, m) == "" && len(m.Fails) > 0 {
 			more := ""
 			if n := len(m.Fails) - 1; n > 0 {

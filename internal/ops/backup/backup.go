@@ -23,6 +23,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -208,6 +209,9 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 		r.Report("%s: WARNING: %s (%s in %s)", name, backup.DamageText(), size, elapsed)
 	} else {
 		r.Report("%s: the backup %s is complete: %s in %s", name, backup.Label, size, elapsed)
+	}
+	if err := integrity.RecordBackup(ctx, n, name, backup); err != nil {
+		n.Log.Warn("cannot store which pages the backup has checked", "err", err)
 	}
 	n.Event(api.EventOperation, name, r.Actor(), "the backup %s completed (%s)", backup.Label, kind)
 	return api.BackupResult{Node: name, Backup: backup}, nil

@@ -8,7 +8,9 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/node"
 	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -20,7 +22,7 @@ type observation struct {
 }
 
 // decideNode chooses the node that takes the backup. A replica saves the primary the I/O, but must be in sync and reach the
-// primary, where every backup starts and stops.
+// primary, where every backup starts and stops. A node with damaged data is chosen only if no other can serve.
 func decideNode(o observation, from string) (string, error) {
 	for _, m := range o.Members {
 		if o.nodes[m.Name].Running {
@@ -28,6 +30,7 @@ func decideNode(o observation, from string) (string, error) {
 		}
 	}
 	primary, reachable := o.nodes[o.Leader]
+	leader, _ := o.Member(o.Leader)
 	switch {
 	case o.restoring != nil && !o.restoring.Serves:
 		return "", cluster.Errorf(cluster.CodeConflict, "%s is in progress, and a full backup follows automatically: see pgha status",
@@ -39,16 +42,25 @@ func decideNode(o observation, from string) (string, error) {
 			"the primary %s does not report its backup status: see pgha status", o.Leader)
 	case !primary.On:
 		return "", cluster.Errorf(cluster.CodeConflict, "backups are off: pgha backup on")
-	case from == fromPrimary:
+	case from == fromPrimary && !leader.Data.IsDamaged():
 		return o.Leader, nil
 	}
 	for _, m := range o.Members {
 		s := o.nodes[m.Name]
-		if m.Postgres == api.Replica && s.On && s.AsksPrimary && m.Streaming && (m.Sync || o.Async) && m.Maintenance == nil {
+		follows := m.Postgres == api.Replica && m.Streaming && (m.Sync || o.Async)
+		if follows && s.On && s.AsksPrimary && m.Maintenance == nil && !m.Data.IsDamaged() {
 			return m.Name, nil
 		}
 	}
 	return o.Leader, nil
+}
+
+// leavesBackupToOthers reports whether a node with a local repository is damaged, while another such node runs and is intact.
+func leavesBackupToOthers(w node.World, repoNodes []string, name string) bool {
+	return w.Data[name].IsDamaged() && slices.ContainsFunc(repoNodes, func(other string) bool {
+		m, _ := w.View.Member(other)
+		return patroni.IsRunningState(m.State) && !w.Data[other].IsDamaged()
+	})
 }
 
 // decideFreeSpace checks that another backup fits with a 15% margin. If it fits only after deleting the backup that

@@ -144,6 +144,9 @@ func TestDecideNode(t *testing.T) {
 		"a replica that reaches no primary":  {change: func(o *observation) { o.nodes["n2"] = State{On: true} }, want: "n1"},
 		"a replica without a store":          {change: func(o *observation) { o.nodes["n2"] = State{} }, want: "n1"},
 		"a replica that is away":             {change: func(o *observation) { delete(o.nodes, "n2") }, want: "n1"},
+		"a damaged replica":                  {change: func(o *observation) { o.Members[1].Data.Reported = "a page" }, want: "n1"},
+		"a damaged primary, despite the setting": {change: func(o *observation) { o.Members[0].Data.Reported = "a page" },
+			from: fromPrimary, want: "n2"},
 		"a replica in maintenance": {change: func(o *observation) { o.Members[1].Maintenance = &cluster.Maintenance{} },
 			want: "n1"},
 		"the cluster is put back": {change: func(o *observation) {

@@ -608,6 +608,10 @@ func (m *Manager) backUpToLocalRepos(
 			r.Report("%s does not answer; it takes a backup when it returns", name)
 			continue
 		}
+		if leavesBackupToOthers(n.World(), v.repoNodes(), name) {
+			r.Report("%s takes no backup until its data is repaired: %s", name, api.RepairCommand)
+			continue
+		}
 		member, err := n.Member(name)
 		if err != nil {
 			return out, err

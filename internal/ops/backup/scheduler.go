@@ -120,6 +120,9 @@ func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 		rs.consecutiveFailures = 0 // a backup has succeeded since
 	}
 	kind := decideDue(s, h, time.Now())
+	if leavesBackupToOthers(w, v.repoNodes(), rs.node) {
+		return
+	}
 	justEnabled := h.lastFull.IsZero() && time.Since(v.Since) < firstBackupDelay && !v.Since.Equal(v.MovedAt)
 	if kind == kindNone || justEnabled || !m.running.exclusive.TryLock() {
 		return

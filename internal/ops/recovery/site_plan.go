@@ -102,6 +102,8 @@ func decidePlannedMove(o moveObservation) string {
 	switch {
 	case local.Postgres.Astray != "":
 		return "this node cannot follow the primary" + api.Paren(local.Postgres.Astray) + ": pgha reinit " + o.self.Name
+	case w.Data[o.self.Name].IsDamaged():
+		return "the data on this node is damaged: " + api.RepairCommand
 	case o.self.Maintenance != nil:
 		return "this node is in maintenance: pgha maintenance leave " + o.self.Name
 	case w.View.Paused:

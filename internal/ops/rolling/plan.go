@@ -3,6 +3,7 @@ package rolling
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"pgha/api"
@@ -13,7 +14,7 @@ import (
 )
 
 func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.Plan, error) {
-	from, err := openCopySource(ctx, n, req.Node)
+	from, err := openCopySource(ctx, n, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -28,6 +29,10 @@ func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.P
 	}
 	if req.Discard {
 		p.Steps[0] = fmt.Sprintf("PostgreSQL on %s stops, and its data is DELETED.", req.Node)
+		p.Steps = slices.Insert(p.Steps, 0, fmt.Sprintf("%s verifies its data. If it is damaged, nothing changes.", from.Leader))
+	}
+	if state := n.World().Data[from.Leader]; state.IsDamaged() {
+		p.Warning += fmt.Sprintf(" The copy gets the damage of %s (%s), so keep the old data.", from.Leader, state.DamageText())
 	}
 	return p, nil
 }

@@ -13,6 +13,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
@@ -55,12 +56,15 @@ type copySource struct {
 }
 
 // openCopySource checks that a node can be reinitialized and connects to the primary. The caller must close the result.
-func openCopySource(ctx context.Context, n *node.Node, name string) (s copySource, err error) {
+func openCopySource(ctx context.Context, n *node.Node, req api.ReinitRequest) (s copySource, err error) {
 	s.Observation, _, err = switchover.Observe(ctx, n)
 	if err != nil {
 		return s, err
 	}
-	if err := decideReinit(s.Observation, name); err != nil {
+	if err := decideReinit(s.Observation, req.Node); err != nil {
+		return s, err
+	}
+	if err := decideSource(s.Leader, n.World().Data[s.Leader], req); err != nil {
 		return s, err
 	}
 	s.primary, err = n.Member(s.Leader)
@@ -82,11 +86,29 @@ func (s copySource) close(ctx context.Context) { _ = s.conn.Close(context.Withou
 
 // reinit replaces a replica's data by a copy of the primary's.
 func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitRequest) (api.ReinitResult, error) {
-	from, err := openCopySource(ctx, n, req.Node)
+	from, err := openCopySource(ctx, n, req)
+	if err != nil {
+		return api.ReinitResult{}, err
+	}
+	from.close(ctx)
+	if req.Discard {
+		if err := verifySource(ctx, n, op, from, req); err != nil {
+			return api.ReinitResult{}, err
+		}
+	}
+	return copyPrimary(ctx, n, op, from.Leader, req)
+}
+
+// copyPrimary replaces the data, if the node that the caller has checked is still the primary.
+func copyPrimary(ctx context.Context, n *node.Node, op *ops.Run, checked string, req api.ReinitRequest) (api.ReinitResult, error) {
+	from, err := openCopySource(ctx, n, req)
 	if err != nil {
 		return api.ReinitResult{}, err
 	}
 	defer from.close(ctx)
+	if from.Leader != checked {
+		return api.ReinitResult{}, primaryChangedError(checked)
+	}
 	m, err := n.Member(req.Node)
 	if err != nil {
 		return api.ReinitResult{}, err
@@ -122,6 +144,9 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 		from.Leader, config.FormatBytes(uint64(r.Bytes)), oldDataSuffix(r.Aside))
 	op.IfAborted("%s continues to copy from %s in the background: pgha status; %s", req.Node, from.Leader, describeOldData(r.Aside))
 	if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
+		return api.ReinitResult{}, err
+	}
+	if err := integrity.RecordCopy(ctx, n, req.Node, from.Leader); err != nil {
 		return api.ReinitResult{}, err
 	}
 	if err := switchover.WaitFollowing(ctx, n, op, from.Async, req.Node, from.Leader); err != nil {

@@ -1,5 +1,5 @@
 // Package rolling takes one node at a time out of service for work on it, while the others serve clients: new packages, a new copy of
-// the data, or maintenance of the host.
+// the data, the repair of damaged data, or maintenance of the host.
 package rolling
 
 import (
@@ -14,10 +14,12 @@ import (
 const stopsPostgres = ops.Lock | ops.DataNode | ops.ReplicaOutage
 
 // Feature declares the work on one node at a time. local is nil on a witness. primaryTimeline returns 0 unless this node is the primary.
-func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryTimeline func() int) ops.Feature {
+func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryTimeline func() int, backups ListBackups) ops.Feature {
+	repair := repairer{runner: runner, listBackups: backups}
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit),
+			ops.Implement(api.OpRecoverData, stopsPostgres, repair.plan, repair.run),
 			ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, runMaintenance),
 			ops.Implement(api.OpUpgradePostgres, stopsPostgres, planUpgradePostgres, upgradePostgres),
 		},

@@ -52,7 +52,7 @@ type Observation struct {
 	Async          bool
 	MaxLag         uint64 // in bytes, for asynchronous replication
 	Members        []Member
-	// Urgent is set if the primary is about to fail or stop. A replica that lacks a library is then better than no primary.
+	// Urgent is set if the primary is about to fail or stop. A replica with a missing library or damaged data is then better than none.
 	Urgent bool
 }
 
@@ -109,7 +109,8 @@ func Decide(o Observation, target string) (string, error) {
 		return "", cluster.Errorf(cluster.CodeConflict, "no replica can take over from %s: %s", o.Leader, strings.Join(reasons, "; "))
 	}
 	best := slices.MinFunc(eligible, func(a, b Member) int {
-		return cmp.Or(-compareBool(a.Sync, b.Sync), cmp.Compare(a.ReplayLag(), b.ReplayLag()), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(compareBool(a.Data.IsDamaged(), b.Data.IsDamaged()), -compareBool(a.Sync, b.Sync),
+			cmp.Compare(a.ReplayLag(), b.ReplayLag()), cmp.Compare(a.Name, b.Name))
 	})
 	return best.Name, nil
 }
@@ -144,6 +145,8 @@ func (o Observation) switchoverBlocker(m Member) string {
 	switch reason := promotionBlocker(m.MemberStatus); {
 	case reason != "":
 		return reason
+	case m.Data.IsDamaged() && !o.Urgent:
+		return "its data is damaged" + api.Paren(m.Data.DamageText()) + "; repair it first: " + api.RepairCommand
 	case m.Replays != "":
 		return m.Replays
 	case !m.Streaming:

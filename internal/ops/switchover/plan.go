@@ -83,6 +83,9 @@ func planPromotion(ctx context.Context, n *node.Node, req api.FailoverRequest) (
 	if f.Promotes.Loss != "" {
 		p.Warning = strings.TrimSpace("Acknowledged commits may be lost for good. " + f.Alternative)
 	}
+	if data := n.World().Data[f.Promotes.Name]; data.IsDamaged() {
+		p.Warning = strings.TrimSpace(fmt.Sprintf("%s The data on %s is damaged: %s.", p.Warning, f.Promotes.Name, data.DamageText()))
+	}
 	return p, nil
 }
 

@@ -112,6 +112,27 @@ func (r Reindexer) Run(ctx context.Context, d Database) (violations []Violation,
 	return append(violations, broken...), err
 }
 
+// RebuildIndex rebuilds one index concurrently, for another reason than its collation. name is qualified and quoted. onWait
+// periodically receives the session that blocks the rebuild, or "".
+func RebuildIndex(ctx context.Context, dial DialFunc, name string, onWait func(blocker string)) (*Violation, error) {
+	conn, err := dial.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	i := Index{Name: name}
+	const lookUp = "SELECT indexrelid, indrelid::regclass::text FROM pg_index WHERE indexrelid = $1::text::regclass"
+	if err := conn.QueryRow(ctx, lookUp, name).Scan(&i.OID, &i.Table); err != nil {
+		return nil, fmt.Errorf("look up index %s: %w", name, err)
+	}
+	r := Reindexer{Dial: dial, OnProgress: func(_ Index, _ float64, blocker string) { onWait(blocker) }}
+	violation, err := r.rebuildIndex(ctx, conn, &i)
+	if err != nil {
+		return nil, err
+	}
+	return violation, dropLeftovers(ctx, conn)
+}
+
 // dropLeftovers drops the indexes left by an interrupted REINDEX, unless another session has them locked.
 func dropLeftovers(ctx context.Context, conn *pgx.Conn) error {
 	rows, err := conn.Query(ctx, `SELECT format('%I.%I', n.nspname, c.relname) FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_namespace n ON n.oid = c.relnamespace

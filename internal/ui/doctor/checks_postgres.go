@@ -20,6 +20,9 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
+const damageRemedy = "pgha recover data repairs the data from an intact node. Check for disk errors: journalctl -k. " +
+	"After a repair by other means: pgha doctor --data."
+
 // Thresholds of the PostgreSQL checks.
 const (
 	maxLag             = 256 << 20 // bytes
@@ -125,17 +128,23 @@ var postgresChecks = []Check{
 		},
 	},
 	{
+		ID: "data", Group: "PostgreSQL", Subject: "that no node is known to have damaged or missing pages",
+		Impact:  "Queries on that node fail or miss rows. A failover to it still happens.",
+		Remedy:  damageRemedy,
+		cluster: fromStatus(api.CodeDataDamaged),
+	},
+	{
 		ID: "checksums", Group: "PostgreSQL", Subject: "page checksum failures", needs: []string{srcPostgres}, dataOnly: true,
-		Impact: "The disk or memory has corrupted data. The other node has its own copy.",
-		Remedy: "On a replica: pgha reinit NODE. On the primary: switch over first (pgha switchover), then rebuild the node. " +
-			"Check for disk errors: journalctl -k. After a repair by other means, clear the counter: " +
-			"SELECT pg_stat_reset() in the affected database.",
-		node: func(_ *Observation, f *Facts) verdict {
-			v := render(api.ChecksumFailures(f.Postgres.Checksums)...)
-			v.command = "pgha reinit " + f.Node
-			if !f.Postgres.Recovery {
-				v.command = "pgha switchover, then " + v.command
+		Impact: "The disk or memory has corrupted data. Queries that read those pages fail.",
+		Remedy: damageRemedy,
+		node: func(o *Observation, f *Facts) verdict {
+			failures := f.Postgres.Checksums
+			isRepaired := func(m api.MemberStatus) bool { return m.Name == f.Node && m.Data.HasRepaired(failures) }
+			if slices.ContainsFunc(o.Status.Members, isRepaired) {
+				failures = 0
 			}
+			v := render(api.ChecksumFailures(failures)...)
+			v.command = api.RepairCommand
 			return v
 		},
 	},

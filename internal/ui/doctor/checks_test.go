@@ -263,9 +263,14 @@ var postgresCases = []checkCase{
 	}, Warning, `database "a; b"`, "pgha psql -d 'a; b' -c"},
 	{"wraparound", "close", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_900_000_000 }, Critical, `database "app"`, ""},
 	{"checksums", "replica", func(_ *Observation, _, n2 *Facts) { n2.Postgres.Checksums = 2 },
-		Critical, "2 page checksum failures", "pgha reinit n2"},
-	{"checksums", "primary", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Checksums = 2 },
-		Critical, "2 page checksum failures", "pgha switchover"},
+		Critical, "2 page checksum failures", "pgha recover data"},
+	{"checksums", "repaired", func(o *Observation, n1, _ *Facts) {
+		n1.Postgres.Checksums, o.Status.Members[0].Data.ChecksumFailures = 2, 2
+	}, OK, "", ""},
+	{"data", "damaged", func(o *Observation, _, _ *Facts) {
+		o.Status.Conditions = api.DataState{Reported: "a page"}.Conditions("n2")
+	},
+		Critical, "the data on n2 is damaged", "pgha recover data"},
 	{"pg-hba", "errors", func(_ *Observation, n1, _ *Facts) { n1.Settings.HBAErrors = []string{"line 9: x"} },
 		Critical, "line 9: x", "config get hba"},
 	{"pg-hba", "shut out by a line", func(_ *Observation, n1, _ *Facts) { n1.Postgres.HBA[1].Users = []string{"all"} },

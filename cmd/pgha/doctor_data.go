@@ -1,0 +1,69 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"pgha/api"
+	"pgha/internal/ui/doctor"
+)
+
+// dataTimeout allows for reading and copying many terabytes.
+const dataTimeout = 7 * 24 * time.Hour
+
+// verifyData implements pgha doctor --data.
+func verifyData(c *cli.Context) error {
+	if c.Bool("fix") {
+		return errors.New("--data only verifies; to repair the data: " + api.RepairCommand)
+	}
+	if c.IsSet("node") {
+		return errors.New("--data compares all data nodes: omit --node")
+	}
+	report, raw, err := runOperation(c.Context, api.OpVerifyData, struct{}{}, dataTimeout, stepPrinter(isVerbose(c), newProgress().printf))
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		err = outputJSON(c, raw)
+	} else {
+		printDataReport(c.App.Writer, report)
+	}
+	if code := dataExitCode(report); err == nil && code != 0 {
+		return exitError{code: code}
+	}
+	return err
+}
+
+func dataExitCode(report api.DataReport) (code int) {
+	for _, data := range report.Nodes {
+		if data.IsDamaged() {
+			return doctor.Critical.ExitCode()
+		}
+		if data.NotVerified != "" || data.NoChecksums {
+			code = doctor.Warning.ExitCode()
+		}
+	}
+	return code
+}
+
+func printDataReport(w io.Writer, report api.DataReport) {
+	var isDamaged, lacksChecksums bool
+	for _, data := range report.Nodes {
+		fmt.Fprintln(w, data.Summary())
+		for _, finding := range data.Damage {
+			fmt.Fprintln(w, "  "+api.Printable(finding.String()))
+		}
+		isDamaged = isDamaged || data.IsDamaged()
+		lacksChecksums = lacksChecksums || data.NoChecksums
+	}
+	if isDamaged {
+		printToDo(w, []string{"repair it: " + api.RepairCommand})
+	}
+	if lacksChecksums {
+		printToDo(w, []string{"turn checksums on: pgha help enable-data-checksums"})
+	}
+}

@@ -1,0 +1,100 @@
+package integrity
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/datacheck"
+)
+
+var (
+	now      = time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
+	orders   = []datacheck.Finding{{Node: "n1", Range: datacheck.Range{File: "base/5/1"}}}
+	items    = []datacheck.Finding{{Node: "n1", Range: datacheck.Range{File: "base/5/2"}}}
+	damaged  = api.DataState{Damage: orders}
+	reported = api.DataState{Reported: "a wrong checksum"}
+)
+
+func daysAgo(days int) time.Time { return now.AddDate(0, 0, -days) }
+
+func TestDecideState(t *testing.T) {
+	intact := api.DataState{Verified: now, Intact: now}
+	for name, c := range map[string]struct {
+		stored api.DataState
+		o      outcome
+		want   api.DataState
+	}{
+		"intact":                {o: outcome{}, want: intact},
+		"repaired":              {damaged, outcome{before: damaged}, intact},
+		"report not confirmed":  {reported, outcome{before: reported}, intact},
+		"report confirmed":      {reported, outcome{before: reported, damage: orders}, api.DataState{Verified: now, Damage: orders}},
+		"reported meanwhile":    {reported, outcome{}, reported},
+		"reported and found":    {reported, outcome{damage: orders}, damaged},
+		"found by another run":  {damaged, outcome{damage: items}, api.DataState{Damage: slices.Concat(orders, items)}},
+		"sizes end no damage":   {damaged, outcome{before: damaged, sizesOnly: true}, damaged},
+		"sizes show damage":     {o: outcome{sizesOnly: true, damage: orders}, want: damaged},
+		"checksums by a backup": {o: outcome{sizesOnly: true, byBackup: true}, want: api.DataState{Verified: now, Skipped: 1}},
+	} {
+		c.o.started, c.o.compared, c.o.server.Checksums = now, true, true
+		if got := decideState(c.stored, c.o); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+	if got := decideState(api.DataState{}, outcome{started: now}); !got.NoChecksums || !got.NotCompared || !got.Intact.IsZero() {
+		t.Errorf("alone and without checksums: got %+v", got)
+	}
+}
+
+func TestDecideSchedule(t *testing.T) {
+	for name, c := range map[string]struct {
+		state     api.DataState
+		due, skip bool
+	}{
+		"never":             {api.DataState{}, true, false},
+		"recent":            {api.DataState{Verified: daysAgo(6)}, false, false},
+		"a week":            {api.DataState{Verified: daysAgo(7)}, true, false},
+		"in the future":     {api.DataState{Verified: daysAgo(-400), BackupRead: daysAgo(-400)}, true, false},
+		"a recent backup":   {api.DataState{BackupRead: daysAgo(1)}, true, true},
+		"an old backup":     {api.DataState{BackupRead: daysAgo(8)}, true, false},
+		"skipped too often": {api.DataState{BackupRead: daysAgo(1), Skipped: maxSkipped}, true, false},
+		"damaged":           {api.DataState{Verified: daysAgo(1), BackupRead: now, Damage: orders}, true, false},
+	} {
+		if due, skip := decideDue(c.state, now), decideSkip(c.state, true, now); due != c.due || skip != c.skip {
+			t.Errorf("%s: due %v, skip %v", name, due, skip)
+		}
+		if decideSkip(c.state, false, now) {
+			t.Errorf("%s: a backup replaces the verification of a node without checksums", name)
+		}
+	}
+}
+
+func TestDecideRewind(t *testing.T) {
+	for _, c := range []struct {
+		primary            api.DataState
+		restoring, allowed bool
+	}{{api.DataState{}, false, true}, {damaged, false, false}, {reported, false, false}, {damaged, true, true}} {
+		if err := decideRewind("n1", c.primary, c.restoring); (err == nil) != c.allowed {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestRecordsEndWithTheirFiles(t *testing.T) {
+	members := []cluster.Member{{Name: "n1", JoinedAt: daysAgo(9)}}
+	records := map[string]record{"n1": {Copy: copyID(node.World{}, members[0]), DataState: damaged}}
+	for name, w := range map[string]node.World{
+		"unchanged": {Members: members},
+		"restored":  {Members: members, RestoredAt: now},
+		"upgraded":  {Members: members, MajorChangedAt: now},
+		"replaced":  {Members: []cluster.Member{{Name: "n1", JoinedAt: now}}},
+	} {
+		if got := currentStates(w, records)["n1"].IsDamaged(); got != (name == "unchanged") {
+			t.Errorf("%s: damaged is %v", name, got)
+		}
+	}
+}

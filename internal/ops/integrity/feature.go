@@ -1,0 +1,29 @@
+// Package integrity verifies each node's copy of the data, and keeps the results in etcd for the decisions that depend on them.
+//
+// Invariants:
+//
+//   - A verification holds no cluster lock, so it delays no failover or switchover. It fails if one happens.
+//   - Known damage ends only when a verification finds none, or when the damaged files are replaced.
+package integrity
+
+import (
+	"context"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Feature declares the verification of the data. It must follow the features of restores and major upgrades, whose state it reads.
+func Feature(n *node.Node, isPrimary func() bool) ops.Feature {
+	verifyAll := func(ctx context.Context, n *node.Node, op *ops.Run, _ struct{}) (api.DataReport, error) {
+		return Verify(ctx, n, op, Options{})
+	}
+	return ops.Feature{
+		Operations: []ops.Spec{ops.Implement(api.OpVerifyData, ops.DataNode, ops.Shows[struct{}]("whether the data is intact"), verifyAll)},
+		Tasks:      func() { registerTasks(n) },
+		DataLoops:  ops.Loops{"verify the data": func(ctx context.Context) error { return runSchedule(ctx, n, isPrimary) }},
+		Keys:       []string{Key},
+		Load:       load,
+	}
+}

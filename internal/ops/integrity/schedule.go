@@ -1,0 +1,70 @@
+package integrity
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+const (
+	// scheduleInterval is the time between two looks at the stored states. A look sends no request.
+	scheduleInterval = 10 * time.Second
+	// firstDelay keeps the first verification away from an installation or an upgrade.
+	firstDelay = time.Hour
+	// The delay after an attempt doubles for as long as a verification remains due.
+	minRetryDelay = 20 * time.Second
+	maxRetryDelay = 12 * time.Hour
+)
+
+// runSchedule verifies the data while this node is the primary: every week, and at once to name reported damage.
+func runSchedule(ctx context.Context, n *node.Node, isPrimary func() bool) error {
+	started := time.Now()
+	var attempted []string
+	var notBefore time.Time
+	var delay time.Duration
+	for node.WaitTick(ctx, scheduleInterval) {
+		due := dueNodes(n.World(), n.DataNodes(), time.Since(started))
+		if !slices.Equal(due, attempted) {
+			attempted, notBefore, delay = due, time.Time{}, minRetryDelay
+		}
+		if len(due) == 0 || !isPrimary() || time.Now().Before(notBefore) || ops.CheckUnlocked(ctx, n) != nil {
+			continue
+		}
+		err := verifyDue(ctx, n, due)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, errSuperseded) {
+			n.Event(api.EventOperation, "", api.ActorPgha, "the scheduled verification has failed, and is repeated: %s", err)
+		}
+		notBefore = time.Now().Add(delay)
+		delay = min(2*delay, maxRetryDelay)
+	}
+	return nil
+}
+
+func dueNodes(w node.World, dataNodes []string, uptime time.Duration) (due []string) {
+	if w.Restoring != nil || w.Major != nil && !w.Major.Serves {
+		return nil
+	}
+	for _, name := range dataNodes {
+		state := w.Data[name]
+		isTooEarly := state.Verified.IsZero() && uptime < firstDelay
+		if state.Reported != "" || !isTooEarly && decideDue(state, time.Now()) {
+			due = append(due, name)
+		}
+	}
+	return due
+}
+
+// verifyDue does nothing unless a due node can take part, so that one stopped node does not make the others read all day.
+func verifyDue(ctx context.Context, n *node.Node, due []string) error {
+	v, err := prepare(ctx, n, Options{scheduled: true})
+	if err != nil || !slices.ContainsFunc(v.names(), func(name string) bool { return slices.Contains(due, name) }) {
+		return err
+	}
+	_, err = v.run(ctx, ops.NewLogReporter(n.Log, "scheduled verification"))
+	return err
+}

@@ -1,0 +1,116 @@
+package integrity
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/poll"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/datacheck"
+)
+
+var (
+	scanTask     = node.Task[scanRequest, scanResult]{Name: "scan-data"}
+	progressTask = node.Task[node.None, int64]{Name: "scan-data-progress", Timeout: 5 * time.Second}
+	probeTask    = node.Task[datacheck.ProbeRequest, []datacheck.Contents]{Name: "probe-data"}
+)
+
+// scanRequest has the fields of [datacheck.Scan].
+type scanRequest struct {
+	Nodes     []string `json:"nodes"`
+	Horizon   uint64   `json:"horizon"`
+	Paced     bool     `json:"paced"`
+	SizesOnly bool     `json:"sizes_only"`
+}
+
+type scanResult struct {
+	Bytes    int64              `json:"bytes"`
+	Findings datacheck.Findings `json:"findings"`
+}
+
+var errSuperseded = errors.New("a command verifies the data instead")
+
+// localScan runs one scan of this node at a time.
+type localScan struct {
+	n     *node.Node
+	busy  sync.Mutex
+	bytes atomic.Int64
+	// cancelPaced ends a scheduled scan, which may take days.
+	cancelPaced atomic.Pointer[context.CancelCauseFunc]
+}
+
+func registerTasks(n *node.Node) {
+	local := &localScan{n: n}
+	scanTask.Register(n, local.run)
+	progressTask.Register(n, func(context.Context, node.None) (int64, error) { return local.bytes.Load(), nil })
+	probeTask.Register(n, func(ctx context.Context, req datacheck.ProbeRequest) ([]datacheck.Contents, error) {
+		return datacheck.Probe(ctx, n.Config.Postgres.DataDir, req)
+	})
+}
+
+// CopyOn gives access to a member's server and files.
+func CopyOn(n *node.Node, m cluster.Member) datacheck.Copy {
+	return datacheck.Copy{
+		Name: m.Name,
+		Connect: func(ctx context.Context, database string) (*pgx.Conn, error) {
+			return n.ConnectPostgres(ctx, m, database)
+		},
+		Probe: func(ctx context.Context, req datacheck.ProbeRequest) ([]datacheck.Contents, error) {
+			return probeTask.RunOn(ctx, n, m, req)
+		},
+	}
+}
+
+func (l *localScan) run(ctx context.Context, req scanRequest) (scanResult, error) {
+	scan := datacheck.Scan{
+		DataDir: l.n.Config.Postgres.DataDir, Horizon: req.Horizon, Paced: req.Paced, SizesOnly: req.SizesOnly,
+		OnProgress: func(bytes int64) { l.bytes.Add(bytes) },
+	}
+	for _, name := range req.Nodes {
+		m, err := l.n.Member(name)
+		if err != nil {
+			return scanResult{}, err
+		}
+		scan.Copies = append(scan.Copies, CopyOn(l.n, m))
+		if name == l.n.Config.Name {
+			scan.Self = CopyOn(l.n, m)
+		}
+	}
+	if scan.Self.Name == "" {
+		return scanResult{}, cluster.Errorf(cluster.CodeBadRequest, "the nodes to verify do not include %s", l.n.Config.Name)
+	}
+	if err := l.awaitTurn(ctx, req.Paced); err != nil {
+		return scanResult{}, err
+	}
+	defer l.busy.Unlock()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if req.Paced {
+		l.cancelPaced.Store(&cancel)
+	}
+	l.bytes.Store(0)
+	findings, err := scan.Run(ctx)
+	return scanResult{Bytes: l.bytes.Load(), Findings: findings}, err
+}
+
+// awaitTurn locks busy. A command takes precedence over the schedule.
+func (l *localScan) awaitTurn(ctx context.Context, paced bool) error {
+	return poll.Until(ctx, 50*time.Millisecond, 0, func() (bool, error) {
+		if l.busy.TryLock() {
+			return true, nil
+		}
+		if paced {
+			return false, errSuperseded
+		}
+		if cancel := l.cancelPaced.Load(); cancel != nil {
+			(*cancel)(errSuperseded)
+		}
+		return false, nil
+	})
+}

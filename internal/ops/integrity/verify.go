@@ -1,0 +1,247 @@
+package integrity
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/datacheck"
+)
+
+// Options restrict a verification. The zero value verifies every data node at full speed.
+type Options struct {
+	// PrimaryOnly reads only the primary's pages. The replicas still show what the primary lacks.
+	PrimaryOnly bool
+	// Without names a replica to leave out.
+	Without string
+
+	scheduled bool
+}
+
+// participant is a node that takes part in a verification.
+type participant struct {
+	outcome
+	member cluster.Member
+	copy   datacheck.Copy
+	result scanResult
+}
+
+// verification is one run over all participants, of which the primary is the first.
+type verification struct {
+	Options
+	n            *node.Node
+	participants []*participant
+	excluded     map[string]string // the reasons, by node
+	totalBytes   uint64            // of each node, roughly
+}
+
+// Verify checks the data of the primary and of the replicas that follow it, and stores the result. Damage is not an error.
+func Verify(ctx context.Context, n *node.Node, steps ops.Steps, opts Options) (api.DataReport, error) {
+	v, err := prepare(ctx, n, opts)
+	if err != nil {
+		return api.DataReport{}, err
+	}
+	return v.run(ctx, steps)
+}
+
+// prepare chooses the participants.
+func prepare(ctx context.Context, n *node.Node, opts Options) (*verification, error) {
+	o, _, err := switchover.Observe(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	known, err := fetch(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	primary, exists := o.Member(o.Leader)
+	if !exists {
+		return nil, cluster.Errorf(cluster.CodeConflict, "there is no primary, and a verification needs one: see pgha status")
+	}
+	v := &verification{Options: opts, n: n, excluded: map[string]string{}, totalBytes: primary.Usage.DatabaseBytes}
+	if reason := v.include(ctx, primary, o.Leader, known[o.Leader]); reason != "" {
+		return nil, cluster.Errorf(cluster.CodeConflict, "the primary %s cannot be verified (%s): see pgha status", o.Leader, reason)
+	}
+	for _, m := range o.Members {
+		if m.Role != cluster.RoleData || m.Name == o.Leader || m.Name == opts.Without {
+			continue
+		}
+		if reason := v.include(ctx, m, o.Leader, known[m.Name]); reason != "" {
+			v.excluded[m.Name] = reason
+		}
+	}
+	return v, nil
+}
+
+// include adds a participant, or returns the reason against it.
+func (v *verification) include(ctx context.Context, m switchover.Member, primary string, before api.DataState) (reason string) {
+	if reason := exclusionReason(m, primary); reason != "" {
+		return reason
+	}
+	member, err := v.n.Member(m.Name)
+	if err != nil {
+		return err.Error()
+	}
+	p := &participant{member: member, copy: CopyOn(v.n, member), outcome: outcome{started: time.Now().UTC(), before: before}}
+	p.server, err = p.copy.Inspect(ctx)
+	if err != nil {
+		return api.OneLine(err.Error())
+	}
+	if p.server.InRecovery == (m.Name == primary) {
+		return "its role has just changed"
+	}
+	p.byBackup = v.scheduled && decideSkip(before, p.server.Checksums, p.started)
+	p.sizesOnly = p.byBackup || v.PrimaryOnly && m.Name != primary
+	v.participants = append(v.participants, p)
+	return ""
+}
+
+func (v *verification) copies() (copies []datacheck.Copy) {
+	for _, p := range v.participants {
+		copies = append(copies, p.copy)
+	}
+	return copies
+}
+
+func (v *verification) names() (names []string) {
+	for _, p := range v.participants {
+		names = append(names, p.member.Name)
+	}
+	return names
+}
+
+func (v *verification) run(ctx context.Context, steps ops.Steps) (api.DataReport, error) {
+	subject := api.AndList(v.names())
+	if v.PrimaryOnly {
+		subject = v.names()[0]
+	}
+	steps.Report("verifying the data of %s", subject)
+	found, err := ops.WithProgress(steps, "read so far",
+		func() (float64, string) { return 0, v.progress(ctx) },
+		func() (datacheck.Findings, error) { return v.findDamage(ctx) })
+	if err != nil {
+		return api.DataReport{}, fmt.Errorf("verify the data: %w", err)
+	}
+	for _, p := range v.participants {
+		p.damage, p.compared = found[p.member.Name], len(v.participants) > 1
+	}
+	stored, err := update(ctx, v.n, func(all states) {
+		for _, p := range v.participants {
+			all[p.member.Name] = decideState(all[p.member.Name], p.outcome)
+		}
+	})
+	if err != nil {
+		return api.DataReport{}, err
+	}
+	v.recordEvents(stored)
+	return v.report(stored), nil
+}
+
+func (v *verification) findDamage(ctx context.Context) (datacheck.Findings, error) {
+	horizon, err := v.findHorizon(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := v.scanAll(ctx, horizon); err != nil {
+		return nil, err
+	}
+	remaining, err := datacheck.RemainingLosses(ctx, v.participants[0].before.Damage, v.copies())
+	if err != nil {
+		return nil, err
+	}
+	found := datacheck.Findings{}
+	found.Add(remaining...)
+	for _, p := range v.participants {
+		if err := p.copy.RequireUnchanged(ctx, p.server); err != nil {
+			return nil, err
+		}
+		for _, findings := range p.result.Findings {
+			found.Add(findings...)
+		}
+	}
+	return found, nil
+}
+
+// findHorizon includes the latest writes for a command. The schedule spares the application that checkpoint.
+func (v *verification) findHorizon(ctx context.Context) (uint64, error) {
+	if !v.scheduled {
+		if err := datacheck.Checkpoint(ctx, v.copies()); err != nil {
+			return 0, err
+		}
+	}
+	horizon := uint64(math.MaxUint64)
+	for _, p := range v.participants {
+		server, err := p.copy.Inspect(ctx)
+		if err != nil {
+			return 0, err
+		}
+		horizon = min(horizon, server.Written)
+	}
+	return horizon, nil
+}
+
+// scanAll scans the participants concurrently. The first error ends all scans.
+func (v *verification) scanAll(ctx context.Context, horizon uint64) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var scans sync.WaitGroup
+	for _, p := range v.participants {
+		req := scanRequest{Nodes: v.names(), Horizon: horizon, Paced: v.scheduled, SizesOnly: p.sizesOnly}
+		scans.Go(func() {
+			result, err := scanTask.RunOn(ctx, v.n, p.member, req)
+			if err != nil {
+				cancel(fmt.Errorf("%s: %w", p.member.Name, err))
+			}
+			p.result = result
+		})
+	}
+	scans.Wait()
+	return context.Cause(ctx)
+}
+
+func (v *verification) progress(ctx context.Context) string {
+	if v.scheduled {
+		return ""
+	}
+	var parts []string
+	for _, p := range v.participants {
+		bytes, err := progressTask.RunOn(ctx, v.n, p.member, node.None{})
+		if done := uint64(bytes); err == nil && !p.sizesOnly {
+			parts = append(parts, config.FormatBytes(done)+" of "+config.FormatBytes(max(done, v.totalBytes))+" on "+p.member.Name)
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+func (v *verification) recordEvents(stored states) {
+	for _, p := range v.participants {
+		switch state := stored[p.member.Name]; {
+		case state.DamageText() == p.before.DamageText():
+		case state.IsDamaged():
+			v.n.Event(api.EventFault, p.member.Name, api.ActorPgha, "its data is damaged: %s", state.DamageText())
+		default:
+			v.n.Event(api.EventRecovery, p.member.Name, api.ActorPgha, "a verification has found no damage any more")
+		}
+	}
+}
+
+func (v *verification) report(stored states) (r api.DataReport) {
+	for _, p := range v.participants {
+		r.Nodes = append(r.Nodes, api.NodeData{Node: p.member.Name, Bytes: p.result.Bytes, DataState: stored[p.member.Name]})
+	}
+	for name, reason := range v.excluded {
+		r.Nodes = append(r.Nodes, api.NodeData{Node: name, NotVerified: reason, DataState: stored[name]})
+	}
+	slices.SortFunc(r.Nodes, func(a, b api.NodeData) int { return strings.Compare(a.Node, b.Node) })
+	return r
+}

@@ -1,0 +1,205 @@
+package rolling
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/ops/integrity"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/collation"
+	"pgha/internal/pg/datacheck"
+	"pgha/internal/pg/patroni"
+)
+
+// ListBackups returns the backups in the repositories.
+type ListBackups func(context.Context) ([]api.Backup, error)
+
+// repairer implements pgha recover data. It replaces whole indexes and whole copies: a single page from another node may belong to
+// another moment than its neighbours.
+type repairer struct {
+	runner      *ops.Runner
+	listBackups ListBackups
+}
+
+// evaluate plans from the stored findings, and returns the primary too.
+func (r repairer) evaluate(
+	ctx context.Context, n *node.Node, req api.RepairRequest, unverified []string,
+) (api.Repair, switchover.Member, error) {
+	o, _, err := switchover.Observe(ctx, n)
+	primary, _ := o.Member(o.Leader)
+	if err != nil {
+		return api.Repair{}, primary, err
+	}
+	repair, err := decideRepair(o, unverified)
+	if errors.Is(err, errNoIntactCopy) {
+		backups, listErr := r.listBackups(ctx)
+		return repair, primary, cluster.Errorf(cluster.CodeConflict, "%s", restoreAdvice(o, backups, listErr))
+	}
+	// The copy would refuse too, but only after the switchover.
+	local, _ := patroni.InspectDataDir(n.Config.Postgres.DataDir)
+	if err == nil && len(repair.Copy) > 0 && local.HasTablespaces && !req.Discard {
+		err = cluster.Errorf(cluster.CodeConflict, "the damaged data of %s has tablespaces, which cannot be moved aside: "+
+			"repeat with --discard, which deletes it after the other copy is verified", api.AndList(repair.Copy))
+	}
+	return repair, primary, err
+}
+
+func (r repairer) plan(ctx context.Context, n *node.Node, req api.RepairRequest) (api.Plan, error) {
+	repair, primary, err := r.evaluate(ctx, n, req, nil)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	p := api.Plan{Title: "Repair damaged data", Steps: []string{"Every data node verifies its data."}}
+	for _, index := range repair.Reindex {
+		p.Steps = append(p.Steps, fmt.Sprintf("%s rebuilds %s, while writes continue.", primary.Name, index.Subject()))
+	}
+	if repair.Switchover != "" {
+		p.Steps = append(p.Steps, fmt.Sprintf("If %s is intact, it takes over from %s.", repair.Switchover, primary.Name))
+		p.Clients = api.SwitchoverPlan(primary.Name, repair.Switchover).Clients
+	}
+	fate := "moved aside"
+	if req.Discard {
+		fate = "DELETED"
+	}
+	for _, name := range repair.Copy {
+		damage := n.World().Data[name].DamageText()
+		p.Steps = append(p.Steps, fmt.Sprintf("The data of %s is %s, and it copies the primary. Damaged: %s.", name, fate, damage))
+		p.Warning = "Until a copy is complete, that node cannot take over."
+	}
+	if len(p.Steps) == 1 {
+		p.Steps = append(p.Steps, "No damage is known so far. If indexes are damaged, they are rebuilt.")
+	}
+	p.Warning = strings.TrimSpace(p.Warning + " " + overwriteWarning(primary))
+	return p, nil
+}
+
+// overwriteWarning covers the one way in which damage reaches the replicas through the WAL.
+func overwriteWarning(primary switchover.Member) string {
+	if !slices.ContainsFunc(primary.Data.Damage, func(f datacheck.Finding) bool { return f.IsLoss() && f.Kind != datacheck.KindIndex }) {
+		return ""
+	}
+	return primary.Name + " has served with missing pages, and new rows may have replaced them on all nodes: " +
+		"compare those tables with a backup (pgha help damaged-data)."
+}
+
+func (r repairer) run(ctx context.Context, n *node.Node, op *ops.Run, req api.RepairRequest) (api.Repair, error) {
+	confirmed, verified, _ := r.evaluate(ctx, n, req, nil) // a refusal may rest on damage that is gone
+	report, err := integrity.Verify(ctx, n, op, integrity.Options{})
+	if err != nil {
+		return api.Repair{}, err
+	}
+	var unverified []string
+	for _, data := range report.Nodes {
+		op.Report("%s", data.Summary())
+		if data.NotVerified != "" {
+			unverified = append(unverified, data.Node)
+		}
+	}
+	repair, primary, err := r.evaluate(ctx, n, req, unverified)
+	switch {
+	case err != nil:
+		return api.Repair{}, err
+	case len(repair.Reindex) == 0 && len(repair.Copy) == 0:
+		op.Report("there is nothing to repair")
+		return repair, nil
+	case primary.Name != verified.Name:
+		return api.Repair{}, primaryChangedError(verified.Name)
+	case !decideCovered(confirmed, repair):
+		return api.Repair{}, cluster.Errorf(cluster.CodeConflict,
+			"nothing was changed, because the verification has found damage that the plan did not cover: repeat the command")
+	}
+	if err := r.apply(ctx, n, op, repair, primary.Name, req.Discard); err != nil {
+		return api.Repair{}, err
+	}
+	if warning := overwriteWarning(primary); warning != "" {
+		op.Report("warning: %s", warning)
+	}
+	op.Report("the data is repaired; find the cause, starting with journalctl -k on the node that was damaged")
+	return repair, nil
+}
+
+// apply verifies after each kind of repair, which also ends the stored damage.
+func (r repairer) apply(ctx context.Context, n *node.Node, op *ops.Run, repair api.Repair, primary string, discard bool) error {
+	if len(repair.Reindex) > 0 {
+		op.IfAborted("some indexes may be rebuilt already: repeat the command")
+		if err := rebuildIndexes(ctx, n, op, primary, repair.Reindex); err != nil {
+			return err
+		}
+		if err := requireRepaired(ctx, n, op, repair.Copy); err != nil || len(repair.Copy) == 0 {
+			return err
+		}
+	}
+	if repair.Switchover != "" {
+		if err := ops.RunNested(ctx, r.runner, op, api.OpSwitchover, api.SwitchoverRequest{Target: repair.Switchover}); err != nil {
+			return err
+		}
+		primary = repair.Switchover
+	}
+	for _, name := range repair.Copy {
+		if _, err := copyPrimary(ctx, n, op, primary, api.ReinitRequest{Node: name, Discard: discard}); err != nil {
+			return err
+		}
+	}
+	return requireRepaired(ctx, n, op, nil)
+}
+
+// requireRepaired verifies all nodes, and fails if any but the pending ones is damaged.
+func requireRepaired(ctx context.Context, n *node.Node, op *ops.Run, pending []string) error {
+	op.IfAborted("the steps so far are complete: see pgha doctor --data")
+	report, err := integrity.Verify(ctx, n, op, integrity.Options{})
+	for _, data := range report.Nodes {
+		op.Report("%s", data.Summary())
+		if data.IsDamaged() && !slices.Contains(pending, data.Node) {
+			return fmt.Errorf("%s is still damaged after the repair: check its disk and its memory", data.Node)
+		}
+	}
+	return err
+}
+
+func rebuildIndexes(ctx context.Context, n *node.Node, steps ops.Steps, primary string, damage []datacheck.Finding) error {
+	member, err := n.Member(primary)
+	if err != nil {
+		return err
+	}
+	for _, f := range damage {
+		// A name in a statement must come from PostgreSQL itself: every member can write to etcd.
+		relations, err := datacheck.Identify(ctx, []datacheck.Finding{f}, integrity.CopyOn(n, member))
+		if err != nil {
+			return err
+		}
+		index := relations[f.File]
+		if index.Kind != datacheck.KindIndex { // it was dropped or rebuilt meanwhile
+			continue
+		}
+		steps.Report("rebuilding %s", api.Printable(f.Subject()))
+		dial := func(ctx context.Context) (*pgx.Conn, error) { return n.ConnectPostgres(ctx, member, index.Database) }
+		if err := rebuildIndex(ctx, dial, steps, index); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func rebuildIndex(ctx context.Context, dial collation.DialFunc, steps ops.Steps, index datacheck.Relation) error {
+	var reported string
+	violation, err := collation.RebuildIndex(ctx, dial, index.Name, func(blocker string) {
+		if blocker != "" && blocker != reported {
+			steps.Report("waiting for the transaction of %s", api.Printable(blocker))
+		}
+		reported = blocker
+	})
+	if violation != nil {
+		return fmt.Errorf("%s: correct the rows that this query shows in the database %s: %s",
+			violation.Description, index.Database, violation.RowsSQL)
+	}
+	return err
+}

@@ -1,0 +1,80 @@
+package rolling
+
+import (
+	"errors"
+	"slices"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/datacheck"
+)
+
+// errNoIntactCopy means that only a backup can repair the data.
+var errNoIntactCopy = errors.New("no node with intact data can take over")
+
+// needsCopy reports whether a node may have damage that no REINDEX repairs.
+func needsCopy(state api.DataState) bool {
+	isComplete := state.Reported == "" && len(state.Damage) < datacheck.MaxFindings
+	return !isComplete || slices.ContainsFunc(state.Damage, func(f datacheck.Finding) bool { return f.Kind != datacheck.KindIndex })
+}
+
+// decideRepair plans the repair of the known damage. Indexes are rebuilt only from intact tables, and nodes are copied only from an
+// intact primary. unverified lists the nodes that a verification has just left out.
+func decideRepair(o switchover.Observation, unverified []string) (r api.Repair, err error) {
+	primary, exists := o.Member(o.Leader)
+	if !exists {
+		return r, cluster.Errorf(cluster.CodeConflict, "there is no primary, and a repair needs one: see pgha status")
+	}
+	if needsCopy(primary.Data) {
+		r.Switchover, err = chooseIntactReplica(o, unverified)
+		if err != nil {
+			return api.Repair{}, err
+		}
+		o.Leader = r.Switchover
+	}
+	for _, m := range o.Members {
+		switch {
+		case !m.Data.IsDamaged():
+		case needsCopy(m.Data), r.Switchover != "", m.Name != o.Leader && !m.Streaming:
+			if err := decideReinit(o, m.Name); err != nil {
+				return api.Repair{}, err
+			}
+			r.Copy = append(r.Copy, m.Name)
+		default:
+			r.Reindex = addIndexes(r.Reindex, m.Data.Damage)
+		}
+	}
+	return r, nil
+}
+
+// chooseIntactReplica returns the replica that takes over from a damaged primary.
+func chooseIntactReplica(o switchover.Observation, unverified []string) (string, error) {
+	refusal := errNoIntactCopy
+	for _, m := range o.Members {
+		if m.Name == o.Leader || !m.Streaming || m.Data.IsDamaged() || slices.Contains(unverified, m.Name) {
+			continue
+		}
+		_, refusal = switchover.Decide(o, m.Name)
+		if refusal == nil || o.NeedsAppointment(m.Name) {
+			return m.Name, nil
+		}
+	}
+	return "", refusal
+}
+
+// addIndexes lists each index once, however many of its files are damaged on however many nodes.
+func addIndexes(indexes, damage []datacheck.Finding) []datacheck.Finding {
+	for _, f := range damage {
+		if !slices.ContainsFunc(indexes, func(listed datacheck.Finding) bool { return listed.Subject() == f.Subject() }) {
+			indexes = append(indexes, f)
+		}
+	}
+	return indexes
+}
+
+// decideCovered reports whether the plan that the operator has seen covers the needed repair. Rebuilding an index harms nothing.
+func decideCovered(confirmed, needed api.Repair) bool {
+	copiesMore := slices.ContainsFunc(needed.Copy, func(name string) bool { return !slices.Contains(confirmed.Copy, name) })
+	return !copiesMore && (needed.Switchover == "" || needed.Switchover == confirmed.Switchover)
+}

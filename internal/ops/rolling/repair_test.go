@@ -1,0 +1,137 @@
+package rolling
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/datacheck"
+)
+
+func damageOf(kind string, fault datacheck.Fault) []datacheck.Finding {
+	return []datacheck.Finding{{Fault: fault, Relation: datacheck.Relation{Database: "it's", Name: "public.x", Kind: kind}}}
+}
+
+var dataStates = map[string]api.DataState{
+	"index":    {Damage: damageOf(datacheck.KindIndex, datacheck.InvalidPage)},
+	"table":    {Damage: damageOf(datacheck.KindTable, datacheck.InvalidPage)},
+	"lost":     {Damage: damageOf(datacheck.KindTable, datacheck.MissingPages)},
+	"catalog":  {Damage: damageOf("system catalog", datacheck.InvalidPage)},
+	"many":     {Damage: slices.Repeat(damageOf(datacheck.KindIndex, datacheck.InvalidPage), datacheck.MaxFindings)},
+	"reported": {Reported: "a wrong checksum"},
+}
+
+// damagedCluster describes the primary n1, the synchronous replica n2 and further replicas by keys of dataStates.
+func damagedCluster(description string) (o switchover.Observation, unverified []string) {
+	o.Leader = "n1"
+	for i, word := range strings.Fields(description) {
+		state, remark, _ := strings.Cut(word, ",")
+		m := api.MemberStatus{
+			Name: fmt.Sprint("n", i+1), Role: cluster.RoleData, Reachable: remark != "down", Postgres: api.Replica, State: "running",
+			Sync: i == 1, Data: dataStates[state],
+		}
+		o.Members = append(o.Members, switchover.Member{MemberStatus: m, Streaming: i > 0 && remark != "stopped" && m.Reachable})
+		if remark != "" {
+			unverified = append(unverified, m.Name)
+		}
+	}
+	return o, unverified
+}
+
+func TestDecideRepair(t *testing.T) {
+	for description, want := range map[string]string{
+		"ok ok":               "reindex 0, switch to [], copy []",
+		"index":               "reindex 1, switch to [], copy []",
+		"ok index":            "reindex 1, switch to [], copy []",
+		"index index":         "reindex 1, switch to [], copy []",
+		"index table":         "reindex 1, switch to [], copy [n2]",
+		"ok lost":             "reindex 0, switch to [], copy [n2]",
+		"ok many":             "reindex 0, switch to [], copy [n2]",
+		"ok index,stopped":    "reindex 0, switch to [], copy [n2]",
+		"table ok":            "reindex 0, switch to [n2], copy [n1]",
+		"catalog ok":          "reindex 0, switch to [n2], copy [n1]",
+		"reported ok":         "reindex 0, switch to [n2], copy [n1]",
+		"table index ok":      "reindex 0, switch to [n3], copy [n1 n2]",
+		"table":               "no node with intact data",
+		"table lost":          "no node with intact data",
+		"table index":         "no node with intact data",
+		"table ok,stopped":    "no node with intact data",
+		"table ok,unverified": "no node with intact data",
+		"ok table,down":       "does not answer",
+	} {
+		r, err := decideRepair(damagedCluster(description))
+		got := fmt.Sprintf("reindex %d, switch to [%s], copy %v", len(r.Reindex), r.Switchover, r.Copy)
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", description, got, want)
+		}
+	}
+}
+
+func TestDecideCovered(t *testing.T) {
+	reindex, copyReplica := api.Repair{Reindex: dataStates["index"].Damage}, api.Repair{Copy: []string{"n2"}}
+	switchOver := api.Repair{Switchover: "n1", Copy: []string{"n2"}}
+	for _, c := range []struct {
+		confirmed, needed api.Repair
+		want              bool
+	}{{switchOver, switchOver, true}, {switchOver, reindex, true}, {reindex, copyReplica, false}, {copyReplica, switchOver, false}} {
+		if got := decideCovered(c.confirmed, c.needed); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestDecideSource(t *testing.T) {
+	for state, want := range map[string][2]bool{"ok": {true, true}, "lost": {true, false}, "index": {}, "table": {}, "reported": {}} {
+		for i, discard := range []bool{false, true} {
+			if err := decideSource("n1", dataStates[state], api.ReinitRequest{Node: "n2", Discard: discard}); (err == nil) != want[i] {
+				t.Errorf("%s, discard %v: %v", state, discard, err)
+			}
+		}
+	}
+}
+
+func TestSwitchoverAvoidsDamage(t *testing.T) {
+	o, _ := damagedCluster("ok table")
+	if _, err := switchover.Decide(o, ""); err == nil || !strings.Contains(err.Error(), "public.x") {
+		t.Errorf("planned: %v", err)
+	}
+	o.Urgent = true
+	if to, err := switchover.Decide(o, ""); to != "n2" {
+		t.Errorf("urgent: %q, %v", to, err)
+	}
+}
+
+func TestRestoreAdvice(t *testing.T) {
+	day := func(n int) time.Time { return time.Date(2026, 12, n, 0, 0, 0, 0, time.UTC) }
+	var backups []api.Backup
+	for n := 2; n <= 6; n += 2 {
+		backups = append(backups, api.Backup{Label: fmt.Sprint("day", n), Started: day(n), Ended: day(n).Add(time.Hour), Damaged: n == 6})
+	}
+	for _, c := range []struct {
+		description string
+		intactOn    int
+		want        string
+	}{
+		{"table table", 1, "is day4. To restore from it:\n  pgha restore --to latest --database 'it'\\''s' --table 'public.x'\n"},
+		{"catalog table", 1, "\n  pgha restore --to latest\n"},
+		{"table lost", 3, "is day2. To restore from it:\n  pgha restore --to 2026-12-04T00:00:00Z --database"},
+		{"lost lost", 1, "No backup is known to be from before the damage"},
+		{"table ok,stopped", 1, "n2 has no known damage"},
+	} {
+		o, _ := damagedCluster(c.description)
+		for i := range o.Members {
+			o.Members[i].Data.Intact = day(c.intactOn)
+		}
+		if got := restoreAdvice(o, backups, nil); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got\n%s\nwant\n%s", c.description, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package datacheck
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"pgha/internal/base/fsx"
+)
+
+const (
+	pagesPerSegment  = 1 << 30 / pageSize
+	globalTablespace = 1664
+)
+
+// relationFile is the parsed path of one segment of a relation's fork. Temporary relations have other names.
+type relationFile struct {
+	path string // relative to the data directory
+	// relationPath is the first segment of the main fork, which pg_relation_filepath returns.
+	relationPath string
+	// tablespace is 0 below base, and database is 0 for a shared catalog.
+	tablespace, database, filenode, segment uint32
+	isMainFork                              bool
+}
+
+var relationFilePattern = regexp.MustCompile(
+	`^((?:global|(?:base|pg_tblspc/(\d+)/PG_\d+_\d+)/(\d+))/(\d+))(_fsm|_vm|_init)?(?:\.([1-9]\d{0,4}))?$`)
+
+func parseRelationFile(name string) (relationFile, bool) {
+	parts := relationFilePattern.FindStringSubmatch(name)
+	if parts == nil {
+		return relationFile{}, false
+	}
+	fits := true
+	number := func(digits string) uint32 {
+		n, err := strconv.ParseUint("0"+digits, 10, 32)
+		fits = fits && err == nil
+		return uint32(n)
+	}
+	f := relationFile{
+		path: name, relationPath: parts[1], isMainFork: parts[5] == "",
+		tablespace: number(parts[2]), database: number(parts[3]), filenode: number(parts[4]), segment: number(parts[6]),
+	}
+	if f.database == 0 {
+		f.tablespace = globalTablespace
+	}
+	return f, fits
+}
+
+// walkRelationFiles visits the files of all relations. tablespaceDir is this server's directory within each tablespace.
+func walkRelationFiles(dataDir, tablespaceDir string, visit func(relationFile) error) error {
+	walkDatabase := func(dir string) error {
+		return forEachEntry(dataDir, dir, func(name string) error {
+			if f, ok := parseRelationFile(name); ok {
+				return visit(f)
+			}
+			return nil
+		})
+	}
+	if err := walkDatabase("global"); err != nil {
+		return err
+	}
+	if err := forEachOID(dataDir, "base", walkDatabase); err != nil {
+		return err
+	}
+	return forEachOID(dataDir, "pg_tblspc", func(link string) error {
+		return forEachOID(dataDir, path.Join(link, tablespaceDir), walkDatabase)
+	})
+}
+
+// forEachOID visits the entries of a directory whose names are numbers.
+func forEachOID(dataDir, dir string, visit func(name string) error) error {
+	return forEachEntry(dataDir, dir, func(name string) error {
+		if strings.Trim(path.Base(name), "0123456789") != "" {
+			return nil
+		}
+		return visit(name)
+	})
+}
+
+// forEachEntry visits the entries of a directory. It reads them in parts, because a database may have
+// millions of files. A directory that is missing counts as empty: the comparison shows whether it was dropped or lost.
+func forEachEntry(dataDir, dir string, visit func(name string) error) error {
+	d, err := fsx.OpenDir(filepath.Join(dataDir, dir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("list %s: %w", dir, err)
+	}
+	defer func() { _ = d.Close() }()
+	for {
+		names, err := d.Readdirnames(batchSize)
+		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("list %s: %w", dir, err)
+		}
+		for _, name := range names {
+			if err := visit(path.Join(dir, name)); err != nil {
+				return err
+			}
+		}
+	}
+}

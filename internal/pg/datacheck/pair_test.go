@@ -1,0 +1,83 @@
+//go:build integration || full
+
+package datacheck
+
+import (
+	"context"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"pgha/tests/pgserver"
+)
+
+// pair is a primary with a streaming replica, and the tablespace "extra".
+type pair struct {
+	servers map[string]*pgserver.Server
+	copies  []Copy
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func startPair(t *testing.T, checksums bool) *pair {
+	primary, replica := pgserver.New(t, "--data-checksums"), pgserver.New(t)
+	if !checksums {
+		primary.Run(t, "pg_checksums", "--disable", "--no-sync")
+	}
+	// Few buffers make the servers write pages all the time.
+	settings := []string{"shared_buffers=2MB", "wal_keep_size=2GB", "max_wal_size=1GB"}
+	primary.Start(t, settings...)
+	must(t, primary.Command(t.Context(), "mkdir", primary.Dir+"/extra").Run())
+	primary.SQL(t, "postgres", "CREATE TABLESPACE extra LOCATION '"+primary.Dir+"/extra'", "CREATE DATABASE app")
+	must(t, os.RemoveAll(replica.Dir+"/data"))
+	primary.Run(t, "pg_basebackup", "-RN", "-c", "fast", "-D", replica.Dir+"/data", "-T", primary.Dir+"/extra="+replica.Dir+"/extra")
+	replica.Start(t, settings...)
+	p := &pair{servers: map[string]*pgserver.Server{"primary": primary, "replica": replica}}
+	for _, name := range []string{"primary", "replica"} {
+		probe := func(ctx context.Context, req ProbeRequest) ([]Contents, error) {
+			return Probe(ctx, p.dataDir(name), req)
+		}
+		p.copies = append(p.copies, Copy{Name: name, Connect: p.servers[name].Connect, Probe: probe})
+	}
+	return p
+}
+
+func (p *pair) dataDir(node string) string { return filepath.Join(p.servers[node].Dir, "data") }
+
+func (p *pair) sql(t *testing.T, commands ...string) string {
+	t.Helper()
+	return p.servers["primary"].SQL(t, "app", commands...)
+}
+
+// file returns the path of a relation, which is given as an expression.
+func (p *pair) file(t *testing.T, node, relation string) string {
+	t.Helper()
+	return filepath.Join(p.dataDir(node), p.sql(t, "SELECT pg_relation_filepath("+relation+")"))
+}
+
+// scan scans both copies.
+func (p *pair) scan(t *testing.T, sizesOnly bool) []Finding {
+	t.Helper()
+	horizon := uint64(math.MaxUint64)
+	for _, c := range p.copies {
+		server, err := c.Inspect(t.Context())
+		must(t, err)
+		horizon = min(horizon, server.Written)
+	}
+	all := Findings{}
+	for _, c := range p.copies {
+		scan := Scan{Self: c, DataDir: p.dataDir(c.Name), Copies: p.copies, Horizon: horizon, SizesOnly: sizesOnly}
+		scan.OnProgress = func(int64) {}
+		found, err := scan.Run(t.Context())
+		must(t, err)
+		all.Add(slices.Concat(found["primary"], found["replica"])...)
+	}
+	return slices.Concat(all["primary"], all["replica"])
+}

@@ -1,0 +1,122 @@
+package datacheck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/pgsession"
+	"pgha/internal/base/poll"
+)
+
+// replayStallTimeout is how long a replica that is behind may replay nothing.
+const replayStallTimeout = 2 * time.Minute
+
+// Copy gives access to one server and its files.
+type Copy struct {
+	Name    string
+	Connect pgsession.Connector // as a superuser
+	// Probe calls [Probe] on the server's host.
+	Probe func(context.Context, ProbeRequest) ([]Contents, error)
+}
+
+// Server is the state of a running server.
+type Server struct {
+	Started          time.Time
+	InRecovery       bool
+	Checksums        bool
+	ChecksumFailures int64  // as counted by PostgreSQL
+	Written          uint64 // all changes before this WAL position are in the files
+	tablespaceDir    string
+}
+
+const inspectSQL = `
+SELECT pg_postmaster_start_time(), pg_is_in_recovery(), current_setting('data_checksums') = 'on',
+       (SELECT coalesce(sum(checksum_failures), 0)::int8 FROM pg_stat_database), redo_lsn - '0/0',
+       format('PG_%s_%s', current_setting('server_version_num')::int / 10000, catalog_version_no),
+       database_block_size = $1 AND blocks_per_segment = $2
+  FROM pg_control_checkpoint(), pg_control_system(), pg_control_init()`
+
+// Inspect returns the state of the copy's server.
+func (c Copy) Inspect(ctx context.Context) (s Server, err error) {
+	err = c.withSession(ctx, "postgres", func(conn *pgx.Conn) error {
+		var usualSizes bool
+		err := conn.QueryRow(ctx, inspectSQL, pageSize, pagesPerSegment).
+			Scan(&s.Started, &s.InRecovery, &s.Checksums, &s.ChecksumFailures, &s.Written, &s.tablespaceDir, &usualSizes)
+		if err == nil && !usualSizes {
+			return errors.New("only pages of 8 kB in segments of 1 GB can be verified")
+		}
+		return err
+	})
+	return s, err
+}
+
+// RequireUnchanged fails if the server has restarted or changed its role. Its files may then have been rewound or replaced.
+func (c Copy) RequireUnchanged(ctx context.Context, before Server) error {
+	now, err := c.Inspect(ctx)
+	if err == nil && (!now.Started.Equal(before.Started) || now.InRecovery != before.InRecovery) {
+		return fmt.Errorf("PostgreSQL on %s has restarted or changed its role during the verification", c.Name)
+	}
+	return err
+}
+
+// withSession keeps a session only while it is used, so that it blocks no DROP DATABASE.
+func (c Copy) withSession(ctx context.Context, database string, use func(*pgx.Conn) error) error {
+	conn, err := c.Connect(ctx, database)
+	if err == nil {
+		err = use(conn)
+		_ = conn.Close(context.WithoutCancel(ctx))
+	}
+	if err != nil {
+		return fmt.Errorf("ask PostgreSQL on %s: %w", c.Name, err)
+	}
+	return nil
+}
+
+// Checkpoint returns when the files of all copies have every change that the primary has made so far. The primary is the first copy.
+func Checkpoint(ctx context.Context, copies []Copy) error {
+	var position uint64
+	err := copies[0].withSession(ctx, "postgres", func(conn *pgx.Conn) error {
+		if _, err := conn.Exec(ctx, "CHECKPOINT"); err != nil {
+			return err
+		}
+		return conn.QueryRow(ctx, "SELECT checkpoint_lsn - '0/0' FROM pg_control_checkpoint()").Scan(&position)
+	})
+	if err != nil {
+		return err
+	}
+	for _, replica := range copies[1:] {
+		err := replica.withSession(ctx, "postgres", func(conn *pgx.Conn) error {
+			if err := awaitReplayPast(ctx, conn, position); err != nil {
+				return err
+			}
+			_, err := conn.Exec(ctx, "CHECKPOINT")
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func awaitReplayPast(ctx context.Context, conn *pgx.Conn, position uint64) error {
+	var previous uint64
+	advanced := time.Now()
+	return poll.Until(ctx, 20*time.Millisecond, 0, func() (bool, error) {
+		var replayed uint64
+		if err := conn.QueryRow(ctx, "SELECT pg_last_wal_replay_lsn() - '0/0'").Scan(&replayed); err != nil {
+			return false, err
+		}
+		if replayed != previous {
+			previous, advanced = replayed, time.Now()
+		}
+		if time.Since(advanced) > replayStallTimeout {
+			return false, fmt.Errorf("it has replayed no WAL for %s", replayStallTimeout)
+		}
+		return replayed > position, nil
+	})
+}

@@ -1,0 +1,84 @@
+//go:build full && extended
+
+package backups
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgha/api"
+	"pgha/tests/clustertest"
+)
+
+func TestDamagedDataVariants(t *testing.T) {
+	r := sharedRig(t)
+	defer r.withBackups(t)()
+	r.damageStep(t, "the weekly verification", r.findDamageOnSchedule)
+	r.damageStep(t, "a query meets the damage", r.rememberChecksumFailure)
+	r.damageStep(t, "both copies", r.restoreDamagedTable)
+}
+
+func dataOf(s api.Status, node string) api.DataState {
+	return s.Members[slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == node })].Data
+}
+
+func (r *testRig) findDamageOnSchedule(t *testing.T, primary, replica string) {
+	r.MustRun(t, primary, "reinit", "--yes", "--discard", replica)
+	r.MustRun(t, primary, "backup", "now", "--full")
+	r.DamagePage(t, replica, "cold_pkey")
+	clustertest.Must(t, os.Truncate(r.RelationFile(t, primary, "cold_pkey"), 2*8192))
+	r.AgeVerification(t)
+	s := r.AwaitCondition(t, "witness", api.CodeDataDamaged, primary)
+	if skipped := dataOf(s, replica); skipped.Skipped != 1 || skipped.IsDamaged() {
+		t.Errorf("the pages that a backup has just read were read again: %+v", skipped)
+	}
+	r.MustFail(t, "witness", []string{"status"}, "the index public.cold_pkey", "(checksums by a backup)")
+	r.MustRun(t, replica, "recover", "data", "--yes")
+	r.requireLeader(t, primary)
+}
+
+func (r *testRig) rememberChecksumFailure(t *testing.T, primary, replica string) {
+	readIndex := []string{"psql", "--node", replica, "-d", "app", "-c", coldKeys}
+	r.DamagePage(t, replica, "cold_pkey")
+	r.MustRun(t, primary, "restart", "--yes", replica) // empties shared_buffers
+	r.MustFail(t, replica, readIndex, "invalid page")
+	r.AwaitCondition(t, primary, api.CodeChecksumFailures, replica)
+	clustertest.Must(t, r.PowerOff(replica))
+	clustertest.Must(t, r.PowerOn(t.Context(), replica))
+	r.AwaitStatus(t, primary, "the name of the index", func(s api.Status) bool {
+		return s.Promise.Holds && strings.Contains(dataOf(s, replica).DamageText(), "public.cold_pkey")
+	})
+	clustertest.AwaitTrue(t, "another checksum failure", func() bool {
+		_, err := r.Pgha(timeoutCtx(t, waitTimeout), replica, readIndex...)
+		return err != nil && strings.Contains(err.Error(), "invalid page")
+	})
+	r.MustRun(t, primary, "recover", "data", "--yes")
+	r.AwaitNoFindings(t, primary)
+}
+
+// The steps are those of the runbook.
+func (r *testRig) restoreDamagedTable(t *testing.T, primary, replica string) {
+	var good api.BackupResult
+	clustertest.Decode(t, r.MustRun(t, primary, "backup", "now", "--full", "--json"), &good)
+	r.DamagePage(t, primary, "cold")
+	r.DamagePage(t, replica, "cold")
+	r.ExitCode(t, primary, "backup", "now", "--full")
+	r.AwaitCondition(t, primary, api.CodeDataDamaged, replica)
+	_, refusal := r.Pgha(timeoutCtx(t, waitTimeout), primary, "recover", "data", "--yes")
+	if refusal == nil || !strings.Contains(refusal.Error(), "The last good backup is "+good.Backup.Label) {
+		t.Fatalf("got %v, want the backup %s", refusal, good.Backup.Label)
+	}
+	t.Log(refusal)
+	arguments := regexp.MustCompile(`restore --to .*`).FindString(refusal.Error())
+	out, err := r.Host(primary).Run(timeoutCtx(t, 3*waitTimeout), "sh", "-c", bin+" "+arguments+" --yes")
+	clustertest.Must(t, err)
+	t.Log(out)
+	schema := r.Query(t, primary, "SELECT schemaname FROM pg_tables WHERE tablename = 'cold' AND schemaname <> 'public'")
+	r.Query(t, primary, "BEGIN; TRUNCATE cold; INSERT INTO cold OVERRIDING SYSTEM VALUE TABLE "+schema+".cold; COMMIT")
+	r.Query(t, primary, "DROP SCHEMA "+schema+" CASCADE")
+	r.MustRun(t, primary, "doctor", "--data")
+	r.MustRun(t, primary, "backup", "now", "--full")
+}
