@@ -26,7 +26,7 @@ const (
 )
 
 // errDamaged begins every finding of damaged data.
-var errDamaged = errors.New("the restored database is damaged, and the live database may be too: run pgha doctor")
+var errDamaged = errors.New("the restored database is damaged, and the live database may be too: run pgha doctor --data")
 
 // Server is a temporary PostgreSQL server on restored data.
 type Server struct {
