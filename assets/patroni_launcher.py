@@ -638,6 +638,8 @@ def tablespace_mappings(data_dir: str, major: int, tablespaces: list, stamp: str
     try:
         with open(record, 'w') as f:
             json.dump([mappings.get(location, location) for _, location in tablespaces], f)
+            f.flush()
+            os.fsync(f.fileno())
     except OSError as e:
         logger.warning('pgha: if this copy is cut off, what it leaves in table spaces stays: %r', e)
     return mappings
@@ -972,6 +974,8 @@ PATCHES = (
     Patch('pgha_transfer.install'),
     Patch('pgha_timeline.install'),
     Patch('pgha_rewind.install'),
+    Patch('pgha_refill.install'),
+    Patch('pgha_durable.install'),
     Patch('pgha_twophase.install'),
     Patch('pgha_crash.install', SLOWER),
     Patch('pgha_rewind.recheck_while_behind'),

@@ -9,14 +9,14 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Optional
 
+import pgha_unfinished as unfinished
+from pgha_durable import fsync
 from pgha_reuse import links_directory, rewind_with_reuse
 from pgha_timeline import rule
 from pgha_transfer import report
 
 logger = logging.getLogger(__name__)
 
-# This file is in the data directory while pg_rewind runs. The Go package patroni reads it too.
-MARKER = 'pgha_rewind_started'
 # In strict mode, a node waits this long for a free connection slot on the primary before it gives up the rewind.
 SLOT_WAIT_SECONDS = 30
 # A replica that can follow a new timeline normally does so within this time.
@@ -57,23 +57,6 @@ def no_commits_between(server: Any, timeline: int, fork: int, shutdown: int) -> 
     return dump.returncode == 0 and b'rmgr:' not in dump.stdout
 
 
-def half_rewound(data_dir: str) -> bool:
-    """Whether an unfinished pg_rewind has changed the data. It overwrites the relation maps before any page or WAL file."""
-    try:
-        started = Path(data_dir, MARKER).stat().st_mtime_ns
-    except FileNotFoundError:
-        return False
-    return any(path.stat().st_mtime_ns > started for path in Path(data_dir).glob('base/*/pg_filenode.map'))
-
-
-def sync_directory(path: str) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
 def create_marker(marker: Path) -> None:
     """Creates a named pipe, which pg_rewind ignores. It would delete a regular file before it fetches the last data."""
     marker.unlink(missing_ok=True)
@@ -82,12 +65,39 @@ def create_marker(marker: Path) -> None:
     except OSError as e:
         logger.warning('pgha: an interruption at the end of the rewind cannot be detected: %r', e)
         marker.touch()
-    sync_directory(str(marker.parent))
+    fsync(marker.parent)
+
+
+def boot_witness() -> Optional[Path]:
+    """Returns the file that shows that a rewind began since the boot. The socket's directory is in memory."""
+    return Path(os.environ['PGHA_SOCKET']).with_name('patroni-rewind') if 'PGHA_SOCKET' in os.environ else None
+
+
+def begin_rewind(data_dir: str) -> None:
+    create_marker(Path(data_dir, unfinished.REWIND_START))
+    if witness := boot_witness():
+        witness.touch()
+    unfinished.begin(data_dir, unfinished.REWIND)
+
+
+def release_unchanged(data_dir: str) -> bool:
+    """Unmarks data that the rewind of a killed Patroni has not changed. The times of the files prove that only until a reboot."""
+    witness = boot_witness()
+    provable = witness and witness.exists() and Path(data_dir, unfinished.REWIND_START).exists()
+    if not provable or unfinished.pending(data_dir) != unfinished.REWIND or unfinished.half_rewound(data_dir):
+        return False
+    unfinished.unmark(data_dir)
+    return True
 
 
 def tablespaces(data_dir: str) -> list[Path]:
-    major = Path(data_dir, 'PG_VERSION').read_text().strip()
-    return [path for link in Path(data_dir).glob('pg_tblspc/*') if link.is_symlink() for path in link.resolve().glob('PG_%s_*' % major)]
+    """A location may also serve another major version. If PG_VERSION is damaged, only unshared locations are returned."""
+    major = 0
+    with contextlib.suppress(OSError, ValueError):
+        major = int(Path(data_dir, 'PG_VERSION').read_text())
+    pattern = 'PG_%d_*' % major if major else 'PG_*'
+    locations = [list(link.resolve().glob(pattern)) for link in Path(data_dir).glob('pg_tblspc/*') if link.is_symlink()]
+    return [path for paths in locations if major or len(paths) == 1 for path in paths]
 
 
 def require_free_space(data_dir: str) -> None:
@@ -113,13 +123,13 @@ def move_aside(server: Any, kind: str, reason: str) -> str:
         require_free_space(data_dir)
         if os.path.islink(data_dir):  # the new copy would be on another disk
             raise OSError(data_dir + ' is a symbolic link')
-        os.rename(data_dir, aside)
+        unfinished.move(data_dir, aside)
     except OSError as e:
         report('problem', '%s. PostgreSQL stays stopped, because the data cannot be moved aside (%s). Fix that, or save %s elsewhere '
                'and then delete it with: pgha reinit --discard %s' % (reason, e, data_dir, server.name))
         return ''
     os.mkdir(data_dir, 0o700)
-    sync_directory(os.path.dirname(data_dir))
+    fsync(os.path.dirname(data_dir))
     server.set_role('uninitialized')
     report('problem', '')
     report('event', '%s. The data was moved to %s, and the primary is copied' % (reason, aside))
@@ -128,6 +138,9 @@ def move_aside(server: Any, kind: str, reason: str) -> str:
 
 def delete_aside(aside: str) -> None:
     """Tablespace and WAL directories may also hold other copies, so only the files of this one are deleted."""
+    with contextlib.suppress(FileNotFoundError):  # the remains of an interrupted deletion must not start
+        Path(aside, 'global', 'pg_control').unlink()
+        fsync(Path(aside, 'global'))
     for location in tablespaces(aside):
         shutil.rmtree(location)
     for segment in Path(aside, 'pg_wal').glob('[0-9A-F]' * 8 + '*'):
@@ -150,16 +163,14 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
             in_recovery is False and no_commits_between(server, timeline, fork, lsn)):
         move_aside(server, 'aside', 'this node may have the only copy of commits that an asynchronous or forced failover lost')
         raise NotRewound
-    marker = Path(server.data_dir, MARKER)
-    create_marker(marker)
+    begin_rewind(server.data_dir)
     if 0 < fork <= (lsn or 0) and not restored:
         succeeded = rewind_with_reuse(rewind, pg_rewind, source, timeline)
-        sync_directory(server.wal_dir)
+        fsync(server.wal_dir)
     else:
         succeeded = pg_rewind(rewind, source)
-    if succeeded or not half_rewound(server.data_dir):
-        marker.unlink(missing_ok=True)
-        sync_directory(server.data_dir)
+    if succeeded or not unfinished.half_rewound(server.data_dir):
+        unfinished.unmark(server.data_dir)  # a successful transfer has synced the data
     if succeeded or restored:  # the operator has asked to replace this data, and the restore keeps the primary's
         return bool(succeeded)
     if not server.cancellable.is_cancelled and rewind.check_leader_is_not_in_recovery(source):
@@ -273,9 +284,8 @@ def copy_if_slots_are_full() -> None:
 
 def install() -> None:
     rewind = import_module('patroni.postgresql.rewind').Rewind
-    server = import_module('patroni.postgresql').Postgresql
     ha = import_module('patroni.ha').Ha
-    init, recover, clone, execute, pg_rewind, start = ha.__init__, ha.recover, ha.clone, rewind.execute, rewind.pg_rewind, server.start
+    init, clone, execute, pg_rewind = ha.__init__, ha.clone, rewind.execute, rewind.pg_rewind
 
     def init_and_link(self: Any, patroni: Any) -> None:
         init(self, patroni)
@@ -285,26 +295,6 @@ def install() -> None:
     def execute_or_keep(self: Any, leader: Any) -> Any:
         with contextlib.suppress(NotRewound):
             return execute(self, leader)
-
-    def recover_unless_half_rewound(self: Any) -> Any:
-        if not half_rewound(self.state_handler.data_dir):
-            return recover(self)
-        reason = 'an unfinished pg_rewind has left the data inconsistent'
-        if self.has_lock():
-            self.release_leader_key_voluntarily()
-        elif self.cluster.is_unlocked() or self.is_paused():
-            report('problem', reason + '. It is copied again when another node is the primary and failover is not paused')
-        else:
-            self._async_executor.try_run_async('moving the data aside', replace_failed, args=(self, reason))
-        return reason
-
-    def start_unless_half_rewound(self: Any, *args: Any, **kwargs: Any) -> Any:
-        if half_rewound(self.data_dir):
-            return False
-        with contextlib.suppress(OSError):  # PostgreSQL reports a read-only disk better
-            Path(self.data_dir, MARKER).unlink()
-        report('problem', '')
-        return start(self, *args, **kwargs)
 
     def clone_and_clean_up(self: Any, member: Any = None, *args: Any, **kwargs: Any) -> Any:
         started = clone(self, member, *args, **kwargs)
@@ -318,7 +308,6 @@ def install() -> None:
                 logger.warning('pgha: cannot delete %s: %r', aside, e)
         return started
 
-    ha.__init__, ha.recover, ha.clone = init_and_link, recover_unless_half_rewound, clone_and_clean_up
+    ha.__init__, ha.clone = init_and_link, clone_and_clean_up
     rewind.execute, rewind.pg_rewind = execute_or_keep, lambda self, source: guarded_rewind(self.ha, pg_rewind, source)
-    server.start = start_unless_half_rewound
     remember_history(rewind)

@@ -8,6 +8,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
+from pgha_durable import write_file
+
 logger = logging.getLogger(__name__)
 
 # The same text as pgdata.TimelinePlaceholder.
@@ -32,7 +34,7 @@ def reserve(wal_dir: str, current: int, first_free: int) -> None:
     for timeline in range(current + 1, first_free):
         path = Path(wal_dir, '%08X.history' % timeline)
         if not path.exists():
-            path.write_bytes(PLACEHOLDER)
+            write_file(path, PLACEHOLDER)
 
 
 def complete_history(wal_dir: str) -> None:
@@ -45,7 +47,7 @@ def complete_history(wal_dir: str) -> None:
     for timeline in range(2, int(newest.stem, 16)):
         path = Path(wal_dir, '%08X.history' % timeline)
         if not path.exists():
-            path.write_bytes(ancestors.get(timeline) or PLACEHOLDER)
+            write_file(path, ancestors.get(timeline) or PLACEHOLDER)
 
 
 def release_unused(wal_dir: str) -> None:

@@ -3,12 +3,14 @@ import contextlib
 import logging
 import os
 import re
-import subprocess
 import threading
 import time
 from importlib import import_module
 from pathlib import Path
 from typing import Any
+
+import pgha_unfinished as unfinished
+from pgha_durable import sync_file_systems
 
 logger = logging.getLogger(__name__)
 psutil: Any = import_module('psutil')
@@ -108,17 +110,23 @@ def syncfs_reports_errors(kernel: str) -> bool:
     return [int(number) for number in re.findall(r'\d+', kernel)[:2]] >= [5, 8]
 
 
-def sync_file_systems(data_dir: str) -> int:
-    """Replaces pg_rewind's fsync of every file, which takes minutes with many tables. Returns an exit status."""
-    return subprocess.call(['/bin/sync', '--file-system', data_dir, Path(data_dir, 'pg_wal'), *Path(data_dir).glob('pg_tblspc/*')])
-
-
-def remove_unfinished_copy(server: Any, killed: bool) -> None:
-    """Patroni would neither start nor replace it. pg_basebackup writes backup_label first and pg_control last."""
+def mark_former_copy(server: Any, killed: bool) -> None:
+    """Marks an unfinished copy of pgha 0.4.0. pg_basebackup writes backup_label first and pg_control last, and renames the manifest
+    after its sync."""
     label = Path(server.data_dir, 'backup_label')
     copied = os.access(label, os.R_OK) and b'LABEL: pg_basebackup base backup' in label.read_bytes()
-    if (copied and killed) if server.pg_control_exists() else (copied or killed):
-        server.remove_data_directory()
+    unsynced = killed or os.path.exists(label.with_name('backup_manifest.tmp'))
+    if (copied and unsynced) if server.pg_control_exists() else (copied or killed):
+        unfinished.begin(server.data_dir, unfinished.COPY)
+
+
+def begin_copy(data_dir: str) -> None:
+    try:
+        unfinished.begin(data_dir, unfinished.COPY)
+    except OSError as e:
+        report('problem', 'the copy from the primary cannot start (%s): the user postgres must be able to create %s'
+               % (e.strerror, unfinished.marker(data_dir)))
+        raise
 
 
 def install() -> None:
@@ -131,6 +139,8 @@ def install() -> None:
         if not data_dir:
             return call(self, command, *args, **kwargs)
         kill_transfers(data_dir)
+        if program == 'pg_basebackup':
+            begin_copy(data_dir)
         command = [word + KEEPALIVES if before == '--source-server' or word.startswith('--dbname=') else word
                    for before, word in zip([''] + command, command)]
         use_syncfs = program == 'pg_rewind' and syncfs_reports_errors(os.uname().release)
@@ -145,6 +155,8 @@ def install() -> None:
             watcher.join()
         if use_syncfs and status == 0:
             status = sync_file_systems(data_dir)
+        if program == 'pg_basebackup' and status == 0:
+            unfinished.finish(data_dir)
         stderr = output.get('stderr', b'').decode('utf-8', 'replace')
         killed = status is not None and status < 0  # the last line is then only progress
         self.last_error = ('' if killed else first_error(stderr)) or '%s ended with status %s' % (program, status)
@@ -157,7 +169,7 @@ def install() -> None:
         return status
 
     def init_without_orphans(self: Any, patroni: Any) -> None:
-        remove_unfinished_copy(patroni.postgresql, 'pg_basebackup' in kill_transfers(patroni.postgresql.data_dir))
+        mark_former_copy(patroni.postgresql, 'pg_basebackup' in kill_transfers(patroni.postgresql.data_dir))
         report('problem', '')
         init(self, patroni)
 

@@ -86,6 +86,8 @@ func PrecheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 		return info, err
 	}
 	switch {
+	case info.Unfinished != "":
+		return info, fmt.Errorf("%s cannot be adopted: %w", dir, info.Unfinished.Err())
 	case info.State != patroni.DataDirValid:
 		return info, fmt.Errorf("%s is not a PostgreSQL data directory", dir)
 	case info.Recovery:

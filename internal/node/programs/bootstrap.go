@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -72,7 +71,7 @@ func (m *Manager) repairBootstrap(ctx context.Context, w node.World) error {
 		}
 		m.n.Log.Warn("an incomplete bootstrap was undone", "why", reason)
 	}
-	if w.View.SystemID == "" && !pending {
+	if w.View.SystemID == "" && !pending && info.State != patroni.DataDirValid { // an existing database is never undone
 		return fsx.WriteFile(m.bootstrapMarkerPath(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"),
 			0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
@@ -98,7 +97,7 @@ func (m *Manager) killUnfinishedBootstrap(ctx context.Context) error {
 }
 
 func (m *Manager) clearBootstrapMarker() error {
-	if err := os.Remove(m.bootstrapMarkerPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsx.RemoveDurably(m.bootstrapMarkerPath()); err != nil {
 		return fmt.Errorf("remove bootstrap marker: %w", err)
 	}
 	m.n.Problem(api.CodeBootstrap, nil)

@@ -187,7 +187,11 @@ func (u *Upgrader) hasMarker(dir string) bool {
 // removeDataDir deletes a data directory, which may hold terabytes.
 func (u *Upgrader) removeDataDir(dir string) error {
 	defer u.host.AllowLongPass()()
-	return fsx.RemoveAll(dir)
+	return deleteDataDir(dir)
+}
+
+func deleteDataDir(dir string) error {
+	return patroni.DeleteData(dir, func() error { return fsx.RemoveAll(dir) })
 }
 
 // removeIfMarked deletes a directory that was created for an abandoned upgrade.
@@ -202,7 +206,7 @@ func (u *Upgrader) removeIfMarked(dir string) error {
 }
 
 func (u *Upgrader) unmark(dir string) error {
-	if err := errors.Join(fsx.RemoveAll(workDir(dir)), fsx.RemoveAll(markerPath(dir))); err != nil {
+	if err := errors.Join(fsx.RemoveAll(workDir(dir)), fsx.RemoveDurably(markerPath(dir))); err != nil {
 		return fmt.Errorf("remove the upgrade's files: %w", err)
 	}
 	return nil

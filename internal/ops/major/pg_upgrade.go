@@ -77,6 +77,9 @@ func (u *Upgrader) initNewData(ctx context.Context, p paths, req Request) error 
 	if err := fsx.WriteFile(markerPath(p.newData), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return err
 	}
+	if err := patroni.MarkUnfinished(p.newData, patroni.OperationUpgrade); err != nil {
+		return err
+	}
 	if err := u.mkdir(p.work); err != nil {
 		return err
 	}
@@ -390,7 +393,7 @@ func (u *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err e
 	if err != nil {
 		return out, err
 	}
-	if info, err := patroni.InspectDataDir(p.newData); err != nil || info.State != patroni.DataDirValid || !u.hasMarker(p.newData) {
+	if patroni.SystemID(p.newData) == "" || !u.hasMarker(p.newData) {
 		if err := u.initNewData(ctx, p, req); err != nil {
 			return out, err
 		}
@@ -407,7 +410,7 @@ func (u *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err e
 	if out.SystemID == "" || out.SystemID == c.OldID {
 		return out, errors.New("the new database has no system identifier of its own")
 	}
-	return out, nil
+	return out, patroni.MarkFinished(p.newData)
 }
 
 // failureLogTail returns the end of the first pg_upgrade dump log that has an error.
@@ -544,7 +547,7 @@ func (u *Upgrader) removeOldVersion(ctx context.Context, req Request) (none node
 	if err := pgtool.KillAllIn(ctx, old); err != nil {
 		return none, err
 	}
-	if err := fsx.RemoveAll(old); err != nil {
+	if err := deleteDataDir(old); err != nil {
 		return none, fmt.Errorf("remove the data of PostgreSQL %d: %w", c.From, err)
 	}
 	if parent := filepath.Dir(old); filepath.Base(parent) == strconv.Itoa(c.From) {

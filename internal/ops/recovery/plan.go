@@ -315,6 +315,7 @@ func (r *Recovery) databaseProblem() string {
 	switch {
 	case err != nil:
 		return "this node's database cannot be read: " + err.Error()
+	case info.Unfinished != "": // CheckStartable names it
 	case info.SystemID == "":
 		return fmt.Sprintf("this node has no database in %s: it never had, or has lost, its copy of the data", r.Config.Postgres.DataDir)
 	case info.Running && r.host.WALPosition() != 0: // PostgreSQL answers queries

@@ -16,6 +16,7 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 	"pgha/internal/pg/postgres"
@@ -290,13 +291,15 @@ func (h FreshHost) Clear(ctx context.Context) error {
 	if err := h.killProcesses(ctx); err != nil {
 		return err
 	}
-	if err := deleteLinkedDirs(h.dataDir(), h.Dir); err != nil { // no other data shares them
-		return err
-	}
-	if err := fsx.RemoveAll(h.dataDir()); err != nil {
-		return fmt.Errorf("remove the restored data: %w", err)
-	}
-	return nil
+	return patroni.DeleteData(h.dataDir(), func() error {
+		if err := deleteLinkedDirs(h.dataDir(), h.Dir); err != nil { // no other data shares them
+			return err
+		}
+		if err := fsx.RemoveAll(h.dataDir()); err != nil {
+			return fmt.Errorf("remove the restored data: %w", err)
+		}
+		return nil
+	})
 }
 
 // maxReplayRetries is how often the replay resumes after a repository outage of over a minute. Copying the database again may take hours.

@@ -110,6 +110,7 @@ func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 		},
 		Tasks: m.registerTasks,
 		DataLoops: ops.Loops{
+			"resume an interrupted restore":           m.ResumeInterrupted,
 			"manage temporary instances":              m.Run,
 			"report replication gaps after a restore": m.ReportGaps,
 			"write heartbeats for backups":            m.RunHeartbeat,
@@ -228,9 +229,18 @@ func (m *Manager) segmentSize(ctx context.Context) (uint64, error) {
 	return control.SegmentSize, err
 }
 
-// readControl reads pg_control of this node's data directory.
+// readControl reads pg_control of this node's data directory. A damaged file must not block the restore that replaces it.
 func (m *Manager) readControl(ctx context.Context) (pgtool.Control, error) {
-	return m.workspace(besideName).tools().ReadControl(ctx, m.n.Config.Postgres.DataDir)
+	dir := m.n.Config.Postgres.DataDir
+	control, err := m.workspace(besideName).tools().ReadControl(ctx, dir)
+	if err == nil || ctx.Err() != nil {
+		return control, err
+	}
+	if inferred := inferControl(dir); inferred.Timeline != 0 {
+		m.n.Log.Warn("pg_control is unreadable, so the restore takes the timeline from the WAL", "err", err)
+		return inferred, nil
+	}
+	return control, err
 }
 
 // freeSpace returns the free bytes on the live database's disk.

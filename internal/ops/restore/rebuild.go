@@ -54,7 +54,8 @@ type marker struct {
 // readMarker reads a data directory's marker. ok reports whether operation id wrote it.
 func readMarker(dir, id string) (m marker, ok bool, err error) {
 	err = fsx.ReadJSON(filepath.Join(dir, markerFile), &m)
-	if errors.Is(err, fs.ErrNotExist) {
+	// An interrupted copy or rewind may have truncated the marker of an earlier restore.
+	if errors.Is(err, fs.ErrNotExist) || errors.As(err, new(*json.SyntaxError)) {
 		return marker{}, false, nil
 	}
 	return m, err == nil && m.ID == id, err
@@ -293,6 +294,10 @@ func (w Workspace) resume(ctx context.Context, restoreCommand string, hooks prog
 func (w Workspace) killProcesses(ctx context.Context) error {
 	if err := pgtool.KillAllIn(ctx, w.dataDir()); err != nil {
 		return err
+	}
+	// After a crash this file remains, and pgBackRest refuses a directory that has it.
+	if err := fsx.RemoveAll(filepath.Join(w.dataDir(), "postmaster.pid")); err != nil {
+		return fmt.Errorf("remove the lock file of a crashed server: %w", err)
 	}
 	if err := fsx.RemoveAll(w.RunDir); err != nil {
 		return fmt.Errorf("remove the temporary instance's directory: %w", err)

@@ -206,6 +206,9 @@ func (r *recovery) copyBackup(ctx context.Context, e Engine, c candidate) error 
 	opts := c.restoreOptions()
 	opts.Dir, opts.KeepArchiveMode, opts.LowPriority = r.dataDir(), r.durable, r.background
 	err := r.layout(ctx, c, &opts)
+	if err == nil && r.durable {
+		err = patroni.MarkUnfinished(r.dataDir(), patroni.OperationRestore)
+	}
 	if err == nil {
 		err = e.Restore(ctx, opts, r.hooks.copied)
 	}
@@ -272,5 +275,8 @@ func (r *recovery) finish(ctx context.Context, s *scratchServer, out Result) (Re
 	if r.layout != nil { // the data is from a backup
 		err = errors.Join(err, r.unlockTablespaces())
 	}
-	return out, errors.Join(err, r.releaseTimelines(), r.disableStagingJobs(ctx), fsx.RemoveAll(r.RunDir))
+	if err := errors.Join(err, r.releaseTimelines(), r.disableStagingJobs(ctx), fsx.RemoveAll(r.RunDir)); err != nil {
+		return out, err
+	}
+	return out, patroni.MarkFinished(r.dataDir())
 }

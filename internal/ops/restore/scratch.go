@@ -80,6 +80,11 @@ func (w Workspace) Clear(ctx context.Context) error {
 	if err := pgtool.KillAllIn(ctx, w.dataDir()); err != nil {
 		return err
 	}
+	if w.existingData == "" { // a half-deleted copy must not count as restored
+		if err := fsx.RemoveDurably(filepath.Join(w.dataDir(), markerFile)); err != nil {
+			return fmt.Errorf("remove the temporary instance: %w", err)
+		}
+	}
 	for _, dir := range append([]string{w.Dir, w.RunDir}, w.externalDirs...) {
 		if err := fsx.RemoveAll(dir); err != nil {
 			return fmt.Errorf("remove the temporary instance: %w", err)

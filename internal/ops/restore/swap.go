@@ -10,6 +10,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
 )
 
 // swap moves this node's data aside and puts the restored data in its place. PostgreSQL must be stopped. It resumes after an interruption.
@@ -66,8 +67,8 @@ func swapDirs(data, restored, former, id string) (Result, error) {
 	return m.Result, moveDir(restored, data)
 }
 
-// moveDir renames a directory durably, and fails if the destination exists.
-func moveDir(from, to string) error { return moveDirWith(fsx.Rename, from, to) }
+// moveDir renames a data directory durably, and fails if the destination exists.
+func moveDir(from, to string) error { return moveDirWith(patroni.MoveDataDir, from, to) }
 
 func moveDirWith(rename func(from, to string) error, from, to string) error {
 	if _, err := os.Lstat(from); err != nil {

@@ -7,8 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"time"
-
-	"pgha/internal/base/fsx"
 )
 
 // BootstrapAction is the next step for a bootstrap that may have been interrupted.
@@ -35,7 +33,7 @@ type DataDirState int
 // The states of a data directory.
 const (
 	DataDirEmpty   DataDirState = iota // absent or empty
-	DataDirPartial                     // files, but no valid global/pg_control
+	DataDirPartial                     // unfinished, or without a valid global/pg_control or PG_VERSION
 	DataDirValid                       // a valid global/pg_control
 )
 
@@ -110,11 +108,8 @@ func moveAside(dir, suffix string) (string, error) {
 			}
 			continue
 		}
-		if err := fsx.Rename(dir, to); err != nil {
+		if err := MoveDataDir(dir, to); err != nil {
 			return "", fmt.Errorf("move %s aside: %w", dir, err)
-		}
-		if err := fsx.SyncDir(filepath.Dir(dir)); err != nil {
-			return to, fmt.Errorf("move %s aside: %w", dir, err)
 		}
 		return to, nil
 	}

@@ -20,8 +20,10 @@ import (
 // DataDirInfo describes a data directory, based on its files.
 type DataDirInfo struct {
 	State    DataDirState
-	Major    int    // of PostgreSQL; 0 when there is no PG_VERSION
+	Major    int    // of PostgreSQL; 0 when PG_VERSION is missing or damaged
 	SystemID string // as Patroni writes it; empty unless State is DataDirValid
+	// Unfinished is the operation that fills or deletes the data, or was interrupted. State is then DataDirPartial.
+	Unfinished Operation
 	// CleanShutdown: PostgreSQL shut down cleanly and needs no recovery.
 	CleanShutdown bool
 	// Running: the process in postmaster.pid is alive and has this working directory.
@@ -123,17 +125,16 @@ func InspectDataDir(dir string) (DataDirInfo, error) {
 		return info, nil
 	}
 	if data, err := fsx.ReadFile(filepath.Join(dir, "PG_VERSION")); err == nil {
-		info.Major, err = strconv.Atoi(strings.TrimSpace(string(data)))
-		if err != nil {
-			return info, fmt.Errorf("inspect data directory: read %s/PG_VERSION: %w", dir, err)
-		}
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return info, fmt.Errorf("inspect data directory: %w", err)
+		info.Major, _ = strconv.Atoi(strings.TrimSpace(string(data))) // a damaged file must not block the command that replaces it
 	}
 	if c, ok := readControl(dir); ok && info.Major > 0 {
 		info.State = DataDirValid
 		info.SystemID = strconv.FormatUint(c.systemID, 10)
 		info.CleanShutdown = c.state == controlShutDown || c.state == controlShutDownInRecovery
+	}
+	info.Unfinished = pendingOperation(dir)
+	if info.Unfinished != "" {
+		info.State, info.SystemID = DataDirPartial, ""
 	}
 	tablespaces, err := os.ReadDir(filepath.Join(dir, "pg_tblspc"))
 	info.HasTablespaces = err == nil && len(tablespaces) > 0
@@ -172,24 +173,18 @@ func EmptyDataDir(dir string) error {
 	if err != nil {
 		return fmt.Errorf("empty data directory: %w", err)
 	}
-	// Delete pg_control first, so that PostgreSQL cannot start on partial data after a power failure.
-	err = roots[0].Remove(filepath.Join("global", "pg_control"))
-	if err == nil {
-		err = fsx.SyncDir(filepath.Join(dir, "global"))
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("empty data directory: %w", err)
-	}
-	for _, root := range slices.Backward(roots) { // delete the links to the other roots last
-		entries, err := fs.ReadDir(root.FS(), ".")
-		for _, e := range entries {
-			err = errors.Join(err, root.RemoveAll(e.Name()))
+	return DeleteData(dir, func() error {
+		for _, root := range slices.Backward(roots) { // delete the links to the other roots last
+			entries, err := fs.ReadDir(root.FS(), ".")
+			for _, e := range entries {
+				err = errors.Join(err, root.RemoveAll(e.Name()))
+			}
+			if err != nil {
+				return fmt.Errorf("empty data directory: %w", err)
+			}
 		}
-		if err != nil {
-			return fmt.Errorf("empty data directory: %w", err)
-		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // openDataRoots opens dir, followed by its external WAL and tablespace directories. The caller must close the roots, even after an error.
@@ -225,18 +220,10 @@ func openDataRoots(dir string) (roots []*os.Root, err error) {
 	return roots, nil
 }
 
-// rewindMarker is in the data directory while pg_rewind runs; see half_rewound in assets/launcher/pgha_rewind.py.
-const rewindMarker = "pgha_rewind_started"
-
 // CheckStartable returns the reason why a stopped data directory cannot become a primary without another node, or nil.
 func CheckStartable(dir string) error {
-	if marker, err := os.Lstat(filepath.Join(dir, rewindMarker)); err == nil {
-		relationMaps, _ := fs.Glob(os.DirFS(dir), "base/*/pg_filenode.map") // the pattern is valid
-		for _, name := range relationMaps {
-			if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.ModTime().After(marker.ModTime()) {
-				return errors.New("an unfinished pg_rewind has left the data inconsistent")
-			}
-		}
+	if err := pendingOperation(dir).Err(); err != nil {
+		return err
 	}
 	tablespaces, _ := fs.Glob(os.DirFS(dir), "pg_tblspc/*") // the pattern is valid
 	for _, name := range tablespaces {

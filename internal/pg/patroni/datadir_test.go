@@ -17,7 +17,7 @@ func TestInspectDataDirEdgeCases(t *testing.T) {
 		t.Errorf("a file: %v", err)
 	}
 	must(t, os.WriteFile(dir+"/PG_VERSION", []byte("fifteen"), 0o600))
-	if _, err := InspectDataDir(dir); err == nil || !strings.Contains(err.Error(), "PG_VERSION") {
-		t.Errorf("an odd PG_VERSION: %v", err)
+	if info, err := InspectDataDir(dir); err != nil || info.State != DataDirPartial {
+		t.Errorf("a damaged PG_VERSION: %+v, %v", info, err)
 	}
 }

@@ -11,7 +11,7 @@ from pathlib import Path
 from unittest.mock import Mock, patch
 from patroni import postgresql, ha
 from patroni.postgresql.rewind import Rewind
-import pgha_rewind
+import pgha_rewind, pgha_unfinished
 
 def stub_rewind(self: Rewind, source: dict) -> bool:
     self.ran = True
@@ -44,7 +44,8 @@ def case(name: str, sync: bool = True, keep_below: int = 0, system: str = '7', o
         rewind.execute(Mock())
     kept = [path.parent.name.split('-')[0] for path in top.glob('*/PG_VERSION')]
     stopped = any('no room' in path.read_text() for path in top.glob('patroni-problem'))
-    print(name + ':', *['rewind'] * rewind.ran, *kept, *['stopped'] * stopped, *['damaged'] * pgha_rewind.half_rewound(server.data_dir))
+    damaged = bool(pgha_unfinished.pending(server.data_dir))
+    print(name + ':', *['rewind'] * rewind.ran, *kept, *['stopped'] * stopped, *['damaged'] * damaged)
 
 case('synchronous')
 case('asynchronous', sync=False)

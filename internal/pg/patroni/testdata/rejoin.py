@@ -11,6 +11,7 @@ import pgha_crash
 import pgha_reuse
 import pgha_rewind
 import pgha_transfer
+import pgha_unfinished
 from patroni.postgresql.cancellable import CancellableSubprocess
 from patroni.postgresql.misc import parse_history
 from patroni.postgresql.rewind import Rewind
@@ -98,7 +99,7 @@ def rewind_old_primary() -> None:
 
 def check_marker(data_dir: str) -> int:
     """Replaces syncfs, which would wait for the writes of all other tests. A power cut at this moment must be detected."""
-    assert pgha_rewind.half_rewound(data_dir)
+    assert pgha_unfinished.pending(data_dir)
     return 0
 
 
@@ -125,10 +126,10 @@ def verify() -> None:
 try:
     diverge()
     rewind_old_primary()
-    assert not pgha_rewind.half_rewound('data') and not Path('data-rewind-links').is_dir()
+    assert not pgha_unfinished.pending('data') and not Path('data-rewind-links').is_dir()
     verify()
 except pgha_rewind.NotRewound:
-    print('damage is detected:', pgha_rewind.half_rewound('data'))
+    print('damage is detected:', pgha_unfinished.read_marker('data') == 'pg_rewind')
 finally:
     for pid_file in Path().glob('*/postmaster.pid'):
         run('pg_ctl stop -t 120 -m immediate -D', str(pid_file.parent))
