@@ -36,9 +36,10 @@ type DataState struct {
 // IsDamaged reports whether any damage is known.
 func (d DataState) IsDamaged() bool { return d.Reported != "" || len(d.Damage) > 0 }
 
-// IsDamagedSilently reports whether the node has damage that a backup would copy without noticing.
-func (d DataState) IsDamagedSilently() bool {
-	return slices.ContainsFunc(d.Damage, datacheck.Finding.IsLoss) || d.NoChecksums && d.IsDamaged()
+// MayTaint reports whether a backup that ended at this time may have copied the node's damage without noticing it.
+func (d DataState) MayTaint(ended time.Time) bool {
+	isSilent := slices.ContainsFunc(d.Damage, datacheck.Finding.IsLoss) || d.NoChecksums && d.IsDamaged()
+	return isSilent && ended.After(d.Intact)
 }
 
 // HasRepaired reports whether a verification has found the data intact since PostgreSQL counted this many checksum failures.

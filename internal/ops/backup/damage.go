@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"pgha/api"
@@ -29,23 +30,24 @@ func (m *Manager) describe(ctx context.Context, engine Engine, backup pgbackrest
 	return out
 }
 
-// withSuspects applies [decideSuspects] with the last restore check.
+// withSuspects applies [decideSuspects] with the last restore check and the nodes' known damage.
 func (m *Manager) withSuspects(backups []pgbackrest.Backup) []pgbackrest.Backup {
-	if status := m.n.World().Backups; status != nil {
-		return decideSuspects(backups, status.Check)
+	w := m.n.World()
+	var check *api.RestoreCheck
+	if w.Backups != nil {
+		check = w.Backups.Check
 	}
-	return backups
+	return decideSuspects(backups, check, slices.Collect(maps.Values(w.Data))...)
 }
 
-// decideSuspects returns the backups as retention must see them. While the restore check finds damage, every backup since the last
-// successful check counts as damaged. The oldest is exempt: if no backup is known to be good, it has the best chance.
-func decideSuspects(backups []pgbackrest.Backup, check *api.RestoreCheck) []pgbackrest.Backup {
-	if check == nil || !check.Damaged {
-		return backups
-	}
+// decideSuspects returns the backups as retention must see them. While damage is known that a backup cannot notice, every backup since
+// the last sign of intact data counts as damaged. The oldest is exempt: if no backup is known to be good, it has the best chance.
+func decideSuspects(backups []pgbackrest.Backup, check *api.RestoreCheck, nodes ...api.DataState) []pgbackrest.Backup {
 	backups = slices.Clone(backups)
 	for i, b := range backups {
-		if i > 0 && b.Stop.After(check.Whole()) {
+		failsCheck := check != nil && check.Damaged && b.Stop.After(check.Whole())
+		mayHaveDamage := slices.ContainsFunc(nodes, func(state api.DataState) bool { return state.MayTaint(b.Stop) })
+		if i > 0 && (failsCheck || mayHaveDamage) {
 			backups[i].Damaged = true
 		}
 	}

@@ -25,44 +25,40 @@ func restoreAdvice(o switchover.Observation, backups []api.Backup, listErr error
 			lines = append(lines, fmt.Sprintf("%s has no known damage, but does not follow the primary now. Keep its data.", m.Name))
 		}
 	}
-	backup, target := decideGoodBackup(o.Members, backups)
-	switch {
+	primary, _ := o.Member(o.Leader)
+	switch backup, target := decideGoodBackup(o.Members, backups); {
 	case listErr != nil:
 		lines = append(lines, fmt.Sprintf("No backup is available: %s.", listErr))
 	case target == "":
-		lines = append(lines, "No backup is known to be from before the damage: see pgha backup list.")
+		lines = append(lines, "There is no backup without damaged pages.")
+	case isSuspect(o.Members, backup):
+		lines = append(lines, fmt.Sprintf("No backup is known to be from before the damage. To try the oldest, %s:", backup.Label))
+		lines = append(lines, restoreCommands(primary.Data, target)...)
 	default:
-		primary, _ := o.Member(o.Leader)
 		lines = append(lines, fmt.Sprintf("The last good backup is %s. To restore from it:", backup.Label))
 		lines = append(lines, restoreCommands(primary.Data, target)...)
 	}
 	return strings.Join(append(lines, "The next steps: pgha help damaged-data"), "\n")
 }
 
-// decideGoodBackup returns the newest backup without the damage, and the target with which a restore uses it, or "".
-// A restore avoids backups with wrong checksums by itself. Damage that a backup cannot notice needs an earlier target.
+func isSuspect(members []switchover.Member, backup api.Backup) bool {
+	return slices.ContainsFunc(members, func(m switchover.Member) bool { return m.Data.MayTaint(backup.Ended) })
+}
+
+// decideGoodBackup returns the newest backup without the damage, or else the oldest, and the latest target with which a restore uses
+// it. A restore avoids backups with wrong checksums by itself. If there are no others, the target is "".
 func decideGoodBackup(members []switchover.Member, backups []api.Backup) (good api.Backup, target string) {
-	var isSilent bool
-	var lastIntact time.Time
-	for _, m := range members {
-		if m.Data.IsDamagedSilently() && (!isSilent || m.Data.Intact.Before(lastIntact)) {
-			isSilent, lastIntact = true, m.Data.Intact
+	backups = slices.DeleteFunc(slices.Clone(backups), func(b api.Backup) bool { return b.Damaged })
+	slices.SortFunc(backups, func(a, b api.Backup) int { return a.Ended.Compare(b.Ended) })
+	for i, b := range backups {
+		if i > 0 && isSuspect(members, b) {
+			// Backups may follow each other within a second.
+			at := slices.MaxFunc([]time.Time{b.Started, good.RestorableFrom()}, time.Time.Compare)
+			return good, at.UTC().Format(time.RFC3339)
 		}
+		good, target = b, "latest"
 	}
-	for _, b := range backups {
-		if !b.Damaged && b.Ended.After(good.Ended) && (!isSilent || b.Ended.Before(lastIntact)) {
-			good = b
-		}
-	}
-	later := slices.DeleteFunc(slices.Clone(backups), func(b api.Backup) bool { return b.Damaged || !b.Ended.After(good.Ended) })
-	switch {
-	case good.Label == "":
-		return good, ""
-	case len(later) == 0:
-		return good, "latest"
-	}
-	next := slices.MinFunc(later, func(a, b api.Backup) int { return a.Started.Compare(b.Started) })
-	return good, next.Started.UTC().Format(time.RFC3339)
+	return good, target
 }
 
 // restoreCommands restores single tables if they are all that is damaged beyond indexes, and otherwise the whole cluster.

@@ -123,7 +123,7 @@ func TestRestoreAdvice(t *testing.T) {
 		{"table table", 1, "is day4. To restore from it:\n  pgha restore --to latest --database 'it'\\''s' --table 'public.x'\n"},
 		{"catalog table", 1, "\n  pgha restore --to latest\n"},
 		{"table lost", 3, "is day2. To restore from it:\n  pgha restore --to 2026-12-04T00:00:00Z --database"},
-		{"lost lost", 1, "No backup is known to be from before the damage"},
+		{"lost lost", 1, "No backup is known to be from before the damage. To try the oldest, day2"},
 		{"table ok,stopped", 1, "n2 has no known damage"},
 	} {
 		o, _ := damagedCluster(c.description)
