@@ -71,7 +71,7 @@ func (d DataState) Limits() (limits []string) {
 		limits = append(limits, "checksums are off, so changed rows cannot be found")
 	}
 	if d.NotCompared {
-		limits = append(limits, "without a second copy, missing pages cannot be found")
+		limits = append(limits, "without a second copy, some missing pages cannot be found")
 	}
 	return limits
 }
@@ -126,7 +126,7 @@ func (n NodeData) Summary() string {
 	case n.NotVerified != "":
 		return Printable(n.Node + ": not verified: " + n.NotVerified)
 	case len(n.Damage) >= datacheck.MaxFindings:
-		result = fmt.Sprintf("DAMAGED: %d or more files", len(n.Damage))
+		result = fmt.Sprintf("DAMAGED in %d or more files: %s", len(n.Damage), n.DamageText())
 	case n.IsDamaged():
 		result = "DAMAGED: " + n.DamageText()
 	}

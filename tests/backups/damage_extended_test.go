@@ -18,6 +18,8 @@ func TestDamagedDataVariants(t *testing.T) {
 	defer r.withBackups(t)()
 	r.damageStep(t, "the weekly verification", r.findDamageOnSchedule)
 	r.damageStep(t, "a query meets the damage", r.rememberChecksumFailure)
+	r.damageStep(t, "a table, and another table's index on the replica", r.repairBothNodes)
+	r.damageStep(t, "a deleted file with unwritten changes", r.repairDeletedFile)
 	r.damageStep(t, "both copies", r.restoreDamagedTable)
 }
 
@@ -59,6 +61,25 @@ func (r *testRig) rememberChecksumFailure(t *testing.T, primary, replica string)
 	r.AwaitNoFindings(t, primary)
 }
 
+func (r *testRig) repairBothNodes(t *testing.T, primary, replica string) {
+	r.Query(t, primary, "CREATE TABLE other AS TABLE cold; CREATE INDEX other_id ON other (id)")
+	r.DamagePage(t, primary, "cold")
+	r.DamagePage(t, replica, "other_id")
+	r.MustFail(t, primary, []string{"recover", "data", "--yes", "--discard"}, "the plan did not cover")
+	r.MustRun(t, primary, "recover", "data", "--yes", "--discard")
+	r.requireLeader(t, replica)
+	r.Query(t, primary, "DROP TABLE other")
+}
+
+// Every checkpoint fails until the index is rebuilt.
+func (r *testRig) repairDeletedFile(t *testing.T, primary, _ string) {
+	file := r.RelationFile(t, primary, "cold_pkey")
+	r.Query(t, primary, "INSERT INTO cold VALUES (0)")
+	clustertest.Must(t, os.Remove(file))
+	r.MustFail(t, primary, []string{"doctor", "--data"}, "the index public.cold_pkey")
+	r.MustRun(t, primary, "recover", "data", "--yes")
+}
+
 // The steps are those of the runbook.
 func (r *testRig) restoreDamagedTable(t *testing.T, primary, replica string) {
 	var good api.BackupResult
@@ -77,8 +98,10 @@ func (r *testRig) restoreDamagedTable(t *testing.T, primary, replica string) {
 	clustertest.Must(t, err)
 	t.Log(out)
 	schema := r.Query(t, primary, "SELECT schemaname FROM pg_tables WHERE tablename = 'cold' AND schemaname <> 'public'")
-	r.Query(t, primary, "BEGIN; TRUNCATE cold; INSERT INTO cold OVERRIDING SYSTEM VALUE TABLE "+schema+".cold; COMMIT")
+	r.Query(t, primary, "BEGIN; SET LOCAL session_replication_role = replica; TRUNCATE cold; "+
+		"INSERT INTO cold OVERRIDING SYSTEM VALUE TABLE "+schema+".cold; COMMIT")
 	r.Query(t, primary, "DROP SCHEMA "+schema+" CASCADE")
-	r.MustRun(t, primary, "doctor", "--data")
+	r.MustRun(t, primary, "recover", "data", "--dry-run")
+	r.MustRun(t, primary, "recover", "data", "--yes")
 	r.MustRun(t, primary, "backup", "now", "--full")
 }

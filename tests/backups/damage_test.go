@@ -68,7 +68,7 @@ func TestDamagedData(t *testing.T) {
 
 func (r *testRig) repairReplica(t *testing.T, primary, replica string) {
 	clustertest.Must(t, os.Truncate(r.RelationFile(t, replica, "cold"), 3*8192))
-	r.MustFail(t, primary, []string{"doctor", "--data"}, primary+": no damage", replica+": DAMAGED", coldTable+": pages 3 to")
+	r.MustFail(t, primary, []string{"doctor", "--data"}, primary+": no damage", replica+": DAMAGED", coldTable, "starting with page 3")
 	r.MustFail(t, primary, []string{"status"}, replica+" has damaged data", coldTable, "pgha recover data")
 	r.MustFail(t, primary, []string{"switchover", "--yes"}, "its data is damaged", coldTable)
 	var backup api.BackupResult

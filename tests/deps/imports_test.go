@@ -35,7 +35,7 @@ var layers = []layer{
 	{dirs: []string{"internal/model"}, shared: []string{"internal/model/pki", "internal/model/cluster"}},
 	{
 		dirs:   []string{"internal/gate", "internal/pg", "internal/host", "embedded", "supervisor", "systemd"},
-		shared: []string{"internal/gate", "supervisor/confine", "internal/host/firewall"},
+		shared: []string{"internal/gate", "supervisor/confine", "internal/host/firewall", "internal/pg/truncated"},
 	},
 	{dirs: []string{"internal/base", "assets", "docs"}, shared: []string{"*"}},
 }

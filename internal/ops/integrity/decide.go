@@ -44,7 +44,7 @@ func exclusionReason(m switchover.Member, primary string) string {
 	case m.Name == primary:
 		return ""
 	case m.Postgres == "":
-		return "its PostgreSQL is not running"
+		return "its PostgreSQL accepts no session"
 	case !m.Streaming:
 		return "it does not stream from " + primary
 	}

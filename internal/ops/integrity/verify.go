@@ -2,6 +2,7 @@ package integrity
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -56,7 +58,7 @@ func Verify(ctx context.Context, n *node.Node, steps ops.Steps, opts Options) (a
 
 // prepare chooses the participants.
 func prepare(ctx context.Context, n *node.Node, opts Options) (*verification, error) {
-	o, _, err := switchover.Observe(ctx, n)
+	o, err := observeSettled(ctx, n)
 	if err != nil {
 		return nil, err
 	}
@@ -81,6 +83,17 @@ func prepare(ctx context.Context, n *node.Node, opts Options) (*verification, er
 		}
 	}
 	return v, nil
+}
+
+// observeSettled gives a running replica the time to connect again, as after a restart of the primary.
+func observeSettled(ctx context.Context, n *node.Node) (o switchover.Observation, err error) {
+	const reconnectTimeout = 8 * time.Second
+	isConnecting := func(m switchover.Member) bool { return m.Postgres == api.Replica && !m.Streaming && m.Astray == "" }
+	poll.Holds(ctx, time.Second, reconnectTimeout, func() bool {
+		o, _, err = switchover.Observe(ctx, n)
+		return err != nil || !slices.ContainsFunc(o.Members, isConnecting)
+	})
+	return o, err
 }
 
 // include adds a participant, or returns the reason against it.
@@ -147,7 +160,23 @@ func (v *verification) run(ctx context.Context, steps ops.Steps) (api.DataReport
 	return v.report(stored), nil
 }
 
+// findDamage includes the latest writes for a command. The schedule spares the application that checkpoint.
 func (v *verification) findDamage(ctx context.Context) (datacheck.Findings, error) {
+	if v.scheduled {
+		return v.collectFindings(ctx)
+	}
+	failure := datacheck.Checkpoint(ctx, v.copies())
+	if failure != nil && !errors.Is(failure, datacheck.ErrCheckpoint) {
+		return nil, failure
+	}
+	found, err := v.collectFindings(ctx)
+	if err == nil && len(found) == 0 { // no damage explains a failed checkpoint
+		return nil, failure
+	}
+	return found, err
+}
+
+func (v *verification) collectFindings(ctx context.Context) (datacheck.Findings, error) {
 	horizon, err := v.findHorizon(ctx)
 	if err != nil {
 		return nil, err
@@ -161,6 +190,13 @@ func (v *verification) findDamage(ctx context.Context) (datacheck.Findings, erro
 	}
 	found := datacheck.Findings{}
 	found.Add(remaining...)
+	if len(v.participants) == 1 {
+		short, err := datacheck.FindTruncated(ctx, v.participants[0].copy, horizon)
+		if err != nil {
+			return nil, err
+		}
+		found.Add(short...)
+	}
 	for _, p := range v.participants {
 		if err := p.copy.RequireUnchanged(ctx, p.server); err != nil {
 			return nil, err
@@ -172,13 +208,7 @@ func (v *verification) findDamage(ctx context.Context) (datacheck.Findings, erro
 	return found, nil
 }
 
-// findHorizon includes the latest writes for a command. The schedule spares the application that checkpoint.
 func (v *verification) findHorizon(ctx context.Context) (uint64, error) {
-	if !v.scheduled {
-		if err := datacheck.Checkpoint(ctx, v.copies()); err != nil {
-			return 0, err
-		}
-	}
 	horizon := uint64(math.MaxUint64)
 	for _, p := range v.participants {
 		server, err := p.copy.Inspect(ctx)

@@ -31,6 +31,9 @@ func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.P
 		p.Steps[0] = fmt.Sprintf("PostgreSQL on %s stops, and its data is DELETED.", req.Node)
 		p.Steps = slices.Insert(p.Steps, 0, fmt.Sprintf("%s verifies its data. If it is damaged, nothing changes.", from.Leader))
 	}
+	if replica, _ := from.Member(req.Node); req.Discard && !replica.Streaming {
+		p.Warning += fmt.Sprintf(" %s does not stream, so its data cannot show whether %s lacks pages.", req.Node, from.Leader)
+	}
 	if state := n.World().Data[from.Leader]; state.IsDamaged() {
 		p.Warning += fmt.Sprintf(" The copy gets the damage of %s (%s), so keep the old data.", from.Leader, state.DamageText())
 	}

@@ -40,6 +40,7 @@ func verifySource(ctx context.Context, n *node.Node, op *ops.Run, from copySourc
 	}
 	for _, data := range report.Nodes {
 		if data.Node == from.Leader && data.NotVerified == "" {
+			op.Report("%s", data.Summary())
 			return decideSource(from.Leader, data.DataState, req)
 		}
 	}

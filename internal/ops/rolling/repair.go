@@ -26,7 +26,6 @@ type ListBackups func(context.Context) ([]api.Backup, error)
 // repairer implements pgha recover data. It replaces whole indexes and whole copies: a single page from another node may belong to
 // another moment than its neighbours.
 type repairer struct {
-	runner      *ops.Runner
 	listBackups ListBackups
 }
 
@@ -42,7 +41,7 @@ func (r repairer) evaluate(
 	repair, err := decideRepair(o, unverified)
 	if errors.Is(err, errNoIntactCopy) {
 		backups, listErr := r.listBackups(ctx)
-		return repair, primary, cluster.Errorf(cluster.CodeConflict, "%s", restoreAdvice(o, backups, listErr))
+		return repair, primary, fmt.Errorf("%w.\n%s", err, restoreAdvice(o, backups, listErr))
 	}
 	// The copy would refuse too, but only after the switchover.
 	local, _ := patroni.InspectDataDir(n.Config.Postgres.DataDir)
@@ -55,10 +54,14 @@ func (r repairer) evaluate(
 
 func (r repairer) plan(ctx context.Context, n *node.Node, req api.RepairRequest) (api.Plan, error) {
 	repair, primary, err := r.evaluate(ctx, n, req, nil)
+	p := api.Plan{Title: "Repair damaged data", Steps: []string{"Every data node verifies its data."}}
+	if errors.Is(err, errNoIntactCopy) { // the operator may have restored the tables since
+		p.Steps = append(p.Steps, strings.Split("If the known damage is still there, nothing changes, because "+err.Error(), "\n")...)
+		return p, nil
+	}
 	if err != nil {
 		return api.Plan{}, err
 	}
-	p := api.Plan{Title: "Repair damaged data", Steps: []string{"Every data node verifies its data."}}
 	for _, index := range repair.Reindex {
 		p.Steps = append(p.Steps, fmt.Sprintf("%s rebuilds %s, while writes continue.", primary.Name, index.Subject()))
 	}
@@ -105,11 +108,16 @@ func (r repairer) run(ctx context.Context, n *node.Node, op *ops.Run, req api.Re
 		}
 	}
 	repair, primary, err := r.evaluate(ctx, n, req, unverified)
-	switch {
+	switch isEmpty := len(repair.Reindex) == 0 && len(repair.Copy) == 0; {
+	case errors.Is(err, errNoIntactCopy):
+		return api.Repair{}, cluster.Errorf(cluster.CodeConflict, "nothing was changed, because %s", err)
 	case err != nil:
 		return api.Repair{}, err
-	case len(repair.Reindex) == 0 && len(repair.Copy) == 0:
-		op.Report("there is nothing to repair")
+	case isEmpty:
+		op.Report("the verified nodes need no repair")
+		for _, name := range unverified {
+			op.Report("warning: %s was not verified. If it does not follow the primary again by itself: pgha reinit %s", name, name)
+		}
 		return repair, nil
 	case primary.Name != verified.Name:
 		return api.Repair{}, primaryChangedError(verified.Name)
@@ -117,7 +125,7 @@ func (r repairer) run(ctx context.Context, n *node.Node, op *ops.Run, req api.Re
 		return api.Repair{}, cluster.Errorf(cluster.CodeConflict,
 			"nothing was changed, because the verification has found damage that the plan did not cover: repeat the command")
 	}
-	if err := r.apply(ctx, n, op, repair, primary.Name, req.Discard); err != nil {
+	if err := applyRepair(ctx, n, op, repair, primary.Name, req.Discard); err != nil {
 		return api.Repair{}, err
 	}
 	if warning := overwriteWarning(primary); warning != "" {
@@ -127,8 +135,8 @@ func (r repairer) run(ctx context.Context, n *node.Node, op *ops.Run, req api.Re
 	return repair, nil
 }
 
-// apply verifies after each kind of repair, which also ends the stored damage.
-func (r repairer) apply(ctx context.Context, n *node.Node, op *ops.Run, repair api.Repair, primary string, discard bool) error {
+// applyRepair verifies after each kind of repair, which also ends the stored damage.
+func applyRepair(ctx context.Context, n *node.Node, op *ops.Run, repair api.Repair, primary string, discard bool) error {
 	if len(repair.Reindex) > 0 {
 		op.IfAborted("some indexes may be rebuilt already: repeat the command")
 		if err := rebuildIndexes(ctx, n, op, primary, repair.Reindex); err != nil {
@@ -139,7 +147,7 @@ func (r repairer) apply(ctx context.Context, n *node.Node, op *ops.Run, repair a
 		}
 	}
 	if repair.Switchover != "" {
-		if err := ops.RunNested(ctx, r.runner, op, api.OpSwitchover, api.SwitchoverRequest{Target: repair.Switchover}); err != nil {
+		if err := switchover.LeaveDamagedPrimary(ctx, n, op, repair.Switchover); err != nil {
 			return err
 		}
 		primary = repair.Switchover

@@ -15,7 +15,7 @@ import (
 
 // restoreAdvice explains why no node can repair the primary, and how a backup can.
 func restoreAdvice(o switchover.Observation, backups []api.Backup, listErr error) string {
-	lines := []string{"nothing was changed, because " + errNoIntactCopy.Error() + "."}
+	var lines []string
 	for _, m := range o.Members {
 		switch {
 		case m.Role != cluster.RoleData:

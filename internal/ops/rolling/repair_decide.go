@@ -15,8 +15,13 @@ var errNoIntactCopy = errors.New("no node with intact data can take over")
 
 // needsCopy reports whether a node may have damage that no REINDEX repairs.
 func needsCopy(state api.DataState) bool {
-	isComplete := state.Reported == "" && len(state.Damage) < datacheck.MaxFindings
-	return !isComplete || slices.ContainsFunc(state.Damage, func(f datacheck.Finding) bool { return f.Kind != datacheck.KindIndex })
+	isOtherThanIndex := func(f datacheck.Finding) bool { return f.Kind != datacheck.KindIndex }
+	return !isFullyNamed(state) || slices.ContainsFunc(state.Damage, isOtherThanIndex)
+}
+
+// isFullyNamed reports whether the findings list all known damage.
+func isFullyNamed(state api.DataState) bool {
+	return state.Reported == "" && len(state.Damage) < datacheck.MaxFindings
 }
 
 // decideRepair plans the repair of the known damage. Indexes are rebuilt only from intact tables, and nodes are copied only from an
@@ -36,7 +41,7 @@ func decideRepair(o switchover.Observation, unverified []string) (r api.Repair, 
 	for _, m := range o.Members {
 		switch {
 		case !m.Data.IsDamaged():
-		case needsCopy(m.Data), r.Switchover != "", m.Name != o.Leader && !m.Streaming:
+		case needsCopy(m.Data), r.Switchover != "" && r.Switchover != m.Name, m.Name != o.Leader && !m.Streaming:
 			if err := decideReinit(o, m.Name); err != nil {
 				return api.Repair{}, err
 			}
@@ -48,19 +53,36 @@ func decideRepair(o switchover.Observation, unverified []string) (r api.Repair, 
 	return r, nil
 }
 
-// chooseIntactReplica returns the replica that takes over from a damaged primary.
+// chooseIntactReplica returns the replica that takes over from a damaged primary, once any damaged indexes of it are rebuilt.
 func chooseIntactReplica(o switchover.Observation, unverified []string) (string, error) {
 	refusal := errNoIntactCopy
-	for _, m := range o.Members {
-		if m.Name == o.Leader || !m.Streaming || m.Data.IsDamaged() || slices.Contains(unverified, m.Name) {
+	primary, _ := o.Member(o.Leader)
+	o.Members = slices.Clone(o.Members)
+	for i, m := range o.Members {
+		if m.Name == o.Leader || !m.Streaming || !canRebuild(primary.Data, m.Data) || slices.Contains(unverified, m.Name) {
 			continue
 		}
+		o.Members[i].Data = api.DataState{}
 		_, refusal = switchover.Decide(o, m.Name)
 		if refusal == nil || o.NeedsAppointment(m.Name) {
 			return m.Name, nil
 		}
 	}
 	return "", refusal
+}
+
+// canRebuild reports whether all damage of a replica is in indexes whose tables are certainly intact on the primary.
+func canRebuild(primary, replica api.DataState) bool {
+	for _, index := range replica.Damage {
+		mayAffect := func(f datacheck.Finding) bool {
+			isOrdinary := f.Kind == datacheck.KindTable || f.Kind == datacheck.KindIndex
+			return !isOrdinary || f.Database == index.Database && f.Name == index.Table
+		}
+		if index.Table == "" || !isFullyNamed(primary) || slices.ContainsFunc(primary.Damage, mayAffect) {
+			return false
+		}
+	}
+	return !needsCopy(replica)
 }
 
 // addIndexes lists each index once, however many of its files are damaged on however many nodes.

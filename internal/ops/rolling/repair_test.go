@@ -14,16 +14,18 @@ import (
 )
 
 func damageOf(kind string, fault datacheck.Fault) []datacheck.Finding {
-	return []datacheck.Finding{{Fault: fault, Relation: datacheck.Relation{Database: "it's", Name: "public.x", Kind: kind}}}
+	relation := datacheck.Relation{Database: "it's", Name: "public.x", Kind: kind, Table: "public.x"}
+	return []datacheck.Finding{{Fault: fault, Relation: relation}}
 }
 
 var dataStates = map[string]api.DataState{
-	"index":    {Damage: damageOf(datacheck.KindIndex, datacheck.InvalidPage)},
-	"table":    {Damage: damageOf(datacheck.KindTable, datacheck.InvalidPage)},
-	"lost":     {Damage: damageOf(datacheck.KindTable, datacheck.MissingPages)},
-	"catalog":  {Damage: damageOf("system catalog", datacheck.InvalidPage)},
-	"many":     {Damage: slices.Repeat(damageOf(datacheck.KindIndex, datacheck.InvalidPage), datacheck.MaxFindings)},
-	"reported": {Reported: "a wrong checksum"},
+	"index":       {Damage: damageOf(datacheck.KindIndex, datacheck.InvalidPage)},
+	"table":       {Damage: damageOf(datacheck.KindTable, datacheck.InvalidPage)},
+	"lost":        {Damage: damageOf(datacheck.KindTable, datacheck.MissingPages)},
+	"catalog":     {Damage: damageOf("system catalog", datacheck.InvalidPage)},
+	"many":        {Damage: slices.Repeat(damageOf(datacheck.KindIndex, datacheck.InvalidPage), datacheck.MaxFindings)},
+	"other-index": {Damage: []datacheck.Finding{{Relation: datacheck.Relation{Kind: datacheck.KindIndex, Table: "public.y"}}}},
+	"reported":    {Reported: "a wrong checksum"},
 }
 
 // damagedCluster describes the primary n1, the synchronous replica n2 and further replicas by keys of dataStates.
@@ -58,6 +60,8 @@ func TestDecideRepair(t *testing.T) {
 		"reported ok":         "reindex 0, switch to [n2], copy [n1]",
 		"table index ok":      "reindex 0, switch to [n3], copy [n1 n2]",
 		"table":               "no node with intact data",
+		"table other-index":   "reindex 1, switch to [n2], copy [n1]",
+		"catalog other-index": "no node with intact data",
 		"table lost":          "no node with intact data",
 		"table index":         "no node with intact data",
 		"table ok,stopped":    "no node with intact data",

@@ -15,7 +15,7 @@ const stopsPostgres = ops.Lock | ops.DataNode | ops.ReplicaOutage
 
 // Feature declares the work on one node at a time. local is nil on a witness. primaryTimeline returns 0 unless this node is the primary.
 func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryTimeline func() int, backups ListBackups) ops.Feature {
-	repair := repairer{runner: runner, listBackups: backups}
+	repair := repairer{listBackups: backups}
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit),

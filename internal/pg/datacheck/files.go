@@ -20,6 +20,7 @@ const (
 )
 
 // relationFile is the parsed path of one segment of a relation's fork. Temporary relations have other names.
+// The files of [isLoginFile] count as relations with the filenode 0.
 type relationFile struct {
 	path string // relative to the data directory
 	// relationPath is the first segment of the main fork, which pg_relation_filepath returns.
@@ -30,7 +31,12 @@ type relationFile struct {
 }
 
 var relationFilePattern = regexp.MustCompile(
-	`^((?:global|(?:base|pg_tblspc/(\d+)/PG_\d+_\d+)/(\d+))/(\d+))(_fsm|_vm|_init)?(?:\.([1-9]\d{0,4}))?$`)
+	`^((?:global|(?:base|pg_tblspc/(\d+)/PG_\d+_\d+)/(\d+))/(?:(\d+)|PG_VERSION$|pg_filenode\.map$))(_fsm|_vm|_init)?(?:\.([1-9]\d{0,4}))?$`)
+
+// isLoginFile reports whether a file is one of the two small ones without which a database accepts no session.
+func isLoginFile(name string) bool {
+	return path.Base(name) == "PG_VERSION" || path.Base(name) == "pg_filenode.map"
+}
 
 func parseRelationFile(name string) (relationFile, bool) {
 	parts := relationFilePattern.FindStringSubmatch(name)

@@ -58,9 +58,9 @@ func (f Finding) String() string {
 	case InvalidPage:
 		return fmt.Sprintf("%s: page %d of %s is invalid", f.Subject(), f.From, f.File)
 	case MissingPages:
-		return fmt.Sprintf("%s: pages %d to %d of %s are missing or zeroed", f.Subject(), f.From, f.To-1, f.File)
+		return fmt.Sprintf("%s: pages of %s are missing or zeroed, starting with page %d", f.Subject(), f.File, f.From)
 	case MissingFile:
-		return fmt.Sprintf("%s: %s is missing", f.Subject(), f.File)
+		return fmt.Sprintf("%s: %s is missing or emptied", f.Subject(), f.File)
 	}
 	return fmt.Sprintf("%s: the disk cannot read %s", f.Subject(), f.File)
 }

@@ -3,6 +3,7 @@ package datacheck
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -20,11 +21,14 @@ type Relation struct {
 	Database string `json:"database,omitempty"` // "" for a shared catalog
 	Name     string `json:"relation,omitempty"` // qualified and quoted; "" if it is unknown
 	Kind     string `json:"kind,omitempty"`
+	Table    string `json:"table,omitempty"` // of an index; "" for that of a TOAST table
 	// isReplicated means that every copy must have the file.
 	isReplicated bool
 }
 
-const databaseSQL = "SELECT datname::text, datallowconn FROM pg_database WHERE oid = $1 AND NOT " + pgsession.Invalid
+// databaseSQL returns pg_default as the tablespace 0.
+const databaseSQL = `SELECT datname::text, datallowconn, coalesce(nullif(dattablespace, 1663), 0)
+  FROM pg_database WHERE oid = $1 AND NOT ` + pgsession.Invalid
 
 // relationsSQL locks no relation of the application.
 const relationsSQL = `
@@ -36,7 +40,7 @@ SELECT f.path, format('%s.%I', r.relnamespace::regnamespace, r.relname),
             WHEN r.relkind = 'i' THEN 'index'
             WHEN r.relpersistence = 'u' THEN 'unlogged table'
             ELSE 'table' END,
-       c.relpersistence = 'p'
+       coalesce((SELECT oid::regclass::text FROM pg_class WHERE oid = i.indrelid AND relkind <> 't'), ''), c.relpersistence = 'p'
   FROM unnest($1::text[], $2::text[], $3::oid[], $4::oid[]) f(path, relation_path, tablespace, filenode)
   JOIN pg_class c ON c.oid = pg_filenode_relation(f.tablespace, f.filenode)
   LEFT JOIN pg_depend toast ON c.relkind = 't' AND (toast.classid, toast.objid, toast.deptype) = ('pg_class'::regclass, c.oid, 'i')
@@ -76,21 +80,26 @@ func (c Copy) identify(ctx context.Context, database uint32, files []relationFil
 		return c.withSession(ctx, "postgres", query)
 	}
 	var allowsConnections bool
+	var tablespace uint32
 	err := c.withSession(ctx, "postgres", func(conn *pgx.Conn) error {
-		return conn.QueryRow(ctx, databaseSQL, database).Scan(&name, &allowsConnections)
+		return conn.QueryRow(ctx, databaseSQL, database).Scan(&name, &allowsConnections, &tablespace)
 	})
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil
 	case err != nil:
 		return err
-	case allowsConnections:
-		return c.withSession(ctx, name, query)
 	}
 	for _, f := range files {
-		relations[f.path] = Relation{Database: name, isReplicated: true}
+		// While a database moves, only its present tablespace is complete.
+		if f.tablespace == tablespace && (isLoginFile(f.path) || !allowsConnections) {
+			relations[f.path] = Relation{Database: name, isReplicated: true}
+		}
 	}
-	return nil
+	if !allowsConnections || !slices.ContainsFunc(files, func(f relationFile) bool { return !isLoginFile(f.path) }) {
+		return nil
+	}
+	return c.withSession(ctx, name, query)
 }
 
 func queryRelations(ctx context.Context, conn *pgx.Conn, database string, files []relationFile, relations map[string]Relation) error {
@@ -105,7 +114,7 @@ func queryRelations(ctx context.Context, conn *pgx.Conn, database string, files 
 	var path string
 	r := Relation{Database: database}
 	rows, _ := conn.Query(ctx, relationsSQL, paths, relationPaths, tablespaces, filenodes) // ForEachRow returns the error
-	_, err := pgx.ForEachRow(rows, []any{&path, &r.Name, &r.Kind, &r.isReplicated}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&path, &r.Name, &r.Kind, &r.Table, &r.isReplicated}, func() error {
 		relations[path] = r
 		return nil
 	})

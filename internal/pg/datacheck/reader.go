@@ -64,7 +64,7 @@ func (r *reader) yield(ctx context.Context) error {
 // size returns the number of whole pages in a file, or noFile. PostgreSQL ignores a partial page too.
 func (r *reader) size(file string) (int64, error) {
 	info, err := os.Stat(filepath.Join(r.dataDir, file))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 && isLoginFile(file) {
 		return noFile, nil
 	}
 	if err != nil {

@@ -152,35 +152,3 @@ func addPage(ranges []Range, file string, number int64) []Range {
 	}
 	return append(ranges, Range{File: file, From: number, To: number + 1})
 }
-
-// confirm turns the suspicions that outlast a checkpoint into findings.
-func (s *scanner) confirm(ctx context.Context) error {
-	if err := Checkpoint(ctx, s.Copies); err != nil {
-		return err
-	}
-	for _, l := range s.losses {
-		confirmed, err := l.check(ctx, s.Paced)
-		if err != nil {
-			return err
-		}
-		s.found.Add(confirmed...)
-	}
-	// An invalid page needs no name to be damage: even in an orphaned file, it makes every pg_basebackup fail.
-	relations, _ := Identify(ctx, s.invalid, append(s.others(), s.Self)...)
-	for _, suspect := range s.invalid {
-		if !s.found.wants(suspect) {
-			continue
-		}
-		f, _ := parseRelationFile(suspect.File)
-		damage, _, err := s.readFile(ctx, f)
-		if err != nil {
-			return err
-		}
-		if damage != nil {
-			damage.Relation = relations[f.path]
-			s.found.Add(*damage)
-		}
-	}
-	s.invalid, s.losses = nil, nil
-	return nil
-}

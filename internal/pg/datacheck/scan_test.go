@@ -50,6 +50,8 @@ func TestScan(t *testing.T) {
 	t.Run("no false alarm", func(t *testing.T) { testNoFalseAlarm(t, p, 4) })
 	t.Run("a replica that is behind", func(t *testing.T) { testReplicaBehind(t, p) })
 	t.Run("each kind of damage", func(t *testing.T) { testEachDamage(t, p) })
+	t.Run("a database without its map", func(t *testing.T) { testMissingLoginFile(t, p) })
+	t.Run("a failing checkpoint", func(t *testing.T) { testFailingCheckpoint(t, p) })
 	t.Run("a loss on the primary lasts", func(t *testing.T) { testLastingLoss(t, p) })
 }
 
@@ -117,8 +119,30 @@ func testReplicaBehind(t *testing.T, p *pair) {
 	}
 }
 
+func testMissingLoginFile(t *testing.T, p *pair) {
+	file := p.dataDir("replica") + "/base/1/pg_filenode.map"
+	must(t, os.Rename(file, file+".away"))
+	requireFindings(t, p.scan(t, true), "replica template1   missing_file@0")
+	must(t, os.Rename(file+".away", file))
+}
+
+func testFailingCheckpoint(t *testing.T, p *pair) {
+	p.sql(t, "CREATE TABLE public.busy AS SELECT 1 id")
+	must(t, Checkpoint(t.Context(), p.copies))
+	must(t, os.Remove(p.file(t, "primary", "'busy'")))
+	// A changed page of the missing file would also fail each session that evicts it from this server's few buffers.
+	blocker := p.dataDir("primary") + "/pg_logical/mappings"
+	must(t, os.Rename(blocker, blocker+".away"))
+	if err := Checkpoint(t.Context(), p.copies); !errors.Is(err, ErrCheckpoint) {
+		t.Errorf("the checkpoint returns %v", err)
+	}
+	requireFindings(t, p.scan(t, true), "primary app table public.busy missing_file@0")
+	must(t, os.Rename(blocker+".away", blocker))
+	p.sql(t, "DROP TABLE busy")
+}
+
 func testLastingLoss(t *testing.T, p *pair) {
-	p.sql(t, "CREATE TABLE public.lost AS SELECT generate_series(1, 2000) id")
+	p.sql(t, "CREATE TABLE public.lost AS SELECT generate_series(1, 2000) id", "VACUUM lost")
 	must(t, Checkpoint(t.Context(), p.copies))
 	must(t, os.Truncate(p.file(t, "primary", "'lost'"), 0))
 	earlier := p.scan(t, true)
@@ -129,6 +153,9 @@ func testLastingLoss(t *testing.T, p *pair) {
 	}
 	const loss = " app table public.lost missing_pages@0"
 	requireFindings(t, remaining(), "primary"+loss)
+	alone, err := FindTruncated(t.Context(), p.copies[0], earlier[0].Horizon)
+	must(t, err)
+	requireFindings(t, alone, "primary"+loss)
 	must(t, os.Truncate(p.file(t, "replica", "'lost'"), 0)) // as after a new copy
 	requireFindings(t, p.scan(t, true))
 	requireFindings(t, remaining(), "primary"+loss, "replica"+loss)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/internal/base/pgsession"
 	"pgha/internal/base/poll"
@@ -80,7 +81,7 @@ func (c Copy) withSession(ctx context.Context, database string, use func(*pgx.Co
 func Checkpoint(ctx context.Context, copies []Copy) error {
 	var position uint64
 	err := copies[0].withSession(ctx, "postgres", func(conn *pgx.Conn) error {
-		if _, err := conn.Exec(ctx, "CHECKPOINT"); err != nil {
+		if err := writeCheckpoint(ctx, conn); err != nil {
 			return err
 		}
 		return conn.QueryRow(ctx, "SELECT checkpoint_lsn - '0/0' FROM pg_control_checkpoint()").Scan(&position)
@@ -93,14 +94,25 @@ func Checkpoint(ctx context.Context, copies []Copy) error {
 			if err := awaitReplayPast(ctx, conn, position); err != nil {
 				return err
 			}
-			_, err := conn.Exec(ctx, "CHECKPOINT")
-			return err
+			return writeCheckpoint(ctx, conn)
 		})
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// ErrCheckpoint means that a server cannot write its changes. That is so if the file of a changed relation is missing.
+var ErrCheckpoint = errors.New("its checkpoint has failed; pgha logs postgres on that node shows why")
+
+func writeCheckpoint(ctx context.Context, conn *pgx.Conn) error {
+	const internalError = "XX000"
+	_, err := conn.Exec(ctx, "CHECKPOINT")
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == internalError {
+		return ErrCheckpoint
+	}
+	return err
 }
 
 func awaitReplayPast(ctx context.Context, conn *pgx.Conn, position uint64) error {

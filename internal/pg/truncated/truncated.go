@@ -20,6 +20,7 @@ import (
 type Table struct {
 	Name     string // with its schema, quoted for SQL; for TOAST data, the table that owns it
 	Path     string // of the short file, relative to the data directory
+	Pages    int64  // that remain
 	Evidence string
 }
 
@@ -97,7 +98,7 @@ func (r relation) check(ctx context.Context, conn *pgx.Conn) (Table, error) {
 		return Table{}, err
 	}
 	evidence, err := r.findEvidence(ctx, tx, f)
-	return Table{Name: r.Table, Path: f.Path, Evidence: evidence}, err
+	return Table{Name: r.Table, Path: f.Path, Pages: f.Pages, Evidence: evidence}, err
 }
 
 func (r relation) findEvidence(ctx context.Context, tx pgx.Tx, f files) (string, error) {
