@@ -20,6 +20,8 @@ func TestDamagedDataVariants(t *testing.T) {
 	r.damageStep(t, "a query meets the damage", r.rememberChecksumFailure)
 	r.damageStep(t, "a table, and another table's index on the replica", r.repairBothNodes)
 	r.damageStep(t, "a deleted file with unwritten changes", r.repairDeletedFile)
+	r.damageStep(t, "a catalog that every session needs", r.repairCatalog)
+	r.damageStep(t, "a truncated primary with a paused replica", r.keepPausedReplica)
 	r.damageStep(t, "both copies", r.restoreDamagedTable)
 }
 
@@ -78,6 +80,27 @@ func (r *testRig) repairDeletedFile(t *testing.T, primary, _ string) {
 	clustertest.Must(t, os.Remove(file))
 	r.MustFail(t, primary, []string{"doctor", "--data"}, "the index public.cold_pkey")
 	r.MustRun(t, primary, "recover", "data", "--yes")
+}
+
+// The primary still has the pages in memory, but cannot serve as a replica after the switchover.
+func (r *testRig) repairCatalog(t *testing.T, primary, replica string) {
+	r.RelationFile(t, primary, "cold")
+	file := strings.TrimSpace(r.MustRun(t, primary, "psql", "-XAtd", "postgres", "-c", "SELECT pg_relation_filepath('pg_proc')"))
+	clustertest.Must(t, os.Remove(r.Host(primary).Path(clustertest.DataDir+"/"+file)))
+	r.MustFail(t, replica, []string{"doctor", "--data"}, "pg_catalog.pg_proc")
+	r.MustRun(t, replica, "recover", "data", "--yes", "--discard")
+	r.requireLeader(t, replica)
+}
+
+func (r *testRig) keepPausedReplica(t *testing.T, primary, replica string) {
+	r.RelationFile(t, replica, "cold")
+	r.Query(t, primary, "SELECT pg_wal_replay_pause()", "--node", replica)
+	r.AwaitCondition(t, primary, api.CodeReplayStalled, replica)
+	clustertest.Must(t, os.Truncate(r.RelationFile(t, primary, "cold"), 10*8192))
+	r.MustFail(t, primary, []string{"reinit", "--yes", "--discard", replica}, "without a second copy", coldTable, "only intact copy")
+	r.Query(t, primary, "SELECT pg_wal_replay_resume()", "--node", replica)
+	clustertest.AwaitTrue(t, "the replay", func() bool { return r.ExitCode(t, primary, "switchover", "--dry-run") == 0 })
+	r.MustRun(t, primary, "recover", "data", "--yes", "--discard")
 }
 
 // The steps are those of the runbook.

@@ -43,8 +43,8 @@ func exclusionReason(m switchover.Member, primary string) string {
 		return "it runs another version of pgha"
 	case m.Name == primary:
 		return ""
-	case m.Postgres == "":
-		return "its PostgreSQL accepts no session"
+	case m.Postgres == "" && !m.Streaming:
+		return "its PostgreSQL is not running"
 	case !m.Streaming:
 		return "it does not stream from " + primary
 	}
@@ -80,6 +80,8 @@ func decideState(state api.DataState, o outcome) api.DataState {
 		Verified: o.started, Intact: state.Intact, BackupRead: state.BackupRead, Damage: o.damage,
 		NoChecksums: !o.server.Checksums, NotCompared: !o.compared, ChecksumFailures: o.server.ChecksumFailures,
 	}
+	wasCutOff := len(state.Damage) >= datacheck.MaxFindings
+	next.MayLackMore = !o.compared && (wasCutOff || state.MayLackMore)
 	switch {
 	case o.byBackup:
 		next.Skipped = state.Skipped + 1

@@ -24,6 +24,13 @@ func RecordChecksumFailures(ctx context.Context, n *node.Node, count int64) erro
 	})
 }
 
+const brokenCatalog = "PostgreSQL cannot read a system catalog of the database postgres"
+
+// recordBrokenCatalog stores damage that keeps a node from being verified.
+func recordBrokenCatalog(ctx context.Context, n *node.Node, name string) error {
+	return updateNode(ctx, n, name, func(state *api.DataState) { state.Reported = brokenCatalog })
+}
+
 // RecordBackup stores what a backup has shown about the node from which it was read.
 func RecordBackup(ctx context.Context, n *node.Node, name string, backup api.Backup) error {
 	if !backup.Full && !backup.Damaged {

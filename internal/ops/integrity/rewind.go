@@ -29,9 +29,14 @@ func CheckRewind(ctx context.Context, n *node.Node) error {
 // decideRewind keeps a node's data while the primary is damaged: pg_rewind cuts each file to the primary's size, and copies pages
 // without checking them. A node with damage of its own is kept too, because other tables may be intact only there.
 func decideRewind(primary string, state api.DataState, restoring bool) error {
-	if !state.IsDamaged() || restoring {
-		return nil
+	const kept = "PostgreSQL stays stopped and its data is kept, because a rewind could copy the damage of the primary %s: %s"
+	switch {
+	case restoring:
+	case state.IsDamaged():
+		return cluster.Errorf(cluster.CodeConflict, kept, primary, api.RepairCommand)
+	case state.MayLackMore:
+		return cluster.Errorf(cluster.CodeConflict, kept, primary,
+			"it had more damaged files than were listed. Save this node's data, and then copy the primary with pgha reinit")
 	}
-	return cluster.Errorf(cluster.CodeConflict, "PostgreSQL stays stopped and its data is kept, because a rewind could copy the damage "+
-		"of the primary %s: %s", primary, api.RepairCommand)
+	return nil
 }

@@ -72,7 +72,11 @@ func prepare(ctx context.Context, n *node.Node, opts Options) (*verification, er
 	}
 	v := &verification{Options: opts, n: n, excluded: map[string]string{}, totalBytes: primary.Usage.DatabaseBytes}
 	if reason := v.include(ctx, primary, o.Leader, known[o.Leader]); reason != "" {
-		return nil, cluster.Errorf(cluster.CodeConflict, "the primary %s cannot be verified (%s): see pgha status", o.Leader, reason)
+		remedy := "see pgha status"
+		if n.World().Data[o.Leader].Reported == brokenCatalog {
+			remedy = "run pgha switchover, and then " + api.RepairCommand
+		}
+		return nil, cluster.Errorf(cluster.CodeConflict, "the primary %s cannot be verified (%s): %s", o.Leader, reason, remedy)
 	}
 	for _, m := range o.Members {
 		if m.Role != cluster.RoleData || m.Name == o.Leader || m.Name == opts.Without {
@@ -107,6 +111,9 @@ func (v *verification) include(ctx context.Context, m switchover.Member, primary
 	}
 	p := &participant{member: member, copy: CopyOn(v.n, member), outcome: outcome{started: time.Now().UTC(), before: before}}
 	p.server, err = p.copy.Inspect(ctx)
+	if datacheck.IsCorruption(err) {
+		err = errors.Join(err, recordBrokenCatalog(ctx, v.n, m.Name))
+	}
 	if err != nil {
 		return api.OneLine(err.Error())
 	}

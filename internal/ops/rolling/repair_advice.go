@@ -21,6 +21,8 @@ func restoreAdvice(o switchover.Observation, backups []api.Backup, listErr error
 		case m.Role != cluster.RoleData:
 		case m.Data.IsDamaged():
 			lines = append(lines, fmt.Sprintf("Damaged on %s: %s.", m.Name, m.Data.DamageText()))
+		case !m.Reachable:
+			lines = append(lines, fmt.Sprintf("%s has no known damage, but does not answer. Start it, and repeat the command.", m.Name))
 		default:
 			lines = append(lines, fmt.Sprintf("%s has no known damage, but does not follow the primary now. Keep its data.", m.Name))
 		}

@@ -55,6 +55,14 @@ func (c Copy) Inspect(ctx context.Context) (s Server, err error) {
 	return s, err
 }
 
+// IsCorruption reports whether PostgreSQL has refused a session or a query because of a damaged page or a missing file.
+func IsCorruption(err error) bool {
+	const dataCorrupted, indexCorrupted, undefinedFile = "XX001", "XX002", "58P01"
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	// A missing library has the same code as a missing relation, but does not come from the storage manager.
+	return ok && (pg.Code == dataCorrupted || pg.Code == indexCorrupted || pg.Code == undefinedFile && pg.File == "md.c")
+}
+
 // RequireUnchanged fails if the server has restarted or changed its role. Its files may then have been rewound or replaced.
 func (c Copy) RequireUnchanged(ctx context.Context, before Server) error {
 	now, err := c.Inspect(ctx)
