@@ -73,13 +73,13 @@ func (r *testRig) repairBothNodes(t *testing.T, primary, replica string) {
 	r.Query(t, primary, "DROP TABLE other")
 }
 
-// Every checkpoint fails until the index is rebuilt.
+// Every checkpoint fails until the server stops.
 func (r *testRig) repairDeletedFile(t *testing.T, primary, _ string) {
 	file := r.RelationFile(t, primary, "cold_pkey")
 	r.Query(t, primary, "INSERT INTO cold VALUES (0)")
 	clustertest.Must(t, os.Remove(file))
 	r.MustFail(t, primary, []string{"doctor", "--data"}, "the index public.cold_pkey")
-	r.MustRun(t, primary, "recover", "data", "--yes")
+	r.MustRun(t, primary, "recover", "data", "--yes", "--discard")
 }
 
 // The primary still has the pages in memory, but cannot serve as a replica after the switchover.

@@ -15,8 +15,11 @@ var errNoIntactCopy = errors.New("no node with intact data can take over")
 
 // needsCopy reports whether a node may have damage that no REINDEX repairs.
 func needsCopy(state api.DataState) bool {
-	isOtherThanIndex := func(f datacheck.Finding) bool { return f.Kind != datacheck.KindIndex }
-	return !isFullyNamed(state) || slices.ContainsFunc(state.Damage, isOtherThanIndex)
+	// PostgreSQL keeps the changed pages of a missing file even after its index is dropped, and every checkpoint fails on them.
+	outlastsReindex := func(f datacheck.Finding) bool {
+		return f.Kind != datacheck.KindIndex || f.Fault == datacheck.MissingFile
+	}
+	return !isFullyNamed(state) || slices.ContainsFunc(state.Damage, outlastsReindex)
 }
 
 // isFullyNamed reports whether the findings list all known damage.

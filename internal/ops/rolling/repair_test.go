@@ -24,6 +24,7 @@ var dataStates = map[string]api.DataState{
 	"lost":        {Damage: damageOf(datacheck.KindTable, datacheck.MissingPages)},
 	"catalog":     {Damage: damageOf("system catalog", datacheck.InvalidPage)},
 	"many":        {Damage: slices.Repeat(damageOf(datacheck.KindIndex, datacheck.InvalidPage), datacheck.MaxFindings)},
+	"no-file":     {Damage: damageOf(datacheck.KindIndex, datacheck.MissingFile)},
 	"other-index": {Damage: []datacheck.Finding{{Relation: datacheck.Relation{Kind: datacheck.KindIndex, Table: "public.y"}}}},
 	"reported":    {Reported: "a wrong checksum"},
 }
@@ -56,6 +57,7 @@ func TestDecideRepair(t *testing.T) {
 		"ok many":             "reindex 0, switch to [], copy [n2]",
 		"ok index,stopped":    "reindex 0, switch to [], copy [n2]",
 		"table ok":            "reindex 0, switch to [n2], copy [n1]",
+		"no-file ok":          "reindex 0, switch to [n2], copy [n1]",
 		"catalog ok":          "reindex 0, switch to [n2], copy [n1]",
 		"reported ok":         "reindex 0, switch to [n2], copy [n1]",
 		"table index ok":      "reindex 0, switch to [n3], copy [n1 n2]",
