@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
+	"pgha/internal/base/diskcheck"
 	"pgha/internal/base/pgdata"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -99,6 +100,10 @@ func withRootHint(command string, err error) error {
 
 // diagnoseDaemonDown returns why the daemon did not respond, and the suggested remedies.
 func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (reason string, todo []string) {
+	if failed := config.DescribeFailedDisks(ctx, paths); failed != "" && os.Geteuid() == 0 {
+		reason = "pgha does not answer on this host, which has a failed disk: " + failed
+		return reason, []string{diskcheck.Remedy, "ask another node: the rest of the cluster may be up"}
+	}
 	todo = []string{}
 	state, err := config.LoadState(paths)
 	switch {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"pgha/api"
@@ -60,7 +61,8 @@ func queryPluginResult(ctx context.Context, paths config.Paths) pluginResult {
 		return decidePluginResult(s)
 	}
 	reason, todo := diagnoseDaemonDown(ctx, paths, err)
-	if _, stateErr := config.LoadState(paths); stateErr == nil && errors.Is(err, api.ErrNotRunning) {
+	_, stateErr := config.LoadState(paths)
+	if isNode := stateErr == nil || errors.Is(stateErr, syscall.EIO); isNode && errors.Is(err, api.ErrNotRunning) {
 		return pluginResult{state: pluginCritical, text: withFirstRemedy(reason, todo)}
 	}
 	return pluginResult{state: pluginUnknown, text: withFirstRemedy(reason, todo)}

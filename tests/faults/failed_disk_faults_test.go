@@ -21,6 +21,12 @@ var failedDiskFaults = []fault{
 		expectNoFailover, postgresVolume, (*lab.Host).FailDisk).asQuick(),
 	failedDisk("replica-data-read-only", "the disk of the replica's PostgreSQL turns read-only",
 		expectNoFailover, postgresVolume, (*lab.Host).MakeDiskReadOnly),
+	failedDisk("host-eio", "all of the primary's /var/lib/pgha, its configuration and its logs return I/O errors",
+		expectFailover, lab.RootDisk, withVolumes((*lab.Host).FailDisk)),
+	failedDisk("host-read-only", "all of the primary's /var/lib/pgha, its configuration and its logs turn read-only",
+		expectFailover, lab.RootDisk, withVolumes((*lab.Host).MakeDiskReadOnly)).asQuick(),
+	failedDisk("replica-host-read-only", "all of the replica's /var/lib/pgha, its configuration and its logs turn read-only",
+		expectNoFailover, lab.RootDisk, withVolumes((*lab.Host).MakeDiskReadOnly)),
 	failedDisk("state-read-only", "the primary's /var/lib/pgha turns read-only, but not the disks of PostgreSQL and etcd; then it reboots",
 		expectEither, lab.RootDisk, (*lab.Host).MakeDiskReadOnly),
 }
@@ -32,6 +38,13 @@ func (f fault) asQuick() fault {
 
 // diskFailure makes a host's disk fail.
 type diskFailure func(h *lab.Host, path string) error
+
+// withVolumes makes all disks fail at the same time, like the only disk of a host.
+func withVolumes(fail diskFailure) diskFailure {
+	return func(h *lab.Host, root string) error {
+		return errors.Join(h.Freeze(), fail(h, postgresVolume), fail(h, etcdVolume), fail(h, root), h.Thaw())
+	}
+}
 
 // failedDisk returns a fault that strikes the replica if no failover is expected, and otherwise the primary. A reboot ends it.
 func failedDisk(name, description string, expect expectation, path string, fail diskFailure) fault {
