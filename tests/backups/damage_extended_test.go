@@ -21,7 +21,7 @@ func TestDamagedDataVariants(t *testing.T) {
 	r.damageStep(t, "a table, and another table's index on the replica", r.repairBothNodes)
 	r.damageStep(t, "a deleted file with unwritten changes", r.repairDeletedFile)
 	r.damageStep(t, "a catalog that every session needs", r.repairCatalog)
-	r.damageStep(t, "a truncated primary with a paused replica", r.keepPausedReplica)
+	r.damageStep(t, "a truncated primary without its replica", r.findTruncationAlone)
 	r.damageStep(t, "both copies", r.restoreDamagedTable)
 }
 
@@ -92,14 +92,13 @@ func (r *testRig) repairCatalog(t *testing.T, primary, replica string) {
 	r.requireLeader(t, replica)
 }
 
-func (r *testRig) keepPausedReplica(t *testing.T, primary, replica string) {
+func (r *testRig) findTruncationAlone(t *testing.T, primary, replica string) {
 	r.RelationFile(t, replica, "cold")
-	r.Query(t, primary, "SELECT pg_wal_replay_pause()", "--node", replica)
-	r.AwaitCondition(t, primary, api.CodeReplayStalled, replica)
+	clustertest.Must(t, r.PowerOff(replica))
 	clustertest.Must(t, os.Truncate(r.RelationFile(t, primary, "cold"), 10*8192))
-	r.MustFail(t, primary, []string{"reinit", "--yes", "--discard", replica}, "without a second copy", coldTable, "only intact copy")
-	r.Query(t, primary, "SELECT pg_wal_replay_resume()", "--node", replica)
-	clustertest.AwaitTrue(t, "the replay", func() bool { return r.ExitCode(t, primary, "switchover", "--dry-run") == 0 })
+	r.MustFail(t, primary, []string{"recover", "data", "--yes"}, "without a second copy", coldTable, "Start it, and repeat the command")
+	clustertest.Must(t, r.PowerOn(t.Context(), replica))
+	clustertest.AwaitTrue(t, "a replica in sync", func() bool { return r.ExitCode(t, primary, "switchover", "--dry-run") == 0 })
 	r.MustRun(t, primary, "recover", "data", "--yes", "--discard")
 }
 
