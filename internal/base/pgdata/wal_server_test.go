@@ -181,8 +181,11 @@ func (s server) promoteAlone(t *testing.T, m mark) (result outcome, log string) 
 	cmd.Stderr = &output
 	must(t, cmd.Start())
 	t.Cleanup(s.crash)
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
+	exited := make(chan struct{}, 1)
+	go func() {
+		_ = cmd.Wait() // the outcome is judged by a query
+		exited <- struct{}{}
+	}()
 	result = fails
 	await(t, "the end of recovery", func() bool {
 		conn, err := s.Connect(t.Context(), "postgres")

@@ -61,14 +61,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		member := memberStatus(m, w.View, etcd, o.leader, reports)
 		member.Data = w.Data[m.Name]
 		o.members = append(o.members, member)
-		for _, c := range reports[m.Name].ActiveConditions() {
-			o.reported = append(o.reported, c.On(m.Name).ShownAs(m.Name+": "+c.String()))
-		}
-		if _, answers := reports[m.Name]; !answers {
-			for _, c := range n.Peers.LastDiskFailure(m.Name) {
-				o.reported = append(o.reported, c.On(m.Name).ShownAs(m.Name+" last reported: "+c.String()))
-			}
-		}
+		o.reported = append(o.reported, reportedConditions(n, m.Name, reports)...)
 	}
 	o.applyEvidence(reports)
 	s.ActiveSite = o.applySites(w, n.Peers.WithLastReports(reports))
@@ -127,6 +120,19 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		}
 	}
 	return s
+}
+
+// reportedConditions returns what a member says about itself. Of one that does not answer, only a failed disk is still shown.
+func reportedConditions(n *node.Node, name string, reports map[string]api.Report) (out api.Conditions) {
+	report, answers := reports[name]
+	conditions, prefix := report.ActiveConditions(), name+": "
+	if !answers {
+		conditions, prefix = n.Peers.LastDiskFailure(name), name+" last reported: "
+	}
+	for _, c := range conditions {
+		out = append(out, c.On(name).ShownAs(prefix+c.String()))
+	}
+	return out
 }
 
 // leaderOf names the primary: the holder of Patroni's leader key, unless its
