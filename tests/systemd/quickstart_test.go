@@ -440,6 +440,8 @@ func (cs *clusterSuite) testDoctor(t *testing.T) {
 	}
 	out, _ := cs.n1.Run(ctx, "pgha", "doctor")
 	t.Logf("root@n1:~# pgha doctor\n%s", out)
+	_, verifyErr := cs.n1.Run(ctx, "pgha", "doctor", "--data") // the daemon reads the files inside its sandbox
+	clustertest.Must(t, verifyErr)
 
 	mustRun(ctx, t, cs.n2, "systemctl", "disable", "pgha")
 	err := testbed.Until(ctx, "pgha doctor to see that the unit is disabled", func() error {
