@@ -46,7 +46,8 @@ type Node struct {
 
 	tasks map[string]taskHandler // by name; complete before the API is served
 
-	stateMu sync.Mutex // serializes updates of the state file
+	stateMu      sync.Mutex // serializes updates of the state file
+	waitReasonMu sync.Mutex // makes systemd receive the reasons in their order
 
 	mu             sync.Mutex
 	waitReason     string               // why startup is blocked; "" after startup
@@ -291,6 +292,8 @@ func (n *Node) NotReadyError() error {
 
 // SetWaitReason publishes why startup is blocked to the log, systemd and status. An empty reason means that startup is complete.
 func (n *Node) SetWaitReason(reason string) {
+	n.waitReasonMu.Lock()
+	defer n.waitReasonMu.Unlock()
 	n.mu.Lock()
 	changed := n.waitReason != reason
 	n.waitReason = reason
