@@ -54,7 +54,8 @@ func switchAndArchiveWAL(ctx context.Context, conn *pgx.Conn) error {
 	if err := writeHeartbeat(ctx, conn); err != nil {
 		return err
 	}
-	if err := conn.QueryRow(ctx, "SELECT pg_walfile_name(pg_switch_wal()), current_setting('archive_command')").Scan(&file,
+	// Just after another switch, the result is a segment boundary, for which PostgreSQL 17 names the next, empty segment.
+	if err := conn.QueryRow(ctx, "SELECT pg_walfile_name(pg_switch_wal() - 1), current_setting('archive_command')").Scan(&file,
 		&command); err != nil {
 		return err
 	}
