@@ -47,6 +47,16 @@ def fork_point(history: list[Any], timeline: Optional[int]) -> tuple[int, bool]:
     return lsn if parent == timeline else 0, reason.startswith(('before ', 'after ', 'at restore point'))
 
 
+def hidden_fork(history: list[Any], timeline: Optional[int]) -> int:
+    """Returns the LSN at which a restore left a timeline before the end that the history gives it, or 0.
+
+    A recovery that follows timeline 3 and stops within timeline 2 records its position as the end of 3. Patroni and pg_rewind read
+    only the line of 2, so a node on that timeline would keep the commits that the restore has discarded.
+    """
+    end, _ = fork_point(history, timeline)
+    return min((int(line[1]) for line in history if line[1] < end and line[0] > timeline), default=0)
+
+
 def no_commits_between(server: Any, timeline: int, fork: int, shutdown: int) -> bool:
     """Whether the WAL proves that no transaction ended between the fork and the shutdown checkpoint."""
     if not fork or shutdown <= fork:
@@ -159,10 +169,16 @@ def guarded_rewind(ha: Any, pg_rewind: Any, source: Any) -> bool:
     server, rewind = ha.state_handler, ha._rewind
     in_recovery, timeline, lsn = rewind._get_local_timeline_lsn_from_controldata()
     fork, restored = fork_point(rewind.primary_history, timeline)
+    hidden = hidden_fork(rewind.primary_history, timeline)
+    if hidden:
+        fork, restored = hidden, True
     if may_hold_only_copy(ha.is_synchronous_mode(), timeline, rule(ha, 'keep_below'), restored) and not (
             in_recovery is False and no_commits_between(server, timeline, fork, lsn)):
         move_aside(server, 'aside', 'this node may have the only copy of commits that an asynchronous or forced failover lost')
         raise NotRewound
+    if hidden:
+        logger.warning('pgha: pg_rewind cannot find where the restore left timeline %s, so the primary is copied', timeline)
+        return False
     begin_rewind(server.data_dir)
     if 0 < fork <= (lsn or 0) and not restored:
         succeeded = rewind_with_reuse(rewind, pg_rewind, source, timeline)
@@ -185,6 +201,11 @@ def remember_history(rewind: Any) -> None:
     def forget_and_check(self: Any, leader: Any) -> None:
         self.primary_history = []
         check(self, leader)
+        ends = [line[1] for line in self.primary_history]
+        if ends != sorted(ends):
+            _, timeline, lsn = self._get_local_timeline_lsn()
+            if 0 < hidden_fork(self.primary_history, timeline) < (lsn or 0):
+                self._state = import_module('patroni.postgresql.rewind').REWIND_STATUS.NEED
 
     def keep_and_log(self: Any, history: list[Any], index: int) -> None:
         self.primary_history = history

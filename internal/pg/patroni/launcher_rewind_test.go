@@ -23,7 +23,7 @@ Rewind.pg_rewind = stub_rewind
 pgha_rewind.install()
 
 def case(name: str, sync: bool = True, keep_below: int = 0, system: str = '7', outcome: str = 'ok', free: int = 1 << 30,
-         reason: str = 'no recovery target specified', state: tuple = (True, 2, 900)) -> None:
+         reason: str = 'no recovery target specified', state: tuple = (True, 2, 900), later: tuple = ()) -> None:
     top = Path(tempfile.mkdtemp(dir=sys.argv[1]))
     os.environ['PGHA_SOCKET'] = str(top / 'socket')
     (top / 'data/base/1').mkdir(parents=True)
@@ -36,7 +36,7 @@ def case(name: str, sync: bool = True, keep_below: int = 0, system: str = '7', o
     rewind = Rewind(server)
     node = rewind.ha = Mock(state_handler=server, _rewind=rewind, is_synchronous_mode=lambda: sync)
     node.cluster.initialize, node.cluster.config.data = '7', {'pgha_timelines': {'system': system, 'keep_below': keep_below}}
-    rewind.ran, rewind.outcome, rewind.primary_history = False, outcome, [[1, 100, 'before 2020-01-01'], [2, 500, reason]]
+    rewind.ran, rewind.outcome, rewind.primary_history = False, outcome, [[1, 100, 'before 2020-01-01'], [2, 500, reason], *later]
     rewind._conn_kwargs, rewind.check_leader_is_not_in_recovery = Mock(), Mock()
     rewind.check_leader_has_run_checkpoint = lambda source: None
     rewind._get_local_timeline_lsn_from_controldata = lambda: state
@@ -59,6 +59,7 @@ case('forced, full disk', keep_below=12, free=0)
 case('failed', outcome='failed')
 case('failed, full disk', outcome='failed', free=0)
 case('failed, restored', outcome='failed', reason='at restore point "x"')
+case('restored to before a promotion', later=([3, 300, 'before 2021-01-01'],))
 case('interrupted', outcome='interrupted')
 `
 
@@ -76,7 +77,29 @@ func TestLauncherKeepsDivergedData(t *testing.T) {
 		"\nfailed: rewind data.failed\n",
 		"\nfailed, full disk: rewind data stopped\n",
 		"\nfailed, restored: rewind\n",
+		"\nrestored to before a promotion:\n",
 		"\ninterrupted: rewind data damaged\n")
+}
+
+// hiddenFork has the history of a restore that followed timeline 3, but stopped before that timeline began.
+const hiddenFork = `
+from unittest.mock import MagicMock
+from patroni.postgresql.rewind import Rewind
+import pgha_rewind
+pgha_rewind.install()
+for timeline, lsn in ((1, 0x100), (2, 0x300), (2, 0x400), (3, 0x600)):
+    server = MagicMock()
+    server.get_replication_connection_cursor().__enter__().fetchone.side_effect = [
+        ('7', 4), ('00000004.history', '1\t0/100\tpromotion\n2\t0/500\tpromotion\n3\t0/300\tbefore 2021-01-01\n')]
+    rewind = Rewind(server)
+    rewind._conn_kwargs, rewind.check_leader_is_not_in_recovery = MagicMock(), MagicMock()
+    rewind._get_local_timeline_lsn = lambda: (True, timeline, lsn)
+    rewind._check_timeline_and_lsn(MagicMock(conn_kwargs=dict))
+    print(timeline, hex(lsn), rewind.is_needed)
+`
+
+func TestLauncherFindsForkOfRestore(t *testing.T) {
+	runLauncherScript(t, hiddenFork, "\n1 0x100 False\n2 0x300 False\n2 0x400 True\n3 0x600 True\n")
 }
 
 // hungTransfers runs Python under the names of pg_rewind and pg_basebackup.
