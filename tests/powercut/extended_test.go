@@ -17,7 +17,7 @@ import (
 // TestEveryCut interrupts each operation of a running cluster. tests/major has the cuts of a major upgrade.
 func TestEveryCut(t *testing.T) {
 	model := newCluster(t)
-	for _, operation := range []Operation{reinit, rewind, join, restore, undo, overwrite, recoverQuorum, newUpgrade(t)} {
+	for _, operation := range []Operation{reinit, rewind, join, newUpgrade(t), recoverQuorum, overwrite, undo, restore} {
 		operation.Interrupt(t, model, operation.Plan(t)...)
 	}
 	c := model.cluster
