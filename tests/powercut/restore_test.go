@@ -46,7 +46,6 @@ func interruptRestore(t *testing.T, tr *Trial, args []string) {
 			return s.Restoring == nil && s.Health == api.Healthy || s.Restoring != nil && tr.Variant%2 == 0
 		})
 		if err == nil && s.Restoring != nil {
-			t.Log("the operator resumes the restore")
 			_, err = tr.Pgha(ctx, tr.Primary, args...)
 		}
 		return err
