@@ -32,6 +32,7 @@ func TestEveryCutOfInit(t *testing.T) {
 				return err
 			})
 			tr.AwaitStatus(t, "n1", "a primary", func(s api.Status) bool { return s.Leader == "n1" && s.Waiting == "" })
+			tr.Repeat(t, "n1", "psql", "-Xc", "SELECT pg_current_xact_id()") // the gate may still be closed
 			loadModel(t, tr.Cluster, tr.Model)
 			tr.Model.Check(t, "n1")
 			if !tr.Hit {
