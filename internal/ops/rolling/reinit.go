@@ -55,16 +55,22 @@ type copySource struct {
 	bytes   int64 // total database size
 }
 
+// checkReinit observes the cluster, and returns an error unless the node may copy the primary.
+func checkReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (switchover.Observation, error) {
+	o, _, err := switchover.Observe(ctx, n)
+	if err != nil {
+		return o, err
+	}
+	if err := decideReinit(o, req.Node); err != nil {
+		return o, err
+	}
+	return o, decideSource(o.Leader, n.World().Data[o.Leader], req)
+}
+
 // openCopySource checks that a node can be reinitialized and connects to the primary. The caller must close the result.
 func openCopySource(ctx context.Context, n *node.Node, req api.ReinitRequest) (s copySource, err error) {
-	s.Observation, _, err = switchover.Observe(ctx, n)
+	s.Observation, err = checkReinit(ctx, n, req)
 	if err != nil {
-		return s, err
-	}
-	if err := decideReinit(s.Observation, req.Node); err != nil {
-		return s, err
-	}
-	if err := decideSource(s.Leader, n.World().Data[s.Leader], req); err != nil {
 		return s, err
 	}
 	s.primary, err = n.Member(s.Leader)
@@ -86,11 +92,10 @@ func (s copySource) close(ctx context.Context) { _ = s.conn.Close(context.Withou
 
 // reinit replaces a replica's data by a copy of the primary's.
 func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitRequest) (api.ReinitResult, error) {
-	from, err := openCopySource(ctx, n, req)
+	from, err := checkReinit(ctx, n, req)
 	if err != nil {
 		return api.ReinitResult{}, err
 	}
-	from.close(ctx)
 	if req.Discard {
 		if err := verifySource(ctx, n, op, from, req); err != nil {
 			return api.ReinitResult{}, err

@@ -9,6 +9,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/ops/integrity"
+	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/datacheck"
 )
 
@@ -24,7 +25,7 @@ func decideSource(primary string, state api.DataState, req api.ReinitRequest) er
 }
 
 // verifySource reads the primary's data before a replica's is deleted.
-func verifySource(ctx context.Context, n *node.Node, op *ops.Run, from copySource, req api.ReinitRequest) error {
+func verifySource(ctx context.Context, n *node.Node, op *ops.Run, from switchover.Observation, req api.ReinitRequest) error {
 	if primary, _ := from.Member(from.Leader); primary.Reachable && primary.Version != api.Version {
 		op.Report("warning: the data of %s is not verified first, because it runs another version of pgha", from.Leader)
 		return nil
