@@ -567,10 +567,6 @@ def keep_rolled_back_wal() -> None:
     ha.Ha._handle_crash_recovery = _handle_crash_recovery
 
 
-def refuse_damaged_source() -> None:
-    importlib.import_module('pgha_damage').install(ask_daemon)
-
-
 def require_acknowledged_commits() -> None:
     """Keeps a node whose WAL lacks acknowledged commits away from the leader key and the sync
     key. pre_promote is too late: by then Patroni has removed all other nodes from the sync key."""
@@ -981,7 +977,7 @@ PATCHES = (
     Patch('pgha_rewind.recheck_while_behind'),
     Patch('pgha_rewind.deliver_shutdown_checkpoint', 'may need a rewind after a switchover to another site'),
     Patch('pgha_rewind.copy_if_slots_are_full'),
-    Patch(refuse_damaged_source),
+    Patch('pgha_damage.install'),
     Patch('pgha_strict.install'),
     Patch(add_before_stop, before=FIXED_IN),
     Patch(compare_leader_key, before=FIXED_IN),
