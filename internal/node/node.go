@@ -81,6 +81,7 @@ func New(paths config.Paths, cfg config.File, state config.State, log *slog.Logg
 		patroniClients: map[[3]string]*patroni.Client{},
 	}
 	n.Peers = Peers{n: n, last: map[string]api.Report{}, deltaBase: map[string]api.Recent{}, unreachable: map[string]bool{}}
+	n.Peers.clocks = map[string]clockReading{}
 	n.Pacer.MarkActive()
 	return n
 }

@@ -38,6 +38,8 @@ type Peers struct {
 	// archived is from the last report of a primary. After a switchover, that member's reports no longer have it.
 	archived   string
 	archivedAt time.Time
+
+	clocks map[string]clockReading
 }
 
 func (p *Peers) initClient() {
@@ -155,6 +157,7 @@ func (p *Peers) fetchAll(
 				}
 				return // recorded as unreachable below
 			}
+			p.RecordClock(m.Name, sent, r.At)
 			now := time.Now()
 			r.ClockOffset, r.At = clockOffset(sent, r.At, now), now
 			mu.Lock()
