@@ -34,6 +34,7 @@ const lockTimeout = 2 * time.Second
 type dataInfo struct {
 	memberID uint64
 	removed  bool // the member saw its own removal
+	empty    bool // neither the log nor the database has an entry
 }
 
 type walInfo struct {
@@ -66,7 +67,11 @@ func inspect(cfg Config) (dataInfo, error) {
 			"the end of the log is lost",
 			cfg.walDir(), w.lastIndex, db.applied)
 	}
-	return dataInfo{memberID: w.memberID, removed: db.removed[types.ID(w.memberID).String()]}, nil
+	return dataInfo{
+		memberID: w.memberID,
+		removed:  db.removed[types.ID(w.memberID).String()],
+		empty:    w.lastIndex == 0 && db.members == 0,
+	}, nil
 }
 
 func corruptErrorf(format string, args ...any) error {

@@ -198,18 +198,28 @@ func TestTornLastRecordIsAccepted(t *testing.T) {
 }
 
 func TestInterruptedBootstrapResumes(t *testing.T) {
-	cfg, _ := singleMemberConfig(t)
-	// Killed after etcd made its database and before it made its log.
-	must(t, os.MkdirAll(filepath.Dir(cfg.dbPath()), 0o700))
-	db, err := bbolt.Open(cfg.dbPath(), 0o600, nil)
-	must(t, err)
-	must(t, db.Close())
-	if cfg.HasData() {
-		t.Error("an empty database counts as data")
-	}
-	mustStart(t, cfg)
-	if !cfg.HasData() {
-		t.Error("a running member has no data")
+	// etcd creates its database, then its log, and then the first entry.
+	for name, hasLog := range map[string]bool{"without a log": false, "with an empty log": true} {
+		t.Run(name, func(t *testing.T) {
+			cfg, _ := singleMemberConfig(t)
+			must(t, os.MkdirAll(filepath.Dir(cfg.dbPath()), 0o700))
+			must(t, checkIdentity(cfg, false))
+			db, err := bbolt.Open(cfg.dbPath(), 0o600, nil)
+			must(t, err)
+			must(t, db.Close())
+			if cfg.HasData() {
+				t.Error("an empty database counts as data")
+			}
+			if hasLog {
+				log, err := wal.Create(zap.NewNop(), cfg.walDir(), nil)
+				must(t, err)
+				must(t, log.Close())
+			}
+			assertWritable(t, mustStart(t, cfg))
+			if !cfg.HasData() {
+				t.Error("a running member has no data")
+			}
+		})
 	}
 }
 

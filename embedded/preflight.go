@@ -33,7 +33,7 @@ type startPlan struct {
 	memberID string            // hexadecimal; "" without data
 }
 
-// preflight rejects conditions that would make etcd exit, and decides how to start. It does not change existing data.
+// preflight rejects conditions that would make etcd exit, and decides how to start. It deletes no entry.
 func preflight(ctx context.Context, cfg Config) (startPlan, error) {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return startPlan{}, fmt.Errorf("create etcd data directory: %w", err)
@@ -64,6 +64,13 @@ func preflight(ctx context.Context, cfg Config) (startPlan, error) {
 	info, err := inspect(cfg)
 	if err != nil {
 		return startPlan{}, err
+	}
+	if cfg.Bootstrap && info.empty {
+		// etcd creates its log before the entry that makes it a voter. Restarted from such a log, it would wait for a leader forever.
+		if err := os.RemoveAll(cfg.walDir()); err != nil {
+			return startPlan{}, fmt.Errorf("remove the empty log of an interrupted first start: %w", err)
+		}
+		return preflight(ctx, cfg)
 	}
 	id := memberIDString(info.memberID)
 	if info.removed {
