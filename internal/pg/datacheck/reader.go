@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,10 +19,13 @@ import (
 
 const (
 	pagesPerRead = 512
+	bytesPerRead = pagesPerRead * pageSize
+	// An unpaced reader keeps this many reads in flight, because direct I/O has no read-ahead of its own.
+	readAhead = 4
 	// A paced reader works for at least workSlice, and then pauses pauseFactor times as long. It thus takes a fixed share of the
 	// disk's time, and slows down when the disk or the processors are busy.
 	workSlice   = 2 * time.Millisecond
-	pauseFactor = 24
+	pauseFactor = 49
 	maxPause    = 10 * time.Second
 	// noFile is the size of a file that does not exist.
 	noFile = -1
@@ -43,10 +48,11 @@ type reader struct {
 
 func newReader(dataDir string, paced bool) (*reader, error) {
 	// Direct I/O needs aligned memory.
-	buffer, err := unix.Mmap(-1, 0, pagesPerRead*pageSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	buffer, err := unix.Mmap(-1, 0, readAhead*bytesPerRead, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
 		return nil, fmt.Errorf("allocate a buffer: %w", err)
 	}
+	_ = unix.Madvise(buffer, unix.MADV_HUGEPAGE) // contiguous memory allows larger requests to the disk
 	return &reader{dataDir: dataDir, paced: paced, buffer: buffer, resumed: time.Now()}, nil
 }
 
@@ -88,27 +94,71 @@ func (r *reader) read(ctx context.Context, pages Range, visit func(number int64,
 	defer func() { _ = f.Close() }()
 	// The page cache would hide what the disk has, and lose the application's pages. Some file systems lack direct I/O.
 	_, _ = unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_DIRECT)
-	for number := pages.From; number < pages.To; {
-		if err := r.yield(ctx); err != nil {
-			return err
+	for c := range r.chunks(int(f.Fd()), pages) {
+		if c.err != nil {
+			return fmt.Errorf("read %s: %w", pages.File, c.err)
 		}
-		n, err := unix.Pread(int(f.Fd()), r.buffer[:min(pagesPerRead, pages.To-number)*pageSize], number*pageSize)
-		switch {
-		case errors.Is(err, unix.EINTR):
-			continue
-		case err != nil:
-			return fmt.Errorf("read %s: %w", pages.File, err)
-		case n < pageSize:
-			return nil
-		}
-		for offset := 0; offset+pageSize <= n; offset += pageSize {
-			if !visit(number, (*page)(r.buffer[offset:])) {
-				return nil
+		for i := range len(c.data) / pageSize {
+			if !visit(c.first+int64(i), (*page)(c.data[i*pageSize:])) {
+				return r.yield(ctx)
 			}
-			number++
+		}
+		if err := r.yield(ctx); err != nil || len(c.data) < bytesPerRead {
+			return err
 		}
 	}
 	return nil
+}
+
+// chunk is the result of one read. Only the end of the file or of the range makes it short.
+type chunk struct {
+	first int64 // page number
+	data  []byte
+	err   error
+}
+
+// chunks reads a range in order. A chunk's data is valid until the next iteration.
+func (r *reader) chunks(fd int, pages Range) iter.Seq[chunk] {
+	depth := readAhead
+	if r.paced {
+		depth = 1
+	}
+	return func(yield func(chunk) bool) {
+		var reads sync.WaitGroup
+		defer reads.Wait() // they use the file and the buffer
+		var pending []chan chunk
+		for next := pages.From; next < pages.To || len(pending) > 0; pending = pending[1:] {
+			for ; next < pages.To && len(pending) < depth; next += pagesPerRead {
+				first := next
+				slot := int(first/pagesPerRead) % depth
+				buffer := r.buffer[slot*bytesPerRead:][:min(pagesPerRead, pages.To-first)*pageSize]
+				result := make(chan chunk, 1)
+				reads.Go(func() { result <- readChunk(fd, first, buffer) })
+				pending = append(pending, result)
+			}
+			if !yield(<-pending[0]) {
+				return
+			}
+		}
+	}
+}
+
+func readChunk(fd int, first int64, buffer []byte) chunk {
+	filled := 0
+	for filled < len(buffer) {
+		n, err := unix.Pread(fd, buffer[filled:], first*pageSize+int64(filled))
+		if errors.Is(err, unix.EINTR) {
+			continue
+		}
+		if err != nil {
+			return chunk{err: err}
+		}
+		if n < pageSize {
+			break
+		}
+		filled += n - n%pageSize // direct I/O needs an aligned position
+	}
+	return chunk{first: first, data: buffer[:filled]}
 }
 
 // isDiskError reports whether the disk or the file system cannot return a file's contents.
