@@ -137,8 +137,12 @@ func startStalledClients(t *testing.T, c *clustertest.Cluster, host string, idle
 		h.results <- clientResult{"half a query", err}
 	}()
 
-	for i := range idle {
-		conn := c.Session(t, host, 5432)
+	// All clients log in first, because a login can wait for a pool that the transactions have exhausted.
+	var sessions []*pgx.Conn
+	for range idle {
+		sessions = append(sessions, c.Session(t, host, 5432))
+	}
+	for i, conn := range sessions {
 		go func() {
 			h.results <- clientResult{fmt.Sprintf("idle transaction %d", i+1), idleInTransaction(ctx, conn)}
 		}()
