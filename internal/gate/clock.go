@@ -35,9 +35,9 @@ type SystemClock struct{}
 
 // Now implements Clock. It reads the wall clock first, so a suspension between the two readings makes the wall deadline early, never late.
 func (SystemClock) Now() Instant {
-	wall := time.Now().UnixNano()
-	var raw unix.Timespec
-	// This cannot fail: every kernel has this clock.
+	// nftables compares the deadline with the kernel's time, whatever a process has been made to see. Every kernel has both clocks.
+	var wall, raw unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_REALTIME, &wall)
 	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC_RAW, &raw)
-	return Instant{Wall: wall, Mono: time.Duration(raw.Nano())}
+	return Instant{Wall: wall.Nano(), Mono: time.Duration(raw.Nano())}
 }

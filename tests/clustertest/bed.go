@@ -46,6 +46,10 @@ func (c *Cluster) createLab(t *testing.T) {
 	dir, err := os.MkdirTemp("", "pgha-bed-")
 	Must(t, err)
 	Must(t, os.Chmod(dir, 0o711)) // the postgres user must be able to traverse it
+	if hasOwnClocks(c.options) {
+		c.bin, err = withShiftedClock(c.bin)
+		Must(t, err)
+	}
 	bed, err := testbed.New(t.Context(), dir, c.bin, append(c.options, suiteOptions...)...)
 	Must(t, err)
 	c.Bed, c.dir, c.Writes = bed, dir, nil

@@ -39,6 +39,12 @@ func run(m *testing.M, bin *string) (code int, err error) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("%s: %w: %s", cmd, err, out)
 	}
+	if hasOwnClocks(suiteOptions) {
+		*bin, err = withShiftedClock(*bin)
+		if err != nil {
+			return 0, err
+		}
+	}
 	return runAll(m)
 }
 

@@ -114,7 +114,9 @@ var mayExit = map[string]string{
 	"tests/packages/main.go main":           "it returns the command's exit status",
 	"supervisor/confine/shim.go init":       "it becomes another program, and there is no main to return to",
 	"tests/runner/main.go main":             "it returns the exit status of go test",
-	"tests/wait/wait.go ExitWithoutLeaks":   "it ends a TestMain",
+
+	"tests/clock/shifted/shifted_amd64.go init": "a test build with the wrong clock would falsify the test",
+	"tests/wait/wait.go ExitWithoutLeaks":       "it ends a TestMain",
 }
 
 func TestNoPackageExitsProcess(t *testing.T) {

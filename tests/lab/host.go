@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"pgha/internal/lab/netlab"
+	"pgha/tests/clock"
 )
 
 // Host is a simulated host in a lab. It is safe for concurrent use.
@@ -19,6 +20,7 @@ type Host struct {
 	lab *Lab
 	// disks lists the root disk, if it is real, and then the volumes. It is set before boot.
 	disks  []disk
+	clock  *clock.Clock // nil without the option OwnClocks
 	remote atomic.Bool
 
 	power  sync.Mutex // serializes PowerOn, PowerOff, Freeze and Thaw
@@ -29,13 +31,17 @@ type Host struct {
 func (h *Host) PowerOn(ctx context.Context) error {
 	h.power.Lock()
 	defer h.power.Unlock()
-	if !h.Alive() {
-		h.frozen = nil
-		if err := h.Sync(); err != nil { // what the test has changed through Dir
-			return err
-		}
+	if h.Alive() {
+		return nil
 	}
-	return h.Host.PowerOn(ctx)
+	h.frozen = nil
+	if err := h.Sync(); err != nil { // what the test has changed through Dir
+		return err
+	}
+	if err := h.Host.PowerOn(ctx); err != nil {
+		return err
+	}
+	return h.installClock(ctx)
 }
 
 // PowerOff is [netlab.Host.PowerOff], also for a frozen host. Real disks lose their unsynced writes. The processes end first, so that

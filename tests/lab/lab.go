@@ -49,6 +49,8 @@ type Options struct {
 	// RealDisks gives each host a file system of its own, which loses unsynced writes at PowerOff: see FileSystemEnv. In Dir,
 	// HOST_disk links to it while the lab is open, and HOST_before_power_cut has the logs as they were at the last PowerOff or Close.
 	RealDisks bool
+	// OwnClocks allows Host.SetClock and Host.SetTimeZone. A host's changes to /etc, outside /etc/pgha, then end at PowerOff.
+	OwnClocks bool
 }
 
 // RealDisks sets Options.RealDisks.
@@ -79,6 +81,7 @@ type Lab struct {
 	switchNS string // link target of /proc/PID/ns/net in the switch
 	link     siteLink
 
+	ownClocks  bool
 	realDisks  bool
 	fileSystem fileSystem
 
@@ -115,7 +118,7 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 	l := &Lab{
 		dir: opts.Dir, log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)).With("component", "lab"), marker: marker,
 		cuts: map[pair]bool{}, oneWay: map[pair]bool{}, ports: map[uint16]bool{}, isolated: map[string]bool{},
-		realDisks: opts.RealDisks, fileSystem: kind,
+		ownClocks: opts.OwnClocks, realDisks: opts.RealDisks, fileSystem: kind,
 	}
 	l.Lab, err = netlab.New(netOpts)
 	if err != nil {
@@ -156,15 +159,18 @@ func (l *Lab) AddHost(ctx context.Context, name string, opts HostOptions) (*Host
 	h := &Host{lab: l}
 	_, err := l.Lab.AddHost(ctx, name, func(added *netlab.Host) error {
 		h.Host = added
+		if err := h.createClock(); err != nil {
+			return err
+		}
 		return h.createDisks(opts)
 	})
 	if err != nil {
 		return nil, errors.Join(err, h.removeDisks())
 	}
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.hosts = append(l.hosts, h)
-	return h, nil
+	l.mu.Unlock()
+	return h, h.installClock(ctx)
 }
 
 // Host returns the host with that name, or nil.

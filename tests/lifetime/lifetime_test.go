@@ -25,6 +25,7 @@ var bin string
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
 	clustertest.UseRealDisks()
+	clustertest.UseOwnClocks()
 	os.Exit(clustertest.Main(m, &bin))
 }
 

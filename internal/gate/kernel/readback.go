@@ -11,6 +11,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
+
+	"pgha/internal/gate"
 )
 
 // snapshot is the content of a table as read from the kernel.
@@ -96,7 +98,7 @@ func (n *nftConn) readTable(table *nftables.Table) (snap snapshot, err error) {
 			}
 		}
 	}
-	snap.wall = time.Now().UnixNano()
+	snap.wall = gate.SystemClock{}.Now().Wall
 	return snap, nil
 }
 
