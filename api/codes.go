@@ -63,6 +63,7 @@ const (
 // Codes that a node decides from its own measurements.
 const (
 	CodeDiskFailed           Code = "disk_failed"
+	CodeDiskFilling          Code = "disk_filling"
 	CodeDiskLow              Code = "disk_low"
 	CodeInodesLow            Code = "inodes_low"
 	CodeCertificateExpiring  Code = "certificate_expiring"
@@ -251,6 +252,8 @@ var clusterCodes = []CodeInfo{
 
 var nodeCodes = []CodeInfo{
 	critical(CodeDiskFailed, "a file system returns I/O errors or is read-only").label("failed disk").check("disk-failed"),
+	warning(CodeDiskFilling, "a file system (subject) is 80% full, and has less than 10 GB or 12 hours left").
+		alerts("PghaDiskFull", "PghaDiskWillFill"),
 	critical(CodeDiskLow, "less than 5% of a file system is free").alerts("PghaDiskFull"),
 	critical(CodeInodesLow, "less than 2% of the data disk's inodes are free").check("disk-files").alerts("PghaWritesBlocked"),
 	warning(CodeCertificateExpiring, "a certificate (subject) expires within 15 days; critical once expired").

@@ -43,6 +43,8 @@ type Event struct {
 	// Code is set if a condition began, changed or ended. Resolved is set if a condition or another fault ended.
 	Code     Code `json:"code,omitempty"`
 	Resolved bool `json:"resolved,omitempty"`
+	// Emergency is set if pgha gave something up to keep the database running. Such an event is also sent as a notification.
+	Emergency bool `json:"emergency,omitempty"`
 }
 
 // Events calls onEvent for each event since the given time, oldest first. A limit of 0 means all. With follow it also streams new

@@ -75,7 +75,7 @@ type NotifyState struct {
 // Notification is one message, and the body of a webhook request.
 type Notification struct {
 	ID         string            `json:"id"`   // the same in each retry
-	Kind       string            `json:"kind"` // failover, problem, resolved, reminder, summary or test
+	Kind       string            `json:"kind"` // failover, emergency, problem, resolved, reminder, summary or test
 	Cluster    string            `json:"cluster"`
 	Node       string            `json:"node"` // the sender
 	At         time.Time         `json:"at"`

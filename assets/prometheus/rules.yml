@@ -855,6 +855,7 @@ groups:
             or label_replace(ALERTS{alertname=~"PghaBackupGap"}, "code", "wal_gap", "", "")
             or label_replace(ALERTS{alertname=~"PghaBackupOld"}, "code", "backup_overdue", "", "")
             or label_replace(ALERTS{alertname=~"PghaRestoreCheckFailed"}, "code", "restore_check_failed", "", "")
+            or label_replace(ALERTS{alertname=~"PghaDiskFull|PghaDiskWillFill"}, "code", "disk_filling", "", "")
             or label_replace(ALERTS{alertname=~"PghaDiskFull"}, "code", "disk_low", "", "")
             or label_replace(ALERTS{alertname=~"PghaWritesBlocked"}, "code", "inodes_low", "", "")
             or label_replace(ALERTS{alertname=~"PghaCertificateExpires"}, "code", "certificate_expiring", "", "")

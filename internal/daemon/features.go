@@ -7,6 +7,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pgdata"
+	"pgha/internal/daemon/diskspace"
 	"pgha/internal/daemon/hostevents"
 	"pgha/internal/daemon/telemetry"
 	"pgha/internal/model/cluster"
@@ -46,6 +47,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		d.telemetry.Feature(),
 		d.doctorFeature(),
 		d.disksFeature(),
+		diskspace.Feature(n),
 		d.selfFenceFeature(),
 		d.heartbeat.Feature(n),
 		d.hostEvents.Feature(events),

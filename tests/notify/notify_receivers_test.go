@@ -50,7 +50,11 @@ type notifyCluster struct {
 }
 
 func newNotifyCluster(t *testing.T) *notifyCluster {
-	r := &notifyCluster{Cluster: clustertest.New(t, bin, "--profile", "steady"), dir: t.TempDir(), bodies: map[string][]string{}}
+	return withReceiver(t, clustertest.New(t, bin, "--profile", "steady"))
+}
+
+func withReceiver(t *testing.T, c *clustertest.Cluster) *notifyCluster {
+	r := &notifyCluster{Cluster: c, dir: t.TempDir(), bodies: map[string][]string{}}
 	clustertest.Must(t, r.AddHosts(t.Context(), "receiver"))
 	var l net.Listener
 	clustertest.Must(t, r.Host("receiver").InNetwork(func() (err error) {

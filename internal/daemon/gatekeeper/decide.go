@@ -323,6 +323,8 @@ const (
 	diskHoldDelay  = 10 * time.Second
 	maxDiskExits   = 2
 	diskExitWindow = time.Minute
+	// cancelGrace is how long a switchover waits for temporary files to vanish. Their queries would follow to the new primary.
+	cancelGrace = 15 * time.Second
 )
 
 // lowDiskThreshold returns the free bytes below which a file system is too full for WAL: 5% of total, but at least four segments
@@ -344,6 +346,8 @@ type diskObservation struct {
 	free, total       uint64
 	sinceSwitchover   time.Duration // for low disk space
 	replicas          []diskReplica
+	lastingFree       uint64 // without temporary files
+	lowFor            time.Duration
 }
 
 // decideDisk returns the replica to switch over to because the local disk is filling up, or "". low reports low disk space even
@@ -358,6 +362,8 @@ func decideDisk(o diskObservation) (candidate string, low bool, reason string) {
 		return "", true, prefix + ", and Patroni is paused"
 	case o.switchoverPending:
 		return "", true, prefix + ", and a switchover is in progress"
+	case o.lastingFree >= lowDiskThreshold(o.total) && o.lowFor < cancelGrace:
+		return "", true, prefix + ", and the queries with large temporary files are being cancelled"
 	case o.sinceSwitchover < minSwitchoverInterval:
 		return "", true, prefix + ", and a switchover was tried " + o.sinceSwitchover.Round(time.Second).String() + " ago"
 	}

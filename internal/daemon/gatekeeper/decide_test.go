@@ -259,6 +259,8 @@ func TestDecideDisk(t *testing.T) {
 		reason string
 	}{
 		{"low, and a replica has room", full(func(*diskObservation) {}), "n2", true, "50.0 GB on n2"},
+		{"temporary files", full(func(o *diskObservation) { o.lastingFree = 9 * gb }), "", true, "being cancelled"},
+		{"they have stayed", full(func(o *diskObservation) { o.lastingFree, o.lowFor = 9*gb, cancelGrace }), "n2", true, ""},
 		{"a replica's disk", full(func(o *diskObservation) { o.primary = false }), "", false, ""},
 		{"enough free space", full(func(o *diskObservation) { o.free = gb }), "", false, "enough free space"},
 		{"unknown", full(func(o *diskObservation) { o.free, o.total = 0, 0 }), "", false, ""},

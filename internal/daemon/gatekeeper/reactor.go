@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -13,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/procstat"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
@@ -338,6 +340,8 @@ func renewPatroniLease(ctx context.Context, n *node.Node) {
 func (r *reactor) newDiskCheck(ctx context.Context) func() {
 	lastUp := monotonic() // when PostgreSQL last answered
 	switchedAt := lastUp - minSwitchoverInterval
+	roomyAt := lastUp // when the disk last had enough space
+	notifiedAt := switchedAt
 	var exits diskExitCounter
 	var release func() // nil: Patroni is not held
 	return func() {
@@ -353,6 +357,12 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 			primary: s.Self && p.Kind == postgres.Primary, paused: w.View.Paused,
 			switchoverPending: w.View.Request.DescribePending(r.g.n.Config.Name) != "",
 			free:              p.DiskFree, total: p.DiskTotal, sinceSwitchover: now - switchedAt,
+		}
+		if !o.primary || o.free >= lowDiskThreshold(o.total) {
+			roomyAt = now
+		} else {
+			dataDir := r.g.n.Config.Postgres.DataDir
+			o.lastingFree, o.lowFor = diskuse.MeasureLasting(filepath.Join(dataDir, "pg_wal"), dataDir).Free, now-roomyAt
 		}
 		for name, report := range r.g.n.Peers.RecentReports() {
 			if report.Role == cluster.RoleData {
@@ -373,7 +383,10 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 		}
 		if candidate != "" && ctx.Err() == nil {
 			switchedAt = now
-			r.g.n.Event(api.EventRole, r.g.n.Config.Name, api.ActorPgha, "switching over to %s: %s", candidate, reason)
+			if now-notifiedAt >= minSwitchoverInterval { // not again for each retry
+				notifiedAt = now
+				r.g.n.EmergencyEvent(api.EventRole, "switching over to %s: %s", candidate, reason)
+			}
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
 			run := ops.NewLogReporter(r.g.n.Log, api.CodeDiskSwitchover.Title())

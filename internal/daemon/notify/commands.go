@@ -32,7 +32,7 @@ func (m *Manager) Feature() ops.Feature {
 		},
 		Endpoints: []node.Endpoint{node.Operator.Allow("GET "+api.PathNotify, m.serveList)},
 		Tasks:     m.registerTasks,
-		DataLoops: ops.Loops{"send notifications": m.Run},
+		DataLoops: ops.Loops{"send notifications": m.Run, "watch emergencies": m.watchEmergencies},
 		Keys:      []string{Key},
 		Load:      m.LoadTargets,
 	}

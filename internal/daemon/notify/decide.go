@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
 )
 
@@ -56,6 +57,20 @@ func (h history) put(key string, now time.Time, open *api.Condition) {
 	h[key] = record{At: now, Open: open}
 }
 
+// datedKey names the record of one day's message. It serves while the usual record is dated in the future, which no merge can undo.
+func datedKey(key string, at time.Time) string { return key + "/" + at.UTC().Format(time.DateOnly) }
+
+func (h history) isSummaryDue(due time.Time) bool {
+	_, sent := h[datedKey(keySummary, due)]
+	return h[keySummary].At.Before(due) || h[keySummary].At.After(due.Add(week)) && !sent
+}
+
+func (h history) isReminderDue(key string, now time.Time) bool {
+	_, sent := h[datedKey(kindReminder, now)]
+	age := now.Sub(h[key].At)
+	return h[key].Open != nil && (age >= day || age <= -day && !sent)
+}
+
 // observation is one node's view at the time status.At.
 type observation struct {
 	status             api.Status
@@ -64,6 +79,7 @@ type observation struct {
 	nodeWork           []string  // nodes in maintenance or with a host event
 	unsettled          []string  // nodes whose own conditions are unknown: unreachable, or just started
 	drillFrom, drillTo time.Time
+	emergencies        []emergency
 }
 
 func (o observation) serves() bool {
@@ -188,10 +204,15 @@ func decideMessages(sent history, problems map[string]problem, o observation) de
 		d.addProblems(problems, o)
 		return d
 	}
+	if o.enabled.Sub(s.At) > clocks.Tolerance { // the target was added under a fast clock
+		o.enabled = s.At.Add(-day)
+	}
 	d.addFailovers(o)
+	d.addEmergencies(o)
 	d.addProblems(problems, o)
 	due := s.At.Add(-summaryAt).Truncate(week).Add(summaryAt) // Go's zero time is a Monday
-	if o.serves() && o.enabled.Before(due) && d.sent[keySummary].At.Before(due) {
+	if o.serves() && o.enabled.Before(due) && d.sent.isSummaryDue(due) {
+		d.sent.put(datedKey(keySummary, due), s.At, nil)
 		d.sent.put(keySummary, s.At, nil)
 		d.messages = append(d.messages, summaryMessage(s))
 	}
@@ -224,7 +245,10 @@ func (d *decision) addFailovers(o observation) {
 func (d *decision) addProblems(problems map[string]problem, o observation) {
 	now, remind := o.status.At, false
 	for key, p := range problems {
-		remind = remind || p.isDue(now) && d.sent[key].Open != nil && now.Sub(d.sent[key].At) >= day
+		remind = remind || p.isDue(now) && d.sent.isReminderDue(key, now)
+	}
+	if remind {
+		d.sent.put(datedKey(kindReminder, now), now, nil)
 	}
 	byKind := map[string]api.Conditions{}
 	for _, key := range slices.Sorted(maps.Keys(problems)) {

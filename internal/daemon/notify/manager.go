@@ -51,6 +51,7 @@ type Manager struct {
 	mu               sync.Mutex // never held during a write or a request
 	config           targetList
 	state            localState
+	emergencies      []emergency
 	readErr, saveErr error
 }
 
@@ -144,7 +145,7 @@ func (m *Manager) observe(ctx context.Context, s api.Status, enabled time.Time) 
 		m.drillFrom, m.drillTo = lock.Since, s.At.Add(node.ReportInterval.Active())
 	}
 	o := observation{
-		status: s, enabled: enabled, drillFrom: m.drillFrom, drillTo: m.drillTo,
+		status: s, enabled: enabled, drillFrom: m.drillFrom, drillTo: m.drillTo, emergencies: m.recentEmergencies(),
 		clusterWork: mayStopNodes(lock.Kind) || s.Conditions.Has(api.CodeRollingMaintenance),
 	}
 	for _, member := range s.Members {

@@ -11,12 +11,13 @@ import (
 )
 
 const (
-	kindFailover = "failover"
-	kindProblem  = "problem"
-	kindResolved = "resolved"
-	kindReminder = "reminder"
-	kindSummary  = "summary"
-	kindTest     = "test"
+	kindFailover  = "failover"
+	kindEmergency = "emergency"
+	kindProblem   = "problem"
+	kindResolved  = "resolved"
+	kindReminder  = "reminder"
+	kindSummary   = "summary"
+	kindTest      = "test"
 
 	// Limits in bytes. ntfy turns a body above 4096 bytes into an attachment.
 	maxTitle = 200

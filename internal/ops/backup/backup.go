@@ -4,7 +4,7 @@
 // Invariants:
 //
 //   - A backup holds no cluster lock, so it never delays a failover or switchover.
-//   - The last full backup is never deleted.
+//   - [decideDeletion] decides every deletion of a backup or of WAL. The last good full backup is never deleted.
 package backup
 
 import (
@@ -40,10 +40,11 @@ type Manager struct {
 
 	startedAt    time.Time // daemon start
 	readiness    repoReadiness
+	room         repoRoom
 	prepareMu    sync.Mutex // held while creating a node-local repository
 	probeMu      sync.Mutex // held while a repository is tested
 	installing   atomic.Bool
-	blockedUntil atomic.Int64 // archiving is blocked until this UnixNano time; see UnblockShutdown
+	blockedUntil atomic.Int64 // archiving is blocked until this long after startedAt; see UnblockShutdown
 }
 
 // New returns a Manager. It starts no background work.
@@ -107,7 +108,7 @@ func (m *Manager) observe(ctx context.Context, n *node.Node) (observation, error
 	if err != nil {
 		return o, err
 	}
-	o.restoring = n.World().Restoring
+	o.restoring, o.clocks = n.World().Restoring, m.readClocks(ctx)
 	for name, a := range StateTask.RunOnMembers(ctx, n, n.World().PromotableNodes(), node.None{}) {
 		if a.Err == nil {
 			o.nodes[name] = a.Value

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"pgha/api"
+	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -19,6 +20,7 @@ type observation struct {
 	switchover.Observation
 	nodes     map[string]State // reachable data nodes, by name
 	restoring *api.Restoring   // nil unless a restore is in progress
+	clocks    clocks.Survey
 }
 
 // decideNode chooses the node that takes the backup. A replica saves the primary the I/O, but must be in sync and reach the
@@ -48,7 +50,8 @@ func decideNode(o observation, from string) (string, error) {
 	for _, m := range o.Members {
 		s := o.nodes[m.Name]
 		follows := m.Postgres == api.Replica && m.Streaming && (m.Sync || o.Async)
-		if follows && s.On && s.AsksPrimary && m.Maintenance == nil && !m.Data.IsDamaged() {
+		knowsTime := o.clocks.Decide(m.Name).State != clocks.Wrong
+		if follows && knowsTime && s.On && s.AsksPrimary && m.Maintenance == nil && !m.Data.IsDamaged() {
 			return m.Name, nil
 		}
 	}
@@ -63,9 +66,8 @@ func leavesBackupToOthers(w node.World, repoNodes []string, name string) bool {
 	})
 }
 
-// decideFreeSpace checks that another backup fits with a 15% margin. If it fits only after deleting the backup that
-// decideExpendable names, along with its dependents, that label is returned. free is negative if unknown.
-func decideFreeSpace(free, databaseSize int64, backups []pgbackrest.Backup, full bool) (remove string, err error) {
+// spaceForBackup estimates the size of the next backup, with a 15% margin.
+func spaceForBackup(databaseSize int64, backups []pgbackrest.Backup, full bool) int64 {
 	// Assume the size of the largest backup of this type or, without any backup, of the uncompressed database.
 	var largest, largestFull int64
 	for _, b := range backups {
@@ -81,22 +83,11 @@ func decideFreeSpace(free, databaseSize int64, backups []pgbackrest.Backup, full
 	if largest == 0 {
 		largest = databaseSize
 	}
-	need := largest + largest/100*15
-	if free < 0 || free >= need {
-		return "", nil
-	}
-	if label := decideExpendable(backups); label != "" {
-		reclaimed := int64(0)
-		for _, b := range backups {
-			if b.Label == label || slices.Contains(b.DependsOn, label) {
-				reclaimed += b.StoredSize
-			}
-		}
-		if free+reclaimed >= need {
-			return label, nil
-		}
-	}
-	return "", cluster.Errorf(cluster.CodeConflict, "the backup needs about %s, but only %s is free: "+
+	return largest + largest/100*15
+}
+
+func noSpaceError(need, free int64) error {
+	return cluster.Errorf(cluster.CodeConflict, "the backup needs about %s, but only %s is free: "+
 		"free up space or shorten the retention",
 		config.FormatBytes(uint64(need)), config.FormatBytes(uint64(free)))
 }

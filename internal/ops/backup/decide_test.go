@@ -170,38 +170,6 @@ func TestDecideNode(t *testing.T) {
 	}
 }
 
-func TestDecideFreeSpace(t *testing.T) {
-	two := []pgbackrest.Backup{
-		{Label: "A", Full: true, StoredSize: 100}, {Label: "Ai", DependsOn: []string{"A"}, StoredSize: 40},
-		{Label: "B", Full: true, StoredSize: 80}, {Label: "Bi", DependsOn: []string{"B"}, StoredSize: 10},
-	}
-	for _, tc := range []struct {
-		name            string
-		free, database  int64
-		backups         []pgbackrest.Backup
-		full            bool
-		remove, wantErr string
-	}{
-		{name: "a store that does not tell", free: -1, database: 1000, full: true},
-		{name: "the first, as large as the database", free: 1150, database: 1000, full: true},
-		{name: "the first, with too little room beside it", free: 1149, database: 1000, full: true, wantErr: "free up space"},
-		{name: "as large as the last full ones", free: 115, database: 1000, backups: two, full: true},
-		{name: "the oldest gives way, with what needs it", free: 0, database: 1000, backups: two, full: true, remove: "A"},
-		{name: "the last full one never gives way", free: 100, database: 1000, backups: two[:2], full: true, wantErr: "free up space"},
-		{name: "the oldest would not be enough", free: 0, database: 1000,
-			backups: []pgbackrest.Backup{{Label: "A", Full: true, StoredSize: 10}, {Label: "B", Full: true, StoredSize: 80}},
-			full:    true, wantErr: "free up space"},
-		{name: "as large as the largest change", free: 46, database: 1000, backups: two},
-		{name: "the first change, which may be of everything", free: 114, database: 1000, backups: two[:1], wantErr: "free up space"},
-	} {
-		remove, err := decideFreeSpace(tc.free, tc.database, tc.backups, tc.full)
-		checkError(t, tc.name, err, tc.wantErr)
-		if remove != tc.remove {
-			t.Errorf("%s: %q gives way, want %q", tc.name, remove, tc.remove)
-		}
-	}
-}
-
 func walName(timeline, number uint32) string {
 	return pgbackrest.Segment{Timeline: timeline, File: number}.String()
 }

@@ -1,46 +1,38 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/host"
+	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
 )
 
 const (
-	// diskFullPercent is the usage of the WAL disk at which unarchived WAL is deleted to keep the database running.
-	diskFullPercent = 85
-	// diskCriticalPercent is the usage at which no other remedy is retried first.
-	diskCriticalPercent = 95
 	// diskWarnPercent is the usage at which status starts to estimate the remaining time.
 	diskWarnPercent = 70
 	// backlogWarnDelay hides short repository outages from that estimate.
 	backlogWarnDelay = 2 * time.Minute
-	// minBacklogPercent is the smallest backlog, as a share of the disk, that is worth deleting.
-	minBacklogPercent = 5
 	// maxTimeUntilPause stands for "never".
 	maxTimeUntilPause = 365 * 24 * time.Hour
 	// repoUnreachableTimeout is the age of the backlog at which the repository counts as unreachable.
 	repoUnreachableTimeout = 30 * time.Second
 )
 
-// decidePause reports whether to stop retaining WAL for an unreachable repository. A database that stops on a full disk is worse
-// than lost WAL; a full backup closes the gap later. backlog is the unarchived WAL in bytes.
-func decidePause(backlog, free, total uint64) bool {
-	return total > 0 && total-min(free, total) >= total/100*diskFullPercent && backlog >= total/100*minBacklogPercent
-}
-
 // decideTimeUntilPause estimates the time until unarchived WAL is deleted, from the backlog's growth so far. It returns 0 if no
 // warning is needed.
 func decideTimeUntilPause(backlog uint64, age time.Duration, free, total uint64) time.Duration {
-	used, full := total-min(free, total), total/100*diskFullPercent
+	used, full := total-min(free, total), total/100*diskuse.LowPercent
 	if backlog == 0 || age < backlogWarnDelay || used < total/100*diskWarnPercent {
 		return 0
 	}
@@ -60,42 +52,120 @@ func (m *Manager) timeUntilPause(r *api.ArchiveReport) time.Duration {
 	return decideTimeUntilPause(uint64(r.Waiting)*segmentSize(m.n.Config.Postgres.DataDir), time.Since(r.Since), free, total)
 }
 
-// RunDiskGuard pauses archiving when unarchived WAL fills the disk, and resumes it when the repository is reachable again. It
+// diskGuard is the state of [Manager.RunDiskGuard]. Its times are monotonic.
+type diskGuard struct {
+	repoLow, walLow stopwatch
+	listedAt        time.Time // when the backups were last considered for deletion
+	listedLevel     diskuse.Level
+	resumeAt        time.Time // of the next attempt
+}
+
+// stopwatch measures how long a state has lasted.
+type stopwatch struct{ since time.Time }
+
+func (s *stopwatch) observe(holds bool) time.Duration {
+	if !holds {
+		s.since = time.Time{}
+		return 0
+	}
+	s.since = cmp.Or(s.since, time.Now())
+	return time.Since(s.since)
+}
+
+// RunDiskGuard keeps backups and unarchived WAL from filling this node's disks, and resumes archiving when the pressure has ended. It
 // never waits for a backup.
 func (m *Manager) RunDiskGuard(ctx context.Context, ownsGate func() bool) error {
-	var lastAttempt time.Time
+	var g diskGuard
 	for node.WaitTick(ctx, pollInterval) {
 		v, rev := m.settings.get()
 		switch {
 		case m.conflictsWithArchiver() && ownsGate():
 			m.disableDefaultBackups(ctx, v, rev)
-		case !v.On || !ownsGate():
-		case !v.Paused:
-			m.pauseArchivingIfFull(ctx, v, rev)
-		case time.Since(lastAttempt) >= rescanInterval:
-			lastAttempt = time.Now()
-			m.tryResumeArchiving(ctx, v, rev)
+		case v.On:
+			m.guardDisks(ctx, &g, v, rev, ownsGate)
+		default:
+			g = diskGuard{}
 		}
 	}
 	return nil
 }
 
-// pauseArchivingIfFull pauses archiving if the disk is nearly full. The unarchived WAL is lost.
-func (m *Manager) pauseArchivingIfFull(ctx context.Context, v storedSettings, rev int64) {
-	r, err := ArchiveBacklog(m.n.Config.Postgres.DataDir)
-	free, total, err2 := host.DiskFree(filepath.Join(m.n.Config.Postgres.DataDir, "pg_wal"))
-	if err != nil || err2 != nil {
-		return
-	}
-	reason := fmt.Sprintf("the disk is nearly full, so %d unarchived WAL files are discarded: "+
-		"later times cannot be restored until the next full backup, which starts when the repository is reachable", r.Waiting)
-	if !decidePause(uint64(r.Waiting)*segmentSize(m.n.Config.Postgres.DataDir), free, total) {
-		if !v.usesLocalRepos() || v.repoNumber(m.n.Config.Name) == 0 || m.reclaimSpace(ctx, 1) != actionPauseArchiving {
+func (m *Manager) guardDisks(ctx context.Context, g *diskGuard, v storedSettings, rev int64, ownsGate func() bool) {
+	f := m.observeDisks(g, v, ownsGate())
+	if level := f.repoDisk.Level(); level != diskuse.Roomy && (level > g.listedLevel || time.Since(g.listedAt) >= rescanInterval) {
+		if m.reclaimSpace(ctx, func() deletionFacts { return m.observeDisks(g, v, ownsGate()) }) {
 			return
 		}
-		reason = "the disk with the database and its backups is nearly full, so WAL is discarded instead of archived. Free up space, " +
-			"or use an off-site repository: pgha backup on STORE"
+		g.listedAt, g.listedLevel = time.Now(), level
+		f = m.observeDisks(g, v, ownsGate())
 	}
+	switch discard := decideDeletion(f).discardWAL; {
+	case !ownsGate():
+	case discard && !v.Paused:
+		g.resumeAt = time.Now().Add(roomDelay)
+		m.pauseArchiving(ctx, v, rev, f)
+	case !discard && v.Paused && hasRoomToResume(f) && time.Now().After(g.resumeAt):
+		m.tryResumeArchiving(ctx, v, rev)
+		g.resumeAt = time.Now().Add(roomDelay)
+	}
+}
+
+// hasRoomToResume requires a margin above the reserve, because each suspension costs a full backup.
+func hasRoomToResume(f deletionFacts) bool {
+	return !f.lastRepo || f.repoDisk.Level() == diskuse.Roomy || f.repoDisk.Free >= f.repoDisk.Reserve()*3/2
+}
+
+// observeDisks measures the disks of this node's repository and, on the primary, of its WAL.
+func (m *Manager) observeDisks(g *diskGuard, v storedSettings, isPrimary bool) (f deletionFacts) {
+	self, dataDir := m.n.Config.Name, m.n.Config.Postgres.DataDir
+	if v.usesLocalRepos() {
+		if v.repoNumber(self) > 0 {
+			f.repoDisk.Space = diskuse.MeasureLasting(localRepoDir(m.n), dataDir)
+		}
+		m.trackRoom(v, f.repoDisk.Space, isPrimary)
+		f.lastRepo = isPrimary && !m.lacksRoom(v, self)
+	}
+	if isPrimary {
+		f.walDisk.Space = diskuse.MeasureLasting(filepath.Join(dataDir, "pg_wal"), dataDir)
+		if r, err := ArchiveBacklog(dataDir); err == nil {
+			f.backlog = uint64(r.Waiting) * segmentSize(dataDir)
+		}
+	}
+	f.repoDisk.lowFor = g.repoLow.observe(f.repoDisk.Level() != diskuse.Roomy)
+	// On a large disk that is always this full, the time counts from when WAL began to wait.
+	f.walDisk.lowFor = g.walLow.observe(f.walDisk.Exceeds(diskuse.LowPercent) && f.backlog > 0)
+	return f
+}
+
+// reclaimSpace offers this node's backups to [decideDeletion], and reports whether it deleted any. It calls observe after the listing,
+// which can outlast a spike.
+func (m *Manager) reclaimSpace(ctx context.Context, observe func() deletionFacts) bool {
+	engine, repo := m.host.Engine()
+	if engine == nil {
+		return false
+	}
+	info, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		m.n.Log.Warn("the disk is nearly full, and its backups cannot be listed", "err", err)
+		return false
+	}
+	walBefore := m.measureWAL(info.Backups)
+	f := m.withBackups(observe(), info.Backups)
+	f.walBefore = walBefore
+	remaining, err := m.removeBackups(ctx, engine, info.Backups, decideDeletion(f))
+	if err != nil {
+		m.n.Log.Warn("the disk is nearly full, and its oldest backup cannot be deleted", "err", err)
+	}
+	return len(remaining) < len(info.Backups)
+}
+
+// pauseArchiving suspends archiving. The unarchived WAL is lost.
+func (m *Manager) pauseArchiving(ctx context.Context, v storedSettings, rev int64, f deletionFacts) {
+	cause, end := "unarchived WAL has nearly filled the disk", "the repository is reachable"
+	if f.lastRepo && f.repoDisk.Level() == diskuse.AboutToFill {
+		cause, end = "no disk has room for backups", config.FormatBytes(f.repoDisk.Reserve()*3/2)+" are free"
+	}
+	archived := m.n.World().Backups.With(m.ArchiveReport(true), m.now())
 	v.Paused = true
 	if err := m.putSettings(ctx, v, rev); err != nil {
 		m.n.Log.Warn("unarchived WAL is filling the disk, but archiving cannot be paused", "err", err)
@@ -104,32 +174,32 @@ func (m *Manager) pauseArchivingIfFull(ctx context.Context, v storedSettings, re
 	if w := m.n.World().Backups; w != nil {
 		status := *w
 		status.Paused = true
+		if archived != nil && !archived.To.IsZero() {
+			status.Limit = archived.To.Add(time.Second)
+		}
 		m.tryPublishStatus(ctx, status)
 	}
-	m.n.Event(api.EventFault, m.n.Config.Name, api.ActorPgha, "%s", reason)
+	m.n.EmergencyEvent(api.EventFault, "%s, so WAL is discarded instead of archived: "+
+		"later times cannot be restored until the next full backup, which starts when %s", cause, end)
 }
 
 // tryResumeArchiving resumes archiving if the repository is usable again.
 func (m *Manager) tryResumeArchiving(ctx context.Context, v storedSettings, rev int64) {
 	if v.usesLocalRepos() {
-		dir := filepath.Join(m.n.Config.Postgres.DataDir, "pg_wal")
-		if v.repoNumber(m.n.Config.Name) > 0 {
-			dir = localRepoDir(m.n)
-			m.reclaimSpace(ctx, 2) // a backup may have become deletable
-		}
-		if free, total, err := host.DiskFree(dir); err != nil || isDiskLow(free/2, total) { // require a margin, to avoid flapping
+		if !slices.ContainsFunc(v.repoNodes(), func(name string) bool { return m.repoNodeState(name).silentFor < peerSilenceTimeout }) {
 			return
 		}
 	} else if _, err := m.runner(m.n.Paths.BackupConf()).Fingerprint(ctx, externalRepo); err != nil {
 		return
 	}
-	v.Paused, v.Since = false, time.Now().UTC().Truncate(time.Second)
+	v.Paused, v.Since = false, m.now().UTC().Truncate(time.Second)
+	v.MovedAt = v.Since
 	if err := m.putSettings(ctx, v, rev); err != nil {
 		m.n.Log.Warn("the backup repository answers again, but archiving cannot be resumed", "err", err)
 		return
 	}
 	m.n.Event(api.EventFault, m.n.Config.Name, api.ActorPgha,
-		"the backup repository answers again: WAL archiving has resumed, and a full backup follows")
+		"the backup repository is usable again: WAL archiving has resumed, and a full backup follows")
 }
 
 // RearchiveBeforePromotion queues the WAL that the former primary has not archived, because that node may never return. Errors
@@ -187,7 +257,7 @@ func ArchiveBacklog(dataDir string) (*api.ArchiveReport, error) {
 			continue // it has just been archived
 		}
 		if out.Waiting++; out.Since.IsZero() || st.ModTime().Before(out.Since) {
-			out.Since = st.ModTime().UTC()
+			out.Since = earliest(st.ModTime(), time.Now()).UTC()
 		}
 	}
 	return &out, nil

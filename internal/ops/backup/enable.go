@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
@@ -400,7 +401,7 @@ func (m *Manager) ensureFullBackup(
 		return api.BackupResult{}, err
 	}
 	for _, backup := range slices.Backward(s.Backups) {
-		if backup.Full && !backup.Started.Before(v.Since) {
+		if backup.Full && !backup.Started.Before(v.Since) && !isFuture(backup.Ended, m.now()) {
 			r.Report("a full backup from %s already exists", backup.Ended.Local().Format(time.DateTime))
 			return api.BackupResult{Node: member.Name, Backup: backup}, nil
 		}
@@ -543,7 +544,10 @@ func (m *Manager) checkLocalSpace(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err = decideFreeSpace(int64(free), size, nil, true); err == nil && isDiskLow(free-uint64(size), total) {
+	if need := spaceForBackup(size, nil, true); need > int64(free) {
+		return noSpaceError(need, int64(free))
+	}
+	if after := (diskuse.Space{Free: free - uint64(size), Total: total}); after.Level() != diskuse.Roomy {
 		err = cluster.Errorf(cluster.CodeConflict, "a backup would nearly fill the disk (%s free): enlarge the disk, "+
 			"or use an off-site repository with pgha backup on STORE",
 			config.FormatBytes(free))

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -35,8 +35,6 @@ const (
 	archiveStallTimeout = 2 * time.Minute
 	// stalledPeerRetryDelay is how long a reachable node that accepts no WAL stays excluded.
 	stalledPeerRetryDelay = 10 * time.Minute
-	// diskReserveBytes is enough free space for the database on a disk of any size.
-	diskReserveBytes = 10 << 30
 )
 
 func localRepoDir(n *node.Node) string { return filepath.Join(n.Paths.Backup(), "repo") }
@@ -77,83 +75,15 @@ func localRepos(n *node.Node, disks [localRepoCount]string, retentionDays int, i
 
 // repoNodeState describes a node that has a node-local repository.
 type repoNodeState struct {
-	self        bool
-	ready       bool // its repository exists
-	silentFor   time.Duration
-	free, total uint64 // disk space; 0 if unknown
+	self      bool
+	ready     bool // its repository exists
+	silentFor time.Duration
+	level     diskuse.Level
 }
 
-// decideReceivesWAL reports whether WAL is archived to a node's repository. The archive must not fill a peer's database disk.
-func decideReceivesWAL(d repoNodeState) bool {
-	if d.self {
-		return true // a full local disk pauses all archiving; see RunDiskGuard
-	}
-	return d.ready && d.silentFor < peerSilenceTimeout && !isDiskLow(d.free, d.total)
-}
-
-// isDiskLow reports whether the remaining space must be left to the database: less than 15% and less than diskReserveBytes is free.
-func isDiskLow(free, total uint64) bool {
-	return total > 0 && free < diskReserveBytes && total-min(free, total) >= total/100*diskFullPercent
-}
-
-// diskAction is the response to low space on a disk that backups share with the database.
-type diskAction string
-
-const (
-	actionNone           diskAction = ""
-	actionDeleteOldest   diskAction = "the oldest full backup gives way"
-	actionPauseArchiving diskAction = "WAL is given up"
-)
-
-// decideDiskAction chooses the action for this node's disk. fulls is the number of full backups on it.
-func decideDiskAction(free, total uint64, fulls int) diskAction {
-	switch {
-	case !isDiskLow(free, total):
-		return actionNone
-	case fulls > 1:
-		return actionDeleteOldest
-	}
-	return actionPauseArchiving
-}
-
-// diskActionAfterError chooses the action when pgBackRest has failed, as it does while a running backup fills the disk. The
-// caller retries until the disk is critically full.
-func diskActionAfterError(free, total uint64) diskAction {
-	if free < diskReserveBytes/4 && total-min(free, total) >= total/100*diskCriticalPercent {
-		return actionPauseArchiving
-	}
-	return actionNone
-}
-
-// reclaimSpace deletes the oldest full backup on this node if the disk is low, and returns actionPauseArchiving if that is not
-// possible. margin multiplies the required free space.
-func (m *Manager) reclaimSpace(ctx context.Context, margin uint64) diskAction {
-	free, total, err := host.DiskFree(localRepoDir(m.n))
-	if free /= margin; err != nil || !isDiskLow(free, total) {
-		return actionNone
-	}
-	engine, repo := m.host.Engine()
-	if engine == nil {
-		return actionNone
-	}
-	info, err := readRepoInfo(ctx, engine, repo)
-	if err != nil {
-		return diskActionAfterError(free, total)
-	}
-	label := decideExpendable(m.withSuspects(info.Backups))
-	fulls := slices.DeleteFunc(info.Backups, func(backup pgbackrest.Backup) bool { return !backup.Full })
-	action := decideDiskAction(free, total, len(fulls))
-	if action != actionDeleteOldest {
-		return action
-	}
-	label = cmp.Or(label, fulls[0].Label) // the running database matters more than a protected backup
-	if err := engine.Remove(ctx, repo, label); err != nil {
-		m.n.Log.Warn("the disk is nearly full, and its oldest backup cannot be deleted", "err", err)
-		return diskActionAfterError(free, total)
-	}
-	m.n.Event(api.EventFault, m.n.Config.Name, api.ActorPgha,
-		"the disk is nearly full: its oldest full backup was deleted (%s)", label)
-	return action
+// isAvailable reports whether the repository can be used. It may still lack room; see [decideLacksRoom].
+func (s repoNodeState) isAvailable() bool {
+	return s.self || s.ready && s.silentFor < peerSilenceTimeout
 }
 
 // repoReadiness tracks the nodes that are not known to have a usable repository.
@@ -208,18 +138,19 @@ func (r *repoReadiness) isStalled(a *api.ArchiveReport, now time.Time) bool {
 
 func (m *Manager) repoNodeState(name string) repoNodeState {
 	if name == m.n.Config.Name {
-		return repoNodeState{self: true}
+		return repoNodeState{self: true, level: m.room.level(name)}
 	}
 	last := m.n.Peers.LastReport(name)
 	lastSeen := last.At
 	if lastSeen.Before(m.startedAt) {
 		lastSeen = m.startedAt // grace period after a daemon start
 	}
-	return repoNodeState{ready: m.readiness.isReady(name), silentFor: time.Since(lastSeen),
-		free: last.Postgres.DiskFree, total: last.Postgres.DiskTotal}
+	return repoNodeState{ready: m.readiness.isReady(name), silentFor: time.Since(lastSeen), level: m.room.level(name)}
 }
 
-func (m *Manager) receivesWAL(name string) bool { return decideReceivesWAL(m.repoNodeState(name)) }
+func (m *Manager) receivesWAL(v storedSettings, name string) bool {
+	return m.repoNodeState(name).isAvailable() && !m.lacksRoom(v, name)
+}
 
 func (s storedSettings) usesLocalRepos() bool {
 	return s.Settings.Store == "" && s.Disks != [localRepoCount]string{}
@@ -265,7 +196,7 @@ func (m *Manager) reconcileLocalRepos(ctx context.Context, v storedSettings, rev
 		m.readiness.lastProgress = time.Time{} // an unreachable node blocks WAL; PostgreSQL may retry only a minute later
 	}
 	stalled := m.readiness.isStalled(backlog, time.Now())
-	errs := []error{err}
+	errs := []error{err, m.refillRepos(ctx, v)}
 	for _, name := range v.Disks {
 		d := m.repoNodeState(name)
 		switch {
@@ -439,6 +370,9 @@ func (m *Manager) reinstateRepo(ctx context.Context, v storedSettings, name stri
 	if _, err := m.writeConfig(m.n.Paths.BackupConf(), v, nil); err != nil {
 		return err
 	}
+	if m.lacksRoom(v, name) {
+		return nil // refillRepos continues when it has room
+	}
 	copied, err := m.backfillWAL(ctx, v, v.repoNumber(name))
 	if err != nil {
 		return fmt.Errorf("copy missed WAL to %s: %w", name, err) // a full backup closes the gap
@@ -505,6 +439,9 @@ func (m *Manager) backfillWAL(ctx context.Context, v storedSettings, to int) (co
 			return copied, err
 		}
 		for _, name := range decideMissingWAL(src, dst, backups) {
+			if m.room.level(v.Disks[to-1]) == diskuse.AboutToFill || m.lacksRoom(v, v.Disks[to-1]) {
+				return copied, errors.New("its disk is nearly full")
+			}
 			path := filepath.Join(dir, name)
 			if err := errors.Join(r.Get(ctx, from.Number, name, path), target.Push(ctx, path), fsx.Remove(path)); err != nil {
 				return copied, err
@@ -528,11 +465,7 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 	if err != nil {
 		return err
 	}
-	info, err := readRepoInfo(ctx, e, repo)
-	if err != nil {
-		return err
-	}
-	e.Source, e.KeepExpired = e.b.n.Config.Name, decideProtected(e.b.withSuspects(info.Backups)) != nil
+	e.Source, e.LabelZone = e.b.n.Config.Name, labelZone(e.b.n.World().Members, time.Now())
 	size, err := e.b.host.DatabaseSize(ctx)
 	if err != nil {
 		return err
@@ -548,6 +481,9 @@ func (e nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 	file := e.b.n.Paths.BackupConf() + ".make"
 	if _, err := e.b.writeConfig(file, v, func(c *pgbackrest.Config) {
 		c.Repos = slices.DeleteFunc(c.Repos, func(r pgbackrest.Repo) bool { return r.Number != repo })
+		for i := range c.Repos {
+			c.Repos[i].Full = false // the node that requested the backup has decided that
+		}
 		c.Primary = primary
 	}); err != nil {
 		return err
@@ -608,6 +544,10 @@ func (m *Manager) backUpToLocalRepos(
 			r.Report("%s does not answer; it takes a backup when it returns", name)
 			continue
 		}
+		if m.lacksRoom(v, name) {
+			r.Report("%s takes no backup while its disk is nearly full", name)
+			continue
+		}
 		if leavesBackupToOthers(n.World(), v.repoNodes(), name) {
 			r.Report("%s takes no backup until its data is repaired: %s", name, api.RepairCommand)
 			continue
@@ -628,7 +568,7 @@ func (m *Manager) backUpToLocalRepos(
 		out = backup
 	}
 	if len(errs) == 0 && out.Node == "" {
-		return out, cluster.Errorf(cluster.CodeUnavailable, "no node with a local backup repository is reachable: see pgha status")
+		return out, cluster.Errorf(cluster.CodeUnavailable, "no node with a local backup repository is reachable and can take a backup: see pgha status")
 	}
 	return out, errors.Join(errs...)
 }

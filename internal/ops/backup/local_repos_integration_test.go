@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -157,6 +158,22 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	must(t, b.reconcileLocalRepos(t.Context(), v, 0))
 	if archiveOf(2).Segments[missed].IsZero() {
 		t.Errorf("%s is not on the disk that was away", missed)
+	}
+
+	// The primary's own disk is low. Its repository stays readable, and catches up when it has room.
+	b.trackRoom(v, diskuse.Space{Free: gb, Total: 10 * gb}, true)
+	must(t, b.Reconcile(t.Context()))
+	sql("INSERT INTO orders VALUES (2)")
+	bypassed, err := pgbackrest.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
+	must(t, err)
+	must(t, b.runner(b.n.Paths.BackupConf()).Check(t.Context()))
+	if !archiveOf(1).Segments[bypassed].IsZero() || archiveOf(2).Segments[bypassed].IsZero() || len(mustInfo(t, b).Backups) != 1 {
+		t.Errorf("%s is not on the second disk alone, or the first has lost its backup", bypassed)
+	}
+	b.room.record("n1", diskuse.Roomy, time.Now().Add(roomDelay))
+	must(t, b.reconcileLocalRepos(t.Context(), v, 0))
+	if archiveOf(1).Segments[bypassed].IsZero() {
+		t.Errorf("%s is not on the disk that has room again", bypassed)
 	}
 
 	// After a major upgrade during the outage, the former version's WAL is not copied.

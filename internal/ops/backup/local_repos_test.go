@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -31,42 +32,28 @@ func TestDecideRepoNodes(t *testing.T) {
 	}
 }
 
-func TestDecideReceivesWAL(t *testing.T) {
-	const gb = 1 << 30
+func TestReposThatReceiveWAL(t *testing.T) {
+	const roomy, low, full = diskuse.Roomy, diskuse.Low, diskuse.AboutToFill
 	for _, tc := range []struct {
-		name string
-		disk repoNodeState
-		want bool
+		name           string
+		own            diskuse.Level
+		peer           repoNodeState
+		toSelf, toPeer bool
 	}{
-		{"this node", repoNodeState{self: true}, true},
-		{"one that answers", repoNodeState{ready: true, silentFor: time.Second, free: 50 * gb, total: 100 * gb}, true},
-		{"one that is restarted", repoNodeState{ready: true, silentFor: 50 * time.Second}, true},
-		{"one that is away", repoNodeState{ready: true, silentFor: time.Minute}, false},
-		{"one that is back, without a repository", repoNodeState{silentFor: time.Second}, false},
-		{"its disk is full", repoNodeState{ready: true, free: 9 * gb, total: 100 * gb}, false},
-		{"its disk is large", repoNodeState{ready: true, free: 20 * gb, total: 1000 * gb}, true},
+		{"the peer restarts", roomy, repoNodeState{ready: true, silentFor: 50 * time.Second}, true, true},
+		{"it is away", low, repoNodeState{ready: true, silentFor: time.Minute}, true, false},
+		{"it is back, without a repository", full, repoNodeState{}, true, false},
+		{"its disk is low", roomy, repoNodeState{ready: true, level: low}, true, false},
+		{"the own disk is low", low, repoNodeState{ready: true}, false, true},
+		{"both are low", low, repoNodeState{ready: true, level: low}, true, true},
+		{"the own disk is lower", full, repoNodeState{ready: true, level: low}, false, true},
+		{"both are about to fill", full, repoNodeState{ready: true, level: full}, true, false},
 	} {
-		if got := decideReceivesWAL(tc.disk); got != tc.want {
-			t.Errorf("%s: %v", tc.name, got)
-		}
-	}
-}
-
-func TestDecideDiskAction(t *testing.T) {
-	const gb = 1 << 30
-	for _, tc := range []struct {
-		name        string
-		free, total uint64
-		fulls       int
-		want        diskAction
-	}{
-		{"there is room", 20 * gb, 100 * gb, 2, actionNone},
-		{"nearly full, with two full backups", 5 * gb, 100 * gb, 2, actionDeleteOldest},
-		{"nearly full, with the last one", 5 * gb, 100 * gb, 1, actionPauseArchiving},
-		{"the disk cannot be read", 0, 0, 2, actionNone},
-	} {
-		if got := decideDiskAction(tc.free, tc.total, tc.fulls); got != tc.want {
-			t.Errorf("%s: %q, want %q", tc.name, got, tc.want)
+		all := []repoNodeState{{self: true, level: tc.own}, tc.peer}
+		for i, want := range []bool{tc.toSelf, tc.toPeer} {
+			if got := all[i].isAvailable() && !decideLacksRoom(all[i], all); got != want {
+				t.Errorf("%s: repository %d receives WAL: %v", tc.name, i+1, got)
+			}
 		}
 	}
 }

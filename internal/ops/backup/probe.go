@@ -162,7 +162,8 @@ func (m *Manager) InspectRepository(ctx context.Context) api.StoreLook {
 	if err != nil && len(info.Backups) == 0 {
 		return out // the first backup's size cannot be estimated
 	}
-	out.GivesWay, err = decideFreeSpace(m.host.FreeSpace(), size, m.withSuspects(info.Backups), true)
+	d, err := m.planRoom(info.Backups, spaceForBackup(size, info.Backups, true))
+	out.GivesWay = strings.Join(d.fulls, ", ")
 	if err != nil {
 		out.NoRoom = err.Error()
 	}

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -33,7 +33,7 @@ func (m *Manager) Reconcile(ctx context.Context) error {
 	}
 	if !m.isRunningReplica() {
 		switch {
-		case time.Now().UnixNano() < m.blockedUntil.Load():
+		case time.Since(m.startedAt) < time.Duration(m.blockedUntil.Load()):
 			return nil
 		case m.isLeaderArchiveStalled():
 			m.blockArchiving()
@@ -72,12 +72,16 @@ func (m *Manager) makeDirs() error {
 		fsx.MakeDir(m.n.Paths.BackupRun(), 0o700, int(u.Uid), int(u.Gid)))
 }
 
-// buildConfig calls [BuildConfig] with the node-local repositories that currently receive WAL, and with this node's SAS.
+// buildConfig calls [BuildConfig] with the available node-local repositories, and with this node's SAS.
 func (m *Manager) buildConfig(v storedSettings) (pgbackrest.Config, int, error) {
 	if v.Secrets.Key.IsIdentity() {
 		v.Secrets.Key = pgbackrest.Key{Secret: cmp.Or(m.cachedSAS(v.sasScope()).SAS.Token, missingSAS)}
 	}
-	return BuildConfig(m.n, v.Settings, v.Secrets, localRepos(m.n, v.Disks, v.Settings.RetentionDays(), m.receivesWAL))
+	disks := localRepos(m.n, v.Disks, v.Settings.RetentionDays(), func(name string) bool { return m.repoNodeState(name).isAvailable() })
+	for i, repo := range disks {
+		disks[i].Full = m.lacksRoom(v, v.Disks[repo.Number-1])
+	}
+	return BuildConfig(m.n, v.Settings, v.Secrets, disks)
 }
 
 // writeConfig writes a pgBackRest configuration if it has changed, and returns this node's repository number. With a nil modify,
@@ -145,15 +149,18 @@ func (m *Manager) repoDir() (dir string, ok bool) {
 	return store.Path, err == nil && store.Kind == pgbackrest.Directory
 }
 
-// freeSpace returns the repository's free bytes, or -1 if unknown.
+// freeSpace returns the bytes that a backup may use, or -1 if unknown.
 func (m *Manager) freeSpace() int64 {
 	dir, ok := m.repoDir()
 	if !ok {
 		return -1
 	}
-	free, _, err := host.DiskFree(dir)
-	if err != nil {
+	space := diskuse.Measure(dir)
+	if space.Total == 0 {
 		return -1
 	}
-	return int64(free)
+	if dir == localRepoDir(m.n) { // a backup must not cause an emergency for the database
+		space.Free -= min(space.Reserve(), space.Free)
+	}
+	return int64(space.Free)
 }

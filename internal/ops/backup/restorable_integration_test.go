@@ -16,7 +16,9 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	"pgha/internal/model/clocks"
 	"pgha/internal/model/config"
+	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
 )
@@ -115,6 +117,29 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	if !s.Limit.IsZero() || !s.From.Equal(damaged.RestorableFrom()) {
 		t.Errorf("the period does not start with the first backup of the tablespace: %+v", s)
+	}
+
+	// The next backups pass their checksums, but the node is known to have lost pages. Neither age nor a full disk may cost the good one.
+	must(t, os.Truncate(filepath.Join(data, relation), 0))
+	backUp(true)
+	newest := backUp(true)
+	refresh(t, b)
+	w := n.World()
+	w.Data = map[string]api.DataState{"n1": {Intact: good.Ended, Damage: []datacheck.Finding{{Fault: datacheck.MissingPages}}}}
+	n.SetWorld(w)
+	for b.reclaimSpace(ctx, func() deletionFacts {
+		return deletionFacts{retention: day, now: time.Now().Add(100 * day), clock: clocks.Verdict{State: clocks.Confirmed}, shortfall: 1}
+	}) {
+		t.Log("a backup was deleted")
+	}
+	left := mustInfo(t, b).Backups
+	if len(left) != 2 || left[0].Label != good.Label || left[1].Label != newest.Label {
+		t.Fatalf("the backups that are left: %+v", left)
+	}
+	archive, err := b.runner(n.Paths.BackupConf()).Archive(ctx, externalRepo, left[0].Archive)
+	must(t, err)
+	if gaps := pgbackrest.FindGaps(archive, left, 1<<20); len(gaps) > 0 || b.measureWAL(left)[newest.Label] == 0 {
+		t.Errorf("the WAL after the good backup is incomplete: %+v", gaps)
 	}
 
 	configure(false, "first")

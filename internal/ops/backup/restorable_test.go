@@ -2,12 +2,9 @@ package backup
 
 import (
 	"cmp"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"pgha/internal/pg/pgbackrest"
 )
 
 func TestFormerRepositories(t *testing.T) {
@@ -35,27 +32,6 @@ func TestFormerRepositories(t *testing.T) {
 		}
 		if strings.Join(got, " ") != want {
 			t.Errorf("%s: got %q, want %q", steps, got, want)
-		}
-	}
-}
-
-func TestLastGoodBackupIsProtected(t *testing.T) {
-	// F is a full backup and I an incremental one; lower case means damaged. The label is the position.
-	for _, tc := range []struct{ backups, protected, expendable string }{
-		{"", "", ""}, {"FI", "", ""}, {"FF", "", "0"}, {"ff", "", "0"}, {"FfF", "", "0"},
-		{"Ff", "0", ""}, {"Fff", "0", "1"}, {"FFf", "1", "0"}, {"fIf", "1 0", ""}, {"FFi", "1", "0"},
-	} {
-		var backups []pgbackrest.Backup
-		for i, kind := range tc.backups {
-			b := pgbackrest.Backup{Label: strconv.Itoa(i), Full: kind == 'F' || kind == 'f', Damaged: kind >= 'a', StoredSize: 100}
-			if !b.Full {
-				b.DependsOn = []string{sinceLastFull(backups)[0].Label}
-			}
-			backups = append(backups, b)
-		}
-		removed, _ := decideFreeSpace(50, 100, backups, true)
-		if got := strings.Join(decideProtected(backups), " "); got != tc.protected || removed != tc.expendable {
-			t.Errorf("%+v: protected %q, removed %q", tc, got, removed)
 		}
 	}
 }

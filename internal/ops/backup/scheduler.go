@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -30,7 +31,7 @@ type repoState struct {
 	node                string // "" for an external repository
 	repo                int    // number of the node-local repository
 	all                 map[string]*repoState
-	lastPublished       time.Time // of the merged status
+	published, seen     statusMark // the last status that the scheduler wrote, and that it read
 	status              api.Backups
 	settings            storedSettings // in force at the last scan
 	lastScan            time.Time
@@ -42,14 +43,41 @@ type repoState struct {
 	bundleCheckFailed   bool
 
 	tablespaces int // the number seen so far
+
+	steppedAt      time.Time           // of the last clock step; monotonic
+	lastBeforeStep string              // label of the newest backup at the next scan
+	newest         string              // label of the newest backup at the last scan, whatever its date
+	replacedDates  map[int64]time.Time // see [repoState.past]
+}
+
+// statusMark tells one published status from another. Their times cannot order them, because they are from different clocks.
+type statusMark struct {
+	looked, from int64
+	last         string
+}
+
+func markOf(status api.Backups) statusMark {
+	mark := statusMark{looked: status.Looked.Unix(), from: status.From.Unix()}
+	if status.Last != nil {
+		mark.last = status.Last.Label
+	}
+	return mark
 }
 
 // RunScheduler takes backups when they are due. Only the gate owner schedules, so a failover neither skips nor repeats a backup.
 func (m *Manager) RunScheduler(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
 	all := map[string]*repoState{}
 	var enableAttempts backupHistory
+	lastTick := time.Now()
 	for node.WaitTick(ctx, pollInterval) {
-		v, _ := m.settings.get()
+		now := time.Now()
+		if clockStep(lastTick, now).Abs() >= minClockStep {
+			for _, rs := range all {
+				rs.noteClockStep()
+			}
+		}
+		lastTick = now
+		v, rev := m.settings.get()
 		if !v.On || v.Paused || !ownsGate() {
 			clear(all)
 			m.n.ProblemContext(ctx, api.CodeBackupState, nil) // the primary does its own check
@@ -58,16 +86,24 @@ func (m *Manager) RunScheduler(ctx context.Context, runner *ops.Runner, ownsGate
 			}
 			continue
 		}
+		if isFuture(v.Since, m.now()) {
+			m.correctSince(ctx, v, rev)
+			continue
+		}
 		nodes := []string{""}
 		if v.usesLocalRepos() {
-			nodes = slices.DeleteFunc(v.repoNodes(), m.n.World().IsRemote)
+			nodes = slices.DeleteFunc(v.repoNodes(), func(name string) bool {
+				return m.n.World().IsRemote(name) || !m.receivesWAL(v, name) || name == m.n.Config.Name && !m.hasLocalRepo()
+			})
 		}
+		count := len(all)
 		maps.DeleteFunc(all, func(name string, _ *repoState) bool { return !slices.Contains(nodes, name) })
-		for _, name := range nodes {
-			if name != "" && (!m.receivesWAL(name) || name == m.n.Config.Name && !m.hasLocalRepo()) {
-				delete(all, name)
-				continue
+		if len(all) < count { // the published window may be that of the repository that has dropped out
+			for _, rs := range all {
+				rs.lastScan = time.Time{}
 			}
+		}
+		for _, name := range nodes {
 			if all[name] == nil {
 				all[name] = &repoState{node: name, repo: v.repoNumber(name), all: all}
 			}
@@ -77,18 +113,20 @@ func (m *Manager) RunScheduler(ctx context.Context, runner *ops.Runner, ownsGate
 	return nil
 }
 
-func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repoState, v storedSettings) {
+// scanIfDue scans a repository at intervals, and whenever it may have changed.
+func (m *Manager) scanIfDue(ctx context.Context, rs *repoState, v storedSettings) {
 	wait := scanInterval
 	if rs.status.Problem != "" || len(rs.unconfirmedGaps) > 0 || rs.bundleCheckFailed {
 		wait = rescanInterval
 	}
-	// A node that takes a backup publishes a newer status itself.
-	if w := m.n.World().Backups; w != nil && w.On {
-		switch {
-		case rs.node == "" && w.Looked.After(rs.status.Looked):
-			rs.status, rs.lastScan, rs.lastFailure = *w, time.Time{}, "" // that status omits WAL gaps
-		case rs.node != "" && w.Looked.After(rs.lastPublished): // covers only one repository
+	// A node that takes or deletes a backup publishes a status itself, which omits WAL gaps and other repositories.
+	if w := m.n.World().Backups; w != nil && w.On && markOf(*w) != rs.seen {
+		rs.seen = markOf(*w)
+		if rs.seen != rs.published {
 			rs.lastScan, rs.lastFailure = time.Time{}, ""
+			if rs.node == "" {
+				rs.status = *w
+			}
 		}
 	}
 	if count := len(m.tablespaces.scan(m.n.Config.Postgres.DataDir)); count != rs.tablespaces {
@@ -98,11 +136,23 @@ func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 		rs.settings, rs.lastScan = v, time.Now()
 		m.scanRepo(ctx, rs, v)
 	}
+	if !rs.steppedAt.IsZero() && rs.lastBeforeStep == "" { // only now is a backup known that ran during the step
+		rs.lastBeforeStep = cmp.Or(rs.newest, "none")
+	}
+}
+
+func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repoState, v storedSettings) {
+	m.scanIfDue(ctx, rs, v)
 	s, err := v.Settings.schedule(m.scheduleJitter())
 	w := m.n.World()
 	if err != nil || rs.scanFailed || w.Restoring != nil || w.Major != nil && !w.Major.Done && w.Major.Phase != "copy" {
 		return // wait for another scan
 	}
+	if time.Since(rs.steppedAt) < clockSettleTime || decideDating(m.n.Clocks(), rs.node, m.n.Config.Name) != nil {
+		return // status names a wrong clock
+	}
+	now := time.Now()
+	w.RestoredAt, w.MajorChangedAt = rs.past(w.RestoredAt, now), rs.past(w.MajorChangedAt, now)
 	if w.RestoredAt.After(rs.lastAttempt) {
 		rs.lastAttempt = time.Time{} // earlier attempts belong to another history
 	}
@@ -111,15 +161,15 @@ func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 	}
 	h := rs.history()
 	// older backups would have to cross the timeline fork
-	h.needsFull = h.needsFull || w.RestoredAt.After(h.lastFull) || m.restoredAt().After(h.lastFull)
+	h.needsFull = h.needsFull || w.RestoredAt.After(h.lastFull) || rs.past(m.restoredAt(), now).After(h.lastFull)
 	// this version cannot read older backups
 	h.needsFull = h.needsFull || w.MajorChangedAt.After(h.lastFull)
 	// the other site may have left a WAL gap, or a backup with commits that this site lacks
-	h.needsFull = h.needsFull || m.siteMovedAt().After(h.lastFull)
+	h.needsFull = h.needsFull || rs.past(m.siteMovedAt(), now).After(h.lastFull)
 	if !h.lastAttempt.After(h.lastBackup) {
 		rs.consecutiveFailures = 0 // a backup has succeeded since
 	}
-	kind := decideDue(s, h, time.Now())
+	kind := decideDue(s, h, now)
 	if leavesBackupToOthers(w, v.repoNodes(), rs.node) {
 		return
 	}
@@ -141,6 +191,9 @@ func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 		rs.lastAttempt = time.Now()
 		rs.consecutiveFailures++
 		rs.status.Problem = rs.lastFailure
+		if w := m.n.World().Backups; w != nil && w.From.After(rs.status.From) && rs.status.LastFull != nil {
+			rs.status.From, rs.lastScan = w.From, time.Time{} // the attempt has deleted a backup
+		}
 		m.publishRepoStatus(ctx, rs)
 	}
 }
@@ -163,15 +216,17 @@ func (m *Manager) publishRepoStatus(ctx context.Context, rs *repoState) {
 		}
 		status = mergeStatus(all)
 		for _, other := range rs.all {
-			other.lastPublished = status.Looked
+			other.published = markOf(status)
 		}
 	}
+	rs.published = markOf(status)
 	m.tryPublishStatus(ctx, status)
 }
 
 func (rs *repoState) history() backupHistory {
 	h := backupHistory{lastAttempt: rs.lastAttempt, consecutiveFailures: rs.consecutiveFailures,
 		needsFull: len(rs.status.Gaps) > 0, newTablespace: rs.status.NewTablespace}
+	h.clockStepped = !rs.steppedAt.IsZero() && rs.newest == rs.lastBeforeStep
 	if rs.status.LastFull != nil {
 		h.lastFull = rs.status.LastFull.Started
 	}
@@ -219,6 +274,9 @@ func (m *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings)
 		rs.status.Looked = time.Now().UTC().Truncate(time.Second)
 		m.publishRepoStatus(ctx, rs)
 		return
+	}
+	if count := len(info.Backups); count > 0 {
+		rs.newest = info.Backups[count-1].Label
 	}
 	err = m.checkBundles(ctx, engine, repo, info.Backups)
 	rs.bundleCheckFailed = err != nil

@@ -121,6 +121,8 @@ type backupHistory struct {
 	needsFull bool
 	// newTablespace is the creation time of a tablespace that no backup has yet; zero if there is none.
 	newTablespace time.Time
+	// clockStepped is true if the primary's clock was set since the last backup.
+	clockStepped bool
 }
 
 type backupKind string
@@ -150,7 +152,7 @@ func decideDue(s schedule, h backupHistory, now time.Time) backupKind {
 		return kindNone
 	case h.lastFull.IsZero(), h.needsFull, h.lastFull.Before(s.last(now, true)):
 		return kindFull
-	case h.lastBackup.Before(s.last(now, false)), !h.newTablespace.IsZero() && now.Sub(h.newTablespace) >= tablespaceDelay:
+	case h.clockStepped, h.lastBackup.Before(s.last(now, false)), !h.newTablespace.IsZero() && now.Sub(h.newTablespace) >= tablespaceDelay:
 		return kindIncremental
 	}
 	return kindNone

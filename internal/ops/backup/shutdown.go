@@ -49,7 +49,7 @@ func (m *Manager) UnblockShutdown() {
 
 // blockArchiving removes the configuration file, so that pgBackRest fails immediately.
 func (m *Manager) blockArchiving() {
-	m.blockedUntil.Store(time.Now().Add(archiveBlockTTL).UnixNano())
+	m.blockedUntil.Store(int64(time.Since(m.startedAt) + archiveBlockTTL))
 	if err := os.Remove(m.n.Paths.BackupConf()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		m.n.Log.Warn("WAL archiving may delay PostgreSQL's shutdown", "err", err)
 	}

@@ -45,6 +45,9 @@ func summarize(v storedSettings, backups []pgbackrest.Backup, gaps []pgbackrest.
 		}
 		b := toAPIBackup(backup)
 		out.Stored += b.Stored
+		if isFuture(backup.Start, now) || isFuture(backup.Stop, now) {
+			continue // it would suspend the schedule and the warning of an overdue backup
+		}
 		out.Last = &b
 		if backup.Full {
 			out.LastFull = &b
@@ -99,7 +102,7 @@ func (m *Manager) tryPublishStatus(ctx context.Context, status api.Backups) {
 	}
 }
 
-// publishStatus writes the backup status to etcd. It discards the result of a scan that started before backups were disabled.
+// publishStatus writes the backup status to etcd. It discards a scan that started before backups were disabled or suspended.
 func (m *Manager) publishStatus(ctx context.Context, status api.Backups) error {
 	status.Check = nil // stored separately
 	value, err := json.Marshal(status)
@@ -112,7 +115,7 @@ func (m *Manager) publishStatus(ctx context.Context, status api.Backups) error {
 		var unchanged []clientv3.Cmp
 		if status.On || status.Awaited {
 			v, rev, err := m.fetchSettings(ctx)
-			if err != nil || status.On && !v.On || status.Awaited && rev != 0 {
+			if err != nil || status.On && (!v.On || v.Paused && !status.Paused) || status.Awaited && rev != 0 {
 				return err
 			}
 			unchanged = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(m.etcdKey(KeySettings)), "=", rev)}
@@ -173,15 +176,17 @@ func (m *Manager) readContents(ctx context.Context, engine Engine, repo int, bac
 
 // buildStatus extends summarize with page checksum errors and a period in which every time is restorable.
 func (m *Manager) buildStatus(ctx context.Context, engine Engine, v storedSettings, c repoContents) api.Backups {
-	out := summarize(v, c.backups, c.gaps, m.scheduleJitter(), time.Now())
+	out := summarize(v, c.backups, c.gaps, m.scheduleJitter(), m.now())
 	if out.Last != nil && out.Last.Damaged {
 		out.Damaged = []api.Backup{m.describe(ctx, engine, c.backups[len(c.backups)-1])}
 	}
-	out.From = summarize(v, c.contiguous, nil, 0, time.Now()).From
+	out.From = summarize(v, c.contiguous, nil, 0, m.now()).From
 	if out.From.IsZero() {
+		out.LastFull = nil // any full backup since the last gap is misdated, so another is due
 		return out
 	}
-	from, pending := m.tablespaceLimits(ctx, engine, c.contiguous)
+	dated := slices.DeleteFunc(slices.Clone(c.contiguous), func(b pgbackrest.Backup) bool { return isFuture(b.Stop, m.now()) })
+	from, pending := m.tablespaceLimits(ctx, engine, dated)
 	out.From, out.NewTablespace = slices.MaxFunc([]time.Time{out.From, from}, time.Time.Compare), pending.UTC()
 	out.Limit = out.NewTablespace
 	for _, g := range c.gaps {

@@ -40,7 +40,7 @@ type storedSettings struct {
 	Disks [localRepoCount]string `json:"disks,omitzero"`
 	// RemoteDisks is the value of Disks before the last site move.
 	RemoteDisks [localRepoCount]string `json:"remote_disks,omitzero"`
-	// MovedAt equals Since if a site move, and not pgha backup on, began the archiving.
+	// MovedAt equals Since if a site move or the end of a suspension, and not pgha backup on, began the archiving.
 	MovedAt time.Time `json:"moved_at,omitzero"`
 	// Since is the start of uninterrupted archiving to this repository. Older backups cannot be restored to a later time.
 	Since time.Time `json:"since"`

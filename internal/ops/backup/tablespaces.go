@@ -49,6 +49,11 @@ func (l *tablespaceLog) scan(dataDir string) map[string]time.Time {
 			l.created[e.Name()] = link.ModTime()
 		}
 	}
+	for oid, at := range l.created {
+		if now := time.Now().Round(0); isFuture(at, now) {
+			l.created[oid] = now
+		}
+	}
 	return maps.Clone(l.created)
 }
 

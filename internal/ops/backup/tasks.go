@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"os/exec"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
@@ -183,6 +185,9 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	defer m.running.active.Store(false)
 	m.running.setProgress(0)
 	defer m.running.setProgress(0)
+	if err := decideDating(m.readClocks(ctx), m.n.Config.Name, m.n.World().View.Leader); err != nil {
+		return api.Backup{}, err
+	}
 	if err := m.backUpIfSpace(ctx, engine, repo, req.Full); err != nil {
 		return api.Backup{}, err
 	}
@@ -190,8 +195,9 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	if err != nil {
 		return api.Backup{}, err
 	}
+	remaining, expiryErr := m.expire(ctx, engine, after.Backups)
 	v, _ := m.settings.get()
-	found, _ := m.readContents(ctx, engine, repo, after.Backups) // the scheduler reports errors and confirms gaps
+	found, _ := m.readContents(ctx, engine, repo, remaining) // the scheduler reports errors and confirms gaps
 	found.gaps = nil
 	m.tryPublishStatus(ctx, m.buildStatus(ctx, engine, v, found))
 	if len(after.Backups) == 0 {
@@ -200,6 +206,10 @@ func (m *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	}
 	last := after.Backups[len(after.Backups)-1]
 	m.n.ProblemContext(ctx, api.CodeBackupState, m.storeBundle(ctx, engine, repo))
+	if expiryErr != nil {
+		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "the backup %s is complete, but retention failed: %v",
+			last.Label, expiryErr)
+	}
 	return m.describe(ctx, engine, last), nil
 }
 
@@ -213,17 +223,17 @@ func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, fu
 	if err != nil {
 		return err
 	}
-	remove, err := decideFreeSpace(m.host.FreeSpace(), size, m.withSuspects(before.Backups), full)
+	d, err := m.planRoom(before.Backups, spaceForBackup(size, before.Backups, full))
 	if err != nil {
 		return err
 	}
-	if remove != "" {
-		m.n.Log.Warn("not enough free space for another backup: deleting the oldest", "backup", remove)
-		if err := engine.Remove(ctx, repo, remove); err != nil {
-			return err
-		}
+	if _, err := m.removeBackups(ctx, engine, before.Backups, d); err != nil {
+		return err
 	}
 	err = engine.Backup(ctx, repo, full, m.running.setProgress)
+	if e, ok := errors.AsType[*pgbackrest.Error](err); ok && !full && e.IsLabelRefused() {
+		return m.backUpIfSpace(ctx, engine, repo, true) // an incremental label begins with that of its base, which no zone changes
+	}
 	if !full && needsFullBackup(err, before.Backups) {
 		m.n.Log.Warn("the incremental backup cannot read a block map of an earlier backup: taking a full backup", "err", err)
 		return m.backUpIfSpace(ctx, engine, repo, true)
@@ -232,4 +242,19 @@ func (m *Manager) backUpIfSpace(ctx context.Context, engine Engine, repo int, fu
 		return explainRepoFull(err, m.host.FreeSpace(), segmentSize(m.n.Config.Postgres.DataDir))
 	}
 	return nil
+}
+
+// planRoom returns what to delete so that the repository has need bytes free. If only temporary files are in the way, it fails.
+func (m *Manager) planRoom(backups []pgbackrest.Backup, need int64) (deletion, error) {
+	dir, _ := m.repoDir()
+	temporary := int64(diskuse.ListTemporary(m.n.Config.Postgres.DataDir, dir).Total())
+	free := m.host.FreeSpace()
+	if free < 0 || free >= need {
+		return deletion{}, nil
+	}
+	d := decideDeletion(m.withBackups(deletionFacts{shortfall: need - free - temporary, walBefore: m.measureWAL(backups)}, backups))
+	if len(d.fulls) == 0 {
+		return d, noSpaceError(need, free)
+	}
+	return d, nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -55,10 +56,12 @@ type Repo struct {
 	// Passphrase encrypts the repository and cannot be changed. It is empty for an unencrypted node-local repository.
 	Passphrase string
 	Key        Key
-	// RetentionDays is the PITR window. A full backup expires when a newer full backup reaches this age.
+	// RetentionDays is the PITR window. It applies only to an operator's own pgbackrest expire; see [Runner.Backup].
 	RetentionDays int
 	// CIFS selects the repository type that creates no symbolic links; see [Store.NeedsCIFS].
 	CIFS bool
+	// Full keeps new WAL and backups out of a directory, which can still be read and expired.
+	Full bool
 }
 
 // Key is an access key for object storage.
@@ -105,7 +108,7 @@ func (c Config) Render() (string, error) {
 		}
 		seen[r.Number] = true
 	}
-	if len(c.Repos) == 0 {
+	if !slices.ContainsFunc(c.Repos, func(r Repo) bool { return !r.Full }) {
 		errs = append(errs, errors.New("there is no repository"))
 	}
 	for _, dir := range []string{c.DataDir, c.SocketDir, c.LockDir} {
@@ -128,7 +131,9 @@ func (c Config) Render() (string, error) {
 	}
 	b.WriteString("# Written by pgha: changes are lost.\n[global]\n")
 	for _, r := range c.Repos {
-		r.render(set)
+		if !r.Full {
+			r.render(set)
+		}
 	}
 	set("cmd-ssh", c.SSHCommand)
 	set("lock-path", c.LockDir)
@@ -146,6 +151,7 @@ func (c Config) Render() (string, error) {
 	set("io-timeout", 5)
 	set("protocol-timeout", 15)
 	set("log-level-console", "warn")
+	c.renderFullRepos(&b, set)
 	fmt.Fprintf(&b, "\n[%s]\n", Stanza)
 	set("pg1-path", c.DataDir)
 	set("pg1-port", c.Port)
@@ -155,6 +161,20 @@ func (c Config) Render() (string, error) {
 		set("pg2-path", p.DataDir)
 	}
 	return b.String(), nil
+}
+
+// renderFullRepos shows the full repositories only to the commands that add nothing. archive-push writes to every repository that it sees.
+func (c Config) renderFullRepos(b *strings.Builder, set func(name string, value any)) {
+	for _, r := range c.Repos {
+		if !r.Full {
+			continue
+		}
+		for _, command := range []string{"archive-get", "expire", "info", "repo-get", "repo-ls", "restore", "verify"} {
+			fmt.Fprintf(b, "\n[global:%s]\n", command)
+			set(fmt.Sprintf("repo%d-host", r.Number), r.Host)
+			set(fmt.Sprintf("repo%d-path", r.Number), path.Join(r.Store.Path, r.ID))
+		}
+	}
 }
 
 // render sets the options of a repository.

@@ -14,7 +14,7 @@ import (
 // Info is the result of the info command.
 type Info struct {
 	Repos   []RepoInfo
-	Backups []Backup // the oldest first
+	Backups []Backup // in the order in which they were taken; after a wrong clock, their dates are out of order
 	// Running is true while this host takes a backup.
 	Running bool
 }
@@ -150,8 +150,27 @@ func ParseInfo(data []byte) (Info, error) {
 		}
 		info.Backups = append(info.Backups, backup)
 	}
-	slices.SortStableFunc(info.Backups, func(a, b Backup) int { return a.Stop.Compare(b.Stop) })
+	info.Backups = inOrderTaken(info.Backups)
 	return info, nil
+}
+
+// inOrderTaken sorts the backups of each repository by label, since labels increase whatever the clock says. Only between repositories
+// do dates decide, and there no backup counts as later than its successor.
+func inOrderTaken(backups []Backup) []Backup {
+	type id struct {
+		repo  int
+		label string
+	}
+	slices.SortStableFunc(backups, func(a, b Backup) int { return strings.Compare(a.Label, b.Label) })
+	dates, earliestOf := map[id]time.Time{}, map[int]time.Time{}
+	for _, b := range slices.Backward(backups) {
+		if at, known := earliestOf[b.Repo]; !known || b.Stop.Before(at) {
+			earliestOf[b.Repo] = b.Stop
+		}
+		dates[id{b.Repo, b.Label}] = earliestOf[b.Repo]
+	}
+	slices.SortStableFunc(backups, func(a, b Backup) int { return dates[id{a.Repo, a.Label}].Compare(dates[id{b.Repo, b.Label}]) })
+	return backups
 }
 
 var (

@@ -56,8 +56,8 @@ type Runner struct {
 	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
 	// Source is the node whose files [Runner.Backup] reads. It is stored with the backup.
 	Source string
-	// KeepExpired suspends retention in [Runner.Backup].
-	KeepExpired bool
+	// LabelZone is the offset from UTC in the labels of [Runner.Backup], unless the repository has later labels.
+	LabelZone time.Duration
 	// Blocks makes [Runner.Backup] store only the changed parts of files; see [SupportsBlocks].
 	Blocks bool
 	// ArchiveTimeout is how long [Runner.Backup] waits for its WAL to be archived or replayed; 0 means one minute.
@@ -65,6 +65,8 @@ type Runner struct {
 
 	// lowPriority lowers the CPU and I/O priority.
 	lowPriority bool
+	// zoneFile replaces UTC as the time zone.
+	zoneFile string
 }
 
 // CreateStanza initializes the repositories for the running database. It is idempotent.
@@ -102,18 +104,15 @@ func (r Runner) Get(ctx context.Context, repo int, name, to string) error {
 // Progress receives the completed fraction, from 0 to 1.
 type Progress func(done float64)
 
-// Backup takes a full or incremental backup and then applies the retention.
+// Backup takes a full or incremental backup. It expires nothing, because pgBackRest would trust this host's clock.
 func (r Runner) Backup(ctx context.Context, repo int, full bool, progress Progress) error {
 	kind := "incr"
 	if full {
 		kind = "full"
 	}
-	args := []string{repoFlag(repo), "--type=" + kind}
+	args := []string{repoFlag(repo), "--type=" + kind, "--no-expire-auto"}
 	if r.Source != "" {
 		args = append(args, "--annotation="+sourceAnnotation+"="+r.Source)
-	}
-	if r.KeepExpired {
-		args = append(args, "--no-expire-auto")
 	}
 	if r.Blocks {
 		args = append(args, fmt.Sprintf("--repo%d-block", repo))
@@ -121,7 +120,7 @@ func (r Runner) Backup(ctx context.Context, repo int, full bool, progress Progre
 	if r.ArchiveTimeout > 0 {
 		args = append(args, fmt.Sprintf("--archive-timeout=%.0f", r.ArchiveTimeout.Seconds()))
 	}
-	return r.runLogged(ctx, 0, progress, "backup", args...)
+	return r.backUpInOrder(ctx, progress, args)
 }
 
 // RestoreOptions select a backup and its destination.
@@ -192,7 +191,7 @@ func (r Runner) Restore(ctx context.Context, o RestoreOptions, progress Progress
 	return err
 }
 
-// Remove deletes a full backup early, with its dependents and the WAL that only they needed. It refuses to delete the last full backup.
+// Remove deletes a full backup, with its dependents and the WAL that only they needed. It refuses to delete the last full backup.
 func (r Runner) Remove(ctx context.Context, repo int, label string) error {
 	info, err := r.Info(ctx)
 	if err != nil {
@@ -204,9 +203,12 @@ func (r Runner) Remove(ctx context.Context, repo int, label string) error {
 			remaining++
 		}
 	}
-	// Without retention-archive, time-based retention keeps all WAL until a backup expires by age.
+	if remaining == 0 { // also if the repository was unreadable: a wrong count would delete the WAL of other backups
+		return &Error{Command: "expire", Message: label + " is the only full backup that the repository lists, and cannot be deleted"}
+	}
+	// With --set, pgBackRest ignores dates. Without retention-archive, it would keep all WAL.
 	return r.runLogged(ctx, longTimeout, nil, "expire", repoFlag(repo), "--set="+label,
-		fmt.Sprintf("--repo%d-retention-archive=%d", repo, max(remaining, 1)))
+		fmt.Sprintf("--repo%d-retention-archive=%d", repo, remaining))
 }
 
 // Verify checks the checksums of all files in a repository. It does not detect WAL that was never archived; see [FindGaps].
@@ -312,7 +314,7 @@ var lowPriorityCommands = []string{"backup", "expire", "verify"}
 // Environment is pgBackRest's whole environment for this major version of PostgreSQL.
 // Nothing is inherited, because a PGBACKREST_… variable would override the configuration file.
 func Environment(major int) []string {
-	return []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8", "PGOPTIONS=" + pgsession.SuperuserOptions(major)}
+	return []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8", "TZ=UTC0", "PGOPTIONS=" + pgsession.SuperuserOptions(major)}
 }
 
 // run runs a command and waits for it to exit.
@@ -337,6 +339,9 @@ func (r Runner) run(ctx context.Context, timeout time.Duration, out io.Writer, l
 		cmd = run.Isolated(ctx, r.User, nil, argv[0], argv[1:]...)
 	}
 	cmd.Env = Environment(r.Major)
+	if r.zoneFile != "" {
+		cmd.Env = append(cmd.Env, "TZ=:"+r.zoneFile) // the last value counts
+	}
 	cmd.Dir = "/"
 	priority.LeaveSession(cmd)
 	cmd.Stdout, cmd.Stderr = out, log

@@ -1,0 +1,160 @@
+package backup
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/diskuse"
+	"pgha/internal/model/clocks"
+	"pgha/internal/pg/datacheck"
+	"pgha/internal/pg/pgbackrest"
+)
+
+const gb = 1 << 30
+
+func onDay(n int) time.Time { return time.Date(2026, 1, n, 0, 0, 0, 0, time.UTC) }
+
+// parseBackups reads labels such as "F1 I2 f8": a full or incremental backup of 1 GB, damaged in lower case, and its day.
+func parseBackups(labels string) (out []pgbackrest.Backup) {
+	for label := range strings.FieldsSeq(labels) {
+		n, _ := strconv.Atoi(label[1:])
+		b := pgbackrest.Backup{Label: label, Repo: externalRepo, Full: strings.EqualFold(label[:1], "F"), Damaged: label[0] >= 'a',
+			Start: onDay(n), Stop: onDay(n), StoredSize: gb}
+		if !b.Full {
+			b.DependsOn = []string{sinceLastFull(out)[0].Label}
+		}
+		out = append(out, b)
+	}
+	return out
+}
+
+func TestDecideDeletionByAge(t *testing.T) {
+	for _, tc := range []struct {
+		name, backups string
+		today         int
+		clock         clocks.State
+		want          string
+	}{
+		{"no backup", "", 9, clocks.Confirmed, ""},
+		{"the window needs the oldest", "F1 F7 F8 F9", 9, clocks.Confirmed, ""},
+		{"a later one covers the window", "F1 I2 F3 F5 F8 F9", 9, clocks.Confirmed, "F1 F3"},
+		{"two stay at any age", "F1 F2 F3", 900, clocks.Confirmed, "F1"},
+		{"damaged ones are not among the two", "F1 f2 f3 F4", 900, clocks.Confirmed, ""},
+		{"a damaged one covers no window", "F1 f2 F8 F9", 9, clocks.Confirmed, ""},
+		{"the newest is damaged", "F1 F2 F3 i9", 9, clocks.Confirmed, ""},
+		{"a wrong clock", "F1 F2 F3 F9", 9, clocks.Wrong, ""},
+		{"two clocks differ", "F1 F2 F3 F9", 9, clocks.Disputed, ""},
+		{"the only clock jumps", "F1 F2 F3 F900", 900, clocks.Unconfirmed, ""},
+		{"the only clock jumps back and forth", "F1 F2 I90 I2 I90 I2 I90 I2 I90 I2 F90", 90, clocks.Unconfirmed, ""},
+		{"daily backups confirm the only clock", "F1 F2 I3 I4 F5 I6 I7", 7, clocks.Unconfirmed, "F1"},
+		{"dated in the past", "F30 F1 F2 F31", 31, clocks.Confirmed, ""},
+		{"dated in the future", "F1 F900 F8 F9", 9, clocks.Confirmed, ""},
+		{"one from the future expires in its turn", "F1 F900 F3 F9", 9, clocks.Confirmed, "F1 F900"},
+	} {
+		d := decideDeletion(deletionFacts{backups: parseBackups(tc.backups), retention: 3 * day, now: onDay(tc.today),
+			clock: clocks.Verdict{State: tc.clock}})
+		if strings.Join(d.fulls, " ") != tc.want || d.early || d.discardWAL {
+			t.Errorf("%s: %+v, want %q", tc.name, d, tc.want)
+		}
+	}
+}
+
+func TestDecideDeletionForSpace(t *testing.T) {
+	disk := func(free uint64, lowFor time.Duration) pressure {
+		return pressure{diskuse.Space{Free: free * gb, Total: 100 * gb}, lowFor}
+	}
+	failedCheck := func(whole time.Time) *api.RestoreCheck {
+		return &api.RestoreCheck{Problem: "x", Damaged: true, LastWhole: whole}
+	}
+	truncated := []api.DataState{{Intact: onDay(9), Damage: []datacheck.Finding{{Fault: datacheck.MissingPages}}}}
+	type facts = deletionFacts
+	for _, tc := range []struct {
+		name, backups string
+		facts
+		want string
+	}{
+		{"no reason", "F1 F2 F3", facts{}, ""},
+		{"as few as the next backup needs", "F1 I2 F3 F4", facts{shortfall: 2 * gb}, "F1"},
+		{"it needs two", "F1 F3 F4", facts{shortfall: 2 * gb}, "F1 F3"},
+		{"all would not suffice", "F1 F3 F4", facts{shortfall: 3 * gb}, ""},
+		{"their WAL counts", "F1 F3 F4", facts{shortfall: 3 * gb, walBefore: map[string]int64{"F3": 2 * gb}}, "F1"},
+		{"a protected backup keeps the WAL", "F1 f3 f4", facts{shortfall: 3 * gb, walBefore: map[string]int64{"f4": 9 * gb}}, ""},
+		{"the only full backup", "F1 I2", facts{shortfall: 1}, ""},
+		{"all are damaged", "f1 f2", facts{shortfall: 1}, "f1"},
+		{"the last good one", "F1 f2 f3", facts{shortfall: 1}, "f2"},
+		{"the base of the last good one", "f1 I2 f3", facts{shortfall: 1}, ""},
+		{"no restore check has passed", "F1 F8 F15", facts{shortfall: 1, check: failedCheck(time.Time{})}, "F8"},
+		{"one passed before the second", "F1 I3 F8 F15", facts{shortfall: 1, check: failedCheck(onDay(4))}, "F8"},
+		{"one passed after it", "F1 F8 F15", facts{shortfall: 1, check: failedCheck(onDay(8))}, "F1"},
+		{"a check failed without damage", "F1 F8 F15", facts{shortfall: 1, check: &api.RestoreCheck{Problem: "x"}}, "F1"},
+		{"a truncated table", "F1 F8 F15 F16", facts{shortfall: 2 * gb, nodes: truncated}, "F1 F15"},
+		{"a suspect is dated before the damage", "F8 F15 F2", facts{shortfall: 1, nodes: truncated}, "F15"},
+		{"a spike", "F1 F2", facts{repoDisk: disk(9, time.Minute), lastRepo: true}, ""},
+		{"lasting pressure", "F1 F2", facts{repoDisk: disk(9, time.Hour), lastRepo: true}, "F1"},
+		{"low, with nothing to delete", "F1", facts{repoDisk: disk(9, time.Hour), lastRepo: true}, ""},
+		{"ample space at 88%", "F1 F2", facts{repoDisk: disk(12, time.Hour), lastRepo: true}, ""},
+		{"a backup goes before WAL", "F1 F2", facts{repoDisk: disk(3, 0), lastRepo: true}, "F1"},
+		{"WAL goes before the last good backup", "F1 f2", facts{repoDisk: disk(3, 0), lastRepo: true}, "WAL"},
+		{"another repository has room", "F1", facts{repoDisk: disk(3, time.Hour)}, ""},
+		{"a backlog with room", "", facts{walDisk: disk(16, time.Hour), backlog: 20 * gb}, ""},
+		{"a backlog and a spike", "", facts{walDisk: disk(14, time.Minute), backlog: 20 * gb}, ""},
+		{"a lasting backlog", "", facts{walDisk: disk(14, time.Hour), backlog: 20 * gb}, "WAL"},
+		{"a backlog fills the disk", "", facts{walDisk: disk(7, 0), backlog: 20 * gb}, "WAL"},
+		{"something else fills it", "", facts{walDisk: disk(2, time.Hour), backlog: gb}, ""},
+		{"the disk cannot be read", "F1 F2", facts{backlog: 20 * gb, lastRepo: true}, ""},
+	} {
+		tc.facts.backups = parseBackups(tc.backups)
+		d := decideDeletion(tc.facts)
+		got := strings.Join(d.fulls, " ")
+		if d.discardWAL {
+			got += "WAL"
+		}
+		if got != tc.want || d.early != (len(d.fulls) > 0) {
+			t.Errorf("%s: %+v, want %q", tc.name, d, tc.want)
+		}
+	}
+	small := parseBackups("F1 F2")
+	small[0].StoredSize = 4 << 20
+	if d := decideDeletion(facts{backups: small, repoDisk: disk(1, time.Hour)}); len(d.fulls) > 0 {
+		t.Errorf("a backup that frees almost nothing is deleted: %+v", d)
+	}
+}
+
+func TestGoodBackupsSurviveAnyDates(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 5000 {
+		labels := "F100"
+		for _, n := range random.Perm(60)[:random.IntN(9)] {
+			labels += " " + string("FFfIi"[random.IntN(5)]) + strconv.Itoa(n)
+		}
+		f := deletionFacts{backups: parseBackups(labels), retention: day, now: onDay(random.IntN(120)),
+			clock: clocks.Verdict{State: clocks.State(random.IntN(4))}, shortfall: random.Int64N(4) * gb}
+		d := decideDeletion(f)
+		left := slices.DeleteFunc(slices.Clone(f.backups), func(b pgbackrest.Backup) bool { return slices.Contains(d.fulls, b.Label) })
+		want := min(countGoodFulls(f.backups), minGoodFulls)
+		if d.early {
+			want = 1
+		}
+		if countGoodFulls(left) < want || slices.Contains(d.fulls, sinceLastFull(f.backups)[0].Label) {
+			t.Fatalf("of %s: %+v", labels, d)
+		}
+	}
+}
+
+func TestSpaceForBackup(t *testing.T) {
+	backups := []pgbackrest.Backup{{Full: true, StoredSize: 400}, {StoredSize: 200}, {Full: true, StoredSize: 300}, {StoredSize: 100}}
+	for _, tc := range []struct {
+		count int
+		full  bool
+		want  int64
+	}{{0, true, 1150}, {1, false, 460}, {4, true, 460}, {4, false, 230}} {
+		if got := spaceForBackup(1000, backups[:tc.count], tc.full); got != tc.want {
+			t.Errorf("%+v: %d", tc, got)
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/diskuse"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// withBackups adds a repository's backups and the known damage to f.
+func (m *Manager) withBackups(f deletionFacts, backups []pgbackrest.Backup) deletionFacts {
+	w := m.n.World()
+	f.backups, f.nodes = backups, slices.Collect(maps.Values(w.Data))
+	if w.Backups != nil {
+		f.check = w.Backups.Check
+	}
+	return f
+}
+
+// measureWAL returns [deletionFacts.walBefore] for a repository in a directory.
+func (m *Manager) measureWAL(backups []pgbackrest.Backup) map[string]int64 {
+	dir, ok := m.repoDir()
+	if !ok {
+		return nil
+	}
+	sizes := map[string]int64{}
+	for i, first := range backups {
+		if i > 0 && backups[i-1].Archive == first.Archive {
+			continue
+		}
+		archive := filepath.Join(dir, m.n.State.ClusterID, "archive", pgbackrest.Stanza, first.Archive)
+		diskuse.VisitFiles(archive, func(path string, size uint64) {
+			for _, b := range backups[i:] {
+				if b.Full && (b.Archive != first.Archive || filepath.Base(path) < b.From.String()) {
+					sizes[b.Label] += int64(size)
+				}
+			}
+		})
+	}
+	return sizes
+}
+
+// expire applies the retention to the backups of a repository, and returns those that remain.
+func (m *Manager) expire(ctx context.Context, engine Engine, backups []pgbackrest.Backup) ([]pgbackrest.Backup, error) {
+	f := deletionFacts{retention: time.Duration(m.host.Settings().RetentionDays()) * day}
+	survey := m.readClocks(ctx)
+	f.now, f.clock = survey.Times[m.n.Config.Name], survey.Decide(m.n.Config.Name) // the verdict is about this very reading
+	return m.removeBackups(ctx, engine, backups, decideDeletion(m.withBackups(f, backups)))
+}
+
+// removeBackups deletes the backups that [decideDeletion] chose, and returns those that remain.
+func (m *Manager) removeBackups(
+	ctx context.Context, engine Engine, backups []pgbackrest.Backup, d deletion,
+) (remaining []pgbackrest.Backup, err error) {
+	remaining = slices.Clone(backups)
+	var deleted []string
+	for _, label := range d.fulls {
+		if err = engine.Remove(ctx, backups[0].Repo, label); err != nil {
+			err = fmt.Errorf("delete the backup %s: %w", label, err)
+			if isListed(ctx, engine, backups[0].Repo, label) {
+				break
+			}
+		}
+		deleted = append(deleted, label)
+		remaining = slices.DeleteFunc(remaining, func(b pgbackrest.Backup) bool {
+			return b.Label == label || slices.Contains(b.DependsOn, label)
+		})
+	}
+	switch labels := strings.Join(deleted, ", "); {
+	case len(deleted) == 0:
+	case d.early:
+		from := toAPIBackup(remaining[0]).RestorableFrom()
+		m.narrowWindow(ctx, from)
+		m.n.EmergencyEvent(api.EventFault, "the disk is nearly full, so backups were deleted before they expired (%s); "+
+			"this repository now restores times from %s", labels, api.TargetTime(from))
+	default:
+		m.n.Event(api.EventOperation, m.n.Config.Name, api.ActorPgha, "expired backups were deleted (%s)", labels)
+	}
+	return remaining, err
+}
+
+// isListed is false if a backup is known to be gone. pgBackRest can fail after it has deleted one.
+func isListed(ctx context.Context, engine Engine, repo int, label string) bool {
+	info, err := readRepoInfo(ctx, engine, repo)
+	return err != nil || slices.ContainsFunc(info.Backups, func(b pgbackrest.Backup) bool { return b.Label == label })
+}
+
+// narrowWindow publishes a later start of the recovery window at once, since the scheduler may be waiting for a backup. The scheduler
+// then scans again, and widens the window if another repository covers more.
+func (m *Manager) narrowWindow(ctx context.Context, from time.Time) {
+	published := m.n.World().Backups
+	if published == nil || published.From.IsZero() {
+		return
+	}
+	status := *published
+	status.Looked = time.Now().UTC().Truncate(time.Second)
+	if from.After(status.From) {
+		status.From = from
+	}
+	m.tryPublishStatus(ctx, status)
+}
