@@ -32,7 +32,8 @@ func restoreCommand() *cli.Command {
 			"which you can query with pgha psql --beside. The live database keeps running.\n" +
 			"With --table one table is restored. If it still exists, the old rows go into a separate schema.\n" +
 			"With neither flag the whole cluster is restored, discarding later writes. pgha restore undo reverts that.\n" +
-			"Times need a zone, such as 14:02+01 or \"2026-12-21 14:02:59 UTC\"; or use \"10 min ago\", latest, or point:NAME.",
+			"Times need a zone, such as 14:02+01 or \"2026-12-21 14:02:59 UTC\"; or use \"10 min ago\", latest, or point:NAME.\n" +
+			"If a wrong clock makes a time ambiguous, pgha offers positions such as lsn:0/3000148@2.",
 		UsageText: "pgha restore --to \"10 min ago\" --beside   # a read-only copy\n" +
 			"pgha psql --beside\n" +
 			"pgha restore find   # when was a table dropped?\n" +

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -95,7 +96,7 @@ func printDrops(out io.Writer, found api.Drops) {
 	fmt.Fprintln(w, "RESTORE TO\tSTATEMENT\tDATABASE\tTABLE")
 	var command string
 	for _, d := range found.Drops {
-		to, table := d.Before.Format(layout), ""
+		to, table := cmp.Or(d.Position, d.Before.Format(layout)), ""
 		command = fmt.Sprintf("pgha restore --to %q --beside", to)
 		if d.Table != "" {
 			table = quoteIdentifier(d.Schema) + "." + quoteIdentifier(d.Table)

@@ -24,7 +24,7 @@ var layers = []layer{
 	{dirs: []string{"internal/daemon"}, shared: []string{"internal/daemon/gatekeeper"}},
 	{dirs: []string{"internal/ops"}, shared: []string{
 		"internal/ops", "internal/ops/switchover", "internal/ops/restart", "internal/ops/restore/check", "internal/ops/restore/external",
-		"internal/ops/integrity",
+		"internal/ops/integrity", "internal/ops/restore/locate",
 	}},
 	{
 		dirs:   []string{"internal/node"},

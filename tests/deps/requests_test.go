@@ -37,6 +37,11 @@ type guard struct {
 
 // guards has an entry for each addition that the released version rejects. The test prints the key.
 var guards = map[string]guard{
+	"task look-at-past .to.position":    {"restore.parseRequest", "RequireOneVersion"},
+	"task look-at-restore .to.position": {"restore.parseRequest", "RequireOneVersion"},
+	"task prepare-restore .to.position": {"restore.parseRequest", "RequireOneVersion"},
+	"task show-past .position":          {"restore.parseRequest", "RequireOneVersion"},
+
 	"route GET /v1/rewind":        {"assets/launcher/pgha_damage.py", "NOT_FOUND"},
 	"task probe-data":             {"integrity.exclusionReason", "Version"},
 	"task scan-data":              {"integrity.exclusionReason", "Version"},

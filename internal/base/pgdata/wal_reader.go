@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,8 +34,8 @@ const (
 // errAbandoned means that a crash left a record unfinished, and that the server went on with a new record on the next page.
 var errAbandoned = errors.New("the record was abandoned")
 
-// walRecord is the start of a record: its header, and enough data for the end of a backup.
-type walRecord [recordHeader + 10]byte
+// walRecord is the start of a record: its header, and enough data for the end of a backup or the time of a commit.
+type walRecord [recordHeader + 21]byte
 
 func (r *walRecord) previous() uint64    { return binary.NativeEndian.Uint64(r[8:]) }
 func (r *walRecord) is(kind byte) bool   { return r[17] == xlogResource && r[16]&0xF0 == kind }
@@ -59,6 +60,8 @@ type walReader struct {
 	history     timelineHistory
 	segmentSize uint64
 	deadline    time.Time // see walReadTime
+	// fetch, if set, provides the segments instead of dir and history.
+	fetch func(segment uint64) (*os.File, error)
 
 	position uint64 // of the next byte; after an error, the end of the usable WAL
 	previous uint64 // the start of the last record; 0 after a seek
@@ -283,6 +286,11 @@ func (r *walReader) openSegment(segment uint64) error {
 		return nil
 	}
 	r.close()
+	if r.fetch != nil {
+		file, err := r.fetch(segment)
+		r.file, r.segment, r.timelineEnd = file, segment, math.MaxUint64
+		return err
+	}
 	r.late = time.Now().After(r.deadline)
 	address := segment * r.segmentSize
 	var name string

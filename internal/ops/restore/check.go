@@ -24,10 +24,10 @@ const schedulerInterval = 10 * time.Second
 var checkOperation = ops.Implement(api.OpBackupCheck, ops.DataNode, planCheck, runCheck)
 
 // checkIntegrity applies [check.Server.Verify], which may stop the server.
-func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck) (api.RestoreCheck, error) {
+func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck, primaryTime time.Time) (api.RestoreCheck, error) {
 	return check.Server{
 		DataDir: s.dataDir(), SocketDir: s.SocketDir(), Port: scratchPort, Tools: s.tools(), Exited: s.exited,
-		LastHeartbeat: s.lastHeartbeat, Connect: s.connect,
+		LastHeartbeat: s.lastHeartbeat, Connect: s.connect, PrimaryTime: primaryTime,
 		// pg_checksums fails on the link of a dropped tablespace.
 		Stop: func(ctx context.Context) error { return errors.Join(s.shutDown(ctx), s.unlockTablespaces()) },
 	}.Verify(ctx, c)
@@ -44,7 +44,7 @@ func (m *Manager) RunCheckScheduler(ctx context.Context, runner *ops.Runner) err
 }
 
 func (m *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, error) {
-	c := api.RestoreCheck{Node: m.n.Config.Name, Started: time.Now().UTC().Truncate(time.Second)}
+	c := api.RestoreCheck{Node: m.n.Config.Name, Started: m.now().UTC().Truncate(time.Second)}
 	ctx, release, err := m.beginJob(ctx, "the restore check")
 	if err != nil {
 		return c, err
@@ -63,7 +63,7 @@ func (m *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, err
 	if err != nil {
 		return c, err
 	}
-	start := time.Now()
+	primaryTime, start := m.primaryTime(ctx), time.Now()
 	if spaceErr := decideFreeSpace(free, c.Size); spaceErr != nil {
 		c.FilesOnly = spaceErr.Error()
 		err := e.Verify(ctx, plan.first().Repo)
@@ -78,12 +78,25 @@ func (m *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, err
 		return check.Conclude(ctx, c, asRefusal(err))
 	}
 	c.Backup, c.Duration = s.from.Label, time.Since(start)
-	c, err = s.checkIntegrity(ctx, c)
+	c, err = s.checkIntegrity(ctx, c, primaryTime)
 	if s.skipped != "" {
 		c.Problem = joinWarnings(c.Problem, s.skipped+": make a new one with pgha backup now --full")
 	}
 	m.n.Problem(api.CodeScratchServers, s.destroy(context.WithoutCancel(ctx)))
 	return c, err
+}
+
+// primaryTime reads the primary's clock; zero if the primary does not answer.
+func (m *Manager) primaryTime(ctx context.Context) (now time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	conn, err := connectToPrimary(m.n)(ctx, "postgres")
+	if err != nil {
+		return now
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	_ = conn.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&now)
+	return now
 }
 
 // cleanUpCheck retries a failed cleanup, because the next check may be a week away.

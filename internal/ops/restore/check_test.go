@@ -32,7 +32,7 @@ func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	}
 	check := func(started time.Time) api.RestoreCheck {
 		t.Helper()
-		c, err := restored.checkIntegrity(ctx, api.RestoreCheck{Started: started})
+		c, err := restored.checkIntegrity(ctx, api.RestoreCheck{Started: started}, time.Time{})
 		must(t, err)
 		restart() // the check stops the server
 		return c

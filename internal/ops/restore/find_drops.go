@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"path/filepath"
 	"slices"
 	"time"
@@ -16,26 +17,27 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
+	"pgha/internal/ops/restore/locate"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/postgres/drops"
 )
 
-func searchStart(req api.DropsRequest) (time.Time, error) {
-	t, err := parseTarget(req.Since, time.Now(), time.Local)
+func searchStart(n *node.Node, req api.DropsRequest) (time.Time, error) {
+	t, err := parseTarget(req.Since, n.Clock().Correct(time.Now()), time.Local)
 	if err == nil && t.at.IsZero() {
 		err = cluster.Errorf(cluster.CodeBadRequest, `--since needs a time, such as "2 days ago"`)
 	}
 	return t.at, cmp.Or(err, validName("table", req.Name, maxTableName))
 }
 
-func planFind(_ context.Context, _ *node.Node, req api.DropsRequest) (api.Plan, error) {
-	since, err := searchStart(req)
+func planFind(_ context.Context, n *node.Node, req api.DropsRequest) (api.Plan, error) {
+	since, err := searchStart(n, req)
 	return api.Plan{Title: "Find dropped and truncated tables",
 		Steps: []string{"The WAL archived since " + formatTime(since) + " is read."}}, err
 }
 
 func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
-	out.Since, err = searchStart(req)
+	out.Since, err = searchStart(n, req)
 	if err != nil {
 		return out, err
 	}
@@ -64,6 +66,13 @@ func (m *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req
 		err = s.scan(ctx, m.workspace(checkName), files)
 	}
 	out.Drops = s.scanner.Drops()
+	if len(out.Drops) > 0 && s.scanner.HasWrongTimes(m.now(), locate.MaxDisorder) {
+		run.Report("the primary's clock was wrong or was stepped in that period: restore to the positions, not to the times")
+		timeline := files[slices.Max(slices.Collect(maps.Keys(files)))].Timeline
+		for i, lsn := range s.scanner.Positions() {
+			out.Drops[i].Position = Position{LSN: lsn, Timeline: timeline}.String()
+		}
+	}
 	return out, asRefusal(err)
 }
 
@@ -108,12 +117,18 @@ type archivedFile struct {
 	engine Engine
 }
 
-// add adds a repository's files that were archived since a time and belong to the history of a timeline.
+// add adds a repository's files that belong to the history of a timeline, from the first one that was archived since a time.
+// A slow clock may have dated later files before that time.
 func (files archivedFiles) add(e Engine, repo int, a pgbackrest.Archive, timeline uint32, size uint64, since time.Time) {
-	path := a.PathTo(timeline)
+	path, first := a.PathTo(timeline), uint64(math.MaxUint64)
 	for segment, stored := range a.Segments {
-		position := uint64(segment.Log)<<32/size + uint64(segment.File)
-		if !stored.Before(since) && position < path[segment.Timeline]/size && segment.Timeline > files[position].Timeline {
+		if position := segmentNumber(segment, size); !stored.Before(since) && position < path[segment.Timeline]/size {
+			first = min(first, position)
+		}
+	}
+	for segment := range a.Segments {
+		position := segmentNumber(segment, size)
+		if position >= first && position < path[segment.Timeline]/size && segment.Timeline > files[position].Timeline {
 			files[position] = archivedFile{segment, repo, e}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -26,12 +27,13 @@ type fixture struct {
 	user     *syscall.Credential
 	engine   pgbackrest.Runner
 	live     *pgx.Conn
+	env      []string // additional variables of commands
 }
 
 // command returns a command that runs as the PostgreSQL user.
 func (f *fixture) command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env, cmd.Dir, cmd.SysProcAttr = supervisor.PlainEnv, "/", &syscall.SysProcAttr{Credential: f.user}
+	cmd.Env, cmd.Dir, cmd.SysProcAttr = slices.Concat(supervisor.PlainEnv, f.env), "/", &syscall.SysProcAttr{Credential: f.user}
 	return cmd
 }
 
@@ -84,6 +86,12 @@ func (f *fixture) workspace() Workspace {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
+	return newFixtureWith(t, nil, "")
+}
+
+// newFixtureWith adds to the environment and the settings of the live server.
+func newFixtureWith(t *testing.T, env []string, moreSettings string) *fixture {
+	t.Helper()
 	versions, err := host.PostgresBinDirs()
 	must(t, err)
 	uid, gid, groups, err := host.LookupUser("postgres")
@@ -111,9 +119,11 @@ func newFixture(t *testing.T) *fixture {
 	settings := fmt.Sprintf("listen_addresses = ''\nunix_socket_directories = '%s'\nshared_buffers = 16MB\nfsync = off\nmax_connections = 130\nsynchronous_standby_names = 'n2'\nsynchronous_commit = local\narchive_mode = on\narchive_command = '%s'\n",
 		socket, pgbackrest.PushCommand(conf))
 	settings += "autovacuum = off\n" // the tests count transactions
-	must(t, os.WriteFile(filepath.Join(data, "postgresql.auto.conf"), []byte(settings), 0o600))
+	must(t, os.WriteFile(filepath.Join(data, "postgresql.auto.conf"), []byte(settings+moreSettings), 0o600))
 	must(t, os.Chown(filepath.Join(data, "postgresql.auto.conf"), int(uid), int(gid)))
+	s.env = env
 	s.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(dir, "live.log"))
+	s.env = nil
 	t.Cleanup(func() { s.run(t, "pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 	c, err := postgres.SuperuserConfig(socket, scratchPort)
 	must(t, err)

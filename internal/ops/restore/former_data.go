@@ -13,6 +13,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/model/clocks"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgtool"
@@ -63,6 +64,31 @@ func decideFormerExpiry(current *operation, all []formerData, liveIntact bool, f
 	return "", ""
 }
 
+// formerDataWatch measures with the monotonic clock how long this daemon has known the oldest former data.
+type formerDataWatch struct {
+	data  formerData
+	since time.Time
+}
+
+func (w *formerDataWatch) age(f formerData, clock clocks.Verdict, now time.Time) time.Duration {
+	if w.data.name != f.name || !w.data.at.Equal(f.at) {
+		w.data, w.since = f, now
+	}
+	return decideFormerAge(now.Sub(f.at), w.since.Sub(f.at), now.Sub(w.since), clock)
+}
+
+// decideFormerAge returns the age of former data. The wall clock gives byDate now, and gave atFirst when the watch began.
+// One clock's step does not age the data, and a date in the future does not keep it forever.
+func decideFormerAge(byDate, atFirst, watched time.Duration, clock clocks.Verdict) time.Duration {
+	switch {
+	case clock.State == clocks.Confirmed:
+		return max(byDate, watched)
+	case clock.Suspect(), watched < time.Hour: // a host may start with a wrong date
+		return watched
+	}
+	return max(min(byDate, atFirst+watched), watched)
+}
+
 // undoStatus describes the available undo, or returns nil if none is possible without the repository.
 func (state restoreState) undoStatus() *api.Undo {
 	if state.Current != nil || state.Last == nil || state.Last.Undo {
@@ -78,9 +104,10 @@ func (state restoreState) undoStatus() *api.Undo {
 
 // RunFormerDataCleanup deletes this node's former data when it expires.
 func (m *Manager) RunFormerDataCleanup(ctx context.Context) error {
+	var watch formerDataWatch
 	for node.WaitTick(ctx, schedulerInterval) {
 		if state := m.state.Cached(); state != nil && len(state.formerDataOn(m.n.Config.Name)) > 0 {
-			m.n.ProblemContext(ctx, api.CodeFormerData, m.expireFormerData(ctx))
+			m.n.ProblemContext(ctx, api.CodeFormerData, m.expireFormerData(ctx, &watch))
 		} else {
 			m.n.ProblemContext(ctx, api.CodeFormerData, nil) // no former data remains
 		}
@@ -88,7 +115,7 @@ func (m *Manager) RunFormerDataCleanup(ctx context.Context) error {
 	return nil
 }
 
-func (m *Manager) expireFormerData(ctx context.Context) error {
+func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) error {
 	parent := filepath.Dir(filepath.Clean(m.n.Config.Postgres.DataDir))
 	free, total, err := host.DiskFree(parent)
 	if err != nil {
@@ -96,8 +123,12 @@ func (m *Manager) expireFormerData(ctx context.Context) error {
 	}
 	due := func(state restoreState) (name, reason string) {
 		live, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
-		return decideFormerExpiry(state.Current, state.formerDataOn(m.n.Config.Name),
-			err == nil && live.State == patroni.DataDirValid, free, total, time.Now())
+		all := state.formerDataOn(m.n.Config.Name)
+		if len(all) == 0 {
+			return "", ""
+		}
+		age := watch.age(all[0], m.n.Clock(), time.Now())
+		return decideFormerExpiry(state.Current, all, err == nil && live.State == patroni.DataDirValid, free, total, all[0].at.Add(age))
 	}
 	if name, _ := due(*m.state.Cached()); name == "" {
 		return nil

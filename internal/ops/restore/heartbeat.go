@@ -22,7 +22,7 @@ const (
 )
 
 const (
-	heartbeatSQL = `WITH old AS (DELETE FROM pgha.written WHERE at < clock_timestamp() - interval '15 days'),
+	heartbeatSQL = `WITH old AS (DELETE FROM pgha.written WHERE at NOT BETWEEN now() - interval '15 days' AND now() + interval '15 days'),
 beat AS (INSERT INTO pgha.heartbeat (at) VALUES (clock_timestamp()) ON CONFLICT (one) DO UPDATE SET at = excluded.at)
 INSERT INTO pgha.written (at, next) VALUES (clock_timestamp(), txid_snapshot_xmax(txid_current_snapshot()))`
 	// pgha.heartbeat never has more than one row.
@@ -107,9 +107,11 @@ func (s *scratchServer) lastHeartbeat(ctx context.Context) (at time.Time, err er
 // Each heartbeat records the next transaction ID, so that a plan can estimate how many write transactions a restore discards.
 
 // countWritesSQL counts write transactions, except heartbeats, since the last heartbeat before a time. The result is an upper
-// bound: it includes rollbacks and up to a minute before that time.
-const countWritesSQL = `SELECT greatest(txid_snapshot_xmax(txid_current_snapshot()) - w.next - (SELECT count(*) FROM pgha.written WHERE at >= w.at), 0)
-FROM (SELECT at, next FROM pgha.written WHERE at <= $1 ORDER BY at DESC LIMIT 1) w`
+// bound: it includes rollbacks and up to a minute before that time. Heartbeats are ordered by their transaction IDs, because a slow
+// clock dates later ones before the time.
+const countWritesSQL = `SELECT greatest(txid_snapshot_xmax(txid_current_snapshot()) - w.next - (SELECT count(*) FROM pgha.written WHERE next >= w.next), 0)
+FROM (SELECT at, next FROM pgha.written WHERE at <= $1 AND next <= ALL (SELECT min(next) FROM pgha.written WHERE at > $1 HAVING count(*) > 0)
+ORDER BY at DESC LIMIT 1) w`
 
 // countWritesSince returns the number of write transactions since a time, or -1 if unknown.
 func countWritesSince(ctx context.Context, conn *pgx.Conn, at time.Time) (count int64) {

@@ -225,7 +225,7 @@ func (m *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		return o, err
 	}
 	if !req.Undo {
-		o.to, err = parseTarget(o.resolveTarget(req.To), requestTime(req.Asked), time.Local)
+		o.to, err = parseRequest(n, o.resolveTarget(req.To), req.Asked)
 		if err != nil {
 			return o, err
 		}
@@ -288,7 +288,7 @@ func (m *Manager) planInPlace(ctx context.Context, n *node.Node, req api.Restore
 		return api.Plan{}, err
 	}
 	last, _ := check.Last(ctx, n) // only for the time estimate
-	p := o.describe(last, time.Now())
+	p := o.describe(last, m.now())
 	if lostWrites := m.describeLostWrites(ctx, n, o); lostWrites != "" {
 		p.Steps[0] += " " + lostWrites
 	}
@@ -350,7 +350,7 @@ func (p preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
 		lost = fmt.Sprintf("Every commit since %s is discarded.", formatTime(p.lastApplied().Stopped))
 	case !p.to.at.IsZero():
 		lost = fmt.Sprintf("Every commit after %s is discarded: the last %s.", op.To, api.Age(now.Sub(p.to.at)))
-	case p.to.point != "":
+	case p.to.point != "", p.to.position.isSet():
 		lost = fmt.Sprintf("Every commit after %s is discarded.", op.To)
 	default:
 		lost = "No commit to a logged table is lost: the database is rebuilt from its backup."

@@ -137,6 +137,9 @@ func (m *Manager) workspace(name string) Workspace {
 	}
 }
 
+// now returns the time, by the majority's clock if this node's is wrong.
+func (m *Manager) now() time.Time { return m.n.Clock().Correct(time.Now()) }
+
 // Workspace names.
 const (
 	besideName = "beside"

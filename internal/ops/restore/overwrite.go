@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -31,6 +32,12 @@ func (m *Manager) checkOverwrite(ctx context.Context, op operation, control pgto
 		return cluster.Errorf(cluster.CodeConflict,
 			"the last WAL was archived at %s, and later commits are only in the data that --discard would overwrite: choose an earlier time",
 			formatTime(plan.last.at))
+	}
+	if !plan.to.at.IsZero() {
+		_, err := plan.findStop(ctx, plan.first(), m.n.Config.Postgres.DataDir)
+		if err != nil && !errors.As(err, new(laterBackupError)) { // an older backup serves then
+			return err
+		}
 	}
 	return checkLastWALArchived(plan, control)
 }

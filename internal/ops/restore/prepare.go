@@ -85,6 +85,10 @@ func (m *Manager) catchUp(ctx context.Context, rec *recovery, timeline uint32) e
 			return err
 		}
 		_, err = conn.Exec(ctx, "CHECKPOINT")
+		var position uint64
+		if err == nil {
+			err = conn.QueryRow(ctx, "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint").Scan(&position)
+		}
 		_ = conn.Close(ctx)
 		now := time.Now()
 		if err == nil {
@@ -93,7 +97,7 @@ func (m *Manager) catchUp(ctx context.Context, rec *recovery, timeline uint32) e
 		if err != nil {
 			return errNotArchived(err)
 		}
-		if _, err := rec.replayBefore(ctx, timeline, now); err != nil || time.Since(now) < shortCatchUp {
+		if err := rec.replayAndStop(ctx, timeline, position); err != nil || time.Since(now) < shortCatchUp {
 			return err
 		}
 	}

@@ -167,6 +167,6 @@ func (m *Manager) handleHalt(ctx context.Context, _ node.None) (out HaltResult, 
 		return out, nil
 	}
 	control, err := m.readControl(ctx)
-	out = HaltResult{time.Now().UTC(), control.Timeline, control.SegmentSize, control.State == cleanShutdown}
+	out = HaltResult{m.now().UTC(), control.Timeline, control.SegmentSize, control.State == cleanShutdown}
 	return out, err
 }

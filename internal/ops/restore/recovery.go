@@ -35,6 +35,9 @@ type recovery struct {
 	// retries is how often the replay continues after the repository failed.
 	retries int
 	hooks   progressHooks
+
+	// stopWarning describes how the last attempt found its target time.
+	stopWarning string
 }
 
 // recovered is a verified result, with its running server.
@@ -53,14 +56,17 @@ func (d damagedBackupError) Unwrap() error { return d.error }
 
 // isWorthTrying reports whether the next candidate can succeed after a candidate failed with err.
 func isWorthTrying(next, failed candidate, to target, err error) bool {
+	var later laterBackupError
 	switch {
 	case errors.As(err, new(targetNotReachedError)):
 		// A restore point may be older than the backup.
-		return next.timeline != failed.timeline || to.point != "" && next.Stop.Before(failed.Stop)
+		return next.timeline != failed.timeline || to.point != "" && compareBackups(next.Backup, failed.Backup) < 0
 	case next.timeline != failed.timeline:
 		return false // the target may well be on the first timeline, and then this one has another state
+	case errors.As(err, &later):
+		return next.StopLSN <= later.target
 	case errors.As(err, new(walFetchError)), errors.As(err, new(lateTablespaceError)):
-		return next.Stop.After(failed.Stop) // older backups need the same WAL
+		return compareBackups(next.Backup, failed.Backup) > 0 // older backups need the same WAL
 	}
 	text := err.Error()
 	if e := new(pgbackrest.Error); errors.As(err, &e) {
@@ -161,24 +167,22 @@ func (r *recovery) recoverTo(ctx context.Context, plan recoveryPlan) (out recove
 		out = recovered{scratchServer: s, Result: result, from: c}
 		return nil
 	})
-	out.skipped, out.Warning = skipped, joinWarnings(skipped, out.Warning)
+	out.skipped, out.Warning = skipped, joinWarnings(skipped, r.stopWarning, out.Warning)
 	return out, err
 }
 
 // attempt copies one backup and replays the WAL to the target.
-func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) (*scratchServer, error) {
+func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) (s *scratchServer, err error) {
 	if err := r.copyBackup(ctx, plan.engine, c); err != nil {
 		return nil, err
 	}
-	s, err := r.replay(ctx, c.timeline, plan.to.settings())
-	if plan.to.at.IsZero() {
-		return s, err
-	}
-	// PostgreSQL reaches a time only when it sees a later commit.
-	if unreached, ok := errors.AsType[targetNotReachedError](err); ok && c.abandoned {
-		if s, err = r.replay(ctx, c.timeline, nil); err == nil {
-			s.lastCommit = unreached.lastCommit
-		}
+	switch {
+	case plan.to.position.isSet():
+		s, err = r.replayToPosition(ctx, c, plan.to.position.LSN)
+	case plan.to.at.IsZero():
+		return r.replay(ctx, c.timeline, plan.to.settings())
+	default:
+		s, err = r.replayToTime(ctx, plan, c)
 	}
 	if err != nil {
 		return nil, err
@@ -187,18 +191,23 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 	if err == nil && len(dropped) == 0 {
 		return s, nil
 	}
+	var end uint64
+	if err == nil {
+		_, end, err = s.newTimeline(ctx)
+	}
 	s.kill()
 	if err != nil {
 		return nil, damagedBackupError{err}
 	}
-	if !strings.Contains(s.readLogTail(), "redo done at") { // the time of the last commit follows that line
-		return nil, errors.New("PostgreSQL's log does not show where the recovery ended")
-	}
-	// PostgreSQL has also replayed everything up to that later commit, and DROP DATABASE deletes files before it commits.
+	// PostgreSQL has replayed everything up to the next commit, and DROP DATABASE deletes files before it commits.
 	if err := r.copyBackup(ctx, plan.engine, c); err != nil {
 		return nil, err
 	}
-	return r.replayThrough(ctx, c.timeline, s.lastCommit)
+	end, err = plan.openWAL(c, r.dataDir()).lastEndBefore(ctx, end)
+	if err != nil {
+		return nil, err
+	}
+	return r.replayToPosition(ctx, c, end)
 }
 
 // copyBackup has pgBackRest restore the files of a backup.

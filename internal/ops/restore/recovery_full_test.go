@@ -109,7 +109,7 @@ func TestCheckReadsGINIndexes(t *testing.T) {
 	must(t, switchAndArchiveWAL(t.Context(), s.live))
 	got, err := s.workspace().restoreScratch(t.Context(), s.plan(t, target{}), false, progressHooks{})
 	must(t, err)
-	check, err := got.checkIntegrity(t.Context(), api.RestoreCheck{Started: time.Now()})
+	check, err := got.checkIntegrity(t.Context(), api.RestoreCheck{Started: time.Now()}, time.Time{})
 	must(t, got.destroy(t.Context()))
 	if err != nil || !strings.Contains(check.Problem, index) || !strings.Contains(got.Warning, "checksum errors") {
 		t.Errorf("the check reports %q and warns %q (%v)", check.Problem, got.Warning, err)

@@ -16,13 +16,14 @@ const pendingWALTimeout = 30 * time.Second
 
 // planRecovery plans a recovery from the current repositories, or else from a former repository.
 func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
-	s := selector{major: m.n.Config.PGMajor(), majorChanged: m.n.World().MajorChangedAt, config: m.n.Paths.BackupConf()}
+	s := selector{major: m.n.Config.PGMajor(), majorChanged: m.n.World().MajorChangedAt, config: m.n.Paths.BackupConf(), clock: m.n.Clock()}
 	s.segmentSize, err = m.segmentSize(ctx)
 	if err != nil {
 		return plan, err
 	}
 	if t.point != "" {
-		s.pointTime = m.pointTime(ctx, t.point)
+		point := m.findPoint(ctx, t.point)
+		s.pointTime, s.pointPosition = point.At, point.Position
 	}
 	if c := m.state.Cached(); c != nil {
 		s.forks = c.Forks

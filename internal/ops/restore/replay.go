@@ -7,9 +7,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
-
-	"pgha/internal/model/cluster"
 )
 
 // maxPreparedXacts bounds the max_prepared_transactions that a recovery tries.
@@ -75,45 +72,32 @@ func (r *recovery) replayOnce(ctx context.Context, set map[string]string) (*scra
 	return s, nil
 }
 
-// replayBefore replays until the first transaction that ended at or after a time, and stops the server without a new timeline.
-// It returns the ID of that transaction; "" if it ended before the backup became consistent.
-func (r *recovery) replayBefore(ctx context.Context, timeline uint32, at time.Time) (string, error) {
-	set := target{at: at}.settings()
-	set["recovery_target_inclusive"], set["recovery_target_action"] = "off", "shutdown"
+// stopBefore returns the settings that end a recovery before the first record at or after a position.
+func stopBefore(lsn uint64) map[string]string {
+	return map[string]string{"recovery_target_lsn": formatLSN(lsn), "recovery_target_inclusive": "off"}
+}
+
+// replayToPosition replays the records that begin before a position.
+func (r *recovery) replayToPosition(ctx context.Context, c candidate, lsn uint64) (*scratchServer, error) {
+	if lsn <= c.StopLSN { // no record need follow
+		return r.replay(ctx, c.timeline, map[string]string{"recovery_target": "immediate"})
+	}
+	return r.replay(ctx, c.timeline, stopBefore(lsn))
+}
+
+// replayAndStop replays up to a position, and stops the server without a new timeline.
+func (r *recovery) replayAndStop(ctx context.Context, timeline uint32, lsn uint64) error {
+	set := stopBefore(lsn)
+	set["recovery_target_action"] = "shutdown"
 	s, err := r.replay(ctx, timeline, set)
 	if err == nil {
 		s.kill()
-		return "", errors.New("PostgreSQL ended its recovery instead of shutting down at the target")
+		return errors.New("PostgreSQL ended its recovery instead of shutting down at the target")
 	}
-	log := r.readLogTail()
-	if strings.Contains(log, "stop point is before consistent recovery point") {
-		return "", nil
+	if strings.Contains(r.readLogTail(), "shutdown at recovery target") {
+		return nil
 	}
-	if found := stoppedBeforeRE.FindStringSubmatch(log); found != nil && strings.Contains(log, "shutdown at recovery target") {
-		return found[1], nil
-	}
-	return "", err
+	return err
 }
 
-var stoppedBeforeRE = regexp.MustCompile(`recovery stopping before (?:commit|abort) of transaction (\d+)`)
-
-// replayThrough ends the recovery directly after the commit of a known time; zero: there is no commit after the backup.
-// Only a transaction ID can express that target, and PostgreSQL logs the ID only when it stops before the commit.
-func (r *recovery) replayThrough(ctx context.Context, timeline uint32, commit time.Time) (s *scratchServer, err error) {
-	var xid string
-	if !commit.IsZero() {
-		if xid, err = r.replayBefore(ctx, timeline, commit); err != nil {
-			return nil, err
-		}
-	}
-	set := map[string]string{"recovery_target_xid": xid}
-	if xid == "" {
-		set = map[string]string{"recovery_target": "immediate"}
-	}
-	if s, err = r.replay(ctx, timeline, set); err != nil || s.lastCommit.Equal(commit) {
-		return s, err
-	}
-	s.kill() // concurrent commits are not always in the order of their times
-	return nil, cluster.Errorf(cluster.CodeConflict, "a database or tablespace was dropped right after that time: repeat with --to %q",
-		target{at: commit.Add(-time.Microsecond)})
-}
+var stoppedBeforeRE = regexp.MustCompile(`recovery stopping before (?:commit|abort) of transaction \d+, time (\S+ \S+)`)

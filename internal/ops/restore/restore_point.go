@@ -27,17 +27,29 @@ const maxPoints = 500
 // maxListedPoints limits the names in the warning about an unknown point.
 const maxListedPoints = 3
 
-// pointTime returns when a restore point was created, or zero if unknown, for example if it was created directly in PostgreSQL.
-func (m *Manager) pointTime(ctx context.Context, name string) time.Time {
-	points, _, err := readPoints(ctx, m.n)
-	i := slices.IndexFunc(points, func(p api.Point) bool { return p.Name == name })
-	if err != nil || i < 0 {
-		return time.Time{}
-	}
-	return points[i].At
+// pointRecord is a restore point in etcd.
+type pointRecord struct {
+	api.Point
+	// Position lies just before the point. Older versions neither write nor keep it, and then the time selects the backup and timeline.
+	Position Position `json:"position,omitzero"`
 }
 
-func readPoints(ctx context.Context, n *node.Node) (points []api.Point, rev int64, err error) {
+// findPoint returns the record of a restore point, or zero if unknown, for example if it was created directly in PostgreSQL.
+func (m *Manager) findPoint(ctx context.Context, name string) pointRecord {
+	points, _, err := readPoints(ctx, m.n)
+	i := slices.IndexFunc(points, func(p pointRecord) bool { return p.Name == name })
+	if err != nil || i < 0 {
+		return pointRecord{}
+	}
+	return points[i]
+}
+
+// pointTime returns when a restore point was created, or zero if unknown.
+func (m *Manager) pointTime(ctx context.Context, name string) time.Time {
+	return m.findPoint(ctx, name).At
+}
+
+func readPoints(ctx context.Context, n *node.Node) (points []pointRecord, rev int64, err error) {
 	store, err := n.Store()
 	if err != nil {
 		return nil, 0, err
@@ -47,12 +59,12 @@ func readPoints(ctx context.Context, n *node.Node) (points []api.Point, rev int6
 }
 
 // recordPoint stores a restore point in etcd. Names must be unique, because PostgreSQL stops at the first match.
-func recordPoint(ctx context.Context, n *node.Node, p api.Point) error {
+func recordPoint(ctx context.Context, n *node.Node, p pointRecord) error {
 	points, rev, err := readPoints(ctx, n)
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(points, func(old api.Point) bool { return old.Name == p.Name }); i >= 0 {
+	if i := slices.IndexFunc(points, func(old pointRecord) bool { return old.Name == p.Name }); i >= 0 {
 		return cluster.Errorf(cluster.CodeConflict, "a restore point %q already exists, created at %s: choose another name",
 			p.Name, formatTime(points[i].At))
 	}
@@ -65,10 +77,10 @@ func deletePointRecord(ctx context.Context, n *node.Node, p api.Point) error {
 	if err != nil {
 		return err
 	}
-	return putPoints(ctx, n, slices.DeleteFunc(points, func(old api.Point) bool { return old.Name == p.Name && old.At.Equal(p.At) }), rev)
+	return putPoints(ctx, n, slices.DeleteFunc(points, func(old pointRecord) bool { return old.Name == p.Name && old.At.Equal(p.At) }), rev)
 }
 
-func putPoints(ctx context.Context, n *node.Node, points []api.Point, rev int64) error {
+func putPoints(ctx context.Context, n *node.Node, points []pointRecord, rev int64) error {
 	value, err := json.Marshal(points)
 	if err != nil {
 		return fmt.Errorf("encode restore points: %w", err)
@@ -127,12 +139,15 @@ func CreatePoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	out.Name = strings.TrimSpace(req.Name)
-	// Read the time first, so that any backup completed by then precedes the point.
-	if err := conn.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&out.At); err != nil {
+	// Read the time and the position first, so that any backup completed by then precedes the point.
+	var position Position
+	err = conn.QueryRow(ctx, `SELECT clock_timestamp(), (lsn - '0/0')::bigint, ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::bigint
+		FROM pg_current_wal_insert_lsn() lsn`).Scan(&out.At, &position.LSN, &position.Timeline)
+	if err != nil {
 		return out, fmt.Errorf("ask the primary for the time: %w", err)
 	}
 	out.At = out.At.UTC()
-	if err := recordPoint(ctx, n, out); err != nil {
+	if err := recordPoint(ctx, n, pointRecord{out, position}); err != nil {
 		return out, err
 	}
 	_, err = conn.Exec(ctx, "SELECT pg_create_restore_point($1)", out.Name)

@@ -39,6 +39,7 @@ type Engine interface {
 	Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error
 	Verify(ctx context.Context, repo int) error
 	Get(ctx context.Context, repo int, name, to string) error
+	GetFor(ctx context.Context, dataDir string, repo int, name, to string) error
 	Push(ctx context.Context, file string) error
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -22,6 +23,10 @@ type selector struct {
 	forks        []timelineFork
 	// pointTime is when the target's restore point was created; zero: unknown.
 	pointTime time.Time
+	// pointPosition lies just before that restore point; unset: unknown.
+	pointPosition Position
+	// clock judges this host's clock.
+	clock clocks.Verdict
 	// closed means that the repositories no longer receive WAL.
 	closed bool
 	config string // pgBackRest's configuration file, for advice
@@ -35,6 +40,7 @@ type candidate struct {
 	walEnd uint64
 	// archived has the times at which the WAL files were archived.
 	archived map[pgbackrest.Segment]time.Time
+	source   *archive
 }
 
 // recoveryPlan lists the candidates for a target, best first.
@@ -43,6 +49,10 @@ type recoveryPlan struct {
 	to         target
 	pointTime  time.Time
 	candidates []candidate
+	// rivals are on timelines that were active at the target time according to another clock.
+	rivals      []candidate
+	segmentSize uint64
+	clock       clocks.Verdict
 	// highestTimeline covers all repositories.
 	highestTimeline uint32
 	last            lastWAL
@@ -64,11 +74,13 @@ type archive struct {
 	pgbackrest.Archive
 	backups []pgbackrest.Backup // the oldest first
 	closed  bool
+	// formerName is the name of the archive if the repository has a newer one.
+	formerName string
 }
 
 // plan lists the repositories and chooses the candidates for a target, or refuses it with the reason.
 func (s selector) plan(ctx context.Context, e Engine, t target) (recoveryPlan, error) {
-	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime}
+	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime, segmentSize: s.segmentSize, clock: s.clock}
 	info, err := e.Info(ctx)
 	if err != nil {
 		return p, err
@@ -76,6 +88,12 @@ func (s selector) plan(ctx context.Context, e Engine, t target) (recoveryPlan, e
 	at := cmp.Or(t.at, s.pointTime)
 	var otherMajor []pgbackrest.Backup
 	info.Backups, otherMajor = splitByMajor(info.Backups, s.major)
+	if name := t.position.Archive; name != "" {
+		info.Backups = slices.DeleteFunc(info.Backups, func(b pgbackrest.Backup) bool { return b.Archive != name })
+		if len(info.Backups) == 0 {
+			return p, cluster.Errorf(cluster.CodeBadRequest, "the repository has no usable backup in the archive %s: check the position", name)
+		}
+	}
 	archives, unreadable := s.list(ctx, e, info, at)
 	var refusal error
 	for _, a := range archives {
@@ -97,6 +115,7 @@ func (s selector) list(ctx context.Context, e Engine, info pgbackrest.Info, at t
 			unreadable = cmp.Or(unreadable, repo.Problem)
 			continue
 		}
+		slices.SortStableFunc(backups, func(x, y pgbackrest.Backup) int { return archiveNumber(x) - archiveNumber(y) })
 		name, ended := decideArchive(backups, at, s.majorChanged)
 		stored, err := e.Archive(ctx, repo.Number, name)
 		if err != nil {
@@ -109,8 +128,14 @@ func (s selector) list(ctx context.Context, e Engine, info pgbackrest.Info, at t
 			byName[name], out = a, append(out, a)
 		}
 		a.Archive, a.closed = a.Union(stored), a.closed || ended || s.closed
+		if name != backups[len(backups)-1].Archive {
+			a.formerName = name
+		}
 		a.backups = append(a.backups, slices.DeleteFunc(backups, func(b pgbackrest.Backup) bool { return b.Archive != name })...)
-		slices.SortStableFunc(a.backups, func(x, y pgbackrest.Backup) int { return x.Stop.Compare(y.Stop) })
+		slices.SortStableFunc(a.backups, compareBackups)
+	}
+	for _, a := range out {
+		a.redateBackups()
 	}
 	return out, unreadable
 }
@@ -125,6 +150,13 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 	if p.to == (target{}) {
 		p.abandonedHint = cmp.Or(p.abandonedHint, describeAbandoned(a.Archive, eras, s.segmentSize))
 	}
+	if position := cmp.Or(p.to.position, s.pointPosition); position.isSet() {
+		backups, err := a.backupsFor(position, s.segmentSize)
+		p.candidates = append(p.candidates, a.candidates(backups, history{timeline: position.Timeline}, s.segmentSize)...)
+		if err == nil || p.to.point == "" { // after a failover, only the next timeline may have the point's file
+			return err
+		}
+	}
 	histories := []history{{timeline: p.to.timeline}}
 	if p.to.timeline == 0 {
 		// Timeline numbers begin again with each major version, so only the restores of this archive's period count.
@@ -132,6 +164,9 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 			return t.At.Before(a.backups[0].Start) || a.closed && t.At.After(last.at)
 		})
 		histories = decideHistories(a.Archive, eras, forks, at, s.segmentSize)
+		if !p.to.at.IsZero() {
+			s.addRivals(p, a, eras, forks)
+		}
 	}
 	if len(histories) == 0 {
 		return cluster.Errorf(cluster.CodeConflict, "the repository has no WAL of %s: see pgha status for the restorable times",
@@ -147,13 +182,18 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 		if err != nil {
 			return err
 		}
-		end := a.LastFileStart(h.timeline, s.segmentSize)
-		for _, b := range backups {
-			// The last complete record may end in the file before.
-			p.candidates = append(p.candidates, candidate{b, h, end - min(end, s.segmentSize), a.Segments})
-		}
+		p.candidates = append(p.candidates, a.candidates(backups, h, s.segmentSize)...)
 	}
 	return nil
+}
+
+func (a *archive) candidates(backups []pgbackrest.Backup, h history, size uint64) (out []candidate) {
+	end := a.LastFileStart(h.timeline, size)
+	for _, b := range backups {
+		// The last complete record may end in the file before.
+		out = append(out, candidate{b, h, end - min(end, size), a.Segments, a})
+	}
+	return out
 }
 
 // copiedLater reports whether the file times stem from copying the repository, and so do not show when a timeline began. A backup
@@ -209,7 +249,8 @@ func sortCandidates(all []candidate, nearest int) {
 		return 1
 	}
 	slices.SortStableFunc(all, func(a, b candidate) int {
-		return cmp.Or(slices.Index(timelines, a.timeline)-slices.Index(timelines, b.timeline), rank(a)-rank(b), b.Stop.Compare(a.Stop))
+		return cmp.Or(slices.Index(timelines, a.timeline)-slices.Index(timelines, b.timeline), rank(a)-rank(b),
+			compareBackups(b.Backup, a.Backup))
 	})
 }
 
@@ -218,6 +259,13 @@ func majorOf(b pgbackrest.Backup) int {
 	version, _, _ := strings.Cut(b.Archive, "-")
 	major, _ := strconv.Atoi(version) // 0 on error
 	return major
+}
+
+// archiveNumber returns the place of a backup's archive among those of its repository, which no clock affects.
+func archiveNumber(b pgbackrest.Backup) int {
+	_, text, _ := strings.Cut(b.Archive, "-")
+	number, _ := strconv.Atoi(text) // 0 on error
+	return number
 }
 
 // splitByMajor separates the backups that a major version can read from the others.

@@ -36,12 +36,13 @@ type Target struct {
 	At    time.Time `json:"at,omitzero"`
 	Point string    `json:"point,omitempty"`
 	// Timeline is replayed to its end; 0 selects the timeline that was active at the target.
-	Timeline uint32 `json:"timeline,omitempty"`
+	Timeline uint32   `json:"timeline,omitempty"`
+	Position Position `json:"position,omitzero"`
 }
 
-func (t Target) target() target { return target{t.At, t.Point, t.Timeline} }
+func (t Target) target() target { return target{t.At, t.Point, t.Timeline, t.Position} }
 
-func (t target) wire() Target { return Target{t.at, t.point, t.timeline} }
+func (t target) wire() Target { return Target{t.at, t.point, t.timeline, t.position} }
 
 // InspectRequest asks for a node's [SideStatus] and, if To is set, whether that target is reachable.
 type InspectRequest struct {
@@ -238,7 +239,7 @@ type sideHost struct {
 
 // chooseSideHost queries the data nodes and applies [decideHost].
 func chooseSideHost(ctx context.Context, n *node.Node, req api.BesideRequest) (sideHost, error) {
-	t, err := parseTarget(req.To, requestTime(req.Asked), time.Local)
+	t, err := parseRequest(n, req.To, req.Asked)
 	if err != nil {
 		return sideHost{}, err
 	}

@@ -58,7 +58,7 @@ func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string
 	if req.Table == "" {
 		return "", cluster.Errorf(cluster.CodeBadRequest, "--table needs the name of a table, such as orders or sales.orders")
 	}
-	t, err := parseTarget(req.To, requestTime(req.Asked), time.Local)
+	t, err := parseRequest(n, req.To, req.Asked)
 	if err := cmp.Or(err, validName("table", req.Table, maxTableName), validName("database", req.Database, maxDatabaseName)); err != nil {
 		return "", err
 	}

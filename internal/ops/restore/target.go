@@ -10,6 +10,7 @@ import (
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
 )
 
@@ -19,6 +20,7 @@ type target struct {
 	point string // a restore point
 	// timeline is replayed to its end; 0 selects the timeline that was active at the target.
 	timeline uint32
+	position Position
 }
 
 // timeLayout formats times so that they are also valid input.
@@ -31,6 +33,8 @@ func (t target) String() string {
 	switch {
 	case t.point != "":
 		return pointPrefix + t.point
+	case t.position.isSet():
+		return t.position.String()
 	case t.at.IsZero():
 		return latestKeyword
 	case t.at.Nanosecond() != 0:
@@ -60,6 +64,16 @@ func requestTime(at time.Time) time.Time {
 	return at
 }
 
+// parseRequest parses the target of an operation, by the majority's clock if this node's is wrong. It refuses a position while a node
+// runs a version that may not know positions.
+func parseRequest(n *node.Node, text string, asked time.Time) (target, error) {
+	t, err := parseTarget(text, n.Clock().Correct(requestTime(asked)), time.Local)
+	if err == nil && t.position.isSet() {
+		err = node.RequireOneVersion(n.World().Members)
+	}
+	return t, err
+}
+
 // parseTarget parses an operator's target. It refuses ambiguous times, including a time without a zone, because the operator's
 // zone may differ from the host's.
 func parseTarget(text string, now time.Time, local *time.Location) (target, error) {
@@ -75,6 +89,10 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 			return refuse("a restore point has a name of 1 to %d bytes, such as point:before-release", maxPointNameLen)
 		}
 		return target{point: point}, nil
+	}
+	if strings.HasPrefix(text, positionPrefix) {
+		position, err := parsePosition(text)
+		return target{position: position}, err
 	}
 	if m := agoRE.FindStringSubmatch(text); m != nil {
 		n, _ := strconv.Atoi(m[1])
@@ -130,7 +148,7 @@ func parseTarget(text string, now time.Time, local *time.Location) (target, erro
 		if m[1] == "" {
 			return refuse("%s is in the future: it is %s. For another day add its date", text, formatTime(now))
 		}
-		return refuse("%s is in the future: it is %s", text, formatTime(now))
+		return refuse("%s is in the future: it is %s by this host's clock", text, formatTime(now))
 	}
 	return target{at: all[0].UTC()}, nil
 }
@@ -285,6 +303,8 @@ func refuseNotReached(t target, e targetNotReachedError) error {
 	case t.point != "":
 		return cluster.Errorf(cluster.CodeBadRequest,
 			"there is no restore point %q in the retained WAL: see pgha backup list for the restorable period", t.point)
+	case t.position.isSet():
+		return cluster.Errorf(cluster.CodeBadRequest, "the WAL ends before %s; for the newest state: --to latest", t)
 	case e.lastCommit.IsZero():
 		return cluster.Errorf(cluster.CodeBadRequest, "nothing was committed between the backup and %s: for the newest state: --to latest", t)
 	}

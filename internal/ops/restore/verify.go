@@ -72,13 +72,14 @@ func decideReached(plan recoveryPlan, c candidate, end recoveryEnd) (warning str
 			return "", cluster.Errorf(cluster.CodeConflict, "another restore point %q was created at %s: repeat with --to %q",
 				to.point, formatTime(end.point), target{at: plan.pointTime})
 		}
+	case to.position.isSet(): // PostgreSQL fails unless it gets there
 	case to.at.IsZero():
 		if end.position < c.walEnd {
 			return "", cluster.Errorf(cluster.CodeConflict,
 				"the replay ended before the end of the WAL%s: later WAL is damaged or missing. Choose an earlier time", formatLastCommit(end.lastCommit))
 		}
 	case !end.lastCommit.IsZero() && to.at.Sub(end.lastCommit) > check.MaxHeartbeatAge:
-		warning = fmt.Sprintf("the repository has no commit between %s and %s: the cluster was down, or those commits were lost",
+		warning = fmt.Sprintf("the repository has no commit between %s and %s: the cluster was down, its clock was stepped, or those commits were lost",
 			formatTime(end.lastCommit), to)
 	}
 	if c.Damaged {

@@ -110,11 +110,20 @@ func (a Archive) TimelineSpans(backups []Backup, size uint64) []TimelineSpan {
 		}
 		span.lastSegment = max(span.lastSegment, file)
 	}
+	floors := a.earliestTimes(size)
 	for s, at := range a.Segments {
+		if floor := floors[s.Timeline]; floor.Sub(at) > maxArchiveDisorder {
+			at = floor
+		}
 		record(s.Timeline, at, s.number(size))
 	}
 	for _, b := range backups {
-		record(b.From.Timeline, b.Start, b.From.number(size))
+		start, floor := b.Start, floors[b.From.Timeline]
+		// A slow clock dates the backup and its WAL alike. In a copied repository only the backup is early, and rightly so.
+		if floor.Sub(start) > maxArchiveDisorder && a.Segments[b.From].Sub(start).Abs() <= maxArchiveDisorder {
+			start = floor
+		}
+		record(b.From.Timeline, start, b.From.number(size))
 	}
 	for timeline, at := range a.HistoryTimes {
 		if all[timeline] == nil || at.Before(all[timeline].Start) { // each promotion archives all history files again
@@ -128,6 +137,26 @@ func (a Archive) TimelineSpans(backups []Backup, size uint64) []TimelineSpan {
 			out[n-1].End = span.Start.Add(-time.Second)
 		}
 		out = append(out, span)
+	}
+	return out
+}
+
+// maxArchiveDisorder is how much earlier than the preceding WAL a file may be dated without a slow clock.
+const maxArchiveDisorder = 5 * time.Minute
+
+// earliestTimes returns for each child timeline a time before which it had no WAL: that of its first file or of its parent's last
+// one, because either may have been archived late. A slow clock would otherwise move the timeline's start into its parent's period.
+func (a Archive) earliestTimes(size uint64) map[uint32]time.Time {
+	last := map[uint32]uint64{}
+	for s := range a.Segments {
+		last[s.Timeline] = max(last[s.Timeline], s.number(size))
+	}
+	out := map[uint32]time.Time{}
+	for timeline, fork := range a.Forks {
+		out[timeline] = a.Segments[segmentAt(timeline, fork.LSN/size, size)]
+		if parent := a.Segments[segmentAt(fork.Parent, last[fork.Parent], size)]; parent.Before(out[timeline]) {
+			out[timeline] = parent
+		}
 	}
 	return out
 }

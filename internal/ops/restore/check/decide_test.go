@@ -17,9 +17,12 @@ func TestDecideFresh(t *testing.T) {
 		{now.Add(-time.Minute), ""},
 		{now.Add(time.Second), ""}, // clock skew
 		{now.Add(-6 * time.Minute), "ends at 2026-12-21 04:04:00+00: later commits are not in the repository"},
+		{now.Add(time.Hour), ""}, // written during the restore
+		{now.Add(2 * time.Hour), "in the future"},
 		{time.Time{}, "has no heartbeat"},
 	} {
-		if err := decideFresh(now, tc.newest); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+		if err := decideFresh(now, tc.newest, time.Hour); (err == nil) != (tc.want == "") ||
+			err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("the newest heartbeat is of %s: %v, want %q", tc.newest, err, tc.want)
 		}
 	}
@@ -66,6 +69,9 @@ func TestDecideCheckDue(t *testing.T) {
 		{"it was tried", checkHistory{firstFull: ago(30 * day), lastAttempt: ago(time.Hour)}, false},
 		{"it was tried long ago", checkHistory{firstFull: ago(30 * day), lastAttempt: ago(4 * time.Hour)}, true},
 		{"a week has not passed", checkHistory{firstFull: ago(30 * day), last: checkedAgo(6*day, "")}, false},
+		{"the last check is dated in the future", checkHistory{firstFull: ago(30 * day), last: checkedAgo(-20*day, "")}, true},
+		{"by a clock that is nearly right", checkHistory{firstFull: ago(30 * day), last: checkedAgo(-time.Second, "")}, false},
+		{"the backup is dated in the future", checkHistory{firstFull: ago(-20 * day)}, true},
 		{"a week has passed", checkHistory{firstFull: ago(30 * day), last: checkedAgo(7*day, "")}, true},
 		{"something was wrong today", checkHistory{firstFull: ago(30 * day), last: checkedAgo(time.Hour, "damaged")}, false},
 		{"something was wrong yesterday", checkHistory{firstFull: ago(30 * day), last: checkedAgo(day, "damaged")}, true},

@@ -37,6 +37,8 @@ type Server struct {
 	Exited             <-chan struct{} // closed when the process exits
 	// LastHeartbeat returns the time of the newest heartbeat, or zero if there is none.
 	LastHeartbeat func(context.Context) (time.Time, error)
+	// PrimaryTime is what the primary's clock, which dates the heartbeats, showed when the check began; zero: unknown.
+	PrimaryTime time.Time
 	// Stop shuts the server down cleanly, so that its files can be read.
 	Stop func(context.Context) error
 }
@@ -64,7 +66,7 @@ func (s Server) Verify(ctx context.Context, c api.RestoreCheck) (api.RestoreChec
 	_, err = s.Tools.Run(ctx, "pg_amcheck", "--all", "--install-missing", "--host="+s.SocketDir,
 		fmt.Sprintf("--port=%d", s.Port), "--username=postgres")
 	if err == nil {
-		err = cmp.Or(s.verifyFiles(ctx), decideFresh(c.Started, c.Newest))
+		err = cmp.Or(s.verifyFiles(ctx), decideFresh(cmp.Or(s.PrimaryTime, c.Started), c.Newest, c.Duration))
 	} else if ctx.Err() == nil {
 		err = s.amcheckError(err)
 	}
@@ -140,11 +142,16 @@ func (s Server) hasExited() bool {
 }
 
 // decideFresh fails if the restored database is too old. Recovery itself reports no error when WAL is missing.
-func decideFresh(started, newest time.Time) error {
+// The restore took that long, and may include the heartbeats of that period.
+func decideFresh(started, newest time.Time, took time.Duration) error {
 	switch {
 	case newest.IsZero():
 		return errors.New("the restored database has no heartbeat, because it is from before backups were turned on: " +
 			"run pgha backup now --full")
+	case newest.Sub(started) > took+MaxHeartbeatAge:
+		return fmt.Errorf("the newest restored heartbeat is dated %s, in the future, so later commits may be missing: "+
+			"correct the primary's clock, see pgha status for archiving errors, and run pgha backup check --now",
+			newest.UTC().Format("2006-01-02 15:04:05-07"))
 	case started.Sub(newest) > MaxHeartbeatAge:
 		return fmt.Errorf("the restored database ends at %s: later commits are not in the repository; "+
 			"see pgha status for archiving errors", newest.UTC().Format("2006-01-02 15:04:05-07"))

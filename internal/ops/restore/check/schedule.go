@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/model/clocks"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -28,15 +29,19 @@ type checkHistory struct {
 }
 
 func decideCheckDue(c checkHistory, now time.Time) bool {
+	// A time in the future stems from a wrong clock, and must not postpone the check.
+	isWithin := func(period time.Duration, at time.Time) bool {
+		return now.Sub(at) < period && at.Sub(now) <= clocks.Tolerance
+	}
 	switch {
-	case c.firstFull.IsZero(), now.Sub(c.firstFull) < minBackupAge, now.Sub(c.lastAttempt) < checkRetryDelay:
+	case c.firstFull.IsZero(), isWithin(minBackupAge, c.firstFull), isWithin(checkRetryDelay, c.lastAttempt):
 		return false
 	case c.last == nil:
 		return true
 	case c.last.Problem != "":
-		return now.Sub(c.last.Started) >= recheckInterval
+		return !isWithin(recheckInterval, c.last.Started)
 	}
-	return now.Sub(c.last.Started) >= checkInterval
+	return !isWithin(checkInterval, c.last.Started)
 }
 
 // Schedule starts a weekly restore check while this node owns the gate.
@@ -56,17 +61,18 @@ func (s *Schedule) RunIfDue(ctx context.Context) {
 		return
 	}
 	c := checkHistory{last: b.Check, lastAttempt: s.lastAttempt, firstFull: b.From}
-	if !decideCheckDue(c, time.Now()) {
+	now := s.Node.Clock().Correct(time.Now())
+	if !decideCheckDue(c, now) {
 		return
 	}
 	// The cached result may predate a failover.
 	var err error
 	c.last, err = Last(ctx, s.Node)
-	if err != nil || !decideCheckDue(c, time.Now()) {
+	if err != nil || !decideCheckDue(c, now) {
 		return
 	}
 	req := api.OperationRequest{ID: Key, Actor: "schedule", Timeout: checkTimeout}
 	// A check that cannot run shows in the log and in the age of the last result.
 	s.Runner.Do(ctx, s.Operation, req, func(api.OperationLine) {})
-	s.lastAttempt = time.Now()
+	s.lastAttempt = s.Node.Clock().Correct(time.Now())
 }

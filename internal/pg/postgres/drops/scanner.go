@@ -25,6 +25,8 @@ type Drop struct {
 	Database  string    `json:"database"`
 	Schema    string    `json:"schema,omitempty"`
 	Table     string    `json:"table,omitempty"`
+	// Position replaces Before as the recovery target if a clock was wrong.
+	Position string `json:"position,omitempty"`
 }
 
 // rewrite marks a table that gets a new file without losing its rows.
@@ -34,15 +36,25 @@ type change struct {
 	object
 	statement     string
 	database, oid uint32
-	before        time.Time
+	before        moment
+}
+
+// moment is the last recovery target before a transaction's end.
+type moment struct {
+	time time.Time
+	lsn  uint64
 }
 
 // Scanner reads WAL files in order. Its memory grows with the catalogs, not with the WAL.
 type Scanner struct {
-	major   int
-	since   time.Time
-	filter  string
-	partial []byte // the record that continues on the next page
+	major    int
+	since    time.Time
+	filter   string
+	partial  []byte // the record that continues on the next page
+	position uint64 // where that record begins
+	// newest is the latest time of any transaction so far, and setBack the most by which a later one was dated before it.
+	newest  time.Time
+	setBack time.Duration
 
 	files       map[[2]uint32]uint32 // catalogs by database and file number
 	objects     map[objectID]object
@@ -50,7 +62,7 @@ type Scanner struct {
 	uncommitted map[uint32][]change // by transaction
 	// DROP DATABASE marks the database invalid in place, long before its commit. Recovery must stop ahead of the next commit.
 	marked     []uint32
-	validUntil map[uint32]time.Time
+	validUntil map[uint32]moment
 	found      []change
 }
 
@@ -58,7 +70,7 @@ type Scanner struct {
 func NewScanner(major int, since time.Time, filter string) *Scanner {
 	return &Scanner{
 		major: major, since: since, filter: strings.ToLower(filter), files: map[[2]uint32]uint32{}, objects: map[objectID]object{},
-		pages: map[pageID]map[int]row{}, uncommitted: map[uint32][]change{}, validUntil: map[uint32]time.Time{},
+		pages: map[pageID]map[int]row{}, uncommitted: map[uint32][]change{}, validUntil: map[uint32]moment{},
 	}
 }
 
@@ -71,8 +83,21 @@ func (s *Scanner) Drops() []Drop {
 	return all
 }
 
+// Positions returns for each of [Scanner.Drops] the WAL position before which a recovery must stop.
+func (s *Scanner) Positions() (all []uint64) {
+	for _, c := range s.found {
+		all = append(all, c.before.lsn)
+	}
+	return all
+}
+
+// HasWrongTimes reports whether the times of transactions go back, or lie in the future, by more than a tolerance.
+func (s *Scanner) HasWrongTimes(now time.Time, tolerance time.Duration) bool {
+	return s.setBack > tolerance || s.newest.Sub(now) > tolerance
+}
+
 func (s *Scanner) resolveNames(c change) Drop {
-	d := Drop{Before: c.before, Statement: c.statement, Database: s.nameOf(objectID{0, pgDatabase, c.database}), Table: c.name}
+	d := Drop{Before: c.before.time, Statement: c.statement, Database: s.nameOf(objectID{0, pgDatabase, c.database}), Table: c.name}
 	if c.name != "" {
 		d.Schema = s.nameOf(objectID{c.database, pgNamespace, c.schema})
 	}
@@ -180,7 +205,11 @@ func (s *Scanner) applyDelete(r record, id objectID, old row) {
 // endTransaction handles a commit or abort record.
 func (s *Scanner) endTransaction(r record, committed bool) {
 	const epoch = 946684800e6 // 2000-01-01 in microseconds
-	before := time.UnixMicro(epoch + int64(at(r.main, 0).u64()) - 1).UTC()
+	before := moment{time.UnixMicro(epoch + int64(at(r.main, 0).u64()) - 1).UTC(), s.position}
+	if before.time.After(s.newest) {
+		s.newest = before.time
+	}
+	s.setBack = max(s.setBack, s.newest.Sub(before.time))
 	for _, database := range s.marked {
 		s.validUntil[database] = before
 	}
@@ -190,7 +219,7 @@ func (s *Scanner) endTransaction(r record, committed bool) {
 		changes = append(changes, s.uncommitted[xid]...)
 		delete(s.uncommitted, xid)
 	}
-	if !committed || before.Before(s.since) {
+	if !committed || s.newest.Before(s.since) { // a slow clock may date a later drop before the period
 		return
 	}
 	for _, c := range slices.Compact(slices.Clone(changes)) {

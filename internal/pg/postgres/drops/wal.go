@@ -62,6 +62,7 @@ func (s *Scanner) readPage(page []byte) {
 	for ; ; remaining = 0 {
 		if remaining == 0 {
 			body.take(len(*body) % 8)
+			s.position = at(page, 8).u64() + uint64(len(page)-len(*body))
 			if remaining = int(at(*body, 0).u32()); remaining < recordHeader || remaining > maxRecord {
 				return
 			}

@@ -1,0 +1,63 @@
+package pgdata
+
+import (
+	"encoding/binary"
+	"os"
+	"time"
+)
+
+// TransactionEnd is a WAL record at which a recovery to a time can stop: a commit or a rollback, also of a prepared transaction.
+type TransactionEnd struct {
+	LSN  uint64    // where the record begins
+	Time time.Time // by the primary's clock
+	// Abort marks the rollback of a transaction that was not prepared, which changes nothing that a client can see.
+	Abort bool
+}
+
+// ReadTransactionEnds visits the transaction ends that begin in a segment, in order. Segments are numbered by their position.
+// It also opens the following segments if a record continues there.
+func ReadTransactionEnds(segment, size uint64, open func(segment uint64) (*os.File, error), visit func(TransactionEnd)) error {
+	r := &walReader{segmentSize: size, position: segment * size, fetch: open}
+	defer r.close()
+	if err := r.skipToSegment(segment); err != nil {
+		return err
+	}
+	for limit := (segment + 1) * size; r.position < limit; {
+		if err := r.readRecord(); err != nil {
+			return err
+		}
+		if end, ok := r.record.transactionEnd(); ok && r.previous < limit {
+			end.LSN = r.previous
+			visit(end)
+		}
+	}
+	return nil
+}
+
+// transactionEnd decodes a commit or abort record, as defined in xact.h and xlogrecord.h.
+func (r *walRecord) transactionEnd() (end TransactionEnd, ok bool) {
+	const (
+		transactionResource, operationMask           = 1, 0x70
+		commit, abort, commitPrepared, abortPrepared = 0x00, 0x20, 0x30, 0x40
+		topLevelXID, origin, longMain                = 252, 253, 254
+		epoch                                        = 946684800e6 // 2000-01-01 in microseconds
+	)
+	op := r[16] & operationMask
+	if r[17] != transactionResource || op != commit && op != abort && op != commitPrepared && op != abortPrepared {
+		return end, false
+	}
+	// These records refer to no block, and their main data begins with the time.
+	data := r[recordHeader:]
+	if data[0] == origin {
+		data = data[3:]
+	}
+	if data[0] == topLevelXID {
+		data = data[5:]
+	}
+	if data[0] == longMain {
+		data = data[5:]
+	} else {
+		data = data[2:]
+	}
+	return TransactionEnd{Time: time.UnixMicro(epoch + int64(binary.NativeEndian.Uint64(data))).UTC(), Abort: op == abort}, true
+}

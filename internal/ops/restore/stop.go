@@ -1,0 +1,276 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
+	"pgha/internal/model/cluster"
+	"pgha/internal/ops/restore/locate"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// A restore to a time reads the WAL around that time, and gives PostgreSQL a position. Package locate has the rules.
+
+// maxLateFiles limits how many files are looked for that were archived after the listing.
+const maxLateFiles = 8
+
+var errEndOfWAL = errors.New("the WAL ends")
+
+// archivedWAL reads the WAL that leads to a candidate's timeline, one file at a time.
+type archivedWAL struct {
+	engine Engine
+	from   candidate
+	// dataDir has a pg_control of the same database, and holds the fetched file.
+	dataDir string
+	size    uint64
+	files   archivedFiles
+	fetched pgbackrest.Segment
+	// oldest is the first backup that leads to the timeline.
+	oldest pgbackrest.Backup
+}
+
+func (p recoveryPlan) openWAL(c candidate, dataDir string) *archivedWAL {
+	w := &archivedWAL{engine: p.engine, from: c, dataDir: dataDir, size: p.segmentSize, oldest: c.Backup}
+	w.files = c.source.filesOn(c.timeline, w.size)
+	for _, other := range slices.Concat(p.candidates, p.rivals) {
+		if other.source == c.source && other.timeline == c.timeline && other.StopLSN < w.oldest.StopLSN {
+			w.oldest = other.Backup
+		}
+	}
+	return w
+}
+
+func (a *archive) filesOn(timeline uint32, size uint64) archivedFiles {
+	files := archivedFiles{}
+	files.add(nil, 0, a.Archive, timeline, size, time.Time{})
+	return files
+}
+
+// path has a prefix that backups and rewinds skip, in case a crash leaves the file behind.
+func (w *archivedWAL) path() string { return filepath.Join(w.dataDir, "pgsql_tmp.wal") }
+
+func (w *archivedWAL) close() { _ = fsx.RemoveAll(w.path()) } // a leftover is harmless
+
+func (w *archivedWAL) fetch(ctx context.Context, repo int, file pgbackrest.Segment) error {
+	if w.fetched == file {
+		return nil
+	}
+	w.close()
+	w.fetched = pgbackrest.Segment{}
+	err := w.engine.GetFor(ctx, w.dataDir, repo, file.String(), w.path())
+	if err == nil {
+		w.fetched = file
+	}
+	return err
+}
+
+// read visits the transaction ends of a file.
+func (w *archivedWAL) read(ctx context.Context, number uint64, visit func(pgdata.TransactionEnd)) error {
+	err := pgdata.ReadTransactionEnds(number, w.size, func(next uint64) (*os.File, error) {
+		if _, listed := w.files[next]; !listed && !w.addLateFile(ctx, next) {
+			return nil, errEndOfWAL
+		}
+		file := w.files[next].Segment
+		if err := w.fetch(ctx, w.from.Repo, file); err != nil && w.fetch(ctx, pgbackrest.AnyRepo, file) != nil {
+			return nil, asRefusal(err)
+		}
+		return fsx.Open(w.path())
+	}, visit)
+	if _, listed := w.files[number]; err == nil || listed && errors.Is(err, errEndOfWAL) {
+		return nil
+	}
+	return fmt.Errorf("read the WAL at %s: %w", formatLSN(number*w.size), err)
+}
+
+// addLateFile reports whether a file has reached the repository since the listing.
+func (w *archivedWAL) addLateFile(ctx context.Context, number uint64) bool {
+	file := segmentOf(w.from.timeline, number, w.size)
+	if w.fetch(ctx, w.from.Repo, file) != nil {
+		return false
+	}
+	w.files[number] = archivedFile{Segment: file}
+	return true
+}
+
+// locate finds a time in the WAL.
+func (w *archivedWAL) locate(ctx context.Context, at, now time.Time) locate.Result {
+	defer w.close()
+	search := locate.Search{Target: at}
+	search.Read = func(number uint64, visit func(pgdata.TransactionEnd)) error { return w.read(ctx, number, visit) }
+	next := segmentNumber(w.oldest.From, w.size)
+	for _, number := range slices.Sorted(maps.Keys(w.files)) {
+		if number < next {
+			continue
+		}
+		archived := w.from.archived[w.files[number].Segment]
+		if archived.After(now) && now.After(at) { // the storage shares the fast clock
+			archived = now
+		}
+		search.Files, next = append(search.Files, locate.File{Number: number, Archived: archived}), number+1
+	}
+	found := search.Run()
+	for limit := next + maxLateFiles; next < limit && found.Unreadable == nil && found.Stops[len(found.Stops)-1].Next.IsZero(); next++ {
+		if !w.addLateFile(ctx, next) {
+			break
+		}
+		search.Files = append(search.Files, locate.File{Number: next, Archived: now})
+		found = search.Run()
+	}
+	return found
+}
+
+// lastEndBefore returns the position just after the last transaction that ends before lsn, or else the end of the backup.
+func (w *archivedWAL) lastEndBefore(ctx context.Context, lsn uint64) (position uint64, err error) {
+	defer w.close()
+	for number := (lsn - 1) / w.size; position == 0 && err == nil && number >= segmentNumber(w.from.To, w.size); number-- {
+		err = w.read(ctx, number, func(end pgdata.TransactionEnd) {
+			if end.LSN < lsn {
+				position = end.LSN + 1
+			}
+		})
+	}
+	return max(position, w.from.StopLSN), err
+}
+
+// offer is a position that a refusal proposes instead of a time.
+type offer struct {
+	locate.Stop
+	to Position
+}
+
+// offers returns the stops that a backup reaches.
+func (w *archivedWAL) offers(stops []locate.Stop) (out []offer) {
+	for _, s := range stops {
+		if s.Position < w.oldest.StopLSN {
+			s = locate.Stop{Position: w.oldest.StopLSN}
+		}
+		out = append(out, offer{s, Position{s.Position, w.from.timeline, w.from.source.formerName}})
+	}
+	return slices.Compact(out)
+}
+
+// refuseClock is the refusal of a time that does not identify one state.
+func refuseClock(to target, offers []offer) error {
+	var text strings.Builder
+	for _, o := range offers {
+		place := "at the end of the oldest backup"
+		if !o.Last.IsZero() {
+			place = "after the commit dated " + formatTime(o.Last)
+		}
+		if !o.Next.IsZero() {
+			place += ", before the commit dated " + formatTime(o.Next)
+		}
+		fmt.Fprintf(&text, "\n  --to %s  (%s)", o.to, place)
+	}
+	return cluster.Errorf(cluster.CodeConflict,
+		"a clock was wrong or was stepped, so %s does not identify one state. Repeat the command with one of these positions, "+
+			"and check the data on a copy first:%s", to, text.String())
+}
+
+// laterBackupError means that a backup ends after the target, although it is dated before it.
+type laterBackupError struct {
+	error
+	target uint64
+}
+
+func (e laterBackupError) Unwrap() error { return e.error }
+
+// findStop returns the one place of the plan's time on a candidate's timeline, or refuses the time.
+func (p recoveryPlan) findStop(ctx context.Context, c candidate, dataDir string) (locate.Result, error) {
+	now := p.clock.Correct(time.Now())
+	w := p.openWAL(c, dataDir)
+	found := w.locate(ctx, p.to.at, now)
+	offers, ambiguous := w.offers(found.Stops), len(found.Stops) > 1
+	others := p.rivals
+	if ambiguous {
+		others = slices.Concat(p.candidates, others)
+	}
+	seen := map[uint32]bool{c.timeline: true}
+	for _, other := range others {
+		if seen[other.timeline] {
+			continue
+		}
+		seen[other.timeline] = true
+		rival := p.openWAL(other, dataDir)
+		for _, o := range rival.offers(rival.locate(ctx, p.to.at, now).Stops) {
+			if !slices.ContainsFunc(offers, func(known offer) bool { return known.Stop == o.Stop }) {
+				offers, ambiguous = append(offers, o), true
+			}
+		}
+	}
+	switch position := found.Stops[0].Position; {
+	case ctx.Err() != nil:
+		return found, context.Cause(ctx)
+	case ambiguous, !found.Floor && position < w.oldest.StopLSN:
+		return found, refuseClock(p.to, offers)
+	case !found.Floor && position < c.StopLSN:
+		return found, laterBackupError{refuseClock(p.to, offers), position}
+	}
+	return found, nil
+}
+
+// describeStop returns the warnings about a stop.
+func describeStop(found locate.Result) (warning string) {
+	if found.Stepped {
+		warning = "the primary's clock was wrong for a while, so the restore went by the position of that time, " +
+			formatLSN(found.Stops[0].Position)
+	}
+	if found.Ahead > 0 {
+		warning = joinWarnings(warning, fmt.Sprintf("the primary's clock was about %s ahead of the repository's at that time: "+
+			"if the primary's was wrong, this state is that much older than you asked for", found.Ahead.Round(time.Minute)))
+	}
+	if found.Unreadable != nil {
+		warning = joinWarnings(warning, "the check for a stepped clock is incomplete: "+found.Unreadable.Error())
+	}
+	return warning
+}
+
+// replayToTime replays a fresh copy up to the plan's time.
+func (r *recovery) replayToTime(ctx context.Context, plan recoveryPlan, c candidate) (*scratchServer, error) {
+	found, err := plan.findStop(ctx, c, r.dataDir())
+	if err != nil {
+		return nil, err
+	}
+	r.stopWarning = describeStop(found)
+	stop := found.Stops[0]
+	if !found.Floor {
+		return r.replayToPosition(ctx, c, stop.Position)
+	}
+	// PostgreSQL may get WAL that the search did not, and reaches the time when it sees a later commit.
+	s, err := r.replay(ctx, c.timeline, plan.to.settings())
+	if unreached, ok := errors.AsType[targetNotReachedError](err); ok && c.abandoned {
+		if s, err = r.replay(ctx, c.timeline, nil); err == nil {
+			s.lastCommit = unreached.lastCommit
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	_, end, err := s.newTimeline(ctx)
+	unproven := found.Unreadable != nil && logTime(stoppedBeforeRE, s.readLogTail()).Sub(plan.to.at) > locate.MaxPause
+	if err == nil && end >= stop.Position && !unproven {
+		return s, nil
+	}
+	s.kill() // it has stopped at the commit of a fast clock
+	switch {
+	case err != nil:
+		return nil, err
+	case found.Unreadable != nil:
+		return nil, cluster.Errorf(cluster.CodeUnavailable, "%s. Repeat the command when the file is available", r.stopWarning)
+	case !c.abandoned:
+		return nil, targetNotReachedError{stop.Last}
+	}
+	if err := r.copyBackup(ctx, plan.engine, c); err != nil {
+		return nil, err
+	}
+	return r.replayToPosition(ctx, c, stop.Position)
+}
