@@ -36,6 +36,8 @@ func initCommand() *cli.Command {
 			&cli.StringFlag{Name: "restore", Usage: "like --restore-file, but other users may see the recovery `KEY` on the command line"},
 			&cli.StringFlag{Name: "restore-file", Usage: "restore a lost cluster with the recovery key in `FILE` (- for standard input)"},
 			&cli.StringFlag{Name: "store", Usage: "with --restore-file: the `STORE` to which the backups were moved or copied"},
+			&cli.StringFlag{Name: "store-time",
+				Usage: "with --restore-file: read a versioned repository as it was at `TIME`, before its backups were deleted"},
 			&cli.StringFlag{Name: "key-file", Usage: "with --restore: read the repository's current access key (S3: " +
 				"ID:SECRET) from `FILE`",
 				DefaultText: "from the recovery key"},
@@ -75,6 +77,9 @@ func runInit(c *cli.Context, s *setup.Setup) error {
 	}
 	if c.IsSet("store") {
 		return errors.New("--store needs --restore-file: set a new cluster's backup repository with pgha backup on STORE")
+	}
+	if c.IsSet("store-time") {
+		return errors.New("--store-time needs --restore-file: a new cluster has no backups")
 	}
 	o := initOptions(c)
 	if c.IsSet("postgres") {
@@ -126,6 +131,8 @@ Each token works once, until %s. The CA for clients (sslrootcert) is %s.
 			"In a cloud, use a load balancer instead: pgha help load-balancer")
 	}
 	switch {
+	case state.Restored && state.Adopted == "" && c.IsSet("store-time"):
+		fmt.Fprintln(c.App.Writer, "A full backup to a new repository starts automatically. Save its recovery key: pgha backup key")
 	case state.Restored && state.Adopted == "":
 		fmt.Fprintln(c.App.Writer, "A full backup to the same repository starts automatically: pgha backup")
 	case state.Backups:

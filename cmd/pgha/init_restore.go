@@ -1,6 +1,7 @@
 package main
 
 import (
+	"time"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"pgha/internal/ops/restore"
 	"pgha/internal/base/host"
 	"pgha/internal/base/textfile"
 	"pgha/internal/ops/backup"
@@ -30,9 +32,16 @@ func runInitRestore(c *cli.Context, s *setup.Setup) error {
 	if err != nil {
 		return err
 	}
+	var storeTime time.Time
+	if c.IsSet("store-time") {
+		storeTime, err = restore.ParseStoreTime(c.String("store-time"), c.String("to"), time.Now())
+		if err != nil {
+			return fmt.Errorf("--store-time: %w", err)
+		}
+	}
 	return s.Restore(c.Context, setup.RestoreOptions{
 		NodeOptions: nodeOptions(c), Key: key, StoreMoved: c.IsSet("store"), NewStoreKey: c.IsSet("key-file") || c.Bool("identity"),
-		To: c.String("to"), Clone: c.IsSet("as"), CloneName: c.String("as"),
+		To: c.String("to"), Clone: c.IsSet("as"), CloneName: c.String("as"), StoreTime: storeTime,
 	})
 }
 

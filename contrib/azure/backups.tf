@@ -17,6 +17,7 @@ resource "azurerm_storage_account" "backups" {
     virtual_network_subnet_ids = [local.subnet_id]
   }
   blob_properties {
+    versioning_enabled = true
     delete_retention_policy { days = 14 }
     container_delete_retention_policy { days = 14 }
   }
@@ -29,9 +30,38 @@ resource "azurerm_storage_container" "backups" {
   lifecycle { prevent_destroy = true }
 }
 
+resource "azurerm_storage_management_policy" "backups" {
+  storage_account_id = azurerm_storage_account.backups.id
+  rule {
+    name    = "versions"
+    enabled = true
+    filters {
+      blob_types = ["blockBlob"]
+    }
+    actions {
+      version { delete_after_days_since_creation = var.version_days }
+    }
+  }
+}
+
+resource "azurerm_role_definition" "backups" { # Storage Blob Data Contributor could delete the container with all its versions
+  name  = "${azurerm_storage_account.backups.name}-backups"
+  scope = azurerm_resource_group.this.id
+  permissions {
+    actions = [
+      "Microsoft.Storage/storageAccounts/blobServices/containers/read",
+      "Microsoft.Storage/storageAccounts/blobServices/generateUserDelegationKey/action",
+    ]
+    data_actions = [
+      for action in ["read", "write", "add/action", "delete"] : "Microsoft.Storage/storageAccounts/blobServices/containers/blobs/${action}"
+    ]
+  }
+}
+
 resource "azurerm_role_assignment" "backups" { # a user delegation key needs the role on the account
-  scope                = azurerm_storage_account.backups.id
-  role_definition_name = "Storage Blob Data Contributor"
-  principal_id         = azurerm_user_assigned_identity.backups.principal_id
-  principal_type       = "ServicePrincipal"
+  scope              = azurerm_storage_account.backups.id
+  role_definition_id = azurerm_role_definition.backups.role_definition_resource_id
+  principal_id       = azurerm_user_assigned_identity.backups.principal_id
+  principal_type     = "ServicePrincipal"
+  lifecycle { create_before_destroy = true }
 }

@@ -33,6 +33,9 @@ mock_provider "azurerm" {
   mock_resource "azurerm_storage_account" {
     defaults = { id = "/subscriptions/0/resourceGroups/g/providers/Microsoft.Storage/storageAccounts/a" }
   }
+  mock_resource "azurerm_role_definition" {
+    defaults = { role_definition_resource_id = "/subscriptions/0/providers/Microsoft.Authorization/roleDefinitions/r" }
+  }
   mock_resource "azurerm_linux_virtual_machine" {
     defaults = { id = "/subscriptions/0/resourceGroups/g/providers/Microsoft.Compute/virtualMachines/v" }
   }
@@ -97,6 +100,19 @@ run "new_network" {
   assert {
     condition     = azurerm_role_assignment.backups.scope == azurerm_storage_account.backups.id
     error_message = "The role is not assigned on the storage account."
+  }
+  assert {
+    condition     = azurerm_storage_account.backups.blob_properties[0].versioning_enabled
+    error_message = "The storage account keeps no versions."
+  }
+  assert {
+    condition     = azurerm_role_assignment.backups.role_definition_id == azurerm_role_definition.backups.role_definition_resource_id
+    error_message = "The nodes have another role than the restricted one."
+  }
+  assert {
+    condition = !can(regex("[*]|deleteBlobVersion|permanentDelete|containers/(write|delete)",
+    jsonencode(azurerm_role_definition.backups.permissions)))
+    error_message = "A node can destroy the versions of the backups."
   }
   assert {
     condition = alltrue([for text in local.custom_data : [

@@ -81,3 +81,13 @@ variable "image" {
   description = "The image of new VMs."
   default     = { publisher = "Canonical", offer = "ubuntu-24_04-lts", sku = "server" }
 }
+
+variable "version_days" {
+  description = "Days for which a deleted or overwritten backup file stays readable, counted from when it was written."
+  type        = number
+  default     = 35
+  validation {
+    condition     = var.version_days >= 14
+    error_message = "Use at least 14 days: the newest full backup may already be a week old when it is deleted."
+  }
+}

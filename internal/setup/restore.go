@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"time"
 	"cmp"
 	"context"
 	"errors"
@@ -24,6 +25,7 @@ type RestoreOptions struct {
 	To          string // the PITR target; "" restores the newest state
 	Clone       bool   // create an independent cluster; the original may still be running
 	CloneName   string
+	StoreTime time.Time // read the repository as it was at this time; zero reads its present state
 }
 
 // restoreRun is the state of one call of Restore.
@@ -35,6 +37,7 @@ type restoreRun struct {
 	restorer restore.FreshHost
 	saved    recovery.BundleContents // the cluster's state from the recovery bundle
 	target   restore.Source
+	newStore string // receives the backups of the restored cluster; "" continues the repository
 }
 
 const utcLayout = "2006-01-02 15:04:05Z"
@@ -132,8 +135,10 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 		return err
 	}
 	if !r.Clone {
-		if err := r.Key.WriteRestoredSettings(ctx, r.Paths, r.saved.Keys, r.saved.EncryptionKey,
-			r.gid, r.NewStoreKey || r.StoreMoved); err != nil {
+		key := r.Key
+		key.Store = cmp.Or(r.newStore, key.Store)
+		if err := key.WriteRestoredSettings(ctx, r.Paths, r.saved.Keys, r.saved.EncryptionKey,
+			r.gid, r.NewStoreKey || r.StoreMoved || r.newStore != ""); err != nil {
 			return err
 		}
 	}
@@ -150,6 +155,11 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 	if !r.Clone { // check again: the restore may have taken hours
 		if err := r.restorer.WaitArchiveIdle(ctx, r.target, r.Progress); err != nil {
 			return err
+		}
+	}
+	if r.newStore != "" {
+		if err := r.createNewRepository(ctx); err != nil {
+			return restore.Resumable(err)
 		}
 	}
 	return install.FinishRestore(r.Paths, state)

@@ -50,26 +50,21 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	if err != nil {
 		return err
 	}
-	engine, repo, err := key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), &user)
+	present, repo, err := key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), &user)
 	if err != nil {
 		return err
 	}
-	info, err := engine.Info(ctx)
-	for _, status := range info.Repos {
-		if err == nil {
-			err = status.Problem
-		}
-	}
-	err = r.Key.Secrets.Key.ExplainRejection(err)
-	if refusal, ok := errors.AsType[*pgbackrest.Error](err); ok && refusal.IsKeyRejected() {
-		return fmt.Errorf("%w. Give a valid access key with --key-file FILE", err)
-	}
+	engine, err := r.atStoreTime(ctx, present, repo)
 	if err != nil {
 		return err
 	}
-	bundle, err := r.newestBundle(ctx, engine, repo, info.Backups)
+	backups, err := r.listBackups(ctx, engine)
 	if err != nil {
 		return err
+	}
+	bundle, err := r.newestBundle(ctx, engine, repo, backups)
+	if err != nil {
+		return r.adviseStoreTime(err)
 	}
 	r.saved, r.gid = bundle.saved, int(user.Gid)
 	r.restorer = restore.FreshHost{Engine: engine, SegmentSize: bundle.SegmentSize, Clone: r.Clone, Workspace: restore.Workspace{
@@ -78,13 +73,14 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 			return run.Isolated(ctx, &user, supervisor.PlainEnv, path, args...)
 		},
 	}}
+	r.restorer.PresentArchive = present.ArchiveFiles
 	r.restorer.UseSavedState(ctx, r.saved.Keys, r.saved.Identity.Name)
 	r.target, err = r.restorer.FindSource(ctx, r.To)
 	if err != nil {
 		return err
 	}
 	r.restorer.Dir = filepath.Dir(install.DefaultDataDir(r.Paths, r.target.Major))
-	for _, line := range append(r.describeBackup(ctx), r.restorer.Losses()...) {
+	for _, line := range slices.Concat(r.describeBackup(ctx), r.describeStoreTime(r.target.LastArchived()), r.restorer.Losses()) {
 		r.Progress("%s", line)
 	}
 	if !r.Clone && (bundle.Legacy || r.StoreMoved) {
@@ -99,6 +95,22 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		r.Progress("note: %s", note)
 	}
 	return r.checkRestorable(ctx, cfg)
+}
+
+// listBackups fails with a remedy if the repository cannot be read.
+func (r *restoreRun) listBackups(ctx context.Context, engine pgbackrest.Runner) ([]pgbackrest.Backup, error) {
+	info, err := engine.Info(ctx)
+	for _, status := range info.Repos {
+		err = cmp.Or(err, status.Problem)
+	}
+	err = r.Key.Secrets.Key.ExplainRejection(err)
+	switch refusal, ok := errors.AsType[*pgbackrest.Error](err); {
+	case !ok:
+		return info.Backups, err
+	case refusal.IsKeyRejected():
+		return nil, r.adviseAccessKey(err)
+	}
+	return nil, r.adviseStoreTime(err)
 }
 
 // ensurePgBackRest installs pgBackRest if it is missing.

@@ -173,7 +173,8 @@ func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 	if leavesBackupToOthers(w, v.repoNodes(), rs.node) {
 		return
 	}
-	justEnabled := h.lastFull.IsZero() && time.Since(v.Since) < firstBackupDelay && !v.Since.Equal(v.MovedAt)
+	justEnabled := h.lastFull.IsZero() && time.Since(v.Since) < firstBackupDelay && !v.Since.Equal(v.MovedAt) &&
+		!m.restoredAt().After(v.Since)
 	if kind == kindNone || justEnabled || !m.running.exclusive.TryLock() {
 		return
 	}

@@ -26,6 +26,8 @@ import (
 type FreshHost struct {
 	Workspace
 	Engine Engine
+	// PresentArchive must be set if Engine reads an earlier state of the repository. It lists the present state.
+	PresentArchive func(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
 	// SegmentSize is the WAL segment size.
 	SegmentSize uint64
 	// Clone marks a copy of a running cluster. Its subscriptions are disabled, because they would consume the original's changes.
@@ -50,6 +52,25 @@ type Source struct {
 	// archive receives the WAL of a cluster that still runs, and last is its newest file.
 	archive string
 	last    lastWAL
+	// listed is what that archive held at listedAt.
+	listed   pgbackrest.Archive
+	listedAt time.Time
+}
+
+// ParseStoreTime parses the time as of which a repository is read, and checks the recovery target against it.
+func ParseStoreTime(text, to string, now time.Time) (time.Time, error) {
+	stored, err := parseTarget(text, now, time.Local)
+	if err != nil && timeRE.MatchString(text) { // the other errors offer targets that are not times
+		return time.Time{}, err
+	}
+	if stored.at.Unix() <= 0 { // pgBackRest takes 0 for the present
+		return time.Time{}, fmt.Errorf("give a time shortly before the deletion, in a form such as %q or \"10 min ago\", not %q",
+			formatTime(now), text)
+	}
+	if t, err := parseTarget(to, now, time.Local); err == nil && t.at.After(stored.at) {
+		return time.Time{}, fmt.Errorf("the repository as of %s cannot have the commits until %s: give an earlier --to, or none", stored, t)
+	}
+	return stored.at.Truncate(time.Second), nil
 }
 
 // FindSource plans a recovery to a time, or to the latest state if to is "". It has no side effects.
@@ -85,6 +106,11 @@ func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err e
 	if src.plan.abandonedHint != "" {
 		src.To = formatTime(src.last.at) + ", when the last WAL reached the repository. " + src.plan.abandonedHint
 	}
+	src.listed, err = h.listPresent(ctx, src)
+	if err != nil {
+		return src, asRefusal(err)
+	}
+	src.listedAt = time.Now()
 	return src, nil
 }
 
@@ -156,30 +182,40 @@ func newestWAL(a pgbackrest.Archive) (last lastWAL) {
 // every minute and archives it within another.
 const archiveIdleTimeout = 2 * time.Minute
 
-// decideArchiveIdle compares the newest WAL of the first and the latest listing, and fails if it changed. wait is how much longer
-// the archive must be watched.
-func decideArchiveIdle(first, last lastWAL, now time.Time) (wait time.Duration, err error) {
-	if last != first {
-		return 0, cluster.Errorf(cluster.CodeConflict, "a node is still writing to this archive: the WAL file %s arrived at %s. "+
-			"Check pgha status on that node, or power its host off and repeat",
-			last.file, formatTime(last.at))
+// decideArchiveIdle fails if WAL has arrived between the first and the last listing, which are watched apart. wait is how much longer
+// the archive must be watched. Files with a future date neither hide an arrival nor prolong the wait.
+func decideArchiveIdle(first, last pgbackrest.Archive, now time.Time, watched time.Duration) (wait time.Duration, err error) {
+	for file, at := range last.Segments {
+		if !first.Segments[file].Equal(at) {
+			return 0, cluster.Errorf(cluster.CodeConflict, "a node is still writing to this archive: the WAL file %s arrived at %s. "+
+				"Check pgha status on that node, or power its host off and repeat", file, formatTime(at))
+		}
 	}
-	return min(max(archiveIdleTimeout-now.Sub(last.at), 0), archiveIdleTimeout), nil // allow for clock skew
+	idle := max(now.Sub(newestWAL(last).at), watched)
+	return max(archiveIdleTimeout-idle, 0), nil
+}
+
+// listPresent lists the archive to which a cluster that still runs would write.
+func (h FreshHost) listPresent(ctx context.Context, src Source) (pgbackrest.Archive, error) {
+	if h.PresentArchive != nil {
+		return h.PresentArchive(ctx, src.plan.first().Repo, src.archive)
+	}
+	return h.Engine.Archive(ctx, src.plan.first().Repo, src.archive)
 }
 
 // WaitArchiveIdle waits until it is certain that no node writes to the repository. It fails if new WAL arrives.
 func (h FreshHost) WaitArchiveIdle(ctx context.Context, src Source, report func(format string, args ...any)) error {
 	for {
-		stored, err := h.Engine.Archive(ctx, src.plan.first().Repo, src.archive)
+		stored, err := h.listPresent(ctx, src)
 		if err != nil {
 			return ResumableError{asRefusal(err)} // an existing copy is still valid
 		}
-		wait, err := decideArchiveIdle(src.last, newestWAL(stored), time.Now())
+		wait, err := decideArchiveIdle(src.listed, stored, time.Now(), time.Since(src.listedAt))
 		if err != nil || wait == 0 {
 			return err
 		}
 		report("waiting %s to check that no node still writes to the archive (last write: %s)",
-			wait.Round(time.Second), formatTime(src.last.at))
+			wait.Round(time.Second), formatTime(newestWAL(stored).at))
 		if !poll.Sleep(ctx, wait) {
 			return ResumableError{context.Cause(ctx)}
 		}
@@ -189,6 +225,9 @@ func (h FreshHost) WaitArchiveIdle(ctx context.Context, src Source, report func(
 // ResumableError is a failure after which the copied files are valid and kept: either the recovering server failed, or the
 // repository failed when a copy already existed.
 type ResumableError struct{ error }
+
+// Resumable marks the failure of a step that follows the copy.
+func Resumable(err error) error { return ResumableError{err} }
 
 // Unwrap returns the cause.
 func (e ResumableError) Unwrap() error { return e.error }

@@ -67,6 +67,7 @@ var errorRules = []errorRule{
 		"the repository's TLS certificate has expired or is not valid yet: check this host's clock, or renew the certificate"},
 	{0, re(`unable to verify certificate presented by ([^\n]*)`),
 		"the repository's TLS certificate is invalid ($1): replace it, or check ca=FILE"},
+	{0, re(`unable to find child 'NextContinuationToken'.* 'ListVersionsResult'`), msgTooManyVersions},
 	{0, re(`RFC-2818 forbids dots`), msgBucketWithDots},
 	{0, re(`DirectoryIsNotEmpty|not permitted on a non-empty directory`), msgHierarchicalNamespace},
 	{0, re(`base64 (size|invalid|last|'=')|invalid key/value in query`),

@@ -67,6 +67,8 @@ type Runner struct {
 	lowPriority bool
 	// zoneFile replaces UTC as the time zone.
 	zoneFile string
+	// onlyRepo holds the flag that [Runner.AsOf] needs in the commands that otherwise read all repositories.
+	onlyRepo []string
 }
 
 // CreateStanza initializes the repositories for the running database. It is idempotent.
@@ -181,8 +183,9 @@ func (r Runner) Restore(ctx context.Context, o RestoreOptions, progress Progress
 	r.lowPriority = o.LowPriority
 	// pgBackRest waits eight times this timeout for storage that accepts connections but never responds.
 	get := RestoreCommand(r.Config, o.Dir) + " --io-timeout=5"
-	err := r.runLogged(ctx, 0, progress, "restore",
-		append(o.args(), "--recovery-option=restore_command="+retryingRestoreCommand(get+" "+repoFlag(o.Repo), get, restoreRetryDelays))...)
+	getAny := strings.Join(append([]string{get}, r.onlyRepo...), " ")
+	command := retryingRestoreCommand(get+" "+repoFlag(o.Repo), getAny, restoreRetryDelays)
+	err := r.runLogged(ctx, 0, progress, "restore", append(o.args(), "--recovery-option=restore_command="+command)...)
 	var e *Error
 	if errors.As(err, &e) && (e.Code == codeFormat || e.Code == codeCrypto) {
 		info, _ := r.Info(ctx) // without the list, the first message stands
@@ -222,7 +225,7 @@ func (r Runner) Verify(ctx context.Context, repo int) error {
 
 // Info lists the backups of all repositories.
 func (r Runner) Info(ctx context.Context) (Info, error) {
-	out, err := r.output(ctx, shortTimeout, "info", "--output=json")
+	out, err := r.output(ctx, shortTimeout, "info", append([]string{"--output=json"}, r.onlyRepo...)...)
 	if err != nil {
 		return Info{}, err
 	}
