@@ -23,8 +23,8 @@ func TestAlertsUseTheThresholdsOfStatus(t *testing.T) {
 		fmt.Sprintf(`{certificate!="ca"} - time()) < %g * 86400`, api.CertificateWarning.Hours()/24),
 		fmt.Sprintf(`{certificate="ca"} - time()) < %g * 86400`, pki.CARotationWindow.Hours()/24),
 		fmt.Sprintf("(pgha_backup_wal_waiting_seconds) > %g\n", api.ArchiveMaxDelay.Seconds()),
-		fmt.Sprintf("(pgha_backup_last_success_timestamp_seconds) > %g * 3600", api.BackupMaxAge.Hours()),
-		fmt.Sprintf("(pgha_backup_check_last_success_timestamp_seconds) > %g * 86400", api.RestoreCheckMaxAge.Hours()/24),
+		fmt.Sprintf("(pgha_backup_last_success_timestamp_seconds)) > %g * 3600", api.BackupMaxAge.Hours()),
+		fmt.Sprintf("(pgha_backup_check_last_success_timestamp_seconds)) > %g * 86400", api.RestoreCheckMaxAge.Hours()/24),
 		fmt.Sprintf("(pgha_backup_key_expiry_timestamp_seconds) - time() < %g * 86400", api.StoreKeyWarning.Hours()/24),
 	} {
 		if !strings.Contains(string(rules), want) {

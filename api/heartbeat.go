@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/internal/gate"
 	"pgha/internal/gate/heartbeat"
 )
@@ -27,7 +28,7 @@ func (c *Contact) Failovers(lease time.Duration, now time.Time) (n int, longest 
 	}
 	maxGap := lease + gate.Margin(lease)
 	for _, g := range c.Gaps {
-		if now.Sub(g.At) < gapWindowDays*24*time.Hour && g.For >= heartbeat.FailoverGap && (lease == 0 || g.For < maxGap) {
+		if age.Within(g.At, now, gapWindowDays*24*time.Hour) && g.For >= heartbeat.FailoverGap && (lease == 0 || g.For < maxGap) {
 			n, longest = n+1, max(longest, g.For)
 		}
 	}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -121,8 +122,13 @@ func ListSnapshots(p config.Paths) ([]SnapshotInfo, error) {
 		}
 		out = append(out, s)
 	}
-	slices.SortStableFunc(out, func(a, b SnapshotInfo) int { return b.At.Compare(a.At) })
+	slices.SortStableFunc(out, func(a, b SnapshotInfo) int { return b.Compare(a) })
 	return out, nil
+}
+
+// Compare orders the snapshots of a cluster, oldest first. The date decides last, because the clock may have been wrong.
+func (s SnapshotInfo) Compare(other SnapshotInfo) int {
+	return cmp.Or(cmp.Compare(s.Generation, other.Generation), cmp.Compare(s.Revision, other.Revision), s.At.Compare(other.At))
 }
 
 // SnapshotRequest asks the daemon to save the cluster's state.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/internal/model/cluster"
 )
 
@@ -114,7 +115,7 @@ func (u Updates) Conditions(now time.Time) (problems, notes Conditions) {
 	switch {
 	case r.HasOpenFailure():
 		problems = Conditions{CodeUpdatesFailed.New(text, "fix the cause, then pgha updates acknowledge")}
-	case r.IsRunning() && now.Sub(r.Changed) > updateStallLimit:
+	case r.IsRunning() && !age.Within(r.Changed, now, updateStallLimit):
 		problems = Conditions{CodeUpdatesFailed.New(r.String()+", without progress for an hour", "pgha updates cancel")}
 	case r.IsRunning():
 		notes = Conditions{CodeRollingMaintenance.New(r.String(), "wait, or stop the run with pgha updates cancel")}

@@ -683,7 +683,7 @@ groups:
       # Backups run daily and may take two hours.
       - alert: PghaBackupOld
         expr: |
-          time() - max by (cluster) (pgha_backup_last_success_timestamp_seconds) > 26 * 3600
+          abs(time() - max by (cluster) (pgha_backup_last_success_timestamp_seconds)) > 26 * 3600
           unless max by (cluster) (pgha_backup_overdue) == 0
         for: 5m
         labels: {severity: warning}
@@ -736,7 +736,7 @@ groups:
 
       # The check runs weekly, or daily after a failure.
       - alert: PghaRestoreCheckOld
-        expr: time() - max by (cluster) (pgha_backup_check_last_success_timestamp_seconds) > 14 * 86400
+        expr: abs(time() - max by (cluster) (pgha_backup_check_last_success_timestamp_seconds)) > 14 * 86400
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -252,7 +252,7 @@ func (m *Manager) onReport(r heartbeat.Report) {
 	m.mu.Lock()
 	m.lastReport = r
 	for _, g := range r.Gaps {
-		if len(m.history.Gaps) > 0 && !g.At.After(m.history.Gaps[len(m.history.Gaps)-1].At) {
+		if slices.ContainsFunc(m.history.Gaps, func(known heartbeat.Gap) bool { return known.At.Equal(g.At) }) {
 			continue // duplicate
 		}
 		m.history.Gaps, m.dirty = append(m.history.Gaps, g), true

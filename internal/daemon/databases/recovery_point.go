@@ -136,9 +136,22 @@ func (m *Manager) setRecoveryPoint(s flushSample) { m.recoveryPoint.Store(&s) }
 // RecoveryPoint returns the value for [api.Report], or zero if there is none.
 func (m *Manager) RecoveryPoint() time.Time {
 	if s := m.recoveryPoint.Load(); s != nil && !s.At.IsZero() && s.isIn(m.n.Config.Postgres.DataDir, m.host.Watcher.Latest()) {
-		return s.At
+		now := time.Now()
+		return redate(s.At, now, now.Sub(s.At))
 	}
 	return time.Time{}
+}
+
+// redate returns the time of a sample by the present clock. After a step back, its own date would promise later commits.
+// elapsed is monotonic, unless the sample was read from its file. Then a future date is all that shows a step, and the result is zero.
+func redate(at, now time.Time, elapsed time.Duration) time.Time {
+	if elapsed < 0 {
+		return time.Time{}
+	}
+	if actual := now.Round(0).Add(-elapsed); at.Sub(actual) > time.Second {
+		return actual
+	}
+	return at
 }
 
 // isIn reports whether a data directory still has the sampled position. The directory may have been replaced since.

@@ -1,6 +1,7 @@
 package databases
 
 import (
+	"time"
 	"slices"
 	"testing"
 
@@ -47,5 +48,23 @@ func TestFlushSamplesAreBounded(t *testing.T) {
 	sorted := slices.IsSortedFunc(samples, func(a, b flushSample) int { return int(a.LSN) - int(b.LSN) })
 	if len(samples) > maxFlushSamples || samples[0].LSN != 0 || !sorted {
 		t.Errorf("%d samples from %d, sorted: %v", len(samples), samples[0].LSN, sorted)
+	}
+}
+
+func TestRedate(t *testing.T) {
+	at := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
+	for name, c := range map[string]struct {
+		now     time.Time
+		elapsed time.Duration
+		want    time.Time
+	}{
+		"no step":                  {at.Add(time.Minute), time.Minute, at},
+		"step back":                {at.Add(time.Minute - time.Hour), time.Minute, at.Add(-time.Hour)},
+		"step forward, or a pause": {at.Add(time.Hour), time.Minute, at},
+		"saved with a future date": {at.Add(-time.Hour), -time.Hour, time.Time{}},
+	} {
+		if got := redate(at, c.now, c.elapsed); !got.Equal(c.want) {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
 	}
 }

@@ -175,7 +175,7 @@ func (m *Manager) approve(ctx context.Context, source *azureSource) {
 	for i, n := range notices {
 		n.Event.Prepared = prepared
 		self := member{name: m.n.Config.Name, event: &n.Event}
-		if n.Approved || !decideApproval(self, m.peers(), healthy, time.Since(n.SeenAt), time.Now()) {
+		if n.Approved || !decideApproval(self, m.peers(), healthy, time.Since(n.SeenAt).Abs(), time.Now()) {
 			continue
 		}
 		if err := source.approve(ctx, n.Event.ID); err != nil {

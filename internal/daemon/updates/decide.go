@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/api"
 	"pgha/internal/base/apt"
 	"pgha/internal/model/cluster"
@@ -130,7 +131,7 @@ func decideStep(r api.UpdateRun, o observation) (api.UpdateRun, action) {
 	name := r.Nodes[0]
 	h, answered := o.hosts[name]
 	_, closing := openWindow(o.settings, o.now)
-	fault, overdue := o.fault(), o.now.Sub(r.Changed) > waitLimit
+	fault, overdue := o.fault(), !age.Within(r.Changed, o.now, waitLimit)
 	if !answered || r.Step == api.UpdateStepReboot && h.BootID == r.BootID {
 		fault = name + " is not back in service"
 	}

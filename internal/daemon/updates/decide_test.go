@@ -181,3 +181,14 @@ func TestProcessOutsideTheServiceMayNotChangeTheHost(t *testing.T) {
 		}
 	}
 }
+
+func TestRunWithFutureDateTimesOut(t *testing.T) {
+	s := newSituation(string(api.UpdateStepReboot)+" n2 n1", "")
+	s.run.Changed = s.now.AddDate(0, 0, 20)
+	if problems, _ := (api.Updates{Run: s.run}).Conditions(s.now); !problems.Has(api.CodeUpdatesFailed) {
+		t.Errorf("the problems are %v", problems)
+	}
+	if next, _ := decideStep(s.run, s.observation); next.State != api.UpdateFailed {
+		t.Errorf("the run still waits for the node: %+v", next)
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/poll"
 )
@@ -106,7 +107,7 @@ func (f Files) postgresFiles() ([]string, error) {
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil && info.Mode().IsRegular() {
 			path := filepath.Join(f.Postgres, e.Name())
-			paths, modTimes[path] = append(paths, path), info.ModTime()
+			paths, modTimes[path] = append(paths, path), age.Credible(info.ModTime(), time.Now())
 		}
 	}
 	slices.SortFunc(paths, func(a, b string) int { return cmp.Or(modTimes[a].Compare(modTimes[b]), strings.Compare(a, b)) })

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/internal/base/fsx"
 )
 
@@ -39,7 +40,7 @@ func (f Files) LimitPostgres(limit uint64, now time.Time, reopen func() error) (
 		return nil, err
 	}
 	defer func() { _ = dir.Close() }()
-	files, total, err := serverLogs(dir.FS())
+	files, total, err := serverLogs(dir.FS(), now)
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
@@ -76,7 +77,8 @@ func (f Files) LimitPostgres(limit uint64, now time.Time, reopen func() error) (
 }
 
 // serverLogs lists PostgreSQL's log files, oldest first. For equal times, a rotated file sorts before its successor.
-func serverLogs(dir fs.FS) (files []fs.FileInfo, total uint64, err error) {
+// A file with a future date is not being written, and sorts first.
+func serverLogs(dir fs.FS, now time.Time) (files []fs.FileInfo, total uint64, err error) {
 	entries, err := fs.ReadDir(dir, ".")
 	if err != nil {
 		return nil, 0, fmt.Errorf("list logs: %w", err)
@@ -88,7 +90,7 @@ func serverLogs(dir fs.FS) (files []fs.FileInfo, total uint64, err error) {
 		}
 	}
 	slices.SortFunc(files, func(a, b fs.FileInfo) int {
-		return cmp.Or(a.ModTime().Compare(b.ModTime()), strings.Compare(a.Name(), b.Name()))
+		return cmp.Or(age.Credible(a.ModTime(), now).Compare(age.Credible(b.ModTime(), now)), strings.Compare(a.Name(), b.Name()))
 	})
 	return files, total, nil
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pgha/internal/base/age"
 	"pgha/internal/base/poll"
 )
 
@@ -293,7 +294,7 @@ func (s *Store) AbandonedJoins(ctx context.Context, now time.Time) ([]Member, er
 		return nil, fmt.Errorf("list abandoned joins: %w", err)
 	}
 	return slices.DeleteFunc(ms, func(m Member) bool {
-		return m.State != StateJoining || now.Sub(m.JoinedAt) <= AbandonedJoinTimeout
+		return m.State != StateJoining || age.Within(m.JoinedAt, now, AbandonedJoinTimeout)
 	}), nil
 }
 

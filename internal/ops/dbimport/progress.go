@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/age"
 	"pgha/api"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/config"
@@ -185,7 +186,7 @@ func (j *job) describeAll(ctx context.Context, compare bool) ([]api.Import, erro
 func (j *job) forgotten(ctx context.Context, now time.Time) (names []string, err error) {
 	all, err := j.records(ctx)
 	for _, j.record = range all {
-		if j.checkActive(ctx) != nil || !j.Offline && now.Sub(j.Started) > overdue {
+		if j.checkActive(ctx) != nil || !j.Offline && !age.Within(j.Started, now, overdue) {
 			names = append(names, j.Database)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/ops/switchover"
@@ -18,20 +19,17 @@ const (
 	maxSkipped = 3
 )
 
-// isWithin reports whether t is less than d from now. A time far in the future comes from a wrong clock, and proves nothing.
-func isWithin(t, now time.Time, d time.Duration) bool { return now.Sub(t).Abs() < d }
-
 // decideDue reports whether a node needs its routine verification.
 func decideDue(state api.DataState, now time.Time) bool {
 	if state.IsDamaged() {
-		return !isWithin(state.Verified, now, recheckInterval)
+		return !age.Within(state.Verified, now, recheckInterval)
 	}
-	return !isWithin(state.Verified, now, verifyInterval)
+	return !age.Within(state.Verified, now, verifyInterval)
 }
 
 // decideSkip reports whether a scheduled verification may rely on a backup for a node's checksums.
 func decideSkip(state api.DataState, checksums bool, now time.Time) bool {
-	return checksums && !state.IsDamaged() && state.Skipped < maxSkipped && isWithin(state.BackupRead, now, verifyInterval)
+	return checksums && !state.IsDamaged() && state.Skipped < maxSkipped && age.Within(state.BackupRead, now, verifyInterval)
 }
 
 // exclusionReason says why a data node cannot be verified now, or returns "".
@@ -64,6 +62,7 @@ type outcome struct {
 
 // decideState returns a node's state after a verification. Only one that has read the node since its damage became known can end it.
 func decideState(state api.DataState, o outcome) api.DataState {
+	state.Intact = age.Credible(state.Intact, o.started) // a future date would vouch for backups that were taken since
 	learnedMore := state.Reported != o.before.Reported || !fsx.SameJSON(state.Damage, o.before.Damage)
 	if o.sizesOnly && !o.byBackup || learnedMore && state.IsDamaged() {
 		all := datacheck.Findings{}

@@ -104,3 +104,14 @@ func TestRecordsEndWithTheirFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestVerificationWithFutureDate(t *testing.T) {
+	future := daysAgo(-3)
+	state := api.DataState{Verified: future, Intact: future, BackupRead: future}
+	if !decideDue(state, now) || decideSkip(state, true, now) {
+		t.Error("it postpones the next verification")
+	}
+	if next := decideState(state, outcome{started: now, damage: orders}); !next.MayTaint(daysAgo(1)) {
+		t.Errorf("it vouches for a later backup: %+v", next)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -78,7 +79,7 @@ func memberInfo(m cluster.Member, s api.Status, st api.EtcdStatus, now time.Time
 			i.State = "unreachable"
 		}
 	}
-	if m.State == cluster.StateJoining && now.Sub(m.JoinedAt) > cluster.AbandonedJoinTimeout && !e.Started {
+	if m.State == cluster.StateJoining && !age.Within(m.JoinedAt, now, cluster.AbandonedJoinTimeout) && !e.Started {
 		i.State = "abandoned"
 	}
 	return i

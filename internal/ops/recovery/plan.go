@@ -228,7 +228,7 @@ func (r *Recovery) planRestore(file string, o *recoverObservation, b *sourceStat
 func newerSnapshot(info api.SnapshotInfo, all []api.SnapshotInfo) *api.SnapshotInfo {
 	for _, s := range all { // the newest first
 		if s.Damaged == "" && s.ClusterID == info.ClusterID && s.Reason != reasonBeforeRestore {
-			if s.At.After(info.At) {
+			if s.Compare(info) > 0 {
 				return &s
 			}
 			return nil

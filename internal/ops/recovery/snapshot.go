@@ -37,7 +37,7 @@ func (r *Recovery) saveSnapshot(ctx context.Context, reason string) (string, err
 	if err != nil {
 		return "", err
 	}
-	return path, r.pruneSnapshots()
+	return path, r.pruneSnapshots(path)
 }
 
 // addSnapshot is [Recovery.saveSnapshot] without pruning, for when an older snapshot is still needed.
@@ -95,14 +95,17 @@ func prunable(all []api.SnapshotInfo) []string {
 	return out
 }
 
-func (r *Recovery) pruneSnapshots() error {
+// pruneSnapshots deletes the oldest snapshots, but never the file keep.
+func (r *Recovery) pruneSnapshots(keep string) error {
 	all, err := api.ListSnapshots(r.Paths)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, f := range prunable(all) {
-		errs = append(errs, os.Remove(f))
+		if f != keep {
+			errs = append(errs, os.Remove(f))
+		}
 	}
 	return errors.Join(errs...)
 }

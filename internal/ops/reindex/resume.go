@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/collation"
@@ -53,7 +54,7 @@ func loadResumeState(ctx context.Context, n *node.Node, d collation.Database) (*
 		return nil, fmt.Errorf("read which indexes are rebuilt already: %w", err)
 	}
 	var old resumeState
-	if len(resp.Kvs) == 0 || json.Unmarshal(resp.Kvs[0].Value, &old) != nil || time.Since(old.At) > resumeTTL {
+	if len(resp.Kvs) == 0 || json.Unmarshal(resp.Kvs[0].Value, &old) != nil || !age.Within(old.At, time.Now(), resumeTTL) {
 		return fresh, nil
 	}
 	for name, version := range fresh.Versions {

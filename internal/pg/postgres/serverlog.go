@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"pgha/internal/base/age"
 )
 
 const logTailBytes = 256 << 10
@@ -50,8 +52,12 @@ func NewestLogTail(dir string) string {
 	newest, at := "", time.Time{}
 	entries, _ := os.ReadDir(dir) // an unreadable directory yields no log
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && info.Mode().IsRegular() && info.ModTime().After(at) {
-			newest, at = filepath.Join(dir, e.Name()), info.ModTime()
+		info, err := e.Info()
+		if err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		if modified := age.Credible(info.ModTime(), time.Now()); newest == "" || modified.After(at) {
+			newest, at = filepath.Join(dir, e.Name()), modified
 		}
 	}
 	return LogTail(newest)
@@ -143,7 +149,7 @@ func StuckReplicaReason(serverLog string, now time.Time) string {
 	for _, l := range ParseLogLines(serverLog) {
 		at, err := time.Parse(logTimeLayout, l.At) // PostgreSQL logs in UTC
 		match := stuckReplicaPattern.FindString(l.Text)
-		if err != nil || match == "" || now.Sub(at) > time.Minute {
+		if err != nil || match == "" || !age.Within(at, now, time.Minute) {
 			continue
 		}
 		if first.IsZero() {
@@ -165,7 +171,7 @@ func StreamError(serverLog string, now time.Time) (text string) {
 	for _, l := range ParseLogLines(serverLog) {
 		at, err := time.Parse(logTimeLayout, l.At)
 		failed := l.Severity == "FATAL" || l.Severity == "ERROR"
-		if err == nil && failed && now.Sub(at) <= time.Minute && streamErrorPattern.MatchString(l.Text) {
+		if err == nil && failed && age.Within(at, now, time.Minute) && streamErrorPattern.MatchString(l.Text) {
 			text = l.Text
 		}
 	}

@@ -20,6 +20,7 @@ func TestStuckReplicaReason(t *testing.T) {
 	for _, c := range []struct{ name, log, want string }{
 		{"nothing said", "", ""},
 		{"refused for long", log(removedLine, 40, 35, 30, 25, 20, 15, 10, 5), removed},
+		{"refused while the clock was ahead", log(removedLine, -3600, -3700), ""},
 		{"refused for a moment", log(removedLine, 10, 5), ""},
 		{"it has found its way", log(removedLine, 55, 50, 45, 40, 35, 30, 25, 20), ""},
 		{"long ago", log(removedLine, 300, 200, 100), ""},

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
@@ -162,6 +163,8 @@ func decideRestoreCheck(o *Observation) verdict {
 		return failed
 	case o.At.Sub(since) > api.RestoreCheckMaxAge:
 		return warn(fmt.Sprintf("no restore check has succeeded for %s", formatDuration(o.At.Sub(since))), "pgha backup check --now")
+	case !age.Within(since, o.At, api.RestoreCheckMaxAge):
+		return warn("the age of the last restore check is unknown, because a clock was ahead", "pgha backup check --now")
 	case c != nil && c.FilesOnly != "":
 		return note("the restore check verifies only the backup files: "+c.FilesOnly,
 			"free up space on a data node, then pgha backup check --now")

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/api"
 	"pgha/internal/base/apt"
 	"pgha/internal/model/config"
@@ -227,7 +228,7 @@ var systemChecks = []Check{
 		Impact: "A snapshot is used to recover a cluster that has lost quorum.",
 		Remedy: "pgha snapshot save takes a snapshot now; pgha logs shows why the daily one is missing.",
 		node: func(o *Observation, f *Facts) verdict {
-			if o.At.Sub(f.Pgha.Report.Started) < maxSnapshotAge || o.At.Sub(f.Files.Snapshot) < maxSnapshotAge {
+			if age.Within(f.Pgha.Report.Started, o.At, maxSnapshotAge) || age.Within(f.Files.Snapshot, o.At, maxSnapshotAge) {
 				return verdict{}
 			}
 			return warn("the cluster's state has not been saved for two days", "pgha snapshot save").onNode()

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/age"
 	"pgha/api"
 	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
@@ -272,7 +273,7 @@ func readFiles(_ context.Context, s *localNode) (applyFunc, error) {
 		return nil, err
 	}
 	for _, snap := range snapshots {
-		if snap.Damaged == "" && snap.At.After(out.Snapshot) {
+		if snap.Damaged == "" && age.Credible(snap.At, time.Now()).After(out.Snapshot) {
 			out.Snapshot = snap.At
 		}
 	}
