@@ -1,9 +1,9 @@
 package databases
 
 import (
-	"time"
 	"slices"
 	"testing"
+	"time"
 
 	"pgha/internal/pg/postgres"
 )

@@ -60,7 +60,7 @@ func (m *Manager) LoadState(ctx context.Context, store *cluster.Reader, w *node.
 func (m *Manager) Run(ctx context.Context, runner *ops.Runner) error {
 	for m.n.Pacer.WaitTick(ctx, node.ReconcileInterval) {
 		w := m.n.World()
-		if w.View.Leader != m.n.Config.Name || !w.UpdateRun.IsRunning() && !isDue(w.UpdateRun, w.Settings, time.Now()) {
+		if w.View.Leader != m.n.Config.Name || !w.UpdateRun.IsRunning() && !isDue(w.UpdateRun, w.Settings, m.now()) {
 			continue
 		}
 		if err := m.advance(ctx, runner); err != nil && ctx.Err() == nil {
@@ -73,7 +73,7 @@ func (m *Manager) Run(ctx context.Context, runner *ops.Runner) error {
 func (m *Manager) observe(ctx context.Context) observation {
 	// The hosts answer first: the health must not date from before a reboot that a new boot ID proves.
 	hosts := stateTask.RunOnAll(ctx, m.n, node.None{})
-	o := observation{status: m.n.Status(ctx), settings: m.n.World().Settings, now: time.Now().UTC(), hosts: map[string]hostState{}}
+	o := observation{status: m.n.Status(ctx), settings: m.n.World().Settings, now: m.now(), hosts: map[string]hostState{}}
 	for _, member := range o.status.Members {
 		if h, ok := hosts[member.Name]; ok && h.Err == nil {
 			o.hosts[member.Name] = h.Value
@@ -185,7 +185,7 @@ func (m *Manager) storeOutcome(ctx context.Context, begun api.UpdateRun, act act
 
 // store replaces the run if its key is still at rev, and records the new state as an event.
 func (m *Manager) store(ctx context.Context, r api.UpdateRun, rev int64) error {
-	r.Changed = time.Now().UTC()
+	r.Changed = m.now()
 	if err := m.state.Put(ctx, r, rev, nil); err != nil {
 		return err
 	}
@@ -195,3 +195,6 @@ func (m *Manager) store(ctx context.Context, r api.UpdateRun, rev int64) error {
 	m.n.Wake()
 	return nil
 }
+
+// now returns the majority's time, so that one wrong clock neither opens nor uses up a window.
+func (m *Manager) now() time.Time { return m.n.Clock().Correct(time.Now()).UTC() }

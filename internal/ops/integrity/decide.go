@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"pgha/internal/base/age"
 	"pgha/api"
+	"pgha/internal/base/age"
 	"pgha/internal/base/fsx"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/datacheck"

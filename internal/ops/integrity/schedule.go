@@ -28,7 +28,7 @@ func runSchedule(ctx context.Context, n *node.Node, isPrimary func() bool) error
 	var notBefore time.Time
 	var delay time.Duration
 	for node.WaitTick(ctx, scheduleInterval) {
-		due := dueNodes(n.World(), n.DataNodes(), time.Since(started))
+		due := dueNodes(n.World(), n.DataNodes(), time.Since(started), n.Clock().Correct(time.Now()))
 		if !slices.Equal(due, attempted) {
 			attempted, notBefore, delay = due, time.Time{}, minRetryDelay
 		}
@@ -45,14 +45,14 @@ func runSchedule(ctx context.Context, n *node.Node, isPrimary func() bool) error
 	return nil
 }
 
-func dueNodes(w node.World, dataNodes []string, uptime time.Duration) (due []string) {
+func dueNodes(w node.World, dataNodes []string, uptime time.Duration, now time.Time) (due []string) {
 	if w.Restoring != nil || w.Major != nil && !w.Major.Serves {
 		return nil
 	}
 	for _, name := range dataNodes {
 		state := w.Data[name]
 		isTooEarly := state.Verified.IsZero() && uptime < firstDelay
-		if state.Reported != "" || !isTooEarly && decideDue(state, time.Now()) {
+		if state.Reported != "" || !isTooEarly && decideDue(state, now) {
 			due = append(due, name)
 		}
 	}

@@ -109,7 +109,8 @@ func (v *verification) include(ctx context.Context, m switchover.Member, primary
 	if err != nil {
 		return err.Error()
 	}
-	p := &participant{member: member, copy: CopyOn(v.n, member), outcome: outcome{started: time.Now().UTC(), before: before}}
+	started := v.n.Clock().Correct(time.Now()).UTC()
+	p := &participant{member: member, copy: CopyOn(v.n, member), outcome: outcome{started: started, before: before}}
 	p.server, err = p.copy.Inspect(ctx)
 	if datacheck.IsCorruption(err) {
 		err = errors.Join(err, recordBrokenCatalog(ctx, v.n, m.Name))

@@ -229,7 +229,7 @@ func runScheduler(ctx context.Context, n *node.Node, runner *ops.Runner, isPrima
 		if isPrimary() {
 			leader = n.Config.Name
 		}
-		switch action, reason := decideDue(p.PlannedSwitchover, n.Config.Name, leader, time.Now()); action {
+		switch action, reason := decideDue(p.PlannedSwitchover, n.Config.Name, leader, n.Clock().Correct(time.Now())); action {
 		case scheduleDrop:
 			if lastFailure.rev == p.Rev {
 				reason = fmt.Sprintf("%s: %v", reason, lastFailure.reason)
