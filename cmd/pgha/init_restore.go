@@ -1,19 +1,19 @@
 package main
 
 import (
-	"time"
 	"errors"
 	"fmt"
 	"os"
 	"strings"
+	"time"
 	"unsafe"
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/internal/ops/restore"
 	"pgha/internal/base/host"
 	"pgha/internal/base/textfile"
 	"pgha/internal/ops/backup"
+	"pgha/internal/ops/restore"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/setup"
 )

@@ -1,12 +1,12 @@
 package setup
 
 import (
-	"time"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -25,7 +25,7 @@ type RestoreOptions struct {
 	To          string // the PITR target; "" restores the newest state
 	Clone       bool   // create an independent cluster; the original may still be running
 	CloneName   string
-	StoreTime time.Time // read the repository as it was at this time; zero reads its present state
+	StoreTime   time.Time // read the repository as it was at this time; zero reads its present state
 }
 
 // restoreRun is the state of one call of Restore.

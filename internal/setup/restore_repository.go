@@ -76,6 +76,9 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	r.restorer.PresentArchive = present.ArchiveFiles
 	r.restorer.UseSavedState(ctx, r.saved.Keys, r.saved.Identity.Name)
 	r.target, err = r.restorer.FindSource(ctx, r.To)
+	if err != nil && r.To == "" { // without a target, only the repository can be at fault
+		return r.adviseStoreTime(err)
+	}
 	if err != nil {
 		return err
 	}

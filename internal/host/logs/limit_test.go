@@ -24,7 +24,7 @@ func TestLimitPostgres(t *testing.T) {
 		"no log":                   {},
 		"within the limit":         {[]file{{"Tue", 900, 1}, {"Wed", 100, 0}}, "Tue Wed", false, false},
 		"large current file":       {[]file{{"Wed", 101, 0}}, rotated, true, false},
-		"file with a future date": {[]file{{"Fri", 1, -2}, {"Wed", 101, 0}}, "Fri " + rotated, true, false},
+		"file with a future date":  {[]file{{"Fri", 1, -2}, {"Wed", 101, 0}}, "Fri " + rotated, true, false},
 		"oldest first":             {[]file{{"Sun", 500, 3}, {"Mon", 500, 2}, {"Wed", 1, 0}}, "Mon Wed", true, false},
 		"open file above limit":    {[]file{{rotated, 2000, 0}}, rotated, true, true},
 		"closed file above limit":  {[]file{{rotated, 2000, 0}, {"Wed", 0, 0}}, "Wed", true, false},

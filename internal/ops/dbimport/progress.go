@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/internal/base/age"
 	"pgha/api"
+	"pgha/internal/base/age"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/config"
 	"pgha/internal/ops"

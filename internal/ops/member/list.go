@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"pgha/internal/base/age"
 	"pgha/api"
+	"pgha/internal/base/age"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"pgha/internal/base/age"
 	"pgha/api"
+	"pgha/internal/base/age"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
 )

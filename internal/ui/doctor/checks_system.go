@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"pgha/internal/base/age"
 	"pgha/api"
+	"pgha/internal/base/age"
 	"pgha/internal/base/apt"
 	"pgha/internal/model/config"
 	"pgha/supervisor/confine"

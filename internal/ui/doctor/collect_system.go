@@ -19,8 +19,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/base/age"
 	"pgha/api"
+	"pgha/internal/base/age"
 	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/base/run"
