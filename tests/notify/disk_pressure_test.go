@@ -60,6 +60,9 @@ func TestDiskPressure(t *testing.T) {
 	r.fillDisk(t, "n2", 94)
 	r.fillDisk(t, "n1", 93)
 	r.awaitMessage(t, "webhook", "EMERGENCY: n1", "backups were deleted")
+	if before, _, _ := strings.Cut(r.MustRun(t, "n1", "events"), "WAL is discarded"); strings.Count(before, "backups were deleted") != 2 {
+		t.Errorf("WAL was discarded while old backups could be deleted:\n%s", before)
+	}
 	r.AwaitStatus(t, "witness", "a shorter window", func(s api.Status) bool {
 		return s.Backups.LastFull != nil && !s.Backups.From.Before(s.Backups.LastFull.Ended)
 	})

@@ -23,6 +23,8 @@ const (
 	warnHorizon = 12 * time.Hour
 	// sampleInterval is the resolution of the trend, and the least time between two searches for the largest consumer.
 	sampleInterval = time.Minute
+	// recentSamples is the basis of the estimate in the warning, which must follow a sudden change.
+	recentSamples = 5
 	// never is the time left on a disk that hardly grows.
 	never = 365 * 24 * time.Hour
 )
@@ -30,6 +32,15 @@ const (
 type sample struct {
 	at   time.Time
 	free uint64
+}
+
+// timeLeft extrapolates the growth since s.
+func (s sample) timeLeft(free uint64, now time.Time) time.Duration {
+	if s.free <= free {
+		return never
+	}
+	seconds := now.Sub(s.at).Seconds() * float64(free) / float64(s.free-free)
+	return time.Duration(min(seconds, never.Seconds())) * time.Second
 }
 
 // history is the recent past of one file system. Its times are monotonic.
@@ -48,14 +59,9 @@ func (h *history) observe(space diskuse.Space, now time.Time) (warn bool, left t
 	for len(h.samples) > 1 && now.Sub(h.samples[1].at) >= trendPeriod {
 		h.samples = h.samples[1:]
 	}
-	oldest := h.samples[0]
-	period := now.Sub(oldest.at)
-	left = never
-	if oldest.free > space.Free {
-		seconds := period.Seconds() * float64(space.Free) / float64(oldest.free-space.Free)
-		left = time.Duration(min(seconds, never.Seconds())) * time.Second
-	}
-	fillsSoon := period >= trendPeriod && left < warnHorizon
+	oldest, recent := h.samples[0], h.samples[max(0, len(h.samples)-1-recentSamples)]
+	left = recent.timeLeft(space.Free, now)
+	fillsSoon := now.Sub(oldest.at) >= trendPeriod && oldest.timeLeft(space.Free, now) < warnHorizon
 	if !space.Exceeds(warnPercent) || space.Free >= diskuse.AmpleBytes && !fillsSoon {
 		h.fillingSince, h.nextSearch = time.Time{}, time.Time{}
 		return false, left

@@ -92,7 +92,10 @@ func (m *Manager) RunDiskGuard(ctx context.Context, ownsGate func() bool) error 
 
 func (m *Manager) guardDisks(ctx context.Context, g *diskGuard, v storedSettings, rev int64, ownsGate func() bool) {
 	f := m.observeDisks(g, v, ownsGate())
-	if level := f.repoDisk.Level(); level != diskuse.Roomy && (level > g.listedLevel || time.Since(g.listedAt) >= rescanInterval) {
+	level := f.repoDisk.Level()
+	g.listedLevel = min(g.listedLevel, level)
+	isLastChance := !v.Paused && decideDeletion(f).discardWAL
+	if level != diskuse.Roomy && (isLastChance || level > g.listedLevel || time.Since(g.listedAt) >= rescanInterval) {
 		if m.reclaimSpace(ctx, func() deletionFacts { return m.observeDisks(g, v, ownsGate()) }) {
 			return
 		}
