@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -159,7 +160,11 @@ func (w *archivedWAL) offers(stops []locate.Stop) (out []offer) {
 }
 
 // refuseClock is the refusal of a time that does not identify one state.
+// The offer whose last commit is nearest to the time comes first.
 func refuseClock(to target, offers []offer) error {
+	offers = slices.SortedStableFunc(slices.Values(offers), func(a, b offer) int {
+		return cmp.Compare(to.at.Sub(a.Last).Abs(), to.at.Sub(b.Last).Abs())
+	})
 	var text strings.Builder
 	for _, o := range offers {
 		place := "at the end of the oldest backup"

@@ -80,9 +80,9 @@ func TestRestoreAfterClockSteps(t *testing.T) {
 
 	plan := f.plan(t, beforeDelete)
 	_, err := f.freshHost().Restore(t.Context(), Source{plan: plan}, t.Logf)
-	offered := offeredBy(t, err, 3)[1:] // the first is the step forward
+	offered := offeredBy(t, err, 3) // the second is the step forward
 	f.checkRestore(t, offered[0], ordersSQL, "1 2 3 4")
-	f.checkRestore(t, offered[1], ordersSQL, "")
+	f.checkRestore(t, offered[2], ordersSQL, "")
 
 	// The search for drops finds the statement although it is dated before the period, at the same position.
 	scanner := drops.NewScanner(majorOf(plan.first().Backup), plan.first().Start, "orders")

@@ -173,13 +173,12 @@ func (s *Search) surroundingFiles(all []stamp) (out []int) {
 	return out
 }
 
-// enclosedFiles returns the files between the possible stops, unless the clock runs normally at one. It may have been right in between.
+// enclosedFiles returns the files between the possible stops of an ambiguous time. The clock may have been right in between.
 func (s *Search) enclosedFiles(all []stamp) (out []int) {
-	o := offsetsOf(all, s.Target)
-	found := o.boundaries()
+	found := offsetsOf(all, s.Target).boundaries()
 	first, _ := s.filesAt(all, found[0])
 	_, last := s.filesAt(all, found[len(found)-1])
-	if slices.ContainsFunc(found, o.isSteady) || last-first > maxEnclosed {
+	if last-first > maxEnclosed || len(decideStop(all, s.Target).Stops) == 1 {
 		return nil
 	}
 	for i := first; i < last; i++ {
