@@ -22,6 +22,8 @@ type CertReport struct {
 	Serial   string    `json:"serial"`
 	Issuer   string    `json:"issuer"` // fingerprint of the CA
 	Names    []string  `json:"names,omitempty"`
+	// NotBefore is zero for the server certificate, and in the reports of version 0.4.0.
+	NotBefore time.Time `json:"not_before,omitzero"`
 	// Hosts are the names for connection strings. Only the server certificate has them; its Issuer is a name and its RenewAt is zero.
 	Hosts []string `json:"hosts,omitempty"`
 }
@@ -35,6 +37,7 @@ type CAReport struct {
 // NewCertReport describes the certificate of a role.
 func NewCertReport(role pki.Role, b pki.Bundle) CertReport {
 	c := CertReport{Role: role, NotAfter: b.Leaf.NotAfter, RenewAt: pki.RenewAt(b.Leaf), Serial: b.Leaf.SerialNumber.Text(16)}
+	c.NotBefore = b.Leaf.NotBefore
 	for _, name := range b.Leaf.DNSNames {
 		if _, err := netip.ParseAddr(name); err != nil { // IP addresses are added below
 			c.Names = append(c.Names, name)

@@ -19,6 +19,8 @@ const (
 	CodeNodeLossUncovered   Code = "node_loss_uncovered"
 	CodeMemberUnreachable   Code = "member_unreachable"
 	CodeAddressLost         Code = "address_lost"
+	CodeClockWrong          Code = "clock_wrong"
+	CodeClockDisputed       Code = "clock_disputed"
 	CodePostgresStopped     Code = "postgres_stopped"
 	CodeReplicaDiverged     Code = "replica_diverged"
 	CodeReplicaNotStreaming Code = "replica_not_streaming"
@@ -207,6 +209,8 @@ var clusterCodes = []CodeInfo{
 	warning(CodeNodeLossUncovered, "the loss of the node would stop writes").redundancy().alerts("PghaNodeLossNotCovered", "PghaPausedForLong"),
 	critical(CodeMemberUnreachable, "pgha on the node does not answer").restart().alerts("PghaNodeDown"),
 	critical(CodeAddressLost, "the host no longer has the node's address").alerts("PghaNodeDown"),
+	critical(CodeClockWrong, "the node's [clock](runbooks/wrong-clock.md) is more than a minute from the majority's").check("clock-offset"),
+	critical(CodeClockDisputed, "clocks are more than a minute apart, and none has a majority").check("clock-offset"),
 	critical(CodePostgresStopped, "PostgreSQL does not run on the node").restart().alerts("PghaPostgresDown"),
 	critical(CodeReplicaDiverged, "the replica cannot follow the primary and needs a new copy").alerts("PghaReplicaNotStreaming", "PghaPostgresDown"),
 	warning(CodeReplicaNotStreaming, "the replica receives no WAL; the message has its last error").restart().alerts("PghaReplicaNotStreaming"),

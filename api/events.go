@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -98,8 +99,9 @@ func FollowEvents(ctx context.Context, daemon interface {
 			if shown[k] {
 				return
 			}
-			if resumeAt := e.At.Add(-eventsOverlap); len(shown) == 0 {
-				since, limit = e.At, 0 // older events were not requested
+			at := slices.MinFunc([]time.Time{e.At, time.Now()}, time.Time.Compare) // a fast clock may have dated it
+			if resumeAt := at.Add(-eventsOverlap); len(shown) == 0 {
+				since, limit = at, 0 // older events were not requested
 			} else if resumeAt.After(since) {
 				since = resumeAt
 			}

@@ -121,6 +121,9 @@ func ExpiringCertificates(node string, certs []CertReport, trusted []CAReport, n
 		if left <= 0 {
 			message = fmt.Sprintf("certificate %s expired %s ago", c.Role, Age(-left))
 		}
+		if left <= 0 && c.Role == pki.RoleWitness {
+			remedy = replaceWitness(node)
+		}
 		if len(trusted) > 0 && !c.NotAfter.Before(trusted[0].NotAfter) {
 			remedy = "it expires with the CA: pgha rotate ca"
 		}
@@ -130,6 +133,27 @@ func ExpiringCertificates(node string, certs []CertReport, trusted []CAReport, n
 		out = append(out, CodeCertificateExpiring.New(message, remedy).About(string(c.Role)).CriticalIf(left <= 0))
 	}
 	return out
+}
+
+// SubjectLockedOut marks a [CodeMemberUnreachable] whose node runs, but fails at TLS because of a clock or a certificate's dates.
+const SubjectLockedOut = "tls"
+
+// InvalidNodeCertificate returns the condition of a node whose own certificate is outside its validity at the time now.
+func InvalidNodeCertificate(node string, role pki.Role, v pki.Validity, now time.Time) Condition {
+	message := "the certificate of " + node + " expired on " + v.NotAfter.UTC().Format(time.DateOnly)
+	if now.Before(v.NotBefore) {
+		message = "the certificate of " + node + " is not valid until " + v.NotBefore.UTC().Format(time.DateTime) + " UTC"
+	}
+	remedy := "a data node renews it by itself; if this lasts, run on " + node + ": pgha logs"
+	if role == pki.RoleWitness {
+		remedy = replaceWitness(node)
+	}
+	return CodeCertificateExpiring.New(message, remedy).On(node).About(string(role)).CriticalIf(true)
+}
+
+// replaceWitness is the remedy for a witness that can no longer authenticate, which a renewal requires.
+func replaceWitness(node string) string {
+	return "the witness must be replaced: run pgha reset --force on " + node + ", then on a data node: pgha member replace " + node
 }
 
 // Condition describes the missing dependency. It is critical if the node would fail as the primary.

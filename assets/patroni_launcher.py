@@ -85,7 +85,7 @@ def patched_update_leader(etcd3):
         if isinstance(leader, etcd3.Leader) and leader.name == self._name and leader.session == self._lease:
             return True
 
-        retry.deadline = retry.stoptime - time.time()
+        retry.deadline = retry.stoptime - etcd3.time.time()
         if retry.deadline < 1:
             raise etcd3.Etcd3Error('update_leader timeout')
         # The lease is new, or the cached state is stale. Attach the key to our lease only if it still names us. A
@@ -815,7 +815,7 @@ def verify_postmaster_detection(server: Any) -> None:
 def with_capped_sleep(original: Callable) -> Callable:
     """Caps Patroni's sleep at loop_wait. It schedules by the wall clock, so a backward step would extend the sleep."""
     def schedule_next_run(self):
-        self.next_run = min(self.next_run, time.time())
+        self.next_run = min(self.next_run, sys.modules['patroni.__main__'].time.time())
         return original(self)
 
     return schedule_next_run
@@ -963,6 +963,7 @@ PATCHES = (
     Patch(guard_leader_key),
     Patch(patch_tablespace_mapping),
     Patch(tolerate_clock_steps),
+    Patch('pgha_clock.install'),
     Patch(override_application_defaults),
     Patch('pgha_primary.restart_as_standby'),
     Patch('pgha_primary.keep_leader_key_lost'),

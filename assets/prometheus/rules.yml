@@ -314,7 +314,7 @@ groups:
         labels: {severity: warning, node: "{{ $labels.member }}"}
         annotations:
           summary: "{{ $labels.cluster }}: the clock of {{ $labels.member }} is {{ $value | humanizeDuration }} off"
-          description: "Fencing does not depend on the wall clock, but certificates, join tokens and log timestamps do."
+          description: "Fencing does not depend on the wall clock, but backups, restores, certificates and join tokens do."
           data: "No."
           action: "On {{ $labels.member }}: `timedatectl`. Install chrony if no time service runs."
           runbook: docs/failures.md#clocks

@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"slices"
-	"time"
 
 	"pgha/api"
 	"pgha/internal/daemon/server"
@@ -35,7 +34,7 @@ func (d *Daemon) commonSteps(ctx context.Context, w node.World) []reconcileStep 
 func (d *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 	return []reconcileStep{
 		{part: api.CodeHBA, run: func() error { return hbaLockoutError(w) }},
-		{part: api.CodeServerCert, run: func() error { return d.secrets.WriteServerCert(w, time.Now()) }},
+		{part: api.CodeServerCert, run: func() error { return d.secrets.WriteServerCert(w, d.Clocks().Credible(d.Config.Name)...) }},
 		{part: api.CodePooler, appliesSettings: true, run: func() error { return d.programs.ReconcilePooler(ctx, w) }},
 		{part: api.CodePoolerQueue, run: func() error { return d.programs.CheckPoolerQueues(ctx) }},
 		{part: api.CodeBackups, run: func() error { return d.backups.Reconcile(ctx) }},  // before PostgreSQL gets its archive_command

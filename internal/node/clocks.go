@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pgha/internal/model/clocks"
+	"pgha/internal/model/pki"
 )
 
 const (
@@ -19,17 +20,24 @@ type clockReading struct {
 	shown time.Time
 	// at is the local time of the reading. Only its monotonic part is used, so a step of the local clock does not affect the reading.
 	at time.Time
+	// certificate is set if the member answered only [Peers.probeClock].
+	certificate pki.Validity
 }
 
 // RecordClock stores the time that a member's clock showed between sent and now.
 func (p *Peers) RecordClock(name string, sent, shown time.Time) {
+	p.storeClock(name, sent, clockReading{shown: shown.Round(0)})
+}
+
+func (p *Peers) storeClock(name string, sent time.Time, reading clockReading) {
 	roundTrip := time.Since(sent)
-	if shown.IsZero() || roundTrip > maxClockRoundTrip {
+	if reading.shown.IsZero() || roundTrip > maxClockRoundTrip {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.clocks[name] = clockReading{shown: shown.Round(0), at: sent.Add(roundTrip / 2)}
+	reading.at = sent.Add(roundTrip / 2)
+	p.clocks[name] = reading
 }
 
 // Clocks returns what the members' clocks show now, according to the latest readings.
@@ -54,4 +62,16 @@ func (n *Node) Clock() clocks.Verdict { return n.Clocks().Decide(n.Config.Name) 
 func (n *Node) CheckClock(ctx context.Context) clocks.Verdict {
 	n.Peers.FetchReports(ctx, n.OtherMembers())
 	return n.Clock()
+}
+
+// Now returns the time of day: the majority's if this node's clock is wrong. It is for dates, and cannot measure a duration.
+func (n *Node) Now() time.Time {
+	survey := n.Clocks()
+	return survey.Decide(n.Config.Name).Correct(survey.Times[n.Config.Name])
+}
+
+// IsTimeAgreed reports whether [Node.Now] has a majority behind it, or this node is the only member.
+func (n *Node) IsTimeAgreed() bool {
+	state := n.Clock().State
+	return state == clocks.Confirmed || state == clocks.Wrong || len(n.World().Members) == 1
 }

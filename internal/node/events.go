@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/model/clocks"
 )
 
 const (
@@ -25,6 +27,7 @@ const (
 	// maxPendingEvents limits the events that a node buffers without a quorum.
 	maxPendingEvents   = 500
 	eventPruneInterval = time.Minute
+	eventBatch         = 100 // per transaction
 	eventTimeout       = 3 * time.Second
 
 	// EventPrefix is the etcd prefix of events, outside the keys that the reconciler reads.
@@ -55,10 +58,10 @@ func (n *Node) recordEvent(level slog.Level, e api.Event) {
 	n.Pacer.MarkActive()
 	e.Node, e.Text = n.Config.Name, api.OneLine(e.Text)
 	n.Log.Log(context.Background(), level, e.Text, "event", string(e.Kind), "subject", e.Subject, "actor", e.Actor)
+	e.At = n.Now().UTC()
 	n.events.mu.Lock()
 	defer n.events.mu.Unlock()
-	e.At = time.Now().UTC()
-	if !e.At.After(n.events.last) {
+	if !e.At.After(n.events.last) && clocks.Agree(e.At, n.events.last) { // a larger gap means that the clock was corrected
 		e.At = n.events.last.Add(time.Microsecond)
 	}
 	n.events.last = e.At
@@ -120,7 +123,7 @@ func (n *Node) RunEventWriter(ctx context.Context) error {
 func (n *Node) storeEvents(ctx context.Context) error {
 	for {
 		n.events.mu.Lock()
-		batch := slices.Clone(n.events.pending[:min(len(n.events.pending), 100)])
+		batch := slices.Clone(n.events.pending[:min(len(n.events.pending), eventBatch)])
 		n.events.mu.Unlock()
 		if len(batch) == 0 {
 			return nil
@@ -181,13 +184,26 @@ func (n *Node) pruneEvents(ctx context.Context) error {
 	if err != nil || r.Count <= MaxStoredEvents {
 		return err
 	}
-	r, err = c.Get(ctx, n.eventDir(), clientv3.WithPrefix(), clientv3.WithKeysOnly(),
-		clientv3.WithLimit(r.Count-MaxStoredEvents), clientv3.WithSerializable())
-	if err != nil || len(r.Kvs) == 0 {
+	r, err = c.Get(ctx, n.eventDir(), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithSerializable())
+	if err != nil {
 		return err
 	}
-	_, err = c.Delete(ctx, n.eventDir(), clientv3.WithRange(string(r.Kvs[len(r.Kvs)-1].Key)+"\x00"))
-	return err
+	sortByArrival(r.Kvs)
+	for batch := range slices.Chunk(r.Kvs[:max(0, len(r.Kvs)-MaxStoredEvents)], eventBatch) {
+		var ops []clientv3.Op
+		for _, kv := range batch {
+			ops = append(ops, clientv3.OpDelete(string(kv.Key)))
+		}
+		if _, err := c.Txn(ctx).Then(ops...).Commit(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sortByArrival puts events into the order in which etcd stored them, which no clock affects.
+func sortByArrival(kvs []*mvccpb.KeyValue) {
+	slices.SortStableFunc(kvs, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
 }
 
 // Events returns the newest limit events since the given time, oldest first, and the etcd revision. It needs no quorum.
@@ -202,14 +218,23 @@ func (n *Node) Events(ctx context.Context, since time.Time, limit int64) ([]api.
 	if !since.IsZero() {
 		from += fmt.Sprintf("%020d", since.UnixNano())
 	}
-	r, err := c.Get(ctx, from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(n.eventDir())), clientv3.WithSerializable(),
+	toEnd := clientv3.WithRange(clientv3.GetPrefixRangeEnd(n.eventDir()))
+	r, err := c.Get(ctx, from, toEnd, clientv3.WithSerializable(),
 		clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(limit))
 	if err != nil {
 		return nil, 0, fmt.Errorf("read events: %w", err)
 	}
 	out := decodeEvents(r.Kvs)
-	slices.Reverse(out)
-	return out, r.Header.Revision, nil
+	if len(out) == 0 || out[0].At.Sub(n.Now()) <= clocks.Tolerance {
+		slices.Reverse(out)
+		return out, r.Header.Revision, nil
+	}
+	// Events from a fast clock would pass for the newest ones until their date.
+	if r, err = c.Get(ctx, from, toEnd, clientv3.WithSerializable()); err != nil {
+		return nil, 0, fmt.Errorf("read events: %w", err)
+	}
+	sortByArrival(r.Kvs)
+	return decodeEvents(r.Kvs[max(0, len(r.Kvs)-len(out)):]), r.Header.Revision, nil
 }
 
 func decodeEvents(kvs []*mvccpb.KeyValue) []api.Event {

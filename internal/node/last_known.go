@@ -79,7 +79,7 @@ func (n *Node) RecordKnownState(w World, record []byte, revision int64, position
 	if k.Optime == old.Optime && k.Position == old.Position {
 		interval = knownIdleSaveInterval
 	}
-	if k.At.Sub(old.At) < interval && fsx.SameJSON(old.withoutVolatileFields(), k.withoutVolatileFields()) {
+	if k.At.Sub(old.At).Abs() < interval && fsx.SameJSON(old.withoutVolatileFields(), k.withoutVolatileFields()) {
 		return nil
 	}
 	if err := fsx.UpdateJSON(n.Paths.Known(), k, 0o600); err != nil {

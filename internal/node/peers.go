@@ -83,8 +83,12 @@ func (p *Peers) Run(ctx context.Context) error {
 
 func (p *Peers) poll(ctx context.Context, otherSites bool) {
 	skip := func(m cluster.Member) bool { return p.n.InOtherSite(m.Name) != otherSites }
+	var clockFault api.Code
 	for {
 		p.fetchAll(ctx, p.fetchIncremental, slices.DeleteFunc(slices.Clone(p.n.World().Members), skip))
+		if !otherSites {
+			clockFault = p.n.recordClockChange(clockFault)
+		}
 		if !p.n.Pacer.WaitTick(ctx, ReportInterval) {
 			return
 		}
@@ -155,6 +159,7 @@ func (p *Peers) fetchAll(
 				if errors.Is(err, cluster.ErrNoMember) {
 					p.n.host.OnNotMember()
 				}
+				p.probeClock(ctx, m, err)
 				return // recorded as unreachable below
 			}
 			p.RecordClock(m.Name, sent, r.At)

@@ -55,6 +55,7 @@ func newFakeHost(t *testing.T) *fakeHost {
 func (h *fakeHost) fakeSystem() system {
 	return system{
 		checkRoot:       func() error { return h.fail["root"] },
+		clockUnsynced:   func() bool { return h.fail["clock"] != nil },
 		hasSystemd:      func() bool { return h.fail["systemd"] == nil },
 		hasAddress:      func(a netip.Addr) (bool, error) { return a.String() == localNode.Address, nil },
 		networkOf:       func(a netip.Addr) (netip.Prefix, error) { return a.Prefix(24) },

@@ -93,6 +93,7 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 			"pgha config set clients+=NETWORK", nets[0])
 	}
 	s.notePooler(ctx, settings.Pooler)
+	s.noteClock(time.Now())
 	adoption, err := s.inspectIfStopped(ctx, settings.ClientNets, adopt)
 	if err != nil {
 		return err
@@ -122,6 +123,14 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		return errors.Join(err, install.RemovePrepared(s.Paths), s.restoreServices(ctx))
 	}
 	return s.startNode(ctx, s.waitWritable, report)
+}
+
+// noteClock warns of a clock that may be wrong. The first node has no other to compare it with.
+func (s *Setup) noteClock(now time.Time) {
+	if s.sys.clockUnsynced() {
+		s.Progress("note: no time service has synchronized this host's clock, which shows %s UTC and dates certificates and backups: "+
+			"check timedatectl, or apt install chrony", now.UTC().Format("2006-01-02 15:04"))
+	}
 }
 
 // noteEndOfLife reports a version of PostgreSQL that the new cluster cannot keep for long.

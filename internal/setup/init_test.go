@@ -207,3 +207,15 @@ func TestInitNotesEndOfLife(t *testing.T) {
 		}
 	}
 }
+
+func TestInitWarnsOfUnsynchronizedClock(t *testing.T) {
+	for _, state := range []error{nil, errors.New("unsynchronized")} {
+		h := newFakeHost(t)
+		h.fail["clock"] = state
+		h.serveDaemon()
+		must(t, h.Init(t.Context(), validInit()))
+		if strings.Contains(h.output, "timedatectl") != (state != nil) {
+			t.Errorf("clock %v: %s", state, h.output)
+		}
+	}
+}

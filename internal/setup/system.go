@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/netip"
 
+	"golang.org/x/sys/unix"
+
 	"pgha/internal/base/apt"
 	"pgha/internal/base/host"
 	"pgha/internal/gate/kernel"
@@ -28,6 +30,7 @@ type system struct {
 	checkSystem     func(context.Context, cluster.NodeRole) error
 	planPackages    func(ctx context.Context, major int, pgdg apt.PGDG) (install.PackagePlan, error)
 	installPackages func(*install.PackagePlan, context.Context, io.Writer) error
+	clockUnsynced   func() bool
 	kernelUnfit     func() bool
 	installBinary   func(from string) (to string, copied bool, err error)
 	choosePostgres  func(major int) (host.PG, error)
@@ -56,5 +59,12 @@ var localSystem = system{
 	choosePostgres: install.ChoosePostgres, checkPatroni: install.CheckPatroni,
 	disableUnits: systemd.Quiesce, restoreUnits: systemd.Restore, unitState: systemd.State, startUnit: startUnit, resetSteps: resetSteps,
 	probeHosts: install.Discovery.Probe, prepareInit: install.PrepareInit, checkJoin: cluster.CheckJoin, join: cluster.Join,
-	planUFW: ufw.Host.Plan,
+	planUFW: ufw.Host.Plan, clockUnsynced: isClockUnsynchronized,
+}
+
+// isClockUnsynchronized reports whether the kernel says that no time service keeps the clock.
+func isClockUnsynchronized() bool {
+	var t unix.Timex // zero modes: read only
+	_, err := unix.Adjtimex(&t)
+	return err == nil && t.Status&unix.STA_UNSYNC != 0
 }

@@ -232,6 +232,9 @@ func (d *LeaderDuties) findNode(st embedded.Status, id uint64) (cluster.Member, 
 func (d *LeaderDuties) RemoveAbandonedJoins(
 	ctx context.Context, srv *embedded.Server, store *cluster.Store, st embedded.Status, now time.Time,
 ) error {
+	if d.local.Clock().Suspect() { // a join that has just begun would seem abandoned
+		return nil
+	}
 	abandoned, err := store.AbandonedJoins(ctx, now)
 	if err != nil {
 		return err

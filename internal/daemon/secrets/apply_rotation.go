@@ -181,7 +181,7 @@ func (m *Manager) applyPending(ctx context.Context, w node.World) (string, error
 		if last, err := m.appliedCAStep(); err != nil || last < w.CA.Step {
 			return "it has not applied the CA certificates (see its problems)", err
 		}
-		due, err := m.dueCertificates(w, time.Now())
+		due, err := m.certificatesToRenew(ctx, w)
 		if err != nil || len(due) > 0 {
 			return "its certificates are being reissued", err
 		}

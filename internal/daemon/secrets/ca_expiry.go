@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -47,7 +48,11 @@ func (m *Manager) RunAutoRotation(ctx context.Context, runner *ops.Runner, ownsG
 		if len(trusted) == 0 || !ownsGate() {
 			continue
 		}
-		step := decideAutoRotation(phase, time.Until(trusted[0].NotAfter))
+		remaining := trusted[0].NotAfter.Sub(m.Now())
+		if remaining < 0 && m.Clock().State != clocks.Confirmed {
+			continue // more likely a wrong clock, and a new CA would lock out the clients for good
+		}
+		step := decideAutoRotation(phase, remaining)
 		if step.Step == "" {
 			continue
 		}

@@ -215,6 +215,9 @@ type caDecision struct {
 }
 
 func (m *Manager) evaluateRotation(ctx context.Context, store *cluster.Store, req api.RotateCARequest) (caDecision, error) {
+	if err := m.RequireClock(ctx); err != nil {
+		return caDecision{}, err
+	}
 	last, err := m.appliedCAStep()
 	if err != nil {
 		return caDecision{}, err

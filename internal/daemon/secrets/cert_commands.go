@@ -71,10 +71,32 @@ func (m *Manager) renewalTargets(req api.RenewOrder) ([]cluster.Member, error) {
 		}), nil
 }
 
+// checkRenewable refuses a renewal that a wrong clock or an invalid certificate rules out, and names the remedy.
+func (m *Manager) checkRenewable(ctx context.Context, targets []cluster.Member) error {
+	if err := m.RequireClock(ctx); err != nil {
+		return err
+	}
+	m.Peers.FetchReports(ctx, targets)
+	suspect, lockedOut, now := node.ClockConditions(m.Clocks()), m.LockedOut(), m.Now()
+	for _, member := range targets {
+		if own := suspect.On(member.Name); len(own) > 0 {
+			return cluster.Errorf(cluster.CodeClockSkew, "%s", own[0].String())
+		}
+		if validity := lockedOut[member.Name]; validity.Excludes(now) {
+			invalid := api.InvalidNodeCertificate(member.Name, member.Role.Own(), validity, now)
+			return cluster.Errorf(cluster.CodeConflict, "%s", invalid.String())
+		}
+	}
+	return nil
+}
+
 // renewMemberCerts implements pgha cert renew.
 func (m *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run, req api.RenewOrder) ([]api.CertsReport, error) {
 	targets, err := m.renewalTargets(req)
 	if err != nil {
+		return nil, err
+	}
+	if err := m.checkRenewable(ctx, targets); err != nil {
 		return nil, err
 	}
 	var unreachable []string

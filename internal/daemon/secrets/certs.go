@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
@@ -21,7 +22,7 @@ import (
 // Renew replaces the certificates that are past two thirds of their lifetime, or whose names no longer match the member list, and
 // has every component reload them without a restart.
 func (m *Manager) Renew(ctx context.Context, w node.World) error {
-	due, err := m.dueCertificates(w, time.Now())
+	due, err := m.certificatesToRenew(ctx, w)
 	if err == nil && len(due) > 0 {
 		err = m.reissue(ctx, w, due)
 	}
@@ -48,8 +49,10 @@ func (m *Manager) dueCertificates(w node.World, now time.Time) (map[pki.Role]str
 		if ok, reason := pki.NeedsRenewal(b, spec, trust, now); ok {
 			due[role] = reason
 		} else if self := w.Members[m.selfIndex(w)]; self.TokenID == m.State.TokenID &&
-			!now.Before(self.JoinedAt) && node.IssuedBeforeJoin(b.Leaf, self) {
+			node.CanIssueAfterJoin(self, now) && node.IssuedBeforeJoin(b.Leaf, self) {
 			due[role] = "it is older than this node's membership: the clock was behind when it was made"
+		} else if b.Leaf.NotAfter.Sub(now) > pki.UsualLifetime(b.Leaf)+24*time.Hour && m.Clock().State == clocks.Confirmed {
+			due[role] = "it is valid for too long: the clock was ahead when it was made"
 		}
 	}
 	return due, nil
@@ -129,8 +132,14 @@ func (m *Manager) sign(ctx context.Context, w node.World, csrs map[pki.Role][]by
 	}
 	specs := m.leafSpecs(w)
 	out := map[pki.Role][]byte{}
+	survey := m.Clocks() // one reading serves the verdict and the dates, in case the clock steps meanwhile
+	verdict := survey.Decide(m.Config.Name)
 	for role, csr := range csrs {
-		out[role], err = ca.Sign(csr, specs[role], time.Now())
+		spec, wanted := specs[role]
+		if old, err := m.PKI.Bundle(role); err == nil && wanted && verdict.State != clocks.Confirmed {
+			spec.Include = inheritedValidity(old.Leaf, w.Members[m.selfIndex(w)])
+		}
+		out[role], err = ca.Sign(csr, spec, verdict.Correct(survey.Times[m.Config.Name]))
 		if err != nil {
 			return nil, nil, fmt.Errorf("sign certificate %s: %w", role, err)
 		}
@@ -192,6 +201,9 @@ func (m *Manager) renewHandler(w http.ResponseWriter, r *http.Request) {
 
 // renewAll replaces every certificate of this node immediately.
 func (m *Manager) renewAll(ctx context.Context) error {
+	if err := m.RequireClock(ctx); err != nil {
+		return err
+	}
 	w := m.World()
 	due := map[pki.Role]string{}
 	for role := range m.leafSpecs(w) {

@@ -77,6 +77,9 @@ func (m *Manager) planClientCert(ctx context.Context, _ *node.Node, req api.Clie
 	if err := checkClientCert(req, m.World().Members); err != nil {
 		return api.Plan{}, err
 	}
+	if err := m.RequireClock(ctx); err != nil {
+		return api.Plan{}, err
+	}
 	step := fmt.Sprintf("Sign a certificate for user %q, valid for up to %d days.", req.User, req.Days)
 	return api.Plan{Title: "Issue a client certificate", Steps: []string{step}}, m.checkClientRole(ctx, req.User)
 }

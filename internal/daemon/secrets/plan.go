@@ -43,8 +43,11 @@ func (m *Manager) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequ
 	return p, nil
 }
 
-func (m *Manager) planCerts(_ context.Context, _ *node.Node, req api.RenewOrder) (api.Plan, error) {
+func (m *Manager) planCerts(ctx context.Context, _ *node.Node, req api.RenewOrder) (api.Plan, error) {
 	targets, err := m.renewalTargets(req)
+	if err == nil {
+		err = m.checkRenewable(ctx, targets)
+	}
 	if err != nil {
 		return api.Plan{}, err
 	}

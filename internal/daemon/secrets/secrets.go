@@ -85,5 +85,6 @@ func (m *Manager) report(_ context.Context, r *api.Report) {
 		}
 	}
 	r.Certs = append(r.Certs, m.ServerCertReports()...)
-	r.Conditions = append(r.Conditions, api.ExpiringCertificates(r.Name, r.Certs, r.Trusted, r.At)...)
+	earliest := m.Clocks().Credible(m.Config.Name)[0]
+	r.Conditions = append(r.Conditions, api.ExpiringCertificates(r.Name, r.Certs, r.Trusted, earliest)...)
 }

@@ -72,7 +72,7 @@ func (m *Manager) checkServerCert(ctx context.Context, req api.ServerCertRequest
 }
 
 func (m *Manager) parseServerCert(ctx context.Context, req api.ServerCertRequest, hosts []string) (c cluster.ServerCert, err error) {
-	chain, key, err := pki.ParseServerCert([]byte(req.PEM), time.Now())
+	chain, key, err := pki.ParseServerCert([]byte(req.PEM), m.Now())
 	if err != nil {
 		return c, err
 	}

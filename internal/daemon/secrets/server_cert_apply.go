@@ -27,7 +27,8 @@ type serverCertState struct {
 
 // WriteServerCert updates the two files whose presence selects the server certificate in the configuration of Patroni and PgBouncer.
 // Shortly before the certificate expires, the node returns to pgha's certificate, even without a quorum, so that replication continues.
-func (m *Manager) WriteServerCert(w node.World, now time.Time) error {
+// It does so only if all the credible times call for it.
+func (m *Manager) WriteServerCert(w node.World, credible ...time.Time) error {
 	path := m.PKI.BundlePath(pki.RoleServer)
 	old, _ := os.ReadFile(path) // an unreadable file is written again
 	bundle := old
@@ -41,7 +42,7 @@ func (m *Manager) WriteServerCert(w node.World, now time.Time) error {
 			return err
 		}
 	}
-	if chain, err := pki.ParseChain(bundle); err != nil || !chain.Usable(now) {
+	if chain, err := pki.ParseChain(bundle); err != nil || !slices.ContainsFunc(credible, chain.Usable) {
 		bundle = nil
 	}
 	m.server.loaded = m.server.loaded && bytes.Equal(bundle, old)

@@ -257,3 +257,11 @@ func TestRequireReader(t *testing.T) {
 		}
 	})
 }
+
+func TestSessionFromFastClockEnds(t *testing.T) {
+	issued := time.Now()
+	claims := sessionClaims{Begins: issued.Unix(), Ends: issued.Add(time.Hour).Unix()}
+	if !claims.isValid(issued.Add(-time.Second)) || claims.isValid(issued.AddDate(-1, 0, 0)) {
+		t.Error("a session must survive a small correction of the clock, and end with a large one")
+	}
+}

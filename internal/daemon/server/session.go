@@ -9,14 +9,21 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
 )
 
 // sessionClaims is the payload of a session token.
 type sessionClaims struct {
 	Name     string `json:"n"`
-	Ends     int64  `json:"e"` // expiry in Unix seconds
+	Ends     int64  `json:"e"`           // expiry in Unix seconds
+	Begins   int64  `json:"b,omitempty"` // in Unix seconds
 	Operator bool   `json:"o,omitempty"`
+}
+
+// isValid also rejects a session from a fast clock, which would outlast its lifetime.
+func (c sessionClaims) isValid(now time.Time) bool {
+	return now.Unix() < c.Ends && c.Begins <= now.Add(clocks.Tolerance).Unix()
 }
 
 var errInvalidSession = &Refusal{Code: cluster.CodeUnauthenticated, Message: "the session has expired: log in again"}
@@ -24,7 +31,8 @@ var errInvalidSession = &Refusal{Code: cluster.CodeUnauthenticated, Message: "th
 // SignSession returns a session token for c that is valid for ttl. A data node's token works on all data nodes; a witness's works
 // only there, until it restarts. A password change invalidates it.
 func (s *Server) SignSession(c api.Caller, ttl time.Duration) (string, error) {
-	data, err := json.Marshal(sessionClaims{Name: c.Name, Ends: time.Now().Add(ttl).Unix(), Operator: c.Operator})
+	now := s.n.Now()
+	data, err := json.Marshal(sessionClaims{Name: c.Name, Begins: now.Unix(), Ends: now.Add(ttl).Unix(), Operator: c.Operator})
 	if err != nil {
 		return "", fmt.Errorf("encode session: %w", err)
 	}
@@ -46,7 +54,7 @@ func (s *Server) VerifySession(token string) (api.Caller, error) {
 		return api.Caller{}, err
 	}
 	var claims sessionClaims
-	if !hmac.Equal(mac, raw[:sha256.Size]) || json.Unmarshal(raw[sha256.Size:], &claims) != nil || time.Now().Unix() >= claims.Ends {
+	if !hmac.Equal(mac, raw[:sha256.Size]) || json.Unmarshal(raw[sha256.Size:], &claims) != nil || !claims.isValid(s.n.Now()) {
 		return api.Caller{}, errInvalidSession
 	}
 	return api.Caller{Name: claims.Name, Admin: true, Operator: claims.Operator}, nil

@@ -7,6 +7,7 @@
 package clocks
 
 import (
+	"maps"
 	"slices"
 	"time"
 )
@@ -90,6 +91,15 @@ func (s Survey) Decide(name string) Verdict {
 		return Verdict{State: Disputed, Offset: toLatest}
 	}
 	return Verdict{State: Disputed, Offset: toEarliest}
+}
+
+// Credible returns the times that may be right for a member, earliest first: all known ones in a dispute, and otherwise exactly one.
+func (s Survey) Credible(name string) []time.Time {
+	v := s.Decide(name)
+	if v.State == Disputed {
+		return slices.SortedFunc(maps.Values(s.Times), time.Time.Compare)
+	}
+	return []time.Time{v.Correct(s.Times[name])}
 }
 
 // Agree reports whether two simultaneous readings are within [Tolerance].

@@ -218,6 +218,10 @@ func decideJoin(f joinFacts, req JoinRequest, csrHash string) (joinAction, error
 		return joinRefused, newError(CodeTokenUsed, "the token %s has been used%s: create a new one (pgha token create)",
 			f.token.ID, formatTokenUses(f.token))
 	case TokenExpired:
+		if f.token.isPostdated(f.now) {
+			return joinRefused, newError(CodeTokenExpired, "the token %s was created under a fast clock: create a new one (pgha token create)",
+				f.token.ID)
+		}
 		return joinRefused, newError(CodeTokenExpired, "the token %s expired at %s: create a new one (pgha token create)",
 			f.token.ID, formatTime(f.token.Expires))
 	}

@@ -142,11 +142,16 @@ func (r tokenRecord) state(now time.Time) TokenState {
 		return TokenLocked
 	case len(r.UsedBy) >= r.Uses:
 		return TokenUsed
-	case !now.Before(r.Expires):
+	case !now.Before(r.Expires), r.isPostdated(now):
 		return TokenExpired
 	default:
 		return TokenValid
 	}
+}
+
+// isPostdated reports whether the token was created under a fast clock, and would admit nodes for much longer than any token may.
+func (r tokenRecord) isPostdated(now time.Time) bool {
+	return r.Expires.Sub(now) > MaxTokenTTL+24*time.Hour
 }
 
 // isPurgeable reports whether tokenRetention has elapsed. Until then, a used token may be needed to retry a join.
@@ -158,7 +163,7 @@ func (r tokenRecord) isPurgeable(now time.Time) bool {
 	if r.RevokedAt != nil {
 		invalidSince = *r.RevokedAt
 	}
-	return now.Sub(invalidSince) > tokenRetention
+	return now.Sub(invalidSince) > tokenRetention || r.isPostdated(now)
 }
 
 func (r tokenRecord) info(now time.Time) TokenInfo {
@@ -286,13 +291,16 @@ func (s *Store) RevokeNodeTokens(ctx context.Context, name, joinTokenID, exceptI
 	now, revoked := time.Now(), 0
 	for _, r := range recs {
 		related := r.Name == name || r.Replaces == name || r.ID == joinTokenID
-		if !related || r.ID == exceptID || r.state(now) != TokenValid {
+		state := r.state(now) // an expired token may be valid by another clock
+		if !related || r.ID == exceptID || state != TokenValid && state != TokenExpired {
 			continue
 		}
 		if err := s.RevokeToken(ctx, r.ID); err != nil {
 			return revoked, fmt.Errorf("revoke tokens of %s: %w", name, err)
 		}
-		revoked++
+		if state == TokenValid {
+			revoked++
+		}
 	}
 	return revoked, nil
 }
@@ -332,7 +340,7 @@ func (s *Store) updateToken(ctx context.Context, id string, change func(*tokenRe
 	}
 }
 
-// PurgeTokens deletes the tokens that became invalid more than a day ago. CreateToken calls it, but it should also run periodically.
+// PurgeTokens deletes the tokens that became invalid more than a day ago, and those that a fast clock has dated far ahead.
 func (s *Store) PurgeTokens(ctx context.Context, now time.Time) error {
 	recs, err := s.tokenRecords(ctx)
 	if err != nil {

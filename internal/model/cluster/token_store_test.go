@@ -109,6 +109,8 @@ func TestPurgeTokens(t *testing.T) {
 	}{
 		{"valid", tokenRecord{Uses: 1, Expires: now.Add(time.Hour)}, false},
 		{"empty record", tokenRecord{}, true},
+		{"from a clock some hours ahead", tokenRecord{Uses: 1, Expires: now.Add(MaxTokenTTL + 14*time.Hour)}, false},
+		{"from a clock a year ahead", tokenRecord{Uses: 1, Expires: now.AddDate(1, 0, 0)}, true},
 		{"expired lately", tokenRecord{Uses: 1, Expires: ago(short)}, false},
 		{"expired long ago", tokenRecord{Uses: 1, Expires: ago(long)}, true},
 		{"used up long ago", tokenRecord{Uses: 1, Expires: now.Add(time.Hour), UsedBy: []tokenUse{{At: ago(long)}}}, true},

@@ -37,6 +37,8 @@ const (
 const (
 	// backdate lets a peer whose clock is a little behind accept a new certificate.
 	backdate = 5 * time.Minute
+	// caBackdate keeps a CA usable that was created under a fast clock. Unlike a leaf, it cannot be replaced without its clients.
+	caBackdate = CALifetime
 
 	pemCertificate = "CERTIFICATE"
 	pemKey         = "PRIVATE KEY"
@@ -83,7 +85,7 @@ func NewCA(clusterID, clusterName string, now time.Time) (*CA, error) {
 		SerialNumber: serial,
 		// The UUID makes the issuer name unique, so that verifiers and logs distinguish clusters with the same name.
 		Subject:               pkix.Name{CommonName: caNamePrefix + clusterName, SerialNumber: clusterID},
-		NotBefore:             now.Add(-backdate),
+		NotBefore:             now.Add(-caBackdate),
 		NotAfter:              now.Add(CALifetime),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		BasicConstraintsValid: true,
@@ -150,6 +152,8 @@ type LeafSpec struct {
 	// IPsAsDNSNames also lists the IPs as DNS names, the only place where libpq before version 15 matches them.
 	IPsAsDNSNames bool
 	Lifetime      time.Duration // 0 means LeafLifetime
+	// Include extends the certificate's validity to this period. A zero bound is ignored.
+	Include Validity
 }
 
 // Sign issues the certificate that spec describes for the key in a PEM
@@ -191,10 +195,7 @@ func (ca *CA) leafTemplate(spec LeafSpec, now time.Time) (*x509.Certificate, err
 		return nil, fmt.Errorf("the CA is valid from %s to %s, but the current time is %s: check the clock",
 			formatTime(ca.cert.NotBefore), formatTime(ca.cert.NotAfter), formatTime(now))
 	}
-	notAfter := now.Add(cmp.Or(spec.Lifetime, LeafLifetime))
-	if notAfter.After(ca.cert.NotAfter) {
-		notAfter = ca.cert.NotAfter
-	}
+	validity := ca.leafValidity(spec, now)
 	serial, err := newSerial()
 	if err != nil {
 		return nil, err
@@ -202,8 +203,8 @@ func (ca *CA) leafTemplate(spec LeafSpec, now time.Time) (*x509.Certificate, err
 	tmpl := &x509.Certificate{
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: spec.CommonName},
-		NotBefore:    now.Add(-backdate),
-		NotAfter:     notAfter,
+		NotBefore:    validity.NotBefore,
+		NotAfter:     validity.NotAfter,
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		// Both usages: etcd uses one certificate as peer server and client, and
 		// its gateway as a client of itself.
@@ -216,6 +217,21 @@ func (ca *CA) leafTemplate(spec LeafSpec, now time.Time) (*x509.Certificate, err
 		tmpl.IPAddresses = append(tmpl.IPAddresses, net.IP(ip.AsSlice()))
 	}
 	return tmpl, nil
+}
+
+func (ca *CA) leafValidity(spec LeafSpec, now time.Time) Validity {
+	v := Validity{NotBefore: now.Add(-backdate), NotAfter: now.Add(cmp.Or(spec.Lifetime, LeafLifetime))}
+	if spec.Include.NotAfter.After(v.NotAfter) {
+		v.NotAfter = spec.Include.NotAfter
+	}
+	if v.NotAfter.After(ca.cert.NotAfter) {
+		v.NotAfter = ca.cert.NotAfter
+		return v // with an earlier start, it could be due for renewal at once
+	}
+	if from := spec.Include.NotBefore; !from.IsZero() && from.Before(v.NotBefore) {
+		v.NotBefore = from
+	}
+	return v
 }
 
 func (s LeafSpec) validate() error {

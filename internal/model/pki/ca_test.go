@@ -35,7 +35,7 @@ func TestNewCA(t *testing.T) {
 	if c.KeyUsage != x509.KeyUsageCertSign|x509.KeyUsageCRLSign {
 		t.Errorf("key usage %b", c.KeyUsage)
 	}
-	if !c.NotAfter.Equal(now.Add(CALifetime)) || !c.NotBefore.Equal(now.Add(-5*time.Minute)) {
+	if !c.NotAfter.Equal(now.Add(CALifetime)) || !c.NotBefore.Equal(now.Add(-CALifetime)) {
 		t.Errorf("valid from %s to %s", c.NotBefore, c.NotAfter)
 	}
 	if len(c.SubjectKeyId) == 0 || !bytes.Equal(c.SubjectKeyId, c.AuthorityKeyId) {
@@ -253,7 +253,7 @@ func TestSignRules(t *testing.T) {
 		{name: "invalid address", edit: func(s *LeafSpec) { s.IPs = []netip.Addr{{}} }, want: "cannot be used"},
 		{name: "any address", edit: func(s *LeafSpec) { s.IPs = []netip.Addr{netip.IPv4Unspecified()} }, want: "cannot be used"},
 		{name: "zone", edit: func(s *LeafSpec) { s.IPs = []netip.Addr{netip.MustParseAddr("fe80::1%eth0")} }, want: "cannot be used"},
-		{name: "before the CA", now: now.Add(-time.Hour), want: "check the clock"},
+		{name: "before the CA", now: now.Add(-caBackdate - time.Hour), want: "check the clock"},
 		{name: "after the CA", now: now.Add(CALifetime + time.Hour), want: "check the clock"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

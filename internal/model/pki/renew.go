@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/binary"
@@ -16,13 +17,7 @@ import (
 // first CA in trustPEM, different from spec, not yet valid, or past two thirds of its lifetime. Jitter derived from the serial
 // number advances renewal by up to 2% of the lifetime, so that certificates issued together are not renewed together.
 func NeedsRenewal(b Bundle, spec LeafSpec, trustPEM []byte, now time.Time) (bool, string) {
-	if b.Leaf == nil {
-		return true, "there is no certificate"
-	}
-	if reason := chainMismatch(b, trustPEM); reason != "" {
-		return true, reason
-	}
-	if reason := specMismatch(b.Leaf, spec); reason != "" {
+	if reason := Mismatch(b, spec, trustPEM); reason != "" {
 		return true, reason
 	}
 	if !now.Before(b.Leaf.NotAfter) {
@@ -38,13 +33,29 @@ func NeedsRenewal(b Bundle, spec LeafSpec, trustPEM []byte, now time.Time) (bool
 	return false, ""
 }
 
+// Mismatch returns why a certificate must be replaced whatever the time is, or "".
+func Mismatch(b Bundle, spec LeafSpec, trustPEM []byte) string {
+	if b.Leaf == nil {
+		return "there is no certificate"
+	}
+	return cmp.Or(chainMismatch(b, trustPEM), specMismatch(b.Leaf, spec))
+}
+
+// UsualLifetime returns the lifetime of a node's certificate that [LeafSpec.Include] has not extended.
+func UsualLifetime(leaf *x509.Certificate) time.Duration {
+	if id, err := IdentityOf(leaf); err == nil && id.Role == RoleWitness {
+		return WitnessLifetime
+	}
+	return LeafLifetime
+}
+
 // RenewAt returns the time at which a certificate is due for automatic renewal.
 func RenewAt(leaf *x509.Certificate) time.Time {
-	lifetime := leaf.NotAfter.Sub(leaf.NotBefore)
+	lifetime := min(leaf.NotAfter.Sub(leaf.NotBefore), UsualLifetime(leaf)+backdate)
 	sum := sha256.Sum256(leaf.SerialNumber.Bytes())
 	// Divide first: lifetime times a 16-bit number would overflow.
 	jitter := lifetime / 50 / (1 << 16) * time.Duration(binary.BigEndian.Uint16(sum[:]))
-	return leaf.NotBefore.Add(lifetime*2/3 - jitter)
+	return leaf.NotAfter.Add(-lifetime).Add(lifetime*2/3 - jitter)
 }
 
 func chainMismatch(b Bundle, trustPEM []byte) string {
@@ -124,5 +135,6 @@ func (s LeafSpec) ips() []netip.Addr {
 	return slices.Compact(out)
 }
 
-// IssuedAt returns the time at which a cluster CA issued c. NotBefore is earlier, to allow for clock skew.
+// IssuedAt returns the time at which a cluster CA issued c, or the predecessor whose validity c includes. NotBefore is earlier, to
+// allow for clock skew.
 func IssuedAt(c *x509.Certificate) time.Time { return c.NotBefore.Add(backdate) }

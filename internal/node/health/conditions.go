@@ -22,7 +22,7 @@ func clusterConditions(o observation) (out api.Conditions) {
 	for _, m := range o.members {
 		out = append(out, m.Data.Conditions(m.Name)...)
 	}
-	out = slices.Concat(out, unreachableMembers(o.members), stoppedServers(o))
+	out = slices.Concat(out, o.dates.causes, o.dates.unreachable(o.members), stoppedServers(o))
 	for _, m := range o.members {
 		out = append(out, memberConditions(o, m)...)
 	}

@@ -64,6 +64,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		o.reported = append(o.reported, reportedConditions(n, m.Name, reports)...)
 	}
 	o.applyEvidence(reports)
+	o.dates = observeDates(n, w.Members, reports)
 	s.ActiveSite = o.applySites(w, n.Peers.WithLastReports(reports))
 	if o.leader == "" && o.unreachableLeader == "" {
 		o.promoting = w.View.Leader
@@ -74,7 +75,7 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	}
 	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At)
 	o.problems = slices.Concat(maintenanceConditions(w.Members, s.At), orphanMembers(w.Members, etcd.Members), s.Backups.Conditions(s.At),
-		caExpiry(self.Trusted, s.At, 0, caUrgentWindow), api.ClosedGate(o.leader, reports[o.leader].Gate))
+		caExpiry(self.Trusted, n.Now(), 0, caUrgentWindow), api.ClosedGate(o.leader, reports[o.leader].Gate))
 	s.Updates = api.NewUpdates(w.Settings.UpdateWindow, w.UpdateRun, s.At)
 	updateProblems, updateNotes := s.Updates.Conditions(s.At)
 	o.problems = append(o.problems, updateProblems...)
@@ -84,6 +85,10 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	o.strict, o.syncLeader, o.strictCopies = w.Settings.Strict, w.View.Sync.Leader, w.View.Sync.Strict
 	v := explainWrites(o, explainStrict(o, assess(o)))
 	s.OnlyReadOnly = onlyReadOnly(o, v)
+	if !hasQuorum(o) {
+		v.todo = withAdvice(v, v.todo, localQuorumAdvice(n, w.Members, reports))
+	}
+	v = explainDates(o, v)
 	s.Members, s.Leader = o.members, o.leader
 	s.Health = v.health
 	s.Promise = v.durability
@@ -99,15 +104,12 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 	if w.Planned != nil {
 		s.Planned = &w.Planned.PlannedSwitchover
 	}
-	if !hasQuorum(o) {
-		v.todo = withAdvice(v, v.todo, localQuorumAdvice(n, w.Members, reports))
-	}
 	var first api.Conditions // no other remedy works without the address
 	if addrs, err := net.InterfaceAddrs(); err == nil {
 		first = lostAddress(n.Config.Name, n.Config.Address, addrs, len(reports) > 1)
 	}
 	notes := slices.Concat(updateNotes, pendingRestarts(o.members), uninspectedDatabases(o.members), w.Major.Conditions(),
-		invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, s.At), s.Backups.KeyConditions())
+		invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions())
 	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
 	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
 	for _, m := range w.Members {

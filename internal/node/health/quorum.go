@@ -59,7 +59,11 @@ func hasQuorum(o observation) bool {
 }
 
 func localQuorumAdvice(n *node.Node, members []cluster.Member, reports map[string]api.Report) []string {
-	var reachable []string
+	dates := observeDates(n, members, reports)
+	if dates.dominant {
+		return dates.causes.Lines()
+	}
+	reachable := dates.lockedOut // they need no start
 	for name := range reports {
 		reachable = append(reachable, name)
 	}

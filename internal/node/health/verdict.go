@@ -36,6 +36,7 @@ type observation struct {
 	evidence  map[string]*api.Evidence // observed commit behavior by node
 	unlogged  postgres.UnloggedTables  // the primary's unlogged tables
 	sites     siteObservation
+	dates     dateFaults
 }
 
 type verdict struct {
@@ -121,12 +122,12 @@ func assess(o observation) verdict {
 	case o.leader == "":
 		v.health, v.outage = api.NoLeader, api.CodeNoPrimary
 		v.text = "there is no primary: clients cannot write"
-		v.todo = append(unreachableMembers(o.members).Lines(), o.reported.Lines()...) // may explain the lack of a promotion
+		v.todo = append(o.dates.unreachable(o.members).Lines(), o.reported.Lines()...) // may explain the lack of a promotion
 		v.todo = append(v.todo, failoverToDo(o, "wait: a replica is promoted automatically; if none is within a minute, see why: "+
 			"pgha logs patroni on each data node")...)
 		return v
 	}
-	gaps := singlePointsOfFailure(o, voters)
+	gaps := append(singlePointsOfFailure(o, voters), o.dates.gaps(o.members)...)
 	v.survives = len(gaps) == 0
 	v.todo, v.conditions = v.conditions.Lines(), append(v.conditions, gaps...)
 	switch {

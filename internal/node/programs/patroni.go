@@ -2,6 +2,7 @@ package programs
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -118,7 +119,7 @@ func (m *Manager) StopPatroni(ctx context.Context) error {
 // probePatroni checks that the local Patroni's main loop is running.
 func (m *Manager) probePatroni(ctx context.Context) error {
 	err := m.n.PatroniAt(m.n.World(), m.n.Config.Address, m.n.Config.Ports.Patroni).Liveness(ctx)
-	if isProbeFailureExpected(m.host.Watcher.Latest().Kind) {
+	if isProbeFailureExpected(m.host.Watcher.Latest().Kind) || isRestartHarmful(err, m.n.World(), m.n.Config.Name) {
 		return nil
 	}
 	return err
@@ -228,3 +229,11 @@ func (m *Manager) mustWait(w node.World) (bool, string) {
 // isProbeFailureExpected reports whether Patroni may be unresponsive. A hung PostgreSQL blocks Patroni's loop and API, and would
 // block a new Patroni too. decidePatroni handles a Patroni that is itself suspended.
 func isProbeFailureExpected(k postgres.Kind) bool { return k == postgres.Hung }
+
+// isRestartHarmful reports whether only a certificate's dates failed the probe, on a primary that no replica could replace. A new Patroni
+// could not connect to etcd under this clock, and would lose the leader key. With a successor, that is the intended failover.
+func isRestartHarmful(probeErr error, w node.World, self string) bool {
+	var invalid x509.CertificateInvalidError
+	hasSuccessor := len(w.View.Sync.Standbys) > 0 || w.Settings.Async && len(w.View.Members) > 1
+	return errors.As(probeErr, &invalid) && invalid.Reason == x509.Expired && w.View.Leader == self && !hasSuccessor
+}

@@ -18,6 +18,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgsession"
+	"pgha/internal/model/clocks"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
@@ -124,7 +125,9 @@ func isHBALoaded(path string, lines []string, loaded time.Time) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("read pg_hba.conf: %w", err)
 	}
-	return bytes.Contains(data, []byte(strings.Join(lines, "\n")+"\n")) && !loaded.Before(st.ModTime().Truncate(time.Microsecond)), nil
+	changed := st.ModTime().Truncate(time.Microsecond)
+	postdated := time.Until(changed) > clocks.Tolerance // written before the clock was set back: no reload would ever seem later
+	return bytes.Contains(data, []byte(strings.Join(lines, "\n")+"\n")) && (postdated || !loaded.Before(changed)), nil
 }
 
 // addSharedParameters adds the parameters from Patroni's config key to s and lists the parameters set outside pgha.

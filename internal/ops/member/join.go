@@ -73,6 +73,9 @@ func (m *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
 
 // checkJoin returns an error if a new member cannot join. It runs before any change.
 func (m *Manager) checkJoin(ctx context.Context, member cluster.Member, replaces string) error {
+	if err := m.n.RequireClock(ctx); err != nil {
+		return err
+	}
 	if err := m.checkFloating(ctx, member); err != nil {
 		return err
 	}
@@ -179,6 +182,9 @@ func (m *Manager) serveRenewal(w http.ResponseWriter, r *http.Request) {
 	id, err := m.n.Caller(r)
 	if err == nil {
 		err = m.n.CheckNotReplaced(r, id.Node)
+	}
+	if err == nil {
+		err = m.n.RequireClock(r.Context())
 	}
 	if err != nil {
 		api.Reply(w, nil, err)

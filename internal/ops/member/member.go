@@ -75,6 +75,7 @@ func (m *Manager) Feature() ops.Feature {
 			ops.Implement(api.OpMemberRemove, peerNeeds, m.planRemove, m.remove),
 			ops.Implement(api.OpMemberReplace, peerNeeds, m.planReplace, m.createReplaceToken),
 		},
+		DataLoops: ops.Loops{"purge tokens": m.purgeTokens},
 		Endpoints: []node.Endpoint{
 			node.Anyone.Allow("POST "+cluster.PathJoin, m.serveJoin),
 			node.Anyone.Allow("GET "+cluster.PathHello, m.serveJoin),

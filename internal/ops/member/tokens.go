@@ -26,6 +26,9 @@ func (m *Manager) newToken(ctx context.Context, req api.TokenRequest, actor stri
 		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a witness cannot admit new nodes: create the token on %s",
 			api.OrList(m.n.DataNodes()))
 	}
+	if err := m.n.RequireClock(ctx); err != nil {
+		return api.TokenAnswer{}, err
+	}
 	store, err := m.n.Store()
 	if err != nil {
 		return api.TokenAnswer{}, err
@@ -100,6 +103,24 @@ func (m *Manager) serveRevoke(w http.ResponseWriter, r *http.Request) {
 	err = store.RevokeToken(ctx, r.PathValue("id"))
 	m.n.Wake()
 	api.Reply(w, struct{}{}, err)
+}
+
+const tokenPurgeInterval = 10 * time.Minute
+
+// purgeTokens deletes old tokens until ctx is done. A token from a fast clock would otherwise become valid when its date comes.
+func (m *Manager) purgeTokens(ctx context.Context) error {
+	for node.WaitTick(ctx, tokenPurgeInterval) {
+		store, err := m.n.Store()
+		if err != nil || !m.n.IsTimeAgreed() {
+			continue
+		}
+		purgeCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		if err := store.PurgeTokens(purgeCtx, m.n.Now()); err != nil {
+			m.n.Log.Debug("cannot purge tokens", "err", err)
+		}
+		cancel()
+	}
+	return nil
 }
 
 // PublishInitTokens stores join tokens for the secrets given to init, as soon as this node is the primary that joining nodes can

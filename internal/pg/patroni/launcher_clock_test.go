@@ -39,3 +39,28 @@ launcher.os.kill(pid, 9)
 func TestLauncherToleratesClockSteps(t *testing.T) {
 	runLauncherScript(t, clockStepScript, "\nreplaced: True\nof another directory: False\npauses for 5\n")
 }
+
+// steppedRetryScript steps the clock by a day during a request to etcd that needs a second attempt.
+const steppedRetryScript = `
+import time
+launcher.patroni_attributes()
+from patroni import utils
+def attempt(when):
+    before = time.time
+    def request():
+        if time.time is before:
+            time.time = lambda: before() + 86400
+            raise OSError()
+        return 'answered'
+    try:
+        print(when, utils.Retry(deadline=3600, max_tries=-1, retry_exceptions=OSError)(request))
+    except utils.RetryFailedError:
+        print(when, 'timed out')
+attempt('as it came:')
+launcher.apply_patch(launcher.Patch('pgha_clock.install'))
+attempt('replaced:')
+`
+
+func TestLauncherIgnoresClockStepsInTimeouts(t *testing.T) {
+	runLauncherScript(t, steppedRetryScript, "\nas it came: timed out\n", "\nreplaced: answered\n")
+}

@@ -60,7 +60,7 @@ func TestLauncherSkipsOptionalPatches(t *testing.T) {
 del postgresql.STOP_POLLING_INTERVAL, rewind.Rewind.read_postmaster_opts
 options = etcd3.Etcd3.set_socket_options = lambda self, sock, options, added: None
 start()
-print('unchanged:', ha.time is launcher.time, not api.RestApiHandler.disable_nagle_algorithm, etcd3.Etcd3.set_socket_options is options)
+print('unchanged:', ha.time.sleep is launcher.time.sleep, not api.RestApiHandler.disable_nagle_algorithm, etcd3.Etcd3.set_socket_options is options)
 print('applied:', postgresql.postmaster.pg_ctl_start is launcher.start_postmaster)
 `, "\nstarted\nunchanged: True True True\napplied: True\n",
 		"has no STOP_POLLING_INTERVAL", "Etcd3.set_socket_options has other parameters")

@@ -17,6 +17,9 @@ var certificateChecks = []Check{
 		Remedy: "pgha cert renew NODE. Certificates are renewed automatically at two thirds of their lifetime; " +
 			"pgha logs shows why that failed.",
 		node: func(o *Observation, f *Facts) verdict {
+			if len(suspectClocks(o).On(o.LocalNode)) > 0 { // o.At is unreliable
+				return fromReport(api.CodeCertificateExpiring)(o, f)
+			}
 			// Only the daemon knows the server certificate.
 			isNodeCert := func(c api.CertReport) bool { return c.Role != pki.RoleServer }
 			certs := append(slices.DeleteFunc(slices.Clone(f.Pgha.Report.Certs), isNodeCert), f.Certs...)

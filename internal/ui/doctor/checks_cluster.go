@@ -212,7 +212,13 @@ func decideMembers(o *Observation) verdict {
 		}
 		s, _ := o.memberStatus(m.Name)
 		tried, hostUp := probeOutcome(o, m.Name)
+		cause, locked := lockedOut(o, m.Name)
 		switch {
+		case locked:
+			vs = append(vs, render(cause))
+		case s.Reachable && len(suspectClocks(o)) > 0:
+			vs = append(vs, verdict{severity: Unknown, message: m.Name + " answers, but cannot be checked: " + reason,
+				command: suspectClocks(o)[0].Remedy})
 		case m.State == cluster.StateJoining:
 			vs = append(vs, warn(m.Name+" has not finished joining",
 				"run pgha join there again, or remove the node: pgha member remove "+m.Name))
@@ -250,10 +256,14 @@ func probeOutcome(o *Observation, name string) (tried, answered bool) {
 
 func decideQuorum(o *Observation) verdict {
 	members, remedy := slices.Clone(o.Status.Members), "start the voter that is down"
+	anyLockedOut := false
 	for i, m := range members {
 		members[i].Reachable = m.Reachable || o.Nodes[m.Name] != nil // status has a shorter timeout
 		if m.Voter() && m.EtcdAway != "" {
 			remedy = fmt.Sprintf("pgha status shows why etcd on %s %s", m.Name, m.EtcdAway)
+		}
+		if cause, locked := lockedOut(o, m.Name); locked && m.Voter() {
+			remedy, anyLockedOut = cause.Remedy, true
 		}
 	}
 	voters, up := api.CountVoters(members)
@@ -262,6 +272,8 @@ func decideQuorum(o *Observation) verdict {
 	case voters == 0:
 		return verdict{severity: Unknown, message: "etcd's voters are not known here", command: "pgha status"}
 	case spare < 0 && o.Status.ActiveSite != "" && o.Status.Conditions.Has(api.CodeQuorumLost): // the remedy depends on the site
+		return critical(o.Status.Verdict, strings.Join(o.Status.ToDo, "; "))
+	case spare < 0 && anyLockedOut:
 		return critical(o.Status.Verdict, strings.Join(o.Status.ToDo, "; "))
 	case spare < 0:
 		return critical(fmt.Sprintf("%d of %d voters answer: there is no quorum, and clients cannot write", up, voters),

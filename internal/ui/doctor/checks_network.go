@@ -86,8 +86,8 @@ var networkChecks = []Check{
 	},
 	{
 		ID: "clock-offset", Group: "network", Subject: "that the clocks agree", needs: []string{srcNetwork},
-		Impact: "With clock skew, nodes cannot join, certificates appear invalid, and logs cannot be correlated. " +
-			"Failover is not affected.",
+		Impact: "With clock skew, nodes cannot join, backups and commits get wrong dates, and TLS may fail. " +
+			"Fencing is not affected.",
 		Remedy:  "Synchronize the clock: apt install chrony, then chronyc makestep. systemd-timesyncd also works.",
 		cluster: decideClocks,
 	},
@@ -120,6 +120,9 @@ func decideNetwork(o *Observation) verdict {
 			_, silent := o.NodeErrors[r.Member]
 			_, up := probeOutcome(o, r.Member)
 			if r.Error == "" || silent && (!up || r.What == serviceAPI || r.What == serviceEtcd) || isExpectedFailure(o, r) {
+				continue
+			}
+			if _, locked := lockedOut(o, r.Member); locked || len(suspectClocks(o)) > 0 && isTLSFailure(r) { // the port is open
 				continue
 			}
 			failed[[2]string{name, r.Member}] = append(failed[[2]string{name, r.Member}], r)
@@ -215,8 +218,29 @@ func decideFirewall(s api.FirewallState) verdict {
 	return verdict{}
 }
 
+func isTLSFailure(r Probe) bool {
+	return strings.Contains(r.Error, "x509:") || strings.Contains(r.Error, "tls:")
+}
+
+func suspectClocks(o *Observation) api.Conditions {
+	return o.Status.Conditions.With(api.CodeClockWrong, api.CodeClockDisputed)
+}
+
+// lockedOut returns the condition of a member that runs, but fails at TLS because of a clock or a certificate's dates.
+func lockedOut(o *Observation, name string) (api.Condition, bool) {
+	for _, c := range o.Status.Conditions.With(api.CodeMemberUnreachable).On(name) {
+		if c.Subject == api.SubjectLockedOut {
+			return c, true
+		}
+	}
+	return api.Condition{}, false
+}
+
 // decideClocks compares each clock with the median of the offsets that one node measured, because there is no reference clock.
 func decideClocks(o *Observation) verdict {
+	if suspect := suspectClocks(o); len(suspect) > 0 { // status reads the clocks even if they break TLS
+		return render(slices.CompactFunc(suspect, func(a, b api.Condition) bool { return a.Message == b.Message })...)
+	}
 	var best *Facts
 	count := func(f *Facts) int {
 		n := 0
