@@ -144,16 +144,22 @@ func TestDeletedBackups(t *testing.T) {
 	r.restoreFromLargeRepository(t, key, repository, intact)
 }
 
-// restoreFromLargeRepository follows the manual for a directory that has more versions than pgBackRest can list.
+// restoreFromLargeRepository follows the manual for a directory that has more versions than one listing returns.
 func (r versionedRig) restoreFromLargeRepository(t *testing.T, key, repository, intact string) {
 	t.Helper()
 	for i := range 1000 {
 		r.s3.writeFile(t, fmt.Sprint("many/", i), "x")
 	}
 	r.s3.mc(t, "mirror", filepath.Join(r.s3.dir, "many"), repository+"backup/main/")
+	release, err := r.Host("copied").Run(timeoutCtx(t, waitTimeout), pgbackrest.Program, "version")
+	clustertest.Must(t, err)
+	if !strings.HasPrefix(release, "pgBackRest 2.5") { // 2.60 reads all pages of a listing
+		r.restoreRows(t, "copied", key, "1000", "--as", "copied", "--store-time", intact)
+		return
+	}
 	r.MustFail(t, "copied", r.initArgs("copied", key, "--store-time", intact), "more than 1,000 versions")
 	dir := clustertest.RepositoryDir(t)
-	_, err := r.s3.run(t, "rclone", "copy", "--s3-version-at", intact, "node:acme/pg", dir)
+	_, err = r.s3.run(t, "rclone", "copy", "--s3-version-at", intact, "node:acme/pg", dir)
 	clustertest.Must(t, err)
 	_, err = r.Host("copied").Run(timeoutCtx(t, waitTimeout), "chown", "-R", "postgres:", dir)
 	clustertest.Must(t, err)

@@ -15,9 +15,9 @@ import (
 // firstVersionsRelease introduced the option repo-target-time.
 const firstVersionsRelease = "2.54"
 
-// msgTooManyVersions explains a limit of pgBackRest: it reads only the first page of a listing of versions in S3.
-const msgTooManyVersions = "pgBackRest cannot read a directory that has more than 1,000 versions in S3: " +
-	"copy the repository's earlier state, and restore the copy with --store (pgha help deleted-backups)"
+// msgTooManyVersions explains a limit of pgBackRest before 2.60: it reads only the first page of a listing of versions in S3.
+const msgTooManyVersions = "this pgBackRest cannot read a directory that has more than 1,000 versions in S3: install 2.60 or later; " +
+	"or copy the repository's earlier state, and restore the copy with --store (pgha help deleted-backups)"
 
 // CheckVersionsReadable returns an error unless this release of pgBackRest can read an earlier state of the store.
 func (s Store) CheckVersionsReadable(release string) error {
