@@ -72,6 +72,7 @@ type run struct {
 	stepStarts    []time.Time
 	restorePoints map[int]target // by step
 	settings      map[string]int // the PostgreSQL parameters that steps have set
+	wrongClock    []period
 	keyFile       string
 	journal       []string
 }
@@ -83,6 +84,7 @@ func (r *run) execute(t *testing.T, p plan, probes int) {
 		r.stepStarts = append(r.stepStarts, time.Now())
 		r.startWrites(t)
 		r.changeFixture(t, 20)
+		r.disturb(t, s)
 		r.runSiteAction(t, s, probes)
 		if s.idle {
 			r.stopWrites()

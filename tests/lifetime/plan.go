@@ -85,20 +85,24 @@ var kinds = []struct {
 // step holds all random choices of one step, so that a seed gives the same commands on a machine of any speed.
 type step struct {
 	kind
-	siteAction      action   // precedes the action, or is ""
-	bootOrder       []string // of the first site's hosts in siteAction
-	host            string   // the data node on which commands run
-	idle            bool     // no client writes during the action
-	variant         bool     // selects between two forms of the action, such as a full and an incremental backup
-	hasRestorePoint bool     // the step ends with a restore point
-	targetStep      int      // the earlier step that contains the target
-	fraction        float64  // the position of a target time in that step, and of the inner point in the restorable range
+	disturbance     disturbance // precedes the other actions
+	siteAction      action      // precedes the action, or is ""
+	bootOrder       []string    // of the first site's hosts in siteAction
+	host            string      // the data node on which commands run
+	idle            bool        // no client writes during the action
+	variant         bool        // selects between two forms of the action, such as a full and an incremental backup
+	hasRestorePoint bool        // the step ends with a restore point
+	targetStep      int         // the earlier step that contains the target
+	fraction        float64     // the position of a target time in that step, and of the inner point in the restorable range
 }
 
 func (s step) String() string {
 	text := string(s.action)
 	if s.siteAction != "" {
 		text = string(s.siteAction) + ", then " + text
+	}
+	if s.disturbance.action != "" {
+		text = s.disturbance.String() + ", then " + text
 	}
 	switch s.to {
 	case toLatest:
@@ -148,6 +152,7 @@ func newPlan(seed uint64, n int) plan {
 	if seed%2 == 1 && !p.localBackups && !slices.ContainsFunc(steps, func(s step) bool { return s.action == totalLoss }) {
 		addSiteActions(random, steps)
 	}
+	addDisturbances(random, steps)
 	return p
 }
 

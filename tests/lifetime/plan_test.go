@@ -2,6 +2,7 @@ package lifetime
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 )
 
@@ -29,6 +30,7 @@ func TestTwentyShortPlansCoverEveryKind(t *testing.T) {
 		repositories[p.localBackups] = true
 		for _, s := range p.steps {
 			seen[s.kind], seen[kind{action: s.siteAction}] = true, true
+			seen[kind{action: s.disturbance.action}] = true
 		}
 	}
 	for _, k := range kinds {
@@ -36,9 +38,9 @@ func TestTwentyShortPlansCoverEveryKind(t *testing.T) {
 			t.Errorf("no plan contains %v", k.kind)
 		}
 	}
-	for _, move := range append([]action{plannedMove}, forcedMoves...) {
-		if !seen[kind{action: move}] {
-			t.Errorf("no plan contains the action %q", move)
+	for _, a := range slices.Concat([]action{plannedMove}, forcedMoves, disturbanceKinds) {
+		if !seen[kind{action: a}] {
+			t.Errorf("no plan contains the action %q", a)
 		}
 	}
 	if len(repositories) != 2 {

@@ -23,6 +23,7 @@ type target struct {
 }
 
 func (r *run) timeTarget(at time.Time) target {
+	at = r.avoidWrongClock(at)
 	return target{formatTimestamp(at), r.model.statesAt(at)}
 }
 
@@ -54,8 +55,13 @@ func checkRestored(t *testing.T, m *model, got rows, goal target) {
 }
 
 func (r *run) restoreSideInstance(t *testing.T, host string, goal target) {
+	r.checkSideInstance(t, host, r.pgha(t, host, "restore", "--beside", "--to", goal.to, "--json"), goal)
+}
+
+// checkSideInstance checks and drops the copy that a restore has described in its output.
+func (r *run) checkSideInstance(t *testing.T, host, output string, goal target) {
 	var b api.Beside
-	clustertest.Decode(t, r.pgha(t, host, "restore", "--beside", "--to", goal.to, "--json"), &b)
+	clustertest.Decode(t, output, &b)
 	got, v := r.readState(t, wrongData, b.Node, "--beside")
 	r.logf(t, "    %d rows on %s from backup %s", len(got), b.Node, b.Backup)
 	checkRestored(t, r.model, got, goal)
