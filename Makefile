@@ -135,6 +135,10 @@ extended-race-daemon: bin/pgha-race
 PART_DEPS = extended-deps
 extended-newest: PART_DEPS = test-deps
 extended-oldest: PART_DEPS = full-deps
+# micromamba is not visible inside a SYSTEM. Without it only TestDeletedBackups fails, so the other tests still run.
+extended-scenarios: .cache/minio/installed
+.cache/minio/installed:
+	-tests/minio.sh
 $(EXTENDED_PARTS): extended-%: build bin/runner
 	@$(MAKE) --no-print-directory $(PART_DEPS) SYSTEM=$(SYSTEM)
 	@$(call run_tier,$*) -timeout 4h

@@ -29,6 +29,8 @@ jobs:
         with:
           fetch-depth: 0 # the version number and the upgrade tests need the history
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        if: contains(inputs.targets, 'extended-scenarios')
       - run: make ${{ inputs.targets }}
       - uses: actions/upload-artifact@v5
         if: always()

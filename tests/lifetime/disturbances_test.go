@@ -45,6 +45,9 @@ func (r *run) disturb(t *testing.T, s step) {
 	r.startWrites(t)
 }
 
+// commitsUnderWrongClock makes the period long enough for the daemons' periodic work to see the wrong time.
+const commitsUnderWrongClock = 100
+
 // stepClock gives a host a wrong clock during writes and a full backup, and corrects it.
 func (r *run) stepClock(t *testing.T, host string, offset time.Duration, isPrimary bool) {
 	observer := "n1"
@@ -57,7 +60,9 @@ func (r *run) stepClock(t *testing.T, host string, offset time.Duration, isPrima
 	clustertest.Must(t, r.Host(host).SetClock(offset))
 	r.AwaitCondition(t, observer, api.CodeClockWrong, host)
 	during := time.Now()
-	r.AwaitCommit(t, r.writer.Writer)
+	for range commitsUnderWrongClock {
+		r.AwaitCommit(t, r.writer.Writer)
+	}
 	_, err := r.Pgha(clustertest.Within(t, clustertest.Timeout), observer, "backup", "now", "--full")
 	r.logf(t, "  a full backup meanwhile: %v", err)
 	if err != nil && !strings.Contains(err.Error(), "clock") {

@@ -17,6 +17,7 @@ import (
 )
 
 // The run of make test-full: a restore in place, its undo, and a restore to a point on the abandoned timeline.
+// It also changes a time zone and puts the primary's clock ahead.
 const defaultSeed, defaultSteps = 234, 3
 
 // bin is the binary under test.
