@@ -13,6 +13,8 @@ import (
 )
 
 const (
+	// WarnPercent is the usage below which nothing responds.
+	WarnPercent = 80
 	// LowPercent is the usage from which a disk is low, unless it has AmpleBytes free.
 	LowPercent = 85
 	// AmpleBytes is enough free space for the database on a disk of any size.
@@ -71,10 +73,10 @@ func (s Space) Level() Level {
 	return AboutToFill
 }
 
-// MeasureLasting is like [Measure], but on a disk above [LowPercent] it counts the temporary files of a data directory as free.
+// MeasureLasting is like [Measure], but on a disk above [WarnPercent] it counts the temporary files of a data directory as free.
 func MeasureLasting(path, dataDir string) Space {
 	before := Measure(path)
-	if !before.Exceeds(LowPercent) {
+	if !before.Exceeds(WarnPercent) {
 		return before
 	}
 	temporary := ListTemporary(dataDir, path).Total()

@@ -14,8 +14,6 @@ import (
 )
 
 const (
-	// warnPercent is the usage below which there is no warning.
-	warnPercent = 80
 	// warnDelay hides short spikes.
 	warnDelay = 30 * time.Second
 	// A disk with ample space gets a warning only if its growth over a whole trendPeriod would fill it within warnHorizon.
@@ -62,7 +60,7 @@ func (h *history) observe(space diskuse.Space, now time.Time) (warn bool, left t
 	oldest, recent := h.samples[0], h.samples[max(0, len(h.samples)-1-recentSamples)]
 	left = recent.timeLeft(space.Free, now)
 	fillsSoon := now.Sub(oldest.at) >= trendPeriod && oldest.timeLeft(space.Free, now) < warnHorizon
-	if !space.Exceeds(warnPercent) || space.Free >= diskuse.AmpleBytes && !fillsSoon {
+	if !space.Exceeds(diskuse.WarnPercent) || space.Free >= diskuse.AmpleBytes && !fillsSoon {
 		h.fillingSince, h.nextSearch = time.Time{}, time.Time{}
 		return false, left
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,11 +15,16 @@ import (
 // roomDelay is how long a disk must have had more room before that counts. It prevents flapping at a threshold.
 const roomDelay = 30 * time.Second
 
+// cancelDelay is how long a peer's disk must be about to fill before that counts. Its report includes temporary files, whose queries it
+// cancels meanwhile.
+const cancelDelay = 15 * time.Second
+
 // repoRoom tracks the free space of the node-local repositories.
 type repoRoom struct {
-	mu     sync.Mutex
-	levels map[string]heldLevel // by node
-	missed sync.Map             // the nodes that have missed WAL for lack of room
+	mu        sync.Mutex
+	levels    map[string]heldLevel // by node
+	fullSince map[string]time.Time // the time from which a peer has been about to fill, by node
+	missed    sync.Map             // the nodes that have missed WAL for lack of room
 }
 
 // heldLevel is a level with the time at which it was last measured.
@@ -40,6 +46,24 @@ func (r *repoRoom) record(name string, level diskuse.Level, now time.Time) bool 
 	}
 	r.levels[name] = heldLevel{level, now}
 	return level != held.level
+}
+
+// peerLevel returns the level that counts for a peer's report.
+func (r *repoRoom) peerLevel(name string, reported diskuse.Level, now time.Time) diskuse.Level {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if reported != diskuse.AboutToFill {
+		delete(r.fullSince, name)
+		return reported
+	}
+	if r.fullSince == nil {
+		r.fullSince = map[string]time.Time{}
+	}
+	r.fullSince[name] = cmp.Or(r.fullSince[name], now)
+	if now.Sub(r.fullSince[name]) < cancelDelay {
+		return diskuse.Low
+	}
+	return reported
 }
 
 func (r *repoRoom) level(name string) diskuse.Level {
@@ -68,12 +92,13 @@ func (m *Manager) lacksRoom(v storedSettings, name string) bool {
 // trackRoom updates the levels of the node-local repositories. Replicas do so too, so that a new primary knows which has missed WAL.
 func (m *Manager) trackRoom(v storedSettings, own diskuse.Space, isPrimary bool) {
 	for _, name := range v.repoNodes() {
-		space := own
+		level := own.Level()
 		if name != m.n.Config.Name {
 			report := m.n.Peers.LastReport(name).Postgres
-			space = diskuse.Space{Free: report.DiskFree, Total: report.DiskTotal}
+			space := diskuse.Space{Free: report.DiskFree, Total: report.DiskTotal}
+			level = m.room.peerLevel(name, space.Level(), time.Now())
 		}
-		if m.room.record(name, space.Level(), time.Now()) {
+		if m.room.record(name, level, time.Now()) {
 			m.n.Wake()
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/host"
 	"pgha/internal/model/clocks"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
@@ -26,7 +26,7 @@ const (
 	// minFreeBytes and maxUsedPercent cause early deletion of former data when a disk passes both. Backups on the same disk are
 	// deleted only later.
 	minFreeBytes   = 12 << 30
-	maxUsedPercent = 80
+	maxUsedPercent = diskuse.WarnPercent
 	// deletingSuffix marks a directory during deletion, so that its remains are not mistaken for a database.
 	deletingSuffix = ".gone"
 )
@@ -117,10 +117,7 @@ func (m *Manager) RunFormerDataCleanup(ctx context.Context) error {
 
 func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) error {
 	parent := filepath.Dir(filepath.Clean(m.n.Config.Postgres.DataDir))
-	free, total, err := host.DiskFree(parent)
-	if err != nil {
-		return err
-	}
+	space := diskuse.MeasureLasting(parent, m.n.Config.Postgres.DataDir) // one query must not cost the undo
 	due := func(state restoreState) (name, reason string) {
 		live, err := patroni.InspectDataDir(m.n.Config.Postgres.DataDir)
 		all := state.formerDataOn(m.n.Config.Name)
@@ -128,7 +125,8 @@ func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) 
 			return "", ""
 		}
 		age := watch.age(all[0], m.n.Clock(), time.Now())
-		return decideFormerExpiry(state.Current, all, err == nil && live.State == patroni.DataDirValid, free, total, all[0].at.Add(age))
+		isIntact := err == nil && live.State == patroni.DataDirValid
+		return decideFormerExpiry(state.Current, all, isIntact, space.Free, space.Total, all[0].at.Add(age))
 	}
 	if name, _ := due(*m.state.Cached()); name == "" {
 		return nil

@@ -177,8 +177,8 @@ func refuseClock(to target, offers []offer) error {
 		fmt.Fprintf(&text, "\n  --to %s  (%s)", o.to, place)
 	}
 	return cluster.Errorf(cluster.CodeConflict,
-		"a clock was wrong or was stepped, so %s does not identify one state. Repeat the command with one of these positions, "+
-			"and check the data on a copy first:%s", to, text.String())
+		"a clock was wrong or was stepped, so %s does not identify one state. Repeat the command with one of these positions:%s\n"+
+			"Check the data on a copy first", to, text.String())
 }
 
 // laterBackupError means that a backup ends after the target, although it is dated before it.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"pgha/internal/base/pgdata"
+	"pgha/internal/model/clocks"
 )
 
 const (
@@ -58,7 +59,7 @@ type stamp struct {
 	afterHole bool
 }
 
-func (s stamp) isPostdated() bool { return s.Time.Sub(s.archived) > MaxPause }
+func (s stamp) isPostdated() bool { return s.Time.Sub(s.archived) > clocks.Tolerance }
 
 // offsets are times in the order of the WAL, in microseconds after the target. Boundary k lies between the elements k-1 and k.
 // A time.Duration could overflow.
@@ -177,14 +178,19 @@ func (o offsets) inner(from, to int) (out []int) {
 		}
 		before += elapsed(k)
 	}
-	if len(out) <= maxInnerStops {
-		return out
+	return spread(out)
+}
+
+// spread returns at most maxInnerStops of the boundaries, including the first and the last.
+func spread(boundaries []int) []int {
+	if len(boundaries) <= maxInnerStops {
+		return boundaries
 	}
-	spread := make([]int, maxInnerStops)
-	for i := range spread {
-		spread[i] = out[i*(len(out)-1)/(maxInnerStops-1)]
+	out := make([]int, maxInnerStops)
+	for i := range out {
+		out[i] = boundaries[i*(len(boundaries)-1)/(maxInnerStops-1)]
 	}
-	return spread
+	return out
 }
 
 // withWrongPeriods adds the boundaries that are possible if the clock was wrong at the target itself.
@@ -223,6 +229,7 @@ func decideStop(all []stamp, target time.Time) (out Result) {
 	case !steady:
 		found = o.withWrongPeriods(found)
 	}
+	found = withPostdated(all, found, target)
 	found = withDistinctData(all, found)
 	for _, k := range found {
 		out.Stops = append(out.Stops, stopAt(all, k))
@@ -234,6 +241,35 @@ func decideStop(all []stamp, target time.Time) (out Result) {
 		}
 	}
 	return out
+}
+
+// withPostdated adds boundaries in the file that was being written at the target, if the clock was fast at the first possible stop.
+// A step that is smaller than a pause, or far from the target, shows only in the file times. If all commits are postdated, the storage's
+// clock is the likelier cause.
+func withPostdated(all []stamp, found []int, target time.Time) []int {
+	o, stop := offsetsOf(all, target), found[0]
+	if stop == len(all) {
+		return found
+	}
+	last := stop // the later in its file a commit is, the more of the offset it shows
+	for o.isSteady(last+1) && all[last+1].file == all[stop].file {
+		last++
+	}
+	wasRight := slices.ContainsFunc(all, func(s stamp) bool { return !s.Time.After(s.archived) })
+	if !all[last].isPostdated() || !wasRight {
+		return found
+	}
+	first := slices.IndexFunc(all, func(s stamp) bool { return !s.archived.Before(target) })
+	if first < 0 {
+		return slices.Compact(append(found, len(all)))
+	}
+	var inFile []int
+	for k := max(first, stop); k < len(all) && all[k].file == all[first].file && !o.stepsBack(k); k++ {
+		inFile = append(inFile, k, k+1)
+	}
+	out := slices.Concat(found, spread(slices.Compact(inFile)))
+	slices.Sort(out)
+	return slices.Compact(out)
 }
 
 // isStillAhead reports whether the file times show that the clock went ahead at a boundary.

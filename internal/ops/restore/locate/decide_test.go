@@ -52,6 +52,7 @@ func TestDecideStop(t *testing.T) {
 		{"fast during the target", "-25 3580 3590 3610 3650 55", "20 40 60"},
 		{"only a rollback is fast", "-20 3600a 20", "20"},
 		{"fast until the WAL ends", "-20 3590!", "20 21"},
+		{"slightly fast until the WAL ends", "-20 230! 235! 245!", "20 30 40 41"},
 		{"fast for longer than the offset", "-30 30 3000 -570 -1 1", "20 60"},
 		{"fast, and corrected just before the target", "-30 1 61 3600 20", "20 50"},
 

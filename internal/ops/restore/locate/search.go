@@ -162,7 +162,9 @@ func (s *Search) surroundingFiles(all []stamp) (out []int) {
 	for _, k := range o.boundaries() {
 		before, after := s.filesAt(all, k)
 		out = append(out, before-1, after+1)
-		if o.isSteady(k) && all[k].Time.Sub(all[k].archived).Abs() <= MaxPause || k == len(all) && o.advance(k) <= pause {
+		isConfirmed := o.isSteady(k) && !slices.ContainsFunc(s.read[after], stamp.isPostdated) &&
+			all[k].archived.Sub(all[k].Time) <= MaxPause
+		if isConfirmed || k == len(all) && o.advance(k) <= pause {
 			continue
 		}
 		out = append(out, 0, len(s.Files)-1)

@@ -94,6 +94,21 @@ func TestSearchWithRandomSteps(t *testing.T) {
 	}
 }
 
+func TestSearchWithinLongFastPeriod(t *testing.T) {
+	for _, offset := range []time.Duration{90 * time.Second, 4 * time.Minute, time.Hour} {
+		h := history{interval: 10 * time.Second, offsets: make([]time.Duration, 3000)}
+		for i := 1000; i < 2000; i++ {
+			h.offsets[i] = offset
+		}
+		for commit := 1001; commit < 2000; commit += 7 {
+			out := h.searchBefore(commit).Run()
+			if !slices.ContainsFunc(out.Stops, func(s Stop) bool { return s.Position == uint64(commit+1) }) {
+				t.Fatalf("%s ahead, before commit %d: %+v", offset, commit, out)
+			}
+		}
+	}
+}
+
 func TestSearchGivesUpOnFailingRepository(t *testing.T) {
 	h := history{interval: time.Second, offsets: make([]time.Duration, 300)}
 	s := h.searchBefore(100)
