@@ -108,7 +108,8 @@ func (r *run) restoreMisdatedTime(t *testing.T, host string, at time.Time) {
 	if offer == nil {
 		t.Fatal("the refusal offers no position")
 	}
-	r.restoreSideInstance(t, host, target{offer[1], []state{{r.model.currentBranch(), r.avoidWrongClock(at), at}}})
+	latest := at.Add(5 * time.Second) // the largest error of a measured offset
+	r.restoreSideInstance(t, host, target{offer[1], []state{{r.model.currentBranch(), r.avoidWrongClock(at), latest}}})
 }
 
 // spillSQL holds a temporary file of spillMB for some seconds.

@@ -38,6 +38,8 @@ type Manager struct {
 	n    *node.Node
 	host Host
 
+	misdated *ops.StoredState[misdatedPeriods]
+
 	daemonCtx context.Context
 	cancel    context.CancelFunc
 	jobs      sync.WaitGroup
@@ -72,6 +74,7 @@ type Progress struct {
 func New(n *node.Node, host Host) *Manager {
 	m := &Manager{n: n, host: host, state: ops.NewStoredState[restoreState](n, KeyState, "the restore"),
 		currentJob: "the cleanup at startup"}
+	m.misdated = ops.NewStoredState[misdatedPeriods](n, keyMisdated, "the primary's clock")
 	m.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: m.holdReason}
 	m.daemonCtx, m.cancel = context.WithCancel(context.Background())
 	return m
@@ -114,12 +117,16 @@ func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 			"manage temporary instances":              m.Run,
 			"report replication gaps after a restore": m.ReportGaps,
 			"write heartbeats for backups":            m.RunHeartbeat,
+			"record wrong dates of commits":           m.recordMisdatedPeriods,
 			"remove what restores have moved aside":   m.RunFormerDataCleanup,
 			"check that backups can be restored":      func(ctx context.Context) error { return m.RunCheckScheduler(ctx, runner) },
 		},
-		Keys: []string{check.Key, KeyState},
+		Keys: []string{check.Key, KeyState, keyMisdated},
 		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
 			if err := check.Load(ctx, store, w); err != nil {
+				return err
+			}
+			if _, err := m.misdated.Read(ctx, store); err != nil {
 				return err
 			}
 			return m.LoadState(ctx, store, w)

@@ -28,6 +28,9 @@ func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan
 	if c := m.state.Cached(); c != nil {
 		s.forks = c.Forks
 	}
+	if periods := m.misdated.Cached(); periods != nil {
+		s.misdatedBy = periods.offsetAt(t.at)
+	}
 	e, engineErr := m.engine()
 	if engineErr == nil {
 		plan, err = m.planWithPendingWAL(ctx, s, e, t)

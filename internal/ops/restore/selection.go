@@ -27,6 +27,8 @@ type selector struct {
 	pointPosition Position
 	// clock judges this host's clock.
 	clock clocks.Verdict
+	// misdatedBy is how far the primary's clock is known to have been ahead at the target time.
+	misdatedBy time.Duration
 	// closed means that the repositories no longer receive WAL.
 	closed bool
 	config string // pgBackRest's configuration file, for advice
@@ -53,6 +55,7 @@ type recoveryPlan struct {
 	rivals      []candidate
 	segmentSize uint64
 	clock       clocks.Verdict
+	misdatedBy  time.Duration
 	// highestTimeline covers all repositories.
 	highestTimeline uint32
 	last            lastWAL
@@ -80,7 +83,7 @@ type archive struct {
 
 // plan lists the repositories and chooses the candidates for a target, or refuses it with the reason.
 func (s selector) plan(ctx context.Context, e Engine, t target) (recoveryPlan, error) {
-	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime, segmentSize: s.segmentSize, clock: s.clock}
+	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime, segmentSize: s.segmentSize, clock: s.clock, misdatedBy: s.misdatedBy}
 	info, err := e.Info(ctx)
 	if err != nil {
 		return p, err

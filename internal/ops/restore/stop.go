@@ -160,10 +160,11 @@ func (w *archivedWAL) offers(stops []locate.Stop) (out []offer) {
 }
 
 // refuseClock is the refusal of a time that does not identify one state.
-// The offer whose last commit is nearest to the time comes first.
-func refuseClock(to target, offers []offer) error {
+// The offer whose last commit is nearest to what the primary's clock showed comes first.
+func (p recoveryPlan) refuseClock(offers []offer) error {
+	shown := p.to.at.Add(p.misdatedBy)
 	offers = slices.SortedStableFunc(slices.Values(offers), func(a, b offer) int {
-		return cmp.Compare(to.at.Sub(a.Last).Abs(), to.at.Sub(b.Last).Abs())
+		return cmp.Compare(shown.Sub(a.Last).Abs(), shown.Sub(b.Last).Abs())
 	})
 	var text strings.Builder
 	for _, o := range offers {
@@ -178,7 +179,7 @@ func refuseClock(to target, offers []offer) error {
 	}
 	return cluster.Errorf(cluster.CodeConflict,
 		"a clock was wrong or was stepped, so %s does not identify one state. Repeat the command with one of these positions:%s\n"+
-			"Check the data on a copy first", to, text.String())
+			"Check the data on a copy first", p.to, text.String())
 }
 
 // laterBackupError means that a backup ends after the target, although it is dated before it.
@@ -194,6 +195,13 @@ func (p recoveryPlan) findStop(ctx context.Context, c candidate, dataDir string)
 	now := p.clock.Correct(time.Now())
 	w := p.openWAL(c, dataDir)
 	found := w.locate(ctx, p.to.at, now)
+	if p.misdatedBy != 0 { // the operator may have read the time from either clock
+		for _, stop := range w.locate(ctx, p.to.at.Add(p.misdatedBy), now).Stops {
+			if !slices.Contains(found.Stops, stop) {
+				found.Stops = append(found.Stops, stop)
+			}
+		}
+	}
 	offers, ambiguous := w.offers(found.Stops), len(found.Stops) > 1
 	others := p.rivals
 	if ambiguous {
@@ -216,9 +224,9 @@ func (p recoveryPlan) findStop(ctx context.Context, c candidate, dataDir string)
 	case ctx.Err() != nil:
 		return found, context.Cause(ctx)
 	case ambiguous, !found.Floor && position < w.oldest.StopLSN:
-		return found, refuseClock(p.to, offers)
+		return found, p.refuseClock(offers)
 	case !found.Floor && position < c.StopLSN:
-		return found, laterBackupError{refuseClock(p.to, offers), position}
+		return found, laterBackupError{p.refuseClock(offers), position}
 	}
 	return found, nil
 }

@@ -1,0 +1,73 @@
+package restore
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"pgha/internal/model/clocks"
+	"pgha/internal/node"
+	"pgha/internal/ops/restore/locate"
+)
+
+// In the middle of a long period with a wrong clock, the WAL looks ordinary. The primary therefore records such periods in etcd.
+
+const (
+	keyMisdated = "misdated-commits"
+	// misdatedInterval is the time between two looks at the clock. The edges of a period show in the WAL itself.
+	misdatedInterval = 5 * time.Second
+	// maxMisdatedPeriods bounds the stored list.
+	maxMisdatedPeriods = 100
+)
+
+// misdatedPeriod is a period, in the majority's time, in which the primary's clock was ahead by Offset.
+type misdatedPeriod struct {
+	From   time.Time     `json:"from"`
+	To     time.Time     `json:"to"`
+	Offset time.Duration `json:"offset"`
+}
+
+type misdatedPeriods []misdatedPeriod
+
+// with returns the periods after another observation of a wrong clock.
+func (all misdatedPeriods) with(now time.Time, offset time.Duration) misdatedPeriods {
+	all = slices.Clone(all)
+	if len(all) > 0 {
+		last := &all[len(all)-1]
+		if now.Sub(last.To).Abs() < 3*misdatedInterval && (offset-last.Offset).Abs() < locate.MaxDisorder {
+			last.To = now
+			return all
+		}
+	}
+	all = append(all, misdatedPeriod{From: now, To: now, Offset: offset})
+	return all[max(0, len(all)-maxMisdatedPeriods):]
+}
+
+// offsetAt returns how far the primary's clock was ahead at a time, or 0 if it is not known to have been wrong.
+func (all misdatedPeriods) offsetAt(at time.Time) time.Duration {
+	for _, p := range all {
+		if !at.Before(p.From) && !at.After(p.To) {
+			return p.Offset
+		}
+	}
+	return 0
+}
+
+// recordMisdatedPeriods runs until ctx is done.
+func (m *Manager) recordMisdatedPeriods(ctx context.Context) error {
+	for node.WaitTick(ctx, misdatedInterval) {
+		survey, self := m.n.Clocks(), m.n.Config.Name
+		verdict := survey.Decide(self)
+		if verdict.State != clocks.Wrong || !m.host.OwnsGate() {
+			continue
+		}
+		all, revision, err := m.misdated.Fetch(ctx)
+		if err == nil {
+			err = m.misdated.Put(ctx, all.with(verdict.Correct(survey.Times[self]).UTC(), verdict.Offset), revision, nil)
+		}
+		if err != nil && ctx.Err() == nil {
+			m.n.Log.Warn("cannot record that commits have wrong dates", "err", err)
+		}
+	}
+	return nil
+}
