@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"regexp"
+	"strings"
 	"time"
 
 	"pgha/internal/base/fsx"
@@ -18,8 +19,8 @@ import (
 
 const labelLayout = "20060102-150405"
 
-// labelConflictRE captures the last date of the refused label and of the latest label.
-var labelConflictRE = regexp.MustCompile(`label '[^']*(\d{8}-\d{6})[FDI]' is not later than latest backup label '[^']*(\d{8}-\d{6})[FDI]`)
+// labelConflictRE captures the refused label and the latest label.
+var labelConflictRE = regexp.MustCompile(`label '([^']+)' is not later than latest backup label '([^']+)'`)
 
 // labelDeficit returns how much later a label must be than the one that err refuses, or 0 for another error.
 func labelDeficit(err error) time.Duration {
@@ -31,8 +32,14 @@ func labelDeficit(err error) time.Duration {
 	if match == nil {
 		return 0
 	}
-	refused, refusedErr := time.Parse(labelLayout, match[1])
-	latest, latestErr := time.Parse(labelLayout, match[2])
+	// An incremental backup's label is that of its full backup, followed by its own date, which may be the earlier one.
+	refusedDates, latestDates := strings.Split(match[1], "_"), strings.Split(match[2], "_")
+	own := len(refusedDates) - 1
+	if own >= len(latestDates) {
+		return 0
+	}
+	refused, refusedErr := time.Parse(labelLayout, strings.TrimRight(refusedDates[own], "FDI"))
+	latest, latestErr := time.Parse(labelLayout, strings.TrimRight(latestDates[own], "FDI"))
 	if refusedErr != nil || latestErr != nil || latest.Before(refused) {
 		return 0
 	}

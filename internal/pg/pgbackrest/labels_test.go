@@ -20,12 +20,13 @@ func TestBackupAfterLaterLabel(t *testing.T) {
 	ahead := r
 	ahead.LabelZone = 800 * 24 * time.Hour
 	must(t, ahead.Backup(ctx, 3, true, nil))
+	must(t, r.Backup(ctx, 3, false, nil))
 	must(t, r.Backup(ctx, 3, true, nil))
 	must(t, ahead.Backup(ctx, 3, false, nil))
 	must(t, r.Backup(ctx, 3, false, nil))
 	info, err := r.Info(ctx)
 	must(t, err)
-	if len(info.Backups) != 4 || info.Backups[3].Full {
+	if len(info.Backups) != 5 || info.Backups[4].Full {
 		t.Fatalf("the backups: %+v", info.Backups)
 	}
 	for i, b := range info.Backups {
