@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/url"
 	"slices"
 	"time"
 
@@ -64,6 +66,19 @@ func (n *Node) RequireClock(ctx context.Context) error {
 		return cluster.Errorf(cluster.CodeClockSkew, "%s", own[0].String())
 	}
 	return nil
+}
+
+// explainByClock adds a suspect clock to the failure of a request that a peer never answered, because TLS blames only the certificate.
+func (n *Node) explainByClock(err error, peer string) error {
+	if _, unanswered := errors.AsType[*url.Error](err); !unanswered && !errors.Is(err, ErrUnresponsive) {
+		return err
+	}
+	for _, c := range ClockConditions(n.Clocks()) {
+		if c.Node == peer || c.Node == n.Config.Name {
+			return fmt.Errorf("%w; %s", err, c.Message)
+		}
+	}
+	return err
 }
 
 // recordClockChange records an event when this node's clock becomes suspect, and when it is confirmed again. It takes and returns the

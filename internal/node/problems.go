@@ -19,8 +19,8 @@ type problem struct {
 	detail string // its line without the label
 }
 
-// numberRE matches sizes and durations. Changed numbers are ignored, or they would flood the bounded event log.
-var numberRE = regexp.MustCompile(`\b(\d[\d.]*(h|ms|m|s)?)+\b`)
+// numberRE matches sizes, durations and the names of temporary files. Their changes are ignored, or they would flood the event log.
+var numberRE = regexp.MustCompile(`\b(\d[\d.]*(h|ms|m|s)?)+\b|\.tmp-\w+`)
 
 // Problem records the error of a component as a condition. A nil error clears it.
 func (n *Node) Problem(code api.Code, err error) { n.RecordCondition(api.Condition{Code: code}, err) }

@@ -96,7 +96,7 @@ func (t Task[In, Out]) RunOn(ctx context.Context, n *Node, m cluster.Member, in 
 	if cause := context.Cause(callCtx); err != nil && errors.Is(cause, ErrUnresponsive) {
 		err = cause
 	}
-	return out, err
+	return out, n.explainByClock(err, m.Name)
 }
 
 // ErrUnresponsive is returned, wrapped with the node's name, when a node stops responding during a task.

@@ -36,7 +36,7 @@ func decideDating(survey clocks.Survey, self, primary string) error {
 	for _, name := range []string{primary, self} {
 		if verdict := survey.Decide(name); verdict.State == clocks.Wrong {
 			return cluster.Errorf(cluster.CodeConflict, "the clock of %s is wrong by %s, so %s takes no backup: correct that clock",
-				name, api.Age(verdict.Offset.Abs()), self)
+				name, api.Age(verdict.Offset.Abs().Round(time.Minute)), self)
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/age"
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/poll"
@@ -410,7 +411,7 @@ func (m *Manager) backfillWAL(ctx context.Context, v storedSettings, to int) (co
 		return 0, err
 	}
 	backups := slices.DeleteFunc(info.Backups, func(backup pgbackrest.Backup) bool { return backup.Repo != to })
-	if len(backups) == 0 || m.n.World().MajorChangedAt.After(backups[len(backups)-1].Stop) {
+	if len(backups) == 0 || age.Credible(m.n.World().MajorChangedAt, m.now()).After(backups[len(backups)-1].Stop) {
 		return 0, nil // a full backup follows; WAL of a former major version would be rejected
 	}
 	id := backups[len(backups)-1].Archive

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"pgha/internal/base/age"
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/pgbackrest"
@@ -16,7 +17,8 @@ const pendingWALTimeout = 30 * time.Second
 
 // planRecovery plans a recovery from the current repositories, or else from a former repository.
 func (m *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
-	s := selector{major: m.n.Config.PGMajor(), majorChanged: m.n.World().MajorChangedAt, config: m.n.Paths.BackupConf(), clock: m.n.Clock()}
+	s := selector{major: m.n.Config.PGMajor(), config: m.n.Paths.BackupConf(), clock: m.n.Clock()}
+	s.majorChanged = age.Credible(m.n.World().MajorChangedAt, m.now())
 	s.segmentSize, err = m.segmentSize(ctx)
 	if err != nil {
 		return plan, err

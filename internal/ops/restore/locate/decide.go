@@ -260,8 +260,11 @@ func withPostdated(all []stamp, found []int, target time.Time) []int {
 		return found
 	}
 	first := slices.IndexFunc(all, func(s stamp) bool { return !s.archived.Before(target) })
-	if first < 0 {
-		return slices.Compact(append(found, len(all)))
+	if first < 0 { // file times are rounded down
+		first = len(all) - 1
+		if !all[first].isPostdated() {
+			return found
+		}
 	}
 	var inFile []int
 	for k := max(first, stop); k < len(all) && all[k].file == all[first].file && !o.stepsBack(k); k++ {
