@@ -117,7 +117,7 @@ func (r *responder) observe(ctx context.Context) (o observation, healthy bool) {
 		}
 	}
 	o.now = time.Now()
-	return o, s.Health == api.Healthy
+	return o, s.FitForMaintenance()
 }
 
 func (r *responder) checkSwitchover(ctx context.Context) error {

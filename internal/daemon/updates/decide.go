@@ -61,7 +61,7 @@ func isDue(last api.UpdateRun, s cluster.Settings, now time.Time) bool {
 
 // fault returns the reason why the cluster cannot do without a node, or "".
 func (o observation) fault() string {
-	if o.status.Health != api.Healthy {
+	if !o.status.FitForMaintenance() {
 		return fmt.Sprintf("the cluster is not healthy (%s)", o.status.Verdict)
 	}
 	for _, m := range o.status.Members {

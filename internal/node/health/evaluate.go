@@ -74,8 +74,9 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		o.lastPrimary, s.Gate.Failovers = s.Gate.Last, n.Failovers(ctx, 5)
 	}
 	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At)
-	o.problems = slices.Concat(maintenanceConditions(w.Members, s.At), orphanMembers(w.Members, etcd.Members), s.Backups.Conditions(s.At),
-		caExpiry(self.Trusted, n.Now(), 0, caUrgentWindow), api.ClosedGate(o.leader, reports[o.leader].Gate))
+	o.problems = slices.Concat(maintenanceConditions(w.Members, s.At), orphanMembers(w.Members, etcd.Members),
+		s.Backups.Conditions(n.Now()), caExpiry(self.Trusted, n.Now(), 0, caUrgentWindow),
+		api.ClosedGate(o.leader, reports[o.leader].Gate))
 	s.Updates = api.NewUpdates(w.Settings.UpdateWindow, w.UpdateRun, s.At)
 	updateProblems, updateNotes := s.Updates.Conditions(s.At)
 	o.problems = append(o.problems, updateProblems...)

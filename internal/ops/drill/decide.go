@@ -34,7 +34,7 @@ func decideStart(s api.Status) error {
 	switch {
 	case s.Paused:
 		return cluster.Errorf(cluster.CodeConflict, "automatic failover is paused: run pgha resume, then repeat the drill")
-	case s.Health != api.Healthy || !s.Survives:
+	case !s.FitForMaintenance() || !s.Survives:
 		return cluster.Errorf(cluster.CodeConflict, "a drill needs a healthy cluster, and the status is %q: see pgha status", s.Health)
 	case slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == s.SeenBy && m.Remote }):
 		return cluster.Errorf(cluster.CodeConflict, "%s is outside the active site: run the drill on %s", s.SeenBy, api.OrList(replicas))

@@ -22,7 +22,7 @@ func check(ctx context.Context, n *node.Node, req api.DrillRequest) (s api.Statu
 	// One late response of a busy member must not cause a refusal.
 	await(ctx, 5*time.Second, func(context.Context) bool {
 		s = n.Status(ctx)
-		return s.Health == api.Healthy
+		return s.FitForMaintenance()
 	})
 	if err := decideStart(s); err != nil {
 		return s, err

@@ -57,7 +57,7 @@ func (u *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	}
 	st := u.n.Status(ctx)
 	obs.health, obs.verdict = st.Health, st.Verdict
-	if st.OnlyReadOnly { // operators often freeze a database before an upgrade
+	if st.FitForMaintenance() || st.OnlyReadOnly { // operators often freeze a database before an upgrade
 		obs.health = api.Healthy
 	}
 	for name, a := range FactsTask.RunOnAll(ctx, u.n, Request{From: u.n.Config.PGMajor(), To: req.To}) {

@@ -30,22 +30,22 @@ type misdatedPeriod struct {
 type misdatedPeriods []misdatedPeriod
 
 // with returns the periods after another observation of a wrong clock.
-func (all misdatedPeriods) with(now time.Time, offset time.Duration) misdatedPeriods {
-	all = slices.Clone(all)
-	if len(all) > 0 {
-		last := &all[len(all)-1]
+func (periods misdatedPeriods) with(now time.Time, offset time.Duration) misdatedPeriods {
+	periods = slices.Clone(periods)
+	if len(periods) > 0 {
+		last := &periods[len(periods)-1]
 		if now.Sub(last.To).Abs() < 3*misdatedInterval && (offset-last.Offset).Abs() < locate.MaxDisorder {
 			last.To = now
-			return all
+			return periods
 		}
 	}
-	all = append(all, misdatedPeriod{From: now, To: now, Offset: offset})
-	return all[max(0, len(all)-maxMisdatedPeriods):]
+	periods = append(periods, misdatedPeriod{From: now, To: now, Offset: offset})
+	return periods[max(0, len(periods)-maxMisdatedPeriods):]
 }
 
 // offsetAt returns how far the primary's clock was ahead at a time, or 0 if it is not known to have been wrong.
-func (all misdatedPeriods) offsetAt(at time.Time) time.Duration {
-	for _, p := range all {
+func (periods misdatedPeriods) offsetAt(at time.Time) time.Duration {
+	for _, p := range periods {
 		if !at.Before(p.From) && !at.After(p.To) {
 			return p.Offset
 		}

@@ -11,7 +11,8 @@ func TestMisdatedPeriods(t *testing.T) {
 		all = all.with(time.Unix(second, 0), time.Hour)
 	}
 	all = all.with(time.Unix(210, 0), -time.Hour).with(time.Unix(215, 0), -time.Hour)
-	for second, want := range map[int64]time.Duration{99: 0, 100: time.Hour, 107: time.Hour, 150: 0, 203: time.Hour, 212: -time.Hour, 216: 0} {
+	offsets := map[int64]time.Duration{99: 0, 100: time.Hour, 107: time.Hour, 150: 0, 203: time.Hour, 212: -time.Hour, 216: 0}
+	for second, want := range offsets {
 		if got := all.offsetAt(time.Unix(second, 0)); got != want {
 			t.Errorf("the offset at %d is %s, want %s", second, got, want)
 		}
