@@ -7,10 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgha/api"
 	"pgha/tests/clustertest"
+	"pgha/tests/testbed"
 )
 
 var allHosts = []string{"n1", "n2", "witness"}
@@ -33,7 +35,7 @@ func (r *run) runAction(t *testing.T, s step) {
 		r.powerOff(t, allHosts...)
 		r.powerOn(t, allHosts...)
 	case backup:
-		r.pgha(t, s.host, "backup", "now", fmt.Sprint("--full=", s.variant))
+		clustertest.Must(t, r.backUp(t, s.host, s.variant))
 	case reloadSetting:
 		r.setParameter(t, s.host, "work_mem", 5000+len(r.stepStarts))
 	case restartSetting:
@@ -63,6 +65,20 @@ func (r *run) runAction(t *testing.T, s step) {
 	default:
 		t.Fatalf("the action %q is not implemented", s.action)
 	}
+}
+
+// backUp waits for a scheduled backup, such as the one after a step of the clock, and then takes its own.
+func (r *run) backUp(t *testing.T, host string, full bool) (err error) {
+	r.logf(t, "  %s: pgha backup now --full=%t", host, full)
+	ctx := clustertest.Within(t, clustertest.Timeout)
+	clustertest.Must(t, testbed.Until(ctx, "the end of the running backup", func() error {
+		_, err = r.Pgha(ctx, host, "backup", "now", fmt.Sprint("--full=", full))
+		if err != nil && strings.Contains(err.Error(), "already running") {
+			return err
+		}
+		return nil
+	}))
+	return err
 }
 
 func (r *run) setParameter(t *testing.T, host, name string, value int, flags ...string) {

@@ -31,7 +31,7 @@ func (r *run) disturb(t *testing.T, s step) {
 	switch d.action {
 	case zoneChange:
 		clustertest.Must(t, r.Host(s.host).SetTimeZone(d.zone))
-		r.pgha(t, s.host, "backup", "now", "--full")
+		clustertest.Must(t, r.backUp(t, s.host, true))
 	case diskSpike:
 		r.spikeDisk(t, primary, d.severe)
 	default:
@@ -63,7 +63,7 @@ func (r *run) stepClock(t *testing.T, host string, offset time.Duration, isPrima
 	for range commitsUnderWrongClock {
 		r.AwaitCommit(t, r.writer.Writer)
 	}
-	_, err := r.Pgha(clustertest.Within(t, clustertest.Timeout), observer, "backup", "now", "--full")
+	err := r.backUp(t, observer, true)
 	r.logf(t, "  a full backup meanwhile: %v", err)
 	if err != nil && !strings.Contains(err.Error(), "clock") {
 		t.Error("the backup has failed without naming the clock")
