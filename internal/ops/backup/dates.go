@@ -42,6 +42,12 @@ func decideDating(survey clocks.Survey, self, primary string) error {
 	return nil
 }
 
+// rejectsCertificate reports whether a peer's clock is so wrong that it accepts no new connection from this node.
+func (m *Manager) rejectsCertificate(peer string) bool {
+	survey := m.n.Clocks()
+	return survey.Decide(peer).State == clocks.Wrong && m.n.Certs.Validity().Excludes(survey.Times[peer])
+}
+
 // labelZone returns the offset from UTC for backup labels. Older versions use the host's zone, and west of UTC they could take no backup
 // for hours after a label in UTC.
 func labelZone(members []cluster.Member, now time.Time) time.Duration {

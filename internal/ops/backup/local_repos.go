@@ -146,7 +146,11 @@ func (m *Manager) repoNodeState(name string) repoNodeState {
 	if lastSeen.Before(m.startedAt) {
 		lastSeen = m.startedAt // grace period after a daemon start
 	}
-	return repoNodeState{ready: m.readiness.isReady(name), silentFor: time.Since(lastSeen), level: m.room.level(name)}
+	silentFor := time.Since(lastSeen)
+	if m.rejectsCertificate(name) { // its reports still arrive on an open connection, but WAL needs new ones
+		silentFor = peerSilenceTimeout
+	}
+	return repoNodeState{ready: m.readiness.isReady(name), silentFor: silentFor, level: m.room.level(name)}
 }
 
 func (m *Manager) receivesWAL(v storedSettings, name string) bool {
@@ -543,6 +547,10 @@ func (m *Manager) backUpToLocalRepos(
 		}
 		if s.Err != nil {
 			r.Report("%s does not answer; it takes a backup when it returns", name)
+			continue
+		}
+		if name != n.Config.Name && m.rejectsCertificate(name) {
+			r.Report("%s takes no backup until its clock is corrected", name)
 			continue
 		}
 		if m.lacksRoom(v, name) {
