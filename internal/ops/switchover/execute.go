@@ -191,8 +191,11 @@ func observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, e
 		}
 		st, err := n.PatroniStatus(ctx, m)
 		if err != nil {
-			return o, l, cluster.Errorf(cluster.CodeUnavailable,
-				"the primary %s does not answer (%v): if it is lost and no replica is promoted automatically: pgha failover", o.Leader, err)
+			advice := "if it is lost and no replica is promoted automatically: pgha failover"
+			if suspect := node.ClockConditions(n.Clocks()); len(suspect) > 0 { // a wrong clock can break TLS
+				advice = suspect[0].String()
+			}
+			return o, l, cluster.Errorf(cluster.CodeUnavailable, "the primary %s does not answer (%v): %s", o.Leader, err, advice)
 		}
 		for _, r := range st.Replication {
 			streaming[r.ApplicationName] = streaming[r.ApplicationName] || r.State == "streaming"
