@@ -39,7 +39,14 @@ func Run(t testing.TB, f func(context.Context) error) {
 // Call NoLeaks first, so that the check follows all other cleanup functions.
 func NoLeaks(t testing.TB) {
 	t.Helper()
-	before := goleak.IgnoreCurrent()
+	var before goleak.Option
+	err := inspectStacks(func() error {
+		before = goleak.IgnoreCurrent()
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() {
 		if err := findLeaks(before); err != nil {
 			t.Error(err)
@@ -60,9 +67,22 @@ func ExitWithoutLeaks(code int) {
 
 // findLeaks gives goroutines a minute to end. goleak alone waits for less than a second.
 func findLeaks(options ...goleak.Option) error {
+	return inspectStacks(func() error { return goleak.Find(options...) })
+}
+
+// inspectStacks repeats a call of goleak for up to a minute. goleak panics while any goroutine has more than 100 frames.
+func inspectStacks(call func() error) error {
+	attempt := func() (err error) {
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("read the stacks: %v", cause)
+			}
+		}()
+		return call()
+	}
 	deadline := time.Now().Add(time.Minute)
 	for {
-		if err := goleak.Find(options...); err == nil || time.Now().After(deadline) {
+		if err := attempt(); err == nil || time.Now().After(deadline) {
 			return err
 		}
 	}
