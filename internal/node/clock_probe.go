@@ -14,6 +14,9 @@ import (
 // probeClock reads the clock of a member whose report could not be fetched, because a wrong clock on either side breaks TLS. The
 // request is anonymous, and only the response's Date header is used, which every version sends even while it has no etcd.
 func (p *Peers) probeClock(ctx context.Context, m cluster.Member, fetchErr error) {
+	if p.n.Certs == nil {
+		return // no answer could be verified
+	}
 	var netErr *net.OpError
 	if errors.As(fetchErr, &netErr) && netErr.Op == "dial" || errors.Is(fetchErr, context.DeadlineExceeded) {
 		return // the member is down, and a second attempt would only delay the caller
