@@ -90,7 +90,7 @@ func optionsWithout(major int, omitted trait) string {
 	return strings.Join(options, " ")
 }
 
-// Script returns the SET statements for a superuser's session that has no connection, as in single-user mode.
+// Script returns the SET statements for a superuser's session, as in single-user mode or after foreign code has run.
 func Script() string {
 	var sql strings.Builder
 	for _, s := range settings(0) {

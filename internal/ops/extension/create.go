@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/pgsession"
 )
 
 // member is an extension, or one that it requires.
@@ -143,7 +144,9 @@ func runScripts(ctx context.Context, conn *pgx.Conn, members []member) error {
 				"creates the extension: drop or rename that schema, or the users' objects in the extension", m.schema, m.name))
 		}
 		if !m.installed {
-			sql := "CREATE EXTENSION " + quote(m.name) + " SCHEMA " + quote(m.schema) + ";" + recipes[m.name].setUp
+			// A script can change the session's settings. With its search_path, later statements would call the users' functions.
+			resetSession := pgsession.Script() + limitLockWaits + ";"
+			sql := "CREATE EXTENSION " + quote(m.name) + " SCHEMA " + quote(m.schema) + ";" + resetSession + recipes[m.name].setUp
 			if _, err := conn.Exec(ctx, sql); err != nil {
 				return err
 			}
