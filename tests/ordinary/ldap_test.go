@@ -18,6 +18,8 @@ import (
 	"syscall"
 	"testing"
 
+	goldap "github.com/go-ldap/ldap/v3"
+
 	"pgha/api"
 	"pgha/tests/clustertest"
 	"pgha/tests/externalca"
@@ -44,7 +46,7 @@ security ssf=1
 database mdb
 suffix "dc=test"
 directory %[1]s
-access to * by users read by anonymous auth
+access to * by self write by users read by anonymous auth
 `
 
 // directory is a slapd on the clients' address, which refuses connections without TLS.
@@ -90,8 +92,12 @@ func newDirectory(t *testing.T, c *clustertest.Cluster) *directory {
 
 func (d *directory) start(t *testing.T) {
 	t.Helper()
-	d.slapd = d.Lab.Command(t.Context(), "/usr/sbin/slapd", "-d0", "-f", d.dir+"/slapd.conf",
+	d.slapd = d.Lab.Command(t.Context(), "/usr/sbin/slapd", "-d", "stats", "-f", d.dir+"/slapd.conf",
 		"-h", "ldaps://"+d.addr+" ldap://"+d.addr+" ldapi://"+strings.ReplaceAll(d.dir+"/socket", "/", "%2F"))
+	log, err := os.Create(d.dir + "/log")
+	clustertest.Must(t, err)
+	defer func() { _ = log.Close() }()
+	d.slapd.Stderr = log
 	clustertest.Must(t, d.slapd.Start())
 	clustertest.AwaitTrue(t, "slapd", func() bool {
 		conn, err := d.Lab.Dial(t.Context(), "tcp", d.addr+":636")
@@ -170,6 +176,7 @@ func testLDAP(t *testing.T, c *clustertest.Cluster) {
 	d.awaitJane(t, "n1", 5432, hbaRefused)
 	d.start(t)
 	d.awaitJane(t, "n1", 5432, "welcome")
+	testLDAPRotation(t, d)
 
 	t.Log("fail over while the directory hangs")
 	c.AwaitHealthy(t)
@@ -210,6 +217,39 @@ func testLDAPRefusals(t *testing.T, d *directory) {
 	}
 	d.MustFail(t, "n1", []string{"user", "ldap", "add", "jane.doe"}, "LDAP is off")
 	d.MustFail(t, "n1", []string{"config", "set", "--yes", "hba+=hostssl all all all ldap"}, "pgha help ldap")
+}
+
+// testLDAPRotation needs a log of slapd without earlier rejections.
+func testLDAPRotation(t *testing.T, d *directory) {
+	t.Log("change the bind password in the directory first")
+	socket, err := new(net.Dialer).DialContext(t.Context(), "unix", d.dir+"/socket")
+	clustertest.Must(t, err)
+	conn := goldap.NewConn(socket, false)
+	conn.Start()
+	defer func() { _ = conn.Close() }()
+	clustertest.Must(t, conn.Bind("uid=pgha,dc=test", bindPassword))
+	_, err = conn.PasswordModify(goldap.NewPasswordModifyRequest("", "", "rotated"))
+	clustertest.Must(t, err)
+	for _, host := range []string{"n1", "n2"} {
+		d.AwaitStatus(t, host, "the rejected password", func(s api.Status) bool {
+			return strings.Contains(strings.Join(s.Conditions.On(host).Lines(), "\n"), "does not lock the account")
+		})
+	}
+	// A node checks the directory in the pass in which it lists a new user.
+	d.Query(t, "n1", "CREATE USER newcomer IN ROLE pgha_ldap")
+	clustertest.AwaitTrue(t, "another pass", func() bool {
+		_, err := d.Host("n1").Run(t.Context(), "grep", "-rq", "newcomer", "/var/lib/pgha/patroni/ldap")
+		return err == nil
+	})
+	d.Query(t, "n1", "DROP USER newcomer")
+	log, err := os.ReadFile(d.dir + "/log")
+	clustertest.Must(t, err)
+	if rejected := strings.Count(string(log), " err=49 "); rejected != 2 {
+		t.Errorf("the directory has rejected %d binds, want one of each data node", rejected)
+	}
+	clustertest.Must(t, os.WriteFile(d.Host("n1").Path(ldapFiles+"/password"), []byte("rotated"), 0o600))
+	d.MustRun(t, "n1", turnOn("--server", "ldaps://"+d.addr)...)
+	d.awaitJane(t, "n1", 5432, "welcome")
 }
 
 func testLDAPSecret(t *testing.T, d *directory) {

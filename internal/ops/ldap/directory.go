@@ -95,12 +95,15 @@ func trustedCAs(d api.LDAP) []byte {
 	return text
 }
 
+// prober tests one server.
+type prober func(ctx context.Context, d api.LDAP, server, user string) error
+
 // probeAll tries all servers at once, and returns those that work and the errors of the others.
-func probeAll(ctx context.Context, d api.LDAP, user string) (working []string, err error) {
+func probeAll(ctx context.Context, d api.LDAP, user string, try prober) (working []string, err error) {
 	errs := make([]error, len(d.Servers))
 	var wg sync.WaitGroup
 	for i, text := range d.Servers {
-		wg.Go(func() { errs[i] = probe(ctx, d, text, user) })
+		wg.Go(func() { errs[i] = try(ctx, d, text, user) })
 	}
 	wg.Wait()
 	for i, text := range d.Servers {
@@ -137,7 +140,7 @@ func probe(ctx context.Context, d api.LDAP, text, user string) (err error) {
 	}
 	if d.BindDN != "" {
 		if err := conn.Bind(d.BindDN, d.BindPassword); err != nil {
-			return fmt.Errorf("cannot bind as %s: %w: check --bind-dn and its password", d.BindDN, err)
+			return fmt.Errorf("cannot bind as %s: %w: check --bind-dn, its password, and that the account is not locked", d.BindDN, err)
 		}
 	}
 	found, err := conn.Search(&goldap.SearchRequest{BaseDN: d.BaseDN, Scope: goldap.ScopeWholeSubtree, SizeLimit: 1,

@@ -97,7 +97,8 @@ func (m *manager) sync(ctx context.Context, settings func() *[]byte) (directoryE
 		s, _ := parseServer(d.Servers[0]) // checked by validate
 		m.port.Store(uint32(s.port))
 	}
-	working, directoryErr := probeAll(ctx, d, sqladmin.LDAPRole)
+	m.rejected.useSettings(*sealed)
+	working, directoryErr := probeAll(ctx, d, sqladmin.LDAPRole, m.rejected.probe)
 	members, admitted := m.readMembers(ctx), noUsers
 	if len(working) > 0 {
 		admitted = members

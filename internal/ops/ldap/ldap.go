@@ -45,6 +45,8 @@ type manager struct {
 	stored *ops.StoredState[[]byte]
 	port   atomic.Uint32 // of the servers that PostgreSQL was last given, or 0
 
+	rejected rejections
+
 	mu     sync.Mutex // held while the files are written
 	loaded bool       // PostgreSQL was told of the current files
 }
@@ -96,7 +98,7 @@ func (m *manager) show(ctx context.Context, _ *node.Node, _ *ops.Run, _ node.Non
 
 // try tests the directory, and that the running PostgreSQL would read pgha's settings of libldap.
 func (m *manager) try(ctx context.Context, d api.LDAP) (none node.None, err error) {
-	if _, err := probeAll(ctx, d, anyUser); err != nil {
+	if _, err := probeAll(ctx, d, anyUser, probe); err != nil {
 		return none, cluster.Errorf(cluster.CodeConflict, "%s", err)
 	}
 	conn, err := m.n.ConnectLocalPostgres(ctx)
