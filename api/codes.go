@@ -174,6 +174,7 @@ const (
 	CodeServerCertReload     Code = "server_certificate_reload"
 	CodeRotation             Code = "rotation"
 	CodeCredentials          Code = "credentials"
+	CodeUnsignedSettings     Code = "unsigned_settings"
 	CodeSharedSecrets        Code = "shared_secrets"
 	CodeUnit                 Code = "unit"
 	CodeBackups              Code = "backups"
@@ -375,6 +376,7 @@ var componentCodes = []CodeInfo{
 	warning(CodeServerCertReload, "loading that certificate into PostgreSQL"),
 	warning(CodeRotation, "confirming a rotation"),
 	warning(CodeCredentials, "verifying the credentials of the API"),
+	warning(CodeUnsignedSettings, "verifying that a data node wrote the settings of pgha and Patroni"),
 	warning(CodeSharedSecrets, "offering the shared join secrets"),
 	warning(CodeUnit, "updating the systemd unit"),
 	warning(CodeBackups, "configuring backups"),

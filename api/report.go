@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -101,6 +102,8 @@ type Report struct {
 	RecoveryPoint time.Time `json:"recovery_point,omitzero"`
 	// Generation is the generation that the node has joined. Version 0.3.0 does not send it.
 	Generation cluster.GenerationRef `json:"generation,omitzero"`
+	// StatedAddr is the node's address according to its own configuration. Only versions that sign the settings send it.
+	StatedAddr netip.Addr `json:"stated_addr,omitzero"`
 
 	Name    string           `json:"name"`
 	Role    cluster.NodeRole `json:"role"`

@@ -980,6 +980,7 @@ PATCHES = (
     Patch('pgha_rewind.copy_if_slots_are_full'),
     Patch('pgha_damage.install'),
     Patch('pgha_strict.install'),
+    Patch('pgha_restrict.install'),
     Patch(add_before_stop, before=FIXED_IN),
     Patch(compare_leader_key, before=FIXED_IN),
     Patch(keep_standby_names, before=STANDBYS_FIXED_IN),

@@ -138,7 +138,7 @@ func (d *Daemon) readWorld(ctx context.Context, all *cluster.Store, client *clie
 	if err != nil {
 		return err
 	}
-	settings, rev, err := store.Settings(ctx)
+	stored, err := store.StoredSettings(ctx)
 	if err != nil {
 		return err
 	}
@@ -154,9 +154,10 @@ func (d *Daemon) readWorld(ctx context.Context, all *cluster.Store, client *clie
 	}
 	w.JoinOpen = w.Tokens > 0
 	if g := d.selfFence.Generation(); g.Number != 0 { // a witness could change the site in the settings
-		settings.Site = g.Site
+		stored.Settings.Site = g.Site
 	}
-	w.Members, w.Settings, w.SettingsRev = members, settings, rev
+	w.Members, w.Settings, w.SettingsRev = members, stored.Settings, stored.Rev
+	w.SettingsSigned, w.SettingsRejected = stored.Signed, stored.Rejected
 	for _, f := range d.features {
 		if f.Load == nil {
 			continue

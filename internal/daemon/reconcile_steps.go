@@ -33,6 +33,7 @@ func (d *Daemon) commonSteps(ctx context.Context, w node.World) []reconcileStep 
 // dataSteps returns the additional steps of a data node, in order.
 func (d *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 	return []reconcileStep{
+		{part: api.CodeUnsignedSettings, run: func() error { return d.settings.Authenticate(ctx, w) }},
 		{part: api.CodeHBA, run: func() error { return hbaLockoutError(w) }},
 		{part: api.CodeServerCert, run: func() error { return d.secrets.WriteServerCert(w, d.Clocks().Credible(d.Config.Name)...) }},
 		{part: api.CodePooler, appliesSettings: true, run: func() error { return d.programs.ReconcilePooler(ctx, w) }},

@@ -56,6 +56,7 @@ type Node struct {
 	world          World                // from the last reconcile pass
 	admitted       map[string]admission // by name; possibly not in the member list yet
 	patroniClients map[[3]string]*patroni.Client
+	trust          config.Trust
 }
 
 // Host holds the callbacks that the daemon provides.
@@ -103,6 +104,8 @@ type World struct {
 	Settings cluster.Settings
 	// SettingsRev is etcd's revision of Settings; 0 before they were read from etcd.
 	SettingsRev int64
+	// SettingsSigned and SettingsRejected are those of [cluster.StoredSettings].
+	SettingsSigned, SettingsRejected bool
 	// NotifyRev and LDAPRev are etcd's revisions of the notification targets (0 on a witness) and of the LDAP settings.
 	NotifyRev, LDAPRev int64
 

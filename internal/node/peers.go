@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptrace"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -40,6 +41,7 @@ type Peers struct {
 	archivedAt time.Time
 
 	clocks map[string]clockReading
+	stated map[string]netip.Addr // see StatedAddresses
 }
 
 func (p *Peers) initClient() {
@@ -154,13 +156,17 @@ func (p *Peers) fetchAll(
 		}
 		wg.Go(func() {
 			sent := time.Now()
-			r, err := fetch(ctx, m)
+			traced, isDataNode := traceDataNode(ctx, m.Name)
+			r, err := fetch(traced, m)
 			if err != nil {
 				if errors.Is(err, cluster.ErrNoMember) {
 					p.n.host.OnNotMember()
 				}
 				p.probeClock(ctx, m, err)
 				return // recorded as unreachable below
+			}
+			if isDataNode() {
+				p.recordStatedAddress(m.Name, r.StatedAddr)
 			}
 			p.RecordClock(m.Name, sent, r.At)
 			now := time.Now()

@@ -32,12 +32,13 @@ func (n *Node) LoadMemberCache() {
 		return
 	}
 	n.SetWorld(World{Members: c.Members, Settings: c.Settings, Credentials: c.Credentials, Former: c.Former})
+	n.SetTrust(c.Trust)
 }
 
 // SaveMemberCache persists the state that the next daemon needs before it can query etcd.
 func (n *Node) SaveMemberCache(w World) error {
 	var old config.ClusterCache
-	next := config.ClusterCache{Members: w.Members, Settings: w.Settings, Credentials: w.Credentials, Former: w.Former}
+	next := config.ClusterCache{Members: w.Members, Settings: w.Settings, Credentials: w.Credentials, Former: w.Former, Trust: n.Trust()}
 	err := fsx.ReadJSON(n.Paths.Roster(), &old)
 	if err != nil || !fsx.SameJSON(old, next) {
 		err = fsx.WriteJSON(n.Paths.Roster(), next, 0o600)

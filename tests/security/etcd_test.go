@@ -43,6 +43,8 @@ func TestEtcd(t *testing.T) {
 	e := &etcdSuite{Cluster: clustertest.Shared(t, bin)}
 	e.Setup(t, e.loadCA)
 	e.Step(t, "the cluster works", e.testNormalOperation)
+	e.Step(t, "forged keys of Patroni", e.testForgedPatroniKeys)
+	e.Step(t, "forged settings", e.testForgedSettings)
 	e.Step(t, "clients", e.testClientPort)
 	e.Step(t, "peers", e.testPeerPort)
 }

@@ -120,7 +120,7 @@ var errEtcdFatal = errors.New("etcd met a fatal error")
 // Publish publishes the running member to all components; nil means none runs.
 func (l *Local) Publish(srv *embedded.Server) {
 	if srv != nil { // first, so that a visible member always has its store
-		l.SetEtcd(srv.Client(), cluster.NewStore(srv.Client(), l.State.ClusterID).WithKey(l.EncryptionKey))
+		l.SetEtcd(srv.Client(), l.NewStore(srv.Client()))
 	}
 	l.server.Store(srv)
 	if srv == nil {

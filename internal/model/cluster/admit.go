@@ -29,7 +29,6 @@ func (s *Store) readJoinView(ctx context.Context, tokenID string) (joinView, err
 	resp, err := s.c.Txn(ctx).Then(
 		clientv3.OpGet(s.tokenKey(tokenID)),
 		clientv3.OpGet(s.key(dirMembers), clientv3.WithPrefix()),
-		clientv3.OpGet(s.key(keyConfig)),
 		clientv3.OpGet(s.key(keySecrets)),
 		clientv3.OpGet(s.key(keyCAKey)),
 	).Commit()
@@ -47,20 +46,15 @@ func (s *Store) readJoinView(ctx context.Context, tokenID string) (joinView, err
 	if err != nil {
 		return joinView{}, fmt.Errorf("read member list: %w", err)
 	}
-	for i, decode := range []func([]byte) error{
-		func(b []byte) error { return json.Unmarshal(b, &v.settings) },
-		func(b []byte) error { v.encryptedSecrets = b; return nil },
-		func(b []byte) error { v.encryptedCAKey = b; return nil },
-	} {
+	for i, value := range []*[]byte{&v.encryptedSecrets, &v.encryptedCAKey} {
 		kvs := resp.Responses[2+i].GetResponseRange().Kvs
 		if len(kvs) == 0 {
 			return joinView{}, s.noClusterError()
 		}
-		if err := decode(kvs[0].Value); err != nil {
-			return joinView{}, fmt.Errorf("decode %s: %w", kvs[0].Key, err)
-		}
+		*value = kvs[0].Value
 	}
-	return v, nil
+	v.settings, _, err = s.Settings(ctx)
+	return v, err
 }
 
 // admit writes self and, for a new member (Rev 0), consumes the token. It returns false if the token or any member has changed

@@ -38,16 +38,16 @@ func (s *Store) ChangeSettings(ctx context.Context, before, set Settings, rev in
 	if rev == 0 {
 		return c, 0, fmt.Errorf("change settings: %w", s.noClusterError())
 	}
-	setJSON, err := json.Marshal(set)
+	ops, err := s.settingsWrites(set)
 	if err != nil {
-		return c, 0, fmt.Errorf("encode settings: %w", err)
+		return c, 0, err
 	}
 	changeJSON, err := json.Marshal(c)
 	if err != nil {
 		return c, 0, fmt.Errorf("encode settings change: %w", err)
 	}
 	key := s.key(keyConfig)
-	ops := []clientv3.Op{clientv3.OpPut(key, string(setJSON)), clientv3.OpPut(s.historyKey(c.ID), string(changeJSON))}
+	ops = append(ops, clientv3.OpPut(s.historyKey(c.ID), string(changeJSON)))
 	if oldest := c.ID - MaxHistoryEntries + 1; oldest > 1 {
 		ops = append(ops, clientv3.OpDelete(s.key(dirHistory), clientv3.WithRange(s.historyKey(oldest))))
 	}

@@ -49,6 +49,7 @@ type Reader struct {
 	id         string
 	prefix     string
 	sealingKey *SealingKey
+	accepted   func() *Settings // see WithAccepted
 }
 
 // NewStore returns the store of the cluster with this id (a UUID).
@@ -91,7 +92,7 @@ func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settin
 		return fmt.Errorf("create cluster: %w", err)
 	}
 	idJSON, idErr := json.Marshal(id)
-	setJSON, setErr := json.Marshal(set)
+	settingsWrites, setErr := s.settingsWrites(set)
 	selfJSON, selfErr := json.Marshal(self)
 	if err := errors.Join(idErr, setErr, selfErr); err != nil {
 		return fmt.Errorf("create cluster: %w", err)
@@ -101,7 +102,7 @@ func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settin
 		If(clientv3.Compare(clientv3.CreateRevision(Root).WithPrefix(), "=", 0)).
 		Then(
 			clientv3.OpPut(s.key(keyIdentity), string(idJSON)),
-			clientv3.OpPut(s.key(keyConfig), string(setJSON)),
+			clientv3.OpTxn(nil, settingsWrites, nil),
 			clientv3.OpPut(s.memberKey(self.Name), string(selfJSON)),
 			clientv3.OpPut(s.key(keySecrets), string(encryptedSecrets)),
 			clientv3.OpPut(s.key(keyCAKey), string(encryptedCAKey)),
@@ -300,15 +301,8 @@ func (s *Store) AbandonedJoins(ctx context.Context, now time.Time) ([]Member, er
 
 // Settings returns the cluster-wide settings and their revision for [Store.PutSettings], or [CodeNoCluster].
 func (r *Reader) Settings(ctx context.Context) (Settings, int64, error) {
-	var set Settings
-	rev, ok, err := r.get(ctx, r.key(keyConfig), &set)
-	if err != nil {
-		return Settings{}, 0, fmt.Errorf("read settings: %w", err)
-	}
-	if !ok {
-		return Settings{}, 0, r.noClusterError()
-	}
-	return set, rev, nil
+	stored, err := r.StoredSettings(ctx)
+	return stored.Settings, stored.Rev, err
 }
 
 // PutSettings replaces the settings that [Store.Settings] returned with rev. It returns [ErrConflict] if they have changed since.
@@ -319,7 +313,11 @@ func (s *Store) PutSettings(ctx context.Context, set Settings, rev int64) error 
 	if rev == 0 {
 		return fmt.Errorf("write settings: %w", s.noClusterError())
 	}
-	if err := s.put(ctx, s.key(keyConfig), set, rev); err != nil {
+	writes, err := s.settingsWrites(set)
+	if err != nil {
+		return err
+	}
+	if _, err := s.compareAndSwap(ctx, atRevision(s.key(keyConfig), rev), writes...); err != nil {
 		return fmt.Errorf("write settings: %w", err)
 	}
 	return nil

@@ -22,7 +22,7 @@ type kvGetter interface {
 // rotation progress, credentials, extraKeys and, on a data node, the encrypted secrets. An extra key that starts with a slash is
 // absolute. The returned Reader serves only these keys, from memory.
 func (s *Store) View(ctx context.Context, extraKeys ...string) (*Reader, error) {
-	keys := append([]string{keyConfig, keyCA}, extraKeys...)
+	keys := append([]string{keyConfig, keyConfigProof, keyCA}, extraKeys...)
 	if s.sealingKey != nil {
 		keys = append(keys, keySecrets, keyServerCert)
 	}

@@ -153,6 +153,8 @@ type ClusterCache struct {
 	Credentials map[cluster.CredentialKind]cluster.Credential `json:"credentials,omitempty"`
 	// Former members may call before there is a quorum: one of them may have started a later generation.
 	Former []cluster.FormerMember `json:"former,omitempty"`
+	// Trust is dropped by an earlier version, which may then write unsigned settings.
+	Trust Trust `json:"trust,omitzero"`
 }
 
 // Identity returns the identity of the node's cluster.

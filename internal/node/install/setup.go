@@ -280,7 +280,11 @@ func (j *Joiner) Finish(resp cluster.JoinResponse) (config.State, error) {
 	for role, key := range j.keys {
 		errs = append(errs, dir.WriteBundle(role, pki.Bundle{KeyPEM: key, CertPEM: resp.Certs[role], CAPEM: ca}))
 	}
-	errs = append(errs, fsx.WriteJSON(j.paths.Roster(), config.ClusterCache{Members: resp.Members, Settings: resp.Settings}, 0o600))
+	cache := config.ClusterCache{Members: resp.Members, Settings: resp.Settings}
+	if j.cfg.Role == cluster.RoleData {
+		cache.Trust = config.TrustAtJoin(resp.Members)
+	}
+	errs = append(errs, fsx.WriteJSON(j.paths.Roster(), cache, 0o600))
 	if err := errors.Join(errs...); err != nil {
 		return s, err
 	}

@@ -37,6 +37,8 @@ func (m *Manager) PatroniConfig(w node.World) patroni.Config {
 		HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots, Audit: w.Settings.Audit,
 	}
 	_, c.DataDiskBytes, _ = host.DiskFree(c.DataDir)
+	trust := m.n.Trust()
+	c.Restricted, c.StatedAddresses = trust.Enforced, trust.Addresses
 	c.Tuning = tuningDefaults(c, w.View.Config)
 	if _, err := os.Stat(m.n.PKI.PostgresTrustPath()); err == nil { // PostgreSQL would not start with a missing file
 		c.PostgresCAFile = m.n.PKI.PostgresTrustPath()

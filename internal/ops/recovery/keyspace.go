@@ -22,7 +22,7 @@ import (
 // lostMembers returns the members that this recovery drops: all others in the keyspace or known to this node. It adds them, and
 // the members lost in earlier recoveries, to g.Former.
 func (r *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selffence.Generation, b sourceState) ([]cluster.Member, error) {
-	store := cluster.NewStore(c, r.State.ClusterID).WithKey(r.EncryptionKey)
+	store := r.NewStore(c)
 	members, _, err := store.Members(ctx)
 	if err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func (r *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selff
 func (r *Recovery) rewriteKeyspace(
 	ctx context.Context, c *clientv3.Client, run *ops.Run, g selffence.Generation, b sourceState, lost []cluster.Member,
 ) error {
-	store := cluster.NewStore(c, r.State.ClusterID).WithKey(r.EncryptionKey)
+	store := r.NewStore(c)
 	id, err := store.Identity(ctx)
 	if err != nil {
 		return err

@@ -133,6 +133,10 @@ type Config struct {
 	PrePromote string
 	// BeforeStop is an optional command that Patroni waits for before it stops PostgreSQL. Its exit status is ignored.
 	BeforeStop string
+
+	// Restricted makes Patroni ignore commands, paths, libraries and access rules in etcd, and replicate only from StatedAddresses.
+	Restricted      bool
+	StatedAddresses map[string]netip.Addr // by member
 }
 
 var namePattern = regexp.MustCompile(`^[a-z0-9](?:[a-z0-9_.-]{0,61}[a-z0-9])?$`)

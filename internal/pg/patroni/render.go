@@ -33,7 +33,7 @@ func Render(c Config) ([]byte, error) {
 		RESTAddr, PostgresAddr, PGPass, Superuser string
 		CertUsers                                 []certUser
 		HBA, Ident                                []string
-		DCS, Parameters, Tags                     map[string]any
+		DCS, Parameters, Tags, Restrictions       map[string]any
 	}{
 		Config:       c,
 		RESTAddr:     hostPort(c.Addr, c.Ports.Patroni),
@@ -46,6 +46,7 @@ func Render(c Config) ([]byte, error) {
 		DCS:          bootstrapDCS(c),
 		Parameters:   c.localParameters(),
 		Tags:         c.Tags.toMap(),
+		Restrictions: c.restrictions(),
 	}
 	t, err := configTemplate()
 	if err != nil {

@@ -141,7 +141,7 @@ func SharedParameters(config map[string]any, c Config) (values map[string]string
 	values, foreign = map[string]string{}, map[string]bool{}
 	local, recorded, sized := c.localParameters(), currentRecords(config), c.sharedSizing()
 	for name, v := range currentParameters(config) {
-		if _, ok := local[name]; ok {
+		if _, ok := local[name]; ok || c.Restricted && !isTunable(name, v) {
 			continue
 		}
 		values[name] = formatValue(v)
