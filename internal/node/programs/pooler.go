@@ -53,6 +53,7 @@ const (
 
 type poolerState struct {
 	process atomic.Pointer[supervisor.Process] // nil while there is none
+	console pgbouncer.IdleSession
 
 	// Used only by the reconciler.
 	cleanedUp bool // the pooler is off and its leftovers are removed
@@ -76,7 +77,7 @@ func (m *Manager) poolerReadyMarker() string { return filepath.Join(m.n.Paths.Po
 
 // PoolerConsole returns a client for PgBouncer's admin console.
 func (m *Manager) PoolerConsole() pgbouncer.Console {
-	return pgbouncer.Console{SocketDir: m.n.Paths.PoolerRun(), Port: poolerPort}
+	return pgbouncer.Console{SocketDir: m.n.Paths.PoolerRun(), Port: poolerPort, Idle: &m.pooler.console}
 }
 
 func (m *Manager) poolerSpec(user *supervisor.User) supervisor.Spec {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -21,6 +22,25 @@ const StopSignal = syscall.SIGINT
 type Console struct {
 	SocketDir string
 	Port      uint16
+	// Idle, if set, keeps a session between commands. With audit=on, a login for each would displace the clients' records in the log.
+	Idle *IdleSession
+}
+
+// IdleSession holds at most one unused session of a [Console]. The zero value is ready.
+type IdleSession struct{ conn atomic.Pointer[pgconn.PgConn] }
+
+func (s *IdleSession) take() *pgconn.PgConn {
+	if s == nil {
+		return nil
+	}
+	return s.conn.Swap(nil)
+}
+
+// release keeps or closes conn.
+func (s *IdleSession) release(ctx context.Context, conn *pgconn.PgConn) {
+	if s == nil || conn.IsClosed() || !s.conn.CompareAndSwap(nil, conn) {
+		_ = conn.Close(context.WithoutCancel(ctx))
+	}
 }
 
 // Pools holds connection counts summed over all pools.
@@ -43,6 +63,13 @@ type Queue struct {
 
 // query runs commands in order and returns the rows of the last command.
 func (c Console) query(ctx context.Context, commands ...string) ([]map[string]string, error) {
+	if conn := c.Idle.take(); conn != nil {
+		rows, err := c.runAndRelease(ctx, conn, commands)
+		if err == nil || ctx.Err() != nil {
+			return rows, err
+		}
+		// PgBouncer may have restarted. All commands can be repeated.
+	}
 	cfg, err := pgconn.ParseConfig("")
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection to PgBouncer: %w", err)
@@ -54,7 +81,11 @@ func (c Console) query(ctx context.Context, commands ...string) ([]map[string]st
 	if err != nil {
 		return nil, fmt.Errorf("connect to PgBouncer: %w", err)
 	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	return c.runAndRelease(ctx, conn, commands)
+}
+
+func (c Console) runAndRelease(ctx context.Context, conn *pgconn.PgConn, commands []string) ([]map[string]string, error) {
+	defer c.Idle.release(ctx, conn)
 	var rows []map[string]string
 	for _, command := range commands {
 		results, err := conn.Exec(ctx, command).ReadAll()

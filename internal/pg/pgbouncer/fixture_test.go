@@ -106,7 +106,7 @@ func newFixtureOf(t *testing.T, mode Mode, program string, args ...string) *fixt
 	write(b.conf.HBAFile, HBA(false, "postgres"), unprivilegedID)
 	write(b.conf.UsersFile, Users(), unprivilegedID)
 	b.pooler = startProcess(t, unprivilegedID, unprivilegedID, syscall.SIGKILL, program, append(args, ini)...)
-	b.console = Console{SocketDir: b.conf.SocketDir, Port: testPort}
+	b.console = Console{SocketDir: b.conf.SocketDir, Port: testPort, Idle: &IdleSession{}}
 
 	c := b.superuser(t)
 	for _, sql := range append(append(RoleSQL(), FunctionSQL()...), "CREATE ROLE app LOGIN PASSWORD 'secret'",

@@ -179,3 +179,18 @@ func TestStopWaitsForTransactions(t *testing.T) {
 	must(t, tx.Commit(t.Context()))
 	must(t, b.pooler.Wait())
 }
+
+func TestConsoleKeepsItsSession(t *testing.T) {
+	console := newFixture(t, Transaction).console
+	must(t, console.Undrain(t.Context()))
+	first := console.Idle.conn.Load()
+	must(t, console.Reload(t.Context()))
+	_, err := console.Pools(t.Context())
+	must(t, err)
+	if first == nil || console.Idle.conn.Load() != first {
+		t.Fatal("the console has logged in again")
+	}
+	must(t, first.Conn().Close())
+	_, err = console.Pools(t.Context())
+	must(t, err)
+}
