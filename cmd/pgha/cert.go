@@ -145,24 +145,35 @@ func certRemoveCommand() *cli.Command {
 	}
 }
 
-// readPEMFiles concatenates the files, without the indentation that a copy from a web page or YAML file leaves.
+// readPEMFile reads a file without the indentation that a copy from a web page or YAML file leaves.
+func readPEMFile(path string) (string, error) {
+	text, err := textfile.Read(path)
+	if errors.As(err, new(*fs.PathError)) {
+		return "", err
+	}
+	if !strings.Contains(text, "-----BEGIN ") {
+		return "", fmt.Errorf("%s is not a PEM file in UTF-8 or UTF-16: convert PKCS#12 (.pfx) with openssl pkcs12 -nodes -in FILE, "+
+			"and DER with openssl x509 -inform der -in FILE or openssl pkey -inform der -in FILE", path)
+	}
+	var all strings.Builder
+	for line := range strings.Lines(strings.NewReplacer("-----BEGIN ", "\n-----BEGIN ", "\r", "\n", "\ufeff", "").Replace(text)) {
+		all.WriteString(strings.TrimSpace(line) + "\n")
+	}
+	return all.String(), nil
+}
+
+// readPEMFiles concatenates the files of a server certificate.
 func readPEMFiles(paths []string) (string, error) {
 	if len(paths) == 0 {
 		return "", errors.New("name the files of the certificate, its chain and its key: pgha cert install fullchain.pem privkey.pem")
 	}
 	var all strings.Builder
 	for _, path := range paths {
-		text, err := textfile.Read(path)
-		if errors.As(err, new(*fs.PathError)) {
+		text, err := readPEMFile(path)
+		if err != nil {
 			return "", err
 		}
-		if !strings.Contains(text, "-----BEGIN ") {
-			return "", fmt.Errorf("%s is not a PEM file in UTF-8 or UTF-16: convert PKCS#12 (.pfx) with openssl pkcs12 -nodes -in FILE, "+
-				"and DER with openssl x509 -inform der -in FILE or openssl pkey -inform der -in FILE", path)
-		}
-		for line := range strings.Lines(strings.NewReplacer("-----BEGIN ", "\n-----BEGIN ", "\r", "\n", "\ufeff", "").Replace(text)) {
-			all.WriteString(strings.TrimSpace(line) + "\n")
-		}
+		all.WriteString(text)
 		if all.Len() > pki.MaxServerCertSize {
 			return "", fmt.Errorf("the files exceed %d KB: pass only the certificate, its chain and its key", pki.MaxServerCertSize>>10)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 
@@ -81,7 +82,7 @@ func addNotifyTarget(c *cli.Context) error {
 		URL: strings.TrimSpace(url), Proxy: strings.TrimSpace(proxy), Header: strings.TrimSpace(header), CA: ca}
 	if slices.ContainsFunc([]string{"smtp", "tls", "from", "to", "user", "password-file"}, c.IsSet) {
 		t.Mail = &api.MailTarget{Server: c.String("smtp"), TLS: c.String("tls"), From: c.String("from"), To: c.StringSlice("to"),
-			User: c.String("user"), Password: password}
+			User: c.String("user"), Password: passwordFromFile(os.Stderr, password)}
 	}
 	if err := cmp.Or(urlErr, proxyErr, headerErr, caErr, passwordErr, notify.Validate(t)); err != nil {
 		return err

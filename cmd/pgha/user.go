@@ -93,7 +93,7 @@ func readPasswordLine(r io.Reader) (string, error) {
 	if line, err = textfile.Decode([]byte(line)); err != nil {
 		return "", fmt.Errorf("the file %w", err)
 	}
-	if line = strings.TrimRight(line, "\r\n"); line == "" {
+	if line = passwordFromFile(os.Stderr, line); line == "" {
 		return "", errNoPassword
 	}
 	return line, nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -56,10 +57,10 @@ func turnLDAPOn(c *cli.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		d.BindPassword = strings.TrimRight(text, "\r\n")
+		d.BindPassword = passwordFromFile(os.Stderr, text)
 	}
 	if c.IsSet("ca-file") {
-		d.CA, err = readPEMFiles([]string{c.String("ca-file")})
+		d.CA, err = readPEMFile(c.String("ca-file"))
 		if err != nil {
 			return err
 		}
