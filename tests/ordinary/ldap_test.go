@@ -81,7 +81,8 @@ func newDirectory(t *testing.T, c *clustertest.Cluster) *directory {
 	}
 	files := c.Host("n1").Path(ldapFiles)
 	clustertest.Must(t, os.MkdirAll(files, 0o700))
-	for name, text := range map[string]string{"password": bindPassword + "\n", "wrong": "wrong", "ca.pem": d.ca.PEM,
+	largeBundle := strings.Repeat(d.ca.PEM, 40<<10/len(d.ca.PEM))
+	for name, text := range map[string]string{"password": bindPassword + "\n  \n", "wrong": "wrong", "ca.pem": largeBundle,
 		"other.pem": externalca.Cert{}.CA(t, "other").PEM} {
 		clustertest.Must(t, os.WriteFile(filepath.Join(files, name), []byte(text), 0o600))
 	}
@@ -156,6 +157,10 @@ func testLDAP(t *testing.T, c *clustertest.Cluster) {
 	c.MustFail(t, "n1", []string{"user", "ldap", "add", "guest"}, "--yes")
 	c.MustFail(t, "n1", []string{"user", "ldap", "add", "boss"}, "superuser")
 	c.MustFail(t, "n1", []string{"user", "passwd", "jane.doe"}, "LDAP directory")
+	c.MustFail(t, "n1", []string{"user", "ldap", "add", "jane.typo"}, "--yes")
+	if out := c.MustRun(t, "n1", "user", "ldap", "add", "--dry-run", "guest"); !strings.Contains(out, "has no user guest") {
+		t.Errorf("the plan does not say that the filter excludes the user: %s", out)
+	}
 	c.MustRun(t, "n1", "user", "ldap", "add", "--yes", "guest")
 	for _, port := range []int{5432, 5433} {
 		d.expect(t, "n2", port, "jane.doe", janePassword, "welcome")
@@ -214,6 +219,11 @@ func testLDAPRefusals(t *testing.T, d *directory) {
 		"cannot connect":      {"--server", "ldaps://" + frontAddr},
 	} {
 		d.MustFail(t, "n1", turnOn(append(flags, "--server", "ldaps://"+d.addr)...), want, "nothing was changed")
+	}
+	log, err := os.ReadFile(d.dir + "/log")
+	clustertest.Must(t, err)
+	if rejected := strings.Count(string(log), " err=49 "); rejected != 1 {
+		t.Errorf("one wrong password has caused %d failed binds", rejected)
 	}
 	d.MustFail(t, "n1", []string{"user", "ldap", "add", "jane.doe"}, "LDAP is off")
 	d.MustFail(t, "n1", []string{"config", "set", "--yes", "hba+=hostssl all all all ldap"}, "pgha help ldap")

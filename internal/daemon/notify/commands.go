@@ -227,6 +227,9 @@ func (m *Manager) sendTest(ctx context.Context, t api.NotifyTarget) (d api.Notif
 	defer m.mu.Unlock()
 	if q := m.state.Queues[t.Name]; q != nil {
 		q.Error, q.Delivered = d.Error, cmp.Or(d.Delivered, q.Delivered)
+		if d.Error == "" {
+			q.retryAt = time.Time{}
+		}
 		m.requestSave()
 	}
 	return d

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/ops"
 )
 
 const (
@@ -53,6 +54,9 @@ func (q *queue) finish(id string, result outcome, now time.Time) {
 		if isHead {
 			q.Messages = q.Messages[1:]
 		}
+	case result.loginRejected:
+		q.delay = ops.RejectedLoginPause
+		q.Error += "; so that the account is not locked, pgha waits " + api.Age(q.delay) + " or until pgha notify test succeeds"
 	case result.limited && isHead:
 		q.Messages[0].Copies++
 		q.delay = maxRetryDelay // the receiver gets time to recover before the last attempt

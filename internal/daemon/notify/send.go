@@ -29,6 +29,8 @@ type outcome struct {
 	failure string
 	// limited is set if the message may have arrived, or if the receiver rejects this message in particular.
 	limited bool
+	// loginRejected is set if the receiver or the proxy refuses the password.
+	loginRejected bool
 	// doubt explains why a success does not prove that the message has arrived.
 	doubt string
 }
@@ -74,7 +76,8 @@ func sendHTTP(ctx context.Context, t api.NotifyTarget, config *tls.Config, m api
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	resp, err := client.Do(req)
 	if err != nil {
-		return outcome{failure: describe(err, "the connection failed: check the URL's scheme and port"), limited: written.Load()}
+		return outcome{failure: describe(err, "the connection failed: check the URL's scheme and port"), limited: written.Load(),
+			loginRejected: errors.Is(err, proxyError(http.StatusProxyAuthRequired))}
 	}
 	_ = resp.Body.Close() // only the status matters
 	code := resp.StatusCode
@@ -84,10 +87,12 @@ func sendHTTP(ctx context.Context, t api.NotifyTarget, config *tls.Config, m api
 	if code/100 == 2 {
 		return outcome{}
 	}
+	_, _, hasPassword := resp.Request.BasicAuth() // a token has no account that could be locked
 	return outcome{
 		failure: fmt.Sprintf("the receiver answered %d %s: check the URL and the receiver", code, http.StatusText(code)),
 		limited: code == http.StatusBadRequest || code == http.StatusRequestEntityTooLarge || code == http.StatusUnprocessableEntity ||
 			code == http.StatusGatewayTimeout,
+		loginRejected: code == http.StatusProxyAuthRequired || code == http.StatusUnauthorized && hasPassword,
 	}
 }
 

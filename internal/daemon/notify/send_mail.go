@@ -154,11 +154,12 @@ func (s *mailSession) explain(err error) outcome {
 	switch {
 	case refused && s.command == "AUTH" && strings.HasPrefix(reply.Msg, "5.7.139"):
 		return outcome{failure: "the SMTP server refused AUTH with code 535 5.7.139: Microsoft 365 has turned off logins by password; " +
-			"use a relay connector without --user, or another target"}
+			"use a relay connector without --user, or another target", loginRejected: true}
 	case refused:
 		return outcome{
-			failure: fmt.Sprintf("the SMTP server refused %s with code %d: %s", s.command, reply.Code, refusalRemedies[s.command]),
-			limited: isAboutMessage && reply.Code >= 500,
+			failure:       fmt.Sprintf("the SMTP server refused %s with code %d: %s", s.command, reply.Code, refusalRemedies[s.command]),
+			limited:       isAboutMessage && reply.Code >= 500,
+			loginRejected: s.command == "AUTH" && reply.Code >= 500,
 		}
 	case errors.Is(err, errNotOffered):
 		return outcome{failure: "the SMTP server does not offer " + s.command + " as required: check the port, --tls and --user"}

@@ -79,6 +79,7 @@ func (m *Manager) setTargets(sealed []byte) error {
 		if queues[t.Name] == nil {
 			queues[t.Name] = &queue{}
 		}
+		queues[t.Name].retryAt = time.Time{} // the target may have a new password
 	}
 	if len(m.config.Targets) > 0 && (len(list.Targets) == 0 || !list.Enabled.Equal(m.config.Enabled)) {
 		clear(m.state.Sent)

@@ -142,6 +142,7 @@ func TestImportBetweenServers(t *testing.T) {
 		{"refusals", p.refusals}, {"offline", p.offline}, {"online", p.online}, {"abort", p.aborts}, {"lost source", p.lostSource},
 		{"unusual source", p.unusualSource}, {"rewritten and opened", p.rewrittenAndOpened}, {"materialized views", p.materializedViews},
 		{"obstacles with remedies", p.remedies}, {"changed values", p.changedValues}, {"changed access", p.changedAccess},
+		{"changed password", p.changedPassword},
 	} {
 		if !t.Run(c.name, c.run) {
 			return
@@ -234,6 +235,35 @@ func (p pair) rewrittenAndOpened(t *testing.T) {
 	expect(t, p.abort(t.Context(), false))
 	equal(t, p.to.SQL(t, "shop", "SELECT id, datconnlimit FROM deferred, pg_database WHERE datname = 'shop'"), "42|-1")
 	p.to.SQL(t, "postgres", "DROP DATABASE shop WITH (FORCE)")
+}
+
+// changedPassword checks that the subscription stops sending a rejected password, and continues with the new one.
+func (p pair) changedPassword(t *testing.T) {
+	logOf := func(s *pgserver.Server) string {
+		log, err := os.ReadFile(filepath.Join(s.Dir, "log"))
+		expect(t, err)
+		return string(log)
+	}
+	withhold := func() string {
+		names, err := call(t.Context(), p, (*job).withholdRejected, struct{}{})
+		expect(t, err)
+		return list(names)
+	}
+	failuresAfter := func(attempts int) int {
+		wait.Until(t, "attempts without a password", func() bool { return strings.Count(logOf(p.to), "no password supplied") >= attempts })
+		return strings.Count(logOf(p.from), "password authentication failed")
+	}
+	expect(t, p.start(t.Context()))
+	equal(t, withhold(), "")
+	p.from.SQL(t, "shop", "ALTER ROLE admin PASSWORD 'hunter3'", "SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
+	wait.Until(t, "a refused worker", func() bool { return strings.Contains(lastRefusal(logOf(p.to)), "password") })
+	equal(t, withhold(), "shop")
+	if before, after := failuresAfter(1), failuresAfter(4); after != before {
+		t.Errorf("the source has counted %d more failed logins", after-before)
+	}
+	p.req.Source = strings.Replace(p.req.Source, "%272", "3", 1)
+	expect(t, p.start(t.Context()))
+	expect(t, p.abort(t.Context(), false))
 }
 
 // lostSource checks that an abort keeps a complete database.

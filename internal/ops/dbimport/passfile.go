@@ -19,13 +19,21 @@ import (
 
 func (j *job) passfile() string { return filepath.Join(j.socketDir, j.Name+".pgpass") }
 
+func (j *job) passfileText() string {
+	return "*:*:*:*:" + strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(j.Source.Password) + "\n"
+}
+
+func passfiles(n *node.Node) []string {
+	files, _ := filepath.Glob(filepath.Join(n.Paths.PostgresSocket(), namePrefix+"*.pgpass")) // the pattern is valid
+	return files
+}
+
 func (j *job) writePassfile(context.Context) error {
 	uid, gid, _, err := host.LookupUser(patroni.OSUser)
 	if err != nil {
 		return err
 	}
-	line := "*:*:*:*:" + strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(j.Source.Password) + "\n"
-	return fsx.WriteFile(j.passfile(), []byte(line), 0o600, int(uid), int(gid))
+	return fsx.WriteFile(j.passfile(), []byte(j.passfileText()), 0o600, int(uid), int(gid))
 }
 
 func (j *job) removePassfile(context.Context) error {
@@ -49,16 +57,20 @@ func (j *job) writePassfiles(ctx context.Context, _ struct{}) (none struct{}, er
 // them when it no longer is.
 func ProvidePasswords(ctx context.Context, n *node.Node, isPrimary func() bool) error {
 	provided := false
-	for node.WaitTick(ctx, 2*time.Second) {
+	var guard lockoutGuard
+	for node.WaitTick(ctx, guard.interval()) {
 		switch primary := isPrimary(); {
 		case primary && !provided:
 			attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
 			_, err := method[struct{}, struct{}]((*job).writePassfiles).onPrimary(attempt, n, nil, nil, struct{}{})
 			cancel()
 			provided = err == nil // other conditions report a primary that does not answer
-		case !primary && provided:
-			files, _ := filepath.Glob(filepath.Join(n.Paths.PostgresSocket(), namePrefix+"*.pgpass")) // the pattern is valid
-			for _, file := range files {
+		case primary:
+			guard.check(ctx, n)
+			provided = !guard.endPause()
+		case provided:
+			guard = lockoutGuard{}
+			for _, file := range passfiles(n) {
 				_ = os.Remove(file) // only PostgreSQL's user can read a file that remains
 			}
 			provided = false

@@ -225,6 +225,8 @@ func withRemedy(err error) error {
 	switch {
 	case err == nil:
 		return nil
+	case isWrongPassword(err), strings.Contains(err.Error(), "no password supplied"):
+		return fmt.Errorf("%w. The source has rejected the password: %s", err, rejectedRemedy)
 	case unqualifiedNamePattern.MatchString(err.Error()):
 		return fmt.Errorf("%w. %s. Then run pgha import abort and start again", err, searchPathRemedy)
 	case strings.Contains(err.Error(), "missing replicated column"):

@@ -11,8 +11,10 @@ import (
 
 // SQLSTATE codes.
 const (
-	lockNotAvailable = "55P03"
-	notPopulated     = "55000"
+	lockNotAvailable     = "55P03"
+	notPopulated         = "55000"
+	invalidAuthorization = "28000"
+	invalidPassword      = "28P01"
 )
 
 // sqlState returns "" unless the server reported err.

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	goldap "github.com/go-ldap/ldap/v3"
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
@@ -29,6 +30,7 @@ import (
 const (
 	key     = "ldap" // in etcd, relative to the cluster prefix
 	anyUser = "*"
+	nobody  = sqladmin.LDAPRole // makes the periodic search cheap
 )
 
 var (
@@ -45,7 +47,7 @@ type manager struct {
 	stored *ops.StoredState[[]byte]
 	port   atomic.Uint32 // of the servers that PostgreSQL was last given, or 0
 
-	rejected rejections
+	rejected *rejections
 
 	mu     sync.Mutex // held while the files are written
 	loaded bool       // PostgreSQL was told of the current files
@@ -53,7 +55,7 @@ type manager struct {
 
 // Feature declares the operations, and the loop that configures the local PostgreSQL.
 func Feature(n *node.Node, owner *supervisor.User, k *kernel.Kernel) ops.Feature {
-	m := &manager{n: n, owner: owner, kernel: k, stored: ops.NewStoredState[[]byte](n, key, "LDAP")}
+	m := &manager{n: n, owner: owner, kernel: k, stored: ops.NewStoredState[[]byte](n, key, "LDAP"), rejected: newRejections(probe)}
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpLDAPOn, ops.DataNode|ops.Lock, m.planOn, m.turnOn),
@@ -86,12 +88,16 @@ func (m *manager) decrypt(sealed []byte) (d api.LDAP, err error) {
 	return d, err
 }
 
-func (m *manager) show(ctx context.Context, _ *node.Node, _ *ops.Run, _ node.None) (api.LDAP, error) {
+func (m *manager) fetch(ctx context.Context) (api.LDAP, error) {
 	sealed, _, err := m.stored.Fetch(ctx)
 	if err != nil {
 		return api.LDAP{}, err
 	}
-	d, err := m.decrypt(sealed)
+	return m.decrypt(sealed)
+}
+
+func (m *manager) show(ctx context.Context, _ *node.Node, _ *ops.Run, _ node.None) (api.LDAP, error) {
+	d, err := m.fetch(ctx)
 	d.BindPassword, d.Servers = "", append([]string{}, d.Servers...)
 	return d, err
 }
@@ -175,6 +181,10 @@ func (m *manager) clientNotice() string {
 	return verify + " The pooler refuses them: they need the read port, or the direct port (pgha config set direct_port=5434)."
 }
 
+func failedTest(name string, err error) error {
+	return cluster.Errorf(cluster.CodeConflict, "nothing was changed, because the test on %s failed: %s", name, err)
+}
+
 func (m *manager) planOn(ctx context.Context, n *node.Node, d api.LDAP) (api.Plan, error) {
 	if err := validate(d); err != nil {
 		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s", err)
@@ -182,11 +192,15 @@ func (m *manager) planOn(ctx context.Context, n *node.Node, d api.LDAP) (api.Pla
 	if err := node.RequireOneVersion(n.World().Members); err != nil {
 		return api.Plan{}, err
 	}
+	// A wrong password must cost one attempt, and not one for each node and server.
+	if err := probe(ctx, d, d.Servers[0], anyUser); err != nil {
+		return api.Plan{}, failedTest(n.Config.Name, fmt.Errorf("%s: %w", d.Servers[0], err))
+	}
 	results := tryTask.RunOnAll(ctx, n, d)
 	names := slices.Sorted(maps.Keys(results))
 	for _, name := range names {
 		if err := results[name].Err; err != nil {
-			return api.Plan{}, cluster.Errorf(cluster.CodeConflict, "nothing was changed, because the test on %s failed: %s", name, err)
+			return api.Plan{}, failedTest(name, err)
 		}
 	}
 	return api.Plan{Title: "Check the passwords of LDAP users with " + api.AndList(d.Servers), Clients: m.clientNotice(),
@@ -232,29 +246,50 @@ func newUser(in api.UserRequest) sqladmin.NewUser {
 	return sqladmin.NewUser{Name: in.Name, Database: in.Database, ReadOnly: in.ReadOnly}
 }
 
-// planAdd has a warning only if a password would be deleted.
-func (m *manager) planAdd(ctx context.Context, n *node.Node, in api.UserRequest) (p api.Plan, err error) {
-	d, err := m.show(ctx, n, nil, node.None{})
-	if err != nil {
-		return p, err
+// findUser returns a sentence that says why the user cannot log in, or "" if a server finds it.
+func (m *manager) findUser(ctx context.Context, d api.LDAP, name string) (obstacle string) {
+	found, err := probeAll(ctx, d, goldap.EscapeFilter(name), m.rejected.probe)
+	switch {
+	case len(found) > 0:
+		return ""
+	case errors.Is(err, errUnknownUser):
+		return fmt.Sprintf("The directory has no user %s that matches %s: check the name and the user's groups.", name, d.Filter)
 	}
-	if len(d.Servers) == 0 {
-		return p, cluster.Errorf(cluster.CodeConflict, "LDAP is off: run pgha user ldap on first")
-	}
-	exists, err := sqladmin.CheckLDAPUser(ctx, m.dial, newUser(in))
-	if errors.As(err, new(*sqladmin.Refusal)) {
-		return p, cluster.Errorf(cluster.CodeConflict, "%s", err)
-	}
-	p = api.Plan{Title: "Add the LDAP user " + in.Name, Steps: []string{"The directory checks the user's password."},
-		Clients: m.clientNotice()}
-	if exists {
-		p.Warning = fmt.Sprintf("The user %s exists, and its stored password is deleted.", in.Name)
-	}
+	return fmt.Sprintf("The directory cannot be searched for %s: see pgha status.", name)
+}
+
+func (m *manager) planAdd(ctx context.Context, _ *node.Node, in api.UserRequest) (api.Plan, error) {
+	p, _, err := m.checkAdd(ctx, in)
 	return p, err
 }
 
+// checkAdd returns a plan, which has a warning only if a password would be deleted or if there is an obstacle to the user's login.
+func (m *manager) checkAdd(ctx context.Context, in api.UserRequest) (p api.Plan, obstacle string, err error) {
+	d, err := m.fetch(ctx)
+	if err != nil {
+		return p, "", err
+	}
+	if len(d.Servers) == 0 {
+		return p, "", cluster.Errorf(cluster.CodeConflict, "LDAP is off: run pgha user ldap on first")
+	}
+	exists, err := sqladmin.CheckLDAPUser(ctx, m.dial, newUser(in))
+	if errors.As(err, new(*sqladmin.Refusal)) {
+		return p, "", cluster.Errorf(cluster.CodeConflict, "%s", err)
+	}
+	if err != nil {
+		return p, "", err
+	}
+	obstacle = m.findUser(ctx, d, in.Name)
+	p = api.Plan{Title: "Add the LDAP user " + in.Name, Steps: []string{"The directory checks the user's password."},
+		Clients: m.clientNotice(), Warning: obstacle}
+	if exists {
+		p.Warning = strings.TrimSpace(fmt.Sprintf("The user %s exists, and its stored password is deleted. %s", in.Name, obstacle))
+	}
+	return p, obstacle, nil
+}
+
 func (m *manager) add(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none node.None, err error) {
-	p, err := m.planAdd(ctx, n, in)
+	p, obstacle, err := m.checkAdd(ctx, in)
 	if err != nil {
 		return none, err
 	}
@@ -263,6 +298,10 @@ func (m *manager) add(ctx context.Context, n *node.Node, r *ops.Run, in api.User
 	}
 	n.Event(api.EventSecrets, "", r.Actor(), "user %s logs in through LDAP", in.Name)
 	m.applyOnAll(ctx, r, in.Name)
+	if obstacle != "" {
+		r.Report("user %s was added, but cannot log in yet. %s", in.Name, obstacle)
+		return none, nil
+	}
 	r.Report("user %s logs in with the password in the directory. %s", in.Name, p.Clients)
 	return none, nil
 }
