@@ -34,6 +34,11 @@ func TestAudit(t *testing.T) {
 		client := failLogin(t, c, c.AwaitHealthy(t).Leader, "guessed", "nowhere")
 		awaitAudit(t, c, auditEntry{Event: "failed login", Client: client, User: "guessed", Database: "nowhere"})
 	})
+	c.Scenario(t, "changes by pgha", func(t *testing.T) {
+		c.MustRun(t, "n2", "user", "create", "audited")
+		c.MustRun(t, "n2", "user", "drop", "--yes", "audited")
+		awaitAudit(t, c, auditEntry{Event: "pgha change", Msg: "user audited was created"})
+	})
 	for _, pooler := range []string{"off", "transaction"} {
 		c.Scenario(t, "pooler "+pooler, func(t *testing.T) { checkAudit(t, c, pooler) })
 	}

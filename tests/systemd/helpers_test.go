@@ -223,7 +223,7 @@ type shutdownCounts struct{ clean, crashed int }
 
 func countPostgresShutdowns(ctx context.Context, t *testing.T, m *machine.Machine) shutdownCounts {
 	t.Helper()
-	log := mustRun(ctx, t, m, "sh", "-c", "cat /var/log/pgha/postgres/* /var/log/pgha/patroni.log*")
+	log := mustRun(ctx, t, m, "sh", "-c", "cat /var/log/pgha/postgres/*.log /var/log/pgha/patroni.log*")
 	return shutdownCounts{
 		clean: strings.Count(log, "database system is shut down"),
 		crashed: strings.Count(log, "database system was not properly shut down") +

@@ -1,6 +1,7 @@
 package logs
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"log/slog"
@@ -22,15 +23,21 @@ const (
 	FieldClient   = "client"
 	FieldUser     = "user"
 	FieldDatabase = "database"
+	FieldError    = "error"  // of a failed statement
+	FieldPart     = "part"   // of a very long statement, from 1
+	fieldID       = "id"     // shared by the records of one statement
 	fieldSource   = "source" // the address and port that the server saw
 )
 
 // The events of audit records.
 const (
-	eventRoute  = "route"
-	eventLogin  = "login"
-	eventFailed = "failed login"
-	eventSQL    = "statement"
+	eventRoute     = "route"
+	eventLogin     = "login"
+	eventFailed    = "failed login"
+	eventSQL       = "statement"
+	eventFailedSQL = "failed statement"
+	eventUnclear   = "unclear login"
+	eventChange    = "pgha change"
 )
 
 const (
@@ -46,28 +53,41 @@ const (
 var (
 	routePattern = regexp.MustCompile(`^(\S+):\d+ \[\S+\] (\S+) .* from (\S+:\d+) at (\d+)$`)
 	// poolerPattern matches the time, the database, the user, the source and the message of a line about a client.
-	poolerPattern = regexp.MustCompile(`^(\S+ \S+ \S+) \[\d+\] [A-Z]+ C-\w+: (.*?)/(.*?)@(127\.0\.0\.\d+:\d+) (.*)$`)
-	// sessionPattern matches fieldSession. The user's name may be a mail address.
-	sessionPattern = regexp.MustCompile(`^([^/]*)@([^/]*)/(.*) \S+$`)
+	poolerPattern      = regexp.MustCompile(`(?s)^(\S+ \S+ \S+) \[\d+\] [A-Z]+ C-\w+: (.*)/(.*)@(127\.0\.0\.\d+:\d+) (.*)$`)
+	importEventPattern = regexp.MustCompile(`^import(-finish|-abort)? `)
 	// refusalPattern matches the errors that end a connection before it has become a session.
 	refusalPattern = regexp.MustCompile(`(?i)authentication|pg_hba\.conf|does not exist|not permitted to log in|permission denied for database|` +
 		`too many c|connection slots|client certificate|not currently accepting|login|no such (user|database)|SSL required|startup parameter`)
-	statementPattern = regexp.MustCompile(`^(statement|execute [^:]*): `)
 	// ownUsers log in every few seconds.
 	ownUsers = []string{"pgha_monitor", "pgha_probe", "pgha_pooler", "pgha_console"}
 )
 
-func (f Files) auditReaders(daemon *logReader, parser *postgresParser) []*logReader {
-	none := func() []Record { return nil }
+func noRecords() []Record { return nil }
+
+func (f Files) auditReaders(daemon *logReader) []*logReader {
+	parse := daemon.feed
+	daemon.feed = func(line []byte) []Record { return auditChanges(parse(line)) }
+	pooler := &poolerParser{}
 	return []*logReader{
 		daemon,
-		{list: rotatedFiles(f.HAProxy), feed: parseRoute, flush: none},
-		{list: rotatedFiles(f.Pooler), feed: parsePoolerLogin, flush: none},
-		{
-			list: f.postgresFiles, feed: func(line []byte) []Record { return auditPostgres(parser.feed(line)) },
-			flush: func() []Record { return auditPostgres(parser.flush()) },
-		},
+		{list: rotatedFiles(f.HAProxy), feed: parseRoute, flush: noRecords},
+		{list: rotatedFiles(f.Pooler), feed: pooler.feed, flush: pooler.flush},
+		f.textAuditReader(),
+		f.csvAuditReader(),
 	}
+}
+
+// auditChanges turns the daemon's events about users, databases, extensions and settings into audit records.
+func auditChanges(records []Record) []Record {
+	for i, r := range records {
+		kind, actor := r.Fields["event"], r.Fields["actor"]
+		isChange := kind == "config" || kind == "secrets" || kind == "operation" && importEventPattern.MatchString(r.Msg)
+		if isChange && actor != nil && actor != Pgha {
+			records[i] = Record{Time: r.Time, Component: Audit, Msg: r.Msg,
+				Fields: map[string]any{FieldEvent: eventChange, FieldClient: actor, FieldUser: "postgres", FieldDatabase: ""}}
+		}
+	}
+	return records
 }
 
 func rotatedFiles(path string) func() ([]string, error) {
@@ -92,6 +112,26 @@ func parseRoute(line []byte) []Record {
 		Fields: map[string]any{FieldEvent: eventRoute, FieldClient: client, fieldSource: m[3]}}}
 }
 
+// poolerParser joins the lines of a message. PgBouncer writes a tab after each line break in a name.
+type poolerParser struct{ pending []byte }
+
+func (p *poolerParser) feed(line []byte) (done []Record) {
+	rest, continues := bytes.CutPrefix(line, []byte("\t"))
+	if continues {
+		p.pending = append(p.pending, '\n')
+	} else {
+		done = p.flush()
+	}
+	p.pending = append(p.pending, rest...)
+	return done
+}
+
+func (p *poolerParser) flush() []Record {
+	done := parsePoolerLogin(p.pending)
+	p.pending = p.pending[:0]
+	return done
+}
+
 func parsePoolerLogin(line []byte) []Record {
 	m := poolerPattern.FindStringSubmatch(strings.ToValidUTF8(string(line), "\uFFFD"))
 	if m == nil {
@@ -101,6 +141,9 @@ func parsePoolerLogin(line []byte) []Record {
 	r := Record{Time: at, Component: Audit, Fields: map[string]any{FieldDatabase: m[2], FieldUser: m[3], fieldSource: m[4]}}
 	reason, refused := strings.CutPrefix(m[5], "pooler error: ")
 	switch {
+	case bytes.Count(line, []byte("@127.0.0.")) > 1: // a name imitates the address, so no field is certain
+		r.Level, r.Msg = slog.LevelWarn, m[0]
+		r.Fields = map[string]any{FieldEvent: eventUnclear, FieldClient: "unknown", FieldUser: "", FieldDatabase: ""}
 	case m[3] == "(nouser)" && m[2] != "(nodb)" && strings.HasPrefix(m[5], "closing because: client "):
 		r.Level, r.Msg, r.Fields[FieldEvent] = slog.LevelWarn, "the client left before the pooler could look up its user", eventFailed
 	case refused && refusalPattern.MatchString(reason):
@@ -111,37 +154,6 @@ func parsePoolerLogin(line []byte) []Record {
 		return nil
 	}
 	return []Record{r}
-}
-
-// auditPostgres keeps the logins, the refusals and the logged statements among PostgreSQL's records.
-func auditPostgres(records []Record) (out []Record) {
-	for _, r := range records {
-		m := sessionPattern.FindStringSubmatch(fmt.Sprint(r.Fields[fieldSession]))
-		if m == nil {
-			m = make([]string, 4) // the names were chosen to confuse the pattern, but the source is known
-		}
-		a := Record{Time: r.Time, Component: Audit,
-			Fields: map[string]any{FieldUser: m[1], FieldDatabase: m[2], fieldSource: r.source, "pid": r.Fields["pid"]}}
-		statement := statementPattern.FindString(r.Msg)
-		switch {
-		case r.Fields[fieldSession] == nil, r.source == "" && (statement == "" || strings.HasPrefix(m[3], Pgha)): // pgha's own socket
-			continue
-		case r.Fields[fieldSeverity] == "FATAL" && (refusalPattern.MatchString(r.Msg) || m[3] == "[unknown]"),
-			strings.Contains(r.Msg, "/[unknown] FATAL:  "): // a name imitates the severity
-			a.Level, a.Msg, a.Fields[FieldEvent] = slog.LevelWarn, r.Msg, eventFailed
-		case slices.Contains(ownUsers, m[1]):
-			continue
-		case strings.Contains(r.Msg, "connection authorized: "):
-			a.Fields[FieldEvent] = eventLogin
-		case statement != "":
-			a.Msg, a.Fields[FieldEvent] = r.Msg[len(statement):], eventSQL
-			a.Fields["application"] = m[3]
-		default:
-			continue
-		}
-		out = append(out, a)
-	}
-	return out
 }
 
 // AuditTrail finds the clients of audit records. The zero value is ready.
@@ -193,7 +205,11 @@ func (t *AuditTrail) Add(r Record) (Record, bool) {
 	session := fmt.Sprint(r.Node, source, r.Fields["pid"])
 	route, routed := t.routes[source]
 	login, loggedIn := t.sessions[session]
-	inSession := loggedIn && r.Fields[FieldEvent] == eventSQL
+	isStatement := r.Fields[FieldEvent] == eventSQL || r.Fields[FieldEvent] == eventFailedSQL
+	if isStatement && r.Fields[fieldID] == nil { // a node with pgha 0.4.0 sends the passwords
+		r.Msg = redactor{}.hide(r.Msg)
+	}
+	inSession := loggedIn && isStatement
 	client := cmp.Or(host, localClient)
 	switch {
 	case inSession:
@@ -208,5 +224,5 @@ func (t *AuditTrail) Add(r Record) (Record, bool) {
 	}
 	r.line, r.Fields[FieldClient] = nil, client
 	delete(r.Fields, fieldSource)
-	return r, client != poolerClient || r.Fields[FieldEvent] == eventSQL // the pooler has logged its own clients
+	return r, client != poolerClient || isStatement // the pooler has logged its own clients
 }

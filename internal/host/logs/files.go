@@ -46,8 +46,11 @@ type Files struct {
 type logReader struct {
 	missingMsg string                     // error if there are no files; "" to allow that
 	list       func() ([]string, error)   // oldest first
+	begin      func(name string)          // optional; called before the first line of each file
 	feed       func(line []byte) []Record // returns the records that the line completes
 	flush      func() []Record            // returns the pending record
+	// fork, if set, returns a reader for an older file, which must not disturb the state in which the newest file is followed.
+	fork func() *logReader
 
 	f       *os.File // newest file read so far
 	partial []byte   // incomplete last line of f
@@ -57,7 +60,7 @@ type logReader struct {
 func (f Files) newReaders(q Query) []*logReader {
 	var prevTime time.Time
 	daemon := &logReader{
-		missingMsg: "there is no log yet: " + f.Daemon, list: f.daemonFiles, flush: func() []Record { return nil },
+		missingMsg: "there is no log yet: " + f.Daemon, list: f.daemonFiles, flush: noRecords,
 		feed: func(line []byte) []Record {
 			r := Parse(line, prevTime)
 			prevTime = r.Time
@@ -76,7 +79,7 @@ func (f Files) newReaders(q Query) []*logReader {
 	case Postgres:
 		return []*logReader{db}
 	case Audit:
-		return f.auditReaders(daemon, parser)
+		return f.auditReaders(daemon)
 	}
 	return []*logReader{daemon}
 }
@@ -95,6 +98,15 @@ func (f Files) daemonFiles() ([]string, error) {
 }
 
 func (f Files) postgresFiles() ([]string, error) {
+	return f.serverFiles(func(name string) bool { return !strings.HasSuffix(name, csvSuffix) })
+}
+
+func (f Files) csvFiles() ([]string, error) {
+	return f.serverFiles(func(name string) bool { return strings.HasSuffix(name, csvSuffix) })
+}
+
+// serverFiles lists the selected files in PostgreSQL's log directory, oldest first.
+func (f Files) serverFiles(selects func(name string) bool) ([]string, error) {
 	entries, err := os.ReadDir(f.Postgres)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -105,7 +117,7 @@ func (f Files) postgresFiles() ([]string, error) {
 	modTimes := map[string]time.Time{}
 	var paths []string
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && info.Mode().IsRegular() {
+		if info, err := e.Info(); err == nil && info.Mode().IsRegular() && selects(e.Name()) {
 			path := filepath.Join(f.Postgres, e.Name())
 			paths, modTimes[path] = append(paths, path), age.Credible(info.ModTime(), time.Now())
 		}
@@ -187,7 +199,12 @@ func (l *logReader) readBacklog(q Query) ([]Record, error) {
 			_ = f.Close()
 			break
 		}
-		records, rest, err := l.readFile(f, q, q.Lines-len(out))
+		reader := l
+		if l.f != nil && l.fork != nil {
+			reader = l.fork()
+		}
+		reader.beginFile(f)
+		records, rest, err := reader.readFile(f, q, q.Lines-len(out))
 		if l.f == nil {
 			l.f, l.partial = f, rest
 		} else {
@@ -201,6 +218,12 @@ func (l *logReader) readBacklog(q Query) ([]Record, error) {
 		}
 	}
 	return out, nil
+}
+
+func (l *logReader) beginFile(f *os.File) {
+	if l.begin != nil {
+		l.begin(filepath.Base(f.Name()))
+	}
 }
 
 // readFile returns the last n matching records of f.
@@ -258,6 +281,7 @@ func (l *logReader) readNew() (out []Record, err error) {
 			if l.f == nil {
 				return out, nil
 			}
+			l.beginFile(l.f)
 		}
 		l.rewindIfShortened()
 		data, err := io.ReadAll(l.f)
@@ -270,7 +294,7 @@ func (l *logReader) readNew() (out []Record, err error) {
 			if !ok {
 				break
 			}
-			l.partial = bytes.Clone(after)
+			l.partial = after
 			out = append(out, l.feed(line)...)
 		}
 		switch {
@@ -278,6 +302,8 @@ func (l *logReader) readNew() (out []Record, err error) {
 		case l.next != nil: // f has not grown since its successor appeared
 			_ = l.f.Close()
 			l.f, l.partial, l.next = l.next, nil, nil
+			out = append(out, l.flush()...)
+			l.beginFile(l.f)
 		default:
 			l.next = l.openNewest()
 			if l.next == nil {

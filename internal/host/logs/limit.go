@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,8 +23,8 @@ const (
 )
 
 var (
-	weekdayLog = regexp.MustCompile(`^postgresql-[A-Z][a-z]{2}\.log$`)
-	rotatedLog = regexp.MustCompile(`^postgresql-[A-Z][a-z]{2}-\d{8}T\d{6}\.\d{3}\.log$`)
+	weekdayLog = regexp.MustCompile(`^postgresql-[A-Z][a-z]{2}\.(log|csv)$`)
+	rotatedLog = regexp.MustCompile(`^postgresql-[A-Z][a-z]{2}-\d{8}T\d{6}\.\d{3}\.(log|csv)$`)
 )
 
 // DefaultPostgresLimit returns the size limit of PostgreSQL's logs on a disk of this many bytes.
@@ -48,22 +49,25 @@ func (f Files) LimitPostgres(limit uint64, now time.Time, reopen func() error) (
 	older, current := files[:len(files)-1], files[len(files)-1]
 	for _, file := range older {
 		tooLarge := total > limit
-		if !tooLarge && (!rotatedLog.MatchString(file.Name()) || now.Sub(file.ModTime()) < rotatedRetention) {
+		if !tooLarge && (!rotatedLog.MatchString(file.names[0]) || now.Sub(file.modified) < rotatedRetention) {
 			continue
 		}
-		if err := dir.Remove(file.Name()); err != nil {
-			return deleted, fmt.Errorf("delete old log: %w", err)
+		for _, name := range slices.Backward(file.names) { // the audit would read a text file that has lost its CSV file
+			if err := dir.Remove(name); err != nil {
+				return deleted, fmt.Errorf("delete old log: %w", err)
+			}
 		}
-		if total -= uint64(file.Size()); tooLarge {
-			deleted = append(deleted, file.Name())
+		if total -= file.size; tooLarge {
+			deleted = append(deleted, file.names...)
 		}
 	}
 	switch {
-	case rotatedLog.MatchString(current.Name()): // PostgreSQL has not reopened its log yet
-	case uint64(current.Size()) > limit/filesPerLimit:
-		rotated := strings.TrimSuffix(current.Name(), ".log") + now.UTC().Format("-20060102T150405.000") + ".log"
-		if err := dir.Rename(current.Name(), rotated); err != nil {
-			return deleted, fmt.Errorf("rotate log: %w", err)
+	case rotatedLog.MatchString(current.names[0]): // PostgreSQL has not reopened its log yet
+	case current.size > limit/filesPerLimit:
+		for _, name := range current.names {
+			if err := dir.Rename(name, current.stem+now.UTC().Format("-20060102T150405.000")+filepath.Ext(name)); err != nil {
+				return deleted, fmt.Errorf("rotate log: %w", err)
+			}
 		}
 	case len(deleted) > 0: // the open file may be among them if the clock was set back
 	default:
@@ -76,21 +80,38 @@ func (f Files) LimitPostgres(limit uint64, now time.Time, reopen func() error) (
 	return deleted, nil
 }
 
-// serverLogs lists PostgreSQL's log files, oldest first. For equal times, a rotated file sorts before its successor.
-// A file with a future date is not being written, and sorts first.
-func serverLogs(dir fs.FS, now time.Time) (files []fs.FileInfo, total uint64, err error) {
+// serverLog is a text file and the CSV file with the same messages, which are rotated and deleted together. Either may be missing.
+type serverLog struct {
+	stem     string // the name without its suffix
+	names    []string
+	size     uint64
+	modified time.Time
+}
+
+// serverLogs lists PostgreSQL's logs, oldest first. For equal times, a rotated log sorts before its successor.
+// A log with a future date is not being written, and sorts first.
+func serverLogs(dir fs.FS, now time.Time) (logs []serverLog, total uint64, err error) {
 	entries, err := fs.ReadDir(dir, ".")
 	if err != nil {
 		return nil, 0, fmt.Errorf("list logs: %w", err)
 	}
-	for _, e := range entries {
+	for _, e := range entries { // sorted by name
 		info, err := e.Info()
-		if err == nil && info.Mode().IsRegular() && (weekdayLog.MatchString(e.Name()) || rotatedLog.MatchString(e.Name())) {
-			files, total = append(files, info), total+uint64(info.Size())
+		if err != nil || !info.Mode().IsRegular() || !weekdayLog.MatchString(e.Name()) && !rotatedLog.MatchString(e.Name()) {
+			continue
 		}
+		stem := strings.TrimSuffix(e.Name(), filepath.Ext(e.Name()))
+		if len(logs) == 0 || logs[len(logs)-1].stem != stem {
+			logs = append(logs, serverLog{stem: stem})
+		}
+		log := &logs[len(logs)-1]
+		log.names = append(log.names, e.Name())
+		log.modified = info.ModTime() // that of the text file, which comes last and gets every message
+		log.size += uint64(info.Size())
+		total += uint64(info.Size())
 	}
-	slices.SortFunc(files, func(a, b fs.FileInfo) int {
-		return cmp.Or(age.Credible(a.ModTime(), now).Compare(age.Credible(b.ModTime(), now)), strings.Compare(a.Name(), b.Name()))
+	slices.SortFunc(logs, func(a, b serverLog) int {
+		return cmp.Or(age.Credible(a.modified, now).Compare(age.Credible(b.modified, now)), strings.Compare(a.names[0], b.names[0]))
 	})
-	return files, total, nil
+	return logs, total, nil
 }

@@ -50,7 +50,7 @@ func (p *postgresParser) feed(line []byte) (done []Record) {
 		p.pending, p.lastField = &Record{Component: Postgres, Msg: text, Fields: map[string]any{fieldSeverity: "LOG"}}, ""
 		return nil
 	}
-	at, err := time.Parse("2006-01-02 15:04:05.000", m[1]) // pgha sets log_timezone to UTC
+	at, err := time.Parse(timeLayout, m[1]) // pgha sets log_timezone to UTC
 	if err != nil {
 		at = time.Time{}
 	}

@@ -76,6 +76,7 @@ func (c Config) defaultParameters() map[string]any {
 		"random_page_cost":               "1.1",
 
 		"logging_collector": "on",
+		"log_destination":   "stderr,csvlog", // the audit reads the CSV files, in which no name can imitate a record
 		"log_directory":     filepath.Join(c.LogDir, "postgres"),
 		// One file per weekday, overwritten a week later.
 		"log_filename":             "postgresql-%a.log",

@@ -47,13 +47,13 @@ func LogTail(path string) string {
 	return string(data)
 }
 
-// NewestLogTail returns the end of the most recently modified log file in dir.
+// NewestLogTail returns the end of the most recently modified text log in dir.
 func NewestLogTail(dir string) string {
 	newest, at := "", time.Time{}
 	entries, _ := os.ReadDir(dir) // an unreadable directory yields no log
 	for _, e := range entries {
 		info, err := e.Info()
-		if err != nil || !info.Mode().IsRegular() {
+		if err != nil || !info.Mode().IsRegular() || filepath.Ext(e.Name()) == ".csv" {
 			continue
 		}
 		if modified := age.Credible(info.ModTime(), time.Now()); newest == "" || modified.After(at) {

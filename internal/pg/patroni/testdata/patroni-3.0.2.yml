@@ -150,6 +150,7 @@ postgresql:
     ignore_checksum_failure: "off"
     ignore_invalid_pages: "off"
     log_checkpoints: "on"
+    log_destination: "stderr,csvlog"
     log_directory: "/var/log/pgha/postgres"
     log_file_mode: "0600"
     log_filename: "postgresql-%a.log"
