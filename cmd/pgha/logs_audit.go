@@ -68,7 +68,7 @@ func printAudit(c *cli.Context, r logs.Record) {
 	if cause, ok := r.Fields[logs.FieldError]; ok {
 		r.Msg = fmt.Sprintf("(%v) %s", cause, r.Msg)
 	}
-	line := fmt.Sprintf("%s %-8s %-12s %-15s %q@%q %s", r.Time.Local().Format("2006-01-02 15:04:05.000"), r.Node,
+	line := fmt.Sprintf("%s %-8s %-16s %-15s %q@%q %s", r.Time.Local().Format("2006-01-02 15:04:05.000"), r.Node,
 		r.Fields[logs.FieldEvent], r.Fields[logs.FieldClient], r.Fields[logs.FieldUser], r.Fields[logs.FieldDatabase], r.Msg)
 	fmt.Fprintln(c.App.Writer, escapeInvisible(strings.TrimSpace(line)))
 }

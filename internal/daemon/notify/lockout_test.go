@@ -13,7 +13,9 @@ import (
 )
 
 func TestRejectedPasswordPausesTarget(t *testing.T) {
-	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusUnauthorized)
+	}))
 	defer receiver.Close()
 	message := api.Notification{ID: "1", At: tuesday}
 	post := func(url string) outcome { return send(t.Context(), api.NotifyTarget{URL: url}, message) }

@@ -34,7 +34,8 @@ type startedStatement struct{ id, transaction, message string }
 
 func (f Files) csvAuditReader() *logReader {
 	a := &csvAudit{}
-	return &logReader{list: f.csvFiles, fork: f.csvAuditReader, begin: func(string) { a.parser = csvParser{} }, feed: a.feed, flush: noRecords}
+	return &logReader{list: f.csvFiles, fork: f.csvAuditReader, begin: func(string) { a.parser = csvParser{} },
+		feed: a.feed, flush: noRecords}
 }
 
 func (a *csvAudit) feed(line []byte) []Record {

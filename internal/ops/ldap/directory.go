@@ -118,7 +118,7 @@ func probeAll(ctx context.Context, d api.LDAP, user string, try prober) (working
 	return working, err
 }
 
-// probe takes the steps of a login up to the search for user. Only the search for nobody may find no entry.
+// probe takes the steps of a login up to the search for user. Only the search for absentUser may find no entry.
 func probe(ctx context.Context, d api.LDAP, text, user string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -153,7 +153,7 @@ func probe(ctx context.Context, d api.LDAP, text, user string) (err error) {
 		return fmt.Errorf("cannot search %s: %w: check --base-dn", d.BaseDN, err)
 	case user == anyUser && len(found.Entries) == 0:
 		return fmt.Errorf("no user below %s matches %s: check --filter, and what --bind-dn may read", d.BaseDN, d.Filter)
-	case user != nobody && len(found.Entries) == 0:
+	case user != absentUser && len(found.Entries) == 0:
 		return errUnknownUser
 	}
 	return nil

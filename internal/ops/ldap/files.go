@@ -98,7 +98,7 @@ func (m *manager) sync(ctx context.Context, settings func() *[]byte) (directoryE
 		m.port.Store(uint32(s.port))
 	}
 	m.rejected.useSettings(*sealed)
-	working, directoryErr := probeAll(ctx, d, nobody, m.rejected.probe)
+	working, directoryErr := probeAll(ctx, d, absentUser, m.rejected.probe)
 	members, admitted := m.readMembers(ctx), noUsers
 	if len(working) > 0 {
 		admitted = members

@@ -28,9 +28,9 @@ import (
 )
 
 const (
-	key     = "ldap" // in etcd, relative to the cluster prefix
-	anyUser = "*"
-	nobody  = sqladmin.LDAPRole // makes the periodic search cheap
+	key        = "ldap" // in etcd, relative to the cluster prefix
+	anyUser    = "*"
+	absentUser = sqladmin.LDAPRole // makes the periodic search cheap
 )
 
 var (

@@ -32,11 +32,12 @@ func TestRejectedPasswordIsRarelyRepeated(t *testing.T) {
 			})
 			var working []string
 			for range 23 * 6 {
-				working, _ = probeAll(t.Context(), api.LDAP{Servers: []string{"a", "b", "c", "d", "e"}}, nobody, r.probe)
+				working, _ = probeAll(t.Context(), api.LDAP{Servers: []string{"a", "b", "c", "d", "e"}}, absentUser, r.probe)
 				<-time.After(10 * time.Minute)
 			}
 			if int(failures.Load()) != c.failures || len(working) != c.working {
-				t.Errorf("%s: %d failed binds in a day and the servers %q, want %d and %d", name, failures.Load(), working, c.failures, c.working)
+				t.Errorf("%s: %d failed binds in a day and the servers %q, want %d and %d",
+					name, failures.Load(), working, c.failures, c.working)
 			}
 		})
 	}
