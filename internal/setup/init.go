@@ -94,7 +94,12 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 	}
 	s.notePooler(ctx, settings.Pooler)
 	s.noteClock(time.Now())
-	adoption, err := s.inspectIfStopped(ctx, settings.ClientNets, adopt)
+	sans, err := o.certificateNames()
+	if err != nil {
+		return err
+	}
+	old := adoptedServer{setup: s, dir: adopt, to: install.Destination{Node: cfg, Settings: settings, Names: sans}}
+	adoption, err := old.preview(ctx)
 	if err != nil {
 		return err
 	}
@@ -103,7 +108,7 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 	}
 	s.noteEndOfLife(cfg.PGMajor(), time.Now())
 	if adoption == nil {
-		if adoption, err = s.inspectAdopted(ctx, cfg.Postgres.BinDir, settings.ClientNets, adopt); err != nil {
+		if adoption, err = old.plan(ctx, cfg.Postgres.BinDir); err != nil {
 			return errors.Join(err, s.restoreServices(ctx))
 		}
 	}
@@ -112,10 +117,6 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		if err := install.RemovePrepared(s.Paths); err != nil {
 			return errors.Join(err, s.restoreServices(ctx))
 		}
-	}
-	sans, err := o.certificateNames()
-	if err != nil {
-		return errors.Join(err, s.restoreServices(ctx))
 	}
 	s.Progress("creating the CA, certificates and secrets of cluster %q", cfg.Cluster)
 	record := recordBootstrap(s.Paths, secrets, o.wantsBackups(s.Foreground != nil))
@@ -214,42 +215,6 @@ func (s *Setup) checkFloating(ctx context.Context, cfg config.File, floating []n
 		return fmt.Errorf("this host is not in the network of the floating address %s: see pgha help floating-ip", floating[0])
 	}
 	return err
-}
-
-// inspectIfStopped calls inspectAdopted before the operator is asked and any service is stopped. It returns nil if the inspection
-// must wait, because the server is running or its programs are not installed.
-func (s *Setup) inspectIfStopped(ctx context.Context, clients []netip.Prefix, dir string) (*install.Adoption, error) {
-	if dir == "" {
-		return nil, nil
-	}
-	info, err := install.PrecheckAdoptable(dir)
-	if err != nil {
-		return nil, err
-	}
-	pg, err := s.sys.choosePostgres(info.Major)
-	switch {
-	case info.Running:
-		s.Progress("PostgreSQL is running on %s: changes in behavior are listed once it is stopped", dir)
-	case err == nil:
-		return s.inspectAdopted(ctx, pg.BinDir, clients, dir)
-	}
-	return nil, nil
-}
-
-// inspectAdopted inspects the data directory to adopt and reports how its behavior will change. It returns nil if dir is empty.
-func (s *Setup) inspectAdopted(ctx context.Context, binDir string, clients []netip.Prefix, dir string) (*install.Adoption, error) {
-	if dir == "" {
-		return nil, nil
-	}
-	s.Progress("inspecting the database in %s", dir)
-	a, err := install.PlanAdoption(ctx, binDir, dir)
-	if err != nil {
-		return nil, err
-	}
-	for _, note := range a.Notes(clients) {
-		s.Progress("note: %s", note)
-	}
-	return a, nil
 }
 
 // reportNewCluster returns a reportFunc that adds the join commands for the other hosts to the result.

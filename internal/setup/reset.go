@@ -111,7 +111,8 @@ func describeReset(paths config.Paths, state config.State, aside string) string 
 		"moves the contents of %s to %s, and restores the firewall and the distribution's services.\n",
 		state.Role, state.Node, state.ClusterName, state.ClusterID, paths.Lib, aside)
 	if state.Adopted != "" && !state.Restored { // a restored directory is below paths.Lib
-		text += fmt.Sprintf("The adopted data directory %s stays where it is.\n", state.Adopted)
+		text += fmt.Sprintf("The adopted data directory %s stays where it is. To return it to the old server: pgha help undo-an-adoption\n",
+			state.Adopted)
 		if adoptedDataIsStale(paths, state) {
 			text += PostgresOffNotice
 		}

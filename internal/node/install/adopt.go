@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/pgsession"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
@@ -41,22 +40,9 @@ type Adoption struct {
 	notes    []string
 	networks []netip.Prefix // client networks in the old pg_hba.conf
 	md5      bool           // there are roles whose password is stored as MD5
-}
+	logins   []login
 
-// Notes returns one line per change in behavior. clients lists the networks that the new cluster admits.
-func (a *Adoption) Notes(clients []netip.Prefix) []string {
-	var out []string
-	for _, n := range a.networks {
-		if !slices.ContainsFunc(clients, func(c netip.Prefix) bool { return c.Bits() <= n.Bits() && c.Contains(n.Addr()) }) {
-			out = append(out, n.String())
-		}
-	}
-	if len(out) == 0 {
-		return a.notes
-	}
-	return append(slices.Clone(a.notes),
-		fmt.Sprintf("the old pg_hba.conf allowed clients from %[1]s, but this cluster does not: to allow them, "+
-			"run pgha config set clients+=%[1]s", strings.Join(out, ",")))
+	restoreRoles [][]string // the rows of restoreRolesQuery
 }
 
 // parseHBANetworks parses address and mask pairs from pg_hba.conf, skipping loopback addresses.
@@ -216,26 +202,6 @@ func isFile(path string) bool {
 	return err == nil && st.Mode().IsRegular()
 }
 
-const (
-	settingsQuery = `SELECT ARRAY[f.name, f.setting, s.setting, f.sourcefile] FROM pg_file_settings f
-LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name) ORDER BY f.seqno`
-	slotsQuery     = `SELECT ARRAY[slot_name::text, slot_type, plugin::text, database::text] FROM pg_replication_slots ORDER BY slot_name`
-	md5RolesQuery  = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword LIKE 'md5%' ORDER BY rolname`
-	superuserQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname = '` +
-		patroni.Superuser + `' AND rolsuper AND rolcanlogin`
-	reservedRolesQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname IN ('` + patroni.ReplicationUser + `', '` +
-		patroni.RewindUser + `', '` + patroni.MonitorUser + `') AND rolpassword IS NOT NULL ORDER BY rolname`
-	tablespacesQuery = `SELECT ARRAY[pg_tablespace_location(oid)] FROM pg_tablespace WHERE pg_tablespace_location(oid) <> '' ORDER BY 1`
-	networksQuery    = `SELECT DISTINCT ARRAY[address, netmask] FROM pg_hba_file_rules WHERE type LIKE 'host%' AND auth_method <> 'reject' AND database <> '{replication}' AND netmask IS NOT NULL`
-	// These methods admit roles that may have no password.
-	authMethodsQuery = `SELECT DISTINCT ARRAY[auth_method] FROM pg_hba_file_rules WHERE auth_method NOT IN ('scram-sha-256', 'md5', 'password', 'reject') AND database <> '{replication}' AND user_name <> '{` +
-		patroni.Superuser + `}' ORDER BY 1`
-	passwordlessRolesQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword IS NULL AND rolname NOT IN ('` +
-		patroni.Superuser + `', '` + patroni.ReplicationUser + `', '` + patroni.RewindUser + `') AND rolname !~ '^pgha' ORDER BY rolname`
-	localesQuery = `SELECT DISTINCT ARRAY[l::text, datname::text] FROM pg_database, unnest(ARRAY[datcollate, datctype]) AS l WHERE NOT ` +
-		pgsession.Invalid
-)
-
 // PlanAdoption inspects an existing PostgreSQL, without changing it, using the binaries that will run it. It returns PostgreSQL's
 // own error if the server would not start, and adds notes on everything that would be lost.
 func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
@@ -245,12 +211,7 @@ func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
 	if err != nil {
 		return nil, err
 	}
-	owner, err := postgresUser()
-	if err != nil {
-		return nil, err
-	}
-	a := &Adoption{Dir: dir, SystemID: info.SystemID, server: singleUser{binDir: binDir, dir: dir, owner: owner}}
-	a.server.conf, err = a.server.findConf(info)
+	a, err := newAdoption(binDir, dir, info)
 	if err != nil {
 		return nil, err
 	}
@@ -259,36 +220,54 @@ func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
 	if hba, err := a.server.showParameter(ctx, "hba_file"); err == nil && !isFile(hba) {
 		a.server.extraOptions = []string{"hba_file=" + os.DevNull}
 	}
-	results, err := a.server.run(ctx, nil, settingsQuery, slotsQuery, md5RolesQuery, superuserQuery, reservedRolesQuery,
-		tablespacesQuery, localesQuery, networksQuery, authMethodsQuery, passwordlessRolesQuery)
+	found, err := readCatalog(func(queries ...string) ([][][]string, error) { return a.server.run(ctx, nil, queries...) })
 	if err != nil {
 		return nil, a.startupError(err)
 	}
-	settings, slots, md5 := results[0], results[1], results[2]
-	superuser, reserved := results[3], results[4]
-	tablespaces, locales := results[5], results[6]
-	if len(superuser) == 0 {
-		return nil, fmt.Errorf("pgha needs the superuser %[1]s, which is missing or cannot log in: start the old server, "+
-			"run CREATE ROLE %[1]s SUPERUSER LOGIN (or ALTER ROLE), stop it, and try again", patroni.Superuser)
-	}
-	if err := a.checkLocales(ctx, locales); err != nil {
+	if err := a.evaluate(ctx, found); err != nil {
 		return nil, err
 	}
+	return a, nil
+}
+
+func newAdoption(binDir, dir string, info patroni.DataDirInfo) (*Adoption, error) {
+	owner, err := postgresUser()
+	if err != nil {
+		return nil, err
+	}
+	a := &Adoption{Dir: dir, SystemID: info.SystemID, server: singleUser{binDir: binDir, dir: dir, owner: owner}}
+	a.server.conf, err = a.server.findConf(info)
+	return a, err
+}
+
+// evaluate completes the plan from the old server's catalog, or refuses the adoption.
+func (a *Adoption) evaluate(ctx context.Context, found catalog) error {
+	if len(found[superuserQuery]) == 0 {
+		return fmt.Errorf("pgha needs the superuser %[1]s, which is missing or cannot log in: start the old server, "+
+			"run CREATE ROLE %[1]s SUPERUSER LOGIN (or ALTER ROLE), stop it, and try again", patroni.Superuser)
+	}
+	if err := a.checkLocales(ctx, found[localesQuery]); err != nil {
+		return err
+	}
 	var list []fileSetting
-	for _, r := range settings {
+	for _, r := range found[settingsQuery] {
 		list = append(list, fileSetting{r[0], r[1], r[2], r[3]})
 	}
 	a.settings = classifySettings(list)
-	a.settings.reserveSlots(slots)
-	a.networks = parseHBANetworks(results[7])
-	a.addNotes(slots, md5, reserved, tablespaces)
-	a.addLoginNotes(results[8], results[9])
-	if env := Environment(dir); len(env) > 0 {
+	a.settings.reserveSlots(found[slotsQuery])
+	a.networks = parseHBANetworks(found[networksQuery])
+	a.logins = parseLogins(found[loginsQuery])
+	a.restoreRoles = found[restoreRolesQuery]
+	a.addDefaultNotes(found[valuesQuery])
+	a.addNotes(found[slotsQuery], found[md5RolesQuery], found[reservedRolesQuery], found[tablespacesQuery])
+	a.addLoginNotes(found[authMethodsQuery], found[passwordlessRolesQuery])
+	a.addRuleNotes(found)
+	if env := Environment(a.Dir); len(env) > 0 {
 		a.notes = append(a.notes, fmt.Sprintf("the server's environment is kept (%s): set it on the second data node too, "+
 			"as postgres.environment in its %s",
 			strings.Join(slices.Sorted(maps.Keys(env)), ", "), config.DefaultPaths().Config()))
 	}
-	return a, nil
+	return nil
 }
 
 // startupError adds a remedy to PostgreSQL's startup error.
@@ -363,7 +342,7 @@ func (a *Adoption) addNotes(slots, md5, reserved, tablespaces [][]string) {
 			"and then pgha config set md5=off", joinFirstColumn(md5))
 	}
 	if len(reserved) > 0 {
-		add("these roles are reserved for pgha and use certificates only; their passwords are removed: %s", joinFirstColumn(reserved))
+		add("these roles are reserved for pgha; their passwords are removed: %s", joinFirstColumn(reserved))
 	}
 	if physical := slices.DeleteFunc(slots, func(s []string) bool { return s[1] == "logical" }); len(physical) > 0 {
 		add("these physical replication slots stay on this server and retain WAL: %s; "+
@@ -403,6 +382,9 @@ func joinFirstColumn(rows [][]string) string {
 func (a *Adoption) apply(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, fmt.Errorf("PostgreSQL has not answered within %s", adoptTimeout))
 	defer cancel()
+	if err := a.keepOriginals(); err != nil {
+		return err
+	}
 	changes := append(patroni.RoleSQL(), patroni.MarkGrantsCheckedSQL) // the existing grants are not pgha's
 	results, err := a.server.run(ctx, changes, "SELECT ARRAY[d] FROM ("+patroni.RoleDriftSQL()+") AS q (d)")
 	if err != nil {
@@ -419,7 +401,7 @@ func (a *Adoption) apply(ctx context.Context) error {
 		{"postgresql.conf", a.settings.renderConf(a.server.conf)},
 		{"postgresql.auto.conf", []byte("# Do not edit this file manually!\n# It will be overwritten by the ALTER SYSTEM command.\n")},
 	} {
-		if err := a.replaceFile(f.name, f.text); err != nil {
+		if err := a.writeFile(f.name, f.text); err != nil {
 			return err
 		}
 	}
@@ -429,23 +411,4 @@ func (a *Adoption) apply(ctx context.Context) error {
 		return fmt.Errorf("move old settings aside: %w", err)
 	}
 	return fsx.SyncDir(a.Dir)
-}
-
-// replaceFile writes a file in the data directory and preserves the first original under backupSuffix.
-func (a *Adoption) replaceFile(name string, text []byte) error {
-	path := filepath.Join(a.Dir, name)
-	uid, gid := int(a.server.owner.UID), int(a.server.owner.GID)
-	old, err := fsx.ReadFile(path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read old settings: %w", err)
-	}
-	if _, statErr := os.Lstat(path + backupSuffix); err == nil && errors.Is(statErr, fs.ErrNotExist) {
-		if err := fsx.WriteFile(path+backupSuffix, old, 0o600, uid, gid); err != nil {
-			return fmt.Errorf("keep old settings: %w", err)
-		}
-	}
-	if err := fsx.WriteFile(path, text, 0o600, uid, gid); err != nil {
-		return fmt.Errorf("write settings: %w", err)
-	}
-	return nil
 }

@@ -5,7 +5,6 @@ package install
 import (
 	"fmt"
 	"math/rand/v2"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 
 	"pgha/internal/model/cluster"
 	"pgha/supervisor"
+	"pgha/tests/manual"
 )
 
 // oldServer is a PostgreSQL that predates pgha.
@@ -238,11 +238,12 @@ func testFormerPatroni(t *testing.T, s oldServer) {
 func (s oldServer) configFiles(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
+	access, _ := filepath.Glob(filepath.Join(s.dir, "pg_*.conf*")) // the pattern is valid
 	names, err := filepath.Glob(filepath.Join(s.dir, "postgresql*"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range names {
+	for _, name := range append(names, access...) {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
@@ -298,7 +299,7 @@ include '`+more+`'
 			t.Errorf("%s is kept as %q, want %q", name, got, want)
 		}
 	}
-	notes := strings.Join(a.Notes([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}), "\n")
+	notes := strings.Join(a.Notes(testDestination()), "\n")
 	for _, want := range []string{
 		"fsync=off, full_page_writes=off (any other value", "synchronous_commit=off", "port=5433",
 		"max_worker_processes=1", "synchronous_standby_names=ANY 1 (n2)",
@@ -312,6 +313,7 @@ include '`+more+`'
 		}
 	}
 
+	replicator := s.describeRole(t, "replicator")
 	before := s.configFiles(t)
 	if err := a.apply(t.Context()); err != nil {
 		t.Fatal(err)
@@ -333,6 +335,27 @@ include '`+more+`'
 	if err := retry.apply(t.Context()); err != nil {
 		t.Error(err)
 	}
+
+	rollback := exec.CommandContext(t.Context(), "bash", "-ec", manual.Block(t, "migration.md", rolesScript))
+	rollback.Env = append(os.Environ(), "DIR="+s.dir, "BIN="+s.binDir)
+	if out, err := rollback.CombinedOutput(); err != nil {
+		t.Fatalf("the manual's rollback: %v: %s", err, out)
+	}
+	if diff := cmp.Diff(before, s.configFiles(t)); diff != "" {
+		t.Errorf("files after the rollback (-want +got):\n%s", diff)
+	}
+	if got := s.describeRole(t, "replicator"); got != replicator {
+		t.Errorf("the rollback leaves the role %s, want %s", got, replicator)
+	}
+}
+
+func (s oldServer) describeRole(t *testing.T, name string) string {
+	t.Helper()
+	rows, err := s.run(t.Context(), nil, "SELECT ARRAY[r::text] FROM pg_authid r WHERE rolname = '"+name+"'")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return joinFirstColumn(rows[0])
 }
 
 // PostgreSQL reads any value back unchanged from the generated file.

@@ -70,12 +70,7 @@ var resultRowRE = regexp.MustCompile(`pgha:(\d+):([0-9a-f,]*)$`)
 
 // run executes statements, then returns the rows of each query. A query must yield one text array per row. Any SQL error fails the call.
 func (s singleUser) run(ctx context.Context, statements []string, queries ...string) ([][][]string, error) {
-	all := slices.Concat(singleUserPreamble, statements)
-	for i, q := range queries {
-		// Hex encoding allows any characters in any encoding.
-		all = append(all, fmt.Sprintf(`COPY (SELECT 'pgha:%d:' || (SELECT string_agg(encode(textsend(coalesce(v, '')), 'hex'), ',' ORDER BY n)
-FROM unnest(f) WITH ORDINALITY AS u (v, n)) FROM (%s) AS q (f)) TO STDOUT`, i, q))
-	}
+	all := slices.Concat(singleUserPreamble, statements, copyStatements(queries))
 	// With -j a statement ends at a semicolon and an empty line.
 	args := s.args("--single", "-j")
 	for _, o := range slices.Concat(singleUserOptions, s.extraOptions) {
@@ -94,6 +89,16 @@ FROM unnest(f) WITH ORDINALITY AS u (v, n)) FROM (%s) AS q (f)) TO STDOUT`, i, q
 		return nil, fmt.Errorf("run PostgreSQL in single-user mode: %w", err)
 	}
 	return parseResults(out.String(), len(queries))
+}
+
+// copyStatements wraps queries so that parseResults can read their output.
+func copyStatements(queries []string) (all []string) {
+	for i, q := range queries {
+		// Hex encoding allows any characters in any encoding.
+		all = append(all, fmt.Sprintf(`COPY (SELECT 'pgha:%d:' || (SELECT string_agg(encode(textsend(coalesce(v, '')), 'hex'), ',' ORDER BY n)
+FROM unnest(f) WITH ORDINALITY AS u (v, n)) FROM (%s) AS q (f)) TO STDOUT`, i, q))
+	}
+	return all
 }
 
 func parseResults(out string, queries int) ([][][]string, error) {

@@ -1,0 +1,44 @@
+-- One object of each kind that has an owner. Those named stays_* must keep theirs.
+CREATE SCHEMA "Odd Schema";
+CREATE TABLE "Odd Schema"."Order" (id serial PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY, note text);
+CREATE TABLE events (day int PRIMARY KEY) PARTITION BY RANGE (day);
+CREATE TABLE events_rest PARTITION OF events DEFAULT;
+CREATE SEQUENCE numbers;
+CREATE VIEW orders AS TABLE "Odd Schema"."Order";
+CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM orders;
+CREATE STATISTICS pairs ON id, n FROM "Odd Schema"."Order";
+CREATE TYPE mood AS ENUM ('old');
+CREATE TYPE pair AS (a int, b int);
+CREATE TYPE span AS RANGE (subtype = float8);
+CREATE TYPE shell;
+CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+CREATE FUNCTION count_orders() RETURNS bigint SECURITY DEFINER RETURN (SELECT count(*) FROM orders);
+CREATE PROCEDURE tidy(a mood, OUT b int) LANGUAGE sql AS 'SELECT 1';
+CREATE AGGREGATE tally(*) (sfunc = int8inc, stype = bigint, initcond = 0);
+CREATE OPERATOR === (function = int4eq, leftarg = int, rightarg = int);
+CREATE OPERATOR !!! (function = int4abs, rightarg = int);
+CREATE OPERATOR CLASS same FOR TYPE int USING hash AS OPERATOR 1 ===, FUNCTION 1 hashint4(int);
+CREATE COLLATION plain FROM "C";
+CREATE CONVERSION latin FOR 'LATIN1' TO 'UTF8' FROM iso8859_1_to_utf8;
+CREATE TEXT SEARCH DICTIONARY words (template = simple);
+CREATE TEXT SEARCH CONFIGURATION texts (copy = english);
+CREATE TRUSTED LANGUAGE dialect HANDLER plpgsql_call_handler;
+CREATE FOREIGN DATA WRAPPER stays_wrapper;
+CREATE SERVER remote FOREIGN DATA WRAPPER stays_wrapper;
+CREATE USER MAPPING FOR postgres SERVER remote;
+CREATE FOREIGN TABLE distant () SERVER remote;
+CREATE PUBLICATION some_tables FOR TABLE events;
+SELECT lo_create(7), lo_create(0);
+
+CREATE EXTENSION tsm_system_rows;
+CREATE PUBLICATION stays_all FOR ALL TABLES;
+CREATE SUBSCRIPTION stays_subscription CONNECTION '' PUBLICATION other WITH (connect = false);
+CREATE FUNCTION stays_internal(int) RETURNS int LANGUAGE internal STRICT AS 'int4abs';
+CREATE FUNCTION stays_hook() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';
+CREATE EVENT TRIGGER stays_trigger ON ddl_command_end EXECUTE FUNCTION stays_hook();
+CREATE TABLE stays_readers ();
+ALTER TABLE stays_readers OWNER TO reader;
+
+GRANT SELECT ON orders TO reader;
+ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO reader;
+ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
