@@ -44,6 +44,7 @@ func TestMoveFromPatroni(t *testing.T) {
 	for _, host := range []string{"n1", "n2", "witness"} {
 		m.configure(t, host)
 	}
+	defer m.showPatroniLogs(t)
 	m.startPatroni(t)
 	m.prepare(t)
 	m.replacePatroni(t)
@@ -107,9 +108,20 @@ func (m *patroniMove) returnToPatroni(t *testing.T) {
 	m.follow(t, "resume --wait", "n1")
 	m.write(t, m.connect(t, "n1", superuserLogin))
 	m.follow(t, "start patroni", "n2")
+	m.retry(t, "n1", `patronictl -c "$CONFIG" list | grep old_n2`)
+	m.follow(t, "reinit", "n1")
 	m.write(t, m.connect(t, "n2", ownerLogin))
-	// The old replica needs its password, its rule in pg_hba.conf and the WAL since the move.
+	// The old replica needs its password and its rule in pg_hba.conf.
 	m.retry(t, "n2", fmt.Sprintf("psql -U postgres -p 5442 shop -Atc 'SELECT count(*) FROM people' | grep -x %d", m.rows))
+}
+
+func (m *patroniMove) showPatroniLogs(t *testing.T) {
+	if !t.Failed() {
+		return
+	}
+	for _, host := range []string{"n1", "n2"} {
+		t.Logf("the old Patroni on %s:\n%s", host, m.shell(t, host, "tail -n 50 /var/log/pgha/old-patroni.log"))
+	}
 }
 
 // configure writes the benchmark's configuration of Patroni and HAProxy, but without TLS and outside pgha's directories.
@@ -122,6 +134,7 @@ func (m *patroniMove) configure(t *testing.T, host string) {
 		"HOME": home, "PATH": home + ":/usr/sbin:/usr/bin", "PGHOST": m.Addr(host), "PGPORT": "5432", "PGPASSWORD": stockPassword,
 		"DIR": home + "/data", "BIN": pgserver.Installed().BinDir, "CONFIG": home + "/patroni.yml",
 		"CLIENTS": lab.Subnet().String(), "NAME": balancerName, "PROBE": lab.ClientAddr().String(),
+		"CLUSTER": "stock", "REPLICA": "old_n2",
 		"ETCD_NAME": host, "ETCD_LISTEN_CLIENT_URLS": client, "ETCD_ADVERTISE_CLIENT_URLS": client,
 		"ETCD_LISTEN_PEER_URLS": peer, "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer,
 		"ETCD_INITIAL_CLUSTER": "n1=http://" + m.Addr("n1") + ":2380,n2=http://" + m.Addr("n2") + ":2380",

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Starts and stops the distribution's programs on a host without systemd. Like Patroni's unit, it signals only the main process.
 set -eu
+unset PGHOST PGPORT PGPASSWORD # a unit does not inherit the operator's variables
 verb=$1
 shift
 for unit in "$@"; do
