@@ -39,7 +39,7 @@ CLIENT_PACKAGES = \
 	default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java nodejs
 
 EXTENDED_PACKAGES = $(FULL_PACKAGES) \
-	ansible-core $(BROWSER_PACKAGE) postgresql-$(PG_MAJOR)-postgis-3 postgresql-$(PG_MAJOR)-partman xfsprogs $(VM_PACKAGES)
+	ansible-core etcd-server $(BROWSER_PACKAGE) postgresql-$(PG_MAJOR)-postgis-3 postgresql-$(PG_MAJOR)-partman xfsprogs $(VM_PACKAGES)
 # Packages for booting a virtual machine.
 VM_PACKAGES = qemu-system-x86 seabios busybox-static kmod
 
