@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/pprof"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -56,6 +57,9 @@ func (s *Server) Feature(all func() []node.Endpoint) ops.Feature {
 			node.Browsers.Allow("POST "+api.PagePath, s.servePage),
 			node.DataMembers.Allow("GET "+api.PathLogs, s.serveLogs),
 			node.DataMembers.Allow("GET "+api.PathBundle, s.serveBundle),
+			node.Operator.Allow("GET /debug/pprof/", pprof.Index),
+			node.Operator.Allow("GET /debug/pprof/profile", pprof.Profile),
+			node.Operator.Allow("GET /debug/pprof/trace", pprof.Trace),
 			node.Operator.Allow("GET /v1/events", s.serveEvents),
 			node.Operator.Allow("POST "+api.PathCredentials+"{kind}", s.serveCredential),
 			node.Operator.Allow("POST "+api.PathPageLink, api.Answers(s.createPageLink)),
