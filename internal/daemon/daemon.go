@@ -15,6 +15,7 @@ import (
 
 	"pgha/api"
 	"pgha/embedded"
+	"pgha/internal/base/schedule"
 	"pgha/internal/daemon/contact"
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/etcd"
@@ -81,7 +82,8 @@ type Daemon struct {
 	owners            install.Owners
 	permissionRepairs []string // file modes and owners that Open fixed
 
-	features []ops.Feature // nil until assemble
+	features  []ops.Feature       // nil until assemble
+	scheduler *schedule.Scheduler // nil until assemble
 
 	// Components of every node.
 	selfFence     *selffence.Monitor

@@ -7,6 +7,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/schedule"
 	"pgha/internal/daemon/diskspace"
 	"pgha/internal/daemon/hostevents"
 	"pgha/internal/daemon/telemetry"
@@ -83,8 +84,13 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 func (d *Daemon) assemble() {
 	d.features = d.declareFeatures()
 	var reports []func(context.Context, *api.Report)
+	var jobs []schedule.Job
 	for _, f := range d.features {
 		d.runner.Add(f.Operations...)
+		jobs = append(jobs, f.Jobs...)
+		if d.Config.Role == cluster.RoleData {
+			jobs = append(jobs, f.DataJobs...)
+		}
 		if f.Tasks != nil {
 			f.Tasks()
 		}
@@ -95,16 +101,17 @@ func (d *Daemon) assemble() {
 			reports = append(reports, f.DataReport)
 		}
 	}
+	d.scheduler = schedule.New(d.Log, jobs...)
 	d.telemetry.Attach(telemetry.Parts{
 		Log: d.opts.Log, Started: d.started, Server: d.Server, Etcd: d.etcd, SelfFence: d.selfFence, Firewall: d.firewall,
 		HostEvents: d.hostEvents, Backups: d.backups, Heartbeat: d.heartbeat, Keeper: d.keeper, Watcher: d.watcher, Databases: d.databases,
-		Programs: d.programs, Warmer: d.warmer, Floating: d.floating, Reports: reports,
+		Programs: d.programs, Warmer: d.warmer, Floating: d.floating, Reports: reports, Scheduler: d.scheduler,
 	})
 }
 
 // loops returns the loops that run in this node's role.
 func (d *Daemon) loops() ops.Loops {
-	all := ops.Loops{}
+	all := ops.Loops{"run jobs": d.scheduler.Run}
 	for _, f := range d.features {
 		maps.Copy(all, f.Loops)
 		if d.Config.Role == cluster.RoleData {

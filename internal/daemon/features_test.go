@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"pgha/internal/model/config"
@@ -29,6 +30,9 @@ func TestFeaturesDeclareEachNameOnce(t *testing.T) {
 			for name := range loops {
 				declare("loop " + name)
 			}
+		}
+		for _, job := range slices.Concat(f.Jobs, f.DataJobs) {
+			declare("job " + job.Name)
 		}
 		for _, key := range f.Keys {
 			declare("key " + key)

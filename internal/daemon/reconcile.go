@@ -26,6 +26,7 @@ const reconcileStallTimeout = 2 * time.Minute
 func (d *Daemon) reconcileLoop(ctx context.Context) error {
 	for d.markReconciled(); ; d.markReconciled() {
 		d.reconcile(ctx)
+		d.scheduler.Wake()
 		select {
 		case <-ctx.Done():
 			return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 )
@@ -15,7 +16,9 @@ type Feature struct {
 	// Tasks registers the handlers of the feature's tasks.
 	Tasks     func()
 	Endpoints []node.Endpoint
-	// Loops run on every node, and DataLoops only on data nodes.
+	// Jobs are the periodic work of every node, and DataJobs that of data nodes.
+	Jobs, DataJobs []schedule.Job
+	// Loops run on every node, and DataLoops only on data nodes. They serve requests or wait for events, and do not poll.
 	Loops, DataLoops Loops
 	// Load adds the feature's state in etcd to the World, in each reconcile pass. Keys lists the keys that it reads beyond the member
 	// list, the settings and the secrets, so that all are fetched in one request.

@@ -34,7 +34,7 @@ func (t *Telemetry) newMetrics() (*metrics.Registry, error) {
 		{Name: "node", Read: t.collectNodeMetrics}, {Name: "cluster", Read: t.collectClusterMetrics},
 		{Name: "etcd", Read: t.collectEtcdMetrics},
 		{Name: "failovers", Read: t.collectFailoverMetrics}, {Name: "disks", Read: t.collectDiskMetrics},
-		{Name: "firewall", Read: t.parts.Firewall.CollectMetrics},
+		{Name: "firewall", Read: t.parts.Firewall.CollectMetrics}, {Name: "jobs", Read: t.collectJobMetrics},
 	}
 	var renewals *metrics.Renewals
 	if t.parts.Keeper != nil {

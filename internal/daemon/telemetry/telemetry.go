@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/daemon/contact"
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/etcd"
@@ -38,6 +39,7 @@ type Parts struct {
 	Firewall   *perimeter.Firewall
 	HostEvents *hostevents.Manager
 	Backups    *backup.Manager
+	Scheduler  *schedule.Scheduler
 	Heartbeat  *contact.Manager // nil if there is no heartbeat process
 	// Reports add each feature's part to the node's report.
 	Reports []func(context.Context, *api.Report)

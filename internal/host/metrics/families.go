@@ -57,6 +57,10 @@ func nodeFamilies() []Family {
 			Help: "Active conditions of the cluster as this node sees them: pgha help conditions lists the codes."},
 		{Name: scrapeOK, Type: Gauge, Labels: labelNames("part"),
 			Help: "1 if this group of metrics was collected in time; otherwise its metrics are missing."},
+		{Name: "pgha_job_runs_total", Type: Counter, Labels: labelNames("name"), Help: "Finished runs of each of the daemon's periodic jobs."},
+		{Name: "pgha_job_errors_total", Type: Counter, Labels: labelNames("name"), Help: "Runs that failed and are retried with a backoff."},
+		{Name: "pgha_job_seconds_total", Type: Counter, Labels: labelNames("name"), Help: "Duration of the finished runs, including waits."},
+		{Name: "pgha_job_running_seconds", Type: Gauge, Labels: labelNames("name"), Help: "Duration of the current run, or 0."},
 		{Name: "pgha_restart_pending", Type: Gauge, Help: "Running binaries that a package upgrade has replaced on disk: " +
 			"pgha upgrade postgres restarts them."},
 		{Name: "pgha_certificate_expiry_timestamp_seconds", Type: Gauge, Labels: labelNames("certificate"),
