@@ -88,6 +88,19 @@ func TestImport(t *testing.T) {
 	r.Scenario(t, "under_writes_with_failover", func(t *testing.T) { importUnderWrites(t, r) })
 }
 
+// rejectPassword changes the password on the source until the primary has stopped sending the old one.
+func rejectPassword(t *testing.T, r *clustertest.Cluster, primary string, source fixtureClient) {
+	source.query(t, "ALTER ROLE admin PASSWORD 'changed'; SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
+	clustertest.AwaitTrue(t, "a login without the password", func() bool {
+		_, err := r.Host(primary).Run(t.Context(), "/bin/grep", "-rq", "publisher.*no password supplied", "/var/log/pgha/postgres")
+		return err == nil
+	})
+	failures, err := r.Host("source").Run(t.Context(), "/bin/grep", "-c", "password authentication failed", "/run/source/log")
+	clustertest.Must(t, err)
+	t.Logf("failed logins on the source: %s", failures)
+	source.query(t, "ALTER ROLE admin PASSWORD '"+sourcePassword+"'")
+}
+
 func importUnderWrites(t *testing.T, r *clustertest.Cluster) {
 	source := startSource(t, r.Host("source"))
 	written := make(chan []byte, 1)
@@ -106,6 +119,8 @@ func importUnderWrites(t *testing.T, r *clustertest.Cluster) {
 		t.Errorf("the check does not name the table without a key:\n%s", check)
 	}
 	plan := r.MustRun(t, first, "import", "--from-file", file, "--dry-run")
+	r.MustRun(t, first, "import", "--from-file", file, "--yes")
+	rejectPassword(t, r, first, source)
 	r.MustRun(t, first, "import", "--from-file", file, "--yes")
 	finish := []string{"import", "finish", "--yes"}
 	r.MustFail(t, first, finish, "is still being written to")
