@@ -44,6 +44,9 @@ func grantDatabase(ctx context.Context, conn *pgx.Conn, u NewUser) error {
 			return err
 		}
 	}
+	if err := grantLargeObjects(ctx, conn, u); err != nil {
+		return err
+	}
 	return execListed(ctx, conn, shareFutureSQL, u.Name)
 }
 

@@ -45,6 +45,8 @@ func TestKindsOfUsers(t *testing.T) {
 
 func (s server) testAllTables(t *testing.T) {
 	s.mustCreateShop(t, "shop")
+	s.mustCreateUser(t, NewUser{Name: "manual"})
+	s.mustExecAs(t, "shop", password, "shop", "GRANT CONNECT ON DATABASE shop TO manual")
 	s.mustCreateUser(t, NewUser{Name: "early-reader", Database: "shop", ReadOnly: true})
 	s.mustCreateUser(t, NewUser{Name: "early", Database: "shop"})
 	s.mustExecAs(t, "early", password, "shop", "CREATE TABLE a (id serial)")
@@ -64,6 +66,14 @@ func (s server) testAllTables(t *testing.T) {
 		}
 	}
 	s.mustDeny(t, "late-reader", "shop", "BEGIN READ WRITE; CREATE TABLE billing.e ()")
+	for _, call := range []string{"lo_creat(-1)", "lo_create(0)", "lo_from_bytea(0, 'x')"} {
+		for _, user := range []string{"shop", "early", "late", "manual"} {
+			s.mustExecAs(t, user, password, "shop", "SELECT lo_unlink("+call+")")
+		}
+		for _, user := range []string{"early-reader", "late-reader"} {
+			s.mustDeny(t, user, "shop", "BEGIN READ WRITE; SELECT "+call)
+		}
+	}
 }
 
 // releasedGrants are those of version 0.3.0 for a writer and a reader. An administrator has hidden a schema from the reader.
@@ -113,6 +123,8 @@ func (s server) testActsAs(t *testing.T) {
 	ctx := t.Context()
 	s.mustCreateShop(t, "app")
 	s.mustExecAs(t, "app", password, "app", `CREATE SCHEMA "a, b"; CREATE TABLE "a, b".t (); ALTER ROLE app SET search_path = "a, b", public`)
+	s.mustExecAs(t, "postgres", "", "app", `ALTER ROLE app CONNECTION LIMIT 17; ALTER ROLE app SET my.text = 'it''s a=b, "c\"';
+		ALTER ROLE app SET temp_tablespaces = ''; ALTER ROLE app IN DATABASE postgres SET search_path = "$user", "O""d'd", plain`)
 	s.mustCreateUser(t, NewUser{Name: "app2", ActsAs: "app"})
 	for want, u := range map[string]NewUser{
 		"--acts-as app": {ActsAs: "app2"}, "no user": {ActsAs: "nobody"}, "not an application user": {ActsAs: "postgres"},
@@ -150,6 +162,11 @@ func (s server) testActsAs(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.mustExecAs(t, "app3", password, "app", "TRUNCATE t, u, v")
+	s.mustExecAs(t, "postgres", "", "app", `DO $$ BEGIN
+		ASSERT (SELECT rolconnlimit FROM pg_roles WHERE rolname = 'app3') = 17, 'the connection limit was not copied';
+		ASSERT NOT EXISTS (SELECT setdatabase, unnest(setconfig) FROM pg_db_role_setting WHERE setrole = 'app'::regrole
+			EXCEPT SELECT setdatabase, unnest(setconfig) FROM pg_db_role_setting WHERE setrole = 'app3'::regrole), 'the settings differ';
+		END $$`)
 }
 
 func (s server) testMonitorAndCreateDB(t *testing.T) {

@@ -363,10 +363,11 @@ WHERE a.defaclrole = $1 AND a.defaclnamespace = 0 AND a.defaclobjtype IN ('r', '
 }
 
 // terminateSessions terminates the sessions that have oid in a column of pg_stat_activity, and waits for them to exit.
+// It spares the scheduler of pg_cron, which may not start again.
 func terminateSessions(ctx context.Context, conn *pgx.Conn, column string, oid uint32) error {
 	var remaining int
 	err := conn.QueryRow(ctx, `SELECT count(*)::int FROM (SELECT pg_terminate_backend(pid, 10000) AS ended FROM pg_stat_activity
-		WHERE `+column+` = $1) s WHERE NOT ended`, oid).Scan(&remaining)
+		WHERE `+column+` = $1 AND backend_type <> 'pg_cron launcher') s WHERE NOT ended`, oid).Scan(&remaining)
 	if err != nil {
 		return fmt.Errorf("terminate sessions: %w", err)
 	}
@@ -464,16 +465,28 @@ func checkActsAs(ctx context.Context, dial Dial, u NewUser) error {
 	})
 }
 
+// copySettingsSQL gives the role $1 the settings of $2. Four parameters are lists of quoted names, which ALTER ROLE takes one by one.
+const copySettingsSQL = `SELECT format('ALTER ROLE %I %s SET %I = %s', $1::text, 'IN DATABASE ' || quote_ident(datname), name, coalesce(
+	(SELECT string_agg(quote_literal(coalesce(replace(item[1], '""', '"'), item[2])), ', ' ORDER BY n)
+		FROM regexp_matches(value, '"((?:[^"]|"")*)"|([^", ]+)', 'g') WITH ORDINALITY items(item, n)
+		WHERE name IN ('search_path', 'temp_tablespaces', 'local_preload_libraries', 'session_preload_libraries')), quote_literal(value)))
+FROM pg_db_role_setting JOIN pg_roles r ON r.oid = setrole LEFT JOIN pg_database d ON d.oid = setdatabase,
+	unnest(setconfig) setting, split_part(setting, '=', 1) name, substr(setting, length(name) + 2) value WHERE rolname = $2`
+
+// copyLimitSQL gives the role $1 the connection limit of $2. If the login of $2 was dropped, its newest further login has the limit.
+const copyLimitSQL = "WITH " + actingLogins + ` SELECT format('ALTER ROLE %I CONNECTION LIMIT %s', $1::text, rolconnlimit)
+FROM pg_roles LEFT JOIN acting ON login = rolname WHERE $2::text IN (rolname::text, target) AND rolconnlimit <> 0
+ORDER BY target NULLS FIRST, oid DESC LIMIT 1`
+
 // actAs makes the target the default role of u, to which RESET ROLE, DISCARD ALL and the pooler's reset return.
 //
-// PostgreSQL applies only the settings of the role that logs in, so u gets a copy of the target's. The rows are copied in the catalog,
-// because ALTER ROLE would quote a list such as search_path a second time.
+// PostgreSQL applies only the settings and the connection limit of the role that logs in, so u gets a copy of the target's.
 func actAs(ctx context.Context, conn *pgx.Conn, u NewUser) error {
-	name, target := quoteIdent(u.Name), quoteIdent(u.ActsAs)
-	_, err := conn.Exec(ctx, `INSERT INTO pg_db_role_setting SELECT setdatabase, $1::text::regrole, setconfig FROM pg_db_role_setting
-		WHERE setrole = $2::text::regrole`, name, target)
-	if err != nil {
-		return err
+	for _, query := range []string{copyLimitSQL, copySettingsSQL} {
+		if err := execListed(ctx, conn, query, u.Name, u.ActsAs); err != nil {
+			return err
+		}
 	}
+	name, target := quoteIdent(u.Name), quoteIdent(u.ActsAs)
 	return execAll(ctx, conn, "GRANT "+target+" TO "+name, "ALTER ROLE "+name+" SET role = "+target)
 }
