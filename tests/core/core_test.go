@@ -66,6 +66,10 @@ func (c *cluster) enterDatabases(t *testing.T) {
 	for _, command := range []string{"collation", "db list", "user list", "top --once", "user drop --yes visitor"} {
 		c.MustRun(t, primary, strings.Fields(command)...)
 	}
+	c.MustFail(t, primary, []string{"db", "extension", "add", "--schema", "traps", c.Fixture.Database(), "pgstattuple"}, "users own")
+	c.MustRun(t, primary, "db", "extension", "add", c.Fixture.Database(), "pgstattuple")
+	c.MustRun(t, primary, "db", "extension", "list")
+	c.MustRun(t, primary, "db", "extension", "drop", "--yes", c.Fixture.Database(), "pgstattuple")
 	c.ExitCode(t, primary, "doctor") // it has warnings about the fixture
 	c.Fixture.Check(t, safety.LostCommits, primary)
 }

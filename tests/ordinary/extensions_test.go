@@ -54,9 +54,10 @@ func testExtensionBesideOwnersObjects(t *testing.T, c *clustertest.Cluster) {
 	if err := execAsOwner(t, c, "CREATE EXTENSION IF NOT EXISTS earthdistance"); err == nil {
 		t.Fatal("the owner has earthdistance after a dry run")
 	}
-	// The extension must not adopt the owner's function of the same name, and the failure must leave the schema public as it was.
+	// The extension's script would find the owner's function.
 	clustertest.Must(t, execAsOwner(t, c, "CREATE FUNCTION public.earth() RETURNS float8 LANGUAGE sql AS 'SELECT 1.0::float8'"))
-	c.MustFail(t, "n1", extensionArgs("add", "earthdistance"), "already exists")
+	c.MustFail(t, "n1", extensionArgs("add", "earthdistance", "--dry-run"), "public.earth()")
+	c.MustFail(t, "n1", extensionArgs("add", "earthdistance"), "public.earth()")
 	clustertest.Must(t, execAsOwner(t, c, "DROP FUNCTION public.earth"))
 	for range 2 {
 		c.MustRun(t, "n2", extensionArgs("add", "earthdistance")...)

@@ -28,6 +28,7 @@ type work struct {
 	lacking     []cluster.Member // the nodes without the extension's files
 	changes     []config.Change  // of parameters; they need a restart
 	restart     api.RestartRequest
+	serialCron  bool
 }
 
 // inspect checks a request against the database and all data nodes.
@@ -67,7 +68,25 @@ func inspect(ctx context.Context, n *node.Node, in api.ExtensionRequest) (w work
 	return w, nil
 }
 
+// inspectScripts returns the refusals of [create] early, as far as the installed files allow.
+func (w *work) inspectScripts(ctx context.Context, conn *pgx.Conn, in api.ExtensionRequest) error {
+	var creatable bool
+	err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_available_extensions WHERE name = $1 AND installed_version IS NULL), "+
+		"$1 = 'pg_cron' AND ("+serialCronSQL+")", in.Name).Scan(&creatable, &w.serialCron)
+	if err != nil || !creatable {
+		return err
+	}
+	members, err := resolve(ctx, conn, nil, in.Name, in.Schema)
+	if err != nil {
+		return err
+	}
+	return checkExposure(ctx, conn, members)
+}
+
 func (w *work) inspectDatabase(ctx context.Context, n *node.Node, conn *pgx.Conn, in api.ExtensionRequest) error {
+	if err := w.inspectScripts(ctx, conn, in); err != nil {
+		return err
+	}
 	var cronDatabase string
 	var superuserPartman bool
 	err := conn.QueryRow(ctx, `SELECT pg_get_userbyid(datdba), coalesce(current_setting('cron.database_name', true), datname),
@@ -134,6 +153,9 @@ func (a adder) plan(ctx context.Context, n *node.Node, in api.ExtensionRequest) 
 		p.Clients, p.Warning = restart.Clients, restart.Warning
 	}
 	p.Steps = append(p.Steps, "The extension and those that it requires are created, unless they exist.", w.describeRights(in)+".")
+	if w.serialCron {
+		p.Steps = append(p.Steps, "Note: "+serialCronWarning)
+	}
 	return p, nil
 }
 
@@ -172,6 +194,9 @@ func (a adder) add(ctx context.Context, n *node.Node, r *ops.Run, in api.Extensi
 		return in, err
 	}
 	r.Report("database %s has the extension %s. %s", in.Database, in.Name, w.describeRights(in))
+	if w.serialCron {
+		r.Report("warning: %s", serialCronWarning)
+	}
 	if undumpable != "" {
 		r.Report("note: the owner cannot read all rows of %s, so its pg_dump needs --exclude-table-data for each", undumpable)
 	}

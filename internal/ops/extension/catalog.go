@@ -1,6 +1,10 @@
 package extension
 
-import "slices"
+import (
+	"slices"
+
+	"pgha/internal/pg/sqladmin"
+)
 
 // recipe is what an extension needs besides CREATE EXTENSION. In its SQL, {owner} is the database's owner and {schema} the
 // extension's schema.
@@ -18,10 +22,23 @@ type recipe struct {
 // so the right to schedule jobs must not be public. The owner never writes cron.job, whose rows name the user that runs a job.
 const (
 	cronSchedule = " ON FUNCTION cron.schedule(text, text), cron.schedule(text, text, text) "
-	cronSetUp    = `ALTER TABLE cron.job DISABLE ROW LEVEL SECURITY; ALTER TABLE cron.job_run_details DISABLE ROW LEVEL SECURITY;
-		REVOKE ALL ON cron.job, cron.job_run_details FROM PUBLIC; REVOKE ALL` + cronSchedule + "FROM PUBLIC"
-	cronGrant = "GRANT USAGE ON SCHEMA cron TO {owner}; GRANT DELETE ON cron.job_run_details TO {owner}; GRANT EXECUTE" +
-		cronSchedule + "TO {owner}"
+	cronSetUp    = "REVOKE ALL ON cron.job, cron.job_run_details FROM PUBLIC; REVOKE ALL" + cronSchedule + "FROM PUBLIC"
+	// The restore of a dump keeps the privileges of cronSetUp, but turns row security on again.
+	cronShowRows = `DO $$ BEGIN
+		IF NOT has_table_privilege('public', 'cron.job', 'SELECT') AND NOT has_function_privilege('public', 'cron.schedule(text, text)', 'EXECUTE')
+			AND (SELECT relrowsecurity FROM pg_class WHERE oid = 'cron.job'::regclass) THEN
+			ALTER TABLE cron.job DISABLE ROW LEVEL SECURITY; ALTER TABLE cron.job_run_details DISABLE ROW LEVEL SECURITY;
+		END IF; END $$;`
+	cronGrant = cronShowRows + "GRANT USAGE ON SCHEMA cron TO {owner}; GRANT DELETE ON cron.job_run_details TO {owner}; GRANT EXECUTE" +
+		cronSchedule + "TO {owner};" + sqladmin.AllowAlterJobSQL
+)
+
+// With background workers, the scheduler of pg_cron before 1.5 waits for each job to end. Without them, jobs would need logins.
+const (
+	serialCronSQL = `SELECT EXISTS (SELECT FROM pg_available_extensions WHERE name = 'pg_cron' AND default_version ~ '^1\.4\M')
+		AND current_setting('cron.use_background_workers', true) IS DISTINCT FROM 'off'`
+	serialCronWarning = "pg_cron 1.4 starts no job while another one runs, so a long job delays all others. " +
+		"Keep jobs short, or install version 1.5 or later: pgha help extensions"
 )
 
 // recipes lists the extensions that need more than their defaults. Any other extension gets no grants.
@@ -29,7 +46,7 @@ const (
 var recipes = map[string]recipe{
 	"hypopg": {pkg: "hypopg"},
 	"pg_cron": {pkg: "cron", library: "pg_cron", schema: "pg_catalog", setUp: cronSetUp, grant: cronGrant, config: "SELECT",
-		rights: "schedule jobs under its own name, and read all jobs"},
+		rights: "schedule and alter jobs under its own name, and read all jobs"},
 	// Without CREATE on the schema: pg_partman's functions search it, also when a superuser calls them.
 	"pg_partman": {pkg: "partman", schema: "partman", grant: "GRANT USAGE ON SCHEMA {schema} TO {owner}",
 		config: "SELECT, INSERT, UPDATE, DELETE", rights: "create and maintain partitions of its tables"},
@@ -41,8 +58,10 @@ var recipes = map[string]recipe{
 	// pg_restore copies into spatial_ref_sys even if the dump has no rows for it.
 	"postgis":        {pkg: "postgis-3", config: "SELECT, INSERT, UPDATE, DELETE", rights: "use it, and edit the reference systems"},
 	"postgis_raster": {pkg: "postgis-3"},
-	"postgres_fdw":   {grant: "GRANT USAGE ON FOREIGN DATA WRAPPER postgres_fdw TO {owner}", rights: "create foreign servers"},
-	"vector":         {pkg: "pgvector"},
+	"postgis_topology": {pkg: "postgis-3", grant: "GRANT USAGE, SELECT, UPDATE ON SEQUENCE topology.topology_id_seq TO {owner}",
+		config: "SELECT, INSERT, UPDATE, DELETE", rights: "create and edit topologies"},
+	"postgres_fdw": {grant: "GRANT USAGE ON FOREIGN DATA WRAPPER postgres_fdw TO {owner}", rights: "create foreign servers"},
+	"vector":       {pkg: "pgvector"},
 }
 
 // superuserOnly lists the extensions whose use gives access to the server's files, programs or raw pages.

@@ -1,26 +1,153 @@
-//go:build full && extended
+//go:build integration || full
 
 package extension
 
 import (
+	"context"
+	"strings"
 	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/poll"
+	"pgha/internal/pg/sqladmin"
 	"pgha/tests/pgserver"
+	"pgha/tests/traps"
 )
 
-// The script of postgis_topology leaves the database's search_path in the session.
-func TestScriptCannotRedirectLaterStatements(t *testing.T) {
-	s := pgserver.Start(t)
-	s.SQL(t, "postgres", "CREATE ROLE app", "CREATE DATABASE app OWNER app")
-	s.SQL(t, "app", "SET ROLE app", `CREATE FUNCTION public.format(text, oid, name, boolean) RETURNS text LANGUAGE plpgsql
-		AS $$ BEGIN RAISE 'the function of the owner runs as %', current_user; END $$`)
-	conn, err := s.Connect(t.Context(), "app")
+// server has the database app with the traps, its owner app, and the read-only user reader.
+type server struct{ *pgserver.Server }
+
+func must(t *testing.T, err error) {
+	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = conn.Close(t.Context()) }()
-	if err := createAndGrant(t.Context(), conn, api.ExtensionRequest{Name: "postgis_topology"}, "app"); err != nil {
-		t.Fatal(err)
+}
+
+func mustRefuse(t *testing.T, err error, wants ...string) {
+	t.Helper()
+	for _, want := range wants {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Fatalf("got %v, want an error with %q", err, want)
+		}
 	}
+}
+
+func startServer(t *testing.T) server {
+	t.Helper()
+	s := server{pgserver.Start(t, "shared_preload_libraries=pg_cron", "cron.database_name=app", "cron.use_background_workers=on")}
+	s.SQL(t, "postgres", "CREATE ROLE app LOGIN", "CREATE DATABASE app OWNER app")
+	s.SQL(t, "app", traps.Objects)
+	verifier, err := sqladmin.Verifier("a password of a test")
+	must(t, err)
+	reader := sqladmin.NewUser{Name: "reader", Verifier: verifier, Database: "app", ReadOnly: true}
+	must(t, sqladmin.CreateUser(t.Context(), s.Connect, reader))
+	t.Cleanup(func() {
+		if sprung := s.SQL(t, "app", traps.Sprung); sprung != "" {
+			t.Errorf("functions of an ordinary owner have run with superuser rights: %s", sprung)
+		}
+	})
+	return s
+}
+
+func (s server) session(t *testing.T, sql string) *pgx.Conn {
+	t.Helper()
+	conn, err := s.Connect(t.Context(), "app")
+	must(t, err)
+	t.Cleanup(func() { _ = conn.Close(context.Background()) })
+	_, err = conn.Exec(t.Context(), sql)
+	must(t, err)
+	return conn
+}
+
+func (s server) add(t *testing.T, name, schema string) error {
+	conn, err := s.Connect(t.Context(), "app")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(t.Context()) }()
+	return createAndGrant(t.Context(), conn, api.ExtensionRequest{Name: name, Schema: schema}, "app")
+}
+
+func (s server) drop(t *testing.T, name string) error {
+	t.Helper()
+	return dropExtension(t.Context(), s.session(t, "SELECT"), api.ExtensionRequest{Name: name})
+}
+
+func (s server) asOwner(t *testing.T, commands ...string) string {
+	t.Helper()
+	return s.SQL(t, "dbname=app user=app", commands...)
+}
+
+func (s server) requireDumps(t *testing.T) {
+	t.Helper()
+	for _, user := range []string{"app", "reader"} {
+		s.Run(t, "pg_dump", "-U", user, "-N", "traps", "app")
+	}
+}
+
+func TestExtensionsBesideUsers(t *testing.T) {
+	s := startServer(t)
+	t.Run("code in public", s.testCodeInPublic)
+	t.Run("uncommitted code", s.testUncommittedCode)
+	t.Run("new code waits", s.testNewCodeWaits)
+	t.Run("pg_cron", s.testCron)
+}
+
+func (s server) testCodeInPublic(t *testing.T) {
+	s.asOwner(t, "CREATE FUNCTION same(int, int) RETURNS bool RETURN true", "CREATE DOMAIN amount AS int",
+		"CREATE OPERATOR === (LEFTARG = int, RIGHTARG = int, FUNCTION = same)",
+		"CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END'")
+	mustRefuse(t, s.add(t, "earthdistance", ""), "public.same", "public.===", "public.amount", "--schema extensions")
+	must(t, s.add(t, "earthdistance", "extensions"))
+	s.asOwner(t, "CREATE TABLE places (place extensions.earth)", "DROP FUNCTION same CASCADE", "DROP DOMAIN amount")
+	s.SQL(t, "dbname=app user=reader", "SELECT extensions.earth()")
+	must(t, s.add(t, "pgstattuple", ""))
+
+	s.session(t, "BEGIN; TABLE public.places") // a trial drop would wait for this transaction
+	mustRefuse(t, s.drop(t, "earthdistance"), "column place of table public.places")
+	mustRefuse(t, s.drop(t, "cube"), "extension earthdistance")
+	must(t, s.drop(t, "pgstattuple"))
+	mustRefuse(t, s.drop(t, "pgstattuple"), "has no extension")
+}
+
+func (s server) testUncommittedCode(t *testing.T) {
+	owner := s.session(t, "SET ROLE app; BEGIN; CREATE FUNCTION public.late() RETURNS int RETURN 1")
+	result := make(chan error, 1)
+	go func() { result <- s.add(t, "pgstattuple", "") }()
+	must(t, poll.Retry(t.Context(), 10*time.Millisecond, time.Minute, func() error {
+		return owner.QueryRow(t.Context(), "SELECT FROM pg_locks WHERE relation = 'pg_operator'::regclass AND mode = 'ShareLock'").Scan()
+	}))
+	_, err := owner.Exec(t.Context(), "COMMIT")
+	must(t, err)
+	mustRefuse(t, <-result, "public.late()")
+	s.asOwner(t, "DROP FUNCTION late")
+}
+
+func (s server) testNewCodeWaits(t *testing.T) {
+	must(t, holdBackNewCode(t.Context(), s.session(t, "BEGIN")))
+	owner := s.session(t, "SET ROLE app; CREATE TABLE public.orders (id serial PRIMARY KEY); INSERT INTO public.orders DEFAULT VALUES")
+	_, err := owner.Exec(t.Context(), "SET lock_timeout = 10; CREATE FUNCTION public.late() RETURNS int RETURN 1")
+	mustRefuse(t, err, "lock timeout")
+}
+
+func (s server) testCron(t *testing.T) {
+	must(t, s.add(t, "pg_cron", ""))
+	s.asOwner(t, "CREATE FUNCTION equal(int8, int8) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN RAISE 'runs as %', current_user; END $$",
+		"CREATE OPERATOR = (LEFTARG = int8, RIGHTARG = int8, FUNCTION = equal)", "SET search_path = public, pg_catalog",
+		"SELECT cron.alter_job(cron.schedule('0 3 * * *', 'SELECT'), active => false)")
+	if got := s.asOwner(t, "SELECT active FROM cron.job"); got != "f" {
+		t.Errorf("the altered job has active = %q", got)
+	}
+	if strings.Contains(s.Run(t, "pg_dump", "--schema-only", "app"), "alter_job") {
+		t.Error("a dump has the grant on alter_job, which is unsafe without the function's search path")
+	}
+	s.requireDumps(t)
+	s.SQL(t, "app", "ALTER TABLE cron.job ENABLE ROW LEVEL SECURITY") // as after the restore of a dump
+	must(t, s.add(t, "pg_cron", ""))
+	s.requireDumps(t)
+	must(t, s.drop(t, "pg_cron"))
 }

@@ -102,31 +102,45 @@ func list(ctx context.Context, n *node.Node, _ *ops.Run, in api.ExtensionRequest
 	return all, err
 }
 
-// dropExtension drops an extension on which nothing depends, and returns its tables. end is COMMIT or ROLLBACK.
-func dropExtension(ctx context.Context, n *node.Node, in api.ExtensionRequest, end string) (tables []string, err error) {
+// dependentsSQL lists the tables of the extension $1, and the objects that prevent its drop. A trial DROP would lock them all.
+const dependentsSQL = `WITH RECURSIVE dropped(class, id) AS (
+	SELECT tableoid, oid FROM pg_extension WHERE extname = $1 AND extname <> 'plpgsql'
+	UNION SELECT classid, objid FROM dropped JOIN pg_depend ON (refclassid, refobjid) = (class, id) WHERE deptype <> 'n' AND objsubid = 0)
+SELECT ARRAY(SELECT oid::regclass::text FROM pg_class WHERE (tableoid, oid) IN (TABLE dropped) AND relkind IN ('r', 'p') ORDER BY 1),
+	ARRAY(SELECT DISTINCT pg_describe_object(classid, objid, objsubid) FROM dropped JOIN pg_depend ON (refclassid, refobjid) = (class, id)
+		WHERE deptype = 'n' AND (classid, objid) NOT IN (TABLE dropped) ORDER BY 1)
+WHERE EXISTS (TABLE dropped)`
+
+// inspectDrop returns the tables of an extension on which nothing depends.
+func inspectDrop(ctx context.Context, conn *pgx.Conn, in api.ExtensionRequest) (tables []string, err error) {
 	if err := checkNames(in); err != nil {
 		return nil, err
 	}
-	err = onPrimary(ctx, n, in.Database, func(conn *pgx.Conn) error {
-		err := conn.QueryRow(ctx, `SELECT ARRAY(SELECT c.oid::regclass::text FROM pg_depend JOIN pg_class c ON (c.tableoid, c.oid) = (classid, objid)
-			WHERE (refclassid, refobjid, deptype) = (e.tableoid, e.oid, 'e') AND relkind IN ('r', 'p') ORDER BY 1)
-			FROM pg_extension e WHERE extname = $1 AND extname <> 'plpgsql'`, in.Name).Scan(&tables)
-		if errors.Is(err, pgx.ErrNoRows) {
-			return refuse("database %s has no extension %s that can be dropped: see pgha db extension list", in.Database, in.Name)
-		}
-		if err == nil {
-			_, err = conn.Exec(ctx, "BEGIN;"+limitLockWaits+"; DROP EXTENSION "+quote(in.Name)+" RESTRICT;"+end)
-		}
-		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "2BP01" { // dependent_objects_still_exist
-			return refuse("%s is in use, so nothing was dropped. Drop these objects first:\n%s", in.Name, pg.Detail)
-		}
-		return err
-	})
+	var dependents []string
+	err = conn.QueryRow(ctx, dependentsSQL, in.Name).Scan(&tables, &dependents)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return nil, refuse("database %s has no extension %s that can be dropped: see pgha db extension list", in.Database, in.Name)
+	case len(dependents) > 0:
+		return nil, refuse("%s is in use, so nothing was dropped. Drop these objects first:\n%s", in.Name, listObjects(dependents))
+	}
 	return tables, err
 }
 
+func dropExtension(ctx context.Context, conn *pgx.Conn, in api.ExtensionRequest) error {
+	if _, err := inspectDrop(ctx, conn, in); err != nil {
+		return err
+	}
+	_, err := conn.Exec(ctx, "BEGIN;"+limitLockWaits+"; DROP EXTENSION "+quote(in.Name)+" RESTRICT; COMMIT")
+	return err
+}
+
 func planDrop(ctx context.Context, n *node.Node, in api.ExtensionRequest) (api.Plan, error) {
-	tables, err := dropExtension(ctx, n, in, "ROLLBACK")
+	var tables []string
+	err := onPrimary(ctx, n, in.Database, func(conn *pgx.Conn) (err error) {
+		tables, err = inspectDrop(ctx, conn, in)
+		return err
+	})
 	p := api.Plan{Title: fmt.Sprintf("Drop the extension %s from the database %s", in.Name, in.Database),
 		Steps: []string{"Its functions, types and views are deleted. Its package and its settings stay."}}
 	if len(tables) > 0 {
@@ -136,7 +150,7 @@ func planDrop(ctx context.Context, n *node.Node, in api.ExtensionRequest) (api.P
 }
 
 func drop(ctx context.Context, n *node.Node, r *ops.Run, in api.ExtensionRequest) (api.ExtensionRequest, error) {
-	if _, err := dropExtension(ctx, n, in, "COMMIT"); err != nil {
+	if err := onPrimary(ctx, n, in.Database, func(conn *pgx.Conn) error { return dropExtension(ctx, conn, in) }); err != nil {
 		return in, err
 	}
 	r.Report("extension %s was dropped from database %s", in.Name, in.Database)
