@@ -74,6 +74,7 @@ const (
 	CodeProcessFailing       Code = "process_failing"
 	CodeProcessStart         Code = "process_start"
 	CodePortTaken            Code = "port_taken"
+	CodeCronStopped          Code = "cron_stopped"
 	CodeDatabaseInvalid      Code = "database_invalid"
 	CodeDependencyMissing    Code = "dependency_missing"
 	CodeUnsafeSetting        Code = "unsafe_setting"
@@ -268,7 +269,8 @@ var nodeCodes = []CodeInfo{
 	critical(CodeProcessFailing, "a supervised program (subject) keeps exiting").alerts("PghaChildRestarts", "PghaProxyDown"),
 	warning(CodeProcessStart, "a supervised program (subject) cannot be started or adopted").alerts("PghaProxyDown"),
 	critical(CodePortTaken, "another program holds a port of the node").check("ports"),
-	note(CodeDatabaseInvalid, "an interrupted `DROP DATABASE` has left a database that can only be dropped"),
+	note(CodeDatabaseInvalid, "an interrupted `DROP DATABASE` has left a database that can only be dropped").check("invalid-databases"),
+	warning(CodeCronStopped, "the scheduler of [pg_cron](extensions.md#pg_cron) has not run on the primary for a minute"),
 	warning(CodeDependencyMissing, "the host lacks a locale, library or similar (subject); critical if a database would fail there").
 		or(SeverityCritical).check("extensions"),
 	warning(CodeUnsafeSetting, "a setting (subject) endangers commits or pgha; critical if all commits are affected").

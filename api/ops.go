@@ -55,6 +55,7 @@ const (
 	OpRestartDaemon    Op[struct{}, struct{}]                            = "run-anew"
 	OpRestore          Op[RestoreRequest, Restored]                      = "restore"
 	OpRestoreBeside    Op[BesideRequest, Beside]                         = "restore-beside"
+	OpRestoreDatabase  Op[RecreateRequest, RecreateRequest]              = "restore-database"
 	OpRestoreDrop      Op[struct{}, []Beside]                            = "restore-drop"
 	OpRestoreFind      Op[DropsRequest, Drops]                           = "restore-find"
 	OpRestoreTable     Op[TableRequest, RestoredTable]                   = "restore-table"

@@ -42,3 +42,9 @@ func (l *Local) RelayBeside(ctx context.Context, b Beside) (dir string, err erro
 	err = l.Call(ctx, http.MethodPost, PathBesideRelay, b, &dir)
 	return dir, err
 }
+
+// RecreateRequest creates a dropped database again from the backups.
+type RecreateRequest struct {
+	BesideRequest
+	Database string `json:"database"`
+}

@@ -79,8 +79,9 @@ func dbCommand() *cli.Command {
 func dropDatabase(c *cli.Context, name string) error {
 	return confirmAndPrint(c, api.OpDatabaseDrop, api.DatabaseRequest{Name: name}, func(w io.Writer, d api.DatabaseDrop) {
 		if len(d.Undo) > 0 {
-			fmt.Fprintf(w, "\nTo bring it back while the backups reach that far, run as root, from the second line on the copy's host:\n\n    %s\n",
+			fmt.Fprintf(w, "\nTo bring it back while the backups reach that far, run as root on a data node:\n\n    %s\n",
 				strings.Join(d.Undo, "\n    "))
+			fmt.Fprintln(w, "\nThe restore runs functions of the database's users as the superuser: use it only if you trust them.")
 		}
 	})
 }

@@ -122,7 +122,8 @@ func newOperationRequest(req any, timeout time.Duration) (api.OperationRequest, 
 
 // planTimeout returns the timeout for planning an operation. Planning a restore scans all WAL in the repository.
 func planTimeout(kind string) time.Duration {
-	if kind == string(api.OpRestore) || kind == string(api.OpRestoreBeside) || kind == string(api.OpRestoreTable) {
+	switch kind {
+	case string(api.OpRestore), string(api.OpRestoreBeside), string(api.OpRestoreTable), string(api.OpRestoreDatabase):
 		return time.Hour
 	}
 	return time.Minute

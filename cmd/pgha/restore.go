@@ -31,7 +31,8 @@ func restoreCommand() *cli.Command {
 		Description: "pgha restore --to \"2026-12-21 14:02:59+00\" --beside restores a temporary read-only copy on the replica's host,\n" +
 			"which you can query with pgha psql --beside. The live database keeps running.\n" +
 			"With --table one table is restored. If it still exists, the old rows go into a separate schema.\n" +
-			"With neither flag the whole cluster is restored, discarding later writes. pgha restore undo reverts that.\n" +
+			"With --dropped-database one database is created again.\n" +
+			"Otherwise the whole cluster is restored, discarding later writes. pgha restore undo reverts that.\n" +
 			"Times need a zone, such as 14:02+01 or \"2026-12-21 14:02:59 UTC\"; or use \"10 min ago\", latest, or point:NAME.\n" +
 			"If a wrong clock makes a time ambiguous, pgha offers positions such as lsn:0/3000148@2.",
 		UsageText: "pgha restore --to \"10 min ago\" --beside   # a read-only copy\n" +
@@ -45,6 +46,7 @@ func restoreCommand() *cli.Command {
 			&cli.GenericFlag{Name: "table", Value: new(countedString),
 				Usage: "restore only the table `NAME`, such as orders or sales.orders"},
 			&cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: "the `DATABASE` of --table, if several have such a table"},
+			&cli.GenericFlag{Name: "dropped-database", Value: new(countedString), Usage: "restore only the dropped database `NAME`"},
 			discardFlag,
 			restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
 		},
@@ -52,6 +54,8 @@ func restoreCommand() *cli.Command {
 			switch {
 			case c.String("to") == "":
 				return errors.New("restore needs a target time, for example: pgha restore --to \"2026-12-21 14:02:59+00\" --beside")
+			case c.IsSet("dropped-database"):
+				return restoreDatabase(c)
 			case c.IsSet("table"): // an empty name must not restore the whole cluster
 				return restoreTable(c)
 			case c.IsSet("database"):
@@ -67,8 +71,8 @@ func restoreCommand() *cli.Command {
 			Name: "undo", Usage: "undo the last restore of the whole cluster, or an unfinished one",
 			Flags: []cli.Flag{discardFlag, restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag},
 			Action: func(c *cli.Context) error {
-				if c.IsSet("table") || c.IsSet("database") {
-					return errors.New("undo applies to the whole cluster: to undo the restore of a table, drop that table")
+				if c.IsSet("table") || c.IsSet("database") || c.IsSet("dropped-database") {
+					return errors.New("undo applies to the whole cluster: to undo the restore of a table or a database, drop that table or database")
 				}
 				return restoreCluster(c, api.RestoreRequest{Undo: true, Discard: c.Bool("discard")})
 			},
@@ -80,6 +84,16 @@ func restoreCommand() *cli.Command {
 			},
 		}},
 	}
+}
+
+func restoreDatabase(c *cli.Context) error {
+	if slices.ContainsFunc([]string{"beside", "discard", "table", "database"}, c.IsSet) || c.Count("dropped-database") > 1 {
+		return errors.New("--dropped-database restores one whole database: give it once, without --beside, --discard, --table and --database")
+	}
+	req := api.RecreateRequest{
+		BesideRequest: api.BesideRequest{To: c.String("to"), Asked: time.Now()}, Database: c.String("dropped-database"),
+	}
+	return confirmAndPrint(c, api.OpRestoreDatabase, req, nil)
 }
 
 func printSideInstance(out io.Writer, b api.Beside) {

@@ -8,11 +8,13 @@ import (
 // A command that names a table or a database must never restore the whole cluster.
 func TestRestoreTableFlags(t *testing.T) {
 	for args, want := range map[string]string{
-		"--to latest -d shop":             "--database needs --table",
-		"--to latest --table= --discard":  "leave out --beside and --discard",
-		"--to latest --table a --beside":  "leave out --beside and --discard",
-		"--to latest --table a --table b": "one table",
-		"--table a undo":                  "drop that table",
+		"--to latest -d shop":                       "--database needs --table",
+		"--to latest --table= --discard":            "leave out --beside and --discard",
+		"--to latest --table a --beside":            "leave out --beside and --discard",
+		"--to latest --table a --table b":           "one table",
+		"--to latest --dropped-database= --discard": "one whole database",
+		"--dropped-database a undo":                 "drop that table or database",
+		"--table a undo":                            "drop that table",
 	} {
 		err := newApp().RunContext(t.Context(), strings.Fields("pgha restore --dry-run "+args))
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -43,6 +43,7 @@ var guards = map[string]guard{
 	"task show-past .position":          {"restore.parseRequest", "RequireOneVersion"},
 
 	"route GET /v1/rewind":        {"assets/launcher/pgha_damage.py", "NOT_FOUND"},
+	"task restore-database":       {"restore.checkDatabase", "RequireOneVersion"},
 	"task probe-data":             {"integrity.exclusionReason", "Version"},
 	"task scan-data":              {"integrity.exclusionReason", "Version"},
 	"task scan-data-progress":     {"integrity.exclusionReason", "Version"},

@@ -118,6 +118,7 @@ func checkDropAndUndo(t *testing.T, c *clustertest.Cluster, conn *pgx.Conn) {
 	t.Helper()
 	mustExec(t, conn, "INSERT INTO entries DEFAULT VALUES")
 	const state = "SELECT count(*), max(datconnlimit) FROM entries, pg_database WHERE datname = 'ledger'"
+	queryLedger(t, c, "ALTER DATABASE ledger CONNECTION LIMIT 50")
 	want := queryLedger(t, c, state)
 	c.MustFail(t, "n1", []string{"db", "drop", "ledger"}, "--yes")
 	var drop api.DatabaseDrop

@@ -13,17 +13,24 @@ import (
 // commitStuckAfter is far above the round trip to a slow standby.
 const commitStuckAfter = 10 * time.Second
 
+// cronStoppedAfter leaves the scheduler time to start after a promotion.
+const cronStoppedAfter = time.Minute
+
 // health is the last sample of the local server. Its times are those of [postgres.Probe].
 type health struct {
 	postgres.Health
 	at, commitSeenAt   time.Duration
+	cronStoppedAt      time.Duration
 	inodes, freeInodes uint64
 }
 
-// next returns the following sample, and remembers when its waiting commit was first seen.
+// next returns the following sample, and remembers when its waiting commit and its stopped scheduler were first seen.
 func (h health) next(sample postgres.Health, at time.Duration) health {
 	if sample.WaitingCommit == "" || sample.WaitingCommit != h.WaitingCommit {
 		h.commitSeenAt = at
+	}
+	if !h.CronStopped {
+		h.cronStoppedAt = at
 	}
 	h.Health, h.at = sample, at
 	return h
@@ -57,6 +64,9 @@ func (h health) conditions(node string, p postgres.Probe) api.Conditions {
 	if waited := h.at - h.commitSeenAt; p.SyncWaiting > 0 && waited >= commitStuckAfter {
 		add(api.CodeCommitWait, true, "check the replica and its network: pgha logs postgres, on the replica",
 			"a commit has waited %d s for a synchronous replica", waited/time.Second)
+	}
+	if h.CronStopped && h.at-h.cronStoppedAt >= cronStoppedAfter {
+		add(api.CodeCronStopped, false, "pgha switchover, or pgha restart "+node, "the scheduler of pg_cron has stopped, so no job runs")
 	}
 	for _, c := range api.ConnectionUsage(h.Connections, h.ClientSlots, api.ConnectionsCritical) {
 		c.BlocksWrites = primary && h.Connections >= h.ClientSlots

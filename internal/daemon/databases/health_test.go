@@ -98,3 +98,14 @@ func TestStalledReplay(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppedCron(t *testing.T) {
+	stopped, primary := postgres.Health{CronStopped: true}, postgres.Probe{Kind: postgres.Primary}
+	h := health{}.next(stopped, time.Hour)
+	if got := h.conditions("n1", primary); len(got) > 0 {
+		t.Errorf("a scheduler that may be starting: %v", got)
+	}
+	if got := h.next(stopped, time.Hour+cronStoppedAfter).conditions("n1", primary); !got.Has(api.CodeCronStopped) {
+		t.Errorf("a scheduler that stays away: %v", got)
+	}
+}

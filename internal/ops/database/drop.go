@@ -42,6 +42,9 @@ func planDatabaseDrop(ctx context.Context, n *node.Node, in api.DatabaseRequest)
 	}
 	p.Steps = append(p.Steps, fmt.Sprintf("All its data (%s, owned by %s) is deleted on every node. Its users stay.",
 		config.FormatBytes(uint64(d.Bytes)), d.Owner))
+	if d.StopsCron {
+		p.Steps = append(p.Steps, "The scheduler of pg_cron stops until PostgreSQL restarts.")
+	}
 	return p, err
 }
 
@@ -51,7 +54,7 @@ func (create CreatePoint) dropDatabase(ctx context.Context, n *node.Node, r *ops
 	if err != nil {
 		return out, err
 	}
-	reopen := "pgha psql -c " + sqladmin.QuoteShell(d.Reopen())
+	reopen := reopenCommand(d)
 	const aborted = "the database may refuse clients: repeat the command, or let them in again with %s"
 	r.IfAborted(aborted, reopen)
 	err = d.Drop(ctx, func() error {
@@ -73,14 +76,29 @@ func (create CreatePoint) dropDatabase(ctx context.Context, n *node.Node, r *ops
 	}
 	if final == "" {
 		final = "Its restore point is " + out.RestorePoint + "."
-		out.Undo = []string{
-			"pgha restore --to point:" + out.RestorePoint + " --beside",
-			"PGDATABASE=" + sqladmin.QuoteShell(in.Name) +
-				" pg_dump -h /run/pgha/beside/socket -U postgres --create -N pgha_pooler | pgha psql -q -v ON_ERROR_STOP=1",
-			reopen, "pgha restore drop",
-		}
+		out.Undo = undoCommands(d, out.RestorePoint, n.DataNodes())
 	}
 	r.Report("database %s (%s) was dropped. %s", in.Name, config.FormatBytes(uint64(d.Bytes)), final)
 	n.Event(api.EventConfig, "", r.Actor(), "database %s was dropped. %s", api.Printable(in.Name), final)
 	return out, nil
+}
+
+func reopenCommand(d sqladmin.Droppable) string {
+	return "pgha psql -c " + sqladmin.QuoteShell(d.Reopen())
+}
+
+// undoCommands returns the shell commands that bring d back. Like those of earlier versions, they ask nothing, so a script can run them.
+func undoCommands(d sqladmin.Droppable, point string, dataNodes []string) []string {
+	commands := []string{"pgha restore --yes --to point:" + point + " --dropped-database " + sqladmin.QuoteShell(d.Name)}
+	if d.HasLimit() { // the restore point has the limit that locked the clients out
+		commands = append(commands, reopenCommand(d))
+	}
+	if d.StopsCron {
+		target := "--rolling"
+		if len(dataNodes) == 1 {
+			target = dataNodes[0]
+		}
+		commands = append(commands, "pgha restart --yes "+target+"   # starts the scheduler of pg_cron; disconnects all clients")
+	}
+	return commands
 }

@@ -90,6 +90,7 @@ func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 			ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, m.planInPlace, m.restoreInPlace),
 			ops.Implement(api.OpBackupPoint, ops.DataNode, planPoint, CreatePoint),
 			ops.Implement(api.OpRestoreTable, ops.DataNode|ops.Commit, planTable, m.restoreTable),
+			ops.Implement(api.OpRestoreDatabase, ops.DataNode|ops.Commit, planDatabase, m.restoreDatabase),
 			ops.Implement(api.OpRestoreFind, ops.DataNode, planFind, m.findDrops),
 		},
 		Endpoints: []node.Endpoint{

@@ -61,6 +61,7 @@ type SideStatus struct {
 
 // registerTasks registers this node's restore task handlers.
 func (m *Manager) registerTasks() {
+	databaseTask.Register(m.n, m.loadDatabase)
 	tableTask.Register(m.n, m.loadTable)
 	InspectSideTask.Register(m.n, m.inspectSide)
 	StartSideTask.Register(m.n, m.startSide)

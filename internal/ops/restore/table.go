@@ -69,6 +69,14 @@ func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string
 	return tablerestore.SchemaFor(cmp.Or(t.at, requestTime(req.Asked))), conn.Close(ctx)
 }
 
+// describeSource is the step of a plan that provides the restored copy.
+func (h sideHost) describeSource() string {
+	if h.existing != nil {
+		return fmt.Sprintf("The restored copy on %s is read and kept.", h.name)
+	}
+	return fmt.Sprintf("%s restores a temporary copy of all databases (%s).", h.name, formatBytes(h.statuses[h.name].Value.Size))
+}
+
 func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Plan, error) {
 	schema, err := checkTable(ctx, n, req)
 	if err != nil {
@@ -78,14 +86,10 @@ func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Pla
 	if err != nil {
 		return api.Plan{}, err
 	}
-	source := fmt.Sprintf("%s restores a temporary copy of all databases (%s).", c.name, formatBytes(c.statuses[c.name].Value.Size))
-	if c.existing != nil {
-		source = fmt.Sprintf("The restored copy on %s is read and kept.", c.name)
-	}
 	return api.Plan{
 		Title: fmt.Sprintf("Restore table %s as of %s", req.Table, c.to),
 		Steps: []string{
-			source,
+			c.describeSource(),
 			"A dropped table is created again in one transaction, with its rows, partitions, types, sequences, indexes, owner and grants.",
 			fmt.Sprintf("If the table still exists, it is not changed: the old rows go into the schema %s.", schema),
 			"The table's functions run with the rights of its owner, even if that is a superuser.",
@@ -101,29 +105,49 @@ func (m *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, 
 	if err != nil {
 		return out, err
 	}
+	err = m.withCopy(ctx, n, run, req.BesideRequest, func(member cluster.Member, to string) (err error) {
+		run.Report("%s: loading table %s into the primary", member.Name, api.Printable(req.Table))
+		out.To = to
+		out.Result, err = tableTask.RunOn(ctx, n, member, tableLoad{to, req.Table, req.Database, schema})
+		if err != nil {
+			if ctx.Err() != nil || errors.Is(err, node.ErrUnresponsive) {
+				run.IfAborted("the table was restored either completely or not at all")
+			}
+			return err
+		}
+		n.Event(api.EventOperation, member.Name, run.Actor(), "table %s of %s was restored as %s", out.Table, to, out.Into)
+		return nil
+	})
+	return out, err
+}
+
+// withCopy calls use with the host and the target of a restored copy. It then removes the copy, unless that existed before.
+func (m *Manager) withCopy(ctx context.Context, n *node.Node, run *ops.Run, req api.BesideRequest,
+	use func(member cluster.Member, to string) error,
+) error {
 	existing, _ := listSideInstances(ctx, n) // runBeside reports busy and unreachable nodes
-	b, err := m.runBeside(ctx, n, run, req.BesideRequest)
+	b, err := m.runBeside(ctx, n, run, req)
 	if err != nil {
-		return out, err
+		return err
 	}
 	member, err := n.Member(b.Node)
 	if err != nil {
-		return out, err
+		return err
 	}
 	if !slices.ContainsFunc(existing, func(e api.Beside) bool { return e.Node == b.Node }) {
 		defer removeTemporaryCopy(ctx, n, run, member)
 	}
-	run.Report("%s: loading table %s into the primary", member.Name, api.Printable(req.Table))
-	out.To = b.To
-	out.Result, err = tableTask.RunOn(ctx, n, member, tableLoad{b.To, req.Table, req.Database, schema})
-	if err != nil {
-		if ctx.Err() != nil || errors.Is(err, node.ErrUnresponsive) {
-			run.IfAborted("the table was restored either completely or not at all")
-		}
-		return out, err
+	return use(member, b.To)
+}
+
+// sideAt returns this node's restored copy, which must have the target to.
+func (m *Manager) sideAt(to string) (*sideInstance, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.side == nil || m.side.info.To != to {
+		return nil, cluster.Errorf(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: repeat the command", to)
 	}
-	n.Event(api.EventOperation, member.Name, run.Actor(), "table %s of %s was restored as %s", out.Table, b.To, out.Into)
-	return out, nil
+	return m.side, nil
 }
 
 // removeTemporaryCopy retries briefly, because an interrupted load may still be using the copy.
@@ -146,11 +170,9 @@ func (m *Manager) loadTable(ctx context.Context, req tableLoad) (result tableres
 		return result, err
 	}
 	defer release()
-	m.mu.Lock()
-	s := m.side
-	m.mu.Unlock()
-	if s == nil || s.info.To != req.To {
-		return result, cluster.Errorf(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: repeat the command", req.To)
+	s, err := m.sideAt(req.To)
+	if err != nil {
+		return result, err
 	}
 	databases := []string{req.Database}
 	if req.Database == "" {

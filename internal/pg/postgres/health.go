@@ -24,6 +24,8 @@ type Health struct {
 	// InvalidDatabases remain from an interrupted DROP DATABASE.
 	InvalidDatabases []string
 	ChecksumFailures int64
+	// CronStopped is set on a primary that preloads pg_cron and has its database, but no scheduler.
+	CronStopped bool
 	// LostSlot is a replication slot whose WAL was removed, or "".
 	LostSlot string
 	// WaitingCommit identifies the oldest commit that waits for a synchronous standby, or is "".
@@ -47,9 +49,12 @@ SELECT d.datname::text, age(d.datfrozenxid), mxid_age(d.datminmxid), a.clients, 
        ARRAY(SELECT datname::text FROM pg_database WHERE ` + pgsession.Invalid + ` ORDER BY datname),
        (SELECT coalesce(sum(checksum_failures), 0)::int8 FROM pg_stat_database),
        (SELECT coalesce(min(slot_name::text), '') FROM pg_replication_slots WHERE wal_status = 'lost' AND NOT temporary),
-       coalesce(a.waiting, ''), CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END, a.conflicts > 0
+       coalesce(a.waiting, ''), CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END, a.conflicts > 0,
+       a.schedulers = 0 AND NOT pg_is_in_recovery() AND current_setting('shared_preload_libraries') ~ 'pg_cron'
+         AND EXISTS (SELECT FROM pg_database WHERE datname = current_setting('cron.database_name', true) AND ` + pgsession.Connectable + `)
   FROM pg_database d,
        (SELECT count(*) FILTER (WHERE backend_type = 'client backend') AS clients,
+               count(*) FILTER (WHERE backend_type = 'pg_cron launcher') AS schedulers,
                min(concat_ws(' ', extract(epoch FROM query_start), pid, backend_xid)) FILTER (WHERE wait_event = 'SyncRep') AS waiting,
                count(*) FILTER (WHERE backend_type = 'startup'
                                   AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%')) AS conflicts
@@ -72,7 +77,8 @@ SELECT a.pid, coalesce(a.usename, '')::text, coalesce(a.datname, '')::text, a.ap
 func ReadHealth(ctx context.Context, conn *pgx.Conn) (Health, error) {
 	var h Health
 	err := conn.QueryRow(ctx, healthSQL).Scan(&h.OldestDatabase, &h.XIDAge, &h.MultiXactAge, &h.Connections, &h.ClientSlots,
-		&h.Databases, &h.InvalidDatabases, &h.ChecksumFailures, &h.LostSlot, &h.WaitingCommit, &h.ReplayPaused, &h.ReplayConflict)
+		&h.Databases, &h.InvalidDatabases, &h.ChecksumFailures, &h.LostSlot, &h.WaitingCommit, &h.ReplayPaused, &h.ReplayConflict,
+		&h.CronStopped)
 	if err == nil && h.ReplayConflict {
 		b := &h.Blocker
 		rows, _ := conn.Query(ctx, blockerSQL) // ForEachRow returns the error

@@ -188,6 +188,9 @@ const undoTimeout = 10 * time.Second
 // Droppable describes a database that [CanDropDatabase] has accepted.
 type Droppable struct {
 	Database
+	// StopsCron is set if the drop ends a scheduler of pg_cron before 1.6, which starts again only with the server.
+	StopsCron bool
+
 	dial  Dial
 	oid   uint32
 	limit int
@@ -197,6 +200,9 @@ type Droppable struct {
 func (d Droppable) Reopen() string {
 	return fmt.Sprintf("ALTER DATABASE %s CONNECTION LIMIT %d", quoteIdent(d.Name), cmp.Or(d.limit, -1)) // 0 after an interrupted drop
 }
+
+// HasLimit reports whether the database has a connection limit of its own.
+func (d Droppable) HasLimit() bool { return d.limit > 0 }
 
 // CanDropDatabase describes a database, or returns a [Refusal] if it must not or cannot be dropped.
 func CanDropDatabase(ctx context.Context, dial Dial, name string) (d Droppable, err error) {
@@ -212,9 +218,11 @@ func CanDropDatabase(ctx context.Context, dial Dial, name string) (d Droppable, 
 	(SELECT format('the subscription %I: drop it first, or end its import with pgha import abort', min(subname::text))
 		FROM pg_subscription WHERE subdbid = d.oid HAVING count(*) > 0),
 	(SELECT format('the active slot %I: stop its consumer first', slot_name) FROM pg_replication_slots WHERE datoid = d.oid AND active LIMIT 1),
-	(SELECT format('the prepared transaction %L: commit it or roll it back first', gid) FROM pg_prepared_xacts WHERE database = datname LIMIT 1), '')
+	(SELECT format('the prepared transaction %L: commit it or roll it back first', gid) FROM pg_prepared_xacts WHERE database = datname LIMIT 1), ''),
+	EXISTS (SELECT FROM pg_available_extensions WHERE name = 'pg_cron' AND default_version ~ '^1\.[0-5]\M'
+		AND datname = (SELECT setting FROM pg_settings WHERE name = 'cron.database_name'))
 FROM pg_database d WHERE datname = $1`, name).
-			Scan(&d.oid, &d.Name, &d.Owner, &d.Bytes, &d.limit, &template, &d.Invalid, &d.Connections, &blocker)
+			Scan(&d.oid, &d.Name, &d.Owner, &d.Bytes, &d.limit, &template, &d.Invalid, &d.Connections, &blocker, &d.StopsCron)
 		switch {
 		case errors.Is(err, pgx.ErrNoRows):
 			return refuse("there is no database %q: see pgha db list", name)

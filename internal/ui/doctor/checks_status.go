@@ -39,6 +39,12 @@ var statusChecks = []Check{
 		node: fromReport(api.CodeReplayStalled),
 	},
 	{
+		ID: "invalid-databases", Group: "PostgreSQL", Subject: "databases whose drop was interrupted",
+		Impact:  "Such a database accepts no session, takes space, and keeps its users from being dropped.",
+		Remedy:  "Drop it again with pgha db drop.",
+		cluster: fromStatus(api.CodeDatabaseInvalid),
+	},
+	{
 		ID: "floating-ip", Group: "PostgreSQL", Subject: "the floating IP address", needs: []string{srcPgha}, dataOnly: true,
 		Impact: "Clients of the floating address cannot connect, now or after a failover.",
 		Remedy: "Keep a site's data nodes in the address's network, remove the address from other hosts, and repair a failing link or hook.",

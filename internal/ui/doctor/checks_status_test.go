@@ -46,6 +46,9 @@ var statusCases = []checkCase{
 	{"notifications", "failing", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Notify = &api.NotifyState{Targets: []api.NotifyDelivery{{Name: "teams", Error: "500"}}}
 	}, Warning, "teams failed: 500", "pgha notify test"},
+	{"invalid-databases", "interrupted drop", func(o *Observation, _, _ *Facts) {
+		o.Status.Conditions = api.Conditions{api.CodeDatabaseInvalid.New("cause", "remedy")}
+	}, Note, "cause", "remedy"},
 	{"commit-wait", "stuck", withCondition(api.CodeCommitWait, true), Critical, "cause", "remedy"},
 	{"floating-ip", "fault", withCondition(api.CodeFloatingAddress, false), Warning, "cause", "remedy"},
 	{"replay", "stalled", withCondition(api.CodeReplayStalled, false), Warning, "cause", "remedy"},
