@@ -13,9 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-	_ "unsafe" // go:linkname
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.etcd.io/etcd/pkg/v3/featuregate"
@@ -227,27 +225,3 @@ func (c Config) embedConfig(state string, cluster map[string]string) (*embed.Con
 	}
 	return ec, nil
 }
-
-var segmentOnce sync.Once
-
-// setSegmentSize sets etcd's process-wide log segment size. The first member of
-// the process decides: a change would race with members that run.
-func setSegmentSize(n int64) { segmentOnce.Do(func() { wal.SegmentSizeBytes = n }) }
-
-// peerProbeInterval replaces etcd's default of two probes per peer every 4 s, which measure latency and clock drift and are
-// reported every 30 s. Most probes need their own mutual TLS handshake, a tenth of an idle member's work. Raft does not depend on
-// them. There is no setting, so etcd's own variables are linked below.
-const peerProbeInterval = 5 * time.Minute
-
-// proberInterval is the time between two probes.
-//
-//go:linkname proberInterval go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp.proberInterval
-var proberInterval time.Duration
-
-// statusErrorInterval is the delay before etcd first reports a probe result, and between reports of a failure. It must not elapse
-// before the first probe.
-//
-//go:linkname statusErrorInterval go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp.statusErrorInterval
-var statusErrorInterval time.Duration
-
-func init() { proberInterval, statusErrorInterval = peerProbeInterval, peerProbeInterval+5*time.Second }
