@@ -90,7 +90,7 @@ type Daemon struct {
 	heartbeat     *contact.Manager // nil if the binary's path is unknown, as in tests
 
 	// Components of a data node, nil on a witness.
-	keeper    *gatekeeper.Keeper // nil until Run
+	keeper    *gatekeeper.Keeper
 	watcher   *postgres.Watcher
 	databases *databases.Manager
 	warmer    *warm.Warmer

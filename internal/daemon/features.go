@@ -37,7 +37,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		postgresUser = pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)}
 	}
 	events := hostevents.Host{Runner: d.runner, Programs: d.programs}
-	if d.keeper != nil {
+	if d.keeper.IsInstalled() {
 		events.Kernel = d.keeper.Kernel
 	}
 	return []ops.Feature{
@@ -65,7 +65,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		reindex.Feature(n),
 		sessions.Feature(n, d.programs, d.telemetry.BorrowStatsConn),
 		drill.Feature(n),
-		dbimport.Feature(n, d.programs.DatabaseCommand, func() bool { return d.keeper.Status().Self }),
+		dbimport.Feature(n, d.programs.DatabaseCommand, d.keeper.OwnsGate),
 		d.members.Feature(),
 		d.settings.Feature(),
 		d.upgrades.Feature(),
@@ -97,7 +97,7 @@ func (d *Daemon) assemble() {
 		if f.Report != nil {
 			reports = append(reports, f.Report)
 		}
-		if f.DataReport != nil && d.keeper != nil {
+		if f.DataReport != nil && d.keeper.IsInstalled() {
 			reports = append(reports, f.DataReport)
 		}
 	}

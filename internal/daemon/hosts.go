@@ -5,17 +5,84 @@ import (
 	"errors"
 	"os"
 	"syscall"
+	"time"
 
+	"pgha/api"
+	"pgha/embedded"
 	"pgha/internal/daemon/contact"
+	"pgha/internal/daemon/databases"
+	"pgha/internal/daemon/etcd"
+	"pgha/internal/daemon/floating"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
+	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops/backup"
 	"pgha/internal/ops/major"
+	"pgha/internal/ops/recovery"
 	"pgha/internal/ops/reindex"
 	"pgha/internal/ops/restore"
+	"pgha/internal/pg/haproxy"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/internal/pg/postgres"
 )
+
+// nodeHost returns the callbacks of package node.
+func (d *Daemon) nodeHost() node.Host {
+	return node.Host{
+		Report: d.telemetry.BuildReport, Status: d.telemetry.ClusterStatus, Etcd: d.etcd.MemberStatus,
+		Generation: func() uint64 { return d.selfFence.Generation().Number }, OnNotMember: d.selfFence.RecheckMembership,
+	}
+}
+
+// watcherConfig configures the probe of the local PostgreSQL.
+func (d *Daemon) watcherConfig() postgres.Config {
+	return postgres.Config{
+		DataDir: d.Config.Postgres.DataDir, SocketDir: d.Paths.PostgresSocket(), Port: d.Config.Ports.Postgres, User: patroni.Superuser,
+		NextDelay: d.keeper.NextProbeDelay, Timeout: time.Second, HangTimeout: 5 * time.Second,
+		Now: func() time.Duration { return gate.SystemClock{}.Now().Mono }, Log: d.opts.Log,
+	}
+}
+
+// floatingHost returns the dependencies of the floating address.
+func (d *Daemon) floatingHost() floating.Host {
+	return floating.Host{
+		Gate: d.keeper.Status, GateChanged: d.keeper.Changed, ResetSessions: d.keeper.ResetSessions,
+		ListConnections: d.keeper.ListConnections,
+		OutOfService:    func() bool { return d.selfFence.OutOfService() != nil }, Stopped: d.holds.StartsBlocked,
+		OpenSocket: d.programs.OpenPacketSocket, OpenRawSocket: d.programs.OpenRawSocket, OnTrial: d.image.OnTrial,
+		CountClients: func(ctx context.Context) (haproxy.ClientCounts, error) {
+			counts, err := d.programs.Runtime.CountClients(ctx)
+			counts.Total += d.keeper.CountTranslated(ctx)
+			return counts, err
+		},
+	}
+}
+
+// etcdHost returns the dependencies of the local etcd member.
+func (d *Daemon) etcdHost() etcd.Host {
+	return etcd.Host{
+		Log: d.opts.Log, Started: d.started, SelfFence: d.selfFence, Keeper: d.keeper,
+		Follow: d.recovery.Follow, BootstrapFromBundle: d.recovery.BootstrapFromBundle, UnlessEvicting: d.members.UnlessEvicting,
+		NextInterrupted: d.hostEvents.NextInterrupted, OnStatus: d.telemetry.RecordClusterChanges,
+	}
+}
+
+// recoveryHost returns the dependencies of quorum recovery and site moves.
+func (d *Daemon) recoveryHost() recovery.Host {
+	return recovery.Host{
+		SelfFence: d.selfFence, Etcd: d.etcd.Server, WithoutEtcd: d.etcd.WhileStopped,
+		EtcdConfig: func() embedded.Config { return d.etcd.ServerConfig(nil) },
+		Gate:       d.keeper.Status, SealLease: d.keeper.Seal, RestartPatroni: d.keeper.RestartPatroni, WALPosition: d.walPosition,
+		MissingSlots: func(ctx context.Context) ([]string, error) {
+			stats, err := d.keeper.Stats.Stats(ctx)
+			return databases.MissingSlots(d.World().View.Config, stats.Slots), err
+		},
+		StartFailure:        func() string { return d.databases.NotRunningReason(api.PostgresReport{}) },
+		ResolveUpgradeState: d.majorUpgrades.Resume,
+	}
+}
 
 // backupHost returns the dependencies of package backup.
 func (d *Daemon) backupHost() backup.Host {
@@ -59,14 +126,14 @@ func (d *Daemon) restoreHost() restore.Host {
 			}
 			return engines
 		},
-		LocalPostgres: d.programs, Holds: &d.holds, OwnsGate: func() bool { return d.keeper.IsPrimary() },
+		LocalPostgres: d.programs, Holds: &d.holds, OwnsGate: d.keeper.IsPrimary,
 	}
 }
 
 // majorHost returns the dependencies of PostgreSQL major upgrades.
 func (d *Daemon) majorHost() major.Host {
 	return major.Host{
-		LocalPostgres: d.programs, Holds: &d.holds, OwnsGate: func() bool { return d.keeper.IsPrimary() },
+		LocalPostgres: d.programs, Holds: &d.holds, OwnsGate: d.keeper.IsPrimary,
 		UpgradeRepo: d.backups.UpgradeStanza, AllowLongPass: d.beginLongStep, Restart: d.upgrades.RestartDaemon,
 		SuspectCollations: func(ctx context.Context) ([]string, error) { return reindex.SuspectCollations(ctx, d.Node) },
 	}
@@ -76,11 +143,7 @@ func (d *Daemon) majorHost() major.Host {
 func (d *Daemon) openHeartbeat() (err error) {
 	host := contact.Host{Log: d.opts.Log, Binary: d.image.Installed, OOMScoreAdj: programs.HeartbeatOOMScore()}
 	if d.Config.Role == cluster.RoleData {
-		host.OnStatus = func(status gate.HeartbeatStatus) {
-			if d.keeper != nil { // nil until Run
-				d.keeper.Gate.SetHeartbeatStatus(status)
-			}
-		}
+		host.OnStatus = d.keeper.SetHeartbeatStatus
 	}
 	d.heartbeat, err = contact.New(d.Node, host)
 	return err

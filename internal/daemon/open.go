@@ -1,21 +1,14 @@
 package daemon
 
 import (
-	"context"
 	"fmt"
-	"time"
 
-	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/gatekeeper"
-	"pgha/internal/gate"
-	"pgha/internal/gate/kernel"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
-	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/postgres"
 )
 
 // Open reads and validates the node's files. It starts nothing, and only creates missing directories and fixes modes and owners
@@ -84,28 +77,11 @@ func (d *Daemon) openDataNode() error {
 	if err := d.backups.Load(); err != nil {
 		return err
 	}
-	d.watcher = postgres.New(postgres.Config{
-		DataDir: d.Config.Postgres.DataDir, SocketDir: d.Paths.PostgresSocket(), Port: d.Config.Ports.Postgres, User: patroni.Superuser,
-		NextDelay: func(p postgres.Probe) time.Duration { return d.keeper.NextProbeDelay(p) },
-		Timeout:   time.Second, HangTimeout: 5 * time.Second,
-		Now: func() time.Duration { return gate.SystemClock{}.Now().Mono }, Log: d.opts.Log,
-	})
-	err = d.programs.Prepare(programs.Host{
-		Log: d.opts.Log, Owners: d.owners, Holds: &d.holds, Watcher: d.watcher, Gate: func() gate.Status { return d.keeper.Status() },
-		Sessions: func(ctx context.Context, port uint16) (int, error) {
-			return d.keeper.Kernel.CountSessions(ctx, kernel.PortFilter{Local: port})
-		},
+	return d.programs.Prepare(programs.Host{
+		Log: d.opts.Log, Owners: d.owners, Holds: &d.holds, Watcher: d.watcher, Gate: d.keeper.Status, Sessions: d.keeper.CountSessions,
 		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(d.Paths) }, Observe: d.observe,
 		Voters: d.etcd.DescribeQuorumWait, ArchiveCommand: d.backups.ArchiveCommand,
 		LostMembers: d.selfFence.LostMembers, EtcdAddr: d.etcd.ClientAddr(), Foreground: d.opts.Foreground, BinaryPath: d.image.Installed,
 		SettingsParts: d.settingsParts(),
 	})
-	if err != nil {
-		return err
-	}
-	d.databases = databases.New(d.Node, databases.Host{
-		Watcher: d.watcher, OwnsGate: func() bool { return d.keeper.Status().Self }, PatroniConfig: d.programs.PatroniConfig,
-		LostMembers: d.selfFence.LostMembers,
-	})
-	return nil
 }

@@ -10,7 +10,6 @@ import (
 	"pgha/internal/daemon/databases"
 	"pgha/internal/daemon/floating"
 	"pgha/internal/ops/upgrade"
-	"pgha/internal/pg/postgres"
 	"pgha/systemd"
 )
 
@@ -22,9 +21,9 @@ const reexecWatchdogTimeout = 30 * time.Second
 func (d *Daemon) upgradeHost() upgrade.Host {
 	return upgrade.Host{
 		Foreground: d.opts.Foreground, Holds: &d.holds,
-		Programs: d.programs, Watcher: func() *postgres.Watcher { return d.watcher },
+		Programs: d.programs, Watcher: d.watcher,
 		Gate: func(ctx context.Context) *api.GateReport {
-			if d.keeper == nil {
+			if !d.keeper.IsInstalled() {
 				return nil
 			}
 			return d.keeper.Report(ctx)
@@ -42,14 +41,14 @@ func (d *Daemon) upgradeHost() upgrade.Host {
 			}
 			return keys
 		},
-		ExtendLeaseForRestart: func() error { return d.keeper.ExtendLeaseForRestart() }, RequestReexec: d.reexec,
+		ExtendLeaseForRestart: d.keeper.ExtendLeaseForRestart, RequestReexec: d.reexec,
 	}
 }
 
 // reexec asks the daemon to stop, leave its children running, and exec another binary. It returns at once, which gives a request
 // handler a moment to reply.
 func (d *Daemon) reexec(next *upgrade.Reexec) {
-	if d.keeper != nil {
+	if d.keeper.IsInstalled() {
 		next.AsReplica = d.keeper.IsReplicaMode
 	}
 	// The watchdog is not pinged during the re-exec.

@@ -36,7 +36,7 @@ func (d *Daemon) Run(ctx context.Context) error {
 	// Apply the firewall before opening any listener.
 	d.firewall.Reconcile(ctx)
 	if d.Config.Role == cluster.RoleData {
-		d.keeper, err = gatekeeper.New(ctx, d.Node, gatekeeper.Host{
+		err = d.keeper.Install(ctx, gatekeeper.Host{
 			Log: d.opts.Log, Owners: d.owners, Watcher: d.watcher, Programs: d.programs, Holds: &d.holds,
 			BeforePromote: d.backups.RearchiveBeforePromotion, BeforeStop: d.backups.UnblockShutdown,
 			WasReplica: d.image.Replica, DistrustReason: d.etcd.DistrustReason(),

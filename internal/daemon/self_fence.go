@@ -21,16 +21,7 @@ func (d *Daemon) selfFenceFeature() ops.Feature {
 func (d *Daemon) selfFenceHost() selffence.Host {
 	return selffence.Host{
 		Holds: &d.holds, Programs: d.programs, Position: d.walPosition,
-		FenceGate: func(reason string) {
-			if d.keeper != nil {
-				d.keeper.Gate.Fence(reason)
-			}
-		},
-		SupersedeGate: func(superseded bool) {
-			if d.keeper != nil {
-				d.keeper.Gate.SetSuperseded(superseded)
-			}
-		},
+		FenceGate: d.keeper.Fence, SupersedeGate: d.keeper.SetSuperseded,
 		StopEtcd: func() {
 			if srv := d.etcd.Server(); srv != nil {
 				srv.Stop()

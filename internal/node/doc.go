@@ -2,11 +2,8 @@
 // state from the last reconcile pass, connects to the other members and their Patroni and PostgreSQL, and records events and
 // problems. The daemon supplies its callbacks as a [Host].
 //
-// The package also evaluates the cluster's health from the members' reports.
-//
 // Invariants:
 //
 //   - The package starts nothing, changes only its own state files on the host, and needs no etcd server in the binary.
 //   - [Node.Leadership] is a quorum read. [Node.World] may be stale.
-//   - The health evaluation (assess) is a pure function of an observation.
 package node

@@ -87,6 +87,9 @@ func New(paths config.Paths, cfg config.File, state config.State, log *slog.Logg
 	return n
 }
 
+// Attach sets the callbacks, for a caller that needs n to construct them.
+func (n *Node) Attach(host Host) { n.host = host }
+
 // ComponentLog returns a logger for records that pgha logs shows under another component.
 func (n *Node) ComponentLog(component string) *slog.Logger {
 	return n.baseLog.With("component", component)

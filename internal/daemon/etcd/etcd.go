@@ -22,8 +22,8 @@ type Host struct {
 	Log       *slog.Logger // without a "component" attribute
 	Started   time.Time    // when the daemon started
 	SelfFence *selffence.Monitor
-	// Keeper returns nil on a witness.
-	Keeper func() *gatekeeper.Keeper
+	// Keeper is nil on a witness.
+	Keeper *gatekeeper.Keeper
 	// Follow makes one attempt to join a new generation, and BootstrapFromBundle creates the data of a restored cluster. The member is
 	// stopped during both.
 	Follow              func(context.Context, selffence.Generation) error
@@ -59,6 +59,9 @@ func New(n *node.Node, host Host) *Local {
 	l.bootstrapped.Store(n.State.Bootstrapped)
 	return l
 }
+
+// Attach sets the dependencies, for a caller that needs l to construct them.
+func (l *Local) Attach(host Host) { l.host = host }
 
 // Feature declares the member and its checks.
 func (l *Local) Feature() ops.Feature {

@@ -200,8 +200,8 @@ func (l *Local) hasMixedVersions() bool {
 
 // markHashChecked allows PostgreSQL to be promoted on this node.
 func (l *Local) markHashChecked() {
-	if !l.hashChecked.Swap(true) && l.host.Keeper() != nil {
-		l.host.Keeper().Gate.DeferOwnership("")
+	if !l.hashChecked.Swap(true) && l.host.Keeper.IsInstalled() {
+		l.host.Keeper.Gate.DeferOwnership("")
 	}
 }
 
@@ -259,8 +259,8 @@ func (l *Local) setHashMismatch(ctx context.Context, reason string) {
 	l.mu.Lock()
 	l.hashMismatch = reason
 	l.mu.Unlock()
-	if l.host.Keeper() != nil { // the gate first, because saving may fail
-		l.host.Keeper().Gate.Distrust(reason)
+	if l.host.Keeper.IsInstalled() { // the gate first, because saving may fail
+		l.host.Keeper.Gate.Distrust(reason)
 	}
 	var err error
 	if reason != "" {

@@ -205,7 +205,7 @@ func (l *Local) waitEtcdReady(ctx context.Context, srv *embedded.Server) error {
 	l.SetEtcdState(node.EtcdRunning)
 	l.SetWaitReason("reading the cluster's state")
 	l.Wake()
-	l.host.Keeper().WatchEtcd(ctx, srv.Client())
+	l.host.Keeper.WatchEtcd(ctx, srv.Client())
 	return l.watchKeys(ctx, srv)
 }
 

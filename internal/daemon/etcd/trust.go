@@ -131,11 +131,11 @@ func (l *Local) restartEtcd(ctx context.Context, srv *embedded.Server, lease cli
 	ctx, cancel := context.WithTimeout(ctx, etcdRestartLockTTL*time.Second)
 	defer cancel()
 	start := time.Now()
-	if err := l.host.Keeper().ExtendLeaseForRestart(); err != nil { // clients must not notice
+	if err := l.host.Keeper.ExtendLeaseForRestart(); err != nil { // clients must not notice
 		return err
 	}
-	if l.host.Keeper() != nil {
-		defer l.host.Keeper().Gate.CancelExtend()
+	if l.host.Keeper.IsInstalled() {
+		defer l.host.Keeper.Gate.CancelExtend()
 	}
 	if err := l.WhileStopped(ctx, func(context.Context) error { return nil }); err != nil {
 		return err

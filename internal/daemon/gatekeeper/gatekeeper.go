@@ -86,35 +86,40 @@ type Host struct {
 // reasonEtcdUnverified explains why promotions are refused right after startup.
 const reasonEtcdUnverified = "this node's etcd data has not been verified against the other members yet"
 
-// New installs the gate, closed unless an earlier daemon left it open.
-func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
-	k, err := kernel.New(host.Log, n.Config.Ports.Postgres)
+// New returns a Keeper without a gate. It changes nothing on the host.
+func New(n *node.Node) *Keeper {
+	return &Keeper{n: n, Renewals: metrics.NewRenewals(), failoverCounts: map[string]int{Failover: 0, Switchover: 0}}
+}
+
+// Install installs the gate, closed unless an earlier daemon left it open.
+func (k *Keeper) Install(ctx context.Context, host Host) error {
+	n := k.n
+	table, err := kernel.New(host.Log, n.Config.Ports.Postgres)
 	if err != nil {
-		return nil, fmt.Errorf("open nftables (required for fencing): %w", err)
+		return fmt.Errorf("open nftables (required for fencing): %w", err)
 	}
-	if err := k.Install(ctx); err != nil {
-		return nil, fmt.Errorf("install the fencing gate: %w", err)
+	if err := table.Install(ctx); err != nil {
+		return fmt.Errorf("install the fencing gate: %w", err)
 	}
-	previous, err := k.Read(ctx)
+	previous, err := table.Read(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("read the fencing gate: %w", err)
+		return fmt.Errorf("read the fencing gate: %w", err)
 	}
-	g := &Keeper{n: n, host: host, Kernel: k, adapter: &kernelAdapter{k: k}, Renewals: metrics.NewRenewals(),
-		failoverCounts: map[string]int{Failover: 0, Switchover: 0}}
-	g.adapter.replica.Store(host.WasReplica)
-	g.adapter.changed = make(chan struct{}, 1)
-	g.adapter.setOwnerUntil(time.Now())
-	g.bypass.kernel, err = kernel.New(host.Log, n.Config.Ports.Postgres)
+	k.host, k.Kernel, k.adapter = host, table, &kernelAdapter{k: table}
+	k.adapter.replica.Store(host.WasReplica)
+	k.adapter.changed = make(chan struct{}, 1)
+	k.adapter.setOwnerUntil(time.Now())
+	k.bypass.kernel, err = kernel.New(host.Log, n.Config.Ports.Postgres)
 	if err != nil {
-		return nil, fmt.Errorf("open nftables: %w", err)
+		return fmt.Errorf("open nftables: %w", err)
 	}
-	g.bypass.installed = g.bypass.kernel.SuspendBypass(ctx) == nil
-	g.router.init(g)
+	k.bypass.installed = k.bypass.kernel.SuspendBypass(ctx) == nil
+	k.router.init(k)
 	c := gate.Config{
 		Self: n.Config.Name, Timers: gateTimers(n, n.World().Settings.Profile),
-		Store: n.GateStore(), Kernel: g.adapter, Peers: gatePeers{n}, Remediator: g,
-		OnChange: g.onGateChange, OnFailover: g.onFailover, OnRenewal: g.onRenewal, Log: host.Log,
-		PersistAdmission: g.persistAdmission, Admitted: g.hasPendingAdmission(), ConfigureHeartbeat: host.ConfigureHeartbeat,
+		Store: n.GateStore(), Kernel: k.adapter, Peers: gatePeers{n}, Remediator: k,
+		OnChange: k.onGateChange, OnFailover: k.onFailover, OnRenewal: k.onRenewal, Log: host.Log,
+		PersistAdmission: k.persistAdmission, Admitted: k.hasPendingAdmission(), ConfigureHeartbeat: host.ConfigureHeartbeat,
 	}
 	now := gate.SystemClock{}.Now()
 	switch {
@@ -123,16 +128,16 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	case previous.Role != "": // closed only because the wall clock is past the guard
 		c.OpenUntil = now.Add(restartLeaseTTL)
 	}
-	g.Gate = gate.New(c)
-	g.Gate.Distrust(host.DistrustReason)
-	g.Gate.SetRemote(n.World().IsRemote(n.Config.Name))
+	k.Gate = gate.New(c)
+	k.Gate.Distrust(host.DistrustReason)
+	k.Gate.SetRemote(n.World().IsRemote(n.Config.Name))
 	if !host.EtcdVerified() {
-		g.Gate.DeferOwnership(reasonEtcdUnverified)
+		k.Gate.DeferOwnership(reasonEtcdUnverified)
 	}
-	g.Stats = postgres.NewReader(postgres.ReaderConfig{SocketDir: n.Paths.PostgresSocket(),
+	k.Stats = postgres.NewReader(postgres.ReaderConfig{SocketDir: n.Paths.PostgresSocket(),
 		Port: n.Config.Ports.Postgres, User: patroni.MonitorUser})
-	g.reactor = &reactor{g: g, watcher: host.Watcher, gate: g.Gate}
-	return g, nil
+	k.reactor = &reactor{g: k, watcher: host.Watcher, gate: k.Gate}
+	return nil
 }
 
 // Feature declares the routing of clients and the gate's part in a switchover. k is nil on a witness. syncFloating applies the gate's
@@ -172,9 +177,9 @@ func (k *Keeper) Start(ctx context.Context) (stop func()) {
 	}
 }
 
-// Status returns the gate's status, or the zero value if k is nil.
+// Status returns the gate's status, or the zero value without a gate.
 func (k *Keeper) Status() gate.Status {
-	if k == nil {
+	if !k.IsInstalled() {
 		return gate.Status{}
 	}
 	return k.Gate.Status()
@@ -194,7 +199,7 @@ func (k *Keeper) Sizes() *postgres.Sizes { return k.sizes.Load() }
 
 // ExtendLeaseForRestart extends the write lease to cover a daemon restart.
 func (k *Keeper) ExtendLeaseForRestart() error {
-	if k == nil {
+	if !k.IsInstalled() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
@@ -211,7 +216,7 @@ func (k *Keeper) namesOtherLeader(e *clientv3.Event) bool {
 // WatchEtcd passes each new record to the gate, and wakes it when Patroni's keys change. Without it, the gate's polling would see
 // the same changes slightly later.
 func (k *Keeper) WatchEtcd(ctx context.Context, c *clientv3.Client) {
-	if k == nil {
+	if !k.IsInstalled() {
 		return
 	}
 	for _, prefix := range []string{k.n.GateKey(), patroni.Prefix(k.n.Config.Cluster)} {

@@ -71,7 +71,7 @@ func (k *Keeper) endpoint(n *node.Node) node.Endpoint {
 			if members := slices.Sorted(slices.Values(node.MemberNames(n.World().Members))); !slices.Equal(members, req.Members) {
 				return fmt.Errorf("this node has a different member list: %s", strings.Join(members, ", "))
 			}
-			if k == nil {
+			if !k.IsInstalled() {
 				return nil
 			}
 			return k.Gate.GrantNoTakeover(owner.Node, req.Epoch, req.For)

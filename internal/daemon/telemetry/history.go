@@ -73,7 +73,7 @@ func (t *Telemetry) sampleLoop(ctx context.Context) error {
 // are returned.
 func (t *Telemetry) takeSample(ctx context.Context, last postgres.Stats) (measurement, postgres.Stats) {
 	s := measurement{Sample: api.Sample{At: time.Now(), Commits: -1, Active: -1, LagBytes: -1, BeatMS: -1}}
-	if t.parts.Keeper == nil {
+	if !t.parts.Keeper.IsInstalled() {
 		return s, last
 	}
 	s.setRenewalLatency(t.parts.Keeper.Status())

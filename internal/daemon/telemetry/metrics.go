@@ -37,14 +37,14 @@ func (t *Telemetry) newMetrics() (*metrics.Registry, error) {
 		{Name: "firewall", Read: t.parts.Firewall.CollectMetrics}, {Name: "jobs", Read: t.collectJobMetrics},
 	}
 	var renewals *metrics.Renewals
-	if t.parts.Keeper != nil {
+	if t.parts.Keeper.IsInstalled() {
 		collectors = append(collectors, metrics.Component{Name: "gate", Read: t.parts.Keeper.CollectMetrics},
 			metrics.Component{Name: "postgres", Read: t.collectPostgresMetrics},
 			metrics.Component{Name: "proxy", Read: t.parts.Programs.CollectProxyMetrics},
 			metrics.Component{Name: "children", Read: t.parts.Programs.CollectProcessMetrics})
 		renewals = t.parts.Keeper.Renewals
 	}
-	if t.parts.Heartbeat != nil && t.parts.Keeper != nil {
+	if t.parts.Heartbeat != nil && t.parts.Keeper.IsInstalled() {
 		collectors = append(collectors, metrics.Component{Name: "contact", Read: t.parts.Heartbeat.CollectMetrics})
 	}
 	return metrics.New(t.parts.Log, collectors, renewals)
@@ -167,7 +167,7 @@ func (t *Telemetry) collectEtcdMetrics(ctx context.Context, a *metrics.Recorder)
 }
 
 func (t *Telemetry) collectFailoverMetrics(ctx context.Context, a *metrics.Recorder) error {
-	if t.parts.Keeper != nil {
+	if t.parts.Keeper.IsInstalled() {
 		a.SetBool("pgha_floating_held", t.parts.Floating.Report().Held)
 		for kind, count := range t.parts.Keeper.FailoverCounts() {
 			a.Set("pgha_failovers_total", float64(count), kind)

@@ -88,7 +88,7 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 	r.RestartPending = t.parts.Programs.PendingRestarts(ctx)
 	r.Postgres = t.PostgresReport(ctx, t.Config.Address, t.Config.Ports.Patroni)
 	r.Postgres.Failure = t.parts.Databases.NotRunningReason(r.Postgres)
-	if t.parts.Keeper != nil {
+	if t.parts.Keeper.IsInstalled() {
 		p := t.parts.Watcher.Latest()
 		r.Postgres.NotStreaming = p.Kind == postgres.Recovery && !p.Streaming
 		if r.Postgres.NotStreaming || p.Kind == postgres.Starting { // a rewound replica needs WAL before it accepts a connection
@@ -103,7 +103,7 @@ func (t *Telemetry) reportDataNode(ctx context.Context, r *api.Report) {
 	for _, taken := range r.TakenPorts {
 		r.Conditions = append(r.Conditions, api.CodePortTaken.New(taken, "stop that program"))
 	}
-	if t.parts.Keeper != nil {
+	if t.parts.Keeper.IsInstalled() {
 		r.Postgres = withProbe(r.Postgres, t.parts.Watcher.Latest())
 		r.Gate = t.parts.Keeper.Report(ctx)
 		r.Postgres.Usage = t.history.lastUsage()

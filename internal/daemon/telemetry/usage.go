@@ -12,7 +12,7 @@ import (
 
 // sampleUsage sends no query: the statistics and sizes are already collected for the history and the metrics.
 func (t *Telemetry) sampleUsage(stats postgres.Stats) (u api.Usage) {
-	if t.parts.Keeper == nil {
+	if !t.parts.Keeper.IsInstalled() {
 		return u
 	}
 	c := stats.Connections
@@ -39,5 +39,5 @@ func (h *history) lastUsage() api.Usage {
 
 // BorrowStatsConn runs f on the connection that samples the statistics, and reports whether that connection is open.
 func (t *Telemetry) BorrowStatsConn(f func(*pgx.Conn)) bool {
-	return t.parts.Keeper != nil && t.parts.Keeper.Stats.Borrow(f)
+	return t.parts.Keeper.IsInstalled() && t.parts.Keeper.Stats.Borrow(f)
 }

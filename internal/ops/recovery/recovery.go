@@ -54,6 +54,9 @@ var errBusy = cluster.Errorf(cluster.CodeConflict, "a recovery or a site move is
 // New returns the Recovery of a node.
 func New(n *node.Node, host Host) *Recovery { return &Recovery{Node: n, host: host} }
 
+// Attach sets the dependencies, for a caller that needs r to construct them.
+func (r *Recovery) Attach(host Host) { r.host = host }
+
 // Feature declares recoveries and site moves. They take no lock, because there may be no quorum to grant it.
 func (r *Recovery) Feature() ops.Feature {
 	return ops.Feature{

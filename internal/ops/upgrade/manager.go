@@ -21,7 +21,7 @@ type Host struct {
 	Holds      *programs.Holds
 	// Programs and Watcher are nil on a witness, and Gate returns nil there.
 	Programs *programs.Manager
-	Watcher  func() *postgres.Watcher
+	Watcher  *postgres.Watcher
 	Gate     func(context.Context) *api.GateReport
 	// LastReconcile returns when the last reconcile pass finished.
 	LastReconcile func() time.Time

@@ -36,7 +36,7 @@ func (m *Manager) health() health {
 			h.Children[st.Name] = st.PID
 		}
 	}
-	switch p := m.host.Watcher().Latest(); p.Kind {
+	switch p := m.host.Watcher.Latest(); p.Kind {
 	case postgres.Primary:
 		h.Postgres, h.Postmaster = api.Primary, p.PID
 	case postgres.Recovery:
