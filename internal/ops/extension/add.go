@@ -80,7 +80,7 @@ func (w *work) inspectScripts(ctx context.Context, conn *pgx.Conn, in api.Extens
 	if err != nil {
 		return err
 	}
-	return checkExposure(ctx, conn, members)
+	return cmp.Or(checkExposure(ctx, conn, members), checkTopologyPath(ctx, conn, members))
 }
 
 func (w *work) inspectDatabase(ctx context.Context, n *node.Node, conn *pgx.Conn, in api.ExtensionRequest) error {

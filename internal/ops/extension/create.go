@@ -74,6 +74,24 @@ func execAndReset(ctx context.Context, conn *pgx.Conn, sql string) error {
 	return err
 }
 
+// checkTopologyPath refuses postgis_topology unless the database's search path has PostGIS. The script switches to that path halfway,
+// and the extension's functions need it too.
+func checkTopologyPath(ctx context.Context, conn *pgx.Conn, members []member) error {
+	if members[len(members)-1].name != "postgis_topology" {
+		return nil
+	}
+	postgis := members[0].schema
+	var remedy string
+	err := conn.QueryRow(ctx, `SELECT format('ALTER DATABASE %I SET search_path = %s, %I', current_database(), reset_val, $1::text)
+		FROM pg_settings WHERE name = 'search_path' AND $1 <> ALL (regexp_split_to_array(replace(reset_val, '"', ''), ' *, *'))`,
+		postgis).Scan(&remedy)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	}
+	return cmp.Or(err, refuse("postgis_topology needs the schema %s in the database's search_path. As the owner, first run: %s",
+		postgis, api.Printable(remedy)))
+}
+
 // create creates the members that are not installed, in the open transaction of conn.
 func create(ctx context.Context, conn *pgx.Conn, members []member) error {
 	if slices.ContainsFunc(members, member.isInPublic) {

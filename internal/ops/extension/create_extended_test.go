@@ -2,15 +2,26 @@
 
 package extension
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"pgha/api"
+)
 
 // The script of postgis_topology leaves the database's search_path in the session.
 func TestScriptCannotRedirectLaterStatements(t *testing.T) {
 	s := startServer(t)
 	s.asOwner(t, `CREATE FUNCTION public.current_database() RETURNS name STABLE LANGUAGE plpgsql
 		AS $$ BEGIN RAISE 'the function of the owner runs as %', current_user; END $$`,
-		"ALTER DATABASE app SET search_path = public, pg_catalog, extensions")
+		"ALTER DATABASE app SET search_path = public, pg_catalog")
 	mustRefuse(t, s.add(t, "postgis_topology", ""), "public.current_database()", "--schema")
+	in := api.ExtensionRequest{Name: "postgis_topology", Schema: "extensions"}
+	err := new(work).inspectScripts(t.Context(), s.session(t, "SELECT"), in)
+	mustRefuse(t, err, "search_path")
+	_, remedy, _ := strings.Cut(err.Error(), "first run: ")
+	s.asOwner(t, remedy)
+	must(t, new(work).inspectScripts(t.Context(), s.session(t, "SELECT"), in))
 	must(t, s.add(t, "postgis_topology", "extensions"))
 }
 
