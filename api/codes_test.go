@@ -105,3 +105,23 @@ func TestGeneralAlertsKnowTheSpecificOnes(t *testing.T) {
 	const indent = "            "
 	checkDerived(t, path, `(?m)(^ +(or )?label_replace\(.*ALERTS.*\n)+`, indent+strings.Join(terms, "\n"+indent+"or ")+"\n")
 }
+
+// An alert that several conditions name, or one whose severity varies, has one of their severities.
+func TestAlertsHaveTheSeverityOfTheirConditions(t *testing.T) {
+	const path, pattern = "../assets/prometheus/rules.yml", `(?s)(- alert: (\w+)\n.*?\{severity: )(\w+)`
+	severities := map[string][]Severity{}
+	for _, info := range Codes() {
+		for _, alert := range info.Alerts {
+			severities[alert] = append(severities[alert], info.Severity, info.OtherSeverity)
+		}
+	}
+	var rules []string
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(readText(t, path), -1) {
+		head, allowed, severity := match[1], severities[match[2]], Severity(match[3])
+		if len(allowed) > 0 && !slices.Contains(allowed, severity) {
+			severity = allowed[0]
+		}
+		rules = append(rules, head+string(severity))
+	}
+	checkDerived(t, path, pattern, rules...)
+}

@@ -218,7 +218,7 @@ groups:
           avg by (cluster, member) (pgha_member_up) < 0.5
           unless on (cluster, member) pgha_member_maintenance == 1
         for: 5m
-        labels: {severity: warning, node: "{{ $labels.member }}"}
+        labels: {severity: critical, node: "{{ $labels.member }}"}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.member }} does not answer the other nodes"
           description: "The host is down or unreachable, or its pgha daemon is not running. The other nodes continue without it."
@@ -374,7 +374,7 @@ groups:
       # A single restart after a crash or an upgrade needs no attention.
       - alert: PghaChildRestarts
         expr: increase(pgha_child_restarts_total[30m]) > 2.5
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.child }} on {{ $labels.node }} keeps restarting"
           description: >-
@@ -465,7 +465,7 @@ groups:
           pgha_postgres_up == 0
           unless on (cluster, node) label_replace(max by (cluster, member) (pgha_member_maintenance) == 1, "node", "$1", "member", "(.+)")
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: PostgreSQL is not running on {{ $labels.node }}"
           description: >-
@@ -868,7 +868,7 @@ groups:
             or label_replace(ALERTS{alertname=~"PghaReplicaLags"}, "code", "replay_stalled", "", "")
             or label_replace(ALERTS{alertname=~"PghaReplicaLags|PghaMaintenanceForLong"}, "code", "replay_behind", "", "")
             or label_replace(ALERTS{alertname=~"PghaWraparound|PghaWraparoundNear"}, "code", "wraparound", "", "")
-            or label_replace(ALERTS{alertname=~"PghaConnectionsNearLimit|PghaWritesBlocked"}, "code", "connections_exhausted", "", "")
+            or label_replace(ALERTS{alertname=~"PghaWritesBlocked"}, "code", "connections_exhausted", "", "")
             or label_replace(ALERTS{alertname=~"PghaChecksumFailure"}, "code", "checksum_failures", "", "")
             or label_replace(ALERTS{alertname=~"PghaMaintenanceForLong"}, "code", "server_files_replaced", "", "")
             or label_replace(ALERTS{alertname=~"PghaEtcdNearQuota"}, "code", "etcd_space", "", "")
