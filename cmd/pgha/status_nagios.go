@@ -14,9 +14,15 @@ import (
 	"pgha/internal/model/config"
 )
 
+// Exit statuses of a monitoring plugin.
 const (
-	pluginCritical  = 2               // exit status
-	pluginUnknown   = 3               // exit status
+	pluginOK = iota
+	pluginWarning
+	pluginCritical
+	pluginUnknown
+)
+
+const (
 	pluginTimeout   = 9 * time.Second // NRPE gives up after 10 s
 	pluginTextLimit = 700             // bytes; NRPE 2 cuts the line, and thus the performance data, at 1024
 )
@@ -69,7 +75,10 @@ func queryPluginResult(ctx context.Context, paths config.Paths) pluginResult {
 }
 
 func withFirstRemedy(text string, todo []string) string {
-	return strings.Join(append([]string{text}, todo[:min(1, len(todo))]...), " -> ")
+	if len(todo) == 0 {
+		return text
+	}
+	return text + " -> " + todo[0]
 }
 
 // decidePluginResult maps a status to a plugin's state. A lost node alone is a warning, so that an outage after it changes the state
@@ -88,8 +97,12 @@ func decidePluginResult(s api.Status) pluginResult {
 		r.text = "clients cannot write: " + conditions[blocker].String()
 	case urgent >= 0:
 		r.text = conditions[urgent].String()
+	case s.Health == api.Healthy:
+		r.state = pluginOK
+	case s.Health == api.Degraded:
+		r.state = pluginWarning
 	default:
-		r.state = int(s.Health) // the other values of Health equal OK, WARNING and UNKNOWN
+		r.state = pluginUnknown
 	}
 	if s.Health != api.Unknown {
 		r.performance = performanceData(s, s.Health != api.NoLeader && blocker < 0)

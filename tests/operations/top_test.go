@@ -19,57 +19,92 @@ import (
 
 func TestTop(t *testing.T) {
 	c := clustertest.Shared(t, bin)
-	c.Scenario(t, "blocker", func(t *testing.T) { checkBlocker(t, c) })
+	c.Scenario(t, "blocker", func(t *testing.T) { checkBlockerOnTerminal(t, c) })
+	c.Scenario(t, "refusals", func(t *testing.T) { checkTopRefusals(t, c) })
+	c.Scenario(t, "privacy", func(t *testing.T) { checkQueryStaysPrivate(t, c) })
+	c.Scenario(t, "usage", func(t *testing.T) { checkUsageInStatus(t, c) })
 	c.Scenario(t, "queries", func(t *testing.T) { checkSlowQueries(t, c) })
 	c.Scenario(t, "no free slot", func(t *testing.T) { checkTopWithoutSlots(t, c) })
 }
 
-func checkBlocker(t *testing.T, c *clustertest.Cluster) {
-	const marker = "private_column"
-	primary := c.AwaitHealthy(t).Leader
-	replica := clustertest.OtherDataNode(primary)
-	term := c.Terminal(t, replica, "top")
-	term.AwaitText(t, primary+" (primary)", "0 waiting")
-	blocker, waiter := c.Session(t, primary, 5432).PgConn(), c.Session(t, primary, 5432).PgConn()
-	if err := blocker.Exec(t.Context(), "BEGIN; SELECT pg_advisory_xact_lock(7) AS "+marker).Close(); err != nil {
-		t.Fatal(err)
-	}
-	pid := fmt.Sprint(blocker.PID())
-	result := waiter.Exec(clustertest.Within(t, 4*clustertest.Timeout), "SELECT pg_advisory_xact_lock(7)")
-	term.AwaitText(t, "blocks 1", "waits for "+pid)
-	term.Type(t, "q")
-	term.AwaitExit(t)
-	if out := c.MustRun(t, replica, "top", "--json"); !strings.Contains(out, marker) || strings.Contains(out, "Patroni") {
-		t.Errorf("pgha top --json: %s", out)
-	}
-	c.MustFail(t, "witness", []string{"top"}, "witness")
-	c.MustFail(t, replica, []string{"top", "--node", "witness"}, "no PostgreSQL")
-	c.MustFail(t, replica, []string{"top", "--terminate", "-1"}, "not a PID")
-	c.MustFail(t, replica, []string{"top", "--terminate", pid}, "--yes")
-	c.MustFail(t, replica, []string{"top", "--cancel", pid, "--yes"}, "runs no query")
-	sender := c.Query(t, primary, "SELECT min(pid) FROM pg_stat_replication")
-	c.MustFail(t, replica, []string{"top", "--terminate", sender, "--yes"}, "belongs to pgha")
-	c.MustRun(t, replica, "top", "--terminate", pid, "--dry-run")
+// privateText is part of the blocker's query.
+const privateText = "private_column"
 
-	outputs := c.SupportBundle(t, primary)
-	outputs["doctor"] = fmt.Sprint(c.AwaitFinding(t, "witness", "lock-waits", doctor.Warning, "session "+pid))
-	c.MustRun(t, replica, "top", "--terminate", pid, "--yes")
-	if err := result.Close(); err != nil {
+// lockWait is a session on the primary that waits for an idle one.
+type lockWait struct {
+	primary, replica string
+	blockerPID       string
+	awaitWaiter      func() error
+}
+
+func startLockWait(t *testing.T, c *clustertest.Cluster) lockWait {
+	t.Helper()
+	primary := c.AwaitHealthy(t).Leader
+	blocker, waiter := c.Session(t, primary, 5432).PgConn(), c.Session(t, primary, 5432).PgConn()
+	clustertest.Must(t, blocker.Exec(t.Context(), "BEGIN; SELECT pg_advisory_xact_lock(7) AS "+privateText).Close())
+	result := waiter.Exec(clustertest.Within(t, 4*clustertest.Timeout), "SELECT pg_advisory_xact_lock(7)")
+	return lockWait{primary, clustertest.OtherDataNode(primary), fmt.Sprint(blocker.PID()), result.Close}
+}
+
+// terminateBlocker ends the wait with pgha top.
+func (l lockWait) terminateBlocker(t *testing.T, c *clustertest.Cluster) {
+	t.Helper()
+	c.MustRun(t, l.replica, "top", "--terminate", l.blockerPID, "--yes")
+	if err := l.awaitWaiter(); err != nil {
 		t.Errorf("the waiter failed: %v", err)
 	}
+}
+
+func checkBlockerOnTerminal(t *testing.T, c *clustertest.Cluster) {
+	primary := c.AwaitHealthy(t).Leader
+	term := c.Terminal(t, clustertest.OtherDataNode(primary), "top")
+	term.AwaitText(t, primary+" (primary)", "0 waiting")
+	lock := startLockWait(t, c)
+	term.AwaitText(t, "blocks 1", "waits for "+lock.blockerPID)
+	term.Type(t, "q")
+	term.AwaitExit(t)
+	lock.terminateBlocker(t, c)
+}
+
+func checkTopRefusals(t *testing.T, c *clustertest.Cluster) {
+	lock := startLockWait(t, c)
+	c.MustFail(t, "witness", []string{"top"}, "witness")
+	c.MustFail(t, lock.replica, []string{"top", "--node", "witness"}, "no PostgreSQL")
+	c.MustFail(t, lock.replica, []string{"top", "--terminate", "-1"}, "not a PID")
+	c.MustFail(t, lock.replica, []string{"top", "--terminate", lock.blockerPID}, "--yes")
+	c.MustFail(t, lock.replica, []string{"top", "--cancel", lock.blockerPID, "--yes"}, "runs no query")
+	sender := c.Query(t, lock.primary, "SELECT min(pid) FROM pg_stat_replication")
+	c.MustFail(t, lock.replica, []string{"top", "--terminate", sender, "--yes"}, "belongs to pgha")
+	c.MustRun(t, lock.replica, "top", "--terminate", lock.blockerPID, "--dry-run")
+	lock.terminateBlocker(t, c)
+}
+
+// checkQueryStaysPrivate checks that only pgha top shows a client's query.
+func checkQueryStaysPrivate(t *testing.T, c *clustertest.Cluster) {
+	lock := startLockWait(t, c)
+	if out := c.MustRun(t, lock.replica, "top", "--json"); !strings.Contains(out, privateText) || strings.Contains(out, "Patroni") {
+		t.Errorf("pgha top --json must show the client's session, and not Patroni's: %s", out)
+	}
+	finding := c.AwaitFinding(t, "witness", "lock-waits", doctor.Warning, "session "+lock.blockerPID)
+	outputs := c.SupportBundle(t, lock.primary)
+	outputs["doctor"] = fmt.Sprint(finding)
+	lock.terminateBlocker(t, c)
 	wait.Until(t, "the event", func() bool {
 		outputs["events"] = c.MustRun(t, "witness", "events")
-		return strings.Contains(outputs["events"], "terminated session "+pid)
+		return strings.Contains(outputs["events"], "terminated session "+lock.blockerPID)
 	})
 	for name, text := range outputs {
-		if strings.Contains(text, marker) {
+		if strings.Contains(text, privateText) {
 			t.Errorf("%s contains the query", name)
 		}
 	}
-	t.Log(c.AwaitStatus(t, "witness", "size, connections and disks", func(s api.Status) bool {
+}
+
+func checkUsageInStatus(t *testing.T, c *clustertest.Cluster) {
+	c.AwaitStatus(t, "witness", "size, connections and disks", func(s api.Status) bool {
 		text := s.UsageText()
 		return strings.HasPrefix(text, "databases ") && strings.Contains(text, " connections") && strings.Count(text, "%) on n") == 2
-	}).UsageText())
+	})
 }
 
 func checkSlowQueries(t *testing.T, c *clustertest.Cluster) {

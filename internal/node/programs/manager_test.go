@@ -35,10 +35,10 @@ func TestBlockStartsKeepsProcessStopped(t *testing.T) {
 	ps.n.Problem("sleeper", errors.New("nobody can tell whose it is")) // a failed adoption
 	h := ps.host.Holds
 	if err := ps.start(t.Context(), p); err != nil || len(ps.n.Problems()) > 0 {
-		t.Fatalf("%v, %v", err, ps.n.Problems())
+		t.Fatalf("the start failed: %v, with the problems %v", err, ps.n.Problems())
 	}
 	if st := p.Status().State; st == supervisor.Stopped {
-		t.Fatalf("it is %s after a start", st)
+		t.Fatalf("the child is %s after a start", st)
 	}
 	h.BlockStarts()
 	if err := p.Stop(t.Context()); err != nil {
@@ -48,7 +48,7 @@ func TestBlockStartsKeepsProcessStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 	if st := p.Status().State; st != supervisor.Stopped {
-		t.Errorf("it is %s on a node that is leaving", st)
+		t.Errorf("the child is %s on a node that is leaving", st)
 	}
 }
 
@@ -80,7 +80,7 @@ func TestStopChildStopsLeftover(t *testing.T) {
 	}
 	for old.Status().PID == 0 {
 		if !poll.Sleep(t.Context(), time.Millisecond) {
-			t.Fatal("it does not start")
+			t.Fatal("the child does not start")
 		}
 	}
 	pid := old.Status().PID
@@ -88,7 +88,7 @@ func TestStopChildStopsLeftover(t *testing.T) {
 		t.Fatal(err)
 	}
 	if adopted, err := current.Adopt(t.Context()); adopted || err != nil {
-		t.Fatalf("adopted: %v, %v", adopted, err)
+		t.Fatalf("the adoption of the old child returned %v, %v", adopted, err)
 	}
 	for range 2 { // idempotent
 		if err := stopChild(t.Context(), current); err != nil {
@@ -96,7 +96,7 @@ func TestStopChildStopsLeftover(t *testing.T) {
 		}
 	}
 	if stat, err := procstat.Read(pid); err == nil && stat.State != 'Z' {
-		t.Errorf("it runs on: %c", stat.State)
+		t.Errorf("the old child is still running, in state %c", stat.State)
 	}
 }
 
@@ -125,10 +125,10 @@ func TestHolds(t *testing.T) {
 	check("it goes on after all", "", false)
 	done := h.BeginRestart()
 	if !h.IsRestarting() {
-		t.Error("a restart is not known")
+		t.Error("the holds do not show the restart")
 	}
 	if done(); h.IsRestarting() {
-		t.Error("the restart does not end")
+		t.Error("the holds still show the finished restart")
 	}
 }
 

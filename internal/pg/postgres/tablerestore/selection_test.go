@@ -9,39 +9,65 @@ import (
 )
 
 func TestDecideEntries(t *testing.T) {
+	const (
+		stateType = iota + 1
+		auditFunction
+		users
+		orders
+		totalsView
+		auditTrigger
+		buyerKey
+		ownPolicy
+		rowSecurity
+	)
+	const typeCatalog, functionCatalog, triggerCatalog, constraintCatalog, policyCatalog = 1247, 1255, 2620, 2606, 3256
 	all := []entry{
-		{address{1247, 1}, 1, "TYPE public state", nil},
-		{address{1255, 2}, 2, "FUNCTION public audit()", nil},
-		{address{pgClass, 3}, 3, "TABLE public users", nil},
-		{address{pgClass, 4}, 4, "TABLE public orders", []int{1}},
-		{address{pgClass, 5}, 5, "VIEW public totals", []int{4}},
-		{address{2620, 6}, 6, "TRIGGER public orders audit", []int{4, 2}},
-		{address{2606, 7}, 7, "FK CONSTRAINT public orders buyer", []int{4, 3}},
-		{address{3256, 8}, 8, "POLICY public orders own", []int{4, 3}},
-		{address{0, 4}, 9, "ROW SECURITY public orders", []int{4}},
+		{address{typeCatalog, stateType}, stateType, "TYPE public state", nil},
+		{address{functionCatalog, auditFunction}, auditFunction, "FUNCTION public audit()", nil},
+		{address{pgClass, users}, users, "TABLE public users", nil},
+		{address{pgClass, orders}, orders, "TABLE public orders", []int{stateType}},
+		{address{pgClass, totalsView}, totalsView, "VIEW public totals", []int{orders}},
+		{address{triggerCatalog, auditTrigger}, auditTrigger, "TRIGGER public orders audit", []int{orders, auditFunction}},
+		{address{constraintCatalog, buyerKey}, buyerKey, "FK CONSTRAINT public orders buyer", []int{orders, users}},
+		{address{policyCatalog, ownPolicy}, ownPolicy, "POLICY public orders own", []int{orders, users}},
+		{address{0, orders}, rowSecurity, "ROW SECURITY public orders", []int{orders}},
 	}
-	parts := map[address]bool{{pgClass, 4}: true, {2620, 6}: true, {2606, 7}: true, {3256, 8}: true}
-	for _, c := range []struct {
-		rowsOnly bool
-		missing  []uint32
-		want     string // create, links, leftOut, blocked
+	partsOfOrders := map[address]bool{
+		{pgClass, orders}: true, {triggerCatalog, auditTrigger}: true, {constraintCatalog, buyerKey}: true, {policyCatalog, ownPolicy}: true,
+	}
+	wholeTable := []int{orders, auditTrigger, ownPolicy, rowSecurity}
+	for _, tc := range []struct {
+		name                            string
+		rowsOnly                        bool
+		missing                         []uint32
+		create, links, leftOut, blocked []int
 	}{
-		{false, nil, "[[4 6 8 9] [7] [] []]"},
-		{false, []uint32{1, 2, 5}, "[[1 2 4 6 8 9] [7] [5] []]"},
-		{false, []uint32{3}, "[[3 4 6 8 9] [7] [] [3]]"},
-		{true, nil, "[[] [] [] []]"},
-		{true, []uint32{1, 2, 3}, "[[1] [] [] []]"},
+		{name: "table dropped", create: wholeTable, links: []int{buyerKey}},
+		{
+			name: "type, function and view dropped too", missing: []uint32{stateType, auditFunction, totalsView},
+			create: append([]int{stateType, auditFunction}, wholeTable...), links: []int{buyerKey}, leftOut: []int{totalsView},
+		},
+		{
+			name: "the policy's table dropped too", missing: []uint32{users},
+			create: append([]int{users}, wholeTable...), links: []int{buyerKey}, blocked: []int{users},
+		},
+		{name: "rows only", rowsOnly: true},
+		{name: "rows need only their type", rowsOnly: true, missing: []uint32{stateType, auditFunction, users}, create: []int{stateType}},
 	} {
-		s := decideEntries(all, parts, c.rowsOnly, func(a address) bool { return slices.Contains(c.missing, a.OID) })
-		var ids [4][]int
-		for i, list := range [][]entry{s.create, s.links, s.leftOut, s.blocked} {
-			for _, e := range list {
-				ids[i] = append(ids[i], e.id)
-			}
-		}
-		if got := fmt.Sprint(ids); got != c.want {
-			t.Errorf("%+v: got %s", c, got)
-		}
+		t.Run(tc.name, func(t *testing.T) {
+			got := decideEntries(all, partsOfOrders, tc.rowsOnly, func(a address) bool { return slices.Contains(tc.missing, a.OID) })
+			checkEntries(t, "created", got.create, tc.create)
+			checkEntries(t, "linked", got.links, tc.links)
+			checkEntries(t, "left out", got.leftOut, tc.leftOut)
+			checkEntries(t, "blocked", got.blocked, tc.blocked)
+		})
+	}
+}
+
+func checkEntries(t *testing.T, outcome string, got []entry, want []int) {
+	t.Helper()
+	if !slices.EqualFunc(got, want, func(e entry, id int) bool { return e.id == id }) {
+		t.Errorf("%s are %v, want the entries %v", outcome, got, want)
 	}
 }
 
