@@ -90,6 +90,7 @@ func (l login) target(facts clusterFacts) (drivers.Target, error) {
 	t := l.unknownTarget()
 	t.Profile = facts.profile
 	t.Pooled = facts.pooler == string(pgbouncer.Transaction) && !l.readOnly
+	t.RejectsOptions = t.Pooled || facts.pooler == string(pgbouncer.Session) && !l.readOnly
 	t.PoolerPrepares = trueForAll(facts.poolerVersions, pgbouncer.TracksPreparedStatements)
 	t.PoolerKeepsIntervalStyle = trueForAll(facts.poolerVersions, pgbouncer.TracksIntervalStyle)
 	t.Addresses = nodeAddresses(facts.status, l.readOnly)

@@ -51,9 +51,9 @@ func TestConfigurationFollowsCluster(t *testing.T) {
 		{"one node", "libpq", func(f *clusterFacts) { f.status.ReadWrite = f.status.ReadWrite[:1] }, login{}, "cannot fail over", ",10."},
 		{"node down", "libpq", firstDown, login{}, "@10.0.0.2:5432,10.0.0.1:5432/", "Warning"},
 		{"node down, one address", "node-postgres", firstDown, login{}, "needs one address", "10.0.0.1"},
-		{"profile", "libpq", func(f *clusterFacts) { f.profile = "steady" }, login{}, "tcp_user_timeout=10000", "=5000"},
+		{"profile", "libpq", func(f *clusterFacts) { f.profile = "steady" }, login{}, "tcp_user_timeout=10000", "=7000"},
 		{"floating", "jdbc", floating, login{}, "//[fd00::100]:5432/", "socketTimeout"},
-		{"load balancer", "asyncpg", floating, login{host: "10.0.0.50"}, "TCP_USER_TIMEOUT, 5000", "Warning"},
+		{"load balancer", "asyncpg", floating, login{host: "10.0.0.50"}, "TCP_USER_TIMEOUT, 7000", "Warning"},
 		{"own certificate", "libpq", ownCert, login{readOnly: true}, "@db.example.org:5433/", "pgha"},
 		{"wildcard", "jdbc", ownCert, login{host: "lb.example.org"}, "//lb.example.org:5432/", "pgha"},
 		{"old pooler", "rails", pooler("1.24.1", "1.18.0"), login{}, `ALTER ROLE "app" SET intervalstyle`, "Warning: Rails cannot"},
@@ -75,6 +75,16 @@ func TestConfigurationFollowsCluster(t *testing.T) {
 		}
 		if err != nil || !strings.Contains(out.String(), c.want) || strings.Contains(out.String(), c.unwanted) {
 			t.Errorf("%s: error %v; want %q and not %q in %s", c.name, err, c.want, c.unwanted, &out)
+		}
+	}
+}
+
+func TestPoolerRejectsOptionsInEachMode(t *testing.T) {
+	for mode, want := range map[string]bool{"off": false, "session": true, "transaction": true} {
+		facts := twoNodeFacts()
+		facts.pooler = mode
+		if target, err := (login{}).target(facts); err != nil || target.RejectsOptions != want {
+			t.Errorf("pooler=%s: %+v, %v", mode, target, err)
 		}
 	}
 }

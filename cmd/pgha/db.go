@@ -64,6 +64,9 @@ func dbCommand() *cli.Command {
 						DefaultText: "the floating address, or the data nodes"},
 					&cli.StringFlag{Name: "user", Usage: "connect as `USER`; a read-only user gets the read-only port",
 						DefaultText: "the database's owner"},
+					&cli.BoolFlag{Name: "batch", Usage: "print settings for batch jobs, whose large sends may wait for a lock"},
+					&cli.DurationFlag{Name: "reply-timeout", DefaultText: "no limit",
+						Usage: "give up after `DURATION` without a reply, if the client's host cannot have the printed sysctls"},
 					jsonFlag,
 				},
 			},
@@ -91,6 +94,10 @@ func showConnStrings(c *cli.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	variant := drivers.Variant{Batch: c.Bool("batch"), ReplyTimeout: c.Duration("reply-timeout")}
+	if err := client.CheckVariant(variant); err != nil {
+		return err
+	}
 	databases, err := localClient().Databases(c.Context)
 	if err != nil {
 		return err
@@ -104,6 +111,7 @@ func showConnStrings(c *cli.Context, name string) error {
 		return err
 	}
 	target, err := fetchTarget(c.Context, login{user: user.Name, database: name, readOnly: user.ReadOnly, host: c.String("host")})
+	target.Variant = variant
 	switch {
 	case err != nil:
 		return err

@@ -4,13 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"pgha/tests/clients"
 )
-
-// clientGoal is the longest time without a write that the printed settings should allow, in the profile fast.
-const clientGoal = 12 * time.Second
 
 // clientSection renders the measurements of ROWS=clients.
 func (r results) clientSection() string {
@@ -76,8 +72,8 @@ func (r results) clientTable() string {
 	if b.Len() == 0 {
 		return ""
 	}
-	legend := fmt.Sprintf("\nEach cell has the **worst** run in seconds, for list of hosts / floating address / load balancer. Bold figures miss the goal of %.0f s.\n"+
-		"A dash marks a driver that needs one address.\n", clientGoal.Seconds())
+	const legend = "\nEach cell has the **worst** run in seconds, for list of hosts / floating address / load balancer.\n" +
+		"A dash marks a driver that needs one address.\n"
 	const header = "| client | pooler | switchover | primary's host fails | replica's host fails | new process |\n|---|---|--:|--:|--:|--:|"
 	return legend + table(header, b.String())
 }
@@ -92,8 +88,6 @@ func (r results) clientCell(row, client, event string) string {
 			figure = "–"
 		case !recovered:
 			figure = "**no recovery**"
-		case gaps.max() > float64(clientGoal.Milliseconds()):
-			figure = "**" + figure + "**"
 		}
 		figures = append(figures, figure)
 	}

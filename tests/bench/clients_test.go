@@ -26,7 +26,7 @@ func TestClientSection(t *testing.T) {
 	got := r.clientSection()
 	for _, want := range []string{
 		"| list of hosts | **pgha** | 2 | 11.5 s (10.0–13.0) |\n| list of hosts | packages | 1 | 40.0 s |\n",
-		"| psycopg2 | off | – / – / – | **13.0** / 3.0 / – |",
+		"| psycopg2 | off | – / – / – | 13.0 / 3.0 / – |",
 		"| rails | transaction | – / – / – | – / – / – | – / – / – | – / – / **no recovery** |\n",
 		"**2 acknowledged writes were lost, and 1 applications changed a value that they copied.** rails/balancer/new-process\n",
 	} {

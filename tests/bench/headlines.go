@@ -15,6 +15,10 @@ var (
 	routeGoals = map[clients.Route]time.Duration{clients.Floating: 4 * time.Second, clients.LoadBalancer: 9 * time.Second}
 )
 
+// clientGoal is the longest time without a write that the printed settings should allow with a floating address, in the profile
+// fast. The other routes have no such goal: timers that are short enough for it also fail the work of a healthy cluster.
+const clientGoal = 12 * time.Second
+
 // checkHeadlines returns an error that lists pgha's missed headlines, lost commits and failed recoveries. It ignores the rows that were
 // not measured. The goals hold for the profile that a row chooses itself, so no time is judged if PROFILE is set.
 func (r results) checkHeadlines(profile string) error {
@@ -55,7 +59,7 @@ func (r results) slowClients() (missed []string) {
 	}
 	for _, run := range r.pghaClientRuns() {
 		for key, gap := range run.Gaps {
-			if gap > ms(clientGoal) {
+			if strings.Contains(key, "/"+string(clients.Floating)+"/") && gap > ms(clientGoal) {
 				missed = append(missed, fmt.Sprintf("%s: %s exceeds %.2f s", run.Row, key, clientGoal.Seconds()))
 			}
 		}

@@ -49,7 +49,8 @@ func TestCheckHeadlines(t *testing.T) {
 		{name: "slow when busy", results: busy(figureDowntime, 3.6), want: "exceeds 3.50 s"},
 		{name: "loss when busy", results: busy(figureLost, 1), want: "lost commits"},
 		{name: "slow floating address", results: client(clientsDirect, clients.Floating, 4100), want: "exceeds 4.00 s"},
-		{name: "slow driver", results: client(clientsPooled, clients.HostList, 12100), want: "exceeds 12.00 s"},
+		{name: "slow driver", results: client(clientsPooled, clients.Floating, 12100), want: "exceeds 12.00 s"},
+		{name: "driver with a list", results: client(clientsPooled, clients.HostList, 16000)},
 		{name: "slow driver on the packages", results: client(clientsStock, clients.HostList, 32000)},
 	} {
 		err := c.results.checkHeadlines(c.profile)

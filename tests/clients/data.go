@@ -12,8 +12,9 @@ import (
 const tables = `
 CREATE TABLE client_samples (id serial PRIMARY KEY, process int, span interval, day date, moment timestamptz);
 CREATE TABLE client_writes (id serial PRIMARY KEY, process int NOT NULL, number int NOT NULL);
+CREATE TABLE client_loads (line text, loader name DEFAULT current_user, waited text DEFAULT pg_advisory_xact_lock_shared(1)::text);
 INSERT INTO client_samples (span, day, moment) VALUES ('30 days 04:05:06', '2024-03-04', '2024-07-01 23:30:15.123+00');
-GRANT ALL ON client_samples, client_samples_id_seq, client_writes, client_writes_id_seq TO PUBLIC;
+GRANT ALL ON client_samples, client_samples_id_seq, client_writes, client_writes_id_seq, client_loads TO PUBLIC;
 `
 
 // createScript gives the users a time zone other than UTC, so that a timestamp shifts if a driver's SET TIME ZONE is lost.
@@ -27,7 +28,7 @@ func createScript() string {
 }
 
 func dropScript() string {
-	script := "DROP TABLE client_samples, client_writes;\n"
+	script := "DROP TABLE client_samples, client_writes, client_loads;\n"
 	for _, client := range Names() {
 		script += fmt.Sprintf("DROP ROLE %s;\n", User(client))
 	}

@@ -6,9 +6,18 @@
 // After that it inserts four rows a second, every second one in an explicit transaction, and prints "ack NUMBER" for each commit. Any
 // other output counts as an error.
 //
+// If the first line is "serve", the application instead runs each further line, "NAME KIND SQL", concurrently on a connection of its own
+// or of its pool. It prints "started NAME", and then "done NAME" or "failed NAME ERROR". It never retries. The kinds are:
+//
+//   - execute runs the statement.
+//   - idle runs it before and after a pause, which lasts until the file "resume" exists.
+//   - cursor reads the first of the query's 1,000 rows, pauses, and reads the others.
+//   - send feeds 512 lines of 64 kB to a COPY. Only the drivers with TCP_USER_TIMEOUT have it.
+//
 // Invariants:
 //
 //   - An application gets the output of pgha db url unedited, and has no timeout or driver setting of its own. If one fails, the fix
 //     belongs in internal/pg/drivers.
+//   - All applications share one network namespace, and so the printed sysctls. A socket's own timers take precedence over these.
 //   - Acknowledged writes and copied values are checked in the database, not by the application that wrote them.
 package clients

@@ -45,6 +45,7 @@ type Matrix struct {
 	balancer *balancer // nil without the route LoadBalancer
 
 	applications []application
+	batchJobs    []batchJob
 	started      int // the number of processes so far
 }
 
@@ -81,16 +82,26 @@ func User(client string) string { return "client_" + strings.ReplaceAll(client, 
 
 // Add installs the application of a client with its configuration for a route.
 func (m *Matrix) Add(ctx context.Context, client string, route Route, configuration string) error {
+	a, err := m.install(ctx, client, route, configuration)
+	if err == nil {
+		m.applications = append(m.applications, a)
+	}
+	return err
+}
+
+func (m *Matrix) install(ctx context.Context, client string, route Route, configuration string) (application, error) {
 	i := slices.Index(Names(), client)
 	if i < 0 {
-		return fmt.Errorf("there is no application for %s", client)
+		return application{}, fmt.Errorf("there is no application for %s", client)
 	}
-	a := application{programs[i], route, filepath.Join(m.dir, client+"-"+string(route)), configuration}
-	if err := a.install(ctx, a.dir, configuration, m.ca); err != nil {
-		return fmt.Errorf("install the application for %s: %w", client, err)
+	dir, err := os.MkdirTemp(m.dir, client+"-"+string(route)+"-")
+	if err == nil {
+		err = programs[i].install(ctx, dir, configuration, m.ca)
 	}
-	m.applications = append(m.applications, a)
-	return nil
+	if err != nil {
+		return application{}, fmt.Errorf("install the application for %s: %w", client, err)
+	}
+	return application{programs[i], route, dir, configuration}, nil
 }
 
 // FirstHost returns the data node that the lists of hosts name first.

@@ -16,11 +16,13 @@ type Cluster struct {
 	*Matrix
 	bed  *testbed.Bed
 	undo []string // arguments of pgha config set
+	// oldSysctls has the earlier values of the printed sysctls, by their files.
+	oldSysctls map[string][]byte
 }
 
 // OnCluster creates an empty matrix for a healthy cluster. dir is as for New.
 func OnCluster(ctx context.Context, bed *testbed.Bed, dir string) (*Cluster, error) {
-	c := &Cluster{bed: bed}
+	c := &Cluster{bed: bed, oldSysctls: map[string][]byte{}}
 	ca, err := c.pgha(ctx, "cert", "ca")
 	if err != nil {
 		return nil, err
@@ -34,8 +36,11 @@ func OnCluster(ctx context.Context, bed *testbed.Bed, dir string) (*Cluster, err
 	return c, err
 }
 
-// Undo drops the tables and users, and removes the floating address and the load balancer from the cluster's settings.
+// Undo restores the sysctls, drops the tables and users, and removes the floating address and the load balancer from the settings.
 func (c *Cluster) Undo(ctx context.Context) error {
+	if err := c.restoreSysctls(); err != nil {
+		return err
+	}
 	if _, err := c.sql(ctx, dropScript()); err != nil || len(c.undo) == 0 {
 		return err
 	}
@@ -45,12 +50,11 @@ func (c *Cluster) Undo(ctx context.Context) error {
 // AddRoute prepares the cluster for a route, and adds the named clients with the configuration that pgha prints for it. It omits and
 // returns those that need one address. Add HostList before Floating: with a floating address, pgha prints no list.
 func (c *Cluster) AddRoute(ctx context.Context, route Route, clients []string) (omitted []string, err error) {
-	flags, err := c.prepareRoute(ctx, route)
-	if err != nil {
+	if err := c.prepareRoute(ctx, route); err != nil {
 		return nil, err
 	}
 	for _, client := range clients {
-		p, err := c.print(ctx, client, User(client), flags)
+		p, err := c.print(ctx, client, User(client), route.flags())
 		if err != nil {
 			return nil, err
 		}
@@ -58,7 +62,7 @@ func (c *Cluster) AddRoute(ctx context.Context, route Route, clients []string) (
 			omitted = append(omitted, client)
 			continue
 		}
-		if err := c.runAs(ctx, User(client), p.SQL); err != nil {
+		if err := c.followNotes(ctx, client, p); err != nil {
 			return nil, err
 		}
 		if err := c.Add(ctx, client, route, p.Configuration); err != nil {
@@ -68,29 +72,45 @@ func (c *Cluster) AddRoute(ctx context.Context, route Route, clients []string) (
 	return omitted, nil
 }
 
-// prepareRoute follows the manual, and returns the flags of pgha db url for the route.
-func (c *Cluster) prepareRoute(ctx context.Context, route Route) (flags []string, err error) {
+// followNotes does what a configuration needs besides its text.
+func (c *Cluster) followNotes(ctx context.Context, client string, p printed) error {
+	if err := c.setSysctls(p.Sysctls); err != nil {
+		return err
+	}
+	return c.runAs(ctx, User(client), p.SQL)
+}
+
+// flags returns the flags of pgha db url for the route.
+func (r Route) flags() []string {
+	if r == LoadBalancer {
+		return []string{"--host", balancerAddr}
+	}
+	return nil
+}
+
+// prepareRoute follows the manual.
+func (c *Cluster) prepareRoute(ctx context.Context, route Route) (err error) {
 	switch route {
 	case Floating:
 		c.undo = append(c.undo, "floating=")
-		return nil, c.set(ctx, "floating="+floatingAddr)
+		return c.set(ctx, "floating="+floatingAddr)
 	case LoadBalancer:
 		prober := lab.ClientAddr().String()
 		c.undo = append(c.undo, "san-="+balancerAddr, "probes-="+prober)
 		if err := c.set(ctx, "san+="+balancerAddr, "probes+="+prober); err != nil {
-			return nil, err
+			return err
 		}
 		c.balancer, err = startBalancer(ctx, c.lab, c.log)
-		return []string{"--host", balancerAddr}, err
 	}
-	return nil, nil
+	return err
 }
 
 // printed is the part of the output of pgha db url that an application needs.
 type printed struct {
-	Configuration   string `json:"configuration"`
-	SQL             string `json:"sql"`
-	NeedsOneAddress bool   `json:"needs_one_address"`
+	Configuration   string   `json:"configuration"`
+	SQL             string   `json:"sql"`
+	Sysctls         []string `json:"sysctls"`
+	NeedsOneAddress bool     `json:"needs_one_address"`
 }
 
 func (c *Cluster) print(ctx context.Context, client, user string, flags []string) (printed, error) {

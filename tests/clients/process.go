@@ -23,10 +23,11 @@ type process struct {
 	done  chan struct{}
 	log   *slog.Logger
 
-	mu     sync.Mutex
-	ready  bool
-	acks   []ack
-	output []string // all other lines, with their times
+	mu       sync.Mutex
+	ready    bool
+	acks     []ack
+	requests map[string]requestState // by name
+	output   []string                // all other lines, with their times
 }
 
 // ack is an acknowledged write. A failed write leaves a gap in the numbers.
@@ -40,6 +41,7 @@ func (m *Matrix) start(ctx context.Context, a application, late bool) (*process,
 	m.started++
 	ctx, cancel := context.WithCancel(ctx)
 	p := &process{application: a, id: m.started, late: late, kill: cancel, done: make(chan struct{})}
+	p.requests = map[string]requestState{}
 	p.log = m.log.With("process", p.String())
 	cmd := m.lab.Command(ctx, a.run[0], a.run[1:]...)
 	cmd.Dir = a.dir
@@ -84,6 +86,7 @@ func (p *process) record(line string, at time.Time) {
 	var number int
 	_, err := fmt.Sscanf(line, "ack %d", &number)
 	switch {
+	case p.recordRequest(line):
 	case err == nil:
 		if len(p.acks) == 0 || at.Sub(p.acks[len(p.acks)-1].at) > time.Second {
 			p.log.Info("first write after a pause")

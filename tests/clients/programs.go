@@ -24,6 +24,9 @@ type program struct {
 	run    []string
 }
 
+// poolSizes has the default size of each driver's pool. pgx has more connections on a machine with over four cores.
+var poolSizes = map[string]int{"asyncpg": 10, "sqlalchemy": 15, "rails": 5, "hikari": 10, "node-postgres": 10, "pgx": 4}
+
 const (
 	python    = "/usr/bin/python3" // Debian's, which has the drivers
 	classPath = ".:/usr/share/java/HikariCP.jar:/usr/share/java/postgresql.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-nop.jar"

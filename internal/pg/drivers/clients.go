@@ -1,7 +1,5 @@
 package drivers
 
-import "time"
-
 // Client is a driver or framework. clients.tmpl has a template with its name.
 type Client struct {
 	Name  string // the value of --client
@@ -9,65 +7,70 @@ type Client struct {
 	Form  string // what the configuration is; "" for a URL
 	// OneAddress is set if the driver cannot pass a silent host in a list.
 	OneAddress bool
-	Limit      limit
+	// UserTimeoutOption sets TCP_USER_TIMEOUT. A driver without it needs a sysctl, or else its ReplyOption, which limits each reply.
+	UserTimeoutOption, ReplyOption string
+	// HostKeepAlive is set if the driver takes the times of its keepalives from the sysctls.
+	HostKeepAlive bool
 	// Unprepared turns prepared statements off for a PgBouncer that does not track them. Pooled is the main setting that every version
 	// needs: Rails and psycopg 3 evict statements with DEALLOCATE, which no version supports.
 	Unprepared, Pooled string
 	// SetsIntervalStyle is set if the client changes IntervalStyle once per connection and misreads every other style.
 	SetsIntervalStyle bool
+	// TimesWholeList is set if the connection timeout covers all hosts, so that only TCP_USER_TIMEOUT gets the driver past a silent one.
+	TimesWholeList bool
 	// ListNote is a condition under which the client can use a list of hosts.
 	ListNote string
 	Password string // where the password goes, if not into PGPASSWORD
 	Untested bool
+	// Note applies to each configuration, and CANote to those with pgha's CA.
+	Note, CANote string
 }
 
-// limit is the option that bounds the wait for a silent host.
-type limit struct {
-	option string
-	// longestStatement is set if the option cannot tell a silent host from a long statement.
-	longestStatement func(Timers) time.Duration
-}
-
-var (
-	libpqUserTimeout  = limit{option: "tcp_user_timeout"}
-	socketUserTimeout = limit{option: "TCP_USER_TIMEOUT"}
-	socketTimeout     = limit{option: "socketTimeout", longestStatement: Timers.JavaReply}
-)
+const libpqOption, socketOption = "tcp_user_timeout", "TCP_USER_TIMEOUT"
 
 // Clients lists the supported clients.
 var Clients = []Client{
-	{Name: "libpq", Title: "psql, and others with libpq 13 or newer", Limit: libpqUserTimeout},
-	{Name: "psycopg2", Title: "psycopg2", Form: "the same URL", Limit: libpqUserTimeout},
-	{Name: "psycopg3", Title: "psycopg 3", Form: "Python code", Limit: libpqUserTimeout, Pooled: "prepare_threshold=None"},
+	{Name: "libpq", Title: "psql, and others with libpq 13 or newer", UserTimeoutOption: libpqOption},
+	{Name: "psycopg2", Title: "psycopg2", Form: "the same URL", UserTimeoutOption: libpqOption},
+	{Name: "psycopg3", Title: "psycopg 3", Form: "Python code", UserTimeoutOption: libpqOption, Pooled: "prepare_threshold=None"},
 	{
-		Name: "asyncpg", Title: "asyncpg", Form: "Python code", OneAddress: true, Limit: socketUserTimeout,
+		Name: "asyncpg", Title: "asyncpg", Form: "Python code", OneAddress: true, UserTimeoutOption: socketOption,
 		Unprepared: "statement_cache_size=0",
 	},
-	{Name: "sqlalchemy", Title: "SQLAlchemy with psycopg2", Form: "Python code", Limit: libpqUserTimeout},
+	{Name: "sqlalchemy", Title: "SQLAlchemy with psycopg2", Form: "Python code", UserTimeoutOption: libpqOption},
 	{
-		Name: "django", Title: "Django", Form: "a part of settings.py", Limit: libpqUserTimeout, Pooled: "DISABLE_SERVER_SIDE_CURSORS",
-		ListNote: "psycopg2, or psycopg 3.1.13 or newer",
+		Name: "django", Title: "Django", Form: "a part of settings.py", UserTimeoutOption: libpqOption,
+		Pooled: "DISABLE_SERVER_SIDE_CURSORS", ListNote: "psycopg2, or psycopg 3.1.13 or newer",
 	},
 	{
-		Name: "rails", Title: "Rails", Form: "a part of database.yml", Limit: libpqUserTimeout,
-		Pooled: "prepared_statements: false", SetsIntervalStyle: true,
+		Name: "rails", Title: "Rails", Form: "a part of database.yml", UserTimeoutOption: libpqOption,
+		Pooled: "prepared_statements: false", SetsIntervalStyle: true, TimesWholeList: true,
 	},
-	{Name: "jdbc", Title: "JDBC", Limit: socketTimeout, Unprepared: "prepareThreshold=0", Password: "the property password"},
 	{
-		Name: "hikari", Title: "JDBC with HikariCP", Form: "a properties file", Limit: socketTimeout,
+		Name: "jdbc", Title: "JDBC", ReplyOption: "socketTimeout", HostKeepAlive: true,
+		Unprepared: "prepareThreshold=0", Password: "the property password",
+	},
+	{
+		Name: "hikari", Title: "JDBC with HikariCP", Form: "a properties file", ReplyOption: "socketTimeout", HostKeepAlive: true,
 		Unprepared: "prepareThreshold=0", Password: "the property password",
 	},
 	{
 		Name: "node-postgres", Title: "node-postgres", Form: "JavaScript code", OneAddress: true,
-		Limit: limit{option: "setTimeout", longestStatement: Timers.Reply},
+		ReplyOption: "setTimeout",
 	},
-	{Name: "pgx", Title: "pgx (Go)", Form: "Go code", Limit: socketUserTimeout, Unprepared: "default_query_exec_mode=exec"},
+	{Name: "pgx", Title: "pgx (Go)", Form: "Go code", UserTimeoutOption: socketOption, Unprepared: "default_query_exec_mode=exec"},
 	{
 		Name: "npgsql", Title: "Npgsql (.NET)", Form: "a connection string", Untested: true,
-		Limit: limit{option: "Command Timeout", longestStatement: Timers.Reply}, Pooled: "No Reset On Close=true",
+		ReplyOption: "Command Timeout", Pooled: "No Reset On Close=true",
+		Note: "Timeout also limits the wait for a free connection of the pool. Raise it if requests can queue for longer.",
 	},
 	{
 		Name: "prisma", Title: "Prisma 6 or older", OneAddress: true, Untested: true, Password: "the URL, in place of PASSWORD",
-		Limit: limit{option: "socket_timeout", longestStatement: Timers.Reply}, Pooled: "pgbouncer=true",
+		ReplyOption: "socket_timeout", Pooled: "pgbouncer=true",
+		Note: "This URL is for Prisma's native engine, and fails with @prisma/adapter-pg. For that adapter, pass the pool of " +
+			"--client node-postgres to new PrismaPg(pool). Prefer the adapter: the URL cannot set keepalives, so without " +
+			"--reply-timeout a running statement can wait for a failed host for over two hours.",
+		CANote: "Prisma looks for sslcert in the directory of schema.prisma, and reads only its first certificate. Before a " +
+			"rotation of the CA, change to the adapter, which accepts the file with both CAs.",
 	},
 }

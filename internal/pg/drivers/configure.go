@@ -1,7 +1,6 @@
 package drivers
 
 import (
-	"cmp"
 	_ "embed"
 	"encoding/json"
 	"errors"
@@ -18,6 +17,8 @@ type Configuration struct {
 	Text string `json:"configuration"`
 	// SQL, if set, must run once before the application starts. The user may run it.
 	SQL string `json:"sql,omitempty"`
+	// Sysctls, as NAME=VALUE, belong on the client's host. They set the TCP timers that Text cannot.
+	Sysctls []string `json:"sysctls,omitempty"`
 	// NeedsOneAddress is set if Text names a single node, so that the application cannot survive the loss of that node.
 	NeedsOneAddress bool     `json:"needs_one_address"`
 	Notes           []string `json:"notes"`
@@ -44,59 +45,46 @@ func Find(name string) (Client, error) {
 // Configure returns the client's configuration for a target.
 func (c Client) Configure(t Target) (Configuration, error) {
 	out := Configuration{Name: c.Name}
+	if err := c.CheckVariant(t.Variant); err != nil {
+		return out, err
+	}
 	if c.OneAddress {
 		out.NeedsOneAddress = t.Route == HostList
 		t = t.firstAddress()
 	}
 	v := newView(t)
-	text, textErr := render(c.Name, v)
-	bulkURL, bulkErr := render("bulk-url", v)
-	if err := errors.Join(textErr, bulkErr); err != nil {
+	text, err := render(c.Name, v)
+	if err != nil {
 		return out, err
 	}
 	out.Text = text
-	if c.SetsIntervalStyle && t.Pooled && !t.PoolerKeepsIntervalStyle {
+	switch {
+	case c.SetsIntervalStyle && t.Pooled && !t.PoolerKeepsIntervalStyle:
 		out.SQL = fmt.Sprintf("ALTER ROLE %s SET intervalstyle = iso_8601", quoteDoubled(t.User))
+	case t.ReplyTimeout > 0 && t.RejectsOptions:
+		out.SQL = fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET statement_timeout = %d",
+			quoteDoubled(t.User), quoteDoubled(t.Database), t.statementTimeout().Milliseconds())
 	}
-	out.Notes = c.notes(v, out, bulkURL)
+	out.Sysctls = c.sysctls(v)
+	out.Notes = c.notes(v, out)
 	return out, nil
 }
 
-// notes returns the costs and limits of a configuration, the gravest first.
-func (c Client) notes(v view, out Configuration, bulkURL string) (notes []string) {
-	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
-	if out.SQL != "" {
-		add("Warning: this PgBouncer discards the IntervalStyle that %s sets, so %[1]s would read intervals as nil and store NULL. "+
-			"First run this statement, and give other drivers another user, because some misread that style:\n\n    %s", c.Title, out.SQL)
+// sysctls returns the settings of the client's host for the timers that the configuration lacks.
+func (c Client) sysctls(v view) (settings []string) {
+	if v.ReplyTimeout > 0 {
+		return nil
 	}
-	if out.NeedsOneAddress {
-		add("Warning: %s cannot use a list of hosts, so the application is down whenever %s is. It needs one address that follows the "+
-			"primary: set a floating address (pgha help floating-ip), or name a load balancer with --host.", c.Title, v.Hosts())
+	if v.Silence > 0 && (c.UserTimeoutOption == "" || v.Batch) {
+		settings = append(settings, fmt.Sprintf("net.ipv4.tcp_retries2=%d", v.Host.Retries))
 	}
-	if c.ListNote != "" && len(v.Addresses) > 1 {
-		add("To get past a failed host in the list, %s needs %s.", c.Title, c.ListNote)
+	if c.HostKeepAlive {
+		settings = append(settings,
+			fmt.Sprintf("net.ipv4.tcp_keepalive_time=%.0f", v.Host.KeepAlive.Idle.Seconds()),
+			fmt.Sprintf("net.ipv4.tcp_keepalive_intvl=%.0f", v.Host.KeepAlive.Interval.Seconds()),
+			fmt.Sprintf("net.ipv4.tcp_keepalive_probes=%d", v.Host.KeepAlive.Count))
 	}
-	switch {
-	case v.Silence == 0:
-	case c.Limit.longestStatement != nil:
-		add("%s ends the wait for a failed host, but also fails every statement that takes longer than %.0f s. Remove it for migrations "+
-			"and reports. With a floating address it is unnecessary.", c.Limit.option, c.Limit.longestStatement(v.Timers).Seconds())
-	default:
-		add("%s ends the wait for a failed host, on Linux clients. It also aborts a COPY FROM that is blocked for %.0f s, such as by "+
-			"a lock. For bulk loads, use:\n\n    %s", c.Limit.option, v.Silence.Seconds(), bulkURL)
-	}
-	if v.Pooled {
-		add("The pooler resets each session after every transaction. Run migrations and pg_dump through the direct port: pgha help pooler")
-	}
-	if c.Untested {
-		add("This configuration follows the documentation of %s, and has not been tested.", c.Title)
-	}
-	ca := "Copy the output of pgha cert ca to the client, as " + CAFile + "."
-	if v.OwnCertificate {
-		ca = "The client needs the server certificate's root CA in the system's or Java's trust store."
-	}
-	add("%s Put the password into %s.", ca, cmp.Or(c.Password, "the environment variable PGPASSWORD"))
-	return notes
+	return settings
 }
 
 // URLs are the connection strings that every JSON result with a login has.
@@ -104,7 +92,7 @@ type URLs struct {
 	// URL has only the parameters that both libpq and pgx know, so it bounds no wait on an open connection.
 	URL   string `json:"url"`
 	Libpq string `json:"libpq"`
-	// JDBC lacks socketTimeout: a script that deploys this string would never see the note that the option ends long statements.
+	// JDBC never has socketTimeout: a script that deploys this string would never see the note that the option ends long statements.
 	JDBC string `json:"jdbc"`
 	// NodePostgres names a single node, because that driver accepts only one address.
 	NodePostgres string `json:"node_postgres"`

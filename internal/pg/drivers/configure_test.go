@@ -3,6 +3,7 @@ package drivers
 import (
 	"go/format"
 	"math/rand/v2"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -38,10 +39,18 @@ func TestTimersFollowProfile(t *testing.T) {
 		if got.Connect != want.connect || got.Silence <= want.lease || probing != got.Silence {
 			t.Errorf("%s: %+v", profile, got)
 		}
+		if got.Host.Silence() < got.Silence {
+			t.Errorf("%s: the sysctls end a connection after only %s", profile, got.Host.Silence())
+		}
+		for _, k := range []net.KeepAliveConfig{got.KeepAlive, got.Host.KeepAlive} {
+			if tolerated := k.Interval * time.Duration(k.Count-1); tolerated < 4*time.Second {
+				t.Errorf("%s: with %+v, a loss of packets for %s can end an idle session", profile, k, tolerated)
+			}
+		}
 	}
 }
 
-// A trial with each of these drivers missed 12 s without the setting: see tests/clients.
+// Without these settings, the drivers do not get past a silent host: see tests/clients.
 func TestSettingsThatRecoveryNeeds(t *testing.T) {
 	balanced := twoNodes()
 	balanced.Route, balanced.Addresses = LoadBalancer, []Address{{"db.example.com", "5432"}}
@@ -50,18 +59,15 @@ func TestSettingsThatRecoveryNeeds(t *testing.T) {
 		target Target
 		want   string
 	}{
-		{"libpq", balanced, "connect_timeout=2&"},
-		{"rails", balanced, "connect_timeout: 2\n"},
-		{"rails", twoNodes(), "connect_timeout: 10\n"},
+		{"libpq", balanced, "connect_timeout=5&"},
+		{"rails", balanced, "connect_timeout: 5\n"},
+		{"rails", twoNodes(), "connect_timeout: 12\n"},
 		{"psycopg3", twoNodes(), `in [("10.0.0.11", 5432), ("10.0.0.12", 5432)]:`},
-		{"hikari", twoNodes(), "socketTimeout=4\n"},
+		{"hikari", twoNodes(), "tcpKeepAlive=true"},
 	} {
 		if got := configure(t, c.client, c.target).Text; !strings.Contains(got, c.want) {
 			t.Errorf("%s lacks %q:\n%s", c.client, c.want, got)
 		}
-	}
-	if notes := strings.Join(configure(t, "jdbc", twoNodes()).Notes, " "); !strings.Contains(notes, "longer than 4 s") {
-		t.Errorf("the notes for JDBC do not give the cost of socketTimeout: %s", notes)
 	}
 }
 
@@ -79,7 +85,7 @@ func TestTemplatesAgreeWithTable(t *testing.T) {
 		}
 		check(twoNodes(), "10.0.0.11", true)
 		check(twoNodes(), "10.0.0.12", !c.OneAddress)
-		check(twoNodes(), c.Limit.option, true)
+		check(twoNodes(), c.UserTimeoutOption, true)
 		check(twoNodes(), c.Pooled, false)
 		check(twoNodes(), c.Unprepared, false)
 		check(oldPooler, c.Pooled, true)
@@ -87,7 +93,7 @@ func TestTemplatesAgreeWithTable(t *testing.T) {
 		check(newPooler, c.Pooled, true)
 		check(newPooler, c.Unprepared, false)
 		if c.Name != "asyncpg" { // its code names the option to recognize Linux
-			check(floating, c.Limit.option, false)
+			check(floating, c.UserTimeoutOption, false)
 		}
 		if configure(t, c.Name, twoNodes()).NeedsOneAddress != c.OneAddress || configure(t, c.Name, floating).NeedsOneAddress {
 			t.Errorf("%s: wrong advice about one address", c.Name)

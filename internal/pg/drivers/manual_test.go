@@ -24,7 +24,7 @@ func manualTable(t *testing.T) string {
 		case form == "":
 			form = "a URL"
 		}
-		title, list, limit := c.Title, "yes", "`"+c.Limit.option+"`"
+		title, list, limit := c.Title, "yes", "`"+c.UserTimeoutOption+"`"
 		if c.Untested {
 			title += ", untested"
 		}
@@ -34,8 +34,8 @@ func manualTable(t *testing.T) string {
 		if c.ListNote != "" {
 			list = "with " + c.ListNote
 		}
-		if c.Limit.longestStatement != nil {
-			limit += ", which also ends long statements"
+		if c.UserTimeoutOption == "" {
+			limit = "[sysctls](#sysctls-of-the-clients-host)"
 		}
 		var pooled []string
 		if c.Pooled != "" {

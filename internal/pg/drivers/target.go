@@ -39,6 +39,9 @@ type Target struct {
 	Pooled bool
 	// PoolerPrepares and PoolerKeepsIntervalStyle describe the oldest PgBouncer of the cluster.
 	PoolerPrepares, PoolerKeepsIntervalStyle bool
+	// RejectsOptions is set if the addresses lead to the pooler in any mode, which refuses settings in a connection string.
+	RejectsOptions bool
+	Variant
 }
 
 // view is a Target as the templates see it.
@@ -57,18 +60,28 @@ func (v view) CA() string {
 // NoPreparedStatements reports whether the driver must not prepare named statements.
 func (v view) NoPreparedStatements() bool { return v.Pooled && !v.PoolerPrepares }
 
-// Login is the timeout for connecting to one address. It is shorter behind a load balancer, which sends some attempts to a failed node
-// until a probe has timed out: only a new attempt can reach the other node.
-func (v view) Login() time.Duration {
-	if v.Route == LoadBalancer {
-		return v.Handshake()
+// UserTimeout is the value of TCP_USER_TIMEOUT, or 0. Linux also applies it while a live server reads nothing, so batch jobs lack it.
+func (v view) UserTimeout() time.Duration {
+	if v.Batch {
+		return 0
 	}
-	return v.Connect
+	return v.Silence
 }
 
-// LoginAll is the timeout of a driver that times the whole list. Silence ends its attempt on each silent host.
-func (v view) LoginAll() time.Duration {
-	return v.Login() + v.Silence*time.Duration(max(len(v.Addresses)-1, 0))
+// ConnectAll is the timeout of a driver that times the whole list. UserTimeout ends its attempt on each silent host.
+func (v view) ConnectAll() time.Duration {
+	return v.Connect + v.UserTimeout()*time.Duration(max(len(v.Addresses)-1, 0))
+}
+
+// NpgsqlTimeout is never below the driver's default, because it also limits the wait for the pool.
+func (v view) NpgsqlTimeout() time.Duration { return max(v.Connect, 15*time.Second) }
+
+// StartupStatementTimeout is the statement_timeout that the connection itself sets, or 0.
+func (v view) StartupStatementTimeout() time.Duration {
+	if v.RejectsOptions {
+		return 0
+	}
+	return v.statementTimeout()
 }
 
 func (v view) Hosts() string { return v.join(func(a Address) string { return a.Host }) }

@@ -63,10 +63,11 @@ func (c Config) defaultParameters() map[string]any {
 		// The slot of a rejoining former primary appears a moment late.
 		"wal_retrieve_retry_interval": "500ms",
 
-		// A client or HAProxy that vanished must not hold locks for long.
+		// A client or HAProxy that vanished must not hold locks for long. These equal HAProxy's keepalives, so that a session
+		// on the bypass survives the same loss of packets.
 		"tcp_keepalives_idle":     seconds(t.replication),
 		"tcp_keepalives_interval": "2s",
-		"tcp_keepalives_count":    "2",
+		"tcp_keepalives_count":    "3",
 		// Detects a client that disconnects during a long statement.
 		"client_connection_check_interval": "10s",
 		// A timeout would also disconnect live clients that read slowly. pgha itself detects dead clients with data in flight.

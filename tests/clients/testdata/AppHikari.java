@@ -1,5 +1,8 @@
 import com.zaxxer.hikari.HikariConfig;
 import com.zaxxer.hikari.HikariDataSource;
+import java.io.BufferedReader;
+import java.io.File;
+import java.io.InputStreamReader;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -22,7 +25,12 @@ public class AppHikari {
         config = new HikariConfig("hikari.properties");
         config.setPassword(System.getenv("PGPASSWORD"));
         System.out.println("ready");
-        System.in.read();
+        BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
+        if ("serve".equals(input.readLine())) {
+            pool = new HikariDataSource(config);
+            input.lines().map(line -> line.split(" ", 3)).forEach(words -> new Thread(() -> answer(words[0], words[1], words[2])).start());
+            return;
+        }
         while (!attempt(AppHikari::copySample)) {
             Thread.sleep(250);
         }
@@ -31,6 +39,47 @@ public class AppHikari {
             if (attempt(number % 2 == 1 ? () -> write(number) : () -> writeInTransaction(number))) {
                 System.out.println("ack " + number);
             }
+            Thread.sleep(250);
+        }
+    }
+
+    static void answer(String name, String kind, String sql) {
+        try {
+            handle(name, kind, sql);
+            System.out.println("done " + name);
+        } catch (Exception error) {
+            System.out.println("failed " + name + " " + error);
+        }
+    }
+
+    static void handle(String name, String kind, String sql) throws Exception {
+        try (Connection connection = connect(); PreparedStatement statement = connection.prepareStatement(sql)) {
+            if (kind.equals("cursor")) {
+                connection.setAutoCommit(false);
+                statement.setFetchSize(100);
+                ResultSet rows = statement.executeQuery();
+                rows.next();
+                pause(name);
+                for (int row = 1; row < 1000; row++) {
+                    if (!rows.next()) {
+                        throw new SQLException("rows are missing");
+                    }
+                }
+                return;
+            }
+            if (kind.equals("idle")) {
+                statement.execute();
+                pause(name);
+            } else {
+                System.out.println("started " + name);
+            }
+            statement.execute();
+        }
+    }
+
+    static void pause(String name) throws InterruptedException {
+        System.out.println("started " + name);
+        while (!new File("resume").exists()) {
             Thread.sleep(250);
         }
     }

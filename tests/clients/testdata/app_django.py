@@ -3,10 +3,11 @@ import contextlib
 import django
 from django.conf import settings
 from django.core import signals
-from django.db import models, transaction
+from django.db import connection, models, transaction
 
 from application import PROCESS, run
 from configuration import DATABASES
+from dbapi import handle_on
 
 settings.configure(DATABASES=DATABASES, USE_TZ=True)
 django.setup()
@@ -61,4 +62,9 @@ def write_in_transaction(number):
         Write.objects.create(process=PROCESS, number=number)
 
 
-run(copy_sample, write, write_in_transaction)
+def handle(name, kind, sql):
+    with contextlib.closing(connection), transaction.atomic():
+        handle_on(connection.connection, name, kind, sql)
+
+
+run(copy_sample, write, write_in_transaction, handle)

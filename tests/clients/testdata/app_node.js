@@ -1,6 +1,7 @@
-const { once } = require('events');
-const { readFileSync } = require('fs');
+const { existsSync, readFileSync } = require('fs');
+const { createInterface } = require('readline');
 const { setTimeout: sleep } = require('timers/promises');
+const Cursor = require('pg-cursor');
 
 // The configuration is meant to be pasted into a module, so it exports nothing.
 const pool = new Function('require', readFileSync('configuration.js', 'utf8') + '\nreturn pool;')(require);
@@ -44,9 +45,48 @@ async function attempt(request, number) {
   }
 }
 
+async function pause(name) {
+  console.log('started', name);
+  while (!existsSync('resume')) {
+    await sleep(250);
+  }
+}
+
+async function handle(name, kind, sql) {
+  const client = await pool.connect();
+  try {
+    if (kind === 'cursor') {
+      const cursor = client.query(new Cursor(sql));
+      await cursor.read(1);
+      await pause(name);
+      const rest = await cursor.read(1000);
+      if (rest.length !== 999) throw new Error('rows are missing');
+      return;
+    }
+    if (kind === 'idle') {
+      await client.query(sql);
+      await pause(name);
+    } else {
+      console.log('started', name);
+    }
+    await client.query(sql);
+  } finally {
+    client.release();
+  }
+}
+
+async function serve(lines) {
+  for await (const line of lines) {
+    const [name, kind, ...sql] = line.split(' ');
+    handle(name, kind, sql.join(' ')).then(() => console.log('done', name), (error) => console.log('failed', name, String(error)));
+  }
+}
+
 async function main() {
   console.log('ready');
-  await once(process.stdin, 'data');
+  const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+  const first = await lines.next();
+  if (first.value === 'serve') return serve(lines);
   while (!await attempt(copySample)) {
     await sleep(250);
   }

@@ -2,10 +2,13 @@
 package main
 
 import (
+	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -36,8 +39,12 @@ func run(ctx context.Context) error {
 	}
 	a := &application{process: process}
 	fmt.Println("ready")
-	if _, err := fmt.Scanln(); err != nil {
-		return err
+	lines := bufio.NewScanner(os.Stdin)
+	if !lines.Scan() {
+		return lines.Err()
+	}
+	if lines.Text() == "serve" {
+		return serve(ctx, lines)
 	}
 	for !succeeded(a.copySample(ctx)) {
 		time.Sleep(pause)
@@ -92,4 +99,62 @@ func (a *application) writeInTransaction(ctx context.Context, number int) error 
 		_, err := tx.Exec(ctx, insert, a.process, number)
 		return err
 	})
+}
+
+func serve(ctx context.Context, lines *bufio.Scanner) error {
+	pool, err := openPool(ctx)
+	if err != nil {
+		return err
+	}
+	for lines.Scan() {
+		words := strings.SplitN(lines.Text(), " ", 3)
+		go func() {
+			err := pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error { return handle(ctx, conn.Conn(), words[0], words[1], words[2]) })
+			if err != nil {
+				fmt.Println("failed", words[0], err)
+				return
+			}
+			fmt.Println("done", words[0])
+		}()
+	}
+	return lines.Err()
+}
+
+func handle(ctx context.Context, conn *pgx.Conn, name, kind, sql string) error {
+	switch kind {
+	case "cursor":
+		if _, err := conn.Exec(ctx, "BEGIN; DECLARE paused CURSOR FOR "+sql+"; FETCH 1 FROM paused"); err != nil {
+			return err
+		}
+		pauseRequest(name)
+		rest, err := conn.Exec(ctx, "FETCH ALL FROM paused")
+		if err != nil || rest.RowsAffected() != 999 {
+			return errors.Join(errors.New("rows are missing"), err)
+		}
+		sql = "COMMIT"
+	case "idle":
+		if _, err := conn.Exec(ctx, sql); err != nil {
+			return err
+		}
+		pauseRequest(name)
+	case "send":
+		fmt.Println("started", name)
+		line := strings.Repeat("x", 65535) + "\n"
+		_, err := conn.PgConn().CopyFrom(ctx, strings.NewReader(strings.Repeat(line, 512)), sql)
+		return err
+	default:
+		fmt.Println("started", name)
+	}
+	_, err := conn.Exec(ctx, sql)
+	return err
+}
+
+func pauseRequest(name string) {
+	fmt.Println("started", name)
+	for {
+		if _, err := os.Stat("resume"); err == nil {
+			return
+		}
+		time.Sleep(pause)
+	}
 }

@@ -44,9 +44,54 @@ def write_in_transaction(number)
   end
 end
 
+def report(*words)
+  $stdout.write("#{words.join(' ')}\n")
+end
+
+def pause(name)
+  report("started", name)
+  sleep 0.25 until File.exist?("resume")
+end
+
+# In a transaction, Rails cannot hide a lost session by reconnecting.
+def handle(connection, name, kind, sql)
+  case kind
+  when "cursor"
+    connection.transaction do
+      connection.execute("DECLARE paused CURSOR FOR #{sql}; FETCH 1 FROM paused")
+      pause(name)
+      raise "rows are missing" unless connection.execute("FETCH ALL FROM paused").ntuples == 999
+    end
+  when "idle"
+    connection.transaction do
+      connection.execute(sql)
+      pause(name)
+      connection.execute(sql)
+    end
+  when "send"
+    raw = connection.raw_connection
+    report("started", name)
+    raw.copy_data(sql) { 512.times { raw.put_copy_data("#{'x' * 65_535}\n") } }
+  else
+    connection.verify!
+    report("started", name)
+    connection.execute(sql)
+  end
+end
+
+def answer(name, kind, sql)
+  ActiveRecord::Base.connection_pool.with_connection { |connection| handle(connection, name, kind, sql) }
+  report("done", name)
+rescue StandardError => e
+  report("failed", name, e.class, e.message.inspect)
+end
+
 $stdout.sync = true
 puts "ready"
-$stdin.gets
+if $stdin.gets == "serve\n"
+  $stdin.each_line { |line| Thread.new { answer(*line.chomp.split(" ", 3)) } }
+  exit
+end
 sleep 0.25 until request { copy_sample }
 (1..).each do |number|
   acknowledged = request { number.odd? ? write(number) : write_in_transaction(number) }

@@ -1,8 +1,11 @@
+import functools
+
 from sqlalchemy import Column, Date, DateTime, Integer, Interval
 from sqlalchemy.orm import Session, declarative_base
 
 from application import PROCESS, run
 from configuration import engine
+from dbapi import handle_with
 
 Base = declarative_base()
 
@@ -41,4 +44,4 @@ def write_in_transaction(number):
         session.add(Write(process=PROCESS, number=number))
 
 
-run(copy_sample, write, write_in_transaction)
+run(copy_sample, write, write_in_transaction, functools.partial(handle_with, engine.raw_connection))

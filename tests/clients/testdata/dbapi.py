@@ -1,9 +1,41 @@
 """An application with one connection of psycopg2 or psycopg 3, which it replaces after an error."""
 import contextlib
+import functools
 
-from application import PROCESS, run
+from application import CURSOR_ROWS, PROCESS, load, pause, report, run
 
 INSERT = "INSERT INTO client_writes (process, number) VALUES (%s, %s)"
+
+
+def handle_on(connection, name, kind, sql):
+    """Runs a request in a transaction, which the caller commits."""
+    if kind == "cursor":
+        with connection.cursor("paused") as cursor:
+            cursor.execute(sql)
+            cursor.fetchone()
+            pause(name)
+            assert len(cursor.fetchall()) == CURSOR_ROWS - 1
+        return
+    cursor = connection.cursor()
+    if kind == "idle":
+        cursor.execute(sql)
+        pause(name)
+    else:
+        report("started", name)
+    if kind != "send":
+        cursor.execute(sql)
+    elif hasattr(cursor, "copy_expert"):  # psycopg2
+        cursor.copy_expert(sql, load())
+    else:
+        with cursor.copy(sql) as copy:
+            for line in load():
+                copy.write(line)
+
+
+def handle_with(connect, *request):
+    with contextlib.closing(connect()) as connection:
+        handle_on(connection, *request)
+        connection.commit()
 
 
 class Application:
@@ -41,4 +73,4 @@ class Application:
             cursor.execute(INSERT, (PROCESS, number))
 
     def run(self):
-        run(self.copy_sample, self.write, self.write_in_transaction)
+        run(self.copy_sample, self.write, self.write_in_transaction, functools.partial(handle_with, self.connect))

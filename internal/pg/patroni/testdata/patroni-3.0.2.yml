@@ -178,7 +178,7 @@ postgresql:
     ssl_min_protocol_version: "TLSv1.2"
     superuser_reserved_connections: "5"
     synchronous_commit: "on"
-    tcp_keepalives_count: "2"
+    tcp_keepalives_count: "3"
     tcp_keepalives_idle: "5s"
     tcp_keepalives_interval: "2s"
     tcp_user_timeout: "0"

@@ -1,0 +1,44 @@
+//go:build full && extended
+
+package ordinary
+
+import (
+	"testing"
+
+	"pgha/tests/clients"
+	"pgha/tests/clustertest"
+)
+
+// TestHealthyApplications runs the healthy workloads of all clients on all routes, with the shortest timers that pgha prints, and the
+// variants --batch and --reply-timeout.
+func TestHealthyApplications(t *testing.T) {
+	c := clustertest.New(t, bin, "--profile=fast")
+	c.Setup(t, func(t *testing.T) {
+		c.MustRun(t, "n1", "config", "set", "--yes", "--restart", "postgresql.max_connections=300")
+	})
+	for _, pooler := range []string{"off", "transaction"} {
+		c.Scenario(t, "pooler="+pooler, func(t *testing.T) {
+			ctx := clustertest.Within(t, 4*clustertest.Timeout)
+			c.MustRun(t, "n1", "config", "set", "--yes", "pooler="+pooler)
+			matrix, err := clients.OnCluster(ctx, c.Bed, t.TempDir())
+			clustertest.Must(t, err)
+			t.Cleanup(matrix.Stop)
+			for _, route := range []clients.Route{clients.HostList, clients.LoadBalancer} {
+				_, err = matrix.AddRoute(ctx, route, clients.Names())
+				clustertest.Must(t, err)
+			}
+			clustertest.Must(t, matrix.AddBatchJobs(ctx))
+			_, err = matrix.AddRoute(ctx, clients.Floating, clients.Names())
+			clustertest.Must(t, err)
+			c.AwaitHealthy(t)
+
+			if err := matrix.RunHealthy(ctx, c.Session(t, "n1", 5432)); err != nil {
+				t.Error(err)
+			}
+			for _, client := range []string{"hikari", "node-postgres"} {
+				clustertest.Must(t, matrix.CheckReplyTimeout(ctx, client))
+			}
+			clustertest.Must(t, matrix.Undo(ctx))
+		})
+	}
+}
