@@ -23,7 +23,8 @@ const (
 
 // insert returns a request that stores the process's row with a number, after a function has returned.
 func (p *process) insert(name string, number int, function string) request {
-	return request{name, "execute", fmt.Sprintf("INSERT INTO client_writes (process, number) SELECT %d, %d FROM %s", p.id, number, function)}
+	const format = "INSERT INTO client_writes (process, number) SELECT %d, %d FROM %s"
+	return request{name, "execute", fmt.Sprintf(format, p.id, number, function)}
 }
 
 // RunHealthy gives each application the work that must succeed on a healthy cluster: a statement of 60 s, a wait of 30 s for a lock, a
