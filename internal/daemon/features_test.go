@@ -33,6 +33,9 @@ func TestFeaturesDeclareEachNameOnce(t *testing.T) {
 		}
 		for _, job := range slices.Concat(f.Jobs, f.DataJobs) {
 			declare("job " + job.Name)
+			if job.Name == "" || job.Every <= 0 || job.Run == nil {
+				t.Errorf("the job %q needs Name, Every and Run", job.Name)
+			}
 		}
 		for _, key := range f.Keys {
 			declare("key " + key)

@@ -47,13 +47,10 @@ type Stats struct {
 // Scheduler runs a fixed set of jobs. It is safe for concurrent use.
 type Scheduler struct{ workers []*worker }
 
-// New returns a scheduler that has not started. It panics if a job is incomplete.
+// New returns a scheduler that has not started. Each job needs Name, Every and Run.
 func New(log *slog.Logger, jobs ...Job) *Scheduler {
 	s := &Scheduler{}
 	for _, job := range jobs {
-		if job.Name == "" || job.Every <= 0 || job.Run == nil {
-			panic("schedule: the job " + job.Name + " needs Name, Every and Run")
-		}
 		s.workers = append(s.workers, &worker{job: job, log: log, wake: make(chan struct{}, 1)})
 	}
 	return s

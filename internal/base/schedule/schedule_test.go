@@ -18,10 +18,9 @@ func start(t *testing.T, jobs ...Job) *Scheduler {
 	return s
 }
 
-// requireRuns advances the simulated time, and checks how often the first job has run by then.
-func requireRuns(t *testing.T, s *Scheduler, after time.Duration, want uint64) {
+// requireRuns checks how often the first job has run, once all jobs wait.
+func requireRuns(t *testing.T, s *Scheduler, want uint64) {
 	t.Helper()
-	time.Sleep(after)
 	synctest.Wait()
 	if got := s.Stats()[0].Runs; got != want {
 		t.Fatalf("the job has run %d times, want %d", got, want)
@@ -33,12 +32,16 @@ func TestJobRunsOnlyWhileItApplies(t *testing.T) {
 		var on atomic.Bool
 		var stops atomic.Int32
 		s := start(t, Job{Name: "a", While: on.Load, Every: time.Minute, Run: succeed, Stop: func() { stops.Add(1) }})
-		requireRuns(t, s, time.Hour, 0)
+		time.Sleep(time.Hour)
+		requireRuns(t, s, 0)
 		on.Store(true)
-		requireRuns(t, s, time.Second, 1)
-		requireRuns(t, s, 2*time.Minute, 3)
+		time.Sleep(time.Second)
+		requireRuns(t, s, 1)
+		time.Sleep(2 * time.Minute)
+		requireRuns(t, s, 3)
 		on.Store(false)
-		requireRuns(t, s, time.Hour, 3)
+		time.Sleep(time.Hour)
+		requireRuns(t, s, 3)
 		if got := stops.Load(); got != 1 {
 			t.Errorf("the job was stopped %d times, want once", got)
 		}
@@ -50,20 +53,24 @@ func TestChangeWakesJob(t *testing.T) {
 		var revision atomic.Int64
 		s := start(t, Job{Name: "a", On: func() any { return revision.Load() }, Every: time.Hour, WaitFirst: true, Run: succeed})
 		s.Wake()
-		requireRuns(t, s, time.Minute, 0)
+		time.Sleep(time.Minute)
+		requireRuns(t, s, 0)
 		revision.Add(1)
 		s.Wake()
-		requireRuns(t, s, 0, 1)
+		requireRuns(t, s, 1)
 	})
 }
 
 func TestSoonerShortensWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var interval atomic.Int64
-		s := start(t, Job{Name: "a", Every: time.Hour, Sooner: func() time.Duration { return time.Duration(interval.Load()) }, Run: succeed})
-		requireRuns(t, s, time.Minute, 1)
+		sooner := func() time.Duration { return time.Duration(interval.Load()) }
+		s := start(t, Job{Name: "a", Every: time.Hour, Sooner: sooner, Run: succeed})
+		time.Sleep(time.Minute)
+		requireRuns(t, s, 1)
 		interval.Store(int64(time.Second))
-		requireRuns(t, s, 3*time.Second, 4)
+		time.Sleep(3 * time.Second)
+		requireRuns(t, s, 4)
 	})
 }
 
@@ -76,10 +83,13 @@ func TestBackoffAfterErrors(t *testing.T) {
 			}
 			return errors.New("broken")
 		}})
-		requireRuns(t, s, (1+2+4+8+16+32)*time.Second, 7)
-		requireRuns(t, s, 2*time.Minute, 9)
+		time.Sleep((1 + 2 + 4 + 8 + 16 + 32) * time.Second)
+		requireRuns(t, s, 7)
+		time.Sleep(2 * time.Minute)
+		requireRuns(t, s, 9)
 		repaired.Store(true)
-		requireRuns(t, s, time.Minute+5*time.Second, 15)
+		time.Sleep(time.Minute + 5*time.Second)
+		requireRuns(t, s, 15)
 		if got := s.Stats()[0].Errors; got != 9 {
 			t.Errorf("%d errors were counted, want 9", got)
 		}
@@ -93,7 +103,8 @@ func TestHungJobDelaysNoOther(t *testing.T) {
 			return nil
 		}
 		s := start(t, Job{Name: "a", Every: time.Second, Run: succeed}, Job{Name: "hung", Every: time.Second, Run: hang})
-		requireRuns(t, s, time.Minute, 61)
+		time.Sleep(time.Minute)
+		requireRuns(t, s, 61)
 		if got := s.Stats()[1]; got.Runs != 0 || got.Running != time.Minute {
 			t.Errorf("the hung job shows as %+v", got)
 		}
