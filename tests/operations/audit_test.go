@@ -37,7 +37,7 @@ func TestAudit(t *testing.T) {
 	c.Scenario(t, "changes by pgha", func(t *testing.T) {
 		c.MustRun(t, "n2", "user", "create", "audited")
 		c.MustRun(t, "n2", "user", "drop", "--yes", "audited")
-		awaitAudit(t, c, auditEntry{Event: "pgha change", Msg: "user audited was created"})
+		awaitAudit(t, c, auditEntry{Event: "operation", Msg: "user audited was created"})
 	})
 	for _, pooler := range []string{"off", "transaction"} {
 		c.Scenario(t, "pooler "+pooler, func(t *testing.T) { checkAudit(t, c, pooler) })

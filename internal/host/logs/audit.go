@@ -37,7 +37,7 @@ const (
 	eventSQL       = "statement"
 	eventFailedSQL = "failed statement"
 	eventUnclear   = "unclear login"
-	eventChange    = "pgha change"
+	eventChange    = "operation"
 )
 
 const (

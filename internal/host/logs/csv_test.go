@@ -66,7 +66,7 @@ func TestAuditOfPoolerAndDaemon(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := []string{"pgha change jane@n1", "failed login on or through 127.0.0.1", "unclear login unknown"}
+	want := []string{"operation jane@n1", "failed login on or through 127.0.0.1", "unclear login unknown"}
 	if diff := cmp.Diff(want, auditClients(t, Source{"n1", f.Stream})); diff != "" {
 		t.Errorf("clients (-want +got):\n%s", diff)
 	}
