@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,8 +20,6 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
-	"pgha/internal/ops"
-	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
@@ -31,9 +27,6 @@ import (
 
 // restartLeaseTTL is the write lease taken before a planned daemon restart: long enough to exit, start, and find the etcd leader again.
 const restartLeaseTTL = 12 * time.Second
-
-// postgresRestartTimeout limits how long a PostgreSQL restart counts as intentional.
-const postgresRestartTimeout = 60 * time.Second
 
 // Keeper runs a data node's gate. It is nil on a witness.
 type Keeper struct {
@@ -140,30 +133,6 @@ func (k *Keeper) Install(ctx context.Context, host Host) error {
 	return nil
 }
 
-// Feature declares the routing of clients and the gate's part in a switchover. k is nil on a witness. syncFloating applies the gate's
-// status to the floating address and returns the address, if any.
-func (k *Keeper) Feature(n *node.Node, syncFloating func() netip.Addr) ops.Feature {
-	return ops.Feature{
-		Endpoints: []node.Endpoint{k.endpoint(n)},
-		Tasks: func() {
-			switchover.HoldTask.Register(n, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
-				return k.PrepareStop(ctx, req, syncFloating)
-			})
-			switchover.HoldNoticeTask.Register(n, func(_ context.Context, notice switchover.HoldNotice) (node.None, error) {
-				k.RecordHold(notice)
-				return node.None{}, nil
-			})
-			switchover.CatchUpTask.Register(n, k.CatchUp)
-			switchover.ReleaseTask.Register(n, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) {
-				return k.ReleaseHold(ctx)
-			})
-		},
-		DataLoops: ops.Loops{
-			"route": k.RunRouter, "end lost sessions": k.RunSessionReaper, "return readers to a replica": k.RunReaderReturn,
-		},
-	}
-}
-
 // Start runs the Keeper until stop is called, which leaves the gate unchanged. It keeps running during shutdown, so that an owner
 // can release the gate once PostgreSQL has exited.
 func (k *Keeper) Start(ctx context.Context) (stop func()) {
@@ -261,98 +230,10 @@ func (k *Keeper) run(ctx context.Context) {
 	wg.Wait()
 }
 
-// forwardProbes reports the state of PostgreSQL and Patroni to the gate after each probe.
-func (k *Keeper) forwardProbes(ctx context.Context) {
-	var gone, restarting bool
-	var exitedAt time.Time
-	var lastReplicaProbe postgres.Probe
-	lastPrimary := k.loadLastPrimary()
-	var systemID string
-	pid := 0
-	lastAnswer := time.Now() // of a primary; reset in other states
-	k.host.Watcher.Follow(ctx, func(p postgres.Probe) {
-		// A replica that no longer streams knows only the timeline of its last checkpoint. Its real timeline never decreases.
-		if p.Kind == postgres.Recovery {
-			if p.PID == lastReplicaProbe.PID {
-				p.Timeline = max(p.Timeline, lastReplicaProbe.Timeline)
-			}
-			lastReplicaProbe = p
-		}
-		promoted := p.Kind == postgres.Primary && lastPrimary != postmaster{p.PID, p.Started}
-		if promoted {
-			lastPrimary = postmaster{p.PID, p.Started}
-		}
-		if p.PID != pid || systemID == "" {
-			pid, systemID = p.PID, patroni.SystemID(k.n.Config.Postgres.DataDir)
-		}
-		l := gate.LocalState{
-			At: instantAt(p.At), SystemID: systemID, Timeline: p.Timeline, Received: p.ReceivedLSN,
-			Replayed: p.ReplayedLSN, StreamedAt: p.StreamedAt,
-			PatroniUp: k.isPatroniUp(),
-			Stopping:  k.host.Holds.IsDownExpected(),
-		}
-		l.WAL, l.Acked = k.endOfWAL(p), acknowledgedLSN(p)
-		l.Process, l.WasPrimary = processState(p, lastPrimary)
-		if l.Process != gate.Primary || p.Kind == postgres.Primary {
-			lastAnswer = time.Now()
-		}
-		k.n.Problem(api.CodePostgresAccess, lockoutError(p, time.Since(lastAnswer)))
-		k.clearDemotionProblem(p.Kind)
-		switch {
-		case p.Kind == postgres.Gone && !gone: // just exited: check for a planned restart
-			exitedAt = time.Now()
-			restarting = k.host.Holds.IsRestarting() || k.isRestartingPostgres(ctx)
-		case p.Kind == postgres.Primary || p.Kind == postgres.Recovery:
-			restarting = false
-		}
-		gone = p.Kind == postgres.Gone
-		l.Restarting = p.Stopping || (p.Kind == postgres.Gone || p.Kind == postgres.Starting) &&
-			restarting && time.Since(exitedAt) < postgresRestartTimeout && !l.Stopping
-		k.Gate.SetLocal(l)
-		if promoted { // after the gate update, which clients are waiting for
-			k.saveLastPrimary(lastPrimary)
-		}
-	})
-}
-
 // isPatroniUp reports whether Patroni passed its last health check.
 func (k *Keeper) isPatroniUp() bool {
 	st := k.host.Programs.Patroni.Status()
 	return st.State == supervisor.Running && st.Health.Err == "" && !st.Health.Checked.IsZero()
-}
-
-// processState returns PostgreSQL's state and, if it is hung, whether it was a primary. A postmaster seen as a primary remains a
-// primary until it exits, even if pgha cannot connect because all slots are taken or its role may not log in.
-func processState(p postgres.Probe, lastPrimary postmaster) (state gate.ProcessState, wasPrimary bool) {
-	same := p.PID != 0 && lastPrimary == (postmaster{p.PID, p.Started})
-	if same && p.Kind == postgres.Unknown {
-		return gate.Primary, false
-	}
-	return gate.ProcessState(p.Kind), same && p.Kind == postgres.Hung
-}
-
-// lockoutError returns an error with a remedy once a primary has refused pgha's connections for 10 s.
-func lockoutError(p postgres.Probe, since time.Duration) error {
-	if since < 10*time.Second {
-		return nil
-	}
-	return fmt.Errorf("%s. Clients are still served, but PostgreSQL is unmonitored: "+
-		"close sessions if all connection slots are in use; if %[2]s may not log in, run ALTER ROLE %[2]s LOGIN as another superuser", p.Err, patroni.Superuser)
-}
-
-// instantAt converts a reading of the watcher's monotonic clock, which the gate shares, to an Instant. The wall time is the
-// current time minus the reading's age.
-func instantAt(mono time.Duration) gate.Instant {
-	now := gate.SystemClock{}.Now()
-	return gate.Instant{Mono: mono, Wall: now.Wall - int64(now.Mono-mono)}
-}
-
-// isRestartingPostgres asks Patroni whether it is restarting PostgreSQL.
-func (k *Keeper) isRestartingPostgres(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, 250*time.Millisecond)
-	defer cancel()
-	state, err := k.n.PatroniAt(k.n.World(), k.n.Config.Address, k.n.Config.Ports.Patroni).State(ctx)
-	return err == nil && state == "restarting"
 }
 
 // watchKernel reinstalls the gate, closed, after another process has removed it.
@@ -378,37 +259,6 @@ func (k *Keeper) onGateChange(s gate.Status) {
 	k.speedUpPolling()
 	k.n.Wake()
 	k.router.setTarget(s)
-}
-
-func (k *Keeper) onFailover(f gate.Failover) {
-	if k.n.State.Restored && !node.HasMember(k.n.World().Members, f.From) {
-		return // the first start after a total loss takes over the lost primary's record, which is not a failover
-	}
-	f = includeHold(f, k.announced.Load())
-	if !f.Returned { // otherwise the old owner has acknowledged nothing, whatever its settings
-		f.Loss = lossWithSettings(f.Loss, k.n.Peers.LastReport(f.From).Postgres.Evidence)
-	}
-	k.mu.Lock()
-	k.unsavedFailovers = append(k.unsavedFailovers, f)
-	k.failoverCounts[FailoverKind(f)]++
-	k.mu.Unlock()
-	k.n.Wake()
-	text := api.FailoverNoun(f) + " " + api.FailoverText(f)
-	if !f.IsSwitchover() {
-		text += ". " + api.LossText(f)
-	}
-	k.n.Event(api.EventRole, f.To, api.ActorPgha, "%s", text)
-	k.n.Log.Debug("failover complete", "from", f.From, "to", f.To, "epoch", f.Epoch,
-		"kind", string(f.Kind), "total_ms", f.Total().Milliseconds(),
-		"detect_ms", f.Detect.Milliseconds(), "fence_ms", f.Fence.Milliseconds(), "admit_ms", f.Admit.Milliseconds(),
-		"promote_ms", f.Promote.Milliseconds(), "route_ms", f.Route.Milliseconds())
-}
-
-// FailoverCounts returns the number of failovers to this node by kind.
-func (k *Keeper) FailoverCounts() map[string]int {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return maps.Clone(k.failoverCounts)
 }
 
 func (k *Keeper) onRenewal(took time.Duration, committed bool, err error) {
@@ -482,49 +332,4 @@ func (k *Keeper) Reconcile(ctx context.Context, w node.World) error {
 		}
 	}
 	return nil
-}
-
-// The kinds by which failovers are counted.
-const (
-	Failover   = "failover"
-	Switchover = "switchover"
-)
-
-// FailoverKind returns the metric label for a change of primary: Switchover or Failover.
-func FailoverKind(f gate.Failover) string {
-	if f.IsSwitchover() {
-		return Switchover
-	}
-	return Failover
-}
-
-// lossWithSettings withdraws gate.LossNone unless the old primary's last report shows that its settings were safe.
-func lossWithSettings(loss gate.Loss, e *api.Evidence) gate.Loss {
-	switch {
-	case loss != gate.LossNone:
-		return loss
-	case e == nil || !e.Looked:
-		return gate.LossUnknownSettings
-	}
-	for _, d := range e.Dangers {
-		if d.Commits {
-			return gate.LossUnsafeSettings
-		}
-	}
-	return loss
-}
-
-// gateTimers returns the timers of a profile for this node. The duration of the write lease never depends on the site.
-func gateTimers(n *node.Node, profile string) gate.Timers {
-	t := gate.TimersFor(profile)
-	t.TxnTimeout = etcdTimeout(n, t.TxnTimeout)
-	return t
-}
-
-// etcdTimeout allows for an etcd leader in another site. A linearizable read may wait for the previous read's round trip first.
-func etcdTimeout(n *node.Node, timeout time.Duration) time.Duration {
-	if n.World().IsRemote(n.Config.Name) {
-		return max(timeout, node.SiteDelay)
-	}
-	return timeout
 }

@@ -5,7 +5,6 @@ package telemetry
 import (
 	"context"
 	"log/slog"
-	"net/http"
 	"sync"
 	"time"
 
@@ -24,7 +23,6 @@ import (
 	"pgha/internal/node/programs"
 	"pgha/internal/node/selffence"
 	"pgha/internal/node/warm"
-	"pgha/internal/ops"
 	"pgha/internal/ops/backup"
 	"pgha/internal/pg/postgres"
 )
@@ -73,23 +71,3 @@ func New(n *node.Node) *Telemetry { return &Telemetry{Node: n, pids: map[string]
 
 // Attach names the components, some of which need the Telemetry when they are created.
 func (t *Telemetry) Attach(parts Parts) { t.parts = parts }
-
-// Feature declares the endpoints and the sampling.
-func (t *Telemetry) Feature() ops.Feature {
-	status := func(w http.ResponseWriter, r *http.Request) { api.Reply(w, t.Status(r.Context()), nil) }
-	report := func(w http.ResponseWriter, r *http.Request) { api.Reply(w, t.BuildReport(r.Context()), nil) }
-	return ops.Feature{
-		Endpoints: []node.Endpoint{
-			node.Anyone.Allow("GET "+api.PathHealthy, t.healthyHandler),
-			node.Members.Allow("GET "+api.PathNode, t.nodeHandler),
-			node.Operator.Allow("GET "+api.PathNode, report),
-			node.Readers.Allow("GET /v1/status", status),
-			node.Operator.Allow("GET /v1/status", status),
-			node.Scrapers.Allow("GET "+api.PathMetrics, t.metricsHandler),
-			node.Operator.Allow("GET "+api.PathMetrics, t.metricsHandler),
-			node.Readers.Allow("GET "+api.PathHistory, t.historyHandler),
-			node.Operator.Allow("GET "+api.PathHistory, t.historyHandler),
-		},
-		Loops: ops.Loops{"keep a history": t.sampleLoop},
-	}
-}

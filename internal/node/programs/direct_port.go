@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/netip"
 	"os"
 	"time"
 
@@ -53,12 +52,4 @@ func (m *Manager) directPort(ctx context.Context, w node.World) uint16 {
 		return 0
 	}
 	return w.Settings.DirectPort
-}
-
-// PrimaryRoute returns the listener of this node's HAProxy that leads to the primary without the pooler, which accepts no certificates.
-func PrimaryRoute(self cluster.Member, s cluster.Settings) netip.AddrPort {
-	if s.Pooler != "" {
-		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), poolerPort)
-	}
-	return netip.AddrPortFrom(self.Addr, self.Ports.ReadWrite)
 }

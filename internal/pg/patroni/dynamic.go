@@ -141,38 +141,3 @@ func bootstrapDCS(c Config) map[string]any {
 	}
 	return dcs
 }
-
-// SlotOriginKey is the key that records a slot's origin in Patroni's configuration; Patroni ignores it. A slot without it belongs
-// to a member or was added with patronictl.
-const (
-	SlotOriginKey     = "by"
-	slotOriginSetting = "setting"
-	// SlotOriginClient marks a logical slot created by a client. The launcher keeps Patroni from recreating it on the primary
-	// after the client drops it.
-	SlotOriginClient = "client"
-)
-
-func slotOrigin(slots map[string]any, name string) any {
-	slot, _ := slots[name].(map[string]any)
-	return slot[SlotOriginKey]
-}
-
-// AbsentStandby is the value of synchronous_standby_names in strict mode while no replica is synchronous. No member can
-// have this name. Patroni's own strict mode uses "*", with which a logical subscriber or pg_basebackup confirms commits.
-const AbsentStandby = `"pgha strict mode"`
-
-// strictKey in the postgresql section of the dynamic configuration makes the launcher write AbsentStandby.
-const strictKey = "pgha_strict"
-
-// strictPatch sets or removes strictKey.
-func strictPatch(current map[string]any, strict bool) map[string]any {
-	section, _ := current["postgresql"].(map[string]any)
-	var want any
-	if strict {
-		want = true
-	}
-	if section[strictKey] == want {
-		return nil
-	}
-	return map[string]any{"postgresql": map[string]any{strictKey: want}}
-}

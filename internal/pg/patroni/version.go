@@ -123,13 +123,3 @@ func (v Version) CheckCompatible(major int) error {
 
 // BinaryPath is the path of Patroni in Debian's package.
 const BinaryPath = "/usr/bin/patroni"
-
-// ParsePostgresVersion parses an operator's choice of a PostgreSQL major version.
-func ParsePostgresVersion(text string) (int, error) {
-	major, err := strconv.Atoi(text)
-	if err != nil || CheckPostgresVersion(major) != nil {
-		return 0, fmt.Errorf("%.20q is not a supported major version of PostgreSQL: give a whole number from %d to %d",
-			text, oldestPostgres, newestPostgres)
-	}
-	return major, nil
-}
