@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/tick"
 )
 
 const (
@@ -24,15 +26,13 @@ const (
 // transport (3.7.3, client/pkg/transport/timeout_transport.go) sets net/http's Dial, which the DialContext set earlier overrides.
 // After a silent partition the kernel's exponential backoff would keep members apart for up to two minutes.
 func (s *Server) tunePeerSocketsLoop() {
-	t := time.NewTicker(socketScanInterval)
-	defer t.Stop()
 	for last := (time.Time{}); ; {
 		select {
 		case <-s.stopc:
 			return
 		case <-s.done:
 			return
-		case <-t.C:
+		case <-time.After(tick.Until(socketScanInterval)):
 		}
 		if s.cfg.Due != nil && !s.cfg.Due(last) {
 			continue

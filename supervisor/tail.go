@@ -48,6 +48,8 @@ type tail struct {
 	collapse bool // the file system supports FALLOC_FL_COLLAPSE_RANGE
 	failing  bool // the last poll failed, and that has been logged
 
+	chunk [readChunk]byte // the buffer of each read
+
 	stop chan struct{}
 	done chan struct{}
 }
@@ -155,7 +157,7 @@ func (t *tail) read(final bool) error {
 
 // readMore reads to the end of the file, or about limit bytes.
 func (t *tail) readMore(limit int64) error {
-	buf := make([]byte, readChunk)
+	buf := t.chunk[:]
 	for end := t.off + limit; t.off < end; {
 		n, err := t.f.ReadAt(buf, t.off)
 		t.off += int64(n)

@@ -42,6 +42,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 	}
 	return []ops.Feature{
 		d.coreFeature(),
+		{Jobs: d.Peers.Jobs()},
 		d.Server.Feature(d.endpoints),
 		d.firewall.Feature(d.addUFWRule),
 		d.etcd.Feature(),
@@ -158,7 +159,7 @@ func (d *Daemon) coreFeature() ops.Feature {
 			node.Operator.Allow("POST /v1/operations/{kind}", d.operationHandler),
 			node.Operator.Allow("DELETE /v1/operations/{id}", d.interruptHandler),
 		},
-		Loops:     ops.Loops{"reconcile": d.reconcileLoop, "watch peers": d.Peers.Run, "keep events": d.RunEventWriter},
+		Loops:     ops.Loops{"reconcile": d.reconcileLoop, "keep events": d.RunEventWriter},
 		DataLoops: ops.Loops{"keep CPU priority": d.maintainCPUPriority},
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/tick"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
@@ -31,7 +32,7 @@ func (d *Daemon) reconcileLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-d.Wakeups():
-		case <-time.After(d.Pacer.Interval(node.ReconcileInterval)):
+		case <-time.After(tick.Within(d.Pacer.Interval(node.ReconcileInterval))):
 		}
 	}
 }

@@ -31,7 +31,7 @@ var (
 	// PostgresPollInterval paces polls of the local PostgreSQL. Each costs two queries and wakes a dozen consumers. An exit is
 	// detected without polling.
 	PostgresPollInterval = PollInterval{active: 100 * time.Millisecond, idle: 250 * time.Millisecond, activeOnWrites: true}
-	// LivenessInterval paces probes of Patroni's main loop. Each needs a new connection.
+	// LivenessInterval paces probes of Patroni's main loop.
 	LivenessInterval = PollInterval{active: time.Second, idle: 3 * time.Second}
 	// ReportInterval paces the exchange of reports between members.
 	ReportInterval = PollInterval{active: 2 * time.Second, idle: 4 * time.Second}

@@ -7,13 +7,13 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 )
@@ -72,29 +72,37 @@ func (t retryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // VerifyPeer accepts only node certificates of this cluster.
 func (n *Node) VerifyPeer(id pki.Identity) error { return api.IsPeer(n.State.ClusterID, id) }
 
-// Run refreshes the cached reports until ctx is done. All nodes poll at the same instants, as far as their clocks agree, so a
-// member can serve them all with one report.
-func (p *Peers) Run(ctx context.Context) error {
-	defer p.Client.CloseIdleConnections()
-	var wg sync.WaitGroup
-	wg.Go(func() { p.poll(ctx, true) }) // separately, so that a slow link does not delay the reports of this site
-	p.poll(ctx, false)
-	wg.Wait()
-	return nil
+// Jobs refresh the cached reports. All nodes poll at the same instants, as far as their clocks agree, so a member can serve them
+// all with one report. Other sites have their own job, so that a slow link does not delay the reports of this site.
+func (p *Peers) Jobs() []schedule.Job {
+	pace := func() time.Duration { return p.n.Pacer.Interval(ReportInterval) }
+	var clockFault api.Code
+	return []schedule.Job{{
+		Name: "fetch reports", Every: ReportInterval.idle, Sooner: pace,
+		Run: func(ctx context.Context) error {
+			p.fetchAll(ctx, p.fetchIncremental, p.membersIn(false))
+			clockFault = p.n.recordClockChange(clockFault)
+			return nil
+		},
+		Stop: func() { p.Client.CloseIdleConnections() },
+	}, {
+		Name: "fetch reports of other sites", Every: ReportInterval.idle, Sooner: pace,
+		While: func() bool { return len(p.membersIn(true)) > 0 },
+		Run: func(ctx context.Context) error {
+			p.fetchAll(ctx, p.fetchIncremental, p.membersIn(true))
+			return nil
+		},
+	}}
 }
 
-func (p *Peers) poll(ctx context.Context, otherSites bool) {
-	skip := func(m cluster.Member) bool { return p.n.InOtherSite(m.Name) != otherSites }
-	var clockFault api.Code
-	for {
-		p.fetchAll(ctx, p.fetchIncremental, slices.DeleteFunc(slices.Clone(p.n.World().Members), skip))
-		if !otherSites {
-			clockFault = p.n.recordClockChange(clockFault)
-		}
-		if !p.n.Pacer.WaitTick(ctx, ReportInterval) {
-			return
+// membersIn returns the members of the other sites, or those of this node's site.
+func (p *Peers) membersIn(otherSites bool) (members []cluster.Member) {
+	for _, m := range p.n.World().Members {
+		if p.n.InOtherSite(m.Name) == otherSites {
+			members = append(members, m)
 		}
 	}
+	return members
 }
 
 // FetchReports returns the current reports of all other reachable members. A member that responded recently gets one retry: a

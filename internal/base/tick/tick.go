@@ -14,3 +14,11 @@ func Until(period time.Duration) time.Duration {
 	now := time.Now()
 	return Next(now, period).Sub(now)
 }
+
+// Within is like [Until], but never exceeds period. It suits a check whose interval bounds the time until a fault is noticed.
+func Within(period time.Duration) time.Duration {
+	if wait := Until(period); wait <= period {
+		return wait
+	}
+	return period / 2 // the next call reaches a tick
+}

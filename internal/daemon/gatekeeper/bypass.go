@@ -68,7 +68,7 @@ func decideBypass(o bypassObservation) (ports []uint16) {
 func (k *Keeper) runBypass(ctx context.Context) {
 	probes, stop := k.host.Watcher.Subscribe()
 	defer stop()
-	for checkedAt := time.Now(); ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -76,10 +76,6 @@ func (k *Keeper) runBypass(ctx context.Context) {
 		case <-k.adapter.changed:
 		}
 		k.syncBypass(ctx)
-		if time.Since(checkedAt) > bypassCheckDelay {
-			checkedAt = time.Now()
-			k.checkBypass(ctx)
-		}
 	}
 }
 
@@ -163,8 +159,8 @@ func (k *Keeper) renewBypass(ctx context.Context, w node.World, ports []uint16, 
 
 func distinct(ports []uint16) []uint16 { return slices.Compact(slices.Sorted(slices.Values(ports))) }
 
-// checkBypass reports a connection tracking table that is nearly full.
-func (k *Keeper) checkBypass(ctx context.Context) {
+// checkConnectionTracking reports a connection tracking table that is nearly full.
+func (k *Keeper) checkConnectionTracking(ctx context.Context) error {
 	var used, limit int
 	for name, value := range map[string]*int{"count": &used, "max": &limit} {
 		text, _ := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_" + name) // missing if nothing tracks connections
@@ -176,6 +172,7 @@ func (k *Keeper) checkBypass(ctx context.Context) {
 			"reuse connections, or run sysctl net.netfilter.nf_conntrack_max=%d", used, limit, 4*limit)
 	}
 	k.n.ProblemContext(ctx, api.CodeConnectionTracking, err)
+	return nil
 }
 
 // CountTranslated returns a number that changes whenever a client bypasses HAProxy.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/ops/switchover"
@@ -27,8 +28,12 @@ func (k *Keeper) Feature(n *node.Node, syncFloating func() netip.Addr) ops.Featu
 				return k.ReleaseHold(ctx)
 			})
 		},
-		DataLoops: ops.Loops{
-			"route": k.RunRouter, "end lost sessions": k.RunSessionReaper, "return readers to a replica": k.RunReaderReturn,
+		DataLoops: ops.Loops{"route": k.RunRouter},
+		DataJobs: []schedule.Job{
+			k.reaperJob(),
+			k.readersJob(),
+			k.backlogJob(),
+			{Name: "check connection tracking", Every: bypassCheckDelay, WaitFirst: true, Run: k.checkConnectionTracking},
 		},
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/internal/node"
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/haproxy"
 )
 
@@ -51,16 +51,16 @@ type readerObservation struct {
 	replicaUpFor time.Duration
 }
 
-// RunReaderReturn moves the sessions of the read-only port from the primary back to a replica, until ctx is done.
-func (k *Keeper) RunReaderReturn(ctx context.Context) error {
+// readersJob moves the sessions of the read-only port from the primary back to a replica.
+func (k *Keeper) readersJob() schedule.Job {
 	var noneAt time.Time // when HAProxy last had no fallback reader
 	failed := false
-	for node.WaitTick(ctx, readerInterval) {
+	run := func(ctx context.Context) error {
 		now := time.Now()
 		stats, err := k.host.Programs.Runtime.ShowStat(ctx)
 		upFor := replicaUpFor(stats)
 		if err != nil || !decideReaderSearch(upFor, now.Sub(noneAt)) {
-			continue
+			return nil
 		}
 		found, err := k.endFallbackReaders(ctx, upFor)
 		if err == nil && !found {
@@ -70,8 +70,9 @@ func (k *Keeper) RunReaderReturn(ctx context.Context) error {
 			k.n.Log.Warn("sessions of the read-only port may stay on the primary", "err", err)
 		}
 		failed = err != nil
+		return nil
 	}
-	return nil
+	return schedule.Job{Name: "return readers to a replica", Every: readerInterval, WaitFirst: true, Run: run}
 }
 
 // replicaUpFor returns the longest time for which a replica has been accepting sessions. One whose last check failed does not count.

@@ -9,10 +9,10 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
+	"pgha/internal/base/schedule"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 	"pgha/internal/pg/haproxy"
 )
 
@@ -33,21 +33,20 @@ func deadPeerTimeout(profile string) time.Duration {
 	return 10 * time.Second
 }
 
-// RunSessionReaper periodically kills sessions with data nodes that are down, and with clients whose hosts are unreachable, which
-// would otherwise keep their locks.
-func (k *Keeper) RunSessionReaper(ctx context.Context) error {
+// reaperJob kills sessions with data nodes that are down, and with clients whose hosts are unreachable, which would otherwise keep
+// their locks.
+func (k *Keeper) reaperJob() schedule.Job {
 	var retransmits retransmitTracker
-	for node.WaitTick(ctx, reapInterval) {
+	reap := func(ctx context.Context) error {
 		err := k.reapDownNodes(ctx)
-		if count, cerr := host.TCPStallCount(); cerr != nil ||
-			retransmits.needsScan(count, deadPeerTimeout(k.n.World().Settings.Profile), time.Now()) {
+		count, countErr := host.TCPStallCount()
+		if countErr != nil || retransmits.needsScan(count, deadPeerTimeout(k.n.World().Settings.Profile), time.Now()) {
 			err = errors.Join(err, k.reapDeadPeers(ctx))
 		}
-		if ctx.Err() == nil {
-			k.n.Problem(api.CodeSessionCleanup, err)
-		}
+		k.n.ProblemContext(ctx, api.CodeSessionCleanup, err)
+		return nil
 	}
-	return nil
+	return schedule.Job{Name: "end lost sessions", Every: reapInterval, WaitFirst: true, Run: reap}
 }
 
 // retransmitTracker follows the host-wide TCP retransmission count to avoid session scans, the most expensive step here.

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/poll"
-	"pgha/internal/node"
+	"pgha/internal/base/schedule"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/postgres"
 )
@@ -71,14 +71,12 @@ func (t *conflictTimer) isDue(r postgres.Replay, reason string, now time.Time) b
 	return true
 }
 
-// limitBacklog carries out decideUnblock until ctx ends.
-func (k *Keeper) limitBacklog(ctx context.Context) {
+// backlogJob carries out decideUnblock.
+func (k *Keeper) backlogJob() schedule.Job {
 	var received uint64
-	for interval := time.Second; node.WaitTick(ctx, interval); {
+	var interval time.Duration
+	limit := func(ctx context.Context) error {
 		p := k.host.Watcher.Latest()
-		if interval = time.Second; p.Kind != postgres.Recovery || p.ReceivedLSN-p.ReplayedLSN <= switchover.NegligibleBacklog {
-			continue
-		}
 		interval = backlogCheckInterval
 		if decideUnblock(k.observeBacklog(postgres.Replay{Received: p.ReceivedLSN, Replayed: p.ReplayedLSN}, received)) != "" {
 			if err := k.withPostgres(ctx, func(c *pgx.Conn) error { return k.unblockReplay(ctx, c, received) }); err != nil {
@@ -87,7 +85,17 @@ func (k *Keeper) limitBacklog(ctx context.Context) {
 			interval = time.Second // limits the rate of new sessions
 		}
 		received = p.ReceivedLSN
+		return nil
 	}
+	return schedule.Job{
+		Name: "limit the replay backlog", While: k.hasBacklog, Every: time.Second, Sooner: func() time.Duration { return interval },
+		Run: limit,
+	}
+}
+
+func (k *Keeper) hasBacklog() bool {
+	p := k.host.Watcher.Latest()
+	return p.Kind == postgres.Recovery && p.ReceivedLSN-p.ReplayedLSN > switchover.NegligibleBacklog
 }
 
 func (k *Keeper) observeBacklog(r postgres.Replay, receivedBefore uint64) backlogObservation {

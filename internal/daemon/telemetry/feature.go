@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -24,6 +25,6 @@ func (t *Telemetry) Feature() ops.Feature {
 			node.Readers.Allow("GET "+api.PathHistory, t.historyHandler),
 			node.Operator.Allow("GET "+api.PathHistory, t.historyHandler),
 		},
-		Loops: ops.Loops{"keep a history": t.sampleLoop},
+		Jobs: []schedule.Job{t.historyJob()},
 	}
 }

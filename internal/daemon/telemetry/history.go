@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/gate"
 	"pgha/internal/pg/postgres"
 )
@@ -52,21 +52,17 @@ func (t *Telemetry) historyHandler(w http.ResponseWriter, _ *http.Request) {
 	api.Reply(w, append([]measurement{}, t.samples()...), nil)
 }
 
-// sampleLoop fills the history.
-func (t *Telemetry) sampleLoop(ctx context.Context) error {
+// historyJob fills the history.
+func (t *Telemetry) historyJob() schedule.Job {
 	var last postgres.Stats
-	for {
+	sample := func(ctx context.Context) error {
 		var s measurement
 		s, last = t.takeSample(ctx, last)
-		if ctx.Err() != nil {
-			return nil
-		}
 		s.usage = t.sampleUsage(last)
 		t.history.add(s)
-		if !poll.Sleep(ctx, sampleInterval) {
-			return nil
-		}
+		return nil
 	}
+	return schedule.Job{Name: "keep a history", Every: sampleInterval, Run: sample}
 }
 
 // takeSample measures this node. last holds PostgreSQL's statistics from the previous sample, or is zero; the current statistics
