@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
@@ -126,83 +123,4 @@ func (m *Manager) dropFormerMemberSlots(ctx context.Context, w node.World, slots
 	}
 	m.n.Log.Info("dropped the slots of former members", "slots", names)
 	return nil
-}
-
-// extendWALSenderTimeout sets wal_sender_timeout to a minute for client roles that can replicate, unless they have their own
-// value. A member that is silent for seconds is down, but a subscriber may just be waiting for a lock, and would be sent the same
-// transaction over and over.
-func extendWALSenderTimeout(ctx context.Context, c *pgx.Conn) error {
-	rows, err := c.Query(ctx, `SELECT format('ALTER ROLE %I SET wal_sender_timeout = ''1min''', rolname) FROM pg_catalog.pg_roles r
-WHERE rolcanlogin AND (rolreplication OR rolsuper) AND NOT rolname = ANY($1)
-  AND NOT EXISTS (SELECT FROM pg_catalog.pg_db_role_setting s, unnest(setconfig) c WHERE setrole = r.oid AND c LIKE 'wal\_sender\_timeout=%')`,
-		[]string{patroni.Superuser, patroni.ReplicationUser, patroni.RewindUser, patroni.MonitorUser})
-	var statements []string
-	if err == nil {
-		statements, err = pgx.CollectRows(rows, pgx.RowTo[string])
-	}
-	if len(statements) > 0 { // do not wait for an unreachable standby
-		statements = append([]string{"SET synchronous_commit = local"}, statements...)
-	}
-	for _, s := range statements {
-		if err == nil {
-			_, err = c.Exec(ctx, s)
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("set wal_sender_timeout for replication roles: %w", err)
-	}
-	return nil
-}
-
-// impostorProblemTTL is how long status reports a client that used a member's name.
-const impostorProblemTTL = time.Minute
-
-// watchImpostors terminates replication clients that use a member's name, until ctx ends. PostgreSQL identifies standbys only by
-// that name, and would accept their acknowledgment of a synchronous commit.
-func (m *Manager) watchImpostors(ctx context.Context) {
-	last := time.Duration(0)
-	m.host.Watcher.Follow(ctx, func(p postgres.Probe) { last = m.terminateImpostor(ctx, p, last) })
-}
-
-// terminateImpostor terminates an impostor that p shows. It takes and returns the probe time of the last termination.
-func (m *Manager) terminateImpostor(ctx context.Context, p postgres.Probe, last time.Duration) time.Duration {
-	const problemKey = api.CodeReplicationClients
-	members := m.n.World().Members
-	s, found := findImpostor(p.Replicas, members)
-	if !found {
-		if last != 0 && p.At-last > impostorProblemTTL {
-			m.n.ProblemContext(ctx, problemKey, nil)
-			return 0
-		}
-		return last
-	}
-	err := func() error {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		defer cancel()
-		c, err := m.n.ConnectLocalPostgres(ctx)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-		_, err = c.Exec(ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE application_name = $1 AND usename = $2`, s.Name, s.User)
-		return err
-	}()
-	text := fmt.Sprintf("%s replicates under the name of the node %s and could acknowledge commits in its place, "+
-		"so its connections are terminated: give it another application_name (a subscription uses its own name)", s.User, s.Name)
-	if err != nil {
-		text += fmt.Sprintf(" (this time it failed: %v)", err)
-	}
-	m.n.ProblemContext(ctx, problemKey, errors.New(text))
-	return max(p.At, 1)
-}
-
-// findImpostor returns a client's replication connection that uses a member's name.
-func findImpostor(replicas []postgres.Replica, members []cluster.Member) (postgres.Replica, bool) {
-	for _, r := range replicas {
-		if r.User != "" && r.User != patroni.ReplicationUser &&
-			slices.ContainsFunc(members, func(m cluster.Member) bool { return strings.EqualFold(m.Name, r.Name) }) {
-			return r, true
-		}
-	}
-	return postgres.Replica{}, false
 }

@@ -122,3 +122,29 @@ func withRoleRemedy(err error) error {
 	}
 	return err
 }
+
+// extendWALSenderTimeout sets wal_sender_timeout to a minute for client roles that can replicate, unless they have their own
+// value. A member that is silent for seconds is down, but a subscriber may just be waiting for a lock, and would be sent the same
+// transaction over and over.
+func extendWALSenderTimeout(ctx context.Context, c *pgx.Conn) error {
+	rows, err := c.Query(ctx, `SELECT format('ALTER ROLE %I SET wal_sender_timeout = ''1min''', rolname) FROM pg_catalog.pg_roles r
+WHERE rolcanlogin AND (rolreplication OR rolsuper) AND NOT rolname = ANY($1)
+  AND NOT EXISTS (SELECT FROM pg_catalog.pg_db_role_setting s, unnest(setconfig) c WHERE setrole = r.oid AND c LIKE 'wal\_sender\_timeout=%')`,
+		[]string{patroni.Superuser, patroni.ReplicationUser, patroni.RewindUser, patroni.MonitorUser})
+	var statements []string
+	if err == nil {
+		statements, err = pgx.CollectRows(rows, pgx.RowTo[string])
+	}
+	if len(statements) > 0 { // do not wait for an unreachable standby
+		statements = append([]string{"SET synchronous_commit = local"}, statements...)
+	}
+	for _, s := range statements {
+		if err == nil {
+			_, err = c.Exec(ctx, s)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("set wal_sender_timeout for replication roles: %w", err)
+	}
+	return nil
+}

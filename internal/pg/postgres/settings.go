@@ -171,25 +171,3 @@ func WaitsForStandby(names, standby string) bool {
 	}
 	return false
 }
-
-// PendingSetting is a parameter whose new value needs a restart.
-type PendingSetting struct {
-	Name, Value, Next string
-}
-
-const pendingSQL = `
-SELECT lower(s.name), s.setting, f.setting
-  FROM pg_catalog.pg_settings s
- CROSS JOIN LATERAL (SELECT setting FROM pg_catalog.pg_file_settings WHERE lower(name) = lower(s.name) ORDER BY seqno DESC LIMIT 1) f
- WHERE s.pending_restart AND f.setting IS NOT NULL
- ORDER BY 1`
-
-// ReadPendingSettings returns all settings that need a restart. Only a superuser can read the values in the files.
-func ReadPendingSettings(ctx context.Context, conn *pgx.Conn) ([]PendingSetting, error) {
-	rows, _ := conn.Query(ctx, pendingSQL)
-	out, err := pgx.CollectRows(rows, pgx.RowToStructByPos[PendingSetting])
-	if err != nil {
-		return nil, fmt.Errorf("query settings that are pending a restart: %w", err)
-	}
-	return out, nil
-}

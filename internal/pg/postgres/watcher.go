@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgdata"
-	"pgha/internal/base/procstat"
 )
 
 const (
@@ -406,58 +405,4 @@ func (w *Watcher) publish(p Probe) {
 		}
 		ch <- p
 	}
-}
-
-const (
-	// SaturationThreshold is the number of runnable PostgreSQL processes per CPU from which a late response means overload, not a
-	// hang. A failover would only move that load to the other node.
-	SaturationThreshold = 10
-	// saturatedTimeoutFactor multiplies the probe timeout. A probe that times out needs a new backend, which costs far more CPU time.
-	saturatedTimeoutFactor  = 10
-	saturationCheckInterval = time.Second
-)
-
-// updateSaturation resets the stall timers while queries saturate the CPUs. It starts reading /proc only when responses are late.
-func (p *postmaster) updateSaturation(now time.Duration) {
-	late := p.queryStall.count > 0 || p.connectStall.count > 0
-	if (late || p.saturated) && now-p.loadChecked >= saturationCheckInterval {
-		p.saturated, p.loadChecked = procstat.RunnablePerCPU(p.pid) >= SaturationThreshold, now
-	}
-	if p.saturated {
-		p.queryStall, p.connectStall = stallTimer{}, stallTimer{}
-	}
-}
-
-func (p *postmaster) timeout(usual time.Duration) time.Duration {
-	if p.saturated {
-		return saturatedTimeoutFactor * usual
-	}
-	return usual
-}
-
-// stallTimer accumulates the time for which a server has been unresponsive. Each probe's contribution is capped: if this process
-// was suspended (a frozen host, a paused VM), a long probe proves nothing about the server.
-type stallTimer struct {
-	total time.Duration
-	until time.Duration // clock reading up to which time is counted
-	count int           // consecutive unanswered probes
-}
-
-// record adds a probe that ran between two clock readings, counting at most maxStep. An answered probe resets the timer.
-func (s *stallTimer) record(from, to time.Duration, answered bool, maxStep time.Duration) {
-	if answered {
-		*s = stallTimer{}
-		return
-	}
-	if s.count > 0 {
-		from = s.until // also count the time between probes
-	}
-	s.total += min(to-from, maxStep)
-	s.until = to
-	s.count++
-}
-
-// hasReached reports whether the stall has lasted for timeout and for at least two probes.
-func (s *stallTimer) hasReached(timeout time.Duration) bool {
-	return s.count >= 2 && s.total >= timeout
 }

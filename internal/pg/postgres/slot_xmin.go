@@ -107,33 +107,3 @@ func awaitMessage[M pgproto3.BackendMessage](ctx context.Context, conn *pgconn.P
 		}
 	}
 }
-
-// dropLostSlotsSQL rechecks the slot's state, because the standby may have reconnected.
-const dropLostSlotsSQL = `
-SELECT slot_name::text, pg_drop_replication_slot(slot_name)::text FROM pg_replication_slots
- WHERE slot_name = ANY($1) AND NOT active AND slot_type = 'physical' AND wal_status = 'lost'`
-
-// DropLostSlots drops each named standby slot that was invalidated for exceeding the WAL retention limit, and returns the dropped
-// names. A standby can use its slot again once it is recreated.
-func DropLostSlots(ctx context.Context, conn *pgx.Conn, names []string) ([]string, error) {
-	rows, _ := conn.Query(ctx, dropLostSlotsSQL, names)
-	var dropped []string
-	var name, void string
-	if _, err := pgx.ForEachRow(rows, []any{&name, &void}, func() error { dropped = append(dropped, name); return nil }); err != nil {
-		return dropped, fmt.Errorf("drop invalidated replication slots: %w", err)
-	}
-	return dropped, nil
-}
-
-// A consumer can confirm a position that the primary has not reached, and to which no copy can advance.
-const slotPositionsSQL = `SELECT coalesce(json_object_agg(slot_name,
-		least(confirmed_flush_lsn, CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() END) - '0/0'), '{}')
-	FROM pg_replication_slots WHERE confirmed_flush_lsn IS NOT NULL AND NOT temporary AND wal_status <> 'lost'`
-
-// LogicalSlotPositions returns the confirmed position of each usable logical slot.
-func LogicalSlotPositions(ctx context.Context, conn *pgx.Conn) (positions map[string]uint64, err error) {
-	if err := conn.QueryRow(ctx, slotPositionsSQL).Scan(&positions); err != nil {
-		return nil, fmt.Errorf("read the positions of logical slots: %w", err)
-	}
-	return positions, nil
-}

@@ -1,0 +1,28 @@
+package databases
+
+import (
+	"context"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/sqladmin"
+)
+
+// connect opens a superuser's session in a local database. Its commits do not wait for a standby.
+func (m *Manager) connect(ctx context.Context, database string) (*pgx.Conn, error) {
+	cfg, err := postgres.SuperuserConfig(m.n.Paths.PostgresSocket(), m.n.Config.Ports.Postgres)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Database = database
+	cfg.RuntimeParams["synchronous_commit"] = "local"
+	return pgx.ConnectConfig(ctx, cfg)
+}
+
+// execAll runs statements in one transaction that does not wait for a standby.
+func execAll(ctx context.Context, c *pgx.Conn, sql []string) error {
+	_, err := c.Exec(ctx, "BEGIN; SET LOCAL synchronous_commit = local; "+sqladmin.DefaultSearchPath+strings.Join(sql, "; ")+"; COMMIT")
+	return err
+}

@@ -1,0 +1,21 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// A consumer can confirm a position that the primary has not reached, and to which no copy can advance.
+const slotPositionsSQL = `SELECT coalesce(json_object_agg(slot_name,
+		least(confirmed_flush_lsn, CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() END) - '0/0'), '{}')
+	FROM pg_replication_slots WHERE confirmed_flush_lsn IS NOT NULL AND NOT temporary AND wal_status <> 'lost'`
+
+// LogicalSlotPositions returns the confirmed position of each usable logical slot.
+func LogicalSlotPositions(ctx context.Context, conn *pgx.Conn) (positions map[string]uint64, err error) {
+	if err := conn.QueryRow(ctx, slotPositionsSQL).Scan(&positions); err != nil {
+		return nil, fmt.Errorf("read the positions of logical slots: %w", err)
+	}
+	return positions, nil
+}
