@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/node/warm"
@@ -18,10 +19,9 @@ func (d *Daemon) programsFeature() ops.Feature {
 			programs.TrySettingsTask.Endpoint(d.Node, node.DataMembers),
 			warm.Endpoint(d.Node),
 		},
+		DataJobs: []schedule.Job{d.programs.RoleDefaultsJob(), d.warmer.Job()},
 		DataLoops: ops.Loops{
-			"give pooled clients new defaults": d.programs.FollowRoleDefaults,
-			"keep packages":                    d.programs.MarkPackagesManual,
-			"warm the page cache":              d.warmer.Run,
+			"keep packages": d.programs.MarkPackagesManual,
 		},
 	}
 }

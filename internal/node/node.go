@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/pgsession"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/model/pki"
@@ -48,6 +49,8 @@ type Node struct {
 
 	stateMu      sync.Mutex // serializes updates of the state file
 	waitReasonMu sync.Mutex // makes systemd receive the reasons in their order
+
+	checkSession pgsession.Kept
 
 	mu             sync.Mutex
 	waitReason     string               // why startup is blocked; "" after startup

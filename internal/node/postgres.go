@@ -24,6 +24,26 @@ func (n *Node) ConnectLocalPostgres(ctx context.Context) (*pgx.Conn, error) {
 	return pgx.ConnectConfig(ctx, c)
 }
 
+// ReadLocalPostgres calls read with the superuser's session that periodic checks share: see [pgsession.Kept.Use].
+// The session is in the database postgres, so it delays neither DROP DATABASE nor CREATE DATABASE.
+func (n *Node) ReadLocalPostgres(ctx context.Context, read func(*pgx.Conn) error) error {
+	return n.checkSession.Use(ctx, n.connectForChecks, read)
+}
+
+// CloseLocalPostgres ends the session of [Node.ReadLocalPostgres].
+func (n *Node) CloseLocalPostgres(ctx context.Context) { n.checkSession.Close(ctx) }
+
+// connectForChecks preloads no library, because a check must be able to report a missing one.
+func (n *Node) connectForChecks(ctx context.Context) (*pgx.Conn, error) {
+	c, err := postgres.SuperuserConfig(n.Paths.PostgresSocket(), n.Config.Ports.Postgres)
+	if err != nil {
+		return nil, err
+	}
+	c.RuntimeParams["session_preload_libraries"] = ""
+	c.RuntimeParams["local_preload_libraries"] = ""
+	return pgx.ConnectConfig(ctx, c)
+}
+
 // Primary returns the member whose PostgreSQL accepts writes.
 func (n *Node) Primary(ctx context.Context) (cluster.Member, error) {
 	l, err := n.StableLeadership(ctx)

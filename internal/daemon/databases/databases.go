@@ -21,6 +21,7 @@ type Manager struct {
 	host Host
 
 	evidence        evidence
+	settings        settingsCache
 	startFailure    startFailureCache
 	recoveryPoint   atomic.Pointer[flushSample]
 	probedDatabases atomic.Pointer[[]string]

@@ -14,19 +14,19 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
-	"pgha/internal/node"
+	"pgha/internal/base/schedule"
 )
 
 // maxLauncherReport limits a message of the launcher, in bytes.
 const maxLauncherReport = 1000
 
-// WatchDataDir reports files that would break a rewind or a copy from this node, and the state of this node's own rewind or copy.
-func (m *Manager) WatchDataDir(ctx context.Context, user pgdata.Reader) error {
-	dir := m.n.Config.Postgres.DataDir
+// dataDirJob reports files that would break a rewind or a copy from this node, and the state of this node's own rewind or copy.
+func (m *Manager) dataDirJob(user pgdata.Reader) schedule.Job {
 	var previous, deep []string
 	var nextDeep time.Time
-	for node.WaitTick(ctx, 2*time.Second) {
+	run := func(ctx context.Context) error {
 		m.relayLauncher(ctx)
+		dir := m.n.Config.Postgres.DataDir
 		if start := time.Now(); start.After(nextDeep) {
 			deep = user.Unreadable(dir, true)
 			// A database may have millions of files.
@@ -44,8 +44,9 @@ func (m *Manager) WatchDataDir(ctx context.Context, user pgdata.Reader) error {
 			m.n.ProblemContext(ctx, api.CodeDataDirectory, unreadableError(found))
 		}
 		previous = found
+		return nil
 	}
-	return nil
+	return schedule.Job{Name: "check the data directory", Every: 2 * time.Second, WaitFirst: true, Run: run}
 }
 
 func unreadableError(paths []string) error {

@@ -8,19 +8,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"pgha/api"
-	"pgha/internal/node"
-	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
 
 const (
-	// dependencyScanInterval is the normal delay between scans. dependencyRescanInterval applies while a dependency is missing,
-	// which an operator may be about to fix, or while some databases are unscanned.
-	dependencyScanInterval   = 20 * time.Second
-	dependencyRescanInterval = 4 * time.Second
 	// maxListedMissing limits the missing dependencies that get their own line in status.
 	maxListedMissing = 5
 	// maxListedDatabases limits the databases that one line names.
@@ -37,44 +30,33 @@ type dependencyState struct {
 	libraries    []string // the files that the databases' functions are in
 }
 
-// MonitorDependencies checks that this host has the locales, libraries and files that the databases need, before it has to serve them.
-func (m *Manager) MonitorDependencies(ctx context.Context) error {
-	surveyor := postgres.NewDependencyScanner(postgres.ReaderConfig{SocketDir: m.n.Paths.PostgresSocket(),
-		Port: m.n.Config.Ports.Postgres, User: patroni.Superuser})
-	var next time.Time
-	var lastScan postgres.DependencyReport
-	packages, peerPackages, reported := map[string]string{}, map[string]string{}, map[string]bool{}
-	for node.WaitTick(ctx, time.Second) {
-		if k := m.host.Watcher.Latest().Kind; k != postgres.Primary && k != postgres.Recovery {
-			continue // start failures are reported elsewhere
-		}
-		if time.Now().After(next) {
-			start := time.Now()
-			found, err := surveyor.Scan(ctx)
-			next = start.Add(dependencyScanInterval)
-			if len(reported) > 0 || found.Unscanned > 0 {
-				next = start.Add(dependencyRescanInterval)
-			}
-			if ctx.Err() != nil {
-				continue
-			}
-			if err != nil {
-				m.n.Log.Debug("cannot see what the databases need", "err", err)
-				continue // keep the last result
-			}
-			findPackages(found.Dependencies, packages)
-			lastScan = found
-		}
-		// Peers may report their package names only after the scan.
-		maps.Copy(peerPackages, m.peerPackages())
-		missing := missingDependencies(m.n.Config.Name, lastScan, peerPackages)
-		m.mu.Lock()
-		m.deps = dependencyState{
-			missing, maps.Clone(packages), lastScan.Unlogged, lastScan.Unscanned, lastScan.Unresponsive, usedLibraries(lastScan),
-		}
-		m.mu.Unlock()
-		m.reportMissing(ctx, missing, reported)
+// dependencyMonitor checks that this host has the locales, libraries and files that the databases need, before it has to serve them.
+type dependencyMonitor struct {
+	m                      *Manager
+	scanner                *postgres.DependencyScanner
+	packages, peerPackages map[string]string
+	reported               map[string]bool
+}
+
+func (m *Manager) newDependencyMonitor() *dependencyMonitor {
+	return &dependencyMonitor{m: m, scanner: postgres.NewDependencyScanner(m.localServer(), m.n.ReadLocalPostgres),
+		packages: map[string]string{}, peerPackages: map[string]string{}, reported: map[string]bool{}}
+}
+
+// report publishes the missing dependencies. After an error, the last result remains.
+func (d *dependencyMonitor) report(ctx context.Context, in postgres.Inspection) error {
+	found, err := d.scanner.Scan(ctx, in)
+	if err != nil {
+		return err
 	}
+	findPackages(found.Dependencies, d.packages)
+	maps.Copy(d.peerPackages, d.m.peerPackages())
+	missing := missingDependencies(d.m.n.Config.Name, found, d.peerPackages)
+	d.m.mu.Lock()
+	d.m.deps = dependencyState{missing: missing, packages: maps.Clone(d.packages), unlogged: found.Unlogged,
+		unscanned: found.Unscanned, unresponsive: found.Unresponsive, libraries: usedLibraries(found)}
+	d.m.mu.Unlock()
+	d.m.reportMissing(ctx, missing, d.reported)
 	return nil
 }
 

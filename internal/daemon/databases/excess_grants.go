@@ -17,18 +17,13 @@ import (
 
 // revokeExcessGrants runs [sqladmin.RevokeExcessGrants] and [sqladmin.CompleteGrants] in all databases, once: later grants are the
 // operator's choice. The mark is in the data, so that the restore of an older backup is corrected too.
-func (m *Manager) revokeExcessGrants(ctx context.Context) error {
+func (m *Manager) revokeExcessGrants(ctx context.Context, c *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	c, err := m.n.ConnectLocalPostgres(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	var done bool
 	var databases []string
 	// Users created with --db have an explicit CONNECT privilege.
-	err = c.QueryRow(ctx, `SELECT shobj_description($1::text::regrole, 'pg_authid') IS NOT NULL, ARRAY(
+	err := c.QueryRow(ctx, `SELECT shobj_description($1::text::regrole, 'pg_authid') IS NOT NULL, ARRAY(
 		SELECT datname::text FROM pg_database WHERE `+pgsession.Connectable+` AND EXISTS (SELECT FROM aclexplode(datacl)
 			WHERE grantee NOT IN (0, datdba) AND grantee::regrole::text !~ '^(pgha_|rewinder$)'))`, patroni.MonitorUser).Scan(&done, &databases)
 	if err != nil || done {

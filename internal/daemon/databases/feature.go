@@ -3,12 +3,16 @@ package databases
 import (
 	"context"
 	"sync"
+	"time"
 
+	"pgha/api"
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
 	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/postgres"
 )
 
 // Feature declares the checks and repairs inside PostgreSQL. m and local are nil on a witness. postgres is the server's user.
@@ -25,30 +29,40 @@ func (m *Manager) Feature(n *node.Node, local *programs.Manager, postgres pgdata
 				return m.Checkpoint(ctx)
 			}))
 		},
-		DataLoops: ops.Loops{
-			"release rows":              m.RunXminRelease,
-			"watch the data directory":  func(ctx context.Context) error { return m.WatchDataDir(ctx, postgres) },
-			"watch logical slots":       m.WatchLogicalSlots,
-			"check roles":               m.MaintainRoles,
-			"test clients' logins":      m.ProbeLogins,
-			"check replaced files":      func(ctx context.Context) error { return m.CheckReplacedFiles(ctx, local.PendingRestarts) },
-			"check what databases need": m.MonitorDependencies,
-			"repair unlogged sequences": m.RepairSequences,
-			"refresh table statistics":  m.RefreshStatistics,
-			"limit PostgreSQL's log":    m.LimitLog,
+		DataJobs: []schedule.Job{
+			m.settingsJob(), m.inspectionJob(), m.rolesJob(), m.poolerAuthJob(), m.loginProbeJob(), m.logicalSlotsJob(), m.xminJob(),
+			m.statisticsJob(), m.recoveryPointJob(), m.dataDirJob(postgres), m.replacedFilesJob(local.PendingRestarts),
+			{Name: "limit PostgreSQL's log", Every: time.Second, WaitFirst: true, Run: m.limitLog},
 		},
+		DataLoops: ops.Loops{"repair unlogged sequences": m.RepairSequences}, // follows the probe, because clients may be waiting
 	}
 }
 
-// Start starts the monitors that must run as long as PostgreSQL does, even during shutdown.
+// Start starts the watches of the probe, which must run as long as PostgreSQL does, even during shutdown.
 func (m *Manager) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { m.monitorSettings(ctx) })
+	wg.Go(func() { m.watchReloads(ctx) })
 	wg.Go(func() { m.watchImpostors(ctx) })
-	wg.Go(func() { m.trackRecoveryPoint(ctx) })
 	return func() {
 		cancel()
 		wg.Wait()
+		m.n.CloseLocalPostgres(ctx)
+	}
+}
+
+func (m *Manager) serverResponds() bool { return isResponding(m.host.Watcher.Latest()) }
+
+func (m *Manager) isPrimary() bool {
+	return m.host.Watcher.Latest().Kind == postgres.Primary && m.host.OwnsGate()
+}
+
+// clearUnless ends the conditions of a job that stops. If the job still applies, the daemon is exiting, which resolves nothing.
+func (m *Manager) clearUnless(applies bool, codes ...api.Code) {
+	if applies {
+		return
+	}
+	for _, code := range codes {
+		m.n.Problem(code, nil)
 	}
 }

@@ -61,7 +61,8 @@ func (h health) conditions(node string, p postgres.Probe) api.Conditions {
 		}
 		out = api.Wraparound(h.OldestDatabase, ids, max(h.XIDAge, h.MultiXactAge))
 	}
-	if waited := h.at - h.commitSeenAt; p.SyncWaiting > 0 && waited >= commitStuckAfter {
+	// Samples have the time of the preceding probe, so two intervals can appear a little short.
+	if waited := (h.at - h.commitSeenAt).Round(time.Second); p.SyncWaiting > 0 && waited >= commitStuckAfter {
 		add(api.CodeCommitWait, true, "check the replica and its network: pgha logs postgres, on the replica",
 			"a commit has waited %d s for a synchronous replica", waited/time.Second)
 	}

@@ -9,26 +9,23 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/host/logs"
 	"pgha/internal/model/config"
-	"pgha/internal/node"
 )
 
-// LimitLog keeps PostgreSQL's log files within postgres.log_size. PostgreSQL has no such limit of its own.
-func (m *Manager) LimitLog(ctx context.Context) error {
+// limitLog keeps PostgreSQL's log files within postgres.log_size. PostgreSQL has no such limit of its own.
+func (m *Manager) limitLog(ctx context.Context) error {
 	files := m.n.Paths.LogFiles()
-	for node.WaitTick(ctx, time.Second) {
-		limit, err := m.logLimit(files.Postgres)
-		var deleted []string
-		if err == nil {
-			deleted, err = files.LimitPostgres(limit, time.Now(), func() error { return m.reopenLog(ctx) })
-		}
-		if len(deleted) > 0 {
-			m.n.Log.Warn("deleted PostgreSQL's oldest log files to stay within postgres.log_size", "files", deleted, "limit_bytes", limit)
-		}
-		if err != nil {
-			err = fmt.Errorf("%s can fill its disk (%w): see pgha help full-disk", files.Postgres, err)
-		}
-		m.n.ProblemContext(ctx, api.CodePostgresLog, err)
+	limit, err := m.logLimit(files.Postgres)
+	var deleted []string
+	if err == nil {
+		deleted, err = files.LimitPostgres(limit, time.Now(), func() error { return m.reopenLog(ctx) })
 	}
+	if len(deleted) > 0 {
+		m.n.Log.Warn("deleted PostgreSQL's oldest log files to stay within postgres.log_size", "files", deleted, "limit_bytes", limit)
+	}
+	if err != nil {
+		err = fmt.Errorf("%s can fill its disk (%w): see pgha help full-disk", files.Postgres, err)
+	}
+	m.n.ProblemContext(ctx, api.CodePostgresLog, err)
 	return nil
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/api"
-	"pgha/internal/node"
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/patroni"
 )
 
@@ -21,11 +21,11 @@ const (
 	probeTimeout  = 9 * time.Second
 )
 
-// ProbeLogins does what a client does, through this node's read-write port, and reports a lasting failure. Nothing else acts on
+// loginProbeJob does what a client does, through this node's read-write port, and reports a lasting failure. Nothing else acts on
 // the result: another primary would serve the same databases.
-func (m *Manager) ProbeLogins(ctx context.Context) error {
+func (m *Manager) loginProbeJob() schedule.Job {
 	var plan probePlan
-	for node.WaitTick(ctx, probeInterval) {
+	run := func(ctx context.Context) error {
 		w := m.n.World()
 		if w.View.Leader != plan.primary {
 			plan.restart(w.View.Leader)
@@ -41,11 +41,12 @@ func (m *Manager) ProbeLogins(ctx context.Context) error {
 		if ctx.Err() == nil {
 			m.n.RecordCondition(api.Condition{Code: api.CodeClientLogin, Remedy: "on the primary: pgha logs postgres"}, plan.failure())
 		}
+		return nil
 	}
-	return nil
+	return schedule.Job{Name: "test clients' logins", Every: probeInterval, WaitFirst: true, Run: run}
 }
 
-// listProbedDatabases updates the list for [Manager.ProbeLogins]. It is empty until the primary has created the probe's role.
+// listProbedDatabases updates the list for loginProbeJob. It is empty until the primary has created the probe's role.
 func (m *Manager) listProbedDatabases(ctx context.Context, c *pgx.Conn) {
 	rows, _ := c.Query(ctx, "SELECT datname FROM pg_database d JOIN pg_roles r ON rolname = $1 WHERE "+probedDatabase+
 		" AND has_database_privilege(r.oid, d.oid, 'CONNECT')", patroni.ProbeUser) // CollectRows returns the error

@@ -28,8 +28,8 @@ WHERE sql IS NOT NULL AND (rolcanlogin AND rolpassword = $2 AND rolconnlimit = -
 const probeGrantsSQL = `SELECT format('GRANT CONNECT ON DATABASE %I TO %I', datname, $1::text) FROM pg_database
 WHERE ` + probedDatabase + ` AND NOT has_database_privilege($1::name, oid, 'CONNECT')`
 
-// admitProbe creates or repairs the role of [Manager.ProbeLogins] on the primary, and lets it connect to the databases.
-func (m *Manager) admitProbe(ctx context.Context) error {
+// admitProbe creates or repairs the role of loginProbeJob on the primary, and lets it connect to the databases.
+func (m *Manager) admitProbe(ctx context.Context, c *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
 	password, err := m.n.EncryptionKey.ProbePassword()
@@ -40,11 +40,6 @@ func (m *Manager) admitProbe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c, err := m.n.ConnectLocalPostgres(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	if err := execListed(ctx, c, probeRoleSQL, patroni.ProbeUser, verifier); err != nil {
 		return fmt.Errorf("create the role %s: %w", patroni.ProbeUser, err)
 	}

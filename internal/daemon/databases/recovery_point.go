@@ -9,8 +9,8 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/pgdata"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
@@ -72,54 +72,70 @@ func appendSample(samples []flushSample, s flushSample) []flushSample {
 	return append(samples, s)
 }
 
-// trackRecoveryPoint maintains the recovery point while this node is remote or follows a primary in another site.
-func (m *Manager) trackRecoveryPoint(ctx context.Context) {
-	for !cluster.HasSites(m.n.World().Members) {
-		if !m.n.Pacer.WaitTick(ctx, node.ReconcileInterval) {
-			return
+// recoveryPointJob maintains the recovery point while this node is remote or follows a primary in another site.
+func (m *Manager) recoveryPointJob() schedule.Job {
+	t := &recoveryPointTracker{m: m}
+	return schedule.Job{Name: "track the recovery point", While: t.applies, Every: flushSampleInterval, Run: t.advance, Stop: t.save}
+}
+
+type recoveryPointTracker struct {
+	m            *Manager
+	loaded       bool
+	point, saved flushSample
+	savedAt      time.Time
+	samples      []flushSample // which the replica has not reached yet
+}
+
+// applies also holds after the last remote node has left, until the point is cleared.
+func (t *recoveryPointTracker) applies() bool {
+	return cluster.HasSites(t.m.n.World().Members) || !t.point.At.IsZero()
+}
+
+func (t *recoveryPointTracker) advance(ctx context.Context) error {
+	m := t.m
+	if !t.loaded {
+		t.load()
+	}
+	w, self, previous := m.n.World(), m.n.Config.Name, m.host.Watcher.Latest()
+	primary, err := m.n.Member(w.View.Leader)
+	switch {
+	case err != nil: // without a primary, the earlier samples can still be reached
+	case previous.Kind == postgres.Primary, !w.IsRemote(self) && primary.SiteName() == w.SiteOf(self):
+		t.point, t.samples = flushSample{}, nil
+	default:
+		if s, err := m.sampleFlushPosition(ctx, primary); err == nil {
+			t.samples = appendSample(t.samples, s)
 		}
 	}
-	path := m.n.Paths.RecoveryPoint()
-	var saved flushSample
-	if fsx.ReadJSON(path, &saved) != nil {
-		saved = flushSample{}
-	}
-	point, savedAt := saved, time.Time{}
-	save := func() {
-		if point == saved {
-			return
-		}
-		if err := fsx.UpdateJSON(path, point, 0o600); err != nil {
-			m.n.Log.Warn("cannot save the recovery point", "err", err)
-		}
-		saved, savedAt = point, time.Now()
-	}
-	defer save()
-	var samples []flushSample
-	for running := true; running; running = node.WaitTick(ctx, flushSampleInterval) {
-		m.setRecoveryPoint(point)
-		w, self, previous := m.n.World(), m.n.Config.Name, m.host.Watcher.Latest()
-		primary, err := m.n.Member(w.View.Leader)
-		switch {
-		case err != nil: // without a primary, the earlier samples can still be reached
-		case previous.Kind == postgres.Primary, !w.IsRemote(self) && primary.SiteName() == w.SiteOf(self):
-			point, samples = flushSample{}, nil
-		default:
-			if s, err := m.sampleFlushPosition(ctx, primary); err == nil {
-				samples = appendSample(samples, s)
-			}
-		}
-		if len(samples) > 0 {
-			systemID := patroni.SystemID(m.n.Config.Postgres.DataDir)
-			if i := decideRecoveryPoint(samples, systemID, previous, m.host.Watcher.ProbeNow(ctx)); i >= 0 {
-				point, samples = samples[i], samples[i+1:]
-				m.setRecoveryPoint(point)
-			}
-		}
-		if saved.At.IsZero() || time.Since(savedAt) >= recoveryPointSaveInterval {
-			save()
+	if len(t.samples) > 0 {
+		systemID := patroni.SystemID(m.n.Config.Postgres.DataDir)
+		if i := decideRecoveryPoint(t.samples, systemID, previous, m.host.Watcher.ProbeNow(ctx)); i >= 0 {
+			t.point, t.samples = t.samples[i], t.samples[i+1:]
 		}
 	}
+	m.setRecoveryPoint(t.point)
+	if t.saved.At.IsZero() || time.Since(t.savedAt) >= recoveryPointSaveInterval {
+		t.save()
+	}
+	return nil
+}
+
+func (t *recoveryPointTracker) load() {
+	if fsx.ReadJSON(t.m.n.Paths.RecoveryPoint(), &t.saved) != nil {
+		t.saved = flushSample{}
+	}
+	t.point, t.loaded = t.saved, true
+	t.m.setRecoveryPoint(t.point)
+}
+
+func (t *recoveryPointTracker) save() {
+	if t.point == t.saved {
+		return
+	}
+	if err := fsx.UpdateJSON(t.m.n.Paths.RecoveryPoint(), t.point, 0o600); err != nil {
+		t.m.n.Log.Warn("cannot save the recovery point", "err", err)
+	}
+	t.saved, t.savedAt = t.point, time.Now()
 }
 
 func (m *Manager) sampleFlushPosition(ctx context.Context, primary cluster.Member) (s flushSample, err error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/api"
-	"pgha/internal/node"
+	"pgha/internal/base/schedule"
 )
 
 // serverLibraries are the server's own libraries that its processes load on demand.
@@ -21,14 +21,14 @@ var serverLibraries = []string{"plpgsql", "libpqwalreceiver", "pgoutput"}
 // mismatchPattern matches the errors of a library that was built for another server. A library may also refuse to be loaded late.
 var mismatchPattern = regexp.MustCompile(`^(could not load|incompatible) library`)
 
-// CheckReplacedFiles finds out whether the running server can still load its libraries after a package has replaced its files.
+// replacedFilesJob finds out whether the running server can still load its libraries after a package has replaced its files.
 // pending returns the programs whose files were replaced.
-func (m *Manager) CheckReplacedFiles(ctx context.Context, pending func(context.Context) []api.PendingRestart) error {
+func (m *Manager) replacedFilesJob(pending func(context.Context) []api.PendingRestart) schedule.Job {
 	const interval, loadInterval = 5 * time.Second, time.Minute
 	var started uint64 // identifies the postmaster
 	var failure error
 	var next time.Time
-	for node.WaitTick(ctx, interval) {
+	run := func(ctx context.Context) error {
 		p := m.host.Watcher.Latest()
 		replaced := slices.ContainsFunc(pending(ctx), func(r api.PendingRestart) bool { return r.Part == api.PartPostgres })
 		if !replaced || p.Started != started {
@@ -51,8 +51,9 @@ func (m *Manager) CheckReplacedFiles(ctx context.Context, pending func(context.C
 		if ctx.Err() == nil {
 			m.n.RecordCondition(api.Condition{Code: api.CodeServerFilesReplaced, Remedy: remedy}, failure)
 		}
+		return nil
 	}
-	return nil
+	return schedule.Job{Name: "check replaced files", Every: interval, WaitFirst: true, Run: run}
 }
 
 // findUnloadableLibrary loads the server's libraries and those of the databases in a new session, and describes the first failure.

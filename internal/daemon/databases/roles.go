@@ -12,7 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/pgsession"
-	"pgha/internal/node"
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbouncer"
 	"pgha/internal/pg/postgres"
@@ -20,50 +20,73 @@ import (
 
 const (
 	roleCheckInterval = 30 * time.Second
-	rolesTimeout      = 10 * time.Second
+	// rolesRecheckInterval applies while nothing changes.
+	rolesRecheckInterval = 10 * time.Minute
+	rolesTimeout         = 10 * time.Second
 )
 
-// MaintainRoles repairs pgha's own database roles on the primary, in case a user set a password or revoked a privilege. A new
+// rolesJob repairs pgha's own database roles on the primary, in case a user set a password or revoked a privilege. A new
 // primary is checked at once, because the roles may not exist yet.
-func (m *Manager) MaintainRoles(ctx context.Context) error {
-	var next time.Time
-	poolerReady := map[uint32]bool{}
-	for node.WaitTick(ctx, time.Second) {
-		if !m.host.OwnsGate() || m.host.Watcher.Latest().Kind != postgres.Primary {
-			m.n.ProblemContext(ctx, api.CodeDatabaseRoles, nil) // the primary reports it
-			m.n.ProblemContext(ctx, api.CodePoolerRole, nil)
-			next = time.Time{}
-			clear(poolerReady)
-			continue
+func (m *Manager) rolesJob() schedule.Job {
+	var checked rolesInput
+	var checkedAt time.Time // zero unless the last check succeeded
+	run := func(ctx context.Context) error {
+		current, err := m.readRolesInput(ctx)
+		if err == nil && current == checked && time.Since(checkedAt) < rolesRecheckInterval {
+			return nil
 		}
-		if m.n.World().Settings.Pooler != "" {
-			m.n.ProblemContext(ctx, api.CodePoolerRole, m.ensurePoolerAuth(ctx, poolerReady))
-		} else {
-			m.n.ProblemContext(ctx, api.CodePoolerRole, nil)
-			clear(poolerReady)
-		}
-		if time.Now().Before(next) {
-			continue
-		}
-		err := m.repairRoles(ctx)
+		checkedAt = time.Time{}
+		err = m.maintainRoles(ctx)
 		if err == nil {
-			err = errors.Join(m.admitProbe(ctx), m.revokeExcessGrants(ctx))
+			checked, checkedAt = current, time.Now()
 		}
 		m.n.ProblemContext(ctx, api.CodeDatabaseRoles, err)
-		next = time.Now().Add(roleCheckInterval)
+		return nil
 	}
-	return nil
+	stop := func() { m.clearUnless(m.isPrimary(), api.CodeDatabaseRoles) }
+	return schedule.Job{Name: "check roles", While: m.isPrimary, Every: roleCheckInterval, Run: run, Stop: stop}
 }
 
-// repairRoles reverts changes to the roles and records each as an event.
-func (m *Manager) repairRoles(ctx context.Context) error {
+// rolesInput is what the outcome of maintainRoles depends on.
+type rolesInput struct {
+	revision      postgres.Revision
+	probePassword string
+}
+
+func (m *Manager) readRolesInput(ctx context.Context) (in rolesInput, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	c, err := m.n.ConnectLocalPostgres(ctx)
+	in.probePassword, err = m.n.EncryptionKey.ProbePassword()
+	if err != nil {
+		return in, err
+	}
+	err = m.n.ReadLocalPostgres(ctx, func(c *pgx.Conn) (err error) {
+		in.revision, err = postgres.ReadRevision(ctx, c)
+		return err
+	})
+	return in, err
+}
+
+// maintainRoles opens a new session, which also shows whether the superuser can still log in.
+func (m *Manager) maintainRoles(ctx context.Context) error {
+	connectCtx, cancel := context.WithTimeout(ctx, rolesTimeout)
+	defer cancel()
+	c, err := m.n.ConnectLocalPostgres(connectCtx)
 	if err != nil {
 		return withRoleRemedy(err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	if err := m.repairRoles(ctx, c); err != nil {
+		return err
+	}
+	// admitProbe comes last, because it tolerates a failure that can end the session.
+	return errors.Join(m.revokeExcessGrants(ctx, c), m.admitProbe(ctx, c))
+}
+
+// repairRoles reverts changes to the roles and records each as an event.
+func (m *Manager) repairRoles(ctx context.Context, c *pgx.Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
+	defer cancel()
 	if err := extendWALSenderTimeout(ctx, c); err != nil {
 		return withRoleRemedy(err)
 	}

@@ -6,16 +6,13 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/pgsession"
 	"pgha/internal/pg/maintain"
-	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
 
 // RepairSequences repairs the unlogged sequences that a recovery has broken, each time this node becomes the primary.
 func (m *Manager) RepairSequences(ctx context.Context) error {
 	const problemKey = api.CodeUnloggedSequences
-	server := pgsession.Local{SocketDir: m.n.Paths.PostgresSocket(), Port: m.n.Config.Ports.Postgres, User: patroni.Superuser}
 	var (
 		started uint64                   // identifies the postmaster, which is promoted at most once
 		pending *maintain.SequenceRepair // nil when all databases are checked
@@ -31,7 +28,7 @@ func (m *Manager) RepairSequences(ctx context.Context) error {
 			return
 		}
 		if p.Started != started {
-			started, pending = p.Started, maintain.NewSequenceRepair(server)
+			started, pending = p.Started, maintain.NewSequenceRepair(m.localServer())
 			retry, backoff = time.Time{}, 100*time.Millisecond
 		}
 		if pending == nil || time.Now().Before(retry) {
@@ -45,7 +42,7 @@ func (m *Manager) RepairSequences(ctx context.Context) error {
 		if err == nil {
 			pending = nil
 		} else if !errors.Is(err, maintain.ErrSequenceBroken) {
-			m.n.Log.Debug("cannot check unlogged sequences", "err", err) // MonitorDependencies reports databases that do not open
+			m.n.Log.Debug("cannot check unlogged sequences", "err", err) // the inspection reports databases that do not open
 			err = nil
 		}
 		m.n.ProblemContext(ctx, problemKey, err)

@@ -6,6 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/base/pgsession"
+	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 	"pgha/internal/pg/sqladmin"
 )
@@ -25,4 +27,8 @@ func (m *Manager) connect(ctx context.Context, database string) (*pgx.Conn, erro
 func execAll(ctx context.Context, c *pgx.Conn, sql []string) error {
 	_, err := c.Exec(ctx, "BEGIN; SET LOCAL synchronous_commit = local; "+sqladmin.DefaultSearchPath+strings.Join(sql, "; ")+"; COMMIT")
 	return err
+}
+
+func (m *Manager) localServer() pgsession.Local {
+	return pgsession.Local{SocketDir: m.n.Paths.PostgresSocket(), Port: m.n.Config.Ports.Postgres, User: patroni.Superuser}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
@@ -21,7 +22,7 @@ import (
 const (
 	// settingsCheckInterval is the delay between checks. A reload is detected at once, but a per-role setting changes without any signal.
 	settingsCheckInterval = 5 * time.Second
-	settingsCheckTimeout  = 5 * time.Second
+	settingsCheckTimeout  = 10 * time.Second
 	// settingsCheckTTL is how long a result stays valid when later checks fail.
 	settingsCheckTTL = time.Minute
 	// revertedStatusTTL is how long status shows a setting that pgha reverted, so that its author notices. Doctor shows it for
@@ -62,76 +63,102 @@ func (e *evidence) recordProbe(p postgres.Probe) {
 	}
 }
 
-// monitorSettings checks PostgreSQL's effective settings and health until ctx ends.
-func (m *Manager) monitorSettings(ctx context.Context) {
-	e := &m.evidence
+// settingsCache holds the settings of one revision of the server. Its lock is held during a check.
+type settingsCache struct {
+	mu       sync.Mutex
+	found    postgres.EffectiveSettings
+	revision postgres.Revision
+	readAt   time.Time
+}
+
+// settingsJob checks PostgreSQL's effective settings and health.
+func (m *Manager) settingsJob() schedule.Job {
+	run := func(ctx context.Context) error {
+		m.checkServer(ctx)
+		return nil
+	}
+	return schedule.Job{Name: "check settings and health", While: m.serverResponds, Every: settingsCheckInterval, Run: run}
+}
+
+// watchReloads records each probe until ctx ends, and checks the server at once after a start or a reload. It also keeps the
+// result valid during the daemon's shutdown, when no job runs.
+func (m *Manager) watchReloads(ctx context.Context) {
 	var last postgres.Probe
-	var next time.Time
-	var conn *pgx.Conn // reused: many installations log every new connection
-	defer func() {
-		if conn != nil {
-			_ = conn.Close(context.WithoutCancel(ctx))
-		}
-	}()
 	m.host.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if !isResponding(p) {
 			return
 		}
-		e.recordProbe(p)
-		if samePostmaster(p, last) && p.ConfigLoadedAt.Equal(last.ConfigLoadedAt) && time.Now().Before(next) {
+		m.evidence.recordProbe(p)
+		recent := p.At-last.At < settingsCheckTTL-settingsCheckTimeout
+		if recent && samePostmaster(p, last) && p.ConfigLoadedAt.Equal(last.ConfigLoadedAt) {
 			return
 		}
-		last, next = p, time.Now().Add(settingsCheckInterval)
-		at := time.Now()
-		found, err := m.checkSettings(ctx, &conn)
-		var sample postgres.Health
-		if err == nil {
-			healthCtx, cancel := context.WithTimeout(ctx, settingsCheckTimeout)
-			sample, err = postgres.ReadHealth(healthCtx, conn)
-			m.listProbedDatabases(healthCtx, conn)
-			cancel()
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		if err == nil {
-			m.recordChecksumFailures(ctx, sample.ChecksumFailures)
-		}
-		parameters := m.host.PatroniConfig(m.n.World()).Parameters() // reads the disk, which may hang
-		inodes, free := countInodes(m.n.Config.Postgres.DataDir)
-		e.mu.Lock()
-		e.err = err
-		if err == nil {
-			e.settings = found
-			e.checkedProbe, e.checkedAt = p, at
-			e.parameters = parameters
-			e.health = e.health.next(sample, p.At)
-			e.health.inodes, e.health.freeInodes = inodes, free
-		}
-		e.mu.Unlock()
+		last = p
+		m.checkServer(ctx)
 	})
 }
 
-// checkSettings reads the effective settings and reverts the forbidden ones. It connects if *conn is nil or broken, such as after
-// a PostgreSQL restart.
-func (m *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found postgres.EffectiveSettings, err error) {
+// checkServer updates the evidence with the server's settings and health, or with the failure to read them.
+func (m *Manager) checkServer(ctx context.Context) {
+	m.settings.mu.Lock()
+	defer m.settings.mu.Unlock()
+	p, at := m.host.Watcher.Latest(), time.Now()
+	sample, err := m.readServer(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+	if err == nil {
+		m.recordChecksumFailures(ctx, sample.ChecksumFailures)
+	}
+	parameters := m.host.PatroniConfig(m.n.World()).Parameters() // reads the disk, which may hang
+	inodes, free := countInodes(m.n.Config.Postgres.DataDir)
+	e := &m.evidence
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.err = err
+	if err != nil {
+		return
+	}
+	e.settings = m.settings.found
+	e.checkedProbe, e.checkedAt = p, at
+	e.parameters = parameters
+	e.health = e.health.next(sample, p.At)
+	e.health.inodes, e.health.freeInodes = inodes, free
+}
+
+func (m *Manager) readServer(ctx context.Context) (sample postgres.Health, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settingsCheckTimeout)
 	defer cancel()
-	if *conn != nil && (*conn).Ping(ctx) != nil {
-		_ = (*conn).Close(ctx) // it has failed already
-		*conn = nil
-	}
-	if *conn == nil {
-		*conn, err = m.n.ConnectLocalPostgres(ctx)
-		if err != nil {
-			*conn = nil
-			return found, fmt.Errorf("connect to PostgreSQL: %w", err)
+	err = m.n.ReadLocalPostgres(ctx, func(conn *pgx.Conn) (err error) {
+		if err := m.refreshSettings(ctx, conn); err != nil {
+			return err
 		}
+		sample, err = postgres.ReadHealth(ctx, conn)
+		return err
+	})
+	return sample, err
+}
+
+// refreshSettings reads the effective settings if they may have changed, and reverts the forbidden ones.
+func (m *Manager) refreshSettings(ctx context.Context, conn *pgx.Conn) error {
+	cache := &m.settings
+	revision, err := postgres.ReadRevision(ctx, conn)
+	if err != nil {
+		return err
 	}
-	if found, err = postgres.ReadSettings(ctx, *conn, append(patroni.Safeguards(), readOnlySetting)); err != nil {
-		return found, err
+	if revision == cache.revision && time.Since(cache.readAt) < settingsCheckTTL {
+		return nil
 	}
-	return found, m.revertAlterSystem(ctx, *conn, found.AlterSystem)
+	found, err := postgres.ReadSettings(ctx, conn, append(patroni.Safeguards(), readOnlySetting))
+	if err != nil {
+		return err
+	}
+	if err := m.revertAlterSystem(ctx, conn, found.AlterSystem); err != nil {
+		return err
+	}
+	m.listProbedDatabases(ctx, conn)
+	cache.found, cache.revision, cache.readAt = found, revision, time.Now()
+	return nil
 }
 
 // revertAlterSystem resets ALTER SYSTEM changes to the settings that failover, replication and logins depend on.

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/node"
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/postgres"
 )
 
@@ -25,40 +25,36 @@ const (
 // SlotProblems are the labels of the conditions about slots that can predate an upgrade of pgha, whose old version did not report them.
 var SlotProblems = []string{api.CodeSlotCopyStalled.Label(), api.CodeSlotPluginBlocked.Label()}
 
-// WatchLogicalSlots reports logical slots whose plugin this node blocks, and copies that do not advance.
-func (m *Manager) WatchLogicalSlots(ctx context.Context) error {
+// logicalSlotsJob reports logical slots whose plugin this node blocks, and copies that do not advance.
+func (m *Manager) logicalSlotsJob() schedule.Job {
 	var lagging laggingCopies
-	for node.WaitTick(ctx, slotWatchInterval) {
-		kind := m.host.Watcher.Latest().Kind
-		hasSlots := len(declaredLogicalSlots(m.n.World().View.Config)) > 0
-		if !hasSlots || kind != postgres.Primary && kind != postgres.Recovery {
-			lagging = nil
-			m.n.Problem(api.CodeSlotCopyStalled, nil)
-			m.n.Problem(api.CodeSlotPluginBlocked, nil)
-			continue
+	hasSlots := func() bool { return len(declaredLogicalSlots(m.n.World().View.Config)) > 0 }
+	forget := func() {
+		lagging = nil
+		m.clearUnless(hasSlots() && m.serverResponds(), api.CodeSlotCopyStalled, api.CodeSlotPluginBlocked)
+	}
+	run := func(ctx context.Context) error {
+		if !m.serverResponds() { // not in While, or each late probe would restart the count
+			forget()
+			return nil
 		}
 		next, err := m.checkLogicalSlots(ctx, lagging)
 		if err != nil { // other conditions report a server that does not answer
-			m.n.Log.Debug("cannot check the logical slots", "err", err)
-			continue
+			return err
 		}
 		lagging = next
 		remedy := "on " + m.n.Config.Name + ": pgha logs patroni"
 		m.n.RecordCondition(api.Condition{Code: api.CodeSlotCopyStalled, Remedy: remedy}, lagging.stalledError())
+		return nil
 	}
-	return nil
+	return schedule.Job{Name: "check logical slots", While: hasSlots, Every: slotWatchInterval, WaitFirst: true, Run: run, Stop: forget}
 }
 
 // checkLogicalSlots reports blocked plugins, and returns the copies that are behind now.
 func (m *Manager) checkLogicalSlots(ctx context.Context, before laggingCopies) (laggingCopies, error) {
 	ctx, cancel := context.WithTimeout(ctx, slotWatchInterval)
 	defer cancel()
-	conn, err := m.n.ConnectLocalPostgres(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	if err := m.reportBlockedPlugins(ctx, conn); err != nil {
+	if err := m.n.ReadLocalPostgres(ctx, func(conn *pgx.Conn) error { return m.reportBlockedPlugins(ctx, conn) }); err != nil {
 		return nil, err
 	}
 	leader := m.n.World().View.Leader
@@ -69,7 +65,11 @@ func (m *Manager) checkLogicalSlots(ctx context.Context, before laggingCopies) (
 	if err != nil {
 		return nil, err
 	}
-	copies, err := postgres.LogicalSlotPositions(ctx, conn)
+	var copies map[string]uint64
+	err = m.n.ReadLocalPostgres(ctx, func(conn *pgx.Conn) (err error) {
+		copies, err = postgres.LogicalSlotPositions(ctx, conn)
+		return err
+	})
 	return before.next(originals, copies), err
 }
 

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"pgha/internal/node"
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
@@ -17,34 +19,33 @@ const (
 	xminReleaseDelay = 5 * time.Minute
 )
 
-// RunXminRelease lets the primary vacuum dead rows that the slots of disconnected replicas hold back. It also runs on replicas,
+// xminJob lets the primary vacuum dead rows that the slots of disconnected replicas hold back. It also runs on replicas,
 // whose feedback passes on what their own slots hold.
-func (m *Manager) RunXminRelease(ctx context.Context) error {
+func (m *Manager) xminJob() schedule.Job {
 	firstSeen := map[string]time.Time{}
-	for node.WaitTick(ctx, xminCheckInterval) {
-		kind := m.host.Watcher.Latest().Kind
-		isPrimary := kind == postgres.Primary && m.host.OwnsGate()
-		if !isPrimary && kind != postgres.Recovery {
+	run := func(ctx context.Context) error {
+		// This is not in While, or each late probe would restart the delay.
+		if !m.isPrimary() && m.host.Watcher.Latest().Kind != postgres.Recovery {
 			clear(firstSeen)
-			continue
+			return nil
 		}
 		if err := m.releaseStaleXmins(ctx, firstSeen, time.Now()); err != nil && ctx.Err() == nil {
 			m.n.Log.Warn("the slot of a disconnected replica may hold back vacuum", "err", err)
 		}
+		return nil
 	}
-	return nil
+	return schedule.Job{Name: "release rows", Every: xminCheckInterval, WaitFirst: true, Run: run}
 }
 
 // releaseStaleXmins releases the xmin of slots that have held it for xminReleaseDelay. firstSeen is keyed by slot name.
 func (m *Manager) releaseStaleXmins(ctx context.Context, firstSeen map[string]time.Time, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, xminCheckInterval)
 	defer cancel()
-	conn, err := m.n.ConnectLocalPostgres(ctx)
-	if err != nil {
+	var holders []postgres.XminSlot
+	err := m.n.ReadLocalPostgres(ctx, func(conn *pgx.Conn) (err error) {
+		holders, err = postgres.InactiveXminSlots(ctx, conn)
 		return err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	holders, err := postgres.InactiveXminSlots(ctx, conn)
+	})
 	if err != nil {
 		return err
 	}

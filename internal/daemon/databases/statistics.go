@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"pgha/internal/base/pgsession"
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/maintain"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
@@ -42,15 +42,15 @@ func (s *statisticsSchedule) due(p postgres.Probe) bool {
 	return !s.done && s.attempts < statisticsAttempts && p.At-s.since >= delay<<s.attempts
 }
 
-// RefreshStatistics rebuilds the row counts that autovacuum needs, each time this node becomes the primary.
-func (m *Manager) RefreshStatistics(ctx context.Context) error {
-	server := pgsession.Local{SocketDir: m.n.Paths.PostgresSocket(), Port: m.n.Config.Ports.Postgres, User: patroni.Superuser}
+// statisticsJob rebuilds the row counts that autovacuum needs, each time this node becomes the primary.
+func (m *Manager) statisticsJob() schedule.Job {
 	var s statisticsSchedule
-	m.host.Watcher.Follow(ctx, func(p postgres.Probe) {
-		if !s.due(p) || !m.host.OwnsGate() || m.n.World().Major != nil { // a major upgrade analyzes all tables itself
-			return
-		}
-		analyzed, err := maintain.AnalyzeAfterPromotion(ctx, server)
+	due := func() bool {
+		// A major upgrade analyzes all tables itself.
+		return s.due(m.host.Watcher.Latest()) && m.host.OwnsGate() && m.n.World().Major == nil
+	}
+	run := func(ctx context.Context) error {
+		analyzed, err := maintain.AnalyzeAfterPromotion(ctx, m.localServer())
 		s.since, s.attempts, s.done = m.host.Watcher.Latest().At, s.attempts+1, err == nil
 		if analyzed > 0 {
 			m.n.Log.Info("analyzed tables after the promotion", "count", analyzed)
@@ -58,6 +58,7 @@ func (m *Manager) RefreshStatistics(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			m.n.Log.Info("some tables were not analyzed after the promotion", "attempts_left", statisticsAttempts-s.attempts, "err", err)
 		}
-	})
-	return nil
+		return nil
+	}
+	return schedule.Job{Name: "refresh table statistics", While: due, Every: statisticsDelay, Run: run}
 }

@@ -7,6 +7,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/diskuse"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -14,27 +15,26 @@ import (
 // pollInterval is short, because a few queries can write gigabytes in seconds.
 const pollInterval = time.Second
 
-// Feature declares the warning and the cancellation. They have a loop each, because finding the largest consumer can take long.
+// Feature declares the warning and the cancellation. They have a job each, because finding the largest consumer can take long.
 func Feature(n *node.Node) ops.Feature {
 	var warnings atomic.Value
-	warn := func(ctx context.Context) error {
-		histories := map[string]*history{}
-		for node.WaitTick(ctx, pollInterval) {
-			warnings.Store(checkDisks(n, histories))
-		}
+	histories := map[string]*history{}
+	warn := func(context.Context) error {
+		warnings.Store(checkDisks(n, histories))
 		return nil
 	}
+	c := canceller{n: n}
 	limit := func(ctx context.Context) error {
-		c := canceller{n: n}
-		for node.WaitTick(ctx, pollInterval) {
-			for _, dir := range watchedDirs(n) {
-				c.relieve(ctx, dir, diskuse.Measure(dir))
-			}
+		for _, dir := range watchedDirs(n) {
+			c.relieve(ctx, dir, diskuse.Measure(dir))
 		}
 		return nil
 	}
 	return ops.Feature{
-		DataLoops: ops.Loops{"warn of filling disks": warn, "limit temporary files": limit},
+		DataJobs: []schedule.Job{
+			{Name: "warn of filling disks", Every: pollInterval, Run: warn},
+			{Name: "limit temporary files", Every: pollInterval, Run: limit},
+		},
 		// A warning is not recorded as a problem of the node, which would roll back an upgrade from a version without it.
 		DataReport: func(_ context.Context, r *api.Report) {
 			current, _ := warnings.Load().(api.Conditions)

@@ -61,6 +61,7 @@ type poolerState struct {
 	relay     net.Listener // for cancel requests
 	// lacksTracking is as in pgbouncer.Config.StartedWithoutTracking.
 	lacksTracking bool
+	askedPID      int // the process that lacksTracking describes
 
 	peerID     atomic.Uint32 // 0 without peering
 	installing atomic.Bool

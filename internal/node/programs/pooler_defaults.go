@@ -4,22 +4,18 @@ import (
 	"context"
 	"time"
 
-	"pgha/internal/node"
-	"pgha/supervisor"
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/schedule"
 )
 
 const roleDefaultsInterval = 2 * time.Second
 
-// FollowRoleDefaults replaces the pooler's connections after ALTER ROLE or ALTER DATABASE has changed a default, until ctx is done.
+// RoleDefaultsJob replaces the pooler's connections after ALTER ROLE or ALTER DATABASE has changed a default.
 // PostgreSQL applies defaults at the login, so new clients of a busy pool would otherwise get the old ones for up to an hour.
-func (m *Manager) FollowRoleDefaults(ctx context.Context) error {
+func (m *Manager) RoleDefaultsJob() schedule.Job {
 	applied := ""
-	for node.WaitTick(ctx, roleDefaultsInterval) {
-		p := m.pooler.process.Load()
-		if p == nil || p.Status().State != supervisor.Running {
-			continue
-		}
-		// After a failure the next pass tries again. The health checks of both programs report the cause.
+	run := func(ctx context.Context) error {
 		current, err := m.readRoleDefaults(ctx)
 		if err == nil && applied != "" && current != applied {
 			err = m.reconnectPooler(ctx)
@@ -27,22 +23,19 @@ func (m *Manager) FollowRoleDefaults(ctx context.Context) error {
 		if err == nil {
 			applied = current
 		}
+		return nil // the next run tries again, and the health checks of both programs report the cause
 	}
-	return nil
+	hasPooler := func() bool { return m.pooler.process.Load() != nil }
+	return schedule.Job{Name: "give pooled clients new defaults", While: hasPooler, Every: roleDefaultsInterval, Run: run}
 }
 
 // readRoleDefaults returns a checksum of the defaults of all roles and databases. A replica has them shortly after the primary.
 func (m *Manager) readRoleDefaults(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
-	conn, err := m.n.ConnectLocalPostgres(ctx)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	var checksum string
 	const query = "SELECT coalesce(sum(hashtextextended(s::text, 0)), 0)::text FROM pg_catalog.pg_db_role_setting s"
-	err = conn.QueryRow(ctx, query).Scan(&checksum)
+	err := m.n.ReadLocalPostgres(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, query).Scan(&checksum) })
 	return checksum, err
 }
 

@@ -61,12 +61,16 @@ func (m *Manager) detectPoolerFeatures(ctx context.Context) {
 	}
 	m.pooler.peerID.Store(uint32(id))
 	m.pooler.version = version
-	if !pgbouncer.TracksIntervalStyle(version) {
+	pid := 0
+	if p := m.pooler.process.Load(); p != nil {
+		pid = p.Status().PID
+	}
+	if !pgbouncer.TracksIntervalStyle(version) || pid != 0 && pid == m.pooler.askedPID {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
 	if lacks, err := m.PoolerConsole().LacksTracking(ctx); err == nil {
-		m.pooler.lacksTracking = lacks
+		m.pooler.lacksTracking, m.pooler.askedPID = lacks, pid
 	}
 }

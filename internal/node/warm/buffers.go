@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/pg/postgres"
 )
 
 const (
@@ -50,6 +52,18 @@ func (l *bufferList) files() map[string]bitmap {
 	return files
 }
 
+// covers reports whether the server has read few pages since the last attempt. A lower count follows a restart or a reset.
+func (l *bufferList) covers(reads int64) bool { return reads >= l.reads && reads < l.reads+minNewPages }
+
+// isCurrent reports whether refresh would keep the list. It spares an idle server a session.
+func (l *bufferList) isCurrent(ctx context.Context, shared postgres.SharedSession) bool {
+	l.refreshing.Lock()
+	defer l.refreshing.Unlock()
+	var reads int64
+	err := shared(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, bufferReadsSQL).Scan(&reads, nil) })
+	return err == nil && l.covers(reads)
+}
+
 // refresh replaces the list if that is due. After an error, the previous list remains.
 func (l *bufferList) refresh(ctx context.Context, now time.Time, connect func(context.Context) (*pgx.Conn, error)) error {
 	l.refreshing.Lock()
@@ -66,7 +80,7 @@ func (l *bufferList) refresh(ctx context.Context, now time.Time, connect func(co
 	if err := conn.QueryRow(ctx, bufferReadsSQL).Scan(&reads, &buffers); err != nil {
 		return err
 	}
-	if reads >= l.reads && reads < l.reads+minNewPages { // a lower count follows a restart or a reset
+	if l.covers(reads) {
 		return nil
 	}
 	l.reads, l.notBefore = reads, now.Add(time.Duration(buffers)*restPerBuffer)

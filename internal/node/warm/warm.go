@@ -16,6 +16,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/pagecache"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 )
 
@@ -61,7 +62,7 @@ func Endpoint(n *node.Node) node.Endpoint {
 			return
 		}
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the batch may outlast the server's read timeout
-		if req.Buffers && req.After == "" && !req.Urgent {
+		if req.Buffers && req.After == "" && !req.Urgent && !buffers.isCurrent(r.Context(), n.ReadLocalPostgres) {
 			if err := buffers.refresh(r.Context(), time.Now(), n.ConnectLocalPostgres); err != nil {
 				n.Log.Info("cannot list the pages in shared_buffers", "err", err)
 			}
@@ -84,7 +85,7 @@ type Warmer struct {
 	n         *node.Node
 	streaming func() bool
 	permille  atomic.Int64
-	budget    readBudget // of the rounds that Run starts
+	budget    readBudget // of the rounds that Job starts
 }
 
 // New returns a Warmer and registers its task. streaming reports whether PostgreSQL is a streaming replica.
@@ -101,24 +102,27 @@ func New(n *node.Node, streaming func() bool) *Warmer {
 // Ratio returns the share of the primary's cached pages that the last round found cached here, or 0 if that is unknown.
 func (w *Warmer) Ratio() float64 { return float64(w.permille.Load()) / 1000 }
 
-// Run repeats rounds until ctx ends. A failure is only logged: it does not affect availability, and older primaries have no list.
-func (w *Warmer) Run(ctx context.Context) error {
+// Job repeats rounds. A failure is only logged: it does not affect availability, and older primaries have no list.
+func (w *Warmer) Job() schedule.Job {
 	failing := false
-	for wait := roundInterval; poll.Sleep(ctx, wait); {
-		start := time.Now()
+	forget := func() { w.permille.Store(0) }
+	run := func(ctx context.Context) error {
 		err := w.runRound(ctx, false)
-		wait = max(0, roundInterval-time.Since(start))
 		if err != nil {
-			w.permille.Store(0)
-			wait = roundInterval
+			forget()
 		}
 		failed := err != nil && !errors.Is(err, context.Canceled)
 		if failed && !failing {
 			w.n.Log.Info("cannot warm the page cache", "err", withRemedy(w.n, err))
 		}
 		failing = failed
+		return nil
 	}
-	return nil
+	applies := func() bool {
+		world := w.n.World()
+		return !world.Settings.NoCacheWarming && world.View.Leader != w.n.Config.Name
+	}
+	return schedule.Job{Name: "warm the page cache", While: applies, Every: roundInterval, WaitFirst: true, Run: run, Stop: forget}
 }
 
 // runRound compares all relation files with the primary's once. It returns [context.Canceled] if this node is not to be warmed.

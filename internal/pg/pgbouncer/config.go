@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"text/template"
 
 	"pgha/assets"
@@ -110,6 +111,10 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
+var parseTemplate = sync.OnceValues(func() (*template.Template, error) {
+	return template.New("pgbouncer.ini.tmpl").ParseFS(assets.Templates, "pgbouncer.ini.tmpl")
+})
+
 // Render returns PgBouncer's configuration file. It holds no secret.
 func Render(c Config) ([]byte, error) {
 	if c.Clients == 0 {
@@ -121,7 +126,7 @@ func Render(c Config) ([]byte, error) {
 	if c.Mode == Session {
 		c.PoolSize = c.Clients
 	}
-	t, err := template.New("pgbouncer.ini.tmpl").ParseFS(assets.Templates, "pgbouncer.ini.tmpl")
+	t, err := parseTemplate()
 	if err != nil {
 		return nil, fmt.Errorf("read the template of PgBouncer's configuration: %w", err)
 	}

@@ -2,35 +2,18 @@ package postgres
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"maps"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/internal/base/pgsession"
 )
 
-const (
-	// maxRescansPerPass limits the databases that a [DependencyScanner] rescans in one pass.
-	maxRescansPerPass = 20
-	// rescanDelayFactor limits the scans of one database to a twentieth of the time.
-	rescanDelayFactor = 20
-	// scanPassBudget is the time after which a pass starts no further scans.
-	scanPassBudget = 2 * time.Second
-	// maxScanFailures is the number of failed scans after which a new database counts as unresponsive. A freshly started server
-	// on a busy host is briefly slow.
-	maxScanFailures = 2
-	// scanRetryDelay is the minimum delay after a failed scan.
-	scanRetryDelay = 10 * time.Second
-	// databaseScanTimeout bounds the scan of one database. DROP DATABASE waits only 5 s for other sessions to exit.
-	databaseScanTimeout = 2 * time.Second
-)
+// maxScanFailures is the number of failed scans after which a new database counts as unresponsive. A freshly started server
+// on a busy host is briefly slow.
+const maxScanFailures = 2
 
 // DependencyKind classifies a [Dependency].
 type DependencyKind string
@@ -90,24 +73,31 @@ func (u *UnloggedTables) add(database string, more UnloggedTables) {
 	}
 }
 
-// DependencyScanner checks whether the host satisfies the dependencies of its databases, on a primary or a replica. Each pass
-// briefly scans a few databases without loading their libraries. It is not safe for concurrent use.
+// DependencyCheck reads what a database needs from its host, for a [DependencyScanner].
+var DependencyCheck = &Check{Read: func(ctx context.Context, conn *pgx.Conn) (any, error) { return scanDatabase(ctx, conn) }}
+
+// DependencyScanner checks whether the host satisfies the dependencies of its databases, on a primary or a replica.
+// It is not safe for concurrent use.
 type DependencyScanner struct {
-	target pgsession.Local
-	cache  map[uint32]*databaseScan
+	server pgsession.Local
+	shared SharedSession
+
+	// The last report, and what it was derived from.
+	report    DependencyReport
+	checkedAt time.Time
+	revision  Revision
+	paths     []string
+	stamp     string // of paths
 }
 
 // databaseScan is the result of the last scan of one database.
 type databaseScan struct {
-	at, due      time.Time
 	libraries    []string
 	extensions   map[string]string // versions by name
 	dictionaries []string          // names of files
 	collations   []collation
 	indexed      bool           // indexes use the default collation
 	unlogged     UnloggedTables // without the database's name
-	connectError string
-	failures     int // transient failures before the first successful scan
 }
 
 type collation struct {
@@ -118,150 +108,66 @@ type collation struct {
 type database struct {
 	OID                          uint32
 	Name                         string
-	AllowConn                    bool
 	Collate, Ctype               string
 	Provider, Locale, Want, Have string
 }
 
 // NewDependencyScanner returns a DependencyScanner. It does not connect yet.
-func NewDependencyScanner(cfg ReaderConfig) *DependencyScanner {
-	target := pgsession.Local{SocketDir: cfg.SocketDir, Port: cfg.Port, User: cfg.User, Timeout: databaseScanTimeout}
-	return &DependencyScanner{target: target, cache: map[uint32]*databaseScan{}}
+func NewDependencyScanner(server pgsession.Local, shared SharedSession) *DependencyScanner {
+	server.Timeout = visitTimeout
+	return &DependencyScanner{server: server, shared: shared}
 }
 
-// Scan runs one pass and reports on all databases scanned so far.
-func (s *DependencyScanner) Scan(ctx context.Context) (DependencyReport, error) {
-	ctx, cancel := context.WithTimeout(ctx, maxRescansPerPass*databaseScanTimeout)
-	defer cancel()
-	conn, err := s.target.Open(ctx, "postgres", map[string]string{})
+// fileStampSQL returns a text that changes if one of the files appears, changes or vanishes.
+const fileStampSQL = `SELECT coalesce(string_agg(concat(s.size, ' ', s.change), ','), '')
+  FROM unnest($1::text[]) path, pg_stat_file(path, true) s`
+
+// Scan compares the findings of [DependencyCheck] with the host. It must get each inspection. While nothing is missing and neither
+// the server nor the files have changed, it repeats its last report.
+func (s *DependencyScanner) Scan(ctx context.Context, in Inspection) (DependencyReport, error) {
+	var stamp string
+	err := s.shared(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, fileStampSQL, s.paths).Scan(&stamp) })
+	unchanged := err == nil && stamp == s.stamp && in.Revision == s.revision && in.Visits == 0
+	missing := slices.ContainsFunc(s.report.Dependencies, func(d Dependency) bool { return d.Missing })
+	if unchanged && !missing && time.Since(s.checkedAt) < maxFindingAge {
+		return s.report, nil
+	}
+	s.checkedAt = time.Time{}
+	// An old session would still have a deleted locale in its memory.
+	conn, err := s.server.Open(ctx, "postgres", nil)
 	if err != nil {
 		return DependencyReport{}, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	h := &hostChecker{conn: conn, deps: map[string]*Dependency{}, files: map[string]bool{}}
-	databases, err := h.checkServer(ctx)
+	h := &hostChecker{conn: conn, deps: map[string]*Dependency{}, files: map[string]bool{}, paths: slices.Clone(localePaths)}
+	report, err := h.check(ctx, in)
 	if err != nil {
-		return DependencyReport{}, fmt.Errorf("query the dependencies of the databases: %w", err)
+		return DependencyReport{}, err
 	}
-	s.scanDue(ctx, databases, h)
-	out := DependencyReport{Recovery: h.recovery}
-	out.Unscanned, out.Unresponsive = s.unscanned(databases, h)
-	for _, d := range databases {
-		scan := s.cache[d.OID]
-		if scan == nil || scan.failures > 0 {
-			continue
-		}
-		out.Unlogged.add(d.Name, scan.unlogged)
-		if err := h.checkDatabase(ctx, d, scan); err != nil {
-			return DependencyReport{}, fmt.Errorf("check the dependencies of database %s: %w", d.Name, err)
-		}
-	}
-	for _, key := range slices.Sorted(maps.Keys(h.deps)) {
-		n := h.deps[key]
-		slices.Sort(n.Databases)
-		n.Databases = slices.Compact(n.Databases)
-		out.Dependencies = append(out.Dependencies, *n)
-	}
-	return out, nil
-}
-
-// dueDatabases returns the databases to scan in this pass: all new databases, then some of the least recently scanned.
-func (s *DependencyScanner) dueDatabases(databases []database, h *hostChecker) []database {
-	exists := map[uint32]bool{}
-	var due []database
-	for _, d := range databases {
-		exists[d.OID] = true
-		if scan := s.cache[d.OID]; d.AllowConn && !h.lacksLocale(d) && (scan == nil || time.Now().After(scan.due)) {
-			due = append(due, d)
-		}
-	}
-	maps.DeleteFunc(s.cache, func(oid uint32, _ *databaseScan) bool { return !exists[oid] })
-	last := func(d database) time.Time {
-		if scan := s.cache[d.OID]; scan != nil {
-			return scan.at
-		}
-		return time.Time{}
-	}
-	slices.SortStableFunc(due, func(a, b database) int { return last(a).Compare(last(b)) })
-	numNew := slices.IndexFunc(due, func(d database) bool { return s.cache[d.OID] != nil })
-	if numNew < 0 {
-		return due
-	}
-	return due[:max(numNew, min(len(due), maxRescansPerPass))]
+	slices.Sort(h.paths)
+	s.report, s.checkedAt = report, time.Now()
+	s.revision, s.paths, s.stamp = in.Revision, slices.Compact(h.paths), stamp
+	return report, nil
 }
 
 // unscanned returns the databases with unknown dependencies. An unresponsive database may never answer in time, so callers should
 // not wait for it.
-func (s *DependencyScanner) unscanned(databases []database, h *hostChecker) (pending int, unresponsive []string) {
+func unscanned(databases []*InspectedDatabase) (pending int, unresponsive []string) {
 	for _, d := range databases {
-		scan := s.cache[d.OID]
-		switch {
-		case !d.AllowConn || h.lacksLocale(d):
-		case scan != nil && scan.failures >= maxScanFailures:
+		switch f := d.Findings[DependencyCheck]; {
+		case f.Value != nil || d.Refusal != "":
+		case f.Failures >= maxScanFailures:
 			unresponsive = append(unresponsive, d.Name)
-		case scan == nil || scan.failures > 0:
+		default:
 			pending++
 		}
 	}
 	return pending, unresponsive
 }
 
-// scanDue scans the databases that are due and caches the results.
-func (s *DependencyScanner) scanDue(ctx context.Context, databases []database, h *hostChecker) {
-	options := map[string]string{}
-	if h.major >= 17 {
-		options["event_triggers"] = "off" // skip login triggers
-	}
-	begin := time.Now()
-	for _, d := range s.dueDatabases(databases, h) {
-		start := time.Now()
-		if start.Sub(begin) > scanPassBudget {
-			return
-		}
-		scan, err := s.scanDatabase(ctx, d.Name, options)
-		if ctx.Err() != nil {
-			return
-		}
-		var connectErr *pgconn.ConnectError
-		var pg *pgconn.PgError
-		switch {
-		case err == nil:
-		case errors.As(err, &connectErr) && errors.As(err, &pg) && isPersistentError(pg.Code):
-			scan = &databaseScan{connectError: pg.Message}
-		case s.cache[d.OID] == nil:
-			scan = &databaseScan{failures: 1}
-		default:
-			scan = s.cache[d.OID] // keep the last result; busy or being dropped
-			if scan.failures > 0 {
-				scan.failures++
-			}
-		}
-		scan.at = time.Now()
-		scan.due = scan.at.Add(rescanDelayFactor * scan.at.Sub(start))
-		if scan.failures > 0 { // a starting server fails immediately
-			scan.due = scan.due.Add(scanRetryDelay)
-		}
-		s.cache[d.OID] = scan
-	}
-}
-
-// isPersistentError reports whether an SQLSTATE indicates a problem with the database itself. Transient errors are a full,
-// starting or stopping server, a recovery conflict and a timeout.
-func isPersistentError(code string) bool {
-	return !slices.ContainsFunc([]string{"08", "3D", "40", "53", "55", "57"},
-		func(class string) bool { return strings.HasPrefix(code, class) })
-}
-
 // scanDatabase reads the dependencies of one database.
-func (s *DependencyScanner) scanDatabase(ctx context.Context, name string, options map[string]string) (*databaseScan, error) {
-	ctx, cancel := context.WithTimeout(ctx, databaseScanTimeout)
-	defer cancel()
-	conn, err := s.target.Open(ctx, name, options)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	scan := &databaseScan{extensions: map[string]string{}}
+func scanDatabase(ctx context.Context, conn *pgx.Conn) (scan *databaseScan, err error) {
+	scan = &databaseScan{extensions: map[string]string{}}
 	rows, _ := conn.Query(ctx, "SELECT DISTINCT probin FROM pg_proc WHERE probin IS NOT NULL")
 	scan.libraries, err = pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {

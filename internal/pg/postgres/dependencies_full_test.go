@@ -8,19 +8,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/internal/base/pgsession"
 )
-
-// expireScans makes all databases due for a rescan.
-func expireScans(s *DependencyScanner) {
-	for _, k := range s.cache {
-		k.due = time.Time{}
-	}
-}
 
 // TestDependencyScan checks that missing dependencies are found in each database, on a primary and a replica, without blocking
 // DROP DATABASE.
@@ -65,11 +57,10 @@ func TestDependencyScan(t *testing.T) {
 	replica.ctl(t, "start")
 
 	for name, server := range map[string]*server{"primary": s, "replica": replica} {
-		scanner := NewDependencyScanner(ReaderConfig{SocketDir: server.dir, Port: testPort, User: "postgres"})
+		scanner := newTestInspector(t, server)
 		var found DependencyReport
 		waitFor(t, "a survey of the "+name, func() bool {
-			expireScans(scanner)
-			found, err = scanner.Scan(t.Context())
+			found, err = scanner.pass(t.Context())
 			return err == nil && found.Unscanned == 0 && found.Unresponsive == nil
 		})
 		if found.Recovery != (name == "replica") {
@@ -109,15 +100,14 @@ func TestDependencyScan(t *testing.T) {
 	}
 
 	t.Run("databases come and go", func(t *testing.T) {
-		scanner := NewDependencyScanner(ReaderConfig{SocketDir: s.dir, Port: testPort, User: "postgres"})
-		_, err := scanner.Scan(t.Context())
+		scanner := newTestInspector(t, s)
+		_, err := scanner.pass(t.Context())
 		must(t, err)
 		execIn("postgres", "DROP DATABASE gone", "UPDATE pg_database SET datcollate = 'C' WHERE datname = 'far'")
 		waitFor(t, "it to know postgres, template1, far and the one with a quote", func() bool {
-			expireScans(scanner)
-			found, err := scanner.Scan(t.Context())
+			found, err := scanner.pass(t.Context())
 			must(t, err)
-			return len(scanner.cache) == 4 && found.Unscanned == 0 && found.Unresponsive == nil
+			return len(scanner.last.Databases) == 4 && found.Unscanned == 0 && found.Unresponsive == nil
 		})
 		var sessions int
 		conn, _ := s.session(t)
@@ -130,7 +120,7 @@ func TestDependencyScan(t *testing.T) {
 
 	t.Run("nobody can log in", func(t *testing.T) {
 		execIn("postgres", "ALTER SYSTEM SET session_preload_libraries = 'lost_two'", "SELECT pg_reload_conf()")
-		found, err := NewDependencyScanner(ReaderConfig{SocketDir: s.dir, Port: testPort, User: "postgres"}).Scan(t.Context())
+		found, err := newTestInspector(t, s).pass(t.Context())
 		must(t, err)
 		if !slices.ContainsFunc(found.Dependencies, func(n Dependency) bool {
 			return n.Kind == DependencySessionPreload && n.Name == "lost_two" && n.Missing && n.Databases == nil
@@ -153,11 +143,10 @@ func TestDependencyScanFailure(t *testing.T) {
 	}
 	must(t, conn.Close(t.Context()))
 
-	scanner := NewDependencyScanner(ReaderConfig{SocketDir: s.dir, Port: testPort, User: "postgres"})
+	scanner := newTestInspector(t, s)
 	var found DependencyReport
 	waitFor(t, "the others to be seen", func() bool {
-		expireScans(scanner)
-		found, err = scanner.Scan(t.Context())
+		found, err = scanner.pass(t.Context())
 		must(t, err)
 		return found.Unscanned == 0 && slices.Equal(found.Unresponsive, []string{"broken"})
 	})
@@ -167,8 +156,8 @@ func TestDependencyScanFailure(t *testing.T) {
 		}
 	}
 	due := 0
-	for _, k := range scanner.cache {
-		if k.failures > 0 && k.due.After(k.at) {
+	for _, d := range scanner.last.Databases {
+		if f := d.Findings[DependencyCheck]; f.Failures > 0 && f.notBefore.After(d.visitedAt) {
 			due++
 		}
 	}

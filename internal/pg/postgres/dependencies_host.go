@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,6 +27,50 @@ type hostChecker struct {
 	versions map[string]string // default versions of the available extensions
 	deps     map[string]*Dependency
 	files    map[string]bool // cached existence checks
+	paths    []string        // the files and directories on which the result depends
+}
+
+// localePaths change when a locale is generated or deleted.
+var localePaths = []string{"/usr/lib/locale", "/usr/lib/locale/locale-archive"}
+
+// check reports on the server and on all databases that were inspected so far.
+func (h *hostChecker) check(ctx context.Context, in Inspection) (DependencyReport, error) {
+	databases, err := h.checkServer(ctx)
+	if err != nil {
+		return DependencyReport{}, fmt.Errorf("query the dependencies of the databases: %w", err)
+	}
+	byOID := map[uint32]database{}
+	for _, d := range databases {
+		byOID[d.OID] = d
+	}
+	out := DependencyReport{Recovery: h.recovery}
+	var open []*InspectedDatabase
+	for _, inspected := range in.Databases {
+		d, exists := byOID[inspected.OID]
+		if !exists || h.lacksLocale(d) {
+			continue
+		}
+		open = append(open, inspected)
+		if inspected.Refusal != "" {
+			h.record(Dependency{Kind: DependencyAccess, Name: inspected.Refusal, Missing: true}, d.Name)
+		}
+		scan, scanned := inspected.Findings[DependencyCheck].Value.(*databaseScan)
+		if !scanned {
+			continue
+		}
+		out.Unlogged.add(d.Name, scan.unlogged)
+		if err := h.checkDatabase(ctx, d, scan); err != nil {
+			return DependencyReport{}, fmt.Errorf("check the dependencies of database %s: %w", d.Name, err)
+		}
+	}
+	out.Unscanned, out.Unresponsive = unscanned(open)
+	for _, key := range slices.Sorted(maps.Keys(h.deps)) {
+		n := h.deps[key]
+		slices.Sort(n.Databases)
+		n.Databases = slices.Compact(n.Databases)
+		out.Dependencies = append(out.Dependencies, *n)
+	}
+	return out, nil
 }
 
 // checkServer checks the server-wide dependencies and returns the databases.
@@ -38,7 +85,7 @@ func (h *hostChecker) checkServer(ctx context.Context) ([]database, error) {
 		versions = `datlocprovider::text, coalesce(to_jsonb(d)->>'daticulocale', to_jsonb(d)->>'datlocale', datcollate), coalesce(datcollversion, ''), coalesce(pg_database_collation_actual_version(oid), '')`
 	}
 	rows, _ := h.conn.Query(ctx,
-		`SELECT oid, datname, datallowconn, datcollate, datctype, `+versions+`
+		`SELECT oid, datname, datcollate, datctype, `+versions+`
 		FROM pg_database d WHERE NOT `+pgsession.Invalid+` ORDER BY datname`)
 	databases, err := pgx.CollectRows(rows, pgx.RowToStructByPos[database])
 	if err != nil {
@@ -59,6 +106,7 @@ func (h *hostChecker) checkServer(ctx context.Context) ([]database, error) {
 	var missing bool
 	if _, err = pgx.ForEachRow(rows, []any{&tablespace, &dir, &missing}, func() error {
 		h.record(Dependency{Kind: DependencyTablespace, Name: dir, Missing: missing}, "")
+		h.paths = append(h.paths, dir)
 		return nil
 	}); err != nil {
 		return nil, err
@@ -114,7 +162,7 @@ func (h *hostChecker) record(n Dependency, database string) {
 		h.deps[key] = have
 	}
 	have.Sorted = have.Sorted || n.Sorted
-	if database != "" { // Scan removes duplicates
+	if database != "" { // check removes duplicates
 		have.Databases = append(have.Databases, database)
 	}
 }
@@ -162,6 +210,8 @@ func (h *hostChecker) checkFile(ctx context.Context, n Dependency, database stri
 		err := h.conn.QueryRow(ctx, "SELECT coalesce(bool_or((pg_stat_file(f, true)).size IS NOT NULL), false) FROM unnest($1::text[]) f", paths).Scan(&exists)
 		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "42501" { // permission denied: assume that it exists
 			exists, err = true, nil
+		} else {
+			h.paths = append(h.paths, paths...)
 		}
 		if err != nil {
 			return err
@@ -175,9 +225,6 @@ func (h *hostChecker) checkFile(ctx context.Context, n Dependency, database stri
 
 // checkDatabase checks and records the dependencies of a scanned database.
 func (h *hostChecker) checkDatabase(ctx context.Context, d database, scan *databaseScan) error {
-	if scan.connectError != "" {
-		h.record(Dependency{Kind: DependencyAccess, Name: scan.connectError, Missing: true}, d.Name)
-	}
 	for _, file := range scan.libraries {
 		if err := h.checkLibrary(ctx, DependencyLibrary, file, d.Name); err != nil {
 			return err
@@ -190,6 +237,7 @@ func (h *hostChecker) checkDatabase(ctx context.Context, d database, scan *datab
 		}
 	}
 	for name, want := range scan.extensions {
+		h.paths = append(h.paths, h.sharedir+"/extension/"+name+".control")
 		have, exists := h.versions[name]
 		if exists && isNewerVersion(want, have) {
 			err := h.conn.QueryRow(ctx,

@@ -14,6 +14,7 @@
 //     process was suspended does not count.
 //   - The postmaster is watched through a pidfd, so its exit is detected immediately, even during a query.
 //   - [Reader] reads [Stats] on a separate connection as a read-only role, so they never delay a probe. They are never cached.
+//   - An [Inspector] stays in a database for at most 2 s, and its cost per minute does not grow with the number of databases.
 //
 // Only one probe is in flight at a time. Probes use a persistent superuser connection over the unix socket, so neither exhausted
 // connection slots nor a fenced port can block them. New connections are tested separately, because existing connections keep
