@@ -22,22 +22,6 @@ var (
 	errNoSuchTarget = cluster.Errorf(cluster.CodeBadRequest, "there is no notification target of that name: see pgha notify list")
 )
 
-// Feature declares notifications. Its operations take no cluster lock, so they also work during a long operation.
-func (m *Manager) Feature() ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{
-			ops.Implement(api.OpNotifyAdd, ops.DataNode, m.planAdd, m.add),
-			ops.Implement(api.OpNotifyRemove, ops.DataNode, m.planRemove, m.remove),
-			ops.Implement(api.OpNotifyTest, ops.DataNode, m.planTest, m.test),
-		},
-		Endpoints: []node.Endpoint{node.Operator.Allow("GET "+api.PathNotify, m.serveList)},
-		Tasks:     m.registerTasks,
-		DataLoops: ops.Loops{"send notifications": m.Run, "watch emergencies": m.watchEmergencies},
-		Keys:      []string{Key},
-		Load:      m.LoadTargets,
-	}
-}
-
 // registerTasks registers the requests that data nodes send each other.
 func (m *Manager) registerTasks() {
 	exchangeTask.Register(m.n, func(_ context.Context, h history) (history, error) { return m.mergeHistory(h), nil })

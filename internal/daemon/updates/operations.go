@@ -10,21 +10,6 @@ import (
 	"pgha/internal/ops"
 )
 
-// Feature declares rolling updates and reboots. Its operations take no lock, because a step of the run may hold it.
-func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{
-			ops.Implement(api.OpReboot, ops.DataNode|ops.ReplicaOutage, m.planReboot, m.startReboot),
-			m.implementChange(api.OpUpdatesCancel, "Cancel", "No further step begins.", cancelRun),
-			m.implementChange(api.OpUpdatesAck, "Acknowledge", "The condition ends, and new runs may start.", acknowledgeRun),
-		},
-		Tasks:     m.registerTasks,
-		DataLoops: ops.Loops{"run rolling maintenance": func(ctx context.Context) error { return m.Run(ctx, runner) }},
-		Keys:      []string{KeyRun},
-		Load:      m.LoadState,
-	}
-}
-
 // prepareReboot returns a rolling reboot and the revision that it replaces, or a refusal.
 func (m *Manager) prepareReboot(ctx context.Context, by string) (api.UpdateRun, int64, error) {
 	last, rev, err := m.state.Fetch(ctx)

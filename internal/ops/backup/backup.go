@@ -11,21 +11,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/ops/integrity"
 	"pgha/internal/ops/switchover"
-	"pgha/internal/pg/pgbackrest"
 )
 
 // Manager runs one node's share of the cluster's backups and WAL archiving.
@@ -57,48 +54,6 @@ func New(n *node.Node, host Host) *Manager {
 		m.host.Engine, m.host.FreeSpace = m.engine, m.freeSpace
 	}
 	return m
-}
-
-// Feature declares backups and WAL archiving.
-func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{
-			ops.Implement(api.OpBackupNow, ops.DataNode, m.planBackup, m.runBackup),
-			ops.Implement(api.OpBackupOn, ops.DataNode, m.planEnable, m.enable),
-			ops.Implement(api.OpBackupOff, ops.DataNode, m.planDisable, m.disable),
-		},
-		Endpoints: []node.Endpoint{
-			node.DataMembers.Allow("POST "+api.PathBackupChannel, m.handlePeerRequest),
-			node.Operator.Allow("POST "+api.PathBackupKey, func(w http.ResponseWriter, r *http.Request) {
-				k, err := m.exportRecoveryKey(r.Context())
-				api.Reply(w, k, err)
-			}),
-			node.Operator.Allow("GET "+api.PathBackups, m.serveList),
-		},
-		Tasks: m.registerTasks,
-		DataLoops: ops.Loops{
-			"connect pgBackRest":        m.ServeChannel,
-			"keep free space for WAL":   func(ctx context.Context) error { return m.RunDiskGuard(ctx, isPrimary) },
-			"keep copies on both disks": func(ctx context.Context) error { return m.RunCopyPlacement(ctx, isPrimary) },
-			"store the recovery bundle": func(ctx context.Context) error { return m.RunBundleRefresh(ctx, isPrimary) },
-			"make backups":              func(ctx context.Context) error { return m.RunScheduler(ctx, runner, isPrimary) },
-		},
-		Keys: []string{KeySettings, KeyStatus},
-		Load: m.Refresh,
-		DataReport: func(_ context.Context, r *api.Report) {
-			r.Postgres.Archive = m.ArchiveReport(r.Postgres.Role == api.Primary)
-		},
-	}
-}
-
-// serveList lists the backups in the repository for the CLI.
-func (m *Manager) serveList(w http.ResponseWriter, r *http.Request) {
-	if err := m.n.RequireDataNode("has no key for the backup repository"); err != nil {
-		api.Reply(w, nil, err)
-		return
-	}
-	list, err := m.ListRepository(r.Context())
-	api.Reply(w, list, err)
 }
 
 // observe collects the cluster state that a backup depends on.
@@ -216,70 +171,4 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 	}
 	n.Event(api.EventOperation, name, r.Actor(), "the backup %s completed (%s)", backup.Label, kind)
 	return api.BackupResult{Node: name, Backup: backup}, nil
-}
-
-// ListRepository lists the backups in the repository. All nodes get the same result.
-func (m *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
-	engine, repo := m.host.Engine()
-	if engine == nil {
-		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off: pgha backup on")
-	}
-	out := []api.Backup{}
-	if v, _ := m.settings.get(); v.On && v.usesLocalRepos() {
-		info, err := engine.Info(ctx)
-		for _, backup := range info.Backups {
-			b := toAPIBackup(backup)
-			b.Node = v.Disks[backup.Repo-1]
-			out = append(out, b)
-		}
-		return out, toRefusal(err)
-	}
-	info, err := readRepoInfo(ctx, engine, repo)
-	if err != nil {
-		return nil, toRefusal(err)
-	}
-	for _, backup := range info.Backups {
-		out = append(out, toAPIBackup(backup))
-	}
-	return out, nil
-}
-
-const restartpointInterval = 5 * time.Second
-
-// withRestartpoints runs a backup of a replica, and calls request at intervals until the first file has been copied.
-//
-// pgBackRest requests one restartpoint when replay reaches the start of the backup's checkpoint, and then waits for a restartpoint
-// at that checkpoint. If a lagging replica had not replayed the checkpoint's end yet, the wait lasts minutes or times out.
-func withRestartpoints(
-	ctx context.Context, request func(context.Context) error, progress pgbackrest.Progress, backUp func(pgbackrest.Progress) error,
-) error {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	wg.Go(func() {
-		for poll.Sleep(ctx, restartpointInterval) {
-			_ = request(ctx) // pgBackRest reports a replica that does not answer
-		}
-	})
-	return backUp(func(done float64) {
-		stop()
-		if progress != nil {
-			progress(done)
-		}
-	})
-}
-
-// requestRestartpoint requests a restartpoint on this node. A replica skips it unless it has replayed a new checkpoint.
-func (m *Manager) requestRestartpoint(ctx context.Context) error {
-	self, err := m.n.Member(m.n.Config.Name)
-	if err != nil || m.n.World().View.Leader == self.Name { // promoted during the backup
-		return err
-	}
-	c, err := m.n.ConnectPostgres(ctx, self, "postgres")
-	if err != nil {
-		return err
-	}
-	_, err = c.Exec(ctx, "CHECKPOINT")
-	return errors.Join(err, c.Close(context.WithoutCancel(ctx)))
 }

@@ -3,11 +3,8 @@ package backup
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"pgha/api"
@@ -15,7 +12,6 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/internal/pg/pgbackrest"
 )
 
 const (
@@ -203,65 +199,4 @@ func (m *Manager) tryResumeArchiving(ctx context.Context, v storedSettings, rev 
 	}
 	m.n.Event(api.EventFault, m.n.Config.Name, api.ActorPgha,
 		"the backup repository is usable again: WAL archiving has resumed, and a full backup follows")
-}
-
-// RearchiveBeforePromotion queues the WAL that the former primary has not archived, because that node may never return. Errors
-// are only logged: the promotion has priority.
-func (m *Manager) RearchiveBeforePromotion() {
-	v, _ := m.settings.get()
-	if !v.On || v.Paused {
-		return
-	}
-	if v.usesLocalRepos() {
-		go m.excludeUnreachable(v) // the promotion does not wait
-	}
-	files, err := Rearchive(m.n.Config.Postgres.DataDir, m.n.Peers.LastArchivedWAL())
-	if err != nil {
-		m.n.Log.Warn("WAL that the former primary had not archived may be missing in the repository", "err", err)
-		return
-	}
-	m.n.Log.Info("archiving WAL that the former primary may not have archived", "files", len(files))
-}
-
-// segmentSize returns a data directory's WAL segment size, which is an initdb option.
-func segmentSize(dataDir string) uint64 {
-	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal"))
-	if err != nil {
-		return pgbackrest.DefaultSegmentSize
-	}
-	for _, e := range entries {
-		if st, err := e.Info(); err == nil && walFileRE.MatchString(e.Name()) && st.Size() > 0 {
-			return uint64(st.Size())
-		}
-	}
-	return pgbackrest.DefaultSegmentSize
-}
-
-// ArchiveBacklog returns a primary's archiving progress. It reads archive_status, and so needs neither a connection nor the repository.
-func ArchiveBacklog(dataDir string) (*api.ArchiveReport, error) {
-	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal", "archive_status"))
-	if err != nil {
-		return nil, fmt.Errorf("list unarchived WAL: %w", err)
-	}
-	var out api.ArchiveReport
-	for _, e := range entries {
-		name, done := strings.CutSuffix(e.Name(), ".done")
-		if done {
-			if walFileRE.MatchString(name) && (out.Last == "" || walSortKey(name) > walSortKey(out.Last)) {
-				out.Last = name
-			}
-			continue
-		}
-		if !strings.HasSuffix(name, ".ready") {
-			continue
-		}
-		st, err := e.Info()
-		if err != nil {
-			continue // it has just been archived
-		}
-		if out.Waiting++; out.Since.IsZero() || st.ModTime().Before(out.Since) {
-			out.Since = earliest(st.ModTime(), time.Now()).UTC()
-		}
-	}
-	return &out, nil
 }

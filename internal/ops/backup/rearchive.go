@@ -69,3 +69,21 @@ func listTrimSuffix(dir, suffix string) ([]string, error) {
 	}
 	return out, nil
 }
+
+// RearchiveBeforePromotion queues the WAL that the former primary has not archived, because that node may never return. Errors
+// are only logged: the promotion has priority.
+func (m *Manager) RearchiveBeforePromotion() {
+	v, _ := m.settings.get()
+	if !v.On || v.Paused {
+		return
+	}
+	if v.usesLocalRepos() {
+		go m.excludeUnreachable(v) // the promotion does not wait
+	}
+	files, err := Rearchive(m.n.Config.Postgres.DataDir, m.n.Peers.LastArchivedWAL())
+	if err != nil {
+		m.n.Log.Warn("WAL that the former primary had not archived may be missing in the repository", "err", err)
+		return
+	}
+	m.n.Log.Info("archiving WAL that the former primary may not have archived", "files", len(files))
+}

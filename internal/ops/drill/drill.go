@@ -22,14 +22,6 @@ import (
 	"pgha/internal/ops/switchover"
 )
 
-// Feature declares the drill. A witness is refused by decideStart, which names the right node.
-func Feature(n *node.Node) ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{ops.Implement(api.OpDrill, ops.Lock|ops.ReplicaOutage, plan, run)},
-		Tasks:      func() { registerTasks(n) },
-	}
-}
-
 type drill struct {
 	n     *node.Node
 	steps *ops.Run

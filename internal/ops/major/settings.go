@@ -4,14 +4,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node/programs"
-	"pgha/internal/pg/patroni"
 )
 
 // decideSettings removes the settings that the new version does not support, because they would block all settings changes, and
@@ -105,30 +103,4 @@ func (u *Upgrader) changeSettings(
 		u.n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings: %s", change.ID, strings.Join(changed, "; "))
 	}
 	return err
-}
-
-// extensionSettings returns the settings of extensions as a configuration file. CREATE EXTENSION may depend
-// on them: pg_cron refuses every database except cron.database_name.
-func extensionSettings(settings map[string]string) string {
-	var conf strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		if strings.Contains(name, ".") {
-			conf.WriteString(strings.TrimSpace(patroni.ConfLine(patroni.Parameter{Name: name, Value: settings[name]})) + "\n")
-		}
-	}
-	return conf.String()
-}
-
-var cronSchemaRE = regexp.MustCompile(`(?m)^(CREATE EXTENSION IF NOT EXISTS pg_cron) WITH SCHEMA .+;$`)
-
-// withoutCronSchema lets pg_cron choose its schema in a dump. Version 1.4 accepted any schema, and newer versions
-// require pg_catalog. Only the rehearsal is affected, because pg_upgrade does not run CREATE EXTENSION.
-func withoutCronSchema(dump []byte) []byte {
-	return cronSchemaRE.ReplaceAll(dump, []byte("$1;"))
-}
-
-// plainLibraries rewrites shared_preload_libraries for pg_ctl and pg_upgrade, whose shell would expand $libdir.
-// A new server searches that directory by default.
-func plainLibraries(preload string) string {
-	return strings.NewReplacer(" ", "", "$libdir/", "").Replace(strings.TrimSpace(preload))
 }

@@ -60,17 +60,6 @@ func New(n *node.Node, host Host) *Upgrader {
 	return u
 }
 
-// Feature declares the major upgrade.
-func (u *Upgrader) Feature() ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{ops.Implement(api.OpUpgradeMajor, ops.Lock|ops.DataNode|ops.ReplicaOutage, u.plan, u.run)},
-		Tasks:      u.registerTasks,
-		DataLoops:  ops.Loops{"carry on a major upgrade": u.RunPhaseLoop},
-		Keys:       []string{ops.KeyMajor},
-		Load:       u.LoadState,
-	}
-}
-
 // Node tasks for a major upgrade.
 var (
 	// FactsTask reports the node's installation and the target version's requirements.

@@ -11,7 +11,6 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
-	"pgha/internal/ops"
 )
 
 // Host holds the dependencies that the daemon provides.
@@ -56,23 +55,6 @@ func New(n *node.Node, host Host) *Recovery { return &Recovery{Node: n, host: ho
 
 // Attach sets the dependencies, for a caller that needs r to construct them.
 func (r *Recovery) Attach(host Host) { r.host = host }
-
-// Feature declares recoveries and site moves. They take no lock, because there may be no quorum to grant it.
-func (r *Recovery) Feature() ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{
-			ops.Implement(api.OpRecoverQuorum, 0, r.planOperation, r.recoverQuorum),
-			ops.Implement(api.OpSnapshotRestore, 0, r.planOperation, r.restoreSnapshot),
-			ops.Implement(api.OpSiteMove, ops.DataNode, r.planMove, r.moveSite),
-		},
-		Endpoints: []node.Endpoint{
-			node.Operator.Allow("POST /v1/recovery", r.planHandler),
-			node.Operator.Allow("POST /v1/snapshots", r.snapshotHandler),
-			node.Members.Allow("POST "+pathFollow, r.followHandler),
-		},
-		Loops: ops.Loops{"save snapshots": r.runDailySnapshots},
-	}
-}
 
 // planOperation returns the plan for recover quorum and snapshot restore.
 func (r *Recovery) planOperation(ctx context.Context, _ *node.Node, req api.RecoverRequest) (api.Plan, error) {

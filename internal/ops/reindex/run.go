@@ -16,18 +16,6 @@ import (
 	"pgha/internal/pg/collation"
 )
 
-// Feature declares the operations on collations. They take no cluster lock: a reindex may take hours, and must not block a switchover.
-// A switchover aborts the work, which is safe to retry.
-func Feature(n *node.Node) ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{
-			ops.Implement(api.OpCollationRefresh, ops.DataNode, planRefresh, refresh),
-			ops.Implement(api.OpCollationReindex, ops.DataNode, planReindex, reindex),
-		},
-		Endpoints: []node.Endpoint{node.Operator.Allow("GET /v1/collations", node.Replies(n, List))},
-	}
-}
-
 func primaryDialer(n *node.Node, primary, database string) collation.DialFunc {
 	return func(ctx context.Context) (*pgx.Conn, error) {
 		m, err := n.Member(primary)

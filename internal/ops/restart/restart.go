@@ -14,7 +14,6 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/programs"
 	"pgha/internal/ops"
 	"pgha/internal/ops/switchover"
 	"pgha/internal/pg/patroni"
@@ -25,24 +24,6 @@ import (
 const successorTimeout = time.Minute
 
 const pendingQueryTimeout = 5 * time.Second
-
-// Feature declares restarts and reloads. local is nil on a witness.
-func Feature(n *node.Node, local *programs.Manager, restartPostgres func(context.Context) error) ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{
-			ops.Implement(api.OpRestart, ops.Lock|ops.DataNode|ops.ReplicaOutage, planRestart, restart),
-			ops.Implement(api.OpReload, ops.DataNode, planReload, reload),
-		},
-		Tasks: func() {
-			ReloadTask.Register(n, node.Action(local.Reload))
-			RestartTask.Register(n, node.Action(restartPostgres))
-			RestartProcessesTask.Register(n, func(ctx context.Context, _ node.None) (out RestartedProcesses, err error) {
-				out.Parts, err = local.RestartOutdated(ctx)
-				return out, err
-			})
-		},
-	}
-}
 
 // restartObservation is the input to decideRestart.
 type restartObservation struct {
@@ -532,19 +513,4 @@ func reload(ctx context.Context, n *node.Node, op *ops.Run, req api.ReloadReques
 		out.Reloaded = append(out.Reloaded, m.Name)
 	}
 	return out, errors.Join(errs...)
-}
-
-// Tasks that a node runs on its own host.
-var (
-	// ReloadTask reloads the configuration of Patroni, PostgreSQL and HAProxy.
-	ReloadTask = node.Task[node.None, node.None]{Name: "reload"}
-	// RestartTask restarts PostgreSQL.
-	RestartTask = node.Task[node.None, node.None]{Name: "restart"}
-	// RestartProcessesTask restarts Patroni, HAProxy and PgBouncer if they differ from the installed binaries.
-	RestartProcessesTask = node.Task[node.None, RestartedProcesses]{Name: "renew-programs"}
-)
-
-// RestartedProcesses lists the restarted components.
-type RestartedProcesses struct {
-	Parts []string `json:"parts"`
 }

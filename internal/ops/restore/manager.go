@@ -3,7 +3,6 @@ package restore
 import (
 	"context"
 	"errors"
-	"net/http"
 	"path/filepath"
 	"sync"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
-	"pgha/internal/ops/restore/check"
 	"pgha/internal/pg/pgtool"
 )
 
@@ -78,61 +76,6 @@ func New(n *node.Node, host Host) *Manager {
 	m.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: m.holdReason}
 	m.daemonCtx, m.cancel = context.WithCancel(context.Background())
 	return m
-}
-
-// Feature declares restores of the cluster, of a copy beside it and of single tables, and the weekly check.
-func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{
-			ops.Implement(api.OpRestoreBeside, ops.DataNode, m.planBeside, m.runBeside),
-			ops.Implement(api.OpRestoreDrop, ops.DataNode, planDrop, runDrop),
-			checkOperation,
-			ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, m.planInPlace, m.restoreInPlace),
-			ops.Implement(api.OpBackupPoint, ops.DataNode, planPoint, CreatePoint),
-			ops.Implement(api.OpRestoreTable, ops.DataNode|ops.Commit, planTable, m.restoreTable),
-			ops.Implement(api.OpRestoreDatabase, ops.DataNode|ops.Commit, planDatabase, m.restoreDatabase),
-			ops.Implement(api.OpRestoreFind, ops.DataNode, planFind, m.findDrops),
-		},
-		Endpoints: []node.Endpoint{
-			node.Operator.Allow("GET "+api.PathRestoreCheck, func(w http.ResponseWriter, req *http.Request) {
-				c, err := check.Last(req.Context(), m.n)
-				api.Reply(w, c, err)
-			}),
-			node.Operator.Allow("GET "+api.PathBeside, func(w http.ResponseWriter, req *http.Request) {
-				if err := m.n.RequireDataNode("has no database to restore"); err != nil {
-					api.Reply(w, nil, err)
-					return
-				}
-				all, listErr := listSideInstances(req.Context(), m.n)
-				if len(all) > 0 {
-					listErr = nil
-				}
-				api.Reply(w, all, listErr)
-			}),
-			node.DataMembers.Allow("POST "+pathSession, m.serveSession),
-			node.Operator.Allow("POST "+api.PathBesideRelay, api.Answers((&relay{Manager: m}).open)),
-		},
-		Tasks: m.registerTasks,
-		DataLoops: ops.Loops{
-			"resume an interrupted restore":           m.ResumeInterrupted,
-			"manage temporary instances":              m.Run,
-			"report replication gaps after a restore": m.ReportGaps,
-			"write heartbeats for backups":            m.RunHeartbeat,
-			"record wrong dates of commits":           m.recordMisdatedPeriods,
-			"remove what restores have moved aside":   m.RunFormerDataCleanup,
-			"check that backups can be restored":      func(ctx context.Context) error { return m.RunCheckScheduler(ctx, runner) },
-		},
-		Keys: []string{check.Key, KeyState, keyMisdated},
-		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
-			if err := check.Load(ctx, store, w); err != nil {
-				return err
-			}
-			if _, err := m.misdated.Read(ctx, store); err != nil {
-				return err
-			}
-			return m.LoadState(ctx, store, w)
-		},
-	}
 }
 
 func (m *Manager) workspace(name string) Workspace {

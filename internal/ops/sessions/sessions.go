@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
-	"pgha/internal/node/programs"
 	"pgha/internal/ops"
 	"pgha/internal/pg/activity"
 )
@@ -30,32 +28,6 @@ var (
 	topTask    = node.Task[api.TopRequest, api.Top]{Name: "top", Timeout: timeout, Urgent: true}
 	signalTask = node.Task[api.SignalRequest, string]{Name: "signal-session", Timeout: timeout, Urgent: true}
 )
-
-// Feature declares the list of sessions, and the operation that cancels a query or terminates a session.
-func Feature(n *node.Node, local *programs.Manager, borrow Borrow) ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{ops.Implement(api.OpSignalSession, ops.DataNode, planSignal, signalSession)},
-		Endpoints: []node.Endpoint{
-			node.Operator.Allow("POST "+api.PathTop, func(w http.ResponseWriter, r *http.Request) {
-				var in api.TopRequest
-				if err := api.Read(w, r, &in); err != nil {
-					api.Reply(w, nil, err)
-					return
-				}
-				out, err := runOn(r.Context(), n, in.Node, topTask, in)
-				api.Reply(w, out, err)
-			}),
-			node.Operator.Allow("POST "+api.PathPsql, api.Answers(func(_ context.Context, in api.PsqlRecord) (node.None, error) {
-				recordPsql(n, in)
-				return node.None{}, nil
-			})),
-		},
-		Tasks: func() {
-			registerTasks(n, borrow)
-			clientsTask.Register(n, func(ctx context.Context, _ node.None) (map[string]string, error) { return listClients(ctx, local) })
-		},
-	}
-}
 
 func planSignal(ctx context.Context, n *node.Node, in api.SignalRequest) (api.Plan, error) {
 	t, err := runOn(ctx, n, in.Node, topTask, api.TopRequest{PID: in.PID, All: true})

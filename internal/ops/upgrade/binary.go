@@ -18,7 +18,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/poll"
 	"pgha/internal/base/run"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -231,53 +230,4 @@ func copyBinary(from, to string) error {
 	}
 	defer func() { _ = f.Close() }()
 	return fsx.WriteFrom(to, f, 0o755, fsx.KeepOwner, fsx.KeepOwner)
-}
-
-const installedCheckInterval = 5 * time.Second
-
-// watchInstalled detects that the installed binary was replaced, for example by a package. It restarts nothing: the new binary
-// runs after the next start or upgrade.
-func (m *Manager) watchInstalled(ctx context.Context) error {
-	var last os.FileInfo
-	for {
-		last = m.checkInstalled(ctx, last)
-		if !poll.Sleep(ctx, installedCheckInterval) {
-			return nil
-		}
-	}
-}
-
-// checkInstalled records the installed version if it differs from the running version. It inspects each file once; last is the
-// previously inspected file.
-func (m *Manager) checkInstalled(ctx context.Context, last os.FileInfo) os.FileInfo {
-	running, err := os.Stat(selfExe)
-	if err != nil {
-		return last
-	}
-	current, err := os.Stat(m.image.Installed)
-	if err != nil || os.SameFile(running, current) || m.image.activeTrial() != nil {
-		m.installedVersion.Store("")
-		return nil
-	}
-	if last != nil && os.SameFile(last, current) && last.ModTime().Equal(current.ModTime()) {
-		return last
-	}
-	info, _, err := Inspect(ctx, m.image.Installed)
-	switch {
-	case err != nil:
-		m.Log.Debug("cannot tell the version of the installed program", "err", err)
-		return nil // the file may still be incomplete
-	case info.Version == api.Version:
-		m.installedVersion.Store("")
-	default:
-		m.Log.Info("another version is installed", "version", info.Version, "runs", api.Version)
-		m.installedVersion.Store(info.Version)
-	}
-	return current
-}
-
-// InstalledVersion returns the installed version if another version is running, or "".
-func (m *Manager) InstalledVersion() string {
-	v, _ := m.installedVersion.Load().(string)
-	return v
 }

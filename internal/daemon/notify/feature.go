@@ -1,0 +1,23 @@
+package notify
+
+import (
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Feature declares notifications. Its operations take no cluster lock, so they also work during a long operation.
+func (m *Manager) Feature() ops.Feature {
+	return ops.Feature{
+		Operations: []ops.Spec{
+			ops.Implement(api.OpNotifyAdd, ops.DataNode, m.planAdd, m.add),
+			ops.Implement(api.OpNotifyRemove, ops.DataNode, m.planRemove, m.remove),
+			ops.Implement(api.OpNotifyTest, ops.DataNode, m.planTest, m.test),
+		},
+		Endpoints: []node.Endpoint{node.Operator.Allow("GET "+api.PathNotify, m.serveList)},
+		Tasks:     m.registerTasks,
+		DataLoops: ops.Loops{"send notifications": m.Run, "watch emergencies": m.watchEmergencies},
+		Keys:      []string{Key},
+		Load:      m.LoadTargets,
+	}
+}

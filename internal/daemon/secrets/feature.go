@@ -1,0 +1,52 @@
+package secrets
+
+import (
+	"context"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Feature declares the passwords, the certificates and their rotation.
+func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature {
+	const needs = ops.Lock | ops.DataNode
+	return ops.Feature{
+		Operations: []ops.Spec{
+			ops.Implement(api.OpRotatePasswords, needs|ops.Snapshot, m.planPasswords, m.rotatePasswords),
+			ops.Implement(api.OpRotateCA, needs|ops.Snapshot, m.planCA, m.rotateCA),
+			ops.Implement(api.OpRenewCerts, needs, m.planCerts, m.renewMemberCerts),
+			ops.Implement(api.OpIssueClientCert, ops.DataNode, m.planClientCert, m.issueClientCert),
+			ops.Implement(api.OpServerCert, needs, m.planServerCert, m.changeServerCert),
+		},
+		Endpoints: []node.Endpoint{
+			node.DataMembers.Allow("POST "+pathCertificates, m.renewHandler),
+			node.Operator.Allow("POST "+pathCertificates, m.renewHandler),
+			node.Operator.Allow("GET "+pathCertificates, m.certsHandler),
+		},
+		Tasks: m.registerTasks,
+		DataLoops: ops.Loops{
+			"replace the CA in its last days": func(ctx context.Context) error { return m.RunAutoRotation(ctx, runner, isPrimary) },
+		},
+		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
+			if err := m.readSecrets(ctx, store, w); err != nil {
+				return err
+			}
+			return m.ReadRotationState(ctx, store, w)
+		},
+		Report: m.report,
+	}
+}
+
+func (m *Manager) report(_ context.Context, r *api.Report) {
+	r.Unconfirmed, r.Trusted = m.WaitReason(), m.TrustedCAs()
+	for _, role := range m.Config.Role.Roles() {
+		if b, err := m.PKI.Bundle(role); err == nil {
+			r.Certs = append(r.Certs, api.NewCertReport(role, b))
+		}
+	}
+	r.Certs = append(r.Certs, m.ServerCertReports()...)
+	earliest := m.Clocks().Credible(m.Config.Name)[0]
+	r.Conditions = append(r.Conditions, api.ExpiringCertificates(r.Name, r.Certs, r.Trusted, earliest)...)
+}

@@ -1,0 +1,23 @@
+package updates
+
+import (
+	"context"
+
+	"pgha/api"
+	"pgha/internal/ops"
+)
+
+// Feature declares rolling updates and reboots. Its operations take no lock, because a step of the run may hold it.
+func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
+	return ops.Feature{
+		Operations: []ops.Spec{
+			ops.Implement(api.OpReboot, ops.DataNode|ops.ReplicaOutage, m.planReboot, m.startReboot),
+			m.implementChange(api.OpUpdatesCancel, "Cancel", "No further step begins.", cancelRun),
+			m.implementChange(api.OpUpdatesAck, "Acknowledge", "The condition ends, and new runs may start.", acknowledgeRun),
+		},
+		Tasks:     m.registerTasks,
+		DataLoops: ops.Loops{"run rolling maintenance": func(ctx context.Context) error { return m.Run(ctx, runner) }},
+		Keys:      []string{KeyRun},
+		Load:      m.LoadState,
+	}
+}

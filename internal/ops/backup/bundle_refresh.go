@@ -1,0 +1,98 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"reflect"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+)
+
+const (
+	// bundleCheckInterval can be short, because the check reads only memory.
+	bundleCheckInterval = time.Second
+	bundleRetryDelay    = 3 * time.Second
+	// bundleReportDelay is how long writes may fail before status reports it. Short failures are normal while PostgreSQL restarts.
+	bundleReportDelay = time.Minute
+)
+
+// RunBundleRefresh stores the recovery bundle when this node becomes the primary, and after every change of the cluster's
+// settings, members, CA or passwords. It also watches for the bundle of another site.
+func (m *Manager) RunBundleRefresh(ctx context.Context, isPrimary func() bool) error {
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	watch.Go(func() { m.watchGenerations(ctx, isPrimary) })
+	var r bundleRefresher
+	for node.WaitTick(ctx, bundleCheckInterval) {
+		v, _ := m.settings.get()
+		w := m.n.World()
+		if isPrimary() && m.host.Generation().Number > 0 && needsBundle(v, w) {
+			r.refresh(bundleInputs(v, w), time.Now(), func() error { return m.storeBundleIn(ctx, v) })
+		} else {
+			r = bundleRefresher{}
+		}
+		m.n.ProblemContext(ctx, api.CodeRecoveryBundle, r.problem)
+	}
+	return nil
+}
+
+// needsBundle is false during a restore or the switch to another major version: a new host could not finish either.
+func needsBundle(v storedSettings, w node.World) bool {
+	return v.On && v.Settings.Store != "" && w.Restoring == nil && (w.Major == nil || w.Major.Done || w.Major.Phase == "copy")
+}
+
+// bundleInputs returns the values whose change outdates a bundle. etcd's revision would not do: it grows with every heartbeat.
+func bundleInputs(v storedSettings, w node.World) []any {
+	return []any{
+		v, w.SettingsRev, w.View.ModRevisions[patroni.KeyConfig], w.Members, w.Secrets, w.CA, w.Credentials,
+		w.Generation, w.RestoredAt, w.MajorChangedAt, w.NotifyRev, w.LDAPRev,
+	}
+}
+
+// bundleRefresher holds the result of the last bundle write.
+type bundleRefresher struct {
+	inputs                []any // of the stored bundle; nil after a failure
+	failingSince, retryAt time.Time
+	problem               error
+}
+
+// refresh calls store unless the stored bundle has these inputs.
+func (r *bundleRefresher) refresh(inputs []any, now time.Time, store func() error) {
+	if reflect.DeepEqual(inputs, r.inputs) || now.Before(r.retryAt) {
+		return
+	}
+	err := store()
+	if err == nil {
+		*r = bundleRefresher{inputs: inputs}
+		return
+	}
+	r.inputs, r.retryAt = nil, now.Add(bundleRetryDelay)
+	if r.failingSince.IsZero() {
+		r.failingSince = now
+	}
+	if now.Sub(r.failingSince) >= bundleReportDelay {
+		r.problem = fmt.Errorf("cannot be stored, so recent changes of settings, CA and passwords would be lost with the data nodes: %w", err)
+	}
+}
+
+// storeBundleIn stores the bundle in v's repository. Just after a change, the configuration file still names the former one.
+func (m *Manager) storeBundleIn(ctx context.Context, v storedSettings) error {
+	c, repo, err := m.buildConfig(v)
+	if err != nil {
+		return err
+	}
+	want, err := c.Render()
+	if err != nil {
+		return err
+	}
+	if have, err := os.ReadFile(m.n.Paths.BackupConf()); err != nil || string(have) != want {
+		return errors.New("pgBackRest is not configured for the repository yet")
+	}
+	return m.storeBundle(ctx, m.runner(m.n.Paths.BackupConf()), repo)
+}

@@ -1,0 +1,42 @@
+package backup
+
+import (
+	"context"
+	"net/http"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Feature declares backups and WAL archiving.
+func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature {
+	return ops.Feature{
+		Operations: []ops.Spec{
+			ops.Implement(api.OpBackupNow, ops.DataNode, m.planBackup, m.runBackup),
+			ops.Implement(api.OpBackupOn, ops.DataNode, m.planEnable, m.enable),
+			ops.Implement(api.OpBackupOff, ops.DataNode, m.planDisable, m.disable),
+		},
+		Endpoints: []node.Endpoint{
+			node.DataMembers.Allow("POST "+api.PathBackupChannel, m.handlePeerRequest),
+			node.Operator.Allow("POST "+api.PathBackupKey, func(w http.ResponseWriter, r *http.Request) {
+				k, err := m.exportRecoveryKey(r.Context())
+				api.Reply(w, k, err)
+			}),
+			node.Operator.Allow("GET "+api.PathBackups, m.serveList),
+		},
+		Tasks: m.registerTasks,
+		DataLoops: ops.Loops{
+			"connect pgBackRest":        m.ServeChannel,
+			"keep free space for WAL":   func(ctx context.Context) error { return m.RunDiskGuard(ctx, isPrimary) },
+			"keep copies on both disks": func(ctx context.Context) error { return m.RunCopyPlacement(ctx, isPrimary) },
+			"store the recovery bundle": func(ctx context.Context) error { return m.RunBundleRefresh(ctx, isPrimary) },
+			"make backups":              func(ctx context.Context) error { return m.RunScheduler(ctx, runner, isPrimary) },
+		},
+		Keys: []string{KeySettings, KeyStatus},
+		Load: m.Refresh,
+		DataReport: func(_ context.Context, r *api.Report) {
+			r.Postgres.Archive = m.ArchiveReport(r.Postgres.Role == api.Primary)
+		},
+	}
+}

@@ -1,0 +1,40 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"pgha/api"
+)
+
+// inspectTimeout is short because an operator is waiting.
+const inspectTimeout = 6 * time.Second
+
+// InspectRepository checks the repository's reachability and free space from this node.
+func (m *Manager) InspectRepository(ctx context.Context) api.StoreLook {
+	engine, repo := m.host.Engine()
+	if engine == nil {
+		return api.StoreLook{}
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, inspectTimeout, fmt.Errorf("the repository did not answer within %s", inspectTimeout))
+	defer cancel()
+	out := api.StoreLook{On: true, KeyEnds: m.KeyExpiry()}
+	info, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		out.Problem = err.Error()
+		return out
+	}
+	out.TemporaryDir = m.temporaryRepoDir() // after the read, which detects a hung mount
+	size, err := m.host.DatabaseSize(ctx)
+	if err != nil && len(info.Backups) == 0 {
+		return out // the first backup's size cannot be estimated
+	}
+	d, err := m.planRoom(info.Backups, spaceForBackup(size, info.Backups, true))
+	out.GivesWay = strings.Join(d.fulls, ", ")
+	if err != nil {
+		out.NoRoom = err.Error()
+	}
+	return out
+}

@@ -1,0 +1,90 @@
+package ldap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	goldap "github.com/go-ldap/ldap/v3"
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/sqladmin"
+)
+
+// dial connects to a database on the primary.
+func (m *manager) dial(ctx context.Context, database string) (*pgx.Conn, error) {
+	primary, err := m.n.Primary(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return m.n.ConnectPostgres(ctx, primary, database)
+}
+
+func newUser(in api.UserRequest) sqladmin.NewUser {
+	return sqladmin.NewUser{Name: in.Name, Database: in.Database, ReadOnly: in.ReadOnly}
+}
+
+// findUser returns a sentence that says why the user cannot log in, or "" if a server finds it.
+func (m *manager) findUser(ctx context.Context, d api.LDAP, name string) (obstacle string) {
+	found, err := probeAll(ctx, d, goldap.EscapeFilter(name), m.rejected.probe)
+	switch {
+	case len(found) > 0:
+		return ""
+	case errors.Is(err, errUnknownUser):
+		return fmt.Sprintf("The directory has no user %s that matches %s: check the name and the user's groups.", name, d.Filter)
+	}
+	return fmt.Sprintf("The directory cannot be searched for %s: see pgha status.", name)
+}
+
+func (m *manager) planAdd(ctx context.Context, _ *node.Node, in api.UserRequest) (api.Plan, error) {
+	p, _, err := m.checkAdd(ctx, in)
+	return p, err
+}
+
+// checkAdd returns a plan, which has a warning only if a password would be deleted or if there is an obstacle to the user's login.
+func (m *manager) checkAdd(ctx context.Context, in api.UserRequest) (p api.Plan, obstacle string, err error) {
+	d, err := m.fetch(ctx)
+	if err != nil {
+		return p, "", err
+	}
+	if len(d.Servers) == 0 {
+		return p, "", cluster.Errorf(cluster.CodeConflict, "LDAP is off: run pgha user ldap on first")
+	}
+	exists, err := sqladmin.CheckLDAPUser(ctx, m.dial, newUser(in))
+	if errors.As(err, new(*sqladmin.Refusal)) {
+		return p, "", cluster.Errorf(cluster.CodeConflict, "%s", err)
+	}
+	if err != nil {
+		return p, "", err
+	}
+	obstacle = m.findUser(ctx, d, in.Name)
+	p = api.Plan{Title: "Add the LDAP user " + in.Name, Steps: []string{"The directory checks the user's password."},
+		Clients: m.clientNotice(), Warning: obstacle}
+	if exists {
+		p.Warning = strings.TrimSpace(fmt.Sprintf("The user %s exists, and its stored password is deleted. %s", in.Name, obstacle))
+	}
+	return p, obstacle, nil
+}
+
+func (m *manager) add(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none node.None, err error) {
+	p, obstacle, err := m.checkAdd(ctx, in)
+	if err != nil {
+		return none, err
+	}
+	if err := sqladmin.AddLDAPUser(ctx, m.dial, newUser(in)); err != nil {
+		return none, err
+	}
+	n.Event(api.EventSecrets, "", r.Actor(), "user %s logs in through LDAP", in.Name)
+	m.applyOnAll(ctx, r, in.Name)
+	if obstacle != "" {
+		r.Report("user %s was added, but cannot log in yet. %s", in.Name, obstacle)
+		return none, nil
+	}
+	r.Report("user %s logs in with the password in the directory. %s", in.Name, p.Clients)
+	return none, nil
+}

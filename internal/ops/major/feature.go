@@ -1,0 +1,17 @@
+package major
+
+import (
+	"pgha/api"
+	"pgha/internal/ops"
+)
+
+// Feature declares the major upgrade.
+func (u *Upgrader) Feature() ops.Feature {
+	return ops.Feature{
+		Operations: []ops.Spec{ops.Implement(api.OpUpgradeMajor, ops.Lock|ops.DataNode|ops.ReplicaOutage, u.plan, u.run)},
+		Tasks:      u.registerTasks,
+		DataLoops:  ops.Loops{"carry on a major upgrade": u.RunPhaseLoop},
+		Keys:       []string{ops.KeyMajor},
+		Load:       u.LoadState,
+	}
+}

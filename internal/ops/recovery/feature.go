@@ -1,0 +1,24 @@
+package recovery
+
+import (
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Feature declares recoveries and site moves. They take no lock, because there may be no quorum to grant it.
+func (r *Recovery) Feature() ops.Feature {
+	return ops.Feature{
+		Operations: []ops.Spec{
+			ops.Implement(api.OpRecoverQuorum, 0, r.planOperation, r.recoverQuorum),
+			ops.Implement(api.OpSnapshotRestore, 0, r.planOperation, r.restoreSnapshot),
+			ops.Implement(api.OpSiteMove, ops.DataNode, r.planMove, r.moveSite),
+		},
+		Endpoints: []node.Endpoint{
+			node.Operator.Allow("POST /v1/recovery", r.planHandler),
+			node.Operator.Allow("POST /v1/snapshots", r.snapshotHandler),
+			node.Members.Allow("POST "+pathFollow, r.followHandler),
+		},
+		Loops: ops.Loops{"save snapshots": r.runDailySnapshots},
+	}
+}

@@ -1,0 +1,69 @@
+package restore
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"pgha/internal/pg/pgbackrest"
+)
+
+// archiveDelay is how long before a primary's shutdown its last WAL file may seem to have been archived.
+const archiveDelay = time.Minute
+
+// history is a timeline to follow.
+type history struct {
+	timeline uint32
+	// abandoned means that the cluster left the timeline after its last archived commit. Its end is therefore the state at every
+	// later time until the next timeline began.
+	abandoned bool
+}
+
+// decideHistories returns the timelines on which a time may lie, in the order to try; a zero time is the latest state.
+// The result is empty if the archive has no WAL of that period.
+func decideHistories(a pgbackrest.Archive, eras []pgbackrest.TimelineSpan, forks []timelineFork, at time.Time, size uint64) []history {
+	if at.IsZero() {
+		return []history{{timeline: eras[len(eras)-1].Timeline}}
+	}
+	var previous, next timelineFork
+	for _, t := range forks {
+		if !at.After(t.At) {
+			next = t
+			break
+		}
+		previous = t
+	}
+	eras = slices.DeleteFunc(slices.Clone(eras), func(e pgbackrest.TimelineSpan) bool {
+		return e.Timeline < previous.To || next.From != 0 && e.Timeline > next.From
+	})
+	var out []history
+	for len(eras) > 0 {
+		era := a.SpanAt(eras, at, size)
+		eras = eras[slices.Index(eras, era)+1:]
+		if len(eras) == 0 {
+			return append(out, history{era.Timeline, era.Timeline == next.From && next.At.Sub(era.End) < archiveDelay})
+		}
+		fork, known := a.Forks[eras[0].Timeline]
+		if !known || fork.Targeted || fork.Parent != era.Timeline {
+			return append(out, history{era.Timeline, known})
+		}
+		// A failover that lost WAL. If the old primary has no commit after the time, the new one may have served by then.
+		out = append(out, history{timeline: era.Timeline})
+	}
+	return out
+}
+
+// describeAbandoned explains how to restore the last timeline whose end the latest state lacks; "" if there is none.
+func describeAbandoned(a pgbackrest.Archive, eras []pgbackrest.TimelineSpan, size uint64) string {
+	for _, next := range slices.Backward(eras[1:]) {
+		left := a.SpanAt(eras, next.Start.Add(-time.Second), size)
+		_, continued := a.PathTo(next.Timeline)[left.Timeline] // as after a failover
+		if left.Timeline != eras[len(eras)-1].Timeline && (a.Forks[next.Timeline].Targeted || !continued) {
+			// File times have whole seconds, so the last commit may be up to a second later.
+			end := left.End.Add(time.Second - time.Microsecond)
+			return fmt.Sprintf("This state lacks the end of an earlier timeline, which was abandoned at %s: to restore that one, repeat with --to %q",
+				formatTime(next.Start), target{at: end})
+		}
+	}
+	return ""
+}

@@ -1,0 +1,69 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/node"
+)
+
+// Each heartbeat records the next transaction ID, so that a plan can estimate how many write transactions a restore discards.
+
+// countWritesSQL counts write transactions, except heartbeats, since the last heartbeat before a time. The result is an upper
+// bound: it includes rollbacks and up to a minute before that time. Heartbeats are ordered by their transaction IDs, because a slow
+// clock dates later ones before the time.
+const countWritesSQL = `SELECT greatest(txid_snapshot_xmax(txid_current_snapshot()) - w.next - (SELECT count(*) FROM pgha.written WHERE next >= w.next), 0)
+FROM (SELECT at, next FROM pgha.written WHERE at <= $1 AND next <= ALL (SELECT min(next) FROM pgha.written WHERE at > $1 HAVING count(*) > 0)
+ORDER BY at DESC LIMIT 1) w`
+
+// countWritesSince returns the number of write transactions since a time, or -1 if unknown.
+func countWritesSince(ctx context.Context, conn *pgx.Conn, at time.Time) (count int64) {
+	if err := conn.QueryRow(ctx, countWritesSQL, at).Scan(&count); err != nil {
+		return -1 // the time precedes the first heartbeat
+	}
+	return count
+}
+
+// describeLostWrites returns a sentence about the commits that a restore discards, or "" if unknown.
+func (m *Manager) describeLostWrites(ctx context.Context, n *node.Node, o preflight) string {
+	if o.step != stepBegin || o.leader == "" {
+		return ""
+	}
+	at := o.to.at
+	switch {
+	case o.undo:
+		at = o.lastApplied().Stopped
+	case o.to.point != "":
+		at = m.pointTime(ctx, o.to.point)
+	}
+	if at.IsZero() {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	member, err := n.Member(o.leader)
+	if err != nil {
+		return ""
+	}
+	conn, err := n.ConnectPostgres(ctx, member, "postgres")
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	return formatWriteCount(countWritesSince(ctx, conn, at))
+}
+
+func formatWriteCount(count int64) string {
+	switch {
+	case count < 0:
+		return ""
+	case count == 0:
+		return "No transaction has written anything since."
+	case count == 1:
+		return "At most one transaction is lost."
+	}
+	return fmt.Sprintf("At most %d transactions are lost.", count)
+}

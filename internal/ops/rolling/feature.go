@@ -1,0 +1,49 @@
+package rolling
+
+import (
+	"context"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops"
+)
+
+// Feature declares the work on one node at a time. local is nil on a witness. primaryTimeline returns 0 unless this node is the primary.
+func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryTimeline func() int, backups ListBackups) ops.Feature {
+	repair := repairer{listBackups: backups}
+	return ops.Feature{
+		Operations: []ops.Spec{
+			ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit),
+			ops.Implement(api.OpRecoverData, stopsPostgres, repair.plan, repair.run),
+			ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, runMaintenance),
+			ops.Implement(api.OpUpgradePostgres, stopsPostgres, planUpgradePostgres, upgradePostgres),
+		},
+		Endpoints: []node.Endpoint{node.Operator.Allow("GET /v1/packages", node.Replies(n, listPackages))},
+		Tasks: func() {
+			PackagesTask.Register(n,
+				func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return local.Packages(ctx) })
+			UpgradePackagesTask.Register(n, func(ctx context.Context, _ node.None) (out UpgradedPackages, err error) {
+				out.Changed, err = local.UpgradePackages(ctx)
+				return out, err
+			})
+			SetAsideTask.Register(n, func(ctx context.Context, in SetAsideRequest) (out SetAsideResult, err error) {
+				out.Path, err = local.SetAside(ctx, in.Bytes, in.Primary)
+				return out, err
+			})
+			DiscardTask.Register(n, func(ctx context.Context, in DiscardRequest) (none node.None, err error) {
+				return none, local.Discard(ctx, in.Primary)
+			})
+		},
+		DataLoops: ops.Loops{
+			"copy the data to a former site": func(ctx context.Context) error { return runRejoin(ctx, n, runner, primaryTimeline) },
+		},
+	}
+}
+
+func listPackages(ctx context.Context, n *node.Node) (none api.PackagesResult, err error) {
+	if err := n.RequireDataNode("has none of these packages"); err != nil {
+		return none, err
+	}
+	return Packages(ctx, n)
+}
