@@ -2,6 +2,7 @@ package notify
 
 import (
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -16,7 +17,8 @@ func (m *Manager) Feature() ops.Feature {
 		},
 		Endpoints: []node.Endpoint{node.Operator.Allow("GET "+api.PathNotify, m.serveList)},
 		Tasks:     m.registerTasks,
-		DataLoops: ops.Loops{"send notifications": m.Run, "watch emergencies": m.watchEmergencies},
+		DataLoops: ops.Loops{"save notifications": m.saveChanges, "watch emergencies": m.watchEmergencies},
+		DataJobs:  []schedule.Job{m.sendJob()},
 		Keys:      []string{Key},
 		Load:      m.LoadTargets,
 	}

@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -42,7 +43,7 @@ type Manager struct {
 	attempts sync.WaitGroup
 	saveMu   sync.Mutex // orders writes of the state file
 
-	// Only Run uses these.
+	// Only sendJob uses these.
 	problems           map[string]problem
 	drillFrom, drillTo time.Time
 	reachable          []string  // data nodes, in the last round
@@ -63,24 +64,33 @@ func New(n *node.Node, status func(context.Context) (api.Status, bool)) *Manager
 	}
 }
 
-// Run sends notifications until ctx is done. Without targets it only waits.
-func (m *Manager) Run(ctx context.Context) error {
-	defer m.attempts.Wait()
-	for ctx.Err() == nil {
-		list := m.targets()
-		if len(list.Targets) == 0 || len(m.changed) > 0 {
-			select {
-			case <-ctx.Done():
-			case <-m.changed:
-				m.save()
-			}
-		} else if m.n.Pacer.WaitTick(ctx, node.ReportInterval) { // on these ticks the node builds a report for its peers anyway
+// sendJob sends notifications while a target exists. On its ticks the node builds a report for its peers anyway.
+func (m *Manager) sendJob() schedule.Job {
+	return schedule.Job{
+		Name: "send notifications", While: m.hasTargets, Every: node.ReportInterval.Idle(), WaitFirst: true,
+		Sooner: func() time.Duration { return m.n.Pacer.Interval(node.ReportInterval) },
+		Run: func(ctx context.Context) error {
 			if s, ok := m.status(ctx); ok && ctx.Err() == nil {
-				m.runRound(ctx, m.observe(ctx, s, list.Enabled))
+				m.runRound(ctx, m.observe(ctx, s, m.targets().Enabled))
 			}
+			return nil
+		},
+		Stop: func() { m.attempts.Wait() },
+	}
+}
+
+func (m *Manager) hasTargets() bool { return len(m.targets().Targets) > 0 }
+
+// saveChanges writes the state file after each change, until ctx is done.
+func (m *Manager) saveChanges(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-m.changed:
+			m.save()
 		}
 	}
-	return nil
 }
 
 func (m *Manager) runRound(ctx context.Context, o observation) {

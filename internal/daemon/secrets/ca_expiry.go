@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/clocks"
 	"pgha/internal/model/cluster"
-	"pgha/internal/node"
 	"pgha/internal/ops"
 )
 
@@ -38,32 +38,35 @@ func decideAutoRotation(phase cluster.CAPhase, remaining time.Duration) (req api
 	return req
 }
 
-// RunAutoRotation rotates the CA shortly before it expires. Only the gate owner acts.
-func (m *Manager) RunAutoRotation(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
-	for node.WaitTick(ctx, caExpiryCheckInterval) {
-		trusted, phase := m.TrustedCAs(), cluster.CADone
-		if w := m.World(); w.CA != nil {
-			phase = w.CA.Phase
-		}
-		if len(trusted) == 0 || !ownsGate() {
-			continue
-		}
-		remaining := trusted[0].NotAfter.Sub(m.Now())
-		if remaining < 0 && m.Clock().State != clocks.Confirmed {
-			continue // more likely a wrong clock, and a new CA would lock out the clients for good
-		}
-		step := decideAutoRotation(phase, remaining)
-		if step.Step == "" {
-			continue
-		}
-		if _, err := m.planCA(ctx, nil, step); err != nil { // check first: the operation would take a snapshot
-			m.Log.Warn("the CA expires soon and cannot be rotated yet", "step", step.Step, "err", err)
-			continue
-		}
-		req := api.OperationRequest{ID: "last-days-of-the-ca", Actor: api.ActorPgha, Timeout: autoRotationTimeout}
-		if _, err := ops.RunUnattended(ctx, runner, api.OpRotateCA, step, req); err != nil {
-			return err
-		}
+// autoRotationJob rotates the CA shortly before it expires.
+func (m *Manager) autoRotationJob(runner *ops.Runner, ownsGate func() bool) schedule.Job {
+	return schedule.Job{
+		Name: "replace the CA in its last days", While: ownsGate, Every: caExpiryCheckInterval, WaitFirst: true,
+		Run: func(ctx context.Context) error { return m.rotateIfExpiring(ctx, runner) },
 	}
-	return nil
+}
+
+func (m *Manager) rotateIfExpiring(ctx context.Context, runner *ops.Runner) error {
+	trusted, phase := m.TrustedCAs(), cluster.CADone
+	if w := m.World(); w.CA != nil {
+		phase = w.CA.Phase
+	}
+	if len(trusted) == 0 {
+		return nil
+	}
+	remaining := trusted[0].NotAfter.Sub(m.Now())
+	if remaining < 0 && m.Clock().State != clocks.Confirmed {
+		return nil // more likely a wrong clock, and a new CA would lock out the clients for good
+	}
+	step := decideAutoRotation(phase, remaining)
+	if step.Step == "" {
+		return nil
+	}
+	if _, err := m.planCA(ctx, nil, step); err != nil { // check first: the operation would take a snapshot
+		m.Log.Warn("the CA expires soon and cannot be rotated yet", "step", step.Step, "err", err)
+		return nil
+	}
+	req := api.OperationRequest{ID: "last-days-of-the-ca", Actor: api.ActorPgha, Timeout: autoRotationTimeout}
+	_, err := ops.RunUnattended(ctx, runner, api.OpRotateCA, step, req)
+	return err
 }

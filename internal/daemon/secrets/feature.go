@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -25,10 +26,8 @@ func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature
 			node.Operator.Allow("POST "+pathCertificates, m.renewHandler),
 			node.Operator.Allow("GET "+pathCertificates, m.certsHandler),
 		},
-		Tasks: m.registerTasks,
-		DataLoops: ops.Loops{
-			"replace the CA in its last days": func(ctx context.Context) error { return m.RunAutoRotation(ctx, runner, isPrimary) },
-		},
+		Tasks:    m.registerTasks,
+		DataJobs: []schedule.Job{m.autoRotationJob(runner, isPrimary)},
 		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
 			if err := m.readSecrets(ctx, store, w); err != nil {
 				return err

@@ -1,9 +1,8 @@
 package updates
 
 import (
-	"context"
-
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/ops"
 )
 
@@ -15,9 +14,9 @@ func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 			m.implementChange(api.OpUpdatesCancel, "Cancel", "No further step begins.", cancelRun),
 			m.implementChange(api.OpUpdatesAck, "Acknowledge", "The condition ends, and new runs may start.", acknowledgeRun),
 		},
-		Tasks:     m.registerTasks,
-		DataLoops: ops.Loops{"run rolling maintenance": func(ctx context.Context) error { return m.Run(ctx, runner) }},
-		Keys:      []string{KeyRun},
-		Load:      m.LoadState,
+		Tasks:    m.registerTasks,
+		DataJobs: []schedule.Job{m.advanceJob(runner)},
+		Keys:     []string{KeyRun},
+		Load:     m.LoadState,
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/apt"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
@@ -56,18 +57,26 @@ func (m *Manager) LoadState(ctx context.Context, store *cluster.Reader, w *node.
 	return err
 }
 
-// Run starts and advances runs while this node is the primary, until ctx is done.
-func (m *Manager) Run(ctx context.Context, runner *ops.Runner) error {
-	for m.n.Pacer.WaitTick(ctx, node.ReconcileInterval) {
-		w := m.n.World()
-		if w.View.Leader != m.n.Config.Name || !w.UpdateRun.IsRunning() && !isDue(w.UpdateRun, w.Settings, m.now()) {
-			continue
-		}
-		if err := m.advance(ctx, runner); err != nil && ctx.Err() == nil {
-			m.n.Log.Warn("cannot advance the rolling maintenance", "err", err)
-		}
+// advanceJob starts and advances runs while this node is the primary.
+func (m *Manager) advanceJob(runner *ops.Runner) schedule.Job {
+	return schedule.Job{
+		Name: "run rolling maintenance", While: m.hasWork, Every: node.ReconcileInterval.Idle(), WaitFirst: true,
+		Sooner: func() time.Duration { return m.n.Pacer.Interval(node.ReconcileInterval) },
+		Run: func(ctx context.Context) error {
+			if err := m.advance(ctx, runner); err != nil && ctx.Err() == nil {
+				m.n.Log.Warn("cannot advance the rolling maintenance", "err", err)
+			}
+			return nil // a backoff would use up the window
+		},
 	}
-	return nil
+}
+
+func (m *Manager) hasWork() bool {
+	w := m.n.World()
+	if w.View.Leader != m.n.Config.Name {
+		return false
+	}
+	return w.UpdateRun.IsRunning() || isDue(w.UpdateRun, w.Settings, m.now())
 }
 
 func (m *Manager) observe(ctx context.Context) observation {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
@@ -22,6 +23,19 @@ type autoEnableState struct {
 // decideAutoEnable reports whether to enable the default backups. They start as soon as a second node can hold a copy.
 func decideAutoEnable(s autoEnableState, now time.Time) bool {
 	return s.pending && s.joined >= localRepoCount && s.synced && now.Sub(s.attempts.lastAttempt) >= s.attempts.retryDelay()
+}
+
+// autoEnableJob applies until backups are configured for the first time.
+func (m *Manager) autoEnableJob(runner *ops.Runner, ownsGate func() bool) schedule.Job {
+	var attempts backupHistory
+	return schedule.Job{
+		Name: "turn on the default backups", While: func() bool { return !m.settings.isSet() && ownsGate() },
+		Every: pollInterval, WaitFirst: true,
+		Run: func(ctx context.Context) error {
+			m.autoEnable(ctx, runner, &attempts)
+			return nil
+		},
+	}
 }
 
 // autoEnable runs the backup-on operation if init requested default backups, and records the attempt in attempts.

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"os"
 	"reflect"
-	"sync"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 )
@@ -22,24 +22,27 @@ const (
 	bundleReportDelay = time.Minute
 )
 
-// RunBundleRefresh stores the recovery bundle when this node becomes the primary, and after every change of the cluster's
-// settings, members, CA or passwords. It also watches for the bundle of another site.
-func (m *Manager) RunBundleRefresh(ctx context.Context, isPrimary func() bool) error {
-	var watch sync.WaitGroup
-	defer watch.Wait()
-	watch.Go(func() { m.watchGenerations(ctx, isPrimary) })
+// bundleJob stores the recovery bundle when this node becomes the primary, and after every change of the cluster's
+// settings, members, CA or passwords.
+func (m *Manager) bundleJob(isPrimary func() bool) schedule.Job {
 	var r bundleRefresher
-	for node.WaitTick(ctx, bundleCheckInterval) {
-		v, _ := m.settings.get()
-		w := m.n.World()
-		if isPrimary() && m.host.Generation().Number > 0 && needsBundle(v, w) {
-			r.refresh(bundleInputs(v, w), time.Now(), func() error { return m.storeBundleIn(ctx, v) })
-		} else {
+	var v storedSettings
+	return schedule.Job{
+		Name: "store the recovery bundle", Every: bundleCheckInterval,
+		While: func() bool {
+			v, _ = m.settings.get()
+			return needsBundle(v, m.n.World()) && isPrimary() && m.host.Generation().Number > 0
+		},
+		Run: func(ctx context.Context) error {
+			r.refresh(bundleInputs(v, m.n.World()), time.Now(), func() error { return m.storeBundleIn(ctx, v) })
+			m.n.ProblemContext(ctx, api.CodeRecoveryBundle, r.problem)
+			return nil
+		},
+		Stop: func() {
 			r = bundleRefresher{}
-		}
-		m.n.ProblemContext(ctx, api.CodeRecoveryBundle, r.problem)
+			m.n.Problem(api.CodeRecoveryBundle, nil)
+		},
 	}
-	return nil
 }
 
 // needsBundle is false during a restore or the switch to another major version: a new host could not finish either.

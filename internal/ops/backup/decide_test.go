@@ -103,7 +103,7 @@ func TestDecideDue(t *testing.T) {
 			full: "2027-03-21 02:10", last: "2027-03-27 02:10", want: kindFull},
 		{name: "the clock goes back at three", now: "2026-10-25 23:00", full: "2026-10-25 02:11", last: "2026-10-25 02:11", want: kindNone},
 	} {
-		s, err := Settings{Full: "sun"}.schedule(10 * time.Minute)
+		s, err := Settings{Full: "sun"}.timetable(10 * time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}

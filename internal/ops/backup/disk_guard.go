@@ -10,8 +10,8 @@ import (
 	"pgha/api"
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/host"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/config"
-	"pgha/internal/node"
 )
 
 const (
@@ -48,7 +48,7 @@ func (m *Manager) timeUntilPause(r *api.ArchiveReport) time.Duration {
 	return decideTimeUntilPause(uint64(r.Waiting)*segmentSize(m.n.Config.Postgres.DataDir), time.Since(r.Since), free, total)
 }
 
-// diskGuard is the state of [Manager.RunDiskGuard]. Its times are monotonic.
+// diskGuard is the state of [Manager.diskGuardJob]. Its times are monotonic.
 type diskGuard struct {
 	repoLow, walLow stopwatch
 	listedAt        time.Time // when the backups were last considered for deletion
@@ -68,22 +68,28 @@ func (s *stopwatch) observe(holds bool) time.Duration {
 	return time.Since(s.since)
 }
 
-// RunDiskGuard keeps backups and unarchived WAL from filling this node's disks, and resumes archiving when the pressure has ended. It
+// diskGuardJob keeps backups and unarchived WAL from filling this node's disks, and resumes archiving when the pressure has ended. It
 // never waits for a backup.
-func (m *Manager) RunDiskGuard(ctx context.Context, ownsGate func() bool) error {
+func (m *Manager) diskGuardJob(ownsGate func() bool) schedule.Job {
 	var g diskGuard
-	for node.WaitTick(ctx, pollInterval) {
-		v, rev := m.settings.get()
-		switch {
-		case m.conflictsWithArchiver() && ownsGate():
-			m.disableDefaultBackups(ctx, v, rev)
-		case v.On:
-			m.guardDisks(ctx, &g, v, rev, ownsGate)
-		default:
-			g = diskGuard{}
-		}
+	return schedule.Job{
+		Name: "keep free space for WAL", Every: pollInterval, WaitFirst: true,
+		While: func() bool {
+			v, _ := m.settings.get()
+			return v.On || m.conflictsWithArchiver()
+		},
+		Run: func(ctx context.Context) error {
+			v, rev := m.settings.get()
+			switch {
+			case m.conflictsWithArchiver() && ownsGate():
+				m.disableDefaultBackups(ctx, v, rev)
+			case v.On:
+				m.guardDisks(ctx, &g, v, rev, ownsGate)
+			}
+			return nil
+		},
+		Stop: func() { g = diskGuard{} },
 	}
-	return nil
 }
 
 func (m *Manager) guardDisks(ctx context.Context, g *diskGuard, v storedSettings, rev int64, ownsGate func() bool) {

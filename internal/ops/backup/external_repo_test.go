@@ -163,7 +163,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	v, _ = b.settings.get()
 	b.scanRepo(t.Context(), &rs, v)
 	if v.Paused || v.Since.IsZero() || rs.status.LastFull != nil || rs.status.Problem != "" ||
-		decideDue(schedule{}, rs.history(), time.Now()) != kindFull {
+		decideDue(timetable{}, rs.history(), time.Now()) != kindFull {
 		t.Errorf("after the store was away: %+v, %+v", v, rs.status)
 	}
 

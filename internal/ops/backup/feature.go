@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -25,13 +26,16 @@ func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature
 			}),
 			node.Operator.Allow("GET "+api.PathBackups, m.serveList),
 		},
-		Tasks: m.registerTasks,
-		DataLoops: ops.Loops{
-			"connect pgBackRest":        m.ServeChannel,
-			"keep free space for WAL":   func(ctx context.Context) error { return m.RunDiskGuard(ctx, isPrimary) },
-			"keep copies on both disks": func(ctx context.Context) error { return m.RunCopyPlacement(ctx, isPrimary) },
-			"store the recovery bundle": func(ctx context.Context) error { return m.RunBundleRefresh(ctx, isPrimary) },
-			"make backups":              func(ctx context.Context) error { return m.RunScheduler(ctx, runner, isPrimary) },
+		Tasks:     m.registerTasks,
+		DataLoops: ops.Loops{"connect pgBackRest": m.ServeChannel},
+		DataJobs: []schedule.Job{
+			m.autoEnableJob(runner, isPrimary),
+			m.backupJob(runner, isPrimary),
+			m.diskGuardJob(isPrimary),
+			m.placementJob(isPrimary),
+			m.bundleJob(isPrimary),
+			m.bundleProblemJob(isPrimary),
+			m.generationsJob(isPrimary),
 		},
 		Keys: []string{KeySettings, KeyStatus},
 		Load: m.Refresh,

@@ -18,6 +18,7 @@ import (
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -164,17 +165,23 @@ func (s storedSettings) usesLocalRepos() bool {
 // repoNumber returns the number of a node's local repository, or 0 if it has none.
 func (s storedSettings) repoNumber(name string) int { return slices.Index(s.Disks[:], name) + 1 }
 
-// RunCopyPlacement maintains the two node-local repositories while this node owns the gate. It keeps running during a backup,
+// placementJob maintains the two node-local repositories while this node owns the gate. It keeps running during a backup,
 // which can take days.
-func (m *Manager) RunCopyPlacement(ctx context.Context, ownsGate func() bool) error {
-	for node.WaitTick(ctx, pollInterval) {
-		var err error
-		if v, rev := m.settings.get(); v.On && !v.Paused && v.usesLocalRepos() && ownsGate() {
-			err = toRefusal(m.reconcileLocalRepos(ctx, v, rev))
-		}
-		m.n.ProblemContext(ctx, api.CodeBackupCopies, err)
+func (m *Manager) placementJob(ownsGate func() bool) schedule.Job {
+	var v storedSettings
+	var rev int64
+	return schedule.Job{
+		Name: "keep copies on both disks", Every: pollInterval, WaitFirst: true,
+		While: func() bool {
+			v, rev = m.settings.get()
+			return v.On && !v.Paused && v.usesLocalRepos() && ownsGate()
+		},
+		Run: func(ctx context.Context) error {
+			m.n.ProblemContext(ctx, api.CodeBackupCopies, toRefusal(m.reconcileLocalRepos(ctx, v, rev)))
+			return nil
+		},
+		Stop: func() { m.n.Problem(api.CodeBackupCopies, nil) },
 	}
-	return nil
 }
 
 // reconcileLocalRepos is one pass of [Manager.RunCopyPlacement]. A new or returning node gets a repository and the WAL that it lacks.

@@ -65,7 +65,7 @@ func TestDecideTablespaceLimits(t *testing.T) {
 func TestBackupFollowsNewTablespace(t *testing.T) {
 	noon := time.Date(2026, 12, 8, 12, 0, 0, 0, time.UTC)
 	for age, want := range map[time.Duration]backupKind{time.Second: kindNone, tablespaceDelay: kindIncremental} {
-		if got := decideDue(schedule{}, backupHistory{lastFull: noon, lastBackup: noon, newTablespace: noon}, noon.Add(age)); got != want {
+		if got := decideDue(timetable{}, backupHistory{lastFull: noon, lastBackup: noon, newTablespace: noon}, noon.Add(age)); got != want {
 			t.Errorf("after %s: got %q, want %q", age, got, want)
 		}
 	}

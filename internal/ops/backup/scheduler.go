@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/node"
+	"pgha/internal/base/schedule"
 	"pgha/internal/ops"
 	"pgha/internal/pg/pgbackrest"
 )
 
 const (
-	// pollInterval is the period of the scheduler and the other backup loops.
+	// pollInterval is the period of the scheduler and the other backup jobs.
 	pollInterval = 5 * time.Second
 	// scanInterval is the time between repository scans. rescanInterval applies after a failed scan, and when missing WAL may
 	// still arrive.
@@ -64,53 +64,73 @@ func markOf(status api.Backups) statusMark {
 	return mark
 }
 
-// RunScheduler takes backups when they are due. Only the gate owner schedules, so a failover neither skips nor repeats a backup.
-func (m *Manager) RunScheduler(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
+// backupJob takes backups when they are due. Only the gate owner schedules, so a failover neither skips nor repeats a backup.
+func (m *Manager) backupJob(runner *ops.Runner, ownsGate func() bool) schedule.Job {
 	all := map[string]*repoState{}
-	var enableAttempts backupHistory
-	lastTick := time.Now()
-	for node.WaitTick(ctx, pollInterval) {
-		now := time.Now()
-		if clockStep(lastTick, now).Abs() >= minClockStep {
-			for _, rs := range all {
-				rs.noteClockStep()
+	var lastRun time.Time
+	return schedule.Job{
+		Name: "make backups", While: func() bool { return m.isArchiving() && ownsGate() }, Every: pollInterval, WaitFirst: true,
+		Run: func(ctx context.Context) error {
+			now := time.Now()
+			if clockStep(lastRun, now).Abs() >= minClockStep {
+				for _, rs := range all {
+					rs.noteClockStep()
+				}
 			}
-		}
-		lastTick = now
-		v, rev := m.settings.get()
-		if !v.On || v.Paused || !ownsGate() {
-			clear(all)
-			m.n.ProblemContext(ctx, api.CodeBackupState, nil) // the primary does its own check
-			if !v.On && ownsGate() {
-				m.autoEnable(ctx, runner, &enableAttempts)
-			}
-			continue
-		}
-		if isFuture(v.Since, m.now()) {
-			m.correctSince(ctx, v, rev)
-			continue
-		}
-		nodes := []string{""}
-		if v.usesLocalRepos() {
-			nodes = slices.DeleteFunc(v.repoNodes(), func(name string) bool {
-				return m.n.World().IsRemote(name) || !m.receivesWAL(v, name) || name == m.n.Config.Name && !m.hasLocalRepo()
-			})
-		}
-		count := len(all)
-		maps.DeleteFunc(all, func(name string, _ *repoState) bool { return !slices.Contains(nodes, name) })
-		if len(all) < count { // the published window may be that of the repository that has dropped out
-			for _, rs := range all {
-				rs.lastScan = time.Time{}
-			}
-		}
-		for _, name := range nodes {
-			if all[name] == nil {
-				all[name] = &repoState{node: name, repo: v.repoNumber(name), all: all}
-			}
-			m.scheduleRepo(ctx, runner, all[name], v)
+			lastRun = now
+			m.scheduleRepos(ctx, runner, all)
+			return nil
+		},
+		Stop: func() { clear(all) },
+	}
+}
+
+// bundleProblemJob clears a failure to store the bundle on a node that schedules no backups. The primary does its own check.
+func (m *Manager) bundleProblemJob(ownsGate func() bool) schedule.Job {
+	return schedule.Job{
+		Name: "leave the bundle's check to the primary", Every: pollInterval,
+		While: func() bool {
+			schedules := m.isArchiving() && ownsGate()
+			return !schedules && len(m.n.ProblemsOf(api.CodeBackupState)) > 0
+		},
+		Run: func(context.Context) error {
+			m.n.Problem(api.CodeBackupState, nil)
+			return nil
+		},
+	}
+}
+
+func (m *Manager) isArchiving() bool {
+	v, _ := m.settings.get()
+	return v.On && !v.Paused
+}
+
+// scheduleRepos takes the due backup of each repository that receives WAL, and keeps their states in all.
+func (m *Manager) scheduleRepos(ctx context.Context, runner *ops.Runner, all map[string]*repoState) {
+	v, rev := m.settings.get()
+	if isFuture(v.Since, m.now()) {
+		m.correctSince(ctx, v, rev)
+		return
+	}
+	nodes := []string{""}
+	if v.usesLocalRepos() {
+		nodes = slices.DeleteFunc(v.repoNodes(), func(name string) bool {
+			return m.n.World().IsRemote(name) || !m.receivesWAL(v, name) || name == m.n.Config.Name && !m.hasLocalRepo()
+		})
+	}
+	count := len(all)
+	maps.DeleteFunc(all, func(name string, _ *repoState) bool { return !slices.Contains(nodes, name) })
+	if len(all) < count { // the published window may be that of the repository that has dropped out
+		for _, rs := range all {
+			rs.lastScan = time.Time{}
 		}
 	}
-	return nil
+	for _, name := range nodes {
+		if all[name] == nil {
+			all[name] = &repoState{node: name, repo: v.repoNumber(name), all: all}
+		}
+		m.scheduleRepo(ctx, runner, all[name], v)
+	}
 }
 
 // scanIfDue scans a repository at intervals, and whenever it may have changed.
@@ -143,7 +163,7 @@ func (m *Manager) scanIfDue(ctx context.Context, rs *repoState, v storedSettings
 
 func (m *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repoState, v storedSettings) {
 	m.scanIfDue(ctx, rs, v)
-	s, err := v.Settings.schedule(m.scheduleJitter())
+	s, err := v.Settings.timetable(m.scheduleJitter())
 	w := m.n.World()
 	if err != nil || rs.scanFailed || w.Restoring != nil || w.Major != nil && !w.Major.Done && w.Major.Phase != "copy" {
 		return // wait for another scan

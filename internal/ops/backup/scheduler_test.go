@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -136,17 +137,13 @@ func TestFormerPrimaryClearsProblems(t *testing.T) {
 		b.settings.value.On = true
 		n.Problem(api.CodeBackupState, errors.New("the repository does not answer"))
 		n.Problem(api.CodeBackupCopies, errors.New("n2 takes no WAL"))
-		notOwner := func() bool { return false }
-		for _, loop := range []func(context.Context) error{
-			func(ctx context.Context) error { return b.RunScheduler(ctx, nil, notOwner) },
-			func(ctx context.Context) error { return b.RunCopyPlacement(ctx, notOwner) },
-		} {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*pollInterval)
-			if err := loop(ctx); err != nil {
-				t.Error(err)
-			}
-			cancel()
-		}
+		demotion := time.Now().Add(time.Second) // before the first run
+		ownsGate := func() bool { return time.Now().Before(demotion) }
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		jobs := schedule.New(n.Log, b.bundleProblemJob(ownsGate), b.placementJob(ownsGate))
+		go func() { _ = jobs.Run(ctx) }()
+		time.Sleep(2 * pollInterval)
 		if len(n.Problems()) > 0 {
 			t.Errorf("%v", n.Problems())
 		}

@@ -68,21 +68,21 @@ func (s Settings) Validate() error {
 	if !slices.Contains([]string{"", fromReplica, fromPrimary}, s.From) {
 		errs = append(errs, fmt.Errorf("backups are taken on the %s or the %s, not %q", fromReplica, fromPrimary, s.From))
 	}
-	_, err := s.schedule(0)
+	_, err := s.timetable(0)
 	return errors.Join(append(errs, err)...)
 }
 
-// schedule is the parsed form of Settings.At and Settings.Full.
-type schedule struct {
+// timetable is the parsed form of Settings.At and Settings.Full.
+type timetable struct {
 	at   time.Duration // after midnight
 	full [7]bool       // by weekday
 }
 
 var weekdays = []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}
 
-// schedule parses the backup times and delays them by jitter; see scheduleJitter.
-func (s Settings) schedule(jitter time.Duration) (schedule, error) {
-	var out schedule
+// timetable parses the backup times and delays them by jitter; see scheduleJitter.
+func (s Settings) timetable(jitter time.Duration) (timetable, error) {
+	var out timetable
 	at, err := time.Parse("15:04", cmp.Or(s.At, defaultAt))
 	if err != nil {
 		return out, fmt.Errorf("the backup time must be a time of day such as 02:00, not %q", s.At)
@@ -99,7 +99,7 @@ func (s Settings) schedule(jitter time.Duration) (schedule, error) {
 }
 
 // last returns the latest scheduled time that is not after now, optionally of a full backup.
-func (s schedule) last(now time.Time, full bool) time.Time {
+func (s timetable) last(now time.Time, full bool) time.Time {
 	for daysAgo := 0; ; daysAgo++ {
 		day := time.Date(now.Year(), now.Month(), now.Day()-daysAgo, 0, 0, 0, 0, now.Location())
 		// Use wall-clock time, also across a DST change.
@@ -146,7 +146,7 @@ func (h backupHistory) retryDelay() time.Duration {
 }
 
 // decideDue returns the kind of backup that is due. A backup missed for lack of a repository or a primary is taken as soon as possible.
-func decideDue(s schedule, h backupHistory, now time.Time) backupKind {
+func decideDue(s timetable, h backupHistory, now time.Time) backupKind {
 	switch {
 	case h.lastAttempt.After(h.lastBackup) && now.Sub(h.lastAttempt) < h.retryDelay():
 		return kindNone

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 )
 
@@ -27,23 +28,28 @@ func (m *Manager) siteMovedAt() time.Time {
 	return m.host.Generation().At.Truncate(time.Second)
 }
 
-// watchGenerations searches the external repository for a newer generation while a remote data node is unreachable. With the
+// generationsJob searches the external repository for a newer generation while a remote data node is unreachable. With the
 // link down, the primary has no other way to learn of a forced site move.
-func (m *Manager) watchGenerations(ctx context.Context, isPrimary func() bool) {
+func (m *Manager) generationsJob(isPrimary func() bool) schedule.Job {
 	isCutOff := func(name string) bool {
 		return m.n.InOtherSite(name) && m.repoNodeState(name).silentFor >= 2*pollInterval
 	}
 	var known []string
-	for node.WaitTick(ctx, pollInterval) {
-		if v, _ := m.settings.get(); !v.On || v.Settings.Store == "" || !isPrimary() || !slices.ContainsFunc(m.n.DataNodes(), isCutOff) {
-			continue
-		}
-		// Each generation has its own file names. The scheduler reports an unreadable repository.
-		store := m.runner(m.n.Paths.BackupConf())
-		if files, err := store.Attachments(ctx, externalRepo); err == nil && !slices.Equal(files, known) {
-			if _, err := m.observeBundles(ctx, store, nil); err == nil {
-				known = files
+	return schedule.Job{
+		Name: "look for a forced site move", Every: pollInterval,
+		While: func() bool {
+			v, _ := m.settings.get()
+			return v.On && v.Settings.Store != "" && isPrimary() && slices.ContainsFunc(m.n.DataNodes(), isCutOff)
+		},
+		Run: func(ctx context.Context) error {
+			// Each generation has its own file names. The scheduler reports an unreadable repository.
+			store := m.runner(m.n.Paths.BackupConf())
+			if files, err := store.Attachments(ctx, externalRepo); err == nil && !slices.Equal(files, known) {
+				if _, err := m.observeBundles(ctx, store, nil); err == nil {
+					known = files
+				}
 			}
-		}
+			return nil
+		},
 	}
 }

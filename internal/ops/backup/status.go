@@ -24,7 +24,7 @@ func (m *Manager) scheduleJitter() time.Duration {
 }
 
 // next returns the time of the next scheduled backup and whether it is full.
-func (s schedule) next(now time.Time) (at time.Time, full bool) {
+func (s timetable) next(now time.Time) (at time.Time, full bool) {
 	// It is due within one wall-clock day, which can have 25 hours.
 	for _, ahead := range []time.Duration{24 * time.Hour, 26 * time.Hour} {
 		if at = s.last(now.Add(ahead), false); at.After(now) {
@@ -59,7 +59,7 @@ func summarize(v storedSettings, backups []pgbackrest.Backup, gaps []pgbackrest.
 	for _, g := range gaps {
 		out.Gaps = append(out.Gaps, fmt.Sprintf("%s to %s", g.First, g.Last))
 	}
-	if s, err := v.Settings.schedule(jitter); err == nil && v.On {
+	if s, err := v.Settings.timetable(jitter); err == nil && v.On {
 		out.Next, out.NextFull = s.next(now)
 	}
 	return out

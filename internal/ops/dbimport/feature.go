@@ -1,9 +1,8 @@
 package dbimport
 
 import (
-	"context"
-
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -20,9 +19,6 @@ func Feature(n *node.Node, command Command, ownsGate func() bool) ops.Feature {
 			implement(api.OpImportFinish, changes, command, (*job).planFinish, (*job).finish),
 			implement(api.OpImportAbort, changes, nil, (*job).planAbort, (*job).abort),
 		},
-		DataLoops: ops.Loops{
-			"check imports":                    func(ctx context.Context) error { return Monitor(ctx, n, ownsGate) },
-			"provide the passwords of imports": func(ctx context.Context) error { return ProvidePasswords(ctx, n, ownsGate) },
-		},
+		DataJobs: []schedule.Job{monitorJob(n, ownsGate), passwordsJob(n, ownsGate)},
 	}
 }

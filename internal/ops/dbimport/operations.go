@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -128,29 +128,32 @@ func (j *job) planAbort(ctx context.Context, req api.ImportEndRequest) (api.Plan
 	}}, err
 }
 
-// Monitor reports forgotten imports while this node is the primary. It checks more often while the condition is raised.
-func Monitor(ctx context.Context, n *node.Node, isPrimary func() bool) error {
-	const idle, raised = 5 * time.Minute, 10 * time.Second
-	for interval := idle; ; {
-		poll.Sleep(ctx, interval)
-		if ctx.Err() != nil {
-			return nil
-		}
-		var names []string
-		var err error
-		if isPrimary() {
-			check, cancel := context.WithTimeout(ctx, time.Minute)
-			names, err = method[time.Time, []string]((*job).forgotten).onPrimary(check, n, nil, nil, time.Now())
-			cancel()
-		}
-		if err != nil {
-			continue // other conditions report a primary that does not answer
-		}
-		if interval = idle; len(names) > 0 {
-			interval = raised
-			err = fmt.Errorf("the import of %s has stopped or is over a day old, and its slot can fill the source's disk: see pgha import status",
-				list(names))
-		}
-		n.ProblemContext(ctx, api.CodeUnfinishedImport, err)
+// monitorJob reports forgotten imports while this node is the primary. It checks more often while the condition is raised.
+func monitorJob(n *node.Node, isPrimary func() bool) schedule.Job {
+	return schedule.Job{
+		Name: "check imports", While: isPrimary, Every: 5 * time.Minute, WaitFirst: true,
+		Sooner: func() time.Duration {
+			if len(n.ProblemsOf(api.CodeUnfinishedImport)) > 0 {
+				return 10 * time.Second
+			}
+			return 0
+		},
+		Run:  func(ctx context.Context) error { return reportForgotten(ctx, n) },
+		Stop: func() { n.Problem(api.CodeUnfinishedImport, nil) },
 	}
+}
+
+func reportForgotten(ctx context.Context, n *node.Node) error {
+	check, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	names, err := method[time.Time, []string]((*job).forgotten).onPrimary(check, n, nil, nil, time.Now())
+	if err != nil {
+		return err // other conditions report a primary that does not answer
+	}
+	if len(names) > 0 {
+		err = fmt.Errorf("the import of %s has stopped or is over a day old, and its slot can fill the source's disk: see pgha import status",
+			list(names))
+	}
+	n.ProblemContext(ctx, api.CodeUnfinishedImport, err)
+	return nil
 }

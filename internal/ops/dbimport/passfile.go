@@ -11,6 +11,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 )
@@ -53,12 +54,12 @@ func (j *job) writePassfiles(ctx context.Context, _ struct{}) (none struct{}, er
 	return none, err
 }
 
-// ProvidePasswords writes the password files of the unfinished imports each time this node becomes the primary, and removes
-// them when it no longer is.
-func ProvidePasswords(ctx context.Context, n *node.Node, isPrimary func() bool) error {
+// passwordsJob writes the password files of the unfinished imports each time this node becomes the primary, and removes
+// them when it no longer is. It has no Stop, because subscriptions need the files while the daemon restarts.
+func passwordsJob(n *node.Node, isPrimary func() bool) schedule.Job {
 	provided := false
 	var guard lockoutGuard
-	for node.WaitTick(ctx, guard.interval()) {
+	provide := func(ctx context.Context) error {
 		switch primary := isPrimary(); {
 		case primary && !provided:
 			attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -75,6 +76,10 @@ func ProvidePasswords(ctx context.Context, n *node.Node, isPrimary func() bool) 
 			}
 			provided = false
 		}
+		return nil
 	}
-	return nil
+	return schedule.Job{
+		Name: "provide the passwords of imports", While: func() bool { return provided || isPrimary() },
+		Every: guard.interval(), Sooner: guard.interval, Run: provide,
+	}
 }

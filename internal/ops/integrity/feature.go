@@ -10,6 +10,7 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -22,7 +23,7 @@ func Feature(n *node.Node, isPrimary func() bool) ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{ops.Implement(api.OpVerifyData, ops.DataNode, ops.Shows[struct{}]("whether the data is intact"), verifyAll)},
 		Tasks:      func() { registerTasks(n) },
-		DataLoops:  ops.Loops{"verify the data": func(ctx context.Context) error { return runSchedule(ctx, n, isPrimary) }},
+		DataJobs:   []schedule.Job{verificationJob(n, isPrimary)},
 		Keys:       []string{Key},
 		Load:       load,
 	}

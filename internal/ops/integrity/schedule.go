@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -21,19 +22,19 @@ const (
 	maxRetryDelay = 12 * time.Hour
 )
 
-// runSchedule verifies the data while this node is the primary: every week, and at once to name reported damage.
-func runSchedule(ctx context.Context, n *node.Node, isPrimary func() bool) error {
+// verificationJob verifies the data while this node is the primary: every week, and at once to name reported damage.
+func verificationJob(n *node.Node, isPrimary func() bool) schedule.Job {
 	started := time.Now()
 	var attempted []string
 	var notBefore time.Time
 	var delay time.Duration
-	for node.WaitTick(ctx, scheduleInterval) {
+	verifyIfDue := func(ctx context.Context) error {
 		due := dueNodes(n.World(), n.DataNodes(), time.Since(started), n.Clock().Correct(time.Now()))
 		if !slices.Equal(due, attempted) {
 			attempted, notBefore, delay = due, time.Time{}, minRetryDelay
 		}
-		if len(due) == 0 || !isPrimary() || time.Now().Before(notBefore) || ops.CheckUnlocked(ctx, n) != nil {
-			continue
+		if len(due) == 0 || time.Now().Before(notBefore) || ops.CheckUnlocked(ctx, n) != nil {
+			return nil
 		}
 		err := verifyDue(ctx, n, due)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errSuperseded) {
@@ -41,8 +42,12 @@ func runSchedule(ctx context.Context, n *node.Node, isPrimary func() bool) error
 		}
 		notBefore = time.Now().Add(delay)
 		delay = min(2*delay, maxRetryDelay)
+		return nil
 	}
-	return nil
+	return schedule.Job{
+		Name: "verify the data", While: isPrimary, Every: scheduleInterval, WaitFirst: true, Run: verifyIfDue,
+		Stop: func() { attempted = nil },
+	}
 }
 
 func dueNodes(w node.World, dataNodes []string, uptime time.Duration, now time.Time) (due []string) {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -11,7 +12,7 @@ import (
 	"pgha/supervisor"
 )
 
-// Feature declares the operations, and the loop that configures the local PostgreSQL.
+// Feature declares the operations, and the jobs that configure the local PostgreSQL.
 func Feature(n *node.Node, owner *supervisor.User, k *kernel.Kernel) ops.Feature {
 	m := &manager{n: n, owner: owner, kernel: k, stored: ops.NewStoredState[[]byte](n, key, "LDAP"), rejected: newRejections(probe)}
 	return ops.Feature{
@@ -25,8 +26,8 @@ func Feature(n *node.Node, owner *supervisor.User, k *kernel.Kernel) ops.Feature
 			tryTask.Register(n, m.try)
 			applyTask.Register(n, m.apply)
 		},
-		DataLoops: ops.Loops{"configure LDAP": m.run, "reset stalled LDAP logins": m.resetStalled},
-		Keys:      []string{key},
+		DataJobs: []schedule.Job{m.syncJob(), m.stalledJob()},
+		Keys:     []string{key},
 		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
 			w.LDAPRev, _, _ = store.Value(ctx, key, new([]byte))
 			_, _ = m.stored.Read(ctx, store) // a damaged value keeps the previous settings, and must not fail the pass

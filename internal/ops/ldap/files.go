@@ -14,7 +14,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/sqladmin"
 )
@@ -72,12 +72,22 @@ func renderMembers(users []string) string {
 	return noUsers + text.String()
 }
 
-// run keeps the files up to date. It has a loop of its own, so that a silent directory delays no reconcile pass.
-func (m *manager) run(ctx context.Context) error {
-	for poll.Sleep(ctx, syncInterval) {
-		m.n.ProblemContext(ctx, api.CodeLDAP, errors.Join(m.sync(ctx, m.stored.Cached)))
+// syncJob keeps the files up to date. It is no step of the reconcile pass, which a silent directory would delay.
+func (m *manager) syncJob() schedule.Job {
+	hasFiles := true // until the first run; files remain after a snapshot without LDAP is restored
+	return schedule.Job{
+		Name: "configure LDAP", Every: syncInterval, WaitFirst: true,
+		While: func() bool {
+			sealed := m.stored.Cached()
+			return hasFiles || sealed != nil && len(*sealed) > 0
+		},
+		Run: func(ctx context.Context) error {
+			m.n.ProblemContext(ctx, api.CodeLDAP, errors.Join(m.sync(ctx, m.stored.Cached)))
+			_, err := os.Stat(m.n.Paths.LDAPDir())
+			hasFiles = err == nil
+			return nil
+		},
 	}
-	return nil
 }
 
 // sync writes the files for the encrypted settings. PostgreSQL gets only the servers that work, and admits no LDAP user if none does:

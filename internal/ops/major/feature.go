@@ -2,6 +2,7 @@ package major
 
 import (
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/ops"
 )
 
@@ -10,7 +11,7 @@ func (u *Upgrader) Feature() ops.Feature {
 	return ops.Feature{
 		Operations: []ops.Spec{ops.Implement(api.OpUpgradeMajor, ops.Lock|ops.DataNode|ops.ReplicaOutage, u.plan, u.run)},
 		Tasks:      u.registerTasks,
-		DataLoops:  ops.Loops{"carry on a major upgrade": u.RunPhaseLoop},
+		DataJobs:   []schedule.Job{u.phaseJob(), u.postUpgradeJob()},
 		Keys:       []string{ops.KeyMajor},
 		Load:       u.LoadState,
 	}

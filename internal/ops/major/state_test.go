@@ -1,13 +1,11 @@
 package major
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"reflect"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"pgha/api"
@@ -144,17 +142,19 @@ func TestDirForVersion(t *testing.T) {
 
 // Only the current primary reports upgrade problems.
 func TestFormerPrimaryClearsProblems(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-		m := New(n, Host{OwnsGate: func() bool { return false }})
-		m.state.SetCached(upgradeState{Phase: phaseCopy})
-		for _, component := range []api.Code{api.CodeMajorUpgradeStep, api.CodeMajorUpgradeAnalyze} {
-			n.Problem(component, errors.New("the store does not answer"))
+	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	m := New(n, Host{OwnsGate: func() bool { return false }})
+	m.state.SetCached(upgradeState{Phase: phaseCopy})
+	for _, component := range []api.Code{api.CodeMajorUpgradeStep, api.CodeMajorUpgradeAnalyze} {
+		n.Problem(component, errors.New("the store does not answer"))
+	}
+	for _, job := range m.Feature().DataJobs {
+		if job.While() {
+			t.Errorf("the job %q runs on a replica", job.Name)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		if err := m.RunPhaseLoop(ctx); err != nil || len(n.Problems()) > 0 {
-			t.Errorf("%v, %v", err, n.Problems())
-		}
-	})
+		job.Stop()
+	}
+	if len(n.Problems()) > 0 {
+		t.Errorf("a replica reports %v", n.Problems())
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
@@ -43,10 +44,8 @@ type Upgrader struct {
 
 	// pendingReplies counts local operations that have not sent their result. The daemon must not restart until it is zero.
 	pendingReplies atomic.Int32
-
-	inPostUpgrade atomic.Bool
-	downtime      ops.Downtime
-	linkMu        sync.Mutex // held while writing the new version's files
+	downtime       ops.Downtime
+	linkMu         sync.Mutex // held while writing the new version's files
 
 	mu              sync.Mutex
 	reconciledPhase phase  // applied by the last complete pass
@@ -97,28 +96,49 @@ func (u *Upgrader) registerTasks() {
 	RemoveOldTask.Register(u.n, u.removeOldVersion)
 }
 
-// RunPhaseLoop advances the phases that need no operator, while this node owns the gate.
-func (u *Upgrader) RunPhaseLoop(ctx context.Context) error {
-	for node.WaitTick(ctx, time.Second) {
-		state := u.state.Cached()
-		if state == nil || state.Phase == "" || state.Phase == phaseAborted || state.canAbort() || !u.host.OwnsGate() {
-			u.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, nil) // finished, or handled by another node
-			u.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, nil)
-			continue
-		}
-		err := u.advancePhase(ctx)
-		if errors.Is(err, cluster.ErrConflict) {
-			err = nil // retried in the next iteration
-		}
-		u.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, err)
-		if (state.Phase == phaseCopy || state.Phase == phaseAwaitFinish) && u.inPostUpgrade.CompareAndSwap(false, true) {
-			go func() {
-				defer u.inPostUpgrade.Store(false)
-				u.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, u.runPostUpgrade(ctx))
-			}()
-		}
+// phaseJob advances the phases that need no operator, while this node owns the gate.
+func (u *Upgrader) phaseJob() schedule.Job {
+	return schedule.Job{
+		Name: "carry on a major upgrade", While: u.isUnattended, Every: time.Second,
+		Run: func(ctx context.Context) error {
+			err := u.advancePhase(ctx)
+			if errors.Is(err, cluster.ErrConflict) {
+				err = nil // retried in the next run
+			}
+			u.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, err)
+			return nil
+		},
+		Stop: func() { u.n.Problem(api.CodeMajorUpgradeStep, nil) },
 	}
-	return nil
+}
+
+// postUpgradeJob does the slow work on the new primary, beside the phases.
+func (u *Upgrader) postUpgradeJob() schedule.Job {
+	return schedule.Job{
+		Name: "analyze after a major upgrade", While: u.servesNewVersion, Every: time.Second,
+		Run: func(ctx context.Context) error {
+			u.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, u.runPostUpgrade(ctx))
+			return nil
+		},
+		Stop: func() { u.n.Problem(api.CodeMajorUpgradeAnalyze, nil) },
+	}
+}
+
+// isUnattended reports whether this node must advance an upgrade that can no longer be aborted.
+func (u *Upgrader) isUnattended() bool {
+	state := u.state.Cached()
+	if state == nil || state.Phase == "" || state.Phase == phaseAborted {
+		return false
+	}
+	return !state.canAbort() && u.host.OwnsGate()
+}
+
+func (u *Upgrader) servesNewVersion() bool {
+	if !u.isUnattended() {
+		return false
+	}
+	phase := u.state.Cached().Phase
+	return phase == phaseCopy || phase == phaseAwaitFinish
 }
 
 func (u *Upgrader) advancePhase(ctx context.Context) error {

@@ -2,6 +2,7 @@ package member
 
 import (
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -16,7 +17,7 @@ func (m *Manager) Feature() ops.Feature {
 			ops.Implement(api.OpMemberRemove, peerNeeds, m.planRemove, m.remove),
 			ops.Implement(api.OpMemberReplace, peerNeeds, m.planReplace, m.createReplaceToken),
 		},
-		DataLoops: ops.Loops{"purge tokens": m.purgeTokens},
+		DataJobs: []schedule.Job{{Name: "purge tokens", Every: tokenPurgeInterval, WaitFirst: true, Run: m.purgeTokens}},
 		Endpoints: []node.Endpoint{
 			node.Anyone.Allow("POST "+cluster.PathJoin, m.serveJoin),
 			node.Anyone.Allow("GET "+cluster.PathHello, m.serveJoin),

@@ -11,6 +11,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
+	"pgha/internal/ops"
 )
 
 func (m *Manager) createToken(ctx context.Context, req api.TokenRequest) (api.TokenAnswer, error) {
@@ -106,18 +107,13 @@ func (m *Manager) serveRevoke(w http.ResponseWriter, r *http.Request) {
 
 const tokenPurgeInterval = 10 * time.Minute
 
-// purgeTokens deletes old tokens until ctx is done. A token from a fast clock would otherwise become valid when its date comes.
+// purgeTokens deletes old tokens. A token from a fast clock would otherwise become valid when its date comes.
 func (m *Manager) purgeTokens(ctx context.Context) error {
-	for node.WaitTick(ctx, tokenPurgeInterval) {
-		store, err := m.n.Store()
-		if err != nil || !m.n.IsTimeAgreed() {
-			continue
-		}
-		purgeCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		if err := store.PurgeTokens(purgeCtx, m.n.Now()); err != nil {
-			m.n.Log.Debug("cannot purge tokens", "err", err)
-		}
-		cancel()
+	store, err := m.n.Store()
+	if err != nil || !m.n.IsTimeAgreed() {
+		return err
 	}
-	return nil
+	ctx, cancel := context.WithTimeout(ctx, ops.QuorumTimeout)
+	defer cancel()
+	return store.PurgeTokens(ctx, m.n.Now())
 }

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -19,6 +20,6 @@ func (r *Recovery) Feature() ops.Feature {
 			node.Operator.Allow("POST /v1/snapshots", r.snapshotHandler),
 			node.Members.Allow("POST "+pathFollow, r.followHandler),
 		},
-		Loops: ops.Loops{"save snapshots": r.runDailySnapshots},
+		Jobs: []schedule.Job{r.snapshotJob()},
 	}
 }

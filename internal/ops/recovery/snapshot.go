@@ -14,6 +14,7 @@ import (
 	"pgha/api"
 	"pgha/embedded"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/schedule"
 	"pgha/internal/base/snapfile"
 	"pgha/internal/model/cluster"
 	"pgha/internal/ops"
@@ -119,33 +120,24 @@ func isDailyDue(all []api.SnapshotInfo, now time.Time) bool {
 	return true
 }
 
-// runDailySnapshots takes a snapshot once a day.
-func (r *Recovery) runDailySnapshots(ctx context.Context) error {
-	t := time.NewTicker(snapshotPollInterval)
-	defer t.Stop()
-	var last time.Time // when a current snapshot was last confirmed
-	for {
-		if time.Since(last) >= snapshotInterval/24 {
-			done, err := r.ensureDailySnapshot(ctx)
-			r.ProblemContext(ctx, api.CodeDailySnapshot, err)
-			if done {
-				last = time.Now()
+// snapshotJob takes a snapshot once a day, starting when the cluster's state has been read.
+func (r *Recovery) snapshotJob() schedule.Job {
+	isCurrent := false
+	return schedule.Job{
+		Name: "save snapshots", While: func() bool { return r.host.SelfFence.Generation().Number > 0 }, Every: time.Hour,
+		Sooner: func() time.Duration {
+			if isCurrent {
+				return 0
 			}
-		}
-		select {
-		case <-ctx.Done():
+			return snapshotPollInterval
+		},
+		Run: func(ctx context.Context) error {
+			var err error
+			isCurrent, err = r.ensureDailySnapshot(ctx)
+			r.ProblemContext(ctx, api.CodeDailySnapshot, err)
 			return nil
-		case <-r.nextTick(t.C):
-		}
+		},
 	}
-}
-
-// nextTick returns c, or a shorter timer until the first snapshot is possible.
-func (r *Recovery) nextTick(c <-chan time.Time) <-chan time.Time {
-	if r.host.SelfFence.Generation().Number == 0 {
-		return time.After(time.Second)
-	}
-	return c
 }
 
 // ensureDailySnapshot takes a snapshot if it is due, and reports whether a current snapshot exists.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
 	"pgha/internal/ops"
@@ -35,9 +36,7 @@ func Feature(n *node.Node, local *programs.Manager, runner *ops.Runner, primaryT
 				return none, local.Discard(ctx, in.Primary)
 			})
 		},
-		DataLoops: ops.Loops{
-			"copy the data to a former site": func(ctx context.Context) error { return runRejoin(ctx, n, runner, primaryTimeline) },
-		},
+		DataJobs: []schedule.Job{rejoinJob(n, runner, primaryTimeline)},
 	}
 }
 

@@ -2,11 +2,11 @@ package rolling
 
 import (
 	"context"
-	"encoding/json"
 	"regexp"
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -28,18 +28,11 @@ func decideRejoin(remote api.PostgresReport, primaryTimeline int) bool {
 	return missingWALPattern.MatchString(remote.Astray) && remote.Timeline < primaryTimeline
 }
 
-// runRejoin gives the nodes of a former site a new copy of the data if they cannot catch up. Their data is moved aside. It acts while
+// rejoinJob gives the nodes of a former site a new copy of the data if they cannot catch up. Their data is moved aside. It acts while
 // primaryTimeline returns the timeline of this node as the primary, and not 0.
-func runRejoin(ctx context.Context, n *node.Node, runner *ops.Runner, primaryTimeline func() int) error {
-	spec, err := runner.Find(string(api.OpReinit))
-	if err != nil {
-		return err
-	}
+func rejoinJob(n *node.Node, runner *ops.Runner, primaryTimeline func() int) schedule.Job {
 	notBefore := map[string]time.Time{}
-	for node.WaitTick(ctx, rejoinInterval) {
-		if !cluster.HasSites(n.World().Members) {
-			continue
-		}
+	rejoinOne := func(ctx context.Context) error {
 		for name, r := range n.Peers.RecentReports() {
 			if !n.InOtherSite(name) || !decideRejoin(r.Postgres, primaryTimeline()) || time.Now().Before(notBefore[name]) {
 				continue
@@ -47,12 +40,15 @@ func runRejoin(ctx context.Context, n *node.Node, runner *ops.Runner, primaryTim
 			if ops.CheckUnlocked(ctx, n) != nil {
 				break
 			}
-			request, _ := json.Marshal(api.ReinitRequest{Node: name}) // it has only text and flags
-			operation := api.OperationRequest{ID: "rejoin", Actor: api.ActorPgha, Timeout: rejoinTimeout, Request: request}
-			runner.Do(ctx, spec, operation, func(api.OperationLine) {}) // the runner records a failure
+			req := api.OperationRequest{ID: "rejoin", Actor: api.ActorPgha, Timeout: rejoinTimeout}
+			_, err := ops.RunUnattended(ctx, runner, api.OpReinit, api.ReinitRequest{Node: name}, req) // the runner records a failure
 			notBefore[name] = time.Now().Add(rejoinRetryDelay)
-			break // the other reports are old by now
+			return err // the other reports are old by now
 		}
+		return nil
 	}
-	return nil
+	return schedule.Job{
+		Name: "copy the data to a former site", While: func() bool { return cluster.HasSites(n.World().Members) },
+		Every: rejoinInterval, WaitFirst: true, Run: rejoinOne,
+	}
 }

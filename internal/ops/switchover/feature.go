@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -33,8 +34,8 @@ func Feature(n *node.Node, runner *ops.Runner, isPrimary func() bool) ops.Featur
 				api.Reply(w, p, err)
 			}),
 		},
-		DataLoops: ops.Loops{"carry out switchovers": func(ctx context.Context) error { return runScheduler(ctx, n, runner, isPrimary) }},
-		Keys:      []string{KeySchedule},
+		DataJobs: []schedule.Job{plannedJob(n, runner, isPrimary)},
+		Keys:     []string{KeySchedule},
 		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) (err error) {
 			w.Planned, err = ReadSchedule(ctx, store)
 			return err

@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -214,16 +215,16 @@ func decideDue(p api.PlannedSwitchover, self, primary string, now time.Time) (sc
 	return scheduleRun, "it is due"
 }
 
-// runScheduler executes a scheduled switchover if this node is the primary when it is due.
-func runScheduler(ctx context.Context, n *node.Node, runner *ops.Runner, isPrimary func() bool) error {
+// plannedJob executes a scheduled switchover if this node is the primary when it is due.
+func plannedJob(n *node.Node, runner *ops.Runner, isPrimary func() bool) schedule.Job {
 	var lastFailure struct {
 		rev    int64
 		reason error
 	}
-	for node.WaitTick(ctx, scheduleCheckInterval) {
+	executeIfDue := func(ctx context.Context) error {
 		p := n.World().Planned
 		if p == nil {
-			continue
+			return nil
 		}
 		leader := ""
 		if isPrimary() {
@@ -243,7 +244,7 @@ func runScheduler(ctx context.Context, n *node.Node, runner *ops.Runner, isPrima
 				req := api.OperationRequest{ID: "planned", Actor: "planned", Timeout: maxScheduleDelay}
 				result := runner.Do(ctx, scheduledOperation(p), req, func(api.OperationLine) {})
 				if result.Error == nil {
-					continue
+					return nil
 				}
 				err = result.Error
 			}
@@ -252,8 +253,12 @@ func runScheduler(ctx context.Context, n *node.Node, runner *ops.Runner, isPrima
 			}
 			lastFailure.rev, lastFailure.reason = p.Rev, err
 		}
+		return nil
 	}
-	return nil
+	return schedule.Job{
+		Name: "carry out switchovers", While: func() bool { return n.World().Planned != nil },
+		Every: scheduleCheckInterval, WaitFirst: true, Run: executeIfDue,
+	}
 }
 
 func scheduledOperation(p *node.ScheduledSwitchover) ops.Spec {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -20,9 +21,8 @@ func (m *Manager) Feature() ops.Feature {
 			node.DataMembers.Allow("POST "+pathProgramCheck, m.serveCheck),
 			node.DataMembers.Allow("POST "+pathProgramTrial, m.serveTrial),
 		},
-		Loops: ops.Loops{
-			"check the new version": m.runTrial, "renew the unit": m.maintainUnit, "watch the installed program": m.watchInstalled,
-		},
+		Loops: ops.Loops{"check the new version": m.runTrial},
+		Jobs:  []schedule.Job{m.unitJob(), m.installedJob()},
 		Report: func(_ context.Context, r *api.Report) {
 			r.Installed, r.Upgrade = m.InstalledVersion(), m.image.Report()
 		},

@@ -6,21 +6,20 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 )
 
 const installedCheckInterval = 5 * time.Second
 
-// watchInstalled detects that the installed binary was replaced, for example by a package. It restarts nothing: the new binary
+// installedJob detects that the installed binary was replaced, for example by a package. It restarts nothing: the new binary
 // runs after the next start or upgrade.
-func (m *Manager) watchInstalled(ctx context.Context) error {
+func (m *Manager) installedJob() schedule.Job {
 	var last os.FileInfo
-	for {
+	check := func(ctx context.Context) error {
 		last = m.checkInstalled(ctx, last)
-		if !poll.Sleep(ctx, installedCheckInterval) {
-			return nil
-		}
+		return nil
 	}
+	return schedule.Job{Name: "watch the installed program", Every: installedCheckInterval, Run: check}
 }
 
 // checkInstalled records the installed version if it differs from the running version. It inspects each file once; last is the

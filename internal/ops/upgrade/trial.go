@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node/install"
 	"pgha/internal/node/programs"
@@ -200,16 +201,15 @@ func describeProcessChanges(before, now health) string {
 
 const unitCheckInterval = time.Minute
 
-// maintainUnit updates the systemd unit after a configuration change, an upgrade performed by an older version, or a tablespace
+// unitJob updates the systemd unit after a configuration change, an upgrade performed by an older version, or a tablespace
 // on a new disk. The unit must be current before the next boot.
-func (m *Manager) maintainUnit(ctx context.Context) error {
+func (m *Manager) unitJob() schedule.Job {
 	var last systemd.Unit
-	for {
+	renew := func(ctx context.Context) error {
 		last = m.reconcileUnit(ctx, last, m.writeUnit)
-		if !poll.Sleep(ctx, unitCheckInterval) {
-			return nil
-		}
+		return nil
 	}
+	return schedule.Job{Name: "renew the unit", Every: unitCheckInterval, Run: renew}
 }
 
 // reconcileUnit writes the unit if it differs from last, and returns the unit in effect. An unchanged unit is not rewritten,
