@@ -36,7 +36,7 @@ type Manager struct {
 	n *node.Node
 	// status returns false while this node is out of service.
 	status   func(context.Context) (api.Status, bool)
-	stored   *ops.StoredState[[]byte]
+	stored   ops.SealedState[targetList]
 	started  time.Time
 	changed  chan struct{}
 	loaded   sync.Once
@@ -59,7 +59,7 @@ type Manager struct {
 // New returns a node's Manager. status must be cheap, as it is called every few seconds while a target exists.
 func New(n *node.Node, status func(context.Context) (api.Status, bool)) *Manager {
 	return &Manager{
-		n: n, status: status, stored: ops.NewStoredState[[]byte](n, Key, "the notification targets"), started: time.Now(),
+		n: n, status: status, stored: ops.NewSealedState[targetList](n, Key, "the notification targets"), started: time.Now(),
 		changed: make(chan struct{}, 1), state: localState{Sent: history{}},
 	}
 }

@@ -37,17 +37,6 @@ type localState struct {
 	Queues map[string]*queue `json:"queues"` // by target
 }
 
-func (m *Manager) decrypt(sealed []byte) (list targetList, err error) {
-	if len(sealed) == 0 {
-		return list, nil
-	}
-	plain, err := cluster.Decrypt(*m.n.EncryptionKey, m.n.State.ClusterID, Key, sealed)
-	if err == nil {
-		err = json.Unmarshal(plain, &list)
-	}
-	return list, err
-}
-
 // readFile restores the previous daemon's state. After damage, etcd has the targets and the other data nodes have the history.
 func (m *Manager) readFile() {
 	var saved localState
@@ -69,7 +58,7 @@ func (m *Manager) setTargets(sealed []byte) error {
 	if bytes.Equal(sealed, m.state.Sealed) {
 		return nil
 	}
-	list, err := m.decrypt(sealed)
+	list, err := m.stored.Open(sealed)
 	if err != nil {
 		return err
 	}
@@ -133,7 +122,7 @@ func (m *Manager) fetch(ctx context.Context) (targetList, int64, error) {
 	if err != nil {
 		return targetList{}, 0, fmt.Errorf("cannot read the notification targets (check the quorum with pgha status): %w", err)
 	}
-	list, err := m.decrypt(sealed)
+	list, err := m.stored.Open(sealed)
 	if err != nil {
 		list = m.targets()
 	}
@@ -142,15 +131,7 @@ func (m *Manager) fetch(ctx context.Context) (targetList, int64, error) {
 
 // put stores the targets if their revision is still rev, and waits briefly until this node uses them.
 func (m *Manager) put(ctx context.Context, list targetList, rev int64) error {
-	plain, err := json.Marshal(list)
-	if err != nil {
-		return err
-	}
-	sealed, err := cluster.Encrypt(*m.n.EncryptionKey, m.n.State.ClusterID, Key, plain)
-	if err != nil {
-		return err
-	}
-	if err := m.stored.Put(ctx, sealed, rev, nil); err != nil {
+	if err := m.stored.Put(ctx, list, rev); err != nil {
 		return err
 	}
 	poll.Holds(ctx, 50*time.Millisecond, sendTimeout, func() bool { return m.n.World().NotifyRev > rev })

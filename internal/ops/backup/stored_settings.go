@@ -17,6 +17,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
 )
@@ -56,25 +57,18 @@ type storedSettings struct {
 
 // encryptedSettings is the format in etcd, and on disk for a start without a quorum.
 type encryptedSettings struct {
-	Sealed []byte `json:"sealed"`
+	Sealed ops.Sealed[storedSettings] `json:"sealed"`
 }
 
 func (s storedSettings) encrypt(key cluster.SealingKey, clusterID string) (encryptedSettings, error) {
-	plain, err := json.Marshal(s)
-	if err != nil {
-		return encryptedSettings{}, fmt.Errorf("encode the backup settings: %w", err)
-	}
-	data, err := cluster.Encrypt(key, clusterID, KeySettings, plain)
+	data, err := ops.Seal(key, clusterID, KeySettings, s)
 	return encryptedSettings{data}, err
 }
 
 func (s encryptedSettings) decrypt(key cluster.SealingKey, clusterID string) (v storedSettings, err error) {
-	plain, err := cluster.Decrypt(key, clusterID, KeySettings, s.Sealed)
+	v, err = s.Sealed.Open(key, clusterID, KeySettings)
 	if err != nil {
 		return v, fmt.Errorf("read the backup settings: %w", err)
-	}
-	if err := json.Unmarshal(plain, &v); err != nil {
-		return storedSettings{}, errors.New("read the backup settings: another version of pgha wrote them")
 	}
 	return v, nil
 }
@@ -121,17 +115,10 @@ func (m *Manager) cacheSettings(s encryptedSettings, rev int64) error {
 	return nil
 }
 
-// Refresh reads the backup status into w and updates the cached settings. If the settings are unreadable, the node keeps the
-// previous ones.
+// Refresh reads the backup status into w and, on a data node, adopts the cluster's settings.
 func (m *Manager) Refresh(ctx context.Context, store *cluster.Reader, w *node.World) error {
-	var status api.Backups
-	_, found, err := store.Value(ctx, KeyStatus, &status)
-	if err != nil {
+	if err := loadStatus(ctx, store, w); err != nil {
 		return err
-	}
-	w.Backups = nil
-	if found {
-		w.Backups = &status
 	}
 	if m.n.EncryptionKey == nil {
 		return nil
@@ -142,30 +129,52 @@ func (m *Manager) Refresh(ctx context.Context, store *cluster.Reader, w *node.Wo
 		return err
 	}
 	if !found {
-		m.settings.mu.Lock()
-		defer m.settings.mu.Unlock()
-		if m.settings.ciphertext != nil {
-			m.settings.ciphertext, m.settings.value, m.settings.rev = nil, storedSettings{}, 0
-			return os.RemoveAll(m.n.Paths.BackupSettings())
-		}
+		return m.forgetSettings()
+	}
+	return m.adoptSettings(s, rev)
+}
+
+func loadStatus(ctx context.Context, store *cluster.Reader, w *node.World) error {
+	var status *api.Backups // stays nil without the key
+	if _, _, err := store.Value(ctx, KeyStatus, &status); err != nil {
+		return err
+	}
+	w.Backups = status
+	return nil
+}
+
+// forgetSettings deletes this node's copies of the settings.
+func (m *Manager) forgetSettings() error {
+	m.settings.mu.Lock()
+	defer m.settings.mu.Unlock()
+	if m.settings.ciphertext == nil {
 		return nil
 	}
+	m.settings.ciphertext, m.settings.value, m.settings.rev = nil, storedSettings{}, 0
+	return os.RemoveAll(m.n.Paths.BackupSettings())
+}
+
+// adoptSettings updates this node's copies of the settings. If s is unreadable, the node keeps the previous ones.
+func (m *Manager) adoptSettings(s encryptedSettings, rev int64) error {
 	before, _ := m.settings.get()
-	err = m.cacheSettings(s, rev)
+	err := m.cacheSettings(s, rev)
 	m.n.Problem(api.CodeBackupSettings, err)
 	if err != nil {
 		return nil // the rest of the cluster's state is good
 	}
 	after, _ := m.settings.get()
-	if after == before {
-		if _, err := os.Stat(m.n.Paths.BackupSettings()); err == nil {
-			return nil
-		}
+	if _, err := os.Stat(m.n.Paths.BackupSettings()); err == nil && after == before {
+		return nil
 	}
+	return errors.Join(m.saveSettings(s), m.removeForgottenConfigs(after))
+}
+
+// saveSettings writes the file that [Manager.Load] reads.
+func (m *Manager) saveSettings(s encryptedSettings) error {
 	if err := m.makeDirs(); err != nil {
 		return err
 	}
-	return errors.Join(fsx.WriteJSON(m.n.Paths.BackupSettings(), s, 0o600), m.removeForgottenConfigs(after))
+	return fsx.WriteJSON(m.n.Paths.BackupSettings(), s, 0o600)
 }
 
 // fetchSettings does a quorum read, because the cache may predate the last command.

@@ -15,6 +15,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/schedule"
+	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/sqladmin"
 )
@@ -92,14 +93,14 @@ func (m *manager) syncJob() schedule.Job {
 
 // sync writes the files for the encrypted settings. PostgreSQL gets only the servers that work, and admits no LDAP user if none does:
 // logins that wait for a silent server would use up the connection slots.
-func (m *manager) sync(ctx context.Context, settings func() *[]byte) (directoryErr, err error) {
+func (m *manager) sync(ctx context.Context, settings func() *ops.Sealed[api.LDAP]) (directoryErr, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir, sealed := m.n.Paths.LDAPDir(), settings()
 	if _, err := os.Stat(dir); sealed == nil || len(*sealed) == 0 && err != nil {
 		return nil, nil // the settings are not known yet, or LDAP was never on
 	}
-	d, err := m.decrypt(*sealed)
+	d, err := m.stored.Open(*sealed)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ package ldap
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -41,7 +40,7 @@ type manager struct {
 	n      *node.Node
 	owner  *supervisor.User // PostgreSQL's; nil on a witness
 	kernel *kernel.Kernel   // nil on a witness
-	stored *ops.StoredState[[]byte]
+	stored ops.SealedState[api.LDAP]
 	port   atomic.Uint32 // of the servers that PostgreSQL was last given, or 0
 
 	rejected *rejections
@@ -50,23 +49,12 @@ type manager struct {
 	loaded bool       // PostgreSQL was told of the current files
 }
 
-func (m *manager) decrypt(sealed []byte) (d api.LDAP, err error) {
-	if len(sealed) == 0 {
-		return d, nil
-	}
-	plain, err := cluster.Decrypt(*m.n.EncryptionKey, m.n.State.ClusterID, key, sealed)
-	if err == nil {
-		err = json.Unmarshal(plain, &d)
-	}
-	return d, err
-}
-
 func (m *manager) fetch(ctx context.Context) (api.LDAP, error) {
 	sealed, _, err := m.stored.Fetch(ctx)
 	if err != nil {
 		return api.LDAP{}, err
 	}
-	return m.decrypt(sealed)
+	return m.stored.Open(sealed)
 }
 
 func (m *manager) show(ctx context.Context, _ *node.Node, _ *ops.Run, _ node.None) (api.LDAP, error) {
@@ -98,7 +86,7 @@ func (m *manager) apply(ctx context.Context, user api.UserRequest) (none node.No
 		if err != nil {
 			return err
 		}
-		if _, err := m.sync(ctx, func() *[]byte { return &sealed }); err != nil {
+		if _, err := m.sync(ctx, func() *ops.Sealed[api.LDAP] { return &sealed }); err != nil {
 			return err
 		}
 		conn, err := m.n.ConnectLocalPostgres(ctx)
@@ -127,16 +115,11 @@ func (m *manager) applyOnAll(ctx context.Context, r *ops.Run, user string) {
 
 // store replaces the settings, applies them and reports the event.
 func (m *manager) store(ctx context.Context, r *ops.Run, d api.LDAP, event string) error {
-	plain, _ := json.Marshal(d) // cannot fail for strings
-	sealed, err := cluster.Encrypt(*m.n.EncryptionKey, m.n.State.ClusterID, key, plain)
-	if err != nil {
-		return err
-	}
 	_, rev, err := m.stored.Fetch(ctx)
 	if err != nil {
 		return err
 	}
-	if err := m.stored.Put(ctx, sealed, rev, nil); err != nil {
+	if err := m.stored.Put(ctx, d, rev); err != nil {
 		return err
 	}
 	m.n.Event(api.EventSecrets, "", r.Actor(), "%s", event)
