@@ -284,6 +284,8 @@ type ArchiveReport struct {
 	Last    string    `json:"last,omitempty"` // newest archived file
 	// Lasts estimates how long the free space will last. It is set while pending WAL fills the disk.
 	Lasts time.Duration `json:"lasts,omitempty"`
+	// Until is the time of the newest archived commit. It is set while an idle primary archives less often than once a minute.
+	Until time.Time `json:"until,omitzero"`
 }
 
 // With returns b updated with the primary's archive report, which may be nil.
@@ -300,6 +302,9 @@ func (b *Backups) With(r *ArchiveReport, now time.Time) *Backups {
 		}
 		if !b.Paused {
 			to = now.Add(-time.Minute) // archive_timeout
+		}
+		if !r.Until.IsZero() && r.Until.Before(to) {
+			to = r.Until
 		}
 	}
 	if !b.Limit.IsZero() && (to.IsZero() || !to.Before(b.Limit)) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
@@ -33,14 +34,33 @@ func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck, 
 	}.Verify(ctx, c)
 }
 
-// RunCheckScheduler starts the restore checks that are due, and cleans up after them.
-func (m *Manager) RunCheckScheduler(ctx context.Context, runner *ops.Runner) error {
-	schedule := check.Schedule{Node: m.n, Runner: runner, Operation: checkOperation, OwnsGate: m.host.OwnsGate}
-	for node.WaitTick(ctx, schedulerInterval) {
-		m.cleanUpCheck(ctx)
-		schedule.RunIfDue(ctx)
+// checkJob starts the restore checks that are due.
+func (m *Manager) checkJob(runner *ops.Runner) schedule.Job {
+	checks := check.Schedule{Node: m.n, Runner: runner, Operation: checkOperation, OwnsGate: m.host.OwnsGate}
+	return schedule.Job{
+		Name: "check that backups can be restored", While: m.archivesWAL, Every: schedulerInterval, WaitFirst: true,
+		Run: func(ctx context.Context) error {
+			checks.RunIfDue(ctx)
+			return nil
+		},
 	}
-	return nil
+}
+
+// archivesWAL reports whether this node is the primary of a cluster with backups.
+func (m *Manager) archivesWAL() bool {
+	backups := m.n.World().Backups
+	return backups != nil && backups.On && m.host.OwnsGate()
+}
+
+func (m *Manager) checkCleanupJob() schedule.Job {
+	return schedule.Job{
+		Name: "clean up after a restore check", Every: schedulerInterval, WaitFirst: true,
+		While: func() bool { return len(m.n.ProblemsOf(api.CodeScratchServers)) > 0 },
+		Run: func(ctx context.Context) error {
+			m.cleanUpCheck(ctx)
+			return nil
+		},
+	}
 }
 
 func (m *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, error) {

@@ -74,11 +74,6 @@ func (op operation) losses(inv external.Inventory, exportDir string) []string {
 // Losses returns the plan lines for the state that is not restored. Call [FreshHost.UseSavedState] first.
 func (h FreshHost) Losses() []string { return external.FreshHostLosses(h.Clone, h.external.Slots) }
 
-// ReportGaps runs [external.ReportGaps].
-func (m *Manager) ReportGaps(ctx context.Context) error {
-	return external.ReportGaps(ctx, m.n, m.host.OwnsGate)
-}
-
 // disableStagingJobs removes the job libraries from each level of a staging copy's configuration, so that resetting one
 // level does not enable them again. It appends an override, because included files can be outside the data directory.
 func (w Workspace) disableStagingJobs(ctx context.Context) error {

@@ -5,14 +5,18 @@ import (
 	"net/http"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/ops/restore/check"
+	"pgha/internal/ops/restore/external"
 )
 
-// Feature declares restores of the cluster, of a copy beside it and of single tables, and the weekly check.
+// Feature declares restores of the cluster, of a copy beside it and of single tables, and the weekly check. It must follow the
+// feature of backups, whose report it extends.
 func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
+	heartbeats := &heartbeatWriter{m: m}
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpRestoreBeside, ops.DataNode, m.planBeside, m.runBeside),
@@ -43,17 +47,18 @@ func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
 			node.DataMembers.Allow("POST "+pathSession, m.serveSession),
 			node.Operator.Allow("POST "+api.PathBesideRelay, api.Answers((&relay{Manager: m}).open)),
 		},
-		Tasks: m.registerTasks,
-		DataLoops: ops.Loops{
-			"resume an interrupted restore":           m.ResumeInterrupted,
-			"manage temporary instances":              m.Run,
-			"report replication gaps after a restore": m.ReportGaps,
-			"write heartbeats for backups":            m.RunHeartbeat,
-			"record wrong dates of commits":           m.recordMisdatedPeriods,
-			"remove what restores have moved aside":   m.RunFormerDataCleanup,
-			"check that backups can be restored":      func(ctx context.Context) error { return m.RunCheckScheduler(ctx, runner) },
+		Tasks:     m.registerTasks,
+		DataLoops: ops.Loops{"resume an interrupted restore": m.ResumeInterrupted, "manage temporary instances": m.Run},
+		DataJobs: []schedule.Job{
+			external.GapsJob(m.n, m.host.OwnsGate),
+			heartbeats.job(),
+			m.misdatedJob(),
+			m.formerDataJob(),
+			m.checkJob(runner),
+			m.checkCleanupJob(),
 		},
-		Keys: []string{check.Key, KeyState, keyMisdated},
+		DataReport: heartbeats.report,
+		Keys:       []string{check.Key, KeyState, keyMisdated},
 		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
 			if err := check.Load(ctx, store, w); err != nil {
 				return err

@@ -13,8 +13,8 @@ import (
 	"pgha/api"
 	"pgha/internal/base/diskuse"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/clocks"
-	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgtool"
 )
@@ -102,17 +102,21 @@ func (state restoreState) undoStatus() *api.Undo {
 	return nil
 }
 
-// RunFormerDataCleanup deletes this node's former data when it expires.
-func (m *Manager) RunFormerDataCleanup(ctx context.Context) error {
+// formerDataJob deletes this node's former data when it expires.
+func (m *Manager) formerDataJob() schedule.Job {
 	var watch formerDataWatch
-	for node.WaitTick(ctx, schedulerInterval) {
-		if state := m.state.Cached(); state != nil && len(state.formerDataOn(m.n.Config.Name)) > 0 {
+	return schedule.Job{
+		Name: "remove what restores have moved aside", Every: schedulerInterval, WaitFirst: true,
+		While: func() bool {
+			state := m.state.Cached()
+			return state != nil && len(state.formerDataOn(m.n.Config.Name)) > 0
+		},
+		Run: func(ctx context.Context) error {
 			m.n.ProblemContext(ctx, api.CodeFormerData, m.expireFormerData(ctx, &watch))
-		} else {
-			m.n.ProblemContext(ctx, api.CodeFormerData, nil) // no former data remains
-		}
+			return nil
+		},
+		Stop: func() { m.n.Problem(api.CodeFormerData, nil) },
 	}
-	return nil
 }
 
 func (m *Manager) expireFormerData(ctx context.Context, watch *formerDataWatch) error {

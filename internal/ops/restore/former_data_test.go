@@ -1,14 +1,12 @@
 package restore
 
 import (
-	"context"
 	"errors"
 	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"pgha/api"
@@ -128,13 +126,14 @@ func TestDeleteLinkedDirsKeepsOtherFiles(t *testing.T) {
 }
 
 func TestCleanupProblemClearsWithoutFormerData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-		n.Problem(api.CodeFormerData, errors.New("busy"))
-		ctx, cancel := context.WithTimeout(t.Context(), 2*schedulerInterval)
-		defer cancel()
-		if err := New(n, Host{}).RunFormerDataCleanup(ctx); err != nil || len(n.Problems()) > 0 {
-			t.Errorf("%v, %v", err, n.Problems())
-		}
-	})
+	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n.Problem(api.CodeFormerData, errors.New("busy"))
+	job := New(n, Host{}).formerDataJob()
+	if job.While() {
+		t.Error("the cleanup runs without former data")
+	}
+	job.Stop()
+	if len(n.Problems()) > 0 {
+		t.Errorf("the node still reports %v", n.Problems())
+	}
 }

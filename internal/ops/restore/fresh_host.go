@@ -179,7 +179,7 @@ func newestWAL(a pgbackrest.Archive) (last lastWAL) {
 }
 
 // archiveIdleTimeout is how long an archive must be idle before its cluster counts as lost. A live cluster writes a heartbeat
-// every minute and archives it within another.
+// every minute and archives it within another, or else marks the archive as alive.
 const archiveIdleTimeout = 2 * time.Minute
 
 // decideArchiveIdle fails if WAL has arrived between the first and the last listing, which are watched apart. wait is how much longer
@@ -191,8 +191,20 @@ func decideArchiveIdle(first, last pgbackrest.Archive, now time.Time, watched ti
 				"Check pgha status on that node, or power its host off and repeat", file, formatTime(at))
 		}
 	}
-	idle := max(now.Sub(newestWAL(last).at), watched)
+	if !last.Alive.Equal(first.Alive) {
+		return 0, cluster.Errorf(cluster.CodeConflict, "a node is still writing to this archive: an idle primary marked it at %s. "+
+			"Check pgha status on that node, or power its host off and repeat", formatTime(last.Alive))
+	}
+	idle := max(now.Sub(lastWrite(last)), watched)
 	return max(archiveIdleTimeout-idle, 0), nil
+}
+
+// lastWrite returns when a primary last wrote to the archive.
+func lastWrite(a pgbackrest.Archive) time.Time {
+	if at := newestWAL(a).at; at.After(a.Alive) {
+		return at
+	}
+	return a.Alive
 }
 
 // listPresent lists the archive to which a cluster that still runs would write.
@@ -215,7 +227,7 @@ func (h FreshHost) WaitArchiveIdle(ctx context.Context, src Source, report func(
 			return err
 		}
 		report("waiting %s to check that no node still writes to the archive (last write: %s)",
-			wait.Round(time.Second), formatTime(newestWAL(stored).at))
+			wait.Round(time.Second), formatTime(lastWrite(stored)))
 		if !poll.Sleep(ctx, wait) {
 			return ResumableError{context.Cause(ctx)}
 		}

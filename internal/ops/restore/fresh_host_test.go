@@ -44,6 +44,17 @@ func TestDecideArchiveIdle(t *testing.T) {
 	}
 }
 
+func TestIdlePrimaryCountsAsWriter(t *testing.T) {
+	now := time.Now()
+	first := pgbackrest.Archive{Alive: now.Add(-time.Minute)}
+	if wait, err := decideArchiveIdle(first, first, now, 0); err != nil || wait != archiveIdleTimeout-time.Minute {
+		t.Errorf("a minute after the last mark: wait %s, %v", wait, err)
+	}
+	if _, err := decideArchiveIdle(first, pgbackrest.Archive{Alive: now}, now, time.Hour); err == nil {
+		t.Error("a new mark does not stop the recovery")
+	}
+}
+
 func TestParseStoreTime(t *testing.T) {
 	now := date(t, "2026-12-21 14:00:00+00")
 	for _, tc := range []struct{ text, to, want string }{

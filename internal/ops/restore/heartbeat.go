@@ -9,9 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"pgha/api"
-	"pgha/internal/base/poll"
 )
 
 const (
@@ -27,45 +24,14 @@ INSERT INTO pgha.written (at, next) VALUES (clock_timestamp(), txid_snapshot_xma
 	// pgha.heartbeat never has more than one row.
 	heartbeatTableSQL = `CREATE SCHEMA IF NOT EXISTS pgha;
 CREATE TABLE IF NOT EXISTS pgha.heartbeat (one boolean PRIMARY KEY DEFAULT true CHECK (one), at timestamptz NOT NULL);
-COMMENT ON TABLE pgha.heartbeat IS 'Written by pgha once a minute while backups are on: it tells how much of the past a backup has.';
+COMMENT ON TABLE pgha.heartbeat IS 'Written by pgha regularly while backups are on: it tells how much of the past a backup has.';
 CREATE TABLE IF NOT EXISTS pgha.written (at timestamptz PRIMARY KEY, next bigint NOT NULL);
-COMMENT ON TABLE pgha.written IS 'Written by pgha once a minute while backups are on: it tells how many transactions a restore takes back.'`
+COMMENT ON TABLE pgha.written IS 'Written by pgha regularly while backups are on: it tells how many transactions a restore takes back.'`
 	lastHeartbeatSQL = `SELECT at FROM pgha.heartbeat`
 )
 
 // missingTableCodes are the SQLSTATEs for a missing schema and a missing table.
 var missingTableCodes = []string{"3F000", "42P01"}
-
-// RunHeartbeat writes a heartbeat row on the primary once a minute while backups are on.
-func (m *Manager) RunHeartbeat(ctx context.Context) error {
-	for poll.Sleep(ctx, heartbeatInterval) {
-		shouldWrite := func() bool { return m.host.Engine() != nil && m.host.OwnsGate() }
-		var err error
-		if shouldWrite() {
-			err = m.writeLocalHeartbeat(ctx)
-		}
-		// A switchover may be in progress.
-		if err != nil && poll.Sleep(ctx, 2*heartbeatTimeout) {
-			err = nil
-			if shouldWrite() {
-				err = m.writeLocalHeartbeat(ctx)
-			}
-		}
-		m.n.ProblemContext(ctx, api.CodeBackupHeartbeat, err)
-	}
-	return nil
-}
-
-func (m *Manager) writeLocalHeartbeat(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
-	defer cancel()
-	conn, err := m.n.ConnectLocalPostgres(ctx)
-	if err != nil {
-		return fmt.Errorf("connect to write the heartbeat: %w", err)
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	return writeHeartbeat(ctx, conn)
-}
 
 // writeHeartbeat commits a heartbeat without waiting for a standby.
 func writeHeartbeat(ctx context.Context, conn *pgx.Conn) error {

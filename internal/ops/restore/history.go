@@ -8,6 +8,10 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
+// Every restore begins a new timeline, and the repository keeps them all. A restore to a time has to follow the
+// timeline that clients used at that time. etcd has the exact times of the restores that the cluster remembers.
+// For the others, such as a disaster recovery, the times at which WAL was archived decide.
+
 // archiveDelay is how long before a primary's shutdown its last WAL file may seem to have been archived.
 const archiveDelay = time.Minute
 

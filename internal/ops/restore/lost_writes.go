@@ -13,7 +13,7 @@ import (
 // Each heartbeat records the next transaction ID, so that a plan can estimate how many write transactions a restore discards.
 
 // countWritesSQL counts write transactions, except heartbeats, since the last heartbeat before a time. The result is an upper
-// bound: it includes rollbacks and up to a minute before that time. Heartbeats are ordered by their transaction IDs, because a slow
+// bound: it includes rollbacks and a minute of earlier writes. Heartbeats are ordered by their transaction IDs, because a slow
 // clock dates later ones before the time.
 const countWritesSQL = `SELECT greatest(txid_snapshot_xmax(txid_current_snapshot()) - w.next - (SELECT count(*) FROM pgha.written WHERE next >= w.next), 0)
 FROM (SELECT at, next FROM pgha.written WHERE at <= $1 AND next <= ALL (SELECT min(next) FROM pgha.written WHERE at > $1 HAVING count(*) > 0)

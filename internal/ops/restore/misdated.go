@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/clocks"
-	"pgha/internal/node"
 	"pgha/internal/ops/restore/locate"
 )
 
@@ -53,21 +53,25 @@ func (periods misdatedPeriods) offsetAt(at time.Time) time.Duration {
 	return 0
 }
 
-// recordMisdatedPeriods runs until ctx is done.
-func (m *Manager) recordMisdatedPeriods(ctx context.Context) error {
-	for node.WaitTick(ctx, misdatedInterval) {
-		survey, self := m.n.Clocks(), m.n.Config.Name
-		verdict := survey.Decide(self)
-		if verdict.State != clocks.Wrong || !m.host.OwnsGate() {
-			continue
-		}
-		all, revision, err := m.misdated.Fetch(ctx)
-		if err == nil {
-			err = m.misdated.Put(ctx, all.with(verdict.Correct(survey.Times[self]).UTC(), verdict.Offset), revision, nil)
-		}
-		if err != nil && ctx.Err() == nil {
-			m.n.Log.Warn("cannot record that commits have wrong dates", "err", err)
-		}
+func (m *Manager) misdatedJob() schedule.Job {
+	return schedule.Job{
+		Name: "record wrong dates of commits", While: m.host.OwnsGate, Every: misdatedInterval, WaitFirst: true, Run: m.recordMisdated,
 	}
-	return nil
+}
+
+// recordMisdated begins or extends a period if this node's clock is wrong.
+func (m *Manager) recordMisdated(ctx context.Context) error {
+	survey, self := m.n.Clocks(), m.n.Config.Name
+	verdict := survey.Decide(self)
+	if verdict.State != clocks.Wrong {
+		return nil
+	}
+	all, revision, err := m.misdated.Fetch(ctx)
+	if err == nil {
+		err = m.misdated.Put(ctx, all.with(verdict.Correct(survey.Times[self]).UTC(), verdict.Offset), revision, nil)
+	}
+	if err != nil && ctx.Err() == nil {
+		m.n.Log.Warn("cannot record that commits have wrong dates", "err", err)
+	}
+	return nil // a backoff would leave holes in the period
 }

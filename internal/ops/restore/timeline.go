@@ -140,7 +140,3 @@ func (m *Manager) canResumeFormer(ctx context.Context, data string, stoppedOn ui
 	stored, err := e.Archive(ctx, last.Repo, last.Archive)
 	return decideResumable(stoppedOn, local, stored), err
 }
-
-// Every restore begins a new timeline, and the repository keeps them all. A restore to a time has to follow the
-// timeline that clients used at that time. etcd has the exact times of the restores that the cluster remembers.
-// For the others, such as a disaster recovery, the times at which WAL was archived decide.

@@ -58,6 +58,7 @@ type Archive struct {
 	Segments     map[Segment]time.Time // when each was archived
 	Forks        map[uint32]Fork       // by timeline, for each history file
 	HistoryTimes map[uint32]time.Time  // when each history file was archived
+	Alive        time.Time             // of the last [Runner.MarkAlive], or zero
 }
 
 var (
@@ -86,6 +87,9 @@ func ParseArchive(list io.Reader) (Archive, error) {
 		}
 		if err == nil && name == "." && file.Type == "file" { // the directory itself is a blob, and pgBackRest lists nothing in it
 			return Archive{}, &Error{Command: "repo-ls", Message: msgHierarchicalNamespace}
+		}
+		if name == aliveName {
+			a.Alive = time.Unix(file.Time, 0).UTC()
 		}
 		if err == nil {
 			err = a.add(name.(string), time.Unix(file.Time, 0).UTC())

@@ -41,6 +41,14 @@ func (r Runner) Attach(ctx context.Context, name string, data []byte) error {
 	return errors.Join(r.runLogged(ctx, shortTimeout, nil, "archive-push", file), os.Remove(file))
 }
 
+// aliveName is the attachment that [Runner.MarkAlive] replaces.
+const aliveName = "pgha.alive"
+
+// MarkAlive renews [Archive.Alive] in every configured repository, by the same way that WAL takes.
+func (r Runner) MarkAlive(ctx context.Context) error {
+	return r.Attach(ctx, aliveName, []byte("alive\n"))
+}
+
 // Attachments lists the paths of the files that [Runner.Attach] stored, in the archives of all major versions.
 func (r Runner) Attachments(ctx context.Context, repo int) ([]string, error) {
 	archives, err := r.paths(ctx, repo, "archive/"+Stanza, `^[0-9]+-[0-9]+$`)

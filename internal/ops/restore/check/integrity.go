@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// MaxHeartbeatAge limits how far the newest restored heartbeat may predate the check. The primary writes a heartbeat and
-	// archives WAL every minute.
+	// MaxHeartbeatAge limits how far the newest restored heartbeat may predate the check. Even an idle primary archives a
+	// heartbeat every 4 minutes.
 	MaxHeartbeatAge = 5 * time.Minute
 	// maxProblemLen limits the stored part of a corruption report.
 	maxProblemLen = 1000

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 )
 
@@ -96,41 +96,42 @@ func (g replicationGaps) warnings() (lines []string) {
 	return lines
 }
 
-// ReportGaps shows subscriptions and logical slots that lost changes in a restore as a problem of the primary.
-func ReportGaps(ctx context.Context, n *node.Node, ownsGate func() bool) error {
-	const component = api.CodeLogicalReplication
-	var (
-		resolved bool // no query is needed until the next restore or promotion
-		restored time.Time
-	)
-	connect := func(ctx context.Context, _ string) (*pgx.Conn, error) { return n.ConnectLocalPostgres(ctx) }
-	for poll.Sleep(ctx, gapsInterval) {
-		if !ownsGate() {
-			resolved = false
-			n.ProblemContext(ctx, component, nil)
-			continue
-		}
-		latest := n.World().RestoredAt
-		if resolved && latest.Equal(restored) {
-			continue
-		}
-		var gaps replicationGaps
-		queryCtx, cancel := context.WithTimeout(ctx, gapsTimeout)
-		err := withDatabase(queryCtx, connect, "postgres", func(conn *pgx.Conn) (err error) {
-			gaps, err = readGaps(queryCtx, conn)
+// GapsJob shows subscriptions and logical slots that lost changes in a restore as a problem of the primary.
+func GapsJob(n *node.Node, ownsGate func() bool) schedule.Job {
+	resolved := false // only a restore or a promotion brings new gaps
+	return schedule.Job{
+		Name: "report replication gaps after a restore", While: ownsGate, Every: 24 * time.Hour,
+		On: func() any { return n.World().RestoredAt.Unix() },
+		Sooner: func() time.Duration {
+			if resolved {
+				return 0
+			}
+			return gapsInterval
+		},
+		Run: func(ctx context.Context) (err error) {
+			resolved, err = reportGaps(ctx, n)
 			return err
-		})
-		cancel()
-		if err != nil {
-			n.Log.Debug("cannot check logical replication after a restore", "err", err)
-			continue
-		}
-		warnings := gaps.warnings()
-		resolved, restored = len(warnings) == 0, latest
-		if !resolved {
-			err = errors.New(strings.Join(warnings, "; "))
-		}
-		n.ProblemContext(ctx, component, err)
+		},
+		Stop: func() { n.Problem(api.CodeLogicalReplication, nil) },
 	}
-	return nil
+}
+
+func reportGaps(ctx context.Context, n *node.Node) (resolved bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, gapsTimeout)
+	defer cancel()
+	connect := func(ctx context.Context, _ string) (*pgx.Conn, error) { return n.ConnectLocalPostgres(ctx) }
+	var gaps replicationGaps
+	err = withDatabase(ctx, connect, "postgres", func(conn *pgx.Conn) (err error) {
+		gaps, err = readGaps(ctx, conn)
+		return err
+	})
+	if err != nil {
+		return false, err
+	}
+	var problem error
+	if warnings := gaps.warnings(); len(warnings) > 0 {
+		problem = errors.New(strings.Join(warnings, "; "))
+	}
+	n.Problem(api.CodeLogicalReplication, problem)
+	return problem == nil, nil
 }

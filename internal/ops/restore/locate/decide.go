@@ -21,7 +21,7 @@ import (
 const (
 	// MaxDisorder is how far commit times may go back without a step: a transaction reads the clock before it gets its place in the WAL.
 	MaxDisorder = 5 * time.Second
-	// MaxPause is the longest time between two commits of a running cluster, with a wide margin: the heartbeat commits once a minute.
+	// MaxPause is the longest time between two commits of a running cluster: even an idle one commits a heartbeat every 4 minutes.
 	// A longer pause is an outage or a step forward.
 	MaxPause = 5 * time.Minute
 	// maxInnerStops limits the offered positions within one period of a wrong clock.

@@ -1,0 +1,61 @@
+//go:build full
+
+package restore
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/poll"
+)
+
+func TestIdlePrimarySkipsHeartbeats(t *testing.T) {
+	f, ctx := newFixture(t), t.Context()
+	f.backUp(t)
+	var w heartbeatWriter
+	markAlive, doubtfulClock := f.engine.MarkAlive, false
+	expect := func(situation string, want ...bool) {
+		t.Helper()
+		const nextTransaction = "SELECT txid_snapshot_xmax(txid_current_snapshot())::text"
+		for i, writes := range want {
+			must(t, poll.Until(ctx, 50*time.Millisecond, time.Minute, func() (bool, error) {
+				var backlog bool
+				err := f.live.QueryRow(ctx, activitySQL).Scan(nil, nil, &backlog)
+				return !backlog, err
+			}))
+			before := queryString(t, f.live, nextTransaction)
+			must(t, w.beat(ctx, f.live, doubtfulClock, markAlive))
+			if got := queryString(t, f.live, nextTransaction) != before; got != writes {
+				t.Fatalf("%s, run %d: a heartbeat is written: %t, want %t", situation, i+1, got, writes)
+			}
+		}
+	}
+	expect("after the start", true, true, false)
+	source, err := f.freshHost().FindSource(ctx, "")
+	must(t, err)
+	if source.listed.Alive.IsZero() {
+		t.Error("a disaster recovery does not see the idle primary")
+	}
+
+	var report api.Report
+	report.Postgres.Archive = &api.ArchiveReport{}
+	w.report(ctx, &report)
+	backups := &api.Backups{On: true, LastFull: &api.Backup{}}
+	end := backups.With(report.Postgres.Archive, time.Now().Add(3*time.Minute)).To
+	if !end.Equal(w.written.Truncate(time.Second)) {
+		t.Errorf("the recovery window ends at %s, but the last heartbeat is of %s", end, w.written)
+	}
+
+	w.written = w.written.Add(-idleHeartbeatInterval)
+	expect("after the longest pause", true, false)
+	execSQL(t, f.live, "CREATE TABLE orders (id int)")
+	expect("after a write", true, true, false)
+	doubtfulClock = true
+	expect("with a wrong clock", true, true, true)
+	doubtfulClock = false
+	markAlive = func(context.Context) error { return errors.New("the repository is unreachable") }
+	expect("with a broken archive", true, true, true)
+}
