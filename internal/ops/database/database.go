@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -17,25 +16,6 @@ import (
 	"pgha/internal/pg/pgbouncer"
 	"pgha/internal/pg/sqladmin"
 )
-
-const requirements = ops.DataNode | ops.Commit
-
-// Feature declares the operations on databases and users.
-func Feature(n *node.Node, createPoint CreatePoint) ops.Feature {
-	return ops.Feature{
-		Operations: []ops.Spec{
-			ops.Implement(api.OpDatabaseCreate, requirements, planDatabase, createDatabase),
-			ops.Implement(api.OpDatabaseDrop, requirements, planDatabaseDrop, createPoint.dropDatabase),
-			ops.Implement(api.OpUserCreate, requirements, planUser, createUser),
-			ops.Implement(api.OpUserPasswd, requirements, planPassword, setPassword),
-			ops.Implement(api.OpUserDrop, requirements, planDrop, dropUser),
-		},
-		Endpoints: []node.Endpoint{
-			node.Operator.Allow("GET /v1/databases", node.Replies(n, listing(sqladmin.Databases))),
-			node.Operator.Allow("GET /v1/users", node.Replies(n, listing(sqladmin.Users))),
-		},
-	}
-}
 
 // primary returns a Dial for the primary. All connections of one Dial go to the same node, so it is not for concurrent use.
 func primary(n *node.Node) sqladmin.Dial {
@@ -155,33 +135,4 @@ func listing[T any](query func(context.Context, sqladmin.Dial) (T, error)) func(
 		list, err := query(ctx, primary(n))
 		return list, convertRefusal(err)
 	}
-}
-
-func planDatabase(ctx context.Context, n *node.Node, in api.DatabaseRequest) (api.Plan, error) {
-	return api.Plan{
-		Title: "Create the database " + in.Name,
-		Steps: []string{fmt.Sprintf("The database belongs to %s, and no other user may connect to it.", cmp.Or(in.Owner, "postgres"))},
-	}, convertRefusal(sqladmin.CanCreateDatabase(ctx, primary(n), in.Name, in.Owner))
-}
-
-func planUser(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
-	p := api.Plan{Title: "Create the user " + in.Name, Steps: []string{"The user is created" + describeRights(in) + "."}}
-	return p, convertRefusal(sqladmin.CanCreateUser(ctx, primary(n), newUser(in)))
-}
-
-func planPassword(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
-	return api.Plan{
-		Title: fmt.Sprintf("Give the user %s a new password", in.Name), Steps: []string{"The old password stops working."},
-		Clients: passwordChangeNotice(n.World().Settings.Pooler),
-	}, convertRefusal(sqladmin.CanLogIn(ctx, primary(n), in.Name))
-}
-
-func planDrop(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
-	steps := []string{"The user's sessions are terminated, and the user is dropped with its privileges."}
-	logins, err := sqladmin.CanDropUser(ctx, primary(n), in.Name)
-	if len(logins) > 0 {
-		steps = []string{"The user loses its password and its login, and its sessions are terminated.",
-			"It keeps its objects and privileges, because these logins act as it: " + strings.Join(logins, ", ") + "."}
-	}
-	return api.Plan{Title: "Drop the user " + in.Name, Steps: steps}, convertRefusal(err)
 }
