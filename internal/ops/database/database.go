@@ -17,23 +17,21 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// primary returns a Dial for the primary. All connections of one Dial go to the same node, so it is not for concurrent use.
-func primary(n *node.Node) sqladmin.Dial {
-	var m cluster.Member
-	return func(ctx context.Context, database string) (_ *pgx.Conn, err error) {
-		if err := n.RequireDataNode("has no access to the databases"); err != nil {
-			return nil, err
-		}
-		if m.Name == "" {
-			if m, err = n.Primary(ctx); err != nil {
-				return nil, err
-			}
-		}
-		return n.ConnectPostgres(ctx, m, database)
+// primaryDialer returns a Dial for the present primary. It refuses a witness.
+func primaryDialer(ctx context.Context, n *node.Node) (sqladmin.Dial, error) {
+	if err := n.RequireDataNode("has no access to the databases"); err != nil {
+		return nil, err
 	}
+	primary, err := n.Primary(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context, database string) (*pgx.Conn, error) {
+		return n.ConnectPostgres(ctx, primary, database)
+	}, nil
 }
 
-// convertRefusal turns a sqladmin refusal into a conflict error, and removes the name of the database from the errors of [primary].
+// convertRefusal turns a sqladmin refusal into a conflict error, and removes the name of the database from pgha's own errors.
 func convertRefusal(err error) error {
 	if r, ok := errors.AsType[*sqladmin.Refusal](err); ok {
 		return cluster.Errorf(cluster.CodeConflict, "%s", r.Message)
@@ -45,7 +43,11 @@ func convertRefusal(err error) error {
 }
 
 func createDatabase(ctx context.Context, n *node.Node, r *ops.Run, in api.DatabaseRequest) (api.DatabaseRequest, error) {
-	if err := sqladmin.CreateDatabase(ctx, primary(n), in.Name, in.Owner); err != nil {
+	dial, err := primaryDialer(ctx, n)
+	if err != nil {
+		return in, err
+	}
+	if err := sqladmin.CreateDatabase(ctx, dial, in.Name, in.Owner); err != nil {
 		return in, convertRefusal(err)
 	}
 	owner := cmp.Or(in.Owner, "postgres")
@@ -80,7 +82,11 @@ func describeRights(in api.UserRequest) string {
 }
 
 func createUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none struct{}, err error) {
-	if err := sqladmin.CreateUser(ctx, primary(n), newUser(in)); err != nil {
+	dial, err := primaryDialer(ctx, n)
+	if err != nil {
+		return none, err
+	}
+	if err := sqladmin.CreateUser(ctx, dial, newUser(in)); err != nil {
 		return none, convertRefusal(err)
 	}
 	text := "user " + in.Name + " was created" + describeRights(in)
@@ -90,7 +96,11 @@ func createUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserReques
 }
 
 func setPassword(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none struct{}, err error) {
-	if err := sqladmin.SetPassword(ctx, primary(n), in.Name, in.Verifier); err != nil {
+	dial, err := primaryDialer(ctx, n)
+	if err != nil {
+		return none, err
+	}
+	if err := sqladmin.SetPassword(ctx, dial, in.Name, in.Verifier); err != nil {
 		return none, convertRefusal(err)
 	}
 	r.Report("user %s has a new password. %s", in.Name, passwordChangeNotice(n.World().Settings.Pooler))
@@ -109,12 +119,16 @@ func passwordChangeNotice(pooler string) string {
 }
 
 func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none struct{}, err error) {
-	logins, err := sqladmin.CanDropUser(ctx, primary(n), in.Name)
+	dial, err := primaryDialer(ctx, n)
+	if err != nil {
+		return none, err
+	}
+	logins, err := sqladmin.CanDropUser(ctx, dial, in.Name)
 	if err != nil {
 		return none, convertRefusal(err)
 	}
 	r.IfAborted("user %s may not be able to log in: repeat the command, or let it in again with pgha psql -c 'ALTER ROLE \"%s\" LOGIN'", in.Name, in.Name)
-	if err := sqladmin.DropUser(ctx, primary(n), in.Name); err != nil {
+	if err := sqladmin.DropUser(ctx, dial, in.Name); err != nil {
 		if _, refused := errors.AsType[*sqladmin.Refusal](err); refused {
 			r.IfAborted("")
 		}
@@ -129,10 +143,20 @@ func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest)
 	return none, nil
 }
 
-// listing turns a query into an endpoint's function.
-func listing[T any](query func(context.Context, sqladmin.Dial) (T, error)) func(context.Context, *node.Node) (T, error) {
-	return func(ctx context.Context, n *node.Node) (T, error) {
-		list, err := query(ctx, primary(n))
-		return list, convertRefusal(err)
+func listDatabases(ctx context.Context, n *node.Node) ([]sqladmin.Database, error) {
+	dial, err := primaryDialer(ctx, n)
+	if err != nil {
+		return nil, err
 	}
+	list, err := sqladmin.Databases(ctx, dial)
+	return list, convertRefusal(err)
+}
+
+func listUsers(ctx context.Context, n *node.Node) ([]sqladmin.User, error) {
+	dial, err := primaryDialer(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	list, err := sqladmin.Users(ctx, dial)
+	return list, convertRefusal(err)
 }

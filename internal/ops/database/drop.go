@@ -21,7 +21,11 @@ type CreatePoint func(context.Context, *node.Node, *ops.Run, api.PointRequest) (
 
 // inspectDrop describes the database. final explains why nothing can bring it back, and is empty if a restore point can.
 func inspectDrop(ctx context.Context, n *node.Node, name string) (d sqladmin.Droppable, final string, err error) {
-	d, err = sqladmin.CanDropDatabase(ctx, primary(n), name)
+	dial, err := primaryDialer(ctx, n)
+	if err != nil {
+		return d, "", err
+	}
+	d, err = sqladmin.CanDropDatabase(ctx, dial, name)
 	switch backups := n.World().Backups; {
 	case d.Invalid:
 		final = "An interrupted DROP DATABASE has already destroyed its data, so no restore point is created."

@@ -4,7 +4,6 @@ import (
 	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/ops"
-	"pgha/internal/pg/sqladmin"
 )
 
 const requirements = ops.DataNode | ops.Commit
@@ -20,8 +19,8 @@ func Feature(n *node.Node, createPoint CreatePoint) ops.Feature {
 			ops.Implement(api.OpUserDrop, requirements, planDrop, dropUser),
 		},
 		Endpoints: []node.Endpoint{
-			node.Operator.Allow("GET /v1/databases", node.Replies(n, listing(sqladmin.Databases))),
-			node.Operator.Allow("GET /v1/users", node.Replies(n, listing(sqladmin.Users))),
+			node.Operator.Allow("GET /v1/databases", node.Replies(n, listDatabases)),
+			node.Operator.Allow("GET /v1/users", node.Replies(n, listUsers)),
 		},
 	}
 }
