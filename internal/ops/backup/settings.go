@@ -99,12 +99,12 @@ func (s Settings) timetable(jitter time.Duration) (timetable, error) {
 }
 
 // last returns the latest scheduled time that is not after now, optionally of a full backup.
-func (s timetable) last(now time.Time, full bool) time.Time {
+func (t timetable) last(now time.Time, full bool) time.Time {
 	for daysAgo := 0; ; daysAgo++ {
 		day := time.Date(now.Year(), now.Month(), now.Day()-daysAgo, 0, 0, 0, 0, now.Location())
 		// Use wall-clock time, also across a DST change.
-		at := time.Date(day.Year(), day.Month(), day.Day(), 0, 0, int(s.at/time.Second), 0, now.Location())
-		if !at.After(now) && (!full || s.full[day.Weekday()]) || daysAgo > 14 {
+		at := time.Date(day.Year(), day.Month(), day.Day(), 0, 0, int(t.at/time.Second), 0, now.Location())
+		if !at.After(now) && (!full || t.full[day.Weekday()]) || daysAgo > 14 {
 			return at
 		}
 	}

@@ -24,15 +24,15 @@ func (m *Manager) scheduleJitter() time.Duration {
 }
 
 // next returns the time of the next scheduled backup and whether it is full.
-func (s timetable) next(now time.Time) (at time.Time, full bool) {
+func (t timetable) next(now time.Time) (at time.Time, full bool) {
 	// It is due within one wall-clock day, which can have 25 hours.
 	for _, ahead := range []time.Duration{24 * time.Hour, 26 * time.Hour} {
-		if at = s.last(now.Add(ahead), false); at.After(now) {
+		if at = t.last(now.Add(ahead), false); at.After(now) {
 			break
 		}
 	}
-	day := at.Add(-s.at) // the jitter may have moved at past midnight
-	return at, s.full[day.Weekday()]
+	day := at.Add(-t.at) // the jitter may have moved at past midnight
+	return at, t.full[day.Weekday()]
 }
 
 // summarize builds the status of a repository. gaps is the missing WAL after the last full backup.
