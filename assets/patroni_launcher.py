@@ -951,6 +951,7 @@ PATCHES = (
     Patch(patch_postmaster_environment, 'starts PostgreSQL without its environment'),
     Patch('pgha_parameters.install', 'omits parameters that are newer than itself'),
     Patch('pgha_slots.pause_after_failed_login', 'retries a failed login without a pause'),
+    Patch('pgha_keepalive.install', 'needs a TLS handshake for each health check'),
     Patch(patch_sync_replication),
     Patch(enforce_strict_mode),
     Patch(keep_clients_slots),

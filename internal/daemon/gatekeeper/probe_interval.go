@@ -3,6 +3,7 @@ package gatekeeper
 import (
 	"time"
 
+	"pgha/internal/base/tick"
 	"pgha/internal/gate"
 	"pgha/internal/node"
 	"pgha/internal/pg/postgres"
@@ -32,7 +33,11 @@ func (k *Keeper) NextProbeDelay(p postgres.Probe) time.Duration {
 	if k.stalled.Load() {
 		return stallProbeInterval
 	}
-	return k.n.Pacer.Interval(node.PostgresPollInterval)
+	interval := k.n.Pacer.Interval(node.PostgresPollInterval)
+	if interval == node.PostgresPollInterval.Idle() {
+		return tick.Within(interval) // shares its wakeup with the router and the jobs
+	}
+	return interval
 }
 
 // speedUpPolling switches the node to fast polling, starting with a PostgreSQL probe.

@@ -8,14 +8,21 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/tick"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/haproxy"
 	"pgha/supervisor"
 )
 
-// routeInterval is how often the owner is marked up in HAProxy: before a second health check of an unavailable Patroni can fail.
-const routeInterval = 250 * time.Millisecond
+const (
+	// routeInterval is how soon the router corrects HAProxy: before a second health check of an unavailable Patroni can fail.
+	routeInterval = 250 * time.Millisecond
+	// vouchInterval is shorter than haproxy.RoleTTL.
+	vouchInterval = 2 * time.Second
+	// routeSettleTime is how long a route is repeated. A check may be under way, and a new worker does not get the commands at once.
+	routeSettleTime = 5 * time.Second
+)
 
 // routeRetryDelay applies while HAProxy is starting.
 const routeRetryDelay = 10 * time.Millisecond
@@ -31,6 +38,7 @@ type router struct {
 
 	// Owned by loop.
 	applied      route
+	vouching     vouching
 	disconnectAt time.Time // when to close sessions to non-owners; zero once done
 }
 
@@ -63,7 +71,7 @@ func (k *Keeper) RunRouter(ctx context.Context) error { return k.router.loop(ctx
 
 // loop applies the target to HAProxy and retries after failures.
 func (r *router) loop(ctx context.Context) error {
-	t := time.NewTicker(routeInterval)
+	t := time.NewTimer(0)
 	defer t.Stop()
 	changes, unsubscribe := r.g.host.Programs.HAProxy.Subscribe()
 	defer unsubscribe()
@@ -76,13 +84,18 @@ func (r *router) loop(ctx context.Context) error {
 		case <-changes:
 		case <-retry:
 		case <-t.C:
+			t.Reset(tick.Until(routeInterval))
 		case <-r.disconnectTimer():
 		}
 		r.mu.Lock()
 		want := r.target
 		r.mu.Unlock()
 		unchanged := want == r.applied
-		if want.owner == "" || unchanged && r.disconnectAt.IsZero() && !(want.open && r.isOwnerServing()) {
+		serving := want.open && r.isOwnerServing()
+		if !unchanged || !serving {
+			r.stopVouching(ctx)
+		}
+		if want.owner == "" || unchanged && r.disconnectAt.IsZero() && !serving {
 			continue
 		}
 		st := r.g.host.Programs.HAProxy.Status()
@@ -92,10 +105,8 @@ func (r *router) loop(ctx context.Context) error {
 		var err error
 		if !unchanged {
 			err = r.apply(ctx, want)
-		} else if want.open && r.isOwnerServing() {
-			// Override the health checks: the owner's Patroni does not answer while it restarts, and the previous owner's briefly
-			// still claims to be the primary.
-			err = r.g.host.Programs.Runtime.RouteWrites(ctx, want.owner, true, r.nonOwners(want.owner))
+		} else if serving {
+			err = r.uphold(ctx, want.owner)
 		}
 		if err == nil && !r.disconnectAt.IsZero() && !time.Now().Before(r.disconnectAt) {
 			if err = r.disconnectNonOwners(ctx, want.owner); err == nil {

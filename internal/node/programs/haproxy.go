@@ -2,6 +2,7 @@ package programs
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -25,6 +26,12 @@ func (m *Manager) haproxyMasterSocket() string {
 // HAProxyMaster returns a client for HAProxy's master process.
 func (m *Manager) HAProxyMaster() haproxy.Master {
 	return haproxy.Master{Socket: m.haproxyMasterSocket()}
+}
+
+// HAProxyWorkers returns a value that changes with each start and reload of HAProxy, whoever causes it. It is "" if unknown.
+func (m *Manager) HAProxyWorkers() string {
+	pids, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", m.HAProxy.Status().PID))
+	return string(pids)
 }
 
 func (m *Manager) haproxySpec() supervisor.Spec {

@@ -125,8 +125,7 @@ type timers struct {
 	Attempt  time.Duration
 	Attempts int
 	// Inter is the check interval, and LostInter the interval for a server that may not be the primary. Both grow with more than
-	// two data nodes, so the load on each Patroni stays constant. A check costs both ends a TLS handshake, and checks are half
-	// the load of an idle node. They matter while this host's pgha is down.
+	// two data nodes, so the load on each Patroni stays constant. The checks of the primary matter while this host's pgha is down.
 	Inter, LostInter time.Duration
 	FastInter        string
 	Fall             int
@@ -277,21 +276,22 @@ func Render(c Config) ([]byte, error) {
 	local := slices.DeleteFunc(slices.Clone(c.Servers), func(s Server) bool { return s.OtherSite })
 	data := struct {
 		Config
-		T         timers
-		StatsHash string
-		Backends  []backend
-		HasSites  bool
-		Waiting   string
-		Live      string
-		Hope      string
-		Patience  int
-		Files     int
-		Loopback  netip.Addr
-		Here      netip.Addr // address of the health endpoint
-		On        func(port uint16) string
+		T           timers
+		StatsHash   string
+		Backends    []backend
+		CheckSocket string
+		RoleTTL     time.Duration
+		Waiting     string
+		Live        string
+		Hope        string
+		Patience    int
+		Files       int
+		Loopback    netip.Addr
+		Here        netip.Addr // address of the health endpoint
+		On          func(port uint16) string
 	}{
 		Config: c, On: c.bind, T: t, StatsHash: statsPasswordHash(c.StatsUser, c.StatsPassword), Waiting: placeholderServer,
-		Live: backendLive, Hope: backendGrace, Patience: t.graceSeconds(), HasSites: len(local) < len(c.Servers),
+		Live: backendLive, Hope: backendGrace, Patience: t.graceSeconds(), CheckSocket: c.SocketPath + ".check", RoleTTL: RoleTTL,
 		Files: 2*3*c.MaxConn + reservedFDs, Loopback: loopback, Here: loopback,
 		Backends: []backend{
 			// No CutWhenDown: a restarting or hung Patroni fails its checks while PostgreSQL keeps serving. Only

@@ -107,7 +107,8 @@ func TestRenderWithSites(t *testing.T) {
 		want          bool
 	}{
 		{false, BackendPrimary, "server db-2", true},
-		{false, BackendPrimary, "timeout connect 2s", true},
+		{false, "relay_patroni_db-2", "timeout connect 2s", true},
+		{false, "relay_patroni_db-1", "timeout connect 2s", false},
 		{false, BackendReadOnly, "server db-1", true},
 		{false, BackendReadOnly, "server db-2", false},
 		{false, "be_lb_peers", "server db-2", false},

@@ -43,6 +43,9 @@ type fakeNode struct {
 	release      chan struct{}
 
 	primaryChecks atomic.Int32
+	keepsAlive    atomic.Bool  // like a Patroni with the launcher's patch
+	lastClient    atomic.Value // string; the source of the last check
+	reused        atomic.Bool  // two checks have shared a connection
 }
 
 func newFakeNode(t *testing.T, ca *testpki.Dir, name, certName string) *fakeNode {
@@ -106,6 +109,12 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		case <-r.Context().Done():
 		}
 		return
+	}
+	if !n.keepsAlive.Load() {
+		w.Header().Set("Connection", "close")
+	}
+	if n.lastClient.Swap(r.RemoteAddr) == r.RemoteAddr {
+		n.reused.Store(true)
 	}
 	n.clientSerial.Store(r.TLS.PeerCertificates[0].SerialNumber.String())
 	role := n.role.Load()

@@ -90,7 +90,7 @@ func TestCheckVerifiesNodeName(t *testing.T) {
 			return err
 		}
 		for _, s := range stats {
-			if s.Backend == BackendReadOnly && s.Server == "n2" && (s.Up || s.CheckStatus != "L6RSP" || s.CheckCode != 0) {
+			if s.Backend == BackendReadOnly && s.Server == "n2" && (s.Up || !strings.Contains(s.CheckMessage, "certificate")) {
 				return fmt.Errorf("n2 is not down for its certificate: %+v", s)
 			}
 		}

@@ -242,8 +242,10 @@ type Stat struct {
 }
 
 // Stat returns all statistics.
-func (r Runtime) Stat(ctx context.Context) (Stat, error) {
-	response, err := sendCommand(ctx, r.Socket, "show stat")
+func (r Runtime) Stat(ctx context.Context) (Stat, error) { return r.readStat(ctx, "show stat") }
+
+func (r Runtime) readStat(ctx context.Context, command string) (Stat, error) {
+	response, err := sendCommand(ctx, r.Socket, command)
 	if err != nil {
 		return Stat{}, fmt.Errorf("read HAProxy's statistics: %w", err)
 	}
@@ -252,7 +254,7 @@ func (r Runtime) Stat(ctx context.Context) (Stat, error) {
 
 // ShowStat returns the states of all servers.
 func (r Runtime) ShowStat(ctx context.Context) ([]ServerStat, error) {
-	s, err := r.Stat(ctx)
+	s, err := r.readStat(ctx, "show stat -1 4 -1")
 	return s.Servers, err
 }
 
@@ -266,7 +268,7 @@ func ParseStat(data []byte) (Stat, error) {
 	for _, l := range lines {
 		switch kind := l.text("type"); kind {
 		case typeServer:
-			if l.text("svname") == placeholderServer {
+			if l.text("svname") == placeholderServer || strings.HasPrefix(l.text("pxname"), relayPrefix) {
 				continue // not a real server
 			}
 			s.Servers = append(s.Servers, l.server())
@@ -296,7 +298,7 @@ func parseStatLines(data []byte) ([]statLine, error) {
 	if len(rows) == 0 {
 		return nil, errors.New("the response is empty")
 	}
-	column := map[string]int{}
+	column := make(map[string]int, len(rows[0]))
 	for i, name := range rows[0] {
 		column[name] = i
 	}

@@ -48,12 +48,7 @@ type Client struct {
 func NewClient(baseURL string, tlsConfig *tls.Config, user, pass string, former ...string) *Client {
 	return &Client{
 		base: strings.TrimRight(baseURL, "/"), user: user, passwords: append([]string{pass}, former...),
-		http: &http.Client{Transport: &http.Transport{
-			TLSClientConfig: tlsConfig,
-			// Patroni speaks HTTP/1.0, so connections cannot be reused.
-			DisableKeepAlives:   true,
-			TLSHandshakeTimeout: 10 * time.Second,
-		}},
+		http: &http.Client{Transport: newTransport(tlsConfig)},
 	}
 }
 

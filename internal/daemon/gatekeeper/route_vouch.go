@@ -1,0 +1,53 @@
+package gatekeeper
+
+import (
+	"context"
+	"time"
+
+	"pgha/internal/pg/haproxy"
+)
+
+// vouching is what the router knows of HAProxy's table of roles. The zero value means that the table is empty.
+type vouching struct {
+	workers   string    // of the HAProxy that has the table
+	since     time.Time // from when the table has been filled without a gap
+	renewedAt time.Time
+}
+
+// plan reports whether to renew the table, and whether to send the route again because a check may have changed it.
+func (v *vouching) plan(workers string, now time.Time) (renew, resend bool) {
+	if workers == "" || workers != v.workers || now.Sub(v.renewedAt) >= haproxy.RoleTTL {
+		v.workers, v.since = workers, now
+	}
+	resend = now.Sub(v.since) < routeSettleTime
+	return resend || now.Sub(v.renewedAt) > vouchInterval-routeInterval/2, resend
+}
+
+// uphold keeps the health checks from changing the route to a serving owner. Its Patroni does not answer while it restarts, and the
+// previous owner's briefly still claims to be the primary.
+func (r *router) uphold(ctx context.Context, owner string) error {
+	proxy, now := r.g.host.Programs.Runtime, time.Now()
+	renew, resend := r.vouching.plan(r.g.host.Programs.HAProxyWorkers(), now)
+	if !renew {
+		return nil
+	}
+	others := r.nonOwners(owner)
+	r.vouching.renewedAt = now
+	vouchErr := proxy.VouchFor(ctx, owner, others)
+	if vouchErr == nil && !resend {
+		return nil
+	}
+	err := proxy.RouteWrites(ctx, owner, true, others)
+	if vouchErr != nil || err != nil { // repeating the route also works without the table
+		r.vouching.since = time.Now()
+	}
+	return err
+}
+
+// stopVouching leaves the health checks to Patroni.
+func (r *router) stopVouching(ctx context.Context) {
+	if !r.vouching.renewedAt.IsZero() {
+		_ = r.g.host.Programs.Runtime.StopVouching(ctx) // the entries also expire
+	}
+	r.vouching = vouching{}
+}

@@ -1,0 +1,45 @@
+//go:build integration || full
+
+package haproxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+)
+
+// TestVouchingExpires lets pgha contradict Patroni, and then fall silent.
+func TestVouchingExpires(t *testing.T) {
+	t.Parallel()
+	p, _, _, _ := startProxyWithPair(t)
+	waitFor(t, "the checks to follow pgha", func(ctx context.Context) error {
+		if err := p.runtime.VouchFor(ctx, "n2", []string{"n1"}); err != nil {
+			return err
+		}
+		stats, err := p.runtime.ShowStat(ctx)
+		for _, s := range stats {
+			if s.Backend == BackendPrimary && s.Up != (s.Server == "n2") || s.Backend == BackendReadOnly && s.Up {
+				return fmt.Errorf("%s/%s is %s", s.Backend, s.Server, s.Status)
+			}
+		}
+		return err
+	})
+	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_primary/n2": false, "be_ro/n2": true})
+	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
+		t.Errorf("without pgha, a session went to %s instead of Patroni's primary", s.node)
+	}
+	must(t, p.runtime.StopVouching(t.Context()))
+}
+
+func TestChecksKeepTheirConnection(t *testing.T) {
+	t.Parallel()
+	_, _, _, n2 := startProxyWithPair(t)
+	n2.keepsAlive.Store(true)
+	waitFor(t, "two checks on one connection", func(context.Context) error {
+		if !n2.reused.Load() {
+			return errors.New("each check had its own")
+		}
+		return nil
+	})
+}
