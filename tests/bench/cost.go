@@ -40,7 +40,7 @@ const (
 
 // Values of Cost.Metric.
 const (
-	costMemory, costCPU         = "memory_mb", "cpu_percent"
+	costMemory                  = "memory_mb"
 	costOwnMemory               = "own_memory_mb"
 	costEtcdWrites, costNetwork = "etcd_writes_mb_per_hour", "network_mb_per_hour"
 	costBinary                  = "binary_mb"
@@ -56,9 +56,6 @@ var costRows = []struct {
 	title, unit string
 	metric, of  string
 }{
-	{"CPU on the idle primary (100 % is one core)", " %", costCPU, onPrimary},
-	{"CPU on the idle replica", " %", costCPU, onReplica},
-	{"CPU on the witness", " %", costCPU, onWitness},
 	{"memory on the primary", " MB", costMemory, onPrimary},
 	{"memory on the replica", " MB", costMemory, onReplica},
 	{"memory on the witness", " MB", costMemory, onWitness},
@@ -88,11 +85,10 @@ const mega = 1e6
 // usage is a cluster's cumulative resource usage, excluding PostgreSQL.
 type usage struct {
 	at         time.Time
-	cpu        map[string]time.Duration // by host role
-	memory     map[string]float64       // current, in MB
-	anonMemory map[string]float64       // the part that is not file-backed
-	etcd       float64                  // disk writes of the processes that run etcd, in MB
-	network    float64                  // sent by all hosts, in MB
+	memory     map[string]float64 // by host role; current, in MB
+	anonMemory map[string]float64 // the part that is not file-backed
+	etcd       float64            // disk writes of the processes that run etcd, in MB
+	network    float64            // sent by all hosts, in MB
 }
 
 // hasEtcd reports whether a process runs an etcd member.
@@ -109,7 +105,7 @@ func runsSubcommand(p lab.Proc, commands ...string) bool {
 }
 
 func (c *cluster) usage(primary string) (usage, error) {
-	u := usage{at: time.Now(), cpu: map[string]time.Duration{}, memory: map[string]float64{}, anonMemory: map[string]float64{}}
+	u := usage{at: time.Now(), memory: map[string]float64{}, anonMemory: map[string]float64{}}
 	for _, h := range c.hosts().Hosts() {
 		procs, err := h.Processes()
 		if err != nil {
@@ -127,7 +123,6 @@ func (c *cluster) usage(primary string) (usage, error) {
 			if err != nil {
 				return u, err
 			}
-			u.cpu[role] += procUsage.CPU
 			u.anonMemory[role] += float64(procUsage.Memory-procUsage.Shared) / mega
 			if isHeartbeat(p) { // shares the daemon's binary
 				procUsage.Memory -= procUsage.Shared
@@ -217,17 +212,16 @@ func (c *cluster) measureIdle(ctx context.Context) ([]Cost, error) {
 		return nil, err
 	}
 	d := after.at.Sub(before.at)
-	return append(after.hostCosts(before),
+	return append(after.hostCosts(),
 		Cost{Metric: costEtcdWrites, Value: (after.etcd - before.etcd) / d.Hours()},
 		Cost{Metric: costNetwork, Value: (after.network - before.network) / d.Hours()}), nil
 }
 
-// hostCosts returns each host's usage since before.
-func (u usage) hostCosts(before usage) (costs []Cost) {
+// hostCosts returns each host's memory.
+func (u usage) hostCosts() (costs []Cost) {
 	for _, h := range []string{onPrimary, onReplica, onWitness} {
 		costs = append(costs, Cost{Metric: costMemory, Subject: h, Value: u.memory[h]},
-			Cost{Metric: costOwnMemory, Subject: h, Value: u.anonMemory[h]},
-			Cost{Metric: costCPU, Subject: h, Value: 100 * (u.cpu[h] - before.cpu[h]).Seconds() / u.at.Sub(before.at).Seconds()})
+			Cost{Metric: costOwnMemory, Subject: h, Value: u.anonMemory[h]})
 	}
 	return costs
 }

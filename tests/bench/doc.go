@@ -10,7 +10,7 @@
 //   - No run is repeated or dropped for its result. The command writes all results, and then fails if pgha has missed a headline.
 //   - Each run is saved immediately, so an interrupted benchmark of the same binary resumes.
 //   - A failed run is retried once at the end and does not stop the others.
-//   - Results of fewer than three runs, or with PROFILE, are printed but not written.
+//   - Results of fewer than three runs, or with PROFILE, are printed but not written. ROWS=quiet needs only one run.
 //
 // ROWS selects the scenarios, RUNS the repetitions, SYSTEMS the systems ("pgha", "stock"), and SIZE the large database's size in
 // GB. PGHA_BIN is the binary and PROFILE its profile. KEEP=1 keeps host logs and client histories. The command needs root and the

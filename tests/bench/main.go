@@ -48,6 +48,7 @@ type options struct {
 	environment string // versions and machine
 	scenarios   []scenario
 	costs, path bool
+	quiet       bool
 	scaleSteps  []string
 	sizeGB      int // size of the large database
 	runs        int
@@ -73,6 +74,10 @@ func readOptions(ctx context.Context) (options, error) {
 		for _, name := range names {
 			if name == costRow {
 				o.costs = true
+				continue
+			}
+			if name == quietRow {
+				o.quiet = true
 				continue
 			}
 			if name == pathRow {
@@ -154,7 +159,7 @@ func describeEnvironment(ctx context.Context, bin string, packages []string) (st
 var errNoPostgres = errors.New("no PostgreSQL is installed")
 
 func rowNames() []string {
-	names := append([]string{costRow, pathRow, stressRow, scaleRow, busyProfile, clientsRow}, stepNames(scaleRow)...)
+	names := append([]string{costRow, quietRow, pathRow, stressRow, scaleRow, busyProfile, clientsRow}, stepNames(scaleRow)...)
 	for _, r := range busyRows {
 		names = append(names, r.name)
 	}
@@ -186,7 +191,7 @@ func run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return errors.Join(err, context.Cause(ctx))
 	}
-	return errors.Join(err, p.publish(o, err == nil), p.checkHeadlines(os.Getenv("PROFILE")))
+	return errors.Join(err, p.publish(o, err == nil), p.checkHeadlines(os.Getenv("PROFILE")), p.checkQuietGoals())
 }
 
 // systemNames are in the order in which they take turns.
@@ -268,6 +273,7 @@ func (p *progress) pendingTasks(o options, round int) []task {
 	}
 	tasks = append(tasks, p.pendingClientTasks(o, round)...)
 	if round == o.runs-1 { // last, since other tasks need default-size clusters
+		tasks = append(tasks, p.pendingQuietTasks(o)...)
 		tasks = append(tasks, p.pendingPathTasks(o)...)
 		tasks = append(tasks, p.pendingBusyTasks(o)...)
 		tasks = append(tasks, p.pendingStressTasks(o)...)

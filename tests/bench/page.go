@@ -84,7 +84,8 @@ type part struct{ name, text string }
 func (r results) parts() []part {
 	return []part{
 		{"build", r.environmentLines()}, {clientsRow, r.clientSection()}, {busyProfile, r.busySection()}, {"idle", r.outageSection()},
-		{pathRow, r.pathSection()}, {costRow, r.costTable()}, {stressRow, r.stressTable()}, {scaleRow, r.scaleSection()},
+		{pathRow, r.pathSection()}, {quietRow, r.quietSection()}, {costRow, r.costTable()},
+		{stressRow, r.stressTable()}, {scaleRow, r.scaleSection()},
 	}
 }
 

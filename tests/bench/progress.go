@@ -40,7 +40,7 @@ func loadProgress(o options) (*progress, error) {
 	for _, r := range o.clients {
 		program = append(program, r.name...)
 	}
-	program = fmt.Append(program, o.costs, o.path, o.runs, o.scaleSteps, o.sizeGB, o.systems, os.Getenv("PROFILE"))
+	program = fmt.Append(program, o.costs, o.quiet, o.path, o.runs, o.scaleSteps, o.sizeGB, o.systems, os.Getenv("PROFILE"))
 	p := &progress{dir: filepath.Join(cacheDir, fmt.Sprintf("bench-%.6x", sha256.Sum256(program)))}
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory of progress: %w", err)
@@ -68,7 +68,7 @@ func (p *progress) addCosts(costs []Cost) error {
 func (p *progress) publish(o options, done bool) error {
 	fmt.Println(p.render())
 	switch {
-	case o.runs < minRuns:
+	case o.runs < minRuns && os.Getenv("ROWS") != quietRow: // one run of that row has several windows
 		logf("nothing is written for fewer than %d runs", minRuns)
 	case os.Getenv("PROFILE") != "":
 		logf("nothing is written with PROFILE: the page's rows say which profile they are of")

@@ -259,7 +259,7 @@ func (s *stockSystem) checkHealth(ctx context.Context) (string, error) {
 			}
 		}
 	}
-	if leader.State != "running" || standby.State != "running" || leader.Timeline != standby.Timeline {
+	if leader.State != "running" || standby.State != "running" && standby.State != "streaming" || leader.Timeline != standby.Timeline {
 		return "", fmt.Errorf("the leader is %+v, its standby %+v", leader, standby)
 	}
 	return leader.Name, nil
