@@ -132,7 +132,7 @@ func (r Recreation) load(ctx context.Context, o original) (err error) {
 	for _, view := range o.views {
 		args = append(args, "--exclude-table-data="+view)
 	}
-	return r.Transfer(ctx, true, args...)
+	return r.transferWithPaths(ctx, args)
 }
 
 // refreshViews fills materialized views as their owners would, and returns a note for each that stays empty. pg_restore would fail
