@@ -130,11 +130,14 @@ const configTables = " FROM pg_extension JOIN pg_class c ON c.oid = ANY(extconfi
 func grant(ctx context.Context, conn *pgx.Conn, m member, owner, chosenSchema string) error {
 	r := recipes[m.name]
 	var tables string
-	err := conn.QueryRow(ctx, "SELECT coalesce(string_agg(c.oid::regclass::text, ', '), '')"+configTables, m.name).Scan(&tables)
+	var usable bool
+	err := conn.QueryRow(ctx,
+		"SELECT coalesce(string_agg(c.oid::regclass::text, ', '), ''), has_schema_privilege($2::name, $3::text, 'USAGE')"+configTables,
+		m.name, owner, m.schema).Scan(&tables, &usable)
 	if err != nil {
 		return err
 	}
-	if m.schema == chosenSchema {
+	if m.schema == chosenSchema || m.schema == "public" && !usable { // a dropped public is created again without privileges
 		r.grant += "; GRANT USAGE ON SCHEMA {schema} TO {owner}"
 	}
 	sql := strings.NewReplacer("{owner}", quote(owner), "{schema}", quote(m.schema)).Replace(r.grant)

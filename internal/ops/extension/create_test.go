@@ -95,6 +95,7 @@ func TestExtensionsBesideUsers(t *testing.T) {
 	t.Run("uncommitted code", s.testUncommittedCode)
 	t.Run("new code waits", s.testNewCodeWaits)
 	t.Run("pg_cron", s.testCron)
+	t.Run("dropped public", s.testDroppedPublic)
 }
 
 func (s server) testCodeInPublic(t *testing.T) {
@@ -150,4 +151,12 @@ func (s server) testCron(t *testing.T) {
 	must(t, s.add(t, "pg_cron", ""))
 	s.requireDumps(t)
 	must(t, s.drop(t, "pg_cron"))
+}
+
+func (s server) testDroppedPublic(t *testing.T) {
+	s.SQL(t, "app", "DROP SCHEMA public CASCADE")
+	must(t, s.add(t, "fuzzystrmatch", ""))
+	for _, user := range []string{"app", "reader"} {
+		s.SQL(t, "dbname=app user="+user, "SELECT public.soundex('a')")
+	}
 }
