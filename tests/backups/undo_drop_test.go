@@ -55,6 +55,9 @@ func TestUndoDatabaseDrop(t *testing.T) {
 	if diff := cmp.Diff(before, describe()); diff != "" {
 		t.Errorf("the restored database differs (-before +after):\n%s", diff)
 	}
+	clustertest.AwaitTrue(t, "the restore in the audit", func() bool {
+		return strings.Contains(r.MustRun(t, "n1", "logs", "audit", "--since", "1h"), "was restored")
+	})
 	clustertest.AwaitTrue(t, "the scheduler of pg_cron", func() bool {
 		return r.Query(t, "n1", "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'pg_cron launcher'") == "1"
 	})

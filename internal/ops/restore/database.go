@@ -86,7 +86,7 @@ func (m *Manager) restoreDatabase(ctx context.Context, n *node.Node, r *ops.Run,
 		return req, err
 	}
 	r.Report("database %s is back as of %s", name, req.To)
-	n.Event(api.EventOperation, "", r.Actor(), "database %s of %s was restored", name, req.To)
+	n.Event(api.EventConfig, "", r.Actor(), "database %s of %s was restored", name, req.To)
 	return req, nil
 }
 
