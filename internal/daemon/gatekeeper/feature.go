@@ -33,6 +33,7 @@ func (k *Keeper) Feature(n *node.Node, syncFloating func() netip.Addr) ops.Featu
 			k.reaperJob(),
 			k.readersJob(),
 			k.backlogJob(),
+			k.sizesJob(),
 			{Name: "check connection tracking", Every: bypassCheckDelay, WaitFirst: true, Run: k.checkConnectionTracking},
 		},
 	}

@@ -4,28 +4,30 @@ import (
 	"context"
 	"time"
 
-	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/pg/postgres"
 )
 
 const (
-	// sizesTimeout bounds the query for database sizes. The interval grows beyond minSizesInterval so that the query runs at most
+	// sizesTimeout bounds the query for database sizes. The interval grows beyond minSizesInterval so that the query runs about
 	// 1% of the time.
 	sizesTimeout     = 30 * time.Second
 	minSizesInterval = time.Minute
-	// sizesRetryDelay applies while PostgreSQL is unavailable.
-	sizesRetryDelay = 5 * time.Second
+	// sizesStartDelay applies until PostgreSQL responds.
+	sizesStartDelay = 5 * time.Second
 	// maxSizedDatabases limits the databases with a size metric.
 	maxSizedDatabases = 20
 )
 
-// pollSizes periodically reads the database sizes. A failed read discards the cached values.
-func (k *Keeper) pollSizes(ctx context.Context) {
-	for wait := sizesRetryDelay; poll.Sleep(ctx, wait); {
-		wait = sizesRetryDelay
+// sizesJob reads the database sizes. A failed read discards the cached values.
+func (k *Keeper) sizesJob() schedule.Job {
+	wait := sizesStartDelay
+	run := func(ctx context.Context) error {
+		// This is not in While, or each late probe would discard the sizes.
 		if kind := k.host.Watcher.Latest().Kind; kind != postgres.Primary && kind != postgres.Recovery {
 			k.sizes.Store(nil)
-			continue
+			wait = sizesStartDelay
+			return nil
 		}
 		start := time.Now()
 		s, err := k.Stats.Sizes(ctx, maxSizedDatabases, sizesTimeout)
@@ -35,6 +37,10 @@ func (k *Keeper) pollSizes(ctx context.Context) {
 		} else {
 			k.sizes.Store(&s)
 		}
-		wait = max(minSizesInterval, 100*time.Since(start))
+		wait = max(minSizesInterval, (100 * time.Since(start)).Round(time.Minute))
+		return nil
+	}
+	return schedule.Job{
+		Name: "measure the databases", Every: 100 * sizesTimeout, Sooner: func() time.Duration { return wait }, WaitFirst: true, Run: run,
 	}
 }
