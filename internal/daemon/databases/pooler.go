@@ -19,7 +19,7 @@ func (m *Manager) poolerAuthJob() schedule.Job {
 	done := map[uint32]bool{}
 	applies := func() bool { return m.n.World().Settings.Pooler != "" && m.isPrimary() }
 	run := func(ctx context.Context) error {
-		m.n.ProblemContext(ctx, api.CodePoolerRole, m.ensurePoolerAuth(ctx, done))
+		m.reportAsPrimary(ctx, api.CodePoolerRole, m.ensurePoolerAuth(ctx, done))
 		return nil
 	}
 	stop := func() {

@@ -18,7 +18,9 @@ import (
 
 const (
 	probeInterval = 10 * time.Second
-	probeTimeout  = 9 * time.Second
+	// pooledProbeInterval is longer, because a pooled probe costs three logins.
+	pooledProbeInterval = 15 * time.Second
+	probeTimeout        = 9 * time.Second
 )
 
 // loginProbeJob does what a client does, through this node's read-write port, and reports a lasting failure. Nothing else acts on
@@ -43,7 +45,8 @@ func (m *Manager) loginProbeJob() schedule.Job {
 		}
 		return nil
 	}
-	return schedule.Job{Name: "test clients' logins", Every: probeInterval, WaitFirst: true, Run: run}
+	sooner := func() time.Duration { return plan.interval(m.n.World().Settings.Pooler != "") }
+	return schedule.Job{Name: "test clients' logins", Every: pooledProbeInterval, Sooner: sooner, WaitFirst: true, Run: run}
 }
 
 // listProbedDatabases updates the list for loginProbeJob. It is empty until the primary has created the probe's role.

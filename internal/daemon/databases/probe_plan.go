@@ -54,6 +54,17 @@ func (p *probePlan) setDatabases(names []string, now time.Time) {
 	p.databases = next
 }
 
+// interval returns the time between passes. With or without the pooler, a failure is confirmed 30 s after the last success.
+func (p *probePlan) interval(pooled bool) time.Duration {
+	switch {
+	case !pooled || len(p.databases) > int(pooledRevisitDelay/pooledProbeInterval):
+		return probeInterval
+	case p.oldest(func(r probeResult) bool { return r.failures > 0 }) != "":
+		return pooledProbeInterval / 2
+	}
+	return pooledProbeInterval
+}
+
 // due returns the failing database and the working one that have waited longest.
 func (p *probePlan) due(now time.Time, pooled bool) (names []string) {
 	if p.primary == "" {

@@ -84,3 +84,18 @@ func TestProbePlan(t *testing.T) {
 		}
 	})
 }
+
+func TestProbeConfirmsFailureInTime(t *testing.T) {
+	for _, pooled := range []bool{false, true} {
+		plan := probePlan{primary: "n1"}
+		plan.setDatabases([]string{defaultDatabase}, time.Now())
+		var elapsed time.Duration
+		for plan.failure() == nil {
+			elapsed += plan.interval(pooled)
+			plan.record(defaultDatabase, errors.New("refused"), time.Now())
+		}
+		if elapsed != 30*time.Second {
+			t.Errorf("pooled=%t: the failure is reported after %v, want 30s", pooled, elapsed)
+		}
+	}
+}

@@ -40,11 +40,18 @@ func (m *Manager) rolesJob() schedule.Job {
 		if err == nil {
 			checked, checkedAt = current, time.Now()
 		}
-		m.n.ProblemContext(ctx, api.CodeDatabaseRoles, err)
+		m.reportAsPrimary(ctx, api.CodeDatabaseRoles, err)
 		return nil
 	}
 	stop := func() { m.clearUnless(m.isPrimary(), api.CodeDatabaseRoles) }
 	return schedule.Job{Name: "check roles", While: m.isPrimary, Every: roleCheckInterval, Run: run, Stop: stop}
+}
+
+// reportAsPrimary records the result of a primary's job, unless it failed because the server was stopping, as in a switchover.
+func (m *Manager) reportAsPrimary(ctx context.Context, code api.Code, err error) {
+	if err == nil || m.host.Watcher.ProbeNow(ctx).Kind == postgres.Primary {
+		m.n.ProblemContext(ctx, code, err)
+	}
 }
 
 // rolesInput is what the outcome of maintainRoles depends on.
