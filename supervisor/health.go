@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"syscall"
 	"time"
+
+	"pgha/internal/base/tick"
 )
 
 // healthMonitor schedules checks and counts failures. The loop's goroutine owns it.
@@ -95,6 +97,7 @@ func (l *loop) handleHealthResult(r healthResult) {
 	}
 	if r.err == nil {
 		l.health.healthy, l.health.failures = true, 0
+		l.health.timer.Reset(tick.Within(l.p.spec.HealthEvery)) // shares its wakeup with other periodic work
 		return
 	}
 	if !l.health.healthy && now.Sub(l.health.childStarted) < l.p.spec.HealthGrace {

@@ -116,12 +116,25 @@ func (t *tail) recentLines() []string {
 func (t *tail) poll(final bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if !final && t.isUpToDate() {
+		return
+	}
 	err := t.read(final)
 	t.logRecord()
 	if err != nil && !t.failing {
 		t.log.Warn("cannot follow the output", "file", t.spec.LogFile, "err", err)
 	}
 	t.failing = err != nil
+}
+
+// isUpToDate reports, with one system call, whether the file is read to its end and that position is saved.
+func (t *tail) isUpToDate() bool {
+	st, err := os.Lstat(t.spec.LogFile)
+	if err != nil || t.failing || st.Size() != t.off || t.off >= t.spec.LogMax {
+		return false
+	}
+	dev, inode := fileID(st)
+	return t.saved == tailPos{Dev: dev, Inode: inode, Offset: t.off}
 }
 
 func (t *tail) read(final bool) error {

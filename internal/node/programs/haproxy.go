@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -32,6 +33,20 @@ func (m *Manager) HAProxyMaster() haproxy.Master {
 func (m *Manager) HAProxyWorkers() string {
 	pids, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", m.HAProxy.Status().PID))
 	return string(pids)
+}
+
+// newestHAProxyWorker returns the PID of the worker that accepts new sessions.
+func (m *Manager) newestHAProxyWorker(ctx context.Context) (int, error) {
+	if pids := strings.Fields(m.HAProxyWorkers()); len(pids) == 1 {
+		return strconv.Atoi(pids[0])
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	info, err := m.Runtime.Info(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(info["Pid"])
 }
 
 func (m *Manager) haproxySpec() supervisor.Spec {
@@ -129,7 +144,7 @@ func (m *Manager) ReconcileHAProxy(ctx context.Context, w node.World) error {
 	// A reload strands waiting sessions in a worker that no longer checks for a primary.
 	c.Patient = m.longWaitUntil.After(time.Now())
 	c.DistantPrimary = m.distance.observe(w, m.n.Config.Name, time.Now())
-	text, err := haproxy.Render(c)
+	text, err := m.haproxyText.Get(c, haproxy.Render)
 	if err != nil {
 		return err
 	}

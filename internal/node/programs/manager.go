@@ -18,6 +18,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/memo"
 	"pgha/internal/base/poll"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
@@ -68,6 +69,10 @@ type Manager struct {
 	Patroni, HAProxy *supervisor.Process
 	// Runtime is the client for HAProxy's runtime API.
 	Runtime *haproxy.Runtime
+
+	// The last rendered configurations; reconciler only.
+	patroniText memo.Last[patroni.Config, []byte]
+	haproxyText memo.Last[haproxy.Config, []byte]
 
 	n       *node.Node
 	host    Host

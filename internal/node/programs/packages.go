@@ -1,7 +1,6 @@
 package programs
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -108,12 +107,8 @@ func (m *Manager) runningProcesses(ctx context.Context) []runningProcess {
 	}
 	if st := m.HAProxy.Status(); st.State == supervisor.Running {
 		out = append(out, runningProcess{component: api.PartHAProxy, pid: st.PID, binary: haproxyBin})
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		if info, err := m.Runtime.Info(ctx); err == nil {
-			if pid, err := strconv.Atoi(info["Pid"]); err == nil {
-				out = append(out, runningProcess{component: api.PartHAProxy, pid: pid, binary: haproxyBin})
-			}
+		if pid, err := m.newestHAProxyWorker(ctx); err == nil {
+			out = append(out, runningProcess{component: api.PartHAProxy, pid: pid, binary: haproxyBin})
 		}
 	}
 	if p := m.pooler.process.Load(); p != nil {
@@ -172,8 +167,11 @@ func replacedOnDisk(proc string, r runningProcess) (string, error) {
 // replacedLibrary finds a shared library in /proc/PID/maps that is no longer on
 // disk, "" if there is none.
 func replacedLibrary(mapped []byte) string {
-	for s := bufio.NewScanner(bytes.NewReader(mapped)); s.Scan(); {
-		f := strings.Fields(s.Text())
+	for line := range bytes.Lines(mapped) {
+		if !bytes.Contains(line, []byte("(deleted)")) {
+			continue
+		}
+		f := strings.Fields(string(line))
 		// address permissions offset device inode path (deleted)
 		if len(f) != 7 || f[6] != "(deleted)" || !strings.Contains(f[1], "x") {
 			continue

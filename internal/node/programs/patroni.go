@@ -133,7 +133,7 @@ func (m *Manager) ReconcilePatroni(ctx context.Context, w node.World) error {
 		return nil // not readable yet; keep the current configuration
 	}
 	cfg := m.PatroniConfig(w)
-	text, err := patroni.Render(cfg)
+	text, err := m.patroniText.Get(cfg, patroni.Render)
 	if err != nil {
 		return err
 	}
