@@ -3,8 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log/slog"
 	"net/http"
 	"sync"
 	"time"
@@ -99,10 +97,4 @@ func (p *Peers) LastDiskFailure(name string) api.Conditions {
 		return api.Conditions{api.CodeDiskFailed.New(api.Printable(notice.Message), diskcheck.Remedy)}
 	}
 	return p.last[name].Conditions.With(api.CodeDiskFailed)
-}
-
-// EmergencyEvent records that this node gave something up for disk space. Unlike other events, it is also sent as a notification.
-func (n *Node) EmergencyEvent(kind api.EventKind, format string, args ...any) {
-	n.recordEvent(slog.LevelWarn,
-		api.Event{Kind: kind, Subject: n.Config.Name, Actor: api.ActorPgha, Text: fmt.Sprintf(format, args...), Emergency: true})
 }

@@ -273,3 +273,9 @@ func (n *Node) WatchEvents(ctx context.Context, rev int64, send func([]api.Event
 	}
 	return rev, nil
 }
+
+// EmergencyEvent records that this node gave something up for disk space. Unlike other events, it is also sent as a notification.
+func (n *Node) EmergencyEvent(kind api.EventKind, format string, args ...any) {
+	n.recordEvent(slog.LevelWarn,
+		api.Event{Kind: kind, Subject: n.Config.Name, Actor: api.ActorPgha, Text: fmt.Sprintf(format, args...), Emergency: true})
+}

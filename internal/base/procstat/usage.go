@@ -9,8 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Usage is the resource usage of a process and its children.
@@ -93,22 +91,4 @@ func parseUsage(stat, statm []byte, reaped bool, page uint64) (u Usage, err erro
 	u.Started, err = strconv.ParseUint(f[19], 10, 64)
 	u.Memory, u.Shared = (resident-shared)*page, shared*page
 	return u, err
-}
-
-// RunnablePerCPU counts the children of a process that run or wait for a CPU, per CPU that the process may use.
-// It returns 0 if the process has ended.
-func RunnablePerCPU(pid int) int {
-	var cpus unix.CPUSet
-	list, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
-	if err != nil || unix.SchedGetaffinity(pid, &cpus) != nil {
-		return 0
-	}
-	runnable := 0
-	for field := range strings.FieldsSeq(string(list)) {
-		child, _ := strconv.Atoi(field)
-		if stat, err := Read(child); err == nil && stat.State == 'R' {
-			runnable++
-		}
-	}
-	return runnable / max(cpus.Count(), 1)
 }

@@ -9,12 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pgha/api"
 	"pgha/embedded"
 	"pgha/internal/daemon/gatekeeper"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
-	"pgha/internal/ops"
 )
 
 // Host holds what the member needs from the daemon.
@@ -62,19 +60,6 @@ func New(n *node.Node, host Host) *Local {
 
 // Attach sets the dependencies, for a caller that needs l to construct them.
 func (l *Local) Attach(host Host) { l.host = host }
-
-// Feature declares the member and its checks.
-func (l *Local) Feature() ops.Feature {
-	return ops.Feature{
-		Endpoints: []node.Endpoint{
-			node.Members.Allow("GET "+api.PathAlive, l.serveAlive), node.Operator.Allow("GET "+api.PathEtcd, l.serveView),
-		},
-		Loops: ops.Loops{
-			"run etcd": l.Run, "watch etcd's CAs": l.runTrustCheck, "lead": l.runLeaderDuties, "compare etcd's members": l.runHashCheck,
-		},
-		Report: l.report,
-	}
-}
 
 // Server returns the running member, or nil.
 func (l *Local) Server() *embedded.Server { return l.server.Load() }

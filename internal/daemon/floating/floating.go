@@ -17,7 +17,6 @@ import (
 	"pgha/internal/gate"
 	"pgha/internal/host/floatip"
 	"pgha/internal/node"
-	"pgha/internal/ops"
 	"pgha/internal/pg/haproxy"
 )
 
@@ -68,15 +67,6 @@ type Manager struct {
 // New returns a Manager that does nothing until Start.
 func New(n *node.Node, host Host) *Manager {
 	return &Manager{n: n, host: host, wake: make(chan struct{}, 1), linkLost: make(chan struct{}, 1)}
-}
-
-// Feature declares the floating address. m is nil on a witness.
-func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
-	return ops.Feature{
-		Endpoints:  []node.Endpoint{m.endpoint()},
-		DataLoops:  ops.Loops{"move the floating address": func(ctx context.Context) error { return m.RunMover(ctx, runner) }},
-		DataReport: func(_ context.Context, r *api.Report) { r.Floating = m.Report() },
-	}
 }
 
 // decideFloating returns the address's new lifetime, or whether to remove the address. With neither, the current lifetime continues,

@@ -1,0 +1,28 @@
+package procstat
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// RunnablePerCPU counts the children of a process that run or wait for a CPU, per CPU that the process may use.
+// It returns 0 if the process has ended.
+func RunnablePerCPU(pid int) int {
+	var cpus unix.CPUSet
+	list, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", pid))
+	if err != nil || unix.SchedGetaffinity(pid, &cpus) != nil {
+		return 0
+	}
+	runnable := 0
+	for field := range strings.FieldsSeq(string(list)) {
+		child, _ := strconv.Atoi(field)
+		if stat, err := Read(child); err == nil && stat.State == 'R' {
+			runnable++
+		}
+	}
+	return runnable / max(cpus.Count(), 1)
+}

@@ -1,0 +1,18 @@
+package floating
+
+import (
+	"context"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Feature declares the floating address. m is nil on a witness.
+func (m *Manager) Feature(runner *ops.Runner) ops.Feature {
+	return ops.Feature{
+		Endpoints:  []node.Endpoint{m.endpoint()},
+		DataLoops:  ops.Loops{"move the floating address": func(ctx context.Context) error { return m.RunMover(ctx, runner) }},
+		DataReport: func(_ context.Context, r *api.Report) { r.Floating = m.Report() },
+	}
+}

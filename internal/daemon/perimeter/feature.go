@@ -1,0 +1,38 @@
+package perimeter
+
+import (
+	"context"
+	"net/http"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Feature declares the firewall and its changes on all nodes. addUFWRule is called when ufw lacks pgha's rule.
+func (f *Firewall) Feature(addUFWRule func(context.Context) error) ops.Feature {
+	const needs = ops.Lock | ops.DataNode
+	return ops.Feature{
+		Operations: []ops.Spec{
+			ops.Implement(api.OpFirewall, needs, f.planChange, f.runChange),
+			ops.Implement(api.OpFirewallConfirm, needs, f.planConfirm, f.runConfirm),
+			ops.Implement(api.OpFirewallCancel, needs, f.planCancel, f.runCancel),
+		},
+		Endpoints: []node.Endpoint{
+			stateTask.Endpoint(f.n, node.Members),
+			checkTask.Endpoint(f.n, node.DataMembers),
+			trialTask.Endpoint(f.n, node.DataMembers),
+			rollbackTask.Endpoint(f.n, node.DataMembers),
+			node.Operator.Allow("GET "+api.PathFirewall,
+				func(w http.ResponseWriter, r *http.Request) { api.Reply(w, f.clusterView(r.Context()), nil) }),
+			node.Operator.Allow("POST "+api.PathFirewall+"/plan", api.Answers(f.servePlan)),
+		},
+		Tasks: f.registerTasks,
+		Loops: ops.Loops{
+			"watch firewall":          f.Watch,
+			"look after the firewall": f.Run,
+			"follow ufw":              func(ctx context.Context) error { return f.FollowUFW(ctx, addUFWRule) },
+		},
+		Report: func(_ context.Context, r *api.Report) { r.Conditions = append(r.Conditions, f.Conditions()...) },
+	}
+}
