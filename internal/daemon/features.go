@@ -49,6 +49,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		d.telemetry.Feature(),
 		d.doctorFeature(),
 		d.disksFeature(),
+		d.eventsFeature(),
 		diskspace.Feature(n),
 		d.selfFenceFeature(),
 		d.heartbeat.Feature(n),
@@ -144,11 +145,12 @@ func Endpoints() (patterns []string) {
 
 // disksFeature declares the check for failed disks.
 func (d *Daemon) disksFeature() ops.Feature {
-	watch := func(ctx context.Context) error {
-		d.WatchDisks(ctx, d.started)
-		return nil
-	}
-	return ops.Feature{Endpoints: []node.Endpoint{d.DiskNoticeEndpoint()}, Loops: ops.Loops{"watch disks": watch}}
+	return ops.Feature{Endpoints: []node.Endpoint{d.DiskNoticeEndpoint()}, Jobs: []schedule.Job{d.DiskJob(d.started)}}
+}
+
+// eventsFeature declares the storage of events.
+func (d *Daemon) eventsFeature() ops.Feature {
+	return ops.Feature{Loops: ops.Loops{"keep events": d.RunEventWriter}, Jobs: []schedule.Job{d.PruneEventsJob()}}
 }
 
 // coreFeature declares what the other features rely on: requests, the reconciler, and the node's view of its peers.
@@ -159,7 +161,7 @@ func (d *Daemon) coreFeature() ops.Feature {
 			node.Operator.Allow("POST /v1/operations/{kind}", d.operationHandler),
 			node.Operator.Allow("DELETE /v1/operations/{id}", d.interruptHandler),
 		},
-		Loops:     ops.Loops{"reconcile": d.reconcileLoop, "keep events": d.RunEventWriter},
-		DataLoops: ops.Loops{"keep CPU priority": d.maintainCPUPriority},
+		Loops:    ops.Loops{"reconcile": d.reconcileLoop},
+		DataJobs: []schedule.Job{d.cpuPriorityJob()},
 	}
 }

@@ -4,17 +4,26 @@ import (
 	"context"
 	"runtime"
 	"runtime/debug"
+	"time"
 
 	"pgha/internal/base/priority"
+	"pgha/internal/base/schedule"
 )
 
-// maintainCPUPriority keeps busy queries from starving etcd and the lease renewals. The daemon also runs without that protection.
-func (d *Daemon) maintainCPUPriority(ctx context.Context) error {
-	if err := priority.Maintain(ctx); err != nil {
-		d.Log.Info("pgha runs at normal CPU priority, so saturated CPUs can cause a failover; its unit needs LimitNICE=-15", "err", err)
+// cpuPriorityJob keeps busy queries from starving etcd and the lease renewals. The daemon also runs without that protection.
+func (d *Daemon) cpuPriorityJob() schedule.Job {
+	var raiser priority.Raiser
+	return schedule.Job{
+		Name:  "raise CPU priority",
+		While: raiser.IsDue,
+		Every: time.Second,
+		Run: func(context.Context) error {
+			if err := raiser.Raise(); err != nil {
+				d.Log.Info("pgha runs at normal CPU priority, so saturated CPUs can cause a failover; its unit needs LimitNICE=-15", "err", err)
+			}
+			return nil
+		},
 	}
-	<-ctx.Done()
-	return nil
 }
 
 // Garbage collector targets. In an idle daemon most of the heap would be garbage; in a busy one, CPU time matters more than memory.

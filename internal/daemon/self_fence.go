@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"pgha/internal/base/schedule"
 	"pgha/internal/node/selffence"
 	"pgha/internal/ops"
 )
@@ -9,10 +10,11 @@ import (
 func (d *Daemon) selfFenceFeature() ops.Feature {
 	return ops.Feature{
 		Endpoints: d.selfFence.Endpoints(),
+		Jobs:      []schedule.Job{d.selfFence.ExchangeJob(), d.selfFence.MembershipJob()},
 		Loops: ops.Loops{
-			"exchange generations": d.selfFence.RunExchange,
+			"announce generations": d.selfFence.AnnounceGenerations,
 			"stay out of service":  d.selfFence.StopIfFenced,
-			"watch own membership": d.selfFence.WatchMembership,
+			"stay removed":         d.selfFence.StopIfRemoved,
 		},
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/diskcheck"
+	"pgha/internal/base/schedule"
 )
 
 const pathDiskFailure = "/v1/disk-failure"
@@ -23,13 +24,21 @@ type diskNotice struct {
 	Message string    `json:"message"`
 }
 
-// WatchDisks keeps the condition [api.CodeDiskFailed] current until ctx is done, and then tells the peers of a failed disk.
-func (n *Node) WatchDisks(ctx context.Context, started time.Time) {
-	n.checkDisks(ctx)
-	for n.Pacer.WaitTick(ctx, ReportInterval) {
-		n.checkDisks(ctx)
+// DiskJob keeps the condition [api.CodeDiskFailed] current. When the daemon exits, it tells the peers of a failed disk.
+func (n *Node) DiskJob(started time.Time) schedule.Job {
+	return schedule.Job{
+		Name:   "check for failed disks",
+		Every:  ReportInterval.Idle(),
+		Sooner: func() time.Duration { return n.Pacer.Interval(ReportInterval) },
+		Run: func(ctx context.Context) error {
+			n.checkDisks(ctx)
+			return nil
+		},
+		Stop: func() { n.announceFailedDisks(context.Background(), started) },
 	}
-	ctx = context.WithoutCancel(ctx)
+}
+
+func (n *Node) announceFailedDisks(ctx context.Context, started time.Time) {
 	checkCtx, cancel := context.WithTimeout(ctx, exitCheckTimeout)
 	defer cancel()
 	n.checkDisks(checkCtx)
@@ -65,7 +74,7 @@ func (n *Node) sendDiskNotice(ctx context.Context, notice diskNotice) {
 	sends.Wait()
 }
 
-// DiskNoticeEndpoint receives the notices of [Node.WatchDisks]. A member can speak only for itself.
+// DiskNoticeEndpoint receives the notices of [Node.DiskJob]. A member can speak only for itself.
 func (n *Node) DiskNoticeEndpoint() Endpoint {
 	return Members.Allow("POST "+pathDiskFailure, func(w http.ResponseWriter, r *http.Request) {
 		var notice diskNotice

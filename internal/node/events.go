@@ -18,6 +18,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/fsx"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/clocks"
 )
 
@@ -96,27 +97,24 @@ func (n *Node) RunEventWriter(ctx context.Context) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		n.Log.Warn("cannot read the events that were not stored", "err", err)
 	}
-	wake <- struct{}{}
-	t := time.NewTicker(time.Second)
-	defer t.Stop()
-	lastPrune := time.Now()
 	for {
+		var retry <-chan time.Time
+		if err := n.storeEvents(ctx); err != nil {
+			n.Log.Debug("events are queued until etcd is available", "err", err)
+			retry = time.After(time.Second)
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-wake:
-		case <-t.C:
-		}
-		if err := n.storeEvents(ctx); err != nil {
-			n.Log.Debug("events are queued until etcd is available", "err", err)
-		}
-		if time.Since(lastPrune) > eventPruneInterval {
-			lastPrune = time.Now()
-			if err := n.pruneEvents(ctx); err != nil {
-				n.Log.Debug("cannot prune events", "err", err)
-			}
+		case <-retry:
 		}
 	}
+}
+
+// PruneEventsJob limits the events in etcd to [MaxStoredEvents].
+func (n *Node) PruneEventsJob() schedule.Job {
+	return schedule.Job{Name: "prune events", Every: eventPruneInterval, WaitFirst: true, Run: n.pruneEvents}
 }
 
 // storeEvents writes the pending events in order.

@@ -3,7 +3,6 @@
 package priority
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,38 +21,33 @@ import (
 // Nice gives a thread the weight of 28 normal processes. The unit's LimitNICE permits this value.
 const Nice = -15
 
-const (
-	spareThreads  = 16
-	checkInterval = 500 * time.Millisecond
-)
+// spareThreads is a reserve. Go reuses idle threads, so few have to start later, at normal priority.
+const spareThreads = 16
 
 var sessionRaised atomic.Bool
 
-// Maintain raises the priority of all present and future threads until ctx ends. It returns early if that is not permitted.
-func Maintain(ctx context.Context) error {
-	// The kernel resets the priority of new threads as it does for children. Go reuses idle threads, so a reserve
-	// spares the process most starts at normal priority.
-	startThreads(spareThreads)
-	raised, err := raiseThreads()
-	if err != nil {
+// Raiser raises the priority of this process. The kernel resets that of a new thread, as it does for children, so call Raise
+// whenever IsDue. The zero value is ready for use.
+type Raiser struct {
+	raised  int // threads
+	refused bool
+}
+
+// IsDue reports whether Raise has a thread to raise. Go counts a thread before the kernel lists it, so one call can miss it.
+func (r *Raiser) IsDue() bool { return !r.refused && threadCount() != r.raised }
+
+// Raise raises the priority of all threads and, in its first call, that of the session.
+func (r *Raiser) Raise() (err error) {
+	isFirst := r.raised == 0
+	if isFirst {
+		startThreads(spareThreads)
+	}
+	r.raised, err = raiseThreads()
+	r.refused = err != nil
+	if err != nil || !isFirst {
 		return err
 	}
-	sessionErr := RaiseSession()
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return sessionErr
-		case <-tick.C:
-		}
-		// Go counts a thread before the kernel lists it, so a pass can miss one.
-		if threadCount() != raised {
-			if raised, err = raiseThreads(); err != nil {
-				return err
-			}
-		}
-	}
+	return RaiseSession()
 }
 
 func threadCount() int {

@@ -37,10 +37,18 @@ func TestChildrenDoNotInheritPriority(t *testing.T) {
 		}
 		return
 	}
-	wait.Run(t, Maintain)
-	wait.Until(t, "raised threads", allThreadsRaised)
+	var raiser Raiser
+	raiseIfDue := func() bool {
+		if raiser.IsDue() {
+			if err := raiser.Raise(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return allThreadsRaised()
+	}
+	wait.Until(t, "raised threads", raiseIfDue)
 	startThreads(threadCount() + 5)
-	wait.Until(t, "new threads to be raised", allThreadsRaised)
+	wait.Until(t, "new threads to be raised", raiseIfDue)
 	wait.Until(t, "a raised autogroup, if the kernel has autogroups", func() bool {
 		group, err := os.ReadFile("/proc/self/autogroup")
 		return errors.Is(err, fs.ErrNotExist) || sessionRaised.Load() && strings.HasSuffix(string(group), "nice -15\n")

@@ -115,7 +115,6 @@ func (m *Manager) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { m.client.Run(ctx, m.onConnect, m.onReport) })
-	wg.Go(func() { m.fetchKeysLoop(ctx) })
 	t := time.NewTicker(syncInterval)
 	defer t.Stop()
 	var previous heartbeat.Membership

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"pgha/internal/base/poll"
 	"pgha/internal/gate/heartbeat"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -34,31 +33,30 @@ func deriveSecret(n *node.Node) ([]byte, error) {
 	return hkdf.Key(sha256.New, b.KeyPEM, nil, "pgha contact", sha256.Size)
 }
 
-// fetchKeysLoop keeps the peers' keys current until ctx ends. A witness needs none.
-func (m *Manager) fetchKeysLoop(ctx context.Context) {
-	for m.n.Config.Role == cluster.RoleData {
-		m.fetchKeys(ctx)
-		delay := keyFetchInterval
-		if time.Since(m.startedAt) < startupPeriod {
-			delay = time.Second
-		}
-		if !poll.Sleep(ctx, delay) {
-			return
-		}
+func (m *Manager) startupInterval() time.Duration {
+	if time.Since(m.startedAt) < startupPeriod {
+		return time.Second
 	}
+	return 0
 }
 
-// fetchKeys requests the keys that are missing or may be wrong.
-func (m *Manager) fetchKeys(ctx context.Context) {
+func (m *Manager) lacksKeys() bool { return len(m.peersWithoutKey()) > 0 }
+
+// peersWithoutKey returns the peers whose keys are missing or may be wrong.
+func (m *Manager) peersWithoutKey() []cluster.Member {
 	var targets []cluster.Member
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	for _, member := range m.n.World().Members {
 		if m.isPeer(member) && (m.keys[member.Name] == nil || slices.Contains(m.lastReport.StaleKeys, member.Name)) {
 			targets = append(targets, member)
 		}
 	}
-	m.mu.Unlock()
-	for name, a := range KeyTask.RunOnMembers(ctx, m.n, targets, KeyRequest{Asker: m.n.Config.Name}) {
+	return targets
+}
+
+func (m *Manager) fetchKeys(ctx context.Context) error {
+	for name, a := range KeyTask.RunOnMembers(ctx, m.n, m.peersWithoutKey(), KeyRequest{Asker: m.n.Config.Name}) {
 		if a.Err != nil { // the member is down, or its version has no heartbeats
 			m.n.Log.Debug("no heartbeat key", "member", name, "err", a.Err)
 			continue
@@ -68,4 +66,5 @@ func (m *Manager) fetchKeys(ctx context.Context) {
 		m.mu.Unlock()
 		m.triggerSync()
 	}
+	return nil
 }

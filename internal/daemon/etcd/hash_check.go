@@ -13,7 +13,6 @@ import (
 	"pgha/api"
 	"pgha/embedded"
 	"pgha/internal/base/fsx"
-	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 )
 
@@ -107,27 +106,32 @@ func (l *Local) saveHashCheckResult() {
 	l.Problem(api.CodeEtcdCheckFile, err)
 }
 
-// runHashCheck compares the local etcd member with the others until ctx ends.
-func (l *Local) runHashCheck(ctx context.Context) error {
-	var start time.Time // of the first comparison
-	for delay := hashCheckStartupInterval; poll.Sleep(ctx, delay); {
-		srv := l.Server()
-		ready := false
-		if srv != nil {
-			st, err := srv.Status(ctx)
-			ready = err == nil && st.HasLeader
+// hashCheck is the job that compares the local etcd member with the others. Each result determines the next interval.
+type hashCheck struct {
+	local *Local
+	start time.Time // of the first comparison
+	delay time.Duration
+}
+
+func (h *hashCheck) interval() time.Duration { return h.delay }
+
+func (h *hashCheck) run(ctx context.Context) error {
+	srv := h.local.Server()
+	ready := false
+	if srv != nil {
+		st, err := srv.Status(ctx)
+		ready = err == nil && st.HasLeader
+	}
+	switch {
+	case ready:
+		if h.start.IsZero() {
+			h.start = time.Now()
 		}
-		switch {
-		case ready:
-			if start.IsZero() {
-				start = time.Now()
-			}
-			delay = l.compareEtcdHashes(ctx, srv, time.Since(start))
-		case l.hashChecked.Load() && !start.IsZero():
-			delay = hashCheckInterval // when a leader returns, other work is more urgent
-		default:
-			delay = hashCheckStartupInterval
-		}
+		h.delay = h.local.compareEtcdHashes(ctx, srv, time.Since(h.start))
+	case h.local.hashChecked.Load() && !h.start.IsZero():
+		h.delay = hashCheckInterval // when a leader returns, other work is more urgent
+	default:
+		h.delay = hashCheckStartupInterval
 	}
 	return nil
 }

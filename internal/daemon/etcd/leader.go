@@ -23,22 +23,8 @@ const (
 	minLeaderMoveInterval = 10 * time.Second
 )
 
-// runLeaderDuties runs the tasks that exactly one node must do, on the node of the Raft leader. It promotes learners, removes
+// LeaderDuties are the tasks that exactly one node must do, on the node of the Raft leader. It promotes learners, removes
 // members that never started, and keeps Raft leadership off the primary's host.
-func (l *Local) runLeaderDuties(ctx context.Context) error {
-	d := NewLeaderDuties(l)
-	for node.WaitTick(ctx, leaderInterval) {
-		passCtx, cancel := context.WithTimeout(ctx, leaderPassTimeout)
-		err := d.runPass(passCtx)
-		cancel()
-		if ctx.Err() == nil {
-			l.Problem(api.CodeMembership, err)
-		}
-	}
-	return nil
-}
-
-// LeaderDuties holds the state of runLeaderDuties between passes.
 type LeaderDuties struct {
 	local           *Local
 	lastMove        time.Time
@@ -51,6 +37,14 @@ type LeaderDuties struct {
 // NewLeaderDuties returns the duties before their first pass.
 func NewLeaderDuties(l *Local) *LeaderDuties {
 	return &LeaderDuties{local: l, nextDefrag: time.Now().Add(defragInterval)}
+}
+
+// run makes one pass and reports its failure as a condition.
+func (d *LeaderDuties) run(ctx context.Context) error {
+	passCtx, cancel := context.WithTimeout(ctx, leaderPassTimeout)
+	defer cancel()
+	d.local.ProblemContext(ctx, api.CodeMembership, d.runPass(passCtx))
+	return nil
 }
 
 func (d *LeaderDuties) runPass(ctx context.Context) error {

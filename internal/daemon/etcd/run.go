@@ -294,7 +294,7 @@ func peerURL(a netip.Addr, p cluster.Ports) string { return "https://" + hostPor
 
 func hostPort(a netip.Addr, port uint16) string { return netip.AddrPortFrom(a, port).String() }
 
-// followGeneration makes one attempt to join g, while the local etcd member is stoppel.
+// followGeneration makes one attempt to join g, while the local etcd member is stopped.
 func (l *Local) followGeneration(ctx context.Context, g selffence.Generation) {
 	l.SetEtcdState("joining a new generation")
 	if err := l.host.Follow(ctx, g); err != nil {

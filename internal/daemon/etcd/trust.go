@@ -1,9 +1,11 @@
 package etcd
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -15,7 +17,6 @@ import (
 	"pgha/internal/base/poll"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
-	"pgha/internal/node"
 )
 
 const (
@@ -27,6 +28,9 @@ const (
 // TrustMismatch returns why etcd does not yet trust the CAs in ca.crt, or "". etcd reads them only at startup.
 func (l *Local) TrustMismatch() string {
 	loaded := l.trust.Load()
+	if file, err := os.ReadFile(l.PKI.CAPath()); err == nil && loaded != nil && bytes.Equal(file, *loaded) {
+		return "" // the usual case needs no parsing
+	}
 	trust, err := l.PKI.TrustPEM()
 	switch {
 	case loaded == nil || err != nil:
@@ -42,23 +46,22 @@ func (l *Local) TrustMismatch() string {
 	return "its etcd is loading the CA certificates"
 }
 
-// runTrustCheck restarts the local etcd member when its trusted CAs differ from the cluster's: one node at a time, and only if a
+// checkTrust restarts the local etcd member if its trusted CAs differ from the cluster's: one node at a time, and only if a
 // quorum remains.
-func (l *Local) runTrustCheck(ctx context.Context) error {
-	for node.WaitTick(ctx, time.Second) {
-		srv := l.Server()
-		if srv == nil {
-			continue
-		}
-		reason, err := "", error(nil)
-		if l.TrustMismatch() != "" && l.World().CA != nil {
-			reason, err = l.tryRestartEtcd(ctx, srv)
-		}
-		l.mu.Lock()
-		l.restartBlocker = reason
-		l.mu.Unlock()
-		l.ProblemContext(ctx, api.CodeEtcdRestart, err)
+func (l *Local) checkTrust(ctx context.Context) error {
+	srv := l.Server()
+	if srv == nil {
+		return nil
 	}
+	var reason string
+	var err error
+	if l.TrustMismatch() != "" && l.World().CA != nil {
+		reason, err = l.tryRestartEtcd(ctx, srv)
+	}
+	l.mu.Lock()
+	l.restartBlocker = reason
+	l.mu.Unlock()
+	l.ProblemContext(ctx, api.CodeEtcdRestart, err)
 	return nil
 }
 

@@ -81,12 +81,10 @@ func decideFloating(self string, s gate.Status, outOfService bool) (lifetime tim
 	return 0, false
 }
 
-// Start runs the Manager until stop is called. stop renews the address once more, with a lease that was extended for a restart.
+// Start renews the address until stop is called. stop renews it once more, with a lease that was extended for a restart.
 func (m *Manager) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { m.followSetting(ctx) })
-	wg.Go(func() { m.monitor(ctx) })
 	wg.Go(func() {
 		for ctx.Err() == nil {
 			changed := m.host.GateChanged()

@@ -8,8 +8,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/host"
-	"pgha/internal/base/poll"
-	"pgha/internal/base/tick"
+	"pgha/internal/base/schedule"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 )
@@ -19,14 +18,22 @@ const (
 	monitorInterval = 15 * time.Second
 )
 
-// monitor reports a fault that two consecutive checks have found. A single check may coincide with a move of the address.
-func (m *Manager) monitor(ctx context.Context) {
-	for failed := false; poll.Sleep(ctx, tick.Until(monitorInterval)); {
-		err := m.checkNetwork(ctx)
-		if ctx.Err() == nil && (err == nil || failed) {
-			m.problem(subjectNetwork, err)
-		}
-		failed = err != nil
+// networkJob reports a fault that two consecutive checks have found. A single check may coincide with a move of the address.
+func (m *Manager) networkJob() schedule.Job {
+	failed := false
+	return schedule.Job{
+		Name:      "check the floating address",
+		While:     func() bool { return m.isConfigured() || failed },
+		Every:     monitorInterval,
+		WaitFirst: true,
+		Run: func(ctx context.Context) error {
+			err := m.checkNetwork(ctx)
+			if ctx.Err() == nil && (err == nil || failed) {
+				m.problem(subjectNetwork, err)
+			}
+			failed = err != nil
+			return nil
+		},
 	}
 }
 

@@ -71,7 +71,7 @@ func (m *Manager) startResets(ctx context.Context, a netip.Addr, connections []f
 				return
 			}
 			socket := int(m.rawSocket.Load())
-			if socket == 0 { // the daemon has just started, or followSetting reports the failure
+			if socket == 0 { // the daemon has just started, or bindingJob reports the failure
 				continue
 			}
 			if err := floatip.Tickle(ctx, socket, a, connections); err != nil && round == reportedRound && ctx.Err() == nil {

@@ -8,29 +8,39 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/base/poll"
-	"pgha/internal/base/tick"
+	"pgha/internal/base/schedule"
 	"pgha/internal/host/floatip"
 	"pgha/internal/model/pki"
 )
 
-// followSetting keeps the binding in line with the setting, the interfaces and the hook. It is not a reconcile step, because a
+const bindingInterval = 2 * time.Second
+
+func (m *Manager) isConfigured() bool { return len(m.n.World().Settings.Floating) > 0 }
+
+// bindingJob keeps the binding in line with the setting, the interfaces and the hook. It is not a reconcile step, because a
 // restarted daemon must renew the address from its cached settings before etcd is available.
-func (m *Manager) followSetting(ctx context.Context) {
+func (m *Manager) bindingJob() schedule.Job {
+	const subjectSetup = "floating address setup"
 	failed := map[string]bool{}
-	report := func(subject string, err error) {
+	report := func(ctx context.Context, subject string, err error) {
 		if ctx.Err() == nil && (err == nil || failed[subject]) { // a previous daemon's host task may still be running
 			m.problem(subject, err)
 		}
 		failed[subject] = err != nil
 	}
-	for {
-		report("floating address setup", m.rebind(ctx))
-		m.checkLink()
-		report(subjectResets, m.openRawSocket(ctx))
-		if !poll.Sleep(ctx, tick.Until(2*time.Second)) {
-			return
-		}
+	return schedule.Job{
+		Name: "bind the floating address",
+		While: func() bool { // a last run removes the address and the conditions
+			b, _ := m.current()
+			return m.isConfigured() || b.Addr.IsValid() || failed[subjectSetup]
+		},
+		Every: bindingInterval,
+		Run: func(ctx context.Context) error {
+			report(ctx, subjectSetup, m.rebind(ctx))
+			m.checkLink()
+			report(ctx, subjectResets, m.openRawSocket(ctx))
+			return nil
+		},
 	}
 }
 

@@ -4,16 +4,20 @@ import (
 	"context"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/ops"
 )
 
 // Feature declares the response to the cloud's notices.
 func (m *Manager) Feature(host Host) ops.Feature {
+	p := &poller{Manager: m}
+	r := &responder{Manager: m, Host: host}
 	return ops.Feature{
 		Tasks: m.registerTasks,
-		Loops: ops.Loops{
-			"poll host events":       m.Poll,
-			"respond to host events": func(ctx context.Context) error { return m.Respond(ctx, host) },
+		// There are two jobs, so that neither a slow request nor a switchover delays the other.
+		Jobs: []schedule.Job{
+			{Name: "poll host events", While: p.applies, Every: interval, Run: p.run},
+			{Name: "respond to host events", While: r.applies, Every: interval, WaitFirst: true, Run: r.run},
 		},
 		Report: func(_ context.Context, r *api.Report) { r.HostEvent = m.Current() },
 	}

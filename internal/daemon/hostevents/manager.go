@@ -54,6 +54,8 @@ func New(n *node.Node) *Manager {
 	return m
 }
 
+func (m *Manager) isEnabled() bool { return m.n.World().Settings.HostEvents != "" }
+
 func (m *Manager) stateFile() string { return filepath.Join(m.n.Paths.Run, "host-events.json") }
 
 // update runs change under the lock, and saves the state if it has changed.
@@ -98,7 +100,7 @@ func (m *Manager) self() member {
 
 // peers also uses old reports, because a paused or rebooting host sends none.
 func (m *Manager) peers() (peers []member) {
-	if m.n.World().Settings.HostEvents == "" {
+	if !m.isEnabled() {
 		return nil
 	}
 	for _, other := range m.n.OtherMembers() {

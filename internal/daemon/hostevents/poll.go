@@ -8,44 +8,58 @@ import (
 	"pgha/api"
 	"pgha/internal/base/azure"
 	"pgha/internal/base/poll"
-	"pgha/internal/node"
 )
 
-// Poll reads and approves events until ctx is done. It runs apart from Respond, so that neither delays the other.
-func (m *Manager) Poll(ctx context.Context) error {
-	var source azureSource
-	lastSuccess, timeout := time.Now(), activationTimeout
-	for node.WaitTick(ctx, interval) {
-		if w := m.n.World(); w.Settings.HostEvents == "" {
-			lastSuccess, timeout = time.Now(), activationTimeout
-			unknown := w.SettingsRev == 0 // just after a start
-			m.update(func(s *state) { s.Notices, m.failure = mergeNotices(s.Notices, nil, unknown, time.Now()), "" })
-			continue
-		}
-		var events []api.HostEvent
-		var err error
-		source.Metadata, err = azure.FindMetadata(m.n.Paths.Etc)
-		if err == nil {
-			requestCtx, cancel := context.WithTimeout(ctx, timeout)
-			events, err = source.fetch(requestCtx)
-			cancel()
-		}
-		failure := ""
-		if err != nil && (source.Endpoint == "" || time.Since(lastSuccess) > warnAfter) {
-			failure, timeout = err.Error(), activationTimeout
-		}
-		m.update(func(s *state) {
-			s.Notices, m.failure = mergeNotices(s.Notices, events, err != nil, time.Now()), failure
-		})
-		if err != nil {
-			m.n.Log.Debug("cannot read Azure's Scheduled Events", "err", err)
-			poll.Sleep(ctx, interval) // all programs on the VM share one rate limit
-			continue
-		}
-		lastSuccess, timeout = time.Now(), requestTimeout
-		m.approve(ctx, &source)
+// poller is the job that reads and approves events.
+type poller struct {
+	*Manager
+	source      azureSource
+	lastSuccess time.Time // or the first attempt; zero while the setting is off
+	timeout     time.Duration
+}
+
+// applies remains true after the setting is turned off, until run has dropped the notices and the failure.
+func (p *poller) applies() bool {
+	return p.isEnabled() || !p.lastSuccess.IsZero() || p.Current() != nil
+}
+
+func (p *poller) run(ctx context.Context) error {
+	if w := p.n.World(); w.Settings.HostEvents == "" {
+		p.lastSuccess = time.Time{}
+		unknown := w.SettingsRev == 0 // just after a start
+		p.update(func(s *state) { s.Notices, p.failure = mergeNotices(s.Notices, nil, unknown, time.Now()), "" })
+		return nil
 	}
+	if p.lastSuccess.IsZero() {
+		p.lastSuccess, p.timeout = time.Now(), activationTimeout
+	}
+	events, err := p.fetch(ctx)
+	failure := ""
+	if err != nil && (p.source.Endpoint == "" || time.Since(p.lastSuccess) > warnAfter) {
+		failure, p.timeout = err.Error(), activationTimeout
+	}
+	p.update(func(s *state) {
+		s.Notices, p.failure = mergeNotices(s.Notices, events, err != nil, time.Now()), failure
+	})
+	if err != nil {
+		p.n.Log.Debug("cannot read Azure's Scheduled Events", "err", err)
+		// All programs on the VM share one rate limit. The scheduler's backoff could outlast a short notice.
+		poll.Sleep(ctx, interval)
+		return nil
+	}
+	p.lastSuccess, p.timeout = time.Now(), requestTimeout
+	p.approve(ctx, &p.source)
 	return nil
+}
+
+func (p *poller) fetch(ctx context.Context) (events []api.HostEvent, err error) {
+	p.source.Metadata, err = azure.FindMetadata(p.n.Paths.Etc)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.timeout)
+	defer cancel()
+	return p.source.fetch(ctx)
 }
 
 func (m *Manager) approve(ctx context.Context, source *azureSource) {

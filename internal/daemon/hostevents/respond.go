@@ -27,24 +27,27 @@ type Host struct {
 	Kernel   *kernel.Kernel
 }
 
-// responder holds the state of Respond between passes.
+// responder is the job that acts on the notices.
 type responder struct {
 	*Manager
 	Host
 	routesReset   bool // HAProxy is known to avoid no node
+	undone        bool // the setting is off, and no response is left
 	lastLine      string
 	switchFailure string
 	retryAt       time.Time
 }
 
-// Respond acts on the notices until ctx is done.
-func (m *Manager) Respond(ctx context.Context, host Host) error {
-	r := responder{Manager: m, Host: host}
-	for node.WaitTick(ctx, interval) {
-		if m.n.World().SettingsRev != 0 {
-			m.n.ProblemContext(ctx, api.CodeHostEvent, r.runPass(ctx))
-		}
-	}
+// applies remains true after a start and after the setting is turned off, until a pass has undone every response.
+func (r *responder) applies() bool {
+	return r.n.World().SettingsRev != 0 && (r.isEnabled() || !r.undone)
+}
+
+func (r *responder) run(ctx context.Context) error {
+	isOff := !r.isEnabled() && r.Current() == nil
+	err := r.runPass(ctx)
+	r.n.ProblemContext(ctx, api.CodeHostEvent, err)
+	r.undone = isOff && err == nil && (r.Programs == nil || r.routesReset)
 	return nil
 }
 
@@ -158,7 +161,7 @@ func (r *responder) switchOver(ctx context.Context, notBefore time.Time) {
 
 // route tells HAProxy which nodes to avoid. It repeats that in each pass, because a restarted HAProxy loads an older state.
 func (r *responder) route(ctx context.Context, o observation, leavePool bool) error {
-	enabled := r.n.World().Settings.HostEvents != ""
+	enabled := r.isEnabled()
 	if r.Programs == nil || !enabled && r.routesReset {
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/node"
 	"pgha/internal/ops"
 )
@@ -12,6 +13,7 @@ import (
 // Feature declares the firewall and its changes on all nodes. addUFWRule is called when ufw lacks pgha's rule.
 func (f *Firewall) Feature(addUFWRule func(context.Context) error) ops.Feature {
 	const needs = ops.Lock | ops.DataNode
+	follower := &ufwFollower{firewall: f, addRule: addUFWRule}
 	return ops.Feature{
 		Operations: []ops.Spec{
 			ops.Implement(api.OpFirewall, needs, f.planChange, f.runChange),
@@ -28,10 +30,11 @@ func (f *Firewall) Feature(addUFWRule func(context.Context) error) ops.Feature {
 			node.Operator.Allow("POST "+api.PathFirewall+"/plan", api.Answers(f.servePlan)),
 		},
 		Tasks: f.registerTasks,
-		Loops: ops.Loops{
-			"watch firewall":          f.Watch,
-			"look after the firewall": f.Run,
-			"follow ufw":              func(ctx context.Context) error { return f.FollowUFW(ctx, addUFWRule) },
+		Loops: ops.Loops{"watch firewall": f.Watch},
+		Jobs: []schedule.Job{
+			{Name: "follow a firewall trial", While: f.hasTrial, Every: trialCheckInterval, Run: f.followTrial},
+			{Name: "scan sshd and other firewalls", While: f.hasTable, Every: hostScanInterval, Run: f.runScan},
+			{Name: "follow ufw", While: f.hasTable, Every: ufwCheckInterval, Run: follower.run},
 		},
 		Report: func(_ context.Context, r *api.Report) { r.Conditions = append(r.Conditions, f.Conditions()...) },
 	}

@@ -55,8 +55,10 @@ type Firewall struct {
 	graceUntil     time.Time
 	sawNewLogin    bool // by SSH, since the last trial started
 	sshPorts       []uint16
-	sshFound       bool  // there is an sshd
-	sshErr         error // why sshPorts may be incomplete
+	sshFound       bool   // there is an sshd
+	sshErr         error  // why sshPorts may be incomplete
+	sshInputs      string // see describeSSHInputs
+	sshDetectedAt  time.Time
 	otherFirewalls []firewall.Other
 	writeCounts    map[string]uint64 // by reason
 	driftRepairs   []time.Time       // within driftWindow

@@ -31,6 +31,7 @@ import (
 // trial rolls it back.
 
 const (
+	trialCheckInterval = 500 * time.Millisecond
 	// guardDelay is how long after the deadline the guard waits for the daemon to act.
 	guardDelay        = 5 * time.Second
 	guardPollInterval = 500 * time.Millisecond
@@ -175,6 +176,7 @@ func (f *Firewall) startLocalTrial(ctx context.Context, t trial) error {
 	if err != nil {
 		return fmt.Errorf("keep firewall's change on trial: %w", err)
 	}
+	f.n.Wake() // starts followTrial
 	if !t.Here {
 		return nil
 	}
@@ -188,13 +190,23 @@ func (f *Firewall) startLocalTrial(ctx context.Context, t trial) error {
 	return nil
 }
 
-// pollTrialLogins records new SSH logins during a trial, and reports whether a trial is active.
-func (f *Firewall) pollTrialLogins() bool {
+func (f *Firewall) hasTrial() bool {
 	f.mu.Lock()
-	trial := f.trial
-	f.mu.Unlock()
-	if trial == nil {
-		return false
+	defer f.mu.Unlock()
+	return f.trial != nil
+}
+
+// followTrial ends a trial that is confirmed or has expired.
+func (f *Firewall) followTrial(ctx context.Context) error {
+	f.pollTrialLogins()
+	f.Reconcile(ctx)
+	return nil
+}
+
+// pollTrialLogins records new SSH logins during a trial.
+func (f *Firewall) pollTrialLogins() {
+	if !f.hasTrial() {
+		return
 	}
 	sockets, err := host.Sockets()
 	f.mu.Lock()
@@ -202,7 +214,6 @@ func (f *Firewall) pollTrialLogins() bool {
 	if err == nil && f.trial != nil && f.applied != nil {
 		f.sawNewLogin = f.sawNewLogin || hasNewLogin(sockets, f.sshPorts, f.trial.Logins, *f.applied)
 	}
-	return true
 }
 
 // abortLocalTrial rolls a trial back before its deadline.

@@ -38,33 +38,18 @@ func (f *Firewall) Watch(ctx context.Context) error {
 	return nil
 }
 
-// Run expires trials and tracks changes on the host.
-func (f *Firewall) Run(ctx context.Context) error {
-	t := time.NewTicker(500 * time.Millisecond)
-	defer t.Stop()
+func (f *Firewall) hasTable() bool { return f.table != nil }
+
+func (f *Firewall) runScan(ctx context.Context) error {
 	f.scanHost(ctx)
-	for lastScan := time.Now(); ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-t.C:
-		}
-		if f.pollTrialLogins() {
-			f.Reconcile(ctx)
-		}
-		if time.Since(lastScan) > hostScanInterval {
-			f.scanHost(ctx)
-			lastScan = time.Now()
-		}
-	}
+	return nil
 }
 
 // scanHost checks for a changed sshd port, which must not be blocked, and reports other firewalls that block traffic which pgha allows.
 func (f *Firewall) scanHost(ctx context.Context) {
-	if f.table == nil {
-		return
+	if f.needsSSHDetection() {
+		f.refreshSSHPorts(ctx)
 	}
-	f.refreshSSHPorts(ctx)
 	f.mu.Lock()
 	applied, sshErr := f.applied, f.sshErr
 	f.mu.Unlock()
@@ -91,6 +76,7 @@ func (f *Firewall) scanHost(ctx context.Context) {
 // refreshSSHPorts updates sshd's ports. A detection failure is stored in f.sshErr.
 func (f *Firewall) refreshSSHPorts(ctx context.Context) {
 	sockets, err := host.Sockets()
+	inputs := describeSSHInputs(sshConfigDir, sockets) // first, so that a concurrent change causes another detection
 	detected := detectSSH(ctx, sockets)
 	if ctx.Err() != nil {
 		return // the result is incomplete
@@ -106,6 +92,7 @@ func (f *Firewall) refreshSSHPorts(ctx context.Context) {
 			known = saved.SSH
 		}
 	}
+	f.sshInputs, f.sshDetectedAt = inputs, time.Now()
 	f.sshFound = detected.found
 	f.sshPorts, f.sshErr = decideSSHPorts(detected, known, pghaPorts, sockets)
 }

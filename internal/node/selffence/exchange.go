@@ -12,6 +12,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/base/poll"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
@@ -216,21 +217,23 @@ func (m *Monitor) advanceMark() error {
 	return err
 }
 
-// RunExchange periodically exchanges generations and marks with peers until ctx is done. A fenced node only passes on the news.
-func (m *Monitor) RunExchange(ctx context.Context) error {
-	t := time.NewTicker(node.MarkExchangeInterval.Active())
-	defer t.Stop()
-	var last, lastFormer time.Time
-	var markedPosition uint64 // WAL position at the last mark
+// AnnounceGenerations tells the peers of each new generation at once, until ctx is done.
+func (m *Monitor) AnnounceGenerations(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-m.announceCh:
 			m.exchangeWithAll(ctx, m.uninformedMembers())
-			continue
-		case <-t.C:
 		}
+	}
+}
+
+// ExchangeJob exchanges generations and marks with peers. A fenced node only passes on the news.
+func (m *Monitor) ExchangeJob() schedule.Job {
+	var last, lastFormer time.Time
+	var markedPosition uint64 // WAL position at the last mark
+	exchange := func(ctx context.Context) error {
 		position := m.host.Position()
 		marksDue := m.Fenced() == nil && (position != markedPosition || m.Pacer.IsDue(node.MarkExchangeInterval, last))
 		if marksDue {
@@ -242,7 +245,9 @@ func (m *Monitor) RunExchange(ctx context.Context) error {
 			lastFormer = time.Now()
 		}
 		m.exchangeWithAll(ctx, m.exchangePeers(marksDue, formerDue))
+		return nil
 	}
+	return schedule.Job{Name: "exchange generations", Every: node.MarkExchangeInterval.Active(), WaitFirst: true, Run: exchange}
 }
 
 // exchangePeers returns the nodes to call in one round.

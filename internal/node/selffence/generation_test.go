@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/tests/wait"
@@ -169,7 +170,7 @@ func TestMarksSlowDownWhenIdle(t *testing.T) {
 		h.Config.Address = netip.MustParseAddr("127.0.0.1")
 		var position atomic.Uint64
 		h.host.Position = position.Load
-		wait.Run(t, h.RunExchange)
+		wait.Run(t, schedule.New(h.Log, h.ExchangeJob()).Run)
 		time.Sleep(time.Minute + time.Second) // long enough to become idle
 		for _, c := range []struct {
 			name  string

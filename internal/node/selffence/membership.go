@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -114,51 +115,48 @@ func (m *Monitor) recheckFor(d time.Duration) {
 	}
 }
 
-// WatchMembership asks the peers whether this node is still a member whenever that is in doubt.
-func (m *Monitor) WatchMembership(ctx context.Context) error {
-	if r := m.Removal(); r != nil { // recorded before this start
+// StopIfRemoved keeps a node out of service whose removal was recorded before this start.
+func (m *Monitor) StopIfRemoved(ctx context.Context) error {
+	if r := m.Removal(); r != nil {
 		m.stopAfterRemoval(ctx, *r)
-		return nil
 	}
-	t := time.NewTicker(membershipCheckInterval)
-	defer t.Stop()
-	var leaderSeenAt time.Time
+	return nil
+}
+
+// MembershipJob asks the peers whether this node is still a member whenever that is in doubt.
+func (m *Monitor) MembershipJob() schedule.Job {
+	leaderSeenAt := time.Now()
 	var id uint64
-	for leaderSeenAt = time.Now(); ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-t.C:
-		}
-		if m.Removal() != nil {
-			return nil
-		}
-		if st, err := m.EtcdStatus(ctx); err == nil {
-			id = st.MemberID
-			if st.HasLeader && !st.Learner {
-				leaderSeenAt = time.Now()
+	return schedule.Job{
+		Name:      "check own membership",
+		While:     func() bool { return m.Removal() == nil },
+		Every:     membershipCheckInterval,
+		WaitFirst: true,
+		Run: func(ctx context.Context) error {
+			if st, err := m.EtcdStatus(ctx); err == nil {
+				id = st.MemberID
+				if st.HasLeader && !st.Learner {
+					leaderSeenAt = time.Now()
+				}
 			}
-		}
-		if time.Since(leaderSeenAt) < leaderlessTimeout && time.Now().UnixNano() > m.recheckUntil.Load() {
-			continue
-		}
-		if m.checkMembership(ctx, id) {
+			if time.Since(leaderSeenAt) >= leaderlessTimeout || time.Now().UnixNano() <= m.recheckUntil.Load() {
+				m.checkMembership(ctx, id)
+			}
 			return nil
-		}
+		},
 	}
 }
 
-// checkMembership takes this node out of service if a peer reports its removal, and returns whether it did.
-func (m *Monitor) checkMembership(ctx context.Context, id uint64) bool {
+// checkMembership takes this node out of service if a peer reports its removal.
+func (m *Monitor) checkMembership(ctx context.Context, id uint64) {
 	f := m.queryMembership(ctx, id)
 	if f == nil {
-		return false
+		return
 	}
 	if !m.hasJoinedNewest() {
 		f.Why += m.lossNote(m.Generation())
 	}
 	m.MarkRemoved(config.Removal{At: f.RemovedAt, By: f.By, Why: f.Why})
-	return true
 }
 
 // queryMembership asks the peers in turn, except those of an earlier generation. It returns nil if this node is a member or no peer

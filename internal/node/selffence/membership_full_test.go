@@ -13,13 +13,14 @@ import (
 	"testing"
 
 	"pgha/api"
+	"pgha/internal/base/schedule"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/install"
 	"pgha/tests/wait"
 )
 
-func TestWatchMembershipRetriesUntilRemoved(t *testing.T) {
+func TestMembershipJobRetriesUntilRemoved(t *testing.T) {
 	n := newInstalledMonitor(t)
 	var requests atomic.Int32
 	sock, err := tls.Listen("tcp", "127.0.0.1:0", n.Certs.ServerConfig(tls.RequireAndVerifyClientCert))
@@ -45,7 +46,7 @@ func TestWatchMembershipRetriesUntilRemoved(t *testing.T) {
 	peer.Ports.API = addr.Port()
 	n.SetWorld(node.World{Members: []cluster.Member{install.SelfMember(n.Config, n.State), peer}})
 	n.recheckFor(forever)
-	wait.Run(t, n.WatchMembership)
+	wait.Run(t, schedule.New(n.Log, n.MembershipJob()).Run)
 	wait.Until(t, "the node believes it", func() bool { return n.Removal() != nil })
 	if r := n.Removal(); requests.Load() != 3 || r.By != "root@n2" || r.Why != "it was removed" {
 		t.Errorf("after %d questions: %+v", requests.Load(), r)
