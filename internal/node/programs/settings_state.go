@@ -81,9 +81,11 @@ func (m *Manager) readCatalog(ctx context.Context, s *api.SettingsState, cfg pat
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	// On a unix socket, only reset_val shows the TCP settings. That of event_triggers comes from this session's login.
+	// Patroni removes the recovery target after a promotion. PostgreSQL then asks for a restart, although a primary ignores the target.
 	rows, err := c.Query(ctx, `SELECT name, coalesce(CASE name WHEN 'event_triggers' THEN setting ELSE reset_val END, ''),
 		coalesce(pg_catalog.current_setting(name, true), setting),
-		coalesce(unit, ''), context, source, coalesce(sourcefile, ''), pending_restart FROM `+pgsession.Configured)
+		coalesce(unit, ''), context, source, coalesce(sourcefile, ''),
+		pending_restart AND (pg_catalog.pg_is_in_recovery() OR name !~ '^recovery_target') FROM `+pgsession.Configured)
 	if err == nil {
 		s.Settings, err = pgx.CollectRows(rows, pgx.RowToStructByPos[api.PostgresSetting])
 	}
