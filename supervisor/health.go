@@ -107,6 +107,11 @@ func (l *loop) handleHealthResult(r healthResult) {
 	if l.health.failures < l.p.spec.HealthFailures || l.hungReason != "" {
 		return
 	}
+	if spare := l.p.spec.HealthSpare; spare != nil && spare(now.Sub(l.p.Status().Health.Since)) {
+		l.p.log.Info("sparing a slow process", "pid", l.child.pid, "err", msg)
+		l.health.failures = 0
+		return
+	}
 	l.hungReason = fmt.Sprintf("%d health checks failed in a row: %s", l.health.failures, msg)
 	l.p.log.Warn("killing a hung process", "pid", l.child.pid, "reason", l.hungReason)
 	if err := l.child.signal(syscall.SIGKILL); err != nil {

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"pgha/tests/wait"
 )
 
 func TestStopSendsSIGTERMFirst(t *testing.T) {
@@ -368,4 +370,22 @@ func TestWaitingSubscribersAndRing(t *testing.T) {
 	if last != ev[len(ev)-1] {
 		t.Errorf("a slow subscriber's last event is %+v, want the newest", last)
 	}
+}
+
+func TestSparedChildIsKilledLater(t *testing.T) {
+	s := testSpec(t, loopScript)
+	var questions atomic.Int32
+	var hung atomic.Bool
+	s.Health = func(context.Context) error { return errors.New("slow") }
+	s.HealthSpare = func(time.Duration) bool {
+		questions.Add(1)
+		return !hung.Load()
+	}
+	s.HealthEvery, s.HealthFailures, s.HealthGrace = time.Millisecond, 2, time.Nanosecond
+	p, _ := startProcess(t, s)
+	wait.Until(t, "the child to be spared repeatedly", func() bool { return questions.Load() > 3 })
+	assertStates(t, p, Starting, Running)
+	pid := p.Status().PID
+	hung.Store(true)
+	wait.Until(t, "the child to be killed", func() bool { return !isAlive(pid) })
 }

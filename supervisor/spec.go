@@ -105,6 +105,9 @@ type Spec struct {
 	HealthTimeout  time.Duration
 	HealthFailures int
 	HealthGrace    time.Duration
+	// HealthSpare, if not nil, is asked before such a kill. If it returns true, the child stays unhealthy and the count of failures
+	// starts again. It must not block, and may call no method of the Process but Status.
+	HealthSpare func(unhealthyFor time.Duration) bool
 
 	// Before, if not nil, runs before each start and restart, not before an
 	// adoption. It must obey its context. An error counts as a failed start.

@@ -289,6 +289,9 @@ const (
 	remedyAbandonPromotion remedy = "give up"
 )
 
+// maxStarvedPromotion limits the wait for a starved Patroni, which may also hang.
+const maxStarvedPromotion = time.Minute
+
 // decideRemedy chooses the remedy for a stuck promotion or demotion. attempts counts the remedies already applied; otherOwnerFor
 // is how long another node has been the owner.
 func decideRemedy(o observation, attempts int, otherOwnerFor time.Duration) (remedy, string) {
@@ -301,6 +304,8 @@ func decideRemedy(o observation, attempts int, otherOwnerFor time.Duration) (rem
 		return remedyRestartPatroni, "Patroni leaves the leader key to other nodes, and no other node may take it"
 	case owner && v.Leader == o.self && o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && v.HasSuccessor:
 		return remedyAbandonPromotion, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Second))
+	case owner && o.local.PatroniStarved && o.promotingFor < maxStarvedPromotion:
+		return remedyNone, "" // a new Patroni would need even more CPU time
 	case owner && v.Leader == o.self && o.local.Process == Recovery && o.promotingFor >= o.timers.RemedyDelay && attempts == 0:
 		return remedyRestartPatroni, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Millisecond))
 	case v.Record != nil && !owner && !v.Paused && o.local.isWritable() && otherOwnerFor >= o.timers.RemedyDelay && attempts == 0:

@@ -260,6 +260,7 @@ func TestDecideOwner(t *testing.T) {
 func TestDecideRemedy(t *testing.T) {
 	owner := func(o *observation) { o.self, o.view.Leader = "a", "a" }
 	// The owner's Patroni has given the leader key back after a promotion that failed.
+	starved := func(o *observation) { owner(o); o.local.PatroniStarved = true }
 	backsOff := func(o *observation) { o.self, o.view.Leader, o.promotingFor = "a", "", 9*time.Second }
 	for _, c := range []struct {
 		name          string
@@ -272,6 +273,10 @@ func TestDecideRemedy(t *testing.T) {
 		{"a promotion that takes its time", func(o *observation) { owner(o); o.promotingFor = 2999 * ms }, 0, 0, remedyNone},
 		{"a promotion that does not happen", func(o *observation) { owner(o); o.promotingFor = 3 * time.Second },
 			0, 0, remedyRestartPatroni},
+		{"Patroni is starved", func(o *observation) { starved(o); o.promotingFor = 59 * time.Second }, 0, 0, remedyNone},
+		{"starved for too long", func(o *observation) { starved(o); o.promotingFor = time.Minute }, 0, 0, remedyRestartPatroni},
+		{"starved, and another node is fit", func(o *observation) { starved(o); o.promotingFor, o.view.HasSuccessor = 9*time.Second, true },
+			0, 0, remedyAbandonPromotion},
 		{"Patroni is started again once", func(o *observation) { owner(o); o.promotingFor = 3 * time.Second }, 1, 0, remedyNone},
 		{"it has not helped", func(o *observation) { owner(o); o.promotingFor, o.view.HasSuccessor = 9*time.Second, true },
 			1, 0, remedyAbandonPromotion},

@@ -197,6 +197,8 @@ type LocalState struct {
 	Restarting bool
 	// PatroniUp is set if Patroni responds and can act.
 	PatroniUp bool
+	// PatroniStarved is set if Patroni waits for CPU time during a promotion.
+	PatroniStarved bool
 	// Stopping is set if this node is stopping or leaving the cluster.
 	Stopping bool
 }

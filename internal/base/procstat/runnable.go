@@ -20,9 +20,14 @@ func RunnablePerCPU(pid int) int {
 	runnable := 0
 	for field := range strings.FieldsSeq(string(list)) {
 		child, _ := strconv.Atoi(field)
-		if stat, err := Read(child); err == nil && stat.State == 'R' {
+		if isRunnable(child) {
 			runnable++
 		}
 	}
 	return runnable / max(cpus.Count(), 1)
+}
+
+func isRunnable(pid int) bool {
+	stat, err := Read(pid)
+	return err == nil && stat.State == 'R'
 }

@@ -202,6 +202,7 @@ type patroniObservation struct {
 	loopWait   time.Duration
 	quorumFor  time.Duration // how long etcd has answered this node continuously
 	hung       bool          // PostgreSQL hangs
+	starved    bool          // Patroni waits for CPU time
 	remote     bool          // outside the active site
 }
 
@@ -213,13 +214,15 @@ func (o patroniObservation) maxLeaseAge() time.Duration {
 	return maxMissedLoops * o.loopWait
 }
 
-// timeUntilOverdue returns the time before Patroni's lease renewal can be overdue, or 0 if unknown. The lease need not be queried
-// until then.
-func (o patroniObservation) timeUntilOverdue() time.Duration {
+// isLate reports whether Patroni's lease renewal will be overdue after one more missed loop.
+func (o patroniObservation) isLate() bool { return o.leaseAge > 0 && o.timeUntilLate() <= 0 }
+
+// timeUntilLate returns the time before isLate can be true, or 0 if unknown. The lease need not be queried until then.
+func (o patroniObservation) timeUntilLate() time.Duration {
 	if o.leaseAge == 0 || o.loopWait == 0 {
 		return 0
 	}
-	return o.maxLeaseAge() - o.leaseAge
+	return o.maxLeaseAge() - o.loopWait - o.leaseAge
 }
 
 // decidePatroni decides whether to kill and restart Patroni, which does not affect PostgreSQL. A stopped process justifies that,
@@ -237,6 +240,8 @@ func decidePatroni(o patroniObservation) (bool, string) {
 		return false, "Patroni has only just started"
 	case o.quorumFor <= maxAge:
 		return false, "etcd was unavailable"
+	case o.starved:
+		return false, "Patroni is waiting for CPU time"
 	case o.hung:
 		return false, "Patroni is waiting for PostgreSQL, which hangs"
 	}

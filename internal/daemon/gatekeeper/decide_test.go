@@ -165,6 +165,8 @@ func TestDecidePatroni(t *testing.T) {
 		{"just started", stalled(func(o *patroniObservation) { o.uptime = time.Second }), false},
 		{"etcd was away", stalled(func(o *patroniObservation) { o.quorumFor = time.Second }), false},
 		{"waiting for PostgreSQL", stalled(func(o *patroniObservation) { o.hung = true }), false},
+		{"waiting for CPU time", stalled(func(o *patroniObservation) { o.starved = true }), false},
+		{"starved, and then stopped", patroniObservation{running: true, stoppedFor: patroniStoppedTimeout, starved: true}, true},
 		{"stopped for a moment", patroniObservation{running: true, stoppedFor: 400 * ms}, false},
 		{"stopped", patroniObservation{running: true, stoppedFor: patroniStoppedTimeout}, true},
 		{"stopped, with etcd away and PostgreSQL hung",
@@ -352,15 +354,15 @@ func TestDiskExitCounter(t *testing.T) {
 	observe(postgres.Gone, 0, 1<<30, 1, "the first is long ago")
 }
 
-// Patroni's lease is not queried while it cannot be overdue.
-func TestTimeUntilOverdue(t *testing.T) {
+// Patroni's lease is not queried while it cannot be late.
+func TestTimeUntilLate(t *testing.T) {
 	for _, tc := range []struct{ leaseAge, loop, want time.Duration }{
 		{0, 0, 0}, // unknown: query again
 		{0, 5 * time.Second, 0},
-		{time.Second, 5 * time.Second, 14 * time.Second},
-		{16 * time.Second, 5 * time.Second, -time.Second},
+		{time.Second, 5 * time.Second, 9 * time.Second},
+		{11 * time.Second, 5 * time.Second, -time.Second},
 	} {
-		if got := (patroniObservation{leaseAge: tc.leaseAge, loopWait: tc.loop}).timeUntilOverdue(); got != tc.want {
+		if got := (patroniObservation{leaseAge: tc.leaseAge, loopWait: tc.loop}).timeUntilLate(); got != tc.want {
 			t.Errorf("%s old, rounds of %s: %s, want %s", tc.leaseAge, tc.loop, got, tc.want)
 		}
 	}

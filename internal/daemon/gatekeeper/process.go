@@ -44,6 +44,9 @@ func (k *Keeper) forwardProbes(ctx context.Context) {
 			PatroniUp: k.isPatroniUp(),
 			Stopping:  k.host.Holds.IsDownExpected(),
 		}
+		if p.Kind == postgres.Recovery && k.Status().Self {
+			l.PatroniStarved = k.host.Programs.SamplePatroniStarved()
+		}
 		l.WAL, l.Acked = k.endOfWAL(p), acknowledgedLSN(p)
 		l.Process, l.WasPrimary = processState(p, lastPrimary)
 		if l.Process != gate.Primary || p.Kind == postgres.Primary {

@@ -226,10 +226,16 @@ func (r *reactor) newPatroniCheck(ctx context.Context) func() {
 		}
 		o.quorumFor = now - quorumSince
 		o.hung = r.watcher.Latest().Kind == postgres.Hung
-		if now-leaseCheckedAt >= max(leaseCheckInterval, o.timeUntilOverdue()) {
+		if now-leaseCheckedAt >= max(leaseCheckInterval, o.timeUntilLate()) {
 			leaseCheckedAt = now
 			o.leaseAge, o.loopWait = r.patroniLeaseAge(ctx)
 			o.remote = r.g.n.World().IsRemote(r.g.n.Config.Name)
+		}
+		isSuspect := o.isLate() || st.Health.Err != "" // the supervisor needs the samples too
+		o.starved = isSuspect && r.g.host.Programs.SamplePatroniStarved()
+		if o.starved && o.leaseAge > o.maxLeaseAge() && r.g.IsPrimary() {
+			renewPatroniLease(ctx, r.g.n) // a Patroni that is spared must not lose the leader key instead
+			o.leaseAge = 0
 		}
 		if restart, reason := decidePatroni(o); restart && ctx.Err() == nil {
 			r.g.n.Log.Warn("restarting Patroni; PostgreSQL keeps running", "pid", pid, "why", reason)

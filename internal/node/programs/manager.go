@@ -90,6 +90,8 @@ type Manager struct {
 
 	mu         sync.Mutex
 	appliedRev int64 // revision of the applied settings
+
+	patroniDemand demandHistory
 }
 
 // Host holds the dependencies that the daemon provides.

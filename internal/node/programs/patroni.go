@@ -62,7 +62,7 @@ func (m *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 		Before: m.beforePatroniStart,
 		// A suspended or hung Patroni is killed and restarted while PostgreSQL keeps running.
 		Health: m.patroniHealthCheck(), HealthGrace: StartTimeout, HealthEvery: time.Second,
-		HealthTimeout: 3 * time.Second, HealthFailures: 3,
+		HealthTimeout: 3 * time.Second, HealthFailures: 3, HealthSpare: m.spareStarvedPatroni,
 	}
 }
 
