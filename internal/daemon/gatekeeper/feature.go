@@ -34,6 +34,7 @@ func (k *Keeper) Feature(n *node.Node, syncFloating func() netip.Addr) ops.Featu
 			k.readersJob(),
 			k.backlogJob(),
 			k.sizesJob(),
+			k.overloadJob(),
 			{Name: "check connection tracking", Every: bypassCheckDelay, WaitFirst: true, Run: k.checkConnectionTracking},
 		},
 	}

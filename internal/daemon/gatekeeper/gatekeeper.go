@@ -223,7 +223,6 @@ func (k *Keeper) run(ctx context.Context) {
 	wg.Go(func() { k.reactor.run(ctx) })
 	wg.Go(func() { k.guardCancels(ctx) })
 	wg.Go(func() { k.runBypass(ctx) })
-	wg.Go(func() { k.watchOverload(ctx) })
 	wg.Go(func() { k.n.RunWithRestart(ctx, api.CodePromotionHook, k.serveHook) })
 	wg.Wait()
 }

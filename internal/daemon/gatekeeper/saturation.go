@@ -8,8 +8,8 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/procstat"
+	"pgha/internal/base/schedule"
 	"pgha/internal/gate"
-	"pgha/internal/node"
 	"pgha/internal/pg/postgres"
 )
 
@@ -56,11 +56,11 @@ func decideOverload(o loadObservation) overloadAction {
 	return overloadRenew
 }
 
-// watchOverload carries out decideOverload until ctx ends.
-func (k *Keeper) watchOverload(ctx context.Context) {
+// overloadJob carries out decideOverload.
+func (k *Keeper) overloadJob() schedule.Job {
 	const reason = "waiting for CPU time; PostgreSQL continues without Patroni"
 	var release func() // nil: Patroni is not held
-	for node.WaitTick(ctx, time.Second) {
+	check := func(ctx context.Context) error {
 		s := k.Status()
 		o := loadObservation{
 			serving: k.IsPrimary(), patroniUp: k.isPatroniUp(), held: release != nil,
@@ -91,7 +91,9 @@ func (k *Keeper) watchOverload(ctx context.Context) {
 			release = nil
 			k.n.Wake()
 		}
+		return nil
 	}
+	return schedule.Job{Name: "check for saturated CPUs", Every: time.Second, WaitFirst: true, Run: check}
 }
 
 // terminateReaders terminates the sessions that the promotion would terminate.
