@@ -19,7 +19,14 @@ const cpuPeriod = 100 * time.Millisecond
 // LimitCPU limits the host's processes to a shared fraction of one core. Commands started later are not limited. It needs the
 // cgroup v1 cpu controller.
 func (h *Host) LimitCPU(cores float64) (undo func() error, err error) {
-	return h.limit("cpu", map[string]int64{
+	return h.LimitCPUOf(anyProcess, cores)
+}
+
+func anyProcess(Proc) bool { return true }
+
+// LimitCPUOf is like LimitCPU for the matching processes and their future children.
+func (h *Host) LimitCPUOf(match func(Proc) bool, cores float64) (undo func() error, err error) {
+	return h.limit("cpu", match, map[string]int64{
 		"cpu.cfs_period_us": cpuPeriod.Microseconds(), "cpu.cfs_quota_us": int64(cores * float64(cpuPeriod.Microseconds())),
 	})
 }
@@ -27,14 +34,14 @@ func (h *Host) LimitCPU(cores float64) (undo func() error, err error) {
 // LimitMemory lets the host's processes together allocate extraBytes beyond their current usage before the OOM killer kills a
 // process. Otherwise it is like LimitCPU, with the memory controller.
 func (h *Host) LimitMemory(extraBytes int64) (undo func() error, err error) {
-	return h.limit("memory", map[string]int64{"memory.limit_in_bytes": extraBytes})
+	return h.limit("memory", anyProcess, map[string]int64{"memory.limit_in_bytes": extraBytes})
 }
 
-func (h *Host) limit(controller string, settings map[string]int64) (undo func() error, err error) {
+func (h *Host) limit(controller string, match func(Proc) bool, settings map[string]int64) (undo func() error, err error) {
 	// The underscore prevents a collision with a host's directory.
 	g := &cgroup{mount: filepath.Join(h.lab.dir, controller+"_cgroup-"+h.Name())}
 	// Only the lab's thread sees the mount.
-	if err := h.lab.RunInSwitch(func() error { return g.limit(h, controller, settings) }); err != nil {
+	if err := h.lab.RunInSwitch(func() error { return g.limit(h, controller, match, settings) }); err != nil {
 		return nil, errors.Join(fmt.Errorf("limit %s of %s: %w", controller, h.Name(), err), h.lab.RunInSwitch(g.removeLimit))
 	}
 	h.lab.log.Info("host limited", "host", h.Name(), "controller", controller, "settings", settings)
@@ -53,7 +60,7 @@ const cgroupRemoveTimeout = 10 * time.Second
 // cgroup holds a host's processes. It is a child of the lab owner's cgroup, whose limits still apply.
 type cgroup struct{ mount, parent, dir string }
 
-func (c *cgroup) limit(h *Host, controller string, settings map[string]int64) error {
+func (c *cgroup) limit(h *Host, controller string, match func(Proc) bool, settings map[string]int64) error {
 	controllers, parent, err := ownCgroup(controller)
 	if err != nil {
 		return err
@@ -79,7 +86,7 @@ func (c *cgroup) limit(h *Host, controller string, settings map[string]int64) er
 		procs, err := h.Processes()
 		var pids []int
 		for _, p := range procs {
-			if p.State != 'Z' {
+			if p.State != 'Z' && match(p) {
 				pids = append(pids, p.PID)
 			}
 		}
