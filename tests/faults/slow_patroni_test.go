@@ -92,6 +92,7 @@ func (r *trial) starvePatroni(host string) (feed func()) {
 		}
 		return err
 	})
+	r.injectedAt = r.history.Now()
 	undo, err := h.LimitCPUOf(func(p lab.Proc) bool { return isPatroni(p) || isBusy(p) }, 0.01)
 	r.must(err)
 	return func() {
