@@ -157,7 +157,6 @@ func testLDAP(t *testing.T, c *clustertest.Cluster) {
 	c.MustFail(t, "n1", []string{"user", "ldap", "add", "guest"}, "--yes")
 	c.MustFail(t, "n1", []string{"user", "ldap", "add", "boss"}, "superuser")
 	c.MustFail(t, "n1", []string{"user", "passwd", "jane.doe"}, "LDAP directory")
-	c.MustFail(t, "n1", []string{"user", "ldap", "add", "jane.typo"}, "--yes")
 	if out := c.MustRun(t, "n1", "user", "ldap", "add", "--dry-run", "guest"); !strings.Contains(out, "has no user guest") {
 		t.Errorf("the plan does not say that the filter excludes the user: %s", out)
 	}

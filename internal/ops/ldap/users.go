@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	goldap "github.com/go-ldap/ldap/v3"
 	"github.com/jackc/pgx/v5"
@@ -46,7 +45,7 @@ func (m *manager) planAdd(ctx context.Context, _ *node.Node, in api.UserRequest)
 	return p, err
 }
 
-// checkAdd returns a plan, which has a warning only if a password would be deleted or if there is an obstacle to the user's login.
+// checkAdd returns a plan, which has a warning only if a password would be deleted, and any obstacle to the user's login.
 func (m *manager) checkAdd(ctx context.Context, in api.UserRequest) (p api.Plan, obstacle string, err error) {
 	d, err := m.fetch(ctx)
 	if err != nil {
@@ -64,9 +63,12 @@ func (m *manager) checkAdd(ctx context.Context, in api.UserRequest) (p api.Plan,
 	}
 	obstacle = m.findUser(ctx, d, in.Name)
 	p = api.Plan{Title: "Add the LDAP user " + in.Name, Steps: []string{"The directory checks the user's password."},
-		Clients: m.clientNotice(), Warning: obstacle}
+		Clients: m.clientNotice()}
+	if obstacle != "" { // a warning would make scripts that add users in advance need --yes
+		p.Steps = append(p.Steps, obstacle)
+	}
 	if exists {
-		p.Warning = strings.TrimSpace(fmt.Sprintf("The user %s exists, and its stored password is deleted. %s", in.Name, obstacle))
+		p.Warning = fmt.Sprintf("The user %s exists, and its stored password is deleted.", in.Name)
 	}
 	return p, obstacle, nil
 }

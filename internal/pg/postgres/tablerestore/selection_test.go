@@ -33,7 +33,8 @@ func TestDecideEntries(t *testing.T) {
 		{address{0, orders}, rowSecurity, "ROW SECURITY public orders", []int{orders}},
 	}
 	partsOfOrders := map[address]bool{
-		{pgClass, orders}: true, {triggerCatalog, auditTrigger}: true, {constraintCatalog, buyerKey}: true, {policyCatalog, ownPolicy}: true,
+		{pgClass, orders}: true, {triggerCatalog, auditTrigger}: true,
+		{constraintCatalog, buyerKey}: true, {policyCatalog, ownPolicy}: true,
 	}
 	wholeTable := []int{orders, auditTrigger, ownPolicy, rowSecurity}
 	for _, tc := range []struct {
