@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/internal/base/procstat"
 	"pgha/tests/lab"
 )
 
@@ -32,7 +33,7 @@ func promoteStarvedPatroni(r *trial) {
 	r.holdFault(12 * time.Second) // beyond the takeover and the time that a hung Patroni gets
 	feed()
 	r.waitForWriteOn(r.replica)
-	if !processExists(pid) {
+	if !isProcessAlive(pid) {
 		r.Error("the starved Patroni was killed during its promotion")
 	}
 	r.powerOn(r.primary)
@@ -50,12 +51,12 @@ func starveThenHangPatroni(r *trial) {
 	feed := r.starvePatroni(r.primary)
 	r.holdFault(20 * time.Second) // beyond three health checks and three of Patroni's loops
 	feed()
-	if !processExists(pid) {
+	if !isProcessAlive(pid) {
 		r.Fatal("the starved Patroni was killed")
 	}
 	r.hangMainThread(pid)
 	r.waitFor("the hung Patroni to be killed", func() error {
-		if processExists(pid) {
+		if isProcessAlive(pid) {
 			return errors.New("it is still running")
 		}
 		return nil
@@ -63,7 +64,11 @@ func starveThenHangPatroni(r *trial) {
 	r.waitForWriteOn(r.primary)
 }
 
-func processExists(pid int) bool { return syscall.Kill(pid, 0) == nil }
+// isProcessAlive excludes a zombie, which a traced process may leave.
+func isProcessAlive(pid int) bool {
+	stat, err := procstat.Read(pid)
+	return err == nil && stat.State != 'Z'
+}
 
 func (r *trial) findPatroni(host string) (pid int) {
 	procs, err := r.Host(host).Processes()
