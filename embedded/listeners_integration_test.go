@@ -14,6 +14,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"pgha/tests/must"
 )
 
 // Debian's Patroni must parse the gateway's errors. It handles expired leases and retryable errors; any other error costs it the
@@ -41,12 +43,12 @@ func TestPatroniParsesErrors(t *testing.T) {
 		st := status.Convert(toRetryable(err)).Proto()
 		for _, v := range []any{st, map[string]proto.Message{"error": st}} {
 			body, err := m.Marshal(v)
-			must(t, err)
+			must.Succeed(t, err)
 			expect(string(body), "Unavailable")
 		}
 	}
 	input, err := json.Marshal(responses)
-	must(t, err)
+	must.Succeed(t, err)
 	cmd := exec.CommandContext(testContext(t), "/usr/bin/python3", "-c", `
 import json, sys
 from patroni.dcs.etcd3 import _raise_for_data

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pgha/tests/cluster/testpki"
+	"pgha/tests/must"
 	"pgha/tests/wait"
 )
 
@@ -69,7 +70,7 @@ func (l *logBuffer) count(substr string) int {
 func connect(t *testing.T, url string, cfg *tls.Config) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{url}, TLS: cfg, Logger: zap.NewNop()})
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = c.Close() }) // its context may already be canceled
 	return c
 }
@@ -80,9 +81,9 @@ func post(t *testing.T, cfg *tls.Config, url, body string) (int, string) {
 	tr := &http.Transport{TLSClientConfig: cfg}
 	defer tr.CloseIdleConnections()
 	req, err := http.NewRequestWithContext(testContext(t), http.MethodPost, url, strings.NewReader(body))
-	must(t, err)
+	must.Succeed(t, err)
 	resp, err := (&http.Client{Transport: tr}).Do(req)
-	must(t, err)
+	must.Succeed(t, err)
 	defer resp.Body.Close()
 	b := make([]byte, 4096)
 	n, err := resp.Body.Read(b)
@@ -107,11 +108,11 @@ func TestCallerAuthorization(t *testing.T) {
 		}
 	}
 	lease, err := c.Grant(ctx, 30)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = c.KeepAliveOnce(ctx, lease.ID)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = c.Put(ctx, "/service/demo/leader", "n1", clientv3.WithLease(lease.ID))
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = c.Put(ctx, "/pgha/settings", "x")
 	assertDenied("a write", err)
 	_, err = c.Get(ctx, "", clientv3.WithFromKey())
@@ -121,7 +122,7 @@ func TestCallerAuthorization(t *testing.T) {
 	_, err = c.AuthEnable(ctx)
 	assertDenied("auth", err)
 	deniedSnapshot, err := c.Snapshot(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = io.ReadAll(deniedSnapshot)
 	assertDenied("a snapshot", err)
 	for resp := range c.Watch(ctx, "/pgha/", clientv3.WithPrefix()) {
@@ -176,20 +177,20 @@ func TestCallerAuthorization(t *testing.T) {
 
 	n1 := connect(t, url, ca.Client(t, "n1"))
 	_, err = n1.Put(ctx, "/pgha/settings", "x")
-	must(t, err)
+	must.Succeed(t, err)
 	if code, body := post(t, ca.Client(t, "n1"), url+"/v3/kv/range", `{"key":"`+foreign+`"}`); code != 200 {
 		t.Errorf("pgha itself by JSON: %d %s", code, body)
 	}
 	snap, err := n1.Snapshot(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	if n, err := io.Copy(io.Discard, snap); err != nil || n == 0 {
 		t.Errorf("a snapshot by pgha itself: %d bytes, %v", n, err)
 	}
-	must(t, snap.Close())
+	must.Succeed(t, snap.Close())
 
 	// Denials are rate-limited in the log.
 	st, err := s.Status(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	wait.Until(t, "the refusals to be logged", func() bool { return out.count("etcd has refused") >= 2 }) // logging is asynchronous
 	if lines := out.count("etcd has refused"); st.Refused < 15 || lines != 2 {
 		t.Errorf("%d refusals and %d lines that say so, want at least 15 and 2", st.Refused, lines)
@@ -205,14 +206,14 @@ func TestPeerPortRejectsNonMembers(t *testing.T) {
 		tr := &http.Transport{TLSClientConfig: cfg}
 		defer tr.CloseIdleConnections()
 		req, err := http.NewRequestWithContext(testContext(t), http.MethodGet, s.cfg.PeerURL+"/members", nil)
-		must(t, err)
+		must.Succeed(t, err)
 		resp, err := (&http.Client{Transport: tr}).Do(req)
 		if err == nil {
 			return resp.Body.Close()
 		}
 		return err
 	}
-	must(t, get(ca.Client(t, "n1")))
+	must.Succeed(t, get(ca.Client(t, "n1")))
 	if err := get(ca.Client(t, "patroni")); err == nil {
 		t.Error("the peer port serves somebody who is no member")
 	}
@@ -232,9 +233,9 @@ func TestStopWithClients(t *testing.T) {
 	defer tr.CloseIdleConnections()
 	req, err := http.NewRequestWithContext(testContext(t), http.MethodPost, s.cfg.ClientURL+"/v3/watch",
 		strings.NewReader(`{"create_request":{"key":"L3NlcnZpY2UvZGVtby8="}}`))
-	must(t, err)
+	must.Succeed(t, err)
 	resp, err := (&http.Client{Transport: tr}).Do(req)
-	must(t, err)
+	must.Succeed(t, err)
 	defer resp.Body.Close()
 	s.Stop()
 	_, _ = io.ReadAll(resp.Body) // must return, with or without an error

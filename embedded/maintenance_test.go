@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/internal/base/snapfile"
+	"pgha/tests/must"
 )
 
 func TestDecideMaintenance(t *testing.T) {
@@ -46,13 +47,13 @@ func TestAlarmOfRemovedMemberIsCleared(t *testing.T) {
 			cfg, s, _ := startWithSnapshot(t)
 			for _, id := range []uint64{0x1234, 0} { // etcd uses 0 if the corrupt member is unknown
 				_, err := s.es.Alarm(testContext(t), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: kind})
-				must(t, err)
+				must.Succeed(t, err)
 			}
 			if _, err := s.Client().Grant(testContext(t), 60); err == nil {
 				t.Fatal("the alarm does not stop writes: this test shows nothing")
 			}
 			file, db := filepath.Join(t.TempDir(), "s.snap"), filepath.Join(t.TempDir(), "db")
-			must(t, s.SaveSnapshot(testContext(t), file, testMeta{"uuid-1", 1}))
+			must.Succeed(t, s.SaveSnapshot(testContext(t), file, testMeta{"uuid-1", 1}))
 
 			disarmed, err := s.Relieve(testContext(t), false)
 			if err != nil || len(disarmed) != 2 {
@@ -62,9 +63,9 @@ func TestAlarmOfRemovedMemberIsCleared(t *testing.T) {
 			s.Stop()
 
 			var m testMeta
-			must(t, snapfile.Unpack(file, db, &m))
+			must.Succeed(t, snapfile.Unpack(file, db, &m))
 			cfg.DataDir += "-restored"
-			must(t, Restore(db, cfg))
+			must.Succeed(t, Restore(db, cfg))
 			assertWritable(t, mustStart(t, cfg)) // from the first write
 		})
 	}
@@ -73,9 +74,9 @@ func TestAlarmOfRemovedMemberIsCleared(t *testing.T) {
 func assertWritable(t *testing.T, s *Server) {
 	t.Helper()
 	lease, err := s.Client().Grant(testContext(t), 60)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = s.Client().Put(testContext(t), "beat", "1", clientv3.WithLease(lease.ID))
-	must(t, err)
+	must.Succeed(t, err)
 	if st, err := s.Status(testContext(t)); err != nil || len(st.Alarms) > 0 {
 		t.Errorf("alarms are %v, %v", st.Alarms, err)
 	}

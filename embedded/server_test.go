@@ -20,6 +20,7 @@ import (
 
 	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
+	"pgha/tests/must"
 	"pgha/tests/wait"
 )
 
@@ -80,18 +81,11 @@ func stoppedMemberWithData(t *testing.T) (Config, uint64) {
 	return cfg, uint64(s.es.MemberID())
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestStartHonorsFatalRecord(t *testing.T) {
 	cfg, id := stoppedMemberWithData(t)
 	cfg.FatalFile = filepath.Join(t.TempDir(), "etcd-fatal.json")
 	hex := memberIDString(id)
-	must(t, writeFatalRecord(cfg.FatalFile, hex, fmt.Errorf("%w: seen at run time", ErrCorrupt)))
+	must.Succeed(t, writeFatalRecord(cfg.FatalFile, hex, fmt.Errorf("%w: seen at run time", ErrCorrupt)))
 	_, err := Start(testContext(t), cfg)
 	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), cfg.FatalFile) || !strings.Contains(err.Error(), "seen at run time") {
 		t.Fatalf("got %v, want ErrCorrupt and where it is recorded", err)
@@ -101,7 +95,7 @@ func TestStartHonorsFatalRecord(t *testing.T) {
 		"of something transient": func() error { return writeFatalRecord(cfg.FatalFile, hex, ErrInternal) },
 		"that is torn":           func() error { return os.WriteFile(cfg.FatalFile, []byte("{"), 0o600) },
 	} {
-		must(t, write())
+		must.Succeed(t, write())
 		s, err := Start(testContext(t), cfg)
 		if err != nil {
 			t.Fatalf("record %s: %v", name, err)
@@ -145,7 +139,7 @@ func TestStartReportsResourceConflicts(t *testing.T) {
 func mustURL(t *testing.T, raw string) *url.URL {
 	t.Helper()
 	u, err := url.Parse(raw)
-	must(t, err)
+	must.Succeed(t, err)
 	return u
 }
 
@@ -194,7 +188,7 @@ func TestRequiresMutualTLS13(t *testing.T) {
 			return "", err
 		}
 		defer conn.Close()
-		must(t, conn.SetDeadline(time.Now().Add(testTimeout)))
+		must.Succeed(t, conn.SetDeadline(time.Now().Add(testTimeout)))
 		// In TLS 1.3 the server's refusal comes with the first read.
 		if _, err := conn.Write([]byte("GET /version HTTP/1.1\r\nHost: x\r\n\r\n")); err != nil {
 			return "", err
@@ -227,7 +221,7 @@ func TestRequiresMutualTLS13(t *testing.T) {
 	}
 	// A renewed leaf is used without a restart.
 	before, err := dial(cfg.PeerURL, trusted)
-	must(t, err)
+	must.Succeed(t, err)
 	ca.Write(t, filepath.Dir(cfg.CertFile), "n1", "127.0.0.1")
 	for _, u := range []string{cfg.PeerURL, cfg.ClientURL} {
 		after, err := dial(u, trusted)
@@ -236,7 +230,7 @@ func TestRequiresMutualTLS13(t *testing.T) {
 		}
 	}
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{cfg.ClientURL}, TLS: trusted})
-	must(t, err)
+	must.Succeed(t, err)
 	defer client.Close()
 	if _, err := client.Put(testContext(t), "k", "v"); err != nil {
 		t.Errorf("write through the port: %v", err)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"pgha/supervisor/confine"
+	"pgha/tests/wait"
 )
 
 // The host's HAProxy must start, reload and respond while confined.
@@ -74,7 +75,7 @@ frontend f
 	}
 	var old string
 	t.Cleanup(func() { out := logs.output(); t.Logf("%q", out[max(0, len(out)-10):]) })
-	waitFor(t, "HAProxy to answer", func() bool {
+	wait.Until(t, "HAProxy to answer", func() bool {
 		old = query(runDir+"/admin.sock", "show info")
 		return strings.Contains(old, "Pid:")
 	})
@@ -84,10 +85,10 @@ frontend f
 		return l
 	}
 	first := pidOf(old)
-	waitFor(t, "HAProxy's master to know its worker",
+	wait.Until(t, "HAProxy's master to know its worker",
 		func() bool { return strings.Contains(query(runDir+"/master.sock", "show proc"), first) })
 	query(runDir+"/master.sock", "reload")
-	waitFor(t, "another worker", func() bool {
+	wait.Until(t, "another worker", func() bool {
 		pid := pidOf(query(runDir+"/admin.sock", "show info"))
 		return pid != "" && pid != first
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/supervisor/confine"
+	"pgha/tests/wait"
 )
 
 func assertConfinement(t *testing.T, st Status, level confine.Level) {
@@ -97,5 +98,5 @@ func TestConfinedExecFailureIsReported(t *testing.T) {
 	s.Confine = &confine.Policy{Profile: confine.Database}
 	s.Path, s.Args = filepath.Join(t.TempDir(), "missing"), nil
 	p, _ := startProcess(t, s)
-	waitFor(t, "the reason", func() bool { return strings.Contains(p.Status().Reason, "execute "+s.Path+": no such file") })
+	wait.Until(t, "the reason", func() bool { return strings.Contains(p.Status().Reason, "execute "+s.Path+": no such file") })
 }

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"pgha/internal/base/procstat"
+	"pgha/tests/wait"
 )
 
 // TestMain also lets the test binary run as a separate supervisor that tests can kill.
@@ -170,27 +171,16 @@ func stopProcess(t *testing.T, p *Process) {
 	}
 }
 
-func waitFor(t *testing.T, description string, cond func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !cond() {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain for: %s", description)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 func waitState(t *testing.T, p *Process, want State) Status {
 	t.Helper()
-	waitFor(t, "state "+want.String(), func() bool { return p.Status().State == want })
+	wait.Until(t, "state "+want.String(), func() bool { return p.Status().State == want })
 	return p.Status()
 }
 
 // waitOutput waits until the child has written line.
 func waitOutput(t *testing.T, logs *logCapture, line string) {
 	t.Helper()
-	waitFor(t, "output "+line, func() bool { return slices.Contains(logs.output(), line) })
+	wait.Until(t, "output "+line, func() bool { return slices.Contains(logs.output(), line) })
 }
 
 // assertStates compares the states that p went through, in order.

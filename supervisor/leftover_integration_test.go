@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/procstat"
+	"pgha/tests/wait"
 )
 
 // A daemon that a child started in its own session inherits our marker but must not be touched.
@@ -16,7 +17,7 @@ func TestDaemonOfAChildIsLeftAlone(t *testing.T) {
 	s.KillGroup = true
 	p, _ := startProcess(t, s)
 	pid, daemon := p.Status().PID, 0
-	waitFor(t, "the daemon", func() bool {
+	wait.Until(t, "the daemon", func() bool {
 		for _, m := range markedPIDs(t, s.Marker) {
 			if st, err := procstat.Read(m); err == nil && st.Session == m && m != pid {
 				if args, err := readCmdline(m); err == nil && slices.Equal(args, []string{"sleep", "600"}) {
@@ -74,7 +75,7 @@ func TestHelperOfALeftoverIsLeftAlone(t *testing.T) {
 	s := testSpec(t, `setsid /bin/sh -c '`+loopScript+`' & echo ready; `+loopScript)
 	pid := spawnWithoutPIDFile(t, s)
 	helper := 0
-	waitFor(t, "the helper", func() bool {
+	wait.Until(t, "the helper", func() bool {
 		for _, m := range markedPIDs(t, s.Marker) {
 			args, err := readCmdline(m)
 			if st, serr := procstat.Read(m); err == nil && serr == nil && st.Session == m &&

@@ -13,6 +13,7 @@ import (
 
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/procstat"
+	"pgha/tests/wait"
 )
 
 const tickScript = `i=0; while :; do i=$((i+1)); echo "tick $i"; sleep 0.05; done`
@@ -30,9 +31,9 @@ func TestAdoptionAfterTheSupervisorWasKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	pid := 0
-	waitFor(t, "the other supervisor's child", func() bool { pid, err = Lookup(s.RunDir, s.Name); return pid != 0 })
+	wait.Until(t, "the other supervisor's child", func() bool { pid, err = Lookup(s.RunDir, s.Name); return pid != 0 })
 	// The offset is saved only after the first read.
-	waitFor(t, "its position", func() bool { _, err := os.Stat(s.file(".tail")); return err == nil })
+	wait.Until(t, "its position", func() bool { _, err := os.Stat(s.file(".tail")); return err == nil })
 	if err := sup.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +45,7 @@ func TestAdoptionAfterTheSupervisorWasKilled(t *testing.T) {
 		t.Fatalf("status %+v, want pid %d adopted", st, pid)
 	}
 	assertStates(t, p, Running)
-	waitFor(t, "lines written after the adoption", func() bool { return len(logs.output()) >= 10 })
+	wait.Until(t, "lines written after the adoption", func() bool { return len(logs.output()) >= 10 })
 	first, n := 0, 0
 	for i, line := range logs.output() {
 		if _, err := fmt.Sscanf(line, "tick %d", &n); err != nil || i > 0 && n != first+i {
@@ -57,7 +58,7 @@ func TestAdoptionAfterTheSupervisorWasKilled(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "a new process", func() bool { st := p.Status(); return st.State == Running && st.PID != pid && st.PID != 0 })
+	wait.Until(t, "a new process", func() bool { st := p.Status(); return st.State == Running && st.PID != pid && st.PID != 0 })
 	st = p.Status()
 	if st.Adopted || st.Restarts != 1 || st.LastExit == nil || st.LastExit.Known || len(st.LastExit.LastLog) == 0 {
 		t.Errorf("status %+v, exit %+v", st, st.LastExit)
@@ -105,7 +106,7 @@ func TestZombieChildIsReaped(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "a zombie", func() bool { st, err := procstat.Read(pid); return err == nil && st.State == 'Z' })
+	wait.Until(t, "a zombie", func() bool { st, err := procstat.Read(pid); return err == nil && st.State == 'Z' })
 	mustStart(t, p)
 	if st := p.Status(); st.Adopted || st.PID == pid {
 		t.Errorf("status %+v", st)
@@ -285,7 +286,7 @@ func TestStopLeftover(t *testing.T) {
 	if err := p.StopLeftover(t.Context()); err != nil || isAlive(pid) {
 		t.Errorf("%v, alive %v", err, isAlive(pid))
 	}
-	waitFor(t, "the end of all its children", func() bool { return len(markedPIDs(t, s.Marker)) == 0 })
+	wait.Until(t, "the end of all its children", func() bool { return len(markedPIDs(t, s.Marker)) == 0 })
 }
 
 // A "#!" script's argv[0] differs from its path, and a program that re-executes itself may add arguments.

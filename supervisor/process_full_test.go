@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"pgha/tests/wait"
 )
 
 func TestHungChildIsKilledAndRestarted(t *testing.T) {
@@ -22,10 +24,10 @@ func TestHungChildIsKilledAndRestarted(t *testing.T) {
 	s.HealthEvery, s.HealthTimeout, s.HealthFailures = 5*time.Millisecond, 100*time.Millisecond, 2
 	s.HealthGrace = time.Hour // ends with the first success
 	p, _ := startProcess(t, s)
-	waitFor(t, "a healthy check", func() bool { h := p.Status().Health; return !h.Checked.IsZero() && h.Err == "" })
+	wait.Until(t, "a healthy check", func() bool { h := p.Status().Health; return !h.Checked.IsZero() && h.Err == "" })
 	pid := p.Status().PID
 	hung.Store(true)
-	waitFor(t, "another process", func() bool { st := p.Status(); return st.PID != 0 && st.PID != pid })
+	wait.Until(t, "another process", func() bool { st := p.Status(); return st.PID != 0 && st.PID != pid })
 	if e := p.Events()[2]; e.To != BackingOff || !strings.Contains(e.Reason, "hung, was killed: 2 health checks failed in a row") {
 		t.Errorf("event %+v", e)
 	}

@@ -124,7 +124,7 @@ func TestRestartsUntilBudgetIsExhausted(t *testing.T) {
 	if st.Restarts != 2 {
 		t.Errorf("%d restarts, want 2", st.Restarts)
 	}
-	waitFor(t, "end of the loop", func() bool { return p.activeLoop() == nil })
+	wait.Until(t, "end of the loop", func() bool { return p.activeLoop() == nil })
 	if err := p.Kill("x"); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("kill after giving up: %v", err)
 	}
@@ -152,7 +152,7 @@ func TestRetriesContinueInFailedState(t *testing.T) {
 	if err := os.WriteFile(flag, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "a run that lasts", func() bool {
+	wait.Until(t, "a run that lasts", func() bool {
 		st := p.Status()
 		return st.State == Running && time.Since(st.Since) > 200*time.Millisecond
 	})
@@ -219,7 +219,7 @@ func TestHealthGrace(t *testing.T) {
 	s.Health = func(context.Context) error { checks.Add(1); return errors.New("not up yet") }
 	s.HealthEvery, s.HealthFailures, s.HealthGrace = time.Millisecond, 1, time.Hour
 	p, _ := startProcess(t, s)
-	waitFor(t, "some checks", func() bool { return checks.Load() > 5 })
+	wait.Until(t, "some checks", func() bool { return checks.Load() > 5 })
 	if st := p.Status(); st.State != Running || st.Health.Err != "not up yet" || st.Health.Since.IsZero() {
 		t.Errorf("status %+v", st)
 	}
@@ -240,7 +240,7 @@ func TestKillRestartSignal(t *testing.T) {
 	if err := p.Kill("test"); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, "restart after kill", func() bool { st := p.Status(); return st.State == Running && st.PID != first && st.PID != 0 })
+	wait.Until(t, "restart after kill", func() bool { st := p.Status(); return st.State == Running && st.PID != first && st.PID != 0 })
 	second := p.Status().PID
 	if err := p.Restart(t.Context(), "new config"); err != nil {
 		t.Fatal(err)

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/tests/wait"
 )
 
 // canCollapse reports whether dir's file system supports FALLOC_FL_COLLAPSE_RANGE.
@@ -71,7 +73,7 @@ func TestRotationLosesNothing(t *testing.T) {
 				}
 				poll()
 			}
-			waitFor(t, "the last line", func() bool { poll(); return len(logs.output()) >= lines })
+			wait.Until(t, "the last line", func() bool { poll(); return len(logs.output()) >= lines })
 			got := logs.output()
 			if len(got) != lines {
 				t.Errorf("%d lines, want %d", len(got), lines)

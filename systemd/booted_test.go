@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/wait"
 )
 
 const (
@@ -161,7 +163,7 @@ func testUnitLifecycle(ctx context.Context, t *testing.T) {
 	if first.ActiveState != "active" || first.SubState != "running" || first.MainPID == 0 || first.Result != "success" {
 		t.Errorf("after Start: %+v", first)
 	}
-	eventually(t, "the status text", func() bool { return state().StatusText == "watchdog every 5s" })
+	wait.Until(t, "the status text", func() bool { return state().StatusText == "watchdog every 5s" })
 	for _, dir := range []string{"/run/pgha", "/var/log/pgha"} { // created by the unit, unlike /var/lib/pgha, which marks a node
 		if _, err := os.Stat(dir); err != nil {
 			t.Error(err)
@@ -183,7 +185,7 @@ func testUnitLifecycle(ctx context.Context, t *testing.T) {
 	}
 	// A manual kill creates no job, and the unit restarts automatically.
 	must(syscall.Kill(second.MainPID, syscall.SIGTERM)) // writes "unknown"
-	eventually(t, "the automatic restart", func() bool {
+	wait.Until(t, "the automatic restart", func() bool {
 		s := state()
 		return s.Restarts == 1 && s.ActiveState == "active" && s.MainPID != second.MainPID
 	})
@@ -307,15 +309,5 @@ func systemctl(t *testing.T, args ...string) {
 	t.Helper()
 	if out, err := exec.Command("systemctl", args...).CombinedOutput(); err != nil {
 		t.Fatalf("systemctl %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-}
-
-// eventually polls until ok, or fails the test after a generous time.
-func eventually(t *testing.T, condition string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting: %s", condition)
-		}
 	}
 }

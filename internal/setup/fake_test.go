@@ -22,6 +22,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
 	"pgha/systemd"
+	"pgha/tests/must"
 )
 
 var errInjected = errors.New("injected failure")
@@ -42,8 +43,8 @@ type fakeHost struct {
 func newFakeHost(t *testing.T) *fakeHost {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pghasetup") // t.TempDir can be too long for a socket path
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
 	h := &fakeHost{t: t, fail: map[string]error{}}
 	h.unit = systemd.UnitState{LoadState: "loaded", UnitFileState: "enabled", ActiveState: "active"}
 	paths := config.Paths{Etc: dir + "/etc", Lib: dir + "/lib", Run: dir + "/run", Log: dir + "/log"}
@@ -86,7 +87,7 @@ func (h *fakeHost) fakeSystem() system {
 		},
 		join: func(_ context.Context, _ cluster.Token, build joinRequestFunc, _ cluster.JoinOptions) (cluster.JoinResponse, error) {
 			_, err := build(cluster.Hello{})
-			must(h.t, err)
+			must.Succeed(h.t, err)
 			return cluster.JoinResponse{}, h.call("join")
 		},
 		resetSteps: func(config.Paths, string, bool) (steps []install.Step) {
@@ -104,12 +105,12 @@ func (h *fakeHost) prepareInit(_ context.Context, paths config.Paths, cfg config
 ) (config.State, error) {
 	state := h.saveState(config.State{Phase: config.PhasePreparing, IsBootstrapNode: true, Settings: &settings})
 	key, err := cluster.NewSealingKey()
-	must(h.t, errors.Join(err, cfg.Save(paths.Config()), os.MkdirAll(paths.PKI(), 0o700), key.Save(paths.SealingKey())))
+	must.Succeed(h.t, errors.Join(err, cfg.Save(paths.Config()), os.MkdirAll(paths.PKI(), 0o700), key.Save(paths.SealingKey())))
 	if err := h.call("prepare"); err != nil {
 		return state, err
 	}
 	for _, hook := range hooks {
-		must(h.t, hook(&state))
+		must.Succeed(h.t, hook(&state))
 	}
 	state.Phase = config.PhaseReady
 	return state, state.Save(paths)
@@ -137,7 +138,7 @@ func (h *fakeHost) Ready(r Result) error {
 func (h *fakeHost) saveState(s config.State) config.State {
 	s.ClusterID, s.ClusterName, s.Node = cmp.Or(s.ClusterID, "id"), cmp.Or(s.ClusterName, "main"), cmp.Or(s.Node, "n1")
 	s.Role, s.Phase = cmp.Or(s.Role, cluster.RoleData), cmp.Or(s.Phase, config.PhaseReady)
-	must(h.t, errors.Join(config.MakeDirs(h.Paths), s.Save(h.Paths)))
+	must.Succeed(h.t, errors.Join(config.MakeDirs(h.Paths), s.Save(h.Paths)))
 	return s
 }
 
@@ -156,9 +157,9 @@ func (h *fakeHost) serveDaemon(diff ...config.Diff) {
 		"/v1/tokens":      api.TokenAnswer{Token: "TOKEN"},
 		"/v1/config/plan": api.SettingsPlan{Diff: diff},
 	}
-	must(h.t, os.MkdirAll(filepath.Dir(h.Paths.Socket()), 0o700))
+	must.Succeed(h.t, os.MkdirAll(filepath.Dir(h.Paths.Socket()), 0o700))
 	l, err := net.Listen("unix", h.Paths.Socket())
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(responses[r.URL.Path])
 	})}
@@ -169,7 +170,7 @@ func (h *fakeHost) serveDaemon(diff ...config.Diff) {
 // writeFile creates a file beside the host's directories and returns its path.
 func (h *fakeHost) writeFile(name, text string) string {
 	path := filepath.Join(filepath.Dir(h.Paths.Etc), name)
-	must(h.t, os.WriteFile(path, []byte(text), 0o600))
+	must.Succeed(h.t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
@@ -183,11 +184,4 @@ func (h *fakeHost) expect(err error, wantErr, wantCalls string) {
 		h.t.Errorf("got calls %q, want %q (error: %v)", got, wantCalls, err)
 	}
 	h.calls = nil
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
+	"pgha/tests/must"
 )
 
 var localNode = NodeOptions{Name: "n1", Address: "192.0.2.1"}
@@ -32,7 +33,7 @@ func TestInit(t *testing.T) {
 		t.Errorf("result: %+v", r)
 	}
 	state, err := config.LoadState(h.Paths)
-	must(t, err)
+	must.Succeed(t, err)
 	if !state.Backups || len(state.SharedTokens) != 1 || joinPrefixes(state.Settings.ClientNets) != "10.1.0.0/16" {
 		t.Errorf("state: %+v", state)
 	}
@@ -152,11 +153,11 @@ func TestLockExcludesOtherCommands(t *testing.T) {
 	second.Paths = first.Paths
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // Lock fails instead of waiting
-	must(t, first.Lock(ctx))
-	must(t, first.Lock(ctx))
+	must.Succeed(t, first.Lock(ctx))
+	must.Succeed(t, first.Lock(ctx))
 	second.expect(second.Lock(ctx), "wait for another pgha init or join", "")
 	first.Unlock()
-	must(t, second.Lock(ctx))
+	must.Succeed(t, second.Lock(ctx))
 }
 
 func TestWantsBackups(t *testing.T) {
@@ -201,7 +202,7 @@ func TestInitNotesEndOfLife(t *testing.T) {
 		h.sys.choosePostgres = func(int) (host.PG, error) {
 			return host.PG{Major: major, BinDir: fmt.Sprintf("/nonexistent/%d/bin", major)}, nil
 		}
-		must(t, h.Init(t.Context(), validInit()))
+		must.Succeed(t, h.Init(t.Context(), validInit()))
 		if strings.Contains(h.output, "end of life") != want {
 			t.Errorf("PostgreSQL %d: %s", major, h.output)
 		}
@@ -213,7 +214,7 @@ func TestInitWarnsOfUnsynchronizedClock(t *testing.T) {
 		h := newFakeHost(t)
 		h.fail["clock"] = state
 		h.serveDaemon()
-		must(t, h.Init(t.Context(), validInit()))
+		must.Succeed(t, h.Init(t.Context(), validInit()))
 		if strings.Contains(h.output, "timedatectl") != (state != nil) {
 			t.Errorf("clock %v: %s", state, h.output)
 		}

@@ -8,6 +8,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
+	"pgha/tests/must"
 )
 
 func TestResetAndLeave(t *testing.T) {
@@ -49,7 +50,7 @@ func TestResetWithoutValidState(t *testing.T) {
 	h := newFakeHost(t)
 	_, err := h.Reset(t.Context(), ResetOptions{Force: true})
 	h.expect(err, "nothing to reset", "")
-	must(t, errors.Join(config.MakeDirs(h.Paths), os.WriteFile(h.Paths.State(), []byte("{"), 0o600)))
+	must.Succeed(t, errors.Join(config.MakeDirs(h.Paths), os.WriteFile(h.Paths.State(), []byte("{"), 0o600)))
 	_, err = h.Reset(t.Context(), ResetOptions{})
 	h.expect(err, "pgha reset --force", "")
 	_, err = h.Reset(t.Context(), ResetOptions{Force: true})

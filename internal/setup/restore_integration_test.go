@@ -13,6 +13,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/ops/backup"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 	"pgha/tests/objectstore"
 )
 
@@ -20,13 +21,13 @@ import (
 func TestRestoreWithRotatedStoreKey(t *testing.T) {
 	// PostgreSQL's user cannot enter t.TempDir.
 	dir, err := os.MkdirTemp("", "pghalost")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
 	cert, authority := objectstore.SelfSignedCert(t)
 	ca := filepath.Join(dir, "ca.pem")
-	must(t, errors.Join(os.Chmod(dir, 0o755), os.WriteFile(ca, []byte(authority), 0o644)))
+	must.Succeed(t, errors.Join(os.Chmod(dir, 0o755), os.WriteFile(ca, []byte(authority), 0o644)))
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	must(t, err)
+	must.Succeed(t, err)
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	store := objectstore.New(t, objectstore.S3, "/acme/")
 	store.Serve(l, cert)

@@ -13,6 +13,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node/install"
+	"pgha/tests/must"
 )
 
 // The tests replace probeHosts, so they never contact these addresses.
@@ -90,7 +91,7 @@ func TestUpNamesPoolerRestrictions(t *testing.T) {
 	h := newFakeHost(t)
 	u := upRun{Setup: h.Setup, UpOptions: h.prepareUp(install.ActionBootstrap)}
 	h.writeFile("cluster.yml", strings.Replace(clusterFile, "settings: {", "settings: {pooler: transaction, ", 1))
-	must(t, errors.Join(u.readClusterFile(), u.readSecrets()))
+	must.Succeed(t, errors.Join(u.readClusterFile(), u.readSecrets()))
 	h.fail["prepare"] = errInjected // the notes come before the cluster exists
 	if err := u.create(t.Context()); !errors.Is(err, errInjected) || !strings.Contains(h.output, "prepared statements") {
 		t.Errorf("%v, after the output:\n%s", err, h.output)
@@ -101,10 +102,10 @@ func TestUpCreatesCluster(t *testing.T) {
 	h := newFakeHost(t)
 	h.serveDaemon()
 	u := upRun{Setup: h.Setup, UpOptions: h.prepareUp(install.ActionBootstrap)}
-	must(t, errors.Join(u.readClusterFile(), u.readSecrets()))
+	must.Succeed(t, errors.Join(u.readClusterFile(), u.readSecrets()))
 	h.expect(u.create(t.Context()), "", "confirm install disable prepare start ready")
 	state, err := config.LoadState(h.Paths)
-	must(t, err)
+	must.Succeed(t, err)
 	if s := state.Settings; len(state.SharedTokens) != 2 || !state.Backups ||
 		joinPrefixes(s.ClientNets) != "10.0.0.0/16" || s.Profile != DefaultProfile || len(s.ProbeAddrs) != 1 {
 		t.Errorf("state %+v, settings %+v", state, s)

@@ -26,6 +26,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 
 	"pgha/embedded"
+	"pgha/tests/wait"
 )
 
 // TestQuotaReached fills the quota with old revisions. Each member frees its own space, and the leader re-enables writes.
@@ -35,7 +36,7 @@ func TestQuotaReached(t *testing.T) {
 	all := c.startThreeVoters(t)
 	exceedQuota(t, all[0].Server, func(int) string { return "big" })
 	// A member may notice that it is full, and raise its alarm, only later.
-	eventually(t, "writes, and room on all", func() bool {
+	wait.Until(t, "writes, and room on all", func() bool {
 		haveSpace := true
 		for _, m := range all {
 			_, err := m.Relieve(testCtx(t), false) // fails on a leader change; the daemon retries too
@@ -97,7 +98,7 @@ func testCorruptMember(t *testing.T, replacement, wantRead string) {
 func TestLostWriteIsDetected(t *testing.T) {
 	all := newCluster(t).startThreeVoters(t)
 	put(t, all[0].Client(), "k", "last")
-	eventually(t, "n2 to have it", func() bool { return get(t, all[1].Client(), "k") == "last" })
+	wait.Until(t, "n2 to have it", func() bool { return get(t, all[1].Client(), "k") == "last" })
 	n2 := all[1]
 	n2.Stop()
 	db, err := bbolt.Open(filepath.Join(n2.cfg.DataDir, "member", "snap", "db"), 0o600, nil)
@@ -134,13 +135,13 @@ func TestLostWriteIsDetectedWithSlowLearner(t *testing.T) {
 	}
 	serveFirstRevision(t, learner, all[0].cfg.PeerURL)
 	put(t, all[0].Client(), "k", "lost")
-	eventually(t, "n2 to have it", func() bool { return get(t, n2.Client(), "k") == "lost" })
+	wait.Until(t, "n2 to have it", func() bool { return get(t, n2.Client(), "k") == "lost" })
 	n2.Stop()
 	corruptValue(t, filepath.Join(n2.cfg.DataDir, "member", "snap", "db"), "lost", "")
 	n2.Server = start(t, n2.cfg)
 	awaitReady(t, n2.Server)
 	put(t, all[0].Client(), "another", "x")
-	eventually(t, "n2 to compare itself", func() bool {
+	wait.Until(t, "n2 to compare itself", func() bool {
 		got, err := n2.Compare(testCtx(t))
 		if err == nil && got.Own == embedded.Alike {
 			t.Fatalf("the first comparison of n2: %+v", got)
@@ -203,7 +204,7 @@ func serveFirstRevision(t *testing.T, m embedded.Config, from string) {
 // answer in time.
 func awaitComparison(t *testing.T, m *member, wantState embedded.Likeness, wantMismatch string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s to find %d, %q", m.cfg.Name, wantState, wantMismatch), func() bool {
+	wait.Until(t, fmt.Sprintf("%s to find %d, %q", m.cfg.Name, wantState, wantMismatch), func() bool {
 		c, err := m.Compare(testCtx(t))
 		return err == nil && c.Own == wantState && strings.Contains(c.Differs, wantMismatch) && (c.Differs == "") == (wantMismatch == "")
 	})
@@ -261,7 +262,7 @@ func TestIntactMembersNeverMismatch(t *testing.T) {
 	awaitMatches := func() {
 		t.Helper()
 		before := matches.Load()
-		eventually(t, "more comparisons", func() bool { return matches.Load() >= before+20 })
+		wait.Until(t, "more comparisons", func() bool { return matches.Load() >= before+20 })
 	}
 	awaitMatches()
 	for _, m := range all[1:] {

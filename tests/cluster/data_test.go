@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"pgha/embedded"
+	"pgha/tests/wait"
 )
 
 // exceedQuota writes until the member's 8 MiB quota is exhausted. Values are relatively small because etcd rejects the first
@@ -30,7 +31,7 @@ func exceedQuota(t *testing.T, s *embedded.Server, key func(i int) string) {
 	if !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Fatalf("a write over the quota: %v", err)
 	}
-	eventually(t, "the alarm", func() bool { return len(status(t, s).Alarms) > 0 })
+	wait.Until(t, "the alarm", func() bool { return len(status(t, s).Alarms) > 0 })
 }
 
 // TestQuotaFilledByLiveData checks that an error is reported if nothing can be compacted, and that a restart provides more space.

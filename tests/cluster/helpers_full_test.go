@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 func awaitLeader(t *testing.T, all []*member) *member {
 	t.Helper()
 	var leader *member
-	eventually(t, "a leader", func() bool {
+	wait.Until(t, "a leader", func() bool {
 		for _, m := range all {
 			if st, err := m.Status(testCtx(t)); err == nil && st.IsLeader {
 				leader = m

@@ -18,6 +18,7 @@ import (
 	"pgha/embedded"
 	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
+	"pgha/tests/wait"
 )
 
 // waitTimeout bounds every wait, generously enough for a busy machine.
@@ -91,7 +92,7 @@ func testCtx(t *testing.T) context.Context {
 func start(t *testing.T, cfg embedded.Config) *embedded.Server {
 	t.Helper()
 	var s *embedded.Server
-	eventually(t, "start of "+cfg.Name, func() (started bool) {
+	wait.Until(t, "start of "+cfg.Name, func() (started bool) {
 		var err error
 		s, err = embedded.Start(testCtx(t), cfg)
 		if err != nil && !errors.Is(err, embedded.ErrNoPeer) && !errors.Is(err, embedded.ErrNotMember) &&
@@ -113,17 +114,6 @@ func awaitReady(t *testing.T, servers ...*embedded.Server) {
 	}
 }
 
-func eventually(t *testing.T, desc string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(waitTimeout)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", desc)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
-
 func status(t *testing.T, s *embedded.Server) embedded.Status {
 	t.Helper()
 	st, err := s.Status(testCtx(t))
@@ -142,7 +132,7 @@ func isUnavailable(err error) bool {
 // retryUnavailable repeats a request while etcd is unavailable, as Patroni and pgha do.
 func retryUnavailable[T any](t *testing.T, desc string, request func() (T, error)) (resp T) {
 	t.Helper()
-	eventually(t, desc, func() bool {
+	wait.Until(t, desc, func() bool {
 		var err error
 		if resp, err = request(); err != nil && !isUnavailable(err) {
 			t.Fatalf("%s: %v", desc, err)
@@ -223,7 +213,7 @@ func promote(t *testing.T, leader *member, all ...*member) embedded.MembershipAc
 	t.Helper()
 	var action embedded.MembershipAction
 	var reason string
-	eventually(t, "learners in sync", func() bool {
+	wait.Until(t, "learners in sync", func() bool {
 		action, reason = embedded.DecideMembership(observe(t, leader, all...))
 		return len(action.Promote) > 0
 	})
@@ -232,7 +222,7 @@ func promote(t *testing.T, leader *member, all ...*member) embedded.MembershipAc
 		t.Fatal(err)
 	}
 	for _, m := range all {
-		eventually(t, m.cfg.Name+" knows all voters", func() bool {
+		wait.Until(t, m.cfg.Name+" knows all voters", func() bool {
 			for _, other := range status(t, m.Server).Members {
 				if other.Learner {
 					return false

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"pgha/tests/wait"
 )
 
 // TestWritesWhileLeaderMoves covers the etcd leadership transfer at each planned stop. Clients of any member, such as Patroni or
@@ -81,7 +83,7 @@ func TestWritesWhileLeaderMoves(t *testing.T) {
 	}
 	for range 24 {
 		before := written()
-		eventually(t, "a write before the next transfer", func() bool { return written() > before })
+		wait.Until(t, "a write before the next transfer", func() bool { return written() > before })
 		moveLeaderToNext(t, all)
 	}
 	stopWriters()
@@ -97,7 +99,7 @@ func TestWritesWhileLeaderMoves(t *testing.T) {
 // lose to an election, so each attempt starts from the current leader.
 func moveLeaderToNext(t *testing.T, all []*member) {
 	t.Helper()
-	eventually(t, "a transfer of the leadership", func() bool {
+	wait.Until(t, "a transfer of the leadership", func() bool {
 		before := status(t, all[0].Server)
 		leader := slices.IndexFunc(all, func(m *member) bool { return status(t, m.Server).MemberID == before.LeaderID })
 		if leader < 0 {

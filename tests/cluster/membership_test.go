@@ -17,6 +17,7 @@ import (
 
 	"pgha/embedded"
 	"pgha/tests/safety"
+	"pgha/tests/wait"
 )
 
 // writer puts keys one after the other until stopped.
@@ -74,7 +75,7 @@ func TestGrowFromOneToThreeUnderWrites(t *testing.T) {
 		t.Fatalf("adding again: %+v of %d members, %v; want %+v", readded, len(members), err, added)
 	}
 	n2.Server = start(t, n2.cfg)
-	eventually(t, "held back for want of a third member", func() bool {
+	wait.Until(t, "held back for want of a third member", func() bool {
 		action, reason := embedded.DecideMembership(observe(t, n1, n1, n2))
 		return action.None() && strings.HasSuffix(reason, "add a witness (pgha token create --witness)")
 	})

@@ -15,6 +15,7 @@ import (
 
 	"pgha/embedded"
 	"pgha/tests/safety"
+	"pgha/tests/wait"
 )
 
 // maxStopDuration is far above a normal stop and well below etcd's own 7 s timeout.
@@ -98,7 +99,7 @@ func TestStopWithoutQuorum(t *testing.T) {
 	watch := gatewayWatch(t, c, n1.cfg.ClientURL)
 	all[1].Stop()
 	all[2].Stop()
-	eventually(t, "n1 without a leader", func() bool { return !status(t, n1.Server).HasLeader })
+	wait.Until(t, "n1 without a leader", func() bool { return !status(t, n1.Server).HasLeader })
 	pending := make(chan error, 1)
 	go func() {
 		_, err := n1.Client().Put(context.Background(), "k", "v")

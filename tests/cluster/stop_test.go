@@ -46,7 +46,7 @@ func TestSnapshotOnDisk(t *testing.T) {
 	for range 110 {
 		put(t, s.Client(), "k", "v")
 	}
-	eventually(t, "a snapshot after some hundred entries", func() bool {
+	wait.Until(t, "a snapshot after some hundred entries", func() bool {
 		files, err := filepath.Glob(filepath.Join(cfg.DataDir, "member", "snap", "*.snap"))
 		return err == nil && len(files) > 0
 	})

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"pgha/tests/cache"
+	"pgha/tests/must"
 )
 
 //go:embed init.sh
@@ -35,11 +36,11 @@ var (
 func buildRoot(t *testing.T) string {
 	root := t.TempDir()
 	run(t, root, "mkdir", "-p", "usr/bin", "proc", "sys", "dev", "tmp", "results")
-	must(t, os.Symlink("usr/bin", filepath.Join(root, "bin")))
-	must(t, os.WriteFile(filepath.Join(root, "init"), initScript, 0o755))
+	must.Succeed(t, os.Symlink("usr/bin", filepath.Join(root, "bin")))
+	must.Succeed(t, os.WriteFile(filepath.Join(root, "init"), initScript, 0o755))
 	for _, name := range programs {
 		path, err := exec.LookPath(name)
-		must(t, err)
+		must.Succeed(t, err)
 		copyTree(t, path, filepath.Join(root, "usr/bin", name))
 		libraries, _ := exec.CommandContext(t.Context(), "ldd", path).Output() // fails for a static program
 		for _, match := range libraryPath.FindAllStringSubmatch(string(libraries), -1) {
@@ -47,7 +48,7 @@ func buildRoot(t *testing.T) string {
 		}
 	}
 	for _, name := range applets {
-		must(t, os.Symlink("busybox", filepath.Join(root, "usr/bin", name)))
+		must.Succeed(t, os.Symlink("busybox", filepath.Join(root, "usr/bin", name)))
 	}
 	for _, path := range dataFiles {
 		copyTree(t, path, filepath.Join(root, path))
@@ -87,8 +88,8 @@ func buildInitramfs(t *testing.T, sharedRoot, moduleDir string) string {
 		copyTree(t, filepath.Join(moduleDir, file), filepath.Join(root, "lib/modules", release, file))
 	}
 	// Depending on its version, kmod looks below /lib or /usr/lib.
-	must(t, os.MkdirAll(filepath.Join(root, "usr/lib"), 0o755))
-	must(t, os.Symlink("../../lib/modules", filepath.Join(root, "usr/lib/modules")))
+	must.Succeed(t, os.MkdirAll(filepath.Join(root, "usr/lib"), 0o755))
+	must.Succeed(t, os.Symlink("../../lib/modules", filepath.Join(root, "usr/lib/modules")))
 	run(t, dir, "depmod", "--basedir", root, release)
 	run(t, root, "sh", "-c", "find . | busybox cpio -o -H newc >../initramfs")
 	return filepath.Join(dir, "initramfs")
@@ -98,14 +99,14 @@ func buildInitramfs(t *testing.T, sharedRoot, moduleDir string) string {
 func glob(t *testing.T, dir, pattern string) []string {
 	t.Helper()
 	matches, err := fs.Glob(os.DirFS(dir), pattern)
-	must(t, err)
+	must.Succeed(t, err)
 	return matches
 }
 
 // copyTree copies a file or a directory, and follows symbolic links.
 func copyTree(t *testing.T, from, to string) {
 	t.Helper()
-	must(t, os.MkdirAll(filepath.Dir(to), 0o755))
+	must.Succeed(t, os.MkdirAll(filepath.Dir(to), 0o755))
 	run(t, ".", "cp", "--recursive", "--dereference", from, to)
 }
 
@@ -115,12 +116,5 @@ func run(t *testing.T, dir string, command ...string) {
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", strings.Join(command, " "), err, out)
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 // packages are those whose tests depend on the kernel's networking.
@@ -87,6 +89,6 @@ func runGuest(t *testing.T, image, initramfs string) string {
 func readResult(t *testing.T, results, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(results, name))
-	must(t, err)
+	must.Succeed(t, err)
 	return strings.TrimSpace(string(text))
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/poll"
+	"pgha/tests/must"
 )
 
 const testVolume = RootDisk + "/volume"
@@ -22,14 +23,14 @@ func newDiskLab(t *testing.T) (a, b *Host) {
 	t.Helper()
 	dir := t.TempDir()
 	l, err := New(testCtx(t), Options{Dir: dir, RealDisks: true})
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() {
-		must(t, l.Close())
+		must.Succeed(t, l.Close())
 		awaitNoLoopDevice(t, dir)
 	})
 	for _, name := range []string{"aa", "bb"} {
 		_, err := l.AddHost(testCtx(t), name, HostOptions{Volumes: []Volume{{Path: testVolume, Bytes: 512 << 20}}})
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	return l.Host("aa"), l.Host("bb")
 }
@@ -39,7 +40,7 @@ func awaitNoLoopDevice(t *testing.T, dir string) {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	paths, err := filepath.Glob("/sys/block/loop*/loop/backing_file")
-	must(t, err)
+	must.Succeed(t, err)
 	for _, path := range paths {
 		for strings.Contains(contentOf(path), dir) {
 			if !poll.Sleep(ctx, pollInterval) {
@@ -69,12 +70,12 @@ func checkPowerCut(t *testing.T) {
 		t.Errorf("the saved log has %q", got)
 	}
 
-	must(t, os.WriteFile(filepath.Join(a.Dir(), "lib/volume/offline"), []byte("kept"), 0o600))
-	must(t, a.PowerOn(testCtx(t)))
-	must(t, b.PowerOn(testCtx(t))) // holds a copy of the other host's mounts
-	must(t, a.Freeze())
-	must(t, a.PowerOff())
-	must(t, a.PowerOn(testCtx(t)))
+	must.Succeed(t, os.WriteFile(filepath.Join(a.Dir(), "lib/volume/offline"), []byte("kept"), 0o600))
+	must.Succeed(t, a.PowerOn(testCtx(t)))
+	must.Succeed(t, b.PowerOn(testCtx(t))) // holds a copy of the other host's mounts
+	must.Succeed(t, a.Freeze())
+	must.Succeed(t, a.PowerOff())
+	must.Succeed(t, a.PowerOn(testCtx(t)))
 	if got := contentOf(a.Path(testVolume), "offline"); got != "kept" {
 		t.Errorf("a file written while the host was off has %q", got)
 	}
@@ -87,11 +88,11 @@ func cutLosesWrites(t *testing.T, hosts ...*Host) bool {
 		for dir; do cd $dir; rm -f unsynced; echo kept >synced; echo old >overwritten; sync synced overwritten .; done
 		for dir; do cd $dir; echo lost >unsynced; echo new 1<>overwritten; done`
 	for _, h := range hosts {
-		must(t, h.PowerOn(testCtx(t)))
+		must.Succeed(t, h.PowerOn(testCtx(t)))
 		_, err := h.Run(testCtx(t), "sh", "-ec", script, "sh", "/etc/pgha", "/var/log/pgha", RootDisk, testVolume)
-		must(t, err)
+		must.Succeed(t, err)
 	}
-	must(t, PowerOff(hosts...))
+	must.Succeed(t, PowerOff(hosts...))
 	allLost := true
 	for _, h := range hosts {
 		for _, dir := range []string{"etc", "log", "lib", "lib/volume"} {
@@ -118,14 +119,14 @@ func checkFailedDisks(t *testing.T, fail func(*Host, string) error, want error) 
 	a, b := newDiskLab(t)
 	for _, path := range []string{testVolume, RootDisk} {
 		write := func(h *Host) error { return os.WriteFile(h.Path(path+"/file"), []byte("text"), 0o600) }
-		must(t, fail(a, path))
+		must.Succeed(t, fail(a, path))
 		if err := write(a); !errors.Is(err, want) {
 			t.Errorf("a write to %s gives %v, want %v", path, err, want)
 		}
-		must(t, write(b))
-		must(t, a.PowerOff())
-		must(t, a.PowerOn(testCtx(t)))
-		must(t, write(a))
+		must.Succeed(t, write(b))
+		must.Succeed(t, a.PowerOff())
+		must.Succeed(t, a.PowerOn(testCtx(t)))
+		must.Succeed(t, write(a))
 	}
 }
 
@@ -137,5 +138,5 @@ func TestDiskFaultsRefuseForeignFileSystem(t *testing.T) {
 			t.Errorf("a fault on another host's disk gives %v", err)
 		}
 	}
-	must(t, os.WriteFile(filepath.Join(b.Dir(), "file"), []byte("text"), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(b.Dir(), "file"), []byte("text"), 0o600))
 }

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 // A one-way cut breaks TCP in both directions, so only a UDP datagram reveals which direction is cut.
@@ -19,7 +21,7 @@ func TestCutOneWay(t *testing.T) {
 	}
 	got := make(chan string, 100)
 	var pc net.PacketConn
-	must(t, l.Host("bb").InNetwork(func() (err error) {
+	must.Succeed(t, l.Host("bb").InNetwork(func() (err error) {
 		pc, err = net.ListenPacket("udp4", ":7001")
 		return err
 	}))
@@ -39,13 +41,13 @@ func TestCutOneWay(t *testing.T) {
 		<-done
 	})
 	udp, err := l.Host("aa").Dial(testCtx(t), "udp", "bb:7001")
-	must(t, err)
+	must.Succeed(t, err)
 	defer udp.Close()
 
-	must(t, l.CutOneWay("bb", "aa"))
+	must.Succeed(t, l.CutOneWay("bb", "aa"))
 	checkReachability(t, l, "bb to aa", "aa>bb", "bb>aa")
 	_, err = udp.Write([]byte("first"))
-	must(t, err)
+	must.Succeed(t, err)
 	select {
 	case msg := <-got:
 		if msg != "first" {
@@ -54,23 +56,23 @@ func TestCutOneWay(t *testing.T) {
 	case <-time.After(waitTimeout):
 		t.Error("bb is cut off from aa, but aa's datagram must arrive")
 	}
-	must(t, l.HealOneWay("bb", "aa"))
-	must(t, l.CutOneWay("aa", "bb"))
+	must.Succeed(t, l.HealOneWay("bb", "aa"))
+	must.Succeed(t, l.CutOneWay("aa", "bb"))
 	checkReachability(t, l, "aa to bb", "aa>bb", "bb>aa")
 	_, err = udp.Write([]byte("second"))
-	must(t, err)
+	must.Succeed(t, err)
 	select {
 	case msg := <-got:
 		t.Errorf("aa is cut off from bb, but %q arrived", msg)
 	case <-time.After(silenceTimeout):
 	}
-	must(t, l.HealOneWay("aa", "bb"))
-	must(t, l.CutOneWay("aa", Clients))
+	must.Succeed(t, l.HealOneWay("aa", "bb"))
+	must.Succeed(t, l.CutOneWay("aa", Clients))
 	checkReachability(t, l, "aa to the clients", Clients+">aa")
-	must(t, l.HealOneWay("aa", Clients))
-	must(t, l.CutOneWay(Clients, "aa"))
+	must.Succeed(t, l.HealOneWay("aa", Clients))
+	must.Succeed(t, l.CutOneWay(Clients, "aa"))
 	checkReachability(t, l, "the clients to aa", Clients+">aa")
-	must(t, l.HealOneWay(Clients, "aa"))
+	must.Succeed(t, l.HealOneWay(Clients, "aa"))
 	checkReachability(t, l, "healed")
 }
 
@@ -79,10 +81,10 @@ func TestCutPort(t *testing.T) {
 	for _, h := range l.Hosts() {
 		startEcho(t, h)
 	}
-	must(t, l.CutPort(7000))
+	must.Succeed(t, l.CutPort(7000))
 	checkReachability(t, l, "port 7000 cut", "aa>bb", "bb>aa") // clients still reach both
-	must(t, l.HealPort(7000))
-	must(t, l.CutPort(7001))
+	must.Succeed(t, l.HealPort(7000))
+	must.Succeed(t, l.CutPort(7001))
 	checkReachability(t, l, "another port cut")
 }
 
@@ -91,11 +93,11 @@ func TestSignalAll(t *testing.T) {
 	l := newLab(t, "aa")
 	a := l.Host("aa")
 	_, err := a.Run(ctx, "sh", "-c", `for i in 1 2 3; do (setsid sleep 100000 &); done; (setsid sleep 200000 &)`)
-	must(t, err)
+	must.Succeed(t, err)
 	match := func(p Proc) bool { return len(p.Cmdline) == 2 && p.Cmdline[1] == "100000" }
 	states := func() (s string) {
 		procs, err := a.Processes()
-		must(t, err)
+		must.Succeed(t, err)
 		for _, p := range procs {
 			if p.NSPID != 1 && len(p.Cmdline) == 2 {
 				s += p.Cmdline[1][:1] + string(p.State) + " "

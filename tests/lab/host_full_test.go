@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/host"
+	"pgha/tests/must"
 )
 
 func TestPowerCycle(t *testing.T) {
@@ -26,12 +27,12 @@ func TestPowerCycle(t *testing.T) {
 	startEcho(t, a)
 	startEcho(t, l.Host("bb"))
 	conn, err := l.Dial(ctx, "tcp", "aa:"+echoPort)
-	must(t, err)
+	must.Succeed(t, err)
 	defer conn.Close()
-	must(t, exchange(conn, "before", waitTimeout))
+	must.Succeed(t, exchange(conn, "before", waitTimeout))
 
 	_, err = a.Run(ctx, "sh", "-c", `echo kept >/var/lib/pgha/file; echo lost >/run/file; (setsid sleep 100000 &); (setsid sleep 100001 &)`)
-	must(t, err)
+	must.Succeed(t, err)
 	var daemons []Proc
 	eventually(t, "daemons", func() error {
 		daemons = sleepers(t, a)
@@ -41,7 +42,7 @@ func TestPowerCycle(t *testing.T) {
 		return nil
 	})
 	// Init reaps dead orphans.
-	must(t, a.Kill(daemons[0].NSPID, syscall.SIGKILL))
+	must.Succeed(t, a.Kill(daemons[0].NSPID, syscall.SIGKILL))
 	eventually(t, "death of a daemon", func() error {
 		if n := len(sleepers(t, a)); n != 1 {
 			return fmt.Errorf("%d daemons", n)
@@ -50,9 +51,9 @@ func TestPowerCycle(t *testing.T) {
 	})
 	wrapper := start(t, a.Command(ctx, "sleep", "100002"))
 	procs, err := a.Processes()
-	must(t, err)
+	must.Succeed(t, err)
 
-	must(t, a.PowerOff())
+	must.Succeed(t, a.PowerOff())
 	for _, p := range procs {
 		if _, err := os.Stat(fmt.Sprintf("/proc/%d/ns/pid", p.PID)); err == nil {
 			t.Errorf("process %d (%v) survived", p.PID, p.Cmdline)
@@ -71,39 +72,39 @@ func TestPowerCycle(t *testing.T) {
 	if a.Alive() || a.PID() != 0 {
 		t.Error("alive while off")
 	}
-	must(t, a.PowerOff())
+	must.Succeed(t, a.PowerOff())
 	if err := a.Command(ctx, "true").Run(); err == nil {
 		t.Error("ran a command on a host that is off")
 	}
 
-	must(t, l.Cut("aa", "bb"))
-	must(t, a.PowerOn(ctx))
-	must(t, a.PowerOn(ctx))
+	must.Succeed(t, l.Cut("aa", "bb"))
+	must.Succeed(t, a.PowerOn(ctx))
+	must.Succeed(t, a.PowerOn(ctx))
 	out, err := a.Run(ctx, "sh", "-c", "cat /var/lib/pgha/file; ls -A /run /dev/shm | grep -v :")
 	if strings.TrimSpace(out) != "kept" {
 		t.Errorf("after power on: %q, %v; want the disk kept and /run empty", out, err)
 	}
 	startEcho(t, a)
 	checkReachability(t, l, "power on with a cut link", "aa>bb", "bb>aa")
-	must(t, l.Heal("aa", "bb"))
+	must.Succeed(t, l.Heal("aa", "bb"))
 	checkReachability(t, l, "healed after power on")
 
 	// The death of init also counts as a power failure.
-	must(t, unix.Kill(a.PID(), unix.SIGKILL))
+	must.Succeed(t, unix.Kill(a.PID(), unix.SIGKILL))
 	eventually(t, "death of init", func() error {
 		if a.Alive() {
 			return fmt.Errorf("alive")
 		}
 		return nil
 	})
-	must(t, a.PowerOn(ctx))
+	must.Succeed(t, a.PowerOn(ctx))
 	startEcho(t, a)
 }
 
 func sleepers(t *testing.T, h *Host) []Proc {
 	t.Helper()
 	procs, err := h.Processes()
-	must(t, err)
+	must.Succeed(t, err)
 	return slices.DeleteFunc(procs, func(p Proc) bool { return p.Comm != "sleep" })
 }
 
@@ -126,15 +127,15 @@ func TestFreeze(t *testing.T) {
 		return nil
 	})
 	conn, err := l.Dial(ctx, "tcp", "aa:"+echoPort)
-	must(t, err)
+	must.Succeed(t, err)
 	defer conn.Close()
-	must(t, exchange(conn, "before", waitTimeout))
+	must.Succeed(t, exchange(conn, "before", waitTimeout))
 
 	for range 3 {
-		must(t, a.Freeze())
-		must(t, a.Freeze())
+		must.Succeed(t, a.Freeze())
+		must.Succeed(t, a.Freeze())
 		procs, err := a.Processes()
-		must(t, err)
+		must.Succeed(t, err)
 		for _, p := range procs {
 			if !strings.ContainsRune("TDZ", rune(p.State)) {
 				t.Errorf("%v is in state %c", p.Cmdline, p.State)
@@ -143,21 +144,21 @@ func TestFreeze(t *testing.T) {
 		if err := exchange(conn, "during", silenceTimeout); !isTimeout(err) {
 			t.Errorf("a frozen host: %v, want silence", err)
 		}
-		must(t, a.Thaw())
-		must(t, a.Thaw())
-		must(t, expect(conn, "during", waitTimeout))
+		must.Succeed(t, a.Thaw())
+		must.Succeed(t, a.Thaw())
+		must.Succeed(t, expect(conn, "during", waitTimeout))
 	}
 	if s := sleepers(t, a); len(s) != 1 || s[0].State != 'T' {
 		t.Errorf("thaw changed what was stopped by hand: %v", s)
 	}
 	// The wrapper sees the exit of a command that was stopped and resumed.
-	must(t, a.Signal(stopped, syscall.SIGCONT))
-	must(t, a.Signal(stopped, syscall.SIGTERM))
+	must.Succeed(t, a.Signal(stopped, syscall.SIGCONT))
+	must.Succeed(t, a.Signal(stopped, syscall.SIGTERM))
 	if err := stopped.Wait(); err == nil || stopped.ProcessState.ExitCode() != 128+15 {
 		t.Errorf("a command ended by SIGTERM gives %v", err)
 	}
 	// Killing the wrapper kills the command.
-	must(t, echo.Process.Kill())
+	must.Succeed(t, echo.Process.Kill())
 	_ = echo.Wait()
 	eventually(t, "death of the echo server", func() error {
 		if err := tryEcho(l.Dial, a, time.Second); err == nil {
@@ -165,9 +166,9 @@ func TestFreeze(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, a.Freeze())
-	must(t, a.PowerOff())
-	must(t, a.PowerOn(ctx))
+	must.Succeed(t, a.Freeze())
+	must.Succeed(t, a.PowerOff())
+	must.Succeed(t, a.PowerOn(ctx))
 	startEcho(t, a)
 }
 
@@ -188,23 +189,23 @@ func TestPostgreSQLOnTwoHosts(t *testing.T) {
 		} {
 			if args[0] == bin+"initdb" {
 				_, err := h.Run(ctx, "install", "-d", "-o", "postgres", "/var/lib/pgha/pg")
-				must(t, err)
+				must.Succeed(t, err)
 			}
 			_, err := h.RunAs(ctx, "postgres", args[0], args[1:]...)
-			must(t, err)
+			must.Succeed(t, err)
 		}
 	}
 	ids := map[string]bool{}
 	for _, h := range l.Hosts() {
 		cfg, err := pgx.ParseConfig("postgres://postgres@" + h.Name() + ":5442/postgres?sslmode=disable")
-		must(t, err)
+		must.Succeed(t, err)
 		cfg.DialFunc = l.Dial
 		cfg.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
 		conn, err := pgx.ConnectConfig(ctx, cfg)
-		must(t, err)
+		must.Succeed(t, err)
 		var id, from string
-		must(t, conn.QueryRow(ctx, "select system_identifier::text, host(inet_client_addr()) from pg_control_system()").Scan(&id, &from))
-		must(t, conn.Close(ctx))
+		must.Succeed(t, conn.QueryRow(ctx, "select system_identifier::text, host(inet_client_addr()) from pg_control_system()").Scan(&id, &from))
+		must.Succeed(t, conn.Close(ctx))
 		ids[id] = true
 		if from != ClientAddr().String() {
 			t.Errorf("%s sees the client as %s", h.Name(), from)
@@ -219,9 +220,9 @@ func TestPostgreSQLOnTwoHosts(t *testing.T) {
 		t.Errorf("psql from the switch: %q, %v", out, err)
 	}
 	// The power-cycled server recovers while the other keeps running.
-	must(t, l.Host("aa").PowerOff())
-	must(t, l.Host("aa").PowerOn(ctx))
+	must.Succeed(t, l.Host("aa").PowerOff())
+	must.Succeed(t, l.Host("aa").PowerOn(ctx))
 	_, err = l.Host("aa").RunAs(ctx, "postgres", bin+"pg_ctl", "-D", "/var/lib/pgha/pg", "-w", "-l", "/dev/shm/log", "-o",
 		"-c port=5442 -c unix_socket_directories=/dev/shm -c shared_memory_type=sysv", "start")
-	must(t, err)
+	must.Succeed(t, err)
 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
 )
 
 func TestHostIsolation(t *testing.T) {
@@ -18,7 +20,7 @@ func TestHostIsolation(t *testing.T) {
 	script := `hostname; ls /run /dev/shm | tr '\n' ' '; echo; ls -A /etc/pgha /var/lib/pgha /var/log/pgha | grep -v : | tr -d '\n'; ` +
 		`grep -c . /etc/hosts; cat /proc/1/comm; pwd; id -u; echo "$HOME"; mkdir /run/mine; echo $0 >/etc/pgha/pgha.yml`
 	out, err := a.Run(ctx, "sh", "-c", script)
-	must(t, err)
+	must.Succeed(t, err)
 	want := "aa\n/dev/shm: /run: \n5\npgha-lab-init\n/\n0\n/root\n"
 	if got := strings.ReplaceAll(out, "  ", " "); !cmp.Equal(strings.Fields(got), strings.Fields(want)) {
 		t.Error(cmp.Diff(strings.Fields(want), strings.Fields(got)))
@@ -35,7 +37,7 @@ func TestHostIsolation(t *testing.T) {
 		t.Error("the machine sees aa's files")
 	}
 	out, err = a.RunAs(ctx, "postgres", "sh", "-c", `id -un; echo "$HOME"; echo good >/dev/shm/x && cat /dev/shm/x`)
-	must(t, err)
+	must.Succeed(t, err)
 	if want := "postgres\n/var/lib/postgresql\ngood\n"; out != want {
 		t.Errorf("as postgres: got %q, want %q", out, want)
 	}
@@ -61,19 +63,19 @@ func TestFullDisk(t *testing.T) {
 	ctx := testCtx(t)
 	l := newLab(t)
 	a, err := l.AddHost(ctx, "aa", HostOptions{TmpfsBytes: 8 << 20})
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = a.Run(ctx, "sh", "-c", "echo kept >/var/lib/pgha/file")
-	must(t, err)
+	must.Succeed(t, err)
 	undo, err := a.FillDisk("/var/lib/pgha")
-	must(t, err)
+	must.Succeed(t, err)
 	if _, err := a.Run(ctx, "cp", "/etc/passwd", "/var/lib/pgha/more"); err == nil || !strings.Contains(err.Error(), "No space left") {
 		t.Errorf("writing to a full disk gives %v", err)
 	}
-	must(t, undo())
+	must.Succeed(t, undo())
 	_, err = a.Run(ctx, "cp", "/etc/passwd", "/var/lib/pgha/more")
-	must(t, err)
-	must(t, a.PowerOff())
-	must(t, a.PowerOn(ctx))
+	must.Succeed(t, err)
+	must.Succeed(t, a.PowerOff())
+	must.Succeed(t, a.PowerOn(ctx))
 	if out, err := a.Run(ctx, "cat", "/var/lib/pgha/file"); err != nil || out != "kept\n" {
 		t.Errorf("after a power cycle: %q, %v", out, err)
 	}

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/procstat"
+	"pgha/tests/must"
 )
 
 func TestNetworkFaults(t *testing.T) {
@@ -25,27 +26,27 @@ func TestNetworkFaults(t *testing.T) {
 	checkReachability(t, l, "at first")
 
 	old, err := l.Host("aa").Dial(testCtx(t), "tcp", "bb:"+echoPort)
-	must(t, err)
+	must.Succeed(t, err)
 	defer old.Close()
-	must(t, exchange(old, "before", waitTimeout))
+	must.Succeed(t, exchange(old, "before", waitTimeout))
 
-	must(t, l.Cut("bb", "aa"))
-	must(t, l.Cut("aa", "bb")) // again, the other way round
+	must.Succeed(t, l.Cut("bb", "aa"))
+	must.Succeed(t, l.Cut("aa", "bb")) // again, the other way round
 	checkReachability(t, l, "cut", "aa>bb", "bb>aa")
 	if err := exchange(old, "during", silenceTimeout); !isTimeout(err) {
 		t.Errorf("old connection over a cut link: %v, want silence", err)
 	}
-	must(t, l.Heal("aa", "bb"))
-	must(t, expect(old, "during", waitTimeout)) // TCP retransmits
+	must.Succeed(t, l.Heal("aa", "bb"))
+	must.Succeed(t, expect(old, "during", waitTimeout)) // TCP retransmits
 	checkReachability(t, l, "healed")
 
-	must(t, l.Cut("aa", Clients))
+	must.Succeed(t, l.Cut("aa", Clients))
 	checkReachability(t, l, "clients cut", Clients+">aa")
-	must(t, l.Isolate("aa"))
+	must.Succeed(t, l.Isolate("aa"))
 	checkReachability(t, l, "isolated", Clients+">aa", "aa>bb", "aa>cc", "bb>aa", "cc>aa")
-	must(t, l.Rejoin("aa"))
+	must.Succeed(t, l.Rejoin("aa"))
 	checkReachability(t, l, "rejoined", Clients+">aa")
-	must(t, l.Heal(Clients, "aa"))
+	must.Succeed(t, l.Heal(Clients, "aa"))
 	checkReachability(t, l, "all healed")
 
 	for _, err := range []error{l.Cut("aa", "nobody"), l.Cut("aa", "aa"), l.Isolate("nobody"), l.Isolate(Clients)} {
@@ -72,7 +73,7 @@ func namespaceRefs(t *testing.T) map[namespaceRef]bool {
 	for _, pattern := range []string{"/proc/[0-9]*/task/*/ns/net", "/proc/[0-9]*/task/*/ns/mnt",
 		"/proc/[0-9]*/task/*/ns/pid", "/proc/self/fd/*"} {
 		paths, err := filepath.Glob(pattern)
-		must(t, err)
+		must.Succeed(t, err)
 		for _, path := range paths {
 			u := namespaceRef{holder: path}
 			if thread, err := strconv.Atoi(filepath.Base(filepath.Dir(filepath.Dir(path)))); err == nil {
@@ -92,24 +93,24 @@ func namespaceRefs(t *testing.T) map[namespaceRef]bool {
 
 func TestCloseLeavesNothing(t *testing.T) {
 	earlierMounts, readErr := os.ReadFile("/proc/self/mounts") // with SYSTEM, the cache and the repository are among them
-	must(t, readErr)
+	must.Succeed(t, readErr)
 	ctx := testCtx(t)
 	l := newLab(t, "aa", "bb")
 	_, err := l.AddHost(ctx, "cc", HostOptions{TmpfsBytes: 1 << 20})
-	must(t, err)
+	must.Succeed(t, err)
 	a := l.Host("aa")
 	_, err = a.Run(ctx, "sh", "-c", "setsid sleep 100000 >/dev/null 2>&1 &")
-	must(t, err)
+	must.Succeed(t, err)
 	client := l.Command(ctx, "sh", "-c", "setsid sleep 100003 >/dev/null 2>&1 & echo $!")
 	out, err := client.Output()
-	must(t, err)
+	must.Succeed(t, err)
 	clientPID := strings.TrimSpace(string(out))
 
 	var labNamespaces []string
 	for _, path := range []string{l.SwitchPath(), strings.TrimSuffix(l.SwitchPath(), "net") + "mnt",
 		fmt.Sprintf("/proc/%d/ns/net", a.PID()), fmt.Sprintf("/proc/%d/ns/mnt", a.PID()), fmt.Sprintf("/proc/%d/ns/pid", a.PID())} {
 		ns, err := os.Readlink(path)
-		must(t, err)
+		must.Succeed(t, err)
 		labNamespaces = append(labNamespaces, ns)
 	}
 	before := namespaceRefs(t)
@@ -119,8 +120,8 @@ func TestCloseLeavesNothing(t *testing.T) {
 			t.Fatalf("namespace %s is not seen", ns)
 		}
 	}
-	must(t, l.Close())
-	must(t, l.Close())
+	must.Succeed(t, l.Close())
+	must.Succeed(t, l.Close())
 	eventually(t, "end of the namespaces", func() error {
 		for u := range namespaceRefs(t) {
 			if before[u] {
@@ -133,7 +134,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 		t.Error("a client survived")
 	}
 	mounts, err := os.ReadFile("/proc/self/mounts")
-	must(t, err)
+	must.Succeed(t, err)
 	for mount := range strings.Lines(string(mounts)) {
 		if strings.Contains(mount, "pgha") && !strings.Contains(string(earlierMounts), mount) {
 			t.Errorf("a mount is left: %s", mount)
@@ -150,19 +151,19 @@ func TestCloseLeavesNothing(t *testing.T) {
 func TestDeadOwnerLeavesNothing(t *testing.T) {
 	ctx := testCtx(t)
 	self, err := os.Executable()
-	must(t, err)
+	must.Succeed(t, err)
 	dir := t.TempDir()
 	owner := exec.Command(self)
 	owner.Env = append(os.Environ(), helperEnv+"=owner", "LAB_TEST_DIR="+dir)
 	owner.Stderr = t.Output()
 	stdout, err := owner.StdoutPipe()
-	must(t, err)
-	must(t, owner.Start())
+	must.Succeed(t, err)
+	must.Succeed(t, owner.Start())
 	line, err := bufio.NewReader(stdout).ReadString('\n')
 	kerr := owner.Process.Kill()
 	_ = owner.Wait()
-	must(t, err)
-	must(t, kerr)
+	must.Succeed(t, err)
+	must.Succeed(t, kerr)
 	pids := strings.Fields(line)
 	if len(pids) < 3 {
 		t.Fatalf("the owner said %q", line)

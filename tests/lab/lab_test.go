@@ -18,6 +18,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"go.uber.org/goleak"
+
+	"pgha/tests/must"
 )
 
 const (
@@ -110,7 +112,7 @@ func eventually(t *testing.T, desc string, f func() error) {
 func start(t *testing.T, cmd *exec.Cmd) *exec.Cmd {
 	t.Helper()
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
-	must(t, cmd.Start())
+	must.Succeed(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
@@ -122,7 +124,7 @@ func start(t *testing.T, cmd *exec.Cmd) *exec.Cmd {
 func startEcho(t *testing.T, h *Host) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
-	must(t, err)
+	must.Succeed(t, err)
 	cmd := h.Command(context.Background(), self)
 	cmd.Env = append(cmd.Env, helperEnv+"=echo")
 	start(t, cmd)
@@ -200,22 +202,22 @@ func TestHostRulesetIsIsolated(t *testing.T) {
 		startEcho(t, h)
 	}
 	ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", l.Host("aa").PID()))
-	must(t, err)
+	must.Succeed(t, err)
 	defer ns.Close()
 	conn, err := nftables.New(nftables.WithNetNSFd(int(ns.Fd())))
-	must(t, err)
+	must.Succeed(t, err)
 	table := conn.AddTable(&nftables.Table{Family: nftables.TableFamilyINet, Name: "test"})
 	chain := conn.AddChain(&nftables.Chain{Name: "in", Table: table, Type: nftables.ChainTypeFilter,
 		Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter})
 	conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: append(
 		matchName(expr.MetaKeyIIFNAME, "eth0"), &expr.Verdict{Kind: expr.VerdictDrop})})
-	must(t, conn.Flush())
+	must.Succeed(t, conn.Flush())
 	checkReachability(t, l, "with a rule on aa", Clients+">aa", "aa>bb", "bb>aa")
 	eventually(t, "aa to itself", func() error { return tryEcho(l.Host("aa").Dial, l.Host("aa"), 5*time.Second) })
 	machine, err := nftables.New()
-	must(t, err)
+	must.Succeed(t, err)
 	tables, err := machine.ListTables()
-	must(t, err)
+	must.Succeed(t, err)
 	for _, table := range tables {
 		if table.Name == "pghalab" || table.Name == "test" {
 			t.Errorf("the machine's own ruleset has the lab's table %s", table.Name)

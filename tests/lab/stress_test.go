@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 // The requested share of datagrams between hosts is lost; clients lose none.
@@ -20,23 +22,23 @@ func TestPacketLoss(t *testing.T) {
 	const sent, batch = 500, 100 // a batch fits into a socket's buffer
 	l := newLab(t, "aa", "bb")
 	var pc net.PacketConn
-	must(t, l.Host("bb").InNetwork(func() (err error) {
+	must.Succeed(t, l.Host("bb").InNetwork(func() (err error) {
 		pc, err = net.ListenPacket("udp4", ":7001")
 		return err
 	}))
 	defer pc.Close()
 	lost := func(dial dialFunc) int {
 		conn, err := dial(testCtx(t), "udp", "bb:7001")
-		must(t, err)
+		must.Succeed(t, err)
 		defer conn.Close()
 		got := 0
 		for i := range sent {
 			_, err := conn.Write([]byte("word"))
-			must(t, err)
+			must.Succeed(t, err)
 			if (i+1)%batch != 0 {
 				continue
 			}
-			must(t, pc.SetReadDeadline(time.Now().Add(silenceTimeout)))
+			must.Succeed(t, pc.SetReadDeadline(time.Now().Add(silenceTimeout)))
 			for b := make([]byte, 10); ; got++ {
 				if _, _, err := pc.ReadFrom(b); errors.Is(err, os.ErrDeadlineExceeded) {
 					break
@@ -47,14 +49,14 @@ func TestPacketLoss(t *testing.T) {
 		}
 		return sent - got
 	}
-	must(t, l.Lose(20))
+	must.Succeed(t, l.Lose(20))
 	if n := lost(l.Host("aa").Dial); n < sent/10 || n > sent*3/10 {
 		t.Errorf("%d of %d datagrams are lost, want about a fifth", n, sent)
 	}
 	if n := lost(l.Dial); n != 0 {
 		t.Errorf("%d datagrams of a client are lost", n)
 	}
-	must(t, l.Lose(0))
+	must.Succeed(t, l.Lose(0))
 	if n := lost(l.Host("aa").Dial); n != 0 {
 		t.Errorf("%d datagrams are lost after the end", n)
 	}
@@ -82,13 +84,13 @@ func TestLimitCPU(t *testing.T) {
 	cpuUsage := func() float64 {
 		ticks := func() (sum int) {
 			procs, err := a.Processes()
-			must(t, err)
+			must.Succeed(t, err)
 			for _, p := range procs {
 				field, err := statFields(fmt.Sprintf("/proc/%d/stat", p.PID))
-				must(t, err)
+				must.Succeed(t, err)
 				for _, f := range field[11:13] {
 					n, err := strconv.Atoi(f)
-					must(t, err)
+					must.Succeed(t, err)
 					sum += n
 				}
 			}
@@ -107,28 +109,28 @@ func TestLimitCPU(t *testing.T) {
 	// depends on the machine's load.
 	isUnlimited := func() bool {
 		own, err := os.ReadFile("/proc/self/cgroup")
-		must(t, err)
+		must.Succeed(t, err)
 		procs, err := a.Processes()
-		must(t, err)
+		must.Succeed(t, err)
 		return !slices.ContainsFunc(procs, func(p Proc) bool {
 			procCgroup, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", p.PID))
-			must(t, err)
+			must.Succeed(t, err)
 			return !bytes.Equal(procCgroup, own)
 		})
 	}
 	undo, err := a.LimitCPU(0.1)
-	must(t, err)
+	must.Succeed(t, err)
 	if got := cpuUsage(); got > 0.15 || isUnlimited() {
 		t.Errorf("with a tenth of a core it takes %.2f", got)
 	}
-	must(t, undo())
+	must.Succeed(t, undo())
 	if !isUnlimited() {
 		t.Error("the limit is not lifted from all processes")
 	}
 	undoSecond, err := a.LimitCPU(0.1)
-	must(t, err)
-	must(t, a.PowerOff())
-	must(t, undoSecond())
+	must.Succeed(t, err)
+	must.Succeed(t, a.PowerOff())
+	must.Succeed(t, undoSecond())
 }
 
 // Only the process that exceeds the limit is killed.
@@ -145,8 +147,8 @@ func TestLimitMemory(t *testing.T) {
 		a.Command(testCtx(t), "sleep", "infinity"), a.Command(testCtx(t), "sh", "-c", "ulimit -v 1000000; read go; exec tail /dev/zero")
 	start(t, quiet)
 	in, err := greedy.StdinPipe()
-	must(t, err)
-	must(t, greedy.Start())
+	must.Succeed(t, err)
+	must.Succeed(t, greedy.Start())
 	running := func(want ...string) func() error {
 		return func() error {
 			procs, err := a.Processes()
@@ -165,12 +167,12 @@ func TestLimitMemory(t *testing.T) {
 	}
 	eventually(t, "both", running("pgha-lab-init", "sh", "sleep"))
 	undo, err := a.LimitMemory(64 << 20)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = in.Write([]byte("go\n"))
-	must(t, err)
+	must.Succeed(t, err)
 	if err := greedy.Wait(); err == nil || err.Error() != "exit status 137" {
 		t.Errorf("it took what there is not: %v", err)
 	}
-	must(t, running("pgha-lab-init", "sleep")())
-	must(t, undo())
+	must.Succeed(t, running("pgha-lab-init", "sleep")())
+	must.Succeed(t, undo())
 }

@@ -15,6 +15,7 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/base/pgsession"
 	"pgha/internal/pg/postgres"
+	"pgha/tests/must"
 )
 
 // Server runs until the test ends.
@@ -42,11 +43,11 @@ func New(t testing.TB, initdbArgs ...string) *Server {
 	}
 	s := &Server{BinDir: installed[0].BinDir}
 	s.user.Uid, s.user.Gid, _, err = host.LookupUser("postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	s.Dir, err = os.MkdirTemp("", "pghaserver") // the server's user cannot enter t.TempDir
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(s.Dir)) })
-	must(t, os.Chown(s.Dir, int(s.user.Uid), int(s.user.Gid)))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(s.Dir)) })
+	must.Succeed(t, os.Chown(s.Dir, int(s.user.Uid), int(s.user.Gid)))
 	defaults := []string{"--no-sync", "--auth=trust", "--encoding=UTF8", "--locale=C", "--wal-segsize=1"}
 	s.Run(t, "initdb", append(defaults, initdbArgs...)...)
 	return s
@@ -55,7 +56,7 @@ func New(t testing.TB, initdbArgs ...string) *Server {
 // WriteConfig replaces the contents of a configuration file that initdb has created.
 func (s *Server) WriteConfig(t testing.TB, name, text string) {
 	t.Helper()
-	must(t, os.WriteFile(filepath.Join(s.Dir, "data", name), []byte(text), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(s.Dir, "data", name), []byte(text), 0o600))
 }
 
 // Start starts the server. Each setting has the form name=value.
@@ -104,11 +105,4 @@ func (s *Server) Connect(ctx context.Context, database string) (*pgx.Conn, error
 	}
 	c.Database = database
 	return pgx.ConnectConfig(ctx, c)
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -32,6 +32,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/tests/clustertest"
+	"pgha/tests/must"
 	"pgha/tests/testbed"
 )
 
@@ -62,25 +63,18 @@ func (e *etcdSuite) loadCA(t *testing.T) {
 	t.Helper()
 	dir := e.Host("n1").Path("/var/lib/pgha/pki")
 	key, err := cluster.LoadSealingKey(filepath.Join(dir, "sealing.key"))
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	encrypted, err := os.ReadFile(filepath.Join(dir, "ca.key.sealed"))
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	bundle, err := pki.Dir{Path: dir}.Bundle(pki.RoleNode)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	id, err := pki.IdentityOf(bundle.Leaf)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	keyPEM, err := cluster.DecryptCAKey(key, id.ClusterID, encrypted)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	e.clusterID, e.caPEM = id.ClusterID, bundle.CAPEM
 	e.ca, err = pki.LoadCA(bundle.CAPEM, keyPEM)
-	requireNoError(t, err)
-}
-
-func requireNoError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, err)
 }
 
 // issueTLSConfig returns a client configuration with a new certificate from ca.
@@ -89,14 +83,14 @@ func (e *etcdSuite) issueTLSConfig(
 ) *tls.Config {
 	t.Helper()
 	key, csr, err := pki.NewKeyAndCSR(node)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	leaf, err := ca.Sign(csr, pki.LeafSpec{
 		Identity:   pki.Identity{ClusterID: ca.ClusterID(), Node: node, Role: role},
 		CommonName: node, IPs: []netip.Addr{addr}, Lifetime: lifetime,
 	}, at)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	cert, err := tls.X509KeyPair(leaf, key)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	cfg := e.anonymousTLSConfig(t)
 	cfg.Certificates = []tls.Certificate{cert}
 	return cfg
@@ -115,9 +109,9 @@ func (e *etcdSuite) anonymousTLSConfig(t *testing.T) *tls.Config {
 func (e *etcdSuite) loadTLSConfig(t *testing.T, host string, role pki.Role) *tls.Config {
 	t.Helper()
 	b, err := pki.Dir{Path: e.Host(host).Path("/var/lib/pgha/pki")}.Bundle(role)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	cert, err := tls.X509KeyPair(b.CertPEM, b.KeyPEM)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	cfg := e.anonymousTLSConfig(t)
 	cfg.Certificates = []tls.Certificate{cert}
 	return cfg
@@ -126,7 +120,7 @@ func (e *etcdSuite) loadTLSConfig(t *testing.T, host string, role pki.Role) *tls
 func (e *etcdSuite) otherClusterTLSConfig(t *testing.T, addr netip.Addr) *tls.Config {
 	t.Helper()
 	ca, err := pki.NewCA("99999999-9999-9999-9999-999999999999", "other", time.Now())
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	return e.issueTLSConfig(t, ca, "n1", pki.RoleNode, addr, time.Hour, time.Now())
 }
 
@@ -139,8 +133,8 @@ func (e *etcdSuite) testNormalOperation(t *testing.T, _ *testbed.Writer) {
 	e.MustRun(t, "n1", "config", "set", "postgresql.work_mem=9MB")
 	e.MustRun(t, "n1", "restart", leader)
 	e.AwaitHealthy(t)
-	requireNoError(t, e.Kill(leader))
-	requireNoError(t, e.Run(clustertest.Within(t, clustertest.Timeout), leader))
+	must.Succeed(t, e.Kill(leader))
+	must.Succeed(t, e.Run(clustertest.Within(t, clustertest.Timeout), leader))
 	e.AwaitHealthy(t)
 	for _, h := range []string{"n1", "n2", "witness"} {
 		if log := e.readDaemonLog(t, h); strings.Contains(log, "etcd has refused") {
@@ -152,7 +146,7 @@ func (e *etcdSuite) testNormalOperation(t *testing.T, _ *testbed.Writer) {
 func (e *etcdSuite) readDaemonLog(t *testing.T, host string) string {
 	t.Helper()
 	data, err := os.ReadFile(e.Host(host).Path("/var/log/pgha/pgha.log"))
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	return string(data)
 }
 
@@ -203,7 +197,7 @@ func (e *etcdSuite) testClientPort(t *testing.T, w *testbed.Writer) {
 			DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial(host)),
 				grpc.WithChainUnaryInterceptor(clustertest.RetryEtcdUnavailable)},
 		})
-		requireNoError(t, err)
+		must.Succeed(t, err)
 		t.Cleanup(func() { _ = root.Close() })
 		e.nodeClients[host] = root
 		loopback, peer := netip.MustParseAddr("127.0.0.1"), clustertest.OtherDataNode(host)
@@ -255,7 +249,7 @@ func (e *etcdSuite) checkAllRequests(t *testing.T, host string, c etcdCaller) {
 	root := e.nodeClients[host]
 	const foreignKey = "/test/foreign"
 	_, err := root.Put(ctx, foreignKey, "untouched")
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -266,7 +260,7 @@ func (e *etcdSuite) checkAllRequests(t *testing.T, host string, c etcdCaller) {
 	})
 	conn, err := grpc.NewClient("passthrough:///"+etcdClientAddr,
 		grpc.WithTransportCredentials(credentials.NewTLS(withLoopbackServerName(c.tls))), grpc.WithContextDialer(e.dial(host)))
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	defer conn.Close()
 	tr := &http.Transport{TLSClientConfig: withLoopbackServerName(c.tls),
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -297,7 +291,7 @@ func (e *etcdSuite) checkAllRequests(t *testing.T, host string, c etcdCaller) {
 		}
 	}
 	kv, err := root.Get(ctx, foreignKey)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	if c.want != etcdServed && (len(kv.Kvs) != 1 || string(kv.Kvs[0].Value) != "untouched") {
 		t.Errorf("%s has been changed: %v", foreignKey, kv.Kvs)
 	}
@@ -316,7 +310,7 @@ func (e *etcdSuite) requests(ctx context.Context, t *testing.T, root *clientv3.C
 	patroniKey := patroniPrefix + "test"
 	lease := func() int64 {
 		l, err := root.Grant(ctx, 60)
-		requireNoError(t, err)
+		must.Succeed(t, err)
 		return int64(l.ID)
 	}
 	put := func(key string) *pb.PutRequest { return &pb.PutRequest{Key: []byte(key), Value: []byte("x")} }
@@ -371,7 +365,7 @@ func (e *etcdSuite) requests(ctx context.Context, t *testing.T, root *clientv3.C
 		{"take a snapshot", pb.Maintenance_Snapshot_FullMethodName, "/v3/maintenance/snapshot", fixed(&pb.SnapshotRequest{}), false},
 		{"compact", pb.KV_Compact_FullMethodName, "/v3/kv/compaction", func() proto.Message {
 			r, err := root.Put(ctx, "/test/revision", "x")
-			requireNoError(t, err)
+			must.Succeed(t, err)
 			return &pb.CompactionRequest{Revision: r.Header.Revision}
 		}, false},
 		{"defragment", pb.Maintenance_Defragment_FullMethodName, "/v3/maintenance/defragment", fixed(&pb.DefragmentRequest{}), false},
@@ -496,7 +490,7 @@ func (e *etcdSuite) testPeerPort(t *testing.T, w *testbed.Writer) {
 			for _, path := range []string{"/members", "/version", "/raft/probing", "/leases"} {
 				req, err := http.NewRequestWithContext(clustertest.Within(t, time.Minute),
 					http.MethodGet, "https://"+e.Addr(h)+":2380"+path, nil)
-				requireNoError(t, err)
+				must.Succeed(t, err)
 				resp, err := tr.RoundTrip(req)
 				if err == nil {
 					_ = resp.Body.Close() // any response counts as served

@@ -16,6 +16,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/tests/clustertest"
+	"pgha/tests/must"
 	"pgha/tests/testbed"
 )
 
@@ -33,14 +34,14 @@ func editKey(t *testing.T, etcd *clientv3.Client, key string, edit func(map[stri
 	t.Helper()
 	ctx := clustertest.Within(t, clustertest.Timeout)
 	stored, err := etcd.Get(ctx, key)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	var value map[string]any
-	requireNoError(t, json.Unmarshal(stored.Kvs[0].Value, &value))
+	must.Succeed(t, json.Unmarshal(stored.Kvs[0].Value, &value))
 	edit(value)
 	data, err := json.Marshal(value)
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	_, err = etcd.Put(ctx, key, string(data), clientv3.WithIgnoreLease())
-	requireNoError(t, err)
+	must.Succeed(t, err)
 }
 
 // testForgedPatroniKeys checks that commands, libraries, rules and servers in Patroni's keys reach no data node.
@@ -71,7 +72,7 @@ func (e *etcdSuite) testForgedPatroniKeys(t *testing.T, _ *testbed.Writer) {
 	})
 	e.AwaitCondition(t, leader, api.CodeUnsignedSettings)
 	for _, host := range []string{"n1", "n2"} {
-		requireNoError(t, testbed.Until(clustertest.Within(t, clustertest.Timeout), "Patroni to read the key", func() error {
+		must.Succeed(t, testbed.Until(clustertest.Within(t, clustertest.Timeout), "Patroni to read the key", func() error {
 			if !strings.Contains(e.readPostgresFiles(t, host), `"deadlock_timeout" changed to "1234ms"`) {
 				return fmt.Errorf("%s has not reloaded", host)
 			}
@@ -96,12 +97,12 @@ func (e *etcdSuite) testForgedSettings(t *testing.T, w *testbed.Writer) {
 	ctx := clustertest.Within(t, clustertest.Timeout)
 	key := cluster.Root + e.clusterID + "/config"
 	_, err := etcd.Delete(ctx, key+"-auth")
-	requireNoError(t, err)
+	must.Succeed(t, err)
 	editKey(t, etcd, key, func(settings map[string]any) {
 		settings["postgres"] = map[string]any{"archive_command": forgedCommand, "session_preload_libraries": forgedMark}
 		settings["hba"] = []string{"hostssl " + forgedMark + " all all scram-sha-256"}
 	})
-	requireNoError(t, testbed.Until(ctx, "the primary to undo the change", func() error {
+	must.Succeed(t, testbed.Until(ctx, "the primary to undo the change", func() error {
 		if events := e.MustRun(t, "n1", "events"); !strings.Contains(events, "that no data node made") {
 			return fmt.Errorf("the events are %s", events)
 		}
@@ -125,7 +126,7 @@ func (e *etcdSuite) readPostgresFiles(t *testing.T, host string) string {
 		}
 		for _, path := range paths {
 			data, err := os.ReadFile(path)
-			requireNoError(t, err)
+			must.Succeed(t, err)
 			all.Write(data)
 		}
 	}

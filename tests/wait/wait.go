@@ -11,12 +11,34 @@ import (
 	"go.uber.org/goleak"
 )
 
-// Until polls f until it returns true, and fails the test after a minute.
+const (
+	// timeout allows for an overloaded machine.
+	timeout        = 3 * time.Minute
+	attemptTimeout = 20 * time.Second
+)
+
+// ForSuccess repeats attempt until it returns nil. After three minutes it fails the test with the last error.
+func ForSuccess(t testing.TB, desc string, attempt func(context.Context) error) {
+	t.Helper()
+	for deadline := time.Now().Add(timeout); ; time.Sleep(100 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+		err := attempt(ctx)
+		cancel()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: not within %s: %v", desc, timeout, err)
+		}
+	}
+}
+
+// Until polls f until it returns true, and fails the test after three minutes.
 func Until(t testing.TB, desc string, f func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !f(); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(timeout); !f(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within a minute", desc)
+			t.Fatalf("%s: not within %s", desc, timeout)
 		}
 	}
 }

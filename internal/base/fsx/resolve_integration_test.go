@@ -6,6 +6,8 @@ import (
 	"errors"
 	"os"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 func TestLinksOfOtherUsers(t *testing.T) {
@@ -33,13 +35,13 @@ func TestLinksOfOtherUsers(t *testing.T) {
 			link, target := top+"/home/link", top+"/target"
 			write(t, link+".file", "")
 			write(t, target+"/file", "text")
-			must(t, errors.Join(os.Chown(top+"/home", user, user), os.Chown(target, c.targetOwner, KeepOwner)))
-			must(t, ChosenBy(c.linkOwner).Symlink(map[bool]string{false: target, true: "../target"}[c.relative], link))
+			must.Succeed(t, errors.Join(os.Chown(top+"/home", user, user), os.Chown(target, c.targetOwner, KeepOwner)))
+			must.Succeed(t, ChosenBy(c.linkOwner).Symlink(map[bool]string{false: target, true: "../target"}[c.relative], link))
 			if err := operation(link); !errors.Is(err, c.want) {
 				t.Errorf("%s, %+v: got %v", name, c, err)
 			}
 			owner, err := OwnerOf(target)
-			must(t, err)
+			must.Succeed(t, err)
 			if text, _ := os.ReadFile(target + "/file"); c.want != nil && (string(text) != "text" || int(owner) != c.targetOwner) {
 				t.Errorf("%s, %+v: the target was changed", name, c)
 			}

@@ -6,23 +6,18 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-)
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+	"pgha/tests/must"
+)
 
 func TestOwnLinksResolveAsInTheKernel(t *testing.T) {
 	top := t.TempDir()
 	t.Chdir(top)
-	must(t, os.MkdirAll("d/d", 0o700))
+	must.Succeed(t, os.MkdirAll("d/d", 0o700))
 	for _, dir := range []string{".", "d", "d/d"} {
-		must(t, os.WriteFile(dir+"/f", []byte(dir), 0o600))
+		must.Succeed(t, os.WriteFile(dir+"/f", []byte(dir), 0o600))
 		for name, target := range map[string]string{"absolute": top + "/d", "relative": "d/..", "file": "d/f", "loop": "loop"} {
-			must(t, os.Symlink(target, dir+"/"+name))
+			must.Succeed(t, os.Symlink(target, dir+"/"+name))
 		}
 	}
 	names := []string{"f", "file", "loop", "d", "d/..", ".", "", "absolute", "relative"}
@@ -43,7 +38,7 @@ func TestOwnLinksResolveAsInTheKernel(t *testing.T) {
 
 func TestReadFileRefusesAPipe(t *testing.T) {
 	pipe := t.TempDir() + "/pipe"
-	must(t, unix.Mkfifo(pipe, 0o600))
+	must.Succeed(t, unix.Mkfifo(pipe, 0o600))
 	if _, err := ReadFile(pipe); err == nil {
 		t.Error("a pipe was read")
 	}

@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/tests/must"
 )
 
 // startIn runs a process in dir as uid until stop is called.
@@ -26,9 +28,9 @@ func startIn(t *testing.T, dir string, uid uint32) (pid int, stop func()) {
 	cmd.Dir = dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: uid}}
 	in, err := cmd.StdinPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	stop = sync.OnceFunc(func() { must(t, errors.Join(in.Close(), cmd.Wait())) })
+	must.Succeed(t, err)
+	must.Succeed(t, cmd.Start())
+	stop = sync.OnceFunc(func() { must.Succeed(t, errors.Join(in.Close(), cmd.Wait())) })
 	t.Cleanup(stop)
 	return cmd.Process.Pid, stop
 }
@@ -44,27 +46,20 @@ os.setresuid(*[int(sys.argv[1])] * 3)
 print("ready", flush=True)
 sys.stdin.read()`, strconv.Itoa(uid), name)
 	in, err := cmd.StdinPipe()
-	must(t, err)
+	must.Succeed(t, err)
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	t.Cleanup(func() { must(t, errors.Join(in.Close(), cmd.Wait())) })
+	must.Succeed(t, err)
+	must.Succeed(t, cmd.Start())
+	t.Cleanup(func() { must.Succeed(t, errors.Join(in.Close(), cmd.Wait())) })
 	_, err = io.ReadAtLeast(out, make([]byte, 6), 6)
-	must(t, err)
+	must.Succeed(t, err)
 	return cmd.Process.Pid
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func TestHasCwd(t *testing.T) {
 	dir := t.TempDir()
 	link := filepath.Join(t.TempDir(), "link")
-	must(t, os.Symlink(dir, link))
+	must.Succeed(t, os.Symlink(dir, link))
 	pid, stop := startIn(t, dir, 0)
 	check := func(when, dir string, want bool) {
 		t.Helper()
@@ -76,10 +71,10 @@ func TestHasCwd(t *testing.T) {
 	check("alive", link, true)
 	check("alive", filepath.Dir(dir), false)
 	check("alive", filepath.Join(dir, "absent"), false)
-	must(t, os.Remove(dir))
+	must.Succeed(t, os.Remove(dir))
 	check("directory removed", dir, true)
 	check("directory removed", filepath.Dir(dir), false)
-	must(t, os.Mkdir(dir, 0o700))
+	must.Succeed(t, os.Mkdir(dir, 0o700))
 	check("directory made again", dir, true)
 	stop()
 	check("ended", dir, false)
@@ -92,8 +87,8 @@ func TestHasCwd(t *testing.T) {
 func TestHasCwdWithoutPermission(t *testing.T) {
 	const uid = 61234
 	userDir, rootDir := t.TempDir(), t.TempDir()
-	must(t, os.Chown(userDir, uid, uid))
-	must(t, os.Chmod(filepath.Dir(userDir), 0o711))
+	must.Succeed(t, os.Chown(userDir, uid, uid))
+	must.Succeed(t, os.Chmod(filepath.Dir(userDir), 0o711))
 	asRoot, _ := startIn(t, "/", 0)
 	asUser, _ := startIn(t, "/", uid)
 	server, _ := startIn(t, userDir, uid)
@@ -146,9 +141,9 @@ func dropCapability(t *testing.T, capability uint) {
 	t.Helper()
 	head := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var caps [2]unix.CapUserData
-	must(t, unix.Capget(&head, &caps[0]))
+	must.Succeed(t, unix.Capget(&head, &caps[0]))
 	caps[0].Effective &^= 1 << capability
-	must(t, unix.Capset(&head, &caps[0]))
+	must.Succeed(t, unix.Capset(&head, &caps[0]))
 	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", os.Getppid())); !errors.Is(err, fs.ErrPermission) {
 		t.Fatalf("without CAP_SYS_PTRACE, looking at the parent: %v", err)
 	}

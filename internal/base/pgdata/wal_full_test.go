@@ -8,12 +8,13 @@ import (
 	"testing"
 
 	"pgha/internal/base/pgdata"
+	"pgha/tests/must"
 )
 
 func newPair(t *testing.T) (primary, standby server) {
 	primary = newPrimary(t, 1)
 	standby = primary.baseBackup(t)
-	must(t, standby.start(t))
+	must.Succeed(t, standby.start(t))
 	return primary, standby
 }
 
@@ -39,12 +40,12 @@ func TestWALOfStandby(t *testing.T) {
 	torn := primary.commit(t, 1)
 	primary.crash()
 	removeSegment(1, torn.lsn)(t, primary)
-	must(t, primary.start(t))
+	must.Succeed(t, primary.start(t))
 	last := primary.commit(t, 0)
 	primary.crash()
 	// The standby's redo position precedes the record that the crash has torn.
 	standby.expect(t, "abandoned record", last, hasRow, func(t *testing.T, c server) {
-		must(t, c.Command(t.Context(), "cp", "-a", primary.path("pg_wal"), c.path("")).Run())
+		must.Succeed(t, c.Command(t.Context(), "cp", "-a", primary.path("pg_wal"), c.path("")).Run())
 	})
 }
 
@@ -53,13 +54,13 @@ func TestWALBeforeCheckpoint(t *testing.T) {
 	// The checkpoint is spread over the dirty pages until the new setting hurries it.
 	s.SQL(t, "postgres", "CREATE TABLE dirty AS SELECT generate_series(1, 200000)")
 	backup := s.command("psql", "-Xc", "SELECT pg_backup_start('', false)")
-	must(t, backup.Start())
+	must.Succeed(t, backup.Start())
 	await(t, "the checkpoint", func() bool {
 		return s.SQL(t, "postgres", "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'CheckpointWriteDelay'") == "1"
 	})
 	m := s.commit(t, 3)
 	s.SQL(t, "postgres", "ALTER SYSTEM SET checkpoint_completion_target = 0", "SELECT pg_reload_conf()")
-	must(t, backup.Wait())
+	must.Succeed(t, backup.Wait())
 	redo := s.position(t, "(pg_control_checkpoint()).redo_lsn")
 	s.crash()
 	s.expect(t, "intact", m, hasRow)
@@ -92,7 +93,7 @@ func TestWALAcrossPromotion(t *testing.T) {
 	// The dirty pages keep the checkpoint after the promotion from finishing.
 	old.SQL(t, "postgres", "CREATE TABLE dirty AS SELECT generate_series(1, 200000)")
 	shared := old.commit(t, 1)
-	must(t, behind.start(t))
+	must.Succeed(t, behind.start(t))
 	behind.awaitReplay(t, shared)
 	behind.Run(t, "pg_ctl", "stop", "-t", "120")
 	promoted.awaitReplay(t, shared)
@@ -112,7 +113,7 @@ func TestWALAcrossPromotion(t *testing.T) {
 	promoted.crash()
 	copyWAL := func(from server, pattern string) fault {
 		return func(t *testing.T, c server) {
-			must(t, c.Command(t.Context(), "sh", "-c", `cp "$0"/`+pattern+` "$1"`, from.path("pg_wal"), c.path("pg_wal")).Run())
+			must.Succeed(t, c.Command(t.Context(), "sh", "-c", `cp "$0"/`+pattern+` "$1"`, from.path("pg_wal"), c.path("pg_wal")).Run())
 		}
 	}
 	histories, oldSegments := copyWAL(promoted, "*.history"), copyWAL(old, "00000001????????????????")
@@ -128,7 +129,7 @@ func TestWALAcrossPromotion(t *testing.T) {
 	old.expect(t, "diverged", diverged, hasRow)
 	old.expect(t, "diverged, with the other history", diverged, fails, histories)
 
-	must(t, promoted.start(t))
+	must.Succeed(t, promoted.start(t))
 	checkpoint := promoted.position(t, "(pg_control_checkpoint()).checkpoint_lsn")
 	last = promoted.commit(t, 0)
 	promoted.Run(t, "pg_ctl", "stop", "-t", "120")
@@ -136,7 +137,7 @@ func TestWALAcrossPromotion(t *testing.T) {
 	promoted.expect(t, "checkpoint beyond a row after the fork", diverged, lacksRow)
 	promoted.expect(t, "checkpoint's segment only on the parent", last, fails, oldSegments, removeSegment(4, last.lsn))
 	promoted.expect(t, "no history file", shared, hasRow, func(t *testing.T, c server) {
-		must(t, os.Remove(c.path("pg_wal/00000004.history")))
+		must.Succeed(t, os.Remove(c.path("pg_wal/00000004.history")))
 	})
 
 	old.Run(t, "pg_rewind", "--no-sync", "-D", old.path(""), "--source-pgdata", promoted.path(""))

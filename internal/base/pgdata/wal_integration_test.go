@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/pgdata"
+	"pgha/tests/must"
 )
 
 func TestWALOfCrashedPrimary(t *testing.T) { testCrashedPrimary(t, 1) }
@@ -36,8 +37,8 @@ func testCrashedPrimary(t *testing.T, segmentMB uint64) {
 	s.expect(t, "zeroed sector", last, lacksRow, zero(middle|4096, 512))
 	s.expect(t, "recycled segment", last, lacksRow, func(t *testing.T, c server) {
 		old, err := os.ReadFile(c.segment(1, checkpoint))
-		must(t, err)
-		must(t, os.WriteFile(c.segment(1, middle), old, 0o600))
+		must.Succeed(t, err)
+		must.Succeed(t, os.WriteFile(c.segment(1, middle), old, 0o600))
 	})
 	first.lsn = middle - middle%8192
 	s.expect(t, "flush position inside a record", first, hasRow, zero(middle, 8192))

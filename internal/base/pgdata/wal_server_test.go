@@ -16,15 +16,9 @@ import (
 
 	"pgha/internal/base/pgdata"
 	"pgha/internal/base/poll"
+	"pgha/tests/must"
 	"pgha/tests/pgserver"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // server is a PostgreSQL that a test crashes, copies and damages.
 type server struct {
@@ -43,7 +37,7 @@ func newPrimary(t *testing.T, segmentMB uint64) server {
 	s := server{*pgserver.New(t, fmt.Sprint("--wal-segsize=", segmentMB), "--data-checksums"), segmentMB << 20}
 	s.WriteConfig(t, "postgresql.conf", "listen_addresses=''\nfsync=off\nshared_buffers=16MB\nautovacuum=off\nwal_keep_size=1GB\n"+
 		"checkpoint_timeout=1d\nbgwriter_lru_maxpages=0\nwal_retrieve_retry_interval=50ms\n")
-	must(t, s.start(t))
+	must.Succeed(t, s.start(t))
 	// Without the templates, a copy has a third of the files.
 	s.SQL(t, "postgres", "UPDATE pg_database SET datistemplate = false", "DROP DATABASE template0", "DROP DATABASE template1",
 		"CREATE TABLE marks (id uuid DEFAULT gen_random_uuid())", "ALTER SYSTEM SET wal_keep_size = 0", "SELECT pg_reload_conf()",
@@ -68,9 +62,9 @@ func (s server) crash() { _ = s.command("pg_ctl", "stop", "-t", "120", "-m", "im
 // sibling returns a server without data.
 func (s server) sibling(t *testing.T) server {
 	out, err := s.Command(t.Context(), "mktemp", "-d", "-p", filepath.Dir(s.Dir)).Output()
-	must(t, err)
+	must.Succeed(t, err)
 	s.Dir = strings.TrimSpace(string(out))
-	t.Cleanup(func() { must(t, os.RemoveAll(s.Dir)) })
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(s.Dir)) })
 	return s
 }
 
@@ -83,7 +77,7 @@ func (s server) baseBackup(t *testing.T) server {
 func (s server) write(t *testing.T, name, text string) {
 	cmd := s.Command(t.Context(), "tee", s.path(name))
 	cmd.Stdin = strings.NewReader(text)
-	must(t, cmd.Run())
+	must.Succeed(t, cmd.Run())
 }
 
 // commit writes a record of that many segments and three pages, and then a row.
@@ -93,13 +87,13 @@ func (s server) commit(t *testing.T, segments uint64) (m mark) {
 		"BEGIN", "INSERT INTO marks DEFAULT VALUES RETURNING id", "COMMIT",
 		"SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) || ' ' || pg_current_wal_flush_lsn() - '0/0'")
 	_, err := fmt.Sscanf(out, "%s\n%X %d", &m.row, &m.timeline, &m.lsn)
-	must(t, err)
+	must.Succeed(t, err)
 	return m
 }
 
 func (s server) position(t *testing.T, expression string) uint64 {
 	lsn, err := strconv.ParseUint(s.SQL(t, "postgres", "SELECT "+expression+" - '0/0'"), 10, 64)
-	must(t, err)
+	must.Succeed(t, err)
 	return lsn
 }
 
@@ -122,20 +116,22 @@ func (s server) segment(timeline int, lsn uint64) string {
 }
 
 func removeSegment(timeline int, lsn uint64) fault {
-	return func(t *testing.T, s server) { must(t, os.Remove(s.segment(timeline, lsn))) }
+	return func(t *testing.T, s server) { must.Succeed(t, os.Remove(s.segment(timeline, lsn))) }
 }
 
 func truncateSegment(lsn uint64) fault {
-	return func(t *testing.T, s server) { must(t, os.Truncate(s.segment(1, lsn), int64(lsn%s.segmentSize))) }
+	return func(t *testing.T, s server) {
+		must.Succeed(t, os.Truncate(s.segment(1, lsn), int64(lsn%s.segmentSize)))
+	}
 }
 
 // zero clears the aligned block of that size around lsn.
 func zero(lsn, size uint64) fault {
 	return func(t *testing.T, s server) {
 		data, err := os.ReadFile(s.segment(1, lsn))
-		must(t, err)
+		must.Succeed(t, err)
 		clear(data[lsn%s.segmentSize/size*size:][:size])
-		must(t, os.WriteFile(s.segment(1, lsn), data, 0o600))
+		must.Succeed(t, os.WriteFile(s.segment(1, lsn), data, 0o600))
 	}
 }
 
@@ -152,7 +148,7 @@ const (
 func (s server) expect(t *testing.T, name string, m mark, want outcome, faults ...fault) {
 	t.Run(name, func(t *testing.T) {
 		c := s.sibling(t)
-		must(t, exec.Command("cp", "-a", s.path(""), c.Dir).Run())
+		must.Succeed(t, exec.Command("cp", "-a", s.path(""), c.Dir).Run())
 		for _, apply := range faults {
 			apply(t, c)
 		}
@@ -179,7 +175,7 @@ func (s server) promoteAlone(t *testing.T, m mark) (result outcome, log string) 
 	var output strings.Builder
 	cmd := s.command("postgres", "-k", s.Dir)
 	cmd.Stderr = &output
-	must(t, cmd.Start())
+	must.Succeed(t, cmd.Start())
 	t.Cleanup(s.crash)
 	exited := make(chan struct{}, 1)
 	go func() {
@@ -194,7 +190,7 @@ func (s server) promoteAlone(t *testing.T, m mark) (result outcome, log string) 
 		}
 		defer conn.Close(t.Context())
 		var found bool
-		must(t, conn.QueryRow(t.Context(), "SELECT EXISTS (SELECT FROM public.marks WHERE id::text = $1)", m.row).Scan(&found))
+		must.Succeed(t, conn.QueryRow(t.Context(), "SELECT EXISTS (SELECT FROM public.marks WHERE id::text = $1)", m.row).Scan(&found))
 		result = map[bool]outcome{true: hasRow, false: lacksRow}[found]
 		return true
 	})

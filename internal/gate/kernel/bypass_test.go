@@ -16,6 +16,8 @@ import (
 
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"pgha/tests/must"
 )
 
 const proxyPort = 5432
@@ -94,14 +96,14 @@ func checkBypass(t *testing.T, network string) {
 
 	h.open(Owner, longTTL)
 	older := connect(server, false)
-	must(t, h.k.RenewBypass(t.Context(), &layout, lease))
+	must.Succeed(t, h.k.RenewBypass(t.Context(), &layout, lease))
 	older.mustRoundTrip()
 	// Both sessions use one client port, so the kernel must change that of the second.
 	dialer.LocalAddr = &net.TCPAddr{Port: 20000}
 	sessions := []*session{connect(server, true), connect(floating, true)}
 	dialer.LocalAddr = nil
 	listed, err := h.k.ListSessions(t.Context(), []PortFilter{{Local: testPort}})
-	must(t, err)
+	must.Succeed(t, err)
 	for _, s := range sessions {
 		isOwn := func(l Session) bool { return l.Remote.String() == s.server.RemoteAddr().String() }
 		got := h.k.Untranslated(t.Context(), listed[slices.IndexFunc(listed, isOwn)])
@@ -137,32 +139,32 @@ func checkBypass(t *testing.T, network string) {
 	for _, s := range sessions {
 		s.mustRoundTrip()
 	}
-	must(t, h.k.Install(t.Context()))
+	must.Succeed(t, h.k.Install(t.Context()))
 	h.open(Owner, longTTL)
 
 	for _, changed := range []BypassLayout{
 		{Server: server, Addresses: layout.Addresses, Clients: []netip.Prefix{netip.PrefixFrom(address("3"), client.Bits())}},
 		{Server: server, Addresses: layout.Addresses, Clients: layout.Clients, Members: []netip.Addr{client.Addr()}},
 	} {
-		must(t, h.k.RenewBypass(t.Context(), &changed, lease))
+		must.Succeed(t, h.k.RenewBypass(t.Context(), &changed, lease))
 		connect(server, false)
 	}
-	must(t, h.k.RenewBypass(t.Context(), &layout, lease))
-	must(t, h.k.SuspendBypass(t.Context()))
+	must.Succeed(t, h.k.RenewBypass(t.Context(), &layout, lease))
+	must.Succeed(t, h.k.SuspendBypass(t.Context()))
 	connect(server, false)
 	for _, s := range sessions {
 		s.mustRoundTrip()
 	}
 
-	must(t, h.k.CloseGate(t.Context()))
+	must.Succeed(t, h.k.CloseGate(t.Context()))
 	for _, s := range sessions {
 		expectDropped(t, "a request", s.sendRequest(shortTimeout))
 		expectDropped(t, "a reply", s.sendReply(shortTimeout))
 	}
 	lease.New.For, lease.Sessions.For = MinRemaining, MinRemaining
-	must(t, h.k.RenewBypass(t.Context(), nil, lease))
+	must.Succeed(t, h.k.RenewBypass(t.Context(), nil, lease))
 	for _, s := range sessions {
-		must(t, s.client.SetDeadline(time.Now().Add(waitTimeout)))
+		must.Succeed(t, s.client.SetDeadline(time.Now().Add(waitTimeout)))
 		if _, err := s.fromServer.ReadByte(); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("a session whose lease has expired: %v", err)
 		}

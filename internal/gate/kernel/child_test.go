@@ -15,6 +15,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // The test binary re-executes itself as a daemon that opens the gate. childEnv selects the mode.
@@ -79,13 +82,13 @@ func (h *host) startChild(mode, line string) (cmd *exec.Cmd, out *bufio.Reader, 
 	cmd.Env = append(os.Environ(), childEnv+"="+mode)
 	cmd.Stderr = h.t.Output()
 	ns, err := unix.Dup(int(h.ns))
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	f := os.NewFile(uintptr(ns), "netns")
 	cmd.ExtraFiles = []*os.File{f}
 	stdout, err := cmd.StdoutPipe()
-	must(h.t, err)
-	must(h.t, cmd.Start())
-	must(h.t, f.Close())
+	must.Succeed(h.t, err)
+	must.Succeed(h.t, cmd.Start())
+	must.Succeed(h.t, f.Close())
 	h.t.Cleanup(func() {
 		if cmd.ProcessState == nil {
 			_ = cmd.Process.Kill()
@@ -94,7 +97,7 @@ func (h *host) startChild(mode, line string) (cmd *exec.Cmd, out *bufio.Reader, 
 	})
 	out = bufio.NewReader(stdout)
 	got, err := out.ReadString('\n')
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	var wall int64
 	if _, err := fmt.Sscanf(got, line+", until %d\n", &wall); err != nil {
 		h.t.Fatalf("the child says %q: %v", got, err)
@@ -105,9 +108,9 @@ func (h *host) startChild(mode, line string) (cmd *exec.Cmd, out *bufio.Reader, 
 // waitStopped waits until every thread of the process has stopped.
 func waitStopped(t *testing.T, pid int) {
 	t.Helper()
-	eventually(t, "the child has stopped", func() bool {
+	wait.Until(t, "the child has stopped", func() bool {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		must(t, err)
+		must.Succeed(t, err)
 		_, fields, _ := strings.Cut(string(stat), ") ")
 		return strings.HasPrefix(fields, "T")
 	})
@@ -119,7 +122,7 @@ func TestGateClosesWithoutDaemon(t *testing.T) {
 			t.Parallel()
 			h := newHost(t)
 			cmd, _, until := h.startChild(childOpens, "open")
-			must(t, cmd.Process.Signal(sig))
+			must.Succeed(t, cmd.Process.Signal(sig))
 			if sig == unix.SIGKILL {
 				_ = cmd.Wait()
 			} else {
@@ -134,7 +137,7 @@ func TestGateClosesWithoutDaemon(t *testing.T) {
 				t.Errorf("the gate shut %v too soon", until.Sub(now))
 			}
 			h.expectAllDropped(sessions)
-			eventually(t, "the element is gone", func() bool { return h.state().Role == "" })
+			wait.Until(t, "the element is gone", func() bool { return h.state().Role == "" })
 		})
 	}
 }
@@ -145,8 +148,8 @@ func TestGuardBlocksLateOpen(t *testing.T) {
 	h := newHost(t)
 	cmd, out, until := h.startChild(childStops, "stopping")
 	waitStopped(t, cmd.Process.Pid)
-	eventually(t, "the promise has run out", func() bool { return time.Now().After(until) })
-	must(t, cmd.Process.Signal(unix.SIGCONT))
+	wait.Until(t, "the promise has run out", func() bool { return time.Now().After(until) })
+	must.Succeed(t, cmd.Process.Signal(unix.SIGCONT))
 	if _, err := out.ReadString('\n'); err != nil {
 		t.Fatalf("the child did not open the gate: %v", err)
 	}
@@ -157,7 +160,7 @@ func TestGuardBlocksLateOpen(t *testing.T) {
 	if h.state().Role != Owner {
 		t.Fatal("the element ran out during the test: it shows nothing")
 	}
-	must(t, cmd.Wait())
+	must.Succeed(t, cmd.Wait())
 	// A new promise opens it again.
 	h.open(Owner, longTTL)
 	h.connect(h.routes[0]).mustRoundTrip()

@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // Two clients accept no data: the first is slow, and the second's host is unreachable.
@@ -25,10 +28,10 @@ func TestKillMatchingSparesSlowClient(t *testing.T) {
 	if _, err := dead.server.Write([]byte("COMMIT\n")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a session whose peer is gone ends", func() bool {
+	wait.Until(t, "a session whose peer is gone ends", func() bool {
 		n, err := h.k.KillMatching(t.Context(), []PortFilter{{Local: testPort}, {Remote: 1}},
 			func(s Session) bool { return s.IsPeerDead(shortTimeout) })
-		must(t, err)
+		must.Succeed(t, err)
 		return n > 0
 	})
 	if _, err := dead.server.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNABORTED) {
@@ -37,7 +40,7 @@ func TestKillMatchingSparesSlowClient(t *testing.T) {
 	if n, err := io.CopyN(io.Discard, slow.client, size); err != nil {
 		t.Errorf("the slow client received %d bytes: %v", n, err)
 	}
-	must(t, <-sent)
+	must.Succeed(t, <-sent)
 
 	// Match the client side of a session by port and UID.
 	s := h.connect(h.routes[0])

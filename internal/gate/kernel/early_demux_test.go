@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"syscall"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 func reuseAddress(_, _ string, c syscall.RawConn) error {
@@ -48,7 +50,7 @@ func checkSharedSourcePort(t *testing.T, server netip.Addr, clients netip.Prefix
 	h := newHost(t)
 	layout := BypassLayout{Server: server, Addresses: []netip.Addr{server}, Clients: []netip.Prefix{clients}}
 	lasting := BypassPorts{Ports: []uint16{proxyPort, directPort}, For: longTTL}
-	must(t, h.k.RenewBypass(t.Context(), &layout, BypassLease{New: lasting, Sessions: lasting}))
+	must.Succeed(t, h.k.RenewBypass(t.Context(), &layout, BypassLease{New: lasting, Sessions: lasting}))
 	h.open(Owner, longTTL)
 	// Another firewall never sees the hidden port.
 	nft(t, h.ns, "add table inet other { chain late { type filter hook prerouting priority 500; tcp dport 0 drop; }; "+
@@ -66,7 +68,7 @@ func checkSharedSourcePort(t *testing.T, server netip.Addr, clients netip.Prefix
 	}
 	idle := h.connectFromPort(20001, netip.AddrPortFrom(server, directPort))
 
-	must(t, h.k.CloseGate(t.Context()))
+	must.Succeed(t, h.k.CloseGate(t.Context()))
 	for _, s := range sessions {
 		expectDropped(t, "a request", s.sendRequest(shortTimeout))
 		expectDropped(t, "a reply", s.sendReply(shortTimeout))

@@ -5,6 +5,9 @@ package kernel
 import (
 	"sync"
 	"testing"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // No packet is dropped by the updates of either process, or by turning the heartbeat lease on or off.
@@ -14,13 +17,13 @@ func TestHeartbeatUpdatesDropNothing(t *testing.T) {
 	agent := newKernel(t, h.ns, testPort)
 	roundTrips, stop := h.startTraffic(new(sync.RWMutex))
 	for i := range 300 {
-		must(t, agent.RenewHeartbeat(t.Context(), deadlineIn(longTTL)))
+		must.Succeed(t, agent.RenewHeartbeat(t.Context(), deadlineIn(longTTL)))
 		if i/10%2 == 0 {
 			h.openWithHeartbeat(longTTL)
 		} else {
 			h.open(Owner, longTTL)
 		}
-		eventually(t, "the traffic keeps up", func() bool { return t.Failed() || roundTrips() >= int64(i) })
+		wait.Until(t, "the traffic keeps up", func() bool { return t.Failed() || roundTrips() >= int64(i) })
 	}
 	stop()
 	if s := h.state(); s.Dropped.Packets != 0 || !s.Open {

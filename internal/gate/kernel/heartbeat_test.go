@@ -9,16 +9,17 @@ import (
 	"time"
 
 	"pgha/internal/gate"
+	"pgha/tests/must"
 )
 
 func (h *host) renewHeartbeat(d time.Duration) {
 	h.t.Helper()
-	must(h.t, h.k.RenewHeartbeat(context.Background(), deadlineIn(d)))
+	must.Succeed(h.t, h.k.RenewHeartbeat(context.Background(), deadlineIn(d)))
 }
 
 func (h *host) openWithHeartbeat(d time.Duration) {
 	h.t.Helper()
-	must(h.t, h.k.OpenWithHeartbeat(context.Background(), deadlineIn(d)))
+	must.Succeed(h.t, h.k.OpenWithHeartbeat(context.Background(), deadlineIn(d)))
 }
 
 func TestTrafficNeedsBothLeases(t *testing.T) {
@@ -30,7 +31,7 @@ func TestTrafficNeedsBothLeases(t *testing.T) {
 		"both":                {func(h *host) { h.renewHeartbeat(longTTL); h.openWithHeartbeat(longTTL) }, true},
 		"contact comes later": {func(h *host) { h.openWithHeartbeat(longTTL); h.renewHeartbeat(longTTL) }, true},
 		"no contact":          {func(h *host) { h.openWithHeartbeat(longTTL) }, false},
-		"no promise":          {func(h *host) { h.renewHeartbeat(longTTL); must(h.t, h.k.CloseGate(context.Background())) }, false},
+		"no promise":          {func(h *host) { h.renewHeartbeat(longTTL); must.Succeed(h.t, h.k.CloseGate(context.Background())) }, false},
 		"contact has run out": {func(h *host) {
 			h.openWithHeartbeat(longTTL)
 			if err := h.k.RenewHeartbeat(context.Background(), deadlineIn(10*MinRemaining)); err != nil && !errors.Is(err, ErrExpired) {
@@ -102,16 +103,16 @@ func TestTrafficNeedsBothLeases(t *testing.T) {
 
 func BenchmarkTouch(b *testing.B) {
 	k := newKernel(b, newNS(b), testPort)
-	must(b, k.Install(b.Context()))
+	must.Succeed(b, k.Install(b.Context()))
 	for b.Loop() {
-		must(b, k.RenewHeartbeat(b.Context(), deadlineIn(longTTL)))
+		must.Succeed(b, k.RenewHeartbeat(b.Context(), deadlineIn(longTTL)))
 	}
 }
 
 func BenchmarkOpenWithContact(b *testing.B) {
 	k := newKernel(b, newNS(b), testPort)
-	must(b, k.Install(b.Context()))
+	must.Succeed(b, k.Install(b.Context()))
 	for b.Loop() {
-		must(b, k.OpenWithHeartbeat(b.Context(), deadlineIn(longTTL)))
+		must.Succeed(b, k.OpenWithHeartbeat(b.Context(), deadlineIn(longTTL)))
 	}
 }

@@ -8,13 +8,16 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 func TestHoldDelaysOnlyNewConnections(t *testing.T) {
 	h := newHost(t)
 	h.open(Owner, longTTL)
 	sessions := h.connectAll()
-	must(t, h.k.HoldConnections(t.Context(), longTTL))
+	must.Succeed(t, h.k.HoldConnections(t.Context(), longTTL))
 	for _, s := range sessions {
 		s.mustRoundTrip()
 	}
@@ -39,11 +42,11 @@ func TestHoldDelaysOnlyNewConnections(t *testing.T) {
 	if s := h.state(); !s.Open || !s.Installed {
 		t.Errorf("the gate is %+v, want it open as before", s)
 	}
-	must(t, h.k.ReleaseConnections(t.Context()))
-	must(t, h.k.ReleaseConnections(t.Context()))
+	must.Succeed(t, h.k.ReleaseConnections(t.Context()))
+	must.Succeed(t, h.k.ReleaseConnections(t.Context()))
 	h.connectAll()
 
-	must(t, h.k.HoldConnections(t.Context(), shortTimeout))
+	must.Succeed(t, h.k.HoldConnections(t.Context(), shortTimeout))
 	for _, w := range h.routes {
 		if err := dial(w, waitTimeout); err != nil {
 			t.Errorf("%s: held for longer than it was asked for: %v", w.name, err)
@@ -60,7 +63,7 @@ func TestClientsListsOpenConnections(t *testing.T) {
 		want[netip.AddrPortFrom(a.Addr().Unmap(), a.Port())] = true
 	}
 	got, err := h.k.Clients(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	if len(got) != len(want) {
 		t.Errorf("found %v, want %v", got, want)
 	}
@@ -71,11 +74,11 @@ func TestClientsListsOpenConnections(t *testing.T) {
 	}
 	closed := h.connectAll()
 	for _, s := range closed {
-		must(t, s.client.Close())
+		must.Succeed(t, s.client.Close())
 	}
-	eventually(t, "closed ones are no clients", func() bool { // the FINs must arrive first
+	wait.Until(t, "closed ones are no clients", func() bool { // the FINs must arrive first
 		got, err = h.k.Clients(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		return len(got) == len(want)
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/internal/gate"
+	"pgha/tests/must"
 )
 
 const closedRuleset = `table inet pgha_gate {
@@ -70,7 +71,7 @@ func TestInstall(t *testing.T) {
 	ns := newNS(t)
 	k := newKernel(t, ns, testPort)
 	s, err := k.Read(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	if d := cmp.Diff(State{}, s); d != "" {
 		t.Errorf("state without a table, -want +got:\n%s", d)
 	}
@@ -78,7 +79,7 @@ func TestInstall(t *testing.T) {
 		t.Errorf("opening a gate that is not there gives %v, want ErrNotInstalled", err)
 	}
 	nft(t, ns, "add table inet other")
-	must(t, k.Install(t.Context()))
+	must.Succeed(t, k.Install(t.Context()))
 	// Names that are nft keywords could be listed but not reloaded.
 	saved := newNS(t)
 	nft(t, saved, nft(t, ns, listGate))
@@ -91,13 +92,13 @@ func TestInstall(t *testing.T) {
 	if s, err = k.Read(t.Context()); err != nil || s != (State{Installed: true}) {
 		t.Errorf("state after install is %+v (error %v), want installed and shut", s, err)
 	}
-	must(t, k.Open(t.Context(), Owner, deadlineIn(longTTL)))
-	must(t, k.CloseGate(t.Context()))
+	must.Succeed(t, k.Open(t.Context(), Owner, deadlineIn(longTTL)))
+	must.Succeed(t, k.CloseGate(t.Context()))
 	if d := cmp.Diff(closedRuleset, nft(t, ns, listGate)); d != "" {
 		t.Errorf("after open and shut, -want +got:\n%s", d)
 	}
 	for range 2 {
-		must(t, k.Remove(t.Context()))
+		must.Succeed(t, k.Remove(t.Context()))
 	}
 	if got, want := nft(t, ns, "list tables"), "table inet other\n"; got != want {
 		t.Errorf("after Remove there is %q, want %q", got, want)
@@ -110,12 +111,12 @@ func TestInstallKeepsOpenGate(t *testing.T) {
 		h := newHost(t)
 		h.open(role, longTTL)
 		sessions := h.connectAll()
-		must(t, h.k.Close())
+		must.Succeed(t, h.k.Close())
 		before := nft(t, h.ns, "list chain inet pgha_gate guard")
 		restarted := newKernel(t, h.ns, testPort)
-		must(t, restarted.Install(t.Context()))
+		must.Succeed(t, restarted.Install(t.Context()))
 		s, err := restarted.Read(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		if !s.Open || s.Role != role || s.Remaining <= 0 || s.Remaining > longTTL || s.Dropped.Packets != 0 {
 			t.Errorf("state after a second Install is %+v, want the gate open as %s", s, role)
 		}
@@ -180,19 +181,19 @@ func TestAlteredTableIsRepaired(t *testing.T) {
 			ns := newNS(t)
 			k := newKernel(t, ns, testPort)
 			for method, m := range methods {
-				must(t, k.Install(t.Context()))
-				must(t, k.Open(t.Context(), Owner, deadlineIn(longTTL)))
+				must.Succeed(t, k.Install(t.Context()))
+				must.Succeed(t, k.Open(t.Context(), Owner, deadlineIn(longTTL)))
 				nft(t, ns, alteration)
 				s, err := k.Read(t.Context())
-				must(t, err)
+				must.Succeed(t, err)
 				if s != (State{}) {
 					t.Errorf("state of the altered table is %+v, want not installed", s)
 				}
-				must(t, m.call(t.Context(), k))
+				must.Succeed(t, m.call(t.Context(), k))
 				if d := cmp.Diff(m.want, nft(t, ns, listGate)); d != "" {
 					t.Errorf("after %s, -want +got:\n%s", method, d)
 				}
-				must(t, k.Remove(t.Context()))
+				must.Succeed(t, k.Remove(t.Context()))
 			}
 		})
 	}
@@ -256,14 +257,14 @@ func TestRemaining(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ns := newNS(t)
 			k := newKernel(t, ns, testPort, WithClock(fixedClock(now)))
-			must(t, k.Install(t.Context()))
-			must(t, k.Open(t.Context(), Replica, now.Add(longTTL)))
+			must.Succeed(t, k.Install(t.Context()))
+			must.Succeed(t, k.Open(t.Context(), Replica, now.Add(longTTL)))
 			err := k.Open(t.Context(), Owner, tc.until)
 			if tc.expired != errors.Is(err, ErrExpired) || !tc.expired && err != nil {
 				t.Errorf("error is %v, want ErrLate: %t", err, tc.expired)
 			}
 			s, err := k.Read(t.Context())
-			must(t, err)
+			must.Succeed(t, err)
 			if s.Open != tc.open || s.Open != (s.Remaining > 0) || s.Remaining > tc.atMost {
 				t.Errorf("state is %+v, want open %t for at most %v", s, tc.open, tc.atMost)
 			}
@@ -290,7 +291,7 @@ func TestRemaining(t *testing.T) {
 func TestReopenAtExpiry(t *testing.T) {
 	h := &host{t: t, ns: newNS(t)}
 	h.k = newKernel(t, h.ns, testPort)
-	must(t, h.k.Install(t.Context()))
+	must.Succeed(t, h.k.Install(t.Context()))
 	for i := range 50 {
 		h.openBriefly([]Role{Owner, Replica}[i%2])
 		h.waitClosed()
@@ -299,28 +300,28 @@ func TestReopenAtExpiry(t *testing.T) {
 
 func BenchmarkOpen(b *testing.B) {
 	k := newKernel(b, newNS(b), testPort)
-	must(b, k.Install(b.Context()))
+	must.Succeed(b, k.Install(b.Context()))
 	for b.Loop() {
-		must(b, k.Open(b.Context(), Owner, deadlineIn(2500*time.Millisecond)))
+		must.Succeed(b, k.Open(b.Context(), Owner, deadlineIn(2500*time.Millisecond)))
 	}
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N), "µs/open")
 }
 
 func BenchmarkShut(b *testing.B) {
 	k := newKernel(b, newNS(b), testPort)
-	must(b, k.Install(b.Context()))
+	must.Succeed(b, k.Install(b.Context()))
 	for b.Loop() {
-		must(b, k.CloseGate(b.Context()))
+		must.Succeed(b, k.CloseGate(b.Context()))
 	}
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N), "µs/shut")
 }
 
 func BenchmarkRead(b *testing.B) {
 	k := newKernel(b, newNS(b), testPort)
-	must(b, k.Install(b.Context()))
+	must.Succeed(b, k.Install(b.Context()))
 	for b.Loop() {
 		_, err := k.Read(b.Context())
-		must(b, err)
+		must.Succeed(b, err)
 	}
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N), "µs/read")
 }
@@ -332,8 +333,8 @@ func BenchmarkRoundTrip(b *testing.B) {
 			ns := newNS(b)
 			if gated {
 				k := newKernel(b, ns, testPort)
-				must(b, k.Install(b.Context()))
-				must(b, k.Open(b.Context(), Owner, deadlineIn(longTTL)))
+				must.Succeed(b, k.Install(b.Context()))
+				must.Succeed(b, k.Open(b.Context(), Owner, deadlineIn(longTTL)))
 			}
 			var client, server net.Conn
 			inNS(b, ns, func() error {
@@ -351,9 +352,9 @@ func BenchmarkRoundTrip(b *testing.B) {
 			go func() { _, _ = io.Copy(server, server) }()
 			for buf := []byte{0}; b.Loop(); {
 				_, err := client.Write(buf)
-				must(b, err)
+				must.Succeed(b, err)
 				_, err = io.ReadFull(client, buf)
-				must(b, err)
+				must.Succeed(b, err)
 			}
 		})
 	}

@@ -21,7 +21,9 @@ import (
 	"github.com/vishvananda/netns"
 
 	"pgha/internal/gate"
+	"pgha/tests/must"
 	"pgha/tests/safety"
+	"pgha/tests/wait"
 )
 
 const (
@@ -64,7 +66,7 @@ func newHost(t *testing.T) *host {
 	configureLink(t, hs, "10.9.0.1/24", "fd00:9::1/64")
 	configureLink(t, hc, "10.9.0.2/24", "fd00:9::2/64")
 	for _, end := range []*netlink.Handle{hs, hc} {
-		eventually(t, "the cable to carry", func() bool { // the link comes up asynchronously
+		wait.Until(t, "the cable to carry", func() bool { // the link comes up asynchronously
 			link, err := end.LinkByName("eth0")
 			return err == nil && link.Attrs().OperState == netlink.OperUp
 		})
@@ -73,7 +75,7 @@ func newHost(t *testing.T) *host {
 		{"loopback4", server, "127.0.0.1"}, {"loopback6", server, "::1"},
 		{"veth4", client, "10.9.0.1"}, {"veth6", client, "fd00:9::1"},
 	}}
-	must(t, h.k.Install(t.Context()))
+	must.Succeed(t, h.k.Install(t.Context()))
 	var l net.Listener
 	inNS(t, server, func() (err error) {
 		l, err = net.Listen("tcp", fmt.Sprintf(":%d", testPort))
@@ -110,13 +112,13 @@ func deadlineIn(d time.Duration) gate.Instant { return gate.SystemClock{}.Now().
 
 func (h *host) open(role Role, d time.Duration) {
 	h.t.Helper()
-	must(h.t, h.k.Open(context.Background(), role, deadlineIn(d)))
+	must.Succeed(h.t, h.k.Open(context.Background(), role, deadlineIn(d)))
 }
 
 // openBriefly opens the gate for a very short time, retrying if a busy machine misses the deadline.
 func (h *host) openBriefly(role Role) {
 	h.t.Helper()
-	eventually(h.t, "the gate is opened in time", func() bool {
+	wait.Until(h.t, "the gate is opened in time", func() bool {
 		err := h.k.Open(context.Background(), role, deadlineIn(2*MinRemaining))
 		if err != nil && !errors.Is(err, ErrExpired) {
 			h.t.Fatal(err)
@@ -128,7 +130,7 @@ func (h *host) openBriefly(role Role) {
 func (h *host) state() State {
 	h.t.Helper()
 	s, err := h.k.Read(context.Background())
-	must(h.t, err)
+	must.Succeed(h.t, err)
 	return s
 }
 
@@ -139,7 +141,7 @@ func (h *host) dropped() uint64 {
 
 func (h *host) waitClosed() {
 	h.t.Helper()
-	eventually(h.t, "the gate is shut", func() bool { return !h.state().Open })
+	wait.Until(h.t, "the gate is shut", func() bool { return !h.state().Open })
 }
 
 // session is a connection to the server, seen from both ends.
@@ -228,7 +230,7 @@ func (h *host) expectAllDropped(sessions []*session) {
 		before := h.dropped()
 		expectDropped(h.t, s.route.name+": a request", s.sendRequest(shortTimeout))
 		expectDropped(h.t, s.route.name+": an answer", s.sendReply(shortTimeout))
-		eventually(h.t, s.route.name+": both are counted as dropped", func() bool { return h.dropped() >= before+2 })
+		wait.Until(h.t, s.route.name+": both are counted as dropped", func() bool { return h.dropped() >= before+2 })
 	}
 	for _, w := range h.routes {
 		h.expectDialDropped(w)
@@ -240,7 +242,7 @@ func (h *host) expectAllDropped(sessions []*session) {
 func (h *host) expectDialDropped(w route) {
 	h.t.Helper()
 	before := h.dropped()
-	eventually(h.t, w.name+": a new connection is counted as dropped", func() bool {
+	wait.Until(h.t, w.name+": a new connection is counted as dropped", func() bool {
 		_, err := h.dial(w, shortTimeout)
 		expectDropped(h.t, w.name+": a new connection", err)
 		return !timedOut(err) || h.dropped() > before
@@ -266,7 +268,7 @@ func inNS(t testing.TB, ns netns.NsHandle, do func() error) {
 		}
 		done <- do()
 	}()
-	must(t, <-done)
+	must.Succeed(t, <-done)
 }
 
 // newNS creates an empty network namespace with loopback up, for the duration of the test.
@@ -290,8 +292,8 @@ func newNS(t testing.TB) netns.NsHandle {
 	})
 	h := newHandle(t, ns)
 	lo, err := h.LinkByName("lo")
-	must(t, err)
-	must(t, h.LinkSetUp(lo))
+	must.Succeed(t, err)
+	must.Succeed(t, h.LinkSetUp(lo))
 	return ns
 }
 
@@ -308,14 +310,14 @@ func newHandle(t testing.TB, ns netns.NsHandle) *netlink.Handle {
 func configureLink(t *testing.T, h *netlink.Handle, addrs ...string) {
 	t.Helper()
 	link, err := h.LinkByName("eth0")
-	must(t, err)
+	must.Succeed(t, err)
 	for _, a := range addrs {
 		addr, err := netlink.ParseAddr(a)
-		must(t, err)
+		must.Succeed(t, err)
 		addr.Flags = 0x02 // IFA_F_NODAD: usable at once
-		must(t, h.AddrAdd(link, addr))
+		must.Succeed(t, h.AddrAdd(link, addr))
 	}
-	must(t, h.LinkSetUp(link))
+	must.Succeed(t, h.LinkSetUp(link))
 }
 
 // nft runs the nft tool, which product code never does.
@@ -331,23 +333,6 @@ func nft(t testing.TB, ns netns.NsHandle, commands ...string) string {
 		return err
 	})
 	return string(out)
-}
-
-// eventually polls until ok, or fails the test after a generous time.
-func eventually(t testing.TB, condition string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting: %s", condition)
-		}
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // expectDropped checks that traffic sent to a closed gate ended with a timeout.

@@ -5,6 +5,7 @@ package kernel
 import (
 	"testing"
 
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
@@ -21,12 +22,12 @@ func TestKillSessionsDiscardsReplies(t *testing.T) {
 			t.Run(w.name+", "+name, func(t *testing.T) {
 				h.open(Owner, longTTL)
 				s := h.connect(w)
-				must(t, s.sendRequest(waitTimeout))
-				must(t, h.k.CloseGate(t.Context()))
+				must.Succeed(t, s.sendRequest(waitTimeout))
+				must.Succeed(t, h.k.CloseGate(t.Context()))
 				if _, err := s.server.Write([]byte("COMMIT\n")); err != nil {
 					t.Fatal(err)
 				}
-				must(t, end(s))
+				must.Succeed(t, end(s))
 				n, err := h.k.KillSessions(t.Context())
 				if err != nil || n == 0 {
 					t.Errorf("ended %d sessions, error %v", n, err)

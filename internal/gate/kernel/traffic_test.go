@@ -10,6 +10,8 @@ import (
 
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"pgha/tests/must"
 )
 
 func TestClosedAfterInstall(t *testing.T) {
@@ -32,7 +34,7 @@ func TestOnlyOpenGatePassesTraffic(t *testing.T) {
 		}
 	}
 	sessions := h.connectAll()
-	must(t, h.k.CloseGate(t.Context()))
+	must.Succeed(t, h.k.CloseGate(t.Context()))
 	h.expectAllDropped(sessions)
 	if s := h.state(); s.Open || s.Role != "" || s.Dropped.Bytes == 0 {
 		t.Errorf("state is %+v, want shut and bytes counted", s)
@@ -58,7 +60,7 @@ func TestOtherTablesCannotOpenGate(t *testing.T) {
 	for _, s := range sessions {
 		s.mustRoundTrip()
 	}
-	must(t, h.k.CloseGate(t.Context()))
+	must.Succeed(t, h.k.CloseGate(t.Context()))
 	h.expectAllDropped(sessions)
 }
 
@@ -84,7 +86,7 @@ func TestOtherConnectionsUnaffected(t *testing.T) {
 			}
 			return err
 		})
-		must(t, l.Close())
+		must.Succeed(t, l.Close())
 	}
 	if n := h.dropped(); n != 0 {
 		t.Errorf("%d packets were dropped", n)
@@ -98,7 +100,7 @@ func TestInFlightReplyIsBlocked(t *testing.T) {
 		t.Run(rt.name, func(t *testing.T) {
 			h.open(Owner, longTTL)
 			s := h.connect(rt)
-			must(t, s.sendRequest(waitTimeout))
+			must.Succeed(t, s.sendRequest(waitTimeout))
 			// Let the gate expire.
 			h.openBriefly(Owner)
 			h.waitClosed()
@@ -123,8 +125,8 @@ func TestMovedResetsConnections(t *testing.T) {
 		t.Run(rt.name, func(t *testing.T) {
 			h.open(Owner, longTTL)
 			idle, busy := h.connect(rt), h.connect(rt)
-			must(t, busy.sendRequest(waitTimeout))
-			must(t, h.k.SetMoved(t.Context(), true))
+			must.Succeed(t, busy.sendRequest(waitTimeout))
+			must.Succeed(t, h.k.SetMoved(t.Context(), true))
 			if s := h.state(); !s.Installed || s.Open || s.Role != "" || !s.Moved {
 				t.Fatalf("state is %+v, want shut and moved", s)
 			}
@@ -147,7 +149,7 @@ func TestMovedResetsConnections(t *testing.T) {
 			if s := h.state(); s.Reset.Packets < before.Reset.Packets+3 || s.Reset.Bytes <= before.Reset.Bytes {
 				t.Errorf("resets went from %+v to %+v, want at least 3 more", before.Reset, s.Reset)
 			}
-			must(t, h.k.SetMoved(t.Context(), false))
+			must.Succeed(t, h.k.SetMoved(t.Context(), false))
 			if s := h.state(); s.Open || s.Moved {
 				t.Errorf("state is %+v, want plainly shut", s)
 			}
@@ -159,9 +161,9 @@ func TestMovedResetsConnections(t *testing.T) {
 
 func TestOpenClearsMoved(t *testing.T) {
 	h := newHost(t)
-	must(t, h.k.SetMoved(t.Context(), true))
-	must(t, h.k.Install(t.Context()))
-	must(t, h.k.CloseGate(t.Context()))
+	must.Succeed(t, h.k.SetMoved(t.Context(), true))
+	must.Succeed(t, h.k.Install(t.Context()))
+	must.Succeed(t, h.k.CloseGate(t.Context()))
 	if err := h.k.Open(t.Context(), Owner, deadlineIn(0)); !errors.Is(err, ErrExpired) {
 		t.Errorf("error is %v, want ErrLate", err)
 	}
@@ -172,11 +174,11 @@ func TestOpenClearsMoved(t *testing.T) {
 	if s := h.state(); s.Moved || !s.Open {
 		t.Errorf("state is %+v, want open and not moved", s)
 	}
-	must(t, h.k.SetMoved(t.Context(), false))
+	must.Succeed(t, h.k.SetMoved(t.Context(), false))
 	if s := h.state(); !s.Open {
 		t.Errorf("state is %+v: moved off must leave an open gate open", s)
 	}
-	must(t, h.k.SetMoved(t.Context(), true))
+	must.Succeed(t, h.k.SetMoved(t.Context(), true))
 	h.open(Owner, longTTL)
 	h.openBriefly(Owner)
 	h.waitClosed()

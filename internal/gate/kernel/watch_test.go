@@ -6,6 +6,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 // watch runs Watch until the test ends. changes receives a value after each handled change.
@@ -60,17 +62,17 @@ func TestWatchReportsOnlyExternalChanges(t *testing.T) {
 	h.k = newKernel(t, h.ns, testPort)
 	changes := h.watch(func() {})
 	awaitChange(t, changes) // the initial check is done, so it cannot see the removals below
-	must(t, h.k.Install(t.Context()))
+	must.Succeed(t, h.k.Install(t.Context()))
 	nft(t, h.ns, "add table inet first")
 	for range 20 {
 		h.open(Replica, longTTL)
 		h.openBriefly(Owner)
 		h.waitClosed()
-		must(t, h.k.CloseGate(t.Context()))
-		must(t, h.k.SetMoved(t.Context(), true))
-		must(t, h.k.SetMoved(t.Context(), false))
-		must(t, h.k.Remove(t.Context()))
-		must(t, h.k.Install(t.Context()))
+		must.Succeed(t, h.k.CloseGate(t.Context()))
+		must.Succeed(t, h.k.SetMoved(t.Context(), true))
+		must.Succeed(t, h.k.SetMoved(t.Context(), false))
+		must.Succeed(t, h.k.Remove(t.Context()))
+		must.Succeed(t, h.k.Install(t.Context()))
 	}
 	nft(t, h.ns, "add table ip pgha_gate")
 	nft(t, h.ns, "delete table inet first")

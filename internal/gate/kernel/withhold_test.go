@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 func TestWithhold(t *testing.T) {
@@ -20,7 +22,7 @@ func TestWithhold(t *testing.T) {
 		released, reset, other := h.connect(w), h.connect(w), h.connect(w)
 		address := func(s *session) netip.AddrPort { return netip.MustParseAddrPort(s.client.LocalAddr().String()) }
 		read := func(s *session, timeout time.Duration) (string, error) {
-			must(t, s.client.SetDeadline(time.Now().Add(timeout)))
+			must.Succeed(t, s.client.SetDeadline(time.Now().Add(timeout)))
 			buf := make([]byte, len(strings.Join(replies, "")))
 			n, err := io.ReadFull(s.client, buf)
 			return string(buf[:n]), err
@@ -29,12 +31,12 @@ func TestWithhold(t *testing.T) {
 		for port := range uint16(10000) { // more sessions than PostgreSQL is run with
 			clients = append(clients, netip.AddrPortFrom(address(reset).Addr(), port+1))
 		}
-		must(t, h.k.Withhold(t.Context(), clients, 220))
+		must.Succeed(t, h.k.Withhold(t.Context(), clients, 220))
 		for _, s := range []*session{released, reset, other} {
 			s.mustRoundTrip() // short replies pass
 			for _, reply := range replies {
 				_, err := io.WriteString(s.server, reply)
-				must(t, err)
+				must.Succeed(t, err)
 			}
 		}
 		if _, err := read(other, waitTimeout); err != nil {
@@ -43,8 +45,8 @@ func TestWithhold(t *testing.T) {
 		if got, err := read(released, shortTimeout); got != "" || !timedOut(err) {
 			t.Errorf("%s: a withheld reply arrived: %q, %v", w.name, got, err)
 		}
-		must(t, h.k.Disconnect(map[netip.AddrPort]bool{address(reset): true}))
-		must(t, h.k.Withhold(t.Context(), nil, 0))
+		must.Succeed(t, h.k.Disconnect(map[netip.AddrPort]bool{address(reset): true}))
+		must.Succeed(t, h.k.Withhold(t.Context(), nil, 0))
 		if got, err := read(reset, waitTimeout); got != "" || !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("%s: the disconnected client read %q, %v", w.name, got, err)
 		}

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"pgha/tests/wait"
 )
 
 func TestJoinPortIsRateLimited(t *testing.T) {
@@ -18,7 +20,7 @@ func TestJoinPortIsRateLimited(t *testing.T) {
 	p.JoinOpen = true
 	mustApply(t, f, p)
 	send := newSegmentSender(t, client, 8432, flagSYN)
-	eventually(t, "new connections over the limit are dropped", func() bool {
+	wait.Until(t, "new connections over the limit are dropped", func() bool {
 		send()
 		return droppedPackets(t, f, "limit_join") > 0
 	})
@@ -43,7 +45,7 @@ func TestReplaceIsAtomic(t *testing.T) {
 	stop := sendUntilStopped(send)
 	for range 50 {
 		mustApply(t, f, b)
-		eventually(t, "packets arrive", func() bool { return droppedPackets(t, f, "drop_postgres") > 0 })
+		wait.Until(t, "packets arrive", func() bool { return droppedPackets(t, f, "drop_postgres") > 0 })
 		mustApply(t, f, a)
 	}
 	if leaked() {
@@ -53,7 +55,7 @@ func TestReplaceIsAtomic(t *testing.T) {
 	if err := f.Remove(context.Background()); err != nil {
 		t.Error(err)
 	}
-	eventually(t, "packets get through without the table", leaked)
+	wait.Until(t, "packets get through without the table", leaked)
 	stop()
 }
 
@@ -99,8 +101,8 @@ func TestWatch(t *testing.T) {
 		"delete element inet pgha members4 { 10.0.0.11 }", "add rule inet pgha input accept"} {
 		before, good := calls.Load(), listing()
 		nft(t, ns, "", command)
-		eventually(t, command+" is noticed", func() bool { return calls.Load() > before })
-		eventually(t, command+" is undone", func() bool { return listing() == good })
+		wait.Until(t, command+" is noticed", func() bool { return calls.Load() > before })
+		wait.Until(t, command+" is undone", func() bool { return listing() == good })
 	}
 
 	// Writes by Apply and changes to other tables must not be reported. The final flush shows that Watch has processed all earlier events.
@@ -113,8 +115,8 @@ func TestWatch(t *testing.T) {
 	}
 	mustApply(t, f, full)
 	nft(t, ns, "", "flush ruleset")
-	eventually(t, "the flush is noticed", func() bool { return calls.Load() > before })
-	eventually(t, "the flush is undone", func() bool {
+	wait.Until(t, "the flush is noticed", func() bool { return calls.Load() > before })
+	wait.Until(t, "the flush is undone", func() bool {
 		ok, err := f.InSync(ctx)
 		return ok && err == nil
 	})

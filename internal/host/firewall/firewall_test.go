@@ -15,6 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"pgha/tests/wait"
 )
 
 // TestTextMatchesKernelRuleset loads the ruleset's text with nft in one namespace and applies the policy over netlink in another.
@@ -231,7 +233,7 @@ func TestApplyAgainKeepsCounters(t *testing.T) {
 	policy := testPolicies()["members"]
 	mustApply(t, f, policy)
 	send := newSegmentSender(t, client, 5442, flagSYN)
-	eventually(t, "a packet is dropped", func() bool { send(); return droppedPackets(t, f, "drop_postgres") > 0 })
+	wait.Until(t, "a packet is dropped", func() bool { send(); return droppedPackets(t, f, "drop_postgres") > 0 })
 	mustApply(t, f, policy)
 	// A restarted process finds the table in place.
 	restarted := newFirewall(t, server)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"pgha/tests/wait"
 )
 
 func TestConntrackPickupExpires(t *testing.T) {
@@ -24,7 +26,7 @@ func TestConntrackPickupExpires(t *testing.T) {
 		t.Errorf("without what has run out: in sync %v, error %v", ok, err)
 	}
 	ack2 := newSegmentSender(t, client, 8081, 0x10)
-	eventually(t, "they are dropped afterwards", func() bool { ack2(); return droppedPackets(t, f, counterHost) > before })
+	wait.Until(t, "they are dropped afterwards", func() bool { ack2(); return droppedPackets(t, f, counterHost) > before })
 }
 
 func TestSSHPeerAccessExpires(t *testing.T) {
@@ -63,7 +65,7 @@ func TestSSHPeerAccessExpires(t *testing.T) {
 	if !strings.Contains(listing, client4+" timeout 15s") || strings.Contains(listing, outsider4+" timeout 15s") {
 		t.Errorf("the time that is left was not kept:\n%s", listing)
 	}
-	eventually(t, "the kernel takes them out", func() bool {
+	wait.Until(t, "the kernel takes them out", func() bool {
 		return !strings.Contains(nft(t, server, "", "list", "set", "inet", "pgha", "live4"), "10.9.0.")
 	})
 	if !refused(outsider4, server4) || !refused(outsider6, server6) || !refused(client4, server4) {

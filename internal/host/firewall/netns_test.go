@@ -20,6 +20,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
+
+	"pgha/tests/wait"
 )
 
 // inNS runs do on a dedicated thread in the namespace. The thread is never unlocked, so no other goroutine can run there.
@@ -107,7 +109,7 @@ func newVethPair(t *testing.T) (server, client netns.NsHandle) {
 func awaitLinkUp(t *testing.T, ends ...*netlink.Handle) {
 	t.Helper()
 	for _, h := range ends {
-		eventually(t, "the cable to carry", func() bool {
+		wait.Until(t, "the cable to carry", func() bool {
 			link, err := h.LinkByName("eth0")
 			return err == nil && link.Attrs().OperState == netlink.OperUp
 		})
@@ -235,15 +237,5 @@ func droppedPackets(t *testing.T, f *Firewall, counter string) uint64 {
 // awaitCounterAbove polls the counter, because a busy kernel delivers packets late.
 func awaitCounterAbove(t *testing.T, f *Firewall, counter string, before uint64, description any) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s counts %+v", counter, description), func() bool { return droppedPackets(t, f, counter) > before })
-}
-
-// eventually polls until ok, or fails the test after a generous time.
-func eventually(t *testing.T, description string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting: %s", description)
-		}
-	}
+	wait.Until(t, fmt.Sprintf("%s counts %+v", counter, description), func() bool { return droppedPackets(t, f, counter) > before })
 }

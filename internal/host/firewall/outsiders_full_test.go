@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/tests/wait"
 )
 
 func TestJoinLimitIsPerSource(t *testing.T) {
@@ -25,7 +27,7 @@ func TestJoinLimitIsPerSource(t *testing.T) {
 			p.Members = addrs(server4, server6)
 			mustApply(t, f, p)
 			defer sendUntilStopped(send)()
-			eventually(t, "the flood is over its limit", func() bool { return droppedPackets(t, f, counterJoin) > 1000 })
+			wait.Until(t, "the flood is over its limit", func() bool { return droppedPackets(t, f, counterJoin) > 1000 })
 			for range 5 {
 				conn, err := dial(t, client, outsider4, server4, 8432, 30*time.Second)
 				if err == nil {
@@ -56,7 +58,7 @@ func TestJoinLimitIsPerSource(t *testing.T) {
 			}
 			return droppedPackets(t, f, counterJoin) > 0
 		}
-		eventually(t, "one network is over its limit", over)
+		wait.Until(t, "one network is over its limit", over)
 		if _, err := dial(t, client, "fd00:a::2", "fd00:a::1", 8432, 30*time.Second); err != nil {
 			t.Errorf("another network while one is over its limit: %v", err)
 		}
@@ -134,7 +136,7 @@ func TestDropLogIsRateLimited(t *testing.T) {
 	send := newSegmentSender(t, client, 8089, flagSYN)
 	var sent uint64
 	var lines int
-	eventually(t, "a dropped packet is logged", func() bool {
+	wait.Until(t, "a dropped packet is logged", func() bool {
 		// This sysctl is machine-wide. Set it on every attempt and leave it on, because a concurrent test may reset it or depend on it.
 		if err := os.WriteFile("/proc/sys/net/netfilter/nf_log_all_netns", []byte("1"), 0o644); err != nil {
 			t.Fatal(err)
@@ -143,7 +145,7 @@ func TestDropLogIsRateLimited(t *testing.T) {
 			send()
 		}
 		sent += 500
-		eventually(t, "they are dropped", func() bool { return droppedPackets(t, f, counterHost) >= sent })
+		wait.Until(t, "they are dropped", func() bool { return droppedPackets(t, f, counterHost) >= sent })
 		lines += countLoggedDrops(kmsg)
 		return lines > 0
 	})

@@ -4,12 +4,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 func TestRegistry(t *testing.T) {
 	root := t.TempDir()
 	existing, missing := filepath.Join(root, "there"), filepath.Join(root, "missing")
-	must(t, os.Mkdir(existing, 0o755))
+	must.Succeed(t, os.Mkdir(existing, 0o755))
 	reg := registry{dir: filepath.Join(root, "registry"), points: []string{existing, missing}}
 	check := func(desc string, paths map[string]bool) {
 		t.Helper()
@@ -21,31 +23,24 @@ func TestRegistry(t *testing.T) {
 	}
 
 	first, err := reg.claim()
-	must(t, err)
+	must.Succeed(t, err)
 	second, err := reg.claim()
-	must(t, err)
+	must.Succeed(t, err)
 	check("two labs", map[string]bool{existing: true, missing: true})
-	must(t, first.release())
+	must.Succeed(t, first.release())
 	check("one lab", map[string]bool{existing: true, missing: true})
-	must(t, second.release())
+	must.Succeed(t, second.release())
 	check("no lab", map[string]bool{existing: true, missing: false, reg.dir: false})
 
 	// Simulate a dead owner, which only releases its lock.
 	dead, err := reg.claim()
-	must(t, err)
-	must(t, dead.file.Close())
+	must.Succeed(t, err)
+	must.Succeed(t, dead.file.Close())
 	check("dead lab", map[string]bool{missing: true})
 	third, err := reg.claim()
-	must(t, err)
+	must.Succeed(t, err)
 	check("after a dead lab", map[string]bool{dead.file.Name(): false, missing: true})
-	must(t, os.WriteFile(filepath.Join(missing, "installed"), nil, 0o600))
-	must(t, third.release())
+	must.Succeed(t, os.WriteFile(filepath.Join(missing, "installed"), nil, 0o600))
+	must.Succeed(t, third.release())
 	check("not empty", map[string]bool{missing: true, reg.dir: false})
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -19,6 +19,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"pgha/tests/wait"
 )
 
 // These tests pass a bundle, as both certificate and key file, to the programs that use it in production.
@@ -105,7 +107,7 @@ func TestOpenSSLAcceptsBundle(t *testing.T) {
 // waitForListenAddr waits for a process to print its listen address.
 func waitForListenAddr(t *testing.T, out *processOutput, re *regexp.Regexp) (addr string) {
 	t.Helper()
-	eventually(t, "the listening address", func() bool {
+	wait.Until(t, "the listening address", func() bool {
 		if m := re.FindStringSubmatch(out.String()); m != nil {
 			addr = m[1]
 		}
@@ -230,7 +232,7 @@ func TestHAProxyAcceptsBundle(t *testing.T) {
 	out := startProcess(t, exec.Command("haproxy", "-db", "-f", cfg))
 	sock := filepath.Join(dir, "f.sock")
 	var conn net.Conn
-	eventually(t, "haproxy's socket", func() bool {
+	wait.Until(t, "haproxy's socket", func() bool {
 		var err error
 		conn, err = net.Dial("unix", sock)
 		return err == nil || hasExited(out)

@@ -155,13 +155,3 @@ func withServerName(cfg *tls.Config, name string) *tls.Config {
 	c.ServerName = name
 	return c
 }
-
-// eventually polls until ok, and fails the test when that takes too long.
-func eventually(t *testing.T, description string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(testTimeout); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited %s in vain for %s", testTimeout, description)
-		}
-	}
-}

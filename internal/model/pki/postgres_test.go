@@ -16,6 +16,7 @@ import (
 
 	"pgha/tests/freeport"
 	"pgha/tests/pgserver"
+	"pgha/tests/wait"
 )
 
 func lookupUserIDs(t *testing.T, name string) (uid, gid int) {
@@ -144,7 +145,7 @@ func TestPostgreSQLAcceptsBundle(t *testing.T) {
 	if before == want {
 		t.Fatal("serial number did not change")
 	}
-	eventually(t, "the renewed certificate", func() bool { return p.serial(t, client) == want })
+	wait.Until(t, "the renewed certificate", func() bool { return p.serial(t, client) == want })
 }
 
 func writeCA(t *testing.T, ca *CA) string {

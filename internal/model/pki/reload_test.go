@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"pgha/tests/wait"
 )
 
 func TestMutualTLS(t *testing.T) {
@@ -362,7 +364,7 @@ func TestNoFailedHandshakeWhileBundlesAreReplaced(t *testing.T) {
 			break
 		}
 		// Handshakes and replacements interleave however fast the disk is.
-		eventually(t, "a handshake", func() bool { return handshakes.Load() > before || t.Failed() })
+		wait.Until(t, "a handshake", func() bool { return handshakes.Load() > before || t.Failed() })
 	}
 	close(replaced)
 	wg.Wait()

@@ -4,6 +4,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 func TestBudgetAllowsOneFillAndThenASustainedRate(t *testing.T) {
@@ -36,7 +38,7 @@ func TestLoadOnlyCountsWhenTheBudgetIsSpent(t *testing.T) {
 	// With this value of active, a read would fail.
 	l := &loader{dataDir: t.TempDir(), capacity: 100, budget: readBudget{spent: 100}, active: func() bool { return false }}
 	writePages(t, l.dataDir, "base/1/1", 0)
-	must(t, os.Truncate(l.dataDir+"/base/1/1", pageSize))
+	must.Succeed(t, os.Truncate(l.dataDir+"/base/1/1", pageSize))
 	if _, err := l.load(t.Context(), []cachedFile{{"base/1/1", bitmap{1}}}); err != nil || l.wanted != 1 {
 		t.Errorf("%d pages, %v; want 1", l.wanted, err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/tests/must"
 	"pgha/tests/pgserver"
 )
 
@@ -23,7 +24,7 @@ func TestSharedBuffersAreListedOnlyAfterReads(t *testing.T) {
 	l, start := &bufferList{reads: -minNewPages}, time.Now()
 	refresh := func(after time.Duration) (listed bool) {
 		l.latest.Store(map[string]bitmap{})
-		must(t, l.refresh(t.Context(), start.Add(after), connect))
+		must.Succeed(t, l.refresh(t.Context(), start.Add(after), connect))
 		return len(l.files()) > 0
 	}
 	refresh(0)
@@ -31,7 +32,7 @@ func TestSharedBuffersAreListedOnlyAfterReads(t *testing.T) {
 		path := sql("SELECT pg_relation_filepath" + file)
 		for _, buffers := range []bool{true, false} {
 			b, err := listCached(t.Context(), s.Dir+"/data", l.files(), batchRequest{Buffers: buffers, Urgent: true}, maxBatchFiles)
-			must(t, err)
+			must.Succeed(t, err)
 			if got := slices.ContainsFunc(b.Files, func(f cachedFile) bool { return f.Path == path && f.Pages.has(0) }); got != buffers {
 				t.Errorf("%q with Buffers=%t: listed is %t", path, buffers, got)
 			}

@@ -12,28 +12,22 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pgha/tests/must"
 	"pgha/tests/wait"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func writePages(t *testing.T, dir, path string, pages int) {
 	t.Helper()
 	path = filepath.Join(dir, path)
-	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
-	must(t, os.WriteFile(path, make([]byte, pages*pageSize), 0o600))
+	must.Succeed(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must.Succeed(t, os.WriteFile(path, make([]byte, pages*pageSize), 0o600))
 }
 
 func TestBatchesListEachRelationOnce(t *testing.T) {
 	dir := t.TempDir()
-	must(t, os.Mkdir(dir+"/pg_tblspc", 0o700))
-	must(t, os.Symlink(t.TempDir(), dir+"/pg_tblspc/7"))
-	must(t, os.Symlink(dir+"/dropped", dir+"/pg_tblspc/8"))
+	must.Succeed(t, os.Mkdir(dir+"/pg_tblspc", 0o700))
+	must.Succeed(t, os.Symlink(t.TempDir(), dir+"/pg_tblspc/7"))
+	must.Succeed(t, os.Symlink(dir+"/dropped", dir+"/pg_tblspc/8"))
 	want := []string{"base/1/2", "base/1/2.1", "base/1/20", "base/1/2_vm", "base/10/1", "base/5/1", "global/3", "pg_tblspc/7/PG_15_2/5/9"}
 	others := []string{"base/1/t3_4", "base/1/2_init", "base/pgsql_tmp/1", "global/pg_control", "pg_wal/0001", "pg_xact/0000"}
 	for size := 1; size <= len(want)+1; size++ {
@@ -80,7 +74,7 @@ func TestLoadSkipsDroppedAndTruncatedPages(t *testing.T) {
 func TestLoadStopsAfterPromotion(t *testing.T) {
 	l := &loader{dataDir: t.TempDir(), capacity: 100, active: func() bool { return false }}
 	writePages(t, l.dataDir, "base/1/1", 0)
-	must(t, os.Truncate(l.dataDir+"/base/1/1", pageSize))
+	must.Succeed(t, os.Truncate(l.dataDir+"/base/1/1", pageSize))
 	if _, err := l.load(t.Context(), []cachedFile{{"base/1/1", bitmap{1}}}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}

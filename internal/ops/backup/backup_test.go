@@ -197,10 +197,3 @@ func TestBackupPlan(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}

@@ -15,6 +15,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 // fakeAttacher holds attachments by name, and files of backups by LABEL/NAME. Reading a nil file fails.
@@ -62,7 +63,7 @@ func bundleWriter(t *testing.T, state *string, generation *uint64) (*Manager, Re
 	b.host.State = func(context.Context) ([]byte, error) { return []byte(*state), nil }
 	b.host.Generation = func() selffence.Generation { return selffence.Generation{Number: *generation} }
 	key, err := b.bundleKey()
-	must(t, err)
+	must.Succeed(t, err)
 	return b, RecoveryKey{ClusterID: b.n.State.ClusterID, State: key}
 }
 
@@ -74,7 +75,7 @@ func TestBundles(t *testing.T) {
 	encrypt := func(text string) []byte {
 		state = text
 		store := fakeAttacher{files: map[string][]byte{}}
-		must(t, b.storeBundle(t.Context(), store, externalRepo))
+		must.Succeed(t, b.storeBundle(t.Context(), store, externalRepo))
 		return store.files[name+copySuffix]
 	}
 	x, y, bad := encrypt("x"), encrypt("y"), []byte("bad")
@@ -118,14 +119,14 @@ func TestReleasedBundle(t *testing.T) {
 	key, err := ParseRecoveryKey("pgharecovery1_pmrhg5dpojsseorcmzuwyzj2f4xs63looqrcyitdnr2xg5dfoirduircfqrhgzldojsxi4zchj5se4dbonzxa2" +
 		"dsmfzwkir2eircyitlmv4seot3ejeuiir2eircyistmvrxezluei5ceit5puwce43umf2gkir2ejme46bxmjxtkrcbnrmhatk2on" +
 		"chcnsxf52vql3xortwo5lqpjzgyutfo4xwyuzrj5iuqwj5ej64y5dzau")
-	must(t, err)
+	must.Succeed(t, err)
 	data, err := hex.DecodeString("01505647c2984510894dcf7d223cada5e171bf3784a3b4dec1553824d13e27a63500e6320efaed0f814bbe4019a42f46a4ee" +
 		"f713b3149e171a407e9b194b270cf9a7c797b19017eca8d630b1c021f7f81cc9c0c8bc6b4862e427668663f65fa3bfde4304" +
 		"1847ee98ae8e988ade09a0a0cf3be3")
-	must(t, err)
+	must.Succeed(t, err)
 	store := fakeAttacher{files: map[string][]byte{"a/pgha-cluster": data}}
 	all, _, err := key.Bundles(t.Context(), store, externalRepo, []pgbackrest.Backup{{Label: "a"}})
-	must(t, err)
+	must.Succeed(t, err)
 	if b := all[0]; string(b.State) != "state" || b.Generation.Number != 2 || b.SegmentSize != pgbackrest.DefaultSegmentSize || !b.Legacy {
 		t.Errorf("read %+v", b)
 	}
@@ -142,11 +143,11 @@ func TestBundleOfLaterGeneration(t *testing.T) {
 	}
 	store, backups := fakeAttacher{files: map[string][]byte{}}, []pgbackrest.Backup{{Label: "a"}}
 	for _, generation = range []uint64{1, 2} {
-		must(t, b.checkBundles(t.Context(), store, externalRepo, backups))
+		must.Succeed(t, b.checkBundles(t.Context(), store, externalRepo, backups))
 	}
 	generation, observed = 1, nil
-	must(t, b.storeBundle(t.Context(), store, externalRepo))
-	must(t, b.checkBundles(t.Context(), store, externalRepo, backups))
+	must.Succeed(t, b.storeBundle(t.Context(), store, externalRepo))
+	must.Succeed(t, b.checkBundles(t.Context(), store, externalRepo, backups))
 	if !slices.Equal(observed, []uint64{1, 2}) {
 		t.Errorf("found the generations %v", observed)
 	}

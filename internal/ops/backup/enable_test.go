@@ -9,6 +9,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 func TestDecideEnable(t *testing.T) {
@@ -102,7 +103,7 @@ func TestIsKeyChangeOnly(t *testing.T) {
 		{"they were off", off, api.BackupOnRequest{Store: "azure://acme/backups", Key: "new"}, false},
 	} {
 		next, _, err := tc.before.applyRequest(tc.req, time.Now())
-		must(t, err)
+		must.Succeed(t, err)
 		if got := tc.before.isKeyChangeOnly(next); got != tc.want {
 			t.Errorf("%s: %t", tc.name, got)
 		}

@@ -18,6 +18,7 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 	"pgha/tests/testetcd"
 )
 
@@ -25,8 +26,8 @@ import (
 func withEtcd(t *testing.T, n *node.Node) {
 	t.Helper()
 	c, stop, err := testetcd.Start(t.TempDir())
-	must(t, err)
-	t.Cleanup(func() { must(t, stop()) })
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, stop()) })
 	n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID).WithKey(n.EncryptionKey))
 }
 
@@ -34,18 +35,18 @@ func withEtcd(t *testing.T, n *node.Node) {
 func refresh(t *testing.T, b *Manager) {
 	t.Helper()
 	store, err := b.n.Store()
-	must(t, err)
+	must.Succeed(t, err)
 	view, err := store.View(t.Context(), KeySettings, KeyStatus)
-	must(t, err)
+	must.Succeed(t, err)
 	w := b.n.World()
-	must(t, b.Refresh(t.Context(), view, &w))
+	must.Succeed(t, b.Refresh(t.Context(), view, &w))
 	b.n.SetWorld(w)
 }
 
 func newNodeWithEtcd(t *testing.T, s config.State) (*node.Node, *Manager) {
 	t.Helper()
 	key, err := cluster.NewSealingKey()
-	must(t, err)
+	must.Succeed(t, err)
 	n := node.New(config.Paths{Lib: t.TempDir(), Run: t.TempDir()}, config.File{Name: "n1", Role: cluster.RoleData}, s,
 		slog.New(slog.DiscardHandler), node.Host{Status: func(context.Context) api.Status { return api.Status{} }})
 	n.EncryptionKey = &key
@@ -75,13 +76,13 @@ func TestDefaultBackupsCanBeOverridden(t *testing.T) {
 		t.Fatalf("at first: %+v", status)
 	}
 	_, err := b.disable(ctx, n, ops.NewRun("backup-off", "root@n1", n.Log, func(api.OperationLine) {}), node.None{})
-	must(t, err)
+	must.Succeed(t, err)
 	if status := readStatus(); status.Awaited || b.isAutoEnablePending() {
 		t.Errorf("after pgha backup off: %+v", status)
 	}
 
 	_, rev := b.settings.get()
-	must(t, b.putSettings(ctx, storedSettings{On: true, Default: true, Disks: [localRepoCount]string{"n1", "n2"}}, rev))
+	must.Succeed(t, b.putSettings(ctx, storedSettings{On: true, Default: true, Disks: [localRepoCount]string{"n1", "n2"}}, rev))
 	if readStatus(); b.ArchiveCommand(nil) == "" || b.conflictsWithArchiver() {
 		t.Error("they do not begin")
 	}
@@ -96,7 +97,7 @@ func TestDefaultBackupsCanBeOverridden(t *testing.T) {
 	if status := readStatus(); status.On || b.conflictsWithArchiver() {
 		t.Errorf("after another tool has begun: %+v", status)
 	}
-	must(t, b.publishStatus(ctx, api.Backups{On: true})) // from a scan that started earlier
+	must.Succeed(t, b.publishStatus(ctx, api.Backups{On: true})) // from a scan that started earlier
 	if status := readStatus(); status.On {
 		t.Errorf("a late look switches them on again: %+v", status)
 	}
@@ -111,25 +112,25 @@ func TestSettingsInEtcd(t *testing.T) {
 	}
 
 	on := storedSettings{On: true, Settings: Settings{Store: "file:///mnt/store"}, Secrets: Secrets{Passphrase: "the passphrase"}}
-	must(t, b.putSettings(ctx, on, 0))
+	must.Succeed(t, b.putSettings(ctx, on, 0))
 	var refusal *cluster.Error
 	if err := b.putSettings(ctx, on, 0); !errors.As(err, &refusal) || refusal.Code != cluster.CodeConflict {
 		t.Errorf("a second operator is told: %v", err)
 	}
 	c, err := n.Etcd()
-	must(t, err)
+	must.Succeed(t, err)
 	if in, err := c.Get(ctx, b.etcdKey(KeySettings)); err != nil || len(in.Kvs) != 1 ||
 		bytes.Contains(in.Kvs[0].Value, []byte("passphrase")) {
 		t.Errorf("the secrets of the recovery key are not sealed in etcd: %v", err)
 	}
-	must(t, b.publishStatus(ctx, api.Backups{On: true, Store: "file:///mnt/store"}))
+	must.Succeed(t, b.publishStatus(ctx, api.Backups{On: true, Store: "file:///mnt/store"}))
 	refresh(t, b)
 	if status := n.World().Backups; status == nil || !status.On || b.ArchiveCommand(nil) != pgbackrest.PushCommand(n.Paths.BackupConf()) {
 		t.Errorf("after they were switched on: %+v, %q", status, b.ArchiveCommand(nil))
 	}
 	// A node that starts without a quorum uses its copy on disk.
 	restarted := New(n, Host{})
-	must(t, restarted.Load())
+	must.Succeed(t, restarted.Load())
 	if restarted.ArchiveCommand(nil) != b.ArchiveCommand(nil) {
 		t.Errorf("after a start archive_command is %q", restarted.ArchiveCommand(nil))
 	}
@@ -147,9 +148,9 @@ func TestSettingsInEtcd(t *testing.T) {
 	checkError(t, "another store", err, wantErr)
 	w.Restoring.Serves = true
 	_, err = b.disable(ctx, n, run, node.None{})
-	must(t, err)
+	must.Succeed(t, err)
 	refresh(t, b)
-	must(t, b.Reconcile(ctx))
+	must.Succeed(t, b.Reconcile(ctx))
 	if _, secrets, on := b.Settings(); on || secrets.Passphrase != "the passphrase" || b.ArchiveCommand(nil) != "" || n.World().Backups.On {
 		t.Error("they are not off, or the passphrase of what is stored has gone")
 	}
@@ -160,7 +161,7 @@ func TestKeyChangeWithoutPrimary(t *testing.T) {
 	n, b := newNodeWithEtcd(t, config.State{ClusterID: "ID"})
 	v := storedSettings{On: true, Settings: Settings{Store: "azure://acme/backups"},
 		Secrets: Secrets{Passphrase: "p", Key: pgbackrest.Key{Secret: "old"}}}
-	must(t, b.putSettings(t.Context(), v, 0))
+	must.Succeed(t, b.putSettings(t.Context(), v, 0))
 	refresh(t, b)
 	w := n.World()
 	w.Members = []cluster.Member{{Name: n.Config.Name, Role: cluster.RoleData},

@@ -19,31 +19,32 @@ import (
 	"pgha/internal/node"
 	"pgha/internal/ops"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 // TestExternalRepoEndToEnd backs up a real PostgreSQL to a directory, from the first access through a repository outage.
 func TestExternalRepoEndToEnd(t *testing.T) {
 	uid, gid, groups, err := host.LookupUser("postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
 	// Not t.TempDir: PostgreSQL needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pghabackups")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chmod(dir, 0o755))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chmod(dir, 0o755))
 	paths := config.Paths{Lib: filepath.Join(dir, "lib"), Run: filepath.Join(dir, "run")}
 	data, store := filepath.Join(dir, "data"), filepath.Join(dir, "store")
 	for _, d := range []string{paths.Lib, paths.Run} {
-		must(t, os.Mkdir(d, 0o755))
+		must.Succeed(t, os.Mkdir(d, 0o755))
 	}
-	chown := func(path string, to *syscall.Credential) { must(t, os.Chown(path, int(to.Uid), int(to.Gid))) }
+	chown := func(path string, to *syscall.Credential) { must.Succeed(t, os.Chown(path, int(to.Uid), int(to.Gid))) }
 	for _, d := range []string{data, store, paths.PostgresSocket()} {
-		must(t, os.Mkdir(d, 0o700))
+		must.Succeed(t, os.Mkdir(d, 0o700))
 		chown(d, user)
 	}
 
 	versions, err := host.PostgresBinDirs()
-	must(t, err)
+	must.Succeed(t, err)
 	run := func(program string, args ...string) string {
 		t.Helper()
 		cmd := exec.Command(filepath.Join(versions[0].BinDir, program), args...)
@@ -73,7 +74,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	file.Name, file.Role, file.Postgres.DataDir = "n1", cluster.RoleData, data
 	n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
 	key, err := cluster.NewSealingKey()
-	must(t, err)
+	must.Succeed(t, err)
 	n.EncryptionKey = &key
 	b := New(n,
 		Host{User: func() *syscall.Credential { return user }, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
@@ -83,7 +84,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	checkError(t, "a directory that the primary has not prepared", err, "the repository is empty")
 	req.Create = true
 	first, err := b.connectRepo(t.Context(), req)
-	must(t, err)
+	must.Succeed(t, err)
 	req.Create = false
 	if again, err := b.connectRepo(t.Context(), req); err != nil || again != first || first.Mark == "" {
 		t.Errorf("the same store is told by %q and %q, %v", first.Mark, again.Mark, err)
@@ -97,13 +98,13 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	checkError(t, "a directory that is not there", err, "there is no directory")
 
 	withEtcd(t, n)
-	must(t, b.putSettings(t.Context(), storedSettings{On: true, Settings: req.Settings, Secrets: req.Secrets}, 0))
+	must.Succeed(t, b.putSettings(t.Context(), storedSettings{On: true, Settings: req.Settings, Secrets: req.Secrets}, 0))
 	refresh(t, b)
-	must(t, b.Reconcile(t.Context()))
+	must.Succeed(t, b.Reconcile(t.Context()))
 	sql("ALTER SYSTEM SET archive_command = '" + b.ArchiveCommand(nil) + "'")
 	sql("SELECT pg_reload_conf()")
 	_, err = b.checkArchiving(t.Context(), node.None{})
-	must(t, err)
+	must.Succeed(t, err)
 	for _, full := range []bool{true, false} {
 		backup, err := b.takeBackup(t.Context(), Request{Full: full})
 		if err != nil || backup.Full != full {
@@ -128,7 +129,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 		t.Helper()
 		for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
 			r, err := ArchiveBacklog(data)
-			must(t, err)
+			must.Succeed(t, err)
 			if ok(r.Waiting, r.Last) {
 				return
 			}
@@ -148,7 +149,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	// Paused archiving resumes when the repository returns. Only a new full backup counts afterwards.
 	v, rev := b.settings.get()
 	v.Paused = true
-	must(t, b.putSettings(t.Context(), v, rev))
+	must.Succeed(t, b.putSettings(t.Context(), v, rev))
 	refresh(t, b)
 	v, rev = b.settings.get()
 	chown(store, &syscall.Credential{})
@@ -169,8 +170,8 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 
 	recreateDatabase := func() {
 		stop()
-		must(t, os.RemoveAll(data))
-		must(t, os.Mkdir(data, 0o700))
+		must.Succeed(t, os.RemoveAll(data))
+		must.Succeed(t, os.Mkdir(data, 0o700))
 		chown(data, user)
 		start()
 	}
@@ -209,6 +210,6 @@ func mustInfo(t *testing.T, b *Manager) pgbackrest.Info {
 	t.Helper()
 	engine, repo := b.engine()
 	info, err := readRepoInfo(t.Context(), engine, repo)
-	must(t, err)
+	must.Succeed(t, err)
 	return info
 }

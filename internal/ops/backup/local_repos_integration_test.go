@@ -26,6 +26,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 // TestMain lets the test binary act as pgBackRest's SSH replacement.
@@ -47,29 +48,29 @@ func TestMain(m *testing.M) {
 // A real PostgreSQL archives to two nodes over the daemons' channel. One node becomes unreachable and is backfilled on its return.
 func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	uid, gid, groups, err := host.LookupUser("postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
 	dir, err := os.MkdirTemp("", "pghadisks") // PostgreSQL has to reach it
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chmod(dir, 0o755))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chmod(dir, 0o755))
 	self, err := os.ReadFile("/proc/self/exe")
-	must(t, err)
+	must.Succeed(t, err)
 	program := filepath.Join(dir, "pgha")
-	must(t, os.WriteFile(program, self, 0o755))
+	must.Succeed(t, os.WriteFile(program, self, 0o755))
 
 	key, err := cluster.NewSealingKey()
-	must(t, err)
+	must.Succeed(t, err)
 	v := storedSettings{On: true, Disks: [localRepoCount]string{"n1", "n2"}, Since: time.Now().Add(-time.Minute)}
 	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")},
 		{Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}}
 	newNode := func(name string) *Manager {
 		paths := config.Paths{Lib: filepath.Join(dir, name), Run: filepath.Join(dir, name+"-run")}
-		must(t, os.Mkdir(paths.Lib, 0o755))
-		must(t, os.Mkdir(paths.Run, 0o755))
+		must.Succeed(t, os.Mkdir(paths.Lib, 0o755))
+		must.Succeed(t, os.Mkdir(paths.Run, 0o755))
 		for _, d := range []string{filepath.Join(dir, name, "data"), paths.PostgresSocket()} {
-			must(t, os.Mkdir(d, 0o700))
-			must(t, os.Chown(d, int(uid), int(gid)))
+			must.Succeed(t, os.Mkdir(d, 0o700))
+			must.Succeed(t, os.Chown(d, int(uid), int(gid)))
 		}
 		file := config.Default()
 		file.Name, file.Role, file.Postgres.DataDir = name, cluster.RoleData, filepath.Join(dir, name, "data")
@@ -80,7 +81,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 			DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
 		b.settings.value = v
 		_, err := b.writeConfig(paths.BackupConf(), v, nil)
-		must(t, err)
+		must.Succeed(t, err)
 		return b
 	}
 	b, other := newNode("n1"), newNode("n2")
@@ -88,7 +89,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	connect(t, other, b)
 
 	versions, err := host.PostgresBinDirs()
-	must(t, err)
+	must.Succeed(t, err)
 	data, socket := b.n.Config.Postgres.DataDir, b.n.Paths.PostgresSocket()
 	run := func(program string, args ...string) string {
 		t.Helper()
@@ -117,7 +118,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	markReachable(b, "n2")
 	markReachable(other, "n1")
 	_, err = b.checkArchiving(t.Context(), node.None{})
-	must(t, err)
+	must.Succeed(t, err)
 	if _, err := b.takeBackup(t.Context(), Request{Full: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +128,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	}
 	archiveOf := func(repo int) pgbackrest.Archive {
 		a, err := b.runner(b.n.Paths.BackupConf()).Archive(t.Context(), repo, info.Backups[0].Archive)
-		must(t, err)
+		must.Succeed(t, err)
 		return a
 	}
 	if first, second := archiveOf(1), archiveOf(2); len(first.Segments) == 0 || len(first.Segments) != len(second.Segments) {
@@ -138,48 +139,48 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	_, err = other.writeConfig(file, v, func(c *pgbackrest.Config) {
 		c.Repos, c.Primary = c.Repos[1:], &pgbackrest.Primary{Host: "n1", DataDir: data, CopyFiles: true}
 	})
-	must(t, err)
-	must(t, other.runner(file).Backup(t.Context(), 2, true, nil))
+	must.Succeed(t, err)
+	must.Succeed(t, other.runner(file).Backup(t.Context(), 2, true, nil))
 
 	// The node becomes unreachable, and later receives the WAL that it missed.
 	b.startedAt = time.Now().Add(-time.Hour)
 	b.n.Peers.RecordReports(map[string]api.Report{"n2": {At: time.Now().Add(-2 * peerSilenceTimeout)}})
-	must(t, b.reconcileLocalRepos(t.Context(), v, 0))
-	must(t, b.Reconcile(t.Context()))
+	must.Succeed(t, b.reconcileLocalRepos(t.Context(), v, 0))
+	must.Succeed(t, b.Reconcile(t.Context()))
 	sql("CREATE TABLE orders AS SELECT 1 AS id")
 	missed, err := pgbackrest.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
-	must(t, err)
+	must.Succeed(t, err)
 	for deadline := time.Now().Add(2 * time.Minute); archiveOf(1).Segments[missed].IsZero(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("WAL waits for a node that is away")
 		}
 	}
 	markReachable(b, "n2")
-	must(t, b.reconcileLocalRepos(t.Context(), v, 0))
+	must.Succeed(t, b.reconcileLocalRepos(t.Context(), v, 0))
 	if archiveOf(2).Segments[missed].IsZero() {
 		t.Errorf("%s is not on the disk that was away", missed)
 	}
 
 	// The primary's own disk is low. Its repository stays readable, and catches up when it has room.
 	b.trackRoom(v, diskuse.Space{Free: gb, Total: 10 * gb}, true)
-	must(t, b.Reconcile(t.Context()))
+	must.Succeed(t, b.Reconcile(t.Context()))
 	sql("INSERT INTO orders VALUES (2)")
 	bypassed, err := pgbackrest.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
-	must(t, err)
-	must(t, b.runner(b.n.Paths.BackupConf()).Check(t.Context()))
+	must.Succeed(t, err)
+	must.Succeed(t, b.runner(b.n.Paths.BackupConf()).Check(t.Context()))
 	if !archiveOf(1).Segments[bypassed].IsZero() || archiveOf(2).Segments[bypassed].IsZero() || len(mustInfo(t, b).Backups) != 1 {
 		t.Errorf("%s is not on the second disk alone, or the first has lost its backup", bypassed)
 	}
 	b.room.record("n1", diskuse.Roomy, time.Now().Add(roomDelay))
-	must(t, b.reconcileLocalRepos(t.Context(), v, 0))
+	must.Succeed(t, b.reconcileLocalRepos(t.Context(), v, 0))
 	if archiveOf(1).Segments[bypassed].IsZero() {
 		t.Errorf("%s is not on the disk that has room again", bypassed)
 	}
 
 	// After a major upgrade during the outage, the former version's WAL is not copied.
 	stored, err := filepath.Glob(filepath.Join(localRepoDir(other.n), "ID/archive/main/*/*", missed.String()+"-*"))
-	must(t, err)
-	must(t, os.Remove(stored[0]))
+	must.Succeed(t, err)
+	must.Succeed(t, os.Remove(stored[0]))
 	for want, changed := range []time.Time{time.Now().Add(time.Minute), {}} {
 		b.n.SetWorld(node.World{Members: members, MajorChangedAt: changed})
 		if copied, err := b.backfillWAL(t.Context(), v, 2); err != nil || copied != want {
@@ -197,12 +198,12 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		t.Errorf("the former repositories: %+v, %v", info, err)
 	}
 	restored := filepath.Join(socket, "restored")
-	must(t, b.FormerRepositories()[0].Restore(t.Context(), pgbackrest.RestoreOptions{Repo: 2, Dir: restored}, nil))
-	must(t, b.FormerRepositories()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
+	must.Succeed(t, b.FormerRepositories()[0].Restore(t.Context(), pgbackrest.RestoreOptions{Repo: 2, Dir: restored}, nil))
+	must.Succeed(t, b.FormerRepositories()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
 	_, err = other.startRemote(t.Context(), pgbackrest.RemoteRequest{Verb: "archive-push", Type: pgbackrest.RemoteRepo, Repo: 2, ID: "1-a"})
 	checkError(t, "archiving to a former repository", err, "backups are off")
 	segment := filepath.Join(restored, missed.String())
-	must(t, os.Rename(filepath.Join(restored, "segment"), segment))
+	must.Succeed(t, os.Rename(filepath.Join(restored, "segment"), segment))
 	if err := b.runner(b.n.Paths.BackupConf()).Push(t.Context(), segment); err == nil {
 		t.Error("a WAL file counts as archived although the other node refused the connection")
 	}
@@ -228,6 +229,6 @@ func connect(t *testing.T, from, to *Manager) {
 	go func() { served <- from.ServeChannel(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		must(t, <-served)
+		must.Succeed(t, <-served)
 	})
 }

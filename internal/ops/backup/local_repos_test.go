@@ -8,6 +8,7 @@ import (
 	"pgha/api"
 	"pgha/internal/base/diskuse"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 func TestDecideRepoNodes(t *testing.T) {
@@ -125,7 +126,7 @@ func TestArchiveStallDetection(t *testing.T) {
 func TestDecideMissingWAL(t *testing.T) {
 	at := func(name string) pgbackrest.Segment {
 		s, err := pgbackrest.ParseSegment(name)
-		must(t, err)
+		must.Succeed(t, err)
 		return s
 	}
 	archive := func(names ...string) pgbackrest.Archive {

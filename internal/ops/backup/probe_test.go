@@ -8,6 +8,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 func TestDecideProbeLevel(t *testing.T) {
@@ -36,7 +37,7 @@ func TestDecideProbeLevel(t *testing.T) {
 func TestFirstPassphrase(t *testing.T) {
 	derive := func(key byte) string {
 		passphrase, err := firstPassphrase(&node.Node{EncryptionKey: &cluster.SealingKey{key}})
-		must(t, err)
+		must.Succeed(t, err)
 		return passphrase
 	}
 	if first, repeated, other := derive(1), derive(1), derive(2); first != repeated || first == other {

@@ -12,12 +12,13 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 // A failed installation is no longer reported once pgBackRest is installed or not needed.
 func TestReconcileClearsInstallProblem(t *testing.T) {
 	_, err := os.Stat(pgbackrest.Program)
-	must(t, err)
+	must.Succeed(t, err)
 	for _, on := range []bool{true, false} {
 		n, b := newNode(t, cluster.RoleData, nil, -1)
 		n.Paths = config.Paths{Lib: t.TempDir(), Run: t.TempDir()}

@@ -11,6 +11,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 // A restored cluster uses the new access key and asks the operator to save a new recovery key.
@@ -19,14 +20,14 @@ func TestWriteRestoredSettings(t *testing.T) {
 	previous := storedSettings{On: true, Settings: Settings{Store: "s3://acme/pg?region=here"},
 		Secrets: Secrets{"open sesame", pgbackrest.Key{ID: "old", Secret: "x"}}, KeyShown: time.Now()}
 	s, err := previous.encrypt(sealing, "ID")
-	must(t, err)
+	must.Succeed(t, err)
 	value, err := json.Marshal(s)
-	must(t, err)
+	must.Succeed(t, err)
 	keys := cluster.NewSnapshotReader(map[string][]byte{cluster.NewStore(nil, "ID").Prefix() + KeySettings: value}, "ID", &sealing)
 	k := RecoveryKey{Store: "s3://other?region=here", ClusterID: "ID",
 		Secrets: Secrets{previous.Secrets.Passphrase, pgbackrest.Key{ID: "new", Secret: "y"}}}
-	must(t, k.WriteRestoredSettings(t.Context(), paths, keys, sealing, -1, true))
-	must(t, fsx.ReadJSON(paths.BackupSettings(), &s))
+	must.Succeed(t, k.WriteRestoredSettings(t.Context(), paths, keys, sealing, -1, true))
+	must.Succeed(t, fsx.ReadJSON(paths.BackupSettings(), &s))
 	want := previous
 	want.Settings.Store, want.Secrets, want.KeyShown = k.Store, k.Secrets, time.Time{}
 	if got, err := s.decrypt(sealing, "ID"); err != nil || got != want {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 func TestRestartpointsEndWithFirstFile(t *testing.T) {
@@ -17,7 +18,7 @@ func TestRestartpointsEndWithFirstFile(t *testing.T) {
 			requests <- struct{}{}
 			return errors.New("too many connections")
 		}
-		must(t, withRestartpoints(t.Context(), request, func(done float64) { reported = done }, func(progress pgbackrest.Progress) error {
+		must.Succeed(t, withRestartpoints(t.Context(), request, func(done float64) { reported = done }, func(progress pgbackrest.Progress) error {
 			<-requests
 			<-requests
 			progress(0.5)

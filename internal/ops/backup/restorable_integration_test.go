@@ -21,26 +21,27 @@ import (
 	"pgha/internal/pg/datacheck"
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/pgtool"
+	"pgha/tests/must"
 )
 
 // TestRepositoryLifecycle takes a real repository through a new tablespace, a damaged page and its replacement by another one.
 func TestRepositoryLifecycle(t *testing.T) {
 	ctx := t.Context()
 	uid, gid, groups, err := host.LookupUser("postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
 	dir, err := os.MkdirTemp("", "pghalifecycle") // PostgreSQL cannot enter t.TempDir
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chmod(dir, 0o755))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chmod(dir, 0o755))
 	mkdir := func(path string) string {
-		must(t, os.Mkdir(path, 0o700))
-		must(t, os.Chown(path, int(uid), int(gid)))
+		must.Succeed(t, os.Mkdir(path, 0o700))
+		must.Succeed(t, os.Chown(path, int(uid), int(gid)))
 		return path
 	}
 	n, b := newNodeWithEtcd(t, config.State{ClusterID: "ID"})
 	n.Paths = config.Paths{Lib: dir + "/lib", Run: dir}
-	must(t, os.Mkdir(n.Paths.Lib, 0o755))
+	must.Succeed(t, os.Mkdir(n.Paths.Lib, 0o755))
 	data, socket := mkdir(dir+"/data"), mkdir(n.Paths.PostgresSocket())
 	n.Config.Postgres.DataDir, n.Config.Ports.Postgres = data, 5432
 	var retention []string
@@ -55,24 +56,24 @@ func TestRepositoryLifecycle(t *testing.T) {
 		return cmd
 	}
 	versions, err := host.PostgresBinDirs()
-	must(t, err)
+	must.Succeed(t, err)
 	tools := pgtool.Tools{BinDir: versions[0].BinDir, Command: b.host.Command, Dir: "/"}
 	run := func(program string, args ...string) string {
 		out, err := tools.Run(context.WithoutCancel(ctx), program, args...)
-		must(t, err)
+		must.Succeed(t, err)
 		return strings.TrimSpace(out.Stdout)
 	}
 	sql := func(text string) string { return run("psql", "-h", socket, "-U", "postgres", "-AtXc", text) }
 	configure := func(on bool, name string) {
 		_, rev := b.settings.get()
-		must(t, b.putSettings(ctx,
+		must.Succeed(t, b.putSettings(ctx,
 			storedSettings{On: on, Settings: Settings{Store: "file://" + dir + "/" + name}, Secrets: Secrets{Passphrase: name}}, rev))
 		refresh(t, b)
-		must(t, b.Reconcile(ctx))
+		must.Succeed(t, b.Reconcile(ctx))
 	}
 	backUp := func(full bool) api.Backup {
 		backup, err := b.takeBackup(ctx, Request{Full: full})
-		must(t, err)
+		must.Succeed(t, err)
 		return backup
 	}
 	status := func() *api.Backups {
@@ -88,7 +89,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 	mkdir(dir + "/first")
 	configure(true, "first")
-	must(t, b.runner(n.Paths.BackupConf()).CreateStanza(ctx))
+	must.Succeed(t, b.runner(n.Paths.BackupConf()).CreateStanza(ctx))
 	sql("CREATE TABLE orders AS SELECT generate_series(1, 100) AS id")
 	good := backUp(true)
 
@@ -99,9 +100,9 @@ func TestRepositoryLifecycle(t *testing.T) {
 
 	relation := sql("SELECT pg_relation_filepath('orders')")
 	page, err := os.ReadFile(filepath.Join(data, relation))
-	must(t, err)
+	must.Succeed(t, err)
 	page[len(page)-1]++
-	must(t, os.WriteFile(filepath.Join(data, relation), page, 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(data, relation), page, 0o600))
 	damaged := backUp(true)
 	if damaged.DamagedNode != "n1" || !slices.Equal(damaged.DamagedFiles, []string{relation}) {
 		t.Errorf("the backup of a damaged %s: %+v", relation, damaged)
@@ -120,7 +121,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 
 	// The next backups pass their checksums, but the node is known to have lost pages. Neither age nor a full disk may cost the good one.
-	must(t, os.Truncate(filepath.Join(data, relation), 0))
+	must.Succeed(t, os.Truncate(filepath.Join(data, relation), 0))
 	backUp(true)
 	newest := backUp(true)
 	refresh(t, b)
@@ -137,7 +138,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 		t.Fatalf("the backups that are left: %+v", left)
 	}
 	archive, err := b.runner(n.Paths.BackupConf()).Archive(ctx, externalRepo, left[0].Archive)
-	must(t, err)
+	must.Succeed(t, err)
 	if gaps := pgbackrest.FindGaps(archive, left, 1<<20); len(gaps) > 0 || b.measureWAL(left)[newest.Label] == 0 {
 		t.Errorf("the WAL after the good backup is incomplete: %+v", gaps)
 	}
@@ -148,7 +149,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	configure(true, "second")
 	restored := mkdir(dir + "/restored")
-	must(t, b.FormerRepositories()[0].Restore(ctx, pgbackrest.RestoreOptions{Repo: externalRepo, Dir: restored, Backup: good.Label}, nil))
+	must.Succeed(t, b.FormerRepositories()[0].Restore(ctx, pgbackrest.RestoreOptions{Repo: externalRepo, Dir: restored, Backup: good.Label}, nil))
 	if control, err := tools.ReadControl(ctx, restored); err != nil || control.SegmentSize != 1<<20 || !control.Checksums {
 		t.Errorf("restored from the former repository: %+v, %v", control, err)
 	}

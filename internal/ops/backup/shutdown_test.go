@@ -11,6 +11,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 // An archive-push that hangs during a shutdown is killed, and later pushes fail immediately.
@@ -18,14 +19,14 @@ func TestKillSlowPushes(t *testing.T) {
 	dir := t.TempDir()
 	b := New(node.New(config.Paths{Lib: dir, Run: dir}, config.File{}, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{})
 	conf := b.n.Paths.BackupConf()
-	must(t, os.MkdirAll(b.n.Paths.Backup(), 0o755))
-	must(t, os.WriteFile(conf, nil, 0o600))
+	must.Succeed(t, os.MkdirAll(b.n.Paths.Backup(), 0o755))
+	must.Succeed(t, os.WriteFile(conf, nil, 0o600))
 	// A shell that waits for a line, under pgBackRest's name.
 	start := func(conf string) (cmd *exec.Cmd, exited chan struct{}) {
 		cmd = &exec.Cmd{Path: "/bin/sh", Args: []string{pgbackrest.Program, "-c", "read line", "--config=" + conf, "archive-push", "x"}}
 		in, err := cmd.StdinPipe()
-		must(t, err)
-		must(t, cmd.Start())
+		must.Succeed(t, err)
+		must.Succeed(t, cmd.Start())
 		exited = make(chan struct{})
 		go func() {
 			defer close(exited)

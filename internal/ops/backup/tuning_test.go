@@ -13,6 +13,7 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 func TestDecideBlocks(t *testing.T) {
@@ -48,23 +49,23 @@ func TestArchiveTimeout(t *testing.T) {
 func TestConnectScriptExitsBeforeChannel(t *testing.T) {
 	dir := t.TempDir()
 	// The shell stands in for pgha, and so runs the file that is named like the command.
-	must(t, os.WriteFile(filepath.Join(dir, "backup-channel"), []byte(`read line; echo "$line $3"`), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "backup-channel"), []byte(`read line; echo "$line $3"`), 0o600))
 	b := &Manager{n: &node.Node{}, host: Host{Executable: "/bin/sh"}}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", b.connectScript(), "connect", "postgres@n2", "pgbackrest archive-push:remote")
 	stdin, request, err := os.Pipe()
-	must(t, err)
+	must.Succeed(t, err)
 	response, stdout, err := os.Pipe()
-	must(t, err)
+	must.Succeed(t, err)
 	cmd.Dir, cmd.Stdin, cmd.Stdout = dir, stdin, stdout
 	if err := cmd.Run(); cmd.ProcessState.ExitCode() != 1 {
 		t.Errorf("the script ended with %v", err)
 	}
 	_, err = request.WriteString("WAL\n")
-	must(t, errors.Join(err, request.Close(), stdin.Close(), stdout.Close()))
+	must.Succeed(t, errors.Join(err, request.Close(), stdin.Close(), stdout.Close()))
 	got, err := io.ReadAll(response)
-	must(t, errors.Join(err, response.Close()))
+	must.Succeed(t, errors.Join(err, response.Close()))
 	if string(got) != "WAL pgbackrest archive-push:remote\n" {
 		t.Errorf("the channel answered %q", got)
 	}

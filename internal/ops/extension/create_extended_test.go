@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"pgha/api"
+	"pgha/tests/must"
 )
 
 // The script of postgis_topology leaves the database's search_path in the session.
@@ -21,14 +22,14 @@ func TestScriptCannotRedirectLaterStatements(t *testing.T) {
 	mustRefuse(t, err, "search_path")
 	_, remedy, _ := strings.Cut(err.Error(), "first run: ")
 	s.asOwner(t, remedy)
-	must(t, new(work).inspectScripts(t.Context(), s.session(t, "SELECT"), in))
-	must(t, s.add(t, "postgis_topology", "extensions"))
+	must.Succeed(t, new(work).inspectScripts(t.Context(), s.session(t, "SELECT"), in))
+	must.Succeed(t, s.add(t, "postgis_topology", "extensions"))
 }
 
 func TestOwnerUsesLargeExtensions(t *testing.T) {
 	s := startServer(t)
 	for _, name := range []string{"postgis_topology", "postgis_raster", "pg_partman"} {
-		must(t, s.add(t, name, ""))
+		must.Succeed(t, s.add(t, name, ""))
 	}
 	s.asOwner(t, "SELECT CreateTopology('roads', 4326)", "SELECT TopoGeo_AddPoint('roads', ST_SetSRID(ST_Point(8, 50), 4326))",
 		"CREATE TABLE stops ()", "SELECT AddTopoGeometryColumn('roads', 'public', 'stops', 'place', 'POINT')")
@@ -36,6 +37,6 @@ func TestOwnerUsesLargeExtensions(t *testing.T) {
 	mustRefuse(t, s.drop(t, "postgis_topology"), "public.stops")
 	s.asOwner(t, "SELECT DropTopology('roads')")
 	for _, name := range []string{"pg_partman", "postgis_raster", "postgis_topology", "postgis"} {
-		must(t, s.drop(t, name))
+		must.Succeed(t, s.drop(t, name))
 	}
 }

@@ -13,19 +13,13 @@ import (
 	"pgha/api"
 	"pgha/internal/base/poll"
 	"pgha/internal/pg/sqladmin"
+	"pgha/tests/must"
 	"pgha/tests/pgserver"
 	"pgha/tests/traps"
 )
 
 // server has the database app with the traps, its owner app, and the read-only user reader.
 type server struct{ *pgserver.Server }
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func mustRefuse(t *testing.T, err error, wants ...string) {
 	t.Helper()
@@ -42,9 +36,9 @@ func startServer(t *testing.T) server {
 	s.SQL(t, "postgres", "CREATE ROLE app LOGIN", "CREATE DATABASE app OWNER app")
 	s.SQL(t, "app", traps.Objects)
 	verifier, err := sqladmin.Verifier("a password of a test")
-	must(t, err)
+	must.Succeed(t, err)
 	reader := sqladmin.NewUser{Name: "reader", Verifier: verifier, Database: "app", ReadOnly: true}
-	must(t, sqladmin.CreateUser(t.Context(), s.Connect, reader))
+	must.Succeed(t, sqladmin.CreateUser(t.Context(), s.Connect, reader))
 	t.Cleanup(func() {
 		if sprung := s.SQL(t, "app", traps.Sprung); sprung != "" {
 			t.Errorf("functions of an ordinary owner have run with superuser rights: %s", sprung)
@@ -56,10 +50,10 @@ func startServer(t *testing.T) server {
 func (s server) session(t *testing.T, sql string) *pgx.Conn {
 	t.Helper()
 	conn, err := s.Connect(t.Context(), "app")
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
 	_, err = conn.Exec(t.Context(), sql)
-	must(t, err)
+	must.Succeed(t, err)
 	return conn
 }
 
@@ -103,15 +97,15 @@ func (s server) testCodeInPublic(t *testing.T) {
 		"CREATE OPERATOR === (LEFTARG = int, RIGHTARG = int, FUNCTION = same)",
 		"CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END'")
 	mustRefuse(t, s.add(t, "earthdistance", ""), "public.same", "public.===", "public.amount", "--schema extensions")
-	must(t, s.add(t, "earthdistance", "extensions"))
+	must.Succeed(t, s.add(t, "earthdistance", "extensions"))
 	s.asOwner(t, "CREATE TABLE places (place extensions.earth)", "DROP FUNCTION same CASCADE", "DROP DOMAIN amount")
 	s.SQL(t, "dbname=app user=reader", "SELECT extensions.earth()")
-	must(t, s.add(t, "pgstattuple", ""))
+	must.Succeed(t, s.add(t, "pgstattuple", ""))
 
 	s.session(t, "BEGIN; TABLE public.places") // a trial drop would wait for this transaction
 	mustRefuse(t, s.drop(t, "earthdistance"), "column place of table public.places")
 	mustRefuse(t, s.drop(t, "cube"), "extension earthdistance")
-	must(t, s.drop(t, "pgstattuple"))
+	must.Succeed(t, s.drop(t, "pgstattuple"))
 	mustRefuse(t, s.drop(t, "pgstattuple"), "has no extension")
 }
 
@@ -119,24 +113,24 @@ func (s server) testUncommittedCode(t *testing.T) {
 	owner := s.session(t, "SET ROLE app; BEGIN; CREATE FUNCTION public.late() RETURNS int RETURN 1")
 	result := make(chan error, 1)
 	go func() { result <- s.add(t, "pgstattuple", "") }()
-	must(t, poll.Retry(t.Context(), 10*time.Millisecond, time.Minute, func() error {
+	must.Succeed(t, poll.Retry(t.Context(), 10*time.Millisecond, time.Minute, func() error {
 		return owner.QueryRow(t.Context(), "SELECT FROM pg_locks WHERE relation = 'pg_operator'::regclass AND mode = 'ShareLock'").Scan()
 	}))
 	_, err := owner.Exec(t.Context(), "COMMIT")
-	must(t, err)
+	must.Succeed(t, err)
 	mustRefuse(t, <-result, "public.late()")
 	s.asOwner(t, "DROP FUNCTION late")
 }
 
 func (s server) testNewCodeWaits(t *testing.T) {
-	must(t, holdBackNewCode(t.Context(), s.session(t, "BEGIN")))
+	must.Succeed(t, holdBackNewCode(t.Context(), s.session(t, "BEGIN")))
 	owner := s.session(t, "SET ROLE app; CREATE TABLE public.orders (id serial PRIMARY KEY); INSERT INTO public.orders DEFAULT VALUES")
 	_, err := owner.Exec(t.Context(), "SET lock_timeout = 10; CREATE FUNCTION public.late() RETURNS int RETURN 1")
 	mustRefuse(t, err, "lock timeout")
 }
 
 func (s server) testCron(t *testing.T) {
-	must(t, s.add(t, "pg_cron", ""))
+	must.Succeed(t, s.add(t, "pg_cron", ""))
 	s.asOwner(t, "CREATE FUNCTION equal(int8, int8) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN RAISE 'runs as %', current_user; END $$",
 		"CREATE OPERATOR = (LEFTARG = int8, RIGHTARG = int8, FUNCTION = equal)", "SET search_path = public, pg_catalog",
 		"SELECT cron.alter_job(cron.schedule('0 3 * * *', 'SELECT'), active => false)")
@@ -148,14 +142,14 @@ func (s server) testCron(t *testing.T) {
 	}
 	s.requireDumps(t)
 	s.SQL(t, "app", "ALTER TABLE cron.job ENABLE ROW LEVEL SECURITY") // as after the restore of a dump
-	must(t, s.add(t, "pg_cron", ""))
+	must.Succeed(t, s.add(t, "pg_cron", ""))
 	s.requireDumps(t)
-	must(t, s.drop(t, "pg_cron"))
+	must.Succeed(t, s.drop(t, "pg_cron"))
 }
 
 func (s server) testDroppedPublic(t *testing.T) {
 	s.SQL(t, "app", "DROP SCHEMA public CASCADE")
-	must(t, s.add(t, "fuzzystrmatch", ""))
+	must.Succeed(t, s.add(t, "fuzzystrmatch", ""))
 	for _, user := range []string{"app", "reader"} {
 		s.SQL(t, "dbname=app user="+user, "SELECT public.soundex('a')")
 	}

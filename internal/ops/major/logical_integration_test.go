@@ -14,18 +14,19 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/host"
+	"pgha/tests/must"
 )
 
 // TestReadLogical queries a real PostgreSQL with an active and an inactive slot.
 func TestReadLogical(t *testing.T) {
 	uid, gid, groups, err := host.LookupUser("postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	dir, err := os.MkdirTemp("", "pghalogical") // must be accessible to PostgreSQL
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chown(dir, int(uid), int(gid)))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chown(dir, int(uid), int(gid)))
 	versions, err := host.PostgresBinDirs()
-	must(t, err)
+	must.Succeed(t, err)
 	command := func(program string, args ...string) *exec.Cmd {
 		cmd := exec.Command(filepath.Join(versions[0].BinDir, program), args...)
 		cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
@@ -43,8 +44,8 @@ func TestReadLogical(t *testing.T) {
 		"-o", "-k "+dir+" -p 5443 -c listen_addresses= -c shared_buffers=16MB -c fsync=off -c wal_level=logical")
 	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 	conn, err := pgx.Connect(t.Context(), "host="+dir+" port=5443 user=postgres dbname=postgres")
-	must(t, err)
-	defer func() { must(t, conn.Close(t.Context())) }()
+	must.Succeed(t, err)
+	defer func() { must.Succeed(t, conn.Close(t.Context())) }()
 	for _, text := range []string{
 		"SELECT pg_create_logical_replication_slot(name, 'test_decoding') FROM unnest(ARRAY['away', 'cdc']) name",
 		"SELECT pg_create_physical_replication_slot('barman')",
@@ -53,31 +54,24 @@ func TestReadLogical(t *testing.T) {
 		"ALTER SUBSCRIPTION warehouse ENABLE",
 	} {
 		_, err := conn.Exec(t.Context(), text)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	reader := command("pg_recvlogical", "-h", dir, "-p", "5443", "-U", "postgres", "-d",
 		"postgres", "--slot", "cdc", "--start", "-f", "/dev/null")
-	must(t, reader.Start())
+	must.Succeed(t, reader.Start())
 	defer func() {
-		must(t, reader.Process.Kill())
+		must.Succeed(t, reader.Process.Kill())
 		_ = reader.Wait() // it was killed
 	}()
 	want := []logicalSlot{{"away", false}, {"cdc", true}}
 	for begun := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		l, err := readLogical(t.Context(), conn)
-		must(t, err)
+		must.Succeed(t, err)
 		if slices.Equal(l.slots, want) && slices.Equal(l.subscriptions, []string{"postgres.warehouse"}) {
 			return
 		}
 		if time.Since(begun) > 2*time.Minute {
 			t.Fatalf("got %+v", l)
 		}
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
+	"pgha/tests/must"
 )
 
 func TestCheckCleanupIsRetried(t *testing.T) {
@@ -23,7 +24,7 @@ func TestCheckCleanupIsRetried(t *testing.T) {
 	r := New(n, Host{LocalPostgres: &fakePostgres{}})
 	r.currentJob = ""
 	leftover := r.workspace(checkName).Dir
-	must(t, os.MkdirAll(leftover, 0o700))
+	must.Succeed(t, os.MkdirAll(leftover, 0o700))
 	n.Problem(api.CodeScratchServers, errors.New("busy"))
 	r.cleanUpCheck(t.Context())
 	if _, err := os.Stat(leftover); !errors.Is(err, fs.ErrNotExist) || len(n.Problems()) > 0 || r.currentJob != "" {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/tests/must"
 )
 
 func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
@@ -17,23 +18,23 @@ func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	ctx := t.Context()
 	execSQL(t, s.live, "CREATE TABLE orders AS SELECT generate_series(1, 10000) AS id")
 	execSQL(t, s.live, "CREATE INDEX orders_id ON orders (id)")
-	must(t, s.engine.Backup(ctx, 1, true, nil))
-	must(t, switchAndArchiveWAL(ctx, s.live)) // after the backup: the heartbeat comes with the WAL
+	must.Succeed(t, s.engine.Backup(ctx, 1, true, nil))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live)) // after the backup: the heartbeat comes with the WAL
 	p := s.workspace()
 	restored, err := p.restoreScratch(ctx, s.plan(t, target{}), false, progressHooks{})
-	must(t, err)
-	defer func() { must(t, restored.destroy(t.Context())) }()
+	must.Succeed(t, err)
+	defer func() { must.Succeed(t, restored.destroy(t.Context())) }()
 
 	restart := func() {
 		t.Helper()
 		restored.kill()
 		restored.scratchServer, err = (&recovery{Workspace: p}).replay(ctx, 0, nil)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	check := func(started time.Time) api.RestoreCheck {
 		t.Helper()
 		c, err := restored.checkIntegrity(ctx, api.RestoreCheck{Started: started}, time.Time{})
-		must(t, err)
+		must.Succeed(t, err)
 		restart() // the check stops the server
 		return c
 	}
@@ -45,21 +46,21 @@ func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
 	}
 
 	conn, err := restored.connect(ctx, "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	file := filepath.Join(p.dataDir(), queryString(t, conn, "SELECT pg_relation_filepath('orders_id')"))
 	table := filepath.Join(p.dataDir(), queryString(t, conn, "SELECT pg_relation_filepath('orders')"))
 	execSQL(t, conn, "CHECKPOINT")
-	must(t, conn.Close(ctx))
-	must(t, os.Truncate(table, 0))
+	must.Succeed(t, conn.Close(ctx))
+	must.Succeed(t, os.Truncate(table, 0))
 	if c := check(time.Now()); !c.Damaged || !strings.Contains(c.Problem, "database postgres, table public.orders") {
 		t.Errorf("one with an emptied table: %+v", c)
 	}
 	pages, err := os.ReadFile(file)
-	must(t, err)
+	must.Succeed(t, err)
 	for i := 3*8192 + 100; i < 4*8192; i++ { // a leaf of the index
 		pages[i] = 0x5a
 	}
-	must(t, os.WriteFile(file, pages, 0o600))
+	must.Succeed(t, os.WriteFile(file, pages, 0o600))
 	restart() // the server has the page in its cache
 	if c := check(time.Now()); !strings.Contains(c.Problem, "is damaged") || !strings.Contains(c.Problem, "orders_id") {
 		t.Errorf("one with a damaged index: %+v", c)

@@ -15,6 +15,7 @@ import (
 	"pgha/internal/base/fsx"
 	"pgha/internal/ops/restore/external"
 	"pgha/internal/pg/patroni"
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
@@ -40,21 +41,21 @@ func (s asideServer) startServer(t *testing.T) {
 	t.Helper()
 	s.fixture.run(t, "pg_ctl", "start", "-D", s.dataDir(), "-w", "-t", "120", "-l", s.logPath(), "-o", "-F -h '' -k "+s.SocketDir()+
 		" -c wal_level=logical -c max_logical_replication_workers=0 -c hot_standby=off -c restore_command=false")
-	must(t, s.waitReady(t.Context(), nil))
+	must.Succeed(t, s.waitReady(t.Context(), nil))
 }
 
 // recoverAfter stops the server and takes it through the recovery of an undo.
 func (s asideServer) recoverAfter(t *testing.T, shutdownMode string) {
 	t.Helper()
 	s.fixture.run(t, "pg_ctl", "stop", "-D", s.dataDir(), "-m", shutdownMode)
-	must(t, s.holdUnlogged())
+	must.Succeed(t, s.holdUnlogged())
 	s.write(t, "recovery.signal", "")
 	s.startServer(t)
 }
 
 func (s asideServer) write(t *testing.T, name, text string) {
 	t.Helper()
-	must(t, fsx.WriteFile(filepath.Join(s.dataDir(), name), []byte(text), 0o600, s.UID, s.GID))
+	must.Succeed(t, fsx.WriteFile(filepath.Join(s.dataDir(), name), []byte(text), 0o600, s.UID, s.GID))
 }
 
 func (s asideServer) psql(t *testing.T, database, script string) string {
@@ -79,7 +80,7 @@ func (s asideServer) reconcile(t *testing.T, state external.State, wantInNotes .
 	t.Helper()
 	s.external = state
 	notes, err := s.reconcileExternal(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	if len(notes) != len(wantInNotes) {
 		t.Fatalf("got the notes %q, want %q", notes, wantInNotes)
 	}
@@ -140,24 +141,24 @@ CREATE UNLOGGED TABLE lines TABLESPACE t AS VALUES ('\.'), (E'a\nb')`)
 
 	// Neither a failed export nor a crash loses the rows.
 	exports := unloggedExportDir(s.dataDir())
-	must(t, os.WriteFile(exports, nil, 0o600))
+	must.Succeed(t, os.WriteFile(exports, nil, 0o600))
 	s.recoverAfter(t, "fast")
 	if _, err := s.reconcileExternal(t.Context()); err == nil {
 		t.Fatal("the export succeeded without a directory")
 	}
-	must(t, os.Remove(exports))
+	must.Succeed(t, os.Remove(exports))
 	for _, mode := range []string{"immediate", "immediate", "fast"} {
 		s.recoverAfter(t, mode)
 		s.reconcile(t, external.State{}, exports)
 	}
 	script, err := os.ReadFile(filepath.Join(exports, "..%2Fit%27s.sql"))
-	must(t, err)
+	must.Succeed(t, err)
 	s.psql(t, database, string(script))
 	s.expect(t, database, rows, want)
 	s.expect(t, database, "INSERT INTO "+table+" DEFAULT VALUES RETURNING id > 5", "t")
 
 	// The files of a crashed server are not trusted.
-	must(t, os.RemoveAll(exports))
+	must.Succeed(t, os.RemoveAll(exports))
 	s.recoverAfter(t, "immediate")
 	s.reconcile(t, external.State{})
 	s.expect(t, database, "TABLE lines", "")
@@ -183,7 +184,7 @@ CREATE FOREIGN DATA WRAPPER other; CREATE SERVER erp FOREIGN DATA WRAPPER other 
 	s.write(t, "postgresql.base.conf", "include 'jobs.conf'")
 	s.write(t, "postgresql.conf", "include 'postgresql.base.conf'\nshared_preload_libraries = 'pg_net'")
 	s.write(t, patroni.AutoConf, `shared_preload_libraries = '"$libdir/pg_cron", auto_explain'`)
-	must(t, s.disableStagingJobs(t.Context()))
+	must.Succeed(t, s.disableStagingJobs(t.Context()))
 	preloads := func(want string) {
 		t.Helper()
 		if got, err := s.runTool(t.Context(), "postgres", "-C", "shared_preload_libraries", "-D", s.dataDir()); err != nil ||

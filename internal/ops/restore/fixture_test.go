@@ -19,6 +19,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/postgres"
 	"pgha/supervisor"
+	"pgha/tests/must"
 )
 
 // fixture is a running PostgreSQL that archives into a directory.
@@ -47,17 +48,17 @@ func (f *fixture) run(t *testing.T, program string, args ...string) {
 func (f *fixture) mkdir(t *testing.T, name string) string {
 	t.Helper()
 	dir := filepath.Join(f.dir, name)
-	must(t, os.Mkdir(dir, 0o700))
-	must(t, os.Chown(dir, int(f.user.Uid), int(f.user.Gid)))
+	must.Succeed(t, os.Mkdir(dir, 0o700))
+	must.Succeed(t, os.Chown(dir, int(f.user.Uid), int(f.user.Gid)))
 	return dir
 }
 
 // backUp takes a full backup and waits until the current time is restorable from it.
 func (f *fixture) backUp(t *testing.T) {
 	t.Helper()
-	must(t, f.engine.Backup(t.Context(), 1, true, nil))
+	must.Succeed(t, f.engine.Backup(t.Context(), 1, true, nil))
 	info, err := f.engine.Info(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	for time.Now().Before(restorableFrom(info.Backups[0])) {
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -67,7 +68,7 @@ func (f *fixture) backUp(t *testing.T) {
 func (f *fixture) plan(t *testing.T, to target) recoveryPlan {
 	t.Helper()
 	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), f.engine, to)
-	must(t, err)
+	must.Succeed(t, err)
 	return plan
 }
 
@@ -93,14 +94,14 @@ func newFixture(t *testing.T) *fixture {
 func newFixtureWith(t *testing.T, env []string, moreSettings string) *fixture {
 	t.Helper()
 	versions, err := host.PostgresBinDirs()
-	must(t, err)
+	must.Succeed(t, err)
 	uid, gid, groups, err := host.LookupUser("postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	// Not t.TempDir: the PostgreSQL user needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pgharestore")
-	must(t, err)
-	must(t, os.Chown(dir, int(uid), int(gid)))
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	must.Succeed(t, err)
+	must.Succeed(t, os.Chown(dir, int(uid), int(gid)))
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
 	s := &fixture{dir: dir, bin: versions[0].BinDir, user: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
 
 	data, socket := s.mkdir(t, "live"), s.mkdir(t, "socket")
@@ -109,9 +110,9 @@ func newFixtureWith(t *testing.T, env []string, moreSettings string) *fixture {
 			ID: "shop", RetentionDays: 1}},
 		DataDir: data, SocketDir: socket, Port: scratchPort, LockDir: filepath.Join(dir, "lock"), Processes: 2,
 	}.Render()
-	must(t, err)
+	must.Succeed(t, err)
 	conf := filepath.Join(dir, "pgbackrest.conf")
-	must(t, os.WriteFile(conf, []byte(text), 0o644))
+	must.Succeed(t, os.WriteFile(conf, []byte(text), 0o644))
 	s.engine = pgbackrest.Runner{Config: conf, User: s.user}
 
 	s.run(t, "initdb", "-D", data, "--no-sync", "--data-checksums", "-U", "postgres", "-A", "trust")
@@ -119,19 +120,19 @@ func newFixtureWith(t *testing.T, env []string, moreSettings string) *fixture {
 	settings := fmt.Sprintf("listen_addresses = ''\nunix_socket_directories = '%s'\nshared_buffers = 16MB\nfsync = off\nmax_connections = 130\nsynchronous_standby_names = 'n2'\nsynchronous_commit = local\narchive_mode = on\narchive_command = '%s'\n",
 		socket, pgbackrest.PushCommand(conf))
 	settings += "autovacuum = off\n" // the tests count transactions
-	must(t, os.WriteFile(filepath.Join(data, "postgresql.auto.conf"), []byte(settings+moreSettings), 0o600))
-	must(t, os.Chown(filepath.Join(data, "postgresql.auto.conf"), int(uid), int(gid)))
+	must.Succeed(t, os.WriteFile(filepath.Join(data, "postgresql.auto.conf"), []byte(settings+moreSettings), 0o600))
+	must.Succeed(t, os.Chown(filepath.Join(data, "postgresql.auto.conf"), int(uid), int(gid)))
 	s.env = env
 	s.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(dir, "live.log"))
 	s.env = nil
 	t.Cleanup(func() { s.run(t, "pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 	c, err := postgres.SuperuserConfig(socket, scratchPort)
-	must(t, err)
+	must.Succeed(t, err)
 	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
 	s.live, err = pgx.ConnectConfig(t.Context(), c)
-	must(t, err)
-	t.Cleanup(func() { must(t, s.live.Close(context.Background())) })
-	must(t, s.engine.CreateStanza(t.Context()))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, s.live.Close(context.Background())) })
+	must.Succeed(t, s.engine.CreateStanza(t.Context()))
 	return s
 }
 

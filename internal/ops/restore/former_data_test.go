@@ -12,6 +12,7 @@ import (
 	"pgha/api"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
+	"pgha/tests/must"
 )
 
 func TestDecideFormerExpiry(t *testing.T) {
@@ -94,14 +95,14 @@ func TestDeleteLinkedDirsKeepsOtherFiles(t *testing.T) {
 	root := t.TempDir()
 	path := func(name string) string { return filepath.Join(root, name) }
 	link := func(data, name, to string) {
-		must(t, os.MkdirAll(filepath.Dir(filepath.Join(path(data), name)), 0o700))
-		must(t, os.Symlink(path(to), filepath.Join(path(data), name)))
+		must.Succeed(t, os.MkdirAll(filepath.Dir(filepath.Join(path(data), name)), 0o700))
+		must.Succeed(t, os.Symlink(path(to), filepath.Join(path(data), name)))
 	}
 	deleted := []string{"fast/PG_15_202209061", "own/pgha.20261220T100000-2", "wal/000000010000000000000001", "wal/archive_status"}
 	retained := []string{"fast/notes",
 		"fast/pgha.20261221T100000-1/PG_15_202209061", "shared/PG_15_202209061", "wal/pgha.20261221T100000-pg_wal"}
 	for _, d := range append(deleted, retained...) {
-		must(t, os.MkdirAll(path(d), 0o700))
+		must.Succeed(t, os.MkdirAll(path(d), 0o700))
 	}
 	link("former", "pg_tblspc/1", "fast")
 	link("former", "pg_tblspc/2", "own/pgha.20261220T100000-2")
@@ -111,7 +112,7 @@ func TestDeleteLinkedDirsKeepsOtherFiles(t *testing.T) {
 	link("living", "pg_tblspc/3", "shared")
 
 	for range 2 {
-		must(t, deleteLinkedDirs(path("former"), path("living")))
+		must.Succeed(t, deleteLinkedDirs(path("former"), path("living")))
 	}
 	for _, d := range deleted {
 		if _, err := os.Stat(path(d)); !errors.Is(err, fs.ErrNotExist) {

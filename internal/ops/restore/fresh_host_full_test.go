@@ -12,6 +12,7 @@ import (
 
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 )
 
 // flakyEngine records the last restore's options and can simulate an unreachable repository.
@@ -43,13 +44,13 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 	locale := queryString(t, s.live, "SELECT datcollate::text FROM pg_database WHERE datname = 'postgres'")
 	s.backUp(t)
 	execSQL(t, s.live, "UPDATE pg_database SET datcollate = 'tlh_XX.UTF-8' WHERE datname = 'postgres'")
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 
 	b := s.freshHost()
 	engine := &flakyEngine{Engine: s.engine}
 	b.Engine = engine
 	f, err := b.FindSource(ctx, "")
-	must(t, err)
+	must.Succeed(t, err)
 	refused := func(want string) {
 		t.Helper()
 		if err := b.CheckStorage(ctx, f); err == nil || !strings.Contains(err.Error(), want) {
@@ -57,17 +58,19 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 		}
 	}
 	refused("has another database's files: move " + tablespace + "/PG_")
-	must(t, os.Rename(tablespace, tablespace+".live"))
+	must.Succeed(t, os.Rename(tablespace, tablespace+".live"))
 	// needed by the fixture's cleanup
-	defer func() { must(t, errors.Join(os.RemoveAll(tablespace), os.Rename(tablespace+".live", tablespace))) }()
+	defer func() {
+		must.Succeed(t, errors.Join(os.RemoveAll(tablespace), os.Rename(tablespace+".live", tablespace)))
+	}()
 	refused("the tablespace in " + tablespace + " has no directory: create it with")
 	s.mkdir(t, "space")
-	must(t, b.CheckStorage(ctx, f))
-	must(t, os.WriteFile(filepath.Join(tablespace, "note"), nil, 0o600))
+	must.Succeed(t, b.CheckStorage(ctx, f))
+	must.Succeed(t, os.WriteFile(filepath.Join(tablespace, "note"), nil, 0o600))
 
 	files := func() []string {
 		all, err := filepath.Glob(filepath.Join(tablespace, "*"))
-		must(t, err)
+		must.Succeed(t, err)
 		return all
 	}
 	report := func(string, ...any) {}
@@ -79,7 +82,7 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 	if _, err := b.Restore(ctx, f, report); !errors.Is(err, engine.err) || !errors.As(err, new(ResumableError)) {
 		t.Errorf("cut off while it copies, at first: %v", err)
 	}
-	must(t, b.Clear(ctx))
+	must.Succeed(t, b.Clear(ctx))
 	engine.err, engine.failMidCopy = nil, false
 	for _, wantDelta := range []bool{false, true} {
 		_, err := b.Restore(ctx, f, report)
@@ -95,7 +98,7 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 		t.Errorf("without the store, when there is a copy: %v", err)
 	}
 	engine.err = nil
-	must(t, b.Clear(ctx))
+	must.Succeed(t, b.Clear(ctx))
 	if left := files(); len(left) != 1 || filepath.Base(left[0]) != "note" {
 		t.Errorf("in the tablespace's directory are left %s", left)
 	}
@@ -105,13 +108,13 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 	}
 	// Simulate installing the locale.
 	execSQL(t, s.live, "UPDATE pg_database SET datcollate = '"+locale+"' WHERE datname = 'postgres'")
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 	f, err = b.FindSource(ctx, "")
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = b.Restore(ctx, f, report)
-	must(t, err)
+	must.Succeed(t, err)
 	if left, err := patroni.InspectDataDir(b.dataDir()); err != nil || !engine.last.Delta || !left.CleanShutdown || !left.HasTablespaces {
 		t.Errorf("the database is %+v, %v, copied as %+v", left, err, engine.last)
 	}
-	must(t, b.Clear(ctx))
+	must.Succeed(t, b.Clear(ctx))
 }

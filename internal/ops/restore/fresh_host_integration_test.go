@@ -13,6 +13,7 @@ import (
 
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
@@ -23,9 +24,9 @@ func TestFreshHostRestoresLostDatabase(t *testing.T) {
 	s.backUp(t)
 	execSQL(t, s.live, "INSERT INTO orders SELECT generate_series(1, 100)")
 	var afterInsert time.Time
-	must(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&afterInsert))
+	must.Succeed(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&afterInsert))
 	execSQL(t, s.live, "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false)")
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 
 	b := s.freshHost()
 	p := b.Workspace
@@ -33,40 +34,40 @@ func TestFreshHostRestoresLostDatabase(t *testing.T) {
 		t.Errorf("a time before the backup: %v", err)
 	}
 	f, err := b.FindSource(ctx, "")
-	must(t, err)
+	must.Succeed(t, err)
 	if f.Major < 13 || f.Size == 0 || f.To != latestKeyword || f.LastArchived().IsZero() {
 		t.Errorf("found is %+v", f)
 	}
-	must(t, b.CheckStorage(ctx, f))
+	must.Succeed(t, b.CheckStorage(ctx, f))
 	var messages []string
 	report := func(format string, _ ...any) { messages = append(messages, format) }
 	for range 2 { // idempotent
 		at, err := b.Restore(ctx, f, report)
-		must(t, err)
+		must.Succeed(t, err)
 		if time.Since(at) > time.Hour {
 			t.Errorf("the last commit is told as of %s", at)
 		}
 	}
 	info, err := patroni.InspectDataDir(p.dataDir())
-	must(t, err)
+	must.Succeed(t, err)
 	if !info.CleanShutdown || info.Standby || info.Running || info.HasBackupLabel {
 		t.Errorf("the database is left as %+v", info)
 	}
 	conf, err := os.ReadFile(filepath.Join(p.dataDir(), patroni.AutoConf))
-	must(t, err)
+	must.Succeed(t, err)
 	if strings.Contains(string(conf), "\nrestore_command") || !strings.Contains(string(conf), "max_connections = 130") {
 		t.Errorf("its settings are: %s", conf)
 	}
 	// The new timeline is queued for archiving from its start.
 	ready, err := filepath.Glob(filepath.Join(p.dataDir(), "pg_wal", "archive_status", "00000002*.ready"))
-	must(t, err)
+	must.Succeed(t, err)
 	if len(ready) < 2 {
 		t.Errorf("of the new timeline wait %v", ready)
 	}
 
 	b.Clone = true
 	earlier, err := b.FindSource(ctx, afterInsert.UTC().Format("2006-01-02 15:04:05.999999-07"))
-	must(t, err)
+	must.Succeed(t, err)
 	if at, err := b.Restore(ctx, earlier, report); err != nil {
 		t.Errorf("restore to %s: %v", afterInsert, err)
 	} else if at.After(afterInsert) {
@@ -74,11 +75,11 @@ func TestFreshHostRestoresLostDatabase(t *testing.T) {
 	}
 
 	execSQL(t, s.live, "INSERT INTO orders VALUES (101)") // the original is still running
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 	if err := b.WaitArchiveIdle(ctx, f, report); err == nil || !strings.Contains(err.Error(), "a node is still writing") {
 		t.Errorf("a cluster that lives was taken for lost: %v", err)
 	}
-	must(t, b.Clear(context.Background()))
+	must.Succeed(t, b.Clear(context.Background()))
 }
 
 // Missing libraries and locales must be detected before the copy.
@@ -95,7 +96,7 @@ func TestCheckCanStart(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	must(t, b.CheckCanStart(t.Context(), Source{Major: 15},
+	must.Succeed(t, b.CheckCanStart(t.Context(), Source{Major: 15},
 		map[string]string{"lc_time": "C", "lc_messages": "C.UTF-8", "work_mem": "8MB", "shared_preload_libraries": "pg_stat_statements"}))
 }
 
@@ -103,18 +104,18 @@ func TestCheckCanStart(t *testing.T) {
 func TestReplayResumesAfterRepoFailure(t *testing.T) {
 	s := newFixture(t)
 	ctx := t.Context()
-	must(t, s.engine.Backup(ctx, 1, true, nil))
+	must.Succeed(t, s.engine.Backup(ctx, 1, true, nil))
 	info, err := s.engine.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	execSQL(t, s.live, "CREATE TABLE orders AS SELECT 1 AS id")
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 	execSQL(t, s.live, "INSERT INTO orders VALUES (2)")
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 
 	b := FreshHost{Workspace: s.workspace()}
-	must(t, b.mkdir(b.Dir))
-	must(t, b.mkdir(b.dataDir()))
-	must(t, s.engine.Restore(ctx, pgbackrest.RestoreOptions{Repo: 1, Dir: b.dataDir()}, nil))
+	must.Succeed(t, b.mkdir(b.Dir))
+	must.Succeed(t, b.mkdir(b.dataDir()))
+	must.Succeed(t, s.engine.Restore(ctx, pgbackrest.RestoreOptions{Repo: 1, Dir: b.dataDir()}, nil))
 	unavailable := info.Backups[0].To
 	unavailable.File += 2
 	repoUpFile := filepath.Join(s.dir, "answers")
@@ -124,18 +125,18 @@ func TestReplayResumesAfterRepoFailure(t *testing.T) {
 	restored, err := b.newRecovery(func(format string, args ...any) {
 		if text := fmt.Sprintf(format, args...); !strings.HasPrefix(text, replayedText) {
 			messages = append(messages, text)
-			must(t, os.WriteFile(repoUpFile, nil, 0o644))
+			must.Succeed(t, os.WriteFile(repoUpFile, nil, 0o644))
 		}
 	}).replay(ctx, 1, map[string]string{"restore_command": get})
-	must(t, err)
+	must.Succeed(t, err)
 	if len(messages) != 1 || !strings.Contains(messages[0], "stopped at the WAL file "+unavailable.String()) {
 		t.Errorf("it says %q", messages)
 	}
 	conn, err := restored.connect(ctx, "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	if got := queryString(t, conn, "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders"); got != "1 2" {
 		safety.WrongRestoredData.Errorf(t, "there are the orders %q", got)
 	}
-	must(t, conn.Close(ctx))
-	must(t, restored.destroy(ctx))
+	must.Succeed(t, conn.Close(ctx))
+	must.Succeed(t, restored.destroy(ctx))
 }

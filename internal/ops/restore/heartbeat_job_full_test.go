@@ -10,6 +10,7 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/poll"
+	"pgha/tests/must"
 )
 
 func TestIdlePrimarySkipsHeartbeats(t *testing.T) {
@@ -21,13 +22,13 @@ func TestIdlePrimarySkipsHeartbeats(t *testing.T) {
 		t.Helper()
 		const nextTransaction = "SELECT txid_snapshot_xmax(txid_current_snapshot())::text"
 		for i, writes := range want {
-			must(t, poll.Until(ctx, 50*time.Millisecond, time.Minute, func() (bool, error) {
+			must.Succeed(t, poll.Until(ctx, 50*time.Millisecond, time.Minute, func() (bool, error) {
 				var backlog bool
 				err := f.live.QueryRow(ctx, activitySQL).Scan(nil, nil, &backlog)
 				return !backlog, err
 			}))
 			before := queryString(t, f.live, nextTransaction)
-			must(t, w.beat(ctx, f.live, doubtfulClock, markAlive))
+			must.Succeed(t, w.beat(ctx, f.live, doubtfulClock, markAlive))
 			if got := queryString(t, f.live, nextTransaction) != before; got != writes {
 				t.Fatalf("%s, run %d: a heartbeat is written: %t, want %t", situation, i+1, got, writes)
 			}
@@ -35,7 +36,7 @@ func TestIdlePrimarySkipsHeartbeats(t *testing.T) {
 	}
 	expect("after the start", true, true, false)
 	source, err := f.freshHost().FindSource(ctx, "")
-	must(t, err)
+	must.Succeed(t, err)
 	if source.listed.Alive.IsZero() {
 		t.Error("a disaster recovery does not see the idle primary")
 	}

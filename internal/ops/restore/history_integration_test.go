@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
@@ -21,9 +22,9 @@ func TestRestoreAbandonedTimeline(t *testing.T) {
 	s.backUp(t)
 	execSQL(t, s.live, "INSERT INTO orders VALUES (1)")
 	var afterFirst time.Time
-	must(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&afterFirst))
+	must.Succeed(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&afterFirst))
 	execSQL(t, s.live, "INSERT INTO orders VALUES (2)")
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 
 	// The timelines are told apart by file times, which have whole seconds.
 	for archived := time.Now().Unix(); time.Now().Unix() == archived; {
@@ -35,29 +36,29 @@ func TestRestoreAbandonedTimeline(t *testing.T) {
 	serve := func(to, want string) (f Source) {
 		t.Helper()
 		f, err := b.FindSource(ctx, to)
-		must(t, err)
+		must.Succeed(t, err)
 		_, err = b.Restore(ctx, f, t.Logf)
-		must(t, err)
-		must(t, os.MkdirAll(p.RunDir, 0o711))
-		must(t, p.mkdir(p.SocketDir()))
+		must.Succeed(t, err)
+		must.Succeed(t, os.MkdirAll(p.RunDir, 0o711))
+		must.Succeed(t, p.mkdir(p.SocketDir()))
 		restored, err := p.start(ctx, false, []string{"-c", "unix_socket_directories=" + p.SocketDir(),
 			"-c", "archive_command=" + pgbackrest.PushCommand(s.engine.Config) + " --pg1-path=" + p.dataDir()})
-		must(t, err)
-		defer func() { must(t, restored.shutDown(ctx)) }()
-		must(t, restored.waitReady(ctx, nil))
+		must.Succeed(t, err)
+		defer func() { must.Succeed(t, restored.shutDown(ctx)) }()
+		must.Succeed(t, restored.waitReady(ctx, nil))
 		conn, err := restored.connect(ctx, "postgres")
-		must(t, err)
-		defer func() { must(t, conn.Close(ctx)) }()
+		must.Succeed(t, err)
+		defer func() { must.Succeed(t, conn.Close(ctx)) }()
 		if got := queryString(t, conn, "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders"); got != want {
 			safety.WrongRestoredData.Errorf(t, "as of %q there are the orders %q, want %q", to, got, want)
 		}
 		execSQL(t, conn, "INSERT INTO orders VALUES (3)")
-		must(t, switchAndArchiveWAL(ctx, conn))
+		must.Succeed(t, switchAndArchiveWAL(ctx, conn))
 		return f
 	}
 	serve(afterFirst.UTC().Format("2006-01-02 15:04:05.999999-07"), "1")
 	f, err := b.FindSource(ctx, "")
-	must(t, err)
+	must.Succeed(t, err)
 	_, to, found := strings.Cut(f.To, `--to "`)
 	if !found {
 		t.Fatalf("the newest state is told as %s", f.To)
@@ -66,5 +67,5 @@ func TestRestoreAbandonedTimeline(t *testing.T) {
 	if f := serve("", "1 2 3"); f.plan.highestTimeline != 3 {
 		t.Errorf("the second attempt has begun timeline %d", f.plan.highestTimeline)
 	}
-	must(t, b.Clear(ctx))
+	must.Succeed(t, b.Clear(ctx))
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 func TestDecideSpaceByDisk(t *testing.T) {
@@ -58,20 +60,20 @@ func TestFinalizeLinkedDirsResumes(t *testing.T) {
 	data, tablespace := filepath.Join(dir, "data"), filepath.Join(dir, "space")
 	p := linkedDir{tablespaceLinkDir + "/1", filepath.Join(tablespace, "pgha.making-1")}
 	for _, d := range []string{filepath.Join(data, tablespaceLinkDir), p.path} {
-		must(t, os.MkdirAll(d, 0o700))
+		must.Succeed(t, os.MkdirAll(d, 0o700))
 	}
-	must(t, os.Symlink(p.path, filepath.Join(data, p.link)))
-	must(t, os.Rename(p.path, p.finalPath(id))) // simulate a power loss after the rename
-	must(t, finalizeLinkedDirs(data, id))
+	must.Succeed(t, os.Symlink(p.path, filepath.Join(data, p.link)))
+	must.Succeed(t, os.Rename(p.path, p.finalPath(id))) // simulate a power loss after the rename
+	must.Succeed(t, finalizeLinkedDirs(data, id))
 	dirs, err := listLinkedDirs(data)
-	must(t, err)
+	must.Succeed(t, err)
 	if len(dirs) != 1 || dirs[0].path != p.finalPath(id) || dirs[0].baseDir() != tablespace {
 		t.Errorf("its parts are %v", dirs)
 	}
 	// An existing directory must not be replaced.
-	must(t, os.Mkdir(p.path, 0o700))
-	must(t, os.Remove(filepath.Join(data, p.link)))
-	must(t, os.Symlink(p.path, filepath.Join(data, p.link)))
+	must.Succeed(t, os.Mkdir(p.path, 0o700))
+	must.Succeed(t, os.Remove(filepath.Join(data, p.link)))
+	must.Succeed(t, os.Symlink(p.path, filepath.Join(data, p.link)))
 	if err := finalizeLinkedDirs(data, id); err == nil || !strings.Contains(err.Error(), "is in the way") {
 		t.Errorf("a tablespace has taken the place of another: %v", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/tests/must"
 )
 
 func TestDecideMayRun(t *testing.T) {
@@ -148,19 +149,19 @@ func TestStateAfterAbort(t *testing.T) {
 func TestSwapDirsResumes(t *testing.T) {
 	write := func(dir, name, text string) {
 		t.Helper()
-		must(t, os.MkdirAll(dir, 0o700))
-		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+		must.Succeed(t, os.MkdirAll(dir, 0o700))
+		must.Succeed(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	for name, interrupt := range map[string]func(data, restored, former string){
 		"at once":           func(string, string, string) {},
-		"the data is moved": func(data, _, former string) { must(t, os.Rename(data, former)) },
+		"the data is moved": func(data, _, former string) { must.Succeed(t, os.Rename(data, former)) },
 		"and an empty one is there": func(data, _, former string) {
-			must(t, os.Rename(data, former))
-			must(t, os.Mkdir(data, 0o700))
+			must.Succeed(t, os.Rename(data, former))
+			must.Succeed(t, os.Mkdir(data, 0o700))
 		},
 		"both are moved": func(data, restored, former string) {
-			must(t, os.Rename(data, former))
-			must(t, os.Rename(restored, data))
+			must.Succeed(t, os.Rename(data, former))
+			must.Succeed(t, os.Rename(restored, data))
 		},
 	} {
 		dir := t.TempDir()

@@ -15,6 +15,7 @@ import (
 
 	"pgha/internal/pg/pgbackrest"
 	"pgha/internal/pg/postgres"
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
@@ -24,12 +25,12 @@ func (f *fixture) startLive(t *testing.T) (conn *pgx.Conn, stop func()) {
 	data := filepath.Join(f.dir, "live")
 	f.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(f.dir, "again.log"))
 	c, err := postgres.SuperuserConfig(filepath.Join(f.dir, "socket"), scratchPort)
-	must(t, err)
+	must.Succeed(t, err)
 	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
 	conn, err = pgx.ConnectConfig(t.Context(), c)
-	must(t, err)
+	must.Succeed(t, err)
 	return conn, func() {
-		must(t, conn.Close(context.Background()))
+		must.Succeed(t, conn.Close(context.Background()))
 		f.run(t, "pg_ctl", "stop", "-D", data, "-s", "-w", "-m", "fast")
 	}
 }
@@ -46,10 +47,10 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 
 	// Write the first heartbeat while another session creates its table.
 	c, err := postgres.SuperuserConfig(filepath.Join(s.dir, "socket"), scratchPort)
-	must(t, err)
+	must.Succeed(t, err)
 	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
 	other, err := pgx.ConnectConfig(ctx, c)
-	must(t, err)
+	must.Succeed(t, err)
 	execSQL(t, other, "BEGIN")
 	execSQL(t, other, heartbeatTableSQL)
 	written := make(chan error, 1)
@@ -58,51 +59,51 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	execSQL(t, other, "COMMIT")
-	must(t, <-written)
-	must(t, other.Close(ctx))
+	must.Succeed(t, <-written)
+	must.Succeed(t, other.Close(ctx))
 
-	must(t, s.engine.Backup(ctx, 1, true, nil))
+	must.Succeed(t, s.engine.Backup(ctx, 1, true, nil))
 	info, err := s.engine.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	backup := info.Backups[0]
 	for time.Now().Before(restorableFrom(backup)) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	execSQL(t, s.live, "INSERT INTO orders VALUES (1)")
 	var before time.Time
-	must(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&before))
+	must.Succeed(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&before))
 	execSQL(t, s.live, "INSERT INTO orders VALUES (2)")
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 	live := filepath.Join(s.dir, "live")
 	s.run(t, "pg_ctl", "stop", "-D", live, "-s", "-w", "-m", "fast")
 	t.Cleanup(func() { s.run(t, "pg_ctl", "start", "-D", live, "-s", "-w", "-l", filepath.Join(s.dir, "end.log")) }) // the fixture stops it
 
 	wal := filepath.Join(s.dir, "wal")
-	must(t, os.Rename(filepath.Join(live, walDir), wal))
-	must(t, os.Symlink(wal, filepath.Join(live, walDir)))
+	must.Succeed(t, os.Rename(filepath.Join(live, walDir), wal))
+	must.Succeed(t, os.Symlink(wal, filepath.Join(live, walDir)))
 
 	p := s.workspace()
 	plan := s.plan(t, target{at: before})
 	const rows = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders"
 	result, err := p.replacementRecovery(live, plan, progressHooks{}).restoreDurable(ctx, plan)
-	must(t, err)
+	must.Succeed(t, err)
 	if result.Timeline != 2 || result.Databases != 2 || result.Size == 0 || result.Newest.After(before) {
 		t.Errorf("the restored database is told as %+v", result)
 	}
 	conf, err := os.ReadFile(filepath.Join(p.dataDir(), "postgresql.auto.conf"))
-	must(t, err)
+	must.Succeed(t, err)
 	if strings.Contains(string(conf), "recovery_target") || strings.Contains(string(conf), "\nrestore_command") {
 		t.Errorf("what the recovery was told is left: %s", conf)
 	}
 	for range 2 { // idempotent
-		must(t, finalizeLinkedDirs(p.dataDir(), "20261221T140259.000"))
+		must.Succeed(t, finalizeLinkedDirs(p.dataDir(), "20261221T140259.000"))
 	}
-	must(t, moveDir(live, live+".former"))
-	must(t, moveDir(p.dataDir(), live))
+	must.Succeed(t, moveDir(live, live+".former"))
+	must.Succeed(t, moveDir(p.dataDir(), live))
 	assertLinks := func(want map[string]string) {
 		t.Helper()
 		dirs, err := listLinkedDirs(live)
-		must(t, err)
+		must.Succeed(t, err)
 		for _, p := range dirs {
 			if want[p.baseDir()] != filepath.Base(p.path) {
 				t.Errorf("%s leads to %s", p.link, p.path)
@@ -120,7 +121,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	execSQL(t, conn, "INSERT INTO orders VALUES (3)")
 	execSQL(t, conn, "CREATE TABLESPACE short LOCATION '"+s.mkdir(t, "short")+"'") // newer than the backup
 	execSQL(t, conn, "DROP TABLESPACE short")
-	must(t, switchAndArchiveWAL(ctx, conn))
+	must.Succeed(t, switchAndArchiveWAL(ctx, conn))
 	stop()
 
 	// The former data must resume without replaying the later writes.
@@ -128,52 +129,52 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	former.Dir, former.existingData = "", live+".former"
 	for _, timeline := range []uint32{3, 3} { // idempotent
 		resumed, err := former.resume(ctx, pgbackrest.RestoreCommand(s.engine.Config, former.existingData), progressHooks{})
-		must(t, err)
+		must.Succeed(t, err)
 		if resumed.Timeline < timeline {
 			t.Errorf("the way back leads to timeline %d", resumed.Timeline)
 		}
 	}
 	for range 2 {
-		must(t, hideLinkedDirs(live, live+".former"))
+		must.Succeed(t, hideLinkedDirs(live, live+".former"))
 	}
 	for _, dir := range []string{tablespace, wal} {
 		if hidden, err := filepath.Glob(filepath.Join(dir, "pgsql_tmp.pgha.*")); len(hidden) != 1 || err != nil {
 			t.Errorf("what was undone is seen in %s", dir)
 		}
 	}
-	must(t, moveDir(live, live+".undone"))
-	must(t, moveDir(live+".former", live))
+	must.Succeed(t, moveDir(live, live+".undone"))
+	must.Succeed(t, moveDir(live+".former", live))
 	assertLinks(map[string]string{tablespace: "space", wal: "wal"})
 	conn, stop = s.startLive(t)
 	if got := queryString(t, conn, rows); got != "1 2" {
 		safety.WrongRestoredData.Errorf(t, "the way back leads to the orders %q", got)
 	}
 	execSQL(t, conn, "INSERT INTO orders VALUES (4)")
-	must(t, switchAndArchiveWAL(ctx, conn))
+	must.Succeed(t, switchAndArchiveWAL(ctx, conn))
 	stop()
 
 	stored, err := s.engine.Archive(ctx, 1, backup.Archive)
-	must(t, err)
+	must.Succeed(t, err)
 	if gaps := pgbackrest.FindGaps(stored, info.Backups, pgbackrest.DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("WAL seems to be missing: %+v", gaps)
 	}
 
 	// Restore the same backup to the end of each timeline: as a side instance, then by overwriting.
 	side, err := p.restoreScratch(ctx, s.plan(t, target{}), true, progressHooks{})
-	must(t, err)
+	must.Succeed(t, err)
 	conn, err = side.connect(ctx, "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	if got := queryString(t, conn, rows); got != "1 2 4" {
 		safety.WrongRestoredData.Errorf(t, "the newest history ends with the orders %q", got)
 	}
-	must(t, conn.Close(ctx))
-	must(t, side.destroy(ctx))
+	must.Succeed(t, conn.Close(ctx))
+	must.Succeed(t, side.destroy(ctx))
 	plan = s.plan(t, target{timeline: 2})
 	former.existingData = live
 	// Simulate timelines created while archiving was off.
 	former.highestTimeline = 9
 	overwritten, err := former.overwriteRecovery(plan, progressHooks{}).restoreDurable(ctx, plan)
-	must(t, err)
+	must.Succeed(t, err)
 	if all, err := listTimelines(live); err != nil || overwritten.Timeline != 10 || slices.Contains(all, 9) {
 		t.Errorf("the new history is timeline %d, beside %v, %v", overwritten.Timeline, all, err)
 	}

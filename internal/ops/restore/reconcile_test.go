@@ -9,6 +9,7 @@ import (
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/internal/node/programs"
+	"pgha/tests/must"
 	"pgha/tests/testetcd"
 )
 
@@ -16,8 +17,8 @@ import (
 func withEtcd(t *testing.T, n *node.Node) {
 	t.Helper()
 	c, stop, err := testetcd.Start(t.TempDir())
-	must(t, err)
-	t.Cleanup(func() { must(t, stop()) })
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, stop()) })
 	n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID))
 }
 
@@ -30,7 +31,7 @@ func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	ctx := t.Context()
 	reconcile := func(when string, want bool) {
 		t.Helper()
-		must(t, r.Reconcile(ctx))
+		must.Succeed(t, r.Reconcile(ctx))
 		if holds.IsDownExpected() != want {
 			t.Errorf("%s: Patroni is held: %v", when, !want)
 		}
@@ -41,8 +42,8 @@ func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	store := func(c restoreState) {
 		t.Helper()
 		_, rev, err := r.state.Fetch(ctx)
-		must(t, err)
-		must(t, r.saveState(ctx, c, rev))
+		must.Succeed(t, err)
+		must.Succeed(t, r.saveState(ctx, c, rev))
 		if err := r.saveState(ctx, c, rev); !errors.As(err, new(*cluster.Error)) {
 			t.Errorf("whoever comes second is told: %v", err)
 		}

@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
 func (f *fixture) now(t *testing.T) (to target) {
 	t.Helper()
-	must(t, f.live.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&to.at))
+	must.Succeed(t, f.live.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&to.at))
 	return to
 }
 
@@ -23,10 +24,10 @@ func (f *fixture) now(t *testing.T) (to target) {
 func (f *fixture) checkRestore(t *testing.T, to target, query, want string) string {
 	t.Helper()
 	got, err := f.workspace().restoreScratch(t.Context(), f.plan(t, to), true, progressHooks{})
-	must(t, err)
-	defer func() { must(t, got.destroy(t.Context())) }()
+	must.Succeed(t, err)
+	defer func() { must.Succeed(t, got.destroy(t.Context())) }()
 	rows, err := got.queryColumn(t.Context(), query)
-	must(t, err)
+	must.Succeed(t, err)
 	if strings.Join(rows, " ") != want {
 		safety.WrongRestoredData.Errorf(t, "%s: got %q, want %q", to, rows, want)
 	}
@@ -49,7 +50,7 @@ func TestRestoreBeforeDrop(t *testing.T) {
 	targets["1"] = s.now(t)
 	execSQL(t, s.live, "DROP TABLESPACE c")
 	execSQL(t, s.live, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'template1'") // as after an interrupted DROP
-	must(t, switchAndArchiveWAL(t.Context(), s.live))
+	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
 	const query = "SELECT id FROM public.orders UNION SELECT datname FROM pg_database WHERE length(datname) = 1 ORDER BY 1"
 	for want, to := range targets {
 		if warning := s.checkRestore(t, to, query, want); warning != "" {
@@ -66,13 +67,13 @@ func TestRestoreFromOlderBackup(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLE orders AS SELECT '1' AS id")
 	s.backUp(t)
 	execSQL(t, s.live, "INSERT INTO orders VALUES (2)")
-	must(t, s.engine.Backup(t.Context(), 1, false, nil))
+	must.Succeed(t, s.engine.Backup(t.Context(), 1, false, nil))
 	execSQL(t, s.live, "INSERT INTO orders VALUES (3)")
-	must(t, switchAndArchiveWAL(t.Context(), s.live))
+	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
 	manifests, err := filepath.Glob(filepath.Join(s.dir, "store/*/backup/main/*I/backup.manifest*"))
-	must(t, err)
+	must.Succeed(t, err)
 	for _, file := range manifests {
-		must(t, os.Truncate(file, 100))
+		must.Succeed(t, os.Truncate(file, 100))
 	}
 	if warning := s.checkRestore(t, target{}, "SELECT id FROM public.orders", "1 2 3"); !strings.Contains(warning, "I cannot be restored") {
 		t.Errorf("the warning about the skipped backup is %q", warning)
@@ -89,7 +90,7 @@ func TestRestoreWithRaisedPreparedLimit(t *testing.T) {
 	_ = s.live.Close(t.Context()) // the server has closed it
 	s.live, _ = s.startLive(t)
 	execSQL(t, s.live, "BEGIN; LOCK orders; PREPARE TRANSACTION 'xa'")
-	must(t, switchAndArchiveWAL(t.Context(), s.live))
+	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
 	if warning := s.checkRestore(t, target{}, "SELECT gid FROM pg_prepared_xacts", "xa"); warning != "" {
 		t.Error(warning)
 	}
@@ -101,16 +102,16 @@ func TestCheckReadsGINIndexes(t *testing.T) {
 	execSQL(t, s.live, "CHECKPOINT")
 	index := queryString(t, s.live, "SELECT pg_relation_filepath('tags')")
 	f, err := os.OpenFile(filepath.Join(s.dir, "live", index), os.O_WRONLY, 0)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = f.WriteAt([]byte("damage"), 12000)
-	must(t, err)
-	must(t, f.Close())
+	must.Succeed(t, err)
+	must.Succeed(t, f.Close())
 	s.backUp(t)
-	must(t, switchAndArchiveWAL(t.Context(), s.live))
+	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
 	got, err := s.workspace().restoreScratch(t.Context(), s.plan(t, target{}), false, progressHooks{})
-	must(t, err)
+	must.Succeed(t, err)
 	check, err := got.checkIntegrity(t.Context(), api.RestoreCheck{Started: time.Now()}, time.Time{})
-	must(t, got.destroy(t.Context()))
+	must.Succeed(t, got.destroy(t.Context()))
 	if err != nil || !strings.Contains(check.Problem, index) || !strings.Contains(got.Warning, "checksum errors") {
 		t.Errorf("the check reports %q and warns %q (%v)", check.Problem, got.Warning, err)
 	}

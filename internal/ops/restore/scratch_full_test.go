@@ -13,13 +13,14 @@ import (
 	"time"
 
 	"pgha/internal/pg/pgtool"
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
 // The copy is interrupted once by its caller and once by the next daemon.
 func TestInterruptedCopyIsCleanedUp(t *testing.T) {
 	s := newFixture(t)
-	must(t, s.engine.Backup(t.Context(), 1, true, nil))
+	must.Succeed(t, s.engine.Backup(t.Context(), 1, true, nil))
 	p := s.workspace()
 	interrupted := errors.New("interrupted")
 	for name, interrupt := range map[string]func(context.CancelCauseFunc){
@@ -28,7 +29,7 @@ func TestInterruptedCopyIsCleanedUp(t *testing.T) {
 			if pids, err := pgtool.Processes(p.dataDir()); len(pids) == 0 || err != nil {
 				t.Errorf("the copy on its way is not found: %v", err)
 			}
-			must(t, pgtool.KillAllIn(t.Context(), p.dataDir()))
+			must.Succeed(t, pgtool.KillAllIn(t.Context(), p.dataDir()))
 		},
 	} {
 		ctx, cancel := context.WithCancelCause(t.Context())
@@ -68,9 +69,9 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLESPACE fast LOCATION '"+tablespace+"'")
 	execSQL(t, s.live, "CREATE TABLE orders (id int PRIMARY KEY) TABLESPACE fast")
 	execSQL(t, s.live, "INSERT INTO orders SELECT generate_series(1, 100)")
-	must(t, s.engine.Backup(ctx, 1, true, nil))
+	must.Succeed(t, s.engine.Backup(ctx, 1, true, nil))
 	info, err := s.engine.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	backup := info.Backups[0]
 	for time.Now().Before(restorableFrom(backup)) {
 		time.Sleep(10 * time.Millisecond)
@@ -78,12 +79,12 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	execSQL(t, s.live, "INSERT INTO orders SELECT generate_series(101, 200)")
 	execSQL(t, s.live, `SELECT pg_create_restore_point('Ann''s \2027')`)
 	var before time.Time
-	must(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&before))
+	must.Succeed(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&before))
 	if count := countWritesSince(ctx, s.live, before); count >= 0 {
 		t.Errorf("before the first heartbeat %d transactions are counted", count)
 	}
 	execSQL(t, s.live, "DROP TABLE orders")
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 	for i := range 3 {
 		if count := countWritesSince(ctx, s.live, time.Now().Add(time.Hour)); count != int64(i) {
 			t.Errorf("after %d transactions %d are counted", i, count)
@@ -96,9 +97,9 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	for name, to := range map[string]target{"a time": {at: before}, "a point": {point: `Ann's \2027`}} {
 		var copied float64
 		side, err := p.restoreScratch(ctx, s.plan(t, to), true, progressHooks{copied: func(done float64) { copied = done }})
-		must(t, err)
+		must.Succeed(t, err)
 		conn, err := side.connect(ctx, "postgres")
-		must(t, err)
+		must.Succeed(t, err)
 		if got := queryString(t, conn, rows); got != "200 200" {
 			safety.WrongRestoredData.Errorf(t, "%s: the dropped table has %s", name, got)
 		}
@@ -118,8 +119,8 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 		if at := lastCommitFromLog(side.readLogTail()); at.IsZero() || at.After(before) {
 			t.Errorf("%s: the last commit is told as of %s, the target was %s", name, at, before)
 		}
-		must(t, conn.Close(ctx))
-		must(t, side.destroy(ctx))
+		must.Succeed(t, conn.Close(ctx))
+		must.Succeed(t, side.destroy(ctx))
 		assertCleanedUp(t, name, p)
 	}
 	if got := queryString(t, s.live, "SELECT count(*)::text FROM pg_tablespace WHERE spcname = 'fast'"); got != "1" {
@@ -134,10 +135,10 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	assertCleanedUp(t, "a target that was not reached", p)
 	// A time just before the reported last commit must be reachable.
 	side, err := p.restoreScratch(ctx, s.plan(t, target{at: unreached.lastCommit.Add(-time.Microsecond)}), true, progressHooks{})
-	must(t, err)
+	must.Succeed(t, err)
 
 	// After a crash, the next daemon must clean up without a handle to the server.
-	must(t, s.workspace().Clear(ctx))
+	must.Succeed(t, s.workspace().Clear(ctx))
 	assertCleanedUp(t, "after a crash", p)
 	<-side.exited
 	side.cancel()
@@ -146,7 +147,7 @@ func TestScratchRestoresDroppedTable(t *testing.T) {
 	slow := s.mkdir(t, "slow")
 	execSQL(t, s.live, "CREATE TABLESPACE slow LOCATION '"+slow+"'")
 	execSQL(t, s.live, "CREATE TABLE parcels (id int) TABLESPACE slow")
-	must(t, switchAndArchiveWAL(ctx, s.live))
+	must.Succeed(t, switchAndArchiveWAL(ctx, s.live))
 	if _, err = p.restoreScratch(ctx, s.plan(t, target{}), true, progressHooks{}); !errors.As(err, new(lateTablespaceError)) ||
 		!strings.Contains(err.Error(), "the tablespace in "+slow+" was created after the backup") {
 		t.Errorf("a tablespace of the living database is written to: %v", err)

@@ -6,22 +6,24 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 func TestRestoreWithMisdatedBackups(t *testing.T) {
 	f := newClockFixture(t)
 	before := f.execAt(t, 0, "INSERT INTO orders VALUES (1)")
 	f.execAt(t, 0, "DELETE FROM orders")
-	must(t, f.engine.Backup(t.Context(), 1, false, nil))
-	must(t, switchAndArchiveWAL(t.Context(), f.live))
+	must.Succeed(t, f.engine.Backup(t.Context(), 1, false, nil))
+	must.Succeed(t, switchAndArchiveWAL(t.Context(), f.live))
 
 	// As if a slow clock had dated the second backup before the target.
 	plan := f.plan(t, target{})
 	plan.to = before
 	got, err := f.workspace().restoreScratch(t.Context(), plan, true, progressHooks{})
-	must(t, err)
+	must.Succeed(t, err)
 	rows, err := got.queryColumn(t.Context(), ordersSQL)
-	must(t, got.destroy(t.Context()))
+	must.Succeed(t, got.destroy(t.Context()))
 	if err != nil || len(rows) != 1 || !got.from.Full {
 		t.Errorf("the backup %s gives %q (%v)", got.from.Label, rows, err)
 	}
@@ -33,12 +35,12 @@ func TestRestoreLongAfterFastClock(t *testing.T) {
 	f.execAt(t, 0, "CREATE DATABASE shop")
 	f.execAt(t, 20*24*time.Hour, "INSERT INTO orders VALUES (1)")
 	for range 6 {
-		must(t, switchAndArchiveWAL(t.Context(), f.live))
+		must.Succeed(t, switchAndArchiveWAL(t.Context(), f.live))
 	}
 	to := f.execAt(t, 0, "SELECT pg_replication_origin_create('feed')", "SELECT pg_replication_origin_session_setup('feed')",
 		"SELECT pg_logical_emit_message(true, '', repeat('x', 40000000))", "INSERT INTO orders VALUES (2)")
 	f.execAt(t, 0, "DROP DATABASE shop", "INSERT INTO orders VALUES (3)")
-	must(t, switchAndArchiveWAL(t.Context(), f.live))
+	must.Succeed(t, switchAndArchiveWAL(t.Context(), f.live))
 	const query = "SELECT datname::text FROM pg_database WHERE datname = 'shop' AND datconnlimit = -1 UNION " + ordersSQL
 	f.checkRestore(t, to, query, "1 2 shop")
 
@@ -48,9 +50,9 @@ func TestRestoreLongAfterFastClock(t *testing.T) {
 	}
 	plan.candidates[0].abandoned = true
 	got, err := f.workspace().restoreScratch(t.Context(), plan, true, progressHooks{})
-	must(t, err)
+	must.Succeed(t, err)
 	rows, err := got.queryColumn(t.Context(), ordersSQL)
-	must(t, got.destroy(t.Context()))
+	must.Succeed(t, got.destroy(t.Context()))
 	if err != nil || len(rows) != 3 {
 		t.Errorf("the end of an abandoned timeline has %q (%v)", rows, err)
 	}
@@ -58,7 +60,7 @@ func TestRestoreLongAfterFastClock(t *testing.T) {
 
 func TestWriteCountWithSlowClock(t *testing.T) {
 	f := newClockFixture(t)
-	must(t, writeHeartbeat(t.Context(), f.live))
+	must.Succeed(t, writeHeartbeat(t.Context(), f.live))
 	to := f.now(t)
 	f.execAt(t, 0, heartbeatSQL, "INSERT INTO orders VALUES (1)")
 	f.execAt(t, -time.Hour, "INSERT INTO orders VALUES (2)", heartbeatSQL)

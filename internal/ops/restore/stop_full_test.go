@@ -11,6 +11,7 @@ import (
 
 	"pgha/internal/pg/postgres/drops"
 	"pgha/tests/clock"
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
@@ -25,11 +26,11 @@ type clockFixture struct {
 func newClockFixture(t *testing.T) clockFixture {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pghaclock")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chmod(dir, 0o755))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chmod(dir, 0o755))
 	c, err := clock.New(dir)
-	must(t, err)
+	must.Succeed(t, err)
 	f := clockFixture{newFixtureWith(t, c.Env(), "max_prepared_transactions = 2\n"), c}
 	execSQL(t, f.live, "CREATE TABLE orders (id text)")
 	f.backUp(t)
@@ -39,11 +40,11 @@ func newClockFixture(t *testing.T) clockFixture {
 // execAt runs statements while the server's clock is off, and returns the true time after them.
 func (f clockFixture) execAt(t *testing.T, offset time.Duration, statements ...string) target {
 	t.Helper()
-	must(t, f.clock.Set(offset))
+	must.Succeed(t, f.clock.Set(offset))
 	for _, sql := range statements {
 		execSQL(t, f.live, sql)
 	}
-	must(t, f.clock.Set(0))
+	must.Succeed(t, f.clock.Set(0))
 	return f.now(t)
 }
 
@@ -55,7 +56,7 @@ func offeredBy(t *testing.T, refusal error, count int) (all []target) {
 	}
 	for _, m := range regexp.MustCompile(`--to (\S+)`).FindAllStringSubmatch(refusal.Error(), -1) {
 		to, err := parseTarget(m[1], time.Now(), time.UTC)
-		must(t, err)
+		must.Succeed(t, err)
 		all = append(all, to)
 	}
 	if len(all) != count {
@@ -72,7 +73,7 @@ func TestRestoreAfterClockSteps(t *testing.T) {
 	between := f.execAt(t, 0, "INSERT INTO orders VALUES (3)")
 	beforeDelete := f.execAt(t, 0, "INSERT INTO orders VALUES (4)")
 	f.execAt(t, -2*time.Hour, "TRUNCATE orders")
-	must(t, switchAndArchiveWAL(t.Context(), f.live))
+	must.Succeed(t, switchAndArchiveWAL(t.Context(), f.live))
 
 	if warning := f.checkRestore(t, between, ordersSQL, "1 2 3"); !strings.Contains(warning, "clock was wrong") {
 		t.Errorf("the warning is %q", warning)
@@ -87,10 +88,10 @@ func TestRestoreAfterClockSteps(t *testing.T) {
 	// The search for drops finds the statement although it is dated before the period, at the same position.
 	scanner := drops.NewScanner(majorOf(plan.first().Backup), plan.first().Start, "orders")
 	wal := plan.openWAL(plan.first(), f.freshHost().dataDir())
-	must(t, wal.fetch(t.Context(), 1, wal.files[offered[0].position.LSN/wal.size].Segment))
+	must.Succeed(t, wal.fetch(t.Context(), 1, wal.files[offered[0].position.LSN/wal.size].Segment))
 	data, err := os.ReadFile(wal.path())
-	must(t, err)
-	must(t, scanner.Read(strings.NewReader(string(data))))
+	must.Succeed(t, err)
+	must.Succeed(t, scanner.Read(strings.NewReader(string(data))))
 	if got := scanner.Positions(); len(got) != 1 || got[0] != offered[0].position.LSN || !scanner.HasWrongTimes(time.Now(), time.Minute) {
 		t.Errorf("the drops are at %x, want %s", got, offered[0])
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
@@ -36,15 +37,15 @@ func TestRestoreKeepsPreparedTransactions(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLE b ()") // PostgreSQL handles the first transaction after the checkpoint correctly
 	execSQL(t, s.live, "BEGIN; CREATE TABLE c (); PREPARE TRANSACTION 'during'")
 	execSQL(t, s.live, "CHECKPOINT")
-	must(t, switchAndArchiveWAL(t.Context(), s.live))
+	must.Succeed(t, switchAndArchiveWAL(t.Context(), s.live))
 
 	plan := s.plan(t, target{})
 	plan.engine = lateStateFiles{plan.engine, s}
 	got, err := s.workspace().restoreScratch(t.Context(), plan, true, progressHooks{})
-	must(t, err)
-	defer func() { must(t, got.destroy(t.Context())) }()
+	must.Succeed(t, err)
+	defer func() { must.Succeed(t, got.destroy(t.Context())) }()
 	names, err := got.queryColumn(t.Context(), "SELECT gid FROM pg_prepared_xacts ORDER BY 1")
-	must(t, err)
+	must.Succeed(t, err)
 	if strings.Join(names, " ") != "before during" {
 		safety.WrongRestoredData.Errorf(t, "got the prepared transactions %q, want before and during", names)
 	}

@@ -10,21 +10,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/tests/must"
 	"pgha/tests/pgserver"
 	"pgha/tests/wait"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func connect(t *testing.T, s *pgserver.Server, database string) *pgx.Conn {
 	t.Helper()
 	conn, err := s.Connect(t.Context(), database)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = conn.PgConn().Conn().Close() })
 	return conn
 }
@@ -41,7 +35,7 @@ func TestSessions(t *testing.T) {
 	await := func(desc string, match func(Session) bool) (found Session) {
 		wait.Until(t, desc, func() bool {
 			all, err := Sessions(t.Context(), admin)
-			must(t, err)
+			must.Succeed(t, err)
 			i := slices.IndexFunc(all, match)
 			found = all[max(i, 0)]
 			return i >= 0
@@ -60,7 +54,7 @@ func TestSessions(t *testing.T) {
 	if Signal(t.Context(), admin, former, true) == nil {
 		t.Error("a reused PID was signalled")
 	}
-	must(t, Signal(t.Context(), admin, waiter, false))
+	must.Succeed(t, Signal(t.Context(), admin, waiter, false))
 	await("the cancelled session", func(s Session) bool { return s.PID == waiter.PID && s.State == "idle" })
 
 	start(connect(t, s, "postgres"), `SET parallel_setup_cost = 0; SET parallel_tuple_cost = 0; SET min_parallel_table_scan_size = 0;
@@ -68,12 +62,12 @@ func TestSessions(t *testing.T) {
 	await("a leader with its workers", func(s Session) bool { return s.Workers == 2 })
 
 	first, second := connect(t, s, "postgres"), connect(t, s, "postgres")
-	must(t, first.PgConn().Exec(t.Context(), "SELECT pg_advisory_lock(1)").Close())
-	must(t, second.PgConn().Exec(t.Context(), "SELECT pg_advisory_lock(2)").Close())
+	must.Succeed(t, first.PgConn().Exec(t.Context(), "SELECT pg_advisory_lock(1)").Close())
+	must.Succeed(t, second.PgConn().Exec(t.Context(), "SELECT pg_advisory_lock(2)").Close())
 	start(first, "SELECT pg_advisory_lock(2)")
 	start(second, "SELECT pg_advisory_lock(1)")
 	victim := await("a deadlock", func(s Session) bool { return s.Deadlock })
-	must(t, Signal(t.Context(), admin, victim, true))
+	must.Succeed(t, Signal(t.Context(), admin, victim, true))
 	await("the end of the deadlock", func(s Session) bool { return s.PID == victim.BlockedBy[0] && s.State == "idle" })
 
 	if _, err := Queries(t.Context(), admin, "total", false); err == nil || !strings.Contains(err.Error(), "pgha config set") {

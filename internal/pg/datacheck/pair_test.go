@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"pgha/tests/must"
 	"pgha/tests/pgserver"
 )
 
@@ -17,13 +18,6 @@ import (
 type pair struct {
 	servers map[string]*pgserver.Server
 	copies  []Copy
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func startPair(t *testing.T, checksums bool) *pair {
@@ -34,9 +28,9 @@ func startPair(t *testing.T, checksums bool) *pair {
 	// Few buffers make the servers write pages all the time.
 	settings := []string{"shared_buffers=2MB", "wal_keep_size=2GB", "max_wal_size=1GB"}
 	primary.Start(t, settings...)
-	must(t, primary.Command(t.Context(), "mkdir", primary.Dir+"/extra").Run())
+	must.Succeed(t, primary.Command(t.Context(), "mkdir", primary.Dir+"/extra").Run())
 	primary.SQL(t, "postgres", "CREATE TABLESPACE extra LOCATION '"+primary.Dir+"/extra'", "CREATE DATABASE app")
-	must(t, os.RemoveAll(replica.Dir+"/data"))
+	must.Succeed(t, os.RemoveAll(replica.Dir+"/data"))
 	primary.Run(t, "pg_basebackup", "-RN", "-c", "fast", "-D", replica.Dir+"/data", "-T", primary.Dir+"/extra="+replica.Dir+"/extra")
 	replica.Start(t, settings...)
 	p := &pair{servers: map[string]*pgserver.Server{"primary": primary, "replica": replica}}
@@ -68,7 +62,7 @@ func (p *pair) scan(t *testing.T, sizesOnly bool) []Finding {
 	horizon := uint64(math.MaxUint64)
 	for _, c := range p.copies {
 		server, err := c.Inspect(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		horizon = min(horizon, server.Written)
 	}
 	all := Findings{}
@@ -76,7 +70,7 @@ func (p *pair) scan(t *testing.T, sizesOnly bool) []Finding {
 		scan := Scan{Self: c, DataDir: p.dataDir(c.Name), Copies: p.copies, Horizon: horizon, SizesOnly: sizesOnly}
 		scan.OnProgress = func(int64) {}
 		found, err := scan.Run(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		all.Add(slices.Concat(found["primary"], found["replica"])...)
 	}
 	return slices.Concat(all["primary"], all["replica"])

@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"os"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 func TestManyScansUnderLoad(t *testing.T) { testNoFalseAlarm(t, startPair(t, true), 40) }
@@ -14,9 +16,9 @@ func TestScanWithoutChecksums(t *testing.T) {
 	p := startPair(t, false)
 	testNoFalseAlarm(t, p, 4)
 	p.sql(t, "CREATE TABLE public.plain AS SELECT generate_series(1, 2000) id")
-	must(t, Checkpoint(t.Context(), p.copies))
-	must(t, overwrite(pageSize, bytes.Repeat([]byte{0xfe}, 512))(p.file(t, "primary", "'plain'")))
-	must(t, os.Truncate(p.file(t, "replica", "'plain'"), 4*pageSize))
+	must.Succeed(t, Checkpoint(t.Context(), p.copies))
+	must.Succeed(t, overwrite(pageSize, bytes.Repeat([]byte{0xfe}, 512))(p.file(t, "primary", "'plain'")))
+	must.Succeed(t, os.Truncate(p.file(t, "replica", "'plain'"), 4*pageSize))
 	requireFindings(t, p.scan(t, false), "primary app table public.plain invalid_page@1", "replica app table public.plain missing_pages@4")
 }
 
@@ -24,7 +26,7 @@ func TestScanWithoutChecksums(t *testing.T) {
 func TestScanOfSecondSegment(t *testing.T) {
 	p := startPair(t, true)
 	p.sql(t, "CREATE TABLE public.large WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 132000)")
-	must(t, Checkpoint(t.Context(), p.copies))
-	must(t, os.Remove(p.file(t, "replica", "'large'")+".1"))
+	must.Succeed(t, Checkpoint(t.Context(), p.copies))
+	must.Succeed(t, os.Remove(p.file(t, "replica", "'large'")+".1"))
 	requireFindings(t, p.scan(t, false), "replica app table public.large missing_pages@0")
 }

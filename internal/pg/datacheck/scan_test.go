@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/tests/must"
 )
 
 func overwrite(offset int64, data []byte) func(string) error {
@@ -80,10 +82,10 @@ func testEachDamage(t *testing.T, p *pair) {
 	}
 	p.sql(t, `CREATE TABLE d.empty (); CREATE TABLE d."Moved away" TABLESPACE extra AS TABLE d.t0;
 		CREATE INDEX hashed ON d.t0 USING hash (id); CREATE TABLE d.wide AS SELECT string_agg(md5(id::text), '') FROM d.t0`)
-	must(t, Checkpoint(t.Context(), p.copies))
+	must.Succeed(t, Checkpoint(t.Context(), p.copies))
 	var want, bySize []string
 	for _, c := range cases {
-		must(t, c.damage(p.file(t, c.node, c.relation)))
+		must.Succeed(t, c.damage(p.file(t, c.node, c.relation)))
 		want = append(want, c.node+" app "+c.want)
 		if strings.Contains(c.want, "missing") && c.relation != "'d.t3'" {
 			bySize = append(bySize, c.node+" app "+c.want)
@@ -98,7 +100,7 @@ func testEachDamage(t *testing.T, p *pair) {
 // The replica still has the old pages of a table that the primary has shortened, until the confirmation waits for its replay.
 func testReplicaBehind(t *testing.T, p *pair) {
 	p.sql(t, "CREATE TABLE public.shrinks AS SELECT generate_series(1, 5000) id")
-	must(t, Checkpoint(t.Context(), p.copies))
+	must.Succeed(t, Checkpoint(t.Context(), p.copies))
 	const checkpoint = "SELECT checkpoint_lsn FROM pg_control_checkpoint()"
 	before := p.sql(t, checkpoint)
 	replica := p.servers["replica"]
@@ -121,42 +123,42 @@ func testReplicaBehind(t *testing.T, p *pair) {
 
 func testMissingLoginFile(t *testing.T, p *pair) {
 	file := p.dataDir("replica") + "/base/1/pg_filenode.map"
-	must(t, os.Rename(file, file+".away"))
+	must.Succeed(t, os.Rename(file, file+".away"))
 	requireFindings(t, p.scan(t, true), "replica template1   missing_file@0")
-	must(t, os.Rename(file+".away", file))
+	must.Succeed(t, os.Rename(file+".away", file))
 }
 
 func testFailingCheckpoint(t *testing.T, p *pair) {
 	p.sql(t, "CREATE TABLE public.busy AS SELECT 1 id")
-	must(t, Checkpoint(t.Context(), p.copies))
-	must(t, os.Remove(p.file(t, "primary", "'busy'")))
+	must.Succeed(t, Checkpoint(t.Context(), p.copies))
+	must.Succeed(t, os.Remove(p.file(t, "primary", "'busy'")))
 	// A changed page of the missing file would also fail each session that evicts it from this server's few buffers.
 	blocker := p.dataDir("primary") + "/pg_logical/mappings"
-	must(t, os.Rename(blocker, blocker+".away"))
+	must.Succeed(t, os.Rename(blocker, blocker+".away"))
 	if err := Checkpoint(t.Context(), p.copies); !errors.Is(err, ErrCheckpoint) {
 		t.Errorf("the checkpoint returns %v", err)
 	}
 	requireFindings(t, p.scan(t, true), "primary app table public.busy missing_file@0")
-	must(t, os.Rename(blocker+".away", blocker))
+	must.Succeed(t, os.Rename(blocker+".away", blocker))
 	p.sql(t, "DROP TABLE busy")
 }
 
 func testLastingLoss(t *testing.T, p *pair) {
 	p.sql(t, "CREATE TABLE public.lost AS SELECT generate_series(1, 2000) id", "VACUUM lost")
-	must(t, Checkpoint(t.Context(), p.copies))
-	must(t, os.Truncate(p.file(t, "primary", "'lost'"), 0))
+	must.Succeed(t, Checkpoint(t.Context(), p.copies))
+	must.Succeed(t, os.Truncate(p.file(t, "primary", "'lost'"), 0))
 	earlier := p.scan(t, true)
 	remaining := func() []Finding {
 		found, err := RemainingLosses(t.Context(), earlier, p.copies)
-		must(t, err)
+		must.Succeed(t, err)
 		return found
 	}
 	const loss = " app table public.lost missing_pages@0"
 	requireFindings(t, remaining(), "primary"+loss)
 	alone, err := FindTruncated(t.Context(), p.copies[0], earlier[0].Horizon)
-	must(t, err)
+	must.Succeed(t, err)
 	requireFindings(t, alone, "primary"+loss)
-	must(t, os.Truncate(p.file(t, "replica", "'lost'"), 0)) // as after a new copy
+	must.Succeed(t, os.Truncate(p.file(t, "replica", "'lost'"), 0)) // as after a new copy
 	requireFindings(t, p.scan(t, true))
 	requireFindings(t, remaining(), "primary"+loss, "replica"+loss)
 	p.sql(t, "TRUNCATE lost")
@@ -212,7 +214,7 @@ func testNoFalseAlarm(t *testing.T, p *pair, scans int) {
 		})
 	}
 	for range scans {
-		must(t, Checkpoint(t.Context(), p.copies))
+		must.Succeed(t, Checkpoint(t.Context(), p.copies))
 		requireFindings(t, p.scan(t, false))
 	}
 }

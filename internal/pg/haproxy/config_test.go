@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -34,13 +36,13 @@ func TestRenderGolden(t *testing.T) {
 	for file, c := range map[string]Config{"fast.cfg": sampleConfig(), "wide-ipv6.cfg": ipv6, "pooled.cfg": pooled} {
 		t.Run(file, func(t *testing.T) {
 			got, err := Render(c)
-			must(t, err)
+			must.Succeed(t, err)
 			path := filepath.Join("testdata", file)
 			if *update {
-				must(t, os.WriteFile(path, got, 0o644))
+				must.Succeed(t, os.WriteFile(path, got, 0o644))
 			}
 			want, err := os.ReadFile(path)
-			must(t, err)
+			must.Succeed(t, err)
 			if diff := cmp.Diff(string(want), string(got)); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)
 			}
@@ -117,7 +119,7 @@ func TestRenderWithSites(t *testing.T) {
 	} {
 		c.DistantPrimary = tc.distant
 		text, err := Render(c)
-		must(t, err)
+		must.Succeed(t, err)
 		_, section, _ := strings.Cut(string(text), "\nbackend "+tc.backend+"\n")
 		if section, _, _ = strings.Cut(section, "\n\n"); strings.Contains(section, tc.text) != tc.want {
 			t.Errorf("%+v:\n%s", tc, section)

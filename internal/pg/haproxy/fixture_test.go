@@ -25,6 +25,8 @@ import (
 
 	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 const (
@@ -59,7 +61,7 @@ func newFakeNode(t *testing.T, ca *testpki.Dir, name, certName string) *fakeNode
 	// A new handshake for each check, so that the certificate is always seen.
 	cfg.SessionTicketsDisabled = true
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.Succeed(t, err)
 	n.Patroni = netip.MustParseAddrPort(l.Addr().String()).Port()
 	api := &http.Server{Handler: n, ErrorLog: discard}
 	var wg sync.WaitGroup
@@ -69,7 +71,7 @@ func newFakeNode(t *testing.T, ca *testpki.Dir, name, certName string) *fakeNode
 	n.Postgres = netip.MustParseAddrPort(pg.Addr().String()).Port()
 	t.Cleanup(func() {
 		close(n.release)
-		must(t, api.Close())
+		must.Succeed(t, api.Close())
 		wg.Wait()
 	})
 	return n
@@ -80,7 +82,7 @@ func newFakeNode(t *testing.T, ca *testpki.Dir, name, certName string) *fakeNode
 func startEchoServer(t *testing.T, addr, name string) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", addr)
-	must(t, err)
+	must.Succeed(t, err)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {
@@ -150,22 +152,22 @@ const statusUser, statusPassword = "pgha", "correct-horse-battery"
 func newDir(t *testing.T) (dir string, uid, gid int) {
 	t.Helper()
 	u, err := user.Lookup("haproxy")
-	must(t, err)
+	must.Succeed(t, err)
 	uid, err = strconv.Atoi(u.Uid)
-	must(t, err)
+	must.Succeed(t, err)
 	gid, err = strconv.Atoi(u.Gid)
-	must(t, err)
+	must.Succeed(t, err)
 	dir, err = os.MkdirTemp("", "pghaha")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chown(dir, uid, gid))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chown(dir, uid, gid))
 	return dir, uid, gid
 }
 
 func newProxy(t *testing.T, ca *testpki.Dir, dir string, uid, gid int, nodes ...*fakeNode) *proxy {
 	t.Helper()
 	bin, err := exec.LookPath("haproxy")
-	must(t, err)
+	must.Succeed(t, err)
 	p := &proxy{file: filepath.Join(dir, "haproxy.cfg"), dir: dir, bin: bin, uid: uid, gid: gid}
 	free := freePorts(t, 4)
 	p.conf = Config{
@@ -181,16 +183,16 @@ func newProxy(t *testing.T, ca *testpki.Dir, dir string, uid, gid int, nodes ...
 	}
 	p.runtime, p.master = Runtime{p.conf.SocketPath}, Master{filepath.Join(dir, "master.sock")}
 	p.writeConfig(t)
-	must(t, Validate(t.Context(), bin, p.file))
+	must.Succeed(t, Validate(t.Context(), bin, p.file))
 
 	out, err := os.Create(filepath.Join(dir, "log"))
-	must(t, err)
+	must.Succeed(t, err)
 	defer out.Close()
 	p.cmd = exec.Command(bin, "-W", "-S", p.master.Socket+",mode,600", "-f", p.file)
 	p.cmd.Stdout, p.cmd.Stderr = out, out
 	p.cmd.Dir = dir // HAProxy's user may lack access to the test directory
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, Setpgid: true}
-	must(t, p.cmd.Start())
+	must.Succeed(t, p.cmd.Start())
 	t.Cleanup(func() {
 		// Kill the process group: old workers would wait for their sessions.
 		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
@@ -200,7 +202,7 @@ func newProxy(t *testing.T, ca *testpki.Dir, dir string, uid, gid int, nodes ...
 			t.Logf("haproxy's log:\n%s", data)
 		}
 	})
-	waitFor(t, "HAProxy to answer", func(ctx context.Context) error {
+	wait.ForSuccess(t, "HAProxy to answer", func(ctx context.Context) error {
 		_, err := p.runtime.Info(ctx)
 		_, errMaster := p.master.Workers(ctx) // the master listens later than its worker
 		return errors.Join(err, errMaster)
@@ -211,15 +213,15 @@ func newProxy(t *testing.T, ca *testpki.Dir, dir string, uid, gid int, nodes ...
 func (p *proxy) writeConfig(t *testing.T) {
 	t.Helper()
 	data, err := Render(p.conf)
-	must(t, err)
-	must(t, os.WriteFile(p.file, data, 0o600))
-	must(t, os.Chown(p.file, p.uid, p.gid))
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(p.file, data, 0o600))
+	must.Succeed(t, os.Chown(p.file, p.uid, p.gid))
 }
 
 // waitStatus waits until the server states match want, such as {"be_primary/n1": true}.
 func (p *proxy) waitStatus(t *testing.T, want map[string]bool) {
 	t.Helper()
-	waitFor(t, fmt.Sprint("servers to be ", want), func(ctx context.Context) error {
+	wait.ForSuccess(t, fmt.Sprint("servers to be ", want), func(ctx context.Context) error {
 		stats, err := p.runtime.ShowStat(ctx)
 		if err != nil {
 			return err
@@ -264,7 +266,7 @@ func dialPort(port uint16) (*session, error) {
 func openSession(t *testing.T, port uint16) *session {
 	t.Helper()
 	s, err := dialPort(port)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }
@@ -281,16 +283,16 @@ func (s *session) echo() error {
 func (p *proxy) get(t *testing.T, url string, tlsConfig *tls.Config, user, password string) (int, string, *x509.Certificate) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	if user != "" {
 		req.SetBasicAuth(user, password)
 	}
 	c := &http.Client{Timeout: time.Minute, Transport: &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}}
 	resp, err := c.Do(req)
-	must(t, err)
+	must.Succeed(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	must(t, err)
+	must.Succeed(t, err)
 	if resp.TLS == nil {
 		return resp.StatusCode, string(body), nil
 	}
@@ -301,25 +303,6 @@ func (p *proxy) health(t *testing.T, path string) int {
 	t.Helper()
 	code, _, _ := p.get(t, fmt.Sprintf("http://127.0.0.1:%d%s", p.conf.Ports.Health, path), nil, "", "")
 	return code
-}
-
-func waitFor(t *testing.T, condition string, check func(context.Context) error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check(ctx)
-		if err == nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("gave up waiting for %s: %v", condition, err)
-		case <-tick.C:
-		}
-	}
 }
 
 func freePorts(t *testing.T, n int) []uint16 {

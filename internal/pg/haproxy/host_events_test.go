@@ -9,6 +9,9 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"testing"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 func TestLeavePoolOnlyWhilePeerIsUp(t *testing.T) {
@@ -20,7 +23,7 @@ func TestLeavePoolOnlyWhilePeerIsUp(t *testing.T) {
 	p.reload(t)
 	await := func(status int, reader string) {
 		t.Helper()
-		waitFor(t, fmt.Sprintf("/lb %d and reads on %s", status, reader), func(context.Context) error {
+		wait.ForSuccess(t, fmt.Sprintf("/lb %d and reads on %s", status, reader), func(context.Context) error {
 			lb, ro, node := p.health(t, "/lb"), p.health(t, "/lb/ro"), openSession(t, p.conf.Ports.ReadOnly).node
 			if lb != status || ro != status || node != reader {
 				return fmt.Errorf("/lb %d, /lb/ro %d, reads on %s", lb, ro, node)
@@ -29,12 +32,12 @@ func TestLeavePoolOnlyWhilePeerIsUp(t *testing.T) {
 		})
 	}
 	await(200, "n2")
-	must(t, p.runtime.LeavePool(t.Context(), true))
-	must(t, p.runtime.AvoidReplicas(t.Context(), map[string]bool{"n1": false, "n2": true}))
+	must.Succeed(t, p.runtime.LeavePool(t.Context(), true))
+	must.Succeed(t, p.runtime.AvoidReplicas(t.Context(), map[string]bool{"n1": false, "n2": true}))
 	await(503, "n1")
 	p.reload(t)
 	await(503, "n1")
 	peer.Close()
-	must(t, p.runtime.AvoidReplicas(t.Context(), map[string]bool{"n2": false}))
+	must.Succeed(t, p.runtime.AvoidReplicas(t.Context(), map[string]bool{"n2": false}))
 	await(200, "n2")
 }

@@ -16,6 +16,8 @@ import (
 
 	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 var discard = log.New(io.Discard, "", 0)
@@ -39,8 +41,8 @@ func startProxyWithPair(t *testing.T) (p *proxy, ca *testpki.Dir, n1, n2 *fakeNo
 func (p *proxy) reload(t *testing.T) {
 	t.Helper()
 	p.writeConfig(t)
-	must(t, p.runtime.SaveState(t.Context(), p.conf.withDefaults().StateFile, p.conf.Servers))
-	must(t, p.master.Reload(t.Context()))
+	must.Succeed(t, p.runtime.SaveState(t.Context(), p.conf.withDefaults().StateFile, p.conf.Servers))
+	must.Succeed(t, p.master.Reload(t.Context()))
 }
 
 // startPooledProxy is startProxyWithPair with a pooler in front of the primary.
@@ -67,7 +69,7 @@ func TestClientLimitSparesPoolerAndProbes(t *testing.T) {
 		t.Errorf("/lb %d", code)
 	}
 	s, err := p.runtime.Stat(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	for _, f := range s.Proxies {
 		if limit := map[string]int{FrontendReadWrite: 10, FrontendReadOnly: 10}[f.Name]; limit != 0 && f.SessionsMax != limit {
 			t.Errorf("%s takes %d clients, want %d", f.Name, f.SessionsMax, limit)
@@ -84,7 +86,7 @@ func TestCheckVerifiesNodeName(t *testing.T) {
 	n2.role.Store(roleReplica)
 	p := newProxy(t, ca, dir, uid, gid, n1, n2)
 	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_ro/n2": false})
-	waitFor(t, "a check of n2 that ends in time", func(ctx context.Context) error {
+	wait.ForSuccess(t, "a check of n2 that ends in time", func(ctx context.Context) error {
 		stats, err := p.runtime.ShowStat(ctx)
 		if err != nil {
 			return err
@@ -133,8 +135,8 @@ func TestRouting(t *testing.T) {
 		if rw.node != primary || ro.node != replica {
 			t.Fatalf("read-write went to %s and read-only to %s, want %s and %s", rw.node, ro.node, primary, replica)
 		}
-		must(t, rw.echo())
-		must(t, ro.echo())
+		must.Succeed(t, rw.echo())
+		must.Succeed(t, ro.echo())
 	}
 	expect("n1", "n2")
 	n1.role.Store(roleReplica)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
 )
 
 func TestParseStat(t *testing.T) {
@@ -16,7 +18,7 @@ be_rw,n2,0,0,,0,0,0,0,DOWN 1/2,8,2,* L6RSP,,3,"SSL handshake failure, or so",10.
 be_rw,BACKEND,4,2,10,30,400,5000,6,UP,70,1,,,,,,
 `
 	got, err := ParseStat([]byte(csv))
-	must(t, err)
+	must.Succeed(t, err)
 	want := []ServerStat{
 		{Backend: "be_rw", Server: "n1", Status: "UP", Up: true, Addr: "10.0.0.1:5442", CheckStatus: "L7OK", CheckCode: 200,
 			CheckDuration: 12 * time.Millisecond, LastChange: 70 * time.Second, Queue: 1, Sessions: 2,
@@ -52,7 +54,7 @@ func TestParseProcesses(t *testing.T) {
 # programs
 `
 	got, err := parseProcesses(response)
-	must(t, err)
+	must.Succeed(t, err)
 	want := processList{reloads: 5, failed: 1, workers: []Worker{{PID: 1271}, {PID: 1233, Old: true, Reloads: 3}}}
 	if diff := cmp.Diff(want, got, cmp.AllowUnexported(processList{})); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)

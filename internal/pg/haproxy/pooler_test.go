@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"pgha/tests/freeport"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // TestCancelAndDirectRoutes checks the two routes that avoid the pooler.
@@ -24,9 +26,9 @@ func TestCancelAndDirectRoutes(t *testing.T) {
 	p.conf.CancelSocket = filepath.Join(filepath.Dir(p.conf.SocketPath), "cancel")
 	startEchoServer(t, fmt.Sprintf("127.0.0.2:%d", p.conf.Pooler), "pooler")
 	relay, err := net.Listen("unix", p.conf.CancelSocket)
-	must(t, err)
+	must.Succeed(t, err)
 	defer relay.Close()
-	must(t, os.Chmod(p.conf.CancelSocket, 0o666))
+	must.Succeed(t, os.Chmod(p.conf.CancelSocket, 0o666))
 	go func() {
 		if conn, err := relay.Accept(); err == nil {
 			defer conn.Close()
@@ -40,13 +42,13 @@ func TestCancelAndDirectRoutes(t *testing.T) {
 	// The previous worker may still accept a connection, hence the wait.
 	expect := func(port uint16, packet, want string) {
 		t.Helper()
-		waitFor(t, "a connection to "+want, func(context.Context) error {
+		wait.ForSuccess(t, "a connection to "+want, func(context.Context) error {
 			conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-			must(t, err)
+			must.Succeed(t, err)
 			defer conn.Close()
 			conn.SetDeadline(time.Now().Add(time.Minute))
 			_, err = io.WriteString(conn, packet)
-			must(t, err)
+			must.Succeed(t, err)
 			got, err := bufio.NewReader(conn).ReadString('\n')
 			if err == nil && got != want+"\n" {
 				err = fmt.Errorf("%x went to %s", packet, got)
@@ -59,6 +61,6 @@ func TestCancelAndDirectRoutes(t *testing.T) {
 	expect(p.conf.Ports.ReadWrite, cancelRequest, "relay")
 	expect(p.conf.Direct, sslRequest, "n1")
 	expect(p.conf.Direct, cancelRequest, "n1")
-	must(t, relay.Close())
+	must.Succeed(t, relay.Close())
 	expect(p.conf.Ports.ReadWrite, cancelRequest, "pooler")
 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"pgha/tests/cluster/testpki"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // TestFallbackReaders lists the readers of an old and of the current worker, among sessions of other routes.
@@ -29,8 +31,8 @@ func TestFallbackReaders(t *testing.T) {
 		}
 	}
 	open()
-	must(t, p.runtime.SaveState(t.Context(), p.conf.SocketPath+".state", p.conf.Servers))
-	must(t, p.master.Reload(t.Context()))
+	must.Succeed(t, p.runtime.SaveState(t.Context(), p.conf.SocketPath+".state", p.conf.Servers))
+	must.Succeed(t, p.master.Reload(t.Context()))
 	p.waitStatus(t, map[string]bool{"be_ro/n1": false, "be_ro/n2": false})
 	open()
 	replica.role.Store(roleReplica)
@@ -38,7 +40,7 @@ func TestFallbackReaders(t *testing.T) {
 	openSession(t, p.conf.Ports.ReadOnly)
 
 	found, err := p.master.FallbackReaders(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	sources := map[netip.AddrPort]bool{}
 	for _, r := range found {
 		if r.Server != "n1" || !r.Source.Addr().IsLoopback() {
@@ -51,9 +53,9 @@ func TestFallbackReaders(t *testing.T) {
 	}
 
 	for _, r := range readers {
-		must(t, r.Close())
+		must.Succeed(t, r.Close())
 	}
-	waitFor(t, "an empty list", func(ctx context.Context) error {
+	wait.ForSuccess(t, "an empty list", func(ctx context.Context) error {
 		found, err := p.master.FallbackReaders(ctx)
 		if len(found) > 0 {
 			return fmt.Errorf("%d readers remain", len(found))

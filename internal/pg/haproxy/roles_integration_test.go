@@ -7,13 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // TestVouchingExpires lets pgha contradict Patroni, and then fall silent.
 func TestVouchingExpires(t *testing.T) {
 	t.Parallel()
 	p, _, _, _ := startProxyWithPair(t)
-	waitFor(t, "the checks to follow pgha", func(ctx context.Context) error {
+	wait.ForSuccess(t, "the checks to follow pgha", func(ctx context.Context) error {
 		if err := p.runtime.VouchFor(ctx, "n2", []string{"n1"}); err != nil {
 			return err
 		}
@@ -29,14 +32,14 @@ func TestVouchingExpires(t *testing.T) {
 	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("without pgha, a session went to %s instead of Patroni's primary", s.node)
 	}
-	must(t, p.runtime.StopVouching(t.Context()))
+	must.Succeed(t, p.runtime.StopVouching(t.Context()))
 }
 
 func TestChecksKeepTheirConnection(t *testing.T) {
 	t.Parallel()
 	_, _, _, n2 := startProxyWithPair(t)
 	n2.keepsAlive.Store(true)
-	waitFor(t, "two checks on one connection", func(context.Context) error {
+	wait.ForSuccess(t, "two checks on one connection", func(context.Context) error {
 		if !n2.reused.Load() {
 			return errors.New("each check had its own")
 		}

@@ -13,6 +13,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 func TestRoutingFollowsPatroni(t *testing.T) {
@@ -23,8 +26,8 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 	if rw.node != "n1" || ro.node != "n2" {
 		t.Fatalf("read-write went to %s, read-only to %s", rw.node, ro.node)
 	}
-	must(t, rw.echo())
-	must(t, ro.echo())
+	must.Succeed(t, rw.echo())
+	must.Succeed(t, ro.echo())
 	if a, b, c := p.health(t, "/rw"), p.health(t, "/ro"), p.health(t, "/"); a != 200 || b != 200 || c != 404 {
 		t.Errorf("health: /rw %d, /ro %d, / %d", a, b, c)
 	}
@@ -35,7 +38,7 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 	if err := ro.echo(); err == nil {
 		t.Error("a session to a replica that is down lives on")
 	}
-	must(t, rw.echo())
+	must.Succeed(t, rw.echo())
 	if s := openSession(t, p.conf.Ports.ReadOnly); s.node != "n1" {
 		t.Errorf("without a replica, read-only went to %s", s.node)
 	}
@@ -46,7 +49,7 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 	// There is no primary.
 	n1.role.Store(roleNone)
 	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_primary/n2": false})
-	must(t, rw.echo()) // only Patroni may be down; PostgreSQL closes its own sessions
+	must.Succeed(t, rw.echo()) // only Patroni may be down; PostgreSQL closes its own sessions
 	results := dialAsync(t, p.conf.Ports.ReadWrite, p.conf.Ports.ReadWrite, p.conf.Ports.ReadOnly)
 	if a, b := p.health(t, "/rw"), p.health(t, "/ro"); a != 503 || b != 503 {
 		t.Errorf("health without a primary: /rw %d, /ro %d", a, b)
@@ -59,7 +62,7 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 	// n2 holds the leader key but is not promoted yet.
 	n2.role.Store(rolePromoting)
 	checksBefore := n2.primaryChecks.Load()
-	waitFor(t, "more checks than make a primary", func(context.Context) error {
+	wait.ForSuccess(t, "more checks than make a primary", func(context.Context) error {
 		if n := n2.primaryChecks.Load() - checksBefore; n < 4 {
 			return fmt.Errorf("there were %d", n)
 		}
@@ -76,7 +79,7 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 	if got := results(); got != "n2 n2 n2" {
 		t.Errorf("sessions that were begun without a primary went to %q", got)
 	}
-	must(t, p.runtime.ShutdownSessions(t.Context(), BackendReadWrite, "n1"))
+	must.Succeed(t, p.runtime.ShutdownSessions(t.Context(), BackendReadWrite, "n1"))
 	if err := rw.echo(); err == nil {
 		t.Error("a session to the old primary lives on")
 	}
@@ -111,7 +114,7 @@ func TestHealthFailsAfterGracePeriod(t *testing.T) {
 	p, _, n1, n2 := startProxyWithPair(t)
 	n1.role.Store(roleNone)
 	lostAt := time.Now()
-	waitFor(t, "a load balancer to be told", func(context.Context) error {
+	wait.ForSuccess(t, "a load balancer to be told", func(context.Context) error {
 		if code := p.health(t, "/lb"); code != 503 {
 			return fmt.Errorf("/lb %d", code)
 		}
@@ -133,10 +136,10 @@ func TestHealthFailsAfterGracePeriod(t *testing.T) {
 // TestPoolerOutage checks that clients wait for a restarting pooler and bypass a dead pooler.
 func TestPoolerOutage(t *testing.T) {
 	p, pooler := startPooledProxy(t, 0)
-	must(t, pooler.Close())
+	must.Succeed(t, pooler.Close())
 	stoppedAt := time.Now()
 	results := dialAsync(t, slices.Repeat([]uint16{p.conf.Ports.ReadWrite}, 50)...)
-	waitFor(t, "a second without a pooler", func(ctx context.Context) error {
+	wait.ForSuccess(t, "a second without a pooler", func(ctx context.Context) error {
 		s, err := p.runtime.Stat(ctx)
 		if err != nil {
 			return err
@@ -151,7 +154,7 @@ func TestPoolerOutage(t *testing.T) {
 	if got := results(); strings.Count(got, "pooler") != 50 {
 		t.Errorf("sessions that were begun while the pooler was away for a second went to %q", got)
 	}
-	must(t, pooler.Close())
+	must.Succeed(t, pooler.Close())
 	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("without a pooler, a session went to %s", s.node)
 	}
@@ -191,26 +194,26 @@ func TestReplaceCertificates(t *testing.T) {
 	ctx := t.Context()
 	session := openSession(t, p.conf.Ports.ReadWrite)
 	workers, err := p.master.Workers(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 
 	cert := func(bundle string) ([]byte, string) {
 		t.Helper()
 		data, err := os.ReadFile(bundle)
-		must(t, err)
+		must.Succeed(t, err)
 		pair := ca.ClientTLS(t, bundle).Certificates[0]
 		return data, pair.Leaf.SerialNumber.String()
 	}
 	data, serial := cert(ca.WriteBundle(t, "stats2.pem", "patroni", p.uid, p.gid, "status", "127.0.0.1"))
-	must(t, p.runtime.SetCert(ctx, p.conf.StatsBundle, data))
+	must.Succeed(t, p.runtime.SetCert(ctx, p.conf.StatsBundle, data))
 	url := fmt.Sprintf("https://127.0.0.1:%d/", p.conf.Ports.Stats)
 	if _, _, leaf := p.get(t, url, ca.ClientTLS(t, ""), statusUser, statusPassword); leaf.SerialNumber.String() != serial {
 		t.Error("the status page has the old certificate")
 	}
 
 	data, serial = cert(ca.WriteBundle(t, "haproxy2.pem", "patroni", p.uid, p.gid, "haproxy", "127.0.0.1"))
-	must(t, p.runtime.SetCert(ctx, p.conf.Bundle, data))
+	must.Succeed(t, p.runtime.SetCert(ctx, p.conf.Bundle, data))
 	for _, n := range []*fakeNode{n1, n2} {
-		waitFor(t, "checks with the new certificate", func(context.Context) error {
+		wait.ForSuccess(t, "checks with the new certificate", func(context.Context) error {
 			if got := n.clientSerial.Load(); got != serial {
 				return fmt.Errorf("certificate %s, want %s", got, serial)
 			}
@@ -218,7 +221,7 @@ func TestReplaceCertificates(t *testing.T) {
 		})
 	}
 	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_ro/n2": true})
-	must(t, session.echo())
+	must.Succeed(t, session.echo())
 
 	// Invalid certificates are rejected and do not block the next valid certificate.
 	block, _ := pem.Decode(data)
@@ -230,10 +233,10 @@ func TestReplaceCertificates(t *testing.T) {
 	if err := p.runtime.SetCert(ctx, "/nonexistent.pem", data); err == nil {
 		t.Error("a certificate that is not in use can be replaced")
 	}
-	must(t, p.runtime.SetCert(ctx, p.conf.StatsBundle, data))
+	must.Succeed(t, p.runtime.SetCert(ctx, p.conf.StatsBundle, data))
 
 	after, err := p.master.Workers(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	if len(after) != 1 || after[0] != workers[0] {
 		t.Errorf("workers were %+v and are %+v", workers, after)
 	}
@@ -248,16 +251,16 @@ func TestReload(t *testing.T) {
 	joined := newFakeNode(t, ca, "n3", "n3")
 	p.conf.Servers = append(p.conf.Servers, joined.Server)
 	p.writeConfig(t)
-	must(t, p.runtime.SaveState(ctx, p.conf.withDefaults().StateFile, p.conf.Servers))
+	must.Succeed(t, p.runtime.SaveState(ctx, p.conf.withDefaults().StateFile, p.conf.Servers))
 	for _, n := range []*fakeNode{n1, n2, joined} {
 		n.stalled.Store(true)
 	}
-	must(t, p.master.Reload(ctx))
+	must.Succeed(t, p.master.Reload(ctx))
 	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("before any check, a new session went to %s", s.node)
 	}
 	stats, err := p.runtime.ShowStat(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	for _, s := range stats {
 		if s.Backend == BackendPrimary && s.Server != "n1" && s.Up {
 			t.Errorf("after a reload, the replica %s counts as primary", s.Server)
@@ -265,13 +268,13 @@ func TestReload(t *testing.T) {
 	}
 	n1.stalled.Store(false)
 	n2.stalled.Store(false)
-	must(t, s.echo())
+	must.Succeed(t, s.echo())
 
 	// Reload by signal.
 	before, err := p.master.Workers(ctx)
-	must(t, err)
-	must(t, p.cmd.Process.Signal(syscall.SIGUSR2))
-	waitFor(t, "another worker", func(ctx context.Context) error {
+	must.Succeed(t, err)
+	must.Succeed(t, p.cmd.Process.Signal(syscall.SIGUSR2))
+	wait.ForSuccess(t, "another worker", func(ctx context.Context) error {
 		current, err := p.master.Workers(ctx)
 		if err != nil {
 			return err
@@ -284,33 +287,33 @@ func TestReload(t *testing.T) {
 		return fmt.Errorf("workers are %+v", current)
 	})
 	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_primary/n2": false})
-	must(t, s.echo())
+	must.Succeed(t, s.echo())
 	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("a new session went to %s", s.node)
 	}
 
 	good, err := os.ReadFile(p.file)
-	must(t, err)
-	must(t, os.WriteFile(p.file, append(good, "nonsense here\n"...), 0o600))
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(p.file, append(good, "nonsense here\n"...), 0o600))
 	for range 2 {
 		if err := p.master.Reload(ctx); !errors.Is(err, ErrReloadFailed) {
 			t.Errorf("a broken file gives %v", err)
 		}
 	}
-	must(t, s.echo())
+	must.Succeed(t, s.echo())
 	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("a new session went to %s", s.node)
 	}
-	must(t, os.WriteFile(p.file, good, 0o600))
-	must(t, p.master.Reload(ctx))
-	must(t, s.echo())
+	must.Succeed(t, os.WriteFile(p.file, good, 0o600))
+	must.Succeed(t, p.master.Reload(ctx))
+	must.Succeed(t, s.echo())
 }
 
 func TestRuntimeServers(t *testing.T) {
 	p, _, n1, n2 := startProxyWithPair(t)
 	ctx := t.Context()
 	s := openSession(t, p.conf.Ports.ReadWrite)
-	must(t, p.runtime.ShutdownSessions(ctx, BackendReadWrite, "n1"))
+	must.Succeed(t, p.runtime.ShutdownSessions(ctx, BackendReadWrite, "n1"))
 	if err := s.echo(); err == nil {
 		t.Error("a session outlives ShutdownSessions")
 	}
@@ -319,7 +322,7 @@ func TestRuntimeServers(t *testing.T) {
 	n1.stalled.Store(true)
 	n2.stalled.Store(true)
 	for _, owner := range []string{"n1", "n2", "n1"} {
-		must(t, p.runtime.RouteWrites(ctx, owner, true, []string{map[string]string{"n1": "n2", "n2": "n1"}[owner]}))
+		must.Succeed(t, p.runtime.RouteWrites(ctx, owner, true, []string{map[string]string{"n1": "n2", "n2": "n1"}[owner]}))
 		if s := openSession(t, p.conf.Ports.ReadWrite); s.node != owner {
 			t.Errorf("led to %s, read-write went to %s", owner, s.node)
 		}
@@ -330,9 +333,9 @@ func TestRuntimeServers(t *testing.T) {
 	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("led to n1 beside an unknown server, read-write went to %s", s.node)
 	}
-	must(t, p.runtime.RouteWrites(ctx, "n2", false, []string{"n1"}))
+	must.Succeed(t, p.runtime.RouteWrites(ctx, "n2", false, []string{"n1"}))
 	results := dialAsync(t, p.conf.Ports.ReadWrite)
-	must(t, p.runtime.RouteWrites(ctx, "n2", true, []string{"n1"}))
+	must.Succeed(t, p.runtime.RouteWrites(ctx, "n2", true, []string{"n1"}))
 	if got := results(); got != "n2" {
 		t.Errorf("a session that was begun before n2 was open went to %q", got)
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"testing"
 
+	"pgha/tests/must"
 	"pgha/tests/wait"
 )
 
@@ -44,13 +45,13 @@ func TestAnalyzeAfterPromotionCountsDeadRows(t *testing.T) {
 	expect("autovacuum off", 0, false)
 	s.ctl(t, "restart", "-o", "-k "+s.Dir+" -c listen_addresses= -c autovacuum=on")
 	conn := s.session(t)
-	must(t, conn.PgConn().Exec(t.Context(), "BEGIN; LOCK locked").Close())
+	must.Succeed(t, conn.PgConn().Exec(t.Context(), "BEGIN; LOCK locked").Close())
 	expect("one table locked", 1, true)
-	must(t, conn.PgConn().Exec(t.Context(), "COMMIT").Close())
+	must.Succeed(t, conn.PgConn().Exec(t.Context(), "COMMIT").Close())
 	expect("resumed", 1, false)
 	expect("complete", 0, false)
 	var dead int
-	must(t, conn.QueryRow(t.Context(), "SELECT sum(n_dead_tup) FROM pg_stat_user_tables").Scan(&dead))
+	must.Succeed(t, conn.QueryRow(t.Context(), "SELECT sum(n_dead_tup) FROM pg_stat_user_tables").Scan(&dead))
 	if dead != 700 {
 		t.Errorf("%d dead rows are known, want 700", dead)
 	}
@@ -82,7 +83,7 @@ func TestAnalyzeAfterPromotionYields(t *testing.T) {
 			result <- err
 		}()
 		wait.Until(t, "ANALYZE to start", func() (running bool) {
-			must(t, conn.QueryRow(t.Context(), "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'PgSleep'").Scan(&running))
+			must.Succeed(t, conn.QueryRow(t.Context(), "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'PgSleep'").Scan(&running))
 			return running
 		})
 		psql(c.database, c.sql)

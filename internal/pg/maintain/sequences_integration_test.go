@@ -5,6 +5,7 @@ package maintain
 import (
 	"testing"
 
+	"pgha/tests/must"
 	"pgha/tests/wait"
 )
 
@@ -22,7 +23,7 @@ func TestUnloggedSequencesWorkAfterPromotion(t *testing.T) {
 	conn := s.session(t)
 	number := func(sql string) (n int) {
 		t.Helper()
-		must(t, conn.QueryRow(t.Context(), sql).Scan(&n))
+		must.Succeed(t, conn.QueryRow(t.Context(), sql).Scan(&n))
 		return n
 	}
 	wait.Until(t, "replay", func() bool { return number("SELECT count(*) FROM pg_roles WHERE rolname = 'replayed'") == 1 })
@@ -34,7 +35,7 @@ func TestUnloggedSequencesWorkAfterPromotion(t *testing.T) {
 
 	for round := range 2 {
 		_, err := NewSequenceRepair(s.local()).Run(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		for sql, want := range map[string]int{
 			"SELECT nextval('working')":                             42 + round,
 			`SELECT nextval('"a''""\b".down')`:                      -7 - 2*round,

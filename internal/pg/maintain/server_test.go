@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
+	"pgha/tests/must"
 	"pgha/tests/pgserver"
 )
 
@@ -31,7 +32,7 @@ func (s server) standby(t *testing.T) server {
 	t.Helper()
 	b := server{pgserver.New(t)}
 	data := filepath.Join(b.Dir, "data")
-	must(t, os.RemoveAll(data))
+	must.Succeed(t, os.RemoveAll(data))
 	b.Run(t, "pg_basebackup", "-D", data, "-h", s.Dir, "--write-recovery-conf", "--no-sync", "-c", "fast")
 	b.Start(t, "autovacuum=on")
 	return b
@@ -50,14 +51,7 @@ func (s server) local() pgsession.Local {
 func (s server) session(t *testing.T) *pgx.Conn {
 	t.Helper()
 	conn, err := s.local().Open(t.Context(), "postgres", map[string]string{"search_path": "public", "lock_timeout": "0"})
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
 	return conn
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

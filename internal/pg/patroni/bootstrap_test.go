@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 func TestDecideBootstrapRepair(t *testing.T) {
@@ -99,10 +101,10 @@ func TestMoveAsideFailed(t *testing.T) {
 	moved := map[string]bool{}
 	// Twice within a second, so that the names collide.
 	for i := range 2 {
-		must(t, os.Mkdir(dir, 0o700))
-		must(t, os.WriteFile(filepath.Join(dir, "file"), []byte{byte(i)}, 0o600))
+		must.Succeed(t, os.Mkdir(dir, 0o700))
+		must.Succeed(t, os.WriteFile(filepath.Join(dir, "file"), []byte{byte(i)}, 0o600))
 		to, err := MoveAsideFailed(dir + "/")
-		must(t, err)
+		must.Succeed(t, err)
 		moved[to] = true
 		if data, err := os.ReadFile(filepath.Join(to, "file")); err != nil || data[0] != byte(i) || filepath.Dir(to) != parent {
 			t.Errorf("moved to %s: %v, %v", to, data, err)

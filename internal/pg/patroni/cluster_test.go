@@ -17,6 +17,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // TestCluster runs two real Patroni nodes with the rendered configuration: the first bootstraps, the second joins. Each step
@@ -31,12 +34,12 @@ func TestCluster(t *testing.T) {
 	// Add the second node to the first node's member list before starting it.
 	n1.conf.Members = n2.conf.Members
 	n1.writeConfig(t)
-	must(t, n1.client(t).Reload(t.Context()))
+	must.Succeed(t, n1.client(t).Reload(t.Context()))
 	patch := DynamicPatch(l.view(t).Config, n1.conf)
 	if diff := cmp.Diff(map[string]any{"slots": map[string]any{"n2": map[string]any{"type": "physical"}}}, patch); diff != "" {
 		t.Errorf("patch for a new member (-want +got):\n%s", diff)
 	}
-	must(t, n1.client(t).PatchConfig(t.Context(), patch))
+	must.Succeed(t, n1.client(t).PatchConfig(t.Context(), patch))
 	n2.writeConfig(t)
 	n2.start(t)
 	n2.waitRole(t, RoleReplica)
@@ -54,7 +57,7 @@ func TestCluster(t *testing.T) {
 // synchronous standby.
 func waitStreaming(t *testing.T, leader, standby *node) {
 	t.Helper()
-	waitFor(t, standby.conf.Name+" to stream synchronously", func(ctx context.Context) error {
+	wait.ForSuccess(t, standby.conf.Name+" to stream synchronously", func(ctx context.Context) error {
 		s, err := leader.client(t).Status(ctx)
 		if err != nil {
 			return err
@@ -74,20 +77,20 @@ func waitStreaming(t *testing.T, leader, standby *node) {
 func (e *testEnv) view(t *testing.T) ClusterView {
 	t.Helper()
 	resp, err := e.etcd.Get(t.Context(), Prefix(testScope), clientv3.WithPrefix())
-	must(t, err)
+	must.Succeed(t, err)
 	var kvs []KV
 	for _, kv := range resp.Kvs {
 		kvs = append(kvs, KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
 	}
 	v, err := ParseView(testScope, kvs)
-	must(t, err)
+	must.Succeed(t, err)
 	return v
 }
 
 func (e *testEnv) testView(t *testing.T, leader, standby *node) {
 	t.Helper()
 	var v ClusterView
-	waitFor(t, "both members' keys to be complete", func(context.Context) error {
+	wait.ForSuccess(t, "both members' keys to be complete", func(context.Context) error {
 		v = e.view(t)
 		a, _ := v.Member(leader.conf.Name)
 		b, _ := v.Member(standby.conf.Name)
@@ -100,7 +103,7 @@ func (e *testEnv) testView(t *testing.T, leader, standby *node) {
 	a, _ := v.Member(leader.conf.Name)
 	b, _ := v.Member(standby.conf.Name)
 	info, err := InspectDataDir(standby.conf.DataDir)
-	must(t, err)
+	must.Succeed(t, err)
 	if !v.Initialized || v.SystemID != info.SystemID || v.Leader != a.Name || v.LeaderLease != a.LeaseID || a.LeaseID == 0 || v.Paused ||
 		a.Role != RoleLeader || b.Role != RoleReplica || v.Status.Optime == 0 || v.ModRevisions[KeyLeader] == 0 ||
 		a.APIURL != "https://"+hostPort(leader.conf.Addr, leader.conf.Ports.Patroni)+"/patroni" || a.Version != e.version.String() {
@@ -119,12 +122,12 @@ func (n *node) slots(t *testing.T) map[string]bool {
 	conn := n.connectSuperuser(t)
 	defer conn.Close(context.Background()) // this method is polled
 	rows, err := conn.Query(t.Context(), "SELECT slot_name::text, active FROM pg_replication_slots")
-	must(t, err)
+	must.Succeed(t, err)
 	got := map[string]bool{}
 	var name string
 	var active bool
 	_, err = pgx.ForEachRow(rows, []any{&name, &active}, func() error { got[name] = active; return nil })
-	must(t, err)
+	must.Succeed(t, err)
 	return got
 }
 
@@ -133,12 +136,12 @@ func (e *testEnv) testSlotOutlivesMember(t *testing.T, leader, standby *node) {
 	t.Helper()
 	standby.stop(t)
 	_, err := e.etcd.Delete(t.Context(), Prefix(testScope)+KeyMembers+standby.conf.Name)
-	must(t, err)
+	must.Succeed(t, err)
 	// Twice, because the first iteration may have started before the deletion.
 	for range 2 {
 		seen := leader.loopCount(t)
-		must(t, leader.client(t).Wake(t.Context()))
-		waitFor(t, "the leader's loop", func(context.Context) error {
+		must.Succeed(t, leader.client(t).Wake(t.Context()))
+		wait.ForSuccess(t, "the leader's loop", func(context.Context) error {
 			if leader.loopCount(t) == seen {
 				return errors.New("it has not run")
 			}
@@ -158,17 +161,17 @@ func (e *testEnv) testSlotOutlivesMember(t *testing.T, leader, standby *node) {
 func (n *node) loopCount(t *testing.T) int {
 	t.Helper()
 	data, err := os.ReadFile(n.log)
-	must(t, err)
+	must.Succeed(t, err)
 	return bytes.Count(data, []byte("INFO: no action."))
 }
 
 func (e *testEnv) testSwitchover(t *testing.T, leader, standby *node) {
 	t.Helper()
-	must(t, leader.client(t).Switchover(t.Context(), leader.conf.Name, standby.conf.Name))
+	must.Succeed(t, leader.client(t).Switchover(t.Context(), leader.conf.Name, standby.conf.Name))
 	standby.waitRole(t, RoleLeader)
 	leader.waitRole(t, RoleReplica)
 	waitStreaming(t, standby, leader)
-	waitFor(t, "the slots to follow", func(context.Context) error {
+	wait.ForSuccess(t, "the slots to follow", func(context.Context) error {
 		want := map[string]bool{SlotName(leader.conf.Name): true}
 		if got := standby.slots(t); !maps.Equal(got, want) {
 			return fmt.Errorf("the new leader has %v", got)
@@ -187,15 +190,15 @@ func (e *testEnv) testSwitchover(t *testing.T, leader, standby *node) {
 	conf := standby.conf
 	conf.Members = append(conf.Members, Member{Name: "n3", Addr: netip.MustParseAddr("127.0.0.3"), Postgres: 1, Patroni: 1})
 	patch := DynamicPatch(e.view(t).Config, conf)
-	must(t, standby.client(t).PatchConfig(t.Context(), patch))
-	waitFor(t, "the slot of n3", func(context.Context) error {
+	must.Succeed(t, standby.client(t).PatchConfig(t.Context(), patch))
+	wait.ForSuccess(t, "the slot of n3", func(context.Context) error {
 		if got := standby.slots(t); len(got) != 2 {
 			return fmt.Errorf("slots are %v", got)
 		}
 		return nil
 	})
 	// pgha drops the slot itself: Patroni leaves unknown slots alone.
-	must(t, standby.client(t).PatchConfig(t.Context(), DynamicPatch(e.view(t).Config, standby.conf, "n3")))
+	must.Succeed(t, standby.client(t).PatchConfig(t.Context(), DynamicPatch(e.view(t).Config, standby.conf, "n3")))
 	if slots, _ := e.view(t).Config["slots"].(map[string]any); len(slots) != 2 || slots["n3"] != nil {
 		t.Errorf("the configuration still has the slots %v", slots)
 	}
@@ -205,7 +208,7 @@ func (e *testEnv) testSwitchover(t *testing.T, leader, standby *node) {
 func (n *node) testLogClean(t *testing.T) {
 	t.Helper()
 	data, err := os.ReadFile(n.log)
-	must(t, err)
+	must.Succeed(t, err)
 	for line := range strings.Lines(string(data)) {
 		if strings.Contains(line, "ERROR") &&
 			(strings.Contains(line, "slot") || strings.Contains(line, "Invalid") || strings.Contains(line, "certificate")) {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"pgha/internal/base/host"
+	"pgha/tests/must"
 )
 
 // TestDataDir inspects a data directory from a real initdb, before and after corrupting it.
@@ -23,17 +24,17 @@ func TestDataDir(t *testing.T) {
 		}
 	}
 	parent, err := os.MkdirTemp("", "pghadd")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(parent)) })
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(parent)) })
 	cred, err := host.Credential(OSUser)
-	must(t, err)
-	must(t, os.Chown(parent, int(cred.Uid), int(cred.Gid)))
+	must.Succeed(t, err)
+	must.Succeed(t, os.Chown(parent, int(cred.Uid), int(cred.Gid)))
 	dir := filepath.Join(parent, "pg")
 
 	inspect := func(want DataDirState) DataDirInfo {
 		t.Helper()
 		info, err := InspectDataDir(dir)
-		must(t, err)
+		must.Succeed(t, err)
 		if info.State != want {
 			t.Errorf("state %v, want %v", info.State, want)
 		}
@@ -59,22 +60,22 @@ func TestDataDir(t *testing.T) {
 
 	checkStartable(t, dir)
 
-	must(t, os.WriteFile(dir+"/standby.signal", nil, 0o600))
-	must(t, os.Symlink("/nonexistent", dir+"/pg_tblspc/16384"))
+	must.Succeed(t, os.WriteFile(dir+"/standby.signal", nil, 0o600))
+	must.Succeed(t, os.Symlink("/nonexistent", dir+"/pg_tblspc/16384"))
 	// A live PID with a different working directory.
-	must(t, os.WriteFile(dir+"/postmaster.pid", fmt.Appendf(nil, "%d\n%s\n", os.Getpid(), dir), 0o600))
+	must.Succeed(t, os.WriteFile(dir+"/postmaster.pid", fmt.Appendf(nil, "%d\n%s\n", os.Getpid(), dir), 0o600))
 	if info := inspect(DataDirValid); !info.Standby || !info.HasTablespaces || info.Running {
 		t.Errorf("as a standby with a stale pid: %+v", info)
 	}
 
 	control := dir + "/global/pg_control"
 	data, err := os.ReadFile(control)
-	must(t, err)
+	must.Succeed(t, err)
 	for _, content := range [][]byte{data[:7], nil, make([]byte, len(data))} {
-		must(t, os.WriteFile(control, content, 0o600))
+		must.Succeed(t, os.WriteFile(control, content, 0o600))
 		inspect(DataDirPartial)
 	}
-	must(t, os.Remove(control))
+	must.Succeed(t, os.Remove(control))
 	inspect(DataDirPartial)
 }
 
@@ -89,19 +90,19 @@ func TestEmptyDataDir(t *testing.T) {
 	dir, tablespace, wal, other := root+"/data", root+"/space", root+"/wal", root+"/other"
 	for _, d := range []string{dir + "/global", dir + "/pg_tblspc", dir + "/base/1",
 		tablespace + "/PG_15_202209061/5", wal + "/archive_status", other} {
-		must(t, os.MkdirAll(d, 0o700))
+		must.Succeed(t, os.MkdirAll(d, 0o700))
 	}
 	files := []string{dir + "/global/pg_control", dir + "/PG_VERSION", dir + "/base/1/2",
 		tablespace + "/PG_15_202209061/5/6", wal + "/000000010000000000000001", other + "/file"}
 	for _, f := range files {
-		must(t, os.WriteFile(f, nil, 0o600))
+		must.Succeed(t, os.WriteFile(f, nil, 0o600))
 	}
-	must(t, os.Symlink(tablespace, dir+"/pg_tblspc/16384"))
-	must(t, os.Symlink(root+"/gone", dir+"/pg_tblspc/16385"))
-	must(t, os.Symlink(other, dir+"/base/link"))
-	must(t, os.Symlink(wal, dir+"/pg_wal"))
+	must.Succeed(t, os.Symlink(tablespace, dir+"/pg_tblspc/16384"))
+	must.Succeed(t, os.Symlink(root+"/gone", dir+"/pg_tblspc/16385"))
+	must.Succeed(t, os.Symlink(other, dir+"/base/link"))
+	must.Succeed(t, os.Symlink(wal, dir+"/pg_wal"))
 
-	must(t, os.Chown(tablespace, 12345, -1))
+	must.Succeed(t, os.Chown(tablespace, 12345, -1))
 	if err := EmptyDataDir(dir); err == nil || !strings.Contains(err.Error(), "a different owner") {
 		t.Errorf("a link to what is another's: %v", err)
 	}
@@ -110,9 +111,9 @@ func TestEmptyDataDir(t *testing.T) {
 			t.Errorf("%s was deleted all the same", f)
 		}
 	}
-	must(t, os.Chown(tablespace, os.Getuid(), -1))
+	must.Succeed(t, os.Chown(tablespace, os.Getuid(), -1))
 	for range 2 {
-		must(t, EmptyDataDir(dir))
+		must.Succeed(t, EmptyDataDir(dir))
 		for _, d := range []string{dir, tablespace, wal} {
 			if left, err := os.ReadDir(d); err != nil || len(left) > 0 {
 				t.Errorf("%s has %v, %v", d, left, err)

@@ -18,6 +18,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/tests/must"
 )
 
 // TestSingleNode starts a cluster of one real Patroni with the rendered configuration.
@@ -34,7 +36,7 @@ func (n *node) testBootstrap(t *testing.T) {
 	t.Helper()
 	l := n.env
 	n.writeConfig(t)
-	must(t, Validate(t.Context(), l.bin, n.yaml))
+	must.Succeed(t, Validate(t.Context(), l.bin, n.yaml))
 	if entries, err := os.ReadDir(filepath.Dir(n.conf.DataDir)); err != nil || len(entries) > 0 {
 		t.Fatalf("validation left %v in the data directory, error %v", entries, err)
 	}
@@ -43,13 +45,13 @@ func (n *node) testBootstrap(t *testing.T) {
 	if status.Scope != testScope || status.PatroniVersion != l.version.String() {
 		t.Errorf("status is of %s, Patroni %s", status.Scope, status.PatroniVersion)
 	}
-	must(t, Validate(t.Context(), l.bin, n.yaml)) // with its ports in use
+	must.Succeed(t, Validate(t.Context(), l.bin, n.yaml)) // with its ports in use
 	n.testRESTAuth(t)
 	n.testLogins(t)
 	n.testEnvironment(t)
 
 	info, err := InspectDataDir(n.conf.DataDir)
-	must(t, err)
+	must.Succeed(t, err)
 	if info.State != DataDirValid || !info.Running || info.Major != l.pgMajor || info.SystemID != status.SystemID ||
 		info.CleanShutdown || info.Standby || !info.HasConfig || info.UID != l.uid {
 		t.Errorf("InspectDataDir: %+v, want that of the running %s", info, status.SystemID)
@@ -76,16 +78,16 @@ func (n *node) testRESTAuth(t *testing.T) {
 		t.Errorf("a wrong password gives %v, want 401", err)
 	}
 	c := n.client(t)
-	must(t, c.Wake(t.Context()))
-	must(t, c.Reload(t.Context()))
-	must(t, c.Liveness(t.Context()))
+	must.Succeed(t, c.Wake(t.Context()))
+	must.Succeed(t, c.Reload(t.Context()))
+	must.Succeed(t, c.Liveness(t.Context()))
 }
 
 // connect logs in to the node's PostgreSQL over TCP; tlsConfig nil is plain text.
 func (n *node) connect(t *testing.T, user, password, database string, tlsConfig *tls.Config, replication bool) (*pgx.Conn, error) {
 	t.Helper()
 	cfg, err := pgx.ParseConfig("host=" + n.conf.Addr.String() + " sslmode=disable")
-	must(t, err)
+	must.Succeed(t, err)
 	cfg.Port, cfg.User, cfg.Password, cfg.Database = n.conf.Ports.Postgres, user, password, database
 	if tlsConfig != nil {
 		cfg.TLSConfig = tlsConfig.Clone()
@@ -103,7 +105,7 @@ func (n *node) connectSuperuser(t *testing.T) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(),
 		fmt.Sprintf("host=%s port=%d user=%s database=postgres", n.conf.SocketDir, n.conf.Ports.Postgres, Superuser))
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
 	return conn
 }
@@ -116,7 +118,7 @@ func (n *node) testLogins(t *testing.T) {
 		"ALTER ROLE postgres PASSWORD 'secret'", "ALTER ROLE replicator PASSWORD 'secret'",
 	} {
 		_, err := n.connectSuperuser(t).Exec(t.Context(), sql)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	noCert := n.env.ca.ClientTLS(t, "")
 	patroni := n.env.ca.ClientTLS(t, n.conf.Bundle)
@@ -155,7 +157,7 @@ func (n *node) testLogins(t *testing.T) {
 				t.Fatalf("error %v, want one with %q", err, tc.wantErr)
 			case tc.replication && err == nil:
 				_, err := conn.Exec(t.Context(), "IDENTIFY_SYSTEM")
-				must(t, err)
+				must.Succeed(t, err)
 			}
 		})
 	}
@@ -165,13 +167,13 @@ func (n *node) testLogins(t *testing.T) {
 func (n *node) testEnvironment(t *testing.T) {
 	t.Helper()
 	osUser, err := user.LookupId(strconv.Itoa(n.env.uid))
-	must(t, err)
+	must.Succeed(t, err)
 	const program = `echo "$HOME $ORACLE_HOME ${PGPORT-none}"; psql -XAtc "SHOW port" postgres`
 	conn := n.connectSuperuser(t)
 	_, err = conn.Exec(t.Context(), "CREATE TEMP TABLE said (line text); COPY said FROM PROGRAM '"+program+"'")
-	must(t, err)
+	must.Succeed(t, err)
 	var output string
-	must(t, conn.QueryRow(t.Context(), "SELECT string_agg(line, ' ') FROM said").Scan(&output))
+	must.Succeed(t, conn.QueryRow(t.Context(), "SELECT string_agg(line, ' ') FROM said").Scan(&output))
 	if want := fmt.Sprintf("%s /opt/it's none %d", osUser.HomeDir, n.conf.Ports.Postgres); output != want {
 		t.Errorf("programs in PostgreSQL see %q, want %q", output, want)
 	}
@@ -183,7 +185,7 @@ func (n *node) testRoleSQL(t *testing.T) {
 	conn := n.connectSuperuser(t)
 	drift := func() string {
 		var found string
-		must(t, conn.QueryRow(t.Context(), "SELECT coalesce(string_agg(w, '; '), '') FROM ("+RoleDriftSQL()+") AS v (w)").Scan(&found))
+		must.Succeed(t, conn.QueryRow(t.Context(), "SELECT coalesce(string_agg(w, '; '), '') FROM ("+RoleDriftSQL()+") AS v (w)").Scan(&found))
 		return found
 	}
 	// testLogins set the password.
@@ -192,7 +194,7 @@ func (n *node) testRoleSQL(t *testing.T) {
 	}
 	for _, sql := range RoleSQL() {
 		_, err := conn.Exec(t.Context(), sql)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	for _, c := range []struct{ change, want string }{
 		{"ALTER ROLE replicator PASSWORD 'x'", "replicator has a password"},
@@ -218,13 +220,13 @@ func (n *node) testRoleSQL(t *testing.T) {
 		{"ALTER ROLE pgha_monitor RESET ALL", "pgha_monitor has different settings"},
 	} {
 		_, err := conn.Exec(t.Context(), c.change)
-		must(t, err)
+		must.Succeed(t, err)
 		if got := drift(); got != c.want {
 			t.Errorf("after %s the query finds %q, want %q", c.change, got, c.want)
 		}
 		for _, sql := range RoleSQL() {
 			_, err := conn.Exec(t.Context(), sql)
-			must(t, err)
+			must.Succeed(t, err)
 		}
 		if got := drift(); got != "" {
 			t.Errorf("after %s was put right the query finds %q", c.change, got)
@@ -232,17 +234,17 @@ func (n *node) testRoleSQL(t *testing.T) {
 	}
 	for _, sql := range RoleSQL() {
 		_, err := conn.Exec(t.Context(), sql)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	for _, sql := range []string{
 		"GRANT CONNECT ON DATABASE postgres TO PUBLIC", "GRANT USAGE ON SCHEMA pg_catalog TO PUBLIC",
 		"GRANT EXECUTE ON FUNCTION pg_is_in_recovery(), pg_current_wal_insert_lsn(), current_setting(text) TO PUBLIC",
 	} {
 		_, err := conn.Exec(t.Context(), sql)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	var roles string
-	must(t, conn.QueryRow(t.Context(), `SELECT string_agg(format('%s %s %s %s', rolname, rolsuper, rolreplication, rolpassword IS NULL), '; ' ORDER BY rolname)
+	must.Succeed(t, conn.QueryRow(t.Context(), `SELECT string_agg(format('%s %s %s %s', rolname, rolsuper, rolreplication, rolpassword IS NULL), '; ' ORDER BY rolname)
 		FROM pg_authid WHERE rolname IN ('replicator', 'rewinder')`).Scan(&roles))
 	if want := "replicator f t t; rewinder f f t"; roles != want {
 		t.Errorf("roles are %q, want %q", roles, want)

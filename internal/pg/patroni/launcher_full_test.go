@@ -9,16 +9,17 @@ import (
 	"testing"
 
 	"pgha/tests/cache"
+	"pgha/tests/must"
 )
 
 // TestLauncherStarts starts each Patroni version that Debian ships. The launcher verifies its patches and is silent on success.
 func TestLauncherStarts(t *testing.T) {
 	installed, err := ModuleVersion()
-	must(t, err)
+	must.Succeed(t, err)
 	launcher := filepath.Join(t.TempDir(), "launcher.py")
-	must(t, WriteLauncher(filepath.Dir(launcher)))
+	must.Succeed(t, WriteLauncher(filepath.Dir(launcher)))
 	python, args, err := Interpreter("/usr/bin/patroni")
-	must(t, err)
+	must.Succeed(t, err)
 	trixie := filepath.Join(cache.DebianPackage(t, "trixie", "patroni", false), "usr/lib/python3/dist-packages")
 	for suite, modules := range map[string]string{"installed": "", "trixie": trixie} {
 		t.Run(suite, func(t *testing.T) {

@@ -11,12 +11,14 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
 )
 
 // The guide's table has the launcher's patches in their order, says which are optional, and names tests that exist.
 func TestGuideListsPatches(t *testing.T) {
 	guide, err := os.ReadFile("../../../DEVELOPERS.md")
-	must(t, err)
+	must.Succeed(t, err)
 	_, section, _ := strings.Cut(string(guide), "\n## Patches to Patroni\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var rows strings.Builder
@@ -31,7 +33,7 @@ print('end')
 `, "\nbegin\n"+rows.String()+"end\n")
 
 	tests, err := exec.Command("grep", "-rhoE", "--include=*_test.go", `^func Test\w+`, ".", "../../../tests").Output()
-	must(t, err)
+	must.Succeed(t, err)
 	for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(section, -1) {
 		if !slices.Contains(strings.Fields(string(tests)), name) {
 			t.Errorf("the guide names %s, which does not exist", name)

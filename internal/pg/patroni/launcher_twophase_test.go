@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/tests/must"
 	"pgha/tests/pgserver"
 )
 
@@ -15,11 +16,11 @@ import (
 func runServerScript(t *testing.T, file, name, want string) {
 	t.Helper()
 	script, err := os.ReadFile("testdata/" + file)
-	must(t, err)
+	must.Succeed(t, err)
 	python, args, err := Interpreter("/usr/bin/patroni")
-	must(t, err)
+	must.Succeed(t, err)
 	s := pgserver.New(t, "--data-checksums")
-	must(t, WriteLauncher(s.Dir))
+	must.Succeed(t, WriteLauncher(s.Dir))
 	args = append(args, "-c", scriptPrelude+string(script), s.Dir, s.BinDir, name)
 	out, err := s.Command(t.Context(), python, args...).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), want) {

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
 )
 
 // TestRenderQuoting checks that Patroni's YAML library reads back keys and values that have a special meaning in YAML.
@@ -21,7 +23,7 @@ func TestRenderQuoting(t *testing.T) {
 	c.Members = append(c.Members, Member{Name: "7", Addr: netip.MustParseAddr("10.0.0.3")},
 		Member{Name: "off", Addr: netip.MustParseAddr("10.0.0.4")})
 	data, err := Render(c)
-	must(t, err)
+	must.Succeed(t, err)
 	cmd := exec.Command("/usr/bin/python3", "-c", "import sys, yaml, json; print(json.dumps(yaml.safe_load(sys.stdin.buffer)))")
 	cmd.Stdin = strings.NewReader(string(data))
 	out, err := cmd.CombinedOutput()
@@ -39,7 +41,7 @@ func TestRenderQuoting(t *testing.T) {
 		}
 		Bootstrap struct{ DCS map[string]any }
 	}
-	must(t, json.Unmarshal(out, &got))
+	must.Succeed(t, json.Unmarshal(out, &got))
 	if got.Scope != "null" || got.Name != "off" || got.PostgreSQL.DataDir != c.DataDir {
 		t.Errorf("scope %q, name %q, data directory %q", got.Scope, got.Name, got.PostgreSQL.DataDir)
 	}

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -42,13 +44,13 @@ func TestRenderGolden(t *testing.T) {
 	for file, c := range map[string]Config{"patroni-3.0.2.yml": sampleConfig(), "patroni-4.1.0.yml": v4} {
 		t.Run(file, func(t *testing.T) {
 			got, err := Render(c)
-			must(t, err)
+			must.Succeed(t, err)
 			path := filepath.Join("testdata", file)
 			if *update {
-				must(t, os.WriteFile(path, got, 0o644))
+				must.Succeed(t, os.WriteFile(path, got, 0o644))
 			}
 			want, err := os.ReadFile(path)
-			must(t, err)
+			must.Succeed(t, err)
 			if diff := cmp.Diff(string(want), string(got)); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)
 			}
@@ -96,9 +98,9 @@ func TestDynamicPatch(t *testing.T) {
 	physical := map[string]any{"type": "physical"}
 	current := func(change func(map[string]any)) map[string]any {
 		data, err := json.Marshal(bootstrapDCS(c))
-		must(t, err)
+		must.Succeed(t, err)
 		var m map[string]any
-		must(t, json.Unmarshal(data, &m))
+		must.Succeed(t, json.Unmarshal(data, &m))
 		change(m)
 		return m
 	}

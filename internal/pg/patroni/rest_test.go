@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
 )
 
 // fakeAPI answers every request with code and body and records the last request.
@@ -44,7 +46,7 @@ func TestStatus(t *testing.T) {
 		"database_system_identifier":"7391234567890123456","patroni":{"version":"4.1.0","scope":"main","name":"n1"},
 		"replication":[{"usename":"replicator","application_name":"n2","client_addr":"10.0.0.2","state":"streaming","sync_state":"sync","sync_priority":1}]}`
 	got, err := c.Status(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	want := NodeStatus{
 		State: "running", Role: RoleLeader, Timeline: 3, ServerVersion: 170002, PostmasterStart: "2026-01-02 03:04:05+00:00",
 		Location: 67108960, PendingRestart: true, Paused: true, DCSLastSeen: time.Unix(1767323045, 0),
@@ -110,7 +112,7 @@ func TestMutatingRequests(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			a.code, a.body = http.StatusAccepted, ""
-			must(t, tc.call())
+			must.Succeed(t, tc.call())
 			if a.method != tc.method || a.path != tc.path || a.got != tc.body || a.user != testUser || a.pass != testPassword {
 				t.Errorf("request %s %s %s as %q", a.method, a.path, a.got, a.user)
 			}
@@ -129,7 +131,7 @@ func TestMutatingRequests(t *testing.T) {
 
 func TestLiveness(t *testing.T) {
 	a, c := newFakeAPI(t)
-	must(t, c.Liveness(t.Context()))
+	must.Succeed(t, c.Liveness(t.Context()))
 	a.code = http.StatusServiceUnavailable
 	if err := c.Liveness(t.Context()); !errors.Is(err, ErrHung) {
 		t.Errorf("a loop that stands still gives %v", err)

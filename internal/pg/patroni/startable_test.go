@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 // checkStartable damages a data directory from initdb in several ways, and repairs it each time.
@@ -19,17 +21,17 @@ func checkStartable(t *testing.T, dir string) {
 		}
 	}
 	marker := dir + "/" + rewindMarker
-	must(t, os.WriteFile(marker, nil, 0o600))
-	must(t, CheckStartable(dir)) // pg_rewind has changed nothing yet
-	must(t, os.Chtimes(marker, time.Time{}, time.Unix(1, 0)))
+	must.Succeed(t, os.WriteFile(marker, nil, 0o600))
+	must.Succeed(t, CheckStartable(dir)) // pg_rewind has changed nothing yet
+	must.Succeed(t, os.Chtimes(marker, time.Time{}, time.Unix(1, 0)))
 	refused("unfinished pg_rewind")
-	must(t, os.Remove(marker))
+	must.Succeed(t, os.Remove(marker))
 
-	must(t, os.Symlink("/nonexistent", dir+"/pg_tblspc/1"))
+	must.Succeed(t, os.Symlink("/nonexistent", dir+"/pg_tblspc/1"))
 	refused("tablespace is missing")
-	must(t, os.Remove(dir+"/pg_tblspc/1"))
+	must.Succeed(t, os.Remove(dir+"/pg_tblspc/1"))
 
-	must(t, os.Rename(dir+"/pg_wal", dir+"/moved"))
+	must.Succeed(t, os.Rename(dir+"/pg_wal", dir+"/moved"))
 	refused("lacks the last checkpoint")
-	must(t, os.Rename(dir+"/moved", dir+"/pg_wal"))
+	must.Succeed(t, os.Rename(dir+"/moved", dir+"/pg_wal"))
 }

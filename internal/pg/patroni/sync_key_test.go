@@ -12,7 +12,9 @@ import (
 	"syscall"
 	"testing"
 
+	"pgha/tests/must"
 	"pgha/tests/safety"
+	"pgha/tests/wait"
 )
 
 // testSyncKeyRequiresWaitingCommits restarts a standby while the leader's checkpointer cannot reload the settings, as during an
@@ -21,14 +23,14 @@ func (e *testEnv) testSyncKeyRequiresWaitingCommits(t *testing.T, leader, standb
 	t.Helper()
 	conn := leader.connectSuperuser(t)
 	_, err := conn.Exec(t.Context(), "CREATE TABLE alone AS SELECT 1 AS i") // returns once no standby is synchronous
-	must(t, err)
+	must.Succeed(t, err)
 	pause := func(target *node, backend string) (resume func()) {
 		t.Helper()
 		var pid int
-		waitFor(t, "the "+backend, func(ctx context.Context) error {
+		wait.ForSuccess(t, "the "+backend, func(ctx context.Context) error {
 			return target.connectSuperuser(t).QueryRow(ctx, "SELECT pid FROM pg_stat_activity WHERE backend_type = $1", backend).Scan(&pid)
 		})
-		must(t, syscall.Kill(pid, syscall.SIGSTOP))
+		must.Succeed(t, syscall.Kill(pid, syscall.SIGSTOP))
 		resume = func() { _ = syscall.Kill(pid, syscall.SIGCONT) }
 		t.Cleanup(resume)
 		return resume
@@ -37,7 +39,7 @@ func (e *testEnv) testSyncKeyRequiresWaitingCommits(t *testing.T, leader, standb
 	resume := pause(leader, "checkpointer")
 	standby.start(t)
 	standby.waitRole(t, RoleReplica)
-	waitFor(t, "the leader to look at its standby", func(context.Context) error {
+	wait.ForSuccess(t, "the leader to look at its standby", func(context.Context) error {
 		if slices.Contains(e.view(t).Sync.Standbys, standby.conf.Name) {
 			t.Fatal("the sync key names a standby for which no commit waits")
 		}
@@ -48,7 +50,7 @@ func (e *testEnv) testSyncKeyRequiresWaitingCommits(t *testing.T, leader, standb
 		return err
 	})
 	_, err = conn.Exec(t.Context(), "INSERT INTO alone VALUES (2)")
-	must(t, err)
+	must.Succeed(t, err)
 	resume()
 	waitStreaming(t, leader, standby)
 
@@ -59,10 +61,10 @@ func (e *testEnv) testSyncKeyRequiresWaitingCommits(t *testing.T, leader, standb
 		done <- err
 	}()
 	other := leader.connectSuperuser(t)
-	waitFor(t, "a commit to wait for the standby", func(ctx context.Context) error {
+	wait.ForSuccess(t, "a commit to wait for the standby", func(ctx context.Context) error {
 		select {
 		case err := <-done:
-			must(t, err)
+			must.Succeed(t, err)
 			safety.LostCommits.Fatalf(t, "a commit has not waited for the standby in the sync key")
 		default:
 		}
@@ -74,5 +76,5 @@ func (e *testEnv) testSyncKeyRequiresWaitingCommits(t *testing.T, leader, standb
 		return err
 	})
 	resume()
-	must(t, <-done)
+	must.Succeed(t, <-done)
 }

@@ -22,6 +22,8 @@ import (
 	"pgha/internal/base/host"
 	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // testEnv is one etcd and any number of Patroni nodes on this host, all using TLS.
@@ -43,15 +45,15 @@ func newTestEnv(t *testing.T) *testEnv {
 	t.Helper()
 	// Not t.TempDir: PostgreSQL's user needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pghapt")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chmod(dir, 0o755))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chmod(dir, 0o755))
 	cred, err := host.Credential(OSUser)
-	must(t, err)
+	must.Succeed(t, err)
 	bin, err := exec.LookPath("patroni")
-	must(t, err)
+	must.Succeed(t, err)
 	version, err := InstalledVersion(t.Context(), bin)
-	must(t, err)
+	must.Succeed(t, err)
 	l := &testEnv{dir: dir, ca: testpki.NewDir(t, dir), uid: int(cred.Uid), gid: int(cred.Gid), bin: bin, version: version}
 	for major := newestPostgres; major >= oldestPostgres && l.pgBin == ""; major-- {
 		path := fmt.Sprintf("/usr/lib/postgresql/%d/bin", major)
@@ -86,7 +88,7 @@ func (e *testEnv) startEtcd(t *testing.T) {
 	cfg.ClientTLSInfo.TrustedCAFile = e.ca.File
 	cfg.ClientTLSInfo.ClientCertAuth = true
 	server, err := embed.StartEtcd(cfg)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(server.Close)
 	select {
 	case <-server.Server.ReadyNotify():
@@ -94,8 +96,8 @@ func (e *testEnv) startEtcd(t *testing.T) {
 		t.Fatal("etcd is not ready after two minutes")
 	}
 	e.etcd, err = clientv3.New(clientv3.Config{Endpoints: []string{clientURL.String()}, TLS: e.ca.ClientTLS(t, e.unprivilegedBundle)})
-	must(t, err)
-	t.Cleanup(func() { must(t, e.etcd.Close()) })
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, e.etcd.Close()) })
 }
 
 // newMember reserves the ports of a node on addr.
@@ -120,10 +122,10 @@ func (e *testEnv) newNode(t *testing.T, m Member, members ...Member) *node {
 	t.Helper()
 	dir := filepath.Join(e.dir, m.Name)
 	for _, d := range []string{dir, dir + "/data", dir + "/run", dir + "/log", dir + "/log/postgres"} {
-		must(t, os.Mkdir(d, 0o750))
-		must(t, os.Chown(d, e.uid, e.gid))
+		must.Succeed(t, os.Mkdir(d, 0o750))
+		must.Succeed(t, os.Chown(d, e.uid, e.gid))
 	}
-	must(t, os.Chmod(dir, 0o755))
+	must.Succeed(t, os.Chmod(dir, 0o755))
 	return &node{
 		env: e, yaml: filepath.Join(dir, "patroni.yml"), log: filepath.Join(dir, "patroni.log"),
 		conf: Config{
@@ -143,22 +145,22 @@ func (e *testEnv) newNode(t *testing.T, m Member, members ...Member) *node {
 func (n *node) writeConfig(t *testing.T) {
 	t.Helper()
 	data, err := Render(n.conf)
-	must(t, err)
-	must(t, os.WriteFile(n.yaml, data, 0o600))
-	must(t, os.Chown(n.yaml, n.env.uid, n.env.gid))
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(n.yaml, data, 0o600))
+	must.Succeed(t, os.Chown(n.yaml, n.env.uid, n.env.gid))
 }
 
 func (n *node) start(t *testing.T) {
 	t.Helper()
 	out, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	must(t, err)
+	must.Succeed(t, err)
 	defer out.Close()
 	cred, err := host.Credential(OSUser)
-	must(t, err)
+	must.Succeed(t, err)
 	launcher := filepath.Join(n.env.dir, "launcher.py")
-	must(t, WriteLauncher(filepath.Dir(launcher)))
+	must.Succeed(t, WriteLauncher(filepath.Dir(launcher)))
 	python, args, err := Interpreter(n.env.bin)
-	must(t, err)
+	must.Succeed(t, err)
 	n.cmd = exec.Command(python, append(args, launcher, n.yaml)...)
 	n.cmd.Stdout, n.cmd.Stderr = out, out
 	n.cmd.Dir = "/"
@@ -166,7 +168,7 @@ func (n *node) start(t *testing.T) {
 		"PGHA_SOCKET=" + fmt.Sprintf("%s/.s.PGSQL.%d", n.conf.SocketDir, n.conf.Ports.Postgres),
 		`PGHA_ENVIRONMENT={"ORACLE_HOME":"/opt/it's"}`}
 	n.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &cred, Setsid: true}
-	must(t, n.cmd.Start())
+	must.Succeed(t, n.cmd.Start())
 	restarted := n.done != nil
 	n.done = make(chan struct{})
 	go func(cmd *exec.Cmd, done chan struct{}) { _ = cmd.Wait(); close(done) }(n.cmd, n.done)
@@ -195,7 +197,7 @@ func (n *node) stop(t *testing.T) {
 	}
 	if pid, running := runningPostmaster(n.conf.DataDir); running {
 		_ = syscall.Kill(pid, syscall.SIGQUIT)
-		waitFor(t, "postmaster of "+n.conf.Name+" to end", func(context.Context) error {
+		wait.ForSuccess(t, "postmaster of "+n.conf.Name+" to end", func(context.Context) error {
 			if _, running := runningPostmaster(n.conf.DataDir); running {
 				return fmt.Errorf("pid %d lives", pid)
 			}
@@ -213,7 +215,7 @@ func (n *node) client(t *testing.T) *Client {
 func (n *node) waitRole(t *testing.T, role Role) NodeStatus {
 	t.Helper()
 	var s NodeStatus
-	waitFor(t, fmt.Sprintf("%s to be %s", n.conf.Name, role), func(ctx context.Context) (err error) {
+	wait.ForSuccess(t, fmt.Sprintf("%s to be %s", n.conf.Name, role), func(ctx context.Context) (err error) {
 		select {
 		case <-n.done:
 			t.Fatalf("patroni of %s has ended: %s", n.conf.Name, n.cmd.ProcessState)
@@ -231,28 +233,6 @@ func (n *node) waitRole(t *testing.T, role Role) NodeStatus {
 		return nil
 	})
 	return s
-}
-
-// waitFor polls check until it returns nil.
-func waitFor(t *testing.T, desc string, check func(context.Context) error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	defer cancel()
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		attempt, done := context.WithTimeout(ctx, 20*time.Second)
-		err := check(attempt)
-		done()
-		if err == nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("gave up waiting for %s: %v", desc, err)
-		case <-tick.C:
-		}
-	}
 }
 
 func freeAddr(t *testing.T, ip string) netip.AddrPort {

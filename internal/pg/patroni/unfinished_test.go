@@ -9,31 +9,33 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 // TestUnfinishedRule prepares directories with the daemon's functions, and asks both the daemon and the launcher about each.
 func TestUnfinishedRule(t *testing.T) {
 	write := func(path, text string) {
-		must(t, os.MkdirAll(filepath.Dir(path), 0o700))
-		must(t, os.WriteFile(path, []byte(text), 0o600))
+		must.Succeed(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		must.Succeed(t, os.WriteFile(path, []byte(text), 0o600))
 	}
 	serve := func(dir string) { write(dir+"/postmaster.opts", `postgres "--cluster_name=shop"`) }
 	recoverPrivately := func(dir string) { write(dir+"/postmaster.opts", `postgres "-D" "data"`) }
-	mark := func(dir string) { must(t, MarkUnfinished(dir, OperationRestore)) }
-	finish := func(dir string) { must(t, MarkFinished(dir)) }
-	disown := func(dir string) { must(t, os.Chown(dir, 1, 1)) }
+	mark := func(dir string) { must.Succeed(t, MarkUnfinished(dir, OperationRestore)) }
+	finish := func(dir string) { must.Succeed(t, MarkFinished(dir)) }
+	disown := func(dir string) { must.Succeed(t, os.Chown(dir, 1, 1)) }
 	truncateMarker := func(dir string) { write(markerPath(dir), "") }
-	remove := func(dir string) { must(t, os.RemoveAll(dir)) }
-	moveAway := func(dir string) { must(t, MoveDataDir(dir, dir+".aside")) }
-	moveBack := func(dir string) { must(t, os.Rename(dir+".aside", dir)) }
+	remove := func(dir string) { must.Succeed(t, os.RemoveAll(dir)) }
+	moveAway := func(dir string) { must.Succeed(t, MoveDataDir(dir, dir+".aside")) }
+	moveBack := func(dir string) { must.Succeed(t, os.Rename(dir+".aside", dir)) }
 	swapIn := func(dir string) {
 		write(dir+".new/PG_VERSION", "15")
-		must(t, MoveDataDir(dir+".new", dir))
+		must.Succeed(t, MoveDataDir(dir+".new", dir))
 	}
 	interruptDeletion := func(dir string) { _ = DeleteData(dir, func() error { return errors.New("power cut") }) }
 	rewindAsRelease := func(dir string) {
 		write(dir+"/"+rewindMarker, "")
-		must(t, os.Chtimes(dir+"/"+rewindMarker, time.Time{}, time.Unix(1, 0)))
+		must.Succeed(t, os.Chtimes(dir+"/"+rewindMarker, time.Time{}, time.Unix(1, 0)))
 	}
 	type steps []func(string)
 	top, script := t.TempDir(), "from pgha_unfinished import pending\n"

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 // TestValidate gives real Patroni a good file and bad ones.
@@ -16,14 +18,14 @@ func TestValidate(t *testing.T) {
 	n := l.newNode(t, m, m)
 	write := func(content string) {
 		t.Helper()
-		must(t, os.WriteFile(n.yaml, []byte(content), 0o600))
-		must(t, os.Chown(n.yaml, l.uid, l.gid))
+		must.Succeed(t, os.WriteFile(n.yaml, []byte(content), 0o600))
+		must.Succeed(t, os.Chown(n.yaml, l.uid, l.gid))
 	}
 	data, err := Render(n.conf)
-	must(t, err)
+	must.Succeed(t, err)
 	good := string(data)
 	write(good)
-	must(t, Validate(t.Context(), l.bin, n.yaml))
+	must.Succeed(t, Validate(t.Context(), l.bin, n.yaml))
 
 	for name, tc := range map[string]struct{ old, new, want string }{
 		"program directory": {l.pgBin, "/nonexistent", "'/nonexistent' does not exist"},
@@ -41,8 +43,8 @@ func TestValidate(t *testing.T) {
 	}
 
 	write(good)
-	must(t, os.MkdirAll(n.conf.DataDir, 0o755))
-	must(t, os.WriteFile(filepath.Join(n.conf.DataDir, "file"), nil, 0o644))
+	must.Succeed(t, os.MkdirAll(n.conf.DataDir, 0o755))
+	must.Succeed(t, os.WriteFile(filepath.Join(n.conf.DataDir, "file"), nil, 0o644))
 	if err := Validate(t.Context(), l.bin, n.yaml); err == nil || !strings.Contains(err.Error(), "valid data directory") {
 		t.Errorf("a directory with other files: %v", err)
 	}

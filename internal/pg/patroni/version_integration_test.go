@@ -2,12 +2,16 @@
 
 package patroni
 
-import "testing"
+import (
+	"testing"
+
+	"pgha/tests/must"
+)
 
 // The module's version must match the version that the binary prints.
 func TestModuleVersion(t *testing.T) {
 	want, err := InstalledVersion(t.Context(), BinaryPath)
-	must(t, err)
+	must.Succeed(t, err)
 	if got, err := ModuleVersion(); err != nil || got != want {
 		t.Errorf("got %v, %v; %s says %v", got, err, BinaryPath, want)
 	}

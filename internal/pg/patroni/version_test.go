@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 func TestParseVersion(t *testing.T) {
@@ -49,7 +51,7 @@ func TestCheckCompatible(t *testing.T) {
 func writeScript(t *testing.T, body string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "program")
-	must(t, os.WriteFile(path, []byte(body), 0o755))
+	must.Succeed(t, os.WriteFile(path, []byte(body), 0o755))
 	return path
 }
 

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
 )
 
 func kv(key, value string, rev, lease int64) KV {
@@ -66,7 +68,7 @@ func TestParseView(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			got, err := ParseView("main", tc.kvs)
-			must(t, err)
+			must.Succeed(t, err)
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)
 			}
@@ -140,7 +142,7 @@ func TestScheduledFailoverRequest(t *testing.T) {
 		{`{"leader":"n1","member":"n2","scheduled_at":"soon"}`, "", ""},
 	} {
 		v, err := ParseView("main", []KV{{Key: Prefix("main") + KeyFailover, Value: []byte(tc.value)}})
-		must(t, err)
+		must.Succeed(t, err)
 		if v.Request.Member != tc.now || v.Scheduled.Member != tc.later {
 			t.Errorf("%s: now to %q, later to %q", tc.value, v.Request.Member, v.Scheduled.Member)
 		}
@@ -149,9 +151,9 @@ func TestScheduledFailoverRequest(t *testing.T) {
 
 func TestLeaderOnlySync(t *testing.T) {
 	data, err := LeaderOnlySync("n1")
-	must(t, err)
+	must.Succeed(t, err)
 	got, err := parseSync(data, 0)
-	must(t, err)
+	must.Succeed(t, err)
 	if diff := cmp.Diff(SyncState{Leader: "n1"}, got); diff != "" {
 		t.Errorf("%s: -want +got:\n%s", data, diff)
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
@@ -18,7 +19,7 @@ func TestBackupFormatChanges(t *testing.T) {
 			ID: "shop", Passphrase: "open sesame", RetentionDays: 1}},
 		Port: testPort, LockDir: filepath.Join(env.dir, "lock"), Processes: 2,
 	})
-	must(t, r.CreateStanza(ctx))
+	must.Succeed(t, r.CreateStanza(ctx))
 	live.query(t, "CREATE TABLE orders WITH (autovacuum_enabled = off) AS SELECT id, md5(id::text) FROM generate_series(1, 200000) id")
 	const digest = "SELECT md5(string_agg(md5, '' ORDER BY id)) FROM orders"
 	supported := SupportsBlocks(InstalledRelease(ctx))
@@ -28,20 +29,20 @@ func TestBackupFormatChanges(t *testing.T) {
 			live.query(t, "UPDATE orders SET md5 = md5(md5) WHERE id > 198000")
 			r.Blocks = blocks && supported
 			var done float64
-			must(t, r.Backup(ctx, 3, j == 0, func(fraction float64) { done = fraction }))
+			must.Succeed(t, r.Backup(ctx, 3, j == 0, func(fraction float64) { done = fraction }))
 			info, err := r.Info(ctx)
-			must(t, err)
+			must.Succeed(t, err)
 			stored, full := info.Backups[len(info.Backups)-1].StoredSize, info.Backups[0].StoredSize
 			if done == 0 || stored == 0 || r.Blocks && j > 0 && chain[j-1] && stored > full/5 {
 				t.Errorf("backup %d of %v: progress %v, %d bytes; a full backup has %d", j, chain, done, stored, full)
 			}
 		}
 		restored := server{env, fmt.Sprint("restored", i)}
-		must(t, r.Restore(ctx, RestoreOptions{Repo: 3, Dir: restored.dataDir()}, nil))
+		must.Succeed(t, r.Restore(ctx, RestoreOptions{Repo: 3, Dir: restored.dataDir()}, nil))
 		restored.start(t)
 		if restored.query(t, digest) != live.query(t, digest) {
 			safety.WrongRestoredData.Errorf(t, "the table differs after a restore of the backups %v", chain)
 		}
 	}
-	must(t, r.Verify(ctx, 3))
+	must.Succeed(t, r.Verify(ctx, 3))
 }

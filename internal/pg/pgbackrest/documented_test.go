@@ -9,20 +9,22 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 // TestDocumentedCommands checks that pgBackRest's help lists each command that this package runs.
 // The help omits internal commands, which any release may remove.
 func TestDocumentedCommands(t *testing.T) {
 	help, err := exec.CommandContext(t.Context(), Program, "help").Output()
-	must(t, err)
+	must.Succeed(t, err)
 	files, err := filepath.Glob("*.go")
-	must(t, err)
+	must.Succeed(t, err)
 	call := regexp.MustCompile(`\.(?:output|runLogged|stream)\(ctx, [^"\n]*"([a-z][a-z-]*)"`)
 	found := 0
 	for _, file := range files {
 		source, err := os.ReadFile(file)
-		must(t, err)
+		must.Succeed(t, err)
 		for _, m := range call.FindAllStringSubmatch(string(source), -1) {
 			found++
 			if !strings.Contains(string(help), "\n    "+m[1]+" ") {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pgha/internal/base/azure"
+	"pgha/tests/must"
 	"pgha/tests/objectstore"
 )
 
@@ -37,12 +38,12 @@ func TestContainerAddress(t *testing.T) {
 func TestNewSAS(t *testing.T) {
 	listen := func() net.Listener {
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-		must(t, err)
+		must.Succeed(t, err)
 		return l
 	}
 	cert, ca := objectstore.SelfSignedCert(t)
 	caFile := filepath.Join(t.TempDir(), "ca.pem")
-	must(t, os.WriteFile(caFile, []byte(ca), 0o600))
+	must.Succeed(t, os.WriteFile(caFile, []byte(ca), 0o600))
 	store, l, vm := objectstore.New(t, objectstore.Azure, "/acme/backups/"), listen(), objectstore.ServeMetadata(t, listen())
 	store.Serve(l, cert)
 	_, port, _ := net.SplitHostPort(l.Addr().String())
@@ -65,8 +66,8 @@ func TestNewSAS(t *testing.T) {
 
 	store.Grant("a", objectstore.Role{})
 	sas, err := metadata.NewSAS(t.Context(), "a", container)
-	must(t, err)
-	must(t, Key{Secret: sas.Token}.CheckForBackups(time.Now().AddDate(0, 0, 5)))
+	must.Succeed(t, err)
+	must.Succeed(t, Key{Secret: sas.Token}.CheckForBackups(time.Now().AddDate(0, 0, 5)))
 	for token, want := range map[string]int{
 		sas.Token: http.StatusCreated, strings.Replace(sas.Token, "sp=racwdl", "sp=rw", 1): http.StatusForbidden,
 	} {

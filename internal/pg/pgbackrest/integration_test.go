@@ -13,7 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"pgha/tests/must"
 	"pgha/tests/safety"
+	"pgha/tests/wait"
 )
 
 // TestPointInTimeRecovery backs up a real PostgreSQL, restores it to before a DROP TABLE, and then damages the repository.
@@ -29,33 +31,33 @@ func TestPointInTimeRecovery(t *testing.T) {
 
 	ctx := t.Context()
 	checkError(t, r.Backup(ctx, 1, false, nil), "the repository is empty")
-	must(t, r.CreateStanza(ctx))
-	must(t, r.CreateStanza(ctx)) // idempotent
-	must(t, r.Check(ctx))
+	must.Succeed(t, r.CreateStanza(ctx))
+	must.Succeed(t, r.CreateStanza(ctx)) // idempotent
+	must.Succeed(t, r.Check(ctx))
 
 	const rows = "SELECT id::text FROM orders ORDER BY id"
 	live.query(t, "CREATE TABLE orders (id int PRIMARY KEY)")
 	live.query(t, "INSERT INTO orders SELECT generate_series(1, 100)")
 	var progress []float64
-	must(t, r.Backup(ctx, 1, true, func(done float64) { progress = append(progress, done) }))
+	must.Succeed(t, r.Backup(ctx, 1, true, func(done float64) { progress = append(progress, done) }))
 	if len(progress) < 100 || !slices.IsSorted(progress) || progress[len(progress)-1] != 1 {
 		t.Errorf("progress of the backup: %v", progress)
 	}
 	initial, err := r.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	// pgBackRest records a backup's end in whole seconds, and the target must be later.
-	waitFor(t, "the second after the backup", func() bool { return time.Now().Unix() > initial.Backups[0].Stop.Unix() })
+	wait.Until(t, "the second after the backup", func() bool { return time.Now().Unix() > initial.Backups[0].Stop.Unix() })
 	live.query(t, "INSERT INTO orders SELECT generate_series(101, 200)")
 	want := live.query(t, rows)
 	before, err := time.Parse(time.RFC3339Nano,
 		live.query(t, `SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')`))
-	must(t, err)
+	must.Succeed(t, err)
 	live.query(t, "DROP TABLE orders")
 	live.query(t, "CREATE TABLE invoices AS SELECT 1 AS id")
-	must(t, r.Backup(ctx, 1, false, nil))
+	must.Succeed(t, r.Backup(ctx, 1, false, nil))
 
 	info, err := r.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	if len(info.Backups) != 2 || !info.Backups[0].Full || info.Backups[1].Full ||
 		!slices.Equal(info.Backups[1].DependsOn, []string{info.Backups[0].Label}) || info.Running {
 		t.Fatalf("backups: %+v", info)
@@ -74,7 +76,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 
 	// A side instance does not archive.
 	side := server{env, "past"}
-	must(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: side.dataDir(), Backup: initial.Backups[0].Label}, nil))
+	must.Succeed(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: side.dataDir(), Backup: initial.Backups[0].Label}, nil))
 	target := []string{"recovery_target_time=" + before.Format("2006-01-02 15:04:05.999999-07:00"), "recovery_target_action=promote"}
 	side.start(t, target...)
 	if got := side.query(t, rows); got != want {
@@ -87,7 +89,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 
 	// A permanent server starts a timeline, which is archived from its beginning.
 	next := server{env, "next"}
-	must(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: next.dataDir(), Backup: initial.Backups[0].Label, KeepArchiveMode: true}, nil))
+	must.Succeed(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: next.dataDir(), Backup: initial.Backups[0].Label, KeepArchiveMode: true}, nil))
 	next.start(t, append(target, "archive_command=/bin/false")...)
 	next.query(t, "INSERT INTO orders VALUES (201)")
 	next.query(t, "SELECT pg_switch_wal()::text")
@@ -98,9 +100,9 @@ func TestPointInTimeRecovery(t *testing.T) {
 	next.start(t)
 	next.query(t, "SELECT pg_switch_wal()::text")
 	archive := Archive{}
-	waitFor(t, "the new timeline in the store", func() bool {
+	wait.Until(t, "the new timeline in the store", func() bool {
 		archive, err = r.Archive(ctx, 1, info.Backups[0].Archive)
-		must(t, err)
+		must.Succeed(t, err)
 		for s := range archive.Segments {
 			if s.Timeline == 2 {
 				return true
@@ -114,7 +116,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 	if gaps := FindGaps(archive, info.Backups, DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("gaps in a whole archive: %+v", gaps)
 	}
-	must(t, r.Verify(ctx, 1))
+	must.Succeed(t, r.Verify(ctx, 1))
 	checkError(t, r.Remove(ctx, 1, info.Backups[0].Label), "the only full backup")
 
 	checkDamageDetection(t, env, r, info.Backups)
@@ -122,7 +124,7 @@ func TestPointInTimeRecovery(t *testing.T) {
 	r = env.runner(t, "wrong.conf", config)
 	checkError(t, r.Check(ctx), "passphrase")
 	info, err = r.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	checkError(t, info.Repos[0].Problem, "passphrase")
 }
 
@@ -130,8 +132,8 @@ func TestPointInTimeRecovery(t *testing.T) {
 func checkAttachment(t *testing.T, r Runner, repo int) string {
 	t.Helper()
 	ctx, note := t.Context(), bytes.Repeat([]byte{0, 1, 2, '\n'}, 1<<17)
-	must(t, r.Attach(ctx, "pgha.note", []byte("older")))
-	must(t, r.Attach(ctx, "pgha.note", note))
+	must.Succeed(t, r.Attach(ctx, "pgha.note", []byte("older")))
+	must.Succeed(t, r.Attach(ctx, "pgha.note", note))
 	if r.Attach(ctx, "00000002.history", note) == nil {
 		t.Error("an attachment can replace a history file")
 	}
@@ -153,16 +155,16 @@ func checkDamageDetection(t *testing.T, env *testEnv, r Runner, backups []Backup
 	t.Helper()
 	lost := backups[0].To
 	stored, err := filepath.Glob(filepath.Join(env.dir, "store/shop/archive/main/*/*", lost.String()+"-*"))
-	must(t, err)
+	must.Succeed(t, err)
 	if len(stored) != 1 {
 		t.Fatalf("%s is stored as %v", lost, stored)
 	}
 	content, err := os.ReadFile(stored[0])
-	must(t, err)
-	must(t, os.Remove(stored[0]))
-	must(t, r.Verify(t.Context(), 1))
+	must.Succeed(t, err)
+	must.Succeed(t, os.Remove(stored[0]))
+	must.Succeed(t, r.Verify(t.Context(), 1))
 	archive, err := r.Archive(t.Context(), 1, backups[0].Archive)
-	must(t, err)
+	must.Succeed(t, err)
 	if gaps := FindGaps(archive, backups, DefaultSegmentSize); len(gaps) != 1 || gaps[0].First != lost || gaps[0].Last != lost {
 		t.Errorf("gaps without %s: %+v", lost, gaps)
 	}

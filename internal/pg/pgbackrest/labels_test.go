@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 // A label from a zone east of UTC or from a fast clock blocks no later backup, and changes no date.
@@ -16,22 +18,22 @@ func TestBackupAfterLaterLabel(t *testing.T) {
 		Port:  testPort, LockDir: filepath.Join(env.dir, "lock"), Processes: 2,
 	})
 	ctx := t.Context()
-	must(t, r.CreateStanza(ctx))
+	must.Succeed(t, r.CreateStanza(ctx))
 	ahead := r
 	ahead.LabelZone = 800 * 24 * time.Hour
-	must(t, ahead.Backup(ctx, 3, true, nil))
-	must(t, r.Backup(ctx, 3, false, nil))
-	must(t, r.Backup(ctx, 3, true, nil))
-	must(t, ahead.Backup(ctx, 3, false, nil))
-	must(t, r.Backup(ctx, 3, false, nil))
+	must.Succeed(t, ahead.Backup(ctx, 3, true, nil))
+	must.Succeed(t, r.Backup(ctx, 3, false, nil))
+	must.Succeed(t, r.Backup(ctx, 3, true, nil))
+	must.Succeed(t, ahead.Backup(ctx, 3, false, nil))
+	must.Succeed(t, r.Backup(ctx, 3, false, nil))
 	info, err := r.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	if len(info.Backups) != 5 || info.Backups[4].Full {
 		t.Fatalf("the backups: %+v", info.Backups)
 	}
 	for i, b := range info.Backups {
 		labelled, err := time.Parse(labelLayout, b.Label[:len(labelLayout)])
-		must(t, err)
+		must.Succeed(t, err)
 		isShifted := (time.Until(labelled) - ahead.LabelZone).Abs() < time.Hour
 		if !isShifted || time.Since(b.Stop).Abs() > time.Hour || i > 0 && b.StopLSN <= info.Backups[i-1].StopLSN {
 			t.Errorf("backup %d: %+v", i, b)

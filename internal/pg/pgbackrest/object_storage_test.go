@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"pgha/tests/must"
 	"pgha/tests/objectstore"
 )
 
@@ -20,7 +21,7 @@ func TestObjectStores(t *testing.T) {
 	azure, s3 := objectstore.New(t, objectstore.Azure, "/acme/backups/"), objectstore.New(t, objectstore.S3, "/acme/")
 	serve := func(o *objectstore.Store) string {
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-		must(t, err)
+		must.Succeed(t, err)
 		o.Serve(l, cert)
 		_, port, _ := net.SplitHostPort(l.Addr().String())
 		return port
@@ -37,14 +38,14 @@ func TestObjectStores(t *testing.T) {
 	}
 	live, r := env.startArchivingServer(t, "live", config)
 	ctx := t.Context()
-	must(t, r.CreateStanza(ctx))
-	must(t, r.Check(ctx))
+	must.Succeed(t, r.CreateStanza(ctx))
+	must.Succeed(t, r.Check(ctx))
 	for _, repo := range []int{1, 3} {
-		must(t, r.Backup(ctx, repo, true, nil))
-		must(t, r.Restore(ctx, RestoreOptions{Repo: repo, Dir: filepath.Join(env.dir, fmt.Sprint("copy", repo))}, nil))
+		must.Succeed(t, r.Backup(ctx, repo, true, nil))
+		must.Succeed(t, r.Restore(ctx, RestoreOptions{Repo: repo, Dir: filepath.Join(env.dir, fmt.Sprint("copy", repo))}, nil))
 	}
 	info, err := r.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	if len(info.Backups) != 2 || info.Backups[0].Repo != 1 || info.Backups[1].Repo != 3 {
 		t.Fatalf("backups: %+v", info)
 	}
@@ -54,7 +55,7 @@ func TestObjectStores(t *testing.T) {
 			t.Errorf("repository %d: what is not there was read: %v", b.Repo, err)
 		}
 		archive, err := r.Archive(ctx, b.Repo, b.Archive)
-		must(t, err)
+		must.Succeed(t, err)
 		if gaps := FindGaps(archive, []Backup{b}, DefaultSegmentSize); len(archive.Segments) == 0 || len(gaps) > 0 {
 			t.Errorf("repository %d: %d WAL files, gaps %+v", b.Repo, len(archive.Segments), gaps)
 		}

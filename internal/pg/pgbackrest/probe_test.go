@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"pgha/tests/must"
 	"pgha/tests/objectstore"
 )
 
@@ -22,13 +23,13 @@ func TestProbe(t *testing.T) {
 		ID: "shop", Passphrase: "p", RetentionDays: 1, CIFS: true}
 	config := Config{Repos: []Repo{inUse}, LockDir: filepath.Join(env.dir, "lock"), Port: testPort}
 	live, r := env.startArchivingServer(t, "live", config)
-	must(t, r.CreateStanza(ctx))
+	must.Succeed(t, r.CreateStanza(ctx))
 	tablespace := filepath.Join(env.dir, "space")
-	must(t, os.Mkdir(tablespace, 0o700))
-	must(t, os.Chown(tablespace, int(env.user.Uid), int(env.user.Gid)))
+	must.Succeed(t, os.Mkdir(tablespace, 0o700))
+	must.Succeed(t, os.Chown(tablespace, int(env.user.Uid), int(env.user.Gid)))
 	live.query(t, "CREATE TABLESPACE space LOCATION '"+tablespace+"'")
 	live.query(t, "CREATE TABLE orders TABLESPACE space AS SELECT 7 AS id")
-	must(t, r.Backup(ctx, 3, true, nil))
+	must.Succeed(t, r.Backup(ctx, 3, true, nil))
 	if _, err := os.Lstat(env.dir + "/share/shop/backup/main/latest"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the repository of type cifs has a symbolic link: %v", err)
 	}
@@ -38,12 +39,12 @@ func TestProbe(t *testing.T) {
 		c.RedirectForProbe()
 		return Probe{Runner: env.runner(t, "proof.conf", c), Repo: repo}
 	}
-	must(t, newProbe(inUse).CheckAccess(ctx))
+	must.Succeed(t, newProbe(inUse).CheckAccess(ctx))
 
 	cert, ca := objectstore.SelfSignedCert(t)
 	azure := objectstore.New(t, objectstore.Azure, "/acme/backups/")
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
-	must(t, err)
+	must.Succeed(t, err)
 	azure.Serve(l, cert)
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	next := inUse
@@ -69,10 +70,10 @@ func TestProbe(t *testing.T) {
 			t.Errorf("%+v: %v", tc, err)
 		}
 	}
-	must(t, r.Check(ctx)) // the stop file of the failed deletion does not stop archiving
+	must.Succeed(t, r.Check(ctx)) // the stop file of the failed deletion does not stop archiving
 	azure.Override("", "", 0)
-	must(t, probe.CheckAccess(ctx))
-	must(t, probe.CheckBackup(ctx, false, nil))
+	must.Succeed(t, probe.CheckAccess(ctx))
+	must.Succeed(t, probe.CheckBackup(ctx, false, nil))
 	if leftover, err := probe.Runner.output(ctx, shortTimeout, "repo-ls", repoFlag(3), "--recurse"); err != nil || len(leftover) > 0 {
 		t.Errorf("the proof left %q, %v", leftover, err)
 	}
@@ -82,7 +83,7 @@ func TestProbe(t *testing.T) {
 		t.Fatalf("the repository in use has %+v, %v", info, err)
 	}
 	archive, err := r.Archive(ctx, 3, info.Backups[0].Archive)
-	must(t, err)
+	must.Succeed(t, err)
 	if gaps := FindGaps(archive, info.Backups, DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("the repository in use lacks %+v", gaps)
 	}

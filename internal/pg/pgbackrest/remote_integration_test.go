@@ -10,20 +10,21 @@ import (
 	"testing"
 
 	"pgha/internal/base/host"
+	"pgha/tests/must"
 )
 
 // pgBackRest sends its greeting only if it accepts the options.
 func TestRemoteRepositoryAcceptsOptions(t *testing.T) {
 	user, err := host.Credential("postgres") // pgBackRest 2.60 refuses to run as root
-	must(t, err)
+	must.Succeed(t, err)
 	dir, err := os.MkdirTemp("", "pgha-remote-") // that user cannot enter t.TempDir
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chown(dir, int(user.Uid), int(user.Gid)))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chown(dir, int(user.Uid), int(user.Gid)))
 	c := Config{Repos: []Repo{{Number: 1, Store: Store{Kind: Directory, Path: dir + "/repo"}}}, DataDir: dir + "/data", LockDir: dir}
 	for _, command := range []string{"archive-get", "archive-push", "check", "info", "repo-get", "repo-ls", "restore", "verify"} {
 		argv, err := c.RemoteArgs(RemoteRequest{Verb: command, Type: RemoteRepo, Repo: 1, ID: "1-a"})
-		must(t, err)
+		must.Succeed(t, err)
 		cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
 		cmd.Dir = dir
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &user}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 // A large database's WAL listing exceeds maxOutputBytes. Padding replaces most entries here, which would be slow to parse.
@@ -26,7 +28,7 @@ func TestLargeArchiveListing(t *testing.T) {
 		{"refused", "echo '{'; echo 'ERROR: [032]: no' >&2; exit 32", 0, "(error 32)"},
 	} {
 		r := Runner{Program: filepath.Join(t.TempDir(), "program")}
-		must(t, os.WriteFile(r.Program, []byte("#!/bin/sh\n"+tc.script+"\n"), 0o700))
+		must.Succeed(t, os.WriteFile(r.Program, []byte("#!/bin/sh\n"+tc.script+"\n"), 0o700))
 		a, err := r.Archive(t.Context(), 1, "15-1")
 		if len(a.Segments) != tc.files || (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) {
 			t.Errorf("%s: %d WAL files, %v, want %d and %q", tc.name, len(a.Segments), err, tc.files, tc.err)

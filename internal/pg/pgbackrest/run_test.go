@@ -7,6 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // A cancelled, crashed or missing program is reported as such.
@@ -24,14 +27,14 @@ func TestProcessFailures(t *testing.T) {
 			dir := t.TempDir()
 			r := Runner{Program: filepath.Join(dir, "program")}
 			if tc.script != "" {
-				must(t, os.WriteFile(r.Program, []byte("#!/bin/sh\ncd "+dir+"\n"+tc.script+"\n"), 0o700))
+				must.Succeed(t, os.WriteFile(r.Program, []byte("#!/bin/sh\ncd "+dir+"\n"+tc.script+"\n"), 0o700))
 			}
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
 			done := make(chan error, 1)
 			go func() { done <- r.Backup(ctx, 1, true, nil) }()
 			if tc.name == "ended" {
-				waitFor(t, "the program to begin", func() bool {
+				wait.Until(t, "the program to begin", func() bool {
 					_, err := os.Stat(filepath.Join(dir, "begun"))
 					return err == nil
 				})
@@ -50,7 +53,7 @@ func TestProcessFailures(t *testing.T) {
 // A wrong passphrase usually fails to decrypt, but occasionally yields garbage.
 func TestFingerprintWithWrongPassphrase(t *testing.T) {
 	r := Runner{Program: filepath.Join(t.TempDir(), "program")}
-	must(t, os.WriteFile(r.Program, []byte("#!/bin/sh\nprintf '\\201\\002x'\n"), 0o700))
+	must.Succeed(t, os.WriteFile(r.Program, []byte("#!/bin/sh\nprintf '\\201\\002x'\n"), 0o700))
 	_, err := r.Fingerprint(t.Context(), 1)
 	checkError(t, err, "passphrase does not open")
 }

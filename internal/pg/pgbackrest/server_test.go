@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/host"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 const testPort = 5442 // names the socket; nothing listens on it
@@ -33,14 +35,14 @@ func newTestEnv(t *testing.T) *testEnv {
 		}
 	}
 	versions, err := host.PostgresBinDirs()
-	must(t, err)
+	must.Succeed(t, err)
 	uid, gid, groups, err := host.LookupUser("postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	// Not t.TempDir: PostgreSQL needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pghabackup")
-	must(t, err)
-	must(t, os.Chown(dir, int(uid), int(gid)))
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	must.Succeed(t, err)
+	must.Succeed(t, os.Chown(dir, int(uid), int(gid)))
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
 	return &testEnv{dir: dir, bin: versions[0].BinDir, user: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
 }
 
@@ -48,8 +50,8 @@ func newTestEnv(t *testing.T) *testEnv {
 func (e *testEnv) write(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(e.dir, name)
-	must(t, os.WriteFile(path, []byte(text), 0o600))
-	must(t, os.Chown(path, int(e.user.Uid), int(e.user.Gid)))
+	must.Succeed(t, os.WriteFile(path, []byte(text), 0o600))
+	must.Succeed(t, os.Chown(path, int(e.user.Uid), int(e.user.Gid)))
 	return path
 }
 
@@ -57,7 +59,7 @@ func (e *testEnv) write(t *testing.T, name, text string) string {
 func (e *testEnv) runner(t *testing.T, name string, c Config) Runner {
 	t.Helper()
 	text, err := c.Render()
-	must(t, err)
+	must.Succeed(t, err)
 	return Runner{Config: e.write(t, name, text), User: e.user}
 }
 
@@ -98,8 +100,8 @@ func (s server) run(t *testing.T, program string, args ...string) {
 // start starts the server and waits until it accepts writes. settings override its configuration files.
 func (s server) start(t *testing.T, settings ...string) {
 	t.Helper()
-	must(t, os.MkdirAll(s.socketDir(), 0o700))
-	must(t, os.Chown(s.socketDir(), int(s.user.Uid), int(s.user.Gid)))
+	must.Succeed(t, os.MkdirAll(s.socketDir(), 0o700))
+	must.Succeed(t, os.Chown(s.socketDir(), int(s.user.Uid), int(s.user.Gid)))
 	options := "-k " + s.socketDir()
 	for _, setting := range settings {
 		options += " -c '" + setting + "'"
@@ -114,7 +116,7 @@ func (s server) start(t *testing.T, settings ...string) {
 		}
 	})
 	s.run(t, "pg_ctl", "start", "-D", s.dataDir(), "-s", "-w", "-t", "120", "-l", s.dataDir()+".log", "-o", options)
-	waitFor(t, s.name+" to take writes", func() bool { return s.query(t, "SELECT pg_is_in_recovery()::text") == "false" })
+	wait.Until(t, s.name+" to take writes", func() bool { return s.query(t, "SELECT pg_is_in_recovery()::text") == "false" })
 }
 
 // query returns the rows of a single-column query as lines.
@@ -122,11 +124,11 @@ func (s server) query(t *testing.T, sql string) string {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(),
 		fmt.Sprintf("host=%s port=%d user=postgres database=postgres sslmode=disable", s.socketDir(), testPort))
-	must(t, err)
-	defer func() { must(t, conn.Close(t.Context())) }()
+	must.Succeed(t, err)
+	defer func() { must.Succeed(t, conn.Close(t.Context())) }()
 	rows, err := conn.Query(t.Context(), sql)
-	must(t, err)
+	must.Succeed(t, err)
 	all, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	must(t, err)
+	must.Succeed(t, err)
 	return strings.Join(all, "\n")
 }

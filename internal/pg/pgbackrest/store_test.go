@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/tests/must"
 	"pgha/tests/safety"
 )
 
@@ -21,20 +22,20 @@ func TestRemoveUnexpiredBackup(t *testing.T) {
 		Port:  testPort, LockDir: filepath.Join(env.dir, "lock"), Processes: 2,
 	})
 	ctx := t.Context()
-	must(t, r.CreateStanza(ctx))
+	must.Succeed(t, r.CreateStanza(ctx))
 	for range 3 {
-		must(t, r.Backup(ctx, 3, true, nil))
+		must.Succeed(t, r.Backup(ctx, 3, true, nil))
 		live.query(t, "CREATE TABLE orders AS SELECT 7 AS id")
 		live.query(t, "DROP TABLE orders")
-		must(t, r.Check(ctx))
+		must.Succeed(t, r.Check(ctx))
 	}
 	info, err := r.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	all := info.Backups
 	for i, b := range all[:2] {
-		must(t, r.Remove(ctx, 3, b.Label))
+		must.Succeed(t, r.Remove(ctx, 3, b.Label))
 		stored, err := r.Archive(ctx, 3, b.Archive)
-		must(t, err)
+		must.Succeed(t, err)
 		oldest := all[i+1].From
 		for s := range stored.Segments {
 			if s.number(DefaultSegmentSize) < oldest.number(DefaultSegmentSize) {
@@ -58,26 +59,26 @@ func TestRecoveryDuringRepoOutage(t *testing.T) {
 	}
 	live, r := env.startArchivingServer(t, "live", config)
 	ctx := t.Context()
-	must(t, r.CreateStanza(ctx))
-	must(t, r.Backup(ctx, 1, true, nil))
+	must.Succeed(t, r.CreateStanza(ctx))
+	must.Succeed(t, r.Backup(ctx, 1, true, nil))
 	live.query(t, "CREATE TABLE orders AS SELECT 7 AS id")
-	must(t, r.Check(ctx)) // wait until the change is archived
+	must.Succeed(t, r.Check(ctx)) // wait until the change is archived
 	config.DataDir, config.SocketDir = live.dataDir(), live.socketDir()
 	config.Repos = append(config.Repos,
 		Repo{Number: 2, Store: Store{Kind: Directory, Path: filepath.Join(env.dir, "other")}, ID: "shop", RetentionDays: 1})
 	r = env.runner(t, "both.conf", config)
-	must(t, r.CreateStanza(ctx))
+	must.Succeed(t, r.CreateStanza(ctx))
 
 	next := server{env, "next"}
-	must(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: next.dataDir()}, nil))
+	must.Succeed(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: next.dataDir()}, nil))
 	// With this WAL present, recovery reaches consistency without the rest.
 	info, err := r.Info(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	for n := info.Backups[0].From.File; n <= info.Backups[0].To.File; n++ {
 		file := Segment{Timeline: 1, File: n}.String()
-		must(t, r.Get(ctx, 1, file, filepath.Join(next.dataDir(), "pg_wal", file)))
+		must.Succeed(t, r.Get(ctx, 1, file, filepath.Join(next.dataDir(), "pg_wal", file)))
 	}
-	must(t, os.Rename(store, store+".away"))
+	must.Succeed(t, os.Rename(store, store+".away"))
 	get := RestoreCommand(r.Config, next.dataDir())
 	cmd := exec.Command(filepath.Join(env.bin, "postgres"), "-D", next.dataDir(), "-k", env.dir,
 		"-c", "restore_command="+retryingRestoreCommand(get+" --repo=1", get, "0"))

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 // Timeline 2 forks from 1 in segment 5 after a PITR, 3 continues 2, and 4 forks from the end of 1.
@@ -70,7 +72,7 @@ func TestRetryingRestoreCommand(t *testing.T) {
 		dir := t.TempDir()
 		fakeCommand := func(name, statuses string) string {
 			script := filepath.Join(dir, name)
-			must(t, os.WriteFile(script, []byte("echo >>$0.tries; set -- "+statuses+"; shift $(($(wc -l <$0.tries) - 1)); exit $1"), 0o600))
+			must.Succeed(t, os.WriteFile(script, []byte("echo >>$0.tries; set -- "+statuses+"; shift $(($(wc -l <$0.tries) - 1)); exit $1"), 0o600))
 			return "sh " + script
 		}
 		cmd := exec.Command("/bin/sh", "-c", retryingRestoreCommand(fakeCommand("own", tc.source), fakeCommand("all", tc.all), "0 0"))

@@ -19,6 +19,7 @@ import (
 	"pgha/tests/pgserver"
 
 	"github.com/jackc/pgx/v5"
+	"pgha/tests/must"
 )
 
 const (
@@ -48,7 +49,7 @@ func startProcess(t *testing.T, uid, gid int, signal syscall.Signal, path string
 	cmd := exec.Command(path, args...)
 	cmd.Dir, cmd.Stderr = "/", t.Output()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
-	must(t, cmd.Start())
+	must.Succeed(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Signal(signal)
 		_ = cmd.Wait()
@@ -60,9 +61,9 @@ func startProcess(t *testing.T, uid, gid int, signal syscall.Signal, path string
 func newSharedDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pghapool")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	must(t, os.Chmod(dir, 0o711))
+	must.Succeed(t, err)
+	t.Cleanup(func() { must.Succeed(t, os.RemoveAll(dir)) })
+	must.Succeed(t, os.Chmod(dir, 0o711))
 	return dir
 }
 
@@ -75,15 +76,15 @@ func newFixture(t *testing.T, mode Mode) *fixture {
 func newFixtureOf(t *testing.T, mode Mode, program string, args ...string) *fixture {
 	t.Helper()
 	uid, gid, _, err := host.LookupUser("postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	dir := newSharedDir(t)
 	ca := testpki.NewDir(t, dir)
 	pg := pgserver.New(t)
 	b := &fixture{dir: dir, pgDir: pg.Dir, client: ca.ClientTLS(t, "")}
 	b.client.ServerName = "localhost"
 	write := func(path string, text []byte, uid int) {
-		must(t, os.WriteFile(path, text, 0o600))
-		must(t, os.Chown(path, uid, -1))
+		must.Succeed(t, os.WriteFile(path, text, 0o600))
+		must.Succeed(t, os.Chown(path, uid, -1))
 	}
 	pg.WriteConfig(t,
 		"pg_hba.conf", "local all postgres peer map=test\nhostssl all "+AuthUser+" all cert map=test\nhostssl all all all md5\n")
@@ -97,10 +98,10 @@ func newFixtureOf(t *testing.T, mode Mode, program string, args ...string) *fixt
 		Bundle: ca.WriteBundle(t, "pooler.pem", testCN, unprivilegedID, unprivilegedID, "localhost", "127.0.0.1"), CAFile: ca.File,
 		SocketDir: filepath.Join(dir, "pooler"), HBAFile: filepath.Join(dir, "hba"), UsersFile: filepath.Join(dir, "users"),
 	}
-	must(t, os.Mkdir(b.conf.SocketDir, 0o700))
-	must(t, os.Chown(b.conf.SocketDir, unprivilegedID, unprivilegedID))
+	must.Succeed(t, os.Mkdir(b.conf.SocketDir, 0o700))
+	must.Succeed(t, os.Chown(b.conf.SocketDir, unprivilegedID, unprivilegedID))
 	text, err := Render(b.conf)
-	must(t, err)
+	must.Succeed(t, err)
 	ini := filepath.Join(dir, "pgbouncer.ini")
 	write(ini, text, unprivilegedID)
 	write(b.conf.HBAFile, HBA(false, "postgres"), unprivilegedID)
@@ -112,7 +113,7 @@ func newFixtureOf(t *testing.T, mode Mode, program string, args ...string) *fixt
 	for _, sql := range append(append(RoleSQL(), FunctionSQL()...), "CREATE ROLE app LOGIN PASSWORD 'secret'",
 		"CREATE ROLE old LOGIN PASSWORD 'secret' VALID UNTIL '2000-01-01'", "CREATE ROLE off NOLOGIN PASSWORD 'secret'") {
 		_, err := c.Exec(t.Context(), sql)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	b.await(t, "PgBouncer", func(ctx context.Context) error { _, err := b.console.Pools(ctx); return err })
 	return b
@@ -151,7 +152,7 @@ func (f *fixture) superuser(t *testing.T) (c *pgx.Conn) {
 func (f *fixture) dial(t *testing.T, user, password, database string, settings ...string) (*pgx.Conn, error) {
 	t.Helper()
 	c, err := pgx.ParseConfig(strings.Join(settings, " "))
-	must(t, err)
+	must.Succeed(t, err)
 	c.Host, c.Port, c.User, c.Password, c.Database, c.TLSConfig, c.Fallbacks =
 		"127.0.0.2", testPort, user, password, database, f.client, nil
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
@@ -164,7 +165,7 @@ func (f *fixture) dial(t *testing.T, user, password, database string, settings .
 
 func backendPID(t *testing.T, c *pgx.Conn) (pid int) {
 	t.Helper()
-	must(t, c.QueryRow(t.Context(), "SELECT pg_backend_pid()").Scan(&pid))
+	must.Succeed(t, c.QueryRow(t.Context(), "SELECT pg_backend_pid()").Scan(&pid))
 	return pid
 }
 
@@ -172,12 +173,5 @@ func checkErrorContains(t *testing.T, err error, want string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("error %v, want one with %q", err, want)
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -12,13 +12,15 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/tests/must"
 )
 
 // TestLogin checks that only PostgreSQL's users can log in, with their own passwords.
 func TestLogin(t *testing.T) {
 	b := newFixture(t, Transaction)
 	c, err := b.dial(t, "app", "secret", "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	var currentUser string
 	var encrypted bool
 	must(t,
@@ -43,38 +45,38 @@ func TestLogin(t *testing.T) {
 	for _, sql := range []string{`CREATE DATABASE "Own ""one"""`, `REVOKE ALL ON DATABASE "Own ""one""" FROM PUBLIC`,
 		`GRANT CONNECT ON DATABASE "Own ""one""" TO app`} {
 		_, err := b.superuser(t).Exec(t.Context(), sql)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	privateDB, err := pgx.Connect(t.Context(), fmt.Sprintf(`host=%s port=%d user=postgres dbname='Own "one"'`, b.pgDir, testPort))
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = privateDB.Exec(t.Context(), strings.Join(FunctionSQL(), ";"))
-	must(t, err)
-	must(t, privateDB.Close(t.Context()))
+	must.Succeed(t, err)
+	must.Succeed(t, privateDB.Close(t.Context()))
 	_, err = b.dial(t, "app", "secret", `Own "one"`)
-	must(t, err)
+	must.Succeed(t, err)
 	if _, err := b.dial(t, consoleUser, "", "pgbouncer"); err == nil {
 		t.Error("the console is open to the network")
 	}
 	// A password change takes effect immediately.
 	_, err = b.superuser(t).Exec(t.Context(), "ALTER ROLE app PASSWORD 'other'")
-	must(t, err)
+	must.Succeed(t, err)
 	if _, err := b.dial(t, "app", "secret", "postgres"); err == nil {
 		t.Error("the old password still counts")
 	}
 	_, err = b.dial(t, "app", "other", "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	// A password stored as MD5 works only if the HBA rules allow it.
 	_, err = b.superuser(t).Exec(t.Context(), "SET password_encryption = md5; CREATE ROLE former LOGIN PASSWORD 'secret'")
-	must(t, err)
+	must.Succeed(t, err)
 	if _, err := b.dial(t, "former", "secret", "postgres"); err == nil {
 		t.Error("a password stored as MD5 counts although it is not let in")
 	}
-	must(t, os.WriteFile(b.conf.HBAFile, HBA(true, "postgres"), 0o600))
-	must(t, b.console.Reload(t.Context()))
+	must.Succeed(t, os.WriteFile(b.conf.HBAFile, HBA(true, "postgres"), 0o600))
+	must.Succeed(t, b.console.Reload(t.Context()))
 	_, err = b.dial(t, "former", "secret", "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = b.dial(t, "app", "other", "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 // TestDrain checks that clients stay connected while server connections are replaced, and that an open transaction keeps its backend.
@@ -84,15 +86,15 @@ func TestDrain(t *testing.T) {
 	before := map[int]bool{}
 	for range 2 {
 		c, err := b.dial(t, "app", "secret", "postgres")
-		must(t, err)
+		must.Succeed(t, err)
 		before[backendPID(t, c)] = true
 		clients = append(clients, c)
 	}
 	busy, idle := clients[0], clients[1]
 	tx, err := busy.Begin(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	txPID := backendPID(t, tx.Conn())
-	must(t, b.console.Drain(t.Context()))
+	must.Succeed(t, b.console.Drain(t.Context()))
 	if pid := backendPID(t, idle); before[pid] {
 		t.Error("a connection that nobody used is still there")
 	} else if pid == backendPID(t, idle) {
@@ -101,21 +103,21 @@ func TestDrain(t *testing.T) {
 	if pid := backendPID(t, tx.Conn()); pid != txPID {
 		t.Error("a transaction has changed its connection")
 	}
-	must(t, tx.Commit(t.Context()))
+	must.Succeed(t, tx.Commit(t.Context()))
 	if pid := backendPID(t, busy); before[pid] {
 		t.Error("the connection has outlived its transaction")
 	}
-	must(t, b.console.Undrain(t.Context()))
+	must.Succeed(t, b.console.Undrain(t.Context()))
 	if pid := backendPID(t, busy); pid != backendPID(t, busy) {
 		t.Error("connections are still replaced after each transaction")
 	}
 	p, err := b.console.Pools(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	if p.Clients != 2 || p.Servers == 0 {
 		t.Errorf("pools: %+v", p)
 	}
 	// A reload may replace server connections, but clients stay connected.
-	must(t, b.console.Reload(t.Context()))
+	must.Succeed(t, b.console.Reload(t.Context()))
 	backendPID(t, busy)
 	backendPID(t, idle)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -134,16 +136,16 @@ func TestSessionMode(t *testing.T) {
 	defer cancel()
 	for range b.conf.PoolSize + 3 {
 		c, err := b.dial(t, "app", "secret", "postgres")
-		must(t, err)
+		must.Succeed(t, err)
 		var pid int
-		must(t, c.QueryRow(ctx, "SELECT pg_backend_pid()").Scan(&pid))
+		must.Succeed(t, c.QueryRow(ctx, "SELECT pg_backend_pid()").Scan(&pid))
 		if seen[pid] {
 			t.Error("two clients share a connection")
 		}
 		seen[pid], clients = true, append(clients, c)
 	}
 	for _, c := range clients {
-		must(t, c.Close(t.Context()))
+		must.Succeed(t, c.Close(t.Context()))
 	}
 	b.await(t, "connections to be closed", func(ctx context.Context) error {
 		p, err := b.console.Pools(ctx)
@@ -160,13 +162,13 @@ func TestStopWaitsForTransactions(t *testing.T) {
 		t.Errorf("its version is %q: %v", v, err)
 	}
 	busy, err := b.dial(t, "app", "secret", "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	idle, err := b.dial(t, "app", "secret", "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	tx, err := busy.Begin(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	backendPID(t, tx.Conn())
-	must(t, b.pooler.Process.Signal(StopSignal))
+	must.Succeed(t, b.pooler.Process.Signal(StopSignal))
 	b.await(t, "no transaction to begin", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		defer cancel()
@@ -176,21 +178,21 @@ func TestStopWaitsForTransactions(t *testing.T) {
 		return nil
 	})
 	backendPID(t, tx.Conn())
-	must(t, tx.Commit(t.Context()))
-	must(t, b.pooler.Wait())
+	must.Succeed(t, tx.Commit(t.Context()))
+	must.Succeed(t, b.pooler.Wait())
 }
 
 func TestConsoleKeepsItsSession(t *testing.T) {
 	console := newFixture(t, Transaction).console
-	must(t, console.Undrain(t.Context()))
+	must.Succeed(t, console.Undrain(t.Context()))
 	first := console.Idle.conn.Load()
-	must(t, console.Reload(t.Context()))
+	must.Succeed(t, console.Reload(t.Context()))
 	_, err := console.Pools(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	if first == nil || console.Idle.conn.Load() != first {
 		t.Fatal("the console has logged in again")
 	}
-	must(t, first.Conn().Close())
+	must.Succeed(t, first.Conn().Close())
 	_, err = console.Pools(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 }

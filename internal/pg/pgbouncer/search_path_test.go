@@ -8,19 +8,21 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/tests/must"
 )
 
 // tracksSearchPath reports whether PgBouncer restores a client's search_path for each transaction, which needs PostgreSQL to report it.
 func (f *fixture) tracksSearchPath(t *testing.T) bool {
 	t.Helper()
 	version, err := f.console.Version(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	return isAtLeast(version, 26) && f.superuser(t).PgConn().ParameterStatus("search_path") != ""
 }
 
 func showSearchPath(t *testing.T, c *pgx.Conn) (path string) {
 	t.Helper()
-	must(t, c.QueryRow(t.Context(), "SHOW search_path").Scan(&path))
+	must.Succeed(t, c.QueryRow(t.Context(), "SHOW search_path").Scan(&path))
 	return path
 }
 
@@ -55,7 +57,7 @@ func TestSearchPath(t *testing.T) {
 			checkDocumentedError(t, err, "unsupported startup parameter: search_path")
 			return
 		}
-		must(t, err)
+		must.Succeed(t, err)
 		for range 3 {
 			if got := showSearchPath(t, c); got != "app" {
 				t.Errorf("the search_path is %q, want app", got)
@@ -67,7 +69,7 @@ func TestSearchPath(t *testing.T) {
 	t.Run("emptied, as by a dump script", func(t *testing.T) {
 		c := f.dialApp(t)
 		_, err := c.Exec(t.Context(), "SELECT set_config('search_path', '', false)")
-		must(t, err)
+		must.Succeed(t, err)
 		checkNotInherited(t)
 		_, err = c.Exec(t.Context(), "SELECT 1")
 		if tracked {
@@ -75,7 +77,7 @@ func TestSearchPath(t *testing.T) {
 			// client that has a search_path in its connection string would silently use another schema.
 			checkDocumentedError(t, err, "invalid server parameter")
 		} else {
-			must(t, err)
+			must.Succeed(t, err)
 		}
 		checkNotInherited(t)
 	})

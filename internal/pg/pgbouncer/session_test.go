@@ -12,21 +12,23 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/tests/must"
 )
 
 // reload applies b.conf, with extra lines for the [pgbouncer] section.
 func (f *fixture) reload(t *testing.T, extra string) {
 	t.Helper()
 	text, err := Render(f.conf)
-	must(t, err)
-	must(t, os.WriteFile(filepath.Join(f.dir, "pgbouncer.ini"), append(text, extra...), 0o600))
-	must(t, f.console.Reload(t.Context()))
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(filepath.Join(f.dir, "pgbouncer.ini"), append(text, extra...), 0o600))
+	must.Succeed(t, f.console.Reload(t.Context()))
 }
 
 func (f *fixture) dialApp(t *testing.T) *pgx.Conn {
 	t.Helper()
 	c, err := f.dial(t, "app", "secret", "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	return c
 }
 
@@ -35,7 +37,7 @@ func TestSessionStateIsNotInherited(t *testing.T) {
 	b.conf.PoolSize = 1
 	b.reload(t, "server_idle_timeout = 0\n") // both clients must get the same session
 	_, err := b.superuser(t).Exec(t.Context(), "CREATE ROLE other ROLE app; CREATE SEQUENCE s; GRANT ALL ON s TO app")
-	must(t, err)
+	must.Succeed(t, err)
 	first, second := b.dialApp(t), b.dialApp(t)
 	pid := backendPID(t, first)
 	const temporary = "FROM pg_class WHERE relpersistence = 't'"
@@ -51,22 +53,22 @@ func TestSessionStateIsNotInherited(t *testing.T) {
 	} {
 		// PgBouncer restores some of this state for the client that set it, so each row has its own client.
 		_, err := b.dialApp(t).Exec(t.Context(), c.leave)
-		must(t, err)
+		must.Succeed(t, err)
 		var found bool
-		must(t, second.QueryRow(t.Context(), "SELECT EXISTS (SELECT "+c.find+")").Scan(&found))
+		must.Succeed(t, second.QueryRow(t.Context(), "SELECT EXISTS (SELECT "+c.find+")").Scan(&found))
 		if found {
 			t.Errorf("the next client inherits %s", c.leave)
 		}
 	}
 	_, err = first.Exec(t.Context(), "SELECT nextval('public.s')")
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = second.Exec(t.Context(), "SELECT lastval()")
 	checkErrorContains(t, err, "not yet defined")
 	if backendPID(t, second) != pid {
 		t.Error("the session was replaced, not reset")
 	}
 	_, err = first.Exec(t.Context(), "LISTEN news")
-	must(t, err)
+	must.Succeed(t, err)
 	if backendPID(t, second) == pid {
 		t.Error("a session that listened was reused")
 	}
@@ -75,12 +77,12 @@ func TestSessionStateIsNotInherited(t *testing.T) {
 func TestDumpIsReported(t *testing.T) {
 	b := newFixture(t, Transaction)
 	c, err := b.dial(t, "app", "secret", "postgres", "application_name=pg_dump")
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = c.Exec(t.Context(), "BEGIN")
-	must(t, err)
+	must.Succeed(t, err)
 	checkErrorContains(t, b.console.CheckTools(t.Context()), "direct port")
 	_, err = c.Exec(t.Context(), "COMMIT")
-	must(t, err)
+	must.Succeed(t, err)
 	b.await(t, "the report to end", b.console.CheckTools)
 }
 
@@ -100,7 +102,7 @@ func TestRelayedCancel(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	version, err := b.console.Version(ctx)
-	must(t, err)
+	must.Succeed(t, err)
 	if HasPeering(version) {
 		b.conf.Peers, b.conf.RelayDir = []string{"n1", "n2"}, b.dir
 		b.reload(t, "")
@@ -117,7 +119,7 @@ func TestRelayedCancel(t *testing.T) {
 	b.await(t, "the statement to run", func(ctx context.Context) error {
 		return admin.QueryRow(ctx, "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'").Scan()
 	})
-	must(t, SendCancel(ctx, fmt.Sprintf("127.0.0.2:%d", testPort), key))
+	must.Succeed(t, SendCancel(ctx, fmt.Sprintf("127.0.0.2:%d", testPort), key))
 	checkErrorContains(t, result.Close(), "57014")
 }
 
@@ -126,13 +128,13 @@ func (f *fixture) cancelAtPeer(ctx context.Context, t *testing.T, c *pgx.Conn) (
 	t.Helper()
 	path := filepath.Join(f.dir, fmt.Sprintf(".s.PGSQL.%d", testPort))
 	l, err := net.Listen("unix", path)
-	must(t, err)
+	must.Succeed(t, err)
 	defer l.Close()
-	must(t, os.Chown(path, unprivilegedID, unprivilegedID))
+	must.Succeed(t, os.Chown(path, unprivilegedID, unprivilegedID))
 	keys := make(chan CancelKey, 1)
 	go ServeCancels(l, func(key CancelKey) { keys <- key })
 	f.reload(t, fmt.Sprintf("peer_id = %d\n", PeerID("n2")))
-	must(t, c.PgConn().CancelRequest(ctx))
+	must.Succeed(t, c.PgConn().CancelRequest(ctx))
 	select {
 	case key = <-keys:
 	case <-ctx.Done():

@@ -5,6 +5,8 @@ package pgbouncer
 import (
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 func TestOnlyThePoolerReadsVerifiers(t *testing.T) {
@@ -14,15 +16,15 @@ func TestOnlyThePoolerReadsVerifiers(t *testing.T) {
 		_, err := admin.Exec(t.Context(), sql)
 		return err
 	}
-	must(t, exec("ALTER DATABASE postgres OWNER TO app"))
+	must.Succeed(t, exec("ALTER DATABASE postgres OWNER TO app"))
 	for i, object := range []string{"SCHEMA pgha_pooler", "FUNCTION pgha_pooler.login"} {
-		must(t, exec("CREATE TABLE pgha_pooler.kept (); ALTER "+object+" OWNER TO app"))
+		must.Succeed(t, exec("CREATE TABLE pgha_pooler.kept (); ALTER "+object+" OWNER TO app"))
 		for range 2 {
-			must(t, exec(strings.Join(FunctionSQL(), ";")))
+			must.Succeed(t, exec(strings.Join(FunctionSQL(), ";")))
 		}
 		var owners string
 		var tables int
-		must(t, admin.QueryRow(t.Context(), `SELECT string_agg(nspowner::regrole || ' ' || proowner::regrole, ','),
+		must.Succeed(t, admin.QueryRow(t.Context(), `SELECT string_agg(nspowner::regrole || ' ' || proowner::regrole, ','),
 			(SELECT count(*) FROM pg_class WHERE relname = 'kept')
 			FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace WHERE proname = 'login'`).Scan(&owners, &tables))
 		if owners != "postgres postgres" || tables != i+1 {
@@ -30,13 +32,13 @@ func TestOnlyThePoolerReadsVerifiers(t *testing.T) {
 		}
 	}
 
-	must(t, exec("GRANT USAGE ON SCHEMA pgha_pooler TO app; GRANT EXECUTE ON FUNCTION pgha_pooler.login TO app"))
+	must.Succeed(t, exec("GRANT USAGE ON SCHEMA pgha_pooler TO app; GRANT EXECUTE ON FUNCTION pgha_pooler.login TO app"))
 	app, err := b.dial(t, "app", "secret", "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = app.Exec(t.Context(), ReadySQL)
 	checkErrorContains(t, err, "only PgBouncer")
 
-	must(t, exec("SET SESSION AUTHORIZATION "+AuthUser))
-	must(t, exec(ReadySQL))
+	must.Succeed(t, exec("SET SESSION AUTHORIZATION "+AuthUser))
+	must.Succeed(t, exec(ReadySQL))
 	checkErrorContains(t, exec("DO $$BEGIN PERFORM pgha_pooler.login('app'); END$$"), "only PgBouncer")
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/tests/must"
 )
 
 // TestTrackedState covers the installed PgBouncer.
@@ -16,14 +18,14 @@ func TestTrackedState(t *testing.T) { checkTrackedState(t, newFixture(t, Transac
 func checkTrackedState(t *testing.T, f *fixture) {
 	t.Helper()
 	version, err := f.console.Version(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	t.Log("PgBouncer", version)
 	first, second := f.dialApp(t), f.dialApp(t)
 	// The first configuration has no version, like that of an older pgha. Its clients must stay connected.
 	f.conf.PoolSize, f.conf.Version = 1, version
 	f.reload(t, "server_idle_timeout = 0\n")
 	show := func(c *pgx.Conn, name string) (value string) {
-		must(t, c.QueryRow(t.Context(), "SHOW "+name).Scan(&value))
+		must.Succeed(t, c.QueryRow(t.Context(), "SHOW "+name).Scan(&value))
 		return value
 	}
 	for _, c := range []struct {
@@ -37,7 +39,7 @@ func checkTrackedState(t *testing.T, f *fixture) {
 	} {
 		initial := show(second, c.name)
 		_, err := first.Exec(t.Context(), "SET "+c.name+" = '"+c.value+"'")
-		must(t, err)
+		must.Succeed(t, err)
 		want := initial
 		if c.tracked {
 			want = c.value
@@ -65,7 +67,7 @@ func checkPreparedStatements(t *testing.T, version string, first, second *pgx.Co
 	clients := map[string]*pgx.Conn{"first": first, "second": second}
 	for text, c := range clients {
 		_, err := c.PgConn().Prepare(t.Context(), "kept", "SELECT '"+text+"'", nil)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	for range 3 {
 		for text, c := range clients {
@@ -74,7 +76,7 @@ func checkPreparedStatements(t *testing.T, version string, first, second *pgx.Co
 				checkErrorContains(t, result.Err, "does not exist")
 				continue
 			}
-			must(t, result.Err)
+			must.Succeed(t, result.Err)
 			if got := string(result.Rows[0][0]); got != text {
 				t.Errorf("the %s client ran the statement of the %s", text, got)
 			}

@@ -12,6 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/internal/base/pgsession"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // TestDependencyScan checks that missing dependencies are found in each database, on a primary and a replica, without blocking
@@ -21,18 +23,18 @@ func TestDependencyScan(t *testing.T) {
 	s.ctl(t, "start")
 	library := filepath.Join(s.dir, "own.so")
 	libraries, err := filepath.Glob(filepath.Join(filepath.Dir(s.bin), "lib", "pg_trgm.so"))
-	must(t, err)
+	must.Succeed(t, err)
 	data, err := os.ReadFile(libraries[0])
-	must(t, err)
-	must(t, os.WriteFile(library, data, 0o755))
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(library, data, 0o755))
 	execIn := func(database string, statements ...string) {
 		t.Helper()
 		conn, err := pgsession.Local{SocketDir: s.dir, Port: testPort, User: "postgres"}.Open(t.Context(), database, nil)
-		must(t, err)
-		defer func() { must(t, conn.Close(t.Context())) }()
+		must.Succeed(t, err)
+		defer func() { must.Succeed(t, conn.Close(t.Context())) }()
 		for _, sql := range statements {
 			_, err = conn.Exec(t.Context(), sql)
-			must(t, err)
+			must.Succeed(t, err)
 		}
 	}
 	execIn("postgres", `CREATE DATABASE "La ""den"`, "CREATE DATABASE far",
@@ -53,13 +55,13 @@ func TestDependencyScan(t *testing.T) {
 		"UPDATE pg_ts_dict SET dictinitoption = replace(dictinitoption, '_sample', '_lost') WHERE dictname IN ('a', 'b')",
 		"CREATE TEXT SEARCH DICTIONARY public.c (TEMPLATE = synonym, Synonyms = synonym_sample)")
 	replica := s.standby(t, "n2")
-	must(t, os.Remove(library))
+	must.Succeed(t, os.Remove(library))
 	replica.ctl(t, "start")
 
 	for name, server := range map[string]*server{"primary": s, "replica": replica} {
 		scanner := newTestInspector(t, server)
 		var found DependencyReport
-		waitFor(t, "a survey of the "+name, func() bool {
+		wait.Until(t, "a survey of the "+name, func() bool {
 			found, err = scanner.pass(t.Context())
 			return err == nil && found.Unscanned == 0 && found.Unresponsive == nil
 		})
@@ -102,16 +104,16 @@ func TestDependencyScan(t *testing.T) {
 	t.Run("databases come and go", func(t *testing.T) {
 		scanner := newTestInspector(t, s)
 		_, err := scanner.pass(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		execIn("postgres", "DROP DATABASE gone", "UPDATE pg_database SET datcollate = 'C' WHERE datname = 'far'")
-		waitFor(t, "it to know postgres, template1, far and the one with a quote", func() bool {
+		wait.Until(t, "it to know postgres, template1, far and the one with a quote", func() bool {
 			found, err := scanner.pass(t.Context())
-			must(t, err)
+			must.Succeed(t, err)
 			return len(scanner.last.Databases) == 4 && found.Unscanned == 0 && found.Unresponsive == nil
 		})
 		var sessions int
 		conn, _ := s.session(t)
-		waitFor(t, "its sessions to end", func() bool {
+		wait.Until(t, "its sessions to end", func() bool {
 			must(t,
 				conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_stat_activity WHERE application_name = $1", appName).Scan(&sessions))
 			return sessions == 0
@@ -121,7 +123,7 @@ func TestDependencyScan(t *testing.T) {
 	t.Run("nobody can log in", func(t *testing.T) {
 		execIn("postgres", "ALTER SYSTEM SET session_preload_libraries = 'lost_two'", "SELECT pg_reload_conf()")
 		found, err := newTestInspector(t, s).pass(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		if !slices.ContainsFunc(found.Dependencies, func(n Dependency) bool {
 			return n.Kind == DependencySessionPreload && n.Name == "lost_two" && n.Missing && n.Databases == nil
 		}) {
@@ -136,18 +138,18 @@ func TestDependencyScanFailure(t *testing.T) {
 	s.ctl(t, "start")
 	s.exec(t, "CREATE DATABASE broken")
 	conn, err := pgsession.Local{SocketDir: s.dir, Port: testPort, User: "postgres"}.Open(t.Context(), "broken", nil)
-	must(t, err)
+	must.Succeed(t, err)
 	for _, sql := range []string{"SET allow_system_table_mods = on", "ALTER TABLE pg_extension RENAME TO away"} {
 		_, err = conn.Exec(t.Context(), sql)
-		must(t, err)
+		must.Succeed(t, err)
 	}
-	must(t, conn.Close(t.Context()))
+	must.Succeed(t, conn.Close(t.Context()))
 
 	scanner := newTestInspector(t, s)
 	var found DependencyReport
-	waitFor(t, "the others to be seen", func() bool {
+	wait.Until(t, "the others to be seen", func() bool {
 		found, err = scanner.pass(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		return found.Unscanned == 0 && slices.Equal(found.Unresponsive, []string{"broken"})
 	})
 	for _, n := range found.Dependencies {

@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/procstat"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 func checkGone(t *testing.T, dir string, want bool) {
@@ -40,7 +42,7 @@ func removeSegment(t *testing.T, dir string) {
 		return // already removed; the ID may have been reused
 	}
 	_, err = unix.SysvShmCtl(f.ShmID, unix.IPC_RMID, nil)
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 // startProcessIn runs a process in dir until the test ends.
@@ -49,9 +51,9 @@ func startProcessIn(t *testing.T, dir string) int {
 	cmd := exec.Command("cat")
 	cmd.Dir = dir
 	in, err := cmd.StdinPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	t.Cleanup(func() { must(t, errors.Join(in.Close(), cmd.Wait())) })
+	must.Succeed(t, err)
+	must.Succeed(t, cmd.Start())
+	t.Cleanup(func() { must.Succeed(t, errors.Join(in.Close(), cmd.Wait())) })
 	return cmd.Process.Pid
 }
 
@@ -66,7 +68,7 @@ func TestProveGoneWithoutServer(t *testing.T) {
 	if p := w.ProbeNow(t.Context()); p.Kind != Gone || p.DiskTotal != 0 {
 		t.Errorf("absent data directory: %+v", p)
 	}
-	must(t, os.Mkdir(s.data, 0o700))
+	must.Succeed(t, os.Mkdir(s.data, 0o700))
 	checkGone(t, s.data, true) // empty
 	if p := w.ProbeNow(t.Context()); p.Kind != Gone || p.DiskTotal == 0 {
 		t.Errorf("empty data directory: %+v", p)
@@ -118,7 +120,7 @@ func TestProveGoneSegment(t *testing.T) {
 	dir := t.TempDir()
 	const key = 0x70676861
 	id, err := unix.SysvShmGet(key, 4096, unix.IPC_CREAT|unix.IPC_EXCL|0o600)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() {
 		if _, err := unix.SysvShmCtl(id, unix.IPC_RMID, nil); err != nil && !errors.Is(err, unix.EINVAL) {
 			t.Error(err)
@@ -127,12 +129,12 @@ func TestProveGoneSegment(t *testing.T) {
 	write := func(key, id int) {
 		t.Helper()
 		text := fmt.Sprintf("%s%9d %9d\nready   \n", pidFile(1<<30, time.Now()), key, id)
-		must(t, os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte(text), 0o600))
+		must.Succeed(t, os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte(text), 0o600))
 	}
 	write(key, id)
 	checkGone(t, dir, true) // no process is attached
 	mem, err := unix.SysvShmAttach(id, 0, 0)
-	must(t, err)
+	must.Succeed(t, err)
 	checkGone(t, dir, false)
 	write(key+1, id) // the ID was reused after a reboot
 	checkGone(t, dir, true)
@@ -143,20 +145,20 @@ func TestProveGoneSegment(t *testing.T) {
 	write(key+1, id)
 	t.Chdir(dir)
 	checkGone(t, dir, false)
-	must(t, os.Remove(filepath.Join(dir, "postmaster.pid")))
+	must.Succeed(t, os.Remove(filepath.Join(dir, "postmaster.pid")))
 	checkGone(t, dir, false)
-	must(t, os.RemoveAll(dir)) // the kernel still knows where this process was
+	must.Succeed(t, os.RemoveAll(dir)) // the kernel still knows where this process was
 	checkGone(t, dir, false)
-	must(t, os.Mkdir(dir, 0o700))
+	must.Succeed(t, os.Mkdir(dir, 0o700))
 	checkGone(t, dir, false)
 	t.Chdir("/")
 	checkGone(t, dir, true)
 
 	write(key, id)
-	must(t, unix.SysvShmDetach(mem))
+	must.Succeed(t, unix.SysvShmDetach(mem))
 	checkGone(t, dir, true)
 	_, err = unix.SysvShmCtl(id, unix.IPC_RMID, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	checkGone(t, dir, true)
 }
 
@@ -167,7 +169,7 @@ func TestServerDetectedAfterClockStep(t *testing.T) {
 	pid := s.postmaster(t)
 	path := filepath.Join(s.data, "postmaster.pid")
 	text, err := os.ReadFile(path)
-	must(t, err)
+	must.Succeed(t, err)
 	lines := strings.Split(string(text), "\n")
 	lines[2] = fmt.Sprint(time.Now().Add(-time.Hour).Unix())
 	s.write(t, "postmaster.pid", strings.Join(lines, "\n"))
@@ -179,13 +181,13 @@ func TestServerDetectedAfterClockStep(t *testing.T) {
 	// Without its PID file, a server keeps running for up to a minute.
 	w := watch(t, s.config(t))
 	w.waitKind(t, Primary)
-	must(t, os.Rename(path, path+".away"))
+	must.Succeed(t, os.Rename(path, path+".away"))
 	checkGone(t, s.data, false)
 	if p := New(s.config(t)).ProbeNow(t.Context()); p.Kind != Unknown || !strings.Contains(p.Err, "holds shared memory") {
 		t.Errorf("without a pid file, to a newcomer: %+v", p)
 	}
 	w.waitKind(t, Primary, Gone)
-	must(t, os.Rename(path+".away", path))
+	must.Succeed(t, os.Rename(path+".away", path))
 }
 
 // TestKill kills a suspended server.
@@ -197,11 +199,11 @@ func TestKill(t *testing.T) {
 	bystander := startProcessIn(t, s.data)
 	s.signal(t, unix.SIGSTOP, s.pids(t)...)
 	s.signal(t, unix.SIGCONT, bystander)
-	must(t, Kill(ctx, s.data))
+	must.Succeed(t, Kill(ctx, s.data))
 	checkGone(t, s.data, true)
 	s.signal(t, unix.SIGCONT, s.pids(t)...) // the logger, which exits on its own
-	waitFor(t, "all but the bystander to end", func() bool { return slices.Equal(s.pids(t), []int{bystander}) })
-	must(t, Kill(ctx, s.data)) // no process is left
+	wait.Until(t, "all but the bystander to end", func() bool { return slices.Equal(s.pids(t), []int{bystander}) })
+	must.Succeed(t, Kill(ctx, s.data)) // no process is left
 
 	removeSegment(t, s.data)
 	s.write(t, "postmaster.pid", "")
@@ -215,6 +217,6 @@ func TestKill(t *testing.T) {
 func startTime(t *testing.T, pid int) time.Time {
 	t.Helper()
 	stat, err := procstat.Read(pid)
-	must(t, err)
+	must.Succeed(t, err)
 	return stat.StartedAt()
 }

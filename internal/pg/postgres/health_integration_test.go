@@ -2,7 +2,12 @@
 
 package postgres
 
-import "testing"
+import (
+	"testing"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
+)
 
 func TestReadHealthNamesBlockers(t *testing.T) {
 	primary := newServer(t, "max_standby_streaming_delay = -1", "autovacuum = off")
@@ -13,21 +18,21 @@ func TestReadHealthNamesBlockers(t *testing.T) {
 	conn, _ := standby.session(t)
 	await := func(desc string, want func(Health) bool) {
 		t.Helper()
-		waitFor(t, desc, func() bool {
+		wait.Until(t, desc, func() bool {
 			h, err := ReadHealth(t.Context(), conn)
-			must(t, err)
+			must.Succeed(t, err)
 			return want(h)
 		})
 	}
 	for _, statements := range [][]string{{"DELETE FROM t", "VACUUM (TRUNCATE false) t"}, {"ALTER TABLE t ADD j int"}} {
 		reader, pid := standby.session(t)
 		_, err := reader.Exec(t.Context(), "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t")
-		must(t, err)
+		must.Succeed(t, err)
 		for _, sql := range statements {
 			primary.exec(t, sql)
 		}
 		await("the blocker of "+statements[0], func(h Health) bool { return h.Blocker.PID == pid })
-		must(t, reader.Close(t.Context()))
+		must.Succeed(t, reader.Close(t.Context()))
 		await("the end of the conflict", func(h Health) bool { return !h.ReplayConflict })
 	}
 	standby.exec(t, "SELECT pg_wal_replay_pause()")

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
 )
 
 // TestInspectionCostIsBounded counts the sessions and statements of a minute in the log of a server with 200 databases and 20,000 tables.
@@ -26,14 +28,14 @@ func TestInspectionCostIsBounded(t *testing.T) {
 	statement := regexp.MustCompile(`(?m)^pgha.*duration: \S+ ms  (execute|statement)`)
 	checkMinute := func(desc string, maxSessions int) {
 		log := filepath.Join(s.dir, "start.log")
-		must(t, os.Truncate(log, 0))
+		must.Succeed(t, os.Truncate(log, 0))
 		start := time.Now()
 		for range passesPerMinute {
 			_, err := i.pass(t.Context())
-			must(t, err)
+			must.Succeed(t, err)
 		}
 		text, err := os.ReadFile(log)
-		must(t, err)
+		must.Succeed(t, err)
 		sessions, statements := len(login.FindAll(text, -1)), len(statement.FindAll(text, -1))
 		t.Logf("%s: %d sessions, %d statements, %v", desc, sessions, statements, time.Since(start))
 		if sessions > maxSessions || statements == 0 || statements > 200+10*maxSessions {
@@ -53,9 +55,9 @@ func TestInspectionCostIsBounded(t *testing.T) {
 	checkMinute("all databases changed", 60+passesPerMinute)
 
 	conn, err := s.local().Open(t.Context(), "d99", nil)
-	must(t, err)
+	must.Succeed(t, err)
 	defer forceClose(conn)
 	_, err = conn.Exec(t.Context(), "BEGIN; LOCK public.t1, public.u")
-	must(t, err)
+	must.Succeed(t, err)
 	i.await(t, "every change, also of a locked table", func(r DependencyReport) bool { return r.Unlogged.Count == databases })
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // testInspector inspects a server as the daemon does, with a clock that advances only between passes.
@@ -30,9 +32,9 @@ func (s *server) local() pgsession.Local {
 func (s *server) execIn(t *testing.T, database, sql string) {
 	t.Helper()
 	conn, err := s.local().Open(t.Context(), database, map[string]string{"application_name": "client", "lock_timeout": "0"})
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = conn.Exec(t.Context(), sql)
-	must(t, errors.Join(err, conn.Close(t.Context())))
+	must.Succeed(t, errors.Join(err, conn.Close(t.Context())))
 }
 
 func newTestInspector(t *testing.T, s *server, checks ...*Check) *testInspector {
@@ -61,7 +63,7 @@ func (i *testInspector) pass(ctx context.Context) (DependencyReport, error) {
 // await runs passes until a report satisfies want. No finding grows old meanwhile, so only a change can cause a visit.
 func (i *testInspector) await(t *testing.T, desc string, want func(DependencyReport) bool) {
 	t.Helper()
-	waitFor(t, desc, func() bool {
+	wait.Until(t, desc, func() bool {
 		for _, d := range i.last.Databases {
 			for c, f := range d.Findings {
 				f.readAt = i.clock
@@ -103,7 +105,7 @@ func TestInspectorFollowsChanges(t *testing.T) {
 	}
 
 	library := filepath.Join(s.dir, "own.so")
-	must(t, os.Symlink(filepath.Join(filepath.Dir(s.bin), "lib", "pg_trgm.so"), library))
+	must.Succeed(t, os.Symlink(filepath.Join(filepath.Dir(s.bin), "lib", "pg_trgm.so"), library))
 	listsLibrary := func(missing bool) func(DependencyReport) bool {
 		return func(r DependencyReport) bool {
 			return slices.ContainsFunc(r.Dependencies, func(d Dependency) bool { return d.Name == library && d.Missing == missing })
@@ -114,7 +116,7 @@ func TestInspectorFollowsChanges(t *testing.T) {
 		i.await(t, "the new function's library", listsLibrary(false))
 		i.awaitQuiet(t)
 	}
-	must(t, os.Remove(library))
+	must.Succeed(t, os.Remove(library))
 	onPrimary.await(t, "the primary to miss the library", listsLibrary(true))
 	onReplica.await(t, "the replica to miss the library", listsLibrary(true))
 

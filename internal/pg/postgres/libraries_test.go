@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 func TestLibraryPaths(t *testing.T) {
@@ -27,9 +29,9 @@ func TestLibraryPaths(t *testing.T) {
 
 func TestCheckPreload(t *testing.T) {
 	libdir := t.TempDir()
-	must(t, os.MkdirAll(filepath.Join(libdir, "plugins", "dir"), 0o755))
+	must.Succeed(t, os.MkdirAll(filepath.Join(libdir, "plugins", "dir"), 0o755))
 	for _, name := range []string{"there.so", "plugins/local.so"} {
-		must(t, os.WriteFile(filepath.Join(libdir, name), nil, 0o600))
+		must.Succeed(t, os.WriteFile(filepath.Join(libdir, name), nil, 0o600))
 	}
 	for _, c := range []struct{ parameter, value, want string }{
 		{"session_preload_libraries", "", ""},

@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 func TestDropLostSlots(t *testing.T) {
@@ -16,7 +19,7 @@ func TestDropLostSlots(t *testing.T) {
 	for _, name := range []string{"away", "other"} {
 		s.exec(t, "SELECT pg_create_physical_replication_slot('"+name+"', true)")
 	}
-	waitFor(t, "PostgreSQL to give up the slots", func() bool {
+	wait.Until(t, "PostgreSQL to give up the slots", func() bool {
 		s.exec(t, "SELECT pg_switch_wal()")
 		s.exec(t, "CREATE TABLE IF NOT EXISTS t AS SELECT 1 AS i")
 		s.exec(t, "INSERT INTO t VALUES (1)")
@@ -26,7 +29,7 @@ func TestDropLostSlots(t *testing.T) {
 	s.exec(t, "SELECT pg_create_physical_replication_slot('fresh', true)")
 	conn, _ := s.session(t)
 	got, err := DropLostSlots(t.Context(), conn, []string{"away", "fresh", "gone"})
-	must(t, err)
+	must.Succeed(t, err)
 	if diff := cmp.Diff([]string{"away"}, got); diff != "" {
 		t.Errorf("dropped (-want +got):\n%s", diff)
 	}

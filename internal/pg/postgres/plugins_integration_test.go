@@ -5,6 +5,8 @@ package postgres
 import (
 	"strings"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 // Another spelling of a built-in plugin stands in for a third party's.
@@ -16,7 +18,7 @@ func TestBlockedSlotsAgreeWithServer(t *testing.T) {
 		SELECT pg_create_logical_replication_slot('other', 'test_decoding.so'), pg_create_logical_replication_slot('usual', 'pgoutput')`)
 	conn, _ := s.session(t)
 	b, err := ReadBlockedSlots(t.Context(), conn)
-	must(t, err)
+	must.Succeed(t, err)
 	if got := strings.Join(b.Slots, " "); got != "other (test_decoding.so)" {
 		t.Errorf("blocked slots: %q", got)
 	}

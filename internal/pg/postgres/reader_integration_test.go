@@ -9,6 +9,9 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // startWithReader starts the server and returns a Reader that logs in as a statistics-only role.
@@ -30,7 +33,7 @@ func (s *server) reader(t *testing.T, timeout time.Duration) *Reader {
 func mustStats(t *testing.T, r *Reader) Stats {
 	t.Helper()
 	s, err := r.Stats(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	return s
 }
 
@@ -45,7 +48,7 @@ func TestStats(t *testing.T) {
 	s.exec(t, "CREATE TABLE t ()")
 	holder, _ := s.session(t)
 	_, err := holder.Exec(t.Context(), "BEGIN; LOCK TABLE t")
-	must(t, err)
+	must.Succeed(t, err)
 	waiter, pid := s.session(t)
 	waits := make(chan error, 1)
 	go func() {
@@ -54,7 +57,7 @@ func TestStats(t *testing.T) {
 	}()
 	var got Stats
 	// The sessions of earlier statements may still be exiting.
-	waitFor(t, "a session that waits for a lock, one idle and one idle in a transaction", func() bool {
+	wait.Until(t, "a session that waits for a lock, one idle and one idle in a transaction", func() bool {
 		got = mustStats(t, r)
 		return got.LocksWaiting == 1 && got.Connections == Connections{Active: 1, Idle: 1, IdleInTransaction: 1}
 	})
@@ -75,14 +78,14 @@ func TestStats(t *testing.T) {
 	s.exec(t, "SELECT pg_switch_wal()")
 	s.exec(t, "CHECKPOINT")
 	s.run(t, "psql", "-h", s.dir, "-p", strconv.Itoa(testPort), "-d", "app", "-Xqc", "CREATE TABLE t AS SELECT generate_series(1, 1000)")
-	waitFor(t, "commits, checkpoints and a failed archiving to be counted", func() bool {
+	wait.Until(t, "commits, checkpoints and a failed archiving to be counted", func() bool {
 		now := mustStats(t, r)
 		return now.Commits > before.Commits && now.CheckpointsRequested > before.CheckpointsRequested &&
 			now.ArchiveFails > 0 && now.ArchiveFailing && now.Archived == 0
 	})
 
 	sizes, err := r.Sizes(t.Context(), 1, testTimeout)
-	must(t, err)
+	must.Succeed(t, err)
 	if sizes.WAL < 16<<20 || len(sizes.Databases) != 1 || sizes.Databases[0].Bytes < 1<<20 {
 		t.Errorf("sizes are %+v", sizes)
 	}
@@ -95,7 +98,7 @@ func TestStatsOfStandby(t *testing.T) {
 	const slot = "pg_replslot/cdc/state"
 	s.exec(t, "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')")
 	early, err := os.ReadFile(filepath.Join(s.data, slot))
-	must(t, err)
+	must.Succeed(t, err)
 	for range 2 {
 		s.exec(t, "SELECT pg_switch_wal()")
 		s.exec(t, "CREATE TABLE IF NOT EXISTS t ()")
@@ -103,13 +106,13 @@ func TestStatsOfStandby(t *testing.T) {
 
 	b := s.standby(t, "s2")
 	dir := filepath.Join(b.data, filepath.Dir(slot))
-	must(t, os.Mkdir(dir, 0o700))
-	must(t, os.Chown(dir, int(b.cred.Uid), int(b.cred.Gid)))
+	must.Succeed(t, os.Mkdir(dir, 0o700))
+	must.Succeed(t, os.Chown(dir, int(b.cred.Uid), int(b.cred.Gid)))
 	b.write(t, slot, string(early))
 	b.ctl(t, "start")
 	r := b.reader(t, testTimeout)
 	var got Stats
-	waitFor(t, "the role to arrive", func() (ok bool) {
+	wait.Until(t, "the role to arrive", func() (ok bool) {
 		got, err = r.Stats(t.Context())
 		return err == nil
 	})
@@ -121,11 +124,11 @@ func TestStatsOfStandby(t *testing.T) {
 	s.exec(t, "SELECT pg_replication_slot_advance('cdc', pg_current_wal_lsn())")
 	s.exec(t, "CHECKPOINT")
 	late, err := os.ReadFile(filepath.Join(s.data, slot))
-	must(t, err)
+	must.Succeed(t, err)
 	b.ctl(t, "stop")
 	b.write(t, slot, string(late))
 	b.ctl(t, "start")
-	waitFor(t, "the copy to be of use", func() bool {
+	wait.Until(t, "the copy to be of use", func() bool {
 		got, err = r.Stats(t.Context())
 		return err == nil && len(got.Slots) == 1 && !got.Slots[0].Lost
 	})

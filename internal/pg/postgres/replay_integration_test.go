@@ -2,7 +2,12 @@
 
 package postgres
 
-import "testing"
+import (
+	"testing"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
+)
 
 func TestTerminateReplayBlockerSparesOtherSessions(t *testing.T) {
 	primary := newServer(t, "max_standby_streaming_delay = -1", "autovacuum = off")
@@ -13,9 +18,9 @@ func TestTerminateReplayBlockerSparesOtherSessions(t *testing.T) {
 	conn, _ := standby.session(t)
 	await := func(desc string, want func(Replay) bool) {
 		t.Helper()
-		waitFor(t, desc, func() bool {
+		wait.Until(t, desc, func() bool {
 			r, err := ReadReplay(t.Context(), conn)
-			must(t, err)
+			must.Succeed(t, err)
 			return want(r)
 		})
 	}
@@ -23,7 +28,7 @@ func TestTerminateReplayBlockerSparesOtherSessions(t *testing.T) {
 	for _, statements := range [][]string{{"DELETE FROM t", "VACUUM (TRUNCATE false) t"}, {"ALTER TABLE t ADD j int"}} {
 		reader, pid := standby.session(t)
 		_, err := reader.Exec(t.Context(), "BEGIN ISOLATION LEVEL REPEATABLE READ; SET application_name = report; SELECT FROM t")
-		must(t, err)
+		must.Succeed(t, err)
 		if s, err := TerminateReplayBlocker(t.Context(), conn); err != nil || s.PID != 0 {
 			t.Fatalf("without a conflict: terminated %+v, error %v", s, err)
 		}
@@ -31,14 +36,14 @@ func TestTerminateReplayBlockerSparesOtherSessions(t *testing.T) {
 			primary.exec(t, sql)
 		}
 		await("the conflict", func(r Replay) bool { return r.Blocked && r.Backlog() > 0 && r.DelayConfigured })
-		waitFor(t, "the blocker of "+statements[0], func() bool {
+		wait.Until(t, "the blocker of "+statements[0], func() bool {
 			s, err := TerminateReplayBlocker(t.Context(), conn)
-			must(t, err)
+			must.Succeed(t, err)
 			return s.PID == pid
 		})
 		await("replay", func(r Replay) bool { return !r.Blocked && r.Backlog() == 0 })
 	}
-	must(t, bystander.Ping(t.Context()))
+	must.Succeed(t, bystander.Ping(t.Context()))
 	standby.exec(t, "SELECT pg_wal_replay_pause()")
 	await("paused replay", func(r Replay) bool { return r.Paused })
 }

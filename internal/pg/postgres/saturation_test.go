@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pgha/internal/base/procstat"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // A stopped postmaster stands for one that gets no CPU time.
@@ -31,13 +33,13 @@ func TestSaturatedServerIsNotHung(t *testing.T) {
 	for range SaturationThreshold + 2 {
 		conn, pid := s.session(t)
 		// Leave the CPU to other tests. A kernel without autogroups lacks the file.
-		must(t, unix.Setpriority(unix.PRIO_PROCESS, pid, 19))
+		must.Succeed(t, unix.Setpriority(unix.PRIO_PROCESS, pid, 19))
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte("19"), 0)
 		conn.PgConn().Frontend().Send(&pgproto3.Query{String: "DO 'BEGIN LOOP END LOOP; END'"})
-		must(t, conn.PgConn().Frontend().Flush())
+		must.Succeed(t, conn.PgConn().Frontend().Flush())
 		busy = append(busy, pid)
 	}
-	waitFor(t, "the queries to run", func() bool { return procstat.RunnablePerCPU(postmaster) >= len(busy) })
+	wait.Until(t, "the queries to run", func() bool { return procstat.RunnablePerCPU(postmaster) >= len(busy) })
 	s.signal(t, syscall.SIGSTOP, postmaster)
 	stopped := w.waitKind(t, Primary).At
 	w.waitUntil(t, "several unanswered connections", func(p Probe) bool { return p.At > stopped+8*time.Second }, Hung)

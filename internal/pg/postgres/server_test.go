@@ -21,6 +21,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgdata"
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 // testTimeout allows for a very busy machine; no test is expected to reach it.
@@ -40,12 +42,12 @@ func (s *server) initdb(t *testing.T) {
 	if initdbCache.tar != nil {
 		unpack := exec.Command("tar", "-C", s.dir, "-xpf", "-")
 		unpack.Stdin = bytes.NewReader(initdbCache.tar)
-		must(t, unpack.Run())
+		must.Succeed(t, unpack.Run())
 		return
 	}
 	s.run(t, "initdb", "-D", s.data, "--no-sync", "-U", "postgres")
 	packed, err := exec.Command("tar", "-C", s.dir, "-Scf", "-", filepath.Base(s.data)).Output()
-	must(t, err)
+	must.Succeed(t, err)
 	initdbCache.tar = packed
 }
 
@@ -62,20 +64,20 @@ const testPort = 5442 // names the socket; nothing listens on it
 func emptyServer(t *testing.T) *server {
 	t.Helper()
 	bins, err := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	if len(bins) == 0 {
 		t.Fatal("no PostgreSQL in /usr/lib/postgresql: install the package postgresql")
 	}
 	u, err := user.Lookup("postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	uid, err := strconv.ParseUint(u.Uid, 10, 32)
-	must(t, err)
+	must.Succeed(t, err)
 	gid, err := strconv.ParseUint(u.Gid, 10, 32)
-	must(t, err)
+	must.Succeed(t, err)
 	// Not t.TempDir: the server's user needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pghapg")
-	must(t, err)
-	must(t, os.Chown(dir, int(uid), int(gid)))
+	must.Succeed(t, err)
+	must.Succeed(t, os.Chown(dir, int(uid), int(gid)))
 	s := &server{
 		dir: dir, data: filepath.Join(dir, "data"), bin: filepath.Dir(bins[len(bins)-1]),
 		cred: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)},
@@ -84,13 +86,13 @@ func emptyServer(t *testing.T) *server {
 		if t.Failed() {
 			s.printLogs(t)
 		}
-		waitFor(t, "the server to end", func() bool {
+		wait.Until(t, "the server to end", func() bool {
 			pids := s.pids(t)
 			s.signal(t, syscall.SIGKILL, pids...) // also kills suspended processes
 			return len(pids) == 0
 		})
 		removeSegment(t, s.data)
-		must(t, os.RemoveAll(dir))
+		must.Succeed(t, os.RemoveAll(dir))
 	})
 	return s
 }
@@ -141,17 +143,17 @@ func (s *server) ctl(t *testing.T, verb string, args ...string) {
 func (s *server) write(t *testing.T, name, text string) {
 	t.Helper()
 	path := filepath.Join(s.data, name)
-	must(t, os.WriteFile(path, []byte(text), 0o600))
-	must(t, os.Chown(path, int(s.cred.Uid), int(s.cred.Gid)))
+	must.Succeed(t, os.WriteFile(path, []byte(text), 0o600))
+	must.Succeed(t, os.Chown(path, int(s.cred.Uid), int(s.cred.Gid)))
 }
 
 func (s *server) set(t *testing.T, settings ...string) {
 	t.Helper()
 	f, err := os.OpenFile(filepath.Join(s.data, "postgresql.auto.conf"), os.O_APPEND|os.O_WRONLY, 0)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = f.WriteString(strings.Join(settings, "\n") + "\n")
-	must(t, err)
-	must(t, f.Close())
+	must.Succeed(t, err)
+	must.Succeed(t, f.Close())
 }
 
 func (s *server) printLogs(t *testing.T) {
@@ -168,7 +170,7 @@ func (s *server) printLogs(t *testing.T) {
 func (s *server) pids(t *testing.T) []int {
 	t.Helper()
 	entries, err := os.ReadDir("/proc")
-	must(t, err)
+	must.Succeed(t, err)
 	var pids []int
 	for _, e := range entries {
 		if pid, err := strconv.Atoi(e.Name()); err == nil {
@@ -193,7 +195,7 @@ func (s *server) signal(t *testing.T, sig syscall.Signal, pids ...int) {
 func (s *server) postmaster(t *testing.T) int {
 	t.Helper()
 	f, err := pgdata.ReadPIDFile(s.data)
-	must(t, err)
+	must.Succeed(t, err)
 	return f.PID
 }
 
@@ -205,7 +207,7 @@ func (s *server) dial(ctx context.Context) (*pgx.Conn, error) {
 func (s *server) session(t *testing.T) (*pgx.Conn, int) {
 	t.Helper()
 	conn, err := s.dial(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { forceClose(conn) })
 	return conn, int(conn.PgConn().PID())
 }
@@ -213,10 +215,10 @@ func (s *server) session(t *testing.T) (*pgx.Conn, int) {
 func (s *server) exec(t *testing.T, sql string) {
 	t.Helper()
 	conn, err := s.dial(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	defer forceClose(conn)
 	_, err = conn.Exec(t.Context(), sql)
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 // config has long timeouts, so that a merely slow server is never Hung.
@@ -280,14 +282,4 @@ func (w *testWatcher) waitKind(t *testing.T, k Kind, forbidden ...Kind) Probe {
 	t.Helper()
 	from := w.now()
 	return w.waitUntil(t, string(k), func(p Probe) bool { return p.Kind == k && p.At >= from }, forbidden...)
-}
-
-// waitFor polls until cond holds.
-func waitFor(t *testing.T, desc string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(testTimeout); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting for %s", desc)
-		}
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/internal/base/pgsession"
+	"pgha/tests/must"
 )
 
 func TestSessionsIgnoreApplicationDefaults(t *testing.T) {
@@ -24,15 +25,15 @@ func TestSessionsIgnoreApplicationDefaults(t *testing.T) {
 		s.exec(t, "ALTER DATABASE app SET "+setting)
 	}
 	cfg, err := SuperuserConfig(s.dir, testPort)
-	must(t, err)
+	must.Succeed(t, err)
 	cfg.Database = "app"
 	conn, err := pgx.ConnectConfig(t.Context(), cfg)
-	must(t, err)
+	must.Succeed(t, err)
 	defer func() { _ = conn.Close(context.Background()) }()
 	// Both use the application's values for one statement only.
-	must(t, pgsession.ExecInDialect(t.Context(), conn, "CREATE TABLE formatted AS SELECT date '2001-02-03'::text AS day"))
+	must.Succeed(t, pgsession.ExecInDialect(t.Context(), conn, "CREATE TABLE formatted AS SELECT date '2001-02-03'::text AS day"))
 	_, err = ReadSettings(t.Context(), conn, []string{"synchronous_commit"})
-	must(t, err)
+	must.Succeed(t, err)
 	for expression, want := range map[string]string{
 		"current_user FROM pg_sleep(0.01)":      "postgres",
 		"day FROM public.formatted":             "03.02.2001",

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 func TestReadSettings(t *testing.T) {
@@ -18,7 +21,7 @@ func TestReadSettings(t *testing.T) {
 	read := func() EffectiveSettings {
 		t.Helper()
 		e, err := ReadSettings(t.Context(), conn, names)
-		must(t, err)
+		must.Succeed(t, err)
 		return e
 	}
 	value := func(settings []Setting, name string) (Setting, bool) {
@@ -81,12 +84,12 @@ func TestReadSettings(t *testing.T) {
 	w := New(s.config(t))
 	before := w.ProbeNow(t.Context())
 	s.exec(t, "SELECT pg_reload_conf()")
-	waitFor(t, "the watcher to see that the configuration was read again",
+	wait.Until(t, "the watcher to see that the configuration was read again",
 		func() bool { return w.ProbeNow(t.Context()).ConfigLoadedAt.After(before.ConfigLoadedAt) })
 	if before.ConfigLoadedAt.IsZero() || time.Since(before.ConfigLoadedAt) > time.Hour {
 		t.Errorf("loaded at %s", before.ConfigLoadedAt)
 	}
-	waitFor(t, "the reset to be in force", func() bool {
+	wait.Until(t, "the reset to be in force", func() bool {
 		got, _ := value(read().Server, "fsync")
 		return got.Value == "on"
 	})

@@ -5,6 +5,8 @@ package postgres
 import (
 	"context"
 	"testing"
+
+	"pgha/tests/must"
 )
 
 // TestSyncWaiting counts the commits that wait for a standby that is not there.
@@ -22,6 +24,6 @@ func TestSyncWaiting(t *testing.T) {
 	w.waitUntil(t, "a commit that waits", func(p Probe) bool { return p.SyncWaiting == 1 })
 	s.exec(t, "ALTER SYSTEM SET synchronous_standby_names = ''")
 	s.exec(t, "SELECT pg_reload_conf()")
-	must(t, <-done)
+	must.Succeed(t, <-done)
 	w.waitUntil(t, "no commit that waits", func(p Probe) bool { return p.SyncWaiting == 0 })
 }

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"pgha/tests/wait"
 )
 
 func TestPostmasterKilledIdle(t *testing.T) {
@@ -29,7 +31,7 @@ func TestPostmasterKilledIdle(t *testing.T) {
 		t.Errorf("gone with session %d at its shared memory: %v", backend, err)
 	}
 	// The stale PID file remains. A new server refuses to start while the old postmaster is a zombie, which the watcher treats as exited.
-	waitFor(t, "the postmaster to be reaped", func() bool { return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) })
+	wait.Until(t, "the postmaster to be reaped", func() bool { return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) })
 	s.ctl(t, "start")
 	if p := w.ProbeNow(t.Context()); p.Kind != Primary || p.PID != s.postmaster(t) {
 		t.Errorf("started again: %+v", p)
@@ -95,7 +97,7 @@ func TestConnectionsFull(t *testing.T) {
 	connected := watch(t, s.config(t))
 	connected.waitKind(t, Primary)
 	free := 5 // the watcher's probe or connection check uses the sixth
-	waitFor(t, "the server to be full", func() bool {
+	wait.Until(t, "the server to be full", func() bool {
 		if conn, err := s.dial(t.Context()); err == nil {
 			t.Cleanup(func() { forceClose(conn) })
 			free--

@@ -15,6 +15,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
+
+	"pgha/tests/must"
+	"pgha/tests/wait"
 )
 
 func TestPrimaryAndStandby(t *testing.T) {
@@ -100,12 +103,12 @@ func TestPostmasterKilled(t *testing.T) {
 		_, _ = conn.Exec(ctx, "SELECT count(*) FROM generate_series(1, 1000000000000)")
 	}()
 	t.Cleanup(func() { cancel(); <-done })
-	waitFor(t, "the session to be at work", func() bool {
+	wait.Until(t, "the session to be at work", func() bool {
 		c, err := s.dial(t.Context())
-		must(t, err)
+		must.Succeed(t, err)
 		defer forceClose(c)
 		var active bool
-		must(t, c.QueryRow(t.Context(), "SELECT state = 'active' FROM pg_stat_activity WHERE pid = $1", busy).Scan(&active))
+		must.Succeed(t, c.QueryRow(t.Context(), "SELECT state = 'active' FROM pg_stat_activity WHERE pid = $1", busy).Scan(&active))
 		return active
 	})
 	pid := s.postmaster(t)
@@ -116,7 +119,7 @@ func TestPostmasterKilled(t *testing.T) {
 	if p.Kind != Unknown || p.PID != 0 {
 		t.Errorf("after the postmaster's end: %+v", p)
 	}
-	waitFor(t, "the busy session to be alone", func() bool {
+	wait.Until(t, "the busy session to be alone", func() bool {
 		return slices.Equal(slices.DeleteFunc(s.pids(t), func(pid int) bool {
 			holds, err := holdsSharedMemory(pid)
 			return err == nil && !holds // the logger exits last
@@ -131,7 +134,7 @@ func TestPostmasterKilled(t *testing.T) {
 	// The session is still detected without the segment and the PID file.
 	removeSegment(t, s.data)
 	checkGone(t, s.data, false)
-	must(t, os.Remove(filepath.Join(s.data, "postmaster.pid")))
+	must.Succeed(t, os.Remove(filepath.Join(s.data, "postmaster.pid")))
 	checkGone(t, s.data, false)
 
 	killed = time.Now()
@@ -151,7 +154,7 @@ func TestKilledWhileStopped(t *testing.T) {
 	p := w.waitKind(t, Primary)
 	pids := s.pids(t)
 	s.signal(t, syscall.SIGSTOP, pids...)
-	waitFor(t, "a question to be out", func() bool { // the last probe gets old
+	wait.Until(t, "a question to be out", func() bool { // the last probe gets old
 		return w.now()-w.Latest().At > 10*cfg.Interval
 	})
 	s.signal(t, syscall.SIGKILL, p.PID)
@@ -166,14 +169,14 @@ func TestKilledAfterAnswer(t *testing.T) {
 	s.ctl(t, "start")
 	pid := s.postmaster(t)
 	pidfd, err := unix.PidfdOpen(pid, 0)
-	must(t, err)
+	must.Succeed(t, err)
 	defer unix.Close(pidfd)
 	cfg := s.config(t)
 	now, reading := New(cfg).cfg.Now, 0
 	cfg.Now = func() time.Duration {
 		if reading++; reading == 3 { // after the readings by New and before the query
 			s.signal(t, syscall.SIGKILL, pid)
-			waitFor(t, "the postmaster to end", func() bool { return hasExited(pidfd) })
+			wait.Until(t, "the postmaster to end", func() bool { return hasExited(pidfd) })
 		}
 		return now()
 	}
@@ -252,7 +255,7 @@ func TestProbeNow(t *testing.T) {
 
 	// The listener on the socket belongs to a different data directory.
 	other := emptyServer(t)
-	must(t, os.Mkdir(other.data, 0o700))
+	must.Succeed(t, os.Mkdir(other.data, 0o700))
 	stranger := startProcessIn(t, other.data)
 	other.write(t, "postmaster.pid", pidFile(stranger, startTime(t, stranger)))
 	cfg := s.config(t)

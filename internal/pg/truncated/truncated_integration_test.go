@@ -11,23 +11,17 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"pgha/tests/must"
 	"pgha/tests/pgserver"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func expect(t *testing.T, s *pgserver.Server, want ...string) {
 	t.Helper()
 	conn, err := s.Connect(t.Context(), "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	defer conn.Close(t.Context())
 	found, err := Find(t.Context(), conn)
-	must(t, err)
+	must.Succeed(t, err)
 	var got []string
 	for _, table := range found {
 		got = append(got, table.Name)
@@ -42,7 +36,7 @@ func restart(t *testing.T, s *pgserver.Server, mode string) {
 }
 
 func restartAsStandby(t *testing.T, s *pgserver.Server, mode string) {
-	must(t, s.Command(t.Context(), "touch", filepath.Join(s.Dir, "data/standby.signal")).Run())
+	must.Succeed(t, s.Command(t.Context(), "touch", filepath.Join(s.Dir, "data/standby.signal")).Run())
 	restart(t, s, mode)
 }
 
@@ -81,14 +75,14 @@ func TestFindsLostPages(t *testing.T) {
 		{"TOAST", "CREATE TABLE @ (v text); ALTER TABLE @ ALTER v SET STORAGE EXTERNAL; INSERT INTO @ SELECT repeat('x', 50000)", keep(2)},
 		{"no file", filled, os.Remove},
 		{"all forks", filled + "ANALYZE @", func(path string) error {
-			must(t, os.Truncate(path+"_fsm", 0))
+			must.Succeed(t, os.Truncate(path+"_fsm", 0))
 			return os.Truncate(path, 0)
 		}},
 	} {
 		table := `public."T ` + c.name + `"`
 		path := s.SQL(t, "postgres", statements(table, c.script+
 			";CHECKPOINT; SELECT pg_relation_filepath(greatest(oid, reltoastrelid)) FROM pg_class WHERE oid = '@'::regclass")...)
-		must(t, c.damage(filepath.Join(s.Dir, "data", path)))
+		must.Succeed(t, c.damage(filepath.Join(s.Dir, "data", path)))
 		want = append(want, table)
 	}
 	for table, damage := range map[string]func(string) error{
@@ -97,15 +91,15 @@ func TestFindsLostPages(t *testing.T) {
 	} {
 		path := filepath.Join(s.Dir, "data", s.SQL(t, "postgres",
 			statements(table, "CREATE TABLE @ (id int PRIMARY KEY); SELECT pg_relation_filepath('@')")...))
-		must(t, os.Truncate(path, 1<<30)) // a sparse first segment
+		must.Succeed(t, os.Truncate(path, 1<<30)) // a sparse first segment
 		s.SQL(t, "postgres", statements(table, "INSERT INTO @ SELECT generate_series(1, 2000); CHECKPOINT")...)
-		must(t, damage(path))
+		must.Succeed(t, damage(path))
 		want = append(want, table)
 	}
 	restart(t, s, "immediate")
 	// The lost pages of this table are still in shared buffers.
 	path := s.SQL(t, "postgres", statements("cached", indexed+"CHECKPOINT; SELECT pg_relation_filepath('@')")...)
-	must(t, keep(8)(filepath.Join(s.Dir, "data", path)))
+	must.Succeed(t, keep(8)(filepath.Join(s.Dir, "data", path)))
 	want = append(want, "public.cached")
 	expect(t, s, want...)
 	restartAsStandby(t, s, "fast")
@@ -154,14 +148,14 @@ func TestAcceptsChangingTables(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- writer.Run() }()
 	conn, err := s.Connect(t.Context(), "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	defer conn.Close(t.Context())
 	for len(done) == 0 {
 		r := relation{Name: "public.busy"}
-		must(t, conn.QueryRow(t.Context(), "SELECT coalesce(to_regclass($1)::oid, 0)", r.Name).Scan(&r.OID))
+		must.Succeed(t, conn.QueryRow(t.Context(), "SELECT coalesce(to_regclass($1)::oid, 0)", r.Name).Scan(&r.OID))
 		if table, err := r.check(t.Context(), conn); table.Evidence != "" || err != nil && !isConcurrentDDL(err) {
 			t.Fatalf("%v, %v", table, err)
 		}
 	}
-	must(t, <-done)
+	must.Succeed(t, <-done)
 }

@@ -14,15 +14,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"pgha/tests/must"
 	"pgha/tests/pgserver"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // scan runs the commands after a checkpoint, and reads only their WAL.
 func scan(t *testing.T, server *pgserver.Server, since time.Time, filter string, commands ...string) []Drop {
@@ -31,19 +25,19 @@ func scan(t *testing.T, server *pgserver.Server, since time.Time, filter string,
 	server.SQL(t, "postgres", commands...)
 	last := server.SQL(t, "postgres", switchWAL)
 	version, err := strconv.Atoi(server.SQL(t, "postgres", "SHOW server_version_num"))
-	must(t, err)
+	must.Succeed(t, err)
 	s := NewScanner(version/10000, since, filter)
 	conn, err := server.Connect(t.Context(), "postgres")
-	must(t, err)
+	must.Succeed(t, err)
 	defer conn.Close(t.Context())
-	must(t, s.LoadCatalog(t.Context(), conn))
+	must.Succeed(t, s.LoadCatalog(t.Context(), conn))
 	files, err := filepath.Glob(filepath.Join(server.Dir, "data/pg_wal/0*"))
-	must(t, err)
+	must.Succeed(t, err)
 	for _, file := range files {
 		if name := filepath.Base(file); name > previous && name <= last {
 			data, err := os.ReadFile(file)
-			must(t, err)
-			must(t, s.Read(bytes.NewReader(data)))
+			must.Succeed(t, err)
+			must.Succeed(t, s.Read(bytes.NewReader(data)))
 		}
 	}
 	return s.Drops()
