@@ -29,7 +29,7 @@ func (m *Manager) HAProxyMaster() haproxy.Master {
 	return haproxy.Master{Socket: m.haproxyMasterSocket()}
 }
 
-// HAProxyWorkers returns a value that changes with each start and reload of HAProxy, whoever causes it. It is "" if unknown.
+// HAProxyWorkers returns a value that changes with each start and reload of HAProxy, even by a signal. It is "" if unknown.
 func (m *Manager) HAProxyWorkers() string {
 	pids, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", m.HAProxy.Status().PID))
 	return string(pids)
