@@ -27,10 +27,14 @@ const (
 	ClassOutage     Class = "outage"     // clients cannot write; all causes of one outage are one problem
 	ClassRedundancy Class = "redundancy" // expected during planned work on any node
 	ClassRestart    Class = "restart"    // expected while its own node is stopped, restarted, restored or upgraded
+	// ClassApplication marks findings, which concern the application and not redundancy. No decision of pgha depends on them.
+	ClassApplication Class = "application"
 )
 
 // Codes returns the rows of all condition codes, in the order of the manual.
-func Codes() []CodeInfo { return slices.Concat(clusterCodes, nodeCodes, componentCodes) }
+func Codes() []CodeInfo {
+	return slices.Concat(clusterCodes, nodeCodes, applicationCodes, componentCodes)
+}
 
 var infoByCode = func() map[Code]CodeInfo {
 	byCode := map[Code]CodeInfo{}
@@ -69,6 +73,10 @@ func note(c Code, meaning string) CodeInfo {
 
 func warning(c Code, meaning string) CodeInfo {
 	return CodeInfo{Code: c, Severity: SeverityWarning, Meaning: meaning}
+}
+
+func finding(c Code, meaning string) CodeInfo {
+	return CodeInfo{Code: c, Severity: SeverityWarning, Meaning: meaning, Class: ClassApplication}
 }
 
 func critical(c Code, meaning string) CodeInfo {

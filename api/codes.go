@@ -74,7 +74,6 @@ const (
 	CodeProcessFailing       Code = "process_failing"
 	CodeProcessStart         Code = "process_start"
 	CodePortTaken            Code = "port_taken"
-	CodeCronStopped          Code = "cron_stopped"
 	CodeDatabaseInvalid      Code = "database_invalid"
 	CodeDependencyMissing    Code = "dependency_missing"
 	CodeUnsafeSetting        Code = "unsafe_setting"
@@ -91,6 +90,19 @@ const (
 	CodeClientLogin          Code = "client_login"
 	CodeServerFilesReplaced  Code = "server_files_replaced"
 	CodeUnclassified         Code = "unclassified"
+)
+
+// Codes of findings; see [ClassApplication].
+const (
+	CodeLockQueue         Code = "lock_queue"
+	CodePostgresCrashes   Code = "postgres_crashes"
+	CodeVacuumHeldBack    Code = "vacuum_held_back"
+	CodeSequenceExhausted Code = "sequence_exhausted"
+	CodeInvalidIndex      Code = "invalid_index"
+	CodeMultiXactMembers  Code = "multixact_members"
+	CodeConnectionsHigh   Code = "connections_high"
+	CodePasswordExpiring  Code = "password_expiring"
+	CodeCronStopped       Code = "cron_stopped"
 )
 
 // Codes of daemon components. Each is active from a failed attempt until the next successful one.
@@ -270,7 +282,6 @@ var nodeCodes = []CodeInfo{
 	warning(CodeProcessStart, "a supervised program (subject) cannot be started or adopted").alerts("PghaProxyDown"),
 	critical(CodePortTaken, "another program holds a port of the node").check("ports"),
 	note(CodeDatabaseInvalid, "an interrupted `DROP DATABASE` has left a database that can only be dropped").check("invalid-databases"),
-	warning(CodeCronStopped, "the scheduler of [pg_cron](extensions.md#pg_cron) has not run on the primary for a minute"),
 	warning(CodeDependencyMissing, "the host lacks a locale, library or similar (subject); critical if a database would fail there").
 		or(SeverityCritical).check("extensions"),
 	warning(CodeUnsafeSetting, "a setting (subject) endangers commits or pgha; critical if all commits are affected").
@@ -290,6 +301,18 @@ var nodeCodes = []CodeInfo{
 	critical(CodeClientLogin, "three [test sessions](status.md#test-sessions) in a row have failed in a database; the message has the server's error"),
 	critical(CodeServerFilesReplaced, "the running PostgreSQL cannot load a library that a package has replaced").restart(),
 	warning(CodeUnclassified, "an older version of pgha reported a line without a code"),
+}
+
+var applicationCodes = []CodeInfo{
+	finding(CodeLockQueue, "sessions have waited a minute for a lock; the message names the first blocker").or(SeverityCritical),
+	finding(CodePostgresCrashes, "a process of PostgreSQL has crashed recently, which ends all sessions").or(SeverityCritical),
+	finding(CodeVacuumHeldBack, "a transaction, a replica's reader, a slot or a temporary table has held back vacuum for long"),
+	finding(CodeSequenceExhausted, "a sequence, or an integer column that takes its values, is past 75% of its range").or(SeverityCritical),
+	finding(CodeInvalidIndex, "an index is invalid and is not being built; a unique one may admit duplicates").or(SeverityCritical),
+	finding(CodeMultiXactMembers, "the space for multixact members is running out").or(SeverityCritical),
+	finding(CodeConnectionsHigh, "85% of the connection slots are in use; the message names the largest user"),
+	finding(CodePasswordExpiring, "the password of a user (subject) that has sessions expires within a week, or has expired"),
+	finding(CodeCronStopped, "the scheduler of [pg_cron](extensions.md#pg_cron) has not run on the primary for a minute"),
 }
 
 // The meaning of a component's code continues "the node fails at".

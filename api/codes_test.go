@@ -62,7 +62,7 @@ func TestEveryCodeHasOneRow(t *testing.T) {
 
 func TestManualListsEveryCode(t *testing.T) {
 	var tables []string
-	for _, rows := range [][]CodeInfo{clusterCodes, nodeCodes, componentCodes} {
+	for _, rows := range [][]CodeInfo{clusterCodes, nodeCodes, applicationCodes, componentCodes} {
 		var table strings.Builder
 		for _, info := range rows {
 			var severities []string

@@ -7,6 +7,7 @@ type Op[Request, Result any] string
 // All operations. Other versions of pgha send these names, so the values must not change.
 // OpMaintenance returns null. OpSwitchover returns a [HandOverResult], unless it schedules or cancels a switchover.
 const (
+	OpAcknowledge      Op[AcknowledgeRequest, []Acknowledgement]         = "acknowledge"
 	OpBackupCheck      Op[struct{}, RestoreCheck]                        = "backup-check"
 	OpBackupNow        Op[BackupRequest, BackupResult]                   = "backup-now"
 	OpBackupOff        Op[struct{}, struct{}]                            = "backup-off"

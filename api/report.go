@@ -125,6 +125,8 @@ type Report struct {
 	Trusted     []CAReport     `json:"trusted_cas,omitempty"` // signing CA first
 	// Conditions are the source of Problems. Older versions send none: read them with [Report.ActiveConditions].
 	Conditions Conditions `json:"conditions,omitempty"`
+	// Findings are the conditions of [ClassApplication]. In Conditions, an older version would take them for faults of the node.
+	Findings Conditions `json:"findings,omitempty"`
 	// Floating is zero unless a floating address fits this data node.
 	Floating FloatingReport `json:"floating,omitzero"`
 	// TakenPorts lists ports held by other processes, which keep a component from starting.

@@ -104,6 +104,8 @@ type Status struct {
 	JoinTokens int `json:"join_tokens,omitempty"`
 	// OnlyReadOnly is set if the cluster would be healthy without its read-only default.
 	OnlyReadOnly bool `json:"-"`
+	// Findings affect no other field, and thus no decision, until [Status.WithFindings] moves them to Conditions.
+	Findings Conditions `json:"-"`
 }
 
 // Promise is the durability guarantee for acknowledged commits when a node is lost.

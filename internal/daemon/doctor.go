@@ -131,7 +131,7 @@ func (d *Daemon) Examinations(ctx context.Context, names ...string) (api.Examina
 	}
 	out := api.Examinations{Members: all, Nodes: map[string]api.Examination{}}
 	var wg sync.WaitGroup
-	wg.Go(func() { out.Status = d.Status(ctx) })
+	wg.Go(func() { out.Status = d.Status(ctx).WithFindings() })
 	answers := examineTask.RunOnMembers(ctx, d.Node, targets, node.None{})
 	wg.Wait()
 	for name, a := range answers {

@@ -53,9 +53,10 @@ type Node struct {
 	checkSession pgsession.Kept
 
 	mu             sync.Mutex
-	waitReason     string               // why startup is blocked; "" after startup
-	etcdState      string               // EtcdRunning, or the reason it is not
-	problems       map[string]problem   // active, by label
+	waitReason     string             // why startup is blocked; "" after startup
+	etcdState      string             // EtcdRunning, or the reason it is not
+	problems       map[string]problem // active, by label
+	findings       map[api.Code]api.Conditions
 	world          World                // from the last reconcile pass
 	admitted       map[string]admission // by name; possibly not in the member list yet
 	patroniClients map[[3]string]*patroni.Client
@@ -82,7 +83,7 @@ func New(paths config.Paths, cfg config.File, state config.State, log *slog.Logg
 		Paths: paths, Config: cfg, State: state, Log: log.With("component", "pgha"), baseLog: log, host: host,
 		wake: make(chan struct{}, 1), waitReason: "starting", etcdState: EtcdStarting,
 		tasks: map[string]taskHandler{}, problems: map[string]problem{}, admitted: map[string]admission{},
-		patroniClients: map[[3]string]*patroni.Client{},
+		patroniClients: map[[3]string]*patroni.Client{}, findings: map[api.Code]api.Conditions{},
 	}
 	n.Peers = Peers{n: n, last: map[string]api.Report{}, deltaBase: map[string]api.Recent{}, unreachable: map[string]bool{}}
 	n.Peers.clocks = map[string]clockReading{}
@@ -141,6 +142,8 @@ type World struct {
 	MovingTo string // the replica that a site move or switchover is making the synchronous standby and then the primary, or ""
 
 	Data map[string]api.DataState // by node; nil before it was read from etcd
+
+	Acknowledged []api.Acknowledgement // including expired ones
 
 	UpdateRun api.UpdateRun // the latest rolling update or reboot
 
@@ -237,7 +240,7 @@ func (n *Node) Wakeups() <-chan struct{} { return n.wake }
 // Report returns this node's report. It needs no quorum and no peer.
 func (n *Node) Report(ctx context.Context) api.Report { return n.host.Report(ctx) }
 
-// Status fetches every member's report and evaluates the cluster's health.
+// Status fetches every member's report and evaluates the cluster's health. To show it, use [api.Status.WithFindings].
 func (n *Node) Status(ctx context.Context) api.Status { return n.host.Status(ctx) }
 
 // Generation returns the cluster's generation number, or 0 if it is unknown.

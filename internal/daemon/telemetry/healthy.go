@@ -36,7 +36,7 @@ func (t *Telemetry) RecentStatus(ctx context.Context) (api.Status, bool) {
 	self := t.cachedReport(ctx).Report
 	reports := t.Peers.RecentReports()
 	reports[t.Config.Name] = self
-	return health.Evaluate(ctx, t.Node, t.World(), reports), true
+	return health.Evaluate(ctx, t.Node, t.World(), reports).WithFindings(), true
 }
 
 func (t *Telemetry) isHealthy(ctx context.Context) bool {

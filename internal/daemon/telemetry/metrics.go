@@ -93,7 +93,7 @@ func (t *Telemetry) collectClusterMetrics(ctx context.Context, a *metrics.Record
 	s := api.Status{Health: api.Unknown, Conditions: self.Conditions}
 	if t.parts.SelfFence.CanServe() {
 		reports[t.Config.Name] = self
-		s = health.Evaluate(ctx, t.Node, w, reports)
+		s = health.Evaluate(ctx, t.Node, w, reports).WithFindings()
 	}
 	a.SetEnum("pgha_cluster_health", strings.ReplaceAll(s.Health.String(), " ", "_"), "healthy", "degraded", "no_leader", "unknown")
 	active := map[[3]string]float64{} // subjects are unbounded, so they are counted and not made a label

@@ -53,15 +53,26 @@ func (t *Telemetry) BuildReport(ctx context.Context) api.Report {
 	r := api.Report{Name: t.Config.Name, Role: t.Config.Role, Version: api.Version, PID: os.Getpid(), At: time.Now(),
 		StatedAddr: t.Config.Address,
 		Started:    t.parts.Started, Waiting: t.WaitReason(), Generation: t.Generations().Joined,
-		Conditions: slices.Concat(t.Conditions(), t.diskConditions())}
+		Conditions: slices.Concat(t.Conditions(), t.diskConditions(), t.Findings())}
 	if t.Config.Role == cluster.RoleData {
 		t.reportDataNode(ctx, &r)
 	}
 	for _, add := range t.parts.Reports {
 		add(ctx, &r)
 	}
-	for i := range r.Conditions {
-		r.Conditions[i].Node = r.Name
+	return separateFindings(r)
+}
+
+// separateFindings moves the findings out of the fields by which any version of pgha judges a node.
+func separateFindings(r api.Report) api.Report {
+	all := r.Conditions
+	r.Conditions = nil
+	for _, c := range all {
+		if c.IsFinding() {
+			r.Findings = append(r.Findings, c.On(r.Name))
+		} else {
+			r.Conditions = append(r.Conditions, c.On(r.Name))
+		}
 	}
 	r.Problems = r.Conditions.Lines()
 	return r

@@ -113,6 +113,12 @@ func Evaluate(ctx context.Context, n *node.Node, w node.World, reports map[strin
 		invalidDatabases(o.evidence[o.leader]), caNotes(w, self.Trusted, n.Now()), s.Backups.KeyConditions())
 	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
 	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
+	s.Findings = collectFindings(w, reports, n.Now())
+	return withEndpoints(s, w)
+}
+
+// withEndpoints adds the addresses for clients.
+func withEndpoints(s api.Status, w node.World) api.Status {
 	for _, m := range w.Members {
 		if m.Role == cluster.RoleData {
 			s.ReadWrite = append(s.ReadWrite, netip.AddrPortFrom(m.Addr, m.Ports.ReadWrite).String())
