@@ -41,7 +41,7 @@ func TestTrafficNeedsBothLeases(t *testing.T) {
 		}, false},
 		"the wall clock has gone beyond it": {func(h *host) {
 			h.openWithHeartbeat(longTTL)
-			must(h.t,
+			must.Succeed(h.t,
 				h.k.RenewHeartbeat(context.Background(), gate.Instant{Mono: deadlineIn(longTTL).Mono, Wall: deadlineIn(-time.Second).Wall}))
 		}, false},
 		"contact is late": {func(h *host) {

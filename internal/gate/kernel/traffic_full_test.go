@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"pgha/tests/wait"
 )
 
 // startTraffic runs continuous round trips on every route until stop is called, except while the caller holds pause.
@@ -45,7 +47,7 @@ func TestRefreshDropsNothing(t *testing.T) {
 	for i := range refreshes {
 		h.open(Owner, longTTL)
 		if i%100 == 0 {
-			eventually(t,
+			wait.Until(t,
 				"the traffic keeps up with the refreshes", func() bool { return t.Failed() || roundTrips() >= int64(i*tripsPerRefresh) })
 		}
 	}

@@ -18,7 +18,8 @@ func TestRestartpointsEndWithFirstFile(t *testing.T) {
 			requests <- struct{}{}
 			return errors.New("too many connections")
 		}
-		must.Succeed(t, withRestartpoints(t.Context(), request, func(done float64) { reported = done }, func(progress pgbackrest.Progress) error {
+		report := func(done float64) { reported = done }
+		must.Succeed(t, withRestartpoints(t.Context(), request, report, func(progress pgbackrest.Progress) error {
 			<-requests
 			<-requests
 			progress(0.5)

@@ -149,7 +149,8 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	configure(true, "second")
 	restored := mkdir(dir + "/restored")
-	must.Succeed(t, b.FormerRepositories()[0].Restore(ctx, pgbackrest.RestoreOptions{Repo: externalRepo, Dir: restored, Backup: good.Label}, nil))
+	must.Succeed(t, b.FormerRepositories()[0].Restore(ctx,
+		pgbackrest.RestoreOptions{Repo: externalRepo, Dir: restored, Backup: good.Label}, nil))
 	if control, err := tools.ReadControl(ctx, restored); err != nil || control.SegmentSize != 1<<20 || !control.Checksums {
 		t.Errorf("restored from the former repository: %+v, %v", control, err)
 	}

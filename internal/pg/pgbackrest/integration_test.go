@@ -89,7 +89,8 @@ func TestPointInTimeRecovery(t *testing.T) {
 
 	// A permanent server starts a timeline, which is archived from its beginning.
 	next := server{env, "next"}
-	must.Succeed(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: next.dataDir(), Backup: initial.Backups[0].Label, KeepArchiveMode: true}, nil))
+	must.Succeed(t, r.Restore(ctx,
+		RestoreOptions{Repo: 1, Dir: next.dataDir(), Backup: initial.Backups[0].Label, KeepArchiveMode: true}, nil))
 	next.start(t, append(target, "archive_command=/bin/false")...)
 	next.query(t, "INSERT INTO orders VALUES (201)")
 	next.query(t, "SELECT pg_switch_wal()::text")

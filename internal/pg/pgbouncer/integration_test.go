@@ -23,7 +23,7 @@ func TestLogin(t *testing.T) {
 	must.Succeed(t, err)
 	var currentUser string
 	var encrypted bool
-	must(t,
+	must.Succeed(t,
 		c.QueryRow(t.Context(), "SELECT current_user, ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").Scan(&currentUser, &encrypted))
 	if currentUser != "app" || !encrypted {
 		t.Errorf("logged in as %s, encrypted: %t", currentUser, encrypted)

@@ -114,7 +114,7 @@ func TestDependencyScan(t *testing.T) {
 		var sessions int
 		conn, _ := s.session(t)
 		wait.Until(t, "its sessions to end", func() bool {
-			must(t,
+			must.Succeed(t,
 				conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_stat_activity WHERE application_name = $1", appName).Scan(&sessions))
 			return sessions == 0
 		})
