@@ -44,7 +44,7 @@ func (n *Node) PatroniAt(w World, addr netip.Addr, port uint16) *patroni.Client 
 		if len(n.patroniClients) > maxPatroniClients { // mostly for obsolete passwords and CAs
 			clear(n.patroniClients)
 		}
-		// Each request uses a new connection; session resumption avoids a full handshake.
+		// Session resumption spares Patroni a full handshake for each new connection.
 		tlsConfig := n.Certs.ClientConfig(nil)
 		tlsConfig.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 		c = patroni.NewClient(url, tlsConfig, user, password, former...)

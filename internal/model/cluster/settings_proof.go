@@ -100,3 +100,17 @@ func (s *Store) settingsWrites(set Settings) ([]clientv3.Op, error) {
 	proof, err := s.sealingKey.sign(s.id, macKindSettings, value)
 	return append(writes, clientv3.OpPut(s.key(keyConfigProof), string(proof))), err
 }
+
+// SignSettings adds the HMAC to the stored settings, which keep their revision. It returns [ErrConflict] unless that revision is rev.
+func (s *Store) SignSettings(ctx context.Context, rev int64) error {
+	value, err := s.Bytes(ctx, s.key(keyConfig))
+	if err != nil {
+		return fmt.Errorf("read settings: %w", err)
+	}
+	proof, err := s.sealingKey.sign(s.id, macKindSettings, value)
+	if err != nil {
+		return err
+	}
+	_, err = s.compareAndSwap(ctx, atRevision(s.key(keyConfig), rev), clientv3.OpPut(s.key(keyConfigProof), string(proof)))
+	return err
+}

@@ -91,9 +91,12 @@ func (m *Manager) sign(ctx context.Context, w node.World, imported map[string]st
 	}
 	ctx, cancel := context.WithTimeout(ctx, ops.QuorumTimeout)
 	defer cancel()
-	if len(imported) == 0 {
+	switch {
+	case m.Trust().Enforced: // the stored text may hide fields that only a later version reads
 		err = store.PutSettings(ctx, w.Settings, w.SettingsRev)
-	} else {
+	case len(imported) == 0:
+		err = store.SignSettings(ctx, w.SettingsRev)
+	default:
 		next := w.Settings
 		next.Postgres = maps.Clone(imported)
 		maps.Copy(next.Postgres, w.Settings.Postgres)
