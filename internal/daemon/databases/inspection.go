@@ -6,8 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/schedule"
 	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/postgres/schemacheck"
 )
 
 const (
@@ -28,6 +30,8 @@ type databaseCheck struct {
 func (m *Manager) databaseChecks() []databaseCheck {
 	return []databaseCheck{
 		{postgres.DependencyCheck, m.newDependencyMonitor().report},
+		newSchemaCheck(m, api.CodeInvalidIndex, schemacheck.ReadInvalidIndexes, describeIndex),
+		newSchemaCheck(m, api.CodeSequenceExhausted, schemacheck.ReadScarceKeys, describeKey),
 	}
 }
 

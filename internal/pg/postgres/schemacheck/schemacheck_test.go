@@ -1,0 +1,156 @@
+//go:build integration || full
+
+package schemacheck
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/tests/must"
+	"pgha/tests/pgserver"
+	"pgha/tests/wait"
+)
+
+func TestSchemaChecks(t *testing.T) {
+	s := pgserver.Start(t)
+	t.Run("keys", func(t *testing.T) { testKeys(t, s) })
+	t.Run("indexes", func(t *testing.T) { testInvalidIndexes(t, s) })
+	t.Run("advice", func(t *testing.T) { testAdvice(t, s) })
+}
+
+func connect(t *testing.T, s *pgserver.Server, statements ...string) *pgx.Conn {
+	t.Helper()
+	conn, err := s.Connect(t.Context(), "postgres")
+	must.Succeed(t, err)
+	t.Cleanup(func() { _ = conn.Close(context.Background()) })
+	execute(t, conn, statements...)
+	return conn
+}
+
+func execute(t *testing.T, conn *pgx.Conn, statements ...string) {
+	t.Helper()
+	for _, sql := range statements {
+		_, err := conn.Exec(t.Context(), sql)
+		must.Succeed(t, err)
+	}
+}
+
+func testKeys(t *testing.T, s *pgserver.Server) {
+	check, app := connect(t, s, "SET lock_timeout = '30s'"), connect(t, s, "SET search_path = k")
+	const serial = "CREATE TABLE t (id serial PRIMARY KEY);"
+	for _, c := range []struct {
+		schema string
+		value  int64
+		want   string // percent, columns, NeedsMigration
+	}{
+		{serial, 1_600_000_000, ""},
+		{serial, 1_620_000_000, "75 1 false"},
+		{serial, 2147483647, "100 1 false"},
+		{serial + "ALTER TABLE t ALTER id TYPE bigint", 2e9, "93 0 false"},
+		{serial + "ALTER SEQUENCE t_id_seq AS bigint", 3e9, "100 1 false"},
+		{serial + `CREATE TABLE "it's" ("A b" smallint REFERENCES t)`, 30000, "91 1 false"},
+		{serial + "CREATE VIEW v AS TABLE t", 2e9, "93 1 true"},
+		{serial + "CREATE FUNCTION f(int8) RETURNS bool RETURN true; ALTER TABLE t ADD CHECK (f(id))", 2e9, "93 1 true"},
+		{"CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY)", 2e9, "93 1 false"},
+		{"CREATE TABLE t (id serial) PARTITION BY RANGE (id); CREATE TABLE p PARTITION OF t DEFAULT", 2e9, "93 1 true"},
+		{`CREATE TABLE t (n int, id bigserial, PRIMARY KEY (n, id));
+		  CREATE TABLE u (id int UNIQUE, n int, FOREIGN KEY (n, id) REFERENCES t); CREATE TABLE v (u int REFERENCES u (id))`, 2e9, "93 2 false"},
+		{"CREATE SEQUENCE t_id_seq; CREATE TABLE t (a int DEFAULT nextval('t_id_seq'), b int DEFAULT nextval('t_id_seq') % 9)", 2e9, "93 1 false"},
+		{"CREATE SEQUENCE t_id_seq; CREATE DOMAIN d int; CREATE TABLE t (a d DEFAULT nextval('t_id_seq'))", 2e9, "93 1 true"},
+		{"CREATE SEQUENCE t_id_seq AS int INCREMENT -1", -2e9, "93 0 false"},
+		{"CREATE SEQUENCE t_id_seq MAXVALUE 100 INCREMENT 60", 61, "100 0 false"},
+		{serial + "ALTER SEQUENCE t_id_seq CYCLE", 2e9, ""},
+		{"CREATE TABLE t (id bigserial)", 3e9, ""},
+		{"CREATE TEMP TABLE t (id serial)", 2e9, ""},
+	} {
+		execute(t, app, "CREATE SCHEMA k", c.schema, fmt.Sprintf("SELECT setval('t_id_seq', %d)", c.value))
+		keys, err := ReadScarceKeys(t.Context(), check)
+		must.Succeed(t, err)
+		got := ""
+		for _, k := range keys {
+			got += fmt.Sprint(int(100*k.Usage()), len(k.Columns), k.NeedsMigration)
+			if k.NeedsMigration {
+				continue
+			}
+			execute(t, app, append(k.WideningSQL(), "SELECT nextval('t_id_seq')")...)
+			if left, err := ReadScarceKeys(t.Context(), check); err != nil || len(left) > 0 {
+				t.Errorf("%s: after %q: %+v, %v", c.schema, k.WideningSQL(), left, err)
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s at %d: got %q, want %q", c.schema, c.value, got, c.want)
+		}
+		execute(t, app, "DROP SCHEMA k CASCADE; DISCARD TEMP")
+	}
+	execute(t, app, "CREATE SCHEMA k", serial, "CREATE SEQUENCE other; SELECT setval('t_id_seq', 2000000000)",
+		"BEGIN; LOCK t; DROP SEQUENCE other")
+	if keys, err := ReadScarceKeys(t.Context(), check); err != nil || len(keys) != 1 {
+		t.Errorf("during a migration: %+v, %v", keys, err)
+	}
+}
+
+func testInvalidIndexes(t *testing.T, s *pgserver.Server) {
+	check := connect(t, s, "CREATE TABLE public.people (mail text)")
+	repair := func(want string) {
+		t.Helper()
+		indexes, err := ReadInvalidIndexes(t.Context(), check)
+		must.Succeed(t, err)
+		got := ""
+		for _, i := range indexes {
+			got += i.RepairSQL()
+		}
+		if got != want {
+			t.Fatalf("got the remedy %q, want %q", got, want)
+		}
+		execute(t, check, got)
+	}
+	writer, builder := connect(t, s), connect(t, s)
+	for _, c := range []struct{ interrupted, remedy string }{
+		{"CREATE UNIQUE INDEX CONCURRENTLY mail ON public.people (mail)", "REINDEX INDEX CONCURRENTLY public.mail"},
+		{"REINDEX INDEX CONCURRENTLY public.mail", "DROP INDEX CONCURRENTLY public.mail_ccnew"},
+	} {
+		execute(t, writer, "BEGIN; INSERT INTO public.people VALUES ('a')")
+		build := builder.PgConn().Exec(t.Context(), c.interrupted)
+		wait.Until(t, "the build", func() bool { return s.SQL(t, "postgres", "SELECT 1 FROM pg_index WHERE NOT indisvalid") != "" })
+		repair("")
+		execute(t, check, fmt.Sprintf("SELECT pg_cancel_backend(%d)", builder.PgConn().PID()))
+		if build.Close() == nil {
+			t.Fatal("the build was not canceled")
+		}
+		execute(t, writer, "ROLLBACK")
+		repair(c.remedy)
+		repair("")
+	}
+}
+
+func testAdvice(t *testing.T, s *pgserver.Server) {
+	s.SQL(t, "postgres", `CREATE TABLE hollow AS SELECT i, repeat('x', 200) FROM generate_series(1, 10000) i;
+		CREATE TABLE dense AS TABLE hollow; CREATE TABLE airy WITH (fillfactor = 20) AS TABLE hollow; CREATE TABLE stale AS TABLE hollow;
+		CREATE TABLE d (a int, b text); CREATE INDEX plain ON d (a); ALTER TABLE d ADD PRIMARY KEY (a);
+		CREATE INDEX ON d (a) WHERE a > 0; CREATE INDEX ON d (a, b); CREATE INDEX ON d USING hash (a); CREATE INDEX ON d (upper(b));
+		CREATE INDEX ON d (b); CREATE INDEX ON d (b text_pattern_ops); CREATE INDEX low ON d (lower(b)); CREATE INDEX again ON d (lower(b));
+		DELETE FROM hollow WHERE i % 10 > 0; DELETE FROM stale WHERE i % 2 = 0; SELECT pg_stat_force_next_flush()`,
+		"VACUUM ANALYZE hollow, dense, airy")
+	check, limits := connect(t, s, "SET lock_timeout = '30s'"), Limits{WastedBytes: 1 << 20, DeadRows: 4000}
+	migration := connect(t, s, "BEGIN; LOCK public.hollow, public.stale, public.d")
+	advice, err := ReadAdvice(t.Context(), check, limits)
+	must.Succeed(t, err)
+	execute(t, migration, "ROLLBACK")
+	var remedies []string
+	for _, a := range advice {
+		remedies = append(remedies, a.SQL)
+	}
+	const want = "VACUUM (FULL, ANALYZE) public.hollow; VACUUM (ANALYZE) public.stale; " +
+		"DROP INDEX CONCURRENTLY public.again; DROP INDEX CONCURRENTLY public.plain"
+	if strings.Join(remedies, "; ") != want {
+		t.Fatalf("got %+v, want %s", advice, want)
+	}
+	execute(t, check, remedies...)
+	if left, err := ReadAdvice(t.Context(), check, limits); err != nil || len(left) > 0 {
+		t.Errorf("after the remedies: %+v, %v", left, err)
+	}
+}
