@@ -15,6 +15,7 @@ import (
 	"pgha/internal/daemon/server"
 	"pgha/internal/daemon/telemetry"
 	"pgha/internal/daemon/updates"
+	"pgha/internal/daemon/workload"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -53,6 +54,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 		d.warmer = warm.New(n, func() bool { return d.watcher.Latest().Streaming })
 		d.databases = databases.New(n, databases.Host{
 			Watcher: d.watcher, OwnsGate: d.keeper.OwnsGate, PatroniConfig: d.programs.PatroniConfig, LostMembers: d.selfFence.LostMembers,
+			ExplainWraparound: workload.ExplainWraparound(n),
 		})
 	}
 	d.hostEvents = hostevents.New(n)

@@ -11,6 +11,7 @@ import (
 	"pgha/internal/daemon/diskspace"
 	"pgha/internal/daemon/hostevents"
 	"pgha/internal/daemon/telemetry"
+	"pgha/internal/daemon/workload"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -58,6 +59,7 @@ func (d *Daemon) declareFeatures() []ops.Feature {
 		d.keeper.Feature(n, d.floating.Sync),
 		d.floating.Feature(d.runner),
 		d.databases.Feature(n, d.programs, postgresUser),
+		workload.Feature(n, d.watcher),
 		switchover.Feature(n, d.runner, isPrimary),
 		restart.Feature(n, d.programs, d.restartPostgres),
 		rolling.Feature(n, d.programs, d.runner, d.primaryTimeline, d.backups.ListRepository),

@@ -1,6 +1,7 @@
 package databases
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,6 +41,8 @@ type Host struct {
 	PatroniConfig func(node.World) patroni.Config
 	// LostMembers returns the members that a quorum recovery left behind.
 	LostMembers func() []cluster.Member
+	// ExplainWraparound adds the cause and its remedy to the wraparound condition of a database.
+	ExplainWraparound func(ctx context.Context, database string, c api.Condition) api.Condition
 }
 
 // New returns a Manager. It starts no background work.

@@ -22,6 +22,8 @@ type health struct {
 	at, commitSeenAt   time.Duration
 	cronStoppedAt      time.Duration
 	inodes, freeInodes uint64
+	// explainedWraparound is the result of [wraparound] with its cause, if the server was a primary.
+	explainedWraparound api.Conditions
 }
 
 // next returns the following sample, and remembers when its waiting commit and its stopped scheduler were first seen.
@@ -45,6 +47,14 @@ func countInodes(dir string) (total, free uint64) {
 	return st.Files, st.Ffree
 }
 
+func wraparound(h postgres.Health) api.Conditions {
+	ids := "transaction"
+	if h.MultiXactAge > h.XIDAge {
+		ids = "multixact"
+	}
+	return api.Wraparound(h.OldestDatabase, ids, max(h.XIDAge, h.MultiXactAge))
+}
+
 // conditions evaluates the sample. p is the latest probe.
 func (h health) conditions(node string, p postgres.Probe) api.Conditions {
 	var out api.Conditions
@@ -55,11 +65,8 @@ func (h health) conditions(node string, p postgres.Probe) api.Conditions {
 		out = append(out, c)
 	}
 	if primary {
-		ids := "transaction"
-		if h.MultiXactAge > h.XIDAge {
-			ids = "multixact"
-		}
-		out = api.Wraparound(h.OldestDatabase, ids, max(h.XIDAge, h.MultiXactAge))
+		out = wraparound(h.Health)
+		copy(out, h.explainedWraparound)
 	}
 	// Samples have the time of the preceding probe, so two intervals can appear a little short.
 	if waited := (h.at - h.commitSeenAt).Round(time.Second); p.SyncWaiting > 0 && waited >= commitStuckAfter {

@@ -111,6 +111,10 @@ func (m *Manager) checkServer(ctx context.Context) {
 		m.recordChecksumFailures(ctx, sample.ChecksumFailures)
 	}
 	parameters := m.host.PatroniConfig(m.n.World()).Parameters() // reads the disk, which may hang
+	var explained api.Conditions
+	if found := wraparound(sample); len(found) > 0 && p.Kind == postgres.Primary {
+		explained = append(explained, m.host.ExplainWraparound(ctx, sample.OldestDatabase, found[0]))
+	}
 	inodes, free := countInodes(m.n.Config.Postgres.DataDir)
 	e := &m.evidence
 	e.mu.Lock()
@@ -124,6 +128,7 @@ func (m *Manager) checkServer(ctx context.Context) {
 	e.parameters = parameters
 	e.health = e.health.next(sample, p.At)
 	e.health.inodes, e.health.freeInodes = inodes, free
+	e.health.explainedWraparound = explained
 }
 
 func (m *Manager) readServer(ctx context.Context) (sample postgres.Health, err error) {

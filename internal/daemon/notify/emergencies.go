@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"pgha/api"
@@ -61,8 +62,11 @@ func (d *decision) addEmergencies(o observation) {
 			continue
 		}
 		d.sent.put(e.key(), o.status.At, nil)
-		line := e.Node + ": " + e.Text
-		m := newMessage(o.status, kindEmergency, api.SeverityWarning, "EMERGENCY: "+line, line, "To do: see pgha help full-disk")
+		line, remedy, hasRemedy := strings.Cut(e.Node+": "+e.Text, "; to do: ")
+		if !hasRemedy {
+			remedy = "see pgha help full-disk"
+		}
+		m := newMessage(o.status, kindEmergency, api.SeverityWarning, "EMERGENCY: "+line, line, "To do: "+remedy)
 		m.ID = e.key()
 		d.messages = append(d.messages, m)
 	}
