@@ -1,0 +1,186 @@
+//go:build full
+
+package workload
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/base/pgsession"
+	"pgha/tests/must"
+	"pgha/tests/pgserver"
+	"pgha/tests/wait"
+)
+
+type testServer struct {
+	*pgserver.Server
+	server
+}
+
+func startServer(t *testing.T, settings ...string) testServer {
+	s := testServer{Server: pgserver.Start(t, settings...)}
+	conn := s.session(t, "")
+	s.server = server{
+		node:  "n1",
+		read:  func(_ context.Context, read func(*pgx.Conn) error) error { return read(conn) },
+		local: pgsession.Local{SocketDir: s.Dir, Port: 5432, User: "postgres", Timeout: time.Minute},
+	}
+	return s
+}
+
+func (s testServer) session(t *testing.T, sql string) *pgx.Conn {
+	conn, err := s.Connect(t.Context(), "postgres")
+	must.Succeed(t, err)
+	t.Cleanup(func() { _ = conn.Close(context.Background()) })
+	_, err = conn.Exec(t.Context(), "SET application_name = shop; "+sql)
+	must.Succeed(t, err)
+	return conn
+}
+
+// block starts a statement that waits for a lock.
+func (s testServer) block(t *testing.T, sql string) {
+	conn := s.session(t, "")
+	query := fmt.Sprint("SELECT wait_event_type FROM pg_stat_activity WHERE pid = ", conn.PgConn().PID())
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { _, _ = conn.Exec(t.Context(), sql) })
+	wait.Until(t, "the wait", func() bool { return s.SQL(t, "postgres", query) == "Lock" })
+}
+
+func (s testServer) runRemedy(t *testing.T, c api.Condition) {
+	t.Helper()
+	script := strings.ReplaceAll(c.Remedy[strings.Index(c.Remedy, "pgha psql"):], "pgha psql", s.BinDir+"/psql")
+	if out, err := s.Command(t.Context(), "/bin/sh", "-c", script).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", c.Remedy, err, out)
+	}
+}
+
+// requireLasting checks that an hour in the current state gives one finding for each of wants.
+func requireLasting(t *testing.T, find finder, wants ...string) api.Conditions {
+	t.Helper()
+	_, err := find(t.Context(), time.Now())
+	must.Succeed(t, err)
+	found, err := find(t.Context(), time.Now().Add(time.Hour))
+	must.Succeed(t, err)
+	if len(found) != len(wants) {
+		t.Fatalf("got %v, want %q", found, wants)
+	}
+	for i, want := range wants {
+		if !strings.Contains(found[i].Message, want) {
+			t.Fatalf("got %v, want %q", found[i], want)
+		}
+	}
+	return found
+}
+
+func TestLockQueues(t *testing.T) {
+	s := startServer(t, "max_prepared_transactions=1")
+	check := &sessionCheck{server: s.server}
+	s.SQL(t, "postgres", "CREATE TABLE public.a AS SELECT 1 AS i", "CREATE TABLE public.b (i int)")
+	s.session(t, "BEGIN; SELECT pg_advisory_lock(1); INSERT INTO public.b VALUES (1)")
+	s.block(t, "SELECT pg_advisory_lock(1)")
+	s.block(t, "CREATE INDEX CONCURRENTLY ON public.b (i)")
+	requireLasting(t, check.find)
+	s.SQL(t, "postgres", "BEGIN; UPDATE public.a SET i = 2; PREPARE TRANSACTION 'it''s \"$x\"\n\\'")
+	s.block(t, "UPDATE public.a SET i = i + 10")
+	s.runRemedy(t, requireLasting(t, check.find, `on public.a in database "postgres"`)[0])
+	wait.Until(t, "the update", func() bool { return s.SQL(t, "postgres", "TABLE public.a") == "11" })
+	requireLasting(t, check.find)
+}
+
+func TestHolders(t *testing.T) {
+	s := startServer(t, "max_prepared_transactions=1", "wal_level=logical")
+	check := &vacuumCheck{server: s.server}
+	s.SQL(t, "postgres", "SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')", "SELECT txid_current()",
+		"BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'orphan'")
+	reader := s.session(t, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+	s.SQL(t, "postgres", "DO 'BEGIN FOR i IN 1..1100 LOOP PERFORM txid_current(); COMMIT; END LOOP; END'")
+	for _, c := range requireLasting(t, check.find, "slot forgotten", `prepared transaction "orphan"`) {
+		s.runRemedy(t, c)
+	}
+	requireLasting(t, check.find, fmt.Sprint("session ", reader.PgConn().PID()))
+	_, err := reader.Exec(t.Context(), `COMMIT; CREATE TEMP TABLE "Old rows" (note text)`)
+	must.Succeed(t, err)
+	requireLasting(t, check.find)
+	s.SQL(t, "postgres", "UPDATE pg_class SET relfrozenxid = '3000000000' WHERE relname = 'Old rows'",
+		"UPDATE pg_database SET datfrozenxid = '3000000000' WHERE datname = 'postgres'")
+	requireLasting(t, check.find, `."Old rows"`)
+	s.runRemedy(t, s.explainWraparound(t.Context(), "postgres", api.Wraparound("postgres", "transaction", 13e8)[0]))
+	if s.SQL(t, "postgres", "SELECT max(age(datfrozenxid)) < 1e6 FROM pg_database") != "t" {
+		t.Error("the database is still old")
+	}
+}
+
+// The real threshold needs 12 GB, so this test fills two files and scales their number.
+func TestMultiXactMembers(t *testing.T) {
+	s := startServer(t)
+	s.SQL(t, "postgres", "ALTER DATABASE template0 ALLOW_CONNECTIONS true", // the server has no autovacuum
+		"CREATE TABLE public.a AS SELECT generate_series(1, 27000) AS i",
+		`DO 'DECLARE place tid; BEGIN FOR place IN SELECT ctid FROM public.a FOR SHARE LOOP
+			BEGIN PERFORM FROM public.a WHERE ctid = place FOR UPDATE; RAISE division_by_zero; EXCEPTION WHEN division_by_zero THEN END;
+		END LOOP; END'`, "CHECKPOINT")
+	for databases := 3; databases >= 0; databases-- {
+		states, err := queryRows[vacuumState](t.Context(), s.server, vacuumStateSQL)
+		must.Succeed(t, err)
+		states[0].MemberSegments *= memberSegments / 2
+		found := states[0].memberFindings()
+		if len(found) != min(databases, 1) {
+			t.Fatalf("with %d databases to vacuum: %+v", databases, states)
+		}
+		for _, c := range found {
+			s.runRemedy(t, c)
+		}
+	}
+}
+
+func TestCrashesInLog(t *testing.T) {
+	s := startServer(t, "logging_collector=on", "log_destination=stderr,csvlog", "log_filename=a.log", "log_timezone=UTC")
+	log := logFollower{dataDir: filepath.Join(s.Dir, "data"), logDir: filepath.Join(s.Dir, "data", "log")}
+	defer log.close()
+	var parser crashParser
+	var crashes []crash
+	read := func() {
+		must.Succeed(t, log.follow(func(line []byte) {
+			if c, ok := parser.parse(line); ok {
+				crashes = append(crashes, c)
+			}
+		}))
+	}
+	awaitCrash := func(count int, cause string) {
+		wait.Until(t, cause, func() bool { read(); return len(crashes) >= count })
+		if len(crashes) != count || !strings.Contains(crashes[count-1].cause, cause) {
+			t.Fatalf("got %+v, want %s", crashes, cause)
+		}
+	}
+	wait.Until(t, "the log", func() bool { read(); return log.file != nil })
+	for i, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSEGV} {
+		victim := s.session(t, "DO $$BEGIN RAISE LOG '"+string(orphanMessage)+"'; END$$")
+		must.Succeed(t, syscall.Kill(int(victim.PgConn().PID()), signal))
+		awaitCrash(i+1, fmt.Sprintf("signal %d", signal))
+		must.Succeed(t, os.Rename(filepath.Join(log.logDir, "a.csv"), filepath.Join(log.logDir, "rotated.csv")))
+		wait.ForSuccess(t, "the recovery", func(ctx context.Context) error {
+			return s.Command(ctx, s.BinDir+"/psql", "-c", "SELECT pg_rotate_logfile()").Run()
+		})
+		wait.Until(t, "the new log", func() bool {
+			read()
+			info, err := os.Stat(filepath.Join(log.logDir, "a.csv"))
+			return err == nil && log.isReading(info)
+		})
+	}
+	s.session(t, "")
+	must.Succeed(t, syscall.Kill(crashes[0].postmaster, syscall.SIGKILL))
+	awaitCrash(3, "postmaster")
+	wait.ForSuccess(t, "a server for the cleanup to stop", func(ctx context.Context) error {
+		return s.Command(ctx, s.BinDir+"/pg_ctl", "start", "-l", s.Dir+"/log", "-o", "-c listen_addresses= -F -k "+s.Dir).Run()
+	})
+}
