@@ -41,7 +41,7 @@ func (r *outageRig) checkWraparoundRunbook(t *testing.T) {
 	}
 	r.awaitNotification(t, "problem", o.names...)
 	for _, step := range []string{"maintenance enter", "--single", "pgha resume", "maintenance leave"} {
-		t.Log(r.shell(t, strings.ReplaceAll(manual.Block(t, "runbooks/wraparound.md", step), " n2", " "+r.replica)))
+		r.shell(t, strings.ReplaceAll(manual.Block(t, "runbooks/wraparound.md", step), " n2", " "+r.replica))
 	}
 	o.checkCured(t)
 	r.AwaitHealthy(t)

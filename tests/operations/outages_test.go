@@ -37,6 +37,7 @@ import (
 //	the same after a failover         TestRejoinWithFullSlots
 //	temporary files                   TestDiskPressure in tests/notify
 //	log flood                         TestLogLimit
+//	broken archive                    only its rules: api/backups_test.go, and TestRulesFire in assets
 //	statistics after a switchover     TestAnalyzeAfterPromotionCountsDeadRows in internal/pg/maintain
 func TestOutages(t *testing.T) {
 	r := newOutageRig(t, clustertest.Shared(t, bin))

@@ -112,8 +112,8 @@ func TestHolders(t *testing.T) {
 	_, err := reader.Exec(t.Context(), `COMMIT; CREATE TEMP TABLE "Old rows" (note text)`)
 	must.Succeed(t, err)
 	requireLasting(t, check.find)
-	s.SQL(t, "postgres", "UPDATE pg_class SET relfrozenxid = '3000000000' WHERE relname = 'Old rows'",
-		"UPDATE pg_database SET datfrozenxid = '3000000000' WHERE datname = 'postgres'")
+	s.SQL(t, "postgres", "UPDATE pg_class SET relfrozenxid = '3700000000' WHERE relname = 'Old rows'",
+		"UPDATE pg_database SET datfrozenxid = '3700000000' WHERE datname = 'postgres'")
 	requireLasting(t, check.find, `."Old rows"`)
 	s.runRemedy(t, s.explainWraparound(t.Context(), "postgres", api.Wraparound("postgres", "transaction", 13e8)[0]))
 	if s.SQL(t, "postgres", "SELECT max(age(datfrozenxid)) < 1e6 FROM pg_database") != "t" {

@@ -78,7 +78,9 @@ func (h holder) isHarmful(held time.Duration, freezeTableAge int64) bool {
 	switch {
 	case h.Kind == "" || h.Kind == kindReplica: // autovacuum freezes an ordinary table, and a replica names its reader itself
 		return false
-	case h.Kind == kindTemporary, h.Kind == kindPrepared && held >= heldBackAfter:
+	case h.Kind == kindTemporary: // beyond this age the wraparound condition names it, and knows whether it can still be dropped
+		return h.Age <= api.WraparoundWarning
+	case h.Kind == kindPrepared && held >= heldBackAfter:
 		return true
 	case h.Age < minHeldAge:
 		return false

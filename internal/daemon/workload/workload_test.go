@@ -45,6 +45,7 @@ func TestHarmfulHolders(t *testing.T) {
 		{kindReader, 2e8, 0, false}, {kindReader, 2e8, time.Minute, true},
 		{kindSlot, 5, 9 * time.Hour, false}, {kindPrepared, 5, time.Hour, true}, {kindPrepared, 1e6, time.Minute, false},
 		{kindReplica, 2e8, time.Hour, false}, {"", 3e8, time.Hour, false}, {kindTemporary, 3e8, 0, true},
+		{kindTemporary, 2e9, 0, false},
 	} {
 		if got := (holder{Kind: c.kind, Age: c.age}).isHarmful(c.held, 15e7); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
