@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"pgha/api"
 	"pgha/internal/model/cluster"
 )
 
@@ -21,9 +22,10 @@ type Check struct {
 	dataOnly bool     // skip witnesses
 	causes   []string // checks whose findings can explain this check's
 
-	// Exactly one is set: node runs once per node, cluster once in total.
-	node    func(*Observation, *Facts) verdict
-	cluster func(*Observation) verdict
+	// Exactly one is set: node runs once per node, cluster once in total, and each of the conditions becomes a finding.
+	node       func(*Observation, *Facts) verdict
+	cluster    func(*Observation) verdict
+	conditions func(*Observation) api.Conditions
 }
 
 // verdict is the result of a check. The zero value means that it passed.
@@ -93,9 +95,14 @@ func Evaluate(o *Observation) Report {
 				return
 			}
 			passed = false
-			findings = append(findings, c.finding(v, nodes))
+			findings = append(findings, deferToStatus(c.finding(v, nodes), o.Status))
 		}
 		switch {
+		case c.conditions != nil:
+			ran = o.Down == nil
+			for _, condition := range c.conditions(o) {
+				record(render(condition), condition.Node)
+			}
 		case c.cluster != nil && (o.Down == nil || c.ID == checkDaemon):
 			v := c.cluster(o)
 			for _, name := range names {

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"pgha/internal/base/age"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/sqladmin"
 )
 
 const checkRepository = "backup-store"
@@ -94,9 +96,17 @@ func decideBackups(o *Observation) verdict {
 	return note("there are no backups: backups are off, and WAL is not archived", "pgha backup on STORE")
 }
 
+// deniedPath finds the path in a permission error, which nodes send only as text. The file may be on the other data node.
+var deniedPath = regexp.MustCompile(`the user postgres is not permitted to [^']*'(/[^']*)'`)
+
 func decideRepository(o *Observation, f *Facts) verdict {
 	if f.Store.Problem == "" {
 		return verdict{}
+	}
+	if match := deniedPath.FindStringSubmatch(f.Store.Problem); match != nil {
+		return warn("cannot read the backups: "+f.Store.Problem,
+			"on each data node where postgres does not own this path: chown -h postgres: "+sqladmin.QuoteShell(match[1])+
+				"; the directories above it must admit postgres too")
 	}
 	if b := o.backups(); b != nil && b.Store == "" {
 		return warn("cannot read the backups on the data nodes' own disks: "+f.Store.Problem,

@@ -10,7 +10,7 @@ import (
 
 // statusChecks show the decisions of status, so that doctor cannot report a degraded cluster as healthy.
 var statusChecks = []Check{
-	hostEventsCheck,
+	applicationCheck, hostEventsCheck,
 	notifyCheck, bypassCheck,
 	{
 		ID: "read-only", Group: "PostgreSQL", Subject: "read-only defaults", needs: []string{srcPgha}, dataOnly: true,
@@ -56,7 +56,7 @@ var statusChecks = []Check{
 		Impact: "A degraded cluster needs attention, and may not survive the next fault.",
 		Remedy: "Follow the lines marked -> in pgha status.",
 		cluster: func(o *Observation) verdict {
-			if o.Status.Health != api.Degraded { // the check of the primary reports worse states
+			if o.Status.Health != api.Degraded || hasOnlyFindings(o.Status) { // other checks report worse states, and the findings
 				return verdict{}
 			}
 			v := warn(strings.Join(append([]string{"the cluster is DEGRADED: " + o.Status.Verdict}, o.Status.ToDo...), "; "), "pgha status")

@@ -29,6 +29,7 @@ var statusCases = []checkCase{
 	statusCase("paused", api.CodeFailoverPaused),
 	statusCase("maintenance", api.CodeMaintenance),
 	statusCase("version", api.CodeMixedVersions),
+	statusCase(checkApplication, api.CodeInvalidIndex),
 	statusCase("ca", api.CodeCAExpiring),
 	{"read-only", "server", withCondition(api.CodeReadOnly, true), Critical, "cause", "remedy"},
 	{"read-only", "one database", func(_ *Observation, n1, _ *Facts) {

@@ -216,7 +216,7 @@ func TestCheckDefinitionsAreComplete(t *testing.T) {
 	seen := map[string]bool{}
 	for _, c := range Checks() {
 		if seen[c.ID] || c.Group == "" || c.Subject == "" || !strings.HasSuffix(c.Impact, ".") ||
-			!strings.HasSuffix(c.Remedy, ".") || (c.node == nil) == (c.cluster == nil) {
+			!strings.HasSuffix(c.Remedy, ".") || (c.node == nil) == (c.cluster == nil && c.conditions == nil) {
 			t.Errorf("%s is not whole, or there are two", c.ID)
 		}
 		seen[c.ID] = true
