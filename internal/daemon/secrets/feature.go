@@ -27,7 +27,7 @@ func (m *Manager) Feature(runner *ops.Runner, isPrimary func() bool) ops.Feature
 			node.Operator.Allow("GET "+pathCertificates, m.certsHandler),
 		},
 		Tasks:    m.registerTasks,
-		DataJobs: []schedule.Job{m.autoRotationJob(runner, isPrimary)},
+		DataJobs: []schedule.Job{m.autoRotationJob(runner, isPrimary), passwordExpiryJob(m.Node, isPrimary)},
 		Load: func(ctx context.Context, store *cluster.Reader, w *node.World) error {
 			if err := m.readSecrets(ctx, store, w); err != nil {
 				return err
